@@ -3,18 +3,20 @@
 use std::path::Path;
 use std::process::Command;
 
-const HOT_FUNCTIONS: &str = "packaging/hot-functions.ld";
+const HOT_FUNCTIONS_SCRIPT: &str = "packaging/hot-functions.ld";
 
 fn main() {
-    order_functions();
-    let commit = git(&["rev-parse", "--short=12", "HEAD"]);
+    pass_function_order_script();
+    let commit = run_git(&["rev-parse", "--short=12", "HEAD"]);
     println!("cargo::rustc-env=REDOUBT_COMMIT={}", commit.as_deref().unwrap_or("unknown commit"));
     println!("cargo::rerun-if-changed=build.rs");
-    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    let branch = run_git(&["symbolic-ref", "--quiet", "HEAD"]);
     // A packed branch ref has no file, and cargo treats a missing file as changed. The reflog shows new commits in that
     // case.
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
-        if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
+        if let Some(path) =
+            run_git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists())
+        {
             println!("cargo::rerun-if-changed={path}");
         }
     }
@@ -22,22 +24,22 @@ fn main() {
 
 /// Passes the linker script that groups hot functions together. Only for the default linker: mold and gold do not read
 /// such a script.
-fn order_functions() {
+fn pass_function_order_script() {
     let variable = |name| std::env::var(name).unwrap_or_default();
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");
     let is_default_linker =
         variable("RUSTC_LINKER").is_empty() && !flags.contains("-fuse-ld") && !flags.contains("linker");
     if variable("PROFILE") == "release" && is_default_linker {
-        println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
+        println!("cargo::rerun-if-changed={HOT_FUNCTIONS_SCRIPT}");
         // Use a copy, because the target directory may outlive this checkout.
         let script = Path::new(&variable("OUT_DIR")).join("hot-functions.ld");
-        std::fs::copy(HOT_FUNCTIONS, &script).expect("the script is in the sources");
+        std::fs::copy(HOT_FUNCTIONS_SCRIPT, &script).expect("the script is in the sources");
         println!("cargo::rustc-link-arg-bins=-T{}", script.display());
     }
 }
 
 /// Runs git on this checkout's own `.git` only, because unpacked sources may lie inside another project's repository.
-fn git(arguments: &[&str]) -> Option<String> {
+fn run_git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").arg("--git-dir=.git").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_string())
 }

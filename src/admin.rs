@@ -18,13 +18,13 @@ pub(crate) mod status;
 pub(crate) mod upgrade;
 
 use crate::backup::archiving;
-use crate::instance::server::Services;
+use crate::instance::server::AdminCallbacks;
 
 /// The administrative callbacks that every server is started with.
-pub(crate) const SERVICES: Services = Services {
+pub(crate) const ADMIN_SERVICES: AdminCallbacks = AdminCallbacks {
     handle_console_operation: console::handle_operation,
-    dial_writer: |directory, socket| crate::cluster::dial(directory, None, socket),
+    connect_to_writer: |directory, socket| crate::cluster::connect_to_socket(directory, None, socket),
     update_metrics: archiving::update_metrics,
-    probe: probes::evaluate,
-    check_upgrade: upgrade::check_server,
+    evaluate_probe: probes::evaluate_probe,
+    check_upgrade: upgrade::check_installed_binary,
 };

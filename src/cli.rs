@@ -110,7 +110,7 @@ pub(crate) struct DirectoryArgument {
 
 /// Runs the command given on the command line. A failure is reported as one line on standard error.
 pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
-    let matches = parsing::matches();
+    let matches = parsing::parse_command_line();
     let arguments =
         <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_terminal = std::io::stderr().is_terminal();
@@ -118,7 +118,7 @@ pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
     let is_quiet = matches!(arguments.command, Command::Ctl(ctl::Command::Node(_)));
     let level = if is_quiet { tracing::Level::WARN } else { tracing::Level::INFO };
     tracing_subscriber::fmt()
-        .fmt_fields(escaping::LogFields)
+        .fmt_fields(escaping::EscapingFieldFormatter)
         .with_max_level(level)
         .with_writer(std::io::stderr)
         .with_ansi(is_terminal)
@@ -139,13 +139,13 @@ pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
     progress::set_display(output::progress_bar);
     let (subject, is_status) =
         (parsing::CommandTarget::from_matches(&matches), matches!(arguments.command, Command::Status(_)));
-    let prepared = subject.as_ref().map_or(Ok(()), parsing::CommandTarget::prepare);
+    let prepared = subject.as_ref().map_or(Ok(()), parsing::CommandTarget::check_and_switch_user);
     prepared.and_then(|()| dispatch(arguments.command)).unwrap_or_else(|error| {
-        let text = subject.map_or_else(|| error.to_string(), |subject| subject.explain(&error));
+        let text = subject.map_or_else(|| error.to_string(), |subject| subject.explain_error(&error));
         eprintln!("redoubt: {}", escaping::escape_multiline(&text));
         match (arguments.detailed_exit_codes, is_status) {
             (true, _) => ExitCode::from(error.class() as u8),
-            (_, true) => ExitCode::from(status::EXIT_UNKNOWN),
+            (_, true) => ExitCode::from(status::EXIT_STATUS_UNKNOWN),
             _ => ExitCode::FAILURE,
         }
     })
@@ -158,9 +158,9 @@ fn dispatch(command: Command) -> Result<ExitCode> {
         Command::Status(arguments) => return status::run(&arguments),
         Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Backup(arguments) => backups::run(backups::Arguments::Create(arguments)),
-        Command::Node(arguments) => start::node(arguments),
-        Command::Writer(arguments) => start::writer(arguments),
-        Command::Reader(arguments) => start::reader(arguments),
+        Command::Node(arguments) => start::run_node(arguments),
+        Command::Writer(arguments) => start::run_writer(arguments),
+        Command::Reader(arguments) => start::run_reader(arguments),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Ctl(command) => ctl::run(command),
         Command::Import(arguments) => import::run(arguments),
@@ -169,15 +169,15 @@ fn dispatch(command: Command) -> Result<ExitCode> {
         Command::Backtrack(arguments) => restore::backtrack(arguments),
         Command::UpgradePostgres(arguments) => major_upgrade::run(arguments),
         Command::Completions { shell } => {
-            output::print(&reference::completions(shell, &parsing::definition()))
+            output::print(&reference::completions(shell, &parsing::command_definition()))
         }
-        Command::Generate(what) => reference::generate(&what, parsing::definition()),
-        Command::Formats { all } => output::line(upgrade::compatible_formats(all)),
+        Command::Generate(what) => reference::generate(&what, parsing::command_definition()),
+        Command::Formats { all } => output::print_line(upgrade::compatible_formats(all)),
     };
     done.map(|()| ExitCode::SUCCESS)
 }
 
 /// Returns the mode that the `--processes` flag selects.
-fn mode(processes: bool) -> Mode {
+fn mode_from_flag(processes: bool) -> Mode {
     if processes { Mode::Processes } else { Mode::Embedded }
 }

@@ -32,7 +32,7 @@ use crate::datadir::requests::{self, RequestConnection};
 use crate::datadir::supervisor_socket;
 use crate::error::{Error, Result};
 use crate::instance::reports::WriterStatus;
-use link::{Link, Request, RouterMessage};
+use link::{Request, RouterLink, RouterMessage};
 use redoubt_session::cluster::{Member, Role};
 use router::remote::Command;
 use serde::de::DeserializeOwned;
@@ -58,26 +58,26 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A router's view of its cluster: the instances and the writer's status.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Overview {
+pub(crate) struct ClusterOverview {
     /// The cluster's instances, or `None` if no router responds.
     pub(crate) instances: Option<Vec<Member>>,
     pub(crate) writer: Option<WriterStatus>,
 }
 
-impl Overview {
+impl ClusterOverview {
     /// Fetches the overview. `dir` may be any member's data directory.
     pub(crate) fn fetch(dir: &Path) -> Result<Self> {
         Command::Overview.run(dir)
     }
 
     /// Fetches the overview from any router of a multi-machine cluster. Used when this directory's router hangs.
-    pub(crate) fn from_any_router(machine: &Machine) -> Result<Self> {
+    pub(crate) fn fetch_from_any_router(machine: &Machine) -> Result<Self> {
         Ok(serde_json::from_value(Command::Overview.forward(machine)?)?)
     }
 
     fn fetch_local(dir: &Path) -> Result<Self> {
-        let instances = members(dir)?;
-        let writer = dial(dir, None, "writer/control").and_then(|stream| {
+        let instances = fetch_members(dir)?;
+        let writer = connect_to_socket(dir, None, "writer/control").and_then(|stream| {
             stream.set_read_timeout(Some(STATUS_TIMEOUT))?;
             Ok(serde_json::from_reader(BufReader::new(stream))?)
         });
@@ -110,16 +110,18 @@ impl Recipient {
 
     fn connect(self, dir: &Path) -> Result<RequestConnection> {
         let (instance, socket, name) = match self {
-            Self::Archiver => (None, archiving::SOCKET, "server with archive_mode=on"),
-            Self::Checker => (None, crate::instance::checks::SOCKET, "server of this release"),
-            Self::Owner(instance) => (instance, supervisor_socket::SOCKET, "server"),
+            Self::Archiver => (None, archiving::ARCHIVER_SOCKET, "server with archive_mode=on"),
+            Self::Checker => (None, crate::instance::checks::CHECK_SOCKET, "server of this release"),
+            Self::Owner(instance) => (instance, supervisor_socket::SUPERVISOR_SOCKET, "server"),
         };
-        let call = dial_other_machine(dir, instance, socket).and_then(|stream| {
+        let call = connect_via_router(dir, instance, socket).and_then(|stream| {
             let Some(stream) = stream else { return RequestConnection::open(dir, socket) };
             let dir = dir.to_owned();
             // The router rejects the connection once the other machine has stopped responding.
-            let reconnect =
-                move || dial(&dir, instance, socket).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
+            let reconnect = move || {
+                connect_to_socket(&dir, instance, socket)
+                    .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))
+            };
             Ok(RequestConnection::with_reconnect(stream, reconnect))
         });
         call.map_err(|error| Error::connect_failed(name, dir, error))
@@ -128,8 +130,8 @@ impl Recipient {
 
 /// Returns the instances known to a directory's own router. Returns `None` if there is no router, and an error if it
 /// hangs.
-pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
-    match Link::request(directory, &Request::Status) {
+pub(crate) fn fetch_members(directory: &Path) -> Result<Option<Vec<Member>>> {
+    match RouterLink::request(directory, &Request::Status) {
         Ok((_, RouterMessage::Members(members))) => Ok(Some(members)),
         Err(error @ Error::NoResponse(_)) => Err(error),
         _ => Ok(None),
@@ -138,7 +140,7 @@ pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
 
 /// Returns the settings that were changed in the writer's or standby's files and need a restart. Empty if it does not
 /// respond.
-pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
+pub(crate) fn settings_pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
     Recipient::Checker
         .connect(directory)
@@ -147,8 +149,8 @@ pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
 }
 
 /// Returns whether the writer runs in this directory and has a reader.
-pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
-    let (machine, members) = (Machine::read(directory)?, members(directory)?.unwrap_or_default());
+pub(crate) fn has_local_writer_with_reader(directory: &Path) -> Result<bool> {
+    let (machine, members) = (Machine::read(directory)?, fetch_members(directory)?.unwrap_or_default());
     let is_here = |member: &Member| machine.as_ref().is_none_or(|machine| machine.id == member.id);
     Ok(members.iter().any(|member| member.role == Role::Writer && is_here(member))
         && members.iter().any(|member| member.role == Role::Reader))
@@ -161,9 +163,9 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
 
 fn failover_via_local_router(directory: &Path, to: Option<u16>) -> Result<Member> {
     // Check first that the router responds. A hung router would execute the request whenever it resumed.
-    members(directory)?;
+    fetch_members(directory)?;
     let warmed = cache_warming::warm_reader(directory, to).ok();
-    match Link::request(directory, &Request::Failover { to: to.or(warmed) })?.1 {
+    match RouterLink::request(directory, &Request::Failover { to: to.or(warmed) })?.1 {
         RouterMessage::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
         RouterMessage::Promoted(writer) => {
             Err(format!("{} has become the writer instead", writer.name()).into())
@@ -174,18 +176,22 @@ fn failover_via_local_router(directory: &Path, to: Option<u16>) -> Result<Member
 
 /// Connects to the named socket in the data directory of an instance (of the writer for `None`), on whichever machine
 /// it runs. If that is another machine and the socket does not exist there, the returned stream is at end of file.
-pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
-    dial_other_machine(directory, instance, socket)?.map_or_else(|| requests::connect(directory, socket), Ok)
+pub(crate) fn connect_to_socket(
+    directory: &Path,
+    instance: Option<u16>,
+    socket: &str,
+) -> io::Result<UnixStream> {
+    connect_via_router(directory, instance, socket)?.map_or_else(|| requests::connect(directory, socket), Ok)
 }
 
 /// Connects through the router to the named socket on another instance's machine. Returns `None` if the instance is on
 /// this machine.
-fn dial_other_machine(
+fn connect_via_router(
     directory: &Path,
     instance: Option<u16>,
     socket: &str,
 ) -> io::Result<Option<UnixStream>> {
-    let link = match Link::connect(directory) {
+    let link = match RouterLink::connect(directory) {
         Ok(link) => link,
         Err(error) if requests::is_timeout(&error) => return Err(error),
         Err(_) => return Ok(None),

@@ -40,7 +40,7 @@ pub(crate) enum Error {
     #[error("the token was revoked; redoubt cluster token prints a new one")]
     TokenRevoked,
     #[error("directory \"{}\" belongs to another cluster", .0.display())]
-    OtherCluster(PathBuf),
+    BelongsToOtherCluster(PathBuf),
     #[error("the cluster is not encrypted, but a master key is set")]
     UnexpectedMasterKey,
     #[error(
@@ -179,7 +179,7 @@ impl Error {
             Self::MemberRemoved(_)
             | Self::TokenExpired
             | Self::TokenRevoked
-            | Self::OtherCluster(_)
+            | Self::BelongsToOtherCluster(_)
             | Self::UnexpectedMasterKey
             | Self::WrongMasterKey(_) => ErrorClass::NotAdmitted,
             Self::IncompatibleFormats { .. } => ErrorClass::NeedsStop,

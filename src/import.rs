@@ -32,8 +32,8 @@ use crate::error::{Context, Error, Result};
 use connection::Connection;
 use journal::{Journal, Phase};
 use redoubt_commands::remote::ConnectionInfo;
-use schema::{Entry, Schema, Stage};
-use settings::{Environment, Settings};
+use schema::{Schema, SchemaEntry, Stage};
+use settings::{AcceptedSettings, Settings};
 use std::path::PathBuf;
 use tables::Table;
 
@@ -91,16 +91,16 @@ struct Import<'a> {
     /// The source database's settings.
     settings: Settings,
     /// The source database's settings, limited to those that the target accepts.
-    environment: Environment,
+    target_settings: AcceptedSettings,
 }
 
 /// Starts or resumes an import, and returns when the target has caught up with the source.
-pub(crate) fn follow(options: &Options) -> Result<()> {
+pub(crate) fn import_and_catch_up(options: &Options) -> Result<()> {
     let (mut import, schema) = Import::open(options)?;
     if import.journal.phase() == Phase::Verified {
         return Err("a cutover was interrupted; finish it with --cutover".into());
     }
-    import.follow(&schema).map(drop)
+    import.copy_and_catch_up(&schema).map(drop)
 }
 
 /// Finishes an import with the cutover.
@@ -114,10 +114,10 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
     let compared = if import.journal.phase() == Phase::Verified {
         import.resume_cutover(&schema)?
     } else {
-        let tables = import.follow(&schema)?;
+        let tables = import.copy_and_catch_up(&schema)?;
         import.cut_over(&schema, &tables)?
     };
-    let mut report = import.report(&schema)?;
+    let mut report = import.compare_servers(&schema)?;
     if options.with_reverse_replication {
         report.lines.extend(import.start_reverse_replication(&schema)?);
     }
@@ -133,8 +133,10 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
     let (mut target, exists) = database::connect(options)?;
     jobs::lock_out_other_runs(&mut target)?;
     let journal = Journal::read(&mut target)?;
-    let is_done = exists && journal.phase() == Phase::New && !target.column(check::TARGET_DATA)?.is_empty();
-    let mut import = Import::new(options, Connection::source(options)?, target, journal)?;
+    let is_done = exists
+        && journal.phase() == Phase::New
+        && !target.query_column(check::TARGET_NOT_EMPTY_SQL)?.is_empty();
+    let mut import = Import::new(options, Connection::to_source(options)?, target, journal)?;
     import.check_reverse_replication()?;
     if !is_done {
         return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
@@ -152,7 +154,7 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
 
 /// Removes everything that an import or its reverse replication has set up on both servers.
 pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
-    let (mut source, mut target) = (Connection::source(options)?, Connection::target(options)?);
+    let (mut source, mut target) = (Connection::to_source(options)?, Connection::to_target(options)?);
     jobs::lock_out_other_runs(&mut target)?;
     let (journal, had_way_back) =
         (Journal::read(&mut target)?, reverse_replication::abort(options, &mut target)?);
@@ -163,7 +165,7 @@ pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
             Err("no import into this database is in progress".into())
         };
     }
-    journal.check_source(&replication::identify(options, &mut source)?)?;
+    journal.check_source(&replication::source_database_identity(options, &mut source)?)?;
     Import::new(options, source, target, journal)?.clean_up(&[]).map(|()| AbortedOperation::Import)
 }
 
@@ -175,31 +177,31 @@ impl<'a> Import<'a> {
         journal: Journal,
     ) -> Result<Self> {
         let settings = Settings::read(options.side_names()[0], &options.source)?;
-        let environment = target.transaction(|target| settings.accepted_by(target))?;
-        Ok(Import { options, source, target, journal, settings, environment })
+        let target_settings = target.with_transaction(|target| settings.accepted_by(target))?;
+        Ok(Import { options, source, target, journal, settings, target_settings })
     }
 
     /// Connects to both servers and opens or creates the journal. Changes nothing until both have passed the checks.
     fn open(options: &'a Options) -> Result<(Self, Schema)> {
-        let mut source = Connection::source(options)?;
+        let mut source = Connection::to_source(options)?;
         let (mut target, exists) = database::connect(options)?;
         jobs::lock_out_other_runs(&mut target)?;
         let mut journal = Journal::read(&mut target)?;
-        fail_on_problems(check::prerequisites(options, &mut source, &mut target, &journal, exists)?)?;
-        let identity = replication::identify(options, &mut source)?;
+        fail_on_problems(check::check_prerequisites(options, &mut source, &mut target, &journal, exists)?)?;
+        let identity = replication::source_database_identity(options, &mut source)?;
         journal.check_source(&identity)?;
         let schema = Schema::read(options, &mut source, &mut target, &journal)?;
         if journal.phase() == Phase::New {
             fail_on_problems(check::check_contents(&mut source, &mut target, &schema, &journal)?)?;
             if !exists {
                 database::create(options, &mut source, &mut target)?;
-                target = Connection::target(options)?;
+                target = Connection::to_target(options)?;
                 jobs::lock_out_other_runs(&mut target)?;
             }
             journal = Journal::create(&mut target, &identity)?;
         }
         let mut import = Import::new(options, source, target, journal)?;
-        import.target.run(&schema.record_choices(options))?;
+        import.target.run(&schema.record_options_sql(options))?;
         import.reread_journal()?;
         Ok((import, schema))
     }
@@ -208,7 +210,7 @@ impl<'a> Import<'a> {
         Journal::read(&mut self.target).map(|journal| self.journal = journal)
     }
 
-    fn follow(&mut self, schema: &Schema) -> Result<Vec<Table>> {
+    fn copy_and_catch_up(&mut self, schema: &Schema) -> Result<Vec<Table>> {
         let mut tables = tables::list(&mut self.source, schema)?;
         let is_subscribed = self.is_subscribed()?;
         if is_subscribed {
@@ -222,78 +224,82 @@ impl<'a> Import<'a> {
         }
         // Of the objects added since the import began, those that depend on rows are deferred until the cutover.
         let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
-        self.create(&schema.pending(&self.journal, ..=last_stage))?;
+        self.create_entries(&schema.pending(&self.journal, ..=last_stage))?;
         // A setting may name an object, such as a text search configuration.
-        self.environment = self.target.transaction(|target| self.settings.accepted_by(target))?;
+        self.target_settings = self.target.with_transaction(|target| self.settings.accepted_by(target))?;
         self.configure_worker(true)?;
         if !is_subscribed {
             self.subscribe(&tables)?;
         }
-        self.copy_pending(&tables)?;
+        self.copy_pending_tables(&tables)?;
         if is_following {
             return self.catch_up(schema, &tables).map(|()| tables);
         }
-        large_objects::copy_ahead(self.options, &mut self.source)?;
+        large_objects::copy_before_cutover(self.options, &mut self.source)?;
         self.create_indexes(schema, &tables)?;
         // Tables copied under different snapshots are consistent with each other only after this catch-up.
         self.catch_up(schema, &tables)?;
-        let constraints = schema.early_constraints(&mut self.source, &self.journal, &tables)?;
+        let constraints = schema.constraints_before_cutover(&mut self.source, &self.journal, &tables)?;
         if !constraints.is_empty() {
             tracing::info!("creating foreign keys and privileges");
-            self.set_enabled(false)?;
-            let created = self.create(&constraints);
+            self.set_subscription_enabled(false)?;
+            let created = self.create_entries(&constraints);
             created.and(self.catch_up(schema, &tables))?;
         }
-        self.target.run(&journal::record_phase(Phase::Following))?;
+        self.target.run(&journal::record_phase_sql(Phase::Following))?;
         self.reread_journal().map(|()| tables)
     }
 
-    fn create(&mut self, entries: &[&Entry]) -> Result<()> {
+    fn create_entries(&mut self, entries: &[&SchemaEntry]) -> Result<()> {
         entries.iter().try_for_each(|entry| {
-            self.target.transaction(|target| entry.create(target, &self.environment))
+            self.target.with_transaction(|target| entry.create(target, &self.target_settings))
         })?;
         self.reread_journal()
     }
 
     /// Runs statements under a savepoint, with the source database's settings.
-    fn try_to_load(&mut self, sql: &str) -> Result<Result<()>> {
-        self.target.savepoint(|target| self.environment.load(target, |target| target.run(sql)))
+    fn try_run_with_source_settings(&mut self, sql: &str) -> Result<Result<()>> {
+        self.target.with_savepoint(|target| {
+            self.target_settings.with_loading_settings(target, |target| target.run(sql))
+        })
     }
 
     /// Creates the indexes in parallel. One job creates all indexes of a table, because adding a constraint locks the
     /// table exclusively.
     fn create_indexes(&mut self, schema: &Schema, tables: &[Table]) -> Result<()> {
-        let (mut indexes, environment) = (schema.pending_indexes(&self.journal), &self.environment);
+        let (mut indexes, environment) = (schema.pending_indexes(&self.journal), &self.target_settings);
         let work: Vec<_> =
             tables.iter().map(|table| (table, indexes.remove(&table.oid).unwrap_or_default())).collect();
-        jobs::run(
+        jobs::run_parallel(
             self.options,
             "indexing",
             &work,
             |(table, _)| table.bytes,
             |job, (table, entries)| {
                 entries.iter().try_for_each(|entry| {
-                    job.target.transaction(|target| entry.create(target, environment))
+                    job.target.with_transaction(|target| entry.create(target, environment))
                 })?;
                 table.analyze(&mut job.target, environment)
             },
         )?;
         // The indexes of partitioned tables and materialized views have no rows to read.
-        self.create(&indexes.into_values().flatten().collect::<Vec<_>>())
+        self.create_entries(&indexes.into_values().flatten().collect::<Vec<_>>())
     }
 
     /// Removes the replication objects and the journal. The journal is dropped last, so that an interrupted run can be
     /// repeated.
-    fn clean_up(&mut self, event_triggers: &[&Entry]) -> Result<()> {
+    fn clean_up(&mut self, event_triggers: &[&SchemaEntry]) -> Result<()> {
         if self.is_subscribed()? {
-            self.set_enabled(false)?;
+            self.set_subscription_enabled(false)?;
         }
         self.unpublish()?;
         self.target.run("BEGIN")?;
         self.unsubscribe()?;
         self.configure_worker(false)?;
-        self.target.run(journal::DROP_JOURNAL)?;
-        event_triggers.iter().try_for_each(|entry| entry.run(&mut self.target, &self.environment))?;
+        self.target.run(journal::DROP_JOURNAL_SQL)?;
+        event_triggers
+            .iter()
+            .try_for_each(|entry| entry.run_statements(&mut self.target, &self.target_settings))?;
         self.target.run("COMMIT")
     }
 }

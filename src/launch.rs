@@ -28,17 +28,17 @@ pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<M
         dependencies::wait_for_metadata(joining, &start.directory, MemberKind::Instance)?;
         let directory = DataDirectory::for_start(&start.directory, start.mode)?;
         match (directory.topology(), only) {
-            (Topology::Machine(_), _) if start.mode == Mode::Processes => {
+            (Topology::MultiMachine(_), _) if start.mode == Mode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
-            (Topology::Machine(_), _) => processes::run(start, true),
+            (Topology::MultiMachine(_), _) => processes::run(start, true),
             (topology, _) if start.drain_timeout.is_some() && topology.machine().is_none() => {
                 Err("--drain-seconds and REDOUBT_DRAIN_SECONDS need --join".into())
             }
-            _ if start.readers == 0 && !start.endpoint.is_empty() => {
+            _ if start.readers == 0 && !start.custom_endpoints.is_empty() => {
                 Err("--endpoint needs --readers or --join".into())
             }
-            (Topology::Standby(..), _) => standby::run(start, &directory, admin::SERVICES),
+            (Topology::Standby(..), _) => standby::run(start, &directory, admin::ADMIN_SERVICES),
             (Topology::Embedded, _) => writer::run_embedded(start),
             (Topology::Processes, None) => processes::run(start, false),
             (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),
@@ -51,7 +51,7 @@ pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<M
 }
 
 /// Runs an instance in the role that its router assigns.
-pub(crate) fn instance(options: &cluster::InstanceOptions) -> Result<()> {
+pub(crate) fn run_instance(options: &cluster::InstanceOptions) -> Result<()> {
     signals::allow_stop_while_starting();
-    cluster::run_instance(options, admin::SERVICES)
+    cluster::run_instance(options, admin::ADMIN_SERVICES)
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 static VERSION: OnceLock<&str> = OnceLock::new();
 /// The environment variable that is set in a process that has re-executed itself.
-const RESTARTED_VARIABLE: &str = "REDOUBT_RESTARTED";
+const RESTARTED_ENV_VAR: &str = "REDOUBT_RESTARTED";
 
 pub(crate) fn set_version(version: &'static str) {
     VERSION.set(version).expect("a process runs one command line");
@@ -29,10 +29,10 @@ pub(crate) fn re_exec() -> Result<()> {
 
 /// Like [`re_exec`], with a different standard input.
 pub(crate) fn re_exec_with_stdin(input: Stdio) -> Result<()> {
-    let mut next_run = Command::new(binary()?);
+    let mut next_run = Command::new(binary_path()?);
     crate::signals::preserve_stop_across_exec(&mut next_run)?;
     let _blocked = crate::signals::preserve_reload_across_exec();
-    let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED_VARIABLE, "1").stdin(input).exec();
+    let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED_ENV_VAR, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }
 
@@ -54,39 +54,41 @@ pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
 /// counts against those limits. Both read their options before `main`, so the process re-executes itself once to change
 /// them.
 pub(crate) fn apply_mapping_limits() {
-    const OPTIONS: &str = "_RJEM_MALLOC_CONF";
-    const UNMAP: &str = "retain:false";
-    let (limits, options) = (mapping_limits(), std::env::var(OPTIONS).unwrap_or_default());
-    if options.contains(UNMAP) {
+    const JEMALLOC_CONF_ENV_VAR: &str = "_RJEM_MALLOC_CONF";
+    const UNMAP_FREED_OPTION: &str = "retain:false";
+    let (limits, options) = (mapping_limits(), std::env::var(JEMALLOC_CONF_ENV_VAR).unwrap_or_default());
+    if options.contains(UNMAP_FREED_OPTION) {
         redoubt_functions::memory::set_mapping_limits(limits);
     } else if limits != [None; 2]
-        && let Ok(binary) = binary()
+        && let Ok(binary) = binary_path()
     {
         let (mut next_run, mut arguments) = (Command::new(binary), std::env::args_os());
         next_run.arg0(arguments.next().unwrap_or_default()).args(arguments).env("MALLOC_ARENA_MAX", "1");
-        let error = next_run.env(OPTIONS, format!("{options},{UNMAP}").trim_start_matches(',')).exec();
+        let error = next_run
+            .env(JEMALLOC_CONF_ENV_VAR, format!("{options},{UNMAP_FREED_OPTION}").trim_start_matches(','))
+            .exec();
         tracing::warn!("statements may exceed ulimit -d or -v: could not start again: {error}");
     }
 }
 
 /// Returns whether this process was restarted by [`re_exec`].
 pub(crate) fn is_restarted() -> bool {
-    std::env::var_os(RESTARTED_VARIABLE).is_some()
+    std::env::var_os(RESTARTED_ENV_VAR).is_some()
 }
 
 /// Returns the run ID: a random number that identifies this execution of the program. Unlike the PID, it changes when
 /// the process re-executes itself.
 pub(crate) fn run_id() -> u64 {
-    static RUN: OnceLock<u64> = OnceLock::new();
-    *RUN.get_or_init(|| RandomState::new().hash_one(()))
+    static RUN_ID: OnceLock<u64> = OnceLock::new();
+    *RUN_ID.get_or_init(|| RandomState::new().hash_one(()))
 }
 
 /// Returns the path of this program's binary as of the first call. The file may be replaced later.
-pub(crate) fn binary() -> Result<PathBuf> {
-    static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
+pub(crate) fn binary_path() -> Result<PathBuf> {
+    static BINARY_PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
     // A chroot may have no /proc.
     let find = || std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(PathBuf::from));
-    Ok(BINARY.get_or_init(find).clone().ok_or("could not find this program's executable")?)
+    Ok(BINARY_PATH.get_or_init(find).clone().ok_or("could not find this program's executable")?)
 }
 
 /// Runs `work` on a new thread, or on the calling thread if a new one cannot be created.

@@ -15,11 +15,11 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, oneshot};
 
-static STOP: Notify = Notify::const_new();
-static REPLACED_INPUT: OnceLock<OwnedFd> = OnceLock::new();
+static STOP_REQUESTED: Notify = Notify::const_new();
+static ORIGINAL_STDIN: OnceLock<OwnedFd> = OnceLock::new();
 /// Whether SIGINT or SIGTERM has been received. The flag is needed because, once a handler has been installed for them,
 /// these signals no longer terminate the process.
-static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+static HAS_STOP_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_signalled = Arc::default();
     for number in [SIGINT, SIGTERM] {
         flag::register(number, Arc::clone(&is_signalled)).expect("these signals can be caught");
@@ -28,7 +28,7 @@ static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
 });
 
 /// Whether a SIGHUP has been received that no reload has handled yet.
-static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+static IS_RELOAD_PENDING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_due = Arc::default();
     flag::register(SIGHUP, Arc::clone(&is_due)).expect("this signal can be caught");
     is_due
@@ -64,7 +64,7 @@ impl Drop for SighupBlockGuard {
 /// command.
 pub(crate) fn unblock_sighup(blocked: SighupBlockGuard, is_member: bool) {
     if is_member {
-        LazyLock::force(&IS_RELOAD_DUE);
+        LazyLock::force(&IS_RELOAD_PENDING);
     }
     drop(blocked);
 }
@@ -81,19 +81,19 @@ pub(crate) fn preserve_reload_across_exec() -> SighupBlockGuard {
 
 /// Requests a reload of this process, as SIGHUP does.
 pub(crate) fn request_reload() {
-    LazyLock::force(&IS_RELOAD_DUE);
+    LazyLock::force(&IS_RELOAD_PENDING);
     nix_signal::raise(nix_signal::SIGHUP).expect("the signal is valid");
 }
 
 /// Returns whether a reload has been requested since the last call.
 pub(crate) fn take_reload_request() -> bool {
-    IS_RELOAD_DUE.swap(false, Ordering::SeqCst)
+    IS_RELOAD_PENDING.swap(false, Ordering::SeqCst)
 }
 
 /// Calls `reload` for each reload request, including one made before this call.
 pub(crate) async fn on_reload(mut reload: impl FnMut()) {
     // Handlers run in the order in which they were installed, so the flag is set before the stream wakes this task.
-    LazyLock::force(&IS_RELOAD_DUE);
+    LazyLock::force(&IS_RELOAD_PENDING);
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
         Err(error) => {
@@ -119,7 +119,7 @@ pub(crate) fn allow_stop_while_starting() {
 
 /// The environment variable through which a re-executed process learns that it was signalled to stop before the `exec`.
 /// It contains the PID, so that child processes, which inherit the variable, can tell that it does not apply to them.
-const STOPPING_PID_VARIABLE: &str = "REDOUBT_STOPPING_PID";
+const STOPPING_PID_ENV_VAR: &str = "REDOUBT_STOPPING_PID";
 
 /// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then
 /// stops cleanly. From this call until the new program has installed its handlers, those signals kill the process.
@@ -127,30 +127,30 @@ pub(crate) fn preserve_stop_across_exec(next_run: &mut Command) -> std::io::Resu
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
     }
-    if is_signalled() {
-        next_run.env(STOPPING_PID_VARIABLE, process::id().to_string());
+    if has_stop_signal() {
+        next_run.env(STOPPING_PID_ENV_VAR, process::id().to_string());
     }
     Ok(())
 }
 
 /// Returns whether SIGINT or SIGTERM has been received, as opposed to only a call to [`request_stop`].
-pub(crate) fn is_signalled() -> bool {
-    IS_SIGNALLED.load(Ordering::SeqCst)
+pub(crate) fn has_stop_signal() -> bool {
+    HAS_STOP_SIGNAL.load(Ordering::SeqCst)
 }
 
 /// Returns the standard input that the process was originally started with.
-pub(crate) fn standard_input() -> std::io::Result<OwnedFd> {
-    REPLACED_INPUT.get().map_or_else(|| std::io::stdin().as_fd().try_clone_to_owned(), OwnedFd::try_clone)
+pub(crate) fn original_stdin() -> std::io::Result<OwnedFd> {
+    ORIGINAL_STDIN.get().map_or_else(|| std::io::stdin().as_fd().try_clone_to_owned(), OwnedFd::try_clone)
 }
 
 /// Records the original standard input, in a process that has re-executed itself with a different one.
-pub(crate) fn replace_standard_input(first: OwnedFd) {
-    REPLACED_INPUT.get_or_init(|| first);
+pub(crate) fn set_original_stdin(first: OwnedFd) {
+    ORIGINAL_STDIN.get_or_init(|| first);
 }
 
 /// Makes this process stop, as SIGTERM does.
-pub(crate) fn stop() {
-    STOP.notify_one();
+pub(crate) fn request_stop() {
+    STOP_REQUESTED.notify_one();
 }
 
 /// Completes on SIGINT or SIGTERM. With `owned`, it also completes when standard input, which the supervisor holds
@@ -161,16 +161,16 @@ pub(crate) async fn wait_for_stop_signal(owned: bool) {
     let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
     match (interrupt, terminate) {
         (Ok(mut interrupt), Ok(mut terminate)) => {
-            LazyLock::force(&IS_SIGNALLED);
+            LazyLock::force(&HAS_STOP_SIGNAL);
             IS_STARTING.store(false, Ordering::SeqCst);
-            if std::env::var(STOPPING_PID_VARIABLE) == Ok(process::id().to_string()) {
+            if std::env::var(STOPPING_PID_ENV_VAR) == Ok(process::id().to_string()) {
                 return;
             }
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
                 () = orphaned => {}
-                () = STOP.notified() => {}
+                () = STOP_REQUESTED.notified() => {}
             }
         }
         (Err(error), _) | (_, Err(error)) => {
@@ -181,7 +181,7 @@ pub(crate) async fn wait_for_stop_signal(owned: bool) {
 
 /// Calls `then` on a separate thread when standard input is closed.
 pub(crate) fn on_stdin_closed(then: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    let mut input = std::fs::File::from(standard_input()?);
+    let mut input = std::fs::File::from(original_stdin()?);
     let watch = move || {
         let mut bytes = [0; 64];
         while input.read(&mut bytes).is_ok_and(|count| count > 0) {}
@@ -202,7 +202,7 @@ async fn wait_for_stdin_closed() {
 }
 
 /// Blocks until the process is signalled to stop.
-pub(crate) fn wait(owned: bool) {
+pub(crate) fn block_until_stop(owned: bool) {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(wait_for_stop_signal(owned)),
         Err(error) => tracing::error!(%error, "signals cannot be received; stopping"),

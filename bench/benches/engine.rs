@@ -14,26 +14,26 @@ use std::sync::Arc;
 
 const TABLE: TableId = TableId { database: 5, relation: 16_384 };
 /// The number of index entries, enough for a B-tree of three levels.
-const ENTRIES: u64 = 100_000;
+const INDEX_ENTRY_COUNT: u64 = 100_000;
 
 fn main() {
     divan::main();
 }
 
-struct Table {
+struct BenchTable {
     engine: Arc<Engine>,
     heap: Arc<Heap>,
     backend: Arc<Backend>,
 }
 
-fn table() -> Table {
+fn create_table() -> BenchTable {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     let heap = engine.create_heap(RelNode(20_000), TABLE, Xid::INVALID).expect("a table");
     let backend = engine.txns().connect(1);
-    Table { engine, heap, backend }
+    BenchTable { engine, heap, backend }
 }
 
-fn row(id: i64, amount: i64) -> Vec<u8> {
+fn encode_row(id: i64, amount: i64) -> Vec<u8> {
     let desc = TupleDesc::new(vec![
         Attribute::new("id", types::INT8),
         Attribute::new("amount", types::INT8),
@@ -50,9 +50,9 @@ fn row(id: i64, amount: i64) -> Vec<u8> {
 }
 
 /// Inserts and commits one row, and returns its TID.
-fn insert_committed_row(table: &Table) -> Tid {
+fn insert_committed_row(table: &BenchTable) -> Tid {
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
-    let tid = table.heap.insert(&txn, &mut row(1, 0), InsertOptions::default()).expect("inserted");
+    let tid = table.heap.insert(&txn, &mut encode_row(1, 0), InsertOptions::default()).expect("inserted");
     txn.commit().expect("committed");
     tid
 }
@@ -60,14 +60,14 @@ fn insert_committed_row(table: &Table) -> Tid {
 /// Measures an MTR that latches one page, changes eight bytes and appends the log record.
 #[divan::bench]
 fn mtr(bencher: Bencher<'_, '_>) {
-    let table = table();
+    let table = create_table();
     let space = table.engine.pool();
     let id = PageId::new(1 << 20);
     let pin = space.pin(id).expect("a page");
     let mut make = space.begin_mtr(1, 256).expect("log space");
     let page = make.latch(&pin);
     make.change(page, &Op::Initialise { kind: kinds::HEAP, special: &[] });
-    make.change(page, &Op::InsertItem { slot: 0, bytes: &[0; 64], shift: false });
+    make.change(page, &Op::InsertItem { slot: 0, bytes: &[0; 64], shifts_slots: false });
     make.commit();
     let mut count = 0u64;
     bencher.bench_local(|| {
@@ -85,15 +85,15 @@ fn key(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
 
-fn tid_for(number: u64) -> Tid {
+fn tid_for_number(number: u64) -> Tid {
     Tid::new((number / 100) as u32, (number % 100) as u16 + 1)
 }
 
-fn index() -> (Arc<Engine>, Arc<BTree>) {
+fn create_index() -> (Arc<Engine>, Arc<BTree>) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     let tree = engine.create_btree(RelNode(30_000), Xid::INVALID).expect("an index");
-    for number in 0..ENTRIES {
-        tree.insert(&key(number * 2), tid_for(number), b"").expect("inserted");
+    for number in 0..INDEX_ENTRY_COUNT {
+        tree.insert(&key(number * 2), tid_for_number(number), b"").expect("inserted");
     }
     (engine, tree)
 }
@@ -106,10 +106,10 @@ fn next_random(number: &mut u64) -> u64 {
 
 #[divan::bench]
 fn btree_search(bencher: Bencher<'_, '_>) {
-    let (_engine, tree) = index();
+    let (_engine, tree) = create_index();
     let mut number = 1;
     bencher.bench_local(|| {
-        let wanted = key(next_random(&mut number) % ENTRIES * 2);
+        let wanted = key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2);
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(&wanted));
         scan.next(Direction::Forward).expect("read").expect("the key is there").tid
     });
@@ -117,24 +117,27 @@ fn btree_search(bencher: Bencher<'_, '_>) {
 
 #[divan::bench(sample_count = 50, sample_size = 500)]
 fn btree_insert(bencher: Bencher<'_, '_>) {
-    let (_engine, tree) = index();
+    let (_engine, tree) = create_index();
     let (mut number, mut count) = (1, 0);
     bencher.bench_local(|| {
         count += 1;
         // The key falls between two existing keys. The TIDs differ, so that no entry is inserted twice.
-        let between = key(next_random(&mut number) % ENTRIES * 2 + 1);
-        tree.insert(&between, tid_for(ENTRIES + count), b"").expect("inserted");
+        let between = key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2 + 1);
+        tree.insert(&between, tid_for_number(INDEX_ENTRY_COUNT + count), b"").expect("inserted");
     });
 }
 
 /// Measures a transaction that does one HOT update, including its commit record.
 #[divan::bench(sample_count = 50, sample_size = 200)]
 fn heap_update(bencher: Bencher<'_, '_>) {
-    let table = table();
+    let table = create_table();
     let mut tid = insert_committed_row(&table);
-    let options =
-        UpdateOptions { key_changed: false, indexed_changed: false, insert: InsertOptions::default() };
-    let mut bytes = row(1, 1);
+    let options = UpdateOptions {
+        key_changed: false,
+        indexed_column_changed: false,
+        insert_options: InsertOptions::default(),
+    };
+    let mut bytes = encode_row(1, 1);
     bencher.bench_local(|| {
         let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
         let updated = table.heap.update(&txn, tid, &mut bytes, options, LockWait::Block).expect("updated");
@@ -147,7 +150,7 @@ fn heap_update(bencher: Bencher<'_, '_>) {
 /// Measures fetching the row that an index entry points to: pinning the page, checking visibility and copying the row.
 #[divan::bench]
 fn heap_fetch(bencher: Bencher<'_, '_>) {
-    let table = table();
+    let table = create_table();
     let tid = insert_committed_row(&table);
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let snapshot = txn.statement_snapshot().expect("a snapshot");
@@ -158,7 +161,7 @@ fn heap_fetch(bencher: Bencher<'_, '_>) {
 /// Measures the visibility check for a row version of a committed transaction whose commit status is not cached yet.
 #[divan::bench]
 fn visibility(bencher: Bencher<'_, '_>) {
-    let table = table();
+    let table = create_table();
     let maker = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let xmin = maker.xid().expect("a number");
     maker.commit().expect("committed");

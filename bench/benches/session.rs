@@ -8,7 +8,9 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, PlainEnv, Settings as Formats, types};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
-use redoubt_session::{Client, CopyData, Durability, Format, Instance, OutputColumn, Session, SessionStart};
+use redoubt_session::{
+    Client, CopyReadResult, Durability, Format, Instance, OutputColumn, Session, SessionStart,
+};
 use redoubt_wire::{CopyDataSource, Output, ResponseSink};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -41,18 +43,18 @@ impl ResponseSink for NullClient {
 }
 
 impl CopyDataSource for NullClient {
-    fn receive(&mut self, _data: &mut Vec<u8>, _: Option<std::time::Duration>) -> PgResult<CopyData> {
-        Ok(CopyData::Done)
+    fn receive(&mut self, _data: &mut Vec<u8>, _: Option<std::time::Duration>) -> PgResult<CopyReadResult> {
+        Ok(CopyReadResult::Done)
     }
 }
 
 /// Starts a session on a database that has a table of 1,000 accounts.
-fn session(client: &mut Output<NullClient, NullClient>) -> (Arc<Instance>, Session) {
+fn start_session(client: &mut Output<NullClient, NullClient>) -> (Arc<Instance>, Session) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     redoubt_catalog::bootstrap(&engine).expect("catalogs");
     let mut settings = Settings::default();
     settings
-        .set_base("autovacuum", "off", redoubt_session::settings::Source::CommandLine)
+        .set_base_value("autovacuum", "off", redoubt_session::settings::SettingSource::CommandLine)
         .expect("a known setting");
     let instance = Instance::new(engine, Catalog::new(), settings, Box::new(InstantDurability));
     let parameters = ["user", "database"].map(|name| (name.to_string(), "postgres".to_string())).to_vec();
@@ -78,7 +80,7 @@ fn run(session: &mut Session, client: &mut Output<NullClient, NullClient>, state
 
 /// Passes the output to `inspect`, then empties the buffer for reuse, as sending it to a client would.
 fn consume_output(client: &Output<NullClient, NullClient>, inspect: impl FnOnce(&[u8])) {
-    let (mut buffer, drain) = client.take(1).expect("an answer");
+    let (mut buffer, drain) = client.take_for_write(1).expect("an answer");
     inspect(&buffer);
     buffer.clear();
     client.finish_write(buffer, drain);
@@ -89,7 +91,7 @@ fn consume_output(client: &Output<NullClient, NullClient>, inspect: impl FnOnce(
 #[divan::bench]
 fn statement_cache_hit(bencher: Bencher<'_, '_>) {
     let mut client = Output::new(NullClient, NullClient);
-    let (_instance, mut session) = session(&mut client);
+    let (_instance, mut session) = start_session(&mut client);
     let statements: Vec<String> =
         (1..=1000).map(|aid| format!("SELECT abalance FROM accounts WHERE aid = {aid};")).collect();
     let mut at = 0;
@@ -103,7 +105,7 @@ fn statement_cache_hit(bencher: Bencher<'_, '_>) {
 #[divan::bench]
 fn statement_cache_miss(bencher: Bencher<'_, '_>) {
     let mut client = Output::new(NullClient, NullClient);
-    let (_instance, mut session) = session(&mut client);
+    let (_instance, mut session) = start_session(&mut client);
     let mut at = 0u64;
     bencher.bench_local(|| {
         at += 1;
@@ -126,7 +128,7 @@ fn data_row_encode(bencher: Bencher<'_, '_>) {
     let column = |name: &str, type_oid, type_length| OutputColumn {
         name: name.into(),
         table_oid: 16_384,
-        attribute: 1,
+        attribute_number: 1,
         type_oid,
         type_length,
         typmod: -1,

@@ -20,7 +20,7 @@ fn main() {
     divan::main();
 }
 
-fn header(lsn: u64, page: PageId) -> RecordHeader {
+fn record_header(lsn: u64, page: PageId) -> RecordHeader {
     RecordHeader {
         lsn: Lsn::new(lsn),
         page_id: page,
@@ -35,16 +35,16 @@ fn header(lsn: u64, page: PageId) -> RecordHeader {
 fn encoded(lsn: u64, page: PageId, ops: &[Op<'_>]) -> Vec<u8> {
     let (mut buffer, mut out) = (OpsBuf::new(), Vec::new());
     ops.iter().for_each(|op| buffer.push(op));
-    encode_record(&header(lsn, page), buffer.as_bytes(), &mut out);
+    encode_record(&record_header(lsn, page), buffer.as_bytes(), &mut out);
     out
 }
 
 /// Returns a heap page with 60 rows of 100 bytes.
 fn heap_page() -> Page {
-    let mut page = Page::absent(PageId::new(7));
+    let mut page = Page::never_written(PageId::new(7));
     let row = [7; 100];
     let mut ops = vec![Op::Initialise { kind: PageKind::new(1), special: &[] }];
-    ops.extend((0..60).map(|slot| Op::InsertItem { slot, bytes: &row, shift: false }));
+    ops.extend((0..60).map(|slot| Op::InsertItem { slot, bytes: &row, shifts_slots: false }));
     let record = encoded(1, page.page_id(), &ops);
     apply(&mut page, &decode(&record)).expect("a good record");
     page
@@ -73,7 +73,7 @@ fn apply_hot_update(bencher: Bencher<'_, '_>) {
     let row = [8; 100];
     let ops = [
         Op::PatchBytes { target: PatchTarget::Slot(30), offset: 4, bytes: &[1; 12] },
-        Op::InsertItem { slot: 60, bytes: &row, shift: false },
+        Op::InsertItem { slot: 60, bytes: &row, shifts_slots: false },
     ];
     let record = encoded(2, page.page_id(), &ops);
     bencher.with_inputs(|| page.clone()).bench_refs(|page| apply(page, &decode(&record)).expect("applied"));
@@ -84,12 +84,12 @@ fn address(segment: u64) -> Address {
 }
 
 /// Returns a writer with one protection group whose six segments are connected and empty.
-fn writer() -> WriterCore {
+fn connected_writer() -> WriterCore {
     let member = |segment: u64| Member {
         segment: SegmentId::new(segment),
         node: NodeId::new(segment as u16),
         zone: Zone::new((segment % 3) as u8),
-        join_point: Lsn::ZERO,
+        join_lsn: Lsn::ZERO,
     };
     let members = (1..=6).map(member).collect();
     let membership = Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members");
@@ -99,8 +99,8 @@ fn writer() -> WriterCore {
         history: Arc::new(TruncationHistory::new(EPOCH)),
         vdl: Lsn::ZERO,
         read_floor: Lsn::ZERO,
-        groups: vec![GroupStart { membership: Arc::new(membership), tail: Lsn::ZERO }],
-        allocation_limit: LSN_ALLOCATION_LIMIT,
+        groups: vec![GroupStart { membership: Arc::new(membership), tail_lsn: Lsn::ZERO }],
+        lsn_allocation_limit: LSN_ALLOCATION_LIMIT,
         max_unacked_bytes: MIN_UNACKED_BYTES,
         max_straggler_bytes: 1 << 20,
     });
@@ -114,12 +114,12 @@ fn writer() -> WriterCore {
             history_epoch: EPOCH,
             membership_epoch: MembershipEpoch::new(1),
             scl: Lsn::ZERO,
-            highest_received: Lsn::ZERO,
+            highest_received_lsn: Lsn::ZERO,
             persisted_vdl: Lsn::ZERO,
-            coalesced: Lsn::ZERO,
+            coalesced_lsn: Lsn::ZERO,
             read_floor: Lsn::ZERO,
-            joined: true,
-            clean: true,
+            has_joined: true,
+            is_undamaged: true,
         }));
     }
     core
@@ -129,7 +129,7 @@ fn writer() -> WriterCore {
 /// acknowledgements, the fourth of which advances the VDL.
 #[divan::bench]
 fn quorum_step(bencher: Bencher<'_, '_>) {
-    let mut core = writer();
+    let mut core = connected_writer();
     let mut ops = OpsBuf::new();
     ops.push(&Op::PatchBytes { target: PatchTarget::Slot(1), offset: 0, bytes: &[7; 100] });
     bencher.bench_local(move || {

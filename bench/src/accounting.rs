@@ -17,21 +17,21 @@ pub struct ResourceUsage {
 
 /// The fields of `/proc/pid/stat` that the benchmark uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stat {
-    parent: u32,
-    ticks: u64,
+struct ProcessStat {
+    parent_pid: u32,
+    cpu_ticks: u64,
 }
 
 /// Parses one line of `/proc/pid/stat`. The process name, in parentheses, may contain any character.
-fn parse_stat(line: &str) -> Option<Stat> {
+fn parse_stat(line: &str) -> Option<ProcessStat> {
     let fields: Vec<&str> = line[line.rfind(')')? + 1..].split_ascii_whitespace().collect();
     let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
     // The sum of utime, stime, cutime and cstime.
-    let ticks = (11..=14).map(number).sum::<Option<u64>>()?;
-    Some(Stat { parent: u32::try_from(number(1)?).ok()?, ticks })
+    let cpu_ticks = (11..=14).map(number).sum::<Option<u64>>()?;
+    Some(ProcessStat { parent_pid: u32::try_from(number(1)?).ok()?, cpu_ticks })
 }
 
-fn all_stats() -> HashMap<u32, Stat> {
+fn all_stats() -> HashMap<u32, ProcessStat> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.filter_map(|pid| Some((pid, parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?)))
@@ -40,15 +40,15 @@ fn all_stats() -> HashMap<u32, Stat> {
 
 /// Returns the IDs of a process and all its descendants.
 pub fn process_tree(root: u32) -> Vec<u32> {
-    process_tree_in(&all_stats(), root)
+    process_tree_from_stats(&all_stats(), root)
 }
 
-fn process_tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
+fn process_tree_from_stats(stats: &HashMap<u32, ProcessStat>, root: u32) -> Vec<u32> {
     let mut all = vec![root];
     let mut next = 0;
     while next < all.len() {
         let parent = all[next];
-        all.extend(stats.iter().filter(|(_, stat)| stat.parent == parent).map(|(pid, _)| *pid));
+        all.extend(stats.iter().filter(|(_, stat)| stat.parent_pid == parent).map(|(pid, _)| *pid));
         next += 1;
     }
     all
@@ -58,11 +58,11 @@ fn process_tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
 pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
     let stats = all_stats();
     let mut used = ResourceUsage::default();
-    for pid in roots.iter().flat_map(|root| process_tree_in(&stats, *root)) {
-        let ticks = stats.get(&pid).map_or(0, |stat| stat.ticks);
+    for pid in roots.iter().flat_map(|root| process_tree_from_stats(&stats, *root)) {
+        let ticks = stats.get(&pid).map_or(0, |stat| stat.cpu_ticks);
         used.cpu_us += ticks * 1_000_000 / TICKS_PER_SECOND;
         let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-        used.written_bytes += field(&io, "write_bytes:").unwrap_or(0);
+        used.written_bytes += parse_field(&io, "write_bytes:").unwrap_or(0);
     }
     used
 }
@@ -72,10 +72,10 @@ pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
 pub fn memory_kb(roots: &[u32]) -> u64 {
     let stats = all_stats();
     let (mut own, mut shared) = (0, 0);
-    for pid in roots.iter().flat_map(|root| process_tree_in(&stats, *root)) {
+    for pid in roots.iter().flat_map(|root| process_tree_from_stats(&stats, *root)) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        own += field(&status, "RssAnon:").unwrap_or(0);
-        shared = shared.max(field(&status, "RssShmem:").unwrap_or(0));
+        own += parse_field(&status, "RssAnon:").unwrap_or(0);
+        shared = shared.max(parse_field(&status, "RssShmem:").unwrap_or(0));
     }
     own + shared
 }
@@ -84,11 +84,11 @@ pub fn memory_kb(roots: &[u32]) -> u64 {
 /// as well as among servers.
 pub fn loopback_bytes() -> u64 {
     let text = fs::read_to_string("/proc/net/dev").unwrap_or_default();
-    text.lines().find_map(|line| field(line.trim_start(), "lo:")).unwrap_or(0)
+    text.lines().find_map(|line| parse_field(line.trim_start(), "lo:")).unwrap_or(0)
 }
 
 /// Returns the number that follows `name` at the start of a line.
-fn field(text: &str, name: &str) -> Option<u64> {
+fn parse_field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next()?.parse().ok())
 }
 
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn parses_stat_lines() {
         let check = |line: &str, expect: Option<(u32, u64)>| {
-            assert_eq!(parse_stat(line).map(|stat| (stat.parent, stat.ticks)), expect, "{line}");
+            assert_eq!(parse_stat(line).map(|stat| (stat.parent_pid, stat.cpu_ticks)), expect, "{line}");
         };
         check("7 (a) S 3 7 7 0 -1 0 0 0 0 0 10 20 30 40 20 0", Some((3, 100)));
         check("7 (a) b) c) S 3 7 7 0 -1 0 0 0 0 0 1 2 3 4 20 0", Some((3, 10)));
@@ -109,14 +109,14 @@ mod tests {
 
     #[test]
     fn finds_process_trees_and_parses_fields() {
-        let stat = |parent| Stat { parent, ticks: 0 };
+        let stat = |parent_pid| ProcessStat { parent_pid, cpu_ticks: 0 };
         let stats = HashMap::from([(2, stat(1)), (3, stat(2)), (4, stat(2)), (5, stat(4)), (6, stat(1))]);
-        let mut found = process_tree_in(&stats, 2);
+        let mut found = process_tree_from_stats(&stats, 2);
         found.sort_unstable();
         assert_eq!(found, [2, 3, 4, 5]);
-        assert_eq!(field("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));
-        assert_eq!(field("RssAnon:\t  12 kB\n", "RssAnon:"), Some(12));
-        assert_eq!(field("nothing\n", "RssAnon:"), None);
+        assert_eq!(parse_field("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));
+        assert_eq!(parse_field("RssAnon:\t  12 kB\n", "RssAnon:"), Some(12));
+        assert_eq!(parse_field("nothing\n", "RssAnon:"), None);
         // The test's own process must use some memory.
         assert!(memory_kb(&[std::process::id()]) > 0);
     }

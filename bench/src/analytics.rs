@@ -1,6 +1,6 @@
 //! Times analytic queries on each server under test and checks their results against PostgreSQL's.
 
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::results::Results;
 use redoubt_conformance::{Suite, members};
 use serde::{Deserialize, Serialize};
@@ -19,9 +19,9 @@ const ROUNDS: u32 = 3;
 /// core may be slower than another for seconds at a time.
 const READER_ROUNDS: u32 = 7;
 /// The names of the runs in which each query is divided among one, two or three readers.
-const READER_PASSES: [&str; 3] = ["one reader", "two readers", "three readers"];
+const READER_PASS_NAMES: [&str; 3] = ["one reader", "two readers", "three readers"];
 
-type Generator = dyn Fn(&Path) -> std::io::Result<()>;
+type DataGenerator = dyn Fn(&Path) -> std::io::Result<()>;
 
 /// An analytic benchmark: its tables and its queries.
 pub struct Workload {
@@ -34,7 +34,7 @@ pub struct Workload {
     /// The SQL that creates the indexes after the data is loaded.
     pub indexes: String,
     /// Writes the CSV files into a directory.
-    pub generate: Box<Generator>,
+    pub generate: Box<DataGenerator>,
     /// The queries to time.
     pub queries: Vec<Query>,
     /// A pgbench script that runs 500 times per second while the queries are timed for the last time. It must not
@@ -51,7 +51,7 @@ pub struct Query {
     pub text: String,
     /// A check query, for when ties make the returned rows nondeterministic. The row count and the result of the check
     /// query are then compared instead of the rows.
-    pub check: Option<String>,
+    pub check_sql: Option<String>,
 }
 
 /// The outcome of running one query on one server.
@@ -78,16 +78,17 @@ pub struct QueryOutcome {
 /// too.
 pub fn run(
     suite: &Suite,
-    peers: &mut [Peer],
+    peers: &mut [TestedServer],
     workload: &Workload,
     with_readers: bool,
     results: &mut Results,
 ) -> Result<(), String> {
-    let takes_part =
-        |peer: &Peer| !workload.is_large || matches!(peer.name, PeerName::PgSingle | PeerName::Embedded);
-    let all: Vec<&Peer> = peers.iter().filter(|peer| takes_part(peer)).collect();
+    let takes_part = |peer: &TestedServer| {
+        !workload.is_large || matches!(peer.name, ServerKind::PgSingle | ServerKind::Embedded)
+    };
+    let all: Vec<&TestedServer> = peers.iter().filter(|peer| takes_part(peer)).collect();
     let Some(first) = all.first() else { return Ok(()) };
-    let has_postgres = first.name == PeerName::PgSingle;
+    let has_postgres = first.name == ServerKind::PgSingle;
     if !has_postgres {
         results.record_skipped("comparing answers with pg-single's, which does not take part")?;
     }
@@ -111,7 +112,7 @@ pub fn run(
             passes.run_pass(peer, Some("restarted"), 1);
             passes.run_pass_with_writes(peer, &workload.write_script, &dir)?;
         } else {
-            passes.run_pass(peer, Some(NO_WORKERS), 1);
+            passes.run_pass(peer, Some(NO_WORKERS_PASS_NAME), 1);
         }
     }
     if with_readers {
@@ -131,7 +132,7 @@ pub fn run(
 
 /// The name of the run on PostgreSQL without parallel workers. That run is comparable to Redoubt's row executor, which
 /// uses one core.
-pub const NO_WORKERS: &str = "no workers";
+pub const NO_WORKERS_PASS_NAME: &str = "no workers";
 
 /// Runs all queries of a workload, in one pass per server and executor, and collects their outcomes.
 struct PassRunner<'a> {
@@ -143,13 +144,13 @@ struct PassRunner<'a> {
 }
 
 impl PassRunner<'_> {
-    fn run_pass(&mut self, peer: &Peer, kind: Option<&str>, rounds: u32) {
+    fn run_pass(&mut self, peer: &TestedServer, kind: Option<&str>, rounds: u32) {
         self.run_passes_interleaved(peer, &[kind], rounds);
     }
 
     /// Runs all queries under several configurations, alternating between them for each query so that all see the same
     /// machine conditions.
-    fn run_passes_interleaved(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
+    fn run_passes_interleaved(&mut self, peer: &TestedServer, kinds: &[Option<&str>], rounds: u32) {
         let names: Vec<_> = kinds.iter().flatten().copied().collect();
         eprintln!("{}: {} {}", self.workload.name, peer.name, names.join(", "));
         for query in 1..=self.workload.queries.len() as u32 {
@@ -180,23 +181,23 @@ impl PassRunner<'_> {
     /// Runs all queries on a separate cluster, divided among one, two and three readers. Each reader is pinned to its
     /// own core if there are enough cores.
     fn run_reader_passes(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
-        let settings = [format!("--readers={}", READER_PASSES.len()), "redoubt.metrics_address=".into()];
-        let peer = Peer::start(PeerName::Processes, self.suite, home, &settings)?;
+        let settings = [format!("--readers={}", READER_PASS_NAMES.len()), "redoubt.metrics_address=".into()];
+        let peer = TestedServer::start(ServerKind::MultiProcess, self.suite, home, &settings)?;
         load(self.suite, &peer, self.workload, dir)?;
-        peer.sql(self.suite, "SET synchronous_commit = remote_apply; CREATE TABLE loaded ()")?;
+        peer.run_sql(self.suite, "SET synchronous_commit = remote_apply; CREATE TABLE loaded ()")?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        for at in 0..READER_PASSES.len() {
-            let pid = members::pid(&home.join("data"), &format!("instance-{}", at + 2));
-            output_of(Command::new("taskset").args(["-apc", &(at % cores).to_string(), &pid]))?;
+        for at in 0..READER_PASS_NAMES.len() {
+            let pid = members::member_pid(&home.join("data"), &format!("instance-{}", at + 2));
+            command_output(Command::new("taskset").args(["-apc", &(at % cores).to_string(), &pid]))?;
         }
-        self.run_passes_interleaved(&peer, &READER_PASSES.map(Some), READER_ROUNDS);
+        self.run_passes_interleaved(&peer, &READER_PASS_NAMES.map(Some), READER_ROUNDS);
         drop(peer);
         std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
     }
 
-    fn run_pass_with_writes(&mut self, peer: &Peer, script: &str, dir: &Path) -> Result<(), String> {
+    fn run_pass_with_writes(&mut self, peer: &TestedServer, script: &str, dir: &Path) -> Result<(), String> {
         std::fs::write(dir.join("writes.sql"), script).map_err(|error| error.to_string())?;
-        let mut pgbench = self.suite.program("pgbench");
+        let mut pgbench = self.suite.program_command("pgbench");
         pgbench.args([
             "-n",
             "-c4",
@@ -221,30 +222,30 @@ impl PassRunner<'_> {
     }
 
     /// Runs a query once, records the time that psql reports, and checks the result.
-    fn run_query(&mut self, peer: &Peer, outcome: &mut QueryOutcome) -> Result<(), String> {
+    fn run_query(&mut self, peer: &TestedServer, outcome: &mut QueryOutcome) -> Result<(), String> {
         let mut settings = format!("SET statement_timeout = '{TIMEOUT_SECONDS}s'; ");
         if let Some(executor @ ("row" | "datafusion")) = outcome.executor.as_deref() {
             settings.push_str(&format!("SET redoubt.executor = '{executor}'"));
         }
-        if outcome.executor.as_deref() == Some(NO_WORKERS) {
+        if outcome.executor.as_deref() == Some(NO_WORKERS_PASS_NAME) {
             settings.push_str("SET max_parallel_workers_per_gather = 0");
         }
-        let readers = READER_PASSES.iter().position(|kind| outcome.executor.as_deref() == Some(kind));
+        let readers = READER_PASS_NAMES.iter().position(|kind| outcome.executor.as_deref() == Some(kind));
         settings.extend(readers.map(|at| format!("SET redoubt.max_readers_per_query = {}", at + 1)));
-        let (mut psql, Query { text, check }) =
-            (self.suite.program("psql"), &self.workload.queries[outcome.query as usize - 1]);
+        let (mut psql, Query { text, check_sql }) =
+            (self.suite.program_command("psql"), &self.workload.queries[outcome.query as usize - 1]);
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", &settings, "-c", "\\timing", "-c", text])
             .args(peer.psql_arguments())
             // Connect directly to the first reader.
             .args(readers.map(|_| format!("-p{}", peer.port() + 3)));
-        let mut rows: Vec<String> = output_of(&mut psql)?.lines().map(str::to_string).collect();
+        let mut rows: Vec<String> = command_output(&mut psql)?.lines().map(str::to_string).collect();
         let time_ms: Option<f64> = rows.pop().and_then(|line| line.split(' ').nth(1)?.parse().ok());
         outcome.seconds.push(time_ms.ok_or("psql has told no time")? / 1000.0);
-        if let Some(check) = check {
+        if let Some(check) = check_sql {
             if outcome.seconds.len() > 1 || outcome.executor.is_some() {
                 return Ok(());
             }
-            rows = vec![rows.len().to_string(), peer.sql(self.suite, check)?];
+            rows = vec![rows.len().to_string(), peer.run_sql(self.suite, check)?];
         }
         // Rows that tie under ORDER BY may come in any order.
         rows.sort_unstable();
@@ -253,16 +254,19 @@ impl PassRunner<'_> {
     }
 }
 
-fn load(suite: &Suite, peer: &Peer, workload: &Workload, dir: &Path) -> Result<(), String> {
-    peer.sql(suite, &format!("DROP TABLE IF EXISTS {}; {}", workload.tables.join(", "), workload.schema))?;
+fn load(suite: &Suite, peer: &TestedServer, workload: &Workload, dir: &Path) -> Result<(), String> {
+    peer.run_sql(
+        suite,
+        &format!("DROP TABLE IF EXISTS {}; {}", workload.tables.join(", "), workload.schema),
+    )?;
     for table in &workload.tables {
         let (mut psql, copy) =
-            (suite.program("psql"), format!("\\copy {table} FROM {table}.csv (FORMAT csv)"));
-        let time = output_of(
+            (suite.program_command("psql"), format!("\\copy {table} FROM {table}.csv (FORMAT csv)"));
+        let time = command_output(
             psql.args(["-Xq", "-c", "\\timing", "-c", &copy]).args(peer.psql_arguments()).current_dir(dir),
         )?;
         eprintln!("{}: {} has loaded {table}. {time}", workload.name, peer.name);
     }
-    peer.sql(suite, &workload.indexes)?;
-    peer.sql(suite, "VACUUM ANALYZE").map(drop)
+    peer.run_sql(suite, &workload.indexes)?;
+    peer.run_sql(suite, "VACUUM ANALYZE").map(drop)
 }

@@ -3,7 +3,7 @@
 
 use sysinfo::System;
 
-const PIECE_BYTES: usize = 16 << 20;
+const ALLOCATION_BYTES: usize = 16 << 20;
 
 /// Keeps memory allocated until it is dropped.
 pub struct MemoryBalloon {
@@ -12,7 +12,7 @@ pub struct MemoryBalloon {
 
 impl MemoryBalloon {
     /// Allocates all available memory except `left_bytes`, which remains for processes started afterwards.
-    pub fn allocate_all_but(left_bytes: u64) -> Result<MemoryBalloon, String> {
+    pub fn allocate_leaving_bytes(left_bytes: u64) -> Result<MemoryBalloon, String> {
         let mut system = System::new().map_err(|error| format!("the machine's memory: {error:?}"))?;
         system.refresh_memory();
         if system.total_swap() > 0 {
@@ -25,7 +25,7 @@ impl MemoryBalloon {
             .checked_sub(left_bytes)
             .ok_or_else(|| format!("this scale needs {} MB of memory", left_bytes / 1_000_000))?;
         // Fill with ones, because zeroed pages would not be backed by physical memory.
-        let pieces = (0..surplus_bytes as usize / PIECE_BYTES).map(|_| vec![1; PIECE_BYTES]);
+        let pieces = (0..surplus_bytes as usize / ALLOCATION_BYTES).map(|_| vec![1; ALLOCATION_BYTES]);
         Ok(MemoryBalloon { _pieces: std::hint::black_box(pieces.collect()) })
     }
 }

@@ -27,26 +27,26 @@ pub const SCRIPTED_LOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
 pub const HIGH_CLIENT_COUNT: u32 = 5000;
 
 /// The benchmark cases that `--only headline` selects, over which the geometric mean is taken.
-pub const HEADLINE_CELLS: [Cell; 8] = [
-    Cell::prepared(Load::Tpcb, 1),
-    Cell::prepared(Load::Tpcb, 8),
-    Cell::prepared(Load::Tpcb, 64),
-    Cell::prepared(Load::Tpcb, 500),
-    Cell::prepared(Load::Select, 8),
-    Cell::prepared(Load::Sysbench("oltp_read_only"), 8),
-    Cell::prepared(Load::Sysbench("oltp_read_write"), 8),
-    Cell::prepared(Load::Sysbench("oltp_write_only"), 64),
+pub const HEADLINE_CELLS: [BenchmarkCase; 8] = [
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 1),
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 8),
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 64),
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 500),
+    BenchmarkCase::with_prepared_protocol(Load::Select, 8),
+    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_read_only"), 8),
+    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_read_write"), 8),
+    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_write_only"), 64),
 ];
 
 /// The benchmark cases that `--only contended` selects. TPC-B with 64 clients is the baseline for the case with
 /// `HIGH_CLIENT_COUNT` clients.
-const CONTENDED_CELLS: [Cell; 6] = [
-    Cell::prepared(Load::Scripted("tpcc"), 8),
-    Cell::prepared(Load::Scripted("queue"), 8),
-    Cell::prepared(Load::Scripted("hot-row"), 8),
-    Cell::prepared(Load::Scripted("hot-row"), 64),
-    Cell::prepared(Load::Tpcb, 64),
-    Cell::prepared(Load::Tpcb, HIGH_CLIENT_COUNT),
+const CONTENDED_CELLS: [BenchmarkCase; 6] = [
+    BenchmarkCase::with_prepared_protocol(Load::Scripted("tpcc"), 8),
+    BenchmarkCase::with_prepared_protocol(Load::Scripted("queue"), 8),
+    BenchmarkCase::with_prepared_protocol(Load::Scripted("hot-row"), 8),
+    BenchmarkCase::with_prepared_protocol(Load::Scripted("hot-row"), 64),
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 64),
+    BenchmarkCase::with_prepared_protocol(Load::Tpcb, HIGH_CLIENT_COUNT),
 ];
 
 /// A workload: built into pgbench, provided by sysbench, or defined in `bench/loads`.
@@ -110,7 +110,7 @@ impl Protocol {
 
 /// One cell of the benchmark matrix: a load, a protocol and a number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub struct BenchmarkCase {
     /// The load that the clients run.
     pub load: Load,
     /// The query protocol that the clients use.
@@ -118,25 +118,25 @@ pub struct Cell {
     /// The number of active clients.
     pub clients: u32,
     /// The number of additional idle sessions.
-    pub idle: u32,
+    pub idle_sessions: u32,
 }
 
-impl Cell {
-    const fn prepared(load: Load, clients: u32) -> Cell {
-        Cell { load, protocol: Protocol::Prepared, clients, idle: 0 }
+impl BenchmarkCase {
+    const fn with_prepared_protocol(load: Load, clients: u32) -> BenchmarkCase {
+        BenchmarkCase { load, protocol: Protocol::Prepared, clients, idle_sessions: 0 }
     }
 }
 
-impl fmt::Display for Cell {
+impl fmt::Display for BenchmarkCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}", self.load.as_str(), self.protocol.as_str(), self.clients)?;
-        if self.idle > 0 { write!(f, "+{}idle", self.idle) } else { Ok(()) }
+        if self.idle_sessions > 0 { write!(f, "+{}idle", self.idle_sessions) } else { Ok(()) }
     }
 }
 
 /// The parameters of a benchmark run: duration, rounds and data size.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct BenchmarkPlan {
     /// The duration of one round of one benchmark case on one server.
     pub seconds: u32,
     /// The number of rounds.
@@ -147,33 +147,33 @@ pub struct Plan {
     pub kill_after_seconds: Vec<u32>,
     /// The number of clients in the load that runs when a server is killed.
     pub kill_test_clients: u32,
-    quick: bool,
+    is_quick: bool,
 }
 
-impl Plan {
+impl BenchmarkPlan {
     /// Returns the full or the quick plan, with overrides from the command line.
     pub fn new(
-        quick: bool,
+        is_quick: bool,
         seconds: Option<u32>,
         rounds: Option<u32>,
         scale: Option<u32>,
         kill_after_seconds: &[u32],
-    ) -> Plan {
-        let (default_seconds, default_rounds, default_scale) = if quick { (2, 2, 5) } else { (2, 3, 20) };
-        Plan {
+    ) -> BenchmarkPlan {
+        let (default_seconds, default_rounds, default_scale) = if is_quick { (2, 2, 5) } else { (2, 3, 20) };
+        BenchmarkPlan {
             seconds: seconds.unwrap_or(default_seconds),
             rounds: rounds.unwrap_or(default_rounds),
             scale: scale.unwrap_or(default_scale),
             kill_after_seconds: kill_after_seconds.to_vec(),
             kill_test_clients: 8,
-            quick,
+            is_quick,
         }
     }
 
     /// Returns the benchmark cases to run: those whose names contain one of the words in `only`, or all if there are no
     /// such words. Words that name servers are ignored.
-    pub fn cells(&self, only: &[String]) -> Vec<Cell> {
-        let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.quick {
+    pub fn cells(&self, only: &[String]) -> Vec<BenchmarkCase> {
+        let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.is_quick {
             (&[Load::Tpcb, Load::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])
         } else {
             (
@@ -183,32 +183,42 @@ impl Plan {
             )
         };
         let words: Vec<&String> =
-            only.iter().filter(|word| crate::peer::PeerName::by_name(word).is_none()).collect();
+            only.iter().filter(|word| crate::peer::ServerKind::by_name(word).is_none()).collect();
         let mut cells = Vec::new();
         for load in loads {
             for protocol in protocols {
                 for clients in clients {
-                    cells.push(Cell { load: *load, protocol: *protocol, clients: *clients, idle: 0 });
+                    cells.push(BenchmarkCase {
+                        load: *load,
+                        protocol: *protocol,
+                        clients: *clients,
+                        idle_sessions: 0,
+                    });
                 }
             }
         }
-        if !self.quick {
+        if !self.is_quick {
             for load in [Load::Tpcb, Load::Select] {
-                cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: IDLE_SESSIONS });
+                cells.push(BenchmarkCase {
+                    load,
+                    protocol: Protocol::Prepared,
+                    clients: 8,
+                    idle_sessions: IDLE_SESSIONS,
+                });
             }
         }
-        let scripts: &[&'static str] = if self.quick { &["oltp_read_write"] } else { &SYSBENCH_LOADS };
+        let scripts: &[&'static str] = if self.is_quick { &["oltp_read_write"] } else { &SYSBENCH_LOADS };
         for script in scripts {
             // sysbench's driver prepares each statement once.
             let load = Load::Sysbench(script);
-            cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: 0 });
+            cells.push(BenchmarkCase { load, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 });
         }
         for cell in HEADLINE_CELLS.into_iter().chain(CONTENDED_CELLS) {
-            if !self.quick && !cells.contains(&cell) {
+            if !self.is_quick && !cells.contains(&cell) {
                 cells.push(cell);
             }
         }
-        let named = |cell: &Cell| {
+        let named = |cell: &BenchmarkCase| {
             let name = format!("{cell}/");
             words.is_empty()
                 || words.iter().any(|word| match word.as_str() {
@@ -235,8 +245,8 @@ mod tests {
     fn selects_cells_by_name() {
         let check = |quick: bool, only: &[&str], expect: &str| {
             let only: Vec<String> = only.iter().map(|word| word.to_string()).collect();
-            let plan = Plan::new(quick, None, None, None, &[]);
-            let cells: Vec<String> = plan.cells(&only).iter().map(Cell::to_string).collect();
+            let plan = BenchmarkPlan::new(quick, None, None, None, &[]);
+            let cells: Vec<String> = plan.cells(&only).iter().map(BenchmarkCase::to_string).collect();
             assert_eq!(cells.join(" "), expect, "{only:?}");
         };
         check(true, &["tpcb/simple"], "tpcb/simple/8 tpcb/simple/32");
@@ -246,8 +256,8 @@ mod tests {
         check(false, &["select/prepared/8+2000idle"], "select/prepared/8+2000idle");
         check(false, &["oltp_delete", "bulk_insert"], "oltp_delete/prepared/8 bulk_insert/prepared/8");
         check(true, &["nothing"], "");
-        assert_eq!(Plan::new(false, None, None, None, &[]).cells(&[]).len(), 55);
-        assert_eq!(Plan::new(false, None, None, None, &[]).cells(&["headline".into()]).len(), 8);
-        assert_eq!(Plan::new(true, None, None, None, &[]).cells(&["pg-single".into()]).len(), 9);
+        assert_eq!(BenchmarkPlan::new(false, None, None, None, &[]).cells(&[]).len(), 55);
+        assert_eq!(BenchmarkPlan::new(false, None, None, None, &[]).cells(&["headline".into()]).len(), 8);
+        assert_eq!(BenchmarkPlan::new(true, None, None, None, &[]).cells(&["pg-single".into()]).len(), 9);
     }
 }

@@ -1,7 +1,7 @@
 //! Draws SVG bar charts. Each benchmark case has one bar per server, with a line from the minimum to the maximum over
 //! all rounds.
 
-use crate::peer::PeerName;
+use crate::peer::ServerKind;
 use crate::results::Results;
 use crate::statistics::Spread;
 use std::fmt::Write;
@@ -11,14 +11,14 @@ const BARS_WIDTH: f64 = 620.0;
 const RIGHT_MARGIN: f64 = 130.0;
 const TOP_MARGIN: f64 = 86.0;
 const BAR_HEIGHT: f64 = 13.0;
-const GAP: f64 = 14.0;
+const GROUP_GAP: f64 = 14.0;
 
 /// A chart's name and its SVG text.
 type NamedChart = (&'static str, String);
 
 /// Draws all charts of a run.
 pub fn draw_all(results: &Results) -> Vec<NamedChart> {
-    let tps = |cell: &str, peer| results.ratio(cell, peer, PeerName::PgSingle, |m| m.tps);
+    let tps = |cell: &str, peer| results.ratio(cell, peer, ServerKind::PgSingle, |m| m.tps);
     let cpu = |cell: &str, peer| results.spread(cell, peer, |m| m.cpu_us_per_transaction);
     let log = |cell: &str, peer| results.spread(cell, peer, |m| m.log_bytes_per_transaction);
     let wire = |cell: &str, peer| results.spread(cell, peer, |m| m.wire_bytes_per_transaction);
@@ -32,12 +32,12 @@ pub fn draw_all(results: &Results) -> Vec<NamedChart> {
     ]
 }
 
-fn colour(peer: PeerName) -> &'static str {
+fn colour(peer: ServerKind) -> &'static str {
     match peer {
-        PeerName::PgSingle => "#8da2b8",
-        PeerName::PgQuorum => "#4f6d8c",
-        PeerName::Embedded => "#2f8f5b",
-        PeerName::Processes => "#c98a1b",
+        ServerKind::PgSingle => "#8da2b8",
+        ServerKind::PgQuorum => "#4f6d8c",
+        ServerKind::Embedded => "#2f8f5b",
+        ServerKind::MultiProcess => "#c98a1b",
     }
 }
 
@@ -46,13 +46,13 @@ fn draw(
     title: &str,
     unit: &str,
     digits: usize,
-    figure: &dyn Fn(&str, PeerName) -> Option<Spread>,
+    figure: &dyn Fn(&str, ServerKind) -> Option<Spread>,
 ) -> String {
-    let rows: Vec<(String, Vec<(PeerName, Spread)>)> = results
-        .cells()
+    let rows: Vec<(String, Vec<(ServerKind, Spread)>)> = results
+        .case_names()
         .into_iter()
         .map(|cell| {
-            let bars = PeerName::ALL.into_iter().filter_map(|peer| Some((peer, figure(&cell, peer)?)));
+            let bars = ServerKind::ALL.into_iter().filter_map(|peer| Some((peer, figure(&cell, peer)?)));
             let bars = bars.collect::<Vec<_>>();
             (cell, bars)
         })
@@ -60,7 +60,7 @@ fn draw(
         .collect();
     let bars = rows.iter().flat_map(|(_, bars)| bars);
     let most = bars.clone().map(|(_, spread)| spread.max).fold(f64::MIN_POSITIVE, f64::max);
-    let height = TOP_MARGIN + bars.count() as f64 * BAR_HEIGHT + rows.len() as f64 * GAP + 20.0;
+    let height = TOP_MARGIN + bars.count() as f64 * BAR_HEIGHT + rows.len() as f64 * GROUP_GAP + 20.0;
     let width = LABELS_WIDTH + BARS_WIDTH + RIGHT_MARGIN;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
@@ -85,7 +85,7 @@ fn draw(
             draw_bar(&mut out, y, *peer, spread, most, &format!("{:.digits$} {unit}", spread.median));
             y += BAR_HEIGHT;
         }
-        y += GAP;
+        y += GROUP_GAP;
     }
     out.push_str("</svg>\n");
     out
@@ -93,7 +93,7 @@ fn draw(
 
 fn draw_legend(out: &mut String) {
     let mut x = LABELS_WIDTH;
-    for peer in PeerName::ALL {
+    for peer in ServerKind::ALL {
         // Writing to a String cannot fail, here and below.
         let _written =
             writeln!(out, "<rect x=\"{x}\" y=\"62\" width=\"10\" height=\"10\" fill=\"{}\"/>", colour(peer));
@@ -102,7 +102,7 @@ fn draw_legend(out: &mut String) {
     }
 }
 
-fn draw_bar(out: &mut String, y: f64, peer: PeerName, spread: &Spread, most: f64, label: &str) {
+fn draw_bar(out: &mut String, y: f64, peer: ServerKind, spread: &Spread, most: f64, label: &str) {
     let at = |value: f64| LABELS_WIDTH + BARS_WIDTH * value / most;
     let (width, middle) = (at(spread.median) - LABELS_WIDTH, y + BAR_HEIGHT / 2.0 - 1.0);
     let _written = writeln!(

@@ -8,10 +8,10 @@ use crate::analytics::{Query, Workload};
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
-const ROWS: u64 = 1_000_000;
+const ROW_COUNT: u64 = 1_000_000;
 /// The pgbench script of the updates that run concurrently with the queries. The table has no index, so they find rows
 /// by `ctid`.
-const WRITES: &str = "\\set block random(0, 39999)
+const WRITE_SCRIPT: &str = "\\set block random(0, 39999)
 \\set line random(1, 16)
 UPDATE hits SET JavaEnable = JavaEnable WHERE ctid = format('(%s,%s)', :block::int, :line::int)::tid;";
 
@@ -22,21 +22,21 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
         std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))
     };
     let schema = read("create.sql")?;
-    let columns = columns(&schema);
+    let columns = parse_columns(&schema);
     Ok(Workload {
         name: "ClickBench".into(),
         schema,
         tables: vec!["hits".into()],
         indexes: String::new(),
         generate: Box::new(move |dir| generate(&dir.join("hits.csv"), &columns)),
-        queries: read("queries.sql")?.lines().map(query).collect(),
-        write_script: WRITES.into(),
+        queries: read("queries.sql")?.lines().map(query_with_check).collect(),
+        write_script: WRITE_SCRIPT.into(),
         is_large: true,
     })
 }
 
 /// Returns the name and type of each column, in lower case.
-fn columns(schema: &str) -> Vec<(String, String)> {
+fn parse_columns(schema: &str) -> Vec<(String, String)> {
     let column = |line: &str| {
         let mut words = line.split_whitespace().map(str::to_lowercase);
         Some((words.next()?, words.next()?))
@@ -46,28 +46,30 @@ fn columns(schema: &str) -> Vec<(String, String)> {
 
 /// Builds a query with its check. Most LIMIT clauses cut through tied rows, so the check compares a hash of all rows
 /// without the LIMIT.
-fn query(text: &str) -> Query {
+fn query_with_check(text: &str) -> Query {
     let check = |(whole, _)| format!("SELECT count(*), sum(hashtext(q::text)) FROM ({whole}) q");
-    Query { text: text.into(), check: text.rsplit_once(" LIMIT ").map(check) }
+    Query { text: text.into(), check_sql: text.rsplit_once(" LIMIT ").map(check) }
 }
 
 fn generate(path: &Path, columns: &[(String, String)]) -> std::io::Result<()> {
     let mut out = BufWriter::new(std::fs::File::create(path)?);
-    for row in 0..ROWS {
-        let values =
-            columns.iter().zip(1..).map(|((name, kind), at)| value(name, kind, row, mix(row << 8 | at)));
+    for row in 0..ROW_COUNT {
+        let values = columns
+            .iter()
+            .zip(1..)
+            .map(|((name, kind), at)| generate_value(name, kind, row, mix(row << 8 | at)));
         writeln!(out, "\"{}\"", values.collect::<Vec<_>>().join("\",\""))?;
     }
     out.flush()
 }
 
-fn value(name: &str, kind: &str, row: u64, random: u64) -> String {
+fn generate_value(name: &str, kind: &str, row: u64, random: u64) -> String {
     // A skewed distribution in which small numbers are the most frequent.
     let among =
         |count: u64| ((random >> 11) as f64 / (1_u64 << 53) as f64 * (count as f64).ln()).exp() as u64 - 1;
     let once_in = |count: u64| random.is_multiple_of(count);
     let words = |number: u64| format!("page {:x} of {}", mix(number) >> 16, number % 97);
-    let (day, second) = (1 + row * 31 / ROWS, mix(row) % 86_400);
+    let (day, second) = (1 + row * 31 / ROW_COUNT, mix(row) % 86_400);
     match (name, kind) {
         ("watchid", _) => (random >> 1).to_string(),
         ("userid", _) if once_in(250_000) => "435090932899640449".into(),

@@ -1,12 +1,12 @@
 //! Runs the analytic queries on DuckDB as a baseline, in memory in a Python process.
 
 use crate::analytics::Workload;
-use crate::peer::output_of;
+use crate::peer::command_output;
 use std::path::Path;
 use std::process::Command;
 
-const PACKAGE: &str = "duckdb==2.0.1";
-const PROGRAM: &str = "
+const PYTHON_PACKAGE: &str = "duckdb==2.0.1";
+const PYTHON_PROGRAM: &str = "
 import duckdb, json, sys, time
 schema, tables, queries, rounds = json.load(open(sys.argv[1]))
 db = duckdb.connect()
@@ -27,14 +27,14 @@ pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f
     let queries: Vec<&str> = queries.iter().map(|query| &*query.text).collect();
     let job = serde_json::json!([schema, tables, queries, rounds]).to_string();
     std::fs::write(dir.join("job.json"), job).map_err(|error| format!("{}: {error}", dir.display()))?;
-    let seconds = run_python(dir, &[PACKAGE], PROGRAM, "job.json")?;
+    let seconds = run_python(dir, &[PYTHON_PACKAGE], PYTHON_PROGRAM, "job.json")?;
     serde_json::from_str(&seconds).map_err(|error| format!("DuckDB's times: {error}"))
 }
 
 /// Installs Python packages into `dir`, runs `program` there, and returns its output.
 pub fn run_python(dir: &Path, packages: &[&str], program: &str, argument: &str) -> Result<String, String> {
-    output_of(
+    command_output(
         Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages),
     )?;
-    output_of(Command::new("python3").args(["-c", program, argument]).current_dir(dir))
+    command_output(Command::new("python3").args(["-c", program, argument]).current_dir(dir))
 }

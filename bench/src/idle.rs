@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// Protocol version 3.0.
-const PROTOCOL: i32 = 196_608;
+const PROTOCOL_VERSION: i32 = 196_608;
 
 /// Opens `count` sessions on a server. They end when the streams are dropped.
 ///
@@ -41,7 +41,7 @@ fn open_session(port: u16) -> Result<TcpStream, String> {
 
 /// Returns the startup message for user `postgres` and database `postgres`.
 fn startup_message() -> Vec<u8> {
-    let mut body = PROTOCOL.to_be_bytes().to_vec();
+    let mut body = PROTOCOL_VERSION.to_be_bytes().to_vec();
     body.extend_from_slice(b"user\0postgres\0database\0postgres\0\0");
     let mut message = (body.len() as u32 + 4).to_be_bytes().to_vec();
     message.extend(body);

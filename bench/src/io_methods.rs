@@ -1,9 +1,9 @@
 //! Compares TPC-B on io_uring and on the portable I/O method. Both servers stay up and are loaded alternately, so that
 //! a change in the machine's speed affects both.
 
-use crate::cell::{Cell, Load, Protocol};
+use crate::cell::{BenchmarkCase, Load, Protocol};
 use crate::measurement::Measurement;
-use crate::peer::{Peer, PeerName};
+use crate::peer::{ServerKind, TestedServer};
 use crate::pgbench;
 use redoubt_conformance::Suite;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,8 @@ use std::fmt;
 use std::path::Path;
 
 const METHODS: [&str; 2] = ["io_uring", "portable"];
-const CELL: Cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle: 0 };
+const BENCHMARK_CASE: BenchmarkCase =
+    BenchmarkCase { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 };
 const ROUND_SECONDS: u32 = 5;
 
 /// The throughput of one server configuration under each I/O method.
@@ -36,18 +37,20 @@ impl fmt::Display for IoMethodComparison {
 /// Starts one server per I/O method under `home` and loads each for `seconds`, after a warm-up of half that time.
 pub fn measure(
     suite: &Suite,
-    name: PeerName,
+    name: ServerKind,
     home: &Path,
     scale: u32,
     seconds: u32,
 ) -> Result<IoMethodComparison, String> {
     let start = |method: &str| {
-        let peer = Peer::start(name, suite, &home.join(method), &[format!("redoubt.io_method={method}")])?;
+        let peer =
+            TestedServer::start(name, suite, &home.join(method), &[format!("redoubt.io_method={method}")])?;
         pgbench::load(suite, &peer, scale).map(|_| peer)
     };
     let peers = [start(METHODS[0])?, start(METHODS[1])?];
-    let take =
-        |peer, seconds| Measurement::run_without_failures(suite, peer, &CELL, seconds).map(|one| one.tps);
+    let take = |peer, seconds| {
+        Measurement::run_without_failures(suite, peer, &BENCHMARK_CASE, seconds).map(|one| one.tps)
+    };
     peers.iter().try_for_each(|peer| take(peer, seconds / 2).map(drop))?;
     let turn = |_| Ok([take(&peers[0], ROUND_SECONDS)?, take(&peers[1], ROUND_SECONDS)?]);
     let tps = (0..seconds.div_ceil(ROUND_SECONDS).max(1)).map(turn).collect::<Result<_, String>>()?;

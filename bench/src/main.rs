@@ -32,10 +32,10 @@ mod tpcds;
 mod tpch;
 mod tpch_queries;
 
-use cell::{Cell, HIGH_CLIENT_COUNT, Load, Plan, SCRIPTED_LOADS};
+use cell::{BenchmarkCase, BenchmarkPlan, HIGH_CLIENT_COUNT, Load, SCRIPTED_LOADS};
 use clap::Parser;
 use measurement::Measurement;
-use peer::{Peer, PeerName};
+use peer::{ServerKind, TestedServer};
 use redoubt_conformance::Suite;
 use redoubt_conformance::members::is_running;
 use results::Results;
@@ -115,15 +115,15 @@ fn main() -> ExitCode {
 
 /// Runs the requested benchmarks. Returns the number of failed transactions and queries.
 fn run(arguments: &Arguments) -> Result<u64, String> {
-    let plan = Plan::new(
+    let plan = BenchmarkPlan::new(
         arguments.quick,
         arguments.seconds,
         arguments.rounds,
         arguments.scale,
         &arguments.kill_after_seconds,
     );
-    let names: Vec<PeerName> = PeerName::selected_by(&arguments.only);
-    let mut cells: Vec<Cell> = plan.cells(&arguments.only);
+    let names: Vec<ServerKind> = ServerKind::selected_by_words(&arguments.only);
+    let mut cells: Vec<BenchmarkCase> = plan.cells(&arguments.only);
     let workloads = arguments.tpch.iter().map(|scale_factor| tpch::workload(*scale_factor));
     let workloads: Vec<_> = workloads
         .chain(arguments.tpcds.iter().copied().map(tpcds::workload))
@@ -137,7 +137,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let suite = Suite::fetch()?;
     let mut results = Results::open(&arguments.results, &plan, &suite.version, arguments.fresh)?;
     let sysbench = fetch_sysbench(&suite, &mut cells, &mut results)?;
-    let home = ScratchHome::new()?;
+    let home = ScratchDirectory::new()?;
     let suite = postgres::make_accessible(suite, &home.0)?;
     if let Some(seconds) = arguments.sustained {
         let course = sustained::SustainedBenchmark {
@@ -167,7 +167,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let mut peers = Vec::new();
     for name in &names {
         eprintln!("starting {name}");
-        peers.push(Peer::start(*name, &suite, &home.0.join(name.as_str()), &[])?);
+        peers.push(TestedServer::start(*name, &suite, &home.0.join(name.as_str()), &[])?);
     }
     for peer in &mut peers {
         if results.load_time(peer.name).is_none() {
@@ -187,8 +187,8 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     workloads.iter().try_for_each(|workload| {
         analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
     })?;
-    println!("{}", report::table(&results));
-    print!("{}", report::summary(&results));
+    println!("{}", report::format_table(&results));
+    print!("{}", report::format_summary(&results));
     results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
     println!("results: {}", results.path().display());
@@ -213,13 +213,13 @@ fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, ScenarioS
 
 fn measure_recoveries(
     suite: &Suite,
-    plan: &Plan,
-    peers: &mut [Peer],
+    plan: &BenchmarkPlan,
+    peers: &mut [TestedServer],
     results: &mut Results,
 ) -> Result<(), String> {
     for seconds in &plan.kill_after_seconds {
         // A primary's crash recovery does not depend on its standbys, so the quorum peer is skipped.
-        for peer in peers.iter_mut().filter(|peer| peer.name != PeerName::PgQuorum) {
+        for peer in peers.iter_mut().filter(|peer| peer.name != ServerKind::PgQuorum) {
             if results
                 .recoveries()
                 .iter()
@@ -237,15 +237,15 @@ fn measure_recoveries(
 
 fn measure_sustained(
     benchmark: &sustained::SustainedBenchmark<'_>,
-    names: &[PeerName],
+    names: &[ServerKind],
     results: &mut Results,
 ) -> Result<(), String> {
     for name in names {
-        if results.sustained(benchmark.seconds).iter().all(|done| done.server != name.as_str()) {
+        if results.sustained_results(benchmark.seconds).iter().all(|done| done.server != name.as_str()) {
             results.record_sustained(benchmark.seconds, benchmark.run(*name)?)?;
         }
     }
-    println!("{}", sustained::table(&results.sustained(benchmark.seconds)));
+    println!("{}", sustained::format_table(&results.sustained_results(benchmark.seconds)));
     Ok(())
 }
 
@@ -261,10 +261,10 @@ fn measure_repair(suite: &Suite, home: &Path, mib: u32, results: &mut Results) -
 /// skipped.
 fn fetch_sysbench(
     suite: &Suite,
-    cells: &mut Vec<Cell>,
+    cells: &mut Vec<BenchmarkCase>,
     results: &mut Results,
 ) -> Result<Option<Sysbench>, String> {
-    let is_its = |cell: &Cell| matches!(cell.load, Load::Sysbench(_));
+    let is_its = |cell: &BenchmarkCase| matches!(cell.load, Load::Sysbench(_));
     if !cells.iter().any(is_its) {
         return Ok(None);
     }
@@ -282,9 +282,9 @@ fn fetch_sysbench(
 fn measure_cells(
     suite: &Suite,
     sysbench: Option<&Sysbench>,
-    plan: &Plan,
-    cells: &[Cell],
-    peers: &[Peer],
+    plan: &BenchmarkPlan,
+    cells: &[BenchmarkCase],
+    peers: &[TestedServer],
     results: &mut Results,
 ) -> Result<(), String> {
     let total = plan.rounds as usize * cells.len() * peers.len();
@@ -296,7 +296,7 @@ fn measure_cells(
             for peer in peers.iter().cycle().skip(round as usize).take(peers.len()) {
                 let takes_part = cell.clients < HIGH_CLIENT_COUNT || peer.name.is_redoubt();
                 if takes_part && !results.has_round(cell, round, peer.name) {
-                    let progress = report::progress(done, total, measured_now, started.elapsed());
+                    let progress = report::format_progress(done, total, measured_now, started.elapsed());
                     eprint!("\r\x1b[K{progress}  round {} {cell} {}", round + 1, peer.name);
                     let measured = Measurement::run(suite, sysbench, peer, cell, plan.seconds)?;
                     if let Some(trouble) = &measured.trouble {
@@ -309,23 +309,23 @@ fn measure_cells(
             }
         }
     }
-    eprintln!("\r\x1b[K{}", report::progress(done, total, measured_now, started.elapsed()));
+    eprintln!("\r\x1b[K{}", report::format_progress(done, total, measured_now, started.elapsed()));
     Ok(())
 }
 
 /// The temporary directory for the data of the servers under test. It is removed on drop.
-struct ScratchHome(PathBuf);
+struct ScratchDirectory(PathBuf);
 
-impl ScratchHome {
-    fn new() -> Result<ScratchHome, String> {
+impl ScratchDirectory {
+    fn new() -> Result<ScratchDirectory, String> {
         let path = redoubt_conformance::scratch_dir("bench");
-        remove_orphans(&path)?;
+        remove_orphaned_directories(&path)?;
         make_world_readable(&path)?;
-        Ok(ScratchHome(path))
+        Ok(ScratchDirectory(path))
     }
 }
 
-impl Drop for ScratchHome {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
             eprintln!("bench: {}: {error}", self.0.display());
@@ -335,7 +335,7 @@ impl Drop for ScratchHome {
 
 /// Removes the directories left by benchmark runs that were killed. These are siblings of `own` whose names contain the
 /// ID of a process that no longer exists.
-fn remove_orphans(own: &Path) -> Result<(), String> {
+fn remove_orphaned_directories(own: &Path) -> Result<(), String> {
     let explain = |error: std::io::Error| format!("{}: {error}", own.display());
     let Some(parent) = own.parent() else { return Ok(()) };
     for entry in std::fs::read_dir(parent).map_err(explain)? {

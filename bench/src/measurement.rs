@@ -1,9 +1,9 @@
 //! Measures one round of one benchmark case on one server.
 
 use crate::accounting::{ResourceUsage, loopback_bytes, memory_kb, resource_usage};
-use crate::cell::{Cell, Load};
+use crate::cell::{BenchmarkCase, Load};
 use crate::idle;
-use crate::peer::Peer;
+use crate::peer::TestedServer;
 use crate::pgbench;
 use crate::sysbench::Sysbench;
 use redoubt_conformance::Suite;
@@ -21,11 +21,11 @@ pub struct LoadReport {
     /// The number of completed transactions.
     pub transactions: u64,
     /// The number of failed transactions.
-    pub failed: u64,
+    pub failed_transactions: u64,
     /// Transactions per second, excluding connection time.
     pub tps: f64,
     /// The median, 95th and 99th percentile of latency, in milliseconds.
-    pub latency_ms: [f64; 3],
+    pub latency_percentiles_ms: [f64; 3],
 }
 
 /// The measured results of one round.
@@ -62,8 +62,8 @@ impl Measurement {
     /// Runs a pgbench case for at least one second. Returns an error if any transaction fails.
     pub fn run_without_failures(
         suite: &Suite,
-        peer: &Peer,
-        cell: &Cell,
+        peer: &TestedServer,
+        cell: &BenchmarkCase,
         seconds: u32,
     ) -> Result<Measurement, String> {
         let measured = Measurement::run(suite, None, peer, cell, seconds.max(1))?;
@@ -82,12 +82,12 @@ impl Measurement {
     pub fn run(
         suite: &Suite,
         sysbench: Option<&Sysbench>,
-        peer: &Peer,
-        cell: &Cell,
+        peer: &TestedServer,
+        cell: &BenchmarkCase,
         seconds: u32,
     ) -> Result<Measurement, String> {
         let roots = peer.root_pids();
-        let idle = idle::open(peer.port(), cell.idle)?;
+        let idle = idle::open(peer.port(), cell.idle_sessions)?;
         let prepared = match (cell.load, sysbench) {
             (Load::Sysbench(script), Some(sysbench)) => sysbench.prepare(peer, script, cell.clients),
             _ => Ok(()),
@@ -119,15 +119,15 @@ impl Measurement {
         });
         let (run, trouble) = match run {
             Ok(run) => (run, None),
-            Err(trouble) => (LoadReport { failed: 1, ..LoadReport::default() }, Some(trouble)),
+            Err(trouble) => (LoadReport { failed_transactions: 1, ..LoadReport::default() }, Some(trouble)),
         };
         let each =
             |after: u64, before: u64| after.saturating_sub(before) as f64 / run.transactions.max(1) as f64;
         Ok(Measurement {
             transactions: run.transactions,
-            failed: run.failed,
+            failed: run.failed_transactions,
             tps: run.tps,
-            latency_ms: run.latency_ms,
+            latency_ms: run.latency_percentiles_ms,
             cpu_us_per_transaction: each(after.usage.cpu_us, before.usage.cpu_us),
             log_bytes_per_transaction: each(log_after, log_before),
             written_bytes_per_transaction: each(after.usage.written_bytes, before.usage.written_bytes),
@@ -150,7 +150,7 @@ struct KernelCounters {
 }
 
 impl KernelCounters {
-    fn now(peer: &Peer, roots: &[u32]) -> KernelCounters {
+    fn now(peer: &TestedServer, roots: &[u32]) -> KernelCounters {
         KernelCounters {
             usage: resource_usage(roots),
             wire_bytes: loopback_bytes(),

@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// Identifies one of the server configurations under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PeerName {
+pub enum ServerKind {
     /// One PostgreSQL server.
     PgSingle,
     /// A PostgreSQL primary that waits for any three of five streaming standbys, so that a commit is on four of six
@@ -19,43 +19,45 @@ pub enum PeerName {
     /// Redoubt in one process, as started by `redoubt start`.
     Embedded,
     /// Redoubt with separate storage node processes, as started by `redoubt start --processes`.
-    Processes,
+    MultiProcess,
 }
 
-impl PeerName {
+impl ServerKind {
     /// All server configurations, in the order in which a round runs them.
-    pub const ALL: [PeerName; 4] =
-        [PeerName::PgSingle, PeerName::PgQuorum, PeerName::Embedded, PeerName::Processes];
+    pub const ALL: [ServerKind; 4] =
+        [ServerKind::PgSingle, ServerKind::PgQuorum, ServerKind::Embedded, ServerKind::MultiProcess];
 
     /// Returns the configuration's name in the results and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
-            PeerName::PgSingle => "pg-single",
-            PeerName::PgQuorum => "pg-4-of-6",
-            PeerName::Embedded => "redoubt-embedded",
-            PeerName::Processes => "redoubt-processes",
+            ServerKind::PgSingle => "pg-single",
+            ServerKind::PgQuorum => "pg-4-of-6",
+            ServerKind::Embedded => "redoubt-embedded",
+            ServerKind::MultiProcess => "redoubt-processes",
         }
     }
 
     /// Whether this is a Redoubt configuration.
     pub fn is_redoubt(self) -> bool {
-        matches!(self, PeerName::Embedded | PeerName::Processes)
+        matches!(self, ServerKind::Embedded | ServerKind::MultiProcess)
     }
 
     /// Returns the server configuration with the given name.
-    pub fn by_name(name: &str) -> Option<PeerName> {
-        PeerName::ALL.into_iter().find(|peer| peer.as_str() == name)
+    pub fn by_name(name: &str) -> Option<ServerKind> {
+        ServerKind::ALL.into_iter().find(|peer| peer.as_str() == name)
     }
 
     /// Returns the server configurations named in `words`, or all if none is named.
-    pub fn selected_by(words: &[String]) -> Vec<PeerName> {
-        let named: Vec<PeerName> =
-            PeerName::ALL.into_iter().filter(|peer| words.iter().any(|word| word == peer.as_str())).collect();
-        if named.is_empty() { PeerName::ALL.to_vec() } else { named }
+    pub fn selected_by_words(words: &[String]) -> Vec<ServerKind> {
+        let named: Vec<ServerKind> = ServerKind::ALL
+            .into_iter()
+            .filter(|peer| words.iter().any(|word| word == peer.as_str()))
+            .collect();
+        if named.is_empty() { ServerKind::ALL.to_vec() } else { named }
     }
 }
 
-impl fmt::Display for PeerName {
+impl fmt::Display for ServerKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -67,34 +69,34 @@ enum Server {
 }
 
 /// A running server under test.
-pub struct Peer {
+pub struct TestedServer {
     /// The server's configuration.
-    pub name: PeerName,
+    pub name: ServerKind,
     /// The directory that contains the server's data.
     pub home: PathBuf,
     server: Server,
 }
 
-impl Peer {
+impl TestedServer {
     /// Initialises a server under `home` and starts it. `extra_settings` override the benchmark's default settings.
     pub fn start(
-        name: PeerName,
+        name: ServerKind,
         suite: &Suite,
         home: &Path,
         extra_settings: &[String],
-    ) -> Result<Peer, String> {
+    ) -> Result<TestedServer, String> {
         let server = match name {
-            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], extra_settings)?),
-            PeerName::PgQuorum => Server::Postgres(Postgres::start(
+            ServerKind::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], extra_settings)?),
+            ServerKind::PgQuorum => Server::Postgres(Postgres::start(
                 suite,
                 home,
                 &[std::net::Ipv4Addr::LOCALHOST; 5],
                 extra_settings,
             )?),
-            PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false, extra_settings)?),
-            PeerName::Processes => Server::Redoubt(Redoubt::start(home, true, extra_settings)?),
+            ServerKind::Embedded => Server::Redoubt(Redoubt::start(home, false, extra_settings)?),
+            ServerKind::MultiProcess => Server::Redoubt(Redoubt::start(home, true, extra_settings)?),
         };
-        let peer = Peer { name, home: home.to_path_buf(), server };
+        let peer = TestedServer { name, home: home.to_path_buf(), server };
         peer.wait_until_ready(suite)?;
         Ok(peer)
     }
@@ -136,7 +138,8 @@ impl Peer {
     pub fn log_bytes(&self, suite: &Suite) -> Result<u64, String> {
         match &self.server {
             Server::Postgres(_) => {
-                let text = self.sql(suite, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')")?;
+                let text =
+                    self.run_sql(suite, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')")?;
                 text.parse().map_err(|_| format!("not a number of bytes: {text}"))
             }
             Server::Redoubt(server) => server.redo_bytes(),
@@ -155,7 +158,7 @@ impl Peer {
     pub fn wait_until_ready(&self, suite: &Suite) -> Result<(), String> {
         let started = std::time::Instant::now();
         loop {
-            let answer = self.sql(suite, "SELECT 1");
+            let answer = self.run_sql(suite, "SELECT 1");
             match answer {
                 Ok(_) => return Ok(()),
                 Err(error) if started.elapsed().as_secs() > 120 => {
@@ -167,10 +170,10 @@ impl Peer {
     }
 
     /// Runs one statement through psql and returns its output.
-    pub fn sql(&self, suite: &Suite, sql: &str) -> Result<String, String> {
-        let mut psql = suite.program("psql");
+    pub fn run_sql(&self, suite: &Suite, sql: &str) -> Result<String, String> {
+        let mut psql = suite.program_command("psql");
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql]).args(self.psql_arguments());
-        output_of(&mut psql)
+        command_output(&mut psql)
     }
 
     /// Returns the psql arguments for connecting to the server.
@@ -182,7 +185,7 @@ impl Peer {
 }
 
 /// Runs a command and returns its standard output, or an error if the command fails.
-pub fn output_of(command: &mut Command) -> Result<String, String> {
+pub fn command_output(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
     if output.status.success() {

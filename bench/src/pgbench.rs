@@ -1,8 +1,8 @@
 //! Runs pgbench and parses its output.
 
-use crate::cell::{Cell, HIGH_CLIENT_COUNT, Load};
+use crate::cell::{BenchmarkCase, HIGH_CLIENT_COUNT, Load};
 use crate::measurement::LoadReport;
-use crate::peer::{Peer, output_of};
+use crate::peer::{TestedServer, command_output};
 use crate::statistics::percentile;
 use redoubt_conformance::{SeededRng, Suite};
 use std::io::{self, BufWriter, Write};
@@ -11,11 +11,11 @@ use std::process::Stdio;
 use std::time::Instant;
 
 /// Fills the tables with `pgbench -i`. Returns the elapsed seconds.
-pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
+pub fn load(suite: &Suite, peer: &TestedServer, scale: u32) -> Result<f64, String> {
     let started = Instant::now();
-    let mut command = suite.program("pgbench");
+    let mut command = suite.program_command("pgbench");
     command.args(["-i", "-q", "-s", &scale.to_string()]).args(connection_arguments(peer));
-    output_of(&mut command)?;
+    command_output(&mut command)?;
     Ok(started.elapsed().as_secs_f64())
 }
 
@@ -23,7 +23,7 @@ pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
 /// about half their size, whereas pgbench's own compress to a tenth.
 pub fn load_realistic_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
     let client = |program: &str, arguments: &[&str]| {
-        let mut command = suite.program(program);
+        let mut command = suite.program_command(program);
         command.args(arguments).args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}"), "postgres"]);
         command
     };
@@ -32,8 +32,8 @@ pub fn load_realistic_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, 
          INSERT INTO pgbench_tellers SELECT tid, (tid + 9) / 10, 0 FROM generate_series(1, 10 * {scale}) tid"
     );
     let started = Instant::now();
-    output_of(&mut client("pgbench", &["-iq", "-Idt"]))?;
-    output_of(&mut client("psql", &["-Xqc", &small_tables]))?;
+    command_output(&mut client("pgbench", &["-iq", "-Idt"]))?;
+    command_output(&mut client("psql", &["-Xqc", &small_tables]))?;
     let failed = |error: io::Error| format!("loading the accounts: {error}");
     let mut copy = client("psql", &["-Xqc", "COPY pgbench_accounts FROM STDIN"])
         .stdin(Stdio::piped())
@@ -44,7 +44,7 @@ pub fn load_realistic_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, 
         return Err("COPY of the accounts failed".into());
     }
     written.map_err(failed)?;
-    output_of(&mut client("pgbench", &["-iq", "-Ivp"]))?;
+    command_output(&mut client("pgbench", &["-iq", "-Ivp"]))?;
     Ok(started.elapsed().as_secs_f64())
 }
 
@@ -60,7 +60,12 @@ fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
 }
 
 /// Runs a benchmark case for at least `seconds`. Latencies are taken from pgbench's per-transaction log.
-pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<LoadReport, String> {
+pub fn run(
+    suite: &Suite,
+    peer: &TestedServer,
+    cell: &BenchmarkCase,
+    seconds: u32,
+) -> Result<LoadReport, String> {
     let script = match cell.load {
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
@@ -71,22 +76,23 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Load
     let threads = if cell.clients < HIGH_CLIENT_COUNT { 2 } else { cell.clients / 20 };
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
-    let mut command = suite.program("pgbench");
+    let mut command = suite.program_command("pgbench");
     command.args(script).args(["-n", "-M", cell.protocol.as_str()]);
     command.args(["-c", &cell.clients.to_string(), "-j", &threads.to_string(), "-T", &seconds.to_string()]);
     command.arg("-l").arg(format!("--log-prefix={}", prefix.display())).args(connection_arguments(peer));
-    let said = output_of(&mut command);
+    let said = command_output(&mut command);
     let latencies = read_latencies(&directory);
     std::fs::remove_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let mut run = parse(&said?)?;
     let mut latencies = latencies?;
     latencies.sort_unstable();
-    run.latency_ms = [50.0, 95.0, 99.0].map(|share| percentile(&latencies, share) as f64 / 1000.0);
+    run.latency_percentiles_ms =
+        [50.0, 95.0, 99.0].map(|share| percentile(&latencies, share) as f64 / 1000.0);
     Ok(run)
 }
 
 /// Returns the pgbench arguments for connecting to a server.
-pub fn connection_arguments(peer: &Peer) -> Vec<String> {
+pub fn connection_arguments(peer: &TestedServer) -> Vec<String> {
     ["-h", "127.0.0.1", "-p", &peer.port().to_string(), "-U", "postgres", "postgres"]
         .map(str::to_string)
         .to_vec()
@@ -116,9 +122,9 @@ pub fn parse(text: &str) -> Result<LoadReport, String> {
     let needed = |name: &str| number(name).ok_or_else(|| missing(name));
     Ok(LoadReport {
         transactions: needed("number of transactions actually processed:")? as u64,
-        failed: needed("number of failed transactions:")? as u64,
+        failed_transactions: needed("number of failed transactions:")? as u64,
         tps: needed("tps =")?,
-        latency_ms: [0.0; 3],
+        latency_percentiles_ms: [0.0; 3],
     })
 }
 
@@ -129,7 +135,7 @@ mod tests {
     #[test]
     fn parses_reports() {
         let check = |text: &str, expect: Option<(u64, u64, f64)>| {
-            let got = parse(text).ok().map(|run| (run.transactions, run.failed, run.tps));
+            let got = parse(text).ok().map(|run| (run.transactions, run.failed_transactions, run.tps));
             assert_eq!(got, expect, "{text}");
         };
         check(

@@ -1,6 +1,6 @@
 //! Runs PostgreSQL as a server under test, either alone or with streaming standbys and quorum commit.
 
-use crate::peer::output_of;
+use crate::peer::command_output;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::{Suite, path_arg, unused_port};
 use std::net::Ipv4Addr;
@@ -31,7 +31,7 @@ impl Postgres {
     ) -> Result<Postgres, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         if is_root() {
-            output_of(Command::new("chown").args([UNPRIVILEGED_UID, &path_arg(home)]))?;
+            command_output(Command::new("chown").args([UNPRIVILEGED_UID, &path_arg(home)]))?;
         }
         let mut settings: Vec<String> =
             ["listen_addresses=127.0.0.1", "max_connections=2200"].map(str::to_string).to_vec();
@@ -48,7 +48,7 @@ impl Postgres {
         };
         let data = path_arg(&home.join("primary"));
         let initialise = ["-D", &data, "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", "-E", "UTF8"];
-        output_of(server.program("initdb").args(initialise))?;
+        command_output(server.program_command("initdb").args(initialise))?;
         let rules = "local all all trust\nhost all,replication all samehost trust\n";
         std::fs::write(home.join("primary/pg_hba.conf"), rules).map_err(|error| error.to_string())?;
         server.start_primary()?;
@@ -94,7 +94,7 @@ impl Postgres {
     }
 
     fn start_primary(&mut self) -> Result<(), String> {
-        let command = self.postmaster("primary", self.port, &[]);
+        let command = self.postmaster_command("primary", self.port, &[]);
         self.primary = Some(OwnedProcess::start(command, &self.home.join("primary.log"))?);
         self.wait_until_ready(self.port)
     }
@@ -103,8 +103,8 @@ impl Postgres {
         let name = format!("s{number}");
         let data = path_arg(&self.home.join(&name));
         let primary = self.port.to_string();
-        output_of(
-            self.program("pg_basebackup")
+        command_output(
+            self.program_command("pg_basebackup")
                 .args(["-D", &data, "-h", "127.0.0.1", "-p", &primary])
                 .args(["-U", "postgres", "-X", "stream", "-c", "fast", "-R"]),
         )?;
@@ -112,13 +112,13 @@ impl Postgres {
         let from =
             format!("primary_conninfo=host={host} port={} user=postgres application_name={name}", self.port);
         let log = self.home.join(format!("{name}.log"));
-        let standby = OwnedProcess::start(self.postmaster(&name, port, &[&from]), &log)?;
+        let standby = OwnedProcess::start(self.postmaster_command(&name, port, &[&from]), &log)?;
         self.wait_until_ready(port)?;
         Ok(standby)
     }
 
-    fn postmaster(&self, directory: &str, port: u16, more: &[&str]) -> Command {
-        let mut command = self.program("postgres");
+    fn postmaster_command(&self, directory: &str, port: u16, more: &[&str]) -> Command {
+        let mut command = self.program_command("postgres");
         command.arg("-D").arg(self.home.join(directory)).args(["-p", &port.to_string()]);
         let settings = self.settings.iter().map(String::as_str).chain(more.iter().copied());
         command.args(settings.flat_map(|setting| ["-c", setting]));
@@ -129,9 +129,9 @@ impl Postgres {
     fn wait_until_ready(&self, port: u16) -> Result<(), String> {
         let started = std::time::Instant::now();
         loop {
-            let mut ask = self.suite.program("psql");
+            let mut ask = self.suite.program_command("psql");
             ask.args(["-XAtq", "-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]);
-            match output_of(ask.args(["-d", "postgres", "-c", "SELECT 1"])) {
+            match command_output(ask.args(["-d", "postgres", "-c", "SELECT 1"])) {
                 Ok(_) => return Ok(()),
                 Err(error) if started.elapsed().as_secs() > 60 => return Err(error),
                 Err(_) => std::thread::yield_now(),
@@ -140,12 +140,12 @@ impl Postgres {
     }
 
     /// Returns a command for a PostgreSQL server program. It runs as the user `nobody` if the benchmark is root.
-    fn program(&self, name: &str) -> Command {
+    fn program_command(&self, name: &str) -> Command {
         let mut command = command_killed_on_exit();
         if is_root() {
             command.args(["--reuid", UNPRIVILEGED_UID, "--regid", UNPRIVILEGED_UID, "--clear-groups"]);
         }
-        command.arg(self.suite.bin().join(name));
+        command.arg(self.suite.bin_dir().join(name));
         self.suite.clean_environment(&mut command);
         command.current_dir(&self.home);
         command
@@ -159,7 +159,7 @@ pub fn make_accessible(suite: Suite, home: &Path) -> Result<Suite, String> {
         return Ok(suite);
     }
     let copy = home.join("suite");
-    output_of(Command::new("cp").arg("-R").arg(&suite.root).arg(&copy))?;
+    command_output(Command::new("cp").arg("-R").arg(&suite.root).arg(&copy))?;
     Ok(suite.with_root(copy))
 }
 

@@ -1,7 +1,7 @@
 //! Measures the time from a server's restart after kill -9 to its first query result.
 
-use crate::cell::{Cell, Load, Protocol};
-use crate::peer::Peer;
+use crate::cell::{BenchmarkCase, Load, Protocol};
+use crate::peer::TestedServer;
 use redoubt_conformance::Suite;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Kills the server after `seconds` of full load. Returns the seconds until it is ready again.
-pub fn measure(suite: &Suite, peer: &mut Peer, seconds: u32, clients: u32) -> Result<f64, String> {
-    let cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle: 0 };
-    let mut load = suite.program("pgbench");
+pub fn measure(suite: &Suite, peer: &mut TestedServer, seconds: u32, clients: u32) -> Result<f64, String> {
+    let cell = BenchmarkCase { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle_sessions: 0 };
+    let mut load = suite.program_command("pgbench");
     load.args(["-n", "-b", cell.load.script(), "-M", cell.protocol.as_str(), "-c", &clients.to_string()]);
     // The duration is longer than needed, because the load ends when the server is killed.
     load.args(["-j", "2", "-T", &(seconds * 10 + 60).to_string(), "-h", "127.0.0.1"]);

@@ -1,18 +1,18 @@
 //! Runs Redoubt as a server under test, either in one process or in seven.
 
-use crate::peer::output_of;
+use crate::peer::command_output;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
-use redoubt_conformance::{metrics, redoubt_binary, unused_port, unused_ports};
+use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_ports};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The number of ports reserved for a cluster: the cluster address, the reader address and one for each instance.
-const CLUSTER_PORTS: u16 = 18;
+const CLUSTER_PORT_COUNT: u16 = 18;
 
 /// Returns Redoubt's default `shared_buffers` on this machine, in pages of 8 KiB.
 pub fn shared_buffers(home: &Path) -> Result<String, String> {
     let mut redoubt = Command::new(redoubt_binary());
-    output_of(redoubt.arg("start").arg("-D").arg(home.join("none")).args(["-C", "shared_buffers"]))
+    command_output(redoubt.arg("start").arg("-D").arg(home.join("none")).args(["-C", "shared_buffers"]))
 }
 
 /// A running cluster.
@@ -20,7 +20,7 @@ pub struct Redoubt {
     home: PathBuf,
     port: u16,
     metrics_port: u16,
-    processes: bool,
+    is_multi_process: bool,
     extra_settings: Vec<String>,
     server: Option<OwnedProcess>,
 }
@@ -28,14 +28,15 @@ pub struct Redoubt {
 impl Redoubt {
     /// Initialises and starts a cluster under `home`. `extra_settings` may contain settings, `--flags` and `REDOUBT_*`
     /// environment variables.
-    pub fn start(home: &Path, processes: bool, extra_settings: &[String]) -> Result<Redoubt, String> {
+    pub fn start(home: &Path, is_multi_process: bool, extra_settings: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
-        let (port, metrics_port) = (unused_ports(if processes { CLUSTER_PORTS } else { 1 }), unused_port());
+        let (port, metrics_port) =
+            (unused_ports(if is_multi_process { CLUSTER_PORT_COUNT } else { 1 }), unused_port());
         let mut server = Redoubt {
             home: home.to_path_buf(),
             port,
             metrics_port,
-            processes,
+            is_multi_process,
             extra_settings: extra_settings.to_vec(),
             server: None,
         };
@@ -61,7 +62,7 @@ impl Redoubt {
             format!("unix_socket_directories={}", self.home.display()),
         ];
         settings.extend_from_slice(&self.extra_settings);
-        if self.processes {
+        if self.is_multi_process {
             settings.push("--processes".into());
         }
         settings
@@ -99,6 +100,6 @@ impl Redoubt {
 
     /// Returns the bytes of redo generated so far, not multiplied by the number of copies.
     pub fn redo_bytes(&self) -> Result<u64, String> {
-        metrics(self.metrics_port, ["redoubt_redo_bytes_total"]).map(|[bytes]| bytes as u64)
+        read_metrics(self.metrics_port, ["redoubt_redo_bytes_total"]).map(|[bytes]| bytes as u64)
     }
 }

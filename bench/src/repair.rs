@@ -1,10 +1,10 @@
 //! Measures how fast a lost segment is rebuilt under load, compared with copying its file under the same load.
 
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::Suite;
-use redoubt_conformance::members::{Member, is_caught_up, kill_9, segment_numbers, status};
+use redoubt_conformance::members::{MemberProcess, cluster_status, is_caught_up, kill_9, segment_numbers};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -17,7 +17,7 @@ const MIB_PER_SCALE: u32 = 15;
 /// The TPC-B rate, chosen to leave spare CPU capacity on two cores.
 const TRANSACTIONS_PER_SECOND: u32 = 500;
 /// The node whose directory is deleted. It stores full segments.
-const LOST_NODE: u64 = 1;
+const LOST_NODE_ID: u64 = 1;
 /// The most log chunks, of 16 MiB each, that a node may have for its log to count as coalesced. It is what the
 /// `redoubt.log_lazy_size` set in `measure` retains, plus two.
 const MAX_SETTLED_CHUNKS: u64 = 6;
@@ -52,23 +52,29 @@ impl fmt::Display for RepairMeasurement {
 pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement, String> {
     // With little log retained, nearly all data is in page images, as in a segment that has grown over time.
     let lazy = "redoubt.log_lazy_size=64MB";
-    let peer =
-        Peer::start(PeerName::Processes, suite, home, &[lazy.into(), "restart_after_crash=off".into()])?;
+    let peer = TestedServer::start(
+        ServerKind::MultiProcess,
+        suite,
+        home,
+        &[lazy.into(), "restart_after_crash=off".into()],
+    )?;
     let dir = home.join("data");
     pgbench::load_realistic_rows(suite, peer.port(), mib.div_ceil(MIB_PER_SCALE))?;
-    wait_for(&dir, |status| (1..=6).all(|node| is_caught_up(status, node)) && has_little_log(status))?;
+    wait_for(&dir, |status| {
+        (1..=6).all(|node| is_caught_up(status, node)) && is_log_mostly_coalesced(status)
+    })?;
     let mut load = command_killed_on_exit();
-    suite.clean_environment(load.arg(suite.program("pgbench").get_program()));
+    suite.clean_environment(load.arg(suite.program_command("pgbench").get_program()));
     load.args(["-n", "-M", "prepared", "-c", "8", "-T", "86400", "-R", &TRANSACTIONS_PER_SECOND.to_string()]);
     // The latency limit keeps pgbench from catching up, during the repair, on transactions that the copy delayed.
     load.arg("--latency-limit=1000").args(pgbench::connection_arguments(&peer));
     let _load = OwnedProcess::start(load, &home.join("load.log"))?;
 
-    let (images, bytes) = largest_file(&dir.join(format!("node-{LOST_NODE}")))?;
+    let (images, bytes) = largest_file(&dir.join(format!("node-{LOST_NODE_ID}")))?;
     let copy_seconds = time_copy(&images, &home.join("copy"))?;
     let lost = wipe_node(&dir)?;
     let commits = || -> Result<f64, String> {
-        let count = peer.sql(suite, "SELECT count(*) FROM pgbench_history")?;
+        let count = peer.run_sql(suite, "SELECT count(*) FROM pgbench_history")?;
         count.parse().map_err(|_| format!("not a count: {count}"))
     };
     let (before, started) = (commits()?, Instant::now());
@@ -80,18 +86,18 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement
 
 /// Kills node 1 and deletes its directory. Returns the IDs of its segments.
 pub fn wipe_node(dir: &Path) -> Result<Vec<u64>, String> {
-    let (name, lost) = (format!("node-{LOST_NODE}"), segment_numbers(&status(dir), LOST_NODE));
+    let (name, lost) = (format!("node-{LOST_NODE_ID}"), segment_numbers(&cluster_status(dir), LOST_NODE_ID));
     kill_9(dir, &name);
     std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
-    output_of(&mut Command::new("sync")).map(|_| lost)
+    command_output(&mut Command::new("sync")).map(|_| lost)
 }
 
 /// Starts the wiped node and waits until its new segments count in quorums.
-pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<Member, String> {
-    let node = Member::start(dir, &[&["--node", &LOST_NODE.to_string()], arguments].concat());
+pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<MemberProcess, String> {
+    let node = MemberProcess::start(dir, &[&["--node", &LOST_NODE_ID.to_string()], arguments].concat());
     wait_for(dir, |status| {
-        is_caught_up(status, LOST_NODE)
-            && segment_numbers(status, LOST_NODE).iter().all(|s| !lost.contains(s))
+        is_caught_up(status, LOST_NODE_ID)
+            && segment_numbers(status, LOST_NODE_ID).iter().all(|s| !lost.contains(s))
     })?;
     Ok(node)
 }
@@ -99,7 +105,7 @@ pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<Membe
 fn wait_for(dir: &Path, condition: impl Fn(&Value) -> bool) -> Result<(), String> {
     let started = Instant::now();
     loop {
-        let now = status(dir);
+        let now = cluster_status(dir);
         if condition(&now) {
             return Ok(());
         }
@@ -112,13 +118,13 @@ fn wait_for(dir: &Path, condition: impl Fn(&Value) -> bool) -> Result<(), String
 
 /// Whether the nodes have coalesced most of the loaded log. Until they have, that work would slow down both the copy
 /// and the repair.
-fn has_little_log(status: &Value) -> bool {
+fn is_log_mostly_coalesced(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= MAX_SETTLED_CHUNKS))
 }
 
 fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {
-    let found = output_of(Command::new("find").arg(dir).args(["-type", "f", "-printf", "%s %p\n"]))?;
+    let found = command_output(Command::new("find").arg(dir).args(["-type", "f", "-printf", "%s %p\n"]))?;
     let files = found.lines().filter_map(|line| {
         let (bytes, path) = line.split_once(' ')?;
         Some((PathBuf::from(path), bytes.parse().ok()?))
@@ -130,7 +136,7 @@ fn time_copy(from: &Path, to: &Path) -> Result<f64, String> {
     let mut dd = Command::new("dd");
     dd.args([format!("if={}", from.display()), format!("of={}", to.display())]);
     let started = Instant::now();
-    output_of(dd.args(["bs=1M", "iflag=direct", "oflag=direct", "conv=fsync"]))?;
+    command_output(dd.args(["bs=1M", "iflag=direct", "oflag=direct", "conv=fsync"]))?;
     let seconds = started.elapsed().as_secs_f64();
     std::fs::remove_file(to).map_err(|error| format!("{}: {error}", to.display()))?;
     Ok(seconds)

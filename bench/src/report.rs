@@ -1,9 +1,9 @@
 //! Formats the final result tables and the progress line.
 
-use crate::analytics::{NO_WORKERS, QueryOutcome};
+use crate::analytics::{NO_WORKERS_PASS_NAME, QueryOutcome};
 use crate::cell::HEADLINE_CELLS;
 use crate::measurement::Measurement;
-use crate::peer::PeerName;
+use crate::peer::ServerKind;
 use crate::results::Results;
 use crate::statistics::Spread;
 use std::fmt::Write;
@@ -14,7 +14,7 @@ const BAR_WIDTH: usize = 30;
 
 /// Formats a progress line such as `[#####.....] 12 of 32, 3 min left`. Of the `done` measurements, `measured_now` took
 /// the `elapsed` time. The rest come from an earlier, interrupted run.
-pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duration) -> String {
+pub fn format_progress(done: usize, total: usize, measured_now: usize, elapsed: Duration) -> String {
     let filled = (BAR_WIDTH * done).checked_div(total).unwrap_or(BAR_WIDTH);
     let bar = format!("[{}{}]", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled));
     let left = elapsed.as_secs_f64() / measured_now.max(1) as f64 * (total - done) as f64;
@@ -26,7 +26,7 @@ pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duratio
 }
 
 /// Formats the table of all benchmark cases, with throughput ratios and each server's costs per transaction.
-pub fn table(results: &Results) -> String {
+pub fn format_table(results: &Results) -> String {
     let (commit, version) = results.versions();
     let mut out = format!("commit {commit}, PostgreSQL {version}; medians over rounds, (least-greatest)\n\n");
     // Writing to a String cannot fail, here and below.
@@ -47,8 +47,8 @@ pub fn table(results: &Results) -> String {
         "flushes",
         "MiB"
     );
-    for cell in results.cells() {
-        for peer in PeerName::ALL {
+    for cell in results.case_names() {
+        for peer in ServerKind::ALL {
             let figure = |f: fn(&Measurement) -> f64| results.spread(&cell, peer, f).map(|s| s.median);
             let Some(tps) = figure(|m| m.tps) else { continue };
             let against = |other| format_ratio(results.ratio(&cell, peer, other, |m| m.tps));
@@ -58,8 +58,8 @@ pub fn table(results: &Results) -> String {
             let _written = writeln!(
                 out,
                 "{cell:<33} {peer:<18} {tps:>9.0} {:>20} {:>20} {:>8} {:>8} {:>8} {:>8} {:>8} {:>8} {:>8} {:>7}",
-                against(PeerName::PgSingle),
-                against(PeerName::PgQuorum),
+                against(ServerKind::PgSingle),
+                against(ServerKind::PgQuorum),
                 shown(figure(|m| m.latency_ms[0]), 2),
                 shown(figure(|m| m.latency_ms[1]), 2),
                 shown(figure(|m| m.latency_ms[2]), 2),
@@ -73,7 +73,7 @@ pub fn table(results: &Results) -> String {
         }
     }
     out.push('\n');
-    for peer in PeerName::ALL {
+    for peer in ServerKind::ALL {
         if let Some(load) = results.load_time(peer) {
             let _written = writeln!(out, "pgbench -i            {peer:<18} {:>7.1} s", load.median);
         }
@@ -82,7 +82,7 @@ pub fn table(results: &Results) -> String {
         let _written =
             writeln!(out, "ready after kill -9 at {after:>3} s of load  {peer:<18} {ready:>6.2} s");
     }
-    for reason in results.skipped() {
+    for reason in results.skipped_benchmarks() {
         let _written = writeln!(out, "SKIPPED: {reason}");
     }
     for (cell, peer, trouble) in results.errors() {
@@ -94,8 +94,8 @@ pub fn table(results: &Results) -> String {
 
 /// Formats a Markdown table that compares embedded Redoubt with a single PostgreSQL. It includes the geometric mean if
 /// all cases of the `headline` set have run.
-pub fn summary(results: &Results) -> String {
-    let peers = [PeerName::PgSingle, PeerName::Embedded];
+pub fn format_summary(results: &Results) -> String {
+    let peers = [ServerKind::PgSingle, ServerKind::Embedded];
     let against = |cell: &str| results.ratio(cell, peers[1], peers[0], |m| m.tps);
     let row = |cell: &String| {
         let both = |figure: fn(&Measurement) -> f64| {
@@ -105,7 +105,7 @@ pub fn summary(results: &Results) -> String {
         let ratio = format_ratio(Some(against(cell)?));
         Some(format!("| {cell} | {theirs:.0} | {ours:.0} | {ratio} | {their_us:.0}; {our_us:.0} |\n"))
     };
-    let mut rows: String = results.cells().iter().filter_map(row).collect();
+    let mut rows: String = results.case_names().iter().filter_map(row).collect();
     if rows.is_empty() {
         return rows;
     }
@@ -147,7 +147,8 @@ pub fn query_table(workload: &str, all: &[QueryOutcome]) -> String {
     }
     let total = |pass: &[QueryOutcome]| pass.iter().map(median).sum::<Option<f64>>();
     out += &row("all", &|pass| shown(total(pass)));
-    if let Some(alone) = passes.iter().find(|pass| pass[0].executor.as_deref() == Some(NO_WORKERS)) {
+    if let Some(alone) = passes.iter().find(|pass| pass[0].executor.as_deref() == Some(NO_WORKERS_PASS_NAME))
+    {
         out += &row(&format!("ratio to {}", name(&alone[0])), &|pass| {
             shown(total(pass).zip(total(alone)).map(|(own, other)| own / other))
         });
@@ -183,7 +184,7 @@ mod tests {
         assert_eq!(query_table("w", &all), expect);
         let in_turns = [0, 2, 1, 3].map(|at| all[at].clone());
         assert_eq!(query_table("w", &in_turns), expect);
-        let alone = QueryOutcome { executor: Some(NO_WORKERS.into()), ..one("a", 1, &[4.0]) };
+        let alone = QueryOutcome { executor: Some(NO_WORKERS_PASS_NAME.into()), ..one("a", 1, &[4.0]) };
         let table = query_table("w", &[alone, one("b", 1, &[3.0])]);
         assert!(table.ends_with("| ratio to a, no workers | 1.000 | 0.750 |\n"), "{table}");
     }
@@ -191,7 +192,7 @@ mod tests {
     #[test]
     fn formats_progress_bars() {
         let check = |done, total, now, seconds, expect: &str| {
-            assert_eq!(progress(done, total, now, Duration::from_secs(seconds)), expect);
+            assert_eq!(format_progress(done, total, now, Duration::from_secs(seconds)), expect);
         };
         check(0, 4, 0, 0, "[..............................] 0 of 4");
         check(2, 4, 2, 120, "[###############...............] 2 of 4, 2 min left");

@@ -1,11 +1,11 @@
 //! The results of a run. They are saved after every measurement, so that an interrupted run can resume.
 
 use crate::analytics::QueryOutcome;
-use crate::cell::{Cell, Plan};
+use crate::cell::{BenchmarkCase, BenchmarkPlan};
 use crate::chart;
 use crate::io_methods::IoMethodComparison;
 use crate::measurement::Measurement;
-use crate::peer::{Peer, PeerName};
+use crate::peer::{ServerKind, TestedServer};
 use crate::repair::RepairMeasurement;
 use crate::scenarios::ScenarioResults;
 use crate::statistics::Spread;
@@ -63,7 +63,12 @@ pub struct Results {
 
 impl Results {
     /// Loads the results of an earlier run of this commit and plan. Starts empty if there are none or `fresh` is set.
-    pub fn open(directory: &Path, plan: &Plan, postgresql: &str, fresh: bool) -> Result<Results, String> {
+    pub fn open(
+        directory: &Path,
+        plan: &BenchmarkPlan,
+        postgresql: &str,
+        fresh: bool,
+    ) -> Result<Results, String> {
         std::fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
         let commit = current_commit();
         let path = directory.join(format!("{commit}-{}.json", plan.label()));
@@ -93,7 +98,7 @@ impl Results {
     }
 
     /// Whether a round of a benchmark case has been run on a server.
-    pub fn has_round(&self, cell: &Cell, round: u32, peer: PeerName) -> bool {
+    pub fn has_round(&self, cell: &BenchmarkCase, round: u32, peer: ServerKind) -> bool {
         let cell = cell.to_string();
         self.content.rounds.iter().any(|r| r.cell == cell && r.round == round && r.peer == peer.as_str())
     }
@@ -101,9 +106,9 @@ impl Results {
     /// Records the measurement of one round.
     pub fn record_round(
         &mut self,
-        cell: &Cell,
+        cell: &BenchmarkCase,
         round: u32,
-        peer: PeerName,
+        peer: ServerKind,
         measured: Measurement,
     ) -> Result<(), String> {
         let (cell, peer) = (cell.to_string(), peer.as_str().to_string());
@@ -112,7 +117,7 @@ impl Results {
     }
 
     /// Records the time taken to fill the tables, and the server's settings.
-    pub fn record_load(&mut self, peer: &Peer, seconds: f64) -> Result<(), String> {
+    pub fn record_load(&mut self, peer: &TestedServer, seconds: f64) -> Result<(), String> {
         let name = peer.name.as_str().to_string();
         self.content.settings.retain(|(known, _)| *known != name);
         self.content.settings.push((name.clone(), peer.settings()));
@@ -121,13 +126,18 @@ impl Results {
     }
 
     /// Returns the minimum, median and maximum duration of `pgbench -i` on a server, in seconds.
-    pub fn load_time(&self, peer: PeerName) -> Option<Spread> {
+    pub fn load_time(&self, peer: ServerKind) -> Option<Spread> {
         let of_peer = self.content.loads.iter().filter(|(name, _)| name == peer.as_str());
         Spread::from_values(of_peer.map(|(_, seconds)| *seconds).collect())
     }
 
     /// Records how long a server took to be ready after kill -9.
-    pub fn record_recovery(&mut self, peer: PeerName, after_seconds: u32, ready: f64) -> Result<(), String> {
+    pub fn record_recovery(
+        &mut self,
+        peer: ServerKind,
+        after_seconds: u32,
+        ready: f64,
+    ) -> Result<(), String> {
         self.content.recoveries.push((peer.as_str().to_string(), after_seconds, ready));
         self.save()
     }
@@ -145,7 +155,7 @@ impl Results {
     }
 
     /// Returns the results of the sustained benchmark whose TPC-B runs lasted `seconds`.
-    pub fn sustained(&self, seconds: u32) -> Vec<SustainedResults> {
+    pub fn sustained_results(&self, seconds: u32) -> Vec<SustainedResults> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
     }
 
@@ -176,7 +186,7 @@ impl Results {
     }
 
     /// Returns the skipped benchmarks, each with the reason.
-    pub fn skipped(&self) -> &[String] {
+    pub fn skipped_benchmarks(&self) -> &[String] {
         &self.content.skipped
     }
 
@@ -191,7 +201,7 @@ impl Results {
     }
 
     /// Returns the names of the measured benchmark cases, in the order in which they were first run.
-    pub fn cells(&self) -> Vec<String> {
+    pub fn case_names(&self) -> Vec<String> {
         let mut cells: Vec<String> = Vec::new();
         for round in &self.content.rounds {
             if !cells.contains(&round.cell) {
@@ -202,7 +212,12 @@ impl Results {
     }
 
     /// Returns the minimum, median and maximum of one metric over all rounds of a benchmark case on a server.
-    pub fn spread(&self, cell: &str, peer: PeerName, figure: impl Fn(&Measurement) -> f64) -> Option<Spread> {
+    pub fn spread(
+        &self,
+        cell: &str,
+        peer: ServerKind,
+        figure: impl Fn(&Measurement) -> f64,
+    ) -> Option<Spread> {
         let of_cell = self.content.rounds.iter().filter(|r| r.cell == cell && r.peer == peer.as_str());
         Spread::from_values(of_cell.map(|round| figure(&round.measured)).collect())
     }
@@ -212,11 +227,11 @@ impl Results {
     pub fn ratio(
         &self,
         cell: &str,
-        peer: PeerName,
-        against: PeerName,
+        peer: ServerKind,
+        against: ServerKind,
         figure: impl Fn(&Measurement) -> f64,
     ) -> Option<Spread> {
-        let find = |name: PeerName, number: u32| {
+        let find = |name: ServerKind, number: u32| {
             self.content
                 .rounds
                 .iter()
@@ -240,7 +255,7 @@ impl Results {
     }
 
     /// Whether a workload's outcomes are already recorded for all of these servers.
-    pub fn has_query_outcomes(&self, workload: &str, peers: &[&Peer]) -> bool {
+    pub fn has_query_outcomes(&self, workload: &str, peers: &[&TestedServer]) -> bool {
         let known = self.content.analytics.iter().find(|(name, _)| name == workload);
         peers
             .iter()

@@ -15,7 +15,7 @@ mod storage;
 mod volume;
 mod zones;
 
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
 use crate::statistics::percentile;
@@ -42,8 +42,8 @@ pub const SCENARIOS: [Scenario; 12] = [
     zones::SCENARIO,
 ];
 
-const TPCB: &str = "--builtin=tpcb-like";
-const SELECT_ONLY: &str = "--builtin=select-only";
+const TPCB_OPTION: &str = "--builtin=tpcb-like";
+const SELECT_ONLY_OPTION: &str = "--builtin=select-only";
 const POINT_QUERY: &str = "SELECT FROM pgbench_accounts WHERE aid = 1";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -84,14 +84,14 @@ impl Scenario {
         suite: &Suite,
         home: &Path,
         size: ScenarioSize,
-        peers: &[PeerName],
+        peers: &[ServerKind],
     ) -> Result<ScenarioResults, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
-        let mut run = ScenarioRun { suite, home: &home.join(self.name), size, peers, figures: Vec::new() };
+        let mut run = ScenarioRun { suite, home: &home.join(self.name), size, peers, metrics: Vec::new() };
         create_dir(run.home)?;
         (self.measure)(&mut run)?;
         remove_dir(run.home)?;
-        Ok(ScenarioResults { scenario: self.name.into(), size, figures: run.figures })
+        Ok(ScenarioResults { scenario: self.name.into(), size, figures: run.metrics })
     }
 }
 
@@ -99,9 +99,9 @@ struct ScenarioRun<'a> {
     suite: &'a Suite,
     home: &'a Path,
     /// The server configurations selected on the command line, for scenarios that compare them.
-    peers: &'a [PeerName],
+    peers: &'a [ServerKind],
     size: ScenarioSize,
-    figures: Vec<(String, Vec<f64>)>,
+    metrics: Vec<(String, Vec<f64>)>,
 }
 
 impl ScenarioRun<'_> {
@@ -111,7 +111,7 @@ impl ScenarioRun<'_> {
             .map(|value| format!("{value:.*}", if value.abs() < 10.0 { 2 } else { 1 }))
             .collect();
         println!("  {name}: {}", shown.join("; "));
-        self.figures.push((name.into(), values.to_vec()));
+        self.metrics.push((name.into(), values.to_vec()));
     }
 
     fn record_percentiles(&mut self, name: &str, mut samples_us: Vec<u64>) {
@@ -120,7 +120,11 @@ impl ScenarioRun<'_> {
         self.record(&format!("{name}, median and p99, ms"), &values);
     }
 
-    fn timed<T>(&mut self, name: &str, work: impl FnOnce(&Self) -> Result<T, String>) -> Result<T, String> {
+    fn record_duration<T>(
+        &mut self,
+        name: &str,
+        work: impl FnOnce(&Self) -> Result<T, String>,
+    ) -> Result<T, String> {
         let started = Instant::now();
         let result = work(self)?;
         self.record(&format!("{name}, ms"), &[started.elapsed().as_secs_f64() * 1000.0]);
@@ -128,49 +132,53 @@ impl ScenarioRun<'_> {
     }
 
     /// Starts a server on the directory `NAME/data`, which may exist.
-    fn start(&self, kind: PeerName, name: &str, settings: &[&str]) -> Result<Peer, String> {
+    fn start(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
         let settings = settings.iter().chain(&["redoubt.metrics_address="]).map(ToString::to_string);
-        Peer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())
+        TestedServer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())
     }
 
     /// Starts a server and fills pgbench's tables.
-    fn start_loaded(&self, kind: PeerName, name: &str, settings: &[&str]) -> Result<Peer, String> {
+    fn start_loaded(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
         let peer = self.start(kind, name, settings)?;
         pgbench::load(self.suite, &peer, self.size.scale).map(|_| peer)
     }
 
     /// Runs the `redoubt` binary with space-separated arguments. Paths are relative to `home`.
-    fn redoubt(&self, arguments: &str) -> Result<String, String> {
+    fn run_redoubt(&self, arguments: &str) -> Result<String, String> {
         let binary = std::path::absolute(redoubt_binary()).map_err(|error| error.to_string())?;
-        output_of(Command::new(binary).current_dir(self.home).args(arguments.split(' ')))
+        command_output(Command::new(binary).current_dir(self.home).args(arguments.split(' ')))
     }
 
-    fn client(&self, program: &str, port: u16) -> Command {
+    fn client_command(&self, program: &str, port: u16) -> Command {
         let mut command = command_killed_on_exit();
-        self.suite.clean_environment(command.arg(self.suite.program(program).get_program()));
+        self.suite.clean_environment(command.arg(self.suite.program_command(program).get_program()));
         command.env("PGDATABASE", "postgres").args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}")]);
         command
     }
 
-    fn sql(&self, port: u16, sql: &str) -> Result<String, String> {
-        output_of(self.client("psql", port).args(["-XAtqc", sql]))
+    fn run_sql(&self, port: u16, sql: &str) -> Result<String, String> {
+        command_output(self.client_command("psql", port).args(["-XAtqc", sql]))
     }
 
     /// Returns a pgbench command with eight clients and prepared statements. A `-T` in `options` overrides the
     /// scenario's duration.
-    fn pgbench(&self, port: u16, options: &[&str]) -> Command {
-        let mut command = self.client("pgbench", port);
+    fn pgbench_command(&self, port: u16, options: &[&str]) -> Command {
+        let mut command = self.client_command("pgbench", port);
         command.args(["-n", "-Mprepared", "-c8", "-j2", &format!("-T{}", self.size.seconds)]).args(options);
         command
     }
 
-    fn tps(&self, port: u16, options: &[&str]) -> Result<f64, String> {
+    fn measure_tps(&self, port: u16, options: &[&str]) -> Result<f64, String> {
         self.run_load(port, options).map(|run| run.tps)
     }
 
     fn run_load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::LoadReport, String> {
-        let run = pgbench::parse(&output_of(&mut self.pgbench(port, options))?)?;
-        if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
+        let run = pgbench::parse(&command_output(&mut self.pgbench_command(port, options))?)?;
+        if run.failed_transactions == 0 {
+            Ok(run)
+        } else {
+            Err(format!("{} transactions failed", run.failed_transactions))
+        }
     }
 
     /// Runs pgbench like `run_load`, and also measures latencies.
@@ -185,13 +193,17 @@ impl ScenarioRun<'_> {
             .run_load(port, &[options, &["-l", &format!("--log-prefix={}/log", logs.display())]].concat())?;
         let mut latencies_us = pgbench::read_latencies(&logs)?;
         latencies_us.sort_unstable();
-        run.latency_ms = [50.0, 95.0, 99.0].map(|share| percentile(&latencies_us, share) as f64 / 1000.0);
+        run.latency_percentiles_ms =
+            [50.0, 95.0, 99.0].map(|share| percentile(&latencies_us, share) as f64 / 1000.0);
         remove_dir(&logs).map(|()| run)
     }
 
     /// Runs TPC-B in the background until the returned process is dropped.
-    fn background_load(&self, port: u16) -> Result<OwnedProcess, String> {
-        OwnedProcess::start(self.pgbench(port, &[TPCB, "-T86400"]), &self.home.join("load.log"))
+    fn start_background_load(&self, port: u16) -> Result<OwnedProcess, String> {
+        OwnedProcess::start(
+            self.pgbench_command(port, &[TPCB_OPTION, "-T86400"]),
+            &self.home.join("load.log"),
+        )
     }
 
     /// Runs a load on the writer while sampling the age of the newest commit that is visible on the replica.
@@ -206,9 +218,9 @@ impl ScenarioRun<'_> {
         // Sampling skips the first two seconds and the last second of the load.
         let longer = format!("-T{}", self.size.seconds + 3);
         let (tps, ages_us) = std::thread::scope(|scope| {
-            let load = scope.spawn(|| self.tps(writer, &[load, &[&longer]].concat()));
+            let load = scope.spawn(|| self.measure_tps(writer, &[load, &[&longer]].concat()));
             pause(Duration::from_secs(2));
-            let ages_us = sample_ages_us(&mut session, self.size.seconds);
+            let ages_us = sample_replay_lag_us(&mut session, self.size.seconds);
             (load.join().expect("no panic"), ages_us)
         });
         self.record_percentiles(&format!("at {:.0} tps, age of the newest commit on {name}", tps?), ages_us?);
@@ -218,13 +230,13 @@ impl ScenarioRun<'_> {
 
 /// Samples the age of the newest replayed commit. The pauses between samples are on the client side, because a standby
 /// replays only between transactions. Their length varies, so that the samples do not synchronise with the log batches.
-fn sample_ages_us(session: &mut PsqlSession, seconds: u32) -> Result<Vec<u64>, String> {
-    const AGE: &str =
+fn sample_replay_lag_us(session: &mut PsqlSession, seconds: u32) -> Result<Vec<u64>, String> {
+    const REPLAY_LAG_QUERY: &str =
         "SELECT (1e6 * extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()))::int8;";
     let (started, mut ages) = (Instant::now(), Vec::new());
     while started.elapsed().as_secs() < seconds.into() {
-        let state = session.run(AGE);
-        let age = session.printed.concat().parse::<i64>();
+        let state = session.run(REPLAY_LAG_QUERY);
+        let age = session.last_output.concat().parse::<i64>();
         ages.push(age.map_err(|_| format!("the replica shows no commit (SQLSTATE {state})"))?.max(0) as u64);
         pause(Duration::from_millis(1 + ages.len() as u64 % 17));
     }
@@ -236,22 +248,23 @@ fn mean(values: &[f64]) -> f64 {
 }
 
 /// Returns the percentage by which the mean rate `with` a feature is lower than `without` it.
-fn cost_percent(with: &[f64], without: &[f64]) -> f64 {
+fn slowdown_percent(with: &[f64], without: &[f64]) -> f64 {
     100.0 - 100.0 * mean(with) / mean(without)
 }
 
-fn signal(peer: &Peer, signal: &str) -> Result<(), String> {
-    output_of(Command::new("kill").arg(signal).args(peer.root_pids().iter().map(u32::to_string))).map(drop)
+fn send_signal(peer: &TestedServer, signal: &str) -> Result<(), String> {
+    command_output(Command::new("kill").arg(signal).args(peer.root_pids().iter().map(u32::to_string)))
+        .map(drop)
 }
 
 /// Stops a server cleanly. Merely dropping it kills it.
-fn stop(peer: Peer) -> Result<(), String> {
-    signal(&peer, "-TERM")?;
+fn stop(peer: TestedServer) -> Result<(), String> {
+    send_signal(&peer, "-TERM")?;
     wait_until("the server has stopped", 10, || !peer.root_pids().into_iter().any(is_running))
 }
 
-fn member_pid(peer: &Peer, member: &str) -> Result<u32, String> {
-    members::pid(&peer.home.join("data"), member).parse().map_err(|error| format!("{member}: {error}"))
+fn member_pid(peer: &TestedServer, member: &str) -> Result<u32, String> {
+    members::member_pid(&peer.home.join("data"), member).parse().map_err(|error| format!("{member}: {error}"))
 }
 
 fn wait_until(what: &str, interval_ms: u64, mut condition: impl FnMut() -> bool) -> Result<(), String> {

@@ -1,9 +1,9 @@
 //! The sustained benchmark, which runs each server alone: writes until the log wraps around, kill -9, then reads with a
 //! tenth of the data cached.
 
-use crate::cell::{Cell, Load, Protocol};
+use crate::cell::{BenchmarkCase, Load, Protocol};
 use crate::measurement::Measurement;
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::{pgbench, recovery};
 use redoubt_conformance::Suite;
 use redoubt_conformance::disk::device_written_bytes;
@@ -15,12 +15,12 @@ use std::time::Instant;
 const CLIENTS: u32 = 8;
 /// The `shared_buffers` that holds all the data, per unit of pgbench's scale factor. `SMALL_CACHE_KB_PER_SCALE` holds a
 /// tenth of it.
-const LARGE_CACHE_KB: u32 = 512 * 1024 / 20;
-pub const SMALL_CACHE_KB: u32 = 32 * 1024 / 20;
-const SCANS: usize = 5;
-const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
+const LARGE_CACHE_KB_PER_SCALE: u32 = 512 * 1024 / 20;
+pub const SMALL_CACHE_KB_PER_SCALE: u32 = 32 * 1024 / 20;
+const SCAN_COUNT: usize = 5;
+const SCAN_QUERY: &str = "SELECT sum(abalance) FROM pgbench_accounts";
 /// Disables the column cache, so that the scan has to read pages.
-const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
+const NO_COLUMN_CACHE_SETTING: &str = "redoubt.column_cache=0";
 
 /// One server's results in the sustained benchmark.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,9 +44,9 @@ pub struct SustainedBenchmark<'a> {
 
 impl SustainedBenchmark<'_> {
     /// Starts a server, measures it and removes it.
-    pub fn run(&self, name: PeerName) -> Result<SustainedResults, String> {
-        let settings = [format!("shared_buffers={}kB", LARGE_CACHE_KB * self.scale)];
-        let mut peer = Peer::start(name, self.suite, self.home, &settings)?;
+    pub fn run(&self, name: ServerKind) -> Result<SustainedResults, String> {
+        let settings = [format!("shared_buffers={}kB", LARGE_CACHE_KB_PER_SCALE * self.scale)];
+        let mut peer = TestedServer::start(name, self.suite, self.home, &settings)?;
         let mut sustained = SustainedResults { server: name.to_string(), figures: Vec::new() };
         pgbench::load_realistic_rows(self.suite, peer.port(), self.scale)?;
         self.measure_cell(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
@@ -65,11 +65,15 @@ impl SustainedBenchmark<'_> {
         drop(peer);
         std::fs::remove_dir_all(self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
         // Flush now, so that this server's writes do not slow down the next one.
-        output_of(&mut Command::new("sync"))?;
+        command_output(&mut Command::new("sync"))?;
         Ok(sustained)
     }
 
-    fn run_remaining_phases(&self, peer: &mut Peer, sustained: &mut SustainedResults) -> Result<(), String> {
+    fn run_remaining_phases(
+        &self,
+        peer: &mut TestedServer,
+        sustained: &mut SustainedResults,
+    ) -> Result<(), String> {
         sustained.record(
             "TPC-B simple, tps",
             self.measure_cell(peer, Load::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
@@ -78,12 +82,12 @@ impl SustainedBenchmark<'_> {
             "TPC-B prepared, one client, tps",
             self.measure_cell(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
         );
-        peer.add_setting(format!("shared_buffers={}kB", SMALL_CACHE_KB * self.scale));
+        peer.add_setting(format!("shared_buffers={}kB", SMALL_CACHE_KB_PER_SCALE * self.scale));
         if peer.name.is_redoubt() {
-            peer.add_setting(NO_COLUMN_CACHE.into());
+            peer.add_setting(NO_COLUMN_CACHE_SETTING.into());
         }
         sustained.record("ready after kill -9, s", recovery::measure(self.suite, peer, 1, CLIENTS)?);
-        let used = output_of(Command::new("du").arg("-sk").arg(self.home))?;
+        let used = command_output(Command::new("du").arg("-sk").arg(self.home))?;
         let used_kb = used.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
         sustained.record("on disk, GB", used_kb.ok_or(format!("du says {used}"))? * 1024.0 / 1e9);
         let mut reads = self.measure_reads(peer)?;
@@ -103,32 +107,32 @@ impl SustainedBenchmark<'_> {
 
     /// Measures pgbench's select-only load after a warm-up twice as long, and the median time of a table scan, whose
     /// result is checked.
-    fn measure_reads(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
+    fn measure_reads(&self, peer: &TestedServer) -> Result<(Measurement, f64), String> {
         self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
         let select = self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
-        let expected = peer.sql(self.suite, "SELECT sum(delta) FROM pgbench_history")?;
+        let expected = peer.run_sql(self.suite, "SELECT sum(delta) FROM pgbench_history")?;
         let mut seconds = Vec::new();
-        for _ in 0..SCANS {
+        for _ in 0..SCAN_COUNT {
             let started = Instant::now();
-            let sum = peer.sql(self.suite, SCAN)?;
+            let sum = peer.run_sql(self.suite, SCAN_QUERY)?;
             seconds.push(started.elapsed().as_secs_f64());
             if sum != expected {
                 return Err(format!("{}: the balances sum to {sum}, their history to {expected}", peer.name));
             }
         }
         seconds.sort_by(f64::total_cmp);
-        Ok((select, seconds[SCANS / 2]))
+        Ok((select, seconds[SCAN_COUNT / 2]))
     }
 
     fn measure_cell(
         &self,
-        peer: &Peer,
+        peer: &TestedServer,
         load: Load,
         protocol: Protocol,
         clients: u32,
         seconds: u32,
     ) -> Result<Measurement, String> {
-        let cell = Cell { load, protocol, clients, idle: 0 };
+        let cell = BenchmarkCase { load, protocol, clients, idle_sessions: 0 };
         Measurement::run_without_failures(self.suite, peer, &cell, seconds)
     }
 }
@@ -139,16 +143,16 @@ impl SustainedResults {
         self.figures.push((name.to_string(), value));
     }
 
-    fn figure(&self, name: &str) -> Option<f64> {
+    fn metric(&self, name: &str) -> Option<f64> {
         self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
     /// Returns the name of the server that this one is compared with: PostgreSQL with the same number of copies that
     /// flush separately.
     fn baseline(&self) -> Option<&str> {
-        match PeerName::by_name(&self.server) {
-            Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),
-            Some(PeerName::Processes) => Some(PeerName::PgQuorum.as_str()),
+        match ServerKind::by_name(&self.server) {
+            Some(ServerKind::Embedded) => Some(ServerKind::PgSingle.as_str()),
+            Some(ServerKind::MultiProcess) => Some(ServerKind::PgQuorum.as_str()),
             _ => None,
         }
     }
@@ -159,7 +163,7 @@ fn format_value(value: f64) -> String {
 }
 
 /// Formats a Markdown table with a column per server, and the ratio to its baseline in parentheses.
-pub fn table(all: &[SustainedResults]) -> String {
+pub fn format_table(all: &[SustainedResults]) -> String {
     let Some(first) = all.first() else { return String::new() };
     let row = |head: &str, cell: &dyn Fn(&SustainedResults) -> String| {
         format!("| {head} | {} |\n", all.iter().map(cell).collect::<Vec<_>>().join(" | "))
@@ -168,7 +172,7 @@ pub fn table(all: &[SustainedResults]) -> String {
     for (name, _) in &first.figures {
         text += &row(name, &|one| {
             let rival = all.iter().find(|other| Some(other.server.as_str()) == one.baseline());
-            match (one.figure(name), rival.and_then(|rival| rival.figure(name))) {
+            match (one.metric(name), rival.and_then(|rival| rival.metric(name))) {
                 (Some(own), Some(rival)) => format!("{} ({:.2})", format_value(own), own / rival),
                 (own, _) => own.map(format_value).unwrap_or_default(),
             }
@@ -183,11 +187,11 @@ mod tests {
 
     #[test]
     fn each_server_is_compared_with_its_baseline() {
-        let all = PeerName::ALL.map(|name| name.to_string()).into_iter().zip([400.0, 100.0, 800.0, 300.0]);
+        let all = ServerKind::ALL.map(|name| name.to_string()).into_iter().zip([400.0, 100.0, 800.0, 300.0]);
         let all: Vec<_> = all
             .map(|(server, tps)| SustainedResults { server, figures: vec![("tps".into(), tps)] })
             .collect();
         let expect = "| tps | 400 | 100 | 800 (2.00) | 300 (3.00) |";
-        assert_eq!(table(&all).lines().last(), Some(expect));
+        assert_eq!(format_table(&all).lines().last(), Some(expect));
     }
 }

@@ -1,15 +1,15 @@
 //! Runs sysbench's OLTP loads with its pgsql driver and parses its output.
 
 use crate::measurement::LoadReport;
-use crate::peer::{Peer, output_of};
+use crate::peer::{TestedServer, command_output};
 use crate::statistics::percentile;
 use redoubt_conformance::Suite;
 use std::path::PathBuf;
 use std::process::Command;
 
 /// The number of sysbench tables. They are recreated before every round, because some loads grow or empty them.
-const TABLES: u32 = 4;
-const ROWS: u32 = 100_000;
+const TABLE_COUNT: u32 = 4;
+const ROWS_PER_TABLE: u32 = 100_000;
 
 /// An unpacked copy of Debian's sysbench package.
 pub struct Sysbench {
@@ -24,7 +24,7 @@ impl Sysbench {
     /// Returns the reason why it cannot be downloaded or run, such as a missing network.
     pub fn fetch(suite: &Suite) -> Result<Sysbench, String> {
         let tool = redoubt_conformance::project_path("tools/fetch-postgresql");
-        let root = PathBuf::from(output_of(Command::new(tool).arg("sysbench"))?);
+        let root = PathBuf::from(command_output(Command::new(tool).arg("sysbench"))?);
         let mut places: Vec<PathBuf> = Vec::new();
         for libraries in [root.join("usr/lib"), suite.root.join("usr/lib")] {
             let below = std::fs::read_dir(&libraries).into_iter().flatten().flatten();
@@ -32,25 +32,31 @@ impl Sysbench {
         }
         let libraries = std::env::join_paths(places).map_err(|error| error.to_string())?;
         let sysbench = Sysbench { root, libraries };
-        output_of(sysbench.command().arg("--version"))?;
+        command_output(sysbench.command().arg("--version"))?;
         Ok(sysbench)
     }
 
     /// Recreates the tables of a script.
-    pub fn prepare(&self, peer: &Peer, script: &str, clients: u32) -> Result<(), String> {
+    pub fn prepare(&self, peer: &TestedServer, script: &str, clients: u32) -> Result<(), String> {
         self.run_script(peer, script, clients, &["cleanup"])?;
         self.run_script(peer, script, clients, &["prepare"]).map(drop)
     }
 
     /// Runs a script for `seconds`.
-    pub fn run(&self, peer: &Peer, script: &str, clients: u32, seconds: u32) -> Result<LoadReport, String> {
+    pub fn run(
+        &self,
+        peer: &TestedServer,
+        script: &str,
+        clients: u32,
+        seconds: u32,
+    ) -> Result<LoadReport, String> {
         let time = format!("--time={seconds}");
         parse(&self.run_script(peer, script, clients, &["--histogram=on", &time, "run"])?)
     }
 
     fn run_script(
         &self,
-        peer: &Peer,
+        peer: &TestedServer,
         script: &str,
         clients: u32,
         arguments: &[&str],
@@ -61,10 +67,10 @@ impl Sysbench {
         command.args(["--pgsql-db=postgres", &format!("--pgsql-port={}", peer.port())]);
         command.args([
             format!("--threads={clients}"),
-            format!("--tables={TABLES}"),
+            format!("--tables={TABLE_COUNT}"),
             "--rand-type=uniform".into(),
         ]);
-        command.args([format!("--table-size={ROWS}")]).args(arguments);
+        command.args([format!("--table-size={ROWS_PER_TABLE}")]).args(arguments);
         // sysbench prints its errors on standard output.
         let output = command.output().map_err(|error| format!("sysbench: {error}"))?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -96,17 +102,17 @@ fn parse(text: &str) -> Result<LoadReport, String> {
     let missing = || format!("sysbench does not say how many transactions there were:\n{text}");
     let transactions = words("transactions:").ok_or_else(missing)?;
     let &[count, tps] = &transactions[..] else { return Err(missing()) };
-    let latencies = histogram(text);
+    let latencies = parse_histogram(text);
     Ok(LoadReport {
         transactions: count as u64,
-        failed: 0,
+        failed_transactions: 0,
         tps,
-        latency_ms: [50.0, 95.0, 99.0].map(|share| percentile(&latencies, share) as f64 / 1000.0),
+        latency_percentiles_ms: [50.0, 95.0, 99.0].map(|share| percentile(&latencies, share) as f64 / 1000.0),
     })
 }
 
 /// Returns the sorted latencies of all transactions in microseconds, read from the histogram lines `value |*** count`.
-fn histogram(text: &str) -> Vec<u64> {
+fn parse_histogram(text: &str) -> Vec<u64> {
     let mut latencies = Vec::new();
     for line in text.lines() {
         let Some((value, bar)) = line.split_once('|') else { continue };
@@ -126,7 +132,7 @@ mod tests {
     #[test]
     fn parses_reports() {
         let check = |text: &str, expect: Option<(u64, f64, [f64; 3])>| {
-            let got = parse(text).ok().map(|run| (run.transactions, run.tps, run.latency_ms));
+            let got = parse(text).ok().map(|run| (run.transactions, run.tps, run.latency_percentiles_ms));
             assert_eq!(got, expect, "{text}");
         };
         check(

@@ -5,8 +5,8 @@ use crate::analytics::{Query, Workload};
 use crate::duckdb::run_python;
 use std::path::Path;
 
-const PACKAGES: [&str; 2] = ["duckdb==2.0.0", "duckdb-extension-tpcds==2.0.0"];
-const PROGRAM: &str = "
+const PYTHON_PACKAGES: [&str; 2] = ["duckdb==2.0.0", "duckdb-extension-tpcds==2.0.0"];
+const PYTHON_PROGRAM: &str = "
 import duckdb, glob, json, sys
 db = duckdb.connect()
 db.execute('SET enable_progress_bar = false')
@@ -28,7 +28,7 @@ const FACT_KEYS: [(&str, &str); 7] = [
     ("web_returns", "wr_item_sk, wr_order_number"),
     ("web_sales", "ws_item_sk, ws_order_number"),
 ];
-const WRITES: &str = "\\set key random(1, 1000)
+const WRITE_SCRIPT: &str = "\\set key random(1, 1000)
 UPDATE customer SET c_birth_day = c_birth_day WHERE c_customer_sk = :key;";
 
 /// Returns the TPC-DS workload at the given scale factor.
@@ -44,15 +44,15 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         tables,
         indexes: definitions.iter().filter_map(|definition| primary_key(definition)).collect(),
         generate: Box::new(move |dir| generate(dir, scale_factor).map(drop).map_err(std::io::Error::other)),
-        queries: queries.into_iter().map(|text| Query { text, check: None }).collect(),
-        write_script: WRITES.into(),
+        queries: queries.into_iter().map(|text| Query { text, check_sql: None }).collect(),
+        write_script: WRITE_SCRIPT.into(),
         is_large: true,
     })
 }
 
 /// Writes a CSV file for each table, and returns the tables' names and definitions and the queries.
 fn generate(dir: &Path, scale_factor: f64) -> Result<String, String> {
-    run_python(&dir.join("generator"), &PACKAGES, PROGRAM, &scale_factor.to_string())
+    run_python(&dir.join("generator"), &PYTHON_PACKAGES, PYTHON_PROGRAM, &scale_factor.to_string())
 }
 
 fn primary_key(definition: &str) -> Option<String> {

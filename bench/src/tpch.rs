@@ -11,16 +11,16 @@ use std::path::Path;
 use tpchgen::csv;
 use tpchgen::generators as tables;
 
-const QUERIES: u32 = 22;
+const QUERY_COUNT: u32 = 22;
 const TABLES: [&str; 8] =
     ["region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem"];
 /// The pgbench script of the updates that run concurrently with the queries. Order keys are sparse: only a quarter of
 /// the possible values exist.
-const WRITES: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
+const WRITE_SCRIPT: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
 UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 
 /// The tables as defined in clause 1.4 of the specification, with the keys that it allows.
-const SCHEMA: &str = "
+const SCHEMA_SQL: &str = "
 CREATE TABLE region (r_regionkey int4 PRIMARY KEY, r_name char(25) NOT NULL, r_comment varchar(152));
 CREATE TABLE nation (n_nationkey int4 PRIMARY KEY, n_name char(25) NOT NULL, n_regionkey int4 NOT NULL,
     n_comment varchar(152));
@@ -47,21 +47,21 @@ CREATE TABLE lineitem (l_orderkey int8 NOT NULL, l_partkey int4 NOT NULL, l_supp
 
 /// Indexes on foreign keys, which clause 1.5.4 allows. Without the first one, PostgreSQL's plans for queries 17 and 20
 /// scan the largest table thousands of times.
-const INDEXES: &str = "
+const INDEXES_SQL: &str = "
 CREATE INDEX ON lineitem (l_partkey, l_suppkey);
 CREATE INDEX ON orders (o_custkey);";
 
 /// Returns the TPC-H workload at the given scale factor.
 pub fn workload(scale_factor: f64) -> Result<Workload, String> {
-    let query = |number| query(number, scale_factor).map(|text| Query { text, check: None });
+    let query = |number| query(number, scale_factor).map(|text| Query { text, check_sql: None });
     Ok(Workload {
         name: format!("TPC-H at scale factor {scale_factor}"),
-        schema: SCHEMA.into(),
+        schema: SCHEMA_SQL.into(),
         tables: TABLES.map(String::from).into(),
-        indexes: INDEXES.into(),
+        indexes: INDEXES_SQL.into(),
         generate: Box::new(move |dir| generate(dir, scale_factor)),
-        queries: (1..=QUERIES).map(query).collect::<Result<_, _>>()?,
-        write_script: WRITES.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
+        queries: (1..=QUERY_COUNT).map(query).collect::<Result<_, _>>()?,
+        write_script: WRITE_SCRIPT.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
         is_large: scale_factor >= 1.0,
     })
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 /// Creates the table that the clients write to.
-pub const ACKED_TABLE: &str = "CREATE TABLE kept (client int, number int, half text)";
+pub const CREATE_ACKED_TABLE_SQL: &str = "CREATE TABLE kept (client int, number int, half text)";
 
 /// An acknowledged transaction, identified by its client and its sequence number.
 pub type AckedWrite = (u64, u64);
@@ -18,7 +18,7 @@ pub type AckedWrite = (u64, u64);
 /// A group of running clients that record their acknowledged writes.
 pub struct WriteClients {
     clients: Vec<(Child, JoinHandle<Vec<u64>>)>,
-    acknowledged: Arc<AtomicU64>,
+    acked_count: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 }
 
@@ -26,23 +26,23 @@ impl WriteClients {
     /// Starts clients that insert numbered pairs of rows, one pair per transaction. A client records a number only
     /// after the server has acknowledged its COMMIT.
     pub fn start(server: &Server, clients: u64, first: u64) -> WriteClients {
-        let acknowledged = Arc::new(AtomicU64::new(0));
+        let acked_count = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
-        let start = |client| start_client(server, client, first, acknowledged.clone(), stop.clone());
-        WriteClients { clients: (0..clients).map(start).collect(), acknowledged, stop }
+        let start = |client| start_client(server, client, first, acked_count.clone(), stop.clone());
+        WriteClients { clients: (0..clients).map(start).collect(), acked_count, stop }
     }
 
     /// Returns the total number of transactions acknowledged to all clients.
-    pub fn acknowledged(&self) -> u64 {
-        self.acknowledged.load(Ordering::Relaxed)
+    pub fn acked_count(&self) -> u64 {
+        self.acked_count.load(Ordering::Relaxed)
     }
 
     /// Waits until a total of `acknowledged` transactions have been acknowledged.
     ///
     /// # Panics
     /// If all clients exit before that.
-    pub fn wait_for(&self, acknowledged: u64, server: &Server) {
-        while self.acknowledged.load(Ordering::Relaxed) < acknowledged {
+    pub fn wait_for_acks(&self, acknowledged: u64, server: &Server) {
+        while self.acked_count.load(Ordering::Relaxed) < acknowledged {
             assert!(
                 self.clients.iter().any(|(_, thread)| !thread.is_finished()),
                 "all clients gave up:\n{}",
@@ -113,7 +113,7 @@ fn start_client(
 ///
 /// # Panics
 /// If a row is missing.
-pub fn check_acked(server: &Server, acked: &[AckedWrite], when: &str) {
+pub fn assert_acked_writes_exist(server: &Server, acked: &[AckedWrite], when: &str) {
     let rows = server.psql("SELECT client, number, half FROM kept");
     let mut halves = BTreeMap::<AckedWrite, Vec<&str>>::new();
     for row in rows.lines() {

@@ -1,7 +1,7 @@
 //! Finds the statements that read far more blocks in Redoubt than in PostgreSQL, according to each server's
 //! `pg_stat_statements`.
 
-use crate::target::Target;
+use crate::target::TestServer;
 use std::collections::BTreeMap;
 
 /// The settings that both servers must be started with.
@@ -12,38 +12,38 @@ pub const BLOCK_COUNT_SETTINGS: &[&str] = &[
 ];
 
 /// A statement is listed only if one call reads this many times as many blocks as in PostgreSQL.
-const FACTOR: f64 = 10.0;
+const MIN_REPORTED_RATIO: f64 = 10.0;
 /// A statement is listed only if one call reads at least this many blocks.
-const MIN_BLOCKS: f64 = 300.0;
+const MIN_REPORTED_BLOCKS: f64 = 300.0;
 
 /// The blocks read per call, by normalised statement text.
 type BlocksPerCall = BTreeMap<String, f64>;
 
 /// Returns a report on the statements that both servers have run since their start, worst first.
-pub fn block_read_report(ours: &Target, theirs: &Target) -> Result<String, String> {
-    Ok(report(&blocks_per_call(ours)?, &blocks_per_call(theirs)?))
+pub fn block_read_report(ours: &TestServer, theirs: &TestServer) -> Result<String, String> {
+    Ok(format_report(&blocks_per_call(ours)?, &blocks_per_call(theirs)?))
 }
 
-fn blocks_per_call(server: &Target) -> Result<BlocksPerCall, String> {
-    const SQL: &str = "CREATE EXTENSION IF NOT EXISTS pg_stat_statements;
+fn blocks_per_call(server: &TestServer) -> Result<BlocksPerCall, String> {
+    const BLOCKS_PER_CALL_SQL: &str = "CREATE EXTENSION IF NOT EXISTS pg_stat_statements;
         SELECT coalesce(json_object_agg(text, blocks), '{}') FROM (
             SELECT regexp_replace(query, '(\\s|--[^\\n]*)+', ' ', 'g') AS text,
                 sum(shared_blks_hit + shared_blks_read + local_blks_hit + local_blks_read) / sum(calls) AS blocks
             FROM pg_stat_statements WHERE calls > 0 GROUP BY 1) each_text";
-    serde_json::from_str(&server.sql("template1", SQL)?)
+    serde_json::from_str(&server.run_sql("template1", BLOCKS_PER_CALL_SQL)?)
         .map_err(|error| format!("pg_stat_statements: {error}"))
 }
 
-fn report(ours: &BlocksPerCall, theirs: &BlocksPerCall) -> String {
+fn format_report(ours: &BlocksPerCall, theirs: &BlocksPerCall) -> String {
     let mut pairs =
         Vec::from_iter(ours.iter().filter_map(|(text, own)| Some((*own, *theirs.get(text)?, text))));
     let compared = pairs.len();
-    pairs.retain(|(own, other, _)| *own >= MIN_BLOCKS.max(FACTOR * other));
+    pairs.retain(|(own, other, _)| *own >= MIN_REPORTED_BLOCKS.max(MIN_REPORTED_RATIO * other));
     pairs.sort_by(|a, b| b.0.total_cmp(&a.0));
     let lines =
         pairs.iter().map(|(own, other, text)| format!("{own:.0} blocks against {other:.0}: {text}\n"));
     let summary = format!(
-        "work: {} of {compared} statements read {FACTOR} times as many blocks; {} were not paired\n",
+        "work: {} of {compared} statements read {MIN_REPORTED_RATIO} times as many blocks; {} were not paired\n",
         pairs.len(),
         theirs.len() - compared
     );
@@ -60,7 +60,7 @@ mod tests {
             ["a", "b", "c", "d"].map(String::from).into_iter().zip(counts.iter().copied()).collect()
         };
         assert_eq!(
-            report(&blocks(&[200.0, 900.0, 900.0]), &blocks(&[1.0, 100.0, 90.0, 5.0])),
+            format_report(&blocks(&[200.0, 900.0, 900.0]), &blocks(&[1.0, 100.0, 90.0, 5.0])),
             "900 blocks against 90: c\nwork: 1 of 3 statements read 10 times as many blocks; 1 were not paired\n"
         );
     }

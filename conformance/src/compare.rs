@@ -8,11 +8,11 @@
 use crate::recording::{Exchange, ExchangeEnd};
 
 /// One statement of the reference run, as it appears in both recordings of PostgreSQL.
-pub struct Expected {
+pub struct ExpectedExchange {
     /// The statement and its response in the first recording.
-    pub first: Exchange,
+    pub first_recording: Exchange,
     /// The statement and its response in the second recording, or `None` if that recording has no such statement.
-    pub second: Option<Exchange>,
+    pub second_recording: Option<Exchange>,
 }
 
 /// The result of comparing one statement of the reference run with Redoubt's run.
@@ -27,20 +27,23 @@ pub enum StatementMatch {
 }
 
 /// Pairs up the statements of PostgreSQL's two recordings.
-pub fn pair_recordings(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
-    let partners = align(&first, second);
+pub fn pair_recordings(first: Vec<Exchange>, second: &[Exchange]) -> Vec<ExpectedExchange> {
+    let partners = align_exchanges(&first, second);
     first
         .into_iter()
         .zip(partners)
-        .map(|(first, partner)| Expected { first, second: partner.map(|at| second[at].clone()) })
+        .map(|(first_recording, partner)| ExpectedExchange {
+            first_recording,
+            second_recording: partner.map(|at| second[at].clone()),
+        })
         .collect()
 }
 
 /// Compares every statement of the reference run with Redoubt's run, in order. Statements are aligned by their text, so
 /// that an extra or missing statement (as `\d` causes after an error) does not affect the others.
-pub fn compare(expected: &[Expected], ours: &[Exchange]) -> Vec<StatementMatch> {
-    let first: Vec<&Exchange> = expected.iter().map(|expected| &expected.first).collect();
-    let partners = align(&first, ours);
+pub fn compare(expected: &[ExpectedExchange], ours: &[Exchange]) -> Vec<StatementMatch> {
+    let first: Vec<&Exchange> = expected.iter().map(|expected| &expected.first_recording).collect();
+    let partners = align_exchanges(&first, ours);
     expected
         .iter()
         .zip(partners)
@@ -52,13 +55,13 @@ pub fn compare(expected: &[Expected], ours: &[Exchange]) -> Vec<StatementMatch> 
         .collect()
 }
 
-fn exchange_matches(expected: &Expected, ours: &Exchange) -> bool {
-    let first = &expected.first;
-    let second = expected.second.as_ref().unwrap_or(first);
+fn exchange_matches(expected: &ExpectedExchange, ours: &Exchange) -> bool {
+    let first = &expected.first_recording;
+    let second = expected.second_recording.as_ref().unwrap_or(first);
     if ours.ended != first.ended && ours.ended != ExchangeEnd::Answered {
         return false;
     }
-    if !same_text(&first.statement, &second.statement, &ours.statement) {
+    if !matches_reproducible_text(&first.statement, &second.statement, &ours.statement) {
         return false;
     }
     if first.answer.len() != second.answer.len() {
@@ -66,7 +69,12 @@ fn exchange_matches(expected: &Expected, ours: &Exchange) -> bool {
         return line_kinds(&first.answer) == line_kinds(&ours.answer);
     }
     first.answer.len() == ours.answer.len()
-        && first.answer.iter().zip(&second.answer).zip(&ours.answer).all(|((a, b), c)| same_text(a, b, c))
+        && first
+            .answer
+            .iter()
+            .zip(&second.answer)
+            .zip(&ours.answer)
+            .all(|((a, b), c)| matches_reproducible_text(a, b, c))
 }
 
 /// Returns the kinds of a response's lines, with consecutive duplicates removed.
@@ -82,7 +90,7 @@ fn line_kind(line: &str) -> &str {
 
 /// Whether Redoubt's text `ours` matches PostgreSQL's in all parts where its two recordings, `first` and `second`,
 /// agree.
-fn same_text(first: &str, second: &str, ours: &str) -> bool {
+fn matches_reproducible_text(first: &str, second: &str, ours: &str) -> bool {
     if first == second {
         return first == ours;
     }
@@ -125,7 +133,7 @@ fn alignment_key(statement: &str) -> String {
 
 /// Aligns two runs by the longest common subsequence of their statements. Returns the index in `right` that matches
 /// each exchange of `left`.
-fn align<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Vec<Option<usize>> {
+fn align_exchanges<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Vec<Option<usize>> {
     let a: Vec<String> = left.iter().map(|exchange| alignment_key(&exchange.borrow().statement)).collect();
     let b: Vec<String> = right.iter().map(|exchange| alignment_key(&exchange.statement)).collect();
     let width = b.len() + 1;
@@ -160,7 +168,7 @@ fn align<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Ve
 mod tests {
     use super::*;
 
-    fn exchange(statement: &str, answer: &str) -> Exchange {
+    fn make_exchange(statement: &str, answer: &str) -> Exchange {
         Exchange {
             statement: statement.into(),
             answer: answer.lines().map(str::to_string).collect(),
@@ -174,7 +182,7 @@ mod tests {
         ours: &[(&str, &str)],
         expect: &[StatementMatch],
     ) {
-        let list = |of: &[(&str, &str)]| of.iter().map(|(s, a)| exchange(s, a)).collect::<Vec<_>>();
+        let list = |of: &[(&str, &str)]| of.iter().map(|(s, a)| make_exchange(s, a)).collect::<Vec<_>>();
         assert_eq!(compare(&pair_recordings(list(first), &list(second)), &list(ours)), expect, "{ours:?}");
     }
 

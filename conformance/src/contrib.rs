@@ -1,12 +1,12 @@
 //! Runs PostgreSQL's `contrib` suites for the extensions that Redoubt has built in, and the suite of PL/pgSQL.
 
-use crate::compare::{Expected, pair_recordings};
-use crate::recording::{load, save};
+use crate::compare::{ExpectedExchange, pair_recordings};
+use crate::recording::{load_exchanges, save_exchanges};
 use crate::reference::readable_copy;
 use crate::regress::{FileRun, SuiteRun};
 use crate::server::{redoubt_binary, scratch_dir, unused_port};
-use crate::suite::{Suite, read};
-use crate::target::Target;
+use crate::suite::{Suite, read_file};
+use crate::target::TestServer;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -43,7 +43,7 @@ const EXTENSIONS: &[&str] = &[
 
 /// The suites that run without the recording proxy, because they use several connections whose messages it may reorder.
 /// They are scored by whole files, not by statements.
-const UNRECORDED: &[&str] = &["dblink", "pgrowlocks"];
+const SUITES_WITHOUT_PROXY: &[&str] = &["dblink", "pgrowlocks"];
 
 /// One extension's suite.
 pub struct ContribSuite {
@@ -59,7 +59,7 @@ impl ContribSuite {
     /// Returns the suites of all extensions that have one.
     pub fn all(suite: &Suite) -> Result<Vec<ContribSuite>, String> {
         let of = |name| {
-            let makefile = read(&directory(suite, name).join("Makefile"))?;
+            let makefile = read_file(&suite_directory(suite, name).join("Makefile"))?;
             Ok(ContribSuite {
                 name,
                 files: makefile_list(&makefile, "REGRESS = "),
@@ -74,16 +74,16 @@ impl ContribSuite {
     /// Runs the suite on a new Redoubt server. Returns the run of each file, and the differences that pg_regress found.
     pub fn run(&self, suite: &Suite) -> Result<(Vec<FileRun>, String), String> {
         let home = scratch_dir("contrib");
-        self.run_on(
+        self.run_on_target(
             suite,
-            Target::redoubt(suite, redoubt_binary(), home.join("server"), unused_port()),
+            TestServer::redoubt(suite, redoubt_binary(), home.join("server"), unused_port()),
             &home,
         )
     }
 
     /// Returns PostgreSQL's responses for each file. They are recorded on first use and then cached.
-    pub fn expected(&self, suite: &Suite) -> Result<Vec<Vec<Expected>>, String> {
-        if UNRECORDED.contains(&self.name) {
+    pub fn expected_exchanges(&self, suite: &Suite) -> Result<Vec<Vec<ExpectedExchange>>, String> {
+        if SUITES_WITHOUT_PROXY.contains(&self.name) {
             return Ok(self.files.iter().chain(&self.specs).map(|_| Vec::new()).collect());
         }
         let kept = suite.cache_dir().join(format!("contrib-{}", suite.version)).join(self.name);
@@ -91,54 +91,58 @@ impl ContribSuite {
         if !self.files.iter().all(|file| path(file).exists()) {
             let home = scratch_dir("reference");
             let copy = readable_copy(suite, &home)?;
-            let target = Target::postgres(&copy, &[], home.join("server"), unused_port());
-            let (runs, differences) = self.run_on(&copy, target, &home)?;
+            let target = TestServer::postgres(&copy, &[], home.join("server"), unused_port());
+            let (runs, differences) = self.run_on_target(&copy, target, &home)?;
             fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
             if runs.iter().any(|run| !run.passed) {
                 return Err(format!("PostgreSQL fails the suite of {} here:\n{differences}", self.name));
             }
             fs::create_dir_all(&kept).map_err(|error| format!("{}: {error}", kept.display()))?;
-            runs.iter().try_for_each(|run| save(&path(&run.name), &run.exchanges))?;
+            runs.iter().try_for_each(|run| save_exchanges(&path(&run.name), &run.exchanges))?;
         }
-        self.files.iter().map(|file| Ok(pair_recordings(load(&path(file))?, &load(&path(file))?))).collect()
+        self.files
+            .iter()
+            .map(|file| Ok(pair_recordings(load_exchanges(&path(file))?, &load_exchanges(&path(file))?)))
+            .collect()
     }
 
-    fn run_on(
+    fn run_on_target(
         &self,
         suite: &Suite,
-        mut target: Target,
+        mut target: TestServer,
         home: &Path,
     ) -> Result<(Vec<FileRun>, String), String> {
         if self.name == "pg_stat_statements" {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
-        let mut run = SuiteRun::start(suite, target.strict(), home.join("output"), "contrib_regression")?;
-        if UNRECORDED.contains(&self.name) {
+        let mut run =
+            SuiteRun::start(suite, target.with_strict_mode(), home.join("output"), "contrib_regression")?;
+        if SUITES_WITHOUT_PROXY.contains(&self.name) {
             run = run.without_proxy();
         }
-        let mut directory = directory(suite, self.name);
+        let mut directory = suite_directory(suite, self.name);
         if self.name == "dblink" {
-            directory = without_service_files(&directory, home.join("dblink"))?;
+            directory = copy_without_service_file_test(&directory, home.join("dblink"))?;
         }
         let mut runs: Vec<_> =
             self.files.iter().map(|file| run.run_file_in(&directory, file)).collect::<Result<_, _>>()?;
         for spec in &self.specs {
-            run.sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
+            run.run_sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
             runs.push(run.run_spec_in(&directory, spec)?);
         }
         Ok((runs, run.differences()))
     }
 }
 
-fn directory(suite: &Suite, extension: &str) -> PathBuf {
-    if extension == "plpgsql" { suite.plpgsql() } else { suite.contrib().join(extension) }
+fn suite_directory(suite: &Suite, extension: &str) -> PathBuf {
+    if extension == "plpgsql" { suite.plpgsql_dir() } else { suite.contrib_dir().join(extension) }
 }
 
 /// Copies the suite of `dblink` without the test of libpq's service files, which contacts an LDAP server that the tests
 /// do not own.
-fn without_service_files(original: &Path, copy: PathBuf) -> Result<PathBuf, String> {
+fn copy_without_service_file_test(original: &Path, copy: PathBuf) -> Result<PathBuf, String> {
     for file in ["sql/dblink.sql", "expected/dblink.out"] {
-        let (mut text, path) = (read(&original.join(file))?, copy.join(file));
+        let (mut text, path) = (read_file(&original.join(file))?, copy.join(file));
         for (first, last) in [("CREATE FUNCTION setenv", ":'fnbody';\n"), ("DO $pl$", "$pl$;\n")] {
             let (start, end) =
                 text.find(first).zip(text.find(last)).ok_or_else(|| format!("{file} has no {first}"))?;

@@ -10,13 +10,13 @@ pub struct Daemon(Child);
 
 impl Daemon {
     /// Returns the directory into which `tools/fetch-postgresql NAME` unpacked the server.
-    pub fn root(name: &str) -> PathBuf {
+    pub fn install_dir(name: &str) -> PathBuf {
         crate::server::fetch_package(name)
     }
 
     /// Returns a command that runs the server with the libraries unpacked along with it.
     pub fn command(name: &str) -> Command {
-        let root = Daemon::root(name);
+        let root = Daemon::install_dir(name);
         let mut command = Command::new(root.join("usr/sbin").join(name));
         command.env("LD_LIBRARY_PATH", root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH)));
         command

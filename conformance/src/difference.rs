@@ -7,13 +7,13 @@ use crate::recording::Exchange;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
     /// The rows, columns or row counts differ.
-    Rows,
+    WrongRows,
     /// The rows, columns or row counts differ, in a statement that refers to a system catalog, view or function.
-    CatalogRows,
+    WrongCatalogRows,
     /// Only PostgreSQL fails.
     MissingError,
     /// Only Redoubt fails.
-    Error,
+    UnexpectedError,
     /// The same rows are returned in a different order.
     RowOrder,
     /// The notices differ, or both servers fail with different messages.
@@ -25,10 +25,10 @@ pub enum Difference {
 impl Difference {
     /// All kinds of difference.
     pub const ALL: [Difference; 7] = [
-        Difference::Rows,
-        Difference::CatalogRows,
+        Difference::WrongRows,
+        Difference::WrongCatalogRows,
         Difference::MissingError,
-        Difference::Error,
+        Difference::UnexpectedError,
         Difference::RowOrder,
         Difference::Message,
         Difference::PlanText,
@@ -37,11 +37,11 @@ impl Difference {
     /// Classifies two responses that are known to differ.
     pub fn classify(theirs: &Exchange, ours: &Exchange) -> Difference {
         match (theirs.errors.is_empty(), ours.errors.is_empty()) {
-            (true, false) => return Difference::Error,
+            (true, false) => return Difference::UnexpectedError,
             (false, true) => return Difference::MissingError,
             _ => {}
         }
-        let (mut their_results, mut our_results) = (results(theirs), results(ours));
+        let (mut their_results, mut our_results) = (result_lines(theirs), result_lines(ours));
         if their_results == our_results {
             return Difference::Message;
         }
@@ -55,19 +55,19 @@ impl Difference {
         if their_results == our_results {
             Difference::RowOrder
         } else if ["pg_", "information_schema"].iter().any(|word| statement.contains(word)) {
-            Difference::CatalogRows
+            Difference::WrongCatalogRows
         } else {
-            Difference::Rows
+            Difference::WrongRows
         }
     }
 
     /// Returns the name of this kind in the score.
     pub fn name(self) -> &'static str {
         match self {
-            Difference::Rows => "rows",
-            Difference::CatalogRows => "catalog_rows",
+            Difference::WrongRows => "rows",
+            Difference::WrongCatalogRows => "catalog_rows",
             Difference::MissingError => "missing_error",
-            Difference::Error => "error",
+            Difference::UnexpectedError => "error",
             Difference::RowOrder => "row_order",
             Difference::Message => "message",
             Difference::PlanText => "plan_text",
@@ -75,7 +75,7 @@ impl Difference {
     }
 }
 
-fn results(exchange: &Exchange) -> Vec<&String> {
+fn result_lines(exchange: &Exchange) -> Vec<&String> {
     exchange
         .answer
         .iter()
@@ -100,14 +100,14 @@ mod tests {
     #[test]
     fn wrong_rows_are_distinguished_from_other_differences() {
         check("TABLE t", "row 1, row 2", "row 2, row 1", Difference::RowOrder);
-        check("TABLE t", "row 1, row 1, row 2", "row 2, row 2, row 1", Difference::Rows);
-        check("TABLE t", "notice a, row 1", "notice b, row 2", Difference::Rows);
-        check("DELETE FROM t", "tag DELETE 1", "tag DELETE 2", Difference::Rows);
-        check("TABLE pg_am", "row 1", "row 2", Difference::CatalogRows);
+        check("TABLE t", "row 1, row 1, row 2", "row 2, row 2, row 1", Difference::WrongRows);
+        check("TABLE t", "notice a, row 1", "notice b, row 2", Difference::WrongRows);
+        check("DELETE FROM t", "tag DELETE 1", "tag DELETE 2", Difference::WrongRows);
+        check("TABLE pg_am", "row 1", "row 2", Difference::WrongCatalogRows);
         check("TABLE t", "notice a, row 1", "row 1", Difference::Message);
         check("TABLE t", "error a", "error b", Difference::Message);
         check("TABLE t", "error a", "row 1", Difference::MissingError);
-        check("EXPLAIN TABLE t", "row Seq Scan", "error a", Difference::Error);
+        check("EXPLAIN TABLE t", "row Seq Scan", "error a", Difference::UnexpectedError);
         check("EXPLAIN TABLE t", "row Seq Scan", "row Result", Difference::PlanText);
     }
 }

@@ -20,23 +20,23 @@ const UNSUPPORTED_SUFFIX: &str = " in DataFusion is not supported yet";
 
 /// A query whose results differ between the two executors.
 #[derive(Clone, Debug)]
-pub struct Disagreement {
+pub struct ExecutorMismatch {
     /// The test file that contains the query.
     pub file: String,
     /// The text of the query.
     pub statement: String,
     /// The row executor's result, one line per row.
-    pub row: String,
+    pub row_result: String,
     /// DataFusion's result, one line per row.
-    pub datafusion: String,
+    pub datafusion_result: String,
 }
 
-impl std::fmt::Display for Disagreement {
+impl std::fmt::Display for ExecutorMismatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
             "== {}: {}\n-- row\n{}-- datafusion\n{}",
-            self.file, self.statement, self.row, self.datafusion
+            self.file, self.statement, self.row_result, self.datafusion_result
         )
     }
 }
@@ -45,23 +45,23 @@ impl std::fmt::Display for Disagreement {
 #[derive(Clone, Debug, Default)]
 pub struct ExecutorTally {
     /// The number of queries seen.
-    pub queries: usize,
+    pub query_count: usize,
     /// The number of queries that DataFusion ran to completion.
-    pub ran: usize,
+    pub completed_count: usize,
     /// The number of queries that DataFusion completed and that have no FROM clause. The planner may have evaluated
     /// these without running DataFusion.
-    pub ran_without_from: usize,
+    pub completed_without_from_count: usize,
     /// The number of queries that failed with the same error in both executors.
-    pub failed_in_both: usize,
+    pub failed_in_both_count: usize,
     /// The number of queries that did not run in DataFusion, by reason.
     pub not_run_reasons: BTreeMap<String, usize>,
     /// The queries whose results differ.
-    pub disagreements: Vec<Disagreement>,
+    pub mismatches: Vec<ExecutorMismatch>,
 }
 
 impl ExecutorTally {
     /// Returns the number of queries that did not run in DataFusion.
-    pub fn not_run(&self) -> usize {
+    pub fn not_run_count(&self) -> usize {
         self.not_run_reasons.values().sum()
     }
 
@@ -69,11 +69,11 @@ impl ExecutorTally {
     pub fn summary(&self, reasons: usize) -> String {
         let mut out = format!(
             "queries {}\n  ran in DataFusion {}, {} of them without FROM\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
-            self.queries,
-            self.ran,
-            self.ran_without_from,
-            self.failed_in_both,
-            self.not_run()
+            self.query_count,
+            self.completed_count,
+            self.completed_without_from_count,
+            self.failed_in_both_count,
+            self.not_run_count()
         );
         let mut counted: Vec<(&String, &usize)> = self.not_run_reasons.iter().collect();
         counted.sort_by(|a, b| b.1.cmp(a.1).then(a.0.cmp(b.0)));
@@ -84,28 +84,28 @@ impl ExecutorTally {
             let rest: usize = counted[reasons..].iter().map(|(_, count)| **count).sum();
             out.push_str(&format!("    {rest:>6} for {} other reasons\n", counted.len() - reasons));
         }
-        out.push_str(&format!("disagreements {}\n", self.disagreements.len()));
+        out.push_str(&format!("disagreements {}\n", self.mismatches.len()));
         out
     }
 
     fn record(&mut self, file: &str, statement: &str, found: QueryOutcome) {
-        self.queries += 1;
+        self.query_count += 1;
         match found {
             QueryOutcome::NotRun(reason) => *self.not_run_reasons.entry(reason).or_default() += 1,
             QueryOutcome::Ran(answers) => {
                 let [datafusion, row] = *answers;
                 if !datafusion.agrees_with(&row, &statement::required_order(statement)) {
-                    self.disagreements.push(Disagreement {
+                    self.mismatches.push(ExecutorMismatch {
                         file: file.to_string(),
                         statement: statement.to_string(),
-                        row: row.to_text(),
-                        datafusion: datafusion.to_text(),
+                        row_result: row.to_text(),
+                        datafusion_result: datafusion.to_text(),
                     });
                 } else if datafusion.error.is_some() {
-                    self.failed_in_both += 1;
+                    self.failed_in_both_count += 1;
                 } else {
-                    self.ran += 1;
-                    self.ran_without_from += usize::from(!statement::has_from(statement));
+                    self.completed_count += 1;
+                    self.completed_without_from_count += usize::from(!statement::has_from(statement));
                 }
             }
         }
@@ -124,17 +124,17 @@ enum QueryOutcome {
 pub struct ExecutorProxy {
     /// The port that clients connect to.
     pub port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<SharedProxyState>,
 }
 
-struct Shared {
+struct SharedProxyState {
     upstream_port: u16,
-    state: Mutex<State>,
+    state: Mutex<ComparisonState>,
 }
 
 #[derive(Default)]
-struct State {
-    file: String,
+struct ComparisonState {
+    current_file: String,
     tally: ExecutorTally,
 }
 
@@ -143,7 +143,7 @@ impl ExecutorProxy {
     pub fn start(upstream_port: u16) -> std::io::Result<ExecutorProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
-        let shared = Arc::new(Shared { upstream_port, state: Mutex::default() });
+        let shared = Arc::new(SharedProxyState { upstream_port, state: Mutex::default() });
         let serving = Arc::clone(&shared);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -157,7 +157,7 @@ impl ExecutorProxy {
 
     /// Sets the name of the test file to which the following queries belong.
     pub fn begin_file(&self, file: &str) {
-        self.shared.lock().file = file.to_string();
+        self.shared.lock().current_file = file.to_string();
     }
 
     /// Returns the outcomes of all queries so far.
@@ -166,14 +166,14 @@ impl ExecutorProxy {
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl SharedProxyState {
+    fn lock(&self) -> MutexGuard<'_, ComparisonState> {
         self.state.lock().expect("the tally's lock is not poisoned")
     }
 
     fn record(&self, statement: &str, found: QueryOutcome) {
         let mut state = self.lock();
-        let State { file, tally } = &mut *state;
-        tally.record(file, statement, found);
+        let ComparisonState { current_file, tally } = &mut *state;
+        tally.record(current_file, statement, found);
     }
 }

@@ -19,29 +19,31 @@ mod switches;
 mod types;
 mod view_definitions;
 
-use crate::random_queries::{NESTED_TABLES, PUSHDOWN_TABLES};
-use crate::side_by_side::{Comparison, RowExtractor, SideBySide, compare, rows, sorted_rows};
-use crate::{RandomQueries, Suite, TABLES, Tally};
-use ageing::Ageing;
-use hints::Hints;
-use replicas::Replicas;
+use crate::random_queries::{NESTED_QUERY_TABLES, PUSHDOWN_TABLES_SQL};
+use crate::side_by_side::{
+    Comparison, RowExtractor, SessionPair, compare_responses, rows_as_text, sorted_rows,
+};
+use crate::{CREATE_TABLES_SQL, ComparisonTally, RandomQueries, Suite};
+use ageing::TableAger;
+use hints::HintGenerator;
+use replicas::ReplicaChecker;
 use std::process::Command;
 use switches::PlannerSwitches;
 use view_definitions::ViewChecker;
 
 pub use old_tables::OLD_DIRECTORIES;
 pub use replicas::ReplicaPorts;
-pub use schemas::SchemaHistory;
+pub use schemas::DdlGenerator;
 pub use switches::SWITCHES_QUERY;
 
 /// The settings that Redoubt must be started with, so that generators can use logical replication.
 pub const REDOUBT_SETTINGS: &[&str] = &["wal_level=logical"];
 
 /// All generators.
-pub const ALL: &[Generator] = &[
-    Generator { name: "queries", cases: 400, run: queries },
-    Generator { name: "ordered", cases: 3000, run: ordered },
-    Generator { name: "views", cases: 750, run: views },
+pub const ALL_GENERATORS: &[Generator] = &[
+    Generator { name: "queries", default_cases: 400, run: run_random_queries },
+    Generator { name: "ordered", default_cases: 3000, run: run_ordered_queries },
+    Generator { name: "views", default_cases: 750, run: run_view_queries },
     partitions::GENERATOR,
     types::GENERATOR,
     changes::GENERATOR,
@@ -50,9 +52,9 @@ pub const ALL: &[Generator] = &[
     schemas::GENERATOR,
     migrations::GENERATOR,
     shapes::GENERATOR,
-    scripted::PROTOCOL,
-    scripted::ROUTINES,
-    scripted::ROW_LOCKS,
+    scripted::PROTOCOL_GENERATOR,
+    scripted::ROUTINES_GENERATOR,
+    scripted::ROW_LOCKS_GENERATOR,
     session_state::GENERATOR,
 ];
 
@@ -61,20 +63,20 @@ pub struct Generator {
     /// The name that selects this generator in `--only`.
     pub name: &'static str,
     /// The number of cases per seed, by default and in `make test-all`.
-    pub cases: usize,
-    run: fn(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String>,
+    pub default_cases: usize,
+    run: fn(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String>,
 }
 
 impl Generator {
     /// Runs the first `cases` cases of a seed, and checks the integrity of the resulting data. Before that, it writes
     /// to any tables that already exist in Redoubt's data directory. An error that ends the run early counts as a
     /// difference.
-    pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Tally {
-        let mut tally = Tally::default();
+    pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> ComparisonTally {
+        let mut tally = ComparisonTally::default();
         match switches::set_batch_rows(servers, seed)
-            .and_then(|()| old_tables::write(servers, seed, &mut tally))
+            .and_then(|()| old_tables::write_to_existing_tables(servers, seed, &mut tally))
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
-            .and_then(|()| Replicas::new(servers, seed)?.compare_tables(&mut tally))
+            .and_then(|()| ReplicaChecker::new(servers, seed)?.compare_tables(&mut tally))
         {
             Ok(()) => servers.record_corruption(&mut tally, "after the last case", &[]),
             Err(error) => tally.record("the seed ends here", Comparison::Different(error)),
@@ -110,22 +112,22 @@ impl Servers<'_> {
     }
 
     /// Checks the tables and records any corruption as a difference. `case` describes the statements that led to it.
-    fn record_corruption(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
+    fn record_corruption(&self, tally: &mut ComparisonTally, case: &str, tables: &[&str]) {
         if let Err(report) = self.check_tables(tables) {
             tally.record(case, Comparison::Different(report));
         }
     }
 
     /// Returns a command that runs one of PostgreSQL's client programs against the database `postgres` on `port`.
-    fn client(&self, program: &str, port: u16) -> Command {
-        let mut command = self.suite.program(program);
+    fn client_command(&self, program: &str, port: u16) -> Command {
+        let mut command = self.suite.program_command(program);
         command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres", "-d", "postgres"]);
         command
     }
 
     fn dump(&self, port: u16, options: &[&str]) -> Result<String, String> {
         let output = self
-            .client("pg_dump", port)
+            .client_command("pg_dump", port)
             .args(options)
             .output()
             .map_err(|error| format!("pg_dump: {error}"))?;
@@ -137,16 +139,16 @@ impl Servers<'_> {
 }
 
 /// Returns the generator with this name.
-pub fn by_name(name: &str) -> Result<&'static Generator, String> {
-    ALL.iter().find(|generator| generator.name == name).ok_or_else(|| {
-        let names: Vec<&str> = ALL.iter().map(|generator| generator.name).collect();
+pub fn generator_by_name(name: &str) -> Result<&'static Generator, String> {
+    ALL_GENERATORS.iter().find(|generator| generator.name == name).ok_or_else(|| {
+        let names: Vec<&str> = ALL_GENERATORS.iter().map(|generator| generator.name).collect();
         format!("no generator is called {name}; there are {}", names.join(", "))
     })
 }
 
 /// Replays and minimizes a script printed by a failed case. The script's session names identify the generator that it
 /// came from.
-pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
+pub fn replay(servers: &Servers, script: &str) -> Result<ComparisonTally, String> {
     if scripted::is_script(script) {
         scripted::replay(servers, script)
     } else {
@@ -154,9 +156,14 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     }
 }
 
-fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let tables = [NESTED_TABLES, &["t1", "t2", "t3", "documents", "scratch", "scratch_parts"]].concat();
-    QueryWorkload { set_up: TABLES, tables: &tables, rows: sorted_rows }.run(
+fn run_random_queries(
+    servers: &Servers,
+    seed: u64,
+    cases: usize,
+    tally: &mut ComparisonTally,
+) -> Result<(), String> {
+    let tables = [NESTED_QUERY_TABLES, &["t1", "t2", "t3", "documents", "scratch", "scratch_parts"]].concat();
+    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_age: &tables, extract_rows: sorted_rows }.run(
         servers,
         seed,
         RandomQueries::new(seed).take(cases),
@@ -164,10 +171,15 @@ fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Res
     )
 }
 
-fn ordered(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+fn run_ordered_queries(
+    servers: &Servers,
+    seed: u64,
+    cases: usize,
+    tally: &mut ComparisonTally,
+) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
-    let tables = [NESTED_TABLES, &["t1", "t2"]].concat();
-    QueryWorkload { set_up: TABLES, tables: &tables, rows }.run(
+    let tables = [NESTED_QUERY_TABLES, &["t1", "t2"]].concat();
+    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_age: &tables, extract_rows: rows_as_text }.run(
         servers,
         seed,
         (0..cases).map(|_| queries.ordered_query()),
@@ -175,22 +187,31 @@ fn ordered(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Res
     )
 }
 
-fn views(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+fn run_view_queries(
+    servers: &Servers,
+    seed: u64,
+    cases: usize,
+    tally: &mut ComparisonTally,
+) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
     let queries = (0..cases).map(|number| {
         if number % 5 == 4 { queries.pushdown_hazard_query() } else { queries.view_statement() }
     });
-    let tables = [NESTED_TABLES, &["t1", "t3", "scratch", "entries", "sought"]].concat();
-    QueryWorkload { set_up: &[TABLES, PUSHDOWN_TABLES].concat(), tables: &tables, rows: sorted_rows }
-        .run(servers, seed, queries, tally)
+    let tables = [NESTED_QUERY_TABLES, &["t1", "t3", "scratch", "entries", "sought"]].concat();
+    QueryWorkload {
+        set_up_sql: &[CREATE_TABLES_SQL, PUSHDOWN_TABLES_SQL].concat(),
+        tables_to_age: &tables,
+        extract_rows: sorted_rows,
+    }
+    .run(servers, seed, queries, tally)
 }
 
 /// The set-up for a run of [`RandomQueries`], and how its results are compared.
 struct QueryWorkload<'a> {
-    set_up: &'a str,
+    set_up_sql: &'a str,
     /// The tables that get random schema changes and maintenance during the run.
-    tables: &'a [&'a str],
-    rows: RowExtractor,
+    tables_to_age: &'a [&'a str],
+    extract_rows: RowExtractor,
 }
 
 impl QueryWorkload<'_> {
@@ -199,44 +220,44 @@ impl QueryWorkload<'_> {
         servers: &Servers,
         seed: u64,
         queries: impl Iterator<Item = String>,
-        tally: &mut Tally,
+        tally: &mut ComparisonTally,
     ) -> Result<(), String> {
         /// The number of queries between changes of the settings. A SET discards cached plans, which some sequences of
         /// queries are meant to reuse.
-        const QUERIES_PER_SETTINGS: usize = 10;
+        const QUERIES_PER_SETTINGS_CHANGE: usize = 10;
         const QUERIES_PER_AGEING: usize = 15;
         /// SQL that resets the scratch tables. Their contents may differ between the servers, because whether a
         /// statement on them fails with a multi-row subquery error depends on the plan.
-        const REFILL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
+        const REFILL_SCRATCH_SQL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
         let (mut both, mut switches) =
-            (SideBySide::new(servers, self.set_up)?, PlannerSwitches::new(servers, seed));
-        let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
-        let mut replicas = Replicas::new(servers, seed)?;
+            (SessionPair::new(servers, self.set_up_sql)?, PlannerSwitches::new(servers, seed));
+        let (mut ageing, mut settings) = (TableAger::new(servers, seed, &[])?, String::new());
+        let mut replicas = ReplicaChecker::new(servers, seed)?;
         let mut definitions = ViewChecker::new(servers);
-        let mut hints = Hints::new(&mut both.redoubt, seed);
-        ageing.age_each(self.tables, tally)?;
+        let mut hints = HintGenerator::new(&mut both.redoubt, seed);
+        ageing.age_each_table(self.tables_to_age, tally)?;
         for (number, query) in queries.enumerate() {
-            if number % QUERIES_PER_SETTINGS == 0 {
-                settings = format!("{}SET ROLE {}; ", switches.random_settings(), ageing.role());
-                both.execute(&(switches.reset() + &settings))?;
+            if number % QUERIES_PER_SETTINGS_CHANGE == 0 {
+                settings = format!("{}SET ROLE {}; ", switches.random_settings(), ageing.random_role());
+                both.execute(&(switches.reset_sql() + &settings))?;
             }
             if number % QUERIES_PER_AGEING == 0 {
-                ageing.both.execute(REFILL)?;
-                replicas.run_round(self.tables, tally)?;
-                ageing.age_one_of(self.tables, tally)?;
+                ageing.sessions.execute(REFILL_SCRATCH_SQL)?;
+                replicas.run_round(self.tables_to_age, tally)?;
+                ageing.age_one_table(self.tables_to_age, tally)?;
             }
             let case = format!("{settings}{query}");
-            let hinted = hints.maybe_add_to(&query, self.tables);
+            let hinted = hints.maybe_add_hints(&query, self.tables_to_age);
             let [theirs, ours] = both.query_both(&hinted)?;
-            let answers = match compare(&theirs, &ours, self.rows) {
-                Comparison::Same => definitions.check(&case, &theirs, self.rows)?,
+            let answers = match compare_responses(&theirs, &ours, self.extract_rows) {
+                Comparison::Same => definitions.check(&case, &theirs, self.extract_rows)?,
                 answers => answers,
             };
             tally.record(&format!("{settings}{hinted}"), answers);
-            replicas.record(&case, self.rows);
+            replicas.record_query(&case, self.extract_rows);
         }
-        replicas.run_round(self.tables, tally)?;
+        replicas.run_round(self.tables_to_age, tally)?;
         ageing.unsubscribe(tally)
     }
 }

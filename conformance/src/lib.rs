@@ -42,33 +42,35 @@ pub mod zones;
 
 pub use block_reads::{BLOCK_COUNT_SETTINGS, block_read_report};
 pub use chart::draw_chart;
-pub use compare::{Expected, StatementMatch, compare};
+pub use compare::{ExpectedExchange, StatementMatch, compare};
 pub use contrib::ContribSuite;
 pub use daemon::Daemon;
 pub use difference::Difference;
-pub use executors::{Disagreement, ExecutorProxy, ExecutorTally};
+pub use executors::{ExecutorMismatch, ExecutorProxy, ExecutorTally};
 pub use integrity::{assert_integrity, check_integrity};
-pub use metrics::metrics;
+pub use metrics::read_metrics;
 pub use old_directory::{old_directory, unpack};
 pub use ports::unused_ports;
-pub use postgis_suite::{PostgisRun, PostgisSuite};
+pub use postgis_suite::{PostgisFileResult, PostgisSuite};
 pub use project::project_path;
-pub use random_queries::{RandomQueries, TABLES};
+pub use random_queries::{CREATE_TABLES_SQL, RandomQueries};
 pub use recording::{Exchange, ExchangeEnd};
-pub use reference::{Reference, copy_with_modules, copy_with_postgis, readable_copy, start_postgis};
+pub use reference::{
+    ReferenceRecordings, copy_with_modules, copy_with_postgis, readable_copy, start_postgis,
+};
 pub use regress::{FileRun, SpecRun, SuiteRun};
 pub use rng::SeededRng;
 pub use score::{FileScore, Score, score_file};
 pub use server::{
-    CIPHER_SUITES, Exit, Server, etcd, openssl, pgbench, psql_version, redoubt_binary, scratch_dir,
-    unused_port,
+    CIPHER_SUITES, ExitReport, Server, etcd_path, openssl_path, pgbench_path, psql_version, redoubt_binary,
+    scratch_dir, unused_port,
 };
 pub use session::PsqlSession;
 pub use shifted_clock::ShiftedClock;
-pub use side_by_side::{Tally, normalize_number};
+pub use side_by_side::{ComparisonTally, normalize_number};
 pub use skipped::report_skipped;
-pub use sqlsmith::{Outcome, Sqlsmith, SqlsmithScore};
+pub use sqlsmith::{QueryOutcome, Sqlsmith, SqlsmithScore};
 pub use suite::{Suite, path_arg};
 pub use switchovers::SwitchoverProxy;
-pub use target::Target;
+pub use target::TestServer;
 pub use todo::ErrorCounts;

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 ///
 /// # Panics
 /// If the member is not running.
-pub fn pid(dir: &Path, member: &str) -> String {
+pub fn member_pid(dir: &Path, member: &str) -> String {
     let path = dir.join(member).join("pid");
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.split_whitespace().next().expect("a process id").to_string()
@@ -19,8 +19,8 @@ pub fn pid(dir: &Path, member: &str) -> String {
 ///
 /// # Panics
 /// If the member is not running.
-pub fn signal(dir: &Path, member: &str, signal: &str) {
-    let pid = pid(dir, member);
+pub fn send_signal(dir: &Path, member: &str, signal: &str) {
+    let pid = member_pid(dir, member);
     let sent = Command::new("kill").args([signal, &pid]).status().expect("kill runs");
     assert!(sent.success(), "{member} was not running");
     if signal == "-STOP" {
@@ -42,8 +42,8 @@ pub fn wait_until_stopped(pid: &str) {
 /// # Panics
 /// If the member is not running.
 pub fn kill_9(dir: &Path, member: &str) {
-    let pid = pid(dir, member).parse().expect("a process id");
-    signal(dir, member, "-9");
+    let pid = member_pid(dir, member).parse().expect("a process id");
+    send_signal(dir, member, "-9");
     while is_running(pid) {
         std::thread::yield_now();
     }
@@ -60,33 +60,33 @@ pub fn is_running(pid: u32) -> bool {
 }
 
 /// A member that a test has restarted individually. The process is killed on drop.
-pub struct Member(Child);
+pub struct MemberProcess(Child);
 
-impl Member {
+impl MemberProcess {
     /// Runs `redoubt start --processes` with extra arguments, such as `--node 3`.
     ///
     /// # Panics
     /// If the binary does not start.
-    pub fn start(dir: &Path, arguments: &[&str]) -> Member {
+    pub fn start(dir: &Path, arguments: &[&str]) -> MemberProcess {
         Self::run(dir, &[&["start", "--processes"], arguments].concat())
     }
 
     /// Runs any `redoubt` command on a data directory.
-    pub fn run(dir: &Path, words: &[&str]) -> Member {
+    pub fn run(dir: &Path, words: &[&str]) -> MemberProcess {
         Self::run_binary(&redoubt_binary(), dir, words)
     }
 
     /// Runs a command of the given `redoubt` binary on a data directory.
-    pub fn run_binary(binary: &Path, dir: &Path, words: &[&str]) -> Member {
+    pub fn run_binary(binary: &Path, dir: &Path, words: &[&str]) -> MemberProcess {
         let mut command = Command::new(binary);
         command.args(words).arg("-D").arg(dir);
         // Standard error is inherited, so the member's log appears in the test's output.
         command.stdin(Stdio::piped()).stdout(Stdio::null());
-        Member(command.spawn().expect("the binary starts"))
+        MemberProcess(command.spawn().expect("the binary starts"))
     }
 }
 
-impl Drop for Member {
+impl Drop for MemberProcess {
     fn drop(&mut self) {
         let _gone = self.0.kill();
         let _reaped = self.0.wait();
@@ -97,7 +97,7 @@ impl Drop for Member {
 ///
 /// # Panics
 /// If the command fails.
-pub fn status(dir: &Path) -> Value {
+pub fn cluster_status(dir: &Path) -> Value {
     let output = Command::new(redoubt_binary())
         .args(["ctl", "status", "--json", "-D"])
         .arg(dir)
@@ -108,18 +108,18 @@ pub fn status(dir: &Path) -> Value {
 }
 
 /// Returns the writer's part of a status, whether it runs on this machine or another.
-pub fn writer(status: &Value) -> &Value {
+pub fn writer_status(status: &Value) -> &Value {
     status.get("remote_writer").unwrap_or(&status["writer"])
 }
 
 /// Returns the protection groups in a status.
-pub fn groups(status: &Value) -> &[Value] {
-    writer(status)["groups"].as_array().map_or(&[], Vec::as_slice)
+pub fn protection_groups(status: &Value) -> &[Value] {
+    writer_status(status)["groups"].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns the numbers of the segments that the writer uses on a node.
 pub fn segment_numbers(status: &Value, node: u64) -> Vec<u64> {
-    let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
+    let all = protection_groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
     all.filter(|segment| segment["node"] == node).filter_map(|segment| segment["segment"].as_u64()).collect()
 }
 
@@ -129,7 +129,7 @@ pub fn is_caught_up(status: &Value, node: u64) -> bool {
     let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
     let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();
     let counts = |name: &Value| said.iter().any(|s| s["segment"] == *name && s["joined"] == true);
-    groups(status).iter().all(|group| {
+    protection_groups(status).iter().all(|group| {
         let mut mine = group["segments"].as_array().into_iter().flatten().filter(|s| s["node"] == node);
         group["change"].is_null()
             && mine.all(|s| {

@@ -12,16 +12,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// Fails if the server does not respond or a metric is missing.
-pub fn metrics<const N: usize>(port: u16, names: [&str; N]) -> Result<[f64; N], String> {
-    let text = fetch(port).map_err(|error| format!("metrics: {error}"))?;
+pub fn read_metrics<const N: usize>(port: u16, names: [&str; N]) -> Result<[f64; N], String> {
+    let text = fetch_metrics_text(port).map_err(|error| format!("metrics: {error}"))?;
     let mut numbers = [0.0; N];
     for (number, name) in numbers.iter_mut().zip(names) {
-        *number = find(&text, name).ok_or_else(|| format!("the metrics do not have {name}"))?;
+        *number = find_metric(&text, name).ok_or_else(|| format!("the metrics do not have {name}"))?;
     }
     Ok(numbers)
 }
 
-fn fetch(port: u16) -> std::io::Result<String> {
+fn fetch_metrics_text(port: u16) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
@@ -30,7 +30,7 @@ fn fetch(port: u16) -> std::io::Result<String> {
     Ok(text)
 }
 
-fn find(text: &str, name: &str) -> Option<f64> {
+fn find_metric(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn a_metric_is_found_by_its_exact_name() {
         let text = "# TYPE a_total counter\na_total 12\na_total_more{b=\"c\"} 1.5\n";
-        let check = |name: &str, expect: Option<f64>| assert_eq!(find(text, name), expect, "{name}");
+        let check = |name: &str, expect: Option<f64>| assert_eq!(find_metric(text, name), expect, "{name}");
         check("a_total", Some(12.0));
         check("a_total_more{b=\"c\"}", Some(1.5));
         check("a", None);

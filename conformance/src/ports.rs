@@ -6,8 +6,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// The first port of the range, which lies below the kernel's ephemeral ports. The console of `make run` uses a port
 /// 3,000 higher than its server, which is outside the range.
-const FIRST: u32 = 10_000;
-const COUNT: u32 = 3_000;
+const FIRST_PORT: u32 = 10_000;
+const PORT_COUNT: u32 = 3_000;
 
 /// Returns an unused port. No other test gets it while this process lives, even while the server on it restarts.
 pub fn unused_port() -> u16 {
@@ -16,15 +16,15 @@ pub fn unused_port() -> u16 {
 
 /// Reserves `count` consecutive unused ports and returns the first.
 pub fn unused_ports(count: u16) -> u16 {
-    let choices = COUNT + 1 - u32::from(count);
+    let choices = PORT_COUNT + 1 - u32::from(count);
     let start = std::process::id() % choices;
-    let mut ports = (0..choices).map(|step| (FIRST + (start + step) % choices) as u16);
-    let reserve_all = |first: u16| (first..first + count).map(reserve).collect::<Result<Vec<_>, _>>();
+    let mut ports = (0..choices).map(|step| (FIRST_PORT + (start + step) % choices) as u16);
+    let reserve_all = |first: u16| (first..first + count).map(reserve_port).collect::<Result<Vec<_>, _>>();
     ports.find(|first| reserve_all(*first).map(std::mem::forget).is_ok()).expect("free ports")
 }
 
 /// Reserves a port by binding an abstract socket, which the kernel removes when the process ends.
-fn reserve(port: u16) -> std::io::Result<UnixDatagram> {
+fn reserve_port(port: u16) -> std::io::Result<UnixDatagram> {
     let reservation =
         UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("redoubt-port-{port}"))?)?;
     TcpListener::bind(("127.0.0.1", port))?;

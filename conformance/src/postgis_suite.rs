@@ -1,7 +1,7 @@
 //! Runs PostGIS's core test suite: psql scripts, each with its expected output.
 
 use crate::server::{Server, scratch_dir, unused_port};
-use crate::suite::{fetch_package, read};
+use crate::suite::{fetch_package, read_file};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,36 +13,36 @@ const SKIPPED_FILES: &[&str] =
 
 /// The suite, and a server to run it on.
 pub struct PostgisSuite {
-    root: PathBuf,
-    home: PathBuf,
+    suite_dir: PathBuf,
+    work_dir: PathBuf,
     server: Server,
 }
 
 /// The result of running one file of the suite.
-pub struct PostgisRun {
+pub struct PostgisFileResult {
     /// Whether the file printed exactly the expected lines, in order.
     pub passed: bool,
     /// The number of expected lines.
-    pub total: usize,
+    pub expected_line_count: usize,
     /// The expected lines that were not printed.
-    pub missing: Vec<String>,
+    pub missing_lines: Vec<String>,
     /// The printed lines that were not expected.
-    pub unexpected: Vec<String>,
+    pub unexpected_lines: Vec<String>,
 }
 
 impl PostgisSuite {
     /// Downloads the suite if necessary, and starts a server.
     pub fn start() -> Result<PostgisSuite, String> {
-        let (root, home) = (fetch_package("postgis-suite")?, scratch_dir("postgis-suite"));
-        let server = Server::start_with(&home.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
+        let (suite_dir, work_dir) = (fetch_package("postgis-suite")?, scratch_dir("postgis-suite"));
+        let server = Server::start_with(&work_dir.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
         server.psql("CREATE EXTENSION postgis");
-        Ok(PostgisSuite { root, home, server })
+        Ok(PostgisSuite { suite_dir, work_dir, server })
     }
 
     /// Returns the sorted names of the suite's files.
     pub fn files(&self) -> Result<Vec<String>, String> {
-        let entries = fs::read_dir(self.root.join("core"))
-            .map_err(|error| format!("{}: {error}", self.root.display()))?;
+        let entries = fs::read_dir(self.suite_dir.join("core"))
+            .map_err(|error| format!("{}: {error}", self.suite_dir.display()))?;
         let mut names: Vec<String> = entries
             .filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_suffix("_expected")?.into()))
             .collect();
@@ -52,8 +52,8 @@ impl PostgisSuite {
     }
 
     /// Runs one file. Fails if the connection is lost.
-    pub fn run_file(&self, name: &str) -> Result<PostgisRun, String> {
-        let (core, printed) = (self.root.join("core"), self.home.join(name));
+    pub fn run_file(&self, name: &str) -> Result<PostgisFileResult, String> {
+        let (core, printed) = (self.suite_dir.join("core"), self.work_dir.join(name));
         let run = || {
             let (mut psql, output) = (self.server.psql_command(), File::create(&printed)?);
             psql.args([
@@ -61,7 +61,7 @@ impl PostgisSuite {
                 "-vVERBOSITY=terse",
                 "-vschema=public.",
                 &format!("-vtmpfile='{}.copy'", printed.display()),
-                &format!("-vregdir={}", self.root.display()),
+                &format!("-vregdir={}", self.suite_dir.display()),
             ]);
             psql.current_dir(&core).env("PGOPTIONS", "-c statement_timeout=600s");
             psql.stdin(File::open(core.join(format!("{name}.sql")))?)
@@ -73,23 +73,23 @@ impl PostgisSuite {
             return Err(format!("{name} lost its connection:\n{}", self.server.log_tail()));
         }
         let (ours, theirs) = (
-            normalized_lines(&read(&printed)?),
-            normalized_lines(&read(&core.join(format!("{name}_expected")))?),
+            normalized_lines(&read_file(&printed)?),
+            normalized_lines(&read_file(&core.join(format!("{name}_expected")))?),
         );
-        Ok(PostgisRun {
+        Ok(PostgisFileResult {
             passed: ours == theirs,
-            total: theirs.len(),
-            missing: lines_not_in(&theirs, &ours),
-            unexpected: lines_not_in(&ours, &theirs),
+            expected_line_count: theirs.len(),
+            missing_lines: lines_not_in(&theirs, &ours),
+            unexpected_lines: lines_not_in(&ours, &theirs),
         })
     }
 }
 
-impl PostgisRun {
+impl PostgisFileResult {
     /// Formats the missing lines (`-`) and the unexpected ones (`+`).
-    pub fn differences(&self) -> String {
-        let missing = self.missing.iter().map(|line| format!("- {line}\n"));
-        missing.chain(self.unexpected.iter().map(|line| format!("+ {line}\n"))).collect()
+    pub fn format_differences(&self) -> String {
+        let missing = self.missing_lines.iter().map(|line| format!("- {line}\n"));
+        missing.chain(self.unexpected_lines.iter().map(|line| format!("+ {line}\n"))).collect()
     }
 }
 

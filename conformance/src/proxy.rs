@@ -10,26 +10,26 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How long to wait, at the end of a file's recording, for the connections of exited clients to close.
-const CLOSING_LIMIT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a silent connection is checked for a hang.
 const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The recording proxy. It keeps listening until the process ends.
-pub struct Proxy {
+pub struct RecordingProxy {
     /// The port that clients connect to.
     pub port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<SharedProxyState>,
 }
 
-struct Shared {
+struct SharedProxyState {
     upstream_port: u16,
     hang_limit: Duration,
-    log: Mutex<Log>,
-    closed: Condvar,
+    log: Mutex<ExchangeLog>,
+    connection_closed: Condvar,
 }
 
 #[derive(Default)]
-struct Log {
+struct ExchangeLog {
     exchanges: Vec<Exchange>,
     open_connections: usize,
 }
@@ -37,22 +37,22 @@ struct Log {
 /// One connection's state, shared by its two directions.
 struct Connection {
     /// The exchange in progress, if any.
-    current: Option<Exchange>,
+    current_exchange: Option<Exchange>,
     last_activity: Instant,
     /// Whether the client has sent Terminate, so that the end of the connection is expected.
     is_terminating: bool,
 }
 
-impl Proxy {
+impl RecordingProxy {
     /// Starts the proxy on a free port, forwarding to `upstream_port`.
-    pub fn start(upstream_port: u16, hang_limit: Duration) -> std::io::Result<Proxy> {
+    pub fn start(upstream_port: u16, hang_limit: Duration) -> std::io::Result<RecordingProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedProxyState {
             upstream_port,
             hang_limit,
-            log: Mutex::new(Log::default()),
-            closed: Condvar::new(),
+            log: Mutex::new(ExchangeLog::default()),
+            connection_closed: Condvar::new(),
         });
         let serving = Arc::clone(&shared);
         std::thread::spawn(move || {
@@ -62,33 +62,33 @@ impl Proxy {
                 std::thread::spawn(move || {
                     serve(&shared, &client);
                     shared.lock().open_connections -= 1;
-                    shared.closed.notify_all();
+                    shared.connection_closed.notify_all();
                 });
             }
         });
-        Ok(Proxy { port, shared })
+        Ok(RecordingProxy { port, shared })
     }
 
     /// Returns the exchanges recorded since the last call. Waits for connections that are still closing.
-    pub fn take(&self) -> Vec<Exchange> {
+    pub fn take_exchanges(&self) -> Vec<Exchange> {
         let log = self.shared.lock();
         let (mut log, _) = self
             .shared
-            .closed
-            .wait_timeout_while(log, CLOSING_LIMIT, |log| log.open_connections > 0)
+            .connection_closed
+            .wait_timeout_while(log, CLOSE_TIMEOUT, |log| log.open_connections > 0)
             .expect("the log's lock is not poisoned");
         std::mem::take(&mut log.exchanges)
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Log> {
+impl SharedProxyState {
+    fn lock(&self) -> MutexGuard<'_, ExchangeLog> {
         self.log.lock().expect("the log's lock is not poisoned")
     }
 }
 
 /// Serves one client until it disconnects. If the server is unreachable, the client's connection is closed.
-fn serve(shared: &Shared, client: &TcpStream) {
+fn serve(shared: &SharedProxyState, client: &TcpStream) {
     let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port)) else {
         return;
     };
@@ -96,8 +96,11 @@ fn serve(shared: &Shared, client: &TcpStream) {
     if configured.and_then(|()| server.set_read_timeout(Some(HANG_CHECK_INTERVAL))).is_err() {
         return;
     }
-    let connection =
-        Mutex::new(Connection { current: None, last_activity: Instant::now(), is_terminating: false });
+    let connection = Mutex::new(Connection {
+        current_exchange: None,
+        last_activity: Instant::now(),
+        is_terminating: false,
+    });
     std::thread::scope(|scope| {
         scope.spawn(|| {
             forward_requests(client, &server, &connection);
@@ -108,13 +111,13 @@ fn serve(shared: &Shared, client: &TcpStream) {
         let _client_closed = client.shutdown(Shutdown::Both);
         let _server_closed = server.shutdown(Shutdown::Both);
     });
-    let rest = locked(&connection).current.take();
+    let rest = lock_connection(&connection).current_exchange.take();
     if let Some(exchange) = rest {
         shared.lock().exchanges.push(exchange);
     }
 }
 
-fn locked(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
+fn lock_connection(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
     connection.lock().expect("a connection's lock is not poisoned")
 }
 
@@ -136,13 +139,13 @@ fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: 
             taken = length;
         }
         let rest = for_each_message(&buffer[taken..], |message| {
-            let mut connection = locked(connection);
+            let mut connection = lock_connection(connection);
             connection.last_activity = Instant::now();
             match message.kind {
                 b'X' => connection.is_terminating = true,
                 // A password belongs to the login, which is not compared.
                 b'p' => {}
-                _ => connection.current.get_or_insert_default().record_request(&message),
+                _ => connection.current_exchange.get_or_insert_default().record_request(&message),
             }
         });
         let Ok(rest) = rest else { return };
@@ -157,7 +160,7 @@ fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: 
 /// Forwards messages from the server to the client until the server disconnects or hangs. Every message is recorded
 /// first.
 fn forward_responses(
-    shared: &Shared,
+    shared: &SharedProxyState,
     mut server: &TcpStream,
     mut client: &TcpStream,
     connection: &Mutex<Connection>,
@@ -169,8 +172,9 @@ fn forward_responses(
             Ok(0) => return record_end(connection, ExchangeEnd::Lost),
             Ok(count) => count,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                let silent = locked(connection);
-                let waits = silent.current.is_some() && silent.last_activity.elapsed() > shared.hang_limit;
+                let silent = lock_connection(connection);
+                let waits =
+                    silent.current_exchange.is_some() && silent.last_activity.elapsed() > shared.hang_limit;
                 drop(silent);
                 if waits {
                     return record_end(connection, ExchangeEnd::Hung);
@@ -181,12 +185,12 @@ fn forward_responses(
         };
         buffer.extend_from_slice(&chunk[..count]);
         let taken = for_each_message(&buffer, |message| {
-            let mut connection = locked(connection);
+            let mut connection = lock_connection(connection);
             connection.last_activity = Instant::now();
             // Messages before the first request belong to the login.
-            let Some(current) = connection.current.as_mut() else { return };
+            let Some(current) = connection.current_exchange.as_mut() else { return };
             if current.record_response(&message) {
-                let finished = connection.current.take().unwrap_or_default();
+                let finished = connection.current_exchange.take().unwrap_or_default();
                 drop(connection);
                 shared.lock().exchanges.push(finished);
             }
@@ -200,9 +204,9 @@ fn forward_responses(
 }
 
 fn record_end(connection: &Mutex<Connection>, ended: ExchangeEnd) {
-    let mut connection = locked(connection);
+    let mut connection = lock_connection(connection);
     let leaving = connection.is_terminating;
-    let Some(current) = connection.current.as_mut() else { return };
+    let Some(current) = connection.current_exchange.as_mut() else { return };
     current.ended = match ended {
         ExchangeEnd::Lost if leaving || current.has_fatal_error() => ExchangeEnd::Closed,
         ended => ended,

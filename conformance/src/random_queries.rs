@@ -16,20 +16,20 @@ mod views;
 
 use crate::rng::SeededRng;
 
-pub use pushdown_hazards::PUSHDOWN_TABLES;
+pub use pushdown_hazards::PUSHDOWN_TABLES_SQL;
 
 /// SQL that creates the tables for the queries, in an empty database.
-pub const TABLES: &str = concat!(
+pub const CREATE_TABLES_SQL: &str = concat!(
     include_str!("random_queries/tables.sql"),
     include_str!("random_queries/documents.sql"),
     include_str!("random_queries/merged.sql")
 );
 
 /// The tables that nested queries read.
-pub const NESTED_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
+pub const NESTED_QUERY_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
 
 /// A marker before a parenthesized condition that tests the planner's reasoning about NULL.
-pub const NULL_TEST: &str = "/* null test */";
+pub const NULL_TEST_MARKER: &str = "/* null test */";
 
 /// The data type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ enum ValueType {
 }
 
 /// The types that can be compared with `<`.
-const ORDERED: &[ValueType] = &[
+const ORDERED_TYPES: &[ValueType] = &[
     ValueType::Int,
     ValueType::Numeric,
     ValueType::Text,
@@ -58,7 +58,7 @@ const ORDERED: &[ValueType] = &[
 ];
 
 /// The tables with their columns.
-const COLUMNS: &[(&str, &[(&str, ValueType)])] = &[
+const TABLE_COLUMNS: &[(&str, &[(&str, ValueType)])] = &[
     (
         "t1",
         &[
@@ -95,31 +95,36 @@ const COLUMNS: &[(&str, &[(&str, ValueType)])] = &[
 
 /// An endless iterator over the random queries of one seed.
 pub struct RandomQueries {
-    dice: SeededRng,
+    rng: SeededRng,
     alias_count: u32,
     /// Statements to return before generating new ones, in reverse order.
-    pending: Vec<String>,
+    pending_statements: Vec<String>,
     /// Whether nested queries also use parameters, and the error-prone constructs from the `varied` module.
-    is_varied: bool,
+    uses_extra_constructs: bool,
 }
 
 /// The columns that an expression may refer to.
 #[derive(Clone, Default)]
 struct Scope {
-    own: Vec<(String, ValueType)>,
-    outer: Vec<(String, ValueType)>,
+    local_columns: Vec<(String, ValueType)>,
+    outer_columns: Vec<(String, ValueType)>,
 }
 
 impl Scope {
-    fn nested(&self, own: Vec<(String, ValueType)>) -> Scope {
-        Scope { own, outer: [&self.own[..], &self.outer].concat() }
+    fn nested(&self, local_columns: Vec<(String, ValueType)>) -> Scope {
+        Scope { local_columns, outer_columns: [&self.local_columns[..], &self.outer_columns].concat() }
     }
 }
 
 impl RandomQueries {
     /// Creates the generator for a seed.
     pub fn new(seed: u64) -> RandomQueries {
-        RandomQueries { dice: SeededRng::new(seed), alias_count: 0, pending: Vec::new(), is_varied: false }
+        RandomQueries {
+            rng: SeededRng::new(seed),
+            alias_count: 0,
+            pending_statements: Vec::new(),
+            uses_extra_constructs: false,
+        }
     }
 
     fn next_alias(&mut self) -> String {
@@ -144,27 +149,27 @@ impl Iterator for RandomQueries {
             ValueType::Timestamp,
             ValueType::Float,
         ];
-        if self.pending.is_empty() && self.dice.chance(5) {
-            self.pending = self.repeated_statements();
+        if self.pending_statements.is_empty() && self.rng.chance(5) {
+            self.pending_statements = self.repeated_statements();
         }
-        if let Some(statement) = self.pending.pop() {
+        if let Some(statement) = self.pending_statements.pop() {
             return Some(statement);
         }
-        if self.dice.chance(15) {
+        if self.rng.chance(15) {
             return Some(self.merged_columns_query());
         }
-        if self.dice.chance(30) {
+        if self.rng.chance(30) {
             return Some(self.document_statement());
         }
-        if self.dice.chance(10) {
-            return Some(self.join_chain());
+        if self.rng.chance(10) {
+            return Some(self.random_join_chain());
         }
-        if self.dice.chance(50) {
+        if self.rng.chance(50) {
             return Some(self.nested_statement());
         }
-        let kinds: Vec<ValueType> = (0..=self.dice.below(4)).map(|_| *self.dice.pick(RESULTS)).collect();
+        let kinds: Vec<ValueType> = (0..=self.rng.below(4)).map(|_| *self.rng.pick(RESULTS)).collect();
         // PostgreSQL accepts the unknown setting as a placeholder.
-        let setting = *self.dice.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
-        Some(format!("{setting}{}", self.select(&Scope::default(), 0, &kinds)))
+        let setting = *self.rng.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
+        Some(format!("{setting}{}", self.random_select(&Scope::default(), 0, &kinds)))
     }
 }

@@ -31,13 +31,13 @@ impl Message {
     }
 
     /// Returns an ErrorResponse's SQLSTATE and message.
-    pub fn error(&self) -> String {
+    pub fn error_text(&self) -> String {
         let field = |name| self.field(name).unwrap_or_default();
         format!("{} {}", field(b'C'), field(b'M'))
     }
 
     /// Returns the values of a DataRow, with `None` for NULL.
-    pub fn values(&self) -> Vec<Option<&[u8]>> {
+    pub fn row_values(&self) -> Vec<Option<&[u8]>> {
         assert_eq!(self.kind, b'D', "{self:?} is a row");
         let mut rest = &self.body[2..];
         let mut values = Vec::new();
@@ -66,14 +66,14 @@ impl RawClient {
     }
 
     /// Opens a superuser session that is ready for a query.
-    pub fn session(port: u16) -> RawClient {
-        RawClient::session_in(port, "postgres")
+    pub fn open_session(port: u16) -> RawClient {
+        RawClient::open_session_in_database(port, "postgres")
     }
 
     /// Opens a superuser session in the given database.
-    pub fn session_in(port: u16, database: &str) -> RawClient {
+    pub fn open_session_in_database(port: u16, database: &str) -> RawClient {
         let mut client = RawClient::connect(port);
-        client.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
+        client.send_bytes(&encode_startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
         let greeting = client.read_until_ready();
         assert!(greeting.iter().all(|message| message.kind != b'E'), "{greeting:?}");
         client
@@ -87,7 +87,7 @@ impl RawClient {
 
     /// Sends a complete message, and returns whether that succeeded.
     pub fn send(&mut self, kind: u8, body: &[u8]) -> bool {
-        self.send_bytes(&message(kind, body))
+        self.send_bytes(&encode_message(kind, body))
     }
 
     /// Shuts down the sending side of the connection.
@@ -149,18 +149,18 @@ impl RawClient {
 }
 
 /// Encodes a message with its type byte and length.
-pub fn message(kind: u8, body: &[u8]) -> Vec<u8> {
+pub fn encode_message(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len() + 4).expect("a message fits its length");
     [&[kind][..], &length.to_be_bytes(), body].concat()
 }
 
 /// Encodes a startup packet of protocol 3.0.
-pub fn startup(parameters: &[u8]) -> Vec<u8> {
-    packet(196_608, parameters)
+pub fn encode_startup(parameters: &[u8]) -> Vec<u8> {
+    encode_packet(196_608, parameters)
 }
 
 /// Encodes a packet without a type byte: a startup packet, or a request that is sent instead of one.
-pub fn packet(code: u32, body: &[u8]) -> Vec<u8> {
+pub fn encode_packet(code: u32, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len() + 8).expect("a packet fits its length");
     [&length.to_be_bytes()[..], &code.to_be_bytes(), body].concat()
 }

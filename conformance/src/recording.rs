@@ -9,7 +9,7 @@ use std::path::Path;
 /// The separator between the values of a row, or between column names. It does not occur in psql's output.
 const CELL_SEPARATOR: char = '\u{1f}';
 /// The marker for a NULL value in a row.
-const NULL: &str = "\u{0}";
+const NULL_MARKER: &str = "\u{0}";
 
 /// How an exchange ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Exchange {
             b'd' => return,
             b'c' => "CopyDone".to_string(),
             b'f' => format!("CopyFail {}", body()),
-            kind => format!("message {} {}", kind as char, printable(message.body)),
+            kind => format!("message {} {}", kind as char, to_printable_text(message.body)),
         };
         if !self.statement.is_empty() {
             self.statement.push('\n');
@@ -66,22 +66,22 @@ impl Exchange {
                 self.state = body.first().map(|&byte| byte as char);
                 return true;
             }
-            b'T' => format!("columns {}", columns(body).unwrap_or_else(|| printable(body))),
-            b'D' => format!("row {}", cells(body).unwrap_or_else(|| printable(body))),
+            b'T' => format!("columns {}", format_columns(body).unwrap_or_else(|| to_printable_text(body))),
+            b'D' => format!("row {}", format_cells(body).unwrap_or_else(|| to_printable_text(body))),
             b'C' => format!("tag {}", text()),
-            b'N' => format!("notice {}", printed_fields(body, false)),
+            b'N' => format!("notice {}", format_printed_fields(body, false)),
             b'E' => {
                 let fields = error_fields(body);
                 let field = |code: u8| fields.iter().find(|f| f.0 == code).map_or("", |f| f.1.as_str());
                 self.errors.push((field(b'C').to_string(), field(b'M').to_string()));
-                self.remove_unprinted();
-                format!("error {}", printed_fields(body, true))
+                self.remove_failed_result_rows();
+                format!("error {}", format_printed_fields(body, true))
             }
             // The process ID differs between runs, so only the channel and payload are compared.
-            b'A' => format!("notification {}", printable(body.get(4..).unwrap_or_default())),
+            b'A' => format!("notification {}", to_printable_text(body.get(4..).unwrap_or_default())),
             b'd' => format!("copied {}", String::from_utf8_lossy(body)),
             b'G' | b'H' | b'W' => format!("copy starts {}", message.kind as char),
-            b'V' => format!("function result {}", printable(body)),
+            b'V' => format!("function result {}", to_printable_text(body)),
             // Keys, settings and authentication are not printed.
             b'K' | b'S' | b'R' => return false,
             kind => format!("message {}", kind as char),
@@ -91,7 +91,7 @@ impl Exchange {
     }
 
     /// Removes the columns and rows of a result that ends in an error, because psql prints only the error.
-    fn remove_unprinted(&mut self) {
+    fn remove_failed_result_rows(&mut self) {
         let in_result = |line: &String| line.starts_with("columns ") || line.starts_with("row ");
         let is_other = |line: &String| !in_result(line) && !line.starts_with("notice ");
         let start = self.answer.iter().rposition(is_other).map_or(0, |last| last + 1);
@@ -105,7 +105,7 @@ impl Exchange {
     }
 
     /// Replaces this run's directory paths with placeholders that are the same in every run.
-    pub fn rename_paths(&mut self, names: &[(String, &'static str)]) {
+    pub fn replace_paths_with_placeholders(&mut self, names: &[(String, &'static str)]) {
         for (path, name) in names {
             for text in std::iter::once(&mut self.statement).chain(self.answer.iter_mut()) {
                 if text.contains(path.as_str()) {
@@ -119,7 +119,7 @@ impl Exchange {
     pub fn response_text(&self) -> String {
         let mut out = String::new();
         for line in &self.answer {
-            out.push_str(&line.replace(CELL_SEPARATOR, " | ").replace(NULL, "<null>"));
+            out.push_str(&line.replace(CELL_SEPARATOR, " | ").replace(NULL_MARKER, "<null>"));
             out.push('\n');
         }
         match self.ended {
@@ -131,35 +131,35 @@ impl Exchange {
 }
 
 /// Converts bytes to text, escaping unprintable characters.
-fn printable(body: &[u8]) -> String {
+fn to_printable_text(body: &[u8]) -> String {
     body.escape_ascii().to_string()
 }
 
-fn take<'a>(body: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
+fn take_bytes<'a>(body: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     let (head, tail) = body.split_at_checked(count)?;
     *body = tail;
     Some(head)
 }
 
 fn take_u16(body: &mut &[u8]) -> Option<u16> {
-    Some(u16::from_be_bytes(take(body, 2)?.try_into().ok()?))
+    Some(u16::from_be_bytes(take_bytes(body, 2)?.try_into().ok()?))
 }
 
 fn take_i32(body: &mut &[u8]) -> Option<i32> {
-    Some(i32::from_be_bytes(take(body, 4)?.try_into().ok()?))
+    Some(i32::from_be_bytes(take_bytes(body, 4)?.try_into().ok()?))
 }
 
 /// Formats the column names, each with psql's alignment for it. Numbers are right-aligned (fe-print.c, and
 /// `column_type_alignment` in print.c).
-fn columns(mut body: &[u8]) -> Option<String> {
+fn format_columns(mut body: &[u8]) -> Option<String> {
     let count = take_u16(&mut body)?;
     let mut out = String::new();
     for index in 0..count {
         let end = body.iter().position(|&byte| byte == 0)?;
-        let name = String::from_utf8_lossy(take(&mut body, end)?).into_owned();
-        take(&mut body, 1 + 4 + 2)?;
+        let name = String::from_utf8_lossy(take_bytes(&mut body, end)?).into_owned();
+        take_bytes(&mut body, 1 + 4 + 2)?;
         let type_oid = take_i32(&mut body)?;
-        take(&mut body, 2 + 4)?;
+        take_bytes(&mut body, 2 + 4)?;
         let format = take_u16(&mut body)?;
         if index > 0 {
             out.push(CELL_SEPARATOR);
@@ -174,7 +174,7 @@ fn columns(mut body: &[u8]) -> Option<String> {
     Some(out)
 }
 
-fn cells(mut body: &[u8]) -> Option<String> {
+fn format_cells(mut body: &[u8]) -> Option<String> {
     let count = take_u16(&mut body)?;
     let mut out = String::new();
     for index in 0..count {
@@ -182,8 +182,10 @@ fn cells(mut body: &[u8]) -> Option<String> {
             out.push(CELL_SEPARATOR);
         }
         match take_i32(&mut body)? {
-            -1 => out.push_str(NULL),
-            length => out.push_str(&String::from_utf8_lossy(take(&mut body, usize::try_from(length).ok()?)?)),
+            -1 => out.push_str(NULL_MARKER),
+            length => {
+                out.push_str(&String::from_utf8_lossy(take_bytes(&mut body, usize::try_from(length).ok()?)?))
+            }
         }
     }
     Some(out)
@@ -191,7 +193,7 @@ fn cells(mut body: &[u8]) -> Option<String> {
 
 /// Formats the fields that psql prints by default: severity, message, detail, hint and position, and the context for
 /// errors only.
-fn printed_fields(body: &[u8], is_error: bool) -> String {
+fn format_printed_fields(body: &[u8], is_error: bool) -> String {
     let fields = error_fields(body);
     let wanted: &[u8] = if is_error { b"SMDHPpqW" } else { b"SMDHPpq" };
     let mut out = String::new();
@@ -211,7 +213,7 @@ fn printed_fields(body: &[u8], is_error: bool) -> String {
 }
 
 /// Writes the exchanges to a file, one per line.
-pub fn save(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
+pub fn save_exchanges(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let mut file = BufWriter::new(fs::File::create(path).map_err(explain)?);
     for exchange in exchanges {
@@ -222,7 +224,7 @@ pub fn save(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
 }
 
 /// Reads the exchanges from a file written by [`save_exchanges`].
-pub fn load(path: &Path) -> Result<Vec<Exchange>, String> {
+pub fn load_exchanges(path: &Path) -> Result<Vec<Exchange>, String> {
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let file = BufReader::new(fs::File::open(path).map_err(explain)?);
     file.lines()

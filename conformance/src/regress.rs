@@ -1,10 +1,10 @@
 //! Runs the suite's files and specs, individually or in groups, with the suite's own pg_regress and through a recording
 //! proxy.
 
-use crate::proxy::Proxy;
+use crate::proxy::RecordingProxy;
 use crate::recording::{Exchange, ExchangeEnd};
 use crate::suite::{Suite, path_arg};
-use crate::target::{Target, create_shared_dir};
+use crate::target::{TestServer, create_shared_dir};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// A statement without a response for this long is considered hung.
-const HANG_LIMIT: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for a whole file.
-const FILE_LIMIT: Duration = Duration::from_secs(600);
+const FILE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The result of running one test file.
 pub struct FileRun {
@@ -32,7 +32,7 @@ pub struct FileRun {
     /// Whether a statement, or the whole file, exceeded its time limit.
     pub hung: bool,
     /// The last lines of the server's log, if it died.
-    pub log: String,
+    pub crash_log: String,
 }
 
 /// The result of running one isolation spec.
@@ -42,39 +42,40 @@ pub type SpecRun = FileRun;
 pub struct SuiteRun {
     suite: Suite,
     /// The server under test.
-    pub target: Target,
+    pub target: TestServer,
     /// The port that the recording proxies connect to.
     upstream_port: u16,
     /// One proxy and output directory for each file that can run concurrently. There is always at least one.
-    lanes: Vec<Lane>,
-    is_direct: bool,
+    slots: Vec<RunSlot>,
+    bypasses_proxy: bool,
     database: String,
     /// The requested name of the run's first database.
     first_database: String,
-    databases: usize,
+    database_count: usize,
     differences: String,
     /// The set-up statements that the server rejected.
-    pub failed_set_up: Vec<String>,
+    pub failed_set_up_statements: Vec<String>,
 }
 
 /// The proxy and output directory of one of the files that run concurrently.
-struct Lane {
-    proxy: Proxy,
+struct RunSlot {
+    proxy: RecordingProxy,
     /// pg_regress's output directory.
-    output: PathBuf,
+    output_dir: PathBuf,
 }
 
-impl Lane {
-    fn open(upstream_port: u16, output: PathBuf) -> Result<Lane, String> {
-        create_shared_dir(&output)?;
-        create_shared_dir(&output.join("results"))?;
-        let proxy = Proxy::start(upstream_port, HANG_LIMIT).map_err(|error| format!("the proxy: {error}"))?;
-        Ok(Lane { proxy, output })
+impl RunSlot {
+    fn open(upstream_port: u16, output_dir: PathBuf) -> Result<RunSlot, String> {
+        create_shared_dir(&output_dir)?;
+        create_shared_dir(&output_dir.join("results"))?;
+        let proxy = RecordingProxy::start(upstream_port, HANG_TIMEOUT)
+            .map_err(|error| format!("the proxy: {error}"))?;
+        Ok(RunSlot { proxy, output_dir })
     }
 
     /// Returns the path of `regression.diffs`, which pg_regress overwrites on each run.
-    fn diffs(&self) -> PathBuf {
-        self.output.join("regression.diffs")
+    fn diffs_path(&self) -> PathBuf {
+        self.output_dir.join("regression.diffs")
     }
 }
 
@@ -82,7 +83,7 @@ impl SuiteRun {
     /// Starts a fresh server and sets the database up as pg_regress would.
     pub fn start(
         suite: &Suite,
-        target: Target,
+        target: TestServer,
         output: PathBuf,
         first_database: &str,
     ) -> Result<SuiteRun, String> {
@@ -93,74 +94,74 @@ impl SuiteRun {
     /// the server's port and returns the port to connect to instead.
     pub fn start_with_proxy(
         suite: &Suite,
-        mut target: Target,
+        mut target: TestServer,
         output: PathBuf,
         first_database: &str,
         between: impl FnOnce(u16) -> Result<u16, String>,
     ) -> Result<SuiteRun, String> {
         target.start_fresh()?;
-        let (database, failed_set_up) = target.set_up(first_database);
+        let (database, failed_set_up_statements) = target.set_up_database(first_database);
         let upstream_port = between(target.port)?;
         let first_database = first_database.to_string();
         Ok(SuiteRun {
             suite: suite.clone(),
             target,
             upstream_port,
-            lanes: vec![Lane::open(upstream_port, output)?],
-            is_direct: false,
+            slots: vec![RunSlot::open(upstream_port, output)?],
+            bypasses_proxy: false,
             database,
             first_database,
-            databases: 0,
+            database_count: 0,
             differences: String::new(),
-            failed_set_up,
+            failed_set_up_statements,
         })
     }
 
     /// Runs one file of the regression suite.
     pub fn run_file(&mut self, name: &str) -> Result<FileRun, String> {
-        self.run_one(self.pg_regress(), name)
+        self.run_single_file(self.pg_regress_command(), name)
     }
 
     /// Runs several files of the regression suite concurrently, as pg_regress runs a line of its schedule.
     pub fn run_group(&mut self, names: &[String]) -> Result<Vec<FileRun>, String> {
-        self.run_concurrently(names.iter().map(|name| (self.pg_regress(), name.as_str())).collect())
+        self.run_concurrently(names.iter().map(|name| (self.pg_regress_command(), name.as_str())).collect())
     }
 
-    fn pg_regress(&self) -> Command {
+    fn pg_regress_command(&self) -> Command {
         // Clear the umask: PostgreSQL's server may run as another user, and overwrites files that psql has created.
         let mut command = Command::new("sh");
         self.suite.clean_environment(&mut command);
-        command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin().join("pg_regress"));
-        command.arg(format!("--inputdir={}", path_arg(&self.suite.regress())));
+        command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin_dir().join("pg_regress"));
+        command.arg(format!("--inputdir={}", path_arg(&self.suite.regress_dir())));
         command
     }
 
     /// Runs one file of an extension's suite from that suite's directory, where its data files are.
     pub fn run_file_in(&mut self, directory: &Path, name: &str) -> Result<FileRun, String> {
-        let mut command = self.suite.program("pg_regress");
+        let mut command = self.suite.program_command("pg_regress");
         command.arg(format!("--inputdir={}", path_arg(directory))).current_dir(directory);
-        self.run_one(command, name)
+        self.run_single_file(command, name)
     }
 
     /// Makes clients connect directly instead of through the recording proxy, in which one connection's response can
     /// overtake another's notice. Only pg_regress's output is compared then.
     pub fn without_proxy(mut self) -> SuiteRun {
-        self.is_direct = true;
+        self.bypasses_proxy = true;
         self
     }
 
     /// Runs one spec of the isolation suite.
     pub fn run_spec(&mut self, name: &str) -> Result<SpecRun, String> {
-        self.run_spec_in(&self.suite.isolation(), name)
+        self.run_spec_in(&self.suite.isolation_dir(), name)
     }
 
     /// Runs one spec of an extension's suite.
     pub fn run_spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
-        let mut command = self.suite.program("pg_isolation_regress");
+        let mut command = self.suite.program_command("pg_isolation_regress");
         command.arg(format!("--inputdir={}", path_arg(directory)));
         // The tester's timeout for a step, in seconds, is set above this harness's own hang limit.
-        command.env("PGISOLATIONTIMEOUT", (HANG_LIMIT.as_secs() + 10).to_string());
-        let run = self.run_one(command, name)?;
+        command.env("PGISOLATIONTIMEOUT", (HANG_TIMEOUT.as_secs() + 10).to_string());
+        let run = self.run_single_file(command, name)?;
         if !run.passed {
             self.switch_database()?;
         }
@@ -173,13 +174,13 @@ impl SuiteRun {
         if !self.target.is_alive() {
             self.restart()?;
         }
-        self.databases += 1;
-        let wanted = format!("{}_{}", self.first_database, self.databases);
-        (self.database, _) = self.target.set_up(&wanted);
+        self.database_count += 1;
+        let wanted = format!("{}_{}", self.first_database, self.database_count);
+        (self.database, _) = self.target.set_up_database(&wanted);
         Ok(())
     }
 
-    fn run_one(&mut self, command: Command, name: &str) -> Result<FileRun, String> {
+    fn run_single_file(&mut self, command: Command, name: &str) -> Result<FileRun, String> {
         self.run_concurrently(vec![(command, name)]).map(|mut runs| runs.remove(0))
     }
 
@@ -187,28 +188,28 @@ impl SuiteRun {
         if !self.target.is_alive() {
             self.restart()?;
         }
-        for number in self.lanes.len()..files.len() {
-            let output = self.lanes[0].output.join(number.to_string());
-            self.lanes.push(Lane::open(self.upstream_port, output)?);
+        for number in self.slots.len()..files.len() {
+            let output = self.slots[0].output_dir.join(number.to_string());
+            self.slots.push(RunSlot::open(self.upstream_port, output)?);
         }
         let run = &*self;
         let mut runs = std::thread::scope(|scope| {
             let threads = files
                 .into_iter()
-                .zip(&run.lanes)
-                .map(|((command, name), lane)| scope.spawn(move || run.record(lane, command, name)));
+                .zip(&run.slots)
+                .map(|((command, name), lane)| scope.spawn(move || run.run_and_record(lane, command, name)));
             let ended =
                 Vec::from_iter(threads).into_iter().map(|thread| thread.join().expect("a recording ends"));
             ended.collect::<Result<Vec<FileRun>, String>>()
         })?;
-        for (run, lane) in runs.iter_mut().zip(&self.lanes) {
-            self.differences += &String::from_utf8_lossy(&fs::read(lane.diffs()).unwrap_or_default());
+        for (run, lane) in runs.iter_mut().zip(&self.slots) {
+            self.differences += &String::from_utf8_lossy(&fs::read(lane.diffs_path()).unwrap_or_default());
             run.crashed |= !self.target.is_alive();
             if run.crashed {
-                run.log = self.target.log_tail(12);
+                run.crash_log = self.target.log_tail(12);
             }
         }
-        let diffs = self.lanes[0].diffs();
+        let diffs = self.slots[0].diffs_path();
         fs::write(&diffs, &self.differences).map_err(|error| format!("{}: {error}", diffs.display()))?;
         if runs.iter().any(|run| run.hung) {
             // A hung statement may hold locks that the next file needs.
@@ -217,20 +218,20 @@ impl SuiteRun {
         Ok(runs)
     }
 
-    fn record(&self, lane: &Lane, mut command: Command, name: &str) -> Result<FileRun, String> {
+    fn run_and_record(&self, lane: &RunSlot, mut command: Command, name: &str) -> Result<FileRun, String> {
         command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
-        let port = if self.is_direct { self.target.port } else { lane.proxy.port };
+        let port = if self.bypasses_proxy { self.target.port } else { lane.proxy.port };
         command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
-        command.arg(format!("--bindir={}", path_arg(&self.suite.bin())));
-        command.arg(format!("--dlpath={}", path_arg(&self.suite.libraries())));
-        command.arg(format!("--outputdir={}", path_arg(&lane.output))).arg(name);
+        command.arg(format!("--bindir={}", path_arg(&self.suite.bin_dir())));
+        command.arg(format!("--dlpath={}", path_arg(&self.suite.library_dir())));
+        command.arg(format!("--outputdir={}", path_arg(&lane.output_dir))).arg(name);
         let started = Instant::now();
         let passed = self.run_with_timeout(command)?;
         let elapsed = started.elapsed();
-        let mut exchanges = lane.proxy.take();
-        let names = self.path_names(lane);
+        let mut exchanges = lane.proxy.take_exchanges();
+        let names = self.path_placeholders(lane);
         for exchange in &mut exchanges {
-            exchange.rename_paths(&names);
+            exchange.replace_paths_with_placeholders(&names);
         }
         Ok(FileRun {
             name: name.to_string(),
@@ -238,7 +239,7 @@ impl SuiteRun {
             elapsed,
             crashed: exchanges.iter().any(|exchange| exchange.ended == ExchangeEnd::Lost),
             hung: passed.is_none() || exchanges.iter().any(|exchange| exchange.ended == ExchangeEnd::Hung),
-            log: String::new(),
+            crash_log: String::new(),
             exchanges,
         })
     }
@@ -248,18 +249,18 @@ impl SuiteRun {
         if !self.target.is_alive() {
             self.restart()?;
         }
-        let mut command = self.suite.program("psql");
+        let mut command = self.suite.program_command("psql");
         command.args(["-X", "-q", "-h", "127.0.0.1", "-U", "postgres", "-d", &self.database, "-p"]);
-        command.arg(self.lanes[0].proxy.port.to_string()).arg("-f").arg(path);
+        command.arg(self.slots[0].proxy.port.to_string()).arg("-f").arg(path);
         if self.run_with_timeout(command)?.is_none() {
             self.target.kill();
         }
-        Ok(self.lanes[0].proxy.take())
+        Ok(self.slots[0].proxy.take_exchanges())
     }
 
     /// Runs statements in the run's database without recording them.
-    pub fn sql(&self, sql: &str) -> Result<String, String> {
-        self.target.sql(&self.database, sql)
+    pub fn run_sql(&self, sql: &str) -> Result<String, String> {
+        self.target.run_sql(&self.database, sql)
     }
 
     /// Returns the server's port and the database name, for clients that bypass the recording.
@@ -271,7 +272,7 @@ impl SuiteRun {
     fn run_with_timeout(&self, mut command: Command) -> Result<Option<bool>, String> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if command.get_current_dir().is_none() {
-            command.current_dir(&self.lanes[0].output);
+            command.current_dir(&self.slots[0].output_dir);
         }
         let mut child = command.process_group(0).spawn().map_err(|error| format!("pg_regress: {error}"))?;
         let group = format!("-{}", child.id());
@@ -280,7 +281,7 @@ impl SuiteRun {
             // The receiver may have timed out, so a failed send is ignored.
             let _heard = send.send(child.wait());
         });
-        let ended = receive.recv_timeout(FILE_LIMIT);
+        let ended = receive.recv_timeout(FILE_TIMEOUT);
         if ended.is_err() {
             let killed = Command::new("kill").args(["-KILL", "--", &group]).status();
             killed.map_err(|error| format!("kill: {error}"))?;
@@ -297,20 +298,20 @@ impl SuiteRun {
         if let Err(error) = self.target.start() {
             eprintln!("the server does not start again on its data:\n{error}");
             self.target.start_fresh()?;
-            self.target.set_up(&self.database);
+            self.target.set_up_database(&self.database);
         }
         Ok(())
     }
 
     /// Returns this run's directories with the placeholders that replace them in recordings.
-    fn path_names(&self, lane: &Lane) -> Vec<(String, &'static str)> {
+    fn path_placeholders(&self, lane: &RunSlot) -> Vec<(String, &'static str)> {
         vec![
-            (path_arg(&lane.output), "@outputdir@"),
-            (path_arg(&self.suite.regress()), "@inputdir@"),
-            (path_arg(&self.suite.isolation()), "@inputdir@"),
-            (path_arg(&self.suite.libraries()), "@libdir@"),
-            (path_arg(&self.suite.plpgsql()), "@inputdir@"),
-            (path_arg(&self.suite.contrib()), "@inputdir@"),
+            (path_arg(&lane.output_dir), "@outputdir@"),
+            (path_arg(&self.suite.regress_dir()), "@inputdir@"),
+            (path_arg(&self.suite.isolation_dir()), "@inputdir@"),
+            (path_arg(&self.suite.library_dir()), "@libdir@"),
+            (path_arg(&self.suite.plpgsql_dir()), "@inputdir@"),
+            (path_arg(&self.suite.contrib_dir()), "@inputdir@"),
         ]
     }
 

@@ -7,11 +7,11 @@ pub struct SeededRng(u64);
 impl SeededRng {
     /// Creates a generator. The same seed always gives the same sequence.
     pub fn new(seed: u64) -> SeededRng {
-        let mut dice = SeededRng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let mut rng = SeededRng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         for _ in 0..8 {
-            dice.below(2);
+            rng.below(2);
         }
-        dice
+        rng
     }
 
     /// Returns a random number in `0..bound`.
@@ -33,7 +33,7 @@ impl SeededRng {
     }
 
     /// Replaces each `{a|b}` in the text with one random alternative. `||` between spaces is kept as the SQL operator.
-    pub fn expand(&mut self, text: &str) -> String {
+    pub fn expand_alternatives(&mut self, text: &str) -> String {
         let mut text = text.replace(" || ", "\0");
         while let Some(start) = text.rfind('{') {
             let end = start + text[start..].find('}').expect("a template closes its braces");

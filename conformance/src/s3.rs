@@ -11,13 +11,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The only access key ID that the test S3 server accepts.
-pub const KEY_ID: &str = "redoubt-test";
+pub const ACCESS_KEY_ID: &str = "redoubt-test";
 /// The secret access key for [`ACCESS_KEY_ID`].
-pub const SECRET: &str = "not-a-secret";
+pub const SECRET_ACCESS_KEY: &str = "not-a-secret";
 
 /// Sets the test's S3 credentials on a command, overriding any that the user has.
 pub fn set_credentials(command: &mut Command) -> &mut Command {
-    command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
+    command.env("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY);
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 
@@ -31,7 +31,7 @@ pub enum ProxyMode {
     /// Every upload of a log object is delayed by one second.
     SlowLogUploads,
     /// Requests whose request line contains this text are delayed by this many seconds.
-    Delaying(&'static str, u64),
+    DelayMatching(&'static str, u64),
     /// Connections are closed without a response.
     Down,
     /// Requests never get a response.
@@ -67,12 +67,12 @@ pub enum ProxyMode {
     /// The next download of page images is blocked. The mode is then `Blocked` until the test changes it.
     BlockImageDownload,
     /// Requests are forwarded and counted.
-    Counting(Traffic),
+    CountTraffic(TrafficCounts),
 }
 
 /// The traffic that has passed through a proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Traffic {
+pub struct TrafficCounts {
     /// The number of requests of any method.
     pub requests: u64,
     /// The total bytes of uploads and responses.
@@ -135,7 +135,9 @@ impl S3Server {
         });
         let store = Self { server: command.spawn().expect("it starts"), s3_port, filer_port, home };
         let deadline = Instant::now() + Duration::from_secs(120);
-        while TcpStream::connect(("127.0.0.1", s3_port)).is_err() || !store.overwrite("other", b"not ours") {
+        while TcpStream::connect(("127.0.0.1", s3_port)).is_err()
+            || !store.overwrite_object("other", b"not ours")
+        {
             assert!(Instant::now() < deadline, "the store is not up");
             thread::park_timeout(Duration::from_millis(100));
         }
@@ -143,20 +145,28 @@ impl S3Server {
     }
 
     /// Returns the S3 URL of a prefix, served through a new proxy, and a function that sets the proxy's mode.
-    pub fn location(&self, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
-        self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
+    pub fn proxied_url(&self, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
+        self.proxied_url_on_listener(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
     }
 
     /// Returns the S3 URL of a prefix, served through a new proxy on `listener`, and a function that sets the proxy's
     /// mode.
-    pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
-        let (url, link) = self.watched_location(listener, prefix);
+    pub fn proxied_url_on_listener(
+        &self,
+        listener: TcpListener,
+        prefix: &str,
+    ) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
+        let (url, link) = self.proxied_url_with_shared_mode(listener, prefix);
         (url, move |now| *link.lock().expect("no panic") = now)
     }
 
     /// Returns the S3 URL of a prefix, served through a new proxy on `listener`, and the proxy's shared mode, which the
     /// test can both set and read.
-    pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<ProxyMode>>) {
+    pub fn proxied_url_with_shared_mode(
+        &self,
+        listener: TcpListener,
+        prefix: &str,
+    ) -> (PathBuf, Arc<Mutex<ProxyMode>>) {
         let link = Arc::new(Mutex::new(ProxyMode::Healthy));
         let url =
             format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
@@ -171,12 +181,12 @@ impl S3Server {
     }
 
     /// Writes an object through SeaweedFS's filer interface, bypassing the S3 API.
-    pub fn overwrite(&self, key: &str, content: &[u8]) -> bool {
+    pub fn overwrite_object(&self, key: &str, content: &[u8]) -> bool {
         self.filer_request("PUT", key, content).is_ok()
     }
 
     /// Reads an object through SeaweedFS's filer interface, bypassing the S3 API.
-    pub fn read(&self, key: &str) -> Option<Vec<u8>> {
+    pub fn read_object(&self, key: &str) -> Option<Vec<u8>> {
         self.filer_request("GET", key, b"").ok()
     }
 
@@ -184,7 +194,7 @@ impl S3Server {
         let (mut filer, mut answer) = (TcpStream::connect(("127.0.0.1", self.filer_port))?, Vec::new());
         write!(filer, "{method} /buckets/backups/{key} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len())?;
         filer.write_all(body)?;
-        let head = read_head(&filer)?;
+        let head = read_http_head(&filer)?;
         filer.read_to_end(&mut answer)?;
         if head.starts_with("HTTP/1.0 2") { Ok(answer) } else { Err(io::Error::other(head)) }
     }
@@ -199,7 +209,7 @@ impl Drop for S3Server {
     }
 }
 
-fn read_head(mut stream: &TcpStream) -> io::Result<String> {
+fn read_http_head(mut stream: &TcpStream) -> io::Result<String> {
     let (mut head, mut byte) = (String::new(), [0]);
     while !head.ends_with("\r\n\r\n") {
         stream.read_exact(&mut byte)?;
@@ -210,7 +220,7 @@ fn read_head(mut stream: &TcpStream) -> io::Result<String> {
 
 /// Proxies one request and its response, according to the mode.
 fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> io::Result<u64> {
-    let head = read_head(client)?;
+    let head = read_http_head(client)?;
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     client.read_exact(&mut body)?;
@@ -236,7 +246,7 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
         ProxyMode::SlowLogUploads if is_upload && request.contains("/log/") => {
             thread::park_timeout(Duration::from_secs(1))
         }
-        ProxyMode::Delaying(text, delay_s) if request.contains(text) => {
+        ProxyMode::DelayMatching(text, delay_s) if request.contains(text) => {
             thread::park_timeout(Duration::from_secs(delay_s))
         }
         ProxyMode::Down => return Ok(0),
@@ -279,7 +289,7 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     match link {
         ProxyMode::TruncateUploads if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
         ProxyMode::DropUploadResponses if is_upload => io::copy(&mut server, &mut io::sink()),
-        ProxyMode::Counting(_) => forward_and_count(server, client, body.len(), &mut state()),
+        ProxyMode::CountTraffic(_) => forward_and_count(server, client, body.len(), &mut state()),
         ProxyMode::TruncateResponses => io::copy(&mut server.take(4096), &mut client),
         ProxyMode::StallImageDownloads if request.contains("/images/") && !head.contains("\nrange:") => {
             io::copy(&mut server.take(4096), &mut client)?;
@@ -298,7 +308,7 @@ fn forward_and_count(
     link: &mut ProxyMode,
 ) -> io::Result<u64> {
     let answer_bytes = io::copy(&mut server, &mut client)?;
-    if let ProxyMode::Counting(traffic) = link {
+    if let ProxyMode::CountTraffic(traffic) = link {
         traffic.requests += 1;
         traffic.bytes += sent_bytes as u64 + answer_bytes;
     }

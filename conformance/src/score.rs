@@ -1,6 +1,6 @@
 //! The conformance score, per file and in total, formatted as a table or as JSON.
 
-use crate::compare::{Expected, StatementMatch, compare};
+use crate::compare::{ExpectedExchange, StatementMatch, compare};
 use crate::difference::Difference;
 use crate::recording::Exchange;
 use crate::regress::{FileRun, SpecRun};
@@ -16,9 +16,9 @@ pub struct FileScore {
     /// Whether pg_regress passed the file only because it skipped itself, whereas PostgreSQL ran all of it.
     pub skipped: bool,
     /// The number of statements with the same response as in PostgreSQL.
-    pub matched: usize,
+    pub matched_statements: usize,
     /// The number of statements in PostgreSQL's run.
-    pub total: usize,
+    pub total_statements: usize,
     /// The kind of difference for each statement whose response differs.
     pub differences: Vec<Difference>,
     /// Whether the server died.
@@ -29,7 +29,7 @@ pub struct FileScore {
     pub internal_errors: Vec<String>,
     /// The number of statements that start in the same transaction state and get the same response as in PostgreSQL,
     /// but end in a different state.
-    pub wrong_states: usize,
+    pub wrong_transaction_states: usize,
     /// The elapsed time in milliseconds.
     pub elapsed_ms: u128,
 }
@@ -54,13 +54,13 @@ pub struct Score {
     /// The number of errors with SQLSTATE XX000 in specs.
     pub spec_internal_errors: usize,
     /// The set-up statements of pg_regress that the server rejected.
-    pub failed_set_up: Vec<String>,
+    pub failed_set_up_statements: Vec<String>,
 }
 
 /// Scores one file, and also returns the comparison result of each statement.
-pub fn score_file(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<StatementMatch>) {
+pub fn score_file(run: &FileRun, expected: &[ExpectedExchange]) -> (FileScore, Vec<StatementMatch>) {
     let compared = compare(expected, &run.exchanges);
-    let (mut matched, mut wrong_states, mut internal_errors) = (0, 0, Vec::new());
+    let (mut matched_statements, mut wrong_transaction_states, mut internal_errors) = (0, 0, Vec::new());
     let mut differences = Vec::new();
     let mut claimed = vec![false; run.exchanges.len()];
     // Before the first statement, neither server has an open transaction.
@@ -68,11 +68,11 @@ pub fn score_file(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<State
     for (expected, &compared) in expected.iter().zip(&compared) {
         let at = match compared {
             StatementMatch::Same(at) => {
-                matched += 1;
+                matched_statements += 1;
                 at
             }
             StatementMatch::Differs(at) => {
-                differences.push(Difference::classify(&expected.first, &run.exchanges[at]));
+                differences.push(Difference::classify(&expected.first_recording, &run.exchanges[at]));
                 at
             }
             StatementMatch::Missing => {
@@ -80,15 +80,15 @@ pub fn score_file(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<State
                 continue;
             }
         };
-        claimed[at] = is_internal(&expected.first);
-        let agree = run.exchanges[at].state == expected.first.state;
+        claimed[at] = has_internal_error(&expected.first_recording);
+        let agree = run.exchanges[at].state == expected.first_recording.state;
         if states_agreed && !agree && matches!(compared, StatementMatch::Same(_)) {
-            wrong_states += 1;
+            wrong_transaction_states += 1;
         }
         states_agreed = agree;
     }
     for (exchange, also_theirs) in run.exchanges.iter().zip(claimed) {
-        if is_internal(exchange) && !also_theirs {
+        if has_internal_error(exchange) && !also_theirs {
             let message =
                 exchange.errors.iter().find(|error| error.0 == "XX000").map_or("", |error| &error.1);
             internal_errors.push(format!("{}: {message}", first_line(&exchange.statement)));
@@ -102,19 +102,19 @@ pub fn score_file(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<State
         name: run.name.clone(),
         passed: run.passed && !skipped,
         skipped,
-        matched,
-        total: expected.len(),
+        matched_statements,
+        total_statements: expected.len(),
         differences,
         crashed: run.crashed,
         hung: run.hung,
         internal_errors,
-        wrong_states,
+        wrong_transaction_states,
         elapsed_ms: run.elapsed.as_millis(),
     };
     (score, compared)
 }
 
-pub(crate) fn is_internal(exchange: &Exchange) -> bool {
+pub(crate) fn has_internal_error(exchange: &Exchange) -> bool {
     exchange.errors.iter().any(|error| error.0 == "XX000")
 }
 
@@ -128,7 +128,8 @@ impl Score {
         self.specs.push((run.name.clone(), run.passed));
         self.spec_crashes += usize::from(run.crashed);
         self.spec_hangs += usize::from(run.hung);
-        self.spec_internal_errors += run.exchanges.iter().filter(|exchange| is_internal(exchange)).count();
+        self.spec_internal_errors +=
+            run.exchanges.iter().filter(|exchange| has_internal_error(exchange)).count();
     }
 
     /// Returns the number of files that pass.
@@ -142,8 +143,10 @@ impl Score {
     }
 
     /// Returns the number of matching statements and the total number of statements.
-    pub fn statements(&self) -> (usize, usize) {
-        self.files.iter().fold((0, 0), |sum, file| (sum.0 + file.matched, sum.1 + file.total))
+    pub fn statement_counts(&self) -> (usize, usize) {
+        self.files
+            .iter()
+            .fold((0, 0), |sum, file| (sum.0 + file.matched_statements, sum.1 + file.total_statements))
     }
 
     fn sum_over_files(&self, of: impl Fn(&FileScore) -> usize) -> usize {
@@ -151,7 +154,7 @@ impl Score {
     }
 
     /// Returns the number of differing responses of each kind.
-    fn differences(&self) -> [(&'static str, usize); Difference::ALL.len()] {
+    fn difference_counts(&self) -> [(&'static str, usize); Difference::ALL.len()] {
         Difference::ALL.map(|kind| {
             (
                 kind.name(),
@@ -161,23 +164,23 @@ impl Score {
     }
 
     /// Returns the number of crashes in files and specs.
-    pub fn crashes(&self) -> usize {
+    pub fn crash_count(&self) -> usize {
         self.sum_over_files(|file| usize::from(file.crashed)) + self.spec_crashes
     }
 
     /// Returns the number of hangs in files and specs.
-    pub fn hangs(&self) -> usize {
+    pub fn hang_count(&self) -> usize {
         self.sum_over_files(|file| usize::from(file.hung)) + self.spec_hangs
     }
 
     /// Returns the number of internal errors (SQLSTATE XX000) in files and specs.
-    pub fn internal_errors(&self) -> usize {
+    pub fn internal_error_count(&self) -> usize {
         self.sum_over_files(|file| file.internal_errors.len()) + self.spec_internal_errors
     }
 
     /// Returns the totals and the result of every file and spec as JSON.
-    pub fn json(&self) -> Value {
-        let (matched, total) = self.statements();
+    pub fn to_json(&self) -> Value {
+        let (matched, total) = self.statement_counts();
         let files: Vec<Value> = self.files.iter().map(file_json).collect();
         let specs: Vec<Value> =
             self.specs.iter().map(|(name, passed)| json!({"name": name, "passed": passed})).collect();
@@ -189,24 +192,24 @@ impl Score {
             "files_total": self.files.len(),
             "statements_matched": matched,
             "statements_total": total,
-            "differences": Value::from_iter(self.differences()),
+            "differences": Value::from_iter(self.difference_counts()),
             "specs_passed": self.specs_passed(),
             "specs_total": self.specs.len(),
-            "crashes": self.crashes(),
-            "hangs": self.hangs(),
-            "internal_errors": self.internal_errors(),
-            "wrong_transaction_states": self.sum_over_files(|file| file.wrong_states),
-            "refused_set_up": self.failed_set_up,
+            "crashes": self.crash_count(),
+            "hangs": self.hang_count(),
+            "internal_errors": self.internal_error_count(),
+            "wrong_transaction_states": self.sum_over_files(|file| file.wrong_transaction_states),
+            "refused_set_up": self.failed_set_up_statements,
             "files": files,
             "specs": specs,
         })
     }
 
     /// Formats the score as a table for the terminal.
-    pub fn table(&self) -> String {
+    pub fn format_table(&self) -> String {
         let mut out = String::new();
         for file in &self.files {
-            let share = percent(file.matched, file.total);
+            let share = percent(file.matched_statements, file.total_statements);
             let verdict = match (file.passed, file.skipped) {
                 (true, _) => "passed",
                 (false, true) => "skips itself",
@@ -223,12 +226,12 @@ impl Score {
                 out,
                 "{:<24} {:>5} / {:>5}  {share:>5.1} %  {:>6.1} s  {verdict}{trouble}",
                 file.name,
-                file.matched,
-                file.total,
+                file.matched_statements,
+                file.total_statements,
                 file.elapsed_ms as f64 / 1000.0,
             );
         }
-        let (matched, total) = self.statements();
+        let (matched, total) = self.statement_counts();
         let _written = write!(
             out,
             "\nPostgreSQL's suite {} against {}\nfiles       {:>6} / {:>6}  ({} without redoubt.strict)\n\
@@ -242,19 +245,19 @@ impl Score {
             percent(matched, total),
             self.specs_passed(),
             self.specs.len(),
-            self.crashes(),
-            self.hangs(),
-            self.internal_errors(),
-            self.sum_over_files(|file| file.wrong_states),
+            self.crash_count(),
+            self.hang_count(),
+            self.internal_error_count(),
+            self.sum_over_files(|file| file.wrong_transaction_states),
         );
-        let differences = self.differences().map(|(name, count)| format!("{name} {count}"));
+        let differences = self.difference_counts().map(|(name, count)| format!("{name} {count}"));
         out + &format!("differences: {}\n", differences.join(", "))
     }
 }
 
 fn file_json(file: &FileScore) -> Value {
     json!({
-        "name": file.name, "passed": file.passed, "skipped": file.skipped, "matched": file.matched, "total": file.total,
+        "name": file.name, "passed": file.passed, "skipped": file.skipped, "matched": file.matched_statements, "total": file.total_statements,
         "crashed": file.crashed, "hung": file.hung, "internal_errors": file.internal_errors,
     })
 }

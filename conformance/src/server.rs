@@ -27,8 +27,9 @@ pub fn redoubt_binary() -> PathBuf {
 /// Creates a fresh directory for one test. It is left behind for inspection; `make test` removes the directories of
 /// passing tests.
 pub fn scratch_dir(name: &str) -> PathBuf {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let unique = format!("redoubt-{name}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+    static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
+    let unique =
+        format!("redoubt-{name}-{}-{}", std::process::id(), NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed));
     let path = std::env::temp_dir().join(unique);
     fs::create_dir_all(&path).expect("a scratch directory");
     path
@@ -42,7 +43,7 @@ pub fn psql_version() -> String {
 }
 
 /// Returns the path of pgbench, from a privately unpacked PostgreSQL server package.
-pub fn pgbench() -> PathBuf {
+pub fn pgbench_path() -> PathBuf {
     fetch_package("").join("pgbench")
 }
 
@@ -58,12 +59,12 @@ pub const CIPHER_SUITES: [&str; 6] = [
 ];
 
 /// Returns the path of Debian 12's openssl, which can still create X.509 version 1 certificates.
-pub fn openssl() -> PathBuf {
+pub fn openssl_path() -> PathBuf {
     fetch_package("openssl").join("usr/bin/openssl")
 }
 
 /// Returns the path of Debian's etcd, which is unpacked privately.
-pub fn etcd() -> PathBuf {
+pub fn etcd_path() -> PathBuf {
     static PATH: std::sync::LazyLock<PathBuf> =
         std::sync::LazyLock::new(|| fetch_package("etcd").join("usr/bin/etcd"));
     PATH.clone()
@@ -85,12 +86,12 @@ pub struct Server {
     /// The server's port.
     pub port: u16,
     /// The time from the start to the first successful query.
-    pub ready_after: Duration,
+    pub startup_duration: Duration,
 }
 
 /// The exit status of a server that was expected to fail.
 #[derive(Debug)]
-pub struct Exit {
+pub struct ExitReport {
     /// The exit code.
     pub code: Option<i32>,
     /// The output on standard error.
@@ -105,25 +106,26 @@ impl Server {
 
     /// Runs `redoubt start` with the given port and extra arguments, and waits until the server accepts queries.
     pub fn start_with(dir: &Path, port: u16, arguments: &[&str]) -> Server {
-        Server::start_command(Server::command(dir, port, arguments), dir, port)
+        Server::start_from_command(Server::command(dir, port, arguments), dir, port)
     }
 
     /// Starts a server with a command that runs `redoubt start` on this directory and port, and waits until it accepts
     /// queries.
-    pub fn start_command(mut command: Command, dir: &Path, port: u16) -> Server {
+    pub fn start_from_command(mut command: Command, dir: &Path, port: u16) -> Server {
         let started = Instant::now();
         let child = command.stdout(Stdio::null()).stderr(log_file(dir)).spawn().expect("the binary starts");
         let child = Some(child);
-        let mut server = Server { child, dir: dir.to_path_buf(), port, ready_after: Duration::ZERO };
+        let mut server = Server { child, dir: dir.to_path_buf(), port, startup_duration: Duration::ZERO };
         server.wait_until_ready();
-        server.ready_after = started.elapsed();
+        server.startup_duration = started.elapsed();
         server
     }
 
     /// Wraps a server that runs inside this process and listens on `port`; `dir` is for its sockets. The caller is
     /// responsible for stopping it.
     pub fn in_this_process(dir: &Path, port: u16) -> Server {
-        let mut server = Server { child: None, dir: dir.to_path_buf(), port, ready_after: Duration::ZERO };
+        let mut server =
+            Server { child: None, dir: dir.to_path_buf(), port, startup_duration: Duration::ZERO };
         server.wait_until_ready();
         server
     }
@@ -139,9 +141,12 @@ impl Server {
     }
 
     /// Runs a `redoubt start` that is expected to fail, and waits for it to exit.
-    pub fn start_that_fails(dir: &Path, port: u16, arguments: &[&str]) -> Exit {
+    pub fn start_expecting_failure(dir: &Path, port: u16, arguments: &[&str]) -> ExitReport {
         let output = Server::command(dir, port, arguments).output().expect("the binary starts");
-        Exit { code: output.status.code(), stderr: String::from_utf8_lossy(&output.stderr).into_owned() }
+        ExitReport {
+            code: output.status.code(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
     }
 
     fn wait_until_ready(&mut self) {
@@ -223,7 +228,7 @@ impl Server {
     }
 
     /// Returns everything that servers on this directory have written to standard error so far.
-    pub fn log(dir: &Path) -> String {
+    pub fn read_log(dir: &Path) -> String {
         fs::read_to_string(log_path(dir)).unwrap_or_default()
     }
 

@@ -10,7 +10,7 @@ pub struct PsqlSession {
     input: Option<ChildStdin>,
     output: Lines<BufReader<ChildStdout>>,
     /// The output lines of the last call to `run`.
-    pub printed: Vec<String>,
+    pub last_output: Vec<String>,
 }
 
 /// The marker that psql echoes after the output of each call.
@@ -19,11 +19,11 @@ const END_MARKER: &str = "-- answered";
 impl PsqlSession {
     /// Opens a session on the server.
     pub fn start(server: &Server) -> PsqlSession {
-        Self::start_command(&mut server.psql_command())
+        Self::start_from_command(&mut server.psql_command())
     }
 
     /// Opens a session with the given psql command line.
-    pub fn start_command(psql: &mut Command) -> PsqlSession {
+    pub fn start_from_command(psql: &mut Command) -> PsqlSession {
         let mut child = psql
             .arg("-Atq")
             .stdin(Stdio::piped())
@@ -33,13 +33,13 @@ impl PsqlSession {
             .expect("psql starts");
         let input = child.stdin.take();
         let output = BufReader::new(child.stdout.take().expect("piped")).lines();
-        PsqlSession { child, input, output, printed: Vec::new() }
+        PsqlSession { child, input, output, last_output: Vec::new() }
     }
 
     /// Runs statements and waits for them. Returns the last one's SQLSTATE, or an empty string if the connection is
     /// lost.
     pub fn run(&mut self, sql: &str) -> String {
-        self.printed.clear();
+        self.last_output.clear();
         let input = self.input.as_mut().expect("open until dropped");
         if input.write_all(format!("{sql}\n\\echo {END_MARKER} :SQLSTATE\n").as_bytes()).is_err() {
             return String::new();
@@ -49,7 +49,7 @@ impl PsqlSession {
         while let Some(Ok(line)) = self.output.next() {
             match line.strip_prefix(END_MARKER) {
                 Some(state) => return state.trim().to_string(),
-                None => self.printed.push(line),
+                None => self.last_output.push(line),
             }
         }
         String::new()

@@ -5,21 +5,22 @@ use crate::raw_client::{Message, RawClient};
 use std::collections::BTreeMap;
 
 /// The settings of both sessions. The timeout keeps any single query from stalling the run.
-pub const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
+pub const SESSION_SETTINGS_SQL: &str =
+    "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
 /// The SQLSTATE of a cancelled query.
 const QUERY_CANCELED: &str = "57014";
 /// The SQLSTATE of a scalar subquery that returns more than one row.
 const CARDINALITY_VIOLATION: &str = "21000";
 
-const NAMES: [&str; 2] = ["PostgreSQL", "Redoubt"];
+const SERVER_NAMES: [&str; 2] = ["PostgreSQL", "Redoubt"];
 /// The maximum length of a row in a report.
-const SHOWN_BYTES: usize = 300;
+const MAX_SHOWN_BYTES: usize = 300;
 
 /// A function that extracts the comparable lines from a response.
 pub type RowExtractor = fn(&[Message]) -> Vec<String>;
 
 /// A pair of sessions, on Redoubt and on PostgreSQL, with the same tables.
-pub struct SideBySide {
+pub struct SessionPair {
     pub redoubt: RawClient,
     pub postgres: RawClient,
 }
@@ -39,7 +40,7 @@ pub enum Comparison {
     /// The responses differ, as this text describes.
     Different(String),
     /// The sessions ran in a different order on the two servers, so their responses need not agree.
-    Unordered,
+    RanInDifferentOrder,
 }
 
 impl Comparison {
@@ -56,76 +57,77 @@ impl Comparison {
 
 /// The counts and differences from one seed's queries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct ComparisonTally {
     /// The number of queries with the same rows.
-    pub same: usize,
+    pub same_count: usize,
     /// The number of queries that failed on both servers.
-    pub both_failed: usize,
+    pub both_failed_count: usize,
     /// The number of queries that only PostgreSQL supports.
-    pub unsupported: usize,
+    pub unsupported_count: usize,
     /// The number of queries that timed out on either server.
-    pub timed_out: usize,
+    pub timed_out_count: usize,
     /// The number of cases that were compared only until their sessions ran in different orders.
-    pub unordered: usize,
+    pub different_order_count: usize,
     /// The cases whose results differ, each with a description of the difference.
-    pub different: Vec<(String, String)>,
+    pub differences: Vec<(String, String)>,
     /// The number of random schema changes and maintenance steps that have run, by kind.
     pub ageing_counts: BTreeMap<&'static str, usize>,
     /// The number of reader and standby results that matched the writer's, by the state of the concurrent transaction.
-    pub on_replicas: BTreeMap<&'static str, usize>,
+    pub replica_match_counts: BTreeMap<&'static str, usize>,
     /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
-    pub events: BTreeMap<String, usize>,
+    pub event_counts: BTreeMap<String, usize>,
     /// The random schema changes and maintenance applied to the current tables since the last difference was reported.
     /// Earlier steps were reported with that difference.
-    pub(crate) history: Vec<String>,
+    pub(crate) ageing_history: Vec<String>,
 }
 
-impl Tally {
+impl ComparisonTally {
     /// Counts one comparison. `case` is the text that reproduces it.
     pub(crate) fn record(&mut self, case: &str, answers: Comparison) {
         match answers {
-            Comparison::Same => self.same += 1,
-            Comparison::BothFailed => self.both_failed += 1,
-            Comparison::Unsupported(_) => self.unsupported += 1,
+            Comparison::Same => self.same_count += 1,
+            Comparison::BothFailed => self.both_failed_count += 1,
+            Comparison::Unsupported(_) => self.unsupported_count += 1,
             Comparison::TimedOut => {
                 println!("timed out: {case}");
-                self.timed_out += 1;
+                self.timed_out_count += 1;
             }
-            Comparison::Unordered => self.unordered += 1,
+            Comparison::RanInDifferentOrder => self.different_order_count += 1,
             Comparison::Different(what) => {
-                let past =
-                    String::from_iter(self.history.drain(..).map(|step| format!("\n  aged by: {step};")));
-                self.different.push((format!("{case}{past}"), what));
+                let past = String::from_iter(
+                    self.ageing_history.drain(..).map(|step| format!("\n  aged by: {step};")),
+                );
+                self.differences.push((format!("{case}{past}"), what));
             }
         }
     }
 
     /// Returns the total number of comparisons.
     pub fn total(&self) -> usize {
-        self.same
-            + self.both_failed
-            + self.unsupported
-            + self.timed_out
-            + self.unordered
-            + self.different.len()
+        self.same_count
+            + self.both_failed_count
+            + self.unsupported_count
+            + self.timed_out_count
+            + self.different_order_count
+            + self.differences.len()
     }
 }
 
-impl SideBySide {
+impl SessionPair {
     /// Opens a session on each server, in the database `postgres`, and runs `set_up`.
-    pub fn new(servers: &Servers, set_up: &str) -> Result<SideBySide, String> {
-        let mut both = SideBySide {
-            redoubt: RawClient::session(servers.redoubt_port),
-            postgres: RawClient::session(servers.postgres_port),
+    pub fn new(servers: &Servers, set_up: &str) -> Result<SessionPair, String> {
+        let mut both = SessionPair {
+            redoubt: RawClient::open_session(servers.redoubt_port),
+            postgres: RawClient::open_session(servers.postgres_port),
         };
         both.execute(set_up)?;
-        both.execute(SETTINGS)?;
+        both.execute(SESSION_SETTINGS_SQL)?;
         Ok(both)
     }
 
     /// Runs statements that must succeed on both servers.
     pub fn execute(&mut self, text: &str) -> Result<(), String> {
-        for (name, answer) in NAMES.iter().zip(self.query_both(text)?) {
+        for (name, answer) in SERVER_NAMES.iter().zip(self.query_both(text)?) {
             if let Some(error) = first_error(&answer) {
                 return Err(format!("{name}: {error}: {text}"));
             }
@@ -136,7 +138,7 @@ impl SideBySide {
     /// Runs a query on both servers and compares the responses.
     pub fn compare_query(&mut self, query: &str, rows: RowExtractor) -> Result<Comparison, String> {
         let [theirs, ours] = self.query_both(query)?;
-        Ok(compare(&theirs, &ours, rows))
+        Ok(compare_responses(&theirs, &ours, rows))
     }
 
     /// Runs a query on both servers concurrently. Returns PostgreSQL's response and then Redoubt's.
@@ -147,18 +149,18 @@ impl SideBySide {
         }
         let answers = clients.map(RawClient::read_until_ready);
         match answers.iter().position(|answer| answer.last().is_none_or(|last| last.kind != b'Z')) {
-            Some(at) => Err(format!("{} closed the connection on: {query}", NAMES[at])),
+            Some(at) => Err(format!("{} closed the connection on: {query}", SERVER_NAMES[at])),
             None => Ok(answers),
         }
     }
 }
 
-pub fn compare(theirs: &[Message], ours: &[Message], rows: RowExtractor) -> Comparison {
-    compare_named(NAMES, theirs, ours, rows)
+pub fn compare_responses(theirs: &[Message], ours: &[Message], rows: RowExtractor) -> Comparison {
+    compare_named_responses(SERVER_NAMES, theirs, ours, rows)
 }
 
 /// Compares the responses of any two named servers, of which the first is the reference.
-pub fn compare_named(
+pub fn compare_named_responses(
     names: [&str; 2],
     theirs: &[Message],
     ours: &[Message],
@@ -172,7 +174,7 @@ pub fn compare_named(
             if theirs == ours {
                 Comparison::Same
             } else {
-                Comparison::Different(difference(names, &theirs, &ours))
+                Comparison::Different(describe_difference(names, &theirs, &ours))
             }
         }
         (Some(a), Some(b)) if state(&a) == state(&b) => Comparison::BothFailed,
@@ -182,9 +184,10 @@ pub fn compare_named(
         (a, b) if [&a, &b].into_iter().flatten().any(|error| state(error) == CARDINALITY_VIOLATION) => {
             Comparison::BothFailed
         }
-        (None, Some(error)) if state(&error) == "0A000" => Comparison::Unsupported(error.error()),
+        (None, Some(error)) if state(&error) == "0A000" => Comparison::Unsupported(error.error_text()),
         (a, b) => {
-            let says = |error: Option<Message>| error.map_or_else(|| "rows".into(), |error| error.error());
+            let says =
+                |error: Option<Message>| error.map_or_else(|| "rows".into(), |error| error.error_text());
             Comparison::Different(format!("{}: {}; {}: {}", names[0], says(a), names[1], says(b)))
         }
     }
@@ -192,7 +195,7 @@ pub fn compare_named(
 
 /// Returns the SQLSTATE and message of a response's error, if it has one.
 pub fn first_error(answer: &[Message]) -> Option<String> {
-    answer.iter().find(|message| message.kind == b'E').map(Message::error)
+    answer.iter().find(|message| message.kind == b'E').map(Message::error_text)
 }
 
 /// Runs statements that must succeed, and returns their sorted rows.
@@ -202,16 +205,16 @@ pub fn query_rows(client: &mut RawClient, query: &str) -> Result<Vec<String>, St
 }
 
 /// Returns a response's rows as text.
-pub fn rows(messages: &[Message]) -> Vec<String> {
+pub fn rows_as_text(messages: &[Message]) -> Vec<String> {
     messages
         .iter()
         .filter(|message| message.kind == b'D')
-        .map(|row| row.values().into_iter().map(value_text).collect::<Vec<_>>().join("|"))
+        .map(|row| row.row_values().into_iter().map(value_text).collect::<Vec<_>>().join("|"))
         .collect()
 }
 
 pub fn sorted_rows(messages: &[Message]) -> Vec<String> {
-    let mut rows = rows(messages);
+    let mut rows = rows_as_text(messages);
     rows.sort_unstable();
     rows
 }
@@ -238,10 +241,10 @@ pub fn normalize_number(text: &str) -> &str {
     if is_decimal { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-fn difference([they, we]: [&str; 2], theirs: &[String], ours: &[String]) -> String {
+fn describe_difference([they, we]: [&str; 2], theirs: &[String], ours: &[String]) -> String {
     let cut = |row: &String| {
-        if row.len() > SHOWN_BYTES {
-            format!("{row:.SHOWN_BYTES$}... ({} bytes)", row.len())
+        if row.len() > MAX_SHOWN_BYTES {
+            format!("{row:.MAX_SHOWN_BYTES$}... ({} bytes)", row.len())
         } else {
             row.clone()
         }

@@ -6,7 +6,7 @@ use crate::reference::readable_copy;
 use crate::regress::SuiteRun;
 use crate::server::{redoubt_binary, scratch_dir, unused_port};
 use crate::suite::{Suite, fetch_package};
-use crate::target::Target;
+use crate::target::TestServer;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -17,15 +17,15 @@ use std::process::Command;
 pub struct Sqlsmith {
     suite: Suite,
     /// The directory into which sqlsmith is unpacked.
-    program: PathBuf,
-    home: PathBuf,
+    install_dir: PathBuf,
+    work_dir: PathBuf,
     postgres: SuiteRun,
     redoubt: SuiteRun,
 }
 
 /// The outcome of one query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum QueryOutcome {
     /// The query succeeded.
     Succeeded,
     /// The query failed with this SQLSTATE and message.
@@ -40,11 +40,11 @@ pub enum Outcome {
 #[derive(Default)]
 pub struct SqlsmithScore {
     /// The number of queries sent.
-    pub total: usize,
+    pub query_count: usize,
     /// The number of queries that succeeded on PostgreSQL.
-    pub run_by_postgres: usize,
+    pub postgres_success_count: usize,
     /// The number of queries that succeeded on both servers.
-    pub run_by_both: usize,
+    pub both_success_count: usize,
     /// The queries on which Redoubt crashed.
     pub crashes: Vec<String>,
     /// The queries on which Redoubt hung.
@@ -60,30 +60,31 @@ pub struct SqlsmithScore {
 impl Sqlsmith {
     /// Downloads sqlsmith, starts both servers and creates the tables.
     pub fn start(suite: &Suite) -> Result<Sqlsmith, String> {
-        let program = fetch_package("sqlsmith")?;
-        let home = scratch_dir("sqlsmith");
-        let copy = readable_copy(suite, &home)?;
-        let start = |target: Target, name: &str, suite: &Suite| -> Result<SuiteRun, String> {
-            let mut run = SuiteRun::start(suite, target, home.join(format!("{name}-output")), "regression")?;
-            for first in suite.files()?.iter().take(1) {
+        let install_dir = fetch_package("sqlsmith")?;
+        let work_dir = scratch_dir("sqlsmith");
+        let copy = readable_copy(suite, &work_dir)?;
+        let start = |target: TestServer, name: &str, suite: &Suite| -> Result<SuiteRun, String> {
+            let mut run =
+                SuiteRun::start(suite, target, work_dir.join(format!("{name}-output")), "regression")?;
+            for first in suite.regress_files()?.iter().take(1) {
                 run.run_file(first)?;
             }
-            run.sql(crate::TABLES)?;
+            run.run_sql(crate::CREATE_TABLES_SQL)?;
             Ok(run)
         };
-        let target = Target::postgres(&copy, &[], home.join("postgres"), unused_port());
+        let target = TestServer::postgres(&copy, &[], work_dir.join("postgres"), unused_port());
         let postgres = start(target, "postgres", &copy)?;
-        let target = Target::redoubt(&copy, redoubt_binary(), home.join("redoubt"), unused_port());
+        let target = TestServer::redoubt(&copy, redoubt_binary(), work_dir.join("redoubt"), unused_port());
         let redoubt = start(target, "redoubt", &copy)?;
-        Ok(Sqlsmith { suite: copy, program, home, postgres, redoubt })
+        Ok(Sqlsmith { suite: copy, install_dir, work_dir, postgres, redoubt })
     }
 
     /// Returns the queries that sqlsmith generates for a seed.
-    pub fn queries(&self, seed: u32, count: usize) -> Result<Vec<String>, String> {
+    pub fn generate_queries(&self, seed: u32, count: usize) -> Result<Vec<String>, String> {
         let (port, database) = self.postgres.address();
-        let mut command = Command::new(self.program.join("usr/bin/sqlsmith"));
+        let mut command = Command::new(self.install_dir.join("usr/bin/sqlsmith"));
         self.suite.clean_environment(&mut command);
-        let libraries = std::fs::read_dir(self.program.join("usr/lib"));
+        let libraries = std::fs::read_dir(self.install_dir.join("usr/lib"));
         let libraries = libraries.into_iter().flatten().flatten().map(|entry| entry.path());
         let joined = std::env::join_paths(libraries).map_err(|error| error.to_string())?;
         command.env("LD_LIBRARY_PATH", joined);
@@ -100,9 +101,9 @@ impl Sqlsmith {
 
     /// Runs the queries on both servers and returns the score.
     pub fn run_queries(&mut self, queries: &[String]) -> Result<SqlsmithScore, String> {
-        let script = self.home.join("queries.sql");
-        let theirs = outcomes(&mut self.postgres, queries, &script)?;
-        let ours = outcomes(&mut self.redoubt, queries, &script)?;
+        let script = self.work_dir.join("queries.sql");
+        let theirs = collect_outcomes(&mut self.postgres, queries, &script)?;
+        let ours = collect_outcomes(&mut self.redoubt, queries, &script)?;
         let mut score = SqlsmithScore::default();
         for ((query, theirs), ours) in queries.iter().zip(theirs).zip(ours) {
             score.add(query, &theirs, ours);
@@ -113,7 +114,11 @@ impl Sqlsmith {
 
 /// Runs the queries on one server, each in a transaction that is rolled back, with sqlsmith's own timeout of one
 /// second.
-fn outcomes(run: &mut SuiteRun, queries: &[String], script: &Path) -> Result<Vec<Outcome>, String> {
+fn collect_outcomes(
+    run: &mut SuiteRun,
+    queries: &[String],
+    script: &Path,
+) -> Result<Vec<QueryOutcome>, String> {
     let mut outcomes = Vec::with_capacity(queries.len());
     while outcomes.len() < queries.len() {
         let mut text =
@@ -127,7 +132,7 @@ fn outcomes(run: &mut SuiteRun, queries: &[String], script: &Path) -> Result<Vec
         // The two settings come first, followed by three statements per query.
         let asked = run.run_script(script)?;
         let answers = asked.get(2..).unwrap_or_default().chunks(3).filter_map(|three| three.get(1));
-        outcomes.extend(answers.map(outcome));
+        outcomes.extend(answers.map(classify_exchange));
         if outcomes.len() == before {
             return Err("the server does not answer".to_string());
         }
@@ -135,29 +140,29 @@ fn outcomes(run: &mut SuiteRun, queries: &[String], script: &Path) -> Result<Vec
     Ok(outcomes)
 }
 
-fn outcome(exchange: &Exchange) -> Outcome {
+fn classify_exchange(exchange: &Exchange) -> QueryOutcome {
     match (exchange.ended, exchange.errors.first()) {
-        (ExchangeEnd::Lost, _) => Outcome::Crashed,
-        (ExchangeEnd::Hung, _) => Outcome::Hung,
+        (ExchangeEnd::Lost, _) => QueryOutcome::Crashed,
+        (ExchangeEnd::Hung, _) => QueryOutcome::Hung,
         (_, Some((code, message))) => {
-            Outcome::Failed(code.clone(), message.lines().next().unwrap_or_default().to_string())
+            QueryOutcome::Failed(code.clone(), message.lines().next().unwrap_or_default().to_string())
         }
-        (_, None) => Outcome::Succeeded,
+        (_, None) => QueryOutcome::Succeeded,
     }
 }
 
 impl SqlsmithScore {
     /// Adds the outcomes of one query.
-    pub fn add(&mut self, query: &str, theirs: &Outcome, ours: Outcome) {
-        let they_ran = *theirs == Outcome::Succeeded;
-        self.total += 1;
-        self.run_by_postgres += usize::from(they_ran);
+    pub fn add(&mut self, query: &str, theirs: &QueryOutcome, ours: QueryOutcome) {
+        let they_ran = *theirs == QueryOutcome::Succeeded;
+        self.query_count += 1;
+        self.postgres_success_count += usize::from(they_ran);
         match ours {
-            Outcome::Succeeded => self.run_by_both += usize::from(they_ran),
-            Outcome::Crashed => self.crashes.push(query.to_string()),
-            Outcome::Hung => self.hangs.push(query.to_string()),
-            Outcome::Failed(code, message) => {
-                let theirs_too = matches!(theirs, Outcome::Failed(their_code, _) if *their_code == code);
+            QueryOutcome::Succeeded => self.both_success_count += usize::from(they_ran),
+            QueryOutcome::Crashed => self.crashes.push(query.to_string()),
+            QueryOutcome::Hung => self.hangs.push(query.to_string()),
+            QueryOutcome::Failed(code, message) => {
+                let theirs_too = matches!(theirs, QueryOutcome::Failed(their_code, _) if *their_code == code);
                 if code == "XX000" && !theirs_too {
                     self.internal_errors.push((query.to_string(), message.clone()));
                 }
@@ -173,9 +178,9 @@ impl SqlsmithScore {
 
     /// Adds another score.
     pub fn merge(&mut self, other: SqlsmithScore) {
-        self.total += other.total;
-        self.run_by_postgres += other.run_by_postgres;
-        self.run_by_both += other.run_by_both;
+        self.query_count += other.query_count;
+        self.postgres_success_count += other.postgres_success_count;
+        self.both_success_count += other.both_success_count;
         self.crashes.extend(other.crashes);
         self.hangs.extend(other.hangs);
         self.internal_errors.extend(other.internal_errors);
@@ -193,16 +198,16 @@ impl SqlsmithScore {
         self.crashes.is_empty()
             && self.hangs.is_empty()
             && self.internal_errors.is_empty()
-            && self.run_by_both * 2 >= self.run_by_postgres
+            && self.both_success_count * 2 >= self.postgres_success_count
     }
 
     /// Formats the score as text.
-    pub fn table(&self) -> String {
+    pub fn format_table(&self) -> String {
         let mut out = format!(
             "{} queries: PostgreSQL runs {}, of which Redoubt runs {}\ncrashes {}, hangs {}, internal errors {}\n",
-            self.total,
-            self.run_by_postgres,
-            self.run_by_both,
+            self.query_count,
+            self.postgres_success_count,
+            self.both_success_count,
             self.crashes.len(),
             self.hangs.len(),
             self.internal_errors.len()
@@ -230,11 +235,11 @@ impl SqlsmithScore {
     }
 
     /// Returns the score as JSON.
-    pub fn json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({
-            "queries": self.total,
-            "run_by_postgresql": self.run_by_postgres,
-            "run_by_both": self.run_by_both,
+            "queries": self.query_count,
+            "run_by_postgresql": self.postgres_success_count,
+            "run_by_both": self.both_success_count,
             "crashes": self.crashes.len(),
             "hangs": self.hangs.len(),
             "internal_errors": self.internal_errors.len(),
@@ -249,16 +254,16 @@ mod tests {
 
     #[test]
     fn outcomes_are_counted_by_kind() {
-        let failed = |code: &str, message: &str| Outcome::Failed(code.to_string(), message.to_string());
+        let failed = |code: &str, message: &str| QueryOutcome::Failed(code.to_string(), message.to_string());
         let mut score = SqlsmithScore::default();
-        score.add("1", &Outcome::Succeeded, Outcome::Succeeded);
-        score.add("2", &Outcome::Succeeded, failed("0A000", "function f is not supported yet"));
+        score.add("1", &QueryOutcome::Succeeded, QueryOutcome::Succeeded);
+        score.add("2", &QueryOutcome::Succeeded, failed("0A000", "function f is not supported yet"));
         score.add(
             "3",
             &failed("22012", "division by zero"),
             failed("0A000", "function f is not supported yet"),
         );
-        assert_eq!((score.total, score.run_by_postgres, score.run_by_both), (3, 2, 1));
+        assert_eq!((score.query_count, score.postgres_success_count, score.both_success_count), (3, 2, 1));
         assert_eq!(score.unsupported.get("function f"), Some(&1));
         assert!(score.passes());
         score.add("4", &failed("XX000", "cache lookup failed"), failed("XX000", "cache lookup failed"));

@@ -14,7 +14,7 @@ pub struct Suite {
     /// The version of the Debian package.
     pub version: String,
     /// The major version. The Redoubt clusters under test are created with the same one.
-    pub major: u32,
+    pub major_version: u32,
 }
 
 impl Suite {
@@ -26,14 +26,14 @@ impl Suite {
 
     /// Returns the suite of a major version, downloading it if necessary. The error explains what is missing, such as a
     /// network.
-    pub fn for_major(major: u32) -> Result<Suite, String> {
-        let root = fetch_package(&format!("suite-{major}"))?;
-        let version = read(&root.join("VERSION"))?.trim().to_string();
-        Ok(Suite { root, version, major })
+    pub fn for_major(major_version: u32) -> Result<Suite, String> {
+        let root = fetch_package(&format!("suite-{major_version}"))?;
+        let version = read_file(&root.join("VERSION"))?.trim().to_string();
+        Ok(Suite { root, version, major_version })
     }
 
     /// Returns the suite of a major version. If it is unavailable, reports the test as skipped and returns `None`.
-    pub fn or_skip(major: u32, what: &str) -> Option<Suite> {
+    pub fn for_major_or_skip(major: u32, what: &str) -> Option<Suite> {
         Suite::for_major(major)
             .inspect_err(|reason| crate::report_skipped(&format!("{what} ({major})"), reason))
             .ok()
@@ -42,12 +42,12 @@ impl Suite {
     /// Returns the directory of the checkout that has this version's score and lists of passing tests.
     pub fn results_dir(&self) -> PathBuf {
         let all = crate::project_path("conformance");
-        if self.major == DEFAULT_MAJOR { all } else { all.join(self.major.to_string()) }
+        if self.major_version == DEFAULT_MAJOR { all } else { all.join(self.major_version.to_string()) }
     }
 
     /// Returns the argument, if one is needed, that makes `redoubt start` create a cluster of this version.
     pub fn version_argument(&self) -> Option<String> {
-        (self.major != DEFAULT_MAJOR).then(|| format!("--postgres-version={}", self.major))
+        (self.major_version != DEFAULT_MAJOR).then(|| format!("--postgres-version={}", self.major_version))
     }
 
     /// Returns this suite with another root directory, to which it has been copied.
@@ -56,37 +56,37 @@ impl Suite {
     }
 
     /// Returns the directory of the programs, such as `initdb`, `postgres`, `psql`, `pg_regress` and `isolationtester`.
-    pub fn bin(&self) -> PathBuf {
-        self.root.join(format!("usr/lib/postgresql/{}/bin", self.major))
+    pub fn bin_dir(&self) -> PathBuf {
+        self.root.join(format!("usr/lib/postgresql/{}/bin", self.major_version))
     }
 
     /// Returns the directory of `regress.so`, for pg_regress's `--dlpath`.
-    pub fn libraries(&self) -> PathBuf {
-        self.root.join(format!("usr/lib/postgresql/{}/lib", self.major))
+    pub fn library_dir(&self) -> PathBuf {
+        self.root.join(format!("usr/lib/postgresql/{}/lib", self.major_version))
     }
 
     /// Returns the directory with the sample files of text search dictionaries.
-    pub fn dictionaries(&self) -> PathBuf {
-        self.root.join(format!("usr/share/postgresql/{}/tsearch_data", self.major))
+    pub fn dictionary_dir(&self) -> PathBuf {
+        self.root.join(format!("usr/share/postgresql/{}/tsearch_data", self.major_version))
     }
 
     /// Returns the regression suite's source directory, for pg_regress's `--inputdir`.
-    pub fn regress(&self) -> PathBuf {
+    pub fn regress_dir(&self) -> PathBuf {
         self.root.join("src/test/regress")
     }
 
     /// Returns the isolation suite's source directory.
-    pub fn isolation(&self) -> PathBuf {
+    pub fn isolation_dir(&self) -> PathBuf {
         self.root.join("src/test/isolation")
     }
 
     /// Returns the source directory of the extensions and their suites.
-    pub fn contrib(&self) -> PathBuf {
+    pub fn contrib_dir(&self) -> PathBuf {
         self.root.join("contrib")
     }
 
     /// Returns the source directory of PL/pgSQL and its suite.
-    pub fn plpgsql(&self) -> PathBuf {
+    pub fn plpgsql_dir(&self) -> PathBuf {
         self.root.join("src/pl/plpgsql/src")
     }
 
@@ -96,8 +96,8 @@ impl Suite {
     }
 
     /// Returns a command that runs one of the suite's programs with a minimal environment.
-    pub fn program(&self, name: &str) -> Command {
-        let mut command = Command::new(self.bin().join(name));
+    pub fn program_command(&self, name: &str) -> Command {
+        let mut command = Command::new(self.bin_dir().join(name));
         self.clean_environment(&mut command);
         command
     }
@@ -123,18 +123,18 @@ impl Suite {
     }
 
     /// Returns the files of the regression schedule, in order.
-    pub fn files(&self) -> Result<Vec<String>, String> {
-        Ok(self.groups()?.concat())
+    pub fn regress_files(&self) -> Result<Vec<String>, String> {
+        Ok(self.regress_groups()?.concat())
     }
 
     /// Returns the files of the regression schedule, in the groups that run concurrently.
-    pub fn groups(&self) -> Result<Vec<Vec<String>>, String> {
-        read_schedule(&self.regress().join("parallel_schedule"))
+    pub fn regress_groups(&self) -> Result<Vec<Vec<String>>, String> {
+        read_schedule(&self.regress_dir().join("parallel_schedule"))
     }
 
     /// Returns the specs of the isolation schedule, in order.
-    pub fn specs(&self) -> Result<Vec<String>, String> {
-        Ok(read_schedule(&self.isolation().join("isolation_schedule"))?.concat())
+    pub fn isolation_specs(&self) -> Result<Vec<String>, String> {
+        Ok(read_schedule(&self.isolation_dir().join("isolation_schedule"))?.concat())
     }
 }
 
@@ -151,12 +151,12 @@ pub(crate) fn fetch_package(what: &str) -> Result<PathBuf, String> {
 
 /// Returns the names on each `test:` line of a schedule.
 fn read_schedule(path: &Path) -> Result<Vec<Vec<String>>, String> {
-    let text = read(path)?;
+    let text = read_file(path)?;
     let lines = text.lines().filter_map(|line| line.strip_prefix("test:"));
     Ok(lines.map(|line| line.split_whitespace().map(str::to_string).collect()).collect())
 }
 
-pub(crate) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read_file(path: &Path) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 

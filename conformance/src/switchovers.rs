@@ -4,7 +4,7 @@
 //! objects or a cursor WITH HOLD.
 
 use crate::rng::SeededRng;
-use crate::target::run;
+use crate::target::run_to_success;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,10 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How long a failing switchover is retried. The previous writer has to rejoin as a reader first.
-const RETRY_LIMIT: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The codes of SSLRequest and GSSENCRequest.
-const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
+const ENCRYPTION_REQUEST_CODES: [u32; 2] = [80_877_103, 80_877_104];
 /// SQL fragments that may tie a session to its instance, so that a switchover cannot move it.
 const PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 
@@ -26,27 +26,27 @@ const PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 pub struct SwitchoverProxy {
     /// The port that clients connect to.
     pub port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<SharedProxyState>,
 }
 
-struct Shared {
+struct SharedProxyState {
     binary: PathBuf,
     directory: PathBuf,
     server_port: u16,
     /// The mean number of requests between two switchovers.
-    interval: usize,
+    mean_request_interval: usize,
     is_closed: AtomicBool,
     /// The shared state. Its lock is held during a switchover, so that no request is forwarded.
-    state: Mutex<State>,
+    state: Mutex<SwitchoverState>,
 }
 
-struct State {
-    dice: SeededRng,
+struct SwitchoverState {
+    rng: SeededRng,
     /// The number of requests until the next switchover is due.
-    countdown: usize,
+    requests_until_switchover: usize,
     sessions: BTreeMap<usize, Session>,
     /// The number of switchovers so far, or the error of one that failed.
-    outcome: Result<usize, String>,
+    switchover_count: Result<usize, String>,
 }
 
 #[derive(Default)]
@@ -70,12 +70,23 @@ impl SwitchoverProxy {
         interval: usize,
     ) -> io::Result<SwitchoverProxy> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let (port, interval, mut dice) =
+        let (port, mean_request_interval, mut rng) =
             (listener.local_addr()?.port(), interval.max(1), SeededRng::new(seed));
-        let state =
-            State { countdown: dice.below(2 * interval), dice, sessions: BTreeMap::new(), outcome: Ok(0) };
+        let state = SwitchoverState {
+            requests_until_switchover: rng.below(2 * mean_request_interval),
+            rng,
+            sessions: BTreeMap::new(),
+            switchover_count: Ok(0),
+        };
         let (is_closed, state) = (AtomicBool::new(false), Mutex::new(state));
-        let shared = Arc::new(Shared { binary, directory, server_port, interval, is_closed, state });
+        let shared = Arc::new(SharedProxyState {
+            binary,
+            directory,
+            server_port,
+            mean_request_interval,
+            is_closed,
+            state,
+        });
         let accepting = shared.clone();
         std::thread::spawn(move || {
             let clients =
@@ -93,8 +104,8 @@ impl SwitchoverProxy {
     ///
     /// # Errors
     /// Returns the output of `ctl failover` if a switchover failed.
-    pub fn count(&self) -> Result<usize, String> {
-        self.shared.state().outcome.clone()
+    pub fn switchover_count(&self) -> Result<usize, String> {
+        self.shared.lock_state().switchover_count.clone()
     }
 }
 
@@ -105,8 +116,8 @@ impl Drop for SwitchoverProxy {
     }
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SharedProxyState {
+    fn lock_state(&self) -> MutexGuard<'_, SwitchoverState> {
         self.state.lock().expect("no panic")
     }
 
@@ -114,14 +125,14 @@ impl Shared {
         client.set_nodelay(true)?;
         let startup = loop {
             let packet = read_frame(&mut client, 0)?;
-            if !ENCRYPTION_REQUESTS.iter().any(|code| packet[4..] == code.to_be_bytes()) {
+            if !ENCRYPTION_REQUEST_CODES.iter().any(|code| packet[4..] == code.to_be_bytes()) {
                 break packet;
             }
             client.write_all(b"N")?;
         };
         let server = TcpStream::connect(("127.0.0.1", self.server_port))?;
         server.set_nodelay(true)?;
-        self.state().sessions.insert(number, Session { pending_requests: 1, ..Session::default() });
+        self.lock_state().sessions.insert(number, Session { pending_requests: 1, ..Session::default() });
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let _closed = (&server)
@@ -130,19 +141,24 @@ impl Shared {
                 let _closed = server.shutdown(Shutdown::Write);
             });
             let _closed = relay(&server, client, |message| self.before_response(number, message));
-            self.state().sessions.remove(&number);
+            self.lock_state().sessions.remove(&number);
             client.shutdown(Shutdown::Both)
         })
     }
 
     fn before_request(&self, number: usize, message: &[u8]) {
-        let (mut state, kind) = (self.state(), message[0]);
-        if state.countdown == 0 && kind != b'X' && state.sessions.values().all(Session::can_move) {
-            state.outcome = state.outcome.clone().and_then(|count| self.switch_over().map(|()| count + 1));
-            state.countdown = state.dice.below(2 * self.interval);
+        let (mut state, kind) = (self.lock_state(), message[0]);
+        if state.requests_until_switchover == 0
+            && kind != b'X'
+            && state.sessions.values().all(Session::can_move)
+        {
+            state.switchover_count =
+                state.switchover_count.clone().and_then(|count| self.switch_over().map(|()| count + 1));
+            state.requests_until_switchover = state.rng.below(2 * self.mean_request_interval);
         }
         let ends_request = matches!(kind, b'Q' | b'S' | b'F');
-        state.countdown = state.countdown.saturating_sub(usize::from(ends_request));
+        state.requests_until_switchover =
+            state.requests_until_switchover.saturating_sub(usize::from(ends_request));
         let Some(session) = state.sessions.get_mut(&number) else { return };
         session.pending_requests += usize::from(ends_request);
         // COPY data belongs to the request that started the COPY.
@@ -157,7 +173,7 @@ impl Shared {
 
     fn before_response(&self, number: usize, message: &[u8]) {
         if let [b'Z', .., status] = message
-            && let Some(session) = self.state().sessions.get_mut(&number)
+            && let Some(session) = self.lock_state().sessions.get_mut(&number)
         {
             session.pending_requests = session.pending_requests.saturating_sub(1);
             session.is_in_transaction = *status != b'I';
@@ -167,9 +183,10 @@ impl Shared {
     fn switch_over(&self) -> Result<(), String> {
         let begun = Instant::now();
         loop {
-            let outcome =
-                run(Command::new(&self.binary).args(["ctl", "failover", "-D"]).arg(&self.directory));
-            if outcome.is_ok() || begun.elapsed() > RETRY_LIMIT {
+            let outcome = run_to_success(
+                Command::new(&self.binary).args(["ctl", "failover", "-D"]).arg(&self.directory),
+            );
+            if outcome.is_ok() || begun.elapsed() > RETRY_TIMEOUT {
                 return outcome;
             }
             std::thread::park_timeout(RETRY_INTERVAL);

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits a server's address space to 4 GiB. A query that would exhaust the machine's memory then fails to allocate,
 /// which affects only its own server.
-const MEMORY_LIMIT: &str = "--as=4294967296";
+const MEMORY_LIMIT_ARG: &str = "--as=4294967296";
 /// The UID of `nobody`. PostgreSQL cannot run as root, so it runs as this user when the tests run as root.
-const UNPRIVILEGED: &str = "65534";
+const NOBODY_UID: &str = "65534";
 /// The settings that pg_regress applies to its database (`create_database` in pg_regress.c).
-const SETTINGS: &[(&str, &str)] = &[
+const REGRESS_DATABASE_SETTINGS: &[(&str, &str)] = &[
     ("lc_messages", "C"),
     ("lc_monetary", "C"),
     ("lc_numeric", "C"),
@@ -32,11 +32,11 @@ enum ServerKind {
 }
 
 /// A server process with its directory and port.
-pub struct Target {
+pub struct TestServer {
     kind: ServerKind,
     suite: Suite,
     /// The directory that contains the data directory and the log.
-    home: PathBuf,
+    work_dir: PathBuf,
     /// The server's port.
     pub port: u16,
     /// Whether PostgreSQL flushes its log, as Redoubt always does.
@@ -44,48 +44,53 @@ pub struct Target {
     /// Extra settings for the server's command line.
     pub settings: &'static [&'static str],
     /// A directory in which PostgreSQL finds locales that the system lacks.
-    pub locales: Option<PathBuf>,
+    pub locale_dir: Option<PathBuf>,
     is_strict: bool,
     child: Option<Child>,
     /// Whether the server's process supervises member processes.
-    has_members: bool,
+    has_member_processes: bool,
 }
 
-impl Target {
+impl TestServer {
     /// Describes a Redoubt server that runs `binary`. It is not started yet.
-    pub fn redoubt(suite: &Suite, binary: PathBuf, home: PathBuf, port: u16) -> Target {
-        Target {
+    pub fn redoubt(suite: &Suite, binary: PathBuf, work_dir: PathBuf, port: u16) -> TestServer {
+        TestServer {
             kind: ServerKind::Redoubt(binary),
             suite: suite.clone(),
-            home,
+            work_dir,
             port,
             fsync: false,
             settings: &[],
-            locales: None,
+            locale_dir: None,
             is_strict: false,
             child: None,
-            has_members: false,
+            has_member_processes: false,
         }
     }
 
     /// Describes a PostgreSQL server from the suite. `reset` is passed to pg_resetwal after initdb.
-    pub fn postgres(suite: &Suite, reset: &'static [&'static str], home: PathBuf, port: u16) -> Target {
-        Target {
+    pub fn postgres(
+        suite: &Suite,
+        reset: &'static [&'static str],
+        work_dir: PathBuf,
+        port: u16,
+    ) -> TestServer {
+        TestServer {
             kind: ServerKind::Postgres(reset),
             suite: suite.clone(),
-            home,
+            work_dir,
             port,
             fsync: false,
             settings: &[],
-            locales: None,
+            locale_dir: None,
             is_strict: false,
             child: None,
-            has_members: false,
+            has_member_processes: false,
         }
     }
 
     /// Turns `redoubt.strict` on, as the lists in `passing/` require.
-    pub fn strict(mut self) -> Target {
+    pub fn with_strict_mode(mut self) -> TestServer {
         self.is_strict = true;
         self
     }
@@ -93,27 +98,30 @@ impl Target {
     /// Creates a fresh data directory and starts the server on it.
     pub fn start_fresh(&mut self) -> Result<(), String> {
         let data = self.remove_data()?;
-        fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
+        fs::create_dir_all(&self.work_dir)
+            .map_err(|error| format!("{}: {error}", self.work_dir.display()))?;
         if let ServerKind::Postgres(reset) = self.kind {
             if is_root() {
-                run(Command::new("chown").args([UNPRIVILEGED, &path_arg(&self.home)]))?;
+                run_to_success(Command::new("chown").args([NOBODY_UID, &path_arg(&self.work_dir)]))?;
             }
             let data = path_arg(&data);
-            run(self.server_command("initdb").args(["-D", &data, "-U", "postgres", "-A", "trust"]).args([
-                "--no-locale",
-                "-E",
-                "UTF8",
-                "--no-sync",
-            ]))?;
+            run_to_success(
+                self.server_command("initdb").args(["-D", &data, "-U", "postgres", "-A", "trust"]).args([
+                    "--no-locale",
+                    "-E",
+                    "UTF8",
+                    "--no-sync",
+                ]),
+            )?;
             if !reset.is_empty() {
-                run(self.server_command("pg_resetwal").args(["-D", &data]).args(reset))?;
+                run_to_success(self.server_command("pg_resetwal").args(["-D", &data]).args(reset))?;
             }
         }
         self.start()
     }
 
     /// Starts the server on a copy of an archived data directory.
-    pub fn start_from(&mut self, packed: &Path) -> Result<(), String> {
+    pub fn start_from_archived_dir(&mut self, packed: &Path) -> Result<(), String> {
         crate::unpack(packed, &self.remove_data()?, &["--strip-components=1"])
             .map_err(|error| format!("{}: {error}", packed.display()))?;
         self.start()
@@ -138,13 +146,19 @@ impl Target {
         let log = log.map_err(|error| format!("{}: {error}", self.log_path().display()))?;
         let data = path_arg(&self.data_dir());
         let (port, sockets) =
-            (self.port.to_string(), format!("unix_socket_directories={}", path_arg(&self.home)));
+            (self.port.to_string(), format!("unix_socket_directories={}", path_arg(&self.work_dir)));
         let mut command = match &self.kind {
             ServerKind::Redoubt(binary) => {
                 let mut command = Command::new("prlimit");
-                command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
-                command
-                    .args(["-c", &format!("redoubt.tsearch_data={}", path_arg(&self.suite.dictionaries()))]);
+                command.arg(MEMORY_LIMIT_ARG).arg(binary).args([
+                    "start",
+                    "-c",
+                    "max_prepared_transactions=2",
+                ]);
+                command.args([
+                    "-c",
+                    &format!("redoubt.tsearch_data={}", path_arg(&self.suite.dictionary_dir())),
+                ]);
                 command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.version_argument());
                 if self.is_strict {
                     command.args(["-c", "redoubt.strict=on"]);
@@ -173,7 +187,7 @@ impl Target {
             if !self.is_alive() {
                 return Err(format!("the server ended while starting:\n{}", self.log_tail(20)));
             }
-            if self.sql_at(port, "postgres", "SELECT 1").is_ok() {
+            if self.run_sql_on_port(port, "postgres", "SELECT 1").is_ok() {
                 return Ok(());
             }
             std::thread::park_timeout(Duration::from_millis(50));
@@ -184,10 +198,10 @@ impl Target {
 
     /// Creates `database` and sets it up as pg_regress does. Returns the database to use, which is `postgres` if the
     /// creation failed, and the statements that failed.
-    pub fn set_up(&self, database: &str) -> (String, Vec<String>) {
+    pub fn set_up_database(&self, database: &str) -> (String, Vec<String>) {
         let mut failed = Vec::new();
         let mut attempt = |sql: String| {
-            let result = self.sql("postgres", &sql);
+            let result = self.run_sql("postgres", &sql);
             if let Err(error) = &result {
                 failed.push(format!("{sql}: {}", error.lines().next().unwrap_or_default()));
             }
@@ -195,19 +209,19 @@ impl Target {
         };
         let made = attempt(format!("CREATE DATABASE \"{database}\" TEMPLATE=template0 LOCALE='C'"));
         let used = if made { database } else { "postgres" };
-        for (name, value) in SETTINGS {
+        for (name, value) in REGRESS_DATABASE_SETTINGS {
             attempt(format!("ALTER DATABASE \"{used}\" SET {name} TO '{value}'"));
         }
         (used.to_string(), failed)
     }
 
     /// Runs one statement through psql.
-    pub fn sql(&self, database: &str, sql: &str) -> Result<String, String> {
-        self.sql_at(self.port, database, sql)
+    pub fn run_sql(&self, database: &str, sql: &str) -> Result<String, String> {
+        self.run_sql_on_port(self.port, database, sql)
     }
 
-    fn sql_at(&self, port: u16, database: &str, sql: &str) -> Result<String, String> {
-        let mut psql = self.suite.program("psql");
+    fn run_sql_on_port(&self, port: u16, database: &str, sql: &str) -> Result<String, String> {
+        let mut psql = self.suite.program_command("psql");
         psql.args(["-X", "-A", "-t", "-q", "-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]);
         let output = psql.args(["-d", database, "-c", sql]).output().map_err(|error| error.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
@@ -233,9 +247,9 @@ impl Target {
         if let Some(mut child) = self.child.take() {
             // A supervisor is stopped with SIGINT instead, because otherwise its members would still hold the directory
             // and the ports at the next start.
-            let is_stopping = std::mem::take(&mut self.has_members)
+            let is_stopping = std::mem::take(&mut self.has_member_processes)
                 && matches!(child.try_wait(), Ok(None))
-                && run(Command::new("kill").args(["-INT", &child.id().to_string()])).is_ok();
+                && run_to_success(Command::new("kill").args(["-INT", &child.id().to_string()])).is_ok();
             if !is_stopping {
                 // An error means that the process has already exited.
                 let _gone = child.kill();
@@ -253,30 +267,30 @@ impl Target {
     }
 
     fn data_dir(&self) -> PathBuf {
-        self.home.join("data")
+        self.work_dir.join("data")
     }
 
     fn log_path(&self) -> PathBuf {
-        self.home.join("server.log")
+        self.work_dir.join("server.log")
     }
 
     /// Returns a command for one of PostgreSQL's server programs, which runs as `nobody` if the tests run as root.
     /// `prlimit` and `setpriv` exec, so the child process is the server itself.
     fn server_command(&self, name: &str) -> Command {
-        let program = self.suite.bin().join(name);
+        let program = self.suite.bin_dir().join(name);
         let mut command = Command::new("prlimit");
-        command.arg(MEMORY_LIMIT);
+        command.arg(MEMORY_LIMIT_ARG);
         if is_root() {
-            command.args(["setpriv", "--reuid", UNPRIVILEGED, "--regid", UNPRIVILEGED, "--clear-groups"]);
+            command.args(["setpriv", "--reuid", NOBODY_UID, "--regid", NOBODY_UID, "--clear-groups"]);
         }
         command.arg(program);
         self.suite.clean_environment(&mut command);
-        command.envs(self.locales.iter().map(|path| ("LOCPATH", path))).current_dir(&self.home);
+        command.envs(self.locale_dir.iter().map(|path| ("LOCPATH", path))).current_dir(&self.work_dir);
         command
     }
 }
 
-impl Drop for Target {
+impl Drop for TestServer {
     fn drop(&mut self) {
         self.kill();
     }
@@ -288,7 +302,7 @@ fn is_root() -> bool {
 }
 
 /// Runs a program that must succeed.
-pub(crate) fn run(command: &mut Command) -> Result<(), String> {
+pub(crate) fn run_to_success(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Builds `todo.txt`: the errors that Redoubt raises and PostgreSQL does not, by frequency.
 
-use crate::compare::{Expected, StatementMatch};
+use crate::compare::{ExpectedExchange, StatementMatch};
 use crate::recording::Exchange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -11,40 +11,46 @@ const FOLLOW_ON_ERRORS: &[&str] = &["42P01", "42703", "42704", "3F000", "25P02",
 /// Counts of the error messages that only Redoubt raises.
 #[derive(Default)]
 pub struct ErrorCounts {
-    counts: BTreeMap<(String, String), Entry>,
-    others: usize,
+    counts: BTreeMap<(String, String), ErrorOccurrences>,
+    other_error_count: usize,
 }
 
 #[derive(Default)]
-struct Entry {
+struct ErrorOccurrences {
     count: usize,
     files: BTreeSet<String>,
 }
 
 impl ErrorCounts {
     /// Counts the errors that only Redoubt raised in one file.
-    pub fn add(&mut self, file: &str, expected: &[Expected], ours: &[Exchange], compared: &[StatementMatch]) {
+    pub fn add(
+        &mut self,
+        file: &str,
+        expected: &[ExpectedExchange],
+        ours: &[Exchange],
+        compared: &[StatementMatch],
+    ) {
         for (expected, &compared) in expected.iter().zip(compared) {
             let StatementMatch::Differs(at) = compared else { continue };
-            match ours[at].errors.iter().find(|error| !expected.first.errors.contains(error)) {
+            match ours[at].errors.iter().find(|error| !expected.first_recording.errors.contains(error)) {
                 Some((code, message)) => {
-                    let entry = self.counts.entry((code.clone(), without_names(message))).or_default();
+                    let entry = self.counts.entry((code.clone(), mask_quoted_names(message))).or_default();
                     entry.count += 1;
                     entry.files.insert(file.to_string());
                 }
-                None => self.others += 1,
+                None => self.other_error_count += 1,
             }
         }
     }
 
     /// Formats the most frequent errors, with the files in which they occur.
-    pub fn list(&self, limit: usize) -> String {
+    pub fn format_most_frequent(&self, limit: usize) -> String {
         let (mut own, mut following): (Vec<_>, Vec<_>) =
             self.counts.iter().partition(|((code, _), _)| !FOLLOW_ON_ERRORS.contains(&code.as_str()));
         let mut out = format!(
             "Errors of ours in statements that PostgreSQL answers otherwise: count, files, SQLSTATE, message.\n\
              {} more statements differ without an error of ours.\n\n",
-            self.others
+            self.other_error_count
         );
         for (title, list) in
             [("", &mut own), ("\nThese mostly follow from the ones above:\n", &mut following)]
@@ -68,7 +74,7 @@ impl ErrorCounts {
 }
 
 /// Masks the double-quoted parts of a message, so that messages that differ only in names are counted together.
-fn without_names(message: &str) -> String {
+fn mask_quoted_names(message: &str) -> String {
     let line = message.lines().next().unwrap_or_default();
     let parts = line.split('"').enumerate();
     parts.map(|(index, part)| if index % 2 == 0 { part } else { "\"…\"" }).collect()

@@ -16,13 +16,13 @@ use tappers::{Interface, Tun};
 
 /// The writer's host number. Hosts 1 to 6 are the storage nodes, two per zone. The writer is in the same zone as the
 /// first two.
-const WRITER: u8 = 7;
+const WRITER_HOST: u8 = 7;
 /// The one-way delay within a zone, and between zones.
-const DELAYS: [Duration; 2] = [Duration::from_micros(100), Duration::from_micros(500)];
+const ONE_WAY_DELAYS: [Duration; 2] = [Duration::from_micros(100), Duration::from_micros(500)];
 const MTU: usize = 1500;
 
 /// Returns the IP address of a host.
-pub fn host(number: u8) -> Ipv4Addr {
+pub fn host_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 51, 100, number)
 }
 
@@ -35,7 +35,7 @@ fn zone_of(number: u8) -> u8 {
 pub struct Network {
     /// The percentage of packets to drop.
     pub loss_percent: AtomicU64,
-    bytes: [AtomicU64; 2],
+    bytes_sent: [AtomicU64; 2],
 }
 
 impl Network {
@@ -56,8 +56,8 @@ impl Network {
     }
 
     /// Returns the bytes sent within zones and between zones.
-    pub fn bytes(&self) -> [u64; 2] {
-        self.bytes.each_ref().map(|bytes| bytes.load(Ordering::Relaxed))
+    pub fn bytes_sent(&self) -> [u64; 2] {
+        self.bytes_sent.each_ref().map(|bytes| bytes.load(Ordering::Relaxed))
     }
 
     fn relay(&self, tun: &Tun, is_done: impl Fn() -> bool) -> io::Result<()> {
@@ -70,9 +70,10 @@ impl Network {
             while let Ok(length) = tun.recv(&mut packet) {
                 // These are the last bytes of the source and destination addresses in the IPv4 header.
                 let path = usize::from(zone_of(packet[15]) != zone_of(packet[19]));
-                let position = self.bytes[path].fetch_add(length as u64, Ordering::Relaxed);
+                let position = self.bytes_sent[path].fetch_add(length as u64, Ordering::Relaxed);
                 if dice.hash_one(position) % 100 >= self.loss_percent.load(Ordering::Relaxed) {
-                    queues[path].push_back((Instant::now() + DELAYS[path], packet[..length].to_vec()));
+                    queues[path]
+                        .push_back((Instant::now() + ONE_WAY_DELAYS[path], packet[..length].to_vec()));
                 }
             }
             for queue in &mut queues {
@@ -94,29 +95,33 @@ impl Network {
 /// the traffic for them through the relay.
 fn enter_namespace() -> io::Result<Tun> {
     let name = format!("redoubt-zones-{}", std::process::id());
-    ip(&format!("netns add {name}"))?;
+    run_ip_command(&format!("netns add {name}"))?;
     let namespace = File::open(format!("/run/netns/{name}"));
     // Once it has no name, the namespace is removed when its last process exits.
-    ip(&format!("netns delete {name}"))?;
+    run_ip_command(&format!("netns delete {name}"))?;
     rustix::thread::move_into_link_name_space(namespace?.as_fd(), None)?;
     let mut tun = Tun::new_named(Interface::new("zones")?)?;
     tun.set_nonblocking(true)?;
     for (setting, value) in [("all/rp_filter", "0"), ("zones/rp_filter", "0"), ("zones/accept_local", "1")] {
         std::fs::write(format!("/proc/sys/net/ipv4/conf/{setting}"), value)?;
     }
-    ip("link set lo up")?;
-    ip(&format!("link set zones up mtu {MTU} txqueuelen 20000"))?;
-    for number in 1..=WRITER {
-        ip(&format!("address add {} dev lo", host(number)))?;
+    run_ip_command("link set lo up")?;
+    run_ip_command(&format!("link set zones up mtu {MTU} txqueuelen 20000"))?;
+    for number in 1..=WRITER_HOST {
+        run_ip_command(&format!("address add {} dev lo", host_address(number)))?;
     }
-    ip(&format!("route add {}/24 dev zones src {} table 1", host(0), host(WRITER)))?;
+    run_ip_command(&format!(
+        "route add {}/24 dev zones src {} table 1",
+        host_address(0),
+        host_address(WRITER_HOST)
+    ))?;
     for rule in ["add priority 50 iif lo table 1", "add priority 100 table local", "delete priority 0"] {
-        ip(&format!("rule {rule}"))?;
+        run_ip_command(&format!("rule {rule}"))?;
     }
     Ok(tun)
 }
 
-fn ip(words: &str) -> io::Result<()> {
+fn run_ip_command(words: &str) -> io::Result<()> {
     let output = Command::new("ip").args(words.split(' ')).output()?;
     let failure = || io::Error::other(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr)));
     output.status.success().then_some(()).ok_or_else(failure)

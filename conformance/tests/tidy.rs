@@ -12,7 +12,7 @@ use std::process::Command;
 /// Each crate, with the workspace crates that it may import. An unlisted crate fails the test, so that every new crate
 /// declares its layer. (`docs` and `ARCHITECTURE.md` explain the order.)
 #[rustfmt::skip]
-const LAYERS: &[(&str, &[&str])] = &[
+const CRATE_LAYERS: &[(&str, &[&str])] = &[
     ("page", &[]),
     ("protocol", &["page"]),
     ("crypto", &[]),
@@ -56,20 +56,20 @@ const BINARY_LAYERS: &str =
     "error signals program progress import datadir instance backup cluster admin launch cli lib main";
 
 /// The maximum length of a source file.
-const MAX_LINES: usize = 600;
+const MAX_FILE_LINES: usize = 600;
 /// The maximum length of a function, except for those listed in `conformance/long_functions.txt`.
 const MAX_FUNCTION_LINES: usize = 80;
 /// The maximum number of downcasts to the session in the code. This limit may only be lowered.
 const MAX_SESSION_DOWNCASTS: usize = 93;
 
-fn root() -> PathBuf {
+fn repo_root() -> PathBuf {
     redoubt_conformance::project_path("")
 }
 
 fn tracked_files(pattern: &str) -> Vec<PathBuf> {
     let output = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", pattern])
-        .current_dir(root())
+        .current_dir(repo_root())
         .output()
         .expect("git runs");
     assert!(output.status.success(), "git ls-files failed");
@@ -77,13 +77,14 @@ fn tracked_files(pattern: &str) -> Vec<PathBuf> {
 }
 
 fn read(path: &Path) -> String {
-    std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    std::fs::read_to_string(repo_root().join(path))
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn metadata() -> Value {
+fn cargo_metadata() -> Value {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
-        .current_dir(root())
+        .current_dir(repo_root())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -91,9 +92,9 @@ fn metadata() -> Value {
 }
 
 /// Returns the workspace packages with their normal (non-dev, non-build) dependencies.
-fn packages() -> BTreeMap<String, BTreeSet<String>> {
+fn package_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let text = |value: &Value| value.as_str().expect("a string").to_string();
-    metadata()["packages"]
+    cargo_metadata()["packages"]
         .as_array()
         .expect("packages")
         .iter()
@@ -112,9 +113,9 @@ fn packages() -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn imports_point_one_way() {
-    let layers: BTreeMap<&str, &[&str]> = LAYERS.iter().copied().collect();
+    let layers: BTreeMap<&str, &[&str]> = CRATE_LAYERS.iter().copied().collect();
     let mut wrong = Vec::new();
-    for (name, dependencies) in packages() {
+    for (name, dependencies) in package_dependencies() {
         // The binary ties everything together, so it may import any crate that it starts.
         if name == "redoubt" || name == "redoubt-server" {
             continue;
@@ -198,8 +199,8 @@ fn files_are_short_and_free_of_banned_constructs() {
     for path in tracked_files("*.rs") {
         let text = read(&path);
         let lines = text.lines().count();
-        if lines > MAX_LINES {
-            wrong.push(format!("{}: {lines} lines, more than {MAX_LINES}", path.display()));
+        if lines > MAX_FILE_LINES {
+            wrong.push(format!("{}: {lines} lines, more than {MAX_FILE_LINES}", path.display()));
         }
         // Examples are benchmarks, which may sleep in order to run for a given time.
         let measures = path.components().any(|part| part.as_os_str() == "examples");
@@ -225,7 +226,7 @@ fn files_are_short_and_free_of_banned_constructs() {
 
 /// Returns the name, first line and length of each function in a formatted file. A function ends at the closing line
 /// with the same indentation.
-fn functions(text: &str) -> Vec<(&str, usize, usize)> {
+fn function_spans(text: &str) -> Vec<(&str, usize, usize)> {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |line: &str| line.len() - line.trim_start().len();
     let is_qualifier = |word: &&str| word.starts_with("pub") || ["const", "async", "unsafe"].contains(word);
@@ -245,10 +246,10 @@ fn functions(text: &str) -> Vec<(&str, usize, usize)> {
 
 #[test]
 fn functions_fit_a_screen() {
-    assert_eq!(functions("fn a();\npub fn b(\n) {\n    {}\n}\n"), [("a", 1, 1), ("b", 2, 4)]);
+    assert_eq!(function_spans("fn a();\npub fn b(\n) {\n    {}\n}\n"), [("a", 1, 1), ("b", 2, 4)]);
     let mut long: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for path in tracked_files("*.rs") {
-        for (name, line, length) in functions(&read(&path)) {
+        for (name, line, length) in function_spans(&read(&path)) {
             if length > MAX_FUNCTION_LINES {
                 long.entry(name.into()).or_default().push(format!("{}:{line}: {length}", path.display()));
             }
@@ -270,8 +271,9 @@ fn documents_name_paths_that_exist() {
         let prose: String = read(&document).split("```").step_by(2).collect();
         let links = prose.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
         for named in prose.split('`').skip(1).step_by(2).chain(links) {
-            let begins_here =
-                |(first, _)| [root(), root().join(home)].iter().any(|base| base.join(first).is_dir());
+            let begins_here = |(first, _)| {
+                [repo_root(), repo_root().join(home)].iter().any(|base| base.join(first).is_dir())
+            };
             let is_path = named.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
                 && (!named.starts_with(['/', '.']) || named.starts_with("../"))
                 && (named.ends_with(".md") || !named.contains(char::is_uppercase))
@@ -279,7 +281,7 @@ fn documents_name_paths_that_exist() {
                     || named.ends_with(".md")
                     || named.split_once('/').is_some_and(begins_here));
             if is_path
-                && !home.ancestors().any(|base| root().join(base).join(named).exists())
+                && !home.ancestors().any(|base| repo_root().join(base).join(named).exists())
                 && !files.iter().any(|file| file.starts_with(home) && file.ends_with(named))
             {
                 missing.push(format!("{} names {named}, which does not exist", document.display()));
@@ -319,7 +321,7 @@ fn hard_subsystems_have_a_readme() {
 fn dependency_features(selection: &str) -> BTreeMap<String, String> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--prefix", "none", "--format", "{p}|{f}", selection])
-        .current_dir(root())
+        .current_dir(repo_root())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -370,8 +372,8 @@ fn there_are_no_doctests() {
 
 /// Returns every target in the workspace: its package name, cargo's metadata for it, and its root file relative to the
 /// repository.
-fn targets() -> Vec<(String, Value, PathBuf)> {
-    let (metadata, mut targets) = (metadata(), Vec::new());
+fn workspace_targets() -> Vec<(String, Value, PathBuf)> {
+    let (metadata, mut targets) = (cargo_metadata(), Vec::new());
     let text = |value: &Value| value.as_str().expect("a string").to_string();
     for package in metadata["packages"].as_array().expect("packages") {
         for target in package["targets"].as_array().expect("targets") {
@@ -385,7 +387,8 @@ fn targets() -> Vec<(String, Value, PathBuf)> {
 
 #[test]
 fn targets_with_testing_disabled_contain_no_tests() {
-    for (package, _, file) in targets().into_iter().filter(|(_, target, _)| target["test"] == false) {
+    for (package, _, file) in workspace_targets().into_iter().filter(|(_, target, _)| target["test"] == false)
+    {
         let modules =
             if file.ends_with("lib.rs") { file.with_file_name("") } else { file.with_extension("") };
         for path in tracked_files(&modules.join("*.rs").to_string_lossy()).into_iter().chain([file]) {
@@ -399,7 +402,7 @@ fn targets_with_testing_disabled_contain_no_tests() {
 /// or leave the set that `make test` runs.
 #[test]
 fn long_tests_are_integration_tests_that_exist() {
-    let (targets, mut main) = (targets(), PathBuf::new());
+    let (targets, mut main) = (workspace_targets(), PathBuf::new());
     for line in read(Path::new(".config/long-tests")).lines().filter(|line| !line.trim().starts_with('#')) {
         if !line.starts_with(' ')
             && let Some((_area, binary)) = line.split_once(' ')
@@ -425,7 +428,7 @@ fn long_tests_are_integration_tests_that_exist() {
 fn heaps_are_opened_in_one_place() {
     // These files are exempt. System catalogs never change their storage, and a reader's part of a query runs under its
     // leader's locks. A new writer recovers sequences by their storage, before any session can change one.
-    const ALLOWED: [&str; 4] = [
+    const ALLOWED_FILES: [&str; 4] = [
         "engine/catalog/src/page_store.rs",
         "engine/columnar/src/distributed/codec.rs",
         "engine/session/src/sequence_prelogging.rs",
@@ -438,7 +441,7 @@ fn heaps_are_opened_in_one_place() {
     let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
     assert_eq!(
         Vec::from_iter(sources.into_iter().filter(opens)),
-        ALLOWED.map(PathBuf::from),
+        ALLOWED_FILES.map(PathBuf::from),
         "use open_relation"
     );
 }
@@ -447,13 +450,13 @@ fn heaps_are_opened_in_one_place() {
 /// tables and finishes their work.
 #[test]
 fn plans_are_run_in_one_place() {
-    const ALLOWED: [&str; 2] =
+    const ALLOWED_FILES: [&str; 2] =
         ["engine/statement/src/plan_cache/executions.rs", "engine/statement/src/running.rs"];
     let runs = |path: &PathBuf| !path.starts_with("engine/exec") && read(path).contains("Execution::new(");
     let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
     assert_eq!(
         Vec::from_iter(sources.into_iter().filter(runs)),
-        ALLOWED.map(PathBuf::from),
+        ALLOWED_FILES.map(PathBuf::from),
         "use RunningStatement"
     );
 }
@@ -471,8 +474,8 @@ fn the_planner_does_not_classify_attributes_by_their_sign() {
 /// diverged in the past, and caused wrong results.
 #[test]
 fn function_and_error_properties_are_defined_in_one_place() {
-    const FUNCTIONS: &str = "engine/catalog/src/function_properties.rs";
-    const EXPRESSIONS: &str = "engine/analyze/src/properties.rs";
+    const FUNCTION_PROPERTIES_FILE: &str = "engine/catalog/src/function_properties.rs";
+    const EXPRESSION_PROPERTIES_FILE: &str = "engine/analyze/src/properties.rs";
     let sources =
         Vec::from_iter(tracked_files("engine/*/src/*.rs").into_iter().map(|path| (read(&path), path)));
     let check = |forms: &[&str], homes: &[&str]| {
@@ -486,10 +489,16 @@ fn function_and_error_properties_are_defined_in_one_place() {
     };
     check(
         &["fn is_volatile(", "let is_volatile = |", "fn can_fail(", "fn cannot_fail("],
-        &[EXPRESSIONS, FUNCTIONS],
+        &[EXPRESSION_PROPERTIES_FILE, FUNCTION_PROPERTIES_FILE],
     );
-    check(&["volatility == '", "volatility != '", "provolatile == '", "provolatile != '"], &[FUNCTIONS]);
-    check(&["contains(&&*site.name)", "S.contains(&&*call.name)", "call.name.contains("], &[FUNCTIONS]);
+    check(
+        &["volatility == '", "volatility != '", "provolatile == '", "provolatile != '"],
+        &[FUNCTION_PROPERTIES_FILE],
+    );
+    check(
+        &["contains(&&*site.name)", "S.contains(&&*call.name)", "call.name.contains("],
+        &[FUNCTION_PROPERTIES_FILE],
+    );
     check(
         &[
             "Oid = 16384",

@@ -5,7 +5,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, Tokenizer, Whitespace};
 
 /// Statements longer than this are not reformatted.
-const MAX_BYTES: usize = 4096;
+const MAX_SQL_BYTES: usize = 4096;
 /// The parser's recursion limit. sqlparser backtracks on some nested constructs, so its time can double with each
 /// level.
 const MAX_DEPTH: usize = 12;
@@ -17,12 +17,12 @@ pub(crate) fn format_sql(sql: &str) -> String {
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(MAX_DEPTH);
         let statements = parser.try_with_sql(sql).ok()?.parse_statements().ok()?;
         let text = Vec::from_iter(statements.iter().map(|statement| format!("{statement:#}"))).join(";\n");
-        (tokens(&text)? == tokens(sql)?).then_some(text)
+        (tokenize(&text)? == tokenize(sql)?).then_some(text)
     };
-    (sql.len() <= MAX_BYTES).then(attempt).flatten().unwrap_or_else(|| sql.to_owned())
+    (sql.len() <= MAX_SQL_BYTES).then(attempt).flatten().unwrap_or_else(|| sql.to_owned())
 }
 
-fn tokens(sql: &str) -> Option<Vec<Token>> {
+fn tokenize(sql: &str) -> Option<Vec<Token>> {
     let significant = |token| match token {
         Token::Whitespace(Whitespace::Space | Whitespace::Newline | Whitespace::Tab) | Token::SemiColon => {
             None
@@ -47,7 +47,7 @@ mod tests {
     use super::format_sql;
 
     #[test]
-    fn only_the_layout_changes() {
+    fn formatting_changes_only_the_layout() {
         assert_eq!(
             format_sql("select a, 'B' from t where a = $1;"),
             "SELECT\n  a,\n  'B'\nFROM\n  t\nWHERE\n  a = $1"

@@ -11,27 +11,27 @@ use std::net::IpAddr;
 
 /// The Content Security Policy. It forbids resources from other hosts, inline code, framing, and turning strings into
 /// markup.
-const POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+const SECURITY_POLICY_HEADER: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'";
 
-pub(crate) async fn guard(
+pub(crate) async fn reject_cross_site_requests(
     Extension(visitor): Extension<ClientInfo>,
     request: Request,
     next: Next,
 ) -> Response {
     let headers = [
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY_HEADER),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    match check(&visitor, &request) {
+    match check_host_and_origin(&visitor, &request) {
         Ok(()) => (headers, next.run(request).await).into_response(),
         Err(reason) => (StatusCode::FORBIDDEN, headers, reason).into_response(),
     }
 }
 
-fn check(visitor: &ClientInfo, request: &Request) -> Result<(), &'static str> {
-    if !visitor.origin.is_private() {
+fn check_host_and_origin(visitor: &ClientInfo, request: &Request) -> Result<(), &'static str> {
+    if !visitor.source.is_safe_from_eavesdropping() {
         return Err("from other machines the console needs https, and ssl = on");
     }
     let value = |name| request.headers().get(name)?.to_str().ok();

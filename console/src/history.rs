@@ -13,10 +13,10 @@ mod summary;
 mod tests;
 
 pub use events::{EventKind, EventLevel, EventLog, LastWriter, RecentEvents};
-pub(crate) use report::{Period, TopSql, Viewer};
-pub use store::{HistoryPages, PAGE_BYTES, SLOTS};
+pub(crate) use report::{Period, TopSqlOptions, ViewerPrivileges};
+pub use store::{HistoryPages, PAGE_BYTES, SLOT_COUNT};
 pub(crate) use summary::Dimension;
-pub use summary::{Measure, StatementKey, StatementStats, Summary};
+pub use summary::{Metric, StatementKey, StatementStats, Summary};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How long the per-second activity samples stay in memory.
-const RECENT_S: u64 = 7 * 60;
+const MEMORY_RETENTION_S: u64 = 7 * 60;
 /// The time after which a sample is assumed to have reached all instances.
 pub const PROPAGATION_DELAY_S: u64 = 2;
 /// The target size of a [`HistoryUpdate`]. No more samples are added once it is reached.
@@ -39,7 +39,7 @@ pub type SampleSource = (String, u64);
 
 /// One instance's activity during one second.
 #[derive(Serialize, Deserialize)]
-pub struct SecondSample {
+pub struct ActivitySample {
     /// The time of the sample.
     pub at_s: u64,
     /// The instance that took the sample.
@@ -67,8 +67,8 @@ pub struct HistoryUpdate {
 
 /// The cluster's load history and events, as seen by one instance: the recent samples in memory, and the summaries
 /// stored in the volume.
-pub struct History {
-    recent: Mutex<BTreeMap<(u64, SampleSource), Arc<SecondSample>>>,
+pub struct LoadHistory {
+    recent_samples: Mutex<BTreeMap<(u64, SampleSource), Arc<ActivitySample>>>,
     pages: Box<dyn HistoryPages>,
     /// Cluster events. They are exchanged together with the samples, but stored in separate pages.
     pub events: EventLog,
@@ -79,37 +79,38 @@ pub fn now_s() -> u64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
 }
 
-impl History {
+impl LoadHistory {
     /// Creates the history without doing any I/O.
     pub fn new(pages: Box<dyn HistoryPages>, events: EventLog) -> Self {
-        Self { recent: Mutex::default(), pages, events }
+        Self { recent_samples: Mutex::default(), pages, events }
     }
 
     /// Adds this instance's newest sample. Removes old samples, and samples that lie far in the future because the
     /// clock was set back.
-    pub fn record(&self, second: SecondSample) {
-        let mut recent = self.recent.lock();
-        recent.retain(|(at_s, _), _| at_s.abs_diff(second.at_s) <= RECENT_S);
+    pub fn record_sample(&self, second: ActivitySample) {
+        let mut recent = self.recent_samples.lock();
+        recent.retain(|(at_s, _), _| at_s.abs_diff(second.at_s) <= MEMORY_RETENTION_S);
         recent.insert((second.at_s, second.source.clone()), Arc::new(second));
     }
 
     /// Merges the samples and events that another instance has sent.
-    pub fn receive(&self, update: &HistoryUpdate, now_s: u64) {
-        self.events.receive(&update.events);
-        let seconds = update.seconds.iter().flat_map(|json| serde_json::from_str::<SecondSample>(json));
+    pub fn merge_update(&self, update: &HistoryUpdate, now_s: u64) {
+        self.events.merge_encoded(&update.events);
+        let seconds = update.seconds.iter().flat_map(|json| serde_json::from_str::<ActivitySample>(json));
         let seconds = Vec::from_iter(seconds.map(|one| ((one.at_s, one.source.clone()), Arc::new(one))));
-        let mut recent = self.recent.lock();
+        let mut recent = self.recent_samples.lock();
         recent.extend(seconds);
-        recent.retain(|(at_s, _), _| at_s.abs_diff(now_s) <= RECENT_S);
+        recent.retain(|(at_s, _), _| at_s.abs_diff(now_s) <= MEMORY_RETENTION_S);
     }
 
     /// Builds an update with the samples (oldest first) and events that the sender of `theirs` lacks.
-    pub fn update_for(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
+    pub fn build_update(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
         let digest = self.events.digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
         let events = if lacks_events { self.events.encode_recent() } else { Vec::new() };
         let theirs = BTreeMap::from_iter(theirs.known.iter().cloned());
-        let (recent, mut known, mut seconds, mut bytes) = (self.recent(), BTreeMap::new(), Vec::new(), 0);
+        let (recent, mut known, mut seconds, mut bytes) =
+            (self.recent_samples(), BTreeMap::new(), Vec::new(), 0);
         for second in &recent {
             known.insert(&second.source, second.at_s);
             if bytes < MAX_UPDATE_BYTES && theirs.get(&second.source) < Some(&second.at_s) {
@@ -123,12 +124,12 @@ impl History {
     }
 
     /// Returns the samples in memory, oldest first.
-    fn recent(&self) -> Vec<Arc<SecondSample>> {
-        self.recent.lock().values().cloned().collect()
+    fn recent_samples(&self) -> Vec<Arc<ActivitySample>> {
+        self.recent_samples.lock().values().cloned().collect()
     }
 }
 
-fn collect_texts(seconds: &[Arc<SecondSample>]) -> BTreeMap<TextKey, &str> {
+fn collect_texts(seconds: &[Arc<ActivitySample>]) -> BTreeMap<TextKey, &str> {
     seconds.iter().flat_map(|second| &second.texts).map(|(key, text)| (*key, text.as_str())).collect()
 }
 

@@ -14,21 +14,21 @@ use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router, middleware};
-use redoubt_wire::{ClientInfo, Host};
+use redoubt_wire::{ClientInfo, ConnectionHost};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
 /// The HTTP response that the router sends on the writer's console address while there is no writer.
-pub const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-type: text/plain\r\n\
+pub const UNAVAILABLE_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-type: text/plain\r\n\
                                content-length: 19\r\n\r\nThere is no writer.";
 
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// The maximum number of concurrent requests. Each uses a thread and a connection slot.
 const MAX_SESSIONS: usize = 4;
 
-const FILES: &[(&str, &str, &str)] = &[
+const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("/", "text/html", include_str!("../web/index.html")),
     ("/console.css", "text/css", include_str!("../web/console.css")),
     ("/console.js", "text/javascript", include_str!("../web/console.js")),
@@ -77,37 +77,37 @@ type HttpError = (StatusCode, String);
 enum RequestOutcome {
     Done(Value),
     /// The role is allowed to run this operation, which the caller must still carry out.
-    Permitted(Operation),
+    OperationAuthorized(Operation),
 }
 
 struct Console {
-    host: Host,
-    history: Arc<history::History>,
-    operate: Box<OperationHandler>,
+    host: ConnectionHost,
+    history: Arc<history::LoadHistory>,
+    operation_handler: Box<OperationHandler>,
     logins: logins::Logins,
     session_permits: Arc<Semaphore>,
 }
 
 /// Returns the HTTP routes of one instance's console. `operate` carries out cluster operations, and may block.
 pub fn routes(
-    host: Host,
-    history: Arc<history::History>,
+    host: ConnectionHost,
+    history: Arc<history::LoadHistory>,
     operate: impl Fn(&Operation) -> Result<Value, String> + Send + Sync + 'static,
 ) -> Router {
     let mut routes = Router::new().route("/api", post(handle_request));
-    for &(path, kind, text) in FILES {
+    for &(path, kind, text) in STATIC_FILES {
         routes = routes.route(path, get(([(header::CONTENT_TYPE, format!("{kind}; charset=utf-8"))], text)));
     }
     let console = Console {
         host,
         history,
-        operate: Box::new(operate),
+        operation_handler: Box::new(operate),
         logins: logins::Logins::default(),
         session_permits: Semaphore::new(MAX_SESSIONS).into(),
     };
     routes
         .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
-        .layer(middleware::from_fn(guard::guard))
+        .layer(middleware::from_fn(guard::reject_cross_site_requests))
         .with_state(Arc::new(console))
 }
 
@@ -124,22 +124,22 @@ async fn handle_request(
             headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         (asked.handle(&visitor, ticket.unwrap_or_default(), request), turn)
     });
-    let (answer, turn) = answered.await.map_err(|_| unavailable())?;
+    let (answer, turn) = answered.await.map_err(|_| unavailable_error())?;
     let operation = match answer? {
         RequestOutcome::Done(value) => return Ok(Json(value)),
-        RequestOutcome::Permitted(operation) => operation,
+        RequestOutcome::OperationAuthorized(operation) => operation,
     };
     // The operation gets its own thread: a stopping server waits for its runtime's blocking tasks, and a failover waits
     // for this server to stop.
     let (done, outcome) = oneshot::channel();
     let run = move || {
         let _turn = turn;
-        let _client_has_gone = done.send((console.operate)(&operation));
+        let _client_has_gone = done.send((console.operation_handler)(&operation));
     };
-    std::thread::Builder::new().name("redoubt-console".into()).spawn(run).map_err(|_| unavailable())?;
-    outcome.await.map_err(|_| unavailable())?.map(Json).map_err(|reason| (StatusCode::CONFLICT, reason))
+    std::thread::Builder::new().name("redoubt-console".into()).spawn(run).map_err(|_| unavailable_error())?;
+    outcome.await.map_err(|_| unavailable_error())?.map(Json).map_err(|reason| (StatusCode::CONFLICT, reason))
 }
 
-fn unavailable() -> HttpError {
+fn unavailable_error() -> HttpError {
     (StatusCode::SERVICE_UNAVAILABLE, "the server could not answer".into())
 }

@@ -1,6 +1,6 @@
 //! The console's API requests, and the SQL queries that serve them.
 
-use crate::history::{Dimension, Period, StatementKey, TopSql, Viewer, now_s};
+use crate::history::{Dimension, Period, StatementKey, TopSqlOptions, ViewerPrivileges, now_s};
 use crate::logins::Login;
 use crate::{Console, HttpError, Operation, RequestOutcome};
 use axum::http::StatusCode;
@@ -12,14 +12,14 @@ use std::time::Instant;
 
 /// The settings of console sessions. `search_path` is fixed so that a database's owner cannot choose which functions a
 /// superuser's console calls.
-const SETTINGS: &[(&str, &str)] = &[
+const SESSION_SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console"),
     ("search_path", "pg_catalog"),
     ("statement_timeout", "10s"),
     ("redoubt.executor", "row"),
 ];
 
-const ABOUT: &str = "
+const SESSION_INFO_SQL: &str = "
     SELECT current_user AS role, current_setting('redoubt.instance') AS instance, pg_is_in_recovery() AS is_reader,
         current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
         current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
@@ -27,31 +27,31 @@ const ABOUT: &str = "
 /// A privilege: the column of [`SESSION_INFO_SQL`] that tests for it, and a description of who has it, for error
 /// messages.
 type RequiredPrivilege = (&'static str, &'static str);
-const MONITOR: RequiredPrivilege = ("may_monitor", "a member of pg_monitor");
-const OPERATOR: RequiredPrivilege = ("may_operate", "a superuser");
+const MONITOR_PRIVILEGE: RequiredPrivilege = ("may_monitor", "a member of pg_monitor");
+const OPERATOR_PRIVILEGE: RequiredPrivilege = ("may_operate", "a superuser");
 
 /// The query for the roles whose statements the current user may see, by the same rule as `pg_stat_activity`.
-const VIEWER: &str = "
+const VIEWER_PRIVILEGES_SQL: &str = "
     SELECT sees_all, (SELECT json_object_agg(oid, datname) FROM pg_database) AS databases,
         (SELECT json_object_agg(oid, rolname) FROM pg_roles WHERE sees_all OR pg_has_role(oid, 'USAGE')) AS roles
     FROM pg_has_role('pg_read_all_stats', 'USAGE') sees_all";
 
-const DATABASES: &str = "
+const LIST_DATABASES_SQL: &str = "
     SELECT datname AS name FROM pg_database WHERE datallowconn AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
 
-const TABLES: &str = "
+const TABLE_SIZES_SQL: &str = "
     SELECT nspname AS schema, relname AS name, nullif(reltuples, -1) AS rows, pg_table_size(c.oid) AS table_bytes,
         pg_indexes_size(c.oid) AS index_bytes, pg_total_relation_size(c.oid) AS bytes
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'm') AND nspname !~ '^(pg_|information_schema$)'
     ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
 
-const INDEXES: &str = "
+const INDEX_SIZES_SQL: &str = "
     SELECT schemaname AS schema, indexrelname AS name, relname AS table, idx_scan AS scans,
         pg_relation_size(indexrelid) AS bytes
     FROM pg_stat_user_indexes WHERE schemaname !~ '^pg_' ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
 
-const SESSIONS: &str = "
+const LIST_SESSIONS_SQL: &str = "
     SELECT pid, usename AS role, datname AS database, application_name, state, query, query_start::text,
         wait_event_type || ':' || wait_event AS wait, extract(epoch FROM now() - xact_start) AS transaction_s,
         CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers, session_bytes
@@ -60,7 +60,7 @@ const SESSIONS: &str = "
 
 /// The query that cancels a statement. It matches on `query_start` because the session may have started another
 /// statement while the user was confirming.
-const CANCEL: &str =
+const CANCEL_STATEMENT_SQL: &str =
     "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2";
 
 #[derive(Deserialize)]
@@ -78,7 +78,7 @@ pub(crate) enum ApiRequest {
         period: Period,
         by: Option<Dimension>,
         #[serde(flatten)]
-        top: TopSql,
+        top: TopSqlOptions,
     },
     Events,
     Plan {
@@ -113,59 +113,66 @@ impl Console {
         ticket: &str,
         request: ApiRequest,
     ) -> Result<RequestOutcome, HttpError> {
-        let session = |database: Option<&str>| self.session(visitor, ticket, database);
+        let session = |database: Option<&str>| self.open_session(visitor, ticket, database);
         let value = match request {
             ApiRequest::LogIn { user, database, password } => {
                 let direct = self
                     .host
-                    .log_in(visitor, &user, &database, AuthProof::Password(&password), SETTINGS)
+                    .log_in(visitor, &user, &database, AuthProof::Password(&password), SESSION_SETTINGS)
                     .map_err(http_error)?;
                 direct.session.log_connection();
                 Ok(self
                     .logins
-                    .add(Login { user, database, credential: direct.credential, since: Instant::now() })
+                    .add(Login {
+                        user,
+                        database,
+                        credential: direct.credential,
+                        logged_in_at: Instant::now(),
+                    })
                     .into())
             }
             ApiRequest::LogOut => Ok(self.logins.remove(ticket).into()),
             ApiRequest::About => query_session_info(&mut session(None)?),
             ApiRequest::Load { period, by, top } => {
-                let viewer = viewer(session(None)?)?;
+                let viewer = query_viewer_privileges(session(None)?)?;
                 self.history
-                    .report(&viewer, &period, by.unwrap_or(Dimension::Wait), &top, now_s())
+                    .build_report(&viewer, &period, by.unwrap_or(Dimension::Wait), &top, now_s())
                     .map_err(http_error)
             }
             ApiRequest::Events => {
-                require(&query_session_info(&mut session(None)?)?, MONITOR)?;
+                require_privilege(&query_session_info(&mut session(None)?)?, MONITOR_PRIVILEGE)?;
                 Ok(self.history.events.list())
             }
             ApiRequest::Plan { usesysid, datid, query_id, plan } => {
-                let viewer = viewer(session(None)?)?;
+                let viewer = query_viewer_privileges(session(None)?)?;
                 let id =
                     query_id.parse().map_err(|_| (StatusCode::BAD_REQUEST, "invalid query_id".into()))?;
                 Ok(self
                     .history
-                    .plan(&viewer, StatementKey(usesysid, datid, id), plan)
+                    .plan_text(&viewer, StatementKey(usesysid, datid, id), plan)
                     .map_err(http_error)?
                     .into())
             }
-            ApiRequest::Databases => select(&mut session(None)?, DATABASES, &[]),
+            ApiRequest::Databases => query_json(&mut session(None)?, LIST_DATABASES_SQL, &[]),
             ApiRequest::Sizes { database } => {
                 let there =
                     &mut session(Some(&database)).map_err(|(_, reason)| (StatusCode::FORBIDDEN, reason))?;
-                Ok(json!({ "tables": select(there, TABLES, &[])?, "indexes": select(there, INDEXES, &[])? }))
+                Ok(
+                    json!({ "tables": query_json(there, TABLE_SIZES_SQL, &[])?, "indexes": query_json(there, INDEX_SIZES_SQL, &[])? }),
+                )
             }
             ApiRequest::Format { query } => session(None).map(|_| crate::format::format_sql(&query).into()),
-            ApiRequest::Sessions => select(&mut session(None)?, SESSIONS, &[]),
+            ApiRequest::Sessions => query_json(&mut session(None)?, LIST_SESSIONS_SQL, &[]),
             ApiRequest::Cancel { pid, query_start } => {
-                select(&mut session(None)?, CANCEL, &[pid.to_string(), query_start])
+                query_json(&mut session(None)?, CANCEL_STATEMENT_SQL, &[pid.to_string(), query_start])
             }
             ApiRequest::Terminate { pid } => {
-                select(&mut session(None)?, "SELECT pg_terminate_backend($1)", &[pid.to_string()])
+                query_json(&mut session(None)?, "SELECT pg_terminate_backend($1)", &[pid.to_string()])
             }
             ApiRequest::Operate(operation) => {
                 let about = query_session_info(&mut session(None)?)?;
                 let only_reads = matches!(operation, Operation::Status | Operation::Backups);
-                require(&about, if only_reads { MONITOR } else { OPERATOR })?;
+                require_privilege(&about, if only_reads { MONITOR_PRIVILEGE } else { OPERATOR_PRIVILEGE })?;
                 if !only_reads {
                     tracing::info!(
                         role = about["role"].as_str(),
@@ -173,13 +180,13 @@ impl Console {
                         "operation requested in the console"
                     );
                 }
-                return Ok(RequestOutcome::Permitted(operation));
+                return Ok(RequestOutcome::OperationAuthorized(operation));
             }
         };
         value.map(RequestOutcome::Done)
     }
 
-    fn session(
+    fn open_session(
         &self,
         visitor: &ClientInfo,
         ticket: &str,
@@ -189,7 +196,7 @@ impl Console {
         let (database, proof) =
             (database.unwrap_or(&login.database), AuthProof::EarlierLogin(login.credential));
         self.host
-            .log_in(visitor, &login.user, database, proof, SETTINGS)
+            .log_in(visitor, &login.user, database, proof, SESSION_SETTINGS)
             .inspect(|direct| direct.session.mark_as_observer())
             .inspect_err(|error| {
                 if error.code() == code::INVALID_PASSWORD {
@@ -201,20 +208,20 @@ impl Console {
 }
 
 fn query_session_info(session: &mut DirectSession) -> Result<Value, HttpError> {
-    Ok(select(session, ABOUT, &[])?[0].take())
+    Ok(query_json(session, SESSION_INFO_SQL, &[])?[0].take())
 }
 
-fn require(about: &Value, (right, who): RequiredPrivilege) -> Result<(), HttpError> {
+fn require_privilege(about: &Value, (right, who): RequiredPrivilege) -> Result<(), HttpError> {
     if about[right] == true { Ok(()) } else { Err((StatusCode::FORBIDDEN, format!("must be {who}"))) }
 }
 
-fn viewer(mut session: DirectSession) -> Result<Viewer, HttpError> {
-    serde_json::from_value(select(&mut session, VIEWER, &[])?[0].take())
+fn query_viewer_privileges(mut session: DirectSession) -> Result<ViewerPrivileges, HttpError> {
+    serde_json::from_value(query_json(&mut session, VIEWER_PRIVILEGES_SQL, &[])?[0].take())
         .map_err(|error| (StatusCode::CONFLICT, error.to_string()))
 }
 
-fn select(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, HttpError> {
-    session.exchange(|session| session.select_json(query, parameters)).map_err(http_error)
+fn query_json(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, HttpError> {
+    session.run_and_sync(|session| session.select_json(query, parameters)).map_err(http_error)
 }
 
 fn http_error(error: PgError) -> HttpError {

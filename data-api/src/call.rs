@@ -1,6 +1,6 @@
 //! Parses a request body, and converts its parameters to the form used by the extended query protocol.
 
-use crate::fault::{Fault, FaultKind};
+use crate::fault::{ApiError, ApiErrorKind};
 use redoubt_functions::{Oid, types};
 use redoubt_session::scram::from_base64;
 use redoubt_sql::lexer::{byte_range, lex};
@@ -15,7 +15,7 @@ pub(crate) type BoundParameters = Vec<(Oid, Option<String>)>;
 /// because the port identifies the cluster and the access key identifies the role.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Call {
+pub(crate) struct ApiRequest {
     sql: Option<String>,
     schema: String,
     pub database: String,
@@ -93,31 +93,31 @@ enum Field {
 #[derive(Default)]
 pub(crate) struct Statement {
     pub sql: String,
-    names: Vec<String>,
+    parameter_names: Vec<String>,
 }
 
-impl Call {
-    pub(crate) fn parse(body: &[u8]) -> Result<Call, Fault> {
-        let call: Call = serde_json::from_slice(body)
-            .map_err(|error| FaultKind::BadRequest.with_message(error.to_string()))?;
+impl ApiRequest {
+    pub(crate) fn parse(body: &[u8]) -> Result<ApiRequest, ApiError> {
+        let call: ApiRequest = serde_json::from_slice(body)
+            .map_err(|error| ApiErrorKind::BadRequest.with_message(error.to_string()))?;
         if call.schema.is_empty() {
             Ok(call)
         } else {
-            Err(FaultKind::BadRequest.with_message("the schema parameter is not supported"))
+            Err(ApiErrorKind::BadRequest.with_message("the schema parameter is not supported"))
         }
     }
 
     /// Rewrites `:name` parameters to `$n`. The SQL lexer distinguishes a parameter from a cast, a string and a
     /// comment. Inside brackets `:n` may be the upper bound of an array slice, so it is a parameter only if one with
     /// that name was supplied.
-    pub(crate) fn statement(&self) -> Result<Statement, Fault> {
+    pub(crate) fn rewrite_statement(&self) -> Result<Statement, ApiError> {
         let text =
             self.sql.as_deref().filter(|sql| sql.chars().count() <= MAX_SQL_CHARS && !sql.contains('\0'));
         let text = text.ok_or_else(|| {
-            FaultKind::BadRequest
+            ApiErrorKind::BadRequest
                 .with_message(format!("sql is required, with at most {MAX_SQL_CHARS} characters and no NUL"))
         })?;
-        let given = by_name(self.parameter_sets.first().unwrap_or(&self.parameters));
+        let given = index_by_name(self.parameter_sets.first().unwrap_or(&self.parameters));
         let tokens = Vec::from_iter(lex(text).tokens.into_iter().map(|token| byte_range(token.span)));
         let (mut statement, mut numbers, mut from, mut brackets) =
             (Statement::default(), HashMap::new(), 0, 0);
@@ -130,8 +130,8 @@ impl Call {
                 "]" => brackets -= 1,
                 ":" if is_name && (brackets == 0 || given.contains_key(name)) => {
                     let number = numbers.entry(name).or_insert_with(|| {
-                        statement.names.push(name.into());
-                        statement.names.len()
+                        statement.parameter_names.push(name.into());
+                        statement.parameter_names.len()
                     });
                     statement.sql += &text[from..token.start];
                     // Without a space, the dollar sign would become part of the preceding identifier.
@@ -147,21 +147,21 @@ impl Call {
     }
 }
 
-fn by_name(parameters: &[Parameter]) -> HashMap<&str, &Parameter> {
+fn index_by_name(parameters: &[Parameter]) -> HashMap<&str, &Parameter> {
     parameters.iter().map(|parameter| (parameter.name.as_str(), parameter)).collect()
 }
 
 impl Statement {
-    pub(crate) fn bind(&self, parameters: &[Parameter]) -> Result<BoundParameters, Fault> {
-        let given = by_name(parameters);
+    pub(crate) fn bind(&self, parameters: &[Parameter]) -> Result<BoundParameters, ApiError> {
+        let given = index_by_name(parameters);
         let bind = |name: &String| {
             let typed = given
                 .get(name.as_str())
                 .ok_or("Cannot find parameter")
                 .and_then(|parameter| parameter.type_and_text());
-            typed.map_err(|cause| FaultKind::BadRequest.with_message(format!("{cause}: {name}")))
+            typed.map_err(|cause| ApiErrorKind::BadRequest.with_message(format!("{cause}: {name}")))
         };
-        self.names.iter().map(bind).collect()
+        self.parameter_names.iter().map(bind).collect()
     }
 }
 

@@ -7,11 +7,11 @@ use redoubt_error::{PgError, code};
 
 /// The routine name that marks a `PgError` as the Data API's own unsupported-result error, raised while a statement was
 /// running.
-pub(crate) const UNSUPPORTED_RESULT: &str = "data_api_result";
+pub(crate) const UNSUPPORTED_RESULT_ROUTINE: &str = "data_api_result";
 
 /// The kind of an error. The variant's name followed by `Exception` is the error type sent to the client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum FaultKind {
+pub(crate) enum ApiErrorKind {
     AccessDenied,
     BadRequest,
     DatabaseError,
@@ -25,34 +25,34 @@ pub(crate) enum FaultKind {
     UnsupportedResult,
 }
 
-pub(crate) struct Fault(FaultKind, String);
+pub(crate) struct ApiError(ApiErrorKind, String);
 
-impl FaultKind {
-    pub(crate) fn with_message(self, message: impl Into<String>) -> Fault {
-        Fault(self, message.into())
+impl ApiErrorKind {
+    pub(crate) fn with_message(self, message: impl Into<String>) -> ApiError {
+        ApiError(self, message.into())
     }
 }
 
-impl Fault {
+impl ApiError {
     /// Logs `error` and returns an internal server error. Use it only before a statement has run, because the SDKs
     /// retry the request.
-    pub(crate) fn internal(error: impl std::fmt::Display) -> Fault {
+    pub(crate) fn internal(error: impl std::fmt::Display) -> ApiError {
         tracing::error!(%error, "a call of the Data API has failed");
-        FaultKind::InternalServerError.with_message("see the server's log")
+        ApiErrorKind::InternalServerError.with_message("see the server's log")
     }
 }
 
-impl From<PgError> for Fault {
-    fn from(error: PgError) -> Fault {
+impl From<PgError> for ApiError {
+    fn from(error: PgError) -> ApiError {
         let report = error.fields();
-        if report.source.routine() == UNSUPPORTED_RESULT {
-            return FaultKind::UnsupportedResult.with_message(error.message());
+        if report.source.routine() == UNSUPPORTED_RESULT_ROUTINE {
+            return ApiErrorKind::UnsupportedResult.with_message(error.message());
         }
         let kind =
             if [code::INVALID_AUTHORIZATION_SPECIFICATION, code::INVALID_PASSWORD].contains(&report.code) {
-                FaultKind::AccessDenied
+                ApiErrorKind::AccessDenied
             } else {
-                FaultKind::DatabaseError
+                ApiErrorKind::DatabaseError
             };
         let more = [("Detail", &report.detail), ("Hint", &report.hint)];
         let more: String =
@@ -66,15 +66,15 @@ impl From<PgError> for Fault {
     }
 }
 
-impl IntoResponse for Fault {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = match self.0 {
-            FaultKind::AccessDenied
-            | FaultKind::IncompleteSignature
-            | FaultKind::InvalidSignature
-            | FaultKind::UnrecognizedClient => StatusCode::FORBIDDEN,
-            FaultKind::NotFound | FaultKind::TransactionNotFound => StatusCode::NOT_FOUND,
-            FaultKind::InternalServerError => StatusCode::INTERNAL_SERVER_ERROR,
+            ApiErrorKind::AccessDenied
+            | ApiErrorKind::IncompleteSignature
+            | ApiErrorKind::InvalidSignature
+            | ApiErrorKind::UnrecognizedClient => StatusCode::FORBIDDEN,
+            ApiErrorKind::NotFound | ApiErrorKind::TransactionNotFound => StatusCode::NOT_FOUND,
+            ApiErrorKind::InternalServerError => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::BAD_REQUEST,
         };
         (

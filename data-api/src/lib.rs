@@ -13,10 +13,10 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::{Extension, Json, Router, routing::post};
-use call::Call;
-use fault::{Fault, FaultKind};
+use call::ApiRequest;
+use fault::{ApiError, ApiErrorKind};
 use http_body_util::BodyExt;
-use redoubt_wire::{ClientInfo, Host};
+use redoubt_wire::{ClientInfo, ConnectionHost};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sessions::{Caller, Sessions};
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The complete HTTP response sent to callers while there is no writer.
-pub const UNAVAILABLE: &str = "HTTP/1.1 504 Gateway Timeout\r\nx-amzn-errortype: DatabaseUnavailableException\r\n\
+pub const UNAVAILABLE_RESPONSE: &str = "HTTP/1.1 504 Gateway Timeout\r\nx-amzn-errortype: DatabaseUnavailableException\r\n\
                                connection: close\r\ncontent-length: 2\r\n\r\n{}";
 
 const MAX_REQUEST_BYTES: usize = 4 << 20;
@@ -41,17 +41,17 @@ pub struct AccessKey {
     pub secret: String,
 }
 
-type FindKey = dyn Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync;
+type FindAccessKeyFn = dyn Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync;
 
 #[derive(Clone)]
 struct Api {
     sessions: Arc<Sessions>,
-    find_key: Arc<FindKey>,
+    find_key: Arc<FindAccessKeyFn>,
 }
 
 /// Returns the HTTP routes of the five operations. `find_key` looks up an access key ID, and may block.
 pub fn routes(
-    host: Host,
+    host: ConnectionHost,
     find_key: impl Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync + 'static,
 ) -> Router {
     Router::new()
@@ -63,9 +63,9 @@ async fn handle_request(
     State(api): State<Api>,
     Extension(visitor): Extension<ClientInfo>,
     request: Request,
-) -> Result<Json<Value>, Fault> {
+) -> Result<Json<Value>, ApiError> {
     let (head, mut body) = request.into_parts();
-    let verified = api.verify(&head, &mut body, visitor).await;
+    let verified = api.authenticate_and_parse(&head, &mut body, visitor).await;
     if verified.is_err() {
         // Drain the body. Otherwise a client that is still sending would see a connection reset instead of the error.
         tokio::spawn(timeout(BODY_TIMEOUT, async move { while let Some(Ok(_)) = body.frame().await {} }));
@@ -73,19 +73,19 @@ async fn handle_request(
     let (caller, call) = verified?;
     let sessions = &api.sessions;
     Ok(Json(match head.uri.path() {
-        "/BeginTransaction" => json!({ "transactionId": sessions.begin(caller, &call).await? }),
+        "/BeginTransaction" => json!({ "transactionId": sessions.begin_transaction(caller, &call).await? }),
         "/CommitTransaction" => sessions
-            .end(&caller, &call, "COMMIT")
+            .end_transaction(&caller, &call, "COMMIT")
             .await
             .map(|()| json!({ "transactionStatus": "Transaction Committed" }))?,
         "/RollbackTransaction" => sessions
-            .end(&caller, &call, "ROLLBACK")
+            .end_transaction(&caller, &call, "ROLLBACK")
             .await
             .map(|()| json!({ "transactionStatus": "Rollback Complete" }))?,
         "/Execute" => {
-            let statement = call.statement()?;
+            let statement = call.rewrite_statement()?;
             let parameters = statement.bind(&call.parameters)?;
-            let session = sessions.for_call(caller, &call).await?;
+            let session = sessions.session_for_call(caller, &call).await?;
             session
                 .run(call.continue_after_timeout, move |direct, _| {
                     results::execute(direct, &call, &statement.sql, &parameters)
@@ -93,28 +93,28 @@ async fn handle_request(
                 .await?
         }
         "/BatchExecute" => {
-            let statement = call.statement()?;
+            let statement = call.rewrite_statement()?;
             let sets: Vec<_> =
                 call.parameter_sets.iter().map(|set| statement.bind(set)).collect::<Result<_, _>>()?;
-            let session = sessions.for_call(caller, &call).await?;
+            let session = sessions.session_for_call(caller, &call).await?;
             session
                 .run(false, move |direct, deadline| {
                     results::execute_batch(direct, &statement.sql, &sets, deadline)
                 })
                 .await?
         }
-        other => return Err(FaultKind::NotFound.with_message(format!("there is no operation {other}"))),
+        other => return Err(ApiErrorKind::NotFound.with_message(format!("there is no operation {other}"))),
     }))
 }
 
 impl Api {
-    async fn verify(
+    async fn authenticate_and_parse(
         &self,
         head: &axum::http::request::Parts,
         body: &mut Body,
-        visitor: ClientInfo,
-    ) -> Result<(Caller, Call), Fault> {
-        let too_large = || FaultKind::BadRequest.with_message("the request is larger than 4 MiB");
+        client_info: ClientInfo,
+    ) -> Result<(Caller, ApiRequest), ApiError> {
+        let too_large = || ApiErrorKind::BadRequest.with_message("the request is larger than 4 MiB");
         if head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok())
             > Some(MAX_REQUEST_BYTES)
         {
@@ -124,17 +124,17 @@ impl Api {
         let (find_key, id) = (self.find_key.clone(), signature.key_id.to_owned());
         let key = tokio::task::spawn_blocking(move || find_key(&id))
             .await
-            .map_err(Fault::internal)?
-            .map_err(Fault::internal)?;
-        let key =
-            key.ok_or_else(|| FaultKind::UnrecognizedClient.with_message("the access key does not exist"))?;
+            .map_err(ApiError::internal)?
+            .map_err(ApiError::internal)?;
+        let key = key
+            .ok_or_else(|| ApiErrorKind::UnrecognizedClient.with_message("the access key does not exist"))?;
         let read =
             timeout(BODY_TIMEOUT, http_body_util::Limited::new(body, MAX_REQUEST_BYTES).collect()).await;
         let bytes = read
-            .map_err(|_| FaultKind::BadRequest.with_message("the request did not arrive in time"))?
+            .map_err(|_| ApiErrorKind::BadRequest.with_message("the request did not arrive in time"))?
             .map_err(|_| too_large())?
             .to_bytes();
         signature.check(&key.secret, head, &bytes)?;
-        Ok((Caller { visitor, role: key.role }, Call::parse(&bytes)?))
+        Ok((Caller { client_info, role: key.role }, ApiRequest::parse(&bytes)?))
     }
 }

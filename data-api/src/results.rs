@@ -1,7 +1,9 @@
 //! Executes statements and encodes their rows in the Data API's format.
 
-use crate::call::{BoundParameters, Call, DecimalReturnType, LongReturnType, RecordsFormat, ResultOptions};
-use crate::fault::UNSUPPORTED_RESULT;
+use crate::call::{
+    ApiRequest, BoundParameters, DecimalReturnType, LongReturnType, RecordsFormat, ResultOptions,
+};
+use crate::fault::UNSUPPORTED_RESULT_ROUTINE;
 use crate::sessions::Deadline;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid, io, types};
@@ -12,7 +14,7 @@ use serde_json::{Value, json};
 const MAX_RESULT_BYTES: usize = 1 << 20;
 const MAX_FORMATTED_BYTES: usize = 10 << 20;
 
-const COLUMN: &str = "
+const COLUMN_METADATA_SQL: &str = "
     SELECT t.typname, t.typcategory, t.typelem::pg_catalog.int8, c.relname, n.nspname, a.attnotnull,
         a.attidentity <> '' OR pg_catalog.pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%' AS counts
     FROM pg_catalog.pg_type t LEFT JOIN pg_catalog.pg_class c ON c.oid = $2
@@ -23,15 +25,15 @@ const COLUMN: &str = "
 
 pub(crate) fn execute(
     direct: &mut DirectSession,
-    call: &Call,
+    call: &ApiRequest,
     sql: &str,
     parameters: &BoundParameters,
 ) -> PgResult<Value> {
     let is_formatted = call.format_records_as == Some(RecordsFormat::Json);
-    let mut writer = RowEncoder { options: call.result_set_options, bytes: 0 };
+    let mut writer = RowEncoder { options: call.result_set_options, result_bytes: 0 };
     let (mut records, mut formatted) = (Vec::new(), String::new());
     let completed = direct.execute(sql, parameters, &mut |columns, values, env| {
-        let fields = writer.row(columns, values, env)?;
+        let fields = writer.encode_row(columns, values, env)?;
         if !is_formatted {
             records.push(Value::from_iter(fields.into_iter().map(Field::into_tagged_json)));
             return Ok(());
@@ -44,7 +46,7 @@ pub(crate) fn execute(
         if formatted.len() < MAX_FORMATTED_BYTES {
             Ok(())
         } else {
-            Err(unsupported("the formatted result is larger than 10 MiB"))
+            Err(unsupported_result_error("the formatted result is larger than 10 MiB"))
         }
     })?;
     let updated: Option<u64> = match Vec::from_iter(completed.tag.split(' '))[..] {
@@ -61,7 +63,7 @@ pub(crate) fn execute(
             answer["records"] = records.into();
             if call.include_result_metadata {
                 answer["columnMetadata"] =
-                    columns.iter().map(|column| metadata(direct, column)).collect::<PgResult<_>>()?;
+                    columns.iter().map(|column| column_metadata(direct, column)).collect::<PgResult<_>>()?;
             }
         }
     }
@@ -82,7 +84,9 @@ pub(crate) fn execute_batch(
         let mut first = Vec::new();
         direct.execute(sql, parameters, &mut |columns, values, env| {
             if first.is_empty() {
-                first.extend(writer.row(columns, values, env)?.into_iter().map(Field::into_tagged_json));
+                first.extend(
+                    writer.encode_row(columns, values, env)?.into_iter().map(Field::into_tagged_json),
+                );
             }
             Ok(())
         })?;
@@ -93,13 +97,13 @@ pub(crate) fn execute_batch(
 
 /// Returns an unsupported-result error. It fails the statement, so that a statement whose result cannot be returned
 /// does not commit.
-fn unsupported(message: &str) -> PgError {
-    PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).routine(UNSUPPORTED_RESULT)
+fn unsupported_result_error(message: &str) -> PgError {
+    PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).routine(UNSUPPORTED_RESULT_ROUTINE)
 }
 
 struct Field {
     /// The value's Data API type. For an array, the type of its elements.
-    kind: &'static str,
+    type_name: &'static str,
     value: Value,
 }
 
@@ -107,8 +111,8 @@ impl Field {
     fn into_tagged_json(self) -> Value {
         match self.value {
             Value::Null => json!({ "isNull": true }),
-            Value::Array(_) => json!({ "arrayValue": { format!("{}Values", self.kind): self.value } }),
-            _ => json!({ format!("{}Value", self.kind): self.value }),
+            Value::Array(_) => json!({ "arrayValue": { format!("{}Values", self.type_name): self.value } }),
+            _ => json!({ format!("{}Value", self.type_name): self.value }),
         }
     }
 }
@@ -117,25 +121,34 @@ impl Field {
 struct RowEncoder {
     options: ResultOptions,
     /// The approximate size of the rows so far in PostgreSQL's wire protocol.
-    bytes: usize,
+    result_bytes: usize,
 }
 
 impl RowEncoder {
     fn count_bytes(&mut self, bytes: usize) -> PgResult<()> {
-        self.bytes += bytes;
-        if self.bytes <= MAX_RESULT_BYTES {
+        self.result_bytes += bytes;
+        if self.result_bytes <= MAX_RESULT_BYTES {
             Ok(())
         } else {
-            Err(unsupported("the result is larger than 1 MiB"))
+            Err(unsupported_result_error("the result is larger than 1 MiB"))
         }
     }
 
-    fn row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<Vec<Field>> {
+    fn encode_row(
+        &mut self,
+        columns: &[OutputColumn],
+        values: &[Datum],
+        env: &dyn Env,
+    ) -> PgResult<Vec<Field>> {
         self.count_bytes(7)?;
-        columns.iter().zip(values).map(|(column, value)| self.field(value, column.type_oid, env)).collect()
+        columns
+            .iter()
+            .zip(values)
+            .map(|(column, value)| self.encode_field(value, column.type_oid, env))
+            .collect()
     }
 
-    fn kind(&self, type_oid: Oid) -> &'static str {
+    fn api_type_name(&self, type_oid: Oid) -> &'static str {
         match type_oid {
             types::BOOL => "boolean",
             types::INT2 | types::INT4 | types::INT8 | types::OID
@@ -151,29 +164,31 @@ impl RowEncoder {
         }
     }
 
-    fn field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Field> {
+    fn encode_field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Field> {
         self.count_bytes(4)?;
-        let (kind, mut text) = (self.kind(type_oid), Vec::new());
+        let (type_name, mut text) = (self.api_type_name(type_oid), Vec::new());
         match value {
-            Datum::Null => return Ok(Field { kind, value: Value::Null }),
+            Datum::Null => return Ok(Field { type_name, value: Value::Null }),
             Datum::Bytea(bytes) if type_oid == types::BYTEA => {
                 return self
                     .count_bytes(bytes.len())
-                    .map(|()| Field { kind: "blob", value: to_base64(bytes).into() });
+                    .map(|()| Field { type_name: "blob", value: to_base64(bytes).into() });
             }
             Datum::Array(array) if array.dims.len() > 1 => {
-                return Err(unsupported("the result contains a multidimensional array"));
+                return Err(unsupported_result_error("the result contains a multidimensional array"));
             }
             Datum::Array(array) => {
                 let elements = array.elems.iter().map(|element| {
-                    match self.field(element, array.elem_type, env)?.value {
-                        Value::Array(_) => Err(unsupported("the result contains an array of arrays")),
+                    match self.encode_field(element, array.elem_type, env)?.value {
+                        Value::Array(_) => {
+                            Err(unsupported_result_error("the result contains an array of arrays"))
+                        }
                         value => Ok(value),
                     }
                 });
                 return Ok(Field {
                     value: elements.collect::<PgResult<_>>()?,
-                    kind: self.kind(array.elem_type),
+                    type_name: self.api_type_name(array.elem_type),
                 });
             }
             // In UTC, without an offset.
@@ -184,21 +199,21 @@ impl RowEncoder {
         }
         self.count_bytes(text.len())?;
         let text = String::from_utf8_lossy(&text);
-        let (kind, value) = match (kind, text.parse::<i64>()) {
-            ("boolean", _) => (kind, (text == "t").into()),
-            ("long" | "double", Ok(whole)) if kind == "long" || type_oid == types::NUMERIC => {
+        let (kind, value) = match (type_name, text.parse::<i64>()) {
+            ("boolean", _) => (type_name, (text == "t").into()),
+            ("long" | "double", Ok(whole)) if type_name == "long" || type_oid == types::NUMERIC => {
                 ("long", whole.into())
             }
             ("double", _) => (
-                kind,
+                type_name,
                 text.parse::<f64>()
                     .ok()
                     .filter(|number| number.is_finite())
                     .map_or_else(|| text.into(), Value::from),
             ),
-            _ => (kind, text.into()),
+            _ => (type_name, text.into()),
         };
-        Ok(Field { kind, value })
+        Ok(Field { type_name: kind, value })
     }
 }
 
@@ -222,11 +237,11 @@ fn jdbc_type(type_oid: Oid) -> (i32, i32) {
     }
 }
 
-fn metadata(direct: &mut DirectSession, column: &OutputColumn) -> PgResult<Value> {
-    const ARRAY: i32 = 2003;
+fn column_metadata(direct: &mut DirectSession, column: &OutputColumn) -> PgResult<Value> {
+    const JDBC_ARRAY: i32 = 2003;
     let found = direct.select_json(
-        COLUMN,
-        &[column.type_oid.to_string(), column.table_oid.to_string(), column.attribute.to_string()],
+        COLUMN_METADATA_SQL,
+        &[column.type_oid.to_string(), column.table_oid.to_string(), column.attribute_number.to_string()],
     )?;
     let (found, (number, precision), modifier) = (&found[0], jdbc_type(column.type_oid), column.typmod - 4);
     let (precision, scale) = match column.type_oid {
@@ -237,7 +252,7 @@ fn metadata(direct: &mut DirectSession, column: &OutputColumn) -> PgResult<Value
     let element = found["typelem"].as_u64().filter(|_| found["typcategory"] == "A");
     Ok(json!({
         "name": *column.name, "label": *column.name, "typeName": found["typname"],
-        "type": if element.is_some() { ARRAY } else { number },
+        "type": if element.is_some() { JDBC_ARRAY } else { number },
         "arrayBaseColumnType": element.map_or(0, |element| jdbc_type(element as Oid).0),
         "schemaName": found["nspname"].as_str().unwrap_or_default(),
         "tableName": found["relname"].as_str().unwrap_or_default(),

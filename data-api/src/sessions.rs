@@ -1,35 +1,35 @@
 //! Data API sessions, each on its own thread. A session serves at most one transaction, so no state leaks from one
 //! caller to the next.
 
-use crate::call::Call;
-use crate::fault::{Fault, FaultKind};
+use crate::call::ApiRequest;
+use crate::fault::{ApiError, ApiErrorKind};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::CancelSecret;
 use redoubt_session::{Instance, settings::Parameter};
-use redoubt_wire::{AuthProof, ClientInfo, DirectSession, Host};
+use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, DirectSession};
 use std::collections::HashMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{timeout, timeout_at};
 
-const MAX_TRANSACTION: Duration = Duration::from_secs(24 * 3600);
+const MAX_TRANSACTION_DURATION: Duration = Duration::from_secs(24 * 3600);
 /// The interval at which a cancel request is repeated, because one that arrives between two statements is ignored.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Caller {
-    pub visitor: ClientInfo,
+    pub client_info: ClientInfo,
     pub role: String,
 }
 
 pub(crate) struct Sessions {
-    host: Host,
-    transactions: Mutex<HashMap<String, Arc<Handle>>>,
+    host: ConnectionHost,
+    transactions: Mutex<HashMap<String, Arc<ApiSessionHandle>>>,
 }
 
 /// A handle to a session's thread. The thread ends when the handle is dropped.
-pub(crate) struct Handle {
+pub(crate) struct ApiSessionHandle {
     id: String,
     role: String,
     instance: Arc<Instance>,
@@ -59,65 +59,78 @@ impl Deadline {
     }
 }
 
-fn seconds(instance: &Instance, parameter: Parameter) -> Duration {
+fn duration_setting(instance: &Instance, parameter: Parameter) -> Duration {
     Duration::from_secs(instance.settings().int(parameter) as u64)
 }
 
-fn not_found() -> Fault {
-    FaultKind::TransactionNotFound.with_message("the transaction is not found: it has ended or expired")
+fn transaction_not_found() -> ApiError {
+    ApiErrorKind::TransactionNotFound.with_message("the transaction is not found: it has ended or expired")
 }
 
 impl Sessions {
-    pub(crate) fn new(host: Host) -> Arc<Self> {
+    pub(crate) fn new(host: ConnectionHost) -> Arc<Self> {
         Arc::new(Sessions { host, transactions: Mutex::default() })
     }
 
-    pub(crate) async fn for_call(
+    pub(crate) async fn session_for_call(
         self: &Arc<Self>,
         caller: Caller,
-        call: &Call,
-    ) -> Result<Arc<Handle>, Fault> {
+        call: &ApiRequest,
+    ) -> Result<Arc<ApiSessionHandle>, ApiError> {
         if call.transaction_id.is_empty() {
             self.open(caller, call, false).await
         } else {
-            self.find(&caller, call)
+            self.find_transaction(&caller, call)
         }
     }
 
-    pub(crate) async fn begin(self: &Arc<Self>, caller: Caller, call: &Call) -> Result<String, Fault> {
+    pub(crate) async fn begin_transaction(
+        self: &Arc<Self>,
+        caller: Caller,
+        call: &ApiRequest,
+    ) -> Result<String, ApiError> {
         let session = self.open(caller, call, true).await?;
-        session.clone().command("BEGIN").await?;
+        session.clone().run_command("BEGIN").await?;
         Ok(session.id.clone())
     }
 
-    pub(crate) async fn end(&self, caller: &Caller, call: &Call, command: &'static str) -> Result<(), Fault> {
-        if self.find(caller, call)?.command(command).await? == command {
+    pub(crate) async fn end_transaction(
+        &self,
+        caller: &Caller,
+        call: &ApiRequest,
+        command: &'static str,
+    ) -> Result<(), ApiError> {
+        if self.find_transaction(caller, call)?.run_command(command).await? == command {
             return Ok(());
         }
         Err(PgError::new(code::IN_FAILED_SQL_TRANSACTION, "the transaction has failed and was rolled back")
             .into())
     }
 
-    fn find(&self, caller: &Caller, call: &Call) -> Result<Arc<Handle>, Fault> {
+    fn find_transaction(
+        &self,
+        caller: &Caller,
+        call: &ApiRequest,
+    ) -> Result<Arc<ApiSessionHandle>, ApiError> {
         self.transactions
             .lock()
             .get(&call.transaction_id)
             .filter(|session| session.role == caller.role)
             .cloned()
-            .ok_or_else(not_found)
+            .ok_or_else(transaction_not_found)
     }
 
     async fn open(
         self: &Arc<Self>,
-        Caller { visitor, role }: Caller,
-        call: &Call,
+        Caller { client_info, role }: Caller,
+        call: &ApiRequest,
         is_transaction: bool,
-    ) -> Result<Arc<Handle>, Fault> {
+    ) -> Result<Arc<ApiSessionHandle>, ApiError> {
         let database = if call.database.is_empty() { "postgres".into() } else { call.database.clone() };
         let (sessions, (tell, opened)) = (self.clone(), oneshot::channel());
         tokio::task::spawn_blocking(move || {
             let mut direct = match sessions.host.log_in(
-                &visitor,
+                &client_info,
                 &role,
                 &database,
                 AuthProof::Signature,
@@ -129,10 +142,12 @@ impl Sessions {
             direct.session.log_connection();
             direct.session.report_connected();
             let ((jobs, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
-            let (waker, cancel_key) = (jobs.clone(), (direct.session.process_id(), direct.session.secret()));
+            let (waker, cancel_key) =
+                (jobs.clone(), (direct.session.process_id(), direct.session.cancel_secret()));
             direct.session.on_interrupt(move || drop(waker.send(Event::Interrupted)));
             let (instance, call_permit) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
-            let handle = Arc::new(Handle { id: id.clone(), role, instance, cancel_key, jobs, call_permit });
+            let handle =
+                Arc::new(ApiSessionHandle { id: id.clone(), role, instance, cancel_key, jobs, call_permit });
             sessions.transactions.lock().extend(is_transaction.then(|| (id.clone(), handle.clone())));
             if tell.send(Ok(handle)).is_ok() {
                 sessions.run_session(&mut direct, &events);
@@ -140,14 +155,14 @@ impl Sessions {
             sessions.transactions.lock().remove(&id);
             direct.session.log_disconnection();
         });
-        Ok(opened.await.map_err(Fault::internal)??)
+        Ok(opened.await.map_err(ApiError::internal)??)
     }
 
     fn run_session(&self, direct: &mut DirectSession, events: &mpsc::Receiver<Event>) {
         let (begun, mut used) = (Instant::now(), Instant::now());
-        while begun.elapsed() < MAX_TRANSACTION && !direct.session.handle().is_terminated() {
+        while begun.elapsed() < MAX_TRANSACTION_DURATION && !direct.session.handle().is_terminated() {
             let own = direct.session.idle_timeout_ms().map_or(Duration::MAX, Duration::from_millis);
-            let idle = own.min(seconds(&self.host.instance, Parameter::DataApiIdleTimeout));
+            let idle = own.min(duration_setting(&self.host.instance, Parameter::DataApiIdleTimeout));
             match events.recv_timeout(idle.saturating_sub(used.elapsed())) {
                 Ok(Event::Job(job)) => {
                     if !job(direct) || direct.session.transaction_status() == b'I' {
@@ -164,8 +179,8 @@ impl Sessions {
     }
 }
 
-impl Handle {
-    async fn command(self: Arc<Self>, sql: &'static str) -> Result<String, Fault> {
+impl ApiSessionHandle {
+    async fn run_command(self: Arc<Self>, sql: &'static str) -> Result<String, ApiError> {
         self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.tag)).await
     }
 
@@ -175,25 +190,24 @@ impl Handle {
         self: Arc<Self>,
         continue_after_timeout: bool,
         call: impl FnOnce(&mut DirectSession, Deadline) -> PgResult<T> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let turn = self
-            .call_permit
-            .clone()
-            .try_acquire_owned()
-            .map_err(|_| FaultKind::DatabaseError.with_message("Transaction is still running a query"))?;
+    ) -> Result<T, ApiError> {
+        let turn =
+            self.call_permit.clone().try_acquire_owned().map_err(|_| {
+                ApiErrorKind::DatabaseError.with_message("Transaction is still running a query")
+            })?;
         let (deadline, (tell, mut done)) = (
-            Deadline(Instant::now() + seconds(&self.instance, Parameter::DataApiCallTimeout)),
+            Deadline(Instant::now() + duration_setting(&self.instance, Parameter::DataApiCallTimeout)),
             oneshot::channel(),
         );
         let job = move |direct: &mut DirectSession| {
-            let result = direct.exchange(|direct| call(direct, deadline));
+            let result = direct.run_and_sync(|direct| call(direct, deadline));
             let is_fatal = result.as_ref().is_err_and(|error| error.fields().severity >= Severity::Fatal);
             // The permit is sent with the result, so it is released after the last cancel request, or here if nobody is
             // waiting.
             drop(tell.send((result, turn)));
             !is_fatal
         };
-        self.jobs.send(Event::Job(Box::new(job))).map_err(|_| not_found())?;
+        self.jobs.send(Event::Job(Box::new(job))).map_err(|_| transaction_not_found())?;
         // This is a separate task so that the timeout applies even if the caller has disconnected.
         let watch = tokio::spawn(async move {
             let mut ended = timeout_at(deadline.0.into(), &mut done).await;
@@ -202,10 +216,10 @@ impl Handle {
                 ended = timeout(CANCEL_INTERVAL, &mut done).await;
             }
             let late = || {
-                FaultKind::StatementTimeout
+                ApiErrorKind::StatementTimeout
                     .with_message("the call has taken longer than redoubt.data_api_call_timeout_s")
             };
-            match ended.map_err(|_| late())?.map_err(|_| not_found())?.0 {
+            match ended.map_err(|_| late())?.map_err(|_| transaction_not_found())?.0 {
                 Err(error) if error.code() == code::QUERY_CANCELED && deadline.check().is_err() => {
                     Err(late())
                 }
@@ -213,12 +227,12 @@ impl Handle {
             }
         });
         watch.await.map_err(|_| {
-            FaultKind::DatabaseError.with_message("the server is stopping; the outcome is unknown")
+            ApiErrorKind::DatabaseError.with_message("the server is stopping; the outcome is unknown")
         })?
     }
 }
 
-impl Drop for Handle {
+impl Drop for ApiSessionHandle {
     fn drop(&mut self) {
         let _ended_already = self.jobs.send(Event::Dropped);
     }

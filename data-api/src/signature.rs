@@ -1,6 +1,6 @@
 //! Verification of AWS Signature Version 4 in the `Authorization` header.
 
-use crate::fault::{Fault, FaultKind};
+use crate::fault::{ApiError, ApiErrorKind};
 use axum::http::request::Parts;
 use chrono::{NaiveDateTime, Utc};
 use redoubt_session::scram::hmac;
@@ -8,7 +8,7 @@ use redoubt_wire::token::{hex, secrets_match};
 use sha2::{Digest, Sha256};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const MAX_SKEW_S: i64 = 300;
+const MAX_CLOCK_SKEW_S: i64 = 300;
 
 /// The signature fields of a request, not yet verified.
 pub(crate) struct Signature<'a> {
@@ -22,27 +22,27 @@ pub(crate) struct Signature<'a> {
 
 impl<'a> Signature<'a> {
     /// Parses the signature, and performs all checks that need neither the key nor the body.
-    pub(crate) fn parse(head: &'a Parts) -> Result<Self, Fault> {
+    pub(crate) fn parse(head: &'a Parts) -> Result<Self, ApiError> {
         let incomplete = || {
-            FaultKind::IncompleteSignature
+            ApiErrorKind::IncompleteSignature
                 .with_message("the request needs an AWS4-HMAC-SHA256 signature over Host and X-Amz-Date")
         };
-        let claim = Self::read(head).ok_or_else(incomplete)?;
+        let claim = Self::from_headers(head).ok_or_else(incomplete)?;
         let time = NaiveDateTime::parse_from_str(claim.time, "%Y%m%dT%H%M%SZ").map_err(|_| incomplete())?;
-        if (time.and_utc() - Utc::now()).num_seconds().abs() > MAX_SKEW_S {
-            return Err(FaultKind::InvalidSignature.with_message(format!(
-                "Signature expired: {} is more than {MAX_SKEW_S} s from the server's time",
+        if (time.and_utc() - Utc::now()).num_seconds().abs() > MAX_CLOCK_SKEW_S {
+            return Err(ApiErrorKind::InvalidSignature.with_message(format!(
+                "Signature expired: {} is more than {MAX_CLOCK_SKEW_S} s from the server's time",
                 claim.time
             )));
         }
         match Vec::from_iter(claim.scope.split('/'))[..] {
             [day, _, "rds-data", "aws4_request"] if claim.time.get(..8) == Some(day) => Ok(claim),
-            _ => Err(FaultKind::InvalidSignature
+            _ => Err(ApiErrorKind::InvalidSignature
                 .with_message("the credential must be scoped to the request's day and the service rds-data")),
         }
     }
 
-    fn read(head: &'a Parts) -> Option<Self> {
+    fn from_headers(head: &'a Parts) -> Option<Self> {
         let header = |name| head.headers.get(name)?.to_str().ok();
         let fields = header("authorization")?.strip_prefix(ALGORITHM)?;
         let field = |name| fields.split(',').find_map(|field| field.trim().strip_prefix(name));
@@ -64,7 +64,7 @@ impl<'a> Signature<'a> {
 
     /// Verifies the signature. The path and query are not canonicalized, because no operation has a query string or a
     /// path that needs escaping.
-    pub(crate) fn check(&self, secret: &str, head: &Parts, body: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn check(&self, secret: &str, head: &Parts, body: &[u8]) -> Result<(), ApiError> {
         let mut request =
             format!("{}\n{}\n{}\n", head.method, head.uri.path(), head.uri.query().unwrap_or_default());
         for name in self.signed_headers.split(';') {
@@ -81,7 +81,7 @@ impl<'a> Signature<'a> {
             .fold(format!("AWS4{secret}").into_bytes(), |key, step| hmac(&key, &[step.as_bytes()]).to_vec());
         match secrets_match(hex(&expected).as_bytes(), self.signature_hex.as_bytes()) {
             true => Ok(()),
-            false => Err(FaultKind::InvalidSignature
+            false => Err(ApiErrorKind::InvalidSignature
                 .with_message("the signature does not match the request and the secret key")),
         }
     }

@@ -55,7 +55,7 @@ use std::collections::BTreeMap;
 )]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
-    rule("!has(self.snapshots) || has(self.archive)", "snapshots need an archive"),
+    validation_rule("!has(self.snapshots) || has(self.archive)", "snapshots need an archive"),
 ]))]
 pub struct ClusterSpec {
     /// The server's container image. Defaults to the Helm chart's `serverImage`.
@@ -154,7 +154,7 @@ pub struct Scalar(#[schemars(with = "IntOrString")] Value);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = [rule("has(self.url) != has(self.claim)", "give either url or claim")]))]
+#[schemars(extend("x-kubernetes-validations" = [validation_rule("has(self.url) != has(self.claim)", "give either url or claim")]))]
 pub struct Archive {
     /// The archive's URL: `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`.
     #[schemars(pattern(r"^s3://[^\s?]+\?\S+$"))]
@@ -179,7 +179,7 @@ pub struct Schedule {
 #[serde(rename_all = "camelCase")]
 pub struct Role {
     /// The role's name. A role that can log in gets a Secret named `CLUSTER-NAME`, with each `_` replaced by `-`.
-    #[schemars(pattern(ROLE_NAME))]
+    #[schemars(pattern(ROLE_NAME_PATTERN))]
     pub name: String,
     /// A Secret with the entry `password`. Without it, a password is generated.
     pub password_secret: Option<String>,
@@ -196,20 +196,20 @@ pub struct Role {
     pub connection_limit: Option<i32>,
     /// The roles that this role is a member of. A membership that is removed from the list is revoked.
     #[serde(default)]
-    #[schemars(inner(pattern(SQL_NAME)))]
+    #[schemars(inner(pattern(SQL_NAME_PATTERN)))]
     pub member_of: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Database {
-    #[schemars(pattern(SQL_NAME))]
+    #[schemars(pattern(SQL_NAME_PATTERN))]
     pub name: String,
     /// The role that owns the database. Unless `roles` lists it, it is created as a role that can log in.
-    #[schemars(pattern(ROLE_NAME))]
+    #[schemars(pattern(ROLE_NAME_PATTERN))]
     pub owner: String,
     /// The extensions to create in the database.
     #[serde(default)]
-    #[schemars(inner(pattern(SQL_NAME)))]
+    #[schemars(inner(pattern(SQL_NAME_PATTERN)))]
     pub extensions: Vec<String>,
 }
 
@@ -227,9 +227,9 @@ pub enum Source {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
-    rule("has(self.cluster) != has(self.archive)", "give either cluster or archive"),
-    rule("has(self.archive) == has(self.folder)", "archive and folder must be given together"),
-    rule(
+    validation_rule("has(self.cluster) != has(self.archive)", "give either cluster or archive"),
+    validation_rule("has(self.archive) == has(self.folder)", "archive and folder must be given together"),
+    validation_rule(
         "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1",
         "give at most one of time, lsn, restorePoint and snapshot",
     ),
@@ -263,7 +263,7 @@ pub struct Import {
     /// A Secret whose entry `uri` is the connection URI of the database to import.
     pub uri_secret: String,
     /// The name of the imported database in this cluster.
-    #[schemars(pattern(SQL_NAME))]
+    #[schemars(pattern(SQL_NAME_PATTERN))]
     pub database: String,
     /// Objects to leave out, as for `redoubt import --exclude`.
     #[serde(default)]
@@ -330,7 +330,7 @@ pub struct ClusterStatus {
 pub struct SnapshotSpec {
     /// A Cluster of this namespace that has an archive.
     #[schemars(length(min = 1, max = 40))]
-    #[schemars(extend("x-kubernetes-validations" = [rule("self == oldSelf", "a snapshot's cluster cannot change")]))]
+    #[schemars(extend("x-kubernetes-validations" = [validation_rule("self == oldSelf", "a snapshot's cluster cannot change")]))]
     pub cluster: String,
 }
 
@@ -364,7 +364,7 @@ pub fn definitions() -> String {
     for (definition, test, message) in names {
         let mut definition = json!(definition);
         definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] =
-            json!([rule(test, message)]);
+            json!([validation_rule(test, message)]);
         text +=
             &format!("---\n{}", serde_saphyr::to_string(&definition).expect("JSON can be written as YAML"));
     }
@@ -373,7 +373,7 @@ pub fn definitions() -> String {
 
 impl ClusterSpec {
     /// Returns the source of a restore or a clone.
-    pub fn origin(&self) -> Option<&Origin> {
+    pub fn restore_source(&self) -> Option<&Origin> {
         match &self.source {
             Some(Source::Restore(origin) | Source::Clone(origin)) => Some(origin),
             _ => None,
@@ -438,21 +438,21 @@ impl Archive {
 }
 
 impl Scalar {
-    pub fn text(&self) -> String {
+    pub fn to_text(&self) -> String {
         self.0.as_str().map_or_else(|| self.0.to_string(), String::from)
     }
 }
 
 pub const SUPERUSER: &str = "postgres";
-const ROLE_NAME: &str = "^[a-z]([a-z0-9_]{0,61}[a-z0-9])?$";
-const SQL_NAME: &str = "^[ -~]{1,63}$";
+const ROLE_NAME_PATTERN: &str = "^[a-z]([a-z0-9_]{0,61}[a-z0-9])?$";
+const SQL_NAME_PATTERN: &str = "^[ -~]{1,63}$";
 
-fn rule(test: &str, message: &str) -> Value {
+fn validation_rule(test: &str, message: &str) -> Value {
     json!({ "rule": test, "message": message })
 }
 
 fn size_rule() -> Value {
-    rule("isQuantity(self)", "give a size such as 100Gi")
+    validation_rule("isQuantity(self)", "give a size such as 100Gi")
 }
 
 fn number<const N: i32>() -> i32 {
@@ -473,7 +473,7 @@ fn app_database() -> Vec<Database> {
 
 /// Returns a spec with the given YAML fields and defaults for the rest.
 #[cfg(test)]
-pub fn spec_with(fields: &str) -> ClusterSpec {
+pub fn spec_with_fields(fields: &str) -> ClusterSpec {
     let mut spec: Value = serde_saphyr::from_str(&format!("{{{fields}}}")).unwrap();
     spec["storage"]["size"] = json!("1Gi");
     serde_json::from_value(spec).unwrap()

@@ -1,7 +1,7 @@
 //! Maintains the conditions in an object's status. Each change of a condition's reason also emits a Kubernetes event.
 
 use crate::error::Result;
-use crate::kubernetes::{Namespace, Object};
+use crate::kubernetes::{NamespaceClient, NamespacedObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
@@ -9,8 +9,8 @@ use kube::runtime::events::EventType;
 /// Builds the new conditions from `outcomes`. Each outcome is paired with the name of its condition, which is true if
 /// the outcome is `Ok`.
 pub async fn update(
-    namespace: &Namespace,
-    object: &impl Object,
+    namespace: &NamespaceClient,
+    object: &impl NamespacedObject,
     before: &[Condition],
     outcomes: &[(&str, Result)],
 ) -> Vec<Condition> {
@@ -26,7 +26,7 @@ pub async fn update(
                 if outcome.is_ok() || reason == "Waiting" { EventType::Normal } else { EventType::Warning };
             let (reason, note) =
                 if outcome.is_ok() { (name.to_string(), *name) } else { (format!("Not{name}"), &*message) };
-            namespace.event(&object.object_ref(&()), kind, &reason, note).await;
+            namespace.publish_event(&object.object_ref(&()), kind, &reason, note).await;
         }
         let since = old.filter(|old| old.status == status).map(|old| old.last_transition_time.clone());
         conditions.push(Condition {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Returns the user's settings and the archive settings, keyed by lower-case name.
 pub fn settings(record: &ClusterRecord) -> BTreeMap<String, String> {
-    let given = record.spec.settings.iter().map(|(name, value)| (name.to_lowercase(), value.text()));
+    let given = record.spec.settings.iter().map(|(name, value)| (name.to_lowercase(), value.to_text()));
     let (mut settings, location) = (BTreeMap::from_iter(given), record.archive_location());
     settings.insert("archive_mode".into(), if location.is_some() { "on" } else { "off" }.into());
     settings.extend(location.map(|location| ("redoubt.archive_location".into(), location)));
@@ -15,7 +15,7 @@ pub fn settings(record: &ClusterRecord) -> BTreeMap<String, String> {
 
 /// Returns the contents of each configuration file by name. The first `pg_hba.conf` rule admits the operator, which
 /// runs psql in the writer's pod.
-pub fn files(record: &ClusterRecord) -> Value {
+pub fn config_files(record: &ClusterRecord) -> Value {
     let line = |(name, value): (String, String)| {
         format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''"))
     };
@@ -29,15 +29,15 @@ pub fn files(record: &ClusterRecord) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::spec_with;
+    use crate::api::spec_with_fields;
 
     #[test]
     fn values_are_escaped_and_the_folder_precedes_the_url_options() {
-        let spec = spec_with(
+        let spec = spec_with_fields(
             r#"settings: {A.b: "it's \\", c: 5000000000}, archive: {url: "s3://b/p/?endpoint=http://s/"}"#,
         );
         assert_eq!(
-            files(&ClusterRecord::new(spec, "own".into()))["postgresql.conf"],
+            config_files(&ClusterRecord::new(spec, "own".into()))["postgresql.conf"],
             "a.b = 'it''s \\\\'\narchive_mode = 'on'\nc = '5000000000'\nredoubt.archive_location = 's3://b/p/own?endpoint=http://s/'\n"
         );
     }

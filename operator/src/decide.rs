@@ -30,15 +30,15 @@ pub struct ObservedState {
 #[derive(Clone, Debug)]
 pub struct PodSlot {
     pub name: String,
-    pub kind: Kind,
+    pub kind: MemberKind,
     pub ordinal: usize,
     pub pod: Option<Pod>,
-    pub claim: Claim,
+    pub claim_state: ClaimState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum MemberKind {
     Node,
     Instance,
 }
@@ -72,7 +72,7 @@ pub enum Revision {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Claim {
+pub enum ClaimState {
     Absent,
     Present,
     /// The PersistentVolumeClaim's volume no longer exists.
@@ -84,7 +84,7 @@ pub enum Claim {
 /// An entry of `members` in `redoubt ctl status --json`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Member {
-    pub kind: Kind,
+    pub kind: MemberKind,
     pub id: u16,
     /// The name of the pod from which the member joined.
     pub name: Option<String>,
@@ -132,10 +132,10 @@ pub fn decide(wanted: DesiredState, observed: &ObservedState) -> Decision {
         return stop_all(wanted, observed);
     }
     let instance_replicas = instance_replicas(wanted, observed);
-    let step = replace_non_serving(wanted, observed)
+    let step = replace_non_serving_pod(wanted, observed)
         .or_else(|| repair_membership(observed))
         .or_else(|| retire_instances(observed, instance_replicas.max(observed.instance_replicas)))
-        .or_else(|| move_writer(wanted, observed))
+        .or_else(|| move_writer_before_scale_down(wanted, observed))
         .unwrap_or_else(|| rolling_update_step(wanted, observed, instance_replicas));
     Decision { runs_nodes: true, instance_replicas, step }
 }
@@ -150,17 +150,17 @@ impl ObservedState {
         self.slots.iter().find(|seat| seat.is_writer())
     }
 
-    pub fn serving(&self, kind: Kind) -> impl Iterator<Item = &PodSlot> {
-        self.slots_of_kind(kind).filter(|seat| seat.is(Health::Serving))
+    pub fn serving_slots(&self, kind: MemberKind) -> impl Iterator<Item = &PodSlot> {
+        self.slots_of_kind(kind).filter(|seat| seat.has_health(Health::Serving))
     }
 
-    fn slots_of_kind(&self, kind: Kind) -> impl Iterator<Item = &PodSlot> {
+    fn slots_of_kind(&self, kind: MemberKind) -> impl Iterator<Item = &PodSlot> {
         self.slots.iter().filter(move |seat| seat.kind == kind)
     }
 }
 
 impl PodSlot {
-    pub fn is(&self, health: Health) -> bool {
+    pub fn has_health(&self, health: Health) -> bool {
         self.pod.is_some_and(|pod| pod.health == health)
     }
 
@@ -169,17 +169,22 @@ impl PodSlot {
     }
 
     fn needs_new_pod(&self) -> bool {
-        self.pod.is_some_and(|pod| pod.revision != Revision::Current || self.claim == Claim::Terminating)
+        self.pod.is_some_and(|pod| {
+            pod.revision != Revision::Current || self.claim_state == ClaimState::Terminating
+        })
     }
 }
 
 /// Returns the decision to stop all members, as incompatible data formats require (README, rule 7). A deleted claim
 /// disappears as soon as its pod stops, so nodes are not stopped if that would lose too many copies (rule 5).
 fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
-    let kept = observed.slots_of_kind(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
+    let kept = observed
+        .slots_of_kind(MemberKind::Node)
+        .filter(|seat| seat.claim_state == ClaimState::Present)
+        .count();
     let doomed = observed
-        .slots_of_kind(Kind::Node)
-        .find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
+        .slots_of_kind(MemberKind::Node)
+        .find(|seat| seat.claim_state == ClaimState::Terminating && seat.pod.is_some());
     if let Some(node) = doomed.filter(|_| kept <= wanted.copies / 2) {
         let step = Step::Wait(format!(
             "manual action: the deleted claim of {} holds a copy that is needed",
@@ -187,7 +192,7 @@ fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
         ));
         return Decision { runs_nodes: true, instance_replicas: observed.instance_replicas, step };
     }
-    let runs_nodes = observed.slots_of_kind(Kind::Instance).any(|seat| seat.pod.is_some());
+    let runs_nodes = observed.slots_of_kind(MemberKind::Instance).any(|seat| seat.pod.is_some());
     Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
@@ -204,14 +209,16 @@ fn instance_replicas(wanted: DesiredState, observed: &ObservedState) -> usize {
 
 /// Replaces an outdated pod that is not serving, or a lost claim (rules 2 and 5). Such pods need not wait for the
 /// rolling update, and the new template may be what fixes them.
-fn replace_non_serving(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
+fn replace_non_serving_pod(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
     observed.slots.iter().find_map(|seat| {
-        let others = observed.serving(Kind::Node).filter(|other| other.name != seat.name).count();
-        let is_dispensable = seat.kind == Kind::Instance || others > wanted.copies / 2;
+        let others = observed.serving_slots(MemberKind::Node).filter(|other| other.name != seat.name).count();
+        let is_dispensable = seat.kind == MemberKind::Instance || others > wanted.copies / 2;
         let step = match seat.pod.map(|pod| pod.health) {
-            _ if seat.claim == Claim::Lost && is_dispensable => Step::DeleteClaim,
+            _ if seat.claim_state == ClaimState::Lost && is_dispensable => Step::DeleteClaim,
             _ if !seat.needs_new_pod() => return None,
-            Some(Health::Down) if is_dispensable || seat.claim != Claim::Terminating => Step::DeletePod,
+            Some(Health::Down) if is_dispensable || seat.claim_state != ClaimState::Terminating => {
+                Step::DeletePod
+            }
             Some(Health::Behind) if is_dispensable && !seat.is_writer() => Step::Evict,
             _ => return None,
         };
@@ -230,7 +237,7 @@ fn repair_membership(observed: &ObservedState) -> Option<Step> {
             (Some(NodeState::Spare), true) if has_volume => Step::AddNode,
             (Some(NodeState::Active), false) if newest.state == Some(NodeState::Active) => Step::DrainNode,
             (Some(NodeState::Spare), false) => Step::RemoveNode,
-            (_, false) if member.kind == Kind::Instance => Step::RemoveInstance,
+            (_, false) if member.kind == MemberKind::Instance => Step::RemoveInstance,
             _ => return None,
         };
         Some(step(member.id))
@@ -241,25 +248,30 @@ fn repair_membership(observed: &ObservedState) -> Option<Step> {
 /// member is removed, because a removed member's directory could never start again.
 fn retire_instances(observed: &ObservedState, replicas: usize) -> Option<Step> {
     observed.writer()?;
-    let mut empty =
-        observed.slots_of_kind(Kind::Instance).filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
-    empty.find_map(|seat| match seat.claim {
-        Claim::Present | Claim::Lost => Some(Step::DeleteClaim(seat.name.clone())),
-        Claim::Absent => {
+    let mut empty = observed
+        .slots_of_kind(MemberKind::Instance)
+        .filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
+    empty.find_map(|seat| match seat.claim_state {
+        ClaimState::Present | ClaimState::Lost => Some(Step::DeleteClaim(seat.name.clone())),
+        ClaimState::Absent => {
             Some(Step::RemoveInstance(member_for_pod(observed.members.as_deref()?, &seat.name)?.id))
         }
-        Claim::Terminating => None,
+        ClaimState::Terminating => None,
     })
 }
 
 /// Switches the writer over if its ordinal is about to be scaled down.
-fn move_writer(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
-    observed.writer().filter(|writer| writer.ordinal > wanted.readers && writer.is(Health::Serving))?;
+fn move_writer_before_scale_down(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
+    observed
+        .writer()
+        .filter(|writer| writer.ordinal > wanted.readers && writer.has_health(Health::Serving))?;
     switch_over(observed, wanted.readers + 1)
 }
 
 fn switch_over(observed: &ObservedState, below: usize) -> Option<Step> {
-    let fit = observed.serving(Kind::Instance).filter(|seat| seat.ordinal < below && !seat.needs_new_pod());
+    let fit = observed
+        .serving_slots(MemberKind::Instance)
+        .filter(|seat| seat.ordinal < below && !seat.needs_new_pod());
     let next = fit.min_by_key(|seat| seat.ordinal)?;
     Some(Step::SwitchOver(member_for_pod(observed.members.as_deref()?, &next.name)?.id))
 }
@@ -267,12 +279,12 @@ fn switch_over(observed: &ObservedState, below: usize) -> Option<Step> {
 /// Returns the next step of a rolling update: nodes first, then readers, then the writer (rules 1 and 3).
 fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas: usize) -> Step {
     let Some(writer) = observed.writer() else { return Step::Wait("a writer".into()) };
-    if observed.serving(Kind::Node).count() < wanted.copies {
-        let late = observed.slots_of_kind(Kind::Node).find(|seat| !seat.is(Health::Serving));
+    if observed.serving_slots(MemberKind::Node).count() < wanted.copies {
+        let late = observed.slots_of_kind(MemberKind::Node).find(|seat| !seat.has_health(Health::Serving));
         return Step::Wait(format!("{} to catch up", late.map_or("a storage node", |seat| &seat.name)));
     }
-    if let Some(node) = observed.slots_of_kind(Kind::Node).find(|seat| seat.needs_new_pod()) {
-        if wanted.copies == 1 && node.claim == Claim::Terminating {
+    if let Some(node) = observed.slots_of_kind(MemberKind::Node).find(|seat| seat.needs_new_pod()) {
+        if wanted.copies == 1 && node.claim_state == ClaimState::Terminating {
             return Step::Wait(format!(
                 "manual action: the deleted claim of {} holds the only copy",
                 node.name
@@ -282,8 +294,8 @@ fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas:
     }
     // A writer that is not ready does not block the update, because the update may be what fixes it.
     if let Some(late) = observed
-        .slots_of_kind(Kind::Instance)
-        .find(|seat| !seat.is_writer() && (seat.ordinal >= replicas || !seat.is(Health::Serving)))
+        .slots_of_kind(MemberKind::Instance)
+        .find(|seat| !seat.is_writer() && (seat.ordinal >= replicas || !seat.has_health(Health::Serving)))
     {
         return Step::Wait(format!(
             "{} to {}",
@@ -291,17 +303,17 @@ fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas:
             if late.ordinal < replicas { "serve" } else { "go" }
         ));
     }
-    if observed.slots_of_kind(Kind::Instance).count() < replicas {
+    if observed.slots_of_kind(MemberKind::Instance).count() < replicas {
         return Step::Wait("a reader to start".into());
     }
     if let Some(reader) =
-        observed.slots_of_kind(Kind::Instance).find(|seat| seat.needs_new_pod() && !seat.is_writer())
+        observed.slots_of_kind(MemberKind::Instance).find(|seat| seat.needs_new_pod() && !seat.is_writer())
     {
         return Step::Evict(reader.name.clone());
     }
     match switch_over(observed, replicas) {
         Some(step) if writer.needs_new_pod() => step,
-        _ if writer.is(Health::Serving) && !writer.needs_new_pod() => Step::Settled,
+        _ if writer.has_health(Health::Serving) && !writer.needs_new_pod() => Step::Settled,
         _ => Step::Wait(format!("{} to serve", writer.name)),
     }
 }

@@ -2,9 +2,11 @@
 
 use crate::api::{Cluster, ClusterSpec};
 use crate::error::{Error, Result, refuse_if};
-use crate::manifests::{CLUSTER, CONTAINER, DATA, MANAGER, RECORD_ENTRY, REVISION};
-use crate::observe::{container, last_lines, startup_failure};
-use crate::record::{ClusterRecord, is_within};
+use crate::manifests::{
+    CLUSTER_LABEL, CONTAINER_NAME, DATA_DIRECTORY, MANAGER_NAME, RECORD_ENTRY, REVISION_ANNOTATION,
+};
+use crate::observe::{container_status, last_lines, startup_failure};
+use crate::record::{ClusterRecord, is_within_folder};
 use crate::sql;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Pod, Secret};
@@ -27,33 +29,33 @@ pub const LONG_COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
 const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 
 /// A namespaced Kubernetes resource type.
-pub trait Object:
+pub trait NamespacedObject:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
 {
 }
-impl<K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned> Object
-    for K
+impl<K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned>
+    NamespacedObject for K
 {
 }
 
-pub struct Namespace {
+pub struct NamespaceClient {
     pub client: Client,
     pub recorder: Recorder,
     pub name: String,
 }
 
-impl Namespace {
-    pub fn api<K: Object>(&self) -> Api<K> {
+impl NamespaceClient {
+    pub fn api<K: NamespacedObject>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), &self.name)
     }
 
-    pub async fn get<K: Object>(&self, name: &str) -> Result<Option<K>> {
+    pub async fn get<K: NamespacedObject>(&self, name: &str) -> Result<Option<K>> {
         Ok(self.api().get_opt(name).await?)
     }
 
     /// Lists objects from the API server and never from a cache, because each decision must see the effect of the
     /// previous one.
-    pub async fn list<K: Object>(&self, selector: &str) -> Result<Vec<K>> {
+    pub async fn list<K: NamespacedObject>(&self, selector: &str) -> Result<Vec<K>> {
         Ok(self.api().list(&ListParams::default().labels(selector)).await?.items)
     }
 
@@ -65,7 +67,7 @@ impl Namespace {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
         let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.name, &resource);
         let is_foreign = |found: DynamicObject| {
-            json!(found.labels().get(CLUSTER)) != object["metadata"]["labels"][CLUSTER]
+            json!(found.labels().get(CLUSTER_LABEL)) != object["metadata"]["labels"][CLUSTER_LABEL]
         };
         refuse_if(
             api.get_opt(name).await?.is_some_and(is_foreign),
@@ -74,18 +76,18 @@ impl Namespace {
         Ok(api
             .patch(
                 name,
-                &PatchParams { dry_run, ..PatchParams::apply(MANAGER).force() },
+                &PatchParams { dry_run, ..PatchParams::apply(MANAGER_NAME).force() },
                 &Patch::Apply(object),
             )
             .await?)
     }
 
-    pub async fn merge<K: Object>(&self, object: &K, patch: Value, dry_run: bool) -> Result {
+    pub async fn merge_patch<K: NamespacedObject>(&self, object: &K, patch: Value, dry_run: bool) -> Result {
         let parameters = PatchParams { dry_run, ..PatchParams::default() };
         Ok(self.api::<K>().patch(&object.name_any(), &parameters, &Patch::Merge(patch)).await.map(drop)?)
     }
 
-    pub async fn set_status<K: Object>(&self, object: &K, status: Value) -> Result {
+    pub async fn set_status<K: NamespacedObject>(&self, object: &K, status: Value) -> Result {
         let patch = Patch::Merge(json!({ "status": status }));
         Ok(self
             .api::<K>()
@@ -95,36 +97,39 @@ impl Namespace {
     }
 
     /// Deletes exactly this object, identified by its UID, and not a newer one with the same name.
-    pub async fn delete<K: Object>(&self, object: &K) -> Result {
+    pub async fn delete<K: NamespacedObject>(&self, object: &K) -> Result {
         match self.api::<K>().delete(&object.name_any(), &delete_by_uid(object)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             deleted => Ok(deleted.map(drop)?),
         }
     }
 
-    pub async fn set_finalizer<K: Object>(&self, object: &K, is_wanted: bool) -> Result {
+    pub async fn set_finalizer<K: NamespacedObject>(&self, object: &K, is_wanted: bool) -> Result {
         if has_finalizer(object) == is_wanted {
             return Ok(());
         }
         let others = object.finalizers().iter().map(String::as_str).filter(|name| *name != FINALIZER);
         let finalizers = Vec::from_iter(others.chain(is_wanted.then_some(FINALIZER)));
         let metadata = json!({ "finalizers": finalizers, "resourceVersion": object.resource_version() });
-        self.merge(object, json!({ "metadata": metadata }), false).await
+        self.merge_patch(object, json!({ "metadata": metadata }), false).await
     }
 
     /// Returns an entry of a Secret that the spec refers to. Fails if it is missing or empty.
-    pub async fn secret(&self, name: &str, key: &str) -> Result<String> {
+    pub async fn secret_entry(&self, name: &str, key: &str) -> Result<String> {
         let missing = || Error::Refused(format!("there is no Secret {name} with text in its entry {key}"));
-        self.secret_if_any(name, key).await?.ok_or_else(missing)
+        self.optional_secret_entry(name, key).await?.ok_or_else(missing)
     }
 
-    pub async fn secret_if_any(&self, name: &str, key: &str) -> Result<Option<String>> {
+    pub async fn optional_secret_entry(&self, name: &str, key: &str) -> Result<Option<String>> {
         let bytes = self.get::<Secret>(name).await?.and_then(|secret| secret.data?.remove(key));
         Ok(bytes.and_then(|bytes| String::from_utf8(bytes.0).ok()).filter(|text| !text.is_empty()))
     }
 
     /// Reads a cluster's stored record and the resource version of its ConfigMap.
-    pub async fn record(&self, cluster: &str) -> Result<Option<(ClusterRecord, Option<String>)>> {
+    pub async fn read_cluster_record(
+        &self,
+        cluster: &str,
+    ) -> Result<Option<(ClusterRecord, Option<String>)>> {
         let Some(state) = self.get::<ConfigMap>(&format!("{cluster}-state")).await? else { return Ok(None) };
         let text = state.data.as_ref().and_then(|data| data.get(RECORD_ENTRY));
         text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
@@ -132,19 +137,19 @@ impl Namespace {
 
     /// Returns the clusters in this namespace, including retained ones, that read or are about to read from the archive
     /// folder of the cluster `source`.
-    pub async fn dependents(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
+    pub async fn dependent_clusters(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
         let dependent = |state: ConfigMap| {
             let record: ClusterRecord = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
-            is_within(&record.origin?.1, folder)
-                .then_some((state.labels().get(CLUSTER)?.clone(), record.spec))
+            is_within_folder(&record.origin?.1, folder)
+                .then_some((state.labels().get(CLUSTER_LABEL)?.clone(), record.spec))
         };
         let mut coming = self.list::<Cluster>("").await?;
-        coming.retain(|cluster| cluster.will_read(source, folder));
+        coming.retain(|cluster| cluster.will_read_archive_of_source(source, folder));
         let coming = coming.into_iter().map(|cluster| (cluster.name_any(), cluster.spec));
-        Ok(self.list(CLUSTER).await?.into_iter().filter_map(dependent).chain(coming).collect())
+        Ok(self.list(CLUSTER_LABEL).await?.into_iter().filter_map(dependent).chain(coming).collect())
     }
 
-    pub async fn event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {
+    pub async fn publish_event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {
         tracing::info!(parent: None, namespace = self.name, name = about.name, reason, "{note}");
         let event = Event {
             type_,
@@ -163,27 +168,29 @@ impl Namespace {
     pub async fn run_task(&self, task: &Value) -> Result<String> {
         let name = task["metadata"]["name"].as_str().unwrap_or_default();
         let running = || Error::Waiting(format!("waiting for the pod {name}"));
-        let is_own = |pod: &Pod| json!(pod.labels().get(CLUSTER)) == task["metadata"]["labels"][CLUSTER];
+        let is_own =
+            |pod: &Pod| json!(pod.labels().get(CLUSTER_LABEL)) == task["metadata"]["labels"][CLUSTER_LABEL];
         let Some(pod) = self.get::<Pod>(name).await?.filter(is_own) else {
             return self.apply(task, false).await.and(Err(running()));
         };
-        let is_same = json!(pod.annotations().get(REVISION)) == task["metadata"]["annotations"][REVISION];
+        let is_same = json!(pod.annotations().get(REVISION_ANNOTATION))
+            == task["metadata"]["annotations"][REVISION_ANNOTATION];
         if !is_same || pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Failed") {
             return self.delete(&pod).await.and(Err(running()));
         }
-        match container(&pod).and_then(|status| status.state.as_ref()?.terminated.as_ref()) {
+        match container_status(&pod).and_then(|status| status.state.as_ref()?.terminated.as_ref()) {
             Some(end) if end.exit_code == 0 => Ok(end.message.as_deref().unwrap_or_default().trim().into()),
             _ => Err(startup_failure(&pod).map_or_else(running, Error::Refused)),
         }
     }
 
     /// Runs a `redoubt` command on the data directory in a member's pod.
-    pub async fn redoubt(&self, pod: &str, words: &str, input: Option<&str>) -> Result<String> {
+    pub async fn run_redoubt(&self, pod: &str, words: &str, input: Option<&str>) -> Result<String> {
         self.exec(pod, &redoubt_command(words), input, COMMAND_TIMEOUT).await
     }
 
     /// Runs an SQL script on the writer as the superuser.
-    pub async fn psql(&self, pod: &str, script: &str) -> Result<String> {
+    pub async fn run_psql(&self, pod: &str, script: &str) -> Result<String> {
         let options = format!("PGOPTIONS={}", sql::SESSION_OPTIONS);
         self.exec(
             pod,
@@ -205,7 +212,7 @@ impl Namespace {
     ) -> Result<String> {
         let unanswered = |why: String| Error::Waiting(format!("{pod} did not answer: {why}"));
         let run = async {
-            let parameters = AttachParams::default().container(CONTAINER).stdin(input.is_some());
+            let parameters = AttachParams::default().container(CONTAINER_NAME).stdin(input.is_some());
             let started = self.api::<Pod>().exec(pod, command.to_vec(), &parameters).await;
             let mut process = started.map_err(|error| unanswered(error.to_string()))?;
             let (stdin, status) = (process.stdin(), process.take_status().expect("it is taken once"));
@@ -236,7 +243,11 @@ impl Namespace {
 
 /// Builds a `redoubt` command line from space-separated words. No argument may contain a space.
 pub fn redoubt_command(words: &str) -> Vec<&str> {
-    ["redoubt", "--detailed-exit-codes"].into_iter().chain(words.split(' ')).chain(["-D", DATA]).collect()
+    ["redoubt", "--detailed-exit-codes"]
+        .into_iter()
+        .chain(words.split(' '))
+        .chain(["-D", DATA_DIRECTORY])
+        .collect()
 }
 
 /// Like `redoubt_command`, but takes a file lock, for a command that may outlive the operator. While it runs, another

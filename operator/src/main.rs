@@ -24,7 +24,7 @@ use kube::runtime::events::Recorder;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
-use kubernetes::{Namespace, Object};
+use kubernetes::{NamespaceClient, NamespacedObject};
 use reconcile::ReconcileCache;
 use std::collections::HashMap;
 use std::process::ExitCode;
@@ -76,21 +76,26 @@ async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn 
     tracing_subscriber::fmt().with_target(false).init();
     let client = Client::try_default().await?;
     let operator = Arc::new(Operator {
-        recorder: Recorder::new(client.clone(), manifests::MANAGER.into()),
+        recorder: Recorder::new(client.clone(), manifests::MANAGER_NAME.into()),
         client,
         server_image: server_image.into(),
         started: Instant::now(),
         caches: Mutex::default(),
     });
-    let cluster_of =
-        |pod: Pod| Some(ObjectRef::new(pod.labels().get(manifests::CLUSTER)?).within(&pod.namespace()?));
+    let cluster_of = |pod: Pod| {
+        Some(ObjectRef::new(pod.labels().get(manifests::CLUSTER_LABEL)?).within(&pod.namespace()?))
+    };
     let clusters = Controller::new(operator.api(namespace), watcher::Config::default())
-        .watches(operator.api(namespace), watcher::Config::default().labels(manifests::CLUSTER), cluster_of)
+        .watches(
+            operator.api(namespace),
+            watcher::Config::default().labels(manifests::CLUSTER_LABEL),
+            cluster_of,
+        )
         .with_config(controller::Config::default().debounce(Duration::from_millis(500)))
-        .run(reconcile::reconcile, retry, operator.clone());
+        .run(reconcile::reconcile, retry_after_error, operator.clone());
     let snapshots = Controller::new(operator.api(namespace), watcher::Config::default()).run(
         snapshots::reconcile,
-        retry,
+        retry_after_error,
         operator.clone(),
     );
     let mut terminate = signal(SignalKind::terminate())?;
@@ -102,7 +107,7 @@ async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn 
     Ok(())
 }
 
-fn retry<K: Object>(object: Arc<K>, error: &error::Error, _: Arc<Operator>) -> Action {
+fn retry_after_error<K: NamespacedObject>(object: Arc<K>, error: &error::Error, _: Arc<Operator>) -> Action {
     tracing::warn!(namespace = object.namespace(), name = object.name_any(), %error, "reconciliation failed");
     Action::requeue(Duration::from_secs(5))
 }
@@ -114,13 +119,13 @@ async fn log_watch_failure<T>(outcome: Result<T, controller::Error<error::Error,
 }
 
 impl Operator {
-    fn api<K: Object>(&self, namespace: Option<&str>) -> Api<K> {
+    fn api<K: NamespacedObject>(&self, namespace: Option<&str>) -> Api<K> {
         namespace
             .map_or_else(|| Api::all(self.client.clone()), |name| Api::namespaced(self.client.clone(), name))
     }
 
-    fn namespace_of(&self, object: &impl Object) -> Namespace {
-        Namespace {
+    fn namespace_client(&self, object: &impl NamespacedObject) -> NamespaceClient {
+        NamespaceClient {
             client: self.client.clone(),
             recorder: self.recorder.clone(),
             name: object.namespace().unwrap_or_default(),

@@ -6,7 +6,7 @@ mod tests;
 
 use crate::api::{Archive, Cluster, Role};
 use crate::config;
-use crate::decide::Kind;
+use crate::decide::MemberKind;
 use crate::record::ClusterRecord;
 use crate::sql::percent_encode;
 use k8s_openapi::ByteString;
@@ -14,22 +14,22 @@ use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
 // Labels.
-pub const CLUSTER: &str = "redoubt.dev/cluster";
-pub const MEMBER: &str = "redoubt.dev/member";
-pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-pub const ROLE: &str = "redoubt.dev/role";
-const ZONE: &str = "redoubt.dev/zone";
-pub const TOPOLOGY_ZONE: &str = "topology.kubernetes.io/zone";
+pub const CLUSTER_LABEL: &str = "redoubt.dev/cluster";
+pub const MEMBER_LABEL: &str = "redoubt.dev/member";
+pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
+pub const ROLE_LABEL: &str = "redoubt.dev/role";
+const ZONE_LABEL: &str = "redoubt.dev/zone";
+pub const TOPOLOGY_ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 // Annotations of pods.
-pub const REVISION: &str = "redoubt.dev/revision";
-pub const FORMATS: &str = "redoubt.dev/formats";
-pub const ORIGIN: &str = "redoubt.dev/origin";
+pub const REVISION_ANNOTATION: &str = "redoubt.dev/revision";
+pub const FORMATS_ANNOTATION: &str = "redoubt.dev/formats";
+pub const ORIGIN_ANNOTATION: &str = "redoubt.dev/origin";
 /// The readiness gate of a storage node's pod.
-pub const CAUGHT_UP: &str = "redoubt.dev/caught-up";
+pub const CAUGHT_UP_GATE: &str = "redoubt.dev/caught-up";
 
-pub const MANAGER: &str = "redoubt-operator";
-pub const CONTAINER: &str = "redoubt";
-pub const DATA: &str = "/var/lib/redoubt/data";
+pub const MANAGER_NAME: &str = "redoubt-operator";
+pub const CONTAINER_NAME: &str = "redoubt";
+pub const DATA_DIRECTORY: &str = "/var/lib/redoubt/data";
 pub const KEYS_FOLDER: &str = "/etc/redoubt/encryption";
 pub const TLS_FOLDER: &str = "/etc/redoubt/tls";
 pub const RECORD_ENTRY: &str = "record.json";
@@ -39,7 +39,7 @@ pub struct Manifests<'a> {
     pub record: &'a ClusterRecord,
 }
 
-impl Kind {
+impl MemberKind {
     pub fn label(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -50,7 +50,7 @@ impl Kind {
 
 impl Archive {
     /// Whether the archive is accessed with the credentials of the members' service account.
-    fn uses_role(&self) -> bool {
+    fn uses_service_account_role(&self) -> bool {
         self.url.iter().flat_map(|url| url.split(['?', '&'])).any(|option| option == "credentials=role")
     }
 }
@@ -63,7 +63,7 @@ impl Cluster {
 
     /// Returns a label selector that matches all of the cluster's objects.
     pub fn selector(&self) -> String {
-        format!("{CLUSTER}={}", self.name_any())
+        format!("{CLUSTER_LABEL}={}", self.name_any())
     }
 }
 
@@ -71,7 +71,7 @@ impl Manifests<'_> {
     /// Returns the objects that must exist before any member: the service account with its role, the Services and the
     /// disruption budgets.
     pub fn supporting_objects(&self) -> Vec<Value> {
-        const RBAC: &str = "rbac.authorization.k8s.io/v1";
+        const RBAC_API_VERSION: &str = "rbac.authorization.k8s.io/v1";
         let account = self.cluster.child_name("member");
         let rule = json!({
             "apiGroups": [""], "resources": ["secrets"], "verbs": ["get", "update"],
@@ -84,22 +84,26 @@ impl Manifests<'_> {
         let (copies, origin) =
             (self.record.spec.copies, self.record.origin.iter().map(|(archive, _)| archive));
         vec![
-            self.retained("v1", "Secret", "metadata", json!({})),
+            self.retained_object("v1", "Secret", "metadata", json!({})),
             // If the archive is accessed through the service account, the cleanup tasks need it. It must then have no
             // owner, because foreground deletion removes owned objects first.
-            match self.record.spec.archive.iter().chain(origin).any(Archive::uses_role) {
-                true => self.retained("v1", "ServiceAccount", "member", json!({})),
-                false => self.owned("v1", "ServiceAccount", "member", json!({})),
+            match self.record.spec.archive.iter().chain(origin).any(Archive::uses_service_account_role) {
+                true => self.retained_object("v1", "ServiceAccount", "member", json!({})),
+                false => self.owned_object("v1", "ServiceAccount", "member", json!({})),
             },
-            self.owned(RBAC, "Role", "member", json!({ "rules": [rule] })),
-            self.owned(RBAC, "RoleBinding", "member", binding),
+            self.owned_object(RBAC_API_VERSION, "Role", "member", json!({ "rules": [rule] })),
+            self.owned_object(RBAC_API_VERSION, "RoleBinding", "member", binding),
             self.service("writer"),
             self.service("readers"),
             // Use `minAvailable`, because Kubernetes would subtract `maxUnavailable` from the replicas of only those
             // zones that have a pod. A single copy has no quorum to protect, and must not prevent its machine from
             // being drained.
-            self.budget(Kind::Node, "minAvailable", if copies == 1 { 0 } else { copies / 2 + 1 }),
-            self.budget(Kind::Instance, "maxUnavailable", 1),
+            self.disruption_budget(
+                MemberKind::Node,
+                "minAvailable",
+                if copies == 1 { 0 } else { copies / 2 + 1 },
+            ),
+            self.disruption_budget(MemberKind::Instance, "maxUnavailable", 1),
         ]
     }
 
@@ -108,26 +112,26 @@ impl Manifests<'_> {
         let in_zone = if runs_nodes { self.record.spec.copies as usize / letters.len() } else { 0 };
         let sizes = &self.record.first_storage;
         let nodes = letters.iter().enumerate().map(|(zone, letter)| {
-            let mut labels = self.labels(Kind::Node.label());
-            labels[ZONE] = json!(letter);
-            let pod = json!({ "metadata": { "labels": labels, "annotations": self.annotations(Kind::Node) }, "spec": self.node(zone) });
+            let mut labels = self.labels(MemberKind::Node.label());
+            labels[ZONE_LABEL] = json!(letter);
+            let pod = json!({ "metadata": { "labels": labels, "annotations": self.annotations(MemberKind::Node) }, "spec": self.node_pod(zone) });
             self.stateful_set(&format!("node-{letter}"), in_zone, pod, &sizes.size)
         });
-        let metadata = json!({ "labels": self.labels(Kind::Instance.label()), "annotations": self.annotations(Kind::Instance) });
+        let metadata = json!({ "labels": self.labels(MemberKind::Instance.label()), "annotations": self.annotations(MemberKind::Instance) });
         let pod = json!({ "metadata": metadata, "spec": self.instance_with_restore_container() });
         nodes.chain([self.stateful_set("instance", instance_replicas, pod, &sizes.instance_size)]).collect()
     }
 
     /// Returns the ConfigMap that contains the cluster's record and the configuration files for the init task.
-    pub fn state(&self) -> Value {
-        let mut data = config::files(self.record);
+    pub fn state_config_map(&self) -> Value {
+        let mut data = config::config_files(self.record);
         data[RECORD_ENTRY] = json!(json!(self.record).to_string());
-        self.retained("v1", "ConfigMap", "state", json!({ "data": data }))
+        self.retained_object("v1", "ConfigMap", "state", json!({ "data": data }))
     }
 
     /// Returns the Secret that an application needs to connect as `role`. It names the first database that the role
     /// owns, or else the first database.
-    pub fn connection(&self, role: &Role, password: &str) -> Value {
+    pub fn connection_secret(&self, role: &Role, password: &str) -> Value {
         let spec = &self.record.spec;
         let database =
             spec.databases.iter().find(|database| database.owner == role.name).or(spec.databases.first());
@@ -153,30 +157,30 @@ impl Manifests<'_> {
             ("readers-uri", uri("readers")),
         ];
         let data = Value::from_iter(entries.map(|(key, text)| (key, json!(ByteString(text.into())))));
-        self.retained("v1", "Secret", &role.secret_suffix(), json!({ "data": data }))
+        self.retained_object("v1", "Secret", &role.secret_suffix(), json!({ "data": data }))
     }
 
     /// Returns the Service for the writer or the readers. It selects all instances, because each instance's router
     /// forwards connections to the right one, so a failover changes no Service.
     fn service(&self, address: &str) -> Value {
         let ports = json!([{ "name": "postgresql", "port": 5432, "targetPort": address }]);
-        self.owned(
+        self.owned_object(
             "v1",
             "Service",
             address,
-            json!({ "spec": { "selector": self.labels(Kind::Instance.label()), "ports": ports } }),
+            json!({ "spec": { "selector": self.labels(MemberKind::Instance.label()), "ports": ports } }),
         )
     }
 
-    fn budget(&self, kind: Kind, bound: &str, pods: i32) -> Value {
+    fn disruption_budget(&self, kind: MemberKind, bound: &str, pods: i32) -> Value {
         // A node that is not ready yet may already be part of the write quorum.
-        let unhealthy = if kind == Kind::Node { "IfHealthyBudget" } else { "AlwaysAllow" };
+        let unhealthy = if kind == MemberKind::Node { "IfHealthyBudget" } else { "AlwaysAllow" };
         let spec = json!({
             "selector": { "matchLabels": self.labels(kind.label()) },
             bound: pods,
             "unhealthyPodEvictionPolicy": unhealthy,
         });
-        self.owned("policy/v1", "PodDisruptionBudget", kind.label(), json!({ "spec": spec }))
+        self.owned_object("policy/v1", "PodDisruptionBudget", kind.label(), json!({ "spec": spec }))
     }
 
     fn stateful_set(&self, suffix: &str, replicas: usize, pod: Value, size: &str) -> Value {
@@ -194,11 +198,11 @@ impl Manifests<'_> {
             "template": pod,
             "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": claim }],
         });
-        self.owned("apps/v1", "StatefulSet", suffix, json!({ "spec": spec }))
+        self.owned_object("apps/v1", "StatefulSet", suffix, json!({ "spec": spec }))
     }
 
     fn labels(&self, member: &str) -> Value {
-        json!({ CLUSTER: self.cluster.name_any(), MEMBER: member })
+        json!({ CLUSTER_LABEL: self.cluster.name_any(), MEMBER_LABEL: member })
     }
 
     fn namespace(&self) -> String {
@@ -206,17 +210,17 @@ impl Manifests<'_> {
     }
 
     /// Returns an object that is owned by the Cluster, so that Kubernetes deletes it with the Cluster.
-    fn owned(&self, api_version: &str, kind: &str, suffix: &str, fields: Value) -> Value {
-        let mut object = self.retained(api_version, kind, suffix, fields);
+    fn owned_object(&self, api_version: &str, kind: &str, suffix: &str, fields: Value) -> Value {
+        let mut object = self.retained_object(api_version, kind, suffix, fields);
         object["metadata"]["ownerReferences"] = json!([self.cluster.controller_owner_ref(&())]);
         object
     }
 
     /// Returns a Kubernetes object without an owner reference, so that it is kept for as long as the cluster's volumes
     /// are.
-    fn retained(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
+    fn retained_object(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
         (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
-        let labels = json!({ CLUSTER: self.cluster.name_any(), MANAGED_BY: MANAGER });
+        let labels = json!({ CLUSTER_LABEL: self.cluster.name_any(), MANAGED_BY_LABEL: MANAGER_NAME });
         object["metadata"] = json!({ "name": self.cluster.child_name(suffix), "labels": labels });
         object
     }

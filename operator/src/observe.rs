@@ -1,8 +1,8 @@
 //! Converts the Kubernetes objects and the cluster's status report into the input of `decide`.
 
-use crate::decide::{self, Claim, Health, Kind, ObservedState, PodSlot, Revision, member_for_pod};
-use crate::manifests::{FORMATS, MEMBER, Manifests, ORIGIN, REVISION};
-use crate::report::{History, Report, Role};
+use crate::decide::{self, ClaimState, Health, MemberKind, ObservedState, PodSlot, Revision, member_for_pod};
+use crate::manifests::{FORMATS_ANNOTATION, MEMBER_LABEL, Manifests, ORIGIN_ANNOTATION, REVISION_ANNOTATION};
+use crate::report::{Report, ReportHistory, Role};
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
@@ -23,76 +23,78 @@ impl ClusterView {
         self.report.as_ref().map(|(_, report)| report)
     }
 
-    pub fn running(&self, kind: Kind) -> impl Iterator<Item = &str> {
-        let is_running = move |pod: &Pod| kind_of(pod) == Some(kind) && running_container(pod).is_some();
+    pub fn running_pods(&self, kind: MemberKind) -> impl Iterator<Item = &str> {
+        let is_running =
+            move |pod: &Pod| member_kind(pod) == Some(kind) && running_container_id(pod).is_some();
         self.pods.iter().filter(move |(_, pod)| is_running(pod)).map(|(name, _)| name.as_str())
     }
 
-    pub fn writer(&self) -> Option<&str> {
-        self.running(Kind::Instance).find(|pod| self.role(pod) == Some(Role::Writer))
+    pub fn writer_pod(&self) -> Option<&str> {
+        self.running_pods(MemberKind::Instance).find(|pod| self.role(pod) == Some(Role::Writer))
     }
 
     pub fn role(&self, pod: &str) -> Option<Role> {
         let report = self.report()?;
-        let member = member_for_pod(&report.members, pod).filter(|member| member.kind == Kind::Instance)?;
+        let member =
+            member_for_pod(&report.members, pod).filter(|member| member.kind == MemberKind::Instance)?;
         report.instances.iter().find(|instance| instance.id == member.id).map(|instance| instance.role)
     }
 
-    pub fn observed(&self, manifests: &Manifests, history: &History) -> ObservedState {
+    pub fn observed_state(&self, manifests: &Manifests, history: &ReportHistory) -> ObservedState {
         let members = self.report().map(|report| report.members.clone());
         let mut kinds = BTreeMap::new();
         kinds
             .extend(members.iter().flatten().filter_map(|member| Some((member.name.as_ref()?, member.kind))));
-        kinds.extend(self.claims.iter().filter_map(|(name, claim)| Some((name, kind_of(claim)?))));
-        kinds.extend(self.pods.iter().filter_map(|(name, pod)| Some((name, kind_of(pod)?))));
-        let seat = |(name, kind): (&String, Kind)| {
+        kinds.extend(self.claims.iter().filter_map(|(name, claim)| Some((name, member_kind(claim)?))));
+        kinds.extend(self.pods.iter().filter_map(|(name, pod)| Some((name, member_kind(pod)?))));
+        let seat = |(name, kind): (&String, MemberKind)| {
             let pod = self.pods.get(name).map(|pod| decide::Pod {
                 health: self.health(pod, kind, history),
                 revision: revision(pod, &manifests.annotations(kind)),
-                is_writer: self.writer() == Some(name),
+                is_writer: self.writer_pod() == Some(name),
             });
-            let claim = match self.claims.get(name) {
-                None => Claim::Absent,
-                Some(claim) if claim.metadata.deletion_timestamp.is_some() => Claim::Terminating,
-                Some(claim) if claim_phase(claim) == Some("Lost") => Claim::Lost,
-                Some(_) => Claim::Present,
+            let claim_state = match self.claims.get(name) {
+                None => ClaimState::Absent,
+                Some(claim) if claim.metadata.deletion_timestamp.is_some() => ClaimState::Terminating,
+                Some(claim) if claim_phase(claim) == Some("Lost") => ClaimState::Lost,
+                Some(_) => ClaimState::Present,
             };
             Some(PodSlot {
                 name: name.clone(),
                 kind,
                 ordinal: name.rsplit('-').next()?.parse().ok()?,
                 pod,
-                claim,
+                claim_state,
             })
         };
         let slots = kinds.into_iter().filter_map(seat).collect();
         ObservedState { instance_replicas: self.instance_replicas, slots, members }
     }
 
-    fn health(&self, pod: &Pod, kind: Kind, history: &History) -> Health {
+    fn health(&self, pod: &Pod, kind: MemberKind, history: &ReportHistory) -> Health {
         if pod.metadata.deletion_timestamp.is_some() {
             return Health::Terminating;
         }
-        let Some(container) = running_container(pod) else { return Health::Down };
+        let Some(container) = running_container_id(pod) else { return Health::Down };
         let (Some(report), name) = (self.report(), pod.name_any()) else { return Health::Unknown };
         match (kind, report.writer()) {
-            (Kind::Node, None) => Health::Unknown,
-            (Kind::Node, Some(writer)) => {
+            (MemberKind::Node, None) => Health::Unknown,
+            (MemberKind::Node, Some(writer)) => {
                 history.health(container, member_for_pod(&report.members, &name).map(|node| node.id), writer)
             }
-            (Kind::Instance, _) if !has_condition(pod, "Ready") => Health::Behind,
-            (Kind::Instance, _) if matches!(self.role(&name), Some(Role::Writer | Role::Reader)) => {
+            (MemberKind::Instance, _) if !has_condition(pod, "Ready") => Health::Behind,
+            (MemberKind::Instance, _) if matches!(self.role(&name), Some(Role::Writer | Role::Reader)) => {
                 Health::Serving
             }
-            (Kind::Instance, _) => Health::Unknown,
+            (MemberKind::Instance, _) => Health::Unknown,
         }
     }
 }
 
-pub fn kind_of(object: &impl ResourceExt) -> Option<Kind> {
-    [Kind::Node, Kind::Instance]
+pub fn member_kind(object: &impl ResourceExt) -> Option<MemberKind> {
+    [MemberKind::Node, MemberKind::Instance]
         .into_iter()
-        .find(|kind| object.labels().get(MEMBER).is_some_and(|label| label == kind.label()))
+        .find(|kind| object.labels().get(MEMBER_LABEL).is_some_and(|label| label == kind.label()))
 }
 
 pub fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
@@ -100,18 +102,18 @@ pub fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
 }
 
 /// Returns the status of the `redoubt` container, ignoring any sidecars that a service mesh has added.
-pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
+pub fn container_status(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status
         .as_ref()?
         .container_statuses
         .iter()
         .flatten()
-        .find(|status| status.name == crate::manifests::CONTAINER)
+        .find(|status| status.name == crate::manifests::CONTAINER_NAME)
 }
 
 /// Returns the ID of the pod's container if it is running. The ID changes with each restart.
-pub fn running_container(pod: &Pod) -> Option<&str> {
-    let status = container(pod).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+pub fn running_container_id(pod: &Pod) -> Option<&str> {
+    let status = container_status(pod).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     status.state.as_ref()?.running.as_ref().and(status.container_id.as_deref())
 }
 
@@ -146,9 +148,9 @@ pub fn last_lines(text: &str) -> String {
 
 fn revision(pod: &Pod, wanted: &BTreeMap<&str, String>) -> Revision {
     let differs = |key| wanted.get(key).is_some_and(|value| pod.annotations().get(key) != Some(value));
-    if differs(FORMATS) {
+    if differs(FORMATS_ANNOTATION) {
         Revision::IncompatibleFormats
-    } else if differs(REVISION) || differs(ORIGIN) {
+    } else if differs(REVISION_ANNOTATION) || differs(ORIGIN_ANNOTATION) {
         Revision::Outdated
     } else {
         Revision::Current

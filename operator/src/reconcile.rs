@@ -6,13 +6,13 @@ mod deletion;
 mod members;
 
 use crate::api::{Cluster, ClusterStatus, DeletionPolicy};
-use crate::decide::{Health, Kind, ObservedState};
+use crate::decide::{Health, MemberKind, ObservedState};
 use crate::error::{Error, Result};
-use crate::kubernetes::Namespace;
-use crate::manifests::{Manifests, ROLE};
+use crate::kubernetes::NamespaceClient;
+use crate::manifests::{Manifests, ROLE_LABEL};
 use crate::observe::ClusterView;
 use crate::record::{ClusterRecord, digest};
-use crate::report::History;
+use crate::report::ReportHistory;
 use crate::{Operator, conditions};
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
@@ -25,39 +25,40 @@ use std::time::{Duration, Instant};
 const BUSY_INTERVAL: Duration = Duration::from_secs(3);
 const SETTLED_INTERVAL: Duration = Duration::from_secs(15);
 /// How often objects are reapplied, in case they have been changed or deleted externally.
-const DRIFT_INTERVAL: Duration = Duration::from_secs(60);
+const REAPPLY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State that is cached between the reconcile passes of one cluster. Losing it only costs time.
 #[derive(Default)]
 pub struct ReconcileCache {
-    history: History,
+    history: ReportHistory,
     /// The digest of each object when it was last applied.
-    applied: HashMap<String, (String, Instant)>,
+    applied_digests: HashMap<String, (String, Instant)>,
     /// The digest of the roles, passwords and databases that were last applied.
-    contents: String,
+    applied_roles_digest: String,
     /// The pod that returned the most recent status report.
-    reporter: Option<String>,
+    last_reporting_pod: Option<String>,
 }
 
 struct ReconcilePass<'a> {
     operator: &'a Operator,
-    namespace: &'a Namespace,
+    namespace: &'a NamespaceClient,
     cluster: &'a Cluster,
     cache: &'a mut ReconcileCache,
     record: ClusterRecord,
     /// The operator's persistent record of the cluster as stored in the ConfigMap, with its resource version. `None`
     /// until a first spec is accepted.
-    stored: Option<(ClusterRecord, Option<String>)>,
+    stored_record: Option<(ClusterRecord, Option<String>)>,
     view: ClusterView,
 }
 
 pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<Action> {
-    let namespace = &operator.namespace_of(&*cached);
+    let namespace = &operator.namespace_client(&*cached);
     let Some(cluster) = &namespace.get::<Cluster>(&cached.name_any()).await? else {
         return Ok(Action::await_change());
     };
-    let (uid, stored) = (cluster.uid().unwrap_or_default(), namespace.record(&cluster.name_any()).await?);
-    let record = stored.clone().map_or_else(|| ClusterRecord::first(cluster), |(record, _)| record);
+    let (uid, stored_record) =
+        (cluster.uid().unwrap_or_default(), namespace.read_cluster_record(&cluster.name_any()).await?);
+    let record = stored_record.clone().map_or_else(|| ClusterRecord::initial(cluster), |(record, _)| record);
     let mut memory = operator.take_cache(&uid);
     let mut pass = ReconcilePass {
         operator: &operator,
@@ -65,7 +66,7 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
         cluster,
         cache: &mut memory,
         record,
-        stored,
+        stored_record,
         view: ClusterView::default(),
     };
     let is_settled =
@@ -82,10 +83,10 @@ impl ReconcilePass<'_> {
             .set_finalizer(self.cluster, self.cluster.spec.deletion_policy != DeletionPolicy::Retain)
             .await?;
         self.observe_cluster().await?;
-        let accepted = self.accept().await;
+        let accepted = self.accept_spec().await;
         let mut steps = vec![accepted.clone()];
         let mut outcomes = vec![("Accepted", accepted)];
-        if self.stored.is_some() {
+        if self.stored_record.is_some() {
             steps.push(self.restore_configuration().await);
             steps.push(self.reconcile_members().await);
             steps.push(self.resize_claims(&self.record.spec.storage.clone(), false).await);
@@ -94,20 +95,21 @@ impl ReconcilePass<'_> {
             if let Some(writer) = self.serving_writer() {
                 steps.push(self.apply_roles(&writer).await);
                 steps.push(self.renew_secrets(&writer).await);
-                steps.push(self.detach(&writer).await);
+                steps.push(self.detach_clone(&writer).await);
                 steps.push(self.apply_snapshot_schedule().await);
             }
             if let Some(import) = self.record.spec.import().cloned() {
-                outcomes.push(("Imported", self.import(&import).await));
+                outcomes.push(("Imported", self.advance_import(&import).await));
             }
-            outcomes.extend(self.record.spec.archive.is_some().then(|| ("Archiving", self.archiving())));
+            outcomes
+                .extend(self.record.spec.archive.is_some().then(|| ("Archiving", self.check_archiving())));
             steps.push(self.remove_finished_tasks().await);
-            self.save().await?;
+            self.save_record().await?;
         }
         let first_failure =
             steps.into_iter().filter_map(Result::err).min_by_key(|error| matches!(error, Error::Waiting(_)));
         let is_settled = first_failure.is_none();
-        outcomes.extend([("Ready", self.readiness()), ("Settled", first_failure.map_or(Ok(()), Err))]);
+        outcomes.extend([("Ready", self.check_ready()), ("Settled", first_failure.map_or(Ok(()), Err))]);
         self.write_status(&outcomes).await.map(|()| is_settled)
     }
 
@@ -115,30 +117,33 @@ impl ReconcilePass<'_> {
         Manifests { cluster: self.cluster, record: &self.record }
     }
 
-    fn observed(&self) -> ObservedState {
-        self.view.observed(&self.manifests(), &self.cache.history)
+    fn observed_state(&self) -> ObservedState {
+        self.view.observed_state(&self.manifests(), &self.cache.history)
     }
 
     fn serving_writer(&self) -> Option<String> {
-        self.observed().writer().filter(|seat| seat.is(Health::Serving)).map(|seat| seat.name.clone())
+        self.observed_state()
+            .writer()
+            .filter(|seat| seat.has_health(Health::Serving))
+            .map(|seat| seat.name.clone())
     }
 
     /// Returns a pod in which commands can be run against the cluster.
-    fn any_member(&self) -> Result<String> {
+    fn any_member_pod(&self) -> Result<String> {
         let pod = self.view.report.as_ref().map(|(pod, _)| pod.clone());
         pod.ok_or_else(|| Error::Waiting("waiting for a member to answer".into()))
     }
 
     /// Writes the operator's record of the cluster to its ConfigMap if it has changed. Fails if another operator has
     /// written it in the meantime.
-    async fn save(&mut self) -> Result {
-        if self.stored.as_ref().is_none_or(|(stored, _)| *stored != self.record) {
-            let mut state = self.manifests().state();
-            if let Some((_, version)) = &self.stored {
+    async fn save_record(&mut self) -> Result {
+        if self.stored_record.as_ref().is_none_or(|(stored, _)| *stored != self.record) {
+            let mut state = self.manifests().state_config_map();
+            if let Some((_, version)) = &self.stored_record {
                 state["metadata"]["resourceVersion"] = json!(version);
             }
             let version = self.namespace.apply(&state, false).await?.resource_version();
-            self.stored = Some((self.record.clone(), version));
+            self.stored_record = Some((self.record.clone(), version));
         }
         Ok(())
     }
@@ -149,23 +154,23 @@ impl ReconcilePass<'_> {
                 (format!("{}{}", object["kind"], object["metadata"]["name"]), digest(object.to_string()));
             if self
                 .cache
-                .applied
+                .applied_digests
                 .get(&key)
-                .is_none_or(|(before, at)| *before != now || at.elapsed() > DRIFT_INTERVAL)
+                .is_none_or(|(before, at)| *before != now || at.elapsed() > REAPPLY_INTERVAL)
             {
-                self.cache.applied.remove(&key);
+                self.cache.applied_digests.remove(&key);
                 self.namespace.apply(&object, false).await?;
-                self.cache.applied.insert(key, (now, Instant::now()));
+                self.cache.applied_digests.insert(key, (now, Instant::now()));
             }
         }
         Ok(())
     }
 
-    async fn event(&self, reason: &str, note: &str) {
-        self.namespace.event(&self.cluster.object_ref(&()), EventType::Normal, reason, note).await;
+    async fn publish_event(&self, reason: &str, note: &str) {
+        self.namespace.publish_event(&self.cluster.object_ref(&()), EventType::Normal, reason, note).await;
     }
 
-    fn readiness(&self) -> Result {
+    fn check_ready(&self) -> Result {
         match self.serving_writer() {
             None => Err(Error::Waiting("no writer is serving".into())),
             Some(_) if !self.record.progress.has_roles => {
@@ -175,7 +180,7 @@ impl ReconcilePass<'_> {
         }
     }
 
-    fn archiving(&self) -> Result {
+    fn check_archiving(&self) -> Result {
         let archiver = self.view.report().and_then(|report| report.writer()?.archiver.as_ref());
         let archiver = archiver.ok_or_else(|| Error::Waiting("no writer is archiving".into()))?;
         archiver
@@ -187,17 +192,22 @@ impl ReconcilePass<'_> {
     }
 
     async fn write_status(&self, outcomes: &[(&str, Result)]) -> Result {
-        let (before, observed) = (self.cluster.status.clone().unwrap_or_default(), self.observed());
-        let writer = self.view.writer();
+        let (before, observed) = (self.cluster.status.clone().unwrap_or_default(), self.observed_state());
+        let writer = self.view.writer_pod();
         if let Some(writer) = writer.filter(|_| writer != before.writer.as_deref()) {
-            self.event("Writer", &format!("{writer} is the writer")).await;
+            self.publish_event("Writer", &format!("{writer} is the writer")).await;
         }
         let status = ClusterStatus {
             conditions: conditions::update(self.namespace, self.cluster, &before.conditions, outcomes).await,
             writer: writer.map(String::from),
-            readers: observed.serving(Kind::Instance).filter(|seat| !seat.is_writer()).count() as i32,
-            reader_selector: Some(format!("{},{ROLE}=reader", self.cluster.selector())),
-            copies: Some(format!("{}/{}", observed.serving(Kind::Node).count(), self.record.spec.copies)),
+            readers: observed.serving_slots(MemberKind::Instance).filter(|seat| !seat.is_writer()).count()
+                as i32,
+            reader_selector: Some(format!("{},{ROLE_LABEL}=reader", self.cluster.selector())),
+            copies: Some(format!(
+                "{}/{}",
+                observed.serving_slots(MemberKind::Node).count(),
+                self.record.spec.copies
+            )),
             image: writer
                 .and_then(|pod| self.view.pods[pod].spec.as_ref()?.containers.first()?.image.clone()),
             postgres_version: self.record.progress.postgres_version,

@@ -25,12 +25,12 @@ pub struct ClusterRecord {
     /// A digest of the archive credentials. Instances get these through their environment, so new credentials require
     /// new pods.
     pub credentials_digest: String,
-    pub progress: Progress,
+    pub progress: ClusterProgress,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Progress {
+pub struct ClusterProgress {
     /// Whether the cluster's metadata has been created.
     pub is_initialized: bool,
     /// Whether the cluster is known to have received the configuration files of the accepted spec.
@@ -77,12 +77,12 @@ impl ClusterRecord {
             archive_folder,
             origin: None,
             credentials_digest: String::new(),
-            progress: Progress::default(),
+            progress: ClusterProgress::default(),
         }
     }
 
     /// Returns the initial record for a Cluster that has none yet.
-    pub fn first(cluster: &Cluster) -> Self {
+    pub fn initial(cluster: &Cluster) -> Self {
         let folder = format!("{}{:.8}", folder_prefix(cluster), cluster.uid().unwrap_or_default());
         Self::new(cluster.spec.clone(), folder)
     }
@@ -90,7 +90,7 @@ impl ClusterRecord {
     /// Whether this Cluster owns the recorded data and may delete it. Data left by an earlier Cluster of the same name
     /// is not owned until a spec is accepted for it. A record that was copied from another namespace does not own its
     /// data either, because it refers to the original's archive.
-    pub fn belongs_to(&self, cluster: &Cluster) -> bool {
+    pub fn is_owned_by_cluster(&self, cluster: &Cluster) -> bool {
         self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&folder_prefix(cluster))
     }
 
@@ -123,18 +123,18 @@ impl ClusterRecord {
 impl Cluster {
     /// Whether this Cluster has yet to be filled from the archive of the cluster `source`. It may not have a record
     /// yet.
-    pub fn will_read(&self, source: &str, folder: &str) -> bool {
+    pub fn will_read_archive_of_source(&self, source: &str, folder: &str) -> bool {
         let is_empty = self.status.as_ref().is_none_or(|status| status.postgres_version.is_none());
-        let names_it = self.spec.origin().is_some_and(|origin| {
+        let names_it = self.spec.restore_source().is_some_and(|origin| {
             origin.cluster.as_deref() == Some(source)
-                || origin.folder.as_ref().is_some_and(|path| is_within(path, folder))
+                || origin.folder.as_ref().is_some_and(|path| is_within_folder(path, folder))
         });
         is_empty && names_it && self.name_any() != source && self.metadata.deletion_timestamp.is_none()
     }
 }
 
 /// Whether a user-supplied path points into the given cluster folder of an archive.
-pub fn is_within(path: &str, folder: &str) -> bool {
+pub fn is_within_folder(path: &str, folder: &str) -> bool {
     path.split('/').any(|part| part == folder)
 }
 
@@ -151,10 +151,10 @@ pub fn digest(bytes: impl AsRef<[u8]>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{ClusterStatus, spec_with};
+    use crate::api::{ClusterStatus, spec_with_fields};
 
-    fn shop(namespace: &str, uid: &str) -> Cluster {
-        let mut cluster = Cluster::new("shop", spec_with(""));
+    fn example_cluster(namespace: &str, uid: &str) -> Cluster {
+        let mut cluster = Cluster::new("shop", spec_with_fields(""));
         (cluster.metadata.namespace, cluster.metadata.uid) = (Some(namespace.into()), Some(uid.into()));
         cluster
     }
@@ -163,12 +163,12 @@ mod tests {
     fn a_rejected_cluster_of_the_same_name_and_a_copied_record_own_no_data() {
         let accepted = |uid: &str| ClusterRecord {
             cluster_uid: Some(uid.into()),
-            ..ClusterRecord::first(&shop("live", "1"))
+            ..ClusterRecord::initial(&example_cluster("live", "1"))
         };
-        assert!(accepted("1").belongs_to(&shop("live", "1")));
-        assert!(!accepted("1").belongs_to(&shop("live", "2")));
-        assert!(accepted("2").belongs_to(&shop("live", "2")));
-        assert!(!accepted("2").belongs_to(&shop("copy", "2")));
+        assert!(accepted("1").is_owned_by_cluster(&example_cluster("live", "1")));
+        assert!(!accepted("1").is_owned_by_cluster(&example_cluster("live", "2")));
+        assert!(accepted("2").is_owned_by_cluster(&example_cluster("live", "2")));
+        assert!(!accepted("2").is_owned_by_cluster(&example_cluster("copy", "2")));
     }
 
     #[test]
@@ -180,9 +180,14 @@ mod tests {
             ("new", "cluster: other", None, false),
             ("shop", "cluster: shop", None, false),
         ] {
-            let mut cluster = Cluster::new(name, spec_with(&format!("source: {{restore: {{{origin}}}}}")));
+            let mut cluster =
+                Cluster::new(name, spec_with_fields(&format!("source: {{restore: {{{origin}}}}}")));
             cluster.status = Some(ClusterStatus { postgres_version, ..ClusterStatus::default() });
-            assert_eq!(cluster.will_read("shop", "live.shop.1"), expected, "{name} {origin}");
+            assert_eq!(
+                cluster.will_read_archive_of_source("shop", "live.shop.1"),
+                expected,
+                "{name} {origin}"
+            );
         }
     }
 }

@@ -17,7 +17,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
         let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._".contains(c));
         refuse_if(!is_name, format!("settings: {name:?} is not the name of a setting"))?;
         refuse_if(
-            value.text().contains(char::is_control),
+            value.to_text().contains(char::is_control),
             format!("settings: {name} has a control character"),
         )?;
         let is_reserved = RESERVED_SETTINGS.split(' ').any(|reserved| reserved.eq_ignore_ascii_case(name));
@@ -25,7 +25,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
     }
     for (index, rule) in spec.access_rules.iter().enumerate() {
         let refuse = |is_wrong, what| refuse_if(is_wrong, format!("accessRules[{index}] {what}"));
-        let words = words_of(rule);
+        let words = split_hba_rule(rule);
         let is_host_rule = words.first().is_some_and(|kind| kind.starts_with("host"));
         refuse(rule.contains(['\n', '\r']) || rule.trim_end().ends_with('\\'), "must be one line")?;
         refuse(!is_host_rule, "must begin with host, hostssl or hostnossl")?;
@@ -79,7 +79,9 @@ pub fn check_change(record: &ClusterRecord, new: &ClusterSpec) -> Result {
         )?;
     }
     let now = record.progress.postgres_version.or(old.postgres_version);
-    if let (Some(now), Some(wanted)) = (now.or(old.origin().is_none().then_some(15)), new.postgres_version) {
+    if let (Some(now), Some(wanted)) =
+        (now.or(old.restore_source().is_none().then_some(15)), new.postgres_version)
+    {
         refuse_if(wanted < now, format!("postgresVersion cannot go back from {now}"))?;
         refuse_if(
             wanted > now && !new.allow_downtime,
@@ -91,7 +93,7 @@ pub fn check_change(record: &ClusterRecord, new: &ClusterSpec) -> Result {
 
 /// Checks `copies` against the number of the storage nodes' existing PersistentVolumeClaims. If the operator's record
 /// was lost, only these claims show how many copies there are.
-pub fn check_found_claims(count: usize, spec: &ClusterSpec) -> Result {
+pub fn check_existing_claims(count: usize, spec: &ClusterSpec) -> Result {
     refuse_if(
         count > spec.copies as usize,
         format!("copies is {}, but {count} storage nodes of this name have claims", spec.copies),
@@ -117,7 +119,7 @@ pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Re
 }
 
 /// Splits a `pg_hba.conf` rule into its words, with quotes removed.
-fn words_of(rule: &str) -> Vec<String> {
+fn split_hba_rule(rule: &str) -> Vec<String> {
     let mut is_quoted = false;
     let ends_word = |letter: char| {
         is_quoted ^= letter == '"';
@@ -145,7 +147,7 @@ fn may_change_source(record: &ClusterRecord, new: &ClusterSpec) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::spec_with;
+    use crate::api::spec_with_fields;
 
     /// Asserts that `outcome` is an error that contains `reason`, or is `Ok` if `reason` is empty.
     #[track_caller]
@@ -178,7 +180,7 @@ mod tests {
             ("source: {restore: {cluster: c, detach: true}}", "only a clone"),
             ("source: {restore: {cluster: c, onDemand: true}}", "only a clone"),
         ] {
-            expect(check_spec(&spec_with(fields)), reason);
+            expect(check_spec(&spec_with_fields(fields)), reason);
         }
     }
 
@@ -199,9 +201,9 @@ mod tests {
             (clone, Some(15), other, "source cannot change"),
             (clone, Some(15), "source: {clone: {cluster: a, detach: true}}", ""),
         ] {
-            let mut record = ClusterRecord::new(spec_with(old), String::new());
+            let mut record = ClusterRecord::new(spec_with_fields(old), String::new());
             record.progress.postgres_version = running;
-            expect(check_change(&record, &spec_with(new)), reason);
+            expect(check_change(&record, &spec_with_fields(new)), reason);
         }
     }
 
@@ -219,8 +221,8 @@ mod tests {
 
     #[test]
     fn a_lost_record_does_not_let_nodes_be_scaled_away() {
-        expect(check_found_claims(6, &spec_with("copies: 3")), "6 storage nodes");
-        expect(check_found_claims(6, &spec_with("")), "");
-        expect(check_found_claims(0, &spec_with("copies: 1")), "");
+        expect(check_existing_claims(6, &spec_with_fields("copies: 3")), "6 storage nodes");
+        expect(check_existing_claims(6, &spec_with_fields("")), "");
+        expect(check_existing_claims(0, &spec_with_fields("copies: 1")), "");
     }
 }

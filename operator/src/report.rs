@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// How old a sample of the cluster's status must be before it is used. The writer considers an unresponsive node
 /// connected for four seconds, so a younger report may describe the node's previous process.
-const SAMPLE_AGE: Duration = Duration::from_secs(5);
+const MIN_SAMPLE_AGE: Duration = Duration::from_secs(5);
 
 /// The parts of `redoubt ctl status --json` that the operator reads.
 #[derive(Debug, Deserialize)]
@@ -72,15 +72,15 @@ pub struct Segment {
 /// Samples of earlier status reports. Under load no node is ever at the very end of the log, so a node is compared with
 /// a recent end instead.
 #[derive(Default)]
-pub struct History {
-    aged: Option<Sample>,
-    aging: Option<Sample>,
+pub struct ReportHistory {
+    usable_sample: Option<Sample>,
+    newest_sample: Option<Sample>,
 }
 
 struct Sample {
-    at: Duration,
+    taken_at: Duration,
     containers: BTreeSet<String>,
-    tails: BTreeMap<u32, u64>,
+    tail_lsn_by_group: BTreeMap<u32, u64>,
 }
 
 impl Report {
@@ -89,25 +89,26 @@ impl Report {
     }
 }
 
-impl History {
+impl ReportHistory {
     /// Records a sample if one is due. `containers` must have been seen running before `at`, and the writer's report
     /// fetched after it.
-    pub fn record_sample(&mut self, at: Duration, containers: BTreeSet<String>, writer: &Writer) {
-        if self.aging.as_ref().is_none_or(|sample| at >= sample.at + SAMPLE_AGE) {
-            let tails = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
-            self.aged = self.aging.replace(Sample { at, containers, tails });
+    pub fn record_sample(&mut self, taken_at: Duration, containers: BTreeSet<String>, writer: &Writer) {
+        if self.newest_sample.as_ref().is_none_or(|sample| taken_at >= sample.taken_at + MIN_SAMPLE_AGE) {
+            let tail_lsn_by_group = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
+            self.usable_sample =
+                self.newest_sample.replace(Sample { taken_at, containers, tail_lsn_by_group });
         }
     }
 
     /// Returns the health of the storage node that runs in `container`. There are as many nodes as copies, so each node
     /// must have a segment of every protection group.
     pub fn health(&self, container: &str, node: Option<u16>, writer: &Writer) -> Health {
-        let Some(sample) = &self.aged else { return Health::Unknown };
+        let Some(sample) = &self.usable_sample else { return Health::Unknown };
         let has_caught_up = |group: &Group| {
             let is_moving = |id| {
                 group.change.as_ref().is_some_and(|change| [change.leaving, change.joining].contains(&id))
             };
-            let tail = sample.tails.get(&group.pg).copied().unwrap_or(0);
+            let tail = sample.tail_lsn_by_group.get(&group.pg).copied().unwrap_or(0);
             group
                 .segments
                 .iter()
@@ -132,8 +133,8 @@ mod tests {
                 groups: vec![Group { pg: 0, tail, change, segments }],
             }
         };
-        let mut history = History::default();
-        for (at, tail) in [(Duration::ZERO, 100), (SAMPLE_AGE, 200)] {
+        let mut history = ReportHistory::default();
+        for (at, tail) in [(Duration::ZERO, 100), (MIN_SAMPLE_AGE, 200)] {
             assert_eq!(history.health("same", Some(1), &writer(tail, tail, None)), Health::Unknown);
             history.record_sample(at, ["same".into()].into(), &writer(tail, 0, None));
         }

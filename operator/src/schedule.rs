@@ -15,7 +15,7 @@ pub fn parse(schedule: &str) -> Result<Cron> {
 }
 
 /// Returns the latest scheduled time after `since_s` and up to `now_s`, if any. Earlier missed times are skipped.
-pub fn due(cron: &Cron, since_s: i64, now_s: i64) -> Option<DateTime<Utc>> {
+pub fn latest_due_time(cron: &Cron, since_s: i64, now_s: i64) -> Option<DateTime<Utc>> {
     let latest = cron.find_previous_occurrence(&DateTime::from_timestamp(now_s, 0)?, true).ok()?;
     (latest.timestamp() > since_s).then_some(latest)
 }
@@ -27,7 +27,7 @@ mod tests {
     #[test]
     fn each_time_is_due_once_and_missed_ones_make_one_snapshot() {
         let hourly = parse("0 * * * *").unwrap();
-        let due = |since_s, now_s| due(&hourly, since_s, now_s).map(|time| time.timestamp());
+        let due = |since_s, now_s| latest_due_time(&hourly, since_s, now_s).map(|time| time.timestamp());
         assert_eq!(
             [due(10, 3599), due(10, 3600), due(3600, 3700), due(10, 11_000)],
             [None, Some(3600), None, Some(10_800)]

@@ -2,7 +2,7 @@
 
 use crate::api::{Cluster, Snapshot, SnapshotStatus};
 use crate::error::{Error, Result, refuse_if};
-use crate::kubernetes::{LONG_COMMAND_TIMEOUT, Namespace, exclusive_command};
+use crate::kubernetes::{LONG_COMMAND_TIMEOUT, NamespaceClient, exclusive_command};
 use crate::{Operator, conditions};
 use k8s_openapi::api::core::v1 as core;
 use kube::runtime::controller::Action;
@@ -42,13 +42,13 @@ impl Snapshot {
 }
 
 pub async fn reconcile(cached: Arc<Snapshot>, operator: Arc<Operator>) -> Result<Action> {
-    let namespace = &operator.namespace_of(&*cached);
+    let namespace = &operator.namespace_client(&*cached);
     let Some(snapshot) = &namespace.get::<Snapshot>(&cached.name_any()).await? else {
         return Ok(Action::await_change());
     };
     let before = snapshot.status.clone().unwrap_or_default();
     let outcome = if snapshot.metadata.deletion_timestamp.is_some() {
-        match release(namespace, snapshot).await {
+        match drop_snapshot(namespace, snapshot).await {
             Ok(()) => return namespace.set_finalizer(snapshot, false).await.map(|()| Action::await_change()),
             Err(error) => Err(error),
         }
@@ -64,7 +64,7 @@ pub async fn reconcile(cached: Arc<Snapshot>, operator: Arc<Operator>) -> Result
     Ok(Action::requeue(RETRY_INTERVAL))
 }
 
-async fn create_snapshot(namespace: &Namespace, snapshot: &Snapshot) -> Result<SnapshotStatus> {
+async fn create_snapshot(namespace: &NamespaceClient, snapshot: &Snapshot) -> Result<SnapshotStatus> {
     let name = &snapshot.spec.cluster;
     let cluster = namespace
         .get::<Cluster>(name)
@@ -75,16 +75,16 @@ async fn create_snapshot(namespace: &Namespace, snapshot: &Snapshot) -> Result<S
     let archive = SnapshotAccess { namespace, cluster: &cluster, name: snapshot.name_any() };
     match archive.find().await? {
         Some(found) if found.lsn.is_some() => return Ok(found),
-        Some(_unfinished) => archive.change("drop").await?,
+        Some(_unfinished) => archive.run_snapshot_command("drop").await?,
         None => {}
     }
-    archive.change("create").await?;
+    archive.run_snapshot_command("create").await?;
     archive.find().await?.ok_or_else(|| Error::Waiting("the archive does not list it yet".into()))
 }
 
 /// Drops the snapshot from the archive. Does nothing if the Cluster or the namespace is being deleted, because the
 /// archive outlives both.
-async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
+async fn drop_snapshot(namespace: &NamespaceClient, snapshot: &Snapshot) -> Result {
     let home = Api::<core::Namespace>::all(namespace.client.clone()).get(&namespace.name).await?;
     let is_in_use = |cluster: &Cluster| {
         cluster.spec.archive.is_some()
@@ -94,14 +94,16 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
     let Some(cluster) = namespace.get(&snapshot.spec.cluster).await?.filter(is_in_use) else { return Ok(()) };
     let archive = SnapshotAccess { namespace, cluster: &cluster, name: snapshot.name_any() };
     let folder = cluster.status.as_ref().and_then(|status| status.archive_folder.as_deref());
-    for (clone, spec) in namespace.dependents(&snapshot.spec.cluster, folder.unwrap_or_default()).await? {
-        let is_needed = spec.origin().is_some_and(|origin| origin.snapshot == snapshot.metadata.name);
+    for (clone, spec) in
+        namespace.dependent_clusters(&snapshot.spec.cluster, folder.unwrap_or_default()).await?
+    {
+        let is_needed = spec.restore_source().is_some_and(|origin| origin.snapshot == snapshot.metadata.name);
         refuse_if(is_needed, format!("the Cluster {clone} still needs it"))?;
     }
     let taken_at = snapshot.status.as_ref().and_then(|status| status.time.clone());
     match archive.find().await? {
         Some(found) if taken_at.is_none() || found.time.is_none() || found.time == taken_at => {
-            archive.change("drop").await
+            archive.run_snapshot_command("drop").await
         }
         _ => Ok(()),
     }
@@ -109,7 +111,7 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
 
 /// Runs commands on one snapshot of an archive, through the writer's pod.
 struct SnapshotAccess<'a> {
-    namespace: &'a Namespace,
+    namespace: &'a NamespaceClient,
     cluster: &'a Cluster,
     name: String,
 }
@@ -130,7 +132,7 @@ impl SnapshotAccess<'_> {
         }))
     }
 
-    async fn change(&self, verb: &str) -> Result {
+    async fn run_snapshot_command(&self, verb: &str) -> Result {
         self.run(&format!("ctl snapshot {verb} {}", self.name)).await.map(drop)
     }
 

@@ -1,7 +1,7 @@
 //! Generates idempotent psql scripts that make the roles and databases match a spec.
 
 use crate::api::{ClusterSpec, Database, Role};
-use crate::record::{ImportStage, Progress};
+use crate::record::{ClusterProgress, ImportStage};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac, pbkdf2};
@@ -23,21 +23,30 @@ pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
 
 /// Returns the script that applies a spec. `verifiers` is keyed by role name, and `before` records what earlier scripts
 /// have done.
-pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: &Progress) -> String {
+pub fn apply_spec_script(
+    spec: &ClusterSpec,
+    verifiers: &BTreeMap<String, String>,
+    before: &ClusterProgress,
+) -> String {
     let mut script =
-        String::from_iter(spec.all_roles().iter().map(|one| role(one, verifiers.get(&one.name))));
+        String::from_iter(spec.all_roles().iter().map(|one| role_sql(one, verifiers.get(&one.name))));
     let wanted = grants(spec);
     // An import creates its database itself, with the source's locale.
     let imported =
         spec.import().filter(|_| before.import == ImportStage::Copying).map(|import| &import.database);
     let databases = spec.databases.iter().filter(|database| Some(&database.name) != imported);
     for (of, member) in before.grants.difference(&wanted) {
-        let revoke = format!("REVOKE {} FROM {}", identifier(of), identifier(member));
-        script += &only_if(&format!("{} AND {}", role_exists(of), role_exists(member)), &revoke);
+        let revoke = format!("REVOKE {} FROM {}", quote_identifier(of), quote_identifier(member));
+        script += &conditional_statement(
+            &format!("{} AND {}", role_exists_sql(of), role_exists_sql(member)),
+            &revoke,
+        );
     }
-    script.extend(databases.clone().map(|one| database(one, before.owners.get(&one.name))));
+    script.extend(databases.clone().map(|one| database_sql(one, before.owners.get(&one.name))));
     script.extend(
-        wanted.iter().map(|(of, member)| format!("GRANT {} TO {};\n", identifier(of), identifier(member))),
+        wanted
+            .iter()
+            .map(|(of, member)| format!("GRANT {} TO {};\n", quote_identifier(of), quote_identifier(member))),
     );
     for database in databases.filter(|database| !database.extensions.is_empty()) {
         script += &format!(
@@ -48,14 +57,14 @@ pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: 
             database
                 .extensions
                 .iter()
-                .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {} CASCADE;\n", identifier(name))),
+                .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {} CASCADE;\n", quote_identifier(name))),
         );
     }
     script
 }
 
 /// Returns the SCRAM verifier of a password, so that no statement contains the password itself.
-pub fn verifier(password: &str, salt: &[u8]) -> String {
+pub fn scram_verifier(password: &str, salt: &[u8]) -> String {
     const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
     let (prepared, mut salted) = (stringprep::saslprep(password).unwrap_or(password.into()), [0; 32]);
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, prepared.as_bytes(), &mut salted);
@@ -68,12 +77,12 @@ pub fn verifier(password: &str, salt: &[u8]) -> String {
 }
 
 pub fn percent_encode(text: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
-    utf8_percent_encode(text, ESCAPED).to_string()
+    const ESCAPED_CHARACTERS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
+    utf8_percent_encode(text, ESCAPED_CHARACTERS).to_string()
 }
 
-fn role(role: &Role, verifier: Option<&String>) -> String {
-    let name = identifier(&role.name);
+fn role_sql(role: &Role, verifier: Option<&String>) -> String {
+    let name = quote_identifier(&role.name);
     let flags = [
         ("LOGIN", Some(role.can_log_in())),
         ("CREATEDB", role.create_database),
@@ -84,47 +93,47 @@ fn role(role: &Role, verifier: Option<&String>) -> String {
         |(word, is_on): (&str, Option<bool>)| Some(format!(" {}{word}", if is_on? { "" } else { "NO" }));
     let mut options = String::from_iter(flags.into_iter().filter_map(flag));
     options.extend(role.connection_limit.map(|limit| format!(" CONNECTION LIMIT {limit}")));
-    options.extend(verifier.map(|verifier| format!(" PASSWORD {}", literal(verifier))));
-    only_if(&format!("NOT {}", role_exists(&role.name)), &format!("CREATE ROLE {name}"))
+    options.extend(verifier.map(|verifier| format!(" PASSWORD {}", quote_literal(verifier))));
+    conditional_statement(&format!("NOT {}", role_exists_sql(&role.name)), &format!("CREATE ROLE {name}"))
         + &format!("ALTER ROLE {name}{options};\n")
 }
 
-fn database(database: &Database, former_owner: Option<&String>) -> String {
-    let (name, owner) = (identifier(&database.name), identifier(&database.owner));
+fn database_sql(database: &Database, former_owner: Option<&String>) -> String {
+    let (name, owner) = (quote_identifier(&database.name), quote_identifier(&database.owner));
     let is_missing =
-        format!("NOT EXISTS (SELECT FROM pg_database WHERE datname = {})", literal(&database.name));
-    let mut script = only_if(&is_missing, &format!("CREATE DATABASE {name} OWNER {owner}"));
+        format!("NOT EXISTS (SELECT FROM pg_database WHERE datname = {})", quote_literal(&database.name));
+    let mut script = conditional_statement(&is_missing, &format!("CREATE DATABASE {name} OWNER {owner}"));
     if former_owner.is_some_and(|former| *former != database.owner) {
         script += &format!("ALTER DATABASE {name} OWNER TO {owner};\n");
     }
     script
 }
 
-fn role_exists(name: &str) -> String {
-    format!("EXISTS (SELECT FROM pg_roles WHERE rolname = {})", literal(name))
+fn role_exists_sql(name: &str) -> String {
+    format!("EXISTS (SELECT FROM pg_roles WHERE rolname = {})", quote_literal(name))
 }
 
-fn only_if(condition: &str, statement: &str) -> String {
-    format!("SELECT {} WHERE {condition} \\gexec\n", literal(statement))
+fn conditional_statement(condition: &str, statement: &str) -> String {
+    format!("SELECT {} WHERE {condition} \\gexec\n", quote_literal(statement))
 }
 
-fn identifier(name: &str) -> String {
+fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-fn literal(text: &str) -> String {
+fn quote_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::spec_with;
+    use crate::api::spec_with_fields;
 
     #[test]
     fn names_are_quoted() {
-        let spec = spec_with(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
-        let script = script(&spec, &BTreeMap::new(), &Progress::default());
+        let spec = spec_with_fields(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
+        let script = apply_spec_script(&spec, &BTreeMap::new(), &ClusterProgress::default());
         for part in [
             r#"E'CREATE DATABASE "a""b''\\" OWNER "app"'"#,
             "postgresql:///a%22b%27%5C\n",
@@ -138,17 +147,24 @@ mod tests {
     fn an_owner_is_set_only_when_the_spec_changes_it() {
         for (former, is_set) in [(None, false), (Some("app"), false), (Some("other"), true)] {
             let owners = BTreeMap::from_iter(former.map(|owner| ("app".into(), owner.into())));
-            let script =
-                script(&spec_with(""), &BTreeMap::new(), &Progress { owners, ..Progress::default() });
+            let script = apply_spec_script(
+                &spec_with_fields(""),
+                &BTreeMap::new(),
+                &ClusterProgress { owners, ..ClusterProgress::default() },
+            );
             assert_eq!(script.contains("OWNER TO"), is_set, "{former:?}");
         }
     }
 
     #[test]
     fn only_memberships_that_left_the_spec_are_revoked() {
-        let grants = grants(&spec_with("roles: [{name: app, memberOf: [kept, left]}]"));
-        let before = Progress { grants, ..Progress::default() };
-        let script = script(&spec_with("roles: [{name: app, memberOf: [kept]}]"), &BTreeMap::new(), &before);
+        let grants = grants(&spec_with_fields("roles: [{name: app, memberOf: [kept, left]}]"));
+        let before = ClusterProgress { grants, ..ClusterProgress::default() };
+        let script = apply_spec_script(
+            &spec_with_fields("roles: [{name: app, memberOf: [kept]}]"),
+            &BTreeMap::new(),
+            &before,
+        );
         assert!(script.contains(r#"REVOKE "left" FROM "app""#) && !script.contains(r#"REVOKE "kept""#));
     }
 }

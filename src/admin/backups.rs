@@ -95,19 +95,19 @@ pub(crate) struct VerificationReport {
 /// Makes the running cluster take a base backup. Returns the LSN up to which the log is archived when the backup is
 /// complete.
 pub(crate) fn create(place: &str, is_full: bool) -> Result<PgLsn> {
-    request_archiver(place, if is_full { &ArchiveRequest::FullBase } else { &ArchiveRequest::Base })
+    send_archiver_request(place, if is_full { &ArchiveRequest::FullBase } else { &ArchiveRequest::Base })
         .map(PgLsn)
 }
 
 /// Makes the running cluster the owner of its archive folder again. This is needed when a copy of the cluster has also
 /// started to archive to that folder.
 pub(crate) fn claim_archive(place: &str) -> Result<PgLsn> {
-    request_archiver(place, &ArchiveRequest::Claim).map(PgLsn)
+    send_archiver_request(place, &ArchiveRequest::Claim).map(PgLsn)
 }
 
 /// Makes a running writer archive its latest commits (up to a second's worth) before the archive is read. Returns
 /// whether it did. A failure is only logged, because a broken writer is often the reason for a restore.
-pub(crate) fn flush(place: &str) -> bool {
+pub(crate) fn flush_archiver(place: &str) -> bool {
     let flushed =
         Recipient::Archiver.request::<u64>(Path::new(place), &ArchiveRequest::Flush, Some(FLUSH_TIMEOUT));
     match &flushed {
@@ -118,7 +118,7 @@ pub(crate) fn flush(place: &str) -> bool {
 }
 
 /// Sends a request to the writer's archiver. Returns an LSN that is restorable once the request is done.
-fn request_archiver(place: &str, request: &ArchiveRequest) -> Result<Lsn> {
+fn send_archiver_request(place: &str, request: &ArchiveRequest) -> Result<Lsn> {
     Recipient::Archiver.request(Path::new(place), request, None).map(Lsn::new)
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn check_archive_is_current(place: &str) -> Result<()> {
 }
 
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
-    let lsn = request_archiver(place, &ArchiveRequest::Flush)?;
+    let lsn = send_archiver_request(place, &ArchiveRequest::Flush)?;
     check_archive_is_current(place)?;
     archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
     let taken = ArchiverSocketRequest::SnapshotTaken { name: name.into(), lsn: lsn.get() };
@@ -170,7 +170,7 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let mut is_released = archive.release_hold(Time(id))?;
-    for snapshot in archive.snapshots()?.iter().flat_map(|name| archive.snapshot(name)) {
+    for snapshot in archive.snapshot_names()?.iter().flat_map(|name| archive.open_snapshot(name)) {
         is_released |= snapshot.release_hold(Time(id))?;
     }
     if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
@@ -182,13 +182,15 @@ pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let release = |archive: &Archive| -> Result<bool> {
         let mut is_released = false;
-        for hold in archive.holds()?.iter().filter(|hold| hold.clone.as_deref() == Some(name)) {
-            is_released |= archive.release_hold(hold.time)?;
+        for hold in
+            archive.retention_holds()?.iter().filter(|hold| hold.clone_location.as_deref() == Some(name))
+        {
+            is_released |= archive.release_hold(hold.created_at)?;
         }
         Ok(is_released)
     };
-    let (mut is_released, snapshots) = (release(&archive)?, archive.snapshots()?);
-    for snapshot in snapshots.iter().flat_map(|name| archive.snapshot(name)) {
+    let (mut is_released, snapshots) = (release(&archive)?, archive.snapshot_names()?);
+    for snapshot in snapshots.iter().flat_map(|name| archive.open_snapshot(name)) {
         is_released |= release(&snapshot)?;
     }
     if snapshots.iter().any(|snapshot| snapshot == name) {
@@ -200,19 +202,19 @@ pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
 
 pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
     let check = |archive: &Archive| {
-        progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
+        progress::with_progress("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
     let archive = archiving::open(place, CatalogSource::Store)?;
-    let (mut found, snapshots) = (check(&archive)?, archive.snapshots()?);
+    let (mut found, snapshots) = (check(&archive)?, archive.snapshot_names()?);
     found.damaged.extend(archive_visibility::stale_archive_problem(Path::new(place)));
     for name in &snapshots {
         let within = |finding| format!("snapshot \"{name}\": {finding}");
-        match archive.snapshot(name).and_then(|snapshot| check(&snapshot)) {
+        match archive.open_snapshot(name).and_then(|snapshot| check(&snapshot)) {
             Ok(own) => {
                 found.damaged.extend(own.damaged.into_iter().map(within));
                 found.unverified.extend(own.unverified.into_iter().map(within));
             }
-            Err(redoubt_archive::ArchiveError::Refused(problem)) => found.damaged.extend([problem]),
+            Err(redoubt_archive::ArchiveError::Unsatisfiable(problem)) => found.damaged.extend([problem]),
             Err(error) => found.unverified.extend([within(error.to_string())]),
         }
     }
@@ -234,32 +236,34 @@ pub(crate) fn list(place: &str) -> Result<BackupListing> {
     let moment = ArchivePoint::from;
     let window = |window: RestoreWindow| RecoveryWindow { from: moment(window.from), to: moment(window.to) };
     let base = |base: &ObjectName| BaseBackup {
-        at: moment(base.end()),
-        bytes: catalog.base_bytes(base),
+        at: moment(base.end_point()),
+        bytes: catalog.base_backup_bytes(base),
         incremental: base.parent.is_some(),
     };
-    let point =
-        |point: &ObjectName| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
-    let hold = |hold: redoubt_archive::RetentionHold| RetentionHold {
-        id: hold.time.0,
-        since: hold.time.to_string(),
-        clone: hold.clone,
+    let point = |point: &ObjectName| RestorePoint {
+        at: moment(point.end_point()),
+        name: archive.restore_point_name(point).ok(),
     };
-    let (mut snapshots, mut holds) = (Vec::new(), archive.holds()?);
-    for name in archive.snapshots()? {
-        let snapshot = archive.snapshot(&name);
-        holds.extend(snapshot.as_ref().map_or(Ok(Vec::new()), Archive::holds)?);
+    let hold = |hold: redoubt_archive::RetentionHold| RetentionHold {
+        id: hold.created_at.0,
+        since: hold.created_at.to_string(),
+        clone: hold.clone_location,
+    };
+    let (mut snapshots, mut holds) = (Vec::new(), archive.retention_holds()?);
+    for name in archive.snapshot_names()? {
+        let snapshot = archive.open_snapshot(&name);
+        holds.extend(snapshot.as_ref().map_or(Ok(Vec::new()), Archive::retention_holds)?);
         let kept = snapshot.map(|snapshot| snapshot.catalog).unwrap_or_default();
-        let at = kept.of_kind(ObjectKind::Point).next().map(|end| moment(end.end()));
-        snapshots.push(Snapshot { at, name, bytes: kept.bytes() });
+        let at = kept.names_of_kind(ObjectKind::RestorePoint).next().map(|end| moment(end.end_point()));
+        snapshots.push(Snapshot { at, name, bytes: kept.total_bytes() });
     }
     Ok(BackupListing {
         location: archive.location().to_string(),
         objects: catalog.names().len(),
-        bytes: catalog.bytes(),
-        windows: catalog.windows().into_iter().map(window).collect(),
-        base_backups: catalog.of_kind(ObjectKind::Base).map(base).collect(),
-        restore_points: catalog.of_kind(ObjectKind::Point).map(point).collect(),
+        bytes: catalog.total_bytes(),
+        windows: catalog.restore_windows().into_iter().map(window).collect(),
+        base_backups: catalog.names_of_kind(ObjectKind::BaseBackup).map(base).collect(),
+        restore_points: catalog.names_of_kind(ObjectKind::RestorePoint).map(point).collect(),
         snapshots,
         holds: holds.into_iter().map(hold).collect(),
         archiver,

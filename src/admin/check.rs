@@ -16,7 +16,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) fn run(dir: &Path, request: check::Request) -> Result<Report> {
     Topology::detect(dir)?;
     let mut request = Request::Start(request);
-    progress::show("checking", |show| {
+    progress::with_progress("checking", |show| {
         loop {
             match Recipient::Checker.request(dir, &request, Some(PROGRESS_TIMEOUT))? {
                 CheckResponse::Running { id, done, total } => {

@@ -1,7 +1,7 @@
 //! Detaches a running clone from its origin, the base data that it shares with its parent.
 
 use crate::admin::status::Status;
-use crate::backup::cloning::{POLL_INTERVAL, State, StateStore};
+use crate::backup::cloning::{CloneState, CloneStateStore, POLL_INTERVAL};
 use crate::cluster::AwakeGuard;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
@@ -16,14 +16,14 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
         return Err("a standby is detached by redoubt ctl promote".into());
     }
     let _awake = AwakeGuard::acquire(dir, None)?;
-    let store = StateStore::open(dir, directory.machine())?;
-    if store.get()? != State::Detached {
+    let store = CloneStateStore::open(dir, directory.machine())?;
+    if store.get()? != CloneState::Detached {
         store.request_detach()?;
     }
     loop {
         match store.get()? {
-            State::Detached => return Ok(()),
-            State::Detaching { error: Some(error) } => return Err(Error::Rejected(error)),
+            CloneState::Detached => return Ok(()),
+            CloneState::Detaching { error: Some(error) } => return Err(Error::Rejected(error)),
             _ if Status::query(&directory)?.writer.is_none() => {
                 return Err(Error::Unavailable(
                     "the writer is not running; detaching continues when the next writer starts".into(),

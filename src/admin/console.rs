@@ -30,7 +30,7 @@ type Response = Result<Value, RemoteError>;
 pub(super) fn handle_operation(dir: &Path, operation: &Operation) -> Result<Value> {
     let request = match operation {
         Operation::Status => {
-            return Ok(to_value(Status { damage: damage::unresolved(), ..Status::query_dir(dir)? })?);
+            return Ok(to_value(Status { damage: damage::unresolved_damage(), ..Status::query_dir(dir)? })?);
         }
         Operation::Backups => Request::Backups,
         Operation::Failover { to } => Request::Failover { to: *to },
@@ -71,7 +71,7 @@ fn execute(place: &str, request: Request) -> Result<Value> {
                 Mode::Embedded,
                 None,
                 None,
-                cloning::FetchMode::Verified,
+                cloning::FetchMode::LinkOrCopyAndVerify,
             )?;
             json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }

@@ -4,7 +4,9 @@ use crate::cluster::Recipient;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use crate::instance::checks;
-use crate::instance::copies::{CompareProgress, Findings, PageReport, RepairOutcome, RepairSource, Request};
+use crate::instance::copies::{
+    CompareProgress, ComparisonFindings, PageReport, RepairOutcome, RepairSource, Request,
+};
 use crate::progress;
 use serde::de::DeserializeOwned;
 use std::path::Path;
@@ -13,20 +15,20 @@ use std::path::Path;
 const IMAGE_BATCH_SIZE: usize = 64;
 /// The number of pages in one request that looks up which relation each page belongs to. Each such request reads the
 /// catalogs of all databases.
-const OWNER_BATCH_SIZE: usize = 16_384;
+const RELATION_LOOKUP_BATCH_SIZE: usize = 16_384;
 
 /// Compares the copies of every page of the volume. `dir` may be any member's data directory. Returns `None` for a
 /// standby, which has no storage nodes.
-pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
+pub(crate) fn compare_page_copies(dir: &Path) -> Result<Option<ComparisonFindings>> {
     Topology::detect(dir)?;
-    progress::show("comparing copies", |show| {
-        let (mut all, mut from) = (Findings::default(), 0);
+    progress::with_progress("comparing copies", |show| {
+        let (mut all, mut from) = (ComparisonFindings::default(), 0);
         loop {
             let request = Request::Compare { from, slow: all.slow_nodes().collect() };
             let Some(progress) = send_request::<Option<CompareProgress>>(dir, request)? else {
                 return Ok(None);
             };
-            all.add(progress.findings);
+            all.merge(progress.findings);
             from = progress.next_page;
             if from >= progress.volume_pages {
                 return Ok(Some(all));
@@ -40,7 +42,7 @@ pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
 pub(crate) fn inspect_pages(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<PageReport>> {
     let mut all: Vec<PageReport> =
         request_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
-    for batch in all.chunks_mut(OWNER_BATCH_SIZE) {
+    for batch in all.chunks_mut(RELATION_LOOKUP_BATCH_SIZE) {
         let request = Request::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
         // The catalogs may be among the damaged pages. The details of the copies are still useful in that case.
         let owners = send_request::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
@@ -64,7 +66,7 @@ fn request_in_batches<A: DeserializeOwned>(
     request: impl Fn(Vec<u64>) -> Request,
 ) -> Result<Vec<A>> {
     Topology::detect(dir)?;
-    progress::show(label, |show| {
+    progress::with_progress(label, |show| {
         let mut answers = Vec::new();
         for batch in pages.chunks(IMAGE_BATCH_SIZE) {
             answers.extend(send_request::<Vec<A>>(dir, request(batch.to_vec()))?);

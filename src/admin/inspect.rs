@@ -46,7 +46,7 @@ pub(crate) fn run(directory: &Path, id: u16, subject: InspectTarget) -> Result<S
             match subject {
                 // If no shard has the page, the last one is queried anyway, so that it reports why.
                 InspectTarget::Page { page, .. }
-                    if number + 1 < count && !shard.has_segment_for(node, page).await? => {}
+                    if number + 1 < count && !shard.has_segment_for_page(node, page).await? => {}
                 InspectTarget::Page { page, at } => return shard.describe_stored_page(node, page, at).await,
                 InspectTarget::Log { from, to } => {
                     text.extend((count > 1).then(|| format!("shard {number}\n")));
@@ -74,10 +74,10 @@ fn lock_node_files(directory: &DataDirectory, node: u16) -> Result<(NodeFilesLoc
             Ok((NodeFilesLock::Directory { _lock: lock }, files))
         }
         Mode::Processes => {
-            let member = MemberName::Node(directory.cluster()?.node(node)?.node());
+            let member = MemberName::Node(directory.cluster()?.node(node)?.node_id());
             let home = directory.member_dir(member);
-            let lock =
-                MemberLock::exclusive(&home, member).map_err(|error| format!("{error}; stop it first"))?;
+            let lock = MemberLock::acquire_exclusive(&home, member)
+                .map_err(|error| format!("{error}; stop it first"))?;
             Ok((NodeFilesLock::Member { _lock: lock }, home.join("data")))
         }
     }

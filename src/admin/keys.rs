@@ -5,38 +5,38 @@ use crate::datadir::encryption;
 use crate::datadir::shared_config::{SharedConfig, SyncScope};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
-use redoubt_archive::master_keys_in;
+use redoubt_archive::master_key_ids_in_folder;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The IDs of the master keys that a data directory needs.
 pub(crate) struct KeyStatus {
     /// The ID of the master key that encrypts the directory's data key.
-    pub(crate) data_key_master: String,
+    pub(crate) master_key_id: String,
     /// The IDs of the master keys that encrypt the objects which a clone or a standby has taken from an archive. Key
     /// rotation does not re-encrypt those objects.
-    pub(crate) origin: BTreeSet<String>,
+    pub(crate) origin_key_ids: BTreeSet<String>,
     /// The IDs of the master keys that encrypt the directory's archive. `None` if the archive is not on this machine
     /// and so was not read.
-    pub(crate) archive: Option<BTreeSet<String>>,
+    pub(crate) archive_key_ids: Option<BTreeSet<String>>,
     pub(crate) is_standby: bool,
 }
 
 impl KeyStatus {
     pub(crate) fn read(dir: &Path) -> Result<Self> {
-        let data_key_master = encryption::master_key_of(dir)?.to_string();
+        let master_key_id = encryption::master_key_of(dir)?.to_string();
         let is_standby = DataDirectory::read(dir)?.is_standby();
         let read = |folder: &Path| {
-            folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
+            folder.is_dir().then(|| master_key_ids_in_folder(folder)).transpose().context(folder.display())
         };
-        let archive = match location::last_folder(dir) {
+        let archive_key_ids = match location::last_archive_folder(dir) {
             Some(folder) => read(&dir.join(folder))?,
             None => Some(BTreeSet::new()),
         };
         Ok(Self {
-            data_key_master,
-            origin: read(&dir.join(cloning::ORIGIN_DIR))?.unwrap_or_default(),
-            archive,
+            master_key_id,
+            origin_key_ids: read(&dir.join(cloning::ORIGIN_DIR))?.unwrap_or_default(),
+            archive_key_ids,
             is_standby,
         })
     }

@@ -3,11 +3,11 @@
 use crate::admin::backups;
 use crate::admin::status::Status;
 use crate::backup::backtrack::{self, BacktrackReport};
-use crate::backup::reservation::{self, Purpose, Reservation};
+use crate::backup::reservation::{self, ReservationPurpose, VolumeReservation};
 use crate::backup::restore::RecoveryTarget;
 use crate::backup::{archiving, branch};
 use crate::cluster::progress_wait::{self, POLL_INTERVAL};
-use crate::cluster::{AwakeGuard, Overview, Recipient, standby};
+use crate::cluster::{AwakeGuard, ClusterOverview, Recipient, standby};
 use crate::datadir::process_discovery::{self, ProcessKind};
 use crate::datadir::settings;
 use crate::datadir::supervisor_socket::{self, MAINTENANCE_FILE, Request, SupervisorInfo};
@@ -31,26 +31,26 @@ pub(crate) fn backtrack(
     overrides: &[String],
 ) -> Result<BacktrackReport> {
     let dir = Path::new(place);
-    let cluster = Maintenance::open(dir, overrides)?;
+    let cluster = MaintenanceTarget::open(dir, overrides)?;
     archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
-        backups::flush(place);
+        backups::flush_archiver(place);
         backtrack::dry_run(place, target, &cluster.directory)
     };
     let run = |stop| backtrack::run(place, target, &cluster.directory, &cluster.settings, stop);
-    let done = cluster.while_stopped(Purpose::Backtrack, check, run)?;
-    branch::check_files(dir).map(|()| done)
+    let done = cluster.run_while_stopped(ReservationPurpose::Backtrack, check, run)?;
+    branch::check_config_files(dir).map(|()| done)
 }
 
 /// A cluster whose volume a maintenance command is about to modify.
-pub(super) struct Maintenance {
+pub(super) struct MaintenanceTarget {
     pub(super) directory: DataDirectory,
-    pub(super) running: Option<SupervisorInfo>,
+    pub(super) running_supervisor: Option<SupervisorInfo>,
     /// The settings for the storage nodes.
     pub(super) settings: Settings,
 }
 
-impl Maintenance {
+impl MaintenanceTarget {
     pub(super) fn open(dir: &Path, overrides: &[String]) -> Result<Self> {
         let directory = DataDirectory::read(dir)?;
         if directory.member().is_some_and(|machine| machine.is_node) {
@@ -58,33 +58,35 @@ impl Maintenance {
                 "a storage node cannot write to the volume; specify the directory of an instance".into()
             );
         }
-        let running = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
+        let running_supervisor = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
             Err(error @ Error::NoResponse(_)) => return Err(error),
             answer => answer.ok(),
         };
-        let given = running.as_ref().map_or(&[][..], |running| &running.settings);
+        let given = running_supervisor.as_ref().map_or(&[][..], |running| &running.settings);
         let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
-        Ok(Self { directory, running, settings })
+        Ok(Self { directory, running_supervisor, settings })
     }
 
     /// Runs `work` while all instances are stopped. `check` runs before any is stopped, so that a mistake in the
     /// command ends no sessions.
-    pub(super) fn while_stopped<T>(
+    pub(super) fn run_while_stopped<T>(
         &self,
-        purpose: Purpose,
+        purpose: ReservationPurpose,
         check: impl FnOnce() -> Result<()>,
         work: impl FnOnce(StopReason) -> Result<T>,
     ) -> Result<T> {
-        let (dir, pid) = (self.directory.path(), self.running.as_ref().map(|running| running.pid));
+        let (dir, pid) = (self.directory.path(), self.running_supervisor.as_ref().map(|running| running.pid));
         match (self.directory.topology(), pid) {
-            (Topology::Machine(_), _) => {
-                let instances =
-                    Overview::fetch(dir).ok().and_then(|overview| overview.instances).unwrap_or_default();
+            (Topology::MultiMachine(_), _) => {
+                let instances = ClusterOverview::fetch(dir)
+                    .ok()
+                    .and_then(|overview| overview.instances)
+                    .unwrap_or_default();
                 for member in &instances {
                     check_can_restart(dir, Some(member.id)).context(member.name())?;
                 }
                 check()?;
-                let done = while_reserved(&self.directory, purpose, || work(StopReason::Resign))?;
+                let done = run_with_volume_reserved(&self.directory, purpose, || work(StopReason::Resign))?;
                 let pid = pid.or_else(|| waiting_server_pid(dir));
                 if pid.is_none() && instances.is_empty() {
                     done
@@ -94,23 +96,24 @@ impl Maintenance {
             }
             (_, Some(_)) => {
                 check_can_restart(dir, None).and_then(|()| check())?;
-                finish_after_restart(dir, pid, while_suspended(dir, || work(StopReason::Resign))?)
+                finish_after_restart(dir, pid, run_while_suspended(dir, || work(StopReason::Resign))?)
             }
             (_, None) => work(StopReason::ClusterShutdown),
         }
     }
 
     /// Returns the settings given on the running server's command line.
-    pub(super) fn arguments(&self) -> &[String] {
-        self.running.as_ref().map_or(&[], |running| &running.settings)
+    pub(super) fn command_line_settings(&self) -> &[String] {
+        self.running_supervisor.as_ref().map_or(&[], |running| &running.settings)
     }
 }
 
 /// Returns the PID of a server that is still waiting to start because an earlier maintenance command did not finish.
 /// Such a server has no socket, and no instance in the metadata store.
 fn waiting_server_pid(dir: &Path) -> Option<u32> {
-    let server =
-        process_discovery::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
+    let server = process_discovery::list_processes(dir)
+        .into_iter()
+        .find(|process| process.kind == ProcessKind::Server)?;
     Some(server.pid.as_raw_nonzero().get().cast_unsigned())
 }
 
@@ -140,24 +143,24 @@ fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Res
 /// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. If the outer
 /// result is an error, the instances stay stopped, because they could not open a half-backtracked volume and would
 /// retry forever.
-fn while_reserved<T>(
+fn run_with_volume_reserved<T>(
     directory: &DataDirectory,
-    purpose: Purpose,
+    purpose: ReservationPurpose,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<Result<T>> {
     let metadata = directory.cluster()?.metadata()?;
-    let was_unfinished = Reservation::read(&*metadata)?.purpose == Some(Purpose::Backtrack);
-    if was_unfinished && purpose != Purpose::Backtrack {
+    let was_unfinished = VolumeReservation::read(&*metadata)?.purpose == Some(ReservationPurpose::Backtrack);
+    if was_unfinished && purpose != ReservationPurpose::Backtrack {
         return Err("a backtrack is under way or was interrupted; finish or undo it first".into());
     }
-    let (reservation, begun) = (Reservation::acquire(&*metadata, purpose)?, std::time::Instant::now());
+    let (reservation, begun) = (VolumeReservation::acquire(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice the reservation is fenced, and no other writer can open the volume.
     while begun.elapsed() < 3 * reservation::POLL_INTERVAL
         || supervisor_socket::is_listening(directory.path())
     {
         std::thread::park_timeout(POLL_INTERVAL);
     }
-    progress::step("cluster-stopped");
+    progress::mark_step("cluster-stopped");
     match work() {
         Err(error) if was_unfinished || matches!(error.cause(), Error::BacktrackUnfinished { .. }) => {
             Err(error).context("all instances stay stopped")
@@ -174,11 +177,11 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 }
 
 /// Stops a running cluster and runs `work`. The cluster restarts whatever the outcome.
-fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
+fn run_while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is in progress")?;
     supervisor_socket::request::<()>(directory, &Request::Suspend)?;
-    progress::step("cluster-stopped");
+    progress::mark_step("cluster-stopped");
     Ok(work())
 }
 
@@ -201,9 +204,9 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     };
     // A supervisor may stay alive while its instance keeps failing, so its CPU time counts as progress only until it
     // has a router.
-    let sign = || match Overview::fetch(directory).ok().and_then(|overview| overview.instances) {
+    let sign = || match ClusterOverview::fetch(directory).ok().and_then(|overview| overview.instances) {
         Some(members) => progress_wait::starting_instance_progress(&members),
         None => progress_wait::cpu_time_progress(pid?),
     };
-    progress_wait::wait("the server to start a writer", sign, outcome)?
+    progress_wait::wait_while_progressing("the server to start a writer", sign, outcome)?
 }

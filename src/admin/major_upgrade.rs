@@ -3,9 +3,9 @@
 //! The check runs the real upgrade on an in-memory copy of the catalogs. A running cluster is stopped only after that
 //! has succeeded.
 
-use super::maintenance::Maintenance;
-use crate::backup::branch::{self, SourceHistory};
-use crate::backup::reservation::Purpose;
+use super::maintenance::MaintenanceTarget;
+use crate::backup::branch::{self, SourceState};
+use crate::backup::reservation::ReservationPurpose;
 use crate::backup::{archiving, cloning, location, offline};
 use crate::cluster::AwakeGuard;
 use crate::datadir::directory;
@@ -27,8 +27,8 @@ use std::path::Path;
 const MIN_CATALOG_WRITE_BYTES: u64 = 4 << 20;
 
 /// The result of an upgrade or of its check.
-pub(crate) struct Outcome {
-    pub(crate) from: PostgresVersion,
+pub(crate) struct UpgradeOutcome {
+    pub(crate) old_version: PostgresVersion,
     /// The problems that prevent the upgrade. If there are any, nothing was changed.
     pub(crate) blockers: Vec<String>,
     /// The LSN before the upgrade. Backtracking to it undoes the upgrade.
@@ -41,16 +41,20 @@ pub(crate) fn run(
     to: PostgresVersion,
     only_checks: bool,
     overrides: &[String],
-) -> Result<Outcome> {
+) -> Result<UpgradeOutcome> {
     let dir = Path::new(place);
-    let cluster = Maintenance::open(dir, overrides)?;
+    let cluster = MaintenanceTarget::open(dir, overrides)?;
     if cluster.directory.is_standby() {
         return Err("a standby is upgraded by upgrading its primary".into());
     }
-    if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
+    if cluster
+        .running_supervisor
+        .as_ref()
+        .is_some_and(|running| running.formats != super::upgrade::current_formats())
+    {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
     }
-    dry_run::check_files(dir, cluster.arguments(), to)
+    dry_run::check_files(dir, cluster.command_line_settings(), to)
         .context(format!("the cluster could not start as PostgreSQL {to}"))?;
     let _awake = AwakeGuard::acquire(dir, None)?;
     let copy = match CatalogCopy::fetch(&cluster.directory.member_dir(MemberName::Writer))? {
@@ -60,7 +64,7 @@ pub(crate) fn run(
     if let Some(copy) = copy {
         let instance = Instance::offline(&copy.open()?);
         let outcome = try_upgrade(to, &copy.prepared_transactions, || Ok(instance.upgrade_catalogs(to)?))?;
-        if only_checks || outcome.from == to || !outcome.blockers.is_empty() {
+        if only_checks || outcome.old_version == to || !outcome.blockers.is_empty() {
             return Ok(outcome);
         }
     }
@@ -70,42 +74,43 @@ pub(crate) fn run(
     let check = || check_room(!is_archiving_off && has_archive(place, false)?);
     let work = |stop: StopReason| {
         offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
-            let is_archived = !location::is_abandoned(volume)? && has_archive(place, is_archiving_off)?;
+            let is_archived =
+                !location::is_archive_abandoned(volume)? && has_archive(place, is_archiving_off)?;
             check_room(is_archived)?;
-            directory::upgrade(dir)?;
+            directory::upgrade_version_file(dir)?;
             volume.attach_origin(&cloning::origin_opener(dir))?;
             if !is_archived {
                 return upgrade(volume, to);
             }
             let archiver = archiving::resume(volume, dir)?;
-            let before = archiver.wait_for(ArchiveRequest::Flush)?;
+            let before = archiver.submit_and_wait(ArchiveRequest::Flush)?;
             tracing::info!("upgrading from LSN {}", PgLsn(before));
             let outcome = upgrade(volume, to);
             archiver.stop_after_command(stop);
-            Ok(Outcome { undo_lsn: Some(before), ..outcome? })
+            Ok(UpgradeOutcome { undo_lsn: Some(before), ..outcome? })
         })
     };
-    cluster.while_stopped(Purpose::Upgrade, check, work)
+    cluster.run_while_stopped(ReservationPurpose::Upgrade, check, work)
 }
 
 /// Returns whether the cluster still has an archive in which the upgrade can be recorded. An unreachable archive is an
 /// error, because standbys may be following it.
 fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     let dir = Path::new(place);
-    let Some(folder) = location::last_folder(dir) else { return Ok(false) };
-    if is_archiving_off && location::is_deleted(dir, &Location::parse(&folder, dir)?) {
+    let Some(folder) = location::last_archive_folder(dir) else { return Ok(false) };
+    if is_archiving_off && location::is_archive_deleted(dir, &Location::parse(&folder, dir)?) {
         tracing::warn!("the cluster's archive is gone, so no backtrack can undo the upgrade");
         return Ok(false);
     }
     let archive = archiving::open(place, CatalogSource::Store);
     let archive =
         archive.context("the archive is needed until the cluster has run with archive_mode = off")?;
-    Ok(archive.departure_reason().is_none())
+    Ok(archive.abandonment_reason().is_none())
 }
 
-fn copy_catalogs_offline(cluster: &Maintenance) -> Result<CatalogCopy> {
+fn copy_catalogs_offline(cluster: &MaintenanceTarget) -> Result<CatalogCopy> {
     let dir = cluster.directory.path();
-    if cluster.running.is_some() || cluster.directory.member().is_some() {
+    if cluster.running_supervisor.is_some() || cluster.directory.member().is_some() {
         return Err(Error::Unavailable(
             "no writer is running in this directory; run the check in the writer's directory".into(),
         ));
@@ -124,13 +129,13 @@ fn copy_catalogs_offline(cluster: &Maintenance) -> Result<CatalogCopy> {
     })
 }
 
-fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
+fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutcome> {
     let outcome = upgrade_catalogs(volume, to)?;
-    progress::step("upgrade-committed");
-    branch::open(volume, SourceHistory::SameVolume).map(|()| outcome)
+    progress::mark_step("upgrade-committed");
+    branch::open_and_record_branch(volume, SourceState::SameVolume).map(|()| outcome)
 }
 
-fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
+fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutcome> {
     let engine = open_engine(volume, &Settings::default())?;
     redoubt_catalog::bootstrap(&engine)?;
     try_upgrade(to, &catalog_copy::prepared_transactions(&engine), || {
@@ -138,9 +143,9 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
         let instance = Instance::offline(&engine);
         for step in [Instance::drop_orphaned_temporary_objects, Instance::migrate] {
             step(&instance)?;
-            volume.wait_durable_blocking(engine.txns().last_commit())?;
+            volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
         }
-        progress::step("upgrade-prepared");
+        progress::mark_step("upgrade-prepared");
         Ok(instance.upgrade_catalogs(to)?)
     })
 }
@@ -151,14 +156,14 @@ fn try_upgrade(
     to: PostgresVersion,
     prepared: &[String],
     change: impl FnOnce() -> Result<Vec<String>> + Send,
-) -> Result<Outcome> {
-    let from = PostgresVersion::current();
-    let blockers = if from > to {
+) -> Result<UpgradeOutcome> {
+    let old_version = PostgresVersion::current();
+    let blockers = if old_version > to {
         return Err(format!(
-            "the cluster is at PostgreSQL {from}; only a backtrack or a restore can downgrade it"
+            "the cluster is at PostgreSQL {old_version}; only a backtrack or a restore can downgrade it"
         )
         .into());
-    } else if from == to {
+    } else if old_version == to {
         Vec::new()
     } else if prepared.is_empty() {
         std::thread::scope(|scope| {
@@ -172,5 +177,5 @@ fn try_upgrade(
             .map(|name| format!("prepared transaction \"{name}\": commit it or roll it back"))
             .collect()
     };
-    Ok(Outcome { from, blockers, undo_lsn: None })
+    Ok(UpgradeOutcome { old_version, blockers, undo_lsn: None })
 }

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
+pub(crate) enum NodeState {
     Active,
     Draining,
     Spare,
@@ -25,24 +25,24 @@ pub(crate) enum State {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub(crate) enum RegisteredMember {
-    Node { id: u16, name: Option<String>, zone: char, state: State },
+    Node { id: u16, name: Option<String>, zone: char, state: NodeState },
     Instance { id: u16, name: Option<String> },
 }
 
 impl RegisteredMember {
     /// Lists all registered members. Writes nothing to the member's directory, so any user with read access can call
     /// this.
-    pub(crate) fn all(machine: &Machine) -> Result<Vec<Self>> {
+    pub(crate) fn list_all(machine: &Machine) -> Result<Vec<Self>> {
         let store = machine.connect()?;
         let (registry, placement) = (Registry::read(&store)?, Placement::read(&store)?);
         let nodes = registry.nodes.iter().map(|&NodeEntry { id, zone }| Self::Node {
             id,
             name: registry.name_of(true, id),
             zone,
-            state: state(id, &placement),
+            state: node_state(id, &placement),
         });
         let instances =
-            registry.instances().map(|id| Self::Instance { id, name: registry.name_of(false, id) });
+            registry.instance_ids().map(|id| Self::Instance { id, name: registry.name_of(false, id) });
         Ok(nodes.chain(instances).collect())
     }
 }
@@ -50,27 +50,27 @@ impl RegisteredMember {
 pub(crate) struct NodeRow {
     pub(crate) entry: NodeEntry,
     pub(crate) segments: usize,
-    pub(crate) state: State,
+    pub(crate) state: NodeState,
 }
 
 /// The storage nodes of a cluster, as recorded in its metadata store.
-pub(crate) struct Nodes {
+pub(crate) struct NodeManager {
     machine: Machine,
     store: MirroredMetadata,
 }
 
-impl Nodes {
+impl NodeManager {
     pub(crate) fn open(directory: &DataDirectory) -> Result<Self> {
         let machine =
             directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
-        Ok(Self { store: machine.store()?, machine: machine.clone() })
+        Ok(Self { store: machine.open_store()?, machine: machine.clone() })
     }
 
     pub(crate) fn list(&self) -> Result<Vec<NodeRow>> {
-        let (registry, placement) = (self.machine.registry(&self.store)?, Placement::read(&self.store)?);
+        let (registry, placement) = (self.machine.read_registry(&self.store)?, Placement::read(&self.store)?);
         let row = |entry: NodeEntry| NodeRow {
-            segments: placement.segments.get(&entry.node()).copied().unwrap_or(0),
-            state: state(entry.id, &placement),
+            segments: placement.segment_counts.get(&entry.node_id()).copied().unwrap_or(0),
+            state: node_state(entry.id, &placement),
             entry,
         };
         Ok(registry.nodes.into_iter().map(row).collect())
@@ -86,21 +86,21 @@ impl Nodes {
 
     pub(crate) fn add(&self, id: u16) -> Result<()> {
         let NodeRow { entry, state, .. } = self.find(id)?;
-        if state != State::Active {
+        if state != NodeState::Active {
             // Update the registry first, because members keep copies of it: volume recovery then queries this node even
             // if etcd loses the next write.
-            Registry::change(&self.store, |registry| {
+            Registry::update(&self.store, |registry| {
                 registry.never_added.remove(&id);
                 Ok(())
             })?;
-            Placement::add(&self.store, entry.node(), entry.protocol_zone())?;
+            Placement::add_node(&self.store, entry.node_id(), entry.protocol_zone())?;
         }
         Ok(())
     }
 
     pub(crate) fn begin_drain(&self, id: u16) -> Result<()> {
-        if self.find(id)?.state != State::Spare {
-            Placement::drain(&self.store, NodeId::new(id))?;
+        if self.find(id)?.state != NodeState::Spare {
+            Placement::drain_node(&self.store, NodeId::new(id))?;
         }
         Ok(())
     }
@@ -110,7 +110,7 @@ impl Nodes {
     pub(crate) fn drain(&self, id: u16, limit: Duration, report: impl Fn(usize)) -> Result<()> {
         let (node, mut said, mut changed) = (NodeId::new(id), None, Instant::now());
         self.begin_drain(id)?;
-        while let Some(left) = Placement::read(&self.store)?.segments.remove(&node) {
+        while let Some(left) = Placement::read(&self.store)?.segment_counts.remove(&node) {
             if said.replace(left) != Some(left) {
                 report(left);
                 changed = Instant::now();
@@ -127,10 +127,10 @@ impl Nodes {
     }
 
     pub(crate) fn remove(&self, id: u16) -> Result<()> {
-        if self.find(id)?.state != State::Spare {
+        if self.find(id)?.state != NodeState::Spare {
             return Err(format!("node {id} has to be drained first").into());
         }
-        Registry::change(&self.store, |registry| {
+        Registry::update(&self.store, |registry| {
             registry.nodes.retain(|entry| entry.id != id);
             Ok(())
         })
@@ -138,12 +138,14 @@ impl Nodes {
     }
 }
 
-fn state(id: u16, placement: &Placement) -> State {
+fn node_state(id: u16, placement: &Placement) -> NodeState {
     let node = NodeId::new(id);
-    match (placement.nodes.iter().any(|(active, _)| *active == node), placement.segments.contains_key(&node))
-    {
-        (true, _) => State::Active,
-        (false, true) => State::Draining,
-        (false, false) => State::Spare,
+    match (
+        placement.active_nodes.iter().any(|(active, _)| *active == node),
+        placement.segment_counts.contains_key(&node),
+    ) {
+        (true, _) => NodeState::Active,
+        (false, true) => NodeState::Draining,
+        (false, false) => NodeState::Spare,
     }
 }

@@ -4,14 +4,14 @@ use crate::instance::health::{InstanceStatus, Probe, ProbeFailure};
 use redoubt_session::cluster::Role;
 
 /// Checks that an instance can currently perform its role, and that this is the role that the probe asks for.
-pub(super) fn evaluate(status: &InstanceStatus, probe: Probe) -> Result<(), ProbeFailure> {
+pub(super) fn evaluate_probe(status: &InstanceStatus, probe: Probe) -> Result<(), ProbeFailure> {
     match (&status.writer, probe) {
-        _ if status.is_closed => Err(ProbeFailure::Closed),
+        _ if status.is_volume_closed => Err(ProbeFailure::VolumeClosed),
         (Some(writer), _) if writer.disk_full => Err(ProbeFailure::DiskFull),
         (Some(writer), _) if writer.tolerates.is_some_and(|left| left.writes < 0) => {
             Err(ProbeFailure::NoWriteQuorum)
         }
-        _ if !status.can_read => Err(ProbeFailure::Unreadable),
+        _ if !status.can_read => Err(ProbeFailure::NoReadableNode),
         _ if !status.has_lease => Err(ProbeFailure::NoLease),
         (_, Probe::Primary) if status.role != Role::Writer => Err(ProbeFailure::WrongRole),
         (_, Probe::Replica { .. }) if status.role != Role::Reader => Err(ProbeFailure::WrongRole),

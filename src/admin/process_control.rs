@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// if `waits` is false, this waits for every stage but the last, because earlier stages depend on later ones.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (mut processes, begun) = (find_processes(dir)?, Instant::now());
-    leave_writer_to_server(dir, &mut processes);
+    mark_writer_as_supervised(dir, &mut processes);
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
     }
@@ -49,10 +49,10 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
 
 /// If a manually added instance has become the writer, marks it as supervised, so that `redoubt start` stops it. If it
 /// were stopped earlier with the other added instances, it would step down and wait for a new writer to take over.
-fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
+fn mark_writer_as_supervised(dir: &Path, processes: &mut [Process]) {
     if processes.iter().any(|process| process.kind == ProcessKind::Server) {
-        let writers = process_discovery::processes(&dir.join(MemberName::Writer.to_string()));
-        for process in processes.iter_mut().filter(|process| process.is_added_instance()) {
+        let writers = process_discovery::list_processes(&dir.join(MemberName::Writer.to_string()));
+        for process in processes.iter_mut().filter(|process| process.is_manually_added_instance()) {
             if writers.iter().any(|writer| writer.pid == process.pid) {
                 process.kind = ProcessKind::Supervised;
             }
@@ -81,8 +81,11 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
     let status = Status::query_dir(dir).unwrap_or_default();
     let loaded = load_settings(dir, &status);
-    loaded.context("the server keeps its current settings")?.iter().for_each(settings::warn_of_unknown);
-    for name in status.pending_restart(dir) {
+    loaded
+        .context("the server keeps its current settings")?
+        .iter()
+        .for_each(settings::warn_about_unknown_settings);
+    for name in status.settings_pending_restart(dir) {
         tracing::warn!("parameter \"{name}\" cannot be changed without restarting the server");
     }
     Ok(())
@@ -91,16 +94,23 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
 /// Returns the settings that the directory's server would have after a reload, or `None` if no server is running. Only
 /// for command-line use, because it sets this process's PostgreSQL version.
 pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settings>> {
-    let server =
-        process_discovery::processes(dir).into_iter().rfind(|process| process.kind <= ProcessKind::Server);
+    let server = process_discovery::list_processes(dir)
+        .into_iter()
+        .rfind(|process| process.kind <= ProcessKind::Server);
     let Some(server) = server else { return Ok(None) };
-    let start =
-        ServerOptions { directory: dir.into(), settings: server.settings(), ..ServerOptions::default() };
+    let start = ServerOptions {
+        directory: dir.into(),
+        settings: server.command_line_settings(),
+        ..ServerOptions::default()
+    };
     let load = |version: PostgresVersion| {
         version.make_current();
         settings::reload(&start).map(|(settings, _)| Some(settings))
     };
-    match status.any_writer().and_then(|writer| PostgresVersion::from_major(writer.postgres_version?)) {
+    match status
+        .local_or_remote_writer()
+        .and_then(|writer| PostgresVersion::from_major(writer.postgres_version?))
+    {
         Some(version) => load(version),
         // Only a writer reports its version, so try them all.
         None => PostgresVersion::ALL.into_iter().map(load).reduce(Result::or).expect("there are versions"),
@@ -111,7 +121,7 @@ fn find_processes(dir: &Path) -> Result<Vec<Process>> {
     if directory::examine(dir, Mode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
         return Err(Error::NoCluster(dir.into()));
     }
-    let processes = process_discovery::processes(dir);
+    let processes = process_discovery::list_processes(dir);
     if !processes.is_empty() {
         return Ok(processes);
     }

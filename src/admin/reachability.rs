@@ -3,7 +3,7 @@
 use crate::datadir::endpoints::Endpoints;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
-use redoubt_client::Receiver;
+use redoubt_client::MessageReceiver;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -25,7 +25,7 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
         &identity,
         &silent,
         Arc::new(WildcardSourceAddresses(endpoints)),
-        &Receiver::new(),
+        &MessageReceiver::new(),
     )?;
     let begun = Instant::now();
     while !silent.is_empty() && begun.elapsed() < HANDSHAKE_TIMEOUT {
@@ -40,8 +40,12 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
 struct WildcardSourceAddresses(Arc<Endpoints>);
 
 impl AddressDirectory for WildcardSourceAddresses {
-    fn source(&self) -> IpAddr {
-        if self.0.source().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+    fn local_address(&self) -> IpAddr {
+        if self.0.local_address().is_ipv6() {
+            Ipv6Addr::UNSPECIFIED.into()
+        } else {
+            Ipv4Addr::UNSPECIFIED.into()
+        }
     }
 
     fn address(&self, node: NodeId) -> Option<NodeAddress> {

@@ -3,7 +3,7 @@
 pub(crate) mod diagnosis;
 
 use crate::admin::nodes::RegisteredMember;
-use crate::cluster::Overview;
+use crate::cluster::ClusterOverview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
 use crate::datadir::damage::Damage;
@@ -58,7 +58,7 @@ impl TopologyKind {
         match topology {
             Topology::Embedded => Self::Embedded,
             Topology::Processes => Self::Processes,
-            Topology::Machine(_) => Self::Machine,
+            Topology::MultiMachine(_) => Self::Machine,
             Topology::Standby(..) => Self::Standby,
         }
     }
@@ -66,15 +66,19 @@ impl TopologyKind {
 
 impl Status {
     /// Returns the writer's status, whether it runs in this directory or another.
-    pub(crate) fn any_writer(&self) -> Option<&WriterStatus> {
+    pub(crate) fn local_or_remote_writer(&self) -> Option<&WriterStatus> {
         self.writer.as_ref().or(self.remote_writer.as_ref())
     }
 
     /// Returns the changed settings that need a restart. It queries the writer or standby for them, and returns none if
     /// that server did not report its status.
-    pub(crate) fn pending_restart(&self, dir: &Path) -> Vec<String> {
-        let has_server = self.any_writer().is_some() || self.standby.is_some();
-        if has_server && !self.router_hangs { crate::cluster::pending_restart(dir) } else { Vec::new() }
+    pub(crate) fn settings_pending_restart(&self, dir: &Path) -> Vec<String> {
+        let has_server = self.local_or_remote_writer().is_some() || self.standby.is_some();
+        if has_server && !self.router_hangs {
+            crate::cluster::settings_pending_restart(dir)
+        } else {
+            Vec::new()
+        }
     }
 
     /// Like [`Status::query`], for a caller that has not read the data directory yet.
@@ -108,7 +112,7 @@ impl Status {
     /// For a multi-machine cluster, adds the members listed in the metadata store, if the store is reachable.
     pub(crate) fn with_members(self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
-            RegisteredMember::all(machine)
+            RegisteredMember::list_all(machine)
                 .inspect_err(|error| tracing::warn!(%error, "could not list the members"))
                 .ok()
         });
@@ -118,7 +122,7 @@ impl Status {
     fn collect_reports(directory: &DataDirectory) -> Result<Self> {
         let (dir, home) = (directory.path(), |member| directory.member_dir(member));
         let mut router_hangs = false;
-        let (mode, Overview { instances, writer }, nodes) = match directory.topology() {
+        let (mode, ClusterOverview { instances, writer }, nodes) = match directory.topology() {
             Topology::Standby(..) => {
                 return Ok(Self {
                     mode: TopologyKind::Standby,
@@ -132,12 +136,16 @@ impl Status {
                     ..Self::default()
                 });
             }
-            Topology::Machine(machine) => (
+            Topology::MultiMachine(machine) => (
                 TopologyKind::Machine,
-                Overview::fetch(dir)
+                ClusterOverview::fetch(dir)
                     .or_else(|error| {
                         router_hangs = matches!(error, Error::NoResponse(_));
-                        if router_hangs { Overview::from_any_router(machine) } else { Err(error) }
+                        if router_hangs {
+                            ClusterOverview::fetch_from_any_router(machine)
+                        } else {
+                            Err(error)
+                        }
                     })
                     .inspect_err(|error| tracing::warn!(%error, "could not query the other machines"))
                     .unwrap_or_default(),
@@ -145,12 +153,12 @@ impl Status {
             ),
             Topology::Processes => {
                 let ask = |entry: &NodeEntry| {
-                    control::query(&home(MemberName::Node(entry.node())))
+                    control::query(&home(MemberName::Node(entry.node_id())))
                         .unwrap_or(NodeStatus::unresponsive(entry.id, entry.zone))
                 };
-                let overview = Overview::fetch(dir);
+                let overview = ClusterOverview::fetch(dir);
                 router_hangs = matches!(overview, Err(Error::NoResponse(_)));
-                let overview = if router_hangs { Overview::default() } else { overview? };
+                let overview = if router_hangs { ClusterOverview::default() } else { overview? };
                 (TopologyKind::Processes, overview, query_nodes(&directory.cluster()?.nodes, ask))
             }
         };

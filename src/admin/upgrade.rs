@@ -4,10 +4,10 @@
 pub(crate) mod nodes;
 
 use crate::cluster::progress_wait::{
-    POLL_INTERVAL, ProgressMark, cpu_time_progress, heartbeat_progress, poll, starting_instance_progress,
-    wait,
+    POLL_INTERVAL, ProgressMark, cpu_time_progress, heartbeat_progress, poll_while_progressing,
+    starting_instance_progress, wait_while_progressing,
 };
-use crate::cluster::{AwakeGuard, Overview, Recipient, manifests, restart, standby};
+use crate::cluster::{AwakeGuard, ClusterOverview, Recipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::requests::RequestConnection;
 use crate::datadir::supervisor_socket::{Request, SupervisorInfo};
@@ -20,7 +20,7 @@ use crate::{cluster, program};
 use nodes::NodeUpgrade;
 use redoubt_quic::MemberName;
 use redoubt_session::cluster::{Member, Role};
-use redoubt_wire::MoveReport;
+use redoubt_wire::HandoverReport;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -34,17 +34,17 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct UpgradeReport {
     pub(crate) version: String,
     /// The registered instances that did not respond. Any that is merely unreachable still runs the old binary.
-    pub(crate) unresponsive: Vec<u16>,
+    pub(crate) unresponsive_instances: Vec<u16>,
 }
 
 /// A progress event of an upgrade. Each carries the name of a member.
 pub(crate) enum Event<'a> {
     Upgraded(&'a str),
     /// How many of the member's sessions were moved. `None` for members of release 0.4.0, which do not count them.
-    Sessions(&'a str, Option<MoveReport>),
+    SessionsMoved(&'a str, Option<HandoverReport>),
 }
 
-struct Upgrade<'a> {
+struct RollingUpgrade<'a> {
     dir: &'a Path,
     on_event: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
@@ -61,11 +61,15 @@ const PREVIOUS_FORMATS: [&str; 3] = [
 /// it returns only those of release 0.3.0, because that release does not pass `--all` and expects exactly its own
 /// versions.
 pub(crate) fn compatible_formats(all: bool) -> String {
-    if all { format!("{}\n{}", formats(), PREVIOUS_FORMATS.join("\n")) } else { PREVIOUS_FORMATS[0].into() }
+    if all {
+        format!("{}\n{}", current_formats(), PREVIOUS_FORMATS.join("\n"))
+    } else {
+        PREVIOUS_FORMATS[0].into()
+    }
 }
 
 /// Returns the format and protocol versions that this binary writes.
-pub(crate) fn formats() -> String {
+pub(crate) fn current_formats() -> String {
     let (directory, catalog) = (directory::FORMAT_VERSION, redoubt_catalog::CATALOG_VERSION);
     let (storage, instances) = (redoubt_protocol::PROTOCOL_VERSION, cluster::PROTOCOL_VERSION);
     format!(
@@ -75,8 +79,8 @@ pub(crate) fn formats() -> String {
 
 /// Checks that this process could restart from its installed binary and stay in its cluster. Returns that binary's
 /// version.
-pub(crate) fn check_server() -> Result<String> {
-    let version = check_binary(&program::binary()?, &formats())?;
+pub(crate) fn check_installed_binary() -> Result<String> {
+    let version = check_binary_compatible(&program::binary_path()?, &current_formats())?;
     dry_run::run().map(|()| version)
 }
 
@@ -84,24 +88,32 @@ pub(crate) fn check_server() -> Result<String> {
 /// that does not come back. Members complete a requested restart on their own, so this command can be killed at any
 /// point and repeated.
 pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Result<UpgradeReport> {
-    let (directory, upgrade) = (DataDirectory::read(dir)?, Upgrade { dir, on_event });
+    let (directory, upgrade) = (DataDirectory::read(dir)?, RollingUpgrade { dir, on_event });
     if directory.is_standby() {
-        return upgrade.upgrade_standby().map(|version| UpgradeReport { version, unresponsive: Vec::new() });
+        return upgrade
+            .upgrade_standby()
+            .map(|version| UpgradeReport { version, unresponsive_instances: Vec::new() });
     }
-    let owner = describe(dir, None)?;
+    let owner = fetch_supervisor_info(dir, None)?;
     // A supervisor of release 0.2.0 cannot check its binary. On another machine the binary may have a different path.
     let is_machine = directory.member().is_some();
-    check_binary(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
+    check_binary_compatible(
+        &if is_machine { program::binary_path()? } else { owner.binary },
+        &owner.formats,
+    )?;
     let version = installed_version(dir, None)?;
     if matches!(directory.topology(), Topology::Embedded) {
-        return upgrade.upgrade_server(dir).map(|()| UpgradeReport { version, unresponsive: Vec::new() });
+        return upgrade
+            .upgrade_server(dir)
+            .map(|()| UpgradeReport { version, unresponsive_instances: Vec::new() });
     }
-    for member in Overview::fetch(dir)?.instances.unwrap_or_default() {
+    for member in ClusterOverview::fetch(dir)?.instances.unwrap_or_default() {
         expect_version(&member.name(), installed_version(dir, Some(member.id)), &version)?;
     }
     upgrade.upgrade_nodes(directory.cluster()?, &version)?;
-    let (instances, mut unresponsive) = (Overview::fetch(dir)?.instances, directory.registered_instances()?);
-    unresponsive.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
+    let (instances, mut unresponsive_instances) =
+        (ClusterOverview::fetch(dir)?.instances, directory.registered_instances()?);
+    unresponsive_instances.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
     match instances {
         Some(instances) => upgrade.upgrade_instances(instances, is_machine)?,
         None => upgrade
@@ -112,32 +124,33 @@ pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Res
         upgrade.upgrade_supervisor(None)?;
     }
     // If the cluster is paused, it has not yet been shown that the new binary can open it.
-    wait(
+    wait_while_progressing(
         "a writer to start",
-        || upgrade.next_writer_progress(),
+        || upgrade.instance_startup_progress(),
         || AwakeGuard::acquire(dir, Some(RESPONSE_TIMEOUT)).ok(),
     )?;
-    Ok(UpgradeReport { version, unresponsive })
+    Ok(UpgradeReport { version, unresponsive_instances })
 }
 
-fn describe(dir: &Path, instance: Option<u16>) -> Result<SupervisorInfo> {
+fn fetch_supervisor_info(dir: &Path, instance: Option<u16>) -> Result<SupervisorInfo> {
     Recipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
 }
 
 /// Returns the version of the binary installed for an instance. The instance's supervisor does a startup dry run to
 /// respond, which can be slow. So this first checks that the supervisor is running, and then waits without a timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
-    describe(dir, instance)?;
+    fetch_supervisor_info(dir, instance)?;
     Recipient::Owner(instance).request(dir, &Request::CheckBinary, None)
 }
 
-fn check_binary(binary: &Path, running: &str) -> Result<String> {
-    let formats = output_of(binary, "formats --all").or_else(|_| output_of(binary, "formats"))?;
+fn check_binary_compatible(binary: &Path, running: &str) -> Result<String> {
+    let formats = run_and_capture_output(binary, "formats --all")
+        .or_else(|_| run_and_capture_output(binary, "formats"))?;
     if formats.lines().all(|formats| formats != running) {
         let installed = formats.lines().next().unwrap_or_default().into();
         return Err(Error::IncompatibleFormats { installed, running: running.into() });
     }
-    output_of(binary, "--version")
+    run_and_capture_output(binary, "--version")
 }
 
 fn expect_version(member: &str, installed: Result<String>, version: &str) -> Result<()> {
@@ -147,48 +160,48 @@ fn expect_version(member: &str, installed: Result<String>, version: &str) -> Res
     }
 }
 
-impl Upgrade<'_> {
+impl RollingUpgrade<'_> {
     /// Upgrades a standby. Returns the version that it now runs.
     fn upgrade_standby(&self) -> Result<String> {
         let (dir, name) = (self.dir, "the standby");
         let (pid, old, version) =
             (standby::status(dir)?.pid, standby::current_run_id(dir)?, standby::upgrade(dir)?);
-        wait(
+        wait_while_progressing(
             "the standby to start again",
             || cpu_time_progress(pid),
             || standby::current_run_id(dir).ok().filter(|new| *new != old),
         )?;
         // The standby responds to that request before its engine is open.
-        wait(
+        wait_while_progressing(
             "the standby to serve",
             || cpu_time_progress(pid),
-            || RequestConnection::open(dir, crate::instance::checks::SOCKET).ok(),
+            || RequestConnection::open(dir, crate::instance::checks::CHECK_SOCKET).ok(),
         )?;
-        (self.on_event)(Event::Sessions(name, restart::fetch_report(dir))).map(|()| version)
+        (self.on_event)(Event::SessionsMoved(name, restart::fetch_report(dir))).map(|()| version)
     }
 
     /// Upgrades an embedded server, or a writer without a router.
     fn upgrade_server(&self, home: &Path) -> Result<()> {
         let (name, status) = ("the writer", || control::query::<WriterStatus>(home));
         // As in `installed_version`: first check that it is running, then wait without a timeout.
-        let old = poll(RESPONSE_TIMEOUT, "the writer to answer", || None, status);
+        let old = poll_while_progressing(RESPONSE_TIMEOUT, "the writer to answer", || None, status);
         let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
         let call = RequestConnection::open(home, RESTART_SOCKET).context("the writer does not answer")?;
         let epoch: u64 = call.request(&(), None)?;
-        wait(
+        wait_while_progressing(
             "the writer to start again",
             || cpu_time_progress(pid),
             || status().filter(|now| now.volume_epoch > epoch),
         )?;
-        (self.on_event)(Event::Sessions(name, restart::fetch_report(home)))
+        (self.on_event)(Event::SessionsMoved(name, restart::fetch_report(home)))
     }
 
     /// Upgrades a `redoubt start` process that supervises other processes, along with its router.
     fn upgrade_supervisor(&self, instance: Option<u16>) -> Result<()> {
         let name =
             instance.map_or_else(|| "redoubt start".into(), |id| format!("redoubt start of instance-{id}"));
-        let current = || Some(describe(self.dir, instance).ok()?.run);
-        let run = wait(&format!("{name} to answer"), || None, current)?;
+        let current = || Some(fetch_supervisor_info(self.dir, instance).ok()?.run);
+        let run = wait_while_progressing(&format!("{name} to answer"), || None, current)?;
         match Recipient::Owner(instance).request::<()>(self.dir, &Request::Upgrade { run }, None) {
             // The response may be lost when the router that forwards it restarts.
             Err(error) if error.class() != ErrorClass::Unavailable => Err(error),
@@ -196,8 +209,12 @@ impl Upgrade<'_> {
             // progress.
             _ => {
                 let awaited = format!("{name} to start again, once its instances serve");
-                wait(&awaited, || self.next_writer_progress(), || current().filter(|new| *new != run))
-                    .map(drop)
+                wait_while_progressing(
+                    &awaited,
+                    || self.instance_startup_progress(),
+                    || current().filter(|new| *new != run),
+                )
+                .map(drop)
             }
         }
     }
@@ -205,16 +222,16 @@ impl Upgrade<'_> {
     fn upgrade_nodes(&self, cluster: &Cluster, version: &str) -> Result<()> {
         let mut nodes = NodeUpgrade::begin(cluster.metadata()?)?;
         let members =
-            || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
+            || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node_id()).to_string()));
         for (id, name) in members() {
             let may_run = cluster.machine.is_some()
                 || RequestConnection::open(self.dir, &format!("{name}/control")).is_ok();
             let reply = if may_run {
-                poll(
+                poll_while_progressing(
                     RESPONSE_TIMEOUT,
                     &format!("{name} to check its binary"),
-                    || nodes.heartbeat(id),
-                    || nodes.reply(id),
+                    || nodes.read_heartbeat(id),
+                    || nodes.read_reply(id),
                 )
             } else {
                 None
@@ -225,12 +242,17 @@ impl Upgrade<'_> {
         }
         self.wait_for_segments()?;
         for (id, name) in members() {
-            let old = wait(&format!("{name} to answer"), || nodes.heartbeat(id), || nodes.reply(id))?.run;
-            nodes.restart(old)?;
-            wait(
+            let old = wait_while_progressing(
+                &format!("{name} to answer"),
+                || nodes.read_heartbeat(id),
+                || nodes.read_reply(id),
+            )?
+            .run;
+            nodes.request_restart(old)?;
+            wait_while_progressing(
                 &format!("{name} to start again"),
-                || nodes.heartbeat(id),
-                || nodes.reply(id).filter(|new| new.run != old),
+                || nodes.read_heartbeat(id),
+                || nodes.read_reply(id).filter(|new| new.run != old),
             )?;
             self.wait_for_segments()?;
             (self.on_event)(Event::Upgraded(&name))?;
@@ -241,12 +263,17 @@ impl Upgrade<'_> {
     /// Waits until every segment accepts the writer's records and has all the records that were durable at the time of
     /// the call.
     fn wait_for_segments(&self) -> Result<()> {
-        let before = wait("a writer to answer", || self.next_writer_progress(), || groups(self.dir))?;
+        let before = wait_while_progressing(
+            "a writer to answer",
+            || self.instance_startup_progress(),
+            || fetch_protection_groups(self.dir),
+        )?;
         // The node and SCL of each segment that has not caught up.
         let behind = || {
-            let segments = groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
-                now.segments.into_iter().filter(|segment| !segment.ready || segment.scl < before.tail)
-            });
+            let segments =
+                fetch_protection_groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
+                    now.segments.into_iter().filter(|segment| !segment.ready || segment.scl < before.tail)
+                });
             Some(segments.map(|segment| (segment.node, segment.scl)).collect::<Vec<_>>())
         };
         let sign = || {
@@ -257,12 +284,12 @@ impl Upgrade<'_> {
         };
         let caught_up = || behind().filter(Vec::is_empty).map(drop);
         // Under load any node may lag briefly, so do not name one in a message yet.
-        if poll(Duration::ZERO, "the nodes to catch up", || None, caught_up).is_some() {
+        if poll_while_progressing(Duration::ZERO, "the nodes to catch up", || None, caught_up).is_some() {
             return Ok(());
         }
         let late = behind().and_then(|behind| behind.into_iter().min_by_key(|(_, scl)| *scl));
         let whom = late.map_or_else(|| "the nodes".into(), |(node, _)| format!("node-{node}"));
-        wait(&format!("{whom} to catch up"), sign, caught_up)
+        wait_while_progressing(&format!("{whom} to catch up"), sign, caught_up)
     }
 
     fn upgrade_instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
@@ -304,7 +331,7 @@ impl Upgrade<'_> {
         };
         let is_next = |new: &Member| if role == Role::Writer { new.role == role } else { new.id == old.id };
         let next = self.wait_for_role(old, Some(old.run))?.into_iter().find(is_next);
-        (self.on_event)(Event::Sessions(
+        (self.on_event)(Event::SessionsMoved(
             &old.name(),
             next.and_then(|next| manifests::wait_for_report(self.dir, &next)),
         ))
@@ -316,27 +343,29 @@ impl Upgrade<'_> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
             |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);
-        let sign = || self.members()?.iter().find(|member| member.id == old.id).map(heartbeat_progress);
+        let sign = || self.fetch_members()?.iter().find(|member| member.id == old.id).map(heartbeat_progress);
         let step = if not.is_some() { "hand over its sessions and start again" } else { "serve" };
-        wait(&format!("{} to {step}", old.name()), sign, || self.members().filter(is_settled))
+        wait_while_progressing(&format!("{} to {step}", old.name()), sign, || {
+            self.fetch_members().filter(is_settled)
+        })
     }
 
-    fn next_writer_progress(&self) -> Option<ProgressMark> {
-        starting_instance_progress(&self.members()?)
+    fn instance_startup_progress(&self) -> Option<ProgressMark> {
+        starting_instance_progress(&self.fetch_members()?)
     }
 
-    fn members(&self) -> Option<Vec<Member>> {
-        Overview::fetch(self.dir).ok()?.instances
+    fn fetch_members(&self) -> Option<Vec<Member>> {
+        ClusterOverview::fetch(self.dir).ok()?.instances
     }
 }
 
 /// Returns the status of the protection groups, as reported by the writer. The list is empty for a paused cluster.
-fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
-    let Overview { instances, writer } = Overview::fetch(dir).ok()?;
+fn fetch_protection_groups(dir: &Path) -> Option<Vec<GroupStatus>> {
+    let ClusterOverview { instances, writer } = ClusterOverview::fetch(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))
 }
 
-fn output_of(binary: &Path, arguments: &str) -> Result<String> {
+fn run_and_capture_output(binary: &Path, arguments: &str) -> Result<String> {
     let failed = |reason: String| format!("\"{} {arguments}\" has failed: {reason}", binary.display());
     let output = Command::new(binary)
         .args(arguments.split(' '))

@@ -9,13 +9,13 @@ use crate::instance::reports::ArchiverStatus;
 use metrics::{counter, gauge};
 use redoubt_archive::{
     Archive, ArchiveError, ArchiveLimits, ArchiveRequest, ArchivedConfigFiles, Archiver, ArchiverHost,
-    CatalogSource, CommitTime, Location, LogPin, PgLsn, StopReason, Time,
+    CatalogSource, CommitTimeFn, Location, LogPin, PgLsn, StopReason, Time,
 };
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page};
-use redoubt_protocol::ClusterHome;
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_protocol::ClusterLocation;
+use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{ArchiveControl, ArchiverStatistics, Instance};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -27,19 +27,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The configuration files that are archived along with the volume. Encryption keys are not archived.
-pub(crate) const ARCHIVED_FILES: [&str; 4] =
+pub(crate) const ARCHIVED_CONFIG_FILES: [&str; 4] =
     ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
 /// The start of the engine's clock, 2000-01-01, in microseconds since the Unix epoch.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 /// The marker file left by a writer that stopped before everything was archived. It contains the volume's last LSN.
-pub(crate) const BEHIND_FILE: &str = "archive_behind";
+pub(crate) const ARCHIVE_BEHIND_FILE: &str = "archive_behind";
 /// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
-const WAKE_AFTER: Duration = Duration::from_secs(15);
+const RESUME_FOR_ARCHIVING_AFTER: Duration = Duration::from_secs(15);
 /// Limits how much unarchived log the storage nodes must retain: at most their log size divided by this number. The
 /// divisor is large because six nodes may share one log, and small commits leave its blocks half empty.
 const PINNED_LOG_DIVISOR: usize = 32;
 /// The socket on which commands reach the archiver, whichever process is the writer.
-pub(crate) const SOCKET: &str = "archiver";
+pub(crate) const ARCHIVER_SOCKET: &str = "archiver";
 /// How often a session that is waiting for the archiver checks for cancellation.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an instance's report that it cannot see the archive stays valid. If the report is not repeated in this
@@ -87,7 +87,7 @@ impl RunningArchiver {
     fn handle_request(&self, question: ArchiverSocketRequest, call: RequestConnection) {
         match question {
             ArchiverSocketRequest::Archiver(request) => {
-                call.respond(self.archiver.wait_for(request).map(Lsn::get).map_err(Error::from))
+                call.respond(self.archiver.submit_and_wait(request).map(Lsn::get).map_err(Error::from))
             }
             ArchiverSocketRequest::Drill => call.respond(self.restore_tests.run(false).and_then(|drilled| {
                 match self.visibility_problems().pop() {
@@ -128,7 +128,7 @@ fn log_snapshot(name: &str, lsn: Lsn) {
 /// Opens the archive that `place` refers to: the archive of a data directory, or an archive given by its own location.
 pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
     let directory = Path::new(place);
-    let location = match location::last_folder(directory) {
+    let location = match location::last_archive_folder(directory) {
         Some(folder) => Location::parse(&folder, directory),
         None if directory::Mode::detect(directory).is_some() => {
             return Err(format!(
@@ -143,10 +143,10 @@ pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
 
 /// Returns a warning, with the reason, if the archive of `place` is known to be missing some of its cluster's commits.
 pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<String> {
-    let last = fs::read_to_string(Path::new(place).join(BEHIND_FILE))
+    let last = fs::read_to_string(Path::new(place).join(ARCHIVE_BEHIND_FILE))
         .ok()
         .and_then(|text| text.parse::<PgLsn>().ok());
-    let behind = last.filter(|last| last.0 > archive.catalog.end()).map(|last| {
+    let behind = last.filter(|last| last.0 > archive.catalog.end_lsn()).map(|last| {
         format!(
             "the server stopped at LSN {last}, beyond the archive's end; its next start archives the rest"
         )
@@ -154,28 +154,29 @@ pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<
     let lost = archive
         .lost_log_end()
         .map(|end| format!("the end of the archive is missing: it previously reached LSN {}", PgLsn(end)));
-    let is_stale =
-        archive.owner_epoch().is_some_and(|epoch| Some(epoch) < location::last_epoch(Path::new(place)));
+    let is_stale = archive
+        .owner_epoch()
+        .is_some_and(|epoch| Some(epoch) < location::last_archiver_epoch(Path::new(place)));
     let stale = is_stale.then_some("the cluster's last writer has not written to this archive; redoubt.archive_location must be shared by all machines");
-    behind.or(lost).or(stale.or(archive.departure_reason()).map(String::from))
+    behind.or(lost).or(stale.or(archive.abandonment_reason()).map(String::from))
 }
 
 /// Returns whether a paused cluster should start a writer so that the archive can catch up.
-pub(crate) fn needs_writer(directory: &Path) -> bool {
-    let left = fs::metadata(directory.join(BEHIND_FILE)).and_then(|file| file.modified());
-    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < WAKE_AFTER))
+pub(crate) fn needs_writer_to_catch_up(directory: &Path) -> bool {
+    let left = fs::metadata(directory.join(ARCHIVE_BEHIND_FILE)).and_then(|file| file.modified());
+    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < RESUME_FOR_ARCHIVING_AFTER))
 }
 
 /// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
 /// engine raises the read floor.
 pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
-        *LOG_PIN.lock().expect("nothing panics under it") = Some(new_pin(volume, settings)?);
+        *LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume, settings)?);
     }
     Ok(())
 }
 
-fn new_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
+fn new_log_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
     let bytes = |parameter| settings.int(parameter) as usize * 1024;
     // The pinned amount is measured in the archiver's buffers, which never fill completely.
     let limit_bytes =
@@ -191,7 +192,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         tracing::warn!(%error, "could not tell whether the archive's location has changed");
     }
     let Some(location) = location else {
-        let _absent = fs::remove_file(directory.join(BEHIND_FILE));
+        let _absent = fs::remove_file(directory.join(ARCHIVE_BEHIND_FILE));
         return Ok(());
     };
     if !(settings.text(Parameter::ArchiveCommand).is_empty()
@@ -200,7 +201,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         tracing::warn!(%location, "archive_command and archive_library are not used; see redoubt.archive_location");
     }
     let asked = Arc::clone(instance);
-    let archiver = spawn(volume, directory, move || asked.settings())?;
+    let archiver = spawn_archiver(volume, directory, move || asked.settings())?;
     let asked = Arc::downgrade(instance);
     let interval_s =
         move || asked.upgrade().map_or(0, |asked| asked.settings().int(Parameter::ArchiveDrillInterval));
@@ -218,7 +219,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         Some(running) => running.handle_request(question, call),
         None => call.respond_with_error(Error::Unavailable("the archiver has stopped".into())),
     };
-    if let Err(error) = requests::serve(directory, SOCKET, answer) {
+    if let Err(error) = requests::serve(directory, ARCHIVER_SOCKET, answer) {
         tracing::warn!(%error, "could not open the archiver's socket: ctl cannot make base backups or snapshots");
     }
     instance.set_archiver(Box::new(SessionArchiver(archiver, directory.into())));
@@ -228,15 +229,15 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
 
 /// Resumes archiving for a stopped cluster, at its last archive location. Nothing is expired in the meantime.
 pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
-    let noted = location::last_folder(directory).ok_or("the cluster has no archive")?;
+    let noted = location::last_archive_folder(directory).ok_or("the cluster has no archive")?;
     let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();
     let most = &*i32::MAX.to_string();
     let mut settings = Settings::default();
     for (name, value) in [("location", location), ("retention", most), ("size", most), ("scrub_rate", "0")] {
-        settings.set_base(&format!("redoubt.archive_{name}"), value, Source::CommandLine)?;
+        settings.set_base_value(&format!("redoubt.archive_{name}"), value, SettingSource::CommandLine)?;
     }
     let settings = Arc::new(settings);
-    spawn(volume, directory, move || Arc::clone(&settings))
+    spawn_archiver(volume, directory, move || Arc::clone(&settings))
 }
 
 /// Archives the last records and stops the archiver. Call this after sessions have ended and before the volume is
@@ -250,10 +251,11 @@ pub(crate) fn stop(stop: StopReason) {
     if stop == StopReason::Handover {
         return;
     }
-    if status.archived.lsn < last.0 || status.restorable_from.is_none() {
+    if status.archived_up_to.lsn < last.0 || status.restorable_from.is_none() {
         tracing::warn!(%last, "the last records were not archived in time; the next start archives them");
-        if let Err(error) = directory::write_durably(&directory.join(BEHIND_FILE), &last.to_string()) {
-            tracing::warn!(%error, "could not write \"{BEHIND_FILE}\"");
+        if let Err(error) = directory::write_durably(&directory.join(ARCHIVE_BEHIND_FILE), &last.to_string())
+        {
+            tracing::warn!(%error, "could not write \"{ARCHIVE_BEHIND_FILE}\"");
         }
     } else if !is_done {
         tracing::warn!("the archive has every commit, but the server's shutdown is not recorded in it");
@@ -264,7 +266,7 @@ pub(crate) fn stop(stop: StopReason) {
 pub(crate) fn current_status() -> Option<ArchiverStatus> {
     let running = running_archiver()?;
     let (status, drills, mut warnings) =
-        (running.archiver.status(), running.restore_tests.record(), running.visibility_problems());
+        (running.archiver.status(), running.restore_tests.current_results(), running.visibility_problems());
     warnings.extend(drills.error.iter().map(|error| format!("the last drill has failed: {error}")));
     warnings.extend(Some(status.unrepaired_count).filter(|count| *count > 0).map(|count| {
         format!("damaged objects that could not be replaced: {count}; redoubt ctl backup verify lists them")
@@ -272,8 +274,8 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
     Some(ArchiverStatus {
         proven: drills.verified_point().map(Into::into),
         warnings,
-        archived_lsn: PgLsn(status.archived.lsn).to_string(),
-        lag_ms: Time::now().since(status.archived.time).as_millis() as u64,
+        archived_lsn: PgLsn(status.archived_up_to.lsn).to_string(),
+        lag_ms: Time::now().duration_since(status.archived_up_to.time).as_millis() as u64,
         failures: status.failed_count,
         error: status.error.or(status
             .maintenance_error
@@ -284,15 +286,17 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
 /// Updates the archive's metrics.
 pub(crate) fn update_metrics() {
     let Some(running) = running_archiver() else { return };
-    let (status, drills) = (running.archiver.status(), running.restore_tests.record());
+    let (status, drills) = (running.archiver.status(), running.restore_tests.current_results());
     let proven = drills.verified_point().unwrap_or_default();
-    let lag = Time::now().since(status.archived.time);
-    let window = status.restorable_from.map_or(Duration::ZERO, |from| status.archived.time.since(from.time));
+    let lag = Time::now().duration_since(status.archived_up_to.time);
+    let window = status
+        .restorable_from
+        .map_or(Duration::ZERO, |from| status.archived_up_to.time.duration_since(from.time));
     for (name, value) in [
-        ("redoubt_archive_lsn", status.archived.lsn.get() as f64),
+        ("redoubt_archive_lsn", status.archived_up_to.lsn.get() as f64),
         ("redoubt_archive_lag_seconds", lag.as_secs_f64()),
         ("redoubt_archive_window_seconds", window.as_secs_f64()),
-        ("redoubt_archive_bytes", status.bytes as f64),
+        ("redoubt_archive_bytes", status.archive_bytes as f64),
         ("redoubt_archive_proven_lsn", proven.lsn.get() as f64),
         ("redoubt_archive_proven_timestamp_seconds", proven.time.0 as f64 / 1e6),
         ("redoubt_archive_drill_interval_seconds", (running.restore_tests.interval)().as_secs_f64()),
@@ -304,7 +308,7 @@ pub(crate) fn update_metrics() {
     for (name, value) in [
         ("redoubt_archive_failures_total", status.failed_count),
         ("redoubt_archive_gaps_total", status.gap_count),
-        ("redoubt_archive_throttled_seconds_total", status.throttled.as_secs()),
+        ("redoubt_archive_throttled_seconds_total", status.throttled_duration.as_secs()),
         ("redoubt_archive_damaged_total", status.damaged_count),
         ("redoubt_archive_repaired_total", status.repaired_count),
         ("redoubt_archive_scrubbed_bytes_total", status.scrubbed_bytes),
@@ -313,7 +317,7 @@ pub(crate) fn update_metrics() {
     }
 }
 
-fn spawn(
+fn spawn_archiver(
     volume: &Volume,
     directory: &Path,
     settings: impl Fn() -> Arc<Settings> + Send + 'static,
@@ -321,15 +325,15 @@ fn spawn(
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
     let pinned = LOG_PIN.lock().expect("nothing panics under it").clone();
-    let (pin, home) = (
-        pinned.map_or_else(|| new_pin(volume, &settings()), Ok)?,
+    let (pin, cluster_identity) = (
+        pinned.map_or_else(|| new_log_pin(volume, &settings()), Ok)?,
         location::cluster_identity(volume, directory, &location)?,
     );
     let server = WriterArchiverHost {
         settings: Box::new(settings),
         directory: directory.into(),
         volume: volume.clone(),
-        home,
+        cluster_identity,
     };
     Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::Threads)
 }
@@ -342,7 +346,7 @@ struct WriterArchiverHost {
     settings: Box<dyn Fn() -> Arc<Settings> + Send>,
     directory: PathBuf,
     volume: Volume,
-    home: ClusterHome,
+    cluster_identity: ClusterLocation,
 }
 
 impl ArchiverHost for WriterArchiverHost {
@@ -350,12 +354,12 @@ impl ArchiverHost for WriterArchiverHost {
         let settings = (self.settings)();
         let number = |parameter| settings.int(parameter) as u64;
         ArchiveLimits {
-            interval: match number(Parameter::ArchiveTimeout) {
+            flush_interval: match number(Parameter::ArchiveTimeout) {
                 0 => Duration::from_millis(number(Parameter::ArchiveInterval)),
                 timeout_s => Duration::from_secs(timeout_s),
             },
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
-            size_bytes: number(Parameter::ArchiveSize) << 20,
+            max_size_bytes: number(Parameter::ArchiveSize) << 20,
             head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
             scrub_bytes_per_s: number(Parameter::ArchiveScrubRate) << 10,
         }
@@ -365,13 +369,13 @@ impl ArchiverHost for WriterArchiverHost {
         NonZeroU64::new((self.settings)().int(Parameter::ArchiveThrottleRate) as u64 * 1024)
     }
 
-    fn commit_time(&self) -> CommitTime {
+    fn commit_time(&self) -> CommitTimeFn {
         restore::commit_time
     }
 
     fn config_files(&self) -> ArchivedConfigFiles {
         let read = |name: &str| Some((name.to_owned(), fs::read_to_string(self.directory.join(name)).ok()?));
-        ARCHIVED_FILES.into_iter().filter_map(read).collect()
+        ARCHIVED_CONFIG_FILES.into_iter().filter_map(read).collect()
     }
 
     fn format_version(&self) -> u32 {
@@ -389,11 +393,11 @@ impl ArchiverHost for WriterArchiverHost {
     }
 
     fn on_caught_up(&self) {
-        let _absent = fs::remove_file(self.directory.join(BEHIND_FILE));
+        let _absent = fs::remove_file(self.directory.join(ARCHIVE_BEHIND_FILE));
     }
 
-    fn home(&self) -> ClusterHome {
-        self.home
+    fn cluster_identity(&self) -> ClusterLocation {
+        self.cluster_identity
     }
 }
 
@@ -423,7 +427,7 @@ impl ArchiveControl for SessionArchiver {
         let archive =
             open(&self.1.to_string_lossy(), CatalogSource::Store).map_err(|error| failed(&error))?;
         archive.create_snapshot(name, lsn).map_err(|error| match error {
-            ArchiveError::Refused(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
+            ArchiveError::Unsatisfiable(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),
         })?;
         log_snapshot(name, lsn);
@@ -436,7 +440,7 @@ impl ArchiveControl for SessionArchiver {
             archived_count: status.archived_count,
             last_archived: status.last_archived.map(|(name, time)| (name.to_string(), engine_us(time))),
             failed_count: status.failed_count,
-            last_failed_us: status.last_failed.map(engine_us),
+            last_failed_us: status.last_failed_at.map(engine_us),
         }
     }
 }

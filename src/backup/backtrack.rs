@@ -3,8 +3,8 @@
 //! The old images of the pages changed since the target are written as new log records. The log only grows, so the
 //! archive keeps the undone changes, and another backtrack can bring them back.
 
-use crate::backup::branch::{self, SourceHistory};
-use crate::backup::reservation::{Purpose, Reservation};
+use crate::backup::branch::{self, SourceState};
+use crate::backup::reservation::{ReservationPurpose, VolumeReservation};
 use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory;
@@ -20,15 +20,15 @@ use redoubt_session::settings::Settings;
 use std::path::Path;
 
 /// The scratch directory in which the log records before the backtrack's target are sorted by page.
-const SCRATCH: &str = "backtrack.tmp";
-const DRY_RUN_SCRATCH: &str = "backtrack-rehearsal.tmp";
+const SCRATCH_DIR: &str = "backtrack.tmp";
+const DRY_RUN_SCRATCH_DIR: &str = "backtrack-rehearsal.tmp";
 
 /// The result of a backtrack.
 pub(crate) struct BacktrackReport {
-    pub(crate) pages: usize,
-    pub(crate) to: RecoveryPoint,
+    pub(crate) page_count: usize,
+    pub(crate) reached_point: RecoveryPoint,
     /// The LSN before the backtrack. Backtracking to it undoes this backtrack.
-    pub(crate) from: Lsn,
+    pub(crate) undo_lsn: Lsn,
 }
 
 /// Backtracks a cluster whose instances are stopped. `stop` indicates whether they will restart afterwards.
@@ -41,11 +41,11 @@ pub(crate) fn run(
 ) -> Result<BacktrackReport> {
     let dir = data.path();
     offline::with_volume(data, None, settings, |volume| {
-        directory::upgrade(dir)?;
+        directory::upgrade_version_file(dir)?;
         volume.attach_origin(&cloning::origin_opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
         let report = write_old_images(place, target, data, volume, &archiver);
-        let _absent = std::fs::remove_dir_all(dir.join(SCRATCH));
+        let _absent = std::fs::remove_dir_all(dir.join(SCRATCH_DIR));
         archiver.stop_after_command(stop);
         report
     })
@@ -55,12 +55,12 @@ pub(crate) fn run(
 /// for an interrupted backtrack to be finished.
 pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
     let (dir, machine) = (directory.path(), directory.machine());
-    let reservation = machine.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
-    let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
+    let reservation = machine.map(|machine| VolumeReservation::read(&machine.open_store()?)).transpose()?;
+    let is_resumed = reservation.is_some_and(|found| found.purpose == Some(ReservationPurpose::Backtrack));
     // The name is fixed, so that each attempt cleans up after a killed one.
-    let folder = dir.join(DRY_RUN_SCRATCH);
+    let folder = dir.join(DRY_RUN_SCRATCH_DIR);
     std::fs::create_dir_all(&folder)?;
-    let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
+    let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH_DIR));
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err("another backtrack or upgrade is in progress".into());
     }
@@ -88,18 +88,21 @@ fn read_old_images(
         if is_resumed {
             Ok(())
         } else {
-            disk_space::check(&[(Path::new(place), bytes)]).map_err(|error| error.to_string())
+            disk_space::check_free_space(&[(Path::new(place), bytes)]).map_err(|error| error.to_string())
         }
     };
     let target = match target {
-        RecoveryTarget::Snapshot(name) => RestoreTarget::Lsn(archive.snapshot(name)?.catalog.end()),
+        RecoveryTarget::Snapshot(name) => RestoreTarget::Lsn(archive.open_snapshot(name)?.catalog.end_lsn()),
         RecoveryTarget::Log(target) => target.clone(),
     };
-    let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end()));
-    let backtrack = progress::show("reading", |progress| {
+    let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end_lsn()));
+    let backtrack = progress::with_progress("reading", |progress| {
         Backtrack::read(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
     })?;
-    restore::check_openable(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?)?;
+    restore::check_openable(
+        &backtrack.target_image.manifest(),
+        &backtrack.target_image.read_page(PageId::new(0))?,
+    )?;
     if !is_resumed {
         offline::check_disk_space(data, backtrack.estimate_compressed_bytes()?, true)?;
     }
@@ -114,28 +117,32 @@ fn write_old_images(
     archiver: &Archiver,
 ) -> Result<BacktrackReport> {
     let control = PageId::new(0);
-    let present = archiver.wait_for(ArchiveRequest::Flush)?;
+    let present = archiver.submit_and_wait(ArchiveRequest::Flush)?;
     let mut meanwhile = volume.read_page(control, present)?;
     let (interrupted, touched_pages) = (backtrack_start_lsn(&meanwhile)?, pages_in_use(&meanwhile));
-    let scratch = Path::new(place).join(SCRATCH);
+    let scratch = Path::new(place).join(SCRATCH_DIR);
     let backtrack =
         read_old_images(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
-    let mut afterwards = backtrack.past.page(control)?;
+    let mut afterwards = backtrack.target_image.read_page(control)?;
     let origin = interrupted.unwrap_or(present);
     tracing::info!("backtracking from LSN {}", PgLsn(origin));
-    progress::step("pages-read");
+    progress::mark_step("pages-read");
     record_backtrack(&mut meanwhile, Some(origin), touched_pages);
     record_backtrack(&mut afterwards, None, touched_pages);
-    let pages = progress::show("writing", |show| {
+    let pages = progress::with_progress("writing", |show| {
         backtrack.apply(volume, archiver, &meanwhile, afterwards, &mut |done, total| {
-            progress::step(if done == 0 { "backtrack-marked" } else { "backtrack-partly-written" });
+            progress::mark_step(if done == 0 { "backtrack-marked" } else { "backtrack-partly-written" });
             show(done, total);
         })
     });
-    let pages =
+    let page_count =
         pages.map_err(|error| Error::BacktrackUnfinished { origin, source: Box::new(error.into()) })?;
-    progress::step("backtrack-written");
-    branch::open(volume, SourceHistory::SameVolume)
+    progress::mark_step("backtrack-written");
+    branch::open_and_record_branch(volume, SourceState::SameVolume)
         .context(format!("backtracked from LSN {}", PgLsn(origin)))?;
-    Ok(BacktrackReport { pages, to: cloning::recovery_point(&backtrack.past), from: origin })
+    Ok(BacktrackReport {
+        page_count,
+        reached_point: cloning::recovery_point(&backtrack.target_image),
+        undo_lsn: origin,
+    })
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The state of the cluster that a volume was copied from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SourceHistory {
+pub(crate) enum SourceState {
     /// The volume is not a copy. If it was backtracked, its control page already records that.
     SameVolume,
     /// The source cluster was shut down cleanly at this LSN, and the new volume replaces it.
@@ -27,11 +27,11 @@ pub(crate) enum SourceHistory {
     MayHaveAdvanced,
 }
 
-impl SourceHistory {
-    pub(crate) fn at_lsn(archive: &Archive, lsn: Lsn) -> Self {
-        let last = archive.catalog.of_kind(ObjectKind::Log).next_back();
-        let stop = last.filter(|last| last.is_final() && last.upto == lsn);
-        let has_ended = archive.departure_reason().is_none()
+impl SourceState {
+    pub(crate) fn from_archive_at(archive: &Archive, lsn: Lsn) -> Self {
+        let last = archive.catalog.names_of_kind(ObjectKind::Log).next_back();
+        let stop = last.filter(|last| last.is_last_before_shutdown() && last.upto == lsn);
+        let has_ended = archive.abandonment_reason().is_none()
             && archive.lost_log_end().is_none()
             && stop.zip(archive.owner_epoch()).is_some_and(|(stop, owner)| owner <= stop.epoch);
         if has_ended { Self::Stopped(lsn) } else { Self::MayHaveAdvanced }
@@ -40,7 +40,7 @@ impl SourceHistory {
 
 /// Opens a new or rewound volume as a server start would, and records that its history has branched. All pages must be
 /// in the volume or readable from a clone's origin. This process switches to the volume's PostgreSQL version.
-pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
+pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceState) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
         wait_for_all_records(volume)?;
@@ -50,18 +50,18 @@ pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
         let instance = Instance::offline(&engine);
         instance.check_logins()?;
         match source {
-            SourceHistory::SameVolume => {}
-            SourceHistory::Replaced(lsn) => engine.txns().mark_slots_source_stopped(lsn)?,
-            SourceHistory::Stopped(lsn) => {
+            SourceState::SameVolume => {}
+            SourceState::Replaced(lsn) => engine.txns().mark_slots_source_stopped(lsn)?,
+            SourceState::Stopped(lsn) => {
                 engine.txns().mark_slots_source_stopped(lsn)?;
                 instance.suspend_subscriptions()?;
             }
-            SourceHistory::MayHaveAdvanced => engine.space().set_register(ControlRegister::NewBranch, 1)?,
+            SourceState::MayHaveAdvanced => engine.space().set_register(ControlRegister::NewBranch, 1)?,
         }
-        if matches!(source, SourceHistory::Stopped(_))
-            || engine.space().register(ControlRegister::NewBranch) != 0
+        if matches!(source, SourceState::Stopped(_))
+            || engine.space().register_value(ControlRegister::NewBranch) != 0
         {
-            for slot in engine.txns().slots() {
+            for slot in engine.txns().replication_slots() {
                 tracing::warn!(
                     "replication slot \"{}\" will reject clients that may have received later commits",
                     slot.definition.name
@@ -80,8 +80,8 @@ pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
 
 /// If this is the first writer since the volume was restored, cloned or rewound, marks the replication slots as
 /// branched and suspends the subscriptions. Must be called before anything is replicated.
-pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
-    if engine.space().register(ControlRegister::NewBranch) != 0 {
+pub(crate) fn mark_replication_if_new_branch(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
+    if engine.space().register_value(ControlRegister::NewBranch) != 0 {
         engine.txns().mark_slots_branched()?;
         instance.suspend_subscriptions()?;
         history::record_new_branch(engine);
@@ -92,7 +92,7 @@ pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<(
 
 /// Checks the configuration files of the finished data directory. Call it after [`open_and_record_branch`]. The
 /// directory is kept on failure, because the files can be fixed by hand.
-pub(crate) fn check_files(dir: &Path) -> Result<()> {
+pub(crate) fn check_config_files(dir: &Path) -> Result<()> {
     let checked = dry_run::check_files(dir, &[], PostgresVersion::current())
         .context("the data is in place, but the server cannot start until this is corrected");
     // Files that access rules refer to are never archived. The user has to copy them in after every such restore.

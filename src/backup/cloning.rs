@@ -4,9 +4,9 @@
 
 pub(crate) mod multi_machine;
 
-use crate::backup::branch::{self, SourceHistory};
+use crate::backup::branch::{self, SourceState};
 use crate::backup::offline::{self, NewVolume};
-use crate::backup::reservation::Reservation;
+use crate::backup::reservation::VolumeReservation;
 use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::datadir::config;
 use crate::datadir::copies;
@@ -21,7 +21,7 @@ use redoubt_archive::{Archive, CachedOrigin, CatalogSource, Origin, RestorePlan}
 use redoubt_buffer::{BufferPool, pages_in_use};
 use redoubt_client::{CloneOrigin, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_session::SystemChange;
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
@@ -34,15 +34,15 @@ pub(crate) use crate::datadir::origin::ORIGIN_DIR;
 
 /// The signal file that requests a clone to detach. While it exists, the writer copies the pages shared with the parent
 /// into the clone's volume. It contains the error of the last failed attempt.
-const DETACH_FILE: &str = "detach.signal";
+const DETACH_SIGNAL_FILE: &str = "detach.signal";
 const DETACH_BATCH_PAGES: usize = 64;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// How often a writer checks that the parent's archive still has the objects that the clone needs.
-const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+const PARENT_ARCHIVE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// How many times a clone's writer tries to release its retention hold on the parent's archive. The number is limited
 /// because that archive may be permanently gone.
-const RELEASE_ATTEMPTS: u32 = 30;
+const MAX_HOLD_RELEASE_ATTEMPTS: u32 = 30;
 
 /// The error of this writer's last attempt to fetch, check or detach from the clone's origin (the data shared with its
 /// parent).
@@ -50,7 +50,7 @@ static LAST_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
 /// Whether a clone's volume still reads pages from its origin, the data that it shares with its parent.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) enum State {
+pub(crate) enum CloneState {
     Attached,
     /// The writer is copying the pages shared with the parent into the clone's volume. `error` is why the last attempt
     /// failed.
@@ -61,26 +61,26 @@ pub(crate) enum State {
 }
 
 /// Where a clone's [`CloneState`] is stored.
-pub(crate) enum StateStore {
+pub(crate) enum CloneStateStore {
     Directory(PathBuf),
     /// The metadata store, for a multi-machine cluster.
     Metadata(MirroredMetadata),
 }
 
-impl StateStore {
+impl CloneStateStore {
     pub(crate) fn open(dir: &Path, machine: Option<&Machine>) -> Result<Self> {
-        machine.map_or(Ok(Self::Directory(dir.into())), |machine| machine.store().map(Self::Metadata))
+        machine.map_or(Ok(Self::Directory(dir.into())), |machine| machine.open_store().map(Self::Metadata))
     }
 
-    pub(crate) fn get(&self) -> Result<State> {
+    pub(crate) fn get(&self) -> Result<CloneState> {
         Ok(match self {
             Self::Metadata(store) => {
-                Reservation::read(store)?.origin.map_or(State::Detached, |shared| shared.state)
+                VolumeReservation::read(store)?.origin.map_or(CloneState::Detached, |shared| shared.state)
             }
-            Self::Directory(dir) => match fs::read_to_string(dir.join(DETACH_FILE)) {
-                Ok(error) => State::Detaching { error: Some(error).filter(|error| !error.is_empty()) },
-                Err(_) if dir.join(ORIGIN_DIR).exists() => State::Attached,
-                Err(_) => State::Detached,
+            Self::Directory(dir) => match fs::read_to_string(dir.join(DETACH_SIGNAL_FILE)) {
+                Ok(error) => CloneState::Detaching { error: Some(error).filter(|error| !error.is_empty()) },
+                Err(_) if dir.join(ORIGIN_DIR).exists() => CloneState::Attached,
+                Err(_) => CloneState::Detached,
             },
         })
     }
@@ -88,16 +88,16 @@ impl StateStore {
     /// Requests that the clone be detached from its parent. The request is stored, so if the writer stops, the next
     /// writer continues the work.
     pub(crate) fn request_detach(&self) -> Result<()> {
-        self.set(&State::Detaching { error: None })
+        self.set(&CloneState::Detaching { error: None })
     }
 
-    fn set(&self, state: &State) -> Result<()> {
+    fn set(&self, state: &CloneState) -> Result<()> {
         match (self, state) {
             (Self::Metadata(store), _) => multi_machine::set_state(store, state),
-            (Self::Directory(dir), State::Detaching { error }) => {
-                Ok(directory::write_durably(&dir.join(DETACH_FILE), error.as_deref().unwrap_or(""))?)
+            (Self::Directory(dir), CloneState::Detaching { error }) => {
+                Ok(directory::write_durably(&dir.join(DETACH_SIGNAL_FILE), error.as_deref().unwrap_or(""))?)
             }
-            (Self::Directory(dir), _) => Ok(fs::remove_file(dir.join(DETACH_FILE))?),
+            (Self::Directory(dir), _) => Ok(fs::remove_file(dir.join(DETACH_SIGNAL_FILE))?),
         }
     }
 
@@ -105,7 +105,7 @@ impl StateStore {
     /// cluster, which releases the hold once it has fetched all objects from that archive.
     fn release_hold(&self) {
         let Self::Metadata(store) = self else { return };
-        for _ in 0..RELEASE_ATTEMPTS {
+        for _ in 0..MAX_HOLD_RELEASE_ATTEMPTS {
             let Err(error) = multi_machine::release_hold(store) else { return };
             tracing::warn!("{error}");
             thread::park_timeout(RETRY_AFTER);
@@ -118,9 +118,9 @@ impl StateStore {
 pub(crate) enum FetchMode {
     OnDemand,
     /// The archive's objects are hard-linked or copied. Linked objects are not read.
-    Shared,
+    LinkOrCopy,
     /// The archive's objects are hard-linked or copied, and then all are read back to verify them.
-    Verified,
+    LinkOrCopyAndVerify,
 }
 
 /// Creates a clone in `directory` from the archive or cluster at `from`.
@@ -129,7 +129,7 @@ pub(crate) fn run(
     target: &RecoveryTarget,
     directory: &Path,
     mode: Mode,
-    copies: Option<Copies>,
+    copies: Option<CopyCount>,
     joining: Option<&JoinOptions>,
     reading: FetchMode,
 ) -> Result<RecoveryPoint> {
@@ -137,11 +137,11 @@ pub(crate) fn run(
     restore::create_directory(from, source, target, directory, mode, joining, |archive, plan, dir| {
         copies::configure(dir, copies)?;
         let origin = create_origin(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
-        if !shared_config::is_declared(dir.path())? {
+        if !shared_config::has_declared_config(dir.path())? {
             // The clone's first base backup would use up the space that cloning has saved.
             config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
         }
-        finish(archive, target, &origin, dir, State::Attached, SourceHistory::MayHaveAdvanced)
+        finish_clone(archive, target, &origin, dir, CloneState::Attached, SourceState::MayHaveAdvanced)
     })
 }
 
@@ -152,31 +152,32 @@ pub(crate) fn restore_on_demand(
     target: &RecoveryTarget,
     dir: &DataDirectory,
 ) -> Result<RecoveryPoint> {
-    let base_bytes = archive.base_bytes(plan);
-    let fetched_bytes = if dir.machine().is_some() { 0 } else { copied_bytes(archive, plan, dir.path()) };
+    let base_bytes = archive.base_backup_bytes(plan);
+    let fetched_bytes =
+        if dir.machine().is_some() { 0 } else { origin_disk_bytes(archive, plan, dir.path()) };
     let later_bytes = fetched_bytes + disk_space::new_volume_bytes(dir, base_bytes)?;
     let origin = create_origin(archive, plan, FetchMode::OnDemand, dir, later_bytes)?;
-    let source = SourceHistory::at_lsn(archive, origin.lsn());
-    finish(archive, target, &origin, dir, State::Detaching { error: None }, source)
+    let source = SourceState::from_archive_at(archive, origin.lsn());
+    finish_clone(archive, target, &origin, dir, CloneState::Detaching { error: None }, source)
 }
 
 /// Creates a clone's volume on top of its new origin (the data shared with the parent), and makes the archive retain
 /// the objects that the clone needs. `dir` is still the staging directory.
-fn finish(
+fn finish_clone(
     archive: &Archive,
     target: &RecoveryTarget,
     origin: &Origin,
     dir: &DataDirectory,
-    state: State,
-    source: SourceHistory,
+    state: CloneState,
+    source: SourceState,
 ) -> Result<RecoveryPoint> {
     if let Some(machine) = dir.machine() {
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
         multi_machine::create_volume(archive, is_snapshot, origin, dir, machine, state, source)?;
     } else {
         create_volume(origin, dir, &Settings::default(), source)?;
-        if state != State::Attached {
-            StateStore::Directory(dir.path().into()).request_detach()?;
+        if state != CloneState::Attached {
+            CloneStateStore::Directory(dir.path().into()).request_detach()?;
         }
     }
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -187,14 +188,14 @@ fn finish(
 
 /// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
 /// hard-linked.
-fn copied_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
+fn origin_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
     let is_linked =
         archive.location().directory().is_some_and(|folder| disk_space::is_same_disk(folder, dir));
-    if is_linked { 0 } else { archive.base_bytes(plan) }
+    if is_linked { 0 } else { archive.base_backup_bytes(plan) }
 }
 
 pub(crate) fn recovery_point(origin: &Origin) -> RecoveryPoint {
-    RecoveryPoint::new(origin.lsn(), origin.last_commit())
+    RecoveryPoint::new(origin.lsn(), origin.last_commit_time())
 }
 
 /// Writes a new clone's configuration files and creates its origin, the data shared with the parent. Fails unless the
@@ -207,16 +208,17 @@ pub(crate) fn create_origin(
     other_bytes: u64,
 ) -> Result<Origin> {
     let dir = data.path();
-    let copied_bytes = if reading == FetchMode::OnDemand { 0 } else { copied_bytes(archive, plan, dir) };
-    disk_space::check(&[(dir, copied_bytes + other_bytes)])?;
+    let copied_bytes = if reading == FetchMode::OnDemand { 0 } else { origin_disk_bytes(archive, plan, dir) };
+    disk_space::check_free_space(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_config_files(data, &archive.config_files(plan)?)?;
-    let origin = progress::show("reading", |progress| {
-        let create = if reading == FetchMode::Verified { Origin::create_verified } else { Origin::create };
-        let plan = plan.clone().on_demand(reading == FetchMode::OnDemand);
+    let origin = progress::with_progress("reading", |progress| {
+        let create =
+            if reading == FetchMode::LinkOrCopyAndVerify { Origin::create_verified } else { Origin::create };
+        let plan = plan.clone().with_on_demand(reading == FetchMode::OnDemand);
         create(archive, &plan, restore::commit_time, &dir.join(ORIGIN_DIR), progress)
     })?;
-    restore::check_openable(&origin.manifest(), &origin.page(PageId::new(0))?)?;
-    progress::step("origin-made");
+    restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
+    progress::mark_step("origin-made");
     Ok(origin)
 }
 
@@ -226,15 +228,15 @@ pub(crate) fn create_volume(
     origin: &Origin,
     dir: &DataDirectory,
     settings: &Settings,
-    source: SourceHistory,
+    source: SourceState,
 ) -> Result<()> {
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
-    let page_count = pages_in_use(&origin.page(PageId::new(0))?);
+    let page_count = pages_in_use(&origin.read_page(PageId::new(0))?);
     offline::with_volume(dir, Some(new), settings, |volume| {
         origin.initialise_clone(volume, page_count)?;
-        progress::step("volume-filled");
+        progress::mark_step("volume-filled");
         volume.attach_origin(&origin_opener(dir.path()))?;
-        branch::open(volume, source)
+        branch::open_and_record_branch(volume, source)
     })
 }
 
@@ -249,35 +251,35 @@ pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrig
 
 /// Starts the background thread of a clone's writer. The thread fetches the remaining objects from the parent's archive
 /// or periodically checks that they still exist, and detaches the clone on request.
-pub(crate) fn start_maintenance(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
+pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) = (
         volume.clone(),
         pool.clone(),
         dir.join(ORIGIN_DIR),
-        StateStore::open(dir, Machine::read(dir)?.as_ref())?,
+        CloneStateStore::open(dir, Machine::read(dir)?.as_ref())?,
     );
     let attend = move || {
         let mut check_at = Instant::now();
         while volume.terminal_error().is_none() {
             let outcome = match store.get() {
-                Ok(State::Detached) => return store.release_hold(),
-                Ok(State::Attached) if volume.origin_lsn().is_some() && Instant::now() >= check_at => {
+                Ok(CloneState::Detached) => return store.release_hold(),
+                Ok(CloneState::Attached) if volume.origin_lsn().is_some() && Instant::now() >= check_at => {
                     fetch_remaining_objects(&origin)
                         .and_then(|()| Ok(Origin::check_published(&origin)?))
-                        .map(|()| check_at = Instant::now() + CHECK_INTERVAL)
+                        .map(|()| check_at = Instant::now() + PARENT_ARCHIVE_CHECK_INTERVAL)
                         .inspect_err(
                             |error| tracing::warn!(%error, "the clone still needs its parent's archive"),
                         )
                 }
-                Ok(State::Attached) | Err(_) => {
+                Ok(CloneState::Attached) | Err(_) => {
                     thread::park_timeout(POLL_INTERVAL);
                     continue;
                 }
-                Ok(State::Detaching { .. }) => copy_inherited_pages(&volume, &pool, &origin)
-                    .and_then(|()| store.set(&State::Detached))
+                Ok(CloneState::Detaching { .. }) => copy_inherited_pages(&volume, &pool, &origin)
+                    .and_then(|()| store.set(&CloneState::Detached))
                     .inspect_err(|error| {
                         tracing::error!(%error, "the volume is not detached from its origin yet");
-                        let _logged = store.set(&State::Detaching { error: Some(error.to_string()) });
+                        let _logged = store.set(&CloneState::Detaching { error: Some(error.to_string()) });
                     }),
             };
             *LAST_ERROR.lock() = outcome.as_ref().err().map(Error::to_string);
@@ -295,8 +297,8 @@ pub(crate) fn last_error() -> Option<String> {
 }
 
 fn fetch_remaining_objects(origin: &Path) -> Result<()> {
-    progress::step("clone-opened");
-    if Origin::fetch_rest(origin)? {
+    progress::mark_step("clone-opened");
+    if Origin::fetch_remaining_objects(origin)? {
         tracing::info!("the clone no longer needs its parent's archive");
     }
     Ok(())
@@ -310,7 +312,7 @@ fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, origin: &Path) -> Re
             let ids: Vec<_> = (first..end).take(DETACH_BATCH_PAGES).map(PageId::new).collect();
             last = last.max(pool.copy_inherited_pages(&ids)?);
             if (first..first + DETACH_BATCH_PAGES as u64).contains(&(end / 2)) {
-                progress::step("clone-partly-detached");
+                progress::mark_step("clone-partly-detached");
             }
         }
         volume.wait_durable_blocking(last)?;

@@ -6,21 +6,21 @@ use crate::datadir::directory;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, claimed_epoch, claimed_home, record_departure};
+use redoubt_archive::{Location, last_archiving_cluster, last_archiving_epoch, record_archive_abandoned};
 use redoubt_client::{MetadataError, MetadataStore, Volume};
 use redoubt_page::VolumeEpoch;
-use redoubt_protocol::ClusterHome;
+use redoubt_protocol::ClusterLocation;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io, thread};
 
-const FILE: &str = "archive_location";
-const KEY: &str = "archive-location";
+const LOCATION_FILE: &str = "archive_location";
+const LOCATION_KEY: &str = "archive-location";
 /// How many times to try to mark the cluster's former archive as abandoned. The delay doubles after each attempt, for
 /// about an hour in total.
-const ATTEMPTS: u32 = 12;
+const MAX_ABANDON_ATTEMPTS: u32 = 12;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct LocationRecord {
@@ -33,13 +33,13 @@ struct LocationRecord {
 }
 
 /// Returns the folder in which the directory's cluster was last archived.
-pub(crate) fn last_folder(dir: &Path) -> Option<String> {
+pub(crate) fn last_archive_folder(dir: &Path) -> Option<String> {
     read_if_multi_machine(dir, folder_from_metadata).or_else(|| folder_from_file(dir))
 }
 
 /// For a multi-machine cluster, returns the epoch of the last writer that archived, on whichever machine it ran.
-pub(super) fn last_epoch(dir: &Path) -> Option<VolumeEpoch> {
-    read_if_multi_machine(dir, claimed_epoch)
+pub(super) fn last_archiver_epoch(dir: &Path) -> Option<VolumeEpoch> {
+    read_if_multi_machine(dir, last_archiving_epoch)
 }
 
 fn read_if_multi_machine<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
@@ -54,7 +54,7 @@ pub(crate) fn folder_from_metadata(metadata: &dyn MetadataStore) -> Option<Strin
 }
 
 /// Returns whether the cluster's last archive folder is abandoned: a later writer has run without archiving to it.
-pub(crate) fn is_abandoned(volume: &Volume) -> Result<bool> {
+pub(crate) fn is_archive_abandoned(volume: &Volume) -> Result<bool> {
     Ok(update_for_volume(volume, |_| ())?.is_left)
 }
 
@@ -63,19 +63,19 @@ pub(crate) fn is_abandoned(volume: &Volume) -> Result<bool> {
 /// A missing folder might only be on an unmounted disk or on another machine. So it counts as deleted only if the
 /// cluster has a single data directory and the archive was directly inside it. There, a mount point or symlink would
 /// still be visible.
-pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
+pub(crate) fn is_archive_deleted(dir: &Path, folder: &Location) -> bool {
     let is_absent = |archive: &Path| {
         archive.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     };
     let archive = folder.parent();
     matches!(Machine::read(dir), Ok(None))
-        && archive.parent().absolute() == Location::from(dir.to_owned()).absolute()
+        && archive.parent().to_absolute() == Location::from(dir.to_owned()).to_absolute()
         && archive.directory().is_some_and(is_absent)
 }
 
 /// Records that the writer archives to `folder`.
 pub(super) fn record_folder(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
-    write_file(dir, folder);
+    write_location_file(dir, folder);
     let change = |noted: &mut LocationRecord| {
         (noted.folder, noted.is_left) = (Some(folder.into()), false);
         noted.former.retain(|former| former != folder);
@@ -83,11 +83,11 @@ pub(super) fn record_folder(volume: &Volume, dir: &Path, folder: &str) -> Result
     update_for_volume(volume, change).map(drop)
 }
 
-pub(crate) fn write_file(dir: &Path, folder: &str) {
+pub(crate) fn write_location_file(dir: &Path, folder: &str) {
     if folder_from_file(dir).as_deref() != Some(folder)
-        && let Err(error) = directory::write_durably(&dir.join(FILE), &format!("{folder}\n"))
+        && let Err(error) = directory::write_durably(&dir.join(LOCATION_FILE), &format!("{folder}\n"))
     {
-        tracing::warn!(%error, "could not record the archive's location in \"{FILE}\"");
+        tracing::warn!(%error, "could not record the archive's location in \"{LOCATION_FILE}\"");
     }
 }
 
@@ -105,10 +105,10 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
     })?;
     for folder in noted.former {
         let (volume, place) = (volume.clone(), Location::parse(&folder, dir)?);
-        let attempts = if is_deleted(dir, &place) { 0 } else { ATTEMPTS };
+        let attempts = if is_archive_deleted(dir, &place) { 0 } else { MAX_ABANDON_ATTEMPTS };
         let tell = move || {
             for attempt in 0..attempts {
-                let Err(error) = record_departure(&place, volume.volume_epoch()) else { break };
+                let Err(error) = record_archive_abandoned(&place, volume.volume_epoch()) else { break };
                 tracing::warn!(%error, "could not mark the former archive as no longer in use; its standbys will not notice the change");
                 thread::park_timeout(Duration::from_secs(1 << attempt));
             }
@@ -122,9 +122,9 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
 
 /// Returns the identity that distinguishes the cluster in this directory from copies of the directory. If the archive
 /// is inside the directory, a copy gets its own copy of the archive, and so keeps the original's identity.
-pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
+pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterLocation> {
     if let Some(machine) = Machine::read(dir)? {
-        return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
+        return Ok(ClusterLocation { id: machine.cluster, ..ClusterLocation::default() });
     }
     let (path, inode) = (dir.canonicalize()?, dir.metadata()?);
     let is_within = |archive: &Path| match archive.metadata() {
@@ -137,7 +137,7 @@ pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location)
     let is_child =
         |archive: &&Path| archive.parent().is_some_and(|at| at.canonicalize().is_ok_and(|at| at == path));
     if location.directory().filter(is_child).is_some_and(is_within)
-        && let Some(home) = claimed_home(volume.follow(0, || ()).metadata())
+        && let Some(home) = last_archiving_cluster(volume.follow_log(0, || ()).metadata())
     {
         return Ok(home);
     }
@@ -147,15 +147,15 @@ pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location)
         .ok()
         .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
         .filter(|born| !born.is_zero());
-    Ok(ClusterHome {
+    Ok(ClusterLocation {
         id: born.map_or(inode.ino(), |born| born.as_nanos() as u64),
-        path: crc32c::crc32c(path.as_os_str().as_encoded_bytes()).into(),
-        device: inode.dev(),
+        path_hash: crc32c::crc32c(path.as_os_str().as_encoded_bytes()).into(),
+        device_id: inode.dev(),
     })
 }
 
 pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
-    fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
+    fs::read_to_string(dir.join(LOCATION_FILE)).ok().map(|text| text.trim_end().into())
 }
 
 /// Updates the archive location record in the volume's metadata store. The store is reached through a temporary log
@@ -164,14 +164,14 @@ fn update_for_volume(
     volume: &Volume,
     change: impl Fn(&mut LocationRecord),
 ) -> Result<LocationRecord, MetadataError> {
-    update(volume.follow(0, || ()).metadata(), change)
+    update(volume.follow_log(0, || ()).metadata(), change)
 }
 
 fn update(
     metadata: &dyn MetadataStore,
     change: impl Fn(&mut LocationRecord),
 ) -> Result<LocationRecord, MetadataError> {
-    super::update_json(metadata, KEY, |noted| {
+    super::update_json(metadata, LOCATION_KEY, |noted| {
         change(noted);
         Ok(())
     })

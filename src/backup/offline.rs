@@ -12,7 +12,7 @@ use crate::instance::storage::NodeConnections;
 use crate::progress;
 use redoubt_archive::{Location, StopReason};
 use redoubt_client::Volume;
-use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, FailureAction};
 use redoubt_io::DirectoryLock;
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
@@ -33,7 +33,7 @@ pub(crate) fn with_volume<T>(
     work: impl FnOnce(&Volume) -> Result<T>,
 ) -> Result<T> {
     let work = |volume: &Volume| {
-        progress::step(if new.is_some() { "volume-made" } else { "volume-opened" });
+        progress::mark_step(if new.is_some() { "volume-made" } else { "volume-opened" });
         work(volume)
     };
     let (segment_pages, base_lsn) =
@@ -44,11 +44,11 @@ pub(crate) fn with_volume<T>(
             settings::embedded_options(segment_pages, settings, &settings::choose_io_method(settings)?)?;
         let mut options = EmbeddedOptions {
             base_lsn,
-            copies: copies::configured(dir, None)?,
-            on_failure: OnFailure::FailVolume,
+            copies: copies::configured_copies(dir, None)?,
+            on_failure: FailureAction::FailVolume,
             ..options
         };
-        options.shard.cipher = encryption::cipher_of(dir)?;
+        options.shard_options.cipher = encryption::cipher_of(dir)?;
         let open = if new.is_some() { EmbeddedCluster::create } else { EmbeddedCluster::open };
         let (volume, cluster) = open(&directory::volume_dir(dir), options)?;
         let done = work(&volume)?;
@@ -60,7 +60,7 @@ pub(crate) fn with_volume<T>(
         if has_joined { None } else { Some((DirectoryLock::acquire(dir)?, directory::lock_members(dir)?)) };
     let (cluster, found) = match new {
         Some(_) if !has_joined => (Cluster::create(dir)?, DirectoryState::Unfinished),
-        _ => (data.current_cluster()?, DirectoryState::Cluster),
+        _ => (data.reread_cluster()?, DirectoryState::HasCluster),
     };
     let nodes = cluster
         .nodes
@@ -79,12 +79,12 @@ pub(crate) fn with_volume<T>(
 /// `is_archived`.
 pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
     let dir = data.path();
-    let folder = location::last_folder(dir).filter(|_| is_archived);
+    let folder = location::last_archive_folder(dir).filter(|_| is_archived);
     let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
     let mut needs = vec![(dir, disk_space::page_write_bytes(data, packed_bytes)?)];
     // The archive stores the pages twice: in its log and in its head.
     needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
-    disk_space::check(&needs)
+    disk_space::check_free_space(&needs)
 }
 
 /// Records a clean shutdown in the archive. Needed for a cluster that was stopped while paused, when it had no writer

@@ -2,7 +2,7 @@
 //! start again when the reservation is released. A killed command leaves the volume reserved, and the next run takes
 //! over the reservation.
 
-use crate::backup::cloning::multi_machine::SharedOrigin;
+use crate::backup::cloning::multi_machine::OriginRecord;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
 use crate::datadir::members::Cluster;
@@ -16,34 +16,34 @@ use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const KEY: &str = "reservation";
+const RESERVATION_KEY: &str = "reservation";
 /// How often each machine reads the reservation.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The record in the metadata store with which a restore, backtrack or upgrade gets exclusive use of the volume.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Reservation {
+pub(crate) struct VolumeReservation {
     /// Incremented for each reservation, so that a machine can detect one that began and ended between two of its
     /// polls.
     pub(crate) serial: u64,
-    pub(crate) purpose: Option<Purpose>,
+    pub(crate) purpose: Option<ReservationPurpose>,
     /// The archive folder and the LSN that the volume is restored from.
     pub(super) source: Option<(String, u64)>,
     /// The recovery target of the last command that started to restore the volume. Releases up to 0.4.0 did not record
     /// it.
     pub(super) target: Option<String>,
     /// The archive and LSN that the volume was cloned from, if it was created as a clone.
-    pub(super) origin: Option<SharedOrigin>,
+    pub(super) origin: Option<OriginRecord>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Purpose {
+pub(crate) enum ReservationPurpose {
     Restore,
     Backtrack,
     Upgrade,
 }
 
-impl std::fmt::Display for Purpose {
+impl std::fmt::Display for ReservationPurpose {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Restore => "redoubt restore, a clone or a standby's promotion",
@@ -53,27 +53,28 @@ impl std::fmt::Display for Purpose {
     }
 }
 
-impl Reservation {
+impl VolumeReservation {
     pub(crate) fn read(metadata: &dyn MetadataStore) -> Result<Self> {
-        update_json(metadata, KEY, |_| Ok(()))
+        update_json(metadata, RESERVATION_KEY, |_| Ok(()))
     }
 
     /// Returns whether the cluster already has a volume, which a restore must not overwrite.
-    pub(crate) fn has_data(&self, metadata: &dyn MetadataStore) -> Result<bool> {
-        Ok((self.purpose != Some(Purpose::Restore) || self.source.is_none()) && Placement::exists(metadata)?)
+    pub(crate) fn cluster_has_volume(&self, metadata: &dyn MetadataStore) -> Result<bool> {
+        Ok((self.purpose != Some(ReservationPurpose::Restore) || self.source.is_none())
+            && Placement::volume_exists(metadata)?)
     }
 
     /// Returns the target LSN of an interrupted restore or clone that has left pages on the storage nodes.
     pub(crate) fn started_restore_lsn(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
-        let has_pages = Placement::exists(metadata)?;
+        let has_pages = Placement::volume_exists(metadata)?;
         Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
     }
 
-    pub(crate) fn acquire(metadata: &dyn MetadataStore, purpose: Purpose) -> Result<Self> {
-        update_json(metadata, KEY, |found: &mut Self| {
-            match (purpose, found.has_data(metadata)?) {
-                (Purpose::Restore, true) => return Err(volume_exists_error()),
-                (Purpose::Backtrack | Purpose::Upgrade, false) => {
+    pub(crate) fn acquire(metadata: &dyn MetadataStore, purpose: ReservationPurpose) -> Result<Self> {
+        update_json(metadata, RESERVATION_KEY, |found: &mut Self| {
+            match (purpose, found.cluster_has_volume(metadata)?) {
+                (ReservationPurpose::Restore, true) => return Err(volume_exists_error()),
+                (ReservationPurpose::Backtrack | ReservationPurpose::Upgrade, false) => {
                     return Err("the cluster has no complete volume yet".into());
                 }
                 _ => (found.serial, found.purpose) = (found.serial + 1, Some(purpose)),
@@ -87,28 +88,32 @@ impl Reservation {
             found.target = Some(target.into());
             Ok(())
         };
-        update_json(metadata, KEY, note).map(drop)
+        update_json(metadata, RESERVATION_KEY, note).map(drop)
     }
 
     /// Records the archive and LSN that the volume is being cloned from. Fails if another command has finished creating
     /// the volume in the meantime.
-    pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &SharedOrigin) -> Result<()> {
+    pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &OriginRecord) -> Result<()> {
         let set = |found: &mut Self| {
             found.origin = Some(origin.clone());
-            if found.purpose == Some(Purpose::Restore) { Ok(()) } else { Err(volume_exists_error()) }
+            if found.purpose == Some(ReservationPurpose::Restore) {
+                Ok(())
+            } else {
+                Err(volume_exists_error())
+            }
         };
-        update_json(metadata, KEY, set).map(drop)
+        update_json(metadata, RESERVATION_KEY, set).map(drop)
     }
 
-    pub(super) fn change_origin(
+    pub(super) fn update_origin(
         metadata: &dyn MetadataStore,
-        change: impl Fn(&mut Option<SharedOrigin>),
-    ) -> Result<Option<SharedOrigin>> {
+        change: impl Fn(&mut Option<OriginRecord>),
+    ) -> Result<Option<OriginRecord>> {
         let change = |found: &mut Self| {
             change(&mut found.origin);
             Ok(())
         };
-        update_json(metadata, KEY, change).map(|changed| changed.origin)
+        update_json(metadata, RESERVATION_KEY, change).map(|changed| changed.origin)
     }
 
     /// Releases the reservation, unless another command has taken it over.
@@ -117,7 +122,7 @@ impl Reservation {
             found.purpose.take_if(|_| found.serial == self.serial);
             Ok(())
         };
-        update_json(metadata, KEY, release).map(drop)
+        update_json(metadata, RESERVATION_KEY, release).map(drop)
     }
 }
 
@@ -130,8 +135,8 @@ pub(super) fn volume_exists_error() -> Error {
 /// Fails if a restore, backtrack or upgrade has reserved the volume. An instance calls this before it opens the volume,
 /// because opening it would fence that command.
 pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
-    match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
-        Some(Reservation { purpose: Some(purpose), .. }) => {
+    match cluster.machine.as_ref().map(|_| VolumeReservation::read(&*cluster.metadata()?)).transpose()? {
+        Some(VolumeReservation { purpose: Some(purpose), .. }) => {
             Err(Error::Unavailable(format!("the volume is reserved for {purpose}")))
         }
         _ => Ok(()),
@@ -141,8 +146,8 @@ pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
 /// Fails if an interrupted command had started to create this cluster as a clone. A full restore would mistake the
 /// pages that the clone has written for its own progress, and would skip pages that it still has to write.
 pub(crate) fn check_no_clone_started(dir: &DataDirectory) -> Result<()> {
-    match dir.machine().map(|machine| Reservation::read(&machine.store()?)).transpose()? {
-        Some(Reservation { origin: Some(_), .. }) => {
+    match dir.machine().map(|machine| VolumeReservation::read(&machine.open_store()?)).transpose()? {
+        Some(VolumeReservation { origin: Some(_), .. }) => {
             Err("a clone or a restore with --on-demand has begun in this cluster; repeat that, or make a new cluster".into())
         }
         _ => Ok(()),
@@ -157,16 +162,16 @@ pub(crate) fn fill_reserved_volume(
     new: NewVolume,
     fill: impl FnOnce(&Volume) -> Result<()>,
 ) -> Result<()> {
-    let (cluster, source) = (dir.current_cluster()?, (archive.to_owned(), new.base_lsn.get()));
+    let (cluster, source) = (dir.reread_cluster()?, (archive.to_owned(), new.base_lsn.get()));
     let metadata = cluster.metadata()?;
-    if let Some(nodes) = Registry::read(&*metadata)?.missing_nodes() {
+    if let Some(nodes) = Registry::read(&*metadata)?.describe_missing_nodes() {
         tracing::info!("waiting for {nodes}");
     }
-    while Registry::read(&*metadata)?.missing_nodes().is_some() {
+    while Registry::read(&*metadata)?.describe_missing_nodes().is_some() {
         std::thread::park_timeout(POLL_INTERVAL);
     }
-    let reservation = update_json(&*metadata, KEY, |found: &mut Reservation| {
-        match (&found.source, Placement::exists(&*metadata)?) {
+    let reservation = update_json(&*metadata, RESERVATION_KEY, |found: &mut VolumeReservation| {
+        match (&found.source, Placement::volume_exists(&*metadata)?) {
             (_, false) => found.source = Some(source.clone()),
             (Some((archive, lsn)), true) if found.source.as_ref() != Some(&source) => {
                 let lsn = PgLsn(Lsn::new(*lsn));
@@ -181,7 +186,7 @@ pub(crate) fn fill_reserved_volume(
         Ok(())
     })?;
     reservation.source.as_ref().ok_or_else(volume_exists_error)?;
-    if reservation.purpose != Some(Purpose::Restore) {
+    if reservation.purpose != Some(ReservationPurpose::Restore) {
         return Ok(());
     }
     let segment_pages = Registry::read(&*metadata)?.segment_pages.unwrap_or(new.segment_pages);

@@ -1,12 +1,12 @@
 //! `redoubt restore`: creates a new data directory from an archive.
 
 use crate::backup::archiving::{self, ENGINE_EPOCH};
-use crate::backup::branch::{self, SourceHistory};
+use crate::backup::branch::{self, SourceState};
 use crate::backup::location;
 use crate::backup::offline::{self, NewVolume};
-use crate::backup::reservation::{self, Purpose, Reservation};
+use crate::backup::reservation::{self, ReservationPurpose, VolumeReservation};
 use crate::datadir::directory::{self, Mode};
-use crate::datadir::join_token::Token;
+use crate::datadir::join_token::JoinToken;
 use crate::datadir::joining::{JoinOptions, Machine, MemberKind};
 use crate::datadir::staging::{self, DOWNLOADS_DIR, Staging};
 use crate::datadir::topology::DataDirectory;
@@ -62,7 +62,7 @@ impl std::fmt::Display for RecoveryTarget {
 impl RecoveryTarget {
     fn open(&self, place: &str, source: CatalogSource) -> Result<Archive> {
         let archive = archiving::open(place, source)?;
-        Ok(if let Self::Snapshot(name) = self { archive.snapshot(name)? } else { archive })
+        Ok(if let Self::Snapshot(name) = self { archive.open_snapshot(name)? } else { archive })
     }
 
     pub(crate) fn plan(&self, place: &str, source: CatalogSource) -> Result<(Archive, RestorePlan)> {
@@ -79,12 +79,12 @@ impl RecoveryTarget {
 }
 
 /// Returns whether the archive at `from` belongs to the cluster that the join token is for.
-pub(crate) fn is_archive_of(from: &str, joining: &JoinOptions) -> bool {
+pub(crate) fn is_archive_of_joined_cluster(from: &str, joining: &JoinOptions) -> bool {
     let own = open_metadata(joining).ok().and_then(|metadata| location::folder_from_metadata(&*metadata));
     let own = own.and_then(|folder| Location::parse(&folder, Path::new(from)).ok());
     own.is_some_and(|own| {
         archiving::open(from, CatalogSource::SavedListing)
-            .is_ok_and(|archive| archive.location().absolute() == own.absolute())
+            .is_ok_and(|archive| archive.location().to_absolute() == own.to_absolute())
     })
 }
 
@@ -101,15 +101,15 @@ pub(crate) fn create_directory<T>(
 ) -> Result<T> {
     staging::check_empty(dir)?;
     let (mut archive, plan) = target.plan(from, source)?;
-    archive.cache_downloads_in(&dir.join(DOWNLOADS_DIR));
+    archive.set_download_cache(&dir.join(DOWNLOADS_DIR));
     if let Some(metadata) = joining.map(open_metadata).transpose()?
-        && Reservation::read(&*metadata)?.has_data(&*metadata)?
+        && VolumeReservation::read(&*metadata)?.cluster_has_volume(&*metadata)?
     {
         return Err(reservation::volume_exists_error());
     }
     create_atomically(dir, mode, joining, |unfinished| {
         if joining.is_some() {
-            Reservation::record_target(&unfinished.metadata()?, &target.to_string())?;
+            VolumeReservation::record_target(&unfinished.metadata()?, &target.to_string())?;
         }
         make(&archive, &plan, unfinished)
     })
@@ -127,12 +127,12 @@ pub(crate) fn remaining_target(
         return joining.join_if_needed(dir, MemberKind::Instance).map(|_| None);
     }
     let metadata = open_metadata(joining)?;
-    let reservation = Reservation::read(&*metadata)?;
-    if !reservation.has_data(&*metadata)? {
+    let reservation = VolumeReservation::read(&*metadata)?;
+    if !reservation.cluster_has_volume(&*metadata)? {
         return Ok(Some(match (target, reservation.started_restore_lsn(&*metadata)?) {
             // These targets advance with the archive, but the nodes accept only the LSN that the first attempt started
             // with.
-            (RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::Name(_)), Some(lsn)) => {
+            (RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::RestorePoint(_)), Some(lsn)) => {
                 RecoveryTarget::Log(RestoreTarget::Lsn(lsn))
             }
             (target, _) => target,
@@ -162,8 +162,9 @@ pub(crate) fn is_only_directory_unfinished(dir: &Path, joining: &JoinOptions) ->
         return Ok(false);
     }
     let metadata = open_metadata(joining)?;
-    let reservation = Reservation::read(&*metadata)?;
-    Ok(reservation.started_restore_lsn(&*metadata)?.is_some() && reservation.has_data(&*metadata)?)
+    let reservation = VolumeReservation::read(&*metadata)?;
+    Ok(reservation.started_restore_lsn(&*metadata)?.is_some()
+        && reservation.cluster_has_volume(&*metadata)?)
 }
 
 /// Fails unless the cluster's volume was restored from this archive, to this target.
@@ -172,12 +173,12 @@ pub(crate) fn check_same_source_and_target(
     target: &RecoveryTarget,
     joining: &JoinOptions,
 ) -> Result<()> {
-    let reservation = Reservation::read(&*open_metadata(joining)?)?;
+    let reservation = VolumeReservation::read(&*open_metadata(joining)?)?;
     let (source, lsn) = reservation.source.ok_or_else(reservation::volume_exists_error)?;
     let is_same_target = reservation.target == Some(target.to_string())
         || matches!(target, RecoveryTarget::Log(RestoreTarget::Lsn(wanted)) if wanted.get() == lsn);
     if is_same_target
-        && target.open(from, CatalogSource::SavedListing)?.location().absolute().to_string() == source
+        && target.open(from, CatalogSource::SavedListing)?.location().to_absolute().to_string() == source
     {
         return Ok(());
     }
@@ -198,12 +199,11 @@ pub(crate) fn create_atomically<T>(
     let failed = format!("could not make directory \"{}\"", dir.display());
     let staging = Staging::lock(dir).context(&failed)?;
     let folder = staging.begin()?;
-    let report =
-        begin_directory(&folder, mode, joining).and_then(|unfinished| fill(&unfinished)).and_then(|report| {
-            match joining {
-                Some(_) => Ok(report),
-                None => directory::finish(&folder, mode).context(&failed).map(|()| report),
-            }
+    let report = initialize_directory(&folder, mode, joining)
+        .and_then(|unfinished| fill(&unfinished))
+        .and_then(|report| match joining {
+            Some(_) => Ok(report),
+            None => directory::finish_initialization(&folder, mode).context(&failed).map(|()| report),
         });
     let downloads = dir.join(DOWNLOADS_DIR);
     if report.as_ref().is_err_and(|error| error.class() == ErrorClass::Unavailable) && downloads.exists() {
@@ -221,17 +221,17 @@ pub(crate) fn create_atomically<T>(
 
 /// Opens the metadata store of the cluster that a join token is for, so that it can be read before joining.
 fn open_metadata(joining: &JoinOptions) -> Result<Box<dyn redoubt_client::MetadataStore>> {
-    Ok(Box::new(Token::resolve(joining.join.as_deref().unwrap_or(""))?.store()?))
+    Ok(Box::new(JoinToken::resolve(joining.join.as_deref().unwrap_or(""))?.open_store()?))
 }
 
-fn begin_directory(dir: &Path, mode: Mode, joining: Option<&JoinOptions>) -> Result<DataDirectory> {
+fn initialize_directory(dir: &Path, mode: Mode, joining: Option<&JoinOptions>) -> Result<DataDirectory> {
     let Some(joining) = joining else {
-        drop(directory::begin(dir)?);
+        drop(directory::begin_initialization(dir)?);
         return DataDirectory::for_start(dir, mode);
     };
     joining.join_if_needed(dir, MemberKind::Instance)?;
     let joined = DataDirectory::for_start(dir, mode)?;
-    Reservation::acquire(&joined.metadata()?, Purpose::Restore)?;
+    VolumeReservation::acquire(&joined.metadata()?, ReservationPurpose::Restore)?;
     Ok(joined)
 }
 
@@ -244,29 +244,32 @@ pub(crate) fn restore_into(
     write_config_files(dir, &archive.config_files(plan)?)?;
     // Reconstructing the pages needs at least the size of the base backup. The size of the volume is known only
     // afterwards.
-    disk_space::check(&[(dir.path(), archive.base_bytes(plan) + disk_space::new_volume_bytes(dir, 0)?)])?;
+    disk_space::check_free_space(&[(
+        dir.path(),
+        archive.base_backup_bytes(plan) + disk_space::new_volume_bytes(dir, 0)?,
+    )])?;
     let past = read_pages(archive, plan, dir.path())?;
     disk_space::check_new_volume(dir, past.estimate_compressed_bytes()?)?;
-    progress::step("pages-read");
+    progress::mark_step("pages-read");
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
     let fill = |volume: &redoubt_client::Volume| {
-        progress::show("writing", |progress| past.fill(volume, progress))?;
-        progress::step("volume-filled");
-        branch::open(volume, SourceHistory::at_lsn(archive, past.lsn))
+        progress::with_progress("writing", |progress| past.write_to_volume(volume, progress))?;
+        progress::mark_step("volume-filled");
+        branch::open_and_record_branch(volume, SourceState::from_archive_at(archive, past.lsn))
     };
     match dir.machine() {
         Some(_) => {
-            reservation::fill_reserved_volume(dir, &archive.location().absolute().to_string(), new, fill)?
+            reservation::fill_reserved_volume(dir, &archive.location().to_absolute().to_string(), new, fill)?
         }
         None => offline::with_volume(dir, Some(new), &Settings::default(), fill)?,
     }
-    Ok(RecoveryPoint::new(past.lsn, past.last_commit))
+    Ok(RecoveryPoint::new(past.lsn, past.last_commit_time))
 }
 
 /// Reconstructs the volume's pages as of a plan's target. Fails if an engine could not open the result.
 fn read_pages<'a>(archive: &'a Archive, plan: &RestorePlan, scratch: &Path) -> Result<RestoredVolume<'a>> {
     let mut past =
-        progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
+        progress::with_progress("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
     check_openable(&past.manifest.clone(), past.page(PageId::new(0))?)?;
     Ok(past)
 }
@@ -290,10 +293,11 @@ pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
 
 pub(crate) fn write_config_files(data: &DataDirectory, files: &ArchivedConfigFiles) -> Result<()> {
     let dir = data.path();
-    if shared_config::is_declared(dir)? {
+    if shared_config::has_declared_config(dir)? {
         return Ok(());
     }
-    let mut known = files.iter().filter(|(name, _)| archiving::ARCHIVED_FILES.contains(&name.as_str()));
+    let mut known =
+        files.iter().filter(|(name, _)| archiving::ARCHIVED_CONFIG_FILES.contains(&name.as_str()));
     known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))?;
     data.machine().map_or(Ok(()), |_| shared_config::publish_unchecked(dir))
 }

@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-const KEY: &str = "archive-drill";
-const SCRATCH: &str = "drill.tmp";
+const RESULTS_KEY: &str = "archive-drill";
+const SCRATCH_DIR: &str = "drill.tmp";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A writer starts no scheduled restore test during this time after startup, while its caches are cold.
-const WARM_UP: Duration = Duration::from_secs(300);
+const STARTUP_DELAY: Duration = Duration::from_secs(300);
 /// Slows a scheduled restore test while sessions are waiting on the write throttle: after each piece of work, the test
 /// pauses for this multiple of the time that the work took.
-const PAUSE_MULTIPLE_UNDER_THROTTLE: u32 = 10;
+const THROTTLED_PAUSE_FACTOR: u32 = 10;
 /// The longest delay before a failed restore test is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
@@ -38,7 +38,7 @@ pub(crate) struct RestoreTestSummary {
 
 /// The stored results of the restore tests of one archive folder.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct RestoreTestResults {
     folder: Option<String>,
     /// The LSN and time up to which the last successful restore test verified the archive.
     proven: Option<(u64, i64)>,
@@ -47,7 +47,7 @@ pub(super) struct Record {
     pub(super) error: Option<String>,
 }
 
-impl Record {
+impl RestoreTestResults {
     pub(super) fn verified_point(&self) -> Option<PointInTime> {
         self.proven.map(|(lsn, time_us)| PointInTime { lsn: Lsn::new(lsn), time: Time(time_us) })
     }
@@ -60,7 +60,7 @@ pub(super) struct RestoreTester {
     directory: PathBuf,
     /// Returns the current setting for the interval between tests. Zero disables scheduled tests.
     pub(super) interval: Box<dyn Fn() -> Duration + Send + Sync>,
-    record: Mutex<Record>,
+    results: Mutex<RestoreTestResults>,
     /// Held while a test is running.
     run_lock: Mutex<()>,
 }
@@ -77,7 +77,7 @@ impl RestoreTester {
             archiver: archiver.clone(),
             directory: directory.into(),
             interval: Box::new(interval),
-            record: Mutex::default(),
+            results: Mutex::default(),
             run_lock: Mutex::default(),
         });
         let scheduled = Arc::clone(&drills);
@@ -88,9 +88,9 @@ impl RestoreTester {
 
     /// Returns the restore test results for the current archive folder. Results recorded for another folder are
     /// ignored.
-    pub(super) fn record(&self) -> Record {
-        let (record, folder) = (self.record.lock().clone(), location::folder_from_file(&self.directory));
-        if record.folder == folder { record } else { Record::default() }
+    pub(super) fn current_results(&self) -> RestoreTestResults {
+        let (record, folder) = (self.results.lock().clone(), location::folder_from_file(&self.directory));
+        if record.folder == folder { record } else { RestoreTestResults::default() }
     }
 
     /// Runs a restore test, after waiting for any test in progress. With `is_paced`, the test pauses so that it loads
@@ -98,51 +98,52 @@ impl RestoreTester {
     pub(super) fn run(&self, is_paced: bool) -> Result<RestoreTestSummary> {
         let _turn = self.run_lock.lock();
         let mut proof = self.verify_archive(is_paced);
-        let _absent = fs::remove_dir_all(self.directory.join(SCRATCH));
+        let _absent = fs::remove_dir_all(self.directory.join(SCRATCH_DIR));
         self.volume.terminal_error().map_or(Ok(()), Err)?;
         if let Err(Error::Archive(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))) = proof
-            && self.archiver.wait_for(ArchiveRequest::Renew).is_ok()
+            && self.archiver.submit_and_wait(ArchiveRequest::Renew).is_ok()
         {
             proof = proof.context("the archive failed verification, so a full base backup is being made");
         }
-        let record = Record {
+        let record = RestoreTestResults {
             folder: location::folder_from_file(&self.directory),
             proven: proof
                 .as_ref()
                 .ok()
-                .map(|proof| (proof.at.lsn.get(), proof.at.time.0))
-                .or(self.record().proven),
+                .map(|proof| (proof.verified_point.lsn.get(), proof.verified_point.time.0))
+                .or(self.current_results().proven),
             ended_us: Time::now().0,
             error: proof.as_ref().err().map(ToString::to_string),
         };
-        if let Err(error) = self.update(|stored| stored.clone_from(&record)) {
+        if let Err(error) = self.update_results(|stored| stored.clone_from(&record)) {
             tracing::warn!(%error, "could not record this drill for the next writer");
         }
-        *self.record.lock() = record;
-        let RestoreTestReport { at, pages, warnings } = proof
+        *self.results.lock() = record;
+        let RestoreTestReport { verified_point, compared_page_count, warnings } = proof
             .inspect_err(|error| tracing::error!(target: "event::backup", %error, "a drill has failed"))?;
-        tracing::info!(target: "event::backup", %at, pages, "a drill has proven the archive");
-        Ok(RestoreTestSummary { proven: at.into(), pages, warnings })
+        tracing::info!(target: "event::backup", %verified_point, compared_page_count, "a drill has proven the archive");
+        Ok(RestoreTestSummary { proven: verified_point.into(), pages: compared_page_count, warnings })
     }
 
     fn verify_archive(&self, is_paced: bool) -> Result<RestoreTestReport> {
-        let lsn = self.archiver.wait_for(ArchiveRequest::Flush)?;
+        let lsn = self.archiver.submit_and_wait(ArchiveRequest::Flush)?;
         let folder =
-            location::last_folder(&self.directory).ok_or("the archive's location is not recorded")?;
-        let (folder, scratch) = (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH));
-        permissions::create(&scratch).context(scratch.display())?;
+            location::last_archive_folder(&self.directory).ok_or("the archive's location is not recorded")?;
+        let (folder, scratch) =
+            (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH_DIR));
+        permissions::create_private_dir(&scratch).context(scratch.display())?;
         let drill = RestoreTest {
             volume: &self.volume,
             archiver: &self.archiver,
             folder: &folder,
-            scratch: &scratch,
+            scratch_directory: &scratch,
             pages_in_use: redoubt_buffer::pages_in_use,
         };
         let mut rested = Instant::now();
         Ok(drill.run(lsn, &mut |_, _| {
             if is_paced {
                 let is_throttled = self.volume.throttle_status().cause.is_some();
-                let multiple = if is_throttled { PAUSE_MULTIPLE_UNDER_THROTTLE } else { 1 };
+                let multiple = if is_throttled { THROTTLED_PAUSE_FACTOR } else { 1 };
                 thread::park_timeout(rested.elapsed().min(POLL_INTERVAL) * multiple);
                 rested = Instant::now();
             }
@@ -151,8 +152,8 @@ impl RestoreTester {
 
     fn run_schedule(&self) {
         let (started, turn) = (Instant::now(), self.run_lock.lock());
-        let _of_an_interrupted_one = fs::remove_dir_all(self.directory.join(SCRATCH));
-        *self.record.lock() = self.update(|_| ()).unwrap_or_default();
+        let _of_an_interrupted_one = fs::remove_dir_all(self.directory.join(SCRATCH_DIR));
+        *self.results.lock() = self.update_results(|_| ()).unwrap_or_default();
         drop(turn);
         while self.volume.terminal_error().is_none() {
             if self.is_due(started) {
@@ -164,10 +165,11 @@ impl RestoreTester {
 
     fn is_due(&self, started: Instant) -> bool {
         let interval = (self.interval)();
-        if interval.is_zero() || started.elapsed() < interval.min(WARM_UP) || self.run_lock.is_locked() {
+        if interval.is_zero() || started.elapsed() < interval.min(STARTUP_DELAY) || self.run_lock.is_locked()
+        {
             return false;
         }
-        let record = self.record();
+        let record = self.current_results();
         // If the clock jumps in either direction, the next test runs early.
         let since = Time::now()
             .0
@@ -179,8 +181,11 @@ impl RestoreTester {
         })
     }
 
-    fn update(&self, change: impl Fn(&mut Record)) -> Result<Record, MetadataError> {
-        update_json(self.volume.follow(0, || ()).metadata(), KEY, |record| {
+    fn update_results(
+        &self,
+        change: impl Fn(&mut RestoreTestResults),
+    ) -> Result<RestoreTestResults, MetadataError> {
+        update_json(self.volume.follow_log(0, || ()).metadata(), RESULTS_KEY, |record| {
             change(record);
             Ok(())
         })

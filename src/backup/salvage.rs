@@ -3,8 +3,8 @@
 //!
 //! The result is a separate volume, so the old one can still be opened if more nodes are recovered.
 
-use crate::backup::archiving::{ARCHIVED_FILES, ENGINE_EPOCH};
-use crate::backup::branch::{self, SourceHistory};
+use crate::backup::archiving::{ARCHIVED_CONFIG_FILES, ENGINE_EPOCH};
+use crate::backup::branch::{self, SourceState};
 use crate::backup::cloning::ORIGIN_DIR;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, RecoveryPoint};
@@ -19,7 +19,7 @@ use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{DirectoryLock, PrefixedStorage, block_on};
 use redoubt_node::{Salvage, SalvagedShard, ShardError};
 use redoubt_page::{Page, PageId, PgId};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_session::settings::Settings;
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
@@ -32,7 +32,7 @@ type NodeStorage = PrefixedStorage<PortableStorage>;
 /// The result of `redoubt salvage`, which rebuilds a volume from the surviving storage nodes. Transactions that
 /// committed after `as_of` are missing.
 #[derive(Serialize)]
-pub(crate) struct Report {
+pub(crate) struct SalvageReport {
     #[serde(flatten)]
     pub(crate) as_of: RecoveryPoint,
     /// Whether every page is present and is exactly as of `as_of`.
@@ -58,15 +58,15 @@ pub(crate) fn run(
     sources: &[PathBuf],
     directory: &Path,
     mode: Mode,
-    copies: Option<Copies>,
-) -> Result<Report> {
+    copies: Option<CopyCount>,
+) -> Result<SalvageReport> {
     staging::check_empty(directory)?;
     let (mut locks, mut shards) = (Vec::new(), Vec::new());
     for source in sources {
         shards.extend(open_nodes(source, &mut locks)?);
     }
-    let salvage = block_on(Salvage::survey(&shards)).map_err(|error| error.to_string())?;
-    let control = block_on(salvage.page(PageId::new(0))).filter(|page| page.is_initialised()).ok_or(
+    let salvage = block_on(Salvage::from_shards(&shards)).map_err(|error| error.to_string())?;
+    let control = block_on(salvage.read_page(PageId::new(0))).filter(|page| page.is_initialised()).ok_or(
         "none of these nodes has the volume's first page; a full segment of protection group 0 is required",
     )?;
     let segment_pages = salvage.geometry.segment_pages();
@@ -78,7 +78,7 @@ pub(crate) fn run(
         copies::configure(dir, copies)?;
         let read =
             |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
-        restore::write_config_files(dir, &ARCHIVED_FILES.into_iter().filter_map(read).collect())?;
+        restore::write_config_files(dir, &ARCHIVED_CONFIG_FILES.into_iter().filter_map(read).collect())?;
         write_volume(&salvage, pages_in_use(&control), dir)
     })
 }
@@ -104,7 +104,7 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Salva
         for storage in redoubt_embedded::shard_storages(&PortableStorage::open(&files, options)?, 1)? {
             match block_on(SalvagedShard::open(Rc::new(storage), cipher)) {
                 Ok(shard) => shards.push(shard),
-                Err(ShardError::Absent) => {}
+                Err(ShardError::NotFound) => {}
                 Err(error) => tracing::warn!(%error, "skipping a shard in \"{}\"", files.display()),
             }
         }
@@ -112,15 +112,24 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Salva
     Ok(shards)
 }
 
-fn write_volume(salvage: &Salvage<NodeStorage>, page_count: u64, dir: &DataDirectory) -> Result<Report> {
-    let sample =
-        |at| Ok(block_on(salvage.page(PageId::new(at))).unwrap_or_else(|| Page::absent(PageId::new(at))));
+fn write_volume(
+    salvage: &Salvage<NodeStorage>,
+    page_count: u64,
+    dir: &DataDirectory,
+) -> Result<SalvageReport> {
+    let sample = |at| {
+        Ok(block_on(salvage.read_page(PageId::new(at)))
+            .unwrap_or_else(|| Page::never_written(PageId::new(at))))
+    };
     disk_space::check_new_volume(dir, estimate_compressed_bytes(page_count, sample)?)?;
-    let (point, last_page) = (salvage.point, PageId::new(page_count.saturating_sub(1)));
+    let (point, last_page) = (salvage.target_lsn, PageId::new(page_count.saturating_sub(1)));
     let describe = |pg: PgId| GroupReport {
         pg: pg.get(),
-        nodes: salvage.nodes_of(pg).iter().map(|node| node.get()).collect(),
-        behind_at: salvage.complete_to(pg).filter(|lsn| *lsn < point).map(|lsn| PgLsn(lsn).to_string()),
+        nodes: salvage.nodes_of_group(pg).iter().map(|node| node.get()).collect(),
+        behind_at: salvage
+            .group_complete_lsn(pg)
+            .filter(|lsn| *lsn < point)
+            .map(|lsn| PgLsn(lsn).to_string()),
         missing_pages: 0,
         newer_pages: 0,
     };
@@ -128,25 +137,25 @@ fn write_volume(salvage: &Salvage<NodeStorage>, page_count: u64, dir: &DataDirec
     let (groups, last_commit_us) = (RefCell::new(Vec::from_iter(groups)), Cell::new(None));
     let page = |id| {
         let group = &mut groups.borrow_mut()[salvage.geometry.pg_of(id).get() as usize];
-        let found = block_on(salvage.page(id));
+        let found = block_on(salvage.read_page(id));
         group.missing_pages += u64::from(found.is_none());
-        let page = found.unwrap_or_else(|| Page::absent(id));
+        let page = found.unwrap_or_else(|| Page::never_written(id));
         group.newer_pages += u64::from(page.lsn() > point);
         last_commit_us.set(last_commit_us.get().max(redoubt_txn::last_commit_time_us(&page)));
         Ok(page)
     };
     let new = NewVolume {
         segment_pages: salvage.geometry.segment_pages(),
-        base_lsn: point.max(salvage.known_durable),
+        base_lsn: point.max(salvage.known_durable_lsn),
     };
     offline::with_volume(dir, Some(new), &Settings::default(), |volume| {
-        progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
+        progress::with_progress("writing", |progress| fill_volume(volume, page_count, page, progress))?;
         volume.reserve_pages(last_page)?;
-        progress::step("volume-filled");
-        branch::open(volume, SourceHistory::MayHaveAdvanced)
+        progress::mark_step("volume-filled");
+        branch::open_and_record_branch(volume, SourceState::MayHaveAdvanced)
     })?;
     let groups = groups.into_inner();
-    Ok(Report {
+    Ok(SalvageReport {
         as_of: RecoveryPoint::new(
             point,
             last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_EPOCH.0))),
@@ -154,7 +163,8 @@ fn write_volume(salvage: &Salvage<NodeStorage>, page_count: u64, dir: &DataDirec
         consistent: groups
             .iter()
             .all(|group| group.behind_at.is_none() && group.missing_pages + group.newer_pages == 0),
-        known_durable: (salvage.known_durable > point).then(|| PgLsn(salvage.known_durable).to_string()),
+        known_durable: (salvage.known_durable_lsn > point)
+            .then(|| PgLsn(salvage.known_durable_lsn).to_string()),
         groups,
     })
 }

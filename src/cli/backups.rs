@@ -8,7 +8,7 @@ use crate::instance::reports::{ArchivePoint, ArchiverStatus};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-const DAMAGED: &str = "(damaged)";
+const DAMAGED_LABEL: &str = "(damaged)";
 
 /// Arguments of `redoubt ctl backup`.
 #[derive(Subcommand)]
@@ -99,15 +99,19 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
         Arguments::List(ArchiveArguments { place, json }) => {
             let list = backups::list(&place)?;
-            output::json_or_text(json, &list, &listing_table(&list))
+            output::print_json_or_text(json, &list, &listing_table(&list))
         }
         Arguments::Claim(ArchiveArguments { place, json }) => {
             let lsn = backups::claim_archive(&place)?.to_string();
-            output::json_or_text(json, &json!({ "lsn": lsn }), "this cluster is the primary of its archive\n")
+            output::print_json_or_text(
+                json,
+                &json!({ "lsn": lsn }),
+                "this cluster is the primary of its archive\n",
+            )
         }
         Arguments::Create(CreateArguments { which: ArchiveArguments { place, json }, full }) => {
             let lsn = backups::create(&place, full)?.to_string();
-            output::json_or_text(
+            output::print_json_or_text(
                 json,
                 &json!({ "lsn": lsn }),
                 &format!("base backup done; archived up to LSN {lsn}\n"),
@@ -119,11 +123,11 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
                 "the archive {} for {name}\n",
                 if is_released { "has released its hold" } else { "has no hold" }
             );
-            output::json_or_text(which.json, &json!({ "clone": name, "released": is_released }), &text)
+            output::print_json_or_text(which.json, &json!({ "clone": name, "released": is_released }), &text)
         }
         Arguments::Release { id: HoldSelector::Number(id), which } => {
             backups::release_hold(&which.place, id)?;
-            output::json_or_text(which.json, &json!({ "id": id }), &format!("released hold {id}\n"))
+            output::print_json_or_text(which.json, &json!({ "id": id }), &format!("released hold {id}\n"))
         }
         Arguments::Drill(ArchiveArguments { place, json }) => {
             redoubt_archive::enable_long_retries();
@@ -134,9 +138,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             text.extend(
                 drilled.warnings.iter().map(|warning| format!("for earlier points in time, {warning}\n")),
             );
-            output::json_or_text(json, &drilled, &text)
+            output::print_json_or_text(json, &drilled, &text)
         }
-        Arguments::Destroy { place } => output::line(if backups::destroy(&place)? {
+        Arguments::Destroy { place } => output::print_line(if backups::destroy(&place)? {
             "the archive is deleted"
         } else {
             "there is no archive"
@@ -155,7 +159,7 @@ fn verify(place: &str, json: bool) -> Result<()> {
         lines.push(format!("{objects} objects and {snapshots} snapshots are valid"));
     }
     lines.extend(warning.iter().map(|warning| format!("warning: {warning}")));
-    output::json_or_text(json, &report, &(lines.join("\n") + "\n"))?;
+    output::print_json_or_text(json, &report, &(lines.join("\n") + "\n"))?;
     match (problems.is_empty(), unverified.is_empty()) {
         (false, _) => Err(Error::ArchiveDamaged(location.clone())),
         (true, false) => Err(Error::Unavailable(format!(
@@ -172,21 +176,21 @@ pub(super) fn describe_verified_point(archiver: &ArchiverStatus) -> String {
     })
 }
 
-pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
+pub(super) fn run_snapshot_command(arguments: SnapshotArguments) -> Result<()> {
     match arguments {
         SnapshotArguments::Create(NamedSnapshotArguments { name, which }) => {
             redoubt_archive::enable_long_retries();
             let lsn = backups::create_snapshot(&which.place, &name)?.to_string();
             let text = format!("snapshot \"{name}\" is at LSN {lsn}\n");
-            output::json_or_text(which.json, &json!({ "name": name, "lsn": lsn }), &text)
+            output::print_json_or_text(which.json, &json!({ "name": name, "lsn": lsn }), &text)
         }
         SnapshotArguments::List(ArchiveArguments { place, json }) => {
             let snapshots = backups::list(&place)?.snapshots;
-            output::json_or_text(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
+            output::print_json_or_text(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
         }
         SnapshotArguments::Drop(NamedSnapshotArguments { name, which }) => {
             backups::drop_snapshot(&which.place, &name)?;
-            output::json_or_text(
+            output::print_json_or_text(
                 which.json,
                 &json!({ "name": name }),
                 &format!("snapshot \"{name}\" is dropped\n"),
@@ -200,10 +204,10 @@ fn snapshot_table(snapshots: &[Snapshot]) -> String {
         return "there are no snapshots\n".into();
     }
     let row = |Snapshot { at, name, bytes }: &Snapshot| {
-        let (time, lsn) = at.clone().map_or((DAMAGED.into(), String::new()), |at| (at.time, at.lsn));
+        let (time, lsn) = at.clone().map_or((DAMAGED_LABEL.into(), String::new()), |at| (at.time, at.lsn));
         [name.clone(), time, lsn, format_size(*bytes)]
     };
-    output::table(["name", "time", "LSN", "size"], snapshots.iter().map(row))
+    output::format_table(["name", "time", "LSN", "size"], snapshots.iter().map(row))
 }
 
 fn listing_table(list: &BackupListing) -> String {
@@ -233,11 +237,11 @@ fn listing_table(list: &BackupListing) -> String {
         lines.push(("base backup", format!("{}  {}{kind}", moment(&base.at), format_size(base.bytes))));
     }
     for point in &list.restore_points {
-        let name = point.name.as_deref().unwrap_or(DAMAGED);
+        let name = point.name.as_deref().unwrap_or(DAMAGED_LABEL);
         lines.push(("restore point", format!("{}  {name}", moment(&point.at))));
     }
     for kept in &list.snapshots {
-        let at = kept.at.as_ref().map_or(DAMAGED.into(), moment);
+        let at = kept.at.as_ref().map_or(DAMAGED_LABEL.into(), moment);
         lines.push(("snapshot", format!("{at}  {}, {}", kept.name, format_size(kept.bytes))));
     }
     for hold in &list.holds {

@@ -8,7 +8,7 @@ use redoubt_session::check::{Counts, Finding, Report, Request};
 use std::path::{Path, PathBuf};
 
 /// The `kind` of the single finding that represents all pages whose copies differ.
-const COPIES_KIND: &str = "copies";
+const DIFFERING_COPIES_KIND: &str = "copies";
 
 /// Arguments of `redoubt ctl check`.
 #[derive(Args)]
@@ -38,7 +38,7 @@ pub(super) fn run(
     Arguments { directory, database, tables, copies, lock_timeout, json }: Arguments,
 ) -> Result<()> {
     if copies {
-        return compare_only(&directory, json);
+        return run_copy_comparison(&directory, json);
     }
     let is_whole = database.is_none();
     let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
@@ -46,35 +46,36 @@ pub(super) fn run(
         finding.repair = finding.repair.as_deref().map(escaping::escape_sql);
     }
     // A failure to compare copies does not fail the check, which has always passed while a node was down.
-    let (comparison, mut lines) = match if is_whole { copies::compare(&directory) } else { Ok(None) } {
-        Ok(Some(findings)) => {
-            report.damaged.splice(..0, differing_copies_finding(&findings.differing_pages));
-            (serde_json::to_value(&findings)?, repair::summary(&findings))
-        }
-        Ok(None) => (serde_json::Value::Null, String::new()),
-        Err(error) => (
-            serde_json::json!({ "error": error.to_string() }),
-            format!("NOT COMPARED: the copies of pages: {error}\n"),
-        ),
-    };
+    let (comparison, mut lines) =
+        match if is_whole { copies::compare_page_copies(&directory) } else { Ok(None) } {
+            Ok(Some(findings)) => {
+                report.damaged.splice(..0, differing_copies_finding(&findings.differing_pages));
+                (serde_json::to_value(&findings)?, repair::format_summary(&findings))
+            }
+            Ok(None) => (serde_json::Value::Null, String::new()),
+            Err(error) => (
+                serde_json::json!({ "error": error.to_string() }),
+                format!("NOT COMPARED: the copies of pages: {error}\n"),
+            ),
+        };
     let mut document = serde_json::to_value(&report)?;
-    document[COPIES_KIND] = comparison;
+    document[DIFFERING_COPIES_KIND] = comparison;
     lines += &report_text(&report);
-    output::json_or_text(json, &document, &lines)?;
+    output::print_json_or_text(json, &document, &lines)?;
     if !report.damaged.is_empty() {
         return Err(Error::DataDamaged);
     }
     if report.unchecked.is_empty() { Ok(()) } else { Err("not everything could be checked".into()) }
 }
 
-fn compare_only(directory: &Path, json: bool) -> Result<()> {
-    let findings = repair::compare(directory)?;
-    let mut text = repair::summary(&findings);
+fn run_copy_comparison(directory: &Path, json: bool) -> Result<()> {
+    let findings = repair::compare_all_pages(directory)?;
+    let mut text = repair::format_summary(&findings);
     let finding = differing_copies_finding(&findings.differing_pages);
     text.extend(
         finding.iter().map(|finding| format!("DAMAGED: {}: {}\n", describe_object(finding), finding.problem)),
     );
-    output::json_or_text(json, &serde_json::json!({ "copies": findings }), &text)?;
+    output::print_json_or_text(json, &serde_json::json!({ "copies": findings }), &text)?;
     if finding.is_some() {
         Err(Error::DataDamaged)
     } else {
@@ -85,7 +86,7 @@ fn compare_only(directory: &Path, json: bool) -> Result<()> {
 fn differing_copies_finding(differing_pages: &[u64]) -> Option<Finding> {
     let (first, count) = (differing_pages.first()?, differing_pages.len());
     let problem = format!("pages that differ: {count}, from page {first} on; redoubt ctl repair shows them");
-    Some(Finding { kind: COPIES_KIND.into(), problem, ..Finding::default() })
+    Some(Finding { kind: DIFFERING_COPIES_KIND.into(), problem, ..Finding::default() })
 }
 
 fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
@@ -101,7 +102,9 @@ fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report)
             ));
             text += &match &finding.repair {
                 Some(repair) => format!("\n{repair}\n\n"),
-                None if finding.kind == COPIES_KIND => "\nRepair them first, and check again.\n\n".into(),
+                None if finding.kind == DIFFERING_COPIES_KIND => {
+                    "\nRepair them first, and check again.\n\n".into()
+                }
                 None if verdict == "DAMAGED" => {
                     "\nThis cannot be repaired with SQL. Restore a backup.\n\n".into()
                 }
@@ -119,7 +122,7 @@ fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report)
 
 fn describe_object(Finding { database, table, kind, name, .. }: &Finding) -> String {
     match (table, name) {
-        (None, _) if kind == COPIES_KIND => "the storage nodes' copies".into(),
+        (None, _) if kind == DIFFERING_COPIES_KIND => "the storage nodes' copies".into(),
         (None, _) => format!("database {database}"),
         (Some(table), None) if kind == "table" => format!("table {table} in database {database}"),
         (Some(table), None) => format!("{kind} of {table} in database {database}"),

@@ -9,17 +9,17 @@ use crate::datadir::shared_config::DeclaredConfig;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_version::PostgresVersion;
 use std::path::PathBuf;
 
-const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
+const ETCD_VARIABLES_HELP: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
 
 /// Arguments of `redoubt cluster`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Arguments {
     /// Creates a cluster in a metadata store, and prints a token with which machines join it. Keep the token secret.
-    #[command(after_help = ETCD_VARIABLES)]
+    #[command(after_help = ETCD_VARIABLES_HELP)]
     Init {
         /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS. In a pod, also kubernetes://NAMESPACE/SECRET, which
         /// doubles as the join token.
@@ -30,7 +30,7 @@ pub(crate) enum Arguments {
         segment_pages: Option<u64>,
         /// Copies of the volume: 1 (in zone a), 3 (one in each zone) or 6 (two in each). Six by default.
         #[arg(long, value_name = "N", value_parser = copies::parse)]
-        copies: Option<Copies>,
+        copies: Option<CopyCount>,
         /// The cluster's major version of PostgreSQL: 15 or 18. 15 by default.
         #[arg(long, value_name = "MAJOR")]
         postgres_version: Option<PostgresVersion>,
@@ -65,7 +65,7 @@ pub(crate) enum Arguments {
         place: DirectoryArgument,
     },
     /// Rebuilds a store that has lost the cluster's metadata, from any member's directory.
-    #[command(after_help = ETCD_VARIABLES)]
+    #[command(after_help = ETCD_VARIABLES_HELP)]
     Rebuild {
         /// The store's new URL. With this option, run the command for every member while they are stopped.
         #[arg(long, value_name = "URL")]
@@ -106,32 +106,36 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let token_lifetime_s = token.lifetime_s;
             let new = NewCluster { segment_pages, copies, postgres_version, configuration, token_lifetime_s };
             match new.create(&metadata)? {
-                Some(token) => output::line(token),
+                Some(token) => output::print_line(token),
                 None if if_missing => Ok(()),
                 None => Err(format!("{metadata} holds a cluster already").into()),
             }
         }
         Arguments::Token { revoke_all: true, place, .. } => {
-            join_token::revoke_all(&read_machine(&place)?)?;
-            output::line("all join tokens are revoked")
+            join_token::revoke_all(&read_member_description(&place)?)?;
+            output::print_line("all join tokens are revoked")
         }
-        Arguments::Token { token, join, place, .. } => {
-            output::line(join_token::issue(&read_machine(&place)?, join.as_deref(), token.lifetime_s)?)
-        }
+        Arguments::Token { token, join, place, .. } => output::print_line(join_token::issue(
+            &read_member_description(&place)?,
+            join.as_deref(),
+            token.lifetime_s,
+        )?),
         Arguments::RemoveInstance { instance, place } => {
-            Registry::change(&read_machine(&place)?.store()?, |registry| registry.remove_instance(instance))?;
-            output::line(format!("instance {instance} is removed"))
+            Registry::update(&read_member_description(&place)?.open_store()?, |registry| {
+                registry.remove_instance(instance)
+            })?;
+            output::print_line(format!("instance {instance} is removed"))
         }
         Arguments::Rebuild { metadata, place } => {
             metadata::rebuild(&place.directory, metadata.as_deref())?;
-            output::line(
+            output::print_line(
                 "the store has this member's records; the writer rebuilds the volume's layout from the nodes",
             )
         }
     }
 }
 
-fn read_machine(place: &DirectoryArgument) -> Result<Machine> {
+fn read_member_description(place: &DirectoryArgument) -> Result<Machine> {
     let directory = DataDirectory::read(&place.directory)?;
     Ok(directory.member().ok_or("this needs a cluster made with redoubt cluster init")?.clone())
 }

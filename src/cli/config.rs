@@ -46,21 +46,21 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             } else {
                 &lines
             };
-            output::json_or_text(json, &serde_json::json!({ "differences": differences }), text)
+            output::print_json_or_text(json, &serde_json::json!({ "differences": differences }), text)
         }
         Arguments::Replace { directory } => {
             Topology::detect(&directory)?;
             let declared: DeclaredConfig =
                 serde_json::from_reader(std::io::stdin().lock()).context("standard input")?;
             declared.replace(&directory)?;
-            output::line(
+            output::print_line(
                 serde_json::json!({ "start_settings": declared.settings_needing_restart()? }).to_string(),
             )
         }
         Arguments::Publish { directory } => {
             Topology::detect(&directory)?;
             shared_config::publish(&directory)?;
-            output::line("published this directory's configuration to the cluster")
+            output::print_line("published this directory's configuration to the cluster")
         }
     }
 }

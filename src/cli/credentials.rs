@@ -40,30 +40,30 @@ pub(crate) enum KeyArguments {
     },
 }
 
-pub(super) fn token(arguments: TokenArguments) -> Result<()> {
+pub(super) fn run_token_command(arguments: TokenArguments) -> Result<()> {
     let credentials = Credentials::new(&arguments.place.directory);
     match arguments.role {
-        Some(role) => output::line(credentials.issue_token(&role, arguments.lifetime_s)?),
+        Some(role) => output::print_line(credentials.issue_token(&role, arguments.lifetime_s)?),
         None => {
             credentials.revoke_tokens()?;
-            output::line("all tokens are revoked")
+            output::print_line("all tokens are revoked")
         }
     }
 }
 
-pub(super) fn access_key(arguments: KeyArguments) -> Result<()> {
+pub(super) fn run_access_key_command(arguments: KeyArguments) -> Result<()> {
     match arguments {
         KeyArguments::Create { role, place } => {
             let (id, secret) = Credentials::new(&place.directory).create_key(&role)?;
-            output::line(format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"))
+            output::print_line(format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"))
         }
         KeyArguments::List(place) => {
-            let keys = Credentials::new(&place.directory).keys()?;
-            keys.iter().try_for_each(|(id, key)| output::line(format!("{id}  {}", key.role)))
+            let keys = Credentials::new(&place.directory).access_keys()?;
+            keys.iter().try_for_each(|(id, key)| output::print_line(format!("{id}  {}", key.role)))
         }
         KeyArguments::Drop { id, place } => {
             Credentials::new(&place.directory).drop_key(&id)?;
-            output::line(format!("key {id} is dropped"))
+            output::print_line(format!("key {id} is dropped"))
         }
     }
 }

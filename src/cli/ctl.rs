@@ -98,41 +98,43 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Check(arguments) => check::run(arguments),
         Command::Repair(arguments) => repair::run(arguments),
-        Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
-            output::line("no writer with a reader runs here")
+        Command::Failover { directory, if_writer: true, .. }
+            if !cluster::has_local_writer_with_reader(&directory)? =>
+        {
+            output::print_line("no writer with a reader runs here")
         }
         Command::Failover { directory, to, .. } => super::switchover::failover(&directory, to),
         Command::Node(arguments) => nodes::run(arguments),
         Command::Config(arguments) => config::run(arguments),
         Command::ForgetOptions { directory } => {
-            let dropped = LastStart::clear_dropped(DataDirectory::read(&directory)?.path())?;
-            output::line(match last_start::join(&dropped) {
+            let dropped = LastStart::clear_omitted_options(DataDirectory::read(&directory)?.path())?;
+            output::print_line(match last_start::join_options(&dropped) {
                 options if options.is_empty() => "no option was dropped".to_owned(),
                 options => format!("forgotten: {options}"),
             })
         }
-        Command::Token(arguments) => credentials::token(arguments),
-        Command::AccessKey(arguments) => credentials::access_key(arguments),
+        Command::Token(arguments) => credentials::run_token_command(arguments),
+        Command::AccessKey(arguments) => credentials::run_access_key_command(arguments),
         Command::Inspect(arguments) => inspect::run(arguments),
         Command::Key(arguments) => keys::run(arguments),
         Command::Backup(arguments) => backups::run(arguments),
-        Command::Snapshot(arguments) => backups::snapshot(arguments),
-        Command::Clone(arguments) => restore::clone(arguments),
+        Command::Snapshot(arguments) => backups::run_snapshot_command(arguments),
+        Command::Clone(arguments) => restore::run_clone_command(arguments),
         Command::Detach { directory } => {
             clones::detach(&directory)?;
-            output::line("the volume has all of its pages")
+            output::print_line("the volume has all of its pages")
         }
-        Command::Request { encoded } => output::line(console::handle_encoded_request(&encoded)?),
+        Command::Request { encoded } => output::print_line(console::handle_encoded_request(&encoded)?),
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
-            let upgrade::UpgradeReport { version, unresponsive } =
-                upgrade::run(&directory, &super::switchover::show_upgrade)?;
-            for id in &unresponsive {
-                output::line(format!("instance-{id} does not answer, and is not upgraded"))?;
+            let upgrade::UpgradeReport { version, unresponsive_instances } =
+                upgrade::run(&directory, &super::switchover::print_upgrade_event)?;
+            for id in &unresponsive_instances {
+                output::print_line(format!("instance-{id} does not answer, and is not upgraded"))?;
             }
-            output::line(format!(
+            output::print_line(format!(
                 "all {}members run {version}",
-                if unresponsive.is_empty() { "" } else { "other " }
+                if unresponsive_instances.is_empty() { "" } else { "other " }
             ))
         }
     }

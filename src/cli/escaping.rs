@@ -7,9 +7,9 @@ use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
 /// Formats a log line's message and fields as usual, but with control characters escaped.
-pub(super) struct LogFields;
+pub(super) struct EscapingFieldFormatter;
 
-impl<'writer> FormatFields<'writer> for LogFields {
+impl<'writer> FormatFields<'writer> for EscapingFieldFormatter {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut plain = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut plain), fields)?;
@@ -24,7 +24,7 @@ pub(super) fn escape_multiline(text: &str) -> String {
     for c in text.chars() {
         match c {
             '\r' => out += "\\r",
-            c if is_control(c) && c != '\n' && c != '\t' => push_code(&mut out, "\\u", c),
+            c if is_control(c) && c != '\n' && c != '\t' => push_unicode_escape(&mut out, "\\u", c),
             c => out.push(c),
         }
     }
@@ -61,7 +61,7 @@ pub(super) fn escape_sql(statement: &str) -> String {
             plain.extend(std::iter::repeat_n(c, if c == '"' { 2 } else { 1 }));
             match c {
                 '"' | '\\' => escaped.extend([c, c]),
-                c if is_control(c) => push_code(&mut escaped, "\\", c),
+                c if is_control(c) => push_unicode_escape(&mut escaped, "\\", c),
                 c => escaped.push(c),
             }
         }
@@ -77,7 +77,7 @@ fn is_control(c: char) -> bool {
         || matches!(c, '\u{61C}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
 }
 
-fn push_code(out: &mut String, prefix: &str, c: char) {
+fn push_unicode_escape(out: &mut String, prefix: &str, c: char) {
     write!(out, "{prefix}{:04X}", u32::from(c)).expect("a string takes any text");
 }
 

@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::OsString;
 
 /// Command names from other tools, each with a hint that names the `redoubt` equivalent.
-const COMMANDS: &[(&[&str], &str)] = &[
+const COMMAND_HINTS: &[(&[&str], &str)] = &[
     (
         &["init", "initdb"],
         "the first 'redoubt start -D DIR' makes the directory; for several machines, see 'redoubt cluster init'",
@@ -29,7 +29,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
 ];
 
 /// Options of `pg_ctl start` and `postgres`, each with a hint that names the `redoubt` equivalent.
-const START_OPTIONS: &[(&[&str], &str)] = &[
+const START_OPTION_HINTS: &[(&[&str], &str)] = &[
     (
         &["-l", "--log", "-w", "--wait", "-W", "--no-wait", "-d", "--daemon"],
         "the server stays in the foreground; try 'redoubt start -D DIR 2>FILE &', and wait with pg_isready",
@@ -42,7 +42,7 @@ const SYNONYMS: &[(&[&str], &str)] =
     &[(&["delete", "remove", "rm"], "drop"), (&["ls", "show"], "list"), (&["add", "new", "take"], "create")];
 
 /// Replaces clap's suggestion in `error` if there is a better one.
-pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
+pub(super) fn add_hint(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
     let words = words.iter().skip(1).filter_map(|word| word.to_str());
     let words = Vec::from_iter(words.filter(|word| *word != "--detailed-exit-codes"));
     let typed = Vec::from_iter(words.iter().copied().take_while(|word| !word.starts_with('-')));
@@ -58,7 +58,9 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
                 std::path::Path::new(&wrong).is_dir().then(|| "specify the directory with -D".into())
             })
         }
-        ErrorKind::UnknownArgument if typed == ["start"] => look_up(START_OPTIONS, &wrong).map(String::from),
+        ErrorKind::UnknownArgument if typed == ["start"] => {
+            look_up(START_OPTION_HINTS, &wrong).map(String::from)
+        }
         ErrorKind::UnknownArgument if typed.is_empty() && words.len() > 1 => {
             Some("the command comes first, as in 'redoubt start -D DIR'".into())
         }
@@ -89,7 +91,7 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
 /// Suggests the command, at any level, with the most similar name. Ties go to the command that shares the most words
 /// with what was typed.
 fn suggest_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
-    if let Some(hint) = look_up(COMMANDS, wrong) {
+    if let Some(hint) = look_up(COMMAND_HINTS, wrong) {
         return Some(hint.into());
     }
     let meant = look_up(SYNONYMS, wrong).unwrap_or(wrong);

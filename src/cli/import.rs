@@ -61,8 +61,10 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    let source = parse_without_password(&arguments.source, connection::SOURCE_PASSWORD).context("source")?;
-    let target = parse_without_password(&arguments.target, connection::TARGET_PASSWORD).context("target")?;
+    let source =
+        parse_without_password(&arguments.source, connection::SOURCE_PASSWORD_ENV_VAR).context("source")?;
+    let target =
+        parse_without_password(&arguments.target, connection::TARGET_PASSWORD_ENV_VAR).context("target")?;
     let (source, target) = connection::apply_defaults(source, target)?;
     let options = Options {
         subscription: with_overrides(&source, arguments.subscription_connection)
@@ -82,24 +84,24 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     if arguments.check {
         print_findings(&import::check(&options)?)
     } else if arguments.abort {
-        output::line(match import::abort(&options)? {
+        output::print_line(match import::abort(&options)? {
             AbortedOperation::Import => "The import was aborted. The target's copy may be incomplete.",
             AbortedOperation::ReverseReplication => {
                 "Reverse replication is stopped, and its slot is removed."
             }
         })
     } else if arguments.go_back {
-        output::line(import::switch_back(&options)?)?;
-        output::line("The source has the cluster's rows again, and reverse replication is stopped.")
+        output::print_line(import::switch_back(&options)?)?;
+        output::print_line("The source has the cluster's rows again, and reverse replication is stopped.")
     } else if arguments.cutover {
-        output::line(import::cut_over(&options)?)?;
-        output::line(match arguments.way_back {
+        output::print_line(import::cut_over(&options)?)?;
+        output::print_line(match arguments.way_back {
             true => "The import is complete. The source follows the cluster until --go-back or --abort.",
             false => "The import is complete, and its slot is removed.",
         })
     } else {
-        import::follow(&options)?;
-        output::line(
+        import::import_and_catch_up(&options)?;
+        output::print_line(
             "The target follows the source. Stop the source's writers, then add --cutover to this command.",
         )
     }
@@ -131,12 +133,14 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 }
 
 fn print_findings(findings: &[Finding]) -> Result<()> {
-    findings.iter().try_for_each(|finding| output::line(escaping::escape_indented(&finding.to_string())))?;
+    findings
+        .iter()
+        .try_for_each(|finding| output::print_line(escaping::escape_indented(&finding.to_string())))?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
         0 if findings.iter().any(|finding| matches!(finding, Finding::Warning(_))) => {
-            output::line("The import would work, but see the warnings above.")
+            output::print_line("The import would work, but see the warnings above.")
         }
-        0 => output::line(
+        0 => output::print_line(
             "No problems found. Of tables that are not copied yet, only the first rows were tried.",
         ),
         count => Err(Error::Rejected(format!("problems found: {count}"))),

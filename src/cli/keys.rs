@@ -28,25 +28,27 @@ pub(crate) enum Arguments {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    output::line(match arguments {
+    output::print_line(match arguments {
         Arguments::New => encryption::new_master_key()?,
-        Arguments::Status { directory } => describe(&KeyStatus::read(&directory)?),
+        Arguments::Status { directory } => format_key_status(&KeyStatus::read(&directory)?),
         Arguments::Rotate { directory } => {
-            describe(&keys::rotate(&directory)?)
+            format_key_status(&keys::rotate(&directory)?)
                 + "\na running server archives with the new key after SELECT pg_reload_conf()"
         }
     })
 }
 
-fn describe(KeyStatus { data_key_master, origin, archive, is_standby }: &KeyStatus) -> String {
-    let mut text = format!("encrypted with master key {data_key_master}");
-    for id in origin.iter().filter(|id| *id != data_key_master) {
+fn format_key_status(
+    KeyStatus { master_key_id, origin_key_ids, archive_key_ids, is_standby }: &KeyStatus,
+) -> String {
+    let mut text = format!("encrypted with master key {master_key_id}");
+    for id in origin_key_ids.iter().filter(|id| *id != master_key_id) {
         text += &format!("\nit also needs master key {id}, for the pages that it has from an archive");
     }
-    for id in archive.iter().flatten().filter(|id| *id != data_key_master) {
+    for id in archive_key_ids.iter().flatten().filter(|id| *id != master_key_id) {
         text += &format!("\nits archive also needs master key {id}");
     }
-    if archive.is_none() {
+    if archive_key_ids.is_none() {
         text += "\nits archive was not checked: that needs every key that the archive was written with";
     }
     if *is_standby {

@@ -1,6 +1,6 @@
 //! Copies the server's own log events to the log files of `logging_collector`.
 
-use super::escaping::LogFields;
+use super::escaping::EscapingFieldFormatter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::Writer;
@@ -13,7 +13,7 @@ impl<S: Subscriber> Layer<S> for LogFileLayer {
         redoubt_session::log_server_event(*event.metadata().level(), || {
             let mut text = String::new();
             // If a field cannot be formatted, the text written so far is used.
-            let _printed = LogFields.format_fields(Writer::new(&mut text), event);
+            let _printed = EscapingFieldFormatter.format_fields(Writer::new(&mut text), event);
             text
         });
     }

@@ -1,6 +1,6 @@
 //! `redoubt upgrade-postgres`.
 
-use crate::admin::major_upgrade::{self, Outcome};
+use crate::admin::major_upgrade::{self, UpgradeOutcome};
 use crate::cli::output;
 use crate::error::{Error, Result};
 use redoubt_archive::PgLsn;
@@ -24,21 +24,24 @@ pub(crate) struct Arguments {
 }
 
 pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Result<()> {
-    let Outcome { from, blockers, undo_lsn } = major_upgrade::run(&directory, to, check, &settings)?;
-    blockers.iter().try_for_each(output::line)?;
+    let UpgradeOutcome { old_version, blockers, undo_lsn } =
+        major_upgrade::run(&directory, to, check, &settings)?;
+    blockers.iter().try_for_each(output::print_line)?;
     if !blockers.is_empty() {
         return Err(Error::Rejected(format!(
-            "the cluster stays at PostgreSQL {from}; change or drop what is listed"
+            "the cluster stays at PostgreSQL {old_version}; change or drop what is listed"
         )));
     }
-    if from == to {
-        return output::line(format!("the cluster is already at PostgreSQL {to}"));
+    if old_version == to {
+        return output::print_line(format!("the cluster is already at PostgreSQL {to}"));
     }
     if check {
-        return output::line(format!("the cluster can be upgraded from PostgreSQL {from} to {to}"));
+        return output::print_line(format!(
+            "the cluster can be upgraded from PostgreSQL {old_version} to {to}"
+        ));
     }
-    output::line(format!("upgraded from PostgreSQL {from} to {to}"))?;
+    output::print_line(format!("upgraded from PostgreSQL {old_version} to {to}"))?;
     undo_lsn.map_or(Ok(()), |lsn| {
-        output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(lsn)))
+        output::print_line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(lsn)))
     })
 }

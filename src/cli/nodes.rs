@@ -1,6 +1,6 @@
 //! `redoubt ctl node`.
 
-use crate::admin::nodes::{NodeRow, Nodes};
+use crate::admin::nodes::{NodeManager, NodeRow};
 use crate::admin::reachability::unreachable_nodes;
 use crate::cli::output;
 use crate::datadir::topology::DataDirectory;
@@ -54,7 +54,7 @@ pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Argum
     }
     let limit = Duration::from_secs(timeout.unwrap_or(DRAIN_TIMEOUT_S));
     let directory = DataDirectory::read(&directory)?;
-    let nodes = Nodes::open(&directory)?;
+    let nodes = NodeManager::open(&directory)?;
     if let Some(id) = node {
         match action {
             Action::List => _ = nodes.find(id)?,
@@ -68,7 +68,7 @@ pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Argum
     let mut table = "node  zone  segments  state\n".to_owned();
     for NodeRow { entry, segments, state } in nodes.list()? {
         let state = format!("{state:?}").to_lowercase()
-            + if unreachable.contains(&entry.node()) { ", unreachable" } else { "" };
+            + if unreachable.contains(&entry.node_id()) { ", unreachable" } else { "" };
         table += &format!("{:>4}  {:>4}  {segments:>8}  {state}\n", entry.id, entry.zone);
     }
     output::print(&table)

@@ -13,17 +13,20 @@ pub(super) fn print(text: &str) -> Result<()> {
     std::io::stdout().write_all(escaping::escape_multiline(text).as_bytes()).context("standard output")
 }
 
-pub(super) fn line(text: impl Display) -> Result<()> {
+pub(super) fn print_line(text: impl Display) -> Result<()> {
     print(&format!("{text}\n"))
 }
 
 /// Prints `document` as JSON if `json` is set, and `text` otherwise.
-pub(super) fn json_or_text(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
-    if json { line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
+pub(super) fn print_json_or_text(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
+    if json { print_line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
 }
 
 /// Formats a text table in which each column is as wide as its longest cell.
-pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+pub(super) fn format_table<const N: usize>(
+    header: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
     let rows = rows.map(|row| row.map(|cell| escaping::escape_single_line(&cell)));
     let rows = Vec::from_iter([header.map(String::from)].into_iter().chain(rows));
     let widths: [usize; N] =

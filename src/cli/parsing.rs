@@ -13,19 +13,21 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// Returns the definition of all commands, with PGDATA as the default for `-D`.
-pub(super) fn definition() -> Command {
+pub(super) fn command_definition() -> Command {
     let is_empty = std::env::var_os("PGDATA").is_some_and(|value| value.is_empty());
-    if is_empty { Arguments::command() } else { with_pgdata(Arguments::command()) }
+    if is_empty { Arguments::command() } else { with_pgdata_default(Arguments::command()) }
 }
 
 /// Parses the command line. Exits on a usage error or a request for help.
-pub(super) fn matches() -> ArgMatches {
+pub(super) fn parse_command_line() -> ArgMatches {
     let words = move_command_first(std::env::args_os().collect());
-    let parsed = definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
-        ErrorKind::ArgumentConflict => with_restore_style_clone().try_get_matches_from(&words).or(Err(error)),
+    let parsed = command_definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
+        ErrorKind::ArgumentConflict => {
+            definition_with_clone_from().try_get_matches_from(&words).or(Err(error))
+        }
         _ => Err(error),
     });
-    parsed.unwrap_or_else(|error| hints::add(error, &definition(), &words).exit())
+    parsed.unwrap_or_else(|error| hints::add_hint(error, &command_definition(), &words).exit())
 }
 
 /// The directory or archive that `-D` or PGDATA gives to a command.
@@ -49,7 +51,7 @@ impl<'a> CommandTarget<'a> {
 
     /// Rejects PostgreSQL data directories. If run by root, switches to the directory's owner, unless the command runs
     /// a member or creates a directory.
-    pub(super) fn prepare(&self) -> Result<()> {
+    pub(super) fn check_and_switch_user(&self) -> Result<()> {
         if self.path.join("PG_VERSION").exists() && Mode::detect(self.path).is_none() {
             let dir = self.path.display();
             return Err(format!(
@@ -68,14 +70,14 @@ impl<'a> CommandTarget<'a> {
         }
     }
 
-    fn is_missing_source(&self) -> bool {
+    fn is_ctl_path_missing(&self) -> bool {
         let is_url = self.path.to_string_lossy().contains("://");
         self.command[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
     }
 
     /// Returns the message to print for a failed command. If the error is a missing socket, this examines the directory
     /// to find out why the socket is missing.
-    pub(super) fn explain(&self, error: &Error) -> String {
+    pub(super) fn explain_error(&self, error: &Error) -> String {
         let text = match (error, Topology::detect(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
             (Error::NotRunning { .. }, Ok(topology)) if !process_discovery::is_running(self.path) => {
@@ -91,7 +93,7 @@ impl<'a> CommandTarget<'a> {
                 }
                 _ => error.to_string(),
             },
-            (Error::Archive(_), _) if self.is_missing_source() => {
+            (Error::Archive(_), _) if self.is_ctl_path_missing() => {
                 format!(
                     "\"{}\" does not exist; name a cluster's directory or an archive",
                     self.path.display()
@@ -115,11 +117,11 @@ impl<'a> CommandTarget<'a> {
 
 /// Makes PGDATA the default for `-D`, except in `restore` and `salvage`: PGDATA names an existing cluster, so it is
 /// never their target.
-fn with_pgdata(command: Command) -> Command {
+fn with_pgdata_default(command: Command) -> Command {
     if ["restore", "salvage"].contains(&command.get_name()) {
         return command;
     }
-    command.mut_subcommands(with_pgdata).mut_args(|argument| match argument.get_long() {
+    command.mut_subcommands(with_pgdata_default).mut_args(|argument| match argument.get_long() {
         Some("pgdata") => argument.env("PGDATA").hide_env_values(true),
         _ => argument,
     })
@@ -127,7 +129,7 @@ fn with_pgdata(command: Command) -> Command {
 
 /// Returns the command definition that accepts `ctl clone --from OLD -D NEW`. Without `--from`, `-D` names the clone's
 /// source.
-fn with_restore_style_clone() -> Command {
+fn definition_with_clone_from() -> Command {
     Arguments::command().mut_subcommand("ctl", |ctl| {
         ctl.mut_subcommand("clone", |clone| {
             clone

@@ -4,7 +4,7 @@
 use crate::error::{Context as _, Result};
 use crate::instance::metrics::list::{METRICS, Metric};
 use clap::{Arg, Command, Subcommand};
-use redoubt_session::settings::{Context, DEFINITIONS, Definition, Kind, Parameter, value};
+use redoubt_session::settings::{Context, DEFINITIONS, Definition, Parameter, ParameterKind, value};
 use redoubt_version::{Leniency, LenientVersions};
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,7 +27,7 @@ pub(crate) fn generate(what: &GenerateCommand, root: Command) -> Result<()> {
         GenerateCommand::Docs { .. } => {
             fs::write(directory.join("cli.md"), commands_page(root))?;
             fs::write(directory.join("metrics.md"), metrics_page())?;
-            fs::write(directory.join("strict.md"), strict_page())?;
+            fs::write(directory.join("strict.md"), strict_mode_page())?;
             fs::write(directory.join("redoubt-settings.md"), settings_page())
         }
         GenerateCommand::Man { .. } => clap_mangen::generate_to(root, directory),
@@ -51,7 +51,8 @@ fn commands_page(root: Command) -> String {
     root.build();
     let introduction = "`--help` after any command prints the same, and so do the packages' man pages: `man redoubt-ctl-status`.";
     let shared = shared_options(&root);
-    let (sections, options) = (sections(&root, &shared), table(["option", "meaning"], shared.into_iter()));
+    let (sections, options) =
+        (command_sections(&root, &shared), markdown_table(["option", "meaning"], shared.into_iter()));
     format!(
         "{GENERATED_HEADER}# Command line\n\n{introduction}\n\n## Shared options\n\nEach command below names those that it takes.\n{options}{sections}"
     )
@@ -63,7 +64,7 @@ fn shared_options(root: &Command) -> Vec<[String; 2]> {
     let (mut uses, mut commands) = (BTreeMap::<_, BTreeMap<_, usize>>::new(), vec![root]);
     while let Some(command) = commands.pop() {
         commands.extend(visible_subcommands(command));
-        for option in arguments(command).filter(|argument| !argument.is_positional()) {
+        for option in visible_arguments(command).filter(|argument| !argument.is_positional()) {
             *uses.entry(option_name(option)).or_default().entry(argument_row(option)).or_default() += 1;
         }
     }
@@ -83,7 +84,7 @@ fn option_name(option: &Arg) -> String {
     }
 }
 
-fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+fn visible_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|argument| !argument.is_hide_set() && argument.get_id() != "help")
 }
 
@@ -92,7 +93,7 @@ pub(super) fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Co
 }
 
 /// Returns the Markdown section for a command, followed by those for its subcommands.
-fn sections(command: &Command, shared: &[[String; 2]]) -> String {
+fn command_sections(command: &Command, shared: &[[String; 2]]) -> String {
     let name = command.get_bin_name().unwrap_or(command.get_name());
     let about = help_sentence(command.get_long_about().or(command.get_about()));
     let usage = command.clone().render_usage().to_string();
@@ -102,16 +103,16 @@ fn sections(command: &Command, shared: &[[String; 2]]) -> String {
     let commands =
         Vec::from_iter(visible_subcommands(command).map(|below| link(below.get_name()))).join(", ");
     let (common, own): (Vec<_>, Vec<_>) =
-        arguments(command).partition(|argument| shared.contains(&argument_row(argument)));
+        visible_arguments(command).partition(|argument| shared.contains(&argument_row(argument)));
     for (label, list) in [
         ("Commands", commands),
         ("[Shared](#shared-options)", code_list(common.into_iter().map(option_name))),
     ] {
         text.extend((!list.is_empty()).then(|| format!("\n{label}: {list}.\n")));
     }
-    text += &table(["argument", "meaning"], own.into_iter().map(argument_row));
+    text += &markdown_table(["argument", "meaning"], own.into_iter().map(argument_row));
     text.extend(command.get_after_help().map(|more| format!("\n{more}\n")));
-    text.extend(visible_subcommands(command).map(|below| sections(below, shared)));
+    text.extend(visible_subcommands(command).map(|below| command_sections(below, shared)));
     text
 }
 
@@ -148,7 +149,7 @@ fn settings_page() -> String {
     let [table, for_tests] = [false, true].map(|is_for_tests| {
         let settings =
             ours.iter().copied().filter(|setting| (setting.category == "Developer Options") == is_for_tests);
-        table(["setting", "default", "values", "changes at", "meaning"], settings.map(setting_row))
+        markdown_table(["setting", "default", "values", "changes at", "meaning"], settings.map(setting_row))
     });
     let introduction = "[Settings](settings.md) says how to set these, and covers PostgreSQL's settings. A number without a\n\
         unit counts in the unit under \"values\".";
@@ -165,12 +166,12 @@ fn metrics_page() -> String {
         [code_list([name]), format!("{metric_type:?}").to_lowercase(), help.to_string()]
     };
     let sections = METRICS.iter().map(|(heading, metrics)| {
-        format!("\n## {heading}\n{}", table(["metric", "type", "meaning"], metrics.iter().map(row)))
+        format!("\n## {heading}\n{}", markdown_table(["metric", "type", "meaning"], metrics.iter().map(row)))
     });
     format!("{GENERATED_HEADER}# Metrics\n\n{introduction}\n{}", String::from_iter(sections))
 }
 
-fn strict_page() -> String {
+fn strict_mode_page() -> String {
     let introduction = "PostgreSQL refuses what this page lists. Redoubt accepts it, unless\n\
         [`redoubt.strict`](sql.md#accepted-although-postgresql-refuses-it) is on.";
     let sections = [
@@ -199,11 +200,11 @@ fn setting_row(setting: &Definition) -> [String; 5] {
         if max >= f64::from(i32::MAX) { format!("from {min}{unit}") } else { format!("{min} to {max}{unit}") }
     };
     let values = match setting.kind {
-        Kind::Bool => code_list(["on", "off"]),
-        Kind::Int(min, max, unit) => range(min as f64, max as f64, unit),
-        Kind::Real(min, max, unit) => range(min, max, unit),
-        Kind::Enum(words) | Kind::Only(_, words) => code_list(words),
-        Kind::Text => "text".into(),
+        ParameterKind::Bool => code_list(["on", "off"]),
+        ParameterKind::Int(min, max, unit) => range(min as f64, max as f64, unit),
+        ParameterKind::Real(min, max, unit) => range(min, max, unit),
+        ParameterKind::Enum(words) | ParameterKind::Only(_, words) => code_list(words),
+        ParameterKind::Text => "text".into(),
     };
     let changes_at = match setting.context {
         Context::Internal => "read-only",
@@ -218,7 +219,7 @@ fn setting_row(setting: &Definition) -> [String; 5] {
 }
 
 /// Formats a Markdown table, preceded by an empty line. Returns an empty string if there are no rows.
-fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+fn markdown_table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
     let escape = |cell: String| cell.trim().replace('|', "\\|").replace('\n', " ");
     let rows: Vec<String> = rows.map(|row| format!("| {} |\n", row.map(escape).join(" | "))).collect();
     if rows.is_empty() {

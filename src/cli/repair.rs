@@ -5,7 +5,7 @@ use crate::cli::{escaping, output};
 use crate::datadir::saved_pages;
 use crate::error::{Error, Result};
 use crate::instance::copies::{
-    CopyReport, Findings, PageReport, RepairOutcome, RepairSource, UncomparedNode, Verdict,
+    ComparisonFindings, CopyReport, CopyVerdict, PageReport, RepairOutcome, RepairSource, UncomparedNode,
 };
 use clap::{ArgGroup, Args};
 use redoubt_archive::PgLsn;
@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
 pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: Arguments) -> Result<()> {
     let (are_named, mut uncompared) = (!pages.is_empty(), Vec::new());
     if !are_named {
-        let findings = compare(&directory)?;
+        let findings = compare_all_pages(&directory)?;
         (pages, uncompared) = (findings.differing_pages, findings.uncompared);
     }
     pages.sort_unstable();
@@ -52,21 +52,23 @@ pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: 
     };
     match choice {
         Some(choice) => repair(&directory, &pages, &choice, &uncompared, json)?,
-        None => show(&copies::inspect_pages(&directory, &pages, are_named)?, &uncompared, json)?,
+        None => {
+            print_page_reports(&copies::inspect_pages(&directory, &pages, are_named)?, &uncompared, json)?
+        }
     }
     require_all_compared(&uncompared)
 }
 
 /// Compares the storage nodes' copies of all pages. Fails on a standby, which has no storage nodes.
-pub(super) fn compare(directory: &Path) -> Result<Findings> {
-    copies::compare(directory)?.ok_or_else(|| "a standby has no storage nodes".into())
+pub(super) fn compare_all_pages(directory: &Path) -> Result<ComparisonFindings> {
+    copies::compare_page_copies(directory)?.ok_or_else(|| "a standby has no storage nodes".into())
 }
 
 pub(super) fn require_all_compared(uncompared: &[UncomparedNode]) -> Result<()> {
     if uncompared.is_empty() { Ok(()) } else { Err("not all copies could be compared".into()) }
 }
 
-pub(super) fn summary(findings: &Findings) -> String {
+pub(super) fn format_summary(findings: &ComparisonFindings) -> String {
     let (compared, differing) = (findings.compared_pages, findings.differing_pages.len());
     uncompared_lines(&findings.uncompared)
         + &format!("copies: {compared} stored pages compared, {differing} differ\n")
@@ -79,16 +81,16 @@ fn uncompared_lines(nodes: &[UncomparedNode]) -> String {
     nodes.iter().map(line).collect()
 }
 
-fn show(pages: &[PageReport], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
-    let count = |verdict: Verdict| pages.iter().filter(|page| page.verdict == verdict).count();
-    let (outdated, diverged) = (count(Verdict::Outdated), count(Verdict::Diverged));
+fn print_page_reports(pages: &[PageReport], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
+    let count = |verdict: CopyVerdict| pages.iter().filter(|page| page.verdict == verdict).count();
+    let (outdated, diverged) = (count(CopyVerdict::Outdated), count(CopyVerdict::Diverged));
     let mut text = String::from_iter(pages.iter().map(page_text)) + &uncompared_lines(uncompared);
     text += &format!("pages with outdated copies: {outdated}, with diverged copies: {diverged}\n");
     if outdated + diverged > 0 {
         text += "Nothing was changed. Choose with --keep NODE, and --page PAGE or --all. \
                  Neither a higher LSN nor a majority proves a copy right.\n";
     }
-    output::json_or_text(json, &json!({ "pages": pages, "uncompared": uncompared }), &text)?;
+    output::print_json_or_text(json, &json!({ "pages": pages, "uncompared": uncompared }), &text)?;
     if outdated + diverged > 0 {
         return Err(Error::DataDamaged);
     }
@@ -99,12 +101,13 @@ fn page_text(PageReport { page, owner, verdict, copies, uncompared }: &PageRepor
     let owner =
         owner.as_ref().map(|owner| format!(" ({})", escaping::escape_single_line(owner))).unwrap_or_default();
     let verdict = match verdict {
-        Verdict::Equal => "the copies are equal",
-        Verdict::Outdated => "OUTDATED: some copies lack changes",
-        Verdict::Diverged => "DIVERGED: an outdated copy was changed, so every choice loses changes",
+        CopyVerdict::Equal => "the copies are equal",
+        CopyVerdict::Outdated => "OUTDATED: some copies lack changes",
+        CopyVerdict::Diverged => "DIVERGED: an outdated copy was changed, so every choice loses changes",
     };
     let mut text = format!("page {page}{owner}: {verdict}\n");
-    text += &output::table(["node", "LSN", "digest", "items", "remark"], copies.iter().map(copy_row));
+    text +=
+        &output::format_table(["node", "LSN", "digest", "items", "remark"], copies.iter().map(page_copy_row));
     for copy in copies {
         for (slot, item) in &copy.differing_items {
             text += &format!("node {}, slot {slot}: {item}\n", copy.node);
@@ -113,7 +116,7 @@ fn page_text(PageReport { page, owner, verdict, copies, uncompared }: &PageRepor
     text + &uncompared_lines(uncompared) + "\n"
 }
 
-fn copy_row(copy: &CopyReport) -> [String; 5] {
+fn page_copy_row(copy: &CopyReport) -> [String; 5] {
     let position = |lsn: u64| PgLsn(Lsn::new(lsn)).to_string();
     let mut remarks = Vec::from_iter((copy.lsn == 0).then(|| String::from("lacks the page")));
     if let Some((lsn, follows)) = copy.unapplied_lsn.zip(copy.unapplied_follows) {
@@ -146,9 +149,9 @@ fn repair(
         text += &format!(
             "The old images are in {} of the writer's directory. Now restart the cluster, run ctl check, \
              and make a full base backup.\n",
-            saved_pages::FOLDER
+            saved_pages::SAVED_PAGES_FOLDER
         );
     }
-    output::json_or_text(json, &json!({ "pages": outcomes, "uncompared": uncompared }), &text)?;
+    output::print_json_or_text(json, &json!({ "pages": outcomes, "uncompared": uncompared }), &text)?;
     if repaired == outcomes.len() { Ok(()) } else { Err("not every page was repaired".into()) }
 }

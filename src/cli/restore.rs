@@ -11,7 +11,7 @@ use crate::datadir::joining::JoinOptions;
 use crate::error::{Context, Result};
 use clap::Args;
 use redoubt_archive::{CatalogSource, PgLsn, RestoreTarget, Time};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     processes: bool,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
-    copies: Option<Copies>,
+    copies: Option<CopyCount>,
     /// Creates a standby, which keeps following the archive and serves read-only queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
@@ -106,7 +106,7 @@ pub(crate) struct CloneArguments {
     join: Option<String>,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
-    copies: Option<Copies>,
+    copies: Option<CopyCount>,
     /// With --join: the address or host name at which other machines reach this one.
     #[arg(long, value_name = "HOST", requires = "join")]
     advertise: Option<String>,
@@ -138,7 +138,7 @@ impl From<TargetArguments> for RecoveryTarget {
         let target = time
             .map(RestoreTarget::Time)
             .or(lsn.map(|lsn| RestoreTarget::Lsn(lsn.0)))
-            .or(name.map(RestoreTarget::Name));
+            .or(name.map(RestoreTarget::RestorePoint));
         snapshot.map_or(Self::Log(target.unwrap_or(RestoreTarget::Latest)), Self::Snapshot)
     }
 }
@@ -150,7 +150,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     // A user who wants a local copy of a cluster may still have that cluster's join token in the environment.
     let is_left_over = |joining: &JoinOptions| {
         joining.join == std::env::var("REDOUBT_JOIN").ok()
-            && (processes || restore::is_archive_of(&from, joining))
+            && (processes || restore::is_archive_of_joined_cluster(&from, joining))
     };
     let joining = match joining {
         Some(joining)
@@ -166,7 +166,13 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Some(_) if processes => return Err("--processes cannot be used with --join".into()),
         joining => joining,
     };
-    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| !standby), if_missing)?
+    let Some(target) = resolve_target_and_flush(
+        &from,
+        target,
+        &directory,
+        joining.as_ref().filter(|_| !standby),
+        if_missing,
+    )?
     else {
         return output::print(VOLUME_EXISTS_MESSAGE);
     };
@@ -176,7 +182,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         if on_demand { CatalogSource::SavedListing } else { CatalogSource::Store },
         &target,
         &directory,
-        super::mode(processes),
+        super::mode_from_flag(processes),
         joining.as_ref(),
         |archive, plan, dir| {
             copies::configure(dir, copies)?;
@@ -192,13 +198,13 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     } else {
         ""
     };
-    output::print(&format!("{done} {at}\n{rest}{}", how_to_start(&directory, processes)))?;
-    branch::check_files(&directory)
+    output::print(&format!("{done} {at}\n{rest}{}", start_instructions(&directory, processes)))?;
+    branch::check_config_files(&directory)
 }
 
 /// Resolves the recovery target and flushes the archive at `from` before it is read. Returns `None` if the cluster
 /// being joined already has its volume and that is not an error.
-fn prepare(
+fn resolve_target_and_flush(
     from: &str,
     target: TargetArguments,
     dir: &Path,
@@ -215,11 +221,11 @@ fn prepare(
         }
         _ => Some(target),
     };
-    let has_answered = target.is_some() && backups::flush(from);
+    let has_answered = target.is_some() && backups::flush_archiver(from);
     // These targets mean the newest of their kind, so the archive must be current. Any other target is either present
     // in a stale archive or rejected.
     if has_answered
-        && matches!(target, Some(RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::Name(_))))
+        && matches!(target, Some(RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::RestorePoint(_))))
     {
         backups::check_archive_is_current(from)
             .context("run this where the writer is, or give --lsn or --time")?;
@@ -232,11 +238,14 @@ pub(super) fn backtrack(
 ) -> Result<()> {
     redoubt_archive::enable_long_retries();
     let done = maintenance::backtrack(&directory, &target.into(), &settings)?;
-    output::line(format!("{} pages backtracked to {}", done.pages, done.to))?;
-    output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(done.from)))
+    output::print_line(format!("{} pages backtracked to {}", done.page_count, done.reached_point))?;
+    output::print_line(format!(
+        "undo it with: redoubt backtrack -D {directory} --lsn {}",
+        PgLsn(done.undo_lsn)
+    ))
 }
 
-pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
+pub(super) fn run_clone_command(arguments: CloneArguments) -> Result<()> {
     let CloneArguments {
         directory,
         from,
@@ -251,20 +260,21 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         json,
     } = arguments;
     let joining = join.is_some().then_some(JoinOptions { join, advertise });
-    let Some(target) = prepare(&from, target, &directory, joining.as_ref(), if_missing)? else {
-        return output::json_or_text(json, &json!({}), VOLUME_EXISTS_MESSAGE);
+    let Some(target) = resolve_target_and_flush(&from, target, &directory, joining.as_ref(), if_missing)?
+    else {
+        return output::print_json_or_text(json, &json!({}), VOLUME_EXISTS_MESSAGE);
     };
     let at = cloning::run(
         &from,
         &target,
         &directory,
-        super::mode(processes),
+        super::mode_from_flag(processes),
         copies,
         joining.as_ref(),
         match (on_demand, verify) {
             (true, _) => FetchMode::OnDemand,
-            (_, true) => FetchMode::Verified,
-            _ => FetchMode::Shared,
+            (_, true) => FetchMode::LinkOrCopyAndVerify,
+            _ => FetchMode::LinkOrCopy,
         },
     )?;
     let shown = directory.display().to_string();
@@ -272,20 +282,20 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": shown, "verified": verify });
     let doubt =
         if verify { "" } else { "its shared pages are unverified until they are read; see --verify\n" };
-    output::json_or_text(
+    output::print_json_or_text(
         json,
         &document,
-        &format!("cloned at {at}\n{doubt}{}", how_to_start(&directory, processes)),
+        &format!("cloned at {at}\n{doubt}{}", start_instructions(&directory, processes)),
     )?;
-    branch::check_files(&directory)
+    branch::check_config_files(&directory)
 }
 
 pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {
     let report = maintenance::promote(&arguments.directory, arguments.allow_data_loss)?;
-    output::json_or_text(arguments.json, &report, &format!("{}\n", report.message))
+    output::print_json_or_text(arguments.json, &report, &format!("{}\n", report.message))
 }
 
-pub(super) fn how_to_start(dir: &Path, processes: bool) -> String {
+pub(super) fn start_instructions(dir: &Path, processes: bool) -> String {
     format!(
         "start it with: redoubt start -D {}{}\n",
         dir.display(),

@@ -1,11 +1,11 @@
 //! `redoubt salvage`.
 
 use crate::backup::branch;
-use crate::backup::salvage::{self, GroupReport, Report};
+use crate::backup::salvage::{self, GroupReport, SalvageReport};
 use crate::cli::{output, restore};
 use crate::datadir::copies;
 use crate::error::Result;
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use std::path::PathBuf;
 
 /// Arguments of `redoubt salvage`.
@@ -22,23 +22,23 @@ pub(crate) struct Arguments {
     processes: bool,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
-    copies: Option<Copies>,
+    copies: Option<CopyCount>,
     /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
 
 pub(super) fn run(Arguments { from, directory, processes, copies, json }: Arguments) -> Result<()> {
-    let report = salvage::run(&from, &directory, super::mode(processes), copies)?;
-    output::json_or_text(
+    let report = salvage::run(&from, &directory, super::mode_from_flag(processes), copies)?;
+    output::print_json_or_text(
         json,
         &report,
-        &(describe(&report) + &restore::how_to_start(&directory, processes)),
+        &(format_report(&report) + &restore::start_instructions(&directory, processes)),
     )?;
-    branch::check_files(&directory)
+    branch::check_config_files(&directory)
 }
 
-fn describe(report: &Report) -> String {
+fn format_report(report: &SalvageReport) -> String {
     let mut lines = vec![format!("salvaged to {}", report.as_of)];
     lines.push(match &report.known_durable {
         Some(lsn) => format!("later commits are missing: the volume had reached at least LSN {lsn}"),

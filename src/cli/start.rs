@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::instance::dry_run;
 use crate::{cluster, launch};
 use clap::Args;
-use redoubt_protocol::{Copies, NodeId};
+use redoubt_protocol::{CopyCount, NodeId};
 use redoubt_quic::MemberName;
 use redoubt_version::PostgresVersion;
 use std::net::{IpAddr, SocketAddr};
@@ -39,7 +39,7 @@ pub(crate) struct StartArguments {
     segment_pages: Option<u64>,
     /// Copies of a new volume, each on a storage node: 1, 3 or 6. Six by default.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
-    copies: Option<Copies>,
+    copies: Option<CopyCount>,
     /// The major version of PostgreSQL for a new cluster: 15 or 18. 15 by default.
     #[arg(long, value_name = "MAJOR")]
     postgres_version: Option<PostgresVersion>,
@@ -134,7 +134,7 @@ pub(crate) struct ReaderArguments {
 }
 
 impl StartArguments {
-    fn options(&self) -> ServerOptions {
+    fn to_server_options(&self) -> ServerOptions {
         ServerOptions {
             directory: self.directory.clone(),
             port: self.port,
@@ -143,10 +143,10 @@ impl StartArguments {
             segment_pages: self.segment_pages,
             copies: self.copies,
             postgres_version: self.postgres_version,
-            mode: super::mode(self.processes),
+            mode: super::mode_from_flag(self.processes),
             readers: self.readers.unwrap_or(0),
             has_readers_option: self.readers.is_some(),
-            endpoint: self.endpoint.clone(),
+            custom_endpoints: self.endpoint.clone(),
             init_archive: self.init_archive,
             drain_timeout: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
         }
@@ -154,7 +154,7 @@ impl StartArguments {
 }
 
 pub(super) fn run(arguments: StartArguments) -> Result<()> {
-    let start = arguments.options();
+    let start = arguments.to_server_options();
     if !arguments.rehearse.is_empty() {
         return match arguments.node {
             Some(_) => dry_run::check_node(&start.directory, &start.settings),
@@ -162,14 +162,14 @@ pub(super) fn run(arguments: StartArguments) -> Result<()> {
         };
     }
     if let Some(name) = &arguments.print {
-        return output::line(settings::value_of(&start, name)?);
+        return output::print_line(settings::setting_value(&start, name)?);
     }
     let _announced = process_discovery::make_discoverable(&start.directory);
     let node = arguments.node.map(|id| MemberName::Node(NodeId::new(id)));
     launch::start(&start, &arguments.joining.into(), node.or(arguments.writer.then_some(MemberName::Writer)))
 }
 
-pub(super) fn node(arguments: NodeArguments) -> Result<()> {
+pub(super) fn run_node(arguments: NodeArguments) -> Result<()> {
     let NodeArguments { directory, id, joining, zone, listen, rehearse, settings, owned: is_supervised } =
         arguments;
     if !rehearse.is_empty() {
@@ -187,17 +187,17 @@ pub(super) fn node(arguments: NodeArguments) -> Result<()> {
     })
 }
 
-pub(super) fn writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
+pub(super) fn run_writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
     if !start.rehearse.is_empty() {
-        return dry_run::check(&start.options(), &start.rehearse);
+        return dry_run::check(&start.to_server_options(), &start.rehearse);
     }
-    launch::writer::run(&start.options(), exclusive, owned)
+    launch::writer::run(&start.to_server_options(), exclusive, owned)
 }
 
-pub(super) fn reader(
+pub(super) fn run_reader(
     ReaderArguments { directory, id, settings, owned: is_supervised }: ReaderArguments,
 ) -> Result<()> {
-    launch::instance(&cluster::InstanceOptions { directory, id, settings, is_supervised })
+    launch::run_instance(&cluster::InstanceOptions { directory, id, settings, is_supervised })
 }
 
 /// Hides the options that `redoubt writer` ignores. It accepts all options of `start`, so that scripts can pass the

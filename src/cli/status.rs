@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// The exit code when no server is running. This and the next code are the same as those of `pg_ctl status`.
 const EXIT_NOT_RUNNING: u8 = 3;
-pub(super) const EXIT_UNKNOWN: u8 = 4;
+pub(super) const EXIT_STATUS_UNKNOWN: u8 = 4;
 
 /// Arguments of `redoubt status`.
 #[derive(clap::Args)]
@@ -56,7 +56,7 @@ impl Arguments {
         if self.silent {
             return output::print(&issue_rows(&diagnosis.troubles, &diagnosis.warnings).concat());
         }
-        output::json_or_text(self.json, diagnosis, &diagnosis_text(diagnosis))
+        output::print_json_or_text(self.json, diagnosis, &diagnosis_text(diagnosis))
     }
 }
 
@@ -97,9 +97,9 @@ fn diagnosis_text(
     paragraphs.extend(issue_rows(troubles, warnings));
     if *verdict != Verdict::Stopped {
         paragraphs.extend(status.standby.as_ref().map(standby_table));
-        paragraphs.extend(status.any_writer().map(|writer| summary(status, writer)));
-        paragraphs.extend(start_command.as_ref().map(|command| row("started as", command)));
-        paragraphs.extend(tables(status));
+        paragraphs.extend(status.local_or_remote_writer().map(|writer| format_summary(status, writer)));
+        paragraphs.extend(start_command.as_ref().map(|command| format_row("started as", command)));
+        paragraphs.extend(format_tables(status));
     }
     paragraphs.join("\n")
 }
@@ -108,67 +108,75 @@ fn issue_rows(troubles: &[HealthIssue], warnings: &[HealthIssue]) -> Vec<String>
     let labelled =
         troubles.iter().map(|one| ("trouble", one)).chain(warnings.iter().map(|one| ("warning", one)));
     labelled
-        .map(|(label, HealthIssue { problem, remedy })| row(label, problem) + &row("remedy", remedy))
+        .map(|(label, HealthIssue { problem, remedy })| {
+            format_row(label, problem) + &format_row("remedy", remedy)
+        })
         .collect()
 }
 
-fn summary(status: &Status, writer: &WriterStatus) -> String {
-    let mut out =
-        row("writer", status.writer.as_ref().map_or("not here".into(), |own| format!("pid {}", own.pid)));
+fn format_summary(status: &Status, writer: &WriterStatus) -> String {
+    let mut out = format_row(
+        "writer",
+        status.writer.as_ref().map_or("not here".into(), |own| format!("pid {}", own.pid)),
+    );
     let has_router = status.instances.as_ref().is_some_and(|instances| !instances.is_empty());
     let remark = if has_router { ", this instance's own; the cluster's port follows a failover" } else { "" };
-    out += &row("port", format!("{}{remark}", writer.port));
-    out += &row("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()));
-    out.extend(writer.copies.map(|copies| row("copies", copies)));
+    out += &format_row("port", format!("{}{remark}", writer.port));
+    out += &format_row("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()));
+    out.extend(writer.copies.map(|copies| format_row("copies", copies)));
     out.extend(
         writer
             .tolerates
-            .map(|left| row("survives", describe_fault_tolerance(status.mode, writer.copies, left))),
+            .map(|left| format_row("survives", describe_fault_tolerance(status.mode, writer.copies, left))),
     );
-    out += &row("durable", format!("up to LSN {}", format_lsn(writer.vdl)));
+    out += &format_row("durable", format!("up to LSN {}", format_lsn(writer.vdl)));
     if let Some(cause) = &writer.throttled_by {
-        out += &row(
+        out += &format_row(
             "throttle",
             format!("bulk writes wait for: {cause}; the backlog is {} ms", writer.backlog_ms),
         );
     }
     if writer.damaged_reads > 0 {
-        out += &row(
+        out += &format_row(
             "damage",
             format!("found in {} of this writer's reads; check the nodes' disks", writer.damaged_reads),
         );
     }
     out.extend(
-        writer.origin_lsn.map(|at| row("origin", format!("at LSN {}; not detached yet", format_lsn(at)))),
+        writer
+            .origin_lsn
+            .map(|at| format_row("origin", format!("at LSN {}; not detached yet", format_lsn(at)))),
     );
     out += &match &writer.archiver {
-        None => row("archive", "off: there are no backups without archive_mode = on"),
+        None => format_row("archive", "off: there are no backups without archive_mode = on"),
         // The last successful restore test may have been of a former archive location.
-        Some(archiver) if archiver.error.is_some() => row("archive", "failing"),
+        Some(archiver) if archiver.error.is_some() => format_row("archive", "failing"),
         Some(archiver) => {
-            row("archive", format!("up to LSN {}, {} ms behind", archiver.archived_lsn, archiver.lag_ms))
-                + &row("proven", backups::describe_verified_point(archiver))
+            format_row(
+                "archive",
+                format!("up to LSN {}, {} ms behind", archiver.archived_lsn, archiver.lag_ms),
+            ) + &format_row("proven", backups::describe_verified_point(archiver))
         }
     };
     let of_nodes = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.io_method);
     out.extend(
-        BTreeSet::from_iter(of_nodes.chain(&writer.io_method)).iter().map(|method| row("I/O", method)),
+        BTreeSet::from_iter(of_nodes.chain(&writer.io_method)).iter().map(|method| format_row("I/O", method)),
     );
     out
 }
 
-fn tables(status: &Status) -> Vec<String> {
+fn format_tables(status: &Status) -> Vec<String> {
     let mut tables = Vec::new();
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         let header = ["instance", "role", "pid", "port", "LSN", "lag", "connections"];
-        tables.push(output::table(header, instances.iter().map(instance_row)));
+        tables.push(output::format_table(header, instances.iter().map(instance_row)));
     }
     if !status.nodes.is_empty() {
         let header =
             ["node", "zone", "pid", "listen", "from writer", "from peers", "log writes", "log in use"];
-        tables.push(output::table(header, status.nodes.iter().map(node_row)));
+        tables.push(output::format_table(header, status.nodes.iter().map(node_row)));
     }
-    let Some(writer) = status.any_writer() else { return tables };
+    let Some(writer) = status.local_or_remote_writer() else { return tables };
     let [vdl, vcl, next, floor] =
         [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(format_lsn);
     let numbering = if status.mode == TopologyKind::Embedded {
@@ -184,7 +192,7 @@ fn tables(status: &Status) -> Vec<String> {
     let taking: Vec<_> = held.filter(|held| held.images.is_some()).collect();
     for group @ GroupStatus { pg, pgcl, tail, membership_epoch, .. } in &writer.groups {
         let rows = group.segments.iter().map(|segment| segment_row(group, segment, &taking));
-        let table = output::table(["node", "zone", "segment", "complete to LSN", "state"], rows);
+        let table = output::format_table(["node", "zone", "segment", "complete to LSN", "state"], rows);
         let (pgcl, tail) = (format_lsn(*pgcl), format_lsn(*tail));
         tables.push(format!(
             "group {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n{table}"
@@ -273,10 +281,10 @@ fn standby_table(said: &StandbyStatus) -> String {
         ("complete at", said.complete_at.clone()),
         ("lag ms", Some(said.lag_ms.to_string())),
     ];
-    lines.into_iter().filter_map(|(label, value)| Some(row(label, value?))).collect()
+    lines.into_iter().filter_map(|(label, value)| Some(format_row(label, value?))).collect()
 }
 
-fn row(label: &str, value: impl std::fmt::Display) -> String {
+fn format_row(label: &str, value: impl std::fmt::Display) -> String {
     format!("{label:<11} {}\n", escaping::escape_single_line(&value.to_string()))
 }
 

@@ -12,7 +12,7 @@ pub(crate) struct StopArguments {
     common: Arguments,
     /// The shutdown mode.
     #[arg(short, long, value_enum, default_value = "fast")]
-    mode: Mode,
+    mode: ShutdownMode,
     /// How long to wait for the shutdown.
     #[arg(short, long, value_name = "SECONDS", env = "PGCTLTIMEOUT", default_value_t = 60)]
     timeout: u64,
@@ -51,7 +51,7 @@ struct Arguments {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Mode {
+enum ShutdownMode {
     #[value(alias = "s", hide = true)]
     Smart,
     /// Rolls back open transactions, and archives the last commits.
@@ -63,7 +63,7 @@ enum Mode {
 }
 
 pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopArguments) -> Result<()> {
-    if mode == Mode::Smart {
+    if mode == ShutdownMode::Smart {
         return Err(
             "--mode smart is not supported: a stop does not wait for clients to leave; use --mode fast"
                 .into(),
@@ -72,7 +72,7 @@ pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopA
     let waits = wait || !no_wait;
     process_control::stop(
         &common.place.directory,
-        mode == Mode::Immediate,
+        mode == ShutdownMode::Immediate,
         waits,
         Duration::from_secs(timeout),
     )?;
@@ -87,6 +87,6 @@ pub(super) fn reload(ReloadArguments { common, timeout, wait, no_wait }: ReloadA
 
 impl Arguments {
     fn print_unless_silent(&self, line: &str) -> Result<()> {
-        if self.silent { Ok(()) } else { output::line(line) }
+        if self.silent { Ok(()) } else { output::print_line(line) }
     }
 }

@@ -5,27 +5,27 @@ use super::{escaping, output};
 use crate::admin::upgrade::Event;
 use crate::cluster;
 use crate::error::Result;
-use redoubt_wire::{EndedSessions, MoveReport};
+use redoubt_wire::{EndedSessions, HandoverReport};
 use std::io::Write;
 use std::path::Path;
 
 pub(super) fn failover(dir: &Path, to: Option<u16>) -> Result<()> {
     let writer = cluster::failover(dir, to)?;
-    output::line(format!("{} is the writer", writer.name()))?;
-    show_sessions("the writer", cluster::manifests::wait_for_report(dir, &writer));
+    output::print_line(format!("{} is the writer", writer.name()))?;
+    print_session_report("the writer", cluster::manifests::wait_for_report(dir, &writer));
     Ok(())
 }
 
-pub(super) fn show_upgrade(event: Event<'_>) -> Result<()> {
+pub(super) fn print_upgrade_event(event: Event<'_>) -> Result<()> {
     match event {
-        Event::Upgraded(member) => output::line(format!("{member} is upgraded"))?,
-        Event::Sessions(member, report) => show_sessions(member, report),
+        Event::Upgraded(member) => output::print_line(format!("{member} is upgraded"))?,
+        Event::SessionsMoved(member, report) => print_session_report(member, report),
     }
     Ok(())
 }
 
-fn show_sessions(member: &str, report: Option<MoveReport>) {
-    let Some(MoveReport { moved, ended }) = report else {
+fn print_session_report(member: &str, report: Option<HandoverReport>) {
+    let Some(HandoverReport { moved, ended }) = report else {
         return print_to_stderr(format!("sessions of {member}: not counted; see the log"));
     };
     let count: usize = ended.values().map(|sessions| sessions.count).sum();

@@ -13,24 +13,24 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 /// The maximum number of clients queued at one endpoint. Further clients wait in the kernel's listen backlog.
-const MAX_WAITING: usize = 256;
+const MAX_WAITING_CLIENTS: usize = 256;
 /// The replication lag, in microseconds, above which a reader gets no new clients from the reader endpoint.
-pub(super) const MAX_LAG_US: u64 = 5_000_000;
-const DATA_API: &str = "Data API";
-const WRITER_CONSOLE: &str = "writer's console";
+pub(super) const MAX_READER_LAG_US: u64 = 5_000_000;
+const DATA_API_ADDRESS_NAME: &str = "Data API";
+const CONSOLE_ADDRESS_NAME: &str = "writer's console";
 
 /// The instances to which a client endpoint routes its connections.
-enum Target {
+enum RoutingTarget {
     Writer,
     Readers,
     Instances(Vec<u16>),
 }
 
-impl Target {
+impl RoutingTarget {
     fn eligible_instances(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
-            Self::Readers => member.role == Role::Reader && member.effective_lag_us() <= MAX_LAG_US,
+            Self::Readers => member.role == Role::Reader && member.effective_lag_us() <= MAX_READER_LAG_US,
             Self::Instances(instances) => instances.contains(&member.id),
         };
         let found: Vec<u16> =
@@ -52,16 +52,16 @@ pub(super) struct WaitingClient {
     pub(super) instance: Option<u16>,
 }
 
-pub(super) struct Address {
+pub(super) struct ClientEndpoint {
     name: String,
-    target: Target,
+    target: RoutingTarget,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
     pub(super) waiting: VecDeque<WaitingClient>,
-    round_robin: usize,
+    round_robin_counter: usize,
 }
 
-impl Address {
+impl ClientEndpoint {
     /// Binds all client endpoints. The first in the result is the cluster endpoint, which routes to the writer.
     pub(super) fn bind_all(start: &ServerOptions, settings: &Settings) -> Result<Vec<Self>> {
         let port = settings.int(Parameter::Port) as u16;
@@ -69,13 +69,17 @@ impl Address {
             .checked_add(1 + MAX_INSTANCES)
             .ok_or("the port is too high to leave room for the per-instance ports above it")?;
         let mut addresses = vec![
-            Self::bind("cluster", port, Target::Writer, settings)?,
-            Self::bind("reader", port + 1, Target::Readers, settings)?,
+            Self::bind("cluster", port, RoutingTarget::Writer, settings)?,
+            Self::bind("reader", port + 1, RoutingTarget::Readers, settings)?,
         ];
         if let Some(port) = web::data_api_port(settings) {
-            addresses.push(Self::bind_http(DATA_API, &server::listen_addresses(settings)?, port)?);
+            addresses.push(Self::bind_http(
+                DATA_API_ADDRESS_NAME,
+                &server::listen_addresses(settings)?,
+                port,
+            )?);
         }
-        for custom in &start.endpoint {
+        for custom in &start.custom_endpoints {
             if (port..=last).contains(&custom.port) {
                 return Err(format!(
                     "{} address: ports {port} to {last} are reserved for the cluster",
@@ -86,13 +90,13 @@ impl Address {
             addresses.push(Self::bind(
                 &custom.name,
                 custom.port,
-                Target::Instances(custom.instances.clone()),
+                RoutingTarget::Instances(custom.instances.clone()),
                 settings,
             )?);
         }
         // This comes last, because a router of release 0.5.0 hands over its waiting clients by the index of their
         // address.
-        if let Some(console) = web::writer_console(settings)? {
+        if let Some(console) = web::writer_console_address(settings)? {
             if (port..=last).contains(&console.port()) {
                 return Err(format!(
                     "redoubt.writer_console_port: ports {port} to {last} are reserved for the cluster"
@@ -108,7 +112,7 @@ impl Address {
                 )
                 .into());
             }
-            addresses.push(Self::bind_http(WRITER_CONSOLE, &[console.ip()], console.port())?);
+            addresses.push(Self::bind_http(CONSOLE_ADDRESS_NAME, &[console.ip()], console.port())?);
         }
         Ok(addresses)
     }
@@ -116,11 +120,18 @@ impl Address {
     fn bind_http(name: &'static str, hosts: &[IpAddr], port: u16) -> Result<Self> {
         let listeners =
             bind_sockets(hosts, &[], port).context(name)?.0.into_iter().map(OwnedFd::from).collect();
-        let (_files, waiting, round_robin) = Default::default();
-        Ok(Self { name: name.into(), target: Target::Writer, listeners, _files, waiting, round_robin })
+        let (_files, waiting, round_robin_counter) = Default::default();
+        Ok(Self {
+            name: name.into(),
+            target: RoutingTarget::Writer,
+            listeners,
+            _files,
+            waiting,
+            round_robin_counter,
+        })
     }
 
-    fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self> {
+    fn bind(name: &str, port: u16, target: RoutingTarget, settings: &Settings) -> Result<Self> {
         let (tcp, unix) =
             bind_sockets(&server::listen_addresses(settings)?, &server::socket_directories(settings), port)
                 .context(format!("{name} address"))?;
@@ -133,24 +144,24 @@ impl Address {
             listeners,
             _files,
             waiting: VecDeque::new(),
-            round_robin: 0,
+            round_robin_counter: 0,
         })
     }
 
     /// Returns the index of the endpoint at which a reader's sessions wait while the reader restarts. Adds that
     /// endpoint, without listeners, if it is missing.
     pub(super) fn index_for_reader(all: &mut Vec<Self>, id: u16) -> usize {
-        let (name, target) = (format!("instance-{id}"), Target::Instances(vec![id]));
+        let (name, target) = (format!("instance-{id}"), RoutingTarget::Instances(vec![id]));
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
         found.unwrap_or_else(|| {
-            let (listeners, _files, waiting, round_robin) = Default::default();
-            all.push(Self { name, target, listeners, _files, waiting, round_robin });
+            let (listeners, _files, waiting, round_robin_counter) = Default::default();
+            all.push(Self { name, target, listeners, _files, waiting, round_robin_counter });
             all.len() - 1
         })
     }
 
     /// Returns whether sessions are waiting at this endpoint for a reader to restart.
-    pub(super) fn awaits_reader(&self) -> bool {
+    pub(super) fn has_sessions_awaiting_reader(&self) -> bool {
         self.listeners.is_empty() && !self.waiting.is_empty()
     }
 
@@ -161,13 +172,13 @@ impl Address {
     }
 
     /// Returns the sockets to accept clients on, or none while the queue is full.
-    pub(super) fn listeners(&self) -> &[OwnedFd] {
-        if self.waiting.len() < MAX_WAITING { &self.listeners } else { &[] }
+    pub(super) fn active_listeners(&self) -> &[OwnedFd] {
+        if self.waiting.len() < MAX_WAITING_CLIENTS { &self.listeners } else { &[] }
     }
 
     pub(super) fn accept(&mut self, now_ms: u64) {
         for listener in &self.listeners {
-            while self.waiting.len() < MAX_WAITING
+            while self.waiting.len() < MAX_WAITING_CLIENTS
                 && let Ok(socket) = rustix::net::accept_with(listener, SocketFlags::CLOEXEC)
             {
                 self.waiting.push_back(WaitingClient {
@@ -180,13 +191,13 @@ impl Address {
     }
 
     /// Assigns instances to waiting clients round-robin. A client whose instance is no longer eligible is reassigned.
-    pub(super) fn assign(&mut self, serving: &[&Member]) {
+    pub(super) fn assign_instances(&mut self, serving: &[&Member]) {
         let fitting = self.target.eligible_instances(serving);
         for client in
             self.waiting.iter_mut().filter(|client| client.instance.is_none_or(|id| !fitting.contains(&id)))
         {
-            self.round_robin += 1;
-            client.instance = self.round_robin.checked_rem(fitting.len()).map(|turn| fitting[turn]);
+            self.round_robin_counter += 1;
+            client.instance = self.round_robin_counter.checked_rem(fitting.len()).map(|turn| fitting[turn]);
         }
     }
 
@@ -201,7 +212,7 @@ impl Address {
 
     /// Rejects the waiting clients that are new connections, and keeps those whose sessions are being moved from
     /// another instance.
-    pub(super) fn reject_new(&mut self) {
+    pub(super) fn reject_new_clients(&mut self) {
         let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
         self.waiting = moving;
         for client in new {
@@ -211,8 +222,8 @@ impl Address {
 
     pub(super) fn reject(&self, socket: &OwnedFd) {
         let refusal = match self.name.as_str() {
-            DATA_API => redoubt_data_api::UNAVAILABLE.into(),
-            WRITER_CONSOLE => redoubt_console::UNAVAILABLE.into(),
+            DATA_API_ADDRESS_NAME => redoubt_data_api::UNAVAILABLE_RESPONSE.into(),
+            CONSOLE_ADDRESS_NAME => redoubt_console::UNAVAILABLE_RESPONSE.into(),
             _ => redoubt_wire::unavailable_response(&format!(
                 "no instance is available at the {} address",
                 self.name
@@ -233,16 +244,16 @@ mod tests {
     fn addresses_route_to_eligible_instances() {
         let member = |id, role, lag_us| Member { id, role, lag_us, ..Member::default() };
         let (writer, reader) = (member(1, Role::Writer, 0), member(2, Role::Reader, 900));
-        let late = member(3, Role::Reader, MAX_LAG_US + 1);
-        let check = |target: Target, serving: &[&Member], expect: &[u16]| {
+        let late = member(3, Role::Reader, MAX_READER_LAG_US + 1);
+        let check = |target: RoutingTarget, serving: &[&Member], expect: &[u16]| {
             assert_eq!(target.eligible_instances(serving), expect)
         };
-        check(Target::Writer, &[&writer, &reader], &[1]);
-        check(Target::Writer, &[&reader], &[]);
-        check(Target::Readers, &[&writer, &reader, &late], &[2]);
-        check(Target::Readers, &[&writer, &late], &[1]);
-        check(Target::Readers, &[&late], &[3]);
-        check(Target::Instances(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
-        check(Target::Instances(vec![3]), &[&writer, &reader], &[]);
+        check(RoutingTarget::Writer, &[&writer, &reader], &[1]);
+        check(RoutingTarget::Writer, &[&reader], &[]);
+        check(RoutingTarget::Readers, &[&writer, &reader, &late], &[2]);
+        check(RoutingTarget::Readers, &[&writer, &late], &[1]);
+        check(RoutingTarget::Readers, &[&late], &[3]);
+        check(RoutingTarget::Instances(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
+        check(RoutingTarget::Instances(vec![3]), &[&writer, &reader], &[]);
     }
 }

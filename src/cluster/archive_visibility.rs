@@ -8,7 +8,7 @@ use super::{Command, Recipient};
 use crate::backup::archiving::ArchiverSocketRequest;
 use crate::backup::location;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, ObjectName, PgLsn, has_object, record_departure};
+use redoubt_archive::{Location, ObjectName, PgLsn, has_object, record_archive_abandoned};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) fn stale_archive_problem(dir: &Path) -> Option<String> {
 
 /// Starts a thread that periodically checks whether this instance of a multi-machine cluster sees the writer's archive.
 /// It reports problems to the log and to the writer.
-pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
+pub(super) fn start_watcher(dir: &Path, instance: String) -> Result<()> {
     let (dir, mut pause, mut misses) = (dir.to_owned(), MIN_CHECK_INTERVAL, 0_u32);
     let watch = move || {
         loop {
@@ -51,17 +51,17 @@ pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
                     tracing::warn!("this instance does not see the writer's archive: {problem}");
                 }
                 // Mark the local archive as abandoned, so that a restore from it warns even after the cluster is gone.
-                let _tried_again = record_departure(&folder, newest.epoch);
+                let _tried_again = record_archive_abandoned(&folder, newest.epoch);
             }
             let view = ArchiverSocketRequest::View { instance: instance.clone(), problem };
-            let _told_again = request_archiver::<()>(&dir, &view);
+            let _told_again = send_archiver_request::<()>(&dir, &view);
         }
     };
     thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
 }
 
 /// Sends a request to the archiver without resuming a paused cluster.
-fn request_archiver<A: serde::de::DeserializeOwned>(
+fn send_archiver_request<A: serde::de::DeserializeOwned>(
     dir: &Path,
     question: &ArchiverSocketRequest,
 ) -> Result<A> {
@@ -74,8 +74,9 @@ fn request_archiver<A: serde::de::DeserializeOwned>(
 }
 
 fn newest_object(dir: &Path) -> Option<(Location, ObjectName)> {
-    let newest = request_archiver::<Option<ObjectName>>(dir, &ArchiverSocketRequest::NewestObject).ok()??;
-    Some((Location::parse(&location::last_folder(dir)?, dir).ok()?, newest))
+    let newest =
+        send_archiver_request::<Option<ObjectName>>(dir, &ArchiverSocketRequest::NewestObject).ok()??;
+    Some((Location::parse(&location::last_archive_folder(dir)?, dir).ok()?, newest))
 }
 
 fn stale_archive_message(folder: &Location, newest: &ObjectName) -> String {

@@ -3,10 +3,10 @@
 //!
 //! This is only an optimisation: after any failure or timeout, the reader just has colder caches.
 
-use super::link::{Link, Request};
-use super::state::State;
+use super::link::{Request, RouterLink};
+use super::state::InstanceState;
 use super::stream::{self, ToReader};
-use crate::instance::caches::{self, ChangedPages, Upstream};
+use crate::instance::caches::{self, ChangedPages, WriterCacheInfo};
 use parking_lot::Mutex;
 use redoubt_buffer::{Access, BufferPool};
 use redoubt_client::Volume;
@@ -22,16 +22,16 @@ use std::time::{Duration, Instant};
 const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a reader waits for the list of the writer's cached pages. A reader whose replay is paused never receives
 /// the list.
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+const PAGE_LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the writer may take to scan its log for the changed pages.
-const CHANGES_TIMEOUT: Duration = Duration::from_secs(120);
+const CHANGED_PAGES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A reader's pending cache-warming requests, and the threads that wait for the writer's responses.
 #[derive(Default)]
 pub(super) struct CacheWarmer {
     is_list_request_pending: AtomicBool,
-    waiting: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
-    lineage: Mutex<Option<u64>>,
+    page_list_waiters: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
+    lineage_id: Mutex<Option<u64>>,
     /// The LSN for a request to the writer that has not been sent yet. The request is for the pages changed after that
     /// LSN, and is sent once per process start.
     pending_changes_request: Mutex<Option<u64>>,
@@ -41,20 +41,20 @@ pub(super) struct CacheWarmer {
 impl CacheWarmer {
     /// Chooses a random lineage ID, unless this instance already has one, as a promoted reader does. The ID identifies
     /// a history of the log in which each LSN always refers to the same record.
-    pub(super) fn begin_lineage(&self) {
-        let mut lineage = self.lineage.lock();
+    pub(super) fn ensure_lineage_id(&self) {
+        let mut lineage = self.lineage_id.lock();
         *lineage = lineage.or_else(|| getrandom::u64().ok());
     }
 
-    pub(super) fn on_stream(&self, lineage: Option<u64>) {
-        *self.lineage.lock() = lineage;
+    pub(super) fn set_lineage_id(&self, lineage: Option<u64>) {
+        *self.lineage_id.lock() = lineage;
     }
 
     pub(super) fn take_changes_request(&self) -> Option<u64> {
         self.pending_changes_request.lock().take()
     }
 
-    pub(super) fn on_changes(&self, encoded: Option<&[u8]>) {
+    pub(super) fn on_changed_pages(&self, encoded: Option<&[u8]>) {
         if let Some((verifier, changes)) =
             self.changes_waiter.lock().take().zip(encoded.and_then(decode_changes))
         {
@@ -62,29 +62,29 @@ impl CacheWarmer {
         }
     }
 
-    fn request_list(&self) -> mpsc::Receiver<(BufferPool, String)> {
+    fn request_page_list(&self) -> mpsc::Receiver<(BufferPool, String)> {
         let (tell, told) = mpsc::channel();
-        self.waiting.lock().push(tell);
+        self.page_list_waiters.lock().push(tell);
         self.is_list_request_pending.store(true, Ordering::Release);
         told
     }
 
     /// Returns whether this reader's next report to the writer should request the list of the writer's cached pages,
     /// and clears the request.
-    pub(super) fn take_list_request(&self) -> bool {
+    pub(super) fn take_page_list_request(&self) -> bool {
         self.is_list_request_pending.swap(false, Ordering::AcqRel)
     }
 
-    pub(super) fn on_list(&self, pool: &BufferPool, list: &[u8]) {
-        for waiter in self.waiting.lock().drain(..) {
+    pub(super) fn on_page_list(&self, pool: &BufferPool, list: &[u8]) {
+        for waiter in self.page_list_waiters.lock().drain(..) {
             let _gave_up = waiter.send((pool.clone(), String::from_utf8_lossy(list).into_owned()));
         }
     }
 
     /// Blocks until this reader has loaded the writer's cached pages, as many as fit in its own buffer pool.
-    pub(super) fn run(&self) {
-        let (begun, told) = (Instant::now(), self.request_list());
-        let Ok((pool, list)) = told.recv_timeout(LIST_TIMEOUT) else { return };
+    pub(super) fn warm_cache(&self) {
+        let (begun, told) = (Instant::now(), self.request_page_list());
+        let Ok((pool, list)) = told.recv_timeout(PAGE_LIST_TIMEOUT) else { return };
         let pages = caches::decode(&list, pool.capacity_pages());
         for some in pages.chunks(caches::PREWARM_BATCH_PAGES).take_while(|_| begun.elapsed() < WARMUP_TIMEOUT)
         {
@@ -93,20 +93,20 @@ impl CacheWarmer {
     }
 }
 
-impl Upstream for State {
-    fn lineage(&self) -> Option<u64> {
-        *self.warming.lineage.lock()
+impl WriterCacheInfo for InstanceState {
+    fn lineage_id(&self) -> Option<u64> {
+        *self.cache_warmer.lineage_id.lock()
     }
 
     fn changes_since(&self, after: Lsn) -> Option<ChangedPages> {
         let (tell, told) = mpsc::channel();
-        *self.warming.changes_waiter.lock() = Some(tell);
-        *self.warming.pending_changes_request.lock() = Some(after.get());
-        told.recv_timeout(CHANGES_TIMEOUT).ok()
+        *self.cache_warmer.changes_waiter.lock() = Some(tell);
+        *self.cache_warmer.pending_changes_request.lock() = Some(after.get());
+        told.recv_timeout(CHANGED_PAGES_TIMEOUT).ok()
     }
 
     fn cached_pages(&self) -> Option<String> {
-        let (begun, told) = (Instant::now(), self.warming.request_list());
+        let (begun, told) = (Instant::now(), self.cache_warmer.request_page_list());
         while self.writer_volume.get().is_none()
             && !self.is_stopping.load(Ordering::SeqCst)
             && begun.elapsed() < WARMUP_TIMEOUT
@@ -121,7 +121,7 @@ impl Upstream for State {
 
 /// Builds the writer's message that lists the pages changed after `after`, for a reader whose file cache is current as
 /// of that LSN.
-pub(super) fn changes_message(volume: &Volume, after: Lsn) -> Vec<u8> {
+pub(super) fn changed_pages_message(volume: &Volume, after: Lsn) -> Vec<u8> {
     let changes = caches::changes_since(volume, after);
     let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);
     stream::encode(
@@ -136,19 +136,19 @@ fn decode_changes(encoded: &[u8]) -> Option<ChangedPages> {
 }
 
 /// Handles [`super::link::RouterMessage::Warm`], and responds with this instance's ID.
-pub(super) fn handle_warm_request(state: &Arc<State>, mut asker: UnixStream) {
+pub(super) fn handle_warm_request(state: &Arc<InstanceState>, mut asker: UnixStream) {
     let warmed = state.clone();
-    state.spawn("redoubt-warming", move || {
-        warmed.warming.run();
-        let _gave_up = asker.write_all(&warmed.admission.id.to_le_bytes());
+    state.spawn_essential_thread("redoubt-warming", move || {
+        warmed.cache_warmer.warm_cache();
+        let _gave_up = asker.write_all(&warmed.join_response.id.to_le_bytes());
         Ok(())
     });
 }
 
 /// Makes a reader warm its caches. The router chooses the reader unless one is given. Returns its ID.
 pub(super) fn warm_reader(directory: &Path, reader: Option<u16>) -> io::Result<u16> {
-    let (link, (mut ours, theirs), mut id) = (Link::connect(directory)?, UnixStream::pair()?, [0; 2]);
+    let (link, (mut ours, theirs), mut id) = (RouterLink::connect(directory)?, UnixStream::pair()?, [0; 2]);
     link.send(&Request::Warm { reader }, &[theirs.into()])?;
-    ours.set_read_timeout(Some(WARMUP_TIMEOUT + LIST_TIMEOUT))?;
+    ours.set_read_timeout(Some(WARMUP_TIMEOUT + PAGE_LIST_TIMEOUT))?;
     ours.read_exact(&mut id).map(|()| u16::from_le_bytes(id))
 }

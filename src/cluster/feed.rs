@@ -3,14 +3,14 @@
 
 use super::cache_warming;
 use super::link::Request;
-use super::state::State;
+use super::state::InstanceState;
 use super::stream::{self, ToReader, ToWriter};
 use crate::error::Result;
-use crate::instance::caches::{self, Upstream};
-use redoubt_client::{Backpressure, Follower, Volume};
+use crate::instance::caches::{self, WriterCacheInfo};
+use redoubt_client::{Backpressure, LogFollower, Volume};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Floors, ReaderRoster};
-use redoubt_session::cluster::{Cluster as _, Sender, WaitCondition, now_us};
+use redoubt_protocol::{ReaderRegistry, RetentionHorizons};
+use redoubt_session::cluster::{Cluster as _, WaitCondition, WalSenderState, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_txn::{TxnManager, Xid};
 use std::collections::BTreeMap;
@@ -38,11 +38,11 @@ const MAX_LAG_BYTES: u64 = 256 << 20;
 /// An event for the thread that streams the log to readers. Each reader is identified by its run ID, a random ID of its
 /// process.
 pub(super) enum Event {
-    Durable,
-    Connected(u64, UnixStream),
-    Message(u64, ToWriter),
-    Closed(u64),
-    Released(u64),
+    LogBecameDurable,
+    ReaderConnected(u64, UnixStream),
+    ReaderMessage(u64, ToWriter),
+    StreamClosed(u64),
+    ExpectedReaderGone(u64),
     BarrierLogged,
 }
 
@@ -52,29 +52,29 @@ struct DurableWaker(mpsc::Sender<Event>);
 
 impl Wake for DurableWaker {
     fn wake(self: Arc<Self>) {
-        let _ended = self.0.send(Event::Durable);
+        let _ended = self.0.send(Event::LogBecameDurable);
     }
 }
 
 /// The writer's source of log records for its readers. From its creation until streaming starts, it makes the storage
 /// nodes retain all the log that they have.
-pub(super) struct Log {
+pub(super) struct LogSource {
     pub(super) volume: Volume,
-    follower: Follower,
+    follower: LogFollower,
     /// The LSN at which the previous writers' log ends.
-    pub(super) opened_at: Lsn,
+    pub(super) lsn_at_open: Lsn,
 }
 
-impl Log {
+impl LogSource {
     pub(super) fn new(volume: &Volume) -> Self {
-        let follower = volume.follow(BUFFERED_LOG_BYTES, || ());
-        Self { volume: volume.clone(), opened_at: follower.pin_read_floor(Lsn::ZERO), follower }
+        let follower = volume.follow_log(BUFFERED_LOG_BYTES, || ());
+        Self { volume: volume.clone(), lsn_at_open: follower.pin_read_floor(Lsn::ZERO), follower }
     }
 
-    pub(super) fn records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>> {
+    pub(super) fn read_encoded_records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>> {
         let mut records = Vec::new();
         while after < upto {
-            let stretch = self.follower.records(after, upto)?;
+            let stretch = self.follower.read_records(after, upto)?;
             let stretch =
                 stretch.ok_or_else(|| format!("the records after LSN {after} are no longer kept"))?;
             if records.is_empty() {
@@ -82,7 +82,7 @@ impl Log {
             } else {
                 records.extend(stretch.records);
             }
-            after = stretch.upto;
+            after = stretch.last_lsn;
         }
         Ok(records)
     }
@@ -91,7 +91,7 @@ impl Log {
 /// The stream to one reader. Frames are queued until the reader has reported its position.
 struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
-    unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
+    unsent_frames: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
     /// The reader's pending requests to be sent all acknowledged commits. Each entry maps an LSN that must be durable
     /// before the response to the sequence number of the latest request that waits for it.
@@ -104,7 +104,13 @@ struct ReaderStream {
 impl ReaderStream {
     fn new(is_inherited: bool) -> Self {
         let (queue, unsent) = mpsc::channel();
-        Self { queue, unsent: Some(unsent), socket: None, pending_syncs: BTreeMap::new(), is_inherited }
+        Self {
+            queue,
+            unsent_frames: Some(unsent),
+            socket: None,
+            pending_syncs: BTreeMap::new(),
+            is_inherited,
+        }
     }
 }
 
@@ -114,62 +120,68 @@ impl Drop for ReaderStream {
     }
 }
 
-struct Feed {
-    state: Arc<State>,
-    log: Arc<Log>,
+struct LogStreamer {
+    state: Arc<InstanceState>,
+    log: Arc<LogSource>,
     txns: TxnManager,
     events: mpsc::Sender<Event>,
-    roster: ReaderRoster,
+    roster: ReaderRegistry,
     streams: BTreeMap<u64, ReaderStream>,
     /// The channel on which to request that [`log_barriers`] log a barrier record.
-    barriers: mpsc::Sender<()>,
+    barrier_requests: mpsc::Sender<()>,
     /// The read point, snapshot LSN and xmin as of the last frame sent to the readers.
-    head: Floors,
+    last_frame_floors: RetentionHorizons,
     last_sent_at: Instant,
 }
 
 /// Starts streaming to readers. Must be called before any transaction commits. `readers` are those that followed the
 /// previous writer.
 pub(super) fn start(
-    state: &Arc<State>,
-    log: Log,
+    state: &Arc<InstanceState>,
+    log: LogSource,
     txns: &TxnManager,
     readers: &[u64],
     events: EventChannel,
     settings: &Settings,
 ) {
-    txns.begin_journal();
-    state.warming.begin_lineage();
-    let head =
-        Floors { read_point: log.opened_at, snapshot: log.opened_at, xmin: txns.settled_watermark().get() };
+    txns.start_replica_journal();
+    state.cache_warmer.ensure_lineage_id();
+    let last_frame_floors = RetentionHorizons {
+        read_point: log.lsn_at_open,
+        snapshot_lsn: log.lsn_at_open,
+        xmin: txns.settled_watermark().get(),
+    };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
-    let mut roster =
-        ReaderRoster::new(head, settings.int(Parameter::ReaderTimeout) as u64 * 1000, max_lag_bytes);
-    readers.iter().for_each(|reader| roster.inherit(*reader, state.now_ms()));
-    let sender = Sender { started_us: now_us(), ..Sender::default() };
-    state.update(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
-    let (barriers, requests) = mpsc::channel();
+    let mut roster = ReaderRegistry::new(
+        last_frame_floors,
+        settings.int(Parameter::ReaderTimeout) as u64 * 1000,
+        max_lag_bytes,
+    );
+    readers.iter().for_each(|reader| roster.add_existing_reader(*reader, state.now_ms()));
+    let sender = WalSenderState { started_us: now_us(), ..WalSenderState::default() };
+    state.update_status(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
+    let (barrier_requests, requests) = mpsc::channel();
     let (logging, volume, manager, done) =
         (state.clone(), log.volume.clone(), txns.clone(), events.0.clone());
-    state.spawn("redoubt-barriers", move || {
+    state.spawn_essential_thread("redoubt-barriers", move || {
         log_barriers(&logging, &volume, &manager, requests, &done);
         Ok(())
     });
-    let mut feed = Feed {
-        barriers,
+    let mut feed = LogStreamer {
+        barrier_requests,
         state: state.clone(),
         log: Arc::new(log),
         txns: txns.clone(),
         events: events.0,
         roster,
         streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
-        head,
+        last_frame_floors,
         last_sent_at: Instant::now(),
     };
     feed.update_vacuum_floors();
     // If this thread fails, the log must stay retained, because the readers may continue with the next writer.
     std::mem::forget(feed.log.clone());
-    state.spawn("redoubt-feed", move || feed.run(&events.1));
+    state.spawn_essential_thread("redoubt-feed", move || feed.run(&events.1));
 }
 
 /// Logs a barrier record for each request. A barrier lets a disconnected reader detect that vacuum may have removed row
@@ -178,7 +190,7 @@ pub(super) fn start(
 /// This runs on its own thread, because logging blocks while the log is full, and the streaming thread must stay free
 /// to raise the read floor.
 fn log_barriers(
-    state: &State,
+    state: &InstanceState,
     volume: &Volume,
     txns: &TxnManager,
     requests: mpsc::Receiver<()>,
@@ -195,23 +207,23 @@ fn log_barriers(
                 Err(_) => std::thread::park_timeout(MAX_FRAME_INTERVAL),
             }
         };
-        txns.space().count_exclusive_commit(&mut mtr);
+        txns.space().count_commit_with_locks(&mut mtr);
         mtr.commit();
-        volume.send_buffered();
+        volume.send_buffered_records();
         let _ended = done.send(Event::BarrierLogged);
     }
 }
 
-impl Feed {
+impl LogStreamer {
     fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<()> {
         let (bell, volume) =
             (Waker::from(Arc::new(DurableWaker(self.events.clone()))), self.log.volume.clone());
         loop {
-            let mut durable = Box::pin(volume.watch_durable(self.head.read_point.next()));
+            let mut durable = Box::pin(volume.wait_durable_no_send(self.last_frame_floors.read_point.next()));
             let has_news = durable.as_mut().poll(&mut Context::from_waker(&bell)).is_ready();
             let due = self.last_sent_at + if has_news { MIN_FRAME_INTERVAL } else { MAX_FRAME_INTERVAL };
             let first = events.recv_timeout(due.saturating_duration_since(Instant::now()));
-            first.into_iter().chain(events.try_iter()).try_for_each(|event| self.handle(event))?;
+            first.into_iter().chain(events.try_iter()).try_for_each(|event| self.handle_event(event))?;
             if let Some(error) = volume.terminal_error() {
                 return Err(error.into());
             }
@@ -224,24 +236,24 @@ impl Feed {
         }
     }
 
-    fn handle(&mut self, event: Event) -> Result<()> {
+    fn handle_event(&mut self, event: Event) -> Result<()> {
         match event {
-            Event::Durable => {}
-            Event::Connected(reader, socket) => self.on_connected(reader, Arc::new(socket)),
-            Event::Message(reader, ToWriter::Hello { applied, catalog_version })
+            Event::LogBecameDurable => {}
+            Event::ReaderConnected(reader, socket) => self.on_connected(reader, Arc::new(socket)),
+            Event::ReaderMessage(reader, ToWriter::Hello { applied, catalog_version })
                 if catalog_version < redoubt_catalog::CATALOG_VERSION =>
             {
                 tracing::warn!("a reader of an older release cannot follow this writer; upgrade it");
                 // A reader that is serving clients restarts at once, from the installed binary. One that has just
                 // restarted waits for its timeout.
                 if applied.is_some() {
-                    self.evict(reader);
+                    self.evict_reader(reader);
                 }
             }
-            Event::Message(reader, ToWriter::Hello { applied, .. }) => {
+            Event::ReaderMessage(reader, ToWriter::Hello { applied, .. }) => {
                 self.on_hello(reader, applied.map(Lsn::new))?
             }
-            Event::Message(
+            Event::ReaderMessage(
                 reader,
                 ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages, wants_changes },
             ) => {
@@ -254,17 +266,22 @@ impl Feed {
                 if let Some(after) = wants_changes {
                     let volume = self.log.volume.clone();
                     self.respond_in_background(reader, move || {
-                        cache_warming::changes_message(&volume, Lsn::new(after))
+                        cache_warming::changed_pages_message(&volume, Lsn::new(after))
                     });
                 }
-                let floors = Floors { read_point: Lsn::new(read_point), snapshot: Lsn::new(snapshot), xmin };
+                let floors = RetentionHorizons {
+                    read_point: Lsn::new(read_point),
+                    snapshot_lsn: Lsn::new(snapshot),
+                    xmin,
+                };
                 self.roster.on_report(reader, floors, self.state.now_ms());
-                let report = |sender: &mut Sender| {
+                let report = |sender: &mut WalSenderState| {
                     (sender.applied_lsn, sender.xmin, sender.replied_us) = (applied, xmin, now_us())
                 };
-                self.state.update(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
+                self.state
+                    .update_status(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
             }
-            Event::Message(reader, ToWriter::Question(question)) => {
+            Event::ReaderMessage(reader, ToWriter::Question(question)) => {
                 let needed = self
                     .state
                     .server
@@ -276,10 +293,10 @@ impl Feed {
                     *last = question.max(*last);
                 }
             }
-            Event::Closed(reader) => self.evict(reader),
-            Event::Released(reader) => {
+            Event::StreamClosed(reader) => self.evict_reader(reader),
+            Event::ExpectedReaderGone(reader) => {
                 if self.streams.get(&reader).is_some_and(|outlet| outlet.socket.is_none()) {
-                    self.evict(reader);
+                    self.evict_reader(reader);
                 }
             }
             Event::BarrierLogged => self.roster.on_barrier_logged(),
@@ -297,37 +314,38 @@ impl Feed {
     /// Stops streaming to a reader and removes it from the cluster. The log retained for it is released at once,
     /// because a read below the read floor fails safely. Vacuum keeps the row versions that it needs until a barrier
     /// record has been logged.
-    fn evict(&mut self, reader: u64) {
+    fn evict_reader(&mut self, reader: u64) {
         if self.streams.remove(&reader).is_some() {
             self.state.send_to_router(&Request::Evict { reader });
             self.roster.remove(reader);
-            self.state.update(|status| status.senders.retain(|run, _| *run != reader));
+            self.state.update_status(|status| status.senders.retain(|run, _| *run != reader));
         }
     }
 
     fn update_vacuum_floors(&mut self) {
-        while self.roster.poll_barrier() {
-            let _stopping = self.barriers.send(());
+        while self.roster.take_barrier_request() {
+            let _stopping = self.barrier_requests.send(());
         }
-        let floors = self.roster.vacuum_floors();
-        self.txns.set_replica_horizon(floors.snapshot, Xid::new(floors.xmin));
+        let floors = self.roster.vacuum_horizons();
+        self.txns.set_replica_horizon(floors.snapshot_lsn, Xid::new(floors.xmin));
     }
 
     fn on_connected(&mut self, reader: u64, socket: Arc<UnixStream>) {
         if !self.roster.contains(reader) {
-            self.roster.attach(reader, self.state.now_ms());
+            self.roster.add_new_reader(reader, self.state.now_ms());
             self.streams.insert(reader, ReaderStream::new(false));
         }
         // A second connection means that the first was lost, possibly along with some frames.
         let Some(outlet) = self.streams.get_mut(&reader).filter(|outlet| outlet.socket.is_none()) else {
-            return self.evict(reader);
+            return self.evict_reader(reader);
         };
         outlet.socket = Some(socket.clone());
         let events = self.events.clone();
-        self.state.spawn("redoubt-reports", move || {
+        self.state.spawn_essential_thread("redoubt-reports", move || {
             let mut input = BufReader::new(&*socket);
-            let said = std::iter::from_fn(|| Some(Event::Message(reader, stream::read(&mut input).ok()?.0)));
-            let _ended = said.chain([Event::Closed(reader)]).try_for_each(|event| events.send(event));
+            let said =
+                std::iter::from_fn(|| Some(Event::ReaderMessage(reader, stream::read(&mut input).ok()?.0)));
+            let _ended = said.chain([Event::StreamClosed(reader)]).try_for_each(|event| events.send(event));
             Ok(())
         });
     }
@@ -338,26 +356,27 @@ impl Feed {
         self.send_frame()?;
         let Some(outlet) = self.streams.get_mut(&reader) else { return Ok(()) };
         if applied.is_some() && !outlet.is_inherited {
-            self.evict(reader);
+            self.evict_reader(reader);
             return Ok(());
         }
-        let (Some(queue), Some(socket)) = (outlet.unsent.take(), outlet.socket.clone()) else {
+        let (Some(queue), Some(socket)) = (outlet.unsent_frames.take(), outlet.socket.clone()) else {
             return Ok(());
         };
-        let (log, vdl, lineage) = (self.log.clone(), self.head.read_point, self.state.lineage());
+        let (log, vdl, lineage) =
+            (self.log.clone(), self.last_frame_floors.read_point, self.state.lineage_id());
         let (first, after) = match applied {
-            Some(applied) => (ToReader::Bridge { vdl: log.opened_at.get(), lineage }, applied),
+            Some(applied) => (ToReader::Bridge { vdl: log.lsn_at_open.get(), lineage }, applied),
             None => {
                 queue.try_iter().for_each(drop);
-                let sender = Sender { started_us: now_us(), ..Sender::default() };
-                self.state.update(|status| status.senders.extend([(reader, sender)]));
-                let tails = log.volume.status().groups.iter().map(|group| group.tail.get()).collect();
-                let outcomes = self.txns.outcomes_at(Xid::new(self.head.xmin), vdl);
+                let sender = WalSenderState { started_us: now_us(), ..WalSenderState::default() };
+                self.state.update_status(|status| status.senders.extend([(reader, sender)]));
+                let tails = log.volume.status().groups.iter().map(|group| group.tail_lsn.get()).collect();
+                let outcomes = self.txns.outcomes_for_new_replica(Xid::new(self.last_frame_floors.xmin), vdl);
                 (ToReader::Begin { vdl: vdl.get(), outcomes, tails, lineage }, vdl)
             }
         };
-        self.state.spawn("redoubt-sender", move || {
-            match log.records(after, log.opened_at) {
+        self.state.spawn_essential_thread("redoubt-sender", move || {
+            match log.read_encoded_records(after, log.lsn_at_open) {
                 Ok(records) => {
                     let mut messages = [Arc::new(stream::encode(&first, &records))].into_iter().chain(queue);
                     let _reader_has_gone = messages.try_for_each(|message| (&*socket).write_all(&message));
@@ -376,7 +395,7 @@ impl Feed {
         // A deposed writer may be unaware of some commits, so it must not respond.
         let may_answer = self.state.has_lease();
         let (settled, vdl, sent_us) = (self.txns.settled_watermark(), self.log.volume.vdl(), now_us());
-        let records = self.log.records(self.head.read_point, vdl)?;
+        let records = self.log.read_encoded_records(self.last_frame_floors.read_point, vdl)?;
         let outcomes = self.txns.take_outcomes(settled, vdl);
         let horizon = self.txns.horizon().lsn().get();
         let frame = ToReader::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
@@ -397,17 +416,17 @@ impl Feed {
             // This process was stalled, so the readers had no frames to reply to.
             self.roster.reset_timeouts(self.state.now_ms());
         }
-        (self.head, self.last_sent_at) =
-            (Floors { read_point: vdl, snapshot: vdl, xmin: settled.get() }, Instant::now());
-        self.state.update(|status| status.sent_lsn = vdl.get());
-        self.roster.on_streamed(self.head, records.len() as u64);
+        (self.last_frame_floors, self.last_sent_at) =
+            (RetentionHorizons { read_point: vdl, snapshot_lsn: vdl, xmin: settled.get() }, Instant::now());
+        self.state.update_status(|status| status.sent_lsn = vdl.get());
+        self.roster.on_streamed(self.last_frame_floors, records.len() as u64);
         self.log.follower.release_up_to(vdl);
-        self.log.follower.pin_read_floor(self.roster.floors().read_point);
+        self.log.follower.pin_read_floor(self.roster.horizons().read_point);
         let pressure = self.roster.pressure(self.state.now_ms());
-        self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * MAX_FRAME_INTERVAL);
-        for reader in self.roster.overdue(self.state.now_ms()) {
+        self.log.follower.set_backpressure(pressure.map(Backpressure::MeasuredLag), 5 * MAX_FRAME_INTERVAL);
+        for reader in self.roster.readers_to_evict(self.state.now_ms()) {
             tracing::warn!(target: "event::restart", "disconnecting a reader that is unresponsive or too far behind");
-            self.evict(reader);
+            self.evict_reader(reader);
         }
         Ok(())
     }

@@ -2,11 +2,11 @@
 //!
 //! A reader is promoted to writer without a restart. For every other role change, the process re-executes itself.
 
-use super::feed::{self, Log};
-use super::link::{Link, Request, RouterMessage};
+use super::feed::{self, LogSource};
+use super::link::{Request, RouterLink, RouterMessage};
 use super::replay::{self, Replay};
-use super::router_client::{self, Assignment, WriterAssignment};
-use super::state::{RestartReason, State};
+use super::router_client::{self, RoleAssignment, WriterAssignment};
+use super::state::{InstanceState, RestartReason};
 use super::volume::LeasedDurability;
 use super::writer_services::WriterServices;
 use super::{manifests, restart, stream};
@@ -17,7 +17,7 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::{metadata, supervisor_socket};
 use crate::error::Result;
 use crate::instance::caches::CacheContext;
-use crate::instance::server::{self, BoundServer, Server, Services};
+use crate::instance::server::{self, AdminCallbacks, BoundServer, Server};
 use crate::instance::storage::{NodeConnections, Storage};
 use crate::{program, signals};
 use parking_lot::Mutex;
@@ -53,60 +53,67 @@ pub(crate) struct Options {
 }
 
 /// An instance's state, from its start until it exits or restarts.
-struct InstanceRun {
-    state: Arc<State>,
-    start: ServerOptions,
+struct RunningInstance {
+    state: Arc<InstanceState>,
+    server_options: ServerOptions,
     cluster: Cluster,
-    home: PathBuf,
+    instance_dir: PathBuf,
     nodes: NodeConnections,
     /// The writer's services and lock, once this instance is the writer.
     writer_services: Mutex<Option<(WriterServices, MemberLock)>>,
 }
 
 /// Runs an instance until it is signalled to stop.
-pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
+pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
     // Resolve the path now, because the binary may be replaced later.
-    let binary = program::binary()?;
+    let binary = program::binary_path()?;
     let (link, RouterMessage::Admitted(admission)) =
-        Link::request(&options.directory, &Request::Join { id: options.id })?
+        RouterLink::request(&options.directory, &Request::Join { id: options.id })?
     else {
         return Err("the router gave an unexpected answer".into());
     };
-    let state = State::new(link, admission);
-    let (assignments, own) = (router_client::start(&state), state.status().own);
-    let home = options.directory.join(own.name());
-    let _lock = MemberLock::exclusive(&home, own.name())?;
-    let start = ServerOptions {
+    let state = InstanceState::new(link, admission);
+    let (assignments, own) = (router_client::start(&state), state.status().local_member);
+    let instance_dir = options.directory.join(own.name());
+    let _lock = MemberLock::acquire_exclusive(&instance_dir, own.name())?;
+    let server_options = ServerOptions {
         directory: options.directory.clone(),
         port: Some(own.port),
-        readers: state.admission.readers,
-        mode: if state.admission.is_alone { Mode::default() } else { Mode::Processes },
-        listen: state.admission.listen.clone(),
-        postgres_version: state.admission.postgres_version.and_then(PostgresVersion::from_major),
-        settings: [&state.admission.settings[..], &options.settings].concat(),
+        readers: state.join_response.readers,
+        mode: if state.join_response.is_alone { Mode::default() } else { Mode::Processes },
+        listen: state.join_response.listen.clone(),
+        postgres_version: state.join_response.postgres_version.and_then(PostgresVersion::from_major),
+        settings: [&state.join_response.settings[..], &options.settings].concat(),
         ..ServerOptions::default()
     };
-    let found = directory::examine(&start.directory, Mode::Processes)?;
+    let found = directory::examine(&server_options.directory, Mode::Processes)?;
     let front = BoundServer::bind(
-        &start,
+        &server_options,
         &found,
         &own.name(),
-        if state.admission.is_alone { 0 } else { own.id - 1 },
+        if state.join_response.is_alone { 0 } else { own.id - 1 },
         services,
     )?;
-    let cluster = Cluster::read(&start.directory)?;
+    let cluster = Cluster::read(&server_options.directory)?;
     let nodes = NodeConnections::connect(&cluster)?
         .for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
-    let run = Arc::new(InstanceRun { state, start, cluster, home, nodes, writer_services: Mutex::default() });
-    let server = run.take_first_role(front, &found, assignments)?;
+    let run = Arc::new(RunningInstance {
+        state,
+        server_options,
+        cluster,
+        instance_dir,
+        nodes,
+        writer_services: Mutex::default(),
+    });
+    let server = run.start_in_assigned_role(front, &found, assignments)?;
     if run.cluster.machine.is_some() {
-        super::archive_visibility::watch(&options.directory, own.name())?;
+        super::archive_visibility::start_watcher(&options.directory, own.name())?;
     }
     match run.serve(server, options.is_supervised)? {
         None => return Ok(()),
         // Closing the link lets the router appoint the next writer now, rather than after the kernel has torn down this
         // process's memory.
-        Some(RestartReason::StepDown) => run.state.link.close(),
+        Some(RestartReason::StepDown) => run.state.router_link.close(),
         Some(RestartReason::Failed(_)) => {}
     }
     let mut again = std::process::Command::new(binary);
@@ -118,13 +125,13 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
 /// Keeps the writer up to date with changes of segment placement in a multi-machine cluster, where nodes can be
 /// drained. Fails if the writer can reach etcd but not a quorum of storage nodes.
 fn watch_nodes(
-    state: &State,
+    state: &InstanceState,
     volume: &Volume,
     store: &dyn MetadataStore,
     follow_placement: impl Fn(&Volume) -> Result<()>,
 ) -> Result<()> {
     let mut begun = std::time::Instant::now();
-    while volume.unconfirmed_for().min(begun.elapsed()) < QUORUM_LOSS_TIMEOUT
+    while volume.time_since_confirmation().min(begun.elapsed()) < QUORUM_LOSS_TIMEOUT
         || state.status().members.len() < 2
         || metadata::check_writable(store).is_err()
     {
@@ -137,17 +144,17 @@ fn watch_nodes(
     Err("the storage nodes do not answer".into())
 }
 
-impl InstanceRun {
-    fn take_first_role(
+impl RunningInstance {
+    fn start_in_assigned_role(
         self: &Arc<Self>,
         front: BoundServer,
         found: &DirectoryState,
-        assignments: mpsc::Receiver<Assignment>,
+        assignments: mpsc::Receiver<RoleAssignment>,
     ) -> Result<Server> {
         loop {
             let stream = match assignments.recv().map_err(|_| "the router has closed its link")? {
-                Assignment::Lead(lead) => return self.start_as_writer(front, found, lead),
-                Assignment::Follow(stream) => stream,
+                RoleAssignment::Writer(lead) => return self.start_as_writer(front, found, lead),
+                RoleAssignment::Reader(stream) => stream,
             };
             // If the writer exits before it responds, another assignment follows.
             if replay::send_hello(&stream, None)
@@ -155,14 +162,14 @@ impl InstanceRun {
             {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
                 let volume = self.nodes.open_read_only()?;
-                volume.attach_origin(&cloning::origin_opener(&self.start.directory))?;
-                let replay = Replay::attach(&self.state, first, volume.clone(), pages)?;
+                volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
+                let replay = Replay::open_reader_engine(&self.state, first, volume.clone(), pages)?;
                 let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
-                server.read_only = Some(volume);
-                manifests::take(&self.start.directory, &self.state, Role::Reader);
-                self.state.take_role(Role::Reader);
+                server.read_only_volume = Some(volume);
+                manifests::take_manifest(&self.server_options.directory, &self.state, Role::Reader);
+                self.state.set_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
-                self.state.spawn("redoubt-replay", move || {
+                self.state.spawn_essential_thread("redoubt-replay", move || {
                     run.run_as_reader(&replay, stream, &instance, &assignments)
                 });
                 return Ok(server);
@@ -178,34 +185,37 @@ impl InstanceRun {
     ) -> Result<Server> {
         let durability = Box::new(LeasedDurability { state: self.state.clone(), commits: OnceLock::new() });
         let server = front.assemble(
-            &self.start,
+            &self.server_options,
             &CacheContext {
-                directory: &self.home,
+                directory: &self.instance_dir,
                 writer_volume: self.state.writer_volume.clone(),
-                upstream: Some(self.state.clone()),
+                writer_info: Some(self.state.clone()),
             },
             engine,
             catalog,
             durability,
         )?;
         server.instance.join_cluster(self.state.clone());
-        server.instance.share_queries(self.state.clone(), program::version());
+        server.instance.enable_distributed_queries(self.state.clone(), program::version());
         self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));
         Ok(server)
     }
 
     /// Opens the volume, which fences the previous writer. Then confirms that this instance is still the appointed
     /// writer before anything is written. If it was replaced in the meantime, its list of readers may be out of date.
-    fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, Log)> {
+    fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, LogSource)> {
         crate::backup::reservation::check_not_reserved(&self.cluster)?;
-        let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
+        let storage = self.nodes.open(found, self.state.join_response.segment_pages, Lsn::ZERO, settings)?;
         archiving::pin_log(&storage.volume, settings)?;
-        storage.volume.attach_origin(&cloning::origin_opener(&self.start.directory))?;
-        let (log, state, volume) = (Log::new(&storage.volume), self.state.clone(), storage.volume.clone());
-        if state.admission.is_alone {
+        storage.volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
+        let (log, state, volume) =
+            (LogSource::new(&storage.volume), self.state.clone(), storage.volume.clone());
+        if state.join_response.is_alone {
             volume.request_confirmation();
             let (store, follower) = (self.cluster.metadata()?, self.nodes.placement_updater(settings));
-            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume, &*store, follower));
+            self.state.spawn_essential_thread("redoubt-nodes", move || {
+                watch_nodes(&state, &volume, &*store, follower)
+            });
         }
         self.state.complete_takeover(storage.volume.volume_epoch())?;
         Ok((storage, log))
@@ -221,8 +231,8 @@ impl InstanceRun {
         self.state.writer_volume.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
         engine.txns().set_min_borrowable_lsn(Lsn::MAX);
-        feed::start(&self.state, log, engine.txns(), &lead.readers, lead.events, &front.settings);
-        server::prepare_catalogs(&self.start, found, Mode::Processes, &engine)?;
+        feed::start(&self.state, log, engine.txns(), &lead.reader_run_ids, lead.events, &front.settings);
+        server::prepare_catalogs(&self.server_options, found, Mode::Processes, &engine)?;
         let server = self.build_server(front, &engine, Catalog::new())?;
         self.become_writer(storage, &engine, &server.instance)?;
         Ok(server)
@@ -234,25 +244,40 @@ impl InstanceRun {
         replay: &Replay,
         mut stream: Arc<UnixStream>,
         instance: &Arc<Instance>,
-        assignments: &mpsc::Receiver<Assignment>,
+        assignments: &mpsc::Receiver<RoleAssignment>,
     ) -> Result<()> {
         let lead = loop {
-            replay.follow(&stream, instance)?;
+            replay.follow_stream(&stream, instance)?;
             stream = match assignments.recv().map_err(|_| "the writer has disconnected this reader")? {
-                Assignment::Follow(stream) => stream,
-                Assignment::Lead(lead) => break lead,
+                RoleAssignment::Reader(stream) => stream,
+                RoleAssignment::Writer(lead) => break lead,
             };
             replay::send_hello(&stream, Some(self.state.vdl()));
         };
         let begun_ms = self.state.now_ms();
-        let (storage, log) = self.open_volume(&DirectoryState::Cluster, &instance.settings())?;
-        replay.apply_final_records(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at)?;
-        feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
+        let (storage, log) = self.open_volume(&DirectoryState::HasCluster, &instance.settings())?;
+        replay.apply_final_records(
+            &log.read_encoded_records(self.state.vdl(), log.lsn_at_open)?,
+            log.lsn_at_open,
+        )?;
+        feed::start(
+            &self.state,
+            log,
+            replay.engine.txns(),
+            &lead.reader_run_ids,
+            lead.events,
+            &instance.settings(),
+        );
         self.state.writer_volume.get_or_init(|| storage.volume.clone());
         replay.engine.txns().set_min_borrowable_lsn(Lsn::MAX);
         replay.engine.promote()?;
         // The previous writer may have run an older release.
-        server::prepare_catalogs(&self.start, &DirectoryState::Cluster, Mode::Processes, &replay.engine)?;
+        server::prepare_catalogs(
+            &self.server_options,
+            &DirectoryState::HasCluster,
+            Mode::Processes,
+            &replay.engine,
+        )?;
         replay.catalog.invalidate(self.state.vdl());
         self.become_writer(storage, &replay.engine, instance)?;
         tracing::info!(target: "event::failover", after_ms = self.state.now_ms() - begun_ms, "promoted");
@@ -261,21 +286,21 @@ impl InstanceRun {
 
     fn become_writer(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
-        let lock = MemberLock::shared(&home)?;
-        manifests::take(&self.start.directory, &self.state, Role::Writer);
-        let writing = WriterServices::start(storage, engine, instance, &self.start, &home)?;
+        let lock = MemberLock::acquire_or_share(&home)?;
+        manifests::take_manifest(&self.server_options.directory, &self.state, Role::Writer);
+        let writing = WriterServices::start(storage, engine, instance, &self.server_options, &home)?;
         *self.writer_services.lock() = Some((writing, lock));
         instance.end_recovery();
-        self.state.take_role(Role::Writer);
+        self.state.set_role(Role::Writer);
         Ok(())
     }
 
     /// Returns what stopping this writer means for the cluster: a pause, a final shutdown, or a resignation in favour
     /// of another instance.
-    fn kind_of_stop(&self) -> StopReason {
+    fn stop_reason(&self) -> StopReason {
         let status = self.state.status();
-        let has_others = status.members.iter().any(|member| member.id != status.own.id);
-        match (supervisor_socket::is_listening(&self.start.directory), has_others) {
+        let has_others = status.members.iter().any(|member| member.id != status.local_member.id);
+        match (supervisor_socket::is_listening(&self.server_options.directory), has_others) {
             (true, false) => StopReason::Pause,
             (false, _) if !has_others || self.cluster.machine.is_none() => StopReason::ClusterShutdown,
             _ => StopReason::Resign,
@@ -298,7 +323,7 @@ impl InstanceRun {
                 None => tracing::info!("stopping"),
                 Some(RestartReason::Failed(reason)) => {
                     tracing::warn!(target: "event::restart", reason, "starting again");
-                    instance.expire_snapshots();
+                    instance.terminate_snapshot_holders();
                 }
                 Some(RestartReason::StepDown) => {
                     let HandedOverSessions { sessions, manifest } = restart::take_sessions(&host).await;
@@ -306,7 +331,7 @@ impl InstanceRun {
                         router_client::hand_over_session(&self.state, socket, &session)
                     });
                     let sessions_moved = moved.count();
-                    manifests::publish(&self.start.directory, &self.state, manifest);
+                    manifests::publish_manifest(&self.server_options.directory, &self.state, manifest);
                     if self.state.writer_volume.get().is_some() {
                         tracing::info!(target: "event::failover", sessions_moved, "stepping down");
                     } else {
@@ -320,7 +345,7 @@ impl InstanceRun {
                 // Its records and its archive are left to the next writer.
                 Some(RestartReason::Failed(_)) => drop(writing),
                 _ => {
-                    archiving::stop(if end.is_some() { StopReason::Handover } else { self.kind_of_stop() });
+                    archiving::stop(if end.is_some() { StopReason::Handover } else { self.stop_reason() });
                     writing.stop()?;
                 }
             }

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 const SOCKET_NAME: &str = "router";
 const MAX_PACKET_BYTES: usize = 32 << 10;
-const MAX_FILES: usize = 2;
+const MAX_ATTACHED_FILES: usize = 2;
 /// How long a command waits for the router. The router never blocks, but it pauses while an upgrade replaces its
 /// binary.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ pub(super) struct Heartbeat {
 /// connection, and the instance then restarts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RouterMessage {
-    Admitted(Admission),
+    Admitted(JoinResponse),
     Refused(RemoteError),
     /// Renews the writer's lease. It confirms that the instance was still the writer when the router received the
     /// heartbeat sent at `sent_ms`.
@@ -166,7 +166,7 @@ impl RouterMessage {
 
 /// The router's response to a join: the instance's ID, and the options that `redoubt start` was given.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Admission {
+pub(super) struct JoinResponse {
     pub(super) id: u16,
     pub(super) run: u64,
     /// The port on which clients can connect directly to this instance.
@@ -181,7 +181,7 @@ pub(super) struct Admission {
     pub(super) postgres_version: Option<u32>,
 }
 
-impl Admission {
+impl JoinResponse {
     pub(super) fn new(start: &ServerOptions, settings: &Settings) -> Self {
         let (port, lease_ms) =
             (settings.int(Parameter::Port) as u16, settings.int(Parameter::WriterLease) as u64);
@@ -192,23 +192,23 @@ impl Admission {
 }
 
 /// One end of a connection to the router.
-pub(super) struct Link(pub(super) OwnedFd);
+pub(super) struct RouterLink(pub(super) OwnedFd);
 
 /// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
 /// to 107 bytes.
-fn with_short_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+fn with_short_socket_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(Path::new(&format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd())))
 }
 
-impl Link {
+impl RouterLink {
     /// Binds the router's socket, accessible only to the cluster's own user. The caller must have locked the directory.
     pub(super) fn listen(directory: &Path) -> io::Result<OwnedFd> {
         let path = directory.join(SOCKET_NAME);
         let _absent = fs::remove_file(&path);
         let socket =
             net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-        with_short_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
+        with_short_socket_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
         net::listen(&socket, 64)?;
         Ok(socket)
@@ -220,7 +220,7 @@ impl Link {
     }
 
     fn connect_with_timeout(directory: &Path, limit: Option<Duration>) -> io::Result<Self> {
-        let socket = with_short_path(directory, |path| {
+        let socket = with_short_socket_path(directory, |path| {
             requests::connect_with_timeout(path, SocketType::SEQPACKET, limit)
         })?;
         set_socket_timeout(&socket, Timeout::Recv, limit)?;
@@ -259,7 +259,7 @@ impl Link {
     pub(super) fn send(&self, message: &impl Serialize, files: &[OwnedFd]) -> io::Result<()> {
         let bytes = serde_json::to_vec(message)?;
         let files: Vec<BorrowedFd<'_>> = files.iter().map(AsFd::as_fd).collect();
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FILES))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FILES))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         if bytes.len() > MAX_PACKET_BYTES || !control.push(SendAncillaryMessage::ScmRights(&files)) {
             return Err(io::Error::other("the message is too long"));
@@ -276,7 +276,7 @@ impl Link {
     /// Receives a message and its attached files. Fails with `BrokenPipe` if and only if the peer has closed the link.
     pub(super) fn receive<T: DeserializeOwned>(&self) -> io::Result<(T, Vec<OwnedFd>)> {
         let mut bytes = [0; MAX_PACKET_BYTES];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FILES))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FILES))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let length = loop {
             match net::recvmsg(

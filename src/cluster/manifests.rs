@@ -5,14 +5,14 @@
 //! Role changes do not depend on this. Without a manifest there is no report, and sessions that use LISTEN or advisory
 //! locks are ended.
 
-use super::Overview;
-use super::state::State;
+use super::ClusterOverview;
+use super::state::InstanceState;
 use crate::datadir::metadata;
 use crate::error::Result;
 use redoubt_client::{MetadataStore, newest_epoch};
 use redoubt_session::cluster::{Cluster as _, Member, Role, WaitCondition};
 use redoubt_session::settings::Parameter;
-use redoubt_wire::{Manifest, MoveReport};
+use redoubt_wire::{HandoverManifest, HandoverReport};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
@@ -26,13 +26,13 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
-enum Entry {
+enum ManifestEntry {
     /// The list of sessions that a stepped-down instance has left for its successor. It is valid in only one volume
     /// epoch: the next epoch for a writer, and the same epoch for a reader. In a later epoch, another process may
     /// already have granted the sessions' locks to other sessions.
     Left {
         for_epoch: u64,
-        manifest: Manifest,
+        manifest: HandoverManifest,
     },
     /// The list of sessions has been taken by the process with this run ID. Only one process may take it, because a
     /// second could not know which locks the first has granted.
@@ -41,12 +41,12 @@ enum Entry {
     },
     Done {
         run: u64,
-        report: Option<MoveReport>,
+        report: Option<HandoverReport>,
     },
 }
 
 /// Stores the list of the sessions that this instance has handed to the router, for its successor to take.
-pub(super) fn publish(dir: &Path, state: &State, manifest: Manifest) {
+pub(super) fn publish_manifest(dir: &Path, state: &InstanceState, manifest: HandoverManifest) {
     if let Err(error) = try_publish(dir, state, manifest) {
         tracing::warn!(%error, "could not pass session state to the next instance; sessions that use LISTEN or advisory locks will end");
     }
@@ -54,7 +54,7 @@ pub(super) fn publish(dir: &Path, state: &State, manifest: Manifest) {
 
 /// Takes the list of sessions that this instance's predecessor left in the metadata store, if any. Called just before
 /// the instance assumes a role.
-pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
+pub(super) fn take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) {
     if let Err(error) = try_take(dir, state, role) {
         tracing::warn!(%error, "sessions that use LISTEN or advisory locks will end");
     }
@@ -62,43 +62,46 @@ pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
 
 /// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if it
 /// or its predecessor is of release 0.4.0.
-pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<MoveReport> {
+pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<HandoverReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
     while begun.elapsed() < REPORT_TIMEOUT {
-        match read(&store, &key(next.role, next.id)).ok()??.1 {
-            Entry::Done { run, report } if run == next.run => return report,
-            Entry::Taken { run } if run == next.run => std::thread::park_timeout(POLL_INTERVAL),
+        match read(&store, &manifest_key(next.role, next.id)).ok()??.1 {
+            ManifestEntry::Done { run, report } if run == next.run => return report,
+            ManifestEntry::Taken { run } if run == next.run => std::thread::park_timeout(POLL_INTERVAL),
             _ => return None,
         }
-        Overview::fetch(dir).ok()?.instances?.iter().find(|member| member.run == next.run)?;
+        ClusterOverview::fetch(dir).ok()?.instances?.iter().find(|member| member.run == next.run)?;
     }
     None
 }
 
-fn try_publish(dir: &Path, state: &State, manifest: Manifest) -> Result<()> {
-    let (store, own) = (metadata::open(dir)?, state.status().own);
+fn try_publish(dir: &Path, state: &InstanceState, manifest: HandoverManifest) -> Result<()> {
+    let (store, own) = (metadata::open(dir)?, state.status().local_member);
     let (key, for_epoch) =
-        (key(own.role, own.id), epoch(&store, state)? + u64::from(own.role == Role::Writer));
+        (manifest_key(own.role, own.id), volume_epoch(&store, state)? + u64::from(own.role == Role::Writer));
     let revision = store.read(&key)?.map(|stored| stored.revision);
-    write(&store, &key, revision, &Entry::Left { for_epoch, manifest }).map(drop)
+    write(&store, &key, revision, &ManifestEntry::Left { for_epoch, manifest }).map(drop)
 }
 
-fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
-    let (store, key, run) = (metadata::open(dir)?, key(role, state.admission.id), state.admission.run);
-    let Some((revision, Entry::Left { for_epoch, manifest })) = read(&store, &key)? else { return Ok(()) };
-    if for_epoch != epoch(&store, state)? {
+fn try_take(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Result<()> {
+    let (store, key, run) =
+        (metadata::open(dir)?, manifest_key(role, state.join_response.id), state.join_response.run);
+    let Some((revision, ManifestEntry::Left { for_epoch, manifest })) = read(&store, &key)? else {
+        return Ok(());
+    };
+    if for_epoch != volume_epoch(&store, state)? {
         return Ok(());
     }
     let (instance, host) = state.server.get().cloned().ok_or("the instance has no server")?;
-    let revision = write(&store, &key, Some(revision), &Entry::Taken { run })?;
+    let revision = write(&store, &key, Some(revision), &ManifestEntry::Taken { run })?;
     host.expect_sessions(&manifest);
     // Wait for the sessions for as long as routers try to deliver them.
     let patience = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
     let waiting = state.clone();
-    state.spawn("redoubt-arrival", move || {
+    state.spawn_essential_thread("redoubt-arrival", move || {
         // The sessions arrive once this instance has its role, and a catalog migration before that may take long.
         while role == Role::Writer && !waiting.wait(WaitCondition::Promoted, patience) {}
-        let done = Entry::Done { run, report: host.wait_for_sessions(&manifest, patience) };
+        let done = ManifestEntry::Done { run, report: host.wait_for_sessions(&manifest, patience) };
         let is_replaced = || read(&store, &key).is_ok_and(|now| now.is_none_or(|(now, _)| now != revision));
         while write(&store, &key, Some(revision), &done).is_err() && !is_replaced() {
             std::thread::park_timeout(RETRY_AFTER);
@@ -110,7 +113,7 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
 
 /// Returns the volume epoch. On a writer this is the epoch in which it opened the volume, even if it has since been
 /// replaced. Other instances read the newest epoch from the metadata store.
-fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
+fn volume_epoch(store: &dyn MetadataStore, state: &InstanceState) -> Result<u64> {
     Ok(match state.writer_volume.get() {
         Some(volume) => volume.volume_epoch().get(),
         None => newest_epoch(store)?.ok_or("the metadata store has no volume")?.get(),
@@ -119,7 +122,7 @@ fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
 
 /// Returns the metadata key under which an instance leaves its list of sessions. A writer's sessions go to the next
 /// writer, and a reader's go to the same reader after its restart.
-fn key(role: Role, id: u16) -> String {
+fn manifest_key(role: Role, id: u16) -> String {
     if role == Role::Writer {
         "instances/sessions-writer".into()
     } else {
@@ -127,12 +130,12 @@ fn key(role: Role, id: u16) -> String {
     }
 }
 
-fn read(store: &dyn MetadataStore, key: &str) -> Result<Option<(u64, Entry)>> {
+fn read(store: &dyn MetadataStore, key: &str) -> Result<Option<(u64, ManifestEntry)>> {
     Ok(store
         .read(key)?
         .and_then(|stored| Some((stored.revision, serde_json::from_slice(&stored.value).ok()?))))
 }
 
-fn write(store: &dyn MetadataStore, key: &str, revision: Option<u64>, entry: &Entry) -> Result<u64> {
+fn write(store: &dyn MetadataStore, key: &str, revision: Option<u64>, entry: &ManifestEntry) -> Result<u64> {
     Ok(store.compare_and_set(key, revision, &serde_json::to_vec(entry)?)?)
 }

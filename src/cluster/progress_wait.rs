@@ -16,7 +16,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many successive processes of one member count as progress: the one that is stopping, its replacement, and one
 /// retry. A member that keeps crashing is not making progress.
-const MAX_RUNS: usize = 3;
+const MAX_PROCESS_STARTS: usize = 3;
 
 /// A progress indicator: the run ID of a member's process, and a number that changes while that process is making
 /// progress.
@@ -28,13 +28,13 @@ struct ProgressTracker(BTreeMap<u64, u64>);
 
 impl ProgressTracker {
     fn observe(&mut self, (run, mark): ProgressMark) -> bool {
-        self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_RUNS
+        self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_PROCESS_STARTS
     }
 }
 
 /// Polls `look` until it returns a value. Fails if `sign` shows no progress for [`STALL_TIMEOUT`]. `awaited` describes
 /// the wait, such as "node-1 to catch up". The caller must be safe to kill during the wait.
-pub(crate) fn wait<T>(
+pub(crate) fn wait_while_progressing<T>(
     awaited: &str,
     sign: impl Fn() -> Option<ProgressMark>,
     look: impl Fn() -> Option<T>,
@@ -42,11 +42,11 @@ pub(crate) fn wait<T>(
     let late = || {
         format!("gave up waiting for {awaited}: no progress for {} s; see its log", STALL_TIMEOUT.as_secs())
     };
-    poll(STALL_TIMEOUT, awaited, sign, look).ok_or_else(|| Error::Unavailable(late()))
+    poll_while_progressing(STALL_TIMEOUT, awaited, sign, look).ok_or_else(|| Error::Unavailable(late()))
 }
 
 /// Like [`wait_while_progressing`], but returns `None` once there has been no progress for `limit`.
-pub(crate) fn poll<T>(
+pub(crate) fn poll_while_progressing<T>(
     limit: Duration,
     awaited: &str,
     sign: impl Fn() -> Option<ProgressMark>,
@@ -87,7 +87,7 @@ pub(crate) fn starting_instance_progress(members: &[Member]) -> Option<ProgressM
 }
 
 /// Returns a fresh progress mark for a process that has just responded.
-pub(crate) fn progress_now(run: u64) -> ProgressMark {
+pub(crate) fn fresh_progress_mark(run: u64) -> ProgressMark {
     (run, redoubt_session::cluster::now_us().cast_unsigned())
 }
 
@@ -95,9 +95,9 @@ pub(crate) fn progress_now(run: u64) -> ProgressMark {
 /// respond to requests.
 pub(crate) fn cpu_time_progress(pid: u32) -> Option<ProgressMark> {
     /// The number of fields in `/proc/PID/stat` between the command name and `utime`.
-    const FIELDS_BEFORE: usize = 11;
+    const FIELDS_BEFORE_UTIME: usize = 11;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE).take(2);
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE_UTIME).take(2);
     Some((pid.into(), times.flat_map(str::parse::<u64>).sum()))
 }
 

@@ -1,7 +1,7 @@
 //! A reader's side of the replication stream. It applies records to pages, then refreshes the state derived from pages,
 //! and then advances the LSN that snapshots see.
 
-use super::state::State;
+use super::state::InstanceState;
 use super::stream::{self, ToReader, ToWriter};
 use super::volume::ReaderVolume;
 use redoubt_access::Engine;
@@ -10,7 +10,7 @@ use redoubt_client::ReadOnlyVolume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
-use redoubt_session::cluster::{Receiver, now_us};
+use redoubt_session::cluster::{WalReceiverState, now_us};
 use redoubt_session::settings::Parameter;
 use redoubt_txn::{LockTag, ReplayLocks, TxnOutcomes};
 use std::io::{BufReader, Write};
@@ -24,7 +24,7 @@ const BLOCKED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Applies the writer's replication stream to a reader's engine.
 pub(super) struct Replay {
-    state: Arc<State>,
+    state: Arc<InstanceState>,
     volume: Arc<ReaderVolume>,
     pub(super) engine: Arc<Engine>,
     pub(super) catalog: Arc<Catalog>,
@@ -39,8 +39,8 @@ pub(super) fn send_hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool 
 
 impl Replay {
     /// Opens a reader engine at the LSN given in the writer's first message.
-    pub(super) fn attach(
-        state: &Arc<State>,
+    pub(super) fn open_reader_engine(
+        state: &Arc<InstanceState>,
         first: ToReader,
         read_only: Arc<ReadOnlyVolume>,
         pages: usize,
@@ -48,8 +48,8 @@ impl Replay {
         let ToReader::Begin { vdl, outcomes, tails, lineage } = first else {
             return Err(out_of_order_error());
         };
-        state.warming.on_stream(lineage);
-        read_only.advance_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
+        state.cache_warmer.set_lineage_id(lineage);
+        read_only.advance_group_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
         state.visible_lsn.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
         let engine =
@@ -59,9 +59,9 @@ impl Replay {
     }
 
     /// Applies a replication stream until it ends.
-    pub(super) fn follow(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
+    pub(super) fn follow_stream(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
         let state = &self.state;
-        *state.stream.lock() = Some(stream.clone());
+        *state.writer_stream.lock() = Some(stream.clone());
         state.send_to_writer(&ToWriter::Question(state.last_sync_requested.load(Ordering::SeqCst)));
         let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
         // When replay was first blocked since it last caught up. Measured locally, because the writer's clock may
@@ -72,16 +72,17 @@ impl Replay {
                 ToReader::Begin { .. } => return Err(out_of_order_error()),
                 ToReader::Bridge { vdl, lineage } => {
                     self.apply_final_records(&records, Lsn::new(vdl))?;
-                    state.warming.on_stream(lineage);
+                    state.cache_warmer.set_lineage_id(lineage);
                 }
                 ToReader::Frame { vdl, outcomes, sent_us, horizon } => {
-                    let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
-                    state.update(|status| status.receiver = Some(receiver));
+                    let receiver =
+                        WalReceiverState { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
+                    state.update_status(|status| status.receiver = Some(receiver));
                     while state.wait_while_paused(BLOCKED_REPORT_INTERVAL) {
                         behind.get_or_insert_with(Instant::now);
                         // If the writer is gone, this reader may be needed as the next writer, so cancel the pause.
-                        if !self.report() {
-                            state.update(|status| status.pause.set_requested(false));
+                        if !self.report_to_writer() {
+                            state.update_status(|status| status.pause_state.set_requested(false));
                         }
                     }
                     self.engine.txns().set_min_borrowable_lsn(Lsn::new(horizon));
@@ -90,23 +91,23 @@ impl Replay {
                         self.acquire_locks(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
                     self.make_visible(&outcomes, Lsn::new(vdl), sent_us)?;
                     drop(locks);
-                    self.report();
+                    self.report_to_writer();
                 }
-                ToReader::Pages => state.warming.on_list(self.engine.pool(), &records),
+                ToReader::Pages => state.cache_warmer.on_page_list(self.engine.pool(), &records),
                 ToReader::Changes { are_known } => {
-                    state.warming.on_changes(are_known.then_some(&records[..]))
+                    state.cache_warmer.on_changed_pages(are_known.then_some(&records[..]))
                 }
                 ToReader::Answer(question) => {
                     state.last_sync_completed.fetch_max(question, Ordering::AcqRel);
-                    state.update(|_| ());
+                    state.update_status(|_| ());
                 }
             }
             behind.take_if(|_| input.buffer().is_empty() && rustix::io::ioctl_fionread(stream) == Ok(0));
         }
         // If the writer is still running, this shows it that the reader has gone.
         let _closed_already = stream.shutdown(std::net::Shutdown::Both);
-        state.warming.on_changes(None);
-        state.update(|status| status.receiver = None);
+        state.cache_warmer.on_changed_pages(None);
+        state.update_status(|status| status.receiver = None);
         Ok(())
     }
 
@@ -114,13 +115,13 @@ impl Replay {
     pub(super) fn apply_final_records(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
         // Check before any page changes: records after a barrier may remove row versions that this reader's snapshots
         // can see.
-        if self.engine.space().has_exclusive_commit(records)? {
+        if self.engine.space().has_commit_with_locks(records)? {
             let message = "this reader missed a lock from the previous writer, or was disconnected by it";
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
         }
         self.engine.txns().set_min_borrowable_lsn(vdl);
         self.apply(records, vdl)?;
-        let outcomes = self.engine.txns().final_outcomes(vdl)?;
+        let outcomes = self.engine.txns().read_unsent_outcomes(vdl)?;
         self.make_visible(&outcomes, vdl, now_us())
     }
 
@@ -129,12 +130,12 @@ impl Replay {
         self.engine.pool().replay(records, vdl, |records| {
             self.volume
                 .read_only
-                .advance_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
+                .advance_group_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
             changed.extend(records.iter().map(|record| record.page_id()));
         })?;
         changed.sort_unstable();
         changed.dedup();
-        self.engine.after_replay(&changed)
+        self.engine.refresh_after_replay(&changed)
     }
 
     /// Takes the locks that the replayed transactions held on the writer. Conflicting sessions are ended after
@@ -150,7 +151,7 @@ impl Replay {
         let behind = *behind.get_or_insert_with(Instant::now);
         let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
-            if !self.report() || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms) {
+            if !self.report_to_writer() || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms) {
                 instance.terminate_conflicting_sessions(holders);
             }
         });
@@ -159,14 +160,14 @@ impl Replay {
     }
 
     fn make_visible(&self, outcomes: &TxnOutcomes, vdl: Lsn, sent_us: i64) -> PgResult<()> {
-        self.engine.txns().replay(outcomes)?;
+        self.engine.txns().replay_outcomes(outcomes)?;
         if outcomes.effects.changes_catalog {
             self.catalog.invalidate(vdl);
         }
-        self.state.update(|status| {
+        self.state.update_status(|status| {
             self.state.visible_lsn.store(vdl.get(), Ordering::Release);
-            status.own.at_us = now_us();
-            status.own.lag_us = status.own.at_us.abs_diff(sent_us);
+            status.local_member.at_us = now_us();
+            status.local_member.lag_us = status.local_member.at_us.abs_diff(sent_us);
             status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);
         });
         Ok(())
@@ -174,7 +175,7 @@ impl Replay {
 
     /// Reports to the writer this reader's applied LSN, read floor and oldest snapshot. Returns whether the writer is
     /// still connected.
-    fn report(&self) -> bool {
+    fn report_to_writer(&self) -> bool {
         self.engine.pool().advance_read_floor();
         self.engine.txns().settled_watermark();
         let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
@@ -183,8 +184,8 @@ impl Replay {
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),
-            wants_pages: self.state.warming.take_list_request(),
-            wants_changes: self.state.warming.take_changes_request(),
+            wants_pages: self.state.cache_warmer.take_page_list_request(),
+            wants_changes: self.state.cache_warmer.take_changes_request(),
         })
     }
 }

@@ -8,7 +8,9 @@ use crate::datadir::requests::{self, RequestConnection};
 use crate::error::Result;
 use crate::{program, signals};
 use redoubt_session::settings::Parameter;
-use redoubt_wire::{HandedOverSessions, Host, Listeners, Manifest, MoveReport, SecretBytes};
+use redoubt_wire::{
+    ConnectionHost, HandedOverSessions, HandoverManifest, HandoverReport, Listeners, SecretBytes,
+};
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
@@ -25,18 +27,18 @@ use std::time::Duration;
 /// The number of file descriptors sent in one packet. Linux allows at most 253.
 const FILES_PER_PACKET: usize = 250;
 /// The socket on which a restarted server without a router reports what happened to its sessions.
-const REPORT_SOCKET: &str = "sessions";
+const SESSION_REPORT_SOCKET: &str = "sessions";
 
 /// The sessions inherited from before the `exec`.
 #[derive(Default)]
 pub(crate) struct InheritedSessions {
     sessions: Vec<(OwnedFd, SecretBytes)>,
-    manifest: Option<Manifest>,
-    report: Arc<OnceLock<Option<MoveReport>>>,
+    manifest: Option<HandoverManifest>,
+    report: Arc<OnceLock<Option<HandoverReport>>>,
 }
 
 /// Inherited sessions whose advisory locks have been reserved, ready to be resumed.
-pub(crate) struct ReservedSessions(InheritedSessions, Host);
+pub(crate) struct ReservedSessions(InheritedSessions, ConnectionHost);
 
 /// The open files that are passed across `exec`.
 #[derive(Default)]
@@ -47,13 +49,13 @@ pub(crate) struct HandoverFiles(Vec<Option<OwnedFd>>);
 pub(crate) struct FileIndex(usize);
 
 impl HandoverFiles {
-    pub(crate) fn put(&mut self, file: impl Into<OwnedFd>) -> FileIndex {
+    pub(crate) fn add(&mut self, file: impl Into<OwnedFd>) -> FileIndex {
         self.0.push(Some(file.into()));
         FileIndex(self.0.len() - 1)
     }
 
-    pub(crate) fn put_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<FileIndex> {
-        files.into_iter().map(|file| self.put(file)).collect()
+    pub(crate) fn add_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<FileIndex> {
+        files.into_iter().map(|file| self.add(file)).collect()
     }
 
     pub(crate) fn take(&mut self, number: &FileIndex) -> Result<OwnedFd> {
@@ -72,10 +74,10 @@ impl HandoverFiles {
     pub(crate) fn re_exec(self, description: impl Serialize) -> Result<()> {
         let mut json = SecretBytes::default();
         serde_json::to_writer(&mut json, &description)?;
-        let head = [signals::standard_input()?, to_memory_file(&json)?];
+        let head = [signals::original_stdin()?, to_memory_file(&json)?];
         // `exec` runs no destructors, so drop the secrets now.
         drop((json, description));
-        program::re_exec_with_stdin(send(head.iter().chain(self.0.iter().flatten()))?.into())
+        program::re_exec_with_stdin(send_files(head.iter().chain(self.0.iter().flatten()))?.into())
     }
 
     /// Receives the description and the files passed across `exec`, if there are any.
@@ -83,9 +85,9 @@ impl HandoverFiles {
         if !program::is_restarted() || net::sockopt::socket_type(io::stdin()) != Ok(SocketType::SEQPACKET) {
             return Ok(None);
         }
-        let mut files = receive(io::stdin())?.into_iter();
+        let mut files = receive_files(io::stdin())?.into_iter();
         let (Some(input), Some(description)) = (files.next(), files.next()) else { return Ok(None) };
-        signals::replace_standard_input(input);
+        signals::set_original_stdin(input);
         Ok(Some((
             serde_json::from_slice(&read_and_zero_file(description)?)?,
             Self(files.map(Some).collect()),
@@ -95,10 +97,10 @@ impl HandoverFiles {
 
 /// The listeners and sessions that a server without a router passes across `exec`.
 #[derive(Serialize, Deserialize)]
-struct Clients {
+struct ClientHandover {
     listeners: Vec<FileIndex>,
     sessions: Vec<(FileIndex, SecretBytes)>,
-    manifest: Option<Manifest>,
+    manifest: Option<HandoverManifest>,
 }
 
 /// Re-executes a server without a router, keeping its listeners and sessions. Returns only on failure.
@@ -107,22 +109,23 @@ pub(crate) fn re_exec_with_clients(
     HandedOverSessions { sessions, manifest }: HandedOverSessions,
 ) -> Result<()> {
     let mut files = HandoverFiles::default();
-    let sessions = sessions.into_iter().map(|(socket, session)| (files.put(socket), session)).collect();
-    let listeners = files.put_all(listeners);
-    files.re_exec(Clients { listeners, sessions, manifest: Some(manifest) })
+    let sessions = sessions.into_iter().map(|(socket, session)| (files.add(socket), session)).collect();
+    let listeners = files.add_all(listeners);
+    files.re_exec(ClientHandover { listeners, sessions, manifest: Some(manifest) })
 }
 
 /// Receives the listeners and sessions passed by [`re_exec_with_clients`]. Must be called before any port is bound.
-pub(crate) fn inherit(home: &Path) -> Result<InheritedSessions> {
-    let Some((Clients { listeners, sessions, manifest }, mut files)) = HandoverFiles::inherit()? else {
+pub(crate) fn inherit_clients(home: &Path) -> Result<InheritedSessions> {
+    let Some((ClientHandover { listeners, sessions, manifest }, mut files)) = HandoverFiles::inherit()?
+    else {
         return Ok(InheritedSessions::default());
     };
-    Listeners::inherit(files.take_all(&listeners)?);
+    Listeners::inherit_sockets(files.take_all(&listeners)?);
     let sessions = sessions.into_iter().map(|(socket, session)| Ok((files.take(&socket)?, session)));
     let inherited =
         InheritedSessions { sessions: sessions.collect::<Result<_>>()?, manifest, report: Arc::default() };
     let report = inherited.report.clone();
-    if let Err(error) = requests::serve(home, REPORT_SOCKET, move |(), call: RequestConnection| {
+    if let Err(error) = requests::serve(home, SESSION_REPORT_SOCKET, move |(), call: RequestConnection| {
         call.respond(Ok(report.wait()))
     }) {
         tracing::warn!(%error, "could not open the command socket: ctl upgrade will not report on sessions");
@@ -133,7 +136,7 @@ pub(crate) fn inherit(home: &Path) -> Result<InheritedSessions> {
 impl InheritedSessions {
     /// Reserves the sessions' advisory locks. Must be called before any statement runs, including those of scheduled
     /// jobs.
-    pub(crate) fn reserve_on(self, host: &Host) -> ReservedSessions {
+    pub(crate) fn reserve_locks(self, host: &ConnectionHost) -> ReservedSessions {
         self.manifest.iter().for_each(|manifest| host.expect_sessions(manifest));
         ReservedSessions(self, host.clone())
     }
@@ -143,7 +146,7 @@ impl ReservedSessions {
     /// Resumes the sessions, and closes the inherited listeners that were not reused.
     pub(crate) fn resume(self) {
         let Self(InheritedSessions { sessions, manifest, report }, host) = self;
-        Listeners::inherit(Vec::new());
+        Listeners::inherit_sockets(Vec::new());
         for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err())
         {
             tracing::warn!(%error, "could not resume a session after the restart");
@@ -154,19 +157,19 @@ impl ReservedSessions {
 
 /// Fetches a restarted server's report on which sessions survived the restart. Returns `None` if it restarted from
 /// release 0.4.0.
-pub(crate) fn fetch_report(home: &Path) -> Option<MoveReport> {
-    RequestConnection::open(home, REPORT_SOCKET).ok()?.request(&(), None).ok()?
+pub(crate) fn fetch_report(home: &Path) -> Option<HandoverReport> {
+    RequestConnection::open(home, SESSION_REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }
 
 /// Detaches all sessions from a server so that they can be handed over. Each is detached once its transaction has
 /// ended.
-pub(crate) async fn take_sessions(host: &Host) -> HandedOverSessions {
+pub(crate) async fn take_sessions(host: &ConnectionHost) -> HandedOverSessions {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await
 }
 
 /// Sends the files over a new socket pair, and returns the end from which they can be received.
-fn send<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedFd> {
+fn send_files<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedFd> {
     let (ours, theirs) =
         net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
     for some in files.map(AsFd::as_fd).collect::<Vec<_>>().chunks(FILES_PER_PACKET) {
@@ -178,7 +181,7 @@ fn send<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedFd> {
     Ok(theirs)
 }
 
-fn receive(socket: impl AsFd) -> io::Result<Vec<OwnedFd>> {
+fn receive_files(socket: impl AsFd) -> io::Result<Vec<OwnedFd>> {
     let mut files = Vec::new();
     loop {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_PER_PACKET))];

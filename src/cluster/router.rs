@@ -13,8 +13,8 @@ mod store;
 mod view;
 
 use super::MAX_INSTANCES;
-use super::addresses::{Address, WaitingClient};
-use super::link::{Admission, Heartbeat, Link, Request, RouterMessage};
+use super::addresses::{ClientEndpoint, WaitingClient};
+use super::link::{Heartbeat, JoinResponse, Request, RouterLink, RouterMessage};
 use super::restart::HandoverFiles;
 use super::scaling::{DesiredInstances, Scaler};
 use crate::datadir::members::Cluster;
@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 use view::Gossip;
 
 /// How often leases and waiting clients are checked while the router is idle.
-const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+const TICK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// The maximum number of messages that the router reads from one connection before it serves the others.
 const MAX_MESSAGES_PER_POLL: usize = 64;
 /// How long a stopping router waits for another instance to replace the writer on its machine.
@@ -50,34 +50,40 @@ const RESIGNATION_TIMEOUT_MS: u64 = 2000;
 
 /// A local connection to the router, from an instance on this machine or from `redoubt ctl`.
 struct LocalConnection {
-    link: Link,
+    link: RouterLink,
     /// The status of the instance on this connection. Set from the time it joins until it is expelled from the cluster.
     member: Option<Member>,
     /// The run ID of the writer whose replication stream the instance was last given.
-    followed_writer: Option<u64>,
-    has_offer: bool,
+    followed_writer_run_id: Option<u64>,
+    has_pending_client_offer: bool,
     /// The index of the client endpoint at which this instance's sessions wait for their next instance. Set once the
     /// instance steps down.
-    session_address: Option<usize>,
+    session_endpoint_index: Option<usize>,
     /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
     /// that time.
-    switchover: Option<(u64, u64)>,
+    pending_switchover: Option<(u64, u64)>,
     is_expelled: bool,
     prevents_pause: bool,
     is_drained: bool,
 }
 
 impl LocalConnection {
-    fn new(link: Link) -> Self {
-        let (member, followed_writer, has_offer, session_address, switchover, is_expelled) =
-            Default::default();
+    fn new(link: RouterLink) -> Self {
+        let (
+            member,
+            followed_writer_run_id,
+            has_pending_client_offer,
+            session_endpoint_index,
+            pending_switchover,
+            is_expelled,
+        ) = Default::default();
         Self {
             link,
             member,
-            followed_writer,
-            has_offer,
-            session_address,
-            switchover,
+            followed_writer_run_id,
+            has_pending_client_offer,
+            session_endpoint_index,
+            pending_switchover,
             is_expelled,
             prevents_pause: false,
             is_drained: false,
@@ -87,19 +93,19 @@ impl LocalConnection {
 
 #[derive(Default)]
 struct ControlFlags {
-    reload: AtomicBool,
-    wind_down: AtomicBool,
-    drain: AtomicBool,
+    should_reload: AtomicBool,
+    is_shutting_down: AtomicBool,
+    should_drain: AtomicBool,
     is_drained: AtomicBool,
-    end: AtomicBool,
+    should_stop: AtomicBool,
     /// The time limit for handing the router's sockets to a re-executed process, once that has been requested. See
     /// [`RouterHandle::begin_handover`].
-    hand_over: Mutex<Option<Duration>>,
+    handover_timeout: Mutex<Option<Duration>>,
 }
 
 /// A router that has bound its addresses, but has not yet touched the data directory.
 pub(crate) struct BoundRouter {
-    addresses: Vec<Address>,
+    addresses: Vec<ClientEndpoint>,
     scaler: Option<Scaler>,
 }
 
@@ -107,36 +113,36 @@ pub(crate) struct BoundRouter {
 struct Router {
     /// The ID of this machine's instance, or 0 in a single-machine cluster.
     id: u16,
-    addresses: Vec<Address>,
+    addresses: Vec<ClientEndpoint>,
     /// The local connections, keyed by a random number. For an instance, that number is its run ID.
     connections: BTreeMap<u64, LocalConnection>,
     /// The last gossip from each other router and the time it arrived, by router ID.
     peer_gossip: BTreeMap<u16, (Gossip, u64)>,
     peers: Option<Arc<Peers>>,
     election: Election,
-    store: mpsc::Sender<store::Job>,
+    store_jobs: mpsc::Sender<store::StoreJob>,
     is_store_down: bool,
     /// The number of requested switchovers and restarts that are waiting for a check of the metadata store.
-    pending_changes: usize,
+    pending_role_change_count: usize,
     /// Whether the router has stopped accepting clients because it is about to pass its sockets to a re-executed
     /// process.
     is_suspending: bool,
     /// When this machine's instance was last sent a `Drain` message. Set only while the machine's connections are being
     /// drained.
-    drain_ordered_ms: Option<u64>,
+    last_drain_sent_ms: Option<u64>,
     /// When the metadata store last failed. Cleared once its recovery has been logged.
     store_failed_ms: Option<u64>,
     /// The run IDs of the previous writer's readers, which this machine's writer was told to expect when it was
     /// appointed.
     inherited_readers: Vec<u64>,
     /// The run IDs of the readers that this machine's writer has most recently evicted.
-    evicted: VecDeque<u64>,
-    admission: Admission,
+    evicted_readers: VecDeque<u64>,
+    join_response_template: JoinResponse,
     keepalive: Keepalive,
     failover_wait_ms: u64,
     started: Instant,
     now_ms: u64,
-    signals: Arc<ControlFlags>,
+    control_flags: Arc<ControlFlags>,
     scaler: Option<Scaler>,
 }
 
@@ -149,13 +155,13 @@ type HandoverResult = Option<Result<(Handover, HandoverFiles)>>;
 impl RouterHandle {
     /// Makes this machine's instances reload their configuration.
     pub(crate) fn reload(&self) {
-        self.0.reload.store(true, Ordering::SeqCst);
+        self.0.should_reload.store(true, Ordering::SeqCst);
     }
 
     /// Makes the router stop as soon as its sockets and state can be passed to a re-executed process. Proxied
     /// connections may take up to `limit` to become idle.
     pub(crate) fn begin_handover(&self, limit: Duration) {
-        *self.0.hand_over.lock() = Some(limit);
+        *self.0.handover_timeout.lock() = Some(limit);
     }
 
     /// Returns the sockets and state that the router passes to a re-executed process, once it has stopped.
@@ -165,29 +171,29 @@ impl RouterHandle {
 
     /// Prepares for this machine to stop: none of its instances may join or be appointed writer any more.
     pub(crate) fn begin_shutdown(&self) {
-        *self.0.hand_over.lock() = None;
-        self.0.wind_down.store(true, Ordering::SeqCst);
+        *self.0.handover_timeout.lock() = None;
+        self.0.is_shutting_down.store(true, Ordering::SeqCst);
     }
 }
 
 impl Drop for RouterHandle {
     fn drop(&mut self) {
-        self.0.end.store(true, Ordering::SeqCst);
+        self.0.should_stop.store(true, Ordering::SeqCst);
         let _panic_was_reported = self.1.take().map(JoinHandle::join);
     }
 }
 
 impl BoundRouter {
     pub(crate) fn new(start: &ServerOptions, settings: &Settings) -> Result<Self> {
-        let scaler = settings::is_scaling(settings)
+        let scaler = settings::is_autoscaling_enabled(settings)
             .then(|| Scaler::new(&start.directory, start.readers, settings))
             .transpose()?;
-        Ok(Self { addresses: Address::bind_all(start, settings)?, scaler })
+        Ok(Self { addresses: ClientEndpoint::bind_all(start, settings)?, scaler })
     }
 
     /// Returns the shared set of instances that should be running, if autoscaling is enabled.
     pub(crate) fn desired_instances(&self) -> Option<DesiredInstances> {
-        self.scaler.as_ref().map(|scaler| scaler.desired.clone())
+        self.scaler.as_ref().map(|scaler| scaler.desired_instances.clone())
     }
 
     /// Starts the router thread. The caller must have locked the directory.
@@ -200,16 +206,17 @@ impl BoundRouter {
     ) -> Result<RouterHandle> {
         let (Self { addresses, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
-        let mut admission = Admission { readers, ..Admission::new(start, settings) };
+        let mut join_response_template = JoinResponse { readers, ..JoinResponse::new(start, settings) };
         let (mut id, mut network) = (0, None);
         if let Some(machine) = &cluster.machine {
-            (id, admission.is_alone) = (machine.id, true);
-            admission.segment_pages = machine.registry(&*metadata)?.segment_pages;
-            let address = (machine.address, admission.port + 3).into();
+            (id, join_response_template.is_alone) = (machine.id, true);
+            join_response_template.segment_pages = machine.read_registry(&*metadata)?.segment_pages;
+            let address = (machine.address, join_response_template.port + 3).into();
             if left.is_none() {
-                remote::check_no_duplicate(machine, address)?;
+                remote::check_not_running_elsewhere(machine, address)?;
             }
-            let (peers, runtime) = Peers::start(cluster, address, admission.lease_ms, inbox.sender())?;
+            let (peers, runtime) =
+                Peers::start(cluster, address, join_response_template.lease_ms, inbox.sender())?;
             store::keep_registered(metadata.clone(), id, &peers).map_err(Error::Threads)?;
             network = Some((peers, runtime));
         }
@@ -220,29 +227,30 @@ impl BoundRouter {
             connections: BTreeMap::new(),
             peer_gossip: BTreeMap::new(),
             peers,
-            election: Election::new(id, admission.lease_ms),
-            store: store::spawn(metadata, cluster.machine.clone(), inbox.sender()).map_err(Error::Threads)?,
+            election: Election::new(id, join_response_template.lease_ms),
+            store_jobs: store::spawn(metadata, cluster.machine.clone(), inbox.sender())
+                .map_err(Error::Threads)?,
             is_store_down: false,
-            pending_changes: 0,
+            pending_role_change_count: 0,
             is_suspending: false,
-            drain_ordered_ms: None,
+            last_drain_sent_ms: None,
             store_failed_ms: None,
             inherited_readers: Vec::new(),
-            evicted: VecDeque::new(),
-            admission,
+            evicted_readers: VecDeque::new(),
+            join_response_template,
             keepalive: Keepalive::from_settings(settings),
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             started: Instant::now(),
             now_ms: 0,
-            signals: Arc::default(),
+            control_flags: Arc::default(),
             scaler,
         };
         let door = match left {
             Some((handover, files)) => router.take_over(handover, files)?,
-            None => Link::listen(&start.directory)?,
+            None => RouterLink::listen(&start.directory)?,
         };
         router.peers.iter().for_each(Peers::resume);
-        let signals = router.signals.clone();
+        let signals = router.control_flags.clone();
         let thread = std::thread::Builder::new().name("redoubt-router".into()).spawn(move || {
             let left = router.run(door, &inbox);
             // A command from another machine may be waiting for this router, so do not wait for the runtime's tasks.
@@ -263,17 +271,17 @@ impl Router {
             // A session may begin and end between two heartbeats, so count waiting clients before they are handed over.
             let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
             if !self.is_suspending {
-                self.route();
+                self.route_clients();
             }
-            self.scale(clients_wait);
-            self.announce();
-            self.peers.iter().for_each(|peers| peers.expire_parked());
+            self.run_autoscaler(clients_wait);
+            self.publish_gossip();
+            self.peers.iter().for_each(|peers| peers.expire_peer_suspended_sockets());
             if self.prepare_handover(inbox) {
                 return Some(self.into_handover(door));
             }
-            if self.signals.end.load(Ordering::SeqCst) {
+            if self.control_flags.should_stop.load(Ordering::SeqCst) {
                 let appointment = self.election.appointment();
-                let has_resigned = appointment.writer.is_none() || appointment.router != self.id;
+                let has_resigned = appointment.writer_run_id.is_none() || appointment.router_id != self.id;
                 let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_TIMEOUT_MS;
                 if has_resigned || is_late || self.is_store_down {
                     return None;
@@ -290,10 +298,11 @@ impl Router {
     fn poll_sockets(&mut self, door: &OwnedFd, inbox: &Inbox) {
         let links = self.connections.values().map(|local| &local.link.0);
         let sockets = [door, inbox.wakeup_fd()].into_iter().chain(links);
-        let sockets =
-            sockets.chain(self.addresses.iter().filter(|_| !self.is_suspending).flat_map(Address::listeners));
+        let sockets = sockets.chain(
+            self.addresses.iter().filter(|_| !self.is_suspending).flat_map(ClientEndpoint::active_listeners),
+        );
         let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
-        let _interrupted = poll(&mut polled, Some(&TICK));
+        let _interrupted = poll(&mut polled, Some(&TICK_INTERVAL));
         let is_ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
         self.read_clock();
         let heard = self.connections.keys().zip(&is_ready[2..]).filter_map(|(key, is)| is.then_some(*key));
@@ -305,7 +314,7 @@ impl Router {
             && let Ok(random) = getrandom::u64()
         {
             // Keep the ID below 2^53, so that JSON parsers read it exactly.
-            self.connections.insert(random >> 11, LocalConnection::new(Link(socket)));
+            self.connections.insert(random >> 11, LocalConnection::new(RouterLink(socket)));
         }
         if is_ready[1] {
             inbox.drain().for_each(|event| self.on_event(event));
@@ -322,7 +331,7 @@ impl Router {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                     self.connections.remove(&key);
-                    self.election.on_ended(key);
+                    self.election.on_instance_stopped(key);
                 }
                 Err(error) => tracing::warn!(%error, "the router received an invalid message"),
             }
@@ -333,30 +342,30 @@ impl Router {
         match event {
             Event::StoreResponse(answer) => self.on_store_response(answer),
             Event::StoreChecked(key, change, outcome) => {
-                self.pending_changes -= 1;
+                self.pending_role_change_count -= 1;
                 if let Err(reason) = outcome.and_then(|()| self.begin_change(key, change)) {
                     self.send_to(key, &RouterMessage::from_error(reason), &[]);
                 }
             }
             Event::Gossip(gossip) => self.on_gossip(gossip),
             Event::IncomingCall(call, files, answer) => {
-                let _caller_has_gone = answer.send(self.execute(&call, &files));
+                let _caller_has_gone = answer.send(self.execute_locally(&call, &files));
             }
-            Event::Undelivered(parcel) => self.on_undelivered(parcel),
+            Event::CallUndelivered(parcel) => self.on_undelivered(parcel),
         }
     }
 
     fn on_request(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
         let answer = match request {
             Request::Join { id } => {
-                self.admit(key, id).map_or_else(RouterMessage::from_error, RouterMessage::Admitted)
+                self.admit_instance(key, id).map_or_else(RouterMessage::from_error, RouterMessage::Admitted)
             }
             Request::Heartbeat(heartbeat) => return self.on_heartbeat(key, heartbeat),
             Request::Ready => return self.hand_over_clients(key),
             Request::Drained => return self.on_drained(key),
-            Request::Evict { reader } => return self.evict(key, reader),
+            Request::Evict { reader } => return self.evict_reader(key, reader),
             Request::Session => {
-                if let Some(at) = self.connections[&key].session_address.filter(|_| files.len() == 2) {
+                if let Some(at) = self.connections[&key].session_endpoint_index.filter(|_| files.len() == 2) {
                     self.addresses[at].waiting.push_back(WaitingClient {
                         files,
                         since_ms: self.now_ms,
@@ -381,23 +390,23 @@ impl Router {
                 return;
             }
             Request::Warm { reader } => {
-                if let Ok(run) = self.successor(reader) {
+                if let Ok(run) = self.choose_successor(reader) {
                     self.deliver(run, RouterCall::Warm(run), files, FailureRecipient::Nobody);
                 }
                 return;
             }
             Request::Failover { to } => {
-                return self.request_change(key, roles::RequestedChange::Switchover { to });
+                return self.request_change(key, roles::RequestedRoleChange::Switchover { to });
             }
             Request::Restart { id } => {
-                return self.request_change(key, roles::RequestedChange::Restart { id });
+                return self.request_change(key, roles::RequestedRoleChange::Restart { id });
             }
             Request::Dial { instance, socket } => {
-                self.dial(instance, socket, files).unwrap_or_else(RouterMessage::from_error)
+                self.handle_dial_request(instance, socket, files).unwrap_or_else(RouterMessage::from_error)
             }
             Request::Wake => {
                 self.connections.entry(key).and_modify(|local| local.prevents_pause = true);
-                if self.scaler.as_ref().is_none_or(|scaler| scaler.writer(&self.members()).is_some()) {
+                if self.scaler.as_ref().is_none_or(|scaler| scaler.active_writer(&self.members()).is_some()) {
                     return;
                 }
                 RouterMessage::Waking
@@ -407,17 +416,18 @@ impl Router {
         self.send_to(key, &answer, &[]);
     }
 
-    fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission> {
-        if self.signals.wind_down.load(Ordering::SeqCst) {
+    fn admit_instance(&mut self, key: u64, id: Option<u16>) -> Result<JoinResponse> {
+        if self.control_flags.is_shutting_down.load(Ordering::SeqCst) {
             return Err("the cluster is stopping".into());
         }
-        let is_running = |id: u16| self.own_instances().any(|seen| seen.member.id == id);
-        let (id, place) = if self.admission.is_alone {
+        let is_running = |id: u16| self.local_instances().any(|seen| seen.member.id == id);
+        let (id, place) = if self.join_response_template.is_alone {
             let id = id.filter(|id| *id == self.id);
             (id.ok_or("this directory already has an instance; add another with redoubt start --join")?, 1)
         } else {
             // The lowest IDs are reserved for the instances that `redoubt start` runs itself.
-            let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| !is_running(*id));
+            let unused =
+                || (self.join_response_template.readers + 2..=MAX_INSTANCES).find(|id| !is_running(*id));
             let id = id.or_else(unused).filter(|id| *id <= MAX_INSTANCES);
             id.map(|id| (id, id)).ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?
         };
@@ -425,9 +435,14 @@ impl Router {
         if is_running(id) {
             return Err(Error::AlreadyRunning { member: member.name(), pid: None });
         }
-        self.election.on_joined(key, id, self.now_ms);
+        self.election.on_instance_started(key, id, self.now_ms);
         self.connections.entry(key).and_modify(|local| local.member = Some(member));
-        Ok(Admission { id, run: key, port: self.admission.port + 1 + place, ..self.admission.clone() })
+        Ok(JoinResponse {
+            id,
+            run: key,
+            port: self.join_response_template.port + 1 + place,
+            ..self.join_response_template.clone()
+        })
     }
 
     fn on_heartbeat(&mut self, key: u64, said: Heartbeat) {
@@ -442,7 +457,10 @@ impl Router {
         {
             self.send_to(
                 key,
-                &RouterMessage::Renewed { sent_ms: renewal.sent_ms, fenced_epoch: renewal.fenced_epoch },
+                &RouterMessage::Renewed {
+                    sent_ms: renewal.heartbeat_sent_ms,
+                    fenced_epoch: renewal.fenced_epoch,
+                },
                 &[],
             );
         }
@@ -458,15 +476,15 @@ impl Router {
     }
 
     fn broadcast(&self, order: &RouterMessage) {
-        for seen in self.own_instances() {
+        for seen in self.local_instances() {
             self.send_to(seen.member.run, order, &[]);
         }
     }
 
-    fn scale(&mut self, clients_wait: bool) {
+    fn run_autoscaler(&mut self, clients_wait: bool) {
         if let Some(mut scaler) = self.scaler.take() {
             let is_wanted = clients_wait || self.connections.values().any(|local| local.prevents_pause);
-            scaler.step(self.now_ms, &self.members(), is_wanted);
+            scaler.update_desired_instances(self.now_ms, &self.members(), is_wanted);
             self.scaler = Some(scaler);
         }
     }

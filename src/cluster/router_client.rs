@@ -3,7 +3,7 @@
 
 use super::feed::{Event, EventChannel};
 use super::link::{Request, RouterMessage};
-use super::state::{RestartReason, State};
+use super::state::{InstanceState, RestartReason};
 use crate::error::Result;
 use redoubt_wire::{ConnectionAddresses, SecretBytes};
 use std::io::{self, Write};
@@ -19,94 +19,96 @@ use std::time::Duration;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The role that the instance is to take next.
-pub(super) enum Assignment {
-    Follow(Arc<UnixStream>),
-    Lead(WriterAssignment),
+pub(super) enum RoleAssignment {
+    Reader(Arc<UnixStream>),
+    Writer(WriterAssignment),
 }
 
-/// An appointment as the writer: the readers listed in [`RouterMessage::Lead`], and the event channel of the thread
+/// An appointment as the writer: the readers listed in [`RouterMessage::Writer`], and the event channel of the thread
 /// that streams the log to them.
 pub(super) struct WriterAssignment {
-    pub(super) readers: Vec<u64>,
+    pub(super) reader_run_ids: Vec<u64>,
     pub(super) events: EventChannel,
 }
 
-/// A client that the router has handed to this instance: the contents of a [`RouterMessage::Client`] and its attached
-/// files.
-struct Client {
+/// A client that the router has handed to this instance: the contents of a [`RouterMessage::IncomingClient`] and its
+/// attached files.
+struct IncomingClient {
     files: Vec<OwnedFd>,
-    ends: Option<ConnectionAddresses>,
-    router: Option<u16>,
+    addresses: Option<ConnectionAddresses>,
+    proxy_router_id: Option<u16>,
 }
 
 /// Starts the threads that send heartbeats and handle the router's messages. Returns the channel of role assignments,
 /// which closes when the link does.
-pub(super) fn start(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
+pub(super) fn start(state: &Arc<InstanceState>) -> mpsc::Receiver<RoleAssignment> {
     let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
     let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
-    state.spawn("redoubt-lease", move || {
+    state.spawn_essential_thread("redoubt-lease", move || {
         let mut failed_for = Duration::ZERO;
         while failed_for < SHUTDOWN_TIMEOUT {
             if matches!(*beating.restart_reason.borrow(), Some(RestartReason::Failed(_))) {
                 failed_for += beating.heartbeat_interval();
             } else {
-                beating.heartbeat();
+                beating.send_heartbeat();
             }
             std::thread::park_timeout(beating.heartbeat_interval());
         }
         tracing::error!(reason = ?*beating.restart_reason.borrow(), "this instance has failed and did not start again in time");
         std::process::exit(1)
     });
-    state.spawn("redoubt-clients", move || {
+    state.spawn_essential_thread("redoubt-clients", move || {
         clients.into_iter().for_each(|client| accept_client(&admitting, client));
         Ok(())
     });
-    state.spawn("redoubt-orders", move || dispatch_messages(&listening, &assign, &admit));
+    state.spawn_essential_thread("redoubt-orders", move || dispatch_messages(&listening, &assign, &admit));
     assignments
 }
 
 fn dispatch_messages(
-    state: &Arc<State>,
-    assign: &mpsc::Sender<Assignment>,
-    admit: &mpsc::Sender<Client>,
+    state: &Arc<InstanceState>,
+    assign: &mpsc::Sender<RoleAssignment>,
+    admit: &mpsc::Sender<IncomingClient>,
 ) -> Result<()> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
     let mut followed = CurrentStream(None);
     // A channel's receiver is gone only when the instance is shutting down.
     loop {
-        let (order, mut files) = state.link.receive().map_err(|_| "the router has closed its link")?;
+        let (order, mut files) = state.router_link.receive().map_err(|_| "the router has closed its link")?;
         let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
         let instance = state.server.get().map(|(instance, _)| instance);
         match order {
             RouterMessage::Renewed { sent_ms, fenced_epoch } => {
                 state.fenced_epoch.store(fenced_epoch, Ordering::Release);
-                state.renewed_ms.store(sent_ms, Ordering::Release);
+                state.lease_renewed_ms.store(sent_ms, Ordering::Release);
             }
             RouterMessage::Members(members) => state.update_members(members),
-            RouterMessage::Lead { readers } => {
+            RouterMessage::Lead { readers: reader_run_ids } => {
                 followed.switch_to(None);
                 let events = events.take().ok_or("this instance was appointed writer twice")?;
-                drop(assign.send(Assignment::Lead(WriterAssignment { readers, events })));
+                drop(assign.send(RoleAssignment::Writer(WriterAssignment { reader_run_ids, events })));
             }
             RouterMessage::Follow => {
                 let stream = Arc::new(stream()?);
                 followed.switch_to(Some(stream.clone()));
-                drop(assign.send(Assignment::Follow(stream)));
+                drop(assign.send(RoleAssignment::Reader(stream)));
             }
-            RouterMessage::Feed { reader } => drop(feed.send(Event::Connected(reader, stream()?))),
-            RouterMessage::Release { reader } => drop(feed.send(Event::Released(reader))),
+            RouterMessage::Feed { reader } => drop(feed.send(Event::ReaderConnected(reader, stream()?))),
+            RouterMessage::Release { reader } => drop(feed.send(Event::ExpectedReaderGone(reader))),
             RouterMessage::Tasks => instance
                 .zip(stream().ok())
                 .into_iter()
-                .for_each(|(instance, socket)| instance.run_tasks(socket)),
+                .for_each(|(instance, socket)| instance.run_query_fragments(socket)),
             RouterMessage::Warm => {
                 stream().into_iter().for_each(|asker| super::cache_warming::handle_warm_request(state, asker))
             }
             RouterMessage::StepDown => state.request_restart(RestartReason::StepDown),
             RouterMessage::Offer => state.send_to_router(&Request::Ready),
-            RouterMessage::Client { ends, router } => drop(admit.send(Client { files, ends, router })),
-            RouterMessage::Drain { router } => drain(state, router),
+            RouterMessage::Client { ends: addresses, router: proxy_router_id } => {
+                drop(admit.send(IncomingClient { files, addresses, proxy_router_id }))
+            }
+            RouterMessage::Drain { router } => drain_connections(state, router),
             RouterMessage::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_local(pid, secret))
             }
@@ -139,26 +141,29 @@ impl Drop for CurrentStream {
     }
 }
 
-fn drain(state: &State, router: Option<u16>) {
+fn drain_connections(state: &InstanceState, router: Option<u16>) {
     let is_any_left = state.server.get().is_some_and(|(_, host)| host.drain(router));
     if router.is_none() && !is_any_left {
         state.send_to_router(&Request::Drained);
     }
 }
 
-fn accept_client(state: &State, Client { files, ends, router }: Client) {
+fn accept_client(
+    state: &InstanceState,
+    IncomingClient { files, addresses, proxy_router_id }: IncomingClient,
+) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
-    let host = host.with_router(router);
-    let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
+    let host = host.with_router(proxy_router_id);
+    let Some(file) = files.next() else { return host.serve_accepted_socket(Ok(socket), addresses) };
     if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume(socket, &session)) {
         tracing::warn!(%error, "could not resume a session of the previous writer");
     }
 }
 
 /// Hands a session to the router, to be delivered to the next writer.
-pub(super) fn hand_over_session(state: &State, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
-    state.link.send(&Request::Session, &[socket, to_memory_file(session)?])
+pub(super) fn hand_over_session(state: &InstanceState, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
+    state.router_link.send(&Request::Session, &[socket, to_memory_file(session)?])
 }
 
 /// Writes a serialised session to an in-memory file, because it may not fit in a packet.

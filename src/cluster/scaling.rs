@@ -16,7 +16,7 @@ use std::thread::Thread;
 
 /// The minimum time between giving a reader its last client and stopping it. After this time, that client is sure to be
 /// counted in the reader's heartbeats.
-const DRAIN_MS: u64 = 2000;
+const MIN_DRAIN_MS: u64 = 2000;
 
 /// How long before a scheduled job is due the cluster starts a writer, or keeps its writer running.
 const JOB_LEAD_TIME_US: i64 = 2_000_000;
@@ -25,13 +25,13 @@ const JOB_LEAD_TIME_US: i64 = 2_000_000;
 pub(crate) type DesiredInstances = Arc<Mutex<BTreeSet<u16>>>;
 
 pub(super) struct Scaler {
-    pub(super) desired: DesiredInstances,
+    pub(super) desired_instances: DesiredInstances,
     /// The supervisor thread, which starts and stops the instances.
     supervisor: Thread,
     directory: PathBuf,
     min_readers: u16,
     pub(super) max_readers: u16,
-    reader_connections: usize,
+    connections_per_reader: usize,
     pause_after_ms: u64,
     scale_down_after_ms: u64,
     /// When the cluster last had a client, by the router's clock.
@@ -41,12 +41,12 @@ pub(super) struct Scaler {
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
     /// The wall-clock time at which the scaler last ran.
-    clock_us: i64,
+    last_step_us: i64,
     /// The last time at which the number of connections required all running readers.
-    last_needed_ms: u64,
+    all_readers_needed_ms: u64,
     /// The ID of the reader that will stop once its clients have left, and the time at which it stopped getting new
     /// clients.
-    draining: Option<(u16, u64)>,
+    draining_reader: Option<(u16, u64)>,
 }
 
 impl Scaler {
@@ -57,38 +57,39 @@ impl Scaler {
             return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}").into());
         }
         Ok(Scaler {
-            desired: Arc::new(Mutex::new([1].into())),
+            desired_instances: Arc::new(Mutex::new([1].into())),
             supervisor: std::thread::current(),
             directory: directory.into(),
             min_readers,
             max_readers: max_readers.max(min_readers),
-            reader_connections: settings.int(Parameter::ReaderConnections) as usize,
+            connections_per_reader: settings.int(Parameter::ReaderConnections) as usize,
             pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
             scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
             last_used_ms: 0,
             last_used_us: 0,
             next_job_us: None,
-            clock_us: 0,
-            last_needed_ms: 0,
-            draining: None,
+            last_step_us: 0,
+            all_readers_needed_ms: 0,
+            draining_reader: None,
         })
     }
 
     pub(super) fn accepts_clients(&self, member: &Member) -> bool {
-        let is_draining = member.role == Role::Reader && self.draining.is_some_and(|(id, _)| id == member.id);
-        !self.is_managed(member) || self.desired.lock().contains(&member.id) && !is_draining
+        let is_draining =
+            member.role == Role::Reader && self.draining_reader.is_some_and(|(id, _)| id == member.id);
+        !self.is_managed(member) || self.desired_instances.lock().contains(&member.id) && !is_draining
     }
 
     /// Returns the writer, unless it is about to stop.
-    pub(super) fn writer<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
+    pub(super) fn active_writer<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         members.iter().find(|member| member.role == Role::Writer && self.accepts_clients(member))
     }
 
     /// Checks whether the wall clock was set back. If so, treats the next scheduled job as due, which starts a writer:
     /// only a writer can recompute the job's time.
-    fn check_clock(&mut self) {
+    fn handle_clock_set_back(&mut self) {
         let now_us = now_us();
-        if now_us < std::mem::replace(&mut self.clock_us, now_us) {
+        if now_us < std::mem::replace(&mut self.last_step_us, now_us) {
             (self.last_used_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
         }
     }
@@ -98,12 +99,12 @@ impl Scaler {
         member.id <= self.max_readers + 1
     }
 
-    pub(super) fn step(&mut self, now_ms: u64, members: &[Member], clients_wait: bool) {
-        let mut wanted = self.desired.lock().clone();
+    pub(super) fn update_desired_instances(&mut self, now_ms: u64, members: &[Member], clients_wait: bool) {
+        let mut wanted = self.desired_instances.lock().clone();
         let find = |id: &u16| members.iter().find(|member| member.id == *id && member.role != Role::Starting);
         let settled: Option<Vec<&Member>> = wanted.iter().map(find).collect();
-        let writer = self.writer(members);
-        self.check_clock();
+        let writer = self.active_writer(members);
+        self.handle_clock_set_back();
         if let Some(writer) = members.iter().find(|member| member.role == Role::Writer) {
             self.next_job_us = writer.next_job_us;
         }
@@ -115,7 +116,7 @@ impl Scaler {
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
-                let is_needed = is_used || archiving::needs_writer(&self.directory);
+                let is_needed = is_used || archiving::needs_writer_to_catch_up(&self.directory);
                 wanted
                     .extend((is_needed && !members.iter().any(|member| self.is_managed(member))).then_some(1))
             }
@@ -130,9 +131,9 @@ impl Scaler {
             }
             Some(_) => self.scale_readers(now_ms, members, &mut wanted),
         }
-        if *self.desired.lock() != wanted {
+        if *self.desired_instances.lock() != wanted {
             tracing::info!(instances = ?wanted, "{}", if wanted.is_empty() { "pausing" } else { "scaling" });
-            *self.desired.lock() = wanted;
+            *self.desired_instances.lock() = wanted;
             self.supervisor.unpark();
         }
     }
@@ -143,18 +144,18 @@ impl Scaler {
         );
         let connections: usize = readers.iter().map(|reader| reader.connections).sum();
         let needed = connections
-            .div_ceil(self.reader_connections)
+            .div_ceil(self.connections_per_reader)
             .clamp(self.min_readers.into(), self.max_readers.into());
         let Some(last) = readers.last().filter(|_| needed < readers.len()) else {
-            (self.last_needed_ms, self.draining) = (now_ms, None);
+            (self.all_readers_needed_ms, self.draining_reader) = (now_ms, None);
             let unused =
                 (1..=self.max_readers + 1).filter(|id| members.iter().all(|member| member.id != *id));
             return wanted.extend(unused.take(needed - readers.len()));
         };
-        if now_ms >= self.last_needed_ms + self.scale_down_after_ms {
-            self.draining.take_if(|(id, _)| *id != last.id);
-            let (_, since_ms) = *self.draining.get_or_insert((last.id, now_ms));
-            if last.connections == 0 && now_ms >= since_ms + DRAIN_MS {
+        if now_ms >= self.all_readers_needed_ms + self.scale_down_after_ms {
+            self.draining_reader.take_if(|(id, _)| *id != last.id);
+            let (_, since_ms) = *self.draining_reader.get_or_insert((last.id, now_ms));
+            if last.connections == 0 && now_ms >= since_ms + MIN_DRAIN_MS {
                 wanted.remove(&last.id);
             }
         }

@@ -6,7 +6,7 @@ mod follower;
 mod replay;
 
 use super::restart;
-use crate::backup::branch::{self, SourceHistory};
+use crate::backup::branch::{self, SourceState};
 use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, RecoveryPoint};
 use crate::backup::{cloning, reservation};
@@ -15,9 +15,9 @@ use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
-use crate::datadir::topology::{DataDirectory, PRIMARY_FILE};
+use crate::datadir::topology::{DataDirectory, PRIMARY_ARCHIVE_FILE};
 use crate::error::{Context, Error, Result};
-use crate::instance::server::{BoundServer, Services};
+use crate::instance::server::{AdminCallbacks, BoundServer};
 use crate::{program, progress, signals};
 use follower::{ArchiveFollower, StopReason};
 use redoubt_archive::{Archive, Location, LogMirror, Origin, RestorePlan, Time};
@@ -32,10 +32,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const SOCKET: &str = "standby";
+const STANDBY_SOCKET: &str = "standby";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The file that records the name of the archive folder that the standby started from.
-const VOLUME_FILE: &str = "primary_volume";
+const PRIMARY_VOLUME_FILE: &str = "primary_volume";
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -76,17 +76,22 @@ pub(crate) struct PromotionReport {
 
 /// Creates a standby in an empty directory. Returns the point in time that it starts from.
 pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory) -> Result<RecoveryPoint> {
-    let (origin, dir) =
-        (cloning::create_origin(archive, plan, cloning::FetchMode::Verified, data, 0)?, data.path());
-    check_branch(dir, archive.location())?;
-    directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
+    let (origin, dir) = (
+        cloning::create_origin(archive, plan, cloning::FetchMode::LinkOrCopyAndVerify, data, 0)?,
+        data.path(),
+    );
+    check_same_branch(dir, archive.location())?;
+    directory::write_durably(
+        &dir.join(PRIMARY_ARCHIVE_FILE),
+        &format!("{}\n", archive.location().to_absolute()),
+    )?;
     Ok(cloning::recovery_point(&origin))
 }
 
 /// Fails if `source` is the archive of a different branch of the cluster's history than the one that the standby
 /// started with. Each branch is archived in a differently named folder, and may have different records at the same
 /// LSNs.
-fn check_branch(dir: &Path, source: &Location) -> Result<()> {
+fn check_same_branch(dir: &Path, source: &Location) -> Result<()> {
     let source = source.to_string();
     let Some(folder) = source
         .rsplit(['/', '?'])
@@ -94,13 +99,13 @@ fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     else {
         return Ok(());
     };
-    match fs::read_to_string(dir.join(VOLUME_FILE)) {
+    match fs::read_to_string(dir.join(PRIMARY_VOLUME_FILE)) {
         Ok(known) if known == folder => Ok(()),
         Ok(known) => Err(format!(
-            "{PRIMARY_FILE} names {folder}, which is on another branch, not {known}; recreate this standby"
+            "{PRIMARY_ARCHIVE_FILE} names {folder}, which is on another branch, not {known}; recreate this standby"
         )
         .into()),
-        Err(_) => Ok(directory::write_durably(&dir.join(VOLUME_FILE), folder)?),
+        Err(_) => Ok(directory::write_durably(&dir.join(PRIMARY_VOLUME_FILE), folder)?),
     }
 }
 
@@ -125,25 +130,25 @@ pub(crate) fn current_run_id(dir: &Path) -> Result<u64> {
 }
 
 fn send_request<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
-    let call = RequestConnection::open(dir, SOCKET)
+    let call = RequestConnection::open(dir, STANDBY_SOCKET)
         .map_err(|_| Error::Unavailable(format!("no standby is running in \"{}\"", dir.display())))?;
     let needs_no_work = matches!(request, Request::Status | Request::Run);
     call.request(request, needs_no_work.then_some(STATUS_TIMEOUT))
 }
 
 /// Follows the archive and serves reads until the standby is stopped or promoted.
-pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Services) -> Result<()> {
+pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCallbacks) -> Result<()> {
     let (dir, mode) = (&start.directory, data.mode());
     // An instance without a name would reject the settings meant for the router that it will have after promotion.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
-    let sessions = restart::inherit(dir)?;
+    let sessions = restart::inherit_clients(dir)?;
     let front = BoundServer::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN_DIR));
     let _lock = DirectoryLock::acquire(&folder)?;
-    let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
-    let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
-    check_branch(dir, &source)?;
-    directory::upgrade(dir)?;
+    let source = fs::read_to_string(dir.join(PRIMARY_ARCHIVE_FILE))?;
+    let source = Location::parse(source.trim_end(), dir).context(PRIMARY_ARCHIVE_FILE)?;
+    check_same_branch(dir, &source)?;
+    directory::upgrade_version_file(dir)?;
     LastStart::record_server(start);
     let origin = Arc::new(Origin::open(&folder)?);
     let is_backtracking = |control: &Page| matches!(backtrack_start_lsn(control), Ok(Some(_)));
@@ -152,7 +157,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Service
         ArchiveFollower::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
-    requests::serve(dir, SOCKET, move |request, call| match request {
+    requests::serve(dir, STANDBY_SOCKET, move |request, call| match request {
         Request::Status => call.respond(Ok(asked.standby_status())),
         Request::Promote { allow_data_loss } => asked.begin_promotion(allow_data_loss, Some(call)),
         Request::Run => call.respond(Ok(program::run_id())),
@@ -160,15 +165,15 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Service
             Ok(version) => {
                 call.respond(Ok(version));
                 upgrade.store(true, Ordering::SeqCst);
-                signals::stop();
+                signals::request_stop();
             }
             Err(error) => call.respond_with_error(error),
         },
     })?;
     following.catch_up_until_consistent()?;
     let (server, replay) = replay::build_server(front, start, &following)?;
-    let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate()?, None);
-    sessions.reserve_on(&host).resume();
+    let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate_sockets()?, None);
+    sessions.reserve_locks(&host).resume();
     server.run_and_drain(Arc::default(), None, signals::wait_for_stop_signal(false), async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.load(Ordering::SeqCst) {
@@ -177,7 +182,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Service
         following.request_stop(StopReason::Stop);
     });
     replay.join().map_err(|_| "replay has panicked")??;
-    let _absent = fs::remove_file(dir.join(SOCKET));
+    let _absent = fs::remove_file(dir.join(STANDBY_SOCKET));
     let save = || {
         if let Err(error) = following.origin.save() {
             tracing::warn!(%error, "could not save the origin; the next start replays its log again");
@@ -212,36 +217,33 @@ fn become_primary(
 ) -> Result<PromotionReport> {
     let (origin, data) = (&following.origin, &following.read_directory()?);
     let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
-    progress::step("promotion-sessions-ended");
+    progress::mark_step("promotion-sessions-ended");
     following.catch_up()?;
-    restore::check_openable(&origin.manifest(), &origin.page(PageId::new(0))?)?;
+    restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
     origin.save()?;
-    progress::step("promotion-origin-saved");
-    let source = if stopped_at.is_some() {
-        SourceHistory::Replaced(origin.lsn())
-    } else {
-        SourceHistory::MayHaveAdvanced
-    };
+    progress::mark_step("promotion-origin-saved");
+    let source =
+        if stopped_at.is_some() { SourceState::Replaced(origin.lsn()) } else { SourceState::MayHaveAdvanced };
     if has_joined {
         // Other machines cannot read this machine's origin, so all pages are written to the storage nodes first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
-        let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
-        reservation::fill_reserved_volume(data, &following.source.to_string(), new, |volume| {
-            origin.fill(volume, page_count, &mut |_, _| ())?;
-            progress::step("volume-filled");
-            branch::open(volume, source)
+        let page_count = redoubt_buffer::pages_in_use(&origin.read_page(PageId::new(0))?);
+        reservation::fill_reserved_volume(data, &following.archive_location.to_string(), new, |volume| {
+            origin.write_to_volume(volume, page_count, &mut |_, _| ())?;
+            progress::mark_step("volume-filled");
+            branch::open_and_record_branch(volume, source)
         })?;
     } else {
-        remove_volume(dir, mode)?;
+        remove_partial_volume(dir, mode)?;
         let made = cloning::create_volume(origin, data, settings, source)
-            .and_then(|()| cloning::StateStore::Directory(dir.into()).request_detach());
+            .and_then(|()| cloning::CloneStateStore::Directory(dir.into()).request_detach());
         // The standby keeps running, and may need the disk space.
-        made.inspect_err(|_| drop(remove_volume(dir, mode)))?;
+        made.inspect_err(|_| drop(remove_partial_volume(dir, mode)))?;
     }
-    progress::step("promotion-volume-made");
-    fs::remove_file(dir.join(PRIMARY_FILE))?;
+    progress::mark_step("promotion-volume-made");
+    fs::remove_file(dir.join(PRIMARY_ARCHIVE_FILE))?;
     File::open(dir)?.sync_all()?;
-    progress::step("promotion-done");
+    progress::mark_step("promotion-done");
     if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN_DIR)) {
         tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN_DIR);
     }
@@ -254,7 +256,7 @@ fn become_primary(
         None => "later commits of the old primary are lost".into(),
     };
     let left_out =
-        if following.mirror.ends_in_backtrack() { "; an unfinished backtrack was ignored" } else { "" };
+        if following.log_mirror.ends_in_backtrack() { "; an unfinished backtrack was ignored" } else { "" };
     let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point(origin));
     tracing::info!("{message}");
     Ok(PromotionReport {
@@ -267,7 +269,7 @@ fn become_primary(
 }
 
 /// Removes the partial volume that an unfinished promotion has left.
-fn remove_volume(dir: &Path, mode: Mode) -> Result<()> {
+fn remove_partial_volume(dir: &Path, mode: Mode) -> Result<()> {
     let _none_runs = directory::lock_members(dir)?;
     if directory::volume_dir(dir).exists() {
         fs::remove_dir_all(directory::volume_dir(dir))?;

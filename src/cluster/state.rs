@@ -1,20 +1,20 @@
 //! The state that the threads of one instance share, and the cluster operations available to its sessions.
 
-use super::addresses::MAX_LAG_US;
+use super::addresses::MAX_READER_LAG_US;
 use super::cache_warming::CacheWarmer;
-use super::link::{Admission, Heartbeat, Link, Request};
+use super::link::{Heartbeat, JoinResponse, Request, RouterLink};
 use super::stream::{self, ToWriter};
 use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
+use redoubt_protocol::{LeaseRenewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{
     Cluster, ClusterStatus, Member, ReaderDirectory, Role, WaitCondition, cpu_percent, now_us,
 };
-use redoubt_wire::{Host, Keepalive};
+use redoubt_wire::{ConnectionHost, Keepalive};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -28,9 +28,9 @@ use tokio::sync::watch;
 const READ_LEASE_MS: u64 = 1000;
 /// How long a reader may go without a message from the writer before the time since the last message is reported as its
 /// lag.
-const STREAM_SILENCE_US: u64 = 1_000_000;
+const MAX_STREAM_SILENCE_US: u64 = 1_000_000;
 /// The time allowed for the status of an instance on another machine to arrive by gossip, however short the lease is.
-pub(super) const GOSSIP_DELAY_MS: u64 = 2000;
+pub(super) const GOSSIP_ALLOWANCE_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and restarts.
 #[derive(Clone, Debug)]
@@ -41,15 +41,15 @@ pub(super) enum RestartReason {
 }
 
 /// The state that the threads of one instance share.
-pub(super) struct State {
-    weak_self: Weak<State>,
-    pub(super) admission: Admission,
-    pub(super) link: Link,
+pub(super) struct InstanceState {
+    weak_self: Weak<InstanceState>,
+    pub(super) join_response: JoinResponse,
+    pub(super) router_link: RouterLink,
     started: Instant,
     /// The send time of the last heartbeat for which the router renewed the writer's lease.
-    pub(super) renewed_ms: AtomicU64,
+    pub(super) lease_renewed_ms: AtomicU64,
     /// The highest volume epoch whose writer is known to have stopped serving, as of the last lease renewal. See
-    /// [`Renewal::fenced_epoch`].
+    /// [`LeaseRenewal::fenced_epoch`].
     pub(super) fenced_epoch: AtomicU64,
     /// The volume epoch that heartbeats report. See [`Heartbeat::epoch`].
     epoch: AtomicU64,
@@ -59,47 +59,48 @@ pub(super) struct State {
     pub(super) visible_lsn: AtomicU64,
     /// The writable volume, once the instance is the writer.
     pub(super) writer_volume: Arc<OnceLock<Volume>>,
-    pub(super) server: OnceLock<(Arc<Instance>, Host)>,
+    pub(super) server: OnceLock<(Arc<Instance>, ConnectionHost)>,
     /// The replication stream from the writer.
-    pub(super) stream: Mutex<Option<Arc<UnixStream>>>,
+    pub(super) writer_stream: Mutex<Option<Arc<UnixStream>>>,
     /// Held while a message is being written to the replication stream.
     stream_write_lock: Mutex<()>,
     /// The sequence number of the last sync request, with which a reader asks the writer to send all acknowledged
     /// commits.
     pub(super) last_sync_requested: AtomicU64,
     pub(super) last_sync_completed: AtomicU64,
-    pub(super) warming: CacheWarmer,
+    pub(super) cache_warmer: CacheWarmer,
     status: Mutex<ClusterStatus>,
-    changed: Condvar,
+    status_changed: Condvar,
     /// For each member's run ID: the time of its last heartbeat by its own clock, and when this instance first received
     /// that heartbeat.
     last_heartbeats: Mutex<BTreeMap<u64, (i64, u64)>>,
     pub(super) restart_reason: watch::Sender<Option<RestartReason>>,
 }
 
-impl State {
-    pub(super) fn new(link: Link, admission: Admission) -> Arc<Self> {
-        let (id, port) = (admission.id, admission.port);
-        let own = Member { id, run: admission.run, pid: std::process::id(), port, ..Member::default() };
+impl InstanceState {
+    pub(super) fn new(router_link: RouterLink, join_response: JoinResponse) -> Arc<Self> {
+        let (id, port) = (join_response.id, join_response.port);
+        let local_member =
+            Member { id, run: join_response.run, pid: std::process::id(), port, ..Member::default() };
         Arc::new_cyclic(|itself| Self {
             weak_self: itself.clone(),
-            admission,
-            link,
+            join_response,
+            router_link,
             started: Instant::now(),
-            renewed_ms: AtomicU64::default(),
+            lease_renewed_ms: AtomicU64::default(),
             fenced_epoch: AtomicU64::default(),
             epoch: AtomicU64::default(),
             is_stopping: AtomicBool::default(),
             visible_lsn: AtomicU64::default(),
             writer_volume: Arc::default(),
             server: OnceLock::new(),
-            stream: Mutex::default(),
+            writer_stream: Mutex::default(),
             stream_write_lock: Mutex::default(),
             last_sync_requested: AtomicU64::default(),
             last_sync_completed: AtomicU64::default(),
-            warming: CacheWarmer::default(),
-            status: Mutex::new(ClusterStatus { own, ..ClusterStatus::default() }),
-            changed: Condvar::new(),
+            cache_warmer: CacheWarmer::default(),
+            status: Mutex::new(ClusterStatus { local_member, ..ClusterStatus::default() }),
+            status_changed: Condvar::new(),
             last_heartbeats: Mutex::default(),
             restart_reason: watch::Sender::new(None),
         })
@@ -119,17 +120,18 @@ impl State {
     /// cluster, the storage nodes have recently confirmed its epoch. Neither condition depends on the metadata store.
     pub(super) fn has_lease(&self) -> bool {
         let is_confirmed = |volume: &Volume| {
-            volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
+            volume.time_since_confirmation() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
         };
-        self.now_ms() < self.renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.admission.lease_ms)
-            && (!self.admission.is_alone || self.writer_volume.get().is_none_or(is_confirmed))
+        self.now_ms()
+            < self.lease_renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.join_response.lease_ms)
+            && (!self.join_response.is_alone || self.writer_volume.get().is_none_or(is_confirmed))
     }
 
     /// Waits until an instance that has just opened the volume may write to it.
     pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
         let takeover = Takeover::new(epoch, self.now_ms(), self.read_lease_ms());
-        let renewal = || Renewal {
-            sent_ms: self.renewed_ms.load(Ordering::Acquire),
+        let renewal = || LeaseRenewal {
+            heartbeat_sent_ms: self.lease_renewed_ms.load(Ordering::Acquire),
             fenced_epoch: self.fenced_epoch.load(Ordering::Acquire),
         };
         let mut pause = Duration::from_millis(1);
@@ -137,7 +139,7 @@ impl State {
             if self.restart_reason.borrow().is_some() {
                 return Err("another instance was appointed writer in the meantime".into());
             }
-            self.heartbeat();
+            self.send_heartbeat();
             std::thread::park_timeout(pause);
             pause = (self.heartbeat_interval() / 4).min(pause * 3 / 2);
         }
@@ -146,14 +148,14 @@ impl State {
     }
 
     pub(super) fn read_lease_ms(&self) -> u64 {
-        if self.admission.is_alone { READ_LEASE_MS } else { 0 }
+        if self.join_response.is_alone { READ_LEASE_MS } else { 0 }
     }
 
     pub(super) fn heartbeat_interval(&self) -> Duration {
-        Duration::from_millis(heartbeat_interval_ms(self.admission.lease_ms))
+        Duration::from_millis(heartbeat_interval_ms(self.join_response.lease_ms))
     }
 
-    pub(super) fn heartbeat(&self) {
+    pub(super) fn send_heartbeat(&self) {
         let keepalive =
             self.server.get().map(|(instance, _)| Keepalive::from_settings(&instance.settings()).0);
         // Send under the lock, so that a heartbeat with the old role cannot arrive after one with the new role.
@@ -161,20 +163,20 @@ impl State {
         let (sent_ms, epoch) = (self.now_ms(), self.epoch.load(Ordering::Acquire));
         self.send_to_router(&Request::Heartbeat(Heartbeat {
             sent_ms,
-            member: self.own_member(&status),
+            member: self.local_member_status(&status),
             epoch,
             keepalive,
         }));
     }
 
-    fn own_member(&self, status: &ClusterStatus) -> Member {
+    fn local_member_status(&self, status: &ClusterStatus) -> Member {
         let (lsn, at_us) = (self.vdl().get(), now_us());
         let unapplied = status.receiver.as_ref().filter(|receiver| receiver.received_lsn > lsn);
-        let silence_us = at_us.abs_diff(status.own.at_us);
-        let lag_us = if status.own.role == Role::Reader && silence_us > STREAM_SILENCE_US {
+        let silence_us = at_us.abs_diff(status.local_member.at_us);
+        let lag_us = if status.local_member.role == Role::Reader && silence_us > MAX_STREAM_SILENCE_US {
             silence_us
         } else {
-            status.own.lag_us
+            status.local_member.lag_us
         };
         Member {
             lsn,
@@ -183,19 +185,21 @@ impl State {
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
             next_job_us: self.server.get().and_then(|(instance, _)| instance.next_job_us()),
             cpu_percent: Some(cpu_percent()),
-            ..status.own
+            ..status.local_member
         }
     }
 
-    pub(super) fn take_role(&self, role: Role) {
-        self.update(|status| status.own = Member { role, lag_us: 0, at_us: now_us(), ..status.own });
-        self.heartbeat();
+    pub(super) fn set_role(&self, role: Role) {
+        self.update_status(|status| {
+            status.local_member = Member { role, lag_us: 0, at_us: now_us(), ..status.local_member }
+        });
+        self.send_heartbeat();
     }
 
     /// Updates the status, and wakes the threads that are waiting for a [`WaitCondition`].
-    pub(super) fn update(&self, change: impl FnOnce(&mut ClusterStatus)) {
+    pub(super) fn update_status(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock());
-        self.changed.notify_all();
+        self.status_changed.notify_all();
     }
 
     pub(super) fn update_members(&self, members: Vec<Member>) {
@@ -206,24 +210,24 @@ impl State {
         };
         *heard = members.iter().map(news).collect();
         drop(heard);
-        self.update(|status| status.members = members);
+        self.update_status(|status| status.members = members);
     }
 
     /// Waits while replay is paused, for at most `patience`. Returns whether it is still paused.
     pub(super) fn wait_while_paused(&self, patience: Duration) -> bool {
-        self.changed
-            .wait_while_for(&mut self.status.lock(), |status| status.pause.confirm_pause(), patience)
+        self.status_changed
+            .wait_while_for(&mut self.status.lock(), |status| status.pause_state.confirm_pause(), patience)
             .timed_out()
     }
 
     pub(super) fn send_to_router(&self, request: &Request) {
         // The thread that reads the link detects if it is broken.
-        let _ = self.link.send(request, &[]);
+        let _ = self.router_link.send(request, &[]);
     }
 
     /// Sends a message to the writer. Returns whether the stream is still open.
     pub(super) fn send_to_writer(&self, message: &ToWriter) -> bool {
-        let stream = self.stream.lock().clone();
+        let stream = self.writer_stream.lock().clone();
         let _turn = self.stream_write_lock.lock();
         stream.is_some_and(|stream| (&*stream).write_all(&stream::encode(message, &[])).is_ok())
     }
@@ -234,7 +238,11 @@ impl State {
     }
 
     /// Spawns a thread that the instance cannot run without. If the thread fails or panics, the instance restarts.
-    pub(super) fn spawn(self: &Arc<Self>, name: &str, run: impl FnOnce() -> Result<()> + Send + 'static) {
+    pub(super) fn spawn_essential_thread(
+        self: &Arc<Self>,
+        name: &str,
+        run: impl FnOnce() -> Result<()> + Send + 'static,
+    ) {
         let state = self.clone();
         let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
@@ -248,17 +256,17 @@ impl State {
     }
 }
 
-impl Cluster for State {
+impl Cluster for InstanceState {
     fn status(&self) -> ClusterStatus {
         let status = self.status.lock();
-        ClusterStatus { own: self.own_member(&status), ..status.clone() }
+        ClusterStatus { local_member: self.local_member_status(&status), ..status.clone() }
     }
 
     fn request_promotion(&self) {
         let Some(state) = self.weak_self.upgrade() else { return };
-        state.clone().spawn("redoubt-warming", move || {
-            state.warming.run();
-            state.send_to_router(&Request::Failover { to: Some(state.admission.id) });
+        state.clone().spawn_essential_thread("redoubt-warming", move || {
+            state.cache_warmer.warm_cache();
+            state.send_to_router(&Request::Failover { to: Some(state.join_response.id) });
             Ok(())
         });
     }
@@ -275,7 +283,7 @@ impl Cluster for State {
     }
 
     fn pause_replay(&self, is_wanted: bool) {
-        self.update(|status| status.pause.set_requested(is_wanted));
+        self.update_status(|status| status.pause_state.set_requested(is_wanted));
     }
 
     fn wait(&self, goal: WaitCondition, patience: Duration) -> bool {
@@ -288,24 +296,24 @@ impl Cluster for State {
                 self.writer_volume.get().is_some()
                     || self.last_sync_completed.load(Ordering::Acquire) >= question
             }
-            WaitCondition::Promoted => status.own.role == Role::Writer,
+            WaitCondition::Promoted => status.local_member.role == Role::Writer,
         };
         let mut status = self.status.lock();
-        self.changed.wait_while_for(&mut status, |status| !is_reached(status), patience);
+        self.status_changed.wait_while_for(&mut status, |status| !is_reached(status), patience);
         is_reached(&status)
     }
 }
 
-impl ReaderDirectory for State {
-    fn available(&self) -> Vec<u64> {
+impl ReaderDirectory for InstanceState {
+    fn available_readers(&self) -> Vec<u64> {
         let members = self.status.lock().members.clone();
         let current =
-            members.iter().filter(|member| member.role == Role::Reader && member.lag_us <= MAX_LAG_US);
+            members.iter().filter(|member| member.role == Role::Reader && member.lag_us <= MAX_READER_LAG_US);
         current.map(|member| member.run).filter(|run| self.is_alive(*run)).collect()
     }
 
     fn is_alive(&self, reader: u64) -> bool {
-        let limit_ms = self.admission.lease_ms.max(GOSSIP_DELAY_MS);
+        let limit_ms = self.join_response.lease_ms.max(GOSSIP_ALLOWANCE_MS);
         self.last_heartbeats
             .lock()
             .get(&reader)
@@ -314,10 +322,10 @@ impl ReaderDirectory for State {
 
     fn connect(&self, reader: u64) -> io::Result<UnixStream> {
         let (ours, theirs) = UnixStream::pair()?;
-        self.link.send(&Request::Tasks { reader }, &[theirs.into()]).map(|()| ours)
+        self.router_link.send(&Request::Tasks { reader }, &[theirs.into()]).map(|()| ours)
     }
 
-    fn catch_up(&self, lsn: Lsn) {
-        self.wait(WaitCondition::Visible(lsn), Duration::from_micros(MAX_LAG_US));
+    fn wait_for_lsn(&self, lsn: Lsn) {
+        self.wait(WaitCondition::Visible(lsn), Duration::from_micros(MAX_READER_LAG_US));
     }
 }

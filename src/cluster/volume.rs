@@ -1,10 +1,10 @@
 //! The volume under an instance's engine, which is read-only until the instance is promoted.
 
-use super::state::State;
+use super::state::InstanceState;
 use crate::instance::group_commit::GroupCommit;
 use redoubt_buffer::{
-    AppendedRange, Budget, FilteredScan, PageChange, PageVolume, PendingPages, blocking, pending_pages,
-    report_volume_error,
+    AppendedRange, FilteredScan, LogReservation, PageChange, PageVolume, PendingPages, blocking,
+    pending_pages, report_volume_error,
 };
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -16,13 +16,13 @@ use std::sync::{Arc, OnceLock};
 
 /// A volume that is read-only while the instance is a reader, and delegates to the writable volume after promotion.
 pub(super) struct ReaderVolume {
-    pub(super) state: Arc<State>,
+    pub(super) state: Arc<InstanceState>,
     pub(super) read_only: Arc<ReadOnlyVolume>,
     pub(super) read_floor: AtomicU64,
 }
 
 impl ReaderVolume {
-    fn writer(&self) -> PgResult<&dyn PageVolume> {
+    fn writable_volume(&self) -> PgResult<&dyn PageVolume> {
         match self.state.writer_volume.get() {
             Some(volume) => Ok(volume),
             None => Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery")),
@@ -52,12 +52,12 @@ impl PageVolume for ReaderVolume {
         }
     }
 
-    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
-        self.writer()?.reserve(records, bytes)
+    fn reserve(&self, records: u32, bytes: u32) -> PgResult<LogReservation> {
+        self.writable_volume()?.reserve(records, bytes)
     }
 
-    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
-        self.writer()?.try_reserve(records, bytes)
+    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<LogReservation>> {
+        self.writable_volume()?.try_reserve(records, bytes)
     }
 
     fn request_admission(&self) -> Option<redoubt_client::ThrottleWait<'_>> {
@@ -70,11 +70,11 @@ impl PageVolume for ReaderVolume {
 
     fn append(
         &self,
-        budget: Budget,
+        budget: LogReservation,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange {
-        self.writer().expect("only a writer gives budgets").append(budget, changes, stamp)
+        self.writable_volume().expect("only a writer gives budgets").append(budget, changes, stamp)
     }
 
     fn vdl(&self) -> Lsn {
@@ -82,7 +82,7 @@ impl PageVolume for ReaderVolume {
     }
 
     fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()> {
-        self.writer()?.wait_durable_blocking(lsn)
+        self.writable_volume()?.wait_durable_blocking(lsn)
     }
 
     fn set_read_floor(&self, lsn: Lsn) {
@@ -91,14 +91,14 @@ impl PageVolume for ReaderVolume {
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
-        self.writer()?.reserve_pages(up_to)
+        self.writable_volume()?.reserve_pages(up_to)
     }
 }
 
 /// The [`Durability`] of a cluster instance. A writer's responses wait until the volume is durable, and are sent only
 /// while its lease is valid.
 pub(super) struct LeasedDurability {
-    pub(super) state: Arc<State>,
+    pub(super) state: Arc<InstanceState>,
     pub(super) commits: OnceLock<GroupCommit>,
 }
 

@@ -1,6 +1,6 @@
 //! Resumes a paused cluster for commands that need a writer, just as a client connection would.
 
-use super::link::{Link, Request, RouterMessage};
+use super::link::{Request, RouterLink, RouterMessage};
 use super::progress_wait;
 use crate::datadir::requests;
 use crate::error::{Error, Result};
@@ -10,19 +10,19 @@ use std::time::Duration;
 
 /// A guard that keeps the cluster from pausing while it lives.
 pub(crate) struct AwakeGuard {
-    _link: Option<Link>,
+    _link: Option<RouterLink>,
 }
 
 impl AwakeGuard {
     /// Resumes the cluster in `dir` and waits for a writer, if the cluster is running and can pause. Any other cluster
     /// is left as it is. Without a `limit`, waits for as long as an instance is starting.
     pub(crate) fn acquire(dir: &Path, limit: Option<Duration>) -> Result<Self> {
-        let link = Link::connect(dir).ok();
+        let link = RouterLink::connect(dir).ok();
         let sign = || {
             if limit.is_some() {
                 None
             } else {
-                progress_wait::starting_instance_progress(&super::members(dir).ok()??)
+                progress_wait::starting_instance_progress(&super::fetch_members(dir).ok()??)
             }
         };
         let awake = || match link.as_ref().map(is_waking) {
@@ -30,7 +30,7 @@ impl AwakeGuard {
             Some(Err(error)) if requests::is_timeout(&error) => Some(Err(Error::NoResponse("the router"))),
             _ => Some(Ok(())),
         };
-        progress_wait::poll(
+        progress_wait::poll_while_progressing(
             limit.unwrap_or(progress_wait::STALL_TIMEOUT),
             "the paused cluster to wake",
             sign,
@@ -46,7 +46,7 @@ impl AwakeGuard {
 /// Asks the router to resume a paused cluster, and returns whether it is still resuming. It sends `Status` after
 /// `Wake`, because the router does not respond to `Wake` if there is nothing to wait for, or if it is of an earlier
 /// release.
-fn is_waking(link: &Link) -> io::Result<bool> {
+fn is_waking(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {
         RouterMessage::Waking => link.receive::<RouterMessage>().map(|_| true),

@@ -20,7 +20,7 @@ pub(crate) struct WriterServices {
     storage: Storage,
     control: ControlSocket,
     reclaimer: Reclaimer,
-    copies: Arc<CopyChecker>,
+    copy_checker: Arc<CopyChecker>,
 }
 
 impl WriterServices {
@@ -37,7 +37,7 @@ impl WriterServices {
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_timeout(std::time::Duration::from_secs(patience_s));
         track_commit_timestamps(engine, instance)?;
-        branch::mark_if_new(engine, instance)?;
+        branch::mark_replication_if_new_branch(engine, instance)?;
         if let Err(error) = instance.recover_sequences() {
             tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
         }
@@ -50,9 +50,9 @@ impl WriterServices {
             tracing::warn!(error = error.message(), "could not drop temporary tables left by a crash");
         }
         // Snapshots see a commit only once it is durable, and each step must see the previous one.
-        volume.wait_durable_blocking(engine.txns().last_commit())?;
-        migrate(instance)?;
-        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
+        migrate_catalogs(instance)?;
+        volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
         instance.start_autovacuum().map_err(Error::Threads)?;
         instance.start_subscriptions().map_err(Error::Threads)?;
         instance.start_cron().map_err(Error::Threads)?;
@@ -60,14 +60,14 @@ impl WriterServices {
             reload::adopt_archive_settings(start, instance);
         }
         archiving::start(&volume, instance, &start.directory)?;
-        cloning::start_maintenance(&volume, engine.pool(), &start.directory)?;
+        cloning::start_origin_maintenance(&volume, engine.pool(), &start.directory)?;
         crate::instance::catalog_copy::serve(home, engine);
-        let copies = CopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
-        crate::instance::checks::serve(start, instance, Some(Arc::downgrade(&copies)));
-        let (port, nodes) = (instance.settings().int(Parameter::Port), storage.nodes.clone());
+        let copy_checker = CopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
+        crate::instance::checks::serve(start, instance, Some(Arc::downgrade(&copy_checker)));
+        let (port, nodes) = (instance.settings().int(Parameter::Port), storage.embedded_shards.clone());
         Ok(Self {
             storage,
-            copies,
+            copy_checker,
             reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
             control: ControlSocket::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
@@ -81,10 +81,10 @@ impl WriterServices {
     /// Stops the services. Call this after all sessions have ended.
     pub(crate) fn stop(self) -> Result<()> {
         drop(self.control);
-        drop(self.copies);
+        drop(self.copy_checker);
         self.reclaimer.stop();
         // A clean stop must flush the asynchronous commits to the log.
-        self.storage.volume.send_buffered();
+        self.storage.volume.send_buffered_records();
         archiving::stop(redoubt_archive::StopReason::ClusterShutdown);
         (self.storage.stop)()
     }
@@ -106,7 +106,7 @@ fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
 
 /// Migrates the object definitions in the catalogs to the current format. It runs on a thread with a session's stack
 /// size, because that size was enough to process the definitions when they were created.
-fn migrate(instance: &Arc<Instance>) -> Result<()> {
+fn migrate_catalogs(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
     let bound = thread.spawn(move || instance.migrate()).map_err(Error::Threads)?.join();

@@ -14,14 +14,14 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of distinct errors that are logged during one outage of the metadata store.
-const MAX_LOGGED: usize = 16;
+const MAX_LOGGED_ERRORS: usize = 16;
 
 /// Starts a thread that keeps this member's view of the cluster's membership current, for the life of the process.
 /// Returns the TLS identity with which the member accepts connections.
-pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
-    let (mut watch, admitted) = (Watch::new(machine)?, MemberAllowlist::default());
+pub(crate) fn start_membership_watch(machine: &Machine) -> Result<Identity> {
+    let (mut watch, admitted) = (MembershipWatch::new(machine)?, MemberAllowlist::default());
     let identity = machine.identity()?.with_allowlist(admitted.clone());
     let listed = match watch.refresh() {
         Err(Error::Metadata(_)) => BTreeSet::new(),
@@ -42,12 +42,12 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
                     let _own_process = kill_process(getpid(), Signal::TERM);
                     return;
                 }
-                Err(error) if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) => {
+                Err(error) if logged.len() < MAX_LOGGED_ERRORS && logged.insert(error.to_string()) => {
                     tracing::warn!(%error, "the cluster's metadata cannot be read");
                 }
                 Err(_) => {}
             }
-            thread::park_timeout(INTERVAL);
+            thread::park_timeout(REFRESH_INTERVAL);
         }
     };
     thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::Threads)?;
@@ -61,7 +61,7 @@ pub(crate) fn track_members(store: &Arc<dyn MetadataStore>) -> Result<MemberAllo
     let (admitted, watched) = (MemberAllowlist::default(), Arc::downgrade(store));
     let (kept, listed) = (admitted.clone(), Registry::read(&**store)?.fingerprints());
     let run = move || loop {
-        thread::park_timeout(INTERVAL);
+        thread::park_timeout(REFRESH_INTERVAL);
         let Some(store) = watched.upgrade() else { return };
         if let Ok(registry) = Registry::read(&*store) {
             kept.set(registry.fingerprints(), thread::current());
@@ -72,27 +72,27 @@ pub(crate) fn track_members(store: &Arc<dyn MetadataStore>) -> Result<MemberAllo
     Ok(admitted)
 }
 
-struct Watch {
+struct MembershipWatch {
     machine: Machine,
     identity: Identity,
-    remote: ClusterStore,
+    remote_store: ClusterStore,
     /// The remote metadata store, wrapped so that it is mirrored to this member's local copy.
-    store: MirroredMetadata,
-    grants: GrantAges,
+    mirrored_store: MirroredMetadata,
+    grant_ages: GrantAges,
     /// Identifies the latest write to the metadata store that this member's local copy is known to include.
     last_copied_write: Option<u64>,
 }
 
-impl Watch {
+impl MembershipWatch {
     fn new(machine: &Machine) -> Result<Self> {
-        let (remote, identity) = (machine.connect()?, machine.identity()?);
-        let store = metadata::with_local_copy(&machine.directory, remote.clone())?;
+        let (remote_store, identity) = (machine.connect()?, machine.identity()?);
+        let mirrored_store = metadata::with_local_copy(&machine.directory, remote_store.clone())?;
         Ok(Self {
             machine: machine.clone(),
             identity,
-            remote,
-            store,
-            grants: GrantAges::default(),
+            remote_store,
+            mirrored_store,
+            grant_ages: GrantAges::default(),
             last_copied_write: None,
         })
     }
@@ -100,28 +100,29 @@ impl Watch {
     /// Re-reads the registry of members, and updates this member's local copy of the metadata store. Returns the
     /// certificate fingerprints of all members.
     fn refresh(&mut self) -> Result<BTreeSet<String>> {
-        let registry = Registry::change(&self.store, |registry| {
-            self.grants.expire(registry);
-            enrol(registry, &self.machine, &self.identity).map(drop)
+        let registry = Registry::update(&self.mirrored_store, |registry| {
+            self.grant_ages.remove_expired(registry);
+            ensure_certificate_entry(registry, &self.machine, &self.identity).map(drop)
         })?;
-        let seen = self.remote.last_write_seen();
+        let seen = self.remote_store.write_version();
         if seen.is_none() || seen != self.last_copied_write {
-            self.store.synchronize()?;
-            self.last_copied_write = seen.filter(|_| self.store.read_copy(REGISTRY_KEY).is_ok());
+            self.mirrored_store.synchronize()?;
+            self.last_copied_write =
+                seen.filter(|_| self.mirrored_store.read_local_copy(REGISTRY_KEY).is_ok());
         }
         Ok(registry.fingerprints())
     }
 }
 
 /// Returns a member's certificate entry in the registry, adding it if the member has an ID but no entry yet.
-pub(super) fn enrol<'a>(
+pub(super) fn ensure_certificate_entry<'a>(
     registry: &'a mut Registry,
     machine: &Machine,
     identity: &Identity,
 ) -> Result<&'a mut Certificate> {
     let (&Machine { is_node, id, .. }, fingerprint) = (machine, identity.fingerprint());
     let name = format!("{} {id}", if is_node { "node" } else { "instance" });
-    if id > *registry.last_id(is_node) {
+    if id > *registry.last_assigned_id_mut(is_node) {
         return Err(Error::Unavailable(format!("{name} is not in the cluster's registry")));
     }
     let at = registry.certificates.iter().position(|listed| (listed.is_node, listed.id) == (is_node, id));

@@ -16,17 +16,17 @@ pub const LOCAL_FILE: &str = "postgresql.local.conf";
 
 /// Parses each line, and returns it with its line number. Include directives are rejected, because an included file
 /// would be neither shared nor archived.
-pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
+pub fn parse_lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
     let refuse_include = |line: Assignment| match &*line.name.to_ascii_lowercase() {
         "include" | "include_dir" | "include_if_exists" => Err(format!("{} is not supported yet", line.name)),
         _ => Ok(line),
     };
-    file::lines(text).map(move |(number, line)| (number, line.and_then(refuse_include)))
+    file::parse_lines(text).map(move |(number, line)| (number, line.and_then(refuse_include)))
 }
 
 /// Parses a whole file. An error includes the line number.
 pub fn parse(text: &str) -> Result<Vec<Assignment>, String> {
-    lines(text).map(|(number, line)| line.map_err(|error| format!("line {number}: {error}"))).collect()
+    parse_lines(text).map(|(number, line)| line.map_err(|error| format!("line {number}: {error}"))).collect()
 }
 
 /// Parses the `name=value` of a `-c` argument.
@@ -75,7 +75,7 @@ pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<Strin
 mod tests {
     use super::*;
 
-    fn check(text: &str, expect: Result<&[(&str, &str)], &str>) {
+    fn assert_parses_to(text: &str, expect: Result<&[(&str, &str)], &str>) {
         let got = parse(text);
         match expect {
             Ok(pairs) => {
@@ -91,16 +91,16 @@ mod tests {
 
     #[test]
     fn parses_configuration_files() {
-        check("", Ok(&[]));
-        check("# nothing\n\n  # here", Ok(&[]));
-        check("port = 5433 # taken\nwork_mem 64MB", Ok(&[("port", "5433"), ("work_mem", "64MB")]));
-        check("search_path='\"$user\", public'", Ok(&[("search_path", "\"$user\", public")]));
-        check("a.b = 'it''s \\'so\\''", Ok(&[("a.b", "it's 'so'")]));
-        check("application_name = ''", Ok(&[("application_name", "")]));
-        check("\nport", Err("line 2: syntax error"));
-        check("port = 1 2", Err("line 1: syntax error"));
-        check("port = 'x", Err("line 1: unterminated quoted string"));
-        check("include_if_exists 'x'", Err("line 1: include_if_exists is not supported yet"));
-        check("include 'x'", Err("line 1: include is not supported yet"));
+        assert_parses_to("", Ok(&[]));
+        assert_parses_to("# nothing\n\n  # here", Ok(&[]));
+        assert_parses_to("port = 5433 # taken\nwork_mem 64MB", Ok(&[("port", "5433"), ("work_mem", "64MB")]));
+        assert_parses_to("search_path='\"$user\", public'", Ok(&[("search_path", "\"$user\", public")]));
+        assert_parses_to("a.b = 'it''s \\'so\\''", Ok(&[("a.b", "it's 'so'")]));
+        assert_parses_to("application_name = ''", Ok(&[("application_name", "")]));
+        assert_parses_to("\nport", Err("line 2: syntax error"));
+        assert_parses_to("port = 1 2", Err("line 1: syntax error"));
+        assert_parses_to("port = 'x", Err("line 1: unterminated quoted string"));
+        assert_parses_to("include_if_exists 'x'", Err("line 1: include_if_exists is not supported yet"));
+        assert_parses_to("include 'x'", Err("line 1: include is not supported yet"));
     }
 }

@@ -15,12 +15,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const RECORD_KEY: &str = "credentials";
-const MAX_KEYS: usize = 500;
+const MAX_ACCESS_KEYS: usize = 500;
 /// How often the metadata store is retried after it has failed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default, Serialize, Deserialize)]
-struct Record {
+struct CredentialsRecord {
     token_secret: Option<String>,
     keys: BTreeMap<String, AccessKey>,
 }
@@ -32,12 +32,12 @@ pub(crate) struct Credentials {
     store: OnceLock<Arc<MirroredMetadata>>,
     /// Whether the metadata store has failed. A background thread then waits for it to recover, so that logins do not
     /// have to.
-    is_down: Arc<AtomicBool>,
+    is_store_down: Arc<AtomicBool>,
 }
 
 impl Credentials {
     pub(crate) fn new(directory: &Path) -> Self {
-        Credentials { directory: directory.into(), store: OnceLock::new(), is_down: Arc::default() }
+        Credentials { directory: directory.into(), store: OnceLock::new(), is_store_down: Arc::default() }
     }
 
     pub(crate) fn token_secret(&self) -> Option<String> {
@@ -47,29 +47,33 @@ impl Credentials {
             .token_secret
     }
 
-    pub(crate) fn key(&self, id: &str) -> Result<Option<AccessKey>> {
+    pub(crate) fn access_key(&self, id: &str) -> Result<Option<AccessKey>> {
         Ok(self.read_for_login()?.keys.remove(id))
     }
 
-    pub(crate) fn keys(&self) -> Result<BTreeMap<String, AccessKey>> {
+    pub(crate) fn access_keys(&self) -> Result<BTreeMap<String, AccessKey>> {
         Ok(self.read()?.1.keys)
     }
 
     pub(crate) fn issue_token(&self, role: &str, lifetime_s: u64) -> Result<String> {
-        self.change(|record| {
-            Ok(token::issue(record.token_secret.get_or_insert_with(token::new_secret), role, lifetime_s))
+        self.update_record(|record| {
+            Ok(token::issue_token(
+                record.token_secret.get_or_insert_with(token::new_secret),
+                role,
+                lifetime_s,
+            ))
         })
     }
 
     pub(crate) fn revoke_tokens(&self) -> Result<()> {
-        self.change(|record| Ok(record.token_secret.take())).map(drop)
+        self.update_record(|record| Ok(record.token_secret.take())).map(drop)
     }
 
     /// Creates an access key for a role. Returns its ID and secret.
     pub(crate) fn create_key(&self, role: &str) -> Result<(String, String)> {
-        self.change(|Record { keys, .. }| {
-            if keys.len() >= MAX_KEYS {
-                return Err(format!("a cluster has at most {MAX_KEYS} keys").into());
+        self.update_record(|CredentialsRecord { keys, .. }| {
+            if keys.len() >= MAX_ACCESS_KEYS {
+                return Err(format!("a cluster has at most {MAX_ACCESS_KEYS} keys").into());
             }
             if !(1..64).contains(&role.len()) {
                 return Err("a role name must be 1 to 63 bytes long".into());
@@ -82,7 +86,8 @@ impl Credentials {
     }
 
     pub(crate) fn drop_key(&self, id: &str) -> Result<()> {
-        self.change(|record| Ok(record.keys.remove(id).ok_or(format!("there is no key {id}"))?)).map(drop)
+        self.update_record(|record| Ok(record.keys.remove(id).ok_or(format!("there is no key {id}"))?))
+            .map(drop)
     }
 
     fn store(&self) -> Result<&Arc<MirroredMetadata>> {
@@ -93,9 +98,9 @@ impl Credentials {
         Ok(self.store.get_or_init(|| Arc::new(store)))
     }
 
-    fn read_for_login(&self) -> Result<Record> {
+    fn read_for_login(&self) -> Result<CredentialsRecord> {
         let store = self.store()?;
-        if !self.is_down.load(Ordering::SeqCst) {
+        if !self.is_store_down.load(Ordering::SeqCst) {
             match self.read() {
                 Err(Error::Metadata(error @ MetadataError::Failed(_))) => {
                     self.probe_store_in_background(store, &error)
@@ -104,16 +109,16 @@ impl Credentials {
             }
         }
         store
-            .read_copy(RECORD_KEY)?
-            .map_or_else(|| Ok(Record::default()), |value| Ok(serde_json::from_slice(&value)?))
+            .read_local_copy(RECORD_KEY)?
+            .map_or_else(|| Ok(CredentialsRecord::default()), |value| Ok(serde_json::from_slice(&value)?))
     }
 
     fn probe_store_in_background(&self, store: &Arc<MirroredMetadata>, error: &MetadataError) {
-        if self.is_down.swap(true, Ordering::SeqCst) {
+        if self.is_store_down.swap(true, Ordering::SeqCst) {
             return;
         }
         tracing::warn!(%error, "checking tokens and access keys against this member's local copy of the metadata");
-        let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_down));
+        let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_store_down));
         let probe = move || {
             while store.upgrade().is_some_and(|store| store.read(RECORD_KEY).is_err()) {
                 std::thread::park_timeout(PROBE_INTERVAL);
@@ -121,16 +126,18 @@ impl Credentials {
             is_down.store(false, Ordering::SeqCst);
         };
         if std::thread::Builder::new().name("redoubt-probe".into()).spawn(probe).is_err() {
-            self.is_down.store(false, Ordering::SeqCst);
+            self.is_store_down.store(false, Ordering::SeqCst);
         }
     }
 
-    fn read(&self) -> Result<(Option<u64>, Record)> {
-        let Some(found) = self.store()?.read(RECORD_KEY)? else { return Ok((None, Record::default())) };
+    fn read(&self) -> Result<(Option<u64>, CredentialsRecord)> {
+        let Some(found) = self.store()?.read(RECORD_KEY)? else {
+            return Ok((None, CredentialsRecord::default()));
+        };
         Ok((Some(found.revision), serde_json::from_slice(&found.value)?))
     }
 
-    fn change<T>(&self, change: impl Fn(&mut Record) -> Result<T>) -> Result<T> {
+    fn update_record<T>(&self, change: impl Fn(&mut CredentialsRecord) -> Result<T>) -> Result<T> {
         loop {
             let (revision, mut record) = self.read()?;
             let (before, answer, after) =

@@ -14,9 +14,9 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const FILE: &str = "damage.json";
+const DAMAGE_FILE: &str = "damage.json";
 const LOCK_FILE: &str = "damage.lock";
-const KEY: &str = "instances/damage";
+const DAMAGE_KEY: &str = "instances/damage";
 /// The maximum number of entries in the damage record. One additional entry represents all further damage.
 const MAX_ENTRIES: usize = 100;
 /// The maximum number of pages with differing copies that are listed individually.
@@ -59,7 +59,7 @@ impl Damage {
     }
 
     /// Adds this entry to `list` unless it is already there. Returns whether the list changed.
-    pub(crate) fn add_to(self, list: &mut Vec<Self>) -> bool {
+    pub(crate) fn add_if_absent(self, list: &mut Vec<Self>) -> bool {
         // Compare pages by number, because the message for a page includes the LSN of the read.
         let is_known =
             |new: &Self| list.iter().any(|old| old == new || new.page.is_some() && old.page == new.page);
@@ -80,14 +80,14 @@ impl Damage {
 impl DifferingPages {
     /// Updates the entry in `list` that records the pages whose copies differ. The entry exists only while there are
     /// such pages, and comes first because it may explain the other damage.
-    pub(crate) fn change(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
+    pub(crate) fn update_entry(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
         let entry = list.iter().position(|damage| damage.copies.is_some());
         let mut differing = entry.and_then(|index| list.remove(index).copies).unwrap_or_default();
         change(&mut differing);
         if !differing.is_empty() {
             let count = match differing.more_within {
-                Some(_) => format!("at least {}", differing.count()),
-                None => differing.count().to_string(),
+                Some(_) => format!("at least {}", differing.min_count()),
+                None => differing.min_count().to_string(),
             };
             let problem = format!("pages whose copies differ between storage nodes: {count}");
             list.insert(0, Damage { copies: Some(differing), ..Damage::without_location(&problem) });
@@ -99,7 +99,7 @@ impl DifferingPages {
     }
 
     /// Returns a lower bound on the number of differing pages.
-    pub(crate) fn count(&self) -> usize {
+    pub(crate) fn min_count(&self) -> usize {
         self.pages.len() + usize::from(self.more_within.is_some())
     }
 
@@ -129,7 +129,7 @@ impl DifferingPages {
 impl DamageRecord {
     pub(crate) fn open(dir: &Path, topology: &Topology) -> Result<Self> {
         Ok(match topology {
-            Topology::Machine(machine) => Self::Metadata(machine.connect()?),
+            Topology::MultiMachine(machine) => Self::Metadata(machine.connect()?),
             _ => Self::Directory(dir.into()),
         })
     }
@@ -140,7 +140,7 @@ impl DamageRecord {
 
     /// Applies `change` to the stored list of damage and returns the new list. Writes nothing if the list is unchanged.
     /// `change` may be called more than once.
-    pub(crate) fn change(&self, change: impl Fn(&mut Vec<Damage>)) -> Result<Vec<Damage>> {
+    pub(crate) fn update(&self, change: impl Fn(&mut Vec<Damage>)) -> Result<Vec<Damage>> {
         let mut lock = None;
         loop {
             let (old, revision) = self.read_with_revision()?;
@@ -154,9 +154,9 @@ impl DamageRecord {
                 // The list is read again under the lock.
                 Self::Directory(dir) if lock.is_none() => lock = Some(lock_file(&dir.join(LOCK_FILE))?),
                 Self::Directory(dir) => {
-                    return write_durably(&dir.join(FILE), &text).map(|()| new).context(FILE);
+                    return write_durably(&dir.join(DAMAGE_FILE), &text).map(|()| new).context(DAMAGE_FILE);
                 }
-                Self::Metadata(store) => match store.compare_and_set(KEY, revision, text.as_bytes()) {
+                Self::Metadata(store) => match store.compare_and_set(DAMAGE_KEY, revision, text.as_bytes()) {
                     Ok(_) => return Ok(new),
                     Err(MetadataError::Conflict) => {}
                     Err(error) => return Err(error.into()),
@@ -167,11 +167,13 @@ impl DamageRecord {
 
     fn read_with_revision(&self) -> Result<(Vec<Damage>, Option<u64>)> {
         let (bytes, revision) = match self {
-            Self::Directory(dir) => match fs::read(dir.join(FILE)) {
+            Self::Directory(dir) => match fs::read(dir.join(DAMAGE_FILE)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => (None, None),
-                read => (Some(read.context(FILE)?), None),
+                read => (Some(read.context(DAMAGE_FILE)?), None),
             },
-            Self::Metadata(store) => store.read(KEY)?.map(|stored| (stored.value, stored.revision)).unzip(),
+            Self::Metadata(store) => {
+                store.read(DAMAGE_KEY)?.map(|stored| (stored.value, stored.revision)).unzip()
+            }
         };
         let decode = |bytes: Vec<u8>| {
             serde_json::from_slice(&bytes).unwrap_or_else(|_| {
@@ -203,10 +205,10 @@ mod tests {
     #[test]
     fn differing_pages_stay_on_record_until_all_were_found_equal() {
         let mut list = vec![Damage::without_location("other")];
-        DifferingPages::change(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
+        DifferingPages::update_entry(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
         assert!(list[0].problem.ends_with(": at least 1001"));
         for (equal, entries) in [(0..1500, 2), (2000..3000, 2), (1500..2000, 2), (2000..4000, 1)] {
-            DifferingPages::change(&mut list, |pages| pages.remove(&equal));
+            DifferingPages::update_entry(&mut list, |pages| pages.remove(&equal));
             assert_eq!(list.len(), entries, "{equal:?}");
         }
     }
@@ -215,18 +217,18 @@ mod tests {
     fn the_record_is_bounded_and_still_reports_all_damage() -> Result<()> {
         let dir = tempfile::tempdir()?;
         let record = DamageRecord::open(dir.path(), &Topology::Embedded)?;
-        assert_eq!(record.change(|_| ())?, []);
+        assert_eq!(record.update(|_| ())?, []);
         assert_eq!(fs::read_dir(dir.path())?.count(), 0);
-        record.change(|list| {
+        record.update(|list| {
             for number in 0..1000 {
                 Damage { page: Some(number / 2), ..Damage::without_location(&number.to_string()) }
-                    .add_to(list);
+                    .add_if_absent(list);
             }
         })?;
         let list = record.read()?;
         assert_eq!(list.len(), MAX_ENTRIES + 1);
         assert_eq!((list[1].page, list[MAX_ENTRIES].page), (Some(1), None));
-        fs::write(dir.path().join(FILE), "[{")?;
+        fs::write(dir.path().join(DAMAGE_FILE), "[{")?;
         assert_eq!(record.read()?.len(), 1);
         Ok(())
     }

@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 /// a row may contain compressed values. Version 7 covers all changes since release 0.5.0.
 pub const FORMAT_VERSION: u32 = 7;
 /// The oldest format version that this binary reads.
-const OLDEST_VERSION: u32 = 2;
+const OLDEST_FORMAT_VERSION: u32 = 2;
 pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";
 
 /// The contents of a new data directory's `postgresql.conf`, which leave every setting at its default.
@@ -77,7 +77,7 @@ pub enum DirectoryState {
     /// The directory is missing or empty, so a new cluster can be created in it.
     Empty,
     /// The directory contains a cluster of a supported format and the expected mode.
-    Cluster,
+    HasCluster,
     /// The directory contains the remains of an unfinished initialisation. No commit in it was ever acknowledged.
     Unfinished,
 }
@@ -114,15 +114,15 @@ pub fn examine(dir: &Path, mode: Mode) -> Result<DirectoryState> {
             return Err(format!("could not read \"{}\": {error}", dir.join(VERSION_FILE).display()).into());
         }
     };
-    check_version(dir, &version, mode).map(|()| DirectoryState::Cluster)
+    check_version(dir, &version, mode).map(|()| DirectoryState::HasCluster)
 }
 
 fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
     let mut words = text.split_whitespace();
     let (version, mode) = (words.next().unwrap_or(""), words.next().unwrap_or(Mode::Embedded.name()));
-    if !version.parse().is_ok_and(|version| (OLDEST_VERSION..=FORMAT_VERSION).contains(&version)) {
+    if !version.parse().is_ok_and(|version| (OLDEST_FORMAT_VERSION..=FORMAT_VERSION).contains(&version)) {
         return Err(format!(
-            "directory \"{}\" has format version {version}, but this server reads versions {OLDEST_VERSION} to {FORMAT_VERSION}",
+            "directory \"{}\" has format version {version}, but this server reads versions {OLDEST_FORMAT_VERSION} to {FORMAT_VERSION}",
             dir.display()
         ).into());
     }
@@ -166,11 +166,12 @@ pub(crate) fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
 
 /// Creates the directory, locks it and marks it as being initialised. Removes the remains of an unfinished
 /// initialisation. Fails if another process is creating the directory, or has created it since the caller examined it.
-pub fn begin(dir: &Path) -> Result<DirectoryLock> {
+pub fn begin_initialization(dir: &Path) -> Result<DirectoryLock> {
     let failed = format!("could not make directory \"{}\"", dir.display());
     // A restore takes this lock too. It locks the directory itself, because a lock file would make an empty directory
     // look like a foreign one.
-    let making = super::permissions::create(dir).and_then(|()| File::open(dir)).context(&failed)?;
+    let making =
+        super::permissions::create_private_dir(dir).and_then(|()| File::open(dir)).context(&failed)?;
     let is_finished = || dir.join(VERSION_FILE).exists();
     if matches!(making.try_lock(), Err(fs::TryLockError::WouldBlock)) || is_finished() {
         return Err(Error::InUse(dir.into()));
@@ -184,12 +185,12 @@ pub fn begin(dir: &Path) -> Result<DirectoryLock> {
     if is_finished() {
         return Err(Error::InUse(dir.into()));
     }
-    progress::step("directory-marked");
-    initialise(dir).context(&failed)?;
+    progress::mark_step("directory-marked");
+    write_initial_files(dir).context(&failed)?;
     Ok(lock)
 }
 
-fn initialise(dir: &Path) -> io::Result<()> {
+fn write_initial_files(dir: &Path) -> io::Result<()> {
     // Sync the directory's own entry and those of any parents created for it. A parent that cannot be read was not
     // created here.
     for parent in dir.canonicalize()?.ancestors().skip(1).flat_map(File::open) {
@@ -207,15 +208,15 @@ fn initialise(dir: &Path) -> io::Result<()> {
     write_durably(&dir.join("pg_hba.conf"), redoubt_wire::DEFAULT_HBA_FILE)
 }
 
-const ARCHIVE_LINE: &str = "archive_mode = on\n";
+const ARCHIVE_MODE_ON_LINE: &str = "archive_mode = on\n";
 
 /// Like [`begin_initialization`], for a server that creates its own directory.
 pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
-    let lock = begin(&start.directory)?;
+    let lock = begin_initialization(&start.directory)?;
     if start.init_archive {
         write_durably(
             &start.directory.join("postgresql.conf"),
-            &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
+            &[DEFAULT_CONFIGURATION, ARCHIVE_MODE_ON_LINE].concat(),
         )?;
     }
     let directory = DataDirectory::for_start(&start.directory, mode)?;
@@ -224,7 +225,7 @@ pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<Dire
         Cluster::remove_members(&start.directory)?;
     }
     disk_space::check_new_volume(&directory, 0)?;
-    progress::step("directory-configured");
+    progress::mark_step("directory-configured");
     Ok(lock)
 }
 
@@ -233,14 +234,14 @@ pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<Dire
 pub(crate) fn starts_with_archiving(start: &ServerOptions) -> bool {
     start.init_archive
         || fs::read_to_string(start.directory.join("postgresql.conf"))
-            .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
+            .is_ok_and(|text| text.ends_with(ARCHIVE_MODE_ON_LINE))
 }
 
 /// Marks the directory as fully initialised, by renaming the `REDOUBT_UNFINISHED` marker to the version file. A rename
 /// ensures that the two never coexist. If the marker were left behind and the version file were later lost, the next
 /// start would delete the volume.
-pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
-    progress::step("directory-filled");
+pub fn finish_initialization(dir: &Path, mode: Mode) -> io::Result<()> {
+    progress::mark_step("directory-filled");
     write_durably(&dir.join(UNFINISHED_FILE), &version_text(mode))?;
     fs::rename(dir.join(UNFINISHED_FILE), dir.join(VERSION_FILE))?;
     File::open(dir)?.sync_all()
@@ -248,7 +249,7 @@ pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
 
 /// Updates the version file of an older-format cluster to the current format, before anything is written that an older
 /// server would overlook. Files of older formats are valid in the current one without conversion.
-pub fn upgrade(dir: &Path) -> Result<()> {
+pub fn upgrade_version_file(dir: &Path) -> Result<()> {
     let Some(mode) = Mode::detect(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);
     let mark = || -> io::Result<()> {
@@ -308,7 +309,7 @@ pub(crate) fn write_durably(path: &Path, content: &str) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn scratch(name: &str) -> PathBuf {
+    fn scratch_dir(name: &str) -> PathBuf {
         let dir = std::env::temp_dir().join(format!("redoubt-directory-{name}-{}", std::process::id()));
         if dir.exists() {
             fs::remove_dir_all(&dir).expect("removable");
@@ -318,18 +319,18 @@ mod tests {
 
     #[test]
     fn a_directory_is_created_locked_and_checked_for_version_and_mode() {
-        let dir = scratch("made");
+        let dir = scratch_dir("made");
         assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Empty));
-        let first = begin(&dir).expect("made");
+        let first = begin_initialization(&dir).expect("made");
         assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Unfinished));
         fs::create_dir(volume_dir(&dir)).expect("made");
-        assert!(matches!(begin(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
+        assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
         drop(first);
-        begin(&dir).expect("made again");
+        begin_initialization(&dir).expect("made again");
         assert!(!volume_dir(&dir).exists(), "remains of an unfinished start are removed");
-        finish(&dir, Mode::Embedded).expect("finished");
-        assert!(matches!(begin(&dir), Err(Error::InUse(_))));
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Cluster));
+        finish_initialization(&dir, Mode::Embedded).expect("finished");
+        assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))));
+        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::HasCluster));
         fs::write(dir.join(VERSION_FILE), "1\n").expect("written");
         assert!(
             examine(&dir, Mode::Embedded)
@@ -341,7 +342,7 @@ mod tests {
         assert!(
             examine(&dir, Mode::Embedded).expect_err("another mode").to_string().contains("processes mode")
         );
-        assert_eq!(examine(&dir, Mode::Processes).ok(), Some(DirectoryState::Cluster));
+        assert_eq!(examine(&dir, Mode::Processes).ok(), Some(DirectoryState::HasCluster));
         assert_eq!(Mode::detect(&dir), Some(Mode::Processes));
         fs::remove_dir_all(&dir).expect("removed");
     }

@@ -10,14 +10,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The number of files that a storage node's log cycles through when its disk is nearly full.
-const LOG_FILES: u64 = 3;
+const MIN_LOG_FILES: u64 = 3;
 /// The environment variable that, if set to `off`, turns a lack of disk space from an error into a log message. This is
 /// for file systems that compress data or grow on demand.
-const CHECK_VARIABLE: &str = "REDOUBT_ROOM_CHECK";
+const SPACE_CHECK_ENV_VAR: &str = "REDOUBT_ROOM_CHECK";
 
 /// Fails unless each directory's disk has the given number of bytes free beyond its reserve. Amounts on the same disk
 /// are added up.
-pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
+pub(crate) fn check_free_space(needs: &[(&Path, u64)]) -> Result<()> {
     for (dir, _) in needs.iter().filter(|(_, bytes)| *bytes > 0) {
         let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
         let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
@@ -25,8 +25,8 @@ pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
         let Ok(missing_bytes @ 1..) = redoubt_archive::bytes_to_free(dir, needed_bytes) else { continue };
         let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
         let lack = format!("not enough space on the disk of \"{dir}\": free at least {missing_mb} MB more");
-        if std::env::var_os(CHECK_VARIABLE).is_none_or(|value| value != "off") {
-            return Err(format!("{lack}, or set {CHECK_VARIABLE}=off to try anyway").into());
+        if std::env::var_os(SPACE_CHECK_ENV_VAR).is_none_or(|value| value != "off") {
+            return Err(format!("{lack}, or set {SPACE_CHECK_ENV_VAR}=off to try anyway").into());
         }
         tracing::warn!("{lack}");
     }
@@ -40,29 +40,29 @@ pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
 /// Estimates the disk space that the storage nodes in a directory need for a new volume whose pages compress to
 /// `packed_bytes`.
 pub(crate) fn new_volume_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
-    node_bytes(dir, packed_bytes, u64::MAX)
+    local_node_disk_bytes(dir, packed_bytes, u64::MAX)
 }
 
 /// Estimates the disk space that the storage nodes need to write, to their existing volume, pages that compress to
 /// `packed_bytes`.
 pub(crate) fn page_write_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
-    node_bytes(dir, packed_bytes, packed_bytes)
+    local_node_disk_bytes(dir, packed_bytes, packed_bytes)
 }
 
 /// Fails unless there is enough free disk space for a new volume whose pages compress to `packed_bytes`.
 pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
-    check(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])
+    check_free_space(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])
 }
 
 /// Estimates the space that the local storage nodes need. It is zero in a multi-machine cluster, whose nodes are
 /// elsewhere.
-fn node_bytes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
+fn local_node_disk_bytes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
     if dir.machine().is_some() {
         return Ok(0);
     }
-    let copies = copies::configured(dir.path(), None)?;
+    let copies = copies::configured_copies(dir.path(), None)?;
     let logs = if dir.mode() == Mode::Processes { copies.count() as u64 } else { 1 };
-    let most_bytes = logs * LOG_FILES * ShardOptions::default().chunk_bytes as u64;
-    Ok(packed_bytes * copies.zones() as u64
+    let most_bytes = logs * MIN_LOG_FILES * ShardOptions::default().chunk_bytes as u64;
+    Ok(packed_bytes * copies.zone_count() as u64
         + logged_bytes.saturating_mul(copies.count() as u64).min(most_bytes))
 }

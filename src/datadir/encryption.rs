@@ -4,18 +4,18 @@
 //! directory is encrypted if master keys were configured when it was created.
 
 use crate::error::{Context, Result};
-use redoubt_client::{MetadataStore, RevisedValue};
+use redoubt_client::{MetadataStore, ValueWithRevision};
 use redoubt_crypto::{Cipher, KEY_BYTES, KeyId, MasterKeys};
-use redoubt_embedded::{SharedFileMetadata, random};
+use redoubt_embedded::{SharedFileMetadata, random_bytes};
 use std::path::Path;
 use std::{fs, io};
 
-const FOLDER: &str = "keys";
+const KEYS_FOLDER: &str = "keys";
 const DATA_KEY_NAME: &str = "data-key";
 
 /// Generates a random master key, in the format of a key file.
 pub(crate) fn new_master_key() -> Result<String> {
-    Ok(random::<KEY_BYTES>()?.map(|byte| format!("{byte:02x}")).concat())
+    Ok(random_bytes::<KEY_BYTES>()?.map(|byte| format!("{byte:02x}")).concat())
 }
 
 /// Returns the ID of the master key that a directory needs.
@@ -35,20 +35,20 @@ pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
             Some(old.revision),
             &masters.encrypt(DATA_KEY_NAME.as_bytes(), &key),
         )?;
-        Ok(masters.current())
+        Ok(masters.current_key_id())
     })
 }
 
 /// Creates the data key of a new directory, if encryption is enabled.
 pub(crate) fn create_data_key(dir: &Path) -> io::Result<()> {
-    let folder = dir.join(FOLDER);
+    let folder = dir.join(KEYS_FOLDER);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
     if redoubt_crypto::is_enabled() {
         let key = MasterKeys::get()
             .map_err(io::Error::other)?
-            .encrypt(DATA_KEY_NAME.as_bytes(), &random::<KEY_BYTES>()?);
+            .encrypt(DATA_KEY_NAME.as_bytes(), &random_bytes::<KEY_BYTES>()?);
         SharedFileMetadata::open(&folder)?
             .compare_and_set(DATA_KEY_NAME, None, &key)
             .map_err(io::Error::other)?;
@@ -57,7 +57,7 @@ pub(crate) fn create_data_key(dir: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn is_encrypted(dir: &Path) -> bool {
-    dir.join(FOLDER).join("metadata").join(DATA_KEY_NAME).exists()
+    dir.join(KEYS_FOLDER).join("metadata").join(DATA_KEY_NAME).exists()
 }
 
 /// Returns a directory's cipher, or `None` if it is not encrypted. Fails if it is encrypted and its master key is
@@ -73,9 +73,9 @@ pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
 }
 
 /// Reloads the master keys from their source.
-pub(crate) fn reload() {
+pub(crate) fn reload_master_keys() {
     match redoubt_crypto::is_enabled().then(MasterKeys::reload) {
-        Some(Ok(keys)) => tracing::info!(current = %keys.current(), "reloaded the master keys"),
+        Some(Ok(keys)) => tracing::info!(current = %keys.current_key_id(), "reloaded the master keys"),
         Some(Err(error)) => {
             tracing::error!(%error, "could not reload the master keys; keeping the current ones")
         }
@@ -83,11 +83,11 @@ pub(crate) fn reload() {
     }
 }
 
-fn read_stored_key(dir: &Path) -> Result<(SharedFileMetadata, RevisedValue)> {
-    if !dir.canonicalize()?.join(FOLDER).exists() {
+fn read_stored_key(dir: &Path) -> Result<(SharedFileMetadata, ValueWithRevision)> {
+    if !dir.canonicalize()?.join(KEYS_FOLDER).exists() {
         return Err("it is not encrypted; master keys apply to new and restored directories".into());
     }
-    let store = SharedFileMetadata::open(&dir.join(FOLDER))?;
+    let store = SharedFileMetadata::open(&dir.join(KEYS_FOLDER))?;
     let key = store.read(DATA_KEY_NAME)?.ok_or("its key is missing")?;
     Ok((store, key))
 }

@@ -8,7 +8,7 @@
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata::STORE_FOLDER;
 use crate::error::{Error, Result};
-use redoubt_client::{MetadataError, MetadataStore, Receiver, RevisedValue};
+use redoubt_client::{MessageReceiver, MetadataError, MetadataStore, ValueWithRevision};
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::fs;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// The metadata key whose value identifies the data directory in which the node addresses were published. Used in a
 /// single-machine cluster, to detect that the directory has been copied.
-const HOME_KEY: &str = "endpoints-home";
+const PUBLISHING_DIR_KEY: &str = "endpoints-home";
 /// How often a storage node checks that the metadata store still has its address.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member waits for a response from its previously published address before it replaces that address.
@@ -31,7 +31,7 @@ pub struct Endpoints {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
     /// Whether the metadata store is known to contain no node addresses that were published in another data directory.
-    is_home_verified: AtomicBool,
+    are_foreign_addresses_erased: AtomicBool,
 }
 
 /// A storage node's permission to overwrite its address in the metadata store, obtained by checking that no other
@@ -47,13 +47,13 @@ impl Endpoints {
         Ok(Self {
             store: cluster.metadata()?,
             cluster: cluster.clone(),
-            is_home_verified: cluster.machine.is_some().into(),
+            are_foreign_addresses_erased: cluster.machine.is_some().into(),
         })
     }
 
     /// Checks that no other process is running as this storage node, and returns the permission to publish its address.
     /// Call it after the node has locked its directory and before it opens anything.
-    pub(crate) fn claim(&self, node: NodeId) -> Result<AddressClaim> {
+    pub(crate) fn claim_address(&self, node: NodeId) -> Result<AddressClaim> {
         let stale_address = self.address(node);
         stale_address.iter().try_for_each(|address| self.check_address_unused(node, address))?;
         Ok(AddressClaim { node, stale_address })
@@ -90,7 +90,7 @@ impl Endpoints {
 
     fn ensure_published(&self, claim: &mut AddressClaim, own: &NodeAddress) -> Result<()> {
         let (abandoned, stored) = (claim.stale_address.take(), self.read(claim.node)?);
-        match stored.as_ref().and_then(parse) {
+        match stored.as_ref().and_then(parse_address) {
             Some(found) if found == *own => return Ok(()),
             // With a fixed port, this node itself would respond at the address of its earlier starts.
             Some(found)
@@ -101,7 +101,7 @@ impl Endpoints {
             _ => {}
         }
         let revision = stored.map(|stored| stored.revision);
-        self.store.compare_and_set(&key(claim.node), revision, own.to_string().as_bytes())?;
+        self.store.compare_and_set(&address_key(claim.node), revision, own.to_string().as_bytes())?;
         Ok(())
     }
 
@@ -112,9 +112,10 @@ impl Endpoints {
         let is_suspect =
             |first: &SocketAddr| self.cluster.machine.is_some() && UdpSocket::bind(first).is_err();
         let Some(first) = address.shards.first().copied().filter(is_suspect) else { return Ok(()) };
-        let (member, only) = (MemberName::Node(node), Arc::new(OneAddress(address.clone(), self.source())));
+        let (member, only) =
+            (MemberName::Node(node), Arc::new(SingleAddressDirectory(address.clone(), self.local_address())));
         let transport =
-            QuicTransport::start(&self.cluster.identity(member)?, &[node], only, &Receiver::new())?;
+            QuicTransport::start(&self.cluster.identity(member)?, &[node], only, &MessageReceiver::new())?;
         let (begun, mut answers) = (Instant::now(), false);
         while !answers && begun.elapsed() < PROBE_TIMEOUT {
             std::thread::park_timeout(PROBE_TIMEOUT / 200);
@@ -128,17 +129,17 @@ impl Endpoints {
         }
     }
 
-    fn read(&self, node: NodeId) -> Result<Option<RevisedValue>> {
-        if !self.is_home_verified.load(Ordering::Acquire) {
-            self.erase_foreign()?;
-            self.is_home_verified.store(true, Ordering::Release);
+    fn read(&self, node: NodeId) -> Result<Option<ValueWithRevision>> {
+        if !self.are_foreign_addresses_erased.load(Ordering::Acquire) {
+            self.erase_foreign_addresses()?;
+            self.are_foreign_addresses_erased.store(true, Ordering::Release);
         }
-        Ok(self.store.read(&key(node))?)
+        Ok(self.store.read(&address_key(node))?)
     }
 
     /// Erases the node addresses in the metadata store if they were published in another data directory, of which this
     /// one is a copy. Any node that runs in this directory will publish its address again.
-    fn erase_foreign(&self) -> Result<()> {
+    fn erase_foreign_addresses(&self) -> Result<()> {
         let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
         // A copy of a whole machine has the same device and inode, so include the boot ID. A chroot may have no /proc.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -146,17 +147,17 @@ impl Endpoints {
         // Members do this concurrently. Reading the revisions before the home key ensures that addresses published in
         // the meantime are not erased.
         let mut writes = Vec::new();
-        for key in self.cluster.node_ids().into_iter().map(key) {
+        for key in self.cluster.node_ids().into_iter().map(address_key) {
             match self.store.read(&key) {
                 // No one can connect to a damaged entry, and it must not block access to the other nodes.
                 Err(MetadataError::Damaged(_)) => {}
                 stored => writes.extend(stored?.map(|stored| (key, Some(stored.revision), "none"))),
             }
         }
-        match self.store.read(HOME_KEY) {
+        match self.store.read(PUBLISHING_DIR_KEY) {
             Ok(Some(stored)) if stored.value == home.as_bytes() => return Ok(()),
             Err(MetadataError::Damaged(_)) => {}
-            stored => writes.push((HOME_KEY.into(), stored?.map(|stored| stored.revision), &home)),
+            stored => writes.push((PUBLISHING_DIR_KEY.into(), stored?.map(|stored| stored.revision), &home)),
         }
         for (key, revision, value) in writes {
             match self.store.compare_and_set(&key, revision, value.as_bytes()) {
@@ -169,20 +170,20 @@ impl Endpoints {
 }
 
 impl AddressDirectory for Endpoints {
-    fn source(&self) -> IpAddr {
+    fn local_address(&self) -> IpAddr {
         self.cluster.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address)
     }
 
     fn address(&self, node: NodeId) -> Option<NodeAddress> {
-        parse(&self.read(node).ok()??)
+        parse_address(&self.read(node).ok()??)
     }
 }
 
 /// An address directory with a single storage node address, and the local IP address to connect from.
-struct OneAddress(NodeAddress, IpAddr);
+struct SingleAddressDirectory(NodeAddress, IpAddr);
 
-impl AddressDirectory for OneAddress {
-    fn source(&self) -> IpAddr {
+impl AddressDirectory for SingleAddressDirectory {
+    fn local_address(&self) -> IpAddr {
         self.1
     }
 
@@ -191,10 +192,10 @@ impl AddressDirectory for OneAddress {
     }
 }
 
-fn key(node: NodeId) -> String {
+fn address_key(node: NodeId) -> String {
     format!("endpoint-{}", node.get())
 }
 
-fn parse(stored: &RevisedValue) -> Option<NodeAddress> {
+fn parse_address(stored: &ValueWithRevision) -> Option<NodeAddress> {
     NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
 }

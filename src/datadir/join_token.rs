@@ -9,16 +9,16 @@ use crate::error::{Error, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
-use redoubt_metadata::{EtcdCredentials, Kubernetes, RemoteStore};
+use redoubt_metadata::{EtcdCredentials, KubernetesStore, RemoteStore};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Instant, UNIX_EPOCH};
 
-const MAX_GRANTS: usize = 100;
-const ASSOCIATED_DATA: &[u8] = b"authority key";
+const MAX_VALID_TOKENS: usize = 100;
+const AEAD_ASSOCIATED_DATA: &[u8] = b"authority key";
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Token {
+pub(crate) struct JoinToken {
     pub(super) metadata: String,
     pub(super) cluster: u64,
     #[serde(flatten)]
@@ -43,37 +43,37 @@ enum TokenCredential {
 
 /// The registry's entry for a join token.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Grant {
+pub(super) struct TokenGrant {
     expires_s: u64,
     /// The join token's lifetime in seconds. Earlier releases did not record it.
     #[serde(default)]
     lifetime_s: Option<u64>,
-    authority_key: SealedKey,
+    authority_key: EncryptedCaKey,
 }
 
 /// The CA's private key, encrypted.
 #[derive(Serialize, Deserialize)]
-pub(super) struct SealedKey(String);
+pub(super) struct EncryptedCaKey(String);
 
 /// Issues a join token. A member that joined under an earlier release must supply an existing token as `earlier` the
 /// first time that it issues one.
 pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
-    Registry::change(&machine.store()?, |registry| {
+    Registry::update(&machine.open_store()?, |registry| {
         let earlier = earlier
-            .and_then(|text| Token::resolve(text).ok())
+            .and_then(|text| JoinToken::resolve(text).ok())
             .filter(|token| token.cluster == registry.cluster);
         let given = earlier.and_then(|token| match token.proof {
             TokenCredential::Key { authority_key } => Some(authority_key),
             TokenCredential::Secret { .. } | TokenCredential::Access => token.authority_key(registry).ok(),
         });
-        let own = &mut admission::enrol(registry, machine, &identity)?.authority_key;
-        let key = own.as_ref().and_then(|sealed| sealed.open(identity.derived_key())).or(given);
+        let own = &mut admission::ensure_certificate_entry(registry, machine, &identity)?.authority_key;
+        let key = own.as_ref().and_then(|sealed| sealed.decrypt(identity.derived_key())).or(given);
         let key = key.ok_or(
             "this member joined under an earlier release: give the cluster's token once, with --join",
         )?;
-        *own = Some(SealedKey::new(&key, identity.derived_key()));
-        text = Token::grant(registry, &machine.metadata, &key, lifetime_s)?;
+        *own = Some(EncryptedCaKey::new(&key, identity.derived_key()));
+        text = JoinToken::add_to_registry(registry, &machine.metadata, &key, lifetime_s)?;
         Ok(())
     })?;
     Ok(text)
@@ -86,13 +86,13 @@ pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
         registry.refuses_key_tokens = true;
         Ok(())
     };
-    Registry::change(&machine.store()?, revoke).map(drop)
+    Registry::update(&machine.open_store()?, revoke).map(drop)
 }
 
-impl Token {
+impl JoinToken {
     /// Parses the argument of `--join`. For a Kubernetes URL, reads the cluster ID from the metadata store.
     pub(crate) fn resolve(text: &str) -> Result<Self> {
-        if Kubernetes::is_url(text) {
+        if KubernetesStore::is_kubernetes_url(text) {
             let stored = RemoteStore::new(text, &EtcdCredentials::default())?.read(REGISTRY_KEY)?;
             let stored =
                 stored.ok_or_else(|| MetadataError::Failed(format!("{text} holds no cluster yet")))?;
@@ -104,33 +104,33 @@ impl Token {
     }
 
     /// Opens the cluster's metadata store, for a process that has no data directory yet.
-    pub(crate) fn store(&self) -> Result<MirroredMetadata> {
+    pub(crate) fn open_store(&self) -> Result<MirroredMetadata> {
         Ok(MirroredMetadata::new(Box::new(self.connect()?), Box::new(MemoryMetadata::default())))
     }
 
     pub(super) fn connect(&self) -> Result<ClusterStore> {
-        let remote = RemoteStore::new(&self.metadata, &EtcdCredentials::default().with_environment())?;
+        let remote = RemoteStore::new(&self.metadata, &EtcdCredentials::default().with_env_overrides())?;
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
     /// Adds a new token to the registry, and returns its text.
-    pub(super) fn grant(
+    pub(super) fn add_to_registry(
         registry: &mut Registry,
         metadata: &str,
         authority_key: &str,
         lifetime_s: u64,
     ) -> Result<String> {
-        if registry.grants.len() >= MAX_GRANTS {
+        if registry.grants.len() >= MAX_VALID_TOKENS {
             registry.grants.retain(|grant| !grant.has_expired());
         }
-        if registry.grants.len() >= MAX_GRANTS {
-            return Err(format!("a cluster has at most {MAX_GRANTS} join tokens at a time").into());
+        if registry.grants.len() >= MAX_VALID_TOKENS {
+            return Err(format!("a cluster has at most {MAX_VALID_TOKENS} join tokens at a time").into());
         }
-        let (secret, expires_s) = (redoubt_embedded::random()?, now_s().saturating_add(lifetime_s));
-        registry.grants.push(Grant {
+        let (secret, expires_s) = (redoubt_embedded::random_bytes()?, now_s().saturating_add(lifetime_s));
+        registry.grants.push(TokenGrant {
             expires_s,
             lifetime_s: Some(lifetime_s),
-            authority_key: SealedKey::new(authority_key, secret),
+            authority_key: EncryptedCaKey::new(authority_key, secret),
         });
         let proof = TokenCredential::Secret { secret: BASE64_URL_SAFE_NO_PAD.encode(secret), expires_s };
         let token = Self { metadata: metadata.into(), cluster: registry.cluster, proof };
@@ -153,14 +153,14 @@ impl Token {
                 let secret =
                     BASE64_URL_SAFE_NO_PAD.decode(secret).ok().and_then(|bytes| bytes.try_into().ok());
                 let mut grants = registry.grants.iter().filter(|grant| !grant.has_expired());
-                (grants.find_map(|grant| grant.authority_key.open(secret?)), now_s() > *expires_s)
+                (grants.find_map(|grant| grant.authority_key.decrypt(secret?)), now_s() > *expires_s)
             }
         };
         key.ok_or(if has_expired { Error::TokenExpired } else { Error::TokenRevoked })
     }
 }
 
-impl Grant {
+impl TokenGrant {
     pub(super) fn has_expired(&self) -> bool {
         now_s() > self.expires_s
     }
@@ -173,7 +173,7 @@ pub(super) struct GrantAges(BTreeMap<String, Instant>);
 
 impl GrantAges {
     /// Deletes from the registry each join token that this member has known for longer than the token's lifetime.
-    pub(super) fn expire(&mut self, registry: &mut Registry) {
+    pub(super) fn remove_expired(&mut self, registry: &mut Registry) {
         self.0.retain(|key, _| registry.grants.iter().any(|grant| grant.authority_key.0 == *key));
         registry.grants.retain(|grant| {
             let age_s =
@@ -183,16 +183,16 @@ impl GrantAges {
     }
 }
 
-impl SealedKey {
+impl EncryptedCaKey {
     pub(super) fn new(authority_key: &str, secret: [u8; KEY_BYTES]) -> Self {
         let mut bytes = [authority_key.as_bytes(), &[0; TRAILER_BYTES]].concat();
-        Cipher::new(secret).encrypt(ASSOCIATED_DATA, &mut bytes);
+        Cipher::new(secret).encrypt(AEAD_ASSOCIATED_DATA, &mut bytes);
         Self(BASE64_URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    fn open(&self, secret: [u8; KEY_BYTES]) -> Option<String> {
+    fn decrypt(&self, secret: [u8; KEY_BYTES]) -> Option<String> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(&self.0).ok()?;
-        String::from_utf8(Cipher::new(secret).decrypt(ASSOCIATED_DATA, &mut bytes).ok()?.to_vec()).ok()
+        String::from_utf8(Cipher::new(secret).decrypt(AEAD_ASSOCIATED_DATA, &mut bytes).ok()?.to_vec()).ok()
     }
 }
 

@@ -6,7 +6,7 @@
 //! ```
 
 use crate::datadir::directory::{self, DirectoryState, Mode};
-use crate::datadir::join_token::{SealedKey, Token};
+use crate::datadir::join_token::{EncryptedCaKey, JoinToken};
 use crate::datadir::members::NodeEntry;
 use crate::datadir::metadata::{self, COPY_FOLDER, ClusterStore};
 use crate::datadir::registry::{Certificate, Registry, ZONES};
@@ -14,7 +14,7 @@ use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataStore, MirroredMetadata};
 use redoubt_metadata::{EtcdCredentials, RemoteStore};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{Identity, MemberName, tls};
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ impl Machine {
     /// Reads `machine.json`. Returns `None` if the directory has not joined a cluster.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         Ok(Self::read_stored(directory)?
-            .map(|stored| Self { etcd: stored.etcd.with_environment(), ..stored }))
+            .map(|stored| Self { etcd: stored.etcd.with_env_overrides(), ..stored }))
     }
 
     fn read_stored(directory: &Path) -> Result<Option<Self>> {
@@ -68,11 +68,11 @@ impl Machine {
     }
 
     /// Opens the cluster's metadata store, mirrored to the member's local copy.
-    pub(crate) fn store(&self) -> Result<MirroredMetadata> {
+    pub(crate) fn open_store(&self) -> Result<MirroredMetadata> {
         metadata::with_local_copy(&self.directory, self.connect()?)
     }
 
-    pub(crate) fn registry(&self, store: &dyn MetadataStore) -> Result<Registry> {
+    pub(crate) fn read_registry(&self, store: &dyn MetadataStore) -> Result<Registry> {
         Registry::read(store)
     }
 
@@ -81,7 +81,7 @@ impl Machine {
         let directory = self.directory.clone();
         let stored_user = move || Self::read_stored(&directory).ok()??.etcd.user;
         let remote = match RemoteStore::new(&self.metadata, &self.etcd)? {
-            RemoteStore::Etcd(etcd) => RemoteStore::Etcd(etcd.with_renewed_user(stored_user)),
+            RemoteStore::Etcd(etcd) => RemoteStore::Etcd(etcd.with_credential_reload(stored_user)),
             other => other,
         };
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
@@ -135,7 +135,7 @@ impl Machine {
     /// Allocates a member ID in the registry and issues a certificate. If an earlier attempt was written to the
     /// registry but not acknowledged, its entry is recognised by its certificate and reused. Otherwise the registry
     /// would list a member that never starts.
-    fn register(&mut self, registry: &mut Registry, token: &Token, zone: Option<char>) -> Result<()> {
+    fn register(&mut self, registry: &mut Registry, token: &JoinToken, zone: Option<char>) -> Result<()> {
         let is_node = self.is_node;
         for listed in registry.certificates.iter().filter(|listed| listed.is_node == is_node) {
             self.id = listed.id;
@@ -143,13 +143,13 @@ impl Machine {
                 return Ok(());
             }
         }
-        let (key, last_id) = (token.authority_key(registry)?, registry.last_id(is_node));
+        let (key, last_id) = (token.authority_key(registry)?, registry.last_assigned_id_mut(is_node));
         *last_id = last_id.checked_add(1).ok_or("the cluster has run out of member IDs")?;
         self.id = *last_id;
         let _no_earlier_attempt = fs::remove_dir_all(self.directory.join("tls"));
         tls::issue_with_key(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
         let (id, identity) = (self.id, self.identity()?);
-        let authority_key = Some(SealedKey::new(&key, identity.derived_key()));
+        let authority_key = Some(EncryptedCaKey::new(&key, identity.derived_key()));
         registry.certificates.push(Certificate {
             is_node,
             id,
@@ -158,7 +158,7 @@ impl Machine {
             authority_key,
         });
         registry.nodes.extend(zone.map(|zone| NodeEntry { id, zone }));
-        registry.never_added.extend((is_node && registry.copies() == Copies::One).then_some(id));
+        registry.never_added.extend((is_node && registry.copies() == CopyCount::One).then_some(id));
         Ok(())
     }
 }
@@ -178,17 +178,18 @@ impl JoinOptions {
         // directory.
         let joined =
             Mode::detect(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
-        let token = self.join.as_deref().filter(|_| self.join != joined).map(Token::resolve).transpose()?;
+        let token =
+            self.join.as_deref().filter(|_| self.join != joined).map(JoinToken::resolve).transpose()?;
         if let Some(token) = &token
             && Mode::detect(dir).is_none()
-            && directory::examine(dir, Mode::Processes)? != DirectoryState::Cluster
+            && directory::examine(dir, Mode::Processes)? != DirectoryState::HasCluster
         {
             self.join_as(dir, token, part).context("could not join")?;
         }
         let machine = Machine::read(dir)?;
         if token.is_some_and(|token| machine.as_ref().is_none_or(|machine| machine.cluster != token.cluster))
         {
-            return Err(Error::OtherCluster(dir.into()));
+            return Err(Error::BelongsToOtherCluster(dir.into()));
         }
         match machine {
             Some(Machine { is_node, .. }) if is_node == (part == MemberKind::Instance) => Err(format!(
@@ -205,7 +206,7 @@ impl JoinOptions {
         }
     }
 
-    fn join_as(&self, dir: &Path, token: &Token, part: MemberKind) -> Result<()> {
+    fn join_as(&self, dir: &Path, token: &JoinToken, part: MemberKind) -> Result<()> {
         let zone = match part {
             MemberKind::Instance => None,
             MemberKind::Node { zone } => {
@@ -215,33 +216,33 @@ impl JoinOptions {
         let store = token.connect()?;
         let registry = Registry::read(&store)?;
         token.authority_key(&registry)?;
-        if zone.is_some_and(|zone| !ZONES[..registry.copies().zones()].contains(&zone)) {
+        if zone.is_some_and(|zone| !ZONES[..registry.copies().zone_count()].contains(&zone)) {
             return Err("a cluster with one copy has only zone a".into());
         }
         let mut machine = Machine {
             directory: dir.into(),
             metadata: token.metadata.clone(),
-            etcd: EtcdCredentials::default().with_environment(),
+            etcd: EtcdCredentials::default().with_env_overrides(),
             cluster: token.cluster,
             id: 0,
             is_node: zone.is_some(),
             address: find_address(self.advertise.as_deref(), store.servers())?,
             advertise: self.advertise.clone(),
         };
-        shared_config::admit_member(&token.store()?)?;
-        let _lock = directory::begin(dir)?;
+        shared_config::check_new_member_encryption(&token.open_store()?)?;
+        let _lock = directory::begin_initialization(dir)?;
         shared_config::deny_access(dir)?;
         let _no_earlier_attempt = fs::remove_dir_all(dir.join(COPY_FOLDER));
-        Registry::change(&machine.store()?, |registry| machine.register(registry, token, zone))?;
+        Registry::update(&machine.open_store()?, |registry| machine.register(registry, token, zone))?;
         machine.write()?;
-        Ok(directory::finish(dir, Mode::Processes)?)
+        Ok(directory::finish_initialization(dir, Mode::Processes)?)
     }
 }
 
 /// Returns this machine's address: the one that `--advertise` names, or else the one from which it reaches the metadata
 /// store's `servers`.
 fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
-    let Some(host) = advertise else { return own_address(servers, source_addresses_for) };
+    let Some(host) = advertise else { return choose_advertised_address(servers, source_addresses_for) };
     if let Ok(address) = host.parse() {
         return if is_local_address(address) {
             Ok(address)
@@ -255,7 +256,7 @@ fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     // Members reach each other within one address family, which is most likely the store's.
     let sources: Vec<_> = servers.iter().flat_map(|server| source_addresses_for(server)).collect();
     own.sort_by_key(|address| sources.iter().all(|source| source.is_ipv4() != address.is_ipv4()));
-    own_address(servers, |_| own.clone()).map_err(|_| Error::UnresolvedHost(host.into()))
+    choose_advertised_address(servers, |_| own.clone()).map_err(|_| Error::UnresolvedHost(host.into()))
 }
 
 fn is_local_address(address: IpAddr) -> bool {
@@ -264,7 +265,10 @@ fn is_local_address(address: IpAddr) -> bool {
 
 /// Picks the address at which other machines should reach this one. A machine's own name often resolves to a loopback
 /// address. That is accepted only if the metadata store's URL shows that the whole cluster is on this machine.
-fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>) -> Result<IpAddr> {
+fn choose_advertised_address(
+    servers: &[String],
+    sources_towards: impl Fn(&str) -> Vec<IpAddr>,
+) -> Result<IpAddr> {
     let is_local = |server: &String| {
         server.starts_with("localhost:") || server.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback())
     };
@@ -293,8 +297,9 @@ mod tests {
         let (loopback, outer) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
         let check = |servers: &str, expect| {
             let servers: Vec<_> = servers.split(',').map(|host| format!("{host}:2379")).collect();
-            let found =
-                own_address(&servers, |server| vec![if server == "h2:2379" { outer } else { loopback }]);
+            let found = choose_advertised_address(&servers, |server| {
+                vec![if server == "h2:2379" { outer } else { loopback }]
+            });
             assert_eq!(found.ok(), expect, "{servers:?}");
         };
         check("h1,h2", Some(outer));

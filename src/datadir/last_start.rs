@@ -15,8 +15,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-const FILE: &str = "last_start.json";
-const READERS: &str = "--readers";
+const LAST_START_FILE: &str = "last_start.json";
+const READERS_FLAG: &str = "--readers";
 
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -43,7 +43,7 @@ pub(crate) struct StartOption {
 impl LastStart {
     /// Reads the options of the directory's last start. Returns `None` before its first start under this release.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()
+        serde_json::from_slice(&fs::read(dir.join(LAST_START_FILE)).ok()?).ok()
     }
 
     /// Records the options of a `redoubt start`, which must have locked its directory.
@@ -53,8 +53,10 @@ impl LastStart {
         options.extend(
             start.listen.iter().map(|address| StartOption::new("listen_addresses", "--listen", address)),
         );
-        options.extend(start.has_readers_option.then(|| StartOption::new(READERS, READERS, start.readers)));
-        for endpoint in &start.endpoint {
+        options.extend(
+            start.has_readers_option.then(|| StartOption::new(READERS_FLAG, READERS_FLAG, start.readers)),
+        );
+        for endpoint in &start.custom_endpoints {
             let instances = Vec::from_iter(endpoint.instances.iter().map(u16::to_string)).join(",");
             let value = format!("{}:{}={instances}", endpoint.name, endpoint.port);
             options.push(StartOption::new(&format!("--endpoint {}", endpoint.name), "--endpoint", value));
@@ -93,7 +95,7 @@ impl LastStart {
             option.overrides_file = file_value(&option.name).is_some_and(|value| !option.has_value(value));
         }
         if !dropped.is_empty() {
-            tracing::warn!("this start omits options that an earlier start had: {}", join(&dropped));
+            tracing::warn!("this start omits options that an earlier start had: {}", join_options(&dropped));
         }
         let this = Self { options, dropped };
         if before.as_ref() != Some(&this)
@@ -104,7 +106,7 @@ impl LastStart {
     }
 
     /// Clears the warning about omitted options, and returns those options.
-    pub(crate) fn clear_dropped(dir: &Path) -> Result<Vec<StartOption>> {
+    pub(crate) fn clear_omitted_options(dir: &Path) -> Result<Vec<StartOption>> {
         let mut last = Self::read(dir).unwrap_or_default();
         let dropped = std::mem::take(&mut last.dropped);
         if !dropped.is_empty() {
@@ -115,16 +117,16 @@ impl LastStart {
 
     fn write(&self, dir: &Path) -> Result<()> {
         let (path, text) =
-            (dir.join(FILE), serde_json::to_string_pretty(self).expect("texts are JSON") + "\n");
+            (dir.join(LAST_START_FILE), serde_json::to_string_pretty(self).expect("texts are JSON") + "\n");
         write_durably(&path, &text).context(format!("could not write \"{}\"", path.display()))
     }
 }
 
 impl StartOption {
     /// Returns whether the cluster would lose its failover or its backups without this option.
-    pub(crate) fn protects_cluster(&self) -> bool {
+    pub(crate) fn enables_failover_or_backups(&self) -> bool {
         match self.name.as_str() {
-            READERS | "redoubt.archive_location" => true,
+            READERS_FLAG | "redoubt.archive_location" => true,
             "archive_mode" => {
                 !["=off", "=false", "=no", "=0"].iter().any(|off| self.text.to_lowercase().ends_with(off))
             }
@@ -164,7 +166,7 @@ impl StartOption {
 }
 
 /// Joins options as on a command line.
-pub(crate) fn join(options: &[StartOption]) -> String {
+pub(crate) fn join_options(options: &[StartOption]) -> String {
     Vec::from_iter(options.iter().map(|option| option.text.as_str())).join(" ")
 }
 
@@ -190,7 +192,7 @@ mod tests {
             fs::write(dir.path().join("postgresql.conf"), file).expect("it is written");
             let options = arguments.iter().filter_map(|argument| StartOption::from_setting(argument));
             LastStart::record(dir.path(), options.collect());
-            join(&LastStart::read(dir.path()).expect("a record").dropped)
+            join_options(&LastStart::read(dir.path()).expect("a record").dropped)
         };
         let (on, off) = ("archive_mode = on\n", "archive_mode = off\n");
         for (before, after, dropped) in [
@@ -206,7 +208,10 @@ mod tests {
         }
         assert_eq!(start(off, &["work_mem=1MB"]), "");
         assert_eq!(start(off, &[]), "-c work_mem=1MB");
-        assert_eq!(join(&LastStart::clear_dropped(dir.path()).expect("written")), "-c work_mem=1MB");
+        assert_eq!(
+            join_options(&LastStart::clear_omitted_options(dir.path()).expect("written")),
+            "-c work_mem=1MB"
+        );
         assert_eq!(start(off, &[]), "");
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::datadir::registry::Registry;
 use crate::error::{Context, Error, Result};
 use redoubt_client::MetadataStore;
 use redoubt_io::{DirectoryLock, LockError};
-use redoubt_protocol::{Copies, NodeId, Zone};
+use redoubt_protocol::{CopyCount, NodeId, Zone};
 use redoubt_quic::{Identity, MemberName, tls};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -41,7 +41,7 @@ pub struct NodeEntry {
 
 impl NodeEntry {
     /// Returns the node's ID as used in the storage protocol.
-    pub fn node(&self) -> NodeId {
+    pub fn node_id(&self) -> NodeId {
         NodeId::new(self.id)
     }
 
@@ -52,9 +52,12 @@ impl NodeEntry {
 }
 
 /// Returns the entries of a new cluster's storage nodes, one for each copy.
-fn nodes_for(copies: Copies) -> Vec<NodeEntry> {
+fn node_entries_for_copies(copies: CopyCount) -> Vec<NodeEntry> {
     (0..copies.count())
-        .map(|at| NodeEntry { id: at as u16 + 1, zone: char::from(b'a' + (at / copies.per_zone()) as u8) })
+        .map(|at| NodeEntry {
+            id: at as u16 + 1,
+            zone: char::from(b'a' + (at / copies.copies_per_zone()) as u8),
+        })
         .collect()
 }
 
@@ -74,13 +77,13 @@ impl Cluster {
     pub fn create(directory: &Path) -> Result<Self> {
         let cluster = Self {
             directory: directory.to_path_buf(),
-            nodes: nodes_for(copies::configured(directory, None)?),
+            nodes: node_entries_for_copies(copies::configured_copies(directory, None)?),
             machine: None,
         };
         Self::remove_members(directory)?;
         let mut members = vec![MemberName::Writer];
-        members.extend(cluster.nodes.iter().map(|node| MemberName::Node(node.node())));
-        tls::issue(&cluster.tls_dir(), &members)?;
+        members.extend(cluster.nodes.iter().map(|node| MemberName::Node(node.node_id())));
+        tls::issue_certificates(&cluster.tls_dir(), &members)?;
         let text = serde_json::to_string_pretty(&cluster.nodes).expect("a list of nodes is JSON");
         directory::write_durably(&directory.join(CLUSTER_FILE), &(text + "\n"))
             .context(format!("could not write \"{}\"", directory.join(CLUSTER_FILE).display()))?;
@@ -90,8 +93,9 @@ impl Cluster {
     /// Removes the files that [`Cluster::create`] and the members have put into a directory.
     pub(crate) fn remove_members(directory: &Path) -> Result<()> {
         let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
-        for name in
-            left.into_iter().chain(nodes_for(Copies::Six).iter().map(|node| format!("node-{}", node.id)))
+        for name in left
+            .into_iter()
+            .chain(node_entries_for_copies(CopyCount::Six).iter().map(|node| format!("node-{}", node.id)))
         {
             let path = directory.join(name);
             if path.exists() {
@@ -110,7 +114,7 @@ impl Cluster {
     /// cluster.
     pub(super) fn read_with_machine(directory: &Path, machine: Option<Machine>) -> Result<Self> {
         if let Some(machine) = machine {
-            let nodes = Registry::read(&machine.store()?)?.nodes;
+            let nodes = Registry::read(&machine.open_store()?)?.nodes;
             return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
         }
         let path = directory.join(CLUSTER_FILE);
@@ -127,7 +131,7 @@ impl Cluster {
 
     /// Returns the IDs of all nodes.
     pub fn node_ids(&self) -> Vec<NodeId> {
-        self.nodes.iter().map(NodeEntry::node).collect()
+        self.nodes.iter().map(NodeEntry::node_id).collect()
     }
 
     /// Returns the subdirectory with a member's files.
@@ -147,7 +151,7 @@ impl Cluster {
     /// Loads the TLS identity of a member that accepts connections. In a multi-machine cluster, its list of accepted
     /// peers is kept in sync with the registry of members.
     pub fn serving_identity(&self, member: MemberName) -> Result<Identity> {
-        self.machine.as_ref().map_or_else(|| self.identity(member), admission::watch)
+        self.machine.as_ref().map_or_else(|| self.identity(member), admission::start_membership_watch)
     }
 
     /// Loads the TLS identity of a member that only makes outgoing connections. Its list of accepted peers is kept in
@@ -202,10 +206,10 @@ impl MemberLock {
     }
 
     /// Locks a member's directory. Fails if that member is already running.
-    pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
+    pub fn acquire_exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
         Self::acquire(directory).map_err(|held| match held {
-            Error::Lock(LockError::Held { holder, .. }) => {
-                Error::AlreadyRunning { member: member.to_string(), pid: holder }
+            Error::Lock(LockError::Held { holder_pid, .. }) => {
+                Error::AlreadyRunning { member: member.to_string(), pid: holder_pid }
             }
             error => error,
         })
@@ -213,10 +217,10 @@ impl MemberLock {
 
     /// Locks the writer's directory. If another writer holds the lock, continues without it, because that writer is
     /// about to be fenced.
-    pub fn shared(directory: &Path) -> Result<Self> {
+    pub fn acquire_or_share(directory: &Path) -> Result<Self> {
         match Self::acquire(directory) {
-            Err(Error::Lock(LockError::Held { holder, .. })) => {
-                tracing::warn!("another writer is alive{}; it will be fenced", pid_suffix(holder));
+            Err(Error::Lock(LockError::Held { holder_pid, .. })) => {
+                tracing::warn!("another writer is alive{}; it will be fenced", pid_suffix(holder_pid));
                 Self::write_pid_file(directory, None)
             }
             other => other,

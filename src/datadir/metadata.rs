@@ -6,7 +6,7 @@ use crate::datadir::registry::{REGISTRY_KEY, Registry};
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Result};
 use parking_lot::Mutex;
-use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, RevisedValue};
+use redoubt_client::{MIRRORED_KEYS, MetadataError, MetadataStore, MirroredMetadata, ValueWithRevision};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_metadata::RemoteStore;
 use std::fs;
@@ -29,7 +29,7 @@ pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
 /// Like [`open`], for a caller that already knows whether the directory has joined a multi-machine cluster.
 pub(super) fn open_with_machine(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetadata> {
     match machine {
-        Some(machine) => machine.store(),
+        Some(machine) => machine.open_store(),
         None => with_local_copy(dir, open_file_store(&dir.join(STORE_FOLDER))?),
     }
 }
@@ -37,8 +37,8 @@ pub(super) fn open_with_machine(dir: &Path, machine: Option<&Machine>) -> Result
 /// Checks that the metadata store accepts writes; a full store still serves reads. Call this before stopping a writer,
 /// because appointing its successor needs a write.
 pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
-    const KEY: &str = "probe";
-    match store.compare_and_set(KEY, store.read(KEY)?.map(|stored| stored.revision), b"written") {
+    const PROBE_KEY: &str = "probe";
+    match store.compare_and_set(PROBE_KEY, store.read(PROBE_KEY)?.map(|stored| stored.revision), b"written") {
         Ok(_) | Err(MetadataError::Conflict) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -66,7 +66,7 @@ fn open_file_store(folder: &Path) -> Result<SharedFileMetadata> {
 /// the volume layout.
 pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     match Topology::detect(dir)? {
-        Topology::Machine(machine) => {
+        Topology::MultiMachine(machine) => {
             let machine = machine.with_metadata_url(url);
             restore_registry(&machine.connect()?, dir)?;
             machine.write()?;
@@ -105,18 +105,18 @@ pub(crate) struct ClusterStore {
     remote: Arc<RemoteStore>,
     url: String,
     cluster: u64,
-    checked_at: Arc<Mutex<Option<Instant>>>,
+    registry_checked_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ClusterStore {
     pub(super) fn new(remote: RemoteStore, url: &str, cluster: u64) -> Self {
-        Self { remote: Arc::new(remote), url: url.into(), cluster, checked_at: Arc::default() }
+        Self { remote: Arc::new(remote), url: url.into(), cluster, registry_checked_at: Arc::default() }
     }
 
     /// Checks that the metadata store accepts writes. Unlike [`check_writable`], it adds nothing to the store's
     /// history.
-    pub(crate) fn probe(&self) -> Result<(), MetadataError> {
-        self.check_registry(true).and_then(|()| self.remote.probe())
+    pub(crate) fn probe_writable(&self) -> Result<(), MetadataError> {
+        self.check_registry(true).and_then(|()| self.remote.check_writable())
     }
 
     pub(super) fn servers(&self) -> &[String] {
@@ -125,23 +125,26 @@ impl ClusterStore {
 
     /// Returns a number that changes whenever any key in the metadata store changes. Returns `None` for etcd, for which
     /// it is not available.
-    pub(super) fn last_write_seen(&self) -> Option<u64> {
+    pub(super) fn write_version(&self) -> Option<u64> {
         match &*self.remote {
-            RemoteStore::Kubernetes(kubernetes) => kubernetes.last_write_seen(),
+            RemoteStore::Kubernetes(kubernetes) => kubernetes.last_seen_write_id(),
             RemoteStore::Etcd(_) => None,
         }
     }
 
-    fn read_registry(&self) -> Result<RevisedValue, MetadataError> {
-        self.require_own_registry(self.remote.read(REGISTRY_KEY)?)
+    fn read_registry(&self) -> Result<ValueWithRevision, MetadataError> {
+        self.require_cluster_registry(self.remote.read(REGISTRY_KEY)?)
     }
 
-    fn require_own_registry(&self, found: Option<RevisedValue>) -> Result<RevisedValue, MetadataError> {
-        let is_own = |found: &RevisedValue| {
+    fn require_cluster_registry(
+        &self,
+        found: Option<ValueWithRevision>,
+    ) -> Result<ValueWithRevision, MetadataError> {
+        let is_own = |found: &ValueWithRevision| {
             Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster)
         };
         let found = found.filter(is_own);
-        *self.checked_at.lock() = found.as_ref().map(|_| Instant::now());
+        *self.registry_checked_at.lock() = found.as_ref().map(|_| Instant::now());
         found.ok_or_else(|| {
             let advice = "if it has lost its data, run redoubt cluster rebuild";
             MetadataError::Failed(format!("{} does not hold this cluster; {advice}", self.url))
@@ -149,27 +152,27 @@ impl ClusterStore {
     }
 
     fn check_registry(&self, is_suspect: bool) -> Result<(), MetadataError> {
-        let is_recent = self.checked_at.lock().is_some_and(|at| at.elapsed() < REGISTRY_CHECK_TTL);
+        let is_recent = self.registry_checked_at.lock().is_some_and(|at| at.elapsed() < REGISTRY_CHECK_TTL);
         if is_recent && !is_suspect { Ok(()) } else { self.read_registry().map(drop) }
     }
 }
 
 impl MetadataStore for ClusterStore {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         if key == REGISTRY_KEY {
             return self.read_registry().map(Some);
         }
         if let RemoteStore::Kubernetes(kubernetes) = &*self.remote {
             // One request returns both the registry and the key.
             let mut found = kubernetes.read_range(&[REGISTRY_KEY.into(), key.into()])?.into_iter();
-            return self.require_own_registry(found.next().flatten()).map(|_| found.next().flatten());
+            return self.require_cluster_registry(found.next().flatten()).map(|_| found.next().flatten());
         }
         let found = self.remote.read(key)?;
         // A missing mirrored key is checked against the local copy instead.
         self.check_registry(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
         let found = self.remote.read_range(keys)?;
         self.check_registry(found.contains(&None)).map(|()| found)
     }

@@ -1,19 +1,19 @@
 //! `redoubt cluster init`.
 
-use crate::datadir::join_token::Token;
+use crate::datadir::join_token::JoinToken;
 use crate::datadir::registry::{REGISTRY_KEY, Registry};
 use crate::datadir::shared_config::{self, DeclaredConfig};
 use crate::error::Result;
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
-use redoubt_metadata::{EtcdCredentials, Kubernetes, RemoteStore};
-use redoubt_protocol::Copies;
+use redoubt_metadata::{EtcdCredentials, KubernetesStore, RemoteStore};
+use redoubt_protocol::CopyCount;
 use redoubt_quic::tls;
 use redoubt_version::PostgresVersion;
 
 /// The parameters of a new multi-machine cluster.
 pub(crate) struct NewCluster {
     pub(crate) segment_pages: Option<u64>,
-    pub(crate) copies: Option<Copies>,
+    pub(crate) copies: Option<CopyCount>,
     pub(crate) postgres_version: Option<PostgresVersion>,
     pub(crate) configuration: Option<DeclaredConfig>,
     pub(crate) token_lifetime_s: u64,
@@ -23,7 +23,7 @@ impl NewCluster {
     /// Creates the cluster in the metadata store at `url`. Returns the join token, or `None` if the store already
     /// contains a cluster.
     pub(crate) fn create(&self, url: &str) -> Result<Option<String>> {
-        let connect = || RemoteStore::new(url, &EtcdCredentials::default().with_environment());
+        let connect = || RemoteStore::new(url, &EtcdCredentials::default().with_env_overrides());
         let store = connect()?;
         let (revision, stored) =
             store.read(REGISTRY_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
@@ -34,16 +34,16 @@ impl NewCluster {
         let mut registry = Registry {
             cluster: getrandom::u64()?,
             segment_pages: self.segment_pages,
-            copies: self.copies.map(Copies::count),
+            copies: self.copies.map(CopyCount::count),
             postgres_version: self.postgres_version.map(|version| version.major()),
             refuses_key_tokens: true,
             ..Registry::default()
         };
-        let token = if Kubernetes::is_url(url) {
+        let token = if KubernetesStore::is_kubernetes_url(url) {
             registry.authority_key = Some(tls::new_authority_key()?);
             url.into()
         } else {
-            Token::grant(&mut registry, url, &tls::new_authority_key()?, self.token_lifetime_s)?
+            JoinToken::add_to_registry(&mut registry, url, &tls::new_authority_key()?, self.token_lifetime_s)?
         };
         // Write this before the registry, or a waiting member would join with the default access rules.
         if let Some(configuration) = &self.configuration {
@@ -57,7 +57,7 @@ impl NewCluster {
             written => written?,
         };
         if redoubt_crypto::is_enabled() {
-            shared_config::admit_member(&Token::resolve(&token)?.store()?)?;
+            shared_config::check_new_member_encryption(&JoinToken::resolve(&token)?.open_store()?)?;
         }
         Ok(Some(token))
     }

@@ -2,7 +2,7 @@
 
 use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_version::PostgresVersion;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub(crate) struct ServerOptions {
     /// The segment size in pages. Only for a new volume.
     pub(crate) segment_pages: Option<u64>,
     /// The number of copies of a new volume. For an existing volume, it must match.
-    pub(crate) copies: Option<Copies>,
+    pub(crate) copies: Option<CopyCount>,
     /// The PostgreSQL version of a new volume. For an existing volume, it must match.
     pub(crate) postgres_version: Option<PostgresVersion>,
     /// Whether the cluster is to run as one process or several.
@@ -28,7 +28,7 @@ pub(crate) struct ServerOptions {
     pub(crate) readers: u16,
     /// Whether `--readers` was given, which distinguishes `--readers 0` from an omitted option.
     pub(crate) has_readers_option: bool,
-    pub(crate) endpoint: Vec<CustomEndpoint>,
+    pub(crate) custom_endpoints: Vec<CustomEndpoint>,
     /// Whether a newly created directory gets `archive_mode = on`.
     pub(crate) init_archive: bool,
     /// In a multi-machine cluster: how long a shutdown waits for sessions to end between transactions.

@@ -7,16 +7,16 @@ use std::path::Path;
 use std::{fs, io};
 
 /// Creates a data directory if it is missing, and restricts its permissions.
-pub(crate) fn create(dir: &Path) -> io::Result<()> {
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     umask(Mode::from_raw_mode(0o077));
     fs::create_dir_all(dir)?;
-    protect(dir);
+    restrict_permissions(dir);
     Ok(())
 }
 
 /// Denies other users access to a data directory, and sets the umask for all files that this process and its children
 /// create. Earlier releases left the directory open, so loose permissions are corrected rather than rejected.
-pub(crate) fn protect(dir: &Path) {
+pub(crate) fn restrict_permissions(dir: &Path) {
     let mode = fs::metadata(dir).map_or(0o700, |found| found.permissions().mode() & 0o777);
     umask(Mode::from_raw_mode(if mode == 0o750 { 0o027 } else { 0o077 }));
     if mode & 0o027 != 0

@@ -43,14 +43,14 @@ pub(crate) fn make_discoverable(dir: &Path) -> Option<File> {
 }
 
 /// Returns the directory's member processes that this user can see, sorted by kind.
-pub(crate) fn processes(dir: &Path) -> Vec<Process> {
+pub(crate) fn list_processes(dir: &Path) -> Vec<Process> {
     // A writer that has fenced another has locked only its PID file.
     let files = member_dirs(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]);
     let locks =
         Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
-    let pids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+    let pids = dir_entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
     let members = pids.filter_map(Pid::from_raw).filter_map(Process::from_pid);
-    let mut found = Vec::from_iter(members.filter(|process| process.holds_any(&locks)));
+    let mut found = Vec::from_iter(members.filter(|process| process.writes_or_locks_any(&locks)));
     found.sort_by_key(|process| process.kind);
     found
 }
@@ -62,7 +62,7 @@ pub(crate) fn is_running(dir: &Path) -> bool {
             .iter()
             .any(|socket| requests::has_listener(requests::connect(&folder, socket)))
     };
-    member_dirs(dir).any(listens) || !processes(dir).is_empty()
+    member_dirs(dir).any(listens) || !list_processes(dir).is_empty()
 }
 
 impl Process {
@@ -91,13 +91,13 @@ impl Process {
     }
 
     /// Returns whether the process was started by hand with `redoubt reader`. It may be the writer by now.
-    pub(crate) fn is_added_instance(&self) -> bool {
+    pub(crate) fn is_manually_added_instance(&self) -> bool {
         let command = self.arguments.iter().find(|word| !word.starts_with('-'));
         self.kind == ProcessKind::Engine && command.is_some_and(|command| command == "reader")
     }
 
     /// Returns the settings given with `-c` on the process's command line.
-    pub(crate) fn settings(&self) -> Vec<String> {
+    pub(crate) fn command_line_settings(&self) -> Vec<String> {
         let (mut words, mut settings) = (self.arguments.iter(), Vec::new());
         while let Some(word) = words.next() {
             match word.strip_prefix("-c") {
@@ -128,8 +128,8 @@ impl Process {
 
     /// Returns whether the process has one of `files` open for writing, or locked. Files are matched by inode, because
     /// paths differ between containers. Paths are compared only for a file that has several hard links.
-    fn holds_any(&self, files: &[(PathBuf, Metadata)]) -> bool {
-        entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
+    fn writes_or_locks_any(&self, files: &[(PathBuf, Metadata)]) -> bool {
+        dir_entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
             let Ok(open) = descriptor.metadata() else { return false };
             files.iter().any(|(path, file)| {
                 (file.dev(), file.ino()) == (open.dev(), open.ino())
@@ -166,9 +166,9 @@ pub(crate) fn member_dirs(dir: &Path) -> impl Iterator<Item = PathBuf> {
         ["volume", "origin", "writer", "node-", "instance-"]
             .contains(&name.trim_end_matches(char::is_numeric))
     };
-    std::iter::once(dir.to_owned()).chain(entries(dir).filter(is_own))
+    std::iter::once(dir.to_owned()).chain(dir_entries(dir).filter(is_own))
 }
 
-fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn dir_entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }

@@ -1,10 +1,10 @@
 //! The registry of a multi-machine cluster: its members, their certificates, and the valid join tokens.
 
-use crate::datadir::join_token::{Grant, SealedKey};
+use crate::datadir::join_token::{EncryptedCaKey, TokenGrant};
 use crate::datadir::members::NodeEntry;
 use crate::error::Result;
 use redoubt_client::{MetadataError, MetadataStore, without_version};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub(crate) struct Registry {
     pub(super) removed_instances: BTreeSet<u16>,
     /// The members' certificates. A member that joined under an earlier release adds its own at its first start.
     pub(super) certificates: Vec<Certificate>,
-    pub(super) grants: Vec<Grant>,
+    pub(super) grants: Vec<TokenGrant>,
     /// Whether to reject the tokens of earlier releases, which contain the CA key and never expire.
     pub(super) refuses_key_tokens: bool,
     /// The unencrypted key of the cluster's certificate authority. It is stored only if the metadata store is a
@@ -53,7 +53,7 @@ pub(super) struct Certificate {
     pub(super) name: Option<String>,
     pub(super) fingerprint: String,
     /// The CA key, encrypted for this member so that it can issue tokens.
-    pub(super) authority_key: Option<SealedKey>,
+    pub(super) authority_key: Option<EncryptedCaKey>,
 }
 
 impl Registry {
@@ -63,7 +63,7 @@ impl Registry {
 
     /// Applies a change to the stored registry, retrying on conflict, and drops the certificates of removed members.
     /// Returns the updated registry.
-    pub(crate) fn change(
+    pub(crate) fn update(
         store: &dyn MetadataStore,
         mut change: impl FnMut(&mut Self) -> Result<()>,
     ) -> Result<Self> {
@@ -88,7 +88,7 @@ impl Registry {
     }
 
     /// Returns the IDs of the instances that have joined and have not been removed.
-    pub(crate) fn instances(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn instance_ids(&self) -> impl Iterator<Item = u16> {
         (1..=self.last_instance).filter(|id| !self.removed_instances.contains(id))
     }
 
@@ -101,19 +101,20 @@ impl Registry {
         self.certificates.into_iter().map(|listed| listed.fingerprint).collect()
     }
 
-    pub(crate) fn copies(&self) -> Copies {
-        self.copies.and_then(Copies::new).unwrap_or_default()
+    pub(crate) fn copies(&self) -> CopyCount {
+        self.copies.and_then(CopyCount::new).unwrap_or_default()
     }
 
     /// Describes the storage nodes that a new volume needs, or returns `None` if they have all joined.
-    pub(crate) fn missing_nodes(&self) -> Option<&'static str> {
+    pub(crate) fn describe_missing_nodes(&self) -> Option<&'static str> {
         let copies = self.copies();
-        let is_short =
-            |zone: &char| self.nodes.iter().filter(|node| node.zone == *zone).count() < copies.per_zone();
-        ZONES[..copies.zones()].iter().any(is_short).then_some(match copies {
-            Copies::One => "a storage node in zone a",
-            Copies::Three => "a storage node in each of the zones a, b and c",
-            Copies::Six => "two storage nodes in each of the zones a, b and c",
+        let is_short = |zone: &char| {
+            self.nodes.iter().filter(|node| node.zone == *zone).count() < copies.copies_per_zone()
+        };
+        ZONES[..copies.zone_count()].iter().any(is_short).then_some(match copies {
+            CopyCount::One => "a storage node in zone a",
+            CopyCount::Three => "a storage node in each of the zones a, b and c",
+            CopyCount::Six => "two storage nodes in each of the zones a, b and c",
         })
     }
 
@@ -134,10 +135,10 @@ impl Registry {
         !self.has_had_members()
             && self.authority_key.is_none()
             && self.refuses_key_tokens
-            && self.grants.iter().all(Grant::has_expired)
+            && self.grants.iter().all(TokenGrant::has_expired)
     }
 
-    pub(super) fn last_id(&mut self, is_node: bool) -> &mut u16 {
+    pub(super) fn last_assigned_id_mut(&mut self, is_node: bool) -> &mut u16 {
         if is_node { &mut self.last_node } else { &mut self.last_instance }
     }
 

@@ -41,7 +41,7 @@ pub(crate) fn serve<R: DeserializeOwned>(
     handle: impl Fn(R, RequestConnection) + Clone + Send + 'static,
 ) -> io::Result<()> {
     let _of_an_earlier_process = fs::remove_file(directory.join(name));
-    let listener = with_short_path(directory, name, UnixListener::bind)?;
+    let listener = with_short_socket_path(directory, name, UnixListener::bind)?;
     fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o600))?;
 
     let accept = move || {
@@ -59,7 +59,7 @@ pub(crate) fn serve<R: DeserializeOwned>(
 
 /// Connects to a socket in a directory.
 pub(crate) fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
-    with_short_path(directory, name, |path| connect_to(Path::new(&path)))
+    with_short_socket_path(directory, name, |path| connect_to(Path::new(&path)))
 }
 
 pub(crate) fn connect_to(path: &Path) -> io::Result<UnixStream> {
@@ -193,7 +193,11 @@ impl RequestConnection {
 
 /// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
 /// to 107 bytes.
-fn with_short_path<T>(directory: &Path, name: &str, act: fn(String) -> io::Result<T>) -> io::Result<T> {
+fn with_short_socket_path<T>(
+    directory: &Path,
+    name: &str,
+    act: fn(String) -> io::Result<T>,
+) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))
 }

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-pub(crate) const FOLDER: &str = "saved_pages";
+pub(crate) const SAVED_PAGES_FOLDER: &str = "saved_pages";
 
 pub(crate) struct SavedPages {
     directory: PathBuf,
@@ -27,9 +27,9 @@ impl SavedPages {
         let (id, lsn) = (image.page_id(), image.lsn().get());
         let stem = format!("page-{}-node-{node}-{lsn:X}", id.get());
         let (mut name, mut number) = (stem.clone(), 1);
-        while self.directory.join(FOLDER).join(&name).exists() {
+        while self.directory.join(SAVED_PAGES_FOLDER).join(&name).exists() {
             if self.load(&name, id).is_ok_and(|saved| saved == *image) {
-                self.sync_folder().context(FOLDER)?;
+                self.sync_folder().context(SAVED_PAGES_FOLDER)?;
                 return Ok(name);
             }
             number += 1;
@@ -40,21 +40,22 @@ impl SavedPages {
         let mut bytes = sealed.bytes().to_vec();
         if let Some(cipher) = &self.cipher {
             bytes.extend([0; TRAILER_BYTES]);
-            cipher.encrypt(FOLDER.as_bytes(), &mut bytes);
+            cipher.encrypt(SAVED_PAGES_FOLDER.as_bytes(), &mut bytes);
         }
-        self.write(&name, &bytes).context(format!("{FOLDER}/{name}"))?;
+        self.write(&name, &bytes).context(format!("{SAVED_PAGES_FOLDER}/{name}"))?;
         Ok(name)
     }
 
     /// Loads a saved image of page `id`. Only the file name in `path` is used.
     pub(crate) fn load(&self, path: &str, id: PageId) -> Result<Page> {
-        let path = self.directory.join(FOLDER).join(Path::new(path).file_name().unwrap_or_default());
+        let path =
+            self.directory.join(SAVED_PAGES_FOLDER).join(Path::new(path).file_name().unwrap_or_default());
         let read = || -> Result<Page> {
             let mut bytes = fs::read(&path)?;
             let plain = match &self.cipher {
-                Some(cipher) => {
-                    cipher.decrypt(FOLDER.as_bytes(), &mut bytes).map_err(|error| error.to_string())?
-                }
+                Some(cipher) => cipher
+                    .decrypt(SAVED_PAGES_FOLDER.as_bytes(), &mut bytes)
+                    .map_err(|error| error.to_string())?,
                 None => bytes.as_mut_slice(),
             };
             let mut image = Page::from_slice(plain).map_err(|error| error.to_string())?;
@@ -65,7 +66,7 @@ impl SavedPages {
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let folder = self.directory.join(FOLDER);
+        let folder = self.directory.join(SAVED_PAGES_FOLDER);
         fs::create_dir_all(&folder)?;
         let mut file = tempfile::NamedTempFile::new_in(&folder)?;
         file.write_all(bytes)?;
@@ -75,7 +76,7 @@ impl SavedPages {
     }
 
     fn sync_folder(&self) -> io::Result<()> {
-        File::open(self.directory.join(FOLDER))?.sync_all()?;
+        File::open(self.directory.join(SAVED_PAGES_FOLDER))?.sync_all()?;
         File::open(&self.directory)?.sync_all()
     }
 }
@@ -96,9 +97,9 @@ mod tests {
             let name = folder.save(3, &image)?;
             assert_eq!(name, expected_name);
             assert_eq!(folder.save(3, &image)?, name);
-            assert_eq!(folder.load(&format!("data/{FOLDER}/{name}"), id)?, image);
+            assert_eq!(folder.load(&format!("data/{SAVED_PAGES_FOLDER}/{name}"), id)?, image);
             assert!(folder.load(&name, PageId::new(8)).is_err());
-            let path = dir.path().join(FOLDER).join(&name);
+            let path = dir.path().join(SAVED_PAGES_FOLDER).join(&name);
             let mut bytes = fs::read(&path)?;
             assert_eq!(bytes[1000..2000] == [0; 1000], folder.cipher.is_none());
             bytes[100] ^= 1;

@@ -11,7 +11,7 @@ use redoubt_embedded::EmbeddedOptions;
 use redoubt_io::{BackendChoice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{ConfigurationFiles, FileSetting, InvalidLine};
 use redoubt_wire::{AuthRules, DEFAULT_HBA_FILE, HbaRules, IdentMaps, Tls};
 use std::fs;
@@ -20,44 +20,49 @@ use std::path::{Path, PathBuf};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// The buffer pool size per capacity unit. That is half of the unit's memory; the rest is for sessions.
-const POOL_BYTES_PER_UNIT: f64 = (1 << 30) as f64;
+const POOL_BYTES_PER_CAPACITY_UNIT: f64 = (1 << 30) as f64;
 
 /// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
 /// rules.
 pub(crate) fn load(start: &ServerOptions, found: &DirectoryState) -> Result<(Settings, AuthRules)> {
-    if *found == DirectoryState::Cluster && start.segment_pages.is_some() {
+    if *found == DirectoryState::HasCluster && start.segment_pages.is_some() {
         let directory = start.directory.display();
         return Err(format!(
             "directory \"{directory}\" holds a volume already; --segment-pages applies only to a new one"
         )
         .into());
     }
-    if *found == DirectoryState::Cluster {
-        super::copies::check(&DataDirectory::for_start(&start.directory, start.mode)?, start.copies)?;
+    if *found == DirectoryState::HasCluster {
+        super::copies::check_matches_configured(
+            &DataDirectory::for_start(&start.directory, start.mode)?,
+            start.copies,
+        )?;
         encryption::cipher_of(&start.directory)?;
-        permissions::protect(&start.directory);
+        permissions::restrict_permissions(&start.directory);
     }
-    load_all(start, *found == DirectoryState::Cluster)
+    load_settings_and_rules(start, *found == DirectoryState::HasCluster)
 }
 
 /// Like [`load`], for a server that is already running.
 pub(crate) fn reload(start: &ServerOptions) -> Result<(Settings, AuthRules)> {
-    load_all(start, true)
+    load_settings_and_rules(start, true)
 }
 
 /// Returns the value that a setting would have, in its base unit and without the unit's name. No master key is needed.
-pub(crate) fn value_of(start: &ServerOptions, name: &str) -> Result<String> {
+pub(crate) fn setting_value(start: &ServerOptions, name: &str) -> Result<String> {
     let mode = Topology::for_start(&start.directory, start.mode)?.mode();
-    let (settings, _) =
-        load_all(start, directory::examine(&start.directory, mode)? == DirectoryState::Cluster)?;
+    let (settings, _) = load_settings_and_rules(
+        start,
+        directory::examine(&start.directory, mode)? == DirectoryState::HasCluster,
+    )?;
     match Parameter::by_name(name) {
-        Some(parameter) => Ok(settings.row(parameter).0),
+        Some(parameter) => Ok(settings.pg_settings_values(parameter).0),
         None => Ok(settings.show(name)?),
     }
 }
 
 /// Loads the settings and rules. `made` is whether the directory has been created, and so has configuration files.
-fn load_all(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
+fn load_settings_and_rules(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
     let settings = load_settings(start, made)?;
     let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
     Ok((settings, rules))
@@ -66,27 +71,45 @@ fn load_all(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> 
 pub(crate) fn load_settings(start: &ServerOptions, made: bool) -> Result<Settings> {
     let mut settings = Settings::default();
     let share_kib = max_memory_bytes(start) as u64 / 1024;
-    set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
+    apply_setting(
+        &mut settings,
+        "shared_buffers",
+        &default_shared_buffers(share_kib),
+        SettingSource::Default,
+        "",
+    )?;
     // The remainder is for memory allocated between two measurements, and for storage nodes that run as separate
     // processes.
     let limit_kib =
         (share_kib * if start.mode == Mode::Processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
-    set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
+    apply_setting(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), SettingSource::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
     } else if directory::starts_with_archiving(start) {
-        set(&mut settings, "archive_mode", "on", Source::ConfigurationFile, "")?;
+        apply_setting(&mut settings, "archive_mode", "on", SettingSource::ConfigurationFile, "")?;
     }
     load_arguments(&mut settings, &start.settings)?;
     if let Some((_, max)) = capacity_bounds(&settings)? {
-        set(&mut settings, "shared_buffers", &pool_pages(max).to_string(), Source::CommandLine, "")?;
+        apply_setting(
+            &mut settings,
+            "shared_buffers",
+            &pool_pages_for_capacity(max).to_string(),
+            SettingSource::CommandLine,
+            "",
+        )?;
     }
     if let Some(port) = start.port {
-        set(&mut settings, "port", &port.to_string(), Source::CommandLine, "")?;
+        apply_setting(&mut settings, "port", &port.to_string(), SettingSource::CommandLine, "")?;
     }
     if !start.listen.is_empty() {
         let addresses: Vec<String> = start.listen.iter().map(IpAddr::to_string).collect();
-        set(&mut settings, "listen_addresses", &addresses.join(","), Source::CommandLine, "")?;
+        apply_setting(
+            &mut settings,
+            "listen_addresses",
+            &addresses.join(","),
+            SettingSource::CommandLine,
+            "",
+        )?;
     }
     settings.set_internal(Parameter::DataDirectory, &start.directory.display().to_string());
     for (fact, name) in [(Parameter::ConfigFile, "postgresql.conf"), (Parameter::HbaFile, "pg_hba.conf")] {
@@ -169,11 +192,11 @@ pub(crate) fn load_rules(
         false => HbaRules::parse(DEFAULT_HBA_FILE, directory).expect("the default rules are valid"),
         true => {
             let path = directory.join("pg_hba.conf");
-            HbaRules::parse(&read(&path)?, directory).context(path.display())?
+            HbaRules::parse(&read_file(&path)?, directory).context(path.display())?
         }
     };
     let path = place(Parameter::IdentFile);
-    let ident = if path.is_file() { read(&path)? } else { String::new() };
+    let ident = if path.is_file() { read_file(&path)? } else { String::new() };
     let ident = IdentMaps::parse(&ident, &path.with_file_name("")).context(path.display())?;
     let credentials = credentials::Credentials::new(directory);
     Ok(AuthRules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
@@ -197,16 +220,22 @@ fn config_files(directory: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns the assignments in the directory's own files, lowest precedence first. An unreadable file is skipped.
 pub(super) fn assignments_in_files(directory: &Path) -> Vec<config::Assignment> {
-    config_files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten().collect()
+    config_files(directory).filter_map(|path| config::parse(&read_file(&path).ok()?).ok()).flatten().collect()
 }
 
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
     for (name, value) in shared_config::archive_arguments(directory)? {
-        set(settings, &name, &value, Source::ConfigurationFile, "another instance's command line: ")?;
+        apply_setting(
+            settings,
+            &name,
+            &value,
+            SettingSource::ConfigurationFile,
+            "another instance's command line: ",
+        )?;
     }
     for path in config_files(directory) {
         let place = format!("{}: ", path.display());
-        for assignment in config::parse(&read(&path)?).map_err(|error| format!("{place}{error}"))? {
+        for assignment in config::parse(&read_file(&path)?).map_err(|error| format!("{place}{error}"))? {
             let parameter =
                 Parameter::by_name(&assignment.name).filter(|_| path.ends_with(config::LOCAL_FILE));
             if parameter.is_some_and(|parameter| shared_config::ARCHIVE_SETTINGS.contains(&parameter)) {
@@ -214,14 +243,22 @@ fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
                     format!("{place}parameter \"{}\" is set for the whole cluster", assignment.name).into()
                 );
             }
-            set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;
+            apply_setting(
+                settings,
+                &assignment.name,
+                &assignment.value,
+                SettingSource::ConfigurationFile,
+                &place,
+            )?;
         }
     }
     Ok(())
 }
 
-pub(crate) fn warn_of_unknown(settings: &Settings) {
-    for warning in settings.custom_names().filter_map(redoubt_commands::unknown_settings::warning) {
+pub(crate) fn warn_about_unknown_settings(settings: &Settings) {
+    for warning in
+        settings.custom_names().filter_map(redoubt_commands::unknown_settings::unknown_setting_warning)
+    {
         tracing::warn!("{}", warning.message());
     }
 }
@@ -231,9 +268,9 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
     let (mut scratch, mut settings) = (Settings::default(), Vec::new());
     for path in config_files(directory) {
-        for (line, assignment) in config::lines(&text(&path)) {
+        for (line, assignment) in config::parse_lines(&text(&path)) {
             let setting = assignment.map(|Assignment { name, value }| {
-                let taken = scratch.set_base(&name, &value, Source::ConfigurationFile);
+                let taken = scratch.set_base_value(&name, &value, SettingSource::ConfigurationFile);
                 FileSetting { line, name, value, error: taken.err().map(|error| error.message().to_string()) }
             });
             settings.push((path.display().to_string(), setting.map_err(|error| InvalidLine { line, error })));
@@ -251,16 +288,22 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
 pub(super) fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<()> {
     for argument in arguments {
         let assignment = config::parse_argument(argument)?;
-        set(settings, &assignment.name, &assignment.value, Source::CommandLine, "")?;
+        apply_setting(settings, &assignment.name, &assignment.value, SettingSource::CommandLine, "")?;
     }
     Ok(())
 }
 
-fn set(settings: &mut Settings, name: &str, value: &str, source: Source, place: &str) -> Result<()> {
-    settings.set_base(name, value, source).map_err(|error| format!("{place}{}", error.message()).into())
+fn apply_setting(
+    settings: &mut Settings,
+    name: &str,
+    value: &str,
+    source: SettingSource,
+    place: &str,
+) -> Result<()> {
+    settings.set_base_value(name, value, source).map_err(|error| format!("{place}{}", error.message()).into())
 }
 
-fn read(path: &Path) -> Result<String> {
+fn read_file(path: &Path) -> Result<String> {
     fs::read_to_string(path).context(format!("could not read \"{}\"", path.display()))
 }
 
@@ -298,10 +341,10 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
 /// Gives the shard caches of a node on a dedicated machine 1/32 of the memory: half for pages, and half for log blocks.
 pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     /// The size of a block of log records in the cache, including its share of the index.
-    const BLOCK_BYTES: usize = 32 << 10;
+    const LOG_BLOCK_BYTES: usize = 32 << 10;
     let half_bytes = available_memory_bytes() as usize / 64 / shards.max(1);
     options.cached_pages = options.cached_pages.max(half_bytes / redoubt_page::PAGE_BYTES);
-    options.cached_blocks = options.cached_blocks.max(half_bytes / BLOCK_BYTES);
+    options.cached_blocks = options.cached_blocks.max(half_bytes / LOG_BLOCK_BYTES);
 }
 
 /// Returns the memory that each shard of a node process may use to prefetch scattered records. It is allocated only
@@ -327,16 +370,16 @@ pub(crate) fn embedded_options(
     device: &BackendChoice,
 ) -> Result<EmbeddedOptions> {
     let (mut shard, shards) =
-        (shard_options(settings)?, shard_count(settings, redoubt_protocol::Copies::Six.count()));
+        (shard_options(settings)?, shard_count(settings, redoubt_protocol::CopyCount::Six.count()));
     shard.tail_cache_bytes = shard.tail_cache_bytes.max(embedded_record_cache_bytes(settings) / shards);
     // If all blocks of a chunk fit in the cache, each is decompressed only once for the pages of a table and of its
     // indexes.
     shard.cached_blocks = shard.cached_blocks.max(shard.tail_cache_bytes / (256 << 10));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
-        shard,
-        shards,
-        device: device.device,
+        shard_options: shard,
+        shard_count: shards,
+        io_backend: device.backend,
         ..EmbeddedOptions::default()
     })
 }
@@ -350,8 +393,8 @@ pub(crate) fn capacity_bounds(settings: &Settings) -> Result<Option<(f64, f64)>>
     }
 }
 
-pub(crate) fn pool_pages(units: f64) -> usize {
-    (units * POOL_BYTES_PER_UNIT) as usize / redoubt_page::PAGE_BYTES
+pub(crate) fn pool_pages_for_capacity(units: f64) -> usize {
+    (units * POOL_BYTES_PER_CAPACITY_UNIT) as usize / redoubt_page::PAGE_BYTES
 }
 
 /// Returns the configured archive location, or `None` if archiving is off.
@@ -362,13 +405,13 @@ pub(crate) fn archive_location(settings: &Settings, directory: &Path) -> Result<
 }
 
 /// Returns whether autoscaling may change the number of instances.
-pub(crate) fn is_scaling(settings: &Settings) -> bool {
+pub(crate) fn is_autoscaling_enabled(settings: &Settings) -> bool {
     settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
 }
 
 /// Fails if autoscaling is configured. Used by servers without a router, because autoscaling needs one.
-pub(crate) fn check_no_scaling(settings: &Settings) -> Result<()> {
-    match is_scaling(settings) {
+pub(crate) fn check_autoscaling_disabled(settings: &Settings) -> Result<()> {
+    match is_autoscaling_enabled(settings) {
         true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),
         false => Ok(()),
     }

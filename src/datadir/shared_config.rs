@@ -9,7 +9,7 @@ mod files;
 mod record;
 mod tls;
 
-pub(crate) use declared::{DeclaredConfig, is_declared};
+pub(crate) use declared::{DeclaredConfig, has_declared_config};
 
 use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
@@ -17,7 +17,7 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::{directory, encryption, settings};
 use crate::error::{Context, Error, Result};
 use files::{HBA_FILE, MAIN_FILE, SharedFile};
-use record::{Author, DEFAULT_STAMP, INHERITED_STAMP, Record, Replica, SyncAction};
+use record::{ChangeAuthor, ConfigRecord, DEFAULT_TIMESTAMP, PREEXISTING_TIMESTAMP, Replica, SyncAction};
 use redoubt_client::{MetadataError, MetadataStore, Placement};
 use redoubt_crypto::MasterKeys;
 use redoubt_io::DirectoryLock;
@@ -46,7 +46,7 @@ pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
     Parameter::ArchiveTimeout,
 ];
 
-const STORE_KEY: &str = "configuration";
+const CONFIG_STORE_KEY: &str = "configuration";
 const REPLICA_FILE: &str = "configuration.json";
 /// The maximum size of the shared configuration record in the metadata store. It is well below etcd's limit for one
 /// request.
@@ -61,7 +61,7 @@ const ENCRYPTION_KEY: &str = "encryption";
 /// The prefix of the shared configuration's keys for settings given on a command line. The name of one of
 /// [`ARCHIVE_SETTINGS`] follows it.
 const COMMAND_LINE_PREFIX: &str = "command line/";
-const OFF: &str = "off";
+const ENCRYPTION_OFF: &str = "off";
 /// The initial `pg_hba.conf` of a joining directory, which rejects all clients.
 const REJECT_ALL_RULES: &str = "\
 # The cluster's access rules replace these. If it has none, write them here and reload.
@@ -85,7 +85,7 @@ pub(crate) enum SyncScope {
 
 /// A value that increases with each reload in the cluster.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ReloadMark(u128);
+pub(crate) struct ReloadVersion(u128);
 
 /// A configuration item whose value in a directory differs from the cluster's.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -112,18 +112,18 @@ pub(crate) struct SharedConfig {
 
 /// Fails if a new member's encryption differs from the cluster's. The first member determines the cluster's encryption,
 /// and also stores the default access rules.
-pub(crate) fn admit_member(store: &dyn MetadataStore) -> Result<()> {
-    let own = encryption_of_process()?;
-    let is_new = !Placement::exists(store)?;
-    let record = update(store, |record| {
+pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<()> {
+    let own = new_dir_encryption_value()?;
+    let is_new = !Placement::volume_exists(store)?;
+    let record = update_record(store, |record| {
         if is_new && record.0.is_empty() {
-            record.seed(ENCRYPTION_KEY, &own, DEFAULT_STAMP);
-            record.seed(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_STAMP);
+            record.set_unless_newer(ENCRYPTION_KEY, &own, DEFAULT_TIMESTAMP);
+            record.set_unless_newer(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_TIMESTAMP);
         }
     })?;
     match record.value(ENCRYPTION_KEY) {
         Some(key) if key == own => Ok(()),
-        Some(OFF) => Err(Error::UnexpectedMasterKey),
+        Some(ENCRYPTION_OFF) => Err(Error::UnexpectedMasterKey),
         Some(key) => Err(Error::WrongMasterKey(key.into())),
         None => Err(MetadataError::Failed(
             "it will not have the configuration until an existing member starts".into(),
@@ -152,10 +152,10 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
 /// have not been copied into the directory yet.
 pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
-    SharedConfig::for_directory(dir)?.change(|record, author| {
+    SharedConfig::for_directory(dir)?.apply_change(|record, author| {
         for file in &files {
             let values = file.values();
-            keys_of(file, &values, record)
+            keys_for_file(file, &values, record)
                 .iter()
                 .for_each(|key| record.set(key, values.get(key).map(String::as_str), author));
         }
@@ -174,7 +174,7 @@ pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
 impl SharedConfig {
     /// Opens the shared configuration for an instance. The metadata store is not contacted yet.
     pub(crate) fn open(start: &ServerOptions) -> Result<Self> {
-        let connect = |machine: Machine| machine.store().map(|store| (machine, Arc::new(store) as _));
+        let connect = |machine: Machine| machine.open_store().map(|store| (machine, Arc::new(store) as _));
         Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
     }
 
@@ -189,7 +189,7 @@ impl SharedConfig {
 
     /// Synchronises the local configuration files with the cluster's configuration in the metadata store. If the store
     /// is unreachable, edits take effect locally and are kept in the local replica to be published later.
-    pub(crate) fn synchronise(&self, scope: SyncScope) -> Result<ReloadMark> {
+    pub(crate) fn synchronise(&self, scope: SyncScope) -> Result<ReloadVersion> {
         if !self.spans_machines() && scope < SyncScope::Reload {
             return self.poll();
         }
@@ -200,35 +200,35 @@ impl SharedConfig {
         {
             tracing::warn!(%error, "using this directory's configuration; changes will be shared when the metadata store accepts writes");
         }
-        Ok(reload_mark(&record))
+        Ok(reload_version(&record))
     }
 
     /// Receives other members' configuration changes, and publishes any local changes that the metadata store lacks. If
     /// there are none of either, this costs one read of the store.
-    pub(crate) fn poll(&self) -> Result<ReloadMark> {
+    pub(crate) fn poll(&self) -> Result<ReloadVersion> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         match &self.member {
-            Some((_, store)) if read(&**store)?.1 != known => {
-                Ok(reload_mark(&self.reconcile(Some(&self.merge_into_store(|_| ())?), SyncScope::Receive)?))
-            }
-            _ => Ok(reload_mark(&known)),
+            Some((_, store)) if read_record(&**store)?.1 != known => Ok(reload_version(
+                &self.reconcile(Some(&self.merge_into_store(|_| ())?), SyncScope::Receive)?,
+            )),
+            _ => Ok(reload_version(&known)),
         }
     }
 
     /// Applies an ALTER SYSTEM change. A cluster-wide setting is written to the metadata store before this returns.
     pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> Result<()> {
-        let shared_key = |name: &str| files::key_of(AUTO_FILE, name).filter(|_| self.spans_machines());
+        let shared_key = |name: &str| files::setting_key(AUTO_FILE, name).filter(|_| self.spans_machines());
         match *change {
             SystemChange::Set(name, value) if let Some(key) = shared_key(name) => {
                 config::with_setting("", name, Some(value))?;
-                self.change(|record, author| record.set(&key, Some(value), author))
+                self.apply_change(|record, author| record.set(&key, Some(value), author))
             }
             SystemChange::Reset(name) if let Some(key) = shared_key(name) => {
-                self.change(|record, author| record.set(&key, None, author))
+                self.apply_change(|record, author| record.set(&key, None, author))
             }
             _ => {
                 if self.spans_machines() && matches!(change, SystemChange::ResetAll) {
-                    self.change(|record, author| {
+                    self.apply_change(|record, author| {
                         let keys =
                             Vec::from_iter(record.0.keys().filter(|key| key.starts_with(AUTO_FILE)).cloned());
                         keys.iter().for_each(|key| record.set(key, None, author));
@@ -244,15 +244,15 @@ impl SharedConfig {
     /// store. Changes nothing.
     pub(crate) fn differences_from_store(&self) -> Result<Vec<Difference>> {
         let Some((_, store)) = &self.member else { return Ok(Vec::new()) };
-        self.differences_from(Some(read(&**store)?.1))
+        self.compute_differences(Some(read_record(&**store)?.1))
     }
 
     /// Returns how this directory's configuration differs from the cluster's configuration as it was last received.
-    pub(crate) fn differences(&self) -> Result<Vec<Difference>> {
-        self.differences_from(None)
+    pub(crate) fn differences_from_replica(&self) -> Result<Vec<Difference>> {
+        self.compute_differences(None)
     }
 
-    fn differences_from(&self, stored: Option<Record>) -> Result<Vec<Difference>> {
+    fn compute_differences(&self, stored: Option<ConfigRecord>) -> Result<Vec<Difference>> {
         let Some((machine, _)) = &self.member else { return Ok(Vec::new()) };
         let Replica { record, arguments, .. } = read_replica(&self.start.directory)?.unwrap_or_default();
         let (record, mut found) = (stored.unwrap_or(record), Vec::new());
@@ -266,15 +266,20 @@ impl SharedConfig {
                     });
                 }
             };
-        compare(ENCRYPTION_KEY, Some(&self.own_encryption()?), record.value(ENCRYPTION_KEY), str::to_owned);
+        compare(
+            ENCRYPTION_KEY,
+            Some(&self.local_encryption_value()?),
+            record.value(ENCRYPTION_KEY),
+            str::to_owned,
+        );
         for file in SharedFile::read_all(&self.start.directory)?.iter().filter(|_| !machine.is_node) {
             let values = file.values();
-            for key in keys_of(file, &values, &record) {
+            for key in keys_for_file(file, &values, &record) {
                 compare(
                     &key,
                     values.get(&key),
                     record.value(&key),
-                    if file.has_settings() { str::to_owned } else { files::normalise_rules },
+                    if file.is_settings_file() { str::to_owned } else { files::normalise_rules },
                 );
             }
         }
@@ -287,7 +292,9 @@ impl SharedConfig {
             compare(
                 &keys[2],
                 Some(value),
-                keys.iter().find_map(|key| record.value(key)).or(Some(OFF).filter(|_| value == OFF)),
+                keys.iter()
+                    .find_map(|key| record.value(key))
+                    .or(Some(ENCRYPTION_OFF).filter(|_| value == ENCRYPTION_OFF)),
                 str::to_owned,
             );
         }
@@ -295,19 +302,19 @@ impl SharedConfig {
     }
 
     /// Applies a change to the cluster's configuration in the metadata store, and then to the local files.
-    fn change(&self, change: impl Fn(&mut Record, Author)) -> Result<()> {
+    fn apply_change(&self, change: impl Fn(&mut ConfigRecord, ChangeAuthor)) -> Result<()> {
         let stored = self
-            .merge_into_store(|record| change(record, self.author()))
+            .merge_into_store(|record| change(record, self.change_author()))
             .context("could not change the cluster's configuration")?;
         self.reconcile(Some(&stored), SyncScope::Receive).map(drop)
     }
 
     /// Merges the local replica of the configuration into the metadata store, and applies `change` to the result. No
     /// lock is held meanwhile, because the store may hang.
-    fn merge_into_store(&self, change: impl Fn(&mut Record)) -> Result<Record> {
+    fn merge_into_store(&self, change: impl Fn(&mut ConfigRecord)) -> Result<ConfigRecord> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
-        update(&**store, |record| {
+        update_record(&**store, |record| {
             record.merge(&known);
             change(record);
         })
@@ -315,7 +322,7 @@ impl SharedConfig {
 
     /// Reconciles the local configuration files with the cluster's configuration. The files are saved before the local
     /// replica. After a crash between the two, the same changes are received again, and the files already match them.
-    fn reconcile(&self, stored: Option<&Record>, scope: SyncScope) -> Result<Record> {
+    fn reconcile(&self, stored: Option<&ConfigRecord>, scope: SyncScope) -> Result<ConfigRecord> {
         let (dir, _lock) = (&self.start.directory, self.lock()?);
         let before = read_replica(dir)?;
         let mut replica = before.clone().unwrap_or_default();
@@ -340,19 +347,20 @@ impl SharedConfig {
             // settings name.
             let has_served =
                 !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);
-            let keeps_tls = has_served && settings_load.is_ok() && !tls::could_load(&self.start, &replica);
+            let keeps_tls =
+                has_served && settings_load.is_ok() && !tls::would_certificates_load(&self.start, &replica);
             for file in files {
                 let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
                 self.reconcile_file(&mut replica, file, edited_us, scope, keeps_tls)?;
             }
             if scope >= SyncScope::PublishEdits && settings_load.is_ok() {
-                self.record_arguments(&mut replica);
+                self.record_archive_arguments(&mut replica);
             }
         }
         // The values that an older directory contributes are new to the other members, just like an edit.
         let publishes = scope == SyncScope::PublishEdits || before.is_none();
         if scope == SyncScope::Reload || (publishes && replica.record != received) {
-            record_reload(&mut replica.record, self.author());
+            record_reload(&mut replica.record, self.change_author());
         }
         if before.as_ref() != Some(&replica) {
             encode(&replica.record)?;
@@ -370,12 +378,12 @@ impl SharedConfig {
         keeps_tls: bool,
     ) -> Result<()> {
         let (values, mut is_changed) = (file.values(), false);
-        for key in keys_of(&file, &values, &replica.record) {
+        for key in keys_for_file(&file, &values, &replica.record) {
             let local = values.get(&key).map(String::as_str);
-            match replica.compare(&key, local, edited_us) {
+            match replica.sync_action(&key, local, edited_us) {
                 SyncAction::InSync => {}
                 SyncAction::Publish if scope >= SyncScope::PublishEdits => {
-                    replica.record.set(&key, local, self.author());
+                    replica.record.set(&key, local, self.change_author());
                     tracing::info!("{key} is changed for the whole cluster");
                 }
                 SyncAction::Publish | SyncAction::Keep => continue,
@@ -400,28 +408,34 @@ impl SharedConfig {
     /// Records this member's encryption in the shared configuration. The cluster counts as encrypted if any member is.
     /// Its master key is the one that any member most recently rotated to.
     fn record_encryption(&self, replica: &mut Replica) -> Result<()> {
-        let own = self.own_encryption()?;
-        replica.record.seed(ENCRYPTION_KEY, &own, if own == OFF { DEFAULT_STAMP } else { INHERITED_STAMP });
+        let own = self.local_encryption_value()?;
+        replica.record.set_unless_newer(
+            ENCRYPTION_KEY,
+            &own,
+            if own == ENCRYPTION_OFF { DEFAULT_TIMESTAMP } else { PREEXISTING_TIMESTAMP },
+        );
         if replica
             .seen
             .insert(ENCRYPTION_KEY.into(), own.clone())
-            .is_some_and(|before| before != own && own != OFF)
+            .is_some_and(|before| before != own && own != ENCRYPTION_OFF)
         {
-            replica.record.set(ENCRYPTION_KEY, Some(&own), self.author());
+            replica.record.set(ENCRYPTION_KEY, Some(&own), self.change_author());
         }
         Ok(())
     }
 
     /// Records the archive settings on this instance's command line. The first instance to give a setting shares it,
     /// and only that instance can change or withdraw it.
-    fn record_arguments(&self, replica: &mut Replica) {
-        let (names, author) = (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.author());
+    fn record_archive_arguments(&self, replica: &mut Replica) {
+        let (names, author) =
+            (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.change_author());
         let given = self.start.settings.iter().flat_map(|argument| config::parse_argument(argument));
         replica.arguments = given.map(|given| (given.name.to_ascii_lowercase(), given.value)).collect();
         replica.arguments.retain(|name, _| names.contains(&name.as_str()));
         for name in names {
             let key = format!("{COMMAND_LINE_PREFIX}{name}");
-            let own = replica.arguments.get(name).map(String::as_str).filter(|value| *value != OFF);
+            let own =
+                replica.arguments.get(name).map(String::as_str).filter(|value| *value != ENCRYPTION_OFF);
             let is_free =
                 replica.record.0.get(&key).is_none_or(|entry| entry.value.is_none() || entry.by == author.id);
             if is_free && own != replica.record.value(&key) {
@@ -430,17 +444,17 @@ impl SharedConfig {
         }
     }
 
-    fn own_encryption(&self) -> Result<String> {
+    fn local_encryption_value(&self) -> Result<String> {
         let dir = &self.start.directory;
         Ok(if encryption::is_encrypted(dir) {
             encryption::master_key_of(dir)?.to_string()
         } else {
-            OFF.into()
+            ENCRYPTION_OFF.into()
         })
     }
 
-    fn author(&self) -> Author {
-        author(self.member.as_ref().map_or(0, |(machine, _)| machine.id))
+    fn change_author(&self) -> ChangeAuthor {
+        author_at_current_time(self.member.as_ref().map_or(0, |(machine, _)| machine.id))
     }
 
     /// Locks the configuration files against other threads and processes.
@@ -461,25 +475,37 @@ fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl 
     for (key, value) in files.iter().filter(|file| offers(file)).flat_map(SharedFile::values) {
         let is_default =
             key == HBA_FILE && files::normalise_rules(&value) == files::normalise_rules(DEFAULT_HBA_FILE);
-        replica.record.seed(&key, &value, if is_default { DEFAULT_STAMP } else { INHERITED_STAMP });
+        replica.record.set_unless_newer(
+            &key,
+            &value,
+            if is_default { DEFAULT_TIMESTAMP } else { PREEXISTING_TIMESTAMP },
+        );
     }
 }
 
-fn author(id: u16) -> Author {
-    Author { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
+fn author_at_current_time(id: u16) -> ChangeAuthor {
+    ChangeAuthor { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
 }
 
 /// Returns the value of [`ENCRYPTION_KEY`] for a directory that this process would create.
-fn encryption_of_process() -> Result<String> {
-    Ok(if redoubt_crypto::is_enabled() { MasterKeys::get()?.current().to_string() } else { OFF.into() })
+fn new_dir_encryption_value() -> Result<String> {
+    Ok(if redoubt_crypto::is_enabled() {
+        MasterKeys::get()?.current_key_id().to_string()
+    } else {
+        ENCRYPTION_OFF.into()
+    })
 }
 
-fn keys_of(file: &SharedFile, values: &BTreeMap<String, String>, record: &Record) -> BTreeSet<String> {
-    values.keys().chain(record.0.keys().filter(|key| file.owns(key))).cloned().collect()
+fn keys_for_file(
+    file: &SharedFile,
+    values: &BTreeMap<String, String>,
+    record: &ConfigRecord,
+) -> BTreeSet<String> {
+    values.keys().chain(record.0.keys().filter(|key| file.stores_key(key))).cloned().collect()
 }
 
-fn reload_mark(record: &Record) -> ReloadMark {
-    ReloadMark(
+fn reload_version(record: &ConfigRecord) -> ReloadVersion {
+    ReloadVersion(
         record
             .0
             .iter()
@@ -489,7 +515,7 @@ fn reload_mark(record: &Record) -> ReloadMark {
     )
 }
 
-fn record_reload(record: &mut Record, author: Author) {
+fn record_reload(record: &mut ConfigRecord, author: ChangeAuthor) {
     record.set(&format!("{RELOAD_PREFIX}{}", author.id), None, author);
 }
 
@@ -499,25 +525,25 @@ fn read_replica(dir: &Path) -> Result<Option<Replica>> {
     path.exists().then(read).transpose().context(path.display())
 }
 
-fn read(store: &dyn MetadataStore) -> Result<(Option<u64>, Record)> {
-    let Some(stored) = store.read(STORE_KEY)? else { return Ok((None, Record::default())) };
+fn read_record(store: &dyn MetadataStore) -> Result<(Option<u64>, ConfigRecord)> {
+    let Some(stored) = store.read(CONFIG_STORE_KEY)? else { return Ok((None, ConfigRecord::default())) };
     Ok((Some(stored.revision), serde_json::from_slice(&stored.value).context("the cluster's configuration")?))
 }
 
-fn encode(record: &Record) -> Result<Vec<u8>> {
+fn encode(record: &ConfigRecord) -> Result<Vec<u8>> {
     let bytes = Some(serde_json::to_vec(record)?).filter(|bytes| bytes.len() <= MAX_RECORD_BYTES);
     Ok(bytes.ok_or(format!("the cluster's configuration is limited to {} kB", MAX_RECORD_BYTES >> 10))?)
 }
 
-fn update(store: &dyn MetadataStore, change: impl Fn(&mut Record)) -> Result<Record> {
+fn update_record(store: &dyn MetadataStore, change: impl Fn(&mut ConfigRecord)) -> Result<ConfigRecord> {
     loop {
-        let (revision, before) = read(store)?;
+        let (revision, before) = read_record(store)?;
         let mut record = before.clone();
         change(&mut record);
         if record == before {
             return Ok(record);
         }
-        match store.compare_and_set(STORE_KEY, revision, &encode(&record)?) {
+        match store.compare_and_set(CONFIG_STORE_KEY, revision, &encode(&record)?) {
             Err(MetadataError::Conflict) => {}
             written => return Ok(written.map(|_| record)?),
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-pub(crate) const SOCKET: &str = "owner";
+pub(crate) const SUPERVISOR_SOCKET: &str = "owner";
 /// The file that a command locks while it has exclusive use of the volume. A server starts only when it is unlocked.
 pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
 
@@ -44,12 +44,12 @@ pub(crate) struct SupervisorInfo {
 
 /// Returns whether a `redoubt start` is running in a directory and is not stopping.
 pub(crate) fn is_listening(directory: &Path) -> bool {
-    requests::has_listener(requests::connect(directory, SOCKET))
+    requests::has_listener(requests::connect(directory, SUPERVISOR_SOCKET))
 }
 
 /// Sends a request to the `redoubt start` that is running in a directory.
 pub(crate) fn request<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
-    let call = RequestConnection::open(directory, SOCKET)
+    let call = RequestConnection::open(directory, SUPERVISOR_SOCKET)
         .map_err(|error| Error::connect_failed("server", directory, error))?;
     call.request(request, matches!(request, Request::Describe).then_some(requests::RESPONSE_TIMEOUT))
 }

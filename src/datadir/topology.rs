@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 /// The file that marks a directory as a standby and names the archive that it follows. It is deliberately not
 /// PostgreSQL's `standby.signal`. People create that file by hand, and a directory marked by mistake would lose its
 /// data, because a promotion replaces any existing volume.
-pub(crate) const PRIMARY_FILE: &str = "primary_archive";
+pub(crate) const PRIMARY_ARCHIVE_FILE: &str = "primary_archive";
 
 /// Where the members of a directory's cluster run.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub(crate) enum Topology {
     /// Each member runs as a separate process, all in this directory.
     Processes,
     /// The directory is one member of a multi-machine cluster.
-    Machine(Machine),
+    MultiMachine(Machine),
     /// The directory is a standby that follows an archive. `Mode` is the mode of the volume that a promotion will
     /// create. `Machine` is set if the standby has joined a multi-machine cluster in which to create that volume.
     Standby(Mode, Option<Machine>),
@@ -82,7 +82,7 @@ impl DataDirectory {
     /// Returns the directory's description as a member of a multi-machine cluster. A standby is not a member until it
     /// is promoted.
     pub(crate) fn member(&self) -> Option<&Machine> {
-        if let Topology::Machine(machine) = &self.topology { Some(machine) } else { None }
+        if let Topology::MultiMachine(machine) = &self.topology { Some(machine) } else { None }
     }
 
     /// Returns the directory that contains a local member's sockets. For the writer, it is the same directory whichever
@@ -100,12 +100,12 @@ impl DataDirectory {
         if let Some(cluster) = self.cluster.get() {
             return Ok(cluster);
         }
-        let cluster = self.current_cluster()?;
+        let cluster = self.reread_cluster()?;
         Ok(self.cluster.get_or_init(|| cluster))
     }
 
     /// Like [`Self::cluster`], but re-reads the description, so that it includes the nodes that have joined since.
-    pub(crate) fn current_cluster(&self) -> Result<Cluster> {
+    pub(crate) fn reread_cluster(&self) -> Result<Cluster> {
         Cluster::read_with_machine(&self.path, self.machine().cloned())
     }
 
@@ -113,8 +113,8 @@ impl DataDirectory {
     /// topologies instances do not register.
     pub(crate) fn registered_instances(&self) -> Result<Vec<u16>> {
         let Some(machine) = self.member() else { return Ok(Vec::new()) };
-        let registry = Registry::read(&machine.store()?)?;
-        Ok(registry.instances().collect())
+        let registry = Registry::read(&machine.open_store()?)?;
+        Ok(registry.instance_ids().collect())
     }
 }
 
@@ -123,7 +123,7 @@ impl Topology {
     pub(crate) fn detect(dir: &Path) -> Result<Self> {
         let mode = Mode::detect(dir).unwrap_or_default();
         match directory::examine(dir, mode)? {
-            DirectoryState::Cluster => Self::for_start(dir, mode),
+            DirectoryState::HasCluster => Self::for_start(dir, mode),
             DirectoryState::Empty | DirectoryState::Unfinished => Err(Error::NoCluster(dir.into())),
         }
     }
@@ -131,8 +131,8 @@ impl Topology {
     /// Returns the topology that a start in `mode` would run. The directory need not exist yet.
     pub(crate) fn for_start(dir: &Path, mode: Mode) -> Result<Self> {
         Ok(match (Machine::read(dir)?, mode) {
-            (machine, _) if dir.join(PRIMARY_FILE).exists() => Self::Standby(mode, machine),
-            (Some(machine), _) => Self::Machine(machine),
+            (machine, _) if dir.join(PRIMARY_ARCHIVE_FILE).exists() => Self::Standby(mode, machine),
+            (Some(machine), _) => Self::MultiMachine(machine),
             (None, Mode::Embedded) => Self::Embedded,
             (None, Mode::Processes) => Self::Processes,
         })
@@ -142,7 +142,7 @@ impl Topology {
     pub(crate) fn machine(&self) -> Option<&Machine> {
         match self {
             Self::Embedded | Self::Processes => None,
-            Self::Machine(machine) => Some(machine),
+            Self::MultiMachine(machine) => Some(machine),
             Self::Standby(_, machine) => machine.as_ref(),
         }
     }
@@ -151,7 +151,7 @@ impl Topology {
     pub(crate) fn mode(&self) -> Mode {
         match self {
             Self::Embedded => Mode::Embedded,
-            Self::Processes | Self::Machine(_) => Mode::Processes,
+            Self::Processes | Self::MultiMachine(_) => Mode::Processes,
             Self::Standby(mode, _) => *mode,
         }
     }

@@ -31,7 +31,7 @@ pub(super) enum StuckReason {
 }
 
 impl StuckReason {
-    pub(super) fn with_advice(&self) -> String {
+    pub(super) fn message_with_advice(&self) -> String {
         let advice = match self {
             StuckReason::Table { .. } => "fix that on the target, or copy the table again with --recopy",
             StuckReason::Stream(_) | StuckReason::SlotLost => "--recopy copies all tables again",
@@ -48,22 +48,22 @@ impl Import<'_> {
     pub(super) fn catch_up(&mut self, schema: &Schema, tables: &[Table]) -> Result<()> {
         let (mut copied, mut may_copy) = (BTreeSet::new(), self.options.recopy);
         loop {
-            self.set_enabled(true)?;
+            self.set_subscription_enabled(true)?;
             let Some(stuck) = self.wait_for_subscription()? else { return Ok(()) };
             if !may_copy || matches!(stuck, StuckReason::Disconnected(_)) {
-                return Err(stuck.with_advice().into());
+                return Err(stuck.message_with_advice().into());
             }
             tracing::warn!("{stuck}");
             let table = tables
                 .iter()
                 .find(|table| matches!(stuck, StuckReason::Table { oid, .. } if oid == table.oid));
             if let Some(table) = table.filter(|table| copied.insert(table.oid)) {
-                self.copy(&[table])?;
+                self.copy_tables(&[table])?;
             } else {
                 self.unsubscribe()?;
                 let tables = tables::list(&mut self.source, schema)?;
                 self.subscribe(&tables)?;
-                self.copy_pending(&tables)?;
+                self.copy_pending_tables(&tables)?;
                 may_copy = false;
             }
         }
@@ -74,12 +74,13 @@ impl Import<'_> {
     pub(super) fn wait_for_subscription(&mut self) -> Result<Option<StuckReason>> {
         tracing::info!("catching up");
         // The commit of this message also flushes earlier asynchronous commits.
-        let [goal] = self.source.row("SELECT pg_logical_emit_message(true, 'redoubt_import', '')")?;
-        progress::show("catching up", |report| self.wait_for_lsn(&goal, report)).context("could not catch up")
+        let [goal] = self.source.query_row("SELECT pg_logical_emit_message(true, 'redoubt_import', '')")?;
+        progress::with_progress("catching up", |report| self.wait_for_lsn(&goal, report))
+            .context("could not catch up")
     }
 
     fn wait_for_lsn(&mut self, goal: &str, report: &mut dyn FnMut(u64, u64)) -> Result<Option<StuckReason>> {
-        let (slot, goal) = (self.journal.slot(), quote_literal(goal));
+        let (slot, goal) = (self.journal.slot_name(), quote_literal(goal));
         let position = format!(
             "SELECT greatest({goal}::pg_lsn - confirmed_flush_lsn, 0), active_pid FROM pg_replication_slots
              WHERE slot_name = '{slot}' AND wal_status <> 'lost' AND confirmed_flush_lsn IS NOT NULL"
@@ -90,7 +91,7 @@ impl Import<'_> {
         let (mut total, mut least, mut errors_before, mut seen) = (0, u64::MAX, 0, Instant::now());
         let mut senders = BTreeSet::new();
         loop {
-            let Some([left, sender]) = self.source.rows(&position)?.pop() else {
+            let Some([left, sender]) = self.source.query_rows(&position)?.pop() else {
                 return Ok(Some(StuckReason::SlotLost));
             };
             let left: u64 = parse_number(&left)?;
@@ -104,7 +105,7 @@ impl Import<'_> {
             // PostgreSQL counts apply errors only from version 15 on. Each error also shows up as a new connection.
             let errors = match self.target.major_version() {
                 ..15 => senders.len() as u64,
-                _ => parse_number(&self.target.row::<1>(&failures)?[0])?,
+                _ => parse_number(&self.target.query_row::<1>(&failures)?[0])?,
             };
             if left < least {
                 (total, least, errors_before) = (left.max(total), left, errors);
@@ -127,10 +128,13 @@ impl Import<'_> {
         let query = format!(
             "SELECT remote_relid, remote_relname, concat(message, ' (' || detail || ')')
              FROM redoubt_subscription_errors(), pg_subscription s WHERE subid = s.oid AND subname = '{}'",
-            self.journal.slot()
+            self.journal.slot_name()
         );
-        let known =
-            if self.target.has_subscription_extras()? { self.target.rows(&query)?.pop() } else { None };
+        let known = if self.target.has_subscription_error_reporting()? {
+            self.target.query_rows(&query)?.pop()
+        } else {
+            None
+        };
         Ok(known.unwrap_or_else(|| ["", "", "the subscriber's log has the reason"].map(String::from)))
     }
 }

@@ -13,7 +13,7 @@ const OLDEST_SOURCE_VERSION: u32 = 13;
 
 /// A query for the tables and sequences that the current role cannot read in full. It returns each one's name as used
 /// in import messages, and its SQL name.
-pub(super) const UNREADABLE_RELATIONS: &str = "
+pub(super) const UNREADABLE_RELATIONS_SQL: &str = "
     SELECT concat_ws(' ', CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, nspname, relname), c.oid::regclass
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p', 'S') AND relpersistence <> 't' AND c.oid >= 16384
@@ -22,20 +22,20 @@ pub(super) const UNREADABLE_RELATIONS: &str = "
                AND (relkind = 'p' OR NOT row_security_active(c.oid)))";
 
 /// Queries that return one row for each problem on the source that blocks a new import.
-const SOURCE_PROBLEMS: &str = "
+const SOURCE_PROBLEMS_SQL: &str = "
     SELECT 'the source needs wal_level = logical (on RDS, rds.logical_replication = 1)' WHERE current_setting('wal_level') <> 'logical';
     SELECT 'the source is a standby' WHERE pg_is_in_recovery();
     SELECT 'the source needs two free replication slots'
     WHERE current_setting('max_replication_slots')::int < 2 + (SELECT count(*) FROM pg_replication_slots);
     SELECT 'the role needs CREATE on the source database, for publications' WHERE NOT has_database_privilege(current_database(), 'CREATE')";
-const TARGET_PROBLEMS: &str = "
+const TARGET_PROBLEMS_SQL: &str = "
     SELECT 'the target has no free worker; raise max_logical_replication_workers'
     WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
-pub(super) const TARGET_DATA: &str = "
+pub(super) const TARGET_NOT_EMPTY_SQL: &str = "
     SELECT 'the target database is not empty: it has ' || oid::regclass FROM pg_class c
     WHERE oid >= 16384 AND relkind IN ('r', 'p', 'm', 'S', 'f') AND relpersistence <> 't' ORDER BY oid LIMIT 1;
     SELECT 'the target database is not empty: it has large objects' FROM pg_largeobject_metadata LIMIT 1";
-const SOURCE_NOTES: &str = "
+const SOURCE_NOTES_SQL: &str = "
     SELECT format('text is converted from %s to UTF8', e) FROM current_setting('server_encoding') e WHERE e <> 'UTF8';
     SELECT 'the target counts characters where the source counts bytes, so char(n) may get more trailing spaces'
     WHERE current_setting('server_encoding') = 'SQL_ASCII';
@@ -72,7 +72,7 @@ impl std::fmt::Display for Finding {
 
 /// Runs all checks, including the dry run, and returns their findings.
 pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
-    let mut source = Connection::source(options)?;
+    let mut source = Connection::to_source(options)?;
     let (mut target, exists) = database::connect(options)?;
     if exists {
         super::jobs::lock_out_other_runs(&mut target)?;
@@ -80,16 +80,18 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     let journal = Journal::read(&mut target)?;
     match journal.phase() {
         Phase::New => {}
-        Phase::Following => journal.check_source(&replication::identify(options, &mut source)?)?,
+        Phase::Following => {
+            journal.check_source(&replication::source_database_identity(options, &mut source)?)?
+        }
         Phase::Copying | Phase::Verified => {
             return Err(
                 "an import into this database was interrupted; run the command without --check".into()
             );
         }
     }
-    let mut findings = prerequisites(options, &mut source, &mut target, &journal, exists)?;
+    let mut findings = check_prerequisites(options, &mut source, &mut target, &journal, exists)?;
     if journal.phase() == Phase::New {
-        findings.extend(collation::compare(&mut source, &mut target, exists)?);
+        findings.extend(collation::compare_sort_orders(&mut source, &mut target, exists)?);
     }
     match Schema::read(options, &mut source, &mut target, &journal) {
         Err(error) => findings.push(Finding::Problem(error.to_string())),
@@ -108,14 +110,14 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
 
 /// Checks versions, settings and privileges. `exists` is whether the target database exists, so that `target` is
 /// connected to it.
-pub(super) fn prerequisites(
+pub(super) fn check_prerequisites(
     options: &Options,
     source: &mut Connection,
     target: &mut Connection,
     journal: &Journal,
     exists: bool,
 ) -> Result<Vec<Finding>> {
-    let (version, newest) = (source.major_version(), dump::NEWEST_VERSION);
+    let (version, newest) = (source.major_version(), dump::NEWEST_POSTGRES_VERSION);
     if !(OLDEST_SOURCE_VERSION..=newest).contains(&version) {
         return Err(format!(
             "the source is PostgreSQL {version}; {OLDEST_SOURCE_VERSION} to {newest} can be imported"
@@ -123,16 +125,18 @@ pub(super) fn prerequisites(
         .into());
     }
     let (excluded, mut problems, mut notes) = (schema::exclusions(options, journal), Vec::new(), Vec::new());
-    for [name, _] in source.rows(UNREADABLE_RELATIONS)?.iter().filter(|[name, _]| !excluded.contains(name)) {
+    for [name, _] in
+        source.query_rows(UNREADABLE_RELATIONS_SQL)?.iter().filter(|[name, _]| !excluded.contains(name))
+    {
         problems.push(format!(
             "{name}: the role cannot read all of it; it needs USAGE on the schema, SELECT, or BYPASSRLS"
         ));
     }
-    match Connection::replication(options) {
+    match Connection::to_source_for_replication(options) {
         Err(error) => problems.push(format!("no replication connection: {error}")),
         Ok(_) => {
             target.run("BEGIN")?;
-            let failure = target.try_run(&replication::create_subscription(
+            let failure = target.try_run(&replication::create_subscription_sql(
                 options,
                 target,
                 &format!("{NAME_PREFIX}check"),
@@ -142,10 +146,10 @@ pub(super) fn prerequisites(
         }
     }
     if journal.phase() == Phase::New {
-        problems.extend(source.column(SOURCE_PROBLEMS)?);
-        problems.extend(target.column(TARGET_PROBLEMS)?);
+        problems.extend(source.query_column(SOURCE_PROBLEMS_SQL)?);
+        problems.extend(target.query_column(TARGET_PROBLEMS_SQL)?);
         if exists {
-            problems.extend(target.column(TARGET_DATA)?);
+            problems.extend(target.query_column(TARGET_NOT_EMPTY_SQL)?);
         }
         let wanted = Locale::read(source)?;
         let present =
@@ -196,19 +200,19 @@ pub(super) fn check_contents(
     schema: &Schema,
     journal: &Journal,
 ) -> Result<Vec<Finding>> {
-    let mut notes = source.column(SOURCE_NOTES)?;
+    let mut notes = source.query_column(SOURCE_NOTES_SQL)?;
     if !roles::can_read_passwords(source)? {
         notes.push("the role may not read passwords; set them on the target with ALTER ROLE".into());
     }
-    notes.extend(super::rds::notes(source)?);
-    notes.extend(roles::notes(source, target, schema, journal)?);
+    notes.extend(super::rds::rds_notes(source)?);
+    notes.extend(roles::existing_role_notes(source, target, schema, journal)?);
     notes.extend(
         schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.exclusion_reason(name))),
     );
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {
-        probes.extend(table.is_configuration.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
-        let Some(how) = table.replicated.limitation() else { continue };
+        probes.extend(table.is_extension_config.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
+        let Some(how) = table.replicated_changes.limitation() else { continue };
         notes.push(format!(
             "{} {how}; the cutover copies it ({} kB) if it differs",
             table.name,

@@ -11,19 +11,19 @@ use std::collections::BTreeSet;
 
 /// A query for the collations of user columns that do not sort by code point, other than the database's default
 /// collation.
-const NAMED_COLLATIONS: &str = "
+const NAMED_COLLATIONS_SQL: &str = "
     SELECT o.oid, o.oid::regcollation, CASE collprovider WHEN 'i' THEN 'icu' ELSE 'libc' END,
         coalesce(j ->> 'colllocale', j ->> 'colliculocale', collcollate)
     FROM pg_collation o, to_jsonb(o) j
     WHERE collisdeterministic AND (collprovider = 'i' OR collprovider = 'c' AND strpos(collcollate, '_') > 0)
       AND o.oid IN (SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384)";
 /// The number of columns whose values are sampled for each collation. Columns of the largest tables are chosen first.
-const SAMPLED_COLUMNS: usize = 100;
-const SAMPLED_VALUES: usize = 200;
+const MAX_SAMPLED_COLUMNS: usize = 100;
+const SAMPLED_VALUES_PER_COLUMN: usize = 200;
 
 /// Returns the glibc version whose order a database's `libc` collations use, if it can be determined.
 pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Version>> {
-    let [version, of_others] = server.row(
+    let [version, of_others] = server.query_row(
         "SELECT to_jsonb(d) ->> 'datcollversion',
              (SELECT collversion FROM pg_collation WHERE collprovider = 'c' AND collversion IS NOT NULL ORDER BY oid LIMIT 1)
          FROM pg_database d WHERE datname = current_database()",
@@ -49,7 +49,7 @@ pub(super) fn adopt_source_version(source: &mut Connection, target: &mut Connect
 
 /// Returns a warning for each collation under which the two servers sort a sample of the source's values differently.
 /// `exists` is whether `target` is connected to the target database.
-pub(super) fn compare(
+pub(super) fn compare_sort_orders(
     source: &mut Connection,
     target: &mut Connection,
     exists: bool,
@@ -66,7 +66,7 @@ pub(super) fn compare(
     } else if exists && (own.is_linguistic() || Locale::read(target)?.is_linguistic()) {
         collations.push(("100".to_owned(), default, "SELECT".to_owned(), "\"default\""));
     }
-    for [oid, name, provider, locale] in source.rows(NAMED_COLLATIONS)? {
+    for [oid, name, provider, locale] in source.query_rows(NAMED_COLLATIONS_SQL)? {
         let locale = quote_literal(&locale);
         let made = format!(
             "CREATE SCHEMA redoubt_import_order;
@@ -76,10 +76,10 @@ pub(super) fn compare(
     }
     let mut findings = Vec::new();
     for (oid, name, made, on_target) in collations {
-        let values = sample(source, &oid)?;
-        let expected = sorted(source, &values, &name)?;
+        let values = sample_values(source, &oid)?;
+        let expected = sort_on_server(source, &values, &name)?;
         target.run("BEGIN")?;
-        let found = target.run(&made).and_then(|()| sorted(target, &values, on_target));
+        let found = target.run(&made).and_then(|()| sort_on_server(target, &values, on_target));
         target.run("ROLLBACK")?;
         // The dry run reports any collation that the target cannot create.
         let Ok(found) = found else { continue };
@@ -95,19 +95,19 @@ pub(super) fn compare(
 }
 
 /// Samples the values of the columns that use a collation, from about ten pages of each table.
-fn sample(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> {
-    let columns = source.rows(&format!(
+fn sample_values(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> {
+    let columns = source.query_rows(&format!(
         "SELECT c.oid::regclass, quote_ident(attname), 1000.0 / greatest(relpages, 10)
          FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
          WHERE relkind = 'r' AND relpersistence <> 't' AND c.oid >= 16384 AND attnum > 0 AND NOT attisdropped
            AND attcollation = {collation}
-         ORDER BY relpages DESC, c.oid, attnum LIMIT {SAMPLED_COLUMNS}"
+         ORDER BY relpages DESC, c.oid, attnum LIMIT {MAX_SAMPLED_COLUMNS}"
     ))?;
     let mut values = BTreeSet::new();
     for [table, column, percent] in columns {
-        let read = source.column(&format!(
+        let read = source.query_column(&format!(
             "SELECT left({column}::text, 200) FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})
-             WHERE {column} IS NOT NULL LIMIT {SAMPLED_VALUES}"
+             WHERE {column} IS NOT NULL LIMIT {SAMPLED_VALUES_PER_COLUMN}"
         ));
         // Other checks report any table that cannot be read.
         values.extend(read.unwrap_or_default());
@@ -115,7 +115,13 @@ fn sample(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> 
     Ok(values)
 }
 
-fn sorted(server: &mut Connection, values: &BTreeSet<String>, collation: &str) -> Result<Vec<String>> {
+fn sort_on_server(
+    server: &mut Connection,
+    values: &BTreeSet<String>,
+    collation: &str,
+) -> Result<Vec<String>> {
     let list = values.iter().map(|value| quote_literal(value)).collect::<Vec<_>>().join(", ");
-    server.column(&format!("SELECT v FROM unnest(ARRAY[{list}]::text[]) v ORDER BY v COLLATE {collation}"))
+    server.query_column(&format!(
+        "SELECT v FROM unnest(ARRAY[{list}]::text[]) v ORDER BY v COLLATE {collation}"
+    ))
 }

@@ -2,19 +2,19 @@
 
 use super::Options;
 use crate::error::{Error, Result};
-use redoubt_commands::remote::{ConnectionInfo, RemoteConnection, protocol_violation};
+use redoubt_commands::remote::{ConnectionInfo, RemoteConnection, protocol_violation_error};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_version::Behavior;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-pub(crate) const SOURCE_PASSWORD: &str = "REDOUBT_SOURCE_PASSWORD";
-pub(crate) const TARGET_PASSWORD: &str = "REDOUBT_TARGET_PASSWORD";
+pub(crate) const SOURCE_PASSWORD_ENV_VAR: &str = "REDOUBT_SOURCE_PASSWORD";
+pub(crate) const TARGET_PASSWORD_ENV_VAR: &str = "REDOUBT_TARGET_PASSWORD";
 
 /// The environment variables that supply the source's connection parameters. The list includes variables that this
 /// client does not support, so that they cause an error instead of being ignored.
-pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
-    (SOURCE_PASSWORD, "password"),
+pub(super) const SOURCE_ENV_VARS: &[(&str, &str)] = &[
+    (SOURCE_PASSWORD_ENV_VAR, "password"),
     ("PGPASSWORD", "password"),
     ("PGHOST", "host"),
     ("PGHOSTADDR", "hostaddr"),
@@ -39,22 +39,22 @@ const TEXT_FORMAT_OPTIONS: &str = "-c bytea_output=hex -c lc_monetary=C -c stand
                           -c quote_all_identifiers=off -c xmloption=content -c array_nulls=on";
 /// The SQL that sets up every import session. It turns `row_security` off, so that a policy that would hide rows raises
 /// an error instead.
-const SESSION_SETUP: &str =
+const SESSION_SETUP_SQL: &str =
     "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
     SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout',
         'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
-const TARGET_SESSION_SETUP: &str =
+const TARGET_SESSION_SETUP_SQL: &str =
     "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica";
 /// The SQL that keeps the session's statements, which may contain passwords, out of the server's log and statistics.
-const DISABLE_STATEMENT_LOGGING: &str =
+const DISABLE_LOGGING_SQL: &str =
     "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
     SET pg_stat_statements.track_utility = off";
 
 /// A connection to the source or the target. Its errors name the server that they come from.
 pub(super) struct Connection {
     remote: RemoteConnection,
-    side: &'static str,
+    server_label: &'static str,
 }
 
 /// Parses a URI or a connection string. The parser's errors quote the text, so they are withheld if it may contain a
@@ -79,10 +79,10 @@ pub(crate) fn apply_defaults(
     mut target: ConnectionInfo,
 ) -> Result<(ConnectionInfo, ConnectionInfo)> {
     let variable = |name| std::env::var(name).unwrap_or_default();
-    SOURCE_VARIABLES.iter().for_each(|(name, key)| source.set_default(key, &variable(*name)));
-    target.set_default("password", &variable(TARGET_PASSWORD));
+    SOURCE_ENV_VARS.iter().for_each(|(name, key)| source.set_default(key, &variable(*name)));
+    target.set_default("password", &variable(TARGET_PASSWORD_ENV_VAR));
     target.set_default("dbname", source.get("dbname").ok_or("the source names no database")?);
-    let passwords = password_file().unwrap_or_default();
+    let passwords = read_password_file().unwrap_or_default();
     for info in [&mut source, &mut target] {
         let defaults = [
             ("host", "localhost"),
@@ -93,7 +93,7 @@ pub(crate) fn apply_defaults(
         ];
         defaults.iter().for_each(|(key, value)| info.set_default(key, value));
         let wanted = ["host", "port", "dbname", "user"].map(|key| info.get(key).unwrap_or_default());
-        let password = passwords.lines().find_map(|line| password_in(line, wanted));
+        let password = passwords.lines().find_map(|line| matching_password(line, wanted));
         info.set_default("password", &password.unwrap_or_default());
         info.set("options", &format!("{} {TEXT_FORMAT_OPTIONS}", info.get("options").unwrap_or_default()));
         // Make the paths absolute, because the cluster also opens these files, from another working directory.
@@ -112,22 +112,22 @@ pub(super) fn sqlstate_of(error: &Error) -> Option<SqlState> {
 }
 
 impl Connection {
-    pub(super) fn source(options: &Options) -> Result<Self> {
+    pub(super) fn to_source(options: &Options) -> Result<Self> {
         Self::open(options.side_names()[0], &options.source, &[])
     }
 
     /// Opens a connection to the source that also accepts replication protocol commands.
-    pub(super) fn replication(options: &Options) -> Result<Self> {
+    pub(super) fn to_source_for_replication(options: &Options) -> Result<Self> {
         Self::open(options.side_names()[0], &options.source, &[("replication", "database")])
     }
 
-    pub(super) fn target(options: &Options) -> Result<Self> {
+    pub(super) fn to_target(options: &Options) -> Result<Self> {
         if !options.is_reversed {
             return Self::open_target(&options.target);
         }
         let mut postgres = Self::open(options.side_names()[1], &options.target, &[])?;
-        postgres.run_if_permitted(DISABLE_STATEMENT_LOGGING)?;
-        postgres.run(TARGET_SESSION_SETUP).map(|()| postgres)
+        postgres.run_if_permitted(DISABLE_LOGGING_SQL)?;
+        postgres.run(TARGET_SESSION_SETUP_SQL).map(|()| postgres)
     }
 
     /// Opens a connection without the import's formatting options, so that each setting's `reset_val` is the server's
@@ -152,16 +152,18 @@ impl Connection {
         if !target.is_true("current_setting('is_superuser')::bool")? {
             return Err("the target's role must be a superuser".into());
         }
-        target.run(DISABLE_STATEMENT_LOGGING)?;
-        target.run(TARGET_SESSION_SETUP).map(|()| target)
+        target.run(DISABLE_LOGGING_SQL)?;
+        target.run(TARGET_SESSION_SETUP_SQL).map(|()| target)
     }
 
-    fn open(side: &'static str, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> Result<Self> {
+    fn open(server_label: &'static str, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> Result<Self> {
         let remote =
             RemoteConnection::open(info, &[parameters, &[("application_name", "redoubt import")]].concat());
-        let mut connection =
-            Connection { remote: remote.map_err(|error| with_side_and_detail(side, &error))?, side };
-        connection.run(SESSION_SETUP).map(|()| connection)
+        let mut connection = Connection {
+            remote: remote.map_err(|error| labelled_error(server_label, &error))?,
+            server_label,
+        };
+        connection.run(SESSION_SETUP_SQL).map(|()| connection)
     }
 
     pub(super) fn major_version(&self) -> u32 {
@@ -175,7 +177,7 @@ impl Connection {
 
     /// Returns whether the server's subscriptions record their errors and accept settings. PostgreSQL and older Redoubt
     /// releases support neither.
-    pub(super) fn has_subscription_extras(&mut self) -> Result<bool> {
+    pub(super) fn has_subscription_error_reporting(&mut self) -> Result<bool> {
         self.is_true("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }
 
@@ -183,7 +185,7 @@ impl Connection {
         &mut self,
         work: impl FnOnce(&mut RemoteConnection) -> PgResult<T>,
     ) -> Result<T> {
-        work(&mut self.remote).map_err(|error| with_side_and_detail(self.side, &error))
+        work(&mut self.remote).map_err(|error| labelled_error(self.server_label, &error))
     }
 
     pub(super) fn run(&mut self, sql: &str) -> Result<()> {
@@ -191,29 +193,34 @@ impl Connection {
     }
 
     /// Runs a query and returns its rows as text, with NULL as the empty string.
-    pub(super) fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
-        self.with_remote(|remote| remote.query(sql)?.texts())
+    pub(super) fn query_rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
+        self.with_remote(|remote| remote.query(sql)?.into_text_rows())
     }
 
-    pub(super) fn row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
-        self.with_remote(|remote| remote.query(sql)?.texts()?.pop().ok_or_else(protocol_violation))
+    pub(super) fn query_row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
+        self.with_remote(|remote| {
+            remote.query(sql)?.into_text_rows()?.pop().ok_or_else(protocol_violation_error)
+        })
     }
 
-    pub(super) fn column(&mut self, sql: &str) -> Result<Vec<String>> {
-        self.rows::<1>(sql).map(Vec::into_flattened)
+    pub(super) fn query_column(&mut self, sql: &str) -> Result<Vec<String>> {
+        self.query_rows::<1>(sql).map(Vec::into_flattened)
     }
 
     pub(super) fn is_true(&mut self, condition: &str) -> Result<bool> {
-        Ok(self.row(&format!("SELECT {condition}"))? == ["t"])
+        Ok(self.query_row(&format!("SELECT {condition}"))? == ["t"])
     }
 
     /// Runs statements under a savepoint, and returns their error, if any.
     pub(super) fn try_run(&mut self, sql: &str) -> Result<Option<Error>> {
-        self.savepoint(|server| server.run(sql)).map(Result::err)
+        self.with_savepoint(|server| server.run(sql)).map(Result::err)
     }
 
     /// Runs `work` under a savepoint. The transaction can continue after an error in the inner result.
-    pub(super) fn savepoint<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<Result<T>> {
+    pub(super) fn with_savepoint<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Result<T>> {
         self.run("SAVEPOINT attempt")?;
         let result = work(self);
         self.run(if result.is_err() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" })?;
@@ -232,7 +239,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn transaction<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub(super) fn with_transaction<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.run("BEGIN")?;
         let result = work(self);
         let ended = self.run(if result.is_ok() { "COMMIT" } else { "ROLLBACK" });
@@ -242,17 +249,17 @@ impl Connection {
 
 /// Parses a number returned by a server.
 pub(super) fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T> {
-    text.parse().map_err(|_| protocol_violation().into())
+    text.parse().map_err(|_| protocol_violation_error().into())
 }
 
-fn with_side_and_detail(side: &str, error: &PgError) -> Error {
+fn labelled_error(side: &str, error: &PgError) -> Error {
     let more = [&error.fields().detail, &error.fields().context].into_iter().flatten();
     let message = more.fold(format!("{side}: {}", error.message()), |text, more| format!("{text} ({more})"));
     PgError::new(error.code(), message).into()
 }
 
 /// Reads the password file. Like libpq, ignores a file that other users can access.
-fn password_file() -> Option<String> {
+fn read_password_file() -> Option<String> {
     let named = std::env::var_os("PGPASSFILE").map(PathBuf::from);
     let path = named.or_else(|| Some(std::env::home_dir()?.join(".pgpass")))?;
     if path.metadata().ok()?.permissions().mode() & 0o077 != 0 {
@@ -263,7 +270,7 @@ fn password_file() -> Option<String> {
 }
 
 /// Returns the password in a line of the password file, if the line's host, port, database and user match.
-fn password_in(line: &str, wanted: [&str; 4]) -> Option<String> {
+fn matching_password(line: &str, wanted: [&str; 4]) -> Option<String> {
     let (mut fields, mut chars) = (vec![String::new()], line.chars());
     while let Some(c) = chars.next() {
         match c {

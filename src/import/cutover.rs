@@ -5,8 +5,8 @@ use super::connection::{Connection, sqlstate_of};
 use super::journal::{self, Phase};
 use super::large_objects::{self, LargeObjects};
 use super::replication::POLL_INTERVAL;
-use super::report::Report;
-use super::schema::{Entry, Schema, Stage};
+use super::report::ComparisonReport;
+use super::schema::{Schema, SchemaEntry, Stage};
 use super::tables::{self, Checksum, ReplicatedChanges, Table};
 use super::{Import, check, error_with_list, jobs, roles};
 use crate::error::{Context, Error, Result};
@@ -16,16 +16,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A query for the source database's open and prepared transactions that have written something. It uses only columns
 /// that any role can read. It skips autovacuum workers, which it recognises by their having no user.
-const OPEN_WRITE_TRANSACTIONS: &str = "
+const OPEN_WRITE_TRANSACTIONS_SQL: &str = "
     SELECT backend_xid::text, 'process ' || pid FROM pg_stat_activity
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
-const CURRENT_SNAPSHOT: &str = "SELECT pg_current_snapshot()";
+const CURRENT_SNAPSHOT_SQL: &str = "SELECT pg_current_snapshot()";
 /// The maximum number of times that the source is read again because a transaction committed during the previous read.
 const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
 /// A query that generates the statements to drop and re-create the foreign keys between partitioned tables.
-const PARTITIONED_FOREIGN_KEYS: &str = "
+const PARTITIONED_FOREIGN_KEYS_SQL: &str = "
     SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
         format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
             conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
@@ -38,7 +38,7 @@ pub(crate) struct VerificationSummary {
     rows: u64,
     sequences: usize,
     large_objects: usize,
-    report: Report,
+    report: ComparisonReport,
 }
 
 /// The verified contents of the target, which the source must still match.
@@ -53,7 +53,7 @@ pub(super) struct VerifiedContents {
 }
 
 impl VerifiedContents {
-    pub(super) fn summary(&self, report: Report) -> VerificationSummary {
+    pub(super) fn summary(&self, report: ComparisonReport) -> VerificationSummary {
         VerificationSummary {
             tables: self.checksums.len(),
             rows: self.checksums.iter().map(|checksum| checksum.rows).sum(),
@@ -71,7 +71,8 @@ impl std::fmt::Display for VerificationSummary {
             f,
             "Compared and equal: {tables} tables with {rows} rows, {sequences} sequences, {large_objects} large objects."
         )?;
-        let others: Vec<_> = report.equal.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+        let others: Vec<_> =
+            report.equal_counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         if !others.is_empty() {
             write!(f, "\nAlso equal: {}.", others.join(", "))?;
         }
@@ -84,9 +85,10 @@ impl Import<'_> {
     pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<VerifiedContents> {
         self.wait_for_writers()?;
         self.catch_up(schema, tables)?;
-        self.set_enabled(false)?;
+        self.set_subscription_enabled(false)?;
         self.verify(schema, &Vec::from_iter(tables)).inspect_err(|_| {
-            if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_enabled(true)) {
+            if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_subscription_enabled(true))
+            {
                 tracing::warn!(
                     "the target will not follow the source until the command is run again: {error}"
                 );
@@ -97,10 +99,11 @@ impl Import<'_> {
     /// Waits for the source's currently open write transactions. Later ones are ignored, so that the wait ends on a
     /// busy source too.
     pub(super) fn wait_for_writers(&mut self) -> Result<()> {
-        let open: Vec<[String; 2]> = self.source.rows(OPEN_WRITE_TRANSACTIONS)?;
+        let open: Vec<[String; 2]> = self.source.query_rows(OPEN_WRITE_TRANSACTIONS_SQL)?;
         open.iter()
             .for_each(|[_, who]| tracing::info!("waiting for the {}'s {who}", self.options.side_names()[0]));
-        while self.source.rows(OPEN_WRITE_TRANSACTIONS)?.iter().any(|writer| open.contains(writer)) {
+        while self.source.query_rows(OPEN_WRITE_TRANSACTIONS_SQL)?.iter().any(|writer| open.contains(writer))
+        {
             std::thread::park_timeout(POLL_INTERVAL);
         }
         Ok(())
@@ -108,21 +111,21 @@ impl Import<'_> {
 
     pub(super) fn verify(&mut self, schema: &Schema, tables: &[&Table]) -> Result<VerifiedContents> {
         let compared = VerifiedContents {
-            snapshot: Some(self.source.row(CURRENT_SNAPSHOT)?),
+            snapshot: Some(self.source.query_row(CURRENT_SNAPSHOT_SQL)?),
             checksums: self.synchronize_tables(tables)?,
             large_objects: self.synchronize_large_objects()?,
             sequences: self.synchronize_sequences(schema)?,
         };
         self.target.run("BEGIN")?;
         if !self.options.is_reversed {
-            self.create_remaining(schema)?;
-            roles::finish(&mut self.source, &mut self.target)?;
-            self.target.run(&journal::record_phase(Phase::Verified))?;
+            self.create_remaining_objects(schema)?;
+            roles::clear_unfinished_marker(&mut self.source, &mut self.target)?;
+            self.target.run(&journal::record_phase_sql(Phase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {
             return Err(error).context(format!("could not refresh {view}"));
         }
-        if let Some(change) = self.change_since(&compared, schema, tables)? {
+        if let Some(change) = self.describe_source_change(&compared, schema, tables)? {
             return Err(format!("the {} is still in use: {change}", self.options.side_names()[0]).into());
         }
         self.target.run("COMMIT")?;
@@ -132,7 +135,7 @@ impl Import<'_> {
         Ok(compared)
     }
 
-    fn create_remaining(&mut self, schema: &Schema) -> Result<()> {
+    fn create_remaining_objects(&mut self, schema: &Schema) -> Result<()> {
         tracing::info!("creating the remaining objects");
         let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
         sort_indexes_first(&mut entries);
@@ -140,7 +143,7 @@ impl Import<'_> {
             if stage[0].stage == Stage::Attachment {
                 self.attach_partitions(stage.to_vec())?;
             } else {
-                stage.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
+                stage.iter().try_for_each(|entry| entry.create(&mut self.target, &self.target_settings))?;
             }
         }
         Ok(())
@@ -148,11 +151,11 @@ impl Import<'_> {
 
     /// Attaches new partitions. A partition whose rows reference another new partition is attached after that one. If
     /// two reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
-    fn attach_partitions(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
+    fn attach_partitions(&mut self, mut entries: Vec<&SchemaEntry>) -> Result<()> {
         loop {
             let mut postponed = Vec::new();
             for entry in &entries {
-                match self.try_to_load(&entry.sql)? {
+                match self.try_run_with_source_settings(&entry.sql)? {
                     Ok(()) => self.target.run(&entry.journal_sql())?,
                     Err(error) if sqlstate_of(&error) == Some(code::FOREIGN_KEY_VIOLATION) => {
                         postponed.push(*entry)
@@ -166,11 +169,15 @@ impl Import<'_> {
                 _ => entries = postponed,
             }
         }
-        let (dropping, creating): (String, String) =
-            self.target.rows::<2>(PARTITIONED_FOREIGN_KEYS)?.into_iter().map(<(_, _)>::from).unzip();
+        let (dropping, creating): (String, String) = self
+            .target
+            .query_rows::<2>(PARTITIONED_FOREIGN_KEYS_SQL)?
+            .into_iter()
+            .map(<(_, _)>::from)
+            .unzip();
         self.target.run(&dropping)?;
-        entries.iter().try_for_each(|entry| entry.create(&mut self.target, &self.environment))?;
-        self.try_to_load(&creating)?
+        entries.iter().try_for_each(|entry| entry.create(&mut self.target, &self.target_settings))?;
+        self.try_run_with_source_settings(&creating)?
     }
 
     /// Resumes a cutover that was interrupted during cleanup.
@@ -189,7 +196,7 @@ impl Import<'_> {
     pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         let tables = tables::list(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);
-        let checksums = jobs::run(
+        let checksums = jobs::run_parallel(
             self.options,
             "reading the target",
             &tables,
@@ -202,7 +209,7 @@ impl Import<'_> {
             large_objects: large_objects::list(&mut self.target)?,
             sequences: read_sequences(&mut self.target, &sequence_names(&mut self.source, schema)?)?,
         };
-        match self.change_since(&compared, schema, &tables)? {
+        match self.describe_source_change(&compared, schema, &tables)? {
             Some(change) => Err(format!("one side has been used since: {change}").into()),
             None => Ok(compared),
         }
@@ -212,15 +219,18 @@ impl Import<'_> {
     /// on both servers.
     fn synchronize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
         let (recopies, [from, to]) = (self.options.recopy, self.options.side_names());
-        let mut pairs = self.compare(tables)?;
+        let mut pairs = self.checksum_on_both_servers(tables)?;
         let differing: Vec<usize> = (0..tables.len()).filter(|at| pairs[*at][0] != pairs[*at][1]).collect();
         let stale: Vec<&Table> = differing.iter().map(|at| tables[*at]).collect();
-        let may_copy = |table: &Table| recopies || table.replicated != ReplicatedChanges::All;
+        let may_copy = |table: &Table| recopies || table.replicated_changes != ReplicatedChanges::All;
         let copies = stale.iter().all(|table| may_copy(table));
         if copies {
-            self.copy(&stale)?;
-            stale.iter().try_for_each(|table| table.analyze(&mut self.target, &self.environment))?;
-            differing.into_iter().zip(self.compare(&stale)?).for_each(|(at, pair)| pairs[at] = pair);
+            self.copy_tables(&stale)?;
+            stale.iter().try_for_each(|table| table.analyze(&mut self.target, &self.target_settings))?;
+            differing
+                .into_iter()
+                .zip(self.checksum_on_both_servers(&stale)?)
+                .for_each(|(at, pair)| pairs[at] = pair);
         }
         if pairs.iter().all(|[source, target]| source == target) {
             return Ok(pairs.into_iter().map(|[source, _]| source).collect());
@@ -246,8 +256,8 @@ impl Import<'_> {
     }
 
     /// Returns the source's and the target's checksum of each table.
-    pub(super) fn compare(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
-        jobs::run(
+    pub(super) fn checksum_on_both_servers(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
+        jobs::run_parallel(
             self.options,
             "comparing",
             tables,
@@ -263,7 +273,7 @@ impl Import<'_> {
     }
 
     pub(super) fn source_checksums(&self, label: &str, tables: &[&Table]) -> Result<Vec<Checksum>> {
-        jobs::run(
+        jobs::run_parallel(
             self.options,
             label,
             tables,
@@ -300,9 +310,9 @@ impl Import<'_> {
     /// Refreshes the materialized views that are populated on the source, in dump order and with their owners'
     /// settings. Returns those that fail.
     pub(super) fn refresh_views(&mut self, schema: &Schema) -> Result<Vec<(String, Error)>> {
-        let views = self.source.rows(&format!(
+        let views = self.source.query_rows(&format!(
             "SELECT oid::regclass, relowner FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
-            schema.oids("MATERIALIZED VIEW")
+            schema.oid_array_sql("MATERIALIZED VIEW")
         ))?;
         let mut environments = BTreeMap::new();
         for owner in views.iter().map(|[_, owner]| owner).collect::<BTreeSet<_>>() {
@@ -315,14 +325,20 @@ impl Import<'_> {
         if self.options.is_reversed {
             // Empty all views first, so that none is filled from the stale rows of another.
             for [view, _] in &views {
-                self.environment
-                    .evaluate(&mut self.target, &format!("REFRESH MATERIALIZED VIEW {view} WITH NO DATA"))?;
+                self.target_settings.run_with_user_settings(
+                    &mut self.target,
+                    &format!("REFRESH MATERIALIZED VIEW {view} WITH NO DATA"),
+                )?;
             }
         }
         let (mut queue, mut postponed, mut failed) = (VecDeque::from(views), 0, Vec::new());
         while let Some([view, owner]) = queue.pop_front() {
             let sql = format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}");
-            match self.target.savepoint(|target| environments[&owner].evaluate(target, &sql))?.err() {
+            match self
+                .target
+                .with_savepoint(|target| environments[&owner].run_with_user_settings(target, &sql))?
+                .err()
+            {
                 None => postponed = 0,
                 // The view reads another that is not populated yet, for example through a function.
                 Some(error)
@@ -339,7 +355,7 @@ impl Import<'_> {
     }
 
     /// Describes a change on the source since it was compared, or returns `None` if there is none.
-    fn change_since(
+    fn describe_source_change(
         &mut self,
         compared: &VerifiedContents,
         schema: &Schema,
@@ -349,16 +365,16 @@ impl Import<'_> {
         for rereads in 0..=MAX_REREADS {
             let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
             // The dump omits the relations that the role cannot read.
-            let unreadable = self.source.rows(check::UNREADABLE_RELATIONS)?;
-            if current.definitions() != schema.definitions()
+            let unreadable = self.source.query_rows(check::UNREADABLE_RELATIONS_SQL)?;
+            if current.definitions_with_oids() != schema.definitions_with_oids()
                 || unreadable.iter().any(|[name, _]| !schema.excluded.contains(name))
             {
                 return Ok(Some("its schema has changed".into()));
             }
-            if let Some([_, who]) = self.source.rows(OPEN_WRITE_TRANSACTIONS)?.pop() {
+            if let Some([_, who]) = self.source.query_rows(OPEN_WRITE_TRANSACTIONS_SQL)?.pop() {
                 return Ok(Some(format!("{who} is writing")));
             }
-            let snapshot = Some(self.source.row(CURRENT_SNAPSHOT)?);
+            let snapshot = Some(self.source.query_row(CURRENT_SNAPSHOT_SQL)?);
             if snapshot == seen {
                 break;
             }
@@ -386,12 +402,12 @@ impl Import<'_> {
 
 /// Sorts the entries so that indexes come first. A new partition's indexes must exist before it is attached, because
 /// attaching it would otherwise create them implicitly.
-pub(super) fn sort_indexes_first(entries: &mut [&Entry]) {
+pub(super) fn sort_indexes_first(entries: &mut [&SchemaEntry]) {
     entries.sort_by_key(|entry| entry.stage != Stage::Index);
 }
 
 pub(super) fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {
-    source.column(&format!(
+    source.query_column(&format!(
         "SELECT c.oid::regclass FROM {}",
         tables::imported_relations_sql(schema, "SEQUENCE", 'S')
     ))
@@ -401,6 +417,6 @@ pub(super) fn read_sequences(server: &mut Connection, names: &[String]) -> Resul
     let query = |name: &String| format!("SELECT {}, last_value, is_called FROM {name};", quote_literal(name));
     let parts = names
         .chunks(SEQUENCES_PER_QUERY)
-        .map(|some| server.rows(&some.iter().map(query).collect::<String>()));
+        .map(|some| server.query_rows(&some.iter().map(query).collect::<String>()));
     Ok(parts.collect::<Result<Vec<_>>>()?.concat())
 }

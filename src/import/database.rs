@@ -3,7 +3,7 @@
 use super::Options;
 use super::connection::Connection;
 use crate::error::{Context, Result};
-use redoubt_commands::remote::quoted;
+use redoubt_commands::remote::quote_remote_name;
 use redoubt_functions::quote_literal;
 use redoubt_version::Behavior;
 
@@ -17,17 +17,19 @@ pub(super) enum Locale {
 
 /// Connects to the target database, or to `template1` if it does not exist. Also returns whether it exists.
 pub(super) fn connect(options: &Options) -> Result<(Connection, bool)> {
-    Connection::target(options).map(|target| (target, true)).or_else(|error| {
+    Connection::to_target(options).map(|target| (target, true)).or_else(|error| {
         let mut info = options.target.clone();
         info.set("dbname", "template1");
         let mut other = Connection::open_target(&info)?;
-        let exists =
-            format!("EXISTS (SELECT FROM pg_database WHERE datname = {})", quote_literal(name(options)));
+        let exists = format!(
+            "EXISTS (SELECT FROM pg_database WHERE datname = {})",
+            quote_literal(target_database_name(options))
+        );
         if other.is_true(&exists)? { Err(error) } else { Ok((other, false)) }
     })
 }
 
-pub(super) fn name(options: &Options) -> &str {
+pub(super) fn target_database_name(options: &Options) -> &str {
     options.target.get("dbname").unwrap_or_default()
 }
 
@@ -35,7 +37,7 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
     super::collation::adopt_source_version(source, target)?;
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
-        quoted(name(options)),
+        quote_remote_name(target_database_name(options)),
         Locale::read(source)?.closest_supported_by(target).create_database_options()
     );
     target.run(&sql).context("could not create the database")
@@ -45,7 +47,7 @@ impl Locale {
     /// Reads the current database's locale. The query uses JSON because the columns of `pg_database` differ between
     /// versions.
     pub(super) fn read(server: &mut Connection) -> Result<Locale> {
-        let [provider, locale, collate, ctype, rules] = server.row(
+        let [provider, locale, collate, ctype, rules] = server.query_row(
             "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype,
                 j ->> 'daticurules'
              FROM pg_database d, to_jsonb(d) j WHERE datname = current_database()",
@@ -89,7 +91,7 @@ impl Locale {
             Locale::Icu { locale, .. } => format!(
                 "LOCALE_PROVIDER icu ICU_LOCALE {}{}",
                 quote_literal(locale),
-                self.rules(" ICU_RULES")
+                self.icu_rules_clause(" ICU_RULES")
             ),
             Locale::Builtin(locale) => {
                 format!("LOCALE_PROVIDER builtin BUILTIN_LOCALE {}", quote_literal(locale))
@@ -110,11 +112,11 @@ impl Locale {
         format!(
             "CREATE SCHEMA redoubt_import; CREATE COLLATION redoubt_import.locale (provider = {provider}, locale = {}{})",
             quote_literal(locale),
-            self.rules(", rules =")
+            self.icu_rules_clause(", rules =")
         )
     }
 
-    fn rules(&self, keyword: &str) -> String {
+    fn icu_rules_clause(&self, keyword: &str) -> String {
         match self {
             Locale::Icu { rules, .. } if !rules.is_empty() => format!("{keyword} {}", quote_literal(rules)),
             _ => String::new(),

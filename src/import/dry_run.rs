@@ -7,7 +7,7 @@ use super::check::Finding;
 use super::connection::{Connection, sqlstate_of};
 use super::database::{self, Locale};
 use super::journal::{Phase, RowKind};
-use super::schema::{self, Entry, Schema, Stage};
+use super::schema::{self, Schema, SchemaEntry, Stage};
 use super::tables::{self, ReplicatedChanges, Table};
 use super::{Import, cutover, dump, stub_functions};
 use crate::error::{Error, Result};
@@ -16,7 +16,7 @@ use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
 const SAMPLE_ROWS: u64 = 1000;
-const BUILT_IN_NAMES: &str = "
+const BUILT_IN_NAMES_SQL: &str = "
     SELECT proname FROM pg_proc WHERE oid < 16384 AND pronamespace = 11
     UNION SELECT relname FROM pg_class WHERE oid < 16384 AND relnamespace = 11";
 
@@ -25,10 +25,10 @@ struct DryRun<'r, 'a> {
     schema: &'r Schema,
     findings: Vec<Finding>,
     /// The IDs of the schema entries that could not be created.
-    failed: BTreeSet<i64>,
-    skipped: usize,
+    failed_entry_ids: BTreeSet<i64>,
+    skipped_count: usize,
     /// Whether the target's rows differ from those that it will have at the cutover.
-    lacks_rows: bool,
+    has_incomplete_rows: bool,
     /// Whether the dry run lacks the linguistic collation that the imported database will have. That happens when the
     /// database does not exist yet, so that the dry run uses another one.
     lacks_collation: bool,
@@ -36,9 +36,16 @@ struct DryRun<'r, 'a> {
 
 /// Does the dry run and returns its findings. `exists` is whether the target connection is in the target database.
 pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
-    let (findings, failed) = (Vec::new(), BTreeSet::new());
-    let mut rehearsal =
-        DryRun { import, schema, findings, failed, skipped: 0, lacks_rows: false, lacks_collation: false };
+    let (findings, failed_entry_ids) = (Vec::new(), BTreeSet::new());
+    let mut rehearsal = DryRun {
+        import,
+        schema,
+        findings,
+        failed_entry_ids,
+        skipped_count: 0,
+        has_incomplete_rows: false,
+        lacks_collation: false,
+    };
     rehearsal.run(exists).map(|()| rehearsal.findings)
 }
 
@@ -61,7 +68,7 @@ impl DryRun<'_, '_> {
         outcomes.into_iter().filter_map(Result::err).for_each(|error| self.add_problem(error));
         if self.import.journal.phase() == Phase::Following {
             self.import.read_publications(&mut tables)?;
-            self.compare_copies(&tables).unwrap_or_else(|error| self.add_problem(error));
+            self.compare_copied_tables(&tables).unwrap_or_else(|error| self.add_problem(error));
             self.import.compare_definitions(schema, &mut report);
             self.import.compare_properties(schema, &mut report)?;
         } else if let Err(error) = dump::find_program(options, self.import.target.major_version()) {
@@ -71,14 +78,14 @@ impl DryRun<'_, '_> {
         self.import.target.run("BEGIN")?;
         if self.import.is_subscribed()? {
             // The subscription's worker waits for the rollback, and so cannot deadlock with this session.
-            self.import.set_enabled(false)?;
+            self.import.set_subscription_enabled(false)?;
         }
         let locale = Locale::read(&mut self.import.source)?.closest_supported_by(&self.import.target);
         if !exists && let Some(error) = self.import.target.try_run(&locale.test_collation_sql())? {
             self.add_problem(format!("{error}; create the target database yourself"));
         }
         self.lacks_collation = !exists && locale.is_linguistic();
-        self.load(&tables)?;
+        self.load_schema_and_samples(&tables)?;
         self.import.compare_objects_not_in_dump(schema, &mut report)?;
         self.check_routines()?;
         self.findings.extend(report.lines.into_iter().map(Finding::Note));
@@ -98,7 +105,7 @@ impl DryRun<'_, '_> {
         let is_about_rows = sqlstate_of(error).is_some_and(|state| {
             ["21", "22", "23", "P0"].iter().any(|class| state.as_str().starts_with(class))
         });
-        self.findings.push(match self.lacks_rows && is_about_rows {
+        self.findings.push(match self.has_incomplete_rows && is_about_rows {
             true => {
                 Finding::Note(format!("{what}: {error}; that may be because the dry run lacks some rows"))
             }
@@ -121,12 +128,12 @@ impl DryRun<'_, '_> {
 
     /// Compares the tables copied so far. A table that did not change on the source during the catch-up must be
     /// identical on the target.
-    fn compare_copies(&mut self, tables: &[Table]) -> Result<()> {
+    fn compare_copied_tables(&mut self, tables: &[Table]) -> Result<()> {
         let import = &mut *self.import;
         let copied: Vec<_> =
-            tables.iter().filter(|table| import.journal.has(RowKind::Copied, &table.name)).collect();
-        self.lacks_rows = true;
-        let slot = import.journal.slot();
+            tables.iter().filter(|table| import.journal.contains(RowKind::Copied, &table.name)).collect();
+        self.has_incomplete_rows = true;
+        let slot = import.journal.slot_name();
         if !import
             .target
             .is_true(&format!("bool_or(subenabled) FROM pg_subscription WHERE subname = '{slot}'"))?
@@ -135,16 +142,18 @@ impl DryRun<'_, '_> {
         }
         let before = import.source_checksums("reading the source", &copied)?;
         if let Some(stuck) = import.wait_for_subscription()? {
-            return Err(stuck.with_advice().into());
+            return Err(stuck.message_with_advice().into());
         }
-        let (pairs, after) =
-            (import.compare(&copied)?, import.source_checksums("reading the source again", &copied)?);
-        self.lacks_rows = pairs.iter().any(|[source, target]| source != target);
+        let (pairs, after) = (
+            import.checksum_on_both_servers(&copied)?,
+            import.source_checksums("reading the source again", &copied)?,
+        );
+        self.has_incomplete_rows = pairs.iter().any(|[source, target]| source != target);
         for (at, [source, target]) in
             pairs.iter().enumerate().filter(|(_, [source, target])| source != target)
         {
             let name = &copied[at].name;
-            self.findings.push(if copied[at].replicated != ReplicatedChanges::All {
+            self.findings.push(if copied[at].replicated_changes != ReplicatedChanges::All {
                 Finding::Note(format!("{name} ({} kB) will be copied by the cutover", copied[at].bytes >> 10))
             } else if before[at] != *source || after[at] != *source {
                 Finding::Note(format!("{name} is being written, and was not compared"))
@@ -159,53 +168,56 @@ impl DryRun<'_, '_> {
     }
 
     /// Creates the objects that the target lacks, loads sample rows, and refreshes the materialized views.
-    fn load(&mut self, tables: &[Table]) -> Result<()> {
+    fn load_schema_and_samples(&mut self, tables: &[Table]) -> Result<()> {
         let schema = self.schema;
-        self.create(schema.pending(&self.import.journal, ..=Stage::Definition))?;
-        self.import.environment = self.import.settings.accepted_by(&mut self.import.target)?;
+        self.create_entries(schema.pending(&self.import.journal, ..=Stage::Definition))?;
+        self.import.target_settings = self.import.settings.accepted_by(&mut self.import.target)?;
         let mut entries = schema.pending(&self.import.journal, Stage::Attachment..=Stage::Privilege);
         if self.import.journal.phase() == Phase::Following {
             cutover::sort_indexes_first(&mut entries);
         }
-        self.create(entries)?;
+        self.create_entries(entries)?;
         for table in tables {
-            let is_due = !self.import.journal.has(RowKind::Copied, &table.name);
-            if is_due && self.exists(&table.name)? {
+            let is_due = !self.import.journal.contains(RowKind::Copied, &table.name);
+            if is_due && self.relation_exists(&table.name)? {
                 self.copy_sample(table)?;
             }
         }
-        self.create(schema.pending(&self.import.journal, Stage::Cutover..Stage::EventTrigger))?;
+        self.create_entries(schema.pending(&self.import.journal, Stage::Cutover..Stage::EventTrigger))?;
         for (view, error) in self.import.refresh_views(schema)? {
-            if self.exists(&view)? {
+            if self.relation_exists(&view)? {
                 self.add_failure(&format!("could not refresh {view}"), &error);
             }
         }
-        self.create(schema.pending(&self.import.journal, Stage::EventTrigger..))?;
-        if self.skipped > 0 {
+        self.create_entries(schema.pending(&self.import.journal, Stage::EventTrigger..))?;
+        if self.skipped_count > 0 {
             self.findings.push(Finding::Note(format!(
                 "{} objects that depend on failed ones were not tried",
-                self.skipped
+                self.skipped_count
             )));
         }
         Ok(())
     }
 
-    fn exists(&mut self, relation: &str) -> Result<bool> {
+    fn relation_exists(&mut self, relation: &str) -> Result<bool> {
         self.import.target.is_true(&format!("to_regclass({}) IS NOT NULL", quote_literal(relation)))
     }
 
-    fn create(&mut self, entries: Vec<&Entry>) -> Result<()> {
+    fn create_entries(&mut self, entries: Vec<&SchemaEntry>) -> Result<()> {
         let options = self.import.options;
-        let [here] = self.import.target.row("SELECT current_database()")?;
-        let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
+        let [here] = self.import.target.query_row("SELECT current_database()")?;
+        let [planned, here] =
+            [database::target_database_name(options), &here].map(schema::database_reference_sql);
         for entry in entries.into_iter().filter(|entry| !options.assume.contains(&entry.name)) {
-            let (Import { target, environment, .. }, sql) =
+            let (Import { target, target_settings, .. }, sql) =
                 (&mut *self.import, entry.statements().replace(&planned, &here));
-            if entry.depends_on(&self.failed) {
-                self.failed.insert(entry.id);
-                self.skipped += 1;
-            } else if let Err(error) = target.savepoint(|target| entry.load(&sql, target, environment))? {
-                self.failed.insert(entry.id);
+            if entry.depends_on(&self.failed_entry_ids) {
+                self.failed_entry_ids.insert(entry.id);
+                self.skipped_count += 1;
+            } else if let Err(error) =
+                target.with_savepoint(|target| entry.run_sql(&sql, target, target_settings))?
+            {
+                self.failed_entry_ids.insert(entry.id);
                 self.add_failure(&entry.name, &error);
             }
         }
@@ -213,10 +225,12 @@ impl DryRun<'_, '_> {
     }
 
     fn copy_sample(&mut self, table: &Table) -> Result<()> {
-        let Import { options, source, target, environment, .. } = &mut *self.import;
-        match target.savepoint(|target| table.copy_sample(SAMPLE_ROWS, source, target, environment))? {
+        let Import { options, source, target, target_settings, .. } = &mut *self.import;
+        match target
+            .with_savepoint(|target| table.copy_sample(SAMPLE_ROWS, source, target, target_settings))?
+        {
             Ok([old, new]) => {
-                self.lacks_rows |= old.rows == SAMPLE_ROWS;
+                self.has_incomplete_rows |= old.rows == SAMPLE_ROWS;
                 if old != new {
                     self.add_problem(format!(
                         "{}: the target computes or prints its values differently",
@@ -226,8 +240,8 @@ impl DryRun<'_, '_> {
             }
             Err(error) => {
                 // Reconnect, because the source may be in the middle of a COPY.
-                *source = Connection::source(options)?;
-                self.lacks_rows = true;
+                *source = Connection::to_source(options)?;
+                self.has_incomplete_rows = true;
                 let what = format!("could not copy {}", table.name);
                 if !self.note_if_due_to_collation(&what, &error) {
                     self.add_problem(format!("{what}: {error}"));
@@ -240,18 +254,21 @@ impl DryRun<'_, '_> {
     /// Compiles the functions and procedures, which a real import does not do. Compiling PL/pgSQL does not resolve
     /// names, so their text is also searched for functions and views that only the source has.
     fn check_routines(&mut self) -> Result<()> {
-        let mut missing = &BTreeSet::from_iter(self.import.source.column(BUILT_IN_NAMES)?)
-            - &BTreeSet::from_iter(self.import.target.column(BUILT_IN_NAMES)?);
-        let unbuilt = stub_functions::names(&mut self.import.target)?;
-        self.findings.extend(stub_functions::findings(&mut self.import.target, &unbuilt)?);
+        let mut missing = &BTreeSet::from_iter(self.import.source.query_column(BUILT_IN_NAMES_SQL)?)
+            - &BTreeSet::from_iter(self.import.target.query_column(BUILT_IN_NAMES_SQL)?);
+        let unbuilt = stub_functions::stub_function_names(&mut self.import.target)?;
+        self.findings.extend(stub_functions::stub_findings(&mut self.import.target, &unbuilt)?);
         missing.extend(unbuilt);
         self.import.target.run("SET LOCAL check_function_bodies = on")?;
         for entry in
             self.schema.entries.iter().filter(|entry| matches!(&*entry.kind, "FUNCTION" | "PROCEDURE"))
         {
-            if !self.failed.contains(&entry.id)
-                && let Err(error) =
-                    self.import.try_to_load(&entry.sql.replacen("CREATE", "CREATE OR REPLACE", 1))?
+            if !self.failed_entry_ids.contains(&entry.id)
+                && let Err(error) = self.import.try_run_with_source_settings(&entry.sql.replacen(
+                    "CREATE",
+                    "CREATE OR REPLACE",
+                    1,
+                ))?
             {
                 self.findings.push(Finding::Note(format!("{} does not compile: {error}", entry.name)));
             }

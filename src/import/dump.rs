@@ -4,15 +4,15 @@
 //! mistaken for the start of another object.
 
 use super::Options;
-use super::connection::{SOURCE_VARIABLES, TARGET_PASSWORD};
+use super::connection::{SOURCE_ENV_VARS, TARGET_PASSWORD_ENV_VAR};
 use crate::error::{Context, Error, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The oldest usable pg_dump. Earlier versions write dumps that assume everyone may create objects in `public`.
-const OLDEST_PG_DUMP: u32 = 15;
-pub(super) const NEWEST_VERSION: u32 = 18;
-const POST_DATA: i64 = 4;
+const OLDEST_PG_DUMP_VERSION: u32 = 15;
+pub(super) const NEWEST_POSTGRES_VERSION: u32 = 18;
+const SECTION_POST_DATA: i64 = 4;
 
 /// An entry in a dump's table of contents.
 pub(super) struct TocEntry {
@@ -35,7 +35,7 @@ pub(super) struct TocEntry {
 pub(super) fn read(options: &Options, source_version: u32, omitted: &[String]) -> Result<Vec<TocEntry>> {
     let (mut command, mut info) =
         (Command::new(find_program(options, source_version)?), options.source.clone());
-    for name in SOURCE_VARIABLES.iter().map(|(name, _)| *name).chain([TARGET_PASSWORD, "PGTZ"]) {
+    for name in SOURCE_ENV_VARS.iter().map(|(name, _)| *name).chain([TARGET_PASSWORD_ENV_VAR, "PGTZ"]) {
         command.env_remove(name);
     }
     command.envs(info.get("password").map(|password| ("PGPASSWORD", password)));
@@ -49,15 +49,15 @@ pub(super) fn read(options: &Options, source_version: u32, omitted: &[String]) -
             format!("pg_dump has failed: {}", String::from_utf8_lossy(&output.stderr).trim_end()).into()
         );
     }
-    Reader(&output.stdout)
-        .contents()
+    TocParser(&output.stdout)
+        .parse_toc()
         .ok_or_else(|| "pg_dump has written an archive of an unknown format".into())
 }
 
 pub(super) fn find_program(options: &Options, source_version: u32) -> Result<PathBuf> {
-    let oldest = source_version.max(OLDEST_PG_DUMP);
-    let installed =
-        (oldest..=NEWEST_VERSION).map(|version| format!("/usr/lib/postgresql/{version}/bin/pg_dump").into());
+    let oldest = source_version.max(OLDEST_PG_DUMP_VERSION);
+    let installed = (oldest..=NEWEST_POSTGRES_VERSION)
+        .map(|version| format!("/usr/lib/postgresql/{version}/bin/pg_dump").into());
     let candidates = match &options.pg_dump {
         Some(path) => vec![path.clone()],
         None => std::iter::once("pg_dump".into()).chain(installed).collect(),
@@ -76,50 +76,56 @@ fn version_of(program: &Path) -> Option<u32> {
 }
 
 /// Parses pg_dump archives of versions 1.14 to 1.16. Its methods return `None` on malformed input.
-struct Reader<'a>(&'a [u8]);
+struct TocParser<'a>(&'a [u8]);
 
-impl Reader<'_> {
-    fn contents(&mut self) -> Option<Vec<TocEntry>> {
+impl TocParser<'_> {
+    fn parse_toc(&mut self) -> Option<Vec<TocEntry>> {
         self.0 = self.0.strip_prefix(b"PGDMP")?;
         // The version, the sizes of an integer and an offset, and the format.
-        let &[1, minor @ 14..=16, _, 4, 8, 1] = self.bytes(6)? else { return None };
-        let _compression = self.bytes(if minor >= 15 { 1 } else { 5 })?;
-        let _seven_integers_of_time = self.bytes(7 * 5)?;
-        let _database_and_versions = [self.text()?, self.text()?, self.text()?];
-        let entries: Option<Vec<_>> = (0..self.integer()?).map(|_| self.entry(minor)).collect();
+        let &[1, minor @ 14..=16, _, 4, 8, 1] = self.read_bytes(6)? else { return None };
+        let _compression = self.read_bytes(if minor >= 15 { 1 } else { 5 })?;
+        let _seven_integers_of_time = self.read_bytes(7 * 5)?;
+        let _database_and_versions = [self.read_string()?, self.read_string()?, self.read_string()?];
+        let entries: Option<Vec<_>> = (0..self.read_integer()?).map(|_| self.parse_entry(minor)).collect();
         entries.filter(|_| self.0.is_empty())
     }
 
-    fn entry(&mut self, minor: u8) -> Option<TocEntry> {
-        let (id, _has_data, _catalog, oid) =
-            (self.integer()?, self.integer()?, self.text()?, self.text()?.parse().ok()?);
-        let (tag, kind, is_post_data) = (self.text()?, self.text()?, self.integer()? == POST_DATA);
-        let (create, drop, _copy) = (self.text()?, self.text()?, self.text()?);
-        let (schema, _tablespace, _access_method) = (self.text()?, self.text()?, self.text()?);
+    fn parse_entry(&mut self, minor: u8) -> Option<TocEntry> {
+        let (id, _has_data, _catalog, oid) = (
+            self.read_integer()?,
+            self.read_integer()?,
+            self.read_string()?,
+            self.read_string()?.parse().ok()?,
+        );
+        let (tag, kind, is_post_data) =
+            (self.read_string()?, self.read_string()?, self.read_integer()? == SECTION_POST_DATA);
+        let (create, drop, _copy) = (self.read_string()?, self.read_string()?, self.read_string()?);
+        let (schema, _tablespace, _access_method) =
+            (self.read_string()?, self.read_string()?, self.read_string()?);
         if minor >= 16 {
-            let _relkind = self.integer()?;
+            let _relkind = self.read_integer()?;
         }
-        let (owner, _with_oids, mut dependencies) = (self.text()?, self.text()?, Vec::new());
-        while let Some(id) = Some(self.text()?).filter(|id| !id.is_empty()) {
+        let (owner, _with_oids, mut dependencies) = (self.read_string()?, self.read_string()?, Vec::new());
+        while let Some(id) = Some(self.read_string()?).filter(|id| !id.is_empty()) {
             dependencies.push(id.parse().ok()?);
         }
-        let _offset_of_data = self.bytes(9)?;
+        let _offset_of_data = self.read_bytes(9)?;
         Some(TocEntry { id, oid, tag, kind, is_post_data, create, drop, schema, owner, dependencies })
     }
 
-    fn bytes(&mut self, count: usize) -> Option<&[u8]> {
+    fn read_bytes(&mut self, count: usize) -> Option<&[u8]> {
         self.0.split_off(..count)
     }
 
-    fn integer(&mut self) -> Option<i64> {
-        let (sign, magnitude) = self.bytes(5)?.split_first()?;
+    fn read_integer(&mut self) -> Option<i64> {
+        let (sign, magnitude) = self.read_bytes(5)?.split_first()?;
         let magnitude = i64::from(u32::from_le_bytes(magnitude.try_into().ok()?));
         Some(if *sign == 0 { magnitude } else { -magnitude })
     }
 
     /// Reads a string. A null string has a negative length, and is read as empty.
-    fn text(&mut self) -> Option<String> {
-        let length = usize::try_from(self.integer()?).unwrap_or(0);
-        String::from_utf8(self.bytes(length)?.to_vec()).ok()
+    fn read_string(&mut self) -> Option<String> {
+        let length = usize::try_from(self.read_integer()?).unwrap_or(0);
+        String::from_utf8(self.read_bytes(length)?.to_vec()).ok()
     }
 }

@@ -4,47 +4,49 @@
 //! known differences are normalised here. Having the target parse and print both texts would also hide anything that it
 //! parsed wrongly.
 
-use redoubt_sql::MAX_NESTING;
+use redoubt_sql::MAX_NESTING_DEPTH;
 use redoubt_sql::lexer::{byte_range, lex};
 
 #[derive(Clone, PartialEq)]
-enum Part<'a> {
+enum TokenTree<'a> {
     Token(&'a str),
-    Parentheses(Vec<Part<'a>>),
-    Brackets(Vec<Part<'a>>),
+    Parentheses(Vec<TokenTree<'a>>),
+    Brackets(Vec<TokenTree<'a>>),
 }
-use Part::{Brackets, Parentheses, Token};
+use TokenTree::{Brackets, Parentheses, Token};
 
 pub(super) fn are_equivalent(one: &str, other: &str) -> bool {
     one == other || normal_form(one).is_some_and(|form| Some(form) == normal_form(other))
 }
 
-fn normal_form(sql: &str) -> Option<Vec<Part<'_>>> {
+fn normal_form(sql: &str) -> Option<Vec<TokenTree<'_>>> {
     let lexed = lex(sql);
     let (mut parts, mut outer) = (Vec::new(), Vec::new());
     for token in &lexed.tokens {
         match sql.get(byte_range(token.span))? {
-            "(" | "[" if outer.len() > MAX_NESTING => return None,
+            "(" | "[" if outer.len() > MAX_NESTING_DEPTH => return None,
             "(" | "[" => outer.push(std::mem::take(&mut parts)),
             end @ (")" | "]") => {
                 let inner = std::mem::replace(&mut parts, outer.pop()?);
                 parts.push(match end {
                     "]" => Brackets(inner),
-                    _ => Parentheses(cast_array(&inner).unwrap_or_else(|| flattened(inner))),
+                    _ => {
+                        Parentheses(hoist_array_cast(&inner).unwrap_or_else(|| flatten_boolean_chain(inner)))
+                    }
                 });
             }
             text => parts.push(Token(text)),
         }
     }
-    if let Some(relation) = only_relation(&parts) {
-        parts = unqualified(&parts, relation);
+    if let Some(relation) = single_from_item(&parts) {
+        parts = strip_qualifier(&parts, relation);
     }
     (lexed.error.is_none() && outer.is_empty()).then_some(parts)
 }
 
 /// Turns `ARRAY[(a)::t, (b)::t]` into `(ARRAY[a, b])::t[]`. PostgreSQL prints `varchar IN (a, b)` in the second form,
 /// and in the first after a dump and reload.
-fn cast_array<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
+fn hoist_array_cast<'a>(parts: &[TokenTree<'a>]) -> Option<Vec<TokenTree<'a>>> {
     let [Token("ARRAY"), Brackets(elements)] = parts else { return None };
     let (mut values, mut common) = (Vec::new(), None);
     for element in elements.split(|part| *part == Token(",")) {
@@ -60,7 +62,7 @@ fn cast_array<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
 
 /// Turns `(a AND b) AND c`, which results from BETWEEN, into `a AND b AND c`. In a dump, each pair of parentheses
 /// contains only one kind of operator.
-fn flattened(mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
+fn flatten_boolean_chain(mut parts: Vec<TokenTree<'_>>) -> Vec<TokenTree<'_>> {
     if let [Parentheses(first), operator @ Token("AND" | "OR"), ..] = &mut parts[..]
         && first.contains(operator)
         && !is_query(first)
@@ -73,18 +75,18 @@ fn flattened(mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
 
 /// Returns the name of a view's FROM item, if it has exactly one. PostgreSQL 16 and later print such a view's columns
 /// without that name as a qualifier.
-fn only_relation<'a>(parts: &[Part<'a>]) -> Option<&'a str> {
-    const CLAUSES: [&str; 11] =
+fn single_from_item<'a>(parts: &[TokenTree<'a>]) -> Option<&'a str> {
+    const KEYWORDS_AFTER_FROM: [&str; 11] =
         ["WHERE", "GROUP", "HAVING", "WINDOW", "ORDER", "LIMIT", "OFFSET", "FETCH", "FOR", "WITH", ";"];
     let [head, rest] = Vec::from_iter(parts.split(|part| *part == Token("FROM")))[..] else { return None };
-    let item = rest.split(|part| matches!(part, Token(word) if CLAUSES.contains(word))).next()?;
+    let item = rest.split(|part| matches!(part, Token(word) if KEYWORDS_AFTER_FROM.contains(word))).next()?;
     let ([.., Token(name)] | [.., Token(name), Parentheses(_)]) = item else { return None };
     (head.contains(&Token("VIEW")) && !item.contains(&Token(","))).then_some(name)
 }
 
 /// Removes the qualifier `relation` from column references. It is not removed in subqueries, where all PostgreSQL
 /// versions print it, or where it names a schema.
-fn unqualified<'a>(mut parts: &[Part<'a>], relation: &str) -> Vec<Part<'a>> {
+fn strip_qualifier<'a>(mut parts: &[TokenTree<'a>], relation: &str) -> Vec<TokenTree<'a>> {
     let mut result = Vec::new();
     loop {
         if let [Token(name), Token("."), rest @ ..] = parts
@@ -96,13 +98,13 @@ fn unqualified<'a>(mut parts: &[Part<'a>], relation: &str) -> Vec<Part<'a>> {
         }
         result.push(match parts.split_off_first() {
             None => return result,
-            Some(Parentheses(inner)) if !is_query(inner) => Parentheses(unqualified(inner, relation)),
-            Some(Brackets(inner)) => Brackets(unqualified(inner, relation)),
+            Some(Parentheses(inner)) if !is_query(inner) => Parentheses(strip_qualifier(inner, relation)),
+            Some(Brackets(inner)) => Brackets(strip_qualifier(inner, relation)),
             Some(part) => part.clone(),
         });
     }
 }
 
-fn is_query(parts: &[Part<'_>]) -> bool {
+fn is_query(parts: &[TokenTree<'_>]) -> bool {
     matches!(parts.first(), Some(Token("SELECT" | "WITH" | "VALUES")))
 }

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 /// The key of the advisory lock that a run of the import holds exclusively on the target. Its worker sessions share a
 /// second lock, with the next key.
-const RUN_LOCK: &str = "1919183988, 1";
-const JOB_LOCK: &str = "1919183988, 2";
+const RUN_LOCK_KEY: &str = "1919183988, 1";
+const JOB_LOCK_KEY: &str = "1919183988, 2";
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A worker thread with a connection to each server.
-pub(super) struct Job<'a> {
+pub(super) struct Worker<'a> {
     pub source: Connection,
     pub target: Connection,
     pub progress: Progress<'a>,
@@ -25,14 +25,14 @@ pub(super) struct Job<'a> {
 pub(super) struct Progress<'a> {
     done: &'a AtomicU64,
     /// How far the current work item may still advance the progress bar.
-    remaining: u64,
+    remaining_weight: u64,
 }
 
 impl Progress<'_> {
     /// Advances the progress bar, at most to the end of the current item.
     pub(super) fn advance(&mut self, weight: u64) {
-        let step = weight.min(self.remaining);
-        self.remaining -= step;
+        let step = weight.min(self.remaining_weight);
+        self.remaining_weight -= step;
         self.done.fetch_add(step, Ordering::Relaxed);
     }
 }
@@ -40,21 +40,21 @@ impl Progress<'_> {
 /// Takes the advisory lock that excludes other runs of the import. Also waits for the worker sessions of a killed run
 /// to end, because one of them may still be committing.
 pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
-    if !target.is_true(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
+    if !target.is_true(&format!("pg_try_advisory_lock({RUN_LOCK_KEY})"))? {
         tracing::info!("waiting for another run of this command");
-        target.run(&format!("SELECT pg_advisory_lock({RUN_LOCK})"))?;
+        target.run(&format!("SELECT pg_advisory_lock({RUN_LOCK_KEY})"))?;
     }
-    target.run(&format!("SELECT pg_advisory_xact_lock({JOB_LOCK})"))
+    target.run(&format!("SELECT pg_advisory_xact_lock({JOB_LOCK_KEY})"))
 }
 
 /// Runs `work` on each item in parallel, and returns the results in item order. After a failure, no further item is
 /// started.
-pub(super) fn run<I: Sync, T: Send>(
+pub(super) fn run_parallel<I: Sync, T: Send>(
     options: &Options,
     label: &str,
     items: &[I],
     weight: impl Fn(&I) -> u64 + Sync,
-    work: impl Fn(&mut Job<'_>, &I) -> Result<T> + Sync,
+    work: impl Fn(&mut Worker<'_>, &I) -> Result<T> + Sync,
 ) -> Result<Vec<T>> {
     if items.is_empty() {
         return Ok(Vec::new());
@@ -62,14 +62,14 @@ pub(super) fn run<I: Sync, T: Send>(
     tracing::info!("{label}");
     let (next, done, total) = (AtomicUsize::new(0), AtomicU64::new(0), items.iter().map(&weight).sum());
     let take_items = &|| -> Result<Vec<(usize, T)>> {
-        let (source, target) = (Connection::source(options)?, Connection::target(options)?);
+        let (source, target) = (Connection::to_source(options)?, Connection::to_target(options)?);
         let (mut job, mut results) =
-            (Job { source, target, progress: Progress { done: &done, remaining: 0 } }, Vec::new());
-        job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK})"))?;
+            (Worker { source, target, progress: Progress { done: &done, remaining_weight: 0 } }, Vec::new());
+        job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK_KEY})"))?;
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let Some(item) = items.get(at) else { return Ok(results) };
-            job.progress.remaining = weight(item);
+            job.progress.remaining_weight = weight(item);
             results.push((at, work(&mut job, item)?));
             job.progress.advance(u64::MAX);
         }
@@ -82,7 +82,7 @@ pub(super) fn run<I: Sync, T: Send>(
                 .spawn_scoped(scope, move || sender.send(take_items()).is_ok())
                 .map_err(Error::Threads)?;
         }
-        let outcome: Result<()> = progress::show(label, |report| {
+        let outcome: Result<()> = progress::with_progress(label, |report| {
             loop {
                 match ended.recv_timeout(REDRAW_INTERVAL) {
                     Ok(of_job) => results.extend(of_job?),

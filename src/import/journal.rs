@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The name prefix of the slot, the publications and the subscription.
 pub(super) const NAME_PREFIX: &str = "redoubt_import_";
-pub(super) const DROP_JOURNAL: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
+pub(super) const DROP_JOURNAL_SQL: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
 
 /// The kind of a journal row. The variant names, and those of [`Phase`], are stored in the table.
 #[derive(Clone, Copy, Debug)]
@@ -41,16 +41,16 @@ pub(super) enum Phase {
 pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 /// Returns the statement that adds a row to the journal.
-pub(super) fn insert(kind: RowKind, name: &str, digest: &str) -> String {
+pub(super) fn insert_sql(kind: RowKind, name: &str, digest: &str) -> String {
     format!("INSERT INTO redoubt_import.journal VALUES ('{kind:?}', {}, '{digest}');", quote_literal(name))
 }
 
-pub(super) fn delete(kind: RowKind, name: &str) -> String {
+pub(super) fn delete_sql(kind: RowKind, name: &str) -> String {
     format!("DELETE FROM redoubt_import.journal WHERE kind = '{kind:?}' AND name = {};", quote_literal(name))
 }
 
-pub(super) fn record_phase(phase: Phase) -> String {
-    insert(RowKind::Phase, &format!("{phase:?}"), "")
+pub(super) fn record_phase_sql(phase: Phase) -> String {
+    insert_sql(RowKind::Phase, &format!("{phase:?}"), "")
 }
 
 /// Returns whether this is a name that this or another import has given to a schema or a publication on the source.
@@ -63,7 +63,7 @@ impl Journal {
     pub(super) fn read(target: &mut Connection) -> Result<Journal> {
         let mut journal = Journal::default();
         if target.is_true("to_regclass('redoubt_import.journal') IS NOT NULL")? {
-            for [kind, name, digest] in target.rows("TABLE redoubt_import.journal")? {
+            for [kind, name, digest] in target.query_rows("TABLE redoubt_import.journal")? {
                 journal.0.entry(kind).or_default().entry(name).or_default().push(digest);
             }
         }
@@ -87,9 +87,9 @@ impl Journal {
     pub(super) fn create(target: &mut Connection, source: &str) -> Result<Journal> {
         let slot = format!("{:016x}", getrandom::u64()?);
         let rows = [
-            insert(RowKind::Source, source, ""),
-            insert(RowKind::Slot, &slot, ""),
-            record_phase(Phase::Copying),
+            insert_sql(RowKind::Source, source, ""),
+            insert_sql(RowKind::Slot, &slot, ""),
+            record_phase_sql(Phase::Copying),
         ];
         target.run(&format!(
             "CREATE SCHEMA redoubt_import; CREATE TABLE redoubt_import.journal (kind text, name text, digest text); {}",
@@ -111,23 +111,23 @@ impl Journal {
         self.0.get(&format!("{kind:?}")).and_then(|names| names.get(name)).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn has(&self, kind: RowKind, name: &str) -> bool {
+    pub(super) fn contains(&self, kind: RowKind, name: &str) -> bool {
         !self.digests(kind, name).is_empty()
     }
 
     pub(super) fn phase(&self) -> Phase {
-        let is_reached = |phase: &Phase| self.has(RowKind::Phase, &format!("{phase:?}"));
+        let is_reached = |phase: &Phase| self.contains(RowKind::Phase, &format!("{phase:?}"));
         [Phase::Verified, Phase::Following, Phase::Copying].into_iter().find(is_reached).unwrap_or(Phase::New)
     }
 
     /// Returns the name of the slot, which is also the subscription's name. It needs no quoting.
-    pub(super) fn slot(&self) -> String {
+    pub(super) fn slot_name(&self) -> String {
         let digits = self.names(RowKind::Slot).flat_map(|name| name.chars()).filter(char::is_ascii_hexdigit);
         NAME_PREFIX.chars().chain(digits).collect()
     }
 
     pub(super) fn check_source(&self, source: &str) -> Result<()> {
-        if self.phase() == Phase::New || self.has(RowKind::Source, source) {
+        if self.phase() == Phase::New || self.contains(RowKind::Source, source) {
             return Ok(());
         }
         Err("the target holds an import from another source".into())

@@ -12,13 +12,13 @@ const OBJECTS_PER_COMMIT: usize = 64;
 
 /// A fingerprint of a large object. It is equal on both servers if the objects are equal.
 #[derive(PartialEq)]
-pub(super) struct LargeObject {
+pub(super) struct LargeObjectFingerprint {
     properties: String,
     /// The digest of each chunk.
     digests: Vec<String>,
 }
 
-pub(super) type LargeObjects = BTreeMap<u32, LargeObject>;
+pub(super) type LargeObjects = BTreeMap<u32, LargeObjectFingerprint>;
 
 /// Returns the fingerprints of all large objects, read in one snapshot.
 pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
@@ -26,7 +26,7 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
         let (start, end) = (index * CHUNK_BYTES, (index + 1) * CHUNK_BYTES);
         format!("sha256(lo_get({oid}, {start}, {CHUNK_BYTES})), lo_get({oid}, {end}, 1) <> ''")
     };
-    server.transaction(|server| {
+    server.with_transaction(|server| {
         server.run("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
         let mut objects = BTreeMap::new();
         let all = format!(
@@ -34,31 +34,31 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
             properties_sql(),
             chunk("m.oid", 0)
         );
-        for [oid, properties, first, mut has_more] in server.rows(&all)? {
+        for [oid, properties, first, mut has_more] in server.query_rows(&all)? {
             let mut digests = vec![first];
             while has_more == "t" {
-                let [digest, more] = server.row(&format!("SELECT {}", chunk(&oid, digests.len())))?;
+                let [digest, more] = server.query_row(&format!("SELECT {}", chunk(&oid, digests.len())))?;
                 digests.push(digest);
                 has_more = more;
             }
-            objects.insert(parse_number(&oid)?, LargeObject { properties, digests });
+            objects.insert(parse_number(&oid)?, LargeObjectFingerprint { properties, digests });
         }
         Ok(objects)
     })
 }
 
 /// Copies the large objects while the source is still in use, so that less is left for the cutover.
-pub(super) fn copy_ahead(options: &Options, source: &mut Connection) -> Result<()> {
+pub(super) fn copy_before_cutover(options: &Options, source: &mut Connection) -> Result<()> {
     synchronize(options, &list(source)?).map(drop)
 }
 
 /// Replaces the target's large objects that differ from the source's, given in `wanted`. Returns whether any differed.
 pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bool> {
-    let present = list(&mut Connection::target(options)?)?;
+    let present = list(&mut Connection::to_target(options)?)?;
     let all = wanted.keys().chain(present.keys().filter(|oid| !wanted.contains_key(oid)));
     let differing: Vec<u32> = all.copied().filter(|oid| wanted.get(oid) != present.get(oid)).collect();
     let batches: Vec<&[u32]> = differing.chunks(OBJECTS_PER_COMMIT).collect();
-    jobs::run(
+    jobs::run_parallel(
         options,
         "copying large objects",
         &batches,
@@ -79,10 +79,10 @@ pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bo
     Ok(!differing.is_empty())
 }
 
-fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
+fn copy(job: &mut jobs::Worker<'_>, oid: u32, object: &LargeObjectFingerprint) -> Result<()> {
     job.target.run(&format!("SELECT lo_create({oid}); {}", object.properties))?;
     for start in (0..object.digests.len()).map(|index| index * CHUNK_BYTES) {
-        let [bytes] = match job.source.row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
+        let [bytes] = match job.source.query_row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
             // The object was unlinked in the meantime, which the next comparison detects.
             Err(error) if sqlstate_of(&error) == Some(code::UNDEFINED_OBJECT) => break,
             other => other?,

@@ -2,23 +2,23 @@
 //! columns, values and indexes need these rows from the start. Each row is therefore also treated as a schema object.
 
 use super::connection::Connection;
-use super::schema::{Entry, Stage};
+use super::schema::{SchemaEntry, Stage};
 use crate::error::Result;
 use redoubt_functions::quote_literal;
 
-const CONFIGURATION_TABLES: &str = "
+const CONFIGURATION_TABLES_SQL: &str = "
     SELECT relid::regclass, condition FROM pg_extension, unnest(extconfig, extcondition) c (relid, condition)
     WHERE extname = 'postgis' AND has_table_privilege(relid, 'SELECT')";
 /// The first ID for the schema entries of spatial reference systems. It is above the IDs of all other entries.
-const BASE_ID: i64 = i64::MAX / 2;
+const FIRST_ENTRY_ID: i64 = i64::MAX / 2;
 
 /// Inserts an entry for each user-defined reference system directly after the PostGIS extension's entry.
-pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<()> {
+pub(super) fn add_entries(source: &mut Connection, entries: &mut Vec<SchemaEntry>) -> Result<()> {
     let Some(at) = entries.iter().position(|entry| entry.name == "EXTENSION postgis") else { return Ok(()) };
     let extension = entries[at].id;
-    for [table, condition] in source.rows(CONFIGURATION_TABLES)? {
-        let rows = source.rows(&format!("SELECT srid, s FROM {table} s {condition} ORDER BY 1"))?;
-        let systems = rows.into_iter().zip(BASE_ID..).map(|([srid, row], id)| Entry {
+    for [table, condition] in source.query_rows(CONFIGURATION_TABLES_SQL)? {
+        let rows = source.query_rows(&format!("SELECT srid, s FROM {table} s {condition} ORDER BY 1"))?;
+        let systems = rows.into_iter().zip(FIRST_ENTRY_ID..).map(|([srid, row], id)| SchemaEntry {
             id,
             oid: 0,
             kind: "SRID".into(),

@@ -2,10 +2,10 @@
 
 use super::connection::{Connection, parse_number, sqlstate_of};
 use super::journal::{NAME_PREFIX, RowKind};
-use super::tables::{HAS_REPLICA_IDENTITY, ReplicatedChanges, Table};
+use super::tables::{HAS_REPLICA_IDENTITY_SQL, ReplicatedChanges, Table};
 use super::{Import, Options};
 use crate::error::{Context, Result};
-use redoubt_commands::remote::quoted;
+use redoubt_commands::remote::quote_remote_name;
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
 use redoubt_version::Behavior;
@@ -16,21 +16,22 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A snapshot of the source at a known LSN in the replication stream, exported by a temporary slot.
 pub(super) struct Snapshot {
-    holder: parking_lot::Mutex<Connection>,
+    exporting_connection: parking_lot::Mutex<Connection>,
     slot: String,
     name: String,
     pub lsn: String,
 }
 
 /// Returns a string that uniquely identifies the source database, whatever address it is reached at.
-pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<String> {
-    let [system, _timeline, _lsn, _name] = Connection::replication(options)?.row("IDENTIFY_SYSTEM")?;
-    let [database] = source.row("SELECT oid FROM pg_database WHERE datname = current_database()")?;
+pub(super) fn source_database_identity(options: &Options, source: &mut Connection) -> Result<String> {
+    let [system, _timeline, _lsn, _name] =
+        Connection::to_source_for_replication(options)?.query_row("IDENTIFY_SYSTEM")?;
+    let [database] = source.query_row("SELECT oid FROM pg_database WHERE datname = current_database()")?;
     Ok(format!("{system} {database}"))
 }
 
 /// Returns the CREATE SUBSCRIPTION statement. When it runs, it connects to the source but changes nothing there.
-pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
+pub(super) fn create_subscription_sql(options: &Options, target: &Connection, slot: &str) -> String {
     // The tables' owners get their privileges only later, and may be subject to row-level security.
     let role =
         if target.has_behavior(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
@@ -44,14 +45,17 @@ pub(super) fn create_subscription(options: &Options, target: &Connection, slot: 
 impl Snapshot {
     pub(super) fn export(options: &Options) -> Result<Snapshot> {
         tracing::info!("taking a snapshot, which waits for the source's open transactions");
-        let (mut holder, slot) =
-            (Connection::replication(options)?, format!("{NAME_PREFIX}copy_{:x}", getrandom::u64()?));
-        let [_slot, lsn, name, _plugin] = holder
-            .row(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT"))?;
-        Ok(Snapshot { holder: holder.into(), slot, name, lsn })
+        let (mut holder, slot) = (
+            Connection::to_source_for_replication(options)?,
+            format!("{NAME_PREFIX}copy_{:x}", getrandom::u64()?),
+        );
+        let [_slot, lsn, name, _plugin] = holder.query_row(&format!(
+            "CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT"
+        ))?;
+        Ok(Snapshot { exporting_connection: holder.into(), slot, name, lsn })
     }
 
-    pub(super) fn begin(&self, source: &mut Connection) -> Result<()> {
+    pub(super) fn begin_transaction(&self, source: &mut Connection) -> Result<()> {
         let name = quote_literal(&self.name);
         source
             .run(&format!("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT {name}"))
@@ -59,13 +63,13 @@ impl Snapshot {
 
     /// Drops the temporary slot. Closing the connection would drop it too, but slightly later.
     pub(super) fn release(self) -> Result<()> {
-        self.holder.lock().run(&format!("DROP_REPLICATION_SLOT {}", self.slot))
+        self.exporting_connection.lock().run(&format!("DROP_REPLICATION_SLOT {}", self.slot))
     }
 }
 
 impl Import<'_> {
     pub(super) fn is_subscribed(&mut self) -> Result<bool> {
-        let slot = self.journal.slot();
+        let slot = self.journal.slot_name();
         self.target.is_true(&format!("EXISTS (SELECT FROM pg_subscription WHERE subname = '{slot}')"))
     }
 
@@ -73,29 +77,29 @@ impl Import<'_> {
     /// ALL TABLES would include new tables that have no replica identity.
     pub(super) fn subscribe(&mut self, tables: &[Table]) -> Result<()> {
         self.unpublish()?;
-        let slot = self.journal.slot();
+        let slot = self.journal.slot_name();
         tracing::info!(
             "creating slot {slot}, which retains the {}'s WAL until the import is finished or aborted",
             self.options.side_names()[0]
         );
         let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(RowKind::Excluded)))?;
         let is_guarded =
-            self.alter_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
+            self.run_ddl_on_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
         if !is_guarded {
             tracing::warn!(
                 "the role may not create event triggers, so do not drop a primary key or replica identity before the cutover"
             );
         }
         // A table may have lost its replica identity since the list was made.
-        self.unpublish_without_identity()?;
+        self.unpublish_tables_lacking_identity()?;
         self.source.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
-        self.target.run(&create_subscription(self.options, &self.target, &slot))
+        self.target.run(&create_subscription_sql(self.options, &self.target, &slot))
     }
 
     /// Fails if the source's event triggers reject the import's DDL, including that of the cutover.
     pub(super) fn check_can_publish(&mut self) -> Result<()> {
         let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
-        self.alter_source("ROLLBACK", |source, path| {
+        self.run_ddl_on_source("ROLLBACK", |source, path| {
             publish(source, &name, &[], "", path).and_then(|_| source.run(&drop_publications_sql(&name)))
         })
         .context("could not create and drop a publication")
@@ -103,14 +107,14 @@ impl Import<'_> {
 
     /// Runs DDL on the source with the database's own settings, which its event triggers expect. `work` receives the
     /// search path.
-    fn alter_source<T>(
+    fn run_ddl_on_source<T>(
         &mut self,
         end: &str,
         work: impl FnOnce(&mut Connection, &str) -> Result<T>,
     ) -> Result<T> {
         self.source.run("BEGIN")?;
         let result = self.settings.accepted_by(&mut self.source).and_then(|environment| {
-            environment.load(&mut self.source, |source| {
+            environment.with_loading_settings(&mut self.source, |source| {
                 let value = work(source, &environment.search_path())?;
                 source.run("SET CONSTRAINTS ALL IMMEDIATE").map(|()| value)
             })
@@ -122,20 +126,22 @@ impl Import<'_> {
     /// Drops the slot, the publications and the event trigger, if they exist.
     pub(super) fn unpublish(&mut self) -> Result<()> {
         self.drop_slot()?;
-        let slot = self.journal.slot();
+        let slot = self.journal.slot_name();
         let exists = format!(
             "EXISTS (SELECT FROM pg_publication WHERE pubname ~ '^{slot}') OR to_regnamespace('{slot}') IS NOT NULL"
         );
         if self.source.is_true(&exists)? {
-            self.alter_source("COMMIT", |source, _| source.run(&drop_publications_sql(&slot)))
+            self.run_ddl_on_source("COMMIT", |source, _| source.run(&drop_publications_sql(&slot)))
         } else {
             Ok(())
         }
     }
 
     pub(super) fn drop_slot(&mut self) -> Result<()> {
-        let slot = self.journal.slot();
-        match Connection::replication(self.options)?.run(&format!("DROP_REPLICATION_SLOT {slot} WAIT")) {
+        let slot = self.journal.slot_name();
+        match Connection::to_source_for_replication(self.options)?
+            .run(&format!("DROP_REPLICATION_SLOT {slot} WAIT"))
+        {
             Err(error) if sqlstate_of(&error) == Some(code::UNDEFINED_OBJECT) => Ok(()),
             other => other,
         }
@@ -146,7 +152,7 @@ impl Import<'_> {
         if !self.is_subscribed()? {
             return Ok(());
         }
-        let slot = self.journal.slot();
+        let slot = self.journal.slot_name();
         self.target.run(&format!(
             "ALTER SUBSCRIPTION {slot} DISABLE; ALTER SUBSCRIPTION {slot} SET (slot_name = NONE); DROP SUBSCRIPTION {slot}"
         ))
@@ -155,8 +161,8 @@ impl Import<'_> {
     /// Makes the subscription's next apply worker use the source database's settings, or clears them if `is_wanted` is
     /// false. Other subscriptions' settings are kept.
     pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
-        const SETTING: &str = "redoubt.subscription_settings";
-        if !self.target.has_subscription_extras()? {
+        const SUBSCRIPTION_SETTINGS_GUC: &str = "redoubt.subscription_settings";
+        if !self.target.has_subscription_error_reporting()? {
             if is_wanted {
                 tracing::warn!(
                     "the cluster is of an older release, and applies changes without the database's search path"
@@ -164,36 +170,40 @@ impl Import<'_> {
             }
             return Ok(());
         }
-        let [database, present] =
-            self.target.row(&format!("SELECT current_database(), current_setting('{SETTING}')"))?;
+        let [database, present] = self.target.query_row(&format!(
+            "SELECT current_database(), current_setting('{SUBSCRIPTION_SETTINGS_GUC}')"
+        ))?;
         let mut all: BTreeMap<String, BTreeMap<String, String>> = if present.is_empty() {
             BTreeMap::new()
         } else {
-            serde_json::from_str(&present).context(SETTING)?
+            serde_json::from_str(&present).context(SUBSCRIPTION_SETTINGS_GUC)?
         };
-        all.remove(&self.journal.slot());
-        let mut settings = self.environment.for_loading();
+        all.remove(&self.journal.slot_name());
+        let mut settings = self.target_settings.values_for_loading();
         // The source formats money in the C locale, whatever the target database's setting is.
         settings.insert("lc_monetary".into(), "C".into());
-        all.extend(is_wanted.then(|| (self.journal.slot(), settings)));
+        all.extend(is_wanted.then(|| (self.journal.slot_name(), settings)));
         let value =
             if all.is_empty() { "DEFAULT".into() } else { quote_literal(&serde_json::to_string(&all)?) };
-        self.target.run(&format!("ALTER DATABASE {} SET {SETTING} TO {value}", quoted(&database)))
+        self.target.run(&format!(
+            "ALTER DATABASE {} SET {SUBSCRIPTION_SETTINGS_GUC} TO {value}",
+            quote_remote_name(&database)
+        ))
     }
 
-    fn unpublish_without_identity(&mut self) -> Result<()> {
-        let [statement] = self.source.row(&unpublish_query(&self.journal.slot()))?;
+    fn unpublish_tables_lacking_identity(&mut self) -> Result<()> {
+        let [statement] = self.source.query_row(&unpublish_query(&self.journal.slot_name()))?;
         if statement.is_empty() {
             Ok(())
         } else {
-            self.alter_source("COMMIT", |source, _| source.run(&statement))
+            self.run_ddl_on_source("COMMIT", |source, _| source.run(&statement))
         }
     }
 
     /// Reads from the publications how each table is actually replicated.
     pub(super) fn read_publications(&mut self, tables: &mut [Table]) -> Result<()> {
-        let (slot, mut published) = (self.journal.slot(), BTreeMap::<u32, ReplicatedChanges>::new());
-        for [oid, publication] in self.source.rows(&format!(
+        let (slot, mut published) = (self.journal.slot_name(), BTreeMap::<u32, ReplicatedChanges>::new());
+        for [oid, publication] in self.source.query_rows(&format!(
             "SELECT prrelid, pubname FROM pg_publication p, pg_publication_rel
              WHERE pubname IN ('{slot}', '{slot}_inserts') AND prpubid = p.oid"
         ))? {
@@ -203,7 +213,7 @@ impl Import<'_> {
             );
         }
         for table in tables {
-            table.replicated =
+            table.replicated_changes =
                 published.remove(&table.oid).unwrap_or(ReplicatedChanges::Nothing("it is not published"));
         }
         Ok(())
@@ -212,8 +222,8 @@ impl Import<'_> {
     /// Updates the publication and the subscription. Since the last run, a table may have lost its replica identity,
     /// and a password or an address may have changed.
     pub(super) fn update_replication(&mut self) -> Result<()> {
-        self.unpublish_without_identity()?;
-        let slot = self.journal.slot();
+        self.unpublish_tables_lacking_identity()?;
+        let slot = self.journal.slot_name();
         let connection = quote_literal(&self.options.subscription.to_text());
         if !self
             .target
@@ -226,9 +236,9 @@ impl Import<'_> {
 
     /// Enables or disables the subscription. Once it is disabled, the target stays at a boundary between two source
     /// transactions.
-    pub(super) fn set_enabled(&mut self, is_enabled: bool) -> Result<()> {
+    pub(super) fn set_subscription_enabled(&mut self, is_enabled: bool) -> Result<()> {
         let action = if is_enabled { "ENABLE" } else { "DISABLE" };
-        self.target.run(&format!("ALTER SUBSCRIPTION {} {action}", self.journal.slot()))
+        self.target.run(&format!("ALTER SUBSCRIPTION {} {action}", self.journal.slot_name()))
     }
 }
 
@@ -242,7 +252,7 @@ fn publish(
     search_path: &str,
 ) -> Result<bool> {
     let list = |following| {
-        let members = tables.iter().filter(|table| table.replicated == following);
+        let members = tables.iter().filter(|table| table.replicated_changes == following);
         let names: Vec<_> = members.map(|table| format!("ONLY {}", table.name)).collect();
         if names.is_empty() { String::new() } else { format!("FOR TABLE {}", names.join(", ")) }
     };
@@ -285,6 +295,6 @@ fn unpublish_query(publication: &str) -> String {
     format!(
         "SELECT coalesce('ALTER PUBLICATION {publication} DROP TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', '), '')
          FROM pg_publication p, pg_publication_rel, pg_class c
-         WHERE pubname = '{publication}' AND prpubid = p.oid AND prrelid = c.oid AND NOT {HAS_REPLICA_IDENTITY}"
+         WHERE pubname = '{publication}' AND prpubid = p.oid AND prrelid = c.oid AND NOT {HAS_REPLICA_IDENTITY_SQL}"
     )
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A query for the objects that are never migrated: those that belong to the server as a whole, and those that pg_dump
 /// silently skips.
-const NEVER_MIGRATED: &str = "
+const NEVER_MIGRATED_SQL: &str = "
     SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
     WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
     SELECT 'replication slot ' || slot_name FROM pg_replication_slots
@@ -29,7 +29,7 @@ const NEVER_MIGRATED: &str = "
     SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
 /// Lists the objects that a dump omits because of their schema or extension, each with its description and its
 /// extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
-const OBJECTS_NOT_IN_DUMP: &str = "
+const OBJECTS_NOT_IN_DUMP_SQL: &str = "
     SELECT pg_describe_object(o.class, o.oid, 0), extname FROM (
         SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'S', 'v', 'm', 'f') AND oid >= 16384
         UNION ALL SELECT tableoid, oid, pronamespace FROM pg_proc WHERE prolang > 13 AND oid >= 16384
@@ -37,12 +37,12 @@ const OBJECTS_NOT_IN_DUMP: &str = "
     ) o (class, oid, namespace) LEFT JOIN pg_depend ON classid = o.class AND objid = o.oid AND deptype = 'e'
         LEFT JOIN pg_extension e ON e.oid = refobjid
     WHERE extname IS NOT NULL OR namespace IN (11, to_regnamespace('information_schema')) ORDER BY 1";
-const USER_OBJECTS: &str = "
+const USER_OBJECTS_SQL: &str = "
     SELECT pg_describe_object(tableoid, oid, 0) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 't')
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_proc WHERE oid >= 16384
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')";
 /// Lists the properties of roles and of the database. Each row has the role concerned, a name and a value.
-const PROPERTIES: &str = "
+const PROPERTIES_SQL: &str = "
     SELECT rolname, 'ROLE ' || rolname, concat_ws(' ', 'CONNECTION LIMIT ' || rolconnlimit, CASE WHEN rolcanlogin THEN 'LOGIN' END,
         CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
         CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
@@ -66,31 +66,31 @@ const PROPERTIES: &str = "
     SELECT '', 'the owner of EXTENSION ' || extname, rolname FROM pg_extension JOIN pg_roles r ON r.oid = extowner WHERE NOT rolsuper;
     SELECT '', format('the disabled triggers of CONSTRAINT %I on %s', conname, tgrelid::regclass), ''
     FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE tgisinternal AND tgenabled IN ('D', 'R')";
-const PASSWORDS: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
-const PARAMETER_PRIVILEGES: &str =
+const PASSWORDS_SQL: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
+const PARAMETER_PRIVILEGES_SQL: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
 /// A query for the settings that the server's configuration changes. It also checks settings whose source is `session`,
 /// because the import's own SET hides where a value came from.
-const CONFIGURED_SETTINGS: &str = "
+const CONFIGURED_SETTINGS_SQL: &str = "
     SELECT lower(name), reset_val FROM pg_settings
     WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)
       AND category !~ 'File Locations|Preset' AND name !~ '^(redoubt[.]|port$|transaction_)' ORDER BY 1";
 
 /// The results of comparing the two servers.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct ComparisonReport {
     /// The number of objects found equal, by kind.
-    pub equal: BTreeMap<&'static str, usize>,
+    pub equal_counts: BTreeMap<&'static str, usize>,
     pub lines: Vec<String>,
     /// The names that messages use for the two servers: first the one being copied from, then the one being copied to.
-    sides: [&'static str; 2],
+    server_labels: [&'static str; 2],
 }
 
-impl Report {
+impl ComparisonReport {
     fn compare(&mut self, kind: &'static str, name: &str, [old, new]: [Option<&String>; 2]) {
-        let [source, target] = self.sides;
+        let [source, target] = self.server_labels;
         let line = match (old, new) {
-            _ if old == new => return *self.equal.entry(kind).or_default() += 1,
+            _ if old == new => return *self.equal_counts.entry(kind).or_default() += 1,
             (_, None) => format!("Not moved: {name}"),
             (None, _) => format!("Only on the {target}: {name}"),
             _ if may_be_secret(name) => format!("Differs: {name}"),
@@ -114,7 +114,7 @@ impl Report {
 
 impl Import<'_> {
     /// Compares the two servers at the end of a migration.
-    pub(super) fn report(&mut self, schema: &Schema) -> Result<Report> {
+    pub(super) fn compare_servers(&mut self, schema: &Schema) -> Result<ComparisonReport> {
         tracing::info!("comparing schemas, roles and settings");
         let mut report = self.new_report(schema);
         self.compare_definitions(schema, &mut report);
@@ -122,28 +122,30 @@ impl Import<'_> {
         self.compare_server_settings(&mut report)?;
         self.target.run("BEGIN")?;
         self.compare_objects_not_in_dump(schema, &mut report)?;
-        let views = format!("oid = ANY ({}) AND relispopulated", schema.oids("MATERIALIZED VIEW"));
+        let views = format!("oid = ANY ({}) AND relispopulated", schema.oid_array_sql("MATERIALIZED VIEW"));
         self.compare_rows(schema, ("materialized views", "MATERIALIZED VIEW"), &views, &mut report)?;
         self.target.run("ROLLBACK").map(|()| report)
     }
 
-    pub(super) fn new_report(&self, schema: &Schema) -> Report {
+    pub(super) fn new_report(&self, schema: &Schema) -> ComparisonReport {
         let lines = schema
             .excluded
             .iter()
             .map(|name| format!("Left out: {name}{}", schema.exclusion_reason(name)))
             .collect();
-        Report { equal: BTreeMap::new(), lines, sides: self.options.side_names() }
+        ComparisonReport { equal_counts: BTreeMap::new(), lines, server_labels: self.options.side_names() }
     }
 
     /// Compares the schemas by dumping both servers with the same pg_dump. Objects that have yet to be created are
     /// skipped.
-    pub(super) fn compare_definitions(&mut self, schema: &Schema, report: &mut Report) {
+    pub(super) fn compare_definitions(&mut self, schema: &Schema, report: &mut ComparisonReport) {
         let version = self.source.major_version().max(self.target.major_version());
         let (journal, reversed) = (Journal::in_memory("", &schema.excluded), self.options.reversed());
         let (source, target) = (&mut self.source, &mut self.target);
-        let dumps = Schema::read_with(version, self.options, source, target, &self.journal)
-            .and_then(|old| Ok([old, Schema::read_with(version, &reversed, target, source, &journal)?]));
+        let dumps = Schema::read_with_pg_dump_version(version, self.options, source, target, &self.journal)
+            .and_then(|old| {
+                Ok([old, Schema::read_with_pg_dump_version(version, &reversed, target, source, &journal)?])
+            });
         let mut texts = match dumps {
             Ok(dumps) => dumps.map(|dump| dump.statements_by_name()),
             Err(error) => return report.lines.push(format!("Not compared: the schemas: {error}")),
@@ -163,23 +165,27 @@ impl Import<'_> {
     }
 
     /// Compares the properties of roles and of the database. Roles that exist only on the target are ignored.
-    pub(super) fn compare_properties(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
-        let mut query = PROPERTIES.to_owned();
+    pub(super) fn compare_properties(
+        &mut self,
+        schema: &Schema,
+        report: &mut ComparisonReport,
+    ) -> Result<()> {
+        let mut query = PROPERTIES_SQL.to_owned();
         if roles::can_read_passwords(&mut self.source)? && roles::can_read_passwords(&mut self.target)? {
-            query = format!("{query}; {PASSWORDS}");
+            query = format!("{query}; {PASSWORDS_SQL}");
         } else {
             report.lines.push("Not moved: the roles' passwords, which the role may not read".into());
         }
         if self.source.major_version().min(self.target.major_version()) >= 15 {
-            query = format!("{query}; {PARAMETER_PRIVILEGES}");
+            query = format!("{query}; {PARAMETER_PRIVILEGES_SQL}");
         }
         let mut roles =
-            BTreeSet::from_iter(self.source.column("SELECT rolname FROM pg_roles UNION SELECT ''")?);
+            BTreeSet::from_iter(self.source.query_column("SELECT rolname FROM pg_roles UNION SELECT ''")?);
         for role in super::rds::service_roles(&mut self.source)? {
             roles.remove(&role);
         }
         let read = |server: &mut Connection| -> Result<BTreeMap<String, String>> {
-            let mut rows = server.rows(&query)?;
+            let mut rows = server.query_rows(&query)?;
             rows.retain(|[role, name, _]| {
                 roles.contains(role)
                     && !schema.excluded.contains(
@@ -201,20 +207,20 @@ impl Import<'_> {
 
     /// Compares the servers' settings. Each differing setting that can change a query result gets its own line in the
     /// report, and all others share one line.
-    pub(super) fn compare_server_settings(&mut self, report: &mut Report) -> Result<()> {
-        let ([source, target], mut info) = (report.sides, self.options.target.clone());
+    pub(super) fn compare_server_settings(&mut self, report: &mut ComparisonReport) -> Result<()> {
+        let ([source, target], mut info) = (report.server_labels, self.options.target.clone());
         // A check may run in another database. PostgreSQL's results would be garbled if its databases have different
         // encodings.
         if !self.options.is_reversed {
-            info.set("dbname", &self.target.row::<1>("SELECT current_database()")?[0]);
+            info.set("dbname", &self.target.query_row::<1>("SELECT current_database()")?[0]);
         }
         let present = Settings::read(target, &info)?;
-        let of_database = self.source.column(
+        let of_database = self.source.query_column(
             "SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
              WHERE setrole = 0 AND setdatabase = d.oid AND datname = current_database()",
         )?;
         for (name, value) in self.settings.values.iter().filter(|(name, _)| !of_database.contains(name)) {
-            if self.settings.unknown.contains(name) || present.unknown.contains(name) {
+            if self.settings.unreadable_names.contains(name) || present.unreadable_names.contains(name) {
                 report.lines.push(format!(
                     "Not compared: the server's SETTING {name}, which the role's own setting hides"
                 ));
@@ -229,9 +235,9 @@ impl Import<'_> {
             );
         }
         let all = Connection::open_with_server_settings(target, &info)?
-            .rows("SELECT lower(name), reset_val FROM pg_settings")?;
+            .query_rows("SELECT lower(name), reset_val FROM pg_settings")?;
         let mut others = Connection::open_with_server_settings(source, &self.options.source)?
-            .rows::<2>(CONFIGURED_SETTINGS)?;
+            .query_rows::<2>(CONFIGURED_SETTINGS_SQL)?;
         others.retain(|row| {
             !all.contains(row)
                 && !self.settings.values.contains_key(&row[0])
@@ -244,20 +250,24 @@ impl Import<'_> {
     }
 
     /// Compares the objects that the dump omits. Must run in a transaction on the target.
-    pub(super) fn compare_objects_not_in_dump(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
-        report
-            .lines
-            .extend(self.source.column(NEVER_MIGRATED)?.iter().map(|what| format!("Not moved: {what}")));
-        let undumped = self.source.rows(OBJECTS_NOT_IN_DUMP)?;
+    pub(super) fn compare_objects_not_in_dump(
+        &mut self,
+        schema: &Schema,
+        report: &mut ComparisonReport,
+    ) -> Result<()> {
+        report.lines.extend(
+            self.source.query_column(NEVER_MIGRATED_SQL)?.iter().map(|what| format!("Not moved: {what}")),
+        );
+        let undumped = self.source.query_rows(OBJECTS_NOT_IN_DUMP_SQL)?;
         if undumped.is_empty() {
             return Ok(());
         }
-        let present = BTreeSet::from_iter(self.target.column(USER_OBJECTS)?);
+        let present = BTreeSet::from_iter(self.target.query_column(USER_OBJECTS_SQL)?);
         for [object, extension] in undumped.iter().filter(|[object, _]| !present.contains(object)) {
             let name = format!("EXTENSION {extension}");
             if extension.is_empty() {
                 report.lines.push(format!("Not moved: {object}, which is in a system schema"));
-            } else if object.starts_with("table ") && !schema.unused.contains(&name)
+            } else if object.starts_with("table ") && !schema.unused_extensions.contains(&name)
                 || !schema.excluded.contains(&name)
             {
                 report.lines.push(format!("Not moved: {object}, which belongs to extension {extension}"));
@@ -268,7 +278,7 @@ impl Import<'_> {
                        WHERE classid = 'pg_class'::regclass AND deptype = 'e' AND refobjid = e.oid AND e.oid = ANY ({})
                          AND extcondition[array_position(extconfig, objid)] IS DISTINCT FROM '')
              AND relkind IN ('r', 'm', 'S') AND relispopulated",
-            schema.oids("EXTENSION")
+            schema.oid_array_sql("EXTENSION")
         );
         self.compare_rows(schema, ("tables of extensions", "the extension's"), &members, report)
     }
@@ -279,16 +289,18 @@ impl Import<'_> {
         schema: &Schema,
         (kind, label): (&'static str, &str),
         condition: &str,
-        report: &mut Report,
+        report: &mut ComparisonReport,
     ) -> Result<()> {
         let relations = format!("pg_class c, CAST(NULL AS text) condition WHERE {condition}");
-        for table in tables::describe(&mut self.source, schema, &relations)? {
+        for table in tables::read_tables(&mut self.source, schema, &relations)? {
             if self.target.is_true(&format!("to_regclass({}) IS NULL", quote_literal(&table.name)))? {
                 continue;
             }
             let name = format!("the rows of {label} {}", table.name);
-            match (table.checksum(&mut self.source), self.target.savepoint(|target| table.checksum(target))?)
-            {
+            match (
+                table.checksum(&mut self.source),
+                self.target.with_savepoint(|target| table.checksum(target))?,
+            ) {
                 (Ok(old), Ok(new)) => {
                     report.compare(kind, &name, [Some(&old.to_string()), Some(&new.to_string())])
                 }

@@ -15,21 +15,21 @@ use redoubt_functions::quote_literal;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
-const CLUSTER_PROBLEMS: &str = "
+const CLUSTER_PROBLEMS_SQL: &str = "
     SELECT 'the target needs wal_level = logical' WHERE current_setting('wal_level') <> 'logical';
     SELECT 'the target needs a free replication slot' WHERE current_setting('max_replication_slots')::int
         <= (SELECT count(*) FROM pg_replication_slots WHERE slot_name !~ '^redoubt_import_')";
-const POSTGRES_PROBLEMS: &str = "
+const POSTGRES_PROBLEMS_SQL: &str = "
     SELECT 'the source has no free worker; raise max_logical_replication_workers'
     WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
-const ENCODING_WARNING: &str = "
+const ENCODING_WARNING_SQL: &str = "
     SELECT format('In reverse replication, the source stops following at the first %s',
         CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
     FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
 /// A SQL condition that is true if applying a replicated change to the table `c` would run user code unsafely. The code
 /// might repeat what a trigger has already done, or call a function that needs a search path, which PostgreSQL's apply
 /// workers do not have.
-const RUNS_USER_CODE: &str = "
+const RUNS_USER_CODE_SQL: &str = "
     EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R'))
     OR EXISTS (SELECT FROM (
             SELECT tableoid, oid FROM pg_constraint WHERE conrelid = c.oid
@@ -63,7 +63,7 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
     back.read_publications(&mut tables)?;
     back.wait_for_writers()?;
     if back.is_subscribed()? {
-        back.set_enabled(true)?;
+        back.set_subscription_enabled(true)?;
         match back.wait_for_subscription()? {
             Some(stuck) if !options.recopy => {
                 return Err(format!("{stuck}; --recopy copies what differs").into());
@@ -73,7 +73,7 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
         }
     }
     let compared = back.verify(&schema, &Vec::from_iter(&tables))?;
-    let verified = compared.summary(back.report(&schema)?);
+    let verified = compared.summary(back.compare_servers(&schema)?);
     back.remove_replication().map(|()| verified)
 }
 
@@ -90,14 +90,18 @@ pub(super) fn abort(options: &Options, target: &mut Connection) -> Result<bool> 
 impl<'a> Import<'a> {
     /// Fails if reverse replication could not be set up. Changes nothing.
     pub(super) fn check_reverse_replication(&mut self) -> Result<()> {
-        let mut problems =
-            [self.target.column(CLUSTER_PROBLEMS)?, self.source.column(POSTGRES_PROBLEMS)?].concat();
+        let mut problems = [
+            self.target.query_column(CLUSTER_PROBLEMS_SQL)?,
+            self.source.query_column(POSTGRES_PROBLEMS_SQL)?,
+        ]
+        .concat();
         let mut reversed = self.options.reversed();
         // The target database may not exist yet.
-        let [database] = self.target.row("SELECT current_database()")?;
+        let [database] = self.target.query_row("SELECT current_database()")?;
         reversed.subscription.set("dbname", &database);
-        let subscribed = Connection::target(&reversed).and_then(|mut postgres| {
-            let sql = replication::create_subscription(&reversed, &postgres, &format!("{NAME_PREFIX}check"));
+        let subscribed = Connection::to_target(&reversed).and_then(|mut postgres| {
+            let sql =
+                replication::create_subscription_sql(&reversed, &postgres, &format!("{NAME_PREFIX}check"));
             postgres.run(&format!("BEGIN; {sql}; ROLLBACK"))
         });
         let program = dump::find_program(self.options, self.target.major_version());
@@ -119,24 +123,25 @@ impl<'a> Import<'a> {
         tables.iter_mut().try_for_each(|table| restrict_replication(&mut back.target, table))?;
         back.unsubscribe()?;
         back.subscribe(&tables)?;
-        back.set_enabled(true)?;
+        back.set_subscription_enabled(true)?;
         if let Some(stuck) = back.wait_for_subscription()? {
             return Err(format!("could not start reverse replication: {stuck}").into());
         }
         let line = |table: &Table| {
-            Some(format!("In reverse replication, {} {}", table.name, table.replicated.limitation()?))
+            Some(format!("In reverse replication, {} {}", table.name, table.replicated_changes.limitation()?))
         };
-        Ok(tables.iter().filter_map(line).chain(back.target.column(ENCODING_WARNING)?).collect())
+        Ok(tables.iter().filter_map(line).chain(back.target.query_column(ENCODING_WARNING_SQL)?).collect())
     }
 
     /// Creates the import for the reverse direction. Its slot name is derived from the two databases' identities, so it
     /// need not be stored.
     fn for_reverse_direction(reversed: &'a Options) -> Result<Self> {
-        let (mut cluster, mut postgres) = (Connection::source(reversed)?, Connection::target(reversed)?);
+        let (mut cluster, mut postgres) =
+            (Connection::to_source(reversed)?, Connection::to_target(reversed)?);
         cluster.disable_event_triggers()?;
         let identities = [
-            replication::identify(reversed, &mut cluster)?,
-            replication::identify(&reversed.reversed(), &mut postgres)?,
+            replication::source_database_identity(reversed, &mut cluster)?,
+            replication::source_database_identity(&reversed.reversed(), &mut postgres)?,
         ];
         let digest = Sha256::digest(identities.join(" "));
         let number = digest.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
@@ -149,18 +154,18 @@ impl<'a> Import<'a> {
     }
 
     fn read_cluster_schema(&mut self, excluded: &BTreeSet<String>) -> Result<Schema> {
-        self.journal = Journal::in_memory(&self.journal.slot()[NAME_PREFIX.len()..], excluded);
+        self.journal = Journal::in_memory(&self.journal.slot_name()[NAME_PREFIX.len()..], excluded);
         Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)
     }
 
     /// Returns the excluded objects recorded in the publication's comment, or `None` if there is no reverse
     /// replication.
     fn recorded_exclusions(&mut self) -> Result<Option<BTreeSet<String>>> {
-        let slot = self.journal.slot();
+        let slot = self.journal.slot_name();
         let query = format!(
             "SELECT obj_description(oid, 'pg_publication') FROM pg_publication WHERE pubname = '{slot}'"
         );
-        let comment = self.source.column(&query)?.pop();
+        let comment = self.source.query_column(&query)?.pop();
         comment
             .map(|text| serde_json::from_str(&text))
             .transpose()
@@ -168,7 +173,7 @@ impl<'a> Import<'a> {
     }
 
     fn missing_relations(&mut self, schema: &Schema) -> Result<Vec<String>> {
-        let present = BTreeSet::from_iter(self.target.column(
+        let present = BTreeSet::from_iter(self.target.query_column(
             "SELECT concat_ws(' ', nspname, relname) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace",
         )?);
         let is_missing = |name: &str, kind: &str| !present.contains(&name[kind.len() + 1..]);
@@ -189,8 +194,8 @@ impl<'a> Import<'a> {
 
 /// Restricts which changes of a table are replicated, if PostgreSQL could not apply all of them.
 fn restrict_replication(postgres: &mut Connection, table: &mut Table) -> Result<()> {
-    let facts = postgres.rows(&format!(
-        "SELECT {RUNS_USER_CODE}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),
+    let facts = postgres.query_rows(&format!(
+        "SELECT {RUNS_USER_CODE_SQL}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),
             row_security_active(oid) OR NOT (SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{{INSERT,UPDATE,DELETE,TRUNCATE}}'::text[]) p)
          FROM pg_class c WHERE oid = to_regclass({})",
         quote_literal(&table.name)
@@ -206,6 +211,6 @@ fn restrict_replication(postgres: &mut Connection, table: &mut Table) -> Result<
         }
         Some(_) => return Ok(()),
     };
-    table.replicated = ReplicatedChanges::Nothing(reason);
+    table.replicated_changes = ReplicatedChanges::Nothing(reason);
     Ok(())
 }

@@ -8,25 +8,25 @@
 
 use super::connection::Connection;
 use super::journal::{Journal, NAME_PREFIX, Phase, RowKind};
-use super::rds::{IS_RDS, service_roles};
-use super::schema::{Entry, Schema, Stage};
+use super::rds::{IS_RDS_SQL, service_roles};
+use super::schema::{Schema, SchemaEntry, Stage};
 use crate::error::Result;
 use redoubt_catalog::RdsRole;
-use redoubt_commands::ddl::UNFINISHED_IMPORT as UNFINISHED;
-use redoubt_commands::remote::quoted;
+use redoubt_commands::ddl::UNFINISHED_IMPORT_SETTING as UNFINISHED;
+use redoubt_commands::remote::quote_remote_name;
 use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
 use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 
 /// The list-valued settings whose elements SET would quote a second time.
-const QUOTED_LISTS: &[&str] =
+const LIST_QUOTE_SETTINGS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
-const ROLE_SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
+const ROLE_SETTINGS_SQL: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
 /// Lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A superuser's
 /// grants are recorded under the bootstrap superuser (OID 10).
-const MEMBERSHIPS: &str = "
+const MEMBERSHIPS_SQL: &str = "
     SELECT r.rolname, u.rolname, g.rolname, concat_ws(', ', CASE WHEN bool_or(admin_option) THEN 'ADMIN OPTION' END,
         'INHERIT ' || CASE WHEN $by_grantor OR bool_or(inherits) <> u.rolinherit THEN bool_or(inherits) END,
         'SET ' || nullif(bool_or((j ->> 'set_option')::bool), true))
@@ -37,16 +37,16 @@ const MEMBERSHIPS: &str = "
 
 /// Returns the schema entries that create the source's roles. Their IDs are negative, so that they cannot collide with
 /// those of pg_dump's entries.
-pub(super) fn read(
+pub(super) fn read_role_entries(
     database: &str,
     source: &mut Connection,
     target: &mut Connection,
     journal: &Journal,
-) -> Result<Vec<Entry>> {
-    let existing = target.column("SELECT rolname FROM pg_roles")?;
+) -> Result<Vec<SchemaEntry>> {
+    let existing = target.query_column("SELECT rolname FROM pg_roles")?;
     let (definitions, by_grantor) =
-        (definitions(source)?, target.has_behavior(Behavior::MembershipsByGrantor));
-    let is_rds = source.is_true(IS_RDS)?;
+        (role_definitions(source)?, target.has_behavior(Behavior::MembershipsByGrantor));
+    let is_rds = source.is_true(IS_RDS_SQL)?;
     // In later phases, the source's roles may have been locked to stop writes.
     let abandoned = match journal.phase() {
         Phase::New | Phase::Copying => abandoned_roles(target, &definitions)?,
@@ -56,14 +56,14 @@ pub(super) fn read(
     let mut add = |kind: &str, name: &str, stage, sql, override_sql, dependencies| {
         let id = -1 - entries.len() as i64;
         let (kind, name) = (kind.into(), format!("{kind} {name}"));
-        entries.push(Entry { id, oid: 0, kind, name, stage, sql, override_sql, dependencies });
+        entries.push(SchemaEntry { id, oid: 0, kind, name, stage, sql, override_sql, dependencies });
         id
     };
     for [role, attributes, defaults] in definitions {
-        let (name, clearing) = (quoted(&role), abandoned.get(&role));
+        let (name, clearing) = (quote_remote_name(&role), abandoned.get(&role));
         if !existing.contains(&role)
             || clearing.is_some()
-            || journal.has(RowKind::Created, &format!("ROLE {role}"))
+            || journal.contains(RowKind::Created, &format!("ROLE {role}"))
         {
             let sql = format!("CREATE ROLE {name} {attributes}");
             let making = clearing.map_or_else(
@@ -73,13 +73,13 @@ pub(super) fn read(
             let mut variant =
                 format!("{making}; ALTER ROLE {name} SET {UNFINISHED} TO {}", quote_literal(database));
             if is_rds && RdsRole::from_name(&role).is_some() {
-                variant += &format!("; ALTER ROLE {name} SET {} TO on", RdsRole::SETTING);
+                variant += &format!("; ALTER ROLE {name} SET {} TO on", RdsRole::MARKER_SETTING);
             }
             let id = add("ROLE", &role, Stage::Definition, sql, Some(variant), Vec::new());
             ids.insert(role, id);
         }
     }
-    for [role, setting] in source.rows(ROLE_SETTINGS)? {
+    for [role, setting] in source.query_rows(ROLE_SETTINGS_SQL)? {
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
         let sql = set_statement(&role, name, value);
@@ -97,9 +97,10 @@ pub(super) fn read(
         let (needed, [role, member, grantor, options]) =
             (admin(&memberships[next]), memberships.remove(next));
         let (with, mut name) = (if options.is_empty() { "" } else { "WITH" }, format!("{member} IN {role}"));
-        let mut sql = format!("GRANT {} TO {} {with} {options}", quoted(&role), quoted(&member));
+        let mut sql =
+            format!("GRANT {} TO {} {with} {options}", quote_remote_name(&role), quote_remote_name(&member));
         if needed.is_some() {
-            sql += &format!(" GRANTED BY {}", quoted(&grantor));
+            sql += &format!(" GRANTED BY {}", quote_remote_name(&grantor));
             name += &format!(" BY {grantor}");
         }
         let dependencies =
@@ -114,20 +115,20 @@ pub(super) fn read(
 
 /// Returns whether the role can read passwords from `pg_authid`. RDS denies that even to `pg_read_all_data`.
 pub(super) fn can_read_passwords(server: &mut Connection) -> Result<bool> {
-    server.is_true(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS})"))
+    server.is_true(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS_SQL})"))
 }
 
 /// Returns notes on what happens to each source role that already exists on the target.
-pub(super) fn notes(
+pub(super) fn existing_role_notes(
     source: &mut Connection,
     target: &mut Connection,
     schema: &Schema,
     journal: &Journal,
 ) -> Result<Vec<String>> {
-    let (existing, mut notes) = (target.column("SELECT rolname FROM pg_roles")?, Vec::new());
-    for [role, ..] in definitions(source)?.iter().filter(|[role, ..]| existing.contains(role)) {
+    let (existing, mut notes) = (target.query_column("SELECT rolname FROM pg_roles")?, Vec::new());
+    for [role, ..] in role_definitions(source)?.iter().filter(|[role, ..]| existing.contains(role)) {
         let name = format!("ROLE {role}");
-        if schema.excluded.contains(&name) || journal.has(RowKind::Created, &name) {
+        if schema.excluded.contains(&name) || journal.contains(RowKind::Created, &name) {
             continue;
         }
         notes.push(if schema.entries.iter().any(|entry| entry.name == name) {
@@ -141,10 +142,10 @@ pub(super) fn notes(
 
 /// Removes the [`UNFINISHED`] marker from roles, in the cutover's transaction, so that no later import changes them.
 /// This covers the roles that this import created, and those that its database may share with another import's.
-pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result<()> {
-    let names = source.column("SELECT rolname FROM pg_roles")?;
+pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Connection) -> Result<()> {
+    let names = source.query_column("SELECT rolname FROM pg_roles")?;
     let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");
-    let statements = target.column(&format!(
+    let statements = target.query_column(&format!(
         "SELECT format('ALTER ROLE %I RESET {UNFINISHED};', rolname) FROM pg_roles, unnest(rolconfig) setting
          WHERE setting = '{UNFINISHED}=' || current_database()
             OR starts_with(setting, '{UNFINISHED}=') AND rolname = ANY (ARRAY[{names}]::name[])"
@@ -160,7 +161,7 @@ fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result
         true => "format('GRANTED BY %I CASCADE', pg_get_userbyid(grantor))",
         false => "''",
     };
-    let rows = target.rows::<2>(&format!(
+    let rows = target.query_rows::<2>(&format!(
         "WITH shared AS (SELECT oid FROM pg_roles WHERE rolname ~ '^pg_' OR rolname = ANY (ARRAY[{names}]::name[]))
          SELECT rolname, concat(format('ALTER ROLE %I RESET ALL;', rolname),
             CASE WHEN rolvaliduntil IS NOT NULL THEN format('ALTER ROLE %I VALID UNTIL ''infinity'';', rolname) END,
@@ -176,12 +177,12 @@ fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result
 
 /// Returns, for each role: its name, its CREATE ROLE options, and the options that are omitted from those because they
 /// have their default values.
-fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
+fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
     let lacks_password = if catalog == "pg_authid" { "rolpassword IS NULL" } else { "false" };
     let passed_over = service_roles(source)?.join(",");
-    source.rows(&format!(
+    source.query_rows(&format!(
         "SELECT rolname, concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
             CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
             CASE WHEN rolcanlogin THEN 'LOGIN' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
@@ -197,16 +198,17 @@ fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
 }
 
 fn set_statement(role: &str, name: &str, value: &str) -> String {
-    let list = split_identifiers(value).filter(|list| QUOTED_LISTS.contains(&name) && !list.is_empty());
+    let list =
+        split_identifiers(value).filter(|list| LIST_QUOTE_SETTINGS.contains(&name) && !list.is_empty());
     let values: Vec<_> =
         list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
-    format!("ALTER ROLE {} SET {} TO {}", quoted(role), quoted(name), values.join(", "))
+    format!("ALTER ROLE {} SET {} TO {}", quote_remote_name(role), quote_remote_name(name), values.join(", "))
 }
 
 /// Returns each membership as its role, member, grantor and options.
 fn memberships(source: &mut Connection, by_grantor: bool) -> Result<Vec<[String; 4]>> {
     let passed_over = service_roles(source)?;
-    let mut rows = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;
+    let mut rows = source.query_rows(&MEMBERSHIPS_SQL.replace("$by_grantor", &by_grantor.to_string()))?;
     rows.retain(|[role, member, _, _]| !passed_over.contains(role) && !passed_over.contains(member));
     Ok(rows)
 }

@@ -3,12 +3,12 @@
 use super::connection::{Connection, parse_number, sqlstate_of};
 use super::dump::{self, TocEntry};
 use super::journal::{self, Journal, Phase, RowKind};
-use super::settings::{Environment, Settings};
+use super::settings::{AcceptedSettings, Settings};
 use super::tables::{ReplicatedChanges, Table};
 use super::{Options, check, database, error_with_list, roles, unused_extensions};
 use crate::error::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use redoubt_commands::remote::quoted;
+use redoubt_commands::remote::quote_remote_name;
 use redoubt_error::code;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub(super) enum Stage {
 }
 
 /// A schema object, or its comment or privileges.
-pub(super) struct Entry {
+pub(super) struct SchemaEntry {
     pub id: i64,
     /// The object's OID on the source.
     pub oid: u32,
@@ -57,12 +57,12 @@ pub(super) struct Entry {
 /// The source's schema at the start of a run.
 pub(super) struct Schema {
     /// The objects, each listed after those that it depends on.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<SchemaEntry>,
     /// The names of the excluded objects.
     pub excluded: BTreeSet<String>,
     /// The names in `excluded` that were excluded automatically: extensions that the target lacks and that nothing
     /// uses.
-    pub unused: BTreeSet<String>,
+    pub unused_extensions: BTreeSet<String>,
     /// Whether comparisons ignore the padding of `char(n)`, because one server counts its length in bytes and so pads
     /// it differently.
     pub ignores_padding: bool,
@@ -82,11 +82,11 @@ impl Schema {
         target: &mut Connection,
         journal: &Journal,
     ) -> Result<Schema> {
-        Schema::read_with(source.major_version(), options, source, target, journal)
+        Schema::read_with_pg_dump_version(source.major_version(), options, source, target, journal)
     }
 
     /// Reads the schema with a pg_dump of `version` or later.
-    pub(super) fn read_with(
+    pub(super) fn read_with_pg_dump_version(
         version: u32,
         options: &Options,
         source: &mut Connection,
@@ -94,23 +94,25 @@ impl Schema {
         journal: &Journal,
     ) -> Result<Schema> {
         let (unreadable, omitted): (Vec<_>, Vec<_>) =
-            source.rows::<2>(check::UNREADABLE_RELATIONS)?.into_iter().map(<(_, _)>::from).unzip();
+            source.query_rows::<2>(check::UNREADABLE_RELATIONS_SQL)?.into_iter().map(<(_, _)>::from).unzip();
         let mut dumped = dump::read(options, version, &omitted)?;
         super::rds::strip_service_roles(&mut dumped, source, target)?;
-        let old_name = dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(dropped_object);
+        let old_name =
+            dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(object_in_drop_statement);
         let renaming = [
             format!("{} ", old_name.ok_or("the dump names no database")?),
-            database_phrase(database::name(options)),
+            database_reference_sql(database::target_database_name(options)),
         ];
-        let mut all = roles::read(database::name(options), source, target, journal)?;
-        all.extend(dumped.iter().filter_map(|entry| Entry::from_toc_entry(entry, &renaming)));
-        super::reference_systems::add(source, &mut all)?;
+        let mut all =
+            roles::read_role_entries(database::target_database_name(options), source, target, journal)?;
+        all.extend(dumped.iter().filter_map(|entry| SchemaEntry::from_toc_entry(entry, &renaming)));
+        super::reference_systems::add_entries(source, &mut all)?;
         let known =
             || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(RowKind::Created));
         let is_unknown = |name: &&String| {
             known().all(|known| known != *name)
-                && !journal.has(RowKind::Excluded, name)
-                && !journal.has(RowKind::Assumed, name)
+                && !journal.contains(RowKind::Excluded, name)
+                && !journal.contains(RowKind::Assumed, name)
         };
         if let Some(name) = options.exclude.iter().chain(&options.assume).find(is_unknown) {
             return Err(
@@ -119,16 +121,17 @@ impl Schema {
         }
         let mut wanted_out = exclusions(options, journal);
         let is_substituted =
-            |name: &String| options.assume.contains(name) || journal.has(RowKind::Created, name);
-        let unused = unused_extensions::find(source, target, &all, &wanted_out, is_substituted)?;
-        wanted_out.extend(unused.iter().cloned());
+            |name: &String| options.assume.contains(name) || journal.contains(RowKind::Created, name);
+        let unused_extensions =
+            unused_extensions::find_unused(source, target, &all, &wanted_out, is_substituted)?;
+        wanted_out.extend(unused_extensions.iter().cloned());
         let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
         let ignores_padding = source.is_true(counts_bytes)? || target.is_true(counts_bytes)?;
         let search_path_sql = Settings::read(options.side_names()[0], &options.source)?.search_path_sql();
         let mut schema = Schema {
             entries: Vec::new(),
             excluded: wanted_out.clone(),
-            unused,
+            unused_extensions,
             ignores_padding,
             search_path_sql,
         };
@@ -159,18 +162,18 @@ impl Schema {
     }
 
     /// Returns the statements that record `--exclude` and `--assume` in the journal.
-    pub(super) fn record_choices(&self, options: &Options) -> String {
-        let excluded = options.exclude.iter().map(|name| journal::insert(RowKind::Excluded, name, ""));
+    pub(super) fn record_options_sql(&self, options: &Options) -> String {
+        let excluded = options.exclude.iter().map(|name| journal::insert_sql(RowKind::Excluded, name, ""));
         let outdated = options.assume.iter().map(|name| {
-            journal::delete(RowKind::Created, name) + &journal::insert(RowKind::Assumed, name, "")
+            journal::delete_sql(RowKind::Created, name) + &journal::insert_sql(RowKind::Assumed, name, "")
         });
         let assumed = self.entries.iter().filter(|entry| options.assume.contains(&entry.name));
-        excluded.chain(outdated).chain(assumed.map(Entry::journal_sql)).collect()
+        excluded.chain(outdated).chain(assumed.map(SchemaEntry::journal_sql)).collect()
     }
 
     /// Returns the text that follows "left out" in the message about an excluded object.
     pub(super) fn exclusion_reason(&self, excluded: &str) -> &'static str {
-        if self.unused.contains(excluded) {
+        if self.unused_extensions.contains(excluded) {
             ", since the target lacks it and nothing in the database uses it"
         } else {
             ""
@@ -178,7 +181,7 @@ impl Schema {
     }
 
     /// Returns the OIDs of all objects of one kind, as a SQL array.
-    pub(super) fn oids(&self, kind: &str) -> String {
+    pub(super) fn oid_array_sql(&self, kind: &str) -> String {
         let oids: Vec<_> = self
             .entries
             .iter()
@@ -189,8 +192,8 @@ impl Schema {
     }
 
     /// Returns the entries of these stages that have not been created yet, in creation order.
-    pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&Entry> {
-        let is_due = |entry: &&Entry| {
+    pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&SchemaEntry> {
+        let is_due = |entry: &&SchemaEntry| {
             stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_too_late_to_copy(journal)
         };
         let mut entries: Vec<_> = self.entries.iter().filter(is_due).collect();
@@ -199,10 +202,10 @@ impl Schema {
     }
 
     /// Returns the indexes that have not been created yet, by the OID of their table.
-    pub(super) fn pending_indexes(&self, journal: &Journal) -> BTreeMap<u32, Vec<&Entry>> {
+    pub(super) fn pending_indexes(&self, journal: &Journal) -> BTreeMap<u32, Vec<&SchemaEntry>> {
         let tables = self.entries.iter().filter(|entry| entry.kind == "TABLE");
         let tables: BTreeMap<i64, u32> = tables.map(|table| (table.id, table.oid)).collect();
-        let mut indexes = BTreeMap::<u32, Vec<&Entry>>::new();
+        let mut indexes = BTreeMap::<u32, Vec<&SchemaEntry>>::new();
         for index in self.pending(journal, Stage::Index..=Stage::Index) {
             let table = index.dependencies.iter().find_map(|id| tables.get(id).copied());
             indexes.entry(table.unwrap_or(0)).or_default().push(index);
@@ -212,15 +215,15 @@ impl Schema {
 
     /// Returns the constraints and privileges that can be created once the target has caught up. A foreign key is
     /// deferred until the cutover if the table on either side may be out of date.
-    pub(super) fn early_constraints(
+    pub(super) fn constraints_before_cutover(
         &self,
         source: &mut Connection,
         journal: &Journal,
         tables: &[Table],
-    ) -> Result<Vec<&Entry>> {
-        let stale = tables.iter().filter(|table| table.replicated != ReplicatedChanges::All);
+    ) -> Result<Vec<&SchemaEntry>> {
+        let stale = tables.iter().filter(|table| table.replicated_changes != ReplicatedChanges::All);
         let stale: Vec<_> = stale.map(|table| table.oid.to_string()).collect();
-        let late = source.column(&format!(
+        let late = source.query_column(&format!(
             "WITH stale AS (SELECT unnest('{{{}}}'::oid[]) AS oid)
              SELECT c.oid FROM pg_constraint c, unnest(ARRAY[conrelid, confrelid]) side
              WHERE contype = 'f' AND side IN (TABLE stale UNION SELECT pg_partition_ancestors(oid)::oid FROM stale)",
@@ -274,7 +277,7 @@ impl Schema {
 
     /// Returns each object's OID and statements, excluding roles and the database's own properties. The OID
     /// distinguishes a table from one that was dropped and re-created with the same definition.
-    pub(super) fn definitions(&self) -> BTreeSet<(u32, &String)> {
+    pub(super) fn definitions_with_oids(&self) -> BTreeSet<(u32, &String)> {
         self.entries
             .iter()
             .filter(|entry| !is_global(&entry.name))
@@ -283,8 +286,8 @@ impl Schema {
     }
 }
 
-impl Entry {
-    fn from_toc_entry(dumped: &TocEntry, [old_database, new_database]: &[String; 2]) -> Option<Entry> {
+impl SchemaEntry {
+    fn from_toc_entry(dumped: &TocEntry, [old_database, new_database]: &[String; 2]) -> Option<SchemaEntry> {
         let kind = dumped.kind.as_str();
         let stage = match kind {
             "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
@@ -305,20 +308,21 @@ impl Entry {
         let (name, create) = (words.join(" "), dumped.create.clone());
         let (mut sql, owned) = match kind {
             "DATABASE" => (String::new(), Some(new_database.clone())),
-            "SCHEMA" => (create, Some(format!("SCHEMA {}", quoted(&dumped.tag)))),
+            "SCHEMA" => (create, Some(format!("SCHEMA {}", quote_remote_name(&dumped.tag)))),
             _ if dumped.schema.is_empty() && is_global(&name) => {
                 (create.replace(old_database, new_database), None)
             }
             _ => (
                 create,
-                dropped_object(dumped).filter(|_| KINDS_WITH_OWNER.split(',').any(|owned| owned == kind)),
+                object_in_drop_statement(dumped)
+                    .filter(|_| KINDS_WITH_OWNER.split(',').any(|owned| owned == kind)),
             ),
         };
         if let Some(object) = owned.filter(|_| !dumped.owner.is_empty()) {
-            sql += &format!("\nALTER {object} OWNER TO {};", quoted(&dumped.owner));
+            sql += &format!("\nALTER {object} OWNER TO {};", quote_remote_name(&dumped.owner));
         }
         let dependencies = dumped.dependencies.clone();
-        Some(Entry {
+        Some(SchemaEntry {
             id: dumped.id,
             oid: dumped.oid,
             kind: kind.into(),
@@ -339,18 +343,27 @@ impl Entry {
     }
 
     /// Runs the entry's statements and records it in the journal, in the caller's transaction.
-    pub(super) fn create(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        self.run(target, environment).and_then(|()| target.run(&self.journal_sql()))
+    pub(super) fn create(&self, target: &mut Connection, environment: &AcceptedSettings) -> Result<()> {
+        self.run_statements(target, environment).and_then(|()| target.run(&self.journal_sql()))
     }
 
-    pub(super) fn run(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        self.load(self.statements(), target, environment).map_err(|error| self.creation_error(error))
+    pub(super) fn run_statements(
+        &self,
+        target: &mut Connection,
+        environment: &AcceptedSettings,
+    ) -> Result<()> {
+        self.run_sql(self.statements(), target, environment).map_err(|error| self.creation_error(error))
     }
 
     /// Runs an entry's SQL, with an empty search path if possible. A dump is written for an empty search path, and
     /// under another one a name may resolve to a different overload. So the database's own settings are used only for
     /// statements that read rows, or that fail without those settings.
-    pub(super) fn load(&self, sql: &str, target: &mut Connection, environment: &Environment) -> Result<()> {
+    pub(super) fn run_sql(
+        &self,
+        sql: &str,
+        target: &mut Connection,
+        environment: &AcceptedSettings,
+    ) -> Result<()> {
         let reads_rows = matches!(
             &*self.kind,
             "INDEX" | "CONSTRAINT" | "CHECK CONSTRAINT" | "FK CONSTRAINT" | "TABLE ATTACH"
@@ -358,7 +371,7 @@ impl Entry {
         if !reads_rows && target.try_run(sql)?.is_none() {
             return Ok(());
         }
-        environment.load(target, |target| target.run(sql))
+        environment.with_loading_settings(target, |target| target.run(sql))
     }
 
     pub(super) fn creation_error(&self, error: Error) -> Error {
@@ -376,7 +389,7 @@ impl Entry {
     }
 
     pub(super) fn journal_sql(&self) -> String {
-        journal::insert(RowKind::Created, &self.name, &self.digest())
+        journal::insert_sql(RowKind::Created, &self.name, &self.digest())
     }
 
     fn is_created(&self, journal: &Journal) -> bool {
@@ -390,13 +403,13 @@ impl Entry {
         let is_late = || {
             self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)
         };
-        is_global(&self.name) && (journal.has(RowKind::Created, &self.name) || is_late())
+        is_global(&self.name) && (journal.contains(RowKind::Created, &self.name) || is_late())
     }
 }
 
 /// Returns the text with which entries' statements refer to the target database.
-pub(super) fn database_phrase(name: &str) -> String {
-    format!("DATABASE {} ", quoted(name))
+pub(super) fn database_reference_sql(name: &str) -> String {
+    format!("DATABASE {} ", quote_remote_name(name))
 }
 
 /// Returns whether an entry concerns a role or the database itself.
@@ -405,7 +418,7 @@ fn is_global(name: &str) -> bool {
 }
 
 /// Returns the object named in an entry's DROP statement, such as `FUNCTION public.f(integer)`.
-fn dropped_object(entry: &TocEntry) -> Option<String> {
+fn object_in_drop_statement(entry: &TocEntry) -> Option<String> {
     let object = entry.drop.strip_prefix("DROP ")?.trim_end().strip_suffix(';')?;
     Some(object.strip_suffix(" CASCADE").unwrap_or(object).to_owned())
 }

@@ -19,18 +19,18 @@ const PARSING_SETTINGS: &str = "array_nulls,xmloption,standard_conforming_string
 
 /// A query for the server's settings. If the import's own role overrides a setting, the query cannot see the server's
 /// value, which is then only available from the configuration files.
-const SERVER_SETTINGS: &str = "
+const SERVER_SETTINGS_SQL: &str = "
     SELECT lower(name), CASE WHEN lower(name) IN (
         SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_roles r, pg_database d
         WHERE setrole = r.oid AND rolname = session_user AND setdatabase IN (0, d.oid) AND datname = current_database()
     ) THEN 'hidden' END, reset_val, boot_val FROM pg_settings WHERE context = 'user' AND (name !~ '[.]' OR source <> 'default')";
-const CAN_READ_FILES: &str = "has_table_privilege('pg_file_settings', 'SELECT')
+const CAN_READ_FILE_SETTINGS_SQL: &str = "has_table_privilege('pg_file_settings', 'SELECT')
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
-const PRIVILEGED_SETTINGS: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
-const FILE_SETTINGS: &str =
+const PRIVILEGED_SETTINGS_SQL: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
+const FILE_SETTINGS_SQL: &str =
     "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
 /// Lists the settings of `$role` in this database. Those of role 0 apply to all roles.
-const ROLE_SETTINGS: &str = "
+const ROLE_SETTINGS_SQL: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
     WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
 
@@ -40,12 +40,12 @@ const ROLE_SETTINGS: &str = "
 pub(super) struct Settings {
     pub values: BTreeMap<String, String>,
     /// The settings for which only the built-in default is known, because the server's value could not be read.
-    pub unknown: BTreeSet<String>,
+    pub unreadable_names: BTreeSet<String>,
 }
 
 /// The subset of [`Settings`] that a server accepts.
 #[derive(Default)]
-pub(super) struct Environment {
+pub(super) struct AcceptedSettings {
     values: BTreeMap<String, String>,
     /// The values that the import's session normally has for these settings.
     session_values: BTreeMap<String, String>,
@@ -54,33 +54,36 @@ pub(super) struct Environment {
 impl Settings {
     pub(super) fn read(side: &'static str, info: &ConnectionInfo) -> Result<Settings> {
         let mut server = Connection::open_with_server_settings(side, info)?;
-        let (mut values, mut unknown, reads_files) =
-            (BTreeMap::new(), BTreeSet::new(), server.is_true(CAN_READ_FILES)?);
+        let (mut values, mut unreadable_names, reads_files) =
+            (BTreeMap::new(), BTreeSet::new(), server.is_true(CAN_READ_FILE_SETTINGS_SQL)?);
         if reads_files {
-            values.extend(server.rows::<2>(FILE_SETTINGS)?.into_iter().map(<(_, _)>::from));
+            values.extend(server.query_rows::<2>(FILE_SETTINGS_SQL)?.into_iter().map(<(_, _)>::from));
             // Omit privileged settings: a module may store a key in one, and every role can read the settings given to
             // the subscription's worker.
-            let privileged = server.column(PRIVILEGED_SETTINGS)?;
+            let privileged = server.query_column(PRIVILEGED_SETTINGS_SQL)?;
             values.retain(|name, _| !privileged.contains(name));
         }
-        for [name, hidden, value, default] in server.rows(SERVER_SETTINGS)? {
+        for [name, hidden, value, default] in server.query_rows(SERVER_SETTINGS_SQL)? {
             if hidden.is_empty() {
                 values.insert(name, value);
             } else {
-                unknown.extend((!reads_files).then(|| name.clone()));
+                unreadable_names.extend((!reads_files).then(|| name.clone()));
                 values.entry(name).or_insert(default);
             }
         }
-        values
-            .extend(server.rows::<2>(&ROLE_SETTINGS.replace("$role", "0"))?.into_iter().map(<(_, _)>::from));
+        values.extend(
+            server.query_rows::<2>(&ROLE_SETTINGS_SQL.replace("$role", "0"))?.into_iter().map(<(_, _)>::from),
+        );
         values.retain(|name, _| affects_results(name));
-        Ok(Settings { values, unknown })
+        Ok(Settings { values, unreadable_names })
     }
 
     /// Returns the settings that a role has after logging in.
     pub(super) fn for_role(&self, server: &mut Connection, role_oid: &str) -> Result<Settings> {
-        let own =
-            server.rows::<2>(&ROLE_SETTINGS.replace("$role", role_oid))?.into_iter().map(<(_, _)>::from);
+        let own = server
+            .query_rows::<2>(&ROLE_SETTINGS_SQL.replace("$role", role_oid))?
+            .into_iter()
+            .map(<(_, _)>::from);
         let mut settings = self.clone();
         settings.values.extend(own.filter(|(name, _)| affects_results(name)));
         Ok(settings)
@@ -98,12 +101,13 @@ impl Settings {
 
     /// Tries each setting on `server`, in the caller's transaction, and returns those that it accepts. The cutover's
     /// report lists those that the target lacks.
-    pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<Environment> {
-        let privileged = server.column(PRIVILEGED_SETTINGS)?;
-        let mut environment = Environment::default();
+    pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<AcceptedSettings> {
+        let privileged = server.query_column(PRIVILEGED_SETTINGS_SQL)?;
+        let mut environment = AcceptedSettings::default();
         for (name, value) in self.values.iter().filter(|(name, _)| !privileged.contains(name)) {
-            let [own] = server.row(&format!("SELECT current_setting({}, true)", quote_literal(name)))?;
-            if server.try_run(&set_locally([(name, value), (name, &own)]))?.is_none() {
+            let [own] =
+                server.query_row(&format!("SELECT current_setting({}, true)", quote_literal(name)))?;
+            if server.try_run(&set_local_sql([(name, value), (name, &own)]))?.is_none() {
                 environment.values.insert(name.clone(), value.clone());
                 environment.session_values.insert(name.clone(), own);
             }
@@ -112,12 +116,12 @@ impl Settings {
     }
 }
 
-impl Environment {
+impl AcceptedSettings {
     /// Returns the settings for a session that loads a dump's statements or rows. A dump omits the `pg_catalog`
     /// qualifier, so that schema must come first in the search path.
-    pub(super) fn for_loading(&self) -> BTreeMap<String, String> {
+    pub(super) fn values_for_loading(&self) -> BTreeMap<String, String> {
         let mut values = self.values.clone();
-        values.retain(|name, _| !is_in(PARSING_SETTINGS, name));
+        values.retain(|name, _| !list_contains(PARSING_SETTINGS, name));
         values.insert("search_path".into(), self.search_path());
         values
     }
@@ -130,17 +134,17 @@ impl Environment {
     }
 
     /// Runs `work` with the settings for loading definitions or rows, in the caller's transaction.
-    pub(super) fn load<T>(
+    pub(super) fn with_loading_settings<T>(
         &self,
         server: &mut Connection,
         work: impl FnOnce(&mut Connection) -> Result<T>,
     ) -> Result<T> {
-        self.with_settings(&self.for_loading(), server, work)
+        self.with_settings(&self.values_for_loading(), server, work)
     }
 
     /// Runs statements with the same settings as an application would have, in the caller's transaction. The statements
     /// must contain no literals, because those settings can change how literals are parsed.
-    pub(super) fn evaluate(&self, server: &mut Connection, sql: &str) -> Result<()> {
+    pub(super) fn run_with_user_settings(&self, server: &mut Connection, sql: &str) -> Result<()> {
         self.with_settings(&self.values, server, |server| server.run(sql))
     }
 
@@ -151,15 +155,15 @@ impl Environment {
         work: impl FnOnce(&mut Connection) -> Result<T>,
     ) -> Result<T> {
         let changed = || values.iter().filter(|(name, value)| self.session_values.get(*name) != Some(value));
-        server.run(&set_locally(changed()))?;
+        server.run(&set_local_sql(changed()))?;
         let result = work(server)?;
         server
-            .run(&set_locally(changed().filter_map(|(name, _)| self.session_values.get_key_value(name))))?;
+            .run(&set_local_sql(changed().filter_map(|(name, _)| self.session_values.get_key_value(name))))?;
         Ok(result)
     }
 }
 
-fn set_locally<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+fn set_local_sql<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
     let call = |(name, value): (&String, &String)| {
         format!("pg_catalog.set_config({}, {}, true)", quote_literal(name), quote_literal(value))
     };
@@ -167,11 +171,11 @@ fn set_locally<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -
 }
 
 fn affects_results(name: &str) -> bool {
-    is_in(EVALUATION_SETTINGS, name)
-        || is_in(PARSING_SETTINGS, name)
+    list_contains(EVALUATION_SETTINGS, name)
+        || list_contains(PARSING_SETTINGS, name)
         || name.contains('.') && !name.starts_with("redoubt.")
 }
 
-fn is_in(list: &str, name: &str) -> bool {
+fn list_contains(list: &str, name: &str) -> bool {
     list.split(',').any(|listed| listed == name)
 }

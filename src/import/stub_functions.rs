@@ -19,18 +19,18 @@ fn is_stub_sql() -> String {
 
 /// Returns the names of the functions whose overloads are all unimplemented stubs. The target must already have the
 /// source's schema.
-pub(super) fn names(target: &mut Connection) -> Result<BTreeSet<String>> {
+pub(super) fn stub_function_names(target: &mut Connection) -> Result<BTreeSet<String>> {
     let sql = format!(
         "SELECT proname FROM pg_proc WHERE 'internal'::regtype <> ALL (proargtypes) GROUP BY 1 HAVING bool_and({})",
         is_stub_sql()
     );
-    target.column(&sql).map(BTreeSet::from_iter)
+    target.query_column(&sql).map(BTreeSet::from_iter)
 }
 
 /// Returns notes on the objects that call an unimplemented stub function, and on the function names to search the
 /// application for.
-pub(super) fn findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
-    let mut notes = target.column(&format!(
+pub(super) fn stub_findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
+    let mut notes = target.query_column(&format!(
         "SELECT DISTINCT format('%s calls %s, which is not built', pg_describe_object(d.classid, d.objid, 0), p.oid::regprocedure)
          FROM pg_depend d JOIN pg_proc p ON d.refclassid = p.tableoid AND d.refobjid = p.oid WHERE {}
            AND NOT EXISTS (SELECT FROM pg_depend e WHERE (e.classid, e.objid, e.deptype) = (d.classid, d.objid, 'e')) ORDER BY 1",

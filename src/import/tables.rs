@@ -2,12 +2,12 @@
 
 use super::Import;
 use super::connection::{Connection, parse_number};
-use super::jobs::{self, Job};
+use super::jobs::{self, Worker};
 use super::journal::{self, Phase, RowKind};
 use super::padding::PaddedTypes;
 use super::replication::Snapshot;
 use super::schema::Schema;
-use super::settings::Environment;
+use super::settings::AcceptedSettings;
 use crate::error::{Context, Result};
 use redoubt_commands::remote::RemoteConnection;
 use redoubt_functions::quote_literal;
@@ -21,7 +21,7 @@ const CHUNKS_PER_ERROR_CHECK: u64 = 16 << 10;
 
 /// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, they fail if the
 /// replica identity includes a generated column.
-pub(super) const HAS_REPLICA_IDENTITY: &str = "
+pub(super) const HAS_REPLICA_IDENTITY_SQL: &str = "
     (c.relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
          AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
      OR EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid AND indimmediate
@@ -29,11 +29,11 @@ pub(super) const HAS_REPLICA_IDENTITY: &str = "
          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (indkey) AND attgenerated <> '')))";
 
 /// A SQL condition for whether a row of `pg_attribute` is a data column of the relation `c`.
-pub(super) const IS_COLUMN: &str =
+pub(super) const IS_DATA_COLUMN_SQL: &str =
     "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
 /// A query that generates two sets of statements for copying the table `$table`. The first disables or drops the
 /// triggers, rules and constraints that would act on copied rows or reject them. The second restores them.
-const DISABLE_AND_RESTORE_FOR_COPY: &str = "
+const DISABLE_AND_RESTORE_SQL: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
         format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
     FROM pg_trigger WHERE tgrelid = $table::regclass AND tgenabled IN ('A', 'R');
@@ -78,14 +78,14 @@ pub(super) struct Table {
     pub name: String,
     /// The estimated size, at least 1.
     pub bytes: u64,
-    pub replicated: ReplicatedChanges,
+    pub replicated_changes: ReplicatedChanges,
     /// Whether this is an extension's configuration table. Its rows may start jobs, so they are copied only at the
     /// cutover.
-    pub is_configuration: bool,
+    pub is_extension_config: bool,
     /// The WHERE clause with which an extension distinguishes users' rows from its own.
     filter: String,
     /// The column expressions with which the table's rows are compared between the servers.
-    columns: String,
+    compared_columns: String,
     /// The columns that are copied, which excludes generated columns.
     copied_columns: String,
     /// The statement that sets the search path before each query of the table's rows. Those queries schema-qualify
@@ -112,31 +112,31 @@ pub(super) fn imported_relations_sql(schema: &Schema, kind: &str, relkind: char)
     format!(
         "(SELECT unnest({}), NULL UNION ALL SELECT unnest(extconfig), unnest(extcondition) FROM pg_extension WHERE oid = ANY ({}))
          AS wanted (relid, condition) JOIN pg_class c ON c.oid = relid AND relkind = '{relkind}'",
-        schema.oids(kind),
-        schema.oids("EXTENSION")
+        schema.oid_array_sql(kind),
+        schema.oid_array_sql("EXTENSION")
     )
 }
 
 /// Lists the tables to import, largest first, so that no parallel worker finishes long after the others.
 pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
-    describe(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
+    read_tables(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
 }
 
 /// Describes the tables selected by `relations`, a FROM clause that provides `c` and `condition`.
-pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
+pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
     let padded = schema.ignores_padding.then(|| PaddedTypes::read(source)).transpose()?;
     let columns = format!(
-        "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute WHERE {IS_COLUMN}"
+        "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute WHERE {IS_DATA_COLUMN_SQL}"
     );
-    let rows = source.rows(&format!(
+    let rows = source.query_rows(&format!(
         "SELECT c.oid, c.oid::regclass, greatest(pg_table_size(c.oid), 1), condition, ({columns}), ({columns} AND attgenerated = ''),
             CASE WHEN condition IS NOT NULL THEN 'configuration' WHEN relpersistence <> 'p' THEN 'unlogged'
-                 WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_REPLICA_IDENTITY} THEN 'identity'
+                 WHEN NOT pg_has_role(relowner, 'USAGE') THEN 'not owned' WHEN {HAS_REPLICA_IDENTITY_SQL} THEN 'identity'
                  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'unique' END
          FROM {relations} ORDER BY 3 DESC, 1"
     ))?;
     let table = |[oid, name, bytes, filter, columns, copied_columns, class]: [String; 7]| {
-        let replicated = match class.as_str() {
+        let replicated_changes = match class.as_str() {
             "identity" => ReplicatedChanges::All,
             "configuration" => ReplicatedChanges::Nothing("it belongs to an extension"),
             "unlogged" => ReplicatedChanges::Nothing("it is unlogged"),
@@ -145,15 +145,17 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
             "unique" => ReplicatedChanges::Nothing("it has a unique key but no usable replica identity"),
             _ => ReplicatedChanges::Inserts,
         };
-        let is_configuration = class == "configuration";
+        let is_extension_config = class == "configuration";
         Ok(Table {
             oid: parse_number(&oid)?,
             name,
             bytes: parse_number(&bytes)?,
-            replicated,
-            is_configuration,
+            replicated_changes,
+            is_extension_config,
             filter,
-            columns: padded.as_ref().map_or(Ok(columns), |padded| padded.columns(source, &oid, ""))?,
+            compared_columns: padded
+                .as_ref()
+                .map_or(Ok(columns), |padded| padded.unpadded_columns(source, &oid, ""))?,
             copied_columns,
             search_path_sql: schema.search_path_sql.clone(),
         })
@@ -164,35 +166,39 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
 impl Import<'_> {
     /// Copies the tables that a new import or a new subscription lacks, and makes the subscription skip excluded
     /// tables.
-    pub(super) fn copy_pending(&mut self, tables: &[Table]) -> Result<()> {
-        const NEVER: &str = "FFFFFFFF/FFFFFFFF";
+    pub(super) fn copy_pending_tables(&mut self, tables: &[Table]) -> Result<()> {
+        const UNREACHABLE_LSN: &str = "FFFFFFFF/FFFFFFFF";
         let names: Vec<_> = tables.iter().map(|table| quote_literal(&table.name)).collect();
         let subscribed = format!(
             "FROM pg_subscription s JOIN pg_subscription_rel ON srsubid = s.oid
              LEFT JOIN unnest(ARRAY[{}]::text[]) name ON to_regclass(name)::oid = srrelid WHERE subname = '{}'",
             names.join(", "),
-            self.journal.slot()
+            self.journal.slot_name()
         );
         let waiting = BTreeSet::from_iter(
-            self.target.column(&format!("SELECT name {subscribed} AND srsubstate = 'i'"))?,
+            self.target.query_column(&format!("SELECT name {subscribed} AND srsubstate = 'i'"))?,
         );
         let is_first = self.journal.phase() == Phase::Copying;
         let is_due = |table: &&Table| {
             waiting.contains(&table.name)
-                || is_first && !table.is_configuration && !self.journal.has(RowKind::Copied, &table.name)
+                || is_first
+                    && !table.is_extension_config
+                    && !self.journal.contains(RowKind::Copied, &table.name)
         };
         let due: Vec<&Table> = tables.iter().filter(is_due).collect();
-        let excluded = format!("{subscribed} AND name IS NULL AND srsublsn IS DISTINCT FROM '{NEVER}'");
+        let excluded =
+            format!("{subscribed} AND name IS NULL AND srsublsn IS DISTINCT FROM '{UNREACHABLE_LSN}'");
         if is_first || self.target.is_true(&format!("count(*) > 0 {excluded}"))? {
-            self.set_enabled(false)?;
-            self.target
-                .run(&format!("SELECT redoubt_mark_table_copied(subname, srrelid, '{NEVER}') {excluded}"))?;
+            self.set_subscription_enabled(false)?;
+            self.target.run(&format!(
+                "SELECT redoubt_mark_table_copied(subname, srrelid, '{UNREACHABLE_LSN}') {excluded}"
+            ))?;
         }
-        self.copy(&due)
+        self.copy_tables(&due)
     }
 
     /// Replaces the tables' rows with those of a new snapshot, and leaves the subscription disabled.
-    pub(super) fn copy(&mut self, tables: &[&Table]) -> Result<()> {
+    pub(super) fn copy_tables(&mut self, tables: &[&Table]) -> Result<()> {
         if tables.is_empty() {
             return Ok(());
         }
@@ -201,12 +207,12 @@ impl Import<'_> {
             self.unsubscribe().and_then(|()| self.drop_slot())?;
         } else {
             // The subscription must not advance past the snapshot.
-            self.set_enabled(false)?;
+            self.set_subscription_enabled(false)?;
         }
-        let (snapshot, environment) = (Snapshot::export(self.options)?, &self.environment);
-        let slot = (!self.options.is_reversed).then(|| self.journal.slot());
+        let (snapshot, environment) = (Snapshot::export(self.options)?, &self.target_settings);
+        let slot = (!self.options.is_reversed).then(|| self.journal.slot_name());
         let label = format!("copying {} tables", tables.len());
-        jobs::run(
+        jobs::run_parallel(
             self.options,
             &label,
             tables,
@@ -223,12 +229,13 @@ impl Import<'_> {
 
 impl Table {
     pub(super) fn checksum(&self, server: &mut Connection) -> Result<Checksum> {
-        let Table { name, columns, filter, search_path_sql, .. } = self;
-        let digest = format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({columns})::text, 'UTF8'))");
+        let Table { name, compared_columns, filter, search_path_sql, .. } = self;
+        let digest =
+            format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({compared_columns})::text, 'UTF8'))");
         let number_of_row = format!(
             "pg_catalog.textcat('x', pg_catalog.encode(pg_catalog.substr({digest}, 1, 8), 'hex'))::bit(64)::int8"
         );
-        let answer = server.row(&format!(
+        let answer = server.query_row(&format!(
             "{search_path_sql}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {filter};
              SET LOCAL search_path = ''"
         ));
@@ -237,8 +244,10 @@ impl Table {
     }
 
     /// Runs ANALYZE on the table. It needs the database's settings, because ANALYZE evaluates index expressions.
-    pub(super) fn analyze(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        target.transaction(|target| environment.evaluate(target, &format!("ANALYZE {}", self.name)))
+    pub(super) fn analyze(&self, target: &mut Connection, environment: &AcceptedSettings) -> Result<()> {
+        target.with_transaction(|target| {
+            environment.run_with_user_settings(target, &format!("ANALYZE {}", self.name))
+        })
     }
 
     /// Copies the table's first `rows` rows in the target's open transaction, and returns their checksums on both
@@ -248,18 +257,18 @@ impl Table {
         rows: u64,
         source: &mut Connection,
         target: &mut Connection,
-        environment: &Environment,
+        environment: &AcceptedSettings,
     ) -> Result<[Checksum; 2]> {
         let Table { name, filter, search_path_sql, .. } = self;
         source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
-        let [first] = source.row(&format!(
+        let [first] = source.query_row(&format!(
             "{search_path_sql}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"
         ))?;
         let sample =
             Table { filter: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
-        environment.load(target, |target| {
+        environment.with_loading_settings(target, |target| {
             target.run(&format!("DELETE FROM ONLY {name} {filter}"))?;
-            sample.transfer(source, target, &mut |_| {})
+            sample.transfer_rows(source, target, &mut |_| {})
         })?;
         let checksums = [sample.checksum(source)?, self.checksum(target)?];
         source.run("COMMIT").map(|()| checksums)
@@ -268,32 +277,33 @@ impl Table {
     /// Copies the table. The rows, their LSN in the replication stream and the journal record are committed together.
     fn copy(
         &self,
-        job: &mut Job<'_>,
+        job: &mut Worker<'_>,
         snapshot: &Snapshot,
         subscription: Option<&str>,
-        environment: &Environment,
+        environment: &AcceptedSettings,
     ) -> Result<()> {
-        let (Table { name, filter, .. }, Job { source, target, progress }) = (self, job);
+        let (Table { name, filter, .. }, Worker { source, target, progress }) = (self, job);
         let literal = quote_literal(name);
         let is_referenced =
             format!("EXISTS (SELECT FROM pg_constraint WHERE confrelid = {literal}::regclass)");
         let emptying =
             if filter.is_empty() && !target.is_true(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
         let (before, after): (String, String) = target
-            .rows::<2>(&DISABLE_AND_RESTORE_FOR_COPY.replace("$table", &literal))?
+            .query_rows::<2>(&DISABLE_AND_RESTORE_SQL.replace("$table", &literal))?
             .into_iter()
             .map(<(_, _)>::from)
             .unzip();
-        snapshot.begin(source)?;
+        snapshot.begin_transaction(source)?;
         target.run("BEGIN")?;
-        environment.load(target, |target| {
+        environment.with_loading_settings(target, |target| {
             target.run(&format!("{before} {emptying} ONLY {name} {filter}"))?;
-            self.transfer(source, target, &mut |bytes| progress.advance(bytes))?;
+            self.transfer_rows(source, target, &mut |bytes| progress.advance(bytes))?;
             target.run(&after)
         })?;
         source.run("COMMIT")?;
         if let Some(subscription) = subscription {
-            let (lsn, record) = (quote_literal(&snapshot.lsn), journal::insert(RowKind::Copied, name, ""));
+            let (lsn, record) =
+                (quote_literal(&snapshot.lsn), journal::insert_sql(RowKind::Copied, name, ""));
             target.run(&format!(
                 "SELECT redoubt_mark_table_copied('{subscription}', {literal}, {lsn}); {record}"
             ))?;
@@ -303,7 +313,7 @@ impl Table {
 
     /// Streams the rows from the source to the target with COPY. After an error the target connection is usable again,
     /// but the source connection may not be.
-    fn transfer(
+    fn transfer_rows(
         &self,
         source: &mut Connection,
         target: &mut Connection,
@@ -315,7 +325,7 @@ impl Table {
             "{search_path_sql}; COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"
         ))?;
         target.run(&format!("COPY {name} {list} FROM STDIN"))?;
-        let relayed = relay(source, target, advance);
+        let relayed = relay_copy_data(source, target, advance);
         let (tag, rows) = (target.with_remote(RemoteConnection::end_copy)?.tag, relayed?);
         if tag == format!("COPY {rows}") {
             Ok(())
@@ -326,9 +336,13 @@ impl Table {
 }
 
 /// Forwards the source's COPY data to the target, and returns the row count. The source sends one row per message.
-fn relay(source: &mut Connection, target: &mut Connection, advance: &mut dyn FnMut(u64)) -> Result<u64> {
+fn relay_copy_data(
+    source: &mut Connection,
+    target: &mut Connection,
+    advance: &mut dyn FnMut(u64),
+) -> Result<u64> {
     let (mut piece, mut rows, mut pieces) = (Vec::new(), 0_u64, 0_u64);
-    while let Some(row) = source.with_remote(RemoteConnection::copy_data)? {
+    while let Some(row) = source.with_remote(RemoteConnection::next_copy_data)? {
         rows += 1;
         piece.extend_from_slice(&row);
         if piece.len() >= CHUNK_BYTES {

@@ -4,11 +4,11 @@
 //! Any other extension was installed deliberately, and may be called only from the application.
 
 use super::connection::Connection;
-use super::schema::Entry;
+use super::schema::SchemaEntry;
 use crate::error::Result;
 use std::collections::BTreeSet;
 
-const COMPANIONS: [&str; 6] = [
+const POSTGIS_COMPANION_EXTENSIONS: [&str; 6] = [
     "postgis_topology",
     "postgis_tiger_geocoder",
     "postgis_raster",
@@ -17,13 +17,13 @@ const COMPANIONS: [&str; 6] = [
     "address_standardizer_data_us",
 ];
 /// Generates the queries that check for users' rows in the configuration tables of the extension `$extension`.
-const USER_ROW_CHECKS: &str = "
+const USER_ROW_CHECKS_SQL: &str = "
     SELECT format('EXISTS (SELECT FROM %s %s)', relid::regclass, condition)
     FROM pg_extension e, unnest(extconfig, extcondition) wanted (relid, condition), pg_class c
     WHERE e.oid = $extension AND c.oid = relid AND relkind = 'r'";
 /// A query for the names whose appearance in SQL text shows that an extension is used: the extension's schema, if it
 /// has its own, and the function names that only the extension defines.
-const IDENTIFYING_NAMES: &str = "
+const IDENTIFYING_NAMES_SQL: &str = "
     SELECT nspname || '.' FROM pg_extension e, pg_namespace n
     WHERE e.oid = $extension AND n.oid = extnamespace AND nspname IN ('topology', 'tiger');
     SELECT lower(proname) || '(' FROM pg_proc p
@@ -33,10 +33,10 @@ const IDENTIFYING_NAMES: &str = "
 /// Returns the entry names of the PostGIS companion extensions, such as `postgis_topology`, that nothing uses. Objects
 /// in `excluded` do not count as uses. An extension for which `is_substituted` is true is skipped, because it is
 /// already on the target.
-pub(super) fn find(
+pub(super) fn find_unused(
     source: &mut Connection,
     target: &mut Connection,
-    entries: &[Entry],
+    entries: &[SchemaEntry],
     excluded: &BTreeSet<String>,
     is_substituted: impl Fn(&String) -> bool,
 ) -> Result<BTreeSet<String>> {
@@ -48,7 +48,10 @@ pub(super) fn find(
     }
     // Go in reverse order, because one extension may depend on another.
     for extension in entries.iter().rev() {
-        let Some(name) = extension.name.strip_prefix("EXTENSION ").filter(|name| COMPANIONS.contains(name))
+        let Some(name) = extension
+            .name
+            .strip_prefix("EXTENSION ")
+            .filter(|name| POSTGIS_COMPANION_EXTENSIONS.contains(name))
         else {
             continue;
         };
@@ -70,11 +73,11 @@ pub(super) fn find(
 
 fn is_used<'a>(
     source: &mut Connection,
-    extension: &Entry,
-    others: impl Iterator<Item = &'a Entry>,
+    extension: &SchemaEntry,
+    others: impl Iterator<Item = &'a SchemaEntry>,
 ) -> Result<bool> {
     let about = |query: &str| query.replace("$extension", &extension.oid.to_string());
-    let names = source.column(&about(IDENTIFYING_NAMES))?;
+    let names = source.query_column(&about(IDENTIFYING_NAMES_SQL))?;
     for entry in others.filter(|entry| !matches!(&*entry.kind, "COMMENT" | "ACL")) {
         let is_routine = matches!(&*entry.kind, "FUNCTION" | "PROCEDURE");
         if entry.dependencies.contains(&extension.id) || is_routine && mentions(&entry.sql, &names) {
@@ -83,7 +86,7 @@ fn is_used<'a>(
     }
     // If a table cannot be read, assume that it has rows.
     Ok(source
-        .column(&about(USER_ROW_CHECKS))?
+        .query_column(&about(USER_ROW_CHECKS_SQL))?
         .iter()
         .any(|has_rows| source.is_true(has_rows).unwrap_or(true)))
 }

@@ -25,17 +25,17 @@ const PREWARM_DELAY: Duration = Duration::from_millis(500);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Determines when the list of cached pages is saved again while the server runs: once the number of pages added or
 /// evicted exceeds the buffer pool's page count divided by this.
-const STALE_DIVISOR: u64 = 16;
+const SAVE_THRESHOLD_DIVISOR: u64 = 16;
 pub(crate) const PREWARM_BATCH_PAGES: usize = 64;
 
 /// The LSN of the last record of each page that has changed since some LSN.
 pub(crate) type ChangedPages = HashMap<PageId, Lsn>;
 
 /// An instance's source of cache information from the writer, in a cluster with readers.
-pub(crate) trait Upstream: Send + Sync {
+pub(crate) trait WriterCacheInfo: Send + Sync {
     /// Returns the lineage ID: a random number that a writer chooses at startup and its readers adopt. Among instances
     /// with the same lineage ID, an LSN always refers to the same record.
-    fn lineage(&self) -> Option<u64>;
+    fn lineage_id(&self) -> Option<u64>;
     /// Asks the writer for the pages changed after `after`, at least up to the LSN at which this reader's replication
     /// stream began. Blocks. Only for a reader.
     fn changes_since(&self, after: Lsn) -> Option<ChangedPages>;
@@ -48,24 +48,24 @@ pub(crate) struct CacheContext<'a> {
     pub(crate) directory: &'a Path,
     /// The writable volume, once this instance is the writer.
     pub(crate) writer_volume: Arc<OnceLock<Volume>>,
-    pub(crate) upstream: Option<Arc<dyn Upstream>>,
+    pub(crate) writer_info: Option<Arc<dyn WriterCacheInfo>>,
 }
 
 /// The threads that save the lists of cached pages. They save them one last time when this is dropped.
-pub(crate) struct Caches {
-    _prewarm: Prewarm,
+pub(crate) struct CacheThreads {
+    _prewarm: PrewarmHandle,
     _file: Option<file::SaverHandle>,
 }
 
 /// The thread that warms the caches and then keeps the list of cached pages up to date.
-struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+struct PrewarmHandle(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 /// Attaches the file cache to the buffer pool, and starts warming the caches.
 pub(crate) fn start(
     pool: &BufferPool,
     sources: &CacheContext<'_>,
     settings: &Settings,
-) -> io::Result<Caches> {
+) -> io::Result<CacheThreads> {
     spawn_read_floor_advancer(pool.clone())?;
     let (verifying, verified) = mpsc::channel();
     let file = file::start(pool, sources, settings, verifying).unwrap_or_else(|error| {
@@ -73,38 +73,38 @@ pub(crate) fn start(
         None
     });
     let file_pages = file.as_ref().map_or(0, |file| file.capacity_blocks);
-    Ok(Caches { _prewarm: prewarm(pool, file_pages, verified, sources, settings)?, _file: file })
+    Ok(CacheThreads { _prewarm: prewarm(pool, file_pages, verified, sources, settings)?, _file: file })
 }
 
 fn prewarm(
     pool: &BufferPool,
     file_pages: usize,
-    verified: mpsc::Receiver<()>,
+    file_cache_verified: mpsc::Receiver<()>,
     sources: &CacheContext<'_>,
     settings: &Settings,
-) -> io::Result<Prewarm> {
+) -> io::Result<PrewarmHandle> {
     if !settings.bool(Parameter::Prewarm) {
-        return Ok(Prewarm(None));
+        return Ok(PrewarmHandle(None));
     }
     let (keep, stop) = mpsc::channel();
     let warmer = Warmer {
         pool: pool.clone(),
         path: sources.directory.join("prewarm"),
-        upstream: sources.upstream.clone(),
-        verified,
+        writer_info: sources.writer_info.clone(),
+        file_cache_verified,
         stop,
     };
     // Prewarmed pages that evict each other would make an idle instance scale up.
     let room_pages = match settings::capacity_bounds(settings) {
-        Ok(Some((min, _))) => settings::pool_pages(min) / 2,
+        Ok(Some((min, _))) => settings::pool_pages_for_capacity(min) / 2,
         _ => pool.capacity_pages().max(file_pages),
     };
     let thread =
         thread::Builder::new().name("redoubt-prewarm".into()).spawn(move || warmer.run(room_pages))?;
-    Ok(Prewarm(Some((keep, thread))))
+    Ok(PrewarmHandle(Some((keep, thread))))
 }
 
-impl Drop for Prewarm {
+impl Drop for PrewarmHandle {
     fn drop(&mut self) {
         if let Some((keep, thread)) = self.0.take() {
             drop(keep);
@@ -127,16 +127,16 @@ fn spawn_read_floor_advancer(pool: BufferPool) -> io::Result<()> {
 struct Warmer {
     pool: BufferPool,
     path: PathBuf,
-    upstream: Option<Arc<dyn Upstream>>,
+    writer_info: Option<Arc<dyn WriterCacheInfo>>,
     /// A channel that is closed once the file cache has determined which of its saved pages are still valid.
-    verified: mpsc::Receiver<()>,
+    file_cache_verified: mpsc::Receiver<()>,
     stop: mpsc::Receiver<()>,
 }
 
 impl Warmer {
     fn run(&self, room_pages: usize) {
         let own = fs::read_to_string(&self.path).ok();
-        let text = own.or_else(|| self.upstream.as_ref()?.cached_pages());
+        let text = own.or_else(|| self.writer_info.as_ref()?.cached_pages());
         let listed = decode(&text.unwrap_or_default(), room_pages);
         // If warming was interrupted, the list is kept for the next start.
         if !listed.is_empty() && !self.warm(&listed) {
@@ -144,10 +144,10 @@ impl Warmer {
         }
         let (mut saved, mut goes_on) = ((listed.len(), 0_u64), true);
         while goes_on {
-            goes_on = self.wait(SAVE_INTERVAL);
+            goes_on = self.sleep_unless_stopping(SAVE_INTERVAL);
             let stats = self.pool.stats();
             let changed_pages = stats.pages.abs_diff(saved.0) as u64 + stats.pages_evicted.abs_diff(saved.1);
-            if goes_on && changed_pages <= stats.pages as u64 / STALE_DIVISOR {
+            if goes_on && changed_pages <= stats.pages as u64 / SAVE_THRESHOLD_DIVISOR {
                 continue;
             }
             saved = (stats.pages, stats.pages_evicted);
@@ -158,7 +158,7 @@ impl Warmer {
     }
 
     /// Sleeps for `time`. Returns false if the server is stopping.
-    fn wait(&self, time: Duration) -> bool {
+    fn sleep_unless_stopping(&self, time: Duration) -> bool {
         self.stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 
@@ -166,13 +166,14 @@ impl Warmer {
     /// none evicts a page in use.
     fn warm(&self, pages: &[PageId]) -> bool {
         let fetch = |some: &[PageId]| {
-            let missing = Vec::from_iter(some.iter().copied().filter(|page| !self.pool.is_local(*page)));
+            let missing =
+                Vec::from_iter(some.iter().copied().filter(|page| !self.pool.is_cached_locally(*page)));
             self.pool.fetch_ahead(&missing, Access::Once);
             self.stop.try_recv() == Err(TryRecvError::Empty)
         };
-        let mut goes_on = self.wait(PREWARM_DELAY);
-        while goes_on && self.verified.try_recv() == Err(TryRecvError::Empty) {
-            goes_on = self.wait(PREWARM_DELAY);
+        let mut goes_on = self.sleep_unless_stopping(PREWARM_DELAY);
+        while goes_on && self.file_cache_verified.try_recv() == Err(TryRecvError::Empty) {
+            goes_on = self.sleep_unless_stopping(PREWARM_DELAY);
         }
         let is_done = goes_on && pages.chunks(PREWARM_BATCH_PAGES).all(fetch);
         if is_done {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
 
-const SOCKET: &str = "catalogs";
+const CATALOGS_SOCKET: &str = "catalogs";
 
 /// A copy of a cluster's catalogs and the names of its prepared transactions, which together determine whether it can
 /// be upgraded to a new major version.
@@ -27,7 +27,7 @@ impl CatalogCopy {
 
     /// Requests a copy from the writer in `home`. Returns `None` if no writer is running there.
     pub(crate) fn fetch(home: &Path) -> Result<Option<Self>> {
-        RequestConnection::open(home, SOCKET).ok().map(|call| call.request(&(), None)).transpose()
+        RequestConnection::open(home, CATALOGS_SOCKET).ok().map(|call| call.request(&(), None)).transpose()
     }
 
     /// Opens an engine on an in-memory volume that contains these catalogs.
@@ -52,7 +52,7 @@ pub(crate) fn serve(home: &Path, engine: &Arc<Engine>) {
         Some(engine) => call.respond(CatalogCopy::export(&engine)),
         None => call.respond_with_error("the server is stopping".into()),
     };
-    if let Err(error) = requests::serve(home, SOCKET, handle) {
+    if let Err(error) = requests::serve(home, CATALOGS_SOCKET, handle) {
         tracing::warn!(%error, "could not open the command socket: upgrade-postgres --check will not find this server");
     }
 }

@@ -11,16 +11,16 @@ use crate::instance::copies::{self, CopyChecker};
 use crate::instance::damage;
 use parking_lot::Mutex;
 use redoubt_session::Instance;
-use redoubt_session::check::{self, Handle, Report};
+use redoubt_session::check::{self, CheckHandle, Report};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-pub(crate) const SOCKET: &str = "check";
+pub(crate) const CHECK_SOCKET: &str = "check";
 /// How long a poll request from `ctl check` waits for the check to finish before it returns the progress instead.
-const POLL_WAIT: Duration = Duration::from_millis(500);
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a check keeps running after `ctl check` has stopped polling it.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -51,11 +51,11 @@ pub(crate) fn serve(start: &ServerOptions, instance: &Arc<Instance>, copies: Opt
     let (directory, start) = (&start.directory, start.clone());
     let (instance, running) = (Arc::downgrade(instance), Arc::<RunningChecks>::default());
     let handle = move |request, call: RequestConnection| match request {
-        Request::Start(request) => match Check::start(&instance, request) {
+        Request::Start(request) => match RunningCheck::start(&instance, request) {
             Ok(check) => check.serve_polls(call, &running),
             Err(error) => call.respond_with_error(error),
         },
-        Request::PendingRestart => call.respond(pending_restart(&start, &instance)),
+        Request::PendingRestart => call.respond(settings_pending_restart(&start, &instance)),
         Request::Copies(request) => call.respond(copies::handle_request(copies.as_ref(), request)),
         Request::Poll { id } => match running.lock().get(&id) {
             Some(polls) => drop(polls.send(call)),
@@ -64,36 +64,36 @@ pub(crate) fn serve(start: &ServerOptions, instance: &Arc<Instance>, copies: Opt
             }
         },
     };
-    if let Err(error) = requests::serve(directory, SOCKET, handle) {
+    if let Err(error) = requests::serve(directory, CHECK_SOCKET, handle) {
         tracing::warn!(%error, "could not open the command socket: ctl check will not find this server");
     }
 }
 
-fn pending_restart(start: &ServerOptions, instance: &Weak<Instance>) -> Result<Vec<&'static str>> {
+fn settings_pending_restart(start: &ServerOptions, instance: &Weak<Instance>) -> Result<Vec<&'static str>> {
     let instance = instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
     let mut running = (*instance.settings()).clone();
     Ok(running.apply_reload(&settings::load_settings(start, true)?))
 }
 
-struct Check {
+struct RunningCheck {
     /// The check's ID. It is random, so that after a failover the next writer does not mistake it for one of its own
     /// checks.
     id: u64,
-    handle: Arc<Handle>,
+    handle: Arc<CheckHandle>,
     report: Receiver<Result<Report>>,
 }
 
-impl Check {
+impl RunningCheck {
     fn start(instance: &Weak<Instance>, request: check::Request) -> Result<Self> {
         let instance =
             instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
-        let ((ended, report), handle) = (mpsc::channel(), Arc::<Handle>::default());
+        let ((ended, report), handle) = (mpsc::channel(), Arc::<CheckHandle>::default());
         let started = Self { id: getrandom::u64()?, handle: handle.clone(), report };
         let work = move || {
-            let before = damage::before_check();
+            let before = damage::damage_before_check();
             let outcome = check::run(&instance, &request, &handle);
             if let Ok(report) = &outcome {
-                damage::after_check(&before, &request, &handle.visited_tables(), report);
+                damage::update_after_check(&before, &request, &handle.visited_tables(), report);
             }
             drop(ended.send(outcome.map_err(Error::from)));
         };
@@ -109,7 +109,7 @@ impl Check {
         for call in
             std::iter::once(first).chain(std::iter::from_fn(|| polls.recv_timeout(ABANDON_TIMEOUT).ok()))
         {
-            match self.report.recv_timeout(POLL_WAIT) {
+            match self.report.recv_timeout(POLL_TIMEOUT) {
                 Err(RecvTimeoutError::Timeout) => {
                     let (done, total) = self.handle.progress();
                     if call.try_respond(Ok(CheckResponse::Running { id: self.id, done, total })).is_ok() {

@@ -6,7 +6,7 @@
 mod repair;
 mod scrub;
 
-pub(crate) use repair::{CopyReport, PageReport, RepairOutcome, RepairSource, Verdict};
+pub(crate) use repair::{CopyReport, CopyVerdict, PageReport, RepairOutcome, RepairSource};
 
 use crate::datadir::damage::{Damage, DifferingPages};
 use crate::error::{Error, Result};
@@ -42,7 +42,7 @@ pub(crate) enum Request {
 
 /// The results of comparing the storage nodes' copies of the pages in a part of the volume.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Findings {
+pub(crate) struct ComparisonFindings {
     /// The number of pages that exist, and of which at least two copies were read.
     pub(crate) compared_pages: u64,
     pub(crate) differing_pages: Vec<u64>,
@@ -59,7 +59,7 @@ pub(crate) struct UncomparedNode {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CompareProgress {
-    pub(crate) findings: Findings,
+    pub(crate) findings: ComparisonFindings,
     pub(crate) next_page: u64,
     pub(crate) volume_pages: u64,
 }
@@ -71,12 +71,12 @@ pub(crate) struct CopyChecker {
     pool: BufferPool,
     instance: Weak<Instance>,
     directory: PathBuf,
-    _stops_scrub: mpsc::Sender<()>,
+    _scrub_stop_guard: mpsc::Sender<()>,
 }
 
-impl Findings {
+impl ComparisonFindings {
     /// Merges in more findings. For each uncompared node, the first reason is kept.
-    pub(crate) fn add(&mut self, more: Self) {
+    pub(crate) fn merge(&mut self, more: Self) {
         self.compared_pages += more.compared_pages;
         self.differing_pages.extend(more.differing_pages);
         for new in more.uncompared {
@@ -96,7 +96,7 @@ impl Findings {
             page.copies.len() > 1 && page.copies.iter().any(|(_, copy)| copy.lsn.get() > 0)
         };
         let differing = comparison.pages.iter().filter(|page| page.difference().is_some());
-        let uncompared = comparison.not_compared.iter().map(|(node, reason)| UncomparedNode {
+        let uncompared = comparison.skipped_nodes.iter().map(|(node, reason)| UncomparedNode {
             node: node.get(),
             reason: reason.to_string(),
             is_slow: *reason == NotComparedReason::Slow,
@@ -123,7 +123,7 @@ pub(super) fn handle_request(copies: Option<&Weak<CopyChecker>>, request: Reques
         Request::Evidence { pages, with_items } => {
             to_value(copies.inspect_pages(&page_ids(&pages)?, with_items)?)
         }
-        Request::Owners { pages } => to_value(copies.owners(page_ids(&pages)?)?),
+        Request::Owners { pages } => to_value(copies.page_owners(page_ids(&pages)?)?),
         Request::Repair { pages, choice } => to_value(copies.repair(&page_ids(&pages)?, &choice)),
     }?)
 }
@@ -136,13 +136,13 @@ impl CopyChecker {
         instance: &Arc<Instance>,
         directory: &Path,
     ) -> Result<Arc<Self>> {
-        let (_stops_scrub, stop) = mpsc::channel();
+        let (_scrub_stop_guard, stop) = mpsc::channel();
         let copies = Arc::new(Self {
             volume: volume.clone(),
             pool: pool.clone(),
             instance: Arc::downgrade(instance),
             directory: directory.into(),
-            _stops_scrub,
+            _scrub_stop_guard,
         });
         let days = instance.settings().int(Parameter::ScrubDays) as u64;
         if days > 0 {
@@ -155,13 +155,13 @@ impl CopyChecker {
 
     fn compare(&self, from: u64, slow: &[u16]) -> Result<CompareProgress> {
         let (begun, volume_pages) = (Instant::now(), self.volume.page_count());
-        let (mut findings, mut next_page, mut covered) = (Findings::default(), from, Vec::new());
+        let (mut findings, mut next_page, mut covered) = (ComparisonFindings::default(), from, Vec::new());
         while next_page < volume_pages && begun.elapsed() < COMPARE_TIME_SLICE {
             let slow = Vec::from_iter(slow.iter().copied().chain(findings.slow_nodes()).map(NodeId::new));
-            let (found, pages) = self.compare_next(next_page, &slow)?;
+            let (found, pages) = self.compare_next_batch(next_page, &slow)?;
             next_page = pages.end;
             covered.extend(found.uncompared.is_empty().then_some(pages));
-            findings.add(found);
+            findings.merge(found);
         }
         if let Err(error) = self.record_findings(&covered, &findings) {
             tracing::warn!(%error, "could not record the result of the comparison for redoubt status");
@@ -170,7 +170,7 @@ impl CopyChecker {
     }
 
     /// Updates the damage record, and saves the copies of the differing pages that it lists.
-    fn record_findings(&self, covered: &[Range<u64>], findings: &Findings) -> Result<()> {
+    fn record_findings(&self, covered: &[Range<u64>], findings: &ComparisonFindings) -> Result<()> {
         let differing = &findings.differing_pages;
         let before = damage::differing_pages().pages;
         update_damage_record(covered, differing)?;
@@ -187,12 +187,12 @@ impl CopyChecker {
     }
 
     /// Compares the next batch of pages in one round trip. Also returns the range of pages covered.
-    fn compare_next(&self, first: u64, slow: &[NodeId]) -> Result<(Findings, Range<u64>)> {
+    fn compare_next_batch(&self, first: u64, slow: &[NodeId]) -> Result<(ComparisonFindings, Range<u64>)> {
         let comparison = self.volume.compare_copies(page_id(first)?, slow)?;
-        Ok((Findings::from_comparison(&comparison), first..comparison.next_page))
+        Ok((ComparisonFindings::from_comparison(&comparison), first..comparison.next_page))
     }
 
-    fn owners(&self, pages: Vec<PageId>) -> Result<Vec<Option<String>>> {
+    fn page_owners(&self, pages: Vec<PageId>) -> Result<Vec<Option<String>>> {
         let instance = self.instance.upgrade().ok_or_else(stopping_error)?;
         let work = move || redoubt_session::check::page_owners(&instance, &pages).map_err(Error::from);
         let thread = std::thread::Builder::new().name("redoubt-check".into());
@@ -211,7 +211,7 @@ fn update_damage_record(covered: &[Range<u64>], differing: &[u64]) -> Result<()>
         tracing::error!(target: "event::repair", page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
     }
     damage::update(|list: &mut Vec<Damage>| {
-        DifferingPages::change(list, |pages| {
+        DifferingPages::update_entry(list, |pages| {
             covered.iter().for_each(|range| pages.remove(range));
             differing.iter().for_each(|page| pages.insert(*page));
         });

@@ -8,7 +8,7 @@ use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
-use redoubt_buffer::{AppendedRange, Budget, FilteredScan, PageChange, PageVolume, PendingPages};
+use redoubt_buffer::{AppendedRange, FilteredScan, LogReservation, PageChange, PageVolume, PendingPages};
 use redoubt_client::{ThrottleStatus, ThrottleWait};
 use redoubt_error::{PgResult, code};
 use redoubt_page::{Lsn, Page, PageId};
@@ -19,7 +19,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 /// How often the damage record is re-read and unreadable pages are retried.
-const INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The damage record as last read, plus the damage that this instance has encountered since.
 static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
@@ -27,13 +27,13 @@ static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// record.
 static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The stored damage record. Locked during an update.
-static RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
-static VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
-static WATCHER: OnceLock<Thread> = OnceLock::new();
+static DAMAGE_RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
+static WATCHED_VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
+static WATCHER_THREAD: OnceLock<Thread> = OnceLock::new();
 
 /// Starts the thread that keeps the damage record up to date for the life of the process.
 pub(super) fn start(dir: &Path) -> Result<()> {
-    *RECORD.lock() = Some(DamageRecord::open(dir, &Topology::for_start(dir, Mode::default())?)?);
+    *DAMAGE_RECORD.lock() = Some(DamageRecord::open(dir, &Topology::for_start(dir, Mode::default())?)?);
     redoubt_session::corruption::set_observer(|error, database| {
         record_damage(|| Damage {
             problem: error.message().into(),
@@ -42,19 +42,19 @@ pub(super) fn start(dir: &Path) -> Result<()> {
         });
     });
     let watcher =
-        thread::Builder::new().name("redoubt-damage".into()).spawn(watch).map_err(Error::Threads)?;
-    WATCHER.get_or_init(|| watcher.thread().clone());
+        thread::Builder::new().name("redoubt-damage".into()).spawn(run_watcher).map_err(Error::Threads)?;
+    WATCHER_THREAD.get_or_init(|| watcher.thread().clone());
     Ok(())
 }
 
 /// Wraps an engine's volume so that every read of a lost page is recorded as damage, whoever issues it.
 pub(crate) fn watch_reads(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
-    *VOLUME.lock() = Some(Arc::downgrade(&volume));
+    *WATCHED_VOLUME.lock() = Some(Arc::downgrade(&volume));
     Arc::new(WatchedVolume(volume))
 }
 
 /// Returns the cluster's unresolved damage. Damage found by other instances may take a few seconds to appear.
-pub(crate) fn unresolved() -> Vec<Damage> {
+pub(crate) fn unresolved_damage() -> Vec<Damage> {
     KNOWN_DAMAGE.lock().clone()
 }
 
@@ -64,13 +64,13 @@ pub(crate) fn differing_pages() -> DifferingPages {
 }
 
 /// Returns the damage known when a check starts. The check can resolve only that damage.
-pub(super) fn before_check() -> Vec<Damage> {
+pub(super) fn damage_before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update(|_| ());
-    unresolved()
+    unresolved_damage()
 }
 
 /// Removes the damage that a check has covered, and records the damage that it has found.
-pub(super) fn after_check(
+pub(super) fn update_after_check(
     before: &[Damage],
     request: &Request,
     visited: &[(String, String)],
@@ -83,7 +83,7 @@ pub(super) fn after_check(
             let problem =
                 format!("ctl check has found damage in {}: {object}", table.as_deref().unwrap_or("it"));
             Damage { problem, database: Some(database.clone()), table: table.clone(), ..Damage::default() }
-                .add_to(list);
+                .add_if_absent(list);
         }
     };
     if let Err(error) = update(change) {
@@ -113,28 +113,28 @@ fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], 
 }
 
 fn record_damage(damage: impl FnOnce() -> Damage) {
-    redoubt_functions::memory::uncharged(|| {
+    redoubt_functions::memory::without_charging(|| {
         let damage = damage();
-        damage.clone().add_to(&mut UNSAVED_DAMAGE.lock());
-        let is_new = damage.clone().add_to(&mut KNOWN_DAMAGE.lock());
+        damage.clone().add_if_absent(&mut UNSAVED_DAMAGE.lock());
+        let is_new = damage.clone().add_if_absent(&mut KNOWN_DAMAGE.lock());
         if is_new {
             tracing::error!(target: "event::repair", problem = %damage.problem, "data are damaged; see redoubt status");
-            WATCHER.get().into_iter().for_each(Thread::unpark);
+            WATCHER_THREAD.get().into_iter().for_each(Thread::unpark);
         }
     });
 }
 
 /// Saves the damage that this instance has encountered, then applies `change` to the record.
 pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
-    let record = RECORD.lock();
+    let record = DAMAGE_RECORD.lock();
     let Some(record) = record.as_ref() else { return Ok(()) };
     let add = |list: &mut Vec<Damage>, entries: &[Damage]| {
         for damage in entries {
-            damage.clone().add_to(list);
+            damage.clone().add_if_absent(list);
         }
     };
     let saved = UNSAVED_DAMAGE.lock().clone();
-    let mut list = record.change(|list| {
+    let mut list = record.update(|list| {
         add(list, &saved);
         change(list);
     })?;
@@ -145,7 +145,7 @@ pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     Ok(())
 }
 
-fn watch() {
+fn run_watcher() {
     let (mut readable, mut was_failing) = (Vec::new(), false);
     for round in 0.. {
         let updated =
@@ -158,18 +158,19 @@ fn watch() {
             tracing::warn!(%error, "could not yet record the damage for redoubt status");
         }
         was_failing = is_failing;
-        thread::park_timeout(INTERVAL);
+        thread::park_timeout(REFRESH_INTERVAL);
         // A read may take long, and must not delay saving new damage.
         let has_unsaved = !UNSAVED_DAMAGE.lock().is_empty();
-        readable = if has_unsaved { Vec::new() } else { readable_pages(round) };
+        readable = if has_unsaved { Vec::new() } else { retry_lost_pages(round) };
     }
 }
 
 /// Tries to read the pages that are recorded as unreadable, until one fails. Returns those that could be read. Each
 /// round starts with a different page.
-fn readable_pages(round: usize) -> Vec<u64> {
-    let mut pages = Vec::from_iter(unresolved().iter().filter_map(|damage| PageId::try_new(damage.page?)));
-    let volume = VOLUME.lock().as_ref().and_then(Weak::upgrade);
+fn retry_lost_pages(round: usize) -> Vec<u64> {
+    let mut pages =
+        Vec::from_iter(unresolved_damage().iter().filter_map(|damage| PageId::try_new(damage.page?)));
+    let volume = WATCHED_VOLUME.lock().as_ref().and_then(Weak::upgrade);
     let Some((volume, first)) = volume.zip(round.checked_rem(pages.len())) else { return Vec::new() };
     pages.rotate_left(first);
     let is_readable = |page: &PageId| volume.read_page(*page, volume.vdl()).is_ok();
@@ -213,11 +214,11 @@ impl PageVolume for WatchedVolume {
         self.0.read_filtered(ids, at, filtering)
     }
 
-    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
+    fn reserve(&self, records: u32, bytes: u32) -> PgResult<LogReservation> {
         self.0.reserve(records, bytes)
     }
 
-    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
+    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<LogReservation>> {
         self.0.try_reserve(records, bytes)
     }
 
@@ -231,7 +232,7 @@ impl PageVolume for WatchedVolume {
 
     fn append(
         &self,
-        budget: Budget,
+        budget: LogReservation,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange {

@@ -17,16 +17,16 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 /// The ports that this process was started with, which a dry run will find in use.
-static OWN_PORTS: OnceLock<Vec<u16>> = OnceLock::new();
+static PORTS_IN_USE: OnceLock<Vec<u16>> = OnceLock::new();
 
 pub(crate) fn record_ports(settings: &Settings) {
-    OWN_PORTS.get_or_init(|| listen_sockets(settings).iter().flatten().map(SocketAddr::port).collect());
+    PORTS_IN_USE.get_or_init(|| listen_sockets(settings).iter().flatten().map(SocketAddr::port).collect());
 }
 
 /// Does a dry run of this process's next start, in a child process.
 pub(crate) fn run() -> Result<()> {
-    let ports = OWN_PORTS.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
-    let output = Command::new(program::binary()?).args(std::env::args_os().skip(1)).args(ports).output();
+    let ports = PORTS_IN_USE.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
+    let output = Command::new(program::binary_path()?).args(std::env::args_os().skip(1)).args(ports).output();
     let output = output.context("it could not start again")?;
     if output.status.success() {
         return Ok(());
@@ -39,14 +39,14 @@ pub(crate) fn run() -> Result<()> {
 /// Performs the dry run's checks, in the child process.
 pub(crate) fn check(start: &ServerOptions, own_ports: &[u16]) -> Result<()> {
     let (settings, _) =
-        settings::load(&ServerOptions { segment_pages: None, ..start.clone() }, &DirectoryState::Cluster)?;
+        settings::load(&ServerOptions { segment_pages: None, ..start.clone() }, &DirectoryState::HasCluster)?;
     settings::shard_options(&settings)?;
     settings::choose_io_method(&settings)?;
     if !matches!(
         Topology::detect(&start.directory)?,
         Topology::Processes | Topology::Standby(Mode::Processes, _)
     ) {
-        settings::check_no_scaling(&settings)?;
+        settings::check_autoscaling_disabled(&settings)?;
     }
     for socket in listen_sockets(&settings)? {
         let port = if own_ports.contains(&socket.port()) { 0 } else { socket.port() };
@@ -92,6 +92,6 @@ fn listen_sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
                 .push(text.parse().map_err(|_| format!("{name}: \"{text}\" is not an address with a port"))?);
         }
     }
-    sockets.extend(web::writer_console(settings)?);
+    sockets.extend(web::writer_console_address(settings)?);
     Ok(sockets)
 }

@@ -1,7 +1,7 @@
 //! The events that the console lists (`console/src/history/events.rs`).
 //!
-//! Any crate can turn a log line into an event by giving it the target `event::KIND`, as in `tracing::info!(target:
-//! "event::backup", ...)`. Targets are not printed in the log.
+//! Any crate can turn a log line into an event by giving it the target `event::PAGE_KIND`, as in
+//! `tracing::info!(target: "event::backup", ...)`. Targets are not printed in the log.
 
 use redoubt_console::history::{EventKind, EventLevel, RecentEvents};
 use std::fmt::{Debug, Write};
@@ -17,9 +17,9 @@ pub(super) static RECENT_EVENTS: LazyLock<Arc<RecentEvents>> = LazyLock::new(Arc
 pub(crate) struct EventLayer;
 
 #[derive(Default)]
-struct Fields {
+struct LogLineFields {
     message: String,
-    others: String,
+    other_fields: String,
 }
 
 /// Records an event without writing a log line.
@@ -39,17 +39,17 @@ impl<S: Subscriber> Layer<S> for EventLayer {
             Level::WARN => EventLevel::Warning,
             _ => EventLevel::Info,
         };
-        let mut fields = Fields::default();
+        let mut fields = LogLineFields::default();
         event.record(&mut fields);
-        record(kind, level, &fields.message, fields.others.trim_start());
+        record(kind, level, &fields.message, fields.other_fields.trim_start());
     }
 }
 
-impl Visit for Fields {
+impl Visit for LogLineFields {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         let _cannot_fail = match field.name() {
             "message" => write!(self.message, "{value:?}"),
-            name => write!(self.others, " {name}={value:?}"),
+            name => write!(self.other_fields, " {name}={value:?}"),
         };
     }
 }

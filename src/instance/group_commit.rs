@@ -16,40 +16,40 @@ use std::time::Duration;
 /// How long the first commit of a group waits for the others. The timer rounds this up to the next millisecond.
 const GROUP_DELAY: Duration = Duration::from_millis(1);
 /// The weight of the newest sample in the moving average of the number of waiting commits.
-const WEIGHT: f32 = 1.0 / 16.0;
+const MOVING_AVERAGE_WEIGHT: f32 = 1.0 / 16.0;
 
 /// The [`Durability`] of a writer: sessions wait here, in groups, until their commits are durable.
 pub(crate) struct GroupCommit {
     volume: Volume,
-    groups: Mutex<Groups>,
+    groups: Mutex<GroupState>,
 }
 
 #[derive(Default)]
-struct Groups {
+struct GroupState {
     /// The number of commits that are not durable yet, whether sent or still delayed.
-    waiting: u32,
+    waiting_commits: u32,
     /// A moving average of the number of waiting commits, sampled whenever a commit arrives and including that commit.
     average_waiting: f32,
     /// The sequence number of the commit group that is currently filling. `current_size` and `highest_lsn` describe
     /// that group.
-    current_group: u64,
+    current_group_id: u64,
     current_size: u32,
     highest_lsn: Lsn,
 }
 
-impl Groups {
+impl GroupState {
     /// Adds a commit to the current group. Returns whether the group is now full.
-    fn join(&mut self, lsn: Lsn) -> bool {
-        self.waiting += 1;
-        self.average_waiting += (self.waiting as f32 - self.average_waiting) * WEIGHT;
+    fn add_commit(&mut self, lsn: Lsn) -> bool {
+        self.waiting_commits += 1;
+        self.average_waiting += (self.waiting_commits as f32 - self.average_waiting) * MOVING_AVERAGE_WEIGHT;
         (self.current_size, self.highest_lsn) = (self.current_size + 1, self.highest_lsn.max(lsn));
         self.current_size >= self.average_waiting as u32
     }
 
     /// Closes a group, unless it is already closed. Returns the LSN up to which the log must be sent for it.
-    fn release(&mut self, group: u64) -> Option<Lsn> {
-        (group == self.current_group).then(|| {
-            (self.current_group, self.current_size) = (group + 1, 0);
+    fn close_group(&mut self, group: u64) -> Option<Lsn> {
+        (group == self.current_group_id).then(|| {
+            (self.current_group_id, self.current_size) = (group + 1, 0);
             self.highest_lsn
         })
     }
@@ -63,12 +63,12 @@ struct WaitingCommit<'a> {
 }
 
 impl WaitingCommit<'_> {
-    fn release(&self) {
-        self.release_locked(self.commits.groups());
+    fn close_group(&self) {
+        self.close_group_locked(self.commits.lock_state());
     }
 
-    fn release_locked(&self, mut groups: MutexGuard<'_, Groups>) {
-        let highest = groups.release(self.group);
+    fn close_group_locked(&self, mut groups: MutexGuard<'_, GroupState>) {
+        let highest = groups.close_group(self.group);
         drop(groups);
         highest.into_iter().for_each(|lsn| self.commits.volume.send_up_to(lsn));
     }
@@ -76,9 +76,9 @@ impl WaitingCommit<'_> {
 
 impl Drop for WaitingCommit<'_> {
     fn drop(&mut self) {
-        let mut groups = self.commits.groups();
-        groups.waiting -= 1;
-        self.release_locked(groups);
+        let mut groups = self.commits.lock_state();
+        groups.waiting_commits -= 1;
+        self.close_group_locked(groups);
     }
 }
 
@@ -87,30 +87,31 @@ impl GroupCommit {
         Self { volume, groups: Mutex::default() }
     }
 
-    fn groups(&self) -> MutexGuard<'_, Groups> {
+    fn lock_state(&self) -> MutexGuard<'_, GroupState> {
         // The lock is held only for arithmetic, so poisoning is harmless.
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn wait_in_group(&self, lsn: Lsn) -> PgResult<()> {
         let (is_full, is_first, member) = {
-            let mut groups = self.groups();
+            let mut groups = self.lock_state();
             (
-                groups.join(lsn),
+                groups.add_commit(lsn),
                 groups.current_size == 1,
-                WaitingCommit { commits: self, group: groups.current_group },
+                WaitingCommit { commits: self, group: groups.current_group_id },
             )
         };
         if is_full && redoubt_wire::is_only_active_connection() {
             // Embedded storage nodes then write the log on this thread.
-            redoubt_io::lend_thread(|| member.release());
+            redoubt_io::lend_thread(|| member.close_group());
         } else if is_full
             || self.volume.is_high_latency()
-            || is_first && tokio::time::timeout(GROUP_DELAY, self.volume.watch_durable(lsn)).await.is_err()
+            || is_first
+                && tokio::time::timeout(GROUP_DELAY, self.volume.wait_durable_no_send(lsn)).await.is_err()
         {
-            member.release();
+            member.close_group();
         }
-        self.volume.watch_commit(lsn).await.map_err(redoubt_buffer::report_volume_error)
+        self.volume.wait_commit_no_send(lsn).await.map_err(redoubt_buffer::report_volume_error)
     }
 }
 
@@ -133,19 +134,23 @@ mod tests {
     use super::*;
 
     /// Adds commits, while `flushing` others are being flushed, until a group is full. Returns the group's size.
-    fn fill(groups: &mut Groups, flushing: u32) -> u32 {
-        groups.waiting = flushing;
-        while !groups.join(groups.highest_lsn.next()) {}
-        let (group, size) = (groups.current_group, groups.current_size);
-        assert_eq!([groups.release(group), groups.release(group)], [Some(groups.highest_lsn), None]);
+    fn fill_group(groups: &mut GroupState, flushing: u32) -> u32 {
+        groups.waiting_commits = flushing;
+        while !groups.add_commit(groups.highest_lsn.next()) {}
+        let (group, size) = (groups.current_group_id, groups.current_size);
+        assert_eq!([groups.close_group(group), groups.close_group(group)], [Some(groups.highest_lsn), None]);
         size
     }
 
     #[test]
     fn groups_grow_with_the_load_and_shrink_again() {
-        let mut groups = Groups::default();
+        let mut groups = GroupState::default();
         let mut check = |flushing: u32, expect: u32| {
-            assert_eq!((0..100).map(|_| fill(&mut groups, flushing)).last(), Some(expect), "{flushing}");
+            assert_eq!(
+                (0..100).map(|_| fill_group(&mut groups, flushing)).last(),
+                Some(expect),
+                "{flushing}"
+            );
         };
         check(0, 1);
         check(2, 4);

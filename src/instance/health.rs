@@ -3,7 +3,7 @@
 
 use crate::instance::reports::{GroupStatus, SegmentStatus, WriterStatus};
 use redoubt_client::{ReadOnlyVolume, Volume};
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl WriterStatus {
     /// Fills in the fault tolerances. The writer takes seconds to notice a failed node, so the caller may pass nodes
     /// that it knows are `down`.
     pub(crate) fn with_fault_tolerance(mut self, down: &[u16]) -> Self {
-        let copies = *self.copies.get_or_insert(Copies::Six.count()) as i32;
+        let copies = *self.copies.get_or_insert(CopyCount::Six.count()) as i32;
         for group in &mut self.groups {
             let mut known = group.clone();
             known.segments.retain(|segment| !down.contains(&segment.node));
@@ -72,7 +72,7 @@ pub(crate) struct InstanceStatus {
     pub(crate) lag_us: u64,
     /// The writer's status, as in `redoubt ctl status`.
     pub(crate) writer: Option<WriterStatus>,
-    pub(crate) is_closed: bool,
+    pub(crate) is_volume_closed: bool,
     pub(crate) can_read: bool,
     pub(crate) has_lease: bool,
 }
@@ -84,13 +84,13 @@ impl InstanceStatus {
         written: Option<&Volume>,
         read: Option<&ReadOnlyVolume>,
     ) -> Self {
-        let own = instance.cluster().map(|cluster| cluster.status().own);
+        let own = instance.cluster().map(|cluster| cluster.status().local_member);
         let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
         Self {
             role,
             lag_us,
             writer: written.map(|volume| WriterStatus::collect(volume, &[], 0, None)),
-            is_closed: written.is_some_and(|volume| volume.terminal_error().is_some()),
+            is_volume_closed: written.is_some_and(|volume| volume.terminal_error().is_some()),
             can_read: written.is_some() || read.is_none_or(ReadOnlyVolume::is_readable),
             has_lease: instance.may_respond(),
         }
@@ -101,13 +101,13 @@ impl InstanceStatus {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum ProbeFailure {
     #[error("the volume is closed")]
-    Closed,
+    VolumeClosed,
     #[error("the disk is full")]
     DiskFull,
     #[error("no write quorum")]
     NoWriteQuorum,
     #[error("no storage node to read from")]
-    Unreadable,
+    NoReadableNode,
     #[error("no lease")]
     NoLease,
     #[error("it has another role")]

@@ -15,7 +15,7 @@ use redoubt_access::Engine;
 use redoubt_buffer::{EVENTS_NODE, HISTORY_NODE};
 use redoubt_client::Volume;
 use redoubt_console::history::{
-    EventKind, EventLevel, EventLog, History, HistoryUpdate, LastWriter, PROPAGATION_DELAY_S, now_s,
+    EventKind, EventLevel, EventLog, HistoryUpdate, LastWriter, LoadHistory, PROPAGATION_DELAY_S, now_s,
 };
 use redoubt_error::PgResult;
 use redoubt_session::Instance;
@@ -27,7 +27,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-const SOCKET: &str = "history";
+const HISTORY_SOCKET: &str = "history";
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
@@ -35,11 +35,11 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A function that connects to a socket in the writer's directory, without resuming a paused cluster.
-pub(crate) type DialWriter = fn(&Path, &str) -> io::Result<UnixStream>;
+pub(crate) type ConnectToWriterFn = fn(&Path, &str) -> io::Result<UnixStream>;
 
 /// The console's performance history while it is being recorded, and before its persister thread has started.
 pub(crate) struct HistoryRecording {
-    pub(crate) history: Arc<History>,
+    pub(crate) history: Arc<LoadHistory>,
     persister: HistoryPersister,
 }
 
@@ -52,11 +52,11 @@ pub(crate) struct HistoryThreads {
 }
 
 struct HistoryPersister {
-    history: Arc<History>,
+    history: Arc<LoadHistory>,
     instance: Weak<Instance>,
-    name: String,
+    instance_name: String,
     directory: PathBuf,
-    dial: DialWriter,
+    connect_to_writer: ConnectToWriterFn,
     /// The writer's last response to this reader's exchange of history.
     last_response: HistoryUpdate,
     /// When the history was last saved. Set once this instance is the writer.
@@ -66,7 +66,7 @@ struct HistoryPersister {
     was_reader: bool,
     /// Whether this instance has checked if the previous writer crashed. This keeps a retried save from reporting the
     /// crash twice.
-    has_checked_previous: bool,
+    has_checked_previous_writer: bool,
     /// Whether the volume records this instance as the last writer.
     is_recorded_as_writer: bool,
 }
@@ -92,31 +92,31 @@ impl HistoryRecording {
         instance: &Arc<Instance>,
         engine: &Arc<Engine>,
         directory: &Path,
-        dial: DialWriter,
+        connect_to_writer: ConnectToWriterFn,
     ) -> io::Result<Self> {
-        let name = recorder::instance_name(instance, directory);
-        events::RECENT_EVENTS.set_instance(&name);
+        let instance_name = recorder::instance_name(instance, directory);
+        events::RECENT_EVENTS.set_instance(&instance_name);
         let log =
             EventLog::new(events::RECENT_EVENTS.clone(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
-        let history = Arc::new(History::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
+        let history = Arc::new(LoadHistory::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
         instance.start_sampling(Some(recorder::start(
             instance,
             engine.pool(),
             directory,
-            &name,
+            &instance_name,
             history.clone(),
         )?))?;
         let persister = HistoryPersister {
             history: history.clone(),
             instance: Arc::downgrade(instance),
-            name,
+            instance_name,
             directory: directory.into(),
-            dial,
+            connect_to_writer,
             last_response: HistoryUpdate::default(),
             last_saved_at: None,
             is_failing: false,
             was_reader: false,
-            has_checked_previous: false,
+            has_checked_previous_writer: false,
             is_recorded_as_writer: false,
         };
         Ok(Self { history, persister })
@@ -190,7 +190,7 @@ impl HistoryPersister {
         if matches!(outcome, Ok(false)) {
             return;
         }
-        instance.request_flush(redoubt_buffer::last_appended());
+        instance.request_flush(redoubt_buffer::last_appended_lsn());
         if let (Err(error), false) = (&outcome, self.is_failing) {
             tracing::warn!(error = error.message(), "the console's history was not saved");
         }
@@ -201,10 +201,10 @@ impl HistoryPersister {
     /// also records the crash, because that writer could not.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_recorded_as_writer);
-        let previous = if self.has_checked_previous { None } else { log.last_writer()? };
-        self.has_checked_previous = true;
+        let previous = if self.has_checked_previous_writer { None } else { log.last_writer()? };
+        self.has_checked_previous_writer = true;
         if let Some(before) = previous.filter(|before| !before.has_stopped) {
-            let is_failover = self.was_reader || before.instance != self.name;
+            let is_failover = self.was_reader || before.instance != self.instance_name;
             events::record(
                 if is_failover { EventKind::Failover } else { EventKind::Restart },
                 EventLevel::Warning,
@@ -213,18 +213,18 @@ impl HistoryPersister {
             );
         }
         if is_first || is_last {
-            log.set_last_writer(&LastWriter { instance: self.name.clone(), has_stopped: is_last })?;
+            log.set_last_writer(&LastWriter { instance: self.instance_name.clone(), has_stopped: is_last })?;
             self.is_recorded_as_writer = true;
         }
         Ok(log.save()? || is_first || is_last)
     }
 
     fn exchange_with_writer(&mut self) -> Result<()> {
-        let writer = (self.dial)(&self.directory, SOCKET)?;
+        let writer = (self.connect_to_writer)(&self.directory, HISTORY_SOCKET)?;
         writer.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
         self.last_response = RequestConnection::from(writer)
-            .request(&self.history.update_for(&self.last_response), Some(EXCHANGE_TIMEOUT))?;
-        self.history.receive(&self.last_response, now_s());
+            .request(&self.history.build_update(&self.last_response), Some(EXCHANGE_TIMEOUT))?;
+        self.history.merge_update(&self.last_response, now_s());
         Ok(())
     }
 
@@ -232,10 +232,10 @@ impl HistoryPersister {
         let history = Arc::downgrade(&self.history);
         let answer = move |news: HistoryUpdate, call: RequestConnection| {
             let Some(history) = history.upgrade() else { return };
-            history.receive(&news, now_s());
-            call.respond(Ok(history.update_for(&news)));
+            history.merge_update(&news, now_s());
+            call.respond(Ok(history.build_update(&news)));
         };
-        if let Err(error) = requests::serve(&self.directory, SOCKET, answer) {
+        if let Err(error) = requests::serve(&self.directory, HISTORY_SOCKET, answer) {
             tracing::warn!(%error, "could not open the socket for readers: the console's history will not include them");
         }
     }

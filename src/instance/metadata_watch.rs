@@ -6,8 +6,8 @@ use crate::error::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(2);
-const METRIC: &str = "redoubt_metadata_writable";
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const WRITABLE_METRIC_NAME: &str = "redoubt_metadata_writable";
 
 /// Starts a thread that periodically checks whether the metadata store accepts writes, updates the metric and logs
 /// changes. It runs for the life of the process. Does nothing unless the directory has joined a multi-machine cluster.
@@ -15,8 +15,8 @@ pub(super) fn start(directory: &Path) -> Result<()> {
     let Some(machine) = Machine::read(directory)? else { return Ok(()) };
     let (store, mut was_writable) = (machine.connect()?, true);
     let watch = move || loop {
-        let probed = store.probe();
-        metrics::gauge!(METRIC).set(u8::from(probed.is_ok()));
+        let probed = store.probe_writable();
+        metrics::gauge!(WRITABLE_METRIC_NAME).set(u8::from(probed.is_ok()));
         match (std::mem::replace(&mut was_writable, probed.is_ok()), probed) {
             (true, Err(error)) => {
                 tracing::warn!(%error, "the metadata store does not accept writes; failover is not possible")
@@ -24,7 +24,7 @@ pub(super) fn start(directory: &Path) -> Result<()> {
             (false, Ok(())) => tracing::info!("the metadata store accepts writes again"),
             _ => {}
         }
-        std::thread::park_timeout(INTERVAL);
+        std::thread::park_timeout(PROBE_INTERVAL);
     };
     std::thread::Builder::new()
         .name("redoubt-metadata".into())

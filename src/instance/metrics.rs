@@ -8,7 +8,7 @@ pub(crate) mod list;
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{FaultTolerance, InstanceStatus, Probe};
 use crate::instance::reports::WriterStatus;
-use crate::instance::server::Services;
+use crate::instance::server::AdminCallbacks;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::CONTENT_TYPE;
@@ -29,7 +29,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 /// The upper bounds of the commit wait histogram's buckets, in seconds.
-const WAIT_BOUNDS_S: [f64; 13] =
+const COMMIT_WAIT_BUCKETS_S: [f64; 13] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
 /// How often histogram samples are aggregated, so that their memory stays small when nothing scrapes them.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,24 +38,28 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct MetricsServer {
     handle: PrometheusHandle,
     listener: TcpListener,
-    services: Services,
+    services: AdminCallbacks,
 }
 
 /// The objects that are queried on each scrape or probe.
 struct MetricSources {
     handle: PrometheusHandle,
     volume: Arc<OnceLock<Volume>>,
-    read_only: Option<Arc<ReadOnlyVolume>>,
+    read_only_volume: Option<Arc<ReadOnlyVolume>>,
     nodes: Option<Vec<ShardHandle>>,
     engine: Arc<Engine>,
     instance: Arc<Instance>,
-    stopping: AtomicBool,
-    services: Services,
+    is_stopping: AtomicBool,
+    services: AdminCallbacks,
 }
 
 impl MetricsServer {
     /// Binds the address and installs the recorder. Must be called before anything is counted.
-    pub(crate) async fn bind(address: &str, port_offset: u16, services: Services) -> Result<MetricsServer> {
+    pub(crate) async fn bind(
+        address: &str,
+        port_offset: u16,
+        services: AdminCallbacks,
+    ) -> Result<MetricsServer> {
         let mut address: SocketAddr = address
             .parse()
             .map_err(|_| format!("redoubt.metrics_address: \"{address}\" is not an address with a port"))?;
@@ -63,10 +67,13 @@ impl MetricsServer {
         let listener =
             TcpListener::bind(address).await.context(format!("could not listen for metrics on {address}"))?;
         let handle = PrometheusBuilder::new()
-            .set_buckets_for_metric(Matcher::Full("redoubt_commit_wait_seconds".into()), &WAIT_BOUNDS_S)
+            .set_buckets_for_metric(
+                Matcher::Full("redoubt_commit_wait_seconds".into()),
+                &COMMIT_WAIT_BUCKETS_S,
+            )
             .and_then(PrometheusBuilder::install_recorder)
             .map_err(|error| Error::Rejected(format!("metrics: {error}")))?;
-        list::describe();
+        list::register_descriptions();
         Ok(MetricsServer { handle, listener, services })
     }
 
@@ -74,7 +81,7 @@ impl MetricsServer {
     pub(crate) fn serve(
         self,
         volume: Arc<OnceLock<Volume>>,
-        read_only: Option<Arc<ReadOnlyVolume>>,
+        read_only_volume: Option<Arc<ReadOnlyVolume>>,
         nodes: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
@@ -87,15 +94,15 @@ impl MetricsServer {
                 upkeep.run_upkeep();
             }
         });
-        let stopping = AtomicBool::new(false);
+        let is_stopping = AtomicBool::new(false);
         let sources = Arc::new(MetricSources {
             handle,
             volume,
-            read_only,
+            read_only_volume,
             nodes,
             engine,
             instance,
-            stopping,
+            is_stopping,
             services,
         });
         let served = sources.clone();
@@ -121,7 +128,7 @@ pub(crate) struct ReadinessGuard(Arc<MetricSources>);
 
 impl Drop for ReadinessGuard {
     fn drop(&mut self) {
-        self.0.stopping.store(true, Ordering::Relaxed);
+        self.0.is_stopping.store(true, Ordering::Relaxed);
     }
 }
 
@@ -146,7 +153,9 @@ fn handle_request(request: &Request<Incoming>, sources: &MetricSources) -> Respo
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") => (StatusCode::OK, sources.render()),
         (&Method::GET, "/healthz" | "/health") => (StatusCode::OK, "ok\n".to_string()),
-        (&Method::GET, "/readyz" | "/primary" | "/replica") if sources.stopping.load(Ordering::Relaxed) => {
+        (&Method::GET, "/readyz" | "/primary" | "/replica")
+            if sources.is_stopping.load(Ordering::Relaxed) =>
+        {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
         (&Method::GET, "/readyz") => sources.probe(Probe::Ready),
@@ -173,8 +182,9 @@ fn parse_lag_ms(query: &str) -> Option<u64> {
 
 impl MetricSources {
     fn probe(&self, probe: Probe) -> (StatusCode, String) {
-        let status = InstanceStatus::collect(&self.instance, self.volume.get(), self.read_only.as_deref());
-        let answer = (self.services.probe)(&status, probe);
+        let status =
+            InstanceStatus::collect(&self.instance, self.volume.get(), self.read_only_volume.as_deref());
+        let answer = (self.services.evaluate_probe)(&status, probe);
         let text = match (probe, answer) {
             (Probe::Ready, Ok(())) => "ready".into(),
             (Probe::Ready, Err(obstacle)) => obstacle.to_string(),
@@ -185,16 +195,16 @@ impl MetricSources {
 
     fn render(&self) -> String {
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
-        gauge!("redoubt_unresolved_damage").set(super::damage::unresolved().len() as f64);
-        gauge!("redoubt_differing_pages").set(super::damage::differing_pages().count() as f64);
+        gauge!("redoubt_unresolved_damage").set(super::damage::unresolved_damage().len() as f64);
+        gauge!("redoubt_differing_pages").set(super::damage::differing_pages().min_count() as f64);
         let pool = self.engine.pool().stats();
-        counter!("redoubt_mtrs_total").absolute(pool.mtrs);
+        counter!("redoubt_mtrs_total").absolute(pool.mtr_count);
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);
         counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
         counter!("redoubt_page_read_round_trips_total").absolute(pool.round_trips);
         gauge!("redoubt_buffer_pages").set(pool.pages as f64);
-        counter!("redoubt_file_cache_hits_total").absolute(pool.file_hits);
-        gauge!("redoubt_file_cache_pages").set(pool.file_pages as f64);
+        counter!("redoubt_file_cache_hits_total").absolute(pool.file_cache_hits);
+        gauge!("redoubt_file_cache_pages").set(pool.file_cache_pages as f64);
         if let Some(shards) = &self.nodes {
             let nodes: ShardCounters = shards.iter().map(ShardHandle::counters).sum();
             counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
@@ -204,10 +214,10 @@ impl MetricSources {
             counter!("redoubt_deltas_written_total").absolute(nodes.deltas_written);
             counter!("redoubt_page_jobs_stolen_total").absolute(nodes.page_jobs_stolen);
             counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);
-            counter!("redoubt_damage_found_total").absolute(nodes.damage_found);
+            counter!("redoubt_damage_found_total").absolute(nodes.damage_found_count);
             counter!("redoubt_damage_repaired_total").absolute(nodes.damage_repaired);
         }
-        if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().own) {
+        if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().local_member) {
             gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));
             gauge!("redoubt_reader_lag_seconds").set(own.lag_us as f64 / 1e6);
         } else {
@@ -243,7 +253,7 @@ impl MetricSources {
                 let labels = [("pg", group.pg.get().to_string()), ("node", segment.node.get().to_string())];
                 let lag = group.pgcl.get().saturating_sub(segment.view.scl.get());
                 gauge!("redoubt_quorum_lag_records", &labels).set(lag as f64);
-                gauge!("redoubt_segment_ready", &labels).set(if segment.view.ready { 1.0 } else { 0.0 });
+                gauge!("redoubt_segment_ready", &labels).set(if segment.view.is_ready { 1.0 } else { 0.0 });
             }
         }
         (self.services.update_metrics)();

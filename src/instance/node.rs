@@ -3,7 +3,7 @@
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use redoubt_embedded::{ConnectOutbound, ShardPlan, Shards};
+use redoubt_embedded::{ConnectOutbound, Shards, ShardsConfig};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
 use redoubt_node::{ShardError, ShardIdentity};
@@ -15,10 +15,10 @@ use std::sync::Arc;
 /// A running storage node, with the details that are logged at its start.
 pub(crate) struct RunningNode {
     pub(crate) shards: Shards,
-    pub(crate) listen: SocketAddr,
+    pub(crate) listen_address: SocketAddr,
     pub(crate) is_new: bool,
-    pub(crate) executors: usize,
-    pub(crate) reader: String,
+    pub(crate) executor_count: usize,
+    pub(crate) bulk_reader_description: String,
 }
 
 /// Opens a storage node and publishes its address to the cluster. No other process may be using its directory.
@@ -30,22 +30,22 @@ pub(crate) fn start(
 ) -> Result<RunningNode> {
     let (device, mut options) = (settings::choose_io_method(settings)?, settings::shard_options(settings)?);
     options.cipher = encryption::cipher_of(&cluster.directory)?;
-    let (node, member) = (entry.node(), MemberName::Node(entry.node()));
+    let (node, member) = (entry.node_id(), MemberName::Node(entry.node_id()));
     let home = cluster.member_dir(member);
     let name = format!("node {}", entry.id);
     let own = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
     let listen = listen.unwrap_or(SocketAddr::new(own, 0));
     // If nodes are reached over the loopback interface, they are all on this machine.
     let is_alone = !listen.ip().is_loopback();
-    let executors = settings::shard_count(settings, if is_alone { 1 } else { cluster.nodes.len() });
-    options.prefetch_bytes = settings::node_prefetch_bytes(executors);
+    let executor_count = settings::shard_count(settings, if is_alone { 1 } else { cluster.nodes.len() });
+    options.prefetch_bytes = settings::node_prefetch_bytes(executor_count);
     if is_alone {
-        settings::size_node_caches(&mut options, executors);
+        settings::size_node_caches(&mut options, executor_count);
     }
     let endpoints = cluster.endpoints()?;
-    let claim = endpoints.claim(node)?;
+    let claim = endpoints.claim_address(node)?;
     let storage =
-        DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
+        DiskStorage::open(&home.join("data"), device.backend, PortableOptions::for_shards(executor_count))
             .context(&name)?;
     // The node is new, or its disk was lost. Either way it has no segments now, and will be given new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).context(&name)?.is_none();
@@ -56,7 +56,7 @@ pub(crate) fn start(
         Arc::clone(&endpoints) as _,
     )
     .context(&name)?;
-    let plan = ShardPlan { nodes: vec![node], executors, is_pinned: is_alone, options };
+    let plan = ShardsConfig { nodes: vec![node], executor_count, is_pinned: is_alone, options };
     let mut connect =
         |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as ConnectOutbound);
     let shards = Shards::start_on_disk(&storage, &plan, &mut connect, exit_on_failure).context(&name)?;
@@ -64,10 +64,10 @@ pub(crate) fn start(
     endpoints.publish(claim, address.clone())?;
     Ok(RunningNode {
         shards,
-        listen: address.shards[0],
+        listen_address: address.shards[0],
         is_new,
-        executors,
-        reader: storage.describe_bulk_reader(),
+        executor_count,
+        bulk_reader_description: storage.describe_bulk_reader(),
     })
 }
 

@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 /// The interval between rounds of reclaiming space when there is nothing left to do.
-const INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that a shutdown waits for a round of reclaiming space that is blocked on storage. A round can safely be
 /// interrupted after any log record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ impl Reclaimer {
         let run = move || {
             let mut last = Ok(false);
             loop {
-                let pause = if matches!(last, Ok(true)) { Duration::ZERO } else { INTERVAL };
+                let pause = if matches!(last, Ok(true)) { Duration::ZERO } else { IDLE_INTERVAL };
                 if !matches!(stopping.recv_timeout(pause), Err(RecvTimeoutError::Timeout)) {
                     return;
                 }
@@ -59,5 +59,5 @@ fn reclaim_once(engine: &Engine) -> PgResult<bool> {
         return Ok(true);
     }
     drop(freeing);
-    Ok(engine.txns().truncate_status()? || engine.txns().trim_commit_timestamps()?)
+    Ok(engine.txns().truncate_status_pages()? || engine.txns().trim_commit_timestamps()?)
 }

@@ -1,13 +1,13 @@
 //! Applies reloads and ALTER SYSTEM changes, whichever instance of the cluster they were requested on.
 
 use crate::datadir::options::ServerOptions;
-use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadMark, SharedConfig, SyncScope};
+use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadVersion, SharedConfig, SyncScope};
 use crate::datadir::{encryption, settings};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use redoubt_session::settings::Parameter;
 use redoubt_session::{Instance, blocking};
-use redoubt_wire::AuthGate;
+use redoubt_wire::AuthManager;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -15,11 +15,11 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Reloader {
-    start: ServerOptions,
-    authenticator: Arc<AuthGate>,
-    shared: SharedConfig,
+    server_options: ServerOptions,
+    authenticator: Arc<AuthManager>,
+    shared_config: SharedConfig,
     /// The last cluster-wide reload that this instance has applied. Locked during a reload.
-    last_applied: Mutex<ReloadMark>,
+    last_applied_reload: Mutex<ReloadVersion>,
 }
 
 /// Keeps an instance in sync with the cluster's configuration until the result is dropped. The instance must not be
@@ -27,14 +27,14 @@ struct Reloader {
 pub(crate) fn start(
     start: &ServerOptions,
     instance: &Arc<Instance>,
-    door: &Arc<AuthGate>,
+    door: &Arc<AuthManager>,
 ) -> Result<mpsc::Sender<()>> {
-    let shared = SharedConfig::open(start)?;
+    let shared_config = SharedConfig::open(start)?;
     let reloader = Arc::new(Reloader {
-        start: start.clone(),
+        server_options: start.clone(),
         authenticator: door.clone(),
-        shared,
-        last_applied: Mutex::default(),
+        shared_config,
+        last_applied_reload: Mutex::default(),
     });
     let has_peers = !instance.settings().text(Parameter::InstanceName).is_empty();
     let (asked, altered, scope) = (
@@ -44,7 +44,7 @@ pub(crate) fn start(
     );
     instance.on_reload(move |instance| blocking(|| asked.reload(instance, scope)));
     instance.on_alter_system(move |change| {
-        blocking(|| altered.shared.alter_system(change)).map_err(|error| error.to_string())
+        blocking(|| altered.shared_config.alter_system(change)).map_err(|error| error.to_string())
     });
     let (running, stopped) = mpsc::channel();
     if has_peers {
@@ -71,9 +71,9 @@ impl Reloader {
     fn poll_for_reloads(&self, instance: &Instance, stopped: &mpsc::Receiver<()>) {
         let mut is_failing = false;
         while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            let polled = self.shared.poll();
+            let polled = self.shared_config.poll();
             match &polled {
-                Ok(mark) if *mark > *self.last_applied.lock() => {
+                Ok(mark) if *mark > *self.last_applied_reload.lock() => {
                     self.reload(instance, SyncScope::PublishEdits)
                 }
                 Err(error) if !is_failing => {
@@ -83,15 +83,15 @@ impl Reloader {
             }
             is_failing = polled.is_err();
             // A failed reload is not retried.
-            let mut done = self.last_applied.lock();
+            let mut done = self.last_applied_reload.lock();
             *done = std::mem::take(&mut *done).max(polled.unwrap_or_default());
         }
     }
 
     fn reload(&self, instance: &Instance, scope: SyncScope) {
-        encryption::reload();
+        encryption::reload_master_keys();
         if self.load(instance, scope) {
-            settings::warn_of_unknown(&instance.settings());
+            settings::warn_about_unknown_settings(&instance.settings());
             tracing::info!("reloaded the configuration");
         }
     }
@@ -99,29 +99,29 @@ impl Reloader {
     /// Loads and applies the configuration files. Returns false if they could not be loaded, in which case the settings
     /// are unchanged.
     fn load(&self, instance: &Instance, scope: SyncScope) -> bool {
-        let mut done = self.last_applied.lock();
-        match self.shared.synchronise(scope) {
+        let mut done = self.last_applied_reload.lock();
+        match self.shared_config.synchronise(scope) {
             Ok(mark) => *done = mark,
             Err(error) => {
                 tracing::error!(%error, "could not share the configuration with the other instances")
             }
         }
-        let differences = self.shared.differences().unwrap_or_default();
+        let differences = self.shared_config.differences_from_replica().unwrap_or_default();
         differences.iter().for_each(|difference| tracing::warn!("{difference}; see redoubt ctl config"));
-        let loaded = settings::reload(&self.start).map(|(settings, rules)| {
+        let loaded = settings::reload(&self.server_options).map(|(settings, rules)| {
             for parameter in instance.apply_reloaded_settings(&settings) {
                 tracing::warn!(parameter, "cannot be changed without restarting the server");
             }
-            self.authenticator.replace(rules);
+            self.authenticator.replace_rules(rules);
         });
         if let Err(error) = &loaded {
             tracing::error!(%error, "could not reload the configuration");
             // A mistake in one machine's settings must not leave it open to clients that the other machines reject.
-            let (dir, tls) = (&self.start.directory, self.authenticator.rules().tls.clone());
-            if self.shared.spans_machines()
+            let (dir, tls) = (&self.server_options.directory, self.authenticator.rules().tls.clone());
+            if self.shared_config.spans_machines()
                 && let Ok(rules) = settings::load_rules(dir, &instance.settings(), tls, true)
             {
-                self.authenticator.replace(rules);
+                self.authenticator.replace_rules(rules);
             }
         }
         metrics::gauge!("redoubt_configuration_differences")

@@ -64,11 +64,11 @@ pub(crate) struct EmbeddedNodes {
 
 impl EmbeddedNodes {
     pub(crate) fn collect(shards: &[ShardHandle]) -> Self {
-        let ShardCounters { damage_found, damage_repaired, .. } =
+        let ShardCounters { damage_found_count, damage_repaired, .. } =
             shards.iter().map(ShardHandle::counters).sum::<ShardCounters>();
         let segments = shards.iter().flat_map(ShardHandle::statuses);
-        let unrepaired_segments = segments.filter(|status| status.joined && !status.clean).count();
-        Self { damage_found, damage_repaired, unrepaired_segments }
+        let unrepaired_segments = segments.filter(|status| status.has_joined && !status.is_undamaged).count();
+        Self { damage_found: damage_found_count, damage_repaired, unrepaired_segments }
     }
 }
 
@@ -216,20 +216,20 @@ impl WriterStatus {
                 zone: zones.iter().find(|(node, _)| *node == segment.node).map(|(_, zone)| *zone),
                 segment: segment.view.segment.get(),
                 scl: segment.view.scl.get(),
-                ready: segment.view.ready,
+                ready: segment.view.is_ready,
                 full: segment.is_full,
-                failed: segment.failed.clone(),
+                failed: segment.failure_reason.clone(),
             });
             let change = group.change.map(|change| ChangeStatus {
-                leaving: change.leaving.get(),
-                joining: change.joining.get(),
-                join_point: change.join_point.get(),
-                step: step_name(change.step).into(),
+                leaving: change.leaving_segment.get(),
+                joining: change.joining_segment.get(),
+                join_point: change.join_lsn.get(),
+                step: change_step_name(change.step).into(),
             });
             GroupStatus {
                 pg: group.pg.get(),
                 pgcl: group.pgcl.get(),
-                tail: group.tail.get(),
+                tail: group.tail_lsn.get(),
                 membership_epoch: group.membership_epoch,
                 change,
                 tolerates: None,
@@ -291,8 +291,8 @@ impl NodeStatus {
         let segments = statuses.iter().map(|(shard, status)| {
             let taken = taking.iter().find(|(segment, _)| *segment == status.from.segment);
             let images = taken.map(|(_, progress)| ImageProgress {
-                source: progress.source.get(),
-                at: progress.at.get(),
+                source: progress.first_donor.get(),
+                at: progress.read_point.get(),
                 next_page: progress.next_page.map(|page| page.get()),
             });
             NodeSegmentStatus {
@@ -300,15 +300,15 @@ impl NodeStatus {
                 segment: status.from.segment.get(),
                 shard: *shard,
                 scl: status.scl.get(),
-                highest_received: status.highest_received.get(),
+                highest_received: status.highest_received_lsn.get(),
                 persisted_vdl: status.persisted_vdl.get(),
-                coalesced: status.coalesced.get(),
+                coalesced: status.coalesced_lsn.get(),
                 read_floor: status.read_floor.get(),
                 volume_epoch: status.volume_epoch.get(),
                 history_epoch: status.history_epoch.get(),
                 membership_epoch: status.membership_epoch.get(),
-                joined: status.joined,
-                clean: status.clean,
+                joined: status.has_joined,
+                clean: status.is_undamaged,
                 images,
             }
         });
@@ -326,22 +326,22 @@ impl NodeStatus {
             chunks_in_use: counters.chunks_in_use,
             chunks_recycled: counters.chunks_recycled,
             images_scrubbed: counters.images_scrubbed,
-            damage_found: counters.damage_found,
+            damage_found: counters.damage_found_count,
             damage_repaired: counters.damage_repaired,
             writer_record_bytes: counters.writer_record_bytes,
-            writer_saved_bytes: counters.writer_saved_bytes,
+            writer_saved_bytes: counters.compression_saved_bytes,
             peer_record_bytes: counters.peer_record_bytes,
-            peer_images: counters.peer_images,
+            peer_images: counters.peer_images_received,
         };
         Self { node, zone, running: None, process: Some(process) }
     }
 }
 
-fn step_name(step: ChangeStep) -> &'static str {
+fn change_step_name(step: ChangeStep) -> &'static str {
     match step {
         ChangeStep::Creating => "creating",
         ChangeStep::Publishing => "naming",
-        ChangeStep::Settling => "settling",
-        ChangeStep::Filling => "filling",
+        ChangeStep::Installing => "settling",
+        ChangeStep::CatchingUp => "filling",
     }
 }

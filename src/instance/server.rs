@@ -10,7 +10,7 @@ use crate::datadir::settings;
 use crate::datadir::shared_config::{SharedConfig, SyncScope};
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{InstanceStatus, Probe, ProbeFailure};
-use crate::instance::history::{DialWriter, HistoryRecording};
+use crate::instance::history::{ConnectToWriterFn, HistoryRecording};
 use crate::instance::metrics::MetricsServer;
 use crate::instance::{caches, capacity, dry_run, metadata_watch, reload, web};
 use crate::signals;
@@ -22,7 +22,7 @@ use redoubt_node::ShardHandle;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Durability, Instance};
 use redoubt_version::PostgresVersion;
-use redoubt_wire::{AuthGate, Host, Listeners};
+use redoubt_wire::{AuthManager, ConnectionHost, Listeners};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -46,13 +46,13 @@ pub(crate) fn check_start(start: &ServerOptions, found: &DirectoryState) -> Resu
 /// The callbacks through which a server calls administrative code in higher layers, such as the console's operations
 /// and the health probes.
 #[derive(Clone, Copy)]
-pub(crate) struct Services {
+pub(crate) struct AdminCallbacks {
     /// Executes a console request for the cluster in a directory.
     pub(crate) handle_console_operation: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
-    pub(crate) dial_writer: DialWriter,
+    pub(crate) connect_to_writer: ConnectToWriterFn,
     /// Updates the metrics that higher layers maintain, such as the archiver's.
     pub(crate) update_metrics: fn(),
-    pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
+    pub(crate) evaluate_probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
     pub(crate) check_upgrade: fn() -> Result<String>,
 }
@@ -61,11 +61,11 @@ pub(crate) struct Services {
 pub(crate) struct BoundServer {
     pub(crate) settings: Settings,
     started: Instant,
-    authenticator: Arc<AuthGate>,
+    authenticator: Arc<AuthManager>,
     listeners: Listeners,
     metrics: Option<MetricsServer>,
-    web: web::Ports,
-    services: Services,
+    web_ports: web::WebPorts,
+    services: AdminCallbacks,
     /// The runtime for accepting connections, signals and metrics. Connections run on separate threads, which the
     /// listeners provide.
     runtime: Runtime,
@@ -74,15 +74,15 @@ pub(crate) struct BoundServer {
 /// A fully assembled server, ready to serve clients.
 pub(crate) struct Server {
     pub(crate) instance: Arc<Instance>,
-    pub(crate) host: Host,
+    pub(crate) host: ConnectionHost,
     /// The volume that the server reads from while it is a reader. Used by the health probes.
-    pub(crate) read_only: Option<Arc<ReadOnlyVolume>>,
-    _reloads: std::sync::mpsc::Sender<()>,
+    pub(crate) read_only_volume: Option<Arc<ReadOnlyVolume>>,
+    _reload_thread_guard: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
-    bound: BoundServer,
-    recording: Option<HistoryRecording>,
-    _caches: caches::Caches,
-    _capacity: Option<std::sync::mpsc::Sender<()>>,
+    bound_server: BoundServer,
+    history_recording: Option<HistoryRecording>,
+    _caches: caches::CacheThreads,
+    _capacity_thread_guard: Option<std::sync::mpsc::Sender<()>>,
 }
 
 impl BoundServer {
@@ -93,16 +93,16 @@ impl BoundServer {
         found: &DirectoryState,
         name: &str,
         metrics_offset: u16,
-        services: Services,
+        services: AdminCallbacks,
     ) -> Result<Self> {
         let started = Instant::now();
         SharedConfig::open(start)?.synchronise(SyncScope::PublishEdits)?;
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_internal(Parameter::InstanceName, name);
-        settings::warn_of_unknown(&settings);
+        settings::warn_about_unknown_settings(&settings);
         dry_run::record_ports(&settings);
         if name.is_empty() {
-            settings::check_no_scaling(&settings)?;
+            settings::check_autoscaling_disabled(&settings)?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -112,16 +112,17 @@ impl BoundServer {
             .enable_all()
             .build()
             .map_err(Error::Threads)?;
-        let mut listeners = runtime.block_on(bind(&settings))?;
-        let web = runtime.block_on(async { web::Ports::bind(&mut listeners, &settings, metrics_offset) })?;
+        let mut listeners = runtime.block_on(bind_listeners(&settings))?;
+        let web_ports =
+            runtime.block_on(async { web::WebPorts::bind(&mut listeners, &settings, metrics_offset) })?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
             address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services))?),
         };
         metadata_watch::start(&start.directory)?;
         super::damage::start(&start.directory)?;
-        let authenticator = AuthGate::new(rules, settings.int(Parameter::MaxConnections) as usize);
-        Ok(Self { settings, started, authenticator, listeners, metrics, web, services, runtime })
+        let authenticator = AuthManager::new(rules, settings.int(Parameter::MaxConnections) as usize);
+        Ok(Self { settings, started, authenticator, listeners, metrics, web_ports, services, runtime })
     }
 
     /// Builds a server that runs sessions on an engine.
@@ -133,7 +134,8 @@ impl BoundServer {
         catalog: Arc<Catalog>,
         durability: Box<dyn Durability>,
     ) -> Result<Server> {
-        if i64::from(adopt_version(start, engine)?.number()) != self.settings.int(Parameter::ServerVersionNum)
+        if i64::from(adopt_postgres_version(start, engine)?.version_num())
+            != self.settings.int(Parameter::ServerVersionNum)
         {
             // The settings were loaded before the PostgreSQL version was known, and their defaults depend on it.
             let mut settings = settings::load_settings(start, true)?;
@@ -145,30 +147,32 @@ impl BoundServer {
         let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.open_log_files()?;
-        let recording = if self.web.has_console() {
-            HistoryRecording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)
+        let recording = if self.web_ports.has_console() {
+            HistoryRecording::start(&instance, engine, &start.directory, self.services.connect_to_writer)
+                .map(Some)
         } else {
             instance.start_sampling(None).map(|()| None)
         };
-        let recording = recording.map_err(Error::Threads)?;
-        let history = recording.as_ref().map(|recording| recording.history.clone());
+        let history_recording = recording.map_err(Error::Threads)?;
+        let history = history_recording.as_ref().map(|recording| recording.history.clone());
         instance.start_column_cache_refresh().map_err(Error::Threads)?;
-        let _reloads = reload::start(start, &instance, &self.authenticator)?;
+        let _reload_thread_guard = reload::start(start, &instance, &self.authenticator)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.set_configuration_reader(move || settings::describe_files(&directory, &ident_file));
-        let mut host = self.listeners.host(instance.clone(), self.authenticator.clone());
-        self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services, history) });
-        let _capacity = capacity::start(engine.pool(), &host, &self.settings)?;
+        let mut host = self.listeners.create_host(instance.clone(), self.authenticator.clone());
+        self.runtime
+            .block_on(async { self.web_ports.serve(&mut host, &start.directory, self.services, history) });
+        let _capacity_thread_guard = capacity::start(engine.pool(), &host, &self.settings)?;
         Ok(Server {
-            read_only: None,
-            _reloads,
-            _capacity,
+            read_only_volume: None,
+            _reload_thread_guard,
+            _capacity_thread_guard,
             instance,
             host,
             engine: engine.clone(),
-            bound: self,
-            recording,
+            bound_server: self,
+            history_recording,
             _caches,
         })
     }
@@ -187,7 +191,7 @@ impl Server {
     }
 
     pub(crate) fn listeners(&self) -> &Listeners {
-        &self.bound.listeners
+        &self.bound_server.listeners
     }
 
     /// Like [`Server::run`], but runs `drain` after clients stop being accepted and while sessions are still running.
@@ -198,13 +202,14 @@ impl Server {
         ended: impl Future<Output = ()>,
         drain: impl Future<Output = ()>,
     ) {
-        let BoundServer { settings, started, runtime, listeners, metrics, .. } = self.bound;
+        let BoundServer { settings, started, runtime, listeners, metrics, .. } = self.bound_server;
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
-        let keeping = self.recording.map(|recording| recording.start_persisting(&volume));
+        let keeping = self.history_recording.map(|recording| recording.start_persisting(&volume));
         let serving = runtime.enter();
-        let metrics = metrics
-            .map(|metrics| metrics.serve(volume, self.read_only, nodes, self.engine, self.instance.clone()));
+        let metrics = metrics.map(|metrics| {
+            metrics.serve(volume, self.read_only_volume, nodes, self.engine, self.instance.clone())
+        });
         drop(serving);
         let reloads = runtime.spawn(reload_on_sighup(self.instance.clone()));
         let workers = runtime.block_on(listeners.serve(self.host, ended));
@@ -227,22 +232,22 @@ pub(crate) fn prepare_catalogs(
     mode: Mode,
     engine: &Engine,
 ) -> Result<()> {
-    adopt_version(start, engine)?;
+    adopt_postgres_version(start, engine)?;
     redoubt_catalog::bootstrap(engine).context("initialisation failed")?;
-    if *found == DirectoryState::Cluster {
+    if *found == DirectoryState::HasCluster {
         return Ok(());
     }
-    directory::finish(&start.directory, mode)
+    directory::finish_initialization(&start.directory, mode)
         .context(format!("could not finish directory \"{}\"", start.directory.display()))
 }
 
 /// Sets this process's PostgreSQL version to the volume's, or to the one chosen for a new volume.
-fn adopt_version(start: &ServerOptions, engine: &Engine) -> Result<PostgresVersion> {
+fn adopt_postgres_version(start: &ServerOptions, engine: &Engine) -> Result<PostgresVersion> {
     let mut version = redoubt_catalog::postgres_version(engine)?;
     if version.is_none()
         && let Some(machine) = Machine::read(&start.directory)?
     {
-        let chosen = machine.registry(&machine.store()?)?.postgres_version;
+        let chosen = machine.read_registry(&machine.open_store()?)?.postgres_version;
         version = Some(chosen.and_then(PostgresVersion::from_major).unwrap_or_default());
     }
     let version = version.or(start.postgres_version).unwrap_or_default();
@@ -289,7 +294,7 @@ fn is_redo_check_enabled(settings: &Settings) -> bool {
     settings.text(Parameter::WalConsistencyChecking) == "all"
 }
 
-async fn bind(settings: &Settings) -> Result<Listeners> {
+async fn bind_listeners(settings: &Settings) -> Result<Listeners> {
     let (addresses, directories) = (listen_addresses(settings)?, socket_directories(settings));
     let port = settings.int(Parameter::Port) as u16;
     Listeners::bind(&addresses, &directories, port).await.map_err(Error::from)

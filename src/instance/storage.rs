@@ -7,9 +7,10 @@ use crate::datadir::registry::Registry;
 use crate::datadir::{copies, encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
-    MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Receiver, Volume, VolumeParameters, WriterOptions,
+    MessageReceiver, MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Volume, VolumeParameters,
+    WriterOptions,
 };
-use redoubt_embedded::{EmbeddedCluster, random};
+use redoubt_embedded::{EmbeddedCluster, random_bytes};
 use redoubt_node::ShardHandle;
 use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeGeometry, VolumeId};
@@ -28,7 +29,7 @@ pub(crate) struct Storage {
     /// The storage nodes and their zones, for status reports.
     pub(crate) zones: Vec<(NodeId, char)>,
     /// Handles to the storage nodes' shards, for their statistics, if the nodes run in this process.
-    pub(crate) nodes: Option<Vec<ShardHandle>>,
+    pub(crate) embedded_shards: Option<Vec<ShardHandle>>,
     /// The I/O method of the storage nodes, if they run in this process.
     pub(crate) io_method: Option<String>,
     /// Stops the storage components in this process. Call it after the engine has stopped.
@@ -44,31 +45,31 @@ pub(crate) fn open_embedded(
     let device = settings::choose_io_method(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     let volume = directory::volume_dir(dir);
-    let lock = (*found != DirectoryState::Cluster)
+    let lock = (*found != DirectoryState::HasCluster)
         .then(|| directory::begin_for_server(start, Mode::Embedded))
         .transpose()?;
-    if *found == DirectoryState::Cluster {
+    if *found == DirectoryState::HasCluster {
         let _stopped = directory::lock(dir, &volume)?;
-        directory::upgrade(dir)?;
+        directory::upgrade_version_file(dir)?;
     } else {
-        options.copies = copies::configured(dir, None)?;
+        options.copies = copies::configured_copies(dir, None)?;
     }
-    options.shard.cipher = encryption::cipher_of(dir)?;
+    options.shard_options.cipher = encryption::cipher_of(dir)?;
     let open =
-        if *found == DirectoryState::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
+        if *found == DirectoryState::HasCluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
     let (volume, cluster) = match open(&volume, options) {
         Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
         other => other.context(format!("directory \"{}\"", dir.display()))?,
     };
     // From here on, the volume's own lock keeps other processes out.
     drop(lock);
-    tracing::info!(shards = options.shards, %device, "storage nodes are open");
+    tracing::info!(shards = options.shard_count, %device, "storage nodes are open");
     let zones = EmbeddedCluster::nodes(volume.status().copies)
         .map(|(node, zone)| (node, char::from(b'a' + zone.get())))
         .collect();
-    let nodes = Some(cluster.shards());
+    let embedded_shards = Some(cluster.shards());
     let stop = Box::new(|| cluster.shutdown().context("storage nodes"));
-    Ok(Storage { volume, zones, nodes, io_method: Some(device.to_string()), stop })
+    Ok(Storage { volume, zones, embedded_shards, io_method: Some(device.to_string()), stop })
 }
 
 /// An instance's connections to the storage nodes.
@@ -76,21 +77,21 @@ pub(crate) struct NodeConnections {
     cluster: Cluster,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<QuicTransport>,
-    receiver: Receiver,
+    receiver: MessageReceiver,
     /// If set, opening the volume returns as soon as pages can be read, while recovery continues. The duration is the
-    /// previous writer's read lease. See [`OpenOptions::early_reads`].
-    early_reads: Option<Duration>,
+    /// previous writer's read lease. See [`OpenOptions::early_read_lease`].
+    early_read_lease: Option<Duration>,
 }
 
 impl NodeConnections {
     /// Connects to the storage nodes. Every instance uses the writer's certificate, because any of them may become the
     /// writer.
     pub(crate) fn connect(cluster: &Cluster) -> Result<Self> {
-        let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
+        let (addresses, receiver) = (cluster.endpoints()?, MessageReceiver::new());
         let metadata = addresses.store.clone();
         let identity = cluster.client_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
-        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })
+        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_read_lease: None })
     }
 
     /// Configures the connections for a server, so that it can serve queries while volume recovery is still waiting for
@@ -100,7 +101,7 @@ impl NodeConnections {
             let receiver = self.receiver.clone();
             crate::signals::on_stdin_closed(move || receiver.cancel_open()).map_err(Error::Threads)?;
         }
-        Ok(Self { early_reads: Some(read_lease), ..self })
+        Ok(Self { early_read_lease: Some(read_lease), ..self })
     }
 
     /// Returns a function for the writer of a multi-machine cluster. Each call updates the volume with the current
@@ -108,13 +109,13 @@ impl NodeConnections {
     pub(crate) fn placement_updater(&self, settings: &Settings) -> impl Fn(&Volume) -> Result<()> + use<> {
         let (metadata, after_s) = (self.metadata.clone(), settings.int(Parameter::ReplaceAfter) as u64);
         move |volume| {
-            volume.follow_placement()?;
+            volume.reload_placement()?;
             let registry = Registry::read(&*metadata)?;
             let joined = registry
                 .nodes
                 .iter()
                 .filter(|node| !registry.never_added.contains(&node.id))
-                .map(|node| (node.node(), node.protocol_zone()))
+                .map(|node| (node.node_id(), node.protocol_zone()))
                 .collect();
             volume.set_spares(joined, (after_s > 0).then(|| Duration::from_secs(after_s)));
             Ok(())
@@ -143,45 +144,48 @@ impl NodeConnections {
             nodes = registry.nodes;
             // With a single copy, any unresponsive node might hold a whole group. The layout lists the nodes that the
             // volume was created on.
-            if Placement::exists(&*metadata)? {
+            if Placement::volume_exists(&*metadata)? {
                 let placement = Placement::read(&*metadata)?;
                 unused = registry.never_added;
-                unused.retain(|id| placement.segments.get(&NodeId::new(*id)).is_none_or(|count| *count == 0));
+                unused.retain(|id| {
+                    placement.segment_counts.get(&NodeId::new(*id)).is_none_or(|count| *count == 0)
+                });
             }
         }
         let known: Vec<_> = nodes
             .iter()
             .filter(|node| !unused.contains(&node.id))
-            .map(|node| (node.node(), node.protocol_zone()))
+            .map(|node| (node.node_id(), node.protocol_zone()))
             .collect();
-        if *found == DirectoryState::Cluster || cluster.machine.is_some() {
+        if *found == DirectoryState::HasCluster || cluster.machine.is_some() {
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }
         // A joined directory does not show whether another member has already created the volume.
-        if cluster.machine.is_some() && !Placement::exists(&*metadata)? {
+        if cluster.machine.is_some() && !Placement::volume_exists(&*metadata)? {
             found = &DirectoryState::Unfinished;
         }
         let options = WriterOptions::default();
         let volume = match found {
-            DirectoryState::Cluster => {
-                let options = OpenOptions { writer: options, nodes: known, early_reads: self.early_reads };
+            DirectoryState::HasCluster => {
+                let options =
+                    OpenOptions { writer: options, nodes: known, early_read_lease: self.early_read_lease };
                 Volume::open(options, metadata, Arc::clone(&transport) as _, receiver)
             }
             DirectoryState::Empty | DirectoryState::Unfinished => {
                 let shape = VolumeParameters {
-                    volume: VolumeId::new(random()?),
+                    volume: VolumeId::new(random_bytes()?),
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
-                    allocation_limit: LSN_ALLOCATION_LIMIT,
+                    lsn_allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
-                    copies: copies::configured(&cluster.directory, cluster.machine.as_ref())?,
-                    has_tails: settings.bool(Parameter::TailSegments),
-                    nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
+                    copies: copies::configured_copies(&cluster.directory, cluster.machine.as_ref())?,
+                    has_tail_segments: settings.bool(Parameter::TailSegments),
+                    nodes: nodes.iter().map(|node| (node.node_id(), node.protocol_zone())).collect(),
                 };
                 Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, receiver)
             }
         };
         let volume = volume?;
-        let zones = nodes.iter().map(|node| (node.node(), node.zone)).collect();
+        let zones = nodes.iter().map(|node| (node.node_id(), node.zone)).collect();
         let written = volume.clone();
         let stop = Box::new(move || {
             // Asynchronous commits may still be queued behind a batch that is in flight.
@@ -200,6 +204,6 @@ impl NodeConnections {
             transport.stop();
             Ok(())
         });
-        Ok(Storage { volume, zones, nodes: None, io_method: None, stop })
+        Ok(Storage { volume, zones, embedded_shards: None, io_method: None, stop })
     }
 }

@@ -2,16 +2,16 @@
 
 use crate::datadir::credentials::Credentials;
 use crate::error::{Context, Result};
-use crate::instance::server::{self, Services};
-use redoubt_console::history::History;
+use crate::instance::server::{self, AdminCallbacks};
+use redoubt_console::history::LoadHistory;
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_wire::{Host, Listeners};
+use redoubt_wire::{ConnectionHost, Listeners};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 /// The configured ports of the consoles and the Data API.
-pub(crate) struct Ports {
+pub(crate) struct WebPorts {
     console: Option<SocketAddr>,
     writer_console: Option<SocketAddr>,
     data_api: Option<u16>,
@@ -22,7 +22,7 @@ pub(crate) fn data_api_port(settings: &Settings) -> Option<u16> {
 }
 
 /// Returns the address of the console that always routes to the current writer.
-pub(crate) fn writer_console(settings: &Settings) -> Result<Option<SocketAddr>> {
+pub(crate) fn writer_console_address(settings: &Settings) -> Result<Option<SocketAddr>> {
     let port = settings.int(Parameter::WriterConsolePort) as u16;
     if port == 0 {
         return Ok(None);
@@ -47,13 +47,13 @@ pub(crate) fn console_address(settings: &Settings) -> Result<Option<SocketAddr>>
     Ok(Some(address.ok_or(format!("redoubt.console_address: \"{text}\" is not an address with a port"))?))
 }
 
-impl Ports {
+impl WebPorts {
     /// Binds the web ports. Each instance has its own console, at the configured port plus `offset`. The ports of the
     /// writer's console and the Data API are bound by the router instead, if there is one.
     pub(crate) fn bind(listeners: &mut Listeners, settings: &Settings, offset: u16) -> Result<Self> {
         let (mut console, data_api) = (console_address(settings)?, data_api_port(settings));
         let (writer_console, has_router) =
-            (writer_console(settings)?, !settings.text(Parameter::InstanceName).is_empty());
+            (writer_console_address(settings)?, !settings.text(Parameter::InstanceName).is_empty());
         if let Some(address) = &mut console {
             address.set_port(address.port().saturating_add(offset));
             if [data_api, Some(settings.int(Parameter::Port) as u16)].contains(&Some(address.port())) {
@@ -69,7 +69,7 @@ impl Ports {
         if let Some(port) = data_api.filter(|_| !has_router) {
             listeners.bind_extra_port(&server::listen_addresses(settings)?, port).context("Data API")?;
         }
-        Ok(Ports { console, writer_console, data_api })
+        Ok(WebPorts { console, writer_console, data_api })
     }
 
     pub(crate) fn has_console(&self) -> bool {
@@ -78,10 +78,10 @@ impl Ports {
 
     pub(crate) fn serve(
         &self,
-        host: &mut Host,
+        host: &mut ConnectionHost,
         directory: &Path,
-        services: Services,
-        history: Option<Arc<History>>,
+        services: AdminCallbacks,
+        history: Option<Arc<LoadHistory>>,
     ) {
         let plain = host.clone();
         if let Some((address, history)) = self.console.zip(history) {
@@ -105,7 +105,7 @@ impl Ports {
             host.serve_http(
                 port,
                 redoubt_data_api::routes(plain, move |id| {
-                    credentials.key(id).map_err(|reason| reason.to_string())
+                    credentials.access_key(id).map_err(|reason| reason.to_string())
                 }),
                 keep_alive,
             );

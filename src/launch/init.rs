@@ -24,7 +24,7 @@ async fn supervise() -> Result<i32> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let blocked = SighupBlockGuard::new();
     let server = Pid::from_child(
-        &std::process::Command::new(program::binary()?).args(std::env::args_os().skip(1)).spawn()?,
+        &std::process::Command::new(program::binary_path()?).args(std::env::args_os().skip(1)).spawn()?,
     );
     drop(blocked);
     loop {

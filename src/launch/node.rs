@@ -34,7 +34,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     super::init::run_as_init_if_pid_1()?;
     signals::allow_stop_while_starting();
     // Resolve the path now, because the binary may be replaced later.
-    program::binary()?;
+    program::binary_path()?;
     let machine = super::dependencies::wait_for_metadata(
         &options.joining,
         &options.directory,
@@ -52,21 +52,21 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(zone) = options.zone.filter(|zone| *zone != entry.zone) {
         return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone).into());
     }
-    permissions::protect(&options.directory);
+    permissions::restrict_permissions(&options.directory);
     let shared = SharedConfig::for_directory(&options.directory)?;
     shared.synchronise(SyncScope::Receive)?;
-    shared.differences()?.iter().for_each(|difference| tracing::warn!("{difference}"));
+    shared.differences_from_replica()?.iter().for_each(|difference| tracing::warn!("{difference}"));
     let settings = settings::load_for_node(&options.directory, &options.settings)?;
-    let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node()));
+    let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node_id()));
     let home = cluster.member_dir(member);
-    let _lock = MemberLock::exclusive(&home, member)?;
+    let _lock = MemberLock::acquire_exclusive(&home, member)?;
     // During a rolling upgrade, older members still read the shared directory. The supervisor is replaced last, and
     // updates its format version.
     if !options.is_supervised {
-        directory::upgrade(&options.directory)?;
+        directory::upgrade_version_file(&options.directory)?;
     }
     let metadata = cluster.metadata()?;
-    let RunningNode { shards, listen, is_new, executors, reader } =
+    let RunningNode { shards, listen_address, is_new, executor_count, bulk_reader_description } =
         upgrade::nodes::with_heartbeat(metadata.clone(), id, || {
             start(&cluster, &entry, options.listen, &settings)
         })?;
@@ -75,10 +75,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control =
-        ControlSocket::serve(&home, move || NodeStatus::collect(id, zone, listen, &chosen, &shown));
-    tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
+        ControlSocket::serve(&home, move || NodeStatus::collect(id, zone, listen_address, &chosen, &shown));
+    tracing::info!(node = id, %zone, %listen_address, is_new, shards = executor_count, bulk_reader_description, %device, "storage node is ready");
     let is_upgraded = upgrade::nodes::watch_requests(metadata.clone(), id)?;
-    signals::wait(options.is_supervised);
+    signals::block_until_stop(options.is_supervised);
     upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
     if is_upgraded.load(Ordering::SeqCst) { program::re_exec() } else { Ok(()) }
 }

@@ -9,7 +9,7 @@ mod upgrade;
 
 use super::{dependencies, reservation_watch};
 use crate::backup::offline;
-use crate::backup::reservation::Reservation;
+use crate::backup::reservation::VolumeReservation;
 use crate::cluster::restart::HandoverFiles;
 use crate::cluster::scaling::DesiredInstances;
 use crate::cluster::{BoundRouter, RouterHandle};
@@ -48,50 +48,53 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts and supervises the directory's members.
-pub(crate) fn run(start: &ServerOptions, has_other_machines: bool) -> Result<()> {
+pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> Result<()> {
     let (mut kept, files) = HandoverFiles::inherit::<SavedSupervisor>()?.unzip();
     let (mut files, handover) =
         (files.unwrap_or_default(), kept.as_mut().and_then(|kept| kept.router.take()));
-    handover.iter().try_for_each(|handover| handover.offer_listeners(&mut files))?;
+    handover.iter().try_for_each(|handover| handover.register_inherited_listeners(&mut files))?;
     let mut reservation = kept.as_mut().and_then(|kept| kept.reservation.take());
     if has_other_machines {
-        reservation = reservation_watch::wait_and_watch(&start.directory, reservation)?;
+        reservation = reservation_watch::wait_for_release_and_watch(&server_options.directory, reservation)?;
     }
-    let found = directory::examine(&start.directory, Mode::Processes)?;
-    let settings =
-        kept.as_ref().map_or_else(|| server::check_start(start, &found), |kept| kept.settings(start))?;
+    let found = directory::examine(&server_options.directory, Mode::Processes)?;
+    let settings = kept.as_ref().map_or_else(
+        || server::check_start(server_options, &found),
+        |kept| kept.load_settings(server_options),
+    )?;
     dry_run::record_ports(&settings);
     if has_other_machines {
-        settings::check_no_scaling(&settings)?;
+        settings::check_autoscaling_disabled(&settings)?;
     }
-    let router = (has_other_machines || start.readers > 0 || settings::is_scaling(&settings))
-        .then(|| BoundRouter::new(start, &settings))
-        .transpose()?;
+    let router =
+        (has_other_machines || server_options.readers > 0 || settings::is_autoscaling_enabled(&settings))
+            .then(|| BoundRouter::new(server_options, &settings))
+            .transpose()?;
     let wanted = router.as_ref().and_then(BoundRouter::desired_instances);
-    let (cluster, lock) = prepare(start, &found)?;
-    directory::upgrade(&start.directory)?;
+    let (cluster, lock) = lock_and_initialize(server_options, &found)?;
+    directory::upgrade_version_file(&server_options.directory)?;
     if has_other_machines {
         dependencies::wait_for_origin(&cluster)?;
     }
     let router = router
-        .map(|router| router.spawn(start, &cluster, &settings, handover.zip(Some(&mut files))))
+        .map(|router| router.spawn(server_options, &cluster, &settings, handover.zip(Some(&mut files))))
         .transpose();
     let mut members = Supervisor {
-        start,
+        server_options,
         cluster: &cluster,
         settings,
         reservation,
-        binary: program::binary()?,
-        running: Vec::new(),
+        binary: program::binary_path()?,
+        running_members: Vec::new(),
         pending_starts: Vec::new(),
         backoffs: BTreeMap::new(),
-        was_ready: has_other_machines,
-        is_new: found != DirectoryState::Cluster,
+        was_writer_ready: has_other_machines,
+        is_new_cluster: found != DirectoryState::HasCluster,
         router: router.context("could not start the router")?,
     };
     let stop = signals::watch_for_stop().map_err(Error::Threads)?;
     let started = match kept {
-        Some(kept) => members.adopt(kept, &mut files),
+        Some(kept) => members.restore_saved_state(kept, &mut files),
         None => members.spawn_all(),
     };
     let outcome = started.and_then(|()| members.supervise(&stop, wanted.as_ref()));
@@ -99,7 +102,7 @@ pub(crate) fn run(start: &ServerOptions, has_other_machines: bool) -> Result<()>
     members.stop();
     if is_paused && members.settings.text(Parameter::ArchiveMode) != "off" {
         drop((members.router, lock));
-        if let Err(error) = offline::archive_clean_stop(&start.directory, &members.settings) {
+        if let Err(error) = offline::archive_clean_stop(&server_options.directory, &members.settings) {
             tracing::warn!(%error, "the server's shutdown is not recorded in the archive");
         }
     }
@@ -108,16 +111,16 @@ pub(crate) fn run(start: &ServerOptions, has_other_machines: bool) -> Result<()>
 
 /// Locks the directory, and initialises it if it is new. The certificates and the cluster description are created here,
 /// and the volume by the writer.
-fn prepare(start: &ServerOptions, found: &DirectoryState) -> Result<(Cluster, DirectoryLock)> {
+fn lock_and_initialize(start: &ServerOptions, found: &DirectoryState) -> Result<(Cluster, DirectoryLock)> {
     let directory = start.directory.as_path();
     let lock = match found {
-        DirectoryState::Cluster => directory::lock(directory, directory)?,
+        DirectoryState::HasCluster => directory::lock(directory, directory)?,
         DirectoryState::Empty | DirectoryState::Unfinished => {
             directory::begin_for_server(start, Mode::Processes)?
         }
     };
     let cluster = match found {
-        DirectoryState::Cluster => Cluster::read(directory)?,
+        DirectoryState::HasCluster => Cluster::read(directory)?,
         DirectoryState::Empty | DirectoryState::Unfinished => Cluster::create(directory)?,
     };
     Ok((cluster, lock))
@@ -142,29 +145,29 @@ impl std::fmt::Display for SupervisedMember {
 
 /// The supervisor's state: the member processes that it runs.
 struct Supervisor<'a> {
-    start: &'a ServerOptions,
+    server_options: &'a ServerOptions,
     cluster: &'a Cluster,
     /// The settings as of startup.
     settings: Settings,
-    reservation: Option<Reservation>,
+    reservation: Option<VolumeReservation>,
     binary: PathBuf,
-    running: Vec<(SupervisedMember, Child)>,
+    running_members: Vec<(SupervisedMember, Child)>,
     /// The members to start, each with the time at which to start it.
     pending_starts: Vec<(SupervisedMember, Instant)>,
     /// For each crashed member, by name: the last restart delay and the time at which it ends.
     backoffs: BTreeMap<String, (Duration, Instant)>,
     /// Whether a writer has ever been ready. Until then, a failure is treated as a configuration error.
-    was_ready: bool,
-    is_new: bool,
+    was_writer_ready: bool,
+    is_new_cluster: bool,
     router: Option<RouterHandle>,
 }
 
 impl Supervisor<'_> {
     fn spawn(&mut self, member: SupervisedMember) -> Result<()> {
         let arguments = match member {
-            SupervisedMember::Node(id) => node_arguments(self.start, self.cluster.node(id)?),
-            SupervisedMember::Writer => writer_arguments(self.start),
-            SupervisedMember::Instance(id) => instance_arguments(self.start, id),
+            SupervisedMember::Node(id) => node_arguments(self.server_options, self.cluster.node(id)?),
+            SupervisedMember::Writer => writer_arguments(self.server_options),
+            SupervisedMember::Instance(id) => instance_arguments(self.server_options, id),
         };
         let binary = &self.binary;
         let shown: Vec<String> = arguments.iter().map(|argument| shell_quote(argument)).collect();
@@ -178,7 +181,8 @@ impl Supervisor<'_> {
             // A Ctrl-C should reach only this process, which stops the members in the right order.
             .process_group(0)
             .spawn();
-        self.running.push((member, spawned.context(format!("{member} could not be started"))?.into()));
+        self.running_members
+            .push((member, spawned.context(format!("{member} could not be started"))?.into()));
         Ok(())
     }
 
@@ -192,33 +196,34 @@ impl Supervisor<'_> {
             None => SupervisedMember::Writer,
         })?;
         // Readers are started once there is a volume.
-        self.pending_starts
-            .extend((2..=self.start.readers + 1).map(|id| (SupervisedMember::Instance(id), Instant::now())));
+        self.pending_starts.extend(
+            (2..=self.server_options.readers + 1).map(|id| (SupervisedMember::Instance(id), Instant::now())),
+        );
         Ok(())
     }
 
     /// Keeps the members running until this process is signalled to stop.
     fn supervise(&mut self, stop: &JoinHandle<()>, wanted: Option<&DesiredInstances>) -> Result<()> {
         // Once this socket is gone, a stopping writer can tell that no other writer will succeed it.
-        let _owner = SupervisorSocket::serve(self.start, wanted.cloned())?;
+        let _owner = SupervisorSocket::serve(self.server_options, wanted.cloned())?;
         loop {
             std::thread::park_timeout(POLL_INTERVAL);
             if stop.is_finished() {
                 break;
             }
-            self.was_ready =
-                self.was_ready || control::is_listening(&self.cluster.member_dir(MemberName::Writer));
+            self.was_writer_ready =
+                self.was_writer_ready || control::is_listening(&self.cluster.member_dir(MemberName::Writer));
             for (member, status) in self.reap() {
                 match member {
                     SupervisedMember::Instance(_) if wanted.is_some() && status.success() => {
-                        self.was_ready = true
+                        self.was_writer_ready = true
                     }
                     SupervisedMember::Writer | SupervisedMember::Instance(_)
-                        if status.success() && !self.was_ready =>
+                        if status.success() && !self.was_writer_ready =>
                     {
                         // Without a volume, no other instance could serve.
-                        if directory::examine(&self.start.directory, Mode::Processes)?
-                            != DirectoryState::Cluster
+                        if directory::examine(&self.server_options.directory, Mode::Processes)?
+                            != DirectoryState::HasCluster
                         {
                             tracing::info!(
                                 "{member} was stopped while the cluster was being created; stopping the cluster"
@@ -226,24 +231,24 @@ impl Supervisor<'_> {
                             return Ok(());
                         }
                         // The member may have become ready between two polls, so treat this like any later stop.
-                        self.was_ready = true;
+                        self.was_writer_ready = true;
                         self.on_exit(member, status)?;
                     }
                     _ => self.on_exit(member, status)?,
                 }
             }
             wanted.into_iter().for_each(|wanted| self.apply_desired_instances(wanted));
-            self.spawn_due();
+            self.spawn_due_members();
             self.upgrade_when_due()?;
             // Do this last, so that the reload is not sent to a router that has just handed over.
-            if self.was_ready && signals::take_reload_request() {
+            if self.was_writer_ready && signals::take_reload_request() {
                 self.reload();
             }
         }
         // Drain only after a signal: a backtrack or a PostgreSQL upgrade is about to fence the writer, and does not
         // wait.
-        if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain_timeout)
-            && signals::is_signalled()
+        if let Some((router, limit)) = self.router.as_ref().zip(self.server_options.drain_timeout)
+            && signals::has_stop_signal()
         {
             router.drain(limit);
         }
@@ -253,13 +258,13 @@ impl Supervisor<'_> {
 
     fn on_exit(&mut self, member: SupervisedMember, status: ExitStatus) -> Result<()> {
         let is_node = |member: SupervisedMember| matches!(member, SupervisedMember::Node(_));
-        let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
+        let nodes = self.running_members.iter().filter(|(member, _)| is_node(*member)).count();
         // Half of the nodes form a read quorum.
-        let may_open = is_node(member) && !self.is_new && 2 * nodes >= self.cluster.nodes.len();
-        let is_fatal = !status.success() && !self.was_ready && !may_open;
+        let may_open = is_node(member) && !self.is_new_cluster && 2 * nodes >= self.cluster.nodes.len();
+        let is_fatal = !status.success() && !self.was_writer_ready && !may_open;
         // Read the setting now, so that it reflects the current configuration.
         let is_restarted = || {
-            let loaded = settings::reload(self.start).ok();
+            let loaded = settings::reload(self.server_options).ok();
             loaded.is_none_or(|(settings, _)| settings.bool(Parameter::RestartAfterCrash))
         };
         if status.success() || is_fatal || !is_restarted() {
@@ -282,11 +287,11 @@ impl Supervisor<'_> {
         self.pending_starts.push((member, Instant::now() + delay));
     }
 
-    fn spawn_due(&mut self) {
+    fn spawn_due_members(&mut self) {
         for (member, at) in std::mem::take(&mut self.pending_starts) {
-            if !self.was_ready || Instant::now() < at {
+            if !self.was_writer_ready || Instant::now() < at {
                 self.pending_starts.push((member, at));
-            } else if is_running_externally(&self.start.directory.join(member.to_string())) {
+            } else if is_running_externally(&self.server_options.directory.join(member.to_string())) {
                 self.pending_starts.push((member, Instant::now() + RESTART_DELAY));
             } else if let Err(error) = self.spawn(member) {
                 tracing::error!("{error}");
@@ -298,7 +303,7 @@ impl Supervisor<'_> {
     /// Stops the instances that should not be running, and schedules a start for those that are missing.
     fn apply_desired_instances(&mut self, wanted: &DesiredInstances) {
         let mut missing = wanted.lock().clone();
-        for (member, child) in &mut self.running {
+        for (member, child) in &mut self.running_members {
             if matches!(member, SupervisedMember::Instance(id) if !missing.remove(id)) {
                 drop(child.stdin.take());
             }
@@ -312,7 +317,9 @@ impl Supervisor<'_> {
     /// Forwards a SIGHUP to the members.
     fn reload(&self) {
         self.router.iter().for_each(RouterHandle::reload);
-        for (_, child) in self.running.iter().filter(|(member, _)| *member == SupervisedMember::Writer) {
+        for (_, child) in
+            self.running_members.iter().filter(|(member, _)| *member == SupervisedMember::Writer)
+        {
             child.signal(Signal::HUP);
         }
     }
@@ -320,7 +327,7 @@ impl Supervisor<'_> {
     /// Removes the members that have exited from the list, and returns them with their exit statuses.
     fn reap(&mut self) -> Vec<(SupervisedMember, ExitStatus)> {
         let mut ended = Vec::new();
-        self.running.retain(|(member, child)| match child.wait(WaitOptions::NOHANG) {
+        self.running_members.retain(|(member, child)| match child.wait(WaitOptions::NOHANG) {
             Some(status) => {
                 ended.push((*member, status));
                 false
@@ -335,11 +342,11 @@ impl Supervisor<'_> {
         self.router.iter().for_each(RouterHandle::begin_shutdown);
         // Manually added instances stop with the router anyway, and one of them may be the writer.
         let mut added = if self.router.is_some() {
-            process_discovery::processes(&self.start.directory)
+            process_discovery::list_processes(&self.server_options.directory)
         } else {
             Vec::new()
         };
-        added.retain(|process| process.is_added_instance() && process.signal(Signal::TERM).is_ok());
+        added.retain(|process| process.is_manually_added_instance() && process.signal(Signal::TERM).is_ok());
         let deadline = Instant::now() + STOP_TIMEOUT;
         self.stop_matching(|member| !matches!(member, SupervisedMember::Node(_)));
         while added.iter().any(process_discovery::Process::is_alive) && Instant::now() < deadline {
@@ -349,21 +356,23 @@ impl Supervisor<'_> {
     }
 
     fn stop_matching(&mut self, wanted: impl Fn(SupervisedMember) -> bool) {
-        for (_, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
+        for (_, child) in self.running_members.iter_mut().filter(|(member, _)| wanted(*member)) {
             // Closing a member's standard input makes it stop.
             drop(child.stdin.take());
         }
         let deadline = std::time::Instant::now() + STOP_TIMEOUT;
-        while self.running.iter().any(|(member, _)| wanted(*member)) && std::time::Instant::now() < deadline {
+        while self.running_members.iter().any(|(member, _)| wanted(*member))
+            && std::time::Instant::now() < deadline
+        {
             self.reap();
             std::thread::park_timeout(POLL_INTERVAL);
         }
-        for (member, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
+        for (member, child) in self.running_members.iter_mut().filter(|(member, _)| wanted(*member)) {
             tracing::warn!("{member} did not stop in time and is killed");
             child.signal(Signal::KILL);
             child.wait(WaitOptions::empty());
         }
-        self.running.retain(|(member, _)| !wanted(*member));
+        self.running_members.retain(|(member, _)| !wanted(*member));
     }
 }
 
@@ -387,7 +396,7 @@ fn node_arguments(start: &ServerOptions, entry: &NodeEntry) -> Vec<String> {
     let directory = start.directory.display().to_string();
     let (id, zone) = (entry.id.to_string(), entry.zone.to_string());
     let mut line = ["node", "-D", &directory, "--id", &id, "--zone", &zone].map(String::from).to_vec();
-    add_settings(&mut line, start);
+    append_setting_arguments(&mut line, start);
     line
 }
 
@@ -407,7 +416,7 @@ fn writer_arguments(start: &ServerOptions) -> Vec<String> {
     if let Some(pages) = start.segment_pages {
         line.extend(["--segment-pages".into(), pages.to_string()]);
     }
-    add_settings(&mut line, start);
+    append_setting_arguments(&mut line, start);
     line
 }
 
@@ -418,7 +427,7 @@ fn instance_arguments(start: &ServerOptions, id: u16) -> Vec<String> {
         .to_vec()
 }
 
-fn add_settings(line: &mut Vec<String>, start: &ServerOptions) {
+fn append_setting_arguments(line: &mut Vec<String>, start: &ServerOptions) {
     for setting in &start.settings {
         line.extend(["-c".into(), setting.clone()]);
     }

@@ -2,7 +2,7 @@
 
 use crate::backup::cloning::multi_machine;
 use crate::backup::location;
-use crate::backup::reservation::{POLL_INTERVAL, Reservation};
+use crate::backup::reservation::{POLL_INTERVAL, VolumeReservation};
 use crate::datadir::members::Cluster;
 use crate::datadir::supervisor_socket::{self, Request};
 use crate::error::{Error, Result};
@@ -16,8 +16,11 @@ use std::thread;
 ///
 /// Returns the reservation record as it was when the volume was found free. After an upgrade, that record is passed
 /// back as `known`, and the instance is already running.
-pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<Option<Reservation>> {
-    let mut watch = Watch { dir: dir.into(), metadata: None };
+pub(super) fn wait_for_release_and_watch(
+    dir: &Path,
+    known: Option<VolumeReservation>,
+) -> Result<Option<VolumeReservation>> {
+    let mut watch = ReservationWatch { dir: dir.into(), metadata: None };
     let mut seen = known.or_else(|| watch.read());
     if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
         tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
@@ -40,20 +43,21 @@ pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<O
     thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(|_| free).map_err(Error::Threads)
 }
 
-struct Watch {
+struct ReservationWatch {
     dir: PathBuf,
     metadata: Option<Arc<dyn MetadataStore>>,
 }
 
-impl Watch {
+impl ReservationWatch {
     /// Reads the volume's reservation from the metadata store. Returns `None` while the store is failing; the router
     /// logs that failure. Also writes the archive's location to the data directory, so that a restore can find it if
     /// the metadata is lost.
-    fn read(&mut self) -> Option<Reservation> {
+    fn read(&mut self) -> Option<VolumeReservation> {
         self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
         let metadata = self.metadata.as_deref()?;
-        let reservation = Reservation::read(metadata).ok()?;
-        location::folder_from_metadata(metadata).inspect(|folder| location::write_file(&self.dir, folder));
+        let reservation = VolumeReservation::read(metadata).ok()?;
+        location::folder_from_metadata(metadata)
+            .inspect(|folder| location::write_location_file(&self.dir, folder));
         multi_machine::remove_detached_origin(&self.dir, &reservation);
         Some(reservation)
     }

@@ -6,7 +6,7 @@ use crate::cluster::scaling::DesiredInstances;
 use crate::datadir::last_start::LastStart;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
-use crate::datadir::supervisor_socket::{MAINTENANCE_FILE, Request, SOCKET, SupervisorInfo};
+use crate::datadir::supervisor_socket::{MAINTENANCE_FILE, Request, SUPERVISOR_SOCKET, SupervisorInfo};
 use crate::error::Result;
 use crate::instance::dry_run;
 use crate::{program, signals};
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The pending suspend request, which gets its response once this process has stopped its cluster.
 static SUSPEND_REQUEST: Mutex<Option<RequestConnection>> = Mutex::new(None);
-static IS_UPGRADE_DUE: AtomicBool = AtomicBool::new(false);
+static IS_UPGRADE_REQUESTED: AtomicBool = AtomicBool::new(false);
 
 /// Serves the supervisor's request socket until it is dropped.
 pub(crate) struct SupervisorSocket {
@@ -29,11 +29,11 @@ impl SupervisorSocket {
     /// autoscaled.
     pub(crate) fn serve(start: &ServerOptions, wanted: Option<DesiredInstances>) -> Result<Self> {
         LastStart::record_server(start);
-        let (pid, formats) = (std::process::id(), upgrade::formats());
+        let (pid, formats) = (std::process::id(), upgrade::current_formats());
         let description = SupervisorInfo {
             pid,
             run: program::run_id(),
-            binary: program::binary()?,
+            binary: program::binary_path()?,
             formats,
             settings: start.settings.clone(),
             instances: (start.readers > 0).then(|| (1..=start.readers + 1).collect()),
@@ -45,27 +45,27 @@ impl SupervisorSocket {
                 call.respond(Ok(SupervisorInfo { instances, ..description.clone() }))
             }
             Request::Rehearse => call.respond(dry_run::run()),
-            Request::CheckBinary => call.respond(upgrade::check_server()),
+            Request::CheckBinary => call.respond(upgrade::check_installed_binary()),
             Request::Upgrade { run } => {
-                let checked = upgrade::check_server().map(drop);
+                let checked = upgrade::check_installed_binary().map(drop);
                 let is_due = checked.is_ok() && run == description.run;
                 call.respond(checked);
-                IS_UPGRADE_DUE.fetch_or(is_due, Ordering::SeqCst);
+                IS_UPGRADE_REQUESTED.fetch_or(is_due, Ordering::SeqCst);
             }
             Request::Suspend => {
                 *SUSPEND_REQUEST.lock() = Some(call);
-                signals::stop();
+                signals::request_stop();
             }
         };
-        if let Err(error) = requests::serve(&start.directory, SOCKET, handle) {
+        if let Err(error) = requests::serve(&start.directory, SUPERVISOR_SOCKET, handle) {
             tracing::warn!(%error, "could not open the command socket: backtrack and ctl upgrade will not find this server");
         }
-        Ok(Self { socket: start.directory.join(SOCKET) })
+        Ok(Self { socket: start.directory.join(SUPERVISOR_SOCKET) })
     }
 
     /// Returns whether a [`Request::Upgrade`] has arrived since the last call.
     pub(crate) fn take_upgrade_request() -> bool {
-        IS_UPGRADE_DUE.swap(false, Ordering::SeqCst)
+        IS_UPGRADE_REQUESTED.swap(false, Ordering::SeqCst)
     }
 }
 
@@ -77,7 +77,7 @@ impl Drop for SupervisorSocket {
 
 /// Runs a server. If it stopped because of a suspend request, re-executes the process to run it again.
 pub(crate) fn run(start: &ServerOptions, serve: impl FnOnce(&ServerOptions) -> Result<()>) -> Result<()> {
-    program::binary()?;
+    program::binary_path()?;
     if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))
         && file.try_lock_shared().is_err()
     {

@@ -45,15 +45,15 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
             format!("directory \"{dir}\" holds no cluster; make one with redoubt start --processes").into()
         );
     }
-    if crate::cluster::members(&start.directory)?.is_some()
-        || matches!(Topology::for_start(&start.directory, Mode::Processes)?, Topology::Machine(_))
+    if crate::cluster::fetch_members(&start.directory)?.is_some()
+        || matches!(Topology::for_start(&start.directory, Mode::Processes)?, Topology::MultiMachine(_))
     {
         return Err(
             "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
         );
     }
     // After a crash or during an upgrade, the writer is restarted with the same command line that created the volume.
-    let is_repeated = found == DirectoryState::Cluster && (owned || program::is_restarted());
+    let is_repeated = found == DirectoryState::HasCluster && (owned || program::is_restarted());
     let start = &ServerOptions {
         segment_pages: start.segment_pages.filter(|_| !is_repeated),
         mode: Mode::Processes,
@@ -62,23 +62,27 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
     let cluster = Cluster::read(&start.directory)?;
     let home = cluster.member_dir(MemberName::Writer);
     let _lock = match exclusive {
-        true => MemberLock::exclusive(&home, MemberName::Writer)?,
-        false => MemberLock::shared(&home)?,
+        true => MemberLock::acquire_exclusive(&home, MemberName::Writer)?,
+        false => MemberLock::acquire_or_share(&home)?,
     };
     serve(start, &found, Mode::Processes, owned, &home, |found, settings| {
         let nodes = NodeConnections::connect(&cluster)?.for_server(owned, std::time::Duration::ZERO)?;
         let open = || nodes.open(found, start.segment_pages, Lsn::ZERO, settings);
         // A supervised writer does not wait for the nodes, because its supervisor restarts it.
-        if owned || *found != DirectoryState::Cluster { open() } else { dependencies::wait_for_nodes(open) }
+        if owned || *found != DirectoryState::HasCluster {
+            open()
+        } else {
+            dependencies::wait_for_nodes(open)
+        }
     })
 }
 
 /// Serves the restart socket. Returns a `Notify` that is signalled when `redoubt ctl upgrade` requests a restart of
 /// this server.
-fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
+fn serve_restart_socket(home: &Path, epoch: u64) -> Arc<Notify> {
     let upgrades = Arc::new(Notify::new());
     let wanted = upgrades.clone();
-    let handle = move |(), call: RequestConnection| match upgrade::check_server() {
+    let handle = move |(), call: RequestConnection| match upgrade::check_installed_binary() {
         Ok(_) => {
             call.respond(Ok(epoch));
             wanted.notify_one();
@@ -100,35 +104,35 @@ fn serve(
     home: &Path,
     open: impl FnOnce(&DirectoryState, &Settings) -> Result<Storage>,
 ) -> Result<()> {
-    program::binary()?;
-    let sessions = restart::inherit(home)?;
-    let front = BoundServer::bind(start, found, "", 0, admin::SERVICES)?;
+    program::binary_path()?;
+    let sessions = restart::inherit_clients(home)?;
+    let front = BoundServer::bind(start, found, "", 0, admin::ADMIN_SERVICES)?;
     let storage = open(found, &front.settings)?;
-    if *found != DirectoryState::Cluster {
-        progress::step("volume-made");
+    if *found != DirectoryState::HasCluster {
+        progress::mark_step("volume-made");
     }
     let _owner = (mode == Mode::Embedded).then(|| SupervisorSocket::serve(start, None)).transpose()?;
     crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
     storage.volume.attach_origin(&cloning::origin_opener(&start.directory))?;
-    let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());
+    let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
     let engine = open_engine(&volume, &front.settings)?;
     prepare_catalogs(start, found, mode, &engine)?;
     let durability = Box::new(GroupCommit::new(volume.clone()));
     let writer_volume = Arc::new(volume.clone().into());
-    let caches = CacheContext { directory: &start.directory, writer_volume, upstream: None };
+    let caches = CacheContext { directory: &start.directory, writer_volume, writer_info: None };
     let server = front.assemble(start, &caches, &engine, Catalog::new(), durability)?;
-    let sessions = sessions.reserve_on(&server.host);
+    let sessions = sessions.reserve_locks(&server.host);
     let writing = WriterServices::start(storage, &engine, &server.instance, start, home)?;
-    let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));
+    let (host, upgrades) = (server.host.clone(), serve_restart_socket(home, volume.volume_epoch().get()));
     sessions.resume();
     let (listeners, is_upgraded, mut fenced, mut kept) =
-        (server.listeners().duplicate()?, Cell::new(false), None, None);
+        (server.listeners().duplicate_sockets()?, Cell::new(false), None, None);
     let ended = async {
         tokio::select! {
             () = signals::wait_for_stop_signal(owned) => tracing::info!("stopping"),
             () = upgrades.notified() => is_upgraded.set(true),
             // `Lsn::MAX` is never reached, so this completes only when the volume is closed.
-            Err(error) = volume.watch_durable(Lsn::MAX) => tracing::error!(%error, "stopping"),
+            Err(error) = volume.wait_durable_no_send(Lsn::MAX) => tracing::error!(%error, "stopping"),
         }
         fenced = volume.terminal_error();
     };

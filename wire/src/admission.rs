@@ -7,39 +7,39 @@ use tokio::sync::Mutex;
 
 /// The number of statements that may be waiting for locks per worker slot (there is one slot per core) before new
 /// transactions are queued. It is enough to keep a core busy.
-const WAITS_PER_WORKER_SLOT: usize = 16;
+const LOCK_WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
-const TICK: Duration = Duration::from_millis(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of checks after which the session at the head of the queue is admitted anyway. Otherwise sessions that
 /// never queue could keep the number of lock waits high forever.
-const MAX_TICKS: usize = 8;
+const MAX_CHECKS: usize = 8;
 
 /// The queue in which sessions wait to begin a transaction while many statements are waiting for locks.
 #[derive(Default)]
 pub(crate) struct AdmissionQueue {
-    max_waits: AtomicUsize,
+    max_lock_waits: AtomicUsize,
     /// How many more sessions may be admitted before the next check of the lock waits. The mutex is fair, so its
     /// waiters form the queue.
-    credit: Mutex<usize>,
+    admissions_left: Mutex<usize>,
 }
 
 impl AdmissionQueue {
     pub(crate) fn set_worker_slots(&self, slots: usize) {
-        self.max_waits.store(slots.max(2) * WAITS_PER_WORKER_SLOT, Ordering::Relaxed);
+        self.max_lock_waits.store(slots.max(2) * LOCK_WAITS_PER_WORKER_SLOT, Ordering::Relaxed);
     }
 
     /// Whether a transaction may begin without queueing.
-    pub(crate) fn is_open(&self, waits: usize) -> bool {
-        self.free_capacity(waits) > 0 && self.credit.try_lock().is_ok()
+    pub(crate) fn can_skip_queue(&self, waits: usize) -> bool {
+        self.free_capacity(waits) > 0 && self.admissions_left.try_lock().is_ok()
     }
 
     /// Queues until a transaction may begin.
     pub(crate) async fn wait(&self, waits: impl Fn() -> usize) {
-        let mut credit = self.credit.lock().await;
+        let mut credit = self.admissions_left.lock().await;
         let mut ticks = 0;
-        while *credit == 0 && ticks < MAX_TICKS {
+        while *credit == 0 && ticks < MAX_CHECKS {
             ticks += 1;
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             // Admit only half of the free capacity, because admitted sessions reach their locks only some round trips
             // later.
             *credit = self.free_capacity(waits()).div_ceil(2);
@@ -48,7 +48,7 @@ impl AdmissionQueue {
     }
 
     fn free_capacity(&self, waits: usize) -> usize {
-        self.max_waits.load(Ordering::Relaxed).saturating_sub(waits)
+        self.max_lock_waits.load(Ordering::Relaxed).saturating_sub(waits)
     }
 }
 
@@ -62,13 +62,13 @@ mod tests {
     async fn transactions_queue_until_the_waits_have_fallen() {
         let (admission, waits) = (AdmissionQueue::default(), Cell::new(35));
         admission.set_worker_slots(2);
-        assert!(admission.is_open(31) && !admission.is_open(32));
+        assert!(admission.can_skip_queue(31) && !admission.can_skip_queue(32));
         let mut first = std::pin::pin!(admission.wait(|| waits.replace(waits.get() - 1)));
         assert!(first.as_mut().now_or_never().is_none());
-        assert!(!admission.is_open(0), "nobody overtakes");
+        assert!(!admission.can_skip_queue(0), "nobody overtakes");
         first.await;
         assert_eq!(waits.get(), 30);
-        assert!(admission.is_open(30));
+        assert!(admission.can_skip_queue(30));
     }
 
     #[tokio::test]
@@ -76,7 +76,7 @@ mod tests {
         let (admission, looks) = (AdmissionQueue::default(), Cell::new(0));
         admission.set_worker_slots(2);
         let waits = || {
-            assert!(looks.replace(looks.get() + 1) < MAX_TICKS);
+            assert!(looks.replace(looks.get() + 1) < MAX_CHECKS);
             100
         };
         admission.wait(waits).await;

@@ -22,24 +22,28 @@ pub struct AuthRules {
 }
 
 /// Holds a server's current authentication rules, and limits the number of clients that have not authenticated yet.
-pub struct AuthGate {
+pub struct AuthManager {
     rules: RwLock<Arc<AuthRules>>,
-    pending: Mutex<PendingClients>,
-    limit: usize,
+    pending_clients: Mutex<PendingClients>,
+    max_pending_clients: usize,
 }
 
 /// The clients that have connected but not authenticated yet, oldest first.
 #[derive(Default)]
 struct PendingClients {
     waiting: VecDeque<(u64, Arc<Notify>)>,
-    next: u64,
+    next_client_id: u64,
 }
 
-impl AuthGate {
+impl AuthManager {
     /// Creates a manager that allows at most `limit` unauthenticated clients at a time.
-    pub fn new(rules: AuthRules, limit: usize) -> Arc<AuthGate> {
-        assert!(limit > 0, "somebody must be able to connect");
-        Arc::new(AuthGate { rules: RwLock::new(Arc::new(rules)), pending: Mutex::default(), limit })
+    pub fn new(rules: AuthRules, max_pending_clients: usize) -> Arc<AuthManager> {
+        assert!(max_pending_clients > 0, "somebody must be able to connect");
+        Arc::new(AuthManager {
+            rules: RwLock::new(Arc::new(rules)),
+            pending_clients: Mutex::default(),
+            max_pending_clients,
+        })
     }
 
     /// Returns the current rules. A client keeps using the rules that were current at its first packet.
@@ -48,7 +52,7 @@ impl AuthGate {
     }
 
     /// Replaces the rules for clients that connect from now on.
-    pub fn replace(&self, rules: AuthRules) {
+    pub fn replace_rules(&self, rules: AuthRules) {
         *self.rules.write() = Arc::new(rules);
     }
 
@@ -56,24 +60,24 @@ impl AuthGate {
     /// flood of silent connections therefore evicts its own connections, not the clients that go on to authenticate.
     pub fn register_client(self: &Arc<Self>) -> PendingClient {
         let eviction = Arc::new(Notify::new());
-        let mut lobby = self.pending.lock();
-        let number = lobby.next;
-        lobby.next += 1;
-        lobby.waiting.push_back((number, eviction.clone()));
-        if lobby.waiting.len() > self.limit
+        let mut lobby = self.pending_clients.lock();
+        let client_id = lobby.next_client_id;
+        lobby.next_client_id += 1;
+        lobby.waiting.push_back((client_id, eviction.clone()));
+        if lobby.waiting.len() > self.max_pending_clients
             && let Some((_, oldest)) = lobby.waiting.pop_front()
         {
             oldest.notify_one();
         }
         drop(lobby);
-        PendingClient { gate: self.clone(), number, eviction }
+        PendingClient { manager: self.clone(), client_id, eviction }
     }
 }
 
 /// An unauthenticated client's registration, which is released when this is dropped.
 pub struct PendingClient {
-    gate: Arc<AuthGate>,
-    number: u64,
+    manager: Arc<AuthManager>,
+    client_id: u64,
     eviction: Arc<Notify>,
 }
 
@@ -86,8 +90,8 @@ impl PendingClient {
 
 impl Drop for PendingClient {
     fn drop(&mut self) {
-        let mut lobby = self.gate.pending.lock();
-        if let Ok(at) = lobby.waiting.binary_search_by_key(&self.number, |(number, _)| *number) {
+        let mut lobby = self.manager.pending_clients.lock();
+        if let Ok(at) = lobby.waiting.binary_search_by_key(&self.client_id, |(number, _)| *number) {
             lobby.waiting.remove(at);
         }
     }
@@ -100,7 +104,7 @@ mod tests {
 
     #[test]
     fn longest_waiting_client_is_evicted() {
-        let door = AuthGate::new(AuthRules::default(), 2);
+        let door = AuthManager::new(AuthRules::default(), 2);
         let left = |visit: &PendingClient| visit.wait_for_eviction().now_or_never().is_some();
         let first = door.register_client();
         let second = door.register_client();
@@ -111,6 +115,6 @@ mod tests {
         let fourth = door.register_client();
         assert!(left(&first) && !left(&third) && !left(&fourth));
         drop(first);
-        assert_eq!(door.pending.lock().waiting.len(), 2);
+        assert_eq!(door.pending_clients.lock().waiting.len(), 2);
     }
 }

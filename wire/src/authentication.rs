@@ -1,18 +1,19 @@
 //! Takes an accepted socket to a session: the startup packets, encryption, and authentication.
 
-use crate::auth_gate::{AuthGate, AuthRules};
+use crate::auth_gate::{AuthManager, AuthRules};
 use crate::connection::Connection;
 use crate::credentials::{AuthProof, ClientInfo, authorization_error};
-use crate::encode::{message, put_report};
-use crate::frame::violation;
+use crate::encode::{put_error_fields, write_message};
+use crate::frame::protocol_violation;
 use crate::handover::{HandoverHandle, Transport};
-use crate::hba::{ConnectionOrigin, Method, Rule};
-use crate::sasl::{SCRAM, SCRAM_PLUS, ScramExchange, ScramResponse, Secret};
+use crate::hba::{ConnectionSource, Method, Rule};
+use crate::sasl::{SCRAM_MECHANISM, SCRAM_PLUS_MECHANISM, ScramExchange, ScramResponse, Secret};
 use crate::socket::Socket;
 use crate::startup::{
-    InitialRequest, LONG_SECRET_MINOR, StartupPacket, TlsAvailability, connection_lost, read_initial_request,
+    InitialRequest, LONG_CANCEL_KEY_MINOR_VERSION, StartupPacket, TlsAvailability, connection_lost,
+    read_initial_request,
 };
-use crate::tls::{HANDSHAKE_RECORD, Tls, TlsSocket};
+use crate::tls::{HANDSHAKE_RECORD_TYPE, Tls, TlsSocket};
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
@@ -23,15 +24,15 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
-const SASL_MESSAGE_BYTES: usize = 1024;
+const MAX_SASL_MESSAGE_BYTES: usize = 1024;
 /// The code of the AuthenticationCleartextPassword message.
-const CLEARTEXT_PASSWORD: i32 = 3;
+const AUTH_REQ_PASSWORD: i32 = 3;
 /// The code of the AuthenticationMD5Password message.
-const MD5_PASSWORD: i32 = 5;
+const AUTH_REQ_MD5: i32 = 5;
 /// The code of the AuthenticationSASL message.
-const SASL_START: i32 = 10;
-const SASL_CONTINUE: i32 = 11;
-const SASL_FINAL: i32 = 12;
+const AUTH_REQ_SASL: i32 = 10;
+const AUTH_REQ_SASL_CONT: i32 = 11;
+const AUTH_REQ_SASL_FIN: i32 = 12;
 
 /// An authenticated client, with any unread input that followed its last authentication message.
 struct AuthenticatedClient<S> {
@@ -52,12 +53,12 @@ pub(crate) async fn serve(
     socket: Socket,
     client_info: ClientInfo,
     instance: Arc<Instance>,
-    gate: Arc<AuthGate>,
+    gate: Arc<AuthManager>,
     ticket: HandoverHandle,
 ) {
-    let origin = client_info.origin;
+    let origin = client_info.source;
     let limit = Duration::from_secs(instance.authentication_timeout_s());
-    let logged_id = instance.log_connection_received(origin.peer());
+    let logged_id = instance.log_connection_received(origin.client_address());
     let rules = gate.rules();
     let visit = gate.register_client();
     let entered = tokio::select! {
@@ -92,26 +93,26 @@ impl<S: Transport> AuthenticatedClient<S> {
 async fn establish_session(
     stream: Socket,
     client_info: ClientInfo,
-    logged_id: Option<i32>,
+    logged_process_id: Option<i32>,
     instance: &Arc<Instance>,
     rules: &AuthRules,
 ) -> Option<EstablishedClient> {
-    let origin = client_info.origin;
+    let origin = client_info.source;
     let mut input = BytesMut::with_capacity(8192);
     // TLS is offered only on TCP connections.
-    let offered = rules.tls.as_ref().filter(|_| matches!(origin, ConnectionOrigin::Host { .. }));
+    let offered = rules.tls.as_ref().filter(|_| matches!(origin, ConnectionSource::Host { .. }));
     let encryption = if offered.is_some() { TlsAvailability::Offered } else { TlsAvailability::Refused };
     // This buffer holds the first byte so that it can be peeked at. All later reads bypass it.
     let mut stream = BufReader::with_capacity(1, stream);
     let is_direct =
-        Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD];
+        Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD_TYPE];
     let opening = if is_direct {
         Ok(InitialRequest::Tls)
     } else {
         read_initial_request(&mut stream, &mut input, encryption).await
     };
     let (Ok(InitialRequest::Tls), Some(tls)) = (&opening, offered) else {
-        let door = LoginContext { client_info, logged_id, instance, rules, tls: None };
+        let door = LoginContext { client_info, logged_process_id, instance, rules, tls: None };
         let session = door.handle_request(&mut stream, &mut input, opening).await?;
         return Some(EstablishedClient::Plain(Box::new(AuthenticatedClient {
             stream: stream.into_inner(),
@@ -128,7 +129,7 @@ async fn establish_session(
         }
     };
     let opening = read_initial_request(&mut stream, &mut input, TlsAvailability::AlreadyActive).await;
-    let door = LoginContext { client_info: visitor, logged_id, instance, rules, tls: Some(tls) };
+    let door = LoginContext { client_info: visitor, logged_process_id, instance, rules, tls: Some(tls) };
     let session = door.handle_request(&mut stream, &mut input, opening).await?;
     Some(EstablishedClient::Encrypted(Box::new(AuthenticatedClient { stream, input, session })))
 }
@@ -136,7 +137,7 @@ async fn establish_session(
 /// The state of a connection between its startup packet and the start of its session.
 struct LoginContext<'a> {
     client_info: ClientInfo,
-    logged_id: Option<i32>,
+    logged_process_id: Option<i32>,
     instance: &'a Arc<Instance>,
     rules: &'a AuthRules,
     tls: Option<&'a Tls>,
@@ -153,14 +154,15 @@ impl LoginContext<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (instance, logged_id, peer) = (self.instance, self.logged_id, self.client_info.origin.peer());
+        let (instance, logged_id, peer) =
+            (self.instance, self.logged_process_id, self.client_info.source.client_address());
         let entered = match request {
             Ok(InitialRequest::Disconnected | InitialRequest::Tls) => return None,
             Ok(InitialRequest::Cancel { pid, secret }) => {
                 self.instance.cancel(pid, secret);
                 return None;
             }
-            Ok(InitialRequest::Start(packet)) => self.start(stream, input, packet).await,
+            Ok(InitialRequest::Start(packet)) => self.authenticate_and_start(stream, input, packet).await,
             Err(error) => Err(error),
         };
         match entered {
@@ -175,7 +177,7 @@ impl LoginContext<'_> {
         }
     }
 
-    async fn start<S>(
+    async fn authenticate_and_start<S>(
         self,
         stream: &mut S,
         input: &mut BytesMut,
@@ -184,7 +186,7 @@ impl LoginContext<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        if let Some(answer) = packet.negotiate() {
+        if let Some(answer) = packet.negotiate_version() {
             stream.write_all(&answer).await.map_err(connection_lost)?;
         }
         let rule = self.matching_rule(&packet)?;
@@ -192,28 +194,28 @@ impl LoginContext<'_> {
         let user = packet.get("user").unwrap_or_default();
         let mut system_user = self.client_info.system_user(method, user);
         if matches!(method, Method::Token | Method::Password | Method::Ldap) {
-            send_auth_request(stream, CLEARTEXT_PASSWORD, b"").await?;
+            send_auth_request(stream, AUTH_REQ_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
-            if let Some(directory) = &rule.directory {
+            if let Some(directory) = &rule.ldap_config {
                 let password = said.strip_suffix(b"\0").unwrap_or(&said[..]);
                 let name = Box::pin(directory.authenticate(self.instance, user, password)).await?;
                 system_user = self.client_info.system_user(method, &name);
             } else {
                 let said = String::from_utf8_lossy(&said);
                 let password = said.trim_end_matches('\0');
-                self.rules.check_proof(self.instance, rule, user, AuthProof::Password(password))?;
+                self.rules.check_auth_proof(self.instance, rule, user, AuthProof::Password(password))?;
             }
         } else if method.needs_secret() {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
-                Some(hash) if method == Method::Md5 => challenge_md5(stream, input, user, hash).await?,
-                _ => self.scram(stream, input, user, found).await?,
+                Some(hash) if method == Method::Md5 => authenticate_md5(stream, input, user, hash).await?,
+                _ => self.authenticate_scram(stream, input, user, found).await?,
             }
         }
-        let mut start = self.client_info.session_start(packet.parameters, system_user);
-        start.logged_pid = self.logged_id;
+        let mut start = self.client_info.session_start_info(packet.parameters, system_user);
+        start.logged_pid = self.logged_process_id;
         let mut session = Session::start(self.instance, start)?;
-        if packet.minor >= LONG_SECRET_MINOR {
+        if packet.minor_version >= LONG_CANCEL_KEY_MINOR_VERSION {
             session.use_long_cancel_secret()?;
         }
         Ok(session)
@@ -229,7 +231,7 @@ impl LoginContext<'_> {
     }
 
     /// Authenticates the client with SCRAM.
-    async fn scram<S>(
+    async fn authenticate_scram<S>(
         &self,
         stream: &mut S,
         input: &mut BytesMut,
@@ -239,35 +241,35 @@ impl LoginContext<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let binding = self.tls.and_then(Tls::binding).map(<[u8]>::to_vec);
+        let binding = self.tls.and_then(Tls::channel_binding_hash).map(<[u8]>::to_vec);
         let mut offer = Vec::new();
-        for mechanism in binding.iter().map(|_| SCRAM_PLUS).chain([SCRAM]) {
+        for mechanism in binding.iter().map(|_| SCRAM_PLUS_MECHANISM).chain([SCRAM_MECHANISM]) {
             offer.extend_from_slice(mechanism.as_bytes());
             offer.push(0);
         }
         offer.push(0);
-        send_auth_request(stream, SASL_START, &offer).await?;
+        send_auth_request(stream, AUTH_REQ_SASL, &offer).await?;
 
         let mut response = read_response(stream, input).await?;
-        let (mechanism, initial) = read_initial(&mut response)?;
+        let (mechanism, initial) = parse_sasl_initial_response(&mut response)?;
         let secret = Secret { verifier: found.verifier, doomed: found.failure_reason.is_some() };
         let mut exchange = ScramExchange::start(&mechanism, secret, binding)?;
         let mut said = match initial {
             Some(said) => said,
             None => {
-                send_auth_request(stream, SASL_CONTINUE, b"").await?;
+                send_auth_request(stream, AUTH_REQ_SASL_CONT, b"").await?;
                 read_response(stream, input).await?
             }
         };
         loop {
             match exchange.process_message(&said)? {
                 ScramResponse::Continue(text) => {
-                    send_auth_request(stream, SASL_CONTINUE, text.as_bytes()).await?
+                    send_auth_request(stream, AUTH_REQ_SASL_CONT, text.as_bytes()).await?
                 }
                 ScramResponse::Success(text) => {
-                    return send_auth_request(stream, SASL_FINAL, text.as_bytes()).await;
+                    return send_auth_request(stream, AUTH_REQ_SASL_FIN, text.as_bytes()).await;
                 }
-                ScramResponse::Failure => return Err(wrong_password(user, found.failure_reason)),
+                ScramResponse::Failure => return Err(password_failure_error(user, found.failure_reason)),
             }
             said = read_response(stream, input).await?;
         }
@@ -275,26 +277,26 @@ impl LoginContext<'_> {
 }
 
 /// Runs MD5 authentication: the client must send the hash of the stored password hash and a salt.
-async fn challenge_md5<S>(stream: &mut S, input: &mut BytesMut, user: &str, hash: &str) -> PgResult<()>
+async fn authenticate_md5<S>(stream: &mut S, input: &mut BytesMut, user: &str, hash: &str) -> PgResult<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut salt = [0; 4];
     getrandom::fill(&mut salt)
         .map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
-    send_auth_request(stream, MD5_PASSWORD, &salt).await?;
+    send_auth_request(stream, AUTH_REQ_MD5, &salt).await?;
     let said = read_response(stream, input).await?;
-    let expected = scram::md5(hash, &salt) + "\0";
+    let expected = scram::md5_password_hash(hash, &salt) + "\0";
     if crate::token::secrets_match(expected.as_bytes(), &said) {
         Ok(())
     } else {
-        Err(wrong_password(user, None))
+        Err(password_failure_error(user, None))
     }
 }
 
 /// Logs the reason why password authentication failed, and returns a generic error, because the client must not learn
 /// the reason.
-pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
+pub(crate) fn password_failure_error(user: &str, reason: Option<&str>) -> PgError {
     let reason = reason.unwrap_or("the SCRAM proof does not match the password");
     tracing::warn!(user, reason, "password authentication failed");
     let message = format!("password authentication failed for user \"{user}\"");
@@ -311,7 +313,7 @@ pub(crate) async fn reject_client<S: AsyncWrite + Unpin>(stream: &mut S, error: 
 fn encode_fatal_error(error: &PgError) -> BytesMut {
     let mut buffer = BytesMut::new();
     let fatal = error.clone().with_severity(Severity::Fatal);
-    message(&mut buffer, b'E', |body| put_report(body, &fatal, "", Encoding::UTF8));
+    write_message(&mut buffer, b'E', |body| put_error_fields(body, &fatal, "", Encoding::UTF8));
     buffer
 }
 
@@ -323,7 +325,7 @@ pub fn unavailable_response(reason: &str) -> Vec<u8> {
 /// Sends an authentication request.
 async fn send_auth_request<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, data: &[u8]) -> PgResult<()> {
     let mut buffer = BytesMut::new();
-    message(&mut buffer, b'R', |body| {
+    write_message(&mut buffer, b'R', |body| {
         body.put_i32(request);
         body.put_slice(data);
     });
@@ -335,12 +337,12 @@ async fn send_auth_request<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, 
 async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> PgResult<BytesMut> {
     loop {
         if let Some(kind) = input.first().filter(|kind| **kind != b'p') {
-            return Err(violation(&format!("expected SASL response, got message type {kind}")));
+            return Err(protocol_violation(&format!("expected SASL response, got message type {kind}")));
         }
         if let Some(&[_, a, b, c, d]) = input.first_chunk::<5>() {
             let length = i32::from_be_bytes([a, b, c, d]);
-            if !(4..=SASL_MESSAGE_BYTES as i32 + 4).contains(&length) {
-                return Err(violation("invalid message length"));
+            if !(4..=MAX_SASL_MESSAGE_BYTES as i32 + 4).contains(&length) {
+                return Err(protocol_violation("invalid message length"));
             }
             let total = length as usize + 1;
             if input.len() >= total {
@@ -350,7 +352,7 @@ async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMu
             }
         }
         // Read no more than the longest allowed message.
-        let room = (SASL_MESSAGE_BYTES + 5).saturating_sub(input.len()).max(1);
+        let room = (MAX_SASL_MESSAGE_BYTES + 5).saturating_sub(input.len()).max(1);
         let mut limited = (&mut *stream).take(room as u64);
         if limited.read_buf(input).await.map_err(connection_lost)? == 0 {
             return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into()));
@@ -360,10 +362,12 @@ async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMu
 
 /// Parses a SASLInitialResponse into the mechanism and the client's first message, which is absent if the client waits
 /// for a challenge.
-fn read_initial(body: &mut BytesMut) -> PgResult<(String, Option<BytesMut>)> {
-    let short = || violation("insufficient data left in message");
-    let end =
-        body.iter().position(|byte| *byte == 0).ok_or_else(|| violation("invalid string in message"))?;
+fn parse_sasl_initial_response(body: &mut BytesMut) -> PgResult<(String, Option<BytesMut>)> {
+    let short = || protocol_violation("insufficient data left in message");
+    let end = body
+        .iter()
+        .position(|byte| *byte == 0)
+        .ok_or_else(|| protocol_violation("invalid string in message"))?;
     let mechanism = String::from_utf8_lossy(&body.split_to(end)).into_owned();
     body.advance(1);
     let length = body.try_get_i32().map_err(|_| short())?;
@@ -372,5 +376,5 @@ fn read_initial(body: &mut BytesMut) -> PgResult<(String, Option<BytesMut>)> {
         Ok(length) if length <= body.len() => Some(body.split_to(length)),
         _ => return Err(short()),
     };
-    if body.is_empty() { Ok((mechanism, message)) } else { Err(violation("invalid message format")) }
+    if body.is_empty() { Ok((mechanism, message)) } else { Err(protocol_violation("invalid message format")) }
 }

@@ -9,11 +9,11 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
 /// The listen backlog: how many connections the kernel queues until they are accepted.
-const BACKLOG: i32 = 1024;
+const LISTEN_BACKLOG: i32 = 1024;
 
 /// The listening sockets that this process has inherited, and uses instead of binding their addresses. See
 /// [`crate::Listeners::inherit_sockets`].
-pub(crate) static INHERITED: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
+pub(crate) static INHERITED_SOCKETS: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
 /// The path of a Unix-domain socket, which is removed when this is dropped.
 pub struct SocketFile(PathBuf);
@@ -43,12 +43,12 @@ pub fn bind_sockets(addresses: &[IpAddr], directories: &[PathBuf], port: u16) ->
     Ok((tcp.collect::<io::Result<_>>()?, unix.collect::<io::Result<_>>()?))
 }
 
-fn take_inherited(is_at: impl Fn(SockAddr) -> bool) -> Option<Socket> {
-    INHERITED.lock().extract_if(.., |socket| socket.local_addr().is_ok_and(&is_at)).next()
+fn take_inherited_socket(is_at: impl Fn(SockAddr) -> bool) -> Option<Socket> {
+    INHERITED_SOCKETS.lock().extract_if(.., |socket| socket.local_addr().is_ok_and(&is_at)).next()
 }
 
 fn bind_tcp(address: SocketAddr, has_ipv4: bool) -> io::Result<TcpListener> {
-    if let Some(socket) = take_inherited(|bound| bound.as_socket() == Some(address)) {
+    if let Some(socket) = take_inherited_socket(|bound| bound.as_socket() == Some(address)) {
         return Ok(socket.into());
     }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
@@ -58,12 +58,12 @@ fn bind_tcp(address: SocketAddr, has_ipv4: bool) -> io::Result<TcpListener> {
     }
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
+    socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())
 }
 
 fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    if let Some(socket) = take_inherited(|bound| bound.as_pathname() == Some(path)) {
+    if let Some(socket) = take_inherited_socket(|bound| bound.as_pathname() == Some(path)) {
         return Ok(socket.into());
     }
     if UnixStream::connect(path).is_ok() {

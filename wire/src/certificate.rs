@@ -31,7 +31,7 @@ pub(crate) fn subject_and_issuer(certificate: &CertificateDer<'_>) -> Option<[Di
 }
 
 /// The serial number, most significant byte first.
-pub(crate) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+pub(crate) fn serial_number(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     Some(parse(certificate)?.tbs_certificate().serial_number().as_bytes().to_vec())
 }
 
@@ -40,7 +40,7 @@ impl DistinguishedName {
         let attribute = |AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue| {
             let text = str::from_utf8(value.value()).ok()?;
             (STRING_TAGS.contains(&value.tag()) && !text.contains('\0'))
-                .then(|| (label(oid.as_bytes()), text.to_owned()))
+                .then(|| (attribute_label(oid.as_bytes()), text.to_owned()))
         };
         name.iter_rdn()
             .map(|part| part.iter().map(attribute).collect())
@@ -81,7 +81,7 @@ fn escape_value(value: &str) -> String {
     value.bytes().enumerate().map(escape).collect()
 }
 
-fn label(identifier: &[u8]) -> String {
+fn attribute_label(identifier: &[u8]) -> String {
     String::from(match identifier {
         [85, 4, 3] => "CN",
         [85, 4, 5] => "serialNumber",

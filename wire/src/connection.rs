@@ -9,12 +9,12 @@ mod handover;
 mod notifications;
 
 use crate::encode::{Output, ResponseSink};
-use crate::frame::{Message, function_call, next_frame, read_message, violation};
+use crate::frame::{Message, next_frame, parse_function_call, protocol_violation, read_message};
 use crate::handover::{HandoverHandle, Transport};
 use crate::incoming::ClientInput;
 use crate::startup::connection_lost;
 use crate::wakeup::Wakeup;
-use crate::workers::{admission, wait_for};
+use crate::workers::{block_on_future, current_admission_queue};
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::PgWireFrontendMessage;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -42,28 +42,28 @@ const TERMINATION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The write half of the client's stream. Long results and notices are also sent through it in the middle of a
 /// statement.
 struct ResponseWriter<S> {
-    half: WriteHalf<S>,
+    write_half: WriteHalf<S>,
     barrier: DurabilityBarrier,
     session_handle: SessionHandle,
     /// The value of `wal_sender_timeout`, once the connection has started streaming replication data.
-    timeout: Option<Duration>,
+    wal_sender_timeout: Option<Duration>,
     instance: Arc<Instance>,
 }
 
 impl<S: AsyncWrite + Send + 'static> ResponseSink for ResponseWriter<S> {
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
-        let Some(timeout) = self.timeout else { return wait_for(self.write(buffer)) };
+        let Some(timeout) = self.wal_sender_timeout else { return block_on_future(self.write(buffer)) };
         // The timeout applies to each piece, so that a slow client can receive a large row.
         while !buffer.is_empty() {
             let mut piece = buffer.split_to(buffer.len().min(MAX_RETAINED_BYTES));
-            wait_for(tokio::time::timeout(timeout, self.write(&mut piece)))
+            block_on_future(tokio::time::timeout(timeout, self.write(&mut piece)))
                 .map_err(|late| connection_lost(late.into()))??;
         }
         Ok(())
     }
 
     fn set_timeout(&mut self, timeout: Option<Duration>) {
-        self.timeout = timeout;
+        self.wal_sender_timeout = timeout;
     }
 }
 
@@ -72,9 +72,9 @@ impl<S: AsyncWrite> ResponseWriter<S> {
     /// If that can no longer happen because the writer is fenced, nothing is written. A commit with an unknown outcome
     /// is thus never reported to the client.
     async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
-        let (of_tags, all) = (self.barrier.position_for_command_tags(), self.barrier.position());
-        let hold = if all > of_tags && is_provisional(buffer) { of_tags } else { all };
-        if self.barrier.is_urgent() {
+        let (of_tags, all) = (self.barrier.required_lsn_for_command_tags(), self.barrier.required_lsn());
+        let hold = if all > of_tags && can_skip_durability_wait(buffer) { of_tags } else { all };
+        if self.barrier.may_hold_row_locks() {
             self.instance.request_flush(hold);
         }
         if !self.instance.may_respond_up_to(hold) {
@@ -85,7 +85,7 @@ impl<S: AsyncWrite> ResponseWriter<S> {
 
     async fn send(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let at_once = poll_fn(|context| {
-            let mut half = Pin::new(&mut self.half);
+            let mut half = Pin::new(&mut self.write_half);
             let Poll::Ready(taken) = half.as_mut().poll_write(context, buffer)? else {
                 return Poll::Ready(Ok((0, false)));
             };
@@ -93,7 +93,7 @@ impl<S: AsyncWrite> ResponseWriter<S> {
         });
         let (taken, is_sent) = at_once.await.map_err(connection_lost)?;
         if !is_sent {
-            Box::pin(self.send_rest(&buffer[taken..])).await?;
+            Box::pin(self.send_remaining(&buffer[taken..])).await?;
         }
         buffer.clear();
         if buffer.capacity() > MAX_RETAINED_BYTES {
@@ -103,12 +103,12 @@ impl<S: AsyncWrite> ResponseWriter<S> {
     }
 
     /// Waits for the client to accept the data that did not fit in the socket's buffer.
-    async fn send_rest(&mut self, buffer: &[u8]) -> PgResult<()> {
-        let ResponseWriter { half, session_handle, .. } = self;
+    async fn send_remaining(&mut self, buffer: &[u8]) -> PgResult<()> {
+        let ResponseWriter { write_half, session_handle, .. } = self;
         let written = async {
-            half.write_all(buffer).await?;
+            write_half.write_all(buffer).await?;
             // TLS buffers the data that the socket has not accepted, so it needs a flush.
-            half.flush().await
+            write_half.flush().await
         };
         let terminated = async {
             let _shown = session_handle.wait_state().publish(WaitEvent::ClientWrite);
@@ -126,8 +126,8 @@ impl<S: AsyncWrite> ResponseWriter<S> {
 
 /// Whether the responses report only that one row was changed in a transaction that is still open. Such responses need
 /// not wait for the row's previous writer to be durable: the COMMIT waits for that, and one flush serves both.
-fn is_provisional(mut responses: &[u8]) -> bool {
-    const STEPS: [&[u8]; 6] = [
+fn can_skip_durability_wait(mut responses: &[u8]) -> bool {
+    const ALLOWED_RESPONSES: [&[u8]; 6] = [
         b"1\0\0\0\x04",
         b"2\0\0\0\x04",
         b"n\0\0\0\x04",
@@ -135,7 +135,7 @@ fn is_provisional(mut responses: &[u8]) -> bool {
         b"C\0\0\0\x0dDELETE 1\0",
         b"C\0\0\0\x0fINSERT 0 1\0",
     ];
-    while let Some(rest) = STEPS.iter().find_map(|step| responses.strip_prefix(*step)) {
+    while let Some(rest) = ALLOWED_RESPONSES.iter().find_map(|step| responses.strip_prefix(*step)) {
         responses = rest;
     }
     responses == b"Z\0\0\0\x05T"
@@ -147,14 +147,14 @@ pub struct Connection<S> {
     session: Session,
     instance: Arc<Instance>,
     /// Whether messages are being skipped until the next Sync, as they are after an error in the extended protocol.
-    skip_to_sync: bool,
+    is_skipping_to_sync: bool,
     /// Whether the last message was a successful step of the extended protocol, whose response is buffered until Sync
     /// or Flush.
     is_mid_pipeline: bool,
     handover: HandoverHandle,
     /// Whether the stream can be handed over to another process, or the reason why not. See
     /// [`Transport::check_movable`].
-    movable: Result<(), &'static str>,
+    handover_support: Result<(), &'static str>,
 }
 
 /// Whether a message of this type begins a statement, and so must wait until the commits that the session depends on
@@ -177,7 +177,7 @@ enum NextAction {
     Flush,
     Close,
     /// Hand the connection over or close it, because the instance is stepping down or the connection is being drained.
-    Move,
+    HandOver,
 }
 
 impl<S: Transport> Connection<S> {
@@ -189,15 +189,15 @@ impl<S: Transport> Connection<S> {
         instance: Arc<Instance>,
         handover: HandoverHandle,
     ) -> Self {
-        let movable = stream.check_movable();
-        let (reader, half) = tokio::io::split(stream);
+        let handover_support = stream.check_movable();
+        let (reader, write_half) = tokio::io::split(stream);
         let woken = Arc::new(Wakeup::default());
         let notify = woken.clone();
         session.on_interrupt(move || notify.raise());
         let outgoing = ResponseWriter {
-            half,
+            write_half,
             barrier: session.durability_barrier(),
-            timeout: None,
+            wal_sender_timeout: None,
             session_handle: session.handle(),
             instance: instance.clone(),
         };
@@ -206,10 +206,10 @@ impl<S: Transport> Connection<S> {
             output: Output::new(outgoing, incoming),
             session,
             instance,
-            skip_to_sync: false,
+            is_skipping_to_sync: false,
             is_mid_pipeline: false,
             handover,
-            movable,
+            handover_support,
         }
     }
 
@@ -219,12 +219,12 @@ impl<S: Transport> Connection<S> {
         loop {
             let result = {
                 let mut round = pin!(self.process_input());
-                poll_fn(|context| account.charge(|| round.as_mut().poll(context))).await
+                poll_fn(|context| account.run_charged(|| round.as_mut().poll(context))).await
             };
             match result {
                 Ok(NextAction::Continue | NextAction::Flush) => {}
                 Ok(NextAction::Close) => break,
-                Ok(NextAction::Move) => return Box::pin(self.hand_over()).await,
+                Ok(NextAction::HandOver) => return Box::pin(self.hand_over()).await,
                 Err(error) => {
                     self.session.report_fatal(&error);
                     Box::pin(self.send_fatal_error(&error)).await;
@@ -240,36 +240,36 @@ impl<S: Transport> Connection<S> {
 
     /// Whether the connection must stop now, to be handed over or closed. A Sync that has already arrived is handled
     /// first, because libpq blocks on its response, which would stall the client's other connections too.
-    fn has_to_move(&mut self) -> bool {
+    fn must_stop_for_handover(&mut self) -> bool {
         self.handover.must_stop(&self.session)
-            && !self.skip_to_sync
+            && !self.is_skipping_to_sync
             && self.session.is_between_transactions()
             && self.output.input().bytes.first() != Some(&b'S')
     }
 
     /// Executes every complete message that has arrived, writes the responses that are due, and reads more input.
     async fn process_input(&mut self) -> PgResult<NextAction> {
-        while !self.has_to_move()
+        while !self.must_stop_for_handover()
             && let Some(frame) = next_frame(&mut self.output.input().bytes)?
         {
             let kind = frame[0];
             if begins_statement(kind)
-                && let Some(lsn) = self.session.dependency()
+                && let Some(lsn) = self.session.pending_commit_lsn()
                 && !self.instance.may_respond_up_to(lsn)
             {
                 let lifeline = self.session.handle();
                 self.instance.wait_durable(lsn, &lifeline).await?;
             }
-            if self.session.needs_admission()
+            if self.session.needs_admission_control()
                 && begins_statement(kind)
-                && !self.skip_to_sync
+                && !self.is_skipping_to_sync
                 && let Err(error) = Box::pin(self.wait_for_admission()).await
             {
                 self.reject_message(error, matches!(kind, b'Q' | b'F'))?;
                 continue;
             }
             match self.session.handle().run_in_session(|| self.handle_statement_messages(frame))? {
-                NextAction::Continue | NextAction::Move => {}
+                NextAction::Continue | NextAction::HandOver => {}
                 NextAction::Flush => self.flush().await?,
                 NextAction::Close => {
                     self.flush().await?;
@@ -285,11 +285,11 @@ impl<S: Transport> Connection<S> {
         }
         input.reserve(if input.is_empty() { MIN_READ_BYTES } else { 0 });
         if self.output.has_pending() {
-            self.write(if self.is_mid_pipeline && !self.skip_to_sync { SEND_BUFFER_BYTES } else { 1 })
+            self.write(if self.is_mid_pipeline && !self.is_skipping_to_sync { SEND_BUFFER_BYTES } else { 1 })
                 .await?;
         }
-        if self.has_to_move() {
-            return Ok(NextAction::Move);
+        if self.must_stop_for_handover() {
+            return Ok(NextAction::HandOver);
         }
         match self.output.input().reserve_for_partial_message() {
             Ok(()) => self.read().await?,
@@ -310,13 +310,13 @@ impl<S: Transport> Connection<S> {
                 break;
             }
             // A partly received message cannot be handed over to another writer.
-            if self.has_to_move() {
+            if self.must_stop_for_handover() {
                 return Err(error);
             }
             self.read().await?;
         }
         // CopyData messages of a failed COPY are ignored.
-        if kind != b'd' && !self.skip_to_sync {
+        if kind != b'd' && !self.is_skipping_to_sync {
             self.reject_message(error, matches!(kind, b'Q' | b'F'))?;
         }
         self.flush().await
@@ -325,7 +325,7 @@ impl<S: Transport> Connection<S> {
     /// Reports an error for a message without executing it.
     fn reject_message(&mut self, error: PgError, is_query: bool) -> PgResult<()> {
         self.session.reject_message(error, "", &mut self.output)?;
-        self.skip_to_sync = !is_query;
+        self.is_skipping_to_sync = !is_query;
         if is_query {
             self.ready_for_query()?;
         }
@@ -335,13 +335,15 @@ impl<S: Transport> Connection<S> {
     /// Waits until the next transaction may begin, or is cancelled.
     async fn wait_for_admission(&mut self) -> PgResult<()> {
         let instance = &*self.instance;
-        let Some(admission) = admission().filter(|queue| !queue.is_open(instance.short_lock_waits())) else {
+        let Some(admission) =
+            current_admission_queue().filter(|queue| !queue.can_skip_queue(instance.short_lock_wait_count()))
+        else {
             return Ok(());
         };
         self.session.check_while_idle()?;
         let (lifeline, woken) = (self.session.handle(), self.output.input().wakeup.clone());
         let _shown = lifeline.wait_state().publish(WaitEvent::Admission);
-        let mut admitted = Box::pin(admission.wait(|| instance.short_lock_waits()));
+        let mut admitted = Box::pin(admission.wait(|| instance.short_lock_wait_count()));
         loop {
             tokio::select! {
                 () = &mut admitted => return self.session.check_for_interrupts(),
@@ -355,7 +357,7 @@ impl<S: Transport> Connection<S> {
     }
 
     async fn write(&mut self, unit_bytes: usize) -> PgResult<()> {
-        let Some((mut buffer, mut outgoing)) = self.output.take(unit_bytes) else { return Ok(()) };
+        let Some((mut buffer, mut outgoing)) = self.output.take_for_write(unit_bytes) else { return Ok(()) };
         let result = outgoing.write(&mut buffer).await;
         self.output.finish_write(buffer, outgoing);
         result
@@ -368,11 +370,11 @@ impl<S: Transport> Connection<S> {
         // Interrupts have priority over input only on the first poll, so that neither can starve the other.
         let mut is_first = true;
         loop {
-            let ClientInput { half, bytes, wakeup, .. } = self.output.input();
+            let ClientInput { read_half, bytes, wakeup, .. } = self.output.input();
             let event = poll_fn(|context| {
                 if std::mem::take(&mut is_first) && wakeup.take() {
                     Poll::Ready(ReadEvent::Interrupt)
-                } else if let Poll::Ready(read) = pin!(half.read_buf(bytes)).poll(context) {
+                } else if let Poll::Ready(read) = pin!(read_half.read_buf(bytes)).poll(context) {
                     Poll::Ready(ReadEvent::Read(read))
                 } else if timeout.as_mut().is_some_and(|timeout| timeout.as_mut().poll(context).is_ready()) {
                     Poll::Ready(ReadEvent::Timeout)
@@ -386,13 +388,13 @@ impl<S: Transport> Connection<S> {
                 }
                 ReadEvent::Read(read) => return read.map(drop).map_err(connection_lost),
                 ReadEvent::Timeout => return Err(self.session.idle_timeout_error()),
-                ReadEvent::Interrupt if self.has_to_move() => return Ok(()),
+                ReadEvent::Interrupt if self.must_stop_for_handover() => return Ok(()),
                 ReadEvent::Interrupt => self.session.check_while_idle()?,
             }
             self.session.evict_caches_if_requested();
             // If part of a message has arrived, the client is not idle, so notifications wait.
             if self.output.input().bytes.is_empty()
-                && let Some(end) = self.session.pending_notifications()
+                && let Some(end) = self.session.pending_notifications_end()
             {
                 Box::pin(self.send_notifications(end)).await?;
             }
@@ -400,9 +402,9 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Routes the session's notices to the client from now on.
-    pub fn connect_notices(&mut self) {
+    pub fn install_notice_callback(&mut self) {
         self.output.set_encoding(self.session.client_encoding());
-        self.session.on_notice(self.output.notices());
+        self.session.on_notice(self.output.notice_callback());
     }
 
     /// Sends the startup responses to a newly authenticated client. Returns false if a login trigger rejected it.
@@ -410,13 +412,13 @@ impl<S: Transport> Connection<S> {
         self.session.log_connection();
         self.session.report_connected();
         self.output.set_encoding(self.session.client_encoding());
-        self.output.message(b'R', |body| body.put_i32(0));
+        self.output.put_message(b'R', |body| body.put_i32(0));
         for (name, value) in self.session.reported_settings() {
             self.output.parameter_status(name, &value);
         }
-        self.connect_notices();
-        let (pid, secret) = (self.session.process_id(), self.session.secret());
-        self.output.message(b'K', |body| {
+        self.install_notice_callback();
+        let (pid, secret) = (self.session.process_id(), self.session.cancel_secret());
+        self.output.put_message(b'K', |body| {
             body.put_i32(pid);
             body.put_slice(&secret.to_bytes());
         });
@@ -430,10 +432,10 @@ impl<S: Transport> Connection<S> {
     fn ready_for_query(&mut self) -> PgResult<()> {
         self.is_mid_pipeline = false;
         self.output.set_encoding(self.session.client_encoding());
-        if let Some(end) = self.session.pending_notifications() {
+        if let Some(end) = self.session.pending_notifications_end() {
             self.append_notifications(end)?;
         }
-        if self.session.settings().has_reports() {
+        if self.session.settings().has_pending_reports() {
             for (name, value) in self.session.take_changed_settings() {
                 self.output.parameter_status(name, &value);
             }
@@ -451,14 +453,14 @@ impl<S: Transport> Connection<S> {
         let fatal = error.clone().with_severity(Severity::Fatal);
         self.session.log(&fatal, "");
         let is_in_doubt = error.code() == code::DISK_FULL
-            && self.session.durability_barrier().position() > self.instance.durable_lsn();
-        if is_in_doubt && let Some((_, outgoing)) = self.output.take(1) {
+            && self.session.durability_barrier().required_lsn() > self.instance.durable_lsn();
+        if is_in_doubt && let Some((_, outgoing)) = self.output.take_for_write(1) {
             // Discard the buffered responses, which may report a commit that will never be durable. The error itself is
             // safe to send.
             self.output.finish_write(BytesMut::new(), outgoing);
         }
-        self.output.report(&fatal, "");
-        let Some((mut buffer, mut outgoing)) = self.output.take(1) else { return };
+        self.output.send_report(&fatal, "");
+        let Some((mut buffer, mut outgoing)) = self.output.take_for_write(1) else { return };
         let told =
             if is_in_doubt { outgoing.send(&mut buffer).await } else { outgoing.write(&mut buffer).await };
         self.output.finish_write(buffer, outgoing);
@@ -476,11 +478,11 @@ impl<S: Transport> Connection<S> {
             let goes_on = match (frame[0], self.output.input().bytes.first()) {
                 (b'P' | b'B' | b'D' | b'E', Some(b'S')) => true,
                 (b'P' | b'B' | b'D', Some(_)) => {
-                    self.session.dependency().is_none_or(|lsn| lsn <= self.instance.durable_lsn())
+                    self.session.pending_commit_lsn().is_none_or(|lsn| lsn <= self.instance.durable_lsn())
                 }
                 _ => false,
             };
-            if !goes_on || self.has_to_move() {
+            if !goes_on || self.must_stop_for_handover() {
                 return Ok(next);
             }
             let Some(following) = next_frame(&mut self.output.input().bytes)? else { return Ok(next) };
@@ -494,21 +496,21 @@ impl<S: Transport> Connection<S> {
         let message = match read_message(frame, self.session.client_encoding()) {
             Ok(message) => message,
             Err(error) if error.fields().severity >= Severity::Fatal => return Err(error),
-            Err(_) if self.skip_to_sync => return Ok(NextAction::Continue),
+            Err(_) if self.is_skipping_to_sync => return Ok(NextAction::Continue),
             // Text that is invalid in the client's encoding fails like an error in its statement.
             Err(error) => return self.reject_message(error, frame[0] == b'Q').map(|()| NextAction::Continue),
         };
         let (session, output) = (&mut self.session, &mut self.output);
         let result = match message {
-            Message::Other(other) => return self.handle_other(&other),
+            Message::Other(other) => return self.handle_other_message(&other),
             Message::Sync => {
-                self.skip_to_sync = false;
+                self.is_skipping_to_sync = false;
                 session.sync(output)?;
                 self.ready_for_query()?;
                 return Ok(NextAction::Flush);
             }
-            Message::Query(_) if self.skip_to_sync => return Ok(NextAction::Flush),
-            _ if self.skip_to_sync => return Ok(NextAction::Continue),
+            Message::Query(_) if self.is_skipping_to_sync => return Ok(NextAction::Flush),
+            _ if self.is_skipping_to_sync => return Ok(NextAction::Continue),
             Message::Query(text) => {
                 session.simple_query(&text, output)?;
                 self.ready_for_query()?;
@@ -516,15 +518,20 @@ impl<S: Transport> Connection<S> {
             }
             Message::FunctionCall => return self.call_function(frame),
             Message::Parse { name, text, types } => session.parse(&name, &text, &types, output),
-            Message::Bind { portal, statement, formats, mut values, results } => {
-                session.bind(&portal, &statement, &formats.read(), &mut values, &results.read(), output)
-            }
+            Message::Bind { portal, statement, formats, mut values, result_formats } => session.bind(
+                &portal,
+                &statement,
+                &formats.read(),
+                &mut values,
+                &result_formats.read(),
+                output,
+            ),
             Message::Describe { is_statement: true, name } => session.describe_statement(&name, output),
             Message::Describe { is_statement: false, name } => session.describe_portal(&name, output),
             Message::Execute { portal, max_rows } => {
                 let limit = u64::try_from(max_rows).unwrap_or(0);
                 match is_just_bound && portal.is_empty() {
-                    true => session.execute_just_bound(limit, output),
+                    true => session.execute_with_bind(limit, output),
                     false => session.execute(&portal, limit, output),
                 }
             }
@@ -534,21 +541,21 @@ impl<S: Transport> Connection<S> {
         self.skip_to_sync_on_error(result).map(|()| NextAction::Continue)
     }
 
-    fn handle_other(&self, message: &PgWireFrontendMessage) -> PgResult<NextAction> {
+    fn handle_other_message(&self, message: &PgWireFrontendMessage) -> PgResult<NextAction> {
         use PgWireFrontendMessage as M;
         match message {
             M::Terminate(_) => Ok(NextAction::Close),
             M::Flush(_) => Ok(NextAction::Flush),
             // These are ignored outside a COPY, as in PostgreSQL.
             M::CopyData(_) | M::CopyDone(_) | M::CopyFail(_) => Ok(NextAction::Continue),
-            _ if self.skip_to_sync => Ok(NextAction::Continue),
-            other => Err(violation(&format!("unexpected message: {other:?}"))),
+            _ if self.is_skipping_to_sync => Ok(NextAction::Continue),
+            other => Err(protocol_violation(&format!("unexpected message: {other:?}"))),
         }
     }
 
     fn call_function(&mut self, frame: &[u8]) -> PgResult<NextAction> {
-        if let Some(value) = self.session.function_call(&function_call(frame)?, &mut self.output)? {
-            self.output.message(b'V', |body| {
+        if let Some(value) = self.session.function_call(&parse_function_call(frame)?, &mut self.output)? {
+            self.output.put_message(b'V', |body| {
                 body.put_i32(value.as_ref().map_or(-1, |bytes| bytes.len() as i32));
                 body.put_slice(value.as_deref().unwrap_or_default());
             });
@@ -562,7 +569,7 @@ impl<S: Transport> Connection<S> {
     fn skip_to_sync_on_error(&mut self, result: PgResult<()>) -> PgResult<()> {
         match result {
             Err(error) if error.fields().severity < Severity::Fatal => {
-                self.skip_to_sync = true;
+                self.is_skipping_to_sync = true;
                 Ok(())
             }
             other => other,

@@ -1,8 +1,8 @@
 //! Applies the authentication rules to one client, regardless of its protocol.
 
 use crate::auth_gate::AuthRules;
-use crate::certificate::{DistinguishedName, serial, subject_and_issuer};
-use crate::hba::{CertificateRule, ConnectionOrigin, ConnectionRequest, METHODS, Method, Rule};
+use crate::certificate::{DistinguishedName, serial_number, subject_and_issuer};
+use crate::hba::{CertificateRule, ConnectionRequest, ConnectionSource, METHODS, Method, Rule};
 use crate::ident::RequestedRole;
 use crate::tls::version_and_cipher;
 use crate::token;
@@ -16,9 +16,9 @@ use rustls::ServerConnection;
 #[derive(Clone)]
 pub struct ClientInfo {
     /// The client's transport and address.
-    pub origin: ConnectionOrigin,
+    pub source: ConnectionSource,
     encryption: Option<EncryptionInfo>,
-    subject: Option<DistinguishedName>,
+    certificate_subject: Option<DistinguishedName>,
     /// The user id behind a Unix-domain socket.
     pub(crate) peer_uid: Option<u32>,
 }
@@ -45,18 +45,18 @@ pub struct Credential {
 
 impl ClientInfo {
     /// Describes a client without TLS.
-    pub fn plain(origin: ConnectionOrigin) -> ClientInfo {
-        ClientInfo { origin, encryption: None, subject: None, peer_uid: None }
+    pub fn plain(source: ConnectionSource) -> ClientInfo {
+        ClientInfo { source, encryption: None, certificate_subject: None, peer_uid: None }
     }
 
     /// Describes a client that has completed the TLS handshake.
-    pub fn encrypted(mut origin: ConnectionOrigin, connection: &ServerConnection) -> ClientInfo {
-        if let ConnectionOrigin::Host { tls, .. } = &mut origin {
-            *tls = true;
+    pub fn encrypted(mut source: ConnectionSource, connection: &ServerConnection) -> ClientInfo {
+        if let ConnectionSource::Host { uses_tls, .. } = &mut source {
+            *uses_tls = true;
         }
         let (version, cipher) = version_and_cipher(connection);
         let shown = connection.peer_certificates().and_then(|chain| chain.first());
-        let (names, serial) = (shown.and_then(subject_and_issuer), shown.and_then(serial));
+        let (names, serial) = (shown.and_then(subject_and_issuer), shown.and_then(serial_number));
         let certificate =
             names.as_ref().map(|names| names.each_ref().map(DistinguishedName::to_slash_format));
         let attributes = names
@@ -65,10 +65,17 @@ impl ClientInfo {
             .unwrap_or_default();
         let extensions = shown.map(|shown| crate::certificate::extensions(shown)).unwrap_or_default();
         ClientInfo {
-            origin,
-            encryption: Some(EncryptionInfo { version, cipher, certificate, serial, attributes, extensions }),
+            source,
+            encryption: Some(EncryptionInfo {
+                version,
+                cipher,
+                subject_and_issuer: certificate,
+                serial_number: serial,
+                attributes,
+                extensions,
+            }),
             peer_uid: None,
-            subject: names.map(|[subject, _]| subject),
+            certificate_subject: names.map(|[subject, _]| subject),
         }
     }
 
@@ -78,7 +85,7 @@ impl ClientInfo {
     }
 
     /// The operating system's name of the user behind a Unix-domain socket.
-    fn peer_name(&self) -> Option<String> {
+    fn peer_os_user(&self) -> Option<String> {
         let account =
             self.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)))?;
         account.name().to_str().map(String::from)
@@ -88,8 +95,8 @@ impl ClientInfo {
     pub(crate) fn system_user(&self, method: Method, user: &str) -> Option<String> {
         let identity = match method {
             Method::Trust | Method::Reject => return None,
-            Method::Peer => self.peer_name()?,
-            Method::Cert => self.subject.as_ref()?.to_rfc2253(),
+            Method::Peer => self.peer_os_user()?,
+            Method::Cert => self.certificate_subject.as_ref()?.to_rfc2253(),
             Method::ScramSha256 | Method::Md5 | Method::Token | Method::Password | Method::Ldap => {
                 user.into()
             }
@@ -97,20 +104,20 @@ impl ClientInfo {
         METHODS.iter().find(|(_, known)| *known == method).map(|(name, _)| format!("{name}:{identity}"))
     }
 
-    pub(crate) fn session_start(
+    pub(crate) fn session_start_info(
         &self,
         parameters: Vec<(String, String)>,
         system_user: Option<String>,
     ) -> SessionStart {
-        let server_address = match self.origin {
-            ConnectionOrigin::Local => None,
-            ConnectionOrigin::Host { accepted_on, .. } => {
+        let server_address = match self.source {
+            ConnectionSource::Local => None,
+            ConnectionSource::Host { server_address: accepted_on, .. } => {
                 accepted_on.map(|server| (server.ip(), server.port()))
             }
         };
         SessionStart {
             parameters,
-            client_address: self.origin.peer(),
+            client_address: self.source.client_address(),
             server_address,
             system_user,
             encryption: self.encryption.clone(),
@@ -132,13 +139,14 @@ impl AuthRules {
         user: &str,
         database: &str,
     ) -> PgResult<&Rule> {
-        let host = client_info.origin.peer().map_or("[local]".into(), |(address, _)| address.to_string());
+        let host =
+            client_info.source.client_address().map_or("[local]".into(), |(address, _)| address.to_string());
         let encryption = if client_info.is_encrypted() { "SSL encryption" } else { "no encryption" };
         let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
         let is_member_of = &|role: &str| instance.is_member_of(user, role);
         let claimed = &RequestedRole { name: user, is_member_of };
         let rule = self.hba.find_rule(&ConnectionRequest {
-            origin: client_info.origin,
+            origin: client_info.source,
             user,
             database,
             is_member_of,
@@ -150,7 +158,7 @@ impl AuthRules {
         };
         match rule.method {
             Method::Reject => Err(authorization_error(format!("pg_hba.conf rejects connection for {whom}"))),
-            Method::Token if !client_info.origin.is_private() => {
+            Method::Token if !client_info.source.is_safe_from_eavesdropping() => {
                 Err(authorization_error(format!("token authentication requires SSL for {whom}")))
             }
             Method::Peer => self.check_peer(client_info, &rule.certificate, claimed).map(|()| rule),
@@ -177,7 +185,7 @@ impl AuthRules {
         claimed: &RequestedRole<'_>,
     ) -> PgResult<()> {
         let user = claimed.name;
-        let name = visitor.peer_name();
+        let name = visitor.peer_os_user();
         let name = name.as_deref();
         if name.map_or(Ok(false), |name| self.maps_to_role(rule, name, claimed))? {
             return Ok(());
@@ -199,7 +207,7 @@ impl AuthRules {
     ) -> PgResult<()> {
         let user = claimed.name;
         let subject = visitor
-            .subject
+            .certificate_subject
             .as_ref()
             .ok_or_else(|| authorization_error("connection requires a valid client certificate".into()))?;
         let name = if rule.uses_full_subject { Some(subject.to_rfc2253()) } else { subject.common_name() };
@@ -216,10 +224,10 @@ impl AuthRules {
     /// keys just like its password, but does not apply to LDAP.
     ///
     /// An LDAP check here blocks the thread, so a SQL connection's task performs that check itself instead.
-    pub(crate) fn check_proof(
+    pub(crate) fn check_auth_proof(
         &self,
         instance: &Instance,
-        Rule { method, directory, .. }: &Rule,
+        Rule { method, ldap_config, .. }: &Rule,
         user: &str,
         proof: AuthProof<'_>,
     ) -> PgResult<Credential> {
@@ -239,7 +247,7 @@ impl AuthRules {
         let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
         let secret = match method {
             _ if !method.needs_secret() => &[][..],
-            Method::Ldap => directory.as_ref().map_or(&[][..], |directory| &directory.digest),
+            Method::Ldap => ldap_config.as_ref().map_or(&[][..], |directory| &directory.options_digest),
             Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
             _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
         };
@@ -261,10 +269,10 @@ impl AuthRules {
             }
             AuthProof::EarlierLogin(_) | AuthProof::Signature => {}
             AuthProof::Password(given) if method == Method::Token => {
-                token::check(token_secret.as_deref(), user, given)
+                token::verify_token(token_secret.as_deref(), user, given)
                     .map_err(|cause| refusal("token authentication", cause))?;
             }
-            AuthProof::Password(given) => match directory {
+            AuthProof::Password(given) => match ldap_config {
                 Some(directory) => {
                     let runtime = tokio::runtime::Handle::try_current()
                         .map_err(|error| PgError::internal(error.to_string()))?;
@@ -286,15 +294,15 @@ impl AuthRules {
 }
 
 fn check_password(found: &LoginSecret, method: Method, user: &str, password: &str) -> PgResult<()> {
-    let is_accepted = found.verifier.accepts(password, token::secrets_match);
+    let is_accepted = found.verifier.matches_password(password, token::secrets_match);
     let fits = match found.md5.as_ref().filter(|_| matches!(method, Method::Md5 | Method::Password)) {
         Some(hash) => token::secrets_match(
             format!("md5{hash}").as_bytes(),
-            scram::md5(password, user.as_bytes()).as_bytes(),
+            scram::md5_password_hash(password, user.as_bytes()).as_bytes(),
         ),
         None => is_accepted && found.failure_reason.is_none(),
     };
-    if fits { Ok(()) } else { Err(crate::authentication::wrong_password(user, found.failure_reason)) }
+    if fits { Ok(()) } else { Err(crate::authentication::password_failure_error(user, found.failure_reason)) }
 }
 
 pub(crate) fn authorization_error(message: String) -> PgError {

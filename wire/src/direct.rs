@@ -1,11 +1,11 @@
 //! Sessions for HTTP clients, which expose the extended protocol as function calls. All calls block.
 
-use crate::workers::wait_for;
-use crate::{AuthProof, ClientInfo, Credential, Host};
+use crate::workers::block_on_future;
+use crate::{AuthProof, ClientInfo, ConnectionHost, Credential};
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_page::Lsn;
-use redoubt_session::{Client, CopyData, Format, Instance, OutputColumn, Session};
+use redoubt_session::{Client, CopyReadResult, Format, Instance, OutputColumn, Session};
 use std::sync::Arc;
 
 const MAX_NAME_BYTES: usize = 63;
@@ -31,7 +31,7 @@ pub struct CompletedStatement {
     pub tag: String,
 }
 
-impl Host {
+impl ConnectionHost {
     /// Starts a session subject to `pg_hba.conf`, with settings as in a startup packet.
     ///
     /// # Errors
@@ -53,19 +53,20 @@ impl Host {
                     "invalid name of a role or a database".into(),
                 ));
             }
-            let rules = self.gate.rules();
+            let rules = self.auth_manager.rules();
             let rule = rules.check_access(&self.instance, visitor, user, database)?;
-            let credential = rules.check_proof(&self.instance, rule, user, proof)?;
+            let credential = rules.check_auth_proof(&self.instance, rule, user, proof)?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
-            let start = visitor.session_start(parameters.collect(), visitor.system_user(rule.method, user));
+            let start =
+                visitor.session_start_info(parameters.collect(), visitor.system_user(rule.method, user));
             let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;
             Ok(DirectSession { session, credential, instance: self.instance.clone() })
         };
-        start().inspect_err(|error| self.instance.log(None, visitor.origin.peer(), error))
+        start().inspect_err(|error| self.instance.log(None, visitor.source.client_address(), error))
     }
 }
 
@@ -75,16 +76,16 @@ impl DirectSession {
     ///
     /// # Errors
     /// Returns any error from `run` or from the commit.
-    pub fn exchange<T>(&mut self, run: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+    pub fn run_and_sync<T>(&mut self, run: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         let result = run(self);
-        let synced = self.call(&mut |_, _, _| Ok(()), |session, answers| match &result {
+        let synced = self.run_and_collect(&mut |_, _, _| Ok(()), |session, answers| match &result {
             Ok(_) => session.sync(answers),
             Err(_) => {
                 session.abandon_statement();
                 Ok(())
             }
         });
-        self.wait_durable(self.session.durability_barrier().position())?;
+        self.wait_durable(self.session.durability_barrier().required_lsn())?;
         synced.and(result)
     }
 
@@ -99,10 +100,10 @@ impl DirectSession {
         parameters: &[(Oid, Option<String>)],
         rows: RowCallback<'_>,
     ) -> PgResult<CompletedStatement> {
-        self.session.dependency().map_or(Ok(()), |lsn| self.wait_durable(lsn))?;
+        self.session.pending_commit_lsn().map_or(Ok(()), |lsn| self.wait_durable(lsn))?;
         let (types, values): (Vec<Oid>, Vec<_>) =
             parameters.iter().map(|(oid, value)| (*oid, value.as_ref().map(String::as_bytes))).unzip();
-        self.call(rows, |session, answers| {
+        self.run_and_collect(rows, |session, answers| {
             session.parse("", sql, &types, answers)?;
             session.bind("", "", &[], &mut values.into_iter(), &[], answers)?;
             session.describe_portal("", answers)?;
@@ -127,55 +128,56 @@ impl DirectSession {
     }
 
     fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
-        let waited = wait_for(self.instance.wait_durable(lsn, &self.session.handle()));
+        let waited = block_on_future(self.instance.wait_durable(lsn, &self.session.handle()));
         waited.map_err(|error| error.with_severity(Severity::Fatal))
     }
 
-    fn call(
+    fn run_and_collect(
         &mut self,
-        rows: RowCallback<'_>,
+        row_callback: RowCallback<'_>,
         run: impl FnOnce(&mut Session, &mut dyn Client) -> PgResult<()>,
     ) -> PgResult<CompletedStatement> {
-        let mut answers = ResultCollector { rows, completed: CompletedStatement::default(), error: None };
+        let mut answers =
+            ResultCollector { row_callback, result: CompletedStatement::default(), error: None };
         self.session.evict_caches_if_requested();
         self.session.handle().run_in_session(|| run(&mut self.session, &mut answers))?;
-        answers.error.map_or(Ok(answers.completed), Err)
+        answers.error.map_or(Ok(answers.result), Err)
     }
 }
 
 struct ResultCollector<'a> {
-    rows: RowCallback<'a>,
-    completed: CompletedStatement,
+    row_callback: RowCallback<'a>,
+    result: CompletedStatement,
     error: Option<PgError>,
 }
 
-fn no_copy<T>() -> PgResult<T> {
+fn copy_unsupported<T>() -> PgResult<T> {
     Err(PgError::unsupported("COPY over HTTP"))
 }
 
 impl Client for ResultCollector<'_> {
     fn row_description(&mut self, columns: &[OutputColumn]) {
-        self.completed.columns = Some(columns.to_vec());
+        self.result.columns = Some(columns.to_vec());
     }
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
-        (self.rows)(columns, values, env)
+        (self.row_callback)(columns, values, env)
     }
     fn command_complete(&mut self, tag: &str) {
-        tag.clone_into(&mut self.completed.tag);
+        tag.clone_into(&mut self.result.tag);
     }
-    fn report(&mut self, report: &PgError, _: &str) {
+    fn send_report(&mut self, report: &PgError, _: &str) {
         if report.fields().severity >= Severity::Error {
             self.error = Some(report.clone());
         }
     }
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
-        no_copy()
+        copy_unsupported()
     }
-    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
-        no_copy()
+    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+        copy_unsupported()
     }
     fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
-        no_copy()
+        copy_unsupported()
     }
     fn copy_out(&mut self, _: Format, _: usize) {}
     fn copy_done(&mut self) {}

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Encoding, Env, Oid, io, memory};
-use redoubt_session::{Client, CopyData, ExecContext, Execution, Format, OutputColumn, SentTexts};
+use redoubt_session::{Client, CopyReadResult, ExecContext, Execution, Format, OutputColumn, RawTextColumns};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ pub trait ResponseSink: Send + 'static {
 /// The source of COPY data. It blocks, after notifying the runtime, and fails if the client has disconnected.
 pub trait CopyDataSource: Send {
     /// Waits for data and appends what has arrived to `data`. The wait is interrupted after `timeout`.
-    fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyData>;
+    fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyReadResult>;
 }
 
 /// Long results are sent in pieces of about this size.
-const DRAIN_BYTES: usize = 256 * 1024;
+const FLUSH_THRESHOLD_BYTES: usize = 256 * 1024;
 
 /// The row buffer is freed after use if it has grown beyond this size.
 const MAX_RETAINED_ROW_BYTES: usize = 64 * 1024;
@@ -44,14 +44,14 @@ struct CachedRowDescription {
 struct PendingOutput<D> {
     buffer: BytesMut,
     /// The sink, or `None` while a write is in progress.
-    drain: Option<D>,
+    sink: Option<D>,
     /// A copy of [`Output`]'s encoding, used for notices.
     encoding: Encoding,
 }
 
 impl<D: ResponseSink> PendingOutput<D> {
     fn drain(&mut self) -> PgResult<()> {
-        let drain = self.drain.as_mut().expect("nobody answers while answers are written");
+        let drain = self.sink.as_mut().expect("nobody answers while answers are written");
         drain.drain(&mut self.buffer)
     }
 }
@@ -62,23 +62,23 @@ impl<D: ResponseSink> PendingOutput<D> {
 pub struct Output<D, R> {
     pending: Arc<Mutex<PendingOutput<D>>>,
     /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.
-    row: Vec<u8>,
+    row_buffer: Vec<u8>,
     /// The cached row descriptions, oldest first.
-    descriptions: Vec<CachedRowDescription>,
-    receive: R,
+    cached_descriptions: Vec<CachedRowDescription>,
+    input: R,
     encoding: Encoding,
 }
 
 impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     /// Creates an empty response buffer, which is written to `drain` when it gets full.
-    pub fn new(drain: D, receive: R) -> Self {
+    pub fn new(drain: D, input: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
-        let pending = PendingOutput { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
+        let pending = PendingOutput { buffer, sink: Some(drain), encoding: Encoding::UTF8 };
         Output {
             pending: Arc::new(Mutex::new(pending)),
-            row: Vec::new(),
-            descriptions: Vec::new(),
-            receive,
+            row_buffer: Vec::new(),
+            cached_descriptions: Vec::new(),
+            input,
             encoding: Encoding::UTF8,
         }
     }
@@ -91,13 +91,13 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     /// Takes a multiple of `unit_bytes` out of the buffer for writing, together with the sink. Returns `None` if less
     /// than one unit is pending. [`Output::finish_write`] puts both back.
     #[inline]
-    pub fn take(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
+    pub fn take_for_write(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();
         let length = pending.buffer.len();
         if length < unit_bytes {
             return None;
         }
-        let drain = pending.drain.take().expect("answers are written once");
+        let drain = pending.sink.take().expect("answers are written once");
         Some(match length % unit_bytes {
             0 => (std::mem::take(&mut pending.buffer), drain),
             rest => (pending.buffer.split_to(length - rest), drain),
@@ -112,7 +112,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
             buffer.extend_from_slice(&pending.buffer);
         }
         pending.buffer = buffer;
-        pending.drain = Some(drain);
+        pending.sink = Some(drain);
     }
 
     /// Writes the pending responses, and blocks until the client has accepted them.
@@ -127,21 +127,23 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
 
     /// Returns the sink and the input, once the session has ended.
     pub fn into_parts(self) -> (D, R) {
-        (self.pending.lock().drain.take().expect("no answers are being written"), self.receive)
+        (self.pending.lock().sink.take().expect("no answers are being written"), self.input)
     }
 
     /// Returns the input, from which COPY data and all other client messages are read.
     pub fn input(&mut self) -> &mut R {
-        &mut self.receive
+        &mut self.input
     }
 
     /// Returns a callback that sends a notice immediately, together with the responses before it.
-    pub fn notices(&self) -> impl Fn(&PgError, &str) + Send + 'static {
+    pub fn notice_callback(&self) -> impl Fn(&PgError, &str) + Send + 'static {
         let pending = self.pending.clone();
         move |report, statement| {
             let mut pending = pending.lock();
             let encoding = pending.encoding;
-            message(&mut pending.buffer, b'N', |buffer| put_report(buffer, report, statement, encoding));
+            write_message(&mut pending.buffer, b'N', |buffer| {
+                put_error_fields(buffer, report, statement, encoding)
+            });
             if let Err(error) = pending.drain() {
                 // The statement continues, as in PostgreSQL. Sending its response will fail with the same error.
                 tracing::debug!(%error, "a notice could not be sent");
@@ -150,8 +152,8 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     }
 
     /// Appends a message: type byte, length, and what `body` writes.
-    pub fn message(&self, kind: u8, body: impl FnOnce(&mut BytesMut)) {
-        message(&mut self.pending.lock().buffer, kind, body);
+    pub fn put_message(&self, kind: u8, body: impl FnOnce(&mut BytesMut)) {
+        write_message(&mut self.pending.lock().buffer, kind, body);
     }
 
     /// Appends ReadyForQuery.
@@ -164,62 +166,62 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
         &mut self,
         columns: &[OutputColumn],
         values: &[Datum],
-        texts: Option<&SentTexts>,
+        texts: Option<&RawTextColumns>,
         env: &dyn Env,
     ) -> PgResult<()> {
         assert_eq!(columns.len(), values.len(), "a row has as many values as its description has columns");
-        self.row.clear();
+        self.row_buffer.clear();
         let [high, low] = (values.len() as i16).to_be_bytes();
-        self.row.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
+        self.row_buffer.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
         for (at, (column, value)) in columns.iter().zip(values).enumerate() {
             match value {
                 Datum::Null => match texts.and_then(|texts| texts.get(at)) {
                     // The binary form of such a value is the same as its text form.
-                    Some(text) => put_bytes(&mut self.row, text),
-                    None => self.row.extend_from_slice(&(-1_i32).to_be_bytes()),
+                    Some(text) => put_bytes(&mut self.row_buffer, text),
+                    None => self.row_buffer.extend_from_slice(&(-1_i32).to_be_bytes()),
                 },
                 Datum::Text(text)
-                    if io::is_verbatim(column.type_oid)
+                    if io::is_raw_string_type(column.type_oid)
                         && column.format == Format::Text
                         && !self.encoding.needs_conversion() =>
                 {
-                    put_bytes(&mut self.row, text.as_bytes());
+                    put_bytes(&mut self.row_buffer, text.as_bytes());
                 }
-                _ => put_value(&mut self.row, column, value, env, self.encoding)?,
+                _ => put_value(&mut self.row_buffer, column, value, env, self.encoding)?,
             }
-            if self.row.len() >= memory::STEP_BYTES {
+            if self.row_buffer.len() >= memory::MEASUREMENT_STEP_BYTES {
                 self.reserve_large_row()?;
             }
         }
-        let length = (self.row.len() - 1) as i32;
-        self.row[1..5].copy_from_slice(&length.to_be_bytes());
+        let length = (self.row_buffer.len() - 1) as i32;
+        self.row_buffer[1..5].copy_from_slice(&length.to_be_bytes());
         let mut pending = self.pending.lock();
-        pending.buffer.extend_from_slice(&self.row);
-        if self.row.capacity() > MAX_RETAINED_ROW_BYTES {
-            self.row = Vec::new();
+        pending.buffer.extend_from_slice(&self.row_buffer);
+        if self.row_buffer.capacity() > MAX_RETAINED_ROW_BYTES {
+            self.row_buffer = Vec::new();
         }
-        if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
+        if pending.buffer.len() < FLUSH_THRESHOLD_BYTES { Ok(()) } else { pending.drain() }
     }
 
     /// Reserves memory for copying a large row into the pending output. A row can be very large, because many columns
     /// can refer to the same large value.
     #[cold]
     fn reserve_large_row(&mut self) -> PgResult<()> {
-        let claimed = match i32::try_from(self.row.len()) {
-            Ok(_) => memory::check_allocation(self.row.len()),
+        let claimed = match i32::try_from(self.row_buffer.len()) {
+            Ok(_) => memory::check_allocation(self.row_buffer.len()),
             Err(_) => {
                 Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large"))
             }
         };
-        claimed.inspect_err(|_| self.row = Vec::new())
+        claimed.inspect_err(|_| self.row_buffer = Vec::new())
     }
 
-    fn empty_message(&self, kind: u8) {
+    fn put_empty_message(&self, kind: u8) {
         self.pending.lock().buffer.extend_from_slice(&[kind, 0, 0, 0, 4]);
     }
 
-    fn copy_response(&mut self, kind: u8, format: Format, columns: usize) {
-        self.message(kind, |buffer| {
+    fn put_copy_response(&mut self, kind: u8, format: Format, columns: usize) {
+        self.put_message(kind, |buffer| {
             buffer.put_u8(format as u8);
             buffer.put_i16(columns as i16);
             (0..columns).for_each(|_| buffer.put_i16(format as i16));
@@ -228,7 +230,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
 }
 
 /// Appends one backend message to `buffer`; the length is filled in afterwards.
-pub fn message(buffer: &mut BytesMut, kind: u8, body: impl FnOnce(&mut BytesMut)) {
+pub fn write_message(buffer: &mut BytesMut, kind: u8, body: impl FnOnce(&mut BytesMut)) {
     let start = buffer.len() + 1;
     buffer.extend_from_slice(&[kind, 0, 0, 0, 0]);
     body(buffer);
@@ -258,7 +260,7 @@ fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
 
 /// Encodes an ErrorResponse or NoticeResponse body (documentation, "Error and Notice Message
 /// Fields"). The position counts characters from one.
-pub fn put_report(buffer: &mut BytesMut, report: &PgError, statement: &str, encoding: Encoding) {
+pub fn put_error_fields(buffer: &mut BytesMut, report: &PgError, statement: &str, encoding: Encoding) {
     let fields = report.fields();
     let mut field = |kind: u8, text: &str| {
         buffer.put_u8(kind);
@@ -302,19 +304,19 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
     fn set_encoding(&mut self, encoding: Encoding) {
         if encoding != self.encoding {
             self.encoding = encoding;
-            self.descriptions.clear();
+            self.cached_descriptions.clear();
             self.pending.lock().encoding = encoding;
         }
     }
 
     fn row_description(&mut self, columns: &[OutputColumn]) {
-        self.message(b'T', |buffer| {
+        self.put_message(b'T', |buffer| {
             buffer.extend_from_slice(&(columns.len() as i16).to_be_bytes());
             for column in columns {
                 put_text(buffer, &column.name, self.encoding);
                 let mut fields = [0; 18];
                 fields[..4].copy_from_slice(&column.table_oid.to_be_bytes());
-                fields[4..6].copy_from_slice(&column.attribute.to_be_bytes());
+                fields[4..6].copy_from_slice(&column.attribute_number.to_be_bytes());
                 fields[6..10].copy_from_slice(&column.type_oid.to_be_bytes());
                 fields[10..12].copy_from_slice(&column.type_length.to_be_bytes());
                 fields[12..16].copy_from_slice(&column.typmod.to_be_bytes());
@@ -325,17 +327,19 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
     }
 
     fn repeated_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
-        if let Some(known) = self.descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns)) {
+        if let Some(known) =
+            self.cached_descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns))
+        {
             return self.pending.lock().buffer.extend_from_slice(&known.message);
         }
         let start = self.pending.lock().buffer.len();
         self.row_description(columns);
         let message = &self.pending.lock().buffer[start..];
         if message.len() <= MAX_CACHED_DESCRIPTION_BYTES {
-            if self.descriptions.len() == MAX_CACHED_DESCRIPTIONS {
-                self.descriptions.remove(0);
+            if self.cached_descriptions.len() == MAX_CACHED_DESCRIPTIONS {
+                self.cached_descriptions.remove(0);
             }
-            self.descriptions
+            self.cached_descriptions
                 .push(CachedRowDescription { columns: columns.clone(), message: message.into() });
         }
     }
@@ -354,50 +358,52 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
         if self.encoding.needs_conversion() {
             return execution.fetch(context, limit, &mut |row| self.data_row(columns, row, context.env));
         }
-        execution.send(context, limit, &mut |row, texts| self.put_row(columns, row, texts, context.env))
+        execution.fetch_for_client(context, limit, &mut |row, texts| {
+            self.put_row(columns, row, texts, context.env)
+        })
     }
 
     fn command_complete(&mut self, tag: &str) {
-        self.message(b'C', |buffer| {
+        self.put_message(b'C', |buffer| {
             buffer.extend_from_slice(tag.as_bytes());
             buffer.extend_from_slice(&[0]);
         });
     }
 
     fn empty_query(&mut self) {
-        self.empty_message(b'I');
+        self.put_empty_message(b'I');
     }
 
-    fn report(&mut self, report: &PgError, statement: &str) {
+    fn send_report(&mut self, report: &PgError, statement: &str) {
         let kind = if report.fields().severity >= Severity::Error { b'E' } else { b'N' };
-        self.message(kind, |buffer| put_report(buffer, report, statement, self.encoding));
+        self.put_message(kind, |buffer| put_error_fields(buffer, report, statement, self.encoding));
     }
 
     fn parameter_status(&mut self, name: &str, value: &str) {
-        self.message(b'S', |buffer| {
+        self.put_message(b'S', |buffer| {
             put_cstring(buffer, name);
             put_text(buffer, value, self.encoding);
         });
     }
 
     fn parse_complete(&mut self) {
-        self.empty_message(b'1');
+        self.put_empty_message(b'1');
     }
 
     fn bind_complete(&mut self) {
-        self.empty_message(b'2');
+        self.put_empty_message(b'2');
     }
 
     fn close_complete(&mut self) {
-        self.empty_message(b'3');
+        self.put_empty_message(b'3');
     }
 
     fn no_data(&mut self) {
-        self.empty_message(b'n');
+        self.put_empty_message(b'n');
     }
 
     fn parameter_description(&mut self, types: &[Oid]) {
-        self.message(b't', |buffer| {
+        self.put_message(b't', |buffer| {
             // The count is unsigned in practice: 65,535 parameters are allowed.
             buffer.put_u16(types.len() as u16);
             for oid in types {
@@ -407,39 +413,40 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
     }
 
     fn portal_suspended(&mut self) {
-        self.empty_message(b's');
+        self.put_empty_message(b's');
     }
 
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()> {
-        self.copy_response(b'G', format, columns);
+        self.put_copy_response(b'G', format, columns);
         // Flush now, because the client sends nothing until it has read this message.
         self.pending.lock().drain()
     }
 
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData> {
-        self.receive.receive(data, None)
+    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+        self.input.receive(data, None)
     }
 
     fn copy_both(&mut self, timeout: Option<Duration>) -> PgResult<()> {
-        self.copy_response(b'W', Format::Text, 0);
-        self.pending.lock().drain.iter_mut().for_each(|drain| drain.set_timeout(timeout));
+        self.put_copy_response(b'W', Format::Text, 0);
+        self.pending.lock().sink.iter_mut().for_each(|drain| drain.set_timeout(timeout));
         Ok(())
     }
 
-    fn exchange_copy(&mut self, data: &mut Vec<u8>, patience: Duration) -> PgResult<CopyData> {
+    fn flush_and_read_copy(&mut self, data: &mut Vec<u8>, patience: Duration) -> PgResult<CopyReadResult> {
         self.pending.lock().drain()?;
-        self.receive.receive(data, Some(patience))
+        self.input.receive(data, Some(patience))
     }
 
-    fn read_arrived_copy(&mut self, data: &mut Vec<u8>) {
+    fn read_buffered_copy(&mut self, data: &mut Vec<u8>) {
         // The limit guards against a client that never stops sending.
-        while data.len() < DRAIN_BYTES
-            && matches!(self.receive.receive(data, Some(Duration::ZERO)), Ok(CopyData::Some))
-        {}
+        while data.len() < FLUSH_THRESHOLD_BYTES
+            && matches!(self.input.receive(data, Some(Duration::ZERO)), Ok(CopyReadResult::Received))
+        {
+        }
     }
 
     fn copy_out(&mut self, format: Format, columns: usize) {
-        self.copy_response(b'H', format, columns);
+        self.put_copy_response(b'H', format, columns);
     }
 
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()> {
@@ -448,20 +455,20 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
             let message = "a row of COPY data is too large";
             return Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        if data.len() >= memory::STEP_BYTES {
+        if data.len() >= memory::MEASUREMENT_STEP_BYTES {
             memory::check_allocation(data.len())?;
         }
         let mut pending = self.pending.lock();
-        message(&mut pending.buffer, b'd', |buffer| buffer.put_slice(data));
-        if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
+        write_message(&mut pending.buffer, b'd', |buffer| buffer.put_slice(data));
+        if pending.buffer.len() < FLUSH_THRESHOLD_BYTES { Ok(()) } else { pending.drain() }
     }
 
     fn copy_done(&mut self) {
-        self.empty_message(b'c');
+        self.put_empty_message(b'c');
     }
 
     fn notification(&mut self, process_id: i32, channel: &str, payload: &str) {
-        self.message(b'A', |buffer| {
+        self.put_message(b'A', |buffer| {
             buffer.put_i32(process_id);
             put_text(buffer, channel, self.encoding);
             put_text(buffer, payload, self.encoding);

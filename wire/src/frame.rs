@@ -8,14 +8,14 @@ use bytes::{Buf, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Encoding, Oid};
-use redoubt_session::{CopyData, FunctionCall};
+use redoubt_session::{CopyReadResult, FunctionCall};
 use std::borrow::Cow;
 use std::ffi::CStr;
 
 /// The length limit of messages that carry data or statements: 1 GB minus one, as in PostgreSQL.
-const LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
+const MAX_LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
 /// The length limit of messages that carry neither data nor statements.
-const SMALL_MESSAGE_BYTES: usize = 10_000;
+const MAX_SMALL_MESSAGE_BYTES: usize = 10_000;
 /// The read buffer grows by at most this much ahead of what has arrived, so that a length
 /// field alone cannot make the server allocate.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -34,7 +34,7 @@ pub enum Message<'a> {
         statement: Cow<'a, str>,
         formats: FormatCodes<'a>,
         values: BindParameterIter<'a>,
-        results: FormatCodes<'a>,
+        result_formats: FormatCodes<'a>,
     },
     Describe {
         is_statement: bool,
@@ -74,19 +74,19 @@ impl FormatCodes<'_> {
 #[derive(Debug)]
 pub struct BindParameterIter<'a> {
     cursor: Cursor<'a>,
-    left: u16,
+    remaining: u16,
 }
 
 impl<'a> Iterator for BindParameterIter<'a> {
     type Item = Option<&'a [u8]>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.left = self.left.checked_sub(1)?;
-        self.cursor.value().ok()
+        self.remaining = self.remaining.checked_sub(1)?;
+        self.cursor.read_value().ok()
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left.into(), Some(self.left.into()))
+        (self.remaining.into(), Some(self.remaining.into()))
     }
 }
 
@@ -101,33 +101,33 @@ pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
     let mut cursor = Cursor { body: &frame[5..] };
     Ok(match frame[0] {
         b'Q' => {
-            let text = cursor.text()?;
-            cursor.end()?;
-            Message::Query(decode(text, encoding)?)
+            let text = cursor.read_cstring()?;
+            cursor.expect_end()?;
+            Message::Query(decode_text(text, encoding)?)
         }
         b'P' => {
-            let (name, text, types) = (cursor.text()?, cursor.text()?, cursor.list(4)?);
-            cursor.end()?;
+            let (name, text, types) = (cursor.read_cstring()?, cursor.read_cstring()?, cursor.read_list(4)?);
+            cursor.expect_end()?;
             let types = types.as_chunks().0.iter().map(|oid| Oid::from_be_bytes(*oid)).collect();
-            Message::Parse { name: decode(name, encoding)?, text: decode(text, encoding)?, types }
+            Message::Parse { name: decode_text(name, encoding)?, text: decode_text(text, encoding)?, types }
         }
         b'B' => {
-            let (portal, statement) = (cursor.text()?, cursor.text()?);
-            let (formats, values, results) =
-                (FormatCodes(cursor.list(2)?), cursor.values()?, FormatCodes(cursor.list(2)?));
-            cursor.end()?;
-            let (portal, statement) = (decode(portal, encoding)?, decode(statement, encoding)?);
-            Message::Bind { portal, statement, formats, values, results }
+            let (portal, statement) = (cursor.read_cstring()?, cursor.read_cstring()?);
+            let (formats, values, result_formats) =
+                (FormatCodes(cursor.read_list(2)?), cursor.read_values()?, FormatCodes(cursor.read_list(2)?));
+            cursor.expect_end()?;
+            let (portal, statement) = (decode_text(portal, encoding)?, decode_text(statement, encoding)?);
+            Message::Bind { portal, statement, formats, values, result_formats }
         }
         b'E' => {
-            let (portal, max_rows) = (cursor.text()?, cursor.i32()?);
-            cursor.end()?;
-            Message::Execute { portal: decode(portal, encoding)?, max_rows }
+            let (portal, max_rows) = (cursor.read_cstring()?, cursor.i32()?);
+            cursor.expect_end()?;
+            Message::Execute { portal: decode_text(portal, encoding)?, max_rows }
         }
         kind @ (b'D' | b'C') => {
-            let (is_statement, name) = (cursor.is_statement()?, cursor.text()?);
-            cursor.end()?;
-            let name = decode(name, encoding)?;
+            let (is_statement, name) = (cursor.read_is_statement()?, cursor.read_cstring()?);
+            cursor.expect_end()?;
+            let name = decode_text(name, encoding)?;
             if kind == b'D' {
                 Message::Describe { is_statement, name }
             } else {
@@ -135,20 +135,20 @@ pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
             }
         }
         b'S' => {
-            cursor.end()?;
+            cursor.expect_end()?;
             Message::Sync
         }
         b'F' => Message::FunctionCall,
-        _ => Message::Other(read_other(frame)?),
+        _ => Message::Other(decode_with_pgwire(frame)?),
     })
 }
 
 #[cold]
-fn read_other(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
+fn decode_with_pgwire(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
     let mut cursor = Cursor { body: &frame[5..] };
     match frame[0] {
-        b'f' => cursor.text().and_then(|_| cursor.end())?,
-        b'H' | b'X' | b'c' => cursor.end()?,
+        b'f' => cursor.read_cstring().and_then(|_| cursor.expect_end())?,
+        b'H' | b'X' | b'c' => cursor.expect_end()?,
         // CopyData and the password and SASL messages are opaque here.
         _ => {}
     }
@@ -156,19 +156,19 @@ fn read_other(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
     context.awaiting_frontend_ssl = false;
     context.awaiting_frontend_startup = false;
     match PgWireFrontendMessage::decode(&mut BytesMut::from(frame), &context) {
-        Ok(message) => message.map(Box::new).ok_or_else(|| violation("invalid message format")),
-        Err(error) => Err(violation(&format!("invalid message: {error}"))),
+        Ok(message) => message.map(Box::new).ok_or_else(|| protocol_violation("invalid message format")),
+        Err(error) => Err(protocol_violation(&format!("invalid message: {error}"))),
     }
 }
 
 /// Parses a FunctionCall frame, which pgwire does not support.
-pub fn function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
+pub fn parse_function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
     let mut cursor = Cursor { body: &frame[5..] };
     let function = cursor.i32()? as u32;
     let formats = (0..cursor.u16()?).map(|_| Ok(cursor.u16()? as i16)).collect::<PgResult<_>>()?;
-    let args = (0..cursor.u16()?).map(|_| cursor.value()).collect::<PgResult<_>>()?;
+    let args = (0..cursor.u16()?).map(|_| cursor.read_value()).collect::<PgResult<_>>()?;
     let call = FunctionCall { function, formats, args, result_format: cursor.u16()? as i16 };
-    if cursor.body.is_empty() { Ok(call) } else { Err(violation("invalid message format")) }
+    if cursor.body.is_empty() { Ok(call) } else { Err(protocol_violation("invalid message format")) }
 }
 
 /// Takes the bytes of the next message off the front of `buf`, if all have arrived.
@@ -181,7 +181,7 @@ pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
     let length = i32::from_be_bytes([buf[1], buf[2], buf[3], buf[4]]);
     let limit = length_limit(kind)?;
     if length < 4 || length as usize > limit {
-        return Err(violation("invalid message length"));
+        return Err(protocol_violation("invalid message length"));
     }
     let total = length as usize + 1;
     if buf.len() < total {
@@ -197,16 +197,16 @@ pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
 ///
 /// # Errors
 /// Any other message is a fatal error (08P01).
-pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option<CopyData>> {
+pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option<CopyReadResult>> {
     let before = data.len();
     let mut taken = 0;
     let result = loop {
         let rest = &buf[taken..];
-        let moved = || (data.len() > before).then_some(CopyData::Some);
+        let moved = || (data.len() > before).then_some(CopyReadResult::Received);
         let &[kind, a, b, c, d, ..] = rest else { break moved() };
         let limit = match kind {
-            b'd' => LARGE_MESSAGE_BYTES,
-            b'c' | b'f' | b'H' | b'S' => SMALL_MESSAGE_BYTES,
+            b'd' => MAX_LARGE_MESSAGE_BYTES,
+            b'c' | b'f' | b'H' | b'S' => MAX_SMALL_MESSAGE_BYTES,
             // First return the data that arrived before the end, such as a replication client's last status update.
             _ if data.len() > before => break moved(),
             b'X' => {
@@ -214,14 +214,14 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
                 return Err(PgError::report(Severity::Fatal, code::CONNECTION_FAILURE, message));
             }
             other => {
-                return Err(violation(&format!(
+                return Err(protocol_violation(&format!(
                     "unexpected message type 0x{other:02X} during COPY from stdin"
                 )));
             }
         };
         let length = i32::from_be_bytes([a, b, c, d]);
         if length < 4 || length as usize > limit {
-            return Err(violation("invalid message length"));
+            return Err(protocol_violation("invalid message length"));
         }
         let total = length as usize + 1;
         if rest.len() < total {
@@ -241,12 +241,12 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
             _ if data.len() > before => break moved(),
             b'c' => {
                 taken += total;
-                break Some(CopyData::Done);
+                break Some(CopyReadResult::Done);
             }
             _ => {
                 let end = body.iter().position(|byte| *byte == 0).unwrap_or(body.len());
                 taken += total;
-                break Some(CopyData::Failed(String::from_utf8_lossy(&body[..end]).into_owned()));
+                break Some(CopyReadResult::Failed(String::from_utf8_lossy(&body[..end]).into_owned()));
             }
         }
         taken += total;
@@ -257,16 +257,16 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
 
 /// A protocol violation that ends the connection.
 #[cold]
-pub fn violation(message: &str) -> PgError {
+pub fn protocol_violation(message: &str) -> PgError {
     PgError::report(Severity::Fatal, code::PROTOCOL_VIOLATION, message)
 }
 
 #[inline]
 fn length_limit(kind: u8) -> PgResult<usize> {
     match kind {
-        b'Q' | b'P' | b'B' | b'd' | b'F' => Ok(LARGE_MESSAGE_BYTES),
-        b'p' | b'E' | b'D' | b'C' | b'f' | b'c' | b'H' | b'S' | b'X' => Ok(SMALL_MESSAGE_BYTES),
-        other => Err(violation(&format!("invalid frontend message type {other}"))),
+        b'Q' | b'P' | b'B' | b'd' | b'F' => Ok(MAX_LARGE_MESSAGE_BYTES),
+        b'p' | b'E' | b'D' | b'C' | b'f' | b'c' | b'H' | b'S' | b'X' => Ok(MAX_SMALL_MESSAGE_BYTES),
+        other => Err(protocol_violation(&format!("invalid frontend message type {other}"))),
     }
 }
 
@@ -279,44 +279,44 @@ struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     /// Reads a length-prefixed value. A length of -1 means NULL.
     #[inline]
-    fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
+    fn read_value(&mut self) -> PgResult<Option<&'a [u8]>> {
         let length = match self.i32()? {
             -1 => return Ok(None),
-            length => usize::try_from(length).map_err(|_| violation("invalid message format"))?,
+            length => usize::try_from(length).map_err(|_| protocol_violation("invalid message format"))?,
         };
         self.take(length).map(Some)
     }
 
     /// Reads a count, followed by that many values.
     #[inline]
-    fn values(&mut self) -> PgResult<BindParameterIter<'a>> {
-        let values = BindParameterIter { left: self.u16()?, cursor: *self };
-        for _ in 0..values.left {
-            self.value()?;
+    fn read_values(&mut self) -> PgResult<BindParameterIter<'a>> {
+        let values = BindParameterIter { remaining: self.u16()?, cursor: *self };
+        for _ in 0..values.remaining {
+            self.read_value()?;
         }
         Ok(values)
     }
 
     /// Reads a count, followed by that many items of `item_bytes` each.
     #[inline]
-    fn list(&mut self, item_bytes: usize) -> PgResult<&'a [u8]> {
+    fn read_list(&mut self, item_bytes: usize) -> PgResult<&'a [u8]> {
         let count = self.u16()?;
         self.take(usize::from(count) * item_bytes)
     }
 
     #[inline]
     fn take(&mut self, bytes: usize) -> PgResult<&'a [u8]> {
-        self.body.split_off(..bytes).ok_or_else(|| violation("insufficient data left in message"))
+        self.body.split_off(..bytes).ok_or_else(|| protocol_violation("insufficient data left in message"))
     }
 
     /// Reads the target of a Describe or Close, and returns whether it is a statement rather than a portal.
     #[inline]
-    fn is_statement(&mut self) -> PgResult<bool> {
+    fn read_is_statement(&mut self) -> PgResult<bool> {
         match self.body.split_off_first() {
             Some(b'S') => Ok(true),
             Some(b'P') => Ok(false),
-            Some(target) => Err(violation(&format!("invalid message subtype {target}"))),
-            None => Err(violation("no data left in message")),
+            Some(target) => Err(protocol_violation(&format!("invalid message subtype {target}"))),
+            None => Err(protocol_violation("no data left in message")),
         }
     }
 
@@ -331,36 +331,37 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    fn text(&mut self) -> PgResult<&'a [u8]> {
+    fn read_cstring(&mut self) -> PgResult<&'a [u8]> {
         let text = match self.body {
             [0, ..] => c"",
-            body => CStr::from_bytes_until_nul(body).map_err(|_| violation("invalid string in message"))?,
+            body => CStr::from_bytes_until_nul(body)
+                .map_err(|_| protocol_violation("invalid string in message"))?,
         };
         self.take(text.count_bytes() + 1).map(|_| text.to_bytes())
     }
 
     /// Fails if the body has bytes left after its last field.
     #[inline]
-    fn end(&self) -> PgResult<()> {
-        if self.body.is_empty() { Ok(()) } else { Err(violation("invalid message format")) }
+    fn expect_end(&self) -> PgResult<()> {
+        if self.body.is_empty() { Ok(()) } else { Err(protocol_violation("invalid message format")) }
     }
 }
 
 /// Validates a string and converts it to UTF-8.
 #[inline]
-fn decode(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
+fn decode_text(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
     if text.is_empty() {
         return Ok(Cow::Borrowed(""));
     }
     match std::str::from_utf8(text) {
         Ok(text) if !encoding.needs_conversion() => Ok(Cow::Borrowed(text)),
-        _ => convert(text, encoding),
+        _ => convert_to_utf8(text, encoding),
     }
 }
 
-fn convert(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
+fn convert_to_utf8(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
     let text = encoding.decode(text)?;
-    if text.len() > LARGE_MESSAGE_BYTES {
+    if text.len() > MAX_LARGE_MESSAGE_BYTES {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
             "message is too long after encoding conversion",
@@ -415,7 +416,9 @@ mod tests {
                 let mut data = Vec::new();
                 match next_copy_data(&mut buf, &mut data) {
                     Ok(None) => break got.push(format!("{} left", buf.len())),
-                    Ok(Some(CopyData::Some)) => got.push(String::from_utf8_lossy(&data).into_owned()),
+                    Ok(Some(CopyReadResult::Received)) => {
+                        got.push(String::from_utf8_lossy(&data).into_owned())
+                    }
                     Ok(Some(other)) => got.push(format!("{other:?}")),
                     Err(error) => break got.push(error.message().to_string()),
                 }

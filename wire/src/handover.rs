@@ -6,7 +6,7 @@ mod receiver;
 mod route;
 
 pub(crate) use moved_connection::MovedConnection;
-pub use receiver::{EndedSessions, Manifest, MoveReport};
+pub use receiver::{EndedSessions, HandoverManifest, HandoverReport};
 
 use crate::SecretBytes;
 use crate::socket::Socket;
@@ -57,7 +57,7 @@ pub struct HandedOverSessions {
     /// keys, so it must never be written to disk, and must reach at most one instance.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
     /// The summary of the handover, to pass to [`crate::ConnectionHost::expect_sessions`] on the next instance.
-    pub manifest: Manifest,
+    pub manifest: HandoverManifest,
 }
 
 /// Returns the error sent to a client whose session cannot move.
@@ -72,24 +72,24 @@ pub(crate) struct Handover {
     has_begun: AtomicBool,
     /// Whether sessions that hold advisory locks must stop too. They stop later than the others, so that sessions
     /// waiting for a briefly held lock can finish.
-    stops_lock_holders: AtomicBool,
+    must_stop_lock_holders: AtomicBool,
     /// For each process ID, the session's name and the reason to report if the session cannot be handed over.
-    reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
-    connections: AtomicUsize,
+    failure_reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
+    connection_count: AtomicUsize,
     /// For each connection, the routers that its traffic passes through. The key is the route's memory address.
     routes: Mutex<BTreeMap<usize, Arc<Route>>>,
-    stopped: AtomicUsize,
+    stopped_count: AtomicUsize,
     /// The LSN up to which the log must be durable for the sessions that have stopped.
-    position: AtomicU64,
+    required_durable_lsn: AtomicU64,
     /// The process IDs of the sessions that had already been signalled to terminate before the instance began to shut
     /// down.
-    terminated: Mutex<Vec<i32>>,
+    terminated_pids: Mutex<Vec<i32>>,
     /// Whether the notification queue is complete, because no more notifications can commit on this instance.
     has_all_notifications: AtomicBool,
     may_detach: watch::Sender<bool>,
-    detached: Mutex<Vec<(OwnedFd, MovedConnection)>>,
+    detached_connections: Mutex<Vec<(OwnedFd, MovedConnection)>>,
     /// Notified when a connection stops, detaches or ends, or when a session ends.
-    changed: Arc<Notify>,
+    state_changed: Arc<Notify>,
 }
 
 /// One connection's registration with the handover state. It exists from the time its socket is accepted.
@@ -97,7 +97,7 @@ pub(crate) struct HandoverHandle(Arc<Handover>, Arc<Route>);
 
 impl Handover {
     pub(crate) fn register_connection(self: &Arc<Self>, routers: BTreeSet<u16>) -> HandoverHandle {
-        self.connections.fetch_add(1, Ordering::SeqCst);
+        self.connection_count.fetch_add(1, Ordering::SeqCst);
         let route = Arc::new(Route { routers, is_drained: AtomicBool::new(false) });
         self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
         HandoverHandle(self.clone(), route)
@@ -106,8 +106,9 @@ impl Handover {
     /// Runs the handover, giving running transactions up to `timeout` to end. Returns the sessions that can move, with
     /// those that LISTEN first. All other sessions have ended by then.
     pub(crate) async fn run(&self, instance: &Instance, timeout: Duration) -> HandedOverSessions {
-        let all_stopped = || self.stopped.load(Ordering::SeqCst) >= self.connections.load(Ordering::SeqCst);
-        let changed = self.changed.clone();
+        let all_stopped =
+            || self.stopped_count.load(Ordering::SeqCst) >= self.connection_count.load(Ordering::SeqCst);
+        let changed = self.state_changed.clone();
         instance.on_session_end(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
         let begun = Instant::now();
@@ -115,38 +116,44 @@ impl Handover {
         instance.end_replication_connections();
         instance.wake_all();
         let only_holders_run = || {
-            let running =
-                self.connections.load(Ordering::SeqCst).saturating_sub(self.stopped.load(Ordering::SeqCst));
+            let running = self
+                .connection_count
+                .load(Ordering::SeqCst)
+                .saturating_sub(self.stopped_count.load(Ordering::SeqCst));
             instance.uncontended_advisory_holders().is_some_and(|holders| holders >= running)
         };
         self.wait_until(timeout / 2, || all_stopped() || only_holders_run()).await;
-        self.stops_lock_holders.store(true, Ordering::SeqCst);
+        self.must_stop_lock_holders.store(true, Ordering::SeqCst);
         instance.wake_all();
         self.wait_until(timeout.saturating_sub(begun.elapsed()).max(timeout / 2), all_stopped).await;
-        self.receiver.set_expected(instance, None);
+        self.receiver.set_expected_manifest(instance, None);
         self.set_default_reasons(
             instance.client_sessions(false),
             "still in a transaction after redoubt.switchover_wait_ms",
         );
-        *self.terminated.lock() = instance.terminated_sessions();
+        *self.terminated_pids.lock() = instance.terminated_sessions();
         instance.shut_down();
-        self.wait_until(EXIT_TIMEOUT, || instance.session_count() <= self.stopped.load(Ordering::SeqCst))
-            .await;
+        self.wait_until(EXIT_TIMEOUT, || {
+            instance.session_count() <= self.stopped_count.load(Ordering::SeqCst)
+        })
+        .await;
         let has_all_notifications =
             self.wait_until(EXIT_TIMEOUT, || !instance.is_committing_notifications()).await;
         self.has_all_notifications.store(has_all_notifications, Ordering::SeqCst);
-        self.flush_log(instance).await;
+        self.wait_for_durable_log(instance).await;
         self.may_detach.send_replace(true);
-        self.wait_until(EXIT_TIMEOUT, || self.detached.lock().len() >= self.stopped.load(Ordering::SeqCst))
-            .await;
+        self.wait_until(EXIT_TIMEOUT, || {
+            self.detached_connections.lock().len() >= self.stopped_count.load(Ordering::SeqCst)
+        })
+        .await;
         self.take_detached_sessions()
     }
 
     /// Waits for the log to be durable. Asynchronous commits must reach the next instance, including those of sessions
     /// that have ended. Waiting for storage costs little, because the next writer could not commit without it either.
-    async fn flush_log(&self, instance: &Instance) {
-        let position =
-            Lsn::new(self.position.load(Ordering::SeqCst)).max(instance.last_asynchronous_commit());
+    async fn wait_for_durable_log(&self, instance: &Instance) {
+        let position = Lsn::new(self.required_durable_lsn.load(Ordering::SeqCst))
+            .max(instance.last_asynchronous_commit());
         let limit = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
         let _checked_below = tokio::time::timeout(limit, instance.flush_log(position)).await;
         if instance.durable_lsn() < position {
@@ -156,23 +163,24 @@ impl Handover {
 
     /// Records `reason` as the cause of a failed handover for each of these sessions that has none yet.
     fn set_default_reasons(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
-        let mut reasons = self.reasons.lock();
+        let mut reasons = self.failure_reasons.lock();
         for (process_id, name) in sessions {
             reasons.entry(process_id).or_insert((name, reason));
         }
     }
 
     fn take_detached_sessions(&self) -> HandedOverSessions {
-        let (mut left, mut reasons) = (take(&mut *self.detached.lock()), take(&mut *self.reasons.lock()));
+        let (mut left, mut reasons) =
+            (take(&mut *self.detached_connections.lock()), take(&mut *self.failure_reasons.lock()));
         left.sort_by_key(|(_, luggage)| (!luggage.session.is_listening(), !luggage.session.holds_locks()));
         let number = RandomState::new().hash_one(());
         let listeners = Some(left.iter().filter(|(_, luggage)| luggage.session.is_listening()).count());
-        let mut manifest = Manifest {
+        let mut manifest = HandoverManifest {
             number,
             sessions: left.len(),
             lock_holders: 0,
             listeners,
-            report: MoveReport::default(),
+            report: HandoverReport::default(),
         };
         for (_, luggage) in &mut left {
             luggage.manifest = Some(number);
@@ -190,7 +198,7 @@ impl Handover {
     async fn wait_until(&self, timeout: Duration, is_done: impl Fn() -> bool) -> bool {
         let done = async {
             while !is_done() {
-                let _no_news = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
+                let _no_news = tokio::time::timeout(POLL_INTERVAL, self.state_changed.notified()).await;
             }
         };
         tokio::time::timeout(timeout, done).await.is_ok()
@@ -202,29 +210,29 @@ impl HandoverHandle {
     #[inline]
     pub(crate) fn must_stop(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
-            && (self.0.stops_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
+            && (self.0.must_stop_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
             || self.is_drained()
     }
 
     /// Records the reason to report if the session does not move.
-    pub(crate) fn record_reason(&self, session: &Session, reason: &'static str) {
-        self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
+    pub(crate) fn record_failure_reason(&self, session: &Session, reason: &'static str) {
+        self.0.failure_reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
     /// Marks this connection as stopped, then waits for all others to stop and for the log to be durable up to
     /// `position`. Returns the reason if the session cannot move after all. [`HandoverHandle::submit_connection`] must
     /// be called afterwards in either case.
-    pub(crate) async fn stop(
+    pub(crate) async fn stop_and_wait(
         &self,
         instance: &Instance,
         session: &MovedSession,
         position: Lsn,
     ) -> Result<(), &'static str> {
-        self.0.position.fetch_max(position.get(), Ordering::SeqCst);
-        self.0.stopped.fetch_add(1, Ordering::SeqCst);
-        self.0.changed.notify_one();
+        self.0.required_durable_lsn.fetch_max(position.get(), Ordering::SeqCst);
+        self.0.stopped_count.fetch_add(1, Ordering::SeqCst);
+        self.0.state_changed.notify_one();
         let _sender_is_ours = self.0.may_detach.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
-        if self.0.terminated.lock().contains(&session.process_id()) {
+        if self.0.terminated_pids.lock().contains(&session.process_id()) {
             Err("it was being terminated")
         } else if instance.durable_lsn() < position {
             Err("asynchronous commits were not durable after redoubt.failover_wait_s")
@@ -237,17 +245,17 @@ impl HandoverHandle {
 
     /// Adds the detached connection to the handover. Pass `None` if it cannot move, for example because the client has
     /// disconnected.
-    pub(crate) fn finish(&self, moved: Option<(OwnedFd, MovedConnection)>) {
-        self.0.stopped.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
-        self.0.detached.lock().extend(moved);
-        self.0.changed.notify_one();
+    pub(crate) fn submit_connection(&self, moved: Option<(OwnedFd, MovedConnection)>) {
+        self.0.stopped_count.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
+        self.0.detached_connections.lock().extend(moved);
+        self.0.state_changed.notify_one();
     }
 }
 
 impl Drop for HandoverHandle {
     fn drop(&mut self) {
         self.0.routes.lock().remove(&Arc::as_ptr(&self.1).addr());
-        self.0.connections.fetch_sub(1, Ordering::SeqCst);
-        self.0.changed.notify_one();
+        self.0.connection_count.fetch_sub(1, Ordering::SeqCst);
+        self.0.state_changed.notify_one();
     }
 }

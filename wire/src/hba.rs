@@ -16,7 +16,7 @@ use std::path::Path;
 
 /// How a connection reached the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConnectionOrigin {
+pub enum ConnectionSource {
     /// The client connected through a Unix-domain socket.
     Local,
     /// The client connected through TCP, with or without TLS.
@@ -26,26 +26,28 @@ pub enum ConnectionOrigin {
         /// The client's port.
         port: u16,
         /// Whether the connection uses TLS.
-        tls: bool,
+        uses_tls: bool,
         /// The server address on which the connection was accepted, if known.
-        accepted_on: Option<SocketAddr>,
+        server_address: Option<SocketAddr>,
     },
 }
 
-impl ConnectionOrigin {
+impl ConnectionSource {
     /// Whether the connection's traffic is safe from eavesdropping on a network.
-    pub fn is_private(self) -> bool {
+    pub fn is_safe_from_eavesdropping(self) -> bool {
         match self {
-            ConnectionOrigin::Local => true,
-            ConnectionOrigin::Host { address, tls, .. } => tls || address.to_canonical().is_loopback(),
+            ConnectionSource::Local => true,
+            ConnectionSource::Host { address, uses_tls, .. } => {
+                uses_tls || address.to_canonical().is_loopback()
+            }
         }
     }
 
     /// The client's address and port, if it has any.
-    pub(crate) fn peer(self) -> Option<(IpAddr, u16)> {
+    pub(crate) fn client_address(self) -> Option<(IpAddr, u16)> {
         match self {
-            ConnectionOrigin::Local => None,
-            ConnectionOrigin::Host { address, port, .. } => Some((address, port)),
+            ConnectionSource::Local => None,
+            ConnectionSource::Host { address, port, .. } => Some((address, port)),
         }
     }
 }
@@ -161,7 +163,7 @@ pub(crate) struct Rule {
     pub method: Method,
     pub certificate: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
-    pub directory: Option<LdapConfig>,
+    pub ldap_config: Option<LdapConfig>,
     /// A variant of this rule with the method `token`, used for roles that must log in with a token. It exists only if
     /// this rule requires the role's password.
     pub rds_iam_rule: Option<Box<Rule>>,
@@ -180,7 +182,7 @@ enum ConnectionType {
     HostNoGssEnc,
 }
 
-const KINDS: [(&str, ConnectionType); 6] = [
+const CONNECTION_TYPES: [(&str, ConnectionType); 6] = [
     ("local", ConnectionType::Local),
     ("host", ConnectionType::Host),
     ("hostssl", ConnectionType::HostSsl),
@@ -191,7 +193,7 @@ const KINDS: [(&str, ConnectionType); 6] = [
 
 /// A connection attempt to match against the rules.
 pub(crate) struct ConnectionRequest<'a> {
-    pub origin: ConnectionOrigin,
+    pub origin: ConnectionSource,
     pub user: &'a str,
     pub database: &'a str,
     /// Returns whether the user is the named role, or a member of it.
@@ -206,7 +208,7 @@ pub struct HbaRules {
 
 /// The `pg_hba.conf` of a new data directory. Loopback and the local socket are trusted, and all other clients need a
 /// password.
-pub const DEFAULT_FILE: &str = "\
+pub const DEFAULT_HBA_CONF: &str = "\
 # TYPE  DATABASE  USER  ADDRESS       METHOD
 local   all       all                 trust
 host    all       all   127.0.0.1/32  trust
@@ -218,21 +220,21 @@ impl HbaRules {
     /// Parses a file's text, resolving the files that it names relative to `directory`. An error is one sentence that
     /// names the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let rules =
-            read(text, directory).map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
+        let rules = parse_rules(text, directory)
+            .map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
         Ok(HbaRules { rules: rules.collect::<Result<_, _>>()? })
     }
 
     /// Describes each line of a file's text, for `pg_hba_file_rules`.
     pub fn describe(text: &str, directory: &Path) -> Vec<(LineLocation, Result<AccessRule, String>)> {
-        read(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
+        parse_rules(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
     }
 
     /// Returns the first matching rule. If there is none, the connection must be rejected.
     pub(crate) fn find_rule(&self, request: &ConnectionRequest<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
         for rule in &self.rules {
-            if rule.matches_names(request)? && rule.matches_origin(request.origin, &client_name)? {
+            if rule.matches_names(request)? && rule.matches_source(request.origin, &client_name)? {
                 return Ok(Some(rule));
             }
         }
@@ -244,14 +246,14 @@ impl Rule {
     fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
         let rest = &mut fields.into_iter();
         let kind = next_word(rest, "connection type")?;
-        let kind =
-            lookup_keyword(&KINDS, &kind).ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
+        let kind = lookup_keyword(&CONNECTION_TYPES, &kind)
+            .ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
         let mut names = |what: &str| {
             let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
-            let names = fields::expand(field, directory, 0)?;
+            let names = fields::expand_file_references(field, directory, 0)?;
             names
                 .into_iter()
-                .map(|token| Ok(NamePattern { pattern: token.pattern()?, token }))
+                .map(|token| Ok(NamePattern { pattern: token.compile_regex()?, token }))
                 .collect::<Result<Vec<_>, String>>()
         };
         let (databases, users) = (names("database")?, names("role")?);
@@ -272,7 +274,7 @@ impl Rule {
                 "authentication option \"{name}\" is only valid for authentication methods ldap"
             ));
         }
-        let directory = (method == Method::Ldap).then(|| LdapConfig::parse(&of_ldap)).transpose()?;
+        let ldap_config = (method == Method::Ldap).then(|| LdapConfig::parse(&of_ldap)).transpose()?;
         let certificate = CertificateRule::parse(kind, method, &others)?;
         let rule = Rule {
             kind,
@@ -281,7 +283,7 @@ impl Rule {
             address,
             method,
             certificate,
-            directory,
+            ldap_config,
             rds_iam_rule: None,
             options,
         };
@@ -294,26 +296,26 @@ impl Rule {
         let (address, netmask) = self.address.describe();
         let texts = |names: Vec<NamePattern>| names.into_iter().map(|name| name.token.text).collect();
         AccessRule {
-            kind: name_of(&KINDS, self.kind),
+            kind: keyword_name(&CONNECTION_TYPES, self.kind),
             databases: texts(self.databases),
             users: texts(self.users),
             address: (self.kind != ConnectionType::Local).then_some(address),
             netmask,
-            method: name_of(&METHODS, self.method),
+            method: keyword_name(&METHODS, self.method),
             options: self.options,
         }
     }
 
-    fn matches_origin(
+    fn matches_source(
         &self,
-        origin: ConnectionOrigin,
+        origin: ConnectionSource,
         client_name: &OnceCell<Option<String>>,
     ) -> PgResult<bool> {
         match (self.kind, origin) {
-            (ConnectionType::Local, ConnectionOrigin::Local) => Ok(true),
-            (ConnectionType::Host | ConnectionType::HostNoGssEnc, ConnectionOrigin::Host { address, .. })
-            | (ConnectionType::HostSsl, ConnectionOrigin::Host { address, tls: true, .. })
-            | (ConnectionType::HostNoSsl, ConnectionOrigin::Host { address, tls: false, .. }) => {
+            (ConnectionType::Local, ConnectionSource::Local) => Ok(true),
+            (ConnectionType::Host | ConnectionType::HostNoGssEnc, ConnectionSource::Host { address, .. })
+            | (ConnectionType::HostSsl, ConnectionSource::Host { address, uses_tls: true, .. })
+            | (ConnectionType::HostNoSsl, ConnectionSource::Host { address, uses_tls: false, .. }) => {
                 self.address.contains(address, client_name).map_err(|error| {
                     PgError::new(code::IO_ERROR, format!("error enumerating network interfaces: {error}"))
                 })
@@ -333,7 +335,7 @@ impl Rule {
             ("replication", false) => Ok(false),
             (other, _) => Ok(other == request.database),
         };
-        let is_user = |name: &Token| match name.unquoted().and_then(|text| text.strip_prefix('+')) {
+        let is_user = |name: &Token| match name.as_keyword().and_then(|text| text.strip_prefix('+')) {
             Some(group) => (request.is_member_of)(group),
             None => Ok(name.text == "all" || name.text == request.user),
         };
@@ -342,12 +344,14 @@ impl Rule {
     }
 }
 
-fn read(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Rule, String>)> {
-    crate::includes::records(text, directory, fields::records).into_iter().map(move |(place, fields)| {
-        let directory = place.included.as_deref().and_then(Path::parent).unwrap_or(directory);
-        let rule = fields.and_then(|fields| Rule::parse(fields, directory));
-        (place, rule)
-    })
+fn parse_rules(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Rule, String>)> {
+    crate::includes::read_records(text, directory, fields::tokenize_records).into_iter().map(
+        move |(place, fields)| {
+            let directory = place.included.as_deref().and_then(Path::parent).unwrap_or(directory);
+            let rule = fields.and_then(|fields| Rule::parse(fields, directory));
+            (place, rule)
+        },
+    )
 }
 
 fn any_name_matches(
@@ -373,7 +377,7 @@ fn lookup_keyword<T: Copy>(table: &[(&str, T)], word: &str) -> Option<T> {
     table.iter().find(|(name, _)| *name == word).map(|(_, value)| *value)
 }
 
-fn name_of<T: Copy + PartialEq>(table: &[(&'static str, T)], value: T) -> &'static str {
+fn keyword_name<T: Copy + PartialEq>(table: &[(&'static str, T)], value: T) -> &'static str {
     table.iter().find(|(_, known)| *known == value).expect("each value has a name").0
 }
 
@@ -386,7 +390,7 @@ mod tests {
     }
 
     impl HbaRules {
-        fn method(&self, origin: ConnectionOrigin, user: &str, database: &str) -> Option<Method> {
+        fn method(&self, origin: ConnectionSource, user: &str, database: &str) -> Option<Method> {
             let request = ConnectionRequest { origin, user, database, is_member_of: &|_| Ok(false) };
             self.find_rule(&request).expect("nothing is looked up").map(|rule| rule.method)
         }
@@ -394,15 +398,15 @@ mod tests {
 
     #[test]
     fn first_match_wins() {
-        let rules = parse(DEFAULT_FILE).expect("the default file is valid");
-        let host = |address: &str| ConnectionOrigin::Host {
+        let rules = parse(DEFAULT_HBA_CONF).expect("the default file is valid");
+        let host = |address: &str| ConnectionSource::Host {
             address: address.parse().expect("an address"),
             port: 1,
-            tls: false,
-            accepted_on: None,
+            uses_tls: false,
+            server_address: None,
         };
         let check = |origin, expect| assert_eq!(rules.method(origin, "u", "d"), expect, "{origin:?}");
-        check(ConnectionOrigin::Local, Some(Method::Trust));
+        check(ConnectionSource::Local, Some(Method::Trust));
         check(host("127.0.0.1"), Some(Method::Trust));
         check(host("::ffff:127.0.0.1"), Some(Method::Trust));
         check(host("127.0.0.2"), Some(Method::ScramSha256));
@@ -415,16 +419,16 @@ mod tests {
         let rules =
             parse("hostssl all bob 10.0.0.0/8 reject\nhost sameuser all 10.0.0.0 255.0.0.0 trust # c\n")
                 .expect("valid");
-        let host = |tls| ConnectionOrigin::Host {
+        let host = |uses_tls| ConnectionSource::Host {
             address: "10.200.0.1".parse().expect("an address"),
             port: 1,
-            tls,
-            accepted_on: None,
+            uses_tls,
+            server_address: None,
         };
         assert_eq!(rules.method(host(true), "bob", "bob"), Some(Method::Reject));
         assert_eq!(rules.method(host(false), "bob", "bob"), Some(Method::Trust));
         assert_eq!(rules.method(host(false), "bob", "other"), None);
-        assert_eq!(rules.method(ConnectionOrigin::Local, "bob", "bob"), None);
+        assert_eq!(rules.method(ConnectionSource::Local, "bob", "bob"), None);
         let error = |text: &str| parse(text).expect_err(text);
         assert_eq!(
             error("\nhost all all all radius"),

@@ -1,7 +1,7 @@
 //! Serves HTTP and HTTPS on one port, using the SQL port's certificate. Each request carries its [`ClientInfo`].
 
-use crate::listener::prepare;
-use crate::{AuthGate, AuthRules, ClientInfo, ConnectionAddresses, Host};
+use crate::listener::configure_socket;
+use crate::{AuthManager, AuthRules, ClientInfo, ConnectionAddresses, ConnectionHost};
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -18,25 +18,25 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of connections on one port. A further one closes the oldest, once its current request has been
 /// answered.
 const MAX_CONNECTIONS: usize = 256;
-const MAX_HEAD_BYTES: usize = 64 << 10;
-const TLS_HANDSHAKE: u8 = 0x16;
+const MAX_HEADER_BYTES: usize = 64 << 10;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 struct HttpService {
     routes: Router,
     keep_alive: bool,
-    gate: Arc<AuthGate>,
+    auth_manager: Arc<AuthManager>,
     /// Limits this port's connections, separately from those of the SQL port.
-    connection_limiter: Arc<AuthGate>,
+    connection_limiter: Arc<AuthManager>,
 }
 
-impl Host {
+impl ConnectionHost {
     /// Serves the connections accepted on `port` with these routes, on the current runtime.
     pub fn serve_http(&mut self, port: u16, routes: Router, keep_alive: bool) {
         let site = Arc::new(HttpService {
             routes,
             keep_alive,
-            gate: self.gate.clone(),
-            connection_limiter: AuthGate::new(AuthRules::default(), MAX_CONNECTIONS),
+            auth_manager: self.auth_manager.clone(),
+            connection_limiter: AuthManager::new(AuthRules::default(), MAX_CONNECTIONS),
         });
         let runtime = tokio::runtime::Handle::current();
         self.set_port_handler(port, move |socket, ends| {
@@ -54,35 +54,36 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl HttpService {
-    async fn open(
+    async fn open_stream(
         &self,
         socket: OwnedFd,
         ends: ConnectionAddresses,
     ) -> io::Result<(ClientInfo, Box<dyn Stream>)> {
-        let ((ClientInfo { origin, .. }, is_tcp), rules) = (prepare(&socket, Some(ends))?, self.gate.rules());
+        let ((ClientInfo { source, .. }, is_tcp), rules) =
+            (configure_socket(&socket, Some(ends))?, self.auth_manager.rules());
         let socket: Box<dyn Stream> = match is_tcp {
             true => Box::new(TcpStream::from_std(socket.into())?),
             false => Box::new(UnixStream::from_std(socket.into())?),
         };
         let mut stream = BufReader::new(socket);
-        let (Some(&TLS_HANDSHAKE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
-            return Ok((ClientInfo::plain(origin), Box::new(stream)));
+        let (Some(&TLS_HANDSHAKE_BYTE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
+            return Ok((ClientInfo::plain(source), Box::new(stream)));
         };
         let stream = tls.accept(stream).await?;
-        Ok((ClientInfo::encrypted(origin, stream.get_ref().1), Box::new(stream)))
+        Ok((ClientInfo::encrypted(source, stream.get_ref().1), Box::new(stream)))
     }
 
     async fn serve(&self, socket: OwnedFd, ends: ConnectionAddresses) -> io::Result<()> {
         let visit = self.connection_limiter.register_client();
         let (visitor, stream) = tokio::select! {
-            opened = timeout(READ_TIMEOUT, self.open(socket, ends)) => opened??,
+            opened = timeout(READ_TIMEOUT, self.open_stream(socket, ends)) => opened??,
             () = visit.wait_for_eviction() => return Ok(()),
         };
         let service = TowerToHyperService::new(self.routes.clone().layer(Extension(visitor)));
         let mut http = hyper::server::conn::http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(READ_TIMEOUT)
-            .max_buf_size(MAX_HEAD_BYTES)
+            .max_buf_size(MAX_HEADER_BYTES)
             .keep_alive(self.keep_alive);
         let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
         tokio::select! {

@@ -15,7 +15,7 @@ struct Mapping {
     /// The map name, the external user name, and the role.
     words: [Token; 3],
     /// The external name as a regular expression, if it begins with a slash.
-    pattern: Option<Regex>,
+    system_user_pattern: Option<Regex>,
     /// The role as a regular expression, if it begins with a slash.
     role_pattern: Option<Regex>,
 }
@@ -29,14 +29,14 @@ pub(crate) struct RequestedRole<'a> {
 impl IdentMaps {
     /// Parses a file's text, resolving the files that it names relative to `directory`. Errors name the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let mappings = read(text, directory)
+        let mappings = parse_mappings(text, directory)
             .map(|(place, mapping)| mapping.map_err(|error| format!("{place}: {error}")));
         mappings.collect::<Result<_, _>>().map(IdentMaps)
     }
 
     /// Describes each line, for `pg_ident_file_mappings`.
     pub fn describe(text: &str, directory: &Path) -> Vec<(LineLocation, Result<[String; 3], String>)> {
-        read(text, directory)
+        parse_mappings(text, directory)
             .map(|(place, mapping)| (place, mapping.map(|mapping| mapping.words.map(|word| word.text))))
             .collect()
     }
@@ -50,15 +50,19 @@ impl IdentMaps {
 impl Mapping {
     fn parse(words: Vec<Token>) -> Result<Self, String> {
         let words: [Token; 3] = words.try_into().map_err(|_| "expected a map, a name and a role")?;
-        Ok(Mapping { pattern: words[1].pattern()?, role_pattern: words[2].pattern()?, words })
+        Ok(Mapping {
+            system_user_pattern: words[1].compile_regex()?,
+            role_pattern: words[2].compile_regex()?,
+            words,
+        })
     }
 
     /// Whether this mapping lets the external `name` log in as the requested role. Text substituted for `\1` is never
     /// treated as a keyword, a group or a pattern.
     fn allows(&self, name: &str, requested: &RequestedRole<'_>) -> PgResult<bool> {
-        let Some(role) = self.role_of(name) else { return Ok(false) };
+        let Some(role) = self.mapped_role(name) else { return Ok(false) };
         let has_sets = Behavior::IdentMapRoleSets.is_on();
-        match (&self.role_pattern, self.words[2].unquoted()) {
+        match (&self.role_pattern, self.words[2].as_keyword()) {
             (Some(pattern), _) if has_sets => Ok(pattern.is_match(requested.name)),
             (_, Some("all")) if has_sets => Ok(true),
             (_, Some(group)) if has_sets && group.starts_with('+') => (requested.is_member_of)(&group[1..]),
@@ -66,9 +70,9 @@ impl Mapping {
         }
     }
 
-    fn role_of(&self, name: &str) -> Option<String> {
+    fn mapped_role(&self, name: &str) -> Option<String> {
         let [_, outside, role] = self.words.each_ref().map(|word| &word.text);
-        let Some(pattern) = &self.pattern else { return (outside == name).then(|| role.clone()) };
+        let Some(pattern) = &self.system_user_pattern else { return (outside == name).then(|| role.clone()) };
         let found = pattern.captures_iter(name).next()?;
         Some(match role.split_once("\\1") {
             Some((before, after)) => [before, &name[found.get_group(1)?.range()], after].concat(),
@@ -77,9 +81,12 @@ impl Mapping {
     }
 }
 
-fn read(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Mapping, String>)> {
-    let records = crate::includes::records(text, directory, |text| {
-        (1..).zip(text.lines().map(words)).filter(|(_, words)| !words.is_empty()).collect()
+fn parse_mappings(
+    text: &str,
+    directory: &Path,
+) -> impl Iterator<Item = (LineLocation, Result<Mapping, String>)> {
+    let records = crate::includes::read_records(text, directory, |text| {
+        (1..).zip(text.lines().map(split_words)).filter(|(_, words)| !words.is_empty()).collect()
     });
     records
         .into_iter()
@@ -87,7 +94,7 @@ fn read(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Res
 }
 
 /// Splits a line into words. Between double quotes, spaces and `#` are part of a word.
-fn words(line: &str) -> Vec<Field> {
+fn split_words(line: &str) -> Vec<Field> {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), Token::default(), false);
     for c in line.chars() {
         match c {

@@ -10,8 +10,8 @@ type Lexer = fn(&str) -> Vec<(i32, Vec<Field>)>;
 type Records = Vec<(LineLocation, Result<Vec<Field>, String>)>;
 
 /// Returns the records of a file in `directory`, with each include line replaced by the records of the included files.
-pub(crate) fn records(text: &str, directory: &Path, lexer: Lexer) -> Records {
-    let mut reader = Reader { lexer, open: Vec::new(), records: Vec::new() };
+pub(crate) fn read_records(text: &str, directory: &Path, lexer: Lexer) -> Records {
+    let mut reader = Reader { lexer, include_stack: Vec::new(), records: Vec::new() };
     reader.read(text, directory);
     reader.records
 }
@@ -19,21 +19,21 @@ pub(crate) fn records(text: &str, directory: &Path, lexer: Lexer) -> Records {
 struct Reader {
     lexer: Lexer,
     /// The included files that are being read, the outermost first.
-    open: Vec<PathBuf>,
+    include_stack: Vec<PathBuf>,
     records: Records,
 }
 
 impl Reader {
     fn read(&mut self, text: &str, directory: &Path) {
         for (line, fields) in (self.lexer)(text) {
-            let place = LineLocation { included: self.open.last().cloned(), line };
+            let place = LineLocation { included: self.include_stack.last().cloned(), line };
             let words: Vec<&str> = fields.iter().flatten().map(|token| &*token.text).collect();
             let included = match words[..] {
                 ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {
                     Ok(())
                 }
                 ["include" | "include_if_exists", name] => self.include(&directory.join(name)),
-                ["include_dir", name] => files_in(&directory.join(name))
+                ["include_dir", name] => list_conf_files(&directory.join(name))
                     .map_err(|error| format!("could not open directory \"{name}\": {error}"))
                     .and_then(|files| files.iter().try_for_each(|file| self.include(file))),
                 _ => {
@@ -47,19 +47,21 @@ impl Reader {
 
     fn include(&mut self, path: &Path) -> Result<(), String> {
         let failed = |reason: String| format!("could not open file \"{}\": {reason}", path.display());
-        if self.open.len() == MAX_INCLUDE_DEPTH as usize || self.open.iter().any(|open| open == path) {
+        if self.include_stack.len() == MAX_INCLUDE_DEPTH as usize
+            || self.include_stack.iter().any(|open| open == path)
+        {
             return Err(failed("maximum nesting depth exceeded".into()));
         }
         let text = fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
-        self.open.push(path.into());
+        self.include_stack.push(path.into());
         self.read(&text, &path.with_file_name(""));
-        self.open.pop();
+        self.include_stack.pop();
         Ok(())
     }
 }
 
 /// Returns the files whose names end in `.conf` and do not begin with a dot, sorted by name.
-fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_conf_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();

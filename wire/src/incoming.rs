@@ -4,11 +4,11 @@ use crate::encode::CopyDataSource;
 use crate::frame::next_copy_data;
 use crate::startup::connection_lost;
 use crate::wakeup::Wakeup;
-use crate::workers::wait_for;
+use crate::workers::block_on_future;
 use bytes::BytesMut;
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
-use redoubt_session::{CopyData, WaitEvent};
+use redoubt_session::{CopyReadResult, WaitEvent};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadHalf};
@@ -20,16 +20,16 @@ const DISCARD_READ_BYTES: usize = 64 * 1024;
 
 /// The read half of the client's stream, and the input that has not been processed yet.
 pub(crate) struct ClientInput<S> {
-    pub half: ReadHalf<S>,
+    pub read_half: ReadHalf<S>,
     pub bytes: BytesMut,
     pub wakeup: Arc<Wakeup>,
     /// How much of the current large message had arrived when memory was last reserved for it.
-    reserved_at_bytes: usize,
+    bytes_at_last_reservation: usize,
 }
 
 impl<S> ClientInput<S> {
-    pub(crate) fn new(half: ReadHalf<S>, bytes: BytesMut, wakeup: Arc<Wakeup>) -> Self {
-        ClientInput { half, bytes, wakeup, reserved_at_bytes: 0 }
+    pub(crate) fn new(read_half: ReadHalf<S>, bytes: BytesMut, wakeup: Arc<Wakeup>) -> Self {
+        ClientInput { read_half, bytes, wakeup, bytes_at_last_reservation: 0 }
     }
 
     /// For a partly received message, reserves memory for the rest of it and for one copy of the whole. The reservation
@@ -37,11 +37,11 @@ impl<S> ClientInput<S> {
     #[inline]
     pub(crate) fn reserve_for_partial_message(&mut self) -> PgResult<()> {
         let arrived = self.bytes.len();
-        if arrived < self.reserved_at_bytes + memory::STEP_BYTES {
-            self.reserved_at_bytes = self.reserved_at_bytes.min(arrived);
+        if arrived < self.bytes_at_last_reservation + memory::MEASUREMENT_STEP_BYTES {
+            self.bytes_at_last_reservation = self.bytes_at_last_reservation.min(arrived);
             return Ok(());
         }
-        self.reserved_at_bytes = arrived;
+        self.bytes_at_last_reservation = arrived;
         memory::check_allocation((2 * self.message_bytes()).saturating_sub(arrived))
     }
 
@@ -55,31 +55,31 @@ impl<S> ClientInput<S> {
         let here = bytes.min(self.bytes.len());
         let mut rest = BytesMut::with_capacity(DISCARD_READ_BYTES);
         rest.extend_from_slice(&self.bytes[here..]);
-        (self.bytes, self.reserved_at_bytes) = (rest, 0);
+        (self.bytes, self.bytes_at_last_reservation) = (rest, 0);
         bytes - here
     }
 }
 
 impl<S: AsyncRead + Send> CopyDataSource for ClientInput<S> {
-    fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyData> {
+    fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyReadResult> {
         loop {
             if let Some(found) = next_copy_data(&mut self.bytes, data)? {
                 return Ok(found);
             }
             self.reserve_for_partial_message()?;
-            let ClientInput { half, bytes, wakeup, .. } = self;
-            let read = WaitEvent::ClientRead.during(|| {
-                wait_for(async {
+            let ClientInput { read_half, bytes, wakeup, .. } = self;
+            let read = WaitEvent::ClientRead.report_during(|| {
+                block_on_future(async {
                     tokio::select! {
                         biased;
-                        read = half.read_buf(bytes) => Some(read),
+                        read = read_half.read_buf(bytes) => Some(read),
                         () = wakeup.wait() => None,
                         () = tokio::time::sleep(timeout.unwrap_or(COPY_POLL_INTERVAL)) => None,
                     }
                 })
             });
             match read {
-                None => return Ok(CopyData::Interrupted),
+                None => return Ok(CopyReadResult::Interrupted),
                 Some(Ok(0)) => return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into())),
                 Some(read) => read.map_err(connection_lost)?,
             };

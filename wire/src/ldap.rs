@@ -22,9 +22,9 @@ pub(crate) struct LdapConfig {
     /// The servers, which are tried in order until one responds.
     servers: Vec<(String, u16)>,
     encryption: Encryption,
-    mode: Mode,
+    mode: BindMode,
     /// A digest of the options, so that a login checked against one directory or filter is not valid for another.
-    pub digest: [u8; 32],
+    pub options_digest: [u8; 32],
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -36,7 +36,7 @@ enum Encryption {
 
 /// How a role's distinguished name is found.
 #[derive(Clone)]
-enum Mode {
+enum BindMode {
     SimpleBind { prefix: String, suffix: String },
     Search { base: String, scope: LdapSearchScope, filter: String, bind_name: String, bind_password: String },
 }
@@ -101,11 +101,11 @@ impl LdapConfig {
         let name = match &self.mode {
             // The prefix and suffix contain no part of a distinguished name. The user name is then either a whole
             // distinguished name, or part of Active Directory's `DOMAIN\user` or `user@domain`, which have no escapes.
-            Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') && !suffix.contains('=') => {
+            BindMode::SimpleBind { prefix, suffix } if !prefix.contains('=') && !suffix.contains('=') => {
                 format!("{prefix}{user}{suffix}")
             }
-            Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escape_dn_value(user)),
-            Mode::Search { base, scope, filter, bind_name, bind_password } => {
+            BindMode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escape_dn_value(user)),
+            BindMode::Search { base, scope, filter, bind_name, bind_password } => {
                 let filter = filter::parse(filter, user).ok_or(io::ErrorKind::InvalidInput)?;
                 client.bind(bind_name, bind_password.as_bytes()).await?;
                 client.find_one(base, scope.clone(), filter).await?

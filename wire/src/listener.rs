@@ -1,15 +1,16 @@
 //! Listens on TCP and Unix-domain sockets, and accepts connections until the server stops.
 
-use crate::auth_gate::AuthGate;
+use crate::auth_gate::AuthManager;
 use crate::authentication::serve;
-use crate::bind::{INHERITED, SocketFile, bind_sockets};
+use crate::bind::{INHERITED_SOCKETS, SocketFile, bind_sockets};
 use crate::connection::Connection;
 use crate::credentials::ClientInfo;
-use crate::encode::{message, put_report};
+use crate::encode::{put_error_fields, write_message};
 use crate::handover::{
-    HandedOverSessions, Handover, Manifest, MoveReport, MovedConnection, Transport, switchover_error,
+    HandedOverSessions, Handover, HandoverManifest, HandoverReport, MovedConnection, Transport,
+    switchover_error,
 };
-use crate::hba::ConnectionOrigin;
+use crate::hba::ConnectionSource;
 use crate::socket::Socket;
 use crate::tls::TlsSocket;
 use crate::workers::{Spawner, Workers};
@@ -49,7 +50,7 @@ impl Listeners {
 
     /// Returns duplicates of the sockets, and their socket files. While these are held, new clients wait in the backlog
     /// instead of being refused.
-    pub fn duplicate(&self) -> io::Result<(Vec<OwnedFd>, Vec<Arc<SocketFile>>)> {
+    pub fn duplicate_sockets(&self) -> io::Result<(Vec<OwnedFd>, Vec<Arc<SocketFile>>)> {
         let sockets =
             self.tcp.iter().map(AsFd::as_fd).chain(self.unix.iter().map(|(listener, _)| listener.as_fd()));
         let sockets = sockets.map(|socket| socket.try_clone_to_owned()).collect::<io::Result<_>>()?;
@@ -58,8 +59,8 @@ impl Listeners {
 
     /// Makes this process use sockets from [`Listeners::duplicate_sockets`] instead of binding their addresses. Closes
     /// any unused sockets from the previous call.
-    pub fn inherit(sockets: Vec<OwnedFd>) {
-        *INHERITED.lock() = sockets.into_iter().map(Into::into).collect();
+    pub fn inherit_sockets(sockets: Vec<OwnedFd>) {
+        *INHERITED_SOCKETS.lock() = sockets.into_iter().map(Into::into).collect();
     }
 
     /// Binds one more port, for [`ConnectionHost::serve_http`].
@@ -71,20 +72,20 @@ impl Listeners {
     }
 
     /// Creates the [`ConnectionHost`] that serves connections, including those accepted by another process.
-    pub fn host(&self, instance: Arc<Instance>, gate: Arc<AuthGate>) -> Host {
-        Host {
+    pub fn create_host(&self, instance: Arc<Instance>, auth_manager: Arc<AuthManager>) -> ConnectionHost {
+        ConnectionHost {
             instance,
-            gate,
+            auth_manager,
             port_handlers: Vec::new(),
             spawner: self.workers.spawner(),
             handover: Arc::default(),
-            router: None,
+            router_id: None,
         }
     }
 
     /// Accepts connections, each served by its own task, until `stop` completes. Then removes the socket files.
     /// Existing connections continue until the returned workers are dropped.
-    pub async fn serve(self, host: Host, stop: impl Future<Output = ()>) -> Workers {
+    pub async fn serve(self, host: ConnectionHost, stop: impl Future<Output = ()>) -> Workers {
         let mut tasks = tokio::task::JoinSet::new();
         for listener in self.tcp {
             tasks.spawn(accept_tcp(listener, host.clone()));
@@ -102,31 +103,31 @@ impl Listeners {
 
 /// Serves accepted sockets for one instance.
 #[derive(Clone)]
-pub struct Host {
+pub struct ConnectionHost {
     /// The database instance.
     pub instance: Arc<Instance>,
-    pub(crate) gate: Arc<AuthGate>,
+    pub(crate) auth_manager: Arc<AuthManager>,
     /// The ports whose connections are passed to another handler, such as the HTTP server.
     port_handlers: Vec<(u16, PortHandler)>,
     spawner: Spawner,
     handover: Arc<Handover>,
     /// The ID of the router that forwards the connections, if they come from another machine. See
     /// [`ConnectionHost::with_router`].
-    router: Option<u16>,
+    router_id: Option<u16>,
 }
 
 type PortHandler = Arc<dyn Fn(OwnedFd, ConnectionAddresses) + Send + Sync>;
 
-impl Host {
+impl ConnectionHost {
     /// Sets how many short statements may run concurrently.
-    pub fn set_workers(&self, workers: usize) {
+    pub fn set_worker_count(&self, workers: usize) {
         self.spawner.set_slot_limit(workers);
     }
 
     /// Returns how often, since the last call, a connection's task started to run while other tasks were waiting in a
     /// run queue.
-    pub fn take_queued_runs(&self) -> u64 {
-        self.spawner.take_queued_runs()
+    pub fn take_contended_run_count(&self) -> u64 {
+        self.spawner.take_contended_run_count()
     }
 
     /// Passes the connections accepted on `port` to `serve`.
@@ -139,8 +140,8 @@ impl Host {
     }
 
     /// Returns a copy of this host for sockets that another machine's router forwards.
-    pub fn with_router(&self, router: Option<u16>) -> Host {
-        Host { router, ..self.clone() }
+    pub fn with_router(&self, router_id: Option<u16>) -> ConnectionHost {
+        ConnectionHost { router_id, ..self.clone() }
     }
 
     /// Makes current connections close between transactions: those that pass through `router`, or all if it is `None`.
@@ -160,14 +161,18 @@ impl Host {
 
     /// Preserves the advisory locks and notifications of the sessions that are being handed over. Call it before this
     /// instance runs a statement in its new role, and call [`ConnectionHost::wait_for_sessions`] afterwards.
-    pub fn expect_sessions(&self, manifest: &Manifest) {
-        self.handover.receiver.set_expected(&self.instance, Some(manifest.clone()));
+    pub fn expect_sessions(&self, manifest: &HandoverManifest) {
+        self.handover.receiver.set_expected_manifest(&self.instance, Some(manifest.clone()));
     }
 
     /// Blocks until all expected sessions have arrived, or none has arrived for `timeout`. Returns `None` if another
     /// handover has begun meanwhile.
-    pub fn wait_for_sessions(&self, manifest: &Manifest, timeout: Duration) -> Option<MoveReport> {
-        self.handover.receiver.finish(&self.instance, manifest, timeout)
+    pub fn wait_for_sessions(
+        &self,
+        manifest: &HandoverManifest,
+        timeout: Duration,
+    ) -> Option<HandoverReport> {
+        self.handover.receiver.wait_for_sessions(&self.instance, manifest, timeout)
     }
 
     /// Resumes a session that another instance has handed over. Blocks until the session is listening on its channels
@@ -192,7 +197,7 @@ impl Host {
         socket: &Socket,
         moved: MovedConnection,
     ) -> io::Result<()> {
-        let routers = moved.routers.iter().copied().chain(self.router).collect();
+        let routers = moved.routers.iter().copied().chain(self.router_id).collect();
         let (ticket, instance) = (self.handover.register_connection(routers), self.instance.clone());
         let session = match self.handover.receiver.resume_session(&instance, moved.manifest, moved.session) {
             Ok(session) => session,
@@ -214,8 +219,12 @@ impl Host {
 
     /// Serves an accepted socket on the workers. `forwarded` has the original connection's addresses if another machine
     /// accepted it.
-    pub fn receive(&self, accepted: io::Result<OwnedFd>, forwarded: Option<ConnectionAddresses>) {
-        if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved(socket)) {
+    pub fn serve_accepted_socket(
+        &self,
+        accepted: io::Result<OwnedFd>,
+        forwarded: Option<ConnectionAddresses>,
+    ) {
+        if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved_descriptor(socket)) {
             return reject_connection(socket);
         }
         if !self.port_handlers.is_empty()
@@ -228,10 +237,12 @@ impl Host {
             Ok((socket, visitor)) => {
                 let (lookout, ticket) = (
                     socket.client_monitor(),
-                    self.handover.register_connection(self.router.into_iter().collect()),
+                    self.handover.register_connection(self.router_id.into_iter().collect()),
                 );
-                self.spawner
-                    .spawn(serve(socket, visitor, self.instance.clone(), self.gate.clone(), ticket), lookout);
+                self.spawner.spawn(
+                    serve(socket, visitor, self.instance.clone(), self.auth_manager.clone(), ticket),
+                    lookout,
+                );
             }
             // The client has already disconnected.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
@@ -244,15 +255,15 @@ impl Host {
         accepted: OwnedFd,
         forwarded: Option<ConnectionAddresses>,
     ) -> io::Result<(Socket, ClientInfo)> {
-        let _context = self.spawner.enter();
-        let (visitor, is_tcp) = prepare(&accepted, forwarded)?;
+        let _context = self.spawner.enter_tokio_runtime();
+        let (visitor, is_tcp) = configure_socket(&accepted, forwarded)?;
         Ok((Socket::new(self.spawner.reactor(), accepted, is_tcp)?, visitor))
     }
 }
 
 /// Whether the socket's descriptor is in the range reserved for storage. The kernel assigns the lowest free number, so
 /// the highest ones can be reserved without counting.
-fn is_reserved(socket: &OwnedFd) -> bool {
+fn is_reserved_descriptor(socket: &OwnedFd) -> bool {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
 }
@@ -267,7 +278,9 @@ fn reject_connection(socket: &OwnedFd) {
         "too many connections for the limit on open files",
     );
     let mut answer = bytes::BytesMut::new();
-    message(&mut answer, b'E', |body| put_report(body, &error, "", redoubt_functions::Encoding::UTF8));
+    write_message(&mut answer, b'E', |body| {
+        put_error_fields(body, &error, "", redoubt_functions::Encoding::UTF8)
+    });
     let _client_has_gone = rustix::net::send(socket, &answer, rustix::net::SendFlags::DONTWAIT);
 }
 
@@ -281,17 +294,17 @@ pub fn connection_addresses(socket: &OwnedFd) -> io::Result<Option<ConnectionAdd
 }
 
 /// Sets an accepted socket's options. Returns the client's details, and whether it is a TCP socket.
-pub(crate) fn prepare(
+pub(crate) fn configure_socket(
     accepted: &OwnedFd,
     forwarded: Option<ConnectionAddresses>,
 ) -> io::Result<(ClientInfo, bool)> {
     let (own, socket) = (connection_addresses(accepted)?, socket2::SockRef::from(accepted));
     let origin =
-        own.or(forwarded).map_or(ConnectionOrigin::Local, |(client, server)| ConnectionOrigin::Host {
+        own.or(forwarded).map_or(ConnectionSource::Local, |(client, server)| ConnectionSource::Host {
             address: client.ip(),
             port: client.port(),
-            tls: false,
-            accepted_on: Some(server),
+            uses_tls: false,
+            server_address: Some(server),
         });
     socket.set_nonblocking(true)?;
     let mut visitor = ClientInfo::plain(origin);
@@ -306,26 +319,26 @@ pub(crate) fn prepare(
     Ok((visitor, own.is_some()))
 }
 
-async fn accept_tcp(listener: TcpListener, host: Host) {
+async fn accept_tcp(listener: TcpListener, host: ConnectionHost) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from), None),
-            Err(error) => pause_after(error).await,
+            Ok((stream, _)) => host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), None),
+            Err(error) => pause_after_accept_error(error).await,
         }
     }
 }
 
-async fn accept_unix(listener: UnixListener, host: Host) {
+async fn accept_unix(listener: UnixListener, host: ConnectionHost) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from), None),
-            Err(error) => pause_after(error).await,
+            Ok((stream, _)) => host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), None),
+            Err(error) => pause_after_accept_error(error).await,
         }
     }
 }
 
 /// Logs a failed accept and pauses. The likely cause is a lack of file descriptors, so retrying immediately would spin.
-async fn pause_after(error: io::Error) {
+async fn pause_after_accept_error(error: io::Error) {
     tracing::warn!(%error, "a connection could not be accepted");
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
 }

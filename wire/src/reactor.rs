@@ -19,24 +19,24 @@ use std::task::{Context, Poll, Waker};
 const EVENTS_PER_POLL: usize = 256;
 /// The events that are always watched. Writability is watched only while a write is waiting, because a Unix-domain
 /// socket would report it whenever its client reads.
-const INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
+const BASE_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 const INTERRUPT_TOKEN: u64 = u64::MAX;
 
 /// The value of [`Reactor::sleeper_state`] while no thread is blocked in epoll.
 const NO_SLEEPER: u8 = 0;
-const ASLEEP: u8 = 1;
-const INTERRUPTED: u8 = 2;
+const SLEEPER_WAITING: u8 = 1;
+const SLEEPER_INTERRUPTED: u8 = 2;
 
 #[repr(align(64))]
 pub(crate) struct Reactor {
     epoll: OwnedFd,
     /// The eventfd that interrupts a thread blocked in epoll. It is edge-triggered and every write causes an event, so
     /// it is never read.
-    interrupt: OwnedFd,
-    sleeper: AtomicU8,
+    interrupt_fd: OwnedFd,
+    sleeper_state: AtomicU8,
     /// The registered sockets, indexed by descriptor.
     sources: RwLock<Vec<Option<Arc<Source>>>>,
-    registrations: AtomicU32,
+    registration_count: AtomicU32,
 }
 
 /// Events that a thread has collected and must pass to [`Reactor::dispatch`].
@@ -61,9 +61,9 @@ struct Readiness {
     /// Whether the client has closed its sending side, so that no read will block.
     is_read_closed: bool,
     /// The reader's waker. It is kept between waits because it is almost always the same.
-    reader: Waker,
+    read_waker: Waker,
     is_reader_waiting: bool,
-    writer: Option<Waker>,
+    write_waker: Option<Waker>,
 }
 
 impl Default for Events {
@@ -75,66 +75,67 @@ impl Default for Events {
 impl Reactor {
     pub(crate) fn new() -> io::Result<Reactor> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
-        let interrupt = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        epoll::add(&epoll, &interrupt, EventData::new_u64(INTERRUPT_TOKEN), INTEREST)?;
+        let interrupt_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        epoll::add(&epoll, &interrupt_fd, EventData::new_u64(INTERRUPT_TOKEN), BASE_INTEREST)?;
         Ok(Reactor {
             epoll,
-            interrupt,
-            sleeper: NO_SLEEPER.into(),
+            interrupt_fd,
+            sleeper_state: NO_SLEEPER.into(),
             sources: RwLock::default(),
-            registrations: 0.into(),
+            registration_count: 0.into(),
         })
     }
 
     /// Starts watching a non-blocking socket.
     pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<Registration> {
-        let token = u64::from(self.registrations.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
+        let token =
+            u64::from(self.registration_count.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
         let readiness = Mutex::new(Readiness {
             is_readable: true,
             is_read_closed: false,
-            reader: Waker::noop().clone(),
+            read_waker: Waker::noop().clone(),
             is_reader_waiting: false,
-            writer: None,
+            write_waker: None,
         });
         let source = Arc::new(Source { socket, token, readiness });
         let mut sources = self.sources.write();
-        if sources.len() <= descriptor_of(token) {
-            sources.resize(descriptor_of(token) + 1, None);
+        if sources.len() <= token_to_descriptor(token) {
+            sources.resize(token_to_descriptor(token) + 1, None);
         }
-        sources[descriptor_of(token)] = Some(source.clone());
+        sources[token_to_descriptor(token)] = Some(source.clone());
         drop(sources);
         let registration = Registration { reactor: self.clone(), source };
-        epoll::add(&self.epoll, &registration, EventData::new_u64(token), INTEREST)?;
+        epoll::add(&self.epoll, &registration, EventData::new_u64(token), BASE_INTEREST)?;
         Ok(registration)
     }
 
     /// Collects events without waiting.
     pub(crate) fn poll(&self, events: &mut Events) {
-        self.collect(events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
+        self.collect_events(events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
     }
 
     /// Waits for events or an interrupt. Returns false if another thread is already waiting. `may_sleep` is called once
     /// no interrupt can be missed; if it returns false, this only polls.
-    pub(crate) fn sleep(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
-        if self.sleeper.compare_exchange(NO_SLEEPER, ASLEEP, SeqCst, SeqCst).is_err() {
+    pub(crate) fn wait_for_events(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
+        if self.sleeper_state.compare_exchange(NO_SLEEPER, SLEEPER_WAITING, SeqCst, SeqCst).is_err() {
             return false;
         }
         if may_sleep() {
-            self.collect(events, None);
+            self.collect_events(events, None);
         } else {
             self.poll(events);
         }
-        self.sleeper.store(NO_SLEEPER, SeqCst);
+        self.sleeper_state.store(NO_SLEEPER, SeqCst);
         true
     }
 
     pub(crate) fn has_sleeper(&self) -> bool {
-        self.sleeper.load(SeqCst) != NO_SLEEPER
+        self.sleeper_state.load(SeqCst) != NO_SLEEPER
     }
 
     /// Wakes the thread that is blocked in epoll, if there is one.
     pub(crate) fn interrupt(&self) {
-        if self.sleeper.compare_exchange(ASLEEP, INTERRUPTED, SeqCst, SeqCst).is_ok() {
+        if self.sleeper_state.compare_exchange(SLEEPER_WAITING, SLEEPER_INTERRUPTED, SeqCst, SeqCst).is_ok() {
             self.send_interrupt();
         }
     }
@@ -143,10 +144,12 @@ impl Reactor {
     pub(crate) fn dispatch(&self, events: &mut Events) {
         let sources = self.sources.read();
         for &Event { flags, data } in &events.0 {
-            match sources.get(descriptor_of(data.u64())) {
+            match sources.get(token_to_descriptor(data.u64())) {
                 Some(Some(source)) if source.token == data.u64() => self.notify(source, flags),
                 // This thread consumed the interrupt meant for the sleeper, so send it again.
-                _ if data.u64() == INTERRUPT_TOKEN && self.sleeper.load(SeqCst) == INTERRUPTED => {
+                _ if data.u64() == INTERRUPT_TOKEN
+                    && self.sleeper_state.load(SeqCst) == SLEEPER_INTERRUPTED =>
+                {
                     self.send_interrupt()
                 }
                 _ => {}
@@ -161,13 +164,13 @@ impl Reactor {
             readiness.is_readable = true;
             readiness.is_read_closed |= flags.intersects(EventFlags::RDHUP | EventFlags::HUP);
             if std::mem::take(&mut readiness.is_reader_waiting) {
-                readiness.reader.wake_by_ref();
+                readiness.read_waker.wake_by_ref();
             }
         }
         if flags.intersects(EventFlags::OUT | EventFlags::HUP | EventFlags::ERR)
-            && let Some(writer) = readiness.writer.take()
+            && let Some(writer) = readiness.write_waker.take()
         {
-            let _costs_only_events = self.set_interest(source, INTEREST);
+            let _costs_only_events = self.set_interest(source, BASE_INTEREST);
             writer.wake();
         }
     }
@@ -177,13 +180,13 @@ impl Reactor {
         Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.token), interest)?)
     }
 
-    fn collect(&self, events: &mut Events, timeout: Option<&Timespec>) {
+    fn collect_events(&self, events: &mut Events, timeout: Option<&Timespec>) {
         let result = epoll::wait(&self.epoll, spare_capacity(&mut events.0), timeout);
         assert!(matches!(result, Ok(_) | Err(Errno::INTR)), "waiting for sockets: {result:?}");
     }
 
     fn send_interrupt(&self) {
-        rustix::io::write(&self.interrupt, &1u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+        rustix::io::write(&self.interrupt_fd, &1u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
     }
 }
 
@@ -198,20 +201,20 @@ impl Registration {
         if std::mem::take(&mut readiness.is_readable) || is_woken_otherwise || readiness.is_read_closed {
             return Poll::Ready(());
         }
-        readiness.reader.clone_from(context.waker());
+        readiness.read_waker.clone_from(context.waker());
         readiness.is_reader_waiting = true;
         Poll::Pending
     }
 
-    pub(crate) fn keep_readable(&self) {
+    pub(crate) fn mark_readable(&self) {
         self.source.readiness.lock().is_readable = true;
     }
 
     #[cold]
     pub(crate) fn wake_when_writable(&self, context: &Context<'_>) -> io::Result<()> {
         let mut readiness = self.source.readiness.lock();
-        readiness.writer = Some(context.waker().clone());
-        self.reactor.set_interest(&self.source, INTEREST | EventFlags::OUT)
+        readiness.write_waker = Some(context.waker().clone());
+        self.reactor.set_interest(&self.source, BASE_INTEREST | EventFlags::OUT)
     }
 
     /// Whether the reactor has seen the client close its sending side.
@@ -231,11 +234,11 @@ impl Drop for Registration {
         // Closing the descriptor does not remove it from epoll if the session is being handed over, because its socket
         // has a second descriptor.
         let _was_never_added = epoll::delete(&self.reactor.epoll, &self.source.socket);
-        self.reactor.sources.write()[descriptor_of(self.source.token)] = None;
+        self.reactor.sources.write()[token_to_descriptor(self.source.token)] = None;
     }
 }
 
-fn descriptor_of(token: u64) -> usize {
+fn token_to_descriptor(token: u64) -> usize {
     token as u32 as usize
 }
 
@@ -260,7 +263,7 @@ mod tests {
     #[test]
     fn an_interrupt_reaches_the_sleeper_although_another_thread_polls() {
         let (reactor, mut events) = (Reactor::new().expect("descriptors"), Events::default());
-        reactor.sleep(&mut Events::default(), || {
+        reactor.wait_for_events(&mut Events::default(), || {
             reactor.interrupt();
             for _ in 0..3 {
                 reactor.poll(&mut events);

@@ -8,11 +8,11 @@ use redoubt_session::scram::{KEY_BYTES, Verifier, from_base64, hmac, to_base64};
 use sha2::{Digest, Sha256};
 
 /// The name of the SASL mechanism without channel binding.
-pub const SCRAM: &str = "SCRAM-SHA-256";
+pub const SCRAM_MECHANISM: &str = "SCRAM-SHA-256";
 /// The name of the SASL mechanism with channel binding.
-pub const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
+pub const SCRAM_PLUS_MECHANISM: &str = "SCRAM-SHA-256-PLUS";
 /// The only supported type of channel binding (RFC 5929, section 4).
-const BINDING_TYPE: &str = "tls-server-end-point";
+const CHANNEL_BINDING_TYPE: &str = "tls-server-end-point";
 /// Bytes of randomness in the server's nonce.
 const NONCE_BYTES: usize = 18;
 
@@ -27,8 +27,8 @@ pub struct Secret {
 
 /// The state of a SCRAM exchange.
 enum ScramState {
-    First,
-    Final { first_bare: String, server_first: String, nonce: String, header: String },
+    AwaitingClientFirst,
+    AwaitingClientFinal { first_bare: String, server_first: String, nonce: String, header: String },
     Finished,
 }
 
@@ -37,7 +37,7 @@ pub struct ScramExchange {
     secret: Secret,
     /// The hash of the server's certificate, for channel binding. `None` if the connection is not encrypted, or no hash
     /// is defined for the certificate.
-    binding: Option<Vec<u8>>,
+    channel_binding_data: Option<Vec<u8>>,
     /// Whether the client chose the mechanism with channel binding.
     uses_channel_binding: bool,
     state: ScramState,
@@ -60,13 +60,22 @@ impl ScramExchange {
     ///
     /// # Errors
     /// `08P01` for a mechanism that was not offered.
-    pub fn start(mechanism: &str, secret: Secret, binding: Option<Vec<u8>>) -> PgResult<ScramExchange> {
+    pub fn start(
+        mechanism: &str,
+        secret: Secret,
+        channel_binding_data: Option<Vec<u8>>,
+    ) -> PgResult<ScramExchange> {
         let uses_channel_binding = match mechanism {
-            SCRAM => false,
-            SCRAM_PLUS if binding.is_some() => true,
+            SCRAM_MECHANISM => false,
+            SCRAM_PLUS_MECHANISM if channel_binding_data.is_some() => true,
             _ => return Err(protocol_error("client selected an invalid SASL authentication mechanism")),
         };
-        Ok(ScramExchange { secret, binding, uses_channel_binding, state: ScramState::First })
+        Ok(ScramExchange {
+            secret,
+            channel_binding_data,
+            uses_channel_binding,
+            state: ScramState::AwaitingClientFirst,
+        })
     }
 
     /// Processes the client's next message.
@@ -76,18 +85,19 @@ impl ScramExchange {
     /// `Failure` response.
     pub fn process_message(&mut self, message: &[u8]) -> PgResult<ScramResponse> {
         if message.is_empty() {
-            return Err(malformed("The message is empty."));
+            return Err(malformed_message_error("The message is empty."));
         }
         if message.contains(&0) {
-            return Err(malformed("Message length does not match input length."));
+            return Err(malformed_message_error("Message length does not match input length."));
         }
-        let text = std::str::from_utf8(message).map_err(|_| malformed("The message is not valid UTF-8."))?;
+        let text = std::str::from_utf8(message)
+            .map_err(|_| malformed_message_error("The message is not valid UTF-8."))?;
         match std::mem::replace(&mut self.state, ScramState::Finished) {
-            ScramState::First => {
+            ScramState::AwaitingClientFirst => {
                 self.handle_client_first(text, &server_nonce()?).map(ScramResponse::Continue)
             }
-            ScramState::Final { first_bare, server_first, nonce, header } => {
-                let message = self.read_final(text, &nonce, &header)?;
+            ScramState::AwaitingClientFinal { first_bare, server_first, nonce, header } => {
+                let message = self.read_client_final(text, &nonce, &header)?;
                 let auth = [&first_bare, ",", &server_first, ",", message.without_proof].concat();
                 let good = self.verify_proof(&message.proof, auth.as_bytes());
                 if !good || self.secret.doomed {
@@ -103,17 +113,20 @@ impl ScramExchange {
     /// Handles the client-first message (`n,,n=,r=<nonce>` and its variants), and returns the response with the salt
     /// and both nonces.
     fn handle_client_first(&mut self, text: &str, server_nonce: &str) -> PgResult<String> {
-        let (flag, rest) = self.read_flag(text)?;
+        let (flag, rest) = self.read_channel_binding_flag(text)?;
         if rest.starts_with('a') {
             let message = "client uses authorization identity, but it is not supported";
-            return Err(fatal(code::FEATURE_NOT_SUPPORTED, message));
+            return Err(fatal_error(code::FEATURE_NOT_SUPPORTED, message));
         }
         let bare = rest.strip_prefix(',').ok_or_else(|| {
-            malformed(&format!("Unexpected attribute \"{}\" in client-first-message.", sanitize_char(rest)))
+            malformed_message_error(&format!(
+                "Unexpected attribute \"{}\" in client-first-message.",
+                sanitize_char(rest)
+            ))
         })?;
         if bare.starts_with('m') {
             let message = "client requires an unsupported SCRAM extension";
-            return Err(fatal(code::FEATURE_NOT_SUPPORTED, message));
+            return Err(fatal_error(code::FEATURE_NOT_SUPPORTED, message));
         }
         let mut reader = Attributes { rest: Some(bare) };
         // The user name here is ignored in favour of the one in the startup packet.
@@ -128,7 +141,7 @@ impl ScramExchange {
         let nonce = format!("{client_nonce}{server_nonce}");
         let Verifier { salt, iterations, .. } = &self.secret.verifier;
         let server_first = format!("r={nonce},s={},i={iterations}", to_base64(salt));
-        self.state = ScramState::Final {
+        self.state = ScramState::AwaitingClientFinal {
             first_bare: bare.to_string(),
             server_first: server_first.clone(),
             nonce,
@@ -138,33 +151,36 @@ impl ScramExchange {
     }
 
     /// Parses the channel-binding flag. Returns it and the text after its comma.
-    fn read_flag<'t>(&self, text: &'t str) -> PgResult<(&'t str, &'t str)> {
+    fn read_channel_binding_flag<'t>(&self, text: &'t str) -> PgResult<(&'t str, &'t str)> {
         let flag = &text[..text.chars().next().map_or(0, char::len_utf8)];
         let after_flag = |rest: &'t str| {
             rest.strip_prefix(',').ok_or_else(|| {
-                malformed(&format!("Comma expected, but found character \"{}\".", sanitize_char(rest)))
+                malformed_message_error(&format!(
+                    "Comma expected, but found character \"{}\".",
+                    sanitize_char(rest)
+                ))
             })
         };
         match flag {
-            "n" | "y" if self.uses_channel_binding => Err(malformed(
+            "n" | "y" if self.uses_channel_binding => Err(malformed_message_error(
                 "The client selected SCRAM-SHA-256-PLUS, but the SCRAM message does not include channel binding data.",
             )),
             // A man in the middle has removed the channel-binding mechanism from the list.
-            "y" if self.binding.is_some() => {
+            "y" if self.channel_binding_data.is_some() => {
                 let message = "SCRAM channel binding negotiation error";
-                Err(fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, message).detail(
+                Err(fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, message).detail(
                     "The client supports SCRAM channel binding but thinks the server does not.  \
                      However, this server does support channel binding.",
                 ))
             }
             "n" | "y" => Ok((flag, after_flag(&text[1..])?)),
-            "p" if !self.uses_channel_binding => Err(malformed(
+            "p" if !self.uses_channel_binding => Err(malformed_message_error(
                 "The client selected SCRAM-SHA-256 without channel binding, but the SCRAM message includes channel binding data.",
             )),
             "p" => {
                 let mut reader = Attributes { rest: Some(text) };
                 let kind = reader.read_named('p')?;
-                if kind != BINDING_TYPE {
+                if kind != CHANNEL_BINDING_TYPE {
                     return Err(protocol_error(&format!(
                         "unsupported SCRAM channel-binding type \"{}\"",
                         sanitize_text(kind)
@@ -172,20 +188,28 @@ impl ScramExchange {
                 }
                 Ok((&text[..2 + kind.len()], reader.rest.unwrap_or("")))
             }
-            _ => Err(malformed(&format!("Unexpected channel-binding flag \"{}\".", sanitize_char(text)))),
+            _ => Err(malformed_message_error(&format!(
+                "Unexpected channel-binding flag \"{}\".",
+                sanitize_char(text)
+            ))),
         }
     }
 
     /// Parses the client-final message: `c=<header and binding>,r=<nonces>,p=<proof>`.
-    fn read_final<'t>(&self, text: &'t str, nonce: &str, header: &str) -> PgResult<ClientFinalMessage<'t>> {
+    fn read_client_final<'t>(
+        &self,
+        text: &'t str,
+        nonce: &str,
+        header: &str,
+    ) -> PgResult<ClientFinalMessage<'t>> {
         let mut reader = Attributes { rest: Some(text) };
         let mut expected = header.as_bytes().to_vec();
         if self.uses_channel_binding {
-            expected.extend_from_slice(self.binding.as_deref().unwrap_or_default());
+            expected.extend_from_slice(self.channel_binding_data.as_deref().unwrap_or_default());
         }
         if reader.read_named('c')? != to_base64(&expected) {
             return Err(if self.uses_channel_binding {
-                fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding check failed")
+                fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding check failed")
             } else {
                 protocol_error("unexpected SCRAM channel-binding attribute in client-final-message")
             });
@@ -200,9 +224,9 @@ impl ScramExchange {
         };
         let proof = from_base64(proof)
             .and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok())
-            .ok_or_else(|| malformed("Malformed proof in client-final-message."))?;
+            .ok_or_else(|| malformed_message_error("Malformed proof in client-final-message."))?;
         if !reader.is_empty() {
-            return Err(malformed("Garbage found at the end of client-final-message."));
+            return Err(malformed_message_error("Garbage found at the end of client-final-message."));
         }
         if both_nonces != nonce {
             return Err(protocol_error("invalid SCRAM response").detail("Nonce does not match."));
@@ -257,29 +281,32 @@ impl<'t> Attributes<'t> {
         let name = match chars.next() {
             Some(name) if name.is_ascii_alphabetic() => name,
             Some(_) => {
-                return Err(malformed(&format!(
+                return Err(malformed_message_error(&format!(
                     "Attribute expected, but found invalid character \"{}\".",
                     sanitize_char(text)
                 )));
             }
-            None => return Err(malformed("Attribute expected, but found end of string.")),
+            None => return Err(malformed_message_error("Attribute expected, but found end of string.")),
         };
-        let value = self.value(name, chars.as_str())?;
+        let value = self.read_value(name, chars.as_str())?;
         Ok((name, value))
     }
 
     fn read_named(&mut self, name: char) -> PgResult<&'t str> {
         let text = self.rest.unwrap_or("");
         let rest = text.strip_prefix(name).ok_or_else(|| {
-            malformed(&format!("Expected attribute \"{name}\" but found \"{}\".", sanitize_char(text)))
+            malformed_message_error(&format!(
+                "Expected attribute \"{name}\" but found \"{}\".",
+                sanitize_char(text)
+            ))
         })?;
-        self.value(name, rest)
+        self.read_value(name, rest)
     }
 
-    fn value(&mut self, name: char, rest: &'t str) -> PgResult<&'t str> {
-        let rest = rest
-            .strip_prefix('=')
-            .ok_or_else(|| malformed(&format!("Expected character \"=\" for attribute \"{name}\".")))?;
+    fn read_value(&mut self, name: char, rest: &'t str) -> PgResult<&'t str> {
+        let rest = rest.strip_prefix('=').ok_or_else(|| {
+            malformed_message_error(&format!("Expected character \"=\" for attribute \"{name}\"."))
+        })?;
         let (value, rest) = match rest.split_once(',') {
             Some((value, rest)) => (value, Some(rest)),
             None => (rest, None),
@@ -302,26 +329,26 @@ fn sanitize_text(text: &str) -> String {
     text.chars().take(30).map(|c| if c.is_ascii_graphic() { c } else { '?' }).collect()
 }
 
-fn fatal(code: redoubt_error::SqlState, message: &str) -> PgError {
+fn fatal_error(code: redoubt_error::SqlState, message: &str) -> PgError {
     PgError::report(Severity::Fatal, code, message)
 }
 
 fn protocol_error(message: &str) -> PgError {
-    fatal(code::PROTOCOL_VIOLATION, message)
+    fatal_error(code::PROTOCOL_VIOLATION, message)
 }
 
-fn malformed(detail: &str) -> PgError {
+fn malformed_message_error(detail: &str) -> PgError {
     protocol_error("malformed SCRAM message").detail(detail)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redoubt_session::scram::derive;
+    use redoubt_session::scram::derive_salted_password;
 
     const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";
 
-    fn exchange(mechanism: &str, doomed: bool, binding: Option<&[u8]>) -> ScramExchange {
+    fn start_exchange(mechanism: &str, doomed: bool, binding: Option<&[u8]>) -> ScramExchange {
         let verifier = Verifier::from_password("pencil", from_base64(SALT).unwrap(), 4096);
         ScramExchange::start(mechanism, Secret { verifier, doomed }, binding.map(<[u8]>::to_vec)).unwrap()
     }
@@ -329,7 +356,7 @@ mod tests {
     /// The example from RFC 7677, with its server nonce in place of a random one.
     #[test]
     fn rfc_7677_example_succeeds() {
-        let mut exchange = exchange(SCRAM, false, None);
+        let mut exchange = start_exchange(SCRAM_MECHANISM, false, None);
         let first = exchange
             .handle_client_first("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
         assert_eq!(
@@ -362,7 +389,7 @@ mod tests {
         let binding = to_base64(&[header.as_bytes(), bound].concat());
         let without_proof = format!("c={binding},{nonce}");
         let auth = format!("{bare},{first},{without_proof}");
-        let salted = derive(password.as_bytes(), &from_base64(SALT).unwrap(), 4096);
+        let salted = derive_salted_password(password.as_bytes(), &from_base64(SALT).unwrap(), 4096);
         let mut proof = hmac(&salted, &[b"Client Key"]);
         let stored: [u8; KEY_BYTES] = Sha256::digest(proof).into();
         let signature = hmac(&stored, &[auth.as_bytes()]);
@@ -384,34 +411,53 @@ mod tests {
             };
         let hash: &[u8] = &[7; 32];
         let plus = "p=tls-server-end-point,,";
-        check(exchange(SCRAM, false, None), "n,,", b"", "pencil", "in");
-        check(exchange(SCRAM, false, None), "y,,", b"", "pencil", "in");
-        check(exchange(SCRAM, false, None), "n,,", b"", "pencils", "out");
-        check(exchange(SCRAM, true, None), "n,,", b"", "pencil", "out");
-        check(exchange(SCRAM, false, Some(hash)), "n,,", b"", "pencil", "in");
-        check(exchange(SCRAM_PLUS, false, Some(hash)), plus, hash, "pencil", "in");
-        check(exchange(SCRAM_PLUS, false, Some(hash)), plus, hash, "pen", "out");
+        check(start_exchange(SCRAM_MECHANISM, false, None), "n,,", b"", "pencil", "in");
+        check(start_exchange(SCRAM_MECHANISM, false, None), "y,,", b"", "pencil", "in");
+        check(start_exchange(SCRAM_MECHANISM, false, None), "n,,", b"", "pencils", "out");
+        check(start_exchange(SCRAM_MECHANISM, true, None), "n,,", b"", "pencil", "out");
+        check(start_exchange(SCRAM_MECHANISM, false, Some(hash)), "n,,", b"", "pencil", "in");
+        check(start_exchange(SCRAM_PLUS_MECHANISM, false, Some(hash)), plus, hash, "pencil", "in");
+        check(start_exchange(SCRAM_PLUS_MECHANISM, false, Some(hash)), plus, hash, "pen", "out");
         let other: &[u8] = &[8; 32];
         let wrong = "28000 SCRAM channel binding check failed";
-        check(exchange(SCRAM_PLUS, false, Some(hash)), plus, other, "pencil", wrong);
+        check(start_exchange(SCRAM_PLUS_MECHANISM, false, Some(hash)), plus, other, "pencil", wrong);
         let downgraded = "28000 SCRAM channel binding negotiation error";
-        check(exchange(SCRAM, false, Some(hash)), "y,,", b"", "pencil", downgraded);
-        check(exchange(SCRAM_PLUS, false, Some(hash)), "n,,", b"", "pencil", "08P01 malformed SCRAM message");
-        check(exchange(SCRAM, false, Some(hash)), plus, hash, "pencil", "08P01 malformed SCRAM message");
+        check(start_exchange(SCRAM_MECHANISM, false, Some(hash)), "y,,", b"", "pencil", downgraded);
         check(
-            exchange(SCRAM_PLUS, false, Some(hash)),
+            start_exchange(SCRAM_PLUS_MECHANISM, false, Some(hash)),
+            "n,,",
+            b"",
+            "pencil",
+            "08P01 malformed SCRAM message",
+        );
+        check(
+            start_exchange(SCRAM_MECHANISM, false, Some(hash)),
+            plus,
+            hash,
+            "pencil",
+            "08P01 malformed SCRAM message",
+        );
+        check(
+            start_exchange(SCRAM_PLUS_MECHANISM, false, Some(hash)),
             "p=tls-unique,,",
             hash,
             "pencil",
             "08P01 unsupported SCRAM channel-binding type \"tls-unique\"",
         );
-        assert!(ScramExchange::start(SCRAM_PLUS, exchange(SCRAM, false, None).secret, None).is_err());
+        assert!(
+            ScramExchange::start(
+                SCRAM_PLUS_MECHANISM,
+                start_exchange(SCRAM_MECHANISM, false, None).secret,
+                None
+            )
+            .is_err()
+        );
     }
 
     #[test]
     fn malformed_messages_are_rejected() {
         let check = |messages: &[&str], expect: &str| {
-            let mut exchange = exchange(SCRAM, false, None);
+            let mut exchange = start_exchange(SCRAM_MECHANISM, false, None);
             let mut last = None;
             for message in messages {
                 last = Some(exchange.process_message(message.as_bytes()));

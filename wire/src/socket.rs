@@ -16,12 +16,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-const SCRATCH_BYTES: usize = 64 * 1024;
+const RECEIVE_BUFFER_BYTES: usize = 64 * 1024;
 
 thread_local! {
     /// A receive buffer. Safe code cannot receive into the caller's uninitialised buffer, and copying the received
     /// bytes costs less than zeroing that whole buffer.
-    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(SCRATCH_BYTES));
+    static RECEIVE_BUFFER: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(RECEIVE_BUFFER_BYTES));
 }
 
 /// The values of `tcp_keepalives_idle`, `tcp_keepalives_interval`, `tcp_keepalives_count` and `tcp_user_timeout`.
@@ -106,8 +106,8 @@ impl Socket {
             buffer.advance(count);
             return Ok((1..room).contains(&count));
         }
-        SCRATCH.with_borrow_mut(|scratch| {
-            let scratch = &mut scratch.spare_capacity_mut()[..room.min(SCRATCH_BYTES)];
+        RECEIVE_BUFFER.with_borrow_mut(|scratch| {
+            let scratch = &mut scratch.spare_capacity_mut()[..room.min(RECEIVE_BUFFER_BYTES)];
             let ((bytes, unused), _) = recv(socket, scratch, RecvFlags::empty())?;
             buffer.put_slice(bytes);
             Ok(!bytes.is_empty() && !unused.is_empty())
@@ -115,7 +115,11 @@ impl Socket {
     }
 
     #[inline]
-    fn after_write(&self, context: &Context<'_>, written: Result<usize, Errno>) -> Poll<io::Result<usize>> {
+    fn handle_write_result(
+        &self,
+        context: &Context<'_>,
+        written: Result<usize, Errno>,
+    ) -> Poll<io::Result<usize>> {
         if written == Err(Errno::AGAIN) {
             self.0.registration.wake_when_writable(context)?;
             return Poll::Pending;
@@ -152,7 +156,7 @@ impl AsyncRead for Socket {
                 Ok(true) => return Poll::Ready(Ok(())),
                 Err(Errno::AGAIN) => {}
                 other => {
-                    self.0.registration.keep_readable();
+                    self.0.registration.mark_readable();
                     return Poll::Ready(other.map(drop).map_err(Into::into));
                 }
             }
@@ -162,7 +166,7 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.after_write(context, send(&self.0.registration, bytes, SendFlags::NOSIGNAL))
+        self.handle_write_result(context, send(&self.0.registration, bytes, SendFlags::NOSIGNAL))
     }
 
     fn poll_write_vectored(
@@ -170,7 +174,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.after_write(context, rustix::io::writev(&self.0.registration, slices))
+        self.handle_write_result(context, rustix::io::writev(&self.0.registration, slices))
     }
 
     fn is_write_vectored(&self) -> bool {

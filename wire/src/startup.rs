@@ -10,15 +10,15 @@ use redoubt_session::CancelSecret;
 use redoubt_version::Behavior;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::frame::violation;
+use crate::frame::protocol_violation;
 
 /// The maximum size of a startup packet (PostgreSQL's MAX_STARTUP_PACKET_LENGTH).
 const MAX_STARTUP_PACKET_BYTES: usize = 10_000;
-const CANCEL_CODE: u32 = 80_877_102;
-const SSL_CODE: u32 = 80_877_103;
-const GSS_CODE: u32 = 80_877_104;
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
+const SSL_REQUEST_CODE: u32 = 80_877_103;
+const GSS_REQUEST_CODE: u32 = 80_877_104;
 /// From this minor version on, a cancel request's secret may be longer than four bytes.
-pub const LONG_SECRET_MINOR: u16 = 2;
+pub const LONG_CANCEL_KEY_MINOR_VERSION: u16 = 2;
 
 /// The request in a connection's first packets.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub enum TlsAvailability {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StartupPacket {
     /// The requested minor protocol version.
-    pub minor: u16,
+    pub minor_version: u16,
     /// Name and value pairs in order, `user` and `database` among them.
     pub parameters: Vec<(String, String)>,
 }
@@ -61,16 +61,16 @@ pub struct StartupPacket {
 impl StartupPacket {
     /// Removes protocol options from the packet and lowers an unsupported minor version. Returns the
     /// `NegotiateProtocolVersion` message that reports this, if one is needed.
-    pub fn negotiate(&mut self) -> Option<BytesMut> {
+    pub fn negotiate_version(&mut self) -> Option<BytesMut> {
         let options: Vec<_> = self.parameters.extract_if(.., |(name, _)| name.starts_with("_pq_.")).collect();
-        if options.is_empty() && self.minor <= newest_minor() {
+        if options.is_empty() && self.minor_version <= newest_minor_version() {
             return None;
         }
-        self.minor = self.minor.min(newest_minor());
+        self.minor_version = self.minor_version.min(newest_minor_version());
         let mut answer = BytesMut::new();
-        crate::encode::message(&mut answer, b'v', |body| {
+        crate::encode::write_message(&mut answer, b'v', |body| {
             body.put_u16(3);
-            body.put_u16(self.minor);
+            body.put_u16(self.minor_version);
             body.put_u32(options.len() as u32);
             for (name, _) in &options {
                 body.put_slice(name.as_bytes());
@@ -103,17 +103,19 @@ where
             return Ok(InitialRequest::Disconnected);
         };
         match u32::from_be_bytes([packet[0], packet[1], packet[2], packet[3]]) {
-            CANCEL_CODE => return cancel(&packet[4..]),
-            request @ (SSL_CODE | GSS_CODE) => {
-                let asked = if request == SSL_CODE { &mut ssl_asked } else { &mut gss_asked };
+            CANCEL_REQUEST_CODE => return parse_cancel_request(&packet[4..]),
+            request @ (SSL_REQUEST_CODE | GSS_REQUEST_CODE) => {
+                let asked = if request == SSL_REQUEST_CODE { &mut ssl_asked } else { &mut gss_asked };
                 if std::mem::replace(asked, true) {
-                    return Err(violation("unsupported frontend protocol"));
+                    return Err(protocol_violation("unsupported frontend protocol"));
                 }
                 if !buffer.is_empty() {
-                    let what = if request == SSL_CODE { "SSL" } else { "GSSAPI encryption" };
-                    return Err(violation(&format!("received unencrypted data after {what} request")));
+                    let what = if request == SSL_REQUEST_CODE { "SSL" } else { "GSSAPI encryption" };
+                    return Err(protocol_violation(&format!(
+                        "received unencrypted data after {what} request"
+                    )));
                 }
-                let yes = request == SSL_CODE && encryption == TlsAvailability::Offered;
+                let yes = request == SSL_REQUEST_CODE && encryption == TlsAvailability::Offered;
                 stream.write_all(if yes { b"S" } else { b"N" }).await.map_err(connection_lost)?;
                 if yes {
                     return Ok(InitialRequest::Tls);
@@ -134,12 +136,12 @@ async fn read_packet<S>(stream: &mut S, buffer: &mut BytesMut) -> PgResult<Optio
 where
     S: AsyncRead + Unpin,
 {
-    let incomplete = || violation("incomplete startup packet");
+    let incomplete = || protocol_violation("incomplete startup packet");
     loop {
         if buffer.len() >= 4 {
             let length = u32::from_be_bytes([buffer[0], buffer[1], buffer[2], buffer[3]]) as usize;
             if !(8..=MAX_STARTUP_PACKET_BYTES).contains(&length) {
-                return Err(violation("invalid length of startup packet"));
+                return Err(protocol_violation("invalid length of startup packet"));
             }
             if buffer.len() >= length {
                 let mut packet = buffer.split_to(length);
@@ -156,29 +158,29 @@ where
     }
 }
 
-fn cancel(body: &[u8]) -> PgResult<InitialRequest> {
+fn parse_cancel_request(body: &[u8]) -> PgResult<InitialRequest> {
     let request = body.split_first_chunk().and_then(|(pid, secret)| {
         Some(InitialRequest::Cancel {
             pid: i32::from_be_bytes(*pid),
             secret: CancelSecret::from_bytes(secret)?,
         })
     });
-    request.ok_or_else(|| violation("invalid length of startup packet"))
+    request.ok_or_else(|| protocol_violation("invalid length of startup packet"))
 }
 
-fn newest_minor() -> u16 {
-    Behavior::ExtendedHandshake.choose(LONG_SECRET_MINOR, 0)
+fn newest_minor_version() -> u16 {
+    Behavior::ExtendedHandshake.choose(LONG_CANCEL_KEY_MINOR_VERSION, 0)
 }
 
 fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
-    let (major, minor) = (version >> 16, version as u16);
+    let (major, minor_version) = (version >> 16, version as u16);
     if major != 3 {
         return Err(PgError::report(
             Severity::Fatal,
             code::FEATURE_NOT_SUPPORTED,
             format!(
-                "unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.{}",
-                newest_minor()
+                "unsupported frontend protocol {major}.{minor_version}: server supports 3.0 to 3.{}",
+                newest_minor_version()
             ),
         ));
     }
@@ -192,16 +194,16 @@ fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
         parameters.push((name, value));
     }
     if !body.is_empty() {
-        return Err(violation("invalid startup packet layout: expected terminator as last byte"));
+        return Err(protocol_violation("invalid startup packet layout: expected terminator as last byte"));
     }
-    Ok(StartupPacket { minor, parameters })
+    Ok(StartupPacket { minor_version, parameters })
 }
 
 fn take_cstring(body: &mut &[u8]) -> PgResult<String> {
-    let layout = || violation("invalid startup packet layout: expected terminator as last byte");
+    let layout = || protocol_violation("invalid startup packet layout: expected terminator as last byte");
     let end = body.iter().position(|byte| *byte == 0).ok_or_else(layout)?;
     let text = std::str::from_utf8(&body[..end])
-        .map_err(|_| violation("startup packet is not valid UTF-8"))?
+        .map_err(|_| protocol_violation("startup packet is not valid UTF-8"))?
         .to_owned();
     *body = &body[end + 1..];
     Ok(text)
@@ -250,21 +252,21 @@ mod tests {
         );
         assert_eq!(answer, b"");
 
-        let cancel = packet(CANCEL_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
+        let cancel = packet(CANCEL_REQUEST_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
         assert_eq!(
             read_request(&cancel).await.0,
             Ok(InitialRequest::Cancel { pid: 7, secret: CancelSecret::Short(9) })
         );
         assert_eq!(read_request(b"").await.0, Ok(InitialRequest::Disconnected));
         assert_eq!(
-            read_request(&packet(SSL_CODE, b"")).await,
+            read_request(&packet(SSL_REQUEST_CODE, b"")).await,
             (Ok(InitialRequest::Disconnected), b"N".to_vec())
         );
     }
 
     #[tokio::test]
     async fn plaintext_after_ssl_request_is_rejected() {
-        let mut bytes = packet(SSL_CODE, b"");
+        let mut bytes = packet(SSL_REQUEST_CODE, b"");
         bytes.extend(packet(196_608, b"user\0bob\0\0"));
         for encryption in [TlsAvailability::Refused, TlsAvailability::Offered] {
             let (opening, answer) = read_request_with_tls(&bytes, encryption).await;
@@ -275,7 +277,7 @@ mod tests {
 
     #[tokio::test]
     async fn ssl_request_is_accepted_only_once() {
-        let request = packet(SSL_CODE, b"");
+        let request = packet(SSL_REQUEST_CODE, b"");
         assert_eq!(
             read_request_with_tls(&request, TlsAvailability::Offered).await,
             (Ok(InitialRequest::Tls), b"S".to_vec())

@@ -11,7 +11,7 @@ pub(crate) use records::MovedTls;
 pub(crate) use socket::TlsSocket;
 
 use crate::credentials::ClientInfo;
-use crate::hba::ConnectionOrigin;
+use crate::hba::ConnectionSource;
 use crate::socket::Socket;
 use movable::Handshake;
 use redoubt_version::Behavior;
@@ -37,7 +37,7 @@ const MAX_RECORD_BYTES: usize = 8192;
 /// The ALPN name of PostgreSQL's protocol.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
 /// The first byte of a TLS handshake. No startup packet is long enough for its length field to begin with this byte.
-pub(crate) const HANDSHAKE_RECORD: u8 = 0x16;
+pub(crate) const HANDSHAKE_RECORD_TYPE: u8 = 0x16;
 
 /// The server's TLS configuration: its certificate and key, for TLS 1.2 and 1.3.
 #[derive(Clone)]
@@ -45,9 +45,9 @@ pub struct Tls {
     config: Arc<ServerConfig>,
     /// The same configuration with [`ALPN_PROTOCOL`] enabled.
     alpn_config: Arc<ServerConfig>,
-    binding: Option<Vec<u8>>,
+    channel_binding_hash: Option<Vec<u8>>,
     /// Whether TLS sessions can be handed over to another process (`redoubt.movable_tls`).
-    is_movable: bool,
+    supports_handover: bool,
 }
 
 impl Tls {
@@ -62,10 +62,10 @@ impl Tls {
         key: &Path,
         authorities: Option<&Path>,
         revoked: Option<&Path>,
-        is_movable: bool,
+        supports_handover: bool,
     ) -> Result<Tls, String> {
         let chain: Vec<CertificateDer<'_>> = read_pem(certificate, "server certificate")?;
-        let binding = end_point_hash(&chain[0]);
+        let channel_binding_hash = end_point_hash(&chain[0]);
         check_key_file(key)?;
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|error| format!("could not load private key file \"{}\": {error}", key.display()))?;
@@ -84,13 +84,18 @@ impl Tls {
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
         let mut alpn_config = config.clone();
         alpn_config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
-        Ok(Tls { config: config.into(), alpn_config: alpn_config.into(), binding, is_movable })
+        Ok(Tls {
+            config: config.into(),
+            alpn_config: alpn_config.into(),
+            channel_binding_hash,
+            supports_handover,
+        })
     }
 
     /// Returns the certificate's hash for channel binding (RFC 5929, section 4.1), or `None` for a signature algorithm
     /// that the section does not cover.
-    pub fn binding(&self) -> Option<&[u8]> {
-        self.binding.as_deref()
+    pub fn channel_binding_hash(&self) -> Option<&[u8]> {
+        self.channel_binding_hash.as_deref()
     }
 
     /// Performs the handshake of a connection that is never handed over, such as an HTTP client's.
@@ -109,15 +114,18 @@ impl Tls {
     pub(crate) async fn accept_session(
         &self,
         mut stream: BufReader<Socket>,
-        origin: ConnectionOrigin,
+        origin: ConnectionSource,
         is_direct: bool,
     ) -> std::io::Result<(ClientInfo, TlsSocket)> {
         let describe = move |connection: &ServerConnection| {
             (ClientInfo::encrypted(origin, connection), connection.alpn_protocol().is_some())
         };
-        let ((visitor, has_alpn), socket) = if self.is_movable {
+        let ((visitor, has_alpn), socket) = if self.supports_handover {
             let handshake = Handshake::run(ServerConfig::clone(self.config()), &mut stream).await?;
-            (describe(&handshake.connection), TlsSocket::movable(handshake.into_socket(stream.into_inner())?))
+            (
+                describe(&handshake.connection),
+                TlsSocket::from_movable(handshake.into_socket(stream.into_inner())?),
+            )
         } else {
             let stream = self.accept(stream).await?;
             (describe(stream.get_ref().1), TlsSocket::from_rustls(stream))

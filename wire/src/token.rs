@@ -6,17 +6,17 @@ use std::time::SystemTime;
 
 /// How far ahead the clock that issued a token may be. With more skew, the token would stay valid for too long beyond
 /// its lifetime.
-const MAX_SKEW_S: u64 = 300;
+const MAX_CLOCK_SKEW_S: u64 = 300;
 const MAX_LIFETIME_S: u64 = 86_400;
 
 /// Issues a token for a role that is valid for `lifetime_s` seconds from now.
-pub fn issue(secret: &str, role: &str, lifetime_s: u64) -> String {
+pub fn issue_token(secret: &str, role: &str, lifetime_s: u64) -> String {
     let now_s = now_s();
     append_signature(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))
 }
 
 /// Verifies a token for a role. The error gives the reason, and is safe to send to the client.
-pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
+pub(crate) fn verify_token(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
     let (head, _) = token.rsplit_once('.').unwrap_or_default();
     let (issued_s, expiry_s) = parse_validity_s(head).ok_or("the password is not a token")?;
     if !secret.is_some_and(|secret| {
@@ -24,7 +24,7 @@ pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(),
     }) {
         return Err("the token's signature does not match");
     }
-    if issued_s > now_s() + MAX_SKEW_S {
+    if issued_s > now_s() + MAX_CLOCK_SKEW_S {
         return Err("the token was issued by a clock that is ahead of the server's");
     }
     if now_s() < expiry_s { Ok(()) } else { Err("the token has expired") }

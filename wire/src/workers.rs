@@ -53,9 +53,9 @@ type Runnable = async_task::Runnable<Arc<TaskMetadata>>;
 struct TaskMetadata {
     id: u64,
     /// Whether the task's last poll took [`SLOW_RUN_US`] or longer.
-    was_slow: AtomicBool,
+    was_last_run_slow: AtomicBool,
     /// The worker slot (one per core, each with a run queue) in which the task last ran.
-    slot: AtomicUsize,
+    last_slot: AtomicUsize,
     monitor: Box<dyn TaskMonitor>,
 }
 
@@ -92,7 +92,7 @@ struct Pool {
     admission: Arc<AdmissionQueue>,
     /// A one-thread runtime for timers and for sockets to LDAP servers. It is `None` only while the pool is being
     /// dropped.
-    timers: Option<Runtime>,
+    timer_runtime: Option<Runtime>,
     /// The condition variable on which the monitoring thread sleeps between its checks.
     check_rate_changed: Condvar,
     /// Notified when a thread runs out of work.
@@ -106,15 +106,15 @@ struct State {
     next_id: u64,
     workers: Vec<Arc<Worker>>,
     /// The idle threads, which wait for a worker slot. The last one ran most recently, so its caches are the warmest.
-    idle: Vec<(Arc<Worker>, Thread)>,
+    idle_workers: Vec<(Arc<Worker>, Thread)>,
     /// The thread that holds each worker slot, if any.
-    holders: Vec<Option<Arc<Worker>>>,
+    slot_holders: Vec<Option<Arc<Worker>>>,
     /// The slots that no thread holds.
     free_slots: Vec<usize>,
     /// The maximum number of slots that may be held at once.
     slot_limit: usize,
     check_rate: CheckRate,
-    shortage: shortage::ThreadShortage,
+    thread_shortage: shortage::ThreadShortage,
 }
 
 /// A worker thread's state, which other threads can read.
@@ -128,20 +128,20 @@ struct Worker {
 #[derive(Clone)]
 struct TaskRun {
     task: Arc<TaskMetadata>,
-    since_us: u64,
+    started_us: u64,
 }
 
 thread_local! {
     /// The pool that this thread belongs to, and the thread's state in it.
-    static WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
+    static CURRENT_WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
     /// The worker slot whose run queue receives the tasks that this thread wakes. It is only set while the thread
     /// dispatches socket events.
-    static DISPATCHING_TO: Cell<Option<usize>> = const { Cell::new(None) };
+    static DISPATCH_TARGET_SLOT: Cell<Option<usize>> = const { Cell::new(None) };
     /// Whether this thread may still hold its worker slot. It becomes false once the running task is known to have lost
     /// the slot.
     static MAY_HOLD_SLOT: Cell<bool> = const { Cell::new(false) };
     /// Whether this thread is running the only recently active connection. See [`is_only_active_connection`].
-    static IS_ONLY_ACTIVE: Cell<bool> = const { Cell::new(false) };
+    static IS_ONLY_ACTIVE_CONNECTION: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Workers {
@@ -151,24 +151,26 @@ impl Workers {
         redoubt_session::set_blocking_hook(|| release_slot_before_blocking(false));
         let reactor = Arc::new(Reactor::new()?);
         let mut timers = tokio::runtime::Builder::new_multi_thread();
-        let (holders, free_slots) = (vec![None; slots], (0..slots).rev().collect());
+        let (slot_holders, free_slots) = (vec![None; slots], (0..slots).rev().collect());
         let pool = Arc::new(Pool {
             queues: Queues::new(slots),
             reactor,
             activity: Activity::default(),
-            state: Mutex::new(State { holders, free_slots, slot_limit: slots, ..State::default() }),
+            state: Mutex::new(State { slot_holders, free_slots, slot_limit: slots, ..State::default() }),
             available_slots: slots.cast_signed().into(),
             is_thread_starting: false.into(),
             is_stopping: false.into(),
             is_stopped: false.into(),
             admission: Arc::default(),
-            timers: Some(timers.worker_threads(1).thread_name("redoubt-timers").enable_all().build()?),
+            timer_runtime: Some(timers.worker_threads(1).thread_name("redoubt-timers").enable_all().build()?),
             check_rate_changed: Condvar::new(),
             worker_idle: Condvar::new(),
         });
         pool.admission.set_worker_slots(slots);
         let watched = pool.clone();
-        std::thread::Builder::new().name("redoubt-watcher".into()).spawn(move || watched.watch())?;
+        std::thread::Builder::new()
+            .name("redoubt-watcher".into())
+            .spawn(move || watched.run_watcher_loop())?;
         Ok(Workers(pool))
     }
 
@@ -182,7 +184,7 @@ impl Drop for Workers {
         let deadline = Instant::now() + STOP_TIMEOUT;
         let is_busy = |state: &mut State| {
             self.0.queues.has_work()
-                || state.workers.len() > state.idle.len() + usize::from(self.0.reactor.has_sleeper())
+                || state.workers.len() > state.idle_workers.len() + usize::from(self.0.reactor.has_sleeper())
         };
         self.0.is_stopping.store(true, SeqCst);
         let mut state = self.0.state.lock();
@@ -192,7 +194,7 @@ impl Drop for Workers {
         MutexGuard::unlocked(&mut state, || drop(tasks));
         self.0.worker_idle.wait_while_until(&mut state, is_busy, deadline);
         self.0.is_stopped.store(true, SeqCst);
-        state.idle.iter().for_each(|(_, thread)| thread.unpark());
+        state.idle_workers.iter().for_each(|(_, thread)| thread.unpark());
         self.0.reactor.interrupt();
         self.0.check_rate_changed.notify_one();
     }
@@ -202,18 +204,18 @@ impl Spawner {
     /// Sets the number of usable worker slots, up to the number that the pool started with.
     pub(crate) fn set_slot_limit(&self, slots: usize) {
         let mut state = self.0.state.lock();
-        state.slot_limit = slots.clamp(1, state.holders.len());
+        state.slot_limit = slots.clamp(1, state.slot_holders.len());
         self.0.publish_available_slots(&state);
         self.0.admission.set_worker_slots(slots);
     }
 
-    pub(crate) fn take_queued_runs(&self) -> u64 {
-        self.0.queues.take_queued_runs()
+    pub(crate) fn take_contended_run_count(&self) -> u64 {
+        self.0.queues.take_contended_run_count()
     }
 
     /// Lets any thread use tokio's sockets while the guard lives.
-    pub(crate) fn enter(&self) -> Option<EnterGuard<'_>> {
-        self.0.timers.as_ref().map(Runtime::enter)
+    pub(crate) fn enter_tokio_runtime(&self) -> Option<EnterGuard<'_>> {
+        self.0.timer_runtime.as_ref().map(Runtime::enter)
     }
 
     /// Returns the reactor in which the workers wait for sockets.
@@ -227,8 +229,12 @@ impl Spawner {
         let id = state.next_id;
         state.next_id += 1;
         let (pool, entry) = (self.0.clone(), TaskEntryGuard(self.0.clone(), id));
-        let job =
-            Arc::new(TaskMetadata { id, was_slow: false.into(), slot: 0.into(), monitor: Box::new(monitor) });
+        let job = Arc::new(TaskMetadata {
+            id,
+            was_last_run_slow: false.into(),
+            last_slot: 0.into(),
+            monitor: Box::new(monitor),
+        });
         let future = Box::pin(future);
         let (runnable, task) = async_task::Builder::new().metadata(job).spawn(
             |_| async move {
@@ -263,8 +269,9 @@ impl State {
 
 impl Pool {
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
-        let dispatching_to = DISPATCHING_TO.get();
-        self.queues.push(dispatching_to.unwrap_or_else(|| runnable.metadata().slot.load(Relaxed)), runnable);
+        let dispatching_to = DISPATCH_TARGET_SLOT.get();
+        self.queues
+            .push(dispatching_to.unwrap_or_else(|| runnable.metadata().last_slot.load(Relaxed)), runnable);
         // A thread that is dispatching events, or has just run the task, checks the queues next, so no other thread
         // needs waking.
         if dispatching_to.is_none() && !info.woken_while_running {
@@ -273,16 +280,16 @@ impl Pool {
     }
 
     /// The main loop of a worker thread, which starts out holding a slot.
-    fn work(self: &Arc<Self>, worker: &Arc<Worker>) {
-        WORKER.with(|own| {
+    fn run_worker_loop(self: &Arc<Self>, worker: &Arc<Worker>) {
+        CURRENT_WORKER.with(|own| {
             own.get_or_init(|| (self.clone(), worker.clone()));
         });
-        let _context = self.timers.as_ref().map(Runtime::enter);
+        let _context = self.timer_runtime.as_ref().map(Runtime::enter);
         let mut events = Events::default();
         self.is_thread_starting.store(false, SeqCst);
         let mut goes_on = true;
         while goes_on && !self.is_stopped.load(SeqCst) {
-            goes_on = match self.slot_to_keep(worker) {
+            goes_on = match self.slot_if_within_limit(worker) {
                 Some(seat) if self.queues.has_work() => {
                     self.run_tasks(worker, seat, &mut events);
                     true
@@ -295,7 +302,7 @@ impl Pool {
         }
     }
 
-    fn slot_to_keep(&self, worker: &Worker) -> Option<usize> {
+    fn slot_if_within_limit(&self, worker: &Worker) -> Option<usize> {
         worker.slot().filter(|_| self.available_slots.load(Relaxed) >= 0)
     }
 
@@ -305,7 +312,7 @@ impl Pool {
         while self.queues.runs_since_poll(slot) < RUNS_BETWEEN_POLLS {
             let Some(runnable) = self.queues.pop(slot) else { return };
             time_us = self.run_task(worker, slot, runnable, time_us);
-            if self.slot_to_keep(worker).is_none() {
+            if self.slot_if_within_limit(worker).is_none() {
                 return;
             }
         }
@@ -316,28 +323,28 @@ impl Pool {
     }
 
     /// Runs one task, and returns the time at which the run ended.
-    fn run_task(self: &Arc<Self>, worker: &Worker, slot: usize, runnable: Runnable, since_us: u64) -> u64 {
+    fn run_task(self: &Arc<Self>, worker: &Worker, slot: usize, runnable: Runnable, started_us: u64) -> u64 {
         let job = runnable.metadata();
-        job.slot.store(slot, Relaxed);
-        *worker.current_run.lock() = Some(TaskRun { task: job.clone(), since_us });
-        self.activity.record_run_start(job.id, since_us);
-        self.raise_check_rate(self.activity.needed_check_rate(since_us));
+        job.last_slot.store(slot, Relaxed);
+        *worker.current_run.lock() = Some(TaskRun { task: job.clone(), started_us });
+        self.activity.record_run_start(job.id, started_us);
+        self.raise_check_rate(self.activity.needed_check_rate(started_us));
         let (others_wait, is_crowded) =
-            (self.queues.has_work(), self.activity.has_concurrent_connections(since_us));
-        let for_sockets = is_crowded && job.was_slow.load(Relaxed);
+            (self.queues.has_work(), self.activity.has_concurrent_connections(started_us));
+        let for_sockets = is_crowded && job.was_last_run_slow.load(Relaxed);
         self.queues.count_run(slot, others_wait);
         if others_wait || for_sockets {
             self.wake_worker_if_needed(for_sockets);
         }
-        IS_ONLY_ACTIVE.set(!others_wait && !is_crowded);
+        IS_ONLY_ACTIVE_CONNECTION.set(!others_wait && !is_crowded);
         MAY_HOLD_SLOT.set(true);
         if catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
             tracing::error!("a connection has ended in a panic");
         }
         let (turn, end_us) = (worker.current_run.lock().take(), now_us());
-        let took_us = end_us.saturating_sub(since_us);
+        let took_us = end_us.saturating_sub(started_us);
         if let Some(turn) = turn {
-            turn.task.was_slow.store(took_us >= SLOW_RUN_US, Relaxed);
+            turn.task.was_last_run_slow.store(took_us >= SLOW_RUN_US, Relaxed);
         }
         self.activity.record_run_end(took_us, end_us);
         end_us
@@ -352,7 +359,7 @@ impl Pool {
             }
             !self.queues.has_work() && !self.is_stopped.load(SeqCst)
         };
-        if self.reactor.sleep(events, may_sleep) {
+        if self.reactor.wait_for_events(events, may_sleep) {
             self.dispatch(slot, events);
             return true;
         }
@@ -371,16 +378,16 @@ impl Pool {
 
     fn dispatch(&self, slot: usize, events: &mut Events) {
         self.queues.record_poll(slot);
-        DISPATCHING_TO.set(Some(slot));
+        DISPATCH_TARGET_SLOT.set(Some(slot));
         self.reactor.dispatch(events);
-        DISPATCHING_TO.set(None);
+        DISPATCH_TARGET_SLOT.set(None);
     }
 }
 
 impl Drop for Pool {
     fn drop(&mut self) {
         // The last owner may be a task of another runtime, where dropping a runtime normally would panic.
-        self.timers.take().into_iter().for_each(Runtime::shutdown_background);
+        self.timer_runtime.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
@@ -390,7 +397,7 @@ fn release_slot_before_blocking(waits_for_socket: bool) {
     if !MAY_HOLD_SLOT.get() {
         return;
     }
-    WORKER.with(|worker| {
+    CURRENT_WORKER.with(|worker| {
         let Some((pool, worker)) = worker.get() else { return };
         let is_wanted =
             waits_for_socket || pool.queues.has_work() || pool.activity.has_concurrent_connections(now_us());
@@ -412,25 +419,25 @@ fn now_us() -> u64 {
 
 /// Whether this thread is running the only recently active connection, and so has nothing else to do.
 pub fn is_only_active_connection() -> bool {
-    IS_ONLY_ACTIVE.get()
+    IS_ONLY_ACTIVE_CONNECTION.get()
 }
 
 /// Returns the admission queue of the pool that this thread belongs to.
-pub(crate) fn admission() -> Option<Arc<AdmissionQueue>> {
-    WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
+pub(crate) fn current_admission_queue() -> Option<Arc<AdmissionQueue>> {
+    CURRENT_WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 
 /// Blocks on a future from within a running task. The thread's worker slot is released only if the future has to wait.
-pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-    impl Wake for Unpark {
+pub(crate) fn block_on_future<T>(future: impl Future<Output = T>) -> T {
+    struct UnparkWaker(Thread);
+    impl Wake for UnparkWaker {
         fn wake(self: Arc<Self>) {
             self.0.unpark();
         }
     }
     // Deep inside a statement there may not be enough stack left for other work.
-    IS_ONLY_ACTIVE.set(false);
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    IS_ONLY_ACTIVE_CONNECTION.set(false);
+    let waker = Waker::from(Arc::new(UnparkWaker(std::thread::current())));
     let mut future = std::pin::pin!(future);
     loop {
         if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(&waker)) {

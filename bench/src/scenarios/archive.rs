@@ -1,8 +1,10 @@
 //! Measures the archive's overhead on TPC-B, and how long operations that use the archive take under that load. The
 //! archive is a local directory.
 
-use super::{Scenario, ScenarioRun, ScenarioSize, TPCB, cost_percent, create_dir, pause, remove_dir, stop};
-use crate::peer::{Peer, PeerName, output_of};
+use super::{
+    Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, pause, remove_dir, slowdown_percent, stop,
+};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use std::process::Command;
 use std::time::Duration;
 
@@ -11,27 +13,31 @@ pub const SCENARIO: Scenario =
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     measure_throughput(run)?;
-    let primary = run.start_loaded(PeerName::Embedded, "primary", &["archive_mode=on"])?;
-    run.timed("base backup", |run| run.redoubt("ctl backup create -D primary/data"))?;
-    let before = primary.sql(run.suite, "SELECT pg_current_wal_lsn()")?;
-    let load = run.background_load(primary.port())?;
+    let primary = run.start_loaded(ServerKind::Embedded, "primary", &["archive_mode=on"])?;
+    run.record_duration("base backup", |run| run.run_redoubt("ctl backup create -D primary/data"))?;
+    let before = primary.run_sql(run.suite, "SELECT pg_current_wal_lsn()")?;
+    let load = run.start_background_load(primary.port())?;
     let seconds = u64::from(run.size.seconds);
     pause(Duration::from_secs(seconds));
     for name in ["s1", "s2", "s3"] {
-        run.timed("snapshot", |run| run.redoubt(&format!("ctl snapshot create {name} -D primary/data")))?;
+        run.record_duration("snapshot", |run| {
+            run.run_redoubt(&format!("ctl snapshot create {name} -D primary/data"))
+        })?;
     }
     measure_clone(run, &format!("clone with {seconds} s of log"))?;
     pause(Duration::from_secs(4 * seconds));
     measure_clone(run, &format!("clone with {} s of log", 5 * seconds))?;
-    run.redoubt("ctl backup create -D primary/data")?;
+    run.run_redoubt("ctl backup create -D primary/data")?;
     measure_clone(run, "clone after a base backup")?;
 
-    let size = primary.sql(run.suite, "SELECT pg_size_pretty(pg_database_size('postgres'))")?;
-    run.timed(&format!("restore of {size}"), |run| run.redoubt("restore --from primary/data -D restored"))?;
+    let size = primary.run_sql(run.suite, "SELECT pg_size_pretty(pg_database_size('postgres'))")?;
+    run.record_duration(&format!("restore of {size}"), |run| {
+        run.run_redoubt("restore --from primary/data -D restored")
+    })?;
     remove_dir(&run.home.join("restored"))?;
-    let count = primary.sql(run.suite, "SELECT count(*) FROM pgbench_history")?;
-    run.timed(&format!("backtrack by {count} transactions, to the next answer"), |run| {
-        run.redoubt(&format!("backtrack -D primary/data --lsn {before}"))?;
+    let count = primary.run_sql(run.suite, "SELECT count(*) FROM pgbench_history")?;
+    run.record_duration(&format!("backtrack by {count} transactions, to the next answer"), |run| {
+        run.run_redoubt(&format!("backtrack -D primary/data --lsn {before}"))?;
         primary.wait_until_ready(run.suite)
     })?;
     drop(load);
@@ -43,46 +49,52 @@ fn measure_throughput(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for _ in 0..run.size.rounds {
         for (mode, rates) in [("off", &mut off), ("on", &mut on)] {
-            let peer = run.start_loaded(PeerName::Embedded, mode, &[&format!("archive_mode={mode}")])?;
+            let peer = run.start_loaded(ServerKind::Embedded, mode, &[&format!("archive_mode={mode}")])?;
             if mode == "on" {
-                run.redoubt("ctl backup create -D on/data")?;
+                run.run_redoubt("ctl backup create -D on/data")?;
             }
-            rates.push(run.tps(peer.port(), &[TPCB])?);
+            rates.push(run.measure_tps(peer.port(), &[TPCB_OPTION])?);
             drop(peer);
             remove_dir(&run.home.join(mode))?;
         }
     }
     run.record("TPC-B without the archive, tps", &off);
     run.record("TPC-B with the archive, tps", &on);
-    run.record("cost of the archive, %", &[cost_percent(&on, &off)]);
+    run.record("cost of the archive, %", &[slowdown_percent(&on, &off)]);
     Ok(())
 }
 
 fn measure_clone(run: &mut ScenarioRun<'_>, name: &str) -> Result<(), String> {
     create_dir(&run.home.join("clone"))?;
-    run.timed(name, |run| run.redoubt("ctl clone clone/data -D primary/data"))?;
+    run.record_duration(name, |run| run.run_redoubt("ctl clone clone/data -D primary/data"))?;
     // Files that the clone shares with the archive have more than one hard link.
     let mut find = Command::new("find");
     find.arg(run.home.join("clone")).args(["-type", "f", "-links", "1", "-printf", "%k\n"]);
-    let own_kb: f64 = output_of(&mut find)?.lines().filter_map(|kb| kb.parse::<f64>().ok()).sum();
+    let own_kb: f64 = command_output(&mut find)?.lines().filter_map(|kb| kb.parse::<f64>().ok()).sum();
     run.record(&format!("{name}, its own space, MiB"), &[own_kb / 1024.0]);
-    let clone =
-        run.timed(&format!("{name}, its start"), |run| run.start(PeerName::Embedded, "clone", &[]))?;
-    run.timed(&format!("{name}, its first scan"), |run| {
-        clone.sql(run.suite, "SELECT sum(abalance) FROM pgbench_accounts")
+    let clone = run.record_duration(&format!("{name}, its start"), |run| {
+        run.start(ServerKind::Embedded, "clone", &[])
+    })?;
+    run.record_duration(&format!("{name}, its first scan"), |run| {
+        clone.run_sql(run.suite, "SELECT sum(abalance) FROM pgbench_accounts")
     })?;
     drop(clone);
     remove_dir(&run.home.join("clone"))
 }
 
-fn measure_standby(run: &mut ScenarioRun<'_>, primary: Peer) -> Result<(), String> {
-    primary.sql(run.suite, "ALTER SYSTEM SET redoubt.archive_interval_ms = 200")?;
-    primary.sql(run.suite, "SELECT pg_reload_conf()")?;
+fn measure_standby(run: &mut ScenarioRun<'_>, primary: TestedServer) -> Result<(), String> {
+    primary.run_sql(run.suite, "ALTER SYSTEM SET redoubt.archive_interval_ms = 200")?;
+    primary.run_sql(run.suite, "SELECT pg_reload_conf()")?;
     create_dir(&run.home.join("standby"))?;
-    run.redoubt("restore --standby --from primary/data -D standby/data")?;
-    let standby = run.start(PeerName::Embedded, "standby", &[])?;
-    run.record_replica_lag("a standby, archived every 200 ms", primary.port(), standby.port(), &[TPCB])?;
+    run.run_redoubt("restore --standby --from primary/data -D standby/data")?;
+    let standby = run.start(ServerKind::Embedded, "standby", &[])?;
+    run.record_replica_lag(
+        "a standby, archived every 200 ms",
+        primary.port(),
+        standby.port(),
+        &[TPCB_OPTION],
+    )?;
     stop(primary)?;
-    run.timed("promotion", |run| run.redoubt("ctl promote -D standby/data"))?;
-    run.timed("detaching it", |run| run.redoubt("ctl detach -D standby/data")).map(drop)
+    run.record_duration("promotion", |run| run.run_redoubt("ctl promote -D standby/data"))?;
+    run.record_duration("detaching it", |run| run.run_redoubt("ctl detach -D standby/data")).map(drop)
 }

@@ -7,9 +7,10 @@ pub const SCENARIO: Scenario =
     Scenario { name: "bulk", size: ScenarioSize { seconds: 1, rounds: 3, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 30_000;
-const SETUP: &str = "DROP TABLE IF EXISTS items, copied;
+const SETUP_SQL: &str = "DROP TABLE IF EXISTS items, copied;
     CREATE TABLE items (id int PRIMARY KEY, amount int, label text) WITH (autovacuum_enabled = off)";
-const CHECKSUM: &str = "SELECT count(*), sum(amount), max(label) FROM (TABLE items UNION ALL TABLE copied) t";
+const CHECKSUM_QUERY: &str =
+    "SELECT count(*), sum(amount), max(label) FROM (TABLE items UNION ALL TABLE copied) t";
 
 /// The named statements, in execution order. `$rows` is the table's row count, and `$file` is a file on the client.
 const STATEMENTS: [(&str, &str); 12] = [
@@ -42,15 +43,15 @@ const STATEMENTS: [(&str, &str); 12] = [
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let pair = ServerPair::start(run, &[])?;
     let (rows, file) = ((run.size.scale * ROWS_PER_SCALE).to_string(), run.home.join("items.tsv"));
-    pair.sql(run, "CREATE EXTENSION pg_trgm")?;
+    pair.run_sql(run, "CREATE EXTENSION pg_trgm")?;
     let mut times = STATEMENTS.map(|_| Vec::new());
     for round in 0..run.size.rounds {
-        pair.sql(run, SETUP)?;
+        pair.run_sql(run, SETUP_SQL)?;
         for ((_, sql), times) in STATEMENTS.iter().zip(&mut times) {
             let sql = sql.replace("$rows", &rows).replace("$file", &file.to_string_lossy());
             times.push(pair.time_ms(run, round, &sql)?);
         }
-        let [theirs, ours] = pair.sql(run, CHECKSUM)?;
+        let [theirs, ours] = pair.run_sql(run, CHECKSUM_QUERY)?;
         if theirs != ours {
             return Err(format!("PostgreSQL's tables add up to {theirs}, Redoubt's to {ours}"));
         }

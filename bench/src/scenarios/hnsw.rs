@@ -3,7 +3,7 @@
 
 use super::pair::ServerPair;
 use super::{Scenario, ScenarioRun, ScenarioSize};
-use crate::peer::output_of;
+use crate::peer::command_output;
 use redoubt_conformance::{path_arg, project_path};
 use std::process::Command;
 
@@ -11,8 +11,8 @@ pub const SCENARIO: Scenario =
     Scenario { name: "hnsw", size: ScenarioSize { seconds: 3, rounds: 3, scale: 10 }, measure };
 
 const VECTORS_PER_SCALE: usize = 2000;
-const QUERIES: usize = 100;
-const NEIGHBOURS: usize = 10;
+const QUERY_COUNT: usize = 100;
+const NEIGHBOUR_COUNT: usize = 10;
 const DIMENSIONS: usize = 128;
 /// The dimension of the subspace that the vectors lie in. With independent coordinates, all vectors would be about
 /// equally far apart.
@@ -25,11 +25,11 @@ type Vector = [f32; DIMENSIONS];
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let pair = ServerPair::start(run, &["maintenance_work_mem=1GB", "enable_seqscan=off", "jit=off"])?;
     install_pgvector(run, pair.0[0].port())?;
-    run.sql(pair.0[1].port(), "CREATE EXTENSION vector")?;
+    run.run_sql(pair.0[1].port(), "CREATE EXTENSION vector")?;
     load(run, &pair)?;
     let mut builds = Vec::new();
     for round in 0..run.size.rounds {
-        pair.sql(run, "DROP INDEX IF EXISTS graph")?;
+        pair.run_sql(run, "DROP INDEX IF EXISTS graph")?;
         builds.push(pair.time_ms(run, round, "CREATE INDEX graph ON items USING hnsw (v vector_l2_ops)")?);
     }
     run.record_comparison("build", "ms", &builds);
@@ -37,13 +37,16 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         pair.measure_each(0, |port| query_number(run, port, "SELECT pg_relation_size('graph') / 1e6"))?;
     run.record("index, PostgreSQL and Redoubt, MB", &sizes);
     for sql in [search_query("1"), recall_query()] {
-        let plans = pair.sql(run, &format!("EXPLAIN {sql}"))?;
+        let plans = pair.run_sql(run, &format!("EXPLAIN {sql}"))?;
         if let Some(plan) = plans.iter().find(|plan| !plan.contains("using graph")) {
             return Err(format!("a search does not use the index:\n{plan}"));
         }
     }
-    let script =
-        write(run, "search.sql", &format!("\\set id random(1, {QUERIES})\n{}", search_query(":id")))?;
+    let script = write_file(
+        run,
+        "search.sql",
+        &format!("\\set id random(1, {QUERY_COUNT})\n{}", search_query(":id")),
+    )?;
     for percent in RECALLS_PERCENT {
         let name = format!("at a recall of {percent} %");
         let widths = pair.measure_each(0, |port| tune_ef_search(run, port, percent))?;
@@ -51,7 +54,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         let reached = pair.measure_each(0, |port| query_number(run, port, &recall_query()))?;
         run.record(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
         let rates = (0..run.size.rounds)
-            .map(|round| pair.measure_each(round, |port| run.tps(port, &["-f", &script])));
+            .map(|round| pair.measure_each(round, |port| run.measure_tps(port, &["-f", &script])));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
         run.record_comparison(&name, "searches a second", &rates);
     }
@@ -60,12 +63,12 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 
 fn search_query(query_id: &str) -> String {
     format!(
-        "SELECT id FROM items ORDER BY v <-> (SELECT v FROM queries WHERE id = {query_id}) LIMIT {NEIGHBOURS}"
+        "SELECT id FROM items ORDER BY v <-> (SELECT v FROM queries WHERE id = {query_id}) LIMIT {NEIGHBOUR_COUNT}"
     )
 }
 
 fn recall_query() -> String {
-    let (all, found) = (QUERIES * NEIGHBOURS, search_query("q.id"));
+    let (all, found) = (QUERY_COUNT * NEIGHBOUR_COUNT, search_query("q.id"));
     format!(
         "SELECT 100.0 * count(*) / {all} FROM queries q, LATERAL ({found}) f WHERE f.id = ANY (q.nearest)"
     )
@@ -74,9 +77,9 @@ fn recall_query() -> String {
 /// Finds the lowest `hnsw.ef_search` (to within 5 %) that reaches the given recall, sets it for new sessions, and
 /// returns it.
 fn tune_ef_search(run: &ScenarioRun<'_>, port: u16, percent: f64) -> Result<f64, String> {
-    let mut width = NEIGHBOURS;
+    let mut width = NEIGHBOUR_COUNT;
     while width <= MAX_EF_SEARCH {
-        run.sql(port, &format!("ALTER ROLE postgres SET hnsw.ef_search = {width}"))?;
+        run.run_sql(port, &format!("ALTER ROLE postgres SET hnsw.ef_search = {width}"))?;
         if query_number(run, port, &recall_query())? >= percent {
             return Ok(width as f64);
         }
@@ -88,38 +91,42 @@ fn tune_ef_search(run: &ScenarioRun<'_>, port: u16, percent: f64) -> Result<f64,
 /// Runs pgvector's install script directly, so that the extension is not added to the PostgreSQL installation that the
 /// tests use.
 fn install_pgvector(run: &ScenarioRun<'_>, port: u16) -> Result<(), String> {
-    let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgvector"))?;
+    let root = command_output(Command::new(project_path("tools/fetch-postgresql")).arg("pgvector"))?;
     let explain = |error| format!("{root}: {error}");
     // Copy the library, because the server's user may not be able to read the download cache.
     let library = run.home.join("vector.so");
     std::fs::copy(format!("{root}/vector.so"), &library).map_err(explain)?;
     // Parallel workers load the library by name before they receive the session's settings.
-    run.sql(port, &format!("ALTER SYSTEM SET dynamic_library_path = '$libdir:{}'", run.home.display()))?;
-    run.sql(port, "SELECT pg_reload_conf()")?;
+    run.run_sql(port, &format!("ALTER SYSTEM SET dynamic_library_path = '$libdir:{}'", run.home.display()))?;
+    run.run_sql(port, "SELECT pg_reload_conf()")?;
     let script = std::fs::read_to_string(format!("{root}/vector.sql")).map_err(explain)?;
     println!("  pgvector {}", std::fs::read_to_string(format!("{root}/VERSION")).map_err(explain)?.trim());
-    run.sql(port, &script.replace("MODULE_PATHNAME", &path_arg(&library))).map(drop)
+    run.run_sql(port, &script.replace("MODULE_PATHNAME", &path_arg(&library))).map(drop)
 }
 
 /// Fills the tables `items` and `queries`, storing each query's exact nearest neighbours with it.
 fn load(run: &ScenarioRun<'_>, pair: &ServerPair) -> Result<(), String> {
-    let vectors = generate(QUERIES + run.size.scale as usize * VECTORS_PER_SCALE);
-    let (queries, items) = vectors.split_at(QUERIES);
-    let queries =
-        (1..).zip(queries).map(|(id, v)| format!("{id}\t{v:?}\t{{{}}}\n", nearest(items, v).join(",")));
+    let vectors = generate_vectors(QUERY_COUNT + run.size.scale as usize * VECTORS_PER_SCALE);
+    let (queries, items) = vectors.split_at(QUERY_COUNT);
+    let queries = (1..)
+        .zip(queries)
+        .map(|(id, v)| format!("{id}\t{v:?}\t{{{}}}\n", nearest_neighbour_ids(items, v).join(",")));
     let items = items.iter().enumerate().map(|(id, v)| format!("{id}\t{v:?}\n"));
     let tables =
         [("items", "", String::from_iter(items)), ("queries", ", nearest int[]", String::from_iter(queries))];
     for (table, more, rows) in tables {
-        pair.sql(run, &format!("CREATE TABLE {table} (id int PRIMARY KEY, v vector({DIMENSIONS}){more})"))?;
-        pair.sql(run, &format!("\\copy {table} FROM '{}'", write(run, table, &rows)?))?;
-        pair.sql(run, &format!("VACUUM ANALYZE {table}"))?;
+        pair.run_sql(
+            run,
+            &format!("CREATE TABLE {table} (id int PRIMARY KEY, v vector({DIMENSIONS}){more})"),
+        )?;
+        pair.run_sql(run, &format!("\\copy {table} FROM '{}'", write_file(run, table, &rows)?))?;
+        pair.run_sql(run, &format!("VACUUM ANALYZE {table}"))?;
     }
     Ok(())
 }
 
 /// Generates pseudo-random vectors that are the same in every run.
-fn generate(count: usize) -> Vec<Vector> {
+fn generate_vectors(count: usize) -> Vec<Vector> {
     let mut state = 1_u64;
     let mut random = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -130,18 +137,18 @@ fn generate(count: usize) -> Vec<Vector> {
     points.map(|point| basis.map(|row| row.iter().zip(point).map(|(a, b)| a * b).sum())).collect()
 }
 
-fn nearest(items: &[Vector], query: &Vector) -> Vec<String> {
+fn nearest_neighbour_ids(items: &[Vector], query: &Vector) -> Vec<String> {
     let distance = |item: &Vector| item.iter().zip(query).map(|(a, b)| (a - b) * (a - b)).sum::<f32>();
     let mut distances = Vec::from_iter(items.iter().map(distance).enumerate());
-    let (nearer, ..) = distances.select_nth_unstable_by(NEIGHBOURS, |a, b| a.1.total_cmp(&b.1));
+    let (nearer, ..) = distances.select_nth_unstable_by(NEIGHBOUR_COUNT, |a, b| a.1.total_cmp(&b.1));
     nearer.iter().map(|(id, _)| id.to_string()).collect()
 }
 
 fn query_number(run: &ScenarioRun<'_>, port: u16, sql: &str) -> Result<f64, String> {
-    run.sql(port, sql)?.parse().map_err(|error| format!("{sql}: {error}"))
+    run.run_sql(port, sql)?.parse().map_err(|error| format!("{sql}: {error}"))
 }
 
-fn write(run: &ScenarioRun<'_>, name: &str, text: &str) -> Result<String, String> {
+fn write_file(run: &ScenarioRun<'_>, name: &str, text: &str) -> Result<String, String> {
     let path = path_arg(&run.home.join(name));
     std::fs::write(&path, text).map_err(|error| format!("{path}: {error}"))?;
     Ok(path)

@@ -1,7 +1,7 @@
 //! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each server runs alone.
 
-use super::{Scenario, ScenarioRun, ScenarioSize, TPCB, create_dir, pause, remove_dir, wait_until};
-use crate::peer::{PeerName, output_of};
+use super::{Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, pause, remove_dir, wait_until};
+use crate::peer::{ServerKind, command_output};
 use crate::processes::OwnedProcess;
 use redoubt_conformance::members::is_running;
 use std::path::Path;
@@ -12,8 +12,8 @@ pub const SCENARIO: Scenario =
     Scenario { name: "mixed", size: ScenarioSize { seconds: 3, rounds: 1, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 200_000;
-const RATE: &str = "--rate=300";
-const SETUP: &str = "DROP TABLE IF EXISTS entries, copied;
+const RATE_OPTION: &str = "--rate=300";
+const SETUP_SQL: &str = "DROP TABLE IF EXISTS entries, copied;
     CREATE TABLE entries (id int8, account int, note text) WITH (autovacuum_enabled = off)";
 
 /// The named jobs, in execution order. `$rows` is the table's row count.
@@ -50,14 +50,14 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 
 fn measure_peer(
     run: &mut ScenarioRun<'_>,
-    name: PeerName,
+    name: ServerKind,
     remark: &str,
     settings: &[&str],
 ) -> Result<(), String> {
     let peer = run.start_loaded(name, name.as_str(), settings)?;
     let rows = (run.size.scale * ROWS_PER_SCALE).to_string();
     for _ in 0..run.size.rounds {
-        run.sql(peer.port(), SETUP)?;
+        run.run_sql(peer.port(), SETUP_SQL)?;
         for (job, sql) in JOBS {
             let (time, latencies_us) = run_job_under_load(run, peer.port(), &sql.replace("$rows", &rows))?;
             run.record(&format!("{name}{remark}, {job}, s"), &[time.as_secs_f64()]);
@@ -75,16 +75,16 @@ fn run_job_under_load(run: &ScenarioRun<'_>, port: u16, sql: &str) -> Result<(Du
     let logs = run.home.join("latencies");
     create_dir(&logs)?;
     let prefix = format!("--log-prefix={}/log", logs.display());
-    let load = run.pgbench(port, &[TPCB, RATE, "-T86400", "-l", &prefix]);
+    let load = run.pgbench_command(port, &[TPCB_OPTION, RATE_OPTION, "-T86400", "-l", &prefix]);
     let load = OwnedProcess::start(load, &run.home.join("load.log"))?;
     pause(Duration::from_secs(1));
     let started = SystemTime::now();
-    run.sql(port, sql)?;
+    run.run_sql(port, sql)?;
     let time = started.elapsed().map_err(|error| error.to_string())?;
     let (period, seconds) = (time.max(Duration::from_secs(run.size.seconds.into())), run.size.seconds);
     // pgbench logs only transactions that it has started, so give it time to run the overdue ones.
     pause(period - time + Duration::from_secs(seconds.into()));
-    output_of(Command::new("kill").args(["-ALRM", &load.pid().to_string()]))?;
+    command_output(Command::new("kill").args(["-ALRM", &load.pid().to_string()]))?;
     wait_until("pgbench has ended", 10, || !is_running(load.pid()))?;
     let since_epoch = started.duration_since(SystemTime::UNIX_EPOCH).map_err(|error| error.to_string())?;
     let due_us = since_epoch.as_micros() as u64..(since_epoch + period).as_micros() as u64;

@@ -2,15 +2,15 @@
 //! value comes first.
 
 use super::ScenarioRun;
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::statistics::Spread;
 
-pub(super) struct ServerPair(pub(super) [Peer; 2]);
+pub(super) struct ServerPair(pub(super) [TestedServer; 2]);
 
 impl ServerPair {
     pub(super) fn start(run: &ScenarioRun<'_>, settings: &[&str]) -> Result<Self, String> {
-        let start = |name: PeerName| run.start(name, name.as_str(), settings);
-        Ok(Self([start(PeerName::PgSingle)?, start(PeerName::Embedded)?]))
+        let start = |name: ServerKind| run.start(name, name.as_str(), settings);
+        Ok(Self([start(ServerKind::PgSingle)?, start(ServerKind::Embedded)?]))
     }
 
     /// Calls `measure` with each server's port. Which server goes first alternates with the round.
@@ -25,14 +25,15 @@ impl ServerPair {
         Ok(values)
     }
 
-    pub(super) fn sql(&self, run: &ScenarioRun<'_>, sql: &str) -> Result<[String; 2], String> {
-        self.measure_each(0, |port| run.sql(port, sql))
+    pub(super) fn run_sql(&self, run: &ScenarioRun<'_>, sql: &str) -> Result<[String; 2], String> {
+        self.measure_each(0, |port| run.run_sql(port, sql))
     }
 
     /// Returns the time that psql reports on each server for a statement that returns no rows.
     pub(super) fn time_ms(&self, run: &ScenarioRun<'_>, round: u32, sql: &str) -> Result<[f64; 2], String> {
         self.measure_each(round, |port| {
-            let printed = output_of(run.client("psql", port).args(["-XAtqc", "\\timing", "-c", sql]))?;
+            let printed =
+                command_output(run.client_command("psql", port).args(["-XAtqc", "\\timing", "-c", sql]))?;
             let time = printed.strip_prefix("Time: ").and_then(|rest| rest.split(' ').next()?.parse().ok());
             time.ok_or(format!("psql printed no time: {printed}"))
         })

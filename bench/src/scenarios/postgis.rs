@@ -3,7 +3,7 @@
 
 use super::pair::ServerPair;
 use super::{Scenario, ScenarioRun, ScenarioSize};
-use crate::peer::{Peer, PeerName};
+use crate::peer::{ServerKind, TestedServer};
 use redoubt_conformance::{copy_with_postgis, path_arg};
 
 pub const SCENARIO: Scenario =
@@ -14,7 +14,7 @@ const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
 
 /// Loads the same data into both servers: points in an area of ten by ten degrees, 400 discs among them, and 4,000
 /// smaller discs that overlap. The table `coast` has one jagged ring of 10,000 vertices.
-const LOAD: &str = "
+const LOAD_SQL: &str = "
     CREATE EXTENSION postgis;
     CREATE TABLE points AS SELECT id, ST_Transform(at, 3857) AS geom, at::geography AS geog
     FROM generate_series(1, :points) id, ST_Point(10 + hashint4(id) / 429496730::float8, 50 + hashint4(-id) / 429496730::float8, 4326) at;
@@ -25,7 +25,7 @@ const LOAD: &str = "
         abs(1000 + 100 * sin(7 * angle) + 20 * sin(61 * angle) + hashint4(n % 10000) / 5e9) reach";
 
 /// The named search queries. `:x` and `:y` are between 0 and 999.
-const SEARCHES: [(&str, &str); 5] = [
+const SEARCH_QUERIES: [(&str, &str); 5] = [
     ("nearest ten", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geom <-> ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857) LIMIT 10) p"),
     ("nearest ten on the globe", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geog <-> geography(ST_Point(5 + 0.01 * :x, 45 + 0.01 * :y)) LIMIT 10) p"),
     ("radius", "SELECT sum(id) FROM points WHERE ST_DWithin(geom, ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857), 8000)"),
@@ -47,32 +47,32 @@ const JOBS: [(&str, &str); 3] = [
 ];
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    let theirs = Peer::start(
-        PeerName::PgSingle,
+    let theirs = TestedServer::start(
+        ServerKind::PgSingle,
         &copy_with_postgis(run.home)?,
         &run.home.join("postgres"),
         &SETTINGS.map(String::from),
     )?;
-    let pair = ServerPair([theirs, run.start(PeerName::Embedded, "redoubt", &SETTINGS)?]);
-    pair.sql(run, &LOAD.replace(":points", &(run.size.scale * POINTS_PER_SCALE).to_string()))?;
-    pair.sql(run, "VACUUM ANALYZE points, areas")?;
+    let pair = ServerPair([theirs, run.start(ServerKind::Embedded, "redoubt", &SETTINGS)?]);
+    pair.run_sql(run, &LOAD_SQL.replace(":points", &(run.size.scale * POINTS_PER_SCALE).to_string()))?;
+    pair.run_sql(run, "VACUUM ANALYZE points, areas")?;
     for (name, column) in [("index build", "geom"), ("index build on the globe", "geog")] {
         run_rounds(run, name, "ms", |run, round| {
-            pair.sql(run, &format!("DROP INDEX IF EXISTS by_{column}"))?;
+            pair.run_sql(run, &format!("DROP INDEX IF EXISTS by_{column}"))?;
             pair.time_ms(run, round, &format!("CREATE INDEX by_{column} ON points USING gist ({column})"))
         })?;
     }
     let script = path_arg(&run.home.join("search.sql"));
-    for (name, sql) in SEARCHES {
-        check_same(run, &pair, &sql.replace(":x", "500").replace(":y", "500"))?;
+    for (name, sql) in SEARCH_QUERIES {
+        check_same_result(run, &pair, &sql.replace(":x", "500").replace(":y", "500"))?;
         std::fs::write(&script, format!("\\set x random(0, 999)\n\\set y random(0, 999)\n{sql}"))
             .map_err(|error| format!("{script}: {error}"))?;
         run_rounds(run, name, "queries a second", |run, round| {
-            pair.measure_each(round, |port| run.tps(port, &["-f", &script]))
+            pair.measure_each(round, |port| run.measure_tps(port, &["-f", &script]))
         })?;
     }
     JOBS.into_iter().try_for_each(|(name, sql)| {
-        check_same(run, &pair, sql)?;
+        check_same_result(run, &pair, sql)?;
         run_rounds(run, name, "ms", |run, round| {
             pair.time_ms(run, round, &format!("SELECT WHERE ({sql}) < 0"))
         })
@@ -90,8 +90,8 @@ fn run_rounds(
     Ok(())
 }
 
-fn check_same(run: &ScenarioRun<'_>, pair: &ServerPair, sql: &str) -> Result<(), String> {
-    let [theirs, ours] = pair.sql(run, sql)?;
+fn check_same_result(run: &ScenarioRun<'_>, pair: &ServerPair, sql: &str) -> Result<(), String> {
+    let [theirs, ours] = pair.run_sql(run, sql)?;
     if theirs == ours {
         Ok(())
     } else {

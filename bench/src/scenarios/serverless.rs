@@ -2,11 +2,11 @@
 //! released afterwards.
 
 use super::{
-    POINT_QUERY, SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, member_pid, pause, stop, wait_until,
+    POINT_QUERY, SELECT_ONLY_OPTION, Scenario, ScenarioRun, ScenarioSize, member_pid, pause, stop, wait_until,
 };
 use crate::accounting;
-use crate::peer::{Peer, PeerName};
-use redoubt_conformance::members::status;
+use crate::peer::{ServerKind, TestedServer};
+use redoubt_conformance::members::cluster_status;
 use std::time::{Duration, Instant};
 
 pub const SCENARIO: Scenario =
@@ -18,14 +18,14 @@ const LOAD_INTERVALS: u32 = 5;
 const IDLE_INTERVALS: u32 = 20;
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    let mut peer = run.start_loaded(PeerName::Processes, "cluster", &["redoubt.pause_after_s=1"])?;
+    let mut peer = run.start_loaded(ServerKind::MultiProcess, "cluster", &["redoubt.pause_after_s=1"])?;
     let mut answers_us = Vec::new();
     for _ in 0..run.size.rounds {
         wait_until("the cluster has paused", 300, || {
-            status(&peer.home.join("data"))["instances"].as_array().is_some_and(Vec::is_empty)
+            cluster_status(&peer.home.join("data"))["instances"].as_array().is_some_and(Vec::is_empty)
         })?;
         let started = Instant::now();
-        peer.sql(run.suite, POINT_QUERY)?;
+        peer.run_sql(run.suite, POINT_QUERY)?;
         answers_us.push(started.elapsed().as_micros() as u64);
     }
     run.record_percentiles("psql's first answer after a pause", answers_us);
@@ -34,9 +34,9 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         stop(peer)?;
         let settings =
             ["redoubt.max_capacity=4", "redoubt.prewarm=off", &format!("redoubt.min_capacity={min}")];
-        peer = run.start(PeerName::Processes, "cluster", &settings)?;
+        peer = run.start(ServerKind::MultiProcess, "cluster", &settings)?;
         let before = memory_mib(&peer)?;
-        let rates = (0..LOAD_INTERVALS).map(|_| run.tps(peer.port(), &[SELECT_ONLY]));
+        let rates = (0..LOAD_INTERVALS).map(|_| run.measure_tps(peer.port(), &[SELECT_ONLY_OPTION]));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
         run.record(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
         run.record(
@@ -50,6 +50,6 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn memory_mib(peer: &Peer) -> Result<f64, String> {
+fn memory_mib(peer: &TestedServer) -> Result<f64, String> {
     Ok(accounting::memory_kb(&[member_pid(peer, "writer")?]) as f64 / 1024.0)
 }

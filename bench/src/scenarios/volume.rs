@@ -3,7 +3,7 @@
 
 use super::{Scenario, ScenarioRun, ScenarioSize, member_pid};
 use crate::accounting::memory_kb;
-use crate::peer::{Peer, PeerName, output_of};
+use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::{recovery, repair};
 use redoubt_conformance::members::kill_9;
 
@@ -18,23 +18,23 @@ const SETTINGS: [&str; 4] = [
     "restart_after_crash=off",
 ];
 /// Creates the tables. `sample` has 100 MB, which compress to about a fifth.
-const TABLES: &str =
+const CREATE_TABLES_SQL: &str =
     "CREATE TABLE sample AS SELECT n, rpad(string_agg(md5(n || '.' || part), ''), 960) AS body
     FROM generate_series(1, 100000) n, generate_series(1, 12) part GROUP BY n ORDER BY n;
     CREATE TABLE copies (copy int, n int, body text, PRIMARY KEY (copy, n))";
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let ScenarioSize { seconds, rounds, scale } = run.size;
-    let mut peer = run.start(PeerName::Processes, "redoubt", &SETTINGS)?;
-    output_of(run.client("pgbench", peer.port()).args(["-iq", "-s8"]))?;
-    peer.sql(run.suite, TABLES)?;
+    let mut peer = run.start(ServerKind::MultiProcess, "redoubt", &SETTINGS)?;
+    command_output(run.client_command("pgbench", peer.port()).args(["-iq", "-s8"]))?;
+    peer.run_sql(run.suite, CREATE_TABLES_SQL)?;
     for round in 1..=rounds {
-        run.timed(&format!("round {round}: load"), |run| {
+        run.record_duration(&format!("round {round}: load"), |run| {
             ((round - 1) * scale + 1..=round * scale).try_for_each(|copy| {
-                peer.sql(run.suite, &format!("INSERT INTO copies SELECT {copy}, * FROM sample")).map(drop)
+                peer.run_sql(run.suite, &format!("INSERT INTO copies SELECT {copy}, * FROM sample")).map(drop)
             })
         })?;
-        let data_gb = peer.sql(run.suite, "SELECT round(pg_database_size('postgres') / 1e9, 1)")?;
+        let data_gb = peer.run_sql(run.suite, "SELECT round(pg_database_size('postgres') / 1e9, 1)")?;
         record_memory(run, &peer, &format!("{data_gb} GB, loaded"))?;
         let ready_s = recovery::measure(run.suite, &mut peer, seconds, 8)?;
         run.record(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
@@ -42,23 +42,23 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     }
     let dir = peer.home.join("data");
     let lost = repair::wipe_node(&dir)?;
-    let _node = run.timed("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
+    let _node = run.record_duration("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
     // These nodes have the only other images of the repaired node's pages.
     kill_9(&dir, "node-3");
     kill_9(&dir, "node-5");
-    run.timed("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))
+    run.record_duration("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))
 }
 
-fn record_memory(run: &mut ScenarioRun<'_>, peer: &Peer, when: &str) -> Result<(), String> {
+fn record_memory(run: &mut ScenarioRun<'_>, peer: &TestedServer, when: &str) -> Result<(), String> {
     let nodes = (1..=6).map(|id| member_pid(peer, &format!("node-{id}"))).collect::<Result<Vec<_>, _>>()?;
     let memory_mib = [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
     run.record(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
     Ok(())
 }
 
-fn check_rows(run: &ScenarioRun<'_>, peer: &Peer, copies: u32) -> Result<(), String> {
+fn check_rows(run: &ScenarioRun<'_>, peer: &TestedServer, copies: u32) -> Result<(), String> {
     let sums =
-        |rows: &str| peer.sql(run.suite, &format!("SELECT count(*), sum(hash # n # copy) FROM {rows}"));
+        |rows: &str| peer.run_sql(run.suite, &format!("SELECT count(*), sum(hash # n # copy) FROM {rows}"));
     let found = sums("(SELECT copy, n, hashtext(body) AS hash FROM copies) hashed")?;
     let expected = sums(&format!(
         "(SELECT n, hashtext(body) AS hash FROM sample OFFSET 0) hashed, generate_series(1, {copies}) copy"

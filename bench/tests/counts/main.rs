@@ -11,7 +11,7 @@ mod in_process;
 mod tracer;
 
 use in_process::InProcessServer;
-use redoubt_conformance::{Server, metrics, pgbench, report_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, pgbench_path, read_metrics, report_skipped, scratch_dir, unused_port};
 use serde::{Deserialize, Serialize};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
@@ -28,15 +28,15 @@ const SHORT_RUN_TRANSACTIONS: u32 = 100;
 const LONG_RUN_TRANSACTIONS: u32 = 1100;
 /// How many times a count that is too high is measured. Other processes can only increase a count (a thread that is
 /// preempted while it holds a lock makes other threads call futex), so the minimum is the server's true cost.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// A custom load that is not built into pgbench: an autocommit INSERT that takes its key from a sequence.
-const INSERT: &str = "insert";
+const INSERT_LOAD_NAME: &str = "insert";
 const INSERT_SCRIPT: &str = "INSERT INTO numbered (n) VALUES (1);\n";
 
 /// The load and protocol of each case. All loads but one are built into pgbench.
 const CASES: [(&str, &str); 7] = [
-    (INSERT, "extended"),
+    (INSERT_LOAD_NAME, "extended"),
     ("tpcb-like", "simple"),
     ("tpcb-like", "extended"),
     ("tpcb-like", "prepared"),
@@ -51,12 +51,12 @@ struct RecordedLimits {
     /// The limits used by `conformance/tests/server/round_trips.rs`.
     #[serde(flatten)]
     storage: serde_json::Map<String, serde_json::Value>,
-    transactions: Vec<Cost>,
+    transactions: Vec<TransactionCost>,
 }
 
 /// The resource counts of one transaction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Cost {
+struct TransactionCost {
     load: String,
     protocol: String,
     syscalls: f64,
@@ -67,7 +67,7 @@ struct Cost {
     allocated_bytes: f64,
 }
 
-impl Cost {
+impl TransactionCost {
     /// Returns each count's name, its value, and the relative and absolute margins by which it may exceed its limit.
     fn counts(&self) -> [(&'static str, f64, f64, f64); 6] {
         // The counts of write loads depend on timing. A thread may already be asleep when its work arrives, which costs
@@ -88,11 +88,11 @@ impl Cost {
     }
 }
 
-impl Cost {
+impl TransactionCost {
     /// Returns the maximum of each count.
-    fn max_with(&self, other: &Cost) -> Cost {
+    fn max_of_each_count(&self, other: &TransactionCost) -> TransactionCost {
         let round = |a: f64, b: f64| (a.max(b) * 100.0).ceil() / 100.0;
-        Cost {
+        TransactionCost {
             load: self.load.clone(),
             protocol: self.protocol.clone(),
             syscalls: round(self.syscalls, other.syscalls),
@@ -119,10 +119,10 @@ struct CounterSnapshot {
 /// allocations are counted.
 struct MeasuredServers {
     home: PathBuf,
-    traced: Server,
+    traced_server: Server,
     metrics_port: u16,
     tracer: Option<Tracer>,
-    in_process: InProcessServer,
+    in_process_server: InProcessServer,
     pgbench: PathBuf,
 }
 
@@ -132,26 +132,27 @@ impl MeasuredServers {
         let metrics = format!("redoubt.metrics_address=127.0.0.1:{metrics_port}");
         // Disable periodic background work, which is not part of a transaction's cost.
         let arguments = ["-c", "autovacuum=off", "-c", &metrics];
-        let traced = Server::start_with(&home.join("data"), unused_port(), &arguments);
-        let in_process = InProcessServer::create(&home);
-        let pgbench = pgbench();
-        let tracer = match Tracer::attach(traced.pid()) {
+        let traced_server = Server::start_with(&home.join("data"), unused_port(), &arguments);
+        let in_process_server = InProcessServer::create(&home);
+        let pgbench = pgbench_path();
+        let tracer = match Tracer::attach(traced_server.pid()) {
             Ok(tracer) => Some(tracer),
             Err(reason) => {
                 report_skipped("system calls and flushes for each transaction", &reason);
                 None
             }
         };
-        let counted = MeasuredServers { home, traced, metrics_port, tracer, in_process, pgbench };
-        std::fs::write(counted.script(), INSERT_SCRIPT).expect("the scratch directory is writable");
-        for server in [&counted.traced, &counted.in_process.server] {
+        let counted =
+            MeasuredServers { home, traced_server, metrics_port, tracer, in_process_server, pgbench };
+        std::fs::write(counted.script_path(), INSERT_SCRIPT).expect("the scratch directory is writable");
+        for server in [&counted.traced_server, &counted.in_process_server.server] {
             counted.run(server, &["-i", "-q", "-s", "1"]);
             server.psql("CREATE TABLE numbered (id serial PRIMARY KEY, n int)");
         }
         counted
     }
 
-    fn script(&self) -> PathBuf {
+    fn script_path(&self) -> PathBuf {
         self.home.join("insert.sql")
     }
 
@@ -165,7 +166,7 @@ impl MeasuredServers {
 
     fn read_counters(&self) -> CounterSnapshot {
         let names = ["redoubt_parses_total", "redoubt_plans_total", "redoubt_log_writes_total"];
-        let [parses, plans, log_writes] = metrics(self.metrics_port, names).expect("the server counts");
+        let [parses, plans, log_writes] = read_metrics(self.metrics_port, names).expect("the server counts");
         let heap = ALLOCATOR.stats();
         CounterSnapshot {
             calls: self.tracer.as_ref().map(Tracer::calls),
@@ -180,15 +181,18 @@ impl MeasuredServers {
     /// Returns the total cost of running `transactions` transactions of a load, including connecting.
     fn measure_run(&self, load: &str, protocol: &str, transactions: u32) -> CounterSnapshot {
         let before = self.read_counters();
-        let (count, script) = (transactions.to_string(), self.script());
-        let (option, what) =
-            if load == INSERT { ("-f", script.to_str().expect("a path of our own")) } else { ("-b", load) };
-        for server in [&self.traced, &self.in_process.server] {
+        let (count, script) = (transactions.to_string(), self.script_path());
+        let (option, what) = if load == INSERT_LOAD_NAME {
+            ("-f", script.to_str().expect("a path of our own"))
+        } else {
+            ("-b", load)
+        };
+        for server in [&self.traced_server, &self.in_process_server.server] {
             self.run(server, &["-n", option, what, "-M", protocol, "-t", &count, "--random-seed=7"]);
         }
         let after = self.read_counters();
         CounterSnapshot {
-            calls: after.calls.zip(before.calls).map(|(after, before)| after.since(&before)),
+            calls: after.calls.zip(before.calls).map(|(after, before)| after.difference_since(&before)),
             log_writes: after.log_writes - before.log_writes,
             parses: after.parses - before.parses,
             plans: after.plans - before.plans,
@@ -198,7 +202,7 @@ impl MeasuredServers {
     }
 
     /// Returns the cost of one transaction of a load, and a list of its system calls by name.
-    fn cost(&self, load: &str, protocol: &str) -> (Cost, String) {
+    fn cost(&self, load: &str, protocol: &str) -> (TransactionCost, String) {
         let (short, long) = (
             self.measure_run(load, protocol, SHORT_RUN_TRANSACTIONS),
             self.measure_run(load, protocol, LONG_RUN_TRANSACTIONS),
@@ -212,10 +216,10 @@ impl MeasuredServers {
                 long.per_extra_transaction(&short, LONG_RUN_TRANSACTIONS - SHORT_RUN_TRANSACTIONS)
             })
             .unwrap_or_default();
-        let cost = Cost {
+        let cost = TransactionCost {
             load: load.into(),
             protocol: protocol.into(),
-            syscalls: calls.total(),
+            syscalls: calls.total_calls(),
             // Flushes submitted through io_uring do not appear as system calls.
             flushes: calls.flushes().max(each(long.log_writes, short.log_writes)),
             parses: each(long.parses, short.parses),
@@ -229,10 +233,10 @@ impl MeasuredServers {
 
 impl MeasuredServers {
     /// Returns the limits to record: for each count, the maximum over several attempts.
-    fn measure_limits(&self) -> Vec<Cost> {
+    fn measure_limits(&self) -> Vec<TransactionCost> {
         let of_case = |(load, protocol)| {
-            let counts = (0..ATTEMPTS).map(|_| self.cost(load, protocol).0);
-            counts.reduce(|a, b| a.max_with(&b)).expect("there are attempts")
+            let counts = (0..MAX_ATTEMPTS).map(|_| self.cost(load, protocol).0);
+            counts.reduce(|a, b| a.max_of_each_count(&b)).expect("there are attempts")
         };
         CASES.into_iter().map(of_case).collect()
     }
@@ -243,7 +247,7 @@ fn limits_path() -> PathBuf {
 }
 
 /// Describes the counts of `cost` that exceed their limits. The result is empty if none does.
-fn describe_excess(cost: &Cost, ceiling: &Cost) -> String {
+fn describe_excess(cost: &TransactionCost, ceiling: &TransactionCost) -> String {
     let mut out = String::new();
     for ((name, count, ..), (_, most, share, absolute)) in cost.counts().into_iter().zip(ceiling.counts()) {
         if count > most * (1.0 + share) + absolute {
@@ -276,7 +280,7 @@ fn transactions_cost_no_more_than_recorded() {
     for (load, protocol) in CASES {
         let ceiling = ceilings.iter().find(|ceiling| ceiling.load == load && ceiling.protocol == protocol);
         let mut last = String::new();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let (cost, calls) = counted.cost(load, protocol);
             println!("{cost:?}\n    {calls}");
             last = match ceiling {

@@ -14,7 +14,7 @@ use std::sync::mpsc;
 const SYSCALL_NUMBER_LIMIT: usize = 512;
 
 /// The display names of the system calls that servers make for transactions.
-const NAMES: &[(libc::c_long, &str)] = &[
+const SYSCALL_NAMES: &[(libc::c_long, &str)] = &[
     #[cfg(target_arch = "x86_64")]
     (libc::SYS_epoll_wait, "epoll_wait"),
     (libc::SYS_read, "read"),
@@ -42,7 +42,7 @@ pub struct SyscallCounts(BTreeMap<usize, f64>);
 
 impl SyscallCounts {
     /// Returns the calls made since an earlier snapshot.
-    pub fn since(&self, earlier: &SyscallCounts) -> SyscallCounts {
+    pub fn difference_since(&self, earlier: &SyscallCounts) -> SyscallCounts {
         self.per_extra_transaction(earlier, 1)
     }
 
@@ -54,7 +54,7 @@ impl SyscallCounts {
     }
 
     /// Returns the total number of calls.
-    pub fn total(&self) -> f64 {
+    pub fn total_calls(&self) -> f64 {
         self.0.values().sum()
     }
 
@@ -68,7 +68,7 @@ impl SyscallCounts {
 impl std::fmt::Display for SyscallCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (number, count) in self.0.iter().filter(|(_, count)| **count >= 0.01) {
-            let known = NAMES.iter().find(|(known, _)| *known as usize == *number);
+            let known = SYSCALL_NAMES.iter().find(|(known, _)| *known as usize == *number);
             match known {
                 Some((_, name)) => write!(f, "{name} {count:.2} ")?,
                 None => write!(f, "number {number} {count:.2} ")?,
@@ -114,7 +114,7 @@ fn attach_all(pid: u32) -> Result<(), String> {
     let options = Options::PTRACE_O_TRACECLONE | Options::PTRACE_O_TRACESYSGOOD;
     let mut attached = Vec::new();
     loop {
-        let threads = threads_of(pid).map_err(|error| format!("/proc/{pid}/task: {error}"))?;
+        let threads = thread_ids(pid).map_err(|error| format!("/proc/{pid}/task: {error}"))?;
         let new: Vec<Pid> = threads.into_iter().filter(|thread| !attached.contains(thread)).collect();
         if new.is_empty() {
             return Ok(());
@@ -133,7 +133,7 @@ fn attach_all(pid: u32) -> Result<(), String> {
     }
 }
 
-fn threads_of(pid: u32) -> std::io::Result<Vec<Pid>> {
+fn thread_ids(pid: u32) -> std::io::Result<Vec<Pid>> {
     let mut threads = Vec::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         threads.extend(entry?.file_name().to_str().and_then(|name| name.parse().ok()).map(Pid::from_raw));

@@ -4,7 +4,7 @@
 use crate::client::Protocol::{self, *};
 use redoubt_conformance::SeededRng;
 
-pub const SCHEMA: &str = "
+pub const SCHEMA_SQL: &str = "
     CREATE TABLE t (id int PRIMARY KEY);
     CREATE TABLE marks (id int PRIMARY KEY, mark text);
     CREATE TABLE hot (id int PRIMARY KEY, n int);
@@ -40,41 +40,41 @@ pub struct Case {
     pub durable_condition: &'static str,
 }
 
-const ROW_EXISTS: &str = "EXISTS (SELECT FROM t WHERE id = #)";
-const BEGIN_AND_INSERT: &str = "BEGIN / INSERT INTO t VALUES (#)";
-const ASYNC_COMMIT: &str = "SET synchronous_commit = off";
+const ROW_EXISTS_SQL: &str = "EXISTS (SELECT FROM t WHERE id = #)";
+const BEGIN_AND_INSERT_SQL: &str = "BEGIN / INSERT INTO t VALUES (#)";
+const ASYNC_COMMIT_SQL: &str = "SET synchronous_commit = off";
 const ALL_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
 const SOCKET_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline];
 
 /// A template for a `ClientScript`: the allowed protocols, the setup, the request and the commit marker.
 type ScriptTemplate = (&'static [Protocol], &'static str, &'static str, &'static str);
 
-const COMMITTERS: &[ScriptTemplate] = &[
+const COMMIT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#)", "INSERT 0 1"),
     (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#) RETURNING 'told'", "told"),
     (ALL_PROTOCOLS, "", "CALL put(#, 'told')", "told"),
-    (ALL_PROTOCOLS, BEGIN_AND_INSERT, "COMMIT", "COMMIT"),
-    (ALL_PROTOCOLS, BEGIN_AND_INSERT, "SAVEPOINT a / COMMIT AND CHAIN", "COMMIT"),
+    (ALL_PROTOCOLS, BEGIN_AND_INSERT_SQL, "COMMIT", "COMMIT"),
+    (ALL_PROTOCOLS, BEGIN_AND_INSERT_SQL, "SAVEPOINT a / COMMIT AND CHAIN", "COMMIT"),
     (ALL_PROTOCOLS, "", "BEGIN / INSERT INTO t VALUES (#) / COMMIT / nonsense", "COMMIT"),
-    (&[Simple], BEGIN_AND_INSERT, "COMMIT; COMMIT", "no transaction"),
-    (&[Simple], BEGIN_AND_INSERT, "COMMIT; SET nonsense = 1", "nonsense"),
-    (&[Simple], BEGIN_AND_INSERT, "COMMIT; SELECT repeat('told', 100000)", "told"),
+    (&[Simple], BEGIN_AND_INSERT_SQL, "COMMIT; COMMIT", "no transaction"),
+    (&[Simple], BEGIN_AND_INSERT_SQL, "COMMIT; SET nonsense = 1", "nonsense"),
+    (&[Simple], BEGIN_AND_INSERT_SQL, "COMMIT; SELECT repeat('told', 100000)", "told"),
     (SOCKET_PROTOCOLS, "", "COPY t FROM stdin\n#\n", "COPY 1"),
     (SOCKET_PROTOCOLS, "", "COPY (INSERT INTO t VALUES (#) RETURNING id) TO stdout", "COPY 1"),
     (SOCKET_PROTOCOLS, "LISTEN c#", "BEGIN / INSERT INTO t VALUES (#) / NOTIFY c#, 'told' / END", "told"),
     (
         ALL_PROTOCOLS,
-        ASYNC_COMMIT,
+        ASYNC_COMMIT_SQL,
         "BEGIN / SET LOCAL synchronous_commit = on / INSERT INTO t VALUES (#) / COMMIT",
         "COMMIT",
     ),
     (
         ALL_PROTOCOLS,
-        ASYNC_COMMIT,
+        ASYNC_COMMIT_SQL,
         "INSERT INTO t SELECT # FROM set_config('synchronous_commit', 'local', true)",
         "INSERT",
     ),
-    (ALL_PROTOCOLS, ASYNC_COMMIT, "INSERT INTO vital VALUES (#)", "INSERT"),
+    (ALL_PROTOCOLS, ASYNC_COMMIT_SQL, "INSERT INTO vital VALUES (#)", "INSERT"),
     (
         ALL_PROTOCOLS,
         "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'",
@@ -84,7 +84,7 @@ const COMMITTERS: &[ScriptTemplate] = &[
 ];
 
 /// The statements that a procedure runs after its COMMIT.
-const AFTER_COMMIT: &[ScriptTemplate] = &[
+const AFTER_COMMIT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "", "DO"),
     (ALL_PROTOCOLS, "", "RAISE 'told';", "told"),
     (ALL_PROTOCOLS, "SET exit_on_error = on", "RAISE 'told';", "told"),
@@ -94,7 +94,7 @@ const AFTER_COMMIT: &[ScriptTemplate] = &[
 ];
 
 /// Scripts whose commit is checked by a condition other than the existence of a row, each with its SQL condition.
-const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
+const COMMIT_SCRIPTS_WITH_CONDITION: &[(ScriptTemplate, &str)] = &[
     ((ALL_PROTOCOLS, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
     (
         (ALL_PROTOCOLS, "SELECT setval('s', # - 1)", "SELECT nextval('s')", "SELECT"),
@@ -104,9 +104,9 @@ const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
         (ALL_PROTOCOLS, "BEGIN", "SELECT setval('s', #) / ROLLBACK", "ROLLBACK"),
         "(SELECT last_value >= # FROM s)",
     ),
-    ((ALL_PROTOCOLS, ASYNC_COMMIT, "CREATE ROLE r#", "CREATE"), "to_regrole('r#') IS NOT NULL"),
+    ((ALL_PROTOCOLS, ASYNC_COMMIT_SQL, "CREATE ROLE r#", "CREATE"), "to_regrole('r#') IS NOT NULL"),
     (
-        (ALL_PROTOCOLS, BEGIN_AND_INSERT, "PREPARE TRANSACTION '#'", "PREPARE"),
+        (ALL_PROTOCOLS, BEGIN_AND_INSERT_SQL, "PREPARE TRANSACTION '#'", "PREPARE"),
         "'#' IN (SELECT gid FROM pg_prepared_xacts)",
     ),
     (
@@ -124,13 +124,13 @@ const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
 const OBSERVED_TRANSACTION: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
     UPDATE marks SET mark = 'told' WHERE id = # / SELECT pg_advisory_xact_lock(#) / NOTIFY c#, 'told'";
 
-const OBSERVERS: &[ScriptTemplate] = &[
+const OBSERVER_SCRIPTS: &[ScriptTemplate] = &[
     (SOCKET_PROTOCOLS, "", "SELECT mark FROM marks WHERE id = #", "told"),
     (SOCKET_PROTOCOLS, "LISTEN c#", "", "told"),
     (ALL_PROTOCOLS, "", "LISTEN c#", "LISTEN"),
     (ALL_PROTOCOLS, "", "INSERT INTO t VALUES (#)", "duplicate key"),
     (ALL_PROTOCOLS, "BEGIN", "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
-    (ALL_PROTOCOLS, ASYNC_COMMIT, "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+    (ALL_PROTOCOLS, ASYNC_COMMIT_SQL, "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
     (ALL_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id = # AND mark = 'old'", "DELETE 0"),
     (ALL_PROTOCOLS, "BEGIN", "SELECT mark FROM marks WHERE id = # FOR UPDATE", "told"),
     (
@@ -170,7 +170,7 @@ pub const DEPENDENT_UPDATE: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
 /// The statements that a transaction runs after it has come to depend on another's commit that is not durable yet. Each
 /// response would be different without that commit.
-const DEPENDENTS: &[ScriptTemplate] = &[
+const DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "SELECT 'told' FROM t WHERE id = #", "told"),
@@ -194,7 +194,7 @@ const DEPENDENTS: &[ScriptTemplate] = &[
 
 /// Like `DEPENDENT_SCRIPTS`, but for the first statement of a transaction, whose snapshot contains only durable
 /// commits.
-const FIRST_DEPENDENTS: &[ScriptTemplate] = &[
+const DEPENDENT_FIRST_STATEMENTS: &[ScriptTemplate] = &[
     (SOCKET_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
     (
         SOCKET_PROTOCOLS,
@@ -207,9 +207,10 @@ const FIRST_DEPENDENTS: &[ScriptTemplate] = &[
 /// Returns a case with one commit, up to two more that each depend on the previous one, and a transaction that depends
 /// on the last.
 fn dependent_case(dice: &mut SeededRng) -> Case {
-    let mut clients = vec![pick(dice, &[(ALL_PROTOCOLS, PREDECESSOR_TRANSACTION, "COMMIT", "COMMIT")])];
+    let mut clients =
+        vec![pick_script(dice, &[(ALL_PROTOCOLS, PREDECESSOR_TRANSACTION, "COMMIT", "COMMIT")])];
     let dependent = |dice: &mut SeededRng, ways: &[ScriptTemplate]| {
-        let part = pick(dice, ways);
+        let part = pick_script(dice, ways);
         ClientScript {
             setup: part.setup + " / BEGIN",
             request: format!("{DEPENDENT_UPDATE} / {}", part.request),
@@ -219,8 +220,12 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
     for _ in 0..dice.below(3) {
         clients.push(dependent(dice, &[(&[Simple, Extended], "", "COMMIT", "COMMIT")]));
     }
-    clients.push(if dice.chance(15) { pick(dice, FIRST_DEPENDENTS) } else { dependent(dice, DEPENDENTS) });
-    Case { clients, durable_condition: ROW_EXISTS }
+    clients.push(if dice.chance(15) {
+        pick_script(dice, DEPENDENT_FIRST_STATEMENTS)
+    } else {
+        dependent(dice, DEPENDENT_SCRIPTS)
+    });
+    Case { clients, durable_condition: ROW_EXISTS_SQL }
 }
 
 /// Returns a random case. A case observes an asynchronous commit only if `is_late` is set, near the end of a seed.
@@ -228,9 +233,9 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
 pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
     match dice.below(14) {
         10.. => dependent_case(dice),
-        0..3 => Case { clients: vec![pick(dice, COMMITTERS)], durable_condition: ROW_EXISTS },
+        0..3 => Case { clients: vec![pick_script(dice, COMMIT_SCRIPTS)], durable_condition: ROW_EXISTS_SQL },
         3..5 => {
-            let mut part = pick(dice, AFTER_COMMIT);
+            let mut part = pick_script(dice, AFTER_COMMIT_SCRIPTS);
             let commit = dice.pick(&["COMMIT", "COMMIT AND CHAIN"]);
             let level = dice.pick(&["on", "local", "remote_write", "remote_apply"]);
             part.setup += *dice.pick(&["", " / SET synchronous_commit = off"]);
@@ -238,24 +243,28 @@ pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
                 "DO $$ BEGIN SET LOCAL synchronous_commit = {level}; INSERT INTO t VALUES (#); {commit}; {} END $$",
                 part.request
             );
-            Case { clients: vec![part], durable_condition: ROW_EXISTS }
+            Case { clients: vec![part], durable_condition: ROW_EXISTS_SQL }
         }
         5 => {
-            let (way, durable_condition) = *dice.pick(OTHER_COMMITTERS);
-            Case { clients: vec![pick(dice, &[way])], durable_condition }
+            let (way, durable_condition) = *dice.pick(COMMIT_SCRIPTS_WITH_CONDITION);
+            Case { clients: vec![pick_script(dice, &[way])], durable_condition }
         }
         _ => {
-            let mut committer = pick(dice, &[(ALL_PROTOCOLS, OBSERVED_TRANSACTION, "COMMIT", "COMMIT")]);
+            let mut committer =
+                pick_script(dice, &[(ALL_PROTOCOLS, OBSERVED_TRANSACTION, "COMMIT", "COMMIT")]);
             if is_late && dice.chance(50) {
                 committer.setup += " / SET LOCAL synchronous_commit = off";
                 committer.commit_marker = None;
             }
-            Case { clients: vec![committer, pick(dice, OBSERVERS)], durable_condition: ROW_EXISTS }
+            Case {
+                clients: vec![committer, pick_script(dice, OBSERVER_SCRIPTS)],
+                durable_condition: ROW_EXISTS_SQL,
+            }
         }
     }
 }
 
-fn pick(dice: &mut SeededRng, ways: &[ScriptTemplate]) -> ClientScript {
+fn pick_script(dice: &mut SeededRng, ways: &[ScriptTemplate]) -> ClientScript {
     let (protocols, setup, request, sign) = *dice.pick(ways);
     ClientScript {
         protocol: *dice.pick(protocols),

@@ -1,7 +1,7 @@
 //! A non-blocking test client that can be polled for the responses received so far.
 
-use redoubt_conformance::raw_client::{RawClient, message, startup};
-use redoubt_wire::{AuthProof, ClientInfo, ConnectionOrigin, DirectSession, Host};
+use redoubt_conformance::raw_client::{RawClient, encode_message, encode_startup};
+use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, ConnectionSource, DirectSession};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread::JoinHandle;
@@ -21,8 +21,8 @@ pub enum Protocol {
 
 pub struct PollingClient {
     pub pid: i32,
-    link: ClientConnection,
-    received: Vec<u8>,
+    connection: ClientConnection,
+    received_bytes: Vec<u8>,
     /// The number of ReadyForQuery messages that complete the response.
     expected_ready_count: usize,
 }
@@ -36,9 +36,9 @@ enum ClientConnection {
 
 impl PollingClient {
     /// Connects and runs statements that must succeed.
-    pub fn connect(host: &Host, port: u16, protocol: Protocol, setup: &[String]) -> PollingClient {
+    pub fn connect(host: &ConnectionHost, port: u16, protocol: Protocol, setup: &[String]) -> PollingClient {
         if protocol == Protocol::Direct {
-            let visitor = ClientInfo::plain(ConnectionOrigin::Local);
+            let visitor = ClientInfo::plain(ConnectionSource::Local);
             let mut direct =
                 host.log_in(&visitor, "postgres", "", AuthProof::Signature, &[]).expect("a session");
             setup.iter().for_each(|sql| drop(execute_direct(&mut direct, sql).expect(sql)));
@@ -47,7 +47,7 @@ impl PollingClient {
         let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
         let mut client = RawClient::from_stream(stream.try_clone().expect("a descriptor"));
         let mode = if protocol == Protocol::Replication { "replication\0database\0" } else { "" };
-        client.send_bytes(&startup(format!("user\0postgres\0{mode}\0").as_bytes()));
+        client.send_bytes(&encode_startup(format!("user\0postgres\0{mode}\0").as_bytes()));
         let key =
             client.read_until_ready().into_iter().find(|message| message.kind == b'K').expect("a session");
         setup.iter().for_each(|sql| drop(query_value(&mut client, sql)));
@@ -58,15 +58,15 @@ impl PollingClient {
         )
     }
 
-    fn new(pid: i32, link: ClientConnection) -> PollingClient {
-        PollingClient { pid, link, received: Vec::new(), expected_ready_count: 0 }
+    fn new(pid: i32, connection: ClientConnection) -> PollingClient {
+        PollingClient { pid, connection, received_bytes: Vec::new(), expected_ready_count: 0 }
     }
 
     /// Sends all statements without waiting for responses. A statement's second line, if any, is the data for a COPY.
     pub fn send(&mut self, statements: &[String]) {
-        let ClientConnection::Socket(stream, protocol) = &mut self.link else {
+        let ClientConnection::Socket(stream, protocol) = &mut self.connection else {
             let ClientConnection::Idle(mut direct) =
-                std::mem::replace(&mut self.link, ClientConnection::Ended)
+                std::mem::replace(&mut self.connection, ClientConnection::Ended)
             else {
                 return;
             };
@@ -79,7 +79,7 @@ impl PollingClient {
                 told
             };
             let thread = std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES).spawn(run);
-            self.link = ClientConnection::Running(thread.expect("a thread"));
+            self.connection = ClientConnection::Running(thread.expect("a thread"));
             return;
         };
         let mut messages = Vec::new();
@@ -87,16 +87,16 @@ impl PollingClient {
             let (sql, data) = statement.split_once('\n').unwrap_or((statement, ""));
             let is_simple = matches!(protocol, Protocol::Simple | Protocol::Replication);
             if is_simple {
-                messages.push(message(b'Q', format!("{sql}\0").as_bytes()));
+                messages.push(encode_message(b'Q', format!("{sql}\0").as_bytes()));
             } else {
-                let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
-                messages.extend([parse, message(b'B', &[0; 8]), message(b'E', &[0; 5])]);
+                let parse = encode_message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+                messages.extend([parse, encode_message(b'B', &[0; 8]), encode_message(b'E', &[0; 5])]);
             }
             if !data.is_empty() {
-                messages.extend([message(b'd', data.as_bytes()), message(b'c', b"")]);
+                messages.extend([encode_message(b'd', data.as_bytes()), encode_message(b'c', b"")]);
             }
             let syncs = *protocol != Protocol::Pipeline || number == statements.len();
-            messages.extend((!is_simple).then(|| message(if syncs { b'S' } else { b'H' }, b"")));
+            messages.extend((!is_simple).then(|| encode_message(if syncs { b'S' } else { b'H' }, b"")));
             self.expected_ready_count += usize::from(syncs);
         }
         stream.write_all(&messages.concat()).expect("the server reads");
@@ -104,29 +104,31 @@ impl PollingClient {
 
     /// Returns everything received so far, as text.
     pub fn received_text(&mut self) -> String {
-        self.link = match std::mem::replace(&mut self.link, ClientConnection::Ended) {
-            ClientConnection::Socket(mut stream, protocol) => match stream.read_to_end(&mut self.received) {
-                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-                    ClientConnection::Socket(stream, protocol)
+        self.connection = match std::mem::replace(&mut self.connection, ClientConnection::Ended) {
+            ClientConnection::Socket(mut stream, protocol) => {
+                match stream.read_to_end(&mut self.received_bytes) {
+                    Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                        ClientConnection::Socket(stream, protocol)
+                    }
+                    _ => ClientConnection::Ended,
                 }
-                _ => ClientConnection::Ended,
-            },
+            }
             ClientConnection::Running(thread) if thread.is_finished() => {
-                self.received = thread.join().expect("the session does not panic");
+                self.received_bytes = thread.join().expect("the session does not panic");
                 ClientConnection::Ended
             }
             other => other,
         };
-        String::from_utf8_lossy(&self.received).into_owned()
+        String::from_utf8_lossy(&self.received_bytes).into_owned()
     }
 
     /// Whether the complete response to a request has arrived, or the session has ended.
     pub fn has_full_response(&mut self) -> bool {
         self.received_text();
-        if matches!(self.link, ClientConnection::Ended) {
+        if matches!(self.connection, ClientConnection::Ended) {
             return true;
         }
-        let ready = self.received.windows(5).filter(|bytes| bytes == b"Z\0\0\0\x05").count();
+        let ready = self.received_bytes.windows(5).filter(|bytes| bytes == b"Z\0\0\0\x05").count();
         ready > 0 && ready == self.expected_ready_count
     }
 }
@@ -134,15 +136,19 @@ impl PollingClient {
 /// Runs a statement that must succeed, and returns its first value.
 pub fn query_value(client: &mut RawClient, sql: &str) -> String {
     let answer = client.query(sql);
-    assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
-    let value = answer.iter().find(|message| message.kind == b'D').and_then(|row| row.values()[0]);
+    assert_eq!(
+        answer.iter().find(|message| message.kind == b'E').map(|error| error.error_text()),
+        None,
+        "{sql}"
+    );
+    let value = answer.iter().find(|message| message.kind == b'D').and_then(|row| row.row_values()[0]);
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
 /// Runs a statement in a direct session. Returns the rows and the command tag, or the error.
 fn execute_direct(direct: &mut DirectSession, sql: &str) -> Result<String, String> {
     let mut rows = String::new();
-    let done = direct.exchange(|direct| {
+    let done = direct.run_and_sync(|direct| {
         direct.execute(sql, &[], &mut |_, row, _| {
             rows += &format!("{row:?}");
             Ok(())

@@ -5,7 +5,7 @@
 //! learn of the commit, or the machine is killed. Every commit that was revealed to a client must survive.
 //! `DURABILITY_SEED` selects the cases.
 
-use crate::cases::{Case, DEPENDENT_UPDATE, SCHEMA, random_case};
+use crate::cases::{Case, DEPENDENT_UPDATE, SCHEMA_SQL, random_case};
 use crate::client::{PollingClient, Protocol, query_value};
 use crate::in_process::InProcessServer;
 use crate::options;
@@ -17,7 +17,7 @@ use redoubt_io::crash_sim::CrashSimStorage;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const CASES: usize = 400;
+const CASE_COUNT: usize = 400;
 const SETTINGS: &[(&str, &str)] =
     &[("wal_level", "logical"), ("max_prepared_transactions", "300"), ("log_min_messages", "panic")];
 
@@ -36,14 +36,14 @@ fn an_asynchronous_commit_is_acknowledged_at_once_and_seen_by_later_statements()
     let setup = statements("BEGIN / SET LOCAL synchronous_commit = off / INSERT INTO t VALUES (1)", 0);
     let mut writer = machine.connect(Protocol::Simple, &setup);
     let mut reader = machine.connect(Protocol::Simple, &[]);
-    machine.storage.hold_flushes();
+    machine.storage.pause_flushes();
     writer.send(&["COMMIT".into()]);
     wait_until("the commit is answered", || writer.has_full_response());
     reader.send(&["SELECT 'found' FROM t".into()]);
     wait_until("the reader has begun", || {
         reader.has_full_response() || machine.is_waiting_for_flush(reader.pid)
     });
-    machine.storage.release_flushes();
+    machine.storage.resume_flushes();
     wait_until("the query is answered", || reader.has_full_response());
     assert!(reader.received_text().contains("found"));
 }
@@ -55,7 +55,7 @@ fn transactions_on_one_row_reach_their_commits_without_a_flush() {
     let protocols = [Protocol::Simple, Protocol::Extended].repeat(4);
     let mut peers = Vec::from_iter(protocols.into_iter().map(|protocol| machine.connect(protocol, &[])));
     let mut worker = machine.connect(Protocol::Simple, &["BEGIN".into()]);
-    machine.storage.hold_flushes();
+    machine.storage.pause_flushes();
     for peer in &mut peers {
         peer.send(&statements(
             &format!("BEGIN / {DEPENDENT_UPDATE} / INSERT INTO history VALUES (1) / COMMIT"),
@@ -67,7 +67,7 @@ fn transactions_on_one_row_reach_their_commits_without_a_flush() {
     worker.send(&["SELECT 'job ' || id FROM hot ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED".into()]);
     wait_until("the row is skipped", || worker.received_text().contains("job 2"));
     assert!(peers.iter_mut().all(|peer| !peer.received_text().contains("COMMIT")));
-    machine.storage.release_flushes();
+    machine.storage.resume_flushes();
     wait_until("all have committed", || peers.iter_mut().all(PollingClient::has_full_response));
     assert_eq!(query_value(&mut machine.client, "SELECT n FROM hot WHERE id = 1"), "8");
 }
@@ -78,7 +78,7 @@ fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
     query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
     let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPENDENT_UPDATE}");
     let mut peers = [&*setup, "BEGIN"].map(|setup| machine.connect(Protocol::Simple, &statements(setup, 1)));
-    machine.storage.hold_flushes();
+    machine.storage.pause_flushes();
     for (peer, request) in peers
         .iter_mut()
         .zip(["COMMIT".into(), format!("{DEPENDENT_UPDATE} / INSERT INTO history VALUES (1)")])
@@ -97,13 +97,13 @@ fn copy_to_a_file_waits_for_the_commits_that_its_query_depends_on() {
     let copy = format!("COPY ({DEPENDENT_UPDATE} RETURNING n) TO '{}'", file.display());
     let mut peers =
         [DEPENDENT_UPDATE, &copy].map(|request| (machine.connect(Protocol::Simple, &[]), request));
-    machine.storage.hold_flushes();
+    machine.storage.pause_flushes();
     for (peer, request) in &mut peers {
         peer.send(&statements(request, 1));
         wait_until("it waits for the flush", || machine.is_waiting_for_flush(peer.pid));
     }
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "");
-    machine.storage.release_flushes();
+    machine.storage.resume_flushes();
     wait_until("the rows are copied", || peers[1].0.has_full_response());
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "2\n");
 }
@@ -126,7 +126,7 @@ fn a_dependent_transaction_waits_before_exporting_data_by_other_means() {
     let ways = ["NULL", &copy, "PERFORM pg_export_snapshot()", "INSERT INTO far VALUES (1)"];
     for (number, way) in ways.into_iter().enumerate() {
         let [mut first, mut second] = [(); 2].map(|()| machine.connect(Protocol::Simple, &[]));
-        machine.storage.hold_flushes();
+        machine.storage.pause_flushes();
         first.send(&statements(DEPENDENT_UPDATE, number));
         wait_until("it has committed", || machine.is_waiting_for_flush(first.pid));
         // If the session waits for the advisory lock, it has already exported the data.
@@ -135,7 +135,7 @@ fn a_dependent_transaction_waits_before_exporting_data_by_other_means() {
         let has_left = || machine.server.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
         wait_until(way, || machine.is_waiting_for_flush(second.pid) || has_left());
         assert_eq!(has_left(), way == "NULL", "{way}");
-        machine.storage.release_flushes();
+        machine.storage.resume_flushes();
         wait_until(way, has_left);
         query_value(&mut machine.client, &format!("SELECT pg_cancel_backend({})", second.pid));
         wait_until(way, || first.has_full_response() && second.has_full_response());
@@ -153,17 +153,20 @@ fn run(home: &Path, seed: u64) -> Vec<String> {
     );
     query_value(&mut machine.client, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
     let (mut faults, mut promises) = (Vec::new(), Vec::new());
-    for number in 10..10 + CASES {
+    for number in 10..10 + CASE_COUNT {
         let kill = dice.chance(2).then(|| dice.below(1 << 30) as u64);
         let is_feedback = kill.is_none() && dice.chance(2);
         let promise = match is_feedback {
             true => Some(machine.run_subscriber_feedback_case(&mut publisher, number, &mut faults)),
-            false => {
-                machine.run_case(&random_case(&mut dice, number > CASES * 3 / 4), number, kill, &mut faults)
-            }
+            false => machine.run_case(
+                &random_case(&mut dice, number > CASE_COUNT * 3 / 4),
+                number,
+                kill,
+                &mut faults,
+            ),
         };
         promises.extend(promise.map(|promise| promise.replace('#', &number.to_string())));
-        if kill.is_some() || number == 9 + CASES {
+        if kill.is_some() || number == 9 + CASE_COUNT {
             machine = machine.restart(home, seed);
             let broken = promises.extract_if(.., |promise| {
                 query_value(&mut machine.client, &format!("SELECT {promise}")) != "t"
@@ -183,22 +186,22 @@ struct TestMachine {
 impl TestMachine {
     fn create(home: &Path) -> TestMachine {
         let storage = CrashSimStorage::new();
-        let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
+        let made = EmbeddedCluster::create_on_storage(storage.clone(), options()).expect("a new volume");
         let mut machine = TestMachine::new(InProcessServer::serve(home, made, true, SETTINGS), storage);
-        query_value(&mut machine.client, SCHEMA);
+        query_value(&mut machine.client, SCHEMA_SQL);
         machine
     }
 
     fn new(server: InProcessServer, storage: CrashSimStorage) -> TestMachine {
         server.host.instance.start_subscriptions().expect("a thread");
-        TestMachine { client: RawClient::session(server.server.port), server, storage }
+        TestMachine { client: RawClient::open_session(server.server.port), server, storage }
     }
 
     fn restart(self, home: &Path, seed: u64) -> TestMachine {
         let storage = self.storage.clone();
         storage.kill(seed);
         drop(self);
-        let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
+        let opened = EmbeddedCluster::open_on_storage(storage.clone(), options()).expect("opened again");
         TestMachine::new(InProcessServer::serve(home, opened, false, SETTINGS), storage)
     }
 
@@ -233,7 +236,7 @@ impl TestMachine {
         let knows = |peer: &mut PollingClient, sign: &str| {
             peer.received_text().contains(&sign.replace('#', &number.to_string()))
         };
-        self.storage.hold_flushes();
+        self.storage.pause_flushes();
         for (peer, part) in &mut peers {
             peer.send(&statements(&part.request, number));
             wait_until(&what, || {
@@ -255,7 +258,7 @@ impl TestMachine {
         if kill.is_some() {
             return is_early.then_some(case.durable_condition);
         }
-        self.storage.release_flushes();
+        self.storage.resume_flushes();
         for (peer, part) in &mut peers {
             let Some(sign) = part.commit_marker else { continue };
             wait_until(&what, || {
@@ -287,7 +290,7 @@ impl TestMachine {
             .ok();
             worker.is_some()
         });
-        self.storage.hold_flushes();
+        self.storage.pause_flushes();
         query_value(&mut publisher.client, &format!("INSERT INTO replicated VALUES ({number})"));
         let end = query_value(&mut publisher.client, "SELECT pg_current_wal_lsn()");
         let query = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
@@ -296,7 +299,7 @@ impl TestMachine {
             worker.is_some_and(|pid| self.is_waiting_for_flush(pid)) || is_confirmed()
         });
         faults.extend(is_confirmed().then(|| format!("confirmed before the flush, case {number}")));
-        self.storage.release_flushes();
+        self.storage.resume_flushes();
         wait_until("the change is confirmed", is_confirmed);
         "EXISTS (SELECT FROM replicated WHERE id = #)"
     }
@@ -305,7 +308,7 @@ impl TestMachine {
 impl Drop for TestMachine {
     /// Resumes flushing, without which the nodes could not shut down after a failed assertion.
     fn drop(&mut self) {
-        self.storage.release_flushes();
+        self.storage.resume_flushes();
     }
 }
 

@@ -10,9 +10,9 @@ mod durability;
 mod in_process;
 
 use in_process::InProcessServer;
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
 use redoubt_conformance::scratch_dir;
-use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, FailureAction};
 use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::ShardOptions;
 
@@ -24,32 +24,32 @@ const COMMITS_BEFORE_KILL: u64 = 60;
 
 /// Returns options with a small log, so that it wraps around and page images are written while the clients write.
 fn options() -> EmbeddedOptions {
-    let shard = ShardOptions {
+    let shard_options = ShardOptions {
         log_bytes: 64 << 20,
         chunk_bytes: 1 << 20,
         coalesce_threshold_chunks: 2,
         ..ShardOptions::default()
     };
     // A simulated failure must not terminate the test's own process.
-    EmbeddedOptions { shard, on_failure: OnFailure::FailVolume, ..EmbeddedOptions::default() }
+    EmbeddedOptions { shard_options, on_failure: FailureAction::FailVolume, ..EmbeddedOptions::default() }
 }
 
 #[test]
 fn acknowledged_rows_survive_the_loss_of_unflushed_writes() {
     let (home, storage) = (scratch_dir("forgetting"), CrashSimStorage::new());
-    let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
+    let made = EmbeddedCluster::create_on_storage(storage.clone(), options()).expect("a new volume");
     let mut running = InProcessServer::serve(&home, made, true, &[]);
-    running.server.psql(ACKED_TABLE);
+    running.server.psql(CREATE_ACKED_TABLE_SQL);
     let mut noted = Vec::new();
     for round in 0..ROUNDS {
         let clients = WriteClients::start(&running.server, CLIENTS, round * 1_000_000);
-        clients.wait_for(COMMITS_BEFORE_KILL + round * 7, &running.server);
+        clients.wait_for_acks(COMMITS_BEFORE_KILL + round * 7, &running.server);
         storage.kill(round);
         noted.extend(clients.finish());
         drop(running);
-        let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
+        let opened = EmbeddedCluster::open_on_storage(storage.clone(), options()).expect("opened again");
         running = InProcessServer::serve(&home, opened, false, &[]);
-        check_acked(&running.server, &noted, &format!("after round {round}"));
+        assert_acked_writes_exist(&running.server, &noted, &format!("after round {round}"));
     }
     drop(running);
     std::fs::remove_dir_all(&home).expect("the directory can be removed");

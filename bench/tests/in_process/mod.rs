@@ -9,9 +9,9 @@ use redoubt_conformance::{Server, unused_port};
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{Durability, Instance};
-use redoubt_wire::{AuthGate, AuthRules, DEFAULT_HBA_FILE, HbaRules, Host, Listeners};
+use redoubt_wire::{AuthManager, AuthRules, ConnectionHost, DEFAULT_HBA_FILE, HbaRules, Listeners};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::pin::Pin;
@@ -24,7 +24,7 @@ pub struct InProcessServer {
     /// The connection details for clients.
     pub server: Server,
     /// The host for opening sessions without a socket.
-    pub host: Host,
+    pub host: ConnectionHost,
     runtime: Option<Runtime>,
     _nodes: ClusterHandle,
 }
@@ -48,7 +48,7 @@ impl InProcessServer {
             tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("threads can be started");
         let mut settings = Settings::default();
         for (name, value) in [("autovacuum", "off")].iter().chain(more_settings) {
-            settings.set_base(name, value, Source::CommandLine).expect("a known setting");
+            settings.set_base_value(name, value, SettingSource::CommandLine).expect("a known setting");
         }
         let pages = settings.int(Parameter::SharedBuffers) as usize;
         let shared: Arc<dyn PageVolume> = Arc::new(volume.clone());
@@ -56,15 +56,15 @@ impl InProcessServer {
         engine.pool().set_checks_redo(false);
         if is_new {
             redoubt_catalog::bootstrap(&engine).expect("catalogs");
-            volume.wait_durable_blocking(engine.txns().last_commit()).expect("durable catalogs");
+            volume.wait_durable_blocking(engine.txns().last_commit_lsn()).expect("durable catalogs");
         }
         engine.sweep_storage().expect("storage is freed");
         let hba = HbaRules::parse(DEFAULT_HBA_FILE, ".".as_ref()).expect("the default rules are valid");
-        let door = AuthGate::new(AuthRules { hba, ..AuthRules::default() }, 10);
+        let door = AuthManager::new(AuthRules { hba, ..AuthRules::default() }, 10);
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(VolumeDurability(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");
-        let host = listeners.host(instance, door);
+        let host = listeners.create_host(instance, door);
         runtime.spawn(listeners.serve(host.clone(), std::future::pending()));
         let server = Server::in_this_process(&home.join("volume"), port);
         InProcessServer { server, host, runtime: Some(runtime), _nodes: nodes }

@@ -18,8 +18,8 @@ use redoubt_conformance::generators::{
     self, Generator, OLD_DIRECTORIES, REDOUBT_SETTINGS, ReplicaPorts, Servers,
 };
 use redoubt_conformance::{
-    BLOCK_COUNT_SETTINGS, ExecutorProxy, Suite, SwitchoverProxy, Tally, Target, block_read_report,
-    old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
+    BLOCK_COUNT_SETTINGS, ComparisonTally, ExecutorProxy, Suite, SwitchoverProxy, TestServer,
+    block_read_report, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -29,16 +29,16 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The maximum number of reasons listed for queries that could not run in DataFusion.
-const MAX_REASONS: usize = 20;
+const MAX_REASONS_LISTED: usize = 20;
 
 struct Options {
     generators: Vec<&'static Generator>,
     seeds: Range<u64>,
-    cases: Option<usize>,
+    case_count: Option<usize>,
     min_duration: Duration,
     in_both_executors: bool,
-    script: Option<String>,
-    directory: Option<PathBuf>,
+    replay_script: Option<String>,
+    old_directory: Option<PathBuf>,
     settings: Vec<&'static str>,
     /// The mean number of requests between two switchovers.
     switchover_interval: Option<usize>,
@@ -58,9 +58,9 @@ enum Deployment {
 
 /// The standby and the switchover proxy, if they were started along with Redoubt.
 #[derive(Default)]
-struct Auxiliaries {
-    standby: Option<(Target, ReplicaPorts)>,
-    switchovers: Option<SwitchoverProxy>,
+struct AuxiliaryServers {
+    standby: Option<(TestServer, ReplicaPorts)>,
+    switchover_proxy: Option<SwitchoverProxy>,
 }
 
 impl Options {
@@ -68,12 +68,12 @@ impl Options {
     fn deployment(&self, seed: u64) -> Option<Deployment> {
         let switching =
             self.switchover_interval.map(|interval| Deployment::WithSwitchovers { seed, interval });
-        switching.or_else(|| self.directory.clone().map(Deployment::OldDirectory))
+        switching.or_else(|| self.old_directory.clone().map(Deployment::OldDirectory))
     }
 }
 
 fn main() -> ExitCode {
-    match options().and_then(|options| run(&options)) {
+    match parse_options().and_then(|options| run(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -83,15 +83,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn options() -> Result<Options, String> {
+fn parse_options() -> Result<Options, String> {
     let mut options = Options {
-        generators: generators::ALL.iter().collect(),
+        generators: generators::ALL_GENERATORS.iter().collect(),
         seeds: 0..5,
-        cases: None,
+        case_count: None,
         min_duration: Duration::ZERO,
         in_both_executors: false,
-        script: None,
-        directory: None,
+        replay_script: None,
+        old_directory: None,
         settings: Vec::new(),
         switchover_interval: None,
     };
@@ -101,26 +101,28 @@ fn options() -> Result<Options, String> {
         let number = |text: &str| text.parse::<u64>().map_err(|error| format!("{option} {value}: {error}"));
         match option.as_str() {
             "--only" => {
-                options.generators = value.split(',').map(generators::by_name).collect::<Result<_, _>>()?
+                options.generators =
+                    value.split(',').map(generators::generator_by_name).collect::<Result<_, _>>()?
             }
             "--seeds" => {
                 let (from, to) = value.split_once("..").ok_or_else(|| format!("{option} wants a..b"))?;
                 options.seeds = number(from)?..number(to)?;
             }
-            "--queries" => options.cases = Some(number(&value)? as usize),
+            "--queries" => options.case_count = Some(number(&value)? as usize),
             "--minutes" => options.min_duration = Duration::from_secs(number(&value)?.saturating_mul(60)),
-            "--directory" => options.directory = Some(value.into()),
+            "--directory" => options.old_directory = Some(value.into()),
             "--set" => options.settings.push(value.leak()),
             "--switchovers" => options.switchover_interval = Some(number(&value)? as usize),
             "--replay" => {
-                options.script =
+                options.replay_script =
                     Some(std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?)
             }
             "--executor" if value == "datafusion" => options.in_both_executors = true,
             _ => return Err(format!("{option} {value} is not an option")),
         }
     }
-    if options.switchover_interval.is_some() && (options.in_both_executors || options.directory.is_some()) {
+    if options.switchover_interval.is_some() && (options.in_both_executors || options.old_directory.is_some())
+    {
         return Err("--switchovers goes with neither --executor nor --directory".into());
     }
     Ok(options)
@@ -130,12 +132,12 @@ fn run(options: &Options) -> Result<bool, String> {
     let suite = Suite::fetch()?;
     let home = scratch_dir("differential");
     let mut theirs =
-        Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
-    let mut ours = Target::redoubt(
+        TestServer::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
+    let mut ours = TestServer::redoubt(
         &suite,
         redoubt_binary(),
         home.join("redoubt"),
-        unused_ports(Target::PORTS_WITH_READER),
+        unused_ports(TestServer::PORT_COUNT_WITH_READER),
     );
     theirs.settings = BLOCK_COUNT_SETTINGS;
     let proxy = options
@@ -145,30 +147,31 @@ fn run(options: &Options) -> Result<bool, String> {
         .map_err(|error| format!("the proxy: {error}"))?;
     let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
     let mut clean = true;
-    let mut on_new_servers = |name: &str,
-                              settings: &[&'static str],
-                              layout: Deployment,
-                              work: &dyn Fn(&Servers) -> Result<Tally, String>| {
-        ours.settings =
-            [BLOCK_COUNT_SETTINGS, REDOUBT_SETTINGS, settings, &options.settings[..]].concat().leak();
-        theirs.start_fresh()?;
-        let started = start(&mut ours, name, layout)?;
-        proxy.iter().for_each(|proxy| proxy.begin_file(name));
-        let check_integrity = &|options: &[String]| ours.check_integrity(options);
-        started
-            .run(our_port, theirs.port, &suite, check_integrity, work)
-            .map(|tally| report(name, &tally))
-            .and_then(|is_clean| {
-                block_read_report(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean)
-            })
-            .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
-    };
-    if let Some(script) = &options.script {
+    let mut on_new_servers =
+        |name: &str,
+         settings: &[&'static str],
+         layout: Deployment,
+         work: &dyn Fn(&Servers) -> Result<ComparisonTally, String>| {
+            ours.settings =
+                [BLOCK_COUNT_SETTINGS, REDOUBT_SETTINGS, settings, &options.settings[..]].concat().leak();
+            theirs.start_fresh()?;
+            let started = start_deployment(&mut ours, name, layout)?;
+            proxy.iter().for_each(|proxy| proxy.begin_file(name));
+            let check_integrity = &|options: &[String]| ours.check_integrity(options);
+            started
+                .run(our_port, theirs.port, &suite, check_integrity, work)
+                .map(|tally| print_tally(name, &tally))
+                .and_then(|is_clean| {
+                    block_read_report(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean)
+                })
+                .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
+        };
+    if let Some(script) = &options.replay_script {
         let layout = options.deployment(options.seeds.start).unwrap_or(Deployment::New);
         clean = on_new_servers("replay", &[], layout, &|servers| generators::replay(servers, script))?;
     } else {
         for generator in &options.generators {
-            let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
+            let (started, cases) = (Instant::now(), options.case_count.unwrap_or(generator.default_cases));
             let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.min_duration;
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
@@ -180,9 +183,9 @@ fn run(options: &Options) -> Result<bool, String> {
         }
     }
     if let Some(tally) = proxy.map(|proxy| proxy.tally()) {
-        tally.disagreements.iter().for_each(|found| println!("{found}"));
-        print!("{}", tally.summary(MAX_REASONS));
-        clean &= tally.disagreements.is_empty();
+        tally.mismatches.iter().for_each(|found| println!("{found}"));
+        print!("{}", tally.summary(MAX_REASONS_LISTED));
+        clean &= tally.mismatches.is_empty();
     }
     drop((theirs, ours));
     if clean {
@@ -200,70 +203,74 @@ fn settings_for_seed(seed: u64) -> &'static [&'static str] {
 fn deployment_for_seed(seed: u64, suite: &Suite) -> Deployment {
     match seed % 3 {
         1 => Deployment::WithReplicas,
-        2 if suite.major == 15 => Deployment::OldDirectory(old_directory(
+        2 if suite.major_version == 15 => Deployment::OldDirectory(old_directory(
             OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()],
         )),
         _ => Deployment::New,
     }
 }
 
-fn start(ours: &mut Target, name: &str, layout: Deployment) -> Result<Auxiliaries, String> {
-    let mut started = Auxiliaries::default();
+fn start_deployment(
+    ours: &mut TestServer,
+    name: &str,
+    layout: Deployment,
+) -> Result<AuxiliaryServers, String> {
+    let mut started = AuxiliaryServers::default();
     match layout {
         Deployment::New => ours.start_fresh()?,
         Deployment::WithReplicas => started.standby = Some(ours.start_with_replicas()?),
         Deployment::OldDirectory(packed) => {
             println!("{name}: on {}", packed.display());
-            ours.start_from(&packed)?;
+            ours.start_from_archived_dir(&packed)?;
         }
         Deployment::WithSwitchovers { seed, interval } => {
-            started.switchovers = Some(ours.start_with_switchovers(seed, interval)?);
+            started.switchover_proxy = Some(ours.start_with_switchovers(seed, interval)?);
         }
     }
     Ok(started)
 }
 
-impl Auxiliaries {
+impl AuxiliaryServers {
     fn run(
         &self,
         our_port: u16,
         postgres_port: u16,
         suite: &Suite,
         check_integrity: &dyn Fn(&[String]) -> Result<(), String>,
-        work: &dyn Fn(&Servers) -> Result<Tally, String>,
-    ) -> Result<Tally, String> {
+        work: &dyn Fn(&Servers) -> Result<ComparisonTally, String>,
+    ) -> Result<ComparisonTally, String> {
         let tally = work(&Servers {
-            redoubt_port: self.switchovers.as_ref().map_or(our_port, |proxy| proxy.port),
+            redoubt_port: self.switchover_proxy.as_ref().map_or(our_port, |proxy| proxy.port),
             postgres_port,
             replicas: self.standby.as_ref().map(|(_, ports)| *ports),
-            has_switchovers: self.switchovers.is_some(),
+            has_switchovers: self.switchover_proxy.is_some(),
             suite,
             check_integrity,
         })?;
-        if let Some(switchovers) = &self.switchovers {
-            println!("switchovers: {}", switchovers.count()?);
+        if let Some(switchovers) = &self.switchover_proxy {
+            println!("switchovers: {}", switchovers.switchover_count()?);
         }
         Ok(tally)
     }
 }
 
-fn report(name: &str, tally: &Tally) -> bool {
-    for (query, what) in &tally.different {
+fn print_tally(name: &str, tally: &ComparisonTally) -> bool {
+    for (query, what) in &tally.differences {
         println!("{name}: {what}\n  {query}");
     }
     println!(
         "{name}: {} same, {} refused by both, {} unsupported, {} timed out, {} unordered, {} different",
-        tally.same,
-        tally.both_failed,
-        tally.unsupported,
-        tally.timed_out,
-        tally.unordered,
-        tally.different.len()
+        tally.same_count,
+        tally.both_failed_count,
+        tally.unsupported_count,
+        tally.timed_out_count,
+        tally.different_order_count,
+        tally.differences.len()
     );
     print_counts("ageing", &tally.ageing_counts);
-    print_counts("replicas", &tally.on_replicas);
-    print_counts("scripts", &tally.events);
-    tally.different.is_empty()
+    print_counts("replicas", &tally.replica_match_counts);
+    print_counts("scripts", &tally.event_counts);
+    tally.differences.is_empty()
 }
 
 fn print_counts(heading: &str, counts: &BTreeMap<impl Display, usize>) {

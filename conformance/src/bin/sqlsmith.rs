@@ -6,8 +6,8 @@
 use redoubt_conformance::{Sqlsmith, SqlsmithScore, Suite};
 use std::process::ExitCode;
 
-const SEEDS: [u32; 3] = [1, 2, 3];
-const QUERIES: usize = 5000;
+const DEFAULT_SEEDS: [u32; 3] = [1, 2, 3];
+const DEFAULT_QUERY_COUNT: usize = 5000;
 
 fn main() -> ExitCode {
     match run() {
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<bool, String> {
-    let (mut queries, mut seeds) = (QUERIES, Vec::new());
+    let (mut queries, mut seeds) = (DEFAULT_QUERY_COUNT, Vec::new());
     for argument in std::env::args().skip(1) {
         let unknown = || format!("{argument} is neither --queries=N nor a seed");
         match argument.strip_prefix("--queries=") {
@@ -30,19 +30,19 @@ fn run() -> Result<bool, String> {
         }
     }
     if seeds.is_empty() {
-        seeds.extend(SEEDS);
+        seeds.extend(DEFAULT_SEEDS);
     }
     let suite = Suite::fetch()?;
     let mut smith = Sqlsmith::start(&suite)?;
     let mut all = SqlsmithScore::default();
     for seed in &seeds {
-        let queries = smith.queries(*seed, queries)?;
+        let queries = smith.generate_queries(*seed, queries)?;
         let score = smith.run_queries(&queries)?;
-        println!("seed {seed}: {}", score.table().lines().take(2).collect::<Vec<_>>().join("; "));
+        println!("seed {seed}: {}", score.format_table().lines().take(2).collect::<Vec<_>>().join("; "));
         all.merge(score);
     }
-    println!("\n{}", all.table());
-    let mut json = all.json();
+    println!("\n{}", all.format_table());
+    let mut json = all.to_json();
     json["seeds"] = seeds.into();
     let text = serde_json::to_string_pretty(&json).map_err(|error| error.to_string())?;
     let path = redoubt_conformance::project_path("conformance/sqlsmith.json");

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 
 /// The system call numbers of `io_uring_setup`, `io_uring_enter` and `io_uring_register`, which are the same on every
 /// architecture.
-const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
+const IO_URING_SYSCALLS: [i64; 3] = [425, 426, 427];
 const EPERM: u32 = 1;
 
 fn main() -> ExitCode {
@@ -28,7 +28,7 @@ fn main() -> ExitCode {
 }
 
 fn block_io_uring() -> Result<(), Box<dyn std::error::Error>> {
-    let always = IO_URING_CALLS.into_iter().map(|call| (call, Vec::new()));
+    let always = IO_URING_SYSCALLS.into_iter().map(|call| (call, Vec::new()));
     let rules: BTreeMap<i64, Vec<_>> = always.collect();
     let filter =
         SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(EPERM), ARCH.try_into()?)?;

@@ -1,6 +1,6 @@
 //! A server's result for one query, and the rules for comparing two results.
 
-use super::statement::Order;
+use super::statement::RequiredOrder;
 use crate::messages::{Message, error_fields};
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 /// terms.
 const FLOAT_TOLERANCE: f64 = 1e-12;
 /// `pg_type.oid` of `float4` and `float8`.
-const FLOATS: [u32; 2] = [700, 701];
+const FLOAT_TYPE_OIDS: [u32; 2] = [700, 701];
 
 type Row = Vec<Option<String>>;
 
@@ -18,7 +18,7 @@ pub(super) struct QueryResult {
     /// The names and type OIDs of the columns.
     columns: Vec<(String, u32)>,
     rows: Vec<Row>,
-    tag: String,
+    command_tag: String,
     /// The SQLSTATE and message, if the query failed.
     pub error: Option<(String, String)>,
 }
@@ -29,7 +29,9 @@ impl QueryResult {
         match message.kind {
             b'T' => self.columns = parse_columns(message.body)?,
             b'D' => self.rows.push(parse_row(message.body)?),
-            b'C' => self.tag = String::from_utf8_lossy(message.body).trim_end_matches('\0').to_string(),
+            b'C' => {
+                self.command_tag = String::from_utf8_lossy(message.body).trim_end_matches('\0').to_string()
+            }
             b'E' => {
                 let fields = error_fields(message.body);
                 let field =
@@ -42,18 +44,21 @@ impl QueryResult {
     }
 
     /// Whether two results are equal, ignoring any row order that the query does not specify.
-    pub(super) fn agrees_with(&self, other: &QueryResult, order: &Order) -> bool {
+    pub(super) fn agrees_with(&self, other: &QueryResult, order: &RequiredOrder) -> bool {
         if self.error.is_some() || other.error.is_some() {
             return self.error == other.error;
         }
-        if self.columns != other.columns || self.tag != other.tag || self.rows.len() != other.rows.len() {
+        if self.columns != other.columns
+            || self.command_tag != other.command_tag
+            || self.rows.len() != other.rows.len()
+        {
             return false;
         }
         let same = |a: &[Row], b: &[Row]| a.iter().zip(b).all(|(a, b)| self.same_row(a, b));
         let keys = match order {
-            Order::Any => Some(Vec::new()),
-            Order::By(names) => names.iter().map(|name| self.column_named(name)).collect(),
-            Order::Exact => None,
+            RequiredOrder::Any => Some(Vec::new()),
+            RequiredOrder::By(names) => names.iter().map(|name| self.find_column(name)).collect(),
+            RequiredOrder::Exact => None,
         };
         let Some(keys) = keys else { return same(&self.rows, &other.rows) };
         let same_keys = |(a, b): (&Row, &Row)| keys.iter().all(|&key| self.same_cell(key, &a[key], &b[key]));
@@ -61,17 +66,17 @@ impl QueryResult {
             return false;
         }
         let (mut mine, mut theirs) = (self.rows.clone(), other.rows.clone());
-        mine.sort_by(|a, b| self.compare(a, b));
-        theirs.sort_by(|a, b| self.compare(a, b));
+        mine.sort_by(|a, b| self.compare_rows(a, b));
+        theirs.sort_by(|a, b| self.compare_rows(a, b));
         same(&mine, &theirs)
     }
 
-    fn is_float(&self, column: usize) -> bool {
-        self.columns.get(column).is_some_and(|(_, type_oid)| FLOATS.contains(type_oid))
+    fn is_float_column(&self, column: usize) -> bool {
+        self.columns.get(column).is_some_and(|(_, type_oid)| FLOAT_TYPE_OIDS.contains(type_oid))
     }
 
     /// Returns the index of the column with this unique name or this 1-based number.
-    fn column_named(&self, name: &str) -> Option<usize> {
+    fn find_column(&self, name: &str) -> Option<usize> {
         if let Ok(number) = name.parse::<usize>() {
             return number.checked_sub(1).filter(|at| *at < self.columns.len());
         }
@@ -85,20 +90,20 @@ impl QueryResult {
     }
 
     fn same_cell(&self, column: usize, a: &Option<String>, b: &Option<String>) -> bool {
-        a == b || (self.is_float(column) && is_near(a.as_deref(), b.as_deref()))
+        a == b || (self.is_float_column(column) && are_floats_close(a.as_deref(), b.as_deref()))
     }
 
     /// Orders two rows by their non-float columns first, so that rows with slightly different floats still pair up.
-    fn compare(&self, a: &Row, b: &Row) -> Ordering {
+    fn compare_rows(&self, a: &Row, b: &Row) -> Ordering {
         let exact = |row: &Row| -> Vec<Option<String>> {
             row.iter()
                 .enumerate()
-                .filter(|(at, _)| !self.is_float(*at))
+                .filter(|(at, _)| !self.is_float_column(*at))
                 .map(|(_, cell)| cell.clone())
                 .collect()
         };
         let floats = |row: &Row| -> Vec<f64> {
-            let cells = row.iter().enumerate().filter(|(at, _)| self.is_float(*at));
+            let cells = row.iter().enumerate().filter(|(at, _)| self.is_float_column(*at));
             cells.map(|(_, cell)| cell.as_deref().and_then(|c| c.parse().ok()).unwrap_or(f64::NAN)).collect()
         };
         exact(a).cmp(&exact(b)).then_with(|| {
@@ -109,21 +114,21 @@ impl QueryResult {
 
     /// Formats the result for a report.
     pub(super) fn to_text(&self) -> String {
-        const ROWS: usize = 12;
+        const MAX_ROWS_SHOWN: usize = 12;
         if let Some((state, message)) = &self.error {
             return format!("ERROR {state}: {message}\n");
         }
         let cell = |cell: &Option<String>| cell.clone().unwrap_or_else(|| "NULL".into());
         let line = |row: &Row| row.iter().map(cell).collect::<Vec<_>>().join(" | ");
-        let mut out: String = self.rows.iter().take(ROWS).map(|row| line(row) + "\n").collect();
-        if self.rows.len() > ROWS {
-            out.push_str(&format!("and {} rows more\n", self.rows.len() - ROWS));
+        let mut out: String = self.rows.iter().take(MAX_ROWS_SHOWN).map(|row| line(row) + "\n").collect();
+        if self.rows.len() > MAX_ROWS_SHOWN {
+            out.push_str(&format!("and {} rows more\n", self.rows.len() - MAX_ROWS_SHOWN));
         }
-        out + &self.tag + "\n"
+        out + &self.command_tag + "\n"
     }
 }
 
-fn is_near(a: Option<&str>, b: Option<&str>) -> bool {
+fn are_floats_close(a: Option<&str>, b: Option<&str>) -> bool {
     let parse = |text: Option<&str>| text.and_then(|text| text.parse::<f64>().ok());
     let (Some(a), Some(b)) = (parse(a), parse(b)) else { return false };
     let finite = a.is_finite() && b.is_finite();
@@ -172,7 +177,7 @@ mod tests {
         QueryResult {
             columns: vec![("a".into(), 25), ("b".into(), 701)],
             rows: rows.collect(),
-            tag: "SELECT".into(),
+            command_tag: "SELECT".into(),
             error: None,
         }
     }
@@ -180,7 +185,7 @@ mod tests {
     #[test]
     fn results_are_compared_as_multisets_with_a_float_tolerance() {
         let check = |a: &[&[&str]], b: &[&[&str]], ordered: bool, expect: bool| {
-            let order = if ordered { Order::Exact } else { Order::Any };
+            let order = if ordered { RequiredOrder::Exact } else { RequiredOrder::Any };
             assert_eq!(query_result(a).agrees_with(&query_result(b), &order), expect, "{a:?} {b:?}");
         };
         check(&[&["x", "1"], &["y", "2"]], &[&["x", "1"], &["y", "2"]], true, true);
@@ -197,15 +202,15 @@ mod tests {
             error: Some(("22012".into(), message.into())),
             ..QueryResult::default()
         };
-        assert!(failed("division by zero").agrees_with(&failed("division by zero"), &Order::Exact));
-        assert!(!failed("division by zero").agrees_with(&failed("out of range"), &Order::Exact));
-        assert!(!failed("division by zero").agrees_with(&query_result(&[]), &Order::Exact));
+        assert!(failed("division by zero").agrees_with(&failed("division by zero"), &RequiredOrder::Exact));
+        assert!(!failed("division by zero").agrees_with(&failed("out of range"), &RequiredOrder::Exact));
+        assert!(!failed("division by zero").agrees_with(&query_result(&[]), &RequiredOrder::Exact));
     }
 
     #[test]
     fn rows_with_equal_keys_may_come_in_any_order() {
         let check = |a: &[&[&str]], b: &[&[&str]], key: &str, expect: bool| {
-            let order = Order::By(vec![key.to_string()]);
+            let order = RequiredOrder::By(vec![key.to_string()]);
             assert_eq!(query_result(a).agrees_with(&query_result(b), &order), expect, "{a:?} {b:?} {key}");
         };
         let rows: &[&[&str]] = &[&["x", "1"], &["x", "2"], &["y", "3"]];

@@ -131,7 +131,7 @@ pub(super) fn has_from(text: &str) -> bool {
 
 /// The order in which a query's result rows must be returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum RequiredOrder {
     /// The rows may be in any order.
     Any,
     /// The rows are sorted by these result columns, given by name or number. Rows that are equal in them may be in any
@@ -142,10 +142,10 @@ pub(super) enum Order {
 }
 
 /// Returns the order that a query's ORDER BY specifies.
-pub(super) fn required_order(text: &str) -> Order {
+pub(super) fn required_order(text: &str) -> RequiredOrder {
     let top: Vec<Token> = Tokens::new(text).collect();
     let is_order = |pair: &[Token]| pair[0] == ("order".into(), 0) && pair[1] == ("by".into(), 0);
-    let Some(at) = top.windows(2).rposition(is_order) else { return Order::Any };
+    let Some(at) = top.windows(2).rposition(is_order) else { return RequiredOrder::Any };
     let ends = ["limit", "offset", "fetch", "for", ";"];
     let keys: Vec<&str> = top[at + 2..]
         .iter()
@@ -154,8 +154,8 @@ pub(super) fn required_order(text: &str) -> Order {
         .collect();
     let before: Vec<&str> = top[..at].iter().map(|(token, _)| token.as_str()).collect();
     let columns: Option<Vec<String>> =
-        keys.split(|token| *token == ",").map(|key| column_of_key(key, &before)).collect();
-    columns.map_or(Order::Exact, Order::By)
+        keys.split(|token| *token == ",").map(|key| result_column_for_key(key, &before)).collect();
+    columns.map_or(RequiredOrder::Exact, RequiredOrder::By)
 }
 
 /// Returns the query with its ORDER BY expressions added as result columns, so that ties are visible. Returns `None` if
@@ -189,7 +189,7 @@ pub(super) fn with_sort_key_columns(text: &str) -> Option<String> {
 
 /// Returns the result column that an ORDER BY key refers to, if the key is just that column or repeats its window
 /// function call.
-fn column_of_key(key: &[&str], before: &[&str]) -> Option<String> {
+fn result_column_for_key(key: &[&str], before: &[&str]) -> Option<String> {
     let end = key.iter().position(|token| ["asc", "desc", "nulls"].contains(token)).unwrap_or(key.len());
     let is_word = |word: &str| word.chars().all(|c| c.is_alphanumeric() || c == '_');
     match key[..end] {
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn queries_are_distinguished_from_other_statements() {
         let check = |text: &str, query: bool, many: bool, ordered: bool| {
-            let is_ordered = required_order(text) != Order::Any;
+            let is_ordered = required_order(text) != RequiredOrder::Any;
             assert_eq!(
                 (is_query(text), is_multi_statement(text), is_ordered),
                 (query, many, ordered),
@@ -241,15 +241,15 @@ mod tests {
 
     #[test]
     fn order_by_keys_resolve_to_columns_or_require_an_exact_order() {
-        let by = |names: &[&str]| Order::By(names.iter().map(|name| name.to_string()).collect());
-        let check = |text: &str, expect: Order| assert_eq!(required_order(text), expect, "{text}");
-        check("select a from t", Order::Any);
+        let by = |names: &[&str]| RequiredOrder::By(names.iter().map(|name| name.to_string()).collect());
+        let check = |text: &str, expect: RequiredOrder| assert_eq!(required_order(text), expect, "{text}");
+        check("select a from t", RequiredOrder::Any);
         check("select a, b from t order by a desc nulls last, t.b limit 3", by(&["a", "b"]));
         check("select a from (select 1 order by 2) t order by 1;", by(&["1"]));
         check("select rank() over w from t order by rank() over w", by(&["rank"]));
-        check("select rank() over v from t order by rank() over w", Order::Exact);
-        check("select a from t order by a + 1", Order::Exact);
-        check("select a from t order by f(a), a", Order::Exact);
-        check("select a from t order by \"A\"", Order::Exact);
+        check("select rank() over v from t order by rank() over w", RequiredOrder::Exact);
+        check("select a from t order by a + 1", RequiredOrder::Exact);
+        check("select a from t order by f(a), a", RequiredOrder::Exact);
+        check("select a from t order by \"A\"", RequiredOrder::Exact);
     }
 }

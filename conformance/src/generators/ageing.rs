@@ -14,34 +14,36 @@ mod values;
 use super::Servers;
 use crate::raw_client::{Message, RawClient};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, Tally, compare, first_error, rows_and_tags, sorted_rows};
+use crate::side_by_side::{
+    Comparison, ComparisonTally, SessionPair, compare_responses, first_error, rows_and_tags, sorted_rows,
+};
 use steps::{Effect, StepKind};
 use subscriber::Subscriber;
 use table::Table;
 
 /// SQL that returns and deletes the rows logged by the test triggers that were added to tables.
-pub(super) const TRIGGER_LOG: &str = "DELETE FROM ageing.log RETURNING *";
+pub(super) const DRAIN_TRIGGER_LOG_SQL: &str = "DELETE FROM ageing.log RETURNING *";
 
 /// SQL that discards the cached plans of a PostgreSQL session. Without it, the session's trigger functions fail after a
 /// column of their table changes its type.
-pub(super) const REPLAN: &str = "DISCARD PLANS";
+pub(super) const DISCARD_PLANS_SQL: &str = "DISCARD PLANS";
 
 /// The number of steps before a logical replication subscription is first created. A server with a replication slot
 /// writes rows differently, so most steps run without a subscription.
-const FIRST_SUBSCRIPTION: usize = 20;
-const SUBSCRIPTION_LENGTH: usize = 40;
-const SUBSCRIPTION_PERIOD: usize = 120;
+const FIRST_SUBSCRIPTION_STEP: usize = 20;
+const SUBSCRIPTION_LENGTH_STEPS: usize = 40;
+const SUBSCRIPTION_PERIOD_STEPS: usize = 120;
 /// The maximum number of attempts to find a random step that applies to the table.
 const MAX_ATTEMPTS: usize = 8;
 pub(super) const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
-pub(super) struct Ageing {
-    pub both: SideBySide,
-    pub dice: SeededRng,
+pub(super) struct TableAger {
+    pub sessions: SessionPair,
+    pub rng: SeededRng,
     /// The kinds of steps to choose from, each repeated as often as its weight.
-    kinds: Vec<&'static StepKind>,
+    step_kinds: Vec<&'static StepKind>,
     /// The number of random schema changes and other steps sent to PostgreSQL so far.
-    steps: usize,
+    step_count: usize,
     subscriber: Option<Subscriber>,
     /// The step number at which the next logical replication subscription begins, or at which the current one began.
     subscription_step: usize,
@@ -54,48 +56,53 @@ struct Step {
     response: Vec<Message>,
 }
 
-impl Ageing {
+impl TableAger {
     /// Creates the state for applying random schema changes and maintenance to tables. `extra_kinds` are the kinds of
     /// steps, in addition to [`steps::ROW_PRESERVING_STEPS`], that the generator's statements tolerate.
     pub(super) fn new(
         servers: &Servers,
         seed: u64,
         extra_kinds: &[&'static StepKind],
-    ) -> Result<Ageing, String> {
-        let mut both = SideBySide::new(servers, include_str!("ageing/objects.sql"))?;
-        both.execute("RESET statement_timeout; SET synchronous_commit = off; SET TimeZone = 'UTC'")?;
-        let kinds = steps::HARMLESS.iter().chain(extra_kinds.iter().copied());
-        Ok(Ageing {
-            both,
+    ) -> Result<TableAger, String> {
+        let mut sessions = SessionPair::new(servers, include_str!("ageing/objects.sql"))?;
+        sessions.execute("RESET statement_timeout; SET synchronous_commit = off; SET TimeZone = 'UTC'")?;
+        let kinds = steps::ROW_PRESERVING_STEPS.iter().chain(extra_kinds.iter().copied());
+        Ok(TableAger {
+            sessions,
             // Use a different sequence from the generator's own RNG, which starts from the unmodified seed.
-            dice: SeededRng::new(seed ^ (1 << 32)),
-            kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
-            steps: 0,
+            rng: SeededRng::new(seed ^ (1 << 32)),
+            step_kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
+            step_count: 0,
             subscriber: None,
             // A subscription is tied to one instance's port.
-            subscription_step: if servers.has_switchovers { usize::MAX / 2 } else { FIRST_SUBSCRIPTION },
+            subscription_step: if servers.has_switchovers { usize::MAX / 2 } else { FIRST_SUBSCRIPTION_STEP },
         })
     }
 
     /// Returns a random argument for SET ROLE. The role `bound` has the table owner's privileges, but is subject to
     /// policies.
-    pub(super) fn role(&mut self) -> &'static str {
-        if self.dice.chance(40) { "bound" } else { "NONE" }
+    pub(super) fn random_role(&mut self) -> &'static str {
+        if self.rng.chance(40) { "bound" } else { "NONE" }
     }
 
     /// Applies `steps` random schema changes or maintenance steps to a table, updates some rows, and compares all rows
     /// between the servers. No other session may be in a transaction.
-    pub(super) fn age(&mut self, table: &str, steps: usize, tally: &mut Tally) -> Result<(), String> {
-        if self.steps >= self.subscription_step + SUBSCRIPTION_LENGTH {
+    pub(super) fn age_table(
+        &mut self,
+        table: &str,
+        steps: usize,
+        tally: &mut ComparisonTally,
+    ) -> Result<(), String> {
+        if self.step_count >= self.subscription_step + SUBSCRIPTION_LENGTH_STEPS {
             self.unsubscribe(tally)?;
         }
-        if self.subscriber.is_none() && self.steps >= self.subscription_step {
-            tally.history.push(format!("-- {table} gets a subscriber"));
-            self.subscriber = Some(Subscriber::start(&mut self.both, table)?);
-            self.subscription_step = self.steps;
+        if self.subscriber.is_none() && self.step_count >= self.subscription_step {
+            tally.ageing_history.push(format!("-- {table} gets a subscriber"));
+            self.subscriber = Some(Subscriber::start(&mut self.sessions, table)?);
+            self.subscription_step = self.step_count;
         }
-        self.both.execute("DELETE FROM ageing.log")?;
-        for kind in std::iter::repeat_n(None, steps).chain([Some(&steps::UPDATES)]) {
+        self.sessions.execute("DELETE FROM ageing.log")?;
+        for kind in std::iter::repeat_n(None, steps).chain([Some(&steps::UPDATE_STEPS)]) {
             if let Some(step) = self.random_step(table, kind)? {
                 self.run_on_redoubt(step, tally)?;
             }
@@ -104,31 +111,39 @@ impl Ageing {
     }
 
     /// Applies random schema changes and maintenance to each of these newly created tables.
-    pub(super) fn age_each(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
+    pub(super) fn age_each_table(
+        &mut self,
+        tables: &[&str],
+        tally: &mut ComparisonTally,
+    ) -> Result<(), String> {
         tables.iter().try_for_each(|table| {
-            let steps = 1 + self.dice.below(8);
-            self.age(table, steps, tally)
+            let steps = 1 + self.rng.below(8);
+            self.age_table(table, steps, tally)
         })
     }
 
     /// Applies a few random schema changes or maintenance steps to one of these tables, preferring the one that has a
     /// logical replication subscriber.
-    pub(super) fn age_one_of(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
+    pub(super) fn age_one_table(
+        &mut self,
+        tables: &[&str],
+        tally: &mut ComparisonTally,
+    ) -> Result<(), String> {
         let published =
             tables.iter().find(|table| self.subscriber.as_ref().is_some_and(|it| it.table == **table));
-        let table = published.filter(|_| self.dice.chance(50)).unwrap_or_else(|| self.dice.pick(tables));
-        let steps = 1 + self.dice.below(4);
-        self.age(table, steps, tally)
+        let table = published.filter(|_| self.rng.chance(50)).unwrap_or_else(|| self.rng.pick(tables));
+        let steps = 1 + self.rng.below(4);
+        self.age_table(table, steps, tally)
     }
 
     /// Runs every step of one kind that applies to the table.
-    pub(super) fn run_all_of_kind(
+    pub(super) fn run_all_steps_of_kind(
         &mut self,
         table: &str,
         kind: &'static StepKind,
-        tally: &mut Tally,
+        tally: &mut ComparisonTally,
     ) -> Result<(), String> {
-        let described = Table::read(&mut self.both.postgres, table)?;
+        let described = Table::read(&mut self.sessions.postgres, table)?;
         for template in kind.templates {
             if let Some(step) = self.try_on_postgres(&described, kind, template)? {
                 self.run_on_redoubt(step, tally)?;
@@ -139,11 +154,11 @@ impl Ageing {
 
     /// Applies random schema changes and maintenance to a table in PostgreSQL only. Returns the statements that can be
     /// included in a replayable script.
-    pub(super) fn dry_run(
+    pub(super) fn age_in_postgres_only(
         &mut self,
         table: &str,
         steps: usize,
-        tally: &mut Tally,
+        tally: &mut ComparisonTally,
     ) -> Result<Vec<String>, String> {
         let mut script = Vec::new();
         for _ in 0..steps {
@@ -158,19 +173,20 @@ impl Ageing {
 
     /// Compares the logical replication subscriber's copy with the published table, and ends the subscription. A
     /// generator calls this before it commits any DDL itself, and when it finishes.
-    pub(super) fn unsubscribe(&mut self, tally: &mut Tally) -> Result<(), String> {
+    pub(super) fn unsubscribe(&mut self, tally: &mut ComparisonTally) -> Result<(), String> {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
-        self.subscription_step += SUBSCRIPTION_PERIOD;
-        *tally.ageing_counts.entry("subscriber").or_default() += subscriber.finish(&mut self.both.redoubt)?;
-        tally.history.push("-- the subscription ends".into());
+        self.subscription_step += SUBSCRIPTION_PERIOD_STEPS;
+        *tally.ageing_counts.entry("subscriber").or_default() +=
+            subscriber.finish(&mut self.sessions.redoubt)?;
+        tally.ageing_history.push("-- the subscription ends".into());
         Ok(())
     }
 
     fn random_step(&mut self, table: &str, kind: Option<&'static StepKind>) -> Result<Option<Step>, String> {
-        let table = Table::read(&mut self.both.postgres, table)?;
+        let table = Table::read(&mut self.sessions.postgres, table)?;
         for _ in 0..MAX_ATTEMPTS {
-            let kind = kind.unwrap_or_else(|| *self.dice.pick(&self.kinds));
-            let template = *self.dice.pick(kind.templates);
+            let kind = kind.unwrap_or_else(|| *self.rng.pick(&self.step_kinds));
+            let template = *self.rng.pick(kind.templates);
             if let Some(step) = self.try_on_postgres(&table, kind, template)? {
                 return Ok(Some(step));
             }
@@ -189,16 +205,16 @@ impl Ageing {
         if kind.effect == Effect::Unpublished && self.subscriber.is_some() {
             return Ok(None);
         }
-        let is_bound = kind.effect == Effect::Rows && table.has_row_security && self.dice.chance(75);
+        let is_bound = kind.effect == Effect::Rows && table.has_row_security && self.rng.chance(75);
         let template = String::from(if is_bound { "SET LOCAL ROLE bound; " } else { "" })
-            + &self.dice.expand(template).replace('#', &self.dice.below(1_000_000).to_string());
-        let Some(sql) = table.fill(&template, &mut self.dice, &mut self.both.postgres)? else {
+            + &self.rng.expand_alternatives(template).replace('#', &self.rng.below(1_000_000).to_string());
+        let Some(sql) = table.fill_template(&template, &mut self.rng, &mut self.sessions.postgres)? else {
             return Ok(None);
         };
-        self.steps += 1;
-        let response = run(&mut self.both.postgres, &sql);
+        self.step_count += 1;
+        let response = run_statement(&mut self.sessions.postgres, &sql);
         if kind.effect != Effect::Rows {
-            self.both.postgres.query(REPLAN);
+            self.sessions.postgres.query(DISCARD_PLANS_SQL);
         }
         let fits = first_error(&response)
             .is_none_or(|error| kind.effect == Effect::Rows && !error.starts_with(PROGRAM_LIMIT_EXCEEDED));
@@ -206,11 +222,11 @@ impl Ageing {
     }
 
     /// Runs on Redoubt a step that has run on PostgreSQL, and compares the responses.
-    fn run_on_redoubt(&mut self, step: Step, tally: &mut Tally) -> Result<(), String> {
-        let answer = run(&mut self.both.redoubt, &step.sql);
-        tally.history.push(step.sql.clone());
+    fn run_on_redoubt(&mut self, step: Step, tally: &mut ComparisonTally) -> Result<(), String> {
+        let answer = run_statement(&mut self.sessions.redoubt, &step.sql);
+        tally.ageing_history.push(step.sql.clone());
         if !are_both_violations(&step.response, &answer) {
-            match compare(&step.response, &answer, rows_and_tags) {
+            match compare_responses(&step.response, &answer, rows_and_tags) {
                 Comparison::Same => *tally.ageing_counts.entry(step.kind.name).or_default() += 1,
                 Comparison::BothFailed => {}
                 other => return Err(format!("{}: {other:?}", step.sql)),
@@ -218,15 +234,16 @@ impl Ageing {
         }
         match &mut self.subscriber {
             Some(subscriber) if step.kind.effect == Effect::Columns => {
-                subscriber.follow_columns(&mut self.both)
+                subscriber.mirror_column_changes(&mut self.sessions)
             }
             _ => Ok(()),
         }
     }
 
     fn compare_rows(&mut self, table: &str) -> Result<(), String> {
-        let query = format!("SELECT ageing.brief((whole.*)::text) FROM {table} whole; {TRIGGER_LOG}");
-        match self.both.compare_query(&query, sorted_rows)? {
+        let query =
+            format!("SELECT ageing.brief((whole.*)::text) FROM {table} whole; {DRAIN_TRIGGER_LOG_SQL}");
+        match self.sessions.compare_query(&query, sorted_rows)? {
             Comparison::Same => Ok(()),
             other => Err(format!("{query}: {other:?}")),
         }
@@ -243,7 +260,7 @@ pub(super) fn are_both_violations(theirs: &[Message], ours: &[Message]) -> bool 
 }
 
 /// Runs a statement. The data of a COPY follows the command, as in a psql script.
-fn run(client: &mut RawClient, sql: &str) -> Vec<Message> {
+fn run_statement(client: &mut RawClient, sql: &str) -> Vec<Message> {
     let Some((command, data)) = sql.split_once("FROM STDIN;\n") else { return client.query(sql) };
     client.send(b'Q', format!("{command}FROM STDIN\0").as_bytes());
     client.send(b'd', data.as_bytes());

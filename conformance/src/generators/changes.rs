@@ -2,17 +2,19 @@
 //! and keys. It compares the returned rows, the row counts and then all tables. No statement's effect depends on row
 //! order: a target row joins at most one source row, and keys only change to unused values.
 
-use super::ageing::steps::{STRICT_POLICIES, WIDER_INTEGERS};
-use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
-use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers};
+use super::ageing::steps::{INTEGER_WIDENING_STEPS, STRICT_POLICY_STEPS};
+use super::ageing::{DISCARD_PLANS_SQL, DRAIN_TRIGGER_LOG_SQL, are_both_violations};
+use super::{Generator, PlannerSwitches, ReplicaChecker, Servers, TableAger};
 use crate::SeededRng;
 use crate::raw_client::Message;
-use crate::side_by_side::{Comparison, SideBySide, Tally, compare, query_rows, sorted_rows};
+use crate::side_by_side::{
+    Comparison, ComparisonTally, SessionPair, compare_responses, query_rows, sorted_rows,
+};
 
-pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run };
+pub const GENERATOR: Generator = Generator { name: "changes", default_cases: 1000, run };
 
 /// The number of statements after which the tables are refilled.
-const STATEMENTS_PER_ROUND: usize = 10;
+const STATEMENTS_PER_REFILL: usize = 10;
 const STATEMENTS_PER_AGEING: usize = 5;
 /// The target tables. Referenced tables come first.
 const TABLES: &[&str] = &[
@@ -35,47 +37,50 @@ const MERGE_TARGETS: &[&str] =
     &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
 /// Deletes the audit entries that cannot be compared: PostgreSQL 15 omits or repeats rows in UPDATE's transition tables
 /// when MERGE moves them to another partition.
-const DELETE_MOVED_ROW_AUDITS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
+const DELETE_MOVED_ROW_AUDITS_SQL: &str =
+    "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
 /// Finds the generated columns of the inheritance parent. PostgreSQL 15 leaves them NULL when MERGE inserts into a
 /// parent that has statement triggers for UPDATE.
-const GENERATED_IN_PARENT: &str =
+const PARENT_GENERATED_COLUMNS_SQL: &str =
     "SELECT attname FROM pg_attribute WHERE attrelid = 'base'::regclass AND attgenerated <> ''";
-const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
+const PLAN_METHODS: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let mut both = SideBySide::new(servers, include_str!("changes/tables.sql"))?;
-    let mut ageing = Ageing::new(servers, seed, &[&STRICT_POLICIES, &WIDER_INTEGERS])?;
-    let mut changes = ChangeGenerator { dice: SeededRng::new(seed), key_shift: 0, aged_table: "" };
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let mut both = SessionPair::new(servers, include_str!("changes/tables.sql"))?;
+    let mut ageing = TableAger::new(servers, seed, &[&STRICT_POLICY_STEPS, &INTEGER_WIDENING_STEPS])?;
+    let mut changes = ChangeGenerator { rng: SeededRng::new(seed), unused_key_offset: 0, aged_table: "" };
     let read = |table| format!("SELECT tableoid::regclass, ageing.brief(x::text) FROM {table} x; ");
-    let contents =
-        TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *; " + TRIGGER_LOG;
-    ageing.age_each(&["source"], tally)?;
+    let contents = TABLES.iter().map(read).collect::<String>()
+        + "DELETE FROM audit RETURNING *; "
+        + DRAIN_TRIGGER_LOG_SQL;
+    ageing.age_each_table(&["source"], tally)?;
     let mut switches = PlannerSwitches::new(servers, seed);
-    let mut replicas = Replicas::new(servers, seed)?;
+    let mut replicas = ReplicaChecker::new(servers, seed)?;
     while tally.total() < cases {
-        let mut history = switches.random_settings() + &changes.refill();
-        both.execute(&switches.reset())?;
+        let mut history = switches.random_settings() + &changes.refill_sql();
+        both.execute(&switches.reset_sql())?;
         both.execute(&history)?;
-        changes.aged_table = *changes.dice.pick(TABLES);
-        for step in 0..STATEMENTS_PER_ROUND {
+        changes.aged_table = *changes.rng.pick(TABLES);
+        for step in 0..STATEMENTS_PER_REFILL {
             if step % STATEMENTS_PER_AGEING == 0 {
-                let known = tally.history.len();
-                ageing.age_each(&[changes.aged_table], tally)?;
-                history.extend(tally.history[known..].iter().map(|step| format!(";\n  {step}")));
-                both.postgres.query(REPLAN);
+                let known = tally.ageing_history.len();
+                ageing.age_each_table(&[changes.aged_table], tally)?;
+                history.extend(tally.ageing_history[known..].iter().map(|step| format!(";\n  {step}")));
+                both.postgres.query(DISCARD_PLANS_SQL);
             }
-            changes.key_shift = 100 << step;
-            let mut statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
-            if servers.suite.major == 15
+            changes.unused_key_offset = 100 << step;
+            let mut statement =
+                format!("SET LOCAL ROLE {}; {}", ageing.random_role(), changes.random_transaction());
+            if servers.suite.major_version == 15
                 && statement.contains("THEN INSERT")
-                && !query_rows(&mut both.postgres, GENERATED_IN_PARENT)?.is_empty()
+                && !query_rows(&mut both.postgres, PARENT_GENERATED_COLUMNS_SQL)?.is_empty()
             {
                 statement = statement.replace("MERGE INTO base ", "MERGE INTO ONLY base ");
             }
             history += &format!(";\n  {statement}");
             let answers = run_and_compare(&mut both, &statement)?;
             if statement.contains("MERGE") {
-                both.execute(DELETE_MOVED_ROW_AUDITS)?;
+                both.execute(DELETE_MOVED_ROW_AUDITS_SQL)?;
             }
             let answers = match (answers, both.compare_query(&contents, sorted_rows)?) {
                 (Comparison::Same | Comparison::BothFailed, Comparison::Different(what)) => {
@@ -89,18 +94,21 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 break;
             }
         }
-        TABLES.iter().chain(VIEWS).for_each(|name| replicas.record(&format!("TABLE {name}"), sorted_rows));
+        TABLES
+            .iter()
+            .chain(VIEWS)
+            .for_each(|name| replicas.record_query(&format!("TABLE {name}"), sorted_rows));
         replicas.run_round(&[changes.aged_table], tally)?;
     }
     ageing.unsubscribe(tally)
 }
 
-fn run_and_compare(both: &mut SideBySide, statement: &str) -> Result<Comparison, String> {
+fn run_and_compare(both: &mut SessionPair, statement: &str) -> Result<Comparison, String> {
     let [theirs, ours] = both.query_both(statement)?;
     Ok(if are_both_violations(&theirs, &ours) {
         Comparison::BothFailed
     } else {
-        compare(&theirs, &ours, rows_and_tags)
+        compare_responses(&theirs, &ours, rows_and_tags)
     })
 }
 
@@ -111,23 +119,23 @@ fn rows_and_tags(messages: &[Message]) -> Vec<String> {
 }
 
 struct ChangeGenerator {
-    dice: SeededRng,
+    rng: SeededRng,
     /// An offset that is larger than any key used so far.
-    key_shift: u32,
+    unused_key_offset: u32,
     /// The table that has received random schema changes since the tables were last refilled.
     aged_table: &'static str,
 }
 
 impl ChangeGenerator {
-    fn refill(&mut self) -> String {
-        let (modulus, factor) = (self.dice.between(3, 9), self.dice.between(1, 6));
+    fn refill_sql(&mut self) -> String {
+        let (modulus, factor) = (self.rng.between(3, 9), self.rng.between(1, 6));
         let fill = |table| {
             format!(
                 "INSERT INTO {table} (k, a, t) SELECT round(i, i % 3), nullif(i * {factor} % 7, 0), nullif(chr(97 + i % 5), 'e') \
                  FROM generate_series(0, 24) i WHERE i % {modulus} > 0; "
             )
         };
-        let analyze = if self.dice.chance(10) { "ANALYZE source, plain, parted, base; " } else { "" };
+        let analyze = if self.rng.chance(10) { "ANALYZE source, plain, parted, base; " } else { "" };
         format!(
             "TRUNCATE {}; {}{analyze}TRUNCATE audit",
             TABLES.join(", "),
@@ -135,103 +143,111 @@ impl ChangeGenerator {
         )
     }
 
-    fn transaction(&mut self) -> String {
-        let statement = match self.dice.below(6) {
-            0 => self.merge(),
+    fn random_transaction(&mut self) -> String {
+        let statement = match self.rng.below(6) {
+            0 => self.random_merge(),
             1 => format!(
                 "WITH c AS ({} RETURNING x.k, x.a) INSERT INTO audit SELECT concat(c, s) FROM c LEFT JOIN source s USING (k)",
-                self.change()
+                self.random_change()
             ),
-            2 => self.change(),
-            3 => format!("{} RETURNING x.*, x", self.change()),
-            _ => format!("{} RETURNING x.k, {}", self.change(), self.number(&["x"])),
+            2 => self.random_change(),
+            3 => format!("{} RETURNING x.*, x", self.random_change()),
+            _ => format!("{} RETURNING x.k, {}", self.random_change(), self.random_number_expr(&["x"])),
         };
-        match self.dice.below(3) {
-            0 => format!("SET LOCAL enable_{} = off; {statement}", self.dice.pick(PLANNER_SWITCHES)),
+        match self.rng.below(3) {
+            0 => format!("SET LOCAL enable_{} = off; {statement}", self.rng.pick(PLAN_METHODS)),
             _ => statement,
         }
     }
 
-    fn change(&mut self) -> String {
-        let target = match self.dice.below(3) {
-            0 => *self.dice.pick(VIEWS),
+    fn random_change(&mut self) -> String {
+        let target = match self.rng.below(3) {
+            0 => *self.rng.pick(VIEWS),
             1 => self.aged_table,
-            _ => *self.dice.pick(TABLES),
+            _ => *self.rng.pick(TABLES),
         };
         let (own, joined) = (&["x"], &["x", "s"]);
-        match self.dice.below(9) {
-            0 => self.insert(
+        match self.rng.below(9) {
+            0 => self.random_insert(
                 target,
-                if target.ends_with("ing") || target == "grandchild" { 0 } else { self.key_shift },
+                if target.ends_with("ing") || target == "grandchild" { 0 } else { self.unused_key_offset },
             ),
-            1 | 2 => self.upsert(),
-            3 | 4 => format!("UPDATE {target} x SET {} WHERE {}", self.assignments(own), self.filter(target)),
+            1 | 2 => self.random_upsert(),
+            3 | 4 => format!(
+                "UPDATE {target} x SET {} WHERE {}",
+                self.random_assignments(own),
+                self.random_filter(target)
+            ),
             5 | 6 => format!(
                 "UPDATE {target} x SET {} FROM {} WHERE {} AND {}",
-                self.assignments(joined),
-                self.source(),
-                self.join(),
-                self.condition(joined)
+                self.random_assignments(joined),
+                self.random_source(),
+                self.random_join_condition(),
+                self.random_condition(joined)
             ),
-            7 => format!("DELETE FROM {target} x WHERE {}", self.filter(target)),
+            7 => format!("DELETE FROM {target} x WHERE {}", self.random_filter(target)),
             _ => format!(
                 "DELETE FROM {target} x USING {} WHERE {} AND {}",
-                self.source(),
-                self.join(),
-                self.condition(joined)
+                self.random_source(),
+                self.random_join_condition(),
+                self.random_condition(joined)
             ),
         }
     }
 
-    fn target(&mut self, among: &[&'static str]) -> &'static str {
-        if among.contains(&self.aged_table) && self.dice.chance(50) {
+    fn random_target(&mut self, among: &[&'static str]) -> &'static str {
+        if among.contains(&self.aged_table) && self.rng.chance(50) {
             self.aged_table
         } else {
-            among[self.dice.below(among.len())]
+            among[self.rng.below(among.len())]
         }
     }
 
-    fn insert(&mut self, target: &str, shift: u32) -> String {
-        let (k, a) = (self.dice.between(0, 28), self.dice.between(0, 7));
-        let rows = match self.dice.below(4) {
+    fn random_insert(&mut self, target: &str, shift: u32) -> String {
+        let (k, a) = (self.rng.between(0, 28), self.rng.between(0, 7));
+        let rows = match self.rng.below(4) {
             0 => format!("(k, a) VALUES ({k} + {shift}, {a})"),
             1 => format!("(t, k, a) VALUES (DEFAULT, {k} + {shift}, {a}), ('b', {k} + 1 + {shift}, DEFAULT)"),
             _ => format!(
                 "(k, a, t) SELECT s.k + {shift}, {}, s.t FROM {} WHERE {}",
-                self.number(&["s"]),
-                self.source(),
-                self.condition(&["s"])
+                self.random_number_expr(&["s"]),
+                self.random_source(),
+                self.random_condition(&["s"])
             ),
         };
         format!("INSERT INTO {target} AS x {rows}")
     }
 
-    fn upsert(&mut self) -> String {
-        let (target, rows) = (self.target(KEYED_TARGETS), &["x", "excluded"]);
-        let action = match self.dice.below(4) {
+    fn random_upsert(&mut self) -> String {
+        let (target, rows) = (self.random_target(KEYED_TARGETS), &["x", "excluded"]);
+        let action = match self.rng.below(4) {
             0 => "DO NOTHING".into(),
-            1 => format!("(k) DO UPDATE SET {}", self.assignments(rows)),
-            _ => format!("(k) DO UPDATE SET {} WHERE {}", self.assignments(rows), self.condition(rows)),
+            1 => format!("(k) DO UPDATE SET {}", self.random_assignments(rows)),
+            _ => format!(
+                "(k) DO UPDATE SET {} WHERE {}",
+                self.random_assignments(rows),
+                self.random_condition(rows)
+            ),
         };
-        format!("{} ON CONFLICT {action}", self.insert(target, 0))
+        format!("{} ON CONFLICT {action}", self.random_insert(target, 0))
     }
 
-    fn merge(&mut self) -> String {
-        let (target, rows) = (self.target(MERGE_TARGETS), &["x", "s"]);
-        let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.source());
-        for _ in 0..=self.dice.below(4) {
-            text += &match self.dice.below(6) {
-                0 => format!(" WHEN MATCHED AND {} THEN DELETE", self.condition(rows)),
-                1 => format!(" WHEN MATCHED AND {} THEN DO NOTHING", self.condition(rows)),
+    fn random_merge(&mut self) -> String {
+        let (target, rows) = (self.random_target(MERGE_TARGETS), &["x", "s"]);
+        let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.random_source());
+        for _ in 0..=self.rng.below(4) {
+            text += &match self.rng.below(6) {
+                0 => format!(" WHEN MATCHED AND {} THEN DELETE", self.random_condition(rows)),
+                1 => format!(" WHEN MATCHED AND {} THEN DO NOTHING", self.random_condition(rows)),
                 2 | 3 => format!(
                     " WHEN MATCHED AND {} THEN UPDATE SET {}",
-                    self.condition(rows),
-                    self.assignments(rows)
+                    self.random_condition(rows),
+                    self.random_assignments(rows)
                 ),
                 _ => format!(
                     " WHEN NOT MATCHED AND {} THEN INSERT (a, k) VALUES ({}, s.k)",
-                    self.condition(&["s"]),
-                    self.number(&["s"])
+                    self.random_condition(&["s"]),
+                    self.random_number_expr(&["s"])
                 ),
             };
         }
@@ -241,12 +257,12 @@ impl ChangeGenerator {
     }
 
     /// Returns a FROM item with the alias `s`, in which `k` is unique.
-    fn source(&mut self) -> String {
-        match self.dice.below(7) {
-            0 | 1 => format!("{} s", self.dice.pick(KEYED_TARGETS)),
+    fn random_source(&mut self) -> String {
+        match self.rng.below(7) {
+            0 | 1 => format!("{} s", self.rng.pick(KEYED_TARGETS)),
             2 => format!(
                 "(SELECT k, max(a) a, min(t) t FROM {} WHERE k > 0 GROUP BY k) s",
-                self.dice.pick(TABLES)
+                self.rng.pick(TABLES)
             ),
             3 => "(VALUES (1, 2, 'v'), (4, NULL, 'a'), (12, 5, NULL), (27, 1, 'b')) s (k, a, t)".into(),
             4 => {
@@ -261,59 +277,63 @@ impl ChangeGenerator {
         }
     }
 
-    fn join(&mut self) -> &'static str {
-        self.dice.pick::<&str>(&["s.k = x.k", "s.k = x.a", "s.k = x.k + 1", "s.k = 4"])
+    fn random_join_condition(&mut self) -> &'static str {
+        self.rng.pick::<&str>(&["s.k = x.k", "s.k = x.a", "s.k = x.k + 1", "s.k = 4"])
     }
 
-    fn assignments(&mut self, rows: &[&str]) -> String {
-        let row = *self.dice.pick(rows);
-        match self.dice.below(8) {
-            0 => format!("k = x.k + {}", self.key_shift),
+    fn random_assignments(&mut self, rows: &[&str]) -> String {
+        let row = *self.rng.pick(rows);
+        match self.rng.below(8) {
+            0 => format!("k = x.k + {}", self.unused_key_offset),
             1 => format!("k = x.k, t = {row}.t || 'u'"),
             2 => "a = DEFAULT, t = DEFAULT".into(),
             3 => format!("(t, a) = (SELECT i.t, i.a FROM source i WHERE i.k = {row}.a)"),
             4 => format!("(a, t) = (length({row}.t), x.a)"),
-            _ => format!("a = {}", self.number(rows)),
+            _ => format!("a = {}", self.random_number_expr(rows)),
         }
     }
 
     /// Returns a condition that may read the target table again, in its state before the statement.
-    fn filter(&mut self, target: &str) -> String {
-        match self.dice.below(6) {
-            0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.condition(&["i"])),
+    fn random_filter(&mut self, target: &str) -> String {
+        match self.rng.below(6) {
+            0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.random_condition(&["i"])),
             1 => format!("x.a < (SELECT avg(i.a) FROM {target} i WHERE i.t = x.t)"),
             2 => format!("NOT EXISTS (SELECT FROM {target} i WHERE i.k = x.k - 1)"),
-            _ => self.condition(&["x"]),
+            _ => self.random_condition(&["x"]),
         }
     }
 
-    fn condition(&mut self, rows: &[&str]) -> String {
-        let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
-        match self.dice.below(13) {
+    fn random_condition(&mut self, rows: &[&str]) -> String {
+        let (row, n) = (*self.rng.pick(rows), self.rng.between(0, 7));
+        match self.rng.below(13) {
             0 => format!("{row}.k = {}", n * 3),
             1 => format!("{row}.k BETWEEN {n} AND {}", n * 4),
             2 => format!("{row}.a IS NULL"),
             3 => format!("{row}.t > 'a'"),
             4 => format!("{row}.a NOT IN (SELECT n.a FROM source n WHERE n.k < {n})"),
             5 => format!("EXISTS (SELECT FROM source n WHERE n.a = {row}.k)"),
-            6 => format!("({} OR {})", self.condition(rows), self.condition(rows)),
-            7 => format!("({} AND NOT {})", self.condition(rows), self.condition(rows)),
+            6 => format!("({} OR {})", self.random_condition(rows), self.random_condition(rows)),
+            7 => format!("({} AND NOT {})", self.random_condition(rows), self.random_condition(rows)),
             8 => format!("{row}.a = ANY ('{{1, {n}}}')"),
             9 => format!("NOT ({row}.a = ANY ('{{}}'))"),
             10 => format!("(ARRAY[{row}.a] = '{{{n}}}' AND ARRAY[{row}.a] = '{{{}}}')", n / 2 * 2),
-            _ => format!("{row}.a {} {}", self.dice.pick(&["<", "=", "<>", ">="]), self.number(rows)),
+            _ => format!(
+                "{row}.a {} {}",
+                self.rng.pick(&["<", "=", "<>", ">="]),
+                self.random_number_expr(rows)
+            ),
         }
     }
 
-    fn number(&mut self, rows: &[&str]) -> String {
-        let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
-        match self.dice.below(6) {
+    fn random_number_expr(&mut self, rows: &[&str]) -> String {
+        let (row, n) = (*self.rng.pick(rows), self.rng.between(0, 7));
+        match self.rng.below(6) {
             0 => n.to_string(),
             1 => format!("{row}.a + 1"),
             2 => format!("{row}.k % 7"),
             3 => format!("nullif({row}.a, {n})"),
             4 => format!("(SELECT count(*) FROM source n WHERE n.a = {row}.a)"),
-            _ => format!("CASE WHEN {} THEN {n} ELSE {row}.a END", self.condition(rows)),
+            _ => format!("CASE WHEN {} THEN {n} ELSE {row}.a END", self.random_condition(rows)),
         }
     }
 }

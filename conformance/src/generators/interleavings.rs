@@ -6,95 +6,109 @@
 
 mod statements;
 
-use super::ageing::TRIGGER_LOG;
-use super::ageing::steps::WIDER_INTEGERS;
+use super::ageing::DRAIN_TRIGGER_LOG_SQL;
+use super::ageing::steps::INTEGER_WIDENING_STEPS;
 use super::session::Session;
-use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers};
+use super::{Generator, PlannerSwitches, ReplicaChecker, Servers, TableAger};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, Tally, compare, first_error, rows_and_tags, sorted_rows};
+use crate::side_by_side::{
+    Comparison, ComparisonTally, SessionPair, compare_responses, first_error, rows_and_tags, sorted_rows,
+};
 use statements::CaseTables;
 
-pub const GENERATOR: Generator = Generator { name: "interleavings", cases: 400, run };
+pub const GENERATOR: Generator = Generator { name: "interleavings", default_cases: 400, run };
 
-const TABLES: &str = include_str!("interleavings/tables.sql");
-const LEVELS: &[&str] =
+const TABLES_SQL: &str = include_str!("interleavings/tables.sql");
+const ISOLATION_LEVELS: &[&str] =
     &["READ COMMITTED", "READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
-const METHODS: &[&str] =
+const PLAN_METHODS: &[&str] =
     &["seqscan", "indexscan", "bitmapscan", "nestloop", "hashjoin", "mergejoin", "hashagg"];
 
-struct Run {
+struct InterleavingRun {
     /// The sessions that set up the tables, read them, and check which session is blocked.
-    observer: SideBySide,
+    observer: SessionPair,
     /// The two test sessions, each with a connection to PostgreSQL and one to Redoubt.
     sessions: [[Session; 2]; 2],
-    replicas: Replicas,
+    replicas: ReplicaChecker,
     /// The steps of the current case.
     script: Vec<String>,
     /// The first comparison in the current case in which the servers' results were not the same.
     verdict: Comparison,
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let observer = SideBySide::new(servers, TABLES)?;
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let observer = SessionPair::new(servers, TABLES_SQL)?;
     let sessions = [(); 2].map(|()| [servers.postgres_port, servers.redoubt_port].map(Session::open));
-    let replicas = Replicas::new(servers, seed)?;
-    let mut run = Run { observer, sessions, replicas, script: Vec::new(), verdict: Comparison::Same };
-    let (mut seeds, mut ageing) = (SeededRng::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
-    ageing.age_each(&["member", "rate"], tally)?;
+    let replicas = ReplicaChecker::new(servers, seed)?;
+    let mut run =
+        InterleavingRun { observer, sessions, replicas, script: Vec::new(), verdict: Comparison::Same };
+    let (mut seeds, mut ageing) =
+        (SeededRng::new(seed), TableAger::new(servers, seed, &[&INTEGER_WIDENING_STEPS])?);
+    ageing.age_each_table(&["member", "rate"], tally)?;
     let mut switches = PlannerSwitches::new(servers, seed);
     // A recheck runs a subquery again but keeps a joined row, as in PostgreSQL, so this setting can change results.
     switches.names.retain(|name| name != "redoubt.enable_sublink_joins");
     for _ in 0..cases {
         let settings = switches.random_settings();
         for [_, ours] in &mut run.sessions {
-            ours.send(&(switches.reset() + &settings))?;
-            ours.response()?;
+            ours.send(&(switches.reset_sql() + &settings))?;
+            ours.wait_for_response()?;
         }
         run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
-        run.case(&mut SeededRng::new(seeds.below(usize::MAX) as u64), &mut ageing, tally)?;
+        run.run_case(&mut SeededRng::new(seeds.below(usize::MAX) as u64), &mut ageing, tally)?;
         let script = std::mem::take(&mut run.script).join("\n");
         tally.record(&script, std::mem::replace(&mut run.verdict, Comparison::Same));
     }
     ageing.unsubscribe(tally)
 }
 
-impl Run {
-    fn case(&mut self, dice: &mut SeededRng, ageing: &mut Ageing, tally: &mut Tally) -> Result<(), String> {
-        let (subject, level) = (CaseTables::choose(dice), *dice.pick(LEVELS));
-        self.observer.execute(&format!("{}; {TRIGGER_LOG}", subject.reset()))?;
-        if dice.chance(25) {
-            ageing.age_each(&subject.tables(), tally)?;
+impl InterleavingRun {
+    fn run_case(
+        &mut self,
+        rng: &mut SeededRng,
+        ageing: &mut TableAger,
+        tally: &mut ComparisonTally,
+    ) -> Result<(), String> {
+        let (subject, level) = (CaseTables::choose(rng), *rng.pick(ISOLATION_LEVELS));
+        self.observer.execute(&format!("{}; {DRAIN_TRIGGER_LOG_SQL}", subject.reset_sql()))?;
+        if rng.chance(25) {
+            ageing.age_each_table(&subject.tables(), tally)?;
         }
         let mut is_open = [false; 2];
         let mut who = 0;
-        for _ in 0..dice.between(2, 6) {
+        for _ in 0..rng.between(2, 6) {
             if !std::mem::replace(&mut is_open[who], true) {
-                self.step(who, &begin(dice, level, ageing.role()), "COMMIT")?;
+                self.run_step(who, &random_begin_sql(rng, level, ageing.random_role()), "COMMIT")?;
             }
-            let ends = dice.chance(12);
-            let statement = if ends { "COMMIT".into() } else { subject.statement(dice) };
+            let ends = rng.chance(12);
+            let statement = if ends { "COMMIT".into() } else { subject.random_statement(rng) };
             is_open[who] = !ends;
             is_open[1 - who] &=
-                !self.step(who, &statement, if dice.chance(85) { "COMMIT" } else { "ROLLBACK" })?;
-            who ^= usize::from(dice.chance(75));
+                !self.run_step(who, &statement, if rng.chance(85) { "COMMIT" } else { "ROLLBACK" })?;
+            who ^= usize::from(rng.chance(75));
         }
         self.replicas.check_now(
-            &subject.contents(),
+            &subject.contents_query(),
             "beside interleaved transactions",
             &self.script,
             tally,
         )?;
         for who in [who, 1 - who] {
-            self.step(who, "COMMIT", "COMMIT")?;
+            self.run_step(who, "COMMIT", "COMMIT")?;
         }
-        let contents = format!("{}; {TRIGGER_LOG}", subject.contents());
+        let contents = format!("{}; {DRAIN_TRIGGER_LOG_SQL}", subject.contents_query());
         let tables = self.observer.compare_query(&contents, sorted_rows)?;
         self.verdict.keep_first(&contents, tables);
-        self.replicas.check_now(&subject.contents(), "after interleaved transactions", &self.script, tally)
+        self.replicas.check_now(
+            &subject.contents_query(),
+            "after interleaved transactions",
+            &self.script,
+            tally,
+        )
     }
 
     /// Runs a statement on both servers. If it blocks, the other session runs `release`. Returns whether it blocked.
-    fn step(&mut self, who: usize, statement: &str, release: &str) -> Result<bool, String> {
+    fn run_step(&mut self, who: usize, statement: &str, release: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
         theirs.send(statement)?;
         ours.send(statement)?;
@@ -120,7 +134,7 @@ impl Run {
     /// Compares the responses to a statement, and returns whether it succeeded on both servers.
     fn compare_responses(&mut self, who: usize, statement: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
-        let (theirs, ours) = (theirs.response()?, ours.response()?);
+        let (theirs, ours) = (theirs.wait_for_response()?, ours.wait_for_response()?);
         let errors = [first_error(&theirs), first_error(&ours)];
         let states = errors.each_ref().map(|error| error.as_ref().and_then(|text| text.split(' ').next()));
         let outcome = match states {
@@ -129,15 +143,15 @@ impl Run {
             _ if errors.iter().flatten().any(|text| text.contains("read/write dependencies")) => {
                 Comparison::BothFailed
             }
-            _ => compare(&theirs, &ours, rows_and_tags),
+            _ => compare_responses(&theirs, &ours, rows_and_tags),
         };
         self.verdict.keep_first(statement, outcome);
         Ok(states == [None, None])
     }
 }
 
-fn begin(dice: &mut SeededRng, level: &str, role: &str) -> String {
-    let disabled = METHODS.iter().filter(|_| dice.chance(20));
+fn random_begin_sql(rng: &mut SeededRng, level: &str, role: &str) -> String {
+    let disabled = PLAN_METHODS.iter().filter(|_| rng.chance(20));
     let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
     format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL ROLE {role}{settings}")
 }

@@ -13,25 +13,25 @@ mod script;
 mod sessions;
 mod statements;
 
-use super::{Ageing, Generator, PlannerSwitches, Servers};
+use super::{Generator, PlannerSwitches, Servers, TableAger};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, Tally, query_rows};
-use player::Player;
-use script::{Role, Step};
+use crate::side_by_side::{Comparison, ComparisonTally, query_rows};
+use player::CaseRunner;
+use script::{SessionRole, Step};
 
 pub(super) use player::NEW_SCHEMA;
 
-pub const GENERATOR: Generator = Generator { name: "migrations", cases: 40, run };
+pub const GENERATOR: Generator = Generator { name: "migrations", default_cases: 40, run };
 
 /// The number of random schema changes or maintenance steps applied to a table before every case, and after some cases.
-const AGEING_STEPS: usize = 6;
+const AGEING_STEP_COUNT: usize = 6;
 
 /// Replays a script printed by a failed case. If it fails again, the returned tally contains the minimized script, with
 /// waits and errors as comments.
-pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
-    let (mut player, mut steps) = (Player::new(servers)?, script::parse(script)?);
+pub fn replay(servers: &Servers, script: &str) -> Result<ComparisonTally, String> {
+    let (mut player, mut steps) = (CaseRunner::new(servers)?, script::parse(script)?);
     // The script may use the role and the functions that ageing creates.
-    Ageing::new(servers, 0, &[])?;
+    TableAger::new(servers, 0, &[])?;
     let mut verdict = player.run_case(&steps)?;
     let mut trace = player.trace.clone();
     for at in (0..steps.len()).rev() {
@@ -44,40 +44,42 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
             (steps, verdict, trace) = (fewer, outcome, player.trace.clone());
         }
     }
-    let mut tally = Tally::default();
+    let mut tally = ComparisonTally::default();
     tally.record(&trace.join("\n  "), verdict);
     Ok(tally)
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut player, mut dice) = (Player::new(servers)?, SeededRng::new(seed));
-    let (mut switches, mut ageing) = (PlannerSwitches::new(servers, seed), Ageing::new(servers, seed, &[])?);
-    ageing.both.execute("SET search_path = app, public")?;
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let (mut player, mut dice) = (CaseRunner::new(servers)?, SeededRng::new(seed));
+    let (mut switches, mut ageing) =
+        (PlannerSwitches::new(servers, seed), TableAger::new(servers, seed, &[])?);
+    ageing.sessions.execute("SET search_path = app, public")?;
     for number in 0..cases {
         let case = case::generate(&mut dice);
-        let mut steps = with_ageing_steps(&mut ageing, case.table_steps, case.target, tally)?;
+        let mut steps = with_ageing_steps(&mut ageing, case.table_steps, case.command_table, tally)?;
         steps.push(Step::new(
-            Role::Worker,
-            &format!("{}SET ROLE {}", switches.random_settings(), ageing.role()),
+            SessionRole::Worker,
+            &format!("{}SET ROLE {}", switches.random_settings(), ageing.random_role()),
         ));
         steps.extend(case.other_steps);
         let verdict = player.run_case(&steps);
-        let script = format!("-- case {number}, {:?}\n  {}", case.point, player.trace.join("\n  "));
+        let script = format!("-- case {number}, {:?}\n  {}", case.pause_point, player.trace.join("\n  "));
         let verdict = verdict.map_err(|error| format!("{error}\n  {script}"))?;
-        let are_alike = verdict == Comparison::Same && steps.iter().all(|step| step.alternative.is_none());
+        let are_alike =
+            verdict == Comparison::Same && steps.iter().all(|step| step.alternative_sql.is_none());
         tally.record(&script, verdict);
         if number % 4 == 3
             && are_alike
-            && probes::tables(&mut ageing.both.postgres)?.contains(&format!("app.{}", case.target))
+            && probes::tables(&mut ageing.sessions.postgres)?.contains(&format!("app.{}", case.command_table))
         {
             // Whether a case is compared to its end can depend on timing. Restore the RNG afterwards, so that later
             // cases do not.
-            let before = ageing.dice.clone();
-            tally.history.push(script);
-            ageing.age(case.target, AGEING_STEPS, tally)?;
+            let before = ageing.rng.clone();
+            tally.ageing_history.push(script);
+            ageing.age_table(case.command_table, AGEING_STEP_COUNT, tally)?;
             ageing.unsubscribe(tally)?;
-            tally.history.clear();
-            ageing.dice = before;
+            tally.ageing_history.clear();
+            ageing.rng = before;
         }
     }
     Ok(())
@@ -86,15 +88,15 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
 /// Appends random schema changes and maintenance for one table to the steps that create the tables. They become part of
 /// the script, so they are replayed and minimized too.
 fn with_ageing_steps(
-    ageing: &mut Ageing,
+    ageing: &mut TableAger,
     mut steps: Vec<Step>,
     table: &str,
-    tally: &mut Tally,
+    tally: &mut ComparisonTally,
 ) -> Result<Vec<Step>, String> {
     let tables = Vec::from_iter(steps.iter().map(|step| step.sql.as_str())).join("; ");
-    query_rows(&mut ageing.both.postgres, &format!("{NEW_SCHEMA}; {tables}"))?;
-    let past = ageing.dry_run(table, AGEING_STEPS, tally)?;
-    steps.push(Step::new(Role::Setup, "COMMIT"));
-    steps.extend(past.iter().map(|sql| Step::new(Role::Setup, &format!("{sql}; COMMIT"))));
+    query_rows(&mut ageing.sessions.postgres, &format!("{NEW_SCHEMA}; {tables}"))?;
+    let past = ageing.age_in_postgres_only(table, AGEING_STEP_COUNT, tally)?;
+    steps.push(Step::new(SessionRole::Setup, "COMMIT"));
+    steps.extend(past.iter().map(|sql| Step::new(SessionRole::Setup, &format!("{sql}; COMMIT"))));
     Ok(steps)
 }

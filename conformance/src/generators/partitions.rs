@@ -1,23 +1,23 @@
 //! Generates joins, groupings and changes over partitioned tables with random bounds. Redoubt usually runs them
 //! partitionwise; PostgreSQL never does.
 
-use super::ageing::steps::WIDER_INTEGERS;
-use super::hints::Hints;
+use super::ageing::steps::INTEGER_WIDENING_STEPS;
+use super::hints::HintGenerator;
 use super::switches::PlannerSwitches;
-use super::{Ageing, Generator, Replicas, Servers, ViewChecker};
-use crate::Tally;
+use super::{Generator, ReplicaChecker, Servers, TableAger, ViewChecker};
+use crate::ComparisonTally;
 use crate::raw_client::RawClient;
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, compare, rows};
+use crate::side_by_side::{Comparison, SessionPair, compare_responses, rows_as_text};
 
-pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 600, run };
+pub(super) const GENERATOR: Generator = Generator { name: "partitions", default_cases: 600, run };
 
 const QUERIES_PER_SCHEMA: usize = 40;
 const QUERIES_PER_AGEING: usize = 10;
-const TABLES: [&str; 3] = ["p", "q", "r"];
+const TABLE_NAMES: [&str; 3] = ["p", "q", "r"];
 /// The exclusive upper bound of key values.
 const KEY_LIMIT: usize = 12;
-const SETTINGS: [(&str, usize); 8] = [
+const WEIGHTED_SETTINGS: [(&str, usize); 8] = [
     ("enable_partitionwise_join = on", 90),
     ("enable_partitionwise_aggregate = on", 80),
     ("enable_hashjoin = off", 30),
@@ -28,52 +28,54 @@ const SETTINGS: [(&str, usize); 8] = [
     ("redoubt.datafusion_above_cost = 0", 15),
 ];
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut both, dice) = (SideBySide::new(servers, "SELECT")?, &mut SeededRng::new(seed));
-    let [mut theirs, mut ours] = [servers.postgres_port, servers.redoubt_port].map(RawClient::session);
-    let mut ageing = Ageing::new(servers, seed, &[&WIDER_INTEGERS])?;
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let (mut both, dice) = (SessionPair::new(servers, "SELECT")?, &mut SeededRng::new(seed));
+    let [mut theirs, mut ours] = [servers.postgres_port, servers.redoubt_port].map(RawClient::open_session);
+    let mut ageing = TableAger::new(servers, seed, &[&INTEGER_WIDENING_STEPS])?;
     let (mut schema, mut key) = (String::new(), "");
-    let mut replicas = Replicas::new(servers, seed)?;
+    let mut replicas = ReplicaChecker::new(servers, seed)?;
     let mut switches = PlannerSwitches::new(servers, seed);
-    let mut hints = Hints::new(&mut ours, seed);
+    let mut hints = HintGenerator::new(&mut ours, seed);
     let mut definitions = ViewChecker::new(servers);
     for number in 0..cases {
         if number % QUERIES_PER_AGEING == 0 {
-            replicas.run_round(&TABLES, tally)?;
+            replicas.run_round(&TABLE_NAMES, tally)?;
         }
         if number % QUERIES_PER_SCHEMA == 0 {
             let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
             key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
             let is_pair = strategy != "LIST" && dice.chance(25);
             let key_type = *dice.pick(&["int", "int", "numeric"]);
-            schema = TABLES.map(|name| table(dice, name, strategy, key, key_type, is_pair)).concat();
+            schema = TABLE_NAMES
+                .map(|name| recreate_table_sql(dice, name, strategy, key, key_type, is_pair))
+                .concat();
             ageing.unsubscribe(tally)?;
-            tally.history.clear();
+            tally.ageing_history.clear();
             both.execute(&schema)?;
-            ageing.age_each(&TABLES, tally)?;
+            ageing.age_each_table(&TABLE_NAMES, tally)?;
         } else if number % QUERIES_PER_AGEING == 0 {
-            ageing.age_one_of(&TABLES, tally)?;
+            ageing.age_one_table(&TABLE_NAMES, tally)?;
         }
-        let drawn = SETTINGS.iter().filter(|(_, percent)| dice.chance(*percent));
+        let drawn = WEIGHTED_SETTINGS.iter().filter(|(_, percent)| dice.chance(*percent));
         let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")))
             + &switches.random_settings().replace("SET ", "SET LOCAL ");
-        let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
+        let query = format!("SET LOCAL ROLE {}; {}", ageing.random_role(), random_statement(dice, key));
         let expected = theirs.query(&query);
-        let hinted = hints.maybe_add_to(&format!("{settings}{query}"), &TABLES);
-        let mut answers = compare(&expected, &ours.query(&hinted), rows);
+        let hinted = hints.maybe_add_hints(&format!("{settings}{query}"), &TABLE_NAMES);
+        let mut answers = compare_responses(&expected, &ours.query(&hinted), rows_as_text);
         if answers == Comparison::Same {
-            answers = definitions.check(&query, &expected, rows)?;
+            answers = definitions.check(&query, &expected, rows_as_text)?;
         }
         tally.record(&format!("{schema}\n{hinted}"), answers);
-        replicas.record(&(settings + &query), rows);
+        replicas.record_query(&(settings + &query), rows_as_text);
     }
-    replicas.run_round(&TABLES, tally)?;
+    replicas.run_round(&TABLE_NAMES, tally)?;
     ageing.unsubscribe(tally)
 }
 
 /// Returns the statements that recreate a table and insert the rows for which it has a partition.
-fn table(
-    dice: &mut SeededRng,
+fn recreate_table_sql(
+    rng: &mut SeededRng,
     name: &str,
     strategy: &str,
     key: &str,
@@ -84,9 +86,9 @@ fn table(
     let mut text = format!(
         "DROP TABLE IF EXISTS {name}; CREATE TABLE {name} (a {key_type}, b int, c int) PARTITION BY {strategy} ({key}); "
     );
-    for (at, bound) in bounds(dice, strategy, is_pair).iter().enumerate() {
+    for (at, bound) in random_bounds(rng, strategy, is_pair).iter().enumerate() {
         let own = format!("{name}{at}");
-        text += &match dice.below(8) {
+        text += &match rng.below(8) {
             0 => continue,
             1 => format!(
                 "CREATE TABLE {own} (c int, b int, a {key_type}); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
@@ -98,7 +100,7 @@ fn table(
             _ => format!("CREATE TABLE {own} PARTITION OF {name} {bound}; "),
         };
     }
-    let (salt, indexed) = (dice.below(1000), dice.pick(&["a", "a, b", "c"]));
+    let (salt, indexed) = (rng.below(1000), rng.pick(&["a", "a, b", "c"]));
     text + &format!(
         "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
          INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEY_LIMIT} + 1), {KEY_LIMIT}), i % 3), nullif(i % 4, 3), i); \
@@ -106,13 +108,13 @@ fn table(
     )
 }
 
-fn bounds(dice: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<String> {
-    let step = *dice.pick(&[2, 4, 4, 4, 3, 6]);
+fn random_bounds(rng: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<String> {
+    let step = *rng.pick(&[2, 4, 4, 4, 3, 6]);
     if strategy == "HASH" {
         return (0..step).map(|at| format!("FOR VALUES WITH (MODULUS {step}, REMAINDER {at})")).collect();
     }
-    let second = if is_pair { *dice.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
-    let with_null = dice.below(KEY_LIMIT / 2) * step;
+    let second = if is_pair { *rng.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
+    let with_null = rng.below(KEY_LIMIT / 2) * step;
     let bounded = (0..KEY_LIMIT).step_by(step).map(|from| {
         if strategy == "RANGE" {
             return format!("FOR VALUES FROM ({from}{second}) TO ({}{second})", from + step);
@@ -120,32 +122,32 @@ fn bounds(dice: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<String> {
         let values = Vec::from_iter((from..from + step).map(|value| value.to_string())).join(", ");
         format!("FOR VALUES IN ({values}{})", if from == with_null { ", NULL" } else { "" })
     });
-    bounded.chain(dice.chance(50).then(|| "DEFAULT".into())).collect()
+    bounded.chain(rng.chance(50).then(|| "DEFAULT".into())).collect()
 }
 
 /// Returns a random statement whose ORDER BY fully determines the order of its rows.
-fn statement(dice: &mut SeededRng, key: &str) -> String {
-    let (mut from, mut names) = (format!("{} x", from_item(dice)), vec!["x"]);
-    for name in &["y", "z"][..*dice.pick(&[0, 1, 1, 1, 2, 2])] {
+fn random_statement(rng: &mut SeededRng, key: &str) -> String {
+    let (mut from, mut names) = (format!("{} x", random_from_item(rng)), vec!["x"]);
+    for name in &["y", "z"][..*rng.pick(&[0, 1, 1, 1, 2, 2])] {
         let (join, near) =
-            (*dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]), *dice.pick(&names));
+            (*rng.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]), *rng.pick(&names));
         from = format!(
             "{from} {join} JOIN {} {name} ON {}",
-            from_item(dice),
-            join_condition(dice, key, near, name)
+            random_from_item(rng),
+            random_join_condition(rng, key, near, name)
         );
         names.push(name);
     }
-    let [one, other, third] = [(); 3].map(|()| *dice.pick(&names));
-    let (table, to_table) = (*dice.pick(&TABLES), join_condition(dice, key, third, "t"));
-    let condition = match dice.below(8) {
+    let [one, other, third] = [(); 3].map(|()| *rng.pick(&names));
+    let (table, to_table) = (*rng.pick(&TABLE_NAMES), random_join_condition(rng, key, third, "t"));
+    let condition = match rng.below(8) {
         0 => format!("EXISTS (SELECT FROM {table} t WHERE {to_table})"),
         1 => format!("NOT EXISTS (SELECT FROM {table} t WHERE {to_table})"),
-        2..5 => filter(dice, third),
+        2..5 => random_filter(rng, third),
         _ => "true".into(),
     };
     let (from, key) = (format!("{from} WHERE {condition}"), key.replace('@', &format!("{one}.")));
-    match dice.below(10) {
+    match rng.below(10) {
         0 | 1 => format!("SELECT {key}, count(*), sum({other}.c) FROM {from} GROUP BY 1 ORDER BY 1"),
         2 => format!(
             "SELECT {key}, {one}.b, count(DISTINCT {other}.c) FROM {from} GROUP BY 2, 1 HAVING min({other}.c) > (SELECT 3) ORDER BY 1 DESC, 2"
@@ -162,32 +164,32 @@ fn statement(dice: &mut SeededRng, key: &str) -> String {
     }
 }
 
-fn from_item(dice: &mut SeededRng) -> String {
-    let table = *dice.pick(&TABLES);
-    match dice.below(16) {
-        0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", filter(dice, table)),
-        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", dice.below(KEY_LIMIT)),
+fn random_from_item(rng: &mut SeededRng) -> String {
+    let table = *rng.pick(&TABLE_NAMES);
+    match rng.below(16) {
+        0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", random_filter(rng, table)),
+        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", rng.below(KEY_LIMIT)),
         5 | 6 => format!(
             "(SELECT a, b, c FROM {table} WHERE {} UNION ALL SELECT a, b, 1 FROM p)",
-            filter(dice, table)
+            random_filter(rng, table)
         ),
-        7 => format!("(SELECT a, b, c FROM {table} WHERE {} OFFSET 0)", filter(dice, table)),
+        7 => format!("(SELECT a, b, c FROM {table} WHERE {} OFFSET 0)", random_filter(rng, table)),
         _ => table.into(),
     }
 }
 
-fn join_condition(dice: &mut SeededRng, key: &str, one: &str, other: &str) -> String {
+fn random_join_condition(rng: &mut SeededRng, key: &str, one: &str, other: &str) -> String {
     let keys = [one, other].map(|name| key.replace('@', &format!("{name}."))).join(" = ");
-    match dice.below(10) {
+    match rng.below(10) {
         0 => format!("{one}.a = {other}.b"),
         1..5 => format!("{keys} AND {one}.b = {other}.b"),
-        5 => format!("{keys} AND {}", filter(dice, other)),
+        5 => format!("{keys} AND {}", random_filter(rng, other)),
         6 => format!("{keys} AND {one}.c > (SELECT {other}.c)"),
         _ => keys,
     }
 }
 
-fn filter(dice: &mut SeededRng, name: &str) -> String {
+fn random_filter(rng: &mut SeededRng, name: &str) -> String {
     let forms = [
         "@a < #",
         "@a > #",
@@ -205,5 +207,5 @@ fn filter(dice: &mut SeededRng, name: &str) -> String {
         "(@a > #) = false",
         "# > 5",
     ];
-    dice.pick(&forms).replace('@', &format!("{name}.")).replace('#', &dice.below(KEY_LIMIT).to_string())
+    rng.pick(&forms).replace('@', &format!("{name}.")).replace('#', &rng.below(KEY_LIMIT).to_string())
 }

@@ -1,19 +1,19 @@
 //! Runs the same query in different forms. PostgreSQL runs the plain query for three sets of values, and Redoubt must
 //! return the same rows for every form.
 
-use super::{Ageing, Generator, Hints, PlannerSwitches, Replicas, Servers, ViewChecker};
-use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
+use super::{Generator, HintGenerator, PlannerSwitches, ReplicaChecker, Servers, TableAger, ViewChecker};
+use crate::random_queries::{CREATE_TABLES_SQL, NESTED_QUERY_TABLES, NULL_TEST_MARKER, RandomQueries};
 use crate::raw_client::{Message, RawClient};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, Tally, compare, sorted_rows};
+use crate::side_by_side::{Comparison, ComparisonTally, SessionPair, compare_responses, sorted_rows};
 
-pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run };
+pub const GENERATOR: Generator = Generator { name: "rephrased", default_cases: 200, run };
 
 const CASES_PER_AGEING: usize = 5;
-const HINTED_FORMS: usize = 4;
+const HINTED_FORM_COUNT: usize = 4;
 
 /// The plan methods that an `enable_` setting can switch off.
-const METHODS: &[&str] = &[
+const PLAN_METHODS: &[&str] = &[
     "bitmapscan",
     "hashagg",
     "hashjoin",
@@ -45,7 +45,7 @@ const UNRELATED_DDL: &[&str] = &[
 ];
 
 /// The values for `$1`, `$2` and `$3`.
-type Values = [&'static str; 3];
+type ParamValues = [&'static str; 3];
 
 /// One way of running the query under test, such as with different settings or through a view. It runs in a transaction
 /// that is rolled back.
@@ -55,35 +55,36 @@ struct QueryForm {
     statements: Vec<String>,
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let mut both = SideBySide::new(servers, TABLES)?;
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let mut both = SessionPair::new(servers, CREATE_TABLES_SQL)?;
     let (mut queries, mut dice) = (RandomQueries::new(seed), SeededRng::new(seed));
     let mut switches = PlannerSwitches::new(servers, seed);
-    let mut hints = Hints::new(&mut both.redoubt, seed);
-    let mut ageing = Ageing::new(servers, seed, &[])?;
-    let mut replicas = Replicas::new(servers, seed)?;
+    let mut hints = HintGenerator::new(&mut both.redoubt, seed);
+    let mut ageing = TableAger::new(servers, seed, &[])?;
+    let mut replicas = ReplicaChecker::new(servers, seed)?;
     let mut definitions = ViewChecker::new(servers);
-    ageing.age_each(NESTED_TABLES, tally)?;
+    ageing.age_each_table(NESTED_QUERY_TABLES, tally)?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
-            replicas.run_round(NESTED_TABLES, tally)?;
-            ageing.age_one_of(NESTED_TABLES, tally)?;
+            replicas.run_round(NESTED_QUERY_TABLES, tally)?;
+            ageing.age_one_table(NESTED_QUERY_TABLES, tally)?;
         }
-        let role = format!("SET ROLE {}", ageing.role());
+        let role = format!("SET ROLE {}", ageing.random_role());
         both.execute(&role)?;
-        let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
+        let (query, values) =
+            (queries.parameterized_query(), [(); 3].map(|()| random_param_values(&mut dice)));
         let prepared = format!("PREPARE p(int, int, int[]) AS {query}; EXECUTE p({})", values[0].join(", "));
-        replicas.record(&format!("{role}; {prepared}"), sorted_rows);
+        replicas.record_query(&format!("{role}; {prepared}"), sorted_rows);
         let mut phrasings = query_forms(&query, &values, &mut switches, &mut dice);
-        phrasings.extend((0..HINTED_FORMS).map(|_| QueryForm {
+        phrasings.extend((0..HINTED_FORM_COUNT).map(|_| QueryForm {
             set_up: String::new(),
-            statements: vec![hints.add_to(&with_values(&query, &values[0]), NESTED_TABLES)],
+            statements: vec![hints.add_hints(&substitute_params(&query, &values[0]), NESTED_QUERY_TABLES)],
         }));
         // PostgreSQL 15 wrongly assumes that `(x = ANY ('{}')) IS FALSE` rejects NULLs. It does not look into a
         // COALESCE.
-        let opaque = query.replace(NULL_TEST, "coalesce");
+        let opaque = query.replace(NULL_TEST_MARKER, "coalesce");
         let expected =
-            values.iter().map(|values| run_query(&mut both.postgres, &with_values(&opaque, values)));
+            values.iter().map(|values| run_query(&mut both.postgres, &substitute_params(&opaque, values)));
         let expected = expected.collect::<Result<Vec<_>, _>>()?;
         let (mut case, mut answers) = (String::new(), Comparison::Same);
         for phrasing in phrasings {
@@ -98,32 +99,32 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             }
         }
         if answers == Comparison::Same {
-            case = format!("{role}; {}", with_values(&query, &values[0]));
+            case = format!("{role}; {}", substitute_params(&query, &values[0]));
             answers = definitions.check(&case, &expected[0], sorted_rows)?;
         }
         run_query(&mut both.redoubt, "DEALLOCATE ALL")?;
         tally.record(&case, answers);
     }
-    replicas.run_round(NESTED_TABLES, tally)?;
+    replicas.run_round(NESTED_QUERY_TABLES, tally)?;
     ageing.unsubscribe(tally)
 }
 
-fn values(dice: &mut SeededRng) -> Values {
-    let [a, b] = [(); 2].map(|()| *dice.pick(&["0", "1", "1", "2", "2", "3", "NULL::int"]));
-    [a, b, *dice.pick(&["'{}'::int[]", "'{}'::int[]", "'{1,2}'::int[]", "'{0,NULL}'::int[]", "NULL::int[]"])]
+fn random_param_values(rng: &mut SeededRng) -> ParamValues {
+    let [a, b] = [(); 2].map(|()| *rng.pick(&["0", "1", "1", "2", "2", "3", "NULL::int"]));
+    [a, b, *rng.pick(&["'{}'::int[]", "'{}'::int[]", "'{1,2}'::int[]", "'{0,NULL}'::int[]", "NULL::int[]"])]
 }
 
-fn with_values(query: &str, [a, b, array]: &Values) -> String {
+fn substitute_params(query: &str, [a, b, array]: &ParamValues) -> String {
     query.replace("$1", a).replace("$2", b).replace("$3", array)
 }
 
 fn query_forms(
     query: &str,
-    values: &[Values],
+    values: &[ParamValues],
     switches: &mut PlannerSwitches,
-    dice: &mut SeededRng,
+    rng: &mut SeededRng,
 ) -> Vec<QueryForm> {
-    let plain = Vec::from_iter(values.iter().map(|values| with_values(query, values)));
+    let plain = Vec::from_iter(values.iter().map(|values| substitute_params(query, values)));
     let once = |set_up: String, statement: &str| QueryForm { set_up, statements: vec![statement.into()] };
     let called = |set_up: String, call: &str| QueryForm {
         set_up,
@@ -131,10 +132,10 @@ fn query_forms(
     };
     let view = format!("CREATE VIEW v (x, y) AS {}", plain[0]);
     let function = "CREATE FUNCTION f(int, int, int[]) RETURNS TABLE (one int, two int) STABLE";
-    let variables = with_values(query, &["v1", "v2", "v3"]);
+    let variables = substitute_params(query, &["v1", "v2", "v3"]);
     let block =
         format!("DECLARE v1 int = $1; v2 int = $2; v3 int[] = $3; BEGIN RETURN QUERY {variables}; END");
-    let mode = dice.pick(&["auto", "force_generic_plan", "force_generic_plan"]);
+    let mode = rng.pick(&["auto", "force_generic_plan", "force_generic_plan"]);
     let mut all = vec![
         QueryForm { set_up: String::new(), statements: plain.clone() },
         called(
@@ -147,11 +148,11 @@ fn query_forms(
         once("SET LOCAL constraint_exclusion = on".into(), &plain[0]),
         once("SET LOCAL redoubt.datafusion_above_cost = 0".into(), &plain[0]),
     ];
-    all.extend(METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
+    all.extend(PLAN_METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
     all.extend(switches.names.iter().map(|name| once(format!("SET LOCAL {name} = off"), &plain[0])));
     all.push(once(switches.random_settings(), &plain[0]));
     all.push(once(view.clone(), "TABLE v"));
-    all.push(once(format!("{view}; {}", dice.pick(UNRELATED_DDL)), "TABLE v"));
+    all.push(once(format!("{view}; {}", rng.pick(UNRELATED_DDL)), "TABLE v"));
     all
 }
 
@@ -163,7 +164,7 @@ impl QueryForm {
         let mut answers = Comparison::Same;
         for (statement, expected) in self.statements.iter().zip(expected) {
             let found = if has_failed { set_up.clone() } else { run_query(client, statement)? };
-            answers = compare(expected, &found, sorted_rows);
+            answers = compare_responses(expected, &found, sorted_rows);
             if answers != Comparison::Same {
                 break;
             }

@@ -2,21 +2,21 @@
 //! replaced, renamed and altered. All definitions are used after each change. At the end each server restores its own
 //! dump, and the definitions are used once more.
 
-use super::{Ageing, Generator, PlannerSwitches, Servers};
-use crate::Tally;
+use super::{Generator, PlannerSwitches, Servers, TableAger};
+use crate::ComparisonTally;
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, compare, sorted_rows};
+use crate::side_by_side::{Comparison, SessionPair, compare_responses, sorted_rows};
 
-pub const GENERATOR: Generator = Generator { name: "schemas", cases: 12, run };
+pub const GENERATOR: Generator = Generator { name: "schemas", default_cases: 12, run };
 
 const STEPS_PER_AGEING: usize = 10;
 
-const CLEAR: &str =
+const CLEAR_SCHEMAS_SQL: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
 
 /// The statements that begin each sequence of random DDL. In all templates, `<name>` is the current name of that
 /// object, `#` is the step number, and `?` is an expression.
-const START: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app, lib, public;
+const SETUP_TEMPLATE: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app, lib, public;
     CREATE TYPE lib.<mood> AS ENUM ('<low>', 'high');
     CREATE TYPE lib.<pair> AS (spare int, <left> int);
     CREATE FUNCTION lib.<any>(anyelement) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
@@ -153,156 +153,165 @@ const SETTINGS: &[&str] = &[
     "standard_conforming_strings = off",
 ];
 
-const DEPARSED_DEFINITIONS: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+const DEPARSED_DEFINITIONS_SQL: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
     UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace = 'app'::regnamespace
     UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'app'
     UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition";
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let mut history = History {
-        both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let mut history = DdlRunner {
+        sessions: SessionPair::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
         switches: PlannerSwitches::new(servers, seed),
-        ageing: Ageing::new(servers, seed, &[])?,
+        ageing: TableAger::new(servers, seed, &[])?,
         tally,
         script: String::new(),
     };
-    let mut ddl = SchemaHistory::new(seed);
+    let mut ddl = DdlGenerator::new(seed);
     for _ in 0..cases {
-        history.case(servers, &mut ddl)?;
+        history.run_case(servers, &mut ddl)?;
     }
     Ok(())
 }
 
 /// Generates sequences of random DDL statements, for a database that has `citext`.
-pub struct SchemaHistory {
-    dice: SeededRng,
+pub struct DdlGenerator {
+    rng: SeededRng,
     /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
-    renamed_at: Vec<usize>,
+    last_rename_steps: Vec<usize>,
     /// For each definition, a statement that uses it and the step that created it.
-    uses: Vec<(&'static str, usize)>,
+    usage_statements: Vec<(&'static str, usize)>,
 }
 
-impl SchemaHistory {
+impl DdlGenerator {
     /// The number of steps in a sequence of random DDL. Early steps mostly define objects, and late ones change the
     /// objects that those refer to.
-    pub const STEPS: usize = 30;
+    pub const STEPS_PER_CASE: usize = 30;
 
     /// Creates the generator for a seed.
     pub fn new(seed: u64) -> Self {
-        SchemaHistory { dice: SeededRng::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
+        DdlGenerator {
+            rng: SeededRng::new(seed),
+            last_rename_steps: Vec::new(),
+            usage_statements: Vec::new(),
+        }
     }
 
     /// Starts a new sequence of random DDL, and returns its first statements.
-    pub fn begin(&mut self) -> String {
-        (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
-        self.fill(START, 0)
+    pub fn begin_case(&mut self) -> String {
+        (self.last_rename_steps, self.usage_statements) = (vec![0; RENAMINGS.len()], Vec::new());
+        self.fill_template(SETUP_TEMPLATE, 0)
     }
 
     /// Passes the next statements to `run`, which returns whether they succeeded. Returns true if the step was a
     /// change, and false if it was a definition.
-    pub fn step(
+    pub fn run_step(
         &mut self,
         step: usize,
         run: impl FnOnce(&str) -> Result<bool, String>,
     ) -> Result<bool, String> {
-        if self.dice.below(Self::STEPS) >= step {
-            let [innermost, definition, used] = *self.dice.pick(DEFINITIONS);
+        if self.rng.below(Self::STEPS_PER_CASE) >= step {
+            let [innermost, definition, used] = *self.rng.pick(DEFINITIONS);
             let mut text = definition.to_owned();
             while text.contains('?') {
-                let nested = (0..=self.dice.below(2))
-                    .fold(innermost.to_owned(), |inner, _| self.dice.pick(EXPRESSIONS).replace('?', &inner));
+                let nested = (0..=self.rng.below(2))
+                    .fold(innermost.to_owned(), |inner, _| self.rng.pick(EXPRESSIONS).replace('?', &inner));
                 text = text.replacen('?', &nested, 1);
             }
-            if run(&self.fill(&text, step))? {
-                self.uses.push((used, step));
+            if run(&self.fill_template(&text, step))? {
+                self.usage_statements.push((used, step));
             }
             return Ok(false);
         }
-        let at = self.dice.below(RENAMINGS.len() + CHANGES.len());
+        let at = self.rng.below(RENAMINGS.len() + CHANGES.len());
         if let Some(change) = at.checked_sub(RENAMINGS.len()) {
-            run(&self.fill(CHANGES[change], step))?;
-        } else if run(&self.fill(RENAMINGS[at][1], step))? {
-            self.renamed_at[at] = step;
+            run(&self.fill_template(CHANGES[change], step))?;
+        } else if run(&self.fill_template(RENAMINGS[at][1], step))? {
+            self.last_rename_steps[at] = step;
         }
         Ok(true)
     }
 
-    fn fill(&self, template: &str, step: usize) -> String {
-        let names = RENAMINGS.iter().zip(&self.renamed_at);
+    fn fill_template(&self, template: &str, step: usize) -> String {
+        let names = RENAMINGS.iter().zip(&self.last_rename_steps);
         names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
             text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
         })
     }
 }
 
-struct History<'a> {
-    both: SideBySide,
+struct DdlRunner<'a> {
+    sessions: SessionPair,
     switches: PlannerSwitches,
-    ageing: Ageing,
-    tally: &'a mut Tally,
+    ageing: TableAger,
+    tally: &'a mut ComparisonTally,
     /// The DDL statements run so far.
     script: String,
 }
 
-impl History<'_> {
+impl DdlRunner<'_> {
     /// Runs one sequence of random DDL on both servers, up to the first step whose results differ.
-    fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
-        self.script = self.switches.random_settings() + &ddl.begin();
-        self.both.execute(CLEAR)?;
-        self.both.execute(&self.script)?;
-        let differences = self.tally.different.len();
-        for step in 1..=SchemaHistory::STEPS {
+    fn run_case(&mut self, servers: &Servers, ddl: &mut DdlGenerator) -> Result<(), String> {
+        self.script = self.switches.random_settings() + &ddl.begin_case();
+        self.sessions.execute(CLEAR_SCHEMAS_SQL)?;
+        self.sessions.execute(&self.script)?;
+        let differences = self.tally.differences.len();
+        for step in 1..=DdlGenerator::STEPS_PER_CASE {
             if step % STEPS_PER_AGEING == 1 {
-                self.age(ddl)?;
+                self.age_tables(ddl)?;
             }
-            if ddl.step(step, |text| self.change(text))? {
-                self.use_all(ddl)?;
+            if ddl.run_step(step, |text| self.apply_ddl(text))? {
+                self.use_all_definitions(ddl)?;
             }
-            if self.tally.different.len() > differences {
+            if self.tally.differences.len() > differences {
                 return Ok(());
             }
         }
-        self.run_and_compare(DEPARSED_DEFINITIONS)?;
+        self.run_and_compare(DEPARSED_DEFINITIONS_SQL)?;
         let (ours, theirs) = (dump(servers, servers.redoubt_port)?, dump(servers, servers.postgres_port)?);
-        self.both.execute(CLEAR)?;
+        self.sessions.execute(CLEAR_SCHEMAS_SQL)?;
         self.script += ";\n-- dumped and restored";
-        let restored =
-            compare(&self.both.postgres.query(&theirs), &self.both.redoubt.query(&ours), sorted_rows);
+        let restored = compare_responses(
+            &self.sessions.postgres.query(&theirs),
+            &self.sessions.redoubt.query(&ours),
+            sorted_rows,
+        );
         let is_there = restored == Comparison::Same;
         self.tally.record(&self.script, restored);
-        self.both.execute("RESET ALL; SET search_path = app, lib, public")?;
-        if is_there { self.use_all(ddl) } else { Ok(()) }
+        self.sessions.execute("RESET ALL; SET search_path = app, lib, public")?;
+        if is_there { self.use_all_definitions(ddl) } else { Ok(()) }
     }
 
-    fn age(&mut self, ddl: &SchemaHistory) -> Result<(), String> {
-        let tables = [&ddl.fill("app.<one>", 0), "app.two"];
-        let aged =
-            self.ageing.age_each(&tables, self.tally).and_then(|()| self.ageing.unsubscribe(self.tally));
-        self.script.extend(self.tally.history.drain(..).map(|step| format!(";\n{step}")));
+    fn age_tables(&mut self, ddl: &DdlGenerator) -> Result<(), String> {
+        let tables = [&ddl.fill_template("app.<one>", 0), "app.two"];
+        let aged = self
+            .ageing
+            .age_each_table(&tables, self.tally)
+            .and_then(|()| self.ageing.unsubscribe(self.tally));
+        self.script.extend(self.tally.ageing_history.drain(..).map(|step| format!(";\n{step}")));
         aged.map_err(|error| format!("{error}\n{}", self.script))
     }
 
-    fn change(&mut self, text: &str) -> Result<bool, String> {
+    fn apply_ddl(&mut self, text: &str) -> Result<bool, String> {
         let is_done = self.run_and_compare(text)?;
         self.script += &format!(";\n{text}");
         Ok(is_done)
     }
 
-    fn use_all(&mut self, ddl: &mut SchemaHistory) -> Result<(), String> {
-        for (template, step) in ddl.uses.clone() {
-            let (setting, role) = (*ddl.dice.pick(SETTINGS), self.ageing.role());
+    fn use_all_definitions(&mut self, ddl: &mut DdlGenerator) -> Result<(), String> {
+        for (template, step) in ddl.usage_statements.clone() {
+            let (setting, role) = (*ddl.rng.pick(SETTINGS), self.ageing.random_role());
             self.run_and_compare(&format!(
                 "BEGIN; SET ROLE {role}; SET {setting}; {}",
-                ddl.fill(template, step)
+                ddl.fill_template(template, step)
             ))?;
-            self.both.execute("ROLLBACK")?;
+            self.sessions.execute("ROLLBACK")?;
         }
         Ok(())
     }
 
     /// Runs statements on both servers, and returns whether both succeeded with the same result.
     fn run_and_compare(&mut self, text: &str) -> Result<bool, String> {
-        let answers = self.both.compare_query(text, sorted_rows)?;
+        let answers = self.sessions.compare_query(text, sorted_rows)?;
         let is_same = answers == Comparison::Same;
         self.tally.record(&format!("{};\n{text}", self.script), answers);
         Ok(is_same)

@@ -11,37 +11,37 @@ mod script;
 mod server;
 
 use super::migrations::{NEW_SCHEMA, probes};
-use super::{Ageing, Generator, PlannerSwitches, Servers};
+use super::{Generator, PlannerSwitches, Servers, TableAger};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Tally, query_rows};
+use crate::side_by_side::{ComparisonTally, query_rows};
 use grammar::Grammar;
-use player::Player;
-use script::{Action, SCHEMA, Step};
+use player::ScriptRunner;
+use script::{Action, SCHEMA_SESSION, Step};
 
-pub const PROTOCOL: Generator = Generator {
+pub const PROTOCOL_GENERATOR: Generator = Generator {
     name: "protocol",
-    cases: 100,
-    run: |servers, seed, cases, tally| run("protocol", servers, seed, cases, tally),
+    default_cases: 100,
+    run: |servers, seed, default_cases, tally| run("protocol", servers, seed, default_cases, tally),
 };
 
-pub const ROUTINES: Generator = Generator {
+pub const ROUTINES_GENERATOR: Generator = Generator {
     name: "routines",
-    cases: 100,
+    default_cases: 100,
     run: |servers, seed, cases, tally| run("routines", servers, seed, cases, tally),
 };
 
-pub const ROW_LOCKS: Generator = Generator {
+pub const ROW_LOCKS_GENERATOR: Generator = Generator {
     name: "row_locks",
-    cases: 100,
+    default_cases: 100,
     run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
 };
 
 /// The interval, in cases, at which a table gets random schema changes and maintenance. Such a case is followed by `ctl
 /// check`.
 const CASES_PER_AGEING: usize = 10;
-const AGEING_STEPS: usize = 6;
+const AGEING_STEP_COUNT: usize = 6;
 /// The prefix of the first line of a printed case.
-const HEADING: &str = "-- case";
+const CASE_HEADING: &str = "-- case";
 
 /// Whether the text is a script printed by one of these generators.
 pub(super) fn is_script(text: &str) -> bool {
@@ -49,40 +49,48 @@ pub(super) fn is_script(text: &str) -> bool {
 }
 
 /// Replays the cases in a text. The returned tally contains the minimized scripts of those that still fail.
-pub(super) fn replay(servers: &Servers, text: &str) -> Result<Tally, String> {
-    let (mut player, mut tally) = (Player::new(servers)?, Tally::default());
+pub(super) fn replay(servers: &Servers, text: &str) -> Result<ComparisonTally, String> {
+    let (mut player, mut tally) = (ScriptRunner::new(servers)?, ComparisonTally::default());
     // A script may use the role and the functions that ageing creates.
-    Ageing::new(servers, 0, &[])?;
+    TableAger::new(servers, 0, &[])?;
     let lines = Vec::from_iter(text.lines().map(str::trim));
-    for case in lines.split(|line| line.starts_with(HEADING)) {
+    for case in lines.split(|line| line.starts_with(CASE_HEADING)) {
         let steps = script::parse(&case.join("\n"))?;
         if !steps.is_empty() {
             let outcome = minimize::minimize(&mut player, &steps)?;
-            tally.record(&format!("{HEADING}\n  {}", outcome.script()), outcome.verdict());
+            tally.record(&format!("{CASE_HEADING}\n  {}", outcome.script()), outcome.verdict());
         }
     }
     Ok(tally)
 }
 
-fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (grammar, mut player) = (Grammar::read(name)?, Player::new(servers)?);
-    let (mut switches, mut ageing) = (PlannerSwitches::new(servers, seed), Ageing::new(servers, seed, &[])?);
-    ageing.both.execute("SET search_path = app, public")?;
-    let (mut dice, version) = (SeededRng::new(seed), servers.suite.major.to_string());
+fn run(
+    name: &str,
+    servers: &Servers,
+    seed: u64,
+    cases: usize,
+    tally: &mut ComparisonTally,
+) -> Result<(), String> {
+    let (grammar, mut player) = (Grammar::read(name)?, ScriptRunner::new(servers)?);
+    let (mut switches, mut ageing) =
+        (PlannerSwitches::new(servers, seed), TableAger::new(servers, seed, &[])?);
+    ageing.sessions.execute("SET search_path = app, public")?;
+    let (mut dice, version) = (SeededRng::new(seed), servers.suite.major_version.to_string());
     for number in 0..cases {
         let lines = grammar
             .generate(&mut dice, &[("version", &version), ("switches", &switches.random_settings())])?;
         let is_aged = number % CASES_PER_AGEING == 0;
-        let steps = with_ageing(script::parse(&lines)?, is_aged.then_some(&mut ageing), tally)?;
-        let outcome = player.play(&steps).map_err(|error| format!("case {number}: {error}\n{lines}"))?;
-        let script = format!("{HEADING} {number}\n  {}", outcome.script());
+        let steps = expand_ageing_steps(script::parse(&lines)?, is_aged.then_some(&mut ageing), tally)?;
+        let outcome =
+            player.run_script(&steps).map_err(|error| format!("case {number}: {error}\n{lines}"))?;
+        let script = format!("{CASE_HEADING} {number}\n  {}", outcome.script());
         tally.record(&script, outcome.verdict());
         if is_aged && outcome.failure.is_none() {
-            let tables = probes::tables(&mut ageing.both.redoubt)?;
+            let tables = probes::tables(&mut ageing.sessions.redoubt)?;
             servers.record_corruption(tally, &script, &Vec::from_iter(tables.iter().map(String::as_str)));
         }
         for event in outcome.events {
-            *tally.events.entry(event).or_default() += 1;
+            *tally.event_counts.entry(event).or_default() += 1;
         }
     }
     Ok(())
@@ -90,22 +98,22 @@ fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally
 
 /// Replaces each `\age` step with random schema changes and maintenance that PostgreSQL accepts for its table. If
 /// `ageing` is `None`, the step is removed.
-fn with_ageing(
+fn expand_ageing_steps(
     drawn: Vec<Step>,
-    mut ageing: Option<&mut Ageing>,
-    tally: &mut Tally,
+    mut ageing: Option<&mut TableAger>,
+    tally: &mut ComparisonTally,
 ) -> Result<Vec<Step>, String> {
     let mut steps: Vec<Step> = Vec::new();
     for step in drawn {
         match (&step.action, &mut ageing) {
-            (Action::Age(table), Some(ageing)) => {
+            (Action::AgeTable(table), Some(ageing)) => {
                 let so_far = String::from_iter(steps.iter().map(|step| format!("; {}", step.text)));
-                query_rows(&mut ageing.both.postgres, &format!("{NEW_SCHEMA}{so_far}"))?;
-                for sql in ageing.dry_run(table, AGEING_STEPS, tally)? {
-                    steps.push(Step::new(SCHEMA, &sql)?);
+                query_rows(&mut ageing.sessions.postgres, &format!("{NEW_SCHEMA}{so_far}"))?;
+                for sql in ageing.age_in_postgres_only(table, AGEING_STEP_COUNT, tally)? {
+                    steps.push(Step::new(SCHEMA_SESSION, &sql)?);
                 }
             }
-            (Action::Age(_), None) => {}
+            (Action::AgeTable(_), None) => {}
             _ => steps.push(step),
         }
     }

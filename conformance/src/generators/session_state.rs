@@ -1,14 +1,14 @@
 //! Tests the state that sessions keep between transactions: settings and their sources, roles, prepared statements,
 //! sequences, the seed of `random()`, advisory locks and notifications. It is meant to run with switchovers.
 
-use super::{Ageing, Generator, Servers};
-use crate::raw_client::{Message, RawClient, startup};
+use super::{Generator, Servers, TableAger};
+use crate::raw_client::{Message, RawClient, encode_startup};
 use crate::rng::SeededRng;
-use crate::side_by_side::{SideBySide, Tally, first_error, rows};
+use crate::side_by_side::{ComparisonTally, SessionPair, first_error, rows_as_text};
 
-pub const GENERATOR: Generator = Generator { name: "sessions", cases: 400, run };
+pub const GENERATOR: Generator = Generator { name: "sessions", default_cases: 400, run };
 
-const SET_UP: &str = "
+const SET_UP_SQL: &str = "
     CREATE ROLE mover LOGIN SUPERUSER; CREATE ROLE guest; CREATE ROLE visitor;
     CREATE TABLE visits (id int PRIMARY KEY, n int); INSERT INTO visits VALUES (1, 0), (2, 0);
     CREATE TABLE counted (n int); CREATE SEQUENCE single; CREATE SEQUENCE cached CACHE 5;
@@ -18,7 +18,8 @@ const SET_UP: &str = "
         DECLARE c refcursor; previous text := current_setting('my.cursor', true);
         BEGIN c := NULL; OPEN c FOR SELECT 1; RETURN set_config('my.cursor', c::text, false) IS DISTINCT FROM previous; END $$";
 
-const LOGIN: &str = "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
+const AFTER_LOGIN_SQL: &str =
+    "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
     PREPARE p AS SELECT 1";
 
 /// Changes of the role's defaults, which apply only to later logins. Their values differ from all those that SET
@@ -31,7 +32,7 @@ const ROLE_CHANGES: &[&str] = &[
     "ALTER ROLE mover {|IN DATABASE postgres} RESET ALL",
 ];
 
-const STEPS: &[&str] = &[
+const STEP_TEMPLATES: &[&str] = &[
     "SET work_mem = '{3|5}MB'",
     "SET lock_timeout = '73s'",
     "SET application_name = {one|two}",
@@ -57,7 +58,7 @@ const STEPS: &[&str] = &[
 
 /// Queries that show the session's state. They run before each step, so no notification is pending when the step
 /// begins.
-const STATE: &str = "
+const SESSION_STATE_SQL: &str = "
     SELECT name, setting, reset_val, source FROM pg_settings
         WHERE name IN ('work_mem', 'lock_timeout', 'application_name') ORDER BY 1;
     SELECT current_user, session_user, current_setting('my.a', true), current_setting('my.b', true),
@@ -65,45 +66,45 @@ const STATE: &str = "
     SELECT pg_listening_channels() ORDER BY 1;
     SELECT objid, mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1, 2";
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let (mut owner, mut dice) = (SideBySide::new(servers, SET_UP)?, SeededRng::new(seed));
-    Ageing::new(servers, seed, &[])?.age_each(&["visits"], tally)?;
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let (mut owner, mut dice) = (SessionPair::new(servers, SET_UP_SQL)?, SeededRng::new(seed));
+    TableAger::new(servers, seed, &[])?.age_each_table(&["visits"], tally)?;
     let mut sessions = [log_in(servers)?, log_in(servers)?, log_in(servers)?];
     for _ in 0..cases {
         let number = dice.below(sessions.len());
         if dice.chance(10) {
             let change = *dice.pick(ROLE_CHANGES);
-            let change = dice.expand(change);
+            let change = dice.expand_alternatives(change);
             owner.execute(&change)?;
-            tally.history.push(change);
+            tally.ageing_history.push(change);
         }
         if dice.chance(5) {
             // Release the locks explicitly: the server would release them only some time after the connection has
             // closed.
             sessions[number].execute("SELECT pg_advisory_unlock_all()")?;
             sessions[number] = log_in(servers)?;
-            tally.history.push(format!("-- session {number} logs in again"));
+            tally.ageing_history.push(format!("-- session {number} logs in again"));
         }
-        let step = *dice.pick(STEPS);
-        let step = dice.expand(step);
-        for text in [STATE, step.as_str()] {
+        let step = *dice.pick(STEP_TEMPLATES);
+        let step = dice.expand_alternatives(step);
+        for text in [SESSION_STATE_SQL, step.as_str()] {
             let answers = sessions[number].compare_query(text, rows_and_notifications)?;
             tally.record(&format!("session {number}: {text}"), answers);
         }
-        tally.history.push(format!("session {number}: {step}"));
+        tally.ageing_history.push(format!("session {number}: {step}"));
     }
     Ok(())
 }
 
-fn log_in(servers: &Servers) -> Result<SideBySide, String> {
+fn log_in(servers: &Servers) -> Result<SessionPair, String> {
     let connect = |port| {
         let mut client = RawClient::connect(port);
-        client.send_bytes(&startup(b"user\0mover\0database\0postgres\0application_name\0client\0\0"));
+        client.send_bytes(&encode_startup(b"user\0mover\0database\0postgres\0application_name\0client\0\0"));
         first_error(&client.read_until_ready()).map_or(Ok(client), Err)
     };
     let mut both =
-        SideBySide { redoubt: connect(servers.redoubt_port)?, postgres: connect(servers.postgres_port)? };
-    both.execute(LOGIN)?;
+        SessionPair { redoubt: connect(servers.redoubt_port)?, postgres: connect(servers.postgres_port)? };
+    both.execute(AFTER_LOGIN_SQL)?;
     Ok(both)
 }
 
@@ -112,5 +113,5 @@ fn rows_and_notifications(answer: &[Message]) -> Vec<String> {
     let notifications = answer.iter().filter(|message| message.kind == b'A');
     let notifications =
         notifications.map(|message| String::from_utf8_lossy(&message.body[4..]).replace('\0', " "));
-    rows(answer).into_iter().chain(notifications).collect()
+    rows_as_text(answer).into_iter().chain(notifications).collect()
 }

@@ -6,51 +6,58 @@
 mod expressions;
 mod random;
 
-use super::{Ageing, Generator, Servers};
+use super::{Generator, Servers, TableAger};
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, compare, rows};
-use crate::{Tally, Target, copy_with_postgis, scratch_dir, unused_port};
+use crate::side_by_side::{Comparison, SessionPair, compare_responses, rows_as_text};
+use crate::{ComparisonTally, TestServer, copy_with_postgis, scratch_dir, unused_port};
 use expressions::{ExpressionGroups, Tolerance};
-use random::{Space, dimensions, shape};
+use random::{CoordinateSpace, random_dimension_suffix, random_shape};
 
-pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
+pub const GENERATOR: Generator = Generator { name: "shapes", default_cases: 200, run };
 
 /// The interval, in cases, at which a shape is chosen as the argument of an index search.
-const CASES_PER_PROBE: usize = 10;
+const CASES_PER_SEARCH_SHAPE: usize = 10;
 const CASES_PER_AGEING: usize = 5;
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
     let home = scratch_dir("postgis");
-    let mut postgis = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
+    let mut postgis =
+        TestServer::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
     postgis.start_fresh()?;
     let servers = &Servers { postgres_port: postgis.port, ..*servers };
-    let mut both = SideBySide::new(servers, expressions::SET_UP)?;
+    let mut sessions = SessionPair::new(servers, expressions::SET_UP_SQL)?;
     if let Some(refusal) =
-        both.postgres.query(expressions::SET_UP_POSTGIS).iter().find(|message| message.kind == b'E')
+        sessions.postgres.query(expressions::POSTGIS_HELPERS_SQL).iter().find(|message| message.kind == b'E')
     {
-        return Err(format!("PostGIS: {}", refusal.error()));
+        return Err(format!("PostGIS: {}", refusal.error_text()));
     }
-    let mut run = Run { both, dice: SeededRng::new(seed), tally };
-    let mut ageing = Ageing::new(servers, seed, &[])?;
+    let mut run = ShapeRun { sessions, rng: SeededRng::new(seed), tally };
+    let mut ageing = TableAger::new(servers, seed, &[])?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
-            ageing.age_one_of(&["plane", "globe"], run.tally)?;
+            ageing.age_one_table(&["plane", "globe"], run.tally)?;
         }
-        let space = Space::random(&mut run.dice);
-        let (dims, depth) = (dimensions(&mut run.dice), *run.dice.pick(&[0, 0, 2]));
-        let [a, b] = [run.valid_shape(space, dims, depth)?, run.valid_shape(space, dims, depth)?];
+        let space = CoordinateSpace::random(&mut run.rng);
+        let (dims, depth) = (random_dimension_suffix(&mut run.rng), *run.rng.pick(&[0, 0, 2]));
+        let [a, b] =
+            [run.generate_valid_shape(space, dims, depth)?, run.generate_valid_shape(space, dims, depth)?];
         let lists = match space {
-            Space::Globe { .. } => &[expressions::GEODETIC][..],
-            _ if depth > 0 => &[expressions::STRUCTURE, expressions::COLLECTIONS],
-            Space::Grid => &[expressions::STRUCTURE, expressions::PLANAR],
-            Space::Plane { .. } => &[expressions::STRUCTURE, expressions::PLANAR, expressions::WITHOUT_TIES],
+            CoordinateSpace::Globe { .. } => &[expressions::GEODETIC_EXPRESSIONS][..],
+            _ if depth > 0 => &[expressions::STRUCTURE_EXPRESSIONS, expressions::COLLECTION_EXPRESSIONS],
+            CoordinateSpace::Grid => &[expressions::STRUCTURE_EXPRESSIONS, expressions::PLANAR_EXPRESSIONS],
+            CoordinateSpace::Plane { .. } => &[
+                expressions::STRUCTURE_EXPRESSIONS,
+                expressions::PLANAR_EXPRESSIONS,
+                expressions::TIE_SENSITIVE_EXPRESSIONS,
+            ],
         };
         lists.iter().for_each(|list| run.compare_expressions(list, &format!("(SELECT {a} a, {b} b) shapes")));
-        let (table, role) = (space.table(), ageing.role());
-        run.both.execute(&format!("SET LOCAL ROLE {role}; INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
+        let (table, role) = (space.table_name(), ageing.random_role());
+        run.sessions
+            .execute(&format!("SET LOCAL ROLE {role}; INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
     }
-    for _ in 0..cases / CASES_PER_PROBE {
-        run.search()?;
+    for _ in 0..cases / CASES_PER_SEARCH_SHAPE {
+        run.compare_index_searches()?;
     }
     ageing.unsubscribe(run.tally)?;
     drop(postgis);
@@ -58,40 +65,51 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     Ok(())
 }
 
-struct Run<'a> {
-    both: SideBySide,
-    dice: SeededRng,
-    tally: &'a mut Tally,
+struct ShapeRun<'a> {
+    sessions: SessionPair,
+    rng: SeededRng,
+    tally: &'a mut ComparisonTally,
 }
 
-impl Run<'_> {
+impl ShapeRun<'_> {
     /// Generates shapes until PostGIS reports one as valid. Each attempt also tests validation and repair.
-    fn valid_shape(&mut self, space: Space, dims: &str, depth: usize) -> Result<String, String> {
+    fn generate_valid_shape(
+        &mut self,
+        space: CoordinateSpace,
+        dims: &str,
+        depth: usize,
+    ) -> Result<String, String> {
         loop {
-            let shape = shape(&mut self.dice, space, dims, depth);
-            if let Space::Globe { .. } = space {
+            let shape = random_shape(&mut self.rng, space, dims, depth);
+            if let CoordinateSpace::Globe { .. } = space {
                 return Ok(shape);
             }
             let from = format!("(SELECT {shape} a) shapes");
-            self.compare_expressions(expressions::VALIDITY, &from);
-            if rows(&self.both.postgres.query(&format!("SELECT {} FROM {from}", expressions::HAS_SLIVERS)))
-                != ["t"]
-            {
-                self.compare_expressions(expressions::REPAIR, &from);
-            }
-            if rows(
+            self.compare_expressions(expressions::VALIDITY_EXPRESSIONS, &from);
+            if rows_as_text(
                 &self
-                    .both
+                    .sessions
                     .postgres
-                    .query(&format!("SELECT {} IS NULL FROM {from}", expressions::STRUCTURED_REPAIR)),
+                    .query(&format!("SELECT {} FROM {from}", expressions::HAS_SLIVERS_SQL)),
+            ) != ["t"]
+            {
+                self.compare_expressions(expressions::REPAIR_EXPRESSIONS, &from);
+            }
+            if rows_as_text(
+                &self
+                    .sessions
+                    .postgres
+                    .query(&format!("SELECT {} IS NULL FROM {from}", expressions::STRUCTURED_REPAIR_SQL)),
             ) == ["f"]
             {
                 self.compare_expressions(
-                    &[(Tolerance::PointSet(1e-9), &[expressions::STRUCTURED_REPAIR])],
+                    &[(Tolerance::PointSet(1e-9), &[expressions::STRUCTURED_REPAIR_SQL])],
                     &from,
                 );
             }
-            match &*rows(&self.both.postgres.query(&format!("SELECT ST_IsValid({shape})"))).concat() {
+            match &*rows_as_text(&self.sessions.postgres.query(&format!("SELECT ST_IsValid({shape})")))
+                .concat()
+            {
                 "t" => return Ok(shape),
                 "f" => {}
                 _ => return Err(format!("PostGIS does not say whether {shape} is valid")),
@@ -102,8 +120,13 @@ impl Run<'_> {
     fn compare_expressions(&mut self, questions: ExpressionGroups, from: &str) {
         for (agreement, expressions) in questions {
             for query in expressions.iter().map(|expression| format!("SELECT {expression} FROM {from}")) {
-                let (theirs, ours) = (self.both.postgres.query(&query), self.both.redoubt.query(&query));
-                let answers = match (compare(&theirs, &ours, rows), &rows(&theirs)[..], &rows(&ours)[..]) {
+                let (theirs, ours) =
+                    (self.sessions.postgres.query(&query), self.sessions.redoubt.query(&query));
+                let answers = match (
+                    compare_responses(&theirs, &ours, rows_as_text),
+                    &rows_as_text(&theirs)[..],
+                    &rows_as_text(&ours)[..],
+                ) {
                     (Comparison::Different(_), [theirs], [ours])
                         if self.values_agree(*agreement, theirs, ours) =>
                     {
@@ -125,7 +148,9 @@ impl Run<'_> {
             (Tolerance::PointSet(tolerance), ..) => {
                 let same = format!("SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})");
                 // A comparison that timed out would count as a difference.
-                rows(&self.both.postgres.query(&format!("SET LOCAL statement_timeout = 0; {same}"))) == ["t"]
+                rows_as_text(
+                    &self.sessions.postgres.query(&format!("SET LOCAL statement_timeout = 0; {same}")),
+                ) == ["t"]
             }
             _ => false,
         }
@@ -133,11 +158,11 @@ impl Run<'_> {
 
     /// Compares searches with and without an index, in Redoubt only. Redoubt must use the index when index scans are
     /// enabled.
-    fn search(&mut self) -> Result<(), String> {
-        let space = Space::random(&mut self.dice);
-        let (dims, depth) = (dimensions(&mut self.dice), self.dice.below(3));
-        let (probe, table) = (self.valid_shape(space, dims, depth)?, space.table());
-        let conditions = if let Space::Globe { .. } = space {
+    fn compare_index_searches(&mut self) -> Result<(), String> {
+        let space = CoordinateSpace::random(&mut self.rng);
+        let (dims, depth) = (random_dimension_suffix(&mut self.rng), self.rng.below(3));
+        let (probe, table) = (self.generate_valid_shape(space, dims, depth)?, space.table_name());
+        let conditions = if let CoordinateSpace::Globe { .. } = space {
             expressions::GEODETIC_SEARCHES
         } else {
             expressions::PLANAR_SEARCHES
@@ -148,14 +173,14 @@ impl Run<'_> {
         for query in filters.chain([format!("SELECT a <-> $b FROM {table} ORDER BY 1 LIMIT 7")]) {
             let query = query.replace("$b", &probe);
             let mut ask = |by_index: bool, prefix: &str| {
-                self.both.redoubt.query(&format!(
+                self.sessions.redoubt.query(&format!(
                     "SET enable_seqscan = {}; SET enable_indexscan = {by_index}; SET enable_bitmapscan = {by_index}; {prefix} {query}",
                     !by_index
                 ))
             };
-            let plan = rows(&ask(true, "EXPLAIN")).concat();
+            let plan = rows_as_text(&ask(true, "EXPLAIN")).concat();
             let answers = match plan.contains("Index") {
-                true => compare(&ask(false, ""), &ask(true, ""), rows),
+                true => compare_responses(&ask(false, ""), &ask(true, ""), rows_as_text),
                 false => Comparison::Different(format!("no index in the plan: {plan}")),
             };
             self.tally.record(&format!("{query} -- by table scan, then by index"), answers);

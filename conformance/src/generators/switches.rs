@@ -2,26 +2,28 @@
 
 use crate::raw_client::RawClient;
 use crate::rng::SeededRng;
-use crate::side_by_side::{query_rows, rows};
+use crate::side_by_side::{query_rows, rows_as_text};
 
 /// Lists the settings that enable rewrites. The list comes from the server, so a new setting is tested automatically.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
 /// Settings that are off by default. They are switched on whenever others may be switched off.
-const OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
+const SETTINGS_OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
 
 /// Sets the batch size for a seed. Seeds alternate between the default and small batches, which end within the
 /// generators' small tables.
 pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), String> {
-    const SETTING: &str = "redoubt.batch_rows";
+    const BATCH_ROWS_SETTING: &str = "redoubt.batch_rows";
     // Every third seed uses an old data directory, so the rotation is shifted to give those seeds every batch size too.
     let Some(batch_rows) = [None, Some(3), Some(1)][((seed + seed / 3) % 3) as usize] else { return Ok(()) };
-    let mut client = RawClient::session(servers.redoubt_port);
+    let mut client = RawClient::open_session(servers.redoubt_port);
     // Earlier releases do not have this setting.
-    if query_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{SETTING}'"))?.is_empty() {
+    if query_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{BATCH_ROWS_SETTING}'"))?
+        .is_empty()
+    {
         return Ok(());
     }
-    query_rows(&mut client, &format!("ALTER SYSTEM SET {SETTING} = {batch_rows}"))?;
+    query_rows(&mut client, &format!("ALTER SYSTEM SET {BATCH_ROWS_SETTING} = {batch_rows}"))?;
     query_rows(&mut client, "SELECT pg_reload_conf()").map(drop)
 }
 
@@ -29,33 +31,33 @@ pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), 
 /// seed.
 pub(super) struct PlannerSwitches {
     pub names: Vec<String>,
-    dice: SeededRng,
+    rng: SeededRng,
 }
 
 impl PlannerSwitches {
     pub(super) fn new(servers: &super::Servers, seed: u64) -> PlannerSwitches {
         PlannerSwitches {
-            names: rows(&RawClient::session(servers.redoubt_port).query(SWITCHES_QUERY)),
-            dice: SeededRng::new(seed),
+            names: rows_as_text(&RawClient::open_session(servers.redoubt_port).query(SWITCHES_QUERY)),
+            rng: SeededRng::new(seed),
         }
     }
 
     /// Returns statements that switch off random settings, or none half of the time. PostgreSQL accepts the settings as
     /// placeholders.
     pub(super) fn random_settings(&mut self) -> String {
-        let percent = *self.dice.pick(&[0, 0, 20, 60]);
-        let off = self.names.iter().filter(|_| self.dice.chance(percent));
+        let percent = *self.rng.pick(&[0, 0, 20, 60]);
+        let off = self.names.iter().filter(|_| self.rng.chance(percent));
         let off = String::from_iter(off.map(|name| format!("SET {name} = off; ")));
-        let on = OFF_BY_DEFAULT.iter().filter(|_| percent > 0);
+        let on = SETTINGS_OFF_BY_DEFAULT.iter().filter(|_| percent > 0);
         off + &String::from_iter(on.map(|name| format!("SET {name} = on; ")))
     }
 
     /// Returns statements that restore the defaults.
-    pub(super) fn reset(&self) -> String {
+    pub(super) fn reset_sql(&self) -> String {
         self.names
             .iter()
             .map(String::as_str)
-            .chain(OFF_BY_DEFAULT)
+            .chain(SETTINGS_OFF_BY_DEFAULT)
             .map(|name| format!("RESET {name}; "))
             .collect()
     }

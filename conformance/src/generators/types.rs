@@ -9,70 +9,71 @@ mod round;
 mod templates;
 
 use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
-use super::{Ageing, Generator, PlannerSwitches, Replicas, Servers, ViewChecker};
-use crate::Tally;
+use super::{Generator, PlannerSwitches, ReplicaChecker, Servers, TableAger, ViewChecker};
+use crate::ComparisonTally;
 use crate::raw_client::Message;
 use crate::rng::SeededRng;
-use crate::side_by_side::{Comparison, SideBySide, compare, first_error, sorted_rows};
-use families::{DEFINITIONS, FAMILIES};
-use round::Round;
+use crate::side_by_side::{Comparison, SessionPair, compare_responses, first_error, sorted_rows};
+use families::{FAMILIES, TYPE_DEFINITIONS_SQL};
+use round::FamilyGenerator;
 
-pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len() * ROUND_CASES * 2, run };
+pub const GENERATOR: Generator =
+    Generator { name: "types", default_cases: FAMILIES.len() * CASES_PER_ROUND * 2, run };
 
 /// The number of statements that run on the same tables.
-const ROUND_CASES: usize = 40;
+const CASES_PER_ROUND: usize = 40;
 const CASES_PER_AGEING: usize = 20;
 /// The names of the test tables. Every statement reads the first one.
-const TABLES: [&str; 3] = ["a", "b", "c"];
+const TABLE_NAMES: [&str; 3] = ["a", "b", "c"];
 /// SQL that disables Memoize and partition pruning in PostgreSQL, which loses rows when it prunes partitions below a
 /// Memoize node.
-const PLAIN_PLANS: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
+const POSTGRES_WORKAROUND_SQL: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
 /// The plan methods that may be switched off in Redoubt.
-const METHODS: [&str; 8] =
+const PLAN_METHODS: [&str; 8] =
     ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
 
-fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
-    let mut both = SideBySide::new(servers, DEFINITIONS)?;
-    both.postgres.query(PLAIN_PLANS);
-    let (mut dice, mut ageing) = (SeededRng::new(seed), Ageing::new(servers, seed, &[])?);
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
+    let mut both = SessionPair::new(servers, TYPE_DEFINITIONS_SQL)?;
+    both.postgres.query(POSTGRES_WORKAROUND_SQL);
+    let (mut dice, mut ageing) = (SeededRng::new(seed), TableAger::new(servers, seed, &[])?);
     let mut switches = PlannerSwitches::new(servers, seed);
-    let mut replicas = Replicas::new(servers, seed)?;
+    let mut replicas = ReplicaChecker::new(servers, seed)?;
     let mut definitions = ViewChecker::new(servers);
-    for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
-        let mut round = Round::new(family, &mut dice);
-        let tables = round.tables();
+    for (first, family) in (0..cases).step_by(CASES_PER_ROUND).zip(FAMILIES.iter().cycle()) {
+        let mut round = FamilyGenerator::new(family, &mut dice);
+        let tables = round.create_tables_sql();
         both.execute(&tables)?;
-        ageing.age_each(&TABLES[..1], tally)?;
-        for number in first..cases.min(first + ROUND_CASES) {
+        ageing.age_each_table(&TABLE_NAMES[..1], tally)?;
+        for number in first..cases.min(first + CASES_PER_ROUND) {
             if number % CASES_PER_AGEING == 0 {
-                ageing.age_one_of(&TABLES, tally)?;
+                ageing.age_one_table(&TABLE_NAMES, tally)?;
             }
-            let role = format!("SET ROLE {}; ", ageing.role());
+            let role = format!("SET ROLE {}; ", ageing.random_role());
             let (statement, settings) =
-                (round.statement(), settings(round.dice) + &switches.random_settings());
+                (round.random_statement(), random_settings(round.rng) + &switches.random_settings());
             let (asked, answers) =
                 check_statement(&mut both, &mut definitions, &role, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
-            replicas.record(&format!("{role}{settings}{statement}"), sorted_rows);
+            replicas.record_query(&format!("{role}{settings}{statement}"), sorted_rows);
         }
-        replicas.run_round(&TABLES, tally)?;
+        replicas.run_round(&TABLE_NAMES, tally)?;
         ageing.unsubscribe(tally)?;
-        servers.record_corruption(tally, &tables, &TABLES);
-        tally.history.clear();
+        servers.record_corruption(tally, &tables, &TABLE_NAMES);
+        tally.ageing_history.clear();
         both.execute("DROP TABLE a, b, c")?;
     }
     Ok(())
 }
 
-fn settings(dice: &mut SeededRng) -> String {
-    let off = METHODS.iter().filter(|_| dice.chance(40));
+fn random_settings(rng: &mut SeededRng) -> String {
+    let off = PLAN_METHODS.iter().filter(|_| rng.chance(40));
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 
 /// Compares a statement with PostgreSQL in the row executor, then in DataFusion (which may reject it), and then as a
 /// deparsed view. Returns the text that determined the outcome, and the outcome.
 fn check_statement(
-    both: &mut SideBySide,
+    both: &mut SessionPair,
     definitions: &mut ViewChecker,
     role: &str,
     statement: &str,
@@ -87,10 +88,11 @@ fn check_statement(
     if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
         return Ok((by_rows, Comparison::BothFailed));
     }
-    let mut answers = compare(&theirs, &ours, sorted_rows);
+    let mut answers = compare_responses(&theirs, &ours, sorted_rows);
     if answers == Comparison::Same && statement.starts_with("SELECT") {
         let by_columns = format!("{role}SET redoubt.executor = datafusion; {statement}");
-        let answers = compare(&theirs, &run_and_roll_back(&mut both.redoubt, &by_columns)?, sorted_rows);
+        let answers =
+            compare_responses(&theirs, &run_and_roll_back(&mut both.redoubt, &by_columns)?, sorted_rows);
         if matches!(answers, Comparison::Different(_)) {
             return Ok((by_columns, answers));
         }

@@ -2,7 +2,9 @@
 
 use super::Servers;
 use crate::raw_client::{Message, RawClient};
-use crate::side_by_side::{Comparison, RowExtractor, SETTINGS, compare_named, first_error};
+use crate::side_by_side::{
+    Comparison, RowExtractor, SESSION_SETTINGS_SQL, compare_named_responses, first_error,
+};
 
 /// The SQLSTATE that CREATE VIEW raises for a column of a pseudo-type, such as `record`.
 const INVALID_TABLE_DEFINITION: &str = "42P16";
@@ -19,8 +21,8 @@ pub(super) struct ViewChecker {
 
 impl ViewChecker {
     pub(super) fn new(servers: &Servers) -> ViewChecker {
-        let mut client = RawClient::session(servers.redoubt_port);
-        client.query(SETTINGS);
+        let mut client = RawClient::open_session(servers.redoubt_port);
+        client.query(SESSION_SETTINGS_SQL);
         ViewChecker { client, is_pretty: false, is_disabled: servers.has_switchovers }
     }
 
@@ -33,12 +35,12 @@ impl ViewChecker {
         expected: &[Message],
         rows: RowExtractor,
     ) -> Result<Comparison, String> {
-        let Some((settings, query)) = settings_and_query(text).filter(|_| !self.is_disabled) else {
+        let Some((settings, query)) = split_settings_and_query(text).filter(|_| !self.is_disabled) else {
             return Ok(Comparison::Same);
         };
         self.is_pretty = !self.is_pretty;
         let answers = self.run_definition(settings, query, expected, rows);
-        self.query("ROLLBACK")?;
+        self.run_query("ROLLBACK")?;
         answers
     }
 
@@ -52,7 +54,7 @@ impl ViewChecker {
         let names = Vec::from_iter((1..=column_types(expected).len()).map(|number| format!("c{number}")));
         let names = if names.is_empty() { String::new() } else { format!("({})", names.join(", ")) };
         // The settings may force DataFusion, which cannot print a definition.
-        let shown = self.query(&format!(
+        let shown = self.run_query(&format!(
             "BEGIN; {settings} SET LOCAL redoubt.executor = row; CREATE TEMP VIEW generated_view {names} AS {query}; \
              SELECT pg_get_viewdef('generated_view', {})",
             self.is_pretty
@@ -62,20 +64,21 @@ impl ViewChecker {
             Some(error) => return Ok(Comparison::Different(format!("as a view: {error}"))),
             None => {}
         }
-        let definition = crate::side_by_side::rows(&shown).concat();
-        let view = self.query("SELECT * FROM generated_view LIMIT 0")?;
-        let found = self.query(&definition)?;
-        let what = match compare_named(["PostgreSQL", "the view's definition"], expected, &found, rows) {
-            Comparison::Same if column_types(&view) != column_types(&found) => {
-                "the view's definition has other column types than the view".into()
-            }
-            Comparison::Different(what) | Comparison::Unsupported(what) => what,
-            answers => return Ok(answers),
-        };
+        let definition = crate::side_by_side::rows_as_text(&shown).concat();
+        let view = self.run_query("SELECT * FROM generated_view LIMIT 0")?;
+        let found = self.run_query(&definition)?;
+        let what =
+            match compare_named_responses(["PostgreSQL", "the view's definition"], expected, &found, rows) {
+                Comparison::Same if column_types(&view) != column_types(&found) => {
+                    "the view's definition has other column types than the view".into()
+                }
+                Comparison::Different(what) | Comparison::Unsupported(what) => what,
+                answers => return Ok(answers),
+            };
         Ok(Comparison::Different(format!("{what}\n  definition: {definition}")))
     }
 
-    fn query(&mut self, text: &str) -> Result<Vec<Message>, String> {
+    fn run_query(&mut self, text: &str) -> Result<Vec<Message>, String> {
         let answer = self.client.query(text);
         match answer.last() {
             Some(last) if last.kind == b'Z' => Ok(answer),
@@ -86,7 +89,7 @@ impl ViewChecker {
 
 /// Splits a text into its leading SET commands and the single query after them. Returns `None` if it contains anything
 /// else.
-fn settings_and_query(text: &str) -> Option<(&str, &str)> {
+fn split_settings_and_query(text: &str) -> Option<(&str, &str)> {
     let mut query = text.trim_start();
     while query.starts_with("SET ") {
         query = query.split_once(';')?.1.trim_start();

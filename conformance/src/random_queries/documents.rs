@@ -135,9 +135,9 @@ impl RandomQueries {
             let symbol = part.chars().next();
             let sides = [('d', 7), ('m', 20), ('n', 40)].into_iter().find(|(name, _)| Some(*name) == symbol);
             if let Some((_, sides)) = sides {
-                text += &(self.dice.below(sides).to_string() + &part[1..]);
+                text += &(self.rng.below(sides).to_string() + &part[1..]);
             } else if let Some((_, lines)) = GRAMMAR.iter().find(|(name, _)| Some(*name) == symbol) {
-                let line = *self.dice.pick(&lines.lines().map(str::trim).collect::<Vec<_>>());
+                let line = *self.rng.pick(&lines.lines().map(str::trim).collect::<Vec<_>>());
                 text += &(self.expand_grammar(line) + &part[1..]);
             } else {
                 text += &format!("${part}");

@@ -13,7 +13,7 @@ const SHARED_COLUMNS: [&str; 3] = ["n", "s", "d"];
 /// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`. An aggregate's ties are broken
 /// by a concatenation, because PostgreSQL 18 can ignore a key that is only a cast of the `citext` key before it.
 #[rustfmt::skip]
-const QUERIES: &[&str] = &[
+const QUERY_TEMPLATES: &[&str] = &[
     "SELECT * FROM @from",
     "SELECT @a || '', @b || '', pg_typeof(@a)::text, @c FROM @from {|WHERE @a = @b|WHERE @b IS NOT NULL}",
     "SELECT @a::@cast || '', coalesce(@a, @b) || '', CASE @a WHEN @b THEN @c END FROM @from",
@@ -44,7 +44,7 @@ struct FromItem {
 
 impl FromItem {
     /// Returns every unambiguous reference to a column with this name.
-    fn references(&self, name: &str) -> Vec<String> {
+    fn column_references(&self, name: &str) -> Vec<String> {
         let qualified = self.relations.iter().filter(|(_, columns)| occurs_once(columns, name));
         let qualified = qualified.map(|(relation, _)| format!("{relation}.{name}"));
         // The unqualified name refers to the merged column, so it gets the same weight as all qualified names together.
@@ -60,26 +60,27 @@ fn occurs_once(columns: &[String], name: &str) -> bool {
 impl RandomQueries {
     /// Returns a query on columns merged by JOIN ... USING, whose rows may be in any order.
     pub(super) fn merged_columns_query(&mut self) -> String {
-        let template = *self.dice.pick(QUERIES);
-        self.merged_query(template)
+        let template = *self.rng.pick(QUERY_TEMPLATES);
+        self.fill_merged_query_template(template)
     }
 
     /// Returns a query on columns merged by JOIN ... USING, whose ORDER BY fully determines the order of its rows.
-    pub(super) fn ordered_by_merged_columns(&mut self) -> String {
-        self.merged_query("SELECT @a {|AS x|AS @name} FROM @from ORDER BY @b {|DESC}, @a::text")
+    pub(super) fn ordered_merged_columns_query(&mut self) -> String {
+        self.fill_merged_query_template("SELECT @a {|AS x|AS @name} FROM @from ORDER BY @b {|DESC}, @a::text")
     }
 
-    fn merged_query(&mut self, template: &str) -> String {
+    fn fill_merged_query_template(&mut self, template: &str) -> String {
         let (from, names) = loop {
-            let from = self.using_join(0);
-            let names =
-                Vec::from_iter(SHARED_COLUMNS.into_iter().filter(|name| !from.references(name).is_empty()));
+            let from = self.random_using_join(0);
+            let names = Vec::from_iter(
+                SHARED_COLUMNS.into_iter().filter(|name| !from.column_references(name).is_empty()),
+            );
             if !names.is_empty() {
                 break (from, names);
             }
         };
-        let (name, other) = (*self.dice.pick(&names), *self.dice.pick(&names));
-        let [a, b, c] = [name, name, other].map(|name| self.dice.pick(&from.references(name)).clone());
+        let (name, other) = (*self.rng.pick(&names), *self.rng.pick(&names));
+        let [a, b, c] = [name, name, other].map(|name| self.rng.pick(&from.column_references(name)).clone());
         let (shown, cast) = match name {
             "n" => ("x::float8", "numeric(5, 2)"),
             "s" => ("lower(x::text)", "varchar(5)"),
@@ -93,37 +94,39 @@ impl RandomQueries {
         };
         let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
         let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
-        let query = words.fold(self.dice.expand(template), |text, (word, value)| text.replace(word, value));
+        let query = words
+            .fold(self.rng.expand_alternatives(template), |text, (word, value)| text.replace(word, value));
         // Without this setting, Redoubt accepts some of the groupings that PostgreSQL rejects.
         format!("SET LOCAL redoubt.strict = on; {query}")
     }
 
-    fn using_join(&mut self, depth: usize) -> FromItem {
-        let (left, right) = (self.using_join_input(depth + 1), self.using_join_input(depth + 1));
+    fn random_using_join(&mut self, depth: usize) -> FromItem {
+        let (left, right) =
+            (self.random_using_join_input(depth + 1), self.random_using_join_input(depth + 1));
         let common = Vec::from_iter(left.columns.iter().filter(|name| right.columns.contains(name)).cloned());
         let is_mergeable =
             |name: &String| occurs_once(&left.columns, name) && occurs_once(&right.columns, name);
         let mut merged = Vec::from_iter(common.iter().filter(|name| is_mergeable(name)).cloned());
-        let kind = *self.dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]);
+        let kind = *self.rng.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]);
         let mut relations = [left.relations.clone(), right.relations.clone()].concat();
-        let join = if merged.len() == common.len() && !merged.is_empty() && self.dice.chance(20) {
+        let join = if merged.len() == common.len() && !merged.is_empty() && self.rng.chance(20) {
             format!("NATURAL {kind} JOIN {}", right.text)
-        } else if merged.is_empty() || self.dice.chance(10) {
+        } else if merged.is_empty() || self.rng.chance(10) {
             merged.clear();
             let sides = [&left, &right].map(|side| {
-                let mut named = side.references("n");
+                let mut named = side.column_references("n");
                 named.retain(|name| name.contains('.') || !common.contains(name));
-                (!named.is_empty()).then(|| self.dice.pick(&named).clone())
+                (!named.is_empty()).then(|| self.rng.pick(&named).clone())
             });
             match sides {
                 [Some(near), Some(far)] => format!("{kind} JOIN {} ON {near} = {far}", right.text),
                 _ => format!("CROSS JOIN {}", right.text),
             }
         } else {
-            let kept = self.dice.pick(&merged).clone();
-            merged.retain(|name| *name == kept || self.dice.chance(30));
+            let kept = self.rng.pick(&merged).clone();
+            merged.retain(|name| *name == kept || self.rng.chance(30));
             let mut join = format!("{kind} JOIN {} USING ({})", right.text, merged.join(", "));
-            if self.dice.chance(10) {
+            if self.rng.chance(10) {
                 let alias = self.next_alias();
                 join += &format!(" AS {alias}");
                 relations.push((alias, merged.clone()));
@@ -133,28 +136,28 @@ impl RandomQueries {
         let others = left.columns.into_iter().chain(right.columns).filter(|name| !merged.contains(name));
         let columns = Vec::from_iter(merged.iter().cloned().chain(others));
         let joined = FromItem { text: format!("({} {join})", left.text), columns, relations };
-        if self.dice.chance(30) { self.with_alias(joined) } else { joined }
+        if self.rng.chance(30) { self.with_alias(joined) } else { joined }
     }
 
     /// Hides the relations of an item behind an alias, which may rename its first column.
     fn with_alias(&mut self, FromItem { mut text, mut columns, .. }: FromItem) -> FromItem {
         let alias = self.next_alias();
         text += &format!(" {alias}");
-        if self.dice.chance(10) {
+        if self.rng.chance(10) {
             columns[0] = format!("{alias}_first");
             text += &format!("({})", columns[0]);
         }
         FromItem { text, relations: vec![(alias, columns.clone())], columns }
     }
 
-    fn using_join_input(&mut self, depth: usize) -> FromItem {
-        if depth <= MAX_DEPTH && self.dice.chance(30) {
-            return self.using_join(depth);
+    fn random_using_join_input(&mut self, depth: usize) -> FromItem {
+        if depth <= MAX_DEPTH && self.rng.chance(30) {
+            return self.random_using_join(depth);
         }
-        let number = self.dice.between(1, 6);
+        let number = self.rng.between(1, 6);
         let mut columns = Vec::from(SHARED_COLUMNS.map(String::from));
-        let text = if self.dice.chance(35) {
-            columns.remove(self.dice.below(SHARED_COLUMNS.len()));
+        let text = if self.rng.chance(35) {
+            columns.remove(self.rng.below(SHARED_COLUMNS.len()));
             format!("(SELECT {} FROM m{number})", columns.join(", "))
         } else {
             columns.push(format!("own{number}"));

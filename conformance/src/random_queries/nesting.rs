@@ -5,7 +5,7 @@
 use super::RandomQueries;
 
 /// Tables with two integer columns and a few rows.
-pub(super) const TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
+pub(super) const TABLE_NAMES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
 const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
 const MAX_DEPTH: usize = 3;
 
@@ -26,70 +26,75 @@ pub(super) const SETTINGS: &[&str] = &[
 impl RandomQueries {
     /// Returns a statement with nested subqueries, preceded by SET LOCAL commands.
     pub(super) fn nested_statement(&mut self) -> String {
-        let settings = self.dice.pick(SETTINGS).replace("SET", "SET LOCAL");
-        let statement = match self.dice.below(20) {
-            0..3 => self.change(),
+        let settings = self.rng.pick(SETTINGS).replace("SET", "SET LOCAL");
+        let statement = match self.rng.below(20) {
+            0..3 => self.random_modification(),
             // A view is stored as text, which must have the same meaning as the query.
             3 | 4 => {
-                format!("CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v", self.two_column_query(&[], 0))
+                format!(
+                    "CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v",
+                    self.random_two_column_query(&[], 0)
+                )
             }
-            _ => self.two_column_query(&[], 0),
+            _ => self.random_two_column_query(&[], 0),
         };
         format!("{settings} {statement}")
     }
 
     /// Returns statements that change a fresh copy of a table and then show it. The new values do not depend on which
     /// row of a join comes first.
-    fn change(&mut self) -> String {
-        let (table, name) = (*self.dice.pick(&["scratch", "scratch_parts"]), self.next_alias());
+    fn random_modification(&mut self) -> String {
+        let (table, name) = (*self.rng.pick(&["scratch", "scratch_parts"]), self.next_alias());
         let own = [format!("{name}.a"), format!("{name}.b")];
-        let (from, others) = self.join_tree(&[], 1);
-        let (value, alone) = (self.term(&own, &[], 0), self.predicate(&own, &[], 0));
-        let link = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&others));
-        let joined = format!("{link} AND {}", self.predicate(&[&own[..], &others].concat(), &[], 1));
-        let change = match self.dice.below(6) {
+        let (from, others) = self.random_join_tree(&[], 1);
+        let (value, alone) = (self.random_term(&own, &[], 0), self.random_predicate(&own, &[], 0));
+        let link = format!("{} = {}", self.rng.pick(&own), self.rng.pick(&others));
+        let joined = format!("{link} AND {}", self.random_predicate(&[&own[..], &others].concat(), &[], 1));
+        let change = match self.rng.below(6) {
             0 => format!("UPDATE {table} {name} SET a = {value} WHERE {alone}"),
             1 => format!("UPDATE {table} {name} SET a = {value}, b = {name}.a FROM {from} WHERE {joined}"),
             2 => format!("DELETE FROM {table} {name} WHERE {alone}"),
             3 => format!("DELETE FROM {table} {name} USING {from} WHERE {joined}"),
-            4 => format!("UPDATE {table} {name} SET (b, a) = ({} LIMIT 1)", self.sorted_query(&own, 1)),
+            4 => {
+                format!("UPDATE {table} {name} SET (b, a) = ({} LIMIT 1)", self.random_sorted_query(&own, 1))
+            }
             _ => format!(
                 "MERGE INTO {table} {name} USING (SELECT DISTINCT z.a FROM ({}) z(a, b)) m ON m.a = {name}.a \
                  WHEN MATCHED AND {alone} THEN DELETE WHEN MATCHED THEN UPDATE SET a = {value} \
                  WHEN NOT MATCHED THEN INSERT VALUES (m.a, 9)",
-                self.two_column_query(&[], 1)
+                self.random_two_column_query(&[], 1)
             ),
         };
         format!("DELETE FROM {table}; INSERT INTO {table} SELECT a, b FROM s2; {change}; TABLE {table}")
     }
 
-    fn sorted_query(&mut self, outer: &[String], depth: usize) -> String {
-        format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.two_column_query(outer, depth))
+    fn random_sorted_query(&mut self, outer: &[String], depth: usize) -> String {
+        format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.random_two_column_query(outer, depth))
     }
 
-    pub(super) fn two_column_query(&mut self, outer: &[String], depth: usize) -> String {
-        let (from, own) = self.join_tree(outer, depth);
+    pub(super) fn random_two_column_query(&mut self, outer: &[String], depth: usize) -> String {
+        let (from, own) = self.random_join_tree(outer, depth);
         let mut rows = format!("FROM {from}");
-        for word in ["WHERE", "AND"].into_iter().take(self.dice.below(3)) {
-            rows += &format!(" {word} {}", self.predicate(&own, outer, depth));
+        for word in ["WHERE", "AND"].into_iter().take(self.rng.below(3)) {
+            rows += &format!(" {word} {}", self.random_predicate(&own, outer, depth));
         }
-        let (a, b) = (self.dice.pick(&own).clone(), self.term(&own, outer, depth));
-        let other = self.dice.pick(&own).clone();
-        let (near, far) = (self.operand(&[&own, outer].concat()), self.operand(outer));
-        if self.is_varied && self.dice.chance(25) {
-            return self.varied_select(&own, outer, &rows);
+        let (a, b) = (self.rng.pick(&own).clone(), self.random_term(&own, outer, depth));
+        let other = self.rng.pick(&own).clone();
+        let (near, far) = (self.random_operand(&[&own, outer].concat()), self.random_operand(outer));
+        if self.uses_extra_constructs && self.rng.chance(25) {
+            return self.select_with_extra_construct(&own, outer, &rows);
         }
-        match self.dice.below(36) {
+        match self.rng.below(36) {
             0 => format!("SELECT DISTINCT {a}, {b} {rows}"),
             1 => format!("SELECT {a}, count({other})::int {rows} GROUP BY 1"),
             2 => format!("SELECT min({a}), count(*)::int {rows}"),
             3 => format!("SELECT {a}, max({other}) {rows} GROUP BY ROLLUP (1)"),
-            4 => format!("SELECT {a}, {b} {rows} ORDER BY 1, 2 LIMIT {}", self.dice.between(1, 4)),
+            4 => format!("SELECT {a}, {b} {rows} ORDER BY 1, 2 LIMIT {}", self.rng.between(1, 4)),
             5 => format!("SELECT {a}, {b} {rows} OFFSET 0"),
             6 => format!("SELECT {a}, (rank() OVER (PARTITION BY {a} ORDER BY {other}))::int {rows}"),
             7 => format!("SELECT DISTINCT ON (1) {a}, {other} {rows} ORDER BY 1, 2"),
             8 | 9 if depth < MAX_DEPTH => {
-                let operation = *self.dice.pick(&[
+                let operation = *self.rng.pick(&[
                     "UNION ALL",
                     "UNION ALL",
                     "UNION",
@@ -98,7 +103,10 @@ impl RandomQueries {
                     "INTERSECT",
                     "INTERSECT ALL",
                 ]);
-                format!("(SELECT {a}, {b} {rows}) {operation} ({})", self.two_column_query(outer, depth + 1))
+                format!(
+                    "(SELECT {a}, {b} {rows}) {operation} ({})",
+                    self.random_two_column_query(outer, depth + 1)
+                )
             }
             10 => format!(
                 "SELECT {near}::int, sum({a} + {far})::int {rows} GROUP BY 1 HAVING count({a}) <> {far}"
@@ -123,26 +131,25 @@ impl RandomQueries {
     }
 
     /// Returns a random join tree and its columns.
-    fn join_tree(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
-        let (mut text, mut own) = self.relation(outer, &[], depth);
-        for _ in 0..self.dice.below(MAX_DEPTH - depth.min(2)) {
-            let join =
-                *self.dice.pick(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+    fn random_join_tree(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
+        let (mut text, mut own) = self.random_relation(outer, &[], depth);
+        for _ in 0..self.rng.below(MAX_DEPTH - depth.min(2)) {
+            let join = *self.rng.pick(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
             let beside = if join.starts_with(['J', 'L']) { own.clone() } else { Vec::new() };
-            let (item, brought) = match self.dice.chance(12) && depth < MAX_DEPTH {
-                true => self.join_tree(&[outer, &beside].concat(), depth + 1),
-                false => self.relation(outer, &beside, depth),
+            let (item, brought) = match self.rng.chance(12) && depth < MAX_DEPTH {
+                true => self.random_join_tree(&[outer, &beside].concat(), depth + 1),
+                false => self.random_relation(outer, &beside, depth),
             };
-            let mut equality = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&brought));
-            if self.dice.chance(15) {
-                equality += &format!(" + {}", self.operand(outer));
+            let mut equality = format!("{} = {}", self.rng.pick(&own), self.rng.pick(&brought));
+            if self.rng.chance(15) {
+                equality += &format!(" + {}", self.random_operand(outer));
             }
             own.extend(brought);
-            let condition = match self.dice.below(6) {
+            let condition = match self.rng.below(6) {
                 _ if join == "FULL JOIN" => equality,
                 0 => "true".into(),
-                1 => self.predicate(&own, outer, depth + 1),
-                2 => format!("{equality} AND {}", self.predicate(&own, outer, depth + 1)),
+                1 => self.random_predicate(&own, outer, depth + 1),
+                2 => format!("{equality} AND {}", self.random_predicate(&own, outer, depth + 1)),
                 _ => equality,
             };
             text = format!("({text} {join} {item} ON {condition})");
@@ -150,95 +157,114 @@ impl RandomQueries {
         (text, own)
     }
 
-    fn relation(&mut self, outer: &[String], lateral: &[String], depth: usize) -> (String, Vec<String>) {
+    fn random_relation(
+        &mut self,
+        outer: &[String],
+        lateral: &[String],
+        depth: usize,
+    ) -> (String, Vec<String>) {
         let (name, visible) = (self.next_alias(), [outer, lateral].concat());
-        let item = match self.dice.below(24) {
-            0..7 if depth < MAX_DEPTH => format!("LATERAL ({})", self.two_column_query(&visible, depth + 1)),
-            7 if depth < MAX_DEPTH => {
-                let query = self.two_column_query(&visible, depth + 1);
-                format!("LATERAL (WITH w AS {}MATERIALIZED ({query}) TABLE w)", self.dice.pick(&["", "NOT "]))
+        let item = match self.rng.below(24) {
+            0..7 if depth < MAX_DEPTH => {
+                format!("LATERAL ({})", self.random_two_column_query(&visible, depth + 1))
             }
-            8 => format!("LATERAL (SELECT {}, {})", self.operand(&visible), self.operand(&visible)),
-            9 => format!("LATERAL (VALUES ({}, 1), (2, {}))", self.operand(&visible), self.operand(&visible)),
-            10 => format!("unnest(ARRAY[{}, 2], ARRAY[{}])", self.operand(&visible), self.operand(&visible)),
-            11 => format!("rows_from({})", self.operand(&visible)),
+            7 if depth < MAX_DEPTH => {
+                let query = self.random_two_column_query(&visible, depth + 1);
+                format!("LATERAL (WITH w AS {}MATERIALIZED ({query}) TABLE w)", self.rng.pick(&["", "NOT "]))
+            }
+            8 => format!(
+                "LATERAL (SELECT {}, {})",
+                self.random_operand(&visible),
+                self.random_operand(&visible)
+            ),
+            9 => format!(
+                "LATERAL (VALUES ({}, 1), (2, {}))",
+                self.random_operand(&visible),
+                self.random_operand(&visible)
+            ),
+            10 => format!(
+                "unnest(ARRAY[{}, 2], ARRAY[{}])",
+                self.random_operand(&visible),
+                self.random_operand(&visible)
+            ),
+            11 => format!("rows_from({})", self.random_operand(&visible)),
             12 => {
-                let (left, right) = (*self.dice.pick(TABLES), *self.dice.pick(TABLES));
+                let (left, right) = (*self.rng.pick(TABLE_NAMES), *self.rng.pick(TABLE_NAMES));
                 format!(
                     "({left} x {} JOIN {right} y USING (a, b))",
-                    self.dice.pick(&["LEFT", "RIGHT", "FULL"])
+                    self.rng.pick(&["LEFT", "RIGHT", "FULL"])
                 )
             }
-            _ => self.dice.pick(TABLES).to_string(),
+            _ => self.rng.pick(TABLE_NAMES).to_string(),
         };
         (format!("{item} {name}(a, b)"), vec![format!("{name}.a"), format!("{name}.b")])
     }
 
-    pub(super) fn operand(&mut self, columns: &[String]) -> String {
-        match columns.is_empty() || self.dice.chance(15) {
-            true if self.is_varied && self.dice.chance(50) => format!("${}", self.dice.between(1, 2)),
-            true => self.dice.between(0, 3).to_string(),
-            false => self.dice.pick(columns).clone(),
+    pub(super) fn random_operand(&mut self, columns: &[String]) -> String {
+        match columns.is_empty() || self.rng.chance(15) {
+            true if self.uses_extra_constructs && self.rng.chance(50) => {
+                format!("${}", self.rng.between(1, 2))
+            }
+            true => self.rng.between(0, 3).to_string(),
+            false => self.rng.pick(columns).clone(),
         }
     }
 
-    fn term(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
-        let columns = if outer.is_empty() || self.dice.chance(50) { own } else { outer };
-        match self.dice.below(18) {
-            0 => format!("coalesce({}, {})", self.operand(own), self.operand(columns)),
-            1 => format!("({} + 1)", self.operand(columns)),
+    fn random_term(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        let columns = if outer.is_empty() || self.rng.chance(50) { own } else { outer };
+        match self.rng.below(18) {
+            0 => format!("coalesce({}, {})", self.random_operand(own), self.random_operand(columns)),
+            1 => format!("({} + 1)", self.random_operand(columns)),
             2 if depth < MAX_DEPTH => {
-                let query = self.two_column_query(&[own, outer].concat(), depth + 1);
-                format!(
-                    "(SELECT {} FROM ({query}) z(a, b))",
-                    self.dice.pick(&["max(z.a)", "count(z.b)::int"])
-                )
+                let query = self.random_two_column_query(&[own, outer].concat(), depth + 1);
+                format!("(SELECT {} FROM ({query}) z(a, b))", self.rng.pick(&["max(z.a)", "count(z.b)::int"]))
             }
             3 if depth < MAX_DEPTH => {
                 format!(
                     "CASE WHEN {} THEN {} ELSE 1 END",
-                    self.predicate(own, outer, depth + 1),
-                    self.operand(columns)
+                    self.random_predicate(own, outer, depth + 1),
+                    self.random_operand(columns)
                 )
             }
             4 if depth < MAX_DEPTH => {
                 format!(
                     "(ARRAY(SELECT y.b FROM ({}) y ORDER BY 1))[2]",
-                    self.sorted_query(&[own, outer].concat(), depth + 1)
+                    self.random_sorted_query(&[own, outer].concat(), depth + 1)
                 )
             }
-            _ => format!("{}::int", self.operand(columns)),
+            _ => format!("{}::int", self.random_operand(columns)),
         }
     }
 
-    fn predicate(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
-        if self.is_varied && self.dice.chance(25) {
-            return format!("{}({})", super::NULL_TEST, self.null_test(own, outer, 0));
+    fn random_predicate(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        if self.uses_extra_constructs && self.rng.chance(25) {
+            return format!("{}({})", super::NULL_TEST_MARKER, self.random_null_test(own, outer, 0));
         }
-        let (column, operator) = (self.dice.pick(own).clone(), *self.dice.pick(OPERATORS));
-        let (not, quantifier) = (*self.dice.pick(&["", "", "NOT "]), *self.dice.pick(&["ANY", "ANY", "ALL"]));
-        let roll = self.dice.below(if depth < MAX_DEPTH { 20 } else { 10 });
+        let (column, operator) = (self.rng.pick(own).clone(), *self.rng.pick(OPERATORS));
+        let (not, quantifier) = (*self.rng.pick(&["", "", "NOT "]), *self.rng.pick(&["ANY", "ANY", "ALL"]));
+        let roll = self.rng.below(if depth < MAX_DEPTH { 20 } else { 10 });
         // Often the subquery does not refer to this level, so that it can become a join.
-        let visible = if self.dice.chance(50) { [own, outer].concat() } else { outer.to_vec() };
+        let visible = if self.rng.chance(50) { [own, outer].concat() } else { outer.to_vec() };
         match roll {
             0 => format!("{column} IS {not}NULL"),
-            1 => format!("({} OR {column} IS NULL)", self.predicate(own, outer, depth + 1)),
-            2 => format!("{} {operator} {}", self.operand(outer), self.operand(outer)),
-            3 => format!("{column} IS {not}DISTINCT FROM {}", self.term(own, outer, depth)),
-            4 => format!("{column} {not}IN ({}, {})", self.operand(own), self.operand(outer)),
-            5..10 => format!("{column} {operator} {}", self.term(own, outer, depth)),
+            1 => format!("({} OR {column} IS NULL)", self.random_predicate(own, outer, depth + 1)),
+            2 => format!("{} {operator} {}", self.random_operand(outer), self.random_operand(outer)),
+            3 => format!("{column} IS {not}DISTINCT FROM {}", self.random_term(own, outer, depth)),
+            4 => format!("{column} {not}IN ({}, {})", self.random_operand(own), self.random_operand(outer)),
+            5..10 => format!("{column} {operator} {}", self.random_term(own, outer, depth)),
             10..14 => {
-                let query = self.two_column_query(&visible, depth + 1);
+                let query = self.random_two_column_query(&visible, depth + 1);
                 format!("{not}{column} {operator} {quantifier} (SELECT z.a FROM ({query}) z(a, b))")
             }
             14..16 => {
-                let (other, query) = (self.operand(own), self.two_column_query(&visible, depth + 1));
+                let (other, query) =
+                    (self.random_operand(own), self.random_two_column_query(&visible, depth + 1));
                 format!("{not}({column}, {other}) {operator} {quantifier} ({query})")
             }
             _ => {
-                let (from, inner) = self.join_tree(&visible, depth + 1);
-                let more = self.predicate(&inner, &[own, outer].concat(), depth + 1);
-                let link = self.dice.pick(&inner);
+                let (from, inner) = self.random_join_tree(&visible, depth + 1);
+                let more = self.random_predicate(&inner, &[own, outer].concat(), depth + 1);
+                let link = self.rng.pick(&inner);
                 format!("{not}EXISTS (SELECT FROM {from} WHERE {link} {operator} {column} AND {more})")
             }
         }

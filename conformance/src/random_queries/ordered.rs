@@ -6,29 +6,32 @@ use super::RandomQueries;
 use super::nesting::SETTINGS;
 
 /// Tables with the integer columns `a` and `b`.
-const TABLES: &[&str] = &["t1", "t2", "s1", "s2", "parts", "elder"];
+const TABLE_NAMES: &[&str] = &["t1", "t2", "s1", "s2", "parts", "elder"];
 /// Settings that select the executor. PostgreSQL accepts them as placeholders.
-const EXECUTORS: &[&str] = &["executor = row", "executor = datafusion", "datafusion_above_cost = 0"];
+const EXECUTOR_SETTINGS: &[&str] = &["executor = row", "executor = datafusion", "datafusion_above_cost = 0"];
 
 impl RandomQueries {
     /// Returns a query whose rows must be in the same order on every server.
     pub(crate) fn ordered_query(&mut self) -> String {
-        if self.dice.chance(10) {
-            return self.ordered_by_merged_columns();
+        if self.rng.chance(10) {
+            return self.ordered_merged_columns_query();
         }
-        let (from, mut columns) = self.from_and_where();
-        let (value, mut keys) = (self.dice.pick(&columns).clone(), Vec::new());
-        while !columns.is_empty() && (keys.is_empty() || self.dice.chance(40)) {
-            let key = self.dice.pick(&columns).clone();
+        let (from, mut columns) = self.random_from_and_where();
+        let (value, mut keys) = (self.rng.pick(&columns).clone(), Vec::new());
+        while !columns.is_empty() && (keys.is_empty() || self.rng.chance(40)) {
+            let key = self.rng.pick(&columns).clone();
             columns.retain(|column| *column != key);
             keys.push(key);
         }
-        let order =
-            keys.iter().map(|key| format!("{key}{}", self.direction())).collect::<Vec<_>>().join(", ");
-        let by = self.dice.below(keys.len());
+        let order = keys
+            .iter()
+            .map(|key| format!("{key}{}", self.random_sort_direction()))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let by = self.rng.below(keys.len());
         keys.rotate_left(by);
         let keys = keys.join(", ");
-        let query = match self.dice.below(8) {
+        let query = match self.rng.below(8) {
             0 => format!("SELECT {keys} FROM {from} ORDER BY {order}"),
             1 => format!("SELECT DISTINCT {keys} FROM {from} ORDER BY {order}"),
             2 => format!(
@@ -44,32 +47,26 @@ impl RandomQueries {
             ),
             _ => format!("SELECT array_agg(v) FROM (SELECT {value} AS v FROM {from} ORDER BY {order}, v) s"),
         };
-        let settings = format!("SET redoubt.{}; {}", self.dice.pick(EXECUTORS), self.dice.pick(SETTINGS));
+        let settings =
+            format!("SET redoubt.{}; {}", self.rng.pick(EXECUTOR_SETTINGS), self.rng.pick(SETTINGS));
         format!(
             "{} {query}{}",
             settings.replace("SET", "SET LOCAL"),
-            self.dice.pick(&["", "", "", " LIMIT 5"])
+            self.rng.pick(&["", "", "", " LIMIT 5"])
         )
     }
 
     /// Returns FROM and WHERE clauses, and the values that can be selected from them. Values used in join conditions
     /// are listed twice.
-    fn from_and_where(&mut self) -> (String, Vec<String>) {
-        let (mut from, mut columns) = self.sorted_input();
+    fn random_from_and_where(&mut self) -> (String, Vec<String>) {
+        let (mut from, mut columns) = self.random_sorted_input();
         let mut conditions = vec!["true".to_string()];
-        for _ in 0..self.dice.below(3) {
-            let (input, own) = self.sorted_input();
-            let (left, right) = (self.dice.pick(&columns).clone(), self.dice.pick(&own).clone());
-            let link = format!("{left} {} {right}", self.dice.pick(&["=", "=", "<"]));
-            match *self.dice.pick(&[
-                "JOIN",
-                "JOIN",
-                "JOIN",
-                "LEFT JOIN",
-                "RIGHT JOIN",
-                "EXISTS",
-                "NOT EXISTS",
-            ]) {
+        for _ in 0..self.rng.below(3) {
+            let (input, own) = self.random_sorted_input();
+            let (left, right) = (self.rng.pick(&columns).clone(), self.rng.pick(&own).clone());
+            let link = format!("{left} {} {right}", self.rng.pick(&["=", "=", "<"]));
+            match *self.rng.pick(&["JOIN", "JOIN", "JOIN", "LEFT JOIN", "RIGHT JOIN", "EXISTS", "NOT EXISTS"])
+            {
                 join if join.ends_with("JOIN") => {
                     from = format!("{from} {join} {input} ON {link}");
                     columns.extend(own.into_iter().chain([left, right]));
@@ -77,17 +74,18 @@ impl RandomQueries {
                 test => conditions.push(format!("{test} (SELECT FROM {input} WHERE {link})")),
             }
         }
-        if self.dice.chance(25) {
-            conditions.push(format!("{} = 1", self.dice.pick(&columns)));
+        if self.rng.chance(25) {
+            conditions.push(format!("{} = 1", self.rng.pick(&columns)));
         }
         (format!("{from} WHERE {}", conditions.join(" AND ")), columns)
     }
 
-    fn sorted_input(&mut self) -> (String, Vec<String>) {
-        let (table, name, direction) = (*self.dice.pick(TABLES), self.next_alias(), self.direction());
-        let (first, second) = *self.dice.pick(&[("a", "b"), ("b", "a")]);
+    fn random_sorted_input(&mut self) -> (String, Vec<String>) {
+        let (table, name, direction) =
+            (*self.rng.pick(TABLE_NAMES), self.next_alias(), self.random_sort_direction());
+        let (first, second) = *self.rng.pick(&[("a", "b"), ("b", "a")]);
         let sorted = format!("a, b FROM {table} ORDER BY {first}{direction}, {second}");
-        let input = match self.dice.below(7) {
+        let input = match self.rng.below(7) {
             0 | 1 => format!("(SELECT {sorted})"),
             2 => format!("(SELECT {sorted} LIMIT 20)"),
             3 => format!("(SELECT DISTINCT ON ({first}) {sorted})"),
@@ -96,7 +94,7 @@ impl RandomQueries {
         (format!("{input} {name}"), ["a", "b", "a / 2"].map(|column| format!("{name}.{column}")).into())
     }
 
-    fn direction(&mut self) -> &'static str {
-        ["", "", "", " DESC", " NULLS FIRST"][self.dice.below(5)]
+    fn random_sort_direction(&mut self) -> &'static str {
+        ["", "", "", " DESC", " NULLS FIRST"][self.rng.below(5)]
     }
 }

@@ -6,18 +6,18 @@
 
 use super::RandomQueries;
 use super::nesting::SETTINGS;
-use super::views::FAVOUR_LOOKUPS;
+use super::views::FAVOUR_LOOKUPS_SQL;
 
 /// SQL that creates the tables for these queries. It runs after [`super::CREATE_TABLES_SQL`].
-pub const PUSHDOWN_TABLES: &str = include_str!("hiding.sql");
+pub const PUSHDOWN_TABLES_SQL: &str = include_str!("hiding.sql");
 
 /// A template of FROM clauses that select the rows of `entries` whose text column `given` holds a number.
-const NUMBERS: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
+const NUMERIC_ENTRIES_TEMPLATE: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
     |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
     |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
 
 /// Subqueries that return the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
-const SUBQUERIES: &[&str] = &[
+const SUBQUERY_TEMPLATES: &[&str] = &[
     "SELECT DISTINCT @, given, {0|source} FROM <numbers>",
     "SELECT DISTINCT ON (@) @, given, id FROM {entries|<numbers>} ORDER BY @, id DESC",
     "SELECT DISTINCT ON (@, given) @, given, id FROM <numbers> ORDER BY @, given, id {|DESC}",
@@ -30,33 +30,45 @@ const SUBQUERIES: &[&str] = &[
     "SELECT @, given, 0 FROM entries INTERSECT {|ALL} SELECT @, given, 0 FROM <numbers>",
 ];
 
-const EQUAL: &str = "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = ANY (ARRAY[w.@])}";
-const IDENTICAL: &str =
+const EQUAL_KEY_TEMPLATE: &str =
+    "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = ANY (ARRAY[w.@])}";
+const IDENTICAL_KEY_TEMPLATE: &str =
     "{s.key::text = w.@::text|s.key = w.@ AND {s.key::text = w.@::text|concat(s.key) = concat(w.@)}}";
-const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
+const CAST_CONDITION_TEMPLATE: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
 /// Forces EXISTS to become a join. Otherwise the condition applies to the subquery alone, and PostgreSQL pushes it down
 /// too.
-const AS_JOIN: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
+const FORCE_SUBLINK_JOINS_SQL: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
 
 impl RandomQueries {
     /// Returns a join whose result would change if its condition were pushed down into its subquery. It is preceded by
     /// SET LOCAL commands.
     pub fn pushdown_hazard_query(&mut self) -> String {
-        let settings = if self.dice.chance(50) { FAVOUR_LOOKUPS } else { *self.dice.pick(SETTINGS) };
-        let [one, other] = [(); 2].map(|()| self.dice.pick(SUBQUERIES).replace("<numbers>", NUMBERS));
-        let subquery = match self.dice.below(6) {
+        let settings = if self.rng.chance(50) { FAVOUR_LOOKUPS_SQL } else { *self.rng.pick(SETTINGS) };
+        let [one, other] = [(); 2]
+            .map(|()| self.rng.pick(SUBQUERY_TEMPLATES).replace("<numbers>", NUMERIC_ENTRIES_TEMPLATE));
+        let subquery = match self.rng.below(6) {
             0 => format!("(({one}) UNION ALL ({other})) s (key, given, n)"),
             _ => format!("({one}) s (key, given, n)"),
         };
-        let query = match self.dice.below(6) {
-            0 => format!("SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL}{CAST}"),
-            1 => format!(
-                "{AS_JOIN} SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL}{CAST})"
+        let query = match self.rng.below(6) {
+            0 => format!(
+                "SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL_KEY_TEMPLATE}{CAST_CONDITION_TEMPLATE}"
             ),
-            2 => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {EQUAL}{CAST}"),
-            _ => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {IDENTICAL}{CAST}"),
+            1 => format!(
+                "{FORCE_SUBLINK_JOINS_SQL} SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL_KEY_TEMPLATE}{CAST_CONDITION_TEMPLATE})"
+            ),
+            2 => format!(
+                "SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {EQUAL_KEY_TEMPLATE}{CAST_CONDITION_TEMPLATE}"
+            ),
+            _ => format!(
+                "SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {IDENTICAL_KEY_TEMPLATE}{CAST_CONDITION_TEMPLATE}"
+            ),
         };
-        let key = *self.dice.pick(&["class", "name", "amount", "span", "doc"]);
-        format!("{} {}", settings.replace("SET", "SET LOCAL"), self.dice.expand(&query).replace('@', key))
+        let key = *self.rng.pick(&["class", "name", "amount", "span", "doc"]);
+        format!(
+            "{} {}",
+            settings.replace("SET", "SET LOCAL"),
+            self.rng.expand_alternatives(&query).replace('@', key)
+        )
     }
 }

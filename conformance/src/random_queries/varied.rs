@@ -2,25 +2,30 @@
 //! identical calls on two levels, and results cached from one outer row or recursion step to the next.
 
 use super::RandomQueries;
-use super::nesting::TABLES;
+use super::nesting::TABLE_NAMES;
 
 impl RandomQueries {
     /// Returns a SELECT of two integers. It may use the integer parameters `$1` and `$2` and the array `$3`.
-    pub fn parameterized(&mut self) -> String {
-        self.is_varied = true;
-        let depth = 1 + self.dice.below(2);
-        let query = self.two_column_query(&[], depth);
-        self.is_varied = false;
+    pub fn parameterized_query(&mut self) -> String {
+        self.uses_extra_constructs = true;
+        let depth = 1 + self.rng.below(2);
+        let query = self.random_two_column_query(&[], depth);
+        self.uses_extra_constructs = false;
         query
     }
 
     /// Returns a SELECT of two integers that uses a construct which planners tend to get wrong. `rows` is the FROM and
     /// WHERE clauses, which provide the columns `own`.
-    pub(super) fn varied_select(&mut self, own: &[String], outer: &[String], rows: &str) -> String {
-        let (a, b, far) = (self.dice.pick(own), self.dice.pick(own), self.operand(outer));
-        let table = self.dice.pick(TABLES);
-        let window = self.dice.pick(&["count(*)", "rank()", "dense_rank()", "sum(1)"]);
-        match self.dice.below(8) {
+    pub(super) fn select_with_extra_construct(
+        &mut self,
+        own: &[String],
+        outer: &[String],
+        rows: &str,
+    ) -> String {
+        let (a, b, far) = (self.rng.pick(own), self.rng.pick(own), self.random_operand(outer));
+        let table = self.rng.pick(TABLE_NAMES);
+        let window = self.rng.pick(&["count(*)", "rank()", "dense_rank()", "sum(1)"]);
+        match self.rng.below(8) {
             0 => format!(
                 "SELECT {window} OVER (ORDER BY {a})::int, \
                  (SELECT {window} OVER (ORDER BY y.a)::int FROM {table} y WHERE y.b <> {b} ORDER BY 1 DESC LIMIT 1) {rows}"
@@ -32,7 +37,7 @@ impl RandomQueries {
                 "SELECT count(*)::int, (SELECT count(*)::int FROM {table} y WHERE y.a < max({a})) {rows} GROUP BY {b}"
             ),
             3 | 4 => {
-                let link = self.dice.pick(&[
+                let link = self.rng.pick(&[
 "y.a = (SELECT max(b) FROM p)",
 "y.a = ANY (ARRAY(SELECT b FROM p))",
 "y.a NOT IN (SELECT b FROM p)",
@@ -51,16 +56,16 @@ impl RandomQueries {
             6 => format!(
                 "SELECT {a}, (SELECT max(y.b) FROM {table} y WHERE y.a <= (SELECT min(a) FROM s2 WHERE b > {b} - {far})) {rows}"
             ),
-            _ => format!("SELECT {a}, ({})::int {rows}", self.null_test(own, outer, 0)),
+            _ => format!("SELECT {a}, ({})::int {rows}", self.random_null_test(own, outer, 0)),
         }
     }
 
     /// Returns a condition that may be NULL, false or true when a column is NULL.
-    pub(super) fn null_test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
-        let (column, other) = (self.dice.pick(own), self.operand(&[own, outer].concat()));
+    pub(super) fn random_null_test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        let (column, other) = (self.rng.pick(own), self.random_operand(&[own, outer].concat()));
         let (operator, quantifier) =
-            (self.dice.pick(&["=", "=", "<>", "<"]), self.dice.pick(&["ANY", "ANY", "ALL"]));
-        let suffix = self.dice.pick(&[
+            (self.rng.pick(&["=", "=", "<>", "<"]), self.rng.pick(&["ANY", "ANY", "ALL"]));
+        let suffix = self.rng.pick(&[
             "IS TRUE",
             "IS FALSE",
             "IS NOT TRUE",
@@ -69,19 +74,18 @@ impl RandomQueries {
             "IS NOT NULL",
             "= false",
         ]);
-        match self.dice.below(if depth < 2 { 14 } else { 6 }) {
+        match self.rng.below(if depth < 2 { 14 } else { 6 }) {
             0..3 => format!("{column} {operator} {quantifier} ($3)"),
             3 => format!("{column} {operator} {quantifier} (array_remove(ARRAY[{other}], NULL))"),
             4 => format!("({column}, {other}) {operator} (1, 2)"),
-            5 => format!(
-                "{}({column}, {other}) {operator} 1",
-                self.dice.pick(&["nullif", "least", "coalesce"])
-            ),
-            6..9 => format!("NOT ({})", self.null_test(own, outer, depth + 1)),
-            9..12 => format!("({}) {suffix}", self.null_test(own, outer, depth + 1)),
+            5 => {
+                format!("{}({column}, {other}) {operator} 1", self.rng.pick(&["nullif", "least", "coalesce"]))
+            }
+            6..9 => format!("NOT ({})", self.random_null_test(own, outer, depth + 1)),
+            9..12 => format!("({}) {suffix}", self.random_null_test(own, outer, depth + 1)),
             _ => {
-                let [a, b] = [(); 2].map(|()| self.null_test(own, outer, depth + 1));
-                format!("({a} {} {b})", self.dice.pick(&["AND", "OR"]))
+                let [a, b] = [(); 2].map(|()| self.random_null_test(own, outer, depth + 1));
+                format!("({a} {} {b})", self.rng.pick(&["AND", "OR"]))
             }
         }
     }

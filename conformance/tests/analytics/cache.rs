@@ -5,25 +5,25 @@ use redoubt_conformance::{PsqlSession, Server, scratch_dir, unused_port};
 use std::time::{Duration, Instant};
 
 /// A table of three row groups, with a column for each encoding, with and without NULLs.
-const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, price numeric(12,2), mixed numeric, day date,
+const CREATE_TABLE_SQL: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, price numeric(12,2), mixed numeric, day date,
         kind char(6), word text, note text) WITH (autovacuum_enabled = off);
     INSERT INTO t SELECT g, nullif(g % 7, 3), g::int8 * g * g, nullif(g % 5000, 17) * 1.01, round(g / 7.0, g % 3),
         date '2000-01-01' + g / 20, 'k' || nullif(g % 5, 0), (g % 11)::text, 'né ' || md5(g::text) || md5(g || '')
     FROM generate_series(1, 20000) g; ANALYZE t";
 /// A cache size at which no row group fits in memory, so that the cache file is used.
-const IN_FILE: &str = "-credoubt.column_cache=100kB";
-const USE_DATAFUSION: &str = "SET redoubt.executor = datafusion;";
+const TINY_COLUMN_CACHE_ARG: &str = "-credoubt.column_cache=100kB";
+const USE_DATAFUSION_SQL: &str = "SET redoubt.executor = datafusion;";
 
 fn start(arguments: &[&str]) -> Server {
     let arguments = [&["-cautovacuum_naptime=1d"], arguments].concat();
     let server = Server::start_with(&scratch_dir("column-cache").join("data"), unused_port(), &arguments);
-    server.psql(TABLE);
+    server.psql(CREATE_TABLE_SQL);
     server
 }
 
 fn run_ok(session: &mut PsqlSession, sql: &str) -> String {
     assert_eq!(session.run(sql), "00000", "{sql}");
-    session.printed.join("\n")
+    session.last_output.join("\n")
 }
 
 fn cache_counter(server: &Server, column: &str) -> u64 {
@@ -39,7 +39,7 @@ fn only_changed_blocks_are_read_again() {
         server.psql(change);
         let before = cache_counter(&server, "blks_read");
         assert_eq!(
-            server.psql(&format!("{USE_DATAFUSION} SELECT count(*), max(id) FROM t")),
+            server.psql(&format!("{USE_DATAFUSION_SQL} SELECT count(*), max(id) FROM t")),
             expect,
             "{change}"
         );
@@ -49,7 +49,7 @@ fn only_changed_blocks_are_read_again() {
     check("DELETE FROM t WHERE id IN (1, 20000)", "19998|19999", 2);
     check("SELECT redoubt_prewarm('t')", "19998|19999", 0);
     server.psql("TRUNCATE t; INSERT INTO t VALUES (5)");
-    assert_eq!(server.psql(&format!("{USE_DATAFUSION} SELECT count(*), max(id) FROM t")), "1|5");
+    assert_eq!(server.psql(&format!("{USE_DATAFUSION_SQL} SELECT count(*), max(id) FROM t")), "1|5");
     // The table's old storage has its own row of counters until it is freed, which may happen at any time.
     let of_new_storage = "SELECT blks_hit, blks_read FROM redoubt_column_cache() WHERE relid = 't'::regclass AND blks_cached = 1";
     assert_eq!(server.psql(of_new_storage), "0|1");
@@ -69,7 +69,7 @@ fn changed_blocks_are_spliced_into_the_columns() {
     let blocks_read = |columns: &str| {
         let (query, before) = (format!("SELECT {columns} FROM t"), cache_counter(&server, "blks_read"));
         let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
-        assert!(server.psql(&format!("{USE_DATAFUSION} {query}")) == by_rows, "{query}");
+        assert!(server.psql(&format!("{USE_DATAFUSION_SQL} {query}")) == by_rows, "{query}");
         cache_counter(&server, "blks_read") - before
     };
     let changed = blocks_read("id, note");
@@ -81,7 +81,7 @@ fn changed_blocks_are_spliced_into_the_columns() {
 #[test]
 fn an_idle_server_refreshes_scanned_columns() {
     let server = start(&["-cautovacuum_naptime=1"]);
-    let query = format!("{USE_DATAFUSION} SELECT count(*), sum(price) FROM t");
+    let query = format!("{USE_DATAFUSION_SQL} SELECT count(*), sum(price) FROM t");
     server.psql(&query);
     let deadline = Instant::now() + Duration::from_secs(120);
     // Row groups are refreshed in order, but any of them may be skipped while this test polls. In that case it tries
@@ -113,7 +113,7 @@ fn an_older_snapshot_reads_only_the_blocks_that_have_changed_since() {
     server.psql("DELETE FROM t WHERE id = 1");
     server.psql("SELECT redoubt_prewarm('t')");
     let before = cache_counter(&server, "blks_read");
-    assert_eq!(run_ok(&mut old, &format!("{USE_DATAFUSION} SELECT min(id) FROM t;")), "1");
+    assert_eq!(run_ok(&mut old, &format!("{USE_DATAFUSION_SQL} SELECT min(id) FROM t;")), "1");
     assert_eq!(cache_counter(&server, "blks_read") - before, 1);
 }
 
@@ -124,7 +124,7 @@ fn changed_blocks_keep_their_position_when_row_order_matters() {
     server.psql("DELETE FROM t WHERE id IN (1, 3000, 3100, 12000, 20000)");
     let (query, before) = ("SELECT id FROM t WHERE small <> 0", cache_counter(&server, "blks_read"));
     let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
-    assert!(server.psql(&format!("{USE_DATAFUSION} {query}")) == by_rows);
+    assert!(server.psql(&format!("{USE_DATAFUSION_SQL} {query}")) == by_rows);
     assert_eq!(cache_counter(&server, "blks_read") - before, 5);
 }
 
@@ -143,18 +143,18 @@ fn a_full_cache_holds_part_of_the_table() {
     let server = start(&["-credoubt.column_cache=100kB", "-credoubt.column_cache_file_size=0"]);
     server.psql("SELECT redoubt_prewarm('t')");
     assert_eq!(cache_counter(&server, "blks_cached"), 128);
-    assert_eq!(server.psql(&format!("{USE_DATAFUSION} SELECT count(note) FROM t")), "20000");
+    assert_eq!(server.psql(&format!("{USE_DATAFUSION_SQL} SELECT count(note) FROM t")), "20000");
     assert_eq!(cache_counter(&server, "blks_hit"), 128);
 }
 
 #[test]
 fn columns_that_do_not_fit_in_memory_go_to_the_cache_file() {
-    let server = start(&[IN_FILE]);
+    let server = start(&[TINY_COLUMN_CACHE_ARG]);
     let blocks: u64 = server.psql("SELECT redoubt_prewarm('t')").parse().expect("a number");
     let file_bytes = cache_counter(&server, "file_bytes");
     assert!(file_bytes > 1 << 20 && cache_counter(&server, "bytes") < 100 << 10);
     assert_eq!(
-        server.psql(&format!("{USE_DATAFUSION} SELECT count(note), sum(small) FROM t")),
+        server.psql(&format!("{USE_DATAFUSION_SQL} SELECT count(note), sum(small) FROM t")),
         "20000|51427"
     );
     assert_eq!(cache_counter(&server, "blks_hit"), blocks);
@@ -166,7 +166,7 @@ fn columns_that_do_not_fit_in_memory_go_to_the_cache_file() {
     let path = open.map(|entry| entry.path()).find(is_it).expect("the file");
     std::fs::write(path, vec![1; file_bytes as usize]).expect("damaged");
     assert_eq!(
-        server.psql(&format!("{USE_DATAFUSION} SELECT count(note), sum(small) FROM t")),
+        server.psql(&format!("{USE_DATAFUSION_SQL} SELECT count(note), sum(small) FROM t")),
         "20000|51427"
     );
     assert_eq!(cache_counter(&server, "blks_hit"), blocks);
@@ -181,7 +181,7 @@ fn serializable_scans_conflict_with_concurrent_writes() {
         run_ok(session, &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; DELETE FROM t WHERE id = {id};"));
     }
     for (_, session) in &mut sessions {
-        assert_eq!(run_ok(session, &format!("{USE_DATAFUSION} SELECT count(*) FROM t;")), "19999");
+        assert_eq!(run_ok(session, &format!("{USE_DATAFUSION_SQL} SELECT count(*) FROM t;")), "19999");
     }
     assert_eq!(cache_counter(&server, "blks_hit"), 0);
 }
@@ -190,12 +190,16 @@ fn serializable_scans_conflict_with_concurrent_writes() {
 /// and each must still see its own rows.
 #[test]
 fn every_snapshot_sees_its_own_rows() {
-    [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 400));
+    [start(&[]), start(&[TINY_COLUMN_CACHE_ARG])]
+        .into_iter()
+        .for_each(|server| change_and_compare(server, 400));
 }
 
 #[test]
 fn a_few_snapshots_see_their_own_rows() {
-    [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 80));
+    [start(&[]), start(&[TINY_COLUMN_CACHE_ARG])]
+        .into_iter()
+        .for_each(|server| change_and_compare(server, 80));
 }
 
 fn change_and_compare(server: Server, steps: usize) {
@@ -222,7 +226,11 @@ fn change_and_compare(server: Server, steps: usize) {
         let totals = ["sum(price * id)", "sum(big)", "sum(length(word))", "sum(big::float8 * price)", "0"];
         let query = format!("SELECT count(*), {}, {} FROM t;", random.pick(&totals), random.pick(&totals));
         let by_rows = run_ok(session, &format!("SET redoubt.executor = row; {query}"));
-        assert_eq!(run_ok(session, &format!("{USE_DATAFUSION} {query}")), by_rows, "step {step}: {change}");
+        assert_eq!(
+            run_ok(session, &format!("{USE_DATAFUSION_SQL} {query}")),
+            by_rows,
+            "step {step}: {change}"
+        );
     }
     assert!(cache_counter(&server, "blks_hit") > 0);
 }
@@ -237,7 +245,7 @@ fn cached_columns_reflect_changes_of_the_table_definition() {
         ("ALTER TABLE t ALTER small TYPE int8 USING 3; ALTER TABLE t RENAME small TO extra", "60000"),
     ] {
         assert_eq!(
-            server.psql(&format!("BEGIN; {change}; {USE_DATAFUSION} SELECT sum(extra) FROM t; ROLLBACK")),
+            server.psql(&format!("BEGIN; {change}; {USE_DATAFUSION_SQL} SELECT sum(extra) FROM t; ROLLBACK")),
             expect
         );
     }
@@ -286,7 +294,7 @@ const QUERIES: &[&str] = &[
 
 #[test]
 fn encoded_columns_give_the_same_results_as_the_row_executor() {
-    [start(&[]), start(&[IN_FILE])].into_iter().for_each(compare_executors);
+    [start(&[]), start(&[TINY_COLUMN_CACHE_ARG])].into_iter().for_each(compare_executors);
 }
 
 fn compare_executors(server: Server) {
@@ -313,7 +321,7 @@ fn a_join_on_two_keys_hashes_the_smaller_side() {
          ALTER TABLE offers ADD PRIMARY KEY (part, seller); ANALYZE",
     );
     let query = "SELECT count(*) FROM sales JOIN offers USING (part, seller) JOIN parts USING (part) WHERE parts.part < 30";
-    let plan = server.psql(&format!("{USE_DATAFUSION} EXPLAIN (COSTS OFF) {query}"));
+    let plan = server.psql(&format!("{USE_DATAFUSION_SQL} EXPLAIN (COSTS OFF) {query}"));
     assert!(
         plan.lines().find(|line| line.contains("Seq Scan")).is_some_and(|line| line.ends_with("sales")),
         "{plan}"

@@ -10,7 +10,7 @@ mod sources;
 mod spilling;
 mod subqueries;
 
-use redoubt_conformance::{Server, metrics, normalize_number, scratch_dir, unused_port};
+use redoubt_conformance::{Server, normalize_number, read_metrics, scratch_dir, unused_port};
 use std::fs;
 use std::path::PathBuf;
 
@@ -28,12 +28,12 @@ fn start(name: &str) -> (Server, u16) {
     let port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let server = Server::start_with(&scratch_dir(name).join("data"), unused_port(), &["-c", &address]);
-    run(&server, &[], "tables.sql");
+    run_script(&server, &[], "tables.sql");
     (server, port)
 }
 
 /// Runs a script through psql with the given settings. Returns its output and its error messages.
-fn run(server: &Server, settings: &[&str], name: &str) -> String {
+fn run_script(server: &Server, settings: &[&str], name: &str) -> String {
     let mut command = server.psql_command();
     let options: Vec<String> = settings.iter().map(|setting| format!("-c {setting}")).collect();
     command.env("PGOPTIONS", options.join(" ")).args(["-q", "-At", "-f"]).arg(script_path(name));
@@ -47,7 +47,7 @@ fn run(server: &Server, settings: &[&str], name: &str) -> String {
 }
 
 /// Splits a script into statements. No statement may contain a semicolon.
-fn statements(name: &str) -> Vec<String> {
+fn split_statements(name: &str) -> Vec<String> {
     let script = read_script(name);
     let lines: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
     let statements = lines.join("\n");
@@ -57,7 +57,7 @@ fn statements(name: &str) -> Vec<String> {
 /// Returns the number of subplans that DataFusion has run.
 fn datafusion_subplan_count(port: u16) -> u64 {
     let [count] =
-        metrics(port, ["redoubt_datafusion_subtrees_total"]).unwrap_or_else(|error| panic!("{error}"));
+        read_metrics(port, ["redoubt_datafusion_subtrees_total"]).unwrap_or_else(|error| panic!("{error}"));
     count as u64
 }
 
@@ -74,19 +74,23 @@ fn assert_same(got: &str, expected: &str, what: &str) {
 fn a_million_rows_in_both_executors() {
     let (server, port) = start("analytics");
     let expected = read_script("queries.out");
-    assert_same(&run(&server, &["redoubt.executor=row"], "queries.sql"), &expected, "row executor");
+    assert_same(&run_script(&server, &["redoubt.executor=row"], "queries.sql"), &expected, "row executor");
     assert_eq!(datafusion_subplan_count(port), 0, "the row executor gives nothing away");
 
     let queries: Vec<String> =
-        statements("queries.sql").into_iter().filter(|sql| !sql.starts_with("SET")).collect();
+        split_statements("queries.sql").into_iter().filter(|sql| !sql.starts_with("SET")).collect();
     assert!(queries.len() > 70, "the script was taken apart");
     for query in &queries {
         let plan = server.psql(&format!("SET redoubt.executor = datafusion; EXPLAIN {query}"));
         assert!(plan.starts_with("Custom Scan (DataFusion)"), "{query}\n{plan}");
     }
-    assert_same(&run(&server, &["redoubt.executor=datafusion"], "queries.sql"), &expected, "DataFusion");
+    assert_same(
+        &run_script(&server, &["redoubt.executor=datafusion"], "queries.sql"),
+        &expected,
+        "DataFusion",
+    );
     assert_eq!(datafusion_subplan_count(port), queries.len() as u64, "every query ran there");
-    assert_same(&run(&server, &[], "queries.sql"), &expected, "auto");
+    assert_same(&run_script(&server, &[], "queries.sql"), &expected, "auto");
     check_memory_bound(&server);
 }
 
@@ -94,7 +98,7 @@ fn a_million_rows_in_both_executors() {
 fn check_sample_of_queries(server: &Server) {
     let (expected, mut settings) = (format!("\n{}", read_script("queries.out")), String::new());
     let mut rest = expected.as_str();
-    for (number, sql) in statements("queries.sql").iter().enumerate() {
+    for (number, sql) in split_statements("queries.sql").iter().enumerate() {
         if sql.starts_with("SET") {
             settings += &format!("{sql};");
         } else if number % 12 == 1 {
@@ -129,12 +133,12 @@ fn a_million_rows_in_the_executor_that_the_planner_chooses() {
 
     let expected = read_script("errors.out");
     assert_same(
-        &run(&server, &["redoubt.executor=row"], "errors.sql"),
+        &run_script(&server, &["redoubt.executor=row"], "errors.sql"),
         &expected,
         "errors of the row executor",
     );
     assert_same(
-        &run(&server, &["redoubt.executor=datafusion"], "errors.sql"),
+        &run_script(&server, &["redoubt.executor=datafusion"], "errors.sql"),
         &expected,
         "errors of DataFusion",
     );
@@ -319,11 +323,11 @@ fn random_query(random: &mut Random) -> String {
         "variance(s.i2)",
     ];
     const JOINS: &[&str] = &["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"];
-    const KEYS: &[&str] =
+    const JOIN_KEYS: &[&str] =
         &["i2", "i4", "i8", "f4", "f8", "num", "t", "c", "v", "b", "d", "ts", "tz", "u", "bo"];
     let mut from = "special s".to_string();
     if random.below(2) == 0 {
-        let key = random.pick(KEYS);
+        let key = random.pick(JOIN_KEYS);
         let mut on = format!("s.{key} = j.{key}");
         let kind = random.pick(JOINS);
         if kind != "FULL JOIN" && random.below(3) == 0 {
@@ -362,14 +366,14 @@ fn random_query(random: &mut Random) -> String {
 /// Both executors must return the same rows (as multisets) and the same errors for random queries.
 #[test]
 fn random_queries_agree() {
-    const QUERIES: usize = 600;
+    const QUERY_COUNT: usize = 600;
     let server = Server::start(&scratch_dir("analytics-random").join("data"));
     let special = read_script("tables.sql");
     let from = special.find("CREATE TABLE special").expect("the table is in the script");
     server.psql(&special[from..]);
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(20);
     let mut random = Random(seed);
-    let queries: Vec<String> = (0..QUERIES).map(|_| random_query(&mut random)).collect();
+    let queries: Vec<String> = (0..QUERY_COUNT).map(|_| random_query(&mut random)).collect();
     let by_rows = run_queries(&server, "row", &queries);
     let by_columns = run_queries(&server, "datafusion", &queries);
     let mut refused = 0;
@@ -380,16 +384,16 @@ fn random_queries_agree() {
         }
         assert_eq!(rows, columns, "seed {seed}: {query}");
     }
-    assert!(refused * 20 < QUERIES, "{refused} of {QUERIES} queries were refused");
+    assert!(refused * 20 < QUERY_COUNT, "{refused} of {QUERY_COUNT} queries were refused");
 }
 
 /// Runs the queries in one executor. Returns each result as sorted lines, or as the error message.
 fn run_queries(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<String>> {
-    const MARK: &str = "-- next query";
+    const QUERY_SEPARATOR: &str = "-- next query";
     let dir = scratch_dir("analytics-answers");
     let mut script = format!("SET redoubt.executor = {executor};\nSET timezone = 'UTC';\n");
     for query in queries {
-        script.push_str(&format!("{query};\n\\echo '{MARK}'\n"));
+        script.push_str(&format!("{query};\n\\echo '{QUERY_SEPARATOR}'\n"));
     }
     let (file, out) = (dir.join("queries.sql"), dir.join("out"));
     fs::write(&file, script).expect("the scratch directory is writable");
@@ -400,7 +404,7 @@ fn run_queries(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<S
     assert!(command.status().expect("psql is installed").success(), "{}", server.log_tail());
     let text = fs::read_to_string(&out).expect("psql wrote its output");
     let mut all: Vec<Vec<String>> = text
-        .split(MARK)
+        .split(QUERY_SEPARATOR)
         .map(|answer| {
             // Error messages begin with the script's line number, which is stripped before the comparison.
             let message = |line: &str| match line.find("ERROR:") {

@@ -2,8 +2,8 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const FORCED: &str = "executor = datafusion";
-const SETTINGS: [&str; 3] = ["executor = row", "datafusion_above_cost = 0", FORCED];
+const FORCE_DATAFUSION_SETTING: &str = "executor = datafusion";
+const SETTINGS: [&str; 3] = ["executor = row", "datafusion_above_cost = 0", FORCE_DATAFUSION_SETTING];
 
 fn start() -> Server {
     let server = Server::start(&scratch_dir("analytics-order").join("data"));
@@ -59,7 +59,7 @@ fn nested_loops_and_union_all_keep_rows_sorted() {
     let server = start();
     let looped = "SELECT s.id FROM (SELECT id FROM t WHERE id < 5 ORDER BY id) s LEFT JOIN t ON s.id > t.id ORDER BY 1";
     check_with_settings(&server, &SETTINGS[..2], looped, "1 2 3 3 4 4 4");
-    let refusal = server.try_psql(&format!("SET redoubt.{FORCED}; {looped}"));
+    let refusal = server.try_psql(&format!("SET redoubt.{FORCE_DATAFUSION_SETTING}; {looped}"));
     assert!(refusal.is_err_and(|error| error.contains("keep its rows sorted")));
     let both =
         "(SELECT id FROM many ORDER BY id DESC LIMIT 2) UNION ALL (SELECT id FROM t ORDER BY id LIMIT 2)";

@@ -1,12 +1,12 @@
 //! Tests reporting queries over the tables of `conformance/analytics/shop.sql`. The `.out` file of each script is
 //! PostgreSQL's output.
 
-use crate::{assert_same, read_script, run};
+use crate::{assert_same, read_script, run_script};
 use redoubt_conformance::{Server, scratch_dir};
 
 fn start() -> Server {
     let server = Server::start(&scratch_dir("analytics-shop").join("data"));
-    assert_eq!(run(&server, &[], "shop.sql"), "");
+    assert_eq!(run_script(&server, &[], "shop.sql"), "");
     server
 }
 
@@ -22,7 +22,7 @@ fn check_script(name: &str) {
     // DataFusion is forced twice: first it reads pages, then cached columns.
     let forced = "redoubt.executor=datafusion";
     for setting in ["redoubt.executor=row", forced, forced, "redoubt.datafusion_above_cost=0"] {
-        assert_same(&run(&server, &[setting], &format!("{name}.sql")), &expect, setting);
+        assert_same(&run_script(&server, &[setting], &format!("{name}.sql")), &expect, setting);
     }
 }
 

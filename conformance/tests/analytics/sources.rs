@@ -4,7 +4,7 @@ use crate::run_queries;
 use redoubt_conformance::{Server, scratch_dir};
 
 /// The test table. Some of its documents are stored out of line.
-const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, day date, doc jsonb, raw json, tags text[], amounts numeric[],
+const CREATE_TABLE_SQL: &str = "CREATE TABLE t (id int PRIMARY KEY, day date, doc jsonb, raw json, tags text[], amounts numeric[],
         host inet, span int4range, place point);
     INSERT INTO t SELECT g, date '2000-01-01' + g % 40 * 2,
         CASE WHEN g % 9 > 0 THEN jsonb_build_object('kind', g % 4, 'price', g / 8.0, 'more', jsonb_build_array(g % 3, null),
@@ -43,7 +43,7 @@ const QUERIES: &[&str] = &[
 
 fn start() -> Server {
     let server = Server::start(&scratch_dir("analytics-sources").join("data"));
-    server.psql(TABLE);
+    server.psql(CREATE_TABLE_SQL);
     server
 }
 

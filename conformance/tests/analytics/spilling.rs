@@ -2,11 +2,11 @@
 //! keys.
 
 use crate::run_queries;
-use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
+use redoubt_conformance::{Server, read_metrics, scratch_dir, unused_port};
 
 /// Tables with skewed keys. With 1 MB of memory, the wide rows of key 0 do not fit on either side, and the buckets of
 /// the other keys have to be repartitioned.
-const SKEWED: &str = "
+const SKEWED_TABLES_SQL: &str = "
     CREATE TABLE x AS SELECT id, CASE WHEN id % 400 = 0 THEN 0 WHEN id % 7 > 0 THEN id END AS k,
         repeat(md5(id::text), CASE WHEN id % 400 = 0 THEN 20 ELSE 1 END) AS pad FROM generate_series(1, 200000) id;
     CREATE TABLE y AS SELECT id, CASE WHEN id % 300 = 0 THEN 0 WHEN id % 11 > 0 THEN id::int8 / 2 * 3 END AS k,
@@ -44,8 +44,9 @@ fn hash_joins_spill() {
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let data = scratch_dir("analytics-spill").join("data");
     let server = Server::start_with(&data, unused_port(), &["-c", &address]);
-    server.psql(SKEWED);
-    let spilled = || metrics(port, ["redoubt_datafusion_spilled_joins_total"]).expect("metrics")[0] as usize;
+    server.psql(SKEWED_TABLES_SQL);
+    let spilled =
+        || read_metrics(port, ["redoubt_datafusion_spilled_joins_total"]).expect("metrics")[0] as usize;
     let queries = spilling_queries();
     let expected = run_queries(&server, "row", &queries);
     for (memory, spills) in [("256MB", false), ("4MB", true), ("1MB", true)] {
@@ -70,7 +71,7 @@ fn hash_joins_spill() {
 #[test]
 fn groups_spill() {
     let server = Server::start(&scratch_dir("analytics-groups").join("data"));
-    server.psql(SKEWED);
+    server.psql(SKEWED_TABLES_SQL);
     let calls = "count(*) n, sum(id / 4.0) s, avg(k) a, max(pad) m, count(k) FILTER (WHERE id % 3 = 0) f";
     let sums = "count(*), sum(n * n), sum(s * n), sum(a), sum(ascii(m)), sum(f * n)";
     // The keys are clustered, scattered, NULL, wide, or equal with different bytes.
@@ -150,12 +151,12 @@ fn check_row_executor_fallback(server: &Server, query: &str) {
 }
 
 /// A condition that matches all rows, although the planner expects one in 200.
-const UNDERESTIMATED: &str = "id % 1 = id % 1 + 0";
+const UNDERESTIMATED_CONDITION: &str = "id % 1 = id % 1 + 0";
 
 #[test]
 fn aggregates_without_partial_states_spill() {
     let server = Server::start(&scratch_dir("analytics-whole-groups").join("data"));
-    server.psql(SKEWED);
+    server.psql(SKEWED_TABLES_SQL);
     let query = |(calls, keys)| {
         format!("SELECT count(*), sum(hashtext(s)) FROM (SELECT concat({calls}) s FROM x GROUP BY {keys}) s")
     };
@@ -181,13 +182,13 @@ fn aggregates_without_partial_states_spill() {
     check("SELECT count(DISTINCT k), sum(id::float8) FROM x WHERE id < 0", "0|");
     check("SELECT max(lpad(id::text, 40, '0')::char(40))::int FROM x", "200000");
     let late = "SELECT least(id, 50000), length(string_agg(repeat(pad, 9), '')) FROM x";
-    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED} GROUP BY 1"));
+    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED_CONDITION} GROUP BY 1"));
 }
 
 #[test]
 fn windows_spill() {
     let server = Server::start(&scratch_dir("analytics-windows").join("data"));
-    server.psql(SKEWED);
+    server.psql(SKEWED_TABLES_SQL);
     let calls = "id, row_number() OVER w, lag(pad) OVER w, sum(k) OVER w, count(*) OVER (w ROWS 2 PRECEDING)";
     // The partitions have a few rows, exactly one batch, or several batches.
     let keys = ["id % 30011", "left(pad, 2), k % 2", "id % 7000 / 2.0", "(id - 1) / 8192", "k % 10"];
@@ -199,7 +200,7 @@ fn windows_spill() {
     check_spilling(&server, &["24MB"], &keys.map(query));
     check_spilling(&server, &["1MB"], &[query(keys[0])]);
     let late = "SELECT id, rank() OVER (PARTITION BY least(id, 50000) ORDER BY id) FROM x";
-    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED}"));
+    check_row_executor_fallback(&server, &format!("{late} WHERE {UNDERESTIMATED_CONDITION}"));
 
     let is_chosen = |keys: &str| {
         let query =

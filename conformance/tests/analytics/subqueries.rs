@@ -1,15 +1,15 @@
 //! Tests subqueries in expressions, in both executors.
 
-use crate::{assert_same, read_script, run};
+use crate::{assert_same, read_script, run_script};
 use redoubt_conformance::{Server, scratch_dir};
 
-const FORCED: &str = "SET redoubt.executor = datafusion";
+const FORCE_DATAFUSION_SQL: &str = "SET redoubt.executor = datafusion";
 /// A setting with which `auto` uses DataFusion wherever it can.
-const EAGER: &str = "SET redoubt.datafusion_above_cost = 0";
+const PREFER_DATAFUSION_SQL: &str = "SET redoubt.datafusion_above_cost = 0";
 
 /// SQL that creates the test tables. `o` has the outer rows, and `u` has a unique key. `v` has rows that cause a
 /// division by zero, after one row that does not.
-const TABLES: &str = "
+const CREATE_TABLES_SQL: &str = "
     CREATE TABLE o AS SELECT id, id % 3 + 1 AS k, 'a'::char(2) AS c FROM generate_series(1, 100000) id;
     CREATE TABLE u (k int PRIMARY KEY, x int); INSERT INTO u SELECT g, 9 - g FROM generate_series(1, 5000) g;
     CREATE TABLE v AS SELECT * FROM (VALUES (1), (0)) v (x);
@@ -17,12 +17,12 @@ const TABLES: &str = "
 
 fn start() -> Server {
     let server = Server::start(&scratch_dir("analytics-subqueries").join("data"));
-    server.psql(TABLES);
+    server.psql(CREATE_TABLES_SQL);
     server
 }
 
 /// Returns the query's result, or the first line of its error.
-fn outcome(server: &Server, settings: &str, query: &str) -> String {
+fn result_or_error(server: &Server, settings: &str, query: &str) -> String {
     server.try_psql(&format!("{settings}; {query}")).unwrap_or_else(|error| {
         let message = error.split_once("ERROR:  ").map_or(&*error, |(_, message)| message);
         message.lines().next().unwrap_or_default().into()
@@ -36,7 +36,11 @@ fn every_kind_of_subquery_matches_postgresql() {
     server.psql(&tables[tables.find("CREATE TABLE dims").expect("the table is in the script")..]);
     for setting in ["redoubt.executor=row", "redoubt.executor=datafusion", "redoubt.datafusion_above_cost=0"]
     {
-        assert_same(&run(&server, &[setting], "subqueries.sql"), &read_script("subqueries.out"), setting);
+        assert_same(
+            &run_script(&server, &[setting], "subqueries.sql"),
+            &read_script("subqueries.out"),
+            setting,
+        );
     }
 }
 
@@ -44,8 +48,8 @@ fn every_kind_of_subquery_matches_postgresql() {
 fn unneeded_subquery_rows_cause_no_errors() {
     let server = start();
     let check = |query: &str, expect: &str, refusal: &str| {
-        assert_eq!(outcome(&server, EAGER, query), expect, "{query}");
-        let forced = outcome(&server, FORCED, query);
+        assert_eq!(result_or_error(&server, PREFER_DATAFUSION_SQL, query), expect, "{query}");
+        let forced = result_or_error(&server, FORCE_DATAFUSION_SQL, query);
         assert!(forced.contains(refusal) && forced.contains("in DataFusion"), "{query}: {forced}");
     };
     let count = |condition: &str| format!("SELECT count(*) FROM o WHERE id = 0 OR {condition}");
@@ -62,7 +66,7 @@ fn unneeded_subquery_rows_cause_no_errors() {
 
 #[test]
 fn a_scalar_subquery_on_a_non_unique_key_fails_with_several_rows() {
-    const TWO_ROWS: &str = "more than one row returned by a subquery used as an expression";
+    const MULTIPLE_ROWS_ERROR: &str = "more than one row returned by a subquery used as an expression";
     let server = start();
     for (table, condition) in [
         ("(k int, x int, UNIQUE (k, x)); INSERT INTO t VALUES (1, 1), (1, 2)", "t.k = o.k"),
@@ -80,11 +84,19 @@ fn a_scalar_subquery_on_a_non_unique_key_fails_with_several_rows() {
     ] {
         let query = format!("SELECT count((SELECT x FROM t WHERE {condition})) FROM o");
         let made = format!("BEGIN; CREATE TABLE t {table}");
-        assert_eq!(outcome(&server, &format!("{made}; {EAGER}"), &query), TWO_ROWS, "{table}");
-        assert!(outcome(&server, &format!("{made}; {FORCED}"), &query).starts_with("correlated"), "{table}");
+        assert_eq!(
+            result_or_error(&server, &format!("{made}; {PREFER_DATAFUSION_SQL}"), &query),
+            MULTIPLE_ROWS_ERROR,
+            "{table}"
+        );
+        assert!(
+            result_or_error(&server, &format!("{made}; {FORCE_DATAFUSION_SQL}"), &query)
+                .starts_with("correlated"),
+            "{table}"
+        );
     }
     let compared = "SELECT count(*) FROM o WHERE (k, k) = (SELECT x, x FROM v)";
-    assert_eq!(outcome(&server, FORCED, compared), TWO_ROWS);
+    assert_eq!(result_or_error(&server, FORCE_DATAFUSION_SQL, compared), MULTIPLE_ROWS_ERROR);
 }
 
 #[test]
@@ -96,8 +108,14 @@ fn a_joined_subquery_keeps_its_policy() {
     );
     let query = "SELECT count((SELECT x FROM u WHERE u.k = o.k)), \
         count(*) FILTER (WHERE EXISTS (SELECT FROM u WHERE u.k = o.k)) FROM o";
-    assert_eq!(outcome(&server, &format!("SET ROLE r; {EAGER}"), query), "66666|66666");
-    assert_eq!(outcome(&server, &format!("SET ROLE r; {FORCED}"), query), "66666|66666");
+    assert_eq!(
+        result_or_error(&server, &format!("SET ROLE r; {PREFER_DATAFUSION_SQL}"), query),
+        "66666|66666"
+    );
+    assert_eq!(
+        result_or_error(&server, &format!("SET ROLE r; {FORCE_DATAFUSION_SQL}"), query),
+        "66666|66666"
+    );
 }
 
 #[test]
@@ -146,7 +164,12 @@ fn a_limit_above_sorted_groups_needs_aggregates_that_cannot_fail() {
     let query = |aggregate: &str| {
         format!("SELECT id / 4, {aggregate} FROM o WHERE id < 20 GROUP BY 1 ORDER BY 1 LIMIT 1 OFFSET 1")
     };
-    assert!(outcome(&server, FORCED, &format!("EXPLAIN {}", query("sum(k)"))).contains("GroupAggregate"));
-    assert_eq!(outcome(&server, FORCED, &query("count(*), sum(k)")), "1|4|8");
-    assert!(outcome(&server, FORCED, &query("sum(1 / (id - 19))")).starts_with("LIMIT"));
+    assert!(
+        result_or_error(&server, FORCE_DATAFUSION_SQL, &format!("EXPLAIN {}", query("sum(k)")))
+            .contains("GroupAggregate")
+    );
+    assert_eq!(result_or_error(&server, FORCE_DATAFUSION_SQL, &query("count(*), sum(k)")), "1|4|8");
+    assert!(
+        result_or_error(&server, FORCE_DATAFUSION_SQL, &query("sum(1 / (id - 19))")).starts_with("LIMIT")
+    );
 }

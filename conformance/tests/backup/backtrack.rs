@@ -1,13 +1,15 @@
 //! Tests `redoubt backtrack`, which moves a cluster back and forth in time in place.
 
 use crate::regions::start_standby;
-use crate::{DataDir, archive_folder, query_restored, redoubt, restore_error, start, verify, wait_until};
+use crate::{
+    DataDir, archive_folder, query_restored, restore_error, run_redoubt, start, verify_archive, wait_until,
+};
 use redoubt_conformance::{PsqlSession, Server, redoubt_binary, unused_port};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const GROW: &str =
+const ADD_ROWS_SQL: &str =
     "INSERT INTO t SELECT n, point(n, n % 7), repeat('x', 300) FROM generate_series(1001, 3000) n;
                     CREATE TABLE more AS TABLE t";
 
@@ -23,7 +25,7 @@ fn dump(server: &Server) -> String {
 
 /// Runs a backtrack, and returns the LSN that undoes it.
 fn backtrack(dir: &Path, option: &str, value: &str) -> String {
-    let said = redoubt(&["backtrack", option, value], dir).unwrap_or_else(|error| panic!("{error}"));
+    let said = run_redoubt(&["backtrack", option, value], dir).unwrap_or_else(|error| panic!("{error}"));
     parse_undo_lsn(&said)
 }
 
@@ -31,7 +33,7 @@ fn parse_undo_lsn(output: &str) -> String {
     output.split_once("--lsn ").and_then(|(_, rest)| rest.split_whitespace().next()).expect(output).into()
 }
 
-fn back_and_forth(mode: &[&str]) {
+fn check_backtrack_and_undo(mode: &[&str]) {
     let home = DataDir::new("backtrack");
     let server = start(&home.0, &[mode, &["--segment-pages=65536"]].concat());
     server.psql(
@@ -40,24 +42,26 @@ fn back_and_forth(mode: &[&str]) {
                  INSERT INTO t SELECT n, point(n, n % 7) FROM generate_series(1, 1000) n",
     );
     let (before, time) = (dump(&server), server.psql("SELECT now()"));
-    for sql in ["DROP TABLE doomed; DELETE FROM t WHERE n % 3 = 0", "VACUUM t", GROW] {
+    for sql in ["DROP TABLE doomed; DELETE FROM t WHERE n % 3 = 0", "VACUUM t", ADD_ROWS_SQL] {
         server.psql(sql);
     }
     let after = dump(&server);
     let mut session = PsqlSession::start(&server);
     assert_eq!(session.run("SELECT;"), "00000");
-    assert!(redoubt(&["backtrack"], &home.0).expect_err("no target").contains("required"));
+    assert!(run_redoubt(&["backtrack"], &home.0).expect_err("no target").contains("required"));
     assert!(
-        redoubt(&["backtrack", "--lsn", "1"], &home.0).expect_err("too old").contains("the archive covers")
+        run_redoubt(&["backtrack", "--lsn", "1"], &home.0)
+            .expect_err("too old")
+            .contains("the archive covers")
     );
     assert_eq!(session.run("SELECT;"), "00000", "a refusal stops nothing");
 
     let forward = backtrack(&home.0, "--time", &time);
     assert!(dump(&server) == before);
     // The new rows go into pages that the abandoned timeline also used, and which this base backup must contain.
-    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    server.psql(GROW);
-    redoubt(&["ctl", "snapshot", "create", "other"], &home.0).expect("a snapshot");
+    run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    server.psql(ADD_ROWS_SQL);
+    run_redoubt(&["ctl", "snapshot", "create", "other"], &home.0).expect("a snapshot");
     let other = dump(&server);
     assert_eq!(server.stop(), Some(0));
     for (option, value, expected) in [("--lsn", &*forward, after), ("--snapshot", "other", other)] {
@@ -66,18 +70,18 @@ fn back_and_forth(mode: &[&str]) {
         assert!(dump(&server) == expected, "{option}");
         assert_eq!(server.stop(), Some(0));
     }
-    verify(&home.0).expect("one log leads through it all");
+    verify_archive(&home.0).expect("one log leads through it all");
     assert_eq!(query_restored(&home.0, &[], "SELECT count(*) FROM more"), "3000");
 }
 
 #[test]
 fn embedded() {
-    back_and_forth(&[]);
+    check_backtrack_and_undo(&[]);
 }
 
 #[test]
 fn with_processes() {
-    back_and_forth(&["--processes"]);
+    check_backtrack_and_undo(&["--processes"]);
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn an_interrupted_backtrack_is_never_visible() {
         objects() <= before + 6 && is_torn()
     });
     assert!(restore_error(&home.0, &[]).contains("middle of a backtrack"));
-    let end = crate::objects(&archive_folder(&home.0), "log").pop().expect("an object");
+    let end = crate::archive_objects(&archive_folder(&home.0), "log").pop().expect("an object");
     let name = end.file_name().and_then(|name| name.to_str()).expect("a name");
     let end = u64::from_str_radix(name.split('-').nth(1).expect("its end"), 16).expect("an LSN");
     let has_arrived = format!("SELECT pg_last_wal_receive_lsn() - '0/0' >= {end}");
@@ -114,12 +118,12 @@ fn an_interrupted_backtrack_is_never_visible() {
     // The count is 10000 if an earlier kill came too late.
     assert!(whole == "5000" || whole == "10000", "{whole}");
     let standby = start(&standby.kill(), &[]);
-    let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
+    let said = run_redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
     assert!(said.contains("an unfinished backtrack was ignored"), "{said}");
     assert_eq!(standby.psql("INSERT INTO t VALUES (0); SELECT count(*) - 1 FROM t"), whole);
     drop(standby);
 
-    let said = Server::start_that_fails(&home.0, unused_port(), &[]).stderr;
+    let said = Server::start_expecting_failure(&home.0, unused_port(), &[]).stderr;
     assert!(said.contains("a backtrack was interrupted"), "{said}");
     backtrack(&home.0, "--lsn", &parse_undo_lsn(&said));
     let server = start(&home.0, &[]);

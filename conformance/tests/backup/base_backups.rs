@@ -1,7 +1,8 @@
 //! Tests incremental base backups.
 
 use crate::{
-    DataDir, archive_folder, count, list, query_clone, query_restored, redoubt, start, verify, wait_until,
+    DataDir, archive_folder, count_backup_entries, list_backups, query_clone, query_restored, run_redoubt,
+    start, verify_archive, wait_until,
 };
 use std::fs;
 
@@ -14,9 +15,11 @@ fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
          FROM generate_series(1, 3000) n, generate_series(1, 25) m GROUP BY n",
     );
     let create = |options: &[&str]| {
-        redoubt(&[&["ctl", "backup", "create"], options].concat(), &home.0).expect("a base backup");
-        let newest =
-            list(&home.0)["base_backups"].as_array().and_then(|all| all.last().cloned()).expect("one");
+        run_redoubt(&[&["ctl", "backup", "create"], options].concat(), &home.0).expect("a base backup");
+        let newest = list_backups(&home.0)["base_backups"]
+            .as_array()
+            .and_then(|all| all.last().cloned())
+            .expect("one");
         (newest["incremental"] == true, newest["bytes"].as_u64().expect("a size"))
     };
     let (full, sum) = (create(&[]), "SELECT count(*), sum(v) FROM t");
@@ -26,7 +29,7 @@ fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
         assert!(!full.0 && next.0 && next.1 < full.1 / 10, "{full:?} {next:?}");
     }
     server.psql("SELECT redoubt_snapshot('s'); UPDATE t SET v = 7 WHERE n % 100 = 1");
-    redoubt(&["backtrack", "--snapshot", "s"], &home.0).expect("backtracked");
+    run_redoubt(&["backtrack", "--snapshot", "s"], &home.0).expect("backtracked");
     assert_eq!(server.psql(sum), "3000|12");
     assert!(create(&[]).0);
     let set_retention = |retention: &str| {
@@ -34,9 +37,9 @@ fn an_incremental_backup_holds_the_changes_and_outlives_the_full_one() {
         server.psql("SELECT pg_reload_conf()");
     };
     set_retention("1s");
-    wait_until("the others expire", || count(&home.0, "base_backups") == 1);
+    wait_until("the others expire", || count_backup_entries(&home.0, "base_backups") == 1);
     set_retention("1d");
-    verify(&home.0).expect("a sound archive");
+    verify_archive(&home.0).expect("a sound archive");
     assert_eq!(query_clone(&home.0, &[], sum), "3000|12");
     assert_eq!(query_restored(&home.0, &["--snapshot", "s"], sum), "3000|12");
 
@@ -62,10 +65,10 @@ fn an_incremental_backup_reads_only_the_pages_that_have_changed() {
         "CREATE TABLE u (n int); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
     for _the_first_may_have_been_under_way in 0..2 {
-        redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+        run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     }
     // Use a clone, because its pages can be made unreadable.
-    let (child, settings) = (crate::clone(&home.0, &[]), ["autovacuum=off", "redoubt.prewarm=off"]);
+    let (child, settings) = (crate::create_clone(&home.0, &[]), ["autovacuum=off", "redoubt.prewarm=off"]);
     let server = start(&child.0, &settings);
     server.psql("SELECT pg_switch_wal(); INSERT INTO u VALUES (1)");
     assert_eq!(server.stop(), Some(0));
@@ -79,6 +82,6 @@ fn an_incremental_backup_reads_only_the_pages_that_have_changed() {
         .expect("removed");
     let server = start(&child.0, &settings);
     server.try_psql("SELECT count(*) FROM t").expect_err("no pages");
-    redoubt(&["ctl", "backup", "create"], &child.0).expect("a base backup");
+    run_redoubt(&["ctl", "backup", "create"], &child.0).expect("a base backup");
     assert_eq!(query_restored(&child.0, &[], "SELECT count(*) FROM t, u"), "6000");
 }

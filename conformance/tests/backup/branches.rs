@@ -1,26 +1,27 @@
 //! Tests slots, subscriptions and standbys whose LSNs belong to another branch of the history.
 
 use crate::regions::start_standby;
-use crate::{DataDir, archive_folder, clone, copy, redoubt, restore, start, wait_until};
-use redoubt_conformance::raw_client::{RawClient, startup};
+use crate::{DataDir, archive_folder, copy_dir, create_clone, restore, run_redoubt, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use redoubt_conformance::{Server, unused_port};
 use std::fs;
 
-const LOGICAL: [&str; 3] = ["--copies=1", "wal_level=logical", "wal_retrieve_retry_interval=50"];
-const SLOT: &str = "SELECT pg_create_logical_replication_slot('s', 'test_decoding')";
-const INSERTS: &str =
+const LOGICAL_REPLICATION_ARGS: [&str; 3] =
+    ["--copies=1", "wal_level=logical", "wal_retrieve_retry_interval=50"];
+const CREATE_SLOT_SQL: &str = "SELECT pg_create_logical_replication_slot('s', 'test_decoding')";
+const DECODED_INSERT_COUNT_QUERY: &str =
     "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data ~ 'INSERT'";
 
-fn publisher(home: &DataDir) -> Server {
-    let server = start(&home.0, &LOGICAL);
+fn start_publisher(home: &DataDir) -> Server {
+    let server = start(&home.0, &LOGICAL_REPLICATION_ARGS);
     server.psql("CREATE TABLE t (i int PRIMARY KEY); CREATE INDEX ON t (i); CREATE INDEX ON t (i); CREATE PUBLICATION p FOR TABLE t");
-    server.psql(SLOT);
+    server.psql(CREATE_SLOT_SQL);
     server.psql("SELECT pg_switch_wal()");
     server
 }
 
 /// Inserts a row, and returns the LSN of a client that has received it.
-fn insert(server: &Server, i: i32) -> String {
+fn insert_and_get_lsn(server: &Server, i: i32) -> String {
     server.psql(&format!("INSERT INTO t VALUES ({i})"));
     server.psql("SELECT max(lsn) FROM pg_logical_slot_peek_changes('s', NULL, NULL)")
 }
@@ -28,7 +29,7 @@ fn insert(server: &Server, i: i32) -> String {
 fn can_stream_from(server: &Server, lsn: &str) -> bool {
     wait_until("the slot is free", || server.psql("SELECT active FROM pg_replication_slots") == "f");
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
+    client.send_bytes(&encode_startup(b"user\0postgres\0replication\0database\0\0"));
     client.read_until_ready();
     client.send(b'Q', format!("START_REPLICATION SLOT s LOGICAL {lsn}\0").as_bytes());
     let answer = client.receive().expect("an answer");
@@ -39,13 +40,16 @@ fn can_stream_from(server: &Server, lsn: &str) -> bool {
 #[test]
 fn a_slot_accepts_only_lsns_that_the_branches_share() {
     let (home, restored) = (DataDir::new("publisher"), DataDir::new("restored"));
-    let server = publisher(&home);
-    let (shared, time, undone) = (insert(&server, 1), server.psql("SELECT now()"), insert(&server, 2));
+    let server = start_publisher(&home);
+    let (shared, time, undone) =
+        (insert_and_get_lsn(&server, 1), server.psql("SELECT now()"), insert_and_get_lsn(&server, 2));
     let target = ["--time", &time, "--copies=1"];
     restore(&home.0, &target, &restored.0).expect("restored");
-    let cloned = clone(&home.0, &target);
-    redoubt(&["backtrack", "--time", &time], &home.0).expect("backtracked");
-    for branch in [server, start(&restored.0, &LOGICAL), start(&cloned.0, &LOGICAL)] {
+    let cloned = create_clone(&home.0, &target);
+    run_redoubt(&["backtrack", "--time", &time], &home.0).expect("backtracked");
+    for branch in
+        [server, start(&restored.0, &LOGICAL_REPLICATION_ARGS), start(&cloned.0, &LOGICAL_REPLICATION_ARGS)]
+    {
         branch.psql("INSERT INTO t VALUES (3)");
         let positions = ["0/0", &undone, &shared, &undone];
         assert_eq!(positions.map(|lsn| can_stream_from(&branch, lsn)), [false, false, true, false]);
@@ -55,24 +59,24 @@ fn a_slot_accepts_only_lsns_that_the_branches_share() {
 #[test]
 fn a_client_of_one_restore_is_rejected_by_another() {
     let [home, earlier, later, last] = ["publisher", "earlier", "later", "last"].map(DataDir::new);
-    let server = publisher(&home);
-    let shared = insert(&server, 1);
+    let server = start_publisher(&home);
+    let shared = insert_and_get_lsn(&server, 1);
     server.psql("SELECT pg_create_restore_point('p')");
     // Each start skips some LSNs, so the source's commits get higher LSNs than those of a restore that has started
     // once.
-    let server = (0..4).fold(server, |server, _| start(&server.kill(), &LOGICAL));
-    insert(&server, 2);
+    let server = (0..4).fold(server, |server, _| start(&server.kill(), &LOGICAL_REPLICATION_ARGS));
+    insert_and_get_lsn(&server, 2);
     restore(&home.0, &["--copies=1", "--name", "p"], &earlier.0).expect("restored");
-    let first = start(&earlier.0, &LOGICAL);
+    let first = start(&earlier.0, &LOGICAL_REPLICATION_ARGS);
     assert!(can_stream_from(&first, &shared));
     wait_until("the slot is free", || first.psql("SELECT active FROM pg_replication_slots") == "f");
-    let foreign = insert(&first, 3);
+    let foreign = insert_and_get_lsn(&first, 3);
     server.psql("SELECT pg_switch_wal()");
     restore(&home.0, &["--copies=1"], &later.0).expect("restored");
     assert_eq!(server.stop(), Some(0));
     restore(&home.0, &["--copies=1"], &last.0).expect("restored");
     for home in [&later, &last, &home] {
-        let branch = start(&home.0, &LOGICAL);
+        let branch = start(&home.0, &LOGICAL_REPLICATION_ARGS);
         assert_eq!([&foreign, &shared].map(|lsn| can_stream_from(&branch, lsn)), [false, true]);
     }
 }
@@ -80,11 +84,11 @@ fn a_client_of_one_restore_is_rejected_by_another() {
 #[test]
 fn a_future_lsn_is_still_rejected_after_the_log_has_passed_it() {
     let home = DataDir::new("publisher");
-    let server = publisher(&home);
+    let server = start_publisher(&home);
     let future = server.psql("SELECT pg_current_wal_lsn() + 1000000");
     assert!(!can_stream_from(&server, &future));
-    let server = start(&server.kill(), &LOGICAL);
-    let own = insert(&server, 1);
+    let server = start(&server.kill(), &LOGICAL_REPLICATION_ARGS);
+    let own = insert_and_get_lsn(&server, 1);
     assert_eq!(server.psql(&format!("SELECT pg_lsn '{own}' > '{future}'")), "t");
     assert!(!can_stream_from(&server, &future) && can_stream_from(&server, &own));
 }
@@ -92,43 +96,49 @@ fn a_future_lsn_is_still_rejected_after_the_log_has_passed_it() {
 #[test]
 fn a_slot_continues_automatically_only_after_a_clean_stop() {
     let [home, restored, salvaged] = ["publisher", "restored", "salvaged"].map(DataDir::new);
-    let server = publisher(&home);
-    insert(&server, 1);
-    let [(_hasty_home, hasty), (_planned_home, planned)] = [(); 2].map(|()| start_standby(&home.0, &LOGICAL));
+    let server = start_publisher(&home);
+    insert_and_get_lsn(&server, 1);
+    let [(_hasty_home, hasty), (_planned_home, planned)] =
+        [(); 2].map(|()| start_standby(&home.0, &LOGICAL_REPLICATION_ARGS));
     assert!(
-        redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir)
+        run_redoubt(&["ctl", "promote", "--allow-data-loss"], &hasty.dir)
             .expect("promoted")
             .contains("unverified")
     );
     assert_eq!(server.stop(), Some(0));
-    redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
+    run_redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
     restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
-    for whole in [planned, start(&restored.0, &LOGICAL)] {
-        assert_eq!(whole.psql(INSERTS), "1");
+    for whole in [planned, start(&restored.0, &LOGICAL_REPLICATION_ARGS)] {
+        assert_eq!(whole.psql(DECODED_INSERT_COUNT_QUERY), "1");
     }
-    redoubt(&["salvage", "--copies=1", "--from", home.0.to_str().expect("UTF-8")], &salvaged.0)
+    run_redoubt(&["salvage", "--copies=1", "--from", home.0.to_str().expect("UTF-8")], &salvaged.0)
         .expect("salvaged");
-    for branch in [hasty, start(&salvaged.0, &LOGICAL)] {
-        assert!(branch.try_psql(INSERTS).expect_err("refused").contains("pg_replication_slot_advance"));
+    for branch in [hasty, start(&salvaged.0, &LOGICAL_REPLICATION_ARGS)] {
+        assert!(
+            branch
+                .try_psql(DECODED_INSERT_COUNT_QUERY)
+                .expect_err("refused")
+                .contains("pg_replication_slot_advance")
+        );
         branch.psql("SELECT pg_replication_slot_advance('s', confirmed_flush_lsn) FROM pg_replication_slots");
-        assert_eq!(branch.psql(INSERTS), "1");
+        assert_eq!(branch.psql(DECODED_INSERT_COUNT_QUERY), "1");
     }
 }
 
 #[test]
 fn a_source_that_was_stopped_cleanly_may_start_again() {
     let [home, restored] = ["publisher", "restored"].map(DataDir::new);
-    let server = publisher(&home);
+    let server = start_publisher(&home);
     server.psql("CREATE SUBSCRIPTION sub CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)");
-    insert(&server, 1);
-    let (_planned_home, planned) = start_standby(&home.0, &LOGICAL);
+    insert_and_get_lsn(&server, 1);
+    let (_planned_home, planned) = start_standby(&home.0, &LOGICAL_REPLICATION_ARGS);
     let shared = server.psql("SELECT pg_current_wal_flush_lsn()");
     assert_eq!(server.stop(), Some(0));
-    redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
+    run_redoubt(&["ctl", "promote"], &planned.dir).expect("promoted");
     let said = restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
-    let foreign = insert(&start(&home.0, &LOGICAL), 2);
-    for branch in [planned, start(&restored.0, &LOGICAL)] {
-        let branch = start(&branch.kill(), &LOGICAL);
+    let foreign = insert_and_get_lsn(&start(&home.0, &LOGICAL_REPLICATION_ARGS), 2);
+    for branch in [planned, start(&restored.0, &LOGICAL_REPLICATION_ARGS)] {
+        let branch = start(&branch.kill(), &LOGICAL_REPLICATION_ARGS);
         branch.psql("INSERT INTO t VALUES (3)");
         assert_eq!(branch.psql(&format!("SELECT pg_current_wal_lsn() > '{foreign}'")), "t");
         assert_eq!([&foreign, &shared].map(|lsn| can_stream_from(&branch, lsn)), [false, true]);
@@ -138,43 +148,45 @@ fn a_source_that_was_stopped_cleanly_may_start_again() {
 
 #[test]
 fn a_backtrack_marks_slots_for_the_first_writer_only() {
-    const PROCESSES: [&str; 3] = ["--processes", "--copies=1", "wal_level=logical"];
+    const PROCESS_MODE_ARGS: [&str; 3] = ["--processes", "--copies=1", "wal_level=logical"];
     let home = DataDir::new("publisher");
-    let server = start(&home.0, &PROCESSES);
-    for sql in [SLOT, "SELECT pg_switch_wal()", "SELECT pg_create_restore_point('p')"] {
+    let server = start(&home.0, &PROCESS_MODE_ARGS);
+    for sql in [CREATE_SLOT_SQL, "SELECT pg_switch_wal()", "SELECT pg_create_restore_point('p')"] {
         server.psql(sql);
     }
     let left_by_a_kill = home.0.join("backtrack-rehearsal.tmp");
     fs::create_dir_all(left_by_a_kill.join("backtrack.tmp")).expect("made");
-    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    run_redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
     assert!(!left_by_a_kill.exists());
-    assert!(server.try_psql(INSERTS).expect_err("refused").contains("another branch"));
+    assert!(server.try_psql(DECODED_INSERT_COUNT_QUERY).expect_err("refused").contains("another branch"));
     server.psql("SELECT pg_replication_slot_advance('s', confirmed_flush_lsn) FROM pg_replication_slots");
     assert_eq!(server.stop(), Some(0));
-    assert_eq!(start(&home.0, &PROCESSES).psql(INSERTS), "0");
+    assert_eq!(start(&home.0, &PROCESS_MODE_ARGS).psql(DECODED_INSERT_COUNT_QUERY), "0");
 }
 
 #[test]
 fn a_rewound_subscription_skips_changes_only_on_request() {
     let [home, other] = ["publisher", "subscriber"].map(DataDir::new);
-    let (server, subscriber) = (publisher(&home), start(&other.0, &LOGICAL));
+    let (server, subscriber) = (start_publisher(&home), start(&other.0, &LOGICAL_REPLICATION_ARGS));
     subscriber.psql("CREATE TABLE t (i int PRIMARY KEY)");
     let connection = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", server.port);
     subscriber.psql(&format!("CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION p"));
     let wait_for_rows =
         |rows| wait_until(rows, || subscriber.psql("SELECT array_agg(i ORDER BY i) FROM t") == rows);
-    insert(&server, 1);
+    insert_and_get_lsn(&server, 1);
     wait_for_rows("{1}");
     subscriber.psql("SELECT pg_create_restore_point('p')");
     let confirmed = format!(
         "SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots WHERE slot_name = 'sub'",
-        insert(&server, 2)
+        insert_and_get_lsn(&server, 2)
     );
     wait_until("the slot has moved on", || server.psql(&confirmed) == "t");
-    assert!(redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is suspended"));
-    insert(&server, 3);
+    assert!(
+        run_redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is suspended")
+    );
+    insert_and_get_lsn(&server, 3);
     let skip = server.psql("SELECT format('SKIP (lsn = %L)', confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = 'sub'");
-    wait_until("it names the way out", || Server::log(&other.0).contains(&skip));
+    wait_until("it names the way out", || Server::read_log(&other.0).contains(&skip));
     wait_for_rows("{1}");
     subscriber.psql(&format!("ALTER SUBSCRIPTION sub {skip}"));
     wait_for_rows("{1,3}");
@@ -183,29 +195,29 @@ fn a_rewound_subscription_skips_changes_only_on_request() {
 #[test]
 fn a_standby_follows_no_other_branch() {
     let [home, saved, restored] = ["primary", "saved", "restored"].map(DataDir::new);
-    assert_eq!(publisher(&home).stop(), Some(0));
-    copy(&home.0, &saved.0);
-    let server = start(&home.0, &LOGICAL);
+    assert_eq!(start_publisher(&home).stop(), Some(0));
+    copy_dir(&home.0, &saved.0);
+    let server = start(&home.0, &LOGICAL_REPLICATION_ARGS);
     server.psql("INSERT INTO t SELECT generate_series(1, 1000)");
-    let (there, standby) = start_standby(&home.0, &LOGICAL);
+    let (there, standby) = start_standby(&home.0, &LOGICAL_REPLICATION_ARGS);
     assert_eq!([standby.stop(), server.stop()], [Some(0); 2]);
 
     // The primary and its archive are restored from a copy of the disk, and then advance beyond the standby.
     fs::remove_dir_all(&home.0).and_then(|()| fs::rename(&saved.0, &home.0)).expect("moved");
     for i in 1..=2 {
-        let server = start(&home.0, &LOGICAL);
-        insert(&server, i);
+        let server = start(&home.0, &LOGICAL_REPLICATION_ARGS);
+        insert_and_get_lsn(&server, i);
         assert_eq!(server.stop(), Some(0));
     }
-    let standby = start(&there.0, &LOGICAL);
-    let said = redoubt(&["ctl", "promote"], &there.0).expect_err("refused");
+    let standby = start(&there.0, &LOGICAL_REPLICATION_ARGS);
+    let said = run_redoubt(&["ctl", "promote"], &there.0).expect_err("refused");
     assert!(said.contains("recreate this standby"), "{said}");
     assert_eq!(standby.psql("SELECT count(*) FROM t"), "1000");
     drop(standby);
 
     restore(&home.0, &["--copies=1"], &restored.0).expect("restored");
-    start(&restored.0, &LOGICAL).psql("SELECT pg_switch_wal()");
+    start(&restored.0, &LOGICAL_REPLICATION_ARGS).psql("SELECT pg_switch_wal()");
     fs::write(there.0.join("primary_archive"), archive_folder(&restored.0).to_str().expect("UTF-8"))
         .expect("written");
-    assert!(Server::start_that_fails(&there.0, unused_port(), &[]).stderr.contains("another branch"));
+    assert!(Server::start_expecting_failure(&there.0, unused_port(), &[]).stderr.contains("another branch"));
 }

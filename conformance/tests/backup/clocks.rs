@@ -1,12 +1,12 @@
 //! Tests point-in-time recovery for a writer whose wall clock jumps.
 
 use crate::{
-    DataDir, count, list, query_clone, query_restored, redoubt, restore_error, set, start_with_env, verify,
-    wait_until,
+    DataDir, count_backup_entries, list_backups, query_clone, query_restored, restore_error, run_redoubt,
+    set_and_reload, start_with_env, verify_archive, wait_until,
 };
 use redoubt_conformance::{Server, ShiftedClock};
 
-const ROWS: &str = "SELECT string_agg(s, ',') FROM t";
+const ROWS_QUERY: &str = "SELECT string_agg(s, ',') FROM t";
 const HOUR_S: i64 = 3600;
 const MONTH_S: i64 = 30 * 24 * HOUR_S;
 
@@ -18,7 +18,7 @@ fn start(home: &DataDir, clock: &ShiftedClock) -> Server {
 }
 
 /// Inserts a row, and returns a time just after the commit, between two of the archiver's clock readings.
-fn insert(server: &Server, row: &str) -> String {
+fn insert_and_get_time(server: &Server, row: &str) -> String {
     server.psql(&format!(
         "SELECT pg_switch_wal(); CREATE TABLE IF NOT EXISTS t (s text); INSERT INTO t VALUES ('{row}')"
     ));
@@ -31,20 +31,20 @@ fn insert(server: &Server, row: &str) -> String {
 fn restore_by_time_works_after_a_start_with_the_clock_ahead() {
     let (home, clock) = (DataDir::new("ahead"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
-    insert(&server, "before");
+    insert_and_get_time(&server, "before");
     assert_eq!(server.stop(), Some(0));
     clock.shift(2 * HOUR_S);
     let server = start(&home, &clock);
-    insert(&server, "ahead");
+    insert_and_get_time(&server, "ahead");
     clock.shift_and_wait(&server, 0);
-    let target = ["--time", &insert(&server, "after")];
+    let target = ["--time", &insert_and_get_time(&server, "after")];
     server.psql("DELETE FROM t");
-    assert_eq!(query_restored(&home.0, &target, ROWS), "before,ahead,after");
-    assert_eq!(query_clone(&home.0, &target, ROWS), "before,ahead,after");
+    assert_eq!(query_restored(&home.0, &target, ROWS_QUERY), "before,ahead,after");
+    assert_eq!(query_clone(&home.0, &target, ROWS_QUERY), "before,ahead,after");
     let never_shown = server.psql("SELECT now() + '1h'");
     assert!(restore_error(&home.0, &["--time", &never_shown]).contains("clock has jumped"));
-    redoubt(&[&["backtrack"], &target[..]].concat(), &home.0).expect("backtracked");
-    assert_eq!(server.psql(ROWS), "before,ahead,after");
+    run_redoubt(&[&["backtrack"], &target[..]].concat(), &home.0).expect("backtracked");
+    assert_eq!(server.psql(ROWS_QUERY), "before,ahead,after");
 }
 
 #[test]
@@ -55,16 +55,16 @@ fn restore_by_time_works_around_clock_jumps_even_in_merged_log() {
     let mut moments = Vec::new();
     for offset_s in [0, -MONTH_S, MONTH_S, 0] {
         clock.shift_and_wait(&server, offset_s);
-        moments.push((insert(&server, &offset_s.to_string()), server.psql(ROWS)));
-        redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+        moments.push((insert_and_get_time(&server, &offset_s.to_string()), server.psql(ROWS_QUERY)));
+        run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
         server.psql(&busy);
     }
     server.psql(&busy.repeat(3));
     wait_until("log is merged", || crate::archive_folder(&home.0).join("times").exists());
     for (time, rows) in moments {
-        assert_eq!(query_clone(&home.0, &["--time", &time], ROWS), rows, "{time}");
+        assert_eq!(query_clone(&home.0, &["--time", &time], ROWS_QUERY), rows, "{time}");
     }
-    verify(&home.0).expect("a sound archive");
+    verify_archive(&home.0).expect("a sound archive");
 }
 
 #[test]
@@ -73,10 +73,11 @@ fn a_time_that_the_clock_has_shown_twice_is_rejected() {
     let server = start(&home, &clock);
     let (mut offset_s, mut time) = (0, String::new());
     wait_until("the archiver sees the clock before that time again", || {
-        time = insert(&server, "first");
+        time = insert_and_get_time(&server, "first");
         offset_s = 2 * offset_s - 4;
         clock.shift_and_wait(&server, offset_s);
-        server.psql(&format!("SELECT '{}'::timestamptz < '{time}'", insert(&server, "second"))) == "t"
+        server.psql(&format!("SELECT '{}'::timestamptz < '{time}'", insert_and_get_time(&server, "second")))
+            == "t"
     });
     server.psql(&format!("SELECT pg_sleep_until('{time}')"));
     let said = restore_error(&home.0, &["--time", &time]);
@@ -86,11 +87,11 @@ fn a_time_that_the_clock_has_shown_twice_is_rejected() {
 #[test]
 fn a_clock_jump_neither_expires_backups_nor_delays_their_expiry() {
     let (home, clock) = (DataDir::new("expiry"), ShiftedClock::unshifted());
-    let back_up = || redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    let oldest = || list(&home.0)["windows"][0]["from"].clone();
+    let back_up = || run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    let oldest = || list_backups(&home.0)["windows"][0]["from"].clone();
     let server = start(&home, &clock);
     let first = oldest();
-    insert(&server, "kept");
+    insert_and_get_time(&server, "kept");
     back_up();
     clock.shift_and_wait(&server, MONTH_S);
     back_up();
@@ -106,24 +107,24 @@ fn a_clock_jump_neither_expires_backups_nor_delays_their_expiry() {
 
     clock.shift_and_wait(&server, 0);
     server.psql("SELECT redoubt_snapshot('s')");
-    let listed = list(&home.0);
+    let listed = list_backups(&home.0);
     for at in [&listed["windows"][0]["to"], &listed["snapshots"][0]["at"]] {
         assert_eq!(server.psql(&format!("SELECT now() >= '{}'", at["time"].as_str().expect("a time"))), "t");
     }
-    set(&server, "redoubt.archive_retention", "1s");
-    wait_until("backups of the future expire", || count(&home.0, "base_backups") == 1);
+    set_and_reload(&server, "redoubt.archive_retention", "1s");
+    wait_until("backups of the future expire", || count_backup_entries(&home.0, "base_backups") == 1);
 }
 
 #[test]
 fn restore_to_a_time_during_a_long_stop_works_after_a_clock_adjustment() {
     let (home, clock) = (DataDir::new("adjusted"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
-    insert(&server, "before");
+    insert_and_get_time(&server, "before");
     let stopped = server.psql("SELECT now() + '1h'");
     assert_eq!(server.stop(), Some(0));
     clock.shift(2 * HOUR_S);
     let server = start(&home, &clock);
     clock.shift_and_wait(&server, 2 * HOUR_S - 30);
-    insert(&server, "after");
-    assert_eq!(query_restored(&home.0, &["--copies=1", "--time", &stopped], ROWS), "before");
+    insert_and_get_time(&server, "after");
+    assert_eq!(query_restored(&home.0, &["--copies=1", "--time", &stopped], ROWS_QUERY), "before");
 }

@@ -1,23 +1,24 @@
 //! Tests which data clones share with their parent, and that they do not depend on it.
 
 use crate::{
-    DataDir, archive_folder, clone, count, query_clone, query_restored, redoubt, start, verify, wait_until,
+    DataDir, archive_folder, count_backup_entries, create_clone, query_clone, query_restored, run_redoubt,
+    start, verify_archive, wait_until,
 };
 use redoubt_conformance::{Server, unused_port};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-const TABLE: &str =
+const CREATE_TABLE_SQL: &str =
     "CREATE TABLE t (n int PRIMARY KEY, p point, filler text); CREATE INDEX ON t USING gist (p)";
-const ROWS: &str =
+const ROWS_QUERY: &str =
     "SELECT count(*) FROM t; SET enable_seqscan = off; SELECT count(*) FROM t WHERE p <@ box '0,0,99999,9'";
 
-fn insert(range: &str) -> String {
+fn insert_sql(range: &str) -> String {
     format!("INSERT INTO t SELECT n, point(n, n % 7), repeat('x', 1800) FROM generate_series({range}) n")
 }
 
-fn images(within: &Path) -> Vec<PathBuf> {
+fn image_object_paths(within: &Path) -> Vec<PathBuf> {
     let objects = fs::read_dir(within.join("images")).expect("a folder");
     let mut paths: Vec<_> = objects.map(|entry| entry.expect("an object").path()).collect();
     paths.sort();
@@ -30,7 +31,7 @@ fn head_objects(heads: &Path, kind: &str) -> Vec<PathBuf> {
     within(heads.into()).flat_map(|head| within(head.join(kind))).collect()
 }
 
-fn set(server: &Server, assignment: &str) {
+fn set_and_reload(server: &Server, assignment: &str) {
     server.psql(&format!("ALTER SYSTEM SET {assignment}"));
     server.psql("SELECT pg_reload_conf()");
 }
@@ -39,29 +40,29 @@ fn set(server: &Server, assignment: &str) {
 fn parent_and_clone_change_independently() {
     let home = DataDir::new("parent");
     let parent = start(&home.0, &["--segment-pages=1024"]);
-    parent.psql(&format!("{TABLE}; {}", insert("1, 1000")));
-    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    parent.psql(&insert("1001, 1500"));
-    let child = clone(&home.0, &[]);
+    parent.psql(&format!("{CREATE_TABLE_SQL}; {}", insert_sql("1, 1000")));
+    run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    parent.psql(&insert_sql("1001, 1500"));
+    let child = create_clone(&home.0, &[]);
     parent.psql("DELETE FROM t WHERE n > 100");
     parent.psql("VACUUM t");
 
     let server = start(&child.0, &["shared_buffers=1MB", "redoubt.file_cache_size=0", "autovacuum=off"]);
-    assert_eq!(server.psql(ROWS), "1500\n1500");
+    assert_eq!(server.psql(ROWS_QUERY), "1500\n1500");
     server.psql("SELECT pg_switch_wal()");
     let before_its_first_commit = server.psql("SELECT now()");
-    for sql in ["DELETE FROM t WHERE n BETWEEN 51 AND 550", "VACUUM t", &insert("2001, 2700")] {
+    for sql in ["DELETE FROM t WHERE n BETWEEN 51 AND 550", "VACUUM t", &insert_sql("2001, 2700")] {
         server.psql(sql);
     }
     let server = start(&server.kill(), &[]);
-    assert_eq!((&*server.psql(ROWS), &*parent.psql(ROWS)), ("1700\n1700", "100\n100"));
-    assert_eq!(query_clone(&child.0, &["--processes"], ROWS), "1700\n1700");
-    assert_eq!(query_restored(&child.0, &["--time", &before_its_first_commit], ROWS), "1500\n1500");
+    assert_eq!((&*server.psql(ROWS_QUERY), &*parent.psql(ROWS_QUERY)), ("1700\n1700", "100\n100"));
+    assert_eq!(query_clone(&child.0, &["--processes"], ROWS_QUERY), "1700\n1700");
+    assert_eq!(query_restored(&child.0, &["--time", &before_its_first_commit], ROWS_QUERY), "1500\n1500");
 
-    redoubt(&["ctl", "detach"], &child.0).expect("detached");
+    run_redoubt(&["ctl", "detach"], &child.0).expect("detached");
     assert!(!child.0.join("origin").exists());
-    assert_eq!(start(&server.kill(), &[]).psql(ROWS), "1700\n1700");
-    verify(&child.0).expect("its own archive is sound");
+    assert_eq!(start(&server.kill(), &[]).psql(ROWS_QUERY), "1700\n1700");
+    verify_archive(&child.0).expect("its own archive is sound");
 }
 
 #[test]
@@ -70,14 +71,14 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
     let server = start(&seed.0, &[]);
     server.psql("CREATE TABLE t AS SELECT 7 n; SELECT pg_switch_wal()");
     for order in ["pcs", "psc", "cps", "csp", "spc", "scp"] {
-        let parent = clone(&seed.0, &[]);
+        let parent = create_clone(&seed.0, &[]);
         let location = format!("redoubt.archive_location={}", parent.0.with_file_name("archive").display());
         let server = start(&parent.0, &[&location]);
-        redoubt(&["ctl", "snapshot", "create", "s"], &parent.0).expect("a snapshot");
-        let (archive, child) = (archive_folder(&parent.0), clone(&parent.0, &["--snapshot", "s"]));
+        run_redoubt(&["ctl", "snapshot", "create", "s"], &parent.0).expect("a snapshot");
+        let (archive, child) = (archive_folder(&parent.0), create_clone(&parent.0, &["--snapshot", "s"]));
         assert_eq!(server.stop(), Some(0));
         let shared: Vec<_> =
-            images(&archive).iter().map(|path| File::open(path).expect("an object")).collect();
+            image_object_paths(&archive).iter().map(|path| File::open(path).expect("an object")).collect();
         for (at, gone) in order.char_indices() {
             match gone {
                 // Delete the parent along with its whole archive.
@@ -87,7 +88,7 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
                     .chain([&parent.0])
                     .for_each(|folder| fs::remove_dir_all(folder).expect("removed")),
                 'c' => fs::remove_dir_all(&child.0).expect("removed"),
-                _ => drop(redoubt(&["ctl", "snapshot", "drop", "s"], &archive).expect("dropped")),
+                _ => drop(run_redoubt(&["ctl", "snapshot", "drop", "s"], &archive).expect("dropped")),
             }
             let left = &order[at + 1..];
             // All that remain share one copy, and its disk space is freed when the last one is deleted.
@@ -113,22 +114,26 @@ fn a_damaged_clone_origin_gives_no_wrong_results() {
     parent.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
-    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    let child = clone(&home.0, &[]);
+    run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    let child = create_clone(&home.0, &[]);
     let (origin, away) = (child.0.join("origin"), child.0.join("away"));
     fs::rename(&origin, &away).expect("moved");
-    assert!(Server::start_that_fails(&child.0, unused_port(), &[]).stderr.contains("its origin is required"));
+    assert!(
+        Server::start_expecting_failure(&child.0, unused_port(), &[])
+            .stderr
+            .contains("its origin is required")
+    );
     fs::rename(&away, &origin).expect("moved");
     let part = |path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(4)?.parse::<u32>().ok();
-    let mut objects = images(&origin);
+    let mut objects = image_object_paths(&origin);
     objects.sort_by_key(part);
     let object = &objects[objects.len() - 2];
     fs::rename(object, &away).expect("moved");
     let (server, rows) = (Server::start(&child.0), "SELECT count(*) FROM t");
     let damage = format!("{}\" is damaged", object.file_name().expect("a name").display());
     assert!(server.try_psql(rows).expect_err("no pages").contains(&damage));
-    assert!(Server::log(&child.0).contains(&damage));
-    assert!(redoubt(&["ctl", "detach"], &child.0).expect_err("no pages").contains("is damaged"));
+    assert!(Server::read_log(&child.0).contains(&damage));
+    assert!(run_redoubt(&["ctl", "detach"], &child.0).expect_err("no pages").contains("is damaged"));
     fs::rename(&away, object).expect("moved");
     assert_eq!(server.psql(rows), "6000");
 }
@@ -137,10 +142,10 @@ fn a_damaged_clone_origin_gives_no_wrong_results() {
 fn a_clone_reads_only_the_log_after_the_head() {
     let home = DataDir::new("head");
     let parent = start(&home.0, &["redoubt.archive_head_lag=1MB", "archive_timeout=1h", "autovacuum=off"]);
-    parent.psql(&format!("{TABLE}; COMMIT; SELECT pg_switch_wal()"));
+    parent.psql(&format!("{CREATE_TABLE_SQL}; COMMIT; SELECT pg_switch_wal()"));
     let head = archive_folder(&home.0).join("head");
     let add = |range: &str| {
-        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(range)));
+        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert_sql(range)));
         archive_folder(&home.0).join(parent.psql("SELECT last_archived_wal FROM pg_stat_archiver"))
     };
     let first = add("1, 100");
@@ -151,38 +156,38 @@ fn a_clone_reads_only_the_log_after_the_head() {
     wait_until("there is a head", || files("index").count() >= 1);
     add("1001, 1010");
     for target in [["--time", time], ["--lsn", lsn]] {
-        assert_eq!(query_clone(&home.0, &target, ROWS), "100\n100", "{target:?}");
+        assert_eq!(query_clone(&home.0, &target, ROWS_QUERY), "100\n100", "{target:?}");
     }
     let sound = fs::read(&first).expect("an object");
     fs::write(&first, "unreadable").expect("written");
-    let child = clone(&home.0, &[]);
+    let child = create_clone(&home.0, &[]);
     fs::write(&first, sound).expect("written");
 
     let changes = files("changes").next().expect("an object");
     fs::remove_file(&changes).and_then(|()| fs::write(&changes, "damaged")).expect("written");
     assert!(
-        verify(&home.0)
+        verify_archive(&home.0)
             .expect_err("damage")
             .contains(&*changes.file_name().expect("a name").to_string_lossy())
     );
     fs::remove_file(&changes).expect("removed");
-    assert_eq!(query_clone(&home.0, &[], ROWS), "1010\n1010");
-    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-    set(&parent, "redoubt.archive_retention = '1s'");
+    assert_eq!(query_clone(&home.0, &[], ROWS_QUERY), "1010\n1010");
+    run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    set_and_reload(&parent, "redoubt.archive_retention = '1s'");
     wait_until("the head is gone", || files("index").chain(files("changes")).count() == 0);
-    assert_eq!(Server::start(&child.0).psql(ROWS), "1010\n1010");
+    assert_eq!(Server::start(&child.0).psql(ROWS_QUERY), "1010\n1010");
 }
 
 #[test]
 fn a_clone_of_any_point_in_time_starts_from_the_preceding_checkpoint() {
     let home = DataDir::new("checkpoints");
     let parent = start(&home.0, &["redoubt.archive_head_lag=64kB", "archive_timeout=1h", "autovacuum=off"]);
-    parent.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
+    parent.psql(&format!("SELECT pg_switch_wal(); {CREATE_TABLE_SQL}"));
     let archive = archive_folder(&home.0);
     let checkpoints = || head_objects(&archive.join("head"), "index").len();
     let step = |n: usize| {
         let before = checkpoints();
-        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(&format!("{n}000, {n}249"))));
+        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert_sql(&format!("{n}000, {n}249"))));
         wait_until("there is a checkpoint", || checkpoints() > before);
         (
             parent.psql("SELECT now()"),
@@ -190,22 +195,22 @@ fn a_clone_of_any_point_in_time_starts_from_the_preceding_checkpoint() {
         )
     };
     let steps: Vec<_> = (1..=20).map(step).collect();
-    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     fs::write(&steps[0].1, "unreadable").expect("written");
-    assert_eq!(query_clone(&home.0, &["--time", &steps[2].0], ROWS), "750\n750");
-    redoubt(&["backtrack", "--time", &steps[18].0], &home.0).expect("backtracked");
-    assert_eq!(parent.psql(ROWS), "4750\n4750");
+    assert_eq!(query_clone(&home.0, &["--time", &steps[2].0], ROWS_QUERY), "750\n750");
+    run_redoubt(&["backtrack", "--time", &steps[18].0], &home.0).expect("backtracked");
+    assert_eq!(parent.psql(ROWS_QUERY), "4750\n4750");
 
-    let child = clone(&home.0, &["--on-demand", "--time", &steps[17].0]);
+    let child = create_clone(&home.0, &["--on-demand", "--time", &steps[17].0]);
     assert!(!child.0.join("origin/images").exists());
-    set(&parent, "redoubt.archive_retention = '1s'");
-    wait_until("its base backup expires", || count(&home.0, "base_backups") == 1);
+    set_and_reload(&parent, "redoubt.archive_retention = '1s'");
+    wait_until("its base backup expires", || count_backup_entries(&home.0, "base_backups") == 1);
     let server = Server::start(&child.0);
-    assert_eq!(server.psql(ROWS), "4500\n4500");
-    wait_until("it has all", || Server::log(&child.0).contains("no longer needs"));
+    assert_eq!(server.psql(ROWS_QUERY), "4500\n4500");
+    wait_until("it has all", || Server::read_log(&child.0).contains("no longer needs"));
     assert_eq!(fs::read_dir(archive.join("holds")).expect("a folder").count(), 0);
     fs::remove_dir_all(parent.kill()).expect("removed");
-    assert_eq!(Server::start(&server.kill()).psql(ROWS), "4500\n4500");
+    assert_eq!(Server::start(&server.kill()).psql(ROWS_QUERY), "4500\n4500");
 }
 
 #[test]

@@ -1,8 +1,11 @@
 //! Tests the archive with damaged objects, an unavailable store, and records that never became durable.
 
-use crate::{DataDir, archive_folder, count, list, query_restored, restore_error, start, verify, wait_until};
-use redoubt_conformance::members::{kill_9, status};
-use redoubt_conformance::{Server, metrics, unused_port};
+use crate::{
+    DataDir, archive_folder, count_backup_entries, list_backups, query_restored, restore_error, start,
+    verify_archive, wait_until,
+};
+use redoubt_conformance::members::{cluster_status, kill_9};
+use redoubt_conformance::{Server, read_metrics, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -29,18 +32,19 @@ fn damaged_objects_are_reported_by_name() {
             [flipped(3), flipped(sound.len() * 3 / 4), flipped(sound.len() - 1), sound[..10].to_vec()]
         {
             fs::write(&path, damaged).expect("written");
-            for error in [verify(&home.0).expect_err(kind), restore_error(&home.0, &["--name", "p"])] {
+            for error in [verify_archive(&home.0).expect_err(kind), restore_error(&home.0, &["--name", "p"])]
+            {
                 assert!(error.contains(&format!("\"{}\" is damaged", name.display())), "{error}");
             }
         }
         if matches!(kind, "images" | "log") {
             fs::remove_file(&path).expect("removed");
-            assert!(verify(&home.0).expect_err(kind).contains("is missing"));
+            assert!(verify_archive(&home.0).expect_err(kind).contains("is missing"));
             restore_error(&home.0, &[]);
         }
         fs::write(&path, sound).expect("written");
     }
-    verify(&home.0).expect("sound again");
+    verify_archive(&home.0).expect("sound again");
 }
 
 #[test]
@@ -59,16 +63,16 @@ fn an_unavailable_store_neither_blocks_nor_loses_writes() {
     server.psql("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 12000) n");
     let error = server.try_psql("SELECT pg_create_restore_point('p')").expect_err("no store");
     assert!(error.contains("No such file or directory"), "{error}");
-    assert!(Server::log(&home.0).contains("archiving has failed"));
-    assert!(status(&home.0)["writer"]["archiver"]["error"].is_string());
+    assert!(Server::read_log(&home.0).contains("archiving has failed"));
+    assert!(cluster_status(&home.0)["writer"]["archiver"]["error"].is_string());
     assert_eq!(server.psql("SELECT failed_count > 0, archived_count > 0 FROM pg_stat_archiver"), "t|t");
     let names = ["redoubt_archive_failures_total", "redoubt_archive_lsn", "redoubt_vdl"];
-    let [failures, archived, vdl] = metrics(port, names).expect("metrics");
+    let [failures, archived, vdl] = read_metrics(port, names).expect("metrics");
     assert!(failures > 0.0 && archived < vdl);
 
     fs::rename(&unmounted, &disk).expect("moved");
-    wait_until("it catches up", || metrics(port, names).expect("metrics")[1] >= vdl);
-    assert!(list(&home.0)["archiver"]["error"].is_null());
+    wait_until("it catches up", || read_metrics(port, names).expect("metrics")[1] >= vdl);
+    assert!(list_backups(&home.0)["archiver"]["error"].is_null());
     fs::remove_dir_all(server.kill()).expect("the volume is lost");
     let archive = disk.join("archive");
     assert_eq!(query_restored(&archive, &["--time", &meanwhile], "SELECT count(*) FROM t"), "1");
@@ -96,18 +100,18 @@ fn lost_records_leave_a_gap_but_cause_no_wrong_results() {
     );
     wait_until("the log goes round", || {
         server.psql("INSERT INTO t SELECT 1, bytes FROM noise");
-        metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 26e6
+        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 26e6
     });
     assert_eq!(server.stop(), Some(0));
     let server = start(&home.0, &[]);
     server.psql("SELECT pg_switch_wal()");
-    assert!(Server::log(&home.0).contains("records were discarded"));
-    assert_eq!(count(&home.0, "windows"), 2);
+    assert!(Server::read_log(&home.0).contains("records were discarded"));
+    assert_eq!(count_backup_entries(&home.0, "windows"), 2);
     assert!(restore_error(&home.0, &["--time", &within]).contains("the archive covers"));
     let rows = "SELECT count(*) FROM t";
     assert_eq!(query_restored(&home.0, &["--name", "before"], rows), "0");
     assert_eq!(query_restored(&home.0, &[], rows), server.psql(rows));
-    verify(&home.0).expect("a gap is no damage");
+    verify_archive(&home.0).expect("a gap is no damage");
 }
 
 #[test]
@@ -121,11 +125,13 @@ fn records_that_reached_no_quorum_are_never_restored() {
     let mut command = server.psql_command();
     let mut doomed =
         command.args(["-c", "INSERT INTO t VALUES (4)"]).stderr(Stdio::null()).spawn().expect("psql runs");
-    wait_until("it is appended", || status(&home.0)["writer"]["unacked_bytes"] != 0);
+    wait_until("it is appended", || cluster_status(&home.0)["writer"]["unacked_bytes"] != 0);
     let appended = std::time::Instant::now();
     wait_until("the archiver has looked", || {
         let since_ms = appended.elapsed().as_millis() as u64;
-        status(&home.0)["writer"]["archiver"]["lag_ms"].as_u64().is_none_or(|lag_ms| lag_ms < since_ms)
+        cluster_status(&home.0)["writer"]["archiver"]["lag_ms"]
+            .as_u64()
+            .is_none_or(|lag_ms| lag_ms < since_ms)
     });
     kill_9(&home.0, "writer");
     doomed.wait().expect("psql ends");
@@ -134,7 +140,10 @@ fn records_that_reached_no_quorum_are_never_restored() {
     server.psql("INSERT INTO t VALUES (8)");
     assert_eq!(server.stop(), Some(0));
     assert_eq!(
-        (count(&home.0, "windows"), fs::read_dir(home.0.join("archive")).expect("a folder").count()),
+        (
+            count_backup_entries(&home.0, "windows"),
+            fs::read_dir(home.0.join("archive")).expect("a folder").count()
+        ),
         (1, 1)
     );
     assert_eq!(query_restored(&home.0, &[], "SELECT sum(n) FROM t"), "11");
@@ -148,12 +157,12 @@ fn a_stall_does_not_release_log_that_is_not_archived() {
         .psql("CREATE TABLE t (n int); INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal() - '0/0'");
     server.psql("INSERT INTO t VALUES (2)");
     let signal = |name| {
-        (1..=3).for_each(|n| redoubt_conformance::members::signal(&home.0, &format!("node-{n}"), name))
+        (1..=3).for_each(|n| redoubt_conformance::members::send_signal(&home.0, &format!("node-{n}"), name))
     };
     signal("-STOP");
     server.psql("SET synchronous_commit = off; BEGIN; INSERT INTO t VALUES (3); SELECT pg_sleep(2)");
     signal("-CONT");
-    let floor = status(&home.0)["writer"]["read_floor"].as_u64().expect("an LSN");
+    let floor = cluster_status(&home.0)["writer"]["read_floor"].as_u64().expect("an LSN");
     assert!(floor <= archived.parse().expect("an LSN"), "{floor} {archived}");
 }
 
@@ -163,7 +172,7 @@ fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
     let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; COMMIT; SELECT pg_switch_wal(); INSERT INTO t VALUES (2)");
     let signal = |name| {
-        (1..=3).for_each(|n| redoubt_conformance::members::signal(&home.0, &format!("node-{n}"), name))
+        (1..=3).for_each(|n| redoubt_conformance::members::send_signal(&home.0, &format!("node-{n}"), name))
     };
     signal("-STOP");
     kill_9(&home.0, "writer");
@@ -173,6 +182,6 @@ fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
     signal("-CONT");
     assert!(switched.is_err() && archived == "0", "{switched:?} {archived}");
     server.psql("SELECT pg_switch_wal()");
-    assert_eq!(count(&home.0, "windows"), 1);
+    assert_eq!(count_backup_entries(&home.0, "windows"), 1);
     assert_eq!(query_restored(&home.0, &[], "SELECT sum(n) FROM t"), "3");
 }

@@ -59,11 +59,11 @@ fn start_with_env(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) 
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
     let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());
     change(s3::set_credentials(&mut command));
-    Server::start_command(command, dir, port)
+    Server::start_from_command(command, dir, port)
 }
 
 /// Runs a `redoubt` command and returns all its output, as an `Err` if it fails.
-fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
+fn run_redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
     let output = s3::set_credentials(&mut Command::new(redoubt_binary()))
         .args(words)
         .arg("-D")
@@ -76,7 +76,7 @@ fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
 }
 
 fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
-    redoubt(&[&["restore", "--from", from.to_str().expect("UTF-8")], target].concat(), to)
+    run_redoubt(&[&["restore", "--from", from.to_str().expect("UTF-8")], target].concat(), to)
 }
 
 /// Restores to a target, and runs a query on the restored server.
@@ -86,16 +86,16 @@ fn query_restored(from: &Path, target: &[&str], sql: &str) -> String {
     start_and_query(&home, target, sql)
 }
 
-fn clone(from: &Path, target: &[&str]) -> DataDir {
+fn create_clone(from: &Path, target: &[&str]) -> DataDir {
     let home = DataDir::new("clone");
     let words = [&["ctl", "clone", home.0.to_str().expect("UTF-8")], target].concat();
-    redoubt(&words, from).unwrap_or_else(|error| panic!("{target:?}: {error}"));
+    run_redoubt(&words, from).unwrap_or_else(|error| panic!("{target:?}: {error}"));
     home
 }
 
 /// Clones at a target, and runs a query on the clone.
 fn query_clone(from: &Path, target: &[&str], sql: &str) -> String {
-    start_and_query(&clone(from, target), target, sql)
+    start_and_query(&create_clone(from, target), target, sql)
 }
 
 fn start_and_query(home: &DataDir, target: &[&str], sql: &str) -> String {
@@ -114,25 +114,26 @@ fn restore_error(from: &Path, target: &[&str]) -> String {
     error
 }
 
-fn verify(dir: &Path) -> Result<String, String> {
-    redoubt(&["ctl", "backup", "verify"], dir)
+fn verify_archive(dir: &Path) -> Result<String, String> {
+    run_redoubt(&["ctl", "backup", "verify"], dir)
 }
 
-fn list(dir: &Path) -> Value {
-    serde_json::from_str(&redoubt(&["ctl", "backup", "list", "--json"], dir).expect("a list")).expect("JSON")
+fn list_backups(dir: &Path) -> Value {
+    serde_json::from_str(&run_redoubt(&["ctl", "backup", "list", "--json"], dir).expect("a list"))
+        .expect("JSON")
 }
 
-fn count(dir: &Path, what: &str) -> usize {
-    list(dir)[what].as_array().expect("a list").len()
+fn count_backup_entries(dir: &Path, what: &str) -> usize {
+    list_backups(dir)[what].as_array().expect("a list").len()
 }
 
 /// Returns the folder in which a data directory's volume is archived.
 fn archive_folder(dir: &Path) -> PathBuf {
-    list(dir)["location"].as_str().expect("a path").into()
+    list_backups(dir)["location"].as_str().expect("a path").into()
 }
 
 /// Returns the objects of one kind in an archive folder, in log order.
-fn objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
+fn archive_objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
     let mut paths: Vec<_> =
         fs::read_dir(folder.join(kind)).expect("a folder").flatten().map(|file| file.path()).collect();
     paths.sort();
@@ -147,13 +148,13 @@ fn archive_commit(server: &Server, sql: &str) -> PathBuf {
     archive_folder(&server.dir).join(name)
 }
 
-fn set(server: &Server, name: &str, value: &str) {
+fn set_and_reload(server: &Server, name: &str, value: &str) {
     server.psql(&format!("ALTER SYSTEM SET {name} = '{value}'"));
     server.psql("SELECT pg_reload_conf()");
 }
 
 /// Copies a directory with its times and modes.
-fn copy(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 

@@ -1,8 +1,9 @@
 //! Tests that small log objects are merged without changing the state at any point in time.
 
-use crate::regions::{catch_up, start_standby};
+use crate::regions::{start_standby, wait_for_catch_up};
 use crate::{
-    DataDir, archive_folder, count, query_clone, query_restored, redoubt, start, verify, wait_until,
+    DataDir, archive_folder, count_backup_entries, query_clone, query_restored, run_redoubt, start,
+    verify_archive, wait_until,
 };
 use redoubt_conformance::Server;
 use std::fs;
@@ -21,15 +22,15 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
     server.psql(&format!("SELECT pg_switch_wal(); SELECT nextval('s'); {}", commits(10)));
     let server = start(&server.kill(), &settings);
     server.psql(&commits(200));
-    redoubt(&["ctl", "snapshot", "create", "s"], &home.0).expect("a snapshot");
+    run_redoubt(&["ctl", "snapshot", "create", "s"], &home.0).expect("a snapshot");
     let (server, log) = (start(&server.kill(), &settings), archive_folder(&home.0).join("log"));
     wait_until("the small ones are gone", || fs::read_dir(&log).expect("a folder").count() < 130);
-    verify(&home.0).expect("a sound archive");
-    assert_eq!(count(&home.0, "windows"), 1);
+    verify_archive(&home.0).expect("a sound archive");
+    assert_eq!(count_backup_entries(&home.0, "windows"), 1);
     assert_eq!(query_restored(&home.0, &["--time", &time], rows), "10|f");
     assert_eq!(query_clone(&home.0, &["--snapshot", "s"], rows), "220|t");
     let standby = start(&there.0, &[]);
-    catch_up(&server, &standby);
+    wait_for_catch_up(&server, &standby);
     assert_eq!(standby.psql(rows), "220|t");
 }
 
@@ -51,7 +52,7 @@ fn starts_and_clones_use_the_saved_listing_until_the_store_differs() {
     let listings = || {
         Vec::from_iter(fs::read_dir(archive_folder(&home.0).join("listings")).expect("a folder").flatten())
     };
-    let was_misled = || Server::log(&home.0).contains("listing it again");
+    let was_misled = || Server::read_log(&home.0).contains("listing it again");
     let server = start(&home.0, &settings);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
     fill(&server);
@@ -60,21 +61,21 @@ fn starts_and_clones_use_the_saved_listing_until_the_store_differs() {
     let server = restart(restart(server));
 
     // Expired objects are removed from the listing.
-    redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+    run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     let server = start(&server.kill(), &[settings[0], settings[1], "redoubt.archive_retention=1s"]);
     wait_until("the listed log expires", || listings().is_empty());
     let server = restart(server);
     let object = fill(&server);
     let server = restart(restart(server));
     assert!(!was_misled());
-    verify(&home.0).expect("a sound archive");
+    verify_archive(&home.0).expect("a sound archive");
 
     // Any process that lists the old log would find this object, and read it instead of the real ones.
     server.psql("SELECT pg_create_restore_point('p')");
     server.kill();
     let stray = object.with_file_name("0000000000000000-00000FFFFFFFFFFF-999-0-0-0");
     fs::write(&stray, "no log").expect("written");
-    verify(&home.0).expect_err("it lists everything");
+    verify_archive(&home.0).expect_err("it lists everything");
     assert_eq!(query_clone(&home.0, &["--name", "p"], "SELECT count(*) FROM t"), "8");
     fs::remove_file(stray).expect("removed");
 

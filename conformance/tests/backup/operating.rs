@@ -1,8 +1,8 @@
 //! Tests what is restored along with the pages, which commands are rejected, and what expires from the archive.
 
 use crate::{
-    DataDir, archive_folder, count, list, query_restored, redoubt, restore, restore_error, start, verify,
-    wait_until,
+    DataDir, archive_folder, count_backup_entries, list_backups, query_restored, restore, restore_error,
+    run_redoubt, start, verify_archive, wait_until,
 };
 use redoubt_conformance::{Server, unused_port};
 use std::fs;
@@ -20,7 +20,7 @@ fn a_restored_server_behaves_like_any_other() {
     let lsn = server.psql("SELECT pg_create_restore_point('p')");
     server.psql("ALTER SYSTEM SET work_mem = '9MB'");
     server.psql("SELECT pg_switch_wal()");
-    assert_eq!(list(&home.0)["restore_points"][0]["at"]["lsn"], lsn);
+    assert_eq!(list_backups(&home.0)["restore_points"][0]["at"]["lsn"], lsn);
     restore(&home.0, &["--name", "p"], &second.0).expect("restored");
     let restored = start(&second.0, &[]);
     let points = "SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(*) FROM t WHERE p <@ box '0,0,99,99'";
@@ -38,7 +38,9 @@ fn invalid_archive_and_restore_requests_are_rejected() {
     let home = DataDir::new("refusals");
     let other = ["-c", "archive_mode=on", "-c", "redoubt.archive_location=tape://shelf"];
     assert!(
-        Server::start_that_fails(&home.0, unused_port(), &other).stderr.contains("tape:// is not supported")
+        Server::start_expecting_failure(&home.0, unused_port(), &other)
+            .stderr
+            .contains("tape:// is not supported")
     );
     let server = start(&home.0, &["archive_mode=off"]);
     assert!(
@@ -100,7 +102,7 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
                  FROM generate_series(1, 200) n, generate_series(1, 25) m GROUP BY n",
     );
     server.psql("SELECT pg_create_restore_point('first')");
-    let snapshot = |verb, name| redoubt(&["ctl", "snapshot", verb, name], &home.0);
+    let snapshot = |verb, name| run_redoubt(&["ctl", "snapshot", verb, name], &home.0);
     server.psql("SELECT redoubt_snapshot('kept')");
     snapshot("create", "dropped").expect("a snapshot");
     for (sql, error) in [
@@ -118,17 +120,22 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
         server.psql("UPDATE t SET n = n + 1; COMMIT; SELECT pg_switch_wal()");
         server.psql("VACUUM t");
         rounds += 1;
-        count(&home.0, "restore_points") == 0
+        count_backup_entries(&home.0, "restore_points") == 0
     });
-    assert!(rounds >= 10 && count(&home.0, "base_backups") >= 2, "{rounds} rounds: {:#}", list(&home.0));
+    assert!(
+        rounds >= 10 && count_backup_entries(&home.0, "base_backups") >= 2,
+        "{rounds} rounds: {:#}",
+        list_backups(&home.0)
+    );
     // The archive's size is checked each time it has grown by 1/32 of the limit.
     wait_until("it is within its size", || {
-        list(&home.0)["bytes"].as_u64() <= Some(33 << 19) || count(&home.0, "base_backups") == 2
+        list_backups(&home.0)["bytes"].as_u64() <= Some(33 << 19)
+            || count_backup_entries(&home.0, "base_backups") == 2
     });
     assert!(restore_error(&home.0, &["--name", "first"]).contains("is not in the archive"));
     assert_eq!(server.stop(), Some(0));
-    verify(&home.0).expect("what is left is whole");
-    let oldest = list(&home.0)["windows"][0]["from"]["time"].clone();
+    verify_archive(&home.0).expect("what is left is whole");
+    let oldest = list_backups(&home.0)["windows"][0]["from"]["time"].clone();
     let rows = &format!("SELECT count(*), count(DISTINCT n), min(n) < {rounds} FROM t");
     assert_eq!(query_restored(&home.0, &["--time", oldest.as_str().expect("a time")], rows), "200|1|t");
 
@@ -136,7 +143,8 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     server.psql("CREATE TABLE news ()");
     let log = archive_folder(&home.0).join("log");
     wait_until("one base backup is left, and hardly any log", || {
-        count(&home.0, "base_backups") == 1 && fs::read_dir(&log).expect("a folder").count() < 10
+        count_backup_entries(&home.0, "base_backups") == 1
+            && fs::read_dir(&log).expect("a folder").count() < 10
     });
     assert_eq!(server.stop(), Some(0));
     assert_eq!(query_restored(&home.0, &[], rows), "200|1|f");
@@ -148,15 +156,15 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     fs::rename(snapshots.join("kept"), &moved).expect("moved");
     assert_eq!(fs::read_dir(snapshots).expect("a folder").count(), 0);
     fs::remove_dir_all(&home.0).expect("removed");
-    verify(&moved).expect("a snapshot needs nothing else");
+    verify_archive(&moved).expect("a snapshot needs nothing else");
     for name in ["one", "two"] {
         std::fs::create_dir_all(moved.join("snapshots")).expect("a folder");
         let interrupted = home.0.with_file_name(name);
-        crate::copy(&moved, &interrupted);
+        crate::copy_dir(&moved, &interrupted);
         std::fs::remove_dir_all(interrupted.join("bases")).expect("its manifest");
         std::fs::rename(interrupted, moved.join("snapshots").join(name)).expect("moved");
     }
-    assert_eq!(verify(&moved).expect_err("both are named").matches("is unfinished").count(), 2);
+    assert_eq!(verify_archive(&moved).expect_err("both are named").matches("is unfinished").count(), 2);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Tests that an archive has only one owner, and that its standbys report only what the archive shows.
 
-use crate::regions::{catch_up, start_standby};
+use crate::regions::{start_standby, wait_for_catch_up};
 use crate::{
-    DataDir, archive_folder, copy, count, location_setting, query_restored, redoubt, restore, start, verify,
-    wait_until,
+    DataDir, archive_folder, copy_dir, count_backup_entries, location_setting, query_restored, restore,
+    run_redoubt, start, verify_archive, wait_until,
 };
-use redoubt_conformance::members::status;
-use redoubt_conformance::{Server, metrics, redoubt_binary, report_skipped, unused_port};
+use redoubt_conformance::members::cluster_status;
+use redoubt_conformance::{Server, read_metrics, redoubt_binary, report_skipped, unused_port};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
@@ -14,36 +14,36 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Starts a server, runs `sql` and stops it cleanly.
-pub(crate) fn run(dir: &Path, archive: &Path, sql: &str) {
+pub(crate) fn run_sql_and_stop(dir: &Path, archive: &Path, sql: &str) {
     let server = start(dir, &[&location_setting(archive)]);
     server.psql(&format!("SELECT pg_switch_wal(); {sql}"));
     assert_eq!(server.stop(), Some(0));
 }
 
 /// Creates a stopped primary with an empty table. Returns it and its archive.
-fn primary(name: &str) -> (DataDir, PathBuf) {
+fn create_stopped_primary(name: &str) -> (DataDir, PathBuf) {
     let home = DataDir::new(name);
     let archive = home.0.with_file_name("disk").join("archive");
     fs::create_dir_all(&archive).expect("made");
-    run(&home.0, &archive, "CREATE TABLE t (who text)");
+    run_sql_and_stop(&home.0, &archive, "CREATE TABLE t (who text)");
     (home, archive)
 }
 
 fn promote(standby: &DataDir) -> Result<String, String> {
-    redoubt(&["ctl", "promote"], &standby.0)
+    run_redoubt(&["ctl", "promote"], &standby.0)
 }
 
 #[test]
 fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
-    let (home, archive) = primary("cold-copy");
+    let (home, archive) = create_stopped_primary("cold-copy");
     let (there, standby) = start_standby(&home.0, &[]);
     let [copied, renamed] = ["copy", "renamed"].map(|name| home.0.with_file_name(name));
-    copy(&home.0, &copied);
-    run(&copied, &archive, "INSERT INTO t VALUES ('staging')");
+    copy_dir(&home.0, &copied);
+    run_sql_and_stop(&copied, &archive, "INSERT INTO t VALUES ('staging')");
     // So far this is indistinguishable from a move to another disk.
     assert!(promote(&there).expect_err("in doubt").contains("has continued without this archive"));
     fs::rename(&home.0, &renamed).expect("renamed");
-    run(&renamed, &archive, "INSERT INTO t VALUES ('production')");
+    run_sql_and_stop(&renamed, &archive, "INSERT INTO t VALUES ('production')");
     assert!(promote(&there).expect("promoted").contains("nothing is lost"));
     assert_eq!(standby.psql("TABLE t"), "production");
 }
@@ -52,22 +52,22 @@ fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
 fn a_copy_keeps_the_archive_that_came_with_it() {
     let home = DataDir::new("inside");
     let copied = home.0.with_file_name("copy");
-    run(&home.0, "archive".as_ref(), "SELECT pg_create_restore_point('p')");
-    copy(&home.0, &copied);
-    run(&copied, "archive".as_ref(), "");
-    assert_eq!(count(&copied, "restore_points"), 1);
+    run_sql_and_stop(&home.0, "archive".as_ref(), "SELECT pg_create_restore_point('p')");
+    copy_dir(&home.0, &copied);
+    run_sql_and_stop(&copied, "archive".as_ref(), "");
+    assert_eq!(count_backup_entries(&copied, "restore_points"), 1);
 }
 
 /// Checks that standbys stop when two disk snapshots of a primary write to the same archive. Such snapshots cannot be
 /// distinguished by their path, so the test swaps two volumes in one directory.
 #[test]
 fn standbys_stop_when_two_snapshots_claim_an_archive() {
-    let (home, archive) = primary("twins");
+    let (home, archive) = create_stopped_primary("twins");
     let (there, standby) = start_standby(&home.0, &[]);
     let [volume, other, spare] = ["data/volume", "other", "spare"].map(|name| home.0.with_file_name(name));
-    copy(&volume, &other);
+    copy_dir(&volume, &other);
     for who in ["first", "second"] {
-        run(&home.0, &archive, &format!("INSERT INTO t VALUES ('{who}')"));
+        run_sql_and_stop(&home.0, &archive, &format!("INSERT INTO t VALUES ('{who}')"));
         assert_eq!(query_restored(&home.0, &[], "TABLE t"), who);
         for (from, to) in [(&volume, &spare), (&other, &volume), (&spare, &other)] {
             fs::rename(from, to).expect("renamed");
@@ -76,31 +76,31 @@ fn standbys_stop_when_two_snapshots_claim_an_archive() {
     let first = start(&home.0, &[&location_setting(&archive)]);
     first.psql("INSERT INTO t VALUES ('again'); COMMIT; SELECT pg_switch_wal()");
     assert!(promote(&there).expect_err("in doubt").contains("two copies of the primary"));
-    redoubt(&["ctl", "backup", "claim"], &home.0).expect("claimed");
-    catch_up(&first, &standby);
+    run_redoubt(&["ctl", "backup", "claim"], &home.0).expect("claimed");
+    wait_for_catch_up(&first, &standby);
     assert_eq!(standby.psql("TABLE t"), "first\nagain");
 }
 
 #[test]
 fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
-    let (home, archive) = primary("elsewhere");
+    let (home, archive) = create_stopped_primary("elsewhere");
     let (there, _standby) = start_standby(&home.0, &[]);
-    let is_failing = || status(&there.0)["standby"]["error"].is_string();
+    let is_failing = || cluster_status(&there.0)["standby"]["error"].is_string();
     for setting in ["archive_mode=off", "redoubt.archive_location=elsewhere"] {
         let server = start(&home.0, &[setting]);
         wait_until("the standby is told", is_failing);
         assert_eq!(server.stop(), Some(0));
         assert!(promote(&there).expect_err(setting).contains("has continued without this archive"));
-        run(&home.0, &archive, "");
+        run_sql_and_stop(&home.0, &archive, "");
         wait_until("it follows again", || !is_failing());
     }
 }
 
 #[test]
 fn a_store_that_was_rolled_back_is_refilled() {
-    let (home, archive) = primary("rollback");
+    let (home, archive) = create_stopped_primary("rollback");
     let [earlier, lost] = ["earlier", "lost"].map(|name| home.0.with_file_name(name));
-    copy(&archive, &earlier);
+    copy_dir(&archive, &earlier);
     let server = start(&home.0, &[&location_setting(&archive)]);
     server.psql("INSERT INTO t VALUES ('forgotten'); COMMIT; SELECT pg_switch_wal()");
     for (from, to) in [(&archive, &lost), (&earlier, &archive)] {
@@ -109,17 +109,17 @@ fn a_store_that_was_rolled_back_is_refilled() {
     server.psql("INSERT INTO t VALUES ('later'); COMMIT; SELECT pg_switch_wal()");
     server.kill();
     fs::write(archive_folder(&archive).join("owner"), "rotten").expect("written");
-    assert!(verify(&archive).expect_err("damage").contains("\"owner\" is damaged"));
+    assert!(verify_archive(&archive).expect_err("damage").contains("\"owner\" is damaged"));
     assert_eq!(query_restored(&archive, &[], "TABLE t"), "forgotten\nlater");
-    run(&home.0, &archive, "");
-    verify(&archive).expect("sound again");
+    run_sql_and_stop(&home.0, &archive, "");
+    verify_archive(&archive).expect("sound again");
 }
 
 /// Checks that a primary that cannot archive keeps its log, and that this shows in the lag. The primary reaches its
 /// archive through a symbolic link, which is then broken. The standby can still read the archive.
 #[test]
 fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
-    let ((home, archive), port) = (primary("cut-off"), unused_port());
+    let ((home, archive), port) = (create_stopped_primary("cut-off"), unused_port());
     let (there, standby) = start_standby(&home.0, &[]);
     let link = home.0.with_file_name("link");
     let connect = || std::os::unix::fs::symlink(home.0.with_file_name("disk"), &link).expect("linked");
@@ -128,7 +128,7 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     let settings = [&*location_setting(&link.join("archive")), "redoubt.log_lazy_size=16MB", &address];
     let server = start(&home.0, &settings);
     server.psql("CREATE TABLE noise (bytes bytea)");
-    catch_up(&server, &standby);
+    wait_for_catch_up(&server, &standby);
     fs::remove_file(&link).expect("removed");
     // Six copies of this incompressible data are more log than the nodes would retain on their own.
     wait_until("the log is long", || {
@@ -136,11 +136,11 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
             "INSERT INTO noise SELECT string_agg(sha512(random()::text::bytea), '')
              FROM generate_series(1, 600) n, generate_series(1, 25) GROUP BY n",
         );
-        metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 12e6
+        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 12e6
     });
     wait_until("the lag shows it", || {
         std::thread::park_timeout(std::time::Duration::from_millis(200));
-        status(&there.0)["standby"]["lag_ms"].as_u64() > Some(10_000)
+        cluster_status(&there.0)["standby"]["lag_ms"].as_u64() > Some(10_000)
     });
     assert_eq!(server.stop(), Some(0));
     connect();
@@ -148,27 +148,29 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     assert!(said.contains("beyond the archive's end"), "{said}");
     let (server, rows) = (start(&home.0, &settings), "SELECT count(*) FROM noise");
     server.psql("SELECT pg_switch_wal()");
-    assert_eq!(count(&archive, "windows"), 1);
-    catch_up(&server, &standby);
+    assert_eq!(count_backup_entries(&archive, "windows"), 1);
+    wait_for_catch_up(&server, &standby);
     assert_eq!(standby.psql(rows), server.psql(rows));
 }
 
 #[test]
 fn commands_run_as_root_leave_no_files_that_the_server_cannot_access() {
-    const NOBODY: u32 = 65_534;
+    const NOBODY_UID: u32 = 65_534;
     let (home, port) = (DataDir::new("sudo"), unused_port());
     let (scratch, binary) = (home.0.parent().expect("a directory"), home.0.with_file_name("redoubt"));
     let is_open = |dir: &Path| dir.metadata().is_ok_and(|dir| dir.mode() & 1 == 1);
-    if !scratch.ancestors().skip(1).all(is_open) || chown(scratch, Some(NOBODY), Some(NOBODY)).is_err() {
+    if !scratch.ancestors().skip(1).all(is_open)
+        || chown(scratch, Some(NOBODY_UID), Some(NOBODY_UID)).is_err()
+    {
         return report_skipped("commands of root", "it needs root, and a TMPDIR that other users can enter");
     }
     fs::copy(redoubt_binary(), &binary).expect("copied");
     let mut command = Command::new(binary);
     command.args(Server::command(&home.0, port, &["-carchive_mode=on"]).get_args());
-    command.uid(NOBODY).gid(NOBODY).current_dir(scratch);
-    let server = Server::start_command(command, &home.0, port);
+    command.uid(NOBODY_UID).gid(NOBODY_UID).current_dir(scratch);
+    let server = Server::start_from_command(command, &home.0, port);
     for words in ["ctl snapshot create one", "backtrack --snapshot one", "ctl access-key create postgres"] {
-        redoubt(&words.split(' ').collect::<Vec<_>>(), &home.0).expect(words);
+        run_redoubt(&words.split(' ').collect::<Vec<_>>(), &home.0).expect(words);
     }
     server.psql("SELECT redoubt_snapshot('two')");
     let found = Command::new("find").arg(&home.0).args(["-uid", "0"]).output().expect("find runs");

@@ -1,15 +1,15 @@
 //! Tests that points in time of a TPC-B run with DDL, vacuum, growth and writer kills are restored and cloned exactly.
 
 use crate::{
-    DataDir, archive_folder, clone, count, query_clone, query_restored, redoubt, restore, start, verify,
-    wait_until,
+    DataDir, archive_folder, count_backup_entries, create_clone, query_clone, query_restored, restore,
+    run_redoubt, start, verify_archive, wait_until,
 };
-use redoubt_conformance::members::{is_running, kill_9, pid};
-use redoubt_conformance::{Server, pgbench};
+use redoubt_conformance::members::{is_running, kill_9, member_pid};
+use redoubt_conformance::{Server, pgbench_path};
 use std::process::{Command, Stdio};
 
-const HISTORY: &str = "SELECT count(*) FROM pgbench_history";
-const CHECK: &str = "
+const HISTORY_COUNT_QUERY: &str = "SELECT count(*) FROM pgbench_history";
+const CONSISTENCY_CHECK_SQL: &str = "
     SELECT max(n), count(*) FROM marks;
     SELECT count(DISTINCT sum) FROM (SELECT sum(abalance) FROM pgbench_accounts
         UNION ALL SELECT sum(tbalance) FROM pgbench_tellers UNION ALL SELECT sum(bbalance) FROM pgbench_branches
@@ -21,18 +21,18 @@ const CHECK: &str = "
 struct RecordedPoint {
     target: [String; 2],
     /// The numbers of transactions that were seen just before and just after this point.
-    history: std::ops::RangeInclusive<u64>,
+    history_count_range: std::ops::RangeInclusive<u64>,
 }
 
 pub(crate) fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
-    let mut command = Command::new(pgbench());
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
 
 fn record_point(server: &Server, n: usize) -> RecordedPoint {
-    let history = || server.psql(HISTORY).parse::<u64>().expect("a number");
+    let history = || server.psql(HISTORY_COUNT_QUERY).parse::<u64>().expect("a number");
     server.psql(&format!(
         "DROP TABLE IF EXISTS passing; CREATE TABLE passing AS
          SELECT {n} AS n, sha512(random()::text::bytea) FROM generate_series(1, 6000)"
@@ -48,15 +48,16 @@ fn record_point(server: &Server, n: usize) -> RecordedPoint {
         .clone();
     server.psql(&format!("INSERT INTO marks VALUES ({n})"));
     let value = server.psql(&format!("SELECT {function}; DELETE FROM marks"));
-    RecordedPoint { target: [option.into(), value], history: before..=history() }
+    RecordedPoint { target: [option.into(), value], history_count_range: before..=history() }
 }
 
 fn kill_writer(server: Server, is_embedded: bool) {
     if is_embedded {
         server.kill();
     } else {
-        let nodes: Vec<u32> =
-            (1..=6).map(|n| pid(&server.dir, &format!("node-{n}")).parse().expect("a number")).collect();
+        let nodes: Vec<u32> = (1..=6)
+            .map(|n| member_pid(&server.dir, &format!("node-{n}")).parse().expect("a number"))
+            .collect();
         kill_9(&server.dir, "writer");
         server.stop();
         wait_until("the nodes end", || !nodes.iter().any(|pid| is_running(*pid)));
@@ -68,7 +69,7 @@ fn env_number(variable: &str) -> Option<usize> {
 }
 
 /// Checks three points in time for each writer. `make moments` checks more, at random times in a longer run.
-fn check(mode: &[&str], writers: usize) {
+fn check_recovery_points(mode: &[&str], writers: usize) {
     let wanted = env_number("BACKUP_MOMENTS").unwrap_or(3 * writers);
     let longest_pause_ms = (env_number("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
     let home = DataDir::new("moments");
@@ -87,7 +88,7 @@ fn check(mode: &[&str], writers: usize) {
         let mut clients =
             pgbench_command(&server, &["-n", "-c", "3", "-T", "86400"]).spawn().expect("pgbench runs");
         moments.push(record_point(&server, moments.len()));
-        redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+        run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
         while moments.len() < wanted * writer / writers {
             server.psql(&format!("SELECT pg_sleep(random() * {longest_pause_ms} / 1000)"));
             moments.push(record_point(&server, moments.len()));
@@ -96,28 +97,45 @@ fn check(mode: &[&str], writers: usize) {
         clients.wait().expect("pgbench ends");
         server = start(&home.0, &settings);
     }
-    let last = server.psql(HISTORY);
+    let last = server.psql(HISTORY_COUNT_QUERY);
     assert_eq!(server.stop(), Some(0));
-    assert_eq!((count(&home.0, "windows"), count(&home.0, "base_backups")), (1, writers + 1));
-    for (n, RecordedPoint { target, history }) in moments.iter().enumerate() {
-        let answer = query_restored(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}"));
-        assert_eq!(query_clone(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}")), answer);
+    assert_eq!(
+        (count_backup_entries(&home.0, "windows"), count_backup_entries(&home.0, "base_backups")),
+        (1, writers + 1)
+    );
+    for (n, RecordedPoint { target, history_count_range }) in moments.iter().enumerate() {
+        let answer = query_restored(
+            &home.0,
+            &[&target[0], &target[1]],
+            &format!("{CONSISTENCY_CHECK_SQL}; {HISTORY_COUNT_QUERY}"),
+        );
+        assert_eq!(
+            query_clone(
+                &home.0,
+                &[&target[0], &target[1]],
+                &format!("{CONSISTENCY_CHECK_SQL}; {HISTORY_COUNT_QUERY}")
+            ),
+            answer
+        );
         let (checks, found) = answer.rsplit_once('\n').expect("several answers");
         assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target:?}");
-        assert!(history.contains(&found.parse().expect("a number")), "{target:?}: {found} of {history:?}");
+        assert!(
+            history_count_range.contains(&found.parse().expect("a number")),
+            "{target:?}: {found} of {history_count_range:?}"
+        );
     }
-    assert_eq!(query_restored(&home.0, mode, HISTORY), last);
-    verify(&home.0).expect("a sound archive");
+    assert_eq!(query_restored(&home.0, mode, HISTORY_COUNT_QUERY), last);
+    verify_archive(&home.0).expect("a sound archive");
 }
 
 #[test]
 fn embedded() {
-    check(&[], 3);
+    check_recovery_points(&[], 3);
 }
 
 #[test]
 fn with_processes() {
-    check(&["--processes"], 1);
+    check_recovery_points(&["--processes"], 1);
 }
 
 #[test]
@@ -130,7 +148,7 @@ fn changes_without_a_commit_can_be_restored_by_time() {
         "archive_timeout=1h",
         "redoubt.archive_head_lag=64kB",
     ];
-    const STATE: &str = "
+    const STATE_QUERY: &str = "
         SELECT last_value, reltuples, ARRAY(SELECT gid FROM pg_prepared_xacts) FROM q, pg_class WHERE relname = 't';
         SELECT count(pg_replication_slot_advance(slot_name, confirmed_flush_lsn)) FROM pg_replication_slots;
         SELECT slot_name, (SELECT count(*) FROM pg_logical_slot_peek_changes(slot_name, NULL, NULL)) FROM pg_replication_slots";
@@ -150,9 +168,9 @@ fn changes_without_a_commit_can_be_restored_by_time() {
         "SELECT pg_drop_replication_slot('s')",
     ]
     .map(|change| {
-        let (state, time) = (server.psql(STATE), server.psql("SELECT clock_timestamp()"));
+        let (state, time) = (server.psql(STATE_QUERY), server.psql("SELECT clock_timestamp()"));
         server.psql(change);
-        assert_ne!(server.psql(STATE), state, "{change}");
+        assert_ne!(server.psql(STATE_QUERY), state, "{change}");
         (change, time, state)
     });
     // Clones must skip a checkpoint that is too late, even though its last commit is early enough.
@@ -163,14 +181,14 @@ fn changes_without_a_commit_can_be_restored_by_time() {
         heads.any(|head| head.path().join("index").read_dir().is_ok_and(|mut all| all.next().is_some()))
     });
     for (change, time, state) in &moments {
-        let cloned = clone(&home.0, &["--copies=1", "--time", time]);
-        assert_eq!(start(&cloned.0, &SETTINGS).psql(STATE), *state, "{change}");
+        let cloned = create_clone(&home.0, &["--copies=1", "--time", time]);
+        assert_eq!(start(&cloned.0, &SETTINGS).psql(STATE_QUERY), *state, "{change}");
     }
     let ((_, first, _), (_, time, state)) = (&moments[1], &moments[4]);
     let said = restore(&home.0, &["--copies=1", "--time", time], &restored.0).expect("restored");
-    assert_eq!(start(&restored.0, &SETTINGS).psql(STATE), *state);
+    assert_eq!(start(&restored.0, &SETTINGS).psql(STATE_QUERY), *state);
     let last_commit = said.split_once("committed at ").and_then(|(_, rest)| rest.get(..29)).expect("a time");
     assert_eq!(server.psql(&format!("SELECT timestamptz '{last_commit}' < '{first}'")), "t");
-    redoubt(&["backtrack", "--time", time], &home.0).expect("backtracked");
-    assert_eq!(server.psql(STATE), *state);
+    run_redoubt(&["backtrack", "--time", time], &home.0).expect("backtracked");
+    assert_eq!(server.psql(STATE_QUERY), *state);
 }

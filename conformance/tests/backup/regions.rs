@@ -1,8 +1,8 @@
 //! Tests that standbys follow an archive, serve queries, and can be promoted.
 
 use crate::point_in_time::pgbench_command;
-use crate::{DataDir, archive_folder, redoubt, restore, start, wait_until};
-use redoubt_conformance::members::{is_running, status};
+use crate::{DataDir, archive_folder, restore, run_redoubt, start, wait_until};
+use redoubt_conformance::members::{cluster_status, is_running};
 use redoubt_conformance::{PsqlSession, Server};
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub(crate) fn start_standby(archive: &Path, words: &[&str]) -> (DataDir, Server)
 }
 
 /// Waits until the standby has replayed all of the primary's log, and returns that LSN.
-pub(crate) fn catch_up(primary: &Server, standby: &Server) -> String {
+pub(crate) fn wait_for_catch_up(primary: &Server, standby: &Server) -> String {
     let lsn = primary.psql("SELECT pg_switch_wal()");
     let is_there = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
     wait_until("it catches up", || standby.try_psql(&is_there).as_deref() == Ok("t"));
@@ -53,7 +53,7 @@ fn a_planned_promotion_loses_nothing() {
         primary
             .psql(&format!("DROP TABLE IF EXISTS passing; CREATE TABLE passing AS SELECT {round} n{round}"));
         primary.psql("VACUUM t");
-        catch_up(&primary, &standby);
+        wait_for_catch_up(&primary, &standby);
         assert_eq!(
             standby.psql(&format!("{agrees}; SELECT n{round} FROM passing")),
             format!("1000|0|t\n{round}")
@@ -68,11 +68,11 @@ fn a_planned_promotion_loses_nothing() {
     }
     clients.kill().and_then(|()| clients.wait()).expect("pgbench ends");
     assert!(standby.try_psql("DELETE FROM t").expect_err("a standby").contains("read-only"));
-    assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("it runs").contains("not been stopped"));
+    assert!(run_redoubt(&["ctl", "promote"], &there.0).expect_err("it runs").contains("not been stopped"));
     standby.psql("SELECT pg_wal_replay_pause()");
     primary.psql("CREATE TABLE last AS SELECT 'word'");
     assert_eq!(primary.stop(), Some(0));
-    assert!(redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
+    assert!(run_redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
     standby.psql("INSERT INTO last VALUES ('more')");
     wait_until("it is detached", || !there.0.join("origin").exists());
     assert_eq!(standby.stop(), Some(0));
@@ -99,14 +99,14 @@ fn replay_waits_for_transactions_and_then_ends_them() {
     let lsn = primary.psql("SELECT pg_switch_wal()");
     wait_until("it arrives", || standby.psql(&format!("SELECT pg_last_wal_receive_lsn() >= '{lsn}'")) == "t");
     assert!(standby.try_psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 300")).is_err());
-    assert_eq!((&*old.run("TABLE t;"), &*old.printed.concat()), ("00000", "1"));
-    assert!(status(&there.0)["standby"]["lag_ms"].as_u64() >= Some(300));
+    assert_eq!((&*old.run("TABLE t;"), &*old.last_output.concat()), ("00000", "1"));
+    assert!(cluster_status(&there.0)["standby"]["lag_ms"].as_u64() >= Some(300));
     old.run("COMMIT;");
     assert_eq!(standby.psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 60000; TABLE t")), "2");
     set_delay("500");
     old.run("BEGIN; TABLE t;");
     primary.psql("DROP TABLE t");
-    catch_up(&primary, &standby);
+    wait_for_catch_up(&primary, &standby);
     assert_ne!(old.run("SELECT;"), "00000");
 }
 
@@ -125,10 +125,10 @@ fn a_standby_follows_crashes_and_backtracks() {
     }
     let primary = start(&primary.kill(), &[]);
     primary.psql("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 5");
-    catch_up(&primary, &standby);
+    wait_for_catch_up(&primary, &standby);
     assert_eq!(standby.psql(rows), "5");
-    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
-    catch_up(&primary, &standby);
+    run_redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    wait_for_catch_up(&primary, &standby);
     assert_eq!(standby.psql(rows), "1800");
     primary.kill();
     let _may_be_cut_off = standby.try_psql("SELECT pg_promote(false)");
@@ -142,7 +142,7 @@ fn sigterm_during_a_promotion_stops_the_server() {
     let primary = start(&home.0, &[]);
     primary.psql("CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
     let (there, standby) = start_standby(&home.0, &[]);
-    catch_up(&primary, &standby);
+    wait_for_catch_up(&primary, &standby);
     primary.kill();
     let _is_cut_off = standby.try_psql("SELECT pg_promote(); SELECT pg_sleep(60)");
     let pid = standby.pid();
@@ -166,7 +166,7 @@ fn a_standby_never_skips_log() {
     assert_eq!(primary.stop(), Some(0));
     let sound = fs::read(&object).expect("an object");
     fs::remove_file(&object).expect("removed");
-    let (standby, promote) = (start(&there.0, &[]), || redoubt(&["ctl", "promote"], &there.0));
+    let (standby, promote) = (start(&there.0, &[]), || run_redoubt(&["ctl", "promote"], &there.0));
     assert!(promote().expect_err("a hole").contains("lacks the log"));
     fs::write(&object, &sound[..20]).expect("written");
     assert!(promote().expect_err("torn").contains("is damaged"));
@@ -189,7 +189,7 @@ fn rows_read_during_an_open_transaction_change_when_it_commits() {
     let compare = |xid: &str| {
         // A commit makes the open transaction's records durable.
         primary.psql("CREATE TABLE mark (); DROP TABLE mark");
-        catch_up(&primary, &standby);
+        wait_for_catch_up(&primary, &standby);
         for executor in ["datafusion", "datafusion", "datafusion", "row"] {
             let sums = format!("SET redoubt.executor = {executor}; SELECT count(*), sum(n) FROM t");
             assert_eq!(standby.psql(&sums), primary.psql(&sums), "{executor}");
@@ -203,7 +203,7 @@ fn rows_read_during_an_open_transaction_change_when_it_commits() {
         ("UPDATE t SET n = 0 WHERE n % 5000 = 0; PREPARE TRANSACTION 'p';", "COMMIT PREPARED 'p';"),
     ] {
         session.run("BEGIN; SELECT pg_current_xact_id();");
-        let xid = session.printed.concat();
+        let xid = session.last_output.concat();
         statuses.push([change, end].map(|sql| {
             assert_eq!(session.run(sql), "00000");
             compare(&xid)

@@ -13,10 +13,10 @@ pub(crate) use redoubt_conformance::s3::set_credentials;
 use crate::point_in_time::pgbench_command;
 use crate::regions::{SHORT_ARCHIVE_INTERVAL, start_standby};
 use crate::{
-    DataDir, archive_folder, count, list, location_setting, query_clone, query_restored, redoubt,
-    restore_error, start, verify, wait_until,
+    DataDir, archive_folder, count_backup_entries, list_backups, location_setting, query_clone,
+    query_restored, restore_error, run_redoubt, start, verify_archive, wait_until,
 };
-use redoubt_conformance::members::status;
+use redoubt_conformance::members::cluster_status;
 use redoubt_conformance::s3::{ProxyMode, S3Server};
 use redoubt_conformance::{Server, redoubt_binary};
 use region::Region;
@@ -25,7 +25,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
-const ROWS: &str = "SELECT count(*) FROM t";
+const ROW_COUNT_QUERY: &str = "SELECT count(*) FROM t";
 
 /// Runs all archive tests against SeaweedFS. The S3 server takes seconds to start, so they share one.
 #[test]
@@ -50,28 +50,28 @@ fn the_archive_works_on_seaweedfs() {
 }
 
 fn all_archive_features_work(store: &S3Server) {
-    let (home, (url, _link)) = (DataDir::new("bucket"), store.location("every/use"));
+    let (home, (url, _link)) = (DataDir::new("bucket"), store.proxied_url("every/use"));
     let server = start(&home.0, &[&location_setting(&url)]);
     server.psql("CREATE TABLE t AS SELECT generate_series(1, 100) n; SELECT pg_switch_wal()");
-    let snapshot = |verb| redoubt(&["ctl", "snapshot", verb, "s"], &home.0);
+    let snapshot = |verb| run_redoubt(&["ctl", "snapshot", verb, "s"], &home.0);
     snapshot("create").expect("a snapshot");
     assert!(snapshot("create").expect_err("twice").contains("already exists"));
     snapshot("drop").expect("dropped");
-    assert_eq!(count(&url, "snapshots"), 0);
+    assert_eq!(count_backup_entries(&url, "snapshots"), 0);
     snapshot("create").expect("the name is free again");
     server.psql("DELETE FROM t WHERE n > 50");
     server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
-    assert_eq!(query_clone(&url, &["--name", "p"], ROWS), "50");
-    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    assert_eq!(query_clone(&url, &["--name", "p"], ROW_COUNT_QUERY), "50");
+    run_redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
     assert_eq!(server.stop(), Some(0));
 
     let server = start(&home.0, &[&location_setting(&url), "redoubt.archive_retention=1s", "autovacuum=off"]);
-    wait_until("the past expires", || count(&url, "restore_points") == 0);
+    wait_until("the past expires", || count_backup_entries(&url, "restore_points") == 0);
     assert_eq!(server.stop(), Some(0));
     fs::remove_dir_all(&home.0).expect("the volume is lost");
-    verify(&url).expect("a sound archive");
-    assert_eq!(query_clone(&url, &[], ROWS), "50");
-    assert_eq!(query_restored(&url, &["--snapshot", "s"], ROWS), "100");
+    verify_archive(&url).expect("a sound archive");
+    assert_eq!(query_clone(&url, &[], ROW_COUNT_QUERY), "50");
+    assert_eq!(query_restored(&url, &["--snapshot", "s"], ROW_COUNT_QUERY), "100");
 
     let mut command = Command::new(redoubt_binary());
     set_credentials(&mut command)
@@ -87,31 +87,31 @@ fn all_archive_features_work(store: &S3Server) {
 }
 
 fn a_clone_fetches_on_demand(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("demand"), store.location("demand"));
+    let (home, (url, link)) = (DataDir::new("demand"), store.proxied_url("demand"));
     let parent = start(&home.0, &[&location_setting(&url), "redoubt.archive_head_lag=1MB", "autovacuum=off"]);
     parent.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
-    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
     parent.psql("INSERT INTO t TABLE t LIMIT 2000; COMMIT; SELECT pg_switch_wal()");
-    let child = crate::clone(&url, &["--on-demand"]);
-    assert!(!Server::log(&home.0).contains("could not be sorted"));
+    let child = crate::create_clone(&url, &["--on-demand"]);
+    assert!(!Server::read_log(&home.0).contains("could not be sorted"));
     parent.kill();
     // The clone cannot store anything locally, so sessions read from the bucket.
     let incoming = child.0.join("origin/incoming");
     fs::remove_dir_all(&incoming).and_then(|()| fs::write(&incoming, "")).expect("replaced");
     let server = start(&child.0, &["archive_mode=off"]);
-    assert_eq!(server.psql(ROWS), "8000");
+    assert_eq!(server.psql(ROW_COUNT_QUERY), "8000");
     server.kill();
     fs::remove_file(&incoming).expect("removed");
     let server = start(&child.0, &["archive_mode=off"]);
-    wait_until("it has all", || Server::log(&child.0).contains("no longer needs"));
+    wait_until("it has all", || Server::read_log(&child.0).contains("no longer needs"));
     link(ProxyMode::Down);
-    assert_eq!(Server::start(&server.kill()).psql(ROWS), "8000");
+    assert_eq!(Server::start(&server.kill()).psql(ROW_COUNT_QUERY), "8000");
 }
 
 fn a_failing_store_neither_blocks_nor_loses_writes(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("failing"), store.location("failing"));
+    let (home, (url, link)) = (DataDir::new("failing"), store.proxied_url("failing"));
     let server = start(&home.0, &[&location_setting(&url), "autovacuum=off", "archive_timeout=1h"]);
     server.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
     let refusals = ["503 Slow Down", "403 Quota Exceeded"].map(ProxyMode::RejectUploads);
@@ -124,33 +124,39 @@ fn a_failing_store_neither_blocks_nor_loses_writes(store: &S3Server) {
         assert!(
             server.try_psql("SELECT pg_switch_wal()").expect_err("no store").contains("s3://backups/failing")
         );
-        assert!(status(&home.0)["writer"]["archiver"]["error"].is_string(), "{fault:?}");
+        assert!(cluster_status(&home.0)["writer"]["archiver"]["error"].is_string(), "{fault:?}");
         link(ProxyMode::Healthy);
         wait_until("it works again", || server.try_psql("SELECT pg_switch_wal()").is_ok());
     }
-    assert!(Server::log(&home.0).contains("503"));
+    assert!(Server::read_log(&home.0).contains("503"));
     server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
     server.kill();
-    verify(&url).expect("a sound archive");
-    assert_eq!((count(&url, "windows"), &*query_restored(&url, &[], ROWS)), (1, "6"), "{:#}", list(&url));
+    verify_archive(&url).expect("a sound archive");
+    assert_eq!(
+        (count_backup_entries(&url, "windows"), &*query_restored(&url, &[], ROW_COUNT_QUERY)),
+        (1, "6"),
+        "{:#}",
+        list_backups(&url)
+    );
 
     let volume = archive_folder(&url).display().to_string();
     let key = format!("{}/{name}", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
-    let sound = store.read(&key).expect("an object");
-    assert!(store.overwrite(&key, &sound[..sound.len() - 1]));
-    for error in [verify(&url).expect_err("torn"), restore_error(&url, &[])] {
+    let sound = store.read_object(&key).expect("an object");
+    assert!(store.overwrite_object(&key, &sound[..sound.len() - 1]));
+    for error in [verify_archive(&url).expect_err("torn"), restore_error(&url, &[])] {
         assert!(error.contains(&format!("\"{name}\" is damaged")), "{error}");
     }
 }
 
-fn listener() -> TcpListener {
+fn bind_listener() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")
 }
 
 fn a_region_is_lost(store: &S3Server) {
-    let (home, region, (near, _link)) = (DataDir::new("lost"), Region::new("lost"), store.location("lost"));
-    let (far, link) = store.location_at(region.run(listener), "lost");
+    let (home, region, (near, _link)) =
+        (DataDir::new("lost"), Region::new("lost"), store.proxied_url("lost"));
+    let (far, link) = store.proxied_url_on_listener(region.run(bind_listener), "lost");
     let primary = start(&home.0, &[&location_setting(&near), SHORT_ARCHIVE_INTERVAL, "autovacuum=off"]);
     primary.psql("CREATE TABLE t (at timestamptz); SELECT pg_switch_wal()");
     link(ProxyMode::HighLatency);
@@ -158,23 +164,26 @@ fn a_region_is_lost(store: &S3Server) {
     let insert = || primary.psql("INSERT INTO t VALUES (now()) RETURNING at");
     let cut_off = || {
         link(ProxyMode::Down);
-        wait_until("it notices", || status(&there.0)["standby"]["error"].is_string());
+        wait_until("it notices", || cluster_status(&there.0)["standby"]["error"].is_string());
     };
     cut_off();
     let kept = insert();
     link(ProxyMode::HighLatency);
     let lsn = primary.psql("SELECT pg_switch_wal()");
     region.run(|| standby.psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 60000")));
-    wait_until("it is well", || status(&there.0)["standby"]["error"].is_null());
+    wait_until("it is well", || cluster_status(&there.0)["standby"]["error"].is_null());
     cut_off();
     let lost = insert();
     primary.kill();
     region.run(|| {
         let standby = start(&standby.kill(), &[]);
-        assert_eq!(standby.psql(ROWS), "1");
-        assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss"));
+        assert_eq!(standby.psql(ROW_COUNT_QUERY), "1");
+        assert!(
+            run_redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss")
+        );
         link(ProxyMode::Unresponsive);
-        let said = redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
+        let said =
+            run_redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
         let said: Value = serde_json::from_str(&said).expect("JSON");
         assert!(said["complete"] == false && said["lsn"] == lsn, "{said}");
         let last = said["last_commit"].as_str().expect("a time");
@@ -187,8 +196,8 @@ fn a_region_is_lost(store: &S3Server) {
 /// fetches them when it is promoted.
 fn a_region_takes_over(store: &S3Server) {
     let (home, region, (near, _link)) =
-        (DataDir::new("planned"), Region::new("planned"), store.location("planned"));
-    let (far, link) = store.location_at(region.run(listener), "planned");
+        (DataDir::new("planned"), Region::new("planned"), store.proxied_url("planned"));
+    let (far, link) = store.proxied_url_on_listener(region.run(bind_listener), "planned");
     let primary = start(&home.0, &[&location_setting(&near), "redoubt.archive_interval_ms=200"]);
     primary.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
     link(ProxyMode::HighLatency);
@@ -201,13 +210,13 @@ fn a_region_takes_over(store: &S3Server) {
         assert!(clients.status().expect("pgbench runs").success());
     };
     write();
-    wait_until("it follows", || region.run(|| standby.psql(ROWS)) == "200");
+    wait_until("it follows", || region.run(|| standby.psql(ROW_COUNT_QUERY)) == "200");
     link(ProxyMode::Down);
     write();
     assert_eq!(primary.stop(), Some(0));
     link(ProxyMode::HighLatency);
     region.run(|| {
-        assert!(redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
-        assert_eq!(standby.psql(&format!("INSERT INTO t DEFAULT VALUES; {ROWS}")), "401");
+        assert!(run_redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
+        assert_eq!(standby.psql(&format!("INSERT INTO t DEFAULT VALUES; {ROW_COUNT_QUERY}")), "401");
     });
 }

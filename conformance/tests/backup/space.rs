@@ -1,18 +1,24 @@
 //! Tests that dropped data takes no space, but can still be restored from an earlier point in time.
 
-use crate::regions::{SHORT_ARCHIVE_INTERVAL, catch_up, start_standby};
-use crate::{DataDir, clone, list, query_restored, redoubt, start, verify, wait_until};
+use crate::regions::{SHORT_ARCHIVE_INTERVAL, start_standby, wait_for_catch_up};
+use crate::{
+    DataDir, create_clone, list_backups, query_restored, run_redoubt, start, verify_archive, wait_until,
+};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Creates a table with twelve megabytes of incompressible data.
-const BIG: &str = "CREATE TABLE big AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
+const CREATE_BIG_TABLE_SQL: &str =
+    "CREATE TABLE big AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
                    FROM generate_series(1, 4000) n, generate_series(1, 47) m GROUP BY n";
-const SUM: &str = "SELECT count(*), sum(hashtext(md5(bytes))) FROM big";
+const CHECKSUM_QUERY: &str = "SELECT count(*), sum(hashtext(md5(bytes))) FROM big";
 
 fn full_backup_bytes(dir: &Path) -> u64 {
-    redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
-    list(dir)["base_backups"].as_array().and_then(|all| all.last()?["bytes"].as_u64()).expect("a size")
+    run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    list_backups(dir)["base_backups"]
+        .as_array()
+        .and_then(|all| all.last()?["bytes"].as_u64())
+        .expect("a size")
 }
 
 fn wait_until_discarded(dir: &Path) {
@@ -25,30 +31,30 @@ fn a_dropped_table_is_omitted_from_backups_but_can_be_restored() {
     let server = start(&home.0, &[SHORT_ARCHIVE_INTERVAL, "--segment-pages=1024"]);
     // Wait for the first backup: `backup create` would otherwise attach to it, and it lacks the table.
     server.psql("SELECT pg_switch_wal()");
-    let refill = format!("{BIG}; {SUM}");
+    let refill = format!("{CREATE_BIG_TABLE_SQL}; {CHECKSUM_QUERY}");
     let sum = server.psql(&refill);
     assert!(full_backup_bytes(&home.0) > 10 << 20);
     let before = server.psql("SELECT pg_switch_wal()");
-    let (child, (_there, standby)) = (clone(&home.0, &[]), start_standby(&home.0, &[]));
+    let (child, (_there, standby)) = (create_clone(&home.0, &[]), start_standby(&home.0, &[]));
     server.psql("DROP TABLE big");
     let server = start(&server.kill(), &[SHORT_ARCHIVE_INTERVAL]);
     wait_until_discarded(&home.0);
     // The last protection group of the restored volume has only free pages.
     assert_eq!(query_restored(&home.0, &[], &refill), sum);
     server.psql("CREATE TABLE other AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)");
-    catch_up(&server, &standby);
+    wait_for_catch_up(&server, &standby);
     assert_eq!(standby.psql("SELECT count(*) FROM other"), "2000");
     drop(standby);
-    redoubt(&["backtrack", "--lsn", &before], &home.0).expect("backtracked");
-    assert_eq!(server.psql(SUM), sum);
-    verify(&home.0).expect("a sound archive");
+    run_redoubt(&["backtrack", "--lsn", &before], &home.0).expect("backtracked");
+    assert_eq!(server.psql(CHECKSUM_QUERY), sum);
+    verify_archive(&home.0).expect("a sound archive");
 
     // The clone discards pages that it has only inherited.
     let server = start(&child.0, &[]);
-    assert_eq!(server.psql(&format!("{SUM}; DROP TABLE big")), sum);
+    assert_eq!(server.psql(&format!("{CHECKSUM_QUERY}; DROP TABLE big")), sum);
     wait_until_discarded(&child.0);
-    server.psql(BIG);
-    assert_eq!(start(&server.kill(), &[]).psql(SUM), sum);
+    server.psql(CREATE_BIG_TABLE_SQL);
+    assert_eq!(start(&server.kill(), &[]).psql(CHECKSUM_QUERY), sum);
 }
 
 #[test]
@@ -67,7 +73,9 @@ fn an_update_logs_only_the_changed_bytes() {
 fn the_directory_shrinks_after_a_drop() {
     let home = DataDir::new("shrinking");
     let server = start(&home.0, &["archive_mode=off", "redoubt.shards=1", "wal_consistency_checking="]);
-    server.psql(&format!("{BIG}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"));
+    server.psql(&format!(
+        "{CREATE_BIG_TABLE_SQL}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"
+    ));
     let before = allocated_bytes(&home.0);
     server.psql("DROP TABLE big");
     wait_until("a third is left", || {

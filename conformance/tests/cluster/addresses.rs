@@ -1,8 +1,8 @@
 //! Tests which instance each port leads to, and how clients and load balancers find an instance by role.
 
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 use redoubt_conformance::members;
-use redoubt_conformance::raw_client::{RawClient, packet};
+use redoubt_conformance::raw_client::{RawClient, encode_packet};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
@@ -18,7 +18,7 @@ fn http_status(port: u16, path: &str) -> String {
 
 fn instance_for_conninfo(conninfo: &str) -> String {
     let output = Command::new("psql")
-        .args(["-XAt", "-U", "postgres", "-c", INSTANCE_AND_ROLE, conninfo])
+        .args(["-XAt", "-U", "postgres", "-c", INSTANCE_AND_ROLE_QUERY, conninfo])
         .output()
         .expect("psql runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
@@ -57,9 +57,11 @@ fn roles_are_found_before_and_after_a_failover() {
         cluster.run("ctl failover");
         cluster.wait_for_readers();
     }
-    cluster.writer().run("ALTER SYSTEM SET work_mem = '9MB'");
+    cluster.connect_writer().run("ALTER SYSTEM SET work_mem = '9MB'");
     Command::new("kill").args(["-HUP", &cluster.server.pid().to_string()]).status().expect("kill runs");
-    wait("all have reloaded", || [1, 2].map(|id| cluster.instance(id).run("SHOW work_mem")) == ["9MB"; 2]);
+    wait("all have reloaded", || {
+        [1, 2].map(|id| cluster.connect_instance(id).run("SHOW work_mem")) == ["9MB"; 2]
+    });
 }
 
 #[test]
@@ -67,23 +69,24 @@ fn fifteen_readers_share_the_reader_address() {
     let mut cluster = Cluster::start(14, &[]);
     let mut added =
         cluster.command("reader --owned").stdin(Stdio::piped()).spawn().expect("the binary starts");
-    cluster.readers = 15;
+    cluster.reader_count = 15;
     cluster.wait_for_readers();
     assert_eq!(cluster.run("reader"), "redoubt: a cluster has at most 15 readers");
     let alone: u64 = cluster.run("start --processes -C shared_buffers").parse().expect("pages");
     let share = format!(
         "SELECT setting::bigint <= greatest({alone} / 15, 16384) FROM pg_settings WHERE name = 'shared_buffers'"
     );
-    cluster.reader().check(&share, "t");
-    cluster.writer().run("CREATE TABLE t AS SELECT 7 AS n");
-    let answers: BTreeSet<_> =
-        (0..15).map(|_| cluster.reader().run(&format!("{INSTANCE_AND_ROLE}, n FROM t"))).collect();
+    cluster.connect_reader().check(&share, "t");
+    cluster.connect_writer().run("CREATE TABLE t AS SELECT 7 AS n");
+    let answers: BTreeSet<_> = (0..15)
+        .map(|_| cluster.connect_reader().run(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t")))
+        .collect();
     assert_eq!(answers, (2..=16).map(|id| format!("instance-{id}|t|7")).collect());
     // The cancel request is routed to the next reader in round-robin order.
-    let mut sleeper = cluster.reader();
+    let mut sleeper = cluster.connect_reader();
     sleeper.send("DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_sleep(100); END'");
     sleeper.raw.receive();
-    RawClient::connect(cluster.server.port + 1).send_bytes(&packet(80_877_102, &sleeper.cancel_key));
+    RawClient::connect(cluster.server.port + 1).send_bytes(&encode_packet(80_877_102, &sleeper.cancel_key));
     assert_eq!(sleeper.read_result(), Err("57014 canceling statement due to user request".into()));
     assert!(added.wait().expect("it stops with its standard input").success());
 }
@@ -94,11 +97,11 @@ fn a_custom_endpoint_routes_only_to_its_instances() {
         vec![format!("--endpoint=reports:{}=instance-3", port + 20), "-credoubt.failover_wait_s=1".into()]
     });
     let port = cluster.server.port + 20;
-    (0..3).for_each(|_| Client::connect(port).check(INSTANCE_AND_ROLE, "instance-3|t"));
-    members::signal(&cluster.server.dir, "instance-3", "-TERM");
+    (0..3).for_each(|_| Client::connect(port).check(INSTANCE_AND_ROLE_QUERY, "instance-3|t"));
+    members::send_signal(&cluster.server.dir, "instance-3", "-TERM");
     wait("it has stopped", || cluster.instances_with_role("reader").len() == 1);
     assert_eq!(
-        Client::connect_at(crate::local(port), "postgres").err().as_deref(),
+        Client::connect_at(crate::loopback_address(port), "postgres").err().as_deref(),
         Some("57P03 no instance is available at the reports address")
     );
 }

@@ -9,12 +9,12 @@ use std::process::Command;
 #[test]
 fn one_recovery_window_spans_changes_of_the_writer() {
     let cluster = Cluster::start(1, &["archive_mode=on", "archive_timeout=1h"]);
-    cluster.writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 1 AS n");
+    cluster.connect_writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 1 AS n");
     cluster.kill("writer");
-    cluster.writer().run("INSERT INTO t VALUES (2)");
+    cluster.connect_writer().run("INSERT INTO t VALUES (2)");
     cluster.wait_for_readers();
-    cluster.reader().check("SELECT pg_promote()", "t");
-    cluster.writer().run("INSERT INTO t VALUES (4)");
+    cluster.connect_reader().check("SELECT pg_promote()", "t");
+    cluster.connect_writer().run("INSERT INTO t VALUES (4)");
     let list = cluster.run("ctl backup list");
     assert!(list.matches("base backup").count() == 1 && list.contains("0 failed attempts"), "{list}");
     assert_eq!(restored_sum(&cluster.server.dir), "7");
@@ -24,7 +24,7 @@ fn one_recovery_window_spans_changes_of_the_writer() {
 fn the_next_writer_resumes_a_base_backup() {
     let cluster = Cluster::start(1, &["archive_mode=on"]);
     let dir = &cluster.server.dir;
-    cluster.writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 7 AS n");
+    cluster.connect_writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 7 AS n");
     // Keep only the objects that a writer would leave if it were killed after the first part.
     let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
     for kind in ["bases", "images"] {
@@ -34,9 +34,9 @@ fn the_next_writer_resumes_a_base_backup() {
         }
     }
     cluster.kill("writer");
-    cluster.writer().run("SELECT pg_switch_wal()");
+    cluster.connect_writer().run("SELECT pg_switch_wal()");
     assert!(
-        Server::log(dir).contains("resuming a base backup parts_done=1"),
+        Server::read_log(dir).contains("resuming a base backup parts_done=1"),
         "{}",
         cluster.server.log_tail()
     );
@@ -55,7 +55,8 @@ fn restored_sum(dir: &Path) -> String {
 #[test]
 fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);
-    let (dir, mut client) = (&cluster.server.dir, cluster.writer().with_sql("CREATE TABLE t (n int)"));
+    let (dir, mut client) =
+        (&cluster.server.dir, cluster.connect_writer().after_running("CREATE TABLE t (n int)"));
     client.run("SELECT pg_switch_wal()");
     let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
     let (new, hanging) = (dir.with_file_name("new"), dir.join("hanging"));
@@ -69,9 +70,9 @@ fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     client.run("INSERT INTO t VALUES (1)");
     cluster.wait_for_readers();
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
-    assert!(!Server::log(dir).contains("not archived in time"), "it has waited");
-    drop(client.with_sql("INSERT INTO t VALUES (2)"));
-    let is_paused = || members::status(dir)["instances"] == serde_json::json!([]);
+    assert!(!Server::read_log(dir).contains("not archived in time"), "it has waited");
+    drop(client.after_running("INSERT INTO t VALUES (2)"));
+    let is_paused = || members::cluster_status(dir)["instances"] == serde_json::json!([]);
     wait("it pauses", || is_paused() && dir.join("archive_behind").exists());
     swap(&hanging);
     // Backdate the marker, as if archiving had fallen behind long ago.

@@ -3,25 +3,25 @@
 
 use crate::{Cluster, wait};
 
-const IS_AURORA: &str = "SELECT setting LIKE '%aurora_stat_utils%' FROM pg_catalog.pg_settings
+const IS_AURORA_QUERY: &str = "SELECT setting LIKE '%aurora_stat_utils%' FROM pg_catalog.pg_settings
     WHERE name OPERATOR(pg_catalog.=) 'rds.extensions'";
-const TOPOLOGY: &str = "SELECT server_id, session_id OPERATOR(pg_catalog.=) 'MASTER_SESSION_ID', cpu > 0 AND cpu <= 100,
+const TOPOLOGY_QUERY: &str = "SELECT server_id, session_id OPERATOR(pg_catalog.=) 'MASTER_SESSION_ID', cpu > 0 AND cpu <= 100,
         coalesce(replica_lag_in_msec, 0) >= 0
     FROM pg_catalog.aurora_replica_status()
     WHERE extract(epoch FROM pg_catalog.now() OPERATOR(pg_catalog.-) last_update_timestamp) OPERATOR(pg_catalog.<=) 300 ORDER BY 1";
-const OWN_NAME_IF_WRITER: &str = "SELECT server_id FROM pg_catalog.aurora_replica_status()
+const WRITER_NAME_QUERY: &str = "SELECT server_id FROM pg_catalog.aurora_replica_status()
     WHERE session_id = 'MASTER_SESSION_ID' AND server_id = pg_catalog.aurora_db_instance_identifier()";
 
 #[test]
 fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover() {
     let cluster = Cluster::start(1, &[]);
-    cluster.writer().run("SET synchronous_commit = remote_apply; CREATE ROLE app");
+    cluster.connect_writer().run("SET synchronous_commit = remote_apply; CREATE ROLE app");
     let check = |topology, names: [&str; 2]| {
         for (id, name) in (1..).zip(names) {
-            let mut client = cluster.instance(id).with_sql("SET ROLE app");
-            client.check(IS_AURORA, "t");
-            wait(topology, || client.run(TOPOLOGY) == topology);
-            client.check(OWN_NAME_IF_WRITER, name);
+            let mut client = cluster.connect_instance(id).after_running("SET ROLE app");
+            client.check(IS_AURORA_QUERY, "t");
+            wait(topology, || client.run(TOPOLOGY_QUERY) == topology);
+            client.check(WRITER_NAME_QUERY, name);
             client.check(
                 "SELECT count(highest_lsn_rcvd), pg_backend_pid() < 1e7 FROM aurora_replica_status()",
                 if name.is_empty() { "1|t" } else { "0|t" },
@@ -38,7 +38,7 @@ fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover()
     cluster.wait_for_readers();
     check("instance-1|f|t|t\ninstance-2|t|t|t", ["", "instance-2"]);
     // SQL that was written for the ten columns of earlier releases must still work.
-    cluster.writer().run(
+    cluster.connect_writer().run(
         "SET rds.extensions = ''; CREATE TABLE seen (a text, b text, c int8, d real, e timestamptz, f xid, g timestamptz, h int, i int, j int);
          INSERT INTO seen SELECT * FROM aurora_replica_status(); INSERT INTO seen SELECT (aurora_replica_status()).*;
          INSERT INTO seen SELECT * FROM aurora_replica_status() r JOIN (SELECT) s ON r.cpu >= 0;

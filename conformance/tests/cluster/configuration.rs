@@ -1,8 +1,8 @@
 //! Tests that configuration and encryption are shared by the whole cluster. The machines are simulated by processes on
 //! the loopback interface, with one etcd.
 
-use crate::{Client, Cluster, local, reserve_ports, wait};
-use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
+use crate::{Client, Cluster, loopback_address, reserve_ports, wait};
+use redoubt_conformance::{etcd_path, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -10,33 +10,35 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-const REJECTING_RULES: &str = "host template1 all all reject\nhost all all all trust\n";
+const REJECTING_HBA_RULES: &str = "host template1 all all reject\nhost all all all trust\n";
 
 struct Machines {
     home: PathBuf,
     first_port: u16,
-    _reserved: TcpListener,
-    token: String,
+    _port_reservation: TcpListener,
+    join_token: String,
     key_file: &'static str,
-    running: BTreeMap<String, Child>,
+    processes: BTreeMap<String, Child>,
 }
 
 impl Machines {
     /// Creates a cluster with six nodes. The files `key` and `other` each contain a master key.
     fn new(key_file: &'static str) -> Self {
-        let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("configuration"));
+        let ((first_port, _port_reservation), home) = (reserve_ports(), scratch_dir("configuration"));
         let mut all = Self {
             home,
             first_port,
-            _reserved,
-            token: String::new(),
+            _port_reservation,
+            join_token: String::new(),
             key_file: "",
-            running: BTreeMap::new(),
+            processes: BTreeMap::new(),
         };
-        ["key", "other"].iter().for_each(|name| all.write(name, &all.run("ctl key new").expect("a key")));
+        ["key", "other"]
+            .iter()
+            .for_each(|name| all.write_file(name, &all.run("ctl key new").expect("a key")));
         all.start_etcd("etcd");
-        let init = format!("cluster init --metadata etcd://{}", local(first_port));
-        wait("etcd serves", || all.run(&init).map(|token| all.token = token).is_ok());
+        let init = format!("cluster init --metadata etcd://{}", loopback_address(first_port));
+        wait("etcd serves", || all.run(&init).map(|token| all.join_token = token).is_ok());
         all.key_file = key_file;
         for (id, zone) in (1..).zip("aabbcc".chars()) {
             all.spawn(
@@ -51,7 +53,7 @@ impl Machines {
     fn command(&self, words: &str) -> Command {
         let mut command = Command::new(redoubt_binary());
         command.args(words.split_whitespace()).current_dir(&self.home);
-        command.env("REDOUBT_JOIN", &self.token).env("REDOUBT_KEY_FILE", self.key_file);
+        command.env("REDOUBT_JOIN", &self.join_token).env("REDOUBT_KEY_FILE", self.key_file);
         command
     }
 
@@ -64,12 +66,13 @@ impl Machines {
     fn spawn(&mut self, name: &str, mut command: Command) {
         let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
         let child = command.current_dir(&self.home).stderr(log.expect("a log")).spawn();
-        self.running.insert(name.into(), child.expect("it starts"));
+        self.processes.insert(name.into(), child.expect("it starts"));
     }
 
     fn start_etcd(&mut self, data: &str) {
-        let [clients, peers] = [0, 1].map(|offset| format!("http://{}", local(self.first_port + offset)));
-        let mut command = Command::new(etcd());
+        let [clients, peers] =
+            [0, 1].map(|offset| format!("http://{}", loopback_address(self.first_port + offset)));
+        let mut command = Command::new(etcd_path());
         command.args([
             "--data-dir",
             data,
@@ -88,7 +91,7 @@ impl Machines {
         self.spawn("etcd", command);
     }
 
-    fn start(&mut self, id: u16, more: &str) {
+    fn start_instance(&mut self, id: u16, more: &str) {
         let port = self.first_port + 5 * id;
         let words =
             format!("start -D i{id} -p {port} -cunix_socket_directories= -credoubt.file_cache_size=0 {more}");
@@ -97,13 +100,13 @@ impl Machines {
     }
 
     fn stop(&mut self, name: &str) {
-        let mut child = self.running.remove(name).expect("it runs");
+        let mut child = self.processes.remove(name).expect("it runs");
         Command::new("kill").arg(child.id().to_string()).status().expect("kill runs");
         child.wait().expect("it ends");
     }
 
     fn query(&self, id: u16, database: &str, sql: &str) -> Result<String, String> {
-        Client::connect_at(local(self.first_port + 5 * id + 2), database)?.try_run(sql)
+        Client::connect_at(loopback_address(self.first_port + 5 * id + 2), database)?.try_run(sql)
     }
 
     /// Waits until a statement gives the expected result. It is retried, because on a busy machine an instance may
@@ -129,59 +132,59 @@ impl Machines {
         answer.is_err()
     }
 
-    fn write(&self, path: &str, text: &str) {
+    fn write_file(&self, path: &str, text: &str) {
         fs::write(self.home.join(path), text).expect("written");
     }
 
-    fn read(&self, path: &str) -> String {
+    fn read_file(&self, path: &str) -> String {
         fs::read_to_string(self.home.join(path)).unwrap_or_default()
     }
 }
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        for child in self.running.values_mut() {
+        for child in self.processes.values_mut() {
             let _ended = child.kill().and_then(|()| child.wait());
         }
         if std::thread::panicking() {
-            eprintln!("{}", ["i1.log", "i2.log", "i3.log"].map(|log| self.read(log)).join("\n"));
+            eprintln!("{}", ["i1.log", "i2.log", "i3.log"].map(|log| self.read_file(log)).join("\n"));
         }
     }
 }
 
 #[test]
 fn instances_share_rules_settings_and_the_archive() {
-    const SHOW: &str = "SELECT current_setting('work_mem'), current_setting('lock_timeout'), current_setting('effective_cache_size')";
+    const SHOW_SETTINGS_QUERY: &str = "SELECT current_setting('work_mem'), current_setting('lock_timeout'), current_setting('effective_cache_size')";
     let mut all = Machines::new("");
-    all.start(1, &format!("-credoubt.archive_location={}/archive", all.home.display()));
-    all.write("i1/pg_hba.conf", REJECTING_RULES);
-    all.write("i1/postgresql.conf", "work_mem = 7MB\neffective_cache_size = 1GB\n");
+    all.start_instance(1, &format!("-credoubt.archive_location={}/archive", all.home.display()));
+    all.write_file("i1/pg_hba.conf", REJECTING_HBA_RULES);
+    all.write_file("i1/postgresql.conf", "work_mem = 7MB\neffective_cache_size = 1GB\n");
     all.reload(1);
-    all.start(2, "");
+    all.start_instance(2, "");
     assert!(all.has_rejecting_rules(2));
-    all.wait_for(2, SHOW, "7MB|0|4GB");
+    all.wait_for(2, SHOW_SETTINGS_QUERY, "7MB|0|4GB");
 
-    all.write("i2/postgresql.local.conf", "work_mem = 9MB");
+    all.write_file("i2/postgresql.local.conf", "work_mem = 9MB");
     all.wait_for(2, "ALTER SYSTEM SET lock_timeout = '1h'", "");
     all.reload(1);
-    all.wait_for(1, SHOW, "7MB|1h|1GB");
-    all.wait_for(2, SHOW, "9MB|1h|4GB");
+    all.wait_for(1, SHOW_SETTINGS_QUERY, "7MB|1h|1GB");
+    all.wait_for(2, SHOW_SETTINGS_QUERY, "9MB|1h|4GB");
 
     // An invalid edit stays on its machine, and does not prevent that machine from receiving the cluster's rules.
-    all.write("i2/postgresql.conf", "work_mem = much");
-    all.write("i2/pg_hba.conf", "nonsense");
+    all.write_file("i2/postgresql.conf", "work_mem = much");
+    all.write_file("i2/pg_hba.conf", "nonsense");
     all.reload(2);
     all.wait_for(1, "ALTER SYSTEM RESET ALL", "");
-    all.write("i1/pg_hba.conf", "host all all all trust");
+    all.write_file("i1/pg_hba.conf", "host all all all trust");
     all.reload(1);
-    all.wait_for(1, SHOW, "7MB|0|1GB");
+    all.wait_for(1, SHOW_SETTINGS_QUERY, "7MB|0|1GB");
     wait("the rules arrive", || !all.has_rejecting_rules(2));
-    assert_eq!(all.read("i2/pg_hba.conf.replaced"), "nonsense");
+    assert_eq!(all.read_file("i2/pg_hba.conf.replaced"), "nonsense");
     // An edit takes effect at a reload on any machine.
-    all.write("i2/postgresql.conf", "");
+    all.write_file("i2/postgresql.conf", "");
     all.wait_for(1, "ALTER SYSTEM SET archive_mode = on", "");
     all.reload(1);
-    all.wait_for(1, SHOW, "4MB|0|1GB");
+    all.wait_for(1, SHOW_SETTINGS_QUERY, "4MB|0|1GB");
 
     all.stop("i1");
     all.wait_for(2, "SELECT pg_switch_wal() IS NOT NULL, current_setting('archive_mode')", "t|on");
@@ -195,9 +198,9 @@ fn instances_share_rules_settings_and_the_archive() {
 #[test]
 fn hba_rules_survive_an_etcd_outage_or_rollback() {
     let mut all = Machines::new("");
-    [1, 2]
-        .into_iter()
-        .for_each(|id| all.start(id, "-credoubt.writer_lease_ms=10s -credoubt.reader_timeout_s=120"));
+    [1, 2].into_iter().for_each(|id| {
+        all.start_instance(id, "-credoubt.writer_lease_ms=10s -credoubt.reader_timeout_s=120")
+    });
     all.stop("etcd");
     assert!(
         Command::new("cp")
@@ -208,7 +211,7 @@ fn hba_rules_survive_an_etcd_outage_or_rollback() {
             .success()
     );
     all.wait_for(1, "ALTER SYSTEM SET work_mem = '7MB'", "F0000");
-    all.write("i1/pg_hba.conf", REJECTING_RULES);
+    all.write_file("i1/pg_hba.conf", REJECTING_HBA_RULES);
     all.reload(1);
     assert!(all.has_rejecting_rules(1));
     all.reload(2);
@@ -220,7 +223,7 @@ fn hba_rules_survive_an_etcd_outage_or_rollback() {
     wait("etcd has them again", || {
         all.run("ctl config status -D i2").is_ok_and(|said| !said.contains("differs"))
     });
-    all.start(3, "");
+    all.start_instance(3, "");
     assert_eq!([1, 2, 3].map(|id| all.has_rejecting_rules(id)), [true; 3]);
     all.wait_for(3, "SHOW work_mem", "4MB");
 }
@@ -228,15 +231,15 @@ fn hba_rules_survive_an_etcd_outage_or_rollback() {
 #[test]
 fn older_directories_keep_their_own_files_and_get_a_warning() {
     let mut all = Machines::new("");
-    [1, 2].into_iter().for_each(|id| all.start(id, ""));
+    [1, 2].into_iter().for_each(|id| all.start_instance(id, ""));
     for name in ["i2", "i1"] {
         all.stop(name);
         fs::remove_file(all.home.join(name).join("configuration.json")).expect("removed");
     }
-    all.write("i2/pg_hba.conf", REJECTING_RULES);
-    all.write("i1/postgresql.auto.conf", "work_mem = 7MB");
-    [1, 2, 3].into_iter().for_each(|id| all.start(id, ""));
-    wait("the first is told", || all.read("i1.log").contains("pg_hba.conf differs"));
+    all.write_file("i2/pg_hba.conf", REJECTING_HBA_RULES);
+    all.write_file("i1/postgresql.auto.conf", "work_mem = 7MB");
+    [1, 2, 3].into_iter().for_each(|id| all.start_instance(id, ""));
+    wait("the first is told", || all.read_file("i1.log").contains("pg_hba.conf differs"));
     all.reload(1);
     assert_eq!([1, 2, 3].map(|id| all.has_rejecting_rules(id)), [false, true, true]);
     (1..).zip(["7MB", "4MB", "7MB"]).for_each(|(id, value)| all.wait_for(id, "SHOW work_mem", value));
@@ -252,7 +255,7 @@ fn older_directories_keep_their_own_files_and_get_a_warning() {
 #[test]
 fn members_need_the_clusters_key_and_dead_nodes_are_listed() {
     let mut all = Machines::new("key");
-    all.start(1, "");
+    all.start_instance(1, "");
     let refuses = |all: &mut Machines, key_file| {
         all.key_file = key_file;
         for words in ["node -D new --zone a", "start -D new"] {
@@ -262,7 +265,7 @@ fn members_need_the_clusters_key_and_dead_nodes_are_listed() {
         }
     };
     ["", "other"].into_iter().for_each(|key_file| refuses(&mut all, key_file));
-    all.write("both", &[all.read("other"), all.read("key")].join("\n"));
+    all.write_file("both", &[all.read_file("other"), all.read_file("key")].join("\n"));
     all.key_file = "both";
     all.run("ctl key rotate -D i1").expect("rotated");
     refuses(&mut all, "key");
@@ -280,19 +283,22 @@ fn members_need_the_clusters_key_and_dead_nodes_are_listed() {
 #[test]
 fn a_reload_reaches_all_instances_of_one_machine() {
     let cluster = Cluster::start(1, &[]);
-    cluster.writer().with_sql("ALTER SYSTEM SET work_mem = '7MB'").run("SELECT pg_reload_conf()");
-    wait("the reader has it", || cluster.instance(2).run("SHOW work_mem") == "7MB");
+    cluster
+        .connect_writer()
+        .after_running("ALTER SYSTEM SET work_mem = '7MB'")
+        .run("SELECT pg_reload_conf()");
+    wait("the reader has it", || cluster.connect_instance(2).run("SHOW work_mem") == "7MB");
 }
 
 #[test]
 fn an_instance_adopts_tls_when_it_has_certificates() {
     let mut all = Machines::new("");
-    [1, 2].into_iter().for_each(|id| all.start(id, ""));
+    [1, 2].into_iter().for_each(|id| all.start_instance(id, ""));
     let certify = |all: &Machines, id: u16| {
         let made = rcgen::generate_simple_self_signed(["localhost".into()]).expect("a certificate");
         let key = format!("i{id}/server.key");
-        all.write(&format!("i{id}/server.crt"), &made.cert.pem());
-        all.write(&key, &made.signing_key.serialize_pem());
+        all.write_file(&format!("i{id}/server.crt"), &made.cert.pem());
+        all.write_file(&key, &made.signing_key.serialize_pem());
         fs::set_permissions(all.home.join(key), PermissionsExt::from_mode(0o600)).expect("changed");
         all.reload(id);
         all.wait_for(id, "SHOW ssl", "on");
@@ -302,7 +308,7 @@ fn an_instance_adopts_tls_when_it_has_certificates() {
     certify(&all, 1);
     all.wait_for(2, "SHOW work_mem", "7MB");
     all.stop("i2");
-    all.start(2, "");
+    all.start_instance(2, "");
     assert!(all.run("ctl config status -D i2").is_ok_and(|said| said.contains("ssl differs")));
     certify(&all, 2);
     // Neither a new instance nor one that has lost its key falls back to serving without TLS.

@@ -3,12 +3,13 @@
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::Server;
 
-const DISTRIBUTE: &str = "SET redoubt.max_readers_per_query = 3; SET min_parallel_table_scan_size = '1MB'";
+const ENABLE_DISTRIBUTION_SQL: &str =
+    "SET redoubt.max_readers_per_query = 3; SET min_parallel_table_scan_size = '1MB'";
 /// The log message that is written when a query has failed on the readers.
-const RETRY: &str = "retrying a query without the readers";
+const RETRY_LOG_MESSAGE: &str = "retrying a query without the readers";
 
 /// Two tables of a few thousand pages, a partitioned table, and a small one.
-const TABLES: &str = "
+const CREATE_TABLES_SQL: &str = "
     CREATE TABLE a (id int, k int, t text, n numeric(10,2)) WITH (fillfactor = 10);
     CREATE TABLE b (LIKE a) WITH (fillfactor = 10);
     CREATE TABLE s (LIKE a);
@@ -24,19 +25,22 @@ const TABLES: &str = "
 impl Cluster {
     /// Configures a session so that its queries are distributed across all three readers.
     fn enable_distribution(&self, mut client: Client) -> Client {
-        client.run(&format!("{DISTRIBUTE}; SET redoubt.executor = datafusion"));
+        client.run(&format!("{ENABLE_DISTRIBUTION_SQL}; SET redoubt.executor = datafusion"));
         wait("three readers take part", || client.reader_count("SELECT count(*) FROM a") == 3);
         client
     }
 
     fn with_tables(settings: &[&str]) -> Self {
         let cluster = Self::start(3, settings);
-        cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(TABLES);
+        cluster
+            .connect_writer()
+            .after_running("SET synchronous_commit = remote_apply")
+            .run(CREATE_TABLES_SQL);
         cluster
     }
 
-    fn retries(&self) -> usize {
-        Server::log(&self.server.dir).matches(RETRY).count()
+    fn retry_count(&self) -> usize {
+        Server::read_log(&self.server.dir).matches(RETRY_LOG_MESSAGE).count()
     }
 }
 
@@ -110,11 +114,12 @@ fn queries() -> Vec<String> {
 
 #[test]
 fn distributed_queries_match_the_row_executor() {
-    const ZONE: &str = "SET TimeZone = 'Asia/Kolkata'";
+    const SET_TIME_ZONE_SQL: &str = "SET TimeZone = 'Asia/Kolkata'";
     let cluster = Cluster::with_tables(&[]);
-    let mut by_rows = cluster.writer().with_sql("SET redoubt.executor = row").with_sql(ZONE);
-    let mut clients = [cluster.writer(), cluster.instance(3)]
-        .map(|client| cluster.enable_distribution(client).with_sql(ZONE));
+    let mut by_rows =
+        cluster.connect_writer().after_running("SET redoubt.executor = row").after_running(SET_TIME_ZONE_SQL);
+    let mut clients = [cluster.connect_writer(), cluster.connect_instance(3)]
+        .map(|client| cluster.enable_distribution(client).after_running(SET_TIME_ZONE_SQL));
     for query in queries() {
         let expected = by_rows.sorted_rows(&query);
         for client in &mut clients {
@@ -144,7 +149,7 @@ fn distributed_queries_match_the_row_executor() {
     assert_eq!(client.reader_count("SELECT count(*) FROM s"), 0);
     client.run("SET redoubt.max_readers_per_query = 2");
     assert_eq!(client.reader_count("SELECT count(*) FROM a"), 2);
-    assert_eq!(cluster.retries(), 0);
+    assert_eq!(cluster.retry_count(), 0);
     let endless = "SELECT count(*) FROM a, b, s WHERE a.id + b.id + s.id < 0";
     client.check(
         &format!("SET LOCAL statement_timeout = 300; {endless}"),
@@ -157,12 +162,12 @@ fn distributed_queries_match_the_row_executor() {
 #[test]
 fn readers_can_evaluate_enums_and_policies_but_not_session_state() {
     let cluster = Cluster::with_tables(&[]);
-    cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(
+    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(
         "CREATE TYPE size AS ENUM ('small', 'large'); ALTER TABLE a ADD size size DEFAULT 'small';
          UPDATE a SET size = 'large' WHERE id % 100 = 0; CREATE ROLE r; GRANT SELECT ON a TO r;
          ALTER TABLE a ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON a USING (id <= 30000)",
     );
-    let mut client = cluster.enable_distribution(cluster.writer()).with_sql("SET ROLE r");
+    let mut client = cluster.enable_distribution(cluster.connect_writer()).after_running("SET ROLE r");
     let mut check = |condition: &str, readers: usize| {
         let query = format!("SELECT size, count(*) FROM a WHERE {condition} GROUP BY size");
         assert_eq!(
@@ -175,7 +180,7 @@ fn readers_can_evaluate_enums_and_policies_but_not_session_state() {
     check("size > 'small' AND t <> (SELECT current_user)", 3);
     check("size > 'small' AND t <> current_user", 0);
     check("size::text LIKE 'l%'", 0);
-    assert_eq!(cluster.retries(), 0);
+    assert_eq!(cluster.retry_count(), 0);
 }
 
 #[test]
@@ -189,63 +194,65 @@ fn distributed_queries_match_postgresql_over_a_million_rows() {
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     assert_eq!(run("SET synchronous_commit = remote_apply", "tables.sql"), "");
-    let settings =
-        format!("{DISTRIBUTE}; SET min_parallel_table_scan_size = 0; SET redoubt.executor = datafusion");
-    let mut client = cluster.writer().with_sql(&settings);
+    let settings = format!(
+        "{ENABLE_DISTRIBUTION_SQL}; SET min_parallel_table_scan_size = 0; SET redoubt.executor = datafusion"
+    );
+    let mut client = cluster.connect_writer().after_running(&settings);
     wait("three readers take part", || client.reader_count("SELECT count(*) FROM dims") == 3);
     let expected = std::fs::read_to_string(scripts.join("queries.out")).expect("PostgreSQL's answers");
     let answers = run(&settings, "queries.sql");
     assert_eq!(answers.lines().zip(expected.lines()).find(|(ours, theirs)| ours != theirs), None);
-    assert_eq!((answers.len(), cluster.retries()), (expected.len(), 0));
+    assert_eq!((answers.len(), cluster.retry_count()), (expected.len(), 0));
 }
 
 #[test]
 fn readers_use_the_snapshot_of_the_statement() {
-    const SUM: &str = "SELECT count(*), sum(id) FROM a";
-    const BEFORE: &str = "40000|800020000";
+    const SUM_QUERY: &str = "SELECT count(*), sum(id) FROM a";
+    const INITIAL_RESULT: &str = "40000|800020000";
     let cluster = Cluster::with_tables(&[]);
-    let (mut writer, mut client) = (cluster.writer(), cluster.enable_distribution(cluster.writer()));
-    let mut on_reader = cluster.enable_distribution(cluster.instance(2));
+    let (mut writer, mut client) =
+        (cluster.connect_writer(), cluster.enable_distribution(cluster.connect_writer()));
+    let mut on_reader = cluster.enable_distribution(cluster.connect_instance(2));
     for old in [&mut client, &mut on_reader] {
-        old.check(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {SUM}"), BEFORE);
+        old.check(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {SUM_QUERY}"), INITIAL_RESULT);
     }
     writer.run("DELETE FROM a WHERE id % 2 = 0; UPDATE a SET id = 1");
     writer.run("VACUUM a");
-    cluster.enable_distribution(cluster.writer()).check(SUM, "20000|20000");
+    cluster.enable_distribution(cluster.connect_writer()).check(SUM_QUERY, "20000|20000");
     for old in [&mut client, &mut on_reader] {
-        old.check(SUM, BEFORE);
-        assert_eq!(old.reader_count(SUM), 3);
+        old.check(SUM_QUERY, INITIAL_RESULT);
+        assert_eq!(old.reader_count(SUM_QUERY), 3);
     }
-    assert_eq!(cluster.retries(), 0);
+    assert_eq!(cluster.retry_count(), 0);
 
     // A reader that started after the snapshot was taken cannot determine which commits came after it.
     cluster.kill("instance-4");
     wait("the new reader has refused the snapshot", || {
-        client.check(SUM, BEFORE);
-        Server::log(&cluster.server.dir).contains("the snapshot is too old for the reader")
+        client.check(SUM_QUERY, INITIAL_RESULT);
+        Server::read_log(&cluster.server.dir).contains("the snapshot is too old for the reader")
     });
     client.run("COMMIT");
 
     // Each commit is visible immediately, however far behind the readers are.
     for round in 1..=30 {
         writer.run("INSERT INTO a VALUES (0)");
-        client.check(SUM, &format!("{}|20000", 20000 + round));
+        client.check(SUM_QUERY, &format!("{}|20000", 20000 + round));
     }
     client.run("BEGIN; SET LOCAL redoubt.executor = row; DELETE FROM a WHERE id = 0; SET LOCAL redoubt.executor = datafusion");
-    client.check(SUM, "20000|20000");
+    client.check(SUM_QUERY, "20000|20000");
     client.run("ROLLBACK; BEGIN ISOLATION LEVEL SERIALIZABLE");
-    assert_eq!(client.reader_count(SUM), 0);
+    assert_eq!(client.reader_count(SUM_QUERY), 0);
 }
 
 #[test]
 fn a_lost_reader_means_a_retry_or_an_error() {
-    const COUNT: &str = "SELECT count(*) FROM a";
+    const COUNT_QUERY: &str = "SELECT count(*) FROM a";
     let cluster = Cluster::with_tables(&[]);
-    let mut client = cluster.enable_distribution(cluster.writer());
+    let mut client = cluster.enable_distribution(cluster.connect_writer());
     let paused = cluster.pause("instance-3");
-    client.send(COUNT);
+    client.send(COUNT_QUERY);
     let waiting =
-        format!("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query = '{COUNT}'");
+        format!("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query = '{COUNT_QUERY}'");
     wait("the query has begun", || cluster.server.psql(&waiting) == "1");
     cluster.kill("instance-3");
     drop(paused);
@@ -257,15 +264,15 @@ fn a_lost_reader_means_a_retry_or_an_error() {
     while client.raw.receive().expect("a row").kind != b'D' {}
     cluster.kill("instance-2");
     let end = std::iter::from_fn(|| client.raw.receive()).find(|message| message.kind != b'D');
-    assert_eq!(end.expect("an error").error(), "40001 could not finish the query on the readers");
+    assert_eq!(end.expect("an error").error_text(), "40001 could not finish the query on the readers");
     client.raw.read_until_ready();
-    client.check(COUNT, "40000");
+    client.check(COUNT_QUERY, "40000");
 }
 
 #[test]
 fn a_hung_reader_is_excluded() {
     let cluster = Cluster::with_tables(&["redoubt.writer_lease_ms=8s"]);
-    let mut client = cluster.enable_distribution(cluster.writer());
+    let mut client = cluster.enable_distribution(cluster.connect_writer());
     let _paused = cluster.pause("instance-3");
     client.check("SELECT count(*) FROM a", "40000");
     assert_eq!(client.reader_count("SELECT count(*) FROM a"), 2);

@@ -2,11 +2,11 @@
 
 use super::*;
 
-const CRON: &str = "shared_preload_libraries=pg_cron";
+const PRELOAD_CRON_SETTING: &str = "shared_preload_libraries=pg_cron";
 
 fn wait_for(cluster: &Cluster, sql: &str, expect: &str) {
     wait(sql, || {
-        let client = Client::connect_at(local(cluster.server.port), "postgres");
+        let client = Client::connect_at(loopback_address(cluster.server.port), "postgres");
         client.and_then(|mut client| client.try_run(sql)).is_ok_and(|rows| rows == expect)
     });
 }
@@ -15,21 +15,21 @@ fn wait_for(cluster: &Cluster, sql: &str, expect: &str) {
 fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failover() {
     let path = redoubt_conformance::project_path("conformance/scripts/extension_files");
     let cluster = Cluster::start(1, &[&format!("redoubt.extension_path={}", path.display())]);
-    cluster.writer().run("CREATE EXTENSION shop VERSION '1' CASCADE; CREATE EXTENSION amcheck");
+    cluster.connect_writer().run("CREATE EXTENSION shop VERSION '1' CASCADE; CREATE EXTENSION amcheck");
     let checked = "SELECT shop.total(), bt_index_check('shop.rates_pkey', true), count(*) FROM verify_heapam('shop.rates')";
-    cluster.reader().check(checked, "old||0");
+    cluster.connect_reader().check(checked, "old||0");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    cluster.writer().run("ALTER EXTENSION shop UPDATE");
+    cluster.connect_writer().run("ALTER EXTENSION shop UPDATE");
     cluster.wait_for_readers();
-    cluster.reader().check(checked, "20||0");
+    cluster.connect_reader().check(checked, "20||0");
 }
 
 /// Checks that a scheduled job takes effect exactly once when the writer dies. Three job runs are interrupted: before
 /// the commit, between the commit and the record of the run, and between two commits.
 #[test]
 fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
-    let cluster = Cluster::start(1, &[CRON]);
-    let mut gate = cluster.writer().with_sql("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
+    let cluster = Cluster::start(1, &[PRELOAD_CRON_SETTING]);
+    let mut gate = cluster.connect_writer().after_running("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
     // The schedule is half a year away, and its last run is made to look interrupted.
     gate.run(
@@ -46,11 +46,11 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     cluster.kill("instance-1");
     let runs = "SELECT jobid, status FROM cron.job_run_details ORDER BY jobid, runid";
     wait_for(&cluster, runs, "1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.writer().check("TABLE t ORDER BY 1", "1\n2\n3");
+    cluster.connect_writer().check("TABLE t ORDER BY 1", "1\n2\n3");
 
     // A planned failover does not wait for a job.
     cluster.wait_for_readers();
-    cluster.writer().run(
+    cluster.connect_writer().run(
         "SELECT cron.alter_job(1, command => format('INSERT INTO t VALUES (4);
             SELECT pg_sleep(1000) WHERE aurora_db_instance_identifier() = %L', aurora_db_instance_identifier()));
          UPDATE cron.job_progress SET done_until = now() - interval '1 year' WHERE jobid = 1",
@@ -58,17 +58,17 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     wait_for(&cluster, "SELECT count(*) FROM cron.job_run_details WHERE status = 'running'", "1");
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
     wait_for(&cluster, runs, "1|failed\n1|succeeded\n1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.writer().check("TABLE t ORDER BY 1", "1\n2\n3\n4");
+    cluster.connect_writer().check("TABLE t ORDER BY 1", "1\n2\n3\n4");
 }
 
 #[test]
 fn a_paused_cluster_wakes_for_a_job() {
-    let cluster = Cluster::start(0, &[CRON, "redoubt.pause_after_s=1"]);
-    let client = cluster.writer().with_sql("CREATE EXTENSION pg_cron");
-    let before = Server::log(&cluster.server.dir).len();
-    drop(client.with_sql("SELECT cron.schedule('7 seconds', 'SELECT')"));
+    let cluster = Cluster::start(0, &[PRELOAD_CRON_SETTING, "redoubt.pause_after_s=1"]);
+    let client = cluster.connect_writer().after_running("CREATE EXTENSION pg_cron");
+    let before = Server::read_log(&cluster.server.dir).len();
+    drop(client.after_running("SELECT cron.schedule('7 seconds', 'SELECT')"));
     wait("a job starts after a pause", || {
-        let log = Server::log(&cluster.server.dir);
+        let log = Server::read_log(&cluster.server.dir);
         log[before..].split_once("pausing").is_some_and(|(_, after)| after.contains("cron job starting"))
     });
     wait_for(&cluster, "SELECT DISTINCT status FROM cron.job_run_details", "succeeded");

@@ -1,31 +1,34 @@
 //! Tests changes of the writer: after it dies, after it stops responding, and on request.
 
-use crate::{Cluster, INSTANCE_AND_ROLE, wait};
-use redoubt_conformance::raw_client::{message, packet};
-use redoubt_conformance::{members, metrics};
+use crate::{Cluster, INSTANCE_AND_ROLE_QUERY, wait};
+use redoubt_conformance::raw_client::{encode_message, encode_packet};
+use redoubt_conformance::{members, read_metrics};
 
 #[test]
 fn a_reader_takes_over_with_its_sessions() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
-        .writer()
-        .with_sql("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
-    let _open = cluster.writer().with_sql("BEGIN; INSERT INTO t VALUES (-1)");
-    let mut stays = cluster.reader().with_sql("SELECT FROM t WHERE id = 1");
+        .connect_writer()
+        .after_running("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
+    let _open = cluster.connect_writer().after_running("BEGIN; INSERT INTO t VALUES (-1)");
+    let mut stays = cluster.connect_reader().after_running("SELECT FROM t WHERE id = 1");
     // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     cluster.kill("writer");
     drop(paused);
-    cluster.writer().check(INSTANCE_AND_ROLE, "instance-2|f");
-    assert_eq!(members::pid(&cluster.server.dir, "writer"), members::pid(&cluster.server.dir, "instance-2"));
+    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    assert_eq!(
+        members::member_pid(&cluster.server.dir, "writer"),
+        members::member_pid(&cluster.server.dir, "instance-2")
+    );
     stays.check("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
     stays.check("SELECT count(*) FROM t", "3000");
     stays.check("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
     stays.check("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
     cluster.wait_for_readers();
-    let mut back = cluster.reader();
-    back.check(&format!("{INSTANCE_AND_ROLE}, count(*) FROM t"), "instance-1|t|3002");
+    let mut back = cluster.connect_reader();
+    back.check(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-1|t|3002");
     back.check("SELECT pg_promote()", "t");
     back.check("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
     cluster.server.assert_integrity();
@@ -34,14 +37,14 @@ fn a_reader_takes_over_with_its_sessions() {
 #[test]
 fn a_reader_that_has_missed_a_lock_restarts() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().with_sql("CREATE TABLE t AS SELECT 'old' AS a");
-    let mut holder = cluster.reader().with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t AS SELECT 'old' AS a");
+    let mut holder = cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
     cluster.kill("writer");
     drop(paused);
-    cluster.writer().check("TABLE t", "new");
+    cluster.connect_writer().check("TABLE t", "new");
     holder.check("TABLE t", "72000 snapshot too old");
     cluster.wait_for_readers();
 }
@@ -49,18 +52,18 @@ fn a_reader_that_has_missed_a_lock_restarts() {
 #[test]
 fn a_deposed_writer_serves_no_queries() {
     let cluster = Cluster::start(1, &["redoubt.writer_lease_ms=5s"]);
-    cluster.writer().run("CREATE TABLE t AS SELECT 1 AS n");
-    let mut stale: Vec<_> = (0..20).map(|_| cluster.writer().with_sql("TABLE t")).collect();
+    cluster.connect_writer().run("CREATE TABLE t AS SELECT 1 AS n");
+    let mut stale: Vec<_> = (0..20).map(|_| cluster.connect_writer().after_running("TABLE t")).collect();
     let paused = cluster.pause("instance-1");
-    wait("its lease runs out", || cluster.instance(2).run(INSTANCE_AND_ROLE) == "instance-2|f");
-    cluster.writer().run("UPDATE t SET n = 2");
+    wait("its lease runs out", || cluster.connect_instance(2).run(INSTANCE_AND_ROLE_QUERY) == "instance-2|f");
+    cluster.connect_writer().run("UPDATE t SET n = 2");
     stale.iter_mut().for_each(|client| client.send("TABLE t"));
     drop(paused);
     stale.iter_mut().for_each(|client| assert_eq!(client.read_result(), Err("closed".into())));
     cluster.wait_for_readers();
-    cluster.reader().check(&format!("{INSTANCE_AND_ROLE}, n FROM t"), "instance-1|t|2");
+    cluster.connect_reader().check(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-1|t|2");
     assert_eq!(
-        members::status(&cluster.server.dir)["writer"]["pid"],
+        members::cluster_status(&cluster.server.dir)["writer"]["pid"],
         cluster.instances_with_role("writer")[0]["pid"]
     );
 }
@@ -71,14 +74,14 @@ fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
         vec!["-credoubt.prewarm=off".into(), format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]
     });
     let by_ctl = || assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    let by_sql = || cluster.reader().check("SELECT pg_promote()", "t");
+    let by_sql = || cluster.connect_reader().check("SELECT pg_promote()", "t");
     for (table, switch, port) in [("a", &by_ctl as &dyn Fn(), 22), ("b", &by_sql, 21)] {
-        cluster.writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 200000)"));
+        cluster.connect_writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 200000)"));
         switch();
         let fetched =
-            || metrics(cluster.server.port + port, ["redoubt_page_reads_total"]).expect("metrics")[0];
+            || read_metrics(cluster.server.port + port, ["redoubt_page_reads_total"]).expect("metrics")[0];
         let before = fetched();
-        cluster.writer().check(&format!("SELECT count(*) FROM {table}"), "200000");
+        cluster.connect_writer().check(&format!("SELECT count(*) FROM {table}"), "200000");
         assert!(fetched() - before < 100.0, "the table has 900 pages, and {before} were there");
         cluster.wait_for_readers();
     }
@@ -87,7 +90,7 @@ fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
 #[test]
 fn sessions_move_in_a_switchover() {
     let cluster = Cluster::start(1, &[]);
-    let mut moving = cluster.writer().with_sql(
+    let mut moving = cluster.connect_writer().after_running(
         "CREATE SEQUENCE s; CREATE ROLE app; GRANT ALL ON s TO app; SELECT nextval('s'); LISTEN news; SET ROLE app;
          SET timezone = 'Asia/Tokyo'; SET my.own = 'it''s'; PREPARE one AS SELECT 1; PREPARE twice (int) AS SELECT $1 * 2",
     );
@@ -95,9 +98,9 @@ fn sessions_move_in_a_switchover() {
     let facts = "SELECT pg_backend_pid(), current_user, session_user, lastval(), current_setting('my.own'), to_timestamp(0)";
     let before = moving.run(facts);
     let ties = ["CREATE TEMP TABLE t ()", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
-    let tied = ties.map(|tie| cluster.writer().with_sql(tie));
-    let mut busy = cluster.writer().with_sql("BEGIN; NOTIFY news, 'before'");
-    let mut extended = cluster.writer().with_sql("BEGIN");
+    let tied = ties.map(|tie| cluster.connect_writer().after_running(tie));
+    let mut busy = cluster.connect_writer().after_running("BEGIN; NOTIFY news, 'before'");
+    let mut extended = cluster.connect_writer().after_running("BEGIN");
     std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run("ctl failover"));
         for mut client in tied {
@@ -106,14 +109,14 @@ fn sessions_move_in_a_switchover() {
         assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is in progress");
         let commit: [(u8, &[u8]); 4] =
             [(b'P', b"\0COMMIT\0\0\0"), (b'B', &[0; 8]), (b'E', &[0; 5]), (b'S', &[])];
-        extended.raw.send_bytes(&commit.map(|(kind, body)| message(kind, body)).concat());
+        extended.raw.send_bytes(&commit.map(|(kind, body)| encode_message(kind, body)).concat());
         assert_eq!(
             extended.read_result(),
             Ok(String::new()),
             "its Sync is answered while another is waited for"
         );
-        busy.check(&format!("{INSTANCE_AND_ROLE}; COMMIT"), "instance-1|f");
-        busy.check(&format!("{INSTANCE_AND_ROLE}; NOTIFY news, 'after'"), "instance-2|f");
+        busy.check(&format!("{INSTANCE_AND_ROLE_QUERY}; COMMIT"), "instance-1|f");
+        busy.check(&format!("{INSTANCE_AND_ROLE_QUERY}; NOTIFY news, 'after'"), "instance-2|f");
         assert_eq!(switchover.join().expect("no panic"), "instance-2 is the writer");
     });
     for payload in ["before\0", "after\0"] {
@@ -132,17 +135,17 @@ fn sessions_move_in_a_switchover() {
     wait("it sleeps", || {
         busy.run("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'") == "1"
     });
-    crate::RawClient::connect(cluster.server.port).send_bytes(&packet(80_877_102, &moving.cancel_key));
+    crate::RawClient::connect(cluster.server.port).send_bytes(&encode_packet(80_877_102, &moving.cancel_key));
     assert_eq!(moving.read_result(), Err("57014 canceling statement due to user request".into()));
 }
 
 #[test]
 fn a_switchover_does_not_wait_for_ever() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=10"]);
-    let mut open = cluster.writer().with_sql("BEGIN; CREATE TABLE t ()");
+    let mut open = cluster.connect_writer().after_running("BEGIN; CREATE TABLE t ()");
     assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");
     assert!(cluster.run("writer").contains("chooses its writer itself"));
     assert_eq!(cluster.run("ctl failover --to instance-2"), "instance-2 is the writer");
     open.check("COMMIT", "57P01 terminating connection due to administrator command");
-    cluster.writer().check("SELECT to_regclass('t')", "");
+    cluster.connect_writer().check("SELECT to_regclass('t')", "");
 }

@@ -4,32 +4,32 @@
 //!
 //! `REDOUBT_FAILOVERS` sets how often each fault is injected (`make failover`).
 
-use crate::{Client, Cluster, local, wait};
+use crate::{Client, Cluster, loopback_address, wait};
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-const LISTS: usize = 4;
+const LIST_COUNT: usize = 4;
 /// Lists are trimmed to this many elements, so that vacuum has work to do and reads stay short.
 const MAX_LIST_LEN: u64 = 300;
-pub const SCHEMA: &str =
+pub const SCHEMA_SQL: &str =
     "CREATE TABLE lists (list int, n bigint, pad text DEFAULT repeat('x', 900), PRIMARY KEY (list, n));
                       CREATE TABLE register AS SELECT 0::bigint AS total";
-const READ_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
+const READ_SNAPSHOT_SQL: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
                     SELECT coalesce(max(n), 0), count(n) FROM generate_series(0, 3) l LEFT JOIN lists ON list = l GROUP BY l ORDER BY l;
                     SELECT total, (SELECT coalesce(max(n), 0) FROM lists WHERE list = 0) FROM register; COMMIT";
 
 /// The lengths of the lists.
-type Lengths = [u64; LISTS];
+type ListLengths = [u64; LIST_COUNT];
 
 #[derive(Default)]
 pub struct History {
-    acknowledged: [AtomicU64; LISTS],
-    seen: Mutex<Vec<Lengths>>,
+    acked_lengths: [AtomicU64; LIST_COUNT],
+    observed_snapshots: Mutex<Vec<ListLengths>>,
     /// The time of the last acknowledgement, and the longest gap between acknowledgements since this was last reset.
     commit_gap: Mutex<(Option<Instant>, Duration)>,
-    is_over: AtomicBool,
+    is_stopped: AtomicBool,
 }
 
 /// A guard that stops the other clients when one fails.
@@ -37,21 +37,21 @@ struct StopGuard<'a>(&'a History);
 
 impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
-        self.0.is_over.store(true, SeqCst);
+        self.0.is_stopped.store(true, SeqCst);
     }
 }
 
 impl History {
-    fn acknowledged(&self) -> Lengths {
-        self.acknowledged.each_ref().map(|length| length.load(SeqCst))
+    fn acked_lengths(&self) -> ListLengths {
+        self.acked_lengths.each_ref().map(|length| length.load(SeqCst))
     }
 
     /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
-    fn repeat(&self, address: SocketAddr, step: impl Fn(&mut Client) -> Result<(), String>) {
+    fn repeat_until_stopped(&self, address: SocketAddr, step: impl Fn(&mut Client) -> Result<(), String>) {
         let _ending = StopGuard(self);
-        while !self.is_over.load(SeqCst) {
+        while !self.is_stopped.load(SeqCst) {
             let session = Client::connect_at(address, "postgres").and_then(|mut client| {
-                (0..500).take_while(|_| !self.is_over.load(SeqCst)).try_for_each(|_| step(&mut client))
+                (0..500).take_while(|_| !self.is_stopped.load(SeqCst)).try_for_each(|_| step(&mut client))
             });
             if let Err(error) = session {
                 std::thread::park_timeout(Duration::from_millis(2));
@@ -74,7 +74,7 @@ impl History {
              UPDATE register SET total = total + 1"
         ))?;
         let length = length.parse().expect("a number");
-        assert!(self.acknowledged[list].swap(length, SeqCst) < length, "an acknowledged commit is lost");
+        assert!(self.acked_lengths[list].swap(length, SeqCst) < length, "an acknowledged commit is lost");
         let (last, longest) = &mut *self.commit_gap.lock().expect("no panic");
         *longest = last.replace(Instant::now()).map_or(*longest, |last| last.elapsed().max(*longest));
         Ok(())
@@ -82,10 +82,13 @@ impl History {
 
     fn read_snapshot(&self, client: &mut Client, consistency: &str) -> Result<(), String> {
         client.try_run(&format!("SET redoubt.read_consistency = {consistency}"))?;
-        let before = self.acknowledged();
-        let numbers: Vec<u64> =
-            client.try_run(READ_SNAPSHOT)?.split(['|', '\n']).map(|n| n.parse().expect("a number")).collect();
-        let lengths: Lengths = std::array::from_fn(|list| numbers[2 * list]);
+        let before = self.acked_lengths();
+        let numbers: Vec<u64> = client
+            .try_run(READ_SNAPSHOT_SQL)?
+            .split(['|', '\n'])
+            .map(|n| n.parse().expect("a number"))
+            .collect();
+        let lengths: ListLengths = std::array::from_fn(|list| numbers[2 * list]);
         let whole = lengths
             .iter()
             .flat_map(|length| [*length, MAX_LIST_LEN.min(*length)])
@@ -95,25 +98,29 @@ impl History {
             consistency == "eventual" || is_prefix(&before, &lengths),
             "a stale read: {lengths:?} after {before:?}"
         );
-        self.seen.lock().expect("no panic").push(lengths);
+        self.observed_snapshots.lock().expect("no panic").push(lengths);
         Ok(())
     }
 
     /// Runs clients against these cluster addresses and their reader addresses while faults are injected.
-    pub fn record(&self, addresses: &[SocketAddr], faults: impl FnOnce()) {
+    pub fn run_clients(&self, addresses: &[SocketAddr], faults: impl FnOnce()) {
         std::thread::scope(|scope| {
             let _ending = StopGuard(self);
-            for (list, address) in (0..LISTS).zip(addresses.iter().cycle()) {
-                scope.spawn(move || self.repeat(*address, |client| self.append(list, client)));
+            for (list, address) in (0..LIST_COUNT).zip(addresses.iter().cycle()) {
+                scope.spawn(move || self.repeat_until_stopped(*address, |client| self.append(list, client)));
             }
             for address in addresses {
-                scope.spawn(|| self.repeat(*address, |client| self.read_snapshot(client, "session")));
+                scope.spawn(|| {
+                    self.repeat_until_stopped(*address, |client| self.read_snapshot(client, "session"))
+                });
             }
             for (consistency, address) in
                 ["session", "eventual", "eventual"].into_iter().zip(addresses.iter().cycle())
             {
                 let readers = SocketAddr::new(address.ip(), address.port() + 1);
-                scope.spawn(move || self.repeat(readers, |client| self.read_snapshot(client, consistency)));
+                scope.spawn(move || {
+                    self.repeat_until_stopped(readers, |client| self.read_snapshot(client, consistency))
+                });
             }
             faults();
         });
@@ -128,18 +135,18 @@ impl History {
                     .is_ok()
             });
         }
-        let mut seen = self.seen.lock().expect("no panic");
+        let mut seen = self.observed_snapshots.lock().expect("no panic");
         seen.sort_unstable();
         assert_eq!(seen.windows(2).find(|pair| !is_prefix(&pair[0], &pair[1])), None, "a long fork");
-        println!("{} commits, {} snapshots", self.acknowledged().iter().sum::<u64>(), seen.len());
+        println!("{} commits, {} snapshots", self.acked_lengths().iter().sum::<u64>(), seen.len());
     }
 
     /// Records and checks a history on a writer and two readers. Returns, for each fault, the sorted durations without
     /// a commit.
     pub fn run_with_faults(&self, cluster: &Cluster, faults: &[Fault]) -> Vec<(&'static str, Vec<Duration>)> {
-        let (rounds, port) = (rounds(), cluster.server.port);
+        let (rounds, port) = (failover_rounds(), cluster.server.port);
         let mut silences: Vec<_> = faults.iter().map(|(name, _)| (*name, Vec::new())).collect();
-        self.record(&[local(port)], || {
+        self.run_clients(&[loopback_address(port)], || {
             for at in (0..rounds).flat_map(|_| 0..faults.len()) {
                 wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
                 self.wait_for_progress();
@@ -150,7 +157,7 @@ impl History {
                 cluster.wait_for_readers();
             }
         });
-        self.check(&[2, 3, 4].map(|own| local(port + own)));
+        self.check(&[2, 3, 4].map(|own| loopback_address(port + own)));
         println!("The longest time without a commit:");
         for (accident, times) in &mut silences {
             times.sort_unstable();
@@ -161,24 +168,24 @@ impl History {
         silences
     }
 
-    pub fn is_over(&self) -> bool {
-        self.is_over.load(SeqCst)
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped.load(SeqCst)
     }
 
     pub fn wait_for_progress(&self) {
-        self.wait_for_lists(LISTS);
+        self.wait_for_lists_to_grow(LIST_COUNT);
     }
 
     pub fn wait_for_some_progress(&self) {
-        self.wait_for_lists(1);
+        self.wait_for_lists_to_grow(1);
     }
 
-    fn wait_for_lists(&self, count: usize) {
-        let before = self.acknowledged();
+    fn wait_for_lists_to_grow(&self, count: usize) {
+        let before = self.acked_lengths();
         let grown =
-            || before.iter().zip(self.acknowledged()).filter(|(before, now)| *now >= *before + 20).count();
-        wait("clients go on", || self.is_over.load(SeqCst) || grown() >= count);
-        assert!(!self.is_over.load(SeqCst), "a client has failed");
+            || before.iter().zip(self.acked_lengths()).filter(|(before, now)| *now >= *before + 20).count();
+        wait("clients go on", || self.is_stopped.load(SeqCst) || grown() >= count);
+        assert!(!self.is_stopped.load(SeqCst), "a client has failed");
     }
 
     pub fn take_longest_gap(&self) -> Duration {
@@ -186,11 +193,11 @@ impl History {
     }
 }
 
-pub fn rounds() -> usize {
+pub fn failover_rounds() -> usize {
     std::env::var("REDOUBT_FAILOVERS").map_or(3, |rounds| rounds.parse().expect("a number"))
 }
 
-fn is_prefix(earlier: &Lengths, later: &Lengths) -> bool {
+fn is_prefix(earlier: &ListLengths, later: &ListLengths) -> bool {
     earlier.iter().zip(later).all(|(earlier, later)| earlier <= later)
 }
 
@@ -214,7 +221,7 @@ fn all_clients_see_the_same_history() {
     let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
     let cluster =
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
-    cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(SCHEMA);
+    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
     History::default().run_with_faults(&cluster, &FAULTS);
     cluster.server.assert_integrity();
 }

@@ -8,27 +8,27 @@ mod random;
 mod rds;
 
 use crate::replication::Postgres;
-use crate::{Client, local, wait};
-use redoubt_conformance::{Server, Suite, pgbench, redoubt_binary, scratch_dir, unused_port};
+use crate::{Client, loopback_address, wait};
+use redoubt_conformance::{Server, Suite, pgbench_path, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
 
 /// SQL that creates a function which blocks on the target while the test holds an advisory lock. This pauses an import
 /// at a known step.
-const GATE: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
+const CREATE_BLOCKING_FUNCTION_SQL: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
                     AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN true; END'";
-const AT_GATE: &str =
+const BLOCKED_COUNT_QUERY: &str =
     "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted";
-const LEFT_ON_SOURCE: &str = "SELECT slot_name FROM pg_replication_slots
+const SOURCE_LEFTOVERS_QUERY: &str = "SELECT slot_name FROM pg_replication_slots
     UNION SELECT pubname FROM pg_publication WHERE pubname ~ 'redoubt' UNION SELECT nspname FROM pg_namespace WHERE nspname ~ 'redoubt'";
 
 struct Servers {
     postgres: Postgres,
     redoubt: Server,
     /// The source server's URI, as passed to `redoubt import`.
-    source: String,
-    target: String,
+    source_uri: String,
+    target_uri: String,
 }
 
 struct KillOnDrop(Child);
@@ -49,8 +49,8 @@ impl Servers {
         let settings = [version, "-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"];
         let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
         let (old, new) = (postgres.client(), Client::connect(redoubt.port));
-        let [source, target] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
-        (Servers { postgres, redoubt, source, target }, old, new)
+        let [source_uri, target_uri] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
+        (Servers { postgres, redoubt, source_uri, target_uri }, old, new)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -59,17 +59,17 @@ impl Servers {
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
             .env("HOME", &self.postgres.home);
-        command.args(["import", &self.source, "--target", &self.target]).args(arguments);
+        command.args(["import", &self.source_uri, "--target", &self.target_uri]).args(arguments);
         command
     }
 
     #[track_caller]
-    fn succeeds(&self, arguments: &[&str], expected: &[&str]) -> String {
+    fn assert_succeeds(&self, arguments: &[&str], expected: &[&str]) -> String {
         check_output(&mut self.command(arguments), true, expected)
     }
 
     #[track_caller]
-    fn fails(&self, arguments: &[&str], expected: &[&str]) {
+    fn assert_fails(&self, arguments: &[&str], expected: &[&str]) {
         assert!(!check_output(&mut self.command(arguments), false, expected).contains("equal"));
     }
 
@@ -79,7 +79,7 @@ impl Servers {
             .map(|uri| dump("pg_dump", &uri));
         assert_eq!(old.iter().zip(&new).find(|(old, new)| old != new), None);
         assert_eq!(old.len(), new.len());
-        self.postgres.client().check(LEFT_ON_SOURCE, "");
+        self.postgres.client().check(SOURCE_LEFTOVERS_QUERY, "");
     }
 
     /// Requires TLS and a password for every role except the superuser. Returns the certificate's path.
@@ -94,11 +94,11 @@ impl Servers {
             ("server.key", made.signing_key.serialize_pem()),
             ("pg_hba.conf", rules),
         ] {
-            write_private(&data.join(name), &text);
+            write_private_file(&data.join(name), &text);
             std::os::unix::fs::chown(data.join(name), Some(data.metadata().expect("it exists").uid()), None)
                 .expect("given");
         }
-        self.postgres.client().with_sql("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
+        self.postgres.client().after_running("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
         wait("TLS is on", || self.postgres.client().run("SHOW ssl") == "on");
         data.join("server.crt").display().to_string()
     }
@@ -108,7 +108,7 @@ fn uri(port: u16, database: &str) -> String {
     format!("postgres://postgres@127.0.0.1:{port}/{database}")
 }
 
-fn write_private(path: &std::path::Path, text: &str) {
+fn write_private_file(path: &std::path::Path, text: &str) {
     fs::write(path, text)
         .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o600)))
         .expect("written");
@@ -143,24 +143,28 @@ fn dump(program: &str, uri: &str) -> Vec<String> {
 #[test]
 fn a_pgbench_import_survives_a_kill_and_can_be_reversed() {
     let (mut servers, mut old, mut new) = Servers::start();
-    check_output(Command::new(pgbench()).args(["-iq", "--foreign-keys", &servers.source]), true, &[]);
+    check_output(
+        Command::new(pgbench_path()).args(["-iq", "--foreign-keys", &servers.source_uri]),
+        true,
+        &[],
+    );
     // Tables are copied in order of size: the accounts and the orders before the kill, and the others after it.
     old.run(&format!(
-        "{GATE}; CREATE TABLE orders (id serial PRIMARY KEY, pad char(900)) WITH (fillfactor = 10);
+        "{CREATE_BLOCKING_FUNCTION_SQL}; CREATE TABLE orders (id serial PRIMARY KEY, pad char(900)) WITH (fillfactor = 10);
          CREATE TABLE gated (pad char(900) CHECK (gate())) WITH (fillfactor = 10);
          CREATE TABLE lines (id int PRIMARY KEY REFERENCES orders);
          INSERT INTO orders (pad) SELECT '' FROM generate_series(1, 400); INSERT INTO gated SELECT '' FROM generate_series(1, 200)"
     ));
     let script = servers.postgres.home.join("order.sql");
-    write_private(
+    write_private_file(
         &script,
         "WITH o AS (INSERT INTO orders DEFAULT VALUES RETURNING id) INSERT INTO lines TABLE o",
     );
-    let mut load = Command::new(pgbench());
+    let mut load = Command::new(pgbench_path());
     let load = KillOnDrop(
         load.args(["-nc2", "-R30", "-T3600", "-btpcb-like", "-f"])
             .arg(script)
-            .arg(&servers.source)
+            .arg(&servers.source_uri)
             .spawn()
             .expect("it starts"),
     );
@@ -171,28 +175,28 @@ fn a_pgbench_import_survives_a_kill_and_can_be_reversed() {
         }
     };
     new.run("SELECT pg_advisory_lock(7)");
-    for argument in [&mut servers.source, &mut servers.target] {
+    for argument in [&mut servers.source_uri, &mut servers.target_uri] {
         *argument = argument.replace('@', ":sesame@");
     }
     let import = KillOnDrop(servers.command(&["-j1"]).stderr(Stdio::null()).spawn().expect("it starts"));
-    wait("the copy is under way", || new.run(AT_GATE) == "1");
+    wait("the copy is under way", || new.run(BLOCKED_COUNT_QUERY) == "1");
     assert!(
         !fs::read_to_string(format!("/proc/{}/cmdline", import.0.id())).expect("it runs").contains("sesame")
     );
     drop(import);
     new.run("SELECT pg_advisory_unlock(7)");
     more_commits();
-    servers.succeeds(&[], &["copying 5 tables", "follows the source"]);
+    servers.assert_succeeds(&[], &["copying 5 tables", "follows the source"]);
     more_commits();
     drop(load);
     wait("pgbench has gone", || {
         old.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgbench'").is_empty()
     });
-    let log = servers.succeeds(&["--cutover", "--way-back"], &["Compared and equal: 7 tables"]);
+    let log = servers.assert_succeeds(&["--cutover", "--way-back"], &["Compared and equal: 7 tables"]);
     assert!(!log.contains("copying"), "replication alone has kept all tables equal: {log}");
-    check_output(Command::new(pgbench()).args(["-nt20", &servers.target]), true, &[]);
+    check_output(Command::new(pgbench_path()).args(["-nt20", &servers.target_uri]), true, &[]);
     servers.redoubt.psql("INSERT INTO orders DEFAULT VALUES; DELETE FROM pgbench_history WHERE tid < 6");
-    servers.succeeds(&["--go-back"], &["copying 1 tables", "Compared and equal: 7 tables"]);
+    servers.assert_succeeds(&["--go-back"], &["copying 1 tables", "Compared and equal: 7 tables"]);
     servers.assert_equal_dumps("postgres");
 }
 
@@ -207,21 +211,24 @@ fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
     );
     old.run(concat!("SET ROLE mover;", include_str!("import/objects.sql"), "RESET ROLE"));
     let (certificate, port) = (servers.require_tls(), servers.postgres.target.port);
-    servers.source =
+    servers.source_uri =
         format!("postgres://mover@127.0.0.1:{port}/postgres?sslmode=verify-full&sslrootcert={certificate}");
-    servers.target = uri(servers.redoubt.port, "new%20home");
-    servers.fails(&["--check"], &["no password supplied"]);
-    write_private(
+    servers.target_uri = uri(servers.redoubt.port, "new%20home");
+    servers.assert_fails(&["--check"], &["no password supplied"]);
+    write_private_file(
         &servers.postgres.home.join(".pgpass"),
         "*:*:*:other:wrong\n127.0.0.1:*:*:mover:op\\:en' \\\\sesame\n",
     );
-    servers
-        .fails(&["--check"], &["no replication connection", "problem: TABLE public not_owned", "found: 2"]);
+    servers.assert_fails(
+        &["--check"],
+        &["no replication connection", "problem: TABLE public not_owned", "found: 2"],
+    );
     old.run("ALTER ROLE mover REPLICATION BYPASSRLS");
-    servers.succeeds(&["--check"], &["keyless has no usable replica identity", "may not read passwords"]);
+    servers
+        .assert_succeeds(&["--check"], &["keyless has no usable replica identity", "may not read passwords"]);
     new.check("SELECT datname FROM pg_database WHERE oid > 16383 UNION SELECT rolname FROM pg_roles WHERE oid > 16383", "");
-    old.check(LEFT_ON_SOURCE, "");
-    servers.succeeds(&[], &[]);
+    old.check(SOURCE_LEFTOVERS_QUERY, "");
+    servers.assert_succeeds(&[], &[]);
     old.run(
         "INSERT INTO not_owned VALUES (1); SET ROLE mover;
          CALL for_all('UPDATE ONLY %I SET n = 3 WHERE n = 2; DELETE FROM ONLY %1$I WHERE n = 1; INSERT INTO %1$I VALUES (1)');
@@ -231,33 +238,34 @@ fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
          SELECT lo_unlink(90002), lo_put(90004, 1048590, 'changed'), lo_from_bytea(90005, 'new');
          ALTER DATABASE postgres SET default_transaction_read_only = on",
     );
-    servers.succeeds(
+    servers.assert_succeeds(
         &["--cutover"],
         &["Compared and equal: 19 tables", "4 sequences, 4 large objects", "2 materialized"],
     );
     servers.assert_equal_dumps("new%20home");
-    let mut moved = Client::connect_at(local(servers.redoubt.port), "new home").expect("a session");
+    let mut moved =
+        Client::connect_at(loopback_address(servers.redoubt.port), "new home").expect("a session");
     let role = "SELECT rolconfig, rolreplication, pg_has_role(oid, 'staff', 'USAGE') FROM pg_roles WHERE rolname = 'mover'";
     moved.check(role, &old.run(role));
     moved.check("TABLE above; SHOW work_mem; SHOW transaction_read_only", "20\n5MB\noff");
-    assert!(!Server::log(&servers.redoubt.dir).contains("sesame"));
+    assert!(!Server::read_log(&servers.redoubt.dir).contains("sesame"));
 }
 
 #[test]
 fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(&format!(
-        "{GATE}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); CREATE USER app PASSWORD 'secret';
+        "{CREATE_BLOCKING_FUNCTION_SQL}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); CREATE USER app PASSWORD 'secret';
          CREATE TABLE t (id serial PRIMARY KEY, v text); CREATE TABLE u (id int PRIMARY KEY REFERENCES t);
          INSERT INTO t (v) VALUES (NULL), ('b'); INSERT INTO u VALUES (1)"
     ));
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     old.run("ALTER TABLE u DROP CONSTRAINT u_pkey; UPDATE u SET id = 2; ALTER TABLE t ADD w int; UPDATE t SET w = 1");
-    servers.fails(&["--cutover"], &["\n  CONSTRAINT public u u_pkey\n  TABLE public t\n"]);
+    servers.assert_fails(&["--cutover"], &["\n  CONSTRAINT public u u_pkey\n  TABLE public t\n"]);
     new.run("ALTER TABLE u DROP CONSTRAINT u_pkey; ALTER TABLE t ADD w int");
-    servers.succeeds(&["--assume", "TABLE public t", "--assume", "CONSTRAINT public u u_pkey"], &[]);
+    servers.assert_succeeds(&["--assume", "TABLE public t", "--assume", "CONSTRAINT public u u_pkey"], &[]);
     new.run("UPDATE t SET v = '' WHERE id = 1");
-    servers.fails(&["--cutover"], &["public.t (2 rows on the source, 2 on the target)"]);
+    servers.assert_fails(&["--cutover"], &["public.t (2 rows on the source, 2 on the target)"]);
     for (late, reason) in [
         ("UPDATE t SET v = 'late'", "public.t has changed"),
         ("SELECT nextval('t_id_seq')", "a sequence has changed"),
@@ -266,8 +274,8 @@ fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     ] {
         new.run("SELECT pg_advisory_lock(7)");
         std::thread::scope(|scope| {
-            scope.spawn(|| servers.fails(&["--cutover", "--recopy"], &[reason]));
-            wait("the tables have been compared", || new.run(AT_GATE) == "1");
+            scope.spawn(|| servers.assert_fails(&["--cutover", "--recopy"], &[reason]));
+            wait("the tables have been compared", || new.run(BLOCKED_COUNT_QUERY) == "1");
             old.run(late);
             new.run("SELECT pg_advisory_unlock(7)");
         });
@@ -289,9 +297,9 @@ fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     assert!(!cutover.0.wait().expect("it ends").success());
     new.run("DROP VIEW obstacle");
     old.run("UPDATE added SET n = 2");
-    servers.fails(&["--cutover"], &["has been used since: public.added has changed"]);
+    servers.assert_fails(&["--cutover"], &["has been used since: public.added has changed"]);
     old.run("UPDATE added SET n = 1");
-    servers.succeeds(&["--cutover"], &["Compared and equal: 3 tables with 5 rows"]);
+    servers.assert_succeeds(&["--cutover"], &["Compared and equal: 3 tables with 5 rows"]);
     servers.assert_equal_dumps("postgres");
     let password = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'";
     new.check(password, &old.run(password));
@@ -302,14 +310,15 @@ fn unsupported_objects_are_listed_and_an_import_can_be_aborted() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run("CREATE EXTENSION seg; CREATE TABLE odd (s seg PRIMARY KEY); CREATE TABLE t (n int PRIMARY KEY)");
     new.run("CREATE TABLE mine (n int)");
-    servers.fails(&["--check"], &["problem: EXTENSION seg", "not empty: it has public.mine", "found: 2"]);
-    servers.fails(&[], &["not empty"]);
+    servers
+        .assert_fails(&["--check"], &["problem: EXTENSION seg", "not empty: it has public.mine", "found: 2"]);
+    servers.assert_fails(&[], &["not empty"]);
     new.run("DROP TABLE mine");
-    servers.fails(&["--exclude", "seg"], &["there is no object"]);
-    servers.fails(&[], &["EXTENSION seg", "--exclude"]);
-    old.check(LEFT_ON_SOURCE, "");
+    servers.assert_fails(&["--exclude", "seg"], &["there is no object"]);
+    servers.assert_fails(&[], &["EXTENSION seg", "--exclude"]);
+    old.check(SOURCE_LEFTOVERS_QUERY, "");
     old.run("CREATE SCHEMA redoubt_import_notes; CREATE TABLE redoubt_import_notes.n AS SELECT 7");
-    servers.succeeds(&["--exclude", "EXTENSION seg"], &[]);
+    servers.assert_succeeds(&["--exclude", "EXTENSION seg"], &[]);
     new.check("TABLE redoubt_import_notes.n", "7");
     let mark = format!(
         "SELECT redoubt_mark_table_copied('{}', 't', '0/1')",
@@ -322,18 +331,18 @@ fn unsupported_objects_are_listed_and_an_import_can_be_aborted() {
     );
     new.run("INSERT INTO t VALUES (1)");
     old.run("INSERT INTO t VALUES (1)");
-    servers.fails(&["--cutover"], &["is stuck at table public.t: duplicate key"]);
-    let source = std::mem::replace(&mut servers.source, uri(servers.postgres.target.port, "template1"));
-    servers.fails(&["--abort"], &["another source"]);
-    servers.source = source;
-    servers.succeeds(&["--abort"], &[]);
+    servers.assert_fails(&["--cutover"], &["is stuck at table public.t: duplicate key"]);
+    let source = std::mem::replace(&mut servers.source_uri, uri(servers.postgres.target.port, "template1"));
+    servers.assert_fails(&["--abort"], &["another source"]);
+    servers.source_uri = source;
+    servers.assert_succeeds(&["--abort"], &[]);
     old.run("DROP TABLE redoubt_import_notes.n; DROP SCHEMA redoubt_import_notes");
-    old.check(LEFT_ON_SOURCE, "");
+    old.check(SOURCE_LEFTOVERS_QUERY, "");
     new.check("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
-    std::mem::swap(&mut servers.source, &mut servers.target);
-    servers.fails(&[], &["not the writer of a Redoubt cluster"]);
-    servers.source = servers.source.replace('@', ":open/sesame@");
-    servers.fails(&[], &["invalid URI"]);
+    std::mem::swap(&mut servers.source_uri, &mut servers.target_uri);
+    servers.assert_fails(&[], &["not the writer of a Redoubt cluster"]);
+    servers.source_uri = servers.source_uri.replace('@', ":open/sesame@");
+    servers.assert_fails(&[], &["invalid URI"]);
 }
 
 #[test]
@@ -341,13 +350,13 @@ fn a_cutover_notices_a_new_table_that_the_role_cannot_read() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run(&format!(
         "CREATE USER mover REPLICATION; ALTER DATABASE postgres OWNER TO mover;
-         SET ROLE mover; {GATE}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); RESET ROLE"
+         SET ROLE mover; {CREATE_BLOCKING_FUNCTION_SQL}; CREATE MATERIALIZED VIEW gated AS SELECT gate(); RESET ROLE"
     ));
-    servers.source = servers.source.replace("postgres@", "mover@");
+    servers.source_uri = servers.source_uri.replace("postgres@", "mover@");
     new.run("SELECT pg_advisory_lock(7)");
     std::thread::scope(|scope| {
-        scope.spawn(|| servers.fails(&["--cutover"], &["its schema has changed"]));
-        wait("the tables have been compared", || new.run(AT_GATE) == "1");
+        scope.spawn(|| servers.assert_fails(&["--cutover"], &["its schema has changed"]));
+        wait("the tables have been compared", || new.run(BLOCKED_COUNT_QUERY) == "1");
         old.run("CREATE TABLE hidden AS SELECT 1");
         new.run("SELECT pg_advisory_unlock(7)");
     });
@@ -355,21 +364,25 @@ fn a_cutover_notices_a_new_table_that_the_role_cannot_read() {
 
 #[test]
 fn an_import_from_18_to_18_keeps_the_features_of_18() {
-    let Some(suite) = Suite::or_skip(18, "an import") else { return };
+    let Some(suite) = Suite::for_major_or_skip(18, "an import") else { return };
     let (mut servers, mut old, mut new) =
         Servers::start_with(Postgres::from_suite(&suite), "--postgres-version=18");
     old.run(
         "CREATE DATABASE shop TEMPLATE template0 LOCALE_PROVIDER builtin BUILTIN_LOCALE 'PG_UNICODE_FAST'",
     );
-    [servers.source, servers.target] =
+    [servers.source_uri, servers.target_uri] =
         [servers.postgres.target.port, servers.redoubt.port].map(|port| uri(port, "shop"));
-    let mut old = Client::connect_at(local(servers.postgres.target.port), "shop").expect("a session");
+    let mut old =
+        Client::connect_at(loopback_address(servers.postgres.target.port), "shop").expect("a session");
     old.run(include_str!("import/later.sql"));
-    let program = suite.bin().join("pg_dump").display().to_string();
-    servers.succeeds(&["--pg-dump", &program], &[]);
+    let program = suite.bin_dir().join("pg_dump").display().to_string();
+    servers.assert_succeeds(&["--pg-dump", &program], &[]);
     old.run("UPDATE stays SET price = 3, room = 2 WHERE price = 2");
-    servers.succeeds(&["--pg-dump", &program, "--cutover"], &["Compared and equal: 1 tables with 2 rows"]);
-    assert_eq!(dump(&program, &servers.source), dump(&program, &servers.target));
+    servers.assert_succeeds(
+        &["--pg-dump", &program, "--cutover"],
+        &["Compared and equal: 1 tables with 2 rows"],
+    );
+    assert_eq!(dump(&program, &servers.source_uri), dump(&program, &servers.target_uri));
     let global = "SELECT datlocprovider, datlocale FROM pg_database WHERE datname = 'shop';
         SELECT roleid::regrole::text, member::regrole::text, grantor::regrole::text, admin_option, inherit_option, set_option
         FROM pg_auth_members ORDER BY 1, 2, 3";

@@ -14,10 +14,12 @@ mod on_demand;
 mod repair;
 mod restores;
 
-use crate::histories::{History, SCHEMA, rounds};
-use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};
+use crate::histories::{History, SCHEMA_SQL, failover_rounds};
+use crate::network::{
+    self, CLIENT_MACHINE, MACHINES, address, command_output, host_address, namespace_name, run_ip_command,
+};
 use crate::{Client, wait};
-use redoubt_conformance::{etcd, members, redoubt_binary, report_skipped, scratch_dir};
+use redoubt_conformance::{etcd_path, members, redoubt_binary, report_skipped, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -28,17 +30,18 @@ fn query(machine: usize, sql: &str) -> Result<String, String> {
     Client::connect_at(address(machine, 5432), "postgres")?.try_run(sql)
 }
 
-struct Network {
+struct MachineCluster {
     home: PathBuf,
-    token: String,
+    join_token: String,
     /// The running processes, keyed by their directories.
-    running: BTreeMap<String, Child>,
+    processes: BTreeMap<String, Child>,
 }
 
-impl Network {
-    fn make() -> Result<Self, String> {
-        let network = Self { home: scratch_dir("machines"), token: String::new(), running: BTreeMap::new() };
-        network::make()?;
+impl MachineCluster {
+    fn create() -> Result<Self, String> {
+        let network =
+            Self { home: scratch_dir("machines"), join_token: String::new(), processes: BTreeMap::new() };
+        network::create_namespaces()?;
         Ok(network)
     }
 
@@ -49,13 +52,13 @@ impl Network {
             .open(self.home.join(format!("{name}.log")))
             .expect("a log");
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &namespace(machine)]).arg(program).args(words.split_whitespace());
-        command.env("REDOUBT_JOIN", &self.token).current_dir(&self.home).stderr(log);
-        self.running.insert(name.to_owned(), command.spawn().expect("it starts"));
+        command.args(["netns", "exec", &namespace_name(machine)]).arg(program).args(words.split_whitespace());
+        command.env("REDOUBT_JOIN", &self.join_token).current_dir(&self.home).stderr(log);
+        self.processes.insert(name.to_owned(), command.spawn().expect("it starts"));
     }
 
     fn kill(&mut self, name: &str) {
-        let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
+        let _ended = self.processes.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
     }
 
     fn start_etcd(&mut self, machine: usize) {
@@ -66,7 +69,7 @@ impl Network {
             "--name etcd{machine} --initial-cluster {all} --pre-vote --listen-client-urls {clients}
              --advertise-client-urls {clients} --listen-peer-urls {peers} --initial-advertise-peer-urls {peers}"
         );
-        self.spawn(machine, &format!("etcd{machine}"), &etcd(), &words);
+        self.spawn(machine, &format!("etcd{machine}"), &etcd_path(), &words);
     }
 
     fn start_node(&mut self, machine: usize, id: usize, zone: char) {
@@ -88,8 +91,8 @@ impl Network {
         wait("an instance runs", || self.home.join(format!("{name}/instance-{machine}/pid")).exists());
     }
 
-    fn redoubt(&self, words: &str) -> Result<String, String> {
-        output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.home))
+    fn run_redoubt(&self, words: &str) -> Result<String, String> {
+        command_output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.home))
     }
 
     /// Starts all members. The instances start first, and wait for the nodes.
@@ -97,15 +100,15 @@ impl Network {
         MACHINES.into_iter().for_each(|machine| self.start_etcd(machine));
         let init = format!(
             "cluster init --segment-pages 4096 --metadata etcd://{}",
-            MACHINES.map(|machine| format!("[{}]", host(machine))).join(",")
+            MACHINES.map(|machine| format!("[{}]", host_address(machine))).join(",")
         );
-        wait("etcd serves", || self.redoubt(&init).map(|token| self.token = token).is_ok());
-        assert!(self.redoubt(&init).is_err_and(|error| error.ends_with("holds a cluster already")));
+        wait("etcd serves", || self.run_redoubt(&init).map(|token| self.join_token = token).is_ok());
+        assert!(self.run_redoubt(&init).is_err_and(|error| error.ends_with("holds a cluster already")));
         for machine in MACHINES {
             self.start_instance(machine);
             fs::write(
                 self.home.join(format!("instance{machine}/pg_hba.conf")),
-                format!("host all all {}/128 trust", host(CLIENTS)),
+                format!("host all all {}/128 trust", host_address(CLIENT_MACHINE)),
             )
             .expect("written");
             members::kill_9(&self.home.join(format!("instance{machine}")), &format!("instance-{machine}"));
@@ -116,17 +119,17 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for MachineCluster {
     fn drop(&mut self) {
         for machine in MACHINES {
-            let pids = ip(&format!("netns pids {}", namespace(machine))).unwrap_or_default();
-            let _none = output(Command::new("kill").arg("-9").args(pids.lines()));
+            let pids = run_ip_command(&format!("netns pids {}", namespace_name(machine))).unwrap_or_default();
+            let _none = command_output(Command::new("kill").arg("-9").args(pids.lines()));
         }
-        self.running.values_mut().for_each(|child| drop(child.wait()));
+        self.processes.values_mut().for_each(|child| drop(child.wait()));
         MACHINES
             .into_iter()
-            .chain([CLIENTS])
-            .for_each(|machine| drop(ip(&format!("netns del {}", namespace(machine)))));
+            .chain([CLIENT_MACHINE])
+            .for_each(|machine| drop(run_ip_command(&format!("netns del {}", namespace_name(machine)))));
         for machine in MACHINES.into_iter().filter(|_| std::thread::panicking()) {
             eprintln!(
                 "{}",
@@ -151,14 +154,14 @@ fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
 }
 
 /// A named fault. Its function receives the writer's machine and another machine.
-type Fault = (&'static str, fn(&mut Network, &History, usize, usize));
+type Fault = (&'static str, fn(&mut MachineCluster, &History, usize, usize));
 
 const FAULTS: [Fault; 4] = [
     ("switchover", |network, _, _, other| {
         wait("a session moves", || {
             let Ok(mut client) = Client::connect_at(address(other, 5432), "postgres") else { return false };
             client.try_run("SET my.own = kept").is_ok()
-                && network.redoubt(&format!("ctl failover -D instance{other}")).is_ok()
+                && network.run_redoubt(&format!("ctl failover -D instance{other}")).is_ok()
                 && client.try_run("SHOW my.own").as_deref() == Ok("kept")
         });
     }),
@@ -167,10 +170,10 @@ const FAULTS: [Fault; 4] = [
         wait_for_writer(other, 0, 0);
     }),
     ("writer's machine cut off", |_, history, own, other| {
-        network::set_cut_off(own, true);
+        network::set_partitioned(own, true);
         wait_for_writer(other, own, 1);
         history.wait_for_some_progress();
-        network::set_cut_off(own, false);
+        network::set_partitioned(own, false);
     }),
     ("etcd down", |network, history, _, _| {
         MACHINES.into_iter().for_each(|machine| network.kill(&format!("etcd{machine}")));
@@ -188,8 +191,10 @@ const FAULTS: [Fault; 4] = [
 ];
 
 /// Replaces node 1 while it runs, and node 2 after it has exited. Then the volume has to work without machine 3.
-fn replace_nodes(network: &mut Network, history: &History) {
-    let change = |network: &Network, words: &str| network.redoubt(&format!("ctl node {words} -D instance2"));
+fn replace_nodes(network: &mut MachineCluster, history: &History) {
+    let change = |network: &MachineCluster, words: &str| {
+        network.run_redoubt(&format!("ctl node {words} -D instance2"))
+    };
     wait("etcd serves", || change(network, "list").is_ok());
     assert_eq!(
         change(network, "drain 1"),
@@ -218,7 +223,7 @@ fn replace_nodes(network: &mut Network, history: &History) {
 
 /// Runs a query from the writer and from each reader, distributed across the two readers.
 fn run_distributed_query() {
-    const QUERY: &str =
+    const DISTRIBUTED_QUERY: &str =
         "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";
     let table =
         "CREATE TABLE many WITH (fillfactor = 10) AS SELECT g FROM generate_series(1, 15000) g; ANALYZE many";
@@ -227,25 +232,25 @@ fn run_distributed_query() {
         let mut client = Client::connect_at(address(machine, 5434), "postgres").expect("a session");
         client.run("SET redoubt.max_readers_per_query = 2; SET min_parallel_table_scan_size = 0");
         client.run("SET redoubt.executor = datafusion");
-        wait("both readers take part", || client.reader_count(QUERY) == 2);
-        client.check(QUERY, "50|15000");
+        wait("both readers take part", || client.reader_count(DISTRIBUTED_QUERY) == 2);
+        client.check(DISTRIBUTED_QUERY, "50|15000");
     }
 }
 
-fn run_faults(mut network: Network) {
+fn run_faults(mut network: MachineCluster) {
     network.start_cluster();
     wait_for_writer(1, 0, 2);
     for machine in MACHINES {
-        let ends = format!("{}|{}", host(CLIENTS), host(machine));
+        let ends = format!("{}|{}", host_address(CLIENT_MACHINE), host_address(machine));
         wait("the client's address is known", || {
             query(machine, "SELECT inet_client_addr(), inet_server_addr()").is_ok_and(|found| found == ends)
         });
     }
-    query(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA}")).expect("made");
+    query(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA_SQL}")).expect("made");
     run_distributed_query();
     let history = History::default();
-    history.record(&MACHINES.map(|machine| address(machine, 5432)), || {
-        for (name, accident) in (0..rounds().div_ceil(10)).flat_map(|_| FAULTS) {
+    history.run_clients(&MACHINES.map(|machine| address(machine, 5432)), || {
+        for (name, accident) in (0..failover_rounds().div_ceil(10)).flat_map(|_| FAULTS) {
             history.wait_for_progress();
             let own = wait_for_writer(1, 0, 2);
             history.take_longest_gap();
@@ -256,8 +261,8 @@ fn run_faults(mut network: Network) {
         replace_nodes(&mut network, &history);
     });
     for name in ["instance1", "instance2"] {
-        let child = network.running.get_mut(name).expect("it runs");
-        output(Command::new("kill").arg(child.id().to_string())).expect("told to stop");
+        let child = network.processes.get_mut(name).expect("it runs");
+        command_output(Command::new("kill").arg(child.id().to_string())).expect("told to stop");
         assert!(child.wait().expect("it ends").success());
     }
     [2, 1].into_iter().for_each(|machine| network.start_instance(machine));
@@ -267,10 +272,10 @@ fn run_faults(mut network: Network) {
 #[test]
 fn three_machines_survive_the_loss_of_one() {
     // Download etcd while this thread still has the real network.
-    etcd();
+    etcd_path();
     let alone = crate::MACHINE_LOCK.write();
     let test = std::thread::spawn(|| {
-        Network::make().map_or_else(|reason| report_skipped("several machines", &reason), run_faults)
+        MachineCluster::create().map_or_else(|reason| report_skipped("several machines", &reason), run_faults)
     });
     let outcome = test.join();
     drop(alone);

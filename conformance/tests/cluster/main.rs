@@ -36,7 +36,7 @@ mod two_phase;
 mod warm_readers;
 mod without_quorum;
 
-use redoubt_conformance::raw_client::{Message, RawClient, startup};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use serde_json::Value;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -62,14 +62,14 @@ fn wait(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-fn local(port: u16) -> SocketAddr {
+fn loopback_address(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
 }
 
 struct Cluster {
     server: Server,
-    readers: usize,
-    _reserved: TcpListener,
+    reader_count: usize,
+    _port_reservation: TcpListener,
     _machine_lock: RwLockReadGuard<'static, ()>,
 }
 
@@ -96,13 +96,13 @@ impl Cluster {
     fn start_at(
         binary: &Path,
         dir: PathBuf,
-        readers: usize,
+        reader_count: usize,
         arguments: impl FnOnce(u16) -> Vec<String>,
     ) -> Self {
         let _machine_lock = MACHINE_LOCK.read().expect("no panic");
-        let ((port, _reserved), mut command) = (reserve_ports(), Command::new(binary));
+        let ((port, _port_reservation), mut command) = (reserve_ports(), Command::new(binary));
         command.args(
-            Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]).get_args(),
+            Server::command(&dir, port, &["--processes", "--readers", &reader_count.to_string()]).get_args(),
         );
         command.args([
             "-credoubt.writer_lease_ms=60s",
@@ -110,27 +110,31 @@ impl Cluster {
             "-credoubt.switchover_wait_ms=60s",
         ]);
         command.args(arguments(port));
-        let cluster =
-            Self { server: Server::start_command(command, &dir, port), readers, _reserved, _machine_lock };
+        let cluster = Self {
+            server: Server::start_from_command(command, &dir, port),
+            reader_count,
+            _port_reservation,
+            _machine_lock,
+        };
         cluster.wait_for_readers();
         cluster
     }
 
-    fn writer(&self) -> Client {
+    fn connect_writer(&self) -> Client {
         Client::connect(self.server.port)
     }
 
     /// Opens a session at the reader address that sees every commit made before its transactions.
-    fn reader(&self) -> Client {
-        Client::connect(self.server.port + 1).with_sql("SET redoubt.read_consistency = session")
+    fn connect_reader(&self) -> Client {
+        Client::connect(self.server.port + 1).after_running("SET redoubt.read_consistency = session")
     }
 
-    fn instance(&self, id: u16) -> Client {
+    fn connect_instance(&self, id: u16) -> Client {
         Client::connect(self.server.port + 1 + id)
     }
 
     fn instances_with_role(&self, role: &str) -> Vec<Value> {
-        let status = members::status(&self.server.dir);
+        let status = members::cluster_status(&self.server.dir);
         status["instances"]
             .as_array()
             .expect("a list")
@@ -143,7 +147,7 @@ impl Cluster {
     fn wait_for_readers(&self) {
         let streams =
             "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND usename IS NULL";
-        wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
+        wait("all readers follow", || self.server.try_psql(streams) == Ok(self.reader_count.to_string()));
     }
 
     fn kill(&self, member: &str) {
@@ -152,8 +156,8 @@ impl Cluster {
 
     /// Suspends a member until the returned guard is dropped.
     fn pause(&self, member: &str) -> PauseGuard {
-        let paused = PauseGuard(members::pid(&self.server.dir, member));
-        members::signal(&self.server.dir, member, "-STOP");
+        let paused = PauseGuard(members::member_pid(&self.server.dir, member));
+        members::send_signal(&self.server.dir, member, "-STOP");
         paused
     }
 
@@ -182,7 +186,7 @@ impl Drop for Cluster {
             return eprintln!("{}", self.server.log_tail());
         }
         wait("it stops", || !members::is_running(self.server.pid()));
-        let log = Server::log(&self.server.dir);
+        let log = Server::read_log(&self.server.dir);
         assert!(
             !["panicked", "did not stop in time", "cannot be applied"].iter().any(|bad| log.contains(bad)),
             "{log}"
@@ -206,12 +210,12 @@ struct Client {
 
 impl Client {
     fn connect(port: u16) -> Self {
-        Self::connect_at(local(port), "postgres").expect("a session")
+        Self::connect_at(loopback_address(port), "postgres").expect("a session")
     }
 
     fn connect_at(address: SocketAddr, database: &str) -> Result<Self, String> {
         let mut raw = RawClient::from_stream(TcpStream::connect(address).map_err(|_| "closed")?);
-        raw.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
+        raw.send_bytes(&encode_startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
         let greeting = raw.read_until_ready();
         response_text(&greeting)?;
         Ok(Self {
@@ -239,7 +243,7 @@ impl Client {
     }
 
     #[track_caller]
-    fn with_sql(mut self, sql: &str) -> Self {
+    fn after_running(mut self, sql: &str) -> Self {
         self.run(sql);
         self
     }
@@ -254,11 +258,11 @@ impl Client {
 /// Returns a response's rows as `psql -At` prints them. The error is the SQLSTATE and message, or `closed`.
 fn response_text(messages: &[Message]) -> Result<String, String> {
     if let Some(error) = messages.iter().find(|message| message.kind == b'E') {
-        return Err(error.error());
+        return Err(error.error_text());
     }
     messages.last().filter(|message| message.kind == b'Z').ok_or("closed")?;
     let rows = messages.iter().filter(|message| message.kind == b'D').map(|row| {
-        row.values()
+        row.row_values()
             .iter()
             .map(|value| String::from_utf8_lossy(value.unwrap_or_default()))
             .collect::<Vec<_>>()
@@ -267,4 +271,4 @@ fn response_text(messages: &[Message]) -> Result<String, String> {
     Ok(rows.collect::<Vec<_>>().join("\n"))
 }
 
-const INSTANCE_AND_ROLE: &str = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";
+const INSTANCE_AND_ROLE_QUERY: &str = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";

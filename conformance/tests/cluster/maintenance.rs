@@ -1,6 +1,6 @@
 //! Tests maintenance of a running cluster: a new binary, a paused reader, a clone and a backtrack.
 
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, reserve_ports, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -29,11 +29,11 @@ fn parent_of(pid: &str) -> String {
 
 /// Checks that no statement of two sessions fails while `upgrade` runs. Returns the session that writes.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
-    let mut writer =
-        Client::connect(writers).with_sql("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
-    let reader = Client::connect(readers).with_sql("SET redoubt.read_consistency = session");
+    let mut writer = Client::connect(writers)
+        .after_running("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
+    let reader = Client::connect(readers).after_running("SET redoubt.read_consistency = session");
     let (mut reader, is_done) =
-        (reader.with_sql("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
+        (reader.after_running("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
             for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
@@ -59,23 +59,23 @@ fn a_server_without_readers_is_upgraded_under_load() {
         install(&redoubt_binary(), &binary);
         let mut command = Command::new(&binary);
         command.args(Server::command(&dir, port, mode).get_args()).arg("-credoubt.switchover_wait_ms=60s");
-        let server = Server::start_command(command, &dir, port);
+        let server = Server::start_from_command(command, &dir, port);
         install(&redoubt_binary(), &binary);
         let upgrade = || {
             let mut upgrade = Command::new(&binary);
-            crate::network::output(upgrade.args(["ctl", "upgrade", "-D"]).arg(&dir))
+            crate::network::command_output(upgrade.args(["ctl", "upgrade", "-D"]).arg(&dir))
                 .unwrap_or_else(|error| error)
         };
         fs::write(dir.join("postgresql.conf"), "work_mem = plenty").expect("written");
         assert!(upgrade().contains("it could not start again"));
         fs::write(dir.join("postgresql.conf"), "").expect("written");
         upgrade_under_load(port, port, upgrade);
-        assert!(runs_from(&members::status(&dir)["writer"]["pid"].to_string(), &binary));
-        assert!(mode.is_empty() || runs_from(&parent_of(&members::pid(&dir, "node-1")), &binary));
+        assert!(runs_from(&members::cluster_status(&dir)["writer"]["pid"].to_string(), &binary));
+        assert!(mode.is_empty() || runs_from(&parent_of(&members::member_pid(&dir, "node-1")), &binary));
         std::os::unix::net::UnixStream::connect(home.join(format!(".s.PGSQL.{port}")))
             .expect("it still listens");
         assert_eq!(server.stop(), Some(0));
-        assert!(!Server::log(&dir).contains("did not stop in time"));
+        assert!(!Server::read_log(&dir).contains("did not stop in time"));
         fs::remove_dir_all(home).expect("removed");
     }
 }
@@ -95,13 +95,13 @@ fn the_binary_is_replaced_under_load() {
     install(&redoubt_binary(), &binary);
     let port = cluster.server.port;
     upgrade_under_load(port, port + 1, || cluster.run("ctl upgrade"))
-        .check(INSTANCE_AND_ROLE, "instance-2|f");
+        .check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
-        assert!(runs_from(&members::pid(&cluster.server.dir, &member), &binary), "{member}");
+        assert!(runs_from(&members::member_pid(&cluster.server.dir, &member), &binary), "{member}");
     }
-    assert!(runs_from(&parent_of(&members::pid(&cluster.server.dir, "node-1")), &binary));
+    assert!(runs_from(&parent_of(&members::member_pid(&cluster.server.dir, "node-1")), &binary));
     cluster.kill("instance-2");
-    cluster.writer().check(INSTANCE_AND_ROLE, "instance-1|f");
+    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
     fs::remove_file(binary).expect("removed");
@@ -127,11 +127,11 @@ fn an_upgrade_is_killed_after_each_member_and_repeated() {
 #[test]
 fn replay_is_paused_and_resumed() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().with_sql("CREATE TABLE t AS SELECT 1 n");
+    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t AS SELECT 1 n");
     writer.check("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
-    cluster.reader().run("SELECT");
+    cluster.connect_reader().run("SELECT");
     let state = "SELECT pg_is_wal_replay_paused(), pg_get_wal_replay_pause_state()";
-    let mut reader = cluster.instance(2).with_sql("SELECT pg_wal_replay_pause()");
+    let mut reader = cluster.connect_instance(2).after_running("SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run(state) == "t|paused");
     writer.run("UPDATE t SET n = 2");
     writer.run("VACUUM t");
@@ -143,29 +143,31 @@ fn replay_is_paused_and_resumed() {
     reader.run("SELECT pg_wal_replay_pause()");
     writer.run("UPDATE t SET n = 3");
     cluster.kill("writer");
-    cluster.writer().check(&format!("{INSTANCE_AND_ROLE}, n FROM t"), "instance-2|f|3");
+    cluster.connect_writer().check(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-2|f|3");
 }
 
 #[test]
 fn a_clone_has_readers_and_is_backtracked_with_them() {
     let (parent, dir) = (Cluster::start(1, &["archive_mode=on"]), scratch_dir("clone").join("data"));
-    parent.writer().run("CREATE TABLE t AS SELECT generate_series(1, 2000) n; SELECT pg_switch_wal()");
+    parent
+        .connect_writer()
+        .run("CREATE TABLE t AS SELECT generate_series(1, 2000) n; SELECT pg_switch_wal()");
     assert!(parent.run(&format!("ctl clone --processes {}", dir.display())).contains("cloned at"));
     drop(parent);
     let clone = Cluster::start_at(&redoubt_binary(), dir, 1, |_| vec!["-carchive_mode=on".into()]);
-    let (mut reader, rows) = (clone.reader(), "SELECT count(*) FROM t");
+    let (mut reader, rows) = (clone.connect_reader(), "SELECT count(*) FROM t");
     reader.check(rows, "2000");
-    clone.writer().run("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 1500");
+    clone.connect_writer().run("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 1500");
     reader.check(rows, "1500");
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
-    clone.writer().check(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
+    clone.connect_writer().check(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
     assert!(clone.run("backtrack --name p").contains("pages backtracked"));
     clone.wait_for_readers();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
-    clone.reader().check(&format!("{INSTANCE_AND_ROLE}, count(*) FROM t"), "instance-2|t|2000");
+    clone.connect_reader().check(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-2|t|2000");
     // The reader fetches pages that the clone never wrote, after their origin has been removed.
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
-    assert!(!Server::log(&clone.server.dir).contains("an inherited page cannot be read"));
+    assert!(!Server::read_log(&clone.server.dir).contains("an inherited page cannot be read"));
 }
 
 #[test]
@@ -178,17 +180,17 @@ fn a_paused_primary_is_not_treated_as_stopped() {
     let run = |words: &[&str]| {
         Command::new(redoubt_binary()).args(words).arg("-D").arg(&dir).output().expect("it starts")
     };
-    primary.writer().run("SELECT pg_switch_wal()");
+    primary.connect_writer().run("SELECT pg_switch_wal()");
     run(&["restore", "--standby", "--from", primary.server.dir.to_str().expect("UTF-8")]);
     let standby =
         Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.switchover_wait_ms=60s"]);
-    let mut kept = Client::connect(standby.port).with_sql("PREPARE one AS SELECT 1");
+    let mut kept = Client::connect(standby.port).after_running("PREPARE one AS SELECT 1");
     assert!(run(&["ctl", "upgrade"]).status.success());
     kept.check("EXECUTE one", "1");
     assert_eq!(run(&["--detailed-exit-codes", "ctl", "promote"]).status.code(), Some(15));
     wait("it pauses", || primary.instances_with_role("writer").is_empty());
     assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));
-    let _keeps_it_awake = primary.writer().with_sql("CREATE TABLE t AS SELECT 1");
+    let _keeps_it_awake = primary.connect_writer().after_running("CREATE TABLE t AS SELECT 1");
     drop(primary);
     assert!(run(&["ctl", "promote"]).status.success());
     assert_eq!(standby.psql("TABLE t"), "1");

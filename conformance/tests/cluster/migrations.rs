@@ -8,22 +8,22 @@ mod index_builds;
 mod recipes;
 
 use crate::histories::FAULTS;
-use crate::{Client, Cluster, local, wait};
-use recipes::RECIPES;
+use crate::{Client, Cluster, loopback_address, wait};
+use recipes::MIGRATION_SCRIPTS;
 use redoubt_conformance::SeededRng;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+const ISOLATION_LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 /// The number of schema migrations between failovers. It is coprime to the total number of migrations, so that a long
 /// run interrupts each of them.
-const RECIPES_PER_FAILOVER: usize = 5;
-const BY_INDEX: &str =
+const MIGRATIONS_PER_FAILOVER: usize = 5;
+const FORCE_INDEX_SCAN_SQL: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = on; SET LOCAL enable_bitmapscan = off";
-const BY_TABLE: &str =
+const FORCE_SEQ_SCAN_SQL: &str =
     "SET LOCAL enable_seqscan = on; SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
 /// The errors after which a client retries: conflicts, and the effects of a failover on a session.
-const TRANSIENT: &[&str] = &["40001", "40P01", "closed", "57P0", "72000", "57014 this reader"];
+const TRANSIENT_ERRORS: &[&str] = &["40001", "40P01", "closed", "57P0", "72000", "57014 this reader"];
 
 /// Queries, with the result that they must return in every snapshot.
 const INVARIANTS: &[(&str, &str)] = &[
@@ -46,19 +46,19 @@ const INVARIANTS: &[(&str, &str)] = &[
 /// A function that runs the statements of one transaction at an isolation level.
 type Workload = fn(&mut Client, &mut SeededRng, &str) -> Result<(), String>;
 
-struct Load {
+struct LoadState {
     /// The number of transactions that each client has committed.
-    commits: Vec<AtomicUsize>,
-    recipes_done: AtomicUsize,
-    is_over: AtomicBool,
+    commit_counts: Vec<AtomicUsize>,
+    completed_migrations: AtomicUsize,
+    is_stopped: AtomicBool,
 }
 
 /// A guard that stops the other clients when one exits.
-struct StopGuard<'a>(&'a Load);
+struct StopGuard<'a>(&'a LoadState);
 
 impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
-        self.0.is_over.store(true, SeqCst);
+        self.0.is_stopped.store(true, SeqCst);
     }
 }
 
@@ -67,28 +67,33 @@ fn invariants_hold_through_migrations_and_failovers() {
     let length = Duration::from_secs(env_number("REDOUBT_MIGRATION_SECONDS", 0));
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=250", "deadlock_timeout=100ms"]);
     cluster
-        .writer()
-        .with_sql("SET synchronous_commit = remote_apply")
+        .connect_writer()
+        .after_running("SET synchronous_commit = remote_apply")
         .run(include_str!("migrations/shop.sql"));
     let port = cluster.server.port;
-    let on_writer = LEVELS
-        .iter()
-        .flat_map(|level| [transfer, delete_or_recreate_customer, audit].map(|work| (port, *level, work)));
-    let on_reader = LEVELS[..2].iter().map(|level| (port + 1, *level, audit as Workload));
+    let on_writer = ISOLATION_LEVELS.iter().flat_map(|level| {
+        [transfer, delete_or_recreate_customer, check_random_invariant].map(|work| (port, *level, work))
+    });
+    let on_reader =
+        ISOLATION_LEVELS[..2].iter().map(|level| (port + 1, *level, check_random_invariant as Workload));
     let clients: Vec<(u16, &str, Workload)> = on_writer.chain(on_reader).collect();
-    let commits = clients.iter().map(|_| AtomicUsize::new(0)).collect();
-    let load = &Load { commits, recipes_done: AtomicUsize::new(0), is_over: AtomicBool::new(false) };
+    let commit_counts = clients.iter().map(|_| AtomicUsize::new(0)).collect();
+    let load = &LoadState {
+        commit_counts,
+        completed_migrations: AtomicUsize::new(0),
+        is_stopped: AtomicBool::new(false),
+    };
     let (started, mut failovers) = (Instant::now(), 0);
     std::thread::scope(|scope| {
         let _ending = StopGuard(load);
         for (number, client) in clients.into_iter().enumerate() {
             scope.spawn(move || load.run_client(number, client));
         }
-        scope.spawn(|| load.repeat(port, |client| load.migrate(client)));
-        for done in (1..).take_while(|done| *done <= RECIPES.len() || started.elapsed() < length) {
-            wait("a recipe ends", || load.is_over() || load.recipes_done.load(SeqCst) >= done);
-            assert!(!load.is_over(), "a client has failed");
-            if done % RECIPES_PER_FAILOVER == 0 {
+        scope.spawn(|| load.repeat_until_stopped(port, |client| load.migrate(client)));
+        for done in (1..).take_while(|done| *done <= MIGRATION_SCRIPTS.len() || started.elapsed() < length) {
+            wait("a recipe ends", || load.is_stopped() || load.completed_migrations.load(SeqCst) >= done);
+            assert!(!load.is_stopped(), "a client has failed");
+            if done % MIGRATIONS_PER_FAILOVER == 0 {
                 FAULTS[failovers % 2].1(&cluster);
                 failovers += 1;
                 load.wait_for_commits();
@@ -96,29 +101,33 @@ fn invariants_hold_through_migrations_and_failovers() {
             }
         }
     });
-    for mut client in [cluster.writer(), cluster.reader()] {
+    for mut client in [cluster.connect_writer(), cluster.connect_reader()] {
         for (query, expected) in INVARIANTS {
-            client.check(&format!("{BY_INDEX}; {query}"), expected);
-            client.check(&format!("{BY_TABLE}; {query}"), expected);
+            client.check(&format!("{FORCE_INDEX_SCAN_SQL}; {query}"), expected);
+            client.check(&format!("{FORCE_SEQ_SCAN_SQL}; {query}"), expected);
         }
     }
     cluster.server.assert_integrity();
-    println!("{:?} recipes, {failovers} failovers, commits by client: {:?}", load.recipes_done, load.commits);
+    println!(
+        "{:?} recipes, {failovers} failovers, commits by client: {:?}",
+        load.completed_migrations, load.commit_counts
+    );
 }
 
-impl Load {
-    fn is_over(&self) -> bool {
-        self.is_over.load(SeqCst)
+impl LoadState {
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(SeqCst)
     }
 
     /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
-    fn repeat(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
+    fn repeat_until_stopped(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
         let _ending = StopGuard(self);
-        let check = |error: &str| assert!(TRANSIENT.iter().any(|start| error.starts_with(start)), "{error}");
-        while !self.is_over() {
-            let session = Client::connect_at(local(port), "postgres").and_then(|mut client| {
+        let check =
+            |error: &str| assert!(TRANSIENT_ERRORS.iter().any(|start| error.starts_with(start)), "{error}");
+        while !self.is_stopped() {
+            let session = Client::connect_at(loopback_address(port), "postgres").and_then(|mut client| {
                 // Reconnect periodically, because otherwise the sessions of a promoted reader would stay on the writer.
-                for _ in (0..100).take_while(|_| !self.is_over()) {
+                for _ in (0..100).take_while(|_| !self.is_stopped()) {
                     if let Err(error) = step(&mut client) {
                         check(&error);
                         client.try_run("ROLLBACK")?;
@@ -134,13 +143,18 @@ impl Load {
     }
 
     fn run_client(&self, number: usize, (port, level, work): (u16, &str, Workload)) {
-        let mut dice = SeededRng::new(number as u64);
-        self.repeat(port, |client| {
-            let scans = dice.pick(&[BY_INDEX, BY_INDEX, BY_INDEX, BY_TABLE]);
+        let mut rng = SeededRng::new(number as u64);
+        self.repeat_until_stopped(port, |client| {
+            let scans = rng.pick(&[
+                FORCE_INDEX_SCAN_SQL,
+                FORCE_INDEX_SCAN_SQL,
+                FORCE_INDEX_SCAN_SQL,
+                FORCE_SEQ_SCAN_SQL,
+            ]);
             run_sql(client, &format!("BEGIN ISOLATION LEVEL {level}; {scans}"))?;
-            work(client, &mut dice, level)?;
+            work(client, &mut rng, level)?;
             run_sql(client, "COMMIT")?;
-            self.commits[number].fetch_add(1, SeqCst);
+            self.commit_counts[number].fetch_add(1, SeqCst);
             Ok(())
         });
     }
@@ -152,36 +166,36 @@ impl Load {
         {
             run_sql(client, &format!("DROP INDEX CONCURRENTLY {index}"))?;
         }
-        let done = self.recipes_done.load(SeqCst);
-        for step in RECIPES[done % RECIPES.len()] {
+        let done = self.completed_migrations.load(SeqCst);
+        for step in MIGRATION_SCRIPTS[done % MIGRATION_SCRIPTS.len()] {
             run_sql(client, &step.replace("<round>", &done.to_string()))?;
             self.wait_for_commits();
         }
-        self.recipes_done.fetch_add(1, SeqCst);
+        self.completed_migrations.fetch_add(1, SeqCst);
         Ok(())
     }
 
     fn wait_for_commits(&self) {
-        let before: Vec<usize> = self.commits.iter().map(|count| count.load(SeqCst)).collect();
+        let before: Vec<usize> = self.commit_counts.iter().map(|count| count.load(SeqCst)).collect();
         let all_went_on =
-            || self.commits.iter().zip(&before).all(|(count, before)| count.load(SeqCst) > *before);
-        wait("every client commits", || self.is_over() || all_went_on());
+            || self.commit_counts.iter().zip(&before).all(|(count, before)| count.load(SeqCst) > *before);
+        wait("every client commits", || self.is_stopped() || all_went_on());
     }
 }
 
 /// Transfers money between two accounts. Above READ COMMITTED it writes back the values that it has read, so that a
 /// missed conflict changes the sum.
-fn transfer(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
+fn transfer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(), String> {
     // Take the snapshot before the locks.
     run_sql(client, "SELECT 1")?;
-    let (first, amount) = (dice.between(1, 99), dice.between(-9, 9));
-    for (id, amount) in [(first, amount), (dice.between(first + 1, 100), -amount)] {
-        let old = if level == LEVELS[0] {
+    let (first, amount) = (rng.between(1, 99), rng.between(-9, 9));
+    for (id, amount) in [(first, amount), (rng.between(first + 1, 100), -amount)] {
+        let old = if level == ISOLATION_LEVELS[0] {
             "balance".into()
         } else {
             run_sql(client, &format!("SELECT balance_of({id})"))?
         };
-        let moved = dice.below(2);
+        let moved = rng.below(2);
         let update = format!(
             "UPDATE account SET balance = {old} + {amount}, branch = branch + {moved} WHERE id = {id} RETURNING id"
         );
@@ -191,11 +205,11 @@ fn transfer(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<()
 }
 
 /// Deletes a customer with all rows that reference it, or recreates it. Each isolation level has its own customers.
-fn delete_or_recreate_customer(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
-    let id =
-        dice.below(10) * LEVELS.len() + LEVELS.iter().position(|other| *other == level).expect("a level");
+fn delete_or_recreate_customer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(), String> {
+    let id = rng.below(10) * ISOLATION_LEVELS.len()
+        + ISOLATION_LEVELS.iter().position(|other| *other == level).expect("a level");
     if run_sql(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {
-        let [a, b] = [(); 2].map(|()| dice.between(1, 50));
+        let [a, b] = [(); 2].map(|()| rng.between(1, 50));
         run_sql(
             client,
             &format!(
@@ -207,8 +221,8 @@ fn delete_or_recreate_customer(client: &mut Client, dice: &mut SeededRng, level:
     Ok(())
 }
 
-fn audit(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), String> {
-    let (query, expected) = *dice.pick(INVARIANTS);
+fn check_random_invariant(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(), String> {
+    let (query, expected) = *rng.pick(INVARIANTS);
     if !query.starts_with("LOCK") {
         run_sql(client, "SELECT 1")?;
     }
@@ -216,7 +230,7 @@ fn audit(client: &mut Client, dice: &mut SeededRng, level: &str) -> Result<(), S
         run_sql(client, query)?,
         expected,
         "{level} on {:?}: {query}",
-        client.try_run(crate::INSTANCE_AND_ROLE)
+        client.try_run(crate::INSTANCE_AND_ROLE_QUERY)
     );
     Ok(())
 }

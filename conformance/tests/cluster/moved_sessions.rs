@@ -1,12 +1,12 @@
 //! Tests that a session keeps its state across a switchover. The differential generator `sessions` compares more of
 //! that state with PostgreSQL.
 
-use crate::network::output;
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, wait};
+use crate::network::command_output;
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 use serde_json::{Value, json};
 use std::process::Command;
 
-const CLOSED: &str = "57P01 terminating connection due to switchover";
+const SWITCHOVER_ERROR: &str = "57P01 terminating connection due to switchover";
 
 fn start(settings: &[&str]) -> Cluster {
     Cluster::start_with(1, |_| {
@@ -16,10 +16,10 @@ fn start(settings: &[&str]) -> Cluster {
 
 /// Runs `during` while the writer steps down. Returns the output of `ctl failover`.
 fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
-    let mut tied = cluster.writer().with_sql("DECLARE c CURSOR WITH HOLD FOR SELECT");
+    let mut tied = cluster.connect_writer().after_running("DECLARE c CURSOR WITH HOLD FOR SELECT");
     std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
-        assert_eq!(tied.read_result(), Err(CLOSED.into()));
+        assert_eq!(tied.read_result(), Err(SWITCHOVER_ERROR.into()));
         during();
         switchover.join().expect("no panic")
     })
@@ -27,7 +27,7 @@ fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
 
 fn next_payload(listener: &mut Client) -> String {
     let message = listener.raw.receive().expect("the session goes on");
-    assert_eq!(message.kind, b'A', "{}", message.error());
+    assert_eq!(message.kind, b'A', "{}", message.error_text());
     let payload = message.body[4..].split(|byte| *byte == 0).nth(1).expect("a payload");
     String::from_utf8_lossy(payload).into_owned()
 }
@@ -35,9 +35,13 @@ fn next_payload(listener: &mut Client) -> String {
 #[test]
 fn listeners_receive_notifications_sent_while_they_are_being_moved() {
     let cluster = start(&[]);
-    let mut listeners = Vec::from_iter((0..40).map(|_| cluster.writer().with_sql("LISTEN news")));
-    let mut peer = cluster.writer().with_sql("LISTEN news").with_sql("BEGIN; NOTIFY news, 'old writer'");
-    let (mut sender, mut sent) = (cluster.instance(2), vec!["old writer".to_owned()]);
+    let mut listeners =
+        Vec::from_iter((0..40).map(|_| cluster.connect_writer().after_running("LISTEN news")));
+    let mut peer = cluster
+        .connect_writer()
+        .after_running("LISTEN news")
+        .after_running("BEGIN; NOTIFY news, 'old writer'");
+    let (mut sender, mut sent) = (cluster.connect_instance(2), vec!["old writer".to_owned()]);
     let said = switch_over(&cluster, || {
         peer.run("COMMIT");
         // The new writer can notify as soon as it is promoted, before any session has been moved to it.
@@ -62,10 +66,11 @@ fn a_listener_without_its_manifest_is_closed() {
     // A directory at the manifest's path prevents the writer from storing it.
     std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
         .expect("made");
-    let (mut listener, mut other) = (cluster.writer().with_sql("LISTEN news"), cluster.writer());
+    let (mut listener, mut other) =
+        (cluster.connect_writer().after_running("LISTEN news"), cluster.connect_writer());
     cluster.run("ctl failover");
-    assert_eq!(listener.read_result(), Err(CLOSED.into()));
-    other.check(INSTANCE_AND_ROLE, "instance-2|f");
+    assert_eq!(listener.read_result(), Err(SWITCHOVER_ERROR.into()));
+    other.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }
 
 #[test]
@@ -73,16 +78,18 @@ fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
     for storage_returns in [true, false] {
         let limit = if storage_returns { "redoubt.failover_wait_s=120" } else { "redoubt.failover_wait_s=5" };
         let cluster = start(&[limit, "autovacuum=off"]);
-        let mut session =
-            cluster.writer().with_sql("CREATE TABLE t (n int)").with_sql("INSERT INTO t VALUES (1)");
-        let mut open = cluster.writer().with_sql("BEGIN");
+        let mut session = cluster
+            .connect_writer()
+            .after_running("CREATE TABLE t (n int)")
+            .after_running("INSERT INTO t VALUES (1)");
+        let mut open = cluster.connect_writer().after_running("BEGIN");
         switch_over(&cluster, || {
             // The writer waits for this transaction.
             open.run("SET synchronous_commit = off; INSERT INTO t VALUES (2)");
             let paused = cluster.pause("node-1");
             open.run("COMMIT");
             if !storage_returns {
-                assert_eq!(open.read_result(), Err(CLOSED.into()));
+                assert_eq!(open.read_result(), Err(SWITCHOVER_ERROR.into()));
             }
             drop(paused);
         });
@@ -95,27 +102,28 @@ fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
 
 #[test]
 fn settings_keep_their_sources_and_follow_reloads() {
-    const SETTINGS: &str = "SELECT string_agg(concat_ws(' ', setting, reset_val, source), ', ' ORDER BY name)
+    const SETTINGS_QUERY: &str =
+        "SELECT string_agg(concat_ws(' ', setting, reset_val, source), ', ' ORDER BY name)
         FROM pg_settings WHERE name IN ('lock_timeout', 'synchronous_commit', 'work_mem')";
     let cluster = start(&[]);
     let configure = |value: &str| {
         cluster
-            .writer()
-            .with_sql(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
+            .connect_writer()
+            .after_running(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
             .run("SELECT pg_reload_conf()");
         for id in [1, 2] {
-            wait("it is reloaded", || cluster.instance(id).run("SHOW synchronous_commit") == value);
+            wait("it is reloaded", || cluster.connect_instance(id).run("SHOW synchronous_commit") == value);
         }
     };
     configure("off");
-    cluster.writer().run("ALTER ROLE postgres SET work_mem = '1MB'");
-    let mut session = cluster.writer().with_sql("SET work_mem = '2MB'");
+    cluster.connect_writer().run("ALTER ROLE postgres SET work_mem = '1MB'");
+    let mut session = cluster.connect_writer().after_running("SET work_mem = '2MB'");
     cluster
-        .writer()
+        .connect_writer()
         .run("ALTER ROLE postgres SET work_mem = '3MB'; ALTER ROLE postgres SET lock_timeout = '1h'");
     configure("on");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    session.check(SETTINGS, "0 0 default, on on configuration file, 2048 1024 session");
+    session.check(SETTINGS_QUERY, "0 0 default, on on configuration file, 2048 1024 session");
     cluster.wait_for_readers();
     configure("local");
     session.check("RESET work_mem; SHOW work_mem; SHOW synchronous_commit", "1MB\nlocal");
@@ -123,27 +131,28 @@ fn settings_keep_their_sources_and_follow_reloads() {
 
 #[test]
 fn session_state_is_moved_but_a_terminated_session_is_not() {
-    const SAME: &str = "EXECUTE moment; EXECUTE midnight;
+    const UNCHANGED_STATE_SQL: &str = "EXECUTE moment; EXECUTE midnight;
         SELECT backend_start, application_name FROM pg_stat_activity WHERE pid = pg_backend_pid()";
     let cluster = start(&[]);
-    let mut session = cluster.writer().with_sql("CREATE SEQUENCE s CACHE 10").with_sql(
+    let mut session = cluster.connect_writer().after_running("CREATE SEQUENCE s CACHE 10").after_running(
         "SET TimeZone = 'Asia/Tokyo'; PREPARE midnight AS SELECT '2020-01-01'::timestamptz; SET TimeZone = 'UTC';
          PREPARE moment AS SELECT 'now'::timestamptz; SET application_name = mover; SELECT nextval('s')",
     );
-    let (before, random) = (session.run(SAME), session.run("SELECT setseed(0.5); SELECT random()"));
+    let (before, random) =
+        (session.run(UNCHANGED_STATE_SQL), session.run("SELECT setseed(0.5); SELECT random()"));
     session.run("SELECT setseed(0.5)");
     session.run("PREPARE unused AS SELECT '2020-01-01'::timestamptz");
-    let mut stale = cluster.writer().with_sql("CREATE TABLE dropped ()");
+    let mut stale = cluster.connect_writer().after_running("CREATE TABLE dropped ()");
     stale.run("PREPARE p AS SELECT 'now'::timestamptz FROM dropped");
-    let mut victim = cluster.writer();
+    let mut victim = cluster.connect_writer();
     let pid = victim.run("SELECT pg_backend_pid()");
-    let mut open = cluster.writer().with_sql("BEGIN");
+    let mut open = cluster.connect_writer().after_running("BEGIN");
     switch_over(&cluster, || {
         open.check(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
     });
     assert!(victim.read_result().is_err_and(|error| error.starts_with("57P01")));
-    session.check(INSTANCE_AND_ROLE, "instance-2|f");
-    session.check(SAME, &before);
+    session.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    session.check(UNCHANGED_STATE_SQL, &before);
     session.check("SELECT random()", random.trim());
     session.check("SELECT nextval('s')", "2");
     session.check("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'moment'", "2");
@@ -155,21 +164,21 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
 /// writer waited for its console's request, the failover would take longer than the router keeps sessions waiting.
 #[test]
 fn the_writers_console_fails_over_without_waiting_for_itself() {
-    const CONSOLE_OFFSET: u16 = 20;
+    const CONSOLE_PORT_OFFSET: u16 = 20;
     let cluster = Cluster::start_with(1, |port| {
-        let console = format!("-credoubt.console_address=127.0.0.1:{}", port + CONSOLE_OFFSET);
+        let console = format!("-credoubt.console_address=127.0.0.1:{}", port + CONSOLE_PORT_OFFSET);
         vec![console, "--copies=1".into(), "-credoubt.failover_wait_s=9".into()]
     });
-    let url = format!("http://127.0.0.1:{}", cluster.server.port + CONSOLE_OFFSET);
+    let url = format!("http://127.0.0.1:{}", cluster.server.port + CONSOLE_PORT_OFFSET);
     let ask = |ticket: &str, question: Value| {
         let mut curl = Command::new("curl");
         curl.args(["-q", "-sS", "--noproxy", "*", "-H", "Content-Type: application/json"]);
         curl.args(["-H", &format!("Origin: {url}"), "-H", &format!("Authorization: Bearer {ticket}")]);
-        output(curl.args(["-d", &question.to_string(), &format!("{url}/api")]))
+        command_output(curl.args(["-d", &question.to_string(), &format!("{url}/api")]))
     };
     let login = json!({ "ask": "log_in", "user": "postgres", "password": "", "database": "postgres" });
     let ticket: String = serde_json::from_str(&ask("none", login).expect("an answer")).expect("a ticket");
-    let mut session = cluster.writer();
+    let mut session = cluster.connect_writer();
     let _cut_off = ask(&ticket, json!({ "ask": "failover", "to": 2 }));
-    session.check(INSTANCE_AND_ROLE, "instance-2|f");
+    session.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }

@@ -4,25 +4,25 @@
 //! Release 0.4.0 can produce such copies on its own. The other tests write them into the page stores of a stopped
 //! cluster.
 
-use crate::releases::{last_release, storage_format};
+use crate::releases::{last_release_binary, storage_format};
 use crate::wait;
 use redoubt_client::MetadataStore;
-use redoubt_conformance::members::{self, Member};
-use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::members::{self, MemberProcess};
+use redoubt_conformance::{Server, read_metrics, redoubt_binary, scratch_dir, unused_port};
 use redoubt_crypto::{Cipher, MasterKeys};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
-use redoubt_page::{Lsn, Op, Page, apply_op, finish};
+use redoubt_page::{Lsn, Op, Page, apply_op, finish_record};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const MASTER_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
-const TABLES: [&str; 3] = ["outdated", "lacking", "diverged"];
+const TABLE_NAMES: [&str; 3] = ["outdated", "lacking", "diverged"];
 const EXIT_DAMAGED: i32 = 16;
 
 /// Settings for a small log, and for no cache that survives a restart.
@@ -48,9 +48,9 @@ struct DataDir {
 #[derive(Clone, Copy)]
 enum Fault {
     /// The page is reverted to its state before the last insert.
-    Older,
+    OlderVersion,
     /// The page loses the last row, but keeps its LSN.
-    Altered,
+    AlteredContents,
     Missing,
 }
 
@@ -65,12 +65,12 @@ impl DataDir {
     fn with_tables(is_embedded: bool) -> Self {
         let home = Self::new(is_embedded);
         let server = home.start();
-        for table in TABLES {
+        for table in TABLE_NAMES {
             server.psql(&format!("CREATE TABLE {table} (v text); INSERT INTO {table} VALUES ('first')"));
             server.psql(&format!("INSERT INTO {table} VALUES ('second of {table}')"));
         }
         let server = home.restart_and_coalesce(server);
-        let findings = &home.json("check --copies", 0)["copies"];
+        let findings = &home.run_ctl_json("check --copies", 0)["copies"];
         assert!(findings["compared_pages"].as_u64() > Some(100), "{findings}");
         assert_eq!(server.stop(), Some(0));
         home
@@ -87,7 +87,7 @@ impl DataDir {
         command.args(Server::command(&self.dir, port, &SETTINGS).get_args());
         command.args((!self.is_embedded).then_some("--processes"));
         command.arg(format!("-credoubt.metrics_address=127.0.0.1:{}", self.metrics_port));
-        Server::start_command(command, &self.dir, port)
+        Server::start_from_command(command, &self.dir, port)
     }
 
     fn start(&self) -> Server {
@@ -100,7 +100,9 @@ impl DataDir {
         let server = self.start();
         wait("old chunks are recycled", || match self.is_embedded {
             true => (1.0..=2.0).contains(&self.metric("redoubt_log_chunks")),
-            false => [1, 3, 5].into_iter().all(|node| (1..=2).contains(&self.counter(node, "chunks_in_use"))),
+            false => {
+                [1, 3, 5].into_iter().all(|node| (1..=2).contains(&self.node_counter(node, "chunks_in_use")))
+            }
         });
         server
     }
@@ -112,27 +114,27 @@ impl DataDir {
     }
 
     fn metric(&self, name: &str) -> f64 {
-        metrics(self.metrics_port, [name]).map_or(-1.0, |[value]| value)
+        read_metrics(self.metrics_port, [name]).map_or(-1.0, |[value]| value)
     }
 
-    fn counter(&self, node: usize, name: &str) -> u64 {
-        members::status(&self.dir)["nodes"][node - 1][name].as_u64().unwrap_or(0)
+    fn node_counter(&self, node: usize, name: &str) -> u64 {
+        members::cluster_status(&self.dir)["nodes"][node - 1][name].as_u64().unwrap_or(0)
     }
 
-    fn kill(&self, node: u64) {
+    fn kill_node(&self, node: u64) {
         members::kill_9(&self.dir, &format!("node-{node}"));
     }
 
     /// Restarts a node, and waits until it has caught up.
-    fn restart_node(&self, binary: &Path, node: u64) -> Member {
+    fn restart_node(&self, binary: &Path, node: u64) -> MemberProcess {
         let words = ["start", "--processes", "--node", &node.to_string(), "-credoubt.log_lazy_size=16MB"];
-        let member = Member::run_binary(binary, &self.dir, &words);
-        wait("the node has caught up", || members::is_caught_up(&members::status(&self.dir), node));
+        let member = MemberProcess::run_binary(binary, &self.dir, &words);
+        wait("the node has caught up", || members::is_caught_up(&members::cluster_status(&self.dir), node));
         member
     }
 
     #[track_caller]
-    fn ctl(&self, words: &str, exit_code: i32) -> String {
+    fn run_ctl(&self, words: &str, exit_code: i32) -> String {
         let mut command = self.command(&redoubt_binary());
         command.args(["--detailed-exit-codes", "ctl"]).args(words.split(' ')).arg("-D").arg(&self.dir);
         let output = command.output().expect("the binary starts");
@@ -141,19 +143,19 @@ impl DataDir {
     }
 
     #[track_caller]
-    fn expect(&self, words: &str, exit_code: i32, part: &str) {
-        let text = self.ctl(words, exit_code);
+    fn assert_ctl_output(&self, words: &str, exit_code: i32, part: &str) {
+        let text = self.run_ctl(words, exit_code);
         assert!(text.contains(part), "{words}: {text}");
     }
 
     #[track_caller]
-    fn json(&self, words: &str, exit_code: i32) -> Value {
-        serde_json::from_str(&self.ctl(&format!("{words} --json"), exit_code)).expect("JSON")
+    fn run_ctl_json(&self, words: &str, exit_code: i32) -> Value {
+        serde_json::from_str(&self.run_ctl(&format!("{words} --json"), exit_code)).expect("JSON")
     }
 
     /// Returns the number of differing pages that the status lists.
-    fn recorded_pages(&self) -> usize {
-        members::status(&self.dir)["damage"][0]["copies"]["pages"].as_array().map_or(0, Vec::len)
+    fn recorded_page_count(&self) -> usize {
+        members::cluster_status(&self.dir)["damage"][0]["copies"]["pages"].as_array().map_or(0, Vec::len)
     }
 
     fn cipher(&self) -> Cipher {
@@ -164,14 +166,15 @@ impl DataDir {
     }
 
     /// Modifies the page store of a stopped node through the store's own interface, so that all checksums stay valid.
-    fn damage(&self, node: u16, faults: &[(&str, Fault)]) {
+    fn damage_pages(&self, node: u16, faults: &[(&str, Fault)]) {
         let files =
             self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
         let storage = PortableStorage::open(&files, PortableOptions::default()).expect("the node's files");
         let options =
             StoreOptions { cipher: self.is_embedded.then(|| self.cipher()), ..StoreOptions::default() };
         block_on(async {
-            let (names, prefix) = (storage.names().await.expect("listed"), format!("pages/node-{node}-"));
+            let (names, prefix) =
+                (storage.list_names().await.expect("listed"), format!("pages/node-{node}-"));
             let id = names.iter().find_map(|name| name.strip_prefix(&prefix)).expect("a page store");
             let device = storage.open_pages(&format!("{prefix}{id}")).await.expect("opened");
             let id = u64::from_str_radix(id, 16).expect("its identity");
@@ -199,15 +202,15 @@ impl Fault {
     fn apply(self, page: &Page) -> PageUpdate {
         let id = page.page_id();
         let lsn = match self {
-            Self::Older => Lsn::new(page.lsn().get() - 1),
-            Self::Altered => page.lsn(),
+            Self::OlderVersion => Lsn::new(page.lsn().get() - 1),
+            Self::AlteredContents => page.lsn(),
             Self::Missing => return PageUpdate::remove(id),
         };
-        let mut image = Page::absent(id);
-        for op in [Op::FullImage { bytes: page.bytes() }, Op::DeleteItem { slot: 1, shift: false }] {
+        let mut image = Page::never_written(id);
+        for op in [Op::FullImage { bytes: page.bytes() }, Op::DeleteItem { slot: 1, shifts_slots: false }] {
             apply_op(&mut image, &op).expect("the page has two rows");
         }
-        finish(&mut image, lsn);
+        finish_record(&mut image, lsn);
         image.set_checksum(id);
         PageUpdate::image(&image)
     }
@@ -232,24 +235,31 @@ fn copy_fields(evidence: &Value, name: &str) -> Vec<u64> {
     copies.iter().map(|copy| copy[name].as_u64().unwrap_or(0)).collect()
 }
 
-fn rows(server: &Server, table: &str) -> String {
+fn table_contents(server: &Server, table: &str) -> String {
     server.psql(&format!("SELECT string_agg(split_part(v, ' ', 1), ' ' ORDER BY v) FROM {table}"))
 }
 
 #[test]
 fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
     let home = DataDir::with_tables(true);
-    home.damage(1, &[("outdated", Fault::Older), ("lacking", Fault::Missing), ("diverged", Fault::Altered)]);
+    home.damage_pages(
+        1,
+        &[
+            ("outdated", Fault::OlderVersion),
+            ("lacking", Fault::Missing),
+            ("diverged", Fault::AlteredContents),
+        ],
+    );
     let server = home.start_and_coalesce();
-    home.expect("check --copies", EXIT_DAMAGED, ", 3 differ");
-    assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (3, 3.0));
+    home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 3 differ");
+    assert_eq!((home.recorded_page_count(), home.metric("redoubt_differing_pages")), (3, 3.0));
     // A check of the tables alone does not clear the recorded differences.
-    home.ctl("check -d template1", 0);
-    assert_eq!(home.recorded_pages(), 3);
+    home.run_ctl("check -d template1", 0);
+    assert_eq!(home.recorded_page_count(), 3);
 
     // Nodes 1 and 4 share a page store.
-    let document = home.json("repair", EXIT_DAMAGED);
-    let [outdated, lacking, diverged] = TABLES.map(|table| page_report(&document, table));
+    let document = home.run_ctl_json("repair", EXIT_DAMAGED);
+    let [outdated, lacking, diverged] = TABLE_NAMES.map(|table| page_report(&document, table));
     assert_eq!(
         [&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]],
         ["outdated", "outdated", "diverged"]
@@ -257,51 +267,55 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
     assert_eq!(copy_fields(outdated, "items"), [2, 1, 2, 2, 1, 2]);
     assert_eq!(copy_fields(lacking, "items"), [2, 0, 2, 2, 0, 2]);
     let page = format!("repair --page {}", diverged["page"]);
-    home.expect(&page, EXIT_DAMAGED, "second of diverged");
-    home.expect(&format!("repair --page {} --keep 1", lacking["page"]), 1, "node 1 lacks it");
-    home.expect(&format!("{page} --keep 9"), 1, "node 9 has no full segment");
-    home.ctl("repair --page 999999999999999999", 1);
-    home.ctl("repair --keep 0", 2);
+    home.assert_ctl_output(&page, EXIT_DAMAGED, "second of diverged");
+    home.assert_ctl_output(&format!("repair --page {} --keep 1", lacking["page"]), 1, "node 1 lacks it");
+    home.assert_ctl_output(&format!("{page} --keep 9"), 1, "node 9 has no full segment");
+    home.run_ctl("repair --page 999999999999999999", 1);
+    home.run_ctl("repair --keep 0", 2);
 
-    home.expect("repair --keep 0 --all", 1, "2 repaired, 1 not repaired");
-    assert_eq!(home.recorded_pages(), 1);
-    let saved = home.json(&format!("{page} --keep 1"), 0)["pages"][0]["saved"][0].clone();
+    home.assert_ctl_output("repair --keep 0 --all", 1, "2 repaired, 1 not repaired");
+    assert_eq!(home.recorded_page_count(), 1);
+    let saved = home.run_ctl_json(&format!("{page} --keep 1"), 0)["pages"][0]["saved"][0].clone();
     let saved = saved.as_str().expect("the image of node 0");
     assert!(!contains_text(
         &fs::read(home.dir.join("saved_pages").join(saved)).expect("it is kept"),
         "second of"
     ));
-    assert_eq!(rows(&server, "diverged"), "first");
-    home.expect(&format!("{page} --keep 0"), 1, "its copies are equal");
-    home.expect(&format!("repair --page {} --restore {saved}", outdated["page"]), 1, "NOT REPAIRED");
-    home.expect(&format!("{page} --restore {saved}"), 0, "1 repaired");
-    assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (0, 0.0));
+    assert_eq!(table_contents(&server, "diverged"), "first");
+    home.assert_ctl_output(&format!("{page} --keep 0"), 1, "its copies are equal");
+    home.assert_ctl_output(
+        &format!("repair --page {} --restore {saved}", outdated["page"]),
+        1,
+        "NOT REPAIRED",
+    );
+    home.assert_ctl_output(&format!("{page} --restore {saved}"), 0, "1 repaired");
+    assert_eq!((home.recorded_page_count(), home.metric("redoubt_differing_pages")), (0, 0.0));
 
     assert_eq!(server.stop(), Some(0));
     let server = home.start();
-    assert_eq!(TABLES.map(|table| rows(&server, table)), ["first second"; 3]);
-    home.expect("check --copies", 0, ", 0 differ");
+    assert_eq!(TABLE_NAMES.map(|table| table_contents(&server, table)), ["first second"; 3]);
+    home.assert_ctl_output("check --copies", 0, ", 0 differ");
 }
 
 #[test]
 fn a_copy_that_coalescing_overwrites_can_be_restored() {
     let home = DataDir::with_tables(true);
-    home.damage(0, &[("diverged", Fault::Altered)]);
+    home.damage_pages(0, &[("diverged", Fault::AlteredContents)]);
     let server = home.start_and_coalesce();
-    let document = home.json("repair", EXIT_DAMAGED);
+    let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     let diverged = page_report(&document, "diverged");
     let (page, lsns) = (&diverged["page"], copy_fields(diverged, "lsn"));
-    home.expect("check --copies", EXIT_DAMAGED, ", 1 differ");
+    home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 1 differ");
     assert_eq!(fs::read_dir(home.dir.join("saved_pages")).expect("listed").count(), 2);
 
     server.psql("INSERT INTO diverged VALUES ('third')");
     let server = home.restart_and_coalesce(server);
-    home.expect("check --copies", 0, ", 0 differ");
+    home.assert_ctl_output("check --copies", 0, ", 0 differ");
     assert!(server.log_tail().contains("no longer differ"), "{}", server.log_tail());
     for (node, expected) in [(0, "first"), (1, "first second")] {
         let words = format!("repair --page {page} --restore page-{page}-node-{node}-{:X}", lsns[node]);
-        home.expect(&words, 0, "1 repaired");
-        assert_eq!(rows(&server, "diverged"), expected);
+        home.assert_ctl_output(&words, 0, "1 repaired");
+        assert_eq!(table_contents(&server, "diverged"), expected);
     }
 }
 
@@ -310,42 +324,42 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
     let home = DataDir::with_tables(false);
-    home.damage(3, &[("diverged", Fault::Older), ("lacking", Fault::Missing)]);
-    home.damage(5, &[("diverged", Fault::Older), ("outdated", Fault::Older)]);
+    home.damage_pages(3, &[("diverged", Fault::OlderVersion), ("lacking", Fault::Missing)]);
+    home.damage_pages(5, &[("diverged", Fault::OlderVersion), ("outdated", Fault::OlderVersion)]);
     let server = home.start_and_coalesce();
-    home.kill(1);
+    home.kill_node(1);
     server.psql("INSERT INTO diverged VALUES ('third')");
-    assert_eq!(rows(&server, "diverged"), "first third");
-    home.expect("check --copies", EXIT_DAMAGED, "NOT COMPARED: node 1");
-    home.expect("repair --keep 3 --all", 1, "the copy of node 1 cannot be saved");
+    assert_eq!(table_contents(&server, "diverged"), "first third");
+    home.assert_ctl_output("check --copies", EXIT_DAMAGED, "NOT COMPARED: node 1");
+    home.assert_ctl_output("repair --keep 3 --all", 1, "the copy of node 1 cannot be saved");
 
     let node = home.restart_node(&redoubt_binary(), 1);
-    let document = home.json("repair", EXIT_DAMAGED);
+    let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     let diverged = page_report(&document, "diverged");
     let (lsns, unapplied) = (copy_fields(diverged, "lsn"), copy_fields(diverged, "unapplied_lsn"));
     assert!(diverged["verdict"] == "diverged" && lsns[0] < lsns[1] && lsns[1] == lsns[2], "{diverged:#}");
     assert!(unapplied[0] > lsns[0] && unapplied[1..] == [0, 0], "{diverged:#}");
-    home.expect("check", EXIT_DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
-    assert_eq!(home.recorded_pages(), 3);
-    home.expect("repair --keep 1 --all", 1, "2 repaired, 1 not repaired");
-    home.expect(&format!("repair --keep 1 --page {}", diverged["page"]), 0, "1 repaired");
+    home.assert_ctl_output("check", EXIT_DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
+    assert_eq!(home.recorded_page_count(), 3);
+    home.assert_ctl_output("repair --keep 1 --all", 1, "2 repaired, 1 not repaired");
+    home.assert_ctl_output(&format!("repair --keep 1 --page {}", diverged["page"]), 0, "1 repaired");
 
     // Node 1 has to skip the record that it cannot apply, or its log would fill up.
     assert_eq!(server.stop(), Some(0));
     drop(node);
     assert_eq!(home.start().stop(), Some(0));
     let server = home.start_and_coalesce();
-    home.expect("check --copies", 0, ", 0 differ");
-    assert_eq!(home.recorded_pages(), 0);
-    home.kill(3);
-    home.kill(5);
-    assert_eq!(TABLES.map(|table| rows(&server, table)), ["first second"; 3]);
+    home.assert_ctl_output("check --copies", 0, ", 0 differ");
+    assert_eq!(home.recorded_page_count(), 0);
+    home.kill_node(3);
+    home.kill_node(5);
+    assert_eq!(TABLE_NAMES.map(|table| table_contents(&server, table)), ["first second"; 3]);
 }
 
 #[test]
 fn the_scrub_reports_a_difference_without_repairing_it() {
     let home = DataDir::with_tables(true);
-    home.damage(2, &[("lacking", Fault::Missing)]);
+    home.damage_pages(2, &[("lacking", Fault::Missing)]);
     let server = home.start_and_coalesce();
     // The scrub begins after a minute, and compares 64 pages per second.
     let begun = std::time::Instant::now();
@@ -355,27 +369,27 @@ fn the_scrub_reports_a_difference_without_repairing_it() {
     }
     assert_eq!(server.stop(), Some(0));
     let _server = home.start_and_coalesce();
-    assert_eq!(home.recorded_pages(), 1);
-    home.expect("check --copies", EXIT_DAMAGED, ", 1 differ");
+    assert_eq!(home.recorded_page_count(), 1);
+    home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 1 differ");
 }
 
 #[test]
 fn nodes_of_the_last_release_are_reported_and_keep_serving() {
-    let Some(old) = last_release() else { return };
+    let Some(old) = last_release_binary() else { return };
     let home = DataDir::new(false);
     assert_eq!(home.start_binary(&old).stop(), Some(0));
     let server = home.start();
-    home.kill(3);
+    home.kill_node(3);
     fs::remove_dir_all(home.dir.join("node-3")).expect("removed");
     // Simulate a node on a separate machine that has not been upgraded yet.
     fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
         .expect("written");
     let _node = home.restart_node(&old, 3);
     for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
-        home.expect(words, exit_code, "NOT COMPARED: node 3: it runs release 0.5.0 or earlier");
+        home.assert_ctl_output(words, exit_code, "NOT COMPARED: node 3: it runs release 0.5.0 or earlier");
     }
-    home.kill(1);
-    home.kill(5);
+    home.kill_node(1);
+    home.kill_node(5);
     assert_eq!(server.psql("CREATE TABLE t AS SELECT 1; TABLE t").lines().last(), Some("1"));
 }
 
@@ -383,17 +397,17 @@ fn nodes_of_the_last_release_are_reported_and_keep_serving() {
 /// drops the records that only its own log contains.
 #[test]
 fn pages_damaged_by_the_last_release_are_repaired() {
-    const LOAD: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
+    const LOAD_SQL: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
         FROM generate_series(1, 40) g, generate_series(1, 8000) h GROUP BY h";
     // Release 0.4.0 uses format 5.
-    let Some(old) = last_release().filter(|old| storage_format(old) == "5") else { return };
+    let Some(old) = last_release_binary().filter(|old| storage_format(old) == "5") else { return };
     let home = DataDir::new(false);
     let server = home.start_binary(&old);
     let mut loads = 0;
     let mut go_round = |nodes: [usize; 2]| {
-        let goals = nodes.map(|node| (node, home.counter(node, "chunks_recycled") + 4));
-        while goals.iter().any(|(node, goal)| home.counter(*node, "chunks_recycled") < *goal) {
-            server.psql(LOAD);
+        let goals = nodes.map(|node| (node, home.node_counter(node, "chunks_recycled") + 4));
+        while goals.iter().any(|(node, goal)| home.node_counter(*node, "chunks_recycled") < *goal) {
+            server.psql(LOAD_SQL);
             loads += 1;
         }
     };
@@ -405,36 +419,36 @@ fn pages_damaged_by_the_last_release_are_repaired() {
     insert("first");
     go_round([1, 3]);
     insert("second");
-    wait("node 1 has the records", || members::is_caught_up(&members::status(&home.dir), 1));
-    home.kill(1);
+    wait("node 1 has the records", || members::is_caught_up(&members::cluster_status(&home.dir), 1));
+    home.kill_node(1);
     go_round([3, 5]);
     let mut revived = vec![home.restart_node(&old, 1)];
-    assert!(home.counter(1, "peer_images") > 0);
+    assert!(home.node_counter(1, "peer_images") > 0);
     go_round([1, 3]);
 
-    home.kill(3);
-    home.kill(5);
+    home.kill_node(3);
+    home.kill_node(5);
     server.psql("INSERT INTO diverged VALUES ('third')");
-    assert_eq!(rows(&server, "diverged"), "first third", "the release has lost a row");
+    assert_eq!(table_contents(&server, "diverged"), "first third", "the release has lost a row");
     revived.extend([3, 5].map(|node| home.restart_node(&old, node)));
     assert_eq!(server.stop(), Some(0));
     drop(revived);
 
     let server = home.start();
-    let document = home.json("repair", EXIT_DAMAGED);
+    let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     assert_eq!(copy_fields(page_report(&document, "outdated"), "items"), [1, 2, 2]);
     let diverged = page_report(&document, "diverged");
     let lsns = copy_fields(diverged, "lsn");
     assert!(diverged["verdict"] == "diverged" && lsns[0] > lsns[1], "{diverged:#}");
-    home.expect("repair --keep 3 --all", 1, "its copies have diverged");
-    for page in home.json("repair", EXIT_DAMAGED)["pages"].as_array().expect("pages") {
-        home.expect(&format!("repair --keep 3 --page {}", page["page"]), 0, "1 repaired");
+    home.assert_ctl_output("repair --keep 3 --all", 1, "its copies have diverged");
+    for page in home.run_ctl_json("repair", EXIT_DAMAGED)["pages"].as_array().expect("pages") {
+        home.assert_ctl_output(&format!("repair --keep 3 --page {}", page["page"]), 0, "1 repaired");
     }
     assert_eq!(server.stop(), Some(0));
     let server = home.start();
-    home.expect("check --copies", 0, ", 0 differ");
-    home.kill(3);
-    home.kill(5);
-    assert_eq!(["outdated", "diverged"].map(|table| rows(&server, table)), ["first second"; 2]);
+    home.assert_ctl_output("check --copies", 0, ", 0 differ");
+    home.kill_node(3);
+    home.kill_node(5);
+    assert_eq!(["outdated", "diverged"].map(|table| table_contents(&server, table)), ["first second"; 2]);
     assert_eq!(server.psql("SELECT count(*) FROM filler"), (loads * 8000).to_string());
 }

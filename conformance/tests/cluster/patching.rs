@@ -3,21 +3,21 @@
 mod drivers;
 mod openssl_client;
 
-use crate::network::output;
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, PauseGuard, reserve_ports, wait};
+use crate::network::command_output;
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, PauseGuard, reserve_ports, wait};
 use openssl_client::OpensslClient;
-use redoubt_conformance::{PsqlSession, Server, openssl, pgbench, redoubt_binary, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, openssl_path, pgbench_path, redoubt_binary, scratch_dir};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const IDENTITY: &str =
+const SESSION_IDENTITY_QUERY: &str =
     "SELECT ssl, version, client_dn, current_user, cipher, client_serial, pid, inet_client_port()
                         FROM pg_stat_ssl WHERE pid = pg_backend_pid();";
 /// The pgbench script. Its clients fail if they acquire lock 1, which a psql session holds. They queue for lock 2, and
 /// run until the test ends them.
-const LOAD: &str = "SELECT 1 / (NOT pg_try_advisory_lock(1))::int;
+const PGBENCH_SCRIPT: &str = "SELECT 1 / (NOT pg_try_advisory_lock(1))::int;
     SELECT pg_advisory_lock(2);
     UPDATE load SET n = n + 1;
     SELECT 1 / pg_advisory_unlock(2)::int;
@@ -34,8 +34,8 @@ impl Certificates {
                 "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout {name}.key -out {name}.crt
                  -subj /CN={name} -addext subjectAltName=DNS:{name}"
             );
-            let mut command = Command::new(openssl());
-            output(
+            let mut command = Command::new(openssl_path());
+            command_output(
                 command.args(words.split_whitespace()).current_dir(&home).env("OPENSSL_CONF", "/dev/null"),
             )
             .expect("made");
@@ -59,7 +59,8 @@ impl Certificates {
     }
 
     fn psql(&self, port: u16, options: &str) -> PsqlSession {
-        let mut session = PsqlSession::start_command(self.client("psql".as_ref(), port, options).arg("-X"));
+        let mut session =
+            PsqlSession::start_from_command(self.client("psql".as_ref(), port, options).arg("-X"));
         run_ok(&mut session, "SELECT;");
         session
     }
@@ -69,14 +70,15 @@ impl Certificates {
     pub fn check_under_load(&self, port: u16, options: &str, steps: &[&dyn Fn()]) {
         let mut sessions = ["TLSv1.2", "TLSv1.3"].map(|version| {
             let mut session = self.psql(port, &format!("{options} ssl_max_protocol_version={version}"));
-            let identity = run_ok(&mut session, IDENTITY);
+            let identity = run_ok(&mut session, SESSION_IDENTITY_QUERY);
             assert!(identity.starts_with(&format!("t|{version}|/CN=app|")), "{identity}");
             run_ok(&mut session, "SELECT pg_advisory_lock_shared(1), pg_advisory_lock_shared(1);");
             (session, identity)
         });
-        let mut watcher = Client::connect(port).with_sql("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
-        fs::write(self.0.join("load.sql"), LOAD).expect("written");
-        let mut load = self.client(&pgbench(), port, options);
+        let mut watcher =
+            Client::connect(port).after_running("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
+        fs::write(self.0.join("load.sql"), PGBENCH_SCRIPT).expect("written");
+        let mut load = self.client(&pgbench_path(), port, options);
         load.args("-n -M prepared -c 2 -R 50 -T 1200 -f load.sql".split(' '));
         let mut load = load.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
         for step in steps {
@@ -85,9 +87,9 @@ impl Certificates {
                 watcher.run("SELECT n FROM load") != before || load.try_wait().is_ok_and(|end| end.is_some())
             });
             step();
-            sessions
-                .iter_mut()
-                .for_each(|(session, identity)| assert_eq!(run_ok(session, IDENTITY), *identity));
+            sessions.iter_mut().for_each(|(session, identity)| {
+                assert_eq!(run_ok(session, SESSION_IDENTITY_QUERY), *identity)
+            });
         }
         watcher.run("UPDATE load SET ending = 'told to end'");
         let errors = String::from_utf8(load.wait_with_output().expect("it ends").stderr).expect("text");
@@ -106,7 +108,7 @@ impl Certificates {
 #[track_caller]
 fn run_ok(session: &mut PsqlSession, sql: &str) -> String {
     assert_eq!(session.run(sql), "00000");
-    session.printed.join(" ")
+    session.last_output.join(" ")
 }
 
 /// Checks sessions across switchovers and upgrades. The role `app` logs in with its certificate and its password, with
@@ -119,7 +121,7 @@ fn check_cluster(switchovers: usize, upgrades: usize) {
     cluster.server.psql("CREATE USER app SUPERUSER PASSWORD 'secret'; SELECT pg_reload_conf()");
     let (port, login) = (cluster.server.port, "user=app password=secret channel_binding=require");
     wait("the rules apply", || {
-        output(certificates.client("psql".as_ref(), port, login).arg("-XcSELECT")).is_ok()
+        command_output(certificates.client("psql".as_ref(), port, login).arg("-XcSELECT")).is_ok()
     });
     let run = |words| {
         wait("there is a reader", || cluster.instances_with_role("reader").len() == 1);
@@ -150,11 +152,11 @@ fn partial_tls_records_and_key_updates_survive_an_upgrade_with_every_cipher() {
     let dir = certificates.0.join("data");
     let mut command = Server::command(&dir, port, &["--copies=1", "-credoubt.switchover_wait_ms=60s"]);
     command.args(certificates.settings());
-    let server = Server::start_command(command, &dir, port);
+    let server = Server::start_from_command(command, &dir, port);
     let mut clients = redoubt_conformance::CIPHER_SUITES.map(|cipher| OpensslClient::connect(port, cipher));
     clients[..3].iter_mut().for_each(OpensslClient::update_keys);
     clients.iter_mut().for_each(OpensslClient::begin_query);
-    let _holder = Client::connect(port).with_sql("SELECT pg_advisory_lock(1, 2)");
+    let _holder = Client::connect(port).after_running("SELECT pg_advisory_lock(1, 2)");
     let said =
         Command::new(redoubt_binary()).args(["ctl", "upgrade", "-D"]).arg(&dir).output().expect("it starts");
     assert!(said.stderr.ends_with(b"sessions of the writer: 7 moved, 0 ended\n"), "{said:?}");
@@ -174,8 +176,8 @@ fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
     later.update_keys();
     let said = cluster.run_unfiltered("ctl failover");
     assert!(said.contains(": 1 moved, 1 ended") && said.contains("redoubt.movable_tls off"), "{said}");
-    later.expect("57P01");
-    later.expect("warning close_notify");
+    later.expect_output("57P01");
+    later.expect_output("warning close_notify");
     earlier.update_keys();
 }
 
@@ -184,16 +186,17 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
     // Listeners are moved first, which delays the move of the lock's holder.
-    let _listeners: Vec<_> = (0..40).map(|_| cluster.writer().with_sql("LISTEN news")).collect();
-    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)");
-    let mut rival = cluster.instance(2).with_sql("SELECT pg_advisory_lock(2)");
+    let _listeners: Vec<_> = (0..40).map(|_| cluster.connect_writer().after_running("LISTEN news")).collect();
+    let mut holder = cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)");
+    let mut rival = cluster.connect_instance(2).after_running("SELECT pg_advisory_lock(2)");
     let ended = [
         ("SELECT pg_advisory_lock(2)", "advisory lock held by a session of the next instance"),
         ("CREATE TEMP TABLE t ()", "temporary objects"),
         ("BEGIN", "still in a transaction after redoubt.switchover_wait_ms"),
     ];
     let ended = ended.map(|(sql, reason)| {
-        let mut client = cluster.writer().with_sql("SET application_name = jobs").with_sql(sql);
+        let mut client =
+            cluster.connect_writer().after_running("SET application_name = jobs").after_running(sql);
         let pid = client.run("SELECT pg_backend_pid()");
         (client, format!("session ended: pid {pid} \"jobs\" from 127.0.0.1: {reason}"))
     });
@@ -212,22 +215,23 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
         assert!(said.contains(&line), "{said}");
         assert!(client.read_result().is_err_and(|error| error.starts_with("57P01")), "{line}");
     }
-    holder.check(&format!("{INSTANCE_AND_ROLE}, pg_advisory_unlock(1)"), "instance-2|f|t");
+    holder.check(&format!("{INSTANCE_AND_ROLE_QUERY}, pg_advisory_unlock(1)"), "instance-2|f|t");
     rival.check("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
 fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
-    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)").with_sql("BEGIN");
-    let mut tied = cluster.writer().with_sql("CREATE TEMP TABLE t ()");
+    let mut holder =
+        cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)").after_running("BEGIN");
+    let mut tied = cluster.connect_writer().after_running("CREATE TEMP TABLE t ()");
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
         assert!(tied.read_result().is_err(), "the writer has begun to step down");
         cluster.kill("instance-2");
         holder.run("COMMIT");
     });
-    cluster.writer().check("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
+    cluster.connect_writer().check("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
     holder.check("SELECT pg_advisory_unlock(1)", "t");
 }
 
@@ -238,28 +242,32 @@ fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.failover_wait_s=600".into()]);
     let stored = cluster.server.dir.join("meta/metadata/instances/sessions-writer");
-    let mut holder = cluster.writer().with_sql("SELECT pg_advisory_lock(1)").with_sql("BEGIN");
-    let mut tied = cluster.writer().with_sql("CREATE TEMP TABLE t ()");
+    let mut holder =
+        cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)").after_running("BEGIN");
+    let mut tied = cluster.connect_writer().after_running("CREATE TEMP TABLE t ()");
     let untaken = std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
         assert!(tied.read_result().is_err(), "the writer has begun to step down");
         let router = PauseGuard(cluster.server.pid().to_string());
-        output(Command::new("kill").args(["-STOP", &router.0])).expect("stopped");
+        command_output(Command::new("kill").args(["-STOP", &router.0])).expect("stopped");
         holder.run("COMMIT");
         wait("the manifest is stored", || stored.exists());
         fs::read(&stored).expect("read")
     });
-    holder.check(INSTANCE_AND_ROLE, "instance-2|f");
+    holder.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     cluster.wait_for_readers();
     fs::write(&stored, untaken).expect("written");
     cluster.kill("instance-2");
-    cluster.writer().with_sql("SET statement_timeout = '30s'").check("SELECT pg_try_advisory_lock(1)", "t");
+    cluster
+        .connect_writer()
+        .after_running("SET statement_timeout = '30s'")
+        .check("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
 fn a_readers_session_keeps_its_lock_in_an_upgrade() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
-    let mut holder = cluster.reader().with_sql("SELECT pg_advisory_lock(1)");
+    let mut holder = cluster.connect_reader().after_running("SELECT pg_advisory_lock(1)");
     let said = cluster.run_unfiltered("ctl upgrade");
     assert!(said.contains("sessions of instance-2: 1 moved, 0 ended"), "{said}");
     holder.check("SELECT pg_advisory_unlock(1)", "t");
@@ -268,7 +276,7 @@ fn a_readers_session_keeps_its_lock_in_an_upgrade() {
 #[test]
 fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=600s"]);
-    let mut open = cluster.writer().with_sql("BEGIN");
+    let mut open = cluster.connect_writer().after_running("BEGIN");
     let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
     let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
     // The command prints this message every 30 s.
@@ -278,14 +286,14 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     );
     open.run("COMMIT");
     assert!(upgrade.wait().expect("it ends").success());
-    open.check(INSTANCE_AND_ROLE, "instance-2|f");
+    open.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }
 
 #[test]
 fn custom_settings_move_but_lift_no_restriction() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into(), "-cpgaudit.log=ddl".into()]);
     cluster.server.psql("CREATE USER app");
-    let mut session = PsqlSession::start_command(cluster.server.psql_command().arg("-Uapp"));
+    let mut session = PsqlSession::start_from_command(cluster.server.psql_command().arg("-Uapp"));
     run_ok(&mut session, "SET pgaudit.log = none; SET rds.logical_replication = yes;");
     cluster.server.psql("ALTER SYSTEM SET shared_preload_libraries = pgaudit");
     assert!(cluster.command("ctl upgrade").status().expect("it starts").success());

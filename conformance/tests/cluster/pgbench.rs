@@ -4,18 +4,18 @@
 //! `REDOUBT_CHART` names a file for a chart of the durations without a commit (`make failover`).
 
 use crate::Cluster;
-use crate::histories::{FAULTS, History, SCHEMA};
+use crate::histories::{FAULTS, History, SCHEMA_SQL};
 use std::fmt::Write;
 use std::process::Command;
 use std::time::Duration;
 
-const SUMS: &str = "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbench_accounts),
+const BALANCE_SUMS_QUERY: &str = "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbench_accounts),
                     (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches)
                     FROM pgbench_history";
 
 /// Runs pgbench, and returns the number of acknowledged transactions. A kill ends the run early.
-fn pgbench(port: u16, words: &str) -> i64 {
-    let mut command = Command::new(redoubt_conformance::pgbench());
+fn run_pgbench(port: u16, words: &str) -> i64 {
+    let mut command = Command::new(redoubt_conformance::pgbench_path());
     command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port.to_string()]).args(words.split(' '));
     let output = command.arg("postgres").output().expect("pgbench starts");
     let text = String::from_utf8_lossy(&output.stdout);
@@ -25,7 +25,7 @@ fn pgbench(port: u16, words: &str) -> i64 {
 }
 
 /// Draws, for each fault, the cumulative distribution of the time without a commit.
-fn chart(commit_gaps: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
+fn draw_chart(commit_gaps: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
     let most_ms = commit_gaps.iter().flat_map(|(_, times)| times).max().map_or(1, Duration::as_millis);
     let step_ms = most_ms.div_ceil(500) * 100;
     let x = |ms: u128| 60 + ms * 100 / step_ms;
@@ -59,22 +59,25 @@ fn chart(commit_gaps: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Erro
 fn sums_agree_after_kills_and_switchovers() {
     let cluster = Cluster::start(2, &["redoubt.switchover_wait_ms=250"]);
     let (history, port) = (&History::default(), cluster.server.port);
-    pgbench(port, "-i -q -s 4");
-    cluster.writer().with_sql("SET synchronous_commit = remote_apply").run(SCHEMA);
+    run_pgbench(port, "-i -q -s 4");
+    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
     let (silences, acknowledged) = std::thread::scope(|scope| {
-        let run = move || (!history.is_over()).then(|| pgbench(port, "-n -M prepared -c 4 -T 2"));
+        let run = move || (!history.is_stopped()).then(|| run_pgbench(port, "-n -M prepared -c 4 -T 2"));
         let load = scope.spawn(move || std::iter::from_fn(run).sum::<i64>());
         (history.run_with_faults(&cluster, &FAULTS[..2]), load.join().expect("no panic"))
     });
-    let sums = cluster.writer().run(SUMS);
+    let sums = cluster.connect_writer().run(BALANCE_SUMS_QUERY);
     let numbers: Vec<i64> = sums.split('|').map(|number| number.parse().expect("a number")).collect();
     assert!((1..=numbers[0]).contains(&acknowledged), "{acknowledged} were acknowledged: {sums}");
     assert_eq!(numbers[2..], [numbers[1]; 3]);
     for id in 1..=3 {
-        cluster.instance(id).with_sql("SET redoubt.read_consistency = session").check(SUMS, &sums);
+        cluster
+            .connect_instance(id)
+            .after_running("SET redoubt.read_consistency = session")
+            .check(BALANCE_SUMS_QUERY, &sums);
     }
     println!("{acknowledged} transactions of pgbench");
     if let Some(path) = std::env::var_os("REDOUBT_CHART") {
-        std::fs::write(path, chart(&silences).expect("a string")).expect("written");
+        std::fs::write(path, draw_chart(&silences).expect("a string")).expect("written");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests PgBouncer in front of a cluster, configured as `docs/operations.md` describes.
 
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, local, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, loopback_address, wait};
 use redoubt_conformance::{Daemon, project_path, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -26,14 +26,14 @@ fn start(cluster: &Cluster, port: u16) -> Daemon {
 fn pooled_clients_survive_a_switchover_and_a_failover() {
     let (cluster, port) = (Cluster::start(1, &["max_connections=50"]), unused_port());
     let _pgbouncer = start(&cluster, port);
-    let connect = |database| Client::connect_at(local(port), database).expect("a session");
+    let connect = |database| Client::connect_at(loopback_address(port), database).expect("a session");
     let mut clients: Vec<_> = (0..60).map(|_| connect("shop")).collect();
     clients[0].run("CREATE TABLE t (n int); SET timezone = 'Asia/Tokyo'");
-    connect("shop_read").check(INSTANCE_AND_ROLE, "instance-2|t");
+    connect("shop_read").check(INSTANCE_AND_ROLE_QUERY, "instance-2|t");
     let mut all_write_at = |writer: &str| {
         clients
             .iter_mut()
-            .for_each(|client| client.send(&format!("INSERT INTO t VALUES (1); {INSTANCE_AND_ROLE}")));
+            .for_each(|client| client.send(&format!("INSERT INTO t VALUES (1); {INSTANCE_AND_ROLE_QUERY}")));
         clients.iter_mut().for_each(|client| assert_eq!(client.read_result().as_deref(), Ok(writer)));
         clients[0].check("SHOW timezone", "Asia/Tokyo");
     };
@@ -42,10 +42,10 @@ fn pooled_clients_survive_a_switchover_and_a_failover() {
     all_write_at("instance-2|f");
     cluster.wait_for_readers();
 
-    let mut open = connect("shop").with_sql("BEGIN; INSERT INTO t VALUES (1000)");
+    let mut open = connect("shop").after_running("BEGIN; INSERT INTO t VALUES (1000)");
     cluster.kill("writer");
     assert!(open.read_result().is_err(), "a client in a transaction is disconnected");
-    cluster.writer().check(INSTANCE_AND_ROLE, "instance-1|f");
+    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     all_write_at("instance-1|f");
     wait("readers see every commit", || connect("shop_read").run("SELECT sum(n) FROM t") == "180");
 }

@@ -1,21 +1,22 @@
 //! Tests which data a reader sees, and which statements it rejects.
 
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, wait};
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 
-const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int, pad text DEFAULT repeat('x', 500));
+const CREATE_TABLE_SQL: &str =
+    "CREATE TABLE t (id int PRIMARY KEY, n int, pad text DEFAULT repeat('x', 500));
                      INSERT INTO t SELECT g, 1 FROM generate_series(1, 4000) g";
-const CONFLICT: &str = "40001 terminating connection due to conflict with recovery";
+const RECOVERY_CONFLICT_ERROR: &str = "40001 terminating connection due to conflict with recovery";
 
 #[test]
 fn a_reader_audits_its_sessions_and_shows_its_buffers() {
     let cluster = Cluster::start(1, &["shared_preload_libraries=pgaudit", "pgaudit.role=auditor"]);
-    cluster.writer().run("CREATE EXTENSION pg_buffercache; CREATE ROLE auditor; CREATE TABLE t AS SELECT 1; GRANT SELECT ON t TO auditor");
-    let mut reader = cluster.reader();
+    cluster.connect_writer().run("CREATE EXTENSION pg_buffercache; CREATE ROLE auditor; CREATE TABLE t AS SELECT 1; GRANT SELECT ON t TO auditor");
+    let mut reader = cluster.connect_reader();
     reader.check("SELECT pg_is_in_recovery() FROM t", "t");
     reader.check("SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('t') AND relforknumber = 0", "1");
     let entry = "AUDIT: OBJECT,1,1,READ,SELECT,TABLE,public.t,SELECT pg_is_in_recovery() FROM t";
     assert!(
-        redoubt_conformance::Server::log(&cluster.server.dir).contains(entry),
+        redoubt_conformance::Server::read_log(&cluster.server.dir).contains(entry),
         "{}",
         cluster.server.log_tail()
     );
@@ -24,11 +25,12 @@ fn a_reader_audits_its_sessions_and_shows_its_buffers() {
 #[test]
 fn a_reader_is_a_hot_standby() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().with_sql("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
-    let mut reader = cluster.reader();
+    let mut writer =
+        cluster.connect_writer().after_running("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
+    let mut reader = cluster.connect_reader();
     let read_write = "0A000 cannot set transaction read-write mode during recovery";
     for (sql, expect) in [
-        (INSTANCE_AND_ROLE, "instance-2|t"),
+        (INSTANCE_AND_ROLE_QUERY, "instance-2|t"),
         (
             "SHOW transaction_read_only; SHOW in_hot_standby; SHOW default_transaction_read_only",
             "on\non\noff",
@@ -82,8 +84,10 @@ fn a_reader_sees_the_changes_of_the_writer() {
         Cluster::start_with(1, |_| vec!["-cshared_buffers=1MB".into(), "--segment-pages=1024".into()]);
     let prepare = "PREPARE whole AS SELECT count(*), md5(string_agg(t::text, '' ORDER BY id)) FROM t;
                    PREPARE part AS SELECT sum(id) FROM t WHERE id BETWEEN 3900 AND 4100";
-    let (mut writer, mut reader) =
-        (cluster.writer().with_sql(TABLE).with_sql(prepare), cluster.reader().with_sql(prepare));
+    let (mut writer, mut reader) = (
+        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running(prepare),
+        cluster.connect_reader().after_running(prepare),
+    );
     for change in [
         "UPDATE t SET n = id WHERE id % 3 = 0",
         "INSERT INTO t SELECT g, 2 FROM generate_series(4001, 14000) g",
@@ -100,7 +104,7 @@ fn a_reader_sees_the_changes_of_the_writer() {
         "VACUUM FULL t",
         "TRUNCATE t",
         "DROP TABLE t",
-        TABLE,
+        CREATE_TABLE_SQL,
     ] {
         writer.run(change);
         for query in ["EXECUTE whole", "EXECUTE part"] {
@@ -113,11 +117,11 @@ fn a_reader_sees_the_changes_of_the_writer() {
 #[test]
 fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
     let cluster = Cluster::start(1, &["enable_seqscan=off"]);
-    let mut writer = cluster.writer().with_sql(
+    let mut writer = cluster.connect_writer().after_running(
         "CREATE TABLE t (b int, r int, a int[], p point); CREATE INDEX ON t (b); CREATE INDEX ON t USING brin (r);
          CREATE INDEX ON t USING gin (a); CREATE INDEX ON t USING gist (p)",
     );
-    let mut reader = cluster.reader();
+    let mut reader = cluster.connect_reader();
     for round in 0..4 {
         if round == 3 {
             reader.check("SELECT pg_promote()", "t");
@@ -138,8 +142,9 @@ fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
 #[test]
 fn vacuum_waits_for_readers_under_every_writer() {
     let cluster = Cluster::start(2, &["redoubt.read_consistency=session"]);
-    let mut writer = cluster.writer().with_sql(TABLE);
-    let mut old = cluster.instance(3).with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
+    let mut old =
+        cluster.connect_instance(3).after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     for next in [2, 1] {
         writer.run("UPDATE t SET n = n + 1");
         assert_eq!(
@@ -147,7 +152,7 @@ fn vacuum_waits_for_readers_under_every_writer() {
             format!("instance-{next} is the writer")
         );
         writer.run("VACUUM t");
-        cluster.instance(3).run("SELECT 1");
+        cluster.connect_instance(3).run("SELECT 1");
         old.check("SELECT count(*), sum(n) FROM t", "4000|4000");
         cluster.wait_for_readers();
     }
@@ -159,79 +164,85 @@ fn vacuum_waits_for_readers_under_every_writer() {
 #[test]
 fn a_reader_that_attaches_late_sees_which_transactions_had_committed() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().with_sql("CREATE TABLE t (id int)");
-    let mut slow = cluster.writer().with_sql("BEGIN; INSERT INTO t VALUES (1)");
+    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t (id int)");
+    let mut slow = cluster.connect_writer().after_running("BEGIN; INSERT INTO t VALUES (1)");
     writer.run("INSERT INTO t VALUES (10)");
     cluster.kill("instance-2");
-    wait("it is back", || cluster.reader().run(INSTANCE_AND_ROLE) == "instance-2|t");
-    let mut reader = cluster.reader().with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    wait("it is back", || cluster.connect_reader().run(INSTANCE_AND_ROLE_QUERY) == "instance-2|t");
+    let mut reader =
+        cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     slow.run("COMMIT");
-    cluster.reader().check("SELECT sum(id) FROM t", "11");
+    cluster.connect_reader().check("SELECT sum(id) FROM t", "11");
     reader.check("SELECT sum(id) FROM t", "10");
 }
 
 #[test]
 fn exclusive_locks_wait_for_reader_sessions_and_then_terminate_them() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.writer().with_sql(TABLE).with_sql("CREATE DATABASE other");
-    let mut holder = cluster.reader().with_sql("BEGIN; SELECT FROM t LIMIT 1");
-    let mut observer = cluster.instance(2);
+    let mut writer =
+        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running("CREATE DATABASE other");
+    let mut holder = cluster.connect_reader().after_running("BEGIN; SELECT FROM t LIMIT 1");
+    let mut observer = cluster.connect_instance(2);
     writer.run("TRUNCATE t");
     wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     holder.check("SELECT count(*) FROM t", "4000");
-    observer.with_sql("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
-    assert_eq!(holder.read_result(), Err(CONFLICT.into()));
-    cluster.reader().check("SELECT count(*) FROM t", "0");
-    let mut inside = Client::connect_at(crate::local(cluster.server.port + 1), "other").expect("a session");
+    observer.after_running("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
+    assert_eq!(holder.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
+    cluster.connect_reader().check("SELECT count(*) FROM t", "0");
+    let mut inside =
+        Client::connect_at(crate::loopback_address(cluster.server.port + 1), "other").expect("a session");
     writer.run("DROP DATABASE other");
-    assert_eq!(inside.read_result(), Err(CONFLICT.into()));
+    assert_eq!(inside.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
 }
 
 #[test]
 fn dropping_an_index_concurrently_terminates_its_readers_and_counts_a_conflict() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0"]);
-    let mut writer = cluster.writer().with_sql("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
-    let mut holder = cluster.reader().with_sql("BEGIN; SELECT FROM t WHERE n = 1");
+    let mut writer =
+        cluster.connect_writer().after_running("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
+    let mut holder = cluster.connect_reader().after_running("BEGIN; SELECT FROM t WHERE n = 1");
     writer.run("DROP INDEX CONCURRENTLY i");
-    assert_eq!(holder.read_result(), Err(CONFLICT.into()));
-    let mut observer = cluster.reader();
+    assert_eq!(holder.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
+    let mut observer = cluster.connect_reader();
     wait("it is counted", || observer.run("SELECT sum(confl_lock) FROM pg_stat_database_conflicts") == "1");
 }
 
 #[test]
 fn vacuum_truncates_a_table_under_a_reader_s_scan() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0", "autovacuum=off"]);
-    let mut writer = cluster.writer().with_sql(TABLE).with_sql("DELETE FROM t WHERE id > 2");
-    let mut scanning = cluster.reader().with_sql("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t; FETCH c");
+    let mut writer =
+        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running("DELETE FROM t WHERE id > 2");
+    let mut scanning =
+        cluster.connect_reader().after_running("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t; FETCH c");
     wait("the table is cut", || {
         writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "8192"
     });
     writer.run("INSERT INTO t SELECT generate_series(3, 100)");
-    cluster.reader().check("SELECT count(*) FROM t", "100");
+    cluster.connect_reader().check("SELECT count(*) FROM t", "100");
     scanning.check("FETCH ALL c", "2");
 }
 
 #[test]
 fn an_unresponsive_reader_expires_and_rejoins() {
     let cluster = Cluster::start(1, &["redoubt.reader_timeout_s=5"]);
-    let mut writer = cluster.writer().with_sql(TABLE);
-    let mut old = cluster.reader().with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
+    let mut old = cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     let paused = cluster.pause("instance-2");
     writer.run("DELETE FROM t");
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
-    cluster.reader().check(INSTANCE_AND_ROLE, "instance-1|f");
+    cluster.connect_reader().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     drop(paused);
     assert_eq!(old.read_result(), Err("72000 snapshot too old".into()));
     cluster.wait_for_readers();
-    cluster.instance(2).check("SELECT count(*) FROM t", "0");
+    cluster.connect_instance(2).check("SELECT count(*) FROM t", "0");
 }
 
 #[test]
 fn a_reader_s_column_cache_follows_the_writer() {
     // The buffer pool holds only part of the table, so changes to the other pages must be noticed too.
     let cluster = Cluster::start(1, &["shared_buffers=1MB", "redoubt.column_cache=64MB"]);
-    let mut writer = cluster.writer().with_sql(TABLE);
-    let mut reader = cluster.reader().with_sql("SET redoubt.executor = datafusion");
+    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
+    let mut reader = cluster.connect_reader().after_running("SET redoubt.executor = datafusion");
     for round in 0..10 {
         writer.check(&format!("BEGIN; UPDATE t SET n = 2 WHERE id % 1000 = {round}"), "");
         reader.check("SELECT sum(n) FROM t", &(4000 + 4 * round).to_string());
@@ -243,9 +254,11 @@ fn a_reader_s_column_cache_follows_the_writer() {
 #[test]
 fn session_consistency_includes_asynchronous_commits() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer =
-        cluster.writer().with_sql("CREATE TABLE t (n int)").with_sql("SET synchronous_commit = off");
-    let mut reader = cluster.reader();
+    let mut writer = cluster
+        .connect_writer()
+        .after_running("CREATE TABLE t (n int)")
+        .after_running("SET synchronous_commit = off");
+    let mut reader = cluster.connect_reader();
     for n in 1..=50 {
         writer.run(&format!("INSERT INTO t VALUES ({n})"));
         reader.check("SELECT max(n) FROM t", &n.to_string());

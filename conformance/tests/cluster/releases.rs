@@ -2,23 +2,23 @@
 //! these tests with that release and the two before it.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
-use crate::network::output;
-use crate::{Client, Cluster, INSTANCE_AND_ROLE, reserve_ports, wait};
+use crate::network::command_output;
+use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A hash-partitioned table whose keys hash differently from format 5 on.
-const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
+const CREATE_DOCUMENTS_SQL: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
 
 /// Changes to make after an upgrade. One of them has no commit record, so a separate log record holds its time.
-const CHANGES: &str =
+const POST_UPGRADE_CHANGES_SQL: &str =
     "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
-const CHANGED: &str = "SELECT last_value FROM s, later";
+const READ_CHANGES_QUERY: &str = "SELECT last_value FROM s, later";
 
 /// Whether the log shows that an older release rejected the volume as too new.
 fn reports_too_new(log: &str) -> bool {
@@ -27,7 +27,7 @@ fn reports_too_new(log: &str) -> bool {
         .any(|words| log.contains(words))
 }
 
-pub fn last_release() -> Option<PathBuf> {
+pub fn last_release_binary() -> Option<PathBuf> {
     let binary = std::env::var_os("REDOUBT_LAST_RELEASE");
     if binary.is_none() {
         eprintln!("SKIPPED: upgrades from the last release, which make test-upgrade runs");
@@ -37,7 +37,7 @@ pub fn last_release() -> Option<PathBuf> {
 
 /// Returns the data directory format that a binary writes.
 pub fn storage_format(binary: &Path) -> String {
-    let ask = |words: &[&str]| output(Command::new(binary).args(words));
+    let ask = |words: &[&str]| command_output(Command::new(binary).args(words));
     let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
     formats.split([' ', ',']).nth(1).expect("a number").into()
 }
@@ -53,7 +53,7 @@ fn check_documents(mut client: Client) {
 
 #[test]
 fn every_layout_is_upgraded_under_load() {
-    let Some(old) = last_release() else { return };
+    let Some(old) = last_release_binary() else { return };
     for (mode, readers_offset) in [(&[][..], 0), (&["--processes"], 0), (&["--processes", "--readers=1"], 1)]
     {
         let (home, (port, _reserved)) = (scratch_dir("release"), reserve_ports());
@@ -67,10 +67,10 @@ fn every_layout_is_upgraded_under_load() {
             "-credoubt.failover_wait_s=120",
             "-carchive_mode=on",
         ]);
-        let server = Server::start_command(command, &dir, port);
-        server.psql(DOCUMENTS);
+        let server = Server::start_from_command(command, &dir, port);
+        server.psql(CREATE_DOCUMENTS_SQL);
         let ctl = |words: &[&str]| {
-            output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
+            command_output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
         };
         install(&redoubt_binary(), &binary);
         check_documents(upgrade_under_load(port, port + readers_offset, || {
@@ -93,7 +93,7 @@ fn every_layout_is_upgraded_under_load() {
         assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory ")));
         assert_eq!(server.stop(), Some(0));
         let start_old = || {
-            output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
+            command_output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
                 .expect_err("refused")
         };
         assert!(start_old().contains("has format version 7"));
@@ -108,16 +108,19 @@ fn every_layout_is_upgraded_under_load() {
 
 #[test]
 fn sessions_move_from_the_last_release() {
-    let Some(old) = last_release() else { return };
+    let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
     install(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
-    let mut listener = cluster.writer().with_sql("LISTEN news");
-    let mut session = cluster.writer().with_sql(
+    let mut listener = cluster.connect_writer().after_running("LISTEN news");
+    let mut session = cluster.connect_writer().after_running(
         "CREATE SEQUENCE s; SELECT nextval('s'); SET work_mem = '2MB'; SET my.own = 'x'; PREPARE one AS SELECT 1",
     );
-    cluster.writer().with_sql("ALTER SYSTEM SET lock_timeout = '1h'").run("SELECT pg_reload_conf()");
+    cluster
+        .connect_writer()
+        .after_running("ALTER SYSTEM SET lock_timeout = '1h'")
+        .run("SELECT pg_reload_conf()");
     install(&redoubt_binary(), &binary);
     cluster.run("ctl upgrade");
     session.check(
@@ -136,31 +139,36 @@ fn sessions_move_from_the_last_release() {
 
 #[test]
 fn an_old_reader_follows_a_new_writer_only_in_its_format() {
-    let Some(old) = last_release() else { return };
+    let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
     install(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 2, |_| Vec::new());
     let is_new = |reader: &serde_json::Value| {
-        runs_from(&members::pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)
+        runs_from(&members::member_pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)
     };
     let new_readers = || cluster.instances_with_role("reader").into_iter().filter(is_new).count();
-    cluster.writer().run(DOCUMENTS);
+    cluster.connect_writer().run(CREATE_DOCUMENTS_SQL);
     install(&redoubt_binary(), &binary);
     cluster.kill("instance-2");
-    wait("it is back", || Client::connect_at(crate::local(cluster.server.port + 3), "postgres").is_ok());
+    wait("it is back", || {
+        Client::connect_at(crate::loopback_address(cluster.server.port + 3), "postgres").is_ok()
+    });
     wait("it is new", || new_readers() == 1);
-    check_documents(cluster.instance(2));
+    check_documents(cluster.connect_instance(2));
     assert_eq!(cluster.run("ctl failover --to 2"), "instance-2 is the writer");
     let restarted = if has_current_format(&old) { 1 } else { 2 };
     wait("the readers are back", || {
         new_readers() == restarted && cluster.instances_with_role("reader").len() == 2
     });
-    cluster.writer().run(CHANGES);
-    wait("it follows", || cluster.instance(3).try_run(CHANGED).as_deref() == Ok("7"));
-    check_documents(cluster.instance(3));
+    cluster.connect_writer().run(POST_UPGRADE_CHANGES_SQL);
+    wait("it follows", || cluster.connect_instance(3).try_run(READ_CHANGES_QUERY).as_deref() == Ok("7"));
+    check_documents(cluster.connect_instance(3));
     // The cluster's nodes and its router still run the old release.
-    cluster.writer().with_sql("UPDATE d SET j = j").check(INSTANCE_AND_ROLE, "instance-2|f");
+    cluster
+        .connect_writer()
+        .after_running("UPDATE d SET j = j")
+        .check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         cluster.run("ctl upgrade")
     }));
@@ -169,19 +177,19 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
 
 #[test]
 fn an_old_standby_follows_a_new_primary_only_in_its_format() {
-    let Some(old) = last_release() else { return };
+    let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let [primary_dir, standby_dir] = ["primary", "standby"].map(|name| home.join(name));
     let archived = ["-carchive_mode=on", "-credoubt.archive_location=../archive"];
     let start_old = |dir, arguments: &[&str]| {
         let (mut command, port) = (Command::new(&old), unused_port());
         command.args(Server::command(dir, port, arguments).get_args());
-        Server::start_command(command, dir, port)
+        Server::start_from_command(command, dir, port)
     };
     let primary = start_old(&primary_dir, &archived);
-    primary.psql(DOCUMENTS);
+    primary.psql(CREATE_DOCUMENTS_SQL);
     primary.psql("SELECT pg_switch_wal()");
-    output(
+    command_output(
         Command::new(&old)
             .args(["restore", "--standby", "--from", "primary", "-D", "standby"])
             .current_dir(&home),
@@ -190,13 +198,13 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
     let standby = start_old(&standby_dir, &[]);
     assert_eq!(primary.stop(), Some(0));
     let primary = Server::start_with(&primary_dir, unused_port(), &archived);
-    primary.psql(CHANGES);
+    primary.psql(POST_UPGRADE_CHANGES_SQL);
     primary.psql("SELECT pg_switch_wal()");
     if has_current_format(&old) {
-        wait("it follows", || standby.try_psql(CHANGED).as_deref() == Ok("7"));
+        wait("it follows", || standby.try_psql(READ_CHANGES_QUERY).as_deref() == Ok("7"));
     } else {
         wait("it stops", || !members::is_running(standby.pid()));
-        assert!(reports_too_new(&Server::log(&standby_dir)));
+        assert!(reports_too_new(&Server::read_log(&standby_dir)));
     }
     drop(standby);
     let standby = Server::start(&standby_dir);
@@ -205,10 +213,10 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
 
 #[test]
 fn nodes_of_both_releases_transfer_pages_to_each_other() {
-    const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, ''), h
+    const LOAD_SQL: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, ''), h
         FROM generate_series(1, 40) g, generate_series(1, 4000) h GROUP BY h; DELETE FROM t WHERE random() < 0.01";
-    const DIGEST: &str = "SELECT count(*), sum(hashtext(v)) FROM t";
-    let Some(old) = last_release() else { return };
+    const DIGEST_QUERY: &str = "SELECT count(*), sum(hashtext(v)) FROM t";
+    let Some(old) = last_release_binary() else { return };
     let (new, dir, port) = (redoubt_binary(), scratch_dir("release-pages").join("data"), unused_port());
     let small = [
         "--processes",
@@ -221,14 +229,15 @@ fn nodes_of_both_releases_transfer_pages_to_each_other() {
     ];
     let mut command = Command::new(&old);
     command.args(Server::command(&dir, port, &small).get_args());
-    let server = Server::start_command(command, &dir, port);
-    let has_counted =
-        |node: u64, name: &str| members::status(&dir)["nodes"][node as usize - 1][name].as_u64() > Some(0);
+    let server = Server::start_from_command(command, &dir, port);
+    let has_counted = |node: u64, name: &str| {
+        members::cluster_status(&dir)["nodes"][node as usize - 1][name].as_u64() > Some(0)
+    };
     server.psql("CREATE TABLE t (v text, h int)");
     while !(1..=6).all(|node| has_counted(node, "chunks_recycled")) {
-        server.psql(LOAD);
+        server.psql(LOAD_SQL);
     }
-    let (expected, mut restarted) = (server.psql(DIGEST), Vec::new());
+    let (expected, mut restarted) = (server.psql(DIGEST_QUERY), Vec::new());
     for binary in [&new, &old] {
         // These nodes have the full segments. The first of them only has peers of the other release.
         for node in [1, 3, 5] {
@@ -238,15 +247,16 @@ fn nodes_of_both_releases_transfer_pages_to_each_other() {
             // Simulate a node on a separate machine that has not been upgraded yet.
             fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
                 .expect("written");
-            restarted.push(members::Member::run_binary(
+            restarted.push(members::MemberProcess::run_binary(
                 binary,
                 &dir,
                 &["start", "--processes", "--node", &node.to_string()],
             ));
             wait("the node has its pages", || {
-                has_counted(node, "peer_images") && members::is_caught_up(&members::status(&dir), node)
+                has_counted(node, "peer_images")
+                    && members::is_caught_up(&members::cluster_status(&dir), node)
             });
         }
-        assert_eq!(server.psql(DIGEST), expected);
+        assert_eq!(server.psql(DIGEST_QUERY), expected);
     }
 }

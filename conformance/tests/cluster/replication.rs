@@ -1,26 +1,26 @@
 //! Tests logical replication and `postgres_fdw` with a real PostgreSQL server at the other end.
 
-use crate::{Client, Cluster, local, wait};
-use redoubt_conformance::{Suite, Target, readable_copy, scratch_dir, unused_port};
+use crate::{Client, Cluster, loopback_address, wait};
+use redoubt_conformance::{Suite, TestServer, readable_copy, scratch_dir, unused_port};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// SQL that creates the replicated tables. `history` has no key, so a change that is applied twice is visible. Every
 /// transaction updates `counter`, so a wrong order is visible too.
-const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('low', 'high');
+const SCHEMA_SQL: &str = "CREATE TYPE mood AS ENUM ('low', 'high');
     CREATE TABLE counter (id int PRIMARY KEY, n bigint, large text);
     CREATE TABLE history (n bigint, at timestamptz DEFAULT now(), m mood DEFAULT 'low', filler text);
     ALTER TABLE history REPLICA IDENTITY FULL";
-const PUBLISH: &str =
+const CREATE_PUBLICATION_SQL: &str =
     "INSERT INTO counter SELECT 1, 0, string_agg(md5(g::text), '') FROM generate_series(1, 300) g;
     CREATE PUBLICATION everything FOR ALL TABLES";
-const CONTENTS: &str = "SET timezone = 'UTC'; SELECT n, md5(large) FROM counter;
+const CONTENTS_SQL: &str = "SET timezone = 'UTC'; SELECT n, md5(large) FROM counter;
     SELECT count(*), md5(string_agg(h::text, '' ORDER BY h::text COLLATE \"C\")) FROM history h";
 const SETTINGS: &[&str] =
     &["wal_level=logical", "wal_retrieve_retry_interval=100", "max_prepared_transactions=2"];
-const COPIED: &str = "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel";
+const IS_INITIAL_COPY_DONE_QUERY: &str = "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel";
 
 pub(crate) struct Postgres {
-    pub target: Target,
+    pub target: TestServer,
     pub home: std::path::PathBuf,
 }
 
@@ -30,7 +30,7 @@ impl Postgres {
     }
 
     /// Starts PostgreSQL with the locale `en_US.UTF-8`, compiled from the system's locale sources.
-    pub(crate) fn with_english() -> Postgres {
+    pub(crate) fn start_with_en_us_locale() -> Postgres {
         let home = scratch_dir("postgresql");
         let mut localedef = std::process::Command::new("localedef");
         localedef.args(["-i", "en_US", "-f", "UTF-8"]).arg(home.join("en_US.UTF-8"));
@@ -44,9 +44,9 @@ impl Postgres {
 
     fn start_in(suite: &Suite, home: std::path::PathBuf, has_locales: bool) -> Postgres {
         let suite = readable_copy(suite, &home).expect("a copy");
-        let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
+        let mut target = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
         target.settings = SETTINGS;
-        target.locales = has_locales.then(|| home.clone());
+        target.locale_dir = has_locales.then(|| home.clone());
         target.start_fresh().expect("PostgreSQL starts");
         Postgres { target, home }
     }
@@ -56,7 +56,7 @@ impl Postgres {
     }
 }
 
-pub(crate) fn subscription(port: u16) -> String {
+pub(crate) fn create_subscription_sql(port: u16) -> String {
     format!(
         "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={port} user=postgres dbname=postgres' PUBLICATION everything"
     )
@@ -71,16 +71,16 @@ pub(crate) fn wait_for(client: &mut Client, sql: &str, expected: &str) {
 }
 
 /// Runs `during` while two clients write. It receives a function that waits for more of their commits.
-fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
-    const WRITE: &str = "BEGIN; INSERT INTO history (filler) VALUES (repeat('x', (random() ^ 9 * 50000)::int));
+fn run_under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
+    const WRITE_SQL: &str = "BEGIN; INSERT INTO history (filler) VALUES (repeat('x', (random() ^ 9 * 50000)::int));
         SAVEPOINT a; INSERT INTO history VALUES (-1); ROLLBACK TO a;
         WITH next AS (UPDATE counter SET n = n + 1 RETURNING n) INSERT INTO history SELECT n FROM next;
         UPDATE history SET m = 'high' WHERE n = (SELECT n - 1 FROM counter WHERE n % 8 = 0); COMMIT; SELECT pg_sleep(0.02)";
     let (is_over, commits) = (AtomicBool::new(false), AtomicU32::new(0));
     let write = || {
         while !is_over.load(Ordering::SeqCst) {
-            let Ok(mut client) = Client::connect_at(local(port), "postgres") else { continue };
-            while !is_over.load(Ordering::SeqCst) && client.try_run(WRITE).is_ok() {
+            let Ok(mut client) = Client::connect_at(loopback_address(port), "postgres") else { continue };
+            while !is_over.load(Ordering::SeqCst) && client.try_run(WRITE_SQL).is_ok() {
                 commits.fetch_add(1, Ordering::SeqCst);
             }
         }
@@ -101,32 +101,32 @@ fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
     });
 }
 
-fn check_same(publisher: &mut Client, subscriber: &mut Client) {
+fn check_same_contents(publisher: &mut Client, subscriber: &mut Client) {
     publisher.run("INSERT INTO history VALUES (-9)");
     wait_for(subscriber, "SELECT count(*) > 0 FROM history WHERE n = -9", "t");
-    assert_eq!(subscriber.run(CONTENTS), publisher.run(CONTENTS));
+    assert_eq!(subscriber.run(CONTENTS_SQL), publisher.run(CONTENTS_SQL));
 }
 
 #[test]
 fn postgresql_follows_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    cluster.writer().with_sql(SCHEMA).run(PUBLISH);
-    let mut subscriber = postgres.client().with_sql(SCHEMA);
-    under_load(cluster.server.port, |go_on| {
-        subscriber.run(&subscription(cluster.server.port));
-        wait_for(&mut subscriber, COPIED, "t");
-        cluster.writer().run("BEGIN; INSERT INTO history VALUES (-2); PREPARE TRANSACTION 'kept'");
-        cluster.writer().run("BEGIN; INSERT INTO history VALUES (-3); PREPARE TRANSACTION 'undone'");
+    cluster.connect_writer().after_running(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
+    let mut subscriber = postgres.client().after_running(SCHEMA_SQL);
+    run_under_load(cluster.server.port, |go_on| {
+        subscriber.run(&create_subscription_sql(cluster.server.port));
+        wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
+        cluster.connect_writer().run("BEGIN; INSERT INTO history VALUES (-2); PREPARE TRANSACTION 'kept'");
+        cluster.connect_writer().run("BEGIN; INSERT INTO history VALUES (-3); PREPARE TRANSACTION 'undone'");
         go_on();
         cluster.kill("writer");
         go_on();
         cluster.wait_for_readers();
-        cluster.writer().with_sql("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
+        cluster.connect_writer().after_running("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
         cluster.run("ctl failover");
         go_on();
     });
-    let mut publisher = cluster.writer();
-    check_same(&mut publisher, &mut subscriber);
+    let mut publisher = cluster.connect_writer();
+    check_same_contents(&mut publisher, &mut subscriber);
     let now = publisher.run("SELECT pg_current_wal_lsn()");
     let progress = format!(
         "SELECT application_name, state, confirmed_flush_lsn >= '{now}' FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid"
@@ -139,28 +139,28 @@ fn postgresql_follows_through_failover_and_switchover() {
 #[test]
 fn a_subscription_follows_postgresql_through_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    let mut publisher = postgres.client().with_sql(SCHEMA).with_sql(PUBLISH);
-    under_load(postgres.target.port, |go_on| {
+    let mut publisher = postgres.client().after_running(SCHEMA_SQL).after_running(CREATE_PUBLICATION_SQL);
+    run_under_load(postgres.target.port, |go_on| {
         // The stream contains commits that are also in the initial copy.
         let mut subscriber = cluster
-            .writer()
-            .with_sql(SCHEMA)
-            .with_sql(&(subscription(postgres.target.port) + " WITH (enabled = false)"));
+            .connect_writer()
+            .after_running(SCHEMA_SQL)
+            .after_running(&(create_subscription_sql(postgres.target.port) + " WITH (enabled = false)"));
         go_on();
         postgres.client().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
         subscriber.run("ALTER SUBSCRIPTION s ENABLE");
-        wait_for(&mut subscriber, COPIED, "t");
+        wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
         go_on();
         cluster.kill("writer");
         go_on();
         // Switch to the stale slot, as if the publisher had lost all progress reports.
         cluster
-            .writer()
+            .connect_writer()
             .run("ALTER SUBSCRIPTION s SET (slot_name = stale, binary, disable_on_error = false)");
         go_on();
     });
-    let mut subscriber = cluster.writer();
-    check_same(&mut publisher, &mut subscriber);
+    let mut subscriber = cluster.connect_writer();
+    check_same_contents(&mut publisher, &mut subscriber);
 
     publisher.run("CREATE TABLE late (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, j json); INSERT INTO late (j) VALUES ('1'), ('2')
         ; DELETE FROM late WHERE id = 2");
@@ -191,7 +191,7 @@ fn a_subscription_follows_postgresql_through_failover() {
 }
 
 fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
-    let mut there = postgres.client().with_sql(
+    let mut there = postgres.client().after_running(
         "CREATE USER scram SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret';
          SET password_encryption = md5; CREATE USER md5 SUPERUSER PASSWORD 'secret'",
     );
@@ -223,14 +223,21 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
 #[test]
 fn a_subscription_rejects_a_publisher_that_was_rewound() {
     let (cluster, [later, earlier]) = (Cluster::start(0, SETTINGS), [(); 2].map(|()| Postgres::start()));
-    let mut publisher = later.client().with_sql(SCHEMA).with_sql(PUBLISH).with_sql("SELECT pg_switch_wal()");
+    let mut publisher = later
+        .client()
+        .after_running(SCHEMA_SQL)
+        .after_running(CREATE_PUBLICATION_SQL)
+        .after_running("SELECT pg_switch_wal()");
     earlier
         .client()
-        .with_sql(SCHEMA)
-        .with_sql(PUBLISH)
+        .after_running(SCHEMA_SQL)
+        .after_running(CREATE_PUBLICATION_SQL)
         .run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
-    let mut subscriber = cluster.writer().with_sql(SCHEMA).with_sql(&subscription(later.target.port));
-    wait_for(&mut subscriber, COPIED, "t");
+    let mut subscriber = cluster
+        .connect_writer()
+        .after_running(SCHEMA_SQL)
+        .after_running(&create_subscription_sql(later.target.port));
+    wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
     publisher.run("UPDATE counter SET n = 1");
     wait_for(&mut subscriber, "SELECT n FROM counter", "1");
     subscriber.run(&format!(
@@ -238,6 +245,6 @@ fn a_subscription_rejects_a_publisher_that_was_rewound() {
         earlier.target.port
     ));
     for words in ["is on another branch", "may be on different branches"] {
-        wait(words, || redoubt_conformance::Server::log(&cluster.server.dir).contains(words));
+        wait(words, || redoubt_conformance::Server::read_log(&cluster.server.dir).contains(words));
     }
 }

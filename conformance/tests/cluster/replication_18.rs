@@ -1,15 +1,15 @@
 //! Tests subscriptions between two Redoubt clusters of PostgreSQL version 18.
 
 use crate::Client;
-use crate::replication::{subscription, wait_for};
+use crate::replication::{create_subscription_sql, wait_for};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const ARGUMENTS: &[&str] =
+const SERVER_ARGS: &[&str] =
     &["--postgres-version=18", "-cwal_level=logical", "-cwal_retrieve_retry_interval=100"];
 
 fn start() -> ([Server; 2], [Client; 2]) {
     let servers = ["east", "west"]
-        .map(|name| Server::start_with(&scratch_dir(name).join("data"), unused_port(), ARGUMENTS));
+        .map(|name| Server::start_with(&scratch_dir(name).join("data"), unused_port(), SERVER_ARGS));
     let clients = servers.each_ref().map(|server| Client::connect(server.port));
     (servers, clients)
 }
@@ -21,7 +21,9 @@ fn changes_are_not_replicated_back_to_their_origin() {
         client.run("CREATE TABLE t (n int); CREATE PUBLICATION everything FOR ALL TABLES");
     }
     for (client, other) in [&mut west, &mut east].into_iter().zip(&servers) {
-        client.run(&(subscription(other.port) + " WITH (origin = none, copy_data = false, failover)"));
+        client.run(
+            &(create_subscription_sql(other.port) + " WITH (origin = none, copy_data = false, failover)"),
+        );
     }
     // A change that was replicated back would arrive before the next row.
     for (n, rows) in [(1, "1"), (2, "1\n2"), (3, "1\n2\n3")] {
@@ -47,7 +49,7 @@ fn changes_are_applied_with_the_privileges_of_an_owner() {
         "CREATE TABLE t (n int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, twice int, who name DEFAULT current_user);
          CREATE ROLE app; ALTER TABLE t OWNER TO app; CREATE USER mover",
     );
-    subscriber.run(&(subscription(servers[0].port).replace("host=", "password=unasked host=")));
+    subscriber.run(&(create_subscription_sql(servers[0].port).replace("host=", "password=unasked host=")));
     wait_for(&mut subscriber, "TABLE t", "1|2|app");
     subscriber.run("DELETE FROM t");
     publisher.run("UPDATE t SET n = 0; DELETE FROM t; INSERT INTO t VALUES (2), (1); UPDATE t SET n = n + 2");
@@ -64,7 +66,7 @@ fn changes_are_applied_with_the_privileges_of_an_owner() {
     ] {
         crate::wait(error, || {
             subscriber.check("SELECT count(*) FROM t", "2");
-            Server::log(&servers[1].dir).contains(error)
+            Server::read_log(&servers[1].dir).contains(error)
         });
         subscriber.run(next);
     }

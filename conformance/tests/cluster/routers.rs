@@ -1,40 +1,46 @@
 //! Tests two routers that run as processes on the loopback interface, with one etcd.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
-use crate::network::output;
-use crate::{Client, INSTANCE_AND_ROLE, PauseGuard, local, reserve_ports, wait};
-use redoubt_conformance::{etcd, members, redoubt_binary, scratch_dir};
+use crate::network::command_output;
+use crate::{Client, INSTANCE_AND_ROLE_QUERY, PauseGuard, loopback_address, reserve_ports, wait};
+use redoubt_conformance::{etcd_path, members, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-const TABLE: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
+const CREATE_TABLE_SQL: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
 const LONG_TIMEOUTS: &str =
     "-credoubt.writer_lease_ms=60s -credoubt.reader_timeout_s=120 -credoubt.switchover_wait_ms=60s";
 
 struct Machines {
     home: PathBuf,
     first_port: u16,
-    _reserved: TcpListener,
-    token: String,
-    running: BTreeMap<String, Child>,
+    _port_reservation: TcpListener,
+    join_token: String,
+    processes: BTreeMap<String, Child>,
 }
 
 impl Machines {
     /// Starts the cluster: first the writer, then the nodes, and etcd last. The second machine has the reader.
     fn start(settings: &str) -> Self {
-        Self::start_from(&redoubt_binary(), settings)
+        Self::start_from_binary(&redoubt_binary(), settings)
     }
 
-    fn start_from(binary: &Path, settings: &str) -> Self {
-        let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("routers"));
+    fn start_from_binary(binary: &Path, settings: &str) -> Self {
+        let ((first_port, _port_reservation), home) = (reserve_ports(), scratch_dir("routers"));
         install(binary, &home.join("redoubt"));
-        let mut all = Self { home, first_port, _reserved, token: String::new(), running: BTreeMap::new() };
+        let mut all = Self {
+            home,
+            first_port,
+            _port_reservation,
+            join_token: String::new(),
+            processes: BTreeMap::new(),
+        };
         all.start_etcd();
-        let init = format!("cluster init --metadata etcd://{}", local(first_port));
-        wait("etcd serves", || all.run(&init).map(|token| all.token = token).is_ok());
+        let init = format!("cluster init --metadata etcd://{}", loopback_address(first_port));
+        wait("etcd serves", || all.run(&init).map(|token| all.join_token = token).is_ok());
         all.kill("etcd");
         all.start_instance(1, settings);
         for (id, zone) in (1..).zip("aabbcc".chars()) {
@@ -44,10 +50,10 @@ impl Machines {
             );
         }
         wait("all wait", || {
-            all.running.keys().all(|name| all.log(name).contains("waiting for the metadata store"))
+            all.processes.keys().all(|name| all.read_log(name).contains("waiting for the metadata store"))
         });
         all.start_etcd();
-        wait("there is a writer", || Client::connect_at(local(all.port(1)), "postgres").is_ok());
+        wait("there is a writer", || Client::connect_at(loopback_address(all.port(1)), "postgres").is_ok());
         all.start_instance(2, settings);
         all.wait_for(all.port(1) + 1, "instance-2|t");
         all
@@ -59,8 +65,8 @@ impl Machines {
 
     fn wait_for(&self, port: u16, who: &str) {
         wait(who, || {
-            Client::connect_at(local(port), "postgres")
-                .and_then(|mut to| to.try_run(INSTANCE_AND_ROLE))
+            Client::connect_at(loopback_address(port), "postgres")
+                .and_then(|mut to| to.try_run(INSTANCE_AND_ROLE_QUERY))
                 .as_deref()
                 == Ok(who)
         });
@@ -68,27 +74,28 @@ impl Machines {
 
     fn command(&self, words: &str) -> Command {
         let mut command = Command::new(self.home.join("redoubt"));
-        command.args(words.split_whitespace()).current_dir(&self.home).env("REDOUBT_JOIN", &self.token);
+        command.args(words.split_whitespace()).current_dir(&self.home).env("REDOUBT_JOIN", &self.join_token);
         command
     }
 
     fn run(&self, words: &str) -> Result<String, String> {
-        output(&mut self.command(words))
+        command_output(&mut self.command(words))
     }
 
     fn spawn(&mut self, name: &str, mut command: Command) {
         let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
         let child = command.current_dir(&self.home).stderr(log.expect("a log")).spawn();
-        self.running.insert(name.into(), child.expect("it starts"));
+        self.processes.insert(name.into(), child.expect("it starts"));
     }
 
     fn start_etcd(&mut self) {
-        let [clients, peers] = [0, 1].map(|offset| format!("http://{}", local(self.first_port + offset)));
+        let [clients, peers] =
+            [0, 1].map(|offset| format!("http://{}", loopback_address(self.first_port + offset)));
         let words = format!(
             "--listen-client-urls {clients} --advertise-client-urls {clients} --listen-peer-urls {peers}
              --initial-advertise-peer-urls {peers} --initial-cluster default={peers} --heartbeat-interval 20 --election-timeout 100"
         );
-        let mut command = Command::new(etcd());
+        let mut command = Command::new(etcd_path());
         command.args(words.split_whitespace());
         self.spawn("etcd", command);
     }
@@ -100,26 +107,26 @@ impl Machines {
     }
 
     fn kill(&mut self, name: &str) {
-        let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
+        let _ended = self.processes.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
     }
 
     fn pause(&self, name: &str) -> PauseGuard {
-        let paused = PauseGuard(self.running[name].id().to_string());
-        output(Command::new("kill").args(["-STOP", &paused.0])).expect("stopped");
+        let paused = PauseGuard(self.processes[name].id().to_string());
+        command_output(Command::new("kill").args(["-STOP", &paused.0])).expect("stopped");
         members::wait_until_stopped(&paused.0);
         paused
     }
 
-    fn log(&self, name: &str) -> String {
+    fn read_log(&self, name: &str) -> String {
         fs::read_to_string(self.home.join(format!("{name}.log"))).unwrap_or_default()
     }
 }
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        Vec::from_iter(self.running.keys().cloned()).iter().for_each(|name| self.kill(name));
+        Vec::from_iter(self.processes.keys().cloned()).iter().for_each(|name| self.kill(name));
         if std::thread::panicking() {
-            eprintln!("{}\n{}", self.log("i1"), self.log("i2"));
+            eprintln!("{}\n{}", self.read_log("i1"), self.read_log("i2"));
         }
         let _absent = fs::remove_file(self.home.join("redoubt"));
     }
@@ -142,7 +149,7 @@ fn has_keepalive(port: u16, seconds: u64) -> bool {
 #[test]
 fn a_reader_is_evicted_while_etcd_is_down() {
     let mut all = Machines::start("-ctcp_keepalives_idle=50");
-    let _carried = Client::connect(all.port(2)).with_sql(TABLE);
+    let _carried = Client::connect(all.port(2)).after_running(CREATE_TABLE_SQL);
     wait("the carried connection has its timer", || has_keepalive(all.port(2), 50));
     all.kill("etcd");
     assert!(all.run("ctl failover -D i2").is_err_and(|error| error.contains("the metadata store failed")));
@@ -151,13 +158,13 @@ fn a_reader_is_evicted_while_etcd_is_down() {
     let mut writer = Client::connect(all.port(1));
     delete_and_wait_for_vacuum(&mut writer);
     let position =
-        |name: &str| members::status(&all.home.join("i1"))["writer"][name].as_u64().expect("an LSN");
+        |name: &str| members::cluster_status(&all.home.join("i1"))["writer"][name].as_u64().expect("an LSN");
     let vdl = position("vdl");
     wait("the log is let go", || position("read_floor") >= vdl);
     all.start_instance(2, "");
     all.start_etcd();
     all.wait_for(all.port(1) + 1, "instance-2|t");
-    writer.check(INSTANCE_AND_ROLE, "instance-1|f");
+    writer.check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
 }
 
 #[test]
@@ -167,9 +174,11 @@ fn a_reader_evicted_while_paused_does_not_keep_its_snapshots() {
         "-carchive_mode=on -credoubt.archive_location=../archive -credoubt.archive_interval_ms=60s";
     let mut all =
         Machines::start(&format!("-credoubt.writer_lease_ms=4s -credoubt.reader_timeout_s=5 {lazy_archive}"));
-    let mut writer =
-        Client::connect(all.port(1)).with_sql("SET synchronous_commit = remote_apply").with_sql(TABLE);
-    let mut old = Client::connect(all.port(2) + 2).with_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let mut writer = Client::connect(all.port(1))
+        .after_running("SET synchronous_commit = remote_apply")
+        .after_running(CREATE_TABLE_SQL);
+    let mut old =
+        Client::connect(all.port(2) + 2).after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = all.pause("i2");
     delete_and_wait_for_vacuum(&mut writer);
     all.kill("i1");
@@ -186,8 +195,8 @@ fn all_machines_are_upgraded_from_a_node_directory() {
 
 #[test]
 fn all_machines_are_upgraded_from_the_last_release() {
-    let Some(old) = crate::releases::last_release() else { return };
-    check_upgrade(Machines::start_from(&old, ""));
+    let Some(old) = crate::releases::last_release_binary() else { return };
+    check_upgrade(Machines::start_from_binary(&old, ""));
 }
 
 #[test]
@@ -221,14 +230,14 @@ fn check_upgrade(mut all: Machines) {
         all.run("ctl upgrade -D n2").unwrap_or_else(|error| error)
     });
     let started =
-        all.running.iter().filter(|(name, _)| *name != "etcd").map(|(_, child)| child.id().to_string());
+        all.processes.iter().filter(|(name, _)| *name != "etcd").map(|(_, child)| child.id().to_string());
     let instances =
-        [1, 2].map(|id| members::pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
+        [1, 2].map(|id| members::member_pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
     started.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
-    Client::connect(all.port(1)).check(INSTANCE_AND_ROLE, "instance-2|f");
+    Client::connect(all.port(1)).check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     for (dir, is_here) in [("i1", false), ("i2", true), ("n1", false)] {
         wait("only the writer's directory shows it as its own", || {
-            let status = members::status(&all.home.join(dir));
+            let status = members::cluster_status(&all.home.join(dir));
             status["writer"].is_object() == is_here && status["remote_writer"].is_object() != is_here
         });
     }
@@ -239,9 +248,9 @@ fn check_upgrade(mut all: Machines) {
             all.command(&format!("{option} ctl failover --to 9 -D n1")).output().expect("it starts");
         assert_eq!(refused.status.code(), Some(code), "{refused:?}");
     }
-    output(Command::new("kill").arg(all.running["i2"].id().to_string())).expect("signalled");
-    all.running.get_mut("i2").expect("it was started").wait().expect("it ends");
-    wait("it is missed", || members::status(&all.home.join("i1"))["instances"][1].is_null());
+    command_output(Command::new("kill").arg(all.processes["i2"].id().to_string())).expect("signalled");
+    all.processes.get_mut("i2").expect("it was started").wait().expect("it ends");
+    wait("it is missed", || members::cluster_status(&all.home.join("i1"))["instances"][1].is_null());
     let said = all.run("ctl upgrade -D i2").expect("upgraded from a stopped instance's directory");
     assert!(said.contains("instance-2 does not answer") && said.contains("all other members run"), "{said}");
 }

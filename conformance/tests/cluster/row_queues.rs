@@ -2,16 +2,16 @@
 //! their transactions.
 
 use crate::{Client, wait};
-use redoubt_conformance::raw_client::{RawClient, packet};
+use redoubt_conformance::raw_client::{RawClient, encode_packet};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
-const OTHER_UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id = 2";
-const FOR_UPDATE: &str = "SELECT FROM t WHERE id = 1 FOR UPDATE";
-const CANCELED: &str = "57014 canceling statement due to user request";
+const UPDATE_ROW_1_SQL: &str = "UPDATE t SET n = n + 1 WHERE id = 1";
+const UPDATE_ROW_2_SQL: &str = "UPDATE t SET n = n + 1 WHERE id = 2";
+const LOCK_ROW_1_SQL: &str = "SELECT FROM t WHERE id = 1 FOR UPDATE";
+const CANCELED_ERROR: &str = "57014 canceling statement due to user request";
 
 struct QueueTest {
     server: Server,
@@ -22,12 +22,12 @@ impl QueueTest {
     fn start(arguments: &[&str]) -> Self {
         let server = Server::start_with(&scratch_dir("row-queues").join("data"), unused_port(), arguments);
         let observer = Client::connect(server.port)
-            .with_sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
+            .after_running("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
         Self { server, observer }
     }
 
     fn begin(&self, sql: &str) -> Client {
-        Client::connect(self.server.port).with_sql("BEGIN").with_sql(sql)
+        Client::connect(self.server.port).after_running("BEGIN").after_running(sql)
     }
 
     /// Starts a new transaction that blocks on a lock in `sql`.
@@ -45,7 +45,7 @@ impl QueueTest {
 
     fn cancel(&self, client: &Client) {
         let mut request = RawClient::connect(self.server.port);
-        request.send_bytes(&packet(80_877_102, &client.cancel_key));
+        request.send_bytes(&encode_packet(80_877_102, &client.cancel_key));
         request.read_until_closed();
     }
 }
@@ -58,8 +58,8 @@ fn pid(client: &Client) -> i32 {
 fn waiters_get_a_row_in_the_order_of_their_arrival() {
     let mut rows = QueueTest::start(&[]);
     let merge = "MERGE INTO t USING (SELECT) s ON id = 1 WHEN MATCHED THEN UPDATE SET n = n + 1";
-    let mut statements = [UPDATE, UPDATE, FOR_UPDATE, merge].into_iter().cycle();
-    let mut holder = rows.begin(UPDATE);
+    let mut statements = [UPDATE_ROW_1_SQL, UPDATE_ROW_1_SQL, LOCK_ROW_1_SQL, merge].into_iter().cycle();
+    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
     let mut waiters = VecDeque::from_iter(statements.by_ref().take(8).map(|sql| rows.start_blocked(sql)));
     let served = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'";
     for (turn, sql) in statements.take(24).enumerate() {
@@ -76,16 +76,16 @@ fn waiters_get_a_row_in_the_order_of_their_arrival() {
 #[test]
 fn waiters_leave_a_queue_that_has_moved() {
     let mut rows = QueueTest::start(&[]);
-    let mut holder = rows.begin(UPDATE);
-    let repeatable = format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {UPDATE}");
+    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let repeatable = format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {UPDATE_ROW_1_SQL}");
     let [mut first, mut second, mut repeatable, mut canceled, mut last] =
-        [UPDATE, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE, FOR_UPDATE]
+        [UPDATE_ROW_1_SQL, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE_ROW_1_SQL, LOCK_ROW_1_SQL]
             .map(|sql| rows.start_blocked(sql));
     holder.run("COMMIT");
     first.read_result().expect("it has the row");
     assert!(repeatable.read_result().is_err_and(|error| error.starts_with("40001")));
     rows.cancel(&canceled);
-    assert_eq!(canceled.read_result(), Err(CANCELED.into()));
+    assert_eq!(canceled.read_result(), Err(CANCELED_ERROR.into()));
     first.run("COMMIT");
     second.read_result().expect("it has the row");
     second.run("COMMIT");
@@ -97,8 +97,8 @@ fn waiters_leave_a_queue_that_has_moved() {
 fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
     let mut rows = QueueTest::start(&[]);
     let mut sharer = rows.begin("SELECT FROM t WHERE id = 1 FOR KEY SHARE");
-    let mut holder = rows.begin(UPDATE);
-    let [mut strong, mut weak] = [FOR_UPDATE, UPDATE].map(|sql| rows.start_blocked(sql));
+    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let [mut strong, mut weak] = [LOCK_ROW_1_SQL, UPDATE_ROW_1_SQL].map(|sql| rows.start_blocked(sql));
     holder.run("COMMIT");
     weak.read_result().expect("it passes");
     weak.run("COMMIT");
@@ -109,17 +109,19 @@ fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
 #[test]
 fn a_moved_waiter_checks_for_a_deadlock_again() {
     let mut rows = QueueTest::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
-    let mut holder = rows.begin(UPDATE);
-    let [mut first, second] = [UPDATE; 2].map(|sql| rows.start_blocked(sql));
-    let _last = rows.start_blocked(&format!("SET deadlock_timeout = 1; {OTHER_UPDATE}; {UPDATE}"));
-    let checks = || Server::log(&rows.server.dir).matches("still waiting for ExclusiveLock on tuple").count();
+    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let [mut first, second] = [UPDATE_ROW_1_SQL; 2].map(|sql| rows.start_blocked(sql));
+    let _last =
+        rows.start_blocked(&format!("SET deadlock_timeout = 1; {UPDATE_ROW_2_SQL}; {UPDATE_ROW_1_SQL}"));
+    let checks =
+        || Server::read_log(&rows.server.dir).matches("still waiting for ExclusiveLock on tuple").count();
     wait("it has looked", || checks() == 1);
     holder.run("COMMIT");
     first.read_result().expect("it has the row");
     wait("it has looked again", || checks() == 2);
     let is_behind = format!("SELECT {} = ANY (pg_blocking_pids({}))", pid(&first), pid(&second));
     wait("the next waits", || rows.observer.run(&is_behind) == "t");
-    first.with_sql("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
+    first.after_running("SET deadlock_timeout = 1").check(UPDATE_ROW_2_SQL, "40P01 deadlock detected");
 }
 
 /// Checks that a transaction can be canceled while it waits in the admission queue. The queue keeps advancing, so a
@@ -133,7 +135,7 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = Vec::from_iter((0..crowd).map(|number| {
         // Sessions with a timeout bypass the admission queue, and keep it slow for the others.
         let timeout = format!("SET lock_timeout = '{}h'", u8::from(number >= 20));
-        let (mut client, is_over) = (Client::connect(port).with_sql(&timeout), is_over.clone());
+        let (mut client, is_over) = (Client::connect(port).after_running(&timeout), is_over.clone());
         move || {
             while !is_over.load(Ordering::Relaxed) {
                 client.run("SELECT pg_advisory_xact_lock(1), pg_sleep(0.002)");
@@ -150,7 +152,8 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
         if rows.observer.run(&is_queued) == "t" {
             rows.cancel(&client);
         }
-        client.read_result() == Err(CANCELED.into()) && client.run("SELECT last_value FROM begun") == "1"
+        client.read_result() == Err(CANCELED_ERROR.into())
+            && client.run("SELECT last_value FROM begun") == "1"
     });
     is_over.store(true, Ordering::Relaxed);
     crowd.into_iter().for_each(|thread| thread.join().expect("no error"));

@@ -1,10 +1,12 @@
 //! Tests automatic pausing, and scaling the number of readers and the capacity with the load.
 
 use super::*;
-use redoubt_conformance::{metrics, unused_port};
+use redoubt_conformance::{read_metrics, unused_port};
 
 fn wait_until_paused(cluster: &Cluster) {
-    wait("no instance runs", || members::status(&cluster.server.dir)["instances"] == serde_json::json!([]));
+    wait("no instance runs", || {
+        members::cluster_status(&cluster.server.dir)["instances"] == serde_json::json!([])
+    });
 }
 
 #[test]
@@ -12,13 +14,13 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     let api_port = unused_port();
     let cluster =
         Cluster::start(1, &["redoubt.pause_after_s=2", &format!("redoubt.data_api_port={api_port}")]);
-    let mut client = cluster.writer().with_sql("CREATE TABLE t (v int)");
+    let mut client = cluster.connect_writer().after_running("CREATE TABLE t (v int)");
     client.run("SELECT pg_sleep(3)");
     cluster.wait_for_readers();
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    let pauses = || Server::log(&cluster.server.dir).matches("pausing").count();
+    let pauses = || Server::read_log(&cluster.server.dir).matches("pausing").count();
     let before = pauses();
-    drop(client.with_sql("SET synchronous_commit = off").with_sql("INSERT INTO t VALUES (1)"));
+    drop(client.after_running("SET synchronous_commit = off").after_running("INSERT INTO t VALUES (1)"));
 
     // These connections arrive while the writer is stopping.
     wait("it pauses", || pauses() > before);
@@ -39,7 +41,7 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     curl.args(["-d", r#"{"sql": "UPDATE t SET v = 2"}"#, &format!("http://127.0.0.1:{api_port}/Execute")]);
     assert!(curl.output().expect("curl is installed").status.success());
     cluster.wait_for_readers();
-    cluster.reader().check("TABLE t", "2");
+    cluster.connect_reader().check("TABLE t", "2");
     wait_until_paused(&cluster);
 }
 
@@ -50,17 +52,17 @@ fn readers_are_added_for_connections_and_removed_without_closing_any() {
         &["redoubt.max_readers=2", "redoubt.reader_connections=2", "redoubt.scale_down_after_s=1"],
     );
     wait("a reader serves", || cluster.instances_with_role("reader").len() == 1);
-    let crowd = [(); 7].map(|()| cluster.reader());
-    wait("another serves", || cluster.reader().run(INSTANCE_AND_ROLE) == "instance-3|t");
-    let mut last = cluster.instance(3);
+    let crowd = [(); 7].map(|()| cluster.connect_reader());
+    wait("another serves", || cluster.connect_reader().run(INSTANCE_AND_ROLE_QUERY) == "instance-3|t");
+    let mut last = cluster.connect_instance(3);
     drop(crowd);
     wait("it gets no more clients", || {
-        (0..2).all(|_| cluster.reader().run(INSTANCE_AND_ROLE) == "instance-2|t")
+        (0..2).all(|_| cluster.connect_reader().run(INSTANCE_AND_ROLE_QUERY) == "instance-2|t")
     });
     last.run("SELECT pg_sleep(4)");
     drop(last);
     wait("it has gone", || cluster.instances_with_role("reader").len() == 1);
-    assert!(!Server::log(&cluster.server.dir).contains("instance-4"));
+    assert!(!Server::read_log(&cluster.server.dir).contains("instance-4"));
 }
 
 #[test]
@@ -76,8 +78,8 @@ fn the_buffer_pool_grows_with_the_load_and_shrinks_again() {
             &address,
         ],
     );
-    let size = || metrics(port, ["redoubt_capacity_units", "redoubt_buffer_pages"]).expect("metrics");
-    let mut client = cluster.writer().with_sql(
+    let size = || read_metrics(port, ["redoubt_capacity_units", "redoubt_buffer_pages"]).expect("metrics");
+    let mut client = cluster.connect_writer().after_running(
         "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 3000)",
     );
     // Use the row executor, because the column cache would serve the query without reading pages.

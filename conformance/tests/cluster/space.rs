@@ -1,17 +1,17 @@
 //! Tests readers while the writer discards pages and truncates the commit status log.
 
-use crate::{Cluster, INSTANCE_AND_ROLE, wait};
+use crate::{Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 
 #[test]
 fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
-    let mut writer = cluster.writer().with_sql(
+    let mut writer = cluster.connect_writer().after_running(
         "CREATE TABLE t (n int); CREATE TABLE doomed AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)",
     );
     let mut reader = cluster
-        .reader()
-        .with_sql("TABLE t")
-        .with_sql("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
+        .connect_reader()
+        .after_running("TABLE t")
+        .after_running("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run("SELECT pg_get_wal_replay_pause_state()") == "paused");
     writer.run("DROP TABLE doomed");
     writer.run(
@@ -28,9 +28,9 @@ fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
     reader.check(count, "99000|1");
     // A newly started instance gets the commit statuses from pages alone.
     cluster.kill("writer");
-    cluster.writer().check(INSTANCE_AND_ROLE, "instance-2|f");
+    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     cluster.wait_for_readers();
-    cluster.reader().check(count, "99000|1");
+    cluster.connect_reader().check(count, "99000|1");
     let refill = "CREATE TABLE again AS TABLE t; SELECT count(*) FROM again";
-    cluster.writer().check(refill, "99000");
+    cluster.connect_writer().check(refill, "99000");
 }

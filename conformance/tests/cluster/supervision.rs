@@ -5,18 +5,18 @@ use redoubt_conformance::{Server, members};
 use std::process::Stdio;
 
 fn wait_for_log(cluster: &Cluster, line: &str) {
-    wait(line, || Server::log(&cluster.server.dir).contains(line));
+    wait(line, || Server::read_log(&cluster.server.dir).contains(line));
 }
 
 #[test]
 fn killed_members_are_restarted_and_stopped_ones_are_not() {
     let cluster = Cluster::start_with(0, |_| vec!["--segment-pages=1024".into()]);
-    cluster.writer().run("CREATE TABLE t AS SELECT 1 n");
-    members::signal(&cluster.server.dir, "node-6", "-TERM");
+    cluster.connect_writer().run("CREATE TABLE t AS SELECT 1 n");
+    members::send_signal(&cluster.server.dir, "node-6", "-TERM");
     wait_for_log(&cluster, "node-6 has ended: exit code 0; not restarting it");
     ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
     cluster.wait_for_readers();
-    let mut writer = cluster.writer().with_sql("INSERT INTO t VALUES (2)");
+    let mut writer = cluster.connect_writer().after_running("INSERT INTO t VALUES (2)");
     writer.check("SELECT sum(n) FROM t", "3");
     writer.run("ALTER SYSTEM SET restart_after_crash = off");
     cluster.kill("node-2");
@@ -32,11 +32,12 @@ fn a_writer_started_by_hand_is_left_alone_while_it_lives() {
     wait_for_log(&cluster, "writer has ended: exit code 1");
     // Once the supervisor has restarted a node that died later, it has also had the chance to restart the writer.
     cluster.kill("node-1");
-    let starts = |member: &str| Server::log(&cluster.server.dir).matches(&format!("INFO {member}: ")).count();
+    let starts =
+        |member: &str| Server::read_log(&cluster.server.dir).matches(&format!("INFO {member}: ")).count();
     wait("the node is back", || starts("node-1") == 2);
     assert_eq!(starts("writer"), 1);
     crate::Client::connect(port).run("CREATE TABLE t AS SELECT 1");
     second.kill().and_then(|()| second.wait()).expect("it ends");
     cluster.wait_for_readers();
-    cluster.writer().check("TABLE t", "1");
+    cluster.connect_writer().check("TABLE t", "1");
 }

@@ -3,67 +3,71 @@
 
 use crate::{Client, Cluster, PauseGuard};
 
-const NEXT: &str = "SELECT nextval('s')";
+const NEXTVAL_QUERY: &str = "SELECT nextval('s')";
 
 fn pause_nodes(cluster: &Cluster) -> Vec<PauseGuard> {
     (1..=6).map(|id| cluster.pause(&format!("node-{id}"))).collect()
 }
 
-fn take_values(client: &mut Client, values: std::ops::RangeInclusive<i64>) {
-    values.for_each(|value| client.check(NEXT, &(-5 * value).to_string()));
+fn check_next_values(client: &mut Client, values: std::ops::RangeInclusive<i64>) {
+    values.for_each(|value| client.check(NEXTVAL_QUERY, &(-5 * value).to_string()));
 }
 
 #[test]
 fn reserved_values_are_skipped_only_after_a_crash() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
-    let mut client =
-        cluster.writer().with_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
-    take_values(&mut client, 1..=10);
+    let mut client = cluster
+        .connect_writer()
+        .after_running("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
+    check_next_values(&mut client, 1..=10);
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     cluster.wait_for_readers();
-    take_values(&mut client, 11..=34);
-    client = client.with_sql("SELECT nextval('dropped')").with_sql("DROP SEQUENCE dropped");
+    check_next_values(&mut client, 11..=34);
+    client = client.after_running("SELECT nextval('dropped')").after_running("DROP SEQUENCE dropped");
     client.check("SELECT last_value FROM s", "-170");
-    take_values(&mut client, 35..=35);
+    check_next_values(&mut client, 35..=35);
     let paused = pause_nodes(&cluster);
-    take_values(&mut client, 36..=60);
+    check_next_values(&mut client, 36..=60);
     client.check("SELECT last_value FROM s", "-300");
     cluster.kill("instance-2");
     drop(paused);
-    let mut client = cluster.writer();
+    let mut client = cluster.connect_writer();
     client.check("SELECT last_value FROM s", "-330");
-    take_values(&mut client, 67..=72);
+    check_next_values(&mut client, 67..=72);
     cluster.wait_for_readers();
     client.run("SELECT setval('s', -500)");
     cluster.kill("instance-1");
-    take_values(&mut cluster.writer(), 101..=101);
+    check_next_values(&mut cluster.connect_writer(), 101..=101);
 }
 
 #[test]
 fn a_reader_that_received_nextval_still_skips_reserved_values_when_promoted() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
-    let mut client =
-        cluster.writer().with_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
+    let mut client = cluster
+        .connect_writer()
+        .after_running("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
     // Only a temporary sequence gets past the check for read-only transactions.
     let own = client.run("SELECT 'own'::regclass::oid");
-    cluster.reader().try_run(&format!("SELECT nextval({own})")).expect_err("it is a reader");
-    take_values(&mut client, 1..=10);
+    cluster.connect_reader().try_run(&format!("SELECT nextval({own})")).expect_err("it is a reader");
+    check_next_values(&mut client, 1..=10);
     cluster.kill("instance-1");
-    take_values(&mut cluster.writer(), 34..=34);
+    check_next_values(&mut cluster.connect_writer(), 34..=34);
 }
 
 #[test]
 fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
-    const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+    const BEGIN_SQL: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let (mut client, mut exporter) =
-        (cluster.writer().with_sql("CREATE TEMP TABLE t (n int)"), cluster.writer());
+        (cluster.connect_writer().after_running("CREATE TEMP TABLE t (n int)"), cluster.connect_writer());
     let mut check = |rows| {
         client.run("INSERT INTO t VALUES (1)");
-        let name = exporter.run(&format!("{BEGIN}; SELECT pg_export_snapshot()"));
+        let name = exporter.run(&format!("{BEGIN_SQL}; SELECT pg_export_snapshot()"));
         client.run("INSERT INTO t VALUES (2)");
-        client
-            .check(&format!("{BEGIN}; SET TRANSACTION SNAPSHOT '{name}'; SELECT count(*) FROM t; END"), rows);
+        client.check(
+            &format!("{BEGIN_SQL}; SET TRANSACTION SNAPSHOT '{name}'; SELECT count(*) FROM t; END"),
+            rows,
+        );
         exporter.run("END");
     };
     // The first run loads the pages into memory.
@@ -77,8 +81,8 @@ fn only_commits_of_temporary_tables_do_not_wait() {
     // Use no reader, because a lagging one would prevent the vacuum from removing rows.
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
-        .writer()
-        .with_sql("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
+        .connect_writer()
+        .after_running("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
     let mut work = || {
         for (statement, sum) in [
             ("INSERT INTO t (k, n) SELECT g, 1 FROM generate_series(1, 10) g", "10"),
@@ -105,7 +109,7 @@ fn only_commits_of_temporary_tables_do_not_wait() {
     client.run("VACUUM t");
     client.check("SELECT pg_relation_size('t')", "0");
     // Other sessions see only durable changes.
-    let mut other = cluster.writer();
+    let mut other = cluster.connect_writer();
     for rows in 1..=20 {
         client.run("WITH too AS (INSERT INTO kept VALUES (1)) INSERT INTO t DEFAULT VALUES");
         other.check("SELECT count(*) FROM kept", &rows.to_string());

@@ -1,12 +1,12 @@
 //! Tests a full disk: writes fail or can be cancelled, reads continue, and freeing space is enough to recover.
 
-use crate::{Disk, NOISE, wait_until};
-use redoubt_conformance::{PsqlSession, Server, members, metrics, unused_port};
+use crate::{CREATE_NOISE_SQL, Disk, wait_until};
+use redoubt_conformance::{PsqlSession, Server, members, read_metrics, unused_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-const FLOOD: &str = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 2000);";
-const SPILLING: &str =
+const FILL_DISK_SQL: &str = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 2000);";
+const SPILLING_QUERY: &str =
     "SET work_mem = 64; SELECT count(*) FROM (SELECT DISTINCT bytes FROM noise ORDER BY 1) sorted";
 
 fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
@@ -18,7 +18,7 @@ fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
     )
 }
 
-fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
+fn check_writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
     let probed = unused_port();
     let server =
         start(disk, 1, &[mode, &[&format!("-credoubt.metrics_address=127.0.0.1:{probed}")]].concat());
@@ -31,24 +31,24 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
             .expect("an answer");
         answer
     };
-    server.psql(NOISE);
+    server.psql(CREATE_NOISE_SQL);
     server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500)");
     server.psql("DELETE FROM t WHERE n < 500");
     let (mut early, mut session) = (PsqlSession::start(&server), PsqlSession::start(&server));
     assert_eq!(early.run("BEGIN; INSERT INTO t VALUES (1000);"), "00000");
     let filling = disk.fill(80 << 20);
-    assert!(members::status(&disk.0)["troubles"].to_string().contains("nearly full"));
-    assert_eq!(session.run(FLOOD), "53100");
+    assert!(members::cluster_status(&disk.0)["troubles"].to_string().contains("nearly full"));
+    assert_eq!(session.run(FILL_DISK_SQL), "53100");
     assert_eq!(early.run("COMMIT;"), "53100");
     let error = server.try_psql("INSERT INTO t VALUES (1001)").expect_err("no room");
     assert!(error.contains("HINT:  Free disk space"), "{error}");
-    assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
+    assert!(Server::read_log(&disk.0).contains("the disk is full; writes wait"));
     assert_eq!(server.psql("SET enable_seqscan = off; SELECT n FROM t ORDER BY n"), "500");
-    assert_eq!(server.psql(SPILLING), "1001");
+    assert_eq!(server.psql(SPILLING_QUERY), "1001");
     wait_until("probe, metric and status say so", || {
         readiness().ends_with("the disk is full\n")
-            && metrics(probed, ["redoubt_disk_full"]) == Ok([1.0])
-            && members::status(&disk.0)["writer"]["disk_full"] == true
+            && read_metrics(probed, ["redoubt_disk_full"]) == Ok([1.0])
+            && members::cluster_status(&disk.0)["writer"]["disk_full"] == true
     });
     drop(filling);
     wait_until("it is ready again", || readiness().contains(" 200 OK"));
@@ -61,24 +61,24 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
 
 #[test]
 fn in_one_process() {
-    Disk::with_size("1G").inspect(|disk| writes_fail_and_resume(disk, &[]));
+    Disk::with_size("1G").inspect(|disk| check_writes_fail_and_resume(disk, &[]));
 }
 
 #[test]
 fn in_separate_processes() {
-    Disk::with_size("3G").inspect(|disk| writes_fail_and_resume(disk, &["--processes"]));
+    Disk::with_size("3G").inspect(|disk| check_writes_fail_and_resume(disk, &["--processes"]));
 }
 
 #[test]
 fn a_blocked_write_can_be_interrupted() {
     let Some(disk) = Disk::with_size("1G") else { return };
     let server = start(&disk, 100, &[]);
-    server.psql(NOISE);
+    server.psql(CREATE_NOISE_SQL);
     let (_filling, mut session) = (disk.fill(0), PsqlSession::start(&server));
     std::thread::scope(|scope| {
-        scope.spawn(|| assert_eq!(session.run(FLOOD), "57014"));
+        scope.spawn(|| assert_eq!(session.run(FILL_DISK_SQL), "57014"));
         wait_until("the disk is full", || {
-            Server::log(&disk.0).contains("wait until space is freed") && writes_are_blocked(&server)
+            Server::read_log(&disk.0).contains("wait until space is freed") && writes_are_blocked(&server)
         });
         server.psql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'INSERT%'");
     });
@@ -95,7 +95,7 @@ fn writes_are_blocked(server: &Server) -> bool {
 fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() {
     let Some(disk) = Disk::with_size("1G") else { return };
     let server = start(&disk, 1, &[]);
-    server.psql(NOISE);
+    server.psql(CREATE_NOISE_SQL);
     // Use a sequence, so that the next start has reserved values to skip.
     server.psql("CREATE SEQUENCE s");
     server.psql("DO $$ BEGIN FOR i IN 1..5 LOOP PERFORM nextval('s'); COMMIT; END LOOP; END $$");
@@ -121,11 +121,11 @@ fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() 
 
 fn check_freeing_space_resumes_writes(disk: &Disk, mode: &[&str], freeing: &str) {
     let server = start(disk, 1, mode);
-    server.psql(NOISE);
+    server.psql(CREATE_NOISE_SQL);
     let insert = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 10)";
     let _filling = disk.fill(500 << 20);
     while server.try_psql(insert).is_ok() {}
-    assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
+    assert!(Server::read_log(&disk.0).contains("the disk is full; writes wait"));
     // Leave less free space than one log chunk.
     let _reserve = disk.fill(12 << 20);
     server.psql(freeing);

@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const DISK_VARIABLE: &str = "REDOUBT_TEST_DISK";
+const DISK_ENV_VAR: &str = "REDOUBT_TEST_DISK";
 /// A shell script that mounts a file system of `$1` bytes on `$0`, and sets up networking so that routing rules apply
 /// before local routes.
-const PREPARE: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
+const NAMESPACE_SETUP_SCRIPT: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
     rm "$0.image" && rmdir "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
     shift && exec "$@""#;
 
@@ -27,7 +27,7 @@ impl Disk {
     /// Runs the calling test again in private namespaces, whose mount, network and processes are cleaned up with them.
     /// Returns the disk in the inner run, and `None` in the outer one.
     fn with_size(size: &str) -> Option<Disk> {
-        if let Some(path) = std::env::var_os(DISK_VARIABLE) {
+        if let Some(path) = std::env::var_os(DISK_ENV_VAR) {
             return Some(Disk(path.into()));
         }
         let (test, path) =
@@ -35,12 +35,12 @@ impl Disk {
         let inside = || {
             let mut command = Command::new("unshare");
             command
-                .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", PREPARE])
+                .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", NAMESPACE_SETUP_SCRIPT])
                 .arg(&path)
                 .arg(size)
                 // Scratch directories are named after the process ID, which is always 1 inside the namespace.
                 .env("TMPDIR", path.parent().expect("a scratch directory"))
-                .env(DISK_VARIABLE, &path);
+                .env(DISK_ENV_VAR, &path);
             command
         };
         if !inside().arg("true").status().is_ok_and(|status| status.success()) {
@@ -83,5 +83,5 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 /// Creates a megabyte of incompressible data that tests can copy.
-const NOISE: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
+const CREATE_NOISE_SQL: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
     GROUP BY n / 16; CREATE TABLE ballast (LIKE noise)";

@@ -11,12 +11,12 @@ mod manual;
 mod rows;
 mod site;
 
-use crate::network::{self, CLIENTS, MACHINES, address, output};
-use crate::{Disk, NOISE, TIMEOUT};
+use crate::network::{self, CLIENT_MACHINE, MACHINES, address, command_output};
+use crate::{CREATE_NOISE_SQL, Disk, TIMEOUT};
 use archive::Archive;
-use redoubt_conformance::{SeededRng, ShiftedClock, etcd, members, project_path};
-use rows::{Acknowledged, Rows};
-use site::{Site, instance};
+use redoubt_conformance::{SeededRng, ShiftedClock, etcd_path, members, project_path};
+use rows::{AckedRowNumbers, RowWriters};
+use site::{ThreeMachineCluster, instance_dir};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -90,37 +90,37 @@ struct Round {
 }
 
 impl Round {
-    fn random(dice: &mut SeededRng) -> Self {
+    fn random(rng: &mut SeededRng) -> Self {
         let mut left = FAULTS.to_vec();
-        let faults = [(); 2].map(|()| (left.remove(dice.below(left.len())), dice.below(3)));
+        let faults = [(); 2].map(|()| (left.remove(rng.below(left.len())), rng.below(3)));
         let activities =
             [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Snapshot, Activity::Upgrade];
-        Self { faults, activity: *dice.pick(&activities) }
+        Self { faults, activity: *rng.pick(&activities) }
     }
 
     /// Whether the writer's machine and a disk on another machine are lost, which is the case that six copies are
     /// designed for.
-    fn is_default(&self) -> bool {
+    fn is_machine_and_disk_loss(&self) -> bool {
         self.activity == Activity::Failover && self.faults == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
     }
 
-    fn has(&self, accident: Fault) -> bool {
+    fn has_fault(&self, accident: Fault) -> bool {
         self.faults.iter().any(|(drawn, _)| *drawn == accident)
     }
 }
 
-struct Campaign {
-    site: Site,
+struct FaultTest {
+    site: ThreeMachineCluster,
     archive: Archive,
-    rows: Arc<Rows>,
+    rows: Arc<RowWriters>,
     /// The acknowledged rows that are known to be in the archive.
-    archived: Acknowledged,
+    archived_rows: AckedRowNumbers,
     lost_nodes: Vec<u64>,
 }
 
 /// Retries an operation until it succeeds.
 #[track_caller]
-fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+fn retry_until_ok<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let begun = Instant::now();
     loop {
         match attempt() {
@@ -131,24 +131,25 @@ fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T 
     }
 }
 
-fn sql(text: &str) -> String {
-    wait_for(text, || rows::query_once(address(1, 5432), text))
+fn run_sql(text: &str) -> String {
+    retry_until_ok(text, || rows::query_once(address(1, 5432), text))
 }
 
-impl Campaign {
+impl FaultTest {
     fn run(&mut self, seed: u64) {
         let (mut dice, begun) = (SeededRng::new(seed), Instant::now());
-        let (round, directory) = (Round::random(&mut dice), sql("SHOW data_directory"));
-        let writer = MACHINES.iter().position(|at| directory.ends_with(&instance(*at))).expect(&directory);
+        let (round, directory) = (Round::random(&mut dice), run_sql("SHOW data_directory"));
+        let writer =
+            MACHINES.iter().position(|at| directory.ends_with(&instance_dir(*at))).expect(&directory);
         eprintln!("seed {seed}: {round:?}, with the writer in {directory}");
         if dice.chance(20) {
             self.site.back_up_etcd();
         }
-        if round.has(Fault::ObjectDamaged) {
-            self.choose_victim();
+        if round.has_fault(Fault::ObjectDamaged) {
+            self.choose_object_to_damage();
         }
-        let (before, snapshot) = (self.rows.acknowledged(), format!("round-{seed}"));
-        let activity = self.begin(round.activity, self.site.random_member(&mut dice), &snapshot);
+        let (before, snapshot) = (self.rows.acked_numbers(), format!("round-{seed}"));
+        let activity = self.begin_activity(round.activity, self.site.random_member(&mut dice), &snapshot);
         // These delays only vary the timing of the faults. No check depends on them.
         for (accident, from_writer) in round.faults {
             thread::park_timeout(Duration::from_millis(1 << dice.below(11)));
@@ -159,93 +160,98 @@ impl Campaign {
         // A fault may interrupt the activity. If it reports success, its result must be valid.
         let outcome = activity.join().expect("no panic");
         if round.activity == Activity::Restore && outcome.is_ok() {
-            self.site.check_restored("meanwhile", self.archived);
+            self.site.check_restored("meanwhile", self.archived_rows);
         }
         self.check_cluster(*dice.pick(&MACHINES));
         if round.activity == Activity::Snapshot && outcome.is_ok() {
             let restore = format!("{} --snapshot {snapshot}", self.restore_to("snapshot"));
-            output(&mut self.site.redoubt(CLIENTS, &restore)).expect("a restore");
+            command_output(&mut self.site.redoubt_command(CLIENT_MACHINE, &restore)).expect("a restore");
             self.site.check_restored("snapshot", before);
         } else if round.activity == Activity::Snapshot {
-            self.drop_interrupted(&snapshot);
+            self.drop_interrupted_snapshot(&snapshot);
         }
         if round.activity == Activity::Upgrade {
             let (at, directory) = self.site.random_member(&mut dice);
             if !outcome.as_ref().is_ok_and(|said| said.contains("all members run")) {
-                self.site.run_until_success(at, &manual::command("ctl upgrade", &[("-D", &directory)]));
+                self.site
+                    .run_until_success(at, &manual::documented_command("ctl upgrade", &[("-D", &directory)]));
             }
             self.check_cluster(at);
             self.site.check_upgraded();
         }
         self.check_archive(&round);
-        let (rows, groups) =
-            (self.archived, members::groups(&wait_for("status", || self.site.status(1))).len());
+        let (rows, groups) = (
+            self.archived_rows,
+            members::protection_groups(&retry_until_ok("status", || self.site.status(1))).len(),
+        );
         let outcome = outcome.as_ref().map(|said| said.lines().last().unwrap_or_default());
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
     }
 
-    fn choose_victim(&mut self) {
-        let name = wait_for("an object with records", || {
+    fn choose_object_to_damage(&mut self) {
+        let name = retry_until_ok("an object with records", || {
             self.flush_archive();
-            let name = sql("SELECT last_archived_wal FROM pg_stat_archiver");
+            let name = run_sql("SELECT last_archived_wal FROM pg_stat_archiver");
             let ends: Vec<_> = name.split(['/', '-']).collect();
             (ends.get(1) != ends.get(2)).then(|| name.clone()).ok_or(name.clone())
         });
-        let listed = self.site.run_until_success(1, &format!("ctl backup list -D {}", instance(1)));
+        let listed = self.site.run_until_success(1, &format!("ctl backup list -D {}", instance_dir(1)));
         let folder = listed.split(['/', '?', '\n']).find(|part| part.starts_with("volume-")).expect(&listed);
-        self.archive.choose_victim(format!("{folder}/{name}"));
+        self.archive.choose_object_to_damage(format!("{folder}/{name}"));
     }
 
     fn check_archive(&mut self, round: &Round) {
-        if round.has(Fault::ObjectDamaged) {
+        if round.has_fault(Fault::ObjectDamaged) {
             self.run_restore_test(true);
         }
-        let mut restore = self.site.redoubt(CLIENTS, &self.restore_to("restored"));
-        if round.has(Fault::ClockJumps) {
-            wait_for("the writer's clock is right", || {
+        let mut restore = self.site.redoubt_command(CLIENT_MACHINE, &self.restore_to("restored"));
+        if round.has_fault(Fault::ClockJumps) {
+            retry_until_ok("the writer's clock is right", || {
                 let now_s = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
-                let shown_s = sql("SELECT extract(epoch FROM now())::bigint");
+                let shown_s = run_sql("SELECT extract(epoch FROM now())::bigint");
                 shown_s.parse().is_ok_and(|shown_s| now_s.abs_diff(shown_s) < 30).then_some(()).ok_or(shown_s)
             });
             self.flush_archive();
-            restore.args(["--time", &sql("SELECT now()")]);
-            sql("SELECT pg_switch_wal()");
+            restore.args(["--time", &run_sql("SELECT now()")]);
+            run_sql("SELECT pg_switch_wal()");
         } else {
             self.flush_archive();
         }
-        output(&mut restore).expect("a restore");
-        self.site.check_restored("restored", self.archived);
+        command_output(&mut restore).expect("a restore");
+        self.site.check_restored("restored", self.archived_rows);
         self.archive.undo_damage();
     }
 
     /// Runs a restore test, and repeats it if a failover interrupts it. It may find only injected damage, and the
     /// cluster must recover from that.
     fn run_restore_test(&self, has_damage: bool) {
-        let words = manual::command("ctl backup drill", &[("-D", &instance(2))]);
-        wait_for(&words, || {
-            output(&mut self.site.redoubt(2, &words)).inspect_err(|said| {
+        let words = manual::documented_command("ctl backup drill", &[("-D", &instance_dir(2))]);
+        retry_until_ok(&words, || {
+            command_output(&mut self.site.redoubt_command(2, &words)).inspect_err(|said| {
                 let is_injected = has_damage && said.contains("is damaged");
                 assert!(is_injected || !said.contains("failed verification"), "{said}");
             })
         });
     }
 
-    fn drop_interrupted(&self, snapshot: &str) {
-        let words =
-            manual::command("ctl snapshot drop NAME", &[("-D", &instance(1))]).replace("NAME", snapshot);
-        wait_for(&words, || match output(&mut self.site.redoubt(1, &words)) {
+    fn drop_interrupted_snapshot(&self, snapshot: &str) {
+        let words = manual::documented_command("ctl snapshot drop NAME", &[("-D", &instance_dir(1))])
+            .replace("NAME", snapshot);
+        retry_until_ok(&words, || match command_output(&mut self.site.redoubt_command(1, &words)) {
             Err(error) if !error.contains("does not exist") => Err(error),
             _ => Ok(()),
         });
     }
 
-    fn begin(
+    fn begin_activity(
         &self,
         activity: Activity,
         (machine, directory): (usize, String),
         snapshot: &str,
     ) -> JoinHandle<Result<String, String>> {
-        let ctl = |name| self.site.redoubt(machine, &manual::command(name, &[("-D", &directory)]));
+        let ctl = |name| {
+            self.site.redoubt_command(machine, &manual::documented_command(name, &[("-D", &directory)]))
+        };
         let mut command = match activity {
             Activity::Failover => ctl("ctl failover"),
             Activity::Upgrade => {
@@ -253,12 +259,12 @@ impl Campaign {
                 ctl("ctl upgrade")
             }
             Activity::Snapshot => {
-                let words = manual::command("ctl snapshot create may", &[("-D", &directory)]);
-                self.site.redoubt(machine, &words.replace("may", snapshot))
+                let words = manual::documented_command("ctl snapshot create may", &[("-D", &directory)]);
+                self.site.redoubt_command(machine, &words.replace("may", snapshot))
             }
             Activity::Restore => {
-                self.site.shell("rm -rf meanwhile");
-                self.site.redoubt(CLIENTS, &self.restore_to("meanwhile"))
+                self.site.run_shell("rm -rf meanwhile");
+                self.site.redoubt_command(CLIENT_MACHINE, &self.restore_to("meanwhile"))
             }
             Activity::Growth => {
                 // Insert one row per page, which adds one protection group.
@@ -266,36 +272,37 @@ impl Campaign {
                 return thread::spawn(move || rows::query_once(address(machine, 5432), grow));
             }
         };
-        thread::spawn(move || output(&mut command))
+        thread::spawn(move || command_output(&mut command))
     }
 
-    fn inject(&mut self, accident: Fault, machine: usize, dice: &mut SeededRng) {
+    fn inject(&mut self, accident: Fault, machine: usize, rng: &mut SeededRng) {
         let site = &mut self.site;
         match accident {
             Fault::DiskEmptied | Fault::NodeLost => {
                 // Pick a node on that machine, unless the machine has just been lost.
-                let drawn = site.nodes.iter().min_by_key(|(_, at)| (**at != machine, dice.below(100)));
+                let drawn =
+                    site.machine_by_node.iter().min_by_key(|(_, at)| (**at != machine, rng.below(100)));
                 let id = *drawn.expect("a node").0;
-                let name = site.node(id);
+                let name = site.node_dir(id);
                 site.kill(&name);
-                site.shell(&format!("rm -rf {name}/node-{id}/data; sync -f {name}"));
+                site.run_shell(&format!("rm -rf {name}/node-{id}/data; sync -f {name}"));
                 if accident == Fault::NodeLost {
-                    site.nodes.remove(&id);
+                    site.machine_by_node.remove(&id);
                     self.lost_nodes.push(id);
                 }
             }
             Fault::MachineLost => self.lost_nodes.extend(site.replace_machine(machine)),
             Fault::PowerCut => site.cut_power(&[machine]),
             Fault::PowerCutEverywhere => site.cut_power(&MACHINES),
-            Fault::Partition => network::set_cut_off(machine, true),
+            Fault::Partition => network::set_partitioned(machine, true),
             Fault::EtcdDown => site.kill_etcd(&[machine, machine % 3 + 1]),
             Fault::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
             Fault::EtcdFromBackup => site.reset_etcd(true),
             Fault::EtcdLost => site.reset_etcd(false),
             Fault::ClockJumps => {
-                site.clocks[machine - 1].shift(dice.pick(&[-86_400, 86_400]) * i64::from(dice.between(1, 30)))
+                site.clocks[machine - 1].shift(rng.pick(&[-86_400, 86_400]) * i64::from(rng.between(1, 30)))
             }
-            Fault::ObjectDamaged => self.archive.damage(),
+            Fault::ObjectDamaged => self.archive.damage_object(),
             Fault::StoreDown
             | Fault::StoreThrottles
             | Fault::StoreFull
@@ -306,24 +313,28 @@ impl Campaign {
 
     /// Restores everything that can be restored, and then follows the manual's repair procedure.
     fn repair(&mut self, round: &Round) {
-        MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
+        MACHINES.into_iter().for_each(|machine| network::set_partitioned(machine, false));
         self.archive.clear_faults();
         self.site.clocks.iter().for_each(|clock| clock.shift(0));
         let site = &mut self.site;
-        let survivor = MACHINES.into_iter().find(|at| site.home.join(instance(*at)).exists()).expect("one");
-        let directory = instance(survivor);
+        let survivor =
+            MACHINES.into_iter().find(|at| site.home.join(instance_dir(*at)).exists()).expect("one");
+        let directory = instance_dir(survivor);
         site.start_etcd();
-        if round.has(Fault::EtcdLost) {
-            site.run_until_success(survivor, &manual::command("cluster rebuild", &[("-D", &directory)]));
+        if round.has_fault(Fault::EtcdLost) {
+            site.run_until_success(
+                survivor,
+                &manual::documented_command("cluster rebuild", &[("-D", &directory)]),
+            );
         }
-        site.run_until_success(survivor, &manual::command("ctl node list", &[("-D", &directory)]));
+        site.run_until_success(survivor, &manual::documented_command("ctl node list", &[("-D", &directory)]));
         site.start_all();
         let (new, lost) = (site.join_missing_nodes(), std::mem::take(&mut self.lost_nodes));
-        for (name, subject) in manual::steps("A machine is gone for good") {
+        for (name, subject) in manual::documented_steps("A machine is gone for good") {
             for id in if subject == "new node" { &new } else { &lost } {
                 site.run_until_success(
                     survivor,
-                    &manual::command(&name, &[("N", &id.to_string()), ("-D", &directory)]),
+                    &manual::documented_command(&name, &[("N", &id.to_string()), ("-D", &directory)]),
                 );
             }
         }
@@ -332,60 +343,68 @@ impl Campaign {
     fn check_cluster(&self, asked: usize) {
         self.rows.wait_for_commits_everywhere();
         self.site.wait_until_healthy(asked);
-        let (id, at) = self.site.nodes.last_key_value().expect("a node");
-        let members = MACHINES.map(|at| (at, instance(at))).into_iter().chain([(*at, self.site.node(*id))]);
+        let (id, at) = self.site.machine_by_node.last_key_value().expect("a node");
+        let members =
+            MACHINES.map(|at| (at, instance_dir(at))).into_iter().chain([(*at, self.site.node_dir(*id))]);
         for (at, directory) in members {
-            wait_for("every member's status shows the whole cluster", || {
+            retry_until_ok("every member's status shows the whole cluster", || {
                 let status = self.site.status_from(at, &directory)?;
-                let is_whole = members::writer(&status).is_object() && status["instances"][2].is_object();
+                let is_whole =
+                    members::writer_status(&status).is_object() && status["instances"][2].is_object();
                 is_whole.then_some(()).ok_or(format!("{directory}: {status}"))
             });
         }
-        self.check_instances(self.rows.acknowledged());
-        self.check_integrity(*at, &self.site.node(*id));
+        self.check_instances(self.rows.acked_numbers());
+        self.check_integrity(*at, &self.site.node_dir(*id));
     }
 
     /// Runs `ctl check`, and repeats it if a failover interrupts it. Corruption fails the test immediately.
     fn check_integrity(&self, machine: usize, directory: &str) {
-        wait_for("ctl check", || {
+        retry_until_ok("ctl check", || {
             let words = format!("ctl check -D {directory}");
-            let said = self.site.redoubt(machine, &words).output().expect("the binary starts");
+            let said = self.site.redoubt_command(machine, &words).output().expect("the binary starts");
             assert!(!String::from_utf8_lossy(&said.stdout).contains("DAMAGED"), "{said:?}");
             said.status.success().then_some(()).ok_or(format!("{said:?}"))
         });
     }
 
-    fn check_instances(&self, acknowledged: Acknowledged) {
-        MACHINES.into_iter().for_each(|at| rows::check(address(at, 5434), acknowledged, &instance(at)));
+    fn check_instances(&self, acknowledged: AckedRowNumbers) {
+        MACHINES
+            .into_iter()
+            .for_each(|at| rows::check_acked_rows(address(at, 5434), acknowledged, &instance_dir(at)));
     }
 
     fn flush_archive(&mut self) {
-        self.archived = self.rows.acknowledged();
-        sql("SELECT pg_switch_wal()");
+        self.archived_rows = self.rows.acked_numbers();
+        run_sql("SELECT pg_switch_wal()");
     }
 
     fn restore_to(&self, directory: &str) -> String {
-        manual::command("restore", &[("--from", &self.archive.location), ("-D", directory)])
+        manual::documented_command("restore", &[("--from", &self.archive.location), ("-D", directory)])
     }
 
     fn lose_all_machines(&mut self) {
         self.flush_archive();
         self.run_restore_test(false);
-        self.site.run_until_success(2, &manual::command("ctl backup verify", &[("-D", &instance(2))]));
+        self.site.run_until_success(
+            2,
+            &manual::documented_command("ctl backup verify", &[("-D", &instance_dir(2))]),
+        );
         MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
         self.site.make_cluster();
-        output(&mut self.site.redoubt(1, &self.restore_to(&instance(1)))).expect("a restore");
+        command_output(&mut self.site.redoubt_command(1, &self.restore_to(&instance_dir(1))))
+            .expect("a restore");
         self.site.start_all();
         self.site.wait_until_healthy(3);
-        self.check_instances(self.archived);
-        self.check_integrity(3, &instance(3));
+        self.check_instances(self.archived_rows);
+        self.check_integrity(3, &instance_dir(3));
     }
 }
 
 #[test]
 fn three_machines_survive_pairs_of_faults() {
     // Download the tools while the process still has the real network.
-    etcd();
+    etcd_path();
     ShiftedClock::unshifted();
     let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
     let Some(disk) = Disk::with_size("4G") else { return };
@@ -393,26 +412,32 @@ fn three_machines_survive_pairs_of_faults() {
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
     // Mount a private tmpfs, so that the namespaces' names disappear with the test's mounts.
     std::fs::create_dir_all("/run/netns").expect("a folder");
-    output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
-    network::make().expect("a network");
+    command_output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
+    network::create_namespaces().expect("a network");
     let (home, archive) = (disk.0.parent().expect("a scratch directory").to_owned(), Archive::start(disk));
-    let site = Site::start(&home, &archive.location);
+    let site = ThreeMachineCluster::start(&home, &archive.location);
     site.wait_until_healthy(1);
     site.back_up_etcd();
-    sql(&format!("{}; {NOISE}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)", rows::TABLE));
-    let rows = Arc::new(Rows::default());
+    run_sql(&format!(
+        "{}; {CREATE_NOISE_SQL}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)",
+        rows::CREATE_TABLE_SQL
+    ));
+    let rows = Arc::new(RowWriters::default());
     let clients = MACHINES.map(|machine| {
         let rows = rows.clone();
-        thread::spawn(move || rows.insert_through(machine))
+        thread::spawn(move || rows.insert_through_machine(machine))
     });
     rows.wait_for_commits_everywhere();
-    let mut campaign = Campaign { site, archive, rows, archived: [0; 3], lost_nodes: Vec::new() };
+    let mut campaign = FaultTest { site, archive, rows, archived_rows: [0; 3], lost_nodes: Vec::new() };
     campaign.flush_archive();
-    let default = || (0..u64::MAX).find(|seed| Round::random(&mut SeededRng::new(*seed)).is_default());
+    let default =
+        || (0..u64::MAX).find(|seed| Round::random(&mut SeededRng::new(*seed)).is_machine_and_disk_loss());
     let first = number("FAULT_SEED").or_else(default).expect("a seed");
     (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
-    campaign.rows.is_over.store(true, SeqCst);
+    campaign.rows.is_stopped.store(true, SeqCst);
     clients.into_iter().for_each(|client| client.join().expect("no panic"));
     campaign.lose_all_machines();
-    campaign.site.shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm -f ./*.image redoubt next");
+    campaign
+        .site
+        .run_shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm -f ./*.image redoubt next");
 }

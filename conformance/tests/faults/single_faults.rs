@@ -1,10 +1,14 @@
 //! Injects every kind of fault once under load, or at random for `FAULT_MINUTES` (`make faults`). No acknowledged write
 //! may be lost, and the cluster must recover fully on its own.
 
-use crate::{Disk, NOISE, TIMEOUT, wait_until};
-use redoubt_conformance::acked_writes::{ACKED_TABLE, AckedWrite, WriteClients, check_acked};
-use redoubt_conformance::members::{Member, is_caught_up, kill_9, segment_numbers, signal, status};
-use redoubt_conformance::zones::{Network, host};
+use crate::{CREATE_NOISE_SQL, Disk, TIMEOUT, wait_until};
+use redoubt_conformance::acked_writes::{
+    AckedWrite, CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist,
+};
+use redoubt_conformance::members::{
+    MemberProcess, cluster_status, is_caught_up, kill_9, segment_numbers, send_signal,
+};
+use redoubt_conformance::zones::{Network, host_address};
 use redoubt_conformance::{Server, unused_port};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -38,16 +42,16 @@ struct Cluster {
     disk: Disk,
     server: Server,
     /// The members that the test has restarted.
-    members: BTreeMap<String, Member>,
-    random: u64,
+    members: BTreeMap<String, MemberProcess>,
+    rng_state: u64,
     is_across_zones: bool,
 }
 
 impl Cluster {
-    fn below(&mut self, end: u64) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % end
+    fn random_below(&mut self, end: u64) -> u64 {
+        self.rng_state =
+            self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.rng_state >> 33) % end
     }
 
     fn restart(&mut self, member: &str) {
@@ -56,7 +60,7 @@ impl Cluster {
             Some(id) if self.is_across_zones => {
                 format!(
                     "node --id {id} --listen {}:0 -credoubt.shards=1",
-                    host(id.parse().expect("a number"))
+                    host_address(id.parse().expect("a number"))
                 )
             }
             Some(id) => format!("start --processes --node {id}"),
@@ -64,7 +68,7 @@ impl Cluster {
         };
         self.members.insert(
             member.into(),
-            Member::run(&self.disk.0, &Vec::from_iter(role.split(' ').chain(SETTINGS))),
+            MemberProcess::run(&self.disk.0, &Vec::from_iter(role.split(' ').chain(SETTINGS))),
         );
     }
 
@@ -73,24 +77,24 @@ impl Cluster {
         self.server
             .psql("TRUNCATE ballast; INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 6)");
         assert_eq!(self.server.psql("SELECT count(*) FROM ballast JOIN noise USING (bytes)"), "6006");
-        clients.wait_for(clients.acknowledged() + 20, &self.server);
+        clients.wait_for_acks(clients.acked_count() + 20, &self.server);
     }
 
     fn kill_nodes(&mut self, clients: &WriteClients, nodes: [u64; 2]) {
-        nodes.iter().for_each(|id| kill_9(&self.disk.0, &node(*id)));
+        nodes.iter().for_each(|id| kill_9(&self.disk.0, &node_name(*id)));
         self.check_progress(clients);
-        nodes.iter().for_each(|id| self.restart(&node(*id)));
+        nodes.iter().for_each(|id| self.restart(&node_name(*id)));
     }
 
     fn pause_nodes(&mut self, clients: &WriteClients, nodes: [u64; 2]) {
-        nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-STOP"));
+        nodes.iter().for_each(|id| send_signal(&self.disk.0, &node_name(*id), "-STOP"));
         self.check_progress(clients);
-        nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-CONT"));
+        nodes.iter().for_each(|id| send_signal(&self.disk.0, &node_name(*id), "-CONT"));
     }
 
     /// Drops the packets to (`dport`) or from (`sport`) each of these nodes while `meanwhile` runs.
-    fn while_cut_off(&self, ends: &[(u64, &str)], meanwhile: impl FnOnce()) {
-        let status = status(&self.disk.0);
+    fn with_packets_dropped(&self, ends: &[(u64, &str)], meanwhile: impl FnOnce()) {
+        let status = cluster_status(&self.disk.0);
         let rules = |verb| {
             for (id, end) in ends {
                 let listen = status["nodes"][*id as usize - 1]["listen"].as_str().expect("it runs");
@@ -106,25 +110,26 @@ impl Cluster {
 
     /// Drops the incoming packets of one node and the outgoing packets of another.
     fn cut_off_nodes(&mut self, clients: &WriteClients, [deaf, mute]: [u64; 2]) {
-        self.while_cut_off(&[(deaf, "dport"), (mute, "sport")], || self.check_progress(clients));
+        self.with_packets_dropped(&[(deaf, "dport"), (mute, "sport")], || self.check_progress(clients));
     }
 
     /// Returns a random outage duration, which sometimes exceeds the connections' idle timeout.
-    fn outage(&mut self) -> Duration {
-        Duration::from_millis(self.below(6000))
+    fn random_outage_duration(&mut self) -> Duration {
+        Duration::from_millis(self.random_below(6000))
     }
 
     fn pause_writer(&mut self, clients: &WriteClients, _: [u64; 2]) {
-        signal(&self.disk.0, "writer", "-STOP");
-        std::thread::park_timeout(self.outage());
-        signal(&self.disk.0, "writer", "-CONT");
+        send_signal(&self.disk.0, "writer", "-STOP");
+        std::thread::park_timeout(self.random_outage_duration());
+        send_signal(&self.disk.0, "writer", "-CONT");
         self.check_progress(clients);
     }
 
     /// Drops the writer's packets to half of the nodes, and the packets from the other half.
     fn cut_off_writer(&mut self, clients: &WriteClients, _: [u64; 2]) {
-        let (ends, outage) = ((1..=6).zip(["dport", "sport"].repeat(3)).collect::<Vec<_>>(), self.outage());
-        self.while_cut_off(&ends, || std::thread::park_timeout(outage));
+        let (ends, outage) =
+            ((1..=6).zip(["dport", "sport"].repeat(3)).collect::<Vec<_>>(), self.random_outage_duration());
+        self.with_packets_dropped(&ends, || std::thread::park_timeout(outage));
         self.check_progress(clients);
     }
 
@@ -147,7 +152,7 @@ impl Cluster {
     /// Corrupts bytes in a node's log and page images. The index is spared, because damage to it might be found much
     /// later and count as a third lost copy.
     fn flip_bytes(&mut self, clients: &WriteClients, _: [u64; 2]) {
-        signal(&self.disk.0, "node-1", "-STOP");
+        send_signal(&self.disk.0, "node-1", "-STOP");
         let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));
         for entry in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
             let file = File::options().read(true).write(true).open(entry.path()).expect("a file");
@@ -155,8 +160,10 @@ impl Cluster {
             let mut extent = vec![0; 256 << 10];
             let extents = file.metadata().expect("a length").len() / extent.len() as u64;
             for _ in 0..extents.min(20) {
-                let (extent_at, at) =
-                    (self.below(extents) * extent.len() as u64, self.below(extent.len() as u64));
+                let (extent_at, at) = (
+                    self.random_below(extents) * extent.len() as u64,
+                    self.random_below(extent.len() as u64),
+                );
                 file.read_exact_at(&mut extent, extent_at).expect("read");
                 let is_index = |magic: &[u8]| matches!(magic, b"RdLs" | b"RdSb" | b"RdIx" | b"RdAp");
                 if !extent.windows(4).any(is_index) {
@@ -164,28 +171,29 @@ impl Cluster {
                 }
             }
         }
-        signal(&self.disk.0, "node-1", "-CONT");
+        send_signal(&self.disk.0, "node-1", "-CONT");
         self.check_progress(clients);
     }
 
     fn damage_index(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {
-        let segments = |cluster: &Self| segment_numbers(&status(&cluster.disk.0), id);
+        let segments = |cluster: &Self| segment_numbers(&cluster_status(&cluster.disk.0), id);
         let before = segments(self);
-        kill_9(&self.disk.0, &node(id));
-        for entry in fs::read_dir(self.disk.0.join(node(id)).join("data/pages")).expect("a folder").flatten()
+        kill_9(&self.disk.0, &node_name(id));
+        for entry in
+            fs::read_dir(self.disk.0.join(node_name(id)).join("data/pages")).expect("a folder").flatten()
         {
             let file = File::options().write(true).open(entry.path()).expect("a file");
             file.write_all_at(&[0x77; 2 * 8192], 0).expect("its superblocks are overwritten");
         }
-        self.restart(&node(id));
+        self.restart(&node_name(id));
         self.check_progress(clients);
         wait_until("its segments are replaced", || segments(self).iter().all(|name| !before.contains(name)));
     }
 
     fn delete_node(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {
-        kill_9(&self.disk.0, &node(id));
-        fs::remove_dir_all(self.disk.0.join(node(id))).expect("it is there");
-        self.restart(&node(id));
+        kill_9(&self.disk.0, &node_name(id));
+        fs::remove_dir_all(self.disk.0.join(node_name(id))).expect("it is there");
+        self.restart(&node_name(id));
         self.check_progress(clients);
     }
 
@@ -194,7 +202,7 @@ impl Cluster {
     }
 
     fn restart_all(&mut self) {
-        let all: Vec<_> = (1..=6).map(node).chain(["writer".into()]).collect();
+        let all: Vec<_> = (1..=6).map(node_name).chain(["writer".into()]).collect();
         all.iter().for_each(|member| kill_9(&self.disk.0, member));
         all.iter().for_each(|member| self.restart(member));
     }
@@ -203,14 +211,18 @@ impl Cluster {
         wait_until("commits go on", || self.server.try_psql("TRUNCATE ballast").is_ok());
         let deadline = Instant::now() + TIMEOUT;
         for id in 1..=6 {
-            while !is_caught_up(&status(&self.disk.0), id) {
-                assert!(Instant::now() < deadline, "node {id} stays incomplete: {}", status(&self.disk.0));
+            while !is_caught_up(&cluster_status(&self.disk.0), id) {
+                assert!(
+                    Instant::now() < deadline,
+                    "node {id} stays incomplete: {}",
+                    cluster_status(&self.disk.0)
+                );
             }
         }
     }
 }
 
-fn node(id: u64) -> String {
+fn node_name(id: u64) -> String {
     format!("node-{id}")
 }
 
@@ -226,7 +238,7 @@ fn acknowledged_rows_survive_with_delay_and_loss() {
     let run = |network: &Network| {
         network.loss_percent.store(1, std::sync::atomic::Ordering::Relaxed);
         run_faults(disk, true);
-        Ok(network.bytes())
+        Ok(network.bytes_sent())
     };
     assert!(Network::run_in_namespace(run).expect("a network").iter().all(|bytes| *bytes > 1 << 20));
 }
@@ -237,18 +249,19 @@ fn run_faults(disk: Disk, is_across_zones: bool) {
     let arguments =
         [&["--processes", "-crestart_after_crash=off", "--segment-pages", "4096"], &SETTINGS[..]].concat();
     let server = Server::start_with(&disk.0, unused_port(), &arguments);
-    server.psql(&format!("{ACKED_TABLE}; {NOISE}"));
+    server.psql(&format!("{CREATE_ACKED_TABLE_SQL}; {CREATE_NOISE_SQL}"));
     let mut cluster =
-        Cluster { disk, server, members: BTreeMap::new(), random: number("FAULT_SEED"), is_across_zones };
+        Cluster { disk, server, members: BTreeMap::new(), rng_state: number("FAULT_SEED"), is_across_zones };
     if is_across_zones {
         cluster.restart_all();
         cluster.wait_until_healthy();
     }
     let (mut noted, kinds): (Vec<AckedWrite>, _) = (Vec::new(), FAULTS.len() as u64);
     for round in (0..).take_while(|round| *round < kinds || Instant::now() < end) {
-        let (name, accident) = FAULTS[if round < kinds { round } else { cluster.below(kinds) } as usize];
-        let first = cluster.below(6);
-        let nodes = match [first + 1, (first + 1 + cluster.below(5)) % 6 + 1] {
+        let (name, accident) =
+            FAULTS[if round < kinds { round } else { cluster.random_below(kinds) } as usize];
+        let first = cluster.random_below(6);
+        let nodes = match [first + 1, (first + 1 + cluster.random_below(5)) % 6 + 1] {
             // A group's full segments are on the odd nodes or on the even ones. Losing nodes 3 and 5 would leave some
             // groups with only one full segment, on the node whose bytes are corrupted.
             [3, 5] | [5, 3] => [first + 1, 1],
@@ -256,11 +269,11 @@ fn run_faults(disk: Disk, is_across_zones: bool) {
         };
         eprintln!("round {round}: {name}, {nodes:?}; {} transactions so far", noted.len());
         let clients = WriteClients::start(&cluster.server, 2, round * 100_000);
-        clients.wait_for(20, &cluster.server);
+        clients.wait_for_acks(20, &cluster.server);
         accident(&mut cluster, &clients, nodes);
         noted.extend(clients.finish());
         cluster.wait_until_healthy();
-        check_acked(&cluster.server, &noted, &format!("after round {round}"));
+        assert_acked_writes_exist(&cluster.server, &noted, &format!("after round {round}"));
     }
     cluster.server.assert_integrity();
 }

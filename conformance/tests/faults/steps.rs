@@ -6,7 +6,7 @@ mod fixture;
 
 use crate::Disk;
 use Fault::{FullDisk, FullDiskThenKill, Kill};
-use fixture::{Fixture, Setup};
+use fixture::{Fixture, SharedSetup};
 use redoubt_conformance::{PsqlSession, Server, unused_port};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,9 +26,9 @@ struct Operation {
     steps: [&'static str; 2],
     faults: [Fault; 2],
     /// An amount of free space beyond the disk's reserve with which the operation must be rejected.
-    too_little_mb: i64,
+    insufficient_space_mb: i64,
     /// Whether the operation runs in the server, so that the kill fault must hit the server as well as the command.
-    is_in_server: bool,
+    runs_in_server: bool,
     prepare: fn(&mut Fixture),
     /// Does what an operator would do after the fault, and checks the result.
     recover: fn(&mut Fixture, &Operation),
@@ -37,18 +37,18 @@ struct Operation {
 /// The final steps of all commands that build a directory in a temporary location and then move it into place.
 const MOVE_STEPS: &str = "directory-filled directory-finished directory-partly-moved directory-moved";
 
-const RESTORE: Operation = Operation {
+const RESTORE_OPERATION: Operation = Operation {
     name: "restore",
     command: "restore --from SOURCE -D TARGET LAYOUT",
     steps: ["directory-marked pages-read volume-made volume-filled", MOVE_STEPS],
     faults: [Kill, FullDisk],
-    too_little_mb: 4,
-    is_in_server: false,
+    insufficient_space_mb: 4,
+    runs_in_server: false,
     prepare: |_| (),
     recover: repeat_creation,
 };
 
-const BACKTRACK: Operation = Operation {
+const BACKTRACK_OPERATION: Operation = Operation {
     name: "backtrack",
     command: "backtrack --name p -D TARGET",
     steps: [
@@ -57,7 +57,7 @@ const BACKTRACK: Operation = Operation {
     ],
     prepare: Fixture::start_primary_and_standby,
     recover: finish_backtrack,
-    ..RESTORE
+    ..RESTORE_OPERATION
 };
 
 const OPERATIONS: [Operation; 9] = [
@@ -65,39 +65,44 @@ const OPERATIONS: [Operation; 9] = [
         name: "creation",
         command: "start -D TARGET LAYOUT SERVING",
         steps: ["directory-marked directory-configured volume-made directory-filled", ""],
-        is_in_server: true,
+        runs_in_server: true,
         recover: start_again,
-        ..RESTORE
+        ..RESTORE_OPERATION
     },
-    RESTORE,
+    RESTORE_OPERATION,
     Operation {
         name: "clone",
         command: "ctl clone TARGET -D SOURCE LAYOUT",
         steps: ["directory-marked origin-made volume-made volume-filled", MOVE_STEPS],
-        ..RESTORE
+        ..RESTORE_OPERATION
     },
     Operation {
         name: "standby",
         command: "restore --standby --from SOURCE -D TARGET LAYOUT",
         steps: ["directory-marked origin-made", MOVE_STEPS],
-        ..RESTORE
+        ..RESTORE_OPERATION
     },
     Operation {
         name: "salvage",
         command: "salvage --from SOURCE -D TARGET LAYOUT",
         steps: ["directory-marked volume-made volume-filled", MOVE_STEPS],
-        ..RESTORE
+        ..RESTORE_OPERATION
     },
-    BACKTRACK,
-    Operation { name: "undoing", faults: [Kill, FullDiskThenKill], recover: undo_backtrack, ..BACKTRACK },
+    BACKTRACK_OPERATION,
+    Operation {
+        name: "undoing",
+        faults: [Kill, FullDiskThenKill],
+        recover: undo_backtrack,
+        ..BACKTRACK_OPERATION
+    },
     Operation {
         name: "upgrade",
         command: "upgrade-postgres --to 18 -D TARGET",
         steps: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
         // The operation needs less space than the nodes may free in the meantime.
-        too_little_mb: -64,
+        insufficient_space_mb: -64,
         recover: finish_upgrade,
-        ..BACKTRACK
+        ..BACKTRACK_OPERATION
     },
     Operation {
         name: "promotion",
@@ -106,56 +111,67 @@ const OPERATIONS: [Operation; 9] = [
             "promotion-sessions-ended promotion-origin-saved volume-made volume-filled",
             "promotion-volume-made promotion-done",
         ],
-        is_in_server: true,
+        runs_in_server: true,
         prepare: Fixture::start_standby_in_target,
         recover: finish_promotion,
-        ..RESTORE
+        ..RESTORE_OPERATION
     },
 ];
 
 /// A query that summarizes the test table, to tell its current state from that at the restore point.
-const ROWS: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
-const PRESENT: &str = "2500|6250000|4480000";
-const PAST: &str = "5000|12502500|8960000";
+const ROWS_QUERY: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
+const CURRENT_RESULT: &str = "2500|6250000|4480000";
+const RESTORE_POINT_RESULT: &str = "5000|12502500|8960000";
 
 fn start_again(stage: &mut Fixture, _: &Operation) {
     stage.kill_all_in_target();
     assert_eq!(stage.server().psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
-    assert!(!stage.target.join("REDOUBT_UNFINISHED").exists());
+    assert!(!stage.target_dir.join("REDOUBT_UNFINISHED").exists());
 }
 
 fn repeat_creation(stage: &mut Fixture, work: &Operation) {
-    if !stage.target.join("REDOUBT_VERSION").exists() {
-        if stage.target.read_dir().expect("a directory").next().is_some() {
+    if !stage.target_dir.join("REDOUBT_VERSION").exists() {
+        if stage.target_dir.read_dir().expect("a directory").next().is_some() {
             let said = stage.run("start -D TARGET LAYOUT SERVING").expect_err("half of a cluster");
             assert!(said.contains("repeat it"), "{said}");
         }
         stage.run(work.command).expect("repeated");
-        assert!(!stage.target.join("unfinished-restore").exists());
+        assert!(!stage.target_dir.join("unfinished-restore").exists());
     }
-    assert_eq!(stage.server().psql(ROWS), PRESENT);
+    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_RESULT);
 }
 
 fn finish_backtrack(stage: &mut Fixture, work: &Operation) {
-    settle_backtrack(stage, work.command, PAST);
+    run_backtrack_and_check(stage, work.command, RESTORE_POINT_RESULT);
 }
 
 fn undo_backtrack(stage: &mut Fixture, _: &Operation) {
-    settle_backtrack(stage, &format!("backtrack -D TARGET --lsn {}", stage.lsn_before), PRESENT);
+    run_backtrack_and_check(
+        stage,
+        &format!("backtrack -D TARGET --lsn {}", stage.lsn_before),
+        CURRENT_RESULT,
+    );
 }
 
-fn settle_backtrack(stage: &mut Fixture, command: &str, expected: &str) {
-    let shown = [Some(stage.query_standby(ROWS)), stage.server_if_alive().map(|server| server.psql(ROWS))];
-    assert!(shown.iter().flatten().all(|rows| rows == PRESENT || rows == PAST), "{shown:?}");
+fn run_backtrack_and_check(stage: &mut Fixture, command: &str, expected: &str) {
+    let shown = [
+        Some(stage.query_standby(ROWS_QUERY)),
+        stage.server_if_alive().map(|server| server.psql(ROWS_QUERY)),
+    ];
+    assert!(
+        shown.iter().flatten().all(|rows| rows == CURRENT_RESULT || rows == RESTORE_POINT_RESULT),
+        "{shown:?}"
+    );
     stage.run(command).expect("backtracked");
-    assert_eq!(stage.query_both(ROWS), [expected; 2]);
+    assert_eq!(stage.query_both(ROWS_QUERY), [expected; 2]);
 }
 
 fn finish_upgrade(stage: &mut Fixture, work: &Operation) {
-    assert_eq!(stage.server().psql(ROWS), PRESENT);
+    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_RESULT);
     stage.run(work.command).expect("upgraded");
-    let answers = stage.query_both(&format!("{ROWS}; SELECT left(current_setting('server_version'), 2)"));
-    assert_eq!(answers, [(); 2].map(|()| format!("{PRESENT}\n18")));
+    let answers =
+        stage.query_both(&format!("{ROWS_QUERY}; SELECT left(current_setting('server_version'), 2)"));
+    assert_eq!(answers, [(); 2].map(|()| format!("{CURRENT_RESULT}\n18")));
 }
 
 fn finish_promotion(stage: &mut Fixture, work: &Operation) {
@@ -163,7 +179,7 @@ fn finish_promotion(stage: &mut Fixture, work: &Operation) {
         assert!(stage.run(work.command).expect("promoted").contains("nothing is lost"));
     }
     stage.run("ctl detach -D TARGET").expect("detached");
-    assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS}")), PRESENT);
+    assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS_QUERY}")), CURRENT_RESULT);
 }
 
 impl Operation {
@@ -173,20 +189,20 @@ impl Operation {
 
     /// Checks that the operation is rejected without enough space and ends no session, and that with enough space it
     /// passes the listed steps.
-    fn check_space_requirement(&self, setup: &Setup) {
+    fn check_space_requirement(&self, setup: &SharedSetup) {
         let mut stage = setup.fixture(self.prepare);
         let mut session = stage.server_if_alive().map(PsqlSession::start);
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
-        let filling = setup.fill_leaving(self.too_little_mb);
+        let filling = setup.fill_disk(self.insufficient_space_mb);
         let said = stage.run(self.command).expect_err("no room");
         assert!(said.contains("not enough space"), "{said}");
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
         drop((filling, session));
-        assert_eq!(stage.run_undisturbed(self.command), self.steps());
+        assert_eq!(stage.run_without_faults(self.command), self.steps());
         (self.recover)(&mut stage, self);
     }
 
-    fn check_fault_at_step(&self, setup: &Setup, step: &str, accident: Fault) {
+    fn check_fault_at_step(&self, setup: &SharedSetup, step: &str, accident: Fault) {
         let mut stage = setup.fixture(self.prepare);
         let mut running = stage.run_until_step(self.command, step);
         let filling = (accident != Kill).then(|| setup.disk.fill(0));
@@ -194,7 +210,7 @@ impl Operation {
             stage.resume_until_blocked(&mut running);
         }
         if accident != FullDisk {
-            if self.is_in_server {
+            if self.runs_in_server {
                 stage.kill_all_in_target();
             }
             let _has_ended = running.kill();
@@ -211,9 +227,9 @@ impl Operation {
 }
 
 /// Runs the cases whose names `is_selected` accepts.
-fn run(layout: &'static str, is_selected: impl Fn(&str) -> bool) {
+fn run_selected_cases(layout: &'static str, is_selected: impl Fn(&str) -> bool) {
     let Some(disk) = Disk::with_size("2G") else { return };
-    let (setup, chosen) = (Setup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
+    let (setup, chosen) = (SharedSetup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
     let begins = |name: String| {
         let is_due = is_selected(&name) && name.contains(&chosen);
         is_due.then(|| println!("{name}")).is_some()
@@ -234,19 +250,19 @@ fn run(layout: &'static str, is_selected: impl Fn(&str) -> bool) {
 fn a_few() {
     let cases =
         ["restore at directory-partly-moved: Kill", "backtrack at backtrack-partly-written: FullDisk"];
-    run("--copies=1", |name| cases.contains(&name));
+    run_selected_cases("--copies=1", |name| cases.contains(&name));
 }
 
 #[test]
 fn the_free_space_estimate_can_be_overridden() {
     let Some(disk) = Disk::with_size("5G") else { return };
     let (_filling, port, arguments) = (disk.fill(270 << 20), unused_port(), ["--copies=1"]);
-    let said = Server::start_that_fails(&disk.0, port, &arguments).stderr;
+    let said = Server::start_expecting_failure(&disk.0, port, &arguments).stderr;
     assert!(said.contains("REDOUBT_ROOM_CHECK=off"), "{said}");
     let mut command = Server::command(&disk.0, port, &arguments);
     command.env("REDOUBT_ROOM_CHECK", "off");
     assert_eq!(
-        Server::start_command(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"),
+        Server::start_from_command(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"),
         "1"
     );
 }
@@ -273,5 +289,5 @@ tests_of!(creation, restore, clone, standby, salvage, backtrack, undoing, upgrad
 
 fn run_operation(layout: &'static str, name: &str) {
     assert!(OPERATIONS.iter().any(|work| work.name == name), "no work is called {name}");
-    run(layout, |case| case.starts_with(name));
+    run_selected_cases(layout, |case| case.starts_with(name));
 }

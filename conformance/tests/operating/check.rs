@@ -1,7 +1,7 @@
 //! Tests that `redoubt ctl check` finds each kind of corruption, that its suggested statements repair it, and that a
 //! healthy database under load passes.
 
-use super::{assert_contains, ctl, start, wait, wait_for};
+use super::{assert_contains, run_ctl, start, wait, wait_for_rows};
 use redoubt_conformance::{PsqlSession, Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
 use std::process::{Command, Stdio};
@@ -29,14 +29,14 @@ fn start_version(version: &str) -> Server {
 }
 
 /// Defines `f`, which is declared immutable, so that replacing it corrupts the objects that are built on it.
-fn define_f(server: &Server, result: &str) {
+fn define_immutable_function(server: &Server, result: &str) {
     server.psql(&format!(
         "CREATE OR REPLACE FUNCTION f(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN {result}; END$$"
     ));
 }
 
 fn create_indexed_table(server: &Server, predicate: &str) {
-    define_f(server, "n");
+    define_immutable_function(server, "n");
     server.psql(
         "CREATE EXTENSION vector; CREATE EXTENSION bloom; CREATE TABLE t (id int PRIMARY KEY, n int, other int);
          INSERT INTO t SELECT n, nullif(n, 300) FROM generate_series(1, 300) n",
@@ -46,7 +46,7 @@ fn create_indexed_table(server: &Server, predicate: &str) {
     );
 }
 
-fn command(server: &Server, arguments: &[&str]) -> Command {
+fn check_command(server: &Server, arguments: &[&str]) -> Command {
     let mut command = Command::new(redoubt_binary());
     command.args(["--detailed-exit-codes", "ctl", "check", "--json", "-d", "postgres", "-D"]);
     command.arg(&server.dir).args(arguments);
@@ -54,14 +54,14 @@ fn command(server: &Server, arguments: &[&str]) -> Command {
 }
 
 #[track_caller]
-fn report(server: &Server, arguments: &[&str], exit_code: i32) -> Value {
-    let output = command(server, arguments).output().expect("the binary starts");
+fn run_check(server: &Server, arguments: &[&str], exit_code: i32) -> Value {
+    let output = check_command(server, arguments).output().expect("the binary starts");
     assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
 /// Returns `name: problem` for each finding, without the examples.
-fn summary(findings: &Value) -> Vec<String> {
+fn summarize_findings(findings: &Value) -> Vec<String> {
     let line = |finding: &Value| {
         let problems = finding["problem"].as_str().expect("a text").split("; ");
         let counts = Vec::from_iter(problems.filter_map(|problem| problem.split(", at ").next())).join("; ");
@@ -74,12 +74,16 @@ fn summary(findings: &Value) -> Vec<String> {
 /// remains.
 #[track_caller]
 fn find_and_repair(server: &Server, expected: &[impl AsRef<str>]) {
-    let found = report(server, &["-t", "t"], 16);
-    assert_eq!(summary(&found["damaged"]), Vec::from_iter(expected.iter().map(AsRef::as_ref)), "{found:#}");
+    let found = run_check(server, &["-t", "t"], 16);
+    assert_eq!(
+        summarize_findings(&found["damaged"]),
+        Vec::from_iter(expected.iter().map(AsRef::as_ref)),
+        "{found:#}"
+    );
     for finding in found["damaged"].as_array().expect("a list") {
         server.psql(finding["repair"].as_str().expect("a statement"));
     }
-    report(server, &["-t", "t"], 0);
+    run_check(server, &["-t", "t"], 0);
 }
 
 #[test]
@@ -90,7 +94,7 @@ fn every_index_method_is_compared_in_both_directions() {
         "ALTER INDEX bloom SET (length = 160); ALTER INDEX brin SET (pages_per_range = 2);
          UPDATE t SET n = n + 1 WHERE id > 290; UPDATE t SET other = 1 WHERE id > 280",
     );
-    assert_eq!(report(&server, &["-t", "t"], 0)["checked"]["indexes"], 11);
+    assert_eq!(run_check(&server, &["-t", "t"], 0)["checked"]["indexes"], 11);
     let (missing, wrong) = ("rows missing from the index: 1", "rows indexed under a wrong key: 1");
     // A row leaves the index predicate, enters it, and gets another key. A BRIN summary may cover more values than
     // exist.
@@ -99,7 +103,7 @@ fn every_index_method_is_compared_in_both_directions() {
         (5000, missing, Some(missing)),
         (9000, &format!("{missing}; {wrong}"), Some(missing)),
     ] {
-        define_f(&server, &format!("CASE n WHEN 7 THEN {key} ELSE n END"));
+        define_immutable_function(&server, &format!("CASE n WHEN 7 THEN {key} ELSE n END"));
         let line = |name| Some(format!("{name}: {}", if name == "brin" { of_brin? } else { problem }));
         find_and_repair(&server, &Vec::from_iter(INDEXES.iter().filter_map(|(name, _)| line(*name))));
     }
@@ -121,12 +125,12 @@ fn a_repair_means_the_same_under_any_settings() {
         ("shown(n) LIKE '1970%'", "TimeZone=America/Lima"),
         ("shown(n) LIKE '1970%'", "DateStyle=German"),
     ] {
-        define_f(&server, "n");
+        define_immutable_function(&server, "n");
         server.psql(&format!(
 r#"DROP TABLE IF EXISTS t; CREATE TABLE t (n int, "it's" int, CHECK ("it's" IS NULL AND f(n) > 0 AND {condition}));
             INSERT INTO t SELECT generate_series(1, 5)"#));
-        define_f(&server, "n - 1");
-        let found = report(&server, &["-t", "t"], 16);
+        define_immutable_function(&server, "n - 1");
+        let found = run_check(&server, &["-t", "t"], 16);
         let repair = found["damaged"][0]["repair"].as_str().expect("a statement");
         let set = format!("SET {}'", setting.replace('=', " = '"));
         let output = server.psql_command().args(["-c", &set, "-c", repair]).output();
@@ -142,15 +146,15 @@ fn a_repair_removes_only_rows_that_were_found() {
          CREATE OPERATOR own.= (LEFTARG = int, RIGHTARG = int, FUNCTION = own.near)",
     );
     let fill = |definition: &str, damaged: &str| {
-        define_f(&server, "n");
+        define_immutable_function(&server, "n");
         server.psql(&format!(
             "DROP TABLE IF EXISTS t CASCADE; CREATE TABLE t (n int PRIMARY KEY, m int); SET search_path = own, pg_catalog, public;
              INSERT INTO t SELECT n, n FROM generate_series(1, 5) n; {definition}"
         ));
-        define_f(&server, &format!("CASE n WHEN 2 THEN {damaged} ELSE n END"));
+        define_immutable_function(&server, &format!("CASE n WHEN 2 THEN {damaged} ELSE n END"));
     };
     let repair = || {
-        report(&server, &["-t", "t"], 16)["damaged"][0]["repair"].as_str().expect("a statement").to_owned()
+        run_check(&server, &["-t", "t"], 16)["damaged"][0]["repair"].as_str().expect("a statement").to_owned()
     };
     let left = || server.psql("SELECT array_agg(n ORDER BY n) FROM t");
     for (definition, damaged) in [
@@ -169,7 +173,7 @@ fn a_repair_removes_only_rows_that_were_found() {
     for (meanwhile, expected) in [("", "{1,3,4,5}"), ("DELETE FROM t WHERE n = 1", "{2,3,4,5}")] {
         fill(positive, "0");
         let statement = repair();
-        define_f(&server, "0");
+        define_immutable_function(&server, "0");
         if !meanwhile.is_empty() {
             server.psql(meanwhile);
             server.psql("VACUUM FULL t");
@@ -197,26 +201,29 @@ fn indexes_that_queries_cannot_use_are_listed() {
          CREATE INDEX by_number ON t ((n::text)); CREATE INDEX if_text ON t (n) WHERE m::text = 'calm'",
     );
     let (found, why) = (
-        report(&server, &["-t", "t"], 0),
+        run_check(&server, &["-t", "t"], 0),
         "queries do not use it, since it casts a value whose text form can change",
     );
-    assert_eq!(summary(&found["unused"]), ["by_text", "if_text"].map(|name| format!("{name}: {why}")));
+    assert_eq!(
+        summarize_findings(&found["unused"]),
+        ["by_text", "if_text"].map(|name| format!("{name}: {why}"))
+    );
     assert_eq!(found["checked"]["indexes"], 3);
-    assert_contains(&ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
+    assert_contains(&run_ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
 }
 
 #[test]
 fn stale_values_and_nulls_are_found() {
     let server = start_version("18");
-    define_f(&server, "1");
+    define_immutable_function(&server, "1");
     // 2.0 and 2.00 have the same key, so an index entry also stores the value.
     server.psql(
         r#"CREATE TABLE t AS SELECT n, nullif(n, 3) AS "A b" FROM generate_series(1, 5) n;
         CREATE INDEX i ON t (round(n, f(n))); ALTER TABLE t ADD CONSTRAINT given NOT NULL "A b" NOT VALID"#,
     );
-    report(&server, &["-t", "t"], 0);
+    run_check(&server, &["-t", "t"], 0);
     server.psql("UPDATE pg_constraint SET convalidated = true WHERE conname = 'given'");
-    define_f(&server, "CASE n WHEN 2 THEN 2 ELSE 1 END");
+    define_immutable_function(&server, "CASE n WHEN 2 THEN 2 ELSE 1 END");
     let expected =
         ["i: rows whose entry holds other values: 1", "public.t: rows with NULL in column \"A b\": 1"];
     find_and_repair(&server, &expected);
@@ -226,7 +233,7 @@ fn stale_values_and_nulls_are_found() {
 fn violated_constraints_are_found_and_repaired() {
     for version in ["15", "18"] {
         let server = start_version(version);
-        define_f(&server, "n");
+        define_immutable_function(&server, "n");
         server.psql(
             r#"CREATE TABLE t (n int CONSTRAINT positive CHECK (f(n) > 0 AND tableoid <> 0), "A b" text) PARTITION BY RANGE (f(n));
             CREATE TABLE low PARTITION OF t FOR VALUES FROM (MINVALUE) TO (100); CREATE TABLE rest PARTITION OF t DEFAULT;
@@ -235,7 +242,7 @@ fn violated_constraints_are_found_and_repaired() {
             INSERT INTO t SELECT n, n FROM unnest('{1,2,4,101,102,103,104,200,210,220}'::int[]) n"#,
         );
         // Neither of the two conflicting rows is in the index.
-        define_f(
+        define_immutable_function(
             &server,
             "CASE n WHEN 1 THEN -1 WHEN 2 THEN 150 WHEN 102 THEN 101 WHEN 103 THEN NULL WHEN 104 THEN NULL
              WHEN 210 THEN 500 WHEN 220 THEN 501 ELSE n END",
@@ -250,9 +257,12 @@ fn violated_constraints_are_found_and_repaired() {
         ];
         find_and_repair(&server, &expected);
         assert_eq!(server.psql("SELECT array_agg(n ORDER BY n) FROM t"), "{2,4,101,103,200,210}");
-        define_f(&server, "CASE n WHEN 2 THEN 150 WHEN 103 THEN NULL WHEN 210 THEN 201 ELSE n END");
+        define_immutable_function(
+            &server,
+            "CASE n WHEN 2 THEN 150 WHEN 103 THEN NULL WHEN 210 THEN 201 ELSE n END",
+        );
         find_and_repair(&server, &[expected[2], &expected[3].replace('2', "1")]);
-        report(&server, &[], 0);
+        run_check(&server, &[], 0);
     }
 }
 
@@ -275,7 +285,7 @@ fn orphans_are_found_whatever_their_owner_may_see() {
          INSERT INTO t VALUES (3, 1, 2, NULL), (4, 1, NULL, NULL), (5, 1, 1, '[8,10)')",
     );
     assert_contains(
-        &ctl(&server, "check -d postgres -t t1"),
+        &run_ctl(&server, "check -d postgres -t t1"),
         "DAMAGED: foreign key pair of public.t1 in database postgres: \
          rows whose key is not in closed.p: 2, at (a, b) = (1, 2), (1, null)\nBEGIN;",
     );
@@ -288,7 +298,7 @@ fn orphans_are_found_whatever_their_owner_may_see() {
 #[test]
 fn object_owners_can_neither_influence_nor_abort_the_check() {
     let server = start(&[]);
-    define_f(&server, "length(n::text)");
+    define_immutable_function(&server, "length(n::text)");
     server.psql(
         "CREATE FUNCTION stop() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN true; END';
          CREATE TABLE t (n int CONSTRAINT a CHECK (stop()) CHECK (f(n) = 1), at timestamptz CONSTRAINT coming CHECK (at >= now()));
@@ -296,25 +306,31 @@ fn object_owners_can_neither_influence_nor_abort_the_check() {
          CREATE OR REPLACE FUNCTION stop() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE query_canceled; END';
          CREATE FUNCTION length(text) RETURNS int RETURN 0; ALTER DATABASE postgres SET search_path = public, pg_catalog",
     );
-    let found = report(&server, &["-t", "t"], 1);
-    assert_eq!(summary(&found["unchecked"]), ["a: query_canceled"]);
-    assert_eq!(summary(&found["skipped"]), ["coming: rows violate it now, but it is not immutable"]);
+    let found = run_check(&server, &["-t", "t"], 1);
+    assert_eq!(summarize_findings(&found["unchecked"]), ["a: query_canceled"]);
+    assert_eq!(
+        summarize_findings(&found["skipped"]),
+        ["coming: rows violate it now, but it is not immutable"]
+    );
 }
 
 #[test]
 fn unchecked_objects_are_reported() {
     let server = start(&[]);
-    define_f(&server, "n");
+    define_immutable_function(&server, "n");
     server.psql(
         "CREATE ROLE keeper; CREATE TABLE t AS SELECT 1 AS n; CREATE INDEX i ON t (f(n));
          ALTER TABLE t OWNER TO keeper, ADD CONSTRAINT later CHECK (n < 0) NOT VALID",
     );
-    assert_eq!(summary(&report(&server, &["-t", "t"], 0)["skipped"]), ["later: it is not valid"]);
-    define_f(&server, "current_user::text::int");
-    let unchecked = |arguments: &[&str]| summary(&report(&server, arguments, 1)["unchecked"]);
+    assert_eq!(
+        summarize_findings(&run_check(&server, &["-t", "t"], 0)["skipped"]),
+        ["later: it is not valid"]
+    );
+    define_immutable_function(&server, "current_user::text::int");
+    let unchecked = |arguments: &[&str]| summarize_findings(&run_check(&server, arguments, 1)["unchecked"]);
     assert_eq!(unchecked(&["-t", "t"]), ["i: invalid input syntax for type integer: \"keeper\""]);
-    assert_contains(&ctl(&server, "check -d nowhere"), "database \"nowhere\" does not exist");
-    assert_contains(&ctl(&server, "check -d postgres -t i"), "\"i\" is not a table");
+    assert_contains(&run_ctl(&server, "check -d nowhere"), "database \"nowhere\" does not exist");
+    assert_contains(&run_ctl(&server, "check -d postgres -t i"), "\"i\" is not a table");
 
     let mut dropper = PsqlSession::start(&server);
     assert_eq!(dropper.run("BEGIN; DROP TABLE t;"), "00000");
@@ -324,8 +340,8 @@ fn unchecked_objects_are_reported() {
     );
     let checks = "pg_stat_activity WHERE application_name = 'redoubt ctl check'";
     let waiting = || {
-        let child = command(&server, &["-t", "t", "--lock-timeout=0"]).stdout(Stdio::piped()).spawn();
-        wait_for(&server, &format!("{checks} AND wait_event_type = 'Lock'"));
+        let child = check_command(&server, &["-t", "t", "--lock-timeout=0"]).stdout(Stdio::piped()).spawn();
+        wait_for_rows(&server, &format!("{checks} AND wait_event_type = 'Lock'"));
         child.expect("the binary starts")
     };
     let mut abandoned = waiting();
@@ -380,7 +396,7 @@ fn concurrent_writes_vacuum_and_migrations_cause_no_false_alarm() {
         let checks = scope.spawn(|| {
             for sql in MIGRATIONS {
                 let migration = scope.spawn(|| run(&mut PsqlSession::start(&server), sql));
-                report(&server, &["-t", "t", "-t", "child"], 0);
+                run_check(&server, &["-t", "t", "-t", "child"], 0);
                 migration.join().expect("the migration succeeds");
             }
         });

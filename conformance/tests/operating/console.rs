@@ -16,7 +16,7 @@ impl Console {
         let address = format!("127.0.0.1:{}", unused_port());
         let server = start(&[&format!("redoubt.console_address={address}")]);
         server.psql("CREATE ROLE ann LOGIN PASSWORD 'right'; CREATE ROLE late LOGIN PASSWORD 'right' VALID UNTIL '2001-01-01'");
-        set_rules(
+        set_hba_rules(
             &server,
             "host ann all all reject\nhost template1 all all token\nhost all all all scram-sha-256",
         );
@@ -64,7 +64,7 @@ fn other_origins_and_wrong_logins_are_rejected() {
     assert_contains(&console.log_in("ann", "right", "").unwrap_err(), "pg_hba.conf rejects");
     assert_contains(&console.log_in("ann", &"x".repeat(9000), "postgres").unwrap_err(), "413");
     assert_contains(&console.log_in("ann", "right", "template1\0").unwrap_err(), "invalid name");
-    let by_token = console.log_in("ann", &ctl(&console.server, "token ann"), "template1").unwrap();
+    let by_token = console.log_in("ann", &run_ctl(&console.server, "token ann"), "template1").unwrap();
     console.request(&by_token, json!({ "ask": "log_out" })).unwrap();
     assert_contains(&about(&by_token).unwrap_err(), "401");
 
@@ -79,7 +79,7 @@ fn other_origins_and_wrong_logins_are_rejected() {
 fn a_role_is_limited_to_its_privileges() {
     let console = Console::start();
     let [root, ann] = ["postgres", "ann"].map(|user| console.log_in(user, "right", "postgres").unwrap());
-    let mut sleeper = in_background(&console.server, "SELECT pg_sleep(600) AS private");
+    let mut sleeper = spawn_psql(&console.server, "SELECT pg_sleep(600) AS private");
     for question in [json!({ "ask": "load", "window_s": 600 }), json!({ "ask": "sessions" })] {
         let shows =
             |ticket| console.request(ticket, question.clone()).unwrap().to_string().contains("private");
@@ -106,7 +106,7 @@ fn a_role_is_limited_to_its_privileges() {
 fn a_login_ends_when_its_credentials_become_invalid() {
     let console = Console::start();
     let about = |ticket: &Value| console.request(ticket, json!({ "ask": "about" }));
-    let by_token = || console.log_in("ann", &ctl(&console.server, "token ann"), "template1");
+    let by_token = || console.log_in("ann", &run_ctl(&console.server, "token ann"), "template1");
     for (change, ends_token_login) in [
         ("ALTER ROLE ann PASSWORD 'other'", false),
         ("ALTER ROLE ann PASSWORD NULL", false),
@@ -122,7 +122,7 @@ fn a_login_ends_when_its_credentials_become_invalid() {
         console.server.psql("ALTER ROLE ann PASSWORD 'right' VALID UNTIL 'infinity'");
     }
     let revoked = by_token().unwrap();
-    ctl(&console.server, "token --revoke-all");
+    run_ctl(&console.server, "token --revoke-all");
     about(&by_token().unwrap()).unwrap();
     assert_contains(&about(&revoked).unwrap_err(), "401");
     console.server.psql("ALTER ROLE ann VALID UNTIL '2001-01-01'");

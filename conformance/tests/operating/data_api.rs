@@ -4,24 +4,27 @@ use super::*;
 use redoubt_conformance::members;
 use serde_json::json;
 
-pub(crate) struct Caller {
+pub(crate) struct DataApiClient {
     pub url: String,
     /// The access key, as `ID:SECRET`.
-    key: String,
+    access_key: String,
 }
 
-impl Caller {
-    pub(crate) fn new(server: &Server, role: &str) -> Caller {
-        let key = ctl(server, &format!("access-key create {role}"))
+impl DataApiClient {
+    pub(crate) fn new(server: &Server, role: &str) -> DataApiClient {
+        let access_key = run_ctl(server, &format!("access-key create {role}"))
             .replace("AWS_ACCESS_KEY_ID=", "")
             .replace("\nAWS_SECRET_ACCESS_KEY=", ":");
-        Caller { url: format!("http://127.0.0.1:{}", server.psql("SHOW redoubt.data_api_port")), key }
+        DataApiClient {
+            url: format!("http://127.0.0.1:{}", server.psql("SHOW redoubt.data_api_port")),
+            access_key,
+        }
     }
 
     pub(crate) fn send(&self, operation: &str, more: &[&str]) -> Result<Value, String> {
         curl(
             &format!("{}/{operation}", self.url),
-            &[&["--aws-sigv4", "aws:amz:local:rds-data", "-u", &self.key], more].concat(),
+            &[&["--aws-sigv4", "aws:amz:local:rds-data", "-u", &self.access_key], more].concat(),
         )
     }
 
@@ -42,7 +45,7 @@ impl Caller {
     }
 }
 
-fn set_up(arguments: &[&str]) -> (Server, Caller) {
+fn set_up(arguments: &[&str]) -> (Server, DataApiClient) {
     let port = format!("-credoubt.data_api_port={}", unused_port());
     let server = Server::start_with(
         &scratch_dir("data-api").join("data"),
@@ -50,7 +53,7 @@ fn set_up(arguments: &[&str]) -> (Server, Caller) {
         &[&[&*port], arguments].concat(),
     );
     server.psql("CREATE ROLE app LOGIN; CREATE TABLE t (v text UNIQUE DEFERRABLE INITIALLY DEFERRED); GRANT ALL ON t TO app");
-    let caller = Caller::new(&server, "app");
+    let caller = DataApiClient::new(&server, "app");
     (server, caller)
 }
 
@@ -62,7 +65,7 @@ fn calls_are_audited() {
         ("INSERT INTO t VALUES (:v)", |value| json!([{ "name": "v", "value": { "stringValue": value } }]));
     app.call("Execute", &json!({ "sql": sql, "parameters": set("a") })).unwrap();
     app.call("BatchExecute", &json!({ "sql": sql, "parameterSets": [set("b"), set("c")] })).unwrap();
-    let log = Server::log(&server.dir);
+    let log = Server::read_log(&server.dir);
     let entries =
         log.lines().filter_map(|line| Some(line.split_once(",1,WRITE,INSERT,,,INSERT INTO t VALUES ")?.1));
     assert_eq!(Vec::from_iter(entries), ["($1),a", "($1),b", "($1),c"]);
@@ -72,7 +75,7 @@ fn calls_are_audited() {
 fn errors_name_their_cause() {
     let (server, app) = set_up(&[]);
     assert_eq!(app.execute("SELECT current_user").unwrap()["records"], json!([[{ "stringValue": "app" }]]));
-    let wrong = Caller { url: app.url.clone(), key: app.key.clone() + "0" };
+    let wrong = DataApiClient { url: app.url.clone(), access_key: app.access_key.clone() + "0" };
     assert_contains(&wrong.execute("SELECT 1").unwrap_err(), "403 InvalidSignatureException");
     let url = format!("{}/Execute", app.url);
     assert_contains(&curl(&url, &["-d", "{}"]).unwrap_err(), "403 IncompleteSignatureException");
@@ -104,11 +107,11 @@ fn errors_name_their_cause() {
     server.psql("ALTER ROLE app VALID UNTIL '2001-01-01'");
     assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
     server.psql("ALTER ROLE app VALID UNTIL 'infinity'");
-    set_rules(&server, "hostssl all all all trust");
+    set_hba_rules(&server, "hostssl all all all trust");
     assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
-    let id = &app.key[..20];
-    assert_eq!(ctl(&server, "access-key list"), format!("{id}  app"));
-    ctl(&server, &format!("access-key drop {id}"));
+    let id = &app.access_key[..20];
+    assert_eq!(run_ctl(&server, "access-key list"), format!("{id}  app"));
+    run_ctl(&server, &format!("access-key drop {id}"));
     assert_contains(&app.execute("SELECT 1").unwrap_err(), "403 UnrecognizedClientException");
 }
 
@@ -117,7 +120,7 @@ fn transactions_commit_fail_and_expire() {
     let (server, app) = set_up(&[]);
     let kept = app.begin("INSERT INTO t VALUES ('kept')");
     assert_contains(
-        &Caller::new(&server, "postgres").call("CommitTransaction", &kept).unwrap_err(),
+        &DataApiClient::new(&server, "postgres").call("CommitTransaction", &kept).unwrap_err(),
         "404 TransactionNotFound",
     );
     assert_eq!(server.psql("TABLE t"), "");
@@ -132,7 +135,7 @@ fn transactions_commit_fail_and_expire() {
     );
 
     let ended = |transaction: Value| {
-        wait_for(&server, "pg_stat_activity WHERE usename = 'app' HAVING count(*) = 0");
+        wait_for_rows(&server, "pg_stat_activity WHERE usename = 'app' HAVING count(*) = 0");
         assert_contains(&app.call("CommitTransaction", &transaction).unwrap_err(), "404 TransactionNotFound");
     };
     let terminated = app.begin("DELETE FROM t");
@@ -155,14 +158,15 @@ fn transactions_commit_fail_and_expire() {
     let patient = json!({ "sql": "INSERT INTO t VALUES ('late')", "continueAfterTimeout": true });
     assert_contains(&app.call("Execute", &patient).unwrap_err(), "StatementTimeoutException");
     drop(holder);
-    wait_for(&server, "t WHERE v = 'late'");
+    wait_for_rows(&server, "t WHERE v = 'late'");
 }
 
 #[test]
 fn no_response_is_sent_before_its_commit_is_durable() {
     let (server, app) = set_up(&["--processes", "-cautovacuum=off"]);
     app.execute("INSERT INTO t VALUES ('a')").unwrap();
-    let signal = |name| ["node-1", "node-2", "node-3"].map(|node| members::signal(&server.dir, node, name));
+    let signal =
+        |name| ["node-1", "node-2", "node-3"].map(|node| members::send_signal(&server.dir, node, name));
     signal("-STOP");
     let call = std::thread::spawn(move || app.execute("INSERT INTO t VALUES ('b')"));
     wait(|| {

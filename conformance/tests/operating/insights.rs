@@ -9,20 +9,20 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     server.psql("CREATE TABLE t AS SELECT 1 AS v; CREATE ROLE plain");
     let mut holder = PsqlSession::start(&server);
     holder.run("BEGIN; UPDATE t SET v = 2;");
-    let waiters = ["UPDATE t SET v = 3", "SELECT pg_sleep(600)"].map(|sql| in_background(&server, sql));
-    wait_for(
+    let waiters = ["UPDATE t SET v = 3", "SELECT pg_sleep(600)"].map(|sql| spawn_psql(&server, sql));
+    wait_for_rows(
         &server,
         "redoubt_session_history() WHERE wait_event = 'PgSleep' AND query = 'SELECT pg_sleep($1)'",
     );
     let blocked = "redoubt_session_history() WHERE wait_event = 'transactionid'";
-    wait_for(&server, blocked);
+    wait_for_rows(&server, blocked);
     let id = server.psql(&format!("SELECT query_id FROM {blocked} LIMIT 1"));
     let plan = format!("SELECT redoubt_sampled_plan(10, {id})");
     assert_contains(&server.psql(&plan), "Update on t");
     assert_eq!(server.psql(&format!("SET ROLE plain; {plan}; SELECT * FROM redoubt_session_history()")), "");
 
     let now = server.psql("SELECT now()");
-    wait_for(
+    wait_for_rows(
         &server,
         &format!("redoubt_session_history() HAVING min(sample_time) > '{now}' AND count(*) = 3"),
     );
@@ -30,7 +30,7 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout')",
     );
     waiters.into_iter().for_each(|mut waiter| assert!(!waiter.wait().expect("it ends").success()));
-    wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
+    wait_for_rows(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
 /// Checks that a background worker does not prevent an owner from dropping a database. Autovacuum stands in for the
@@ -43,7 +43,7 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
          CREATE TABLE t WITH (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1, fillfactor = 10)
          AS SELECT generate_series(1, 20000); DELETE FROM t;",
     );
-    wait_for(
+    wait_for_rows(
         &server,
         "pg_stat_activity WHERE datname = 'hers' HAVING bool_and(query LIKE 'autovacuum: VACUUM%')",
     );
@@ -78,9 +78,9 @@ fn the_history_holds_no_constants() {
             "EXECUTE p($1)",
         ),
     ];
-    let waiters = cases.map(|(sql, _)| in_background(&server, sql));
+    let waiters = cases.map(|(sql, _)| spawn_psql(&server, sql));
     let waiting = "redoubt_session_history() WHERE wait_event_type = 'Lock'";
-    wait_for(&server, &format!("{waiting} HAVING count(DISTINCT pid) = {}", cases.len()));
+    wait_for_rows(&server, &format!("{waiting} HAVING count(DISTINCT pid) = {}", cases.len()));
     let kept = server.psql(
         "SELECT DISTINCT query FROM redoubt_session_history();
          SELECT DISTINCT redoubt_sampled_plan(usesysid, query_id) FROM redoubt_session_history()",
@@ -102,11 +102,12 @@ fn a_commit_without_a_quorum_shows_its_wait_event() {
         &["--processes", "-cautovacuum=off"],
     );
     server.psql("CREATE TABLE t AS SELECT 1 AS v; TABLE pg_stat_activity");
-    let signal = |name| ["node-1", "node-2", "node-3"].map(|node| members::signal(&server.dir, node, name));
+    let signal =
+        |name| ["node-1", "node-2", "node-3"].map(|node| members::send_signal(&server.dir, node, name));
     signal("-STOP");
-    let mut writer = in_background(&server, "INSERT INTO t VALUES (2)");
+    let mut writer = spawn_psql(&server, "INSERT INTO t VALUES (2)");
     let seen = std::panic::catch_unwind(|| {
-        wait_for(&server, "pg_stat_activity WHERE wait_event = 'QuorumCommit' AND state = 'active'")
+        wait_for_rows(&server, "pg_stat_activity WHERE wait_event = 'QuorumCommit' AND state = 'active'")
     });
     signal("-CONT");
     assert!(writer.wait().expect("it ends").success() && seen.is_ok());
@@ -135,7 +136,7 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
     );
     assert_eq!(server.psql("SELECT seq_scan, seq_tup_read FROM pg_stat_user_tables"), "2|40000");
     server.psql("DELETE FROM t WHERE v <= 10");
-    wait_for(
+    wait_for_rows(
         &server,
         &format!(
             "pg_stat_statements WHERE query ~ '^DELETE' AND wal_records >= 10 AND shared_blks_hit >= {pages}"
@@ -181,8 +182,8 @@ fn long_commands_show_their_progress() {
         ("COPY (SELECT held(g) FROM generate_series(1, 600) g) TO STDOUT", copy, "COPY TO|PIPE|499|0|t|0"),
     ] {
         holder.run("SELECT pg_advisory_lock(1);");
-        let mut command = in_background(&server, sql);
-        wait_for(&server, "pg_stat_activity WHERE wait_event = 'advisory'");
+        let mut command = spawn_psql(&server, sql);
+        wait_for_rows(&server, "pg_stat_activity WHERE wait_event = 'advisory'");
         assert_eq!(server.psql(&format!("SELECT {view}")), expect, "{sql}");
         assert_eq!(server.psql(&format!("SET ROLE plain; SELECT {view}")).replace('|', ""), "", "{sql}");
         holder.run("SELECT pg_advisory_unlock(1);");
@@ -200,7 +201,7 @@ fn a_slow_autovacuum_shows_its_progress() {
          CREATE INDEX ON t (n);
          DELETE FROM t",
     );
-    wait_for(
+    wait_for_rows(
         &server,
         "pg_stat_progress_vacuum WHERE relid = 't'::regclass AND phase = 'scanning heap' AND heap_blks_total = 2000
              AND heap_blks_scanned > 2 AND num_dead_tuples > 2",

@@ -1,20 +1,20 @@
 //! Tests the authentication method `ldap` against Debian's slapd on the loopback interface.
 
-use super::logins::{authority, certificate_params, issue};
+use super::logins::{certificate_params, create_authority, issue_certificate};
 use super::*;
 use redoubt_conformance::Daemon;
-use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use serde_json::json;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-const FAILED: &str = "LDAP authentication failed for user";
-const SIMPLE: &str = r#"ldapprefix="uid=" ldapsuffix=",ou=staff,o=shop""#;
-const SEARCH: &str = r#"ldapbasedn="o=shop" ldapbinddn="cn=reader,o=shop" ldapbindpasswd=reads"#;
-const ANN: &str = "ldap:uid=ann,ou=staff,o=shop";
+const AUTH_FAILED_MESSAGE: &str = "LDAP authentication failed for user";
+const SIMPLE_BIND_OPTIONS: &str = r#"ldapprefix="uid=" ldapsuffix=",ou=staff,o=shop""#;
+const SEARCH_BIND_OPTIONS: &str = r#"ldapbasedn="o=shop" ldapbinddn="cn=reader,o=shop" ldapbindpasswd=reads"#;
+const ANN_IDENTITY: &str = "ldap:uid=ann,ou=staff,o=shop";
 /// The name of each entry below `o=shop`, and its `uid`.
-const PEOPLE: [[&str; 2]; 5] = [
+const DIRECTORY_ENTRIES: [[&str; 2]; 5] = [
     ["uid=ann,ou=staff", "ann"],
     [r"uid=Doe\, J (hr),ou=staff", "Doe, J (hr)"],
     ["uid=twin,ou=staff", "twin"],
@@ -27,36 +27,36 @@ struct Servers {
     redoubt: Server,
     plain_port: u16,
     tls_port: u16,
-    console: String,
+    console_url: String,
 }
 
 impl Servers {
     fn start() -> Servers {
         let (dir, [port, plain_port, tls_port, console]) =
             (scratch_dir("ldap").join("data"), [(); 4].map(|()| unused_port()));
-        let console = format!("127.0.0.1:{console}");
+        let console_url = format!("127.0.0.1:{console}");
         let mut command = Server::command(
             &dir,
             port,
-            &["--postgres-version=18", &format!("-credoubt.console_address={console}")],
+            &["--postgres-version=18", &format!("-credoubt.console_address={console_url}")],
         );
         command.env("LDAPTLS_CACERT", dir.join("root.crt"));
-        let (redoubt, ours) = (Server::start_command(command, &dir, port), authority());
+        let (redoubt, ours) = (Server::start_from_command(command, &dir, port), create_authority());
         redoubt.psql(
             r#"CREATE USER ann PASSWORD 'local' VALID UNTIL '2001-01-01'; CREATE USER "Doe, J (hr)"; CREATE USER twin;
                CREATE USER "an*"; CREATE USER "twin,ou=guests"; CREATE USER "uid=ann,ou=staff,o=shop""#,
         );
-        issue(&redoubt, "slapd", certificate_params("directory"), &ours);
+        issue_certificate(&redoubt, "slapd", certificate_params("directory"), &ours);
         // Like Active Directory, this server treats a name without a password as an anonymous bind.
         let configuration = format!(
             "include {}/etc/ldap/schema/core.schema\nallow bind_anon_dn\nTLSCertificateFile slapd.crt\nTLSCertificateKeyFile slapd.key\n\
              database ldif\ndirectory entries\nsuffix o=shop\nrootdn cn=reader,o=shop\nrootpw reads\naccess to * by * auth\n",
-            Daemon::root("slapd").display()
+            Daemon::install_dir("slapd").display()
         );
         let units = "dn: o=shop\nobjectClass: organization\no: shop\n\n\
                      dn: ou=staff,o=shop\nobjectClass: organizationalUnit\nou: staff\n\n\
                      dn: ou=guests,ou=staff,o=shop\nobjectClass: organizationalUnit\nou: guests\n\n";
-        let people = PEOPLE.map(|[name, uid]| {
+        let people = DIRECTORY_ENTRIES.map(|[name, uid]| {
             format!(
                 "dn: {name},o=shop\nobjectClass: person\nobjectClass: uidObject\nuid: {uid}\ncn: {uid}\nsn: of {uid}\n\
                  seeAlso: cn=db users,o=shop\nuserPassword: sesame\nuserPassword:: c+lzYW1l\n\n"
@@ -83,11 +83,11 @@ impl Servers {
             Daemon::command("slapd").current_dir(&dir).args(["-d0", "-fslapd.conf", "-h", &addresses]),
             tls_port,
         );
-        Servers { _slapd, redoubt, plain_port, tls_port, console }
+        Servers { _slapd, redoubt, plain_port, tls_port, console_url }
     }
 
     fn set_options(&self, options: &str) {
-        set_rules(
+        set_hba_rules(
             &self.redoubt,
             &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={} {options}", self.plain_port),
         );
@@ -103,9 +103,9 @@ impl Servers {
 
     fn console_request(&self, ticket: &str, body: Value) -> Result<Value, String> {
         let [origin, bearer] =
-            [format!("Origin: http://{}", self.console), format!("Authorization: Bearer {ticket}")];
+            [format!("Origin: http://{}", self.console_url), format!("Authorization: Bearer {ticket}")];
         curl(
-            &format!("http://{}/api", self.console),
+            &format!("http://{}/api", self.console_url),
             &["-H", &origin, "-H", &bearer, "-d", &body.to_string()],
         )
     }
@@ -114,46 +114,53 @@ impl Servers {
 #[test]
 fn a_directory_checks_passwords() {
     let servers = Servers::start();
-    let filter = |text: &str| format!("{SEARCH} ldapsearchfilter=\"{text}\"");
-    let url = |rest: &str| format!("{SEARCH} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port);
+    let filter = |text: &str| format!("{SEARCH_BIND_OPTIONS} ldapsearchfilter=\"{text}\"");
+    let url = |rest: &str| {
+        format!("{SEARCH_BIND_OPTIONS} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port)
+    };
     for (options, user, password, expected) in [
-        (SIMPLE, "ann", "sesame", ANN),
-        (SIMPLE, "ann", "local", FAILED),
-        (SIMPLE, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
-        (SIMPLE, "twin,ou=guests", "sesame", FAILED),
-        ("ldapsuffix=@shop", "ann+db", "sesame", FAILED),
-        (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", ANN),
-        (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=twin,ou=guests", "sesame", FAILED),
+        (SIMPLE_BIND_OPTIONS, "ann", "sesame", ANN_IDENTITY),
+        (SIMPLE_BIND_OPTIONS, "ann", "local", AUTH_FAILED_MESSAGE),
+        (SIMPLE_BIND_OPTIONS, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
+        (SIMPLE_BIND_OPTIONS, "twin,ou=guests", "sesame", AUTH_FAILED_MESSAGE),
+        ("ldapsuffix=@shop", "ann+db", "sesame", AUTH_FAILED_MESSAGE),
+        (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", ANN_IDENTITY),
+        (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=twin,ou=guests", "sesame", AUTH_FAILED_MESSAGE),
         (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=Doe, J (hr)", "sesame", "does not exist"),
-        (SIMPLE, "roleless", "sesame", "role \"roleless\" does not exist"),
-        (SEARCH, "ann", "sesame", ANN),
-        (SEARCH, "ann", "reads", FAILED),
-        (SEARCH, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
-        (SEARCH, "an*", "sesame", FAILED),
-        (SEARCH, "twin", "sesame", FAILED),
-        (&format!("{SEARCH} ldapbindpasswd=wrong"), "ann", "sesame", FAILED),
-        (&format!("{SEARCH} ldapsearchattribute=sn"), "ann", "sesame", FAILED),
-        (&filter(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"), "ann", "sesame", ANN),
+        (SIMPLE_BIND_OPTIONS, "roleless", "sesame", "role \"roleless\" does not exist"),
+        (SEARCH_BIND_OPTIONS, "ann", "sesame", ANN_IDENTITY),
+        (SEARCH_BIND_OPTIONS, "ann", "reads", AUTH_FAILED_MESSAGE),
+        (SEARCH_BIND_OPTIONS, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
+        (SEARCH_BIND_OPTIONS, "an*", "sesame", AUTH_FAILED_MESSAGE),
+        (SEARCH_BIND_OPTIONS, "twin", "sesame", AUTH_FAILED_MESSAGE),
+        (&format!("{SEARCH_BIND_OPTIONS} ldapbindpasswd=wrong"), "ann", "sesame", AUTH_FAILED_MESSAGE),
+        (&format!("{SEARCH_BIND_OPTIONS} ldapsearchattribute=sn"), "ann", "sesame", AUTH_FAILED_MESSAGE),
+        (
+            &filter(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
+            "ann",
+            "sesame",
+            ANN_IDENTITY,
+        ),
         (&filter("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
-        (&url("o=shop?cn?sub"), "ann", "sesame", ANN),
-        (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN),
-        (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN),
-        (&filter(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN),
-        (&url("o=shop?cn?one"), "ann", "sesame", FAILED),
-        (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN),
+        (&url("o=shop?cn?sub"), "ann", "sesame", ANN_IDENTITY),
+        (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN_IDENTITY),
+        (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN_IDENTITY),
+        (&filter(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
+        (&url("o=shop?cn?one"), "ann", "sesame", AUTH_FAILED_MESSAGE),
+        (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN_IDENTITY),
     ] {
         servers.set_options(options);
         assert_contains(&format!("{options}: {}", servers.log_in(user, password)), expected);
     }
-    let log = Server::log(&servers.redoubt.dir);
+    let log = Server::read_log(&servers.redoubt.dir);
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
     assert_contains(&log, "ann+db@shop");
 
     // Every user's second password is in Latin-1.
-    servers.set_options(SIMPLE);
+    servers.set_options(SIMPLE_BIND_OPTIONS);
     for (password, answer) in [(&b"s\xe9same\0"[..], b'Z'), (b"s\xe8same\0", b'E'), (b"sesame\0\0", b'E')] {
         let mut client = RawClient::connect(servers.redoubt.port);
-        client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
+        client.send_bytes(&encode_startup(b"user\0ann\0database\0postgres\0\0"));
         client.receive();
         client.send(b'p', password);
         assert_eq!(
@@ -172,7 +179,7 @@ fn a_directory_checks_passwords() {
     };
     assert_contains(&log_in("").unwrap_err(), "empty password");
     assert_contains(&log_in("\0").unwrap_err(), "empty password");
-    assert_contains(&log_in("local").unwrap_err(), FAILED);
+    assert_contains(&log_in("local").unwrap_err(), AUTH_FAILED_MESSAGE);
     let ticket = log_in("sesame").unwrap();
     let about = || servers.console_request(ticket.as_str().unwrap(), json!({ "ask": "about" }));
     about().unwrap();
@@ -197,16 +204,16 @@ fn a_directory_checks_passwords() {
 fn certificates_are_verified_and_broken_servers_are_skipped() {
     let servers = Servers::start();
     let with = |options: &str| {
-        servers.set_options(&format!("{SIMPLE} {options}"));
+        servers.set_options(&format!("{SIMPLE_BIND_OPTIONS} {options}"));
         servers.log_in("ann", "sesame")
     };
     let encryptions = ["ldaptls=1".into(), format!("ldapscheme=ldaps ldapport={}", servers.tls_port)];
     for options in &encryptions {
-        assert_eq!(with(options), ANN);
-        assert_contains(&with(&format!("{options} ldapserver=localhost")), FAILED);
+        assert_eq!(with(options), ANN_IDENTITY);
+        assert_contains(&with(&format!("{options} ldapserver=localhost")), AUTH_FAILED_MESSAGE);
     }
-    fs::write(servers.redoubt.dir.join("root.crt"), authority().pem()).unwrap();
-    encryptions.iter().for_each(|options| assert_contains(&with(options), FAILED));
+    fs::write(servers.redoubt.dir.join("root.crt"), create_authority().pem()).unwrap();
+    encryptions.iter().for_each(|options| assert_contains(&with(options), AUTH_FAILED_MESSAGE));
 
     let broken = TcpListener::bind("127.0.0.1:0").unwrap();
     let both = format!("ldapserver=\"{} 127.0.0.1\"", broken.local_addr().unwrap());
@@ -217,12 +224,12 @@ fn certificates_are_verified_and_broken_servers_are_skipped() {
                 let (mut socket, _) = broken.accept().unwrap();
                 socket.read(&mut [0; 256]).and_then(|_| socket.write_all(answer)).unwrap();
             });
-            assert_eq!(with(&both), ANN);
+            assert_eq!(with(&both), ANN_IDENTITY);
         });
     }
     // Now the broken server hangs.
     servers.redoubt.psql("ALTER SYSTEM SET authentication_timeout = 15");
-    assert_eq!(with(&both), ANN);
+    assert_eq!(with(&both), ANN_IDENTITY);
 }
 
 #[test]
@@ -231,9 +238,12 @@ fn a_slow_directory_gets_more_than_half_of_the_timeout() {
         (start(&["authentication_timeout=20"]), TcpListener::bind("127.0.0.1:0").unwrap());
     server.psql("CREATE USER ann");
     let port = directory.local_addr().unwrap().port();
-    set_rules(&server, &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={port} {SIMPLE}"));
+    set_hba_rules(
+        &server,
+        &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={port} {SIMPLE_BIND_OPTIONS}"),
+    );
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
+    client.send_bytes(&encode_startup(b"user\0ann\0database\0postgres\0\0"));
     client.receive();
     client.send(b'p', b"sesame\0");
     // This delay is what the test is about: a user takes this long to confirm the login, and the server must not

@@ -21,21 +21,21 @@ pub(super) fn certificate_params(common_name: &str) -> CertificateParams {
     parameters
 }
 
-pub(super) fn authority() -> Authority {
+pub(super) fn create_authority() -> Authority {
     let mut parameters = certificate_params("authority");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
 
-pub(super) fn issue(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
+pub(super) fn issue_certificate(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
     let (key, path) = (KeyPair::generate().unwrap(), server.dir.join(format!("{file}.key")));
     fs::write(path.with_extension("crt"), parameters.signed_by(&key, by).unwrap().pem()).unwrap();
     fs::write(&path, key.serialize_pem()).unwrap();
     fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap();
 }
 
-fn with_certificates() -> Server {
-    let (server, ours) = (start(&[&format!("redoubt.data_api_port={}", unused_port())]), authority());
+fn start_with_certificates() -> Server {
+    let (server, ours) = (start(&[&format!("redoubt.data_api_port={}", unused_port())]), create_authority());
     let (past, future) = (rcgen::date_time_ymd(2001, 1, 1), rcgen::date_time_ymd(3001, 1, 1));
     let (mut expired, mut revoked) = (certificate_params("ann"), certificate_params("ann"));
     (expired.not_after, revoked.serial_number) = (past, Some(7.into()));
@@ -46,9 +46,9 @@ fn with_certificates() -> Server {
         ("expired", expired),
         ("revoked", revoked),
     ] {
-        issue(&server, file, parameters, &ours);
+        issue_certificate(&server, file, parameters, &ours);
     }
-    issue(&server, "foreign", certificate_params("ann"), &authority());
+    issue_certificate(&server, "foreign", certificate_params("ann"), &create_authority());
     let entry = rcgen::RevokedCertParams {
         serial_number: 7.into(),
         revocation_time: past,
@@ -77,7 +77,7 @@ fn with_certificates() -> Server {
 
 #[test]
 fn certificates_authenticate_roles() {
-    let (server, failed) = (with_certificates(), "certificate authentication failed");
+    let (server, failed) = (start_with_certificates(), "certificate authentication failed");
     for (rule, user, file, expect) in [
         ("cert", "ann", "ann", "in|/O=A, B/CN=ann"),
         ("cert", "bob", "ann", failed),
@@ -96,7 +96,7 @@ fn certificates_authenticate_roles() {
         ("md5 clientcert=verify-full", "ann", "ann", "no password supplied"),
         ("md5 clientcert=verify-full", "ann password=x", "ann", "in|"),
     ] {
-        set_rules(&server, &format!("hostssl all all all {rule}"));
+        set_hba_rules(&server, &format!("hostssl all all all {rule}"));
         let answer =
             log_in(&server, &format!("sslmode=require user={user} sslcert={file}.crt sslkey={file}.key"));
         // The connection may close before the alert of a failed handshake arrives.
@@ -108,7 +108,7 @@ fn certificates_authenticate_roles() {
     );
     assert_eq!(server.psql("SELECT pg_username FROM pg_ident_file_mappings"), "\\1\nbob");
 
-    let mut caller = data_api::Caller::new(&server, "ann");
+    let mut caller = data_api::DataApiClient::new(&server, "ann");
     caller.url = caller.url.replace("http", "https");
     let [root, certificate, key] =
         ["root.crt", "ann.crt", "ann.key"].map(|file| server.dir.join(file).display().to_string());
@@ -123,14 +123,14 @@ fn certificates_authenticate_roles() {
 
 #[test]
 fn sslinfo_shows_the_clients_certificate() {
-    let (server, ours, mut parameters) = (start(&[]), authority(), certificate_params("ann"));
+    let (server, ours, mut parameters) = (start(&[]), create_authority(), certificate_params("ann"));
     parameters.serial_number = Some(258.into());
     parameters.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 42]), "Ann");
     parameters.key_usages =
         vec![rcgen::KeyUsagePurpose::DigitalSignature, rcgen::KeyUsagePurpose::KeyAgreement];
     parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
-    issue(&server, "ann", parameters, &ours);
-    issue(&server, "server", certificate_params("server"), &ours);
+    issue_certificate(&server, "ann", parameters, &ours);
+    issue_certificate(&server, "server", certificate_params("server"), &ours);
     fs::write(server.dir.join("root.crt"), ours.pem()).unwrap();
     server.psql("CREATE EXTENSION sslinfo");
     let server = Server::start_with(&server.kill(), unused_port(), &["-cssl=on", "-cssl_ca_file=root.crt"]);
@@ -172,8 +172,8 @@ fn sslinfo_shows_the_clients_certificate() {
 fn tokens_are_valid_for_one_role_and_a_short_time() {
     let server = start(&[]);
     server.psql("CREATE ROLE ann LOGIN PASSWORD 'x'; CREATE ROLE bob LOGIN");
-    set_rules(&server, "host all all all token");
-    let (token, brief) = (ctl(&server, "token ann"), ctl(&server, "token ann --lifetime-s 1"));
+    set_hba_rules(&server, "host all all all token");
+    let (token, brief) = (run_ctl(&server, "token ann"), run_ctl(&server, "token ann --lifetime-s 1"));
     let server = Server::start(&server.kill());
     let with = |user: &str, token: &str| log_in(&server, &format!("user={user} password={token}"));
     assert_eq!(with("ann", &token), "in|");
@@ -181,6 +181,6 @@ fn tokens_are_valid_for_one_role_and_a_short_time() {
     assert_contains(&with("bob", &token), "signature does not match");
     assert_contains(&with("ann", &token.replacen('.', ".9", 1)), "signature does not match");
     wait(|| with("ann", &brief).contains("the token has expired"));
-    ctl(&server, "token --revoke-all");
+    run_ctl(&server, "token --revoke-all");
     assert_contains(&with("ann", &token), "signature does not match");
 }

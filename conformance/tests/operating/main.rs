@@ -29,7 +29,7 @@ fn wait(mut condition: impl FnMut() -> bool) {
 }
 
 #[track_caller]
-fn wait_for(server: &Server, rows: &str) {
+fn wait_for_rows(server: &Server, rows: &str) {
     wait(|| server.psql(&format!("SELECT EXISTS (SELECT FROM {rows})")) == "t");
 }
 
@@ -44,20 +44,20 @@ fn combined_output(command: &mut Command) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
 }
 
-fn ctl(server: &Server, words: &str) -> String {
+fn run_ctl(server: &Server, words: &str) -> String {
     combined_output(
         Command::new(redoubt_binary()).arg("ctl").args(words.split(' ')).arg("-D").arg(&server.dir),
     )
 }
 
 /// Replaces the rules in `pg_hba.conf` and reloads them. The superuser stays trusted.
-fn set_rules(server: &Server, rules: &str) {
+fn set_hba_rules(server: &Server, rules: &str) {
     std::fs::write(server.dir.join("pg_hba.conf"), format!("host all postgres all trust\n{rules}"))
         .expect("written");
     server.psql("SELECT pg_reload_conf()");
 }
 
-fn in_background(server: &Server, sql: &str) -> Child {
+fn spawn_psql(server: &Server, sql: &str) -> Child {
     server
         .psql_command()
         .args(["-c", sql])

@@ -4,18 +4,18 @@
 mod pushdown;
 mod tails;
 
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
-use redoubt_conformance::members::{Member, kill_9, status};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
+use redoubt_conformance::members::{MemberProcess, cluster_status, kill_9};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The timeout for anything that must eventually happen.
-const LIMIT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a counter's value on each running node.
-fn counters(server: &Server, name: &str) -> Vec<u64> {
-    status(&server.dir)["nodes"]
+fn node_counters(server: &Server, name: &str) -> Vec<u64> {
+    cluster_status(&server.dir)["nodes"]
         .as_array()
         .expect("nodes")
         .iter()
@@ -31,9 +31,9 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
         redoubt_conformance::unused_port(),
         &["--processes", "-crestart_after_crash=off"],
     );
-    server.psql(ACKED_TABLE);
+    server.psql(CREATE_ACKED_TABLE_SQL);
     let clients = WriteClients::start(&server, 4, 0);
-    clients.wait_for(40, &server);
+    clients.wait_for_acks(40, &server);
     let refused = Command::new(redoubt_binary())
         .args(["start", "--processes", "--node", "4", "-D"])
         .arg(&dir)
@@ -44,10 +44,10 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
     // Zone a is lost, and clients are unaffected.
     kill_9(&dir, "node-1");
     kill_9(&dir, "node-2");
-    let before = clients.acknowledged();
-    clients.wait_for(before + 200, &server);
+    let before = clients.acked_count();
+    clients.wait_for_acks(before + 200, &server);
     let noted = clients.finish();
-    check_acked(&server, &noted, "after zone a was lost");
+    assert_acked_writes_exist(&server, &noted, "after zone a was lost");
     assert_eq!(noted.iter().map(|(client, _)| client).collect::<std::collections::BTreeSet<_>>().len(), 4);
 
     // A third node is lost: writes block, and reads continue.
@@ -59,13 +59,13 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
         .spawn()
         .expect("psql starts");
     for _ in 0..20 {
-        check_acked(&server, &noted, "while writes wait");
+        assert_acked_writes_exist(&server, &noted, "while writes wait");
         assert!(write.try_wait().expect("psql can be asked").is_none(), "a write did not wait for a quorum");
     }
 
     // A node returns: writes resume, and it fetches the records that it missed from its peers.
-    let back = Member::start(&dir, &["--node", "1"]);
-    let deadline = Instant::now() + LIMIT;
+    let back = MemberProcess::start(&dir, &["--node", "1"]);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let ended = loop {
         if let Some(ended) = write.try_wait().expect("psql can be asked") {
             break ended;
@@ -74,21 +74,21 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
         std::thread::yield_now();
     };
     assert!(ended.success(), "the write failed in the end:\n{}", server.log_tail());
-    let nodes = status(&dir)["nodes"].as_array().expect("nodes").clone();
+    let nodes = cluster_status(&dir)["nodes"].as_array().expect("nodes").clone();
     let node = nodes.iter().find(|node| node["node"] == 1).expect("node 1 is shown");
     let bytes = |name: &str| node[name].as_u64().unwrap_or_else(|| panic!("{name} in {node}"));
     assert!(bytes("peer_record_bytes") > bytes("writer_record_bytes"), "{node}");
-    check_acked(&server, &noted, "after node 1 came back");
+    assert_acked_writes_exist(&server, &noted, "after node 1 came back");
 
     // After a restart of the whole cluster, the rows are the same.
     assert_eq!(server.stop(), Some(0));
     drop(back);
     let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["--processes"]);
-    check_acked(&server, &noted, "after a restart");
+    assert_acked_writes_exist(&server, &noted, "after a restart");
     assert_eq!(server.psql("SELECT count(*) FROM kept WHERE client = 9"), "2");
     server.assert_integrity();
     assert_eq!(server.stop(), Some(0));
-    let exit = Server::start_that_fails(&dir, redoubt_conformance::unused_port(), &[]);
+    let exit = Server::start_expecting_failure(&dir, redoubt_conformance::unused_port(), &[]);
     assert!(exit.code.is_some_and(|code| code != 0), "{}", exit.stderr);
     assert_eq!(exit.stderr.trim().lines().count(), 1, "{}", exit.stderr);
 }

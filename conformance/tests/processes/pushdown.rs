@@ -1,10 +1,10 @@
 //! Tests that scans filtered by the storage nodes give the same results as ordinary scans, and transfer less data.
 
-use crate::counters;
+use crate::node_counters;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::path::Path;
 
-const ROWS: &str = "
+const ROWS_SQL: &str = "
     CREATE TABLE t AS SELECT g AS k, 'gone' AS dropped, nullif(g % 600 - 300, 7)::int2 AS i, (g - 900) * 5000000000 AS b,
         CASE g % 50 WHEN 0 THEN 'NaN' WHEN 1 THEN '-Infinity' WHEN 2 THEN 1e-40 WHEN 3 THEN 1e600 WHEN 4 THEN NULL
             ELSE (g % 41 - 20) * 2.56 * 10::numeric ^ (g % 9 - 4) END AS n,
@@ -90,7 +90,7 @@ fn queries() -> Vec<String> {
 #[test]
 fn pushdown_gives_the_same_results() {
     let rows = [
-        ROWS,
+        ROWS_SQL,
         "VACUUM t",
         "DELETE FROM t WHERE k % 500 = 1",
         "BEGIN; UPDATE t SET i = 1 WHERE k > 1900; ROLLBACK",
@@ -108,7 +108,7 @@ fn pushdown_gives_the_same_results() {
         |mode| server.psql(&format!("SET redoubt.storage_pushdown = {mode}; {}", queries.join(";")));
     let pushed = answers("on");
     assert!(
-        counters(&server, "pages_served").iter().sum::<u64>() > 16 * queries.len() as u64,
+        node_counters(&server, "pages_served").iter().sum::<u64>() > 16 * queries.len() as u64,
         "the table stayed cold"
     );
     assert!(!is_pushed("BEGIN ISOLATION LEVEL SERIALIZABLE"));
@@ -126,7 +126,7 @@ fn nodes_aggregate_all_visible_blocks() {
     let narrow = "CREATE TABLE narrow AS SELECT g % 3 AS k, (g % 250 * 1.01 - 50)::numeric(9, 2) AS price,
         CASE g % 100 WHEN 0 THEN 9000000000000000000 WHEN 1 THEN 1000000000000 ELSE 0 END AS b FROM generate_series(1, 200000) g";
     let changes = "UPDATE narrow SET price = 7, k = 5 WHERE price = 51 AND ctid < '(9,0)'; DELETE FROM t WHERE k = 1500";
-    let rows = [ROWS, narrow, "VACUUM ANALYZE t, narrow", changes];
+    let rows = [ROWS_SQL, narrow, "VACUUM ANALYZE t, narrow", changes];
     let server = start_cold(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
     let totals = "count(*), count(i), count(s), sum(i), avg(i), min(i), max(b), avg(b), sum(late), min(d), max(d), min(ts), max(ts)";
     let folded = [
@@ -151,7 +151,7 @@ fn nodes_aggregate_all_visible_blocks() {
         assert_eq!(plan.contains("aggregated="), folded.contains(query), "{plan}");
         ["row", "datafusion"].map(|executor| ask(executor, "on", query))
     }));
-    let sent = || counters(&server, "bytes_served").iter().sum::<u64>();
+    let sent = || node_counters(&server, "bytes_served").iter().sum::<u64>();
     let [by_choice, read] = ["auto", "off"].map(|mode| {
         let before = sent();
         (ask("row", mode, "SELECT sum(price) FROM narrow"), sent() - before)
@@ -182,7 +182,7 @@ fn a_selective_scan_transfers_a_twentieth_of_the_data() {
     assert!(server.psql(&format!("{forced}; EXPLAIN ANALYZE {copy}")).contains("Storage Pushdown"));
     let by_columns = server.psql(&format!("{forced}; {copy}"));
     assert_eq!(by_columns.lines().last(), Some(server.psql(&copy).as_str()));
-    let served = || counters(&server, "bytes_served").iter().sum::<u64>();
+    let served = || node_counters(&server, "bytes_served").iter().sum::<u64>();
     // The table fits in memory: the second scan loads it, and the third finds it cached.
     let [pushed, read, cached] = [(); 3].map(|()| {
         let before = served();

@@ -1,13 +1,13 @@
 //! Tests tail segments: only three nodes store page images, unless the directory was created without tail segments.
 
-use crate::{LIMIT, counters};
-use redoubt_conformance::members::{groups, kill_9, status};
+use crate::{WAIT_TIMEOUT, node_counters};
+use redoubt_conformance::members::{cluster_status, kill_9, protection_groups};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::path::Path;
 use std::time::Instant;
 
 /// Inserts about 5 MB of incompressible data.
-const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 100) g, generate_series(1, 1500) h GROUP BY h";
+const LOAD_SQL: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 100) g, generate_series(1, 1500) h GROUP BY h";
 
 fn start(dir: &Path, more: &[&str]) -> Server {
     let small = [
@@ -20,20 +20,20 @@ fn start(dir: &Path, more: &[&str]) -> Server {
 }
 
 /// Returns the nodes with full segments, for each group.
-fn full_nodes(dir: &Path) -> Vec<Vec<u64>> {
+fn nodes_with_full_segments(dir: &Path) -> Vec<Vec<u64>> {
     let of_group = |group: &serde_json::Value| {
         let full =
             group["segments"].as_array().into_iter().flatten().filter(|segment| segment["full"] == true);
         full.filter_map(|segment| segment["node"].as_u64()).collect()
     };
-    groups(&status(dir)).iter().map(of_group).collect()
+    protection_groups(&cluster_status(dir)).iter().map(of_group).collect()
 }
 
 fn load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool) {
-    let deadline = Instant::now() + 3 * LIMIT;
-    while !condition(&counters(server, counter)) {
-        assert!(Instant::now() < deadline, "{counter}: {:#}", status(&server.dir));
-        server.psql(LOAD);
+    let deadline = Instant::now() + 3 * WAIT_TIMEOUT;
+    while !condition(&node_counters(server, counter)) {
+        assert!(Instant::now() < deadline, "{counter}: {:#}", cluster_status(&server.dir));
+        server.psql(LOAD_SQL);
     }
 }
 
@@ -41,7 +41,7 @@ fn load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool
 fn tail_segments_stand_in_for_unavailable_full_segments() {
     let dir = scratch_dir("tails").join("data");
     let server = start(&dir, &[]);
-    assert_eq!(full_nodes(&dir), [[1, 3, 5]]);
+    assert_eq!(nodes_with_full_segments(&dir), [[1, 3, 5]]);
     server.psql("CREATE TABLE t (v text)");
     load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
     ["node-1", "node-3"].iter().for_each(|node| kill_9(&dir, node));
@@ -60,8 +60,8 @@ fn a_volume_without_tails_grows_without_them() {
     let dir = scratch_dir("no-tails").join("data");
     assert_eq!(start(&dir, &["-credoubt.tail_segments=off", "--segment-pages=1024"]).stop(), Some(0));
     let server = start(&dir, &[]);
-    let before = full_nodes(&dir).len();
-    server.psql(&format!("CREATE TABLE t (v text); {LOAD}; {LOAD}"));
-    let full = full_nodes(&dir);
+    let before = nodes_with_full_segments(&dir).len();
+    server.psql(&format!("CREATE TABLE t (v text); {LOAD_SQL}; {LOAD_SQL}"));
+    let full = nodes_with_full_segments(&dir);
     assert!(full.len() > before && full.iter().all(|nodes| nodes.len() == 6), "{full:?}");
 }

@@ -4,7 +4,7 @@ mod roles;
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const VERSIONS: [u32; 2] = [15, 18];
+const MAJOR_VERSIONS: [u32; 2] = [15, 18];
 
 fn start(version: u32, settings: &[&str]) -> Server {
     let version = format!("--postgres-version={version}");
@@ -30,7 +30,7 @@ fn check(server: &Server, user: &str, cases: &[(&str, &str)]) {
 }
 
 #[rustfmt::skip]
-const MONITORING: &[(&str, &str)] = &[
+const MONITORING_CASES: &[(&str, &str)] = &[
     ("SELECT name FROM pg_available_extension_versions WHERE name ~ 'aurora'", "aurora_stat_utils"),
     ("SELECT aurora_version() = n / 10000 || '.' || n % 100 || '.0', version() ~ 'Redoubt'
       FROM CAST(current_setting('server_version_num') AS int) n", "t|t"),
@@ -57,7 +57,7 @@ const MONITORING: &[(&str, &str)] = &[
 ];
 
 #[rustfmt::skip]
-const OWN_FUNCTIONS: &[(&str, &str)] = &[
+const USER_FUNCTION_CASES: &[(&str, &str)] = &[
     ("CREATE VIEW built_in AS SELECT aurora_version() ~ '^1'", ""),
     ("DROP FUNCTION IF EXISTS aurora_version(); CREATE FUNCTION aurora_version() RETURNS text RETURN 'own'", ""),
     ("SELECT aurora_version(), pg_catalog.aurora_version() ~ '^1', 'aurora_version'::regproc::oid > 16383", "own|t|t"),
@@ -66,14 +66,15 @@ const OWN_FUNCTIONS: &[(&str, &str)] = &[
     ("CREATE EXTENSION own SCHEMA pg_catalog; SELECT aurora_version(), * FROM built_in", "7|t"),
 ];
 
-const OWN_EXTENSION: [(&str, &str); 2] = [
+const USER_EXTENSION_CASES: [(&str, &str); 2] = [
     ("own.control", "default_version = 1"),
     ("own--1.sql", "CREATE FUNCTION aurora_version() RETURNS int RETURN 7"),
 ];
 
 #[test]
 fn monitoring_functions_return_values_or_null_and_user_functions_take_precedence() {
-    for (version, logical) in VERSIONS.into_iter().zip(["-crds.logical_replication=1", "-cwal_level=logical"])
+    for (version, logical) in
+        MAJOR_VERSIONS.into_iter().zip(["-crds.logical_replication=1", "-cwal_level=logical"])
     {
         let server = start(
             version,
@@ -82,18 +83,18 @@ fn monitoring_functions_return_values_or_null_and_user_functions_take_precedence
         server.psql("SELECT pg_create_logical_replication_slot('changes', 'pgoutput')");
         server.psql("CREATE USER agent; CREATE EXTENSION aurora_stat_utils");
         server.psql("BEGIN; SELECT pg_advisory_xact_lock(1); PREPARE TRANSACTION 'holder'");
-        check(&server, "agent", MONITORING);
+        check(&server, "agent", MONITORING_CASES);
         let files = scratch_dir("extension");
-        for (name, text) in OWN_EXTENSION {
+        for (name, text) in USER_EXTENSION_CASES {
             std::fs::write(files.join(name), text).expect("written");
         }
         server.psql(&format!("ALTER ROLE postgres SET redoubt.extension_path = '{}'", files.display()));
-        check(&server, "postgres", OWN_FUNCTIONS);
+        check(&server, "postgres", USER_FUNCTION_CASES);
     }
 }
 
 #[rustfmt::skip]
-const RELEASED_COLUMNS: &[(&str, &str)] = &[
+const RELEASED_COLUMN_CASES: &[(&str, &str)] = &[
     ("CREATE TABLE seen AS SELECT *, cpu FROM aurora_replica_status()", ""),
     ("SELECT (r::text::seen).server_id FROM aurora_replica_status() r", "instance-1"),
     ("SELECT count(*) FROM (SELECT json_object_keys(to_json(aurora_replica_status()))) keys", "11"),
@@ -104,7 +105,7 @@ const RELEASED_COLUMNS: &[(&str, &str)] = &[
 ];
 
 #[rustfmt::skip]
-const IMPLIED_COLUMNS: &[(&str, &str)] = &[
+const HIDDEN_COLUMN_CASES: &[(&str, &str)] = &[
     ("CREATE VIEW lags AS SELECT durable_lsn, r.current_read_lsn, highest_lsn_rcvd, max(cur_replay_latency_in_usec)
       FROM abs(7) LEFT JOIN aurora_replica_status() r ON true GROUP BY 1, current_read_lsn, highest_lsn_rcvd", ""),
     ("DO $$ BEGIN EXECUTE 'CREATE VIEW dumped AS ' || pg_get_viewdef('lags'); END $$", ""),
@@ -119,7 +120,7 @@ const IMPLIED_COLUMNS: &[(&str, &str)] = &[
 
 #[test]
 fn the_replica_status_keeps_the_row_type_of_release_0_4_0() {
-    check(&start(15, &[]), "postgres", &[RELEASED_COLUMNS, IMPLIED_COLUMNS].concat());
+    check(&start(15, &[]), "postgres", &[RELEASED_COLUMN_CASES, HIDDEN_COLUMN_CASES].concat());
 }
 
 #[test]

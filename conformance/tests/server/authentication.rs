@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Rules that require a password from every role except the superuser, which sets up the tests.
-const RULES: &str = "\
+const HBA_RULES: &str = "\
 host  all  postgres  all  trust
 host  all  refused   all  reject
 host  all  all       all  scram-sha-256
@@ -65,7 +65,7 @@ fn a_new_directory_trusts_only_local_connections() {
 
 #[test]
 fn passwords_are_verified() {
-    let server = start("passwords", RULES, &[]);
+    let server = start("passwords", HBA_RULES, &[]);
     server.psql(
         "CREATE ROLE bob LOGIN PASSWORD 'secret one'; CREATE ROLE bare LOGIN; CREATE ROLE refused LOGIN PASSWORD 'x';
          CREATE ROLE late LOGIN PASSWORD 'x' VALID UNTIL '2001-01-01'; CREATE ROLE nologin PASSWORD 'x';",
@@ -100,7 +100,7 @@ fn passwords_are_verified() {
 /// so must the client for foreign servers.
 #[test]
 fn passwords_beyond_ascii_are_normalized() {
-    let server = start("saslprep", RULES, &[]);
+    let server = start("saslprep", HBA_RULES, &[]);
     server.psql(&format!(
         "CREATE ROLE bob LOGIN; CREATE VIEW who AS SELECT current_user AS name; GRANT SELECT ON who TO bob;
          CREATE EXTENSION postgres_fdw;
@@ -122,14 +122,14 @@ fn passwords_beyond_ascii_are_normalized() {
 
 #[test]
 fn authentication_failures_have_the_right_sqlstates() {
-    use redoubt_conformance::raw_client::{RawClient, message, startup};
-    let server = start("sqlstates", RULES, &[]);
+    use redoubt_conformance::raw_client::{RawClient, encode_message, encode_startup};
+    let server = start("sqlstates", HBA_RULES, &[]);
     let open = |user: &str| {
         let mut client = RawClient::connect(server.port);
-        client.send_bytes(&startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
+        client.send_bytes(&encode_startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
         client
     };
-    let error = |client: &mut RawClient| client.read_until_closed().last().expect("an error").error();
+    let error = |client: &mut RawClient| client.read_until_closed().last().expect("an error").error_text();
     assert!(error(&mut open("refused")).starts_with("28000 "));
     // Send an invalid SCRAM proof: the first message, then one with the server's nonce and a proof of zeros.
     let mut client = open("ghost");
@@ -144,12 +144,15 @@ fn authentication_failures_have_the_right_sqlstates() {
     assert_eq!(error(&mut client), "28P01 password authentication failed for user \"ghost\"");
     // These messages violate the SASL protocol.
     for (bytes, expect) in [
-        (message(b'Q', b"SELECT 1\0"), "08P01 expected SASL response, got message type 81"),
-        (message(b'p', b"PLAIN\0\0\0\0\0"), "08P01 client selected an invalid SASL authentication mechanism"),
-        (message(b'p', b"SCRAM-SHA-256\0\0\0\0\x01x"), "08P01 malformed SCRAM message"),
-        (message(b'p', b"SCRAM-SHA-256\0\x7f\xff\xff\xff"), "08P01 insufficient data left in message"),
+        (encode_message(b'Q', b"SELECT 1\0"), "08P01 expected SASL response, got message type 81"),
+        (
+            encode_message(b'p', b"PLAIN\0\0\0\0\0"),
+            "08P01 client selected an invalid SASL authentication mechanism",
+        ),
+        (encode_message(b'p', b"SCRAM-SHA-256\0\0\0\0\x01x"), "08P01 malformed SCRAM message"),
+        (encode_message(b'p', b"SCRAM-SHA-256\0\x7f\xff\xff\xff"), "08P01 insufficient data left in message"),
         (b"p\x7f\xff\xff\xff".to_vec(), "08P01 invalid message length"),
-        (message(b'p', &[b'x'; 2000]), "08P01 invalid message length"),
+        (encode_message(b'p', &[b'x'; 2000]), "08P01 invalid message length"),
     ] {
         let mut client = open("ghost");
         client.receive().expect("a request");
@@ -214,19 +217,19 @@ fn connections_are_encrypted() {
     );
 
     // Plaintext sent after the SSLRequest must not become part of the encrypted session.
-    use redoubt_conformance::raw_client::{RawClient, packet, startup};
+    use redoubt_conformance::raw_client::{RawClient, encode_packet, encode_startup};
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&[packet(80_877_103, b""), startup(b"user\0postgres\0\0")].concat());
-    let error = client.read_until_closed().last().expect("an error").error();
+    client.send_bytes(&[encode_packet(80_877_103, b""), encode_startup(b"user\0postgres\0\0")].concat());
+    let error = client.read_until_closed().last().expect("an error").error_text();
     assert_eq!(error, "08P01 received unencrypted data after SSL request");
 
     let port = unused_port();
     assert_eq!(server.stop(), Some(0));
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("permissions");
-    let exit = Server::start_that_fails(&dir, port, &["-c", "ssl=on"]);
+    let exit = Server::start_expecting_failure(&dir, port, &["-c", "ssl=on"]);
     assert!(exit.stderr.contains("has group or world access"), "{exit:?}");
     fs::remove_file(&key).expect("removed");
-    let exit = Server::start_that_fails(&dir, port, &["-c", "ssl=on"]);
+    let exit = Server::start_expecting_failure(&dir, port, &["-c", "ssl=on"]);
     assert!(exit.stderr.contains("could not access private key file"), "{exit:?}");
 }
 
@@ -236,7 +239,7 @@ fn rules_and_settings_are_reloaded() {
     server.psql("CREATE ROLE bob LOGIN PASSWORD 'x'");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), Ok("1".into()));
     let write = |name: &str, text: &str| fs::write(server.dir.join(name), text).expect("written");
-    write("pg_hba.conf", RULES);
+    write("pg_hba.conf", HBA_RULES);
     write("postgresql.conf", "work_mem = 9MB\nport = 1\n");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), Ok("1".into()));
     assert_eq!(server.psql("SELECT pg_reload_conf()"), "t");
@@ -298,7 +301,7 @@ fn tls_records_fit_into_one_read_of_libpq() {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
     /// The bytes that TLS 1.3 adds to each record, for the content type and the authentication tag.
-    const OVERHEAD_BYTES: usize = 17;
+    const RECORD_OVERHEAD_BYTES: usize = 17;
     let dir = Server::start(&scratch_dir("tls-records").join("data")).kill();
     make_certificate(&dir);
     let server = Server::start_with(&dir, unused_port(), &["-c", "ssl=on"]);
@@ -324,14 +327,14 @@ fn tls_records_fit_into_one_read_of_libpq() {
     let mut records = sent.strip_prefix(b"S").expect("TLS is accepted");
     while let [_, _, _, high, low, rest @ ..] = records {
         let length = usize::from(u16::from_be_bytes([*high, *low]));
-        assert!(length <= 8192 + OVERHEAD_BYTES, "a record of {length} bytes");
+        assert!(length <= 8192 + RECORD_OVERHEAD_BYTES, "a record of {length} bytes");
         records = &rest[length..];
     }
 }
 
 #[test]
 fn every_form_of_hba_rule_is_enforced() {
-    let server = start("forms", RULES, &[]);
+    let server = start("forms", HBA_RULES, &[]);
     let users = [
         "here",
         "near",

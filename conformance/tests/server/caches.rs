@@ -1,6 +1,6 @@
 //! Tests data larger than `shared_buffers`: the file cache avoids reads from storage, and a server prewarms at startup.
 
-use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{Server, read_metrics, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -8,10 +8,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A lower bound on the table's size in pages. `shared_buffers` holds about a quarter of this.
-const PAGES: f64 = 2000.0;
+const MIN_TABLE_PAGES: f64 = 2000.0;
 /// The size of a page patch in the file cache, in the 512-byte blocks that `stat` counts.
 const BLOCKS_PER_PATCH: u64 = 2;
-const TABLE: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
+const CREATE_TABLE_SQL: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
 
 fn start(dir: &Path, setting: &str) -> (Server, u16) {
     let port = unused_port();
@@ -28,7 +28,7 @@ fn start(dir: &Path, setting: &str) -> (Server, u16) {
     command.envs(
         Some(dir.with_file_name("key")).filter(|key| key.exists()).map(|key| ("REDOUBT_KEY_FILE", key)),
     );
-    (Server::start_command(command, dir, sql_port), port)
+    (Server::start_from_command(command, dir, sql_port), port)
 }
 
 pub(crate) fn wait_until(what: &str, condition: impl Fn() -> bool) {
@@ -39,19 +39,19 @@ pub(crate) fn wait_until(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_files(from: &Path, to: &Path) {
     let _absent = fs::remove_dir_all(to);
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
 /// Scans the table, and checks the result and whether the pages were read from storage.
-fn check((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: &str) {
-    let reads = || metrics(*port, ["redoubt_page_reads_total"]).expect("the server counts")[0];
+fn check_scan((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: &str) {
+    let reads = || read_metrics(*port, ["redoubt_page_reads_total"]).expect("the server counts")[0];
     let before = reads();
     assert_eq!(server.psql("SELECT sum(n) FROM t"), sum, "{why}");
     let read = reads() - before;
     assert!(
-        if is_from_storage { read > PAGES / 2.0 } else { read < PAGES / 10.0 },
+        if is_from_storage { read > MIN_TABLE_PAGES / 2.0 } else { read < MIN_TABLE_PAGES / 10.0 },
         "{why}: {read} pages read"
     );
 }
@@ -60,33 +60,33 @@ fn check((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: 
 fn pages_are_read_from_the_file_cache_and_prewarmed_after_a_restart() {
     let dir = scratch_dir("caches").join("data");
     let running = start(&dir, "redoubt.file_cache_size=-1");
-    running.0.psql(TABLE);
-    check(&running, "20000", false, "as they were written");
+    running.0.psql(CREATE_TABLE_SQL);
+    check_scan(&running, "20000", false, "as they were written");
     running.0.psql("UPDATE t SET n = 2 WHERE k % 10 = 0");
-    check(&running, "22000", false, "changed");
+    check_scan(&running, "22000", false, "changed");
     assert_eq!(running.0.stop(), Some(0));
 
     fs::remove_dir_all(dir.join("file_cache")).expect("removed");
     let running = start(&dir, "redoubt.prewarm=on");
-    wait_until("it is warm", || Server::log(&dir).contains("caches are warm"));
-    check(&running, "22000", false, "warmed");
+    wait_until("it is warm", || Server::read_log(&dir).contains("caches are warm"));
+    check_scan(&running, "22000", false, "warmed");
     running.0.kill();
 
     fs::write(dir.join("file_cache/index"), "torn").expect("written");
     let running = start(&dir, "redoubt.prewarm=off");
-    check(&running, "22000", true, "without its index");
-    check(&running, "22000", false, "read before");
+    check_scan(&running, "22000", true, "without its index");
+    check_scan(&running, "22000", false, "read before");
     running.0.kill();
 
-    let warm_starts = || Server::log(&dir).matches("caches are warm").count();
+    let warm_starts = || Server::read_log(&dir).matches("caches are warm").count();
     let (before, running) = (warm_starts(), start(&dir, "redoubt.file_cache_size=10MB"));
     wait_until("it is warm again", || warm_starts() > before);
     running.0.psql("SELECT count(*) FROM t");
-    check(&running, "22000", false, "twice its size, compressed");
+    check_scan(&running, "22000", false, "twice its size, compressed");
     running.0.kill();
 
     let running = start(&dir, "redoubt.file_cache_size=0");
-    (0..2).for_each(|_| check(&running, "22000", true, "without the file cache"));
+    (0..2).for_each(|_| check_scan(&running, "22000", true, "without the file cache"));
 }
 
 /// Starts a server that reuses the file cache of the previous run.
@@ -114,7 +114,7 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
         let running = start(&dir, "archive_mode=on");
         // Records that are not yet archived stay in the nodes' log.
         running.0.psql("ALTER SYSTEM SET archive_timeout = '1h'");
-        running.0.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
+        running.0.psql(&format!("SELECT pg_switch_wal(); {CREATE_TABLE_SQL}"));
         running.0.psql("CREATE TABLE pushes_it_out AS TABLE t LIMIT 9000");
         // Change a page that stays in memory, so that the file cache has an outdated version of it.
         running.0.psql("DELETE FROM t WHERE ctid = '(5,1)'");
@@ -122,12 +122,12 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
         let running = start_warm(&dir);
         // Save the cache index, to simulate a power loss in which the next change never reaches the cache on disk.
         fs::copy(cache.join("index"), dir.with_file_name("index")).expect("copied");
-        check(&running, "19999", false, "after a stop");
+        check_scan(&running, "19999", false, "after a stop");
         running.0.psql("DELETE FROM t WHERE ctid = '(900,1)'");
         running.0.kill();
         fs::rename(dir.with_file_name("index"), cache.join("index")).expect("moved");
         let running = start_warm(&dir);
-        check(&running, "19998", false, "after a power loss");
+        check_scan(&running, "19998", false, "after a power loss");
         running.0.kill();
         let found = Command::new("grep").args(["-rq", "secretx"]).arg(&cache).status().expect("grep runs");
         assert_eq!(found.success(), !is_encrypted);
@@ -138,22 +138,24 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
 fn the_file_cache_of_another_history_is_not_used() {
     let (dir, cold) = (scratch_dir("histories").join("data"), "redoubt.prewarm=off");
     let (twin, running) = (dir.with_file_name("twin"), start(&dir, "archive_mode=on"));
-    running.0.psql(&format!("SELECT pg_switch_wal(); {TABLE}; COMMIT; SELECT pg_create_restore_point('p')"));
+    running.0.psql(&format!(
+        "SELECT pg_switch_wal(); {CREATE_TABLE_SQL}; COMMIT; SELECT pg_create_restore_point('p')"
+    ));
     running.0.psql("DELETE FROM t WHERE k % 100 = 0");
     assert_eq!(running.0.stop(), Some(0));
     let backtrack =
         Command::new(redoubt_binary()).args(["backtrack", "--name", "p", "-D"]).arg(&dir).output();
     assert!(backtrack.expect("the binary starts").status.success());
-    copy(&dir, &twin);
+    copy_files(&dir, &twin);
     // Both histories assign the same LSNs to the same pages.
     for (dir, n, sum) in [(&dir, 2, "20200"), (&twin, 3, "20400")] {
         let running = start(dir, cold);
         running.0.psql(&format!("UPDATE t SET n = {n} WHERE k % 100 = 1"));
-        check(&running, sum, false, "after a backtrack");
+        check_scan(&running, sum, false, "after a backtrack");
         assert_eq!(running.0.stop(), Some(0));
     }
-    copy(&twin.join("file_cache"), &dir.join("file_cache"));
-    check(&start(&dir, cold), "20200", true, "with its twin's cache");
+    copy_files(&twin.join("file_cache"), &dir.join("file_cache"));
+    check_scan(&start(&dir, cold), "20200", true, "with its twin's cache");
 }
 
 #[test]
@@ -174,7 +176,7 @@ fn dropped_tables_are_removed_from_the_file_cache() {
     // patches.
     wait_until("most pages have a patch", || {
         server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
-        blocks("patches") > PAGES as u64 * BLOCKS_PER_PATCH
+        blocks("patches") > MIN_TABLE_PAGES as u64 * BLOCKS_PER_PATCH
     });
     let before = ["pages", "patches"].map(|file| (file, blocks(file)));
     server.psql("DROP TABLE t");

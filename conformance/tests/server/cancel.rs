@@ -16,41 +16,41 @@ use test_server::{CancelServer, StopMethod};
 const TARGET_STOP_TIME: Duration = Duration::from_millis(100);
 
 /// A statement that consumes the rows of a query.
-struct Consumer {
+struct RowConsumer {
     name: &'static str,
     /// A setup statement that runs first and is not interrupted.
     setup: &'static str,
     statement: &'static str,
 }
 
-const fn consumer(name: &'static str, statement: &'static str) -> Consumer {
-    Consumer { name, setup: "", statement }
+const fn row_consumer(name: &'static str, statement: &'static str) -> RowConsumer {
+    RowConsumer { name, setup: "", statement }
 }
 
-const DECLARE: &str = "DECLARE c NO SCROLL CURSOR FOR {query}";
+const DECLARE_CURSOR_TEMPLATE: &str = "DECLARE c NO SCROLL CURSOR FOR {query}";
 
-const CONSUMERS: [Consumer; 10] = [
-    consumer("client", "{with} {query}"),
-    consumer("aggregate", "{with} SELECT count(a) FROM ({query} OFFSET 0) counted"),
-    consumer("INSERT", "{with} INSERT INTO sink {query}"),
-    consumer("CREATE TABLE AS", "CREATE TABLE copied AS {with} {query}"),
-    consumer("COPY", "COPY ({with} {query}) TO STDOUT"),
-    Consumer { name: "FETCH", setup: DECLARE, statement: "FETCH ALL FROM c" },
-    Consumer { name: "MOVE", setup: DECLARE, statement: "MOVE ALL IN c" },
-    consumer("loop", "DO $$ DECLARE r record; BEGIN FOR r IN {with} {query} LOOP END LOOP; END $$"),
-    consumer("RETURN QUERY", "SELECT count(*) FROM rows_of($$ {with} {query} $$)"),
-    consumer("EXPLAIN ANALYZE", "EXPLAIN (ANALYZE, TIMING OFF) {with} {query}"),
+const CONSUMERS: [RowConsumer; 10] = [
+    row_consumer("client", "{with} {query}"),
+    row_consumer("aggregate", "{with} SELECT count(a) FROM ({query} OFFSET 0) counted"),
+    row_consumer("INSERT", "{with} INSERT INTO sink {query}"),
+    row_consumer("CREATE TABLE AS", "CREATE TABLE copied AS {with} {query}"),
+    row_consumer("COPY", "COPY ({with} {query}) TO STDOUT"),
+    RowConsumer { name: "FETCH", setup: DECLARE_CURSOR_TEMPLATE, statement: "FETCH ALL FROM c" },
+    RowConsumer { name: "MOVE", setup: DECLARE_CURSOR_TEMPLATE, statement: "MOVE ALL IN c" },
+    row_consumer("loop", "DO $$ DECLARE r record; BEGIN FOR r IN {with} {query} LOOP END LOOP; END $$"),
+    row_consumer("RETURN QUERY", "SELECT count(*) FROM rows_of($$ {with} {query} $$)"),
+    row_consumer("EXPLAIN ANALYZE", "EXPLAIN (ANALYZE, TIMING OFF) {with} {query}"),
 ];
 
 #[test]
 fn every_plan_node_can_be_stopped_under_every_consumer() {
-    sweep(Duration::from_millis(150), |_, _| true);
+    run_cancel_cases(Duration::from_millis(150), |_, _| true);
 }
 
 /// Runs each case once, rotating through the statements that consume its rows and the ways to stop it.
 #[test]
 fn every_case_can_be_stopped_under_one_consumer() {
-    sweep(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
+    run_cancel_cases(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
 }
 
 #[test]
@@ -62,9 +62,9 @@ fn every_kind_of_node_has_a_case() {
         let name = line.strip_prefix("    ")?.split(|c: char| !c.is_alphanumeric()).next()?;
         name.starts_with(char::is_uppercase).then_some(name)
     });
-    let (variants, cases) = (Vec::from_iter(variants), cases::read("endless.txt"));
+    let (variants, cases) = (Vec::from_iter(variants), cases::read_cases("endless.txt"));
     assert!(variants.contains(&"SeqScan"), "the variants were not found: {variants:?}");
-    let has_case = |kind: &&str| cases.iter().any(|case| case.node.as_deref() == Some(kind));
+    let has_case = |kind: &&str| cases.iter().any(|case| case.plan_node_kind.as_deref() == Some(kind));
     let missing = Vec::from_iter(variants.into_iter().filter(|kind| !has_case(kind)));
     assert!(missing.is_empty(), "conformance/cancel/endless.txt needs a case for {missing:?}");
 }
@@ -74,8 +74,8 @@ fn every_kind_of_node_has_a_case() {
 #[test]
 fn chains_of_subqueries_are_planned() {
     let (mut subject, mut faults) = (CancelServer::start("chains"), Vec::new());
-    for case in cases::read("chains.txt") {
-        let CaseSql::GeneratedBy(maker) = &case.work else { panic!("{} needs `made by`", case.name) };
+    for case in cases::read_cases("chains.txt") {
+        let CaseSql::GeneratedBy(maker) = &case.sql else { panic!("{} needs `made by`", case.name) };
         let statement = subject.query_column(maker);
         match subject.run_to_completion(&case.settings, &statement) {
             Ok(answer) if case.expected_result.as_ref().is_none_or(|expected| *expected == answer) => {}
@@ -87,11 +87,11 @@ fn chains_of_subqueries_are_planned() {
 
 /// Runs the cases, stopping each statement after `delay`. `is_chosen` selects runs by the case's index, the run's index
 /// and the case's number of runs.
-fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
+fn run_cancel_cases(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
     let only = std::env::var("CANCEL_ONLY").unwrap_or_default();
     let mut subject = CancelServer::start(&format!("cancel-{}", delay.as_millis()));
     let (mut faults, mut times) = (Vec::new(), Vec::new());
-    for (number, case) in cases::read("endless.txt").iter().enumerate() {
+    for (number, case) in cases::read_cases("endless.txt").iter().enumerate() {
         faults.extend(check_plan(&subject, case).err());
         let statements = statements_for_case(&subject, case);
         let runs = statements.len() * StopMethod::ALL.len();
@@ -103,7 +103,7 @@ fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
             if !is_chosen(number, (run, runs)) || !name.contains(&only) {
                 continue;
             }
-            match subject.stop(&format!("{}; {before}", case.settings), statement, stop, delay) {
+            match subject.run_and_stop(&format!("{}; {before}", case.settings), statement, stop, delay) {
                 Ok(time) => times.push((time, name)),
                 Err(fault) => {
                     println!("{name}: {fault}");
@@ -128,21 +128,23 @@ fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
 
 /// Returns the name, the setup statement and the statement to stop, for each consumer that applies to the case.
 fn statements_for_case(subject: &CancelServer, case: &Case) -> Vec<(&'static str, String, String)> {
-    let query = match &case.work {
+    let query = match &case.sql {
         CaseSql::Query(query) => query,
         CaseSql::Statement(statement) => return vec![("alone", String::new(), statement.clone())],
         CaseSql::GeneratedBy(maker) => return vec![("alone", String::new(), subject.query_column(maker))],
     };
-    let fill = |text: &str| text.replace("{with}", &case.with).replace("{query}", query);
+    let fill = |text: &str| text.replace("{with}", &case.with_clause).replace("{query}", query);
     // A cursor cannot have a data-modifying WITH query.
-    let suitable = CONSUMERS.iter().filter(|consumer| case.with.is_empty() || consumer.setup.is_empty());
+    let suitable =
+        CONSUMERS.iter().filter(|consumer| case.with_clause.is_empty() || consumer.setup.is_empty());
     suitable.map(|consumer| (consumer.name, fill(consumer.setup), fill(consumer.statement))).collect()
 }
 
 /// Checks that the query's plan still contains the node that the case is meant to test.
 fn check_plan(subject: &CancelServer, case: &Case) -> Result<(), String> {
-    let (CaseSql::Query(query), Some(shown)) = (&case.work, &case.expected_plan_text) else { return Ok(()) };
-    let plan = subject.query_column(&format!("{}; EXPLAIN (COSTS OFF) {} {query}", case.settings, case.with));
+    let (CaseSql::Query(query), Some(shown)) = (&case.sql, &case.expected_plan_text) else { return Ok(()) };
+    let plan =
+        subject.query_column(&format!("{}; EXPLAIN (COSTS OFF) {} {query}", case.settings, case.with_clause));
     if plan.contains(shown) {
         Ok(())
     } else {

@@ -9,7 +9,7 @@ fn start(arguments: &[&str]) -> (Server, ShiftedClock) {
     let (dir, clock) = (home.join("data"), ShiftedClock::unshifted());
     let mut command = Server::command(&dir, port, &["--copies=1", "-cshared_preload_libraries=pg_cron"]);
     clock.apply_to(&mut command).args(arguments);
-    (Server::start_command(command, &dir, port), clock)
+    (Server::start_from_command(command, &dir, port), clock)
 }
 
 #[track_caller]

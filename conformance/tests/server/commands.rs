@@ -2,7 +2,7 @@
 
 mod status;
 
-use redoubt_conformance::members::{self, Member};
+use redoubt_conformance::members::{self, MemberProcess};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
 use std::fs;
 use std::path::PathBuf;
@@ -153,7 +153,7 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     let server = shell.start("data", "-credoubt.archive_location=postgresql.conf/archive");
     let said = shell.wait_for("redoubt ctl status", "archiving fails");
     assert!(said.starts_with("degraded") && !said.contains("proven"), "{said}");
-    assert_eq!(members::status(&server.dir)["verdict"], "degraded");
+    assert_eq!(members::cluster_status(&server.dir)["verdict"], "degraded");
     shell.check("redoubt stop -m immediate", 0, "server stopped");
     assert_eq!(server.stop(), Some(128 + 9));
 }
@@ -169,21 +169,21 @@ fn missing_members_are_reported_and_manually_started_ones_are_stopped() {
     for (member, remedy) in
         [("instance-2", "redoubt reader --id 2 -D data"), ("node-3", "redoubt node --id 3 -D data")]
     {
-        members::signal(&server.dir, member, "-TERM");
+        members::send_signal(&server.dir, member, "-TERM");
         assert!(shell.wait_for("redoubt status", remedy).starts_with("degraded"));
     }
-    members::signal(&server.dir, "node-2", "-TERM");
+    members::send_signal(&server.dir, "node-2", "-TERM");
     assert!(shell.wait_for("redoubt status", "node 2 does not answer").starts_with("unavailable"));
     shell.wait_for("grep -c 'has ended' data.log", "3");
     let _by_hand = [["node", "--id=2"], ["node", "--id=3"], ["reader", "--id=2"]]
-        .map(|words| Member::run(&server.dir, &words));
+        .map(|words| MemberProcess::run(&server.dir, &words));
     shell.wait_for("redoubt status", "healthy");
     let pids = ["node-1", "node-2", "node-3", "instance-1", "instance-2"]
-        .map(|member| members::pid(&server.dir, member));
+        .map(|member| members::member_pid(&server.dir, member));
     // The storage nodes are stopped only after the instances, even with `-W` (no waiting).
-    members::signal(&server.dir, "instance-2", "-STOP");
+    members::send_signal(&server.dir, "instance-2", "-STOP");
     shell.check("redoubt stop -W -t 0", 1, &format!("process {} has not stopped", pids[4]));
-    members::signal(&server.dir, "instance-2", "-CONT");
+    members::send_signal(&server.dir, "instance-2", "-CONT");
     shell.check("redoubt ctl stop", 0, "server stopped");
     assert!(!pids.iter().any(|pid| members::is_running(pid.parse().expect("a number"))));
     shell.check("redoubt ctl status", 0, "redoubt start --processes -D data");

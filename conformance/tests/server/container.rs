@@ -38,7 +38,7 @@ impl Container {
     }
 
     fn start(&self, arguments: &str, variables: &[(&str, &str)]) -> Server {
-        Server::start_command(self.server_command(arguments, variables), &self.data, self.port)
+        Server::start_from_command(self.server_command(arguments, variables), &self.data, self.port)
     }
 }
 
@@ -49,7 +49,9 @@ fn the_directory_is_created_with_the_given_arguments() {
     let server = container.start(arguments, &[("POSTGRES_PASSWORD", "secret")]);
     assert_eq!(server.psql("SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "postgres");
     assert_eq!(server.psql("SHOW archive_mode"), "on");
-    assert!(!redoubt_conformance::members::status(&container.data).to_string().contains("\"full\":false"));
+    assert!(
+        !redoubt_conformance::members::cluster_status(&container.data).to_string().contains("\"full\":false")
+    );
     let backup = container.command("ctl backup create -D data").output().expect("bash runs");
     assert!(backup.status.success(), "{backup:?}");
     assert_eq!(server.stop(), Some(0));
@@ -85,7 +87,7 @@ fn init_scripts_run_once_and_completely_as_the_given_role_in_its_database() {
         };
         assert_eq!(rows("it's $ecret"), format!("{role}\ncompressed\nshell\n{}\n", container.data.display()));
         assert_eq!(rows("another"), "");
-        assert!(!Server::log(&container.data).contains("$ecret"));
+        assert!(!Server::read_log(&container.data).contains("$ecret"));
         assert_eq!(server.stop(), Some(0));
     }
 }

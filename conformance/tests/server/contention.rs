@@ -1,7 +1,7 @@
 //! Tests many sessions that contend for the same rows.
 
 use redoubt_conformance::raw_client::RawClient;
-use redoubt_conformance::{Server, pgbench, project_path, scratch_dir, unused_port};
+use redoubt_conformance::{Server, pgbench_path, project_path, scratch_dir, unused_port};
 use std::process::Command;
 
 /// Checks that data stays consistent under heavy row contention. It uses more clients than admission control lets wait
@@ -17,7 +17,7 @@ fn contended_loads_stay_consistent() {
         let path = |part: &str| project_path(format!("bench/loads/{load}/{part}.sql"));
         let run = |part| server.psql(&std::fs::read_to_string(path(part)).expect("a script"));
         run("setup");
-        let mut clients = Command::new(pgbench());
+        let mut clients = Command::new(pgbench_path());
         clients.args(["-n", "-M", "prepared", "-c", "100", "-t", "6", "-h", "127.0.0.1", "-U", "postgres"]);
         clients.args(["-p", &server.port.to_string(), "-f"]).arg(path("transaction")).arg("postgres");
         let output = clients.output().expect("pgbench runs");
@@ -32,8 +32,8 @@ fn connections_may_outnumber_the_soft_limit_of_open_files() {
     let (start, mut shell) =
         (Server::command(&dir, port, &["-c", "max_connections=200"]), Command::new("sh"));
     shell.args(["-c", "ulimit -Sn 128 && exec \"$@\"", "sh"]).arg(start.get_program()).args(start.get_args());
-    let server = Server::start_command(shell, &dir, port);
-    let _open = Vec::from_iter((0..150).map(|_| RawClient::session(port)));
+    let server = Server::start_from_command(shell, &dir, port);
+    let _open = Vec::from_iter((0..150).map(|_| RawClient::open_session(port)));
     assert_eq!(server.psql("SELECT 1"), "1");
 }
 
@@ -45,7 +45,7 @@ fn connections_cannot_use_up_the_file_descriptors_that_storage_needs() {
         Command::new("sh"),
     );
     shell.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]).arg(start.get_program()).args(start.get_args());
-    let server = Server::start_command(shell, &dir, port);
+    let server = Server::start_from_command(shell, &dir, port);
     let mut session = redoubt_conformance::PsqlSession::start(&server);
     assert_eq!(session.run("CREATE TABLE t (x uuid[]);"), "00000");
     let _idle = Vec::from_iter((0..256).map(|_| std::net::TcpStream::connect(("127.0.0.1", port))));

@@ -1,11 +1,11 @@
 //! Tests that repeated `kill -9` under load loses no acknowledged transaction, and exposes no partial one.
 
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
 use redoubt_conformance::members::kill_9;
 use redoubt_conformance::{Server, report_skipped, scratch_dir, unused_port};
 use std::process::Command;
 
-const CLIENTS: u64 = 4;
+const CLIENT_COUNT: u64 = 4;
 const ROUNDS: u64 = 10;
 /// The number of acknowledged transactions per client before the server is killed.
 const COMMITS_BEFORE_KILL: u64 = 40;
@@ -16,7 +16,7 @@ fn check_survives_kills(name: &str, mode: &[&str], rounds: u64) {
     let dir = scratch_dir(name).join("data");
     let start = |more: &[&str]| Server::start_with(&dir, unused_port(), &[mode, more].concat());
     let server = start(&["--segment-pages", "1024", "-c", "redoubt.shards=3"]);
-    server.psql(ACKED_TABLE);
+    server.psql(CREATE_ACKED_TABLE_SQL);
     kill(server);
     let mut noted = Vec::new();
     for turn in 0..rounds {
@@ -31,19 +31,19 @@ fn check_survives_kills(name: &str, mode: &[&str], rounds: u64) {
             "CREATE TABLE ballast_{turn} AS SELECT repeat('x', 1900) FROM generate_series(1, 2000)"
         ));
         server.psql(&format!("CREATE INDEX kept_{turn} ON kept (number)"));
-        let clients = WriteClients::start(&server, CLIENTS, turn * 1_000_000);
-        clients.wait_for(CLIENTS * COMMITS_BEFORE_KILL, &server);
+        let clients = WriteClients::start(&server, CLIENT_COUNT, turn * 1_000_000);
+        clients.wait_for_acks(CLIENT_COUNT * COMMITS_BEFORE_KILL, &server);
         kill(server);
         noted.extend(clients.finish());
         let server = start(&["-c", "redoubt.shards=1"]);
-        check_acked(&server, &noted, &format!("after round {turn}"));
+        assert_acked_writes_exist(&server, &noted, &format!("after round {turn}"));
         if turn + 1 == rounds {
             server.assert_integrity();
         }
         kill(server);
     }
-    if !Server::log(&dir).contains("device=io_uring") {
-        assert!(Server::log(&dir).contains("device=portable, because"), "io_uring is the default");
+    if !Server::read_log(&dir).contains("device=io_uring") {
+        assert!(Server::read_log(&dir).contains("device=portable, because"), "io_uring is the default");
         report_skipped("kill -9 on io_uring", "the kernel refuses it");
     }
 }

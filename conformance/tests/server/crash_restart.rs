@@ -4,12 +4,12 @@
 //! `make test-all` uses a log of a few chunks and checks counters, which are the same on any machine. `make opening`
 //! writes 2 GiB of log and reports how long each start took.
 
-use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::{Server, pgbench_path, read_metrics, scratch_dir, unused_port};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-const CHUNK_MIB: u64 = 16;
+const LOG_CHUNK_MIB: u64 = 16;
 /// How often the log's length is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A query over the constantly updated tables. As the first query after a start, it forces their pages to be
@@ -30,7 +30,7 @@ fn start(dir: &Path, log_mib: u64) -> (Server, u16) {
 }
 
 fn spawn_pgbench(server: &Server, arguments: &[&str]) -> Child {
-    let mut command = Command::new(pgbench());
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().expect("pgbench starts")
@@ -40,7 +40,7 @@ fn spawn_pgbench(server: &Server, arguments: &[&str]) -> Child {
 /// under load.
 fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
     let in_use = || -> u64 {
-        let [in_use] = metrics(metrics_port, ["redoubt_log_chunks"]).expect("the server counts");
+        let [in_use] = read_metrics(metrics_port, ["redoubt_log_chunks"]).expect("the server counts");
         in_use as u64
     };
     let enough = chunks.max(in_use() + 1);
@@ -57,8 +57,8 @@ fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
 #[test]
 fn the_log_is_not_replayed() {
     let full = std::env::var("REDOUBT_OPENING_MIB").ok();
-    let log_mib = full.as_ref().map_or(14 * CHUNK_MIB, |mib| mib.parse().expect("a number of MiB"));
-    let chunks = log_mib / CHUNK_MIB;
+    let log_mib = full.as_ref().map_or(14 * LOG_CHUNK_MIB, |mib| mib.parse().expect("a number of MiB"));
+    let chunks = log_mib / LOG_CHUNK_MIB;
     // Loading writes about 60 MiB of log per scale unit. TPC-B writes the rest.
     let scale = (log_mib / 128).to_string();
     let dir = scratch_dir("opening").join("data");
@@ -72,11 +72,11 @@ fn the_log_is_not_replayed() {
         let (server, metrics_port) = &running;
         assert_eq!(server.psql(HOT_TABLES_QUERY), "t");
         let counts = ["redoubt_log_chunks", "redoubt_records_applied_total", "redoubt_page_reads_total"];
-        let [in_use, applied, pages] = metrics(*metrics_port, counts).expect("the server counts");
+        let [in_use, applied, pages] = read_metrics(*metrics_port, counts).expect("the server counts");
         println!(
             "ready after {:.2} s: {} MiB of log, {pages} pages read, {applied} records applied for them",
-            server.ready_after.as_secs_f64(),
-            in_use as u64 * CHUNK_MIB
+            server.startup_duration.as_secs_f64(),
+            in_use as u64 * LOG_CHUNK_MIB
         );
         assert!(in_use as u64 >= chunks, "the log was made into images");
         // Each transaction wrote about a dozen records for pages that startup or the query reads. Measured: 1.1 records
@@ -87,7 +87,7 @@ fn the_log_is_not_replayed() {
             applied < 4.0 * transactions,
             "{applied} records were applied, of {transactions} transactions"
         );
-        ready_after.push(server.ready_after);
+        ready_after.push(server.startup_duration);
     }
     ready_after.sort_unstable();
     println!(

@@ -71,7 +71,7 @@ fn other_users_can_read_nothing_but_exports() {
     let start = |name: &str, arguments: &[&str]| {
         let mut command = redoubt();
         command.args(Server::command(&scratch.join(name), port, arguments).get_args());
-        Server::start_command(command, &scratch.join(name), port)
+        Server::start_from_command(command, &scratch.join(name), port)
     };
     fs::create_dir(scratch.join("restored")).expect("made");
     set_mode(&scratch.join("restored"), 0o755);

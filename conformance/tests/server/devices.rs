@@ -17,16 +17,20 @@ fn command_without_io_uring(dir: &Path, port: u16, arguments: &[&str]) -> Comman
 
 fn start_without_io_uring(dir: &Path) -> Server {
     let port = unused_port();
-    Server::start_command(command_without_io_uring(dir, port, &["-c", "redoubt.io_method=auto"]), dir, port)
+    Server::start_from_command(
+        command_without_io_uring(dir, port, &["-c", "redoubt.io_method=auto"]),
+        dir,
+        port,
+    )
 }
 
 /// Returns the log lines that report the device in use, one for each start.
 fn device_lines(dir: &Path) -> Vec<String> {
-    Server::log(dir).lines().filter(|line| line.contains("device=")).map(str::to_owned).collect()
+    Server::read_log(dir).lines().filter(|line| line.contains("device=")).map(str::to_owned).collect()
 }
 
 /// Inserts rows, and changes some of them in a transaction that is rolled back.
-fn fill(server: &Server) {
+fn load_test_data(server: &Server) {
     server.psql("CREATE TABLE t (k int PRIMARY KEY, v text)");
     server.psql("INSERT INTO t SELECT g, repeat(g::text, 20) FROM generate_series(1, 5000) g");
     server.psql("UPDATE t SET v = v || '!' WHERE k % 7 = 0; DELETE FROM t WHERE k % 11 = 0");
@@ -48,13 +52,13 @@ fn query_results(server: &Server) -> Vec<String> {
 fn results_are_the_same_when_io_uring_is_blocked() {
     let plain_dir = scratch_dir("devices-plain").join("data");
     let plain = Server::start(&plain_dir);
-    fill(&plain);
+    load_test_data(&plain);
     let expected = query_results(&plain);
     drop(plain);
 
     let dir = scratch_dir("devices-refused").join("data");
     let server = start_without_io_uring(&dir);
-    fill(&server);
+    load_test_data(&server);
     assert_eq!(query_results(&server), expected);
     server.kill();
     let server = start_without_io_uring(&dir);

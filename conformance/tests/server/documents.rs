@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const TUTORIAL_PORT: u16 = 6700;
-const TUTORIAL_PORTS: u16 = 21;
-const END_OF_STEP: &str = "-- end of step\n";
+const TUTORIAL_PORT_COUNT: u16 = 21;
+const END_OF_STEP_MARKER: &str = "-- end of step\n";
 
 /// Runs the tutorial's `sh` blocks in one shell. If a `text` block follows one, it is the expected output.
 #[test]
@@ -22,11 +22,12 @@ fn the_tutorial_produces_its_documented_output() {
             _ => panic!("neither commands nor their output: {block}"),
         }
     }
-    let script: String = steps.iter().flat_map(|(commands, _)| [commands, "echo ", END_OF_STEP]).collect();
+    let script: String =
+        steps.iter().flat_map(|(commands, _)| [commands, "echo ", END_OF_STEP_MARKER]).collect();
     // Use long timeouts, so that a slow member is not treated as failed on a busy machine.
     let patient = "--processes -c redoubt.writer_lease_ms=60s -c redoubt.reader_timeout_s=120";
     let output = run_in_empty_directory(&with_unused_ports(&script).replace("--processes", patient));
-    let printed: Vec<&str> = output.split_terminator(END_OF_STEP).collect();
+    let printed: Vec<&str> = output.split_terminator(END_OF_STEP_MARKER).collect();
     assert!(!steps.is_empty() && printed.len() == steps.len(), "{output}");
     for ((commands, expected), printed) in steps.iter().zip(printed) {
         assert_eq!(printed, expected.unwrap_or(printed), "{commands}");
@@ -123,11 +124,11 @@ fn each_failing_file_and_spec_has_a_reason() {
 }
 
 fn with_unused_ports(script: &str) -> String {
-    let first = unused_ports(TUTORIAL_PORTS);
+    let first = unused_ports(TUTORIAL_PORT_COUNT);
     let moved = |piece: &str| {
         let digits = piece.trim_end_matches(|c: char| !c.is_ascii_digit());
         match digits.parse().ok().and_then(|port: u16| port.checked_sub(TUTORIAL_PORT)) {
-            Some(offset @ ..TUTORIAL_PORTS) => format!("{}{}", first + offset, &piece[digits.len()..]),
+            Some(offset @ ..TUTORIAL_PORT_COUNT) => format!("{}{}", first + offset, &piece[digits.len()..]),
             _ => piece.to_string(),
         }
     };

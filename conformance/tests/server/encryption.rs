@@ -7,37 +7,38 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const SECRET: &str = "Qz7-not-for-the-disk";
-const DIGEST: &str = "SELECT count(*), sum(hashtext(t::text)) FROM t";
+const DIGEST_QUERY: &str = "SELECT count(*), sum(hashtext(t::text)) FROM t";
 
 /// A data directory, and the encryption keys passed to commands that run on it.
 struct DataDir {
     dir: PathBuf,
-    keys: Option<PathBuf>,
+    key_file: Option<PathBuf>,
 }
 
 impl DataDir {
     fn new(keys: &[&str]) -> DataDir {
-        DataDir { dir: scratch_dir("encryption").join("data"), keys: None }.with_keys(keys)
+        DataDir { dir: scratch_dir("encryption").join("data"), key_file: None }.with_keys(keys)
     }
 
     fn with_keys(&self, keys: &[&str]) -> DataDir {
         let file = self.dir.with_extension("keys");
         fs::write(&file, keys.concat()).expect("written");
-        DataDir { dir: self.dir.clone(), keys: (!keys.is_empty()).then_some(file) }
+        DataDir { dir: self.dir.clone(), key_file: (!keys.is_empty()).then_some(file) }
     }
 
     fn start(&self, arguments: &str) -> Server {
         let port = unused_port();
         let mut command = Server::command(&self.dir, port, &arguments.split_whitespace().collect::<Vec<_>>());
-        command.envs(self.keys.iter().map(|file| ("REDOUBT_KEY_FILE", file)));
-        Server::start_command(command, &self.dir, port)
+        command.envs(self.key_file.iter().map(|file| ("REDOUBT_KEY_FILE", file)));
+        Server::start_from_command(command, &self.dir, port)
     }
 
     /// Runs a command to completion and checks its result. The keys are supplied through `REDOUBT_KEY_COMMAND`.
     fn check(&self, words: &str, expect: Result<&str, &str>) {
         let mut command = Command::new(redoubt_binary());
-        command
-            .envs(self.keys.iter().map(|file| ("REDOUBT_KEY_COMMAND", format!("cat '{}'", file.display()))));
+        command.envs(
+            self.key_file.iter().map(|file| ("REDOUBT_KEY_COMMAND", format!("cat '{}'", file.display()))),
+        );
         let output =
             command.args(words.split(' ')).arg("-D").arg(&self.dir).output().expect("the binary starts");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -68,10 +69,10 @@ fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
         session.run("SET work_mem = 64; BEGIN; DECLARE c CURSOR FOR TABLE t ORDER BY 2; MOVE c;"),
         "00000"
     );
-    let (digest, pages) = (server.psql(DIGEST), home.dir.join("volume/pages"));
+    let (digest, pages) = (server.psql(DIGEST_QUERY), home.dir.join("volume/pages"));
     let has_images = |file: fs::DirEntry| file.metadata().is_ok_and(|file| file.len() > 5 << 20);
     while !fs::read_dir(&pages).expect("a folder").flatten().all(has_images) {
-        assert_eq!(server.psql(DIGEST), digest);
+        assert_eq!(server.psql(DIGEST_QUERY), digest);
     }
     let mut places =
         vec![("log", home.dir.join("volume/log")), ("pages", pages), ("anywhere", home.dir.clone())];
@@ -87,7 +88,7 @@ fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
     let shown = places.into_iter().filter(|(_, path)| has_secret(path)).map(|(name, _)| name).collect();
     assert_eq!(session.run("MOVE ALL c;"), "00000");
     server.kill();
-    assert_eq!(home.start("").psql(DIGEST), digest);
+    assert_eq!(home.start("").psql(DIGEST_QUERY), digest);
     shown
 }
 
@@ -181,7 +182,7 @@ fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
     home.check("ctl backup drill", Err("not among the given keys"));
     server.psql("SELECT pg_reload_conf()");
     let begun = std::time::Instant::now();
-    while Server::log(&home.dir).matches("a base backup is done").count() < 2 {
+    while Server::read_log(&home.dir).matches("a base backup is done").count() < 2 {
         assert!(begun.elapsed().as_secs() < 120, "no base backup follows");
         server.psql("SELECT pg_switch_wal()");
     }
@@ -195,7 +196,7 @@ fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
         assert!(begun.elapsed().as_secs() < 240, "the old key stays in use");
     }
     server.stop();
-    home.with_keys(&[&new]).check("ctl backup verify", Ok("sound"));
+    home.with_keys(&[&new]).check("ctl backup verify", Ok("valid"));
     let restored = DataDir::new(&[&new]);
     restored.check(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
     assert_eq!(restored.start("").psql("TABLE t"), "7");

@@ -4,7 +4,7 @@
 use redoubt_conformance::disk::{device_flushes, device_needs_flushes};
 use redoubt_conformance::{Server, report_skipped, scratch_dir, unused_port};
 
-const COMMITS: u64 = 300;
+const COMMIT_COUNT: u64 = 300;
 
 #[test]
 fn commits_flush_the_disk() {
@@ -24,15 +24,15 @@ fn commits_flush_the_disk() {
         );
         server.psql("CREATE TABLE t (n int)");
         let before = flushes();
-        let inserts = (0..COMMITS).flat_map(|_| ["-c", "INSERT INTO t VALUES (1)"]);
+        let inserts = (0..COMMIT_COUNT).flat_map(|_| ["-c", "INSERT INTO t VALUES (1)"]);
         assert!(server.psql_command().arg("-q").args(inserts).status().expect("psql runs").success());
-        assert!(flushes() - before >= COMMITS, "{method}: {} flushes", flushes() - before);
+        assert!(flushes() - before >= COMMIT_COUNT, "{method}: {} flushes", flushes() - before);
     }
 }
 
 /// Traces a server from its start until it accepts queries. Returns its flush and `fadvise` calls, with their file
 /// paths.
-fn traced_start(dir: &std::path::Path) -> String {
+fn trace_startup_flushes(dir: &std::path::Path) -> String {
     let (port, trace) = (unused_port(), dir.with_extension("trace"));
     let (start, mut strace) = (Server::command(dir, port, &[]), std::process::Command::new("strace"));
     strace
@@ -40,7 +40,7 @@ fn traced_start(dir: &std::path::Path) -> String {
         .arg(&trace)
         .arg(start.get_program())
         .args(start.get_args());
-    Server::start_command(strace, dir, port).kill();
+    Server::start_from_command(strace, dir, port).kill();
     std::fs::read_to_string(trace).expect("a trace")
 }
 
@@ -55,8 +55,11 @@ fn startup_flushes_the_files_that_it_depends_on() {
     }
     let parent = scratch_dir("flushes").canonicalize().expect("it is there");
     let dir = parent.join("data");
-    assert!(traced_start(&dir).contains(&format!("<{}>", parent.display())), "the new directory's own entry");
-    let again = traced_start(&dir);
+    assert!(
+        trace_startup_flushes(&dir).contains(&format!("<{}>", parent.display())),
+        "the new directory's own entry"
+    );
+    let again = trace_startup_flushes(&dir);
     for file in ["log/chunk-00000", "pages/node-0"] {
         let first = again.lines().find(|line| line.contains(file)).expect("it is opened");
         assert!(first.contains("fdatasync("), "what the killed server left in the page cache: {first}");

@@ -1,31 +1,31 @@
 //! Tests a volume with several protection groups under load: mini-transactions that span groups stay atomic after `kill
 //! -9`.
 
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
-use redoubt_conformance::{Server, pgbench, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
+use redoubt_conformance::{Server, pgbench_path, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
+const BALANCES_QUERY: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
 /// Arguments for 8 MiB segments. pgbench's tables at scale 3 span more than four of them.
-const SMALL_SEGMENTS: [&str; 2] = ["--segment-pages", "1024"];
+const SMALL_SEGMENT_ARGS: [&str; 2] = ["--segment-pages", "1024"];
 const ROUNDS: u64 = 4;
-const CLIENTS: u64 = 4;
+const CLIENT_COUNT: u64 = 4;
 /// The number of transactions that the write clients must have acknowledged before each kill.
 const COMMITS_BEFORE_KILL: u64 = 100;
 
 fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
-    let mut command = Command::new(pgbench());
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
 
-fn ctl(arguments: &[&str], dir: &Path) -> String {
+fn run_ctl(arguments: &[&str], dir: &Path) -> String {
     let output = Command::new(redoubt_binary()).arg("ctl").args(arguments).arg("-D").arg(dir).output();
     let output = output.expect("the binary starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -33,7 +33,7 @@ fn ctl(arguments: &[&str], dir: &Path) -> String {
 }
 
 fn status(dir: &Path) -> Value {
-    serde_json::from_str(&ctl(&["status", "--json"], dir)).expect("ctl status --json prints JSON")
+    serde_json::from_str(&run_ctl(&["status", "--json"], dir)).expect("ctl status --json prints JSON")
 }
 
 /// Counts the complete mini-transactions in a log dump that have records in more than one group.
@@ -66,9 +66,9 @@ fn count_multi_group_mtrs(log: &str) -> usize {
 #[test]
 fn mini_transactions_across_groups_are_atomic_after_a_crash() {
     let dir = scratch_dir("groups").join("data");
-    let server = Server::start_with(&dir, unused_port(), &SMALL_SEGMENTS);
+    let server = Server::start_with(&dir, unused_port(), &SMALL_SEGMENT_ARGS);
     assert!(pgbench_command(&server, &["-i", "-q", "-s", "3"]).status().expect("pgbench starts").success());
-    server.psql(ACKED_TABLE);
+    server.psql(CREATE_ACKED_TABLE_SQL);
     server.psql("CREATE INDEX kept_both ON kept (client, number, half)");
     let first = status(&dir)["writer"]["next_lsn"].as_u64().expect("a number");
     drop(server);
@@ -77,16 +77,16 @@ fn mini_transactions_across_groups_are_atomic_after_a_crash() {
         let server = Server::start(&dir);
         let mut bench =
             pgbench_command(&server, &["-n", "-c", "4", "-T", "600"]).spawn().expect("pgbench starts");
-        let clients = WriteClients::start(&server, CLIENTS, turn * 1_000_000);
-        clients.wait_for(CLIENTS * COMMITS_BEFORE_KILL, &server);
+        let clients = WriteClients::start(&server, CLIENT_COUNT, turn * 1_000_000);
+        clients.wait_for_acks(CLIENT_COUNT * COMMITS_BEFORE_KILL, &server);
         server.kill();
         noted.extend(clients.finish());
         bench.wait().expect("pgbench ends when its server is gone");
 
         let server = Server::start(&dir);
         let when = format!("after kill {turn}");
-        check_acked(&server, &noted, &when);
-        let sums = server.psql(BALANCES);
+        assert_acked_writes_exist(&server, &noted, &when);
+        let sums = server.psql(BALANCES_QUERY);
         let sums: Vec<&str> = sums.split('|').collect();
         assert!(sums.iter().all(|sum| *sum == sums[0]), "{when}: {sums:?}");
         // A half-applied page split would make index scans miss rows.
@@ -100,15 +100,15 @@ fn mini_transactions_across_groups_are_atomic_after_a_crash() {
     assert!(groups >= 4, "the volume has {groups} groups");
     let last = status["writer"]["vdl"].as_u64().expect("a number");
     drop(server);
-    let log = ctl(&["inspect", "--node", "0", "--log", &format!("{first}..{last}")], &dir);
+    let log = run_ctl(&["inspect", "--node", "0", "--log", &format!("{first}..{last}")], &dir);
     assert!(count_multi_group_mtrs(&log) > 0, "no mini-transaction of the load spans two groups");
 }
 
 #[test]
 fn a_volume_keeps_its_original_segment_size() {
     let dir = scratch_dir("groups-fixed").join("data");
-    drop(Server::start_with(&dir, unused_port(), &SMALL_SEGMENTS));
-    let exit = Server::start_that_fails(&dir, unused_port(), &SMALL_SEGMENTS);
+    drop(Server::start_with(&dir, unused_port(), &SMALL_SEGMENT_ARGS));
+    let exit = Server::start_expecting_failure(&dir, unused_port(), &SMALL_SEGMENT_ARGS);
     assert_ne!(exit.code, Some(0));
     assert!(
         exit.stderr.contains("holds a volume already; --segment-pages applies only to a new one"),

@@ -1,10 +1,10 @@
 //! Tests protocol version negotiation, and direct TLS without an SSLRequest.
 
 use crate::authentication::make_certificate;
-use redoubt_conformance::raw_client::{Message, RawClient, packet};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_packet};
 use redoubt_conformance::{Server, Suite, scratch_dir, unused_port};
 
-const CANCEL_REQUEST: u32 = 80_877_102;
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 
 fn start(version: &str) -> Server {
     let dir = scratch_dir("handshake");
@@ -17,12 +17,12 @@ fn start(version: &str) -> Server {
 
 fn connect(server: &Server, minor: u32, options: &str) -> (RawClient, Vec<Message>) {
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&packet(3 << 16 | minor, format!("user\0postgres\0{options}\0").as_bytes()));
+    client.send_bytes(&encode_packet(3 << 16 | minor, format!("user\0postgres\0{options}\0").as_bytes()));
     let greeting = client.read_until_ready();
     (client, greeting)
 }
 
-fn body(messages: &[Message], kind: u8) -> &[u8] {
+fn first_message_body(messages: &[Message], kind: u8) -> &[u8] {
     messages.iter().find(|message| message.kind == kind).map_or(&[], |message| &message.body)
 }
 
@@ -31,7 +31,10 @@ fn unsupported_protocol_versions_and_options_are_reported_to_the_client() {
     let (old, new) = (start("15"), start("18"));
     let check = |server: &Server, minor, options, negotiation: &[u8], secret_bytes: usize| {
         let (_, greeting) = connect(server, minor, options);
-        assert_eq!((body(&greeting, b'v'), body(&greeting, b'K').len()), (negotiation, 4 + secret_bytes));
+        assert_eq!(
+            (first_message_body(&greeting, b'v'), first_message_body(&greeting, b'K').len()),
+            (negotiation, 4 + secret_bytes)
+        );
     };
     check(&old, 0, "", b"", 4);
     check(&old, 2, "", b"\0\x03\0\0\0\0\0\0", 4);
@@ -45,14 +48,14 @@ fn unsupported_protocol_versions_and_options_are_reported_to_the_client() {
 fn a_cancel_request_needs_the_whole_secret_key() {
     let server = start("18");
     let (mut client, greeting) = connect(&server, 2, "");
-    let (key, mut holder) = (body(&greeting, b'K'), RawClient::session(server.port));
+    let (key, mut holder) = (first_message_body(&greeting, b'K'), RawClient::open_session(server.port));
     let wrong = [&key[..35], &[!key[35]]].concat();
     for (sent, cancels) in [(&key[..8], false), (&wrong[..], false), (key, true)] {
         holder.query("SELECT pg_advisory_lock(1)");
         client.send(b'Q', b"DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_advisory_xact_lock(1); END'\0");
         client.receive();
         let mut request = RawClient::connect(server.port);
-        request.send_bytes(&packet(CANCEL_REQUEST, sent));
+        request.send_bytes(&encode_packet(CANCEL_REQUEST_CODE, sent));
         request.read_until_closed();
         if !cancels {
             holder.query("SELECT pg_advisory_unlock(1)");
@@ -63,12 +66,13 @@ fn a_cancel_request_needs_the_whole_secret_key() {
 
 #[test]
 fn psql_connects_with_the_methods_that_the_server_version_supports() {
-    let Some(suite) = Suite::or_skip(18, "direct TLS") else { return };
+    let Some(suite) = Suite::for_major_or_skip(18, "direct TLS") else { return };
     let (old, new) = (start("15"), start("18"));
     let check = |server: &Server, options: &str, expect: &str| {
         let address = format!("host=127.0.0.1 port={} user=postgres sslmode=require {options}", server.port);
         let query = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
-        let output = suite.program("psql").args(["-XAtc", query, &address]).output().expect("psql runs");
+        let output =
+            suite.program_command("psql").args(["-XAtc", query, &address]).output().expect("psql runs");
         assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), expect, "{options}: {output:?}");
     };
     check(&new, "", "t");

@@ -1,17 +1,17 @@
 //! Tests `redoubt ctl inspect`, which prints a storage node's on-disk data in readable form.
 
-use redoubt_conformance::{Exit, Server, redoubt_binary, scratch_dir};
+use redoubt_conformance::{ExitReport, Server, redoubt_binary, scratch_dir};
 use std::path::Path;
 use std::process::Command;
 
-fn inspect(dir: &Path, arguments: &[&str]) -> Result<String, Exit> {
+fn inspect(dir: &Path, arguments: &[&str]) -> Result<String, ExitReport> {
     let output =
         Command::new(redoubt_binary()).args(["ctl", "inspect", "-D"]).arg(dir).args(arguments).output();
     let output = output.expect("the binary starts");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("words");
     match output.status.success() {
         true => Ok(text(output.stdout)),
-        false => Err(Exit { code: output.status.code(), stderr: text(output.stderr) }),
+        false => Err(ExitReport { code: output.status.code(), stderr: text(output.stderr) }),
     }
 }
 

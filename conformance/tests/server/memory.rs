@@ -44,7 +44,7 @@ fn prepare(server: &Server) {
 }
 
 /// Counts the temporary files that the server still has open. They are unlinked, so no directory lists them.
-fn open_files(server: &Server) -> usize {
+fn open_temp_file_count(server: &Server) -> usize {
     let links = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("the server's files can be listed");
     links
         .filter_map(|entry| fs::read_link(entry.ok()?.path()).ok())
@@ -77,7 +77,7 @@ fn results_do_not_depend_on_work_mem() {
     assert!(plan.contains("Batches: ") && !plan.contains("Batches: 1 "), "{plan}");
     let plan = explain("SELECT t, count(*) FROM wide GROUP BY t");
     assert!(plan.contains("  Disk Usage: "), "{plan}");
-    assert_eq!(open_files(&server), 0);
+    assert_eq!(open_temp_file_count(&server), 0);
     let left = fs::read_dir(dir.join("pgsql_tmp")).map_or(0, Iterator::count);
     assert_eq!(left, 0, "temporary files have no names");
 }
@@ -104,7 +104,7 @@ fn a_statement_that_cannot_spill_fails_without_affecting_others() {
         "{limit}SELECT count(*) FROM (SELECT array_agg(i) FROM generate_series(1, 40000) i GROUP BY i % 2) x"
     );
     assert_eq!(server.psql(&again), "2");
-    assert_eq!(open_files(&server), 0);
+    assert_eq!(open_temp_file_count(&server), 0);
 }
 
 #[test]
@@ -183,5 +183,5 @@ fn pending_foreign_key_checks_spill_to_a_file() {
     assert_eq!(server.psql("SELECT count(*) FROM child"), "5000");
     server.psql(&format!("{scarce}UPDATE child SET o = NULL; {scarce}DELETE FROM parent WHERE id % 2 = 0"));
     assert_eq!(server.psql("SELECT count(*), sum(p) FROM child"), "2500|6250000");
-    assert_eq!(open_files(&server), 0);
+    assert_eq!(open_temp_file_count(&server), 0);
 }

@@ -1,7 +1,7 @@
 //! Tests `redoubt.memory_limit`: how memory is attributed to sessions, and which statement fails at the limit.
 
-use redoubt_conformance::raw_client::{Message, RawClient, message};
-use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message};
+use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -21,14 +21,14 @@ fn start_under_ulimit(name: &str, resource: &str) -> Server {
     let start = Server::command(&dir, port, &["--copies=1"]);
     let mut capped = Command::new("prlimit");
     capped.arg(format!("--{resource}={}", 1100 * MB)).arg(start.get_program()).args(start.get_args());
-    Server::start_command(capped, &dir, port)
+    Server::start_from_command(capped, &dir, port)
 }
 
 /// Returns the SQLSTATE of the first error, or else the first value of the last row.
-fn outcome(answer: &[Message]) -> String {
+fn error_or_value(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
-    error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
+    error.or_else(|| Some(String::from_utf8_lossy(row?.row_values()[0]?).into())).unwrap_or_default()
 }
 
 /// A session with a known process ID, so that other sessions can query its memory use.
@@ -39,15 +39,15 @@ struct MonitoredSession {
 
 impl MonitoredSession {
     fn connect(server: &Server) -> MonitoredSession {
-        let mut client = RawClient::session(server.port);
-        MonitoredSession { pid: outcome(&client.query("SELECT pg_backend_pid()")), client }
+        let mut client = RawClient::open_session(server.port);
+        MonitoredSession { pid: error_or_value(&client.query("SELECT pg_backend_pid()")), client }
     }
 
     fn query(&mut self, sql: &str) -> String {
-        outcome(&self.client.query(sql))
+        error_or_value(&self.client.query(sql))
     }
 
-    fn megabytes(&self, server: &Server, column: &str) -> i64 {
+    fn memory_mb(&self, server: &Server, column: &str) -> i64 {
         let bytes =
             server.psql(&format!("SELECT {column} FROM redoubt_session_memory() WHERE pid = {}", self.pid));
         bytes.parse::<i64>().expect("a number") / MB
@@ -104,10 +104,10 @@ fn the_statement_using_the_most_memory_fails() {
     for wait in ["pg_sleep(600)", "pg_advisory_lock(1)"] {
         let [mut large, mut small] = [(); 2].map(|()| MonitoredSession::connect(&server));
         large.allocate_and_block(&server, room_mb * 2 / 3, wait);
-        assert!((large.megabytes(&server, "statement_bytes") - room_mb * 2 / 3).abs() < 5);
+        assert!((large.memory_mb(&server, "statement_bytes") - room_mb * 2 / 3).abs() < 5);
         let fill = format!("FOR i IN 1..{room_mb} * 8 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
         assert_eq!(small.query(&format!("DO $$ DECLARE s text[]; BEGIN {fill}; END $$; SELECT 1")), "1");
-        assert_eq!(outcome(&large.client.read_until_ready()), "53200");
+        assert_eq!(error_or_value(&large.client.read_until_ready()), "53200");
         assert_eq!(large.query("SELECT 2"), "2");
     }
     // A reservation that could never be satisfied does not abort other statements.
@@ -115,7 +115,7 @@ fn the_statement_using_the_most_memory_fails() {
     large.allocate_and_block(&server, room_mb / 2, "pg_advisory_lock(1)");
     assert_eq!(locker.query("SELECT length(repeat('x', 500000000))"), "53200");
     locker.query("SELECT pg_advisory_unlock(1)");
-    assert_eq!(outcome(&large.client.read_until_ready()), "");
+    assert_eq!(error_or_value(&large.client.read_until_ready()), "");
 }
 
 #[test]
@@ -129,22 +129,22 @@ fn a_session_is_charged_for_retained_memory_but_not_for_caches() {
         "RESET redoubt.executor; SELECT pad FROM t",
     ] {
         assert_ne!(session.query(statement), "53200", "{statement}");
-        assert!(session.megabytes(&server, "session_bytes") < 6, "{statement}");
+        assert!(session.memory_mb(&server, "session_bytes") < 6, "{statement}");
     }
     session.query("SET work_mem = '64MB'");
     session.query(
         "DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000) || i FROM generate_series(1, 300) i",
     );
-    assert!((28..42).contains(&session.megabytes(&server, "session_bytes")));
-    assert_eq!(session.megabytes(&server, "statement_bytes"), 0);
+    assert!((28..42).contains(&session.memory_mb(&server, "session_bytes")));
+    assert_eq!(session.memory_mb(&server, "statement_bytes"), 0);
     session.query("CLOSE c");
-    assert!(session.megabytes(&server, "session_bytes") < 6);
+    assert!(session.memory_mb(&server, "session_bytes") < 6);
 
     let mut grouping = MonitoredSession::connect(&server);
     grouping
         .query("SET redoubt.executor = datafusion; SELECT count(*) FROM (SELECT pad FROM t GROUP BY 1) s");
-    assert!(grouping.megabytes(&server, "peak_statement_bytes") > 15, "its worker threads count");
-    wait_until(|| grouping.megabytes(&server, "session_bytes") < 6);
+    assert!(grouping.memory_mb(&server, "peak_statement_bytes") > 15, "its worker threads count");
+    wait_until(|| grouping.memory_mb(&server, "session_bytes") < 6);
 
     let others = "CREATE ROLE plain; SET ROLE plain; SELECT count(*) > 2, count(session_bytes) FROM redoubt_session_memory()";
     assert_eq!(server.psql(others), "t|0");
@@ -208,20 +208,20 @@ fn a_long_argument_needs_free_system_memory_for_its_copies() {
     first.client.send(b'Q', of(50, "ascii($), pg_advisory_lock(1)\0").as_bytes());
     wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     assert_eq!(second.query(&of(50, "ascii($), pg_advisory_unlock(1)")), "120");
-    assert_eq!(outcome(&first.client.read_until_ready()), "120");
+    assert_eq!(error_or_value(&first.client.read_until_ready()), "120");
 }
 
 #[test]
 fn statements_and_their_stacks_stay_within_ulimit() {
     for resource in ["data", "as"] {
         let server = start_under_ulimit(&format!("ulimit_{resource}"), resource);
-        let mut sessions = [(); 70].map(|()| RawClient::session(server.port));
+        let mut sessions = [(); 70].map(|()| RawClient::open_session(server.port));
         let mut at_once = |count: usize, statement: &str, expect: &[&str]| {
             for session in &mut sessions[..count] {
                 session.send(b'Q', format!("{statement}\0").as_bytes());
             }
             for session in &mut sessions[..count] {
-                let found = outcome(&session.read_until_ready());
+                let found = error_or_value(&session.read_until_ready());
                 assert!(expect.contains(&&*found), "{resource}: {statement}: {found} {}", server.log_tail());
             }
         };
@@ -247,19 +247,19 @@ fn large_automata_of_short_patterns_are_freed_with_their_statement() {
     let mut session = MonitoredSession::connect(&server);
     let matching = "SELECT count(*) FROM generate_series(1, 30) i WHERE 'a' ~ ('([ab]{200}){200}' || i)";
     assert_eq!(session.query(matching), "0");
-    let kept = session.megabytes(&server, "session_bytes");
+    let kept = session.memory_mb(&server, "session_bytes");
     assert!(kept < 20, "{kept} MB");
 }
 
 #[test]
 fn a_copy_line_is_limited_to_a_gigabyte() {
     let server = Server::start(&scratch_dir("copy_gigabyte").join("data"));
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     client.send(b'Q', b"CREATE TABLE t (a text); COPY t FROM STDIN\0");
-    let piece = message(b'd', &vec![b'x'; MB as usize]);
+    let piece = encode_message(b'd', &vec![b'x'; MB as usize]);
     (0..1030).for_each(|_| assert!(client.send_bytes(&piece)));
     client.send(b'c', b"");
-    assert_eq!(outcome(&client.read_until_ready()), "54000");
+    assert_eq!(error_or_value(&client.read_until_ready()), "54000");
 }
 
 #[test]
@@ -270,10 +270,10 @@ fn a_copy_line_is_bounded_by_the_memory_limit() {
     for (options, piece_bytes) in [("", MB), ("(FORMAT csv, ENCODING 'latin1')", MB), ("", 2 * LIMIT_MB * MB)]
     {
         session.client.send(b'Q', format!("COPY t FROM STDIN {options}\0").as_bytes());
-        let piece = message(b'd', &vec![b'x'; piece_bytes as usize]);
+        let piece = encode_message(b'd', &vec![b'x'; piece_bytes as usize]);
         (0..2 * LIMIT_MB * MB / piece_bytes).for_each(|_| assert!(session.client.send_bytes(&piece)));
         session.client.send(b'c', b"");
-        assert_eq!(outcome(&session.client.read_until_ready()), "53200", "{options}");
+        assert_eq!(error_or_value(&session.client.read_until_ready()), "53200", "{options}");
         assert_eq!(session.query("SELECT count(*) FROM t"), "0");
         assert_stayed_near_the_limit(&server);
     }
@@ -289,7 +289,7 @@ fn a_session_that_accumulates_memory_in_small_steps_is_terminated() {
         greedy.client.read_until_ready()
     });
     let last = answers.find(|answer| answer.last().is_none_or(|last| last.kind != b'Z')).expect("it ends");
-    assert_eq!(outcome(&last), "53200");
+    assert_eq!(error_or_value(&last), "53200");
     assert_eq!(other.query("SELECT 1"), "1");
     assert_stayed_near_the_limit(&server);
 }
@@ -306,7 +306,8 @@ fn pgbench_runs_alongside_twenty_memory_hungry_sessions() {
     let (server, is_over) = (start("greedy"), AtomicBool::new(false));
     let run_pgbench = |arguments: &[&str]| {
         let address = ["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "postgres"];
-        let output = Command::new(pgbench()).args(arguments).args(address).output().expect("pgbench runs");
+        let output =
+            Command::new(pgbench_path()).args(arguments).args(address).output().expect("pgbench runs");
         (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
     };
     assert_eq!(run_pgbench(&["-i"]), None);

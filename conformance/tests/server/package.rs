@@ -7,16 +7,19 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
-static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
+static PACKAGE_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
     let out = scratch_dir("packages");
     run(Command::new(repo_path("packaging/build")).arg(redoubt_binary()).arg(&out));
     out
 });
 
 /// The directory into which the tarball is unpacked.
-static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
+static INSTALL_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
     let prefix = scratch_dir("prefix");
-    run(Command::new("tar").current_dir(&prefix).args(["--strip-components=1", "-xf"]).arg(package("gz")));
+    run(Command::new("tar")
+        .current_dir(&prefix)
+        .args(["--strip-components=1", "-xf"])
+        .arg(package_path("gz")));
     prefix
 });
 
@@ -33,10 +36,11 @@ fn the_packages_install_and_serve() {
 fn the_tarball_has_the_version_licences_man_pages_and_completions() {
     let commit =
         run(Command::new("git").current_dir(repo_path("")).args(["rev-parse", "--short=12", "HEAD"]));
-    let version = run(Command::new(PREFIX.join("bin/redoubt")).arg("--version"));
+    let version = run(Command::new(INSTALL_DIR.join("bin/redoubt")).arg("--version"));
     assert_eq!(version, format!("redoubt {} ({commit})", env!("CARGO_PKG_VERSION")));
 
-    let shell = |line: &str| run(Command::new("bash").current_dir(PREFIX.join("share")).args(["-ec", line]));
+    let shell =
+        |line: &str| run(Command::new("bash").current_dir(INSTALL_DIR.join("share")).args(["-ec", line]));
     assert!(shell("cat doc/redoubt/NOTICE").contains("PostgreSQL Global Development Group"));
     let licences = shell("cat doc/redoubt/THIRD-PARTY-LICENSES");
     let crates: Vec<&str> = licences.split("\n\n").nth(1).expect("a list of crates").lines().collect();
@@ -59,13 +63,13 @@ fn the_debian_package_works_in_a_clean_root_and_preserves_its_data() {
         return report_skipped("the Debian package in a clean root", "chroot needs root");
     }
     let (root, port) = (scratch_dir("clean").join("root"), unused_port());
-    run(Command::new(repo_path("packaging/clean-root")).arg(package("deb")).arg(&root));
+    run(Command::new(repo_path("packaging/clean-root")).arg(package_path("deb")).arg(&root));
     let unit = fs::read_to_string(root.join("usr/lib/systemd/system/redoubt.service")).expect("a unit");
     let value = |key| unit.lines().find_map(|line| line.strip_prefix(key)).expect("the unit has the key");
     let mut start = Command::new("chroot");
     start.arg(format!("--userspec={}", value("User="))).arg(&root);
     start.args(value("ExecStart=").replace("$REDOUBT_OPTIONS", &format!("-p {port}")).split(' '));
-    let server = Server::start_command(start, &root, port);
+    let server = Server::start_from_command(start, &root, port);
     server.psql("CREATE TABLE t AS SELECT timestamptz '2020-06-01 12:00Z' AT TIME ZONE 'Asia/Tokyo'");
     assert_eq!(server.psql("TABLE t"), "2020-06-01 21:00:00");
     assert_eq!(server.stop(), Some(0));
@@ -80,8 +84,9 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
     let (scratch, port) = (scratch_dir("container"), unused_port());
     let data = scratch.join("data");
     let start = |password: &str| {
-        let mut command = Command::new(PACKAGES.join("container-start"));
-        let path = format!("{}/bin:{}", PREFIX.display(), std::env::var("PATH").expect("there is a PATH"));
+        let mut command = Command::new(PACKAGE_DIR.join("container-start"));
+        let path =
+            format!("{}/bin:{}", INSTALL_DIR.display(), std::env::var("PATH").expect("there is a PATH"));
         command
             .current_dir(&scratch)
             .env("PATH", path)
@@ -98,16 +103,17 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
         command
     };
     assert!(!start("").output().expect("bash runs").status.success() && !data.exists());
-    assert_eq!(Server::start_command(start("it's $ecret"), &data, port).stop(), Some(0));
+    assert_eq!(Server::start_from_command(start("it's $ecret"), &data, port).stop(), Some(0));
 
-    let sample = fs::read_to_string(PREFIX.join("share/redoubt/postgresql.conf.sample")).expect("a sample");
+    let sample =
+        fs::read_to_string(INSTALL_DIR.join("share/redoubt/postgresql.conf.sample")).expect("a sample");
     let settings = sample.replace("\n# ", "\n## ").replace("\n#", "\n");
     fs::write(data.join("postgresql.conf"), settings).expect("written");
     let rules = "host template1 all all scram-sha-256\nhost all all all trust\n";
     fs::write(data.join("pg_hba.conf"), rules).expect("written");
-    let server = Server::start_command(start("another"), &data, port);
+    let server = Server::start_from_command(start("another"), &data, port);
     assert_eq!(server.psql("SHOW work_mem"), "16MB");
-    assert!(!Server::log(&data).contains("unrecognized"), "{}", server.log_tail());
+    assert!(!Server::read_log(&data).contains("unrecognized"), "{}", server.log_tail());
     let enters = |password| {
         let mut psql = server.psql_command();
         psql.args(["-d", "template1", "-c", "SELECT"]).env("PGPASSWORD", password);
@@ -117,19 +123,19 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
 }
 
 fn the_dockerfile_copies_only_files_from_its_own_directory() {
-    let text = fs::read_to_string(PACKAGES.join("Dockerfile")).expect("a Dockerfile");
+    let text = fs::read_to_string(PACKAGE_DIR.join("Dockerfile")).expect("a Dockerfile");
     let sources: Vec<_> =
         text.lines().filter_map(|line| line.strip_prefix("COPY ")?.split(' ').next()).collect();
     assert!(!sources.is_empty());
-    run(Command::new("sh").current_dir(&*PACKAGES).args(["-c", &format!("ls {}", sources.join(" "))]));
+    run(Command::new("sh").current_dir(&*PACKAGE_DIR).args(["-c", &format!("ls {}", sources.join(" "))]));
 }
 
 fn repo_path(path: &str) -> PathBuf {
     redoubt_conformance::project_path(path)
 }
 
-fn package(extension: &str) -> PathBuf {
-    let mut paths = fs::read_dir(&*PACKAGES).expect("listed").map(|entry| entry.expect("listed").path());
+fn package_path(extension: &str) -> PathBuf {
+    let mut paths = fs::read_dir(&*PACKAGE_DIR).expect("listed").map(|entry| entry.expect("listed").path());
     paths.find(|path| path.extension().is_some_and(|found| found == extension)).expect("it was made")
 }
 

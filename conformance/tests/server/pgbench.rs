@@ -1,17 +1,17 @@
 //! Tests pgbench: every workload, protocol and client count runs without errors, the balances agree, and a kill under
 //! load loses nothing.
 
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
-use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
+use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use std::process::{Command, Stdio};
 
 /// A query for the balances of the four tables, which TPC-B keeps equal.
-const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
+const BALANCES_QUERY: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
 
-fn command(server: &Server, arguments: &[&str]) -> Command {
-    let mut command = Command::new(pgbench());
+fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres");
     command
@@ -19,14 +19,14 @@ fn command(server: &Server, arguments: &[&str]) -> Command {
 
 /// Runs pgbench to completion, and asserts that it succeeds.
 fn run(server: &Server, arguments: &[&str]) -> String {
-    let output = command(server, arguments).output().expect("pgbench starts");
+    let output = pgbench_command(server, arguments).output().expect("pgbench starts");
     let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "pgbench {arguments:?}\n{text}{errors}\n{}", server.log_tail());
     text.into_owned()
 }
 
 fn balances(server: &Server) -> Vec<String> {
-    server.psql(BALANCES).split('|').map(str::to_string).collect()
+    server.psql(BALANCES_QUERY).split('|').map(str::to_string).collect()
 }
 
 #[test]
@@ -84,21 +84,21 @@ fn no_concurrent_increment_through_a_semi_join_is_lost() {
 #[test]
 fn balances_agree_after_kill_9() {
     const ROUNDS: u64 = 20;
-    const CLIENTS: u64 = 4;
+    const CLIENT_COUNT: u64 = 4;
     const COMMITS_BEFORE_KILL: u64 = 25;
     /// The number of pgbench transactions that must have committed before the other clients start.
     const PGBENCH_COMMITS_BEFORE_KILL: u64 = 50;
     let dir = scratch_dir("pgbench-kills").join("data");
     let server = Server::start(&dir);
     run(&server, &["-i", "-q", "-s", "1"]);
-    server.psql(ACKED_TABLE);
+    server.psql(CREATE_ACKED_TABLE_SQL);
     drop(server);
     let mut noted = Vec::new();
     let mut history = 0;
     for turn in 0..ROUNDS {
         let server = Server::start(&dir);
         let protocol = ["simple", "extended", "prepared"][turn as usize % 3];
-        let mut load = command(&server, &["-n", "-M", protocol, "-c", "8", "-T", "600"])
+        let mut load = pgbench_command(&server, &["-n", "-M", protocol, "-c", "8", "-T", "600"])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
@@ -107,14 +107,14 @@ fn balances_agree_after_kill_9() {
         while history_row_count(&server) < history + PGBENCH_COMMITS_BEFORE_KILL {
             assert!(load.try_wait().expect("pgbench can be asked").is_none(), "pgbench gave up");
         }
-        let clients = WriteClients::start(&server, CLIENTS, turn * 1_000_000);
-        clients.wait_for(CLIENTS * COMMITS_BEFORE_KILL, &server);
+        let clients = WriteClients::start(&server, CLIENT_COUNT, turn * 1_000_000);
+        clients.wait_for_acks(CLIENT_COUNT * COMMITS_BEFORE_KILL, &server);
         server.kill();
         noted.extend(clients.finish());
         load.wait().expect("pgbench ends when its server is gone");
         let server = Server::start(&dir);
         let when = format!("after kill {turn}");
-        check_acked(&server, &noted, &when);
+        assert_acked_writes_exist(&server, &noted, &when);
         let sums = balances(&server);
         assert!(sums.iter().all(|sum| *sum == sums[0]), "{when}: {sums:?}");
         let rows = history_row_count(&server);

@@ -1,9 +1,9 @@
 //! Tests that many sessions fit within `redoubt.memory_limit`, including their notifications and cached plans.
 
-use redoubt_conformance::raw_client::{Message, RawClient, message};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const TABLE: &str =
+const CREATE_TABLE_SQL: &str =
     "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 1000) g";
 
 fn start(name: &str, limit_mb: usize) -> Server {
@@ -21,10 +21,10 @@ fn start(name: &str, limit_mb: usize) -> Server {
 }
 
 /// Returns the SQLSTATE of the first error, or else the first value of the last row.
-fn outcome(answer: &[Message]) -> String {
+fn error_or_value(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
-    error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
+    error.or_else(|| Some(String::from_utf8_lossy(row?.row_values()[0]?).into())).unwrap_or_default()
 }
 
 /// Returns the server's peak resident memory, excluding file-backed pages.
@@ -42,42 +42,45 @@ fn sessions_mb(server: &Server) -> usize {
     sum.parse().expect("a number")
 }
 
-fn parse(name: &str, text: &str) -> Vec<u8> {
-    message(b'P', format!("{name}\0{text}\0\0\0").as_bytes())
+fn encode_parse(name: &str, text: &str) -> Vec<u8> {
+    encode_message(b'P', format!("{name}\0{text}\0\0\0").as_bytes())
 }
 
 /// Builds a Bind message with the single parameter `1`, followed by Execute.
-fn execute(name: &str) -> Vec<u8> {
+fn encode_bind_execute(name: &str) -> Vec<u8> {
     let bind = format!("\0{name}\0\0\0\0\x01\0\0\0\x011\0\0");
-    [message(b'B', bind.as_bytes()), message(b'E', b"\0\0\0\0\0")].concat()
+    [encode_message(b'B', bind.as_bytes()), encode_message(b'E', b"\0\0\0\0\0")].concat()
 }
 
-fn sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
-    client.send_bytes(&[messages, &message(b'S', b"")].concat());
+fn send_and_sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
+    client.send_bytes(&[messages, &encode_message(b'S', b"")].concat());
     client.read_until_ready()
 }
 
 /// Opens a session that has prepared and run the given number of join statements. The one named `s7` returns 7.
 fn pooled_session(server: &Server, statements: usize) -> RawClient {
-    let (mut client, mut messages) = (RawClient::session(server.port), Vec::new());
+    let (mut client, mut messages) = (RawClient::open_session(server.port), Vec::new());
     for number in 0..statements {
         let name = format!("s{number}");
         let text = format!("SELECT a.v + {number}, b.v FROM t a JOIN t b ON b.id = a.v + 1 WHERE a.id = $1");
-        messages.extend([parse(&name, &text), execute(&name)].concat());
+        messages.extend([encode_parse(&name, &text), encode_bind_execute(&name)].concat());
     }
-    assert_eq!(outcome(&sync(&mut client, &messages)), (statements - 1).to_string());
+    assert_eq!(error_or_value(&send_and_sync(&mut client, &messages)), (statements - 1).to_string());
     client
 }
 
 fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
     let server = start(name, limit_mb);
-    server.psql(TABLE);
+    server.psql(CREATE_TABLE_SQL);
     let mut pool = Vec::from_iter((0..sessions).map(|_| pooled_session(&server, statements)));
     let large = format!("SELECT length(repeat('x', {}))", (limit_mb / 16) << 20);
     assert_eq!(server.psql(&large), ((limit_mb / 16) << 20).to_string());
     for (number, client) in pool.iter_mut().enumerate() {
         let number = number % statements;
-        assert_eq!(outcome(&sync(client, &execute(&format!("s{number}")))), number.to_string());
+        assert_eq!(
+            error_or_value(&send_and_sync(client, &encode_bind_execute(&format!("s{number}")))),
+            number.to_string()
+        );
     }
     assert!(peak_mb(&server) <= limit_mb, "the server had {} MB", peak_mb(&server));
 }
@@ -93,56 +96,56 @@ fn five_hundred_sessions_with_250_statements_each_fit_400_mb() {
 }
 
 /// Opens a session whose role can call `counted()` only because its query was planned under another role.
-fn session_without_usage(server: &Server) -> RawClient {
+fn session_with_borrowed_plan(server: &Server) -> RawClient {
     server.psql(
         "CREATE ROLE guest; CREATE SCHEMA closed CREATE TABLE t (a int); GRANT SELECT ON closed.t TO guest;
          CREATE FUNCTION counted() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM closed.t); END';
          CREATE FUNCTION as_owner() RETURNS int SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN RETURN f() + counted(); END'",
     );
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     client.query("SET ROLE guest; SELECT as_owner()");
-    assert_eq!(outcome(&client.query("SELECT counted()")), "0");
+    assert_eq!(error_or_value(&client.query("SELECT counted()")), "0");
     client
 }
 
 #[test]
 fn idle_sessions_evict_their_plans_before_a_statement_fails() {
     let server = start("idle_pool", 200);
-    server.psql(TABLE);
+    server.psql(CREATE_TABLE_SQL);
     let queries =
         (0..250).map(|number| format!("PERFORM {number} FROM t a JOIN t b USING (id) WHERE id = 1;"));
     let body = String::from_iter(queries);
     server.psql(&format!("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN {body} RETURN 1; END'"));
     let [mut idle, mut in_transaction] = [(); 2].map(|()| pooled_session(&server, 250));
-    let mut caller = RawClient::session(server.port);
-    assert_eq!(outcome(&caller.query("SELECT f()")), "1");
-    let mut guest = session_without_usage(&server);
+    let mut caller = RawClient::open_session(server.port);
+    assert_eq!(error_or_value(&caller.query("SELECT f()")), "1");
+    let mut guest = session_with_borrowed_plan(&server);
     in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
     // This session's portal is bound before the eviction, and executed after it.
-    let s8 = execute("s8");
+    let s8 = encode_bind_execute("s8");
     let (bind, run) = s8.split_at(s8.len() - 10);
-    sync(&mut in_transaction, bind);
+    send_and_sync(&mut in_transaction, bind);
     assert!(sessions_mb(&server) >= 9);
     let greedy = "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..9999 LOOP s[i] := repeat('x', 65000) || i; END LOOP; END $$";
-    assert_eq!(outcome(&RawClient::session(server.port).query(greedy)), "53200");
+    assert_eq!(error_or_value(&RawClient::open_session(server.port).query(greedy)), "53200");
     assert!(sessions_mb(&server) <= 4, "{} MB", sessions_mb(&server));
 
     server.psql("UPDATE t SET v = 1");
-    assert_eq!(outcome(&sync(&mut idle, &execute("s7"))), "8");
-    assert_eq!(outcome(&sync(&mut in_transaction, run)), "8");
-    assert_eq!(outcome(&sync(&mut in_transaction, &execute("s7"))), "7");
-    assert_eq!(outcome(&in_transaction.query("FETCH c")), "5");
-    assert_eq!(outcome(&guest.query("SELECT counted()")), "0");
+    assert_eq!(error_or_value(&send_and_sync(&mut idle, &encode_bind_execute("s7"))), "8");
+    assert_eq!(error_or_value(&send_and_sync(&mut in_transaction, run)), "8");
+    assert_eq!(error_or_value(&send_and_sync(&mut in_transaction, &encode_bind_execute("s7"))), "7");
+    assert_eq!(error_or_value(&in_transaction.query("FETCH c")), "5");
+    assert_eq!(error_or_value(&guest.query("SELECT counted()")), "0");
     server.psql("INSERT INTO closed.t SELECT generate_series(1, 2000)");
-    assert_eq!(outcome(&guest.query("SELECT counted()")), "2000");
+    assert_eq!(error_or_value(&guest.query("SELECT counted()")), "2000");
     server.psql("ALTER TABLE closed.t ADD b int");
-    assert_eq!(outcome(&guest.query("SELECT counted()")), "42501");
-    assert_eq!(outcome(&caller.query("SELECT f()")), "1");
+    assert_eq!(error_or_value(&guest.query("SELECT counted()")), "42501");
+    assert_eq!(error_or_value(&caller.query("SELECT f()")), "1");
 }
 
 /// The statements of the plan eviction test. Each line is sent as a separate message. A line that must fail ends with
 /// the expected SQLSTATE.
-const STEPS: &str = "
+const STEPS_SQL: &str = "
     CREATE SCHEMA s; CREATE TABLE s.t (a int PRIMARY KEY, b text); INSERT INTO s.t VALUES (1, 'one'), (2, 'two')
     CREATE TABLE u AS SELECT 1 AS a; CREATE TABLE s.u AS SELECT 2 AS a; GRANT SELECT ON s.t, u TO plain
     CREATE FUNCTION loud() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE NOTICE ''folded''; RETURN 1; END'
@@ -188,7 +191,7 @@ fn statement_eviction_is_invisible_to_the_client() {
     server.psql("CREATE ROLE plain");
     let [mut kept, mut evicted] = ["kept", "evicted"].map(|database| {
         server.psql(&format!("CREATE DATABASE {database}"));
-        RawClient::session_in(server.port, database)
+        RawClient::open_session_in_database(server.port, database)
     });
     // Skip row descriptions, which contain table OIDs.
     let shown = |answer: Vec<Message>| {
@@ -197,7 +200,7 @@ fn statement_eviction_is_invisible_to_the_client() {
             messages.map(|message| (message.kind, String::from_utf8_lossy(&message.body).into_owned())),
         )
     };
-    for step in STEPS.lines() {
+    for step in STEPS_SQL.lines() {
         let answer = kept.query(step);
         let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
         assert_eq!(error.as_deref(), step.split_once("-- ").map(|(_, code)| code), "{step}");
@@ -205,21 +208,21 @@ fn statement_eviction_is_invisible_to_the_client() {
         evicted.query("DISCARD PLANS");
     }
 
-    server.psql(TABLE);
+    server.psql(CREATE_TABLE_SQL);
     let mut client = pooled_session(&server, 250);
-    let describe = message(b'D', b"Ss7\0");
+    let describe = encode_message(b'D', b"Ss7\0");
     let bodies = |answer: Vec<Message>| Vec::from_iter(answer.into_iter().map(|message| message.body));
-    let (description, before_mb) = (bodies(sync(&mut client, &describe)), sessions_mb(&server));
+    let (description, before_mb) = (bodies(send_and_sync(&mut client, &describe)), sessions_mb(&server));
     client.query("DISCARD PLANS");
-    assert_eq!(bodies(sync(&mut client, &describe)), description);
+    assert_eq!(bodies(send_and_sync(&mut client, &describe)), description);
     assert!(sessions_mb(&server) + 3 <= before_mb);
-    assert_eq!(outcome(&sync(&mut client, &execute("s7"))), "7");
+    assert_eq!(error_or_value(&send_and_sync(&mut client, &encode_bind_execute("s7"))), "7");
 }
 
 #[test]
 fn a_cached_plan_follows_the_growth_of_its_table() {
     let server = start("growth", 400);
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let find = "SELECT count(*) FROM letters WHERE id = ";
     client.query(&format!(
         "CREATE TABLE letters (id int PRIMARY KEY, body text); INSERT INTO letters VALUES (0); ANALYZE letters;
@@ -229,8 +232,10 @@ fn a_cached_plan_follows_the_growth_of_its_table() {
     ));
     let ways = ["SELECT by_plpgsql(0)", "SELECT by_sql(0)", "EXECUTE by_name(0)", &format!("{find} 0")];
     let scanned_rows = |client: &mut RawClient| {
-        ways.repeat(10).iter().for_each(|way| assert_eq!(outcome(&client.query(way)), "1", "{way}"));
-        outcome(&client.query("SELECT seq_tup_read FROM pg_stat_xact_user_tables WHERE relname = 'letters'"))
+        ways.repeat(10).iter().for_each(|way| assert_eq!(error_or_value(&client.query(way)), "1", "{way}"));
+        error_or_value(
+            &client.query("SELECT seq_tup_read FROM pg_stat_xact_user_tables WHERE relname = 'letters'"),
+        )
     };
     client.query("BEGIN");
     let while_small = scanned_rows(&mut client);
@@ -241,32 +246,32 @@ fn a_cached_plan_follows_the_growth_of_its_table() {
 
 #[test]
 fn a_notification_is_stored_once_for_all_listeners() {
-    const COUNT: usize = 2000;
+    const NOTIFICATION_COUNT: usize = 2000;
     let server = start("listeners", 200);
-    let mut listeners = [(); 30].map(|()| RawClient::session(server.port));
+    let mut listeners = [(); 30].map(|()| RawClient::open_session(server.port));
     for (number, listener) in listeners.iter_mut().enumerate() {
         listener.query("LISTEN even; LISTEN odd");
         if number % 2 == 0 {
             listener.query("BEGIN");
         }
     }
-    let mut bystander = RawClient::session(server.port);
+    let mut bystander = RawClient::open_session(server.port);
     bystander.query("LISTEN other");
     bystander.query("BEGIN");
     let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.03 AND 0.04");
     server.psql(&format!(
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
-         FROM generate_series(1, {COUNT}) g"
+         FROM generate_series(1, {NOTIFICATION_COUNT}) g"
     ));
     // This uses 8 MB of the queue's 256 MB, regardless of the memory limit.
     assert_eq!(server.psql(usage), "t");
     for (number, listener) in listeners.iter_mut().enumerate() {
         let mut received = match number % 2 {
             0 => listener.query("COMMIT"),
-            _ => Vec::from_iter((0..COUNT).filter_map(|_| listener.receive())),
+            _ => Vec::from_iter((0..NOTIFICATION_COUNT).filter_map(|_| listener.receive())),
         };
         received.retain(|message| message.kind == b'A');
-        assert_eq!(received.len(), COUNT);
+        assert_eq!(received.len(), NOTIFICATION_COUNT);
         for (message, sent) in received.iter().zip(1..) {
             assert!(message.body.ends_with(format!(" {sent}\0").as_bytes()));
         }
@@ -278,7 +283,7 @@ fn a_notification_is_stored_once_for_all_listeners() {
 #[test]
 fn repeated_listen_loses_nothing_and_channels_count_as_session_memory() {
     let server = start("listening", 200);
-    let mut listener = RawClient::session(server.port);
+    let mut listener = RawClient::open_session(server.port);
     listener.query("LISTEN a; LISTEN b");
     for again in ["UNLISTEN a; LISTEN a", "UNLISTEN *; LISTEN a"] {
         listener.query("BEGIN");
@@ -286,7 +291,10 @@ fn repeated_listen_loses_nothing_and_channels_count_as_session_memory() {
         let answer = listener.query(&format!("{again}; COMMIT"));
         assert_eq!(answer.iter().filter(|message| message.kind == b'A').count(), 1, "{again}");
     }
-    assert_eq!(outcome(&listener.query("SELECT string_agg(c, '') FROM pg_listening_channels() c")), "a");
+    assert_eq!(
+        error_or_value(&listener.query("SELECT string_agg(c, '') FROM pg_listening_channels() c")),
+        "a"
+    );
     listener.query("DO $$ BEGIN FOR i IN 1..10000 LOOP EXECUTE 'LISTEN c' || i; END LOOP; END $$");
     assert!(sessions_mb(&server) >= 3);
     listener.query("UNLISTEN *");
@@ -297,15 +305,15 @@ fn repeated_listen_loses_nothing_and_channels_count_as_session_memory() {
 fn a_full_queue_rejects_notifications_until_its_listener_leaves() {
     let settings = ["--copies=1", "--postgres-version=18", "-cmax_notify_queue_pages=6400"];
     let server = Server::start_with(&scratch_dir("full_queue").join("data"), unused_port(), &settings);
-    let [mut listener, mut sender] = [(); 2].map(|()| RawClient::session(server.port));
+    let [mut listener, mut sender] = [(); 2].map(|()| RawClient::open_session(server.port));
     listener.query("LISTEN news");
     listener.query("BEGIN");
     let ten_mb = "SELECT count(pg_notify('news', repeat(' ', 7000) || g)) FROM generate_series(1, 1500) g";
-    let outcomes = [(); 6].map(|()| outcome(&sender.query(ten_mb)));
+    let outcomes = [(); 6].map(|()| error_or_value(&sender.query(ten_mb)));
     assert_eq!(outcomes, ["1500", "1500", "1500", "1500", "1500", "54000"]);
-    assert_eq!(outcome(&sender.query("SELECT pg_notification_queue_usage()")), "1");
+    assert_eq!(error_or_value(&sender.query("SELECT pg_notification_queue_usage()")), "1");
     assert!(sessions_mb(&server) < 5, "the queue is not its sender's memory");
     assert!(listener.query("UNLISTEN news; COMMIT").iter().all(|message| message.kind != b'A'));
-    assert_eq!(outcome(&sender.query(ten_mb)), "1500");
-    assert_eq!(outcome(&sender.query("SELECT pg_notification_queue_usage()")), "0");
+    assert_eq!(error_or_value(&sender.query(ten_mb)), "1500");
+    assert_eq!(error_or_value(&sender.query("SELECT pg_notification_queue_usage()")), "0");
 }

@@ -1,7 +1,7 @@
 //! Tests the resources that containers and systemd units limit: tasks (threads and processes) and memory.
 
 use redoubt_conformance::raw_client::RawClient;
-use redoubt_conformance::{Server, metrics, redoubt_binary, report_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, read_metrics, redoubt_binary, report_skipped, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -23,7 +23,7 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
         .args(Server::command(&dir, port, &["--copies=1", &address]).get_args())
         .uid(user)
         .current_dir(&home);
-    let server = Server::start_command(command, &dir, port);
+    let server = Server::start_from_command(command, &dir, port);
     server.psql("CREATE TABLE t (i int)");
     // Use more sessions than the server will have threads for.
     let crowd = fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs").count().min(90);
@@ -31,14 +31,14 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
         Command::new("prlimit").args(["--nproc=1", &format!("--pid={}", server.pid())]).uid(user).status();
     assert!(limited.expect("prlimit runs").success());
 
-    let mut holder = RawClient::session(port);
+    let mut holder = RawClient::open_session(port);
     holder.query("BEGIN; LOCK t");
-    let mut waiters: Vec<_> = (0..crowd).map(|_| RawClient::session(port)).collect();
+    let mut waiters: Vec<_> = (0..crowd).map(|_| RawClient::open_session(port)).collect();
     let stubborn =
         b"DO 'BEGIN LOOP BEGIN PERFORM FROM t; EXIT; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'\0";
     assert!(waiters.iter_mut().all(|waiter| waiter.send(b'Q', stubborn)));
     assert_eq!(server.psql("SELECT 1"), "1");
-    metrics(metrics_port, ["redoubt_sessions"]).expect("it is still monitored");
+    read_metrics(metrics_port, ["redoubt_sessions"]).expect("it is still monitored");
     assert_eq!(holder.query("COMMIT")[0].kind, b'C');
     let failures = waiters
         .iter_mut()
@@ -74,20 +74,20 @@ fn as_pid_1_the_server_reaps_zombies_and_forwards_signals() {
     // The server inherits a child process that exits during startup.
     command.arg(r#"until [ -e "$3" ]; do sleep 0.1; done & exec "$0" "$@""#).arg(redoubt_binary());
     command.args(Server::command(&dir, port, &["--copies=1"]).get_args());
-    let server = Server::start_command(command, &dir, port);
-    let (first, deadline) = (children(server.pid())[0].0, Instant::now() + Duration::from_secs(60));
-    while children(first).iter().any(|(_, stat)| stat.contains("(sh)")) {
-        assert!(Instant::now() < deadline, "{:?}", children(first));
+    let server = Server::start_from_command(command, &dir, port);
+    let (first, deadline) = (child_processes(server.pid())[0].0, Instant::now() + Duration::from_secs(60));
+    while child_processes(first).iter().any(|(_, stat)| stat.contains("(sh)")) {
+        assert!(Instant::now() < deadline, "{:?}", child_processes(first));
     }
     assert!(Command::new("kill").arg(first.to_string()).status().expect("kill runs").success());
-    while !children(server.pid()).is_empty() {
+    while !child_processes(server.pid()).is_empty() {
         assert!(Instant::now() < deadline, "it does not stop");
     }
-    assert!(Server::log(&dir).contains("stopping"));
+    assert!(Server::read_log(&dir).contains("stopping"));
 }
 
 /// Returns the children of a process, each with its line from `/proc/PID/stat`.
-fn children(parent: u32) -> Vec<(u32, String)> {
+fn child_processes(parent: u32) -> Vec<(u32, String)> {
     let child = |entry: fs::DirEntry| {
         let (pid, stat) =
             (entry.file_name().to_str()?.parse().ok()?, fs::read_to_string(entry.path().join("stat")).ok()?);

@@ -7,13 +7,13 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-fn root() -> PathBuf {
+fn repo_root() -> PathBuf {
     redoubt_conformance::project_path("")
 }
 
 /// Returns the commands in the README's first code block, without their comments.
-fn commands() -> Vec<String> {
-    let text = fs::read_to_string(root().join("README.md")).expect("there is a README");
+fn readme_commands() -> Vec<String> {
+    let text = fs::read_to_string(repo_root().join("README.md")).expect("there is a README");
     let block = text.split("```").nth(1).expect("the README begins with a block of code");
     let commands = block.lines().map(|line| line.split('#').next().expect("a line has a beginning").trim());
     commands.filter(|command| !command.is_empty()).map(str::to_string).collect()
@@ -26,7 +26,7 @@ struct MakeRun {
     /// to it.
     _output: BufReader<ChildStdout>,
     /// The psql command line that `make run` printed.
-    psql: String,
+    psql_command: String,
 }
 
 impl MakeRun {
@@ -37,7 +37,7 @@ impl MakeRun {
         // Use the profile that is already built.
         let test = std::env::current_exe().expect("the test has a path");
         make.args(test.parent().is_some_and(|dir| dir.ends_with("debug/deps")).then_some("PROFILE=dev"));
-        make.current_dir(root()).stdin(Stdio::null()).stdout(Stdio::piped());
+        make.current_dir(repo_root()).stdin(Stdio::null()).stdout(Stdio::piped());
         // Use a separate process group, as a shell does, so that an interrupt reaches all of make's processes but not
         // the test.
         make.process_group(0);
@@ -51,13 +51,13 @@ impl MakeRun {
         let mut output = BufReader::new(make.stdout.take().expect("it was asked for"));
         let psql =
             output.by_ref().lines().map_while(Result::ok).find(|line| line.trim_start().starts_with("psql "));
-        MakeRun { make, _output: output, psql: psql.expect("it prints the line to paste") }
+        MakeRun { make, _output: output, psql_command: psql.expect("it prints the line to paste") }
     }
 
     /// Runs one statement through the printed psql command, as soon as the server accepts connections.
     fn query(&mut self, statement: &str) -> String {
         loop {
-            let line = format!("{} -XAtqc \"$1\"", self.psql);
+            let line = format!("{} -XAtqc \"$1\"", self.psql_command);
             let output = Command::new("sh").args(["-c", &line, "sh", statement]).output().expect("sh runs");
             if output.status.success() {
                 return String::from_utf8_lossy(&output.stdout).trim().to_string();
@@ -82,9 +82,9 @@ impl MakeRun {
 
 #[test]
 fn make_run_starts_a_server_and_reopens_the_same_data() {
-    let commands = commands();
+    let commands = readme_commands();
     assert_eq!(commands, ["make run", "make test"]);
-    let gate = fs::read_to_string(root().join(".ci/run")).expect("there is a gate");
+    let gate = fs::read_to_string(repo_root().join(".ci/run")).expect("there is a gate");
     assert_eq!(gate.lines().last(), Some("exec make --keep-going --jobs=1 lint test"));
     let (data, port) = (scratch_dir("readme").join("data"), unused_port());
     let mut first = MakeRun::start(&commands[0], port, &data);

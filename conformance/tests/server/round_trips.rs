@@ -1,14 +1,16 @@
 //! Tests that work on uncached pages needs only a few round trips to storage, not one per page, and sends few bytes.
 
-use redoubt_conformance::members::Member;
-use redoubt_conformance::zones::{Network, host};
-use redoubt_conformance::{Server, metrics, pgbench, project_path, report_skipped, scratch_dir, unused_port};
+use redoubt_conformance::members::MemberProcess;
+use redoubt_conformance::zones::{Network, host_address};
+use redoubt_conformance::{
+    Server, pgbench_path, project_path, read_metrics, report_skipped, scratch_dir, unused_port,
+};
 use serde::Deserialize;
 use std::path::Path;
 use std::process::Command;
 
 /// SQL that creates the test tables. Their pages are filled sparsely, so that a few rows produce many pages.
-const SCHEMA: &str = "
+const SCHEMA_SQL: &str = "
     CREATE EXTENSION vector;
     CREATE EXTENSION amcheck;
     CREATE TABLE people (id int, code text, note text) WITH (fillfactor = 10);
@@ -30,7 +32,8 @@ const SCHEMA: &str = "
     INSERT INTO events SELECT i % 50, md5((i / 50)::text) FROM generate_series(0, 4999) i;
     CREATE INDEX ON events (code) WITH (fillfactor = 10)";
 
-const BY_INDEX: &str = "SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_seqscan = off;";
+const FORCE_INDEX_SCAN_SQL: &str =
+    "SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_seqscan = off;";
 
 /// This test's part of `bench/ceilings.json`.
 #[derive(Deserialize)]
@@ -76,7 +79,7 @@ fn cold_pages_are_fetched_together() {
     let scratch = scratch_dir("round-trips");
     let (dir, rows) = (scratch.join("data"), scratch.join("rows").display().to_string());
     let (server, _) = start(&dir, &[]);
-    server.psql(SCHEMA);
+    server.psql(SCHEMA_SQL);
     server.psql("VACUUM ANALYZE people");
     server.psql(&format!("COPY (SELECT 20000 + id, md5('c' || id) FROM scattered) TO '{rows}'"));
     assert_eq!(server.stop(), Some(0));
@@ -84,13 +87,13 @@ fn cold_pages_are_fetched_together() {
     for ColdStatement { sql: job, ceiling } in cost_limits().cold_round_trips {
         let (server, port) = start(&dir, &[]);
         let counts = || {
-            metrics(port, ["redoubt_page_read_round_trips_total", "redoubt_page_reads_total"])
+            read_metrics(port, ["redoubt_page_read_round_trips_total", "redoubt_page_reads_total"])
                 .expect("metrics")
         };
         let before = counts();
         let ran = server
             .psql_command()
-            .args(["-c", BY_INDEX, "-c", &job.replace("ROWS", &rows)])
+            .args(["-c", FORCE_INDEX_SCAN_SQL, "-c", &job.replace("ROWS", &rows)])
             .output()
             .expect("psql runs");
         assert!(ran.status.success(), "{job}: {ran:?}");
@@ -117,35 +120,42 @@ fn misses_and_commits_send_few_bytes() {
 /// Measures the bytes per miss and per commit. Takes the minimum of several rounds, because on a busy machine packets
 /// are retransmitted and reads are hedged.
 fn count_bytes(network: &Network) -> NetworkBytes {
-    const COMMITS: u32 = 100;
+    const COMMIT_COUNT: u32 = 100;
     let dir = scratch_dir("bytes").join("data");
     let run_pgbench = |server: &Server, options: &str| {
         let words = format!("-h 127.0.0.1 -U postgres -p {} {options} postgres", server.port);
-        let ran = Command::new(pgbench()).args(words.split(' ')).output().expect("pgbench runs");
+        let ran = Command::new(pgbench_path()).args(words.split(' ')).output().expect("pgbench runs");
         assert!(ran.status.success(), "{ran:?}");
     };
     let (server, _) = start(&dir, &["--processes"]);
     run_pgbench(&server, "-iq -s2");
     assert_eq!(server.stop(), Some(0));
     let node = |id: u8| {
-        Member::run(
+        MemberProcess::run(
             &dir,
-            &["node", "--id", &id.to_string(), "--listen", &format!("{}:0", host(id)), "-credoubt.shards=1"],
+            &[
+                "node",
+                "--id",
+                &id.to_string(),
+                "--listen",
+                &format!("{}:0", host_address(id)),
+                "-credoubt.shards=1",
+            ],
         )
     };
     let _nodes = Vec::from_iter((1..=6).map(node));
     let (server, port) = start(&dir, &["--processes", "--writer"]);
-    let sent = || network.bytes().iter().sum::<u64>() as f64;
-    let misses = || metrics(port, ["redoubt_page_reads_total"]).expect("metrics")[0];
+    let sent = || network.bytes_sent().iter().sum::<u64>() as f64;
+    let misses = || read_metrics(port, ["redoubt_page_reads_total"]).expect("metrics")[0];
     let mut least = NetworkBytes { miss: f64::MAX, commit: f64::MAX };
     for round in 0..5 {
         let before = (sent(), misses());
         run_pgbench(&server, &format!("-nS -t300 --random-seed={round}"));
         least.miss = least.miss.min((sent() - before.0) / (misses() - before.1));
         let (before, mut psql) = (sent(), server.psql_command());
-        psql.args((0..COMMITS).flat_map(|_| ["-c", "INSERT INTO pgbench_history (aid) VALUES (1)"]));
+        psql.args((0..COMMIT_COUNT).flat_map(|_| ["-c", "INSERT INTO pgbench_history (aid) VALUES (1)"]));
         assert!(psql.output().expect("psql runs").status.success());
-        least.commit = least.commit.min((sent() - before) / f64::from(COMMITS));
+        least.commit = least.commit.min((sent() - before) / f64::from(COMMIT_COUNT));
     }
     least
 }

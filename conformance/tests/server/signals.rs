@@ -45,7 +45,7 @@ impl StartingServer {
             assert!(
                 may_get_there && begun.elapsed() < Duration::from_secs(120),
                 "never: {what}\n{}",
-                Server::log(&self.dir)
+                Server::read_log(&self.dir)
             );
             std::thread::park_timeout(Duration::from_millis(20));
         }
@@ -75,12 +75,12 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
         let mut server = StartingServer::new(arguments);
         fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
         server.signal("-HUP");
-        others.iter().for_each(|member| members::signal(&server.dir, member, "-HUP"));
+        others.iter().for_each(|member| members::send_signal(&server.dir, member, "-HUP"));
         fs::remove_file(&server.pause_file).expect("removed");
         server.wait_until("the reload", |server| {
-            Server::log(&server.dir).contains("reloaded the configuration") && server.work_mem() == "7MB"
+            Server::read_log(&server.dir).contains("reloaded the configuration") && server.work_mem() == "7MB"
         });
-        let log = Server::log(&server.dir);
+        let log = Server::read_log(&server.dir);
         assert!(!log.contains("has ended"), "{log}");
     }
 }
@@ -113,9 +113,9 @@ fn a_supervisor_stops_with_a_writer_that_is_still_creating_the_cluster() {
         [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")]
     {
         let mut server = StartingServer::new(arguments);
-        members::signal(&server.dir, writer, "-TERM");
+        members::send_signal(&server.dir, writer, "-TERM");
         server.wait_until("the stop", |server| {
-            Server::log(&server.dir).contains("was stopped while the cluster")
+            Server::read_log(&server.dir).contains("was stopped while the cluster")
         });
         assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{writer}");
     }
@@ -128,18 +128,19 @@ fn a_supervisor_survives_the_exit_of_a_writer_that_it_never_saw_ready() {
     members::wait_until_stopped(&server.child.id().to_string());
     fs::remove_file(&server.pause_file).expect("removed");
     server.wait_until("the writer serves", |server| !server.work_mem().is_empty());
-    let writer = members::pid(&server.dir, "writer");
-    members::signal(&server.dir, "writer", "-TERM");
+    let writer = members::member_pid(&server.dir, "writer");
+    members::send_signal(&server.dir, "writer", "-TERM");
     let is_zombie =
         || fs::read_to_string(format!("/proc/{writer}/stat")).is_ok_and(|stat| stat.contains(") Z "));
     server.wait_until("the writer ends", |_| is_zombie());
     server.signal("-CONT");
-    server
-        .wait_until("the supervisor notices", |server| Server::log(&server.dir).contains("writer has ended"));
+    server.wait_until("the supervisor notices", |server| {
+        Server::read_log(&server.dir).contains("writer has ended")
+    });
 
     members::kill_9(&server.dir, "node-1");
     server.wait_until("the node is restarted", |server| {
-        Server::log(&server.dir).matches("node-1: ").count() >= 2
+        Server::read_log(&server.dir).matches("node-1: ").count() >= 2
     });
     server.signal("-TERM");
     assert_eq!(server.child.wait().expect("it ends").code(), Some(0));

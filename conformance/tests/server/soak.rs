@@ -4,7 +4,7 @@
 //! `make test-all` runs enough transactions for a small log to wrap around twice. `make soak` runs for thirty minutes
 //! at scale 10 with ordinary user settings.
 
-use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::{Server, pgbench_path, read_metrics, scratch_dir, unused_port};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -15,13 +15,13 @@ use std::time::Instant;
 /// plans and sessions.
 const EXTRA_MEMORY_BYTES: u64 = 256 << 20;
 /// The number of copies of each log record: one per storage node.
-const COPIES: u64 = 6;
+const LOG_COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
 /// The number of samples taken during the run.
-const SAMPLES: u64 = 12;
+const SAMPLE_COUNT: u64 = 12;
 /// The number of consecutive samples whose minimum is taken as the directory size.
 const SAMPLES_PER_SIZE: usize = 3;
-const CLIENTS: u64 = 8;
+const CLIENT_COUNT: u64 = 8;
 /// The number of transactions between two samples when no duration is given. A node's page store reaches its final size
 /// only once it has rewritten all pages of the accounts table at once, which takes about 80,000 transactions. That must
 /// happen well within the first half of the run.
@@ -44,7 +44,7 @@ impl SoakConfig {
             Ok(minutes) => SoakConfig {
                 run_limit: [
                     "-T".into(),
-                    (60 * minutes.parse::<u64>().expect("a number") / SAMPLES).to_string(),
+                    (60 * minutes.parse::<u64>().expect("a number") / SAMPLE_COUNT).to_string(),
                 ],
                 scale: "10",
                 shared_buffers_bytes: 128 << 20,
@@ -52,7 +52,7 @@ impl SoakConfig {
                 log_bytes: 2 << 30,
             },
             Err(_) => SoakConfig {
-                run_limit: ["-t".into(), (TRANSACTIONS_PER_SAMPLE / CLIENTS).to_string()],
+                run_limit: ["-t".into(), (TRANSACTIONS_PER_SAMPLE / CLIENT_COUNT).to_string()],
                 scale: "1",
                 shared_buffers_bytes: 32 << 20,
                 settings: &[
@@ -121,15 +121,15 @@ fn bytes_on_disk(path: &Path) -> u64 {
 }
 
 fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
-    let mut command = Command::new(pgbench());
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 
 /// Runs pgbench until the next sample is due, and asserts that it succeeds.
-fn run(server: &Server, until: &[String; 2]) {
-    let clients = CLIENTS.to_string();
+fn run_pgbench(server: &Server, until: &[String; 2]) {
+    let clients = CLIENT_COUNT.to_string();
     let arguments = ["-n", "-M", "prepared", "-c", &clients, &until[0], &until[1]];
     let output = pgbench_command(server, &arguments).output().expect("pgbench starts");
     let text = String::from_utf8_lossy(&output.stdout);
@@ -152,9 +152,9 @@ fn memory_use_and_directory_size_level_off() {
         "seconds", "transactions", "memory MiB", "directory MiB", "history MiB"
     );
     let started = Instant::now();
-    let looks: Vec<Sample> = (0..SAMPLES)
+    let looks: Vec<Sample> = (0..SAMPLE_COUNT)
         .map(|_| {
-            run(&server, &plan.run_limit);
+            run_pgbench(&server, &plan.run_limit);
             let look = Sample::take(&server);
             let Sample { transactions, memory_bytes, directory_bytes, history_bytes, .. } = look;
             let [memory, directory, history] = [memory_bytes, directory_bytes, history_bytes].map(mib);
@@ -169,14 +169,14 @@ fn memory_use_and_directory_size_level_off() {
     let most = looks.iter().map(|look| look.memory_bytes).max().expect("there were looks");
     assert!(most <= bound, "{} MiB of memory, more than {}", mib(most), mib(bound));
     // The directory's size shows whether space is reused only if the log has wrapped around.
-    let [redo_bytes] = metrics(metrics_port, ["redoubt_redo_bytes_total"]).expect("the server counts");
-    let written = redo_bytes as u64 * COPIES;
+    let [redo_bytes] = read_metrics(metrics_port, ["redoubt_redo_bytes_total"]).expect("the server counts");
+    let written = redo_bytes as u64 * LOG_COPIES;
     assert!(written > 2 * plan.log_bytes, "only {} MiB of log were written", mib(written));
     let log = looks.iter().map(|look| look.log_bytes).max().expect("there were looks");
     assert!(log > 0 && log <= plan.log_bytes, "{} MiB of log, more than {}", mib(log), mib(plan.log_bytes));
     // Page files grow until the cleaner compacts them, which happens at unpredictable times. A leak raises the size
     // that they shrink back to.
-    let [half, end] = [SAMPLES / 2, SAMPLES - 1].map(|last| {
+    let [half, end] = [SAMPLE_COUNT / 2, SAMPLE_COUNT - 1].map(|last| {
         looks[..=last as usize]
             .iter()
             .rev()

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
-fn check(exit: redoubt_conformance::Exit, expect: &str) {
+fn check_startup_error(exit: redoubt_conformance::ExitReport, expect: &str) {
     assert!(exit.code.is_some_and(|code| code != 0), "{exit:?}");
     let lines: Vec<&str> = exit.stderr.lines().filter(|line| !line.is_empty()).collect();
     assert_eq!(lines.len(), 1, "one line, not {:?}", exit.stderr);
@@ -17,7 +17,10 @@ fn check(exit: redoubt_conformance::Exit, expect: &str) {
 fn a_second_start_on_a_live_directory_is_refused() {
     let dir = scratch_dir("second").join("data");
     let server = Server::start(&dir);
-    check(Server::start_that_fails(&dir, unused_port(), &[]), "is in use by another server");
+    check_startup_error(
+        Server::start_expecting_failure(&dir, unused_port(), &[]),
+        "is in use by another server",
+    );
     assert_eq!(server.psql("SELECT 1"), "1");
 }
 
@@ -30,7 +33,10 @@ fn a_start_does_not_touch_a_directory_that_another_is_creating() {
     let (finished, unfinished) = (dir.join("REDOUBT_VERSION"), dir.join("REDOUBT_UNFINISHED"));
     fs::rename(&finished, &unfinished).expect("renamed");
     for arguments in [&[][..], &["--processes"]] {
-        check(Server::start_that_fails(&dir, unused_port(), arguments), "is in use by another");
+        check_startup_error(
+            Server::start_expecting_failure(&dir, unused_port(), arguments),
+            "is in use by another",
+        );
     }
     fs::rename(&unfinished, &finished).expect("renamed");
     assert_eq!(Server::start(&server.kill()).psql("TABLE t"), "1");
@@ -50,7 +56,7 @@ fn a_port_in_use_is_rejected_before_anything_is_created() {
     let dir = scratch_dir("port").join("data");
     let taken = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port();
-    check(Server::start_that_fails(&dir, port, &[]), "cannot listen on 127.0.0.1");
+    check_startup_error(Server::start_expecting_failure(&dir, port, &[]), "cannot listen on 127.0.0.1");
     assert!(!dir.exists(), "nothing may be made for a server that cannot listen");
 }
 
@@ -58,8 +64,8 @@ fn a_port_in_use_is_rejected_before_anything_is_created() {
 fn an_unrelated_directory_is_rejected_and_not_modified() {
     let dir = scratch_dir("foreign");
     fs::write(dir.join("letter.txt"), "dear").expect("written");
-    check(
-        Server::start_that_fails(&dir, unused_port(), &[]),
+    check_startup_error(
+        Server::start_expecting_failure(&dir, unused_port(), &[]),
         "is not empty and is not a Redoubt data directory",
     );
     let names: Vec<_> =
@@ -73,12 +79,12 @@ fn another_format_version_is_refused() {
     assert_eq!(Server::start(&dir).stop(), Some(0));
     let file = dir.join("REDOUBT_VERSION");
     fs::write(&file, "999\n").expect("written");
-    check(Server::start_that_fails(&dir, unused_port(), &[]), "format version 999");
+    check_startup_error(Server::start_expecting_failure(&dir, unused_port(), &[]), "format version 999");
     assert_eq!(fs::read_to_string(&file).expect("readable"), "999\n");
 }
 
 /// Returns the value of a setting, as printed by `redoubt start -C`.
-fn setting(dir: &Path, name: &str, more: &[&str]) -> String {
+fn printed_setting(dir: &Path, name: &str, more: &[&str]) -> String {
     let mut redoubt = Command::new(redoubt_binary());
     let output = redoubt.arg("start").arg("-D").arg(dir).args(["-C", name]).args(more).output();
     let output = output.expect("the binary runs");
@@ -89,10 +95,10 @@ fn setting(dir: &Path, name: &str, more: &[&str]) -> String {
 #[test]
 fn settings_can_be_printed_without_starting_the_server() {
     let dir = scratch_dir("told").join("data");
-    assert_eq!(setting(&dir, "shared_buffers", &["-c", "shared_buffers=1GB"]), "131072");
-    assert_eq!(setting(&dir, "timezone", &[]), "GMT");
+    assert_eq!(printed_setting(&dir, "shared_buffers", &["-c", "shared_buffers=1GB"]), "131072");
+    assert_eq!(printed_setting(&dir, "timezone", &[]), "GMT");
     // The default, in pages, is a quarter of the machine's memory or of the container's limit.
-    let pages: u64 = setting(&dir, "shared_buffers", &[]).parse().expect("a number");
+    let pages: u64 = printed_setting(&dir, "shared_buffers", &[]).parse().expect("a number");
     let memory = fs::read_to_string("/proc/meminfo").expect("Linux tells its memory");
     let total_kib =
         memory.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).expect("MemTotal");
@@ -103,15 +109,15 @@ fn settings_can_be_printed_without_starting_the_server() {
 #[test]
 fn an_unusable_setting_is_refused() {
     let dir = scratch_dir("setting").join("data");
-    let exit = Server::start_that_fails(&dir, unused_port(), &["-c", "archive_mode=always"]);
-    check(exit, "setting archive_mode to \"always\" is not supported yet");
-    check(
-        Server::start_that_fails(&dir, unused_port(), &["-c", "nonsense=1"]),
+    let exit = Server::start_expecting_failure(&dir, unused_port(), &["-c", "archive_mode=always"]);
+    check_startup_error(exit, "setting archive_mode to \"always\" is not supported yet");
+    check_startup_error(
+        Server::start_expecting_failure(&dir, unused_port(), &["-c", "nonsense=1"]),
         "unrecognized configuration parameter \"nonsense\"",
     );
     // `hba_file` is read-only: it only reports the file's location.
-    check(
-        Server::start_that_fails(&dir, unused_port(), &["-c", "hba_file=/elsewhere"]),
+    check_startup_error(
+        Server::start_expecting_failure(&dir, unused_port(), &["-c", "hba_file=/elsewhere"]),
         "parameter \"hba_file\" cannot be changed",
     );
     assert!(!dir.exists());

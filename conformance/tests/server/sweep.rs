@@ -17,7 +17,7 @@ use std::time::Duration;
 use test_server::{RunStats, SETTINGS, SweepServer};
 
 /// The three sizes of a large argument, as numbers of parts: small, medium (about 2 MB) and large.
-const SIZES: [u32; 3] = [10_000, 100_000, 400_000];
+const ARGUMENT_SIZES: [u32; 3] = [10_000, 100_000, 400_000];
 /// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
 /// cancel even if its first phase does not.
 const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
@@ -27,19 +27,19 @@ const LARGE_GROWTH_KB: u64 = 14 << 10;
 
 #[test]
 fn every_function() {
-    sweep(&std::env::var("SWEEP_ONLY").unwrap_or_default(), 1, Some(Reference::start()));
+    call_all_functions(&std::env::var("SWEEP_ONLY").unwrap_or_default(), 1, Some(Reference::start()));
 }
 
 #[test]
 fn a_sample_of_the_functions_handles_large_arguments() {
-    sweep("", 293, None);
+    call_all_functions("", 293, None);
 }
 
 /// Calls every `stride`th function whose name matches. Given a reference server, also lists the calls that are slow
 /// here but fast there.
-fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
+fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     let dir = scratch_dir("sweep").join("data");
-    let cases = prepare(&dir, pattern, stride);
+    let cases = prepare_calls(&dir, pattern, stride);
     assert!(!cases.is_empty(), "no function matches");
     let mut subject = SweepServer::start_with_headroom(dir);
     let mut faults = BTreeSet::new();
@@ -54,11 +54,11 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
         let outcome = match stride {
             1 => run_at_all_sizes(&mut subject, &statement),
             // The additional runs would take minutes even for a sample of the functions.
-            _ => run_once(&mut subject, &statement, SIZES[1], CANCEL_DELAYS[0]),
+            _ => run_once(&mut subject, &statement, ARGUMENT_SIZES[1], CANCEL_DELAYS[0]),
         };
         match outcome {
-            Ok(run) if run.time >= CANCEL_DELAYS[1] => {
-                let statement = at_size(&statement, SIZES[1]);
+            Ok(run) if run.cpu_time >= CANCEL_DELAYS[1] => {
+                let statement = statement_at_size(&statement, ARGUMENT_SIZES[1]);
                 let time = reference.as_mut().and_then(|reference| reference.cpu_time(&statement, &subject));
                 time.inspect(|time| {
                     println!("{function}: slow, and PostgreSQL takes {time:.0?}\n    {statement}")
@@ -78,17 +78,17 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
 /// Runs a statement at each argument size that applies, and returns the longest run at the medium size.
 fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
-    let mut longest = run(SIZES[1], CANCEL_DELAYS[0])?;
-    if longest.is_cancelled && longest.time >= CANCEL_DELAYS[0] {
-        longest = run(SIZES[1], CANCEL_DELAYS[1])?;
+    let mut longest = run(ARGUMENT_SIZES[1], CANCEL_DELAYS[0])?;
+    if longest.is_cancelled && longest.cpu_time >= CANCEL_DELAYS[0] {
+        longest = run(ARGUMENT_SIZES[1], CANCEL_DELAYS[1])?;
     }
     if statement.contains(":n)") {
         // With a smaller input, the function reaches the phases that the cancel or the memory limit cut off.
         if longest.is_cancelled || longest.is_out_of_memory {
-            run(SIZES[0], CANCEL_DELAYS[0])?;
+            run(ARGUMENT_SIZES[0], CANCEL_DELAYS[0])?;
         }
-        if longest.growth_kb >= LARGE_GROWTH_KB {
-            run(SIZES[2], CANCEL_DELAYS[1])?;
+        if longest.memory_growth_kb >= LARGE_GROWTH_KB {
+            run(ARGUMENT_SIZES[2], CANCEL_DELAYS[1])?;
         }
     }
     Ok(longest)
@@ -100,16 +100,16 @@ fn run_once(
     size: u32,
     cancel_after: Duration,
 ) -> Result<RunStats, String> {
-    let statement = at_size(statement, size);
+    let statement = statement_at_size(statement, size);
     subject.run(&statement, cancel_after).map_err(|fault| format!("{fault}\n    {statement}"))
 }
 
-fn at_size(statement: &str, size: u32) -> String {
+fn statement_at_size(statement: &str, size: u32) -> String {
     statement.replace(":n)", &format!("{size})"))
 }
 
 /// Creates the arguments, and returns pairs of a function and a statement that calls it.
-fn prepare(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
+fn prepare_calls(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
     let server = Server::start_with(dir, unused_port(), &SETTINGS);
     for script in ["objects.sql", "arguments.sql", "statements.sql"] {
         let text =
@@ -118,7 +118,7 @@ fn prepare(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
     }
     assert_eq!(server.psql("TABLE sweep.types_without_arguments"), "", "add these types to arguments.sql");
     let cases = server.psql(&format!(
-        "SELECT * FROM sweep.statements($pattern${pattern}$pattern$, {stride}, ARRAY{SIZES:?})"
+        "SELECT * FROM sweep.statements($pattern${pattern}$pattern$, {stride}, ARRAY{ARGUMENT_SIZES:?})"
     ));
     assert_eq!(server.stop(), Some(0));
     let split =

@@ -2,15 +2,15 @@
 //! rustls.
 
 use crate::authentication::make_certificate;
-use redoubt_conformance::raw_client::{message, packet, startup};
+use redoubt_conformance::raw_client::{encode_message, encode_packet, encode_startup};
 use redoubt_conformance::{
-    CIPHER_SUITES, Server, openssl, project_path, report_skipped, scratch_dir, unused_port,
+    CIPHER_SUITES, Server, openssl_path, project_path, report_skipped, scratch_dir, unused_port,
 };
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
-const LOGIN: &[u8] = b"user\0postgres\0\0";
-const CANCEL_REQUEST: u32 = 80_877_102;
+const STARTUP_PARAMETERS: &[u8] = b"user\0postgres\0\0";
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 
 fn start() -> Server {
     let dir = scratch_dir("tls");
@@ -32,7 +32,7 @@ fn use_rustls(server: &Server) {
 fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
     let words =
         format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
-    let mut command = Command::new(openssl());
+    let mut command = Command::new(openssl_path());
     command.args(words.split_whitespace()).env("OPENSSL_CONF", "/dev/null");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     let (mut child, mut printed) = (command.spawn().expect("it starts"), Vec::new());
@@ -52,19 +52,25 @@ fn assert_last_alert(transcript: &str, expect: &str) {
 }
 
 fn check_with_openssl(server: &Server) {
-    let session = |rest: &[u8]| [&startup(LOGIN), rest].concat();
-    let query = [message(b'Q', b"SELECT repeat('ab', 20000) || upper('answered')\0"), message(b'X', b"")];
+    let session = |rest: &[u8]| [&encode_startup(STARTUP_PARAMETERS), rest].concat();
+    let query = [
+        encode_message(b'Q', b"SELECT repeat('ab', 20000) || upper('answered')\0"),
+        encode_message(b'X', b""),
+    ];
     for cipher in CIPHER_SUITES {
         let printed = transcript(server, cipher, &session(&query.concat()));
         assert!(printed.contains("ANSWERED"), "{cipher}: {printed:.9000}");
         assert_last_alert(&printed, "warning close_notify");
     }
     let endings = [
-        (session(&message(b'Q', b"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(600)\0")), "57P01"),
-        (session(&message(b'Q', b"SET idle_session_timeout = 1\0")), "57P05"),
-        (session(&message(b'?', b"")), "08P01"),
-        (startup(b"user\0nobody\0database\0postgres\0\0"), "28000"),
-        (packet(CANCEL_REQUEST, &[0; 8]), "Finished"),
+        (
+            session(&encode_message(b'Q', b"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(600)\0")),
+            "57P01",
+        ),
+        (session(&encode_message(b'Q', b"SET idle_session_timeout = 1\0")), "57P05"),
+        (session(&encode_message(b'?', b"")), "08P01"),
+        (encode_startup(b"user\0nobody\0database\0postgres\0\0"), "28000"),
+        (encode_packet(CANCEL_REQUEST_CODE, &[0; 8]), "Finished"),
     ];
     for (input, expect) in endings {
         for version in ["-tls1_2", "-tls1_3"] {

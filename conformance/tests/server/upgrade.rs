@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-pub(crate) fn fixture(name: &str) -> PathBuf {
+pub(crate) fn fixture_path(name: &str) -> PathBuf {
     redoubt_conformance::project_path("conformance/upgrade").join(name)
 }
 
@@ -30,10 +30,13 @@ fn dump_with(server: &Server, options: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).split_inclusive('\n').filter(counts).collect()
 }
 
-fn check(name: &str, arguments: &[&str]) {
+fn check_old_directory(name: &str, arguments: &[&str]) {
     let dir = unpack(name);
     let server = Server::start_with(&dir, unused_port(), arguments);
-    assert_eq!(dump(&server), fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed"));
+    assert_eq!(
+        dump(&server),
+        fs::read_to_string(fixture_path(&format!("{name}.dump"))).expect("it is committed")
+    );
     assert_eq!(server.psql("INSERT INTO shop.customers (name) VALUES (' new ') RETURNING name"), "new");
     assert_eq!(
         server.psql("SELECT aurora_db_instance_identifier()"),
@@ -65,20 +68,20 @@ fn check(name: &str, arguments: &[&str]) {
 
 #[test]
 fn format_2_directories_open() {
-    check("format-2-embedded", &[]);
-    check("format-2-processes", &["--processes"]);
+    check_old_directory("format-2-embedded", &[]);
+    check_old_directory("format-2-processes", &["--processes"]);
 }
 
 #[test]
 fn format_3_directories_open() {
-    check("format-3-embedded", &[]);
-    check("format-3-processes", &["--processes"]);
+    check_old_directory("format-3-embedded", &[]);
+    check_old_directory("format-3-processes", &["--processes"]);
 }
 
 #[test]
 fn format_6_directories_open() {
-    check("format-6-embedded", &[]);
-    check("format-6-processes", &["--processes"]);
+    check_old_directory("format-6-embedded", &[]);
+    check_old_directory("format-6-processes", &["--processes"]);
 }
 
 #[test]
@@ -108,7 +111,7 @@ fn a_repeatedly_killed_migration_loses_nothing() {
     for name in ["format-2-embedded", "format-3-embedded"] {
         let dir = unpack(name);
         kill_while_starting(|| Server::command(&dir, unused_port(), &[]));
-        let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");
+        let expected = fs::read_to_string(fixture_path(&format!("{name}.dump"))).expect("it is committed");
         assert_eq!(dump(&Server::start(&dir)), expected);
     }
 }
@@ -124,7 +127,7 @@ fn format_2_is_archived_and_restored() {
             (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
         restore.args(["restore", "--name", "p", "--from"]).arg(&dir).arg("-D").arg(&new);
         assert!(restore.status().expect("the binary starts").success());
-        let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");
+        let expected = fs::read_to_string(fixture_path(&format!("{name}.dump"))).expect("it is committed");
         assert_eq!(dump(&Server::start(&new)), expected);
     }
 }

@@ -5,7 +5,7 @@ use redoubt_conformance::{Server, project_path, scratch_dir};
 
 const ICU_ORDER: &str = "_zone,de Wit,Dean,émile,Zoe";
 /// A query that shows whether the database, its built-in collation and a new collation sort like ICU or like glibc.
-const IS_ICU: &str = r#"CREATE COLLATION IF NOT EXISTS later (locale = 'en_US.UTF-8');
+const SORTS_LIKE_ICU_SQL: &str = r#"CREATE COLLATION IF NOT EXISTS later (locale = 'en_US.UTF-8');
     SELECT '_z'::text < 'a', '_z' < 'a' COLLATE "en_US", '_z' < 'a' COLLATE later"#;
 
 /// Runs SQL and returns psql's output, including any warnings and errors.
@@ -32,7 +32,7 @@ fn assert_old_orders(server: &Server, database: &str) {
     let rewritten = "UPDATE pairs SET a = a; UPDATE by_text SET k = k; UPDATE by_citext SET k = k; UPDATE by_jsonb SET k = k;
         SELECT count(*) FROM by_text t, by_citext c, by_jsonb j WHERE t.k = '_zone' AND c.k = 'É' AND j.k = '\"Z\"'";
     assert_eq!(psql_output(server, database, rewritten), "1");
-    assert_eq!(psql_output(server, database, IS_ICU), "t|t|t");
+    assert_eq!(psql_output(server, database, SORTS_LIKE_ICU_SQL), "t|t|t");
 }
 
 #[test]
@@ -53,13 +53,13 @@ fn old_sort_orders_are_kept_in_a_directory_and_in_copies_of_its_databases() {
     assert!(
         psql.args(["-c", "CREATE DATABASE chosen TEMPLATE unfilled"]).status().expect("psql runs").success()
     );
-    assert_eq!(psql_output(&server, "chosen", IS_ICU), "f|f|f");
+    assert_eq!(psql_output(&server, "chosen", SORTS_LIKE_ICU_SQL), "f|f|f");
     let other = server.try_psql("CREATE DATABASE wrong TEMPLATE english COLLATION_VERSION 'glibc-2.28'");
     assert!(other.is_err_and(|error| error.contains("incompatible")));
     assert_old_orders(&server, "english");
     assert_old_orders(&server, "copied");
-    assert_eq!(psql_output(&server, "still_unfilled", IS_ICU), "t|t|t");
-    assert_eq!(psql_output(&server, "fresh", IS_ICU), "f|f|f");
+    assert_eq!(psql_output(&server, "still_unfilled", SORTS_LIKE_ICU_SQL), "t|t|t");
+    assert_eq!(psql_output(&server, "fresh", SORTS_LIKE_ICU_SQL), "f|f|f");
     assert_eq!(server.psql("UPDATE built_in SET w = w; SELECT min(w) FROM built_in"), "_z");
     assert_eq!(
         psql_output(&server, "swedish", "SELECT min(c), (SELECT j FROM words ORDER BY j LIMIT 1) FROM words"),

@@ -25,7 +25,7 @@ impl CopiesFixture {
 
     fn start(&self, name: &str, arguments: &[&str]) -> Server {
         let (dir, port) = (self.0.join(name), unused_port());
-        Server::start_command(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
+        Server::start_from_command(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
     }
 
     fn redoubt(&self, words: &str) {
@@ -43,7 +43,7 @@ fn check(server: &Server, steps: &str) {
     assert_eq!(server.psql(all), format!("{steps}|{}|50005000", 100 * steps.split(' ').count()));
 }
 
-fn step(server: &Server, name: &str) {
+fn run_step(server: &Server, name: &str) {
     server.psql(&format!("INSERT INTO steps VALUES ('{name}'); UPDATE filler SET n = n + 1"));
 }
 
@@ -68,7 +68,7 @@ fn a_parent_continues_its_archive_and_backtracks_to_its_snapshot() {
     // The fixture's archive must not expire, however late this test runs.
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
     let server = copies.start("data", &settings);
-    step(&server, "upgraded");
+    run_step(&server, "upgraded");
     copies.redoubt("ctl clone new -D data");
     check(&copies.start("new", &[]), "parent snapshot standby upgraded");
     let folder = fs::read_to_string(server.dir.join("archive_location")).expect("it archives");
@@ -92,7 +92,7 @@ fn a_clone_is_migrated_despite_kills_and_then_detached() {
         kill_while_starting(|| copies.with_key(Server::command(&dir, unused_port(), &[])));
         let server = copies.start("clone", &[]);
         check(&server, "clone1 clone2 clone3 parent snapshot");
-        step(&server, "upgraded");
+        run_step(&server, "upgraded");
         copies.redoubt("ctl detach -D clone");
         wait_until("the origin is gone", || !dir.join("origin").exists());
         server.kill();
@@ -109,7 +109,7 @@ fn a_standby_serves_queries_and_is_promoted() {
         wait_until("its own log is replayed", || server.psql("SELECT count(*) FROM steps") == "3");
         check(&server, "parent snapshot standby");
         copies.redoubt("ctl promote --allow-data-loss -D standby");
-        step(&server, "upgraded");
+        run_step(&server, "upgraded");
         server.kill();
         check(&copies.start("standby", &[]), "parent snapshot standby upgraded");
     }

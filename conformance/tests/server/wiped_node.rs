@@ -1,19 +1,21 @@
 //! Tests a node whose directory is deleted while two others lag. It rejoins with new segment IDs, counts towards the
 //! quorum once those segments are complete, and no data is lost.
 
-use redoubt_conformance::acked_writes::{ACKED_TABLE, WriteClients, check_acked};
-use redoubt_conformance::members::{Member, groups, is_caught_up, kill_9, segment_numbers, signal, status};
-use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
+use redoubt_conformance::members::{
+    MemberProcess, cluster_status, is_caught_up, kill_9, protection_groups, segment_numbers, send_signal,
+};
+use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
+const BALANCES_QUERY: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
 /// Arguments for several protection groups, and for small logs that are soon coalesced into page images.
-const SMALL_CLUSTER: [&str; 8] = [
+const SMALL_CLUSTER_ARGS: [&str; 8] = [
     "--processes",
     "-crestart_after_crash=off",
     "--segment-pages",
@@ -29,16 +31,16 @@ const COMMITS_PER_PHASE: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
-    let mut command = Command::new(pgbench());
+    let mut command = Command::new(pgbench_path());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
 
-fn eventually(what: &str, server: &Server, dir: &Path, mut condition: impl FnMut(&Value) -> bool) {
+fn wait_for_status(what: &str, server: &Server, dir: &Path, mut condition: impl FnMut(&Value) -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let status = status(dir);
+        let status = cluster_status(dir);
         if condition(&status) {
             return;
         }
@@ -50,45 +52,45 @@ fn eventually(what: &str, server: &Server, dir: &Path, mut condition: impl FnMut
 #[test]
 fn wiping_a_node_while_two_others_lag_loses_nothing() {
     let dir = scratch_dir("processes-wiped").join("data");
-    let server = Server::start_with(&dir, unused_port(), &SMALL_CLUSTER);
+    let server = Server::start_with(&dir, unused_port(), &SMALL_CLUSTER_ARGS);
     assert!(pgbench_command(&server, &["-i", "-q", "-s", "2"]).status().expect("pgbench starts").success());
-    server.psql(ACKED_TABLE);
+    server.psql(CREATE_ACKED_TABLE_SQL);
     let mut tpcb = pgbench_command(&server, &["-n", "-c", "4", "-T", "900"]).spawn().expect("pgbench starts");
     let clients = WriteClients::start(&server, 4, 0);
-    clients.wait_for(COMMITS_PER_PHASE, &server);
-    let before = segment_numbers(&status(&dir), 6);
+    clients.wait_for_acks(COMMITS_PER_PHASE, &server);
+    let before = segment_numbers(&cluster_status(&dir), 6);
     assert!(before.len() > 1, "there are several groups");
 
     // Two of the six nodes fall behind, so writes acknowledged from now on exist only on the other four.
-    signal(&dir, "node-3", "-STOP");
-    signal(&dir, "node-5", "-STOP");
-    let seen = clients.acknowledged();
-    clients.wait_for(seen + COMMITS_PER_PHASE, &server);
+    send_signal(&dir, "node-3", "-STOP");
+    send_signal(&dir, "node-5", "-STOP");
+    let seen = clients.acked_count();
+    clients.wait_for_acks(seen + COMMITS_PER_PHASE, &server);
     // One of those four loses its data, which leaves three nodes of the write quorum.
     kill_9(&dir, "node-6");
     std::fs::remove_dir_all(dir.join("node-6")).expect("it is there");
-    let back = Member::start(
+    let back = MemberProcess::start(
         &dir,
         &["--node", "6", "-c", "redoubt.log_size=128MB", "-c", "redoubt.log_lazy_size=16MB"],
     );
-    eventually("the groups are repaired from these three", &server, &dir, |status| {
+    wait_for_status("the groups are repaired from these three", &server, &dir, |status| {
         segment_numbers(status, 6).iter().all(|name| !before.contains(name))
     });
-    clients.wait_for(clients.acknowledged() + COMMITS_PER_PHASE, &server);
-    signal(&dir, "node-3", "-CONT");
-    signal(&dir, "node-5", "-CONT");
-    let seen = clients.acknowledged();
-    clients.wait_for(seen + COMMITS_PER_PHASE, &server);
+    clients.wait_for_acks(clients.acked_count() + COMMITS_PER_PHASE, &server);
+    send_signal(&dir, "node-3", "-CONT");
+    send_signal(&dir, "node-5", "-CONT");
+    let seen = clients.acked_count();
+    clients.wait_for_acks(seen + COMMITS_PER_PHASE, &server);
     for node in [6, 3, 5] {
-        eventually("the node is complete", &server, &dir, |status| is_caught_up(status, node));
+        wait_for_status("the node is complete", &server, &dir, |status| is_caught_up(status, node));
     }
-    let now = status(&dir);
+    let now = cluster_status(&dir);
     let after = segment_numbers(&now, 6);
     assert!(
         before.iter().all(|name| !after.contains(name)),
         "the old segments are members: {before:?} {after:?}"
     );
-    for group in groups(&now).iter().take(before.len()) {
+    for group in protection_groups(&now).iter().take(before.len()) {
         assert_eq!(group["segments"].as_array().map(Vec::len), Some(6), "{group}");
         assert!(group["membership_epoch"].as_u64() > Some(1), "{group}");
     }
@@ -96,14 +98,14 @@ fn wiping_a_node_while_two_others_lag_loses_nothing() {
     // Zone a is lost. Four of the six nodes remain, including the one with the new segments.
     kill_9(&dir, "node-1");
     kill_9(&dir, "node-2");
-    let seen = clients.acknowledged();
-    clients.wait_for(seen + COMMITS_PER_PHASE, &server);
+    let seen = clients.acked_count();
+    clients.wait_for_acks(seen + COMMITS_PER_PHASE, &server);
     let noted = clients.finish();
     tpcb.kill().expect("pgbench runs");
     tpcb.wait().expect("pgbench ends");
-    check_acked(&server, &noted, "after zone a was lost");
+    assert_acked_writes_exist(&server, &noted, "after zone a was lost");
     let check_balances = |when: &str| {
-        let sums = server.psql(BALANCES);
+        let sums = server.psql(BALANCES_QUERY);
         let mut each = sums.split('|');
         let first = each.next().expect("four sums");
         assert!(each.all(|sum| sum == first), "{when}: {sums}");
@@ -113,13 +115,13 @@ fn wiping_a_node_while_two_others_lag_loses_nothing() {
     // A new writer must recover the volume from these four nodes.
     kill_9(&dir, "writer");
     let port = server.port.to_string();
-    let writer = Member::start(&dir, &["--writer", "-p", &port]);
+    let writer = MemberProcess::start(&dir, &["--writer", "-p", &port]);
     let deadline = Instant::now() + TIMEOUT;
     while !server.is_ready() {
         assert!(Instant::now() < deadline, "no writer is ready:\n{}", server.log_tail());
         std::thread::yield_now();
     }
-    check_acked(&server, &noted, "after a recovery without zone a");
+    assert_acked_writes_exist(&server, &noted, "after a recovery without zone a");
     check_balances("after a recovery without zone a");
     server.assert_integrity();
     drop((writer, back));

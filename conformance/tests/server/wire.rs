@@ -2,13 +2,13 @@
 //! exhaust its memory. The only allowed outcomes are an error, a closed connection or the correct result, and other
 //! clients are served throughout.
 
-use redoubt_conformance::raw_client::{Message, RawClient, message, packet, startup};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message, encode_packet, encode_startup};
 use redoubt_conformance::{Server, scratch_dir};
 use std::fs;
 
-const SSL_REQUEST: u32 = 80_877_103;
-const GSS_REQUEST: u32 = 80_877_104;
-const CANCEL_REQUEST: u32 = 80_877_102;
+const SSL_REQUEST_CODE: u32 = 80_877_103;
+const GSS_REQUEST_CODE: u32 = 80_877_104;
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 const MIB: u64 = 1 << 20;
 
 fn start(name: &str, arguments: &[&str]) -> Server {
@@ -31,7 +31,7 @@ fn check_still_serving(server: &Server) {
 
 /// Waits until all existing sessions have ended, polling from a new one.
 fn wait_for_sessions_to_end(server: &Server) {
-    wait_until_only_session(&mut RawClient::session(server.port));
+    wait_until_only_session(&mut RawClient::open_session(server.port));
 }
 
 /// Waits until this is the only session left.
@@ -39,7 +39,7 @@ fn wait_until_only_session(client: &mut RawClient) {
     loop {
         let rows = client.query("SELECT count(*) FROM pg_stat_activity");
         let count = rows.iter().find(|message| message.kind == b'D').expect("one row");
-        if count.values()[0] == Some(b"1") {
+        if count.row_values()[0] == Some(b"1") {
             return;
         }
     }
@@ -63,30 +63,30 @@ impl Random {
 
 /// Returns the last error among a connection's messages, if any.
 fn last_error(messages: &[Message]) -> Option<String> {
-    messages.iter().rev().find(|message| message.kind == b'E').map(Message::error)
+    messages.iter().rev().find(|message| message.kind == b'E').map(Message::error_text)
 }
 
 #[test]
 fn garbage_before_the_session_ends_the_connection() {
     let server = start("garbage-before", &[]);
-    let long = startup(&[b"user\0".as_slice(), &vec![b'x'; 9000], b"\0\0"].concat());
+    let long = encode_startup(&[b"user\0".as_slice(), &vec![b'x'; 9000], b"\0\0"].concat());
     let table: &[(&[u8], Option<&str>)] = &[
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", Some("08P01 invalid length of startup packet")),
         (&[0xff; 64], Some("08P01 invalid length of startup packet")),
         (&[0; 64], Some("08P01 invalid length of startup packet")),
         (b"\x00\x00\x27\x11\x00\x03\x00\x00", Some("08P01 invalid length of startup packet")),
         (
-            &packet(131_072, b"\0"),
+            &encode_packet(131_072, b"\0"),
             Some("0A000 unsupported frontend protocol 2.0: server supports 3.0 to 3.0"),
         ),
         (
-            &startup(b"user\0bob"),
+            &encode_startup(b"user\0bob"),
             Some("08P01 invalid startup packet layout: expected terminator as last byte"),
         ),
-        (&startup(b"\0"), Some("28000 no PostgreSQL user name specified in startup packet")),
-        (&startup(b"user\0\xff\xfe\0\0"), Some("08P01 startup packet is not valid UTF-8")),
-        (&packet(CANCEL_REQUEST, b"\0\0\0\x01"), Some("08P01 invalid length of startup packet")),
-        (&packet(CANCEL_REQUEST, &[0xff; 8]), None),
+        (&encode_startup(b"\0"), Some("28000 no PostgreSQL user name specified in startup packet")),
+        (&encode_startup(b"user\0\xff\xfe\0\0"), Some("08P01 startup packet is not valid UTF-8")),
+        (&encode_packet(CANCEL_REQUEST_CODE, b"\0\0\0\x01"), Some("08P01 invalid length of startup packet")),
+        (&encode_packet(CANCEL_REQUEST_CODE, &[0xff; 8]), None),
         (&long, Some("28000")),
         (b"\x00\x00", Some("08P01 incomplete startup packet")),
     ];
@@ -117,18 +117,18 @@ fn garbage_before_the_session_ends_the_connection() {
 #[test]
 fn plaintext_after_an_encryption_request_is_rejected() {
     let server = start("plaintext", &[]);
-    for (request, name) in [(SSL_REQUEST, "SSL"), (GSS_REQUEST, "GSSAPI encryption")] {
+    for (request, name) in [(SSL_REQUEST_CODE, "SSL"), (GSS_REQUEST_CODE, "GSSAPI encryption")] {
         let mut client = RawClient::connect(server.port);
         // Send both in one write, so that they arrive together.
-        client.send_bytes(&[packet(request, b""), startup(b"user\0postgres\0\0")].concat());
+        client.send_bytes(&[encode_packet(request, b""), encode_startup(b"user\0postgres\0\0")].concat());
         let error = last_error(&client.read_until_closed());
         assert_eq!(error, Some(format!("08P01 received unencrypted data after {name} request")));
     }
     // A request that is sent on its own is declined, and the session starts unencrypted.
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&packet(SSL_REQUEST, b""));
+    client.send_bytes(&encode_packet(SSL_REQUEST_CODE, b""));
     assert_eq!(client.receive_byte(), Some(b'N'));
-    client.send_bytes(&startup(b"user\0postgres\0\0"));
+    client.send_bytes(&encode_startup(b"user\0postgres\0\0"));
     assert_eq!(client.read_until_ready().last().map(|message| message.kind), Some(b'Z'));
 }
 
@@ -154,9 +154,9 @@ fn a_flood_of_silent_connections_does_not_block_other_clients() {
 #[test]
 fn sessions_beyond_the_limit_are_rejected_with_an_error() {
     let server = start("sessions", &["-c", "max_connections=5"]);
-    let mut held: Vec<RawClient> = (0..5).map(|_| RawClient::session(server.port)).collect();
+    let mut held: Vec<RawClient> = (0..5).map(|_| RawClient::open_session(server.port)).collect();
     let mut late = RawClient::connect(server.port);
-    late.send_bytes(&startup(b"user\0postgres\0\0"));
+    late.send_bytes(&encode_startup(b"user\0postgres\0\0"));
     assert_eq!(last_error(&late.read_until_closed()), Some("53300 sorry, too many clients already".into()));
     // Keep one session, because a new one might connect before the server has noticed that the others closed.
     let mut last = held.pop().expect("five are held");
@@ -183,14 +183,14 @@ fn garbage_inside_a_session_ends_only_that_session() {
         (b"p\0\0\0\x04", "08P01"),
     ];
     for (bytes, expect) in table {
-        let mut client = RawClient::session(server.port);
+        let mut client = RawClient::open_session(server.port);
         client.send_bytes(bytes);
         let error = last_error(&client.read_until_closed()).unwrap_or_default();
         assert!(error.starts_with(expect), "{bytes:?} gave {error:?}, not {expect:?}");
     }
     // Even for a valid length, memory is allocated only as the bytes arrive.
     for _ in 0..8 {
-        let mut client = RawClient::session(server.port);
+        let mut client = RawClient::open_session(server.port);
         client.send_bytes(b"Q\x3f\xff\xff\xf0select");
         client.shut_down_writes();
         client.read_until_closed();
@@ -199,7 +199,7 @@ fn garbage_inside_a_session_ends_only_that_session() {
     for _ in 0..200 {
         let length = random.next() as usize % 200;
         let bytes = random.bytes(length);
-        let mut client = RawClient::session(server.port);
+        let mut client = RawClient::open_session(server.port);
         client.send_bytes(&bytes);
         client.shut_down_writes();
         client.read_until_closed();
@@ -212,20 +212,20 @@ fn garbage_inside_a_session_ends_only_that_session() {
 #[test]
 fn truncated_messages_leave_nothing_behind() {
     let server = start("truncated", &[]);
-    let query = message(b'Q', b"SELECT 1\0");
+    let query = encode_message(b'Q', b"SELECT 1\0");
     let extended = [
-        message(b'P', b"s\0SELECT $1::int\0\0\x01\0\0\0\x17"),
-        message(b'B', b"\0s\0\0\x01\0\x01\0\x01\0\0\0\x04\0\0\0\x05\0\x01\0\x01"),
-        message(b'D', b"P\0"),
-        message(b'E', b"\0\0\0\0\0"),
-        message(b'S', b""),
+        encode_message(b'P', b"s\0SELECT $1::int\0\0\x01\0\0\0\x17"),
+        encode_message(b'B', b"\0s\0\0\x01\0\x01\0\x01\0\0\0\x04\0\0\0\x05\0\x01\0\x01"),
+        encode_message(b'D', b"P\0"),
+        encode_message(b'E', b"\0\0\0\0\0"),
+        encode_message(b'S', b""),
     ]
     .concat();
-    let copy = message(b'Q', b"COPY t FROM stdin\0");
+    let copy = encode_message(b'Q', b"COPY t FROM stdin\0");
     server.psql("CREATE TABLE t (a int)");
-    for bytes in [query, extended, [copy, message(b'd', b"1\n2\n")].concat()] {
+    for bytes in [query, extended, [copy, encode_message(b'd', b"1\n2\n")].concat()] {
         for cut in 0..bytes.len() {
-            let mut client = RawClient::session(server.port);
+            let mut client = RawClient::open_session(server.port);
             client.send_bytes(&bytes[..cut]);
             client.shut_down_writes();
             client.read_until_closed();
@@ -236,7 +236,7 @@ fn truncated_messages_leave_nothing_behind() {
 }
 
 /// Runs a statement that may exceed a limit, and asserts that the connection survives.
-fn attempt(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
+fn try_statement(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
     let answer = client.query(text);
     assert_eq!(answer.last().map(|message| message.kind), Some(b'Z'), "the session goes on");
     match last_error(&answer) {
@@ -248,7 +248,7 @@ fn attempt(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
 #[test]
 fn statements_that_nest_too_deeply_are_refused() {
     let server = start("nesting", &[]);
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let nested = |open: &str, inner: &str, close: &str, depth: usize| {
         format!("SELECT {}{inner}{}", open.repeat(depth), close.repeat(depth))
     };
@@ -279,7 +279,7 @@ fn statements_that_nest_too_deeply_are_refused() {
     ];
     for (what, statement) in statements {
         let started = std::time::Instant::now();
-        let outcome = attempt(&mut client, &statement);
+        let outcome = try_statement(&mut client, &statement);
         eprintln!("{what}: {:?} after {:?}", outcome.as_ref().map(Vec::len), started.elapsed());
         if let Err(error) = outcome {
             let known = ["54001", "54000", "54011", "54P01", "42601", "0A000"];
@@ -292,17 +292,17 @@ fn statements_that_nest_too_deeply_are_refused() {
 
 fn only_value(answer: &[Message]) -> Vec<u8> {
     let row = answer.iter().find(|message| message.kind == b'D').unwrap_or_else(|| panic!("{answer:?}"));
-    row.values()[0].expect("not NULL").to_vec()
+    row.row_values()[0].expect("not NULL").to_vec()
 }
 
 #[test]
 fn typical_orm_statements_succeed() {
     let server = start("mappers", &[]);
     server.psql("CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT g, g FROM generate_series(1, 1000) g");
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let list = |count: usize| (1..=count).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let check = |client: &mut RawClient, text: &str, expect: &str| {
-        let answer = attempt(client, text).unwrap_or_else(|error| panic!("{error}"));
+        let answer = try_statement(client, text).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(String::from_utf8_lossy(&only_value(&answer)), expect);
     };
     check(&mut client, &format!("SELECT count(*) FROM t WHERE a IN ({})", list(30_000)), "1000");
@@ -314,7 +314,7 @@ fn typical_orm_statements_succeed() {
     check(&mut client, &format!("SELECT count(*) FROM t WHERE {}", and.join(" AND ")), "0");
     let rows: Vec<String> = (1..=10_000).map(|n| format!("({n}, {n})")).collect();
     let insert = format!("INSERT INTO t (a, b) VALUES {} ON CONFLICT DO NOTHING", rows.join(","));
-    let answer = attempt(&mut client, &insert).unwrap_or_else(|error| panic!("{error}"));
+    let answer = try_statement(&mut client, &insert).unwrap_or_else(|error| panic!("{error}"));
     assert!(answer.iter().any(|message| message.body == b"INSERT 0 9000\0"), "{answer:?}");
 
     let places: Vec<String> = (1..=65_535).map(|n| format!("${n}")).collect();
@@ -337,12 +337,12 @@ fn typical_orm_statements_succeed() {
 /// Transfers 100 MB by every available method.
 #[test]
 fn a_value_of_100_mb_can_be_sent_and_received() {
-    const BYTES: usize = 100_000_000;
+    const VALUE_BYTES: usize = 100_000_000;
     let server = start("large", &[]);
     server.psql("CREATE TABLE t (id int, x text, y bytea)");
     let before = peak_bytes(&server);
-    let mut client = RawClient::session(server.port);
-    let value: Vec<u8> = (0..BYTES).map(|at| b'a' + (at % 23) as u8).collect();
+    let mut client = RawClient::open_session(server.port);
+    let value: Vec<u8> = (0..VALUE_BYTES).map(|at| b'a' + (at % 23) as u8).collect();
     let text = std::str::from_utf8(&value).expect("letters");
 
     let answer = client.query(&format!("SELECT '{text}'"));
@@ -351,7 +351,7 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
     // Format 0 is text, 1 is binary; type 25 is text, 17 is bytea, whose text form is twice as long.
     for (type_oid, format) in [(25i32, 0u8), (25, 1), (17, 1)] {
         let parse = [&b"\0SELECT $1\0\0\x01"[..], &type_oid.to_be_bytes()].concat();
-        let length = (BYTES as i32).to_be_bytes();
+        let length = (VALUE_BYTES as i32).to_be_bytes();
         let formats = [0, format];
         let bind = [&b"\0\0\0\x01"[..], &formats, b"\0\x01", &length, &value, b"\0\x01", &formats].concat();
         client.send(b'P', &parse);
@@ -365,8 +365,8 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
     }
     check_still_serving(&server);
     let grown = peak_bytes(&server).saturating_sub(before);
-    eprintln!("a value of {BYTES} bytes took {grown} bytes of memory");
-    assert!(grown < 12 * BYTES as u64, "{grown} bytes");
+    eprintln!("a value of {VALUE_BYTES} bytes took {grown} bytes of memory");
+    assert!(grown < 12 * VALUE_BYTES as u64, "{grown} bytes");
 }
 
 /// Checks that notices are sent while the statement is still running. A blocked statement must already have sent its
@@ -374,9 +374,9 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
 #[test]
 fn notices_arrive_while_the_statement_runs() {
     let server = start("notices", &[]);
-    let mut holder = RawClient::session(server.port);
+    let mut holder = RawClient::open_session(server.port);
     holder.query("SELECT pg_advisory_lock(1)");
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let statement =
         "SELECT 'earlier'; DO $$ BEGIN RAISE NOTICE 'before'; PERFORM pg_advisory_lock(1); END $$\0";
     assert!(client.send(b'Q', statement.as_bytes()));
@@ -421,7 +421,7 @@ fn a_repeated_query_text_reflects_changes_since_its_last_run() {
     server.psql(
         "CREATE TABLE t (a int, b text); INSERT INTO t VALUES (1, 'one'), (10, 'ten'); CREATE ROLE other",
     );
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let mut check = |before: &str, text: &str, types: &[u32], values: &[&str], expect: &str| {
         server.psql(before);
         for round in 1..=3 {

@@ -4,15 +4,15 @@ use super::{query_summary, start, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
 
-const TIMES: &str = "SELECT n, pg_xact_commit_timestamp_origin(xmin) FROM t ORDER BY n";
-const LAST: &str = "SELECT pg_last_committed_xact()";
+const COMMIT_TIMES_QUERY: &str = "SELECT n, pg_xact_commit_timestamp_origin(xmin) FROM t ORDER BY n";
+const LAST_COMMIT_QUERY: &str = "SELECT pg_last_committed_xact()";
 
 #[test]
 fn commits_have_timestamps_only_while_the_setting_is_on() {
     let server = start("commit-timestamps", &["--copies=1"]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     assert_eq!(query_summary(client, "CREATE TABLE t AS SELECT 0 n"), "");
-    for query in [LAST, TIMES] {
+    for query in [LAST_COMMIT_QUERY, COMMIT_TIMES_QUERY] {
         assert_eq!(query_summary(client, query), "55000");
     }
     for setting in ["track_commit_timestamp = on", "max_prepared_transactions = 1", "autovacuum = off"] {
@@ -20,7 +20,7 @@ fn commits_have_timestamps_only_while_the_setting_is_on() {
     }
 
     let server = Server::start(&server.kill());
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let mut check = |sql: &str, expected: &str| assert_eq!(query_summary(client, sql), expected, "{sql}");
     check("SELECT pg_xact_commit_timestamp('0')", "22023");
     check("SELECT count(pg_xact_commit_timestamp(x)) FROM unnest('{1,2,4000000000}'::xid[]) x", "0");
@@ -46,10 +46,10 @@ fn commits_have_timestamps_only_while_the_setting_is_on() {
         "SELECT n FROM t, pg_xact_commit_timestamp_origin(t.xmin) o WHERE o.timestamp = '2020-01-01Z' AND o.roident = 1",
         "3",
     );
-    let before = server.psql(TIMES);
+    let before = server.psql(COMMIT_TIMES_QUERY);
 
     let server = Server::start(&server.kill());
-    assert_eq!(server.psql(TIMES), before);
+    assert_eq!(server.psql(COMMIT_TIMES_QUERY), before);
     let restarted = server.psql("SELECT now()");
     server.psql("COMMIT PREPARED 'p'");
     let later = format!("SELECT n FROM t WHERE pg_xact_commit_timestamp(xmin) >= '{restarted}' ORDER BY n");
@@ -57,7 +57,7 @@ fn commits_have_timestamps_only_while_the_setting_is_on() {
     server.psql("ALTER SYSTEM RESET track_commit_timestamp");
 
     let server = Server::start(&server.kill());
-    assert_eq!(query_summary(&mut RawClient::session(server.port), TIMES), "55000");
+    assert_eq!(query_summary(&mut RawClient::open_session(server.port), COMMIT_TIMES_QUERY), "55000");
     server.psql("INSERT INTO t VALUES (6)");
     server.psql("ALTER SYSTEM SET track_commit_timestamp = on");
     let server = Server::start(&server.kill());

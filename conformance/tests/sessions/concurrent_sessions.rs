@@ -1,10 +1,10 @@
 //! Tests that one connection never stalls another, and that every statement can be interrupted.
 
-use super::{gist, query_summary, send_query, start, wait_until};
+use super::{query_summary, response_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
 /// Statements that never finish, although their cost estimates do not show it.
-const ENDLESS: [&str; 3] = [
+const ENDLESS_STATEMENTS: [&str; 3] = [
     "DO $$ BEGIN LOOP END LOOP; END $$",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
     "SELECT count(*) FROM (SELECT generate_series(1, (SELECT 9e18::bigint))) s",
@@ -19,36 +19,39 @@ fn wait_for_active(client: &mut RawClient, count: usize) {
 
 #[test]
 fn more_endless_statements_than_cores_block_no_session_and_can_be_stopped() {
-    let count = std::thread::available_parallelism().map_or(1, usize::from) + ENDLESS.len();
+    let count = std::thread::available_parallelism().map_or(1, usize::from) + ENDLESS_STATEMENTS.len();
     let server = start("endless", &["-c", &format!("max_connections={}", 3 * count)]);
     let occupy = || {
-        let mut clients: Vec<_> = (0..count).map(|_| RawClient::session(server.port)).collect();
-        clients.iter_mut().zip(ENDLESS.iter().cycle()).for_each(|(client, sql)| send_query(client, sql));
-        let mut newcomer = RawClient::session(server.port);
+        let mut clients: Vec<_> = (0..count).map(|_| RawClient::open_session(server.port)).collect();
+        clients
+            .iter_mut()
+            .zip(ENDLESS_STATEMENTS.iter().cycle())
+            .for_each(|(client, sql)| send_query(client, sql));
+        let mut newcomer = RawClient::open_session(server.port);
         wait_for_active(&mut newcomer, count);
         (clients, newcomer)
     };
     for (function, code) in [("pg_cancel_backend", "57014"), ("pg_terminate_backend", "57P01")] {
         let (mut clients, mut operator) = occupy();
         query_summary(&mut operator, &format!("SELECT {function}(pid) {OTHER_SESSIONS}"));
-        clients.iter_mut().for_each(|client| assert_eq!(gist(&client.read_until_ready()), code));
+        clients.iter_mut().for_each(|client| assert_eq!(response_summary(&client.read_until_ready()), code));
         wait_for_active(&mut operator, 0);
     }
     let (clients, mut operator) = occupy();
     drop(clients);
     wait_for_active(&mut operator, 0);
-    for sql in ENDLESS {
+    for sql in ENDLESS_STATEMENTS {
         assert_eq!(query_summary(&mut operator, &format!("SET statement_timeout = 20; {sql}")), "57014");
     }
     let (mut clients, _) = occupy();
     assert_eq!(server.stop(), Some(0));
-    clients.iter_mut().for_each(|client| assert_eq!(gist(&client.read_until_closed()), "57P01"));
+    clients.iter_mut().for_each(|client| assert_eq!(response_summary(&client.read_until_closed()), "57P01"));
 }
 
 #[test]
 fn waiting_sessions_can_be_terminated() {
     let server = start("waiting", &[]);
-    let [mut operator, mut locked_out, mut deaf] = [(); 3].map(|()| RawClient::session(server.port));
+    let [mut operator, mut locked_out, mut deaf] = [(); 3].map(|()| RawClient::open_session(server.port));
     query_summary(&mut operator, "SELECT pg_advisory_lock(1)");
     send_query(&mut locked_out, "SELECT pg_advisory_lock(1)");
     wait_for_active(&mut operator, 1);
@@ -66,7 +69,7 @@ fn waiting_sessions_can_be_terminated() {
 #[test]
 fn a_timeout_interrupts_long_function_calls() {
     let server = start("long-calls", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "SET statement_timeout = 500");
     for call in [
         "repeat('a', 2000000) LIKE '%' || repeat('a_', 100000) || 'b'",
@@ -95,7 +98,7 @@ fn a_timeout_interrupts_a_scan_of_dead_rows() {
     let server = start("dead-rows", &settings);
     server.psql("CREATE TABLE t (n int, filler text) WITH (fillfactor = 10)");
     server.psql("BEGIN; INSERT INTO t SELECT n, repeat('x', 900) FROM generate_series(1, 8000) n; ROLLBACK");
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let blocks = |client: &mut RawClient| {
         query_summary(client, "SELECT pg_stat_force_next_flush()");
         let sql = "SELECT heap_blks_read + heap_blks_hit FROM pg_statio_user_tables";
@@ -113,12 +116,12 @@ fn a_timeout_interrupts_a_scan_of_dead_rows() {
 
 /// Returns the result of `sql`, which must block on a transaction that has run `before` and then runs `after`.
 fn result_after_blocking(port: u16, before: &str, sql: &str, after: &str) -> String {
-    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(port));
+    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::open_session(port));
     assert_eq!(query_summary(&mut holder, &format!("BEGIN; {before}")), "");
     send_query(&mut waiter, sql);
     wait_until(sql, || query_summary(&mut holder, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     assert_eq!(query_summary(&mut holder, &format!("{after}; COMMIT")), "", "{sql}");
-    gist(&waiter.read_until_ready())
+    response_summary(&waiter.read_until_ready())
 }
 
 #[test]
@@ -156,7 +159,8 @@ fn a_refresh_that_waited_for_ddl_uses_the_new_definition() {
 fn a_key_share_lock_that_waited_returns_the_latest_version() {
     let server = start("key-share", &[]);
     server.psql("CREATE TABLE t AS SELECT 0 n");
-    let (holder, waiter) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
+    let (holder, waiter) =
+        (&mut RawClient::open_session(server.port), &mut RawClient::open_session(server.port));
     assert_eq!(
         query_summary(holder, "BEGIN; TABLE t FOR UPDATE; UPDATE t SET n = 1; UPDATE t SET n = 2"),
         "0"
@@ -166,13 +170,13 @@ fn a_key_share_lock_that_waited_returns_the_latest_version() {
         query_summary(holder, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
     });
     assert_eq!(query_summary(holder, "COMMIT"), "");
-    assert_eq!(gist(&waiter.read_until_ready()), "2");
+    assert_eq!(response_summary(&waiter.read_until_ready()), "2");
 }
 
 #[test]
 fn old_rows_of_a_temporary_table_are_kept_only_for_its_own_session() {
     let server = start("temporary-horizon", &[]);
-    let [client, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let [client, other] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     assert_eq!(query_summary(other, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1"), "1");
     query_summary(
         client,

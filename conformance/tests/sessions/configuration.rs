@@ -7,7 +7,7 @@ use redoubt_conformance::raw_client::RawClient;
 #[test]
 fn alter_system_takes_effect_after_a_reload_and_survives_a_crash() {
     let server = start("alter-system", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     for (change, code) in [
         ("work_mem = '8MB'", ""),
         ("work_mem = '9MB'", ""),
@@ -51,8 +51,8 @@ fn the_log_contains_the_configured_entries() {
         "redoubt.io_metod=auto",
     ];
     let server = start("log", settings.map(|setting| ["-c", setting]).as_flattened());
-    let expect = |text: &str| wait_until(text, || Server::log(&server.dir).contains(text));
-    let [mut first, mut second] = [(); 2].map(|()| RawClient::session(server.port));
+    let expect = |text: &str| wait_until(text, || Server::read_log(&server.dir).contains(text));
+    let [mut first, mut second] = [(); 2].map(|()| RawClient::open_session(server.port));
     expect(r#""redoubt.io_metod" is ignored; the nearest is "redoubt.io_method""#);
     expect(" JST postgres@postgres 00000 LOG:  connection authorized: user=postgres database=postgres");
     for sql in ["CREATE TABLE t\n(a int)", "INSERT INTO t VALUES (1)", "SELECT 1/0", "BEGIN; LOCK t"] {
@@ -61,7 +61,7 @@ fn the_log_contains_the_configured_entries() {
     expect("LOG:  statement: CREATE TABLE t\n\t(a int)\n");
     expect("22012 ERROR:  division by zero\n");
     expect("22012 STATEMENT:  SELECT 1/0\n");
-    assert!(!Server::log(&server.dir).contains("INSERT"));
+    assert!(!Server::read_log(&server.dir).contains("INSERT"));
     query_summary(&mut second, "SET log_min_duration_statement = 1");
     send_query(&mut second, "TABLE t");
     expect("still waiting for AccessShareLock on relation");

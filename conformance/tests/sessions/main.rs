@@ -29,9 +29,9 @@ fn start(name: &str, arguments: &[&str]) -> Server {
 }
 
 /// Summarizes a response: the first value of each row, the code of each error, and `s` for a suspended portal.
-fn gist(answer: &[Message]) -> String {
+fn response_summary(answer: &[Message]) -> String {
     let word = |message: &Message| match message.kind {
-        b'D' => message.values().first()?.map(|value| value.escape_ascii().to_string()),
+        b'D' => message.row_values().first()?.map(|value| value.escape_ascii().to_string()),
         b'E' => message.field(b'C'),
         b's' => Some("s".into()),
         _ => None,
@@ -40,7 +40,7 @@ fn gist(answer: &[Message]) -> String {
 }
 
 fn query_summary(client: &mut RawClient, sql: &str) -> String {
-    gist(&client.query(sql))
+    response_summary(&client.query(sql))
 }
 
 /// Sends a query without waiting for its response.

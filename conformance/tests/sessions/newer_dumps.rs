@@ -14,7 +14,7 @@ fn check(client: &mut RawClient, steps: &[(&str, &str)]) {
 #[test]
 fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
     let server = start("transaction-timeout", &[]);
-    let holder = &mut RawClient::session(server.port);
+    let holder = &mut RawClient::open_session(server.port);
     query_summary(
         holder,
         "SET transaction_timeout = '1h'; CREATE TABLE t (n int); SELECT pg_advisory_lock(1)",
@@ -24,7 +24,7 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
         "SELECT pg_advisory_lock(1)",
         "DO 'BEGIN LOOP BEGIN PERFORM 1; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'",
     ] {
-        let client = &mut RawClient::session(server.port);
+        let client = &mut RawClient::open_session(server.port);
         // The first transaction's timer must be cancelled when that transaction ends.
         query_summary(client, "BEGIN; SET transaction_timeout = '1h'; COMMIT");
         let pid = query_summary(client, "SELECT pg_backend_pid()");
@@ -44,7 +44,7 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
 #[test]
 fn the_maintain_privilege_allows_only_maintenance() {
     let server = start("maintain", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     check(
         client,
         &[
@@ -88,7 +88,8 @@ fn the_maintain_privilege_allows_only_maintenance() {
 #[test]
 fn role_memberships_support_options() {
     let server = start("membership-options", &[]);
-    let (admin, member) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
+    let (admin, member) =
+        (&mut RawClient::open_session(server.port), &mut RawClient::open_session(server.port));
     query_summary(
         admin,
         "CREATE ROLE team; CREATE ROLE ann NOINHERIT; CREATE TABLE t (); GRANT SELECT ON t TO team",

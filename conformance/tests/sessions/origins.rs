@@ -7,7 +7,8 @@ use redoubt_conformance::raw_client::RawClient;
 #[test]
 fn an_origin_advances_when_its_rows_commit_and_survives_a_crash() {
     let server = start("origins", &[]);
-    let (client, other) = (&mut RawClient::session(server.port), &mut RawClient::session(server.port));
+    let (client, other) =
+        (&mut RawClient::open_session(server.port), &mut RawClient::open_session(server.port));
     assert_eq!(
         query_summary(client, "CREATE TABLE t (n int); SELECT pg_replication_origin_create('tool')"),
         "1"

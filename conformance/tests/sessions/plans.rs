@@ -2,15 +2,15 @@
 
 use super::{query_summary, start};
 use redoubt_conformance::raw_client::RawClient;
-use redoubt_conformance::{metrics, unused_port};
+use redoubt_conformance::{read_metrics, unused_port};
 
 #[test]
 fn plans_survive_changes_to_unrelated_objects() {
     let port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let server = start("plans-kept", &["-c", &address, "-c", "autovacuum=off"]);
-    let plans = || metrics(port, ["redoubt_plans_total"]).expect("metrics")[0];
-    let client = &mut RawClient::session(server.port);
+    let plans = || read_metrics(port, ["redoubt_plans_total"]).expect("metrics")[0];
+    let client = &mut RawClient::open_session(server.port);
     let setup = "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int);
         CREATE TABLE other AS SELECT 1 n; CREATE TEMP TABLE first (); PREPARE p AS INSERT INTO t (n) VALUES (7)";
     assert_eq!(query_summary(client, setup), "");
@@ -49,7 +49,7 @@ fn custom_plans_are_used_only_while_they_are_worthwhile() {
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let server =
         start("plans-weighed", &["-c", &address, "-c", "autovacuum=off", "-c", "redoubt.executor=row"]);
-    let plans = || metrics(port, ["redoubt_plans_total"]).expect("metrics")[0] as u64;
+    let plans = || read_metrics(port, ["redoubt_plans_total"]).expect("metrics")[0] as u64;
     server.psql(
         "CREATE TABLE fresh AS SELECT i id, i * 7919 % 10000 n, (i < 4)::int status FROM generate_series(1, 10000) i;
          CREATE TABLE known AS TABLE fresh; CREATE INDEX ON fresh (id);
@@ -64,7 +64,7 @@ fn custom_plans_are_used_only_while_they_are_worthwhile() {
         (30, "known WHERE n BETWEEN $1 AND $2", [0, 10000], true),
         (300, "known WHERE status = $1 AND n <> $2 ORDER BY id DESC LIMIT 20", [1, 0], true),
     ] {
-        let client = &mut RawClient::session(server.port);
+        let client = &mut RawClient::open_session(server.port);
         let query = format!("SELECT status FROM {rest}");
         assert_eq!(
             query_summary(client, &format!("SET cpu_tuple_cost = {row_cost}; PREPARE q AS {query}")),
@@ -80,7 +80,7 @@ fn custom_plans_are_used_only_while_they_are_worthwhile() {
     }
 }
 
-const SCHEMA: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREATE SCHEMA b;
+const SCHEMA_SQL: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREATE SCHEMA b;
     CREATE TABLE b.t AS SELECT 1 n; CREATE VIEW b.v AS TABLE t; CREATE TYPE b.pair AS (x int);
     CREATE DOMAIN b.d AS int; CREATE FUNCTION b.f() RETURNS int LANGUAGE sql AS 'SELECT 1';
     CREATE TABLE b.p (n int) PARTITION BY LIST (n);
@@ -88,7 +88,7 @@ const SCHEMA: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREAT
     CREATE TABLE b.p11 PARTITION OF p1 FOR VALUES IN (1); INSERT INTO p VALUES (1)";
 
 /// Each case is an expression, a schema change, and the expression's value before and after the change.
-const CHANGES: [[&str; 4]; 10] = [
+const INVALIDATION_CASES: [[&str; 4]; 10] = [
     ["(SELECT n FROM t)", "CREATE TABLE a.t AS SELECT 2 n", "1", "2"],
     [
         "(SELECT n FROM b.t)",
@@ -109,9 +109,9 @@ const CHANGES: [[&str; 4]; 10] = [
 #[test]
 fn plans_are_invalidated_when_their_dependencies_change() {
     let server = start("plans-ended", &["-c", "search_path=a,b,public"]);
-    let client = &mut RawClient::session(server.port);
-    for [value, change, before, after] in CHANGES {
-        server.psql(SCHEMA);
+    let client = &mut RawClient::open_session(server.port);
+    for [value, change, before, after] in INVALIDATION_CASES {
+        server.psql(SCHEMA_SQL);
         let (query, create) = (format!("SELECT ({value})::text"), "CREATE OR REPLACE FUNCTION public");
         let setup = format!(
             "{create}.pl() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN ({value})::text; END$$;

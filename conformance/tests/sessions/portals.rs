@@ -1,19 +1,19 @@
 //! Tests portals interleaved with other statements: DDL, savepoints and simple queries. Unless a test says otherwise,
 //! PostgreSQL 15 and 18 give the same results.
 
-use super::{gist, query_summary, start, wait_until};
-use redoubt_conformance::raw_client::{RawClient, message};
+use super::{query_summary, response_summary, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, encode_message};
 
-const SET_UP: &str = "BEGIN; SET LOCAL enable_seqscan = off; CREATE TABLE t (id int PRIMARY KEY, n int);
+const SET_UP_SQL: &str = "BEGIN; SET LOCAL enable_seqscan = off; CREATE TABLE t (id int PRIMARY KEY, n int);
                       INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)";
 
-fn bind(portal: &str, sql: &str) -> Vec<u8> {
-    let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
-    [parse, message(b'B', format!("{portal}\0\0\0\0\0\0\0\0").as_bytes())].concat()
+fn encode_bind(portal: &str, sql: &str) -> Vec<u8> {
+    let parse = encode_message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+    [parse, encode_message(b'B', format!("{portal}\0\0\0\0\0\0\0\0").as_bytes())].concat()
 }
 
-fn execute(portal: &str, limit: u8) -> Vec<u8> {
-    message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())
+fn encode_execute(portal: &str, limit: u8) -> Vec<u8> {
+    encode_message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())
 }
 
 /// Runs one step, in which `_` is the unnamed portal:
@@ -22,18 +22,21 @@ fn execute(portal: &str, limit: u8) -> Vec<u8> {
 /// - `execute PORTAL LIMIT`
 /// - `aside SQL` runs a statement through a named portal, so that the unnamed one is unaffected.
 /// - Anything else is a simple query.
-fn step(client: &mut RawClient, step: &str) -> String {
+fn run_step(client: &mut RawClient, step: &str) -> String {
     let (verb, rest) = step.split_once(' ').unwrap_or((step, ""));
     let (portal, argument) = rest.split_once(' ').unwrap_or_default();
     let portal = portal.trim_matches('_');
     let messages = match verb {
-        "bind" => bind(portal, argument),
-        "execute" => execute(portal, argument.parse().expect("a limit")),
-        "aside" => [bind("aside", rest), execute("aside", 0), message(b'C', b"Paside\0")].concat(),
+        "bind" => encode_bind(portal, argument),
+        "execute" => encode_execute(portal, argument.parse().expect("a limit")),
+        "aside" => {
+            [encode_bind("aside", rest), encode_execute("aside", 0), encode_message(b'C', b"Paside\0")]
+                .concat()
+        }
         _ => return query_summary(client, step),
     };
-    client.send_bytes(&[messages, message(b'S', b"")].concat());
-    gist(&client.read_until_ready())
+    client.send_bytes(&[messages, encode_message(b'S', b"")].concat());
+    response_summary(&client.read_until_ready())
 }
 
 /// Runs each case in its own transaction, on both versions. A case consists of steps separated by `|`, and their
@@ -42,10 +45,10 @@ fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
     for version in ["15", "18"] {
         let arguments = ["--postgres-version", version, "-c", &format!("redoubt.strict={strict}")];
         let server = start(&format!("{name}-{version}"), &arguments);
-        let client = &mut RawClient::session(server.port);
+        let client = &mut RawClient::open_session(server.port);
         for (steps, expected) in cases {
-            assert_eq!(query_summary(client, SET_UP), "");
-            let mut answers = Vec::from_iter(steps.split(" | ").map(|one| step(client, one.trim())));
+            assert_eq!(query_summary(client, SET_UP_SQL), "");
+            let mut answers = Vec::from_iter(steps.split(" | ").map(|one| run_step(client, one.trim())));
             answers.retain(|answer| !answer.is_empty());
             assert_eq!(answers.join(" "), *expected, "on {version}: {steps}");
             // The commit fails if a portal's statement was dropped without being finished.
@@ -184,7 +187,7 @@ fn a_bound_statement_keeps_its_meaning_after_ddl() {
 #[test]
 fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
     let server = start("cursor-at-exit", &[]);
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     assert_eq!(query_summary(&mut client, "CREATE TEMP TABLE passing ()"), "");
     assert_eq!(query_summary(&mut client, "BEGIN; DECLARE c CURSOR FOR SELECT 1"), "");
     drop(client);
@@ -196,20 +199,25 @@ fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
 #[test]
 fn analyze_keeps_the_portals_of_its_pipeline() {
     let server = start("analyze-in-pipeline", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     assert_eq!(query_summary(client, "CREATE TABLE t (id int)"), "");
     for sql in ["SELECT 1", "INSERT INTO t VALUES (1) RETURNING id"] {
-        let messages =
-            [bind("p", sql), bind("", "ANALYZE t"), execute("", 0), execute("p", 0), message(b'S', b"")];
+        let messages = [
+            encode_bind("p", sql),
+            encode_bind("", "ANALYZE t"),
+            encode_execute("", 0),
+            encode_execute("p", 0),
+            encode_message(b'S', b""),
+        ];
         client.send_bytes(&messages.concat());
-        assert_eq!(gist(&client.read_until_ready()), "1", "{sql}");
+        assert_eq!(response_summary(&client.read_until_ready()), "1", "{sql}");
     }
 }
 
 #[test]
 fn deferred_checks_survive_reindex() {
     let server = start("reindex-before-checks", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let table = "CREATE TABLE t (id int PRIMARY KEY, parent int REFERENCES t INITIALLY DEFERRED)";
     assert_eq!(query_summary(client, table), "");
     assert_eq!(query_summary(client, "BEGIN; INSERT INTO t VALUES (1, 2); REINDEX TABLE t"), "");

@@ -1,58 +1,58 @@
 //! Tests protocol features that psql cannot exercise: portals, parameters, pipelines, and raw bytes in other encodings.
 
-use super::{gist, query_summary, start};
-use redoubt_conformance::raw_client::{RawClient, message};
+use super::{query_summary, response_summary, start};
+use redoubt_conformance::raw_client::{RawClient, encode_message};
 
 /// Builds Parse and Bind messages, with parameters and results in `format`.
-fn bind(portal: &str, sql: &[u8], format: u8, values: &[&[u8]]) -> Vec<u8> {
+fn encode_bind(portal: &str, sql: &[u8], format: u8, values: &[&[u8]]) -> Vec<u8> {
     let mut body = [portal.as_bytes(), &[0, 0, 0, 1, 0, format, 0, values.len() as u8]].concat();
     for value in values {
         body.extend((value.len() as u32).to_be_bytes());
         body.extend(*value);
     }
     body.extend([0, 1, 0, format]);
-    [message(b'P', &[b"\0", sql, b"\0\0\0"].concat()), message(b'B', &body)].concat()
+    [encode_message(b'P', &[b"\0", sql, b"\0\0\0"].concat()), encode_message(b'B', &body)].concat()
 }
 
-fn execute(portal: &str, limit: u8) -> Vec<u8> {
-    let describe = message(b'D', format!("P{portal}\0").as_bytes());
-    [describe, message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())].concat()
+fn encode_execute(portal: &str, limit: u8) -> Vec<u8> {
+    let describe = encode_message(b'D', format!("P{portal}\0").as_bytes());
+    [describe, encode_message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())].concat()
 }
 
-fn sync(client: &mut RawClient, messages: &[u8]) -> String {
-    client.send_bytes(&[messages, &message(b'S', b"")].concat());
-    gist(&client.read_until_ready())
+fn send_and_sync(client: &mut RawClient, messages: &[u8]) -> String {
+    client.send_bytes(&[messages, &encode_message(b'S', b"")].concat());
+    response_summary(&client.read_until_ready())
 }
 
 fn run(client: &mut RawClient, sql: &[u8], format: u8, values: &[&[u8]]) -> String {
-    sync(client, &[bind("", sql, format, values), execute("", 0)].concat())
+    send_and_sync(client, &[encode_bind("", sql, format, values), encode_execute("", 0)].concat())
 }
 
 #[test]
 fn portals_and_cursors_are_interchangeable() {
     let server = start("portals", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "BEGIN");
-    sync(client, &bind("p", b"SELECT generate_series(1, $1::int)", 0, &[b"7"]));
-    assert_eq!(sync(client, &execute("p", 2)), "1 2 s");
+    send_and_sync(client, &encode_bind("p", b"SELECT generate_series(1, $1::int)", 0, &[b"7"]));
+    assert_eq!(send_and_sync(client, &encode_execute("p", 2)), "1 2 s");
     assert_eq!(query_summary(client, "MOVE 2 p; FETCH p; SELECT name FROM pg_cursors"), "5 p");
     assert_eq!(query_summary(client, "SAVEPOINT s; SELECT 1/0"), "22012");
-    assert_eq!(sync(client, &execute("p", 1)), "25P02");
+    assert_eq!(send_and_sync(client, &encode_execute("p", 1)), "25P02");
     query_summary(client, "ROLLBACK TO s");
-    assert_eq!(sync(client, &execute("p", 0)), "6 7");
+    assert_eq!(send_and_sync(client, &encode_execute("p", 0)), "6 7");
     assert_eq!(run(client, b"DECLARE c CURSOR WITH HOLD FOR SELECT generate_series($1, 5)", 0, &[b"3"]), "");
     query_summary(client, "COMMIT");
-    assert_eq!(sync(client, &execute("p", 1)), "34000");
-    assert_eq!(sync(client, &execute("c", 1)), "3 s");
-    assert_eq!(sync(client, &bind("c", b"SELECT 1", 0, &[])), "42P03");
-    sync(client, &message(b'C', b"Pc\0"));
+    assert_eq!(send_and_sync(client, &encode_execute("p", 1)), "34000");
+    assert_eq!(send_and_sync(client, &encode_execute("c", 1)), "3 s");
+    assert_eq!(send_and_sync(client, &encode_bind("c", b"SELECT 1", 0, &[])), "42P03");
+    send_and_sync(client, &encode_message(b'C', b"Pc\0"));
     assert_eq!(query_summary(client, "FETCH c"), "34000");
 }
 
 #[test]
 fn utility_statements_stop_at_the_row_limit() {
     let server = start("utility-limit", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(
         client,
         "PREPARE p AS VALUES (1), (2), (3); DECLARE c CURSOR WITH HOLD FOR VALUES (4), (5), (6), (7)",
@@ -63,15 +63,20 @@ fn utility_statements_stop_at_the_row_limit() {
         ("SHOW work_mem", "4MB s"),
         ("EXPLAIN (COSTS OFF) SELECT WHERE false", "Result s   One-Time Filter: false"),
     ] {
-        let messages = [bind("", sql.as_bytes(), 0, &[]), execute("", 1), execute("", 5), execute("", 0)];
-        assert_eq!(sync(client, &messages.concat()), expected);
+        let messages = [
+            encode_bind("", sql.as_bytes(), 0, &[]),
+            encode_execute("", 1),
+            encode_execute("", 5),
+            encode_execute("", 0),
+        ];
+        assert_eq!(send_and_sync(client, &messages.concat()), expected);
     }
 }
 
 #[test]
 fn utility_statements_take_parameters() {
     let server = start("utility-parameters", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     assert_eq!(run(client, b"CREATE TABLE t AS SELECT $1 + 1 AS a", 0, &[b"4"]), "");
     assert_eq!(query_summary(client, "TABLE t"), "5");
     let plan = run(client, b"EXPLAIN (COSTS OFF) SELECT * FROM t WHERE a = $1", 0, &[b"5"]);
@@ -83,23 +88,24 @@ fn utility_statements_take_parameters() {
 #[test]
 fn a_response_is_flushed_at_its_sync() {
     let server = start("pipeline", &[]);
-    let [mut holder, mut client] = [(); 2].map(|()| RawClient::session(server.port));
+    let [mut holder, mut client] = [(); 2].map(|()| RawClient::open_session(server.port));
     query_summary(&mut holder, "SELECT pg_advisory_lock(1)");
-    let statement =
-        |sql: &str| [bind("", sql.as_bytes(), 0, &[]), execute("", 0), message(b'S', b"")].concat();
+    let statement = |sql: &str| {
+        [encode_bind("", sql.as_bytes(), 0, &[]), encode_execute("", 0), encode_message(b'S', b"")].concat()
+    };
     client.send_bytes(&["SELECT 1", "SELECT 2, pg_advisory_lock(1)"].map(statement).concat());
-    assert_eq!(gist(&client.read_until_ready()), "1");
+    assert_eq!(response_summary(&client.read_until_ready()), "1");
     drop(holder);
-    assert_eq!(gist(&client.read_until_ready()), "2");
+    assert_eq!(response_summary(&client.read_until_ready()), "2");
 }
 
 #[test]
 fn text_is_converted_and_bad_bytes_fail_one_statement() {
     let server = start("client-encodings", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "BEGIN");
     client.send(b'Q', b"SELECT '\xb4'\0");
-    assert_eq!(gist(&client.read_until_ready()), "22021");
+    assert_eq!(response_summary(&client.read_until_ready()), "22021");
     assert_eq!(query_summary(client, "SELECT 1"), "25P02");
     query_summary(client, "ROLLBACK");
     assert_eq!(run(client, b"SELECT '\xb4'", 0, &[]), "22021");
@@ -128,13 +134,13 @@ fn text_is_converted_and_bad_bytes_fail_one_statement() {
         (b'c', b""),
     ];
     copy.iter().for_each(|(kind, body)| assert!(client.send(*kind, body)));
-    assert_eq!(gist(&client.read_until_ready()), r"34920\x95\\n");
+    assert_eq!(response_summary(&client.read_until_ready()), r"34920\x95\\n");
 }
 
 #[test]
 fn errors_report_the_routine_names_that_drivers_expect() {
     let server = start("routines", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "CREATE TABLE t (a int); PREPARE p AS TABLE t; ALTER TABLE t ADD b int");
     for (sql, routine) in [
         ("EXECUTE p", "RevalidateCachedQuery"),
@@ -152,36 +158,39 @@ fn errors_report_the_routine_names_that_drivers_expect() {
 #[test]
 fn dml_completes_however_few_rows_are_fetched() {
     let server = start("row-limit", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let first = |client: &mut RawClient, sql: &str| {
-        sync(client, &[bind("", sql.as_bytes(), 0, &[]), execute("", 1)].concat())
+        send_and_sync(client, &[encode_bind("", sql.as_bytes(), 0, &[]), encode_execute("", 1)].concat())
     };
     query_summary(client, "CREATE TABLE t (a int PRIMARY KEY); CREATE TABLE u (a int REFERENCES t)");
     assert_eq!(first(client, "INSERT INTO t VALUES (1), (2) RETURNING a"), "1 s");
     assert_eq!(first(client, "WITH w AS (INSERT INTO t VALUES (3)) SELECT 0"), "0 s");
     assert_eq!(first(client, "INSERT INTO u VALUES (9) RETURNING a"), "23503");
     query_summary(client, "BEGIN");
-    sync(client, &bind("p", b"UPDATE t SET a = -a RETURNING a", 0, &[]));
-    assert_eq!(sync(client, &execute("p", 1)), "-1 s");
+    send_and_sync(client, &encode_bind("p", b"UPDATE t SET a = -a RETURNING a", 0, &[]));
+    assert_eq!(send_and_sync(client, &encode_execute("p", 1)), "-1 s");
     assert_eq!(query_summary(client, "SELECT sum(a) FROM t"), "-6");
-    assert_eq!(sync(client, &execute("p", 0)), "-2 -3");
+    assert_eq!(send_and_sync(client, &encode_execute("p", 0)), "-2 -3");
     assert_eq!(first(client, "DO 'BEGIN END'"), "");
-    assert_eq!(sync(client, &execute("", 0)), "55000");
+    assert_eq!(send_and_sync(client, &encode_execute("", 0)), "55000");
 }
 
 #[test]
 fn a_transaction_started_by_bind_has_the_timestamp_of_the_bind() {
     let server = start("time-of-bind", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "PREPARE p AS SELECT now() >= current_setting('a.before')::timestamptz");
     query_summary(client, "SELECT set_config('a.before', clock_timestamp()::text, false)");
-    assert_eq!(sync(client, &[message(b'B', b"\0p\0\0\0\0\0\0\0"), execute("", 0)].concat()), "t");
+    assert_eq!(
+        send_and_sync(client, &[encode_message(b'B', b"\0p\0\0\0\0\0\0\0"), encode_execute("", 0)].concat()),
+        "t"
+    );
 }
 
 #[test]
 fn function_call_messages_work_and_invalid_ones_are_rejected() {
     let server = start("function-call", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     // Call `upper(text)`, whose OID is 871, in text format.
     let mut call = |arguments: &[u8]| {
         assert!(client.send(b'F', &[b"\0\0\x03\x67\0\0", arguments, b"\0\0"].concat()));
@@ -194,30 +203,35 @@ fn function_call_messages_work_and_invalid_ones_are_rejected() {
     assert_eq!(client.read_until_closed()[0].field(b'C').as_deref(), Some("08P01"));
 }
 
-fn pipeline(statements: &[&str]) -> Vec<u8> {
-    statements.iter().flat_map(|sql| [bind("", sql.as_bytes(), 0, &[]), execute("", 0)].concat()).collect()
+fn encode_pipeline(statements: &[&str]) -> Vec<u8> {
+    statements
+        .iter()
+        .flat_map(|sql| [encode_bind("", sql.as_bytes(), 0, &[]), encode_execute("", 0)].concat())
+        .collect()
 }
 
 #[test]
 fn only_errors_are_sent_before_sync_or_flush() {
     let server = start("before-sync", &[]);
-    let mut client = RawClient::session(server.port);
-    client.send_bytes(&pipeline(&["SELECT 1"]));
+    let mut client = RawClient::open_session(server.port);
+    client.send_bytes(&encode_pipeline(&["SELECT 1"]));
     client.shut_down_writes();
     assert_eq!(client.read_until_closed(), []);
-    for (sql, end, expected) in [("SELECT 1", message(b'H', b""), "1"), ("SELECT 1/0", Vec::new(), "22012")] {
-        let mut client = RawClient::session(server.port);
+    for (sql, end, expected) in
+        [("SELECT 1", encode_message(b'H', b""), "1"), ("SELECT 1/0", Vec::new(), "22012")]
+    {
+        let mut client = RawClient::open_session(server.port);
         query_summary(&mut client, "SET client_connection_check_interval = 0");
-        client.send_bytes(&[pipeline(&[sql]), end].concat());
+        client.send_bytes(&[encode_pipeline(&[sql]), end].concat());
         client.shut_down_writes();
-        assert_eq!(gist(&client.read_until_closed()), expected);
+        assert_eq!(response_summary(&client.read_until_closed()), expected);
     }
 }
 
 #[test]
 fn a_pipeline_commits_where_postgresql_does() {
     let server = start("pipeline-commits", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "CREATE TABLE t (a int)");
     let (insert, in_do, fail) =
         ("INSERT INTO t VALUES (1)", "DO 'BEGIN INSERT INTO t VALUES (1); END'", "SELECT 1/0");
@@ -232,22 +246,22 @@ fn a_pipeline_commits_where_postgresql_does() {
         (&[in_do, "VACUUM t"], "", "1"),
         (&["SET redoubt.strict = on", in_do, "VACUUM t"], "25001", ""),
     ] {
-        assert_eq!(sync(client, &pipeline(statements)), answer, "{statements:?}");
+        assert_eq!(send_and_sync(client, &encode_pipeline(statements)), answer, "{statements:?}");
         assert_eq!(query_summary(client, "DELETE FROM t RETURNING a"), kept, "{statements:?}");
     }
-    let query = message(b'Q', format!("{insert}\0").as_bytes());
-    assert_eq!(sync(client, &[pipeline(&[fail]), query].concat()), "22012");
+    let query = encode_message(b'Q', format!("{insert}\0").as_bytes());
+    assert_eq!(send_and_sync(client, &[encode_pipeline(&[fail]), query].concat()), "22012");
     assert_eq!(query_summary(client, "BEGIN; SELECT count(*) FROM t"), "0");
-    sync(client, &bind("early", insert.as_bytes(), 0, &[]));
+    send_and_sync(client, &encode_bind("early", insert.as_bytes(), 0, &[]));
     query_summary(client, "SET TRANSACTION READ ONLY");
-    assert_eq!(sync(client, &message(b'P', format!("late\0{insert}\0\0\0").as_bytes())), "");
-    assert_eq!(sync(client, &execute("early", 0)), "25006");
+    assert_eq!(send_and_sync(client, &encode_message(b'P', format!("late\0{insert}\0\0\0").as_bytes())), "");
+    assert_eq!(send_and_sync(client, &encode_execute("early", 0)), "25006");
 }
 
 #[test]
 fn an_unnamed_statement_is_reanalyzed_at_each_parse() {
     let server = start("unnamed", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     (0..3).for_each(|_| assert_eq!(run(client, b"SELECT 'now' = now()", 0, &[]), "t"));
 }
 
@@ -258,7 +272,8 @@ fn an_unnamed_statement_is_replanned_when_parameter_values_affect_the_plan() {
         "CREATE TABLE t AS SELECT id, (id > 2)::int AS state FROM generate_series(1, 10000) id;
          CREATE INDEX by_id ON t (id); CREATE INDEX ON t (state); ANALYZE t",
     );
-    let (client, last) = (&mut RawClient::session(server.port), b"SELECT max(id) FROM t WHERE state = $1");
+    let (client, last) =
+        (&mut RawClient::open_session(server.port), b"SELECT max(id) FROM t WHERE state = $1");
     query_summary(client, "BEGIN");
     (0..9).for_each(|_| assert_eq!(run(client, last, 0, &[b"1"]), "10000"));
     assert_eq!(run(client, last, 0, &[b"0"]), "2");
@@ -268,7 +283,7 @@ fn an_unnamed_statement_is_replanned_when_parameter_values_affect_the_plan() {
 #[test]
 fn a_session_loses_superuser_when_another_revokes_it() {
     let server = start("nosuperuser", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(client, "CREATE ROLE boss SUPERUSER; SET ROLE boss");
     server.psql("ALTER ROLE boss NOSUPERUSER");
     assert_eq!(query_summary(client, "SHOW data_directory"), "42501");
@@ -277,13 +292,15 @@ fn a_session_loses_superuser_when_another_revokes_it() {
 #[test]
 fn a_transaction_receives_its_own_notify_sent_before_listen() {
     let server = start("listen-late", &[]);
-    assert!(RawClient::session(server.port).query("NOTIFY c; LISTEN c").iter().any(|told| told.kind == b'A'));
+    assert!(
+        RawClient::open_session(server.port).query("NOTIFY c; LISTEN c").iter().any(|told| told.kind == b'A')
+    );
 }
 
 #[test]
 fn a_local_lock_timeout_ends_with_its_transaction() {
     let server = start("local-timeout", &[]);
-    let [mut holder, mut client] = [(); 2].map(|()| RawClient::session(server.port));
+    let [mut holder, mut client] = [(); 2].map(|()| RawClient::open_session(server.port));
     query_summary(&mut holder, "SELECT pg_advisory_lock(1)");
     query_summary(&mut client, "SET lock_timeout = 1; SET statement_timeout = '20s'");
     for end in ["COMMIT", "ROLLBACK"] {

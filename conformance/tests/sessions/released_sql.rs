@@ -6,7 +6,7 @@ use redoubt_conformance::raw_client::RawClient;
 #[test]
 fn definitions_that_releases_accepted_still_work() {
     let server = start("released-sql", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     for sql in [
         "CREATE TABLE g (a int, b int GENERATED ALWAYS AS (a * 3) STORED)",
         "COPY g FROM '/dev/null' WHERE to_jsonb(g) ->> 'a' = '1'",
@@ -33,7 +33,7 @@ fn definitions_that_releases_accepted_still_work() {
 #[test]
 fn strict_mode_applies_to_cached_plans_but_not_to_stored_definitions() {
     let server = start("strict", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let definitions = r#"
         CREATE TYPE mood AS ENUM ('calm');
         CREATE TABLE t (c text COLLATE "C", p text COLLATE "POSIX", m mood DEFAULT 'calm',
@@ -72,7 +72,7 @@ fn strict_mode_applies_to_cached_plans_but_not_to_stored_definitions() {
 #[test]
 fn an_owner_can_enable_but_not_disable_a_deferrable_key_check() {
     let server = start("owner-triggers", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     let definitions = "CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t OWNER TO pg_monitor;
                        ALTER TABLE t DISABLE TRIGGER ALL; SET ROLE pg_monitor";
     assert_eq!(query_summary(client, definitions), "");

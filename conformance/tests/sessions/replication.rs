@@ -1,24 +1,24 @@
 //! Tests replication connections and slots.
 
-use crate::{gist, query_summary, send_query, start, wait_until};
-use redoubt_conformance::raw_client::{RawClient, message, startup};
+use crate::{query_summary, response_summary, send_query, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, encode_message, encode_startup};
 use redoubt_conformance::{Server, Suite, unused_port};
 
-const LOGICAL: &[&str] =
+const LOGICAL_REPLICATION_ARGS: &[&str] =
     &["-cwal_level=logical", "-cmax_slot_wal_keep_size=1MB", "-cmax_prepared_transactions=1"];
 
 fn connect(server: &Server, user: &str, mode: &str) -> (RawClient, String) {
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&startup(
+    client.send_bytes(&encode_startup(
         format!("user\0{user}\0database\0postgres\0replication\0{mode}\0\0").as_bytes(),
     ));
-    let errors = gist(&client.read_until_ready());
+    let errors = response_summary(&client.read_until_ready());
     (client, errors)
 }
 
 /// Returns the values that `pg_recvlogical` receives and confirms, up to the current position.
 fn received_values(server: &Server) -> String {
-    let mut command = Suite::fetch().expect("PostgreSQL").program("pg_recvlogical");
+    let mut command = Suite::fetch().expect("PostgreSQL").program_command("pg_recvlogical");
     command.args([
         "-h127.0.0.1",
         "-Upostgres",
@@ -42,8 +42,8 @@ fn received_values(server: &Server) -> String {
 
 #[test]
 fn a_slot_streams_from_its_snapshot_in_commit_order_and_survives_a_kill() {
-    let server = start("slot", LOGICAL);
-    let [mut early, mut other, mut late] = [(); 3].map(|()| RawClient::session(server.port));
+    let server = start("slot", LOGICAL_REPLICATION_ARGS);
+    let [mut early, mut other, mut late] = [(); 3].map(|()| RawClient::open_session(server.port));
     let (mut sender, _) = connect(&server, "postgres", "database");
     query_summary(&mut other, "CREATE TABLE t (a int)");
     query_summary(&mut early, "BEGIN; INSERT INTO t VALUES (1)");
@@ -54,7 +54,7 @@ fn a_slot_streams_from_its_snapshot_in_commit_order_and_survives_a_kill() {
     query_summary(&mut late, "BEGIN; INSERT INTO t VALUES (4)");
     query_summary(&mut other, "INSERT INTO t VALUES (2)");
     query_summary(&mut early, "COMMIT");
-    let snapshot = sender.read_until_ready()[1].values()[2].expect("a name").escape_ascii().to_string();
+    let snapshot = sender.read_until_ready()[1].row_values()[2].expect("a name").escape_ascii().to_string();
     query_summary(&mut other, "INSERT INTO t VALUES (3)");
     query_summary(&mut late, "COMMIT");
     let import = format!(
@@ -76,15 +76,15 @@ fn a_slot_streams_from_its_snapshot_in_commit_order_and_survives_a_kill() {
     });
     query_summary(&mut late, "BEGIN; INSERT INTO t SELECT generate_series(100, 3000)");
     query_summary(&mut other, "INSERT INTO t VALUES (5)");
-    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
+    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL_REPLICATION_ARGS);
     server.psql("COMMIT PREPARED 'p'");
     assert_eq!(received_values(&server), "5 6");
 }
 
 #[test]
 fn a_slot_that_falls_too_far_behind_is_lost_and_others_are_not() {
-    let server = start("retention", LOGICAL);
-    let mut client = RawClient::session(server.port);
+    let server = start("retention", LOGICAL_REPLICATION_ARGS);
+    let mut client = RawClient::open_session(server.port);
     query_summary(&mut client, "CREATE TABLE t (a text)");
     query_summary(
         &mut client,
@@ -100,14 +100,14 @@ fn a_slot_that_falls_too_far_behind_is_lost_and_others_are_not() {
             expected
         );
     }
-    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
-    let mut client = RawClient::session(server.port);
+    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL_REPLICATION_ARGS);
+    let mut client = RawClient::open_session(server.port);
     assert_eq!(["idle", "read"].map(|slot| query_summary(&mut client, &changes(slot))), ["55000", "0"]);
 }
 
 #[test]
 fn replication_connections_reject_invalid_requests() {
-    let server = start("senders", LOGICAL);
+    let server = start("senders", LOGICAL_REPLICATION_ARGS);
     server.psql("CREATE USER plain; CREATE USER replicator REPLICATION");
     for (user, mode, error) in
         [("plain", "database", "42501"), ("postgres", "true", "0A000"), ("postgres", "what", "22023")]
@@ -132,14 +132,14 @@ fn replication_connections_reject_invalid_requests() {
     let (mut sender, _) = connect(&server, "replicator", "database");
     send_query(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0");
     sender.send(b'd', b"r short");
-    assert_eq!(gist(&sender.read_until_closed()), "08P01");
+    assert_eq!(response_summary(&sender.read_until_closed()), "08P01");
 }
 
 /// Checks that each replicated row has a unique position. After a restart, Debezium skips every row at the last
 /// position that it processed.
 #[test]
 fn no_two_rows_have_the_same_position() {
-    let server = start("positions", LOGICAL);
+    let server = start("positions", LOGICAL_REPLICATION_ARGS);
     let file = server.dir.with_extension("rows").display().to_string();
     server.psql(&format!("CREATE TABLE t (a int); COPY (SELECT generate_series(1, 1500)) TO '{file}'"));
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
@@ -153,7 +153,7 @@ fn no_two_rows_have_the_same_position() {
 #[test]
 fn a_position_that_is_confirmed_just_before_the_connection_ends_is_kept() {
     let server = start("last-report", &["-cwal_level=logical"]);
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     query_summary(&mut client, "CREATE TABLE t (a text)");
     // In the second round the sender is still writing a long transaction when the client closes its socket.
     for later_rows in [0, 4000] {
@@ -169,7 +169,7 @@ fn a_position_that_is_confirmed_just_before_the_connection_ends_is_kept() {
             .find(|message| message.body.get(25..).is_some_and(|text| text.starts_with(b"COMMIT")))
             .expect("the transaction is sent");
         let report = [b"r", &commit.body[1..9].repeat(3)[..], &[0; 9]].concat();
-        sender.send_bytes(&[message(b'd', &report), message(b'X', b"")].concat());
+        sender.send_bytes(&[encode_message(b'd', &report), encode_message(b'X', b"")].concat());
         if later_rows == 0 {
             sender.read_until_closed();
         }

@@ -1,33 +1,34 @@
 //! Tests that a row lock follows its row across versions, never moves to another row, and uses little memory.
 
-use super::{gist, query_summary, send_query, start, wait_until};
+use super::{query_summary, response_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, unused_port};
 
 const SETTINGS: &[&str] = &["-cmax_prepared_transactions=4", "-cautovacuum=off"];
 
-const TABLES: &str = "DROP TABLE IF EXISTS parent, child; CREATE TABLE parent (id int PRIMARY KEY, n int);
+const CREATE_TABLES_SQL: &str =
+    "DROP TABLE IF EXISTS parent, child; CREATE TABLE parent (id int PRIMARY KEY, n int);
     CREATE TABLE child (id int REFERENCES parent); INSERT INTO parent VALUES (1, 0)";
 
 /// A query that lists the rows locked by another transaction.
-const LOCKED_ROWS: &str =
+const LOCKED_ROWS_QUERY: &str =
     "SELECT id FROM parent WHERE id NOT IN (SELECT id FROM parent FOR UPDATE SKIP LOCKED) ORDER BY id";
 
 /// Runs each step in one of three sessions, and checks its result.
 #[track_caller]
 fn run_steps(server: &Server, steps: &[(usize, &str, &str)]) {
-    let mut sessions = [(); 3].map(|()| RawClient::session(server.port));
+    let mut sessions = [(); 3].map(|()| RawClient::open_session(server.port));
     for (number, &(session, sql, expected)) in steps.iter().enumerate() {
         assert_eq!(query_summary(&mut sessions[session], sql), expected, "step {number}: {sql}");
     }
 }
 
-fn on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
+fn run_on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
     for version in ["15", "18"] {
         let option = format!("--postgres-version={version}");
         let server = start(&format!("{name}-{version}"), &[SETTINGS, &[&option]].concat());
         for steps in scenarios {
-            server.psql(TABLES);
+            server.psql(CREATE_TABLES_SQL);
             run_steps(&server, steps);
         }
     }
@@ -35,7 +36,7 @@ fn on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
 
 #[test]
 fn a_rolled_back_version_is_not_followed() {
-    on_both_versions(
+    run_on_both_versions(
         "locks-rolled-back",
         &[
             // VACUUM truncates the blocks of the rolled-back versions.
@@ -61,7 +62,7 @@ fn a_rolled_back_version_is_not_followed() {
                 (0, "BEGIN; UPDATE parent SET n = 1; UPDATE parent SET id = 5", ""),
                 (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE SKIP LOCKED", ""),
                 (0, "ROLLBACK", ""),
-                (0, LOCKED_ROWS, ""),
+                (0, LOCKED_ROWS_QUERY, ""),
             ],
         ],
     );
@@ -69,7 +70,7 @@ fn a_rolled_back_version_is_not_followed() {
 
 #[test]
 fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
-    on_both_versions(
+    run_on_both_versions(
         "locks-slots",
         &[
             // The lock was copied to a version that is rolled back.
@@ -78,7 +79,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "BEGIN; UPDATE parent SET n = 1; ROLLBACK", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0)", ""),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
             // The lock was taken while that update was running.
             &[
@@ -87,7 +88,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "ROLLBACK TO s; COMMIT", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0)", ""),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
             // The locked versions were replaced and are dead.
             &[
@@ -96,7 +97,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 (0, "UPDATE parent SET n = 2", ""),
                 (0, "VACUUM parent", ""),
                 (0, "INSERT INTO parent VALUES (2, 0), (3, 0)", ""),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
             // Updates prune the page themselves.
             &[
@@ -109,7 +110,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
                 ),
                 (0, "INSERT INTO parent SELECT generate_series(3, 500), 0", ""),
                 (0, "UPDATE parent SET n = 1 WHERE id = 2", ""),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
         ],
     );
@@ -117,7 +118,7 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
 
 #[test]
 fn pruning_toasted_values_does_not_release_row_locks() {
-    on_both_versions(
+    run_on_both_versions(
         "locks-long-values",
         &[&[
             (0, "ALTER TABLE parent ADD note text, ALTER note SET STORAGE EXTERNAL", ""),
@@ -125,14 +126,14 @@ fn pruning_toasted_values_does_not_release_row_locks() {
             (0, "BEGIN; INSERT INTO parent VALUES (2, 0, repeat('x', 9000)); ROLLBACK", ""),
             (1, "BEGIN; SELECT id FROM parent FOR SHARE", "1"),
             (0, "VACUUM parent", ""),
-            (0, LOCKED_ROWS, "1"),
+            (0, LOCKED_ROWS_QUERY, "1"),
         ]],
     );
 }
 
 #[test]
 fn locks_end_with_their_subtransaction_and_survive_a_rolled_back_rewrite() {
-    on_both_versions(
+    run_on_both_versions(
         "locks-savepoints",
         &[
             &[
@@ -145,11 +146,11 @@ fn locks_end_with_their_subtransaction_and_survive_a_rolled_back_rewrite() {
                 ),
                 (1, "SAVEPOINT d; SELECT id FROM parent WHERE id <= 3 ORDER BY id FOR KEY SHARE", "1 2 3"),
                 (0, "UPDATE parent SET n = 1", ""),
-                (0, LOCKED_ROWS, "1 2 3"),
+                (0, LOCKED_ROWS_QUERY, "1 2 3"),
                 (1, "ROLLBACK TO d", ""),
-                (0, LOCKED_ROWS, "1 2"),
+                (0, LOCKED_ROWS_QUERY, "1 2"),
                 (1, "ROLLBACK TO b", ""),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
             &[
                 (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
@@ -160,7 +161,7 @@ fn locks_end_with_their_subtransaction_and_survive_a_rolled_back_rewrite() {
                     "SAVEPOINT s; ALTER TABLE parent ALTER n TYPE bigint; TRUNCATE parent, child; ROLLBACK TO s",
                     "",
                 ),
-                (0, LOCKED_ROWS, "1"),
+                (0, LOCKED_ROWS_QUERY, "1"),
             ],
         ],
     );
@@ -168,7 +169,7 @@ fn locks_end_with_their_subtransaction_and_survive_a_rolled_back_rewrite() {
 
 #[test]
 fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
-    on_both_versions(
+    run_on_both_versions(
         "locks-rewrites",
         &[
             &[
@@ -180,7 +181,7 @@ fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
                 (0, "VACUUM FULL parent", ""),
                 (0, "CLUSTER parent USING newest_first", ""),
                 (1, "INSERT INTO child VALUES (1), (500)", ""),
-                (0, LOCKED_ROWS, "1 500"),
+                (0, LOCKED_ROWS_QUERY, "1 500"),
             ],
             // PostgreSQL accepts this row, which has no parent.
             &[
@@ -197,8 +198,8 @@ fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
 #[test]
 fn a_waiter_resumes_when_the_savepoint_that_inherited_the_lock_is_rolled_back() {
     let server = start("locks-waiter", SETTINGS);
-    server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0)"));
-    let [holder, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent VALUES (2, 0)"));
+    let [holder, waiter] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     let is_blocked =
         format!("SELECT pg_blocking_pids({}) <> '{{}}'", query_summary(waiter, "SELECT pg_backend_pid()"));
     query_summary(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT id FROM parent WHERE id = 1 FOR SHARE");
@@ -212,14 +213,14 @@ fn a_waiter_resumes_when_the_savepoint_that_inherited_the_lock_is_rolled_back() 
         wait_until("the deletion waits", || server.psql(&is_blocked) == "t");
         query_summary(holder, step);
     }
-    assert_eq!(gist(&waiter.read_until_ready()), "1");
+    assert_eq!(response_summary(&waiter.read_until_ready()), "1");
 }
 
 #[test]
 fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_deletion() {
     let server = start("locks-later-version", SETTINGS);
-    server.psql(TABLES);
-    let [holder, deleter, inserter] = &mut [(); 3].map(|()| RawClient::session(server.port));
+    server.psql(CREATE_TABLES_SQL);
+    let [holder, deleter, inserter] = &mut [(); 3].map(|()| RawClient::open_session(server.port));
     query_summary(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT id FROM parent FOR UPDATE");
     for (waiter, sql) in
         [(&mut *deleter, "DELETE FROM parent"), (&mut *inserter, "INSERT INTO child VALUES (1)")]
@@ -232,15 +233,15 @@ fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_delet
         wait_until(sql, || server.psql(&is_blocked) == "t");
     }
     query_summary(holder, "ROLLBACK TO s");
-    assert_eq!(gist(&inserter.read_until_ready()), "");
+    assert_eq!(response_summary(&inserter.read_until_ready()), "");
     query_summary(holder, "COMMIT");
-    assert_eq!(gist(&deleter.read_until_ready()), "23503");
+    assert_eq!(response_summary(&deleter.read_until_ready()), "23503");
 }
 
 #[test]
 fn a_prepared_lock_stays_on_its_row_across_a_crash() {
     let mut server = start("locks-prepared", SETTINGS);
-    server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0), (3, 0), (4, 0)"));
+    server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent VALUES (2, 0), (3, 0), (4, 0)"));
     run_steps(
         &server,
         &[
@@ -260,11 +261,14 @@ fn a_prepared_lock_stays_on_its_row_across_a_crash() {
         let update = "UPDATE parent SET n = n + 1 WHERE id = 3";
         run_steps(
             &server,
-            &[(0, "VACUUM parent", ""), (0, &insert, ""), (0, update, ""), (0, LOCKED_ROWS, "1 2 3 4")],
+            &[(0, "VACUUM parent", ""), (0, &insert, ""), (0, update, ""), (0, LOCKED_ROWS_QUERY, "1 2 3 4")],
         );
         server = Server::start_with(&server.kill(), unused_port(), SETTINGS);
     }
-    run_steps(&server, &[(0, LOCKED_ROWS, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED_ROWS, "")]);
+    run_steps(
+        &server,
+        &[(0, LOCKED_ROWS_QUERY, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED_ROWS_QUERY, "")],
+    );
 }
 
 /// Returns statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
@@ -286,7 +290,7 @@ fn bulk_statements(rows: usize) -> [String; 6] {
 fn check_bulk_locks(name: &str, rows: usize, most_bytes: usize) {
     let limits = ["--copies=1", "-cshared_buffers=32MB", "-credoubt.memory_limit=300MB"];
     let server = start(name, &[SETTINGS, &limits].concat());
-    server.psql(&format!("{TABLES}; INSERT INTO parent SELECT generate_series(2, {rows}), 0"));
+    server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent SELECT generate_series(2, {rows}), 0"));
     let is_locked_and_small = format!(
         "SELECT xmax <> 0, session_bytes < {most_bytes} FROM parent, redoubt_session_memory()
          WHERE id = {rows} AND pid = pg_backend_pid()"
@@ -313,7 +317,7 @@ fn ten_million_rows_are_locked_within_the_memory_limit() {
 #[test]
 fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
     let server = start("locks-exceptions", SETTINGS);
-    server.psql(&format!("{TABLES}; INSERT INTO parent SELECT generate_series(2, 30000), 0"));
+    server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent SELECT generate_series(2, 30000), 0"));
     let memory = "SELECT session_bytes < 2 << 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
     let each_in_a_block = "BEGIN; DO 'BEGIN FOR i IN 1..30000 LOOP BEGIN INSERT INTO child VALUES (i);
         PERFORM 1 / (i % 100); EXCEPTION WHEN division_by_zero THEN NULL; END; END LOOP; END'";

@@ -1,18 +1,22 @@
 //! Tests SERIALIZABLE beyond PostgreSQL's isolation specs: every kind of read and write, limits, and races.
 
-use super::{gist, query_summary, send_query, start, wait_until};
+use super::{query_summary, response_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
-const TABLES: &str = "DROP TABLE IF EXISTS t, other; CREATE TABLE other (a int);
+const BEGIN_SQL: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
+const CREATE_TABLES_SQL: &str = "DROP TABLE IF EXISTS t, other; CREATE TABLE other (a int);
     CREATE TABLE t (a int, b int); INSERT INTO t SELECT 2 * i, 0 FROM generate_series(1, 500) i";
-const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;";
-const BY_BITMAP: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = off;";
+const FORCE_INDEX_SCAN_SQL: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;";
+const FORCE_BITMAP_SCAN_SQL: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = off;";
 
 #[track_caller]
 fn run(client: &mut RawClient, sql: &str) {
     let answer = client.query(sql);
-    assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
+    assert_eq!(
+        answer.iter().find(|message| message.kind == b'E').map(|error| error.error_text()),
+        None,
+        "{sql}"
+    );
 }
 
 /// Returns whether `write` conflicts with `read`, and asserts that the outcome is the same in either order. The table
@@ -20,8 +24,8 @@ fn run(client: &mut RawClient, sql: &str) {
 fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
     let outcomes = [true, false].map(|reads_first| {
         run(writer, "VACUUM t");
-        run(reader, &format!("{BEGIN}; INSERT INTO other VALUES (1)"));
-        run(writer, &format!("{BEGIN}; TABLE other"));
+        run(reader, &format!("{BEGIN_SQL}; INSERT INTO other VALUES (1)"));
+        run(writer, &format!("{BEGIN_SQL}; TABLE other"));
         for reads in [reads_first, !reads_first] {
             if reads { run(reader, read) } else { run(writer, write) }
         }
@@ -37,16 +41,20 @@ fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> 
 #[test]
 fn index_searches_conflict_with_writes_of_matching_rows() {
     let server = start("ssi-indexes", &[]);
-    let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let pair = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     for (index, scans, condition) in [
-        ("btree (a)", &[BY_INDEX, BY_BITMAP][..], "a BETWEEN 9 AND 11"),
-        ("btree (a DESC)", &[BY_INDEX], "a IN (3, 10, 700)"),
-        ("hash (a)", &[BY_INDEX, BY_BITMAP], "a = 10"),
-        ("gist (point(a, a))", &[BY_INDEX, BY_BITMAP], "point(a, a) <@ box '9,9,11,11'"),
-        ("spgist (point(a, a))", &[BY_INDEX], "point(a, a) <@ box '9,9,11,11'"),
-        ("gin ((ARRAY[a]))", &[BY_BITMAP], "ARRAY[a] && '{9,10}'"),
+        ("btree (a)", &[FORCE_INDEX_SCAN_SQL, FORCE_BITMAP_SCAN_SQL][..], "a BETWEEN 9 AND 11"),
+        ("btree (a DESC)", &[FORCE_INDEX_SCAN_SQL], "a IN (3, 10, 700)"),
+        ("hash (a)", &[FORCE_INDEX_SCAN_SQL, FORCE_BITMAP_SCAN_SQL], "a = 10"),
+        (
+            "gist (point(a, a))",
+            &[FORCE_INDEX_SCAN_SQL, FORCE_BITMAP_SCAN_SQL],
+            "point(a, a) <@ box '9,9,11,11'",
+        ),
+        ("spgist (point(a, a))", &[FORCE_INDEX_SCAN_SQL], "point(a, a) <@ box '9,9,11,11'"),
+        ("gin ((ARRAY[a]))", &[FORCE_BITMAP_SCAN_SQL], "ARRAY[a] && '{9,10}'"),
     ] {
-        server.psql(&format!("{TABLES}; CREATE INDEX ON t USING {index}"));
+        server.psql(&format!("{CREATE_TABLES_SQL}; CREATE INDEX ON t USING {index}"));
         for scan in scans {
             let read = format!("{scan} SELECT a FROM t WHERE {condition}");
             for (write, expected) in [
@@ -64,9 +72,9 @@ fn index_searches_conflict_with_writes_of_matching_rows() {
 #[test]
 fn other_kinds_of_read_conflict_with_writes() {
     let server = start("ssi-scans", &[]);
-    let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let pair = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     server.psql(&format!(
-        "{TABLES}; CREATE EXTENSION vector; ALTER TABLE t ADD v vector(1); UPDATE t SET v = ARRAY[a] WHERE a > 990;
+        "{CREATE_TABLES_SQL}; CREATE EXTENSION vector; ALTER TABLE t ADD v vector(1); UPDATE t SET v = ARRAY[a] WHERE a > 990;
          CREATE INDEX ON t USING brin (a); CREATE INDEX ON t USING hnsw (v vector_l2_ops)"
     ));
     let file = server.dir.with_file_name("row").display().to_string();
@@ -75,13 +83,13 @@ fn other_kinds_of_read_conflict_with_writes() {
         "TABLE t",
         "COPY t TO STDOUT",
         "SET LOCAL redoubt.executor = datafusion; SELECT sum(a) FROM t",
-        &format!("{BY_BITMAP} SELECT FROM t WHERE a > 4000"),
-        &format!("{BY_INDEX} SELECT a FROM t ORDER BY v <-> '[0]' LIMIT 1"),
+        &format!("{FORCE_BITMAP_SCAN_SQL} SELECT FROM t WHERE a > 4000"),
+        &format!("{FORCE_INDEX_SCAN_SQL} SELECT a FROM t ORDER BY v <-> '[0]' LIMIT 1"),
     ] {
         assert!(conflicts(pair, read, "INSERT INTO t VALUES (5000, 0, '[0]')"), "{read}");
         assert!(conflicts(pair, read, &format!("COPY t FROM '{file}'")), "{read}");
     }
-    let by_place = format!("{BY_INDEX} SELECT b FROM t WHERE ctid = '(0,1)'");
+    let by_place = format!("{FORCE_INDEX_SCAN_SQL} SELECT b FROM t WHERE ctid = '(0,1)'");
     assert!(conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 2"));
     assert!(!conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 4"));
     assert!(!conflicts(pair, "ANALYZE t", "DELETE FROM t"));
@@ -90,8 +98,8 @@ fn other_kinds_of_read_conflict_with_writes() {
 #[test]
 fn predicate_locks_outlive_their_storage_and_their_transaction() {
     let server = start("ssi-outlast", &["-csynchronous_commit=off"]);
-    let [reader, writer] = &mut [(); 2].map(|()| RawClient::session(server.port));
-    let many_commits = format!("{BEGIN}; INSERT INTO other VALUES (2); COMMIT;").repeat(600);
+    let [reader, writer] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
+    let many_commits = format!("{BEGIN_SQL}; INSERT INTO other VALUES (2); COMMIT;").repeat(600);
     for (between, write) in [
         ("DROP INDEX t_a_idx", "INSERT INTO t VALUES (10)"),
         ("REINDEX TABLE t", "INSERT INTO t VALUES (10)"),
@@ -100,12 +108,12 @@ fn predicate_locks_outlive_their_storage_and_their_transaction() {
         ("", "DROP TABLE t"),
         (&many_commits, "DELETE FROM t WHERE a = 10"),
     ] {
-        run(writer, &format!("{TABLES}; CREATE INDEX ON t (a)"));
-        run(writer, &format!("{BEGIN}; TABLE other"));
+        run(writer, &format!("{CREATE_TABLES_SQL}; CREATE INDEX ON t (a)"));
+        run(writer, &format!("{BEGIN_SQL}; TABLE other"));
         run(
             reader,
             &format!(
-                "{BEGIN}; {BY_INDEX} SELECT b FROM t WHERE a = 10; INSERT INTO other VALUES (1); COMMIT"
+                "{BEGIN_SQL}; {FORCE_INDEX_SCAN_SQL} SELECT b FROM t WHERE a = 10; INSERT INTO other VALUES (1); COMMIT"
             ),
         );
         run(reader, between);
@@ -121,12 +129,12 @@ fn predicate_locks_outlive_their_storage_and_their_transaction() {
 fn predicate_locks_are_promoted_and_the_first_query_fixes_the_transaction_modes() {
     let server = start("ssi-locks", &["-cmax_pred_locks_per_relation=3"]);
     server.psql(&format!(
-        "{TABLES}; INSERT INTO t SELECT generate_series(1001, 3000); CREATE INDEX i ON t (a)"
+        "{CREATE_TABLES_SQL}; INSERT INTO t SELECT generate_series(1001, 3000); CREATE INDEX i ON t (a)"
     ));
-    let [client, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let [client, other] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     let locks =
         "SELECT relation::regclass || ':' || locktype FROM pg_locks WHERE mode = 'SIReadLock' ORDER BY 1";
-    run(client, &format!("{BEGIN}; {BY_INDEX}"));
+    run(client, &format!("{BEGIN_SQL}; {FORCE_INDEX_SCAN_SQL}"));
     for (condition, expected) in [
         ("a = 2", "i:range t:tuple"),
         ("a <= 6", "i:range t:page"),
@@ -137,15 +145,15 @@ fn predicate_locks_are_promoted_and_the_first_query_fixes_the_transaction_modes(
         assert_eq!(query_summary(other, locks), expected);
     }
     assert_eq!(query_summary(client, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"), "25001");
-    run(client, &format!("ROLLBACK; {BEGIN} READ ONLY; TABLE t"));
+    run(client, &format!("ROLLBACK; {BEGIN_SQL} READ ONLY; TABLE t"));
     assert_eq!(query_summary(other, locks), "", "with no writer about, the snapshot is safe");
     assert_eq!(query_summary(client, "SET transaction_read_only = off"), "25001");
     // LOCK TABLE does not count as a query.
     run(other, "BEGIN; INSERT INTO other VALUES (7)");
-    send_query(client, &format!("ROLLBACK; {BEGIN}; LOCK other; TABLE other"));
+    send_query(client, &format!("ROLLBACK; {BEGIN_SQL}; LOCK other; TABLE other"));
     wait_until("it waits", || query_summary(other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     run(other, "COMMIT");
-    assert_eq!(gist(&client.read_until_ready()), "7");
+    assert_eq!(response_summary(&client.read_until_ready()), "7");
 }
 
 /// Checks that concurrent serializable transactions are equivalent to a serial order. Each transaction inserts the
@@ -157,14 +165,17 @@ fn racing_transactions_fit_a_serial_order() {
     let port = server.port;
     std::thread::scope(|scope| {
         for (number, scan) in
-            ["", BY_INDEX, BY_BITMAP, "SET synchronous_commit = off;"].into_iter().enumerate()
+            ["", FORCE_INDEX_SCAN_SQL, FORCE_BITMAP_SCAN_SQL, "SET synchronous_commit = off;"]
+                .into_iter()
+                .enumerate()
         {
             scope.spawn(move || {
-                let client = &mut RawClient::session(port);
+                let client = &mut RawClient::open_session(port);
                 for round in 0..60 {
                     let k = round % 3;
-                    let add =
-                        format!("{BEGIN}; {scan} INSERT INTO t SELECT {k}, count(*) FROM t WHERE k = {k}");
+                    let add = format!(
+                        "{BEGIN_SQL}; {scan} INSERT INTO t SELECT {k}, count(*) FROM t WHERE k = {k}"
+                    );
                     let phases =
                         [format!("PREPARE TRANSACTION '{number}'"), format!("COMMIT PREPARED '{number}'")];
                     let steps: &[&str] =

@@ -8,15 +8,16 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-const JSON: [&str; 3] = ["-clogging_collector=on", "-clog_destination=jsonlog", "-clog_filename=server.log"];
+const JSON_LOG_ARGS: [&str; 3] =
+    ["-clogging_collector=on", "-clog_destination=jsonlog", "-clog_filename=server.log"];
 
-fn read(server: &Server, name: &str) -> String {
+fn read_log_file(server: &Server, name: &str) -> String {
     fs::read_to_string(server.dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
 /// Returns the complete entries of `server.json` whose messages contain `text`.
-fn entries(server: &Server, text: &str) -> Vec<Value> {
-    let log = read(server, "log/server.json");
+fn log_entries(server: &Server, text: &str) -> Vec<Value> {
+    let log = read_log_file(server, "log/server.json");
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let all = lines.map(|line| serde_json::from_str::<Value>(line).expect("an entry is JSON"));
     all.filter(|entry| entry["message"].as_str().is_some_and(|message| message.contains(text))).collect()
@@ -25,22 +26,22 @@ fn entries(server: &Server, text: &str) -> Vec<Value> {
 #[test]
 fn each_log_format_has_its_own_files() {
     let more = ["-clog_destination=stderr, csvlog, jsonlog", "-clog_file_mode=0640", "-clog_connections=on"];
-    let server = start("log-files", &[JSON[0], JSON[2], more[0], more[1], more[2]]);
-    let client = &mut RawClient::session(server.port);
+    let server = start("log-files", &[JSON_LOG_ARGS[0], JSON_LOG_ARGS[2], more[0], more[1], more[2]]);
+    let client = &mut RawClient::open_session(server.port);
     let pid = query_summary(client, "SELECT pg_backend_pid()");
     assert_eq!(query_summary(client, "SELECT 'ä,\"\n', missing"), "42703");
     assert!(
-        read(&server, "log/server.log")
+        read_log_file(&server, "log/server.log")
             .contains("ERROR:  column \"missing\" does not exist at character 16\n")
     );
-    assert!(!Server::log(&server.dir).contains("\"missing\""));
-    let error = &entries(&server, "\"missing\"")[0];
+    assert!(!Server::read_log(&server.dir).contains("\"missing\""));
+    let error = &log_entries(&server, "\"missing\"")[0];
     let fields =
         ["pid", "user", "ps", "state_code", "cursor_position", "line_num"].map(|key| error[key].to_string());
     assert_eq!(fields.join(" "), format!(r#"{pid} "postgres" "SELECT" "42703" 16 3"#));
     assert_eq!(error["statement"], "SELECT 'ä,\"\n', missing");
-    assert!(entries(&server, "connection received").iter().any(|entry| entry["pid"] == error["pid"]));
-    wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
+    assert!(log_entries(&server, "connection received").iter().any(|entry| entry["pid"] == error["pid"]));
+    wait_until("the server's own event", || !log_entries(&server, "ready to accept").is_empty());
     let mode = fs::metadata(server.dir.join("log/server.csv")).expect("it exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o640);
 
@@ -61,8 +62,8 @@ fn each_log_format_has_its_own_files() {
 
 #[test]
 fn files_are_rotated_and_a_failed_rotation_is_retried() {
-    let server = start("log-rotation", &[JSON[0], "-clog_destination=stderr,csvlog"]);
-    let client = &mut RawClient::session(server.port);
+    let server = start("log-rotation", &[JSON_LOG_ARGS[0], "-clog_destination=stderr,csvlog"]);
+    let client = &mut RawClient::open_session(server.port);
     let current = |client: &mut RawClient| query_summary(client, "SELECT pg_current_logfile('csvlog')");
     let mut names = vec![current(client)];
     assert_eq!(query_summary(client, "ALTER SYSTEM SET log_destination = syslog"), "0A000");
@@ -78,7 +79,7 @@ fn files_are_rotated_and_a_failed_rotation_is_retried() {
         assert!(name.ends_with(".csv") && !names.contains(&name), "{sql}: {name}");
         names.push(name);
     }
-    assert!(read(&server, "current_logfiles").contains("\ncsvlog log/2"));
+    assert!(read_log_file(&server, "current_logfiles").contains("\ncsvlog log/2"));
     assert_eq!(query_summary(client, "SELECT count(*) >= 4 FROM pg_ls_logdir() WHERE name ~ 'csv$'"), "t");
 
     let obstacle = server.dir.join("moved");
@@ -87,10 +88,10 @@ fn files_are_rotated_and_a_failed_rotation_is_retried() {
     query_summary(client, "SELECT pg_reload_conf()");
     wait_until("the reload", || query_summary(client, "SHOW log_directory") == "moved");
     assert_eq!(query_summary(client, "SELECT 1 / 0"), "22012");
-    assert!(read(&server, &current(client)).contains("division by zero"));
+    assert!(read_log_file(&server, &current(client)).contains("division by zero"));
     fs::remove_file(&obstacle).expect("it exists");
     wait_until("the next attempt", || current(client).starts_with("moved/"));
-    assert_eq!(Server::log(&server.dir).matches("could not open log file").count(), 1);
+    assert_eq!(Server::read_log(&server.dir).matches("could not open log file").count(), 1);
 }
 
 /// Checks that a log entry that does not fit on the disk is written in full to stderr. A full disk is simulated with a
@@ -99,28 +100,28 @@ fn files_are_rotated_and_a_failed_rotation_is_retried() {
 fn an_entry_that_does_not_fit_is_written_in_full_to_stderr() {
     const MAX_BYTES: u64 = 1 << 36;
     let (dir, port) = (scratch_dir("log-full").join("data"), unused_port());
-    let plain = Server::command(&dir, port, &JSON);
+    let plain = Server::command(&dir, port, &JSON_LOG_ARGS);
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("trap '' XFSZ; exec prlimit --fsize={MAX_BYTES} \"$@\""), "sh"]);
     limited.arg(plain.get_program()).args(plain.get_args());
-    let server = Server::start_command(limited, &dir, port);
-    wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
-    let client = &mut RawClient::session(port);
+    let server = Server::start_from_command(limited, &dir, port);
+    wait_until("the server's own event", || !log_entries(&server, "ready to accept").is_empty());
+    let client = &mut RawClient::open_session(port);
     let file = fs::OpenOptions::new().write(true).open(dir.join("log/server.json")).expect("it exists");
     file.set_len(MAX_BYTES - 10).expect("files may be sparse");
     let answer = query_summary(client, "SELECT 1 / 0");
     let bytes = file.metadata().expect("it is open").len();
     file.set_len(0).expect("it is writable");
     assert_eq!((&*answer, bytes), ("22012", MAX_BYTES - 10));
-    assert!(Server::log(&dir).contains("ERROR:  division by zero"));
+    assert!(Server::read_log(&dir).contains("ERROR:  division by zero"));
     query_summary(client, "SELECT 1 / 0");
-    assert_eq!(entries(&server, "division by zero").len(), 1);
+    assert_eq!(log_entries(&server, "division by zero").len(), 1);
 }
 
 #[test]
 fn a_cancel_is_not_lost_while_a_query_is_parsed_for_the_log() {
     let server = start("log-cancel", &[]);
-    let [mut client, mut other] = [(); 2].map(|()| RawClient::session(server.port));
+    let [mut client, mut other] = [(); 2].map(|()| RawClient::open_session(server.port));
     let pid = query_summary(&mut client, "SELECT pg_backend_pid()");
     let cancel =
         format!("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = {pid} AND state = 'active'");
@@ -128,13 +129,13 @@ fn a_cancel_is_not_lost_while_a_query_is_parsed_for_the_log() {
         query_summary(&mut client, &format!("SET log_statement = '{level}'"));
         send_query(&mut client, &format!("SELECT pg_sleep(60) AS executed{}", ";SELECT 1".repeat(100_000)));
         wait_until("the statement", || query_summary(&mut other, &cancel) == "t");
-        assert_eq!(super::gist(&client.read_until_ready()), "57014", "{level}");
+        assert_eq!(super::response_summary(&client.read_until_ready()), "57014", "{level}");
     }
 }
 
 /// Each case is the lock holder's statement, the waiter's statement, and the logged context of the wait.
 #[rustfmt::skip]
-const WAITS: [(&str, &str, &str); 6] = [
+const LOCK_WAIT_CASES: [(&str, &str, &str); 6] = [
     ("UPDATE t SET b = 1", "UPDATE t SET b = 2", r#"updating tuple (0,1) in relation "t""#),
     ("SELECT FROM t FOR SHARE", "DELETE FROM t", r#"deleting tuple (0,1) in relation "t""#),
     ("DELETE FROM t", "SELECT FROM t FOR UPDATE", r#"locking tuple (0,1) in relation "t""#),
@@ -145,16 +146,17 @@ const WAITS: [(&str, &str, &str); 6] = [
 
 #[test]
 fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
-    let server = start("log-waits", &[&JSON[..], &["-clog_lock_waits=on", "-cdeadlock_timeout=1"]].concat());
-    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(server.port));
+    let server =
+        start("log-waits", &[&JSON_LOG_ARGS[..], &["-clog_lock_waits=on", "-cdeadlock_timeout=1"]].concat());
+    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::open_session(server.port));
     let [holding, waiting] =
         [&mut holder, &mut waiter].map(|client| query_summary(client, "SELECT pg_backend_pid()"));
     server.psql(
         "CREATE TABLE t AS SELECT 0 AS b; CREATE TABLE u (a int PRIMARY KEY); CREATE TABLE v (a int PRIMARY KEY);
          CREATE TABLE x (r int4range, EXCLUDE USING gist (r WITH &&))",
     );
-    let own = |what: &str| entries(&server, &format!("process {waiting} {what}"));
-    for (earlier, (first, second, context)) in WAITS.into_iter().enumerate() {
+    let own = |what: &str| log_entries(&server, &format!("process {waiting} {what}"));
+    for (earlier, (first, second, context)) in LOCK_WAIT_CASES.into_iter().enumerate() {
         let second = format!("BEGIN; {second}; ROLLBACK -- {}", "long".repeat(500));
         query_summary(&mut holder, &format!("BEGIN; {first}"));
         send_query(&mut waiter, &second);
@@ -170,22 +172,22 @@ fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
     query_summary(&mut holder, "BEGIN; LOCK u");
     query_summary(&mut waiter, "BEGIN; LOCK v");
     send_query(&mut waiter, "LOCK u");
-    wait_until("the first wait of the cycle", || own("still waiting").len() > WAITS.len());
+    wait_until("the first wait of the cycle", || own("still waiting").len() > LOCK_WAIT_CASES.len());
     assert_eq!(query_summary(&mut holder, "LOCK v"), "40P01");
-    assert_eq!(entries(&server, "detected deadlock while waiting for AccessExclusiveLock").len(), 1);
-    let detail = entries(&server, "deadlock detected")[0]["detail"].to_string();
+    assert_eq!(log_entries(&server, "detected deadlock while waiting for AccessExclusiveLock").len(), 1);
+    let detail = log_entries(&server, "deadlock detected")[0]["detail"].to_string();
     assert!(detail.contains(&format!("Process {holding}: LOCK v\\nProcess {waiting}: LOCK u")), "{detail}");
 }
 
 #[test]
 fn temporary_files_and_samples_of_statements_are_logged() {
-    let server = start("log-samples", &JSON);
-    let client = &mut RawClient::session(server.port);
+    let server = start("log-samples", &JSON_LOG_ARGS);
+    let client = &mut RawClient::open_session(server.port);
     let sort = "SELECT n FROM generate_series(1, 20000) n ORDER BY md5(n::text) OFFSET 19999";
     for (least, is_logged) in [("-1", false), ("1GB", false), ("0", true)] {
         query_summary(client, &format!("SET work_mem = 64; SET log_temp_files = '{least}'"));
         query_summary(client, sort);
-        let files = entries(&server, "temporary file: path");
+        let files = log_entries(&server, "temporary file: path");
         assert_eq!(!files.is_empty(), is_logged, "{least}");
         assert!(files.iter().all(|file| file["statement"] == sort));
     }
@@ -196,12 +198,12 @@ fn temporary_files_and_samples_of_statements_are_logged() {
         ("log_min_duration_statement = 0; SET log_statement_sample_rate = 0", 60..=60),
         ("log_transaction_sample_rate = 1", 60..=60),
     ] {
-        let before = entries(&server, "SELECT 'sample'").len();
+        let before = log_entries(&server, "SELECT 'sample'").len();
         query_summary(client, &format!("RESET ALL; SET {settings}"));
         for _ in 0..60 {
             query_summary(client, "SELECT 'sample'");
         }
-        let count = entries(&server, "SELECT 'sample'").len() - before;
+        let count = log_entries(&server, "SELECT 'sample'").len() - before;
         assert!(expected.contains(&count), "{settings}: {count}");
     }
     query_summary(client, "SET log_transaction_sample_rate = 0.5");
@@ -210,6 +212,6 @@ fn temporary_files_and_samples_of_statements_are_logged() {
             query_summary(client, &format!("{sql} -- transaction {number}."));
         }
     }
-    let counts = (0..60).map(|number| entries(&server, &format!("transaction {number}.")).len());
+    let counts = (0..60).map(|number| log_entries(&server, &format!("transaction {number}.")).len());
     assert_eq!(Vec::from_iter(std::collections::BTreeSet::from_iter(counts)), [0, 3]);
 }

@@ -1,12 +1,12 @@
 //! Tests values and plans that a catalog change has made stale. In these cases PostgreSQL fails or misreads bytes.
 
-use super::{gist, query_summary, send_query, start, wait_until};
+use super::{query_summary, response_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
 #[test]
 fn fields_of_an_altered_type_are_converted_before_they_are_stored() {
     let server = start("outdated-values", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     for store in [
         "INSERT INTO t SELECT r.*",
         "INSERT INTO t VALUES ((rs[1]).a, (rs[1]).b)",
@@ -45,7 +45,7 @@ fn fields_of_an_altered_type_are_converted_before_they_are_stored() {
 #[test]
 fn indexes_on_row_values_follow_changes_to_their_type() {
     let server = start("outdated-keys", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     for (key, change) in [
         ("row(a, b)::c", "TYPE c ALTER ATTRIBUTE a TYPE bigint"),
         ("row(a, b)::c", "TYPE c ADD ATTRIBUTE z int"),
@@ -66,7 +66,7 @@ fn indexes_on_row_values_follow_changes_to_their_type() {
 #[test]
 fn a_statement_that_waits_for_ddl_runs_as_if_sent_after_it() {
     let server = start("outdated-plans", &[]);
-    let [altering, waiting] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let [altering, waiting] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     let tables = "CREATE TABLE p AS SELECT 1 AS a; CREATE TABLE old AS SELECT 10 AS a; CREATE TABLE new AS SELECT 100 AS a;
         ALTER TABLE old INHERIT p; CREATE TABLE parts (a int) PARTITION BY LIST (a);
         CREATE TABLE rest PARTITION OF parts DEFAULT; CREATE TABLE one (a int); CREATE TABLE two (a int)";
@@ -90,6 +90,6 @@ fn a_statement_that_waits_for_ddl_runs_as_if_sent_after_it() {
             query_summary(altering, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
         });
         query_summary(altering, "COMMIT");
-        assert_eq!(gist(&waiting.read_until_ready()), expect, "{statement}");
+        assert_eq!(response_summary(&waiting.read_until_ready()), expect, "{statement}");
     }
 }

@@ -1,13 +1,13 @@
 //! Tests the system views that monitoring tools read while the server is under load.
 
 use super::{query_summary, send_query, start, wait_until};
-use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 
-const LOGICAL: [&str; 2] = ["-c", "wal_level=logical"];
+const LOGICAL_REPLICATION_ARGS: [&str; 2] = ["-c", "wal_level=logical"];
 
 #[test]
 fn slot_lag_is_reported_in_bytes_and_in_time() {
-    let server = start("slot-lag", &LOGICAL);
+    let server = start("slot-lag", &LOGICAL_REPLICATION_ARGS);
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     server.psql("CREATE TABLE t (v text); INSERT INTO t SELECT repeat(md5(g::text), 32) FROM generate_series(1, 1000) g");
     let megabytes = "SELECT redoubt_slot_lag_bytes(slot_name) / 1000000 FROM pg_replication_slots";
@@ -17,7 +17,7 @@ fn slot_lag_is_reported_in_bytes_and_in_time() {
 
     server.psql("INSERT INTO t VALUES ('')");
     let mut follower = RawClient::connect(server.port);
-    assert!(follower.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0")));
+    assert!(follower.send_bytes(&encode_startup(b"user\0postgres\0replication\0database\0\0")));
     follower.read_until_ready();
     send_query(&mut follower, "START_REPLICATION SLOT s LOGICAL 0/0");
     wait_until("all is sent", || server.psql("SELECT state FROM pg_stat_replication") == "streaming");
@@ -29,8 +29,9 @@ fn slot_lag_is_reported_in_bytes_and_in_time() {
 /// output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md` explains.
 #[test]
 fn columns_that_postgresql_fills_are_filled() {
-    let server = start("filled-columns", &[LOGICAL, ["-c", "max_prepared_transactions=1"]].concat());
-    let [main, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let server =
+        start("filled-columns", &[LOGICAL_REPLICATION_ARGS, ["-c", "max_prepared_transactions=1"]].concat());
+    let [main, waiter] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     server.psql(include_str!("../sql/catalog_functions/objects.sql"));
     for sql in include_str!("system_views/load.sql").lines() {
         assert!(main.query(sql).iter().all(|message| message.kind != b'E'), "{sql}");

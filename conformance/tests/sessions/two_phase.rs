@@ -1,18 +1,18 @@
 //! Tests prepared transactions: their changes and locks survive `kill -9`, and only permitted sessions can finish them.
 
-use super::{gist, query_summary, send_query, start, wait_until};
+use super::{query_summary, response_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, unused_port};
 
-const ENABLED: &[&str] = &["-cmax_prepared_transactions=4"];
+const ENABLE_TWO_PHASE_ARGS: &[&str] = &["-cmax_prepared_transactions=4"];
 
-fn crash(server: Server) -> Server {
-    Server::start_with(&server.kill(), unused_port(), ENABLED)
+fn crash_and_restart(server: Server) -> Server {
+    Server::start_with(&server.kill(), unused_port(), ENABLE_TWO_PHASE_ARGS)
 }
 
 #[track_caller]
 fn check(server: &Server, steps: &[(&str, &str)]) {
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     for (sql, expected) in steps {
         assert_eq!(query_summary(client, sql), *expected, "{sql}");
     }
@@ -20,7 +20,7 @@ fn check(server: &Server, steps: &[(&str, &str)]) {
 
 #[test]
 fn changes_and_locks_survive_crashes() {
-    let mut server = start("2pc-crash", ENABLED);
+    let mut server = start("2pc-crash", ENABLE_TWO_PHASE_ARGS);
     server.psql(
         "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT generate_series(1, 2000), 0;
          CREATE TABLE child (a int REFERENCES t); CREATE TABLE doomed (); CREATE TABLE x (a int); CREATE TABLE y (a int)",
@@ -33,7 +33,7 @@ fn changes_and_locks_survive_crashes() {
          BEGIN; INSERT INTO x VALUES (8); PREPARE TRANSACTION 'undone';
          BEGIN; INSERT INTO x VALUES (9); PREPARE TRANSACTION 'done'",
     );
-    let mut open = RawClient::session(server.port);
+    let mut open = RawClient::open_session(server.port);
     query_summary(&mut open, "BEGIN; DELETE FROM t WHERE a = 3");
     check(&server, &[("COMMIT PREPARED 'done'", ""), ("ROLLBACK PREPARED 'undone'", "")]);
     for _ in 0..3 {
@@ -52,7 +52,7 @@ fn changes_and_locks_survive_crashes() {
                 ("BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE y; INSERT INTO x VALUES (1); COMMIT", "40001"),
             ],
         );
-        server = crash(server);
+        server = crash_and_restart(server);
     }
     let outcome = [
         ("SELECT b FROM t WHERE a <= 4 ORDER BY a FOR UPDATE NOWAIT", "1 3 0 0"),
@@ -63,14 +63,14 @@ fn changes_and_locks_survive_crashes() {
         &[("TABLE made", "42P01"), ("COMMIT PREPARED 'kept'", ""), ("ROLLBACK PREPARED 'skew'", "")],
     );
     check(&server, &outcome);
-    check(&crash(server), &outcome);
+    check(&crash_and_restart(server), &outcome);
 }
 
 #[test]
 fn waiters_stay_blocked_until_the_second_phase() {
-    let server = start("2pc-wait", ENABLED);
+    let server = start("2pc-wait", ENABLE_TWO_PHASE_ARGS);
     server.psql("CREATE TABLE t AS SELECT 1 AS a");
-    let [client, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let [client, waiter] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     let blockers = format!("SELECT pg_blocking_pids({})", query_summary(waiter, "SELECT pg_backend_pid()"));
     for (waits, answer) in
         [("UPDATE t SET a = a + 1 RETURNING a", "11"), ("CREATE INDEX CONCURRENTLY ON t (a)", "")]
@@ -81,7 +81,7 @@ fn waiters_stay_blocked_until_the_second_phase() {
         assert_eq!(query_summary(client, "PREPARE TRANSACTION 'p'"), "");
         wait_until("it waits for the prepared transaction", || query_summary(client, &blockers) == "{0}");
         assert_eq!(query_summary(client, "COMMIT PREPARED 'p'"), "");
-        assert_eq!(gist(&waiter.read_until_ready()), answer);
+        assert_eq!(response_summary(&waiter.read_until_ready()), answer);
     }
     assert_eq!(query_summary(client, "SET enable_seqscan = off; SELECT a FROM t WHERE a = 110"), "110");
 }

@@ -1,8 +1,8 @@
 //! Tests settings and authentication files in a PostgreSQL 18 cluster.
 
-use super::{gist, query_summary, start, wait_until};
+use super::{query_summary, response_summary, start, wait_until};
 use redoubt_conformance::Server;
-use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use std::fs;
 
 fn start_18(name: &str, settings: &[&str]) -> Server {
@@ -13,10 +13,10 @@ fn start_18(name: &str, settings: &[&str]) -> Server {
 /// Logs in, and returns the session or the error code.
 fn log_in(server: &Server, user: &str) -> Result<RawClient, String> {
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
+    client.send_bytes(&encode_startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));
     loop {
         match client.receive().expect("an answer") {
-            message if message.kind == b'E' => return Err(gist(&[message])),
+            message if message.kind == b'E' => return Err(response_summary(&[message])),
             message if message.kind == b'Z' => return Ok(client),
             _ => {}
         }
@@ -34,7 +34,7 @@ fn a_server_starts_with_settings_of_both_versions() {
         "reserved_connections=17",
     ];
     let server = start_18("settings-18", &settings);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     assert_eq!(
         query_summary(client, "SHOW debug_parallel_query; SHOW log_connections; SHOW old_snapshot_threshold"),
         "on receipt 42704"
@@ -49,23 +49,23 @@ fn a_server_starts_with_settings_of_both_versions() {
 #[test]
 fn a_login_trigger_shows_its_wait_and_can_be_terminated() {
     let server = start_18("login-18", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     query_summary(
         client,
         "CREATE FUNCTION hang() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'",
     );
     query_summary(client, "CREATE EVENT TRIGGER hang ON login EXECUTE FUNCTION hang()");
     let mut held = RawClient::connect(server.port);
-    held.send_bytes(&startup(b"user\0postgres\0\0"));
+    held.send_bytes(&encode_startup(b"user\0postgres\0\0"));
     let terminate = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
     wait_until("the trigger sleeps", || query_summary(client, terminate) == "t");
-    assert_eq!(gist(&held.read_until_closed()), "57P01");
+    assert_eq!(response_summary(&held.read_until_closed()), "57P01");
 }
 
 #[test]
 fn authentication_files_support_includes_and_patterns() {
     let server = start_18("includes-18", &[]);
-    let client = &mut RawClient::session(server.port);
+    let client = &mut RawClient::open_session(server.port);
     fs::create_dir(server.dir.join("rules")).unwrap();
     for (file, text) in [
         ("pg_hba.conf", "include_if_exists nothing\ninclude_dir rules\nlocal all all peer map=staff"),

@@ -1,7 +1,7 @@
 //! Tests file-based extensions (the cases that a script cannot cover), `amcheck` during concurrent writes,
 //! `auto_explain`, and `pg_cron` on a single server.
 
-use super::extensions::{client, dump, run_ok};
+use super::extensions::{client_command, dump, run_ok};
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 use std::time::{Duration, Instant};
@@ -95,7 +95,7 @@ fn invalid_extension_files_are_reported_and_not_listed() {
 
 #[test]
 fn amcheck_finds_no_errors_during_writes_or_in_the_catalogs() {
-    const CHECK: &str =
+    const CHECK_QUERY: &str =
         "SELECT bt_index_parent_check('by_key', true, true); SELECT * FROM verify_heapam('t', false, true)";
     let server = start("amcheck", &[]);
     server.psql("CREATE EXTENSION amcheck; CREATE TABLE t (id serial, key text, n int, long text)");
@@ -111,7 +111,7 @@ fn amcheck_finds_no_errors_during_writes_or_in_the_catalogs() {
             run_ok(server.psql_command().args(round.repeat(10).iter().flat_map(|sql| ["-c", sql])))
         });
         while !writer.is_finished() {
-            assert_eq!(server.psql(&[CHECK; 5].join(";")).trim(), "");
+            assert_eq!(server.psql(&[CHECK_QUERY; 5].join(";")).trim(), "");
         }
     });
     server.psql("SELECT bt_index_parent_check(indexrelid, true) FROM pg_index");
@@ -126,15 +126,17 @@ fn slow_statements_have_their_plans_logged() {
     server.psql(
         "CREATE FUNCTION p() RETURNS void LANGUAGE plpgsql AS 'BEGIN UPDATE t SET n = n WHERE n = 1; END'",
     );
-    assert!(!Server::log(&server.dir).contains("plan:"));
+    assert!(!Server::read_log(&server.dir).contains("plan:"));
     let unprivileged = "SET ROLE pg_monitor; SET auto_explain.log_analyze = on";
     server.psql(unprivileged);
     assert_fails_with(&server, &format!("LOAD 'auto_explain'; {unprivileged}"), "permission denied");
     let plans = |setting: &str, sql: &str| {
         let (before, set) =
-            (Server::log(&server.dir).len(), format!("LOAD 'auto_explain'; SET auto_explain.{setting}"));
+            (Server::read_log(&server.dir).len(), format!("LOAD 'auto_explain'; SET auto_explain.{setting}"));
         run_ok(server.psql_command().args(["-c", &set, "-c", sql]));
-        Vec::from_iter(Server::log(&server.dir)[before..].split(" ms  plan:\n\t").skip(1).map(String::from))
+        Vec::from_iter(
+            Server::read_log(&server.dir)[before..].split(" ms  plan:\n\t").skip(1).map(String::from),
+        )
     };
     for (setting, sql, count, words) in [
         ("sample_rate = 1", "TABLE t", 1, "Query Text: TABLE t\n\tSeq Scan on t  (cost="),
@@ -153,8 +155,12 @@ fn slow_statements_have_their_plans_logged() {
     server.psql("ALTER ROLE postgres SET session_preload_libraries = auto_explain");
     let file = server.dir.with_extension("sql");
     fs::write(&file, "SELECT n FROM t WHERE n = :client_id;\n").expect("writable");
-    run_ok(client(redoubt_conformance::pgbench(), &server).args(["-nt2", "-Mprepared", "-f"]).arg(file));
-    assert_eq!(Server::log(&server.dir).matches("Query Text: SELECT n FROM t WHERE n = $1").count(), 2);
+    run_ok(
+        client_command(redoubt_conformance::pgbench_path(), &server)
+            .args(["-nt2", "-Mprepared", "-f"])
+            .arg(file),
+    );
+    assert_eq!(Server::read_log(&server.dir).matches("Query Text: SELECT n FROM t WHERE n = $1").count(), 2);
 }
 
 #[test]

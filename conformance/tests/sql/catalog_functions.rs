@@ -3,8 +3,8 @@
 use redoubt_conformance::{Server, project_path, scratch_dir};
 use std::process::Command;
 
-const OBJECTS: &str = include_str!("catalog_functions/objects.sql");
-const CALLS: &str = include_str!("catalog_functions/calls.sql");
+const OBJECTS_SQL: &str = include_str!("catalog_functions/objects.sql");
+const CALLS_SQL: &str = include_str!("catalog_functions/calls.sql");
 /// A pattern for the `XX000` messages that PostgreSQL also raises for nonsensical arguments.
 const EXPECTED_INTERNAL_ERRORS: &str =
     "typmod: |abbreviation: |weight: |6-element|cache lookup failed for type 1$";
@@ -19,9 +19,9 @@ fn every_function_works_or_is_listed_in_the_manual() {
     let rows = section.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
     let listed = Vec::from_iter(rows.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
     let server = Server::start(&scratch_dir("every-function").join("data"));
-    server.psql(OBJECTS);
+    server.psql(OBJECTS_SQL);
     let printed = server.psql(&format!(
-        "{CALLS}
+        "{CALLS_SQL}
          CREATE TEMP TABLE failed AS SELECT * FROM calls, pg_temp.answers(sql)
          WHERE state = 'XX000' AND said !~ '{EXPECTED_INTERNAL_ERRORS}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES}';
          SELECT DISTINCT coalesce(sql || ': ' || said, 'listed, but works: ' || pattern)
@@ -38,7 +38,7 @@ fn every_function_works_or_is_listed_in_the_manual() {
 fn a_dump_of_every_kind_of_object_restores() {
     let dir = scratch_dir("own-dump");
     let (source, target) = (Server::start(&dir.join("source")), Server::start(&dir.join("target")));
-    source.psql(OBJECTS);
+    source.psql(OBJECTS_SQL);
     let dump = |server: &Server| {
         let output = Command::new("pg_dumpall")
             .args([

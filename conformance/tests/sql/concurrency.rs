@@ -1,22 +1,22 @@
 //! Tests keys under many concurrent clients: upserts lose no updates, duplicates are never inserted, and foreign keys
 //! never dangle.
 
-use redoubt_conformance::{PsqlSession, Server, pgbench, scratch_dir};
+use redoubt_conformance::{PsqlSession, Server, pgbench_path, scratch_dir};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const CLIENTS: u32 = 16;
+const CLIENT_COUNT: u32 = 16;
 const TRANSACTIONS: u32 = 200;
 
 /// Runs a pgbench script with all clients, and returns their errors as text.
-fn run(server: &Server, dir: &Path, script: &str) -> String {
+fn run_pgbench_script(server: &Server, dir: &Path, script: &str) -> String {
     let file = dir.join("script");
     fs::write(&file, script).expect("the scratch directory is writable");
-    let output = Command::new(pgbench())
+    let output = Command::new(pgbench_path())
         .args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "-n"])
-        .args(["-c", &CLIENTS.to_string(), "-t", &TRANSACTIONS.to_string(), "-f"])
+        .args(["-c", &CLIENT_COUNT.to_string(), "-t", &TRANSACTIONS.to_string(), "-f"])
         .arg(&file)
         .arg("postgres")
         .output()
@@ -31,17 +31,18 @@ fn key_constraints_hold_under_many_clients() {
     server.psql("CREATE TABLE u (k int PRIMARY KEY, n int NOT NULL)");
 
     // Every upsert takes effect, even when other clients target the same key.
-    let errors = run(
+    let errors = run_pgbench_script(
         &server,
         &dir,
         "\\set k random(1, 40)\nINSERT INTO u VALUES (:k, 1) ON CONFLICT (k) DO UPDATE SET n = u.n + 1;\n",
     );
     assert!(!errors.contains("ERROR"), "{errors}");
-    let expected = format!("{}|40", CLIENTS * TRANSACTIONS);
+    let expected = format!("{}|40", CLIENT_COUNT * TRANSACTIONS);
     assert_eq!(server.psql("SELECT sum(n), count(*) FROM u"), expected);
 
     // A client stops at its first duplicate, and every client hits one.
-    let errors = run(&server, &dir, "\\set k random(1, 2000)\nINSERT INTO u VALUES (:k + 1000, 0);\n");
+    let errors =
+        run_pgbench_script(&server, &dir, "\\set k random(1, 2000)\nINSERT INTO u VALUES (:k + 1000, 0);\n");
     assert!(errors.contains("duplicate key value violates unique constraint \"u_pkey\""), "{errors}");
     let by_table =
         "SET enable_indexscan = off; SET enable_bitmapscan = off; SET enable_indexonlyscan = off; ";
@@ -52,7 +53,7 @@ fn key_constraints_hold_under_many_clients() {
 
     // Parent rows are inserted and deleted while child rows are inserted, in transactions that stay open for a while.
     server.psql("CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (p int REFERENCES parent)");
-    let errors = run(
+    let errors = run_pgbench_script(
         &server,
         &dir,
         "\\set k random(1, 30)\n\\set what random(1, 3)\n\\if :what = 1\n\
@@ -99,7 +100,7 @@ fn indexes_are_built_during_concurrent_writes() {
         let writer = scope.spawn(|| {
             let mut errors = String::new();
             while writes_on.load(Ordering::Relaxed) {
-                errors += &run(&server, &dir, script);
+                errors += &run_pgbench_script(&server, &dir, script);
             }
             errors
         });
@@ -169,13 +170,13 @@ fn foreign_key_checks_lock_the_referenced_rows() {
     server.psql(
         "CREATE TABLE parent (id int PRIMARY KEY, note text); CREATE TABLE child (p int REFERENCES parent)",
     );
-    const PARENTS: u32 = 5;
-    const CHILDREN: usize = 6;
-    for parent in 1..=PARENTS {
+    const PARENT_COUNT: u32 = 5;
+    const CHILD_COUNT: usize = 6;
+    for parent in 1..=PARENT_COUNT {
         server.psql(&format!("INSERT INTO parent VALUES ({parent})"));
         // Insert children in open transactions. Their rows are invisible to others, but their locks on the parent take
         // effect.
-        let mut makers: Vec<PsqlSession> = (0..CHILDREN).map(|_| PsqlSession::start(&server)).collect();
+        let mut makers: Vec<PsqlSession> = (0..CHILD_COUNT).map(|_| PsqlSession::start(&server)).collect();
         for maker in &mut makers {
             assert_eq!(maker.run(&format!("BEGIN; INSERT INTO child VALUES ({parent});")), "00000");
         }

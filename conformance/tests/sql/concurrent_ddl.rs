@@ -4,11 +4,11 @@
 use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-const SESSIONS: u64 = 4;
+const SESSION_COUNT: u64 = 4;
 const STATEMENTS_PER_SESSION: u64 = 400;
 
 /// Templates of the random statements. `#` and `@` are each replaced with one of three numbers.
-const STATEMENTS: &[&str] = &[
+const STATEMENT_TEMPLATES: &[&str] = &[
     "CREATE TABLE t# (id serial PRIMARY KEY, a int)",
     "CREATE TABLE t# (id int PRIMARY KEY DEFAULT 1, a int REFERENCES t@ INITIALLY DEFERRED)",
     "CREATE VIEW v# AS SELECT x.id, y.a FROM t# x, t@ y",
@@ -35,12 +35,12 @@ const STATEMENTS: &[&str] = &[
 ];
 
 /// Runs one session's statements, and returns each with its SQLSTATE.
-fn run(server: &Server, seed: u64) -> Vec<(String, String)> {
+fn run_session(server: &Server, seed: u64) -> Vec<(String, String)> {
     let mut session = PsqlSession::start(server);
     session.run("SET deadlock_timeout = '20ms'; SET client_min_messages = error;");
     let one = |step| {
         let drawn = BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, step)) as usize;
-        let text = STATEMENTS[drawn / 9 % STATEMENTS.len()];
+        let text = STATEMENT_TEMPLATES[drawn / 9 % STATEMENT_TEMPLATES.len()];
         let text = text.replace('#', &(drawn % 3).to_string()).replace('@', &(drawn / 3 % 3).to_string());
         (session.run(&format!("{text};")), text)
     };
@@ -51,7 +51,8 @@ fn run(server: &Server, seed: u64) -> Vec<(String, String)> {
 fn random_ddl_causes_no_internal_error() {
     let server = &Server::start(&scratch_dir("concurrent-ddl").join("data"));
     let outcomes: Vec<(String, String)> = std::thread::scope(|scope| {
-        let sessions: Vec<_> = (0..SESSIONS).map(|seed| scope.spawn(move || run(server, seed))).collect();
+        let sessions: Vec<_> =
+            (0..SESSION_COUNT).map(|seed| scope.spawn(move || run_session(server, seed))).collect();
         sessions.into_iter().flat_map(|session| session.join().expect("the session ends")).collect()
     });
     let internal: Vec<_> = outcomes.iter().filter(|(state, _)| state.starts_with("XX")).collect();

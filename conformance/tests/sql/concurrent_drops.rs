@@ -1,19 +1,19 @@
 //! Tests that a role or schema is never dropped while an open transaction creates a dependency on it.
 
-use crate::isolation::Expect::{Blocks, Ends};
-use crate::isolation::check;
+use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir};
 
-const SETUP: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b CASCADE; DROP ROLE IF EXISTS r; \
+const SETUP_SQL: &str = "SET client_min_messages = error; DROP SCHEMA IF EXISTS a, b CASCADE; DROP ROLE IF EXISTS r; \
     CREATE ROLE r; CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (); CREATE FUNCTION a.f() RETURNS int RETURN 1";
 
 #[test]
 fn when_a_drop_races_with_a_new_dependency_the_later_one_fails() {
-    const IN_USE: &str = "2BP01: role \"r\" cannot be dropped because some objects depend on it";
+    const ROLE_IN_USE_ERROR: &str = "2BP01: role \"r\" cannot be dropped because some objects depend on it";
     let server = Server::start(&scratch_dir("concurrent-drops").join("data"));
     for (first, second, outcome) in [
-        ("ALTER FUNCTION a.f() OWNER TO r", "DROP ROLE r", IN_USE),
-        ("GRANT SELECT ON a.t TO r", "DROP ROLE r", IN_USE),
+        ("ALTER FUNCTION a.f() OWNER TO r", "DROP ROLE r", ROLE_IN_USE_ERROR),
+        ("GRANT SELECT ON a.t TO r", "DROP ROLE r", ROLE_IN_USE_ERROR),
         ("DROP ROLE r", "ALTER TABLE a.t OWNER TO r", "42704: role r was concurrently dropped"),
         ("DROP SCHEMA b", "ALTER FUNCTION a.f() SET SCHEMA b", "42704: schema b was concurrently dropped"),
         (
@@ -28,6 +28,6 @@ fn when_a_drop_races_with_a_new_dependency_the_later_one_fails() {
             (1, second, Blocks, None),
             (0, "COMMIT", Ends(""), Some((1, outcome))),
         ];
-        check(first, &server, SETUP, &steps);
+        run_scenario(first, &server, SETUP_SQL, &steps);
     }
 }

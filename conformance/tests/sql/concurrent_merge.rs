@@ -1,10 +1,10 @@
 //! Tests MERGE with NOT MATCHED BY SOURCE on rows that another transaction has changed.
 
-use crate::isolation::Expect::{Blocks, Ends};
-use crate::isolation::check;
+use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const MERGE: &str = "WITH m AS (MERGE INTO t USING generate_series(1, 1) s ON k = s \
+const MERGE_SQL: &str = "WITH m AS (MERGE INTO t USING generate_series(1, 1) s ON k = s \
      WHEN MATCHED THEN UPDATE SET n = n + 1 WHEN NOT MATCHED THEN INSERT VALUES (s, 0) \
      WHEN NOT MATCHED BY SOURCE THEN UPDATE SET n = -n RETURNING k, old.n, new.n) TABLE m ORDER BY 1, 2";
 
@@ -24,10 +24,10 @@ fn the_newest_row_version_determines_the_merge_clause() {
         ] {
             let steps = [
                 (0, change, Ends(""), None),
-                (1, MERGE, Blocks, None),
+                (1, MERGE_SQL, Blocks, None),
                 (0, "COMMIT", Ends(""), Some((1, returned))),
             ];
-            check(change, &server, &setup, &steps);
+            run_scenario(change, &server, &setup, &steps);
         }
     }
 }

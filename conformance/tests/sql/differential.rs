@@ -4,35 +4,35 @@
 
 use redoubt_conformance::generators::{self, OLD_DIRECTORIES, REDOUBT_SETTINGS, Servers};
 use redoubt_conformance::{
-    Suite, Tally, Target, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
-    unused_ports,
+    ComparisonTally, Suite, TestServer, old_directory, readable_copy, redoubt_binary, scratch_dir,
+    unused_port, unused_ports,
 };
 
 const SEED: u64 = 7;
 
 #[test]
 fn queries() {
-    check("queries");
+    check_generator("queries");
 }
 
 #[test]
 fn ordered() {
-    check("ordered");
+    check_generator("ordered");
 }
 
 #[test]
 fn views() {
-    check("views");
+    check_generator("views");
 }
 
 #[test]
 fn partitions() {
-    check("partitions");
+    check_generator("partitions");
 }
 
 #[test]
 fn types() {
-    check("types");
+    check_generator("types");
 }
 
 #[test]
@@ -47,27 +47,27 @@ fn changes() {
 
 #[test]
 fn interleavings() {
-    check("interleavings");
+    check_generator("interleavings");
 }
 
 #[test]
 fn rephrased() {
-    check("rephrased");
+    check_generator("rephrased");
 }
 
 #[test]
 fn schemas() {
-    check("schemas");
+    check_generator("schemas");
 }
 
 #[test]
 fn migrations() {
-    check("migrations");
+    check_generator("migrations");
 }
 
 #[test]
 fn shapes() {
-    check("shapes");
+    check_generator("shapes");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn row_locks() {
 
 #[test]
 fn sessions() {
-    check("sessions");
+    check_generator("sessions");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_sample_of_generated_scripts_matches_postgresql() {
 #[test]
 fn a_sample_of_each_generator_matches_on_18() {
     let Some(mut pair) = ServerPair::for_major(18) else { return };
-    for generator in generators::ALL {
+    for generator in generators::ALL_GENERATORS {
         pair.check(generator.name, 5, None);
     }
 }
@@ -138,7 +138,7 @@ fn old_directories_accept_every_kind_of_write() {
 #[test]
 fn a_reader_and_a_standby_give_the_same_results_as_the_writer() {
     let Some(pair) = ServerPair::for_major(15) else { return };
-    let counts = ServerPair { has_replicas: true, ..pair }.check("partitions", 20, None).on_replicas;
+    let counts = ServerPair { has_replicas: true, ..pair }.check("partitions", 20, None).replica_match_counts;
     for kind in [
         "beside an open transaction",
         "beside a prepared transaction",
@@ -157,12 +157,12 @@ fn a_reader_and_a_standby_give_the_same_results_as_the_writer() {
 fn a_sample_of_each_generator_matches_on_replicas() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     pair.has_replicas = true;
-    for generator in generators::ALL {
-        assert!(!pair.check(generator.name, 10, None).on_replicas.is_empty(), "{}", generator.name);
+    for generator in generators::ALL_GENERATORS {
+        assert!(!pair.check(generator.name, 10, None).replica_match_counts.is_empty(), "{}", generator.name);
     }
 }
 
-fn check(name: &str) {
+fn check_generator(name: &str) {
     if let Some(mut pair) = ServerPair::for_major(15) {
         pair.check(name, 1, None);
     }
@@ -173,15 +173,15 @@ fn check(name: &str) {
 fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
     const SYNTAX_ERROR: &str = "42601";
     let Some(mut pair) = ServerPair::for_major(15) else { return };
-    let events = pair.check(name, divisor, None).events;
+    let events = pair.check(name, divisor, None).event_counts;
     assert!(expected.iter().all(|event| events.contains_key(*event)), "{name}: {events:?}");
     assert!(!events.contains_key(SYNTAX_ERROR), "{name}: {events:?}");
 }
 
 struct ServerPair {
     suite: Suite,
-    postgres: Target,
-    redoubt: Target,
+    postgres: TestServer,
+    redoubt: TestServer,
     has_replicas: bool,
     /// The mean number of requests between two switchovers, if there are any.
     switchover_interval: Option<usize>,
@@ -189,15 +189,15 @@ struct ServerPair {
 
 impl ServerPair {
     fn for_major(major: u32) -> Option<ServerPair> {
-        let suite = Suite::or_skip(major, "generators beside PostgreSQL")?;
+        let suite = Suite::for_major_or_skip(major, "generators beside PostgreSQL")?;
         let home = scratch_dir("differential");
         let copy = readable_copy(&suite, &home).expect("a copy of the suite");
-        let postgres = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
-        let mut redoubt = Target::redoubt(
+        let postgres = TestServer::postgres(&copy, &[], home.join("postgresql"), unused_port());
+        let mut redoubt = TestServer::redoubt(
             &suite,
             redoubt_binary(),
             home.join("redoubt"),
-            unused_ports(Target::PORTS_WITH_READER),
+            unused_ports(TestServer::PORT_COUNT_WITH_READER),
         );
         redoubt.settings = REDOUBT_SETTINGS;
         Some(ServerPair { suite, postgres, redoubt, has_replicas: false, switchover_interval: None })
@@ -205,19 +205,19 @@ impl ServerPair {
 
     /// Runs `1 / divisor` of the generator's usual number of cases, in a new data directory or in one from an earlier
     /// release.
-    fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
+    fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> ComparisonTally {
         let ServerPair { suite, postgres, redoubt, has_replicas, switchover_interval } = self;
         postgres.start_fresh().expect("PostgreSQL starts");
         let switchovers = switchover_interval
             .map(|interval| redoubt.start_with_switchovers(SEED, interval).expect("Redoubt starts"));
         let started = match directory {
             _ if switchovers.is_some() => Ok(None),
-            Some(name) => redoubt.start_from(&old_directory(name)).map(|()| None),
+            Some(name) => redoubt.start_from_archived_dir(&old_directory(name)).map(|()| None),
             None if *has_replicas => redoubt.start_with_replicas().map(Some),
             None => redoubt.start_fresh().map(|()| None),
         };
         let (_standby, replicas) = started.expect("Redoubt starts").unzip();
-        let generator = generators::by_name(name).expect("a generator");
+        let generator = generators::generator_by_name(name).expect("a generator");
         let check_integrity = &|options: &[String]| redoubt.check_integrity(options);
         let (redoubt_port, has_switchovers) =
             (switchovers.as_ref().map_or(redoubt.port, |proxy| proxy.port), switchovers.is_some());
@@ -229,22 +229,25 @@ impl ServerPair {
             suite,
             check_integrity,
         };
-        let tally = generator.run_and_check(&servers, SEED, generator.cases / divisor);
+        let tally = generator.run_and_check(&servers, SEED, generator.default_cases / divisor);
         let different: Vec<String> =
-            tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
+            tally.differences.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
         assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), redoubt.log_tail(40));
-        assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
+        assert!(tally.total() >= generator.default_cases / divisor, "{tally:?}");
         // Statements that fail on both servers would prove nothing.
-        assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
-        assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
+        assert!(tally.same_count > (tally.total() - tally.different_order_count) * 3 / 4, "{tally:?}");
+        assert!(tally.different_order_count <= generator.default_cases / 2, "{tally:?}");
         // A comparison is skipped when, for example, a replica hangs until the statement's timeout.
-        let unanswered = tally.on_replicas.get("not compared").copied().unwrap_or(0);
+        let unanswered = tally.replica_match_counts.get("not compared").copied().unwrap_or(0);
         assert!(
-            unanswered <= tally.on_replicas.get("after a commit").map_or(0, |same| same / 4),
+            unanswered <= tally.replica_match_counts.get("after a commit").map_or(0, |same| same / 4),
             "{tally:?}"
         );
         if let Some(switchovers) = switchovers {
-            assert!(switchovers.count().expect("every switchover works") > 0, "{name} had no switchover");
+            assert!(
+                switchovers.switchover_count().expect("every switchover works") > 0,
+                "{name} had no switchover"
+            );
         }
         assert!(!tally.ageing_counts.is_empty(), "{name} has aged no table");
         tally

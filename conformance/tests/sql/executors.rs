@@ -3,11 +3,11 @@
 //! Without a network or a previously fetched suite, the test prints SKIPPED and the reason.
 
 use redoubt_conformance::{
-    ExecutorProxy, Suite, SuiteRun, Target, redoubt_binary, report_skipped, scratch_dir, unused_port,
+    ExecutorProxy, Suite, SuiteRun, TestServer, redoubt_binary, report_skipped, scratch_dir, unused_port,
 };
 
 /// The suite files to run, in schedule order. The first one creates the tables.
-const FILES: [&str; 10] = [
+const SUITE_FILES: [&str; 10] = [
     "test_setup",
     "create_index",
     "select",
@@ -30,7 +30,7 @@ fn the_executors_agree_about_the_suite() {
         }
     };
     let home = scratch_dir("executors");
-    let target = Target::redoubt(&suite, redoubt_binary(), home.join("server"), unused_port());
+    let target = TestServer::redoubt(&suite, redoubt_binary(), home.join("server"), unused_port());
     let mut both = None;
     let run = SuiteRun::start_with_proxy(&suite, target, home.join("output"), "regression", |port| {
         let proxy = ExecutorProxy::start(port).map_err(|error| error.to_string())?;
@@ -39,15 +39,19 @@ fn the_executors_agree_about_the_suite() {
         Ok(port)
     });
     let (mut run, both) = (run.expect("a server"), both.expect("a proxy"));
-    for name in FILES {
+    for name in SUITE_FILES {
         both.begin_file(name);
         let file = run.run_file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert!(!file.crashed && !file.hung, "{name} crashes or hangs:\n{}", file.log);
+        assert!(!file.crashed && !file.hung, "{name} crashes or hangs:\n{}", file.crash_log);
     }
     let tally = both.tally();
-    for found in &tally.disagreements {
+    for found in &tally.mismatches {
         eprintln!("{found}");
     }
-    assert!(tally.disagreements.is_empty(), "{}", tally.summary(20));
-    assert!(tally.ran > 150, "too little has run in DataFusion to say anything:\n{}", tally.summary(20));
+    assert!(tally.mismatches.is_empty(), "{}", tally.summary(20));
+    assert!(
+        tally.completed_count > 150,
+        "too little has run in DataFusion to say anything:\n{}",
+        tally.summary(20)
+    );
 }

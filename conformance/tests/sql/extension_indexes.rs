@@ -3,12 +3,12 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const BY_INDEX: &str = "SET enable_seqscan = off; SET enable_sort = off";
-const BY_TABLE: &str = "SET enable_indexscan = off; SET enable_bitmapscan = off";
+const FORCE_INDEX_SCAN_SQL: &str = "SET enable_seqscan = off; SET enable_sort = off";
+const FORCE_SEQ_SCAN_SQL: &str = "SET enable_indexscan = off; SET enable_bitmapscan = off";
 
 /// Compares the queries' results with and without indexes: after the indexes are built, and after changes, a vacuum and
 /// a crash. `setup` creates a table `t` with its indexes, and a function `row_for(id)`.
-pub(crate) fn check(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
+pub(crate) fn check_indexes_match_scan(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
     let compare = |server: &Server| {
         let all = |settings: &str, prefix: &str| {
             let statements =
@@ -16,7 +16,11 @@ pub(crate) fn check(name: &str, setup: &str, columns: &str, queries: &[String]) 
             let output = server.psql(&format!("{settings}; {}", statements.join(";")));
             Vec::from_iter(output.split("next").skip(1).map(str::to_owned))
         };
-        let (plans, found, expected) = (all(BY_INDEX, "EXPLAIN"), all(BY_INDEX, ""), all(BY_TABLE, ""));
+        let (plans, found, expected) = (
+            all(FORCE_INDEX_SCAN_SQL, "EXPLAIN"),
+            all(FORCE_INDEX_SCAN_SQL, ""),
+            all(FORCE_SEQ_SCAN_SQL, ""),
+        );
         for (at, query) in queries.iter().enumerate() {
             assert!(
                 plans[at].contains("Index Cond") || plans[at].contains("Order By"),
@@ -63,7 +67,7 @@ fn cube_indexes_match_a_scan_with_mixed_dimensions() {
     queries.extend(
         [1, -1, 4, -4].map(|bound| format!("SELECT (c ~> ({bound})) + 0 FROM t ORDER BY c ~> ({bound})")),
     );
-    let server = check("indexes-cube", setup, "c", &queries);
+    let server = check_indexes_match_scan("indexes-cube", setup, "c", &queries);
 
     // Each row fits in an index entry, but the bounding box of all rows does not fit in a page.
     let columns = [0, 1, 2, 3, 4, 5]
@@ -81,8 +85,9 @@ fn bloom_indexes_match_a_scan_as_their_parameters_change() {
         CREATE INDEX i ON t USING bloom (a, b); ALTER INDEX i SET (length = 130, col2 = 7)";
     let queries = ["a = 7", "b = '-3'", "b = '3' AND a = -1", "a = 1 OR b = '1'"]
         .map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
-    let server = check("indexes-bloom", setup, "a, b", &queries);
-    let plan = server.psql(&format!("{BY_INDEX}; EXPLAIN ANALYZE SELECT FROM t WHERE a = 99 AND b = 'x'"));
+    let server = check_indexes_match_scan("indexes-bloom", setup, "a, b", &queries);
+    let plan = server
+        .psql(&format!("{FORCE_INDEX_SCAN_SQL}; EXPLAIN ANALYZE SELECT FROM t WHERE a = 99 AND b = 'x'"));
     assert!(!plan.contains("Rows Removed"), "the signatures rule out every row: {plan}");
 }
 
@@ -116,11 +121,12 @@ fn vector_indexes_match_a_scan_for_each_type() {
             ));
         }
     }
-    let server = check("indexes-vectors", &setup, "h, s, b, listed_h, listed_b", &queries);
+    let server = check_indexes_match_scan("indexes-vectors", &setup, "h, s, b, listed_h, listed_b", &queries);
     for query in queries.iter().filter(|query| query.contains("listed")) {
         let one_list = "SET ivfflat.probes = 1; SET ivfflat.iterative_scan = off";
-        let divided = server
-            .psql(&format!("{BY_INDEX}; {one_list}; SELECT count(*) BETWEEN 1 AND 80 FROM ({query}) s"));
+        let divided = server.psql(&format!(
+            "{FORCE_INDEX_SCAN_SQL}; {one_list}; SELECT count(*) BETWEEN 1 AND 80 FROM ({query}) s"
+        ));
         assert_eq!(divided.lines().last(), Some("t"), "{query}");
     }
 }
@@ -181,8 +187,12 @@ fn an_index_is_not_used_for_an_operator_that_it_does_not_implement() {
         ("WHERE name ^@ 'ali'", "aligned", false),
         ("WHERE name LIKE 'ali%'", "aligned", true),
     ] {
-        assert_eq!(server.psql(&format!("{BY_INDEX}; SELECT name FROM t {rest}")), name, "{rest}");
-        let plan = server.psql(&format!("{BY_INDEX}; EXPLAIN SELECT name FROM t {rest}"));
+        assert_eq!(
+            server.psql(&format!("{FORCE_INDEX_SCAN_SQL}; SELECT name FROM t {rest}")),
+            name,
+            "{rest}"
+        );
+        let plan = server.psql(&format!("{FORCE_INDEX_SCAN_SQL}; EXPLAIN SELECT name FROM t {rest}"));
         assert_eq!(plan.contains("Index Scan"), uses_index, "{plan}");
     }
     let kept = server.psql(

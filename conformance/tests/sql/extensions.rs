@@ -1,14 +1,14 @@
 //! Tests extension behaviour that a script cannot cover: dumps, restarts, binary formats, `pg_stat_statements` and
 //! unimplemented features.
 
-use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use std::process::Command;
 
-const INSTALL_ALL: &str = "SET redoubt.extension_path = '';
+const INSTALL_ALL_SQL: &str = "SET redoubt.extension_path = '';
     DO $$ DECLARE e name; BEGIN FOR e IN SELECT name FROM pg_available_extensions WHERE name <> 'pg_cron' LOOP
     EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', e); END LOOP; END $$";
 
-const SCHEMA: &str = "
+const SCHEMA_SQL: &str = "
     CREATE TABLE t (id uuid DEFAULT uuid_generate_v4(), name citext UNIQUE, facts hstore, path ltree, pattern lquery,
         words ltxtquery, v vector(2), h halfvec(2), s sparsevec(9), c cube, e earth, EXCLUDE USING gist (id WITH =));
     CREATE INDEX ON t USING gin (id, facts, name gin_trgm_ops);
@@ -25,7 +25,7 @@ pub(super) fn run_ok(command: &mut Command) -> String {
     String::from_utf8(output.stdout).expect("clients print UTF-8")
 }
 
-pub(super) fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
+pub(super) fn client_command(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
     let mut command = Command::new(program);
     command
         .args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"])
@@ -35,12 +35,12 @@ pub(super) fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> C
 
 /// Returns pg_dump's output, without the lines that contain a random key.
 pub(super) fn dump(server: &Server) -> String {
-    let dump = run_ok(&mut client("pg_dump", server));
+    let dump = run_ok(&mut client_command("pg_dump", server));
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
 /// Statements that create test objects. Each is written as `pg_dump` prints it, except for white space.
-const OBJECTS: &[&str] = &[
+const OBJECT_DEFINITIONS: &[&str] = &[
     "CREATE EXTENSION IF NOT EXISTS file_fdw WITH SCHEMA public",
     "CREATE TYPE public.pair AS ( a integer, b text )",
     "CREATE TABLE public.t OF public.pair ( a NOT NULL )",
@@ -66,12 +66,12 @@ fn foreign_tables_and_other_objects_survive_a_crash_and_a_dump() {
     let dir = scratch_dir("objects-dump");
     let server = Server::start(&dir.join("first"));
     server.psql("CREATE OR REPLACE PROCEDURAL LANGUAGE plpgsql");
-    server.psql(&OBJECTS.join(";"));
+    server.psql(&OBJECT_DEFINITIONS.join(";"));
     server.psql("SELECT lo_put(7, 3000, repeat('large', 9000)::bytea)");
     let content = server.psql("SELECT md5(lo_get(7))");
     let dumped = dump(&Server::start(&server.kill()));
     let words = dumped.split_whitespace().collect::<Vec<_>>().join(" ");
-    for statement in OBJECTS {
+    for statement in OBJECT_DEFINITIONS {
         assert!(words.contains(&format!("{statement};")), "the dump lacks {statement}");
     }
     let (second, file) = (Server::start(&dir.join("second")), dir.join("dump.sql"));
@@ -84,8 +84,8 @@ fn foreign_tables_and_other_objects_survive_a_crash_and_a_dump() {
 fn values_survive_a_crash_a_dump_and_binary_copy() {
     let dir = scratch_dir("extensions-dump");
     let server = Server::start(&dir.join("first"));
-    server.psql(INSTALL_ALL);
-    server.psql(SCHEMA);
+    server.psql(INSTALL_ALL_SQL);
+    server.psql(SCHEMA_SQL);
     let server = Server::start(&server.kill());
     let dumped = dump(&server);
     assert_eq!(
@@ -152,7 +152,7 @@ fn unimplemented_features_are_named_in_errors() {
     // Simulate migrations that start at the same time.
     std::thread::scope(|scope| {
         for _ in 0..3 {
-            scope.spawn(|| server.psql(INSTALL_ALL));
+            scope.spawn(|| server.psql(INSTALL_ALL_SQL));
         }
     });
     server.psql("DROP EXTENSION citext");
@@ -179,7 +179,11 @@ fn statements_are_counted_without_their_constants() {
     server.psql("INSERT INTO t VALUES (1), (2); insert into T values(NULL),('4') -- again");
     std::fs::write(dir.join("script"), "SELECT a FROM t WHERE a > 1 ORDER BY 1").expect("it is writable");
     for mode in ["simple", "extended", "prepared"] {
-        run_ok(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
+        run_ok(
+            client_command(pgbench_path(), &server)
+                .args(["-n", "-t", "5", "-M", mode, "-f"])
+                .arg(dir.join("script")),
+        );
     }
     assert_eq!(
         server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ ' [tr] .*[$]' AND min_exec_time > 0 ORDER BY 1"),

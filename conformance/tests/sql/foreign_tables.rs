@@ -3,7 +3,7 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const SCHEMA: &str = "
+const SCHEMA_SQL: &str = "
     CREATE EXTENSION postgres_fdw;
     CREATE SERVER far FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '$port', dbname 'postgres');
     CREATE USER MAPPING FOR public SERVER far OPTIONS (user 'postgres', password_required 'false');
@@ -24,7 +24,7 @@ const SCHEMA: &str = "
 #[test]
 fn remote_pushdown_does_not_change_results() {
     let server = Server::start(&scratch_dir("foreign").join("data"));
-    server.psql(&SCHEMA.replace("$port", &server.port.to_string()));
+    server.psql(&SCHEMA_SQL.replace("$port", &server.port.to_string()));
     for (sql, expected) in [
         // The local column definition determines the order, regardless of the remote column's collation or type.
         ("SELECT name FROM t ORDER BY name LIMIT 1", "B"),

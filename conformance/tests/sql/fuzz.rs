@@ -6,12 +6,12 @@ mod archive;
 mod ldap;
 mod postgis;
 
-use redoubt_conformance::raw_client::{Message, RawClient, message};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message};
 use redoubt_conformance::{Server, scratch_dir};
 use std::collections::BTreeMap;
 
 /// The number of mutations of each sample per seed.
-const ROUNDS: usize = 40;
+const MUTATIONS_PER_SAMPLE: usize = 40;
 /// Tokens that often trip up parsers, separated by spaces.
 const TEXT_PIECES: &str = "0 -1 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
     99999999999999999999 1e308 1e-400 NaN infinity NULL é 😀 \\ \\u \\x \" ' ( ) [ ] { } , . : ; - + * / $ % \n \r \t";
@@ -20,11 +20,11 @@ const BINARY_PIECES: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x100
 struct Fuzzer {
     server: Server,
     client: RawClient,
-    state: u64,
+    rng_state: u64,
     /// Returns whether an error indicates a bug in the server.
-    is_internal: fn(&str) -> bool,
+    is_internal_error: fn(&str) -> bool,
     /// One example input for each distinct failure.
-    findings: BTreeMap<String, String>,
+    failures: BTreeMap<String, String>,
 }
 
 impl Fuzzer {
@@ -35,39 +35,44 @@ impl Fuzzer {
         let server = Server::start(&scratch_dir(name).join("data"));
         server.psql(include_str!("../../fuzz/schema.sql"));
         let mut fuzzer = Fuzzer {
-            client: RawClient::session(server.port),
+            client: RawClient::open_session(server.port),
             server,
-            state: 0,
-            is_internal: |error| error.starts_with("XX"),
-            findings: BTreeMap::new(),
+            rng_state: 0,
+            is_internal_error: |error| error.starts_with("XX"),
+            failures: BTreeMap::new(),
         };
         for seed in bounds[0]..bounds[1] {
-            fuzzer.state = seed;
+            fuzzer.rng_state = seed;
             round(&mut fuzzer);
         }
-        assert!(fuzzer.findings.is_empty(), "{:#?}", fuzzer.findings);
+        assert!(fuzzer.failures.is_empty(), "{:#?}", fuzzer.failures);
         assert_eq!(fuzzer.last_panic(), None);
         std::fs::remove_dir_all(fuzzer.server.kill()).expect("removed");
     }
 
-    fn below(&mut self, bound: usize) -> usize {
-        self.state =
-            self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.state >> 33) as usize % bound.max(1)
+    fn random_below(&mut self, bound: usize) -> usize {
+        self.rng_state =
+            self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.rng_state >> 33) as usize % bound.max(1)
     }
 
     /// Deletes, repeats, replaces or inserts elements of the sample, or truncates it.
     fn mutate<T: Clone>(&mut self, sample: &[T], pieces: &[Vec<T>]) -> Vec<T> {
         let mut units = sample.to_vec();
-        for _ in 0..=self.below(3) {
-            let at = self.below(units.len() + 1);
-            let piece = pieces[self.below(pieces.len())].clone();
-            let (removed, added) = match self.below(12) {
+        for _ in 0..=self.random_below(3) {
+            let at = self.random_below(units.len() + 1);
+            let piece = pieces[self.random_below(pieces.len())].clone();
+            let (removed, added) = match self.random_below(12) {
                 0 => (units.len(), Vec::new()),
-                1 | 2 => (1 + self.below(4), Vec::new()),
+                1 | 2 => (1 + self.random_below(4), Vec::new()),
                 3..=5 => (
-                    self.below(2),
-                    sample.iter().skip(self.below(sample.len())).take(1 + self.below(4)).cloned().collect(),
+                    self.random_below(2),
+                    sample
+                        .iter()
+                        .skip(self.random_below(sample.len()))
+                        .take(1 + self.random_below(4))
+                        .cloned()
+                        .collect(),
                 ),
                 6 | 7 => (0, piece),
                 _ => (piece.len(), piece),
@@ -88,7 +93,7 @@ impl Fuzzer {
 
     fn mutate_bytes(&mut self, sample: &[u8]) -> Vec<u8> {
         let mut pieces = BINARY_PIECES.map(|number| number.to_be_bytes().to_vec()).to_vec();
-        pieces.extend((0..8).map(|_| vec![self.below(256) as u8]));
+        pieces.extend((0..8).map(|_| vec![self.random_below(256) as u8]));
         self.mutate(sample, &pieces)
     }
 
@@ -100,53 +105,55 @@ impl Fuzzer {
         is_binary: bool,
         request: impl Fn(&[u8]) -> Vec<u8>,
     ) -> Vec<Message> {
-        let answer = self.exchange(&request(sample));
+        let answer = self.send_request(&request(sample));
         if let Some(error) = answer.iter().find(|message| message.kind == b'E') {
-            self.findings
-                .insert(format!("a sample is refused: {}", error.error()), sample.escape_ascii().to_string());
+            self.failures.insert(
+                format!("a sample is refused: {}", error.error_text()),
+                sample.escape_ascii().to_string(),
+            );
         }
-        for _ in 0..ROUNDS {
+        for _ in 0..MUTATIONS_PER_SAMPLE {
             let input = if is_binary { self.mutate_bytes(sample) } else { self.mutate_text(sample) };
-            self.exchange(&request(&input));
+            self.send_request(&request(&input));
         }
         answer
     }
 
-    fn exchange(&mut self, request: &[u8]) -> Vec<Message> {
+    fn send_request(&mut self, request: &[u8]) -> Vec<Message> {
         self.client.send_bytes(request);
         let answer = self.client.read_until_ready();
-        let is_bad = |error: &String| (self.is_internal)(error) || error.starts_with("57014");
+        let is_bad = |error: &String| (self.is_internal_error)(error) || error.starts_with("57014");
         let mut finding =
-            answer.iter().filter(|message| message.kind == b'E').map(Message::error).find(is_bad);
+            answer.iter().filter(|message| message.kind == b'E').map(Message::error_text).find(is_bad);
         if answer.last().is_none_or(|last| last.kind != b'Z') {
             assert!(self.server.is_ready(), "{}\n{}", request.escape_ascii(), self.server.log_tail());
-            self.client = RawClient::session(self.server.port);
+            self.client = RawClient::open_session(self.server.port);
             finding = Some(self.last_panic().unwrap_or_else(|| "the session has ended".into()));
         }
-        self.findings.extend(finding.map(|finding| (finding, request.escape_ascii().to_string())));
+        self.failures.extend(finding.map(|finding| (finding, request.escape_ascii().to_string())));
         answer
     }
 
     fn last_panic(&self) -> Option<String> {
-        Some(Server::log(&self.server.dir).rsplit_once("panicked at ")?.1.lines().next()?.to_owned())
+        Some(Server::read_log(&self.server.dir).rsplit_once("panicked at ")?.1.lines().next()?.to_owned())
     }
 }
 
-fn parse(sql: &[u8]) -> Vec<u8> {
-    message(b'P', &[b"\0", sql, b"\0\0\0"].concat())
+fn encode_parse(sql: &[u8]) -> Vec<u8> {
+    encode_message(b'P', &[b"\0", sql, b"\0\0\0"].concat())
 }
 
 /// Builds the messages that run a query with one parameter. The result is requested in the opposite format (text or
 /// binary).
-fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
+fn encode_query_with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
     let (format, length) = (u8::from(is_binary), (value.len() as u32).to_be_bytes());
     let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, value, &[0, 1, 0, 1 - format]].concat();
     [
-        parse(sql.as_bytes()),
-        message(b'B', &bind),
-        message(b'D', b"P\0"),
-        message(b'E', &[0; 5]),
-        message(b'S', b""),
+        encode_parse(sql.as_bytes()),
+        encode_message(b'B', &bind),
+        encode_message(b'D', b"P\0"),
+        encode_message(b'E', &[0; 5]),
+        encode_message(b'S', b""),
     ]
     .concat()
 }
@@ -156,7 +163,9 @@ fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
 fn sql() {
     Fuzzer::run("fuzz-sql", |fuzzer| {
         for sample in include_str!("../../fuzz/statements.txt").lines() {
-            fuzzer.fuzz_sample(sample.as_bytes(), false, |sql| [parse(sql), message(b'S', b"")].concat());
+            fuzzer.fuzz_sample(sample.as_bytes(), false, |sql| {
+                [encode_parse(sql), encode_message(b'S', b"")].concat()
+            });
         }
     });
 }
@@ -168,7 +177,7 @@ fn plpgsql() {
     Fuzzer::run("fuzz-plpgsql", |fuzzer| {
         for sample in include_str!("../../fuzz/plpgsql.txt").lines() {
             fuzzer.fuzz_sample(sample.as_bytes(), false, |body| {
-                message(b'Q', &[head, body, b"$body$\0"].concat())
+                encode_message(b'Q', &[head, body, b"$body$\0"].concat())
             });
         }
     });
@@ -180,11 +189,11 @@ fn text_and_binary_input_of_types() {
         for line in include_str!("../../fuzz/values.txt").lines() {
             let (name, sample) = line.split_once(' ').expect("a type and a value");
             let sql = format!("SELECT $1::{name}, $1::{name}::text");
-            let answer =
-                fuzzer.fuzz_sample(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
+            let answer = fuzzer
+                .fuzz_sample(sample.as_bytes(), false, |text| encode_query_with_parameter(&sql, text, false));
             for row in answer.iter().filter(|message| message.kind == b'D') {
-                fuzzer.fuzz_sample(row.values()[0].expect("not NULL"), true, |bytes| {
-                    with_parameter(&sql, bytes, true)
+                fuzzer.fuzz_sample(row.row_values()[0].expect("not NULL"), true, |bytes| {
+                    encode_query_with_parameter(&sql, bytes, true)
                 });
             }
         }
@@ -204,11 +213,12 @@ fn copy() {
             let written = fuzzer.client.query(&format!("COPY t TO STDOUT (FORMAT {options})"));
             let sample: Vec<u8> =
                 written.into_iter().filter(|piece| piece.kind == b'd').flat_map(|piece| piece.body).collect();
-            let statement = message(b'Q', format!("COPY u FROM STDIN (FORMAT {options})\0").as_bytes());
+            let statement =
+                encode_message(b'Q', format!("COPY u FROM STDIN (FORMAT {options})\0").as_bytes());
             for piece_bytes in [1, 7, 1000] {
                 fuzzer.fuzz_sample(&sample, options == "binary", |data| {
-                    let pieces = data.chunks(piece_bytes).flat_map(|piece| message(b'd', piece));
-                    statement.iter().copied().chain(pieces).chain(message(b'c', b"")).collect()
+                    let pieces = data.chunks(piece_bytes).flat_map(|piece| encode_message(b'd', piece));
+                    statement.iter().copied().chain(pieces).chain(encode_message(b'c', b"")).collect()
                 });
             }
         }
@@ -218,12 +228,15 @@ fn copy() {
 /// Fuzzes wire protocol messages. A malformed message is allowed to end its connection.
 #[test]
 fn wire() {
-    let sample =
-        [with_parameter("SELECT $1::int", b"7", false), message(b'C', b"S\0"), message(b'Q', b"TABLE t\0")]
-            .concat();
+    let sample = [
+        encode_query_with_parameter("SELECT $1::int", b"7", false),
+        encode_message(b'C', b"S\0"),
+        encode_message(b'Q', b"TABLE t\0"),
+    ]
+    .concat();
     Fuzzer::run("fuzz-wire", |fuzzer| {
-        for _ in 0..5 * ROUNDS {
-            let mut client = RawClient::session(fuzzer.server.port);
+        for _ in 0..5 * MUTATIONS_PER_SAMPLE {
+            let mut client = RawClient::open_session(fuzzer.server.port);
             client.send_bytes(&fuzzer.mutate_bytes(&sample));
             client.shut_down_writes();
             client.read_until_closed();

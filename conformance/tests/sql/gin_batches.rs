@@ -3,21 +3,21 @@
 use crate::plans::blocks_accessed;
 use redoubt_conformance::{Server, scratch_dir};
 
-const ROWS: &str =
+const ROWS_SQL: &str =
     "INSERT INTO t SELECT ARRAY(SELECT k * 10 + i % 10 FROM generate_series(0, 9) k) FROM generate_series";
 
 #[test]
 fn batched_entries_share_tree_descents_and_are_visible_to_searches() {
     let server = Server::start(&scratch_dir("gin-batches").join("data"));
     server.psql(&format!(
-        "CREATE TABLE t (a int[]) WITH (autovacuum_enabled = off); CREATE INDEX ON t USING gin (a); {ROWS}(1, 5000) i;
+        "CREATE TABLE t (a int[]) WITH (autovacuum_enabled = off); CREATE INDEX ON t USING gin (a); {ROWS_SQL}(1, 5000) i;
          CREATE FUNCTION found(n int) RETURNS int LANGUAGE plpgsql SET enable_seqscan = off
              AS 'BEGIN RETURN count(*) FROM t WHERE a @> ARRAY[n]; END'"
     ));
     assert_eq!(server.psql("SELECT DISTINCT found(k) FROM generate_series(0, 99) k"), "500");
     // Each round leaves dead entries for the next one, next to long posting lists of live entries.
     for _ in 0..4 {
-        let read = blocks_accessed(&server, "BEGIN;", &format!("{ROWS}(1, 300) i"));
+        let read = blocks_accessed(&server, "BEGIN;", &format!("{ROWS_SQL}(1, 300) i"));
         assert!(read < 3000, "{read} blocks for 3,000 entries");
     }
     let seen = server.psql(

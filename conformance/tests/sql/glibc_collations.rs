@@ -2,9 +2,9 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const SINCE_2_28: &str =
+const ORDER_SINCE_GLIBC_2_28: &str =
     "😀|$5|1-1|11|12a|1-2a|_a|a|a_|Æon|afar|anna|ann.lee|apple|Apple|coté|côte|Dean|de Wit|_zone|ёж|еще|中";
-const BEFORE_2_28: &str =
+const ORDER_BEFORE_GLIBC_2_28: &str =
     "😀|11|1-1|12a|1-2a|$5|a|_a|a_|Æon|afar|anna|ann.lee|apple|Apple|côte|coté|Dean|de Wit|_zone|еще|ёж|中";
 
 /// Runs SQL and returns psql's output, including any warnings and errors, with `|` between rows.
@@ -33,14 +33,14 @@ fn check_in_all_plans(server: &Server, database: &str, query: &str, expected: &s
 fn text_sorts_in_the_requested_collation() {
     let server = Server::start(&scratch_dir("glibc-text").join("data"));
     for (database, locale, expected) in [
-        ("plain", "'en_US.UTF-8'", SINCE_2_28),
-        ("by_version", "'en_US.UTF-8' COLLATION_VERSION 'glibc-2.26'", BEFORE_2_28),
-        ("by_name", "'en_US.UTF-8@glibc-2.26'", BEFORE_2_28),
+        ("plain", "'en_US.UTF-8'", ORDER_SINCE_GLIBC_2_28),
+        ("by_version", "'en_US.UTF-8' COLLATION_VERSION 'glibc-2.26'", ORDER_BEFORE_GLIBC_2_28),
+        ("by_name", "'en_US.UTF-8@glibc-2.26'", ORDER_BEFORE_GLIBC_2_28),
     ] {
         server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 LOCALE {locale}"));
         let setup = format!(
             "CREATE COLLATION own (locale = 'en_US.UTF-8'); CREATE COLLATION newer (locale = 'en_US.UTF-8@glibc-2.28');
-             CREATE TABLE t (w text PRIMARY KEY); INSERT INTO t SELECT string_to_table('{SINCE_2_28}', '|')"
+             CREATE TABLE t (w text PRIMARY KEY); INSERT INTO t SELECT string_to_table('{ORDER_SINCE_GLIBC_2_28}', '|')"
         );
         assert_eq!(psql_output(&server, database, &setup), "");
         assert_eq!(psql_output(&server, database, "VACUUM t"), "");
@@ -48,7 +48,7 @@ fn text_sorts_in_the_requested_collation() {
         for key in ["w", "w COLLATE own", "w COLLATE \"en_US\"", "w::char(9)", "ARRAY[w]"] {
             check(&format!("SELECT w FROM t ORDER BY {key}"), expected);
         }
-        check("SELECT w FROM t ORDER BY w COLLATE newer", SINCE_2_28);
+        check("SELECT w FROM t ORDER BY w COLLATE newer", ORDER_SINCE_GLIBC_2_28);
         check("SELECT w FROM t ORDER BY w DESC", &Vec::from_iter(expected.rsplit('|')).join("|"));
         check("SELECT w FROM t WHERE w > 'anna' AND w < 'Apple' ORDER BY w", "ann.lee|apple");
     }

@@ -3,7 +3,7 @@
 use redoubt_conformance::raw_client::{Message, RawClient};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const TABLES: &str = "
+const CREATE_TABLES_SQL: &str = "
     CREATE TABLE a (id int PRIMARY KEY, v int, w int);
     CREATE TABLE b (id int PRIMARY KEY, v int, w int);
     CREATE TABLE c (id int PRIMARY KEY, v int, w int);
@@ -17,10 +17,11 @@ const TABLES: &str = "
     INSERT INTO p SELECT id, v FROM a;
     CREATE INDEX p_id ON p (id);
     ANALYZE a, b, c, p";
-const BY_KEY: &str = "SELECT * FROM a WHERE id = 1";
-const TWO_TABLE_JOIN: &str = "SELECT * FROM a JOIN b ON a.id = b.id";
-const THREE_TABLE_JOIN: &str = "SELECT * FROM a JOIN b ON a.id = b.id JOIN c ON c.id = b.id";
-const REPORTING: &str = "SET pg_hint_plan.debug_print = on; SET pg_hint_plan.message_level = notice";
+const KEY_LOOKUP_QUERY: &str = "SELECT * FROM a WHERE id = 1";
+const TWO_TABLE_JOIN_QUERY: &str = "SELECT * FROM a JOIN b ON a.id = b.id";
+const THREE_TABLE_JOIN_QUERY: &str = "SELECT * FROM a JOIN b ON a.id = b.id JOIN c ON c.id = b.id";
+const ENABLE_HINT_REPORT_SQL: &str =
+    "SET pg_hint_plan.debug_print = on; SET pg_hint_plan.message_level = notice";
 
 struct Session {
     client: RawClient,
@@ -29,21 +30,25 @@ struct Session {
 
 impl Session {
     fn start(name: &str) -> Session {
-        let mut session = Session::without_extension(name, &[]);
+        let mut session = Session::start_without_extension(name, &[]);
         session.rows("CREATE EXTENSION pg_hint_plan");
         session
     }
 
-    fn without_extension(name: &str, arguments: &[&str]) -> Session {
+    fn start_without_extension(name: &str, arguments: &[&str]) -> Session {
         let (dir, port) = (scratch_dir(&format!("hints-{name}")).join("data"), unused_port());
         let server = Server::start_with(&dir, port, arguments);
-        server.psql(TABLES);
-        Session { client: RawClient::session(port), server }
+        server.psql(CREATE_TABLES_SQL);
+        Session { client: RawClient::open_session(port), server }
     }
 
     fn query_ok(&mut self, sql: &str) -> Vec<Message> {
         let answer = self.client.query(sql);
-        assert_eq!(answer.iter().find(|message| message.kind == b'E').map(Message::error), None, "{sql}");
+        assert_eq!(
+            answer.iter().find(|message| message.kind == b'E').map(Message::error_text),
+            None,
+            "{sql}"
+        );
         answer
     }
 
@@ -51,7 +56,7 @@ impl Session {
         response_rows(&self.query_ok(sql))
     }
 
-    fn plan(&mut self, sql: &str) -> String {
+    fn explain(&mut self, sql: &str) -> String {
         self.rows(sql).join("\n")
     }
 
@@ -65,8 +70,8 @@ impl Session {
 
     /// Checks that the hints produce a plan containing `expected` in order, and do not change the rows. Returns the
     /// plan.
-    fn check(&mut self, hints: &str, query: &str, expected: &[&str]) -> String {
-        let plan = self.plan(&format!("/*+ {hints} */ EXPLAIN {query}"));
+    fn check_hinted_plan(&mut self, hints: &str, query: &str, expected: &[&str]) -> String {
+        let plan = self.explain(&format!("/*+ {hints} */ EXPLAIN {query}"));
         let mut rest = plan.as_str();
         for text in expected {
             rest = rest.split_once(text).unwrap_or_else(|| panic!("{hints}: no {text} in\n{plan}")).1;
@@ -81,13 +86,13 @@ impl Session {
     }
 
     /// Checks that a hint changes nothing, and is reported as not used.
-    fn check_unused(&mut self, hint: &str, query: &str) {
+    fn check_hint_unused(&mut self, hint: &str, query: &str) {
         let report = self.notices(&format!(
             "BEGIN; {}; /*+ {hint} */ {query}; ROLLBACK",
-            REPORTING.replace("SET", "SET LOCAL")
+            ENABLE_HINT_REPORT_SQL.replace("SET", "SET LOCAL")
         ));
         assert!(report.contains(&format!("not used hint:\n{hint}\n")), "{report}");
-        self.check(hint, query, &[]);
+        self.check_hinted_plan(hint, query, &[]);
     }
 
     /// Returns whether statements that look up a key of `a` use a sequential scan instead of the index.
@@ -113,7 +118,8 @@ impl Session {
 
 fn response_rows(answer: &[Message]) -> Vec<String> {
     let text = |row: &Message| {
-        let values = row.values().into_iter().map(|value| String::from_utf8_lossy(value.unwrap_or(b"NULL")));
+        let values =
+            row.row_values().into_iter().map(|value| String::from_utf8_lossy(value.unwrap_or(b"NULL")));
         Vec::from_iter(values).join("|")
     };
     answer.iter().filter(|message| message.kind == b'D').map(text).collect()
@@ -123,33 +129,47 @@ fn response_rows(answer: &[Message]) -> Vec<String> {
 fn scan_hints_choose_the_method_and_the_index() {
     let mut session = Session::start("scans");
     let (both, covered) = ("SELECT * FROM a WHERE id = 1 AND v = 1", "SELECT id FROM a WHERE id = 1");
-    session.check("SeqScan(a)", BY_KEY, &["Seq Scan on a"]);
-    session.check("SeqScan(x)", "SELECT * FROM a x WHERE id = 1", &["Seq Scan on a x"]);
-    session.check("BitmapScan(a)", BY_KEY, &["Bitmap Index Scan on a_pkey"]);
-    session.check("NoIndexScan(a)", covered, &["Bitmap Heap Scan"]);
-    session.check("IndexScan(a)", covered, &["Index Scan using a_pkey"]);
-    session.check("NoIndexOnlyScan(a)", covered, &["Index Scan using a_pkey"]);
-    session.check("IndexOnlyScan(a)", "SELECT v FROM a WHERE v > 0", &["Index Only Scan using a_v"]);
-    session.check("IndexScan(a a_v)", both, &["Index Scan using a_v"]);
-    session.check("IndexScanRegexp(a _v$)", both, &["Index Scan using a_v"]);
-    session.check("BitmapScanRegexp(a nothing _v$)", both, &["Bitmap Index Scan on a_v"]);
-    session.check("DisableIndex(a a_pkey)", both, &["a_v"]);
-    session.check("NoSeqScan(a)", "SELECT * FROM a WHERE v > 0", &["a_v"]);
-    session.check("TidScan(a)", "SELECT * FROM a WHERE ctid < '(99,0)' AND id = 1", &["Tid Range Scan"]);
-    session.check("NoTidScan(a)", "SELECT * FROM a WHERE ctid = '(0,1)'", &["Seq Scan"]);
-    assert!(!session.check("NoBitmapScan(a)", "SELECT * FROM a WHERE v = 1", &[]).contains("Bitmap"));
-    session.check(
+    session.check_hinted_plan("SeqScan(a)", KEY_LOOKUP_QUERY, &["Seq Scan on a"]);
+    session.check_hinted_plan("SeqScan(x)", "SELECT * FROM a x WHERE id = 1", &["Seq Scan on a x"]);
+    session.check_hinted_plan("BitmapScan(a)", KEY_LOOKUP_QUERY, &["Bitmap Index Scan on a_pkey"]);
+    session.check_hinted_plan("NoIndexScan(a)", covered, &["Bitmap Heap Scan"]);
+    session.check_hinted_plan("IndexScan(a)", covered, &["Index Scan using a_pkey"]);
+    session.check_hinted_plan("NoIndexOnlyScan(a)", covered, &["Index Scan using a_pkey"]);
+    session.check_hinted_plan(
+        "IndexOnlyScan(a)",
+        "SELECT v FROM a WHERE v > 0",
+        &["Index Only Scan using a_v"],
+    );
+    session.check_hinted_plan("IndexScan(a a_v)", both, &["Index Scan using a_v"]);
+    session.check_hinted_plan("IndexScanRegexp(a _v$)", both, &["Index Scan using a_v"]);
+    session.check_hinted_plan("BitmapScanRegexp(a nothing _v$)", both, &["Bitmap Index Scan on a_v"]);
+    session.check_hinted_plan("DisableIndex(a a_pkey)", both, &["a_v"]);
+    session.check_hinted_plan("NoSeqScan(a)", "SELECT * FROM a WHERE v > 0", &["a_v"]);
+    session.check_hinted_plan(
+        "TidScan(a)",
+        "SELECT * FROM a WHERE ctid < '(99,0)' AND id = 1",
+        &["Tid Range Scan"],
+    );
+    session.check_hinted_plan("NoTidScan(a)", "SELECT * FROM a WHERE ctid = '(0,1)'", &["Seq Scan"]);
+    assert!(
+        !session.check_hinted_plan("NoBitmapScan(a)", "SELECT * FROM a WHERE v = 1", &[]).contains("Bitmap")
+    );
+    session.check_hinted_plan(
         "IndexScan(p p_id)",
         "SELECT * FROM p WHERE id > 0",
         &["using p0_id_idx", "using p1_id_idx"],
     );
-    session.check("BitmapScan(b) NestLoop(a b)", TWO_TABLE_JOIN, &["Nested Loop", "Bitmap Heap Scan on b"]);
+    session.check_hinted_plan(
+        "BitmapScan(b) NestLoop(a b)",
+        TWO_TABLE_JOIN_QUERY,
+        &["Nested Loop", "Bitmap Heap Scan on b"],
+    );
     for hint in ["SeqScan(A)", "TidScan(a)", "IndexScan(a a_v)", "IndexScan(a missing)"] {
-        session.check_unused(hint, BY_KEY);
-        session.check(hint, BY_KEY, &["Index Scan using a_pkey"]);
+        session.check_hint_unused(hint, KEY_LOOKUP_QUERY);
+        session.check_hinted_plan(hint, KEY_LOOKUP_QUERY, &["Index Scan using a_pkey"]);
     }
     session.rows("SET enable_indexscan = off");
-    session.check("IndexScan(a)", BY_KEY, &["Index Scan using a_pkey on a  (cost=0."]);
+    session.check_hinted_plan("IndexScan(a)", KEY_LOOKUP_QUERY, &["Index Scan using a_pkey on a  (cost=0."]);
 }
 
 #[test]
@@ -157,17 +177,30 @@ fn join_hints_choose_the_method() {
     let mut session = Session::start("joins");
     for (hint, node) in [("NestLoop", "Nested Loop"), ("MergeJoin", "Merge Join"), ("HashJoin", "Hash Join")]
     {
-        assert!(session.check(&format!("{hint}(b a)"), TWO_TABLE_JOIN, &[]).starts_with(node), "{hint}");
-        assert!(session.check(&format!("{hint}(a b c)"), THREE_TABLE_JOIN, &[]).starts_with(node), "{hint}");
-        assert!(!session.check(&format!("No{hint}(a b)"), TWO_TABLE_JOIN, &[]).starts_with(node), "{hint}");
+        assert!(
+            session.check_hinted_plan(&format!("{hint}(b a)"), TWO_TABLE_JOIN_QUERY, &[]).starts_with(node),
+            "{hint}"
+        );
+        assert!(
+            session
+                .check_hinted_plan(&format!("{hint}(a b c)"), THREE_TABLE_JOIN_QUERY, &[])
+                .starts_with(node),
+            "{hint}"
+        );
+        assert!(
+            !session
+                .check_hinted_plan(&format!("No{hint}(a b)"), TWO_TABLE_JOIN_QUERY, &[])
+                .starts_with(node),
+            "{hint}"
+        );
     }
-    session.check(
+    session.check_hinted_plan(
         "MergeJoin(a ANY_subquery)",
         "SELECT * FROM a WHERE id IN (SELECT v FROM b ORDER BY id LIMIT 9)",
         &["Merge"],
     );
-    session.check_unused("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.v");
-    session.check_unused("HashJoin(a c)", TWO_TABLE_JOIN);
+    session.check_hint_unused("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.v");
+    session.check_hint_unused("HashJoin(a c)", TWO_TABLE_JOIN_QUERY);
 }
 
 #[test]
@@ -183,11 +216,15 @@ fn hints_that_cannot_be_followed_leave_the_plan_unchanged() {
             "SELECT * FROM b LEFT JOIN c ON b.id > c.id + 990 JOIN a ON a.w = coalesce(c.w, b.w)",
         ),
     ] {
-        session.check_unused(hint, query);
-        let plan = session.check(hint, query, &[]);
+        session.check_hint_unused(hint, query);
+        let plan = session.check_hinted_plan(hint, query, &[]);
         assert!(plan.starts_with("Hash Join") && !plan.contains("cost=10000000"), "{hint}: {plan}");
     }
-    session.check("BitmapScan(p)", "SELECT * FROM c JOIN p ON p.id = c.w", &["Bitmap Heap Scan on p0"]);
+    session.check_hinted_plan(
+        "BitmapScan(p)",
+        "SELECT * FROM c JOIN p ON p.id = c.w",
+        &["Bitmap Heap Scan on p0"],
+    );
 }
 
 #[test]
@@ -195,49 +232,54 @@ fn memoize_hints_allow_or_forbid_a_cache() {
     let mut session = Session::start("memoize");
     let [repeated, distinct] = ["v", "w"].map(|key| format!("SELECT * FROM a JOIN b ON b.id = a.{key}"));
     let looped = "NestLoop(a b) Leading((a b))";
-    session.check(looped, &repeated, &["Memoize"]);
-    assert!(!session.check(&format!("{looped} NoMemoize(a b)"), &repeated, &[]).contains("Memoize"));
-    assert!(!session.check(looped, &distinct, &[]).contains("Memoize"));
-    session.check(&format!("{looped} Memoize(a b)"), &distinct, &["Memoize"]);
+    session.check_hinted_plan(looped, &repeated, &["Memoize"]);
+    assert!(
+        !session.check_hinted_plan(&format!("{looped} NoMemoize(a b)"), &repeated, &[]).contains("Memoize")
+    );
+    assert!(!session.check_hinted_plan(looped, &distinct, &[]).contains("Memoize"));
+    session.check_hinted_plan(&format!("{looped} Memoize(a b)"), &distinct, &["Memoize"]);
 }
 
 #[test]
 fn the_leading_hint_chooses_the_join_order_and_sides() {
     let mut session = Session::start("leading");
-    session.check("Leading(((a b) c))", THREE_TABLE_JOIN, &[" on a ", " on b ", " on c "]);
-    session.check("Leading((c (b a)))", THREE_TABLE_JOIN, &[" on c ", " on b ", " on a "]);
-    session.check("Leading((b (a c)))", THREE_TABLE_JOIN, &[" on b ", " on a ", " on c "]);
+    session.check_hinted_plan("Leading(((a b) c))", THREE_TABLE_JOIN_QUERY, &[" on a ", " on b ", " on c "]);
+    session.check_hinted_plan("Leading((c (b a)))", THREE_TABLE_JOIN_QUERY, &[" on c ", " on b ", " on a "]);
+    session.check_hinted_plan("Leading((b (a c)))", THREE_TABLE_JOIN_QUERY, &[" on b ", " on a ", " on c "]);
     // A join hint applies only if the plan contains that join.
-    session.check(
+    session.check_hinted_plan(
         "Leading(a c b) MergeJoin(a c) HashJoin(a b c)",
-        THREE_TABLE_JOIN,
+        THREE_TABLE_JOIN_QUERY,
         &["Hash Join", "Merge Join"],
     );
-    session.check(
+    session.check_hinted_plan(
         "Leading((c a))",
         "SELECT * FROM a LEFT JOIN c ON c.id = a.id",
         &["Right Join", " on c ", " on a "],
     );
-    session
-        .check_unused("Leading(a b c)", "SELECT * FROM a LEFT JOIN (b JOIN c ON c.id = b.v) ON b.id = a.id");
-    session.check_unused(
+    session.check_hint_unused(
+        "Leading(a b c)",
+        "SELECT * FROM a LEFT JOIN (b JOIN c ON c.id = b.v) ON b.id = a.id",
+    );
+    session.check_hint_unused(
         "Leading(a c b)",
         "SELECT * FROM a FULL JOIN b ON a.id = b.w JOIN c ON c.id = coalesce(a.v, 1)",
     );
     session.rows("SET join_collapse_limit = 1");
-    session.check("Leading(((c a) b))", THREE_TABLE_JOIN, &[" on c ", " on a ", " on b "]);
+    session.check_hinted_plan("Leading(((c a) b))", THREE_TABLE_JOIN_QUERY, &[" on c ", " on a ", " on b "]);
 }
 
 #[test]
 fn the_rows_hint_corrects_the_estimate_of_a_join() {
     let mut session = Session::start("rows");
     for (correction, rows) in [("#7", 7), ("+10", 1010), ("-10", 990), ("*2.5", 2500), ("-1e9", 1)] {
-        let plan = session.check(&format!("Rows(a b {correction})"), TWO_TABLE_JOIN, &[]);
+        let plan = session.check_hinted_plan(&format!("Rows(a b {correction})"), TWO_TABLE_JOIN_QUERY, &[]);
         assert!(plan.lines().next().unwrap().contains(&format!(" rows={rows} ")), "{plan}");
     }
     for order in ["a b c", "b c a"] {
         let [plain, corrected] = ["", "Rows(a b *10)"].map(|rows| {
-            let plan = session.check(&format!("{rows} Leading({order})"), THREE_TABLE_JOIN, &[]);
+            let plan =
+                session.check_hinted_plan(&format!("{rows} Leading({order})"), THREE_TABLE_JOIN_QUERY, &[]);
             plan.split(' ').find_map(|word| word.strip_prefix("rows=")).unwrap().parse::<u64>().unwrap()
         });
         assert_eq!(corrected, 10 * plain, "{order}");
@@ -247,7 +289,11 @@ fn the_rows_hint_corrects_the_estimate_of_a_join() {
 #[test]
 fn the_set_hint_changes_planner_settings_for_one_statement() {
     let mut session = Session::start("set");
-    session.check("Set(enable_indexscan off) Set(enable_bitmapscan off)", BY_KEY, &["Seq Scan"]);
+    session.check_hinted_plan(
+        "Set(enable_indexscan off) Set(enable_bitmapscan off)",
+        KEY_LOOKUP_QUERY,
+        &["Seq Scan"],
+    );
     assert!(
         session
             .client
@@ -260,17 +306,17 @@ fn the_set_hint_changes_planner_settings_for_one_statement() {
         ["on"]
     );
     let subquery = "SELECT c.id FROM c JOIN (SELECT id FROM a OFFSET 0) s USING (id) WHERE c.id = 1";
-    session.check("Set(cpu_tuple_cost 1e308)", subquery, &[]);
+    session.check_hinted_plan("Set(cpu_tuple_cost 1e308)", subquery, &[]);
     for (fraction, node) in [("0", "Nested Loop"), ("0.0001", "Nested Loop"), ("1", "Hash")] {
         let cursor = "EXPLAIN DECLARE k CURSOR FOR SELECT * FROM a LEFT JOIN b ON a.w = b.id";
-        let hinted = session.plan(&format!("/*+ Set(cursor_tuple_fraction {fraction}) */ {cursor}"));
+        let hinted = session.explain(&format!("/*+ Set(cursor_tuple_fraction {fraction}) */ {cursor}"));
         assert!(hinted.starts_with(node), "{fraction}: {hinted}");
         let set = format!("SET cursor_tuple_fraction = {fraction}; {cursor}; RESET cursor_tuple_fraction");
-        assert_eq!(session.plan(&set), hinted);
+        assert_eq!(session.explain(&set), hinted);
     }
-    session.check_unused("Set(redoubt.storage_pushdown off)", BY_KEY);
+    session.check_hint_unused("Set(redoubt.storage_pushdown off)", KEY_LOOKUP_QUERY);
     for hint in ["Set(TimeZone Japan)", "Set(search_path pg_catalog)", "Set(role pg_monitor)"] {
-        session.check_unused(hint, "SELECT timestamptz 'epoch', current_user FROM a WHERE id = 1");
+        session.check_hint_unused(hint, "SELECT timestamptz 'epoch', current_user FROM a WHERE id = 1");
     }
     assert!(
         session
@@ -284,13 +330,13 @@ fn set_and_parallel_hints_choose_the_executor() {
     let mut session = Session::start("executor");
     let sum = "SELECT sum(v) FROM a";
     for hint in ["Set(redoubt.executor datafusion)", "Parallel(a 2 hard)"] {
-        session.check(hint, sum, &["DataFusion"]);
-        session.check_unused(hint, "SELECT * FROM a WHERE id = 1 FOR UPDATE");
+        session.check_hinted_plan(hint, sum, &["DataFusion"]);
+        session.check_hint_unused(hint, "SELECT * FROM a WHERE id = 1 FOR UPDATE");
     }
-    assert!(!session.check("Parallel(a 2 soft)", sum, &[]).contains("DataFusion"));
+    assert!(!session.check_hinted_plan("Parallel(a 2 soft)", sum, &[]).contains("DataFusion"));
     session.rows("SET redoubt.executor = datafusion");
     for hint in ["Set(redoubt.executor row)", "Parallel(a 0)"] {
-        assert!(!session.check(hint, sum, &[]).contains("DataFusion"), "{hint}");
+        assert!(!session.check_hinted_plan(hint, sum, &[]).contains("DataFusion"), "{hint}");
     }
 }
 
@@ -308,13 +354,14 @@ fn the_report_groups_hints_by_outcome() {
             .client
             .query(wrong)
             .iter()
-            .any(|answer| answer.kind == b'E' && answer.error().contains(message))
+            .any(|answer| answer.kind == b'E' && answer.error_text().contains(message))
     );
-    session.rows(&format!("SET pg_hint_plan.parse_messages = debug1; {REPORTING}"));
+    session.rows(&format!("SET pg_hint_plan.parse_messages = debug1; {ENABLE_HINT_REPORT_SQL}"));
     // The third run of a query text would normally come from the plan cache.
     for _ in 0..4 {
         assert_eq!(
-            session.notices(&format!("/*+ IndexScan(a) SeqScan(z) Rows(a) seqscan( a ) */ {BY_KEY}")),
+            session
+                .notices(&format!("/*+ IndexScan(a) SeqScan(z) Rows(a) seqscan( a ) */ {KEY_LOOKUP_QUERY}")),
             "pg_hint_plan:\nused hint:\nSeqScan(a)\nnot used hint:\nSeqScan(z)\nduplication hint:\nIndexScan(a)\nerror hint:\nRows(a)\n"
         );
     }
@@ -324,7 +371,7 @@ fn the_report_groups_hints_by_outcome() {
 fn hints_apply_to_prepared_statements_views_and_routines() {
     let mut session = Session::start("places");
     session.rows(&format!(
-        "CREATE VIEW one AS {BY_KEY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"
+        "CREATE VIEW one AS {KEY_LOOKUP_QUERY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"
     ));
     session.rows("CREATE FUNCTION f() RETURNS SETOF a LANGUAGE sql AS 'SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1'");
     for sql in [
@@ -349,14 +396,16 @@ fn hints_apply_to_prepared_statements_views_and_routines() {
         }
     }
     assert!(
-        session.query_extended(&format!("EXPLAIN /*+ SeqScan(a) */ {BY_KEY}"))[0].starts_with("Seq Scan")
+        session.query_extended(&format!("EXPLAIN /*+ SeqScan(a) */ {KEY_LOOKUP_QUERY}"))[0]
+            .starts_with("Seq Scan")
     );
 }
 
 #[test]
 fn hints_take_effect_once_they_are_enabled() {
-    let mut session = Session::without_extension("loading", &[]);
-    let (hinted, late) = (format!("/*+ SeqScan(a) */ {BY_KEY}"), format!("{BY_KEY} /*+ SeqScan(a) */"));
+    let mut session = Session::start_without_extension("loading", &[]);
+    let (hinted, late) =
+        (format!("/*+ SeqScan(a) */ {KEY_LOOKUP_QUERY}"), format!("{KEY_LOOKUP_QUERY} /*+ SeqScan(a) */"));
     for _ in 0..3 {
         assert!(!session.uses_seq_scan(&hinted));
     }
@@ -382,31 +431,31 @@ fn the_hint_table_finds_statements_by_their_text() {
                ('SELECT w FROM a WHERE id = $1 AND v > ?', '', 'SeqScan(a)');
          CREATE ROLE reader; GRANT SELECT ON a TO reader"
     ));
-    assert!(!session.uses_seq_scan(BY_KEY));
+    assert!(!session.uses_seq_scan(KEY_LOOKUP_QUERY));
     session.rows("SET pg_hint_plan.enable_hint_table = on; SET ROLE reader");
     for _ in 0..3 {
-        assert!(session.uses_seq_scan(BY_KEY));
+        assert!(session.uses_seq_scan(KEY_LOOKUP_QUERY));
     }
-    session.check("IndexScan(a)", BY_KEY, &["Seq Scan"]);
-    assert!(session.query_extended(&format!("EXPLAIN {BY_KEY}"))[0].starts_with("Seq Scan"));
+    session.check_hinted_plan("IndexScan(a)", KEY_LOOKUP_QUERY, &["Seq Scan"]);
+    assert!(session.query_extended(&format!("EXPLAIN {KEY_LOOKUP_QUERY}"))[0].starts_with("Seq Scan"));
     assert!(session.uses_seq_scan("PREPARE q(int) AS SELECT w FROM a WHERE id = $1 AND v > 0; EXECUTE q(1)"));
-    assert!(session.uses_seq_scan(&format!("DO $$ BEGIN EXECUTE '{BY_KEY}'; END $$")));
+    assert!(session.uses_seq_scan(&format!("DO $$ BEGIN EXECUTE '{KEY_LOOKUP_QUERY}'; END $$")));
     session.rows("SET application_name = app");
-    session.check("", BY_KEY, &["Bitmap Heap Scan"]);
+    session.check_hinted_plan("", KEY_LOOKUP_QUERY, &["Bitmap Heap Scan"]);
     session.server.psql("DELETE FROM hint_plan.hints");
-    session.check("", BY_KEY, &["Index Scan using a_pkey"]);
+    session.check_hinted_plan("", KEY_LOOKUP_QUERY, &["Index Scan using a_pkey"]);
     session.rows("RESET application_name");
-    assert!(!session.uses_seq_scan(BY_KEY));
+    assert!(!session.uses_seq_scan(KEY_LOOKUP_QUERY));
 }
 
 #[test]
 fn on_18_the_hint_table_has_query_identifiers() {
-    let mut session = Session::without_extension("table-18", &["--postgres-version", "18"]);
+    let mut session = Session::start_without_extension("table-18", &["--postgres-version", "18"]);
     session.rows(
         "CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on",
     );
-    assert!(session.uses_seq_scan(&format!("{BY_KEY} /*+ SeqScan(a) */")));
-    let plan = session.plan(&format!("EXPLAIN VERBOSE {BY_KEY}"));
+    assert!(session.uses_seq_scan(&format!("{KEY_LOOKUP_QUERY} /*+ SeqScan(a) */")));
+    let plan = session.explain(&format!("EXPLAIN VERBOSE {KEY_LOOKUP_QUERY}"));
     let identifier = plan.lines().find_map(|line| line.strip_prefix("Query Identifier: ")).expect(&plan);
     session.rows(&format!(
         "INSERT INTO hint_plan.hints (query_id, application_name, hints) VALUES ({identifier}, '', 'SeqScan(a)')"
@@ -417,7 +466,7 @@ fn on_18_the_hint_table_has_query_identifiers() {
 
 #[test]
 fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
-    let mut session = Session::without_extension("defaults", &[]);
+    let mut session = Session::start_without_extension("defaults", &[]);
     session.rows("SET geqo = off");
     session.rows("DISCARD ALL");
     assert_eq!(session.rows("SHOW geqo"), ["on"]);
@@ -433,7 +482,7 @@ fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
 /// custom settings, and so accepted any value.
 #[test]
 fn invalid_settings_fall_back_to_the_defaults() {
-    let mut session = Session::without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
+    let mut session = Session::start_without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
     let show = |server: &Server, sql: &str| {
         let output = server.psql_command().args(["-qAt", "-c", sql]).output().expect("psql runs");
         String::from_utf8_lossy(&output.stdout).trim().to_string()

@@ -2,12 +2,12 @@
 
 use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 
-const WRITERS: usize = 3;
+const WRITER_COUNT: usize = 3;
 const ROUNDS: usize = 25;
 
 /// SQL that creates the test objects. The procedure `agree` runs a query by index and by table scan under one snapshot,
 /// and fails if the results differ.
-const SETUP: &str = "
+const SETUP_SQL: &str = "
     CREATE TABLE t (id serial, writer int, tags int[]);
     CREATE INDEX t_gin ON t USING gin (tags);
     CREATE INDEX t_brin ON t USING brin (id) WITH (pages_per_range = 1);
@@ -49,10 +49,10 @@ fn write_statements(writer: usize, round: usize) -> [String; 2] {
 #[test]
 fn index_scans_match_table_scans() {
     let server = Server::start(&scratch_dir("index-methods").join("data"));
-    server.psql(SETUP);
+    server.psql(SETUP_SQL);
     std::thread::scope(|scope| {
         let server = &server;
-        for writer in 0..WRITERS {
+        for writer in 0..WRITER_COUNT {
             let rounds =
                 (0..ROUNDS).flat_map(move |round| [write_statements(writer, round), check_statements(round)]);
             scope.spawn(move || run(server, rounds.flatten()));

@@ -24,9 +24,10 @@ fn check(version: &str) {
         (project_path("conformance/beside_ddl"), scratch_dir(&format!("beside-ddl-{version}")));
     let server = Server::start_with(&scratch.join("data"), unused_port(), &["--postgres-version", version]);
     let mut failed = Vec::new();
-    for case in cases(&dir) {
+    for case in list_cases(&dir) {
         let read = |name: &str| fs::read_to_string(dir.join(name)).expect("a case's files can be read");
-        let got = run(&server, &scratch, &case, &(read("sessions.psql") + &read(&format!("{case}.sql"))));
+        let got =
+            run_case(&server, &scratch, &case, &(read("sessions.psql") + &read(&format!("{case}.sql"))));
         if got != read(&format!("{case}.out")) {
             eprintln!("== {case}\n{got}");
             failed.push(case);
@@ -36,7 +37,7 @@ fn check(version: &str) {
     server.assert_integrity();
 }
 
-fn cases(dir: &Path) -> Vec<String> {
+fn list_cases(dir: &Path) -> Vec<String> {
     let selected = std::env::var("SCRIPT").ok();
     let files = fs::read_dir(dir).expect("the cases can be listed").flatten();
     let names = files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".sql")?.to_string()));
@@ -48,7 +49,7 @@ fn cases(dir: &Path) -> Vec<String> {
 }
 
 /// Runs a case and returns psql's output, with errors interleaved where they occurred.
-fn run(server: &Server, scratch: &Path, case: &str, script: &str) -> String {
+fn run_case(server: &Server, scratch: &Path, case: &str, script: &str) -> String {
     server.psql(&format!("CREATE DATABASE {case}"));
     let [input, output] = ["sql", "out"].map(|extension| scratch.join(case).with_extension(extension));
     fs::write(&input, script).expect("the scratch directory is writable");

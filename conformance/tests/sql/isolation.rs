@@ -6,28 +6,28 @@
 
 mod runner;
 
-use Expect::{Blocks, Ends};
+use ExpectedOutcome::{Blocks, Ends};
 use redoubt_conformance::{Server, scratch_dir};
 use runner::Session;
-pub(crate) use runner::{Expect, check};
+pub(crate) use runner::{ExpectedOutcome, run_scenario};
 
-const SETUP: &str = "DROP TABLE IF EXISTS account; CREATE TABLE account (id int, owner text, balance int); \
+const SETUP_SQL: &str = "DROP TABLE IF EXISTS account; CREATE TABLE account (id int, owner text, balance int); \
      INSERT INTO account VALUES (1, 'ann', 100), (2, 'bob', 200), (3, 'cid', 300)";
 
-const CONCURRENT_UPDATE: &str = "40001: could not serialize access due to concurrent update";
-const CONCURRENT_DELETE: &str = "40001: could not serialize access due to concurrent delete";
+const CONCURRENT_UPDATE_ERROR: &str = "40001: could not serialize access due to concurrent update";
+const CONCURRENT_DELETE_ERROR: &str = "40001: could not serialize access due to concurrent delete";
 
-fn server(name: &str) -> Server {
+fn start_server(name: &str) -> Server {
     Server::start(&scratch_dir(name).join("data"))
 }
 
 #[test]
 fn read_committed_uses_the_newest_version_that_still_qualifies() {
-    let server = server("recheck");
-    check(
+    let server = start_server("recheck");
+    run_scenario(
         "an update builds on the other's",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", Ends(""), None),
@@ -36,10 +36,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
             (0, "SELECT balance FROM account WHERE id = 1", Ends("57"), None),
         ],
     );
-    check(
+    run_scenario(
         "a row that does not qualify any more is left alone",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", Ends(""), None),
@@ -48,10 +48,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
             (0, "SELECT owner FROM account ORDER BY id", Ends("ann rich rich"), None),
         ],
     );
-    check(
+    run_scenario(
         "a row that was rolled back is as it was",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 0", Ends(""), None),
@@ -59,10 +59,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
             (0, "ROLLBACK", Ends(""), Some((1, "2 3"))),
         ],
     );
-    check(
+    run_scenario(
         "a deleted row is gone",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "DELETE FROM account WHERE id = 2", Ends(""), None),
@@ -70,10 +70,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
             (0, "COMMIT", Ends(""), Some((1, "1 3"))),
         ],
     );
-    check(
+    run_scenario(
         "a joined row keeps its version, the target has its newest",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = balance + 1000 WHERE id IN (1, 2)", Ends(""), None),
@@ -87,10 +87,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
             (0, "COMMIT", Ends(""), Some((1, "1300|200"))),
         ],
     );
-    check(
+    run_scenario(
         "a subquery is asked again for the newest version",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 250 WHERE id = 1", Ends(""), None),
@@ -108,11 +108,11 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
 
 #[test]
 fn read_committed_rechecks_all_conditions_on_the_newest_version() {
-    let server = server("conditions");
-    check(
+    let server = start_server("conditions");
+    run_scenario(
         "a ctid names a version",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 1 WHERE ctid = '(0,1)' RETURNING ctid", Ends("(0,4)"), None),
@@ -127,7 +127,7 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
             (0, "SELECT", Ends(""), Some((2, "1"))),
         ],
     );
-    const BUMP: &str = "DROP TABLE IF EXISTS account CASCADE; CREATE TABLE account (id int, balance int); \
+    const RECHECK_SETUP_SQL: &str = "DROP TABLE IF EXISTS account CASCADE; CREATE TABLE account (id int, balance int); \
          INSERT INTO account VALUES (1, 100), (2, 200); \
          CREATE OR REPLACE FUNCTION bump() RETURNS bool LANGUAGE sql AS \
          'UPDATE account SET balance = balance + 1 WHERE id = 1; SELECT true'";
@@ -143,10 +143,10 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
             "27000: tuple to be deleted was already modified by an operation triggered by the current command",
         ),
     ] {
-        check(
+        run_scenario(
             "a row that a function of the same statement has changed",
             &server,
-            BUMP,
+            RECHECK_SETUP_SQL,
             &[
                 (0, "BEGIN", Ends(""), None),
                 (0, "UPDATE account SET balance = 50 WHERE id = 1", Ends(""), None),
@@ -160,11 +160,11 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
 
 #[test]
 fn row_locks_wait_skip_or_fail() {
-    let server = server("rowlocks");
-    check(
+    let server = start_server("rowlocks");
+    run_scenario(
         "FOR UPDATE shows the newest version",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
@@ -172,10 +172,10 @@ fn row_locks_wait_skip_or_fail() {
             (0, "COMMIT", Ends(""), Some((1, "1|1 2|200"))),
         ],
     );
-    check(
+    run_scenario(
         "a locked row that does not qualify any more is left out",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
@@ -183,10 +183,10 @@ fn row_locks_wait_skip_or_fail() {
             (0, "COMMIT", Ends(""), Some((1, "2 3"))),
         ],
     );
-    check(
+    run_scenario(
         "NOWAIT and SKIP LOCKED",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "SELECT id FROM account WHERE id = 2 FOR UPDATE", Ends("2"), None),
@@ -202,10 +202,10 @@ fn row_locks_wait_skip_or_fail() {
             (1, "SELECT id FROM account ORDER BY id FOR UPDATE SKIP LOCKED", Ends("1 2 3"), None),
         ],
     );
-    check(
+    run_scenario(
         "which locks go together",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "SELECT id FROM account WHERE id = 1 FOR SHARE", Ends("1"), None),
@@ -229,39 +229,39 @@ fn row_locks_wait_skip_or_fail() {
 
 #[test]
 fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
-    let server = server("repeatable");
-    check(
+    let server = start_server("repeatable");
+    run_scenario(
         "an update of a changed row",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (0, "SELECT sum(balance) FROM account", Ends("600"), None),
             (1, "UPDATE account SET balance = 0 WHERE id = 1", Ends(""), None),
             (0, "SELECT sum(balance) FROM account", Ends("600"), None),
             (0, "UPDATE account SET balance = 9 WHERE id = 2", Ends(""), None),
-            (0, "UPDATE account SET balance = 9 WHERE id = 1", Ends(CONCURRENT_UPDATE), None),
+            (0, "UPDATE account SET balance = 9 WHERE id = 1", Ends(CONCURRENT_UPDATE_ERROR), None),
             (0, "ROLLBACK", Ends(""), None),
             (0, "SELECT balance FROM account ORDER BY id", Ends("0 200 300"), None),
         ],
     );
-    check(
+    run_scenario(
         "after waiting for it",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
             (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (1, "DELETE FROM account WHERE id = 1", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, CONCURRENT_UPDATE))),
+            (0, "COMMIT", Ends(""), Some((1, CONCURRENT_UPDATE_ERROR))),
             (1, "ROLLBACK", Ends(""), None),
         ],
     );
-    check(
+    run_scenario(
         "not if the other one rolled back",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
@@ -271,20 +271,20 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
             (1, "COMMIT", Ends(""), None),
         ],
     );
-    check(
+    run_scenario(
         "a deleted row, and locks",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (0, "SELECT count(*) FROM account", Ends("3"), None),
             (1, "DELETE FROM account WHERE id = 1", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(CONCURRENT_DELETE), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(CONCURRENT_DELETE_ERROR), None),
             (0, "ROLLBACK", Ends(""), None),
             (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (0, "SELECT count(*) FROM account", Ends("2"), None),
             (1, "UPDATE account SET balance = 0 WHERE id = 2", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", Ends(CONCURRENT_UPDATE), None),
+            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", Ends(CONCURRENT_UPDATE_ERROR), None),
             (0, "ROLLBACK", Ends(""), None),
         ],
     );
@@ -292,11 +292,11 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
 
 #[test]
 fn a_deadlock_aborts_one_of_its_transactions() {
-    let server = server("deadlock");
-    check(
+    let server = start_server("deadlock");
+    run_scenario(
         "two rows in two orders",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (1, "BEGIN", Ends(""), None),
@@ -319,33 +319,33 @@ fn a_deadlock_aborts_one_of_its_transactions() {
 
 #[test]
 fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
-    const SETUP: &str = "DROP TABLE IF EXISTS parts; CREATE TABLE parts (a int, b text) PARTITION BY LIST (a); \
+    const SETUP_SQL: &str = "DROP TABLE IF EXISTS parts; CREATE TABLE parts (a int, b text) PARTITION BY LIST (a); \
          CREATE TABLE part_1 PARTITION OF parts FOR VALUES IN (1); \
          CREATE TABLE part_2 PARTITION OF parts FOR VALUES IN (2); INSERT INTO parts VALUES (1, 'x')";
-    const MOVED: &str =
+    const MOVED_ROW_ERROR: &str =
         "40001: tuple to be locked was already moved to another partition due to concurrent update";
-    let server = server("moved");
+    let server = start_server("moved");
     for change in [
         "UPDATE parts SET b = 'y' WHERE a = 1",
         "DELETE FROM parts WHERE a = 1",
         "SELECT b FROM parts WHERE a = 1 FOR UPDATE",
     ] {
-        check(
+        run_scenario(
             change,
             &server,
-            SETUP,
+            SETUP_SQL,
             &[
                 (0, "BEGIN", Ends(""), None),
                 (0, "UPDATE parts SET a = 2", Ends(""), None),
                 (1, change, Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, MOVED))),
+                (0, "COMMIT", Ends(""), Some((1, MOVED_ROW_ERROR))),
             ],
         );
     }
-    check(
+    run_scenario(
         "not if it came back",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (0, "BEGIN", Ends(""), None),
             (0, "UPDATE parts SET a = 2", Ends(""), None),
@@ -353,15 +353,15 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
             (0, "ROLLBACK", Ends(""), Some((1, "x"))),
         ],
     );
-    check(
+    run_scenario(
         "REPEATABLE READ",
         &server,
-        SETUP,
+        SETUP_SQL,
         &[
             (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
             (1, "SELECT b FROM parts", Ends("x"), None),
             (0, "UPDATE parts SET a = 2", Ends(""), None),
-            (1, "DELETE FROM parts", Ends(CONCURRENT_UPDATE), None),
+            (1, "DELETE FROM parts", Ends(CONCURRENT_UPDATE_ERROR), None),
             (1, "ROLLBACK", Ends(""), None),
         ],
     );
@@ -369,10 +369,10 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
 
 #[test]
 fn concurrent_drops_handle_an_object_that_depends_on_both() {
-    let server = server("drops");
+    let server = start_server("drops");
     for dependent in ["CREATE VIEW v AS SELECT FROM a, b", "CREATE TABLE c (x int REFERENCES a REFERENCES b)"]
     {
-        check(
+        run_scenario(
             dependent,
             &server,
             &format!("CREATE TABLE a (x int PRIMARY KEY); CREATE TABLE b (y int PRIMARY KEY); {dependent}"),
@@ -388,10 +388,10 @@ fn concurrent_drops_handle_an_object_that_depends_on_both() {
 
 #[test]
 fn a_deferred_check_waits_at_commit() {
-    const DUPLICATE: &str = "23505: duplicate key value violates unique constraint \"t_a_key\"";
-    let server = server("deferred");
-    for (end, outcome) in [("ROLLBACK", ""), ("COMMIT", DUPLICATE)] {
-        check(
+    const DUPLICATE_KEY_ERROR: &str = "23505: duplicate key value violates unique constraint \"t_a_key\"";
+    let server = start_server("deferred");
+    for (end, outcome) in [("ROLLBACK", ""), ("COMMIT", DUPLICATE_KEY_ERROR)] {
+        run_scenario(
             end,
             &server,
             "DROP TABLE IF EXISTS t; CREATE TABLE t (a int UNIQUE INITIALLY DEFERRED)",
@@ -408,8 +408,8 @@ fn a_deferred_check_waits_at_commit() {
 
 #[test]
 fn an_imported_snapshot_outlives_its_exporter() {
-    let server = server("exported");
-    server.psql(SETUP);
+    let server = start_server("exported");
+    server.psql(SETUP_SQL);
     let (mut exporter, mut importer) = (Session::open(&server), Session::open(&server));
     let ask = |session: &mut Session, sql: &str| {
         session.send(sql);
@@ -428,9 +428,9 @@ fn an_imported_snapshot_outlives_its_exporter() {
 
 #[test]
 fn two_concurrent_renames_both_apply_to_a_view() {
-    check(
+    run_scenario(
         "two tables of one view",
-        &server("renamings"),
+        &start_server("renamings"),
         "CREATE TABLE a (x int); CREATE TABLE b (y int); CREATE VIEW v AS SELECT x, y FROM a, b",
         &[
             (0, "BEGIN; ALTER TABLE a RENAME TO c", Ends(""), None),
@@ -446,7 +446,7 @@ fn two_concurrent_renames_both_apply_to_a_view() {
 
 #[test]
 fn cached_plans_and_cursors_see_changes_committed_in_the_meantime() {
-    const LOOK_UP: &str =
+    const LOOK_UP_SQL: &str =
         "BEGIN; DECLARE c CURSOR FOR SELECT to_regclass(name) FROM unnest('{u,u}'::text[]) name";
     let steps = [
         (0, "SELECT * FROM t; SELECT * FROM t; SELECT * FROM t", Ends(""), None),
@@ -456,9 +456,14 @@ fn cached_plans_and_cursors_see_changes_committed_in_the_meantime() {
         (1, "BEGIN; ALTER TABLE t ADD b int DEFAULT 2", Ends(""), None),
         (0, "SELECT * FROM t", Blocks, None),
         (1, "COMMIT", Ends(""), Some((0, "1|2"))),
-        (0, LOOK_UP, Ends(""), None),
+        (0, LOOK_UP_SQL, Ends(""), None),
         (1, "CREATE TABLE u ()", Ends(""), None),
         (0, "FETCH c", Ends("u"), None),
     ];
-    check("a new lock, and an old snapshot", &server("meanwhile"), "CREATE TABLE t (a int)", &steps);
+    run_scenario(
+        "a new lock, and an old snapshot",
+        &start_server("meanwhile"),
+        "CREATE TABLE t (a int)",
+        &steps,
+    );
 }

@@ -238,7 +238,7 @@ fn a_void_parameter_of_call_is_dropped_only_if_no_procedure_matches_with_it() {
          CREATE PROCEDURE takes_one(int) LANGUAGE sql AS 'SELECT';
          CREATE PROCEDURE takes_two(INOUT int, int) LANGUAGE sql AS 'SELECT $2'",
     );
-    let mut client = RawClient::session(server.port);
+    let mut client = RawClient::open_session(server.port);
     let mut parse_error = |strict: &str, name: &str| {
         client.query(&format!("SET redoubt.strict = {strict}"));
         let text = format!("\0CALL {name}($1, $2)\0");

@@ -3,15 +3,15 @@
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-const TABLES: &str =
+const CREATE_TABLES_SQL: &str =
     "CREATE TABLE i (k int); CREATE TABLE b (k bigint); CREATE TABLE fixed (k numeric(5, 2));
     INSERT INTO i VALUES (1), (2); INSERT INTO b VALUES (1), (3); INSERT INTO fixed VALUES (1)";
 
-fn servers(name: &str) -> impl Iterator<Item = Server> {
+fn start_servers(name: &str) -> impl Iterator<Item = Server> {
     ["15", "18"].into_iter().map(move |version| {
         let data = scratch_dir(&format!("{name}-{version}")).join("data");
         let server = Server::start_with(&data, unused_port(), &["--postgres-version", version]);
-        server.psql(TABLES);
+        server.psql(CREATE_TABLES_SQL);
         server
     })
 }
@@ -31,7 +31,7 @@ fn check_view(server: &Server, query: &str, expected: &str) {
 
 #[test]
 fn a_view_definition_avoids_an_unqualified_name_that_would_mean_another_column() {
-    for server in servers("merged-names") {
+    for server in start_servers("merged-names") {
         for (query, expected) in [
             (
                 "SELECT (SELECT u.k * 10 + o.k FROM i o WHERE o.k = 2) FROM i FULL JOIN b USING (k) AS u",
@@ -59,7 +59,7 @@ fn a_view_definition_avoids_an_unqualified_name_that_would_mean_another_column()
 /// it. The views contain the same query trees that releases up to 0.5.0 stored for these queries.
 #[test]
 fn a_join_input_column_matches_its_merged_column_except_in_strict_mode() {
-    for server in servers("merged-sides") {
+    for server in start_servers("merged-sides") {
         for (query, expected) in [
             ("SELECT DISTINCT k FROM i LEFT JOIN b USING (k) ORDER BY i.k", "(1) (2)"),
             ("SELECT DISTINCT ON (i.k) k FROM i LEFT JOIN b USING (k) ORDER BY k", "(1) (2)"),

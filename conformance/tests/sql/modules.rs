@@ -3,25 +3,25 @@
 mod pgaudit;
 mod wal2json;
 
-use redoubt_conformance::{Server, Target, copy_with_modules, report_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{Server, TestServer, copy_with_modules, report_skipped, scratch_dir, unused_port};
 use std::fs::{self, File};
 use std::process::Command;
 
 const SETTINGS: &[&str] =
     &["wal_level=logical", "shared_preload_libraries=pgaudit", "autovacuum=off", "timezone=UTC"];
 
-fn postgres() -> Option<Target> {
+fn start_postgres() -> Option<TestServer> {
     let home = scratch_dir("modules");
     let suite = copy_with_modules(&home)
         .inspect_err(|why| report_skipped("Debian's wal2json and pgaudit", why))
         .ok()?;
-    let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
+    let mut target = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
     target.settings = SETTINGS;
     target.start_fresh().expect("PostgreSQL starts");
     Some(target)
 }
 
-fn redoubt(major: u32) -> Server {
+fn start_redoubt(major: u32) -> Server {
     let version = format!("--postgres-version={major}");
     let arguments = SETTINGS.iter().flat_map(|setting| ["-c", setting]).chain([&*version]);
     Server::start_with(&scratch_dir("modules").join("data"), unused_port(), &Vec::from_iter(arguments))

@@ -2,7 +2,7 @@
 
 use redoubt_conformance::{Server, scratch_dir};
 
-const ENABLE_PARTITIONWISE: &str =
+const ENABLE_PARTITIONWISE_SQL: &str =
     "SET enable_partitionwise_join = on; SET enable_partitionwise_aggregate = on;";
 
 #[test]
@@ -30,12 +30,12 @@ fn partitions_fit_in_memory_when_the_whole_table_does_not() {
         ("SELECT n, sum(k) FROM a GROUP BY n", "Aggregate", 1),
         ("SELECT b.k, count(*) FROM a LEFT JOIN b USING (k) GROUP BY 1", "Aggregate", 1),
     ] {
-        let [whole, divided] = ["", ENABLE_PARTITIONWISE]
+        let [whole, divided] = ["", ENABLE_PARTITIONWISE_SQL]
             .map(|settings| ask(settings, &format!("EXPLAIN (ANALYZE, BUFFERS) {query}")));
         assert_eq!(divided.matches(node).count(), parts, "{query}\n{divided}");
         assert!(whole.contains("temp read"), "{query}\n{whole}");
         assert_eq!(divided.contains("temp read"), parts == 1, "{query}\n{divided}");
         let sum = format!("SELECT count(*), sum(hashtext(q::text)) FROM ({query}) q");
-        assert_eq!(ask(ENABLE_PARTITIONWISE, &sum), ask("", &sum), "{query}");
+        assert_eq!(ask(ENABLE_PARTITIONWISE_SQL, &sum), ask("", &sum), "{query}");
     }
 }

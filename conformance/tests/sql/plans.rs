@@ -7,10 +7,10 @@ use redoubt_conformance::generators::SWITCHES_QUERY;
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 
-const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
+const CASE_FILES: [&str; 3] = ["scans", "joins", "subqueries"];
 /// The name of the setting that defers reading column values. Its effect is not visible in plans, because EXPLAIN does
 /// not show when a value is read.
-const LATE_VALUES: &str = "redoubt.enable_late_values";
+const LATE_VALUES_SETTING: &str = "redoubt.enable_late_values";
 
 #[test]
 fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
@@ -20,7 +20,7 @@ fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
     server.psql("VACUUM ANALYZE people, sales, visits, notes");
     let (mut untested, mut faults) =
         (Vec::from_iter(server.psql(SWITCHES_QUERY).lines().map(String::from)), Vec::new());
-    for path in FILES.map(|name| dir.join(name).with_extension("plans")) {
+    for path in CASE_FILES.map(|name| dir.join(name).with_extension("plans")) {
         let mut cases = Vec::new();
         for case in fs::read_to_string(&path).unwrap().split("\n\n") {
             let (query, expected) = case.split_once(';').expect("a query ends with a semicolon");
@@ -44,11 +44,11 @@ fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
-    assert_eq!(untested, [LATE_VALUES], "each switch needs a case");
+    assert_eq!(untested, [LATE_VALUES_SETTING], "each switch needs a case");
     let [late, early] = ["on", "off"].map(|value| {
         blocks_accessed(
             &server,
-            &format!("SET {LATE_VALUES} = {value};"),
+            &format!("SET {LATE_VALUES_SETTING} = {value};"),
             "SELECT * FROM notes ORDER BY id LIMIT 1",
         )
     });

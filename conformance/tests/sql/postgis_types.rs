@@ -193,8 +193,14 @@ fn dumps_round_trip_through_postgis() {
     );
     let run = |program: &str, port: u16, database: &str, options: &[&str]| {
         let address = format!("host=127.0.0.1 port={port} user=postgres dbname={database}");
-        let output =
-            suite.program(program).args(options).arg("-f").arg(&file).arg(address).output().expect("it runs");
+        let output = suite
+            .program_command(program)
+            .args(options)
+            .arg("-f")
+            .arg(&file)
+            .arg(address)
+            .output()
+            .expect("it runs");
         assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     };
     let dump = |port, database| {

@@ -18,7 +18,7 @@ struct Terminal {
     child: std::process::Child,
     input: std::process::ChildStdin,
     output: Receiver<Vec<u8>>,
-    seen: String,
+    received_output: String,
 }
 
 impl Terminal {
@@ -43,21 +43,21 @@ impl Terminal {
                 }
             }
         });
-        Terminal { child, input, output, seen: String::new() }
+        Terminal { child, input, output, received_output: String::new() }
     }
 
     fn type_keys(&mut self, keys: &str) {
-        self.seen.clear();
+        self.received_output.clear();
         self.input.write_all(keys.as_bytes()).expect("psql reads");
         self.input.flush().expect("psql reads");
     }
 
     /// Waits until `text` appears in the output since the last keys were typed.
     fn wait_for_text(&mut self, text: &str) {
-        while !self.seen.contains(text) {
+        while !self.received_output.contains(text) {
             match self.output.recv_timeout(TIMEOUT) {
-                Ok(bytes) => self.seen.push_str(&String::from_utf8_lossy(&bytes)),
-                Err(error) => panic!("{text:?} does not show ({error}):\n{}", self.seen),
+                Ok(bytes) => self.received_output.push_str(&String::from_utf8_lossy(&bytes)),
+                Err(error) => panic!("{text:?} does not show ({error}):\n{}", self.received_output),
             }
         }
     }

@@ -3,39 +3,39 @@
 //! SKIPPED and the reason.
 
 use redoubt_conformance::{
-    ContribSuite, FileRun, PostgisSuite, Suite, SuiteRun, Target, project_path, redoubt_binary,
+    ContribSuite, FileRun, PostgisSuite, Suite, SuiteRun, TestServer, project_path, redoubt_binary,
     report_skipped, scratch_dir, unused_port,
 };
 
 /// Returns the tests that are listed as passing. If the version has a `slice` file, only the tests named there are
 /// returned, except in `make ratchet`.
 fn passing_tests(suite: &Suite, name: &str) -> Vec<String> {
-    let mut passing = lines(&suite.results_dir().join("passing").join(name));
+    let mut passing = read_lines(&suite.results_dir().join("passing").join(name));
     let slice = suite.results_dir().join("slice");
     if slice.exists() && std::env::var_os("WHOLE_RATCHET").is_none() {
-        let slice = lines(&slice);
+        let slice = read_lines(&slice);
         passing.retain(|name| slice.contains(name));
     }
     assert!(!passing.is_empty(), "no {name} are listed");
     passing
 }
 
-fn lines(path: &std::path::Path) -> Vec<String> {
+fn read_lines(path: &std::path::Path) -> Vec<String> {
     let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.lines().map(str::to_string).collect()
 }
 
 fn start(suite: &Suite, database: &str) -> SuiteRun {
     let home = scratch_dir("ratchet");
-    let target = Target::redoubt(suite, redoubt_binary(), home.join("server"), unused_port());
-    SuiteRun::start(suite, target.strict(), home.join("output"), database)
+    let target = TestServer::redoubt(suite, redoubt_binary(), home.join("server"), unused_port());
+    SuiteRun::start(suite, target.with_strict_mode(), home.join("output"), database)
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the reason why a run failed, or `None` if it passed.
 fn failure_reason(run: &FileRun) -> Option<String> {
     let what = match (run.crashed, run.hung, run.passed) {
-        (true, _, _) => format!("crashes the server:\n{}", run.log),
+        (true, _, _) => format!("crashes the server:\n{}", run.crash_log),
         (false, true, _) => "hangs".to_string(),
         (false, false, false) => "fails".to_string(),
         (false, false, true) => return None,
@@ -54,12 +54,12 @@ fn passing_tests_still_pass_on_18() {
 }
 
 fn check_suites(major: u32) {
-    let Some(suite) = Suite::or_skip(major, "the ratchet of PostgreSQL's suites") else { return };
+    let Some(suite) = Suite::for_major_or_skip(major, "the ratchet of PostgreSQL's suites") else { return };
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
-    let (scheduled, files) = (suite.files().expect("the schedule"), passing_tests(&suite, "files"));
+    let (scheduled, files) = (suite.regress_files().expect("the schedule"), passing_tests(&suite, "files"));
     // These files create tables and types that the listed files use, so they are run whether or not they pass.
-    let prerequisites = lines(&suite.results_dir().join("prerequisites"));
+    let prerequisites = read_lines(&suite.results_dir().join("prerequisites"));
     for name in scheduled.iter().filter(|name| prerequisites.contains(name) || files.contains(name)) {
         let run = regression.run_file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
         faults.extend(failure_reason(&run).filter(|_| files.contains(name)));
@@ -92,7 +92,9 @@ fn passing_extension_tests_still_pass_on_18() {
 }
 
 fn check_extensions(major: u32) {
-    let Some(suite) = Suite::or_skip(major, "the ratchet of the extensions' suites") else { return };
+    let Some(suite) = Suite::for_major_or_skip(major, "the ratchet of the extensions' suites") else {
+        return;
+    };
     let mut listed = passing_tests(&suite, "contrib");
     for contrib in ContribSuite::all(&suite).expect("the suites") {
         if !listed.iter().any(|line| line.split('/').next() == Some(contrib.name)) {
@@ -117,8 +119,8 @@ fn passing_postgis_tests_still_pass() {
         Err(reason) => return report_skipped("the ratchet of PostGIS's suite", &reason),
     };
     // The first line is the score.
-    for name in &lines(&project_path("conformance/passing/postgis"))[1..] {
+    for name in &read_lines(&project_path("conformance/passing/postgis"))[1..] {
         let run = suite.run_file(name).unwrap_or_else(|error| panic!("{error}"));
-        assert!(run.passed, "{name} fails:\n{}", run.differences());
+        assert!(run.passed, "{name} fails:\n{}", run.format_differences());
     }
 }

@@ -1,16 +1,16 @@
 //! Tests the recheck of a row that is joined to a UNION ALL, and that another transaction changes while the statement
 //! waits for it.
 
-use crate::isolation::Expect::{Blocks, Ends};
-use crate::isolation::check;
+use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir};
 
-const TABLES: &str = "CREATE TABLE t (k int, n int);
+const CREATE_TABLES_SQL: &str = "CREATE TABLE t (k int, n int);
     CREATE TABLE a AS SELECT i k, i * 10 v FROM generate_series(1, 3999, 2) i; CREATE INDEX ON a (k);
     CREATE TABLE b AS SELECT k + 1 k, v + 10 v FROM a; CREATE INDEX ON b (k);
     CREATE VIEW u AS TABLE a UNION ALL TABLE b; INSERT INTO t VALUES (1, 0); ANALYZE t, a, b";
 
-const PLANS: [&str; 3] = [
+const PLAN_SETTINGS: [&str; 3] = [
     "RESET ALL",
     "SET enable_nestloop = off; SET enable_mergejoin = off",
     "SET enable_nestloop = off; SET enable_hashjoin = off",
@@ -58,8 +58,8 @@ const MULTIPLE_MATCH_CASES: &[(&str, &str)] = &[
 #[test]
 fn a_changed_key_joins_to_its_new_matching_row() {
     let server = Server::start(&scratch_dir("rechecked-unions").join("data"));
-    server.psql(TABLES);
-    for plan in PLANS {
+    server.psql(CREATE_TABLES_SQL);
+    for plan in PLAN_SETTINGS {
         let mut steps = vec![(1, plan, Ends(""), None)];
         for &(statement, answer) in CASES.iter().chain(MULTIPLE_MATCH_CASES) {
             steps.extend([
@@ -68,6 +68,6 @@ fn a_changed_key_joins_to_its_new_matching_row() {
                 (0, "COMMIT", Ends(""), Some((1, answer))),
             ]);
         }
-        check(plan, &server, "SELECT", &steps);
+        run_scenario(plan, &server, "SELECT", &steps);
     }
 }

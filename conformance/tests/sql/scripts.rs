@@ -8,7 +8,7 @@ use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn scripts() -> Vec<PathBuf> {
+fn script_paths() -> Vec<PathBuf> {
     let dir = redoubt_conformance::project_path("conformance/scripts");
     let selected = std::env::var("SCRIPT").ok();
     let mut scripts: Vec<PathBuf> = fs::read_dir(dir)
@@ -25,7 +25,7 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 /// Runs a script and returns psql's output, with stderr interleaved where it occurred.
-fn run(script: &Path, settings: &[&str]) -> String {
+fn run_script(script: &Path, settings: &[&str]) -> String {
     let name = script.file_stem().expect("a script has a name").to_string_lossy().into_owned();
     let scratch = scratch_dir(&format!("{name}-{}", settings.len()));
     let source = fs::read(script).expect("the script can be read");
@@ -62,8 +62,8 @@ macro_rules! parts {
 parts!(part_1 part_2 part_3 part_4 part_5 part_6 part_7 part_8);
 
 fn check_part(name: &str) {
-    let dealt = scripts().into_iter().zip(PARTS.iter().cycle());
-    check(dealt.filter(|(_, part)| **part == name).map(|(script, _)| script).collect(), &[]);
+    let dealt = script_paths().into_iter().zip(PARTS.iter().cycle());
+    check_scripts(dealt.filter(|(_, part)| **part == name).map(|(script, _)| script).collect(), &[]);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
     let is_chosen = |script: &PathBuf| {
         TOPICS.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
     };
-    check(scripts().into_iter().filter(is_chosen).collect(), SETTINGS);
+    check_scripts(script_paths().into_iter().filter(is_chosen).collect(), SETTINGS);
     // Only a volatile function call reveals that the row was evaluated a second time.
     let server = Server::start_with(&scratch_dir("recheck-all").join("data"), unused_port(), SETTINGS);
     server.psql("CREATE SEQUENCE s; CREATE TABLE t AS SELECT 0 AS n");
@@ -88,7 +88,7 @@ fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
 fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
     const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
     let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
-    check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
+    check_scripts(script_paths().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
 /// Checks the scripts on how statements finish on version 18. PostgreSQL 18 gives the same output for them as
@@ -97,16 +97,16 @@ fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
 fn statements_finish_the_same_way_on_18() {
     const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
     let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
-    check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
+    check_scripts(script_paths().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
-fn check(scripts: Vec<PathBuf>, settings: &[&str]) {
+fn check_scripts(scripts: Vec<PathBuf>, settings: &[&str]) {
     let mut failed = Vec::new();
     for script in scripts {
         let expected = fs::read_to_string(script.with_extension("out")).unwrap_or_else(|error| {
             panic!("{}: {error}", script.with_extension("out").display());
         });
-        let got = run(&script, settings);
+        let got = run_script(&script, settings);
         if got != expected {
             let line = got.lines().zip(expected.lines()).take_while(|(a, b)| a == b).count();
             let show = |text: &str| {

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-const CLIENTS: usize = 4;
+const CLIENT_COUNT: usize = 4;
 const ROUNDS: usize = 6;
 /// The total number of values that the clients receive before the server is killed.
 const VALUES_BEFORE_KILL: u64 = 300;
@@ -24,7 +24,7 @@ fn fetch_values(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
         };
         let state = session.run(sql);
         if !is_block || state == "00000" {
-            values.extend(session.printed.iter().filter_map(|line| line.parse::<i64>().ok()));
+            values.extend(session.last_output.iter().filter_map(|line| line.parse::<i64>().ok()));
         }
         taken.fetch_add(1, Ordering::Relaxed);
         if state != "00000" {
@@ -47,7 +47,7 @@ fn no_value_is_handed_out_twice() {
         let all = thread::scope(|scope| {
             let (server, taken) = (&server, &taken);
             let start = |client| scope.spawn(move || fetch_values(server, client, taken));
-            let clients: Vec<_> = (0..CLIENTS).map(start).collect();
+            let clients: Vec<_> = (0..CLIENT_COUNT).map(start).collect();
             while taken.load(Ordering::Relaxed) < VALUES_BEFORE_KILL {
                 assert!(!clients.iter().all(|client| client.is_finished()), "{}", server.log_tail());
                 thread::yield_now();

@@ -2,7 +2,7 @@
 
 use redoubt_conformance::{Server, report_skipped, scratch_dir, start_postgis};
 
-const SET_UP: &str = "CREATE EXTENSION postgis;
+const SET_UP_SQL: &str = "CREATE EXTENSION postgis;
     CREATE TABLE probes AS SELECT n, hashint4(n) / 2 ^ 31 * 170 x, hashint4(-n) / 2 ^ 31 * 80 y FROM generate_series(1, 24) n";
 
 const MEASUREMENTS: [(&str, &str); 5] = [
@@ -45,7 +45,7 @@ const MEASUREMENTS: [(&str, &str); 5] = [
 #[test]
 fn redoubt_sorts_geometries_in_the_measured_order() {
     let server = Server::start(&scratch_dir("sort-key").join("data"));
-    server.psql(SET_UP);
+    server.psql(SET_UP_SQL);
     MEASUREMENTS.iter().for_each(|(query, expected)| assert_eq!(server.psql(query), *expected, "{query}"));
 }
 
@@ -55,7 +55,7 @@ fn postgis_sorts_geometries_in_the_measured_order() {
         Ok(target) => target,
         Err(reason) => return report_skipped("the order of PostGIS", &reason),
     };
-    let ask = |sql| postgis.sql("postgres", sql).expect(sql);
-    ask(SET_UP);
+    let ask = |sql| postgis.run_sql("postgres", sql).expect(sql);
+    ask(SET_UP_SQL);
     MEASUREMENTS.iter().for_each(|(query, expected)| assert_eq!(ask(query), *expected, "{query}"));
 }

@@ -2,12 +2,12 @@
 
 mod oracle;
 
-use crate::extension_indexes::check;
+use crate::extension_indexes::check_indexes_match_scan;
 use redoubt_conformance::{Server, scratch_dir};
 
 /// A table with values of every dimension, including empty values and NULLs. Half of the geography values are clustered
 /// around a pole or the date line.
-const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
+const CREATE_TABLE_SQL: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
     CREATE FUNCTION row_for(id int) RETURNS t IMMUTABLE LANGUAGE sql AS $$
         SELECT id, (ARRAY[ST_Point(x, y), ST_PointZ(x, y, id % 9), ST_PointM(x, y, id % 9), ST_PointZM(x, y, 1, id % 9), 'POINT EMPTY',
                           ST_MakeEnvelope(x, y, x + 9, y + 5), ST_MakeLine(ST_PointZ(x, y, 0), ST_PointZ(y, 3, 5))])[abs(id) % 8],
@@ -36,8 +36,13 @@ fn check_index(index: &str, operands: &[&str], conditions: &str, distances: &[&s
         operands.iter().map(move |operand| query.replace('$', &format!("(SELECT {operand})")))
     };
     let options = if index.starts_with("brin") { "pages_per_range = 1" } else { "fillfactor = 10" };
-    let setup = format!("{TABLE}; CREATE INDEX ON t USING {index} WITH ({options})");
-    check("indexes-postgis", &setup, "g, e", &Vec::from_iter(searches.chain(orders).flat_map(with_operands)));
+    let setup = format!("{CREATE_TABLE_SQL}; CREATE INDEX ON t USING {index} WITH ({options})");
+    check_indexes_match_scan(
+        "indexes-postgis",
+        &setup,
+        "g, e",
+        &Vec::from_iter(searches.chain(orders).flat_map(with_operands)),
+    );
 }
 
 #[test]

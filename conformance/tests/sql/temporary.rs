@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// How long it may take for the end of a session to become visible.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-const COUNT_TEMP_RELATIONS: &str = "SELECT count(*) FROM pg_class WHERE relpersistence = 't'";
-const CREATE_TEMP_OBJECTS: &str = "CREATE TEMP TABLE t (a serial PRIMARY KEY, b text);
+const COUNT_TEMP_RELATIONS_QUERY: &str = "SELECT count(*) FROM pg_class WHERE relpersistence = 't'";
+const CREATE_TEMP_OBJECTS_SQL: &str = "CREATE TEMP TABLE t (a serial PRIMARY KEY, b text);
     INSERT INTO t (b) VALUES ('x');
     CREATE TEMP VIEW v AS SELECT * FROM t;
     CREATE TABLE made AS SELECT count(*) AS rows FROM v;
@@ -21,7 +21,7 @@ fn session_with_tables(server: &Server) -> Child {
     psql.stdin
         .as_mut()
         .expect("it was asked for")
-        .write_all(CREATE_TEMP_OBJECTS.as_bytes())
+        .write_all(CREATE_TEMP_OBJECTS_SQL.as_bytes())
         .expect("psql reads");
     wait_until(server, "SELECT count(*) FROM pg_class WHERE relname = 'made'", "1");
     psql
@@ -42,15 +42,15 @@ fn wait_until(server: &Server, query: &str, expected: &str) {
 fn temporary_tables_are_dropped_when_their_session_ends() {
     let server = Server::start(&scratch_dir("temporary_session").join("data"));
     let mut psql = session_with_tables(&server);
-    assert_ne!(server.psql(COUNT_TEMP_RELATIONS).trim(), "0");
+    assert_ne!(server.psql(COUNT_TEMP_RELATIONS_QUERY).trim(), "0");
     drop(psql.stdin.take());
     assert!(psql.wait().expect("psql can be waited for").success());
-    wait_until(&server, COUNT_TEMP_RELATIONS, "0");
+    wait_until(&server, COUNT_TEMP_RELATIONS_QUERY, "0");
 
     server.psql("DROP TABLE made");
     let mut psql = session_with_tables(&server);
     server.psql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()");
-    wait_until(&server, COUNT_TEMP_RELATIONS, "0");
+    wait_until(&server, COUNT_TEMP_RELATIONS_QUERY, "0");
     drop(psql.stdin.take());
     psql.wait().expect("psql can be waited for");
 }
@@ -64,6 +64,6 @@ fn temporary_tables_are_removed_after_a_crash() {
     drop(psql.stdin.take());
     psql.wait().expect("psql can be waited for");
     let server = Server::start(&dir);
-    assert_eq!(server.psql(COUNT_TEMP_RELATIONS).trim(), "0");
+    assert_eq!(server.psql(COUNT_TEMP_RELATIONS_QUERY).trim(), "0");
     assert_eq!(server.psql("SELECT rows FROM made").trim(), "1");
 }

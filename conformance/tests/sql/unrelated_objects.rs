@@ -8,7 +8,7 @@ fn start(name: &str, setting: &str) -> Server {
 }
 
 /// Runs a statement `count` times, replacing `%1$s` with each number from 1 to `count`.
-fn repeat(server: &Server, count: u32, statement: &str) {
+fn run_repeatedly(server: &Server, count: u32, statement: &str) {
     server.psql(&format!(
         "DO $$ BEGIN FOR i IN 1..{count} LOOP EXECUTE format('{statement}', i); END LOOP; END $$"
     ));
@@ -40,7 +40,7 @@ fn other_schemas_make_no_statement_more_expensive() {
     ];
     server.psql("CREATE SCHEMA own; CREATE TABLE own.t (id int PRIMARY KEY)");
     let alone = jobs.map(|job| blocks_accessed(&server, job));
-    repeat(&server, 300, "CREATE SCHEMA s%1$s; CREATE TABLE s%1$s.t (id int PRIMARY KEY, note text)");
+    run_repeatedly(&server, 300, "CREATE SCHEMA s%1$s; CREATE TABLE s%1$s.t (id int PRIMARY KEY, note text)");
     for (job, alone) in jobs.into_iter().zip(alone) {
         let crowded = blocks_accessed(&server, job);
         assert!(crowded <= alone * 5 / 4 + 5, "{job}: {alone} blocks, then {crowded}");
@@ -55,7 +55,7 @@ fn toggling_all_triggers_is_linear_in_their_number() {
             "CREATE TABLE {table} (id int PRIMARY KEY) PARTITION BY LIST (id);
              CREATE TABLE {table}_rest PARTITION OF {table} DEFAULT"
         ));
-        repeat(&server, keys, &format!("CREATE TABLE to_{table}_%1$s (id int REFERENCES {table})"));
+        run_repeatedly(&server, keys, &format!("CREATE TABLE to_{table}_%1$s (id int REFERENCES {table})"));
         let disabled = server.psql(&format!(
             "ALTER TABLE {table} DISABLE TRIGGER ALL;
              SELECT count(*) FROM pg_trigger WHERE tgenabled = 'D' AND tgrelid = '{table}_rest'::regclass"
@@ -68,7 +68,7 @@ fn toggling_all_triggers_is_linear_in_their_number() {
 
 #[test]
 fn autovacuum_examines_only_changed_tables() {
-    const TABLES: u32 = 200;
+    const TABLE_COUNT: u32 = 200;
     let server = start("unrelated-autovacuum", "autovacuum_naptime=1");
     let await_analyze = |table: &str| {
         let (query, began) =
@@ -84,7 +84,11 @@ fn autovacuum_examines_only_changed_tables() {
     let lookups = || -> u32 {
         server.psql("SELECT pg_stat_get_blocks_fetched('pg_class_oid_index'::regclass)").parse().unwrap()
     };
-    repeat(&server, TABLES, "CREATE TABLE quiet_%1$s AS SELECT generate_series(1, %1$s / 200 + 1)");
+    run_repeatedly(
+        &server,
+        TABLE_COUNT,
+        "CREATE TABLE quiet_%1$s AS SELECT generate_series(1, %1$s / 200 + 1)",
+    );
     server.psql(
         "CREATE TABLE spared WITH (autovacuum_enabled = off) AS SELECT generate_series(1, 100);
          CREATE TABLE busy AS SELECT generate_series(1, 100)",
@@ -95,17 +99,17 @@ fn autovacuum_examines_only_changed_tables() {
     server.psql("ALTER TABLE spared RESET (autovacuum_enabled)");
     await_analyze("spared");
     let used = lookups() - before;
-    assert!((1..TABLES).contains(&used), "{used} blocks of the index of pg_class");
+    assert!((1..TABLE_COUNT).contains(&used), "{used} blocks of the index of pg_class");
 
     // Only the last of these tables has two rows.
     server.psql("ALTER SYSTEM SET autovacuum_analyze_threshold = 1");
     server.psql("SELECT pg_reload_conf()");
-    await_analyze(&format!("quiet_{TABLES}"));
+    await_analyze(&format!("quiet_{TABLE_COUNT}"));
 }
 
 #[test]
 fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
-    const REFRESH: &str = "REFRESH MATERIALIZED VIEW CONCURRENTLY v;";
+    const REFRESH_SQL: &str = "REFRESH MATERIALIZED VIEW CONCURRENTLY v;";
     let server = start("unseen-refresh", "autovacuum=off");
     server.psql(
         "CREATE TABLE t AS SELECT generate_series(1, 3) id;
@@ -116,17 +120,17 @@ fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
         [("", "00000"), ("DELETE FROM t WHERE id = 3;", "40001"), ("INSERT INTO t VALUES (4);", "40001")]
     {
         assert_eq!(session.run("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t;"), "00000");
-        server.psql(&format!("{change} {REFRESH}"));
-        assert_eq!(session.run(REFRESH), state, "{change}");
+        server.psql(&format!("{change} {REFRESH_SQL}"));
+        assert_eq!(session.run(REFRESH_SQL), state, "{change}");
         session.run("ROLLBACK;");
     }
     assert_eq!(server.psql("SELECT array_agg(id ORDER BY id) FROM v"), "{1,2,4}");
 
     // If the snapshot sees no rows of the view, there are no old rows to mix with those of its own refresh.
-    server.psql(&format!("DELETE FROM t; {REFRESH} INSERT INTO t VALUES (5)"));
+    server.psql(&format!("DELETE FROM t; {REFRESH_SQL} INSERT INTO t VALUES (5)"));
     assert_eq!(session.run("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t;"), "00000");
-    server.psql(REFRESH);
-    assert_eq!(session.run(&format!("{REFRESH} SELECT 1 / count(*) FROM v;")), "00000");
+    server.psql(REFRESH_SQL);
+    assert_eq!(session.run(&format!("{REFRESH_SQL} SELECT 1 / count(*) FROM v;")), "00000");
     assert_eq!(session.run("COMMIT;"), "00000");
     assert_eq!(server.psql("TABLE v"), "5");
 }

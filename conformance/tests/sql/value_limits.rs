@@ -4,7 +4,7 @@ use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::process::Command;
 
 /// Statements that need many gigabytes, and their expected errors.
-const CASES: &[(&str, &str)] = &[
+const OVERSIZED_CASES: &[(&str, &str)] = &[
     ("DO 'declare s int[] := array[1]; begin loop s := s || s; end loop; end'", "out of memory"),
     ("DO 'declare s int[] := array[1]; begin s[130000000] := 1; end'", "out of memory"),
     ("SELECT array_fill(1, array[130000000])", "out of memory"),
@@ -24,7 +24,7 @@ const HEADROOM_BYTES: u64 = 600 << 20;
 #[test]
 fn an_oversized_value_fails_only_its_statement() {
     let server = Server::start(&scratch_dir("value_limits").join("data"));
-    for (statement, message) in CASES {
+    for (statement, message) in OVERSIZED_CASES {
         let status =
             std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
         let data_kb = status
@@ -112,8 +112,8 @@ fn generated_statement(head: &str, part: &str, n: u32, tail: &str) -> String {
 
 #[test]
 fn deep_nesting_never_overflows_the_stack() {
-    const DEEP: &str = "stack depth";
-    const COMPLEX: &str = "too complex";
+    const STACK_DEPTH_ERROR: &str = "stack depth";
+    const TOO_COMPLEX_ERROR: &str = "too complex";
     let server = Server::start(&scratch_dir("deep").join("data"));
     let check = |statement: &str, expect: &str| {
         let (Ok(answer) | Err(answer)) =
@@ -124,26 +124,32 @@ fn deep_nesting_never_overflows_the_stack() {
     check(r"SELECT repeat('a', 200000) ~ '^(a)\1*$'", "t");
     check("SELECT repeat('a', 200000) LIKE repeat('%a', 200000)", "t");
     check("SELECT regexp_match('a', repeat('(?:', 999) || '(a)' || repeat(')?', 999))", "{a}");
-    check("SELECT 'a' ~ (repeat('(', 1000000) || 'a' || repeat(')', 1000000))", COMPLEX);
-    check(r"SELECT 'a' ~ ('(?b)' || repeat('\(', 1000000) || 'a' || repeat('\)', 1000000))", COMPLEX);
-    check("SELECT 'a' ~ (repeat('(', 40) || 'a' || repeat(')+', 40))", COMPLEX);
+    check("SELECT 'a' ~ (repeat('(', 1000000) || 'a' || repeat(')', 1000000))", TOO_COMPLEX_ERROR);
+    check(
+        r"SELECT 'a' ~ ('(?b)' || repeat('\(', 1000000) || 'a' || repeat('\)', 1000000))",
+        TOO_COMPLEX_ERROR,
+    );
+    check("SELECT 'a' ~ (repeat('(', 40) || 'a' || repeat(')+', 40))", TOO_COMPLEX_ERROR);
     check(
         r"SELECT 'a' ~ ('(a)' || string_agg(format('(\%s\%1$s)', i), '')) FROM generate_series(1, 40) i",
-        COMPLEX,
+        TOO_COMPLEX_ERROR,
     );
     check("SELECT length(('$' || repeat('+1', 10000))::jsonpath::text)", "60001");
     check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath)", "10000");
-    check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", DEEP);
-    check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", DEEP);
-    check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", DEEP);
-    check("DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f, 1 INTO r; END LOOP; END'", DEEP);
+    check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", STACK_DEPTH_ERROR);
+    check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", STACK_DEPTH_ERROR);
+    check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", STACK_DEPTH_ERROR);
+    check(
+        "DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f, 1 INTO r; END LOOP; END'",
+        STACK_DEPTH_ERROR,
+    );
     check(
         "WITH RECURSIVE t (r) AS (SELECT row(1) UNION ALL SELECT row(r) FROM t) SELECT count(*) FROM t",
-        DEEP,
+        STACK_DEPTH_ERROR,
     );
     check(
         "SET my.block = 'DO $$ BEGIN EXECUTE current_setting(''my.block''); END $$'; DO $$ BEGIN EXECUTE current_setting('my.block'); END $$",
-        DEEP,
+        STACK_DEPTH_ERROR,
     );
     check(
         "CREATE FUNCTION dive(depth int, query text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
@@ -154,7 +160,7 @@ fn deep_nesting_never_overflows_the_stack() {
          FROM generate_series(1, 1100) n",
         "0",
     );
-    for (n, expect) in [(1190, ""), (20_000, DEEP)] {
+    for (n, expect) in [(1190, ""), (20_000, STACK_DEPTH_ERROR)] {
         let last = format!(" TABLE c{n}");
         check(
             &generated_statement("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last),
@@ -179,7 +185,7 @@ fn deep_nesting_never_overflows_the_stack() {
         "",
     ));
     check("TABLE v1310", "1");
-    check("TABLE v1", DEEP);
+    check("TABLE v1", STACK_DEPTH_ERROR);
 }
 
 #[test]

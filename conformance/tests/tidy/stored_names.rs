@@ -3,7 +3,7 @@
 //! Renaming such a field or variant still compiles, but the new release could not read what an earlier one wrote. The
 //! names of the types themselves are not stored, so they are not pinned.
 
-use super::{read, root, tracked_files};
+use super::{read, repo_root, tracked_files};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -17,14 +17,14 @@ const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
 ];
 
 /// The macro calls in this file list the stored names of query trees.
-const QUERY_TREE_NODES: &str = "engine/analyze/src/stored/nodes.rs";
+const QUERY_TREE_NODES_FILE: &str = "engine/analyze/src/stored/nodes.rs";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
 /// Returns the fields that a line declares, which are the words before a single colon.
-fn fields(line: &str) -> Vec<&str> {
+fn declared_fields(line: &str) -> Vec<&str> {
     let mut parts = Vec::from_iter(line.split(": "));
     parts.pop();
     parts.into_iter().filter_map(|part| words(part).last()).collect()
@@ -39,7 +39,7 @@ fn naming_attribute(line: &str) -> Option<&str> {
 }
 
 /// Returns the variants and fields, in order, of the type whose attributes or header begin at `lines[0]`.
-fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+fn type_members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     let indentation = |line: &str| line.len() - line.trim_start().len();
     let depth = indentation(lines[0]);
     let (mut names, mut is_enum) = (Vec::new(), false);
@@ -56,7 +56,7 @@ fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
             if is_enum && indentation(line) == depth + 4 {
                 names.extend(words(code).next());
             }
-            names.extend(fields(code));
+            names.extend(declared_fields(code));
         }
     }
     names
@@ -81,12 +81,12 @@ fn stored_names() -> BTreeSet<String> {
                 .any(|(file, type_name)| *file == name && line.ends_with(&format!("enum {type_name} {{")));
             if is_serialized || is_shown {
                 found.insert(
-                    format!("{directory}: {}", members(&lines[index..]).join(" ")).trim_end().to_owned(),
+                    format!("{directory}: {}", type_members(&lines[index..]).join(" ")).trim_end().to_owned(),
                 );
             }
         }
     }
-    let nodes = read(Path::new(QUERY_TREE_NODES));
+    let nodes = read(Path::new(QUERY_TREE_NODES_FILE));
     let calls =
         nodes.lines().skip_while(|line| !line.starts_with("structs!")).filter(|line| line.starts_with(' '));
     // A type's name begins a line at the first indentation level, and fields that are not stored follow a semicolon.
@@ -113,7 +113,7 @@ fn stored_names_do_not_change() {
     let found = stored_names();
     if std::env::var_os("UPDATE_EXPECT").is_some() {
         let text = String::from_iter(found.iter().map(|line| format!("{line}\n")));
-        std::fs::write(root().join(GOLDEN_FILE), text).expect("the golden file is writable");
+        std::fs::write(repo_root().join(GOLDEN_FILE), text).expect("the golden file is writable");
     }
     let pinned = BTreeSet::from_iter(read(Path::new(GOLDEN_FILE)).lines().map(str::to_owned));
     let (gone, new) = (Vec::from_iter(pinned.difference(&found)), Vec::from_iter(found.difference(&pinned)));

@@ -15,10 +15,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// How many events of each kind stay in memory.
-const RECENT_PER_KIND: usize = 32;
+const MAX_RECENT_EVENTS_PER_KIND: usize = 32;
 const PAGES_PER_KIND: u64 = 8;
 /// The history page that stores the [`LastWriter`]. The rings of event pages come after it.
-const WRITER_SLOT: u64 = 0;
+const LAST_WRITER_SLOT: u64 = 0;
 /// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
 /// event.
 const REPEAT_WINDOW_MS: u64 = 90_000;
@@ -117,8 +117,8 @@ impl EventKind {
         serde_json::from_value(name.into()).ok()
     }
 
-    fn slot(self, page_number: u64) -> u64 {
-        WRITER_SLOT + 1 + self as u64 * PAGES_PER_KIND + page_number % PAGES_PER_KIND
+    fn ring_slot(self, page_number: u64) -> u64 {
+        LAST_WRITER_SLOT + 1 + self as u64 * PAGES_PER_KIND + page_number % PAGES_PER_KIND
     }
 }
 
@@ -172,14 +172,14 @@ impl RecentEventsInner {
     /// that their lists converge. An event that this process is recording is never the one evicted, even if the clock
     /// was set back.
     fn add(&mut self, event: Event) {
-        if self.events.iter().any(|known| known.covers(&event)) {
+        if self.events.iter().any(|known| known.is_same_or_newer(&event)) {
             return;
         }
         let (kind, recorded) = (event.kind, event.is_own.then_some(event.id));
         self.events.retain(|known| known.id != event.id);
         self.events.push(event);
         let of_kind = self.events.iter().filter(|known| known.kind == kind);
-        if of_kind.clone().count() > RECENT_PER_KIND {
+        if of_kind.clone().count() > MAX_RECENT_EVENTS_PER_KIND {
             let others = of_kind.filter(|known| Some(known.id) != recorded);
             let oldest = others.min_by_key(|known| (known.last_ms, known.id)).map(|known| known.id);
             self.events.retain(|known| Some(known.id) != oldest);
@@ -189,7 +189,7 @@ impl RecentEventsInner {
 
 impl Event {
     /// Whether `self` is the same event as `other`, with at least as many occurrences.
-    fn covers(&self, other: &Event) -> bool {
+    fn is_same_or_newer(&self, other: &Event) -> bool {
         self.id == other.id && self.count >= other.count
     }
 }
@@ -214,7 +214,7 @@ impl EventLog {
             }
         }
         for event in &mut self.recent.0.lock().events {
-            event.is_saved |= unsaved.iter().any(|saved| saved.covers(event));
+            event.is_saved |= unsaved.iter().any(|saved| saved.is_same_or_newer(event));
         }
         Ok(!unsaved.is_empty())
     }
@@ -224,7 +224,7 @@ impl EventLog {
     /// # Errors
     /// Fails if the history page cannot be read.
     pub fn last_writer(&self) -> PgResult<Option<LastWriter>> {
-        Ok(serde_json::from_slice(&self.pages.read(WRITER_SLOT)?).ok())
+        Ok(serde_json::from_slice(&self.pages.read(LAST_WRITER_SLOT)?).ok())
     }
 
     /// Records the current writer. The writer calls this when it starts and when it stops.
@@ -232,7 +232,7 @@ impl EventLog {
     /// # Errors
     /// Fails if the history page cannot be written.
     pub fn set_last_writer(&self, writer: &LastWriter) -> PgResult<()> {
-        self.pages.write(WRITER_SLOT, to_json(writer).as_bytes())
+        self.pages.write(LAST_WRITER_SLOT, to_json(writer).as_bytes())
     }
 
     /// All events, newest first. Those in memory are listed even if the volume cannot be read.
@@ -252,7 +252,7 @@ impl EventLog {
         let mut latest = BTreeMap::new();
         for (place, event) in all.iter().enumerate() {
             let known = latest.entry(event.id).or_insert((place, event));
-            if event.covers(known.1) {
+            if event.is_same_or_newer(known.1) {
                 *known = (place, event);
             }
         }
@@ -273,7 +273,7 @@ impl EventLog {
 
     /// Merges JSON-encoded events from another instance. Skips those that cannot be parsed, such as kinds added by a
     /// later release.
-    pub(super) fn receive(&self, encoded: &[String]) {
+    pub(super) fn merge_encoded(&self, encoded: &[String]) {
         let events = Vec::from_iter(encoded.iter().flat_map(|json| serde_json::from_str::<Event>(json)));
         let mut recent = self.recent.0.lock();
         events.into_iter().for_each(|event| recent.add(event));
@@ -283,7 +283,7 @@ impl EventLog {
     fn read_ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
         let mut pages = Vec::new();
         for number in 0..PAGES_PER_KIND {
-            pages.extend(serde_json::from_slice::<EventPage>(&self.pages.read(kind.slot(number))?).ok());
+            pages.extend(serde_json::from_slice::<EventPage>(&self.pages.read(kind.ring_slot(number))?).ok());
         }
         pages.sort_by_key(|page| page.number);
         Ok(pages)
@@ -292,8 +292,9 @@ impl EventLog {
     /// Appends events to the newest stored page of their kind. When that page is full, a new page replaces the oldest.
     fn append(&self, kind: EventKind, events: &[&Event]) -> PgResult<()> {
         let mut ring = self.read_ring(kind)?;
-        let is_saved =
-            |event: &Event| ring.iter().flat_map(|page| &page.events).any(|saved| saved.covers(event));
+        let is_saved = |event: &Event| {
+            ring.iter().flat_map(|page| &page.events).any(|saved| saved.is_same_or_newer(event))
+        };
         let missing = Vec::from_iter(events.iter().copied().filter(|event| !is_saved(event)));
         let mut page = ring.pop().unwrap_or_default();
         for event in missing {
@@ -312,7 +313,7 @@ impl EventLog {
                 }
                 page = next;
             }
-            self.pages.write(kind.slot(page.number), json.as_bytes())?;
+            self.pages.write(kind.ring_slot(page.number), json.as_bytes())?;
         }
         Ok(())
     }

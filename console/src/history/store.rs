@@ -3,7 +3,7 @@
 //! the next save completes it.
 
 use super::summary::{MAX_ROWS, StatementKey, Summary};
-use super::{History, SecondSample, TextKey, collect_texts, to_json};
+use super::{ActivitySample, LoadHistory, TextKey, collect_texts, to_json};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -13,20 +13,20 @@ use std::collections::btree_map::Entry;
 /// The capacity of one page of the stored history.
 pub const PAGE_BYTES: usize = 8000;
 /// The total number of pages in the stored history.
-pub const SLOTS: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOTS;
+pub const SLOT_COUNT: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOT_COUNT;
 
 pub(super) const WEEK_S: u64 = 7 * 86_400;
 /// The resolutions at which summaries are stored, finest first. Each has two more pages than its retention needs, for
 /// the partial intervals at both ends.
-pub(super) const TIERS: [Tier; 4] = [
-    Tier { interval_s: 10, retention_s: 3600, first_slot: 0 },
-    Tier { interval_s: 60, retention_s: 86_400, first_slot: 362 },
-    Tier { interval_s: 600, retention_s: WEEK_S, first_slot: 1804 },
-    Tier { interval_s: 3600, retention_s: WEEK_S, first_slot: 2814 },
+pub(super) const TIERS: [RetentionTier; 4] = [
+    RetentionTier { interval_s: 10, retention_s: 3600, first_slot: 0 },
+    RetentionTier { interval_s: 60, retention_s: 86_400, first_slot: 362 },
+    RetentionTier { interval_s: 600, retention_s: WEEK_S, first_slot: 1804 },
+    RetentionTier { interval_s: 3600, retention_s: WEEK_S, first_slot: 2814 },
 ];
 const FIRST_TEXT_SLOT: u64 = 2984;
 /// The number of history pages for statement texts. The same number is used for plan texts.
-const TEXT_SLOTS: u64 = 500;
+const TEXT_SLOT_COUNT: u64 = 500;
 
 /// Durable storage for the history: numbered slots of one page each.
 pub trait HistoryPages: Send + Sync {
@@ -37,7 +37,7 @@ pub trait HistoryPages: Send + Sync {
 }
 
 /// One resolution of the stored history: a ring of summaries that each cover an interval of the same length.
-pub(super) struct Tier {
+pub(super) struct RetentionTier {
     pub interval_s: u64,
     pub retention_s: u64,
     first_slot: u64,
@@ -57,20 +57,20 @@ type SavedText = (TextKey, u64, String);
 /// The text pages that one request has read so far, by slot. A search may look up thousands of texts.
 pub(super) type TextPageCache = BTreeMap<u64, Vec<SavedText>>;
 
-impl Tier {
-    fn slot(&self, at_s: u64) -> u64 {
+impl RetentionTier {
+    fn slot_for_time(&self, at_s: u64) -> u64 {
         self.first_slot + at_s / self.interval_s % (self.retention_s / self.interval_s + 2)
     }
 }
 
 impl IntervalSummary {
-    pub(super) fn includes(&self, second: &SecondSample) -> bool {
+    pub(super) fn includes_sample(&self, second: &ActivitySample) -> bool {
         self.through_s.get(&second.source.0) >= Some(&second.at_s)
     }
 
     /// Adds a sample unless it is already included. Returns whether it was added.
-    pub(super) fn add(&mut self, second: &SecondSample) -> bool {
-        let is_new = !self.includes(second);
+    pub(super) fn add(&mut self, second: &ActivitySample) -> bool {
+        let is_new = !self.includes_sample(second);
         if is_new {
             self.through_s.insert(second.source.0.clone(), second.at_s);
             self.summary.add(&second.summary);
@@ -81,19 +81,19 @@ impl IntervalSummary {
     /// Encodes the interval as JSON, trimming its summary until it fits in a page.
     fn encode(&mut self) -> Option<String> {
         (0..=MAX_ROWS).rev().step_by(5).find_map(|rows| {
-            self.summary.trim_to(rows);
+            self.summary.trim_to_rows(rows);
             Some(to_json(self)).filter(|json| json.len() <= PAGE_BYTES)
         })
     }
 }
 
-impl History {
+impl LoadHistory {
     /// Saves the unsaved samples taken before `before_s`. Only one thread of the writer may call this.
     ///
     /// # Errors
     /// Fails if a history page cannot be read or written.
     pub fn save(&self, before_s: u64) -> PgResult<()> {
-        let recent = self.recent();
+        let recent = self.recent_samples();
         let due = &recent[..recent.partition_point(|second| second.at_s < before_s)];
         let (mut changed, mut needed) = (Vec::new(), BTreeMap::new());
         for tier in &TIERS {
@@ -103,7 +103,7 @@ impl History {
                 if seconds.iter().filter(|second| step.add(second)).count() == 0 {
                     continue;
                 }
-                changed.extend(step.encode().map(|json| (tier.slot(step.from_s), json)));
+                changed.extend(step.encode().map(|json| (tier.slot_for_time(step.from_s), json)));
                 // The expiry time is rounded up, so that a text in constant use is seldom rewritten.
                 let until_s = (step.from_s + tier.retention_s).next_multiple_of(tier.retention_s / 4);
                 for (key, figures) in &step.summary.statements {
@@ -121,9 +121,10 @@ impl History {
 
     /// Reads the saved interval that contains `at_s`. Returns an empty one if the slot holds an earlier interval or
     /// cannot be parsed.
-    pub(super) fn read_interval(&self, tier: &Tier, at_s: u64) -> PgResult<IntervalSummary> {
+    pub(super) fn read_interval(&self, tier: &RetentionTier, at_s: u64) -> PgResult<IntervalSummary> {
         let from_s = at_s - at_s % tier.interval_s;
-        let saved = serde_json::from_slice::<IntervalSummary>(&self.pages.read(tier.slot(at_s))?).ok();
+        let saved =
+            serde_json::from_slice::<IntervalSummary>(&self.pages.read(tier.slot_for_time(at_s))?).ok();
         Ok(saved
             .filter(|step| step.from_s == from_s)
             .unwrap_or(IntervalSummary { from_s, ..IntervalSummary::default() }))
@@ -166,5 +167,5 @@ impl History {
 
 fn text_slot((StatementKey(role, database, id), plan): TextKey) -> u64 {
     let hash = id.cast_unsigned() ^ (u64::from(role) << 32) ^ u64::from(database ^ plan.unwrap_or(0));
-    FIRST_TEXT_SLOT + u64::from(plan.is_some()) * TEXT_SLOTS + hash % TEXT_SLOTS
+    FIRST_TEXT_SLOT + u64::from(plan.is_some()) * TEXT_SLOT_COUNT + hash % TEXT_SLOT_COUNT
 }

@@ -29,9 +29,9 @@ pub(crate) enum Dimension {
 /// The metrics that an instance measures each second. Gauges are summed like counters, and divided by `SampleCount` for
 /// display. The order of the variants is part of the storage format.
 #[derive(Clone, Copy)]
-pub enum Measure {
+pub enum Metric {
     /// The number of measurements.
-    Seconds,
+    SampleCount,
     /// The time since the previous measurement.
     ElapsedMs,
     /// Transactions committed.
@@ -39,13 +39,13 @@ pub enum Measure {
     /// Statements that have succeeded.
     Calls,
     /// The total execution time of the successful statements.
-    CallUs,
+    CallTimeUs,
     /// Responses to clients that waited for a write quorum.
     CommitWaits,
     /// The total time spent waiting for a write quorum.
     CommitWaitUs,
     /// The process's CPU usage, in thousandths of all cores.
-    ProcessorPermille,
+    CpuPermille,
     /// The process's resident memory.
     MemoryKb,
     /// Pages found in the buffer pool.
@@ -55,13 +55,13 @@ pub enum Measure {
     /// Pages read from storage nodes.
     StorageReads,
     /// The number of measurements taken on a reader.
-    ReaderSeconds,
+    ReaderSampleCount,
     /// A reader's replication lag.
     LagUs,
     /// Free space on the data directory's file system.
     FreeDiskMb,
     /// The number of measurements taken on a writer.
-    WriterSeconds,
+    WriterSampleCount,
     /// How long the oldest bulk write that is not yet durable has been waiting.
     BacklogUs,
     /// Time that sessions were throttled until earlier records were durable.
@@ -74,7 +74,7 @@ pub enum Measure {
     ArchiveThrottleUs,
     /// The number of measurements that include `Connections`, `Errors` and `Deadlocks`. Release 0.5.0 does not measure
     /// those.
-    ClientSeconds,
+    ClientSampleCount,
     /// The number of client sessions.
     Connections,
     /// Statements that have failed.
@@ -124,22 +124,22 @@ pub struct Summary {
 }
 
 impl StatementStats {
-    pub(super) fn samples(&self) -> u64 {
+    pub(super) fn sample_count(&self) -> u64 {
         self.waits.values().copied().fold(0, u64::saturating_add)
     }
 
     /// Returns the statement's total time: the larger of the sampled and the measured time.
-    pub fn weight_us(&self) -> u64 {
-        self.samples().saturating_mul(1_000_000).max(self.time_us)
+    pub fn total_time_us(&self) -> u64 {
+        self.sample_count().saturating_mul(1_000_000).max(self.time_us)
     }
 
     pub(super) fn add(&mut self, later: &StatementStats) {
-        increase(&mut self.calls, later.calls);
-        increase(&mut self.time_us, later.time_us);
-        increase(&mut self.rows, later.rows);
+        add_saturating(&mut self.calls, later.calls);
+        add_saturating(&mut self.time_us, later.time_us);
+        add_saturating(&mut self.rows, later.rows);
         self.plan = later.plan.or(self.plan);
         for (wait, samples) in &later.waits {
-            increase(self.waits.entry(wait.clone()).or_default(), *samples);
+            add_saturating(self.waits.entry(wait.clone()).or_default(), *samples);
         }
     }
 }
@@ -164,17 +164,17 @@ impl Summary {
     }
 
     /// Adds `amount` to one of an instance's metrics.
-    pub fn add_measure(&mut self, instance: &str, measure: Measure, amount: u64) {
-        increase(&mut self.sums(instance, measure as usize + 1)[measure as usize], amount);
+    pub fn add_metric(&mut self, instance: &str, measure: Metric, amount: u64) {
+        add_saturating(&mut self.metric_sums_mut(instance, measure as usize + 1)[measure as usize], amount);
     }
 
     /// Adds `count` statements to a bucket of the latency histogram.
     pub fn add_latency(&mut self, time_us: u64, count: u64) {
-        increase(self.latencies.entry(time_us).or_default(), count);
+        add_saturating(self.latencies.entry(time_us).or_default(), count);
     }
 
     /// Returns the latency at the given percentile.
-    pub(super) fn latency_us(&self, percent: u8) -> Option<u64> {
+    pub(super) fn latency_percentile_us(&self, percent: u8) -> Option<u64> {
         let total: u128 = self.latencies.values().copied().map(u128::from).sum();
         let mut below = 0;
         self.latencies.iter().find_map(|(time_us, count)| {
@@ -185,10 +185,10 @@ impl Summary {
 
     /// Keeps the statements and dimension values with the most load, and merges the rest into a remainder entry.
     pub fn trim(&mut self) {
-        self.trim_to(MAX_ROWS);
+        self.trim_to_rows(MAX_ROWS);
     }
 
-    pub(super) fn measure_total(&self, instance: &str, measure: Measure) -> u64 {
+    pub(super) fn metric_total(&self, instance: &str, measure: Metric) -> u64 {
         self.measures.get(instance).and_then(|sums| sums.get(measure as usize)).copied().unwrap_or(0)
     }
 
@@ -197,19 +197,22 @@ impl Summary {
             self.statements.entry(*key).or_default().add(figures);
         }
         for (key, samples) in &later.load {
-            increase(self.load.entry(key.clone()).or_default(), *samples);
+            add_saturating(self.load.entry(key.clone()).or_default(), *samples);
         }
         for (time_us, count) in &later.latencies {
             self.add_latency(*time_us, *count);
         }
         for (instance, more) in &later.measures {
-            self.sums(instance, more.len()).iter_mut().zip(more).for_each(|(sum, more)| increase(sum, *more));
+            self.metric_sums_mut(instance, more.len())
+                .iter_mut()
+                .zip(more)
+                .for_each(|(sum, more)| add_saturating(sum, *more));
         }
     }
 
-    pub(super) fn trim_to(&mut self, rows: usize) {
+    pub(super) fn trim_to_rows(&mut self, rows: usize) {
         let mut statements = Vec::from_iter(std::mem::take(&mut self.statements));
-        statements.sort_by_key(|(_, figures)| Reverse(figures.weight_us()));
+        statements.sort_by_key(|(_, figures)| Reverse(figures.total_time_us()));
         for (_, figures) in statements.split_off(rows.min(statements.len())) {
             self.statements
                 .entry(StatementKey::default())
@@ -223,12 +226,12 @@ impl Summary {
         for values in load.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
             for (rank, (key, samples)) in values.iter().enumerate() {
                 let key = if rank < rows { key.clone() } else { (key.0, 0, String::new()) };
-                increase(self.load.entry(key).or_default(), *samples);
+                add_saturating(self.load.entry(key).or_default(), *samples);
             }
         }
     }
 
-    fn sums(&mut self, instance: &str, count: usize) -> &mut [u64] {
+    fn metric_sums_mut(&mut self, instance: &str, count: usize) -> &mut [u64] {
         let sums = self.measures.entry(instance.into()).or_default();
         sums.resize(count.max(sums.len()), 0);
         sums
@@ -236,7 +239,7 @@ impl Summary {
 }
 
 /// Adds with saturation, because numbers read from a page or a peer are not trusted.
-pub(super) fn increase(sum: &mut u64, more: u64) {
+pub(super) fn add_saturating(sum: &mut u64, more: u64) {
     *sum = sum.saturating_add(more);
 }
 

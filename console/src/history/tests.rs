@@ -4,7 +4,7 @@ use redoubt_error::{PgError, PgResult};
 use serde_json::{Value, json};
 
 const START_S: u64 = 1_800_000_000;
-const HEAVY: StatementKey = StatementKey(10, 5, -1);
+const BUSIEST_STATEMENT: StatementKey = StatementKey(10, 5, -1);
 
 #[derive(Default)]
 struct MemoryPages {
@@ -18,7 +18,7 @@ impl HistoryPages for Arc<Mutex<MemoryPages>> {
     }
 
     fn write(&self, slot: u64, content: &[u8]) -> PgResult<()> {
-        assert!(slot < SLOTS && content.len() <= PAGE_BYTES);
+        assert!(slot < SLOT_COUNT && content.len() <= PAGE_BYTES);
         let mut memory = self.lock();
         if let Some(left) = &mut memory.writes_left {
             *left = left.checked_sub(1).ok_or_else(|| PgError::internal("fenced"))?;
@@ -28,8 +28,8 @@ impl HistoryPages for Arc<Mutex<MemoryPages>> {
     }
 }
 
-fn open(memory: &Arc<Mutex<MemoryPages>>) -> History {
-    History::new(
+fn open_history(memory: &Arc<Mutex<MemoryPages>>) -> LoadHistory {
+    LoadHistory::new(
         Box::new(memory.clone()),
         EventLog::new(Arc::default(), Box::new(Arc::<Mutex<MemoryPages>>::default())),
     )
@@ -37,33 +37,34 @@ fn open(memory: &Arc<Mutex<MemoryPages>>) -> History {
 
 /// Builds a sample in which two sessions run the busiest statement, and `others` more sessions each have their own
 /// role, names and statement.
-fn sample(instance: &str, at_s: u64, others: u32) -> SecondSample {
-    let (mut summary, mut texts) = (Summary::default(), vec![((HEAVY, None), "heavy".to_string())]);
-    summary.add_measure(instance, Measure::Seconds, 1);
-    (0..2).for_each(|_| summary.add_sample(HEAVY, "CPU", "shop", "local", instance));
+fn sample(instance: &str, at_s: u64, others: u32) -> ActivitySample {
+    let (mut summary, mut texts) =
+        (Summary::default(), vec![((BUSIEST_STATEMENT, None), "heavy".to_string())]);
+    summary.add_metric(instance, Metric::SampleCount, 1);
+    (0..2).for_each(|_| summary.add_sample(BUSIEST_STATEMENT, "CPU", "shop", "local", instance));
     for other in 0..others {
         let (key, name) = (StatementKey(100 + other, 5, at_s as i64), format!("{other:\"<63}"));
         summary.add_sample(key, "Lock:tuple", &name, &name, instance);
         texts.push(((key, None), "\u{1}é".repeat(1200)));
     }
-    SecondSample { at_s, source: (instance.into(), START_S), summary, texts }
+    ActivitySample { at_s, source: (instance.into(), START_S), summary, texts }
 }
 
 /// Returns a report's bar width, total sample count and first statement.
 fn report_outline(
-    history: &History,
+    history: &LoadHistory,
     by: Dimension,
     window_s: u64,
     to_s: u64,
     now_s: u64,
 ) -> (u64, u64, String) {
-    let viewer = Viewer { sees_all: true, roles: BTreeMap::new(), databases: BTreeMap::new() };
+    let viewer = ViewerPrivileges { sees_all: true, roles: BTreeMap::new(), databases: BTreeMap::new() };
     let report = history
-        .report(
+        .build_report(
             &viewer,
             &Period { window_s, to_s: Some(to_s) },
             by,
-            &TopSql::default(),
+            &TopSqlOptions::default(),
             now_s + PROPAGATION_DELAY_S,
         )
         .unwrap();
@@ -75,9 +76,9 @@ fn report_outline(
 #[test]
 fn a_week_is_kept_and_older_times_are_coarser() {
     let (memory, now_s) = (Arc::default(), START_S + WEEK_S + 86_400);
-    let writer = open(&memory);
+    let writer = open_history(&memory);
     for at_s in (START_S..now_s).step_by(60) {
-        writer.record(sample("a", at_s, 0));
+        writer.record_sample(sample("a", at_s, 0));
         if at_s % 300 == 240 {
             writer.save(at_s + 1).unwrap();
         }
@@ -90,7 +91,7 @@ fn a_week_is_kept_and_older_times_are_coarser() {
         (60, WEEK_S - 60, 600, 10),
         (u64::MAX, 0, 7200, 7 * 1440),
     ] {
-        let seen = report_outline(&open(&memory), Dimension::Wait, window_s, now_s - ago_s, now_s);
+        let seen = report_outline(&open_history(&memory), Dimension::Wait, window_s, now_s - ago_s, now_s);
         assert_eq!(seen, (bar_s, 2 * minutes, "heavy".into()), "{window_s} s, {ago_s} s ago");
     }
     assert_eq!(report_outline(&writer, Dimension::Wait, 60, now_s, now_s), (1, 2, "heavy".into()));
@@ -101,12 +102,12 @@ fn a_week_is_kept_and_older_times_are_coarser() {
 fn many_distinct_names_are_trimmed_without_changing_totals() {
     use Dimension::*;
     let memory = Arc::default();
-    let writer = open(&memory);
-    (1..=16).for_each(|id| writer.record(sample(&format!("instance-{id}"), START_S + id, 98)));
+    let writer = open_history(&memory);
+    (1..=16).for_each(|id| writer.record_sample(sample(&format!("instance-{id}"), START_S + id, 98)));
     writer.save(START_S + 60).unwrap();
     for by in [Wait, Statement, Role, Application, Client, Instance] {
         assert_eq!(
-            report_outline(&open(&memory), by, 60, u64::MAX, START_S + 60),
+            report_outline(&open_history(&memory), by, 60, u64::MAX, START_S + 60),
             (10, 1600, "heavy".into())
         );
     }
@@ -115,23 +116,24 @@ fn many_distinct_names_are_trimmed_without_changing_totals() {
 #[test]
 fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
     for writes in 0..7 {
-        let slots = (0..SLOTS).map(|slot| (slot, b"[\xff".to_vec())).collect();
+        let slots = (0..SLOT_COUNT).map(|slot| (slot, b"[\xff".to_vec())).collect();
         let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));
-        let (writer, reader, mut answer) = (open(&memory), open(&memory), HistoryUpdate::default());
+        let (writer, reader, mut answer) =
+            (open_history(&memory), open_history(&memory), HistoryUpdate::default());
         for at_s in START_S..START_S + 30 {
-            writer.record(sample("a", at_s, 0));
-            reader.record(sample("b", at_s, 0));
-            let news = reader.update_for(&answer);
-            writer.receive(&news, at_s);
-            answer = writer.update_for(&news);
-            reader.receive(&answer, at_s);
+            writer.record_sample(sample("a", at_s, 0));
+            reader.record_sample(sample("b", at_s, 0));
+            let news = reader.build_update(&answer);
+            writer.merge_update(&news, at_s);
+            answer = writer.build_update(&news);
+            reader.merge_update(&answer, at_s);
             assert_eq!((news.seconds.len(), answer.seconds.len()), (1, 1));
         }
         writer.save(START_S + 25).unwrap_err();
         memory.lock().writes_left = None;
         reader.save(START_S + 30).unwrap();
         for window_s in [60, 7200, 86_400, WEEK_S] {
-            for history in [&reader, &open(&memory)] {
+            for history in [&reader, &open_history(&memory)] {
                 assert_eq!(
                     report_outline(history, Dimension::Instance, window_s, u64::MAX, START_S + 30).1,
                     120
@@ -152,15 +154,18 @@ fn sorting_and_search_include_statements_outside_the_top_list() {
         one.texts.push(((key, None), format!("Ünique {id:02}")));
     }
     [(10, 94), (500, 5), (9000, 1)].into_iter().for_each(|(us, count)| one.summary.add_latency(us, count));
-    let writer = open(&memory);
-    writer.record(one);
+    let writer = open_history(&memory);
+    writer.record_sample(one);
     writer.save(START_S + 1).unwrap();
     let report = |top: Value| {
-        let viewer =
-            Viewer { sees_all: true, roles: [(10, "ann".into())].into(), databases: BTreeMap::new() };
+        let viewer = ViewerPrivileges {
+            sees_all: true,
+            roles: [(10, "ann".into())].into(),
+            databases: BTreeMap::new(),
+        };
         let (period, top) =
             (Period { window_s: 10, to_s: Some(START_S + 10) }, serde_json::from_value(top).unwrap());
-        open(&memory).report(&viewer, &period, Dimension::Wait, &top, START_S + 60).unwrap()
+        open_history(&memory).build_report(&viewer, &period, Dimension::Wait, &top, START_S + 60).unwrap()
     };
     for (sort, search, first, count) in [
         ("load", "", "heavy", 25),
@@ -181,15 +186,15 @@ fn sorting_and_search_include_statements_outside_the_top_list() {
 }
 
 /// Creates an instance whose events are saved in `memory`.
-fn with_events(name: &str, memory: &Arc<Mutex<MemoryPages>>) -> (Arc<RecentEvents>, History) {
+fn history_with_events(name: &str, memory: &Arc<Mutex<MemoryPages>>) -> (Arc<RecentEvents>, LoadHistory) {
     let recent = Arc::<RecentEvents>::default();
     recent.set_instance(name);
     let events = EventLog::new(recent.clone(), Box::new(memory.clone()));
-    (recent, History::new(Box::new(Arc::<Mutex<MemoryPages>>::default()), events))
+    (recent, LoadHistory::new(Box::new(Arc::<Mutex<MemoryPages>>::default()), events))
 }
 
 /// Returns the messages and counts of all events, newest first.
-fn list_events(history: &History) -> Vec<(String, u64)> {
+fn list_events(history: &LoadHistory) -> Vec<(String, u64)> {
     let list = history.events.list();
     let events = list["events"].as_array().unwrap().iter();
     events
@@ -200,7 +205,7 @@ fn list_events(history: &History) -> Vec<(String, u64)> {
 #[test]
 fn many_events_of_one_kind_are_bounded_and_do_not_evict_other_kinds() {
     let memory = Arc::default();
-    let (recent, writer) = with_events("a", &memory);
+    let (recent, writer) = history_with_events("a", &memory);
     recent.record(0, EventKind::Failover, EventLevel::Info, "rare", "");
     for at_ms in 1..=300 {
         let detail = if at_ms % 9 == 0 { "\u{1}é".repeat(5000) } else { "x".repeat(300) };
@@ -209,7 +214,7 @@ fn many_events_of_one_kind_are_bounded_and_do_not_evict_other_kinds() {
         assert!(writer.events.save().unwrap());
     }
     assert!(!writer.events.save().unwrap());
-    let saved = list_events(&with_events("b", &memory).1);
+    let saved = list_events(&history_with_events("b", &memory).1);
     assert!(list_events(&writer).iter().all(|event| saved.contains(event)));
     assert!((60..200).contains(&saved.len()), "{}", saved.len());
     for (message, count) in [("rare", 1), ("repeated", 300), ("number 300", 1)] {
@@ -224,21 +229,24 @@ fn new_writer_saves_the_previous_writers_events_exactly_once() {
         let slots = (0..50).map(|slot| (slot, b"[\xff".to_vec())).collect();
         let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));
         let ((of_writer, writer), (of_reader, reader)) =
-            (with_events("a", &memory), with_events("b", &memory));
+            (history_with_events("a", &memory), history_with_events("b", &memory));
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
         // Release 0.5.0 sends only these fields.
         let mut answer: HistoryUpdate = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
         for sent in [(0, 1), (2, 0), (0, 0)] {
-            let news = reader.update_for(&answer);
-            writer.receive(&news, START_S);
-            answer = writer.update_for(&news);
-            reader.receive(&answer, START_S);
+            let news = reader.build_update(&answer);
+            writer.merge_update(&news, START_S);
+            answer = writer.build_update(&news);
+            reader.merge_update(&answer, START_S);
             assert_eq!((news.events.len(), answer.events.len()), sent);
         }
         writer.events.save().unwrap_err();
         memory.lock().writes_left = None;
         reader.events.save().unwrap();
-        assert_eq!(list_events(&with_events("c", &memory).1), [("second".into(), 1), ("first".into(), 1)]);
+        assert_eq!(
+            list_events(&history_with_events("c", &memory).1),
+            [("second".into(), 1), ("first".into(), 1)]
+        );
     }
 }

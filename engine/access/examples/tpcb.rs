@@ -17,7 +17,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};
 use redoubt_txn::{Isolation, LockMode, LockTag, LockWait, RowLockMode, Txn, Xid};
 
-const ACCOUNTS: u64 = 100_000;
+const ACCOUNT_COUNT: u64 = 100_000;
 
 struct Table {
     heap: Arc<Heap>,
@@ -26,7 +26,7 @@ struct Table {
     oid: u32,
 }
 
-fn key(id: i32) -> [u8; 5] {
+fn encode_key(id: i32) -> [u8; 5] {
     let [a, b, c, d] = (id as u32 ^ 0x8000_0000).to_be_bytes();
     [1, a, b, c, d]
 }
@@ -57,7 +57,7 @@ impl Table {
             let tree = engine.create_btree(RelNode(oid + 1), Xid::INVALID)?;
             let mut builder = BulkBuilder::new(tree.clone(), None)?;
             for (id, &tid) in tids.iter().enumerate() {
-                builder.add(&key(id as i32), tid, b"")?;
+                builder.add(&encode_key(id as i32), tid, b"")?;
             }
             builder.finish()?;
             index = Some(tree);
@@ -74,10 +74,10 @@ impl Table {
     }
 
     /// Returns the balance of the row with this ID, like `SELECT balance ... WHERE id = ...`.
-    fn select(&self, txn: &Txn, id: i32, scratch: &mut Scratch) -> PgResult<i32> {
+    fn select(&self, txn: &Txn, id: i32, scratch: &mut ScratchBuffers) -> PgResult<i32> {
         self.lock(txn, LockMode::AccessShare)?;
         let snapshot = txn.statement_snapshot()?;
-        let range = KeyRange::new(Bound::Included(&key(id)), Bound::Included(&key(id)));
+        let range = KeyRange::new(Bound::Included(&encode_key(id)), Bound::Included(&encode_key(id)));
         let mut scan = BTreeScan::new(self.index.clone().expect("an indexed table"), range);
         while let Some(entry) = scan.next(Direction::Forward)? {
             if self.heap.fetch_from_index(entry.tid, &snapshot, &mut scratch.buf)?.is_some() {
@@ -90,11 +90,11 @@ impl Table {
     }
 
     /// Adds `delta` to the balance of the row with this ID, like `UPDATE ... SET balance = balance + delta`.
-    fn update(&self, txn: &Txn, id: i32, delta: i32, scratch: &mut Scratch) -> PgResult<()> {
+    fn update(&self, txn: &Txn, id: i32, delta: i32, scratch: &mut ScratchBuffers) -> PgResult<()> {
         self.lock(txn, LockMode::RowExclusive)?;
         let snapshot = txn.statement_snapshot()?;
         let mut scan =
-            BTreeScan::new(self.index.clone().expect("an indexed table"), KeyRange::prefix(&key(id)));
+            BTreeScan::new(self.index.clone().expect("an indexed table"), KeyRange::prefix(&encode_key(id)));
         let mut found = None;
         while let Some(entry) = scan.next(Direction::Forward)? {
             found = self.heap.fetch_from_index(entry.tid, &snapshot, &mut scratch.buf)?;
@@ -105,8 +105,8 @@ impl Table {
         let mut tid = found.expect("the row is there");
         let options = UpdateOptions {
             key_changed: false,
-            indexed_changed: false,
-            insert: InsertOptions { toast: None, fillfactor: 100, append_only: false },
+            indexed_column_changed: false,
+            insert_options: InsertOptions { toast: None, fillfactor: 100, append_only: false },
         };
         loop {
             scratch.values.clear();
@@ -117,8 +117,8 @@ impl Table {
             let updated = self.heap.update(txn, tid, &mut scratch.row, options, LockWait::Block)?;
             match updated.result {
                 TmResult::Ok => {
-                    if !updated.hot {
-                        self.index.as_ref().expect("indexed").insert(&key(id), updated.tid, b"")?;
+                    if !updated.is_hot {
+                        self.index.as_ref().expect("indexed").insert(&encode_key(id), updated.tid, b"")?;
                     }
                     break;
                 }
@@ -134,7 +134,7 @@ impl Table {
 }
 
 #[derive(Default)]
-struct Scratch {
+struct ScratchBuffers {
     buf: FetchBuf,
     values: Vec<Datum>,
     row: Vec<u8>,
@@ -149,8 +149,8 @@ struct Bank {
 }
 
 impl Bank {
-    fn tpcb(&self, txn: &Txn, roll: u64, scratch: &mut Scratch) -> PgResult<()> {
-        let (account, teller) = ((roll % ACCOUNTS) as i32, (roll >> 32) as i32 & 7);
+    fn run_tpcb_transaction(&self, txn: &Txn, random: u64, scratch: &mut ScratchBuffers) -> PgResult<()> {
+        let (account, teller) = ((random % ACCOUNT_COUNT) as i32, (random >> 32) as i32 & 7);
         self.accounts.update(txn, account, 1, scratch)?;
         self.accounts.select(txn, account, scratch)?;
         self.tellers.update(txn, teller, 1, scratch)?;
@@ -162,7 +162,7 @@ impl Bank {
         Ok(())
     }
 
-    fn run(&self, what: &str, threads: usize, time: Duration) {
+    fn run(&self, workload: &str, threads: usize, time: Duration) {
         let count = AtomicU64::new(0);
         let start = Instant::now();
         thread::scope(|scope| {
@@ -171,16 +171,16 @@ impl Bank {
                 scope.spawn(move || {
                     let mut dice = seed as u64 + 0x9e37_79b9_7f4a_7c15;
                     let backend = self.engine.txns().connect(seed as i32);
-                    let mut scratch = Scratch::default();
+                    let mut scratch = ScratchBuffers::default();
                     while start.elapsed() < time {
                         dice ^= dice << 13;
                         dice ^= dice >> 7;
                         dice ^= dice << 17;
                         let txn = self.engine.txns().begin(&backend, Isolation::ReadCommitted);
-                        if what == "select" {
-                            self.accounts.select(&txn, (dice % ACCOUNTS) as i32, &mut scratch).unwrap();
+                        if workload == "select" {
+                            self.accounts.select(&txn, (dice % ACCOUNT_COUNT) as i32, &mut scratch).unwrap();
                         } else {
-                            self.tpcb(&txn, dice, &mut scratch).unwrap();
+                            self.run_tpcb_transaction(&txn, dice, &mut scratch).unwrap();
                         }
                         txn.commit().unwrap();
                         count.fetch_add(1, Ordering::Relaxed);
@@ -191,7 +191,7 @@ impl Bank {
         let (count, elapsed) = (count.into_inner(), start.elapsed());
         let micros = elapsed.as_secs_f64() * 1e6 * threads as f64 / count as f64;
         println!(
-            "{what}: {:.0} per second, {micros:.2} us each, {threads} threads",
+            "{workload}: {:.0} per second, {micros:.2} us each, {threads} threads",
             count as f64 / elapsed.as_secs_f64()
         );
     }
@@ -223,8 +223,8 @@ fn main() -> PgResult<()> {
     let volume = redoubt_buffer::MemVolume::new();
     let engine = Engine::open(Arc::new(volume.clone()), 16_384, 1)?;
     let start = Instant::now();
-    let accounts = Table::create(&engine, 20_000, ACCOUNTS, 84, true)?;
-    println!("load: {:.0} rows per second", ACCOUNTS as f64 / start.elapsed().as_secs_f64());
+    let accounts = Table::create(&engine, 20_000, ACCOUNT_COUNT, 84, true)?;
+    println!("load: {:.0} rows per second", ACCOUNT_COUNT as f64 / start.elapsed().as_secs_f64());
     let bank = Bank {
         accounts,
         tellers: Table::create(&engine, 21_000, 10, 84, true)?,
@@ -236,14 +236,14 @@ fn main() -> PgResult<()> {
     let time = Duration::from_secs(seconds);
     bank.run("select", threads, time);
     let before = volume.log_bytes();
-    let mtrs = engine.pool().stats().mtrs;
+    let mtrs = engine.pool().stats().mtr_count;
     let xids = engine.txns().next_xid().get();
     bank.run("tpcb", threads, time);
     let transactions = engine.txns().next_xid().get() - xids;
     println!(
         "redo: {:.0} bytes and {:.1} mini-transactions per transaction",
         (volume.log_bytes() - before) as f64 / transactions as f64,
-        (engine.pool().stats().mtrs - mtrs) as f64 / transactions as f64
+        (engine.pool().stats().mtr_count - mtrs) as f64 / transactions as f64
     );
     bank.scan();
     Ok(())

@@ -37,7 +37,7 @@ pub struct BrinSummaries {
     /// The block ranges that contain the most recently requested block, followed by the next range in the index, each
     /// with its summary. Several ranges can contain one block, because ranges overlap after `pages_per_range` has been
     /// altered.
-    current: Vec<(Range<BlockNo>, Vec<u8>)>,
+    current_summaries: Vec<(Range<BlockNo>, Vec<u8>)>,
 }
 
 impl BrinSummaries {
@@ -47,16 +47,18 @@ impl BrinSummaries {
     /// # Errors
     /// Same as [`Brin::add`].
     pub fn covers_row(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
-        while self.current.last().is_none_or(|(blocks, _)| blocks.start <= block)
+        while self.current_summaries.last().is_none_or(|(blocks, _)| blocks.start <= block)
             && let Some(scan) = &mut self.scan
         {
-            self.current.retain(|(blocks, _)| blocks.end > block);
+            self.current_summaries.retain(|(blocks, _)| blocks.end > block);
             match scan.next(Direction::Forward)? {
-                Some(entry) => self.current.push((read_key(entry.key)?.0, entry.payload.to_vec())),
+                Some(entry) => {
+                    self.current_summaries.push((decode_key(entry.key)?.0, entry.payload.to_vec()))
+                }
                 None => self.scan = None,
             }
         }
-        for (_, summary) in self.current.iter().filter(|(blocks, _)| blocks.contains(&block)) {
+        for (_, summary) in self.current_summaries.iter().filter(|(blocks, _)| blocks.contains(&block)) {
             if summary.is_empty() || self.layout.merge_summaries(summary, row, false)? == *summary {
                 return Ok(true);
             }
@@ -69,7 +71,7 @@ impl Brin {
     /// Starts a pass over all summaries, to check the index against its table.
     pub fn summaries(self) -> BrinSummaries {
         let scan = Some(BTreeScan::new(self.tree, KeyRange::all()));
-        BrinSummaries { layout: self.layout, scan, current: Vec::new() }
+        BrinSummaries { layout: self.layout, scan, current_summaries: Vec::new() }
     }
 
     /// Returns the block range that a new row in `block` belongs to.
@@ -84,7 +86,7 @@ impl Brin {
     /// Any B-tree error, or `XX002` for a corrupt entry.
     pub fn add(&self, row: Tid, summary: &[u8]) -> PgResult<()> {
         let blocks = self.range_for_block(row.block);
-        let (mut entries, version) = self.entries(&blocks)?;
+        let (mut entries, version) = self.range_entries(&blocks)?;
         entries.retain(|entry| !entry.summary.is_empty());
         let mut wider = summary.to_vec();
         for (at, entry) in entries.iter().enumerate() {
@@ -94,7 +96,7 @@ impl Brin {
             wider = self.layout.merge_summaries(&entry.summary, &wider, at == 0)?;
         }
         let is_provisional = entries.iter().all(|entry| entry.key.len() > KEY_BYTES);
-        self.replace(&entries, &encode_key(&blocks, version, row, is_provisional), &wider)
+        self.replace_entries(&entries, &encode_key(&blocks, version, row, is_provisional), &wider)
     }
 
     /// Discards the summary of a block range, so that every search reads the range until [`Brin::set_summary`] is
@@ -103,11 +105,11 @@ impl Brin {
     /// # Errors
     /// Same as [`Brin::add`].
     pub fn desummarize(&self, blocks: &Range<BlockNo>) -> PgResult<()> {
-        let (entries, version) = self.entries(blocks)?;
+        let (entries, version) = self.range_entries(blocks)?;
         if entries.is_empty() {
             Ok(())
         } else {
-            self.replace(&entries, &encode_key(blocks, version, DUMMY_TID, true), &[])
+            self.replace_entries(&entries, &encode_key(blocks, version, DUMMY_TID, true), &[])
         }
     }
 
@@ -117,12 +119,12 @@ impl Brin {
     /// # Errors
     /// Same as [`Brin::add`].
     pub fn set_summary(&self, blocks: &Range<BlockNo>, summary: &[u8]) -> PgResult<()> {
-        let (entries, version) = self.entries(blocks)?;
+        let (entries, version) = self.range_entries(blocks)?;
         let mut known = entries.iter().filter(|entry| !entry.summary.is_empty());
         let all = known.try_fold(summary.to_vec(), |all, entry| {
             self.layout.merge_summaries(&entry.summary, &all, false)
         })?;
-        self.replace(&entries, &encode_key(blocks, version, DUMMY_TID, false), &all)
+        self.replace_entries(&entries, &encode_key(blocks, version, DUMMY_TID, false), &all)
     }
 
     /// Returns the ranges that were desummarized, or that were summarized only by insertions and not by a scan.
@@ -132,7 +134,7 @@ impl Brin {
     pub fn provisional_ranges(&self) -> PgResult<Vec<Range<BlockNo>>> {
         let (mut scan, mut found) = (BTreeScan::new(self.tree.clone(), KeyRange::all()), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
-            found.extend((entry.key.len() > KEY_BYTES).then_some(read_key(entry.key)?.0));
+            found.extend((entry.key.len() > KEY_BYTES).then_some(decode_key(entry.key)?.0));
         }
         found.dedup();
         Ok(found)
@@ -150,7 +152,7 @@ impl Brin {
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::all());
         while let Some(entry) = scan.next(Direction::Forward)? {
             if entry.payload.is_empty() || self.layout.may_match(entry.payload, tests)? {
-                found(read_key(entry.key)?.0)?;
+                found(decode_key(entry.key)?.0)?;
             }
         }
         Ok(())
@@ -158,18 +160,18 @@ impl Brin {
 
     /// Returns the index entries of a block range, and the version number to use for its next entry, which is higher
     /// than that of any existing one.
-    fn entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
+    fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));
         let (mut entries, mut version) = (Vec::new(), 0);
         while let Some(entry) = scan.next(Direction::Forward)? {
-            version = read_key(entry.key)?.1.checked_add(1).ok_or_else(corrupt_entry_error)?;
+            version = decode_key(entry.key)?.1.checked_add(1).ok_or_else(corrupt_entry_error)?;
             entries.push(Entry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
         }
         Ok((entries, version))
     }
 
-    fn replace(&self, old: &[Entry], key: &[u8], summary: &[u8]) -> PgResult<()> {
+    fn replace_entries(&self, old: &[Entry], key: &[u8], summary: &[u8]) -> PgResult<()> {
         self.tree.insert(key, DUMMY_TID, summary)?;
         old.iter().try_for_each(|entry| self.tree.remove(&entry.key, DUMMY_TID))
     }
@@ -181,7 +183,7 @@ fn encode_key(blocks: &Range<BlockNo>, version: u32, row: Tid, is_provisional: b
     key
 }
 
-fn read_key(key: &[u8]) -> PgResult<(Range<BlockNo>, u32)> {
+fn decode_key(key: &[u8]) -> PgResult<(Range<BlockNo>, u32)> {
     let [first, end, version] =
         key.as_chunks().0.first_chunk().ok_or_else(corrupt_entry_error)?.map(u32::from_be_bytes);
     Ok((first..end, version))

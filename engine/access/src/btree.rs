@@ -59,19 +59,19 @@ const META_LEVEL_OFFSET: usize = 8;
 pub struct BTree {
     space: Arc<Space>,
     txns: TxnManager,
-    main: Arc<Relation>,
+    main_fork: Arc<Relation>,
     /// The cached block number and level of the root. A stale root is still a valid starting point for a search, just
     /// at a lower level.
     root: AtomicU64,
-    free: FreeBlocks,
-    deduplicates: AtomicBool,
+    free_blocks: FreeBlocks,
+    is_deduplication_on: AtomicBool,
     /// The number of completed vacuum passes; see [`cleanup::VacuumCycle`].
     vacuum_cycles: AtomicU64,
     /// Held while a leaf is being unlinked from the tree.
     leaf_deletion: parking_lot::Mutex<()>,
     /// The locks of the HNSW graph, if this tree stores one.
     pub(crate) graph_locks: crate::nearest::GraphLocks,
-    hints: parking_lot::Mutex<LookupHints>,
+    lookup_hints: parking_lot::Mutex<LookupHints>,
 }
 
 impl BTree {
@@ -86,7 +86,7 @@ impl BTree {
         let (root, pin) = space.extend(&main, kinds::BTREE_NODE, &special)?;
         let mut mtr = space.pool().begin_mtr(2, 128)?;
         let (root_page, meta_page) = (mtr.latch(&pin), mtr.latch(&meta));
-        mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &[], shift: false });
+        mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &[], shifts_slots: false });
         mtr.change(
             meta_page,
             &Op::PatchBytes {
@@ -101,18 +101,18 @@ impl BTree {
     }
 
     pub(crate) fn open(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
-        let main = space.existing_relation(RelKey::main(node))?;
+        let main_fork = space.existing_relation(RelKey::main(node))?;
         let tree = Self {
             space,
             txns,
-            main,
+            main_fork,
             root: AtomicU64::new(0),
-            free: FreeBlocks::default(),
-            deduplicates: true.into(),
+            free_blocks: FreeBlocks::default(),
+            is_deduplication_on: true.into(),
             vacuum_cycles: 0.into(),
             leaf_deletion: ().into(),
             graph_locks: Default::default(),
-            hints: Default::default(),
+            lookup_hints: Default::default(),
         };
         tree.reload_root()?;
         Ok(tree)
@@ -120,14 +120,14 @@ impl BTree {
 
     /// Returns the relation file number of the index.
     #[inline]
-    pub fn node(&self) -> RelNode {
-        self.main.key().node
+    pub fn rel_node(&self) -> RelNode {
+        self.main_fork.key().node
     }
 
     /// Returns the number of blocks in the index.
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
-        self.main.nblocks()
+        self.main_fork.nblocks()
     }
 
     /// Returns the number of levels above the leaves.
@@ -141,7 +141,7 @@ impl BTree {
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.space.pin(&self.main, block)
+        self.space.pin(&self.main_fork, block)
     }
 
     fn pin_meta(&self) -> PgResult<PinnedPage> {
@@ -170,38 +170,38 @@ impl BTree {
 
     /// Allocates and pins a block for a new node, reusing a free block if there is one. The caller must then call
     /// [`BTree::mark_block_used`] or [`BTree::release_unused_block`]; until then vacuum ignores the block.
-    fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
-        if let Some(block) = self.free.allocate() {
+    fn allocate_block(&self) -> PgResult<(BlockNo, PinnedPage)> {
+        if let Some(block) = self.free_blocks.allocate() {
             return Ok((block, self.pin(block)?));
         }
         // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
         let special = node::encode_free_special(self.txns.next_xid());
-        let (block, pin) = self.space.extend(&self.main, kinds::BTREE_NODE, &special)?;
-        self.free.mark_allocated(block);
+        let (block, pin) = self.space.extend(&self.main_fork, kinds::BTREE_NODE, &special)?;
+        self.free_blocks.mark_allocated(block);
         Ok((block, pin))
     }
 
     /// Records that an allocated block is now a node of the tree.
     fn mark_block_used(&self, block: BlockNo) {
-        self.free.mark_used(block);
+        self.free_blocks.mark_used(block);
     }
 
     /// Returns an allocated block that was not needed to the free list.
     fn release_unused_block(&self, block: BlockNo) {
-        self.free.release(block);
+        self.free_blocks.release(block);
     }
 }
 
 impl std::fmt::Debug for BTree {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "BTree({:?}, {} blocks)", self.node(), self.nblocks())
+        write!(f, "BTree({:?}, {} blocks)", self.rel_node(), self.nblocks())
     }
 }
 
 fn decode_root(meta: &Page) -> PgResult<(BlockNo, u16)> {
     let special = meta.special();
     if meta.kind() != kinds::BTREE_META || special.len() != META_BYTES || u32_at(special, 0) != META_MAGIC {
-        return Err(corrupted(meta, "it is not a B-tree's meta page"));
+        return Err(corruption_error(meta, "it is not a B-tree's meta page"));
     }
     Ok((u32_at(special, META_ROOT_OFFSET), u16_at(special, META_LEVEL_OFFSET)))
 }
@@ -216,12 +216,12 @@ fn encode_root(block: BlockNo, level: u16) -> [u8; 6] {
 
 /// Returns the `XX002` error for a corrupt index page.
 #[cold]
-fn corrupted(page: &Page, what: &str) -> PgError {
+fn corruption_error(page: &Page, what: &str) -> PgError {
     PgError::index_corrupted(format!("index page {} is damaged: {what}", page.page_id()))
 }
 
 /// Writes an entry's full key to `out`: its key followed by its TID. Entries are sorted by these bytes.
-fn full_key(key: &[u8], tid: Tid, out: &mut Vec<u8>) {
+fn write_full_key(key: &[u8], tid: Tid, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(key);
     out.extend(tid_bytes(tid));

@@ -15,24 +15,24 @@ use redoubt_buffer::fields::u32_at;
 use redoubt_error::{PgError, PgResult};
 use std::borrow::Cow;
 
-const TAG: u8 = 0x51;
+const COMPRESSED_TAG: u8 = 0x51;
 const HEADER_BYTES: usize = 6;
 /// The highest compression ratio that pglz or LZ4 can reach.
-const MAX_RATIO: usize = 255;
+const MAX_COMPRESSION_RATIO: usize = 255;
 
 /// Compresses a value with `method`, an `attcompression` letter. Returns `None` unless that saves at least a quarter.
 pub(crate) fn compress(value: &[u8], method: char) -> Option<Vec<u8>> {
     let len = u32::try_from(value.len()).ok()?;
     let bytes = if method == 'l' { lz4_flex::block::compress(value) } else { pglz_compress(value)? };
     (HEADER_BYTES + bytes.len() <= value.len() / 4 * 3)
-        .then(|| [&[TAG, method as u8][..], &len.to_le_bytes(), &bytes].concat())
+        .then(|| [&[COMPRESSED_TAG, method as u8][..], &len.to_le_bytes(), &bytes].concat())
 }
 
 /// Returns the name of the compression method of a stored value, or `None` if it is not compressed.
 pub(crate) fn method_name(stored: &[u8]) -> Option<&'static str> {
     match stored {
-        [TAG, b'l', ..] => Some("lz4"),
-        [TAG, ..] => Some("pglz"),
+        [COMPRESSED_TAG, b'l', ..] => Some("lz4"),
+        [COMPRESSED_TAG, ..] => Some("pglz"),
         _ => None,
     }
 }
@@ -65,12 +65,13 @@ pub fn uncompressed_len(compressed: &[u8]) -> usize {
 
 fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
     let corrupt = || PgError::data_corrupted("compressed data is corrupt");
-    let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
+    let Some((header @ [COMPRESSED_TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>()
+    else {
         return Err(corrupt());
     };
     let len = u32_at(header, 2) as usize;
     let value = match method {
-        _ if len > bytes.len() * MAX_RATIO => None,
+        _ if len > bytes.len() * MAX_COMPRESSION_RATIO => None,
         b'l' => reserve_value_memory(len).map(|()| lz4_flex::block::decompress(bytes, len).ok())?,
         _ => reserve_value_memory(len).map(|()| pglz_decompress(bytes, len, true))?,
     };
@@ -80,21 +81,21 @@ fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
 // In pglz, every eight items are preceded by a flag byte, lowest bit first. An item is either a literal byte or a
 // back-reference. A back-reference has 12 bits of distance around 4 bits of length, plus an extra length byte if those
 // 4 bits are all set.
-const MAX_DISTANCE: usize = 0xfff;
-const MIN_COPY: usize = 3;
-const LONG_COPY: usize = MIN_COPY + 0xf;
-const MAX_COPY: usize = LONG_COPY + 0xff;
+const MAX_MATCH_DISTANCE: usize = 0xfff;
+const MIN_MATCH_LEN: usize = 3;
+const LONG_MATCH_LEN: usize = MIN_MATCH_LEN + 0xf;
+const MAX_MATCH_LEN: usize = LONG_MATCH_LEN + 0xff;
 
 /// Compresses in the pglz format. Returns `None` if the start of the input has no repetition or does not get shorter.
 pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
-    const FIRST_COPY_BYTES: usize = 2048;
-    const TRIAL_BYTES: usize = 16 * 1024;
+    const FIRST_MATCH_WITHIN_BYTES: usize = 2048;
+    const MUST_SHRINK_WITHIN_BYTES: usize = 16 * 1024;
     const HASH_BITS: u32 = 12;
     let (mut latest, mut out, mut at) = ([0_u32; 1 << HASH_BITS], Vec::with_capacity(input.len() / 2), 0);
     while at < input.len() {
         let flags = out.len();
         let is_all_literals = flags == at / 8 * 9;
-        if at > FIRST_COPY_BYTES && is_all_literals || at > TRIAL_BYTES && flags > at {
+        if at > FIRST_MATCH_WITHIN_BYTES && is_all_literals || at > MUST_SHRINK_WITHIN_BYTES && flags > at {
             return None;
         }
         out.push(0);
@@ -105,17 +106,20 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
                 from = std::mem::replace(&mut latest[hash as usize], at as u32) as usize;
             }
             let distance = at - from;
-            let most = if (1..=MAX_DISTANCE).contains(&distance) { MAX_COPY } else { 0 };
+            let most = if (1..=MAX_MATCH_DISTANCE).contains(&distance) { MAX_MATCH_LEN } else { 0 };
             let len = rest.iter().zip(&input[from..]).take(most).take_while(|(a, b)| a == b).count();
-            if len < MIN_COPY {
+            if len < MIN_MATCH_LEN {
                 let Some(byte) = rest.first() else { break };
                 out.push(*byte);
                 at += 1;
                 continue;
             }
             out[flags] |= 1 << bit;
-            out.extend([((distance >> 8 << 4) | (len.min(LONG_COPY) - MIN_COPY)) as u8, distance as u8]);
-            out.extend(len.checked_sub(LONG_COPY).map(|more| more as u8));
+            out.extend([
+                ((distance >> 8 << 4) | (len.min(LONG_MATCH_LEN) - MIN_MATCH_LEN)) as u8,
+                distance as u8,
+            ]);
+            out.extend(len.checked_sub(LONG_MATCH_LEN).map(|more| more as u8));
             at += len;
         }
     }
@@ -128,7 +132,7 @@ pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>>
     /// The number of bytes copied for a short back-reference, regardless of its actual length. A copy of fixed size
     /// avoids a `memmove` call.
     const FIXED_COPY_BYTES: usize = 16;
-    let most = len.min(input.len() * MAX_RATIO);
+    let most = len.min(input.len() * MAX_COMPRESSION_RATIO);
     let (mut out, mut at) = (vec![0; most + FIXED_COPY_BYTES], 0);
     let mut input = input.iter().map(|byte| usize::from(*byte));
     while at < most
@@ -145,8 +149,8 @@ pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>>
                 continue;
             }
             let distance = (first >> 4 << 8) | input.next()?;
-            let short = (first & 0xf) + MIN_COPY;
-            let end = most.min(at + short + if short == LONG_COPY { input.next()? } else { 0 });
+            let short = (first & 0xf) + MIN_MATCH_LEN;
+            let end = most.min(at + short + if short == LONG_MATCH_LEN { input.next()? } else { 0 });
             let from = at.checked_sub(distance).filter(|_| distance > 0)?;
             if end - at <= FIXED_COPY_BYTES.min(distance) {
                 out.copy_within(from..from + FIXED_COPY_BYTES, at);

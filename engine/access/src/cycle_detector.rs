@@ -5,7 +5,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
 /// The number of steps allowed beyond the index's block count, since replay can reuse a block during a traversal.
-const SPARE_STEPS: BlockNo = 64;
+const EXTRA_STEPS_ALLOWED: BlockNo = 64;
 
 /// Counts the nodes that a traversal has visited, to detect link cycles. In a valid index, no node is visited twice.
 #[derive(Default)]
@@ -14,9 +14,9 @@ pub(crate) struct CycleDetector(BlockNo);
 impl CycleDetector {
     /// Counts a step to `page`, and fails if there have been too many.
     #[inline]
-    pub(crate) fn count(&mut self, index: &Relation, page: &Page) -> PgResult<()> {
+    pub(crate) fn count_step(&mut self, index: &Relation, page: &Page) -> PgResult<()> {
         self.0 += 1;
-        if self.0 > SPARE_STEPS && self.0 - SPARE_STEPS > index.nblocks() {
+        if self.0 > EXTRA_STEPS_ALLOWED && self.0 - EXTRA_STEPS_ALLOWED > index.nblocks() {
             let message = format!("index page {} is damaged: links form a cycle", page.page_id());
             return Err(PgError::index_corrupted(message));
         }

@@ -21,12 +21,12 @@ pub struct Engine {
     pool: BufferPool,
     space: Arc<Space>,
     txns: TxnManager,
-    heaps: RwLock<Handles<Heap>>,
-    btrees: RwLock<Handles<BTree>>,
-    gists: RwLock<Handles<Gist>>,
+    heaps: RwLock<HandleMap<Heap>>,
+    btrees: RwLock<HandleMap<BTree>>,
+    gists: RwLock<HandleMap<Gist>>,
 }
 
-type Handles<T> = FxHashMap<RelNode, Arc<T>>;
+type HandleMap<T> = FxHashMap<RelNode, Arc<T>>;
 
 impl Engine {
     /// Opens a volume, formatting it if it is empty. Transactions that were running when it was last used count as
@@ -46,7 +46,7 @@ impl Engine {
             Space::create(&pool, system_identifier)?
         };
         let engine = Self::from_txn_manager(TxnManager::open(Arc::new(space))?);
-        engine.recover_prepared()?;
+        engine.recover_prepared_transactions()?;
         Ok(engine)
     }
 
@@ -61,8 +61,8 @@ impl Engine {
     ) -> PgResult<Arc<Self>> {
         let pool = BufferPool::new(volume, shared_buffers_pages);
         pool.begin_replay();
-        let txns = TxnManager::open_at(Arc::new(Space::open(&pool)?), Xid::new(outcomes.settled))?;
-        txns.replay(outcomes)?;
+        let txns = TxnManager::open_for_replica(Arc::new(Space::open(&pool)?), Xid::new(outcomes.settled))?;
+        txns.replay_outcomes(outcomes)?;
         Ok(Self::from_txn_manager(txns))
     }
 
@@ -71,9 +71,9 @@ impl Engine {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn after_replay(&self, changed: &[PageId]) -> PgResult<()> {
+    pub fn refresh_after_replay(&self, changed: &[PageId]) -> PgResult<()> {
         let added = self.space.after_replay(changed)?;
-        self.close_freed();
+        self.close_freed_relations();
         for key in added.into_iter().filter(|key| key.fork == Fork::Visibility) {
             let heap = self.heaps.read().get(&key.node).cloned();
             heap.map(|heap| heap.reopen_visibility_map()).transpose()?;
@@ -90,12 +90,12 @@ impl Engine {
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
         // The old writer may have vacuumed since a scan here read its entries.
         trees.iter().for_each(|tree| tree.end_vacuum_cycle());
-        self.recover_prepared()?;
+        self.recover_prepared_transactions()?;
         self.pool.end_replay();
         Ok(())
     }
 
-    fn recover_prepared(&self) -> PgResult<()> {
+    fn recover_prepared_transactions(&self) -> PgResult<()> {
         self.txns.recover_prepared(self.version_reader())
     }
 
@@ -190,7 +190,7 @@ impl Engine {
             // in the meantime.
             let heaps = self.heaps.write();
             let map = RelKey { node, fork: Fork::Visibility };
-            if opened.has_visibility_map() || !self.space.forks_of(node).contains(&map) {
+            if opened.has_visibility_map() || !self.space.relation_forks(node).contains(&map) {
                 return Ok(self.register_handle(heaps, node, opened));
             }
         }
@@ -260,7 +260,7 @@ impl Engine {
     /// # Errors
     /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn drop_storage(&self, node: RelNode, dropper: Xid) -> PgResult<()> {
-        for key in self.space.forks_of(node) {
+        for key in self.space.relation_forks(node) {
             self.space.drop_relation(key, dropper.get())?;
         }
         Ok(())
@@ -273,7 +273,7 @@ impl Engine {
     /// Returns any error from the volume.
     pub fn sweep_storage(&self) -> PgResult<usize> {
         let freed = self.txns.sweep_relations();
-        self.close_freed();
+        self.close_freed_relations();
         freed
     }
 
@@ -285,7 +285,7 @@ impl Engine {
     /// Returns any error from the volume.
     pub fn sweep_oldest_storage(&self) -> PgResult<usize> {
         let freed = self.txns.sweep_oldest_relations();
-        self.close_freed();
+        self.close_freed_relations();
         freed
     }
 
@@ -293,22 +293,22 @@ impl Engine {
     /// while it was being opened, the handle is not registered, since nothing would remove it.
     fn register_handle<T>(
         &self,
-        mut handles: RwLockWriteGuard<'_, Handles<T>>,
+        mut handles: RwLockWriteGuard<'_, HandleMap<T>>,
         node: RelNode,
         opened: Arc<T>,
     ) -> Arc<T> {
-        if self.space.forks_of(node).is_empty() {
+        if self.space.relation_forks(node).is_empty() {
             opened
         } else {
             handles.entry(node).or_insert(opened).clone()
         }
     }
 
-    fn close_freed(&self) {
-        for node in self.space.take_removed() {
+    fn close_freed_relations(&self) {
+        for node in self.space.take_removed_relations() {
             // The relation file number may have been reused. On a read replica, no session can have opened the new
             // storage yet.
-            if !self.pool.is_replaying() && !self.space.forks_of(node).is_empty() {
+            if !self.pool.is_replaying() && !self.space.relation_forks(node).is_empty() {
                 continue;
             }
             if let Some(heap) = self.heaps.write().remove(&node) {

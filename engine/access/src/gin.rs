@@ -2,7 +2,7 @@
 
 mod search;
 
-pub use search::{GinSearch, gin_ranges};
+pub use search::{GinSearch, visit_gin_key_ranges};
 
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, GinClass};
@@ -11,14 +11,14 @@ use redoubt_functions::{Datum, GinClass};
 /// the same prefix.
 const MAX_KEY_BYTES: usize = 256;
 /// The terminator of an encoded key. Within the key, each zero byte is escaped by a following 0xFF.
-const KEY_END: [u8; 2] = [0, 0];
+const KEY_TERMINATOR: [u8; 2] = [0, 0];
 
-/// Appends the B-tree keys of a row to `out`, sorted and without duplicates. [`gin_entries`] splits them again. NULLs
-/// have no keys.
+/// Appends the B-tree keys of a row to `out`, sorted and without duplicates. [`split_gin_keys`] splits them again.
+/// NULLs have no keys.
 ///
 /// # Errors
 /// Returns any error from an operator class.
-pub fn gin_keys<'v>(
+pub fn encode_gin_keys<'v>(
     classes: &[&dyn GinClass],
     values: impl Iterator<Item = &'v Datum>,
     out: &mut Vec<u8>,
@@ -28,23 +28,23 @@ pub fn gin_keys<'v>(
         if value.is_null() {
             continue;
         }
-        class.keys(value, &mut keys)?;
+        class.extract_keys(value, &mut keys)?;
         keys.iter_mut().for_each(|key| key.truncate(MAX_KEY_BYTES));
         keys.sort_unstable();
         keys.dedup();
         for key in keys.drain(..) {
             write_prefix(column, &key, out);
-            out.extend(KEY_END);
+            out.extend(KEY_TERMINATOR);
         }
     }
     Ok(())
 }
 
-/// Splits the output of [`gin_keys`] into individual keys.
-pub fn gin_entries(mut keys: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// Splits the output of [`encode_gin_keys`] into individual keys.
+pub fn split_gin_keys(mut keys: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let length = keys.get(1..)?.windows(KEY_END.len()).position(|pair| pair == KEY_END)?;
-        keys.split_off(..1 + length + KEY_END.len())
+        let length = keys.get(1..)?.windows(KEY_TERMINATOR.len()).position(|pair| pair == KEY_TERMINATOR)?;
+        keys.split_off(..1 + length + KEY_TERMINATOR.len())
     })
 }
 

@@ -15,7 +15,9 @@ mod split;
 mod vacuum;
 
 pub use build::GistBuilder;
-pub use keys::{GistColumns, GistCondition, GistTest, gist_key, gist_position, is_coarser_gist_key};
+pub use keys::{
+    GistColumns, GistCondition, GistTest, build_gist_key, gist_curve_position, is_coarser_gist_key,
+};
 pub use search::{GistEntry, GistSearch, gist_distance_rank};
 
 use std::sync::Arc;
@@ -28,21 +30,21 @@ use redoubt_page::Page;
 use redoubt_txn::TxnManager;
 
 use crate::free_blocks::FreeBlocks;
-use crate::gist::node::{FREE, Node, NodeHeader};
+use crate::gist::node::{FLAG_FREE, Node, NodeHeader};
 
 /// The maximum size of an entry, including its TID. It is small enough that both halves of a split node, and the keys
 /// that the split changes, always fit.
 pub const MAX_GIST_ENTRY_BYTES: usize = 2000;
 
 /// The root's block, which never changes. When the root is split, its entries move to two new child nodes.
-const ROOT: BlockNo = 0;
+const ROOT_BLOCK: BlockNo = 0;
 
 /// The storage of a GiST index. All users share one handle per index, obtained from [`crate::Engine::gist`].
 pub struct Gist {
     space: Arc<Space>,
     txns: TxnManager,
-    main: Arc<Relation>,
-    free: FreeBlocks,
+    main_fork: Arc<Relation>,
+    free_blocks: FreeBlocks,
     /// Held while inner nodes are being modified.
     structure_lock: Mutex<()>,
 }
@@ -51,26 +53,32 @@ impl Gist {
     /// Creates an empty root in a new relation.
     pub(crate) fn create(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
-        let (root, _) = space.extend(&main, kinds::GIST_NODE, &NodeHeader::at_level(0).encode())?;
-        assert_eq!(root, ROOT, "the relation was empty");
+        let (root, _) = space.extend(&main, kinds::GIST_NODE, &NodeHeader::for_level(0).encode())?;
+        assert_eq!(root, ROOT_BLOCK, "the relation was empty");
         Self::open(space, txns, node)
     }
 
     pub(crate) fn open(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
-        let main = space.existing_relation(RelKey::main(node))?;
-        let tree = Self { space, txns, main, free: FreeBlocks::default(), structure_lock: Mutex::default() };
-        Node::new(&tree.pin(ROOT)?.read())?;
+        let main_fork = space.existing_relation(RelKey::main(node))?;
+        let tree = Self {
+            space,
+            txns,
+            main_fork,
+            free_blocks: FreeBlocks::default(),
+            structure_lock: Mutex::default(),
+        };
+        Node::new(&tree.pin(ROOT_BLOCK)?.read())?;
         Ok(tree)
     }
 
     /// Returns the relation file number of the index.
-    pub fn node(&self) -> RelNode {
-        self.main.key().node
+    pub fn rel_node(&self) -> RelNode {
+        self.main_fork.key().node
     }
 
     /// Returns the number of blocks in the index.
     pub fn nblocks(&self) -> BlockNo {
-        self.main.nblocks()
+        self.main_fork.nblocks()
     }
 
     /// Returns the number of levels above the leaves.
@@ -78,7 +86,7 @@ impl Gist {
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn height(&self) -> PgResult<u16> {
-        let pin = self.pin(ROOT)?;
+        let pin = self.pin(ROOT_BLOCK)?;
         let page = pin.read();
         Ok(Node::new(&page)?.header().level)
     }
@@ -89,7 +97,7 @@ impl Gist {
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn root_key(&self, column: usize, class: &dyn GistClass) -> PgResult<Option<Vec<u8>>> {
-        let pin = self.pin(ROOT)?;
+        let pin = self.pin(ROOT_BLOCK)?;
         let page = pin.read();
         let root = Node::new(&page)?;
         let mut keys =
@@ -104,30 +112,31 @@ impl Gist {
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.space.pin(&self.main, block)
+        self.space.pin(&self.main_fork, block)
     }
 
     /// Allocates and pins a block for a new node, reusing a free block if there is one.
-    fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
-        if let Some(block) = self.free.allocate() {
+    fn allocate_block(&self) -> PgResult<(BlockNo, PinnedPage)> {
+        if let Some(block) = self.free_blocks.allocate() {
             return Ok((block, self.pin(block)?));
         }
         // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
-        let special = NodeHeader { flags: FREE, deleted_by: self.txns.next_xid(), ..NodeHeader::at_level(0) };
-        let (block, pin) = self.space.extend(&self.main, kinds::GIST_NODE, &special.encode())?;
-        self.free.mark_allocated(block);
+        let special =
+            NodeHeader { flags: FLAG_FREE, deletion_xid: self.txns.next_xid(), ..NodeHeader::for_level(0) };
+        let (block, pin) = self.space.extend(&self.main_fork, kinds::GIST_NODE, &special.encode())?;
+        self.free_blocks.mark_allocated(block);
         Ok((block, pin))
     }
 }
 
 impl std::fmt::Debug for Gist {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Gist({:?}, {} blocks)", self.node(), self.nblocks())
+        write!(f, "Gist({:?}, {} blocks)", self.rel_node(), self.nblocks())
     }
 }
 
 /// Returns the `XX002` error for a corrupt index page.
 #[cold]
-fn corrupted(page: &Page, what: &str) -> PgError {
+fn corruption_error(page: &Page, what: &str) -> PgError {
     PgError::index_corrupted(format!("index page {} is damaged: {what}", page.page_id()))
 }

@@ -30,14 +30,14 @@ mod vacuum;
 mod versions;
 mod visibility_map;
 
-pub use check::{HeapCheck, HeapCorruption};
+pub use check::{HeapCheckOptions, HeapCorruption};
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use insert_buffer::InsertBuffer;
 pub use liveness::Liveness;
-pub use lock::LockedRow;
+pub use lock::RowLockResult;
 pub use lockers::Locker;
-pub use modify::{RowQueue, TmResult};
+pub use modify::{RowQueueEntry, TmResult};
 pub use pushdown::{Condition, Pushdown};
 pub use redoubt_txn::TableId;
 pub use rewrite::HeapRewrite;
@@ -45,7 +45,7 @@ pub use scan::{Direction, HeapScan};
 pub use toast::ToastOptions;
 pub use update::{HeapUpdateResult, UpdateOptions};
 pub use vacuum::{VacuumOptions, VacuumStats};
-pub use versions::{RowChain, RowVersions};
+pub use versions::{RowVersionScan, RowWithVersions};
 pub use visibility_map::VisibilityMapPin;
 
 use std::sync::Arc;
@@ -56,7 +56,7 @@ use redoubt_buffer::{
     Access, BlockNo, BufferPool, Fork, PinnedPage, RelKey, RelNode, Relation, Space, kinds,
 };
 use redoubt_error::PgResult;
-use redoubt_txn::{StatusMissing, Txn, TxnManager, Xid};
+use redoubt_txn::{StatusPageMissing, Txn, TxnManager, Xid};
 
 use free_space::FreeSpaceMap;
 use visibility_map::VisibilityMap;
@@ -67,31 +67,31 @@ pub const MAX_TUPLE_BYTES: usize = redoubt_page::MAX_ITEM_BYTES - page::SPECIAL_
 /// The number of target blocks for insertion that a table tracks. Each connection prefers the block that it used last,
 /// so that connections do not all contend for one page.
 const INSERT_TARGET_COUNT: usize = 16;
-const NO_TARGET: u32 = u32::MAX;
+const NO_INSERT_TARGET: u32 = u32::MAX;
 
 /// The storage of a table. All users share one handle per table, obtained from [`crate::Engine::heap`].
 pub struct Heap {
     space: Arc<Space>,
     txns: TxnManager,
     table: TableId,
-    main: Arc<Relation>,
+    main_fork: Arc<Relation>,
     visibility_map: VisibilityMap,
     free_space: FreeSpaceMap,
     /// The overflow fork, which stores out-of-line TOAST values, once the table has one.
-    overflow: Mutex<Option<Arc<Heap>>>,
+    overflow_fork: Mutex<Option<Arc<Heap>>>,
     /// Whether this heap is the overflow fork of a table, which stores out-of-line TOAST values.
     is_overflow: bool,
     is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
-    targets: [AtomicU32; INSERT_TARGET_COUNT],
+    insert_targets: [AtomicU32; INSERT_TARGET_COUNT],
     /// The number of blocks that storage nodes have filtered for scans.
-    filtered_blocks: AtomicU32,
+    pushdown_block_count: AtomicU32,
     /// The read-ahead state for TOAST chunks, which records the blocks last prefetched. Used only if this heap is an
     /// overflow fork.
     chunk_read_ahead: Mutex<read_ahead::ChunkReadAhead>,
     /// The number of dead row versions that updates have pruned completely since [`Heap::take_pruned_count`] was last
     /// called.
-    pruned_count: AtomicU32,
+    pruned_version_count: AtomicU32,
 }
 
 impl Heap {
@@ -105,27 +105,27 @@ impl Heap {
     }
 
     fn open_fork(space: Arc<Space>, txns: TxnManager, key: RelKey, table: TableId) -> PgResult<Self> {
-        let main = space.existing_relation(key)?;
+        let main_fork = space.existing_relation(key)?;
         let is_overflow = key.fork == Fork::Overflow;
         let visibility_map =
             if is_overflow { VisibilityMap::default() } else { VisibilityMap::open(&space, key.node)? };
-        let (free_space, overflow) = (FreeSpaceMap::default(), Mutex::new(None));
-        let targets = std::array::from_fn(|_| AtomicU32::new(NO_TARGET));
+        let (free_space, overflow_fork) = (FreeSpaceMap::default(), Mutex::new(None));
+        let insert_targets = std::array::from_fn(|_| AtomicU32::new(NO_INSERT_TARGET));
         Ok(Self {
             space,
             txns,
             table,
-            main,
+            main_fork,
             visibility_map,
             free_space,
-            overflow,
+            overflow_fork,
             is_overflow,
             is_temporary: false.into(),
             is_freed: AtomicBool::new(false),
-            targets,
-            filtered_blocks: 0.into(),
+            insert_targets,
+            pushdown_block_count: 0.into(),
             chunk_read_ahead: Mutex::default(),
-            pruned_count: 0.into(),
+            pruned_version_count: 0.into(),
         })
     }
 
@@ -148,35 +148,35 @@ impl Heap {
 
     /// Returns the relation file number of the table.
     #[inline]
-    pub fn node(&self) -> RelNode {
-        self.main.key().node
+    pub fn rel_node(&self) -> RelNode {
+        self.main_fork.key().node
     }
 
     /// Returns the ID that identifies the table in messages.
     #[inline]
-    pub fn table(&self) -> TableId {
+    pub fn table_id(&self) -> TableId {
         self.table
     }
 
     /// Returns the number of blocks in the table.
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
-        self.main.nblocks()
+        self.main_fork.nblocks()
     }
 
     /// Returns the table's page read statistics.
     #[inline]
-    pub fn reads(&self) -> &redoubt_buffer::RelationReadStats {
-        &self.main.reads
+    pub fn read_stats(&self) -> &redoubt_buffer::RelationReadStats {
+        &self.main_fork.read_stats
     }
 
     /// Returns and resets the number of dead versions that updates have pruned completely, leaving no work for vacuum.
     #[inline]
     pub fn take_pruned_count(&self) -> u32 {
-        if self.pruned_count.load(Ordering::Relaxed) == 0 {
+        if self.pruned_version_count.load(Ordering::Relaxed) == 0 {
             0
         } else {
-            self.pruned_count.swap(0, Ordering::Relaxed)
+            self.pruned_version_count.swap(0, Ordering::Relaxed)
         }
     }
 
@@ -186,27 +186,27 @@ impl Heap {
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.space.pin(&self.main, block)
+        self.space.pin(&self.main_fork, block)
     }
 
-    fn pin_for(&self, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
-        self.space.pin_for(&self.main, block, access)
+    fn pin_with_access(&self, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
+        self.space.pin_with_hint(&self.main_fork, block, access)
     }
 
     /// Appends an empty page to the table.
     fn extend(&self) -> PgResult<(BlockNo, PinnedPage)> {
-        self.space.extend(&self.main, kinds::HEAP, &[0; page::SPECIAL_BYTES])
+        self.space.extend(&self.main_fork, kinds::HEAP, &[0; page::SPECIAL_BYTES])
     }
 
     fn insert_target(&self, backend: u32) -> Option<BlockNo> {
-        let block = self.targets[backend as usize % INSERT_TARGET_COUNT].load(Ordering::Relaxed);
+        let block = self.insert_targets[backend as usize % INSERT_TARGET_COUNT].load(Ordering::Relaxed);
         (block < self.nblocks()).then_some(block)
     }
 
     fn set_insert_target(&self, backend: u32, block: BlockNo) {
         // All targets share a cache line. Skip the store if the block is unchanged, to avoid invalidating the line on
         // other cores.
-        let target = &self.targets[backend as usize % INSERT_TARGET_COUNT];
+        let target = &self.insert_targets[backend as usize % INSERT_TARGET_COUNT];
         if target.load(Ordering::Relaxed) != block {
             target.store(block, Ordering::Relaxed);
         }
@@ -215,7 +215,10 @@ impl Heap {
     /// Calls `attempt` until it succeeds, loading each transaction status page that it reports as missing. `attempt`
     /// must release its latches before it returns.
     #[inline(always)]
-    fn retry_loading_status<T>(&self, mut attempt: impl FnMut() -> Result<T, StatusMissing>) -> PgResult<T> {
+    fn retry_with_status_pages<T>(
+        &self,
+        mut attempt: impl FnMut() -> Result<T, StatusPageMissing>,
+    ) -> PgResult<T> {
         loop {
             match attempt() {
                 Ok(value) => return Ok(value),
@@ -227,6 +230,6 @@ impl Heap {
 
 impl std::fmt::Debug for Heap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Heap({:?}, {} blocks)", self.node(), self.nblocks())
+        write!(f, "Heap({:?}, {} blocks)", self.rel_node(), self.nblocks())
     }
 }

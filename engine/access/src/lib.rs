@@ -41,28 +41,28 @@ mod workers;
 
 pub use access_method::{AccessMethod, IndexKind};
 pub use brin::{Brin, BrinSummaries};
-pub use btree::check::TreeCheck;
+pub use btree::check::TreeCheckOptions;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexInsertResult, IndexPrefetcher,
     IndexVacuumStats, KeyRange, LeafHint, LongKey, MAX_ENTRY_BYTES, NewEntry, ScanMark, SkipAction,
     UniqueCheckMode,
 };
 pub use engine::Engine;
-pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
+pub use gin::{GinSearch, encode_gin_keys, split_gin_keys, visit_gin_key_ranges};
 pub use gist::{
     Gist, GistBuilder, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
-    gist_distance_rank, gist_key, gist_position, is_coarser_gist_key,
+    build_gist_key, gist_curve_position, gist_distance_rank, is_coarser_gist_key,
 };
 pub use heap::block_rows::BlockRows;
 pub use heap::partial::{Detoasted, MaybeToasted, PartialTuple, StoredValue};
 pub use heap::{
-    Condition, Direction, FetchBuf, Heap, HeapCheck, HeapCorruption, HeapRewrite, HeapScan, HeapUpdateResult,
-    InsertBuffer, InsertOptions, Liveness, LockedRow, Locker, MAX_TUPLE_BYTES, Pushdown, RowChain, RowQueue,
-    RowVersions, TableId, TmResult, ToastOptions, UpdateOptions, VacuumOptions, VacuumStats,
-    VisibilityMapPin,
+    Condition, Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite, HeapScan,
+    HeapUpdateResult, InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown,
+    RowLockResult, RowQueueEntry, RowVersionScan, RowWithVersions, TableId, TmResult, ToastOptions,
+    UpdateOptions, VacuumOptions, VacuumStats, VisibilityMapPin,
 };
 pub use nearest::{GraphBuilder, NearestSearch, VectorIndex};
 pub use page_stats::{ItemTotals, RelationPageStats, visit_blocks};
 pub use saved_counters::{CounterRecord, SavedCounters};
 pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple};
-pub use workers::Workers;
+pub use workers::WorkerCount;

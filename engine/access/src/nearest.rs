@@ -10,7 +10,7 @@ use crate::btree::{BTree, BTreeScan, KeyRange, LookupHints};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{NearestMethod, VectorClass};
+use redoubt_functions::extension::{VectorClass, VectorIndexMethod};
 use redoubt_functions::{Datum, interrupts};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -24,23 +24,23 @@ const VECTOR_CHUNK_BYTES: usize = 1960;
 const WIDTH_GROWTH_FACTOR: usize = 4;
 /// The lower and upper bound on the row limit of one search round. A nearest-neighbour search runs another round
 /// whenever it needs more rows.
-const ROUND_ROWS: (usize, usize) = (40, 1 << 18);
+const ROWS_PER_ROUND_LIMITS: (usize, usize) = (40, 1 << 18);
 
 /// An open HNSW or IVFFlat index.
 pub struct VectorIndex {
     tree: Arc<BTree>,
-    method: NearestMethod,
+    method: VectorIndexMethod,
     class: &'static VectorClass,
     /// A cache of the vectors of graph nodes, which never change.
     vector_cache: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
     /// Hints for the positions of the vectors in the B-tree.
-    hints: Option<LookupHints>,
+    lookup_hints: Option<LookupHints>,
     buffer: Vec<u8>,
     /// The HNSW nodes that vacuum was removing when this handle last modified the graph.
-    being_removed: Arc<hnsw::RemovalSet>,
+    nodes_being_removed: Arc<hnsw::RemovalSet>,
     /// The centres of the IVFFlat lists, cached after the first read.
-    centres: Option<Vec<Vec<u8>>>,
+    list_centres: Option<Vec<Vec<u8>>>,
 }
 
 /// A distance, encoded so that it sorts like a `float8`.
@@ -61,7 +61,7 @@ impl VectorIndex {
     /// Creates a handle that caches up to `cache_bytes` of the vectors that it reads.
     pub fn new(
         tree: Arc<BTree>,
-        method: NearestMethod,
+        method: VectorIndexMethod,
         class: &'static VectorClass,
         cache_bytes: usize,
     ) -> Self {
@@ -71,10 +71,10 @@ impl VectorIndex {
             class,
             vector_cache: FxHashMap::default(),
             cache_bytes,
-            hints: None,
+            lookup_hints: None,
             buffer: Vec::new(),
-            being_removed: Arc::default(),
-            centres: None,
+            nodes_being_removed: Arc::default(),
+            list_centres: None,
         }
     }
 
@@ -83,7 +83,7 @@ impl VectorIndex {
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type, `54000` for one that is too large.
-    pub fn key(class: &VectorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
+    pub fn encode_key(class: &VectorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
         if value.is_null() {
             return Ok(false);
         }
@@ -99,8 +99,8 @@ impl VectorIndex {
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert(&mut self, key: &[u8], row: Tid) -> PgResult<()> {
         match self.method {
-            NearestMethod::Hnsw { m, ef_construction } => self.add_to_graph(key, row, m, ef_construction),
-            NearestMethod::IvfFlat { .. } => self.add_to_list(key, row),
+            VectorIndexMethod::Hnsw { m, ef_construction } => self.add_to_graph(key, row, m, ef_construction),
+            VectorIndexMethod::IvfFlat { .. } => self.add_to_list(key, row),
         }
     }
 
@@ -110,14 +110,14 @@ impl VectorIndex {
     /// Same as [`VectorIndex::insert`], or an error from `visit`.
     pub fn visit_rows(&mut self, visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>) -> PgResult<()> {
         match self.method {
-            NearestMethod::Hnsw { .. } => self.visit_graph_rows(visit),
-            NearestMethod::IvfFlat { .. } => {
-                self.read_vectors(&[ivfflat::MEMBER], |_, row, key| visit(key, row))
+            VectorIndexMethod::Hnsw { .. } => self.visit_graph_rows(visit),
+            VectorIndexMethod::IvfFlat { .. } => {
+                self.read_vectors(&[ivfflat::LIST_MEMBER_KEY_TAG], |_, row, key| visit(key, row))
             }
         }
     }
 
-    fn scan(&self, prefix: &[u8]) -> BTreeScan {
+    fn scan_prefix(&self, prefix: &[u8]) -> BTreeScan {
         BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix))
     }
 
@@ -125,8 +125,8 @@ impl VectorIndex {
         if self.tree.contains(key, row)? { Ok(()) } else { self.tree.insert(key, row, payload) }
     }
 
-    fn write_vector(&self, name: &[u8], row: Tid, bytes: &[u8]) -> PgResult<()> {
-        vector_chunks(name, bytes).try_for_each(|(key, piece)| self.insert_if_absent(&key, row, piece))
+    fn write_vector(&self, key_prefix: &[u8], row: Tid, bytes: &[u8]) -> PgResult<()> {
+        vector_chunks(key_prefix, bytes).try_for_each(|(key, piece)| self.insert_if_absent(&key, row, piece))
     }
 
     /// Calls `visit` for every vector whose key starts with `prefix`. Skips a vector with a missing chunk, which is
@@ -134,9 +134,10 @@ impl VectorIndex {
     fn read_vectors(
         &self,
         prefix: &[u8],
-        mut each: impl FnMut(&[u8], Tid, &[u8]) -> PgResult<()>,
+        mut visit: impl FnMut(&[u8], Tid, &[u8]) -> PgResult<()>,
     ) -> PgResult<()> {
-        let (mut scan, mut current, mut pieces, mut vector) = (self.scan(prefix), Vec::new(), 0, Vec::new());
+        let (mut scan, mut current, mut pieces, mut vector) =
+            (self.scan_prefix(prefix), Vec::new(), 0, Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
             let (name, [_, count]) = entry.key.split_last_chunk().ok_or_else(corrupt_entry_error)?;
             if name != current {
@@ -148,7 +149,7 @@ impl VectorIndex {
             vector.extend_from_slice(entry.payload);
             pieces += 1;
             if pieces == usize::from(*count) {
-                each(name, entry.tid, &vector)?;
+                visit(name, entry.tid, &vector)?;
             }
         }
         Ok(())
@@ -161,8 +162,8 @@ pub struct NearestSearch {
     index: VectorIndex,
     query: Vec<u8>,
     /// The number of HNSW candidates or IVFFlat lists that the next round of the search examines.
-    width: usize,
-    max_width: usize,
+    search_width: usize,
+    max_search_width: usize,
     round: SearchRound,
     is_last_round: bool,
 }
@@ -171,7 +172,7 @@ pub struct NearestSearch {
 /// returned by earlier rounds.
 struct SearchRound {
     last_returned: Option<(Distance, Tid)>,
-    limit: usize,
+    max_rows: usize,
     rows: Vec<(Distance, Tid)>,
 }
 
@@ -179,7 +180,7 @@ impl SearchRound {
     fn add_candidate(&mut self, distance: Distance, row: Tid) {
         if Some((distance, row)) > self.last_returned {
             self.rows.push((distance, row));
-            if self.rows.len() >= 2 * self.limit {
+            if self.rows.len() >= 2 * self.max_rows {
                 self.trim();
             }
         }
@@ -188,7 +189,7 @@ impl SearchRound {
     fn trim(&mut self) {
         self.rows.sort_unstable();
         self.rows.dedup();
-        self.rows.truncate(self.limit);
+        self.rows.truncate(self.max_rows);
     }
 }
 
@@ -198,14 +199,23 @@ impl NearestSearch {
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type.
-    pub fn new(index: VectorIndex, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
+    pub fn new(
+        index: VectorIndex,
+        value: &Datum,
+        search_width: usize,
+        max_search_width: usize,
+    ) -> PgResult<Self> {
         let query = if value.is_null() { Vec::new() } else { (index.class.format.encode)(value)? };
-        let round = SearchRound { last_returned: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
+        let round = SearchRound {
+            last_returned: None,
+            max_rows: search_width.max(ROWS_PER_ROUND_LIMITS.0),
+            rows: Vec::new(),
+        };
         Ok(NearestSearch {
             index,
             query,
-            width,
-            max_width: max_width.max(width),
+            search_width,
+            max_search_width: max_search_width.max(search_width),
             round,
             is_last_round: false,
         })
@@ -219,15 +229,23 @@ impl NearestSearch {
         let round = &mut self.round;
         while round.rows.is_empty() && !self.is_last_round {
             let saw_all = match self.index.method {
-                NearestMethod::Hnsw { .. } => self.index.search_graph(&self.query, self.width, round)?,
-                NearestMethod::IvfFlat { .. } => self.index.search_lists(&self.query, self.width, round)?,
+                VectorIndexMethod::Hnsw { .. } => {
+                    self.index.search_graph(&self.query, self.search_width, round)?
+                }
+                VectorIndexMethod::IvfFlat { .. } => {
+                    self.index.search_lists(&self.query, self.search_width, round)?
+                }
             };
             round.trim();
             round.rows.reverse();
-            self.is_last_round = (saw_all || self.width >= self.max_width) && round.rows.len() < round.limit;
-            self.width =
-                if saw_all { usize::MAX } else { self.max_width.min(self.width * WIDTH_GROWTH_FACTOR) };
-            round.limit = (round.limit * WIDTH_GROWTH_FACTOR).min(ROUND_ROWS.1);
+            self.is_last_round =
+                (saw_all || self.search_width >= self.max_search_width) && round.rows.len() < round.max_rows;
+            self.search_width = if saw_all {
+                usize::MAX
+            } else {
+                self.max_search_width.min(self.search_width * WIDTH_GROWTH_FACTOR)
+            };
+            round.max_rows = (round.max_rows * WIDTH_GROWTH_FACTOR).min(ROWS_PER_ROUND_LIMITS.1);
         }
         round.last_returned = round.rows.pop();
         Ok(round.last_returned.map(|(_, row)| row))
@@ -235,9 +253,11 @@ impl NearestSearch {
 }
 
 /// Splits a vector into chunks, and returns the key and payload of each.
-fn vector_chunks<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
+fn vector_chunks<'a>(key_prefix: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
     let count = bytes.len().div_ceil(VECTOR_CHUNK_BYTES) as u8;
-    (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(VECTOR_CHUNK_BYTES))
+    (1..=count)
+        .map(move |number| [key_prefix, &[number, count]].concat())
+        .zip(bytes.chunks(VECTOR_CHUNK_BYTES))
 }
 
 fn corrupt_entry_error() -> PgError {

@@ -13,13 +13,13 @@ pub struct RelationPageStats {
     /// The total number of blocks.
     pub blocks: BlockNo,
     /// The count and size of a table's live row versions, or of an index's items.
-    pub live: ItemTotals,
+    pub live_items: ItemTotals,
     /// The count and size of the row versions that were deleted or never committed.
-    pub dead: ItemTotals,
+    pub dead_items: ItemTotals,
     /// The free space, in bytes.
     pub free_bytes: u64,
     /// The number of B-tree entries. Several entries may share one item.
-    pub entries: u64,
+    pub entry_count: u64,
     /// The block number and level of a B-tree's root.
     pub root: (BlockNo, u16),
     /// The number of inner nodes.
@@ -52,7 +52,7 @@ impl RelationPageStats {
     pub(crate) fn add_leaf<'a>(&mut self, page: &Page, items: impl Iterator<Item = &'a [u8]>) {
         self.leaf_pages += 1;
         self.free_bytes += page.reclaimable_free_bytes() as u64;
-        items.for_each(|item| self.live.add(item));
+        items.for_each(|item| self.live_items.add(item));
     }
 }
 
@@ -68,13 +68,13 @@ pub fn visit_blocks(
     mut visit: impl FnMut(BlockNo, &Page) -> PgResult<()>,
 ) -> PgResult<()> {
     let (ahead, mut page) =
-        (redoubt_buffer::ReadAhead::max_window(space.pool()), Page::absent(PageId::new(0)));
+        (redoubt_buffer::ReadAhead::max_window(space.pool()), Page::never_written(PageId::new(0)));
     for (done, block) in blocks.clone().enumerate() {
         if done.is_multiple_of(ahead) {
             interrupts::check()?;
             space.read_ahead(relation, (block..blocks.end).take(ahead), access);
         }
-        page.copy_from(&space.pin_for(relation, block, access)?.read());
+        page.copy_from(&space.pin_with_hint(relation, block, access)?.read());
         visit(block, &page)?;
     }
     Ok(())

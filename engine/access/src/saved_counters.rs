@@ -12,15 +12,15 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, Op, PatchTarget};
 use rustc_hash::FxHashMap;
 
-const FIELDS: usize = 16;
-const RECORD_BYTES: usize = 8 * (1 + FIELDS);
-const PAGE_RECORDS: usize = 59;
-const SPECIAL_BYTES: usize = PAGE_RECORDS * RECORD_BYTES;
-const KEY: RelKey = RelKey::main(TABLE_COUNTERS_NODE);
-const FREE: CounterRecord = (0, [0; FIELDS]);
+const COUNTERS_PER_RECORD: usize = 16;
+const RECORD_BYTES: usize = 8 * (1 + COUNTERS_PER_RECORD);
+const RECORDS_PER_PAGE: usize = 59;
+const SPECIAL_BYTES: usize = RECORDS_PER_PAGE * RECORD_BYTES;
+const RELATION_KEY: RelKey = RelKey::main(TABLE_COUNTERS_NODE);
+const FREE_RECORD: CounterRecord = (0, [0; COUNTERS_PER_RECORD]);
 
 /// A nonzero key and its counters.
-pub type CounterRecord = (u64, [u64; FIELDS]);
+pub type CounterRecord = (u64, [u64; COUNTERS_PER_RECORD]);
 
 /// An in-memory copy of the per-table statistics counters that are stored in the volume, including changes not yet
 /// saved. The writer has exactly one.
@@ -29,8 +29,8 @@ pub struct SavedCounters {
     records: Vec<CounterRecord>,
     /// The index in `records` of the record for each key.
     positions: FxHashMap<u64, usize>,
-    free: BTreeSet<usize>,
-    unsaved: BTreeSet<usize>,
+    free_positions: BTreeSet<usize>,
+    unsaved_positions: BTreeSet<usize>,
 }
 
 impl SavedCounters {
@@ -40,7 +40,7 @@ impl SavedCounters {
     /// `XX001` for a page of the wrong kind, or an error from the volume.
     pub fn load(space: &Space) -> PgResult<Self> {
         let mut records = Vec::new();
-        let Some(relation) = space.relation(KEY)? else { return Ok(Self::default()) };
+        let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(Self::default()) };
         let ahead = redoubt_buffer::ReadAhead::max_window(space.pool());
         for block in 0..relation.nblocks() {
             if (block as usize).is_multiple_of(ahead) {
@@ -57,39 +57,39 @@ impl SavedCounters {
         let mut saved = Self { records, ..Self::default() };
         for (at, record) in saved.records.iter_mut().enumerate() {
             // A crash between two pages of a save may leave a key in both its old and its new position.
-            if record.0 != FREE.0 && *saved.positions.entry(record.0).or_insert(at) != at {
-                *record = FREE;
-                saved.unsaved.insert(at);
+            if record.0 != FREE_RECORD.0 && *saved.positions.entry(record.0).or_insert(at) != at {
+                *record = FREE_RECORD;
+                saved.unsaved_positions.insert(at);
             }
-            saved.free.extend((record.0 == FREE.0).then_some(at));
+            saved.free_positions.extend((record.0 == FREE_RECORD.0).then_some(at));
         }
         Ok(saved)
     }
 
     /// Iterates over the records that are in use.
     pub fn records(&self) -> impl Iterator<Item = &CounterRecord> {
-        self.records.iter().filter(|record| record.0 != FREE.0)
+        self.records.iter().filter(|record| record.0 != FREE_RECORD.0)
     }
 
     /// Adds or replaces a record.
     pub fn set(&mut self, record: CounterRecord) {
         let at = *self.positions.entry(record.0).or_insert_with(|| {
-            self.free.pop_first().unwrap_or_else(|| {
-                self.records.push(FREE);
+            self.free_positions.pop_first().unwrap_or_else(|| {
+                self.records.push(FREE_RECORD);
                 self.records.len() - 1
             })
         });
         if std::mem::replace(&mut self.records[at], record) != record {
-            self.unsaved.insert(at);
+            self.unsaved_positions.insert(at);
         }
     }
 
     /// Removes a record, if there is one.
     pub fn remove(&mut self, key: u64) {
         if let Some(at) = self.positions.remove(&key) {
-            self.records[at] = FREE;
-            self.free.insert(at);
-            self.unsaved.insert(at);
+            self.records[at] = FREE_RECORD;
+            self.free_positions.insert(at);
+            self.unsaved_positions.insert(at);
         }
     }
 
@@ -99,13 +99,15 @@ impl SavedCounters {
     /// Returns any error from the volume. The next save then writes the rest.
     pub fn save(&mut self, space: &Space) -> PgResult<Lsn> {
         let mut end = Lsn::ZERO;
-        while let Some(block) = self.unsaved.first().map(|at| at / PAGE_RECORDS) {
-            let places = Vec::from_iter(self.unsaved.range(..(block + 1) * PAGE_RECORDS).copied());
-            let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
-            let records = places.iter().map(|at| (at % PAGE_RECORDS, &self.records[*at]));
+        while let Some(block) = self.unsaved_positions.first().map(|at| at / RECORDS_PER_PAGE) {
+            let places =
+                Vec::from_iter(self.unsaved_positions.range(..(block + 1) * RECORDS_PER_PAGE).copied());
+            let relation =
+                space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
+            let records = places.iter().map(|at| (at % RECORDS_PER_PAGE, &self.records[*at]));
             end = write_page(space, &relation, block as u32, records)?;
             for at in &places {
-                self.unsaved.remove(at);
+                self.unsaved_positions.remove(at);
             }
         }
         Ok(end)
@@ -122,7 +124,7 @@ fn write_page<'a>(
         space.extend(relation, kinds::TABLE_COUNTERS, &[0; SPECIAL_BYTES])?;
     }
     let pin = space.pin(relation, block)?;
-    let mut mtr = space.pool().begin_mtr(1, SPECIAL_BYTES + 8 * PAGE_RECORDS)?;
+    let mut mtr = space.pool().begin_mtr(1, SPECIAL_BYTES + 8 * RECORDS_PER_PAGE)?;
     let page = mtr.latch(&pin);
     for (at, (key, fields)) in records {
         let bytes: Vec<u8> =
@@ -143,7 +145,7 @@ mod tests {
         let space = engine.space();
         let mut saved = SavedCounters::load(space).unwrap();
         for keys in [1..30, 10..150, 100..240, 0..0, 7..9] {
-            let records = || keys.clone().map(|key| (key, [key + keys.end; FIELDS]));
+            let records = || keys.clone().map(|key| (key, [key + keys.end; COUNTERS_PER_RECORD]));
             let gone =
                 Vec::from_iter(saved.records().map(|record| record.0).filter(|key| !keys.contains(key)));
             gone.into_iter().for_each(|key| saved.remove(key));
@@ -156,6 +158,6 @@ mod tests {
             loaded.sort_unstable();
             assert_eq!(loaded, Vec::from_iter(records()));
         }
-        assert_eq!(space.existing_relation(KEY).unwrap().nblocks(), 3);
+        assert_eq!(space.existing_relation(RELATION_KEY).unwrap().nblocks(), 3);
     }
 }

@@ -9,14 +9,14 @@ use redoubt_page::{Lsn, Op, PatchTarget};
 use crate::heap::TableId;
 
 /// The capacity of the list, which bounds the number of sequences that a failover must read.
-pub const ENTRIES: usize = 64;
+pub const MAX_ENTRIES: usize = 64;
 const ENTRY_BYTES: usize = 32;
-const EMPTY_LIST: [u8; ENTRIES * ENTRY_BYTES] = [0; ENTRIES * ENTRY_BYTES];
-const KEY: RelKey = RelKey::main(PRELOGGED_SEQUENCES_NODE);
+const EMPTY_LIST: [u8; MAX_ENTRIES * ENTRY_BYTES] = [0; MAX_ENTRIES * ENTRY_BYTES];
+const RELATION_KEY: RelKey = RelKey::main(PRELOGGED_SEQUENCES_NODE);
 
 /// An entry in the list of sequences.
 #[derive(Clone, Copy)]
-pub struct Sequence {
+pub struct ListedSequence {
     /// The sequence's relation file number. The sequence may have been dropped since it was listed, but the number is
     /// not reused while it is in the list.
     pub node: RelNode,
@@ -30,8 +30,8 @@ pub struct Sequence {
 ///
 /// # Errors
 /// `XX001` if the page is not such a list, or an error from the volume.
-pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
-    let Some(relation) = space.relation(KEY)?.filter(|relation| relation.nblocks() > 0) else {
+pub fn read(space: &Space) -> PgResult<Vec<ListedSequence>> {
+    let Some(relation) = space.relation(RELATION_KEY)?.filter(|relation| relation.nblocks() > 0) else {
         return Ok(Vec::new());
     };
     let pin = space.pin(&relation, 0)?;
@@ -48,7 +48,11 @@ pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
 ///
 /// # Errors
 /// Returns any error from the volume.
-pub fn set(space: &Space, entry: usize, Sequence { node, table, increment }: Sequence) -> PgResult<()> {
+pub fn set_entry(
+    space: &Space,
+    entry: usize,
+    ListedSequence { node, table, increment }: ListedSequence,
+) -> PgResult<()> {
     let fields = [node.0.into(), table.database.into(), table.relation.into(), increment];
     write(space, entry, fields.map(i64::to_le_bytes).as_flattened()).map(drop)
 }
@@ -61,14 +65,15 @@ pub fn clear(space: &Space) -> PgResult<Lsn> {
     write(space, 0, &EMPTY_LIST)
 }
 
-fn decode(bytes: &[u8]) -> Option<Sequence> {
+fn decode(bytes: &[u8]) -> Option<ListedSequence> {
     let [node, database, relation] = [0, 8, 16].map(|at| u64_at(bytes, at) as u32);
     let (table, increment) = (TableId { database, relation }, u64_at(bytes, 24) as i64);
-    (node != 0).then_some(Sequence { node: RelNode(node), table, increment })
+    (node != 0).then_some(ListedSequence { node: RelNode(node), table, increment })
 }
 
 fn write(space: &Space, first_entry: usize, bytes: &[u8]) -> PgResult<Lsn> {
-    let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+    let relation =
+        space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
     if relation.nblocks() == 0 {
         space.extend(&relation, kinds::PRELOGGED_SEQUENCES, &EMPTY_LIST)?;
     }

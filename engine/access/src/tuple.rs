@@ -41,7 +41,7 @@ impl Tid {
     /// The TID that refers to no row.
     pub const INVALID: Self = Self { block: 0, slot: 0 };
     /// The `ctid` of a row version whose successor is in another partition.
-    pub const MOVED: Self = Self { block: u32::MAX, slot: 0xfffd };
+    pub const MOVED_PARTITIONS: Self = Self { block: u32::MAX, slot: 0xfffd };
 
     /// Creates a TID from a block number and a slot.
     pub const fn new(block: u32, slot: u16) -> Self {
@@ -71,10 +71,10 @@ pub(crate) mod mask {
     /// This version was created by an update.
     pub(crate) const UPDATED: u16 = 8;
     /// Some values are TOAST pointers or are compressed.
-    pub(crate) const EXTERNAL: u16 = 16;
+    pub(crate) const HAS_EXTERNAL: u16 = 16;
     /// The command field is a combo command ID, because one transaction both inserted and deleted or updated this
     /// version.
-    pub(crate) const COMBO: u16 = 32;
+    pub(crate) const COMBO_CID: u16 = 32;
     /// The transaction that created this version had locked the previous one. This only affects the system column
     /// `xmax`.
     pub(crate) const LOCKED_BY_UPDATER: u16 = 64;
@@ -124,7 +124,7 @@ impl<'a> TupleRef<'a> {
     #[inline]
     pub fn mvcc_header(self) -> MvccHeader {
         let command =
-            RowCommand { number: u32_at(self.0, COMMAND_OFFSET), is_combo: self.has_flag(mask::COMBO) };
+            RowCommand { number: u32_at(self.0, COMMAND_OFFSET), is_combo: self.has_flag(mask::COMBO_CID) };
         MvccHeader { xmin: self.xmin(), xmax: self.xmax(), command }
     }
 
@@ -171,7 +171,8 @@ pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgRe
 #[inline]
 pub(crate) fn append_value(attr: &Attribute, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     if !value.may_have_type(attr.type_oid) && !attr.dropped {
-        let message = format!("column \"{}\" cannot store a value of kind {}", attr.name, value.kind());
+        let message =
+            format!("column \"{}\" cannot store a value of kind {}", attr.name, value.variant_name());
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
     value::encode(if attr.dropped { &Datum::Null } else { value }, out)
@@ -204,7 +205,7 @@ pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<
         out.push(Datum::Null);
         let value = out.last_mut().expect("just pushed");
         if number >= stored {
-            *value = attr.missing.clone().unwrap_or(Datum::Null);
+            *value = attr.missing_value.clone().unwrap_or(Datum::Null);
         } else if attr.dropped {
             values.skip()?;
         } else {
@@ -232,7 +233,7 @@ pub fn deform_needed(
         let is_stored = number < stored;
         out.push(if needed && !attr.dropped {
             let mut value =
-                if is_stored { values.read()? } else { attr.missing.clone().unwrap_or(Datum::Null) };
+                if is_stored { values.read()? } else { attr.missing_value.clone().unwrap_or(Datum::Null) };
             attr.convert_stored(&mut value)?;
             value
         } else {
@@ -246,15 +247,15 @@ pub fn deform_needed(
 }
 
 /// Sets or clears the flag that marks a row as having TOAST pointers or compressed values.
-pub(crate) fn set_external(tuple: &mut [u8], external: bool) {
+pub(crate) fn set_external_flag(tuple: &mut [u8], external: bool) {
     let infomask =
-        u16_at(tuple, INFOMASK_OFFSET) & !mask::EXTERNAL | if external { mask::EXTERNAL } else { 0 };
+        u16_at(tuple, INFOMASK_OFFSET) & !mask::HAS_EXTERNAL | if external { mask::HAS_EXTERNAL } else { 0 };
     tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
 /// Fills in the header of a version that is about to be stored.
 pub(crate) fn init_header(tuple: &mut [u8], xmin: Xid, cmin: CommandId, infomask: u16) {
-    let infomask = infomask | u16_at(tuple, INFOMASK_OFFSET) & mask::EXTERNAL;
+    let infomask = infomask | u16_at(tuple, INFOMASK_OFFSET) & mask::HAS_EXTERNAL;
     tuple[..8].copy_from_slice(&xmin.get().to_le_bytes());
     tuple[8..COMMAND_OFFSET].fill(0);
     tuple[COMMAND_OFFSET..CTID_OFFSET].copy_from_slice(&cmin.get().to_le_bytes());
@@ -273,13 +274,13 @@ pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
 pub(crate) fn detach_from_chain(tuple: &mut [u8]) {
     tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
     let ended = if u64_at(tuple, XMAX_OFFSET.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
-    let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO) | ended;
+    let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO_CID) | ended;
     tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
 /// Encodes the header fields from xmax to infomask, which a delete or update overwrites.
 pub(crate) fn encode_xmax_fields(xmax: Xid, command: RowCommand, ctid: Tid, infomask: u16) -> [u8; 20] {
-    let infomask = infomask & !mask::COMBO | if command.is_combo { mask::COMBO } else { 0 };
+    let infomask = infomask & !mask::COMBO_CID | if command.is_combo { mask::COMBO_CID } else { 0 };
     let mut bytes = [0; 20];
     bytes[..8].copy_from_slice(&xmax.get().to_le_bytes());
     bytes[8..12].copy_from_slice(&command.number.to_le_bytes());

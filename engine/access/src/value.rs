@@ -35,76 +35,76 @@ mod numeric;
 mod range;
 mod short;
 
-pub use encode::{encode, encode_short};
-use encode::{encode_nested, put, put_length_prefixed};
+pub use encode::{encode, encode_if_short};
+use encode::{encode_nested, put_length_prefixed, put_tagged};
 pub use short::put_text;
 use short::{put_signed, put_unsigned, put_varint};
 
-const NULL: u8 = 0x00;
-const FALSE: u8 = 0x01;
-const TRUE: u8 = 0x02;
-const CHAR: u8 = 0x03;
-const INT2: u8 = 0x04;
-const INT4: u8 = 0x08;
-const INT8: u8 = 0x10;
-const OID: u8 = 0x20;
-const DATE: u8 = 0x28;
-const FLOAT4: u8 = 0x30;
-const FLOAT8: u8 = 0x31;
-const XID8: u8 = 0x32;
-const TID: u8 = 0x33;
-const LSN: u8 = 0x34;
-const TIME: u8 = 0x35;
-const TIMETZ: u8 = 0x36;
-const TIMESTAMP: u8 = 0x37;
-const TIMESTAMPTZ: u8 = 0x38;
-const INTERVAL: u8 = 0x39;
-const UUID: u8 = 0x3a;
-const ENUM: u8 = 0x3b;
-const MACADDR: u8 = 0x3c;
-const MACADDR8: u8 = 0x3d;
-const INET: u8 = 0x3e;
+const TAG_NULL: u8 = 0x00;
+const TAG_FALSE: u8 = 0x01;
+const TAG_TRUE: u8 = 0x02;
+const TAG_CHAR: u8 = 0x03;
+const TAG_INT2: u8 = 0x04;
+const TAG_INT4: u8 = 0x08;
+const TAG_INT8: u8 = 0x10;
+const TAG_OID: u8 = 0x20;
+const TAG_DATE: u8 = 0x28;
+const TAG_FLOAT4: u8 = 0x30;
+const TAG_FLOAT8: u8 = 0x31;
+const TAG_XID8: u8 = 0x32;
+const TAG_TID: u8 = 0x33;
+const TAG_LSN: u8 = 0x34;
+const TAG_TIME: u8 = 0x35;
+const TAG_TIMETZ: u8 = 0x36;
+const TAG_TIMESTAMP: u8 = 0x37;
+const TAG_TIMESTAMPTZ: u8 = 0x38;
+const TAG_INTERVAL: u8 = 0x39;
+const TAG_UUID: u8 = 0x3a;
+const TAG_ENUM: u8 = 0x3b;
+const TAG_MACADDR: u8 = 0x3c;
+const TAG_MACADDR8: u8 = 0x3d;
+const TAG_INET: u8 = 0x3e;
 /// The size of a stored `inet`: an IPv6 flag, the prefix length, and the address.
 const INET_BYTES: usize = 18;
-const NUMERIC: u8 = 0x40;
-const TEXT: u8 = 0x41;
-const BYTEA: u8 = 0x42;
-const BIT: u8 = 0x43;
-const ARRAY: u8 = 0x44;
-const RECORD: u8 = 0x45;
-const JSONB: u8 = 0x46;
-const JSONPATH: u8 = 0x47;
-const GEOMETRY: u8 = 0x48;
-const TSVECTOR: u8 = 0x49;
-const TSQUERY: u8 = 0x4a;
-const RANGE: u8 = 0x4b;
-const MULTIRANGE: u8 = 0x4c;
-const EXTENSION: u8 = 0x4d;
+const TAG_NUMERIC: u8 = 0x40;
+const TAG_TEXT: u8 = 0x41;
+const TAG_BYTEA: u8 = 0x42;
+const TAG_BIT: u8 = 0x43;
+const TAG_ARRAY: u8 = 0x44;
+const TAG_RECORD: u8 = 0x45;
+const TAG_JSONB: u8 = 0x46;
+const TAG_JSONPATH: u8 = 0x47;
+const TAG_GEOMETRY: u8 = 0x48;
+const TAG_TSVECTOR: u8 = 0x49;
+const TAG_TSQUERY: u8 = 0x4a;
+const TAG_RANGE: u8 = 0x4b;
+const TAG_MULTIRANGE: u8 = 0x4c;
+const TAG_EXTENSION: u8 = 0x4d;
 /// The tag of an inline compressed value. These occur only in a [`crate::PartialTuple`].
-pub(crate) const COMPRESSED: u8 = 0x4e;
+pub(crate) const TAG_COMPRESSED: u8 = 0x4e;
 /// The tag of a 10-byte pointer to an out-of-line value. These occur only in a [`crate::PartialTuple`].
-pub(crate) const EXTERNAL: u8 = 0x50;
-const SHORT_TEXT: u8 = 0x80;
+pub(crate) const TAG_EXTERNAL: u8 = 0x50;
+const TAG_SHORT_TEXT: u8 = 0x80;
 
 /// The maximum nesting depth of arrays and records, so that a corrupt page cannot overflow the stack.
-const MAX_NESTING: u32 = 64;
+const MAX_NESTING_DEPTH: u32 = 64;
 
 /// Decodes a stored `numeric` (tag included) as an integer multiple of `10^-scale`, and that scale. Returns `None` if
 /// it is not finite, or is too large or too precise for sums to fit in 128 bits (`10^20`, 18 decimals).
-pub fn numeric_units(stored: &[u8]) -> Option<(i128, u32)> {
+pub fn decode_scaled_numeric(stored: &[u8]) -> Option<(i128, u32)> {
     let mut values = ValueReader::new(stored);
-    match values.byte() {
-        Ok(NUMERIC) => numeric::decode_units(values.length_prefixed().ok()?),
+    match values.read_byte() {
+        Ok(TAG_NUMERIC) => numeric::decode_scaled(values.read_length_prefixed().ok()?),
         _ => None,
     }
 }
 
 /// Appends `units * 10^-scale` as a stored `numeric` (tag included) with display scale `scale`. The scale must be at
 /// most 36, which allows for the product of two results of [`decode_scaled_numeric`].
-pub fn put_numeric_units(units: i128, scale: u32, out: &mut Vec<u8>) {
+pub fn put_scaled_numeric(units: i128, scale: u32, out: &mut Vec<u8>) {
     assert!(scale <= 36, "{scale} decimals are more than a product has");
     let written = put_numeric(out, |body| {
-        numeric::encode_units(units, scale, body);
+        numeric::encode_scaled(units, scale, body);
         Ok(())
     });
     written.expect("all units have a stored form");
@@ -113,7 +113,7 @@ pub fn put_numeric_units(units: i128, scale: u32, out: &mut Vec<u8>) {
 /// Appends a `numeric`, writing its body directly to `out`. Its length nearly always fits in the one byte reserved for
 /// it.
 fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>) -> PgResult<()> {
-    out.extend([NUMERIC, 0]);
+    out.extend([TAG_NUMERIC, 0]);
     let start = out.len();
     write(out)?;
     let len = out.len() - start;
@@ -153,64 +153,64 @@ impl<'a> ValueReader<'a> {
     }
 
     #[inline(never)]
-    fn read_other(&mut self, tag: u8) -> PgResult<Datum> {
+    fn read_uncommon_type(&mut self, tag: u8) -> PgResult<Datum> {
         Ok(match tag {
-            CHAR => Datum::Char(self.byte()?),
-            INT2..=0x06 => Datum::Int2(self.signed(tag - INT2)? as i16),
-            OID..=0x24 => Datum::Oid(self.unsigned(tag - OID)?),
-            FLOAT4 => Datum::Float4(f32::from_le_bytes(self.array()?)),
-            XID8 => Datum::Xid8(u64::from_le_bytes(self.array()?)),
-            LSN => Datum::Lsn(u64::from_le_bytes(self.array()?)),
-            TIME => Datum::Time(i64::from_le_bytes(self.array()?)),
-            TID => Datum::Tid(TidValue {
-                block: u32::from_le_bytes(self.array()?),
-                slot: u16::from_le_bytes(self.array()?),
+            TAG_CHAR => Datum::Char(self.read_byte()?),
+            TAG_INT2..=0x06 => Datum::Int2(self.read_signed(tag - TAG_INT2)? as i16),
+            TAG_OID..=0x24 => Datum::Oid(self.read_unsigned(tag - TAG_OID)?),
+            TAG_FLOAT4 => Datum::Float4(f32::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_XID8 => Datum::Xid8(u64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_LSN => Datum::Lsn(u64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_TIME => Datum::Time(i64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_TID => Datum::Tid(TidValue {
+                block: u32::from_le_bytes(self.read_fixed_bytes()?),
+                slot: u16::from_le_bytes(self.read_fixed_bytes()?),
             }),
-            TIMETZ => Datum::TimeTz(TimeTz {
-                time_us: i64::from_le_bytes(self.array()?),
-                zone_s: i32::from_le_bytes(self.array()?),
+            TAG_TIMETZ => Datum::TimeTz(TimeTz {
+                time_us: i64::from_le_bytes(self.read_fixed_bytes()?),
+                offset_west_s: i32::from_le_bytes(self.read_fixed_bytes()?),
             }),
-            INTERVAL => Datum::Interval(Interval {
-                months: i32::from_le_bytes(self.array()?),
-                days: i32::from_le_bytes(self.array()?),
-                usecs: i64::from_le_bytes(self.array()?),
+            TAG_INTERVAL => Datum::Interval(Interval {
+                months: i32::from_le_bytes(self.read_fixed_bytes()?),
+                days: i32::from_le_bytes(self.read_fixed_bytes()?),
+                usecs: i64::from_le_bytes(self.read_fixed_bytes()?),
             }),
-            ENUM => Datum::Enum(EnumValue {
-                oid: u32::from_le_bytes(self.array()?),
-                sort: f32::from_le_bytes(self.array()?),
+            TAG_ENUM => Datum::Enum(EnumValue {
+                oid: u32::from_le_bytes(self.read_fixed_bytes()?),
+                sort_order: f32::from_le_bytes(self.read_fixed_bytes()?),
             }),
-            MACADDR => Datum::Macaddr(self.array()?),
-            MACADDR8 => Datum::Macaddr8(self.array()?),
-            INET => self.inet()?,
-            TEXT => Datum::Text(text(self.length_prefixed()?)?),
-            BYTEA => Datum::Bytea(self.length_prefixed()?.into()),
-            BIT => self.nested()?.bits()?,
-            JSONB => match JsonbValue::from_bytes(self.length_prefixed()?) {
+            TAG_MACADDR => Datum::Macaddr(self.read_fixed_bytes()?),
+            TAG_MACADDR8 => Datum::Macaddr8(self.read_fixed_bytes()?),
+            TAG_INET => self.read_inet()?,
+            TAG_TEXT => Datum::Text(decode_text(self.read_length_prefixed()?)?),
+            TAG_BYTEA => Datum::Bytea(self.read_length_prefixed()?.into()),
+            TAG_BIT => self.nested_reader()?.read_bit_string()?,
+            TAG_JSONB => match JsonbValue::from_bytes(self.read_length_prefixed()?) {
                 Some(value) => value.reserve_for_decoding().map(|()| Datum::Jsonb(Arc::new(value)))?,
                 None => return Err(corrupt_value_error("a jsonb")),
             },
-            JSONPATH => {
-                let text = std::str::from_utf8(self.length_prefixed()?)
+            TAG_JSONPATH => {
+                let text = std::str::from_utf8(self.read_length_prefixed()?)
                     .map_err(|_| corrupt_value_error("a jsonpath"))?;
                 let path = redoubt_error::propagate_transient(JsonPath::parse(text))?;
                 Datum::JsonPath(Arc::new(path.map_err(|_| corrupt_value_error("a jsonpath"))?))
             }
-            GEOMETRY => geometry(self.length_prefixed()?)?,
-            TSVECTOR => match TsVector::from_bytes(self.length_prefixed()?) {
+            TAG_GEOMETRY => decode_geometry(self.read_length_prefixed()?)?,
+            TAG_TSVECTOR => match TsVector::from_bytes(self.read_length_prefixed()?) {
                 Ok(value) => Datum::TsVector(Arc::new(value)),
                 Err(_) => return Err(corrupt_value_error("a tsvector")),
             },
-            TSQUERY => match TsQuery::from_bytes(self.length_prefixed()?) {
+            TAG_TSQUERY => match TsQuery::from_bytes(self.read_length_prefixed()?) {
                 Ok(value) => Datum::TsQuery(Arc::new(value)),
                 Err(_) => return Err(corrupt_value_error("a tsquery")),
             },
-            EXTENSION => {
-                self.nested().and_then(|mut body| Datum::extension(body.length_prefixed()?, body.rest))?
-            }
-            ARRAY => self.nested()?.array_value()?,
-            RECORD => self.nested()?.record_value()?,
-            RANGE => Datum::Range(Arc::new(range::decode(self.nested()?)?)),
-            MULTIRANGE => Datum::Multirange(Arc::new(range::decode(self.nested()?)?)),
+            TAG_EXTENSION => self
+                .nested_reader()
+                .and_then(|mut body| Datum::extension(body.read_length_prefixed()?, body.rest))?,
+            TAG_ARRAY => self.nested_reader()?.read_array()?,
+            TAG_RECORD => self.nested_reader()?.read_record()?,
+            TAG_RANGE => Datum::Range(Arc::new(range::decode(self.nested_reader()?)?)),
+            TAG_MULTIRANGE => Datum::Multirange(Arc::new(range::decode(self.nested_reader()?)?)),
             _ => return Err(corrupt_value_error("unknown tag")),
         })
     }
@@ -229,7 +229,7 @@ impl<'a> ValueReader<'a> {
     /// # Errors
     /// `XX001` if the data is corrupt.
     #[inline]
-    pub fn raw(&mut self) -> PgResult<&'a [u8]> {
+    pub fn next_stored_bytes(&mut self) -> PgResult<&'a [u8]> {
         let before = self.rest;
         self.skip()?;
         Ok(&before[..before.len() - self.rest.len()])
@@ -241,10 +241,10 @@ impl<'a> ValueReader<'a> {
     /// `XX001` if the data is corrupt or the value has another type.
     #[inline]
     pub fn read_text(&mut self) -> PgResult<Option<&'a str>> {
-        let bytes = match self.byte()? {
-            NULL => return Ok(None),
-            tag @ SHORT_TEXT.. => self.take(usize::from(tag & 0x7f))?,
-            TEXT => self.length_prefixed()?,
+        let bytes = match self.read_byte()? {
+            TAG_NULL => return Ok(None),
+            tag @ TAG_SHORT_TEXT.. => self.take(usize::from(tag & 0x7f))?,
+            TAG_TEXT => self.read_length_prefixed()?,
             _ => return Err(corrupt_value_error("a value that is no text")),
         };
         std::str::from_utf8(bytes).map(Some).map_err(|_| corrupt_value_error("a text that is not UTF-8"))
@@ -255,9 +255,9 @@ impl<'a> ValueReader<'a> {
     /// # Errors
     /// `XX001` if the data is corrupt.
     #[inline]
-    pub fn read_raw(&mut self) -> PgResult<Option<&'a [u8]>> {
-        let raw = self.raw()?;
-        Ok(if raw == [NULL] { None } else { Some(raw) })
+    pub fn next_non_null_bytes(&mut self) -> PgResult<Option<&'a [u8]>> {
+        let raw = self.next_stored_bytes()?;
+        Ok(if raw == [TAG_NULL] { None } else { Some(raw) })
     }
 
     /// Whether all values have been read.
@@ -274,7 +274,7 @@ impl<'a> ValueReader<'a> {
     }
 
     #[inline]
-    fn byte(&mut self) -> PgResult<u8> {
+    fn read_byte(&mut self) -> PgResult<u8> {
         let (&first, rest) =
             self.rest.split_first().ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
@@ -282,7 +282,7 @@ impl<'a> ValueReader<'a> {
     }
 
     #[inline]
-    fn array<const N: usize>(&mut self) -> PgResult<[u8; N]> {
+    fn read_fixed_bytes<const N: usize>(&mut self) -> PgResult<[u8; N]> {
         let (taken, rest) =
             self.rest.split_first_chunk().ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
@@ -290,27 +290,28 @@ impl<'a> ValueReader<'a> {
     }
 
     #[inline(always)]
-    fn signed(&mut self, len: u8) -> PgResult<i64> {
-        Ok(self.high_bytes(len)?.cast_signed().wrapping_shr(spare_bits(len)))
+    fn read_signed(&mut self, len: u8) -> PgResult<i64> {
+        Ok(self.read_into_high_bytes(len)?.cast_signed().wrapping_shr(unused_word_bits(len)))
     }
 
     #[inline]
-    fn unsigned(&mut self, len: u8) -> PgResult<u32> {
-        Ok(self.high_bytes(len)?.wrapping_shr(spare_bits(len)) as u32)
+    fn read_unsigned(&mut self, len: u8) -> PgResult<u32> {
+        Ok(self.read_into_high_bytes(len)?.wrapping_shr(unused_word_bits(len)) as u32)
     }
 
     /// Reads up to eight bytes into the most significant bytes of a word, with a single load if enough input remains.
     #[inline(always)]
-    fn high_bytes(&mut self, len: u8) -> PgResult<u64> {
+    fn read_into_high_bytes(&mut self, len: u8) -> PgResult<u64> {
         let bytewise = || redoubt_functions::key::leading_word(self.rest).swap_bytes();
         let word = self.rest.first_chunk().map_or_else(bytewise, |bytes| u64::from_le_bytes(*bytes));
-        self.take(usize::from(len)).map(|_| if len == 0 { 0 } else { word.wrapping_shl(spare_bits(len)) })
+        self.take(usize::from(len))
+            .map(|_| if len == 0 { 0 } else { word.wrapping_shl(unused_word_bits(len)) })
     }
 
-    fn varint(&mut self) -> PgResult<u64> {
+    fn read_varint(&mut self) -> PgResult<u64> {
         let mut value = 0;
         for shift in (0..63).step_by(7) {
-            let byte = self.byte()?;
+            let byte = self.read_byte()?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return Ok(value);
@@ -319,56 +320,56 @@ impl<'a> ValueReader<'a> {
         Err(corrupt_value_error("a length without end"))
     }
 
-    fn len(&mut self) -> PgResult<usize> {
-        usize::try_from(self.varint()?).map_err(|_| corrupt_value_error("a length beyond memory"))
+    fn read_len(&mut self) -> PgResult<usize> {
+        usize::try_from(self.read_varint()?).map_err(|_| corrupt_value_error("a length beyond memory"))
     }
 
-    fn oid(&mut self) -> PgResult<u32> {
-        u32::try_from(self.varint()?).map_err(|_| corrupt_value_error("an OID beyond 32 bits"))
+    fn read_oid(&mut self) -> PgResult<u32> {
+        u32::try_from(self.read_varint()?).map_err(|_| corrupt_value_error("an OID beyond 32 bits"))
     }
 
     #[inline]
-    fn length_prefixed(&mut self) -> PgResult<&'a [u8]> {
+    fn read_length_prefixed(&mut self) -> PgResult<&'a [u8]> {
         if let [len @ ..0x80, rest @ ..] = self.rest {
             self.rest = rest;
             return self.take(usize::from(*len));
         }
-        let len = self.len()?;
+        let len = self.read_len()?;
         self.take(len)
     }
 
-    fn nested(&mut self) -> PgResult<Self> {
-        if self.depth == MAX_NESTING {
+    fn nested_reader(&mut self) -> PgResult<Self> {
+        if self.depth == MAX_NESTING_DEPTH {
             return Err(corrupt_value_error("it is nested too deeply"));
         }
-        Ok(Self { rest: self.length_prefixed()?, depth: self.depth + 1 })
+        Ok(Self { rest: self.read_length_prefixed()?, depth: self.depth + 1 })
     }
 
-    fn inet(&mut self) -> PgResult<Datum> {
-        let is_v6 = match self.byte()? {
+    fn read_inet(&mut self) -> PgResult<Datum> {
+        let is_v6 = match self.read_byte()? {
             0 => false,
             1 => true,
             _ => return Err(corrupt_value_error("an address family")),
         };
-        let value = Inet { is_v6, bits: self.byte()?, address: self.array()? };
-        if value.bits > if is_v6 { 128 } else { 32 } {
+        let value = Inet { is_v6, mask_bits: self.read_byte()?, address: self.read_fixed_bytes()? };
+        if value.mask_bits > if is_v6 { 128 } else { 32 } {
             return Err(corrupt_value_error("a network part too long"));
         }
         Ok(Datum::Inet(value))
     }
 
-    fn bits(&mut self) -> PgResult<Datum> {
+    fn read_bit_string(&mut self) -> PgResult<Datum> {
         let len_bits =
-            u32::try_from(self.varint()?).map_err(|_| corrupt_value_error("a bit string too long"))?;
+            u32::try_from(self.read_varint()?).map_err(|_| corrupt_value_error("a bit string too long"))?;
         if self.rest.len() != (len_bits as usize).div_ceil(8) {
             return Err(corrupt_value_error("a bit string of the wrong length"));
         }
         Ok(Datum::Bit(Arc::new(BitString { len_bits, bytes: self.rest.into() })))
     }
 
-    fn array_value(&mut self) -> PgResult<Datum> {
-        let elem_type = self.oid()?;
-        let ndim = self.varint()?;
+    fn read_array(&mut self) -> PgResult<Datum> {
+        let elem_type = self.read_oid()?;
+        let ndim = self.read_varint()?;
         if ndim > redoubt_functions::MAX_DIMENSIONS as u64 {
             return Err(corrupt_value_error("too many dimensions"));
         }
@@ -376,8 +377,8 @@ impl<'a> ValueReader<'a> {
         let mut count = usize::from(ndim > 0);
         for _ in 0..ndim {
             let dim = Dimension {
-                len: i32::from_le_bytes(self.array()?),
-                lower: i32::from_le_bytes(self.array()?),
+                len: i32::from_le_bytes(self.read_fixed_bytes()?),
+                lower_bound: i32::from_le_bytes(self.read_fixed_bytes()?),
             };
             let len = usize::try_from(dim.len).map_err(|_| corrupt_value_error("a negative dimension"))?;
             count = count.checked_mul(len).ok_or_else(|| corrupt_value_error("too many elements"))?;
@@ -394,16 +395,16 @@ impl<'a> ValueReader<'a> {
         Ok(Datum::Array(Arc::new(array)))
     }
 
-    fn record_value(&mut self) -> PgResult<Datum> {
-        let type_oid = self.oid()?;
-        let count = self.len()?;
+    fn read_record(&mut self) -> PgResult<Datum> {
+        let type_oid = self.read_oid()?;
+        let count = self.read_len()?;
         if count > self.rest.len() {
             return Err(corrupt_value_error("more fields than bytes"));
         }
         let (mut attrs, mut fields) = (Vec::with_capacity(count), Vec::with_capacity(count));
         for number in 1..=count {
-            let mut attr = Attribute::new(format!("f{number}"), self.oid()?);
-            attr.typmod = i32::from_le_bytes(self.array()?);
+            let mut attr = Attribute::new(format!("f{number}"), self.read_oid()?);
+            attr.typmod = i32::from_le_bytes(self.read_fixed_bytes()?);
             attr.dropped = attr.type_oid == 0;
             attrs.push(attr);
             fields.push(self.read()?);
@@ -415,21 +416,21 @@ impl<'a> ValueReader<'a> {
 
 /// Returns the number of bits in a word that `len` bytes leave unused, modulo 64.
 #[inline(always)]
-fn spare_bits(len: u8) -> u32 {
+fn unused_word_bits(len: u8) -> u32 {
     (8 * u32::from(len)).wrapping_neg()
 }
 
-fn geometry(bytes: &[u8]) -> PgResult<Datum> {
+fn decode_geometry(bytes: &[u8]) -> PgResult<Datum> {
     let (kind, rest) = bytes.split_first().ok_or_else(|| corrupt_value_error("a geometric value"))?;
     let (numbers, left) = rest.as_chunks::<8>();
     let numbers: Vec<f64> = numbers.iter().map(|number| f64::from_le_bytes(*number)).collect();
-    let value = Geometry::from_numbers(*kind, &numbers).filter(|_| left.is_empty());
+    let value = Geometry::from_kind_and_coordinates(*kind, &numbers).filter(|_| left.is_empty());
     value
         .map(|value| Datum::Geometry(Arc::new(value)))
         .ok_or_else(|| corrupt_value_error("a geometric value"))
 }
 
-fn text(bytes: &[u8]) -> PgResult<Arc<str>> {
+fn decode_text(bytes: &[u8]) -> PgResult<Arc<str>> {
     std::str::from_utf8(bytes).map(Arc::from).map_err(|_| corrupt_value_error("text that is not UTF-8"))
 }
 

@@ -16,15 +16,16 @@ const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The number of worker threads to use in addition to the calling thread.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Workers(pub usize);
+pub struct WorkerCount(pub usize);
 
-impl Workers {
+impl WorkerCount {
     /// Returns up to `allowed` workers, limited by the number of other CPU cores.
     pub fn up_to(allowed: usize) -> Self {
-        static CORES: OnceLock<usize> = OnceLock::new();
+        static CORE_COUNT: OnceLock<usize> = OnceLock::new();
         Self(
-            allowed
-                .min(CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)) - 1),
+            allowed.min(
+                CORE_COUNT.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)) - 1,
+            ),
         )
     }
 
@@ -39,7 +40,7 @@ impl Workers {
     ) -> PgResult<Vec<R>> {
         let threads = self.0.min(tasks.len().saturating_sub(1));
         let (tasks, results) = (Mutex::new(tasks.enumerate()), Mutex::new(Vec::new()));
-        let failure = Arc::new(Failure::default());
+        let failure = Arc::new(SharedFailure::default());
         let delegation = WorkerContext::new(failure.clone());
         let run = || loop {
             let Some((at, task)) = tasks.lock().next() else { break };
@@ -61,14 +62,14 @@ impl Workers {
                 });
             }
             run();
-            interrupts::memory::pause();
+            interrupts::memory::mark_reservation_idle();
             while ended.recv_timeout(INTERRUPT_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = failure.check().and_then(|()| interrupts::check()) {
                     failure.set(error);
                 }
             }
         });
-        if let Some(error) = failure.first.lock().take() {
+        if let Some(error) = failure.first_error.lock().take() {
             return Err(error);
         }
         let mut results = results.into_inner();
@@ -109,19 +110,19 @@ impl Workers {
 }
 
 #[derive(Default)]
-struct Failure {
+struct SharedFailure {
     is_set: AtomicBool,
-    first: Mutex<Option<PgError>>,
+    first_error: Mutex<Option<PgError>>,
 }
 
-impl Failure {
+impl SharedFailure {
     fn set(&self, error: PgError) {
-        self.first.lock().get_or_insert(error);
+        self.first_error.lock().get_or_insert(error);
         self.is_set.store(true, Ordering::Release);
     }
 }
 
-impl Interruptible for Failure {
+impl Interruptible for SharedFailure {
     fn check(&self) -> PgResult<()> {
         match self.is_set.load(Ordering::Acquire) {
             true => Err(PgError::new(code::QUERY_CANCELED, "another worker has failed")),
@@ -138,7 +139,7 @@ mod tests {
     fn any_number_of_workers_sorts() {
         for (workers, count) in [(0, 0), (0, 9000), (1, 20_001), (4, 50_000)] {
             let mut items: Vec<u64> = (0..count).map(|n| n * 7919 % count).collect();
-            Workers(workers).sort(&mut items, u64::cmp).unwrap();
+            WorkerCount(workers).sort(&mut items, u64::cmp).unwrap();
             assert!(items.into_iter().eq(0..count));
         }
     }
@@ -146,7 +147,7 @@ mod tests {
     #[test]
     fn a_failure_interrupts_the_workers_and_is_the_result() {
         let caller = std::thread::current().id();
-        let result = Workers(2).map(0..3, |_| -> PgResult<()> {
+        let result = WorkerCount(2).map(0..3, |_| -> PgResult<()> {
             while std::thread::current().id() != caller {
                 interrupts::check()?;
                 std::thread::yield_now();

@@ -5,8 +5,8 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::equal;
 use crate::query::OrderKey;
 use crate::query::{Aggregate, Expr, Query, RangeTblEntry, RteKind, Var};
-use crate::sort_group::strip_implicit;
-use crate::target::first_position;
+use crate::sort_group::without_implicit_casts;
+use crate::target::first_matching_position;
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -108,10 +108,10 @@ impl Analyzer<'_> {
         let mut parts: Vec<&Expr> = aggregated.iter().collect();
         parts.extend(aggregate.order_by.iter().map(|key| &key.expr));
         parts.extend(&aggregate.filter);
-        let up = self.level_of_arguments(&parts)?;
+        let up = self.innermost_argument_level(&parts)?;
         direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
         if up > 0
-            && self.env.rejects(Leniency::OuterAggregateOverInnerCte)
+            && self.env.rejects_leniency(Leniency::OuterAggregateOverInnerCte)
             && let Some(name) =
                 parts.iter().copied().chain(direct).find_map(|part| find_lower_level_cte(part, up))
         {
@@ -130,7 +130,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes the ORDER BY inside an aggregate call. With DISTINCT, the keys must be arguments.
-    pub(crate) fn aggregate_order_by(
+    pub(crate) fn transform_aggregate_order_by(
         &mut self,
         call: &ast::FuncCall,
         args: &[Expr],
@@ -139,12 +139,12 @@ impl Analyzer<'_> {
         let mut keys = Vec::with_capacity(call.order_by.len());
         for sort in &call.order_by {
             let position = sort.expr.location();
-            let expr = self.expr(&sort.expr, expr_kind)?;
-            let expr = self.resolve_unknown(expr, Some(position))?;
-            let argument = self.argument_for_key(call, args, &expr)?;
+            let expr = self.transform_expr(&sort.expr, expr_kind)?;
+            let expr = self.resolve_unknown_to_text(expr, Some(position))?;
+            let argument = self.find_argument_for_sort_key(call, args, &expr)?;
             let is_refused = |arg: &Expr| {
-                self.env.rejects(Leniency::DistinctOrderedByCast)
-                    && strip_implicit(arg) != strip_implicit(&expr)
+                self.env.rejects_leniency(Leniency::DistinctOrderedByCast)
+                    && without_implicit_casts(arg) != without_implicit_casts(&expr)
             };
             if call.distinct && argument.is_none_or(is_refused) {
                 return Err(PgError::new(
@@ -153,14 +153,14 @@ impl Analyzer<'_> {
                 )
                 .at(Some(position)));
             }
-            keys.push(self.order_key(argument.cloned().unwrap_or(expr), sort, position)?);
+            keys.push(self.make_order_key(argument.cloned().unwrap_or(expr), sort, position)?);
         }
         Ok(keys)
     }
 
     /// Finds the aggregate argument that an ORDER BY key inside the call refers to. The argument must equal the key,
     /// with or without the implicit cast that the call added to it.
-    fn argument_for_key<'e>(
+    fn find_argument_for_sort_key<'e>(
         &mut self,
         call: &ast::FuncCall,
         args: &'e [Expr],
@@ -170,25 +170,27 @@ impl Analyzer<'_> {
         for (index, arg) in args.iter().enumerate() {
             let is_key = match call.args.get(index).map(|raw| &raw.value) {
                 _ if arg == key => true,
-                _ if strip_implicit(arg) != strip_implicit(key) => false,
+                _ if without_implicit_casts(arg) != without_implicit_casts(key) => false,
                 // The implicit cast of a merged column counts as part of the written expression.
-                Some(column @ ast::Expr::Column(_)) => self.expr(column, self.expr_kind())? == *key,
-                _ => strip_implicit(arg) == key,
+                Some(column @ ast::Expr::Column(_)) => self.transform_expr(column, self.expr_kind())? == *key,
+                _ => without_implicit_casts(arg) == key,
             };
             if is_key {
                 found = Some(index);
                 break;
             }
         }
-        let side = args.iter().position(|arg| arg == key || strip_implicit(arg) == key);
+        let side = args.iter().position(|arg| arg == key || without_implicit_casts(arg) == key);
         Ok(self.choose_by_using_rules(found, side).map(|index| &args[index]))
     }
 
     /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must hash such sets, and
     /// hashing cannot order an aggregate's input.
-    fn check_unsortable_sets(&self, query: &Query) -> PgResult<()> {
-        let sets =
-            query.grouping_sets.as_ref().filter(|_| self.env.rejects(Leniency::UnsortableGroupingSets));
+    fn check_unsortable_grouping_sets(&self, query: &Query) -> PgResult<()> {
+        let sets = query
+            .grouping_sets
+            .as_ref()
+            .filter(|_| self.env.rejects_leniency(Leniency::UnsortableGroupingSets));
         let Some(sets) = sets else { return Ok(()) };
         let types = query.group_by.iter().map(|key| query.target_list[key.target].expr.ty().type_oid);
         let keys = types.map(|oid| self.catalog.sort_operators(oid)).collect::<PgResult<Vec<_>>>()?;
@@ -197,7 +199,7 @@ impl Analyzer<'_> {
             _ => false,
         };
         let mut exprs = query.target_list.iter().map(|entry| &entry.expr).chain(&query.having);
-        let needs_order = exprs.any(|expr| crate::sort_group::contains(expr, &sorts));
+        let needs_order = exprs.any(|expr| crate::sort_group::contains_node(expr, &sorts));
         let mut unsortable = sets.iter().filter(|set| set.iter().any(|at| keys[*at].less == 0));
         if unsortable.any(|set| needs_order || set.iter().any(|at| !keys[*at].hashable)) {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
@@ -207,7 +209,7 @@ impl Analyzer<'_> {
     }
 
     /// The innermost query level that any of `parts` refers to, or 0 if none (`check_agg_arguments`).
-    fn level_of_arguments(&self, parts: &[&Expr]) -> PgResult<usize> {
+    fn innermost_argument_level(&self, parts: &[&Expr]) -> PgResult<usize> {
         let mut min_var: Option<usize> = None;
         let mut min_agg: Option<usize> = None;
         let mut error = None;
@@ -249,8 +251,8 @@ impl Analyzer<'_> {
         if min_agg == Some(up) {
             let own = |node: &Expr, depth: usize| aggregation_level(node) == Some(up + depth);
             let position = parts.iter().find_map(|part| {
-                let grouping = || self.grouping_position(part, up);
-                first_position(part, &own).or_else(grouping)
+                let grouping = || self.grouping_call_position(part, up);
+                first_matching_position(part, &own).or_else(grouping)
             });
             let message = "aggregate function calls cannot be nested";
             return Err(PgError::new(code::GROUPING_ERROR, message).at(position));
@@ -260,7 +262,7 @@ impl Analyzer<'_> {
 
     /// Returns the source position of a GROUPING call in `expr` that belongs to the query `up` levels above the current
     /// one.
-    fn grouping_position(&self, expr: &Expr, up: usize) -> Option<usize> {
+    fn grouping_call_position(&self, expr: &Expr, up: usize) -> Option<usize> {
         let mut found = None;
         visit::visit(expr, 0, &mut |node, depth| {
             if let Expr::Grouping { keys, levels_up } = node
@@ -275,7 +277,7 @@ impl Analyzer<'_> {
 
     /// Analyzes GROUPING(...). Its arguments are matched against GROUP BY later, once that is analyzed
     /// (`transformGroupingFunc`).
-    pub(crate) fn grouping_func(&mut self, args: &[ast::Expr], position: usize) -> PgResult<Expr> {
+    pub(crate) fn transform_grouping_func(&mut self, args: &[ast::Expr], position: usize) -> PgResult<Expr> {
         const MAX_ARGS: usize = 31;
         if args.len() > MAX_ARGS {
             let message = "GROUPING must have fewer than 32 arguments";
@@ -284,10 +286,10 @@ impl Analyzer<'_> {
         let expr_kind = self.expr_kind();
         let mut analyzed = Vec::with_capacity(args.len());
         for arg in args {
-            analyzed.push((self.expr(arg, expr_kind)?, arg.location()));
+            analyzed.push((self.transform_expr(arg, expr_kind)?, arg.location()));
         }
         let parts: Vec<&Expr> = analyzed.iter().map(|(arg, _)| arg).collect();
-        let up = self.level_of_arguments(&parts)?;
+        let up = self.innermost_argument_level(&parts)?;
         self.check_call_allowed(CallKind::Grouping, up, position)?;
         for (arg, _) in &mut analyzed {
             visit::rewrite(arg, 0, &mut |node, depth| {
@@ -315,7 +317,7 @@ impl Analyzer<'_> {
         }
         query.has_aggs = true;
         self.resolve_grouping_calls(query)?;
-        self.check_unsortable_sets(query)?;
+        self.check_unsortable_grouping_sets(query)?;
         let keys: Vec<&Expr> = query.group_by.iter().map(|key| &query.target_list[key.target].expr).collect();
         // With grouping sets, only columns that appear in every set can functionally determine others.
         let common: Vec<Var> = keys
@@ -343,7 +345,7 @@ impl Analyzer<'_> {
         if query.rtable.iter().any(recursive) {
             let own = |node: &Expr, depth: usize| matches!(node, Expr::Aggregate(a) if a.levels_up == depth);
             let mut exprs = query.target_list.iter().map(|entry| &entry.expr).chain(&query.having);
-            if let Some(position) = exprs.find_map(|expr| first_position(expr, &own)) {
+            if let Some(position) = exprs.find_map(|expr| first_matching_position(expr, &own)) {
                 let message = "aggregate functions are not allowed in a recursive query's recursive term";
                 return Err(PgError::new(code::INVALID_RECURSION, message).at(Some(position)));
             }
@@ -354,7 +356,7 @@ impl Analyzer<'_> {
 
     /// Resolves the arguments of GROUPING calls, which must be GROUP BY items (`finalize_grouping_exprs`).
     fn resolve_grouping_calls(&mut self, query: &mut Query) -> PgResult<()> {
-        let calls = std::mem::take(&mut self.level().scope.grouping_calls);
+        let calls = std::mem::take(&mut self.current_level().scope.grouping_calls);
         if calls.is_empty() {
             return Ok(());
         }
@@ -362,8 +364,9 @@ impl Analyzer<'_> {
         for call in &calls {
             let mut keys = Vec::with_capacity(call.args.len());
             for (arg, position) in &call.args {
-                let same =
-                    |key: &crate::query::SortGroup| equal::same(&query.target_list[key.target].expr, arg);
+                let same = |key: &crate::query::SortGroup| {
+                    equal::exprs_equal(&query.target_list[key.target].expr, arg)
+                };
                 let Some(key) = query.group_by.iter().position(same) else {
                     let message =
                         "arguments to GROUPING must be grouping expressions of the associated query level";
@@ -397,7 +400,7 @@ fn find_lower_level_cte(arg: &Expr, up: usize) -> Option<String> {
     let mut found = None;
     visit::rewrite(&mut arg.clone(), 0, &mut |node, depth| {
         if let (Expr::SubLink(link), 0) = (node, depth) {
-            visit::each_query(&mut link.query, 1, &mut |query, depth| {
+            visit::for_each_query(&mut link.query, 1, &mut |query, depth| {
                 for entry in &query.rtable {
                     if let RteKind::Cte { name, levels_up, .. } = &entry.kind
                         && (depth..depth + up).contains(levels_up)
@@ -418,19 +421,21 @@ fn check_direct_argument(arg: &Expr, up: usize) -> PgResult<()> {
     let refuse = |message: &str, at| Err(PgError::new(code::GROUPING_ERROR, message).at(Some(at)));
     let is_lower =
         |node: &Expr, depth| matches!(node, Expr::Var(var) if (depth..depth + up).contains(&var.levels_up));
-    if let Some(at) = first_position(arg, &is_lower) {
+    if let Some(at) = first_matching_position(arg, &is_lower) {
         return refuse(
             "outer-level aggregate cannot contain a lower-level variable in its direct arguments",
             at,
         );
     }
-    if let Some(at) = first_position(arg, &|node, depth| matches!(node, Expr::WindowFunc(_)) && depth == 0) {
+    if let Some(at) =
+        first_matching_position(arg, &|node, depth| matches!(node, Expr::WindowFunc(_)) && depth == 0)
+    {
         return refuse("aggregate function calls cannot contain window function calls", at);
     }
     let is_nested = |node: &Expr, depth| {
         aggregation_level(node).is_some_and(|level| (depth..=depth + up).contains(&level))
     };
-    first_position(arg, &is_nested)
+    first_matching_position(arg, &is_nested)
         .map_or(Ok(()), |at| refuse("aggregate function calls cannot be nested", at))
 }
 
@@ -479,7 +484,7 @@ impl UngroupedColumnChecker<'_, '_> {
                     false
                 }
                 // A grouped expression is fine as a whole, but only outside of subqueries.
-                _ if depth == 0 && self.group_exprs.iter().any(|key| equal::same(key, node)) => false,
+                _ if depth == 0 && self.group_exprs.iter().any(|key| equal::exprs_equal(key, node)) => false,
                 _ => true,
             }
         });
@@ -499,7 +504,7 @@ impl UngroupedColumnChecker<'_, '_> {
         let column = match var.attno {
             0 => "*",
             attno if attno > 0 => &entry.column_names[attno as usize - 1],
-            attno => crate::scope::system_name(attno),
+            attno => crate::scope::system_column_name(attno),
         };
         let message = if depth == 0 {
             format!(

@@ -8,7 +8,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
-    pub(crate) fn aggregate_call(
+    pub(crate) fn transform_aggregate_call(
         &mut self,
         call: &ast::FuncCall,
         proc: &PgProc,
@@ -25,13 +25,13 @@ impl Analyzer<'_> {
         if call.distinct {
             // DISTINCT needs arguments of a known type.
             for (arg, raw) in args.iter_mut().zip(&call.args) {
-                *arg = self.resolve_unknown(arg.clone(), Some(raw.value.location()))?;
+                *arg = self.resolve_unknown_to_text(arg.clone(), Some(raw.value.location()))?;
             }
         }
         let order_by = if call.within_group {
-            self.within_group_keys(call, agg_row.aggkind == 'h', &mut args)?
+            self.transform_within_group_keys(call, agg_row.aggkind == 'h', &mut args)?
         } else {
-            self.aggregate_order_by(call, &args)?
+            self.transform_aggregate_order_by(call, &args)?
         };
         if call.distinct {
             for (arg, raw) in args.iter().zip(&call.args) {
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
         let filter = match &call.filter {
             Some(filter) => {
                 let position = filter.location();
-                let filter = self.expr(filter, ParseExprKind::Filter)?;
+                let filter = self.transform_expr(filter, ParseExprKind::Filter)?;
                 Some(self.coerce_to_boolean(filter, "FILTER", position)?)
             }
             None => None,
@@ -78,7 +78,7 @@ impl Analyzer<'_> {
         if agg_row.aggkind == 'n' && !call.within_group {
             return Ok(());
         }
-        let name = call.name.dotted();
+        let name = call.name.to_dotted_string();
         let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
         if agg_row.aggkind == 'n' {
             return wrong(format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"));
@@ -104,19 +104,20 @@ impl Analyzer<'_> {
         } else {
             return Ok(());
         };
-        let message = format!("function {} does not exist", self.signature(&name, arg_types, &[])?);
+        let message =
+            format!("function {} does not exist", self.format_call_signature(&name, arg_types, &[])?);
         Err(PgError::new(code::UNDEFINED_FUNCTION, message).hint(hint).at(Some(call.pos)))
     }
 
     /// Analyzes the WITHIN GROUP sort keys, which are the trailing arguments. Each hypothetical argument and its key
     /// are coerced to a common type and collation.
-    fn within_group_keys(
+    fn transform_within_group_keys(
         &mut self,
         call: &ast::FuncCall,
         hypothetical: bool,
         args: &mut [Expr],
     ) -> PgResult<Vec<OrderKey>> {
-        const CLAUSE: &str = "WITHIN GROUP";
+        const CLAUSE_NAME: &str = "WITHIN GROUP";
         let (direct, sorted) = args.split_at_mut(call.args.len());
         let mut keys = Vec::with_capacity(sorted.len());
         for (at, (key, sort)) in sorted.iter_mut().zip(&call.order_by).enumerate() {
@@ -124,13 +125,13 @@ impl Analyzer<'_> {
             if hypothetical {
                 let at = direct.len() - call.order_by.len() + at;
                 let (value, value_at) = (&mut direct[at], call.args[at].value.location());
-                let common = self.select_common_type(&[(key, position), (value, value_at)], CLAUSE)?;
-                *value = self.coerce_to_common(value.clone(), common, CLAUSE, value_at)?;
-                *key = self.coerce_to_common(key.clone(), common, CLAUSE, position)?;
+                let common = self.select_common_type(&[(key, position), (value, value_at)], CLAUSE_NAME)?;
+                *value = self.coerce_to_common_type(value.clone(), common, CLAUSE_NAME, value_at)?;
+                *key = self.coerce_to_common_type(key.clone(), common, CLAUSE_NAME, position)?;
                 *key = key.clone().with_collation(self.common_collation([&*value, &*key])?);
             }
-            *key = self.resolve_unknown(key.clone(), Some(position))?;
-            keys.push(self.order_key(key.clone(), sort, position)?);
+            *key = self.resolve_unknown_to_text(key.clone(), Some(position))?;
+            keys.push(self.make_order_key(key.clone(), sort, position)?);
         }
         Ok(keys)
     }

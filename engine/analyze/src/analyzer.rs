@@ -115,18 +115,18 @@ pub struct Analyzer<'a> {
     pub(crate) catalog: CatalogView<'a>,
     pub(crate) env: &'a dyn Env,
     /// The schema search path, with `pg_catalog` at its effective position.
-    pub(crate) path: &'a [Oid],
+    pub(crate) search_path: &'a [Oid],
     pub(crate) params: Params,
     pub(crate) levels: Vec<QueryLevel>,
     /// The views being expanded, outermost first. Used to stop infinite recursion when a view references itself.
-    pub(crate) views: Vec<Oid>,
+    pub(crate) expanding_views: Vec<Oid>,
     /// Whether a view that references itself is left unexpanded instead of causing an error. Set only if the query will
     /// not be executed.
     pub(crate) allows_view_cycles: bool,
     pub(crate) depth: NestingDepth,
     /// The old and new type of a composite type's field. Set if a stored row constructor needed a cast because the
     /// field's type has changed since it was stored.
-    pub(crate) retyped_field: Option<[Oid; 2]>,
+    pub(crate) field_type_change: Option<[Oid; 2]>,
     /// Whether columns merged by JOIN ... USING follow PostgreSQL's rules or those of earlier releases.
     pub(crate) using_rules: UsingRules,
 }
@@ -145,7 +145,7 @@ impl NestingDepth {
     const MAX: usize = 1200;
 
     /// Records that `levels` more levels lie below the current one. Fails if that exceeds the maximum depth.
-    pub(crate) fn check_additional(&mut self, levels: usize) -> PgResult<()> {
+    pub(crate) fn check_additional_levels(&mut self, levels: usize) -> PgResult<()> {
         self.deepest = self.deepest.max(self.current + levels);
         if self.current + levels > Self::MAX { Err(redoubt_sql::stack_depth_error()) } else { Ok(()) }
     }

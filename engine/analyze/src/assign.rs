@@ -2,7 +2,7 @@
 //! setTargetTable, transformAssignedExpr and build_column_default).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::coerce::{CoercionContext, constant};
+use crate::coerce::{CoercionContext, make_const};
 use crate::partial_assignment::AssignmentPath;
 use crate::query::{Call, Expr, Perms, TargetEntry};
 use crate::scope::NamespaceItem;
@@ -14,9 +14,9 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_class`.
-const PG_CLASS: Oid = 1259;
+const PG_CLASS_OID: Oid = 1259;
 /// `pg_proc.oid` of `nextval(regclass)`.
-const NEXTVAL: Oid = 1574;
+const NEXTVAL_OID: Oid = 1574;
 
 /// A column to assign to.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct TargetColumn {
 
 impl Analyzer<'_> {
     /// Opens the table that a statement changes and adds it to the range table (`setTargetTable`).
-    pub(crate) fn target_table(
+    pub(crate) fn open_target_table(
         &mut self,
         name: &ast::RelationName,
         perms: Perms,
@@ -49,8 +49,8 @@ impl Analyzer<'_> {
             _ => {}
         }
         let item = self.add_relation(&relation, name.alias.as_ref(), perms)?;
-        self.level().rtable[item.rt].only = !name.inherit;
-        self.level().scope.target = Some(item.rt);
+        self.current_level().rtable[item.rt].only = !name.inherit;
+        self.current_level().scope.target_rt = Some(item.rt);
         Ok((relation, item))
     }
 
@@ -58,7 +58,8 @@ impl Analyzer<'_> {
     /// table.
     fn missing_target_error(&self, name: &ast::ObjectName, error: PgError) -> PgError {
         let ([name], Some(variables)) = (&name.parts[..], self.params.names()) else { return error };
-        if error.code() != code::UNDEFINED_TABLE || variables.tables.iter().all(|table| table.0 != name.name)
+        if error.code() != code::UNDEFINED_TABLE
+            || variables.transition_tables.iter().all(|table| table.0 != name.name)
         {
             return error;
         }
@@ -67,7 +68,11 @@ impl Analyzer<'_> {
     }
 
     /// Looks up a target column by name. Fails if it does not exist or is a system column.
-    pub(crate) fn target_column(&self, relation: &Relation, column: &ast::Ident) -> PgResult<TargetColumn> {
+    pub(crate) fn resolve_target_column(
+        &self,
+        relation: &Relation,
+        column: &ast::Ident,
+    ) -> PgResult<TargetColumn> {
         if let Some(index) = relation.desc.position(&column.name) {
             let (attno, name) = ((index + 1) as i16, column.name.clone());
             return Ok(TargetColumn { attno, name, position: column.pos, path: AssignmentPath::default() });
@@ -133,27 +138,27 @@ impl Analyzer<'_> {
     pub(crate) fn column_default(&mut self, relation: &Relation, attno: i16) -> PgResult<Option<Expr>> {
         let attribute = relation.desc.attrs[attno as usize - 1].clone();
         if attribute.identity != 0 {
-            return self.identity_nextval(relation, attno, &attribute).map(Some);
+            return self.make_identity_nextval(relation, attno, &attribute).map(Some);
         }
         if attribute.generated != 0 {
             return Ok(None);
         }
-        let Some(default) = relation.default_of(attno) else {
+        let Some(default) = relation.column_default(attno) else {
             return self.type_default(&attribute);
         };
         let raw = redoubt_sql::parse_expression(&default.expression)?;
-        let path = [crate::view::PG_CATALOG, relation.namespace];
-        let mut analyzer = self.for_stored_text(&path);
-        analyzer.default_expression(&raw, &attribute).map(Some).map_err(crate::view::without_position)
+        let path = [crate::view::PG_CATALOG_NAMESPACE, relation.namespace];
+        let mut analyzer = self.analyzer_for_stored_text(&path);
+        analyzer.transform_default_expr(&raw, &attribute).map(Some).map_err(crate::view::without_position)
     }
 
     /// Returns the default that a column with no DEFAULT clause inherits from its type: the default of the domain or
     /// base type, or a NULL that is checked against the domain's constraints.
     pub(crate) fn type_default(&mut self, attribute: &Attribute) -> PgResult<Option<Expr>> {
         let info = self.type_info(attribute.type_oid)?;
-        if info.representation != 0 {
+        if info.representation_type != 0 {
             let text = self.catalog.require_type(attribute.type_oid)?.typdefault.clone();
-            let literal = |text| constant(Datum::Text(text), types::UNKNOWN);
+            let literal = |text| make_const(Datum::Text(text), types::UNKNOWN);
             return text.map(|text| self.cast_default(literal(text), attribute, 0)).transpose();
         }
         if info.typtype != 'd' {
@@ -161,20 +166,25 @@ impl Analyzer<'_> {
         }
         let domain = self.catalog.require_type(attribute.type_oid)?;
         let Some(text) = domain.row.typdefaultbin.clone() else {
-            let ty = self.plain_type(self.catalog.base_type(attribute.type_oid, -1)?.0)?;
+            let ty = self.default_column_type(self.catalog.base_type(attribute.type_oid, -1)?.0)?;
             let null = Expr::Const { value: Datum::Null, ty };
             let implicit = CoercionContext::Implicit;
             return self.coerce_to_domain(null, attribute.type_oid, implicit, false, None).map(Some);
         };
         let raw = redoubt_sql::parse_expression(&text)?;
-        let path = [crate::view::PG_CATALOG];
-        let mut analyzer = self.for_stored_text(&path);
-        analyzer.default_expression(&raw, attribute).map(Some).map_err(crate::view::without_position)
+        let path = [crate::view::PG_CATALOG_NAMESPACE];
+        let mut analyzer = self.analyzer_for_stored_text(&path);
+        analyzer.transform_default_expr(&raw, attribute).map(Some).map_err(crate::view::without_position)
     }
 
     /// Analyzes a default expression and casts it to its column's type (`cookDefault`).
-    pub(crate) fn default_expression(&mut self, raw: &ast::Expr, attribute: &Attribute) -> PgResult<Expr> {
-        let value = self.in_new_level(|analyzer| analyzer.expr(raw, ParseExprKind::ColumnDefault))?;
+    pub(crate) fn transform_default_expr(
+        &mut self,
+        raw: &ast::Expr,
+        attribute: &Attribute,
+    ) -> PgResult<Expr> {
+        let value =
+            self.in_new_level(|analyzer| analyzer.transform_expr(raw, ParseExprKind::ColumnDefault))?;
         self.cast_default(value, attribute, raw.location())
     }
 
@@ -203,30 +213,35 @@ impl Analyzer<'_> {
     /// Builds the call for the next value of an identity column's sequence: `nextval` with a second argument that
     /// cannot be written in SQL. That argument marks the sequence as part of the column, so that inserting needs no
     /// privilege on the sequence.
-    fn identity_nextval(&mut self, relation: &Relation, attno: i16, attribute: &Attribute) -> PgResult<Expr> {
-        let key = [Datum::Oid(PG_CLASS), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
+    fn make_identity_nextval(
+        &mut self,
+        relation: &Relation,
+        attno: i16,
+        attribute: &Attribute,
+    ) -> PgResult<Expr> {
+        let key = [Datum::Oid(PG_CLASS_OID), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
         let dependents: Vec<PgDepend> =
             self.catalog.probe_for_relation(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
-        let sequence = dependents.iter().find(|row| row.classid == PG_CLASS && row.deptype == 'i');
+        let sequence = dependents.iter().find(|row| row.classid == PG_CLASS_OID && row.deptype == 'i');
         let Some(sequence) = sequence else {
             // A partition uses its parent table's sequence.
             if let Some(parent) = relation.parents.first()
                 && let Some(parent) = self.catalog.relation_by_oid(*parent)?
                 && let Some(at) = parent.desc.position(&attribute.name)
             {
-                return self.identity_nextval(&parent, at as i16 + 1, attribute);
+                return self.make_identity_nextval(&parent, at as i16 + 1, attribute);
             }
             return Err(PgError::internal("no owned sequence found"));
         };
-        let proc = self.require_proc(NEXTVAL)?;
+        let proc = self.require_proc(NEXTVAL_OID)?;
         let call = Call {
             arg_types: vec![types::REGCLASS, types::BOOL],
-            ty: self.plain_type(types::INT8)?,
+            ty: self.default_column_type(types::INT8)?,
             ..self.make_call(
                 &proc,
                 vec![
-                    constant(Datum::Oid(sequence.objid), types::REGCLASS),
-                    constant(Datum::Bool(true), types::BOOL),
+                    make_const(Datum::Oid(sequence.objid), types::REGCLASS),
+                    make_const(Datum::Bool(true), types::BOOL),
                 ],
             )
         };
@@ -240,17 +255,17 @@ impl Analyzer<'_> {
 
     /// Creates an analyzer for SQL text stored in the catalogs. None of the current statement's names are visible to
     /// it.
-    pub(crate) fn for_stored_text<'b>(&'b self, path: &'b [Oid]) -> Analyzer<'b> {
+    pub(crate) fn analyzer_for_stored_text<'b>(&'b self, search_path: &'b [Oid]) -> Analyzer<'b> {
         Analyzer {
             catalog: self.catalog,
             env: self.env,
-            path,
+            search_path,
             params: crate::params::Params::default(),
             levels: Vec::new(),
-            views: self.views.clone(),
+            expanding_views: self.expanding_views.clone(),
             allows_view_cycles: self.allows_view_cycles,
             depth: self.depth,
-            retyped_field: None,
+            field_type_change: None,
             using_rules: Default::default(),
         }
     }
@@ -266,6 +281,6 @@ pub(crate) fn column_type(attribute: &Attribute) -> crate::query::ColumnType {
 }
 
 /// Builds a target-list entry that assigns `expr` to the column.
-pub(crate) fn assignment_entry(column: &TargetColumn, expr: Expr) -> TargetEntry {
+pub(crate) fn make_assignment_entry(column: &TargetColumn, expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: column.name.clone(), junk: false, target_attno: column.attno, origin: (0, 0) }
 }

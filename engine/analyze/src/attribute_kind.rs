@@ -16,7 +16,7 @@ pub enum AttributeKind {
     Presence,
 }
 
-const PRESENCE_ATTNO: i16 = i16::MIN / 2;
+const ROW_PRESENCE_ATTNO: i16 = i16::MIN / 2;
 
 impl AttributeKind {
     /// The kind of an attribute number.
@@ -25,7 +25,7 @@ impl AttributeKind {
         match attno {
             1.. => AttributeKind::Column(attno as usize - 1),
             0 => AttributeKind::WholeRow,
-            PRESENCE_ATTNO => AttributeKind::Presence,
+            ROW_PRESENCE_ATTNO => AttributeKind::Presence,
             _ => AttributeKind::System,
         }
     }
@@ -34,9 +34,9 @@ impl AttributeKind {
 impl Var {
     /// Builds a reference to the [pseudo-column](AttributeKind::Presence) that is true if range-table entry `rt` has a
     /// row, and NULL where an outer join found no match.
-    pub fn presence(rt: usize) -> Var {
+    pub fn row_presence(rt: usize) -> Var {
         let (type_oid, position) = (redoubt_functions::types::BOOL, Position::default());
-        Var { rt, attno: PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }
+        Var { rt, attno: ROW_PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }
     }
 
     /// The kind of attribute that this variable refers to.

@@ -10,9 +10,9 @@ use redoubt_functions::{Oid, types};
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate<T> {
     /// The declared parameter type for each argument of the call.
-    pub args: Vec<Oid>,
+    pub arg_types: Vec<Oid>,
     /// The function or operator.
-    pub target: T,
+    pub function_or_operator: T,
 }
 
 impl Analyzer<'_> {
@@ -24,7 +24,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Vec<Candidate<T>>> {
         let mut kept = Vec::new();
         for candidate in candidates {
-            if self.can_coerce_types(actual, &candidate.args, CoercionContext::Implicit)? {
+            if self.can_coerce_types(actual, &candidate.arg_types, CoercionContext::Implicit)? {
                 kept.push(candidate);
             }
         }
@@ -47,7 +47,9 @@ impl Analyzer<'_> {
         let known: Vec<usize> = (0..inputs.len()).filter(|i| inputs[*i] != types::UNKNOWN).collect();
 
         // Exact matches on known arguments first.
-        keep_best(&mut candidates, |args| known.iter().filter(|i| args[**i] == inputs[**i]).count());
+        retain_highest_scoring(&mut candidates, |args| {
+            known.iter().filter(|i| args[**i] == inputs[**i]).count()
+        });
         if candidates.len() == 1 {
             return Ok(candidates.pop());
         }
@@ -56,7 +58,7 @@ impl Analyzer<'_> {
         for candidate in &candidates {
             let mut score = 0;
             for &i in &known {
-                let declared = candidate.args[i];
+                let declared = candidate.arg_types[i];
                 if declared == inputs[i] {
                     score += 1;
                 } else {
@@ -67,18 +69,18 @@ impl Analyzer<'_> {
             scores.push(score);
         }
         let mut scores = scores.into_iter();
-        keep_best(&mut candidates, |_| scores.next().expect("one score for each"));
+        retain_highest_scoring(&mut candidates, |_| scores.next().expect("one score for each"));
         if candidates.len() == 1 {
             return Ok(candidates.pop());
         }
         if known.len() == inputs.len() {
             return Ok(None);
         }
-        candidates = self.prefer_categories(&inputs, candidates)?;
+        candidates = self.filter_by_type_category(&inputs, candidates)?;
         if candidates.len() == 1 {
             return Ok(candidates.pop());
         }
-        let chosen = match self.assume_same_type(&inputs, &known, &candidates)? {
+        let chosen = match self.select_assuming_same_type(&inputs, &known, &candidates)? {
             None => self.prefer_vector_overload(&candidates)?,
             chosen => chosen,
         };
@@ -87,7 +89,7 @@ impl Analyzer<'_> {
 
     /// Narrows the candidates by choosing one type category for each argument of unknown type. The string category wins
     /// over all others.
-    fn prefer_categories<T>(
+    fn filter_by_type_category<T>(
         &self,
         inputs: &[Oid],
         candidates: Vec<Candidate<T>>,
@@ -98,7 +100,7 @@ impl Analyzer<'_> {
             let mut slot: Option<(char, bool)> = None;
             let mut conflict = false;
             for candidate in &candidates {
-                let info = self.type_info(candidate.args[i])?;
+                let info = self.type_info(candidate.arg_types[i])?;
                 slot = match slot {
                     None => Some((info.category, info.preferred)),
                     Some((category, preferred)) if category == info.category => {
@@ -121,7 +123,7 @@ impl Analyzer<'_> {
         for candidate in &candidates {
             let mut fit = true;
             for (i, category, preferred) in &wanted {
-                let info = self.type_info(candidate.args[*i])?;
+                let info = self.type_info(candidate.arg_types[*i])?;
                 fit &= info.category == *category && (!preferred || info.preferred);
             }
             fits.push(fit);
@@ -134,7 +136,7 @@ impl Analyzer<'_> {
 
     /// Selects a candidate by assuming that the arguments of unknown type have the same type as the other arguments.
     /// Applies only if those all have one type.
-    fn assume_same_type<T>(
+    fn select_assuming_same_type<T>(
         &self,
         inputs: &[Oid],
         known: &[usize],
@@ -148,7 +150,7 @@ impl Analyzer<'_> {
         let assumed = vec![same; inputs.len()];
         let mut fitting = Vec::new();
         for (at, candidate) in candidates.iter().enumerate() {
-            if self.can_coerce_types(&assumed, &candidate.args, CoercionContext::Implicit)? {
+            if self.can_coerce_types(&assumed, &candidate.arg_types, CoercionContext::Implicit)? {
                 fitting.push(at);
             }
         }
@@ -163,7 +165,9 @@ impl Analyzer<'_> {
         let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
         let mut fitting = Vec::new();
         'candidates: for (at, candidate) in candidates.iter().enumerate() {
-            for (&own, &other) in candidates.iter().flat_map(|other| candidate.args.iter().zip(&other.args)) {
+            for (&own, &other) in
+                candidates.iter().flat_map(|other| candidate.arg_types.iter().zip(&other.arg_types))
+            {
                 if own != other
                     && !matches!((name(own)?, name(other)?), (Some("vector"), Some("halfvec" | "sparsevec")))
                 {
@@ -177,8 +181,8 @@ impl Analyzer<'_> {
 }
 
 /// Keeps the candidates with the highest score.
-fn keep_best<T>(candidates: &mut Vec<Candidate<T>>, mut score: impl FnMut(&[Oid]) -> usize) {
-    let scores: Vec<usize> = candidates.iter().map(|candidate| score(&candidate.args)).collect();
+fn retain_highest_scoring<T>(candidates: &mut Vec<Candidate<T>>, mut score: impl FnMut(&[Oid]) -> usize) {
+    let scores: Vec<usize> = candidates.iter().map(|candidate| score(&candidate.arg_types)).collect();
     let best = scores.iter().copied().max().unwrap_or(0);
     let mut scores = scores.into_iter();
     candidates.retain(|_| scores.next() == Some(best));

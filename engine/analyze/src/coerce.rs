@@ -44,7 +44,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the column type for `oid`, with no type modifier and with the type's default collation.
-    pub(crate) fn plain_type(&self, oid: Oid) -> PgResult<ColumnType> {
+    pub(crate) fn default_column_type(&self, oid: Oid) -> PgResult<ColumnType> {
         Ok(ColumnType { type_oid: oid, typmod: -1, collation: self.type_info(oid)?.collation })
     }
 
@@ -72,7 +72,7 @@ impl Analyzer<'_> {
             }
             return Ok(false);
         }
-        Ok(!generic || self.generics_are_consistent(inputs, targets)?)
+        Ok(!generic || self.polymorphic_args_consistent(inputs, targets)?)
     }
 
     /// Whether the types are compatible as row types: RECORD and a named composite, a child and its parent's row type,
@@ -81,7 +81,7 @@ impl Analyzer<'_> {
         let (from, to) = (self.type_info(input)?, self.type_info(target)?);
         Ok((input == types::RECORD && matches!(to.typtype, 'c' | 'd') && self.is_composite(target)?)
             || (target == types::RECORD && from.typtype == 'c')
-            || (from.typtype == 'c' && to.typtype == 'c' && self.row_descends_from(input, target)?)
+            || (from.typtype == 'c' && to.typtype == 'c' && self.row_type_descends_from(input, target)?)
             || (target == types::RECORD_ARRAY
                 && from.is_array()
                 && self.type_info(from.elem)?.typtype == 'c'))
@@ -188,7 +188,9 @@ impl Analyzer<'_> {
         let expr = match expr {
             // Unless the target is a composite type, nothing else will determine the row's field types, so resolve them
             // now.
-            row @ Expr::Row { .. } if !self.is_composite(target)? => self.resolve_unknown(row, position)?,
+            row @ Expr::Row { .. } if !self.is_composite(target)? => {
+                self.resolve_unknown_to_text(row, position)?
+            }
             other => other,
         };
         if source.type_oid == target
@@ -213,10 +215,10 @@ impl Analyzer<'_> {
                 }
                 Expr::Param { number, .. } if self.params.can_infer_types() => {
                     self.params.set_inferred_type(number, target, position)?;
-                    return Ok(Expr::Param { number, ty: self.plain_type(target)? });
+                    return Ok(Expr::Param { number, ty: self.default_column_type(target)? });
                 }
                 expr => {
-                    let ty = self.plain_type(self.catalog.base_type(target, -1)?.0)?;
+                    let ty = self.default_column_type(self.catalog.base_type(target, -1)?.0)?;
                     let through = Expr::CoerceViaIo { arg: Box::new(expr), ty, explicit };
                     return self.coerce_to_domain(through, target, context, explicit, position);
                 }
@@ -247,14 +249,16 @@ impl Analyzer<'_> {
                 self.relabel(expr, base, explicit)?
             }
             CoercionPath::Function(function) => {
-                self.cast_call(expr, function, base, typmod, context, explicit, position)?
+                self.make_cast_call(expr, function, base, typmod, context, explicit, position)?
             }
             CoercionPath::ViaIo => Expr::CoerceViaIo {
                 arg: Box::new(expr),
-                ty: self.plain_type(base)?.with_collation(source.collation),
+                ty: self.default_column_type(base)?.with_collation(source.collation),
                 explicit,
             },
-            CoercionPath::Array => self.coerce_elements(expr, base, typmod, context, explicit, position)?,
+            CoercionPath::Array => {
+                self.coerce_array_elements(expr, base, typmod, context, explicit, position)?
+            }
             CoercionPath::None => {
                 // For an explicit cast, the caller sets the error position to the cast itself.
                 let at = if explicit { None } else { position };
@@ -268,7 +272,7 @@ impl Analyzer<'_> {
         if expr.ty().type_oid == target {
             return Ok(expr);
         }
-        let ty = self.plain_type(target)?.with_collation(expr.ty().collation);
+        let ty = self.default_column_type(target)?.with_collation(expr.ty().collation);
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
@@ -294,9 +298,9 @@ impl Analyzer<'_> {
             return Ok(expr);
         }
         let expr = self.coerce_typmod(expr, target, -1, context, explicit, position)?;
-        let ty = self.plain_type(target)?;
+        let ty = self.default_column_type(target)?;
         // A domain's own collation replaces the value's.
-        let ty = if ty.collation == redoubt_functions::collation::DEFAULT {
+        let ty = if ty.collation == redoubt_functions::collation::DEFAULT_OID {
             ty.with_collation(expr.ty().collation)
         } else {
             ty
@@ -316,7 +320,7 @@ impl Analyzer<'_> {
         position: Option<usize>,
     ) -> PgResult<Expr> {
         let (base, base_typmod) = self.catalog.base_type(target, typmod)?;
-        let mut ty = self.plain_type(base)?;
+        let mut ty = self.default_column_type(base)?;
         // Only interval's modifier is passed to the input function, because it can change the meaning of fields. Others
         // are applied afterwards, so that the cast's own rules truncate or reject a literal too long for varchar(n).
         let input_typmod = if base == types::INTERVAL { base_typmod } else { -1 };
@@ -324,7 +328,7 @@ impl Analyzer<'_> {
         let value = match value {
             Datum::Null => Datum::Null,
             Datum::Text(text) => {
-                self.literal_value(base, input_typmod, &text).map_err(|error| error.at(position))?
+                self.parse_literal_value(base, input_typmod, &text).map_err(|error| error.at(position))?
             }
             other => return Err(other.mismatch("unknown literal")),
         };
@@ -333,7 +337,7 @@ impl Analyzer<'_> {
 
     /// Converts a literal with its type's input function. A schema-qualified `regclass` literal is resolved like a
     /// table in FROM, so in a stored definition it needs no USAGE privilege on its schema.
-    fn literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
+    fn parse_literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
         if type_oid == types::REGCLASS
             && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()
             && let Some(schema) = self.lookup_namespace(schema)?
@@ -349,7 +353,7 @@ impl Analyzer<'_> {
     }
 
     #[allow(clippy::too_many_arguments)] // It mirrors coerce, whose arguments it passes on.
-    fn cast_call(
+    fn make_cast_call(
         &mut self,
         expr: Expr,
         function: Oid,
@@ -363,12 +367,12 @@ impl Analyzer<'_> {
         let mut args = vec![expr];
         // Cast functions may take the modifier and whether the cast was explicit.
         if proc.pronargs >= 2 {
-            args.push(constant(Datum::Int4(typmod), types::INT4));
+            args.push(make_const(Datum::Int4(typmod), types::INT4));
         }
         if proc.pronargs >= 3 {
-            args.push(constant(Datum::Bool(context == CoercionContext::Explicit), types::BOOL));
+            args.push(make_const(Datum::Bool(context == CoercionContext::Explicit), types::BOOL));
         }
-        let mut ty = self.plain_type(target)?.with_collation(args[0].ty().collation);
+        let mut ty = self.default_column_type(target)?.with_collation(args[0].ty().collation);
         if proc.pronargs >= 2 {
             ty.typmod = typmod;
         }
@@ -383,7 +387,7 @@ impl Analyzer<'_> {
         })))
     }
 
-    fn coerce_elements(
+    fn coerce_array_elements(
         &mut self,
         expr: Expr,
         target: Oid,
@@ -394,10 +398,10 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let source = self.catalog.base_type(expr.ty().type_oid, -1)?.0;
         let (from, to) = (self.type_info(source)?.elem, self.type_info(target)?.elem);
-        let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.plain_type(from)? });
+        let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.default_column_type(from)? });
         let element = self.coerce(test, to, typmod, context, explicit, position)?;
         let element = self.coerce_typmod(element, to, typmod, context, explicit, position)?;
-        let ty = ColumnType { typmod: element.ty().typmod, ..self.plain_type(target)? }
+        let ty = ColumnType { typmod: element.ty().typmod, ..self.default_column_type(target)? }
             .with_collation(expr.ty().collation);
         Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty })
     }
@@ -411,8 +415,8 @@ impl Analyzer<'_> {
         position: Option<usize>,
     ) -> PgResult<Expr> {
         let source = expr.ty().type_oid;
-        if self.row_descends_from(source, target)? {
-            return self.as_parent_row(expr, target);
+        if self.row_type_descends_from(source, target)? {
+            return self.convert_to_parent_row(expr, target);
         }
         let Expr::Row { fields, .. } = expr else {
             if source == types::RECORD {
@@ -435,7 +439,7 @@ impl Analyzer<'_> {
         let mut coerced = Vec::with_capacity(desc.attrs.len());
         for (index, attribute) in desc.attrs.iter().enumerate() {
             if attribute.dropped {
-                coerced.push(constant(Datum::Null, types::INT4));
+                coerced.push(make_const(Datum::Null, types::INT4));
                 continue;
             }
             let Some(field) = fields.next() else {
@@ -465,7 +469,7 @@ impl Analyzer<'_> {
         if fields.next().is_some() {
             return Err(cannot("Input has too many columns.".into(), self.type_name(target)?));
         }
-        Ok(Expr::Row { fields: coerced, ty: self.plain_type(target)?, names: Vec::new() })
+        Ok(Expr::Row { fields: coerced, ty: self.default_column_type(target)?, names: Vec::new() })
     }
 
     /// Applies a type modifier through the type's length coercion function (`coerce_type_typmod`).
@@ -485,14 +489,15 @@ impl Analyzer<'_> {
         let info = self.type_info(base)?;
         if info.is_array() && self.length_coercion_function(info.elem)?.is_some() {
             let element = self.type_info(info.elem)?.oid;
-            let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.plain_type(element)? });
+            let test =
+                Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.default_column_type(element)? });
             let element = self.coerce_typmod(test, element, typmod, context, explicit, position)?;
             let ty = ColumnType { typmod, ..expr.ty() };
             return Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty });
         }
         match self.length_coercion_function(base)? {
             None => Ok(expr),
-            Some(function) => self.cast_call(expr, function, base, typmod, context, explicit, position),
+            Some(function) => self.make_cast_call(expr, function, base, typmod, context, explicit, position),
         }
     }
 
@@ -509,11 +514,11 @@ impl Analyzer<'_> {
         construct: &str,
         position: usize,
     ) -> PgResult<Expr> {
-        self.coerce_to_specific(expr, types::BOOL, construct, position)
+        self.coerce_to_specific_type(expr, types::BOOL, construct, position)
     }
 
     /// Coerces an expression to the type that `construct` requires (`coerce_to_specific_type`).
-    pub(crate) fn coerce_to_specific(
+    pub(crate) fn coerce_to_specific_type(
         &mut self,
         expr: Expr,
         target: Oid,
@@ -553,7 +558,7 @@ impl Analyzer<'_> {
 }
 
 /// Builds a constant with no type modifier or collation.
-pub(crate) fn constant(value: Datum, type_oid: Oid) -> Expr {
+pub(crate) fn make_const(value: Datum, type_oid: Oid) -> Expr {
     if type_oid == types::BOOL {
         return Expr::Const { value, ty: BOOL_TYPE };
     }

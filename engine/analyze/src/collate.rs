@@ -7,14 +7,14 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Expr, Position};
-use crate::target::first_position;
+use crate::target::first_matching_position;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_functions::collation::{C, DEFAULT, INDETERMINATE};
+use redoubt_functions::collation::{C_OID, DEFAULT_OID, INDETERMINATE_OID};
 use redoubt_version::Leniency;
 
-const POSIX: Oid = 951;
-const UCS_BASIC: Oid = 12340;
+const POSIX_COLLATION: Oid = 951;
+const UCS_BASIC_COLLATION: Oid = 12340;
 
 impl ColumnType {
     /// This type with the given collation. Unchanged if the type is not collatable or `collation` is 0.
@@ -52,20 +52,20 @@ impl Analyzer<'_> {
         if let Some((first, _)) = written.next() {
             return match written.find(|(other, _)| !self.are_collations_compatible(*other, first)) {
                 Some((other, position)) => {
-                    Err(self.collation_conflict("explicit", first, other)?.at(position.offset()))
+                    Err(self.collation_conflict_error("explicit", first, other)?.at(position.offset()))
                 }
                 None => Ok(first),
             };
         }
         Ok(all()
-            .filter(|oid| *oid != DEFAULT)
-            .reduce(|a, b| if self.are_collations_compatible(a, b) { a } else { INDETERMINATE })
-            .unwrap_or(DEFAULT))
+            .filter(|oid| *oid != DEFAULT_OID)
+            .reduce(|a, b| if self.are_collations_compatible(a, b) { a } else { INDETERMINATE_OID })
+            .unwrap_or(DEFAULT_OID))
     }
 
     /// Fails if the expression's collation is indeterminate. Sorting and grouping need a determinate one.
-    pub(crate) fn check_determinate(&self, expr: &Expr) -> PgResult<()> {
-        if expr.ty().collation == INDETERMINATE {
+    pub(crate) fn check_collation_determinate(&self, expr: &Expr) -> PgResult<()> {
+        if expr.ty().collation == INDETERMINATE_OID {
             self.check_collation_conflict(&collation_inputs(expr))
         } else {
             Ok(())
@@ -74,18 +74,19 @@ impl Analyzer<'_> {
 
     /// Reports the conflicting inputs that made a collation indeterminate, unless they are inside a subquery.
     pub(crate) fn check_collation_conflict(&self, inputs: &[&Expr]) -> PgResult<()> {
-        inputs.iter().try_for_each(|input| self.check_determinate(input))?;
-        let mut own =
-            inputs.iter().filter(|input| !matches!(input.ty().collation, 0 | DEFAULT | INDETERMINATE));
+        inputs.iter().try_for_each(|input| self.check_collation_determinate(input))?;
+        let mut own = inputs
+            .iter()
+            .filter(|input| !matches!(input.ty().collation, 0 | DEFAULT_OID | INDETERMINATE_OID));
         let first = own.next().map_or(0, |input| input.ty().collation);
         let Some(other) = own.find(|input| !self.are_collations_compatible(input.ty().collation, first))
         else {
             return Ok(());
         };
         Err(self
-            .collation_conflict("implicit", first, other.ty().collation)?
+            .collation_conflict_error("implicit", first, other.ty().collation)?
             .hint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
-            .at(first_position(other, &|node, _| matches!(node, Expr::Var(_)))))
+            .at(first_matching_position(other, &|node, _| matches!(node, Expr::Var(_)))))
     }
 
     pub(crate) fn collation_name(&self, oid: Oid) -> PgResult<String> {
@@ -94,11 +95,11 @@ impl Analyzer<'_> {
 
     fn are_collations_compatible(&self, a: Oid, b: Oid) -> bool {
         a == b
-            || [a, b].iter().all(|oid| [C, POSIX, UCS_BASIC].contains(oid))
-                && !self.env.rejects(Leniency::MixedCodePointCollations)
+            || [a, b].iter().all(|oid| [C_OID, POSIX_COLLATION, UCS_BASIC_COLLATION].contains(oid))
+                && !self.env.rejects_leniency(Leniency::MixedCodePointCollations)
     }
 
-    fn collation_conflict(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {
+    fn collation_conflict_error(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {
         let (a, b) = (self.collation_name(a)?, self.collation_name(b)?);
         let message = format!("collation mismatch between {kind} collations \"{a}\" and \"{b}\"");
         Ok(PgError::new(code::COLLATION_MISMATCH, message))

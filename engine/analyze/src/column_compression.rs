@@ -5,19 +5,19 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Call, Expr, Query, RteKind, Var};
 use redoubt_functions::{Datum, Oid, types};
 
-const COLUMN_COMPRESSION: Oid = 2121;
+const PG_COLUMN_COMPRESSION_OID: Oid = 2121;
 
 impl Call {
     /// The arguments without those that the analyzer has added.
     pub fn explicit_args(&self) -> &[Expr] {
-        if self.proc_oid == COLUMN_COMPRESSION { &self.args[..1] } else { &self.args }
+        if self.proc_oid == PG_COLUMN_COMPRESSION_OID { &self.args[..1] } else { &self.args }
     }
 }
 
 impl Analyzer<'_> {
     /// Appends `tableoid`, `ctid` and the column's name to the arguments of `pg_column_compression`.
     pub(crate) fn add_compression_args(&self, function: Oid, args: &mut Vec<Expr>) {
-        if let (COLUMN_COMPRESSION, &[Expr::Var(var @ Var { attno: 1.., .. })]) = (function, &args[..])
+        if let (PG_COLUMN_COMPRESSION_OID, &[Expr::Var(var @ Var { attno: 1.., .. })]) = (function, &args[..])
             && matches!(
                 self.expr_kind(),
                 ParseExprKind::SelectTarget
@@ -31,7 +31,7 @@ impl Analyzer<'_> {
             args.extend([(-6, types::OID), (-1, types::TID)].map(|(attno, type_oid)| {
                 Expr::Var(Var { attno, type_oid, typmod: -1, collation: 0, ..var })
             }));
-            args.push(crate::coerce::constant(
+            args.push(crate::coerce::make_const(
                 Datum::Text(desc.attrs[var.attno as usize - 1].name.clone()),
                 types::TEXT,
             ));
@@ -45,7 +45,7 @@ pub(crate) fn refresh_column_names(query: &mut Query) {
     for expr in target_list.iter_mut().map(|target| &mut target.expr).chain(&mut jointree.quals) {
         crate::visit::rewrite(expr, 0, &mut |node, depth| {
             if let Expr::Call(call) = node
-                && call.proc_oid == COLUMN_COMPRESSION
+                && call.proc_oid == PG_COLUMN_COMPRESSION_OID
                 && let [Expr::Var(var), _, _, Expr::Const { value, .. }] = &mut call.args[..]
                 && var.levels_up == depth
                 && let RteKind::Relation { desc, .. } = &rtable[var.rt].kind

@@ -45,7 +45,7 @@ impl Analyzer<'_> {
     }
 
     /// Casts one of several expressions to their common type (`coerce_to_common_type`).
-    pub(crate) fn coerce_to_common(
+    pub(crate) fn coerce_to_common_type(
         &mut self,
         expr: Expr,
         target: Oid,

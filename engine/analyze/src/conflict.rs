@@ -38,7 +38,7 @@ impl ConflictTarget {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn on_conflict(
+    pub(crate) fn transform_on_conflict(
         &mut self,
         raw: &ast::OnConflict,
         relation: &Relation,
@@ -46,7 +46,7 @@ impl Analyzer<'_> {
     ) -> PgResult<OnConflict> {
         // `excluded` is added first, but the conflict target cannot refer to it.
         let excluded = match &raw.update {
-            Some(_) => Some(self.add_excluded(relation)?),
+            Some(_) => Some(self.add_excluded_entry(relation)?),
             None => None,
         };
         if raw.update.is_some() && raw.target.is_none() {
@@ -62,11 +62,12 @@ impl Analyzer<'_> {
         let (arbiter_indexes, target) = match &raw.target {
             None => (Vec::new(), None),
             Some(ast::ConflictTarget::Constraint { name, .. }) => {
-                let (constraint, index) = self.constraint_index(name, relation, rt, raw.update.is_some())?;
+                let (constraint, index) =
+                    self.resolve_constraint_index(name, relation, rt, raw.update.is_some())?;
                 (vec![index], Some(ConflictTarget { constraint, ..ConflictTarget::default() }))
             }
             Some(ast::ConflictTarget::Columns { elements, where_clause, pos }) => {
-                (Vec::new(), Some(self.conflict_target(elements, where_clause.as_ref(), *pos)?))
+                (Vec::new(), Some(self.transform_conflict_target(elements, where_clause.as_ref(), *pos)?))
             }
         };
         let mut result = OnConflict {
@@ -78,11 +79,11 @@ impl Analyzer<'_> {
             excluded_rt: excluded.as_ref().map(|item| item.rt),
         };
         if let (Some(update), Some(excluded)) = (&raw.update, excluded) {
-            self.level().scope.items.push(excluded);
-            result.set = self.update_targets(&update.set, relation, rt)?;
+            self.current_level().scope.items.push(excluded);
+            result.set = self.transform_update_targets(&update.set, relation, rt)?;
             result.where_clause =
-                self.condition(update.where_clause.as_ref(), ParseExprKind::Where, "WHERE")?;
-            self.level().scope.items.pop();
+                self.transform_condition(update.where_clause.as_ref(), ParseExprKind::Where, "WHERE")?;
+            self.current_level().scope.items.pop();
         }
         Ok(result)
     }
@@ -96,19 +97,20 @@ impl Analyzer<'_> {
     }
 
     /// Adds the `excluded` range-table entry: the row proposed for insertion.
-    fn add_excluded(&mut self, relation: &Relation) -> PgResult<NamespaceItem> {
-        let target = self.level().scope.target.expect("INSERT has a target");
-        let columns = self.level().rtable[target].columns.clone();
+    fn add_excluded_entry(&mut self, relation: &Relation) -> PgResult<NamespaceItem> {
+        let target = self.current_level().scope.target_rt.expect("INSERT has a target");
+        let columns = self.current_level().rtable[target].columns.clone();
         let names =
             relation.desc.attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
-        let mut item = self.add_entry(RteKind::Excluded, &"excluded".into(), names, columns, None)?;
-        self.level().rtable[item.rt].in_from_clause = false;
+        let mut item =
+            self.add_range_table_entry(RteKind::Excluded, &"excluded".into(), names, columns, None)?;
+        self.current_level().rtable[item.rt].in_from_clause = false;
         item.row_type = relation.class.reltype;
         Ok(item)
     }
 
     /// Resolves ON CONFLICT ON CONSTRAINT to the OIDs of the constraint and its index.
-    fn constraint_index(
+    fn resolve_constraint_index(
         &mut self,
         name: &ast::Ident,
         relation: &Relation,
@@ -137,13 +139,13 @@ impl Analyzer<'_> {
                 Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
             }
             Some(index) => {
-                check_immediate(&index)?;
+                check_not_deferrable(&index)?;
                 Ok((constraint.oid, index.oid))
             }
         }
     }
 
-    fn conflict_target(
+    fn transform_conflict_target(
         &mut self,
         raw: &[ast::IndexElement],
         where_clause: Option<&ast::Expr>,
@@ -151,11 +153,11 @@ impl Analyzer<'_> {
     ) -> PgResult<ConflictTarget> {
         let mut elements = Vec::with_capacity(raw.len());
         for element in raw {
-            elements.push(self.conflict_element(element, position)?);
+            elements.push(self.transform_conflict_element(element, position)?);
         }
         let condition = match where_clause {
             Some(raw) => {
-                let condition = self.expr(raw, ParseExprKind::IndexPredicate)?;
+                let condition = self.transform_expr(raw, ParseExprKind::IndexPredicate)?;
                 Some(self.coerce_to_boolean(condition, "WHERE", raw.location())?)
             }
             None => None,
@@ -166,13 +168,13 @@ impl Analyzer<'_> {
     /// Finds the unique indexes over exactly the target's columns and expressions (`infer_arbiter_indexes`).
     fn infer_arbiter_indexes(&mut self, target: &ConflictTarget, relation: &Relation) -> PgResult<Vec<Oid>> {
         let mut matching = Vec::new();
-        for index in self.catalog.indexes_of(relation)? {
+        for index in self.catalog.relation_indexes(relation)? {
             if index.row.indisvalid
                 && index.row.indisunique
                 && !index.row.indisexclusion
                 && self.index_matches(&index, target, relation)?
             {
-                check_immediate(&index)?;
+                check_not_deferrable(&index)?;
                 matching.push(index.oid);
             }
         }
@@ -183,7 +185,11 @@ impl Analyzer<'_> {
         Ok(matching)
     }
 
-    fn conflict_element(&mut self, raw: &ast::IndexElement, position: usize) -> PgResult<InferenceElement> {
+    fn transform_conflict_element(
+        &mut self,
+        raw: &ast::IndexElement,
+        position: usize,
+    ) -> PgResult<InferenceElement> {
         let refuse = |what: &str| {
             let message = format!("{what} is not allowed in ON CONFLICT clause");
             Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position)))
@@ -196,36 +202,40 @@ impl Analyzer<'_> {
         }
         let expr = match &raw.expr {
             // Errors about a plain column point at the preceding parenthesis.
-            ast::Expr::Column(column) if column.parts.len() == 1 => self.expr(
+            ast::Expr::Column(column) if column.parts.len() == 1 => self.transform_expr(
                 &ast::Expr::Column(ast::ColumnRef { pos: position, ..column.clone() }),
                 ParseExprKind::IndexExpression,
             )?,
-            expr => self.expr(expr, ParseExprKind::IndexExpression)?,
+            expr => self.transform_expr(expr, ParseExprKind::IndexExpression)?,
         };
         let collation = match &raw.collation {
             Some(name) => Some(self.resolve_collation(name, name.pos())?),
             None => None,
         };
         let opclass = match &raw.opclass {
-            Some(name) => Some(self.btree_opclass(name)?),
+            Some(name) => Some(self.lookup_btree_opclass(name)?),
             None => None,
         };
         Ok(InferenceElement { expr, collation, opclass })
     }
 
-    fn btree_opclass(&self, name: &ast::ObjectName) -> PgResult<Oid> {
+    fn lookup_btree_opclass(&self, name: &ast::ObjectName) -> PgResult<Oid> {
         let path = match self.schema_qualifier(name)? {
-            Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
-            None => self.path.to_vec(),
+            Some(schema) => vec![self.lookup_explicit_namespace(&schema.name, schema.pos)?],
+            None => self.search_path.to_vec(),
         };
-        let classes = self.catalog.opclasses_of(BTREE)?;
+        let classes = self.catalog.opclasses_of_method(BTREE)?;
         let mut schemas = path.iter();
         let found = schemas.find_map(|schema| {
-            classes.iter().find(|class| class.opcnamespace == *schema && class.opcname == name.last().name)
+            classes
+                .iter()
+                .find(|class| class.opcnamespace == *schema && class.opcname == name.last_part().name)
         });
         found.map(|class| class.oid).ok_or_else(|| {
-            let message =
-                format!("operator class \"{}\" does not exist for access method \"btree\"", name.dotted());
+            let message = format!(
+                "operator class \"{}\" does not exist for access method \"btree\"",
+                name.to_dotted_string()
+            );
             PgError::new(code::UNDEFINED_OBJECT, message)
         })
     }
@@ -236,7 +246,7 @@ impl Analyzer<'_> {
         ConflictTarget { elements, condition, .. }: &ConflictTarget,
         relation: &Relation,
     ) -> PgResult<bool> {
-        let keys = &index.columns[..index.key_columns];
+        let keys = &index.columns[..index.key_column_count];
         let wanted =
             |attno: i16| elements.iter().any(|e| matches!(&e.expr, Expr::Var(var) if var.attno == attno));
         let has = |attno: i16| keys.iter().any(|key| key.attnum == attno);
@@ -248,7 +258,7 @@ impl Analyzer<'_> {
         let mut expressions = Vec::new();
         for key in keys {
             expressions.push(match &key.expression {
-                Some(text) => Some(self.index_expression(text, relation)?),
+                Some(text) => Some(self.analyze_stored_index_expr(text, relation)?),
                 None => None,
             });
         }
@@ -256,7 +266,7 @@ impl Analyzer<'_> {
             let fits = keys.iter().zip(&expressions).any(|(key, expression)| {
                 let same = match (&element.expr, expression) {
                     (Expr::Var(var), None) => var.attno == key.attnum,
-                    (expr, Some(expression)) => equal::same(expr, expression),
+                    (expr, Some(expression)) => equal::exprs_equal(expr, expression),
                     _ => false,
                 };
                 same && element.collation.is_none_or(|collation| collation == key.collation)
@@ -266,21 +276,22 @@ impl Analyzer<'_> {
                 return Ok(false);
             }
         }
-        let unnamed = expressions.iter().flatten().any(|e| !elements.iter().any(|x| equal::same(&x.expr, e)));
+        let unnamed =
+            expressions.iter().flatten().any(|e| !elements.iter().any(|x| equal::exprs_equal(&x.expr, e)));
         if unnamed {
             return Ok(false);
         }
         match &index.predicate {
             None => Ok(true),
             Some(text) => {
-                let predicate = self.index_expression(text, relation)?;
+                let predicate = self.analyze_stored_index_expr(text, relation)?;
                 let Some(condition) = condition else { return Ok(false) };
                 Ok(implies(condition, &predicate)
                     || match &self.params.values {
                         ParamValues::Any => false,
-                        ParamValues::DescribeOnly => {
-                            crate::visit::any(condition, &mut |node, _| matches!(node, Expr::Param { .. }))
-                        }
+                        ParamValues::DescribeOnly => crate::visit::any_node(condition, &mut |node, _| {
+                            matches!(node, Expr::Param { .. })
+                        }),
                         ParamValues::Known(values) => {
                             implies(&substitute_params(condition, values), &predicate)
                         }
@@ -290,15 +301,15 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes an index's stored expression or predicate over the target table.
-    pub(crate) fn index_expression(&mut self, text: &str, relation: &Relation) -> PgResult<Expr> {
+    pub(crate) fn analyze_stored_index_expr(&mut self, text: &str, relation: &Relation) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
-        let path = [crate::view::PG_CATALOG, relation.namespace];
-        let mut analyzer = self.for_stored_text(&path);
+        let path = [crate::view::PG_CATALOG_NAMESPACE, relation.namespace];
+        let mut analyzer = self.analyzer_for_stored_text(&path);
         analyzer
             .in_new_level(|analyzer| {
                 let item = analyzer.add_relation(relation, None, Default::default())?;
-                analyzer.level().scope.items.push(item);
-                analyzer.expr(&raw, ParseExprKind::IndexExpression)
+                analyzer.current_level().scope.items.push(item);
+                analyzer.transform_expr(&raw, ParseExprKind::IndexExpression)
             })
             .map_err(crate::view::without_position)
     }
@@ -306,7 +317,7 @@ impl Analyzer<'_> {
 
 /// Rejects a deferrable unique index as an ON CONFLICT arbiter, because it may detect a conflict only after the row is
 /// inserted.
-fn check_immediate(index: &Index) -> PgResult<()> {
+fn check_not_deferrable(index: &Index) -> PgResult<()> {
     if index.row.indimmediate {
         return Ok(());
     }
@@ -330,7 +341,7 @@ fn implies(strong: &Expr, weak: &Expr) -> bool {
     let strong = conjuncts(strong);
     conjuncts(weak)
         .iter()
-        .all(|wanted| strong.iter().any(|given| equal::same(given, wanted) || follows(given, wanted)))
+        .all(|wanted| strong.iter().any(|given| equal::exprs_equal(given, wanted) || follows(given, wanted)))
 }
 
 fn conjuncts(expr: &Expr) -> Vec<&Expr> {
@@ -366,7 +377,7 @@ fn implies_by_range(given: &Expr, required: &Expr) -> bool {
     }
     allowed_range(given)
         .zip(allowed_range(required))
-        .is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
+        .is_some_and(|(a, b)| equal::exprs_equal(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
 }
 
 /// Returns the condition with its parameters replaced by constants.

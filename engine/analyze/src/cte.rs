@@ -19,13 +19,13 @@ pub(crate) struct RecursiveCteState {
     /// Output columns, known when the non-recursive term has been analyzed.
     columns: Option<(Vec<Arc<str>>, Vec<ColumnType>)>,
     /// The reason why the query may not refer to itself, such as not being a UNION.
-    form_violation: Option<&'static str>,
+    recursion_error: Option<&'static str>,
     /// A clause on the UNION that recursive queries do not support, with its source position.
     unsupported_clause: Option<(&'static str, Option<usize>)>,
     /// Whether the CTE's own nested WITH clause is being analyzed.
     in_nested_with: bool,
     /// Number of self-references seen.
-    references: usize,
+    self_reference_count: usize,
     position: usize,
     /// The columns added by SEARCH and CYCLE.
     pub(crate) added_columns: Vec<(Arc<str>, ColumnType)>,
@@ -46,7 +46,7 @@ enum CteLookup {
 
 impl Analyzer<'_> {
     /// Analyzes a WITH clause. Each CTE becomes visible to the ones that follow it.
-    pub(crate) fn with_clause(&mut self, with: &ast::With) -> PgResult<()> {
+    pub(crate) fn transform_with_clause(&mut self, with: &ast::With) -> PgResult<()> {
         let mut names = std::collections::HashSet::new();
         for cte in &with.ctes {
             if !names.insert(&cte.name.name) {
@@ -55,28 +55,29 @@ impl Analyzer<'_> {
             }
         }
         if with.recursive {
-            self.level().scope.pending_ctes = with.ctes.clone();
-            while !self.level().scope.pending_ctes.is_empty() {
+            self.current_level().scope.pending_ctes = with.ctes.clone();
+            while !self.current_level().scope.pending_ctes.is_empty() {
                 self.analyze_pending_cte(0)?;
             }
             return Ok(());
         }
-        self.level().scope.future_ctes = with.ctes.iter().rev().map(|cte| cte.name.name.clone()).collect();
+        self.current_level().scope.later_cte_names =
+            with.ctes.iter().rev().map(|cte| cte.name.name.clone()).collect();
         for cte in &with.ctes {
             let analyzed = self.analyze_cte(cte, false)?;
-            self.level().ctes.push(analyzed);
-            self.level().scope.future_ctes.pop();
+            self.current_level().ctes.push(analyzed);
+            self.current_level().scope.later_cte_names.pop();
         }
         Ok(())
     }
 
     /// Analyzes one pending CTE of a WITH RECURSIVE. Any CTEs that it references are analyzed first.
     fn analyze_pending_cte(&mut self, index: usize) -> PgResult<()> {
-        let cte = self.level().scope.pending_ctes.remove(index);
+        let cte = self.current_level().scope.pending_ctes.remove(index);
         let mut analyzed = self.analyze_cte(&cte, true)?;
-        let index = self.level().ctes.len();
+        let index = self.current_level().ctes.len();
         // Self-references were created before the CTE's index was known, so patch them now.
-        visit::each_query(&mut analyzed.query, 1, &mut |query, depth| {
+        visit::for_each_query(&mut analyzed.query, 1, &mut |query, depth| {
             for entry in &mut query.rtable {
                 if let RteKind::Cte { levels_up, index: own, self_reference: true, .. } = &mut entry.kind
                     && *levels_up == depth
@@ -85,7 +86,7 @@ impl Analyzer<'_> {
                 }
             }
         });
-        self.level().ctes.push(analyzed);
+        self.current_level().ctes.push(analyzed);
         Ok(())
     }
 
@@ -94,28 +95,28 @@ impl Analyzer<'_> {
         let mut expected = None;
         let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.current);
         let query = if recursive {
-            let added_columns = self.added_columns(cte)?;
-            self.level().scope.recursive_ctes.push(RecursiveCteState {
+            let added_columns = self.search_cycle_columns(cte)?;
+            self.current_level().scope.recursive_ctes.push(RecursiveCteState {
                 added_columns,
                 name: cte.name.name.clone(),
                 aliases: cte.columns.clone(),
                 columns: None,
-                form_violation: form_violation(&cte.query),
-                unsupported_clause: unsupported_clause(&cte.query),
+                recursion_error: recursion_form_error(&cte.query),
+                unsupported_clause: find_unsupported_clause(&cte.query),
                 in_nested_with: false,
-                references: 0,
+                self_reference_count: 0,
                 position: cte.pos,
             });
             let query = self.analyze_cte_body(cte, true);
-            let recursion = self.level().scope.recursive_ctes.pop().expect("it was pushed above");
-            references = recursion.references;
+            let recursion = self.current_level().scope.recursive_ctes.pop().expect("it was pushed above");
+            references = recursion.self_reference_count;
             expected = recursion.columns;
             query?
         } else {
             self.analyze_cte_body(cte, false)?
         };
         let levels = self.depth.deepest - self.depth.current;
-        self.level().cte_depths.push(levels);
+        self.current_level().cte_depths.push(levels);
         self.depth.deepest = self.depth.deepest.max(deepest);
         let is_recursive = references > 0;
         if query.command != CommandType::Select && !self.is_top_level() {
@@ -153,21 +154,23 @@ impl Analyzer<'_> {
     fn analyze_cte_body(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Query> {
         let is_union = recursive && top_level_union(&cte.query).is_some();
         self.in_new_level(|analyzer| {
-            analyzer.level().scope.is_recursive_cte_body = is_union;
+            analyzer.current_level().scope.is_recursive_cte_body = is_union;
             match &cte.query {
                 ast::DmlStatement::Select(query) => {
                     if let Some(with) = &query.with {
                         analyzer.set_in_nested_with(recursive);
-                        analyzer.with_clause(with)?;
+                        analyzer.transform_with_clause(with)?;
                         analyzer.set_in_nested_with(false);
                     }
-                    analyzer.query_without_with(query, true, recursive)
+                    analyzer.transform_query_body(query, true, recursive)
                 }
-                ast::DmlStatement::Insert(insert) => analyzer.insert(insert),
-                ast::DmlStatement::Update(update) => analyzer.update(update),
-                ast::DmlStatement::Delete(delete) => analyzer.delete(delete),
+                ast::DmlStatement::Insert(insert) => analyzer.transform_insert(insert),
+                ast::DmlStatement::Update(update) => analyzer.transform_update(update),
+                ast::DmlStatement::Delete(delete) => analyzer.transform_delete(delete),
                 ast::DmlStatement::Stored(_) => unreachable!("the grammar makes no stored statements"),
-                ast::DmlStatement::Merge(merge) if Behavior::ExtendedMerge.is_on() => analyzer.merge(merge),
+                ast::DmlStatement::Merge(merge) if Behavior::ExtendedMerge.is_on() => {
+                    analyzer.transform_merge(merge)
+                }
                 ast::DmlStatement::Merge(_) => {
                     let message = "MERGE not supported in WITH query";
                     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(cte.pos)))
@@ -185,7 +188,7 @@ impl Analyzer<'_> {
     }
 
     /// Derives a recursive query's columns from its non-recursive term (`determineRecursiveColTypes`).
-    pub(crate) fn recursive_columns(
+    pub(crate) fn set_recursive_columns(
         &mut self,
         raw: &ast::Query,
         tree: &SetOperation,
@@ -196,11 +199,11 @@ impl Analyzer<'_> {
             first = left;
         }
         let SetOperation::Leaf(rt) = first else { unreachable!("the leftmost input is a leaf") };
-        let mut names = self.level().rtable[*rt].column_names.clone();
+        let mut names = self.current_level().rtable[*rt].column_names.clone();
         let mut types = Vec::with_capacity(columns.len());
         for (ty, _) in columns {
             let unknown = ty.type_oid == types::UNKNOWN;
-            types.push(if unknown { self.plain_type(types::TEXT)? } else { *ty });
+            types.push(if unknown { self.default_column_type(types::TEXT)? } else { *ty });
         }
         let up = self.levels.len() - 2;
         let recursion = self.levels[up].scope.recursive_ctes.last_mut().expect("its level is the one above");
@@ -259,16 +262,17 @@ impl Analyzer<'_> {
     /// Whether `before` is the default collation and `after` has the same sort order. A recursive term may change a
     /// column's collation in this way, because views created by the first release depend on it.
     fn is_default_with_same_order(&self, before: u32, after: u32) -> PgResult<bool> {
-        use redoubt_functions::collation::{DEFAULT, for_order};
-        Ok(before == DEFAULT && for_order(self.env, before)? == for_order(self.env, after)?)
+        use redoubt_functions::collation::{DEFAULT_OID, ordering_collator};
+        Ok(before == DEFAULT_OID
+            && ordering_collator(self.env, before)? == ordering_collator(self.env, after)?)
     }
 
     /// Finds a visible CTE by name, and returns how many levels up it is defined.
-    pub(crate) fn find_cte(&self, name: &str) -> Option<usize> {
-        self.search_cte(name).map(|(up, _)| up)
+    pub(crate) fn find_cte_level(&self, name: &str) -> Option<usize> {
+        self.lookup_cte(name).map(|(up, _)| up)
     }
 
-    fn search_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
+    fn lookup_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
         for up in 0..self.levels.len() {
             let level = self.level_up(up);
             if let Some(index) = level.ctes.iter().position(|cte| &*cte.name == name) {
@@ -296,11 +300,12 @@ impl Analyzer<'_> {
         name: &ast::Ident,
         alias: Option<&ast::Alias>,
     ) -> PgResult<Option<NamespaceItem>> {
-        let Some((up, found)) = self.search_cte(&name.name) else { return Ok(None) };
+        let Some((up, found)) = self.lookup_cte(&name.name) else { return Ok(None) };
         let at = self.levels.len() - 1 - up;
         let (index, names, columns, self_reference) = match found {
             CteLookup::Analyzed(index) => {
-                self.depth.check_additional(self.levels[at].cte_depths.get(index).copied().unwrap_or(0))?;
+                self.depth
+                    .check_additional_levels(self.levels[at].cte_depths.get(index).copied().unwrap_or(0))?;
                 let cte = &mut self.levels[at].ctes[index];
                 if cte.query.command != CommandType::Select && cte.query.returning.is_empty() {
                     let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
@@ -322,22 +327,22 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
             }
             CteLookup::Current => {
-                let (names, columns) = self.recursive_reference(at, name)?;
+                let (names, columns) = self.resolve_recursive_reference(at, name)?;
                 (self.levels[at].ctes.len(), names, columns, true)
             }
         };
         let kind =
             RteKind::Cte { name: name.name.clone(), levels_up: up, index, self_reference, outer: Vec::new() };
-        let item = self.add_entry(kind, &name.name, names, columns, alias)?;
+        let item = self.add_range_table_entry(kind, &name.name, names, columns, alias)?;
         if self_reference {
-            self.reserve_added_columns(item.rt);
+            self.reserve_search_cycle_columns(item.rt);
         }
         Ok(Some(item))
     }
 
     /// Resolves a CTE's reference to itself, and checks that it appears where recursion is supported
     /// (`checkWellFormedRecursion`).
-    fn recursive_reference(
+    fn resolve_recursive_reference(
         &mut self,
         at: usize,
         name: &ast::Ident,
@@ -346,7 +351,7 @@ impl Analyzer<'_> {
         let recursion = self.levels[at].scope.recursive_ctes.last_mut().expect("it was found there");
         let refuse =
             |message: String, at: usize| Err(PgError::new(code::INVALID_RECURSION, message).at(Some(at)));
-        if let Some(wrong) = recursion.form_violation {
+        if let Some(wrong) = recursion.recursion_error {
             return refuse(format!("recursive query \"{}\" {wrong}", recursion.name), recursion.position);
         }
         let reference = format!("recursive reference to query \"{}\" must not appear", recursion.name);
@@ -363,21 +368,21 @@ impl Analyzer<'_> {
         let Some(columns) = recursion.columns.clone() else {
             return refuse(format!("{reference} within its non-recursive term"), name.pos);
         };
-        if recursion.references > 0 {
+        if recursion.self_reference_count > 0 {
             return refuse(format!("{reference} more than once"), name.pos);
         }
-        recursion.references += 1;
+        recursion.self_reference_count += 1;
         Ok(columns)
     }
 
     /// Forbids recursive references in those inputs of INTERSECT and EXCEPT that do not allow them.
-    pub(crate) fn block_recursion(&mut self, operation: &ast::SetOperation, right: bool) {
+    pub(crate) fn forbid_recursion_in_operand(&mut self, operation: &ast::SetOperation, right: bool) {
         let blocked = match operation.op {
             ast::SetOperator::Intersect if operation.all => Some("INTERSECT"),
             ast::SetOperator::Except if operation.all || right => Some("EXCEPT"),
             _ => None,
         };
-        let scope = &mut self.level().scope;
+        let scope = &mut self.current_level().scope;
         scope.recursion_forbidden_by = scope.recursion_forbidden_by.or(blocked);
     }
 }
@@ -401,7 +406,7 @@ fn non_recursive_target_position(query: &ast::DmlStatement, index: usize) -> Opt
 }
 
 /// The reason why a query may not refer to itself, if any.
-fn form_violation(query: &ast::DmlStatement) -> Option<&'static str> {
+fn recursion_form_error(query: &ast::DmlStatement) -> Option<&'static str> {
     match query {
         ast::DmlStatement::Select(_) if top_level_union(query).is_some() => None,
         ast::DmlStatement::Select(_) => {
@@ -412,7 +417,7 @@ fn form_violation(query: &ast::DmlStatement) -> Option<&'static str> {
 }
 
 /// Finds a clause on a UNION that neither Redoubt nor PostgreSQL supports in a recursive query.
-fn unsupported_clause(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
+fn find_unsupported_clause(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
     let ast::DmlStatement::Select(query) = query else { return None };
     if let Some(sort) = query.order_by.first() {
         Some(("ORDER BY", Some(sort.expr.location())))

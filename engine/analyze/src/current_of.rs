@@ -2,16 +2,16 @@
 //! no catalog entry.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::properties::{Properties, Volatility};
+use crate::properties::{FunctionProperties, Volatility};
 use crate::query::{Call, CallForm, Expr, Position};
-use crate::scope::var;
+use crate::scope::make_var;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
 
-const CTID: i16 = -1;
-const TABLEOID: i16 = -6;
+const CTID_ATTNO: i16 = -1;
+const TABLEOID_ATTNO: i16 = -6;
 
 impl Call {
     /// Whether this is a call of the internal `cursor_row` function, which returns the TID of a cursor's current row
@@ -23,7 +23,7 @@ impl Call {
 
 impl Expr {
     /// The `cursor_row` call, if this expression is a WHERE CURRENT OF condition.
-    pub fn current_of(&self) -> Option<&Call> {
+    pub fn as_current_of_call(&self) -> Option<&Call> {
         let Expr::Call(equality) = self else { return None };
         match equality.args.get(1)? {
             Expr::Call(call) if call.is_cursor_row() => Some(call),
@@ -34,14 +34,14 @@ impl Expr {
 
 impl Analyzer<'_> {
     /// Analyzes the WHERE clause of UPDATE or DELETE, whose target is the range-table entry `rt`.
-    pub(crate) fn where_or_current_of(
+    pub(crate) fn transform_where_or_current_of(
         &mut self,
         raw: Option<&ast::Expr>,
         target: &Relation,
         rt: usize,
     ) -> PgResult<Option<Expr>> {
         let Some(&ast::Expr::CurrentOf { ref cursor, pos }) = raw else {
-            return self.condition(raw, ParseExprKind::Where, "WHERE");
+            return self.transform_condition(raw, ParseExprKind::Where, "WHERE");
         };
         if target.kind == 'v' {
             return Err(PgError::new(
@@ -49,31 +49,35 @@ impl Analyzer<'_> {
                 "WHERE CURRENT OF on a view is not implemented",
             ));
         }
-        let name = match self.whole_variable(&ast::ColumnRef {
+        let name = match self.resolve_whole_variable(&ast::ColumnRef {
             parts: vec![cursor.clone()],
             star: false,
             pos,
         })? {
             Some(variable) if variable.ty().type_oid == types::REFCURSOR => variable,
-            _ => Expr::Const { value: Datum::text(cursor.as_str()), ty: self.plain_type(types::REFCURSOR)? },
+            _ => Expr::Const {
+                value: Datum::text(cursor.as_str()),
+                ty: self.default_column_type(types::REFCURSOR)?,
+            },
         };
-        let column = |attno, ty| Expr::Var(var(rt, attno, ty, 0, Position::default()));
-        let ty = self.plain_type(types::TID)?;
+        let column = |attno, ty| Expr::Var(make_var(rt, attno, ty, 0, Position::default()));
+        let ty = self.default_column_type(types::TID)?;
         let row = Expr::Call(Box::new(Call {
             proc_oid: 0,
             function: None,
             name: "cursor_row".into(),
             strict: false,
-            properties: Properties::native(Volatility::Volatile),
+            properties: FunctionProperties::native(Volatility::Volatile),
             returns_set: false,
             variadic: false,
-            args: vec![name, column(TABLEOID, self.plain_type(types::OID)?)],
+            args: vec![name, column(TABLEOID_ATTNO, self.default_column_type(types::OID)?)],
             arg_types: vec![types::REFCURSOR, types::OID],
             ty,
             input_collation: 0,
             form: CallForm::Function,
             position: None,
         }));
-        self.make_op(&ast::OpName::bare("="), Some(column(CTID, ty)), row, pos, (pos, pos)).map(Some)
+        self.make_op(&ast::OpName::unqualified("="), Some(column(CTID_ATTNO, ty)), row, pos, (pos, pos))
+            .map(Some)
     }
 }

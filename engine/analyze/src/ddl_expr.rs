@@ -37,10 +37,10 @@ pub fn analyze_expression(
     table: Option<&TableShape>,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     analyzer.with_table(table, |analyzer| {
-        let expr = analyzer.expr(raw, expr_kind)?;
-        analyzer.resolve_unknown(expr, Some(raw.location()))
+        let expr = analyzer.transform_expr(raw, expr_kind)?;
+        analyzer.resolve_unknown_to_text(expr, Some(raw.location()))
     })
 }
 
@@ -49,7 +49,7 @@ pub fn analyze_expression(
 /// # Errors
 /// As [`analyze_expression`]; `42804` when it does not fit the column.
 pub fn analyze_default(raw: &ast::Expr, column: &Attribute, context: AnalyzeContext<'_>) -> PgResult<Expr> {
-    context.analyzer().default_expression(raw, column)
+    context.into_analyzer().transform_default_expr(raw, column)
 }
 
 /// Builds the expression for a column that is given no value: its default, or the next value of its identity sequence.
@@ -62,7 +62,7 @@ pub fn analyze_column_default(
     attno: i16,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Expr>> {
-    context.analyzer().column_default(table, attno)
+    context.into_analyzer().column_default(table, attno)
 }
 
 /// Builds the default that a column with no DEFAULT clause inherits from its type: a domain's default, or a NULL that
@@ -71,7 +71,7 @@ pub fn analyze_column_default(
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn analyze_type_default(column: &Attribute, context: AnalyzeContext<'_>) -> PgResult<Option<Expr>> {
-    context.analyzer().type_default(column)
+    context.into_analyzer().type_default(column)
 }
 
 /// Analyzes the conversion for ALTER COLUMN ... TYPE: the USING expression, or else the column itself, with an
@@ -79,17 +79,17 @@ pub fn analyze_type_default(column: &Attribute, context: AnalyzeContext<'_>) -> 
 ///
 /// # Errors
 /// As [`analyze_expression`].
-pub fn analyze_transform(
+pub fn analyze_column_conversion(
     using: Option<&ast::Expr>,
     attno: i16,
     target: (Oid, i32),
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Expr>> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     analyzer.with_table(Some(table), |analyzer| {
         let value = match using {
-            Some(raw) => analyzer.expr(raw, ParseExprKind::AlterTransform)?,
+            Some(raw) => analyzer.transform_expr(raw, ParseExprKind::AlterTransform)?,
             None => {
                 let ty = crate::assign::column_type(&table.desc.attrs[attno as usize - 1]);
                 Expr::Var(Var {
@@ -111,14 +111,14 @@ pub fn analyze_transform(
 ///
 /// # Errors
 /// As [`analyze_expression`].
-pub fn analyze_default_as(
+pub fn analyze_default_as_type(
     raw: &ast::Expr,
     target: (Oid, i32),
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Expr>> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     analyzer.in_new_level(|analyzer| {
-        let value = strip_implicit_casts(analyzer.expr(raw, ParseExprKind::ColumnDefault)?);
+        let value = strip_implicit_casts(analyzer.transform_expr(raw, ParseExprKind::ColumnDefault)?);
         analyzer.coerce_to_target(value, target.0, target.1, CoercionContext::Assignment, false, None)
     })
 }
@@ -132,9 +132,9 @@ pub fn analyze_partition_value(
     target: (Oid, i32),
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Expr>> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     analyzer.in_new_level(|analyzer| {
-        let value = analyzer.expr(raw, ParseExprKind::PartitionBound)?;
+        let value = analyzer.transform_expr(raw, ParseExprKind::PartitionBound)?;
         let position = Some(raw.location());
         analyzer.coerce_to_target(value, target.0, target.1, CoercionContext::Assignment, false, position)
     })
@@ -149,13 +149,15 @@ pub(crate) fn strip_implicit_casts(expr: Expr) -> Expr {
         Expr::Call(mut call) if call.form == CallForm::ImplicitCast => {
             strip_implicit_casts(call.args.swap_remove(0))
         }
-        Expr::ArrayCoerce { arg, element, .. } if is_implicit(&element) => strip_implicit_casts(*arg),
+        Expr::ArrayCoerce { arg, element, .. } if is_implicit_element_cast(&element) => {
+            strip_implicit_casts(*arg)
+        }
         expr => expr,
     }
 }
 
 /// Whether the per-element cast of an array coercion is implicit.
-pub(crate) fn is_implicit(cast: &Expr) -> bool {
+pub(crate) fn is_implicit_element_cast(cast: &Expr) -> bool {
     match cast {
         Expr::Relabel { explicit, .. } | Expr::CoerceViaIo { explicit, .. } => !explicit,
         Expr::Call(call) => call.form == CallForm::ImplicitCast,
@@ -173,10 +175,10 @@ pub fn analyze_generated(
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     let mut is_accepted = is_already_validated(raw);
     let expr = analyzer.with_table(Some(table), |analyzer| {
-        let mut expr = analyzer.expr(raw, ParseExprKind::GeneratedColumn)?;
+        let mut expr = analyzer.transform_expr(raw, ParseExprKind::GeneratedColumn)?;
         // As in PostgreSQL, the cast to the column's type need not be immutable.
         is_accepted = is_accepted || is_valid_in_new_definition(&expr, analyzer.env)?;
         // A stored expression is cast to the column's former type, so remove that cast.
@@ -245,14 +247,15 @@ pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContex
 ///
 /// # Errors
 /// As [`analyze_check`].
-pub fn find_retyped_field(
+pub fn find_field_type_change(
     check: &ast::Expr,
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<[Oid; 2]>> {
-    let mut analyzer = context.analyzer();
-    analyzer.with_table(Some(table), |analyzer| analyzer.expr(check, ParseExprKind::CheckConstraint))?;
-    Ok(analyzer.retyped_field)
+    let mut analyzer = context.into_analyzer();
+    analyzer
+        .with_table(Some(table), |analyzer| analyzer.transform_expr(check, ParseExprKind::CheckConstraint))?;
+    Ok(analyzer.field_type_change)
 }
 
 /// Analyzes a condition on a table's rows. `clause` names it in error messages.
@@ -266,9 +269,9 @@ pub fn analyze_condition(
     table: &TableShape,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     analyzer.with_table(Some(table), |analyzer| {
-        let expr = analyzer.expr(raw, expr_kind)?;
+        let expr = analyzer.transform_expr(raw, expr_kind)?;
         analyzer.coerce_to_boolean(expr, clause, raw.location())
     })
 }
@@ -335,9 +338,9 @@ impl Analyzer<'_> {
         let names = attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let columns: Vec<ColumnType> = attrs.iter().map(crate::assign::column_type).collect();
         let kind = RteKind::Relation { relid: table.relid, relkind: 'r', desc: table.desc.clone() };
-        let mut item = self.add_entry(kind, &table.name, names, columns, None)?;
+        let mut item = self.add_range_table_entry(kind, &table.name, names, columns, None)?;
         item.row_type = if table.row_type == 0 { types::RECORD } else { table.row_type };
-        self.level().scope.items.push(item);
+        self.current_level().scope.items.push(item);
         Ok(())
     }
 }

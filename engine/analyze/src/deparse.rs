@@ -33,7 +33,7 @@ pub struct DeparseContext<'a> {
     /// The session environment, used to format constants as text.
     pub env: &'a dyn Env,
     /// The search path, with `pg_catalog` at its effective position. Names found in it are not qualified.
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
     /// Whether to omit redundant parentheses, as the `pretty` argument of the `pg_get_*` functions requests.
     pub pretty: bool,
 }
@@ -53,7 +53,7 @@ pub fn deparse_expr(
     if let Some(table) = table {
         printer.scopes.push(DeparseScope::for_table(table));
     }
-    printer.expr(expr, false)?;
+    printer.print_expr(expr, false)?;
     Ok(printer.out)
 }
 
@@ -69,7 +69,7 @@ pub fn deparse_with_row_params(
 ) -> PgResult<String> {
     let mut printer = Printer::new(context);
     printer.row_param_names = rows;
-    printer.expr(expr, false)?;
+    printer.print_expr(expr, false)?;
     Ok(printer.out)
 }
 
@@ -84,7 +84,7 @@ pub fn deparse_query(
     context: DeparseContext<'_>,
 ) -> PgResult<String> {
     let mut printer = Printer::new(context);
-    printer.query(query, columns, true)?;
+    printer.print_query(query, columns, true)?;
     Ok(printer.out)
 }
 
@@ -95,7 +95,7 @@ const INDENT_JOIN: i32 = 4;
 /// Indentation of the continuation lines of a list.
 const INDENT_LIST: i32 = 4;
 /// The indentation, in columns, beyond which further nesting is indented by less.
-const INDENT_LIMIT: i32 = 40;
+const INDENT_SOFT_LIMIT: i32 = 40;
 
 /// The state of the deparser while it prints a tree as SQL.
 struct Printer<'a> {
@@ -115,7 +115,7 @@ struct Printer<'a> {
     /// Names of the parameters that represent rows.
     row_param_names: &'static [&'static str],
     /// The names of the routine and its parameters, when printing a routine body.
-    parameters: Option<&'a crate::VariableNames>,
+    routine_param_names: Option<&'a crate::VariableNames>,
 }
 
 impl<'a> Printer<'a> {
@@ -129,22 +129,22 @@ impl<'a> Printer<'a> {
             qualify_columns: false,
             in_group_by: false,
             row_param_names: &[],
-            parameters: None,
+            routine_param_names: None,
         }
     }
 
-    fn text(&mut self, text: &str) {
+    fn print_text(&mut self, text: &str) {
         self.out.push_str(text);
     }
 
     /// Prints an opening parenthesis, except in pretty mode.
-    fn open_paren(&mut self) {
+    fn print_open_paren(&mut self) {
         if !self.context.pretty {
             self.out.push('(');
         }
     }
 
-    fn close_paren(&mut self) {
+    fn print_close_paren(&mut self) {
         if !self.context.pretty {
             self.out.push(')');
         }
@@ -152,19 +152,19 @@ impl<'a> Printer<'a> {
 
     /// Starts a new line with a keyword. `before` and `after` change the indentation, and `extra` indents this line
     /// only.
-    fn keyword(&mut self, word: &str, before: i32, after: i32, extra: i32) {
+    fn print_keyword(&mut self, word: &str, before: i32, after: i32, extra: i32) {
         if self.is_one_line {
-            return self.text(word);
+            return self.print_text(word);
         }
         self.indent += before;
         self.out.truncate(self.out.trim_end_matches(' ').len());
         self.out.push('\n');
         let level = self.indent.max(0);
-        let columns = if self.indent < INDENT_LIMIT {
+        let columns = if self.indent < INDENT_SOFT_LIMIT {
             level + extra
         } else {
             // For deep nesting, indent by a quarter of the excess over the limit, and wrap around.
-            (INDENT_LIMIT + (self.indent - INDENT_LIMIT) / (INDENT / 2)) % INDENT_LIMIT + extra
+            (INDENT_SOFT_LIMIT + (self.indent - INDENT_SOFT_LIMIT) / (INDENT / 2)) % INDENT_SOFT_LIMIT + extra
         };
         self.out.extend(std::iter::repeat_n(' ', usize::try_from(columns).unwrap_or(0)));
         self.out.push_str(word);
@@ -172,9 +172,9 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints a space in one-line mode, in place of a line break.
-    fn space_if_one_line(&mut self) {
+    fn print_space_if_one_line(&mut self) {
         if self.is_one_line {
-            self.text(" ");
+            self.print_text(" ");
         }
     }
 
@@ -182,22 +182,26 @@ impl<'a> Printer<'a> {
     fn begin_statement(&mut self) {
         self.indent += INDENT;
         if !self.is_one_line {
-            self.text(" ");
+            self.print_text(" ");
         }
     }
 
     /// Runs `print` and returns its output instead of appending it.
-    fn capture(&mut self, print: impl FnOnce(&mut Self) -> PgResult<()>) -> PgResult<String> {
+    fn capture_output(&mut self, print: impl FnOnce(&mut Self) -> PgResult<()>) -> PgResult<String> {
         let before = std::mem::take(&mut self.out);
         let result = print(self);
         let printed = std::mem::replace(&mut self.out, before);
         result.map(|()| printed)
     }
 
-    fn list<T>(&mut self, items: &[T], mut print: impl FnMut(&mut Self, &T) -> PgResult<()>) -> PgResult<()> {
+    fn print_list<T>(
+        &mut self,
+        items: &[T],
+        mut print: impl FnMut(&mut Self, &T) -> PgResult<()>,
+    ) -> PgResult<()> {
         for (index, item) in items.iter().enumerate() {
             if index > 0 {
-                self.text(", ");
+                self.print_text(", ");
             }
             print(self, item)?;
         }

@@ -9,14 +9,14 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, TupleDesc};
 
 /// The column name that represents VALUE.
-const VALUE: &str = "value";
+const VALUE_COLUMN_NAME: &str = "value";
 
 /// Builds the one-column pseudo-table that represents VALUE when a domain's constraints are analyzed.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn domain_value_table(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
-    let mut attribute = Attribute::new(VALUE, catalog.base_type(domain.typbasetype, -1)?.0);
+    let mut attribute = Attribute::new(VALUE_COLUMN_NAME, catalog.base_type(domain.typbasetype, -1)?.0);
     (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
     Ok(TableShape {
         // An empty name, which no condition can refer to.
@@ -41,7 +41,8 @@ pub(crate) fn uppercase_value_keyword(printed: &str) -> String {
             other => other.len_utf8(),
         };
         let (token, tail) = rest.split_at(len);
-        let is_value = token == VALUE && !matches!(before, '.' | ':') && !tail.starts_with(['(', '.']);
+        let is_value =
+            token == VALUE_COLUMN_NAME && !matches!(before, '.' | ':') && !tail.starts_with(['(', '.']);
         out.push_str(if is_value { "VALUE" } else { token });
         before = first;
         rest = tail;

@@ -7,56 +7,56 @@ use redoubt_functions::{Datum, Oid, compare};
 use std::sync::Arc;
 
 /// Whether two expressions are equal, so that one can be substituted for the other.
-pub fn same(a: &Expr, b: &Expr) -> bool {
+pub fn exprs_equal(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Const { value: a, ty: ta }, Expr::Const { value: b, ty: tb }) => {
-            ta == tb && same_datum(ta.type_oid, a, b)
+            ta == tb && datums_identical(ta.type_oid, a, b)
         }
         (Expr::Var(a), Expr::Var(b)) => a.rt == b.rt && a.attno == b.attno && a.levels_up == b.levels_up,
         (Expr::Param { number: a, ty: ta }, Expr::Param { number: b, ty: tb }) => a == b && ta == tb,
-        (Expr::Call(a), Expr::Call(b)) => same_call(a, b),
+        (Expr::Call(a), Expr::Call(b)) => calls_equal(a, b),
         (Expr::Relabel { arg: a, ty: ta, .. }, Expr::Relabel { arg: b, ty: tb, .. })
         | (Expr::CoerceViaIo { arg: a, ty: ta, .. }, Expr::CoerceViaIo { arg: b, ty: tb, .. }) => {
-            ta == tb && same(a, b)
+            ta == tb && exprs_equal(a, b)
         }
         (
             Expr::ArrayCoerce { arg: a, element: ea, ty: ta },
             Expr::ArrayCoerce { arg: b, element: eb, ty: tb },
-        ) => ta == tb && same(a, b) && same(ea, eb),
-        (Expr::And(a), Expr::And(b)) => same_list(a, b),
-        (Expr::Or(a), Expr::Or(b)) => same_or_args(a, b),
-        (Expr::Not(a), Expr::Not(b)) => same(a, b),
+        ) => ta == tb && exprs_equal(a, b) && exprs_equal(ea, eb),
+        (Expr::And(a), Expr::And(b)) => expr_lists_equal(a, b),
+        (Expr::Or(a), Expr::Or(b)) => or_args_equal(a, b),
+        (Expr::Not(a), Expr::Not(b)) => exprs_equal(a, b),
         (Expr::IsNull { arg: a, negated: na, row: ra }, Expr::IsNull { arg: b, negated: nb, row: rb }) => {
-            na == nb && ra == rb && same(a, b)
+            na == nb && ra == rb && exprs_equal(a, b)
         }
         (
             Expr::BooleanTest { arg: a, value: va, negated: na },
             Expr::BooleanTest { arg: b, value: vb, negated: nb },
-        ) => va == vb && na == nb && same(a, b),
+        ) => va == vb && na == nb && exprs_equal(a, b),
         (Expr::Distinct { equality: a, negated: na }, Expr::Distinct { equality: b, negated: nb }) => {
-            na == nb && same_call(a, b)
+            na == nb && calls_equal(a, b)
         }
-        (Expr::NullIf { equality: a, .. }, Expr::NullIf { equality: b, .. }) => same_call(a, b),
-        (Expr::Case { .. }, Expr::Case { .. }) => same_case(a, b),
+        (Expr::NullIf { equality: a, .. }, Expr::NullIf { equality: b, .. }) => calls_equal(a, b),
+        (Expr::Case { .. }, Expr::Case { .. }) => case_exprs_equal(a, b),
         (Expr::Placeholder { presence: pa, value: a }, Expr::Placeholder { presence: pb, value: b }) => {
-            same(pa, pb) && same(a, b)
+            exprs_equal(pa, pb) && exprs_equal(a, b)
         }
         (Expr::CaseTest(a), Expr::CaseTest(b)) => a == b,
         (Expr::Collate { arg: a, collation: ca, .. }, Expr::Collate { arg: b, collation: cb, .. }) => {
-            ca == cb && same(a, b)
+            ca == cb && exprs_equal(a, b)
         }
-        _ => same_other_nodes(a, b),
+        _ => remaining_node_kinds_equal(a, b),
     }
 }
 
 /// Whether two OR expressions have the same operands. `(a OR b) OR c` counts as equal to `a OR b OR c`, because dumping
 /// and restoring turns the first into the second.
-fn same_or_args(mut a: &[Expr], mut b: &[Expr]) -> bool {
+fn or_args_equal(mut a: &[Expr], mut b: &[Expr]) -> bool {
     loop {
         match (a, b) {
             ([Expr::Or(inner)], _) => a = inner,
             (_, [Expr::Or(inner)]) => b = inner,
-            ([before_a @ .., last_a], [before_b @ .., last_b]) if same(last_a, last_b) => {
+            ([before_a @ .., last_a], [before_b @ .., last_b]) if exprs_equal(last_a, last_b) => {
                 (a, b) = (before_a, before_b)
             }
             _ => return a.is_empty() && b.is_empty(),
@@ -64,41 +64,46 @@ fn same_or_args(mut a: &[Expr], mut b: &[Expr]) -> bool {
     }
 }
 
-fn same_other_nodes(a: &Expr, b: &Expr) -> bool {
+fn remaining_node_kinds_equal(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Coalesce { args: a, ty: ta }, Expr::Coalesce { args: b, ty: tb }) => {
-            ta == tb && same_list(a, b)
+            ta == tb && expr_lists_equal(a, b)
         }
         (Expr::MinMax { args: a, ty: ta, greatest: ga }, Expr::MinMax { args: b, ty: tb, greatest: gb }) => {
-            ga == gb && ta == tb && same_list(a, b)
+            ga == gb && ta == tb && expr_lists_equal(a, b)
         }
         (Expr::ScalarArrayOp { call: a, any: x }, Expr::ScalarArrayOp { call: b, any: y }) => {
-            x == y && same_call(a, b)
+            x == y && calls_equal(a, b)
         }
         (
             Expr::Array { elements: a, ty: ta, multidim: ma, .. },
             Expr::Array { elements: b, ty: tb, multidim: mb, .. },
-        ) => ta == tb && ma == mb && same_list(a, b),
+        ) => ta == tb && ma == mb && expr_lists_equal(a, b),
         (Expr::Row { fields: a, ty: ta, names: na }, Expr::Row { fields: b, ty: tb, names: nb }) => {
             // A record's names are part of its value.
-            ta == tb && (na == nb || ta.type_oid != redoubt_functions::types::RECORD) && same_list(a, b)
+            ta == tb
+                && (na == nb || ta.type_oid != redoubt_functions::types::RECORD)
+                && expr_lists_equal(a, b)
         }
         (Expr::RowCompare { calls: a, op: oa, .. }, Expr::RowCompare { calls: b, op: ob, .. }) => {
-            oa == ob && a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_call(a, b))
+            oa == ob && a.len() == b.len() && a.iter().zip(b).all(|(a, b)| calls_equal(a, b))
         }
         (Expr::FieldSelect { arg: a, field: fa, .. }, Expr::FieldSelect { arg: b, field: fb, .. }) => {
-            fa == fb && same(a, b)
+            fa == fb && exprs_equal(a, b)
         }
         (
             Expr::Subscript { arg: a, indexes: ia, slice: sa, .. },
             Expr::Subscript { arg: b, indexes: ib, slice: sb, .. },
         ) => {
             sa == sb
-                && same(a, b)
+                && exprs_equal(a, b)
                 && ia.len() == ib.len()
-                && ia.iter().zip(ib).all(|(a, b)| same_option(&a.0, &b.0) && same_option(&a.1, &b.1))
+                && ia
+                    .iter()
+                    .zip(ib)
+                    .all(|(a, b)| optional_exprs_equal(&a.0, &b.0) && optional_exprs_equal(&a.1, &b.1))
         }
-        (Expr::Aggregate(a), Expr::Aggregate(b)) => same_aggregate(a, b),
+        (Expr::Aggregate(a), Expr::Aggregate(b)) => aggregates_equal(a, b),
         (Expr::Grouping { keys: a, levels_up: la }, Expr::Grouping { keys: b, levels_up: lb }) => {
             a == b && la == lb
         }
@@ -107,8 +112,8 @@ fn same_other_nodes(a: &Expr, b: &Expr) -> bool {
                 && a.identity == b.identity
                 && a.window == b.window
                 && a.star == b.star
-                && same_list(&a.args, &b.args)
-                && same_option(&a.filter, &b.filter)
+                && expr_lists_equal(&a.args, &b.args)
+                && optional_exprs_equal(&a.filter, &b.filter)
         }
         (Expr::SqlValue { function: a, ty: ta }, Expr::SqlValue { function: b, ty: tb }) => {
             a == b && ta == tb
@@ -120,7 +125,7 @@ fn same_other_nodes(a: &Expr, b: &Expr) -> bool {
     }
 }
 
-fn same_case(a: &Expr, b: &Expr) -> bool {
+fn case_exprs_equal(a: &Expr, b: &Expr) -> bool {
     let (
         Expr::Case { arg: a, whens: wa, otherwise: oa, ty: ta },
         Expr::Case { arg: b, whens: wb, otherwise: ob, ty: tb },
@@ -130,28 +135,28 @@ fn same_case(a: &Expr, b: &Expr) -> bool {
     };
     let same_args = match (a, b) {
         (None, None) => true,
-        (Some(a), Some(b)) => same(a, b),
+        (Some(a), Some(b)) => exprs_equal(a, b),
         _ => false,
     };
     same_args
         && ta == tb
         && wa.len() == wb.len()
-        && wa.iter().zip(wb).all(|(a, b)| same(&a.0, &b.0) && same(&a.1, &b.1))
-        && same(oa, ob)
+        && wa.iter().zip(wb).all(|(a, b)| exprs_equal(&a.0, &b.0) && exprs_equal(&a.1, &b.1))
+        && exprs_equal(oa, ob)
 }
 
 /// Whether two calls invoke the same function with the same arguments.
-pub fn same_call(a: &Call, b: &Call) -> bool {
+pub fn calls_equal(a: &Call, b: &Call) -> bool {
     a.proc_oid == b.proc_oid
         && (a.proc_oid != 0 || a.name == b.name)
         && a.ty.type_oid == b.ty.type_oid
         && a.variadic == b.variadic
         && a.input_collation == b.input_collation
-        && same_list(&a.args, &b.args)
+        && expr_lists_equal(&a.args, &b.args)
 }
 
 /// Whether two aggregate calls compute the same result.
-pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
+pub fn aggregates_equal(a: &Aggregate, b: &Aggregate) -> bool {
     a.proc_oid == b.proc_oid
         && a.star == b.star
         && a.identity == b.identity
@@ -159,29 +164,31 @@ pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
         && a.levels_up == b.levels_up
         && a.input_collation == b.input_collation
         && a.arg_types == b.arg_types
-        && same_list(&a.args, &b.args)
-        && same_option(&a.filter, &b.filter)
+        && expr_lists_equal(&a.args, &b.args)
+        && optional_exprs_equal(&a.filter, &b.filter)
         && a.order_by.len() == b.order_by.len()
         && a.order_by.iter().zip(&b.order_by).all(|(a, b)| {
-            a.sort_operator == b.sort_operator && a.nulls_first == b.nulls_first && same(&a.expr, &b.expr)
+            a.sort_operator == b.sort_operator
+                && a.nulls_first == b.nulls_first
+                && exprs_equal(&a.expr, &b.expr)
         })
 }
 
 /// Whether two expression lists are equal element by element.
-pub fn same_list(a: &[Expr], b: &[Expr]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
+pub fn expr_lists_equal(a: &[Expr], b: &[Expr]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| exprs_equal(a, b))
 }
 
-fn same_option(a: &Option<Expr>, b: &Option<Expr>) -> bool {
+fn optional_exprs_equal(a: &Option<Expr>, b: &Option<Expr>) -> bool {
     match (a, b) {
         (None, None) => true,
-        (Some(a), Some(b)) => same(a, b),
+        (Some(a), Some(b)) => exprs_equal(a, b),
         _ => false,
     }
 }
 
 /// Whether two constants are identical. This is stricter than SQL equality, under which 1.0 equals 1.00.
-pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
+pub fn datums_identical(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     use Datum::*;
     match (a, b) {
         (Null, Null) | (Void, Void) => true,
@@ -191,7 +198,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         (Float4(a), Float4(b)) => a.to_bits() == b.to_bits(),
         (Float8(a), Float8(b)) => a.to_bits() == b.to_bits(),
         (Interval(a), Interval(b)) => a == b,
-        (Numeric(a), Numeric(b)) => a == b && a.header() == b.header(),
+        (Numeric(a), Numeric(b)) => a == b && a.binary_header() == b.binary_header(),
         (Jsonb(a), Jsonb(b)) => {
             matches!((a.to_bytes(), b.to_bytes()), (Ok(a), Ok(b)) if a == b) || Arc::ptr_eq(a, b)
         }
@@ -200,7 +207,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         (Array(a), Array(b)) => {
             a.elem_type == b.elem_type
                 && a.dims == b.dims
-                && a.elems.iter().zip(&b.elems).all(|(x, y)| same_datum(a.elem_type, x, y))
+                && a.elems.iter().zip(&b.elems).all(|(x, y)| datums_identical(a.elem_type, x, y))
         }
         (Record(a), Record(b)) => {
             let mut fields = a.desc.attrs.iter().zip(a.fields.iter().zip(&b.fields));
@@ -211,7 +218,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
                     || columns.all(|(x, y)| {
                         (&x.name, x.type_oid, x.collation) == (&y.name, y.type_oid, y.collation)
                     }))
-                && fields.all(|(column, (x, y))| same_datum(column.type_oid, x, y))
+                && fields.all(|(column, (x, y))| datums_identical(column.type_oid, x, y))
         }
         (Range(x), Range(y)) | (Multirange(x), Multirange(y)) => {
             let ends =
@@ -219,7 +226,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
             let mut values = ends.filter_map(|(x, y)| x.value().zip(y.value()));
             x.type_oid == y.type_oid
                 && compare::eq(type_oid, a, b)
-                && values.all(|(a, b)| same_datum(x.subtype, a, b))
+                && values.all(|(a, b)| datums_identical(x.subtype, a, b))
         }
         _ if std::mem::discriminant(a) != std::mem::discriminant(b) => false,
         _ => compare::eq(type_oid, a, b),
@@ -229,13 +236,13 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
 // All other query tree types derive their equality from these three implementations.
 impl PartialEq for Expr {
     fn eq(&self, other: &Self) -> bool {
-        same(self, other)
+        exprs_equal(self, other)
     }
 }
 
 impl PartialEq for Call {
     fn eq(&self, other: &Self) -> bool {
-        same_call(self, other)
+        calls_equal(self, other)
     }
 }
 

@@ -27,7 +27,7 @@ impl Analyzer<'_> {
                     multidim = true;
                     self.transform_array(elements, target, *pos)?
                 }
-                other => self.expr(other, expr_kind)?,
+                other => self.transform_expr(other, expr_kind)?,
             };
             multidim |= {
                 let oid = expr.ty().type_oid;
@@ -71,11 +71,11 @@ impl Analyzer<'_> {
                     }
                 }
             } else {
-                self.coerce_to_common(expr, coerce_to, "ARRAY", at)?
+                self.coerce_to_common_type(expr, coerce_to, "ARRAY", at)?
             };
             coerced.push(expr);
         }
-        let ty = ColumnType { typmod, ..self.plain_type(array_type)? }
+        let ty = ColumnType { typmod, ..self.default_column_type(array_type)? }
             .with_collation(self.common_collation(&coerced)?);
         Ok(Expr::Array { elements: coerced, element_type, multidim, ty })
     }
@@ -110,9 +110,13 @@ impl Analyzer<'_> {
 
     /// Applies subscripts and field selections to an expression, from left to right. Adjacent subscripts form one
     /// reference.
-    pub(crate) fn indirection(&mut self, arg: &ast::Expr, path: &[ast::Indirection]) -> PgResult<Expr> {
+    pub(crate) fn transform_indirection(
+        &mut self,
+        arg: &ast::Expr,
+        path: &[ast::Indirection],
+    ) -> PgResult<Expr> {
         let expr_kind = self.expr_kind();
-        let mut value = self.expr(arg, expr_kind)?;
+        let mut value = self.transform_expr(arg, expr_kind)?;
         let mut subscripts: Vec<&ast::Indirection> = Vec::new();
         for step in path {
             match step {
@@ -125,12 +129,13 @@ impl Analyzer<'_> {
                     .at(Some(arg.location())));
                 }
                 ast::Indirection::Field(name) => {
-                    value = self.subscript(value, &std::mem::take(&mut subscripts), arg.location())?;
+                    value =
+                        self.transform_subscript(value, &std::mem::take(&mut subscripts), arg.location())?;
                     let type_oid = value.ty().type_oid;
                     let relation = self.whole_row_name(&value);
                     value = match self.select_field(value.clone(), &name.name)? {
                         Some(field) => field,
-                        None => match self.field_as_call(value, name)? {
+                        None => match self.try_field_as_call(value, name)? {
                             Some(call) => call,
                             None => {
                                 return Err(self.missing_field_error(
@@ -145,7 +150,7 @@ impl Analyzer<'_> {
                 }
             }
         }
-        self.subscript(value, &subscripts, arg.location())
+        self.transform_subscript(value, &subscripts, arg.location())
     }
 
     /// The name of the FROM item, if `value` is a whole-row reference.
@@ -194,7 +199,7 @@ impl Analyzer<'_> {
         .at(Some(position)))
     }
 
-    pub(crate) fn subscript(
+    pub(crate) fn transform_subscript(
         &mut self,
         value: Expr,
         steps: &[&ast::Indirection],
@@ -207,10 +212,10 @@ impl Analyzer<'_> {
         let base = self.catalog.base_type(container.type_oid, container.typmod)?;
         let info = self.type_info(base.0)?;
         if matches!(base.0, types::JSONB) {
-            return self.jsonb_subscript(value, steps);
+            return self.transform_jsonb_subscript(value, steps);
         }
         if let Some(extension) = info.extension.filter(|extension| extension.subscript.is_some()) {
-            return self.text_subscript(extension.name, value, steps);
+            return self.transform_text_subscript(extension.name, value, steps);
         }
         if info.elem == 0 {
             return Err(PgError::new(
@@ -239,44 +244,53 @@ impl Analyzer<'_> {
             indexes.push(match step {
                 // In a slice, a single subscript is an upper bound with an implied lower bound of 1.
                 ast::Indirection::Index(index) if slice => {
-                    let one = crate::coerce::constant(redoubt_functions::Datum::Int4(1), types::INT4);
-                    (Some(one), Some(self.array_index(index)?))
+                    let one = crate::coerce::make_const(redoubt_functions::Datum::Int4(1), types::INT4);
+                    (Some(one), Some(self.transform_array_index(index)?))
                 }
-                ast::Indirection::Index(index) => (None, Some(self.array_index(index)?)),
+                ast::Indirection::Index(index) => (None, Some(self.transform_array_index(index)?)),
                 ast::Indirection::Slice(lower, upper) => {
-                    let lower = lower.as_ref().map(|lower| self.array_index(lower)).transpose()?;
-                    (lower, upper.as_ref().map(|upper| self.array_index(upper)).transpose()?)
+                    let lower = lower.as_ref().map(|lower| self.transform_array_index(lower)).transpose()?;
+                    (lower, upper.as_ref().map(|upper| self.transform_array_index(upper)).transpose()?)
                 }
                 _ => unreachable!("only subscripts are gathered"),
             });
         }
         let result = if slice { base.0 } else { element };
-        let ty = ColumnType { typmod: base.1, collation: container.collation, ..self.plain_type(result)? };
+        let ty = ColumnType {
+            typmod: base.1,
+            collation: container.collation,
+            ..self.default_column_type(result)?
+        };
         Ok(Expr::Subscript { arg: Box::new(value), indexes, slice, ty })
     }
 
     /// Analyzes a subscript on an extension type that takes a single text key.
-    fn text_subscript(&mut self, name: &str, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
+    fn transform_text_subscript(
+        &mut self,
+        name: &str,
+        value: Expr,
+        steps: &[&ast::Indirection],
+    ) -> PgResult<Expr> {
         let [ast::Indirection::Index(raw)] = steps else {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
                 format!("{name} allows only one subscript"),
             ));
         };
-        let (key, position) = (self.expr(raw, self.expr_kind())?, Some(raw.location()));
+        let (key, position) = (self.transform_expr(raw, self.expr_kind())?, Some(raw.location()));
         let key =
             self.coerce_to_target(key, types::TEXT, -1, CoercionContext::Assignment, false, position)?;
         let key = key.ok_or_else(|| {
             PgError::new(code::DATATYPE_MISMATCH, format!("{name} subscript must have type text"))
                 .at(position)
         })?;
-        let ty = self.plain_type(types::TEXT)?;
+        let ty = self.default_column_type(types::TEXT)?;
         Ok(Expr::Subscript { arg: Box::new(value), indexes: vec![(None, Some(key))], slice: false, ty })
     }
 
     /// Analyzes subscripts on a `jsonb` value. Keys are coerced to text and indexes to integers
     /// (`jsonb_subscript_transform`).
-    fn jsonb_subscript(&mut self, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
+    fn transform_jsonb_subscript(&mut self, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
         let mut indexes = Vec::with_capacity(steps.len());
         for step in steps {
             let raw = match step {
@@ -288,15 +302,15 @@ impl Analyzer<'_> {
                 }
                 _ => unreachable!("only subscripts are gathered"),
             };
-            indexes.push((None, Some(self.jsonb_index(raw)?)));
+            indexes.push((None, Some(self.transform_jsonb_index(raw)?)));
         }
-        let ty = self.plain_type(types::JSONB)?;
+        let ty = self.default_column_type(types::JSONB)?;
         Ok(Expr::Subscript { arg: Box::new(value), indexes, slice: false, ty })
     }
 
-    fn jsonb_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
+    fn transform_jsonb_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
         let (expr_kind, position) = (self.expr_kind(), raw.location());
-        let expr = self.expr(raw, expr_kind)?;
+        let expr = self.transform_expr(raw, expr_kind)?;
         let source = expr.ty().type_oid;
         if source == types::UNKNOWN {
             let text = self.coerce_to_target(
@@ -337,10 +351,10 @@ impl Analyzer<'_> {
         Ok(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(position)))
     }
 
-    fn array_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
+    fn transform_array_index(&mut self, raw: &ast::Expr) -> PgResult<Expr> {
         let expr_kind = self.expr_kind();
         let position = raw.location();
-        let expr = self.expr(raw, expr_kind)?;
+        let expr = self.transform_expr(raw, expr_kind)?;
         match self.coerce_to_target(
             expr,
             types::INT4,

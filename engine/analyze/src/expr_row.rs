@@ -12,9 +12,9 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// The strategy number of `=` in a B-tree family.
-const EQUAL: i16 = 3;
+const EQUAL_STRATEGY: i16 = 3;
 /// Maximum number of row fields for which IS DISTINCT FROM builds nested binary ORs instead of a flat list.
-const MAX_NESTED_FIELDS: usize = 64;
+const MAX_FIELDS_FOR_NESTED_OR: usize = 64;
 
 impl Analyzer<'_> {
     pub(crate) fn transform_row(&mut self, fields: &[ast::Expr]) -> PgResult<Expr> {
@@ -34,19 +34,19 @@ impl Analyzer<'_> {
                 continue;
             }
             // Literals stay of unknown type: a cast to a composite type may follow.
-            analyzed.push(self.expr(field, self.expr_kind())?);
+            analyzed.push(self.transform_expr(field, self.expr_kind())?);
         }
-        Ok(Expr::Row { fields: analyzed, ty: self.plain_type(types::RECORD)?, names: Vec::new() })
+        Ok(Expr::Row { fields: analyzed, ty: self.default_column_type(types::RECORD)?, names: Vec::new() })
     }
 
     /// Analyzes row fields for a comparison. Literals keep their unknown type, so that the other side determines it.
-    fn row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
-        self.expression_list(fields, self.expr_kind(), false)
+    fn transform_row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
+        self.transform_expression_list(fields, self.expr_kind(), false)
     }
 
     /// Whether an operator between two row constructors is applied field by field. A whole-row operator such as `*=` is
     /// not.
-    pub(crate) fn compares_fields(&self, name: &ast::OpName) -> PgResult<bool> {
+    pub(crate) fn is_fieldwise_operator(&self, name: &ast::OpName) -> PgResult<bool> {
         if matches!(&*name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
             return Ok(true);
         }
@@ -57,14 +57,14 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes the row comparison `(a, b) op (c, d)`.
-    pub(crate) fn row_comparison(
+    pub(crate) fn transform_row_comparison(
         &mut self,
         name: &ast::OpName,
         left: &[ast::Expr],
         right: &[ast::Expr],
         position: usize,
     ) -> PgResult<Expr> {
-        let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
+        let (left, right) = (self.transform_row_fields(left)?, self.transform_row_fields(right)?);
         self.make_row_comparison(name, left, right, position)
     }
 
@@ -87,7 +87,13 @@ impl Analyzer<'_> {
         let mut pairs = Vec::with_capacity(left.len());
         for ((left, left_position), (right, right_position)) in left.into_iter().zip(right) {
             pairs.push((left.clone(), right.clone(), (left_position, right_position)));
-            calls.push(self.boolean_call(name, left, right, position, (left_position, right_position))?);
+            calls.push(self.make_boolean_op_call(
+                name,
+                left,
+                right,
+                position,
+                (left_position, right_position),
+            )?);
         }
         if calls.len() == 1 {
             return Ok(Expr::Call(Box::new(calls.pop().expect("there is one"))));
@@ -100,21 +106,21 @@ impl Analyzer<'_> {
             ">" => RowCompareOp::Greater,
             ">=" => RowCompareOp::GreaterEqual,
             other => {
-                let found = self.row_comparison_by_family(calls, position)?;
+                let found = self.make_row_compare_by_opfamily(calls, position)?;
                 return found.ok_or_else(|| row_comparison_error(other).at(Some(position)));
             }
         };
         let mut equalities = Vec::with_capacity(pairs.len());
         let equality = ast::OpName { schema: name.schema.clone(), symbol: "=".into() };
         for (left, right, positions) in pairs {
-            equalities.push(self.boolean_call(&equality, left, right, position, positions)?);
+            equalities.push(self.make_boolean_op_call(&equality, left, right, position, positions)?);
         }
         Ok(Expr::RowCompare { calls, equalities, op })
     }
 
     /// Builds a row comparison for an operator whose name is not one of the standard comparisons. The per-field
     /// operators must all belong to B-tree operator families, with the same strategy number.
-    fn row_comparison_by_family(&mut self, calls: Vec<Call>, position: usize) -> PgResult<Option<Expr>> {
+    fn make_row_compare_by_opfamily(&mut self, calls: Vec<Call>, position: usize) -> PgResult<Option<Expr>> {
         use RowCompareOp::{Greater, GreaterEqual, Less, LessEqual};
         let (mut operators, mut negators) = (Vec::new(), Vec::new());
         for call in &calls {
@@ -123,36 +129,49 @@ impl Analyzer<'_> {
             negators.push(self.catalog.operator_by_oid(oid)?.map_or(0, |row| row.oprnegate));
         }
         for (strategy, op) in [(1, Less), (2, LessEqual), (4, GreaterEqual), (5, Greater)] {
-            let Some(found) = self.family_equalities(&operators, strategy)? else { continue };
+            let Some(found) = self.find_equality_operators(&operators, strategy)? else { continue };
             let mut equalities = Vec::with_capacity(calls.len());
             for (equality, call) in found.iter().zip(&calls) {
-                equalities.push(self.operator_call(equality, call.args.clone(), &[position; 2], position)?);
+                equalities.push(self.make_operator_call(
+                    equality,
+                    call.args.clone(),
+                    &[position; 2],
+                    position,
+                )?);
             }
             return Ok(Some(Expr::RowCompare { calls, equalities, op }));
         }
         let tests = calls.into_iter().map(|call| Expr::Call(Box::new(call))).collect();
-        if self.family_equalities(&operators, EQUAL)?.is_some() {
+        if self.find_equality_operators(&operators, EQUAL_STRATEGY)?.is_some() {
             return Ok(Some(Expr::And(tests)));
         }
-        Ok(self.family_equalities(&negators, EQUAL)?.map(|_| Expr::Or(tests)))
+        Ok(self.find_equality_operators(&negators, EQUAL_STRATEGY)?.map(|_| Expr::Or(tests)))
     }
 
     /// Finds the equality operator that corresponds to each of `operators`. It is taken from a B-tree operator family
     /// in which that operator has the strategy number `strategy`.
-    fn family_equalities(&self, operators: &[Oid], strategy: i16) -> PgResult<Option<Vec<Arc<PgOperator>>>> {
+    fn find_equality_operators(
+        &self,
+        operators: &[Oid],
+        strategy: i16,
+    ) -> PgResult<Option<Vec<Arc<PgOperator>>>> {
         let equality = |operator: &Oid| {
             let members = self.catalog.families_of_operator(*operator)?;
             let found = members.iter().find(|row| row.amopmethod == BTREE && row.amopstrategy == strategy);
             let Some(row) = found else { return Ok(None) };
-            let oid =
-                self.catalog.family_operator(row.amopfamily, row.amoplefttype, row.amoprighttype, EQUAL)?;
+            let oid = self.catalog.family_operator(
+                row.amopfamily,
+                row.amoplefttype,
+                row.amoprighttype,
+                EQUAL_STRATEGY,
+            )?;
             self.catalog.operator_by_oid(oid)
         };
         operators.iter().map(equality).collect()
     }
 
     /// Builds an operator call, and checks that it returns boolean.
-    pub(crate) fn boolean_call(
+    pub(crate) fn make_boolean_op_call(
         &mut self,
         name: &ast::OpName,
         left: Expr,
@@ -196,7 +215,7 @@ impl Analyzer<'_> {
         if null(right) || null(left) {
             let kind = self.expr_kind();
             let other = if null(right) { left } else { right };
-            let arg = self.expr(other, kind)?;
+            let arg = self.transform_expr(other, kind)?;
             // `x IS DISTINCT FROM NULL` holds when x is not null, whatever its fields.
             return Ok(Expr::IsNull { arg: Box::new(arg), negated: !negated, row: false });
         }
@@ -204,7 +223,7 @@ impl Analyzer<'_> {
             return self.make_row_distinct(left, right, negated, position);
         }
         let expr_kind = self.expr_kind();
-        let (l, r) = (self.expr(left, expr_kind)?, self.expr(right, expr_kind)?);
+        let (l, r) = (self.transform_expr(left, expr_kind)?, self.transform_expr(right, expr_kind)?);
         self.make_distinct(l, r, negated, position, (left.location(), right.location()))
     }
 
@@ -217,7 +236,7 @@ impl Analyzer<'_> {
         positions: (usize, usize),
     ) -> PgResult<Expr> {
         let Expr::Call(call) =
-            self.make_implied_op(&ast::OpName::bare("="), left, right, position, positions)?
+            self.make_implied_op(&ast::OpName::unqualified("="), left, right, position, positions)?
         else {
             unreachable!("operators become calls");
         };
@@ -242,16 +261,16 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, "unequal number of entries in row expressions")
                 .at(Some(position)));
         }
-        let (left, right) = (self.row_fields(left)?, self.row_fields(right)?);
+        let (left, right) = (self.transform_row_fields(left)?, self.transform_row_fields(right)?);
         let mut tests = Vec::with_capacity(left.len());
         for ((l, lp), (r, rp)) in left.into_iter().zip(right) {
             tests.push(self.make_distinct(l, r, negated, position, (lp, rp))?);
         }
         Ok(match (tests.len(), negated) {
-            (0, _) => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
+            (0, _) => crate::coerce::make_const(redoubt_functions::Datum::Bool(negated), types::BOOL),
             (1, _) => tests.pop().expect("there is one"),
             // Nest the ORs in pairs, as deparsed definitions show them, unless the tree would be too deep.
-            (..=MAX_NESTED_FIELDS, false) => {
+            (..=MAX_FIELDS_FOR_NESTED_OR, false) => {
                 tests.into_iter().reduce(|before, test| Expr::Or(vec![before, test])).expect("there are some")
             }
             (_, false) => Expr::Or(tests),
@@ -259,11 +278,17 @@ impl Analyzer<'_> {
         })
     }
 
-    pub(crate) fn null_if(&mut self, left: &ast::Expr, right: &ast::Expr, position: usize) -> PgResult<Expr> {
+    pub(crate) fn transform_null_if(
+        &mut self,
+        left: &ast::Expr,
+        right: &ast::Expr,
+        position: usize,
+    ) -> PgResult<Expr> {
         let expr_kind = self.expr_kind();
-        let (l, r) = (self.expr(left, expr_kind)?, self.expr(right, expr_kind)?);
+        let (l, r) = (self.transform_expr(left, expr_kind)?, self.transform_expr(right, expr_kind)?);
         let positions = (left.location(), right.location());
-        let Expr::Call(call) = self.make_implied_op(&ast::OpName::bare("="), l, r, position, positions)?
+        let Expr::Call(call) =
+            self.make_implied_op(&ast::OpName::unqualified("="), l, r, position, positions)?
         else {
             unreachable!("operators become calls");
         };
@@ -277,14 +302,14 @@ impl Analyzer<'_> {
 
     /// Analyzes IN. Constants and parameters of a common type become `= ANY (ARRAY[...])`. Rows, and items that contain
     /// columns, become a chain of comparisons.
-    pub(crate) fn in_list(
+    pub(crate) fn transform_in_list(
         &mut self,
         arg: &ast::Expr,
         list: &[ast::Expr],
         negated: bool,
         position: usize,
     ) -> PgResult<Expr> {
-        let name = ast::OpName::bare(if negated { "<>" } else { "=" });
+        let name = ast::OpName::unqualified(if negated { "<>" } else { "=" });
         let rows = matches!(arg, ast::Expr::Row { .. });
         let expr_kind = self.expr_kind();
         let mut constants: Vec<(Expr, usize)> = Vec::new();
@@ -294,12 +319,12 @@ impl Analyzer<'_> {
                 others.push(item);
                 continue;
             }
-            let expr = self.expr(item, expr_kind)?;
+            let expr = self.transform_expr(item, expr_kind)?;
             if has_var(&expr) { others.push(item) } else { constants.push((expr, item.location())) }
         }
         let mut tests = Vec::new();
         if constants.len() > 1 {
-            match self.in_list_as_array(arg, &name, &constants, negated, position)? {
+            match self.transform_in_list_as_array(arg, &name, &constants, negated, position)? {
                 Some(test) => tests.push(test),
                 None => others = list.iter().collect(),
             }
@@ -308,10 +333,10 @@ impl Analyzer<'_> {
         }
         for item in others {
             if let (ast::Expr::Row { fields: left, .. }, ast::Expr::Row { fields: right, .. }) = (arg, item) {
-                tests.push(self.row_comparison(&name, left, right, position)?);
+                tests.push(self.transform_row_comparison(&name, left, right, position)?);
                 continue;
             }
-            let (left, right) = (self.expr(arg, expr_kind)?, self.expr(item, expr_kind)?);
+            let (left, right) = (self.transform_expr(arg, expr_kind)?, self.transform_expr(item, expr_kind)?);
             let test = self.make_op(&name, Some(left), right, position, (arg.location(), item.location()))?;
             tests.push(self.coerce_to_boolean(test, "IN", position)?);
         }
@@ -323,7 +348,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds the `ANY (ARRAY[...])` form of IN, if all constants have a common scalar type.
-    fn in_list_as_array(
+    fn transform_in_list_as_array(
         &mut self,
         arg: &ast::Expr,
         name: &ast::OpName,
@@ -332,7 +357,7 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<Option<Expr>> {
         let expr_kind = self.expr_kind();
-        let left = self.expr(arg, expr_kind)?;
+        let left = self.transform_expr(arg, expr_kind)?;
         let mut all: Vec<(&Expr, usize)> = vec![(&left, arg.location())];
         all.extend(constants.iter().map(|(expr, position)| (expr, *position)));
         let common = match self.select_common_type(&all, "IN") {
@@ -350,9 +375,9 @@ impl Analyzer<'_> {
         }
         let mut elements = Vec::with_capacity(constants.len());
         for (expr, position) in constants {
-            elements.push(self.coerce_to_common(expr.clone(), common, "IN", *position)?);
+            elements.push(self.coerce_to_common_type(expr.clone(), common, "IN", *position)?);
         }
-        let ty = self.plain_type(array)?.with_collation(self.common_collation(&elements)?);
+        let ty = self.default_column_type(array)?.with_collation(self.common_collation(&elements)?);
         let array = Expr::Array { elements, element_type: common, multidim: false, ty };
         let positions = (arg.location(), constants[0].1);
         self.make_scalar_array_op(name, !negated, left, array, position, positions).map(Some)
@@ -362,7 +387,7 @@ impl Analyzer<'_> {
 /// Whether an expression refers to columns of the current query level.
 fn has_var(expr: &Expr) -> bool {
     // A subquery may refer to outer columns, and is not a constant in any case.
-    crate::visit::any(expr, &mut |node, _| {
+    crate::visit::any_node(expr, &mut |node, _| {
         matches!(node, Expr::Var(var) if var.levels_up == 0) || matches!(node, Expr::SubLink(_))
     })
 }

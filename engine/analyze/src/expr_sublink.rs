@@ -7,20 +7,25 @@ use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
-    pub(crate) fn sublink(&mut self, link: &ast::SubLink) -> PgResult<Expr> {
+    pub(crate) fn transform_sublink(&mut self, link: &ast::SubLink) -> PgResult<Expr> {
         self.check_sublink_allowed(link.pos)?;
         match &link.kind {
             ast::SubLinkKind::Exists => {
-                let query = self.sublink_query(&link.query)?;
-                self.make_sublink(SubLinkKind::Exists, query, Vec::new(), self.plain_type(types::BOOL)?)
+                let query = self.transform_sublink_query(&link.query)?;
+                self.make_sublink(
+                    SubLinkKind::Exists,
+                    query,
+                    Vec::new(),
+                    self.default_column_type(types::BOOL)?,
+                )
             }
             ast::SubLinkKind::Scalar => {
-                let query = self.sublink_query(&link.query)?;
+                let query = self.transform_sublink_query(&link.query)?;
                 let ty = self.single_column_type(&query, link.pos)?;
                 self.make_sublink(SubLinkKind::Expr, query, Vec::new(), ty)
             }
             ast::SubLinkKind::Array => {
-                let query = self.sublink_query(&link.query)?;
+                let query = self.transform_sublink_query(&link.query)?;
                 let element = self.single_column_type(&query, link.pos)?;
                 // If the column is itself an array with no array type of its own, the result has one more dimension.
                 let array = match self.catalog.array_type(element.type_oid)? {
@@ -37,29 +42,31 @@ impl Analyzer<'_> {
                     )
                     .at(Some(link.pos)));
                 };
-                let ty = ColumnType { typmod: element.typmod, ..self.plain_type(array)? }
+                let ty = ColumnType { typmod: element.typmod, ..self.default_column_type(array)? }
                     .with_collation(element.collation);
                 self.make_sublink(SubLinkKind::Array, query, Vec::new(), ty)
             }
             ast::SubLinkKind::Any { test, op, .. } => {
-                self.comparison_sublink(SubLinkKind::Any, test, op, link)
+                self.transform_comparison_sublink(SubLinkKind::Any, test, op, link)
             }
-            ast::SubLinkKind::All { test, op } => self.comparison_sublink(SubLinkKind::All, test, op, link),
+            ast::SubLinkKind::All { test, op } => {
+                self.transform_comparison_sublink(SubLinkKind::All, test, op, link)
+            }
         }
     }
 
     /// Analyzes `(a, b) op (SELECT c, d ...)`, where the subquery returns one row.
-    pub(crate) fn row_compare_sublink(
+    pub(crate) fn transform_row_compare_sublink(
         &mut self,
         op: &ast::OpName,
         test: &ast::Expr,
         link: &ast::SubLink,
     ) -> PgResult<Expr> {
         self.check_sublink_allowed(link.pos)?;
-        self.comparison_sublink(SubLinkKind::RowCompare, test, op, link)
+        self.transform_comparison_sublink(SubLinkKind::RowCompare, test, op, link)
     }
 
-    fn comparison_sublink(
+    fn transform_comparison_sublink(
         &mut self,
         kind: SubLinkKind,
         test: &ast::Expr,
@@ -73,9 +80,9 @@ impl Analyzer<'_> {
         };
         let mut left = Vec::with_capacity(raw.len());
         for field in &raw {
-            left.push((self.expr(field, expr_kind)?, field.location()));
+            left.push((self.transform_expr(field, expr_kind)?, field.location()));
         }
-        let query = self.sublink_query(&link.query)?;
+        let query = self.transform_sublink_query(&link.query)?;
         let columns: Vec<&TargetEntry> = query.target_list.iter().filter(|entry| !entry.junk).collect();
         let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(link.pos)));
         if left.len() < columns.len() {
@@ -91,10 +98,10 @@ impl Analyzer<'_> {
         let mut tests = Vec::with_capacity(left.len());
         for ((left, position), ty) in left.into_iter().zip(types) {
             let column = Expr::CaseTest(ty);
-            let call = self.boolean_call(op, left, column, link.pos, (position, link.pos))?;
+            let call = self.make_boolean_op_call(op, left, column, link.pos, (position, link.pos))?;
             tests.push(SubLinkTest { left: call.args[0].clone(), call });
         }
-        self.make_sublink(kind, query, tests, self.plain_type(types::BOOL)?)
+        self.make_sublink(kind, query, tests, self.default_column_type(types::BOOL)?)
     }
 
     fn make_sublink(

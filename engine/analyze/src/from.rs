@@ -12,14 +12,18 @@ pub(crate) struct AnalyzedFromItem {
     /// The item's node in the join tree.
     pub item: FromItem,
     /// The namespace item that holds its output columns.
-    pub top_ns_item: NamespaceItem,
+    pub top_namespace_item: NamespaceItem,
     /// All namespace items that the FROM item makes visible, including `top_namespace_item`.
     pub namespace: Vec<NamespaceItem>,
 }
 
 impl AnalyzedFromItem {
-    pub fn single(item: NamespaceItem) -> AnalyzedFromItem {
-        AnalyzedFromItem { item: FromItem::Rte(item.rt), namespace: vec![item.clone()], top_ns_item: item }
+    pub fn from_namespace_item(item: NamespaceItem) -> AnalyzedFromItem {
+        AnalyzedFromItem {
+            item: FromItem::Rte(item.rt),
+            namespace: vec![item.clone()],
+            top_namespace_item: item,
+        }
     }
 }
 
@@ -30,57 +34,59 @@ impl Analyzer<'_> {
         for raw in list {
             self.env.check_interrupts()?;
             let AnalyzedFromItem { item, mut namespace, .. } = self.transform_from_item(raw)?;
-            Self::check_namespace_conflicts(&self.level().scope.items, &namespace)?;
+            Self::check_namespace_conflicts(&self.current_level().scope.items, &namespace)?;
             // Later FROM items can see this one only if they are LATERAL.
             set_lateral(&mut namespace, true, true);
-            self.level().scope.items.append(&mut namespace);
+            self.current_level().scope.items.append(&mut namespace);
             items.push(item);
         }
-        set_lateral(&mut self.level().scope.items, false, true);
+        set_lateral(&mut self.current_level().scope.items, false, true);
         Ok(items)
     }
 
     pub(crate) fn transform_from_item(&mut self, raw: &ast::TableRef) -> PgResult<AnalyzedFromItem> {
         match raw {
             ast::TableRef::Relation { relation, sample } => {
-                let item = self.range_relation(relation)?;
+                let item = self.transform_range_relation(relation)?;
                 if let Some(sample) = sample {
-                    let sample = self.table_sample(sample, relation.name.pos())?;
-                    let entry = self.level().rtable.last_mut().expect("the relation was just added");
+                    let sample = self.transform_table_sample(sample, relation.name.pos())?;
+                    let entry = self.current_level().rtable.last_mut().expect("the relation was just added");
                     entry.sample = Some(Box::new(sample));
                 }
-                Ok(AnalyzedFromItem::single(item))
+                Ok(AnalyzedFromItem::from_namespace_item(item))
             }
-            ast::TableRef::Subquery { lateral, query, alias, .. } => {
-                self.range_subquery(*lateral, query, alias.as_ref()).map(AnalyzedFromItem::single)
+            ast::TableRef::Subquery { lateral, query, alias, .. } => self
+                .transform_range_subquery(*lateral, query, alias.as_ref())
+                .map(AnalyzedFromItem::from_namespace_item),
+            ast::TableRef::Function(function) => {
+                self.transform_range_function(function).map(AnalyzedFromItem::from_namespace_item)
             }
-            ast::TableRef::Function(function) => self.range_function(function).map(AnalyzedFromItem::single),
-            ast::TableRef::Join(join) => self.range_join(join),
+            ast::TableRef::Join(join) => self.transform_join(join),
         }
     }
 
-    fn range_relation(&mut self, name: &ast::RelationName) -> PgResult<NamespaceItem> {
+    fn transform_range_relation(&mut self, name: &ast::RelationName) -> PgResult<NamespaceItem> {
         let alias = name.alias.as_ref();
         if name.name.parts.len() == 1
-            && let Some(item) = self.add_cte_reference(name.name.last(), alias)?
+            && let Some(item) = self.add_cte_reference(name.name.last_part(), alias)?
         {
             return Ok(item);
         }
         if name.name.parts.len() == 1
-            && let Some(function) = self.transition_table_function(name.name.last(), alias)
+            && let Some(function) = self.transition_table_function(name.name.last_part(), alias)
         {
-            return self.range_transition_table(&function);
+            return self.add_transition_table(&function);
         }
         let relation = self.open_relation(&name.name)?;
         if relation.kind == 'v' {
-            return self.range_view(&relation, alias);
+            return self.expand_view_in_from(&relation, alias);
         }
         let item = self.add_relation(&relation, alias, Perms::SELECT)?;
-        self.level().rtable[item.rt].only = !name.inherit;
+        self.current_level().rtable[item.rt].only = !name.inherit;
         Ok(item)
     }
 
-    fn range_subquery(
+    fn transform_range_subquery(
         &mut self,
         lateral: bool,
         query: &ast::Query,
@@ -99,11 +105,11 @@ impl Analyzer<'_> {
         expr_kind: ParseExprKind,
         f: impl FnOnce(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
-        let level = self.level();
+        let level = self.current_level();
         let before = (level.expr_kind.replace(expr_kind), level.scope.lateral_active);
         level.scope.lateral_active = lateral;
         let result = f(self);
-        let level = self.level();
+        let level = self.current_level();
         (level.expr_kind, level.scope.lateral_active) = before;
         result
     }

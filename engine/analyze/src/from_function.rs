@@ -3,10 +3,10 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{ColumnType, Expr, RangeFunction, RteKind};
-use crate::replica_status::is_in_star;
+use crate::replica_status::star_includes_column;
 use crate::scope::NamespaceItem;
-use crate::sort_group::contains;
-use crate::target::column_name;
+use crate::sort_group::contains_node;
+use crate::target::default_column_name;
 use crate::visit;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -23,17 +23,17 @@ struct FunctionColumns {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NamespaceItem> {
+    pub(crate) fn transform_range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NamespaceItem> {
         if let [(ast::Expr::Call(call), _)] = &raw.calls[..]
-            && crate::xml::construct_name(call) == Some("xmltable")
+            && crate::xml::xml_construct_name(call) == Some("xmltable")
         {
-            return self.xml_table(raw, call);
+            return self.transform_xml_table(raw, call);
         }
         if let [(ast::Expr::Json(json), _)] = &raw.calls[..]
             && let ast::JsonExprKind::Query(query) = &json.kind
             && matches!(query.path_query.kind, ast::JsonPathQueryKind::Rows(_))
         {
-            return self.json_table(raw, query);
+            return self.transform_json_table(raw, query);
         }
         let calls = expand_unnest(&raw.calls);
         if calls.len() > 1 && !raw.columns.is_empty() {
@@ -65,11 +65,11 @@ impl Analyzer<'_> {
         let mut first_name: Option<Arc<str>> = None;
         for (call, definitions) in &calls {
             let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
-                a.expr(call, ParseExprKind::FromFunction)
+                a.transform_expr(call, ParseExprKind::FromFunction)
             })?;
-            let value = self.resolve_unknown(value, Some(call.location()))?;
+            let value = self.resolve_unknown_to_text(value, Some(call.location()))?;
             check_nested_srfs(&value)?;
-            let name = column_name(call, &value);
+            let name = default_column_name(call, &value);
             let definitions = if definitions.is_empty() { &raw.columns[..] } else { definitions };
             let alias = raw.alias.as_ref().filter(|_| single);
             let column = alias.map_or(&name, |alias| &alias.name.name);
@@ -78,7 +78,8 @@ impl Analyzer<'_> {
                 row_type = yielded.row_type;
             } else {
                 // Aliases name the following columns by position, so those positions must not shift.
-                let count = (0..yielded.names.len()).take_while(|index| is_in_star(&value, *index)).count();
+                let count =
+                    (0..yielded.names.len()).take_while(|index| star_includes_column(&value, *index)).count();
                 yielded.names.truncate(count);
                 yielded.columns.truncate(count);
             }
@@ -89,21 +90,26 @@ impl Analyzer<'_> {
         }
         if raw.ordinality {
             names.push("ordinality".into());
-            columns.push(self.plain_type(types::INT8)?);
+            columns.push(self.default_column_type(types::INT8)?);
         }
         let own = |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth);
-        let lateral = raw.lateral || functions.iter().any(|function| contains(&function.call, &own));
+        let lateral = raw.lateral || functions.iter().any(|function| contains_node(&function.call, &own));
         let name = first_name.unwrap_or_else(|| "".into());
         let kind = RteKind::Function { functions, with_ordinality: raw.ordinality };
-        let mut item = self.add_entry(kind, &name, names, columns, raw.alias.as_ref())?;
+        let mut item = self.add_range_table_entry(kind, &name, names, columns, raw.alias.as_ref())?;
         item.row_type = row_type;
-        self.level().rtable[item.rt].lateral = lateral;
+        self.current_level().rtable[item.rt].lateral = lateral;
         Ok(item)
     }
 
     /// Returns the columns that `*` expands to for a FROM item, omitting the hidden columns of
     /// `aurora_replica_status()`.
-    pub(crate) fn star_columns(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
+    pub(crate) fn expand_star_columns(
+        &mut self,
+        up: usize,
+        item: usize,
+        position: usize,
+    ) -> Vec<(Arc<str>, Expr)> {
         let mut columns = self.expand_item(up, item, position);
         columns.retain(|(_, value)| {
             let Expr::Var(var) = value else { return true };
@@ -113,7 +119,8 @@ impl Analyzer<'_> {
             };
             let mut all =
                 functions.iter().flat_map(|f| (0..f.columns.len()).map(move |index| (&f.call, index)));
-            all.nth((var.attno as usize).wrapping_sub(1)).is_none_or(|(call, index)| is_in_star(call, index))
+            all.nth((var.attno as usize).wrapping_sub(1))
+                .is_none_or(|(call, index)| star_includes_column(call, index))
         });
         columns
     }
@@ -138,7 +145,7 @@ impl Analyzer<'_> {
         };
         let outputs = match (&proc, value) {
             (Some(proc), Expr::Call(call)) if ty.type_oid == types::RECORD => {
-                self.output_columns(proc, &call.arg_types)?
+                self.output_parameter_columns(proc, &call.arg_types)?
             }
             _ => None,
         };
@@ -152,7 +159,7 @@ impl Analyzer<'_> {
             if definitions.is_empty() {
                 return refuse("a column definition list is required for functions returning \"record\"");
             }
-            return self.defined_columns(definitions);
+            return self.transform_column_definitions(definitions);
         }
         if self.is_composite(ty.type_oid)? {
             if !definitions.is_empty() {
@@ -181,13 +188,13 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(position)));
         }
         // A single named output parameter gives its name to the column.
-        let name = proc.as_deref().and_then(output_name).unwrap_or_else(|| column.clone());
+        let name = proc.as_deref().and_then(output_parameter_name).unwrap_or_else(|| column.clone());
         Ok(FunctionColumns { names: vec![name], columns: vec![ty], row_type: 0 })
     }
 
     /// The columns of a function with several output parameters.
     #[allow(clippy::type_complexity)] // Names and types, which the caller takes apart at once.
-    pub(crate) fn output_columns(
+    pub(crate) fn output_parameter_columns(
         &self,
         proc: &PgProc,
         arg_types: &[Oid],
@@ -202,14 +209,17 @@ impl Analyzer<'_> {
             let name = name.filter(|name| !name.is_empty()).cloned();
             names.push(name.unwrap_or_else(|| format!("column{}", names.len() + 1).into()));
             let mut declared = proc.proargtypes.clone();
-            let oid = self.resolve_generics(arg_types, &mut declared, *oid)?;
-            columns.push(self.plain_type(oid)?);
+            let oid = self.resolve_polymorphic_types(arg_types, &mut declared, *oid)?;
+            columns.push(self.default_column_type(oid)?);
         }
         Ok(if columns.is_empty() { None } else { Some((names, columns)) })
     }
 
     /// Analyzes a column definition list such as `AS (a int, b text)`.
-    fn defined_columns(&mut self, definitions: &[ast::ColumnDefinition]) -> PgResult<FunctionColumns> {
+    fn transform_column_definitions(
+        &mut self,
+        definitions: &[ast::ColumnDefinition],
+    ) -> PgResult<FunctionColumns> {
         let (mut names, mut columns): (Vec<Arc<str>>, Vec<ColumnType>) = Default::default();
         for definition in definitions {
             let name = &definition.name.name;
@@ -218,7 +228,7 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::DUPLICATE_COLUMN, message));
             }
             let (oid, typmod) = self.resolve_type_name(&definition.type_name)?;
-            let mut ty = ColumnType { typmod, ..self.plain_type(oid)? };
+            let mut ty = ColumnType { typmod, ..self.default_column_type(oid)? };
             let is_record = matches!(oid, types::RECORD | types::RECORD_ARRAY);
             if self.type_info(oid)?.typtype == 'p' && !is_record {
                 let message = format!("column \"{name}\" has pseudo-type {}", self.type_name(oid)?);
@@ -260,7 +270,7 @@ fn expand_unnest(
         match call {
             ast::Expr::Call(unnest)
                 if unnest.name.parts.len() == 1
-                    && &*unnest.name.last().name == "unnest"
+                    && &*unnest.name.last_part().name == "unnest"
                     && unnest.args.len() > 1
                     && unnest.args.iter().all(|arg| arg.name.is_none())
                     && !unnest.distinct
@@ -284,7 +294,7 @@ fn expand_unnest(
 }
 
 /// The name of a function's only output parameter (`get_func_result_name`).
-fn output_name(proc: &PgProc) -> Option<Arc<str>> {
+fn output_parameter_name(proc: &PgProc) -> Option<Arc<str>> {
     let (modes, names) = (proc.proargmodes.as_ref()?, proc.proargnames.as_ref()?);
     let mut outputs = modes.iter().zip(names).filter(|(mode, _)| matches!(mode, 'o' | 'b' | 't'));
     match (outputs.next(), outputs.next()) {

@@ -30,9 +30,9 @@ fn declares_unknown_argument(proc: &PgProc) -> bool {
 pub(crate) struct FunctionMatch {
     pub proc: Arc<PgProc>,
     /// For a call in named notation, the index of the argument passed for each parameter.
-    pub arg_order: Option<Vec<Option<usize>>>,
+    pub arg_index_by_param: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
-    pub variadic_from: Option<usize>,
+    pub variadic_start: Option<usize>,
     /// Whether another function in the same schema accepts the same arguments, through defaults or VARIADIC.
     pub is_ambiguous: bool,
 }
@@ -77,13 +77,13 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a raw function call (`ParseFuncOrColumn`).
-    pub(crate) fn func_call(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
+    pub(crate) fn transform_func_call(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
         let expr_kind = self.expr_kind();
         let mut args = Vec::with_capacity(call.args.len());
         let mut names: Vec<Option<Arc<str>>> = Vec::new();
         let mut positions = Vec::with_capacity(call.args.len());
         for arg in &call.args {
-            let value = self.expr(&arg.value, expr_kind)?;
+            let value = self.transform_expr(&arg.value, expr_kind)?;
             // JDBC sends the OUT parameters of a call as parameters of type void.
             if matches!(value, Expr::Param { ty, .. } if ty.type_oid == types::VOID) && !call.within_group {
                 continue;
@@ -97,7 +97,7 @@ impl Analyzer<'_> {
         if call.within_group {
             // Ordered-set aggregates take the sort keys as further arguments.
             for sort in &call.order_by {
-                args.push(self.expr(&sort.expr, expr_kind)?);
+                args.push(self.transform_expr(&sort.expr, expr_kind)?);
                 positions.push(sort.expr.location());
                 names.push(None);
             }
@@ -105,7 +105,7 @@ impl Analyzer<'_> {
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let found = self.find_function(&call.name, &actual, &names, call.variadic)?;
         match found {
-            FunctionLookup::Function(candidate) if !candidate.target.is_ambiguous => {
+            FunctionLookup::Function(candidate) if !candidate.function_or_operator.is_ambiguous => {
                 self.finish_call(call, candidate, args, positions)
             }
             FunctionLookup::Cast(target) => {
@@ -123,7 +123,7 @@ impl Analyzer<'_> {
             FunctionLookup::NotFound
                 if names.iter().all(Option::is_none) && actual.len() == 1 && !call.star =>
             {
-                match self.call_as_field(call, args.pop().expect("one argument"))? {
+                match self.try_call_as_field(call, args.pop().expect("one argument"))? {
                     Some(field) => Ok(field),
                     None => Err(self.missing_function_error(call, &actual, &names)?),
                 }
@@ -131,7 +131,10 @@ impl Analyzer<'_> {
             FunctionLookup::NotFound => Err(self.missing_function_error(call, &actual, &names)?),
             FunctionLookup::Function(_) | FunctionLookup::Ambiguous => Err(PgError::new(
                 code::AMBIGUOUS_FUNCTION,
-                format!("function {} is not unique", self.signature(&call.name.dotted(), &actual, &names)?),
+                format!(
+                    "function {} is not unique",
+                    self.format_call_signature(&call.name.to_dotted_string(), &actual, &names)?
+                ),
             )
             .hint("Could not choose a best candidate function. You might need to add explicit type casts.")
             .at(Some(call.pos))),
@@ -139,19 +142,19 @@ impl Analyzer<'_> {
     }
 
     /// Tries to resolve `f(x)` as field `f` of the composite `x`.
-    fn call_as_field(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
+    fn try_call_as_field(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
         let plain =
             call.name.parts.len() == 1 && call.over.is_none() && call.filter.is_none() && !call.distinct;
         let composite = matches!(self.type_info(arg.ty().type_oid)?.typtype, 'c');
         if !plain || !composite {
             return Ok(None);
         }
-        self.select_field(arg, &call.name.last().name)
+        self.select_field(arg, &call.name.last_part().name)
     }
 
     /// Tries to resolve `(x).f` as the call `f(x)`.
-    pub(crate) fn field_as_call(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
-        let mut call = ast::FuncCall::system("", Vec::new(), name.pos);
+    pub(crate) fn try_field_as_call(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
+        let mut call = ast::FuncCall::in_pg_catalog("", Vec::new(), name.pos);
         (call.name.parts, call.sql_syntax) = (vec![name.clone()], false);
         match self.find_function(&call.name, &[arg.ty().type_oid], &[None], false)? {
             FunctionLookup::Function(found) => {
@@ -167,9 +170,9 @@ impl Analyzer<'_> {
         actual: &[Oid],
         names: &[Option<Arc<str>>],
     ) -> PgResult<PgError> {
-        let signature = self.signature(&call.name.dotted(), actual, names)?;
+        let signature = self.format_call_signature(&call.name.to_dotted_string(), actual, names)?;
         if call.star {
-            let dotted = call.name.dotted();
+            let dotted = call.name.to_dotted_string();
             return Ok(PgError::new(code::UNDEFINED_FUNCTION, format!("function {dotted}() does not exist"))
                 .hint("No function matches the given name and argument types. You might need to add explicit type casts.")
                 .at(Some(call.pos)));
@@ -179,7 +182,7 @@ impl Analyzer<'_> {
             .at(Some(call.pos)))
     }
 
-    pub(crate) fn signature(
+    pub(crate) fn format_call_signature(
         &self,
         name: &str,
         actual: &[Oid],
@@ -207,14 +210,14 @@ impl Analyzer<'_> {
         let FunctionLookup::Function(found) = self.find_function(name, actual, &names, true)? else {
             return Ok(None);
         };
-        let (proc, mut parameters) = (found.target.proc, found.args);
+        let (proc, mut parameter_types) = (found.function_or_operator.proc, found.arg_types);
         let is_open = actual.iter().any(|oid| crate::coerce::is_polymorphic(*oid));
-        let result = match is_open {
+        let result_type = match is_open {
             // The actual result type depends on how the polymorphic caller is itself called.
             true => proc.prorettype,
-            false => self.resolve_generics(actual, &mut parameters, proc.prorettype)?,
+            false => self.resolve_polymorphic_types(actual, &mut parameter_types, proc.prorettype)?,
         };
-        Ok(Some(ResolvedFunction { proc, parameters, result }))
+        Ok(Some(ResolvedFunction { proc, parameter_types, result_type }))
     }
 
     /// Looks up a function by name and argument types (`func_get_detail`).
@@ -226,13 +229,14 @@ impl Analyzer<'_> {
         variadic: bool,
     ) -> PgResult<FunctionLookup> {
         let candidates = self.function_candidates(name, actual, names, variadic)?;
-        let exact: Vec<usize> = (0..candidates.len()).filter(|i| candidates[*i].args == actual).collect();
+        let exact: Vec<usize> =
+            (0..candidates.len()).filter(|i| candidates[*i].arg_types == actual).collect();
         if let Some(first) = exact.first() {
             return Ok(FunctionLookup::Function(candidates[*first].clone()));
         }
         if actual.len() == 1
             && names[0].is_none()
-            && let Some(target) = self.call_as_cast(name, actual[0])?
+            && let Some(target) = self.try_call_as_cast(name, actual[0])?
         {
             return Ok(FunctionLookup::Cast(target));
         }
@@ -249,13 +253,13 @@ impl Analyzer<'_> {
 
     /// Resolves a one-argument call of a type name as a cast, if the cast is binary-compatible or goes through text
     /// I/O.
-    fn call_as_cast(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
+    fn try_call_as_cast(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
         let found = match self.schema_qualifier(name)? {
             Some(schema) => {
                 let Some(namespace) = self.lookup_namespace(&schema.name)? else { return Ok(None) };
-                self.catalog.type_by_name(namespace, &name.last().name)?
+                self.catalog.type_by_name(namespace, &name.last_part().name)?
             }
-            None => match self.catalog.type_in_path(self.path, &name.last().name)? {
+            None => match self.catalog.type_in_path(self.search_path, &name.last_part().name)? {
                 Some(found) if self.is_temp_schema(found.typnamespace)? => None,
                 found => found,
             },
@@ -285,10 +289,10 @@ impl Analyzer<'_> {
         variadic: bool,
     ) -> PgResult<Vec<Candidate<FunctionMatch>>> {
         let path = match self.schema_qualifier(name)? {
-            Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
-            None => self.path.to_vec(),
+            Some(schema) => vec![self.lookup_explicit_namespace(&schema.name, schema.pos)?],
+            None => self.search_path.to_vec(),
         };
-        let procs = self.catalog.procs_for_path(&name.last().name, &path)?;
+        let procs = self.catalog.procs_for_path(&name.last_part().name, &path)?;
         let mut found: Vec<Candidate<FunctionMatch>> = Vec::new();
         for schema in path {
             if name.schema().is_none()
@@ -302,19 +306,20 @@ impl Analyzer<'_> {
             {
                 let Some(candidate) = match_arguments(proc, actual.len(), names, variadic) else { continue };
                 // Among candidates with the same declared types, the one earlier in the path or without VARIADIC wins.
-                match found.iter_mut().find(|other| other.args == candidate.args) {
+                match found.iter_mut().find(|other| other.arg_types == candidate.arg_types) {
                     Some(other)
-                        if other.target.variadic_from.is_some()
-                            && candidate.target.variadic_from.is_none()
-                            && other.target.proc.pronamespace == schema =>
+                        if other.function_or_operator.variadic_start.is_some()
+                            && candidate.function_or_operator.variadic_start.is_none()
+                            && other.function_or_operator.proc.pronamespace == schema =>
                     {
                         *other = candidate;
                     }
                     Some(other) => {
-                        other.target.is_ambiguous |= other.target.proc.oid != proc.oid
-                            && other.target.proc.pronamespace == schema
-                            && other.target.variadic_from.is_some()
-                                == candidate.target.variadic_from.is_some();
+                        other.function_or_operator.is_ambiguous |= other.function_or_operator.proc.oid
+                            != proc.oid
+                            && other.function_or_operator.proc.pronamespace == schema
+                            && other.function_or_operator.variadic_start.is_some()
+                                == candidate.function_or_operator.variadic_start.is_some();
                     }
                     None => found.push(candidate),
                 }
@@ -330,19 +335,19 @@ impl Analyzer<'_> {
         args: Vec<Expr>,
         positions: Vec<usize>,
     ) -> PgResult<Expr> {
-        let proc = found.target.proc.clone();
+        let proc = found.function_or_operator.proc.clone();
         self.check_aggregate_syntax(call, &proc)?;
-        let mut declared = found.args.clone();
+        let mut declared = found.arg_types.clone();
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let mut args = args;
         let mut positions = positions;
         let defaults = self.reorder_and_add_defaults(&found, &mut args, &mut positions, &mut declared)?;
         let all_actual: Vec<Oid> =
             if defaults { args.iter().map(|arg| arg.ty().type_oid).collect() } else { actual };
-        let result = self.resolve_generics(&all_actual, &mut declared, proc.prorettype)?;
+        let result = self.resolve_polymorphic_types(&all_actual, &mut declared, proc.prorettype)?;
         let mut args = self.coerce_args(args, &declared, &positions)?;
-        if let Some(first) = found.target.variadic_from {
-            args = self.gather_variadic(args, first)?;
+        if let Some(first) = found.function_or_operator.variadic_start {
+            args = self.collect_variadic_args(args, first)?;
         }
         if call.variadic
             && proc.provariadic == types::ANY
@@ -355,14 +360,14 @@ impl Analyzer<'_> {
         // With several WITHIN GROUP keys, each has its own collation.
         let collation =
             if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
-        let ty = self.plain_type(result)?.with_collation(collation);
+        let ty = self.default_column_type(result)?.with_collation(collation);
         self.add_compression_args(proc.oid, &mut args);
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         if call.over.is_some() {
-            return self.window_call(call, &proc, args, arg_types, ty, collation);
+            return self.transform_window_call(call, &proc, args, arg_types, ty, collation);
         }
         match proc.prokind {
-            'a' => self.aggregate_call(call, &proc, args, ty, collation),
+            'a' => self.transform_aggregate_call(call, &proc, args, ty, collation),
             'w' => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", proc.proname),
@@ -370,7 +375,10 @@ impl Analyzer<'_> {
             .at(Some(call.pos))),
             'p' if self.expr_kind() != ParseExprKind::CallArgument => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
-                format!("{} is a procedure", self.signature(&call.name.dotted(), &all_actual, &[])?),
+                format!(
+                    "{} is a procedure",
+                    self.format_call_signature(&call.name.to_dotted_string(), &all_actual, &[])?
+                ),
             )
             .hint("To call a procedure, use CALL.")
             .at(Some(call.pos))),
@@ -382,8 +390,9 @@ impl Analyzer<'_> {
                     arg_types,
                     ty,
                     input_collation: collation,
-                    variadic: call.variadic && proc.provariadic != 0 || found.target.variadic_from.is_some(),
-                    form: crate::func_match::call_form(call, &found.target),
+                    variadic: call.variadic && proc.provariadic != 0
+                        || found.function_or_operator.variadic_start.is_some(),
+                    form: crate::func_match::call_form(call, &found.function_or_operator),
                     position: Some(call.pos),
                     ..self.make_call(&proc, args)
                 })))
@@ -393,7 +402,7 @@ impl Analyzer<'_> {
 
     /// Checks DISTINCT, ORDER BY, FILTER, * and OVER, which only aggregates and window functions accept.
     fn check_aggregate_syntax(&self, call: &ast::FuncCall, proc: &PgProc) -> PgResult<()> {
-        let name = call.name.dotted();
+        let name = call.name.to_dotted_string();
         let refuse = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
         let kind_is_plain = matches!(proc.prokind, 'f' | 'p');
         if kind_is_plain {
@@ -435,15 +444,15 @@ impl Analyzer<'_> {
         positions: &mut Vec<usize>,
         declared: &mut Vec<Oid>,
     ) -> PgResult<bool> {
-        let proc = &found.target.proc;
+        let proc = &found.function_or_operator.proc;
         let parameters = proc.pronargs as usize;
         // VARIADIC "any" takes more arguments than there are parameters.
-        if found.target.arg_order.is_none()
-            && (found.target.variadic_from.is_some() || args.len() >= parameters)
+        if found.function_or_operator.arg_index_by_param.is_none()
+            && (found.function_or_operator.variadic_start.is_some() || args.len() >= parameters)
         {
             return Ok(false);
         }
-        let order = match &found.target.arg_order {
+        let order = match &found.function_or_operator.arg_index_by_param {
             Some(order) => order.clone(),
             None => (0..parameters).map(|i| (i < args.len()).then_some(i)).collect(),
         };
@@ -467,21 +476,26 @@ impl Analyzer<'_> {
     }
 
     /// Collects the arguments from index `first` onward into one array.
-    fn gather_variadic(&mut self, mut args: Vec<Expr>, first: usize) -> PgResult<Vec<Expr>> {
+    fn collect_variadic_args(&mut self, mut args: Vec<Expr>, first: usize) -> PgResult<Vec<Expr>> {
         let elements = args.split_off(first);
         let element_type = elements[0].ty().type_oid;
         let array = self
             .catalog
             .array_type(element_type)?
             .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, "could not find array type for data type"))?;
-        let ty = self.plain_type(array)?.with_collation(self.common_collation(&elements)?);
+        let ty = self.default_column_type(array)?.with_collation(self.common_collation(&elements)?);
         args.push(Expr::Array { elements, element_type, multidim: false, ty });
         Ok(args)
     }
 
     /// Builds a sort key with its operators and NULLS order.
-    pub(crate) fn order_key(&self, expr: Expr, sort: &ast::SortBy, position: usize) -> PgResult<OrderKey> {
-        self.check_determinate(&expr)?;
+    pub(crate) fn make_order_key(
+        &self,
+        expr: Expr,
+        sort: &ast::SortBy,
+        position: usize,
+    ) -> PgResult<OrderKey> {
+        self.check_collation_determinate(&expr)?;
         let (less, equal, greater) = self.sort_group_operators(expr.ty().type_oid, Some(position))?;
         let descending = match &sort.direction {
             ast::SortDirection::Default | ast::SortDirection::Asc => false,
@@ -489,7 +503,7 @@ impl Analyzer<'_> {
             ast::SortDirection::Using(name) => {
                 let oid = expr.ty().type_oid;
                 let (sort_operator, eq_operator, descending) =
-                    self.using_operator(name, oid, sort.pos.unwrap_or(position))?;
+                    self.resolve_using_operator(name, oid, sort.pos.unwrap_or(position))?;
                 let nulls_first = sort.nulls_first.unwrap_or(descending);
                 return Ok(OrderKey { expr, descending, nulls_first, sort_operator, eq_operator });
             }
@@ -503,7 +517,7 @@ impl Analyzer<'_> {
         })
     }
 
-    pub(crate) fn window_call(
+    pub(crate) fn transform_window_call(
         &mut self,
         call: &ast::FuncCall,
         proc: &PgProc,
@@ -540,7 +554,7 @@ impl Analyzer<'_> {
         let filter = match &call.filter {
             Some(filter) => {
                 let position = filter.location();
-                let filter = self.expr(filter, ParseExprKind::Filter)?;
+                let filter = self.transform_expr(filter, ParseExprKind::Filter)?;
                 Some(self.coerce_to_boolean(filter, "FILTER", position)?)
             }
             None => None,

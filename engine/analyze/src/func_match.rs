@@ -18,25 +18,25 @@ pub(crate) fn match_arguments(
     let parameters = proc.pronargs as usize;
     let defaults = proc.pronargdefaults as usize;
     if names.iter().any(Option::is_some) {
-        let order = match_named(proc, count, names)?;
+        let order = match_named_arguments(proc, count, names)?;
         // The array for a variadic parameter must be the last argument, marked with VARIADIC.
         if proc.provariadic != 0 && !(variadic && order.last() == Some(&Some(count - 1))) {
             return None;
         }
         // Declared types in the order of the actual arguments.
-        let mut args = vec![0; count];
+        let mut arg_types = vec![0; count];
         for (parameter, source) in order.iter().enumerate() {
             if let Some(index) = source {
-                args[*index] = proc.proargtypes[parameter];
+                arg_types[*index] = proc.proargtypes[parameter];
             }
         }
         return Some(Candidate {
-            args,
-            target: FunctionMatch {
+            arg_types,
+            function_or_operator: FunctionMatch {
                 proc: proc.clone(),
                 is_ambiguous: false,
-                arg_order: Some(order),
-                variadic_from: None,
+                arg_index_by_param: Some(order),
+                variadic_start: None,
             },
         });
     }
@@ -46,10 +46,15 @@ pub(crate) fn match_arguments(
         let mut args = proc.proargtypes[..first].to_vec();
         args.resize(count, proc.provariadic);
         // VARIADIC "any" takes its arguments as they are.
-        let variadic_from = (proc.provariadic != types::ANY).then_some(first);
+        let variadic_start = (proc.provariadic != types::ANY).then_some(first);
         return Some(Candidate {
-            args,
-            target: FunctionMatch { proc: proc.clone(), is_ambiguous: false, arg_order: None, variadic_from },
+            arg_types: args,
+            function_or_operator: FunctionMatch {
+                proc: proc.clone(),
+                is_ambiguous: false,
+                arg_index_by_param: None,
+                variadic_start,
+            },
         });
     }
 
@@ -58,19 +63,23 @@ pub(crate) fn match_arguments(
     }
     let args = proc.proargtypes[..count].to_vec();
     Some(Candidate {
-        args,
-        target: FunctionMatch {
+        arg_types: args,
+        function_or_operator: FunctionMatch {
             proc: proc.clone(),
             is_ambiguous: false,
-            arg_order: None,
-            variadic_from: None,
+            arg_index_by_param: None,
+            variadic_start: None,
         },
     })
 }
 
 /// Maps each parameter to its actual argument in named notation. Every parameter without an argument must have a
 /// default (`MatchNamedCall`).
-fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Option<Vec<Option<usize>>> {
+fn match_named_arguments(
+    proc: &PgProc,
+    count: usize,
+    names: &[Option<Arc<str>>],
+) -> Option<Vec<Option<usize>>> {
     let parameters = proc.pronargs as usize;
     if count > parameters {
         return None;
@@ -105,7 +114,7 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
 /// Determines how a call is printed. Defaults are expanded in the tree, so a call that uses them records which
 /// parameters were written.
 pub(crate) fn call_form(call: &redoubt_sql::tree::FuncCall, found: &FunctionMatch) -> CallForm {
-    match &found.arg_order {
+    match &found.arg_index_by_param {
         Some(order) => {
             let mut places: Vec<usize> = (0..order.len()).filter(|param| order[*param].is_some()).collect();
             places.sort_by_key(|index| order[*index]);

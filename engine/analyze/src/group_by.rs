@@ -7,9 +7,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 
 /// Maximum number of grouping sets after expansion.
-const MAX_SETS: usize = 4096;
+const MAX_GROUPING_SETS: usize = 4096;
 /// Maximum number of elements in a CUBE.
-const MAX_CUBE: usize = 12;
+const MAX_CUBE_ELEMENTS: usize = 12;
 
 /// The grouping keys and, if there are grouping sets, the expanded sets (as indexes into the keys) and their original
 /// form.
@@ -36,23 +36,25 @@ impl GroupingItem {
     fn expand(&self) -> Option<Vec<Vec<usize>>> {
         Some(match self {
             Self::Keys(keys) => vec![keys.clone()],
-            Self::Rollup(parts) => (0..=parts.len()).rev().map(|length| union(&parts[..length])).collect(),
+            Self::Rollup(parts) => {
+                (0..=parts.len()).rev().map(|length| union_of_keys(&parts[..length])).collect()
+            }
             Self::Cube(parts) => (0..1usize << parts.len())
                 .map(|mask| {
                     let chosen = parts.iter().enumerate().filter(|(bit, _)| mask & (1 << bit) != 0);
-                    union(&chosen.map(|(_, part)| part.clone()).collect::<Vec<_>>())
+                    union_of_keys(&chosen.map(|(_, part)| part.clone()).collect::<Vec<_>>())
                 })
                 .collect(),
             Self::Sets(items) => items.iter().try_fold(Vec::new(), |mut sets, item| {
                 sets.extend(item.expand()?);
-                (sets.len() <= MAX_SETS).then_some(sets)
+                (sets.len() <= MAX_GROUPING_SETS).then_some(sets)
             })?,
         })
     }
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn group_clause(
+    pub(crate) fn transform_group_clause(
         &mut self,
         select: &ast::Select,
         targets: &mut TargetList,
@@ -63,7 +65,7 @@ impl Analyzer<'_> {
         let mut product: Vec<Vec<usize>> = vec![Vec::new()];
         let mut items = Vec::new();
         for raw in &select.group_by {
-            let item = self.grouping_item(raw, targets, sort, &mut keys)?;
+            let item = self.transform_grouping_item(raw, targets, sort, &mut keys)?;
             if has_sets {
                 product = item
                     .expand()
@@ -94,7 +96,7 @@ impl Analyzer<'_> {
         ))
     }
 
-    fn grouping_item(
+    fn transform_grouping_item(
         &mut self,
         item: &ast::GroupBy,
         targets: &mut TargetList,
@@ -102,22 +104,24 @@ impl Analyzer<'_> {
         keys: &mut Vec<SortGroup>,
     ) -> PgResult<GroupingItem> {
         Ok(match item {
-            ast::GroupBy::Expr(expr) => GroupingItem::Keys(self.grouping_exprs(expr, targets, sort, keys)?),
+            ast::GroupBy::Expr(expr) => {
+                GroupingItem::Keys(self.transform_grouping_exprs(expr, targets, sort, keys)?)
+            }
             ast::GroupBy::Empty { .. } => GroupingItem::Keys(Vec::new()),
             ast::GroupBy::Rollup { items, .. } => {
-                GroupingItem::Rollup(self.grouping_parts(items, targets, sort, keys)?)
+                GroupingItem::Rollup(self.transform_grouping_elements(items, targets, sort, keys)?)
             }
             ast::GroupBy::Cube { items, pos } => {
-                if items.len() > MAX_CUBE {
-                    let message = format!("CUBE is limited to {MAX_CUBE} elements");
+                if items.len() > MAX_CUBE_ELEMENTS {
+                    let message = format!("CUBE is limited to {MAX_CUBE_ELEMENTS} elements");
                     return Err(PgError::new(code::TOO_MANY_COLUMNS, message).at(Some(*pos)));
                 }
-                GroupingItem::Cube(self.grouping_parts(items, targets, sort, keys)?)
+                GroupingItem::Cube(self.transform_grouping_elements(items, targets, sort, keys)?)
             }
             ast::GroupBy::Sets { items, .. } => {
                 let mut sets = Vec::new();
                 for item in items {
-                    match self.grouping_item(item, targets, sort, keys)? {
+                    match self.transform_grouping_item(item, targets, sort, keys)? {
                         GroupingItem::Sets(inner) => sets.extend(inner),
                         other => sets.push(other),
                     }
@@ -127,18 +131,18 @@ impl Analyzer<'_> {
         })
     }
 
-    fn grouping_parts(
+    fn transform_grouping_elements(
         &mut self,
         items: &[ast::Expr],
         targets: &mut TargetList,
         sort: &[SortGroup],
         keys: &mut Vec<SortGroup>,
     ) -> PgResult<Vec<Vec<usize>>> {
-        items.iter().map(|item| self.grouping_exprs(item, targets, sort, keys)).collect()
+        items.iter().map(|item| self.transform_grouping_exprs(item, targets, sort, keys)).collect()
     }
 
     /// Resolves one GROUP BY expression to indexes of grouping keys. `(a, b)` is a list of two keys.
-    fn grouping_exprs(
+    fn transform_grouping_exprs(
         &mut self,
         raw: &ast::Expr,
         targets: &mut TargetList,
@@ -148,9 +152,9 @@ impl Analyzer<'_> {
         if let ast::Expr::Row { fields, explicit: false, .. } = raw {
             let mut all = Vec::with_capacity(fields.len());
             for field in fields {
-                all.extend(self.grouping_exprs(field, targets, sort, keys)?);
+                all.extend(self.transform_grouping_exprs(field, targets, sort, keys)?);
             }
-            return Ok(union(&[all]));
+            return Ok(union_of_keys(&[all]));
         }
         let target = self.find_target(raw, targets, ParseExprKind::GroupBy)?;
         if let Some(known) = keys.iter().position(|key| key.target == target) {
@@ -159,14 +163,14 @@ impl Analyzer<'_> {
         // A key that also appears in ORDER BY takes its sort options from there.
         let key = match sort.iter().find(|key| key.target == target) {
             Some(key) => *key,
-            None => self.group_key(targets, target, raw.location())?,
+            None => self.make_group_key(targets, target, raw.location())?,
         };
         keys.push(key);
         Ok(vec![keys.len() - 1])
     }
 
     /// Resolves the keys of PARTITION BY, by SQL99's rules.
-    pub(crate) fn partition_clause(
+    pub(crate) fn transform_partition_clause(
         &mut self,
         raw: &[ast::Expr],
         targets: &mut TargetList,
@@ -180,7 +184,7 @@ impl Analyzer<'_> {
             }
             keys.push(match sort.iter().find(|key| key.target == target) {
                 Some(key) => *key,
-                None => self.group_key(targets, target, expr.location())?,
+                None => self.make_group_key(targets, target, expr.location())?,
             });
         }
         Ok(keys)
@@ -189,14 +193,14 @@ impl Analyzer<'_> {
 
 /// The cross product of two lists of grouping sets. Returns `None` if it is too large.
 fn cross_product(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<usize>>> {
-    if left.len().checked_mul(right.len())? > MAX_SETS {
+    if left.len().checked_mul(right.len())? > MAX_GROUPING_SETS {
         return None;
     }
-    Some(left.iter().flat_map(|a| right.iter().map(|b| union(&[a.clone(), b.clone()]))).collect())
+    Some(left.iter().flat_map(|a| right.iter().map(|b| union_of_keys(&[a.clone(), b.clone()]))).collect())
 }
 
 /// Concatenates lists of grouping key indexes in order, without duplicates.
-fn union(parts: &[Vec<usize>]) -> Vec<usize> {
+fn union_of_keys(parts: &[Vec<usize>]) -> Vec<usize> {
     let mut all: Vec<usize> = Vec::new();
     for member in parts.iter().flatten() {
         if !all.contains(member) {
@@ -214,6 +218,6 @@ fn too_many_sets_error(item: &ast::GroupBy) -> PgError {
         | ast::GroupBy::Cube { pos, .. }
         | ast::GroupBy::Sets { pos, .. } => *pos,
     };
-    let message = format!("too many grouping sets present (maximum {MAX_SETS})");
+    let message = format!("too many grouping sets present (maximum {MAX_GROUPING_SETS})");
     PgError::new(code::STATEMENT_TOO_COMPLEX, message).at(Some(position))
 }

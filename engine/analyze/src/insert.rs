@@ -2,11 +2,11 @@
 //! generated columns).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::assign::{TargetColumn, assignment_entry, column_type};
+use crate::assign::{TargetColumn, column_type, make_assignment_entry};
 use crate::from::AnalyzedFromItem;
 use crate::partial_assignment::AssignmentPath;
 use crate::query::{CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, TargetEntry};
-use crate::scope::var;
+use crate::scope::make_var;
 use crate::select::values_length_error;
 use crate::target::TargetList;
 use redoubt_catalog::Relation;
@@ -20,39 +20,39 @@ struct InsertSource {
     /// One value per column, with its source position.
     values: Vec<(Expr, usize)>,
     /// The FROM item that the values refer to.
-    item: Option<FromItem>,
+    from_item: Option<FromItem>,
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn insert(&mut self, raw: &ast::Insert) -> PgResult<Query> {
+    pub(crate) fn transform_insert(&mut self, raw: &ast::Insert) -> PgResult<Query> {
         if let Some(with) = &raw.with {
-            self.with_clause(with)?;
+            self.transform_with_clause(with)?;
         }
         let updates = raw.on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
         let perms = if updates { Perms::INSERT.union(Perms::UPDATE) } else { Perms::INSERT };
-        let (relation, target) = self.target_table(&raw.relation, perms)?;
-        let columns = self.insert_columns(&raw.columns, &relation)?;
-        let source = self.insert_source(raw, &relation, &columns)?;
+        let (relation, target) = self.open_target_table(&raw.relation, perms)?;
+        let columns = self.resolve_insert_columns(&raw.columns, &relation)?;
+        let source = self.transform_insert_source(raw, &relation, &columns)?;
         let mut assigned = Vec::with_capacity(columns.len());
         for (column, (value, _)) in columns.iter().zip(source.values) {
             let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);
-            assigned.push(assignment_entry(column, self.assign_part(none, &column.path, value)?));
+            assigned.push(make_assignment_entry(column, self.assign_part(none, &column.path, value)?));
         }
-        let entry = &mut self.level().rtable[target.rt];
+        let entry = &mut self.current_level().rtable[target.rt];
         entry.modified_columns.extend(assigned.iter().map(|entry| entry.target_attno));
         // The remaining clauses see only the target table, not a rule's OLD and NEW.
-        if self.levels[0].scope.is_rule && self.is_top_level() {
+        if self.levels[0].scope.has_rule_old_and_new && self.is_top_level() {
             self.levels[0].scope.items.clear();
         }
         let rt = target.rt;
-        self.level().scope.items = vec![target];
+        self.current_level().scope.items = vec![target];
         let on_conflict = match &raw.on_conflict {
-            Some(conflict) => Some(self.on_conflict(conflict, &relation, rt)?),
+            Some(conflict) => Some(self.transform_on_conflict(conflict, &relation, rt)?),
             None => None,
         };
-        let returning = self.returning(&raw.returning)?;
-        let mut query = self.finish_level(CommandType::Insert, TargetList::default());
-        query.jointree = FromExpr { items: source.item.into_iter().collect(), quals: None };
+        let returning = self.transform_returning(&raw.returning)?;
+        let mut query = self.build_query_from_level(CommandType::Insert, TargetList::default());
+        query.jointree = FromExpr { items: source.from_item.into_iter().collect(), quals: None };
         query.target_list = assigned;
         query.overriding_system = raw.overriding_system;
         query.result_relation = Some(rt);
@@ -62,22 +62,22 @@ impl Analyzer<'_> {
     }
 
     /// Builds `INSERT INTO relation VALUES ($1, ...)`, whose parameters have exactly the columns' types.
-    pub(crate) fn parameterized_insert(&mut self, relation: &Relation) -> PgResult<Query> {
+    pub(crate) fn make_parameterized_insert(&mut self, relation: &Relation) -> PgResult<Query> {
         let target = self.add_relation(relation, None, Perms(0))?;
-        let columns = self.insert_columns(&[], relation)?;
-        let mut query = self.finish_level(CommandType::Insert, TargetList::default());
+        let columns = self.resolve_insert_columns(&[], relation)?;
+        let mut query = self.build_query_from_level(CommandType::Insert, TargetList::default());
         for column in &columns {
             let ty = column_type(&relation.desc.attrs[column.attno as usize - 1]);
             query
                 .target_list
-                .push(assignment_entry(column, Expr::Param { number: column.attno as usize, ty }));
+                .push(make_assignment_entry(column, Expr::Param { number: column.attno as usize, ty }));
         }
         query.result_relation = Some(target.rt);
         Ok(query)
     }
 
     /// Resolves the target column list, which defaults to all columns (`checkInsertTargets`).
-    pub(crate) fn insert_columns(
+    pub(crate) fn resolve_insert_columns(
         &mut self,
         raw: &[ast::AssignTarget],
         relation: &Relation,
@@ -96,7 +96,7 @@ impl Analyzer<'_> {
         let mut columns: Vec<TargetColumn> = Vec::with_capacity(raw.len());
         for target in raw {
             let mut column = match relation.desc.position(&target.column.name) {
-                Some(_) => self.target_column(relation, &target.column)?,
+                Some(_) => self.resolve_target_column(relation, &target.column)?,
                 // INSERT reports a system column like any other nonexistent column.
                 None => {
                     let message = format!(
@@ -115,20 +115,20 @@ impl Analyzer<'_> {
                 return Err(PgError::new(code::DUPLICATE_COLUMN, message).at(Some(column.position)));
             }
             let attribute = &relation.desc.attrs[column.attno as usize - 1];
-            column.path = self.target_path(attribute, target, ParseExprKind::InsertTarget)?;
+            column.path = self.resolve_assignment_path(attribute, target, ParseExprKind::InsertTarget)?;
             columns.push(column);
         }
         Ok(columns)
     }
 
-    fn insert_source(
+    fn transform_insert_source(
         &mut self,
         raw: &ast::Insert,
         relation: &Relation,
         columns: &[TargetColumn],
     ) -> PgResult<InsertSource> {
         let Some(query) = &raw.source else {
-            return Ok(InsertSource { values: Vec::new(), item: None });
+            return Ok(InsertSource { values: Vec::new(), from_item: None });
         };
         let named = !raw.columns.is_empty();
         let plain = query.with.is_none()
@@ -137,17 +137,19 @@ impl Analyzer<'_> {
             && query.locking.is_empty();
         match &query.body {
             ast::QueryBody::Values { rows, .. } if plain && rows.len() == 1 => {
-                let row = self.expression_list(&rows[0], ParseExprKind::SingleValues, true)?;
-                let values = self.insert_row(row, relation, columns, named)?;
-                Ok(InsertSource { values, item: None })
+                let row = self.transform_expression_list(&rows[0], ParseExprKind::SingleValues, true)?;
+                let values = self.transform_insert_row(row, relation, columns, named)?;
+                Ok(InsertSource { values, from_item: None })
             }
-            ast::QueryBody::Values { rows, .. } if plain => self.insert_rows(rows, relation, columns, named),
-            _ => self.insert_query(query, relation, columns, named),
+            ast::QueryBody::Values { rows, .. } if plain => {
+                self.transform_insert_values(rows, relation, columns, named)
+            }
+            _ => self.transform_insert_select(query, relation, columns, named),
         }
     }
 
     /// Checks the number of values in a row and casts them to the column types (`transformInsertRow`).
-    pub(crate) fn insert_row(
+    pub(crate) fn transform_insert_row(
         &mut self,
         row: Vec<(Expr, usize)>,
         relation: &Relation,
@@ -164,7 +166,7 @@ impl Analyzer<'_> {
             let parenthesised = match row.as_slice() {
                 [(Expr::Row { fields, .. }, _)] => fields.len() == columns.len(),
                 [(Expr::Var(column), _)] if column.type_oid == types::RECORD => {
-                    self.row_width(column) == Some(columns.len())
+                    self.row_constructor_field_count(column) == Some(columns.len())
                 }
                 _ => false,
             };
@@ -185,8 +187,8 @@ impl Analyzer<'_> {
     }
 
     /// The number of fields of a subquery's output column, if it is a row constructor.
-    fn row_width(&mut self, column: &crate::query::Var) -> Option<usize> {
-        let RteKind::Subquery(query) = &self.level().rtable[column.rt].kind else { return None };
+    fn row_constructor_field_count(&mut self, column: &crate::query::Var) -> Option<usize> {
+        let RteKind::Subquery(query) = &self.current_level().rtable[column.rt].kind else { return None };
         match &query.target_list.get(column.attno as usize - 1)?.expr {
             Expr::Row { fields, .. } => Some(fields.len()),
             _ => None,
@@ -194,7 +196,7 @@ impl Analyzer<'_> {
     }
 
     /// Turns a multi-row VALUES into a range-table entry whose values are already cast to the column types.
-    fn insert_rows(
+    fn transform_insert_values(
         &mut self,
         rows: &[Vec<ast::Expr>],
         relation: &Relation,
@@ -204,11 +206,11 @@ impl Analyzer<'_> {
         let mut lists: Vec<Vec<Expr>> = Vec::with_capacity(rows.len());
         let mut width = None;
         for raw in rows {
-            let row = self.expression_list(raw, ParseExprKind::Values, true)?;
+            let row = self.transform_expression_list(raw, ParseExprKind::Values, true)?;
             if *width.get_or_insert(row.len()) != row.len() {
                 return Err(values_length_error(row.first().map_or(0, |(_, position)| *position)));
             }
-            let values = self.insert_row(row, relation, columns, named)?;
+            let values = self.transform_insert_row(row, relation, columns, named)?;
             lists.push(values.into_iter().map(|(value, _)| value).collect());
         }
         let used = &columns[..width.unwrap_or(0)];
@@ -220,13 +222,14 @@ impl Analyzer<'_> {
             .map(|(column, attribute)| column.path.target_type().unwrap_or_else(|| column_type(attribute)))
             .collect();
         let names = (1..=used.len()).map(|n| format!("column{n}").into()).collect();
-        let item = self.add_entry(RteKind::Values(lists), &Arc::from("*VALUES*"), names, types, None)?;
+        let item =
+            self.add_range_table_entry(RteKind::Values(lists), &Arc::from("*VALUES*"), names, types, None)?;
         let values = self.entry_vars(item.rt).into_iter().map(|value| (value, 0)).collect();
-        Ok(InsertSource { values, item: Some(FromItem::Rte(item.rt)) })
+        Ok(InsertSource { values, from_item: Some(FromItem::Rte(item.rt)) })
     }
 
     /// Analyzes the query of INSERT ... SELECT, and adds it to the range table as a subquery.
-    fn insert_query(
+    fn transform_insert_select(
         &mut self,
         query: &ast::Query,
         relation: &Relation,
@@ -247,12 +250,18 @@ impl Analyzer<'_> {
             let value = if is_open {
                 value
             } else {
-                Expr::Var(var(item.rt, (index + 1) as i16, value.ty(), 0, Position::at(position)))
+                Expr::Var(make_var(
+                    item.rt,
+                    (index + 1) as i16,
+                    value.ty(),
+                    0,
+                    Position::from_offset(position),
+                ))
             };
             row.push((value, position));
         }
-        let values = self.insert_row(row, relation, columns, named)?;
-        Ok(InsertSource { values, item: Some(AnalyzedFromItem::single(item).item) })
+        let values = self.transform_insert_row(row, relation, columns, named)?;
+        Ok(InsertSource { values, from_item: Some(AnalyzedFromItem::from_namespace_item(item).item) })
     }
 
     /// Sorts the assignments into the table's column order, and adds defaults for unassigned columns
@@ -306,14 +315,14 @@ impl Analyzer<'_> {
                     position: 0,
                     path: AssignmentPath::default(),
                 };
-                row.push(assignment_entry(&column, value));
+                row.push(make_assignment_entry(&column, value));
             }
         }
         Ok(row)
     }
 
-    fn value_rows(&mut self, rt: usize) -> &mut Vec<Vec<Expr>> {
-        let RteKind::Values(rows) = &mut self.level().rtable[rt].kind else {
+    fn values_rows_mut(&mut self, rt: usize) -> &mut Vec<Vec<Expr>> {
+        let RteKind::Values(rows) = &mut self.current_level().rtable[rt].kind else {
             unreachable!("it was added as a VALUES entry")
         };
         rows
@@ -322,7 +331,7 @@ impl Analyzer<'_> {
     /// Whether a column of VALUES is DEFAULT in every row.
     fn is_default_in_all_rows(&mut self, rt: Option<usize>, column: Option<usize>) -> bool {
         let (Some(rt), Some(column)) = (rt, column) else { return false };
-        self.value_rows(rt).iter().all(|row| matches!(row[column], Expr::SetToDefault(_)))
+        self.values_rows_mut(rt).iter().all(|row| matches!(row[column], Expr::SetToDefault(_)))
     }
 
     /// Replaces DEFAULT in a column of VALUES with the column's default (`rewriteValuesRTE`), or with NULL if the
@@ -337,12 +346,12 @@ impl Analyzer<'_> {
     ) -> PgResult<()> {
         let attribute = &relation.desc.attrs[attno as usize - 1];
         let is_default = |row: &Vec<Expr>| matches!(row[column], Expr::SetToDefault(_));
-        if !self.value_rows(rt).iter().any(is_default) {
+        if !self.values_rows_mut(rt).iter().any(is_default) {
             return Ok(());
         }
         let default = if unused { None } else { self.column_default(relation, attno)? };
         let default = default.unwrap_or_else(|| Self::null_for_column(attribute));
-        for row in self.value_rows(rt).iter_mut().filter(|row| is_default(row)) {
+        for row in self.values_rows_mut(rt).iter_mut().filter(|row| is_default(row)) {
             row[column] = default.clone();
         }
         Ok(())

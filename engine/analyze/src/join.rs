@@ -7,7 +7,7 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::coerce::CoercionContext;
 use crate::from::{AnalyzedFromItem, set_lateral};
 use crate::query::{ColumnType, Expr, FromItem, JoinKind, Position, RteKind};
-use crate::scope::{NamespaceColumns, NamespaceItem, live_columns, var};
+use crate::scope::{NamespaceColumns, NamespaceItem, live_columns, make_var};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -16,42 +16,51 @@ use std::sync::Arc;
 type NamedColumns = Vec<(Arc<str>, Expr)>;
 
 impl Analyzer<'_> {
-    pub(crate) fn range_join(&mut self, join: &ast::Join) -> PgResult<AnalyzedFromItem> {
-        let mut left =
-            self.join_side(&join.left, matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full))?;
+    pub(crate) fn transform_join(&mut self, join: &ast::Join) -> PgResult<AnalyzedFromItem> {
+        let mut left = self.transform_join_side(
+            &join.left,
+            matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full),
+        )?;
         // A LATERAL right side may refer to the left side only in an inner or left join.
         let lateral_ok = matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
         set_lateral(&mut left.namespace, true, lateral_ok);
-        let before = self.level().scope.items.len();
+        let before = self.current_level().scope.items.len();
         let visible = left.namespace.clone();
-        self.level().scope.items.extend(visible);
-        let right =
-            self.join_side(&join.right, matches!(join.kind, ast::JoinKind::Left | ast::JoinKind::Full))?;
-        self.level().scope.items.truncate(before);
+        self.current_level().scope.items.extend(visible);
+        let right = self.transform_join_side(
+            &join.right,
+            matches!(join.kind, ast::JoinKind::Left | ast::JoinKind::Full),
+        )?;
+        self.current_level().scope.items.truncate(before);
         Self::check_namespace_conflicts(&left.namespace, &right.namespace)?;
-        let (left_columns, right_columns) =
-            (self.join_side_columns(&left.top_ns_item), self.join_side_columns(&right.top_ns_item));
+        let (left_columns, right_columns) = (
+            self.join_side_columns(&left.top_namespace_item),
+            self.join_side_columns(&right.top_namespace_item),
+        );
         let mut namespace = left.namespace;
         namespace.extend(right.namespace);
         set_lateral(&mut namespace, false, true);
 
-        let using: Vec<ast::Ident> =
-            if join.natural { common_names(&left_columns, &right_columns) } else { join.using.clone() };
+        let using: Vec<ast::Ident> = if join.natural {
+            common_column_names(&left_columns, &right_columns)
+        } else {
+            join.using.clone()
+        };
         let (columns, quals) = if using.is_empty() {
             let quals = match &join.on {
-                Some(on) => Some(self.join_condition(on, &namespace)?),
+                Some(on) => Some(self.transform_join_condition(on, &namespace)?),
                 None => None,
             };
             let mut columns = left_columns;
             columns.extend(right_columns);
             (columns, quals)
         } else {
-            self.merge_columns(join, &using, left_columns, right_columns)?
+            self.merge_using_columns(join, &using, left_columns, right_columns)?
         };
         let merged = using.len();
-        let top_ns_item = self.add_join(join, columns)?;
+        let top_namespace_item = self.add_join(join, columns)?;
         if let Some(alias) = &join.using_alias {
-            let item = self.using_alias(alias, &top_ns_item, merged);
+            let item = self.make_using_alias_item(alias, &top_namespace_item, merged);
             Self::check_namespace_conflicts(&namespace, std::slice::from_ref(&item))?;
             namespace.push(item);
         }
@@ -60,7 +69,7 @@ impl Analyzer<'_> {
         } else {
             namespace.iter_mut().for_each(|item| item.cols_visible = false);
         }
-        namespace.push(top_ns_item.clone());
+        namespace.push(top_namespace_item.clone());
         let item = FromItem::Join {
             kind: match join.kind {
                 ast::JoinKind::Inner => JoinKind::Inner,
@@ -71,20 +80,20 @@ impl Analyzer<'_> {
             left: Box::new(left.item),
             right: Box::new(right.item),
             quals,
-            rt: top_ns_item.rt,
+            rt: top_namespace_item.rt,
             using: using.iter().map(|column| column.name.clone()).collect(),
         };
-        Ok(AnalyzedFromItem { item, top_ns_item, namespace })
+        Ok(AnalyzedFromItem { item, top_namespace_item, namespace })
     }
 
     /// Analyzes one side of a join. A recursive reference is not allowed on a nullable side.
-    fn join_side(&mut self, raw: &ast::TableRef, nullable: bool) -> PgResult<AnalyzedFromItem> {
-        let before = self.level().scope.recursion_forbidden_by;
+    fn transform_join_side(&mut self, raw: &ast::TableRef, nullable: bool) -> PgResult<AnalyzedFromItem> {
+        let before = self.current_level().scope.recursion_forbidden_by;
         if nullable {
-            self.level().scope.recursion_forbidden_by = before.or(Some("an outer join"));
+            self.current_level().scope.recursion_forbidden_by = before.or(Some("an outer join"));
         }
         let side = self.transform_from_item(raw);
-        self.level().scope.recursion_forbidden_by = before;
+        self.current_level().scope.recursion_forbidden_by = before;
         side
     }
 
@@ -93,10 +102,10 @@ impl Analyzer<'_> {
         match &item.columns {
             NamespaceColumns::Values(values) => values.to_vec(),
             NamespaceColumns::Entry => {
-                let entry = &self.level().rtable[item.rt];
+                let entry = &self.current_level().rtable[item.rt];
                 live_columns(entry)
                     .map(|(index, name, ty)| {
-                        let var = var(item.rt, (index + 1) as i16, ty, 0, Position::default());
+                        let var = make_var(item.rt, (index + 1) as i16, ty, 0, Position::default());
                         (name.clone(), Expr::Var(var))
                     })
                     .collect()
@@ -105,15 +114,15 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes ON, which can see only the two sides and outer queries (`transformJoinOnClause`).
-    fn join_condition(&mut self, on: &ast::Expr, names: &[NamespaceItem]) -> PgResult<Expr> {
-        let hidden = std::mem::replace(&mut self.level().scope.items, names.to_vec());
-        let result = self.expr(on, ParseExprKind::JoinOn);
-        self.level().scope.items = hidden;
+    fn transform_join_condition(&mut self, on: &ast::Expr, names: &[NamespaceItem]) -> PgResult<Expr> {
+        let hidden = std::mem::replace(&mut self.current_level().scope.items, names.to_vec());
+        let result = self.transform_expr(on, ParseExprKind::JoinOn);
+        self.current_level().scope.items = hidden;
         self.coerce_to_boolean(result?, "JOIN/ON", on.location())
     }
 
     /// Analyzes USING: each pair of columns is compared for equality and merged into one output column.
-    fn merge_columns(
+    fn merge_using_columns(
         &mut self,
         join: &ast::Join,
         using: &[ast::Ident],
@@ -135,10 +144,14 @@ impl Analyzer<'_> {
             let l = take_column(&mut left, &name.name, "left")?;
             let r = take_column(&mut right, &name.name, "right")?;
             let (l, r) = (self.adjust_outer_value(l, 0, join.pos), self.adjust_outer_value(r, 0, join.pos));
-            merged.push((name.name.clone(), self.merged_column(join.kind, l.clone(), r.clone(), name.pos)?));
-            let before = self.level().expr_kind.replace(ParseExprKind::JoinUsing);
-            let test = self.make_implied_op(&ast::OpName::bare("="), l, r, name.pos, (name.pos, name.pos));
-            self.level().expr_kind = before;
+            merged.push((
+                name.name.clone(),
+                self.make_merged_column(join.kind, l.clone(), r.clone(), name.pos)?,
+            ));
+            let before = self.current_level().expr_kind.replace(ParseExprKind::JoinUsing);
+            let test =
+                self.make_implied_op(&ast::OpName::unqualified("="), l, r, name.pos, (name.pos, name.pos));
+            self.current_level().expr_kind = before;
             tests.push(self.coerce_to_boolean(test?, "JOIN/USING", name.pos)?);
         }
         merged.append(&mut left);
@@ -148,7 +161,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds the expression for a column that JOIN ... USING merges from both sides (`buildMergedJoinVar`).
-    fn merged_column(
+    fn make_merged_column(
         &mut self,
         kind: ast::JoinKind,
         left: Expr,
@@ -220,14 +233,19 @@ impl Analyzer<'_> {
         }
         let types = columns.iter().map(|(_, value)| value.ty()).collect();
         let names = columns.iter().map(|(column, _)| column.clone()).collect();
-        let mut item = self.add_entry(RteKind::Join, &name, names, types, None)?;
+        let mut item = self.add_range_table_entry(RteKind::Join, &name, names, types, None)?;
         item.columns = NamespaceColumns::Values(columns.into());
         item.rel_visible = alias.is_some();
         Ok(item)
     }
 
     /// Builds the namespace item for `USING (...) AS alias`, which has only the merged columns.
-    fn using_alias(&mut self, alias: &ast::Ident, top: &NamespaceItem, merged: usize) -> NamespaceItem {
+    fn make_using_alias_item(
+        &mut self,
+        alias: &ast::Ident,
+        top: &NamespaceItem,
+        merged: usize,
+    ) -> NamespaceItem {
         let NamespaceColumns::Values(columns) = &top.columns else {
             unreachable!("a join has values for columns")
         };
@@ -242,7 +260,7 @@ impl Analyzer<'_> {
 }
 
 /// The columns that NATURAL joins by: names that both sides have, in the left side's order.
-fn common_names(left: &NamedColumns, right: &NamedColumns) -> Vec<ast::Ident> {
+fn common_column_names(left: &NamedColumns, right: &NamedColumns) -> Vec<ast::Ident> {
     let mut names: Vec<ast::Ident> = Vec::new();
     for (name, _) in left {
         if right.iter().any(|(other, _)| other == name) {

@@ -80,10 +80,10 @@ mod xml;
 pub use analyzer::{Analyzer, ParseExprKind};
 pub use coerce::{CoercionContext, is_polymorphic};
 pub use ddl_expr::{
-    TableShape, analyze_check, analyze_column_default, analyze_condition, analyze_default,
-    analyze_default_as, analyze_expression, analyze_generated, analyze_index_expression,
-    analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default,
-    ends_in_mutable_cast, find_retyped_field,
+    TableShape, analyze_check, analyze_column_conversion, analyze_column_default, analyze_condition,
+    analyze_default, analyze_default_as_type, analyze_expression, analyze_generated,
+    analyze_index_expression, analyze_index_predicate, analyze_partition_value, analyze_type_default,
+    ends_in_mutable_cast, find_field_type_change,
 };
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_query, deparse_with_row_params};
 pub use domain::domain_value_table;
@@ -92,18 +92,19 @@ pub use expr_row::row_comparison_error;
 pub use parameter_defaults::analyze_parameter_defaults;
 pub use params::Params;
 pub use parent_row::parent_conversion_input;
-pub use references::{References, references_of, references_of_policy, references_of_query};
-pub use returning::null_unless_present;
+pub use references::{References, expr_references, policy_references, query_references};
+pub use returning::null_unless_row_present;
 pub use routine::{
-    analyze_call, call_parameter_types, can_coerce_argument, coerce_results, output_types, relabel_results,
+    analyze_call, call_parameter_types, can_coerce_argument, coerce_results, output_parameter_types,
+    relabel_results,
 };
 pub use routine_body::RoutineBody;
 pub use row_security::{RowSecurity, policies_apply_to};
-pub use rule::{NO_CONDITION, Rule};
+pub use rule::{EMPTY_EV_QUAL, Rule};
 pub use scope::SYSTEM_COLUMNS;
 pub use statement::{
-    AnalyzeContext, ResolvedFunction, analyze_copy_insert, analyze_for_names, analyze_refresh_insert,
-    analyze_statement, resolve_collation, resolve_function, resolve_operator, resolve_type_name,
+    AnalyzeContext, ResolvedFunction, analyze_copy_insert, analyze_refresh_insert, analyze_statement,
+    analyze_to_resolve_names, resolve_collation, resolve_function, resolve_operator, resolve_type_name,
 };
 pub use target::index_column_name;
 pub use truth_table::TruthTable;

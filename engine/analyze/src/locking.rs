@@ -9,19 +9,23 @@ use redoubt_version::Leniency;
 
 impl Analyzer<'_> {
     /// Applies a locking clause such as FOR UPDATE to the tables that it names, or to all tables if it names none.
-    pub(crate) fn locking_clause(&mut self, query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
+    pub(crate) fn transform_locking_clause(
+        &mut self,
+        query: &mut Query,
+        locking: &ast::Locking,
+    ) -> PgResult<()> {
         let words = locking.strength.as_str();
         check_lockable(query, words)?;
-        if locking.of.is_empty() {
-            lock_all(query, locking)?;
+        if locking.locked_relations.is_empty() {
+            lock_all_entries(query, locking)?;
         }
-        for name in &locking.of {
+        for name in &locking.locked_relations {
             let position = Some(name.pos());
             if name.parts.len() > 1 {
                 let message = format!("{words} must specify unqualified relation names");
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(position));
             }
-            let alias = &name.last().name;
+            let alias = &name.last_part().name;
             let found = query.rtable.iter().enumerate().position(|(rt, entry)| {
                 let is_unnamed =
                     matches!(
@@ -47,7 +51,7 @@ impl Analyzer<'_> {
                 RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
-        if self.env.rejects(Leniency::MaterializedViewRowLocks)
+        if self.env.rejects_leniency(Leniency::MaterializedViewRowLocks)
             && let Some(view) = locked_materialized_view(query)
         {
             let message =
@@ -88,7 +92,7 @@ fn check_lockable(query: &Query, words: &str) -> PgResult<()> {
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("{words} is not allowed with {with}")))
 }
 
-fn lock_all(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
+fn lock_all_entries(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
     for rt in 0..query.rtable.len() {
         if query.rtable[rt].in_from_clause
             && matches!(query.rtable[rt].kind, RteKind::Relation { .. } | RteKind::Subquery(_))
@@ -108,7 +112,7 @@ fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<
     }
     if let RteKind::Subquery(inner) = &mut entry.kind {
         check_lockable(inner, locking.strength.as_str())?;
-        lock_all(inner, locking)?;
+        lock_all_entries(inner, locking)?;
     }
     let strength = match locking.strength {
         ast::LockStrength::KeyShare => LockStrength::KeyShare,

@@ -1,14 +1,14 @@
 //! MERGE (PostgreSQL's transformMergeStmt and transform_MERGE_to_join).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::assign::assignment_entry;
+use crate::assign::make_assignment_entry;
 use crate::partial_assignment::merge_assignments;
 use crate::query::{
     ColumnType, CommandType, Expr, FromExpr, FromItem, JoinKind, MatchKind, MergeCommand, MergeWhenClause,
     Perms, Position, Query, RteKind, TargetEntry,
 };
-use crate::returning::make_presence_test;
-use crate::scope::var;
+use crate::returning::make_row_presence_test;
+use crate::scope::make_var;
 use crate::target::TargetList;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 impl Query {
     /// The query's output columns: the target list of a SELECT, and otherwise the RETURNING list.
-    pub fn outputs(&self) -> &[TargetEntry] {
+    pub fn output_columns(&self) -> &[TargetEntry] {
         match self.command {
             CommandType::Select => &self.target_list,
             _ => &self.returning,
@@ -27,7 +27,7 @@ impl Query {
     }
 
     /// The commands that the query may apply to its target's rows.
-    pub(crate) fn actions(&self) -> Vec<CommandType> {
+    pub(crate) fn possible_commands(&self) -> Vec<CommandType> {
         match self.command {
             CommandType::Merge => self.merge.iter().filter_map(|step| step.command.as_command()).collect(),
             command => vec![command],
@@ -36,13 +36,13 @@ impl Query {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn merge(&mut self, raw: &ast::Merge) -> PgResult<Query> {
+    pub(crate) fn transform_merge(&mut self, raw: &ast::Merge) -> PgResult<Query> {
         if let Some(with) = &raw.with {
             if with.recursive {
                 let message = "WITH RECURSIVE is not supported for MERGE statement";
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             }
-            self.with_clause(with)?;
+            self.transform_with_clause(with)?;
         }
         let perms = required_privileges(&raw.whens)?;
         let kinds = match self.open_relation(&raw.relation.name)?.kind {
@@ -53,36 +53,43 @@ impl Analyzer<'_> {
             _ => None,
         };
         if let Some(kinds) = kinds {
-            let message = format!("cannot execute MERGE on relation \"{}\"", raw.relation.name.last().name);
+            let message =
+                format!("cannot execute MERGE on relation \"{}\"", raw.relation.name.last_part().name);
             let detail = format!("This operation is not supported for {kinds}.");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail));
         }
-        let (relation, target) = self.target_table(&raw.relation, perms)?;
+        let (relation, target) = self.open_target_table(&raw.relation, perms)?;
         let rt = target.rt;
         let mut items = self.transform_from_clause(std::slice::from_ref(&raw.source))?;
         let source = items.pop().ok_or_else(|| PgError::internal("MERGE has a source"))?;
-        if self.level().scope.items.iter().any(|item| item.rel_visible && item.name == target.name) {
+        if self.current_level().scope.items.iter().any(|item| item.rel_visible && item.name == target.name) {
             let message = format!("name \"{}\" specified more than once", target.name);
             return Err(PgError::new(code::DUPLICATE_ALIAS, message)
                 .detail("The name is used both as MERGE target table and data source."));
         }
-        self.level().scope.items.push(target.clone());
-        let quals = self.condition(Some(&raw.condition), ParseExprKind::JoinOn, "JOIN/ON")?;
-        let all = self.level().scope.items.clone();
+        self.current_level().scope.items.push(target.clone());
+        let quals = self.transform_condition(Some(&raw.condition), ParseExprKind::JoinOn, "JOIN/ON")?;
+        let all = self.current_level().scope.items.clone();
         let mut steps = Vec::with_capacity(raw.whens.len());
         for when in &raw.whens {
             // In a NOT MATCHED clause, the side that has no row is not visible.
-            self.level().scope.items.retain(|item| match when.kind {
+            self.current_level().scope.items.retain(|item| match when.kind {
                 MatchKind::Matched => true,
                 MatchKind::NotMatchedBySource => item.rt == rt,
                 MatchKind::NotMatchedByTarget => item.rt != rt,
             });
-            steps.push(self.merge_when_clause(when, &relation, rt)?);
-            self.level().scope.items.clone_from(&all);
+            steps.push(self.transform_merge_when_clause(when, &relation, rt)?);
+            self.current_level().scope.items.clone_from(&all);
         }
-        let returning = self.merge_returning(&raw.returning)?;
-        let join = self.add_entry(RteKind::Join, &Arc::from("unnamed_join"), Vec::new(), Vec::new(), None)?;
-        self.level().rtable[join.rt].in_from_clause = false;
+        let returning = self.transform_merge_returning(&raw.returning)?;
+        let join = self.add_range_table_entry(
+            RteKind::Join,
+            &Arc::from("unnamed_join"),
+            Vec::new(),
+            Vec::new(),
+            None,
+        )?;
+        self.current_level().rtable[join.rt].in_from_clause = false;
         // Use an outer join only if some WHEN clause handles the unmatched rows.
         let has = |kind| steps.iter().any(|step| step.kind == kind);
         let kind = match (has(MatchKind::NotMatchedByTarget), has(MatchKind::NotMatchedBySource)) {
@@ -99,7 +106,7 @@ impl Analyzer<'_> {
             rt: join.rt,
             using: Vec::new(),
         };
-        let mut query = self.finish_level(CommandType::Merge, TargetList::default());
+        let mut query = self.build_query_from_level(CommandType::Merge, TargetList::default());
         query.jointree = FromExpr { items: vec![joined], quals: None };
         query.result_relation = Some(rt);
         query.returning = returning;
@@ -107,34 +114,38 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    fn merge_when_clause(
+    fn transform_merge_when_clause(
         &mut self,
         when: &ast::MergeWhen,
         relation: &Relation,
         rt: usize,
     ) -> PgResult<MergeWhenClause> {
-        let condition = self.condition(when.condition.as_ref(), ParseExprKind::MergeWhen, "WHEN")?;
+        let condition =
+            self.transform_condition(when.condition.as_ref(), ParseExprKind::MergeWhen, "WHEN")?;
         let mut overriding = None;
         let (command, assigned) = match &when.action {
             ast::MergeAction::Nothing => (MergeCommand::Nothing, Vec::new()),
             ast::MergeAction::Delete => (MergeCommand::Delete, Vec::new()),
             ast::MergeAction::Update { set } => {
-                (MergeCommand::Update, self.update_targets(set, relation, rt)?)
+                (MergeCommand::Update, self.transform_update_targets(set, relation, rt)?)
             }
             ast::MergeAction::Insert { columns, overriding_system, values: row } => {
                 let named = !columns.is_empty();
-                let columns = self.insert_columns(columns, relation)?;
+                let columns = self.resolve_insert_columns(columns, relation)?;
                 let mut assigned = Vec::with_capacity(columns.len());
                 if let Some(row) = row {
-                    let row = self.expression_list(row, ParseExprKind::SingleValues, true)?;
-                    let row = self.insert_row(row, relation, &columns, named)?;
+                    let row = self.transform_expression_list(row, ParseExprKind::SingleValues, true)?;
+                    let row = self.transform_insert_row(row, relation, &columns, named)?;
                     for (column, (value, _)) in columns.iter().zip(row) {
                         let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);
-                        assigned.push(assignment_entry(column, self.assign_part(none, &column.path, value)?));
+                        assigned.push(make_assignment_entry(
+                            column,
+                            self.assign_part(none, &column.path, value)?,
+                        ));
                     }
                 }
                 let written = assigned.iter().map(|entry| entry.target_attno);
-                self.level().rtable[rt].modified_columns.extend(written);
+                self.current_level().rtable[rt].modified_columns.extend(written);
                 overriding = *overriding_system;
                 (MergeCommand::Insert, assigned)
             }
@@ -152,7 +163,7 @@ impl Analyzer<'_> {
             let written = merge_assignments(std::mem::take(&mut step.assigned), relation)?;
             step.assigned = match step.command {
                 MergeCommand::Insert if relation.kind == 'v' => {
-                    self.view_defaults(relation, written, None)?
+                    self.apply_view_defaults(relation, written, None)?
                 }
                 MergeCommand::Insert => {
                     self.expand_insert_targets(written, relation, step.overriding_system, None)?
@@ -204,11 +215,11 @@ fn make_has_row_test(item: &FromItem, query: &Query) -> Expr {
         FromItem::Join { kind: JoinKind::Right, right, .. } => make_has_row_test(right, query),
         FromItem::Join { left, .. } => make_has_row_test(left, query),
         FromItem::Rte(rt) if matches!(query.rtable[*rt].kind, RteKind::Relation { .. }) => {
-            make_presence_test(*rt, 0)
+            make_row_presence_test(*rt, 0)
         }
         FromItem::Rte(rt) => {
             let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
-            let row = Expr::Var(var(*rt, 0, ty, 0, Position::default()));
+            let row = Expr::Var(make_var(*rt, 0, ty, 0, Position::default()));
             Expr::IsNull { arg: Box::new(row), negated: true, row: false }
         }
     }

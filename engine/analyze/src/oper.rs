@@ -28,7 +28,7 @@ impl Analyzer<'_> {
             Some(left) => (vec![left, right], vec![operand_positions.0, operand_positions.1]),
             None => (vec![right], vec![operand_positions.1]),
         };
-        let call = self.operator_call(&operator, args, &positions, position)?;
+        let call = self.make_operator_call(&operator, args, &positions, position)?;
         if call.returns_set {
             self.check_srf_call_placement(position)?;
         }
@@ -36,7 +36,7 @@ impl Analyzer<'_> {
     }
 
     /// Casts the operands to the operator's types and makes the call.
-    pub(crate) fn operator_call(
+    pub(crate) fn make_operator_call(
         &mut self,
         operator: &PgOperator,
         args: Vec<Expr>,
@@ -56,11 +56,11 @@ impl Analyzer<'_> {
         } else {
             vec![operator.oprright]
         };
-        let result = self.resolve_generics(&actual, &mut declared, operator.oprresult)?;
+        let result = self.resolve_polymorphic_types(&actual, &mut declared, operator.oprresult)?;
         let args = self.coerce_args(args, &declared, positions)?;
         let proc = self.require_proc(operator.oprcode)?;
         let collation = self.common_collation(&args)?;
-        let ty = self.plain_type(result)?.with_collation(collation);
+        let ty = self.default_column_type(result)?.with_collation(collation);
         Ok(Call {
             arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),
             ty,
@@ -124,21 +124,21 @@ impl Analyzer<'_> {
             .visible_operators(name, |o| (o.oprleft != 0) == left.is_some())?
             .into_iter()
             .map(|operator| Candidate {
-                args: if left.is_some() {
+                arg_types: if left.is_some() {
                     vec![operator.oprleft, operator.oprright]
                 } else {
                     vec![operator.oprright]
                 },
-                target: operator,
+                function_or_operator: operator,
             })
             .collect();
         let mut matching = self.matching_candidates(&actual, candidates)?;
         if matching.len() == 1 {
-            return Ok(matching.pop().expect("there is one").target);
+            return Ok(matching.pop().expect("there is one").function_or_operator);
         }
         let ambiguous = !matching.is_empty();
         if ambiguous && let Some(best) = self.select_candidate(&actual, matching)? {
-            return Ok(best.target);
+            return Ok(best.function_or_operator);
         }
         Err(self.operator_error(name, left, right, ambiguous)?.at(position))
     }
@@ -156,7 +156,7 @@ impl Analyzer<'_> {
         operand_positions: (usize, usize),
     ) -> PgResult<Expr> {
         let mut name = name.clone();
-        if name.schema.is_empty() && self.path == [crate::view::PG_CATALOG] {
+        if name.schema.is_empty() && self.search_path == [crate::view::PG_CATALOG_NAMESPACE] {
             let [own, other] = [&left, &right].map(|side| self.catalog.base_type(side.ty().type_oid, -1));
             let own = own?.0;
             if own == other?.0 && self.type_info(own)?.extension.is_some() {
@@ -220,9 +220,12 @@ impl Analyzer<'_> {
     ) -> PgResult<Vec<Arc<PgOperator>>> {
         let parts = name.schema.iter().map(|part| part.as_str()).chain([&*name.symbol]);
         self.catalog.check_database_qualifier(parts, false)?;
-        let named =
-            name.schema.last().map(|schema| self.explicit_namespace(&schema.name, schema.pos)).transpose()?;
-        let path = if named.is_some() { named.as_slice() } else { self.path };
+        let named = name
+            .schema
+            .last()
+            .map(|schema| self.lookup_explicit_namespace(&schema.name, schema.pos))
+            .transpose()?;
+        let path = if named.is_some() { named.as_slice() } else { self.search_path };
         let all = self.catalog.operators_by_name(&name.symbol)?;
         let mut found: Vec<Arc<PgOperator>> = Vec::new();
         for schema in path {
@@ -266,7 +269,7 @@ impl Analyzer<'_> {
         let operator = self.find_operator(name, Some(left.ty().type_oid), element, Some(position))?;
         let actual = [left.ty().type_oid, element];
         let mut declared = vec![operator.oprleft, operator.oprright];
-        let result = self.resolve_generics(&actual, &mut declared, operator.oprresult)?;
+        let result = self.resolve_polymorphic_types(&actual, &mut declared, operator.oprresult)?;
         if result != types::BOOL {
             return Err(wrong("op ANY/ALL (array) requires operator to yield boolean"));
         }
@@ -288,7 +291,7 @@ impl Analyzer<'_> {
         let collation = self.common_collation(&args)?;
         let call = Call {
             arg_types: declared,
-            ty: self.plain_type(types::BOOL)?,
+            ty: self.default_column_type(types::BOOL)?,
             input_collation: collation,
             form: CallForm::Operator { oid: operator.oid, symbol: operator.oprname.clone() },
             position: Some(position),

@@ -11,7 +11,7 @@ use redoubt_sql::tree as ast;
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn analyze_parameter_defaults(proc: &PgProc, context: AnalyzeContext<'_>) -> PgResult<Vec<Expr>> {
-    context.analyzer().parameter_defaults(proc)
+    context.into_analyzer().parameter_defaults(proc)
 }
 
 impl Analyzer<'_> {
@@ -21,7 +21,7 @@ impl Analyzer<'_> {
         let declared = &proc.proargtypes[proc.proargtypes.len().saturating_sub(raw.len())..];
         let typed = raw.iter().zip(declared).map(|(raw, &target)| {
             // Opening a level limits the recursion of a default that calls its own function.
-            let expr = self.in_new_level(|analyzer| analyzer.expr(raw, ParseExprKind::Other))?;
+            let expr = self.in_new_level(|analyzer| analyzer.transform_expr(raw, ParseExprKind::Other))?;
             if is_polymorphic(target) {
                 return Ok(expr);
             }

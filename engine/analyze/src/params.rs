@@ -11,9 +11,9 @@ use std::sync::Arc;
 pub struct Params {
     types: Vec<Oid>,
     /// Whether types may still be inferred. If not, a parameter number beyond the list is an error.
-    is_variable: bool,
+    infers_types: bool,
     /// Whether a CALL parameter declared `void` keeps that type, and so is not passed as an argument.
-    pub(crate) keeps_void: bool,
+    pub(crate) keeps_void_params: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
@@ -32,17 +32,17 @@ pub(crate) enum ParamValues {
 
 impl Params {
     /// Creates parameters whose types are fixed and will not be inferred.
-    pub fn fixed(types: Vec<Oid>) -> Params {
-        Params { types, is_variable: false, ..Params::default() }
+    pub fn with_fixed_types(types: Vec<Oid>) -> Params {
+        Params { types, infers_types: false, ..Params::default() }
     }
 
     /// Creates parameters with fixed types that can also be referenced by name.
-    pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
-        Params { types, is_variable: false, names: Some(names), ..Params::default() }
+    pub fn with_named_types(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
+        Params { types, infers_types: false, names: Some(names), ..Params::default() }
     }
 
     /// Marks the analysis as needed only to describe the parameter and column types.
-    pub fn describe_only(self) -> Params {
+    pub fn for_describe_only(self) -> Params {
         Params { values: ParamValues::DescribeOnly, ..self }
     }
 
@@ -53,9 +53,11 @@ impl Params {
 
     /// Makes a name that matches both a column and a variable resolve to the column, instead of being reported as
     /// ambiguous. Used for queries in utility statements, where earlier releases did not substitute variables.
-    pub fn preferring_columns(mut self) -> Params {
-        if let Some(names) = self.names.as_mut().filter(|names| names.conflict == NameConflict::Error) {
-            Arc::make_mut(names).conflict = NameConflict::UseColumn;
+    pub fn prefer_columns_on_conflict(mut self) -> Params {
+        if let Some(names) =
+            self.names.as_mut().filter(|names| names.conflict_resolution == NameConflict::Error)
+        {
+            Arc::make_mut(names).conflict_resolution = NameConflict::UseColumn;
         }
         self
     }
@@ -66,8 +68,8 @@ impl Params {
     }
 
     /// Creates the parameters of a Parse message. A type of 0 or `unknown` is inferred from context.
-    pub fn variable(types: Vec<Oid>) -> Params {
-        Params { types, is_variable: true, ..Params::default() }
+    pub fn with_inferred_types(types: Vec<Oid>) -> Params {
+        Params { types, infers_types: true, ..Params::default() }
     }
 
     /// The collation of `$number`, or 0 to use its type's collation.
@@ -87,7 +89,7 @@ impl Params {
         const MAX_PARAMS: usize = 1 << 20;
         let missing = number == 0
             || number > MAX_PARAMS
-            || (!self.is_variable && self.types.get(number - 1).is_none_or(|oid| *oid == 0));
+            || (!self.infers_types && self.types.get(number - 1).is_none_or(|oid| *oid == 0));
         if missing {
             return Err(no_parameter_error(number, position));
         }
@@ -104,8 +106,8 @@ impl Params {
     /// Resets a CALL parameter declared as `void` to `unknown`, so that its type is inferred. JDBC declares output
     /// parameters as `void`.
     pub(crate) fn reset_void_to_unknown(&mut self, number: usize) {
-        if self.is_variable
-            && !self.keeps_void
+        if self.infers_types
+            && !self.keeps_void_params
             && let Some(entry) = self.types.get_mut(number.wrapping_sub(1))
             && *entry == types::VOID
         {
@@ -114,8 +116,8 @@ impl Params {
     }
 
     /// Rejects `$number` if it holds a transition table, which SQL can only name in FROM.
-    pub(crate) fn check_not_table(&self, number: usize, position: usize) -> PgResult<()> {
-        let mut tables = self.names.iter().flat_map(|names| &names.tables);
+    pub(crate) fn check_not_transition_table(&self, number: usize, position: usize) -> PgResult<()> {
+        let mut tables = self.names.iter().flat_map(|names| &names.transition_tables);
         if tables.any(|(_, own)| *own as usize == number) {
             Err(no_parameter_error(number, position))
         } else {
@@ -125,7 +127,7 @@ impl Params {
 
     /// Whether parameter types may still be inferred.
     pub(crate) fn can_infer_types(&self) -> bool {
-        self.is_variable
+        self.infers_types
     }
 
     /// Records the type inferred for `$number`. Fails if it conflicts with an earlier inference.

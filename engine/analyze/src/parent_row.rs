@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid, types};
 impl Analyzer<'_> {
     /// Whether the table with row type `child` inherits from the table with row type `parent`, or is a typed table of
     /// type `parent`.
-    pub(crate) fn row_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
+    pub(crate) fn row_type_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
         let mut tables = vec![self.catalog.require_type(child)?.typrelid];
         let mut seen = std::collections::HashSet::new();
         while let Some(oid) = tables.pop() {
@@ -27,11 +27,11 @@ impl Analyzer<'_> {
 
     /// Converts a row to the parent's type by selecting columns by name. The row expression is evaluated once per
     /// column.
-    pub(crate) fn as_parent_row(&self, row: Expr, parent: Oid) -> PgResult<Expr> {
+    pub(crate) fn convert_to_parent_row(&self, row: Expr, parent: Oid) -> PgResult<Expr> {
         if is_volatile(&row) {
             return Err(PgError::unsupported("converting a volatile row to the type of its parent"));
         }
-        let (own, ty) = (self.catalog.composite_desc(row.ty().type_oid)?, self.plain_type(parent)?);
+        let (own, ty) = (self.catalog.composite_desc(row.ty().type_oid)?, self.default_column_type(parent)?);
         let (arg, parent_desc) = (Box::new(row), self.catalog.composite_desc(parent)?);
         let fields = parent_desc.attrs.iter().map(|column| {
             match own.position(&column.name).filter(|_| !column.dropped) {
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
                     field: at as i16 + 1,
                     ty: column_type(column),
                 },
-                None => crate::coerce::constant(Datum::Null, types::INT4),
+                None => crate::coerce::make_const(Datum::Null, types::INT4),
             }
         });
         let names = parent_desc.attrs.iter().map(|column| column.name.clone()).collect();

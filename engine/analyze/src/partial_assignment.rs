@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct PathStep {
     /// The type being subscripted or whose field is selected. May be a domain.
-    container: ColumnType,
+    container_type: ColumnType,
     part: AssignedPart,
     /// The type of the element, slice or field that this step selects.
     ty: ColumnType,
@@ -52,7 +52,7 @@ impl AssignmentPath {
 impl Analyzer<'_> {
     /// Resolves the subscripts and field selections after a target column's name. `expr_kind` is the context for
     /// analyzing subscripts.
-    pub(crate) fn target_path(
+    pub(crate) fn resolve_assignment_path(
         &mut self,
         attribute: &Attribute,
         target: &ast::AssignTarget,
@@ -62,9 +62,9 @@ impl Analyzer<'_> {
         if target.path.is_empty() {
             return Ok(path);
         }
-        let before = self.level().expr_kind.replace(expr_kind);
+        let before = self.current_level().expr_kind.replace(expr_kind);
         let resolved = self.resolve_path(crate::assign::column_type(attribute), target, &mut path);
-        self.level().expr_kind = before;
+        self.current_level().expr_kind = before;
         resolved.map(|()| path)
     }
 
@@ -75,7 +75,7 @@ impl Analyzer<'_> {
         path: &mut AssignmentPath,
     ) -> PgResult<()> {
         let position = target.column.pos;
-        let mut container = column;
+        let mut container_type = column;
         let mut rest = &target.path[..];
         while let Some(first) = rest.first() {
             let is_subscript = |step: &ast::Indirection| {
@@ -87,24 +87,26 @@ impl Analyzer<'_> {
                     let message = "row expansion via \"*\" is not supported here";
                     return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
                 }
-                ast::Indirection::Field(field) => self.assigned_field(container, field, path, position)?,
+                ast::Indirection::Field(field) => {
+                    self.resolve_assigned_field(container_type, field, path, position)?
+                }
                 _ => {
                     let steps: Vec<&ast::Indirection> = rest[..count].iter().collect();
-                    let read = self.subscript(Expr::CaseTest(container), &steps, position)?;
+                    let read = self.transform_subscript(Expr::CaseTest(container_type), &steps, position)?;
                     let Expr::Subscript { indexes, slice, ty, .. } = read else {
                         return Err(PgError::internal("subscripts make a subscripted value"));
                     };
                     (AssignedPart::Subscript { indexes, slice }, ty)
                 }
             };
-            path.steps.push(PathStep { container, part, ty });
-            container = ty;
+            path.steps.push(PathStep { container_type, part, ty });
+            container_type = ty;
             rest = &rest[count.max(1)..];
         }
         Ok(())
     }
 
-    fn assigned_field(
+    fn resolve_assigned_field(
         &mut self,
         container: ColumnType,
         field: &ast::Ident,
@@ -163,10 +165,11 @@ impl Analyzer<'_> {
     fn assign_along_steps(&mut self, old: Expr, steps: &[PathStep], new: Expr) -> PgResult<Expr> {
         let Some((step, rest)) = steps.split_first() else { return Ok(new) };
         let new = self.assign_along_steps(Expr::CaseTest(step.ty), rest, new)?;
-        let (base, typmod) = self.catalog.base_type(step.container.type_oid, step.container.typmod)?;
-        let ty = ColumnType { type_oid: base, typmod, collation: step.container.collation };
+        let (base, typmod) =
+            self.catalog.base_type(step.container_type.type_oid, step.container_type.typmod)?;
+        let ty = ColumnType { type_oid: base, typmod, collation: step.container_type.collation };
         let store = Expr::Store(Box::new(PartialAssignment { old, part: step.part.clone(), new, ty }));
-        self.coerce_to_domain(store, step.container.type_oid, CoercionContext::Assignment, false, None)
+        self.coerce_to_domain(store, step.container_type.type_oid, CoercionContext::Assignment, false, None)
     }
 }
 

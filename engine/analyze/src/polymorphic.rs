@@ -34,8 +34,8 @@ struct PolymorphicTypes {
 impl Analyzer<'_> {
     /// Whether the actual argument types are consistent with the declared polymorphic parameter types
     /// (`check_generic_type_consistency`).
-    pub(crate) fn generics_are_consistent(&self, actual: &[Oid], declared: &[Oid]) -> PgResult<bool> {
-        match self.find_generics(actual, declared) {
+    pub(crate) fn polymorphic_args_consistent(&self, actual: &[Oid], declared: &[Oid]) -> PgResult<bool> {
+        match self.infer_polymorphic_types(actual, declared) {
             Ok(_) => Ok(true),
             Err(error) if error.code() == code::DATATYPE_MISMATCH => Ok(false),
             Err(error) => Err(error),
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
     }
 
     /// Replaces the polymorphic types in `declared` with concrete types, and returns the result type.
-    pub(crate) fn resolve_generics(
+    pub(crate) fn resolve_polymorphic_types(
         &self,
         actual: &[Oid],
         declared: &mut [Oid],
@@ -52,7 +52,7 @@ impl Analyzer<'_> {
         if !declared.iter().any(|oid| is_polymorphic(*oid)) {
             return Ok(result);
         }
-        let mut found = self.find_generics(actual, declared)?;
+        let mut found = self.infer_polymorphic_types(actual, declared)?;
         // Statistics catalogs have columns of type anyarray, which keep that type.
         if found.has_element_family && found.element == 0 && found.array != types::ANYARRAY {
             return Err(mismatch_error(
@@ -74,16 +74,16 @@ impl Analyzer<'_> {
             // A range type cannot be inferred from the other types. Report it first, wherever it is declared.
             let kinds = [types::ANYCOMPATIBLERANGE, types::ANYCOMPATIBLEMULTIRANGE];
             if let Some(generic) = kinds.into_iter().find(|oid| result == *oid || declared.contains(oid)) {
-                self.substitute(&found, generic)?;
+                self.concrete_type_for(&found, generic)?;
             }
         }
         for declared in declared.iter_mut().filter(|oid| is_polymorphic(**oid)) {
-            *declared = self.substitute(&found, *declared)?;
+            *declared = self.concrete_type_for(&found, *declared)?;
         }
-        if is_polymorphic(result) { self.substitute(&found, result) } else { Ok(result) }
+        if is_polymorphic(result) { self.concrete_type_for(&found, result) } else { Ok(result) }
     }
 
-    fn substitute(&self, found: &PolymorphicTypes, generic: Oid) -> PgResult<Oid> {
+    fn concrete_type_for(&self, found: &PolymorphicTypes, generic: Oid) -> PgResult<Oid> {
         match generic {
             types::ANYELEMENT | types::ANYNONARRAY | types::ANYENUM => Ok(found.element),
             types::ANYARRAY => Ok(found.array),
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         }
     }
 
-    fn find_generics(&self, actual: &[Oid], declared: &[Oid]) -> PgResult<PolymorphicTypes> {
+    fn infer_polymorphic_types(&self, actual: &[Oid], declared: &[Oid]) -> PgResult<PolymorphicTypes> {
         let mut found = PolymorphicTypes::default();
         for (&actual, &declared) in actual.iter().zip(declared) {
             self.record_argument_type(&mut found, actual, declared)?;
@@ -184,7 +184,7 @@ impl Analyzer<'_> {
     }
 
     fn range_subtype(&self, range: Oid, name: &str) -> PgResult<Oid> {
-        match self.catalog.range(range)? {
+        match self.catalog.range_row(range)? {
             Some(row) => Ok(row.rngsubtype),
             None => Err(mismatch_error(format!(
                 "argument declared {name} is not a range type but type {}",
@@ -194,7 +194,7 @@ impl Analyzer<'_> {
     }
 
     fn multirange_type_for(&self, range: Oid) -> PgResult<Oid> {
-        match self.catalog.range(range)? {
+        match self.catalog.range_row(range)? {
             Some(row) => Ok(row.rngmultitypid),
             None => Err(PgError::internal(format!("cache lookup failed for range type {range}"))),
         }

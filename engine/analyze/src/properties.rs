@@ -16,25 +16,25 @@ mod text_casts;
 
 use crate::query::{Aggregate, Call, ColumnType, Expr, Query};
 use crate::visit;
-pub use redoubt_catalog::function_properties::{Effect, FailureMode, Properties, Volatility};
+pub use redoubt_catalog::function_properties::{FailureMode, FunctionEffect, FunctionProperties, Volatility};
 use redoubt_functions::{Datum, Env, Oid, collation, types};
 use redoubt_version::is_built_in;
 use text_casts::IoStep;
 pub use text_casts::{
-    has_varying_cast, is_immutable_cast, is_reproducible, is_valid_in_new_definition, is_valid_stored_expr,
-    types_cast_to_text,
+    has_mutable_text_cast, is_immutable_cast, is_reproducible, is_valid_in_new_definition,
+    is_valid_stored_expr, types_cast_to_text,
 };
 
 /// Number of `numeric` values with a declared precision that can be combined without risk of overflow.
-const MAX_FACTORS: usize = 32;
+const MAX_NUMERIC_OPERANDS: usize = 32;
 
 impl Call {
     /// Whether the call can be evaluated ahead of execution, for example for an estimate, with any error ignored. It
     /// must not be volatile, have side effects, or reach user code, as some functions do through views and domains. An
     /// error in user code cannot be ignored without a rollback.
-    pub fn is_safe_to_try(&self) -> bool {
+    pub fn is_safe_to_evaluate_early(&self) -> bool {
         !self.properties.is_volatile()
-            && matches!(self.properties.effect, Effect::ReadsSettings | Effect::Independent)
+            && matches!(self.properties.effect, FunctionEffect::ReadsSettings | FunctionEffect::Independent)
             && self.arg_types.iter().copied().all(is_built_in)
     }
 }
@@ -42,12 +42,12 @@ impl Call {
 /// Whether evaluating the expression twice may give different results. Aggregates and window functions are judged by
 /// their arguments.
 pub fn is_volatile(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, _| calls_volatile(node))
+    visit::any_node(expr, &mut |node, _| calls_volatile(node))
 }
 
 /// Whether any expression in the query is volatile.
 pub fn is_volatile_query(query: &Query) -> bool {
-    visit::any_in_query(query, &mut |node, _| calls_volatile(node))
+    visit::any_node_in_query(query, &mut |node, _| calls_volatile(node))
 }
 
 /// Whether this node itself calls a volatile function, ignoring its arguments.
@@ -56,14 +56,16 @@ pub fn calls_volatile(node: &Expr) -> bool {
 }
 
 /// Whether the expression may see changes made so far by its own statement, as queries in a volatile function do.
-pub fn may_read_changes(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, _| {
+pub fn may_see_statement_changes(expr: &Expr) -> bool {
+    visit::any_node(expr, &mut |node, _| {
         visit::direct_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
             match call.properties.effect {
-                Effect::RunsQueries => true,
+                FunctionEffect::RunsQueries => true,
                 // Some of the extensions' functions read tables.
-                Effect::Unknown => !is_built_in(call.proc_oid),
-                Effect::ReadsSettings | Effect::Independent | Effect::Generates => false,
+                FunctionEffect::Unknown => !is_built_in(call.proc_oid),
+                FunctionEffect::ReadsSettings
+                | FunctionEffect::Independent
+                | FunctionEffect::GeneratesNextValue => false,
             }
         })
     })
@@ -71,22 +73,22 @@ pub fn may_read_changes(expr: &Expr) -> bool {
 
 /// Whether an expression is immutable, as far as can be determined without the catalogs.
 pub fn is_immutable(expr: &Expr) -> bool {
-    is_immutable_with(expr, &text_casts::has_immutable_io)
+    is_immutable_with_io_check(expr, &text_casts::has_immutable_io)
 }
 
 /// Whether an expression is immutable. `is_fixed` decides whether a type's text input or output function counts as
 /// immutable.
-fn is_immutable_with(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
+fn is_immutable_with_io_check(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
     /// The function OIDs of `text || anynonarray` and `anynonarray || text`. They are declared stable only because some
     /// types have stable output functions.
-    const CONCATENATIONS: [Oid; 2] = [2003, 2004];
+    const ANY_TEXT_CONCAT_OIDS: [Oid; 2] = [2003, 2004];
     let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, IoStep::Output);
     let is_fixed_call = |call: &Call| {
         call.properties.is_immutable()
-            || CONCATENATIONS.contains(&call.proc_oid)
+            || ANY_TEXT_CONCAT_OIDS.contains(&call.proc_oid)
                 && call.args.iter().all(|arg| is_built_in(arg.ty().type_oid) && prints_alike(arg))
     };
-    !visit::any(expr, &mut |node, _| match node {
+    !visit::any_node(expr, &mut |node, _| match node {
         Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, IoStep::Input)),
         Expr::SqlValue { .. } => true,
         _ => !visit::direct_calls(node).all(is_fixed_call),
@@ -96,7 +98,7 @@ fn is_immutable_with(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> boo
 /// Whether the expression reveals nothing about a row except through its result: not by an error, a notice or a side
 /// effect. `is_unconstrained` tests that a type is not a domain with constraints.
 pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool {
-    !visit::any(expr, &mut |node, _| {
+    !visit::any_node(expr, &mut |node, _| {
         let is_harmless = match node {
             Expr::Var(_)
             | Expr::And(_)
@@ -111,7 +113,7 @@ pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool
             Expr::Relabel { ty, .. } => is_unconstrained(ty.type_oid),
             _ => false,
         };
-        !is_harmless && visit::any(node, &mut |inner, _| matches!(inner, Expr::Var(_)))
+        !is_harmless && visit::any_node(node, &mut |inner, _| matches!(inner, Expr::Var(_)))
     })
 }
 
@@ -158,17 +160,17 @@ pub fn can_fail(node: &Expr) -> bool {
 }
 
 fn call_can_fail(call: &Call) -> bool {
-    match call.properties.failure {
-        FailureMode::Never => call.input_collation == collation::INDETERMINATE,
+    match call.properties.failure_mode {
+        FailureMode::Never => call.input_collation == collation::INDETERMINATE_OID,
         FailureMode::NumericOverflow => {
-            count_bounded_operands(&call.args).is_none_or(|count| count > MAX_FACTORS)
+            count_bounded_operands(&call.args).is_none_or(|count| count > MAX_NUMERIC_OPERANDS)
         }
         // Some collations do not allow LIKE at all.
         FailureMode::TrailingEscape => {
-            !collation::is_basic(call.input_collation)
+            !collation::is_known_without_catalog(call.input_collation)
                 || !matches!(&call.args[..], [_, Expr::Const { value: Datum::Text(pattern), .. }] if !pattern.ends_with('\\'))
         }
-        FailureMode::Division | FailureMode::Possible => true,
+        FailureMode::DivisionByZero | FailureMode::MayFail => true,
     }
 }
 
@@ -178,7 +180,7 @@ fn count_bounded_operands(operands: &[Expr]) -> Option<usize> {
     let of_one = |operand: &Expr| match operand {
         Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
         Expr::Const { value: Datum::Numeric(number), .. } => (number.to_string().len() <= 2000).then_some(1),
-        Expr::Call(call) => match (call.properties.failure, &call.arg_types[..]) {
+        Expr::Call(call) => match (call.properties.failure_mode, &call.arg_types[..]) {
             (FailureMode::Never, [types::INT2 | types::INT4 | types::INT8]) => Some(1),
             (FailureMode::NumericOverflow, _) => count_bounded_operands(&call.args),
             _ => None,
@@ -204,7 +206,7 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
     use types::*;
     match ty.type_oid {
         BOOL | CHAR | INT2 | INT4 | INT8 | OID | DATE | TIME | TIMESTAMP | TIMESTAMPTZ | UUID | BYTEA => true,
-        TEXT | VARCHAR | NAME => matches!(collation::for_equality(env, ty.collation), Ok(None)),
+        TEXT | VARCHAR | NAME => matches!(collation::equality_collator(env, ty.collation), Ok(None)),
         other => match env.type_info(other) {
             Ok(Some(info)) if info.typtype == 'd' => {
                 equal_means_identical(ColumnType { type_oid: info.basetype, ..ty }, env)

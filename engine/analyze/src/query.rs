@@ -14,7 +14,7 @@ pub use crate::group_by::OriginalGroupBy;
 pub use crate::query_expr::*;
 pub use crate::query_window::*;
 pub use crate::returning::ReturningRelation;
-pub use crate::rewrite::RuleProducts;
+pub use crate::rewrite::RuleQueries;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
 pub use crate::search_cycle::OriginalCte;
 pub use redoubt_sql::tree::MatchKind;
@@ -36,7 +36,7 @@ pub enum CommandType {
 
 impl CommandType {
     /// The verb phrase for error messages, as in "cannot insert into".
-    pub fn verb(self) -> &'static str {
+    pub fn error_verb(self) -> &'static str {
         match self {
             Self::Select => "select from",
             Self::Insert => "insert into",
@@ -106,7 +106,7 @@ pub struct Query {
     /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
     pub overriding_system: Option<bool>,
     /// The additional queries that rules produced from the statement.
-    pub rewritten: Option<Box<RuleProducts<Query>>>,
+    pub rewritten: Option<Box<RuleQueries<Query>>>,
     /// The statement's hint comment. Subqueries and stored trees have none.
     pub hints: Option<Arc<redoubt_sql::HintComment>>,
 }
@@ -514,7 +514,7 @@ pub type AnalyzeResult = Result<Query, PgError>;
 
 impl Query {
     /// Whether the query is just `SELECT expression`, with no other clauses.
-    pub fn is_expression(&self) -> bool {
+    pub fn is_single_expression(&self) -> bool {
         self.rtable.is_empty()
             && self.jointree.quals.is_none()
             && !self.has_aggs

@@ -269,7 +269,7 @@ pub struct Position(Option<u32>);
 
 impl Position {
     /// Creates a position from a byte offset in the statement's text.
-    pub fn at(offset: usize) -> Position {
+    pub fn from_offset(offset: usize) -> Position {
         Position(u32::try_from(offset).ok())
     }
 
@@ -329,7 +329,7 @@ pub struct Call {
     /// Whether any NULL argument makes the result NULL.
     pub strict: bool,
     /// The function's properties, such as volatility and side effects.
-    pub properties: crate::properties::Properties,
+    pub properties: crate::properties::FunctionProperties,
     /// Whether the function returns a set.
     pub returns_set: bool,
     /// Whether the last argument is the array of a VARIADIC parameter, either written with the keyword or built from
@@ -560,7 +560,7 @@ impl Expr {
 impl Expr {
     /// Relabels the value with another modifier or collation of its type, if they differ.
     #[must_use]
-    pub fn relabeled(self, ty: ColumnType) -> Expr {
+    pub fn relabel_if_needed(self, ty: ColumnType) -> Expr {
         if self.ty() == ty { self } else { Expr::Relabel { arg: Box::new(self), ty, explicit: false } }
     }
 }

@@ -43,7 +43,7 @@ impl Analyzer<'_> {
             }
             Expr::Call(call) if call.ty.type_oid == types::RECORD => {
                 let proc = self.require_proc(call.proc_oid)?;
-                let outputs = self.output_columns(&proc, &call.arg_types)?;
+                let outputs = self.output_parameter_columns(&proc, &call.arg_types)?;
                 Ok(outputs.map(|(names, columns)| names.into_iter().zip(columns).collect()))
             }
             _ => Ok(None),

@@ -33,7 +33,7 @@ impl References {
 }
 
 /// Collects the references of an expression whose columns are `Var`s with `rt` 0.
-pub fn references_of(expr: &Expr) -> References {
+pub fn expr_references(expr: &Expr) -> References {
     let mut found = References::default();
     visit::rewrite(&mut expr.clone(), 0, &mut |node, _| {
         match node {
@@ -48,10 +48,10 @@ pub fn references_of(expr: &Expr) -> References {
 
 /// Collects everything that a query references: relations and the columns read, functions, operators, types and
 /// collations. The references of views that it uses are not included.
-pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
+pub fn query_references(query: &Query) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
     let mut own = query.clone();
-    visit::each_query(&mut own, 0, &mut |query, _| {
+    visit::for_each_query(&mut own, 0, &mut |query, _| {
         let arbiter = query.on_conflict.iter().filter_map(|conflict| conflict.target.as_ref());
         let constraints = query.constraint_deps.iter().chain(arbiter.map(|target| &target.constraint));
         found.extend(constraints.map(|oid| ObjectAddress::new(class::CONSTRAINT, *oid)));
@@ -117,7 +117,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
 
 /// Collects everything that a policy's condition references: columns of its table, and the objects that its subqueries
 /// read.
-pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
+pub fn policy_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
     visit::rewrite(&mut expr.clone(), 0, &mut |node, depth| {
         match node {
@@ -128,7 +128,7 @@ pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
             Expr::SubLink(link) => {
                 found
                     .extend(link.tests.iter().map(|test| called_object(&test.call.form, test.call.proc_oid)));
-                found.extend(references_of_query(&link.query));
+                found.extend(query_references(&link.query));
             }
             node => collect_node_references(node, &mut found),
         }
@@ -203,6 +203,6 @@ fn called_object(form: &CallForm, function: Oid) -> ObjectAddress {
 
 /// The address of a field of a user-defined type. The catalog records it as a column of the type's relation.
 fn field_address(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
-    Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
+    Some(ObjectAddress { sub_id: field.into(), ..ObjectAddress::type_(type_oid) })
         .filter(|_| !is_built_in(type_oid))
 }

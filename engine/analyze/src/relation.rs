@@ -18,8 +18,8 @@ impl Analyzer<'_> {
         let Some(relation) = relation else {
             let message = format!("relation \"{}\" does not exist", relation_display_name(name));
             let error = PgError::new(code::UNDEFINED_TABLE, message).at(position);
-            let bare = &name.last().name;
-            let is_future = || self.levels.iter().any(|level| level.scope.future_ctes.contains(bare));
+            let bare = &name.last_part().name;
+            let is_future = || self.levels.iter().any(|level| level.scope.later_cte_names.contains(bare));
             if name.schema().is_none() && is_future() {
                 return Err(error
                     .detail(format!(
@@ -47,11 +47,11 @@ impl Analyzer<'_> {
         if name != "pg_temp" {
             let namespace = self.catalog.namespace_by_name(name)?.map(|namespace| namespace.oid);
             if let Some(namespace) = namespace {
-                self.env.check_schema_usage(namespace, self.path)?;
+                self.env.check_schema_usage(namespace, self.search_path)?;
             }
             return Ok(namespace);
         }
-        for schema in self.path {
+        for schema in self.search_path {
             let namespace = self.catalog.namespace_by_oid(*schema)?;
             if namespace.is_some_and(|namespace| namespace.nspname.starts_with("pg_temp_")) {
                 return Ok(Some(*schema));
@@ -62,7 +62,7 @@ impl Analyzer<'_> {
 
     /// Looks up a relation by name, or returns `None` (`RangeVarGetRelid`).
     pub(crate) fn find_relation(&self, name: &ast::ObjectName) -> PgResult<Option<Arc<Relation>>> {
-        let last = &name.last().name;
+        let last = &name.last_part().name;
         let parts = name.parts.iter().map(ast::Ident::as_str);
         self.catalog.check_database_qualifier(parts, true).map_err(|error| error.at(Some(name.pos())))?;
         match name.schema() {
@@ -72,7 +72,7 @@ impl Analyzer<'_> {
                     None => Ok(None),
                 }
             }
-            None => self.catalog.relation_in_path(self.path, last),
+            None => self.catalog.relation_in_path(self.search_path, last),
         }
     }
 
@@ -92,8 +92,8 @@ impl Analyzer<'_> {
             .collect();
         let names = desc.attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let kind = RteKind::Relation { relid: relation.oid, relkind: relation.kind, desc };
-        let mut item = self.add_entry(kind, &relation.name, names, columns, alias)?;
-        let entry = &mut self.level().rtable[item.rt];
+        let mut item = self.add_range_table_entry(kind, &relation.name, names, columns, alias)?;
+        let entry = &mut self.current_level().rtable[item.rt];
         entry.required_perms = perms;
         entry.perms_relid = relation.oid;
         item.relid = if alias.is_none() { relation.oid } else { 0 };
@@ -111,14 +111,15 @@ impl Analyzer<'_> {
     ) -> PgResult<NamespaceItem> {
         let shown = query.target_list.iter().filter(|entry| !entry.junk);
         let (names, columns) = shown.map(|entry| (entry.name.clone(), entry.expr.ty())).unzip();
-        let item = self.add_entry(RteKind::Subquery(Box::new(query)), name, names, columns, alias)?;
-        self.level().rtable[item.rt].lateral = lateral;
+        let item =
+            self.add_range_table_entry(RteKind::Subquery(Box::new(query)), name, names, columns, alias)?;
+        self.current_level().rtable[item.rt].lateral = lateral;
         Ok(item)
     }
 
     /// Adds a range-table entry of any kind. An alias renames the entry and its leading columns
     /// (`buildRelationAliases`).
-    pub(crate) fn add_entry(
+    pub(crate) fn add_range_table_entry(
         &mut self,
         kind: RteKind,
         name: &Arc<str>,
@@ -135,7 +136,7 @@ impl Analyzer<'_> {
         if let Some(alias) = alias {
             rename_columns(&name, &mut column_names, &alias.columns)?;
         }
-        let level = self.level();
+        let level = self.current_level();
         level.rtable.push(RangeTblEntry {
             kind,
             alias: name.clone(),
@@ -198,7 +199,7 @@ pub(crate) fn rename_columns(relation: &str, names: &mut [Arc<str>], aliases: &[
 /// Formats a relation's name as error messages show it, with its schema if one was given.
 fn relation_display_name(name: &ast::ObjectName) -> String {
     match name.schema() {
-        Some(schema) => format!("{}.{}", schema.name, name.last().name),
-        None => name.last().name.to_string(),
+        Some(schema) => format!("{}.{}", schema.name, name.last_part().name),
+        None => name.last_part().name.to_string(),
     }
 }

@@ -8,19 +8,19 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree as ast;
 
-const AURORA_REPLICA_STATUS: Oid = 8901;
-const REDOUBT_RECEIVED_LSN: Oid = 8973;
+const AURORA_REPLICA_STATUS_OID: Oid = 8901;
+const REDOUBT_RECEIVED_LSN_OID: Oid = 8973;
 /// The number of `aurora_replica_status()` columns that `*` expands to. A whole-row reference additionally includes the
 /// `cpu` column.
-const COLUMNS_IN_STAR: usize = 10;
-const SERVER_ID: usize = 0;
-const DURABLE_LSN: usize = 2;
+const STAR_COLUMN_COUNT: usize = 10;
+const SERVER_ID_COLUMN: usize = 0;
+const DURABLE_LSN_COLUMN: usize = 2;
 /// The columns of Aurora's `aurora_replica_status()` that are not in the function's result row here, with the source of
 /// each one's value.
 const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
     ("active_txns", HiddenColumnSource::Null(types::INT8)),
     ("cur_replay_latency_in_usec", HiddenColumnSource::Null(types::INT8)),
-    ("current_read_lsn", HiddenColumnSource::SameAs(DURABLE_LSN)),
+    ("current_read_lsn", HiddenColumnSource::SameAs(DURABLE_LSN_COLUMN)),
     ("feedback_epoch", HiddenColumnSource::Null(types::INT4)),
     ("highest_lsn_rcvd", HiddenColumnSource::ReceivedLsn),
     ("iops", HiddenColumnSource::Null(types::INT8)),
@@ -46,13 +46,13 @@ enum HiddenColumnSource {
 
 /// Whether `*` includes the result column of `call` at this index. False only for the hidden columns of
 /// `aurora_replica_status()`.
-pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
-    index < COLUMNS_IN_STAR || !is_replica_status(call)
+pub(crate) fn star_includes_column(call: &Expr, index: usize) -> bool {
+    index < STAR_COLUMN_COUNT || !is_replica_status(call)
 }
 
 impl Analyzer<'_> {
     /// Resolves an otherwise unknown column name as one of [`HIDDEN_COLUMNS`].
-    pub(crate) fn hidden_status_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
+    pub(crate) fn resolve_hidden_status_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let (found, name) = match column.parts.as_slice() {
             [name] => (self.find_replica_status_item(), name),
             [relation, name] => (self.find_namespace_item(None, relation.as_str(), column.pos)?, name),
@@ -65,12 +65,14 @@ impl Analyzer<'_> {
         Ok(Some(match source {
             HiddenColumnSource::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
             HiddenColumnSource::ReceivedLsn => {
-                let instance = self.expand_item(up, at, column.pos).swap_remove(SERVER_ID).1;
-                let (arg_types, ty) = (vec![types::TEXT], self.plain_type(types::INT8)?);
-                let proc = self.require_proc(REDOUBT_RECEIVED_LSN)?;
+                let instance = self.expand_item(up, at, column.pos).swap_remove(SERVER_ID_COLUMN).1;
+                let (arg_types, ty) = (vec![types::TEXT], self.default_column_type(types::INT8)?);
+                let proc = self.require_proc(REDOUBT_RECEIVED_LSN_OID)?;
                 Expr::Call(Box::new(Call { arg_types, ty, ..self.make_call(&proc, vec![instance]) }))
             }
-            HiddenColumnSource::Null(ty) => Expr::Const { value: Datum::Null, ty: self.plain_type(ty)? },
+            HiddenColumnSource::Null(ty) => {
+                Expr::Const { value: Datum::Null, ty: self.default_column_type(ty)? }
+            }
         }))
     }
 
@@ -101,5 +103,5 @@ impl Analyzer<'_> {
 }
 
 fn is_replica_status(call: &Expr) -> bool {
-    matches!(call, Expr::Call(call) if call.proc_oid == AURORA_REPLICA_STATUS)
+    matches!(call, Expr::Call(call) if call.proc_oid == AURORA_REPLICA_STATUS_OID)
 }

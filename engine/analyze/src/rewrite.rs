@@ -15,21 +15,21 @@ use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
 
 /// Maximum number of rules and views between a statement and a table.
-const MAX_DEPTH: usize = 100;
+const MAX_RULE_DEPTH: usize = 100;
 /// Maximum number of rule actions for one statement. Rules with several actions multiply the count.
-const MAX_ACTIONS: usize = 10_000;
+const MAX_RULE_ACTIONS: usize = 10_000;
 
 /// The queries that rules produced from a statement. Attached to the query or plan whose rows the client receives.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RuleProducts<T> {
+pub struct RuleQueries<T> {
     /// The original statement's command type.
     pub command: CommandType,
     /// The queries other than the one whose rows the client receives, in execution order.
-    pub others: Vec<T>,
+    pub other_queries: Vec<T>,
     /// The number of `other_queries` that run before the main query, or `None` if the main query is only a placeholder.
     pub main_index: Option<usize>,
     /// The query whose row count is reported for the statement, as an index among all executed queries.
-    pub tag_index: Option<usize>,
+    pub command_tag_index: Option<usize>,
     /// The kind of rule that applied, such as "DO ALSO". It is named in the error if a statement must rewrite to
     /// exactly one query.
     pub rule_kind: &'static str,
@@ -44,12 +44,12 @@ enum QuerySource {
     Also,
 }
 
-type ProductQueries = Vec<(Query, QuerySource)>;
+type RewrittenQueries = Vec<(Query, QuerySource)>;
 
 /// The result of firing one relation's rules for one query.
 #[derive(Default)]
 struct FiredRules {
-    actions: ProductQueries,
+    actions: RewrittenQueries,
     /// Whether an unconditional INSTEAD rule has replaced the query.
     is_replaced: bool,
     /// The conditions of conditional INSTEAD rules. The original query handles only the rows that satisfy none of them.
@@ -59,8 +59,8 @@ struct FiredRules {
 /// Tracks recursion and the number of rule actions while one statement is rewritten.
 #[derive(Default)]
 struct RewriteState {
-    active: Vec<(Oid, CommandType)>,
-    actions: usize,
+    active_rule_events: Vec<(Oid, CommandType)>,
+    action_count: usize,
 }
 
 impl Analyzer<'_> {
@@ -79,20 +79,22 @@ impl Analyzer<'_> {
                 "WITH cannot be used in a query that is rewritten by rules into multiple queries",
             ));
         }
-        let tag_index =
+        let command_tag_index =
             products.iter().position(|(_, origin)| *origin == QuerySource::Statement).or_else(|| {
                 products
                     .iter()
                     .rposition(|(query, origin)| query.command == command && *origin != QuerySource::Also)
             });
-        if products.len() == 1 && tag_index.is_some() {
+        if products.len() == 1 && command_tag_index.is_some() {
             return Ok(products.remove(0).0);
         }
         let rule_kind = rule_kind_name(&products);
-        let main_index = products.iter().position(|(query, _)| !query.returning.is_empty()).or(tag_index);
+        let main_index =
+            products.iter().position(|(query, _)| !query.returning.is_empty()).or(command_tag_index);
         let mut main = main_index.map_or_else(query_without_rows, |index| products.remove(index).0);
-        let others = products.into_iter().map(|(query, _)| query).collect();
-        main.rewritten = Some(Box::new(RuleProducts { command, others, main_index, tag_index, rule_kind }));
+        let other_queries = products.into_iter().map(|(query, _)| query).collect();
+        main.rewritten =
+            Some(Box::new(RuleQueries { command, other_queries, main_index, command_tag_index, rule_kind }));
         Ok(main)
     }
 
@@ -119,13 +121,13 @@ impl Analyzer<'_> {
         origin: QuerySource,
         cascades: bool,
         state: &mut RewriteState,
-    ) -> PgResult<ProductQueries> {
+    ) -> PgResult<RewrittenQueries> {
         if query.command == CommandType::Select {
             return Ok(vec![(query, origin)]);
         }
         let (relation, command) = (self.target_relation(&query)?, query.command);
         if command == CommandType::Merge {
-            check_merge(&relation)?;
+            check_merge_has_no_rules(&relation)?;
         }
         self.rewrite_target_list(&mut query, &relation)?;
         if relation.rules.is_empty() {
@@ -133,11 +135,11 @@ impl Analyzer<'_> {
         }
         // Each rule and each view can double the statement's expressions.
         self.env.check_interrupts()?;
-        state.enter(&relation, command)?;
+        state.push_rule_event(&relation, command)?;
         let fired = self.fire_rules(&query, &relation, state)?;
         let passes_down = relation.kind == 'v'
             && !fired.is_replaced
-            && query.actions().iter().any(|action| !has_instead_trigger(&relation, *action));
+            && query.possible_commands().iter().any(|action| !has_instead_trigger(&relation, *action));
         check_fired_rules(&query, &relation, &fired, passes_down)?;
         let mut products = Vec::new();
         for (action, origin) in fired.actions {
@@ -161,7 +163,7 @@ impl Analyzer<'_> {
         // change.
         let index = if command == CommandType::Insert { 0 } else { products.len() };
         products.splice(index..index, own);
-        state.active.pop();
+        state.active_rule_events.pop();
         Ok(products)
     }
 
@@ -189,7 +191,7 @@ impl Analyzer<'_> {
             .position(|entry| matches!(&entry.kind, RteKind::Values(rows) if has_defaults(rows)));
         let (written, overriding) = (merge_assignments(written, relation)?, query.overriding_system);
         query.target_list = self.with_rtable(query, |analyzer| match relation.kind {
-            'v' => analyzer.view_defaults(relation, written, values_rt),
+            'v' => analyzer.apply_view_defaults(relation, written, values_rt),
             _ => analyzer.expand_insert_targets(written, relation, overriding, values_rt),
         })?;
         if let Some(conflict) = &mut query.on_conflict {
@@ -205,9 +207,9 @@ impl Analyzer<'_> {
         f: impl FnOnce(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
         self.in_new_level(|analyzer| {
-            analyzer.level().rtable = std::mem::take(&mut query.rtable);
+            analyzer.current_level().rtable = std::mem::take(&mut query.rtable);
             let result = f(analyzer);
-            query.rtable = std::mem::take(&mut analyzer.level().rtable);
+            query.rtable = std::mem::take(&mut analyzer.current_level().rtable);
             result
         })
     }
@@ -215,7 +217,7 @@ impl Analyzer<'_> {
     /// Finishes rewriting a query once `relation` is known to be its final target.
     fn finish_rewrite(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
-            self.catalog.check_foreign_table_writable(relation, query.command.verb())?;
+            self.catalog.check_foreign_table_writable(relation, query.command.error_verb())?;
         }
         if let Some(conflict) = &mut query.on_conflict {
             self.choose_arbiters(conflict, relation)?;
@@ -236,10 +238,10 @@ impl Analyzer<'_> {
         relation: &Relation,
         state: &mut RewriteState,
     ) -> PgResult<FiredRules> {
-        const REPLICA: f64 = 1.0;
+        const REPLICATION_ROLE_REPLICA: f64 = 1.0;
         let mut fired = FiredRules::default();
         for row in relation.rules.iter().filter(|row| row.ev_type == event_code(query.command)) {
-            let is_replica = self.env.real_parameter("session_replication_role")? == REPLICA;
+            let is_replica = self.env.real_parameter("session_replication_role")? == REPLICATION_ROLE_REPLICA;
             if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
                 continue;
             }
@@ -248,22 +250,22 @@ impl Analyzer<'_> {
                 (_, false) => QuerySource::Also,
                 (None, true) => QuerySource::Instead,
                 (Some(condition), true) => {
-                    fired
-                        .instead_conditions
-                        .push(self.old_and_new(query, relation)?.substitute_in_condition(condition));
+                    fired.instead_conditions.push(
+                        self.make_old_new_replacements(query, relation)?.substitute_in_condition(condition),
+                    );
                     QuerySource::ConditionalInstead
                 }
             };
             fired.is_replaced |= origin == QuerySource::Instead;
             for action in rule.actions {
-                state.actions += 1;
-                if state.actions > MAX_ACTIONS {
-                    let message = format!("statement triggers more than {MAX_ACTIONS} rule actions");
+                state.action_count += 1;
+                if state.action_count > MAX_RULE_ACTIONS {
+                    let message = format!("statement triggers more than {MAX_RULE_ACTIONS} rule actions");
                     return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
                 }
                 let product = match action {
                     crate::rule::RuleAction::Notify { channel, payload } => {
-                        self.notify_query(&channel, payload)?
+                        self.make_notify_query(&channel, payload)?
                     }
                     crate::rule::RuleAction::Query(mut action) => {
                         self.rewrite_ctes(&mut action, state)?;
@@ -278,17 +280,17 @@ impl Analyzer<'_> {
 }
 
 impl RewriteState {
-    fn enter(&mut self, relation: &Relation, command: CommandType) -> PgResult<()> {
-        if self.active.contains(&(relation.oid, command)) {
+    fn push_rule_event(&mut self, relation: &Relation, command: CommandType) -> PgResult<()> {
+        if self.active_rule_events.contains(&(relation.oid, command)) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", relation.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
         // Views alone need no limit here, because the cost of expanding them bounds them.
-        if self.active.len().min(self.actions) >= MAX_DEPTH {
-            let message = format!("rules are nested more than {MAX_DEPTH} levels deep");
+        if self.active_rule_events.len().min(self.action_count) >= MAX_RULE_DEPTH {
+            let message = format!("rules are nested more than {MAX_RULE_DEPTH} levels deep");
             return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
         }
-        self.active.push((relation.oid, command));
+        self.active_rule_events.push((relation.oid, command));
         Ok(())
     }
 }
@@ -328,11 +330,11 @@ pub(crate) fn not_supported_error(message: impl Into<String>) -> PgError {
 
 fn query_without_rows() -> Query {
     let mut query = crate::setop::empty_query();
-    add_qual(&mut query, crate::coerce::constant(Datum::Bool(false), types::BOOL));
+    add_qual(&mut query, crate::coerce::make_const(Datum::Bool(false), types::BOOL));
     query
 }
 
-fn rule_kind_name(products: &ProductQueries) -> &'static str {
+fn rule_kind_name(products: &RewrittenQueries) -> &'static str {
     let kind = products.iter().find_map(|(_, origin)| match origin {
         QuerySource::ConditionalInstead => Some("conditional DO INSTEAD"),
         QuerySource::Also => Some("DO ALSO"),
@@ -341,7 +343,7 @@ fn rule_kind_name(products: &ProductQueries) -> &'static str {
     kind.unwrap_or(if products.is_empty() { "DO INSTEAD NOTHING" } else { "multi-statement DO INSTEAD" })
 }
 
-fn check_merge(relation: &Relation) -> PgResult<()> {
+fn check_merge_has_no_rules(relation: &Relation) -> PgResult<()> {
     if relation
         .rules
         .iter()

@@ -21,9 +21,9 @@ pub fn coerce_results(
     declared: &[(Oid, i32)],
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<usize>> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     for (at, &(wanted, typmod)) in declared.iter().enumerate() {
-        let found = query.outputs()[at].expr.ty();
+        let found = query.output_columns()[at].expr.ty();
         if (typmod < 0 || typmod == found.typmod)
             && (found.type_oid == wanted || needs_no_conversion(&analyzer, found.type_oid, wanted)?)
         {
@@ -71,11 +71,11 @@ pub fn relabel_results(
     if found.len() == columns.len() && found.iter().zip(columns).all(is_exact) {
         return Ok(Some(query));
     }
-    let (analyzer, mut query) = (context.analyzer(), wrap_in_subquery(query));
+    let (analyzer, mut query) = (context.into_analyzer(), wrap_in_subquery(query));
     let mut targets = std::mem::take(&mut query.target_list).into_iter();
     for &wanted in columns {
         if wanted.type_oid == 0 {
-            let expr = crate::coerce::constant(Datum::Null, types::INT4);
+            let expr = crate::coerce::make_const(Datum::Null, types::INT4);
             query.target_list.push(TargetEntry {
                 expr,
                 name: "".into(),
@@ -92,7 +92,7 @@ pub fn relabel_results(
         if !has_type || wanted.typmod >= 0 && wanted.typmod != own.typmod {
             return Ok(None);
         }
-        query.target_list.push(TargetEntry { expr: target.expr.relabeled(wanted), ..target });
+        query.target_list.push(TargetEntry { expr: target.expr.relabel_if_needed(wanted), ..target });
     }
     Ok(targets.next().is_none().then_some(query))
 }
@@ -118,12 +118,12 @@ fn needs_no_conversion(
 ///
 /// # Errors
 /// Fails if polymorphic types cannot be resolved.
-pub fn output_types(
+pub fn output_parameter_types(
     proc: &PgProc,
     arg_types: &[Oid],
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Vec<Oid>>> {
-    let found = context.analyzer().output_columns(proc, arg_types)?;
+    let found = context.into_analyzer().output_parameter_columns(proc, arg_types)?;
     Ok(found.map(|(_, columns)| columns.into_iter().map(|column| column.type_oid).collect()))
 }
 
@@ -133,7 +133,7 @@ pub fn output_types(
 /// `42883` if the procedure does not exist, `42809` if the routine is not a procedure, and any error from analyzing the
 /// arguments.
 pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Call> {
-    procedure_call(&mut context.analyzer(), call)
+    analyze_procedure_call(&mut context.into_analyzer(), call)
 }
 
 /// Infers the types of the `$n` parameters in a procedure call, as far as possible.
@@ -141,23 +141,23 @@ pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResu
 /// # Errors
 /// As [`analyze_call`].
 pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Vec<Oid>> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     let declared = analyzer.params.clone();
-    if let Err(error) = procedure_call(&mut analyzer, call) {
+    if let Err(error) = analyze_procedure_call(&mut analyzer, call) {
         let has_void = declared.types().contains(&redoubt_functions::types::VOID);
-        if !has_void || analyzer.env.rejects(redoubt_version::Leniency::VoidCallArguments) {
+        if !has_void || analyzer.env.rejects_leniency(redoubt_version::Leniency::VoidCallArguments) {
             return Err(error);
         }
         analyzer.params = declared;
-        analyzer.params.keeps_void = true;
-        procedure_call(&mut analyzer, call).map_err(|_| error)?;
+        analyzer.params.keeps_void_params = true;
+        analyze_procedure_call(&mut analyzer, call).map_err(|_| error)?;
     }
     Ok(analyzer.params.types().to_vec())
 }
 
-fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> PgResult<Call> {
+fn analyze_procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> PgResult<Call> {
     let raw = ast::Expr::Call(Box::new(call.clone()));
-    let value = analyzer.in_new_level(|analyzer| analyzer.expr(&raw, ParseExprKind::CallArgument));
+    let value = analyzer.in_new_level(|analyzer| analyzer.transform_expr(&raw, ParseExprKind::CallArgument));
     let value = value.map_err(|error| match error.message().strip_prefix("function ") {
         // The error is about the procedure itself, not a function among its arguments.
         Some(rest) if error.code() == code::UNDEFINED_FUNCTION && error.fields().position == Some(call.pos) => {
@@ -166,7 +166,7 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
             PgError::new(code::UNDEFINED_FUNCTION, format!("procedure {rest}")).hint(hint).at(Some(call.pos))
         }
         None if error.code() == code::GROUPING_ERROR && error.fields().position == Some(call.pos) => {
-let types = call.args.iter().map(|arg| Ok(analyzer.in_new_level(|analyzer| analyzer.expr(&arg.value, ParseExprKind::CallArgument))?.ty().type_oid));
+let types = call.args.iter().map(|arg| Ok(analyzer.in_new_level(|analyzer| analyzer.transform_expr(&arg.value, ParseExprKind::CallArgument))?.ty().type_oid));
 types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure_error(analyzer, call, &types)) } _ => error,
     })?;
     let found = match value {
@@ -196,7 +196,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure_error(
     for (oid, position) in nested.into_iter().flatten().filter(|(oid, _)| *oid != 0) {
         let proc = analyzer.require_proc(oid)?;
         if proc.prokind == 'p' {
-            let signature = analyzer.signature(&proc.proname, &proc.proargtypes, &[])?;
+            let signature = analyzer.format_call_signature(&proc.proname, &proc.proargtypes, &[])?;
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is a procedure"))
                 .hint("To call a procedure, use CALL.")
                 .at(position));
@@ -206,7 +206,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure_error(
 }
 
 fn not_a_procedure_error(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: &[Oid]) -> PgError {
-    match analyzer.signature(&call.name.dotted(), types, &[]) {
+    match analyzer.format_call_signature(&call.name.to_dotted_string(), types, &[]) {
         Ok(signature) => PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is not a procedure"))
             .hint("To call a function, use SELECT.")
             .at(Some(call.pos)),
@@ -219,7 +219,8 @@ fn not_a_procedure_error(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, t
 /// # Errors
 /// Returns any error from analyzing the argument.
 pub fn can_coerce_argument(arg: &ast::Expr, parameter: Oid, context: AnalyzeContext<'_>) -> PgResult<bool> {
-    let mut analyzer = context.analyzer();
-    let value = analyzer.in_new_level(|analyzer| analyzer.expr(arg, ParseExprKind::CallArgument))?;
+    let mut analyzer = context.into_analyzer();
+    let value =
+        analyzer.in_new_level(|analyzer| analyzer.transform_expr(arg, ParseExprKind::CallArgument))?;
     analyzer.can_coerce_types(&[value.ty().type_oid], &[parameter], CoercionContext::Implicit)
 }

@@ -24,7 +24,7 @@ impl RoutineBody {
     /// Fails if a constant cannot be serialized.
     pub fn serialize(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
         let returns: Vec<bool> = self.statements.iter().map(|(_, is_return)| *is_return).collect();
-        let mut parts = vec![stored::write(TreeKind::Body, &(self.is_atomic, returns), catalog)?];
+        let mut parts = vec![stored::serialize_tree(TreeKind::Body, &(self.is_atomic, returns), catalog)?];
         for (query, _) in &self.statements {
             parts.push(stored::serialize_query(query, catalog)?);
         }
@@ -51,7 +51,12 @@ impl RoutineBody {
         // Earlier releases stored a column alias after the value, which only SELECT accepts.
         if let Some(value) = stored.strip_prefix("RETURN ") {
             let statements = redoubt_sql::parse(&format!("SELECT {value}"))?;
-            return Ok(SqlBody { range: 0..stored.len(), is_atomic: false, statements, returns: vec![true] });
+            return Ok(SqlBody {
+                range: 0..stored.len(),
+                is_atomic: false,
+                statements,
+                is_return: vec![true],
+            });
         }
         if let Some(StatementKind::Utility(utility)) =
             redoubt_sql::parse(&format!("CREATE PROCEDURE p() {stored}"))?
@@ -71,13 +76,14 @@ impl RoutineBody {
     /// Returns any error from parse analysis.
     pub fn read(routine: &PgProc, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
         let Some(text) = &routine.prosqlbody else { return Ok(None) };
-        let context = AnalyzeContext { params: Params::fixed(routine.proargtypes.clone()), ..context };
+        let context =
+            AnalyzeContext { params: Params::with_fixed_types(routine.proargtypes.clone()), ..context };
         if !redoubt_sql::is_stored_tree(text) {
             return Self::analyze(&Self::parse_legacy_text(text)?, context)
                 .map(Some)
                 .map_err(crate::without_position);
         }
-        let (mut analyzer, parts) = (context.analyzer(), split_expressions(text));
+        let (mut analyzer, parts) = (context.into_analyzer(), split_expressions(text));
         analyzer.allows_view_cycles = true;
         let (is_atomic, returns): (bool, Vec<bool>) = analyzer.read_stored(TreeKind::Body, &parts[0])?;
         let read = |(part, is_return): (&Arc<str>, bool)| {
@@ -94,11 +100,13 @@ impl RoutineBody {
     /// # Errors
     /// Returns any error from parse analysis, and 0A000 for a utility statement.
     pub fn analyze(body: &SqlBody, context: AnalyzeContext<'_>) -> PgResult<Self> {
-        let (mut analyzer, mut statements) = (context.analyzer(), Vec::new());
-        for (statement, is_return) in body.statements.iter().zip(&body.returns) {
+        let (mut analyzer, mut statements) = (context.into_analyzer(), Vec::new());
+        for (statement, is_return) in body.statements.iter().zip(&body.is_return) {
             let Some(dml) = statement.kind.as_dml() else {
-                let message =
-                    format!("{} is not yet supported in unquoted SQL function body", statement.kind.tag());
+                let message = format!(
+                    "{} is not yet supported in unquoted SQL function body",
+                    statement.kind.command_tag()
+                );
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
             };
             statements.push((analyzer.analyze_without_rewrite(&dml)?, *is_return));

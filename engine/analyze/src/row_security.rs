@@ -7,7 +7,7 @@ use crate::params::Params;
 use crate::query::{ColumnType, CommandType, Expr, Perms, Query, RteKind};
 use crate::statement::AnalyzeContext;
 use crate::updatable_view::change_var_rt;
-use crate::view::{PG_CATALOG, set_check_as_user, without_position};
+use crate::view::{PG_CATALOG_NAMESPACE, set_check_as_user, without_position};
 use crate::visit;
 use redoubt_catalog::rows::PgPolicy;
 use redoubt_catalog::{CatalogView, Relation};
@@ -16,11 +16,11 @@ use redoubt_functions::{Datum, Env, Oid, types};
 use std::sync::Arc;
 
 /// The `pg_policy.polcmd` code of a policy for SELECT.
-const SELECT: char = 'r';
-const INSERT: char = 'a';
-const UPDATE: char = 'w';
-const DELETE: char = 'd';
-const ALL: char = '*';
+const POLICY_CMD_SELECT: char = 'r';
+const POLICY_CMD_INSERT: char = 'a';
+const POLICY_CMD_UPDATE: char = 'w';
+const POLICY_CMD_DELETE: char = 'd';
+const POLICY_CMD_ALL: char = '*';
 
 /// A condition that a row must satisfy, or the statement fails with `42501`.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,11 +67,11 @@ pub struct RowSecurity<'a> {
     /// The value of the `row_security` setting.
     is_enabled: bool,
     /// The tables whose policies are being expanded, outermost first.
-    expanding: Vec<Oid>,
+    expanding_tables: Vec<Oid>,
     /// Whether any table had row security enabled, so that another user may need a different plan.
     pub depends_on_user: bool,
     /// Whether any table's policies were applied.
-    pub applied: bool,
+    pub has_applied_policies: bool,
 }
 
 impl<'a> RowSecurity<'a> {
@@ -82,9 +82,9 @@ impl<'a> RowSecurity<'a> {
             env,
             user,
             is_enabled,
-            expanding: Vec::new(),
+            expanding_tables: Vec::new(),
             depends_on_user: false,
-            applied: false,
+            has_applied_policies: false,
         }
     }
 
@@ -94,7 +94,7 @@ impl<'a> RowSecurity<'a> {
     /// `42501` if `row_security` is off; `42P17` for recursive policies.
     pub fn apply(&mut self, query: &mut Query) -> PgResult<()> {
         let mut result = Ok(());
-        visit::each_query(query, 0, &mut |query, _| {
+        visit::for_each_query(query, 0, &mut |query, _| {
             if result.is_ok() {
                 result = (0..query.rtable.len()).try_for_each(|rt| self.apply_to_entry(query, rt));
             }
@@ -118,12 +118,16 @@ impl<'a> RowSecurity<'a> {
             return Ok(());
         }
         self.check_enabled(role, &table)?;
-        self.applied = true;
+        self.has_applied_policies = true;
         let command = if is_target { query.command } else { CommandType::Select };
-        let policies =
-            ApplicablePolicies { security: self, table: &table, rows: self.policies_for(role, &table)?, rt };
-        let mut quals = policies.quals(command, entry.required_perms)?;
-        let mut checks = policies.checks(command, entry.required_perms, query)?;
+        let policies = ApplicablePolicies {
+            security: self,
+            table: &table,
+            policies: self.policies_for(role, &table)?,
+            rt,
+        };
+        let mut quals = policies.security_quals(command, entry.required_perms)?;
+        let mut checks = policies.write_checks(command, entry.required_perms, query)?;
         for condition in quals.iter_mut().chain(checks.iter_mut().map(|check| &mut check.condition)) {
             self.apply_to_subqueries(condition, &table, check_as_user)?;
         }
@@ -165,8 +169,8 @@ impl<'a> RowSecurity<'a> {
         table: &Relation,
         check_as_user: Oid,
     ) -> PgResult<()> {
-        let is_recursive = self.expanding.contains(&table.oid);
-        self.expanding.push(table.oid);
+        let is_recursive = self.expanding_tables.contains(&table.oid);
+        self.expanding_tables.push(table.oid);
         let mut result = Ok(());
         visit::rewrite(condition, 0, &mut |node, depth| {
             if let (Expr::SubLink(link), 0, Ok(())) = (node, depth, &result) {
@@ -175,7 +179,7 @@ impl<'a> RowSecurity<'a> {
             }
             depth == 0
         });
-        self.expanding.pop();
+        self.expanding_tables.pop();
         result
     }
 }
@@ -184,7 +188,7 @@ impl<'a> RowSecurity<'a> {
 struct ApplicablePolicies<'p> {
     security: &'p RowSecurity<'p>,
     table: &'p Relation,
-    rows: Vec<&'p PgPolicy>,
+    policies: Vec<&'p PgPolicy>,
     rt: usize,
 }
 
@@ -194,17 +198,17 @@ type PolicyConditions = (Expr, Vec<(Arc<str>, Expr)>);
 impl ApplicablePolicies<'_> {
     /// The conditions that filter the rows visible to a command. FOR UPDATE counts as updating, and reading a column of
     /// the target counts as selecting.
-    fn quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
+    fn security_quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
         let (own, reads) = match command {
-            CommandType::Select => (perms.contains(Perms::UPDATE).then_some(UPDATE), true),
+            CommandType::Select => (perms.contains(Perms::UPDATE).then_some(POLICY_CMD_UPDATE), true),
             CommandType::Insert => (None, false),
-            CommandType::Update => (Some(UPDATE), perms.contains(Perms::SELECT)),
-            CommandType::Delete => (Some(DELETE), perms.contains(Perms::SELECT)),
+            CommandType::Update => (Some(POLICY_CMD_UPDATE), perms.contains(Perms::SELECT)),
+            CommandType::Delete => (Some(POLICY_CMD_DELETE), perms.contains(Perms::SELECT)),
             CommandType::Merge => (None, perms.contains(Perms::SELECT)),
         };
         let mut quals = Vec::new();
-        for command in own.into_iter().chain(reads.then_some(SELECT)) {
-            let (permitted, restrictions) = self.conditions(command, false)?;
+        for command in own.into_iter().chain(reads.then_some(POLICY_CMD_SELECT)) {
+            let (permitted, restrictions) = self.command_conditions(command, false)?;
             for qual in restrictions.into_iter().map(|(_, qual)| qual).chain([permitted]) {
                 if !quals.contains(&qual) {
                     quals.push(qual);
@@ -216,33 +220,45 @@ impl ApplicablePolicies<'_> {
 
     /// Builds the policy checks on the rows that a command writes. If the command also reads those rows, they must
     /// satisfy the SELECT policies as well.
-    fn checks(&self, command: CommandType, perms: Perms, query: &Query) -> PgResult<Vec<PolicyCheck<Expr>>> {
+    fn write_checks(
+        &self,
+        command: CommandType,
+        perms: Perms,
+        query: &Query,
+    ) -> PgResult<Vec<PolicyCheck<Expr>>> {
         use CheckedRow::*;
         let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
-        let merged: &[char] = if query.returning.is_empty() { &[INSERT] } else { &[INSERT, SELECT] };
+        let merged: &[char] = if query.returning.is_empty() {
+            &[POLICY_CMD_INSERT]
+        } else {
+            &[POLICY_CMD_INSERT, POLICY_CMD_SELECT]
+        };
         let required: &[(CheckedRow, &[char])] = match command {
             CommandType::Select | CommandType::Delete => &[],
-            CommandType::Update => &[(Updated, &[UPDATE, SELECT])],
-            CommandType::Insert if !upserts => &[(Inserted, &[INSERT, SELECT])],
+            CommandType::Update => &[(Updated, &[POLICY_CMD_UPDATE, POLICY_CMD_SELECT])],
+            CommandType::Insert if !upserts => &[(Inserted, &[POLICY_CMD_INSERT, POLICY_CMD_SELECT])],
             CommandType::Insert => &[
-                (Inserted, &[INSERT, SELECT]),
-                (Conflicting, &[UPDATE, SELECT]),
-                (Updated, &[UPDATE, SELECT]),
+                (Inserted, &[POLICY_CMD_INSERT, POLICY_CMD_SELECT]),
+                (Conflicting, &[POLICY_CMD_UPDATE, POLICY_CMD_SELECT]),
+                (Updated, &[POLICY_CMD_UPDATE, POLICY_CMD_SELECT]),
             ],
             CommandType::Merge => &[
-                (MatchedForUpdate, &[UPDATE]),
-                (Updated, &[UPDATE, SELECT]),
-                (MatchedForDelete, &[DELETE]),
+                (MatchedForUpdate, &[POLICY_CMD_UPDATE]),
+                (Updated, &[POLICY_CMD_UPDATE, POLICY_CMD_SELECT]),
+                (MatchedForDelete, &[POLICY_CMD_DELETE]),
                 (Inserted, merged),
             ],
         };
         let mut checks = Vec::new();
         for &(row, commands) in required {
-            for &command in
-                commands.iter().filter(|command| **command != SELECT || perms.contains(Perms::SELECT))
+            for &command in commands
+                .iter()
+                .filter(|command| **command != POLICY_CMD_SELECT || perms.contains(Perms::SELECT))
             {
-                let (permitted, restrictions) =
-                    self.conditions(command, command != SELECT && matches!(row, Inserted | Updated))?;
+                let (permitted, restrictions) = self.command_conditions(
+                    command,
+                    command != POLICY_CMD_SELECT && matches!(row, Inserted | Updated),
+                )?;
                 let named =
                     restrictions.into_iter().map(|(name, condition)| (format!(" \"{name}\""), condition));
                 for (name, condition) in [(String::new(), permitted)].into_iter().chain(named) {
@@ -259,9 +275,9 @@ impl ApplicablePolicies<'_> {
 
     /// Collects the conditions of a command's policies. Without a permissive policy, all rows are denied. USING
     /// substitutes for a missing WITH CHECK.
-    fn conditions(&self, command: char, with_check: bool) -> PgResult<PolicyConditions> {
+    fn command_conditions(&self, command: char, with_check: bool) -> PgResult<PolicyConditions> {
         let (mut permissions, mut restrictions) = (Vec::new(), Vec::new());
-        for row in self.rows.iter().filter(|row| row.polcmd == ALL || row.polcmd == command) {
+        for row in self.policies.iter().filter(|row| row.polcmd == POLICY_CMD_ALL || row.polcmd == command) {
             let text = row.polwithcheck.as_ref().filter(|_| with_check).or(row.polqual.as_ref());
             let Some(text) = text else { continue };
             let condition = self.analyze_policy_expr(text).map_err(without_position)?;
@@ -288,9 +304,13 @@ impl ApplicablePolicies<'_> {
             desc: table.desc.clone(),
             row_type: table.class.reltype,
         };
-        let params = Params::fixed(Vec::new());
-        let context =
-            AnalyzeContext { catalog: security.catalog, env: security.env, path: &[PG_CATALOG], params };
+        let params = Params::with_fixed_types(Vec::new());
+        let context = AnalyzeContext {
+            catalog: security.catalog,
+            env: security.env,
+            search_path: &[PG_CATALOG_NAMESPACE],
+            params,
+        };
         let mut condition = analyze_condition(
             &redoubt_sql::parse_expression(text)?,
             ParseExprKind::Policy,

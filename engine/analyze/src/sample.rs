@@ -11,21 +11,25 @@ impl Analyzer<'_> {
     ///
     /// # Errors
     /// Returns the same errors as PostgreSQL.
-    pub(crate) fn table_sample(&mut self, raw: &ast::TableSample, position: usize) -> PgResult<TableSample> {
-        let entry = self.level().rtable.last();
+    pub(crate) fn transform_table_sample(
+        &mut self,
+        raw: &ast::TableSample,
+        position: usize,
+    ) -> PgResult<TableSample> {
+        let entry = self.current_level().rtable.last();
         if !entry
             .is_some_and(|entry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. }))
         {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
         }
-        let name = &raw.method.last().name;
+        let name = &raw.method.last_part().name;
         let in_catalog =
             self.schema_qualifier(&raw.method)?.is_none_or(|schema| &*schema.name == "pg_catalog");
         let method = match &**name {
             "bernoulli" if in_catalog => SampleMethod::Bernoulli,
             "system" if in_catalog => SampleMethod::System,
-            _ => self.extension_sample_method(&raw.method)?,
+            _ => self.lookup_extension_sample_method(&raw.method)?,
         };
         let [size] = raw.args.as_slice() else {
             let message =
@@ -34,35 +38,40 @@ impl Analyzer<'_> {
         };
         let counts_rows = matches!(method, SampleMethod::SystemRows(_));
         let size_type = if counts_rows { types::INT8 } else { types::FLOAT4 };
-        let mut args = vec![self.sample_argument(size, size_type, "TABLESAMPLE")?];
+        let mut args = vec![self.transform_sample_argument(size, size_type, "TABLESAMPLE")?];
         if let Some(seed) = &raw.repeatable {
             if counts_rows {
                 let message = format!("tablesample method {name} does not support REPEATABLE");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(raw.method.pos())));
             }
-            args.push(self.sample_argument(seed, types::FLOAT8, "REPEATABLE")?);
+            args.push(self.transform_sample_argument(seed, types::FLOAT8, "REPEATABLE")?);
         }
         Ok(TableSample { method, args })
     }
 
     /// Looks up an extension's sampling method, which is named after its handler function.
-    fn extension_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
+    fn lookup_extension_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
         let path = match self.schema_qualifier(name)? {
-            Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
-            None => self.path.to_vec(),
+            Some(schema) => vec![self.lookup_explicit_namespace(&schema.name, schema.pos)?],
+            None => self.search_path.to_vec(),
         };
-        let named = self.catalog.procs_by_name(&name.last().name)?;
+        let named = self.catalog.procs_by_name(&name.last_part().name)?;
         let handler = named.iter().find(|row| {
             path.contains(&row.pronamespace) && &*row.prosrc == "tsm_system_rows:system_rows(internal)"
         });
         handler.map(|row| SampleMethod::SystemRows(row.oid)).ok_or_else(|| {
-            let message = format!("tablesample method {} does not exist", name.last().name);
+            let message = format!("tablesample method {} does not exist", name.last_part().name);
             PgError::new(code::UNDEFINED_OBJECT, message).at(Some(name.pos()))
         })
     }
 
-    fn sample_argument(&mut self, raw: &ast::Expr, type_oid: u32, construct: &str) -> PgResult<Expr> {
-        let expr = self.expr(raw, ParseExprKind::FromFunction)?;
-        self.coerce_to_specific(expr, type_oid, construct, raw.location())
+    fn transform_sample_argument(
+        &mut self,
+        raw: &ast::Expr,
+        type_oid: u32,
+        construct: &str,
+    ) -> PgResult<Expr> {
+        let expr = self.transform_expr(raw, ParseExprKind::FromFunction)?;
+        self.coerce_to_specific_type(expr, type_oid, construct, raw.location())
     }
 }

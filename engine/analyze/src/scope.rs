@@ -18,9 +18,9 @@ pub(crate) struct Scope {
     /// Whether a LATERAL item is being analyzed, so that the FROM items to its left are visible.
     pub lateral_active: bool,
     /// The range-table index of the target of INSERT, UPDATE or DELETE.
-    pub target: Option<usize>,
+    pub target_rt: Option<usize>,
     /// Names of the CTEs not yet analyzed, used for an error hint.
-    pub future_ctes: Vec<Arc<str>>,
+    pub later_cte_names: Vec<Arc<str>>,
     /// CTEs of a WITH RECURSIVE that are already visible but not yet analyzed.
     pub pending_ctes: Vec<ast::Cte>,
     /// Stack of this level's possibly recursive CTEs under analysis. Each one is referenced by the one before it.
@@ -36,7 +36,7 @@ pub(crate) struct Scope {
     /// The name that error messages use for the window frame being analyzed, such as `window ROWS`.
     pub frame_clause_name: &'static str,
     /// Whether this level holds a rule's OLD and NEW.
-    pub is_rule: bool,
+    pub has_rule_old_and_new: bool,
 }
 
 /// A namespace item: a name that can qualify columns, or a join's merged columns.
@@ -78,7 +78,7 @@ struct ColumnLookup {
     /// The number of query levels above the current one at which the column was found.
     levels_up: usize,
     /// The index of the column's namespace item in the scope of its query level.
-    item: usize,
+    item_index: usize,
     column: ColumnNumber,
 }
 
@@ -97,9 +97,9 @@ pub const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
     ("cmin", -3, types::CID),
     ("xmax", -4, types::XID),
     ("cmax", -5, types::CID),
-    ("tableoid", TABLEOID, types::OID),
+    ("tableoid", TABLEOID_ATTNO, types::OID),
 ];
-pub(crate) const TABLEOID: i16 = -6;
+pub(crate) const TABLEOID_ATTNO: i16 = -6;
 
 /// Returns the negative attribute number of the system column with this name, if there is one.
 pub(crate) fn system_attno(name: &str) -> Option<i16> {
@@ -107,7 +107,7 @@ pub(crate) fn system_attno(name: &str) -> Option<i16> {
 }
 
 /// The name of a system column.
-pub(crate) fn system_name(attno: i16) -> &'static str {
+pub(crate) fn system_column_name(attno: i16) -> &'static str {
     SYSTEM_COLUMNS.iter().find(|(_, known, _)| *known == attno).map_or("?", |(name, _, _)| name)
 }
 
@@ -130,7 +130,7 @@ impl NamespaceItem {
 
 impl Analyzer<'_> {
     /// The query level being analyzed.
-    pub(crate) fn level(&mut self) -> &mut QueryLevel {
+    pub(crate) fn current_level(&mut self) -> &mut QueryLevel {
         self.levels.last_mut().expect("analysis happens at some level")
     }
 
@@ -148,11 +148,11 @@ impl Analyzer<'_> {
     pub(crate) fn resolve_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
         let value = match self.params.names() {
             None => self.resolve_table_column(column),
-            Some(names) => self.column_or_variable(column, &names),
+            Some(names) => self.resolve_column_or_variable(column, &names),
         };
         match value {
             Err(error) if error.code() == code::UNDEFINED_COLUMN => {
-                self.hidden_status_column(column)?.ok_or(error)
+                self.resolve_hidden_status_column(column)?.ok_or(error)
             }
             other => other,
         }
@@ -169,8 +169,8 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(column.pos)));
         }
         if column.star {
-            return match self.star_item(column)? {
-                Some((up, item)) => self.whole_row(up, item, column.pos),
+            return match self.resolve_star_qualifiers(column)? {
+                Some((up, item)) => self.make_whole_row_ref(up, item, column.pos),
                 None => {
                     Err(PgError::new(code::SYNTAX_ERROR, "row expansion via \"*\" is not supported here")
                         .at(Some(column.pos)))
@@ -181,19 +181,21 @@ impl Analyzer<'_> {
             return self.resolve_unqualified(&name.name, column.pos);
         }
         let (last, qualifiers) = column.parts.split_last().expect("a column reference has parts");
-        let (levels_up, item) = self.qualified_item(qualifiers, column)?;
+        let (levels_up, item_index) = self.resolve_qualifiers(qualifiers, column)?;
         let name = &last.name;
-        let relation = self.level_up(levels_up).scope.items[item].name.clone();
-        if let Some(found) = self.scan_item(levels_up, item, name, column.pos)? {
-            return self.column_value(found, column.pos);
+        let relation = self.level_up(levels_up).scope.items[item_index].name.clone();
+        if let Some(found) = self.find_column_in_item(levels_up, item_index, name, column.pos)? {
+            return self.make_column_expr(found, column.pos);
         }
-        if let Some(at) = self.find_added_column(levels_up, item, name) {
-            return self
-                .column_value(ColumnLookup { levels_up, item, column: ColumnNumber::User(at) }, column.pos);
+        if let Some(at) = self.find_search_cycle_column(levels_up, item_index, name) {
+            return self.make_column_expr(
+                ColumnLookup { levels_up, item_index, column: ColumnNumber::User(at) },
+                column.pos,
+            );
         }
         // `t.f` may be the function f applied to the row.
-        let row = self.whole_row(levels_up, item, column.pos)?;
-        match self.call_on_row(name, row, column.pos)? {
+        let row = self.make_whole_row_ref(levels_up, item_index, column.pos)?;
+        match self.try_call_on_row(name, row, column.pos)? {
             Some(value) => Ok(value),
             None => Err(self.missing_column_error(Some(&relation), name, column.pos)),
         }
@@ -201,11 +203,11 @@ impl Analyzer<'_> {
 
     fn resolve_unqualified(&mut self, name: &str, position: usize) -> PgResult<Expr> {
         if let Some(found) = self.find_unqualified(name, position, false)? {
-            return self.column_value(found, position);
+            return self.make_column_expr(found, position);
         }
         // An unqualified name may also be that of a table: the whole row.
         if let Some((up, item)) = self.find_namespace_item(None, name, position)? {
-            return self.whole_row(up, item, position);
+            return self.make_whole_row_ref(up, item, position);
         }
         Err(self.missing_column_error(None, name, position))
     }
@@ -230,7 +232,9 @@ impl Analyzer<'_> {
                 if !item.cols_visible || (item.lateral_only && !scope.lateral_active) {
                     continue;
                 }
-                let Some(found) = self.scan_item(levels_up, index, name, position)? else { continue };
+                let Some(found) = self.find_column_in_item(levels_up, index, name, position)? else {
+                    continue;
+                };
                 if result.is_some() {
                     return Err(ambiguous_column_error(name, position));
                 }
@@ -242,12 +246,12 @@ impl Analyzer<'_> {
             }
             for (index, item) in scope.items.iter().enumerate() {
                 if (!item.lateral_only || scope.lateral_active)
-                    && let Some(column) = self.find_added_column(levels_up, index, name)
+                    && let Some(column) = self.find_search_cycle_column(levels_up, index, name)
                 {
                     self.check_lateral(levels_up, item, position)?;
                     return Ok(Some(ColumnLookup {
                         levels_up,
-                        item: index,
+                        item_index: index,
                         column: ColumnNumber::User(column),
                     }));
                 }
@@ -257,7 +261,7 @@ impl Analyzer<'_> {
     }
 
     /// Looks up a column in one namespace item (`scanNSItemForColumn`).
-    fn scan_item(
+    fn find_column_in_item(
         &self,
         levels_up: usize,
         index: usize,
@@ -280,14 +284,18 @@ impl Analyzer<'_> {
             return Err(ambiguous_column_error(name, position));
         }
         if let Some((column, _)) = matches.pop() {
-            return Ok(Some(ColumnLookup { levels_up, item: index, column: ColumnNumber::User(column) }));
+            return Ok(Some(ColumnLookup {
+                levels_up,
+                item_index: index,
+                column: ColumnNumber::User(column),
+            }));
         }
         let table =
-            level.scope.target.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
+            level.scope.target_rt.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
         let has_system_columns =
             matches!(table.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, 'c' | 'v'));
         let Some(attno) = system_attno(name).filter(|_| has_system_columns) else { return Ok(None) };
-        if attno != TABLEOID {
+        if attno != TABLEOID_ATTNO {
             let refuse = |message: String| {
                 Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position)))
             };
@@ -298,7 +306,7 @@ impl Analyzer<'_> {
                     ));
                 }
                 Some(ParseExprKind::MergeWhen)
-                    if levels_up == 0 && self.env.rejects(Leniency::SystemColumnsInMergeWhen) =>
+                    if levels_up == 0 && self.env.rejects_leniency(Leniency::SystemColumnsInMergeWhen) =>
                 {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
@@ -310,11 +318,11 @@ impl Analyzer<'_> {
                 _ => {}
             }
         }
-        Ok(Some(ColumnLookup { levels_up, item: index, column: ColumnNumber::System(attno) }))
+        Ok(Some(ColumnLookup { levels_up, item_index: index, column: ColumnNumber::System(attno) }))
     }
 
     /// Resolves the qualifiers `t`, `s.t` or `db.s.t` to a namespace item.
-    fn qualified_item(
+    fn resolve_qualifiers(
         &mut self,
         qualifiers: &[ast::Ident],
         column: &ast::ColumnRef,
@@ -344,11 +352,14 @@ impl Analyzer<'_> {
     }
 
     /// Resolves the qualifiers before `.*` to a namespace item. Returns `None` for a bare star.
-    pub(crate) fn star_item(&mut self, column: &ast::ColumnRef) -> PgResult<Option<(usize, usize)>> {
+    pub(crate) fn resolve_star_qualifiers(
+        &mut self,
+        column: &ast::ColumnRef,
+    ) -> PgResult<Option<(usize, usize)>> {
         if column.parts.is_empty() {
             return Ok(None);
         }
-        self.qualified_item(&column.parts, column).map(Some)
+        self.resolve_qualifiers(&column.parts, column).map(Some)
     }
 
     /// Whether this is the name of the session's database.
@@ -406,21 +417,21 @@ impl Analyzer<'_> {
         let name = &item.name;
         let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
         let error = PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position));
-        Err(if self.level_up(up).scope.target == Some(item.rt) {
-            error.hint(unreachable_hint(name))
+        Err(if self.level_up(up).scope.target_rt == Some(item.rt) {
+            error.hint(unreachable_table_hint(name))
         } else {
             error.detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference.")
         })
     }
 
-    fn column_value(&mut self, found: ColumnLookup, position: usize) -> PgResult<Expr> {
-        let ColumnLookup { levels_up, item, column } = found;
+    fn make_column_expr(&mut self, found: ColumnLookup, position: usize) -> PgResult<Expr> {
+        let ColumnLookup { levels_up, item_index, column } = found;
         let level = self.level_up(levels_up);
-        let rt = level.scope.items[item].rt;
+        let rt = level.scope.items[item_index].rt;
         let (attno, ty) = match column {
-            ColumnNumber::System(attno) => (attno, system_type(attno)),
+            ColumnNumber::System(attno) => (attno, system_column_type(attno)),
             ColumnNumber::User(index) => {
-                if let NamespaceColumns::Values(values) = &level.scope.items[item].columns {
+                if let NamespaceColumns::Values(values) = &level.scope.items[item_index].columns {
                     let value = values[index].1.clone();
                     return Ok(self.adjust_outer_value(value, levels_up, position));
                 }
@@ -428,7 +439,7 @@ impl Analyzer<'_> {
             }
         };
         self.mark_selected(levels_up, rt, attno);
-        Ok(Expr::Var(var(rt, attno, ty, levels_up, Position::at(position))))
+        Ok(Expr::Var(make_var(rt, attno, ty, levels_up, Position::from_offset(position))))
     }
 
     /// Adjusts an expression from the query `up` levels above for use in the current query, and marks its columns as
@@ -440,7 +451,7 @@ impl Analyzer<'_> {
                 && var.levels_up >= depth
             {
                 var.levels_up += up;
-                var.position = Position::at(position);
+                var.position = Position::from_offset(position);
                 seen.push((var.levels_up - depth, var.rt, var.attno));
             }
             true
@@ -452,13 +463,13 @@ impl Analyzer<'_> {
     }
 
     /// Builds a whole-row reference to a namespace item (`transformWholeRowRef`).
-    pub(crate) fn whole_row(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
+    pub(crate) fn make_whole_row_ref(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
         let found = self.level_up(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
             let (names, values): (Vec<_>, Vec<Expr>) = values.iter().cloned().unzip();
             let fields =
                 values.into_iter().map(|value| self.adjust_outer_value(value, up, position)).collect();
-            return Ok(Expr::Row { fields, ty: self.plain_type(types::RECORD)?, names });
+            return Ok(Expr::Row { fields, ty: self.default_column_type(types::RECORD)?, names });
         }
         let entry = &self.level_up(up).rtable[found.rt];
         // For a function that returns a scalar, the whole-row reference is that scalar.
@@ -467,7 +478,7 @@ impl Analyzer<'_> {
             && found.row_type == 0
         {
             let ty = entry.columns[0];
-            return Ok(Expr::Var(var(found.rt, 1, ty, up, Position::at(position))));
+            return Ok(Expr::Var(make_var(found.rt, 1, ty, up, Position::from_offset(position))));
         }
         if found.row_type == 0 {
             let message = format!("relation \"{}\" does not have a composite type", found.name);
@@ -475,7 +486,7 @@ impl Analyzer<'_> {
         }
         self.mark_selected(up, found.rt, 0);
         let ty = ColumnType { type_oid: found.row_type, typmod: -1, collation: 0 };
-        Ok(Expr::Var(var(found.rt, 0, ty, up, Position::at(position))))
+        Ok(Expr::Var(make_var(found.rt, 0, ty, up, Position::from_offset(position))))
     }
 
     /// Returns the names and expressions of a namespace item's columns, as `*` expands them (`expandNSItemVars`).
@@ -491,7 +502,7 @@ impl Analyzer<'_> {
         let entry = &self.level_up(up).rtable[found.rt];
         let columns: Vec<(Arc<str>, Expr)> = live_columns(entry)
             .map(|(index, name, ty)| {
-                let var = var(found.rt, (index + 1) as i16, ty, up, Position::at(position));
+                let var = make_var(found.rt, (index + 1) as i16, ty, up, Position::from_offset(position));
                 (name.clone(), Expr::Var(var))
             })
             .collect();
@@ -508,7 +519,7 @@ impl Analyzer<'_> {
         let level = self.level_up_mut(up);
         let rt = match level.rtable[rt].kind {
             // Reading `excluded`, OLD or NEW requires SELECT privilege on the target.
-            RteKind::Excluded | RteKind::Returned(_) => level.scope.target.unwrap_or(rt),
+            RteKind::Excluded | RteKind::Returned(_) => level.scope.target_rt.unwrap_or(rt),
             _ => rt,
         };
         let entry = &mut level.rtable[rt];
@@ -530,18 +541,18 @@ pub(crate) fn live_columns(entry: &RangeTblEntry) -> impl Iterator<Item = (usize
 }
 
 /// Builds a column reference.
-pub(crate) fn var(rt: usize, attno: i16, ty: ColumnType, levels_up: usize, position: Position) -> Var {
+pub(crate) fn make_var(rt: usize, attno: i16, ty: ColumnType, levels_up: usize, position: Position) -> Var {
     Var { rt, attno, type_oid: ty.type_oid, typmod: ty.typmod, collation: ty.collation, levels_up, position }
 }
 
-pub(crate) fn system_type(attno: i16) -> ColumnType {
+pub(crate) fn system_column_type(attno: i16) -> ColumnType {
     let found = SYSTEM_COLUMNS.iter().find(|(_, known, _)| *known == attno);
     let (_, _, type_oid) = found.expect("a system column's number");
     ColumnType { type_oid: *type_oid, typmod: -1, collation: 0 }
 }
 
 /// The error hint for a table that exists in the query but cannot be referenced here.
-pub(crate) fn unreachable_hint(name: &str) -> String {
+pub(crate) fn unreachable_table_hint(name: &str) -> String {
     format!(
         "There is an entry for table \"{name}\", but it cannot be referenced from this part of the query."
     )

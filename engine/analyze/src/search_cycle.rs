@@ -2,9 +2,9 @@
 //! planner sees plain recursion.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::coerce::constant;
+use crate::coerce::make_const;
 use crate::query::*;
-use crate::scope::var;
+use crate::scope::make_var;
 use crate::setop::wrap_in_subquery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, quote_identifier, types};
@@ -12,8 +12,8 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 /// The `pg_proc` OID of `array_cat`.
-const ARRAY_CAT: Oid = 383;
-const INT8INC: Oid = 1219;
+const ARRAY_CAT_OID: Oid = 383;
+const INT8INC_OID: Oid = 1219;
 
 /// A CTE before SEARCH and CYCLE were expanded, kept for deparsing.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,47 +30,50 @@ pub struct OriginalCte {
 
 /// A column that SEARCH or CYCLE adds to a recursive CTE. Its expressions read the output of the non-recursive or the
 /// recursive term. The recursive term's output ends with the parent row's SEARCH and CYCLE columns.
-struct AddedColumn {
+struct SearchCycleColumn {
     name: Arc<str>,
-    initial: Expr,
-    next: Expr,
+    initial_value: Expr,
+    next_value: Expr,
 }
 
 impl Analyzer<'_> {
     /// Returns the names and types of the columns that a CTE's SEARCH and CYCLE clauses add.
-    pub(crate) fn added_columns(&mut self, raw: &ast::Cte) -> PgResult<Vec<(Arc<str>, ColumnType)>> {
+    pub(crate) fn search_cycle_columns(&mut self, raw: &ast::Cte) -> PgResult<Vec<(Arc<str>, ColumnType)>> {
         let mut added = Vec::new();
         if let Some(search) = &raw.search {
             let type_oid = if search.breadth_first { types::RECORD } else { types::RECORD_ARRAY };
-            added.push((search.sequence.name.clone(), self.plain_type(type_oid)?));
+            added.push((search.sequence.name.clone(), self.default_column_type(type_oid)?));
         }
         if let Some(cycle) = &raw.cycle {
-            added.push((cycle.mark.name.clone(), self.cycle_mark_values(cycle)?.0.ty()));
-            added.push((cycle.path.name.clone(), self.plain_type(types::RECORD_ARRAY)?));
+            added.push((cycle.mark.name.clone(), self.transform_cycle_mark_values(cycle)?.0.ty()));
+            added.push((cycle.path.name.clone(), self.default_column_type(types::RECORD_ARRAY)?));
         }
         Ok(added)
     }
 
     /// Appends the SEARCH and CYCLE columns to a recursive reference. They have no names yet, so that `*` and joins
     /// omit them.
-    pub(crate) fn reserve_added_columns(&mut self, rt: usize) {
-        let types = Vec::from_iter(self.added_columns_of_entry(0, rt).iter().map(|(_, ty)| *ty));
-        let entry = &mut self.level().rtable[rt];
+    pub(crate) fn reserve_search_cycle_columns(&mut self, rt: usize) {
+        let types = Vec::from_iter(self.search_cycle_columns_of_entry(0, rt).iter().map(|(_, ty)| *ty));
+        let entry = &mut self.current_level().rtable[rt];
         entry.columns.extend(types);
         entry.column_names.resize(entry.columns.len(), "".into());
     }
 
     /// Returns the index of the SEARCH or CYCLE column with this name, if the namespace item is a CTE's reference to
     /// itself.
-    pub(crate) fn find_added_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
+    pub(crate) fn find_search_cycle_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
         let level = self.level_up(up);
         let rt = level.scope.items[item].rt;
-        let from_end =
-            self.added_columns_of_entry(up, rt).iter().rev().position(|(added, _)| **added == *name)?;
+        let from_end = self
+            .search_cycle_columns_of_entry(up, rt)
+            .iter()
+            .rev()
+            .position(|(added, _)| **added == *name)?;
         Some(level.rtable[rt].columns.len() - 1 - from_end)
     }
 
-    fn added_columns_of_entry(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
+    fn search_cycle_columns_of_entry(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
         match self.level_up(up).rtable[rt].kind {
             RteKind::Cte { self_reference: true, levels_up, .. } => self
                 .level_up(up + levels_up)
@@ -86,31 +89,35 @@ impl Analyzer<'_> {
         if raw.search.is_none() && raw.cycle.is_none() {
             return Ok(());
         }
-        let terms = union_terms(cte, raw.pos)?;
-        let mut written =
-            OriginalCte { plain: cte.clone(), clauses: format_clauses(raw), marks: None, path: None };
+        let terms = union_term_indexes(cte, raw.pos)?;
+        let mut written = OriginalCte {
+            plain: cte.clone(),
+            clauses: format_search_cycle_clauses(raw),
+            marks: None,
+            path: None,
+        };
         let (mut added, mut goes_on) = (Vec::new(), None);
         if let Some(search) = &raw.search {
             let fields = resolve_column_list(cte, &search.columns, "search", search.pos)?;
             let (name, at) = (search.sequence.name.clone(), cte.columns.len());
             added.push(if search.breadth_first {
-                self.depth_column(name, fields, at)?
+                self.make_depth_column(name, fields, at)?
             } else {
-                self.path_column(name, fields, at)?
+                self.make_path_column(name, fields, at)?
             });
         }
         if let Some(cycle) = &raw.cycle {
-            let (mark, default) = self.cycle_mark_values(cycle)?;
+            let (mark, default) = self.transform_cycle_mark_values(cycle)?;
             if [&mark, &default] != [&bool_const(true), &bool_const(false)] {
                 written.marks = Some((mark.clone(), default.clone()));
             }
             written.path = Some(cycle.path.name.clone());
             let fields = resolve_column_list(cte, &cycle.columns, "cycle", cycle.pos)?;
             let (at, ty, pos) = (cte.columns.len() + added.len(), mark.ty(), cycle.pos);
-            let path = self.path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
-            let visited = term_column(at + 1, path.initial.ty());
+            let path = self.make_path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
+            let visited = make_term_column_var(at + 1, path.initial_value.ty());
             let seen = self.make_scalar_array_op(
-                &catalog_operator("="),
+                &pg_catalog_operator_name("="),
                 true,
                 make_row(fields),
                 visited,
@@ -118,29 +125,32 @@ impl Analyzer<'_> {
                 (pos, pos),
             )?;
             goes_on = Some(self.make_implied_op(
-                &ast::OpName::bare("<>"),
-                term_column(at, ty),
+                &ast::OpName::unqualified("<>"),
+                make_term_column_var(at, ty),
                 mark.clone(),
                 pos,
                 (pos, pos),
             )?);
-            let next =
+            let next_value =
                 Expr::Case { arg: None, whens: vec![(seen, mark)], otherwise: Box::new(default.clone()), ty };
-            added.extend([AddedColumn { name: cycle.mark.name.clone(), initial: default, next }, path]);
+            added.extend([
+                SearchCycleColumn { name: cycle.mark.name.clone(), initial_value: default, next_value },
+                path,
+            ]);
         }
-        check_names(raw, cte)?;
+        check_search_cycle_names(raw, cte)?;
         for query in [&mut cte.query, &mut written.plain.query] {
-            name_added_columns(&mut query.rtable[terms[1]], &added);
+            name_search_cycle_columns(&mut query.rtable[terms[1]], &added);
         }
-        extend_term(&mut cte.query.rtable[terms[0]], &added, None, None)?;
-        extend_term(&mut cte.query.rtable[terms[1]], &added, Some(&cte.name), goes_on)?;
-        for AddedColumn { name, initial, .. } in added {
-            let (at, ty) = (cte.columns.len(), initial.ty());
+        add_columns_to_term(&mut cte.query.rtable[terms[0]], &added, None, None)?;
+        add_columns_to_term(&mut cte.query.rtable[terms[1]], &added, Some(&cte.name), goes_on)?;
+        for SearchCycleColumn { name, initial_value, .. } in added {
+            let (at, ty) = (cte.columns.len(), initial_value.ty());
             if let Some(SetOperation::Node { all, columns, keys, .. }) = &mut cte.query.set_operation {
                 columns.push(ty);
-                keys.extend((!*all).then(|| self.set_op_group_key(ty, at, raw.pos)).transpose()?);
+                keys.extend((!*all).then(|| self.make_set_op_group_key(ty, at, raw.pos)).transpose()?);
             }
-            cte.query.target_list.push(target_entry(&name, entry_column(terms[0], at, ty)));
+            cte.query.target_list.push(make_target_entry(&name, make_entry_column_var(terms[0], at, ty)));
             cte.column_names.push(name);
             cte.columns.push(ty);
         }
@@ -149,34 +159,46 @@ impl Analyzer<'_> {
     }
 
     /// Builds the breadth-first sequence column `ROW(depth, fields)` at index `at`.
-    fn depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<AddedColumn> {
-        let number = |value| constant(Datum::Int8(value), types::INT8);
+    fn make_depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<SearchCycleColumn> {
+        let number = |value| make_const(Datum::Int8(value), types::INT8);
         let with = |depth| make_row([depth].into_iter().chain(fields.clone()).collect());
-        let initial = with(number(0));
+        let initial_value = with(number(0));
         let depth = Expr::FieldSelect {
             name: "*DEPTH*".into(),
-            arg: Box::new(term_column(at, initial.ty())),
+            arg: Box::new(make_term_column_var(at, initial_value.ty())),
             field: 1,
             ty: number(0).ty(),
         };
-        Ok(AddedColumn { name, initial, next: with(self.same_type_call(INT8INC, vec![depth])?) })
+        Ok(SearchCycleColumn {
+            name,
+            initial_value,
+            next_value: with(self.make_call_with_arg_type(INT8INC_OID, vec![depth])?),
+        })
     }
 
     /// Builds the path column at index `at`: an array with `ROW(fields)` for each row visited.
-    fn path_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<AddedColumn> {
-        let ty = self.plain_type(types::RECORD_ARRAY)?;
-        let initial = Expr::Array {
+    fn make_path_column(
+        &mut self,
+        name: Arc<str>,
+        fields: Vec<Expr>,
+        at: usize,
+    ) -> PgResult<SearchCycleColumn> {
+        let ty = self.default_column_type(types::RECORD_ARRAY)?;
+        let initial_value = Expr::Array {
             elements: vec![make_row(fields)],
             element_type: types::RECORD,
             multidim: false,
             ty,
         };
-        let next = self.same_type_call(ARRAY_CAT, vec![term_column(at, ty), initial.clone()])?;
-        Ok(AddedColumn { name, initial, next })
+        let next_value = self.make_call_with_arg_type(
+            ARRAY_CAT_OID,
+            vec![make_term_column_var(at, ty), initial_value.clone()],
+        )?;
+        Ok(SearchCycleColumn { name, initial_value, next_value })
     }
 
     /// Builds a call whose result has the type of its first argument.
-    fn same_type_call(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
+    fn make_call_with_arg_type(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
         let (ty, arg_types) = (args[0].ty(), args.iter().map(|arg| arg.ty().type_oid).collect());
         Ok(Expr::Call(Box::new(Call {
             ty,
@@ -186,11 +208,13 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes CYCLE's TO and DEFAULT values and coerces them to a common type.
-    fn cycle_mark_values(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
+    fn transform_cycle_mark_values(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
         let Some((mark, default)) = &cycle.values else { return Ok((bool_const(true), bool_const(false))) };
         let (mark_at, default_at) = (mark.location(), default.location());
-        let (mark, default) =
-            (self.expr(mark, ParseExprKind::Other)?, self.expr(default, ParseExprKind::Other)?);
+        let (mark, default) = (
+            self.transform_expr(mark, ParseExprKind::Other)?,
+            self.transform_expr(default, ParseExprKind::Other)?,
+        );
         let common = self.select_common_type(&[(&mark, mark_at), (&default, default_at)], "CYCLE")?;
         if self.catalog.sort_operators(common)?.equal == 0 {
             let message =
@@ -198,14 +222,14 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
         }
         Ok((
-            self.coerce_to_common(mark, common, "CYCLE/SET/TO", mark_at)?,
-            self.coerce_to_common(default, common, "CYCLE/SET/DEFAULT", default_at)?,
+            self.coerce_to_common_type(mark, common, "CYCLE/SET/TO", mark_at)?,
+            self.coerce_to_common_type(default, common, "CYCLE/SET/DEFAULT", default_at)?,
         ))
     }
 }
 
 /// Returns the range-table indexes of a recursive CTE's non-recursive and recursive terms.
-fn union_terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
+fn union_term_indexes(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
     let (true, Some(SetOperation::Node { left, right, .. })) = (cte.recursive, &cte.query.set_operation)
     else {
         return Err(PgError::new(code::SYNTAX_ERROR, "WITH query is not recursive").at(Some(position)));
@@ -224,7 +248,7 @@ fn is_self_reference(entry: &RangeTblEntry) -> bool {
     matches!(entry.kind, RteKind::Cte { self_reference: true, levels_up: 2, .. })
 }
 
-fn name_added_columns(term: &mut RangeTblEntry, added: &[AddedColumn]) {
+fn name_search_cycle_columns(term: &mut RangeTblEntry, added: &[SearchCycleColumn]) {
     if let RteKind::Subquery(query) = &mut term.kind
         && let Some(reference) = query.rtable.iter_mut().find(|entry| is_self_reference(entry))
     {
@@ -235,9 +259,9 @@ fn name_added_columns(term: &mut RangeTblEntry, added: &[AddedColumn]) {
 
 /// Wraps one term of a recursive CTE in a query that adds the SEARCH and CYCLE columns. `recursive` is the CTE's name
 /// for the recursive term, and `None` for the non-recursive one.
-fn extend_term(
+fn add_columns_to_term(
     entry: &mut RangeTblEntry,
-    added: &[AddedColumn],
+    added: &[SearchCycleColumn],
     recursive: Option<&str>,
     condition: Option<Expr>,
 ) -> PgResult<()> {
@@ -252,16 +276,18 @@ fn extend_term(
             );
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         };
-        for (at, AddedColumn { name, initial, .. }) in (entry.columns.len()..).zip(added) {
-            term.target_list.push(target_entry(name, entry_column(rt, at, initial.ty())));
+        for (at, SearchCycleColumn { name, initial_value, .. }) in (entry.columns.len()..).zip(added) {
+            term.target_list.push(make_target_entry(name, make_entry_column_var(rt, at, initial_value.ty())));
         }
     }
     **term = wrap_in_subquery((**term).clone());
     term.target_list.truncate(entry.columns.len());
     term.jointree.quals = condition;
-    for AddedColumn { name, initial: first, next } in added {
-        term.target_list
-            .push(target_entry(name, if recursive.is_some() { next.clone() } else { first.clone() }));
+    for SearchCycleColumn { name, initial_value: first, next_value } in added {
+        term.target_list.push(make_target_entry(
+            name,
+            if recursive.is_some() { next_value.clone() } else { first.clone() },
+        ));
         entry.column_names.push(name.clone());
         entry.columns.push(first.ty());
     }
@@ -284,14 +310,14 @@ fn resolve_column_list(
             Some(_) if names[..index].contains(name) => {
                 refuse(code::DUPLICATE_COLUMN, "specified more than once")
             }
-            Some(at) => Ok(term_column(at, cte.columns[at])),
+            Some(at) => Ok(make_term_column_var(at, cte.columns[at])),
         }
     };
     names.iter().enumerate().map(find).collect()
 }
 
 /// Checks that the names of the SEARCH and CYCLE columns differ from each other and from the CTE's columns.
-fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
+fn check_search_cycle_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
     let search = raw.search.iter().map(|search| ("search sequence", &search.sequence.name, search.pos));
     let cycle = raw.cycle.iter().flat_map(|cycle| {
         [("cycle mark", &cycle.mark.name, cycle.pos), ("cycle path", &cycle.path.name, cycle.pos)]
@@ -310,7 +336,7 @@ fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
     Ok(())
 }
 
-fn format_clauses(raw: &ast::Cte) -> String {
+fn format_search_cycle_clauses(raw: &ast::Cte) -> String {
     let list = |names: &[ast::Ident]| {
         names.iter().map(|name| quote_identifier(&name.name).to_string()).collect::<Vec<_>>().join(", ")
     };
@@ -329,14 +355,14 @@ fn format_clauses(raw: &ast::Cte) -> String {
     search.chain(cycle).collect()
 }
 
-fn catalog_operator(symbol: &str) -> ast::OpName {
-    let mut name = ast::OpName::bare(symbol);
+fn pg_catalog_operator_name(symbol: &str) -> ast::OpName {
+    let mut name = ast::OpName::unqualified(symbol);
     name.schema.push(ast::Ident { name: "pg_catalog".into(), pos: 0 });
     name
 }
 
 fn bool_const(value: bool) -> Expr {
-    constant(Datum::Bool(value), types::BOOL)
+    make_const(Datum::Bool(value), types::BOOL)
 }
 
 fn make_row(fields: Vec<Expr>) -> Expr {
@@ -347,14 +373,14 @@ fn make_row(fields: Vec<Expr>) -> Expr {
     }
 }
 
-fn term_column(at: usize, ty: ColumnType) -> Expr {
-    entry_column(0, at, ty)
+fn make_term_column_var(at: usize, ty: ColumnType) -> Expr {
+    make_entry_column_var(0, at, ty)
 }
 
-fn entry_column(rt: usize, at: usize, ty: ColumnType) -> Expr {
-    Expr::Var(var(rt, at as i16 + 1, ty, 0, Position::default()))
+fn make_entry_column_var(rt: usize, at: usize, ty: ColumnType) -> Expr {
+    Expr::Var(make_var(rt, at as i16 + 1, ty, 0, Position::default()))
 }
 
-fn target_entry(name: &Arc<str>, expr: Expr) -> TargetEntry {
+fn make_target_entry(name: &Arc<str>, expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: name.clone(), junk: false, target_attno: 0, origin: (0, 0) }
 }

@@ -9,10 +9,10 @@ use crate::query::{
     ColumnType, CommandType, Expr, FromExpr, FromItem, Position, Query, RteKind, SetOp, SetOperation,
     SortGroup, TargetEntry,
 };
-use crate::scope::{NamespaceColumns, NamespaceItem, var};
+use crate::scope::{NamespaceColumns, NamespaceItem, make_var};
 use crate::target::TargetList;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{INDETERMINATE, may_be_nondeterministic};
+use redoubt_functions::collation::{INDETERMINATE_OID, may_be_nondeterministic};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ struct SetOpInput {
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn set_operation_query(
+    pub(crate) fn transform_set_operation_query(
         &mut self,
         query: &ast::Query,
         operation: &ast::SetOperation,
@@ -35,24 +35,24 @@ impl Analyzer<'_> {
         if let Some(locking) = locking.filter(|_| !lenient) {
             return Err(locking_not_allowed_error(locking));
         }
-        let SetOpInput { tree, columns } = self.set_operation(operation, true)?;
+        let SetOpInput { tree, columns } = self.transform_set_operation(operation, true)?;
         if let Some(locking) = locking {
             return Err(locking_not_allowed_error(locking));
         }
         let first = leftmost_leaf(&tree);
-        let RteKind::Subquery(leaf) = &self.level().rtable[first].kind else {
+        let RteKind::Subquery(leaf) = &self.current_level().rtable[first].kind else {
             unreachable!("leaves of set operations are subqueries")
         };
         let names: Vec<Arc<str>> =
             leaf.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.name.clone()).collect();
         let mut targets = TargetList::default();
         for (index, ((ty, position), name)) in columns.iter().zip(names).enumerate() {
-            let column = var(first, (index + 1) as i16, *ty, 0, Position::at(*position));
+            let column = make_var(first, (index + 1) as i16, *ty, 0, Position::from_offset(*position));
             targets.push(name, Expr::Var(column), false, *position);
         }
-        let sort = self.set_operation_sort(query, &mut targets)?;
-        let (limit_offset, limit_count) = self.limits(&query.limit)?;
-        let mut result = self.finish_level(CommandType::Select, targets);
+        let sort = self.transform_set_operation_sort(query, &mut targets)?;
+        let (limit_offset, limit_count) = self.transform_limit_and_offset(&query.limit)?;
+        let mut result = self.build_query_from_level(CommandType::Select, targets);
         result.sort = sort;
         result.limit_offset = limit_offset;
         result.limit_count = limit_count;
@@ -62,7 +62,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes the ORDER BY of a set operation, which can name result columns only.
-    fn set_operation_sort(
+    fn transform_set_operation_sort(
         &mut self,
         query: &ast::Query,
         targets: &mut TargetList,
@@ -73,9 +73,9 @@ impl Analyzer<'_> {
         let mut item = NamespaceItem::for_entry("".into(), 0, types::RECORD);
         item.columns = NamespaceColumns::Values(columns);
         item.rel_visible = false;
-        self.level().scope.items = vec![item];
-        let sort = self.sort_clause(&query.order_by, targets, ParseExprKind::OrderBy)?;
-        self.level().scope.items.clear();
+        self.current_level().scope.items = vec![item];
+        let sort = self.transform_sort_clause(&query.order_by, targets, ParseExprKind::OrderBy)?;
+        self.current_level().scope.items.clear();
         if let Some(position) = targets.positions.get(visible) {
             let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
@@ -86,18 +86,22 @@ impl Analyzer<'_> {
         Ok(sort)
     }
 
-    fn set_operation(&mut self, operation: &ast::SetOperation, is_top: bool) -> PgResult<SetOpInput> {
+    fn transform_set_operation(
+        &mut self,
+        operation: &ast::SetOperation,
+        is_top: bool,
+    ) -> PgResult<SetOpInput> {
         let context = operation.op.as_str();
-        let before = self.level().scope.recursion_forbidden_by;
-        self.block_recursion(operation, false);
-        let left = self.set_op_input(&operation.left)?;
-        let recursive = is_top && self.level().scope.is_recursive_cte_body;
+        let before = self.current_level().scope.recursion_forbidden_by;
+        self.forbid_recursion_in_operand(operation, false);
+        let left = self.transform_set_op_input(&operation.left)?;
+        let recursive = is_top && self.current_level().scope.is_recursive_cte_body;
         if recursive {
-            self.recursive_columns(&operation.left, &left.tree, &left.columns)?;
+            self.set_recursive_columns(&operation.left, &left.tree, &left.columns)?;
         }
-        self.block_recursion(operation, true);
-        let right = self.set_op_input(&operation.right)?;
-        self.level().scope.recursion_forbidden_by = before;
+        self.forbid_recursion_in_operand(operation, true);
+        let right = self.transform_set_op_input(&operation.right)?;
+        self.current_level().scope.recursion_forbidden_by = before;
         if left.columns.len() != right.columns.len() {
             let message = format!("each {context} query must have the same number of columns");
             let position = right.columns.first().map_or(operation.right.pos, |(_, position)| *position);
@@ -112,15 +116,17 @@ impl Analyzer<'_> {
             let common = self.select_common_type(&[(&l, *left_at), (&r, *right_at)], context)?;
             for (side, at) in [(&l, *left_at), (&r, *right_at)] {
                 if side.ty().type_oid != types::UNKNOWN {
-                    self.coerce_to_common(side.clone(), common, context, at)?;
+                    self.coerce_to_common_type(side.clone(), common, context, at)?;
                 }
             }
             let sides = [
                 self.leaf_column(&left.tree, index).unwrap_or(&l),
                 self.leaf_column(&right.tree, index).unwrap_or(&r),
             ];
-            let mut ty = self.plain_type(common)?.with_collation(self.common_collation(sides)?);
-            if ty.collation == INDETERMINATE && (operation.op != ast::SetOperator::Union || !operation.all) {
+            let mut ty = self.default_column_type(common)?.with_collation(self.common_collation(sides)?);
+            if ty.collation == INDETERMINATE_OID
+                && (operation.op != ast::SetOperator::Union || !operation.all)
+            {
                 self.check_collation_conflict(&sides)?;
             }
             ty.typmod = Self::common_typmod(&[l, r], common);
@@ -132,7 +138,7 @@ impl Analyzer<'_> {
             };
             columns.push((ty, *at));
             if operation.op != ast::SetOperator::Union || !operation.all {
-                keys.push(self.set_op_group_key(ty, index, *at)?);
+                keys.push(self.make_set_op_group_key(ty, index, *at)?);
             }
         }
         let types: Vec<ColumnType> = columns.iter().map(|(ty, _)| *ty).collect();
@@ -142,8 +148,10 @@ impl Analyzer<'_> {
             ast::SetOperator::Except => SetOp::Except,
         };
         let union_of_sets = op == SetOp::Union && !operation.all;
-        let left_tree = self.coerce_input(left.tree, &operation.left, &columns, context, union_of_sets)?;
-        let right_tree = self.coerce_input(right.tree, &operation.right, &columns, context, union_of_sets)?;
+        let left_tree =
+            self.coerce_set_op_input(left.tree, &operation.left, &columns, context, union_of_sets)?;
+        let right_tree =
+            self.coerce_set_op_input(right.tree, &operation.right, &columns, context, union_of_sets)?;
         let tree = SetOperation::Node {
             op,
             all: operation.all,
@@ -162,7 +170,7 @@ impl Analyzer<'_> {
         leaf.target_list.iter().filter(|entry| !entry.junk).nth(index).map(|entry| &entry.expr)
     }
 
-    pub(crate) fn set_op_group_key(
+    pub(crate) fn make_set_op_group_key(
         &self,
         ty: ColumnType,
         index: usize,
@@ -184,7 +192,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes one input of a set operation: a nested set operation or a leaf query.
-    fn set_op_input(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
+    fn transform_set_op_input(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
         if let ast::QueryBody::Select(select) = &query.body
             && let Some(into) = &select.into
         {
@@ -194,31 +202,31 @@ impl Analyzer<'_> {
         if let Some(locking) = query.locking.first() {
             return Err(locking_not_allowed_error(locking));
         }
-        match inner_operation(query) {
-            Some(operation) => self.set_operation(operation, false),
-            None => self.set_op_leaf(query),
+        match nested_set_operation(query) {
+            Some(operation) => self.transform_set_operation(operation, false),
+            None => self.transform_set_op_leaf(query),
         }
     }
 
-    fn set_op_leaf(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
+    fn transform_set_op_leaf(&mut self, query: &ast::Query) -> PgResult<SetOpInput> {
         let leaf = self.analyze_subquery(query, false)?;
         let shown = leaf.target_list.iter().filter(|entry| !entry.junk).enumerate();
         let columns = shown
             .map(|(index, entry)| (entry.expr.ty(), target_position(query, &entry.expr, index)))
             .collect();
-        let rt = self.add_leaf(leaf)?;
+        let rt = self.add_set_op_leaf(leaf)?;
         Ok(SetOpInput { tree: SetOperation::Leaf(rt), columns })
     }
 
-    fn add_leaf(&mut self, leaf: Query) -> PgResult<usize> {
-        let name: Arc<str> = format!("*SELECT* {}", self.level().rtable.len() + 1).into();
+    fn add_set_op_leaf(&mut self, leaf: Query) -> PgResult<usize> {
+        let name: Arc<str> = format!("*SELECT* {}", self.current_level().rtable.len() + 1).into();
         let item = self.add_subquery(leaf, &name, None, false)?;
-        self.level().rtable[item.rt].in_from_clause = false;
+        self.current_level().rtable[item.rt].in_from_clause = false;
         Ok(item.rt)
     }
 
     /// Coerces one input of a set operation to the operation's result column types.
-    fn coerce_input(
+    fn coerce_set_op_input(
         &mut self,
         tree: SetOperation,
         raw: &ast::Query,
@@ -249,15 +257,15 @@ impl Analyzer<'_> {
             SetOperation::Node { op: SetOp::Union, all, left, right, .. }
                 if all || union_of_sets && same_equality =>
             {
-                let Some(inner) = inner_operation(raw) else {
+                let Some(inner) = nested_set_operation(raw) else {
                     unreachable!("a node comes from an operation")
                 };
-                let left = self.coerce_input(*left, &inner.left, columns, context, !all)?;
-                let right = self.coerce_input(*right, &inner.right, columns, context, !all)?;
+                let left = self.coerce_set_op_input(*left, &inner.left, columns, context, !all)?;
+                let right = self.coerce_set_op_input(*right, &inner.right, columns, context, !all)?;
                 let mut keys = Vec::new();
                 if !all {
                     for (index, (ty, at)) in columns.iter().enumerate() {
-                        keys.push(self.set_op_group_key(*ty, index, *at)?);
+                        keys.push(self.make_set_op_group_key(*ty, index, *at)?);
                     }
                 }
                 let types = columns.iter().map(|(ty, _)| *ty).collect();
@@ -273,7 +281,7 @@ impl Analyzer<'_> {
             // Otherwise the operation becomes a subquery, so that its result can be cast.
             SetOperation::Node { .. } => {
                 let query = self.analyze_subquery(raw, false)?;
-                let rt = self.add_leaf(query)?;
+                let rt = self.add_set_op_leaf(query)?;
                 self.coerce_leaf(rt, raw, columns, context)?;
                 Ok(SetOperation::Leaf(rt))
             }
@@ -300,7 +308,7 @@ impl Analyzer<'_> {
         columns: &[(ColumnType, usize)],
         context: &str,
     ) -> PgResult<()> {
-        let RteKind::Subquery(leaf) = &mut self.level().rtable[rt].kind else {
+        let RteKind::Subquery(leaf) = &mut self.current_level().rtable[rt].kind else {
             unreachable!("leaves of set operations are subqueries")
         };
         let own: Vec<ColumnType> =
@@ -331,11 +339,11 @@ impl Analyzer<'_> {
             entry.expr = if value.ty().type_oid == types::UNKNOWN {
                 self.coerce(value, ty.type_oid, -1, CoercionContext::Implicit, false, Some(at))?
             } else {
-                self.coerce_to_common(value, ty.type_oid, context, at)?
+                self.coerce_to_common_type(value, ty.type_oid, context, at)?
             };
             types.push(entry.expr.ty());
         }
-        let entry = &mut self.level().rtable[rt];
+        let entry = &mut self.current_level().rtable[rt];
         entry.columns = types;
         entry.kind = RteKind::Subquery(Box::new(leaf));
         Ok(())
@@ -349,7 +357,7 @@ fn locking_not_allowed_error(locking: &ast::Locking) -> PgError {
 
 /// Returns the query's set operation if the query has no other clauses, so that it can be merged into the enclosing set
 /// operation tree.
-pub(crate) fn inner_operation(query: &ast::Query) -> Option<&ast::SetOperation> {
+pub(crate) fn nested_set_operation(query: &ast::Query) -> Option<&ast::SetOperation> {
     match &query.body {
         ast::QueryBody::SetOp(operation)
             if query.with.is_none() && query.order_by.is_empty() && query.limit.is_empty() =>
@@ -400,7 +408,7 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
         .collect();
     let mut outer = empty_query();
     let target = |(index, (name, ty)): (usize, &(Arc<str>, ColumnType))| TargetEntry {
-        expr: Expr::Var(var(0, (index + 1) as i16, *ty, 0, Position::default())),
+        expr: Expr::Var(make_var(0, (index + 1) as i16, *ty, 0, Position::default())),
         name: name.clone(),
         junk: false,
         target_attno: 0,

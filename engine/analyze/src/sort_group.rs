@@ -4,7 +4,7 @@
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::equal;
 use crate::query::{Distinct, Expr, SortGroup};
-use crate::target::{TargetList, column_name, first_position};
+use crate::target::{TargetList, default_column_name, first_matching_position};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
@@ -94,15 +94,15 @@ impl Analyzer<'_> {
         let expr = &targets.entries[index].expr;
         let aggregate =
             |node: &Expr, depth: usize| matches!(node, Expr::Aggregate(a) if a.levels_up == depth);
-        if self.level().has_aggs
-            && let Some(position) = first_position(expr, &aggregate)
+        if self.current_level().has_aggs
+            && let Some(position) = first_matching_position(expr, &aggregate)
         {
             let message = "aggregate functions are not allowed in GROUP BY";
             return Err(PgError::new(code::GROUPING_ERROR, message).at(Some(position)));
         }
         let window = |node: &Expr, depth: usize| matches!(node, Expr::WindowFunc(_)) && depth == 0;
-        if self.level().has_window_funcs
-            && let Some(position) = first_position(expr, &window)
+        if self.current_level().has_window_funcs
+            && let Some(position) = first_matching_position(expr, &window)
         {
             let message = "window functions are not allowed in GROUP BY";
             return Err(PgError::new(code::WINDOWING_ERROR, message).at(Some(position)));
@@ -117,20 +117,23 @@ impl Analyzer<'_> {
         targets: &mut TargetList,
         expr_kind: ParseExprKind,
     ) -> PgResult<usize> {
-        let expr = self.expr(raw, expr_kind)?;
+        let expr = self.transform_expr(raw, expr_kind)?;
         // An implicit cast on an output column belongs to a merged column, which may sort and group differently from
         // the join input that it casts.
-        let same = targets.entries.iter().position(|entry| equal::same(&expr, &entry.expr));
-        let side = targets.entries.iter().position(|entry| equal::same(&expr, strip_implicit(&entry.expr)));
+        let same = targets.entries.iter().position(|entry| equal::exprs_equal(&expr, &entry.expr));
+        let side = targets
+            .entries
+            .iter()
+            .position(|entry| equal::exprs_equal(&expr, without_implicit_casts(&entry.expr)));
         if let Some(found) = self.choose_by_using_rules(same, side) {
             return Ok(found);
         }
-        let name = column_name(raw, &expr);
+        let name = default_column_name(raw, &expr);
         Ok(targets.push(name, expr, true, raw.location()))
     }
 
     /// Analyzes ORDER BY (`transformSortClause`).
-    pub(crate) fn sort_clause(
+    pub(crate) fn transform_sort_clause(
         &mut self,
         raw: &[ast::SortBy],
         targets: &mut TargetList,
@@ -143,7 +146,7 @@ impl Analyzer<'_> {
             } else {
                 self.find_target_sql99(&sort.expr, targets, expr_kind)?
             };
-            let key = self.sort_key(sort, index, targets)?;
+            let key = self.make_sort_key(sort, index, targets)?;
             let known = |k: &SortGroup| k.target == index && k.sort_operator == key.sort_operator;
             if !keys.iter().any(known) {
                 keys.push(key);
@@ -152,7 +155,7 @@ impl Analyzer<'_> {
         Ok(keys)
     }
 
-    fn sort_key(
+    fn make_sort_key(
         &mut self,
         sort: &ast::SortBy,
         index: usize,
@@ -162,7 +165,7 @@ impl Analyzer<'_> {
         let position = sort.pos.unwrap_or_else(|| sort.expr.location());
         let type_oid = targets.entries[index].expr.ty().type_oid;
         let (sort_operator, eq_operator, descending) = match &sort.direction {
-            ast::SortDirection::Using(name) => self.using_operator(name, type_oid, position)?,
+            ast::SortDirection::Using(name) => self.resolve_using_operator(name, type_oid, position)?,
             direction => {
                 let (less, equal, greater) = self.sort_group_operators(type_oid, Some(position))?;
                 let descending = *direction == ast::SortDirection::Desc;
@@ -175,24 +178,30 @@ impl Analyzer<'_> {
 
     /// Resolves the operator of ORDER BY ... USING, which must be `<` or `>` of a btree family. Returns the operator,
     /// the matching equality operator, and whether the order is descending.
-    pub(crate) fn using_operator(
+    pub(crate) fn resolve_using_operator(
         &self,
         name: &ast::OpName,
         type_oid: u32,
         position: usize,
     ) -> PgResult<(u32, u32, bool)> {
-        const LESS: i16 = 1;
-        const EQUAL: i16 = 3;
-        const GREATER: i16 = 5;
+        const LESS_STRATEGY: i16 = 1;
+        const EQUAL_STRATEGY: i16 = 3;
+        const GREATER_STRATEGY: i16 = 5;
         let operator = self.find_operator(name, Some(type_oid), type_oid, Some(position))?;
         for row in self.catalog.families_of_operator(operator.oid)?.iter() {
-            if row.amopmethod != redoubt_catalog::BTREE || !matches!(row.amopstrategy, LESS | GREATER) {
+            if row.amopmethod != redoubt_catalog::BTREE
+                || !matches!(row.amopstrategy, LESS_STRATEGY | GREATER_STRATEGY)
+            {
                 continue;
             }
-            let equal =
-                self.catalog.family_operator(row.amopfamily, row.amoplefttype, row.amoprighttype, EQUAL)?;
+            let equal = self.catalog.family_operator(
+                row.amopfamily,
+                row.amoplefttype,
+                row.amoprighttype,
+                EQUAL_STRATEGY,
+            )?;
             if equal != 0 {
-                return Ok((operator.oid, equal, row.amopstrategy == GREATER));
+                return Ok((operator.oid, equal, row.amopstrategy == GREATER_STRATEGY));
             }
         }
         let message = format!("operator {} is not a valid ordering operator", name.symbol);
@@ -207,13 +216,13 @@ impl Analyzer<'_> {
         let entry = &mut targets.entries[index];
         if entry.expr.ty().type_oid == types::UNKNOWN {
             let position = Some(targets.positions[index]);
-            entry.expr = self.resolve_unknown(entry.expr.clone(), position)?;
+            entry.expr = self.resolve_unknown_to_text(entry.expr.clone(), position)?;
         }
-        self.check_determinate(&entry.expr)
+        self.check_collation_determinate(&entry.expr)
     }
 
     /// Builds a grouping key with the type's default operators (`addTargetToGroupList`). The type need not be sortable.
-    pub(crate) fn group_key(
+    pub(crate) fn make_group_key(
         &mut self,
         targets: &mut TargetList,
         index: usize,
@@ -238,7 +247,7 @@ impl Analyzer<'_> {
 
     /// Analyzes DISTINCT. Its keys are the ORDER BY items, followed by all other output columns
     /// (`transformDistinctClause`).
-    pub(crate) fn distinct_clause(
+    pub(crate) fn transform_distinct_clause(
         &mut self,
         targets: &mut TargetList,
         sort: &[SortGroup],
@@ -255,7 +264,7 @@ impl Analyzer<'_> {
         for index in 0..targets.entries.len() {
             if !targets.entries[index].junk && !keys.iter().any(|key| key.target == index) {
                 let position = targets.positions[index];
-                keys.push(self.group_key(targets, index, position)?);
+                keys.push(self.make_group_key(targets, index, position)?);
             }
         }
         if keys.is_empty() {
@@ -266,7 +275,7 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes DISTINCT ON, whose items must match the leading ORDER BY items (`transformDistinctOnClause`).
-    pub(crate) fn distinct_on_clause(
+    pub(crate) fn transform_distinct_on_clause(
         &mut self,
         raw: &[ast::Expr],
         targets: &mut TargetList,
@@ -301,26 +310,26 @@ impl Analyzer<'_> {
             if skipped {
                 return mismatch(position);
             }
-            keys.push(self.group_key(targets, index, position)?);
+            keys.push(self.make_group_key(targets, index, position)?);
         }
         Ok(Distinct::On(keys))
     }
 
     /// Analyzes a boolean condition such as WHERE or HAVING (`transformWhereClause`).
-    pub(crate) fn condition(
+    pub(crate) fn transform_condition(
         &mut self,
         raw: Option<&ast::Expr>,
         expr_kind: ParseExprKind,
         clause: &str,
     ) -> PgResult<Option<Expr>> {
         let Some(raw) = raw else { return Ok(None) };
-        let expr = self.expr(raw, expr_kind)?;
+        let expr = self.transform_expr(raw, expr_kind)?;
         self.coerce_to_boolean(expr, clause, raw.location()).map(Some)
     }
 
     /// Analyzes LIMIT or OFFSET: an int8 expression that may not refer to this query's columns
     /// (`transformLimitClause`).
-    pub(crate) fn limit_clause(
+    pub(crate) fn transform_limit_clause(
         &mut self,
         raw: Option<&ast::Expr>,
         expr_kind: ParseExprKind,
@@ -328,12 +337,13 @@ impl Analyzer<'_> {
     ) -> PgResult<Option<Expr>> {
         let Some(raw) = raw else { return Ok(None) };
         let clause = if expr_kind == ParseExprKind::Limit { "LIMIT" } else { "OFFSET" };
-        let expr = self.expr(raw, expr_kind)?;
-        let expr = self.coerce_to_specific(expr, types::INT8, clause, raw.location())?;
+        let expr = self.transform_expr(raw, expr_kind)?;
+        let expr = self.coerce_to_specific_type(expr, types::INT8, clause, raw.location())?;
         let own = |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth);
-        if contains(&expr, &own) {
+        if contains_node(&expr, &own) {
             let message = format!("argument of {clause} must not contain variables");
-            return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(first_position(&expr, &own)));
+            return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)
+                .at(first_matching_position(&expr, &own)));
         }
         if with_ties && matches!(raw, ast::Expr::Literal { value: ast::Literal::Null, .. }) {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
@@ -357,7 +367,7 @@ fn find_target_by_name(
         }
         match found {
             None => found = Some(index),
-            Some(first) if equal::same(&targets.entries[first].expr, &entry.expr) => {}
+            Some(first) if equal::exprs_equal(&targets.entries[first].expr, &entry.expr) => {}
             Some(_) => {
                 let message = format!("{} \"{name}\" is ambiguous", clause_name(expr_kind));
                 return Err(PgError::new(code::AMBIGUOUS_COLUMN, message).at(Some(position)));
@@ -368,19 +378,19 @@ fn find_target_by_name(
 }
 
 /// Returns the expression without its top-level implicit casts.
-pub(crate) fn strip_implicit(expr: &Expr) -> &Expr {
+pub(crate) fn without_implicit_casts(expr: &Expr) -> &Expr {
     use crate::query::CallForm;
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
-            strip_implicit(arg)
+            without_implicit_casts(arg)
         }
-        Expr::Call(call) if call.form == CallForm::ImplicitCast => strip_implicit(&call.args[0]),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => without_implicit_casts(&call.args[0]),
         _ => expr,
     }
 }
 
 /// Whether any node of an expression, subqueries included, satisfies a test.
-pub(crate) fn contains(expr: &Expr, test: &dyn Fn(&Expr, usize) -> bool) -> bool {
+pub(crate) fn contains_node(expr: &Expr, test: &dyn Fn(&Expr, usize) -> bool) -> bool {
     let mut found = false;
     crate::visit::visit(expr, 0, &mut |node, depth| {
         found = found || test(node, depth);

@@ -17,24 +17,24 @@ pub struct AnalyzeContext<'a> {
     /// The session environment, used to run the input functions of literals and to format names in messages.
     pub env: &'a dyn Env,
     /// Schemas searched for unqualified names, with `pg_catalog` at its effective position.
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
     /// The types of `$1`, `$2`, ..., either fixed or to be inferred.
     pub params: Params,
 }
 
 impl<'a> AnalyzeContext<'a> {
     /// Creates an analyzer with no open query level.
-    pub(crate) fn analyzer(self) -> Analyzer<'a> {
+    pub(crate) fn into_analyzer(self) -> Analyzer<'a> {
         Analyzer {
             catalog: self.catalog,
             env: self.env,
-            path: self.path,
+            search_path: self.search_path,
             params: self.params,
             levels: Vec::new(),
-            views: Vec::new(),
+            expanding_views: Vec::new(),
             allows_view_cycles: false,
             depth: Default::default(),
-            retyped_field: None,
+            field_type_change: None,
             using_rules: Default::default(),
         }
     }
@@ -45,7 +45,7 @@ impl<'a> AnalyzeContext<'a> {
 /// # Errors
 /// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     let written = analyzer.analyze_without_rewrite(stmt)?;
     let mut query = analyzer.rewrite(written)?;
     query.hints = stmt.hints().cloned();
@@ -61,8 +61,8 @@ pub fn analyze_copy_insert(
     insert: &redoubt_sql::tree::Insert,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Query> {
-    let mut analyzer = context.analyzer();
-    let mut query = analyzer.in_new_level(|analyzer| analyzer.insert(insert))?;
+    let mut analyzer = context.into_analyzer();
+    let mut query = analyzer.in_new_level(|analyzer| analyzer.transform_insert(insert))?;
     let relation = analyzer.target_relation(&query)?;
     analyzer.rewrite_target_list(&mut query, &relation)?;
     Ok(query)
@@ -74,22 +74,24 @@ pub fn analyze_copy_insert(
 /// # Errors
 /// As for [`analyze_statement`].
 pub fn analyze_refresh_insert(view: &Relation, context: AnalyzeContext<'_>) -> PgResult<Query> {
-    context.analyzer().in_new_level(|analyzer| analyzer.parameterized_insert(view))
+    context.into_analyzer().in_new_level(|analyzer| analyzer.make_parameterized_insert(view))
 }
 
 impl Analyzer<'_> {
     /// Analyzes a statement without rewriting it.
     pub(crate) fn analyze_without_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
-        self.with_legacy_using_fallback(|analyzer| analyzer.statement(stmt))
+        self.with_legacy_using_fallback(|analyzer| analyzer.transform_statement(stmt))
     }
 
-    fn statement(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+    fn transform_statement(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         match stmt {
-            DmlStatement::Select(query) => self.in_new_level(|analyzer| analyzer.query(query, true)),
-            DmlStatement::Insert(insert) => self.in_new_level(|analyzer| analyzer.insert(insert)),
-            DmlStatement::Update(update) => self.in_new_level(|analyzer| analyzer.update(update)),
-            DmlStatement::Delete(delete) => self.in_new_level(|analyzer| analyzer.delete(delete)),
-            DmlStatement::Merge(merge) => self.in_new_level(|analyzer| analyzer.merge(merge)),
+            DmlStatement::Select(query) => {
+                self.in_new_level(|analyzer| analyzer.transform_query(query, true))
+            }
+            DmlStatement::Insert(insert) => self.in_new_level(|analyzer| analyzer.transform_insert(insert)),
+            DmlStatement::Update(update) => self.in_new_level(|analyzer| analyzer.transform_update(update)),
+            DmlStatement::Delete(delete) => self.in_new_level(|analyzer| analyzer.transform_delete(delete)),
+            DmlStatement::Merge(merge) => self.in_new_level(|analyzer| analyzer.transform_merge(merge)),
             DmlStatement::Stored(text) => self.read_stored(crate::stored::TreeKind::Query, text),
         }
     }
@@ -103,7 +105,7 @@ pub fn resolve_type_name(
     name: &redoubt_sql::tree::TypeName,
     context: AnalyzeContext<'_>,
 ) -> PgResult<(Oid, i32)> {
-    context.analyzer().resolve_type_name(name)
+    context.into_analyzer().resolve_type_name(name)
 }
 
 /// Finds the operator of this name that compares two values of a type without a run-time cast (`compatible_oper_opid`).
@@ -116,7 +118,7 @@ pub fn resolve_operator(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Arc<PgOperator>> {
     let catalog = context.catalog;
-    let found = context.analyzer().find_operator(name, Some(type_oid), type_oid, None)?;
+    let found = context.into_analyzer().find_operator(name, Some(type_oid), type_oid, None)?;
     if catalog.is_binary_coercible(type_oid, found.oprleft)?
         && catalog.is_binary_coercible(type_oid, found.oprright)?
     {
@@ -131,7 +133,7 @@ pub fn resolve_operator(
 /// # Errors
 /// `42704` when there is no such collation.
 pub fn resolve_collation(name: &redoubt_sql::tree::ObjectName, context: AnalyzeContext<'_>) -> PgResult<Oid> {
-    context.analyzer().resolve_collation(name, name.pos())
+    context.into_analyzer().resolve_collation(name, name.pos())
 }
 
 /// A function resolved for use by another catalog object.
@@ -140,9 +142,9 @@ pub struct ResolvedFunction {
     /// The function's `pg_proc` row.
     pub proc: std::sync::Arc<redoubt_catalog::rows::PgProc>,
     /// The parameter types. Polymorphic ones are resolved where the argument types allow it.
-    pub parameters: Vec<Oid>,
+    pub parameter_types: Vec<Oid>,
     /// The result type. A polymorphic one is resolved where the argument types allow it.
-    pub result: Oid,
+    pub result_type: Oid,
 }
 
 /// Resolves the function that a call with arguments of these types would invoke.
@@ -154,7 +156,7 @@ pub fn resolve_function(
     arguments: &[Oid],
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<ResolvedFunction>> {
-    context.analyzer().resolve_function(name, arguments)
+    context.into_analyzer().resolve_function(name, arguments)
 }
 
 /// Analyzes a query only to resolve the objects that it references, for deparsing or for locking its tables. Cyclic
@@ -162,6 +164,6 @@ pub fn resolve_function(
 ///
 /// # Errors
 /// Returns any error from parse analysis.
-pub fn analyze_for_names(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<Query> {
-    Analyzer { allows_view_cycles: true, ..context.analyzer() }.analyze_without_rewrite(stmt)
+pub fn analyze_to_resolve_names(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<Query> {
+    Analyzer { allows_view_cycles: true, ..context.into_analyzer() }.analyze_without_rewrite(stmt)
 }

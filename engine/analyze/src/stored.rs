@@ -22,7 +22,7 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-pub(crate) use codec::{TreeKind, write};
+pub(crate) use codec::{TreeKind, serialize_tree};
 pub use envelope::wrap_in_envelope;
 
 /// Serializes an expression. [`redoubt_sql::parse_expression`] and the analyzer read it back.
@@ -30,7 +30,7 @@ pub use envelope::wrap_in_envelope;
 /// # Errors
 /// Fails if a constant cannot be serialized.
 pub fn serialize_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    write(TreeKind::Expression, expr, catalog)
+    serialize_tree(TreeKind::Expression, expr, catalog)
 }
 
 /// Serializes a statement that has not been rewritten. [`redoubt_sql::parse_stored_query`] and the analyzer read it
@@ -39,7 +39,7 @@ pub fn serialize_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<A
 /// # Errors
 /// Fails if a constant cannot be serialized.
 pub fn serialize_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-    write(TreeKind::Query, query, catalog)
+    serialize_tree(TreeKind::Query, query, catalog)
 }
 
 /// Serializes a view's query, with the origins of its columns.
@@ -95,7 +95,7 @@ impl StoredBound {
     /// # Errors
     /// Fails if a constant cannot be serialized.
     pub fn serialize(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-        write(TreeKind::Bound, self, catalog)
+        serialize_tree(TreeKind::Bound, self, catalog)
     }
 
     /// Deserializes a bound, or returns `None` if the text does not hold one.
@@ -105,17 +105,17 @@ impl StoredBound {
     pub fn read(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
         TreeKind::Bound
             .strip_header(text)
-            .map(|_| context.analyzer().read_stored(TreeKind::Bound, text))
+            .map(|_| context.into_analyzer().read_stored(TreeKind::Bound, text))
             .transpose()
     }
 }
 
 impl Analyzer<'_> {
     /// Deserializes a stored expression against the range table of the current level.
-    pub(crate) fn stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
+    pub(crate) fn read_stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
         let mut expr: Expr = self.read_stored(TreeKind::Expression, &stored.text)?;
-        if let Some(sql) = self.sql_if_parent_has_same_name(stored, &expr)? {
-            return self.expr(&redoubt_sql::parse_expression(&sql)?, self.expr_kind());
+        if let Some(sql) = self.deparse_if_parent_has_same_name(stored, &expr)? {
+            return self.transform_expr(&redoubt_sql::parse_expression(&sql)?, self.expr_kind());
         }
         let mut result = Ok(());
         visit::rewrite(&mut expr, 0, &mut |node, depth| {
@@ -133,23 +133,27 @@ impl Analyzer<'_> {
     /// Returns the SQL text of an inherited condition that contains a whole-row reference, if the parent table has the
     /// same name as this one. The caller then analyzes that text for this table. PostgreSQL does not allow inheriting
     /// such a condition.
-    fn sql_if_parent_has_same_name(
+    fn deparse_if_parent_has_same_name(
         &mut self,
         stored: &ast::StoredExpr,
         expr: &Expr,
     ) -> PgResult<Option<String>> {
         let Some(source) = stored.copied_from else { return Ok(None) };
         let source = self.require_relation(source)?;
-        let is_namesake = self.level().rtable.first().is_some_and(|entry| entry.alias == source.name);
+        let is_namesake = self.current_level().rtable.first().is_some_and(|entry| entry.alias == source.name);
         if !is_namesake
-            || self.env.rejects(Leniency::NamesakeWholeRow)
-            || !crate::references_of(expr).columns.contains(&0)
+            || self.env.rejects_leniency(Leniency::NamesakeWholeRow)
+            || !crate::expr_references(expr).columns.contains(&0)
         {
             return Ok(None);
         }
-        let printer =
-            crate::DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: false };
-        printer.stored_expression(&stored.text, Some(&*source)).map(Some)
+        let printer = crate::DeparseContext {
+            catalog: self.catalog,
+            env: self.env,
+            search_path: self.search_path,
+            pretty: false,
+        };
+        printer.deparse_stored_expression(&stored.text, Some(&*source)).map(Some)
     }
 
     /// Binds a column of a stored expression to this table. If the expression was copied from another table, the column
@@ -158,7 +162,7 @@ impl Analyzer<'_> {
         // `pg_get_expr` may be called with any table, or none.
         let misfit = || PgError::new(code::INVALID_PARAMETER_VALUE, "expression contains variables");
         let source = copied_from.map(|oid| self.require_relation(oid)).transpose()?;
-        let entry = self.level().rtable.get(var.rt).ok_or_else(misfit)?;
+        let entry = self.current_level().rtable.get(var.rt).ok_or_else(misfit)?;
         if let Some(source) = source
             && !matches!(entry.kind, RteKind::Relation { relid, .. } if relid == source.oid)
         {

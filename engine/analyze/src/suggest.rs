@@ -2,20 +2,20 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::RteKind;
-use crate::scope::unreachable_hint;
+use crate::scope::unreachable_table_hint;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Maximum edit distance for a name to be suggested.
-const MAX_DISTANCE: usize = 3;
+const MAX_SUGGESTION_DISTANCE: usize = 3;
 
 /// The best candidates so far for a column that was not found.
 struct FuzzyMatchState {
     /// Edit distance of the best candidate.
-    distance: usize,
-    first: Option<(Arc<str>, Arc<str>)>,
-    second: Option<(Arc<str>, Arc<str>)>,
+    best_distance: usize,
+    best_match: Option<(Arc<str>, Arc<str>)>,
+    tied_match: Option<(Arc<str>, Arc<str>)>,
 }
 
 impl Analyzer<'_> {
@@ -31,7 +31,11 @@ impl Analyzer<'_> {
             None => format!("column \"{name}\" does not exist"),
         };
         let error = PgError::new(code::UNDEFINED_COLUMN, message).at(Some(position));
-        let mut fuzzy = FuzzyMatchState { distance: MAX_DISTANCE + 1, first: None, second: None };
+        let mut fuzzy = FuzzyMatchState {
+            best_distance: MAX_SUGGESTION_DISTANCE + 1,
+            best_match: None,
+            tied_match: None,
+        };
         let mut exact = Vec::new();
         for up in 0..self.levels.len() {
             for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
@@ -46,14 +50,14 @@ impl Analyzer<'_> {
                         exact.push((up, rt));
                         break;
                     }
-                    fuzzy.consider(penalty, &entry.alias, column, name);
+                    fuzzy.consider_column(penalty, &entry.alias, column, name);
                 }
             }
         }
         if !exact.is_empty() {
             return self.unreachable_column_error(error, name, relation.is_some(), &exact);
         }
-        match (fuzzy.first, fuzzy.second) {
+        match (fuzzy.best_match, fuzzy.tied_match) {
             (Some((table, column)), None) => {
                 error.hint(format!("Perhaps you meant to reference the column \"{table}.{column}\"."))
             }
@@ -74,19 +78,20 @@ impl Analyzer<'_> {
         is_qualified: bool,
         entries: &[(usize, usize)],
     ) -> PgError {
-        const REASON: &str = "cannot be referenced from this part of the query.";
+        const UNREACHABLE_SUFFIX: &str = "cannot be referenced from this part of the query.";
         let (up, rt) = entries[0];
         let level = self.level_up(up);
         let text = format!(
-            "There is a column named \"{name}\" in table \"{}\", but it {REASON}",
+            "There is a column named \"{name}\" in table \"{}\", but it {UNREACHABLE_SUFFIX}",
             level.rtable[rt].alias
         );
         if !Behavior::UnreachableNameDetails.is_on() {
             return error.hint(text);
         }
         if entries.len() > 1 {
-            let error = error
-                .detail(format!("There are columns named \"{name}\", but they are in tables that {REASON}"));
+            let error = error.detail(format!(
+                "There are columns named \"{name}\", but they are in tables that {UNREACHABLE_SUFFIX}"
+            ));
             return if is_qualified { error } else { error.hint("Try using a table-qualified name.") };
         }
         let error = error.detail(text);
@@ -118,7 +123,7 @@ impl Analyzer<'_> {
         name: &str,
         position: usize,
     ) -> PgResult<PgError> {
-        let Some((up, rt)) = self.search_entry(schema, name)? else {
+        let Some((up, rt)) = self.find_similar_entry(schema, name)? else {
             let message = format!("missing FROM-clause entry for table \"{name}\"");
             return Ok(PgError::new(code::UNDEFINED_TABLE, message).at(Some(position)));
         };
@@ -133,7 +138,7 @@ impl Analyzer<'_> {
         {
             return Ok(error.hint(format!("Perhaps you meant to reference the table alias \"{alias}\".")));
         }
-        let text = unreachable_hint(&alias);
+        let text = unreachable_table_hint(&alias);
         Ok(match (Behavior::UnreachableNameDetails.is_on(), self.needs_lateral(up, rt)) {
             (false, _) => error.hint(text),
             (true, false) => error.detail(text),
@@ -144,15 +149,15 @@ impl Analyzer<'_> {
     }
 
     /// Finds a range-table entry that the name could have referred to, even if it is not visible here.
-    fn search_entry(&self, schema: Option<&str>, name: &str) -> PgResult<Option<(usize, usize)>> {
-        let cte = if schema.is_none() { self.find_cte(name) } else { None };
+    fn find_similar_entry(&self, schema: Option<&str>, name: &str) -> PgResult<Option<(usize, usize)>> {
+        let cte = if schema.is_none() { self.find_cte_level(name) } else { None };
         let relid = match schema {
             _ if cte.is_some() => None,
             Some(schema) => match self.lookup_namespace(schema)? {
                 Some(namespace) => self.catalog.relation_oid(namespace, name)?,
                 None => None,
             },
-            None => self.catalog.relation_in_path(self.path, name)?.map(|relation| relation.oid),
+            None => self.catalog.relation_in_path(self.search_path, name)?.map(|relation| relation.oid),
         };
         for up in 0..self.levels.len() {
             for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
@@ -176,9 +181,9 @@ impl Analyzer<'_> {
 
 impl FuzzyMatchState {
     /// Scores one column against the missing name (`updateFuzzyAttrMatchState`).
-    fn consider(&mut self, penalty: usize, table: &Arc<str>, column: &Arc<str>, name: &str) {
+    fn consider_column(&mut self, penalty: usize, table: &Arc<str>, column: &Arc<str>, name: &str) {
         // Dropped columns have empty names.
-        if penalty > self.distance || column.is_empty() {
+        if penalty > self.best_distance || column.is_empty() {
             return;
         }
         let distance = levenshtein(column, name);
@@ -186,18 +191,22 @@ impl FuzzyMatchState {
         if distance > name.len() / 2 {
             return;
         }
-        let distance = distance + penalty;
+        let best_distance = distance + penalty;
         let candidate = Some((table.clone(), column.clone()));
-        if distance < self.distance {
-            *self = FuzzyMatchState { distance, first: candidate, second: None };
-        } else if distance == self.distance {
-            if self.second.is_some() {
+        if best_distance < self.best_distance {
+            *self = FuzzyMatchState { best_distance, best_match: candidate, tied_match: None };
+        } else if best_distance == self.best_distance {
+            if self.tied_match.is_some() {
                 // Too many ties: suggest none of them, nor any later candidate at this distance.
-                *self = FuzzyMatchState { distance: distance.saturating_sub(1), first: None, second: None };
-            } else if self.first.is_some() {
-                self.second = candidate;
-            } else if self.distance <= MAX_DISTANCE {
-                self.first = candidate;
+                *self = FuzzyMatchState {
+                    best_distance: best_distance.saturating_sub(1),
+                    best_match: None,
+                    tied_match: None,
+                };
+            } else if self.best_match.is_some() {
+                self.tied_match = candidate;
+            } else if self.best_distance <= MAX_SUGGESTION_DISTANCE {
+                self.best_match = candidate;
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
-use crate::replica_status::is_in_star;
+use crate::replica_status::star_includes_column;
 use crate::returning::ReturningRelation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -34,7 +34,7 @@ impl TargetList {
 
 impl Analyzer<'_> {
     /// Analyzes output columns (`transformTargetList`).
-    pub(crate) fn target_list(
+    pub(crate) fn transform_target_list(
         &mut self,
         raw: &[ast::Target],
         expr_kind: ParseExprKind,
@@ -49,15 +49,15 @@ impl Analyzer<'_> {
                     });
                 }
                 ast::Expr::Indirection { arg, path } if ends_in_star(path) => {
-                    for (name, value) in self.expand_composite(arg, path, expr_kind)? {
+                    for (name, value) in self.expand_composite_star(arg, path, expr_kind)? {
                         targets.push(name, value, false, target.expr.location());
                     }
                 }
                 expr => {
-                    let value = self.expr(expr, expr_kind)?;
+                    let value = self.transform_expr(expr, expr_kind)?;
                     let name = match &target.alias {
                         Some(alias) => alias.name.clone(),
-                        None => column_name(expr, &value),
+                        None => default_column_name(expr, &value),
                     };
                     targets.push(name, value, false, expr.location());
                 }
@@ -72,21 +72,21 @@ impl Analyzer<'_> {
 
     /// The columns of `*`, `t.*` or `s.t.*` (`ExpandColumnRefStar`).
     pub(crate) fn expand_star(&mut self, column: &ast::ColumnRef) -> PgResult<Vec<(Arc<str>, Expr)>> {
-        match self.star_item(column) {
-            Ok(Some((up, item))) => return Ok(self.star_columns(up, item, column.pos)),
+        match self.resolve_star_qualifiers(column) {
+            Ok(Some((up, item))) => return Ok(self.expand_star_columns(up, item, column.pos)),
             Ok(None) => {}
-            Err(error) => match self.whole_variable(column)? {
-                Some(value) => return self.expand_value(value),
+            Err(error) => match self.resolve_whole_variable(column)? {
+                Some(value) => return self.expand_composite_value(value),
                 None => return Err(error),
             },
         }
-        let items = &self.level().scope.items;
+        let items = &self.current_level().scope.items;
         let visible: Vec<usize> = (0..items.len()).filter(|index| items[*index].cols_visible).collect();
         if visible.is_empty() {
             let message = "SELECT * with no tables specified is not valid";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(column.pos)));
         }
-        Ok(visible.into_iter().flat_map(|item| self.star_columns(0, item, column.pos)).collect())
+        Ok(visible.into_iter().flat_map(|item| self.expand_star_columns(0, item, column.pos)).collect())
     }
 
     /// Expands `t.*` into the fields of a row constructor.
@@ -95,7 +95,7 @@ impl Analyzer<'_> {
     }
 
     /// The fields of `(composite).*` (`ExpandIndirectionStar`, `ExpandRowReference`).
-    pub(crate) fn expand_composite(
+    pub(crate) fn expand_composite_star(
         &mut self,
         arg: &ast::Expr,
         path: &[ast::Indirection],
@@ -103,10 +103,10 @@ impl Analyzer<'_> {
     ) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let before = &path[..path.len() - 1];
         let value = if before.is_empty() {
-            self.expr(arg, expr_kind)?
+            self.transform_expr(arg, expr_kind)?
         } else {
             let inner = ast::Expr::Indirection { arg: Box::new(arg.clone()), path: before.to_vec() };
-            self.expr(&inner, expr_kind)?
+            self.transform_expr(&inner, expr_kind)?
         };
         // The whole row of a FROM item expands directly to its columns.
         if let Expr::Var(var) = &value
@@ -115,14 +115,14 @@ impl Analyzer<'_> {
             let scope = &self.level_up(var.levels_up).scope;
             let (up, rt) = (var.levels_up, var.rt);
             if let Some(item) = scope.items.iter().position(|item| item.rt == rt) {
-                return Ok(self.star_columns(up, item, arg.location()));
+                return Ok(self.expand_star_columns(up, item, arg.location()));
             }
         }
-        self.expand_value(value)
+        self.expand_composite_value(value)
     }
 
     /// Expands a composite value that is not the whole row of a FROM item into its fields.
-    fn expand_value(&mut self, value: Expr) -> PgResult<Vec<(Arc<str>, Expr)>> {
+    fn expand_composite_value(&mut self, value: Expr) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let ty = value.ty();
         if ty.type_oid == types::RECORD {
             let Some(fields) = self.record_fields(&value)? else {
@@ -132,7 +132,8 @@ impl Analyzer<'_> {
             if let Expr::Row { fields: values, .. } = value {
                 return Ok(fields.into_iter().map(|(name, _)| name).zip(values).collect());
             }
-            let named = fields.into_iter().enumerate().filter(|(index, _)| is_in_star(&value, *index));
+            let named =
+                fields.into_iter().enumerate().filter(|(index, _)| star_includes_column(&value, *index));
             return Ok(named
                 .map(|(index, (name, ty))| {
                     let arg = Box::new(value.clone());
@@ -156,7 +157,7 @@ impl Analyzer<'_> {
 
     /// Analyzes a list of expressions, expanding `*` and accepting DEFAULT if allowed (`transformExpressionList`). Each
     /// result is paired with its source position.
-    pub(crate) fn expression_list(
+    pub(crate) fn transform_expression_list(
         &mut self,
         raw: &[ast::Expr],
         expr_kind: ParseExprKind,
@@ -169,13 +170,13 @@ impl Analyzer<'_> {
                     row.extend(self.expand_row_star(column)?.into_iter().map(|value| (value, column.pos)));
                 }
                 ast::Expr::Indirection { arg, path } if ends_in_star(path) => {
-                    let fields = self.expand_composite(arg, path, expr_kind)?;
+                    let fields = self.expand_composite_star(arg, path, expr_kind)?;
                     row.extend(fields.into_iter().map(|(_, value)| (value, expr.location())));
                 }
                 ast::Expr::Default { pos } if allow_default => {
-                    row.push((Expr::SetToDefault(self.plain_type(types::UNKNOWN)?), *pos));
+                    row.push((Expr::SetToDefault(self.default_column_type(types::UNKNOWN)?), *pos));
                 }
-                expr => row.push((self.expr(expr, expr_kind)?, expr.location())),
+                expr => row.push((self.transform_expr(expr, expr_kind)?, expr.location())),
             }
         }
         Ok(row)
@@ -185,22 +186,22 @@ impl Analyzer<'_> {
     pub(crate) fn resolve_unknown_targets(&mut self, targets: &mut TargetList) -> PgResult<()> {
         for (entry, position) in targets.entries.iter_mut().zip(&targets.positions) {
             if entry.expr.ty().type_oid == types::UNKNOWN || matches!(entry.expr, Expr::Row { .. }) {
-                entry.expr = self.resolve_unknown(entry.expr.clone(), Some(*position))?;
+                entry.expr = self.resolve_unknown_to_text(entry.expr.clone(), Some(*position))?;
             }
         }
         Ok(())
     }
 
     /// Records which output columns are plain table columns (`markTargetListOrigins`).
-    pub(crate) fn mark_origins(&self, targets: &mut TargetList) {
+    pub(crate) fn mark_column_origins(&self, targets: &mut TargetList) {
         for entry in &mut targets.entries {
             if let Expr::Var(var) = &entry.expr {
-                entry.origin = self.origin_of(var.rt, var.attno, var.levels_up);
+                entry.origin = self.column_origin(var.rt, var.attno, var.levels_up);
             }
         }
     }
 
-    fn origin_of(&self, rt: usize, attno: i16, up: usize) -> (Oid, i16) {
+    fn column_origin(&self, rt: usize, attno: i16, up: usize) -> (Oid, i16) {
         let entry = &self.level_up(up).rtable[rt];
         let of_query = |query: &crate::query::Query| {
             let mut shown = query.target_list.iter().filter(|entry| !entry.junk);
@@ -208,9 +209,11 @@ impl Analyzer<'_> {
         };
         match &entry.kind {
             RteKind::Relation { relid, .. } => (*relid, attno),
-            RteKind::Returned(ReturningRelation::Old | ReturningRelation::New) => {
-                self.level_up(up).scope.target.map_or((0, 0), |target| self.origin_of(target, attno, up))
-            }
+            RteKind::Returned(ReturningRelation::Old | ReturningRelation::New) => self
+                .level_up(up)
+                .scope
+                .target_rt
+                .map_or((0, 0), |target| self.column_origin(target, attno, up)),
             // A view's column has the view as its origin, regardless of the underlying table.
             RteKind::Subquery(_) if entry.perms_relid != 0 => (entry.perms_relid, attno),
             RteKind::Subquery(query) if attno > 0 => of_query(query),
@@ -225,7 +228,7 @@ impl Analyzer<'_> {
     }
 
     /// Resolves `row.f` as the function call `f(row)`. Returns `None` if there is no such function.
-    pub(crate) fn call_on_row(
+    pub(crate) fn try_call_on_row(
         &mut self,
         name: &Arc<str>,
         row: Expr,
@@ -235,10 +238,10 @@ impl Analyzer<'_> {
         let relation = self.level_up(var.levels_up).rtable[var.rt].alias.clone();
         let ident = |name: Arc<str>| ast::Ident { name, pos: position };
         let whole = ast::ColumnRef { parts: vec![ident(relation)], star: true, pos: position };
-        let mut call = ast::FuncCall::system(name, vec![ast::Expr::Column(whole)], position);
+        let mut call = ast::FuncCall::in_pg_catalog(name, vec![ast::Expr::Column(whole)], position);
         call.name = ast::ObjectName { parts: vec![ident(name.clone())] };
         call.sql_syntax = false;
-        match self.func_call(&call) {
+        match self.transform_func_call(&call) {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.code() == code::UNDEFINED_FUNCTION => Ok(None),
             Err(error) => Err(error),
@@ -252,8 +255,8 @@ fn ends_in_star(path: &[ast::Indirection]) -> bool {
 }
 
 /// The name of an output column without AS (`FigureColname`).
-pub(crate) fn column_name(raw: &ast::Expr, value: &Expr) -> Arc<str> {
-    match figure_name(raw, value) {
+pub(crate) fn default_column_name(raw: &ast::Expr, value: &Expr) -> Arc<str> {
+    match derive_column_name(raw, value) {
         Some((name, _)) => name,
         None => DEFAULT_COLUMN_NAME.into(),
     }
@@ -261,12 +264,12 @@ pub(crate) fn column_name(raw: &ast::Expr, value: &Expr) -> Arc<str> {
 
 /// The name of an index column computed by an expression, if the expression suggests one (`FigureIndexColname`).
 pub fn index_column_name(raw: &ast::Expr, value: &Expr) -> Option<Arc<str>> {
-    figure_name(raw, value).map(|(name, _)| name)
+    derive_column_name(raw, value).map(|(name, _)| name)
 }
 
 /// Derives an output column name from an expression. The flag is true for a strong name, such as that of a column or
 /// function, and false for a fallback that a name from an enclosing expression may override.
-fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
+fn derive_column_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     let strong = |name: &str| Some((Arc::from(name), true));
     match raw {
         ast::Expr::Stored(stored) => stored.column_name.as_deref().and_then(strong),
@@ -276,17 +279,17 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
                 ast::Indirection::Field(name) => Some(name.name.clone()),
                 _ => None,
             });
-            field.map(|name| (name, true)).or_else(|| figure_name(arg, value))
+            field.map(|name| (name, true)).or_else(|| derive_column_name(arg, value))
         }
-        ast::Expr::Call(call) if crate::xml::construct_name(call) == Some("xmlisdocument") => None,
-        ast::Expr::Call(call) => Some((call.name.last().name.clone(), true)),
+        ast::Expr::Call(call) if crate::xml::xml_construct_name(call) == Some("xmlisdocument") => None,
+        ast::Expr::Call(call) => Some((call.name.last_part().name.clone(), true)),
         ast::Expr::Json(json) => json.name.as_ref().and_then(|name| strong(name.as_str())),
         ast::Expr::NullIf { .. } => strong("nullif"),
-        ast::Expr::Cast { arg, type_name, .. } => match figure_name(arg, value) {
+        ast::Expr::Cast { arg, type_name, .. } => match derive_column_name(arg, value) {
             Some((name, true)) => Some((name, true)),
-            _ => Some((type_name.name.last().name.clone(), false)),
+            _ => Some((type_name.name.last_part().name.clone(), false)),
         },
-        ast::Expr::Collate { arg, .. } => figure_name(arg, value),
+        ast::Expr::Collate { arg, .. } => derive_column_name(arg, value),
         ast::Expr::Grouping { .. } => strong("grouping"),
         ast::Expr::SubLink(link) => match link.kind {
             ast::SubLinkKind::Exists => strong("exists"),
@@ -297,7 +300,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
         ast::Expr::Case(case) => {
             let otherwise = case.otherwise.as_ref().and_then(|otherwise| {
                 let value = if let Expr::Case { otherwise, .. } = value { otherwise } else { value };
-                figure_name(otherwise, value)
+                derive_column_name(otherwise, value)
             });
             match otherwise {
                 Some((name, true)) => Some((name, true)),
@@ -345,15 +348,19 @@ fn subquery_column_name(value: &Expr) -> Option<Arc<str>> {
 }
 
 /// Source position of the first node in `expr` that satisfies `test`.
-pub(crate) fn first_position(expr: &Expr, test: &dyn Fn(&Expr, usize) -> bool) -> Option<usize> {
+pub(crate) fn first_matching_position(expr: &Expr, test: &dyn Fn(&Expr, usize) -> bool) -> Option<usize> {
     let mut found: Option<Position> = None;
     crate::visit::visit(expr, 0, &mut |node, depth| {
         if found.is_none() && test(node, depth) {
             found = Some(match node {
                 Expr::Var(var) => var.position,
-                Expr::Aggregate(aggregate) => aggregate.position.map_or(Position::default(), Position::at),
-                Expr::WindowFunc(function) => function.position.map_or(Position::default(), Position::at),
-                Expr::Call(call) => call.position.map_or(Position::default(), Position::at),
+                Expr::Aggregate(aggregate) => {
+                    aggregate.position.map_or(Position::default(), Position::from_offset)
+                }
+                Expr::WindowFunc(function) => {
+                    function.position.map_or(Position::default(), Position::from_offset)
+                }
+                Expr::Call(call) => call.position.map_or(Position::default(), Position::from_offset),
                 _ => Position::default(),
             });
         }

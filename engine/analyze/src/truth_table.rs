@@ -1,13 +1,13 @@
 //! Truth tables for conditions that depend on a single boolean value. `NOT b`, `b = false` and `b <> true` have the
 //! same table, so implication proofs treat them alike.
 
-use crate::equal::same;
+use crate::equal::exprs_equal;
 use crate::query::{Call, Expr};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::is_built_in;
 
 /// An SQL truth value: true, false, or `None` for NULL.
-type Truth = Option<bool>;
+type TruthValue = Option<bool>;
 
 /// The truth table of a condition that depends on a single boolean operand.
 #[derive(Clone, Copy, Debug)]
@@ -16,19 +16,19 @@ pub struct TruthTable<'e> {
     /// Implication proofs assume that it is not volatile.
     pub operand: &'e Expr,
     /// The condition's results when the operand is false, true and NULL.
-    results: [Truth; 3],
+    results: [TruthValue; 3],
 }
 
 impl<'e> TruthTable<'e> {
     /// Builds the truth table of a boolean expression. An expression of no recognized form is its own operand.
     pub fn from_condition(condition: &'e Expr) -> Self {
         let found = match condition {
-            Expr::Not(arg) => Some(Self::from_condition(arg).map(|truth| truth.map(|truth| !truth))),
+            Expr::Not(arg) => Some(Self::from_condition(arg).map_results(|truth| truth.map(|truth| !truth))),
             Expr::BooleanTest { arg, value, negated } => {
-                Some(Self::from_condition(arg).map(|truth| Some((truth == *value) != *negated)))
+                Some(Self::from_condition(arg).map_results(|truth| Some((truth == *value) != *negated)))
             }
             Expr::IsNull { arg, negated, row: false } if arg.ty().type_oid == types::BOOL => {
-                Some(Self::from_condition(arg).map(|truth| Some(truth.is_none() != *negated)))
+                Some(Self::from_condition(arg).map_results(|truth| Some(truth.is_none() != *negated)))
             }
             Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::from_condition(arg)),
             // A cast to a domain over boolean.
@@ -73,12 +73,16 @@ impl<'e> TruthTable<'e> {
         })
     }
 
-    fn holds_for_all_values(self, other: TruthTable<'_>, holds: impl Fn(Truth, Truth) -> bool) -> bool {
+    fn holds_for_all_values(
+        self,
+        other: TruthTable<'_>,
+        holds: impl Fn(TruthValue, TruthValue) -> bool,
+    ) -> bool {
         self.results.into_iter().zip(other.results).all(|(own, other)| holds(own, other))
-            && same(self.operand, other.operand)
+            && exprs_equal(self.operand, other.operand)
     }
 
-    fn map(self, outer: impl Fn(Truth) -> Truth) -> Self {
+    fn map_results(self, outer: impl Fn(TruthValue) -> TruthValue) -> Self {
         TruthTable { results: self.results.map(outer), ..self }
     }
 
@@ -86,10 +90,10 @@ impl<'e> TruthTable<'e> {
         let compare = bool_comparison(call.proc_oid)?;
         match &call.args[..] {
             [left, Expr::Const { value: Datum::Bool(right), .. }] => {
-                Some(Self::from_condition(left).map(|left| Some(compare(&left?, right))))
+                Some(Self::from_condition(left).map_results(|left| Some(compare(&left?, right))))
             }
             [Expr::Const { value: Datum::Bool(left), .. }, right] => {
-                Some(Self::from_condition(right).map(|right| Some(compare(left, &right?))))
+                Some(Self::from_condition(right).map_results(|right| Some(compare(left, &right?))))
             }
             _ => None,
         }

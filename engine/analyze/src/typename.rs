@@ -10,8 +10,11 @@ impl Analyzer<'_> {
     /// Whether a schema is a temporary one. Functions and operators in it must be schema-qualified, so that they cannot
     /// hijack other users' calls.
     pub(crate) fn is_temp_schema(&self, schema: Oid) -> PgResult<bool> {
-        let found =
-            if schema == crate::view::PG_CATALOG { None } else { self.catalog.namespace_by_oid(schema)? };
+        let found = if schema == crate::view::PG_CATALOG_NAMESPACE {
+            None
+        } else {
+            self.catalog.namespace_by_oid(schema)?
+        };
         Ok(found.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
     }
 
@@ -23,7 +26,7 @@ impl Analyzer<'_> {
     }
 
     /// Looks up an explicitly named schema, which must exist.
-    pub(crate) fn explicit_namespace(&self, name: &str, position: usize) -> PgResult<Oid> {
+    pub(crate) fn lookup_explicit_namespace(&self, name: &str, position: usize) -> PgResult<Oid> {
         match self.lookup_namespace(name)? {
             Some(namespace) => Ok(namespace),
             None => Err(PgError::new(code::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
@@ -37,27 +40,27 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, "SETOF is not allowed here").at(Some(name.pos)));
         }
         if name.pct_type {
-            return self.type_of_column(name);
+            return self.resolve_percent_type(name);
         }
         let found = match self.schema_qualifier(&name.name)? {
             Some(schema) => {
-                let namespace = self.explicit_namespace(&schema.name, name.pos)?;
-                self.catalog.type_by_name(namespace, &name.name.last().name)?
+                let namespace = self.lookup_explicit_namespace(&schema.name, name.pos)?;
+                self.catalog.type_by_name(namespace, &name.name.last_part().name)?
             }
-            None => self.catalog.type_in_path(self.path, &name.name.last().name)?,
+            None => self.catalog.type_in_path(self.search_path, &name.name.last_part().name)?,
         };
         let Some(found) = found else {
             let array = if name.array_bounds.is_empty() { "" } else { "[]" };
-            let message = format!("type \"{}{array}\" does not exist", name.name.dotted());
+            let message = format!("type \"{}{array}\" does not exist", name.name.to_dotted_string());
             return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(name.pos)));
         };
         if !found.typisdefined {
-            let message = format!("type \"{}\" is only a shell", name.name.dotted());
+            let message = format!("type \"{}\" is only a shell", name.name.to_dotted_string());
             return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(name.pos)));
         }
         let typmod = match name.interval_typmod {
             Some(typmod) if name.typmods.is_empty() => typmod,
-            _ => self.type_modifier(name, found.oid, found.typmodin)?,
+            _ => self.resolve_type_modifier(name, found.oid, found.typmodin)?,
         };
         if name.array_bounds.is_empty() {
             return Ok((found.oid, typmod));
@@ -66,15 +69,15 @@ impl Analyzer<'_> {
             Some(array) => Ok((array, typmod)),
             None => Err(PgError::new(
                 code::UNDEFINED_OBJECT,
-                format!("type \"{}[]\" does not exist", name.name.dotted()),
+                format!("type \"{}[]\" does not exist", name.name.to_dotted_string()),
             )
             .at(Some(name.pos))),
         }
     }
 
     /// Resolves `table.column%TYPE` to the column's current type. Only the resulting type is stored.
-    fn type_of_column(&mut self, name: &ast::TypeName) -> PgResult<(Oid, i32)> {
-        let dotted = name.name.dotted();
+    fn resolve_percent_type(&mut self, name: &ast::TypeName) -> PgResult<(Oid, i32)> {
+        let dotted = name.name.to_dotted_string();
         let [table @ .., column] = name.name.parts.as_slice() else {
             return Err(PgError::internal("a name has parts"));
         };
@@ -91,17 +94,18 @@ impl Analyzer<'_> {
         let attribute = &relation.desc.attrs[at];
         let found = self.type_name(attribute.type_oid)?;
         let message = format!("type reference {dotted}%TYPE converted to {found}");
-        self.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+        self.env.send_notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
         Ok((attribute.type_oid, attribute.typmod))
     }
 
     /// Runs the type's modifier input function on the modifiers in parentheses.
-    fn type_modifier(&mut self, name: &ast::TypeName, type_oid: Oid, modin: Oid) -> PgResult<i32> {
+    fn resolve_type_modifier(&mut self, name: &ast::TypeName, type_oid: Oid, modin: Oid) -> PgResult<i32> {
         if name.typmods.is_empty() {
             return Ok(-1);
         }
         if modin == 0 {
-            let message = format!("type modifier is not allowed for type \"{}\"", name.name.dotted());
+            let message =
+                format!("type modifier is not allowed for type \"{}\"", name.name.to_dotted_string());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(name.pos)));
         }
         let mut words = Vec::with_capacity(name.typmods.len());

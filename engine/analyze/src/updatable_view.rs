@@ -2,7 +2,7 @@
 //! rewriteTargetView and view_query_is_auto_updatable).
 
 use crate::analyzer::Analyzer;
-use crate::assign::{TargetColumn, assignment_entry};
+use crate::assign::{TargetColumn, make_assignment_entry};
 use crate::partial_assignment::AssignmentPath;
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, JoinKind, Perms, Position, Query, RangeTblEntry, RteKind,
@@ -10,8 +10,8 @@ use crate::query::{
 };
 use crate::returning::ReturningColumnMap;
 use crate::rewrite::{add_qual, event_code};
-use crate::rule::NO_CONDITION;
-use crate::scope::var;
+use crate::rule::EMPTY_EV_QUAL;
+use crate::scope::make_var;
 use crate::view::set_check_as_owner;
 use crate::visit;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// A view's columns and condition, expressed over its base relation.
 struct ViewMapping {
     /// The view's base relation.
-    base: Arc<Relation>,
-    rt: usize,
+    base_relation: Arc<Relation>,
+    base_rt: usize,
     /// The expression over the base relation for each of the view's columns.
     columns: Vec<Expr>,
     quals: Option<Expr>,
@@ -39,15 +39,15 @@ impl Analyzer<'_> {
         view: &Relation,
         cascades: bool,
     ) -> PgResult<bool> {
-        let (command, actions) = (query.command, query.actions());
+        let (command, actions) = (query.command, query.possible_commands());
         let step = self.with_rtable(query, |analyzer| analyzer.map_view_to_base(view, command, &actions))?;
         let rt = query
             .result_relation
-            .replace(step.rt)
+            .replace(step.base_rt)
             .ok_or_else(|| PgError::internal("DML without a target"))?;
         step.remap_assignments(query, view)?;
         if actions.iter().any(|action| has_instead_trigger(view, *action)) {
-            return Err(partial_triggers_error(view));
+            return Err(incomplete_instead_triggers_error(view));
         }
         step.remap_old_and_new(query, view);
         visit::rewrite_query(query, 0, &mut |node, depth| {
@@ -55,13 +55,13 @@ impl Analyzer<'_> {
         });
         step.remap_on_conflict(query, view);
         set_base_privileges(query, rt, &step);
-        query.rtable[step.rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
+        query.rtable[step.base_rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
         for item in query.jointree.items.iter_mut().filter(|item| **item == FromItem::Rte(rt)) {
-            *item = FromItem::Rte(step.rt);
+            *item = FromItem::Rte(step.base_rt);
         }
         if let (CommandType::Merge, [FromItem::Join { right, .. }]) = (command, &mut query.jointree.items[..])
         {
-            **right = FromItem::Rte(step.rt);
+            **right = FromItem::Rte(step.base_rt);
         }
         let option = view.option("check_option");
         let cascades = cascades || option.is_some_and(|word| word.eq_ignore_ascii_case("cascaded"));
@@ -72,13 +72,13 @@ impl Analyzer<'_> {
         }
         match command {
             CommandType::Insert => {}
-            _ if is_security_barrier(view) => query.rtable[step.rt].security_quals.insert(0, quals),
+            _ if is_security_barrier(view) => query.rtable[step.base_rt].security_quals.insert(0, quals),
             CommandType::Merge => match &mut query.jointree.items[..] {
                 [FromItem::Join { kind: JoinKind::Inner | JoinKind::Left, quals: Some(on), .. }] => {
                     *on = Expr::And(vec![on.clone(), quals]);
                 }
                 // The outer join keeps all target rows, so the scan must filter out those that are not in the view.
-                _ => query.rtable[step.rt].security_quals.insert(0, quals),
+                _ => query.rtable[step.base_rt].security_quals.insert(0, quals),
             },
             _ => add_qual(query, quals),
         }
@@ -94,7 +94,7 @@ impl Analyzer<'_> {
     ) -> PgResult<ViewMapping> {
         let action =
             actions.iter().copied().find(|action| !has_instead_trigger(view, *action)).unwrap_or(command);
-        let mut query = *self.view_query(view)?;
+        let mut query = *self.load_view_query(view)?;
         if let Some(reason) = not_updatable_reason(&query) {
             return Err(not_updatable_error(view, command, action).detail(reason));
         }
@@ -104,20 +104,20 @@ impl Analyzer<'_> {
         };
         let entry = &query.rtable[*from];
         let gone = || PgError::internal(format!("cache lookup failed for relation {}", entry.perms_relid));
-        let base = self.catalog.relation_by_oid(entry.perms_relid)?.ok_or_else(gone)?;
-        let rt = self.add_relation(&base, None, Perms::default())?.rt;
-        let own = &mut self.level().rtable[rt];
+        let base_relation = self.catalog.relation_by_oid(entry.perms_relid)?.ok_or_else(gone)?;
+        let base_rt = self.add_relation(&base_relation, None, Perms::default())?.rt;
+        let own = &mut self.current_level().rtable[base_rt];
         own.only = entry.only;
         own.in_from_clause = false;
         own.check_as_user = if is_security_invoker(view) { 0 } else { view.owner };
         let over = |mut expr: Expr| {
-            change_var_rt(&mut expr, *from, rt);
+            change_var_rt(&mut expr, *from, base_rt);
             expr
         };
         let shown = query.target_list.iter().filter(|entry| !entry.junk);
         let columns = shown.map(|entry| over(entry.expr.clone())).collect();
         let (quals, read_columns) = (query.jointree.quals.clone().map(over), entry.selected_columns.clone());
-        let step = ViewMapping { base, rt, columns, quals, read_columns };
+        let step = ViewMapping { base_relation, base_rt, columns, quals, read_columns };
         if actions.iter().any(|action| *action != CommandType::Delete)
             && (1..=step.columns.len() as i16).all(|attno| step.base_column(attno).is_err())
         {
@@ -129,7 +129,7 @@ impl Analyzer<'_> {
 
     /// Applies the column defaults defined on a view. For a column without one, INSERT uses the base relation's
     /// default.
-    pub(crate) fn view_defaults(
+    pub(crate) fn apply_view_defaults(
         &mut self,
         view: &Relation,
         mut assignments: Vec<TargetEntry>,
@@ -149,7 +149,7 @@ impl Analyzer<'_> {
                 Some(_) => {}
                 None => {
                     let name = view.desc.attrs[attno as usize - 1].name.clone();
-                    assignments.push(assignment_entry(
+                    assignments.push(make_assignment_entry(
                         &TargetColumn { attno, name, position: 0, path: AssignmentPath::default() },
                         value,
                     ));
@@ -171,10 +171,10 @@ impl Analyzer<'_> {
         query.view_checks.iter_mut().for_each(|check| change_var_rt(&mut check.condition, rt, result));
         let columns = query.rtable[rt].columns.iter().zip(1..);
         let fields =
-            columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
+            columns.map(|(ty, attno)| Expr::Var(make_var(rt, attno, *ty, 0, Position::default()))).collect();
         let expr = match query.command {
             // The whole row is NULL where there is no match.
-            CommandType::Merge => Expr::Var(var(rt, 0, row_type(view), 0, Position::default())),
+            CommandType::Merge => Expr::Var(make_var(rt, 0, row_type(view), 0, Position::default())),
             _ => Expr::Row { fields, ty: row_type(view), names: Vec::new() },
         };
         query.target_list.push(TargetEntry {
@@ -195,7 +195,7 @@ impl Analyzer<'_> {
         rt: usize,
         view: &Relation,
     ) -> PgResult<()> {
-        let mut query = *self.view_query(view)?;
+        let mut query = *self.load_view_query(view)?;
         set_check_as_owner(view, &mut query);
         entry.security_barrier = is_security_barrier(view);
         for mut condition in entry.security_quals.drain(..) {
@@ -218,7 +218,7 @@ impl Analyzer<'_> {
     ) -> bool {
         let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == event_code(command));
         if matches!(relation.kind, 'r' | 'p')
-            || rules.any(|rule| rule.is_instead && &*rule.ev_qual == NO_CONDITION)
+            || rules.any(|rule| rule.is_instead && &*rule.ev_qual == EMPTY_EV_QUAL)
             || triggers && has_instead_trigger(relation, command)
         {
             return true;
@@ -229,13 +229,13 @@ impl Analyzer<'_> {
         let known = columns.into_iter().filter(|attno| *attno as usize <= step.columns.len());
         let below: Vec<i16> = known.filter_map(|attno| step.base_column(attno).ok()).collect();
         (command == CommandType::Delete || !below.is_empty())
-            && self.supports_command(&step.base, command, triggers, below)
+            && self.supports_command(&step.base_relation, command, triggers, below)
     }
 }
 
 impl ViewMapping {
     fn remap_assignments(&self, query: &mut Query, view: &Relation) -> PgResult<()> {
-        let action = query.command.verb();
+        let action = query.command.error_verb();
         let merged = query.merge.iter_mut().flat_map(|step| &mut step.assigned);
         let on_conflict = query.on_conflict.iter_mut().flat_map(|conflict| &mut conflict.set);
         for entry in query.target_list.iter_mut().chain(on_conflict).chain(merged) {
@@ -243,14 +243,14 @@ impl ViewMapping {
                 let message = format!("cannot {action} column \"{}\" of view \"{}\"", entry.name, view.name);
                 PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(why)
             })?;
-            entry.name = self.base.desc.attrs[entry.target_attno as usize - 1].name.clone();
+            entry.name = self.base_relation.desc.attrs[entry.target_attno as usize - 1].name.clone();
         }
         Ok(())
     }
 
     fn remap_old_and_new(&self, query: &mut Query, view: &Relation) {
         let redirection =
-            ReturningColumnMap { columns: &self.columns, row_type: row_type(view), target: self.rt };
+            ReturningColumnMap { columns: &self.columns, row_type: row_type(view), target_rt: self.base_rt };
         for entry in &mut query.returning {
             visit::rewrite(&mut entry.expr, 0, &mut |node, depth| {
                 let Expr::Var(var) = *node else { return true };
@@ -266,7 +266,7 @@ impl ViewMapping {
         let Some(conflict) = &mut query.on_conflict else { return };
         let columns_at = |rt| {
             let mut columns = self.columns.clone();
-            columns.iter_mut().for_each(|column| change_var_rt(column, self.rt, rt));
+            columns.iter_mut().for_each(|column| change_var_rt(column, self.base_rt, rt));
             columns
         };
         let columns = columns_at(0);
@@ -280,7 +280,7 @@ impl ViewMapping {
         visit::rewrite_query(query, 0, &mut |node, depth| {
             substitute_view_column(node, depth, excluded, &columns, row_type(view))
         });
-        let below = &query.rtable[self.rt];
+        let below = &query.rtable[self.base_rt];
         let (names, columns) = (below.column_names.clone(), below.columns.clone());
         (query.rtable[excluded].column_names, query.rtable[excluded].columns) = (names, columns);
     }
@@ -305,7 +305,7 @@ fn set_base_privileges(query: &mut Query, view_rt: usize, step: &ViewMapping) {
     let changed = [&view.modified_columns, &view.also_updated]
         .map(|columns| columns.iter().filter_map(|attno| step.base_column(*attno).ok()).collect());
     let required = view.required_perms;
-    let below = &mut query.rtable[step.rt];
+    let below = &mut query.rtable[step.base_rt];
     below.required_perms = required;
     below.selected_columns = step.read_columns.clone();
     [below.modified_columns, below.also_updated] = changed;
@@ -366,7 +366,7 @@ pub fn supported_commands(
     context: crate::statement::AnalyzeContext<'_>,
 ) -> [bool; 3] {
     let columns = column.map_or(1..=relation.desc.len() as i16, |attno| attno..=attno);
-    let mut analyzer = context.analyzer();
+    let mut analyzer = context.into_analyzer();
     [CommandType::Update, CommandType::Insert, CommandType::Delete]
         .map(|command| analyzer.supports_command(relation, command, triggers, columns.clone().collect()))
 }
@@ -430,7 +430,7 @@ pub fn not_updatable_reason(query: &Query) -> Option<&'static str> {
     }
 }
 
-fn partial_triggers_error(view: &Relation) -> PgError {
+fn incomplete_instead_triggers_error(view: &Relation) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot merge into view \"{}\"", view.name))
         .detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
         .hint(

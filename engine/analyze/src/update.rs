@@ -2,13 +2,13 @@
 //! (PostgreSQL's transformUpdateStmt and transformUpdateTargetList).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::assign::{assignment_entry, column_type};
+use crate::assign::{column_type, make_assignment_entry};
 use crate::partial_assignment::merge_assignments;
 use crate::query::{
     CallForm, CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, SubLink, SubLinkKind,
     TargetEntry,
 };
-use crate::scope::var;
+use crate::scope::make_var;
 use crate::target::TargetList;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -17,17 +17,17 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Behavior;
 
 impl Analyzer<'_> {
-    pub(crate) fn update(&mut self, raw: &ast::Update) -> PgResult<Query> {
+    pub(crate) fn transform_update(&mut self, raw: &ast::Update) -> PgResult<Query> {
         if let Some(with) = &raw.with {
-            self.with_clause(with)?;
+            self.transform_with_clause(with)?;
         }
-        let (relation, target) = self.target_table(&raw.relation, Perms::UPDATE)?;
+        let (relation, target) = self.open_target_table(&raw.relation, Perms::UPDATE)?;
         let rt = target.rt;
         let items = self.transform_from_with_target(target, &raw.from)?;
-        let quals = self.where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
-        let returning = self.returning(&raw.returning)?;
-        let assignments = self.update_targets(&raw.set, &relation, rt)?;
-        let mut query = self.finish_level(CommandType::Update, TargetList::default());
+        let quals = self.transform_where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
+        let returning = self.transform_returning(&raw.returning)?;
+        let assignments = self.transform_update_targets(&raw.set, &relation, rt)?;
+        let mut query = self.build_query_from_level(CommandType::Update, TargetList::default());
         query.jointree = FromExpr { items, quals };
         query.target_list = assignments;
         query.result_relation = Some(rt);
@@ -44,14 +44,14 @@ impl Analyzer<'_> {
     ) -> PgResult<Vec<FromItem>> {
         let rt = target.rt;
         (target.lateral_only, target.lateral_ok) = (true, false);
-        self.level().scope.items.push(target);
+        self.current_level().scope.items.push(target);
         let mut items = vec![FromItem::Rte(rt)];
         items.extend(self.transform_from_clause(from)?);
         Ok(items)
     }
 
     /// Analyzes SET. The assignments are not yet merged or reordered.
-    pub(crate) fn update_targets(
+    pub(crate) fn transform_update_targets(
         &mut self,
         set: &[ast::Assignment],
         relation: &Relation,
@@ -61,11 +61,11 @@ impl Analyzer<'_> {
         for item in set {
             match item {
                 ast::Assignment::Single { target, value } => {
-                    let (value, position) = self.update_value(value)?;
+                    let (value, position) = self.transform_update_value(value)?;
                     sources.push((target, value, position));
                 }
                 ast::Assignment::Multiple { targets, source } => {
-                    let values = self.multi_assign_values(source, targets.len())?;
+                    let values = self.transform_multi_assign_values(source, targets.len())?;
                     let pairs = targets.iter().zip(values);
                     sources.extend(pairs.map(|(target, (value, position))| (target, value, position)));
                 }
@@ -73,7 +73,7 @@ impl Analyzer<'_> {
         }
         let mut assignments: Vec<TargetEntry> = Vec::with_capacity(sources.len());
         for (target, value, position) in sources {
-            let mut column = self.target_column(relation, &target.column).map_err(|error| {
+            let mut column = self.resolve_target_column(relation, &target.column).map_err(|error| {
                 let is_qualified =
                     !target.path.is_empty() && target.column.name == self.level_up(0).rtable[rt].alias;
                 match is_qualified && Behavior::QualifiedSetTargetHint.is_on() {
@@ -82,30 +82,30 @@ impl Analyzer<'_> {
                 }
             })?;
             let attribute = &relation.desc.attrs[column.attno as usize - 1];
-            column.path = self.target_path(attribute, target, ParseExprKind::UpdateSource)?;
+            column.path = self.resolve_assignment_path(attribute, target, ParseExprKind::UpdateSource)?;
             let value = self.coerce_assigned_value(value, relation, &column, position)?;
-            let old = var(rt, column.attno, column_type(attribute), 0, Position::default());
+            let old = make_var(rt, column.attno, column_type(attribute), 0, Position::default());
             let value = self.assign_part(Expr::Var(old), &column.path, value)?;
-            let entry = &mut self.level().rtable[rt];
+            let entry = &mut self.current_level().rtable[rt];
             let inserts = entry.required_perms.contains(Perms::INSERT);
             let updated = if inserts { &mut entry.also_updated } else { &mut entry.modified_columns };
             if !updated.contains(&column.attno) {
                 updated.push(column.attno);
             }
-            assignments.push(assignment_entry(&column, value));
+            assignments.push(make_assignment_entry(&column, value));
         }
         Ok(assignments)
     }
 
-    fn update_value(&mut self, raw: &ast::Expr) -> PgResult<(Expr, usize)> {
+    fn transform_update_value(&mut self, raw: &ast::Expr) -> PgResult<(Expr, usize)> {
         if let ast::Expr::Default { pos } = raw {
-            return Ok((Expr::SetToDefault(self.plain_type(types::UNKNOWN)?), *pos));
+            return Ok((Expr::SetToDefault(self.default_column_type(types::UNKNOWN)?), *pos));
         }
-        Ok((self.expr(raw, ParseExprKind::UpdateSource)?, raw.location()))
+        Ok((self.transform_expr(raw, ParseExprKind::UpdateSource)?, raw.location()))
     }
 
     /// Analyzes the right-hand side of `(a, b) = ROW(x, y)` (`transformMultiAssignRef`).
-    fn multi_assign_values(
+    fn transform_multi_assign_values(
         &mut self,
         source: &ast::Expr,
         column_count: usize,
@@ -117,14 +117,14 @@ impl Analyzer<'_> {
         };
         match source {
             ast::Expr::Row { fields, .. } => {
-                let values = self.expression_list(fields, ParseExprKind::UpdateSource, true)?;
+                let values = self.transform_expression_list(fields, ParseExprKind::UpdateSource, true)?;
                 if values.len() == column_count { Ok(values) } else { Err(mismatch()) }
             }
             ast::Expr::SubLink(link) if matches!(link.kind, ast::SubLinkKind::Scalar) => {
                 if column_count == 1 {
-                    return Ok(vec![(self.expr(source, ParseExprKind::UpdateSource)?, position)]);
+                    return Ok(vec![(self.transform_expr(source, ParseExprKind::UpdateSource)?, position)]);
                 }
-                self.subquery_values(link, column_count, position)
+                self.transform_multi_assign_subquery(link, column_count, position)
             }
             _ => {
                 let message =
@@ -135,22 +135,22 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes `(a, b) = (SELECT x, y ...)`: the subquery returns a row, and each column takes one field.
-    fn subquery_values(
+    fn transform_multi_assign_subquery(
         &mut self,
         link: &ast::SubLink,
         column_count: usize,
         position: usize,
     ) -> PgResult<Vec<(Expr, usize)>> {
-        let before = self.level().expr_kind.replace(ParseExprKind::UpdateSource);
-        let query = self.sublink_query(&link.query);
-        self.level().expr_kind = before;
+        let before = self.current_level().expr_kind.replace(ParseExprKind::UpdateSource);
+        let query = self.transform_sublink_query(&link.query);
+        self.current_level().expr_kind = before;
         let mut query = crate::setop::wrap_in_subquery(query?);
         let columns: Vec<Expr> = query.target_list.iter().map(|entry| entry.expr.clone()).collect();
         if columns.len() != column_count {
             let message = "number of columns does not match number of values";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
         }
-        let ty = self.plain_type(types::RECORD)?;
+        let ty = self.default_column_type(types::RECORD)?;
         query.target_list.truncate(1);
         query.target_list[0].expr = Expr::Row { fields: columns.clone(), ty, names: Vec::new() };
         query.target_list[0].name = "row".into();
@@ -205,12 +205,14 @@ impl Analyzer<'_> {
 }
 
 /// If `value` is a column of the subquery in `(a, b) = (SELECT ...)`, returns that subquery and its number of columns.
-pub(crate) fn multi_assign_subquery(value: &Expr) -> Option<(&Query, usize)> {
+pub(crate) fn as_multi_assign_subquery(value: &Expr) -> Option<(&Query, usize)> {
     match value {
         Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
-            multi_assign_subquery(arg)
+            as_multi_assign_subquery(arg)
         }
-        Expr::Call(call) if call.form == CallForm::ImplicitCast => multi_assign_subquery(call.args.first()?),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => {
+            as_multi_assign_subquery(call.args.first()?)
+        }
         Expr::FieldSelect { arg, .. } => {
             let Expr::SubLink(link) = &**arg else { return None };
             let entry = link.query.rtable.first().filter(|entry| &*entry.alias == "*SELECT*")?;

@@ -15,9 +15,9 @@ pub struct VariableNames {
     /// One entry per parameter; an empty name means unnamed. If two have the same name, the later one wins.
     pub names: Vec<VariableName>,
     /// How to resolve a name that also matches a column.
-    pub conflict: NameConflict,
+    pub conflict_resolution: NameConflict,
     /// The names and numbers of the parameters that FROM can reference as tables. Each is an array of rows.
-    pub tables: Vec<(Arc<str>, u32)>,
+    pub transition_tables: Vec<(Arc<str>, u32)>,
 }
 
 /// How to resolve a name that matches both a variable and a column (`plpgsql.variable_conflict`).
@@ -52,7 +52,7 @@ pub struct VariableName {
 
 impl VariableName {
     /// An unnamed record that holds the system columns of a trigger's row, in the order of [`SYSTEM_COLUMNS`].
-    pub fn system_columns_of(row: &str) -> VariableName {
+    pub fn system_columns_record(row: &str) -> VariableName {
         VariableName { qualifier: row.into(), qualified_only: true, ..VariableName::default() }
     }
 
@@ -76,20 +76,22 @@ pub enum RecordFields {
 }
 
 /// The name of the call that represents a transition table. No real function can have this name.
-const TRANSITION_TABLE: &str = "";
+const TRANSITION_TABLE_CALL_NAME: &str = "";
 
 impl Expr {
     /// The parameter that holds the rows, if this call represents a transition table in FROM.
-    pub fn transition_rows(&self) -> Option<&Expr> {
+    pub fn transition_table_param(&self) -> Option<&Expr> {
         match self {
-            Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE => call.args.first(),
+            Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE_CALL_NAME => {
+                call.args.first()
+            }
             _ => None,
         }
     }
 
     /// If this call represents a transition table, adds the table's row count as a second argument for the planner.
     pub(crate) fn add_transition_row_count(&mut self, values: &[Datum]) {
-        let Some(Expr::Param { number, .. }) = self.transition_rows() else { return };
+        let Some(Expr::Param { number, .. }) = self.transition_table_param() else { return };
         let (Some(Datum::Table(table)), Expr::Call(call)) = (values.get(*number - 1), self) else { return };
         let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
         call.args.push(Expr::Const { value: Datum::Int8(table.row_count() as i64), ty });
@@ -99,16 +101,16 @@ impl Expr {
 impl Analyzer<'_> {
     /// Adds a trigger's transition table to FROM. It is analyzed and estimated like an `unnest` call, but executed by a
     /// dedicated scan.
-    pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NamespaceItem> {
+    pub(crate) fn add_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NamespaceItem> {
         // Hide the variable names, so that the table's parameter can be referenced by number like any other.
         let names = self.params.names.take();
-        let item = self.range_function(rows);
+        let item = self.transform_range_function(rows);
         self.params.names = names;
         let item = item?;
-        if let RteKind::Function { functions, .. } = &mut self.level().rtable[item.rt].kind
+        if let RteKind::Function { functions, .. } = &mut self.current_level().rtable[item.rt].kind
             && let Expr::Call(call) = &mut functions[0].call
         {
-            call.name = TRANSITION_TABLE.into();
+            call.name = TRANSITION_TABLE_CALL_NAME.into();
         }
         Ok(item)
     }
@@ -120,9 +122,13 @@ impl Analyzer<'_> {
         alias: Option<&ast::Alias>,
     ) -> Option<ast::TableFunction> {
         let names = self.params.names()?;
-        let number = names.tables.iter().find(|(known, _)| *known == name.name).map(|(_, number)| *number)?;
+        let number = names
+            .transition_tables
+            .iter()
+            .find(|(known, _)| *known == name.name)
+            .map(|(_, number)| *number)?;
         let pos = name.pos;
-        let call = ast::FuncCall::system("unnest", vec![ast::Expr::Param { number, pos }], pos);
+        let call = ast::FuncCall::in_pg_catalog("unnest", vec![ast::Expr::Param { number, pos }], pos);
         let alias = alias.cloned().unwrap_or_else(|| ast::Alias { name: name.clone(), columns: Vec::new() });
         Some(ast::TableFunction {
             lateral: false,
@@ -136,25 +142,25 @@ impl Analyzer<'_> {
     }
 
     /// Resolves a column reference that may also name a variable.
-    pub(crate) fn column_or_variable(
+    pub(crate) fn resolve_column_or_variable(
         &mut self,
         column: &ast::ColumnRef,
         variables: &VariableNames,
     ) -> PgResult<Expr> {
-        if variables.conflict == NameConflict::UseVariable
-            && let Ok(Some(value)) = self.variable(column, variables)
+        if variables.conflict_resolution == NameConflict::UseVariable
+            && let Ok(Some(value)) = self.resolve_variable(column, variables)
         {
             return Ok(value);
         }
         let as_column = self.resolve_table_column(column);
-        let value = match self.variable(column, variables) {
+        let value = match self.resolve_variable(column, variables) {
             Ok(Some(value)) => value,
             // An error in resolving the variable matters only if the name is not a column.
             Err(error) if as_column.as_ref().is_err_and(is_undefined_error) => return Err(error),
             _ => return as_column,
         };
         match as_column {
-            Ok(column) if variables.conflict == NameConflict::UseColumn => Ok(column),
+            Ok(column) if variables.conflict_resolution == NameConflict::UseColumn => Ok(column),
             Ok(_) => {
                 let shown: Vec<&str> = column.parts.iter().map(|part| part.as_str()).collect();
                 let message = format!("column reference \"{}\" is ambiguous", shown.join("."));
@@ -167,7 +173,11 @@ impl Analyzer<'_> {
         }
     }
 
-    fn variable(&mut self, column: &ast::ColumnRef, variables: &VariableNames) -> PgResult<Option<Expr>> {
+    fn resolve_variable(
+        &mut self,
+        column: &ast::ColumnRef,
+        variables: &VariableNames,
+    ) -> PgResult<Option<Expr>> {
         // `name.*` outside of a list of columns is the whole row.
         let parts: Vec<&str> = column.parts.iter().map(|part| part.as_str()).collect();
         let find = |qualifier: Option<&str>, name: &str| {
@@ -197,7 +207,7 @@ impl Analyzer<'_> {
             number: at + 1,
             ty: ColumnType {
                 typmod: variables.names[at].typmod.unwrap_or(-1),
-                ..self.plain_type(type_oid)?.with_collation(variables.names[at].collation)
+                ..self.default_column_type(type_oid)?.with_collation(variables.names[at].collation)
             },
         };
         let Some(field) = field else { return Ok(Some(value)) };
@@ -213,13 +223,13 @@ impl Analyzer<'_> {
         {
             let arg = Box::new(Expr::Param {
                 number: at + 1,
-                ty: self.plain_type(redoubt_functions::types::RECORD)?,
+                ty: self.default_column_type(redoubt_functions::types::RECORD)?,
             });
             return Ok(Some(Expr::FieldSelect {
                 name: name.into(),
                 arg,
                 field: -attno,
-                ty: self.plain_type(type_oid)?,
+                ty: self.default_column_type(type_oid)?,
             }));
         }
         match &variable.fields {
@@ -237,9 +247,9 @@ impl Analyzer<'_> {
     }
 
     /// The variable that `name.*` refers to, if there is one.
-    pub(crate) fn whole_variable(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
+    pub(crate) fn resolve_whole_variable(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let Some(variables) = self.params.names() else { return Ok(None) };
-        self.variable(column, &variables)
+        self.resolve_variable(column, &variables)
     }
 }
 

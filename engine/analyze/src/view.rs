@@ -13,22 +13,22 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
 
 /// `pg_namespace.oid` of `pg_catalog`.
-pub(crate) const PG_CATALOG: Oid = 11;
+pub(crate) const PG_CATALOG_NAMESPACE: Oid = 11;
 
 impl Analyzer<'_> {
     /// Adds a view to the range table as a subquery. The current user's privileges are checked on the view itself. The
     /// view owner's are checked on the relations that it reads, unless it has `security_invoker`.
-    pub(crate) fn range_view(
+    pub(crate) fn expand_view_in_from(
         &mut self,
         view: &Relation,
         alias: Option<&ast::Alias>,
     ) -> PgResult<NamespaceItem> {
-        let query = self.view_query(view)?;
+        let query = self.load_view_query(view)?;
         self.add_view(view, query, alias)
     }
 
-    // Nested views recurse through `range_view` and `view_query`. Code that holds a `Query` by value is kept out of
-    // their stack frames.
+    // Nested views recurse through `expand_view_in_from` and `view_query`. Code that holds a `Query` by value is kept
+    // out of their stack frames.
     #[inline(never)]
     #[allow(clippy::boxed_local)] // The box keeps the query out of the caller's frame.
     fn add_view(
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
         }
         set_check_as_owner(view, &mut query);
         let mut item = self.add_subquery(*query, &view.name, alias, false)?;
-        let entry = &mut self.level().rtable[item.rt];
+        let entry = &mut self.current_level().rtable[item.rt];
         entry.perms_relid = view.oid;
         entry.security_barrier = view.boolean_option("security_barrier") == Some(true);
         entry.required_perms = Perms::SELECT;
@@ -57,18 +57,18 @@ impl Analyzer<'_> {
     ///
     /// # Errors
     /// `42P17` for a view that references itself, which CREATE OR REPLACE VIEW can produce.
-    pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
+    pub(crate) fn load_view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
         let text = view.view_definition().unwrap_or_default();
-        if self.views.contains(&view.oid) {
+        if self.expanding_views.contains(&view.oid) {
             if self.allows_view_cycles {
                 return Ok(null_columns_query(view));
             }
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
-        let path = [PG_CATALOG, view.namespace];
-        let mut inner = self.for_stored_text(&path);
-        inner.views.push(view.oid);
+        let path = [PG_CATALOG_NAMESPACE, view.namespace];
+        let mut inner = self.analyzer_for_stored_text(&path);
+        inner.expanding_views.push(view.oid);
         let query = match redoubt_sql::is_stored_tree(text) {
             true => inner.read_stored(crate::stored::TreeKind::Query, text),
             false => inner.analyze_view_text(text),
@@ -91,14 +91,14 @@ pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
     if !is_security_invoker(view) {
         return set_check_as_user(view.owner, query);
     }
-    visit::each_query(query, 0, &mut |query, _| {
+    visit::for_each_query(query, 0, &mut |query, _| {
         query.rtable.iter_mut().for_each(|entry| entry.for_invoker |= entry.check_as_user == 0);
     });
 }
 
 /// Makes a query use `role`'s privileges for everything that it reads outside of views.
 pub(crate) fn set_check_as_user(role: Oid, query: &mut Query) {
-    visit::each_query(query, 0, &mut |query, _| {
+    visit::for_each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
             if entry.perms_relid != 0 && entry.check_as_user == 0 && !entry.for_invoker {
                 entry.check_as_user = role;

@@ -3,7 +3,7 @@
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::query::{ColumnType, Expr, Position};
-use crate::scope::var;
+use crate::scope::make_var;
 use crate::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::{CatalogView, Relation};
@@ -40,12 +40,12 @@ impl VirtualColumns {
         context: AnalyzeContext<'_>,
         is_computed: fn(&Attribute) -> bool,
     ) -> PgResult<VirtualColumns> {
-        let (mut analyzer, mut exprs) = (context.analyzer(), Vec::new());
+        let (mut analyzer, mut exprs) = (context.into_analyzer(), Vec::new());
         for default in &table.defaults {
             let column = &table.desc.attrs[default.attnum as usize - 1];
             if is_computed(column) {
-                let expr = analyzer.index_expression(&default.expression, table)?;
-                exprs.push((default.attnum, expr.relabeled(column_type(column))));
+                let expr = analyzer.analyze_stored_index_expr(&default.expression, table)?;
+                exprs.push((default.attnum, expr.relabel_if_needed(column_type(column))));
             }
         }
         Ok(VirtualColumns { desc: table.desc.clone(), exprs })
@@ -79,7 +79,7 @@ impl VirtualColumns {
     /// Replaces references to virtual columns in `expr` with their generation expressions. The table must be
     /// range-table entry 0.
     pub fn expand(&self, mut expr: Expr) -> Expr {
-        let stored = |attno, ty| Expr::Var(var(0, attno, ty, 0, Position::default()));
+        let stored = |attno, ty| Expr::Var(make_var(0, attno, ty, 0, Position::default()));
         replace_columns(&mut expr, &|attno, ty| self.column_expr(attno, ty, &stored));
         expr
     }
@@ -109,14 +109,14 @@ pub(crate) fn check_built_in(
         ))
     };
     let of_type = |kind| format!("virtual generated column \"{}\" cannot have a {kind} type", column.name);
-    if has_domain(column.type_oid, catalog)? {
+    if contains_domain(column.type_oid, catalog)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, of_type("domain")));
     }
     if !is_built_in(column.type_oid) {
         return Err(refuse(of_type("user-defined"), "type"));
     }
     let (mut what, mut position) = ("type", position);
-    let is_users = visit::any(expr, &mut |node, _| {
+    let is_users = visit::any_node(expr, &mut |node, _| {
         if let Some(call) = visit::direct_calls(node).find(|call| !is_built_in(call.proc_oid)) {
             (what, position) = ("function", call.position.unwrap_or(position));
             return true;
@@ -131,8 +131,8 @@ pub(crate) fn check_built_in(
     Ok(())
 }
 
-fn has_domain(type_oid: Oid, catalog: CatalogView<'_>) -> PgResult<bool> {
+fn contains_domain(type_oid: Oid, catalog: CatalogView<'_>) -> PgResult<bool> {
     let info = catalog.require_type_info(type_oid)?;
     let inner = catalog.range_type(type_oid)?.map_or(info.elem, |range| range.subtype);
-    Ok(info.typtype == 'd' || inner != 0 && has_domain(inner, catalog)?)
+    Ok(info.typtype == 'd' || inner != 0 && contains_domain(inner, catalog)?)
 }

@@ -141,7 +141,7 @@ macro_rules! walkers {
                 }
             }
             if let Some(rewritten) = query.rewritten.$as_option() {
-                rewritten.others.$iter().for_each(|other| $query(other, depth, f));
+                rewritten.other_queries.$iter().for_each(|other| $query(other, depth, f));
             }
             for cte in query.ctes.$iter() {
                 $query($($r)+ cte.query, depth + 1, f);
@@ -200,7 +200,7 @@ walkers!(visit, visit_query, visit_from_item, visit_call, visit_bound, iter, as_
 walkers!(rewrite, rewrite_query, rewrite_from_item, rewrite_call, rewrite_bound, iter_mut, as_mut, [&mut]);
 
 /// Whether any node of the expression satisfies the test; subqueries are searched too.
-pub fn any(expr: &Expr, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
+pub fn any_node(expr: &Expr, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
     let mut found = false;
     visit(expr, 0, &mut |node, depth| {
         found = found || test(node, depth);
@@ -210,7 +210,7 @@ pub fn any(expr: &Expr, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
 }
 
 /// Whether any expression of the query satisfies the test.
-pub fn any_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
+pub fn any_node_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
     let mut found = false;
     visit_query(query, 0, &mut |node, depth| {
         found = found || test(node, depth);
@@ -220,7 +220,7 @@ pub fn any_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -
 }
 
 /// Calls `f` on the direct children of an expression, excluding subqueries.
-pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
+pub fn for_each_child_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
     let mut at_root = true;
     rewrite(expr, 0, &mut |node, depth| {
         if std::mem::take(&mut at_root) {
@@ -262,7 +262,7 @@ pub fn shift_outer_levels(query: &mut Query, by: usize) {
         }
         true
     });
-    each_query(query, 0, &mut |query, depth| {
+    for_each_query(query, 0, &mut |query, depth| {
         for entry in &mut query.rtable {
             if let RteKind::Cte { levels_up, .. } = &mut entry.kind
                 && *levels_up > depth
@@ -274,30 +274,30 @@ pub fn shift_outer_levels(query: &mut Query, by: usize) {
 }
 
 /// Calls `f` on a query and every query inside it, with its depth.
-pub fn each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
-    each_rtable_and_cte_query(query, depth, f);
+pub fn for_each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
+    for_each_rtable_and_cte_query(query, depth, f);
     // Handle subqueries inside expressions at any depth; the walk itself descends into them.
     rewrite_query(query, depth, &mut |node, depth| {
         if let Expr::SubLink(link) = node {
-            each_rtable_and_cte_query(&mut link.query, depth + 1, f);
+            for_each_rtable_and_cte_query(&mut link.query, depth + 1, f);
         }
         true
     });
 }
 
 /// Calls `f` on the query and on the queries reachable from it through range tables and WITH only.
-fn each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
+fn for_each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
     f(query, depth);
     for entry in &mut query.rtable {
         if let RteKind::Subquery(inner) = &mut entry.kind {
-            each_rtable_and_cte_query(inner, depth + 1, f);
+            for_each_rtable_and_cte_query(inner, depth + 1, f);
         }
     }
-    for other in query.rewritten.iter_mut().flat_map(|rewritten| &mut rewritten.others) {
-        each_rtable_and_cte_query(other, depth, f);
+    for other in query.rewritten.iter_mut().flat_map(|rewritten| &mut rewritten.other_queries) {
+        for_each_rtable_and_cte_query(other, depth, f);
     }
     for cte in &mut query.ctes {
-        each_rtable_and_cte_query(&mut cte.query, depth + 1, f);
+        for_each_rtable_and_cte_query(&mut cte.query, depth + 1, f);
     }
 }
 
@@ -346,7 +346,7 @@ pub fn substitute_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool
         }
         true
     });
-    *node = if arg.ty().collation == ty.collation { arg } else { arg.relabeled(*ty) };
+    *node = if arg.ty().collation == ty.collation { arg } else { arg.relabel_if_needed(*ty) };
     // Do not descend: parameters in the substituted argument belong to the caller.
     false
 }

@@ -4,15 +4,15 @@
 use crate::agg::CallKind;
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, FrameBound, FrameExclude, FrameMode, Query, SortGroup, WindowClause, WindowFrame};
-use crate::sort_group::contains;
-use crate::target::{TargetList, first_position};
+use crate::sort_group::contains_node;
+use crate::target::{TargetList, first_matching_position};
 use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
 /// The support function number of `in_range` in a B-tree operator class. Frames with RANGE offsets need that function.
-const IN_RANGE: i16 = 3;
+const IN_RANGE_SUPPORT_NUMBER: i16 = 3;
 
 impl Analyzer<'_> {
     /// Returns the index of the window that an OVER clause refers to. Inline definitions are appended to those of the
@@ -23,7 +23,7 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<usize> {
         self.check_call_allowed(CallKind::Window, 0, position)?;
-        let level = self.level();
+        let level = self.current_level();
         level.has_window_funcs = true;
         let specs = &mut level.scope.window_specs;
         let Some(name) = &spec.name else {
@@ -37,11 +37,11 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes all window definitions of the level, after its window functions are known.
-    pub(crate) fn window_clauses(&mut self, targets: &mut TargetList) -> PgResult<()> {
-        let specs = std::mem::take(&mut self.level().scope.window_specs);
+    pub(crate) fn transform_window_clauses(&mut self, targets: &mut TargetList) -> PgResult<()> {
+        let specs = std::mem::take(&mut self.current_level().scope.window_specs);
         for spec in &specs {
-            let window = self.window_clause(spec, &specs, targets)?;
-            self.level().windows.push(window);
+            let window = self.transform_window_clause(spec, &specs, targets)?;
+            self.current_level().windows.push(window);
         }
         Ok(())
     }
@@ -53,16 +53,18 @@ impl Analyzer<'_> {
         sort: &mut [SortGroup],
         targets: &mut TargetList,
     ) -> PgResult<()> {
-        if !self.level().has_window_funcs || sort.iter().all(|key| !targets.entries[key.target].junk) {
+        if !self.current_level().has_window_funcs || sort.iter().all(|key| !targets.entries[key.target].junk)
+        {
             return Ok(());
         }
-        self.window_clauses(targets)?;
-        let windows = &self.level().windows;
+        self.transform_window_clauses(targets)?;
+        let windows = &self.current_level().windows;
         let mut exprs = Vec::from_iter(targets.entries.iter().map(|entry| entry.expr.clone()));
         for expr in &mut exprs {
             visit::rewrite(expr, 0, &mut |node, depth| {
                 if let (Expr::WindowFunc(call), 0) = (node, depth) {
-                    let first = windows.iter().position(|window| same_window(window, &windows[call.window]));
+                    let first =
+                        windows.iter().position(|window| windows_equivalent(window, &windows[call.window]));
                     call.window = first.unwrap_or(call.window);
                 }
                 depth == 0
@@ -74,14 +76,14 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    fn window_clause(
+    fn transform_window_clause(
         &mut self,
         spec: &ast::WindowSpec,
         specs: &[ast::WindowSpec],
         targets: &mut TargetList,
     ) -> PgResult<WindowClause> {
         let refuse = |message: String| Err(PgError::new(code::WINDOWING_ERROR, message).at(Some(spec.pos)));
-        let known = self.level().windows.len();
+        let known = self.current_level().windows.len();
         let earlier = |name: &ast::Ident| specs[..known].iter().position(|s| s.name.as_ref() == Some(name));
         if let Some(name) = &spec.name
             && earlier(name).is_some()
@@ -92,11 +94,15 @@ impl Analyzer<'_> {
             None => None,
             Some(name) => {
                 let index = earlier(name).ok_or_else(|| missing_window_error(name, spec.pos))?;
-                Some((name.name.clone(), self.level().windows[index].clone(), specs[index].frame.is_some()))
+                Some((
+                    name.name.clone(),
+                    self.current_level().windows[index].clone(),
+                    specs[index].frame.is_some(),
+                ))
             }
         };
-        let mut order_by = self.sort_clause(&spec.order_by, targets, ParseExprKind::WindowOrder)?;
-        let mut partition_by = self.partition_clause(&spec.partition_by, targets, &order_by)?;
+        let mut order_by = self.transform_sort_clause(&spec.order_by, targets, ParseExprKind::WindowOrder)?;
+        let mut partition_by = self.transform_partition_clause(&spec.partition_by, targets, &order_by)?;
         let copies_order = base.is_some() && order_by.is_empty();
         if let Some((name, window, has_frame)) = base {
             if !partition_by.is_empty() {
@@ -120,7 +126,7 @@ impl Analyzer<'_> {
                 order_by = window.order_by;
             }
         }
-        let frame = self.frame(spec, &order_by, targets)?;
+        let frame = self.transform_frame(spec, &order_by, targets)?;
         Ok(WindowClause {
             run_conditions: Vec::new(),
             name: spec.name.as_ref().map(|name| name.name.clone()),
@@ -132,7 +138,7 @@ impl Analyzer<'_> {
         })
     }
 
-    fn frame(
+    fn transform_frame(
         &mut self,
         spec: &ast::WindowSpec,
         order_by: &[SortGroup],
@@ -159,9 +165,9 @@ impl Analyzer<'_> {
         if raw.mode == ast::FrameMode::Groups && order_by.is_empty() {
             return refuse("GROUPS mode requires an ORDER BY clause");
         }
-        let start = self.frame_bound(&raw.start, raw.mode, order_by, targets)?;
+        let start = self.transform_frame_bound(&raw.start, raw.mode, order_by, targets)?;
         let end = match &raw.end {
-            Some(end) => self.frame_bound(end, raw.mode, order_by, targets)?,
+            Some(end) => self.transform_frame_bound(end, raw.mode, order_by, targets)?,
             None => FrameBound::CurrentRow,
         };
         let frame = WindowFrame {
@@ -184,7 +190,7 @@ impl Analyzer<'_> {
         Ok(WindowFrame { repeats_default: frame.is_default(), ..frame })
     }
 
-    fn frame_bound(
+    fn transform_frame_bound(
         &mut self,
         raw: &ast::FrameBound,
         mode: ast::FrameMode,
@@ -196,17 +202,17 @@ impl Analyzer<'_> {
             ast::FrameBound::CurrentRow => FrameBound::CurrentRow,
             ast::FrameBound::UnboundedFollowing => FrameBound::UnboundedFollowing,
             ast::FrameBound::Preceding(offset) => {
-                FrameBound::Preceding(Box::new(self.frame_offset(offset, mode, order_by, targets)?))
+                FrameBound::Preceding(Box::new(self.transform_frame_offset(offset, mode, order_by, targets)?))
             }
             ast::FrameBound::Following(offset) => {
-                FrameBound::Following(Box::new(self.frame_offset(offset, mode, order_by, targets)?))
+                FrameBound::Following(Box::new(self.transform_frame_offset(offset, mode, order_by, targets)?))
             }
         })
     }
 
     /// Analyzes a window frame's offset. For ROWS and GROUPS it is coerced to `int8`, and for RANGE to a type that can
     /// be added to the sort column (`transformFrameOffset`).
-    fn frame_offset(
+    fn transform_frame_offset(
         &mut self,
         raw: &ast::Expr,
         mode: ast::FrameMode,
@@ -219,19 +225,18 @@ impl Analyzer<'_> {
             ast::FrameMode::Groups => ("GROUPS", "window GROUPS"),
         };
         let position = raw.location();
-        self.level().scope.frame_clause_name = words;
-        let offset = self.expr(raw, ParseExprKind::WindowFrame)?;
+        self.current_level().scope.frame_clause_name = words;
+        let offset = self.transform_expr(raw, ParseExprKind::WindowFrame)?;
         let target = match mode {
             ast::FrameMode::Range => self.range_offset_type(&offset, &order_by[0], targets, position)?,
             _ => types::INT8,
         };
-        let offset = self.coerce_to_specific(offset, target, construct, position)?;
+        let offset = self.coerce_to_specific_type(offset, target, construct, position)?;
         let own = |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth);
-        if contains(&offset, &own) {
+        if contains_node(&offset, &own) {
             let message = format!("argument of {construct} must not contain variables");
-            return Err(
-                PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(first_position(&offset, &own))
-            );
+            return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)
+                .at(first_matching_position(&offset, &own)));
         }
         Ok(offset)
     }
@@ -252,7 +257,7 @@ impl Analyzer<'_> {
         let preferred = if source == types::UNKNOWN { input } else { source };
         let (mut count, mut matching, mut chosen) = (0, 0, 0);
         for proc in self.catalog.procs_of_family(family)?.iter() {
-            if proc.amproclefttype != input || proc.amprocnum != IN_RANGE {
+            if proc.amproclefttype != input || proc.amprocnum != IN_RANGE_SUPPORT_NUMBER {
                 continue;
             }
             count += 1;
@@ -288,11 +293,11 @@ impl Analyzer<'_> {
     /// Merges identical window definitions, so that their functions share one pass, and checks that window functions
     /// are not nested.
     pub(crate) fn merge_windows(&mut self, query: &mut Query) -> PgResult<()> {
-        if !self.level().has_window_funcs {
+        if !self.current_level().has_window_funcs {
             return Ok(());
         }
         for entry in &query.target_list {
-            check_nesting(&entry.expr)?;
+            check_no_nested_window_calls(&entry.expr)?;
         }
         let mut kept: Vec<WindowClause> = Vec::new();
         let mut numbers = Vec::with_capacity(query.windows.len());
@@ -301,7 +306,7 @@ impl Analyzer<'_> {
             let same = if window.name.is_some() {
                 None
             } else {
-                kept.iter().position(|k| same_window_as_written(k, &window))
+                kept.iter().position(|k| windows_equal_as_written(k, &window))
             };
             numbers.push(same.unwrap_or_else(|| {
                 kept.push(window);
@@ -329,16 +334,16 @@ fn missing_window_error(name: &ast::Ident, position: usize) -> PgError {
 }
 
 /// Rejects nested window calls. A window function's arguments may contain aggregates, but not other window functions.
-fn check_nesting(expr: &Expr) -> PgResult<()> {
+fn check_no_nested_window_calls(expr: &Expr) -> PgResult<()> {
     let mut error = None;
     visit::visit(expr, 0, &mut |node, depth| {
         if let Expr::WindowFunc(function) = node
             && depth == 0
         {
             let inner = |node: &Expr, depth: usize| matches!(node, Expr::WindowFunc(_)) && depth == 0;
-            if let Some(arg) = function.args.iter().find(|arg| contains(arg, &inner)) {
+            if let Some(arg) = function.args.iter().find(|arg| contains_node(arg, &inner)) {
                 let message = "window function calls cannot be nested";
-                let at = first_position(arg, &inner);
+                let at = first_matching_position(arg, &inner);
                 error.get_or_insert(PgError::new(code::WINDOWING_ERROR, message).at(at));
             }
         }
@@ -347,11 +352,11 @@ fn check_nesting(expr: &Expr) -> PgResult<()> {
     error.map_or(Ok(()), Err)
 }
 
-fn same_window_as_written(a: &WindowClause, b: &WindowClause) -> bool {
-    same_window(a, b) && a.base == b.base && a.frame == b.frame
+fn windows_equal_as_written(a: &WindowClause, b: &WindowClause) -> bool {
+    windows_equivalent(a, b) && a.base == b.base && a.frame == b.frame
 }
 
-fn same_window(a: &WindowClause, b: &WindowClause) -> bool {
+fn windows_equivalent(a: &WindowClause, b: &WindowClause) -> bool {
     a.partition_by == b.partition_by
         && a.order_by == b.order_by
         && a.frame.mode == b.frame.mode

@@ -10,12 +10,12 @@ use std::sync::OnceLock;
 /// A function that notifies the runtime that the calling thread is about to block.
 pub type BlockingHook = fn();
 
-static HOOK: OnceLock<BlockingHook> = OnceLock::new();
+static BLOCKING_HOOK: OnceLock<BlockingHook> = OnceLock::new();
 
 /// Installs the function that is called before a thread blocks. Only the first call takes effect and returns `true`.
 /// Without a hook, [`blocking`] just runs its closure.
 pub fn set_blocking_hook(hook: BlockingHook) -> bool {
-    HOOK.set(hook).is_ok()
+    BLOCKING_HOOK.set(hook).is_ok()
 }
 
 /// Notifies the runtime that this thread may block, then runs `wait`.
@@ -24,8 +24,8 @@ pub fn set_blocking_hook(hook: BlockingHook) -> bool {
 /// In debug builds, if the calling thread holds a page latch: waiting under a latch is forbidden (README, rule 2).
 pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     crate::latch::assert_no_latch_held("a blocking wait");
-    redoubt_interrupts::memory::pause();
-    if let Some(hook) = HOOK.get() {
+    redoubt_interrupts::memory::mark_reservation_idle();
+    if let Some(hook) = BLOCKING_HOOK.get() {
         hook();
     }
     wait()

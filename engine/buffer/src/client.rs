@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use redoubt_client::{FilteredScan, StartedRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_interrupts::memory::uncharged;
+use redoubt_interrupts::memory::without_charging;
 use redoubt_page::{Lsn, Page, PageId};
 
 use crate::blocking::blocking;
-use crate::volume::{AppendedRange, Budget, PageChange, PageVolume, PendingPages};
+use crate::volume::{AppendedRange, LogReservation, PageChange, PageVolume, PendingPages};
 
 impl PageVolume for Volume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
@@ -23,22 +23,28 @@ impl PageVolume for Volume {
         Volume::read_filtered(self, ids, at, filtering).into_iter().flatten().collect()
     }
 
-    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
+    fn reserve(&self, max_records: u32, max_bytes: u32) -> PgResult<LogReservation> {
         loop {
-            match uncharged(|| self.reserve_unless_stalled(records, bytes)).map_err(to_pg_error)? {
+            match without_charging(|| self.reserve_unless_stalled(max_records, max_bytes))
+                .map_err(to_pg_error)?
+            {
                 None => redoubt_interrupts::check()?,
-                reservation => return Ok(Budget { records, bytes, reservation }),
+                reservation => return Ok(LogReservation { max_records, max_bytes, reservation }),
             }
         }
     }
 
-    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
-        let reservation = Volume::try_reserve(self, records, bytes).map_err(to_pg_error)?;
-        Ok(reservation.map(|reservation| Budget { records, bytes, reservation: Some(reservation) }))
+    fn try_reserve(&self, max_records: u32, max_bytes: u32) -> PgResult<Option<LogReservation>> {
+        let reservation = Volume::try_reserve(self, max_records, max_bytes).map_err(to_pg_error)?;
+        Ok(reservation.map(|reservation| LogReservation {
+            max_records,
+            max_bytes,
+            reservation: Some(reservation),
+        }))
     }
 
     fn request_admission(&self) -> Option<ThrottleWait<'_>> {
-        uncharged(|| Volume::request_admission(self))
+        without_charging(|| Volume::request_admission(self))
     }
 
     fn throttle_status(&self) -> Option<ThrottleStatus> {
@@ -47,12 +53,12 @@ impl PageVolume for Volume {
 
     fn append(
         &self,
-        budget: Budget,
+        budget: LogReservation,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange {
         let reservation = budget.reservation.expect("the budget was reserved from this volume");
-        let appended = uncharged(|| Volume::append(self, reservation, changes, stamp));
+        let appended = without_charging(|| Volume::append(self, reservation, changes, stamp));
         AppendedRange { first: appended.first, cpl: appended.cpl }
     }
 
@@ -65,7 +71,7 @@ impl PageVolume for Volume {
     }
 
     fn set_read_floor(&self, lsn: Lsn) {
-        uncharged(|| Volume::set_read_floor(self, lsn));
+        without_charging(|| Volume::set_read_floor(self, lsn));
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
@@ -84,7 +90,7 @@ pub fn to_pg_error(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),
-        VolumeError::Corrupt { .. } | VolumeError::OriginDamaged(_) => {
+        VolumeError::Corrupt { .. } | VolumeError::CloneOriginDamaged(_) => {
             (Severity::Error, code::DATA_CORRUPTED)
         }
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),

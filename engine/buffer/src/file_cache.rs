@@ -18,14 +18,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, Page, PageId};
 
-use crate::ColdReads;
+use crate::ColdReadCount;
 use compression::Codec;
-use files::PackedPage;
+use files::CompressedPage;
 pub use files::{CacheFiles, CacheSlot};
 use index::Index;
 
 /// The number of shards. It is prime, so that page numbers with any regular stride spread over all shards.
-const SHARDS: usize = 31;
+const SHARD_COUNT: usize = 31;
 /// A cache with fewer blocks than this has a single shard.
 const MIN_SHARDED_BLOCKS: usize = 2048;
 /// How many times a cached page may be read as an older version plus a patch before it is rewritten in full.
@@ -46,7 +46,7 @@ pub struct CachedPage {
 pub(crate) struct FileCache {
     files: CacheFiles,
     shards: Box<[Shard]>,
-    exceeds_memory: AtomicBool,
+    exceeds_ram: AtomicBool,
 }
 
 #[repr(align(128))]
@@ -59,13 +59,13 @@ struct Shard {
 pub(crate) struct UnwrittenPage {
     page: Page,
     /// The slot that holds an older version of the page, if the new one may be stored as a patch against it.
-    older: Option<CacheSlot>,
+    older_version_slot: Option<CacheSlot>,
 }
 
 impl FileCache {
     /// Creates the cache with the entries in `saved`, skipping those that do not fit in the capacity.
     pub(crate) fn new(files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) -> Self {
-        let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARDS };
+        let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARD_COUNT };
         let mut indexes: Vec<_> =
             (0..count).map(|shard| Index::new(shard, count, capacity_blocks / count)).collect();
         saved.iter().for_each(|page| indexes[page.id.get() as usize % count].restore_entry(page));
@@ -73,53 +73,52 @@ impl FileCache {
             index.build_free_list();
             Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
         };
-        Self {
-            files,
-            shards: indexes.into_iter().map(shard).collect(),
-            exceeds_memory: AtomicBool::new(false),
-        }
+        Self { files, shards: indexes.into_iter().map(shard).collect(), exceeds_ram: AtomicBool::new(false) }
     }
 
     /// Records whether the file is too large for the kernel's page cache. While it fits, the cache minimizes CPU time
     /// per miss. Otherwise it aims for one short disk read per miss.
-    pub(crate) fn set_exceeds_memory(&self, exceeds_memory: bool) {
-        if self.exceeds_memory.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
+    pub(crate) fn set_exceeds_ram(&self, exceeds_memory: bool) {
+        if self.exceeds_ram.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
             self.files.allow_readahead(!exceeds_memory);
         }
     }
 
-    pub(crate) fn exceeds_memory(&self) -> bool {
-        self.exceeds_memory.load(Ordering::Relaxed)
+    pub(crate) fn exceeds_ram(&self) -> bool {
+        self.exceeds_ram.load(Ordering::Relaxed)
     }
 
     /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written. This
     /// is called before any thread can miss the page in the pool, so no older version is read afterwards.
-    pub(crate) fn admit(&self, page: Page) -> Option<UnwrittenPage> {
+    pub(crate) fn register_evicted_page(&self, page: Page) -> Option<UnwrittenPage> {
         let mut index = self.shard(page.page_id()).index.lock();
         let entry = index.entries.entry(page.page_id()).or_default();
         let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
         entry.is_unverified = false;
-        let may_patch = !self.exceeds_memory();
+        let may_patch = !self.exceeds_ram();
         let max_patched_reads = if may_patch { MAX_PATCHED_READS } else { 1 };
         (has_changed || entry.slot.is_none() || entry.patched_reads >= max_patched_reads).then(|| {
             entry.patched_reads = 0;
-            UnwrittenPage { page, older: entry.slot.filter(|_| has_changed && may_patch) }
+            UnwrittenPage { page, older_version_slot: entry.slot.filter(|_| has_changed && may_patch) }
         })
     }
 
     /// Writes a page. If the disk fails or is full, the cache is emptied to release its space, and continues at half
     /// its size.
-    pub(crate) fn write(&self, UnwrittenPage { mut page, older }: UnwrittenPage) {
+    pub(crate) fn write(&self, UnwrittenPage { mut page, older_version_slot }: UnwrittenPage) {
         let id = page.page_id();
         page.set_checksum(id);
-        let written = older.and_then(|slot| self.files.write_patch(slot, &page)).unwrap_or_else(|| {
-            let packed = PackedPage::new(&page, if self.exceeds_memory() { Codec::Zstd } else { Codec::Lz4 });
-            let slot = self.shard(id).index.lock().allocate_slot(id, page.lsn(), packed.slots_per_block());
-            slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
-        });
+        let written =
+            older_version_slot.and_then(|slot| self.files.write_patch(slot, &page)).unwrap_or_else(|| {
+                let packed =
+                    CompressedPage::new(&page, if self.exceeds_ram() { Codec::Zstd } else { Codec::Lz4 });
+                let slot =
+                    self.shard(id).index.lock().allocate_slot(id, page.lsn(), packed.slots_per_block());
+                slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
+            });
         // Another thread whose write has failed may have emptied the cache.
         if written.is_err() && self.find(id).is_some() {
-            self.shards.iter().for_each(|shard| shard.index.lock().clear_and_halve());
+            self.shards.iter().for_each(|shard| shard.index.lock().clear_and_halve_capacity());
             let _in_vain = self.files.clear();
         }
     }
@@ -127,7 +126,7 @@ impl FileCache {
     /// Reads a page as it was when it was evicted. The caller must prevent other threads from loading the page into the
     /// pool meanwhile.
     pub(crate) fn read(&self, id: PageId) -> Option<Page> {
-        let cached = self.shard(id).index.lock().find_to_read(id)?;
+        let cached = self.shard(id).index.lock().find_and_mark_read(id)?;
         let Some((page, is_patched)) = self.files.read(cached) else {
             self.invalidate(id);
             return None;
@@ -136,21 +135,21 @@ impl FileCache {
             entry.patched_reads = entry.patched_reads.saturating_add(1);
         }
         self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
-        if self.exceeds_memory() {
-            ColdReads::increment();
+        if self.exceeds_ram() {
+            ColdReadCount::increment();
         }
         Some(page)
     }
 
     /// Starts concurrent disk reads for those of the pages that are cached.
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = PageId>) {
-        self.files.prefetch(ids.filter_map(|id| self.shard(id).index.lock().find_to_prefetch(id)));
+        self.files.prefetch(ids.filter_map(|id| self.shard(id).index.lock().find_and_mark_prefetched(id)));
     }
 
     /// Whether the page is cached, and is probably in the kernel's page cache or being read into it.
-    pub(crate) fn has_in_memory(&self, id: PageId) -> bool {
+    pub(crate) fn is_in_os_cache(&self, id: PageId) -> bool {
         let index = self.shard(id).index.lock();
-        index.find(id).is_some() && (!self.exceeds_memory() || index.entries[&id].is_prefetched)
+        index.find(id).is_some() && (!self.exceeds_ram() || index.entries[&id].is_prefetched)
     }
 
     /// Removes a page's entry, for example because the page has changed outside the pool.
@@ -160,8 +159,8 @@ impl FileCache {
 
     /// Checks the entries saved by an earlier process, keeping those that are current and removing the others. Returns
     /// the number kept.
-    pub(crate) fn verify(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
-        self.shards.iter().map(|shard| shard.index.lock().verify(is_current)).sum()
+    pub(crate) fn verify_saved_entries(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
+        self.shards.iter().map(|shard| shard.index.lock().verify_saved_entries(is_current)).sum()
     }
 
     pub(crate) fn find(&self, id: PageId) -> Option<CachedPage> {

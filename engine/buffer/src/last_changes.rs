@@ -11,28 +11,33 @@ use redoubt_page::{Lsn, PageId};
 const LEVEL_BITS: u32 = 12;
 const FANOUT: usize = 1 << LEVEL_BITS;
 /// The maximum number of radix tree leaves that have one entry per page. They take 128 MiB and cover 128 GiB.
-const EXACT_LEAVES: usize = 4096;
+const MAX_EXACT_LEAVES: usize = 4096;
 /// The number of entries in a radix tree leaf that is created beyond `MAX_EXACT_LEAVES`. There, 64 adjacent pages share
 /// an entry, so a change to one looks like a change to all.
-const COARSE_ENTRIES: usize = FANOUT / 64;
+const COARSE_LEAF_ENTRIES: usize = FANOUT / 64;
 
 type Level<T> = OnceLock<Box<[T]>>;
 
 /// The last-change LSN of each page. Changes are recorded only for page ranges that have been looked up.
 #[derive(Default)]
-pub struct LastChanges {
+pub struct LastChangeLsns {
     root: Level<Level<Level<Level<AtomicU64>>>>,
-    leaves: AtomicUsize,
+    leaf_count: AtomicUsize,
 }
 
-impl LastChanges {
+impl LastChangeLsns {
     /// Returns an LSN that differs after every change of the page. It is updated before any snapshot can see the
     /// change. To validate data read from the page, call this before reading it.
     #[inline]
     pub fn get(&self, page: PageId) -> Lsn {
-        let leaf = descend(descend(descend(&self.root, page, 3), page, 2), page, 1).get_or_init(|| {
-            let is_exact = self.leaves.fetch_add(1, Ordering::Relaxed) < EXACT_LEAVES;
-            empty(if is_exact { FANOUT } else { COARSE_ENTRIES })
+        let leaf = get_or_create_child(
+            get_or_create_child(get_or_create_child(&self.root, page, 3), page, 2),
+            page,
+            1,
+        )
+        .get_or_init(|| {
+            let is_exact = self.leaf_count.fetch_add(1, Ordering::Relaxed) < MAX_EXACT_LEAVES;
+            new_empty_level(if is_exact { FANOUT } else { COARSE_LEAF_ENTRIES })
         });
         Lsn::new(child(leaf, page, 0).load(Ordering::Acquire))
     }
@@ -50,15 +55,15 @@ impl LastChanges {
     }
 }
 
-fn descend<T: Default>(level: &Level<T>, page: PageId, height: u32) -> &T {
-    child(level.get_or_init(|| empty(FANOUT)), page, height)
+fn get_or_create_child<T: Default>(level: &Level<T>, page: PageId, height: u32) -> &T {
+    child(level.get_or_init(|| new_empty_level(FANOUT)), page, height)
 }
 
 fn child<T>(children: &[T], page: PageId, height: u32) -> &T {
     &children[(page.get() >> (height * LEVEL_BITS)) as usize % FANOUT * children.len() / FANOUT]
 }
 
-fn empty<T: Default>(len: usize) -> Box<[T]> {
+fn new_empty_level<T: Default>(len: usize) -> Box<[T]> {
     (0..len).map(|_| T::default()).collect()
 }
 
@@ -68,8 +73,8 @@ mod tests {
 
     #[test]
     fn distant_pages_are_tracked_separately() {
-        for (leaves, first_bit) in [(0, 0), (EXACT_LEAVES, 6)] {
-            let changes = LastChanges { leaves: leaves.into(), ..LastChanges::default() };
+        for (leaves, first_bit) in [(0, 0), (MAX_EXACT_LEAVES, 6)] {
+            let changes = LastChangeLsns { leaf_count: leaves.into(), ..LastChangeLsns::default() };
             for page in (first_bit..48).map(|bit| PageId::new(1 << bit)) {
                 assert_eq!(changes.get(page), Lsn::ZERO);
                 changes.record(page, Lsn::new(7));

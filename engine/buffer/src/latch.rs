@@ -59,11 +59,11 @@ impl PinnedPage {
     #[inline]
     pub fn read(&self) -> ReadGuard<'_> {
         let guard = self.frame.read();
-        ReadGuard { guard, _held: LatchCountGuard::new() }
+        ReadGuard { guard, _latch_count: LatchCountGuard::new() }
     }
 
     /// Whether `self` and `other` pin the same page.
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same_page(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.frame, &other.frame)
     }
 
@@ -87,7 +87,7 @@ impl std::fmt::Debug for PinnedPage {
 /// A page latched for reading.
 pub struct ReadGuard<'a> {
     guard: RwLockReadGuard<'a, FrameContents>,
-    _held: LatchCountGuard,
+    _latch_count: LatchCountGuard,
 }
 
 impl ReadGuard<'_> {
@@ -108,7 +108,7 @@ impl Deref for ReadGuard<'_> {
 /// A page latched for writing. It is owned by the mini-transaction that changes the page.
 pub(crate) struct WriteLatch {
     pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>,
-    _held: LatchCountGuard,
+    _latch_count: LatchCountGuard,
 }
 
 impl WriteLatch {
@@ -117,7 +117,7 @@ impl WriteLatch {
     #[inline]
     fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>) -> Self {
         guard.copy_slot = CopySlot::default();
-        Self { guard, _held: LatchCountGuard::new() }
+        Self { guard, _latch_count: LatchCountGuard::new() }
     }
 }
 

@@ -38,12 +38,12 @@ mod wait_totals;
 pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use client::{pending_pages, to_pg_error as report_volume_error};
 pub use file_cache::{CacheFiles, CacheSlot, CachedPage};
-pub use last_changes::LastChanges;
+pub use last_changes::LastChangeLsns;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
-pub use mtr::{LatchHandle, Mtr, last_appended};
+pub use mtr::{LatchHandle, Mtr, last_appended_lsn};
 pub use pool::{Access, BufferPool, BufferState, PoolStats};
-pub use read_ahead::{ColdReads, ReadAhead};
+pub use read_ahead::{ColdReadCount, ReadAhead};
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENTS_NODE, EXTENT_PAGES,
     FIRST_ORDINARY_NODE, Fork, HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
@@ -51,8 +51,8 @@ pub use space::{
     TRANSACTION_STATUS_NODE, TransactionOutcome, backtrack_start_lsn, pages_in_use, record_backtrack,
     time_mark_us,
 };
-pub use usage::{Count, RelationReadStats, Usage};
-pub use volume::{AppendedRange, Budget, PageChange, PageVolume, PendingPages};
+pub use usage::{RelationReadStats, Usage, UsageCounter};
+pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, PendingPages};
 pub use wait::{WaitEvent, WaitEventSlot};
 pub use wait_totals::WaitTotals;
 

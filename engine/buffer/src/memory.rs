@@ -13,7 +13,7 @@ use redoubt_page::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::volume::{AppendedRange, Budget, PageChange, PageVolume};
+use crate::volume::{AppendedRange, LogReservation, PageChange, PageVolume};
 
 /// A volume in memory. Cheap to clone; all clones are the same volume.
 #[derive(Clone, Default)]
@@ -24,7 +24,7 @@ pub struct MemVolume {
 #[derive(Default)]
 struct Inner {
     state: Mutex<State>,
-    durable: Condvar,
+    vdl_advanced: Condvar,
 }
 
 #[derive(Default)]
@@ -32,14 +32,14 @@ struct State {
     /// Encoded records, one after the other.
     log: Vec<u8>,
     /// The end offset of each record in `log`, in LSN order: record `lsn` is at index `lsn - 1`.
-    ends: Vec<usize>,
+    record_ends: Vec<usize>,
     cpls: Vec<Lsn>,
     pages: FxHashMap<PageId, PageHistory>,
     vdl: Lsn,
     read_floor: Lsn,
     /// While set, appends do not advance the VDL.
     is_durability_paused: bool,
-    fenced: bool,
+    is_fenced: bool,
 }
 
 #[derive(Default)]
@@ -51,21 +51,21 @@ struct PageHistory {
 
 impl State {
     fn last_lsn(&self) -> Lsn {
-        Lsn::new(self.ends.len() as u64)
+        Lsn::new(self.record_ends.len() as u64)
     }
 
     fn record(&self, lsn: Lsn) -> RecordRef<'_> {
         let index = usize::try_from(lsn.get() - 1).expect("the log fits into memory");
-        let start = if index == 0 { 0 } else { self.ends[index - 1] };
-        decode_record(&self.log[start..self.ends[index]]).expect("what was encoded decodes")
+        let start = if index == 0 { 0 } else { self.record_ends[index - 1] };
+        decode_record(&self.log[start..self.record_ends[index]]).expect("what was encoded decodes")
     }
 
     /// Builds a page as of `at` by applying its records, from the cached image when that is not too new.
-    fn build(&self, id: PageId, at: Lsn) -> Page {
-        let Some(history) = self.pages.get(&id) else { return Page::absent(id) };
+    fn build_page(&self, id: PageId, at: Lsn) -> Page {
+        let Some(history) = self.pages.get(&id) else { return Page::never_written(id) };
         let mut page = match &history.image {
             Some(image) if image.lsn() <= at => image.clone(),
-            _ => Page::absent(id),
+            _ => Page::never_written(id),
         };
         let from = history.lsns.partition_point(|&lsn| lsn <= page.lsn());
         for &lsn in history.lsns[from..].iter().take_while(|&&lsn| lsn <= at) {
@@ -97,13 +97,13 @@ impl MemVolume {
             state.vdl = state.vdl.max(state.cpls[reached - 1]);
         }
         drop(state);
-        self.inner.durable.notify_all();
+        self.inner.vdl_advanced.notify_all();
     }
 
     /// Makes all further reads and writes fail, as when another writer has taken over.
     pub fn fence(&self) {
-        self.inner.state.lock().fenced = true;
-        self.inner.durable.notify_all();
+        self.inner.state.lock().is_fenced = true;
+        self.inner.vdl_advanced.notify_all();
     }
 
     /// Returns the LSN of the last record.
@@ -129,9 +129,9 @@ impl MemVolume {
     }
 
     /// Builds a page from the log alone, with nothing cached.
-    pub fn rebuild(&self, id: PageId, at: Lsn) -> Page {
+    pub fn rebuild_page(&self, id: PageId, at: Lsn) -> Page {
         let state = self.inner.state.lock();
-        let mut page = Page::absent(id);
+        let mut page = Page::never_written(id);
         for &lsn in state.pages.get(&id).map_or(&[][..], |history| &history.lsns) {
             if lsn <= at {
                 apply(&mut page, &state.record(lsn)).expect("the log applies to its own pages");
@@ -148,21 +148,21 @@ impl MemVolume {
     pub fn assert_pool_matches(&self, pool: &crate::BufferPool) {
         for id in pool.cached_pages() {
             let pin = pool.pin(id).expect("a cached page can be pinned");
-            let rebuilt = self.rebuild(id, Lsn::MAX);
+            let rebuilt = self.rebuild_page(id, Lsn::MAX);
             rebuilt.validate().expect("a rebuilt page is sound");
             assert!(*pin.read() == rebuilt, "page {id} in the pool differs from the log's");
         }
     }
 
     /// Simulates a crash: returns a new volume with the log truncated at `cpl`, which must be a consistency point.
-    pub fn crashed_at(&self, cpl: Lsn) -> MemVolume {
+    pub fn simulate_crash(&self, cpl: Lsn) -> MemVolume {
         let state = self.inner.state.lock();
         assert!(cpl == Lsn::ZERO || state.cpls.binary_search(&cpl).is_ok(), "{cpl} is no consistency point");
         let records = usize::try_from(cpl.get()).expect("the log fits into memory");
-        let bytes = if records == 0 { 0 } else { state.ends[records - 1] };
+        let bytes = if records == 0 { 0 } else { state.record_ends[records - 1] };
         let mut left = State {
             log: state.log[..bytes].to_vec(),
-            ends: state.ends[..records].to_vec(),
+            record_ends: state.record_ends[..records].to_vec(),
             cpls: state.cpls.iter().copied().take_while(|&point| point <= cpl).collect(),
             vdl: cpl,
             ..State::default()
@@ -173,7 +173,7 @@ impl MemVolume {
                 left.pages.insert(id, PageHistory { lsns, image: None });
             }
         }
-        MemVolume { inner: Arc::new(Inner { state: Mutex::new(left), durable: Condvar::new() }) }
+        MemVolume { inner: Arc::new(Inner { state: Mutex::new(left), vdl_advanced: Condvar::new() }) }
     }
 }
 
@@ -188,29 +188,29 @@ fn fenced_error() -> PgError {
 impl PageVolume for MemVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         let mut state = self.inner.state.lock();
-        if state.fenced {
+        if state.is_fenced {
             return Err(fenced_error());
         }
         assert!(at <= state.vdl, "page {id} is read at {at}, above the durable end {}", state.vdl);
         assert!(at >= state.read_floor, "page {id} is read at {at}, below the floor {}", state.read_floor);
-        let page = state.build(id, at);
+        let page = state.build_page(id, at);
         if let Some(history) = state.pages.get_mut(&id) {
             history.image = Some(page.clone());
         }
         Ok(page)
     }
 
-    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
-        if self.inner.state.lock().fenced {
+    fn reserve(&self, max_records: u32, max_bytes: u32) -> PgResult<LogReservation> {
+        if self.inner.state.lock().is_fenced {
             Err(fenced_error())
         } else {
-            Ok(Budget { records, bytes, reservation: None })
+            Ok(LogReservation { max_records, max_bytes, reservation: None })
         }
     }
 
     fn append(
         &self,
-        _budget: Budget,
+        _budget: LogReservation,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange {
@@ -238,14 +238,14 @@ impl PageVolume for MemVolume {
                 flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
             };
             encode_record(&header, change.ops.as_bytes(), &mut state.log);
-            state.ends.push(state.log.len());
+            state.record_ends.push(state.log.len());
             stamp(i, lsn);
         }
         let cpl = state.last_lsn();
         state.cpls.push(cpl);
-        if !state.is_durability_paused && !state.fenced {
+        if !state.is_durability_paused && !state.is_fenced {
             state.vdl = cpl;
-            self.inner.durable.notify_all();
+            self.inner.vdl_advanced.notify_all();
         }
         AppendedRange { first, cpl }
     }
@@ -257,10 +257,10 @@ impl PageVolume for MemVolume {
     fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()> {
         let mut state = self.inner.state.lock();
         while state.vdl < lsn {
-            if state.fenced {
+            if state.is_fenced {
                 return Err(fenced_error());
             }
-            self.inner.durable.wait(&mut state);
+            self.inner.vdl_advanced.wait(&mut state);
         }
         Ok(())
     }

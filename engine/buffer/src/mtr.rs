@@ -7,14 +7,14 @@
 use std::cell::{Cell, RefCell};
 use std::mem;
 
-use redoubt_client::is_throttle_overdue;
+use redoubt_client::is_admission_overdue;
 use redoubt_error::PgResult;
-use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish};
+use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish_record};
 
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
-use crate::volume::{Budget, PageChange};
-use crate::{Count, WaitEvent};
+use crate::volume::{LogReservation, PageChange};
+use crate::{UsageCounter, WaitEvent};
 
 mod inherited;
 mod replace;
@@ -30,7 +30,7 @@ pub struct LatchHandle(usize);
 /// happens during another panic, the process aborts, which is the only safe outcome.
 pub struct Mtr<'p> {
     pool: &'p BufferPool,
-    budget: Option<Budget>,
+    budget: Option<LogReservation>,
     budget_bytes: usize,
     budget_records: usize,
     ops_bytes: usize,
@@ -38,41 +38,41 @@ pub struct Mtr<'p> {
     /// The changes of each page. The first `change_count` entries belong to this MTR. The rest are kept so that the
     /// next MTR can reuse their allocations.
     changes: Vec<PageChange>,
-    used: usize,
+    change_count: usize,
     /// Whether the commit checks that redo reproduces the changed pages.
     checks_redo: bool,
 }
 
 struct LatchedPage {
     latch: Option<WriteLatch>,
-    change: Option<usize>,
+    change_index: Option<usize>,
     /// The page before its first change, saved only if redo is checked.
-    before: Option<Page>,
+    before_image: Option<Page>,
 }
 
 /// Returns the consistency point of this thread's last mini-transaction.
-pub fn last_appended() -> Lsn {
-    LAST_APPENDED.get()
+pub fn last_appended_lsn() -> Lsn {
+    LAST_APPENDED_LSN.get()
 }
 
 thread_local! {
-    static LAST_APPENDED: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
+    static LAST_APPENDED_LSN: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
     /// A scratch buffer for [`Mtr::insert_with_delta`].
-    static DELTA: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static DELTA_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// The emptied vectors of this thread's last MTR. They are reused so that the next one allocates nothing.
-    static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
+    static SPARE_VECTORS: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 
 /// Reserves log space for a mini-transaction that has to wait for the throttle or for free log space.
 #[cold]
-fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<Budget> {
-    if is_throttle_overdue() {
+fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<LogReservation> {
+    if is_admission_overdue() {
         pool.wait_for_admission()?;
         if let Some(budget) = pool.volume().try_reserve(records, bytes)? {
             return Ok(budget);
         }
     }
-    WaitEvent::WalWrite.blocking(|| pool.volume().reserve(records, bytes))
+    WaitEvent::WalWrite.report_while_blocking(|| pool.volume().reserve(records, bytes))
 }
 
 impl<'p> Mtr<'p> {
@@ -87,7 +87,7 @@ impl<'p> Mtr<'p> {
             Some(budget) => budget,
             None => wait_for_budget(pool, records, bytes)?,
         };
-        let (pages, changes) = SPARE.with(|spare| mem::take(&mut *spare.borrow_mut()));
+        let (pages, changes) = SPARE_VECTORS.with(|spare| mem::take(&mut *spare.borrow_mut()));
         Ok(Self {
             pool,
             budget: Some(budget),
@@ -96,7 +96,7 @@ impl<'p> Mtr<'p> {
             ops_bytes: 0,
             pages,
             changes,
-            used: 0,
+            change_count: 0,
             checks_redo: pool.checks_redo(),
         })
     }
@@ -119,7 +119,7 @@ impl<'p> Mtr<'p> {
     }
 
     /// Like [`Mtr::latch`], but returns the existing handle if this MTR has already latched the page.
-    pub fn latch_once(&mut self, pin: &PinnedPage) -> LatchHandle {
+    pub fn get_or_latch(&mut self, pin: &PinnedPage) -> LatchHandle {
         let is_it =
             |page: &LatchedPage| page.latch.as_ref().is_some_and(|latch| latch.guard.page_id() == pin.id());
         match self.pages.iter().position(is_it) {
@@ -140,7 +140,7 @@ impl<'p> Mtr<'p> {
     /// If this MTR has changed the page.
     pub fn release(&mut self, page: LatchHandle) {
         let latched = &mut self.pages[page.0];
-        assert!(latched.change.is_none(), "a changed page stays latched until the MTR commits");
+        assert!(latched.change_index.is_none(), "a changed page stays latched until the MTR commits");
         latched.latch = None;
     }
 
@@ -152,22 +152,25 @@ impl<'p> Mtr<'p> {
     pub fn change(&mut self, page: LatchHandle, op: &Op<'_>) {
         let latched = &mut self.pages[page.0];
         let image = &mut latched.latch.as_mut().expect("the page was released").guard;
-        if self.checks_redo && latched.before.is_none() {
-            latched.before = Some((**image).clone());
+        if self.checks_redo && latched.before_image.is_none() {
+            latched.before_image = Some((**image).clone());
         }
-        let change = match latched.change {
+        let change = match latched.change_index {
             Some(change) => change,
             None => {
-                assert!(self.used < self.budget_records, "the MTR changes more pages than it reserved");
-                if self.used == self.changes.len() {
+                assert!(
+                    self.change_count < self.budget_records,
+                    "the MTR changes more pages than it reserved"
+                );
+                if self.change_count == self.changes.len() {
                     self.changes.push(PageChange::default());
                 }
-                let change = &mut self.changes[self.used];
+                let change = &mut self.changes[self.change_count];
                 change.page = image.page_id();
                 change.prev_page_lsn = image.lsn();
-                latched.change = Some(self.used);
-                self.used += 1;
-                self.used - 1
+                latched.change_index = Some(self.change_count);
+                self.change_count += 1;
+                self.change_count - 1
             }
         };
         if let Err(error) = apply_op(image, op) {
@@ -184,14 +187,14 @@ impl<'p> Mtr<'p> {
     ///
     /// # Panics
     /// See [`Mtr::change`].
-    pub fn insert_with_delta(&mut self, page: LatchHandle, slot: u16, source: u16, bytes: &[u8]) {
-        DELTA.with_borrow_mut(|delta| {
+    pub fn insert_with_delta(&mut self, page: LatchHandle, slot: u16, source_slot: u16, bytes: &[u8]) {
+        DELTA_BUFFER.with_borrow_mut(|delta| {
             delta.clear();
-            encode_delta(self.page(page).item(source).unwrap_or_default(), bytes, delta);
-            if delta.len() + size_of_val(&source) < bytes.len() {
-                self.change(page, &Op::CopyItem { slot, source, delta });
+            encode_delta(self.page(page).item(source_slot).unwrap_or_default(), bytes, delta);
+            if delta.len() + size_of_val(&source_slot) < bytes.len() {
+                self.change(page, &Op::CopyItem { slot, source_slot, delta });
             } else {
-                self.change(page, &Op::InsertItem { slot, bytes, shift: false });
+                self.change(page, &Op::InsertItem { slot, bytes, shifts_slots: false });
             }
         });
     }
@@ -201,14 +204,14 @@ impl<'p> Mtr<'p> {
     pub(crate) fn discard(&mut self, pin: &PinnedPage) -> LatchHandle {
         let page = self.latch(pin);
         self.change(page, &Op::Discard);
-        self.changes[self.used - 1].prev_page_lsn = Lsn::ZERO;
+        self.changes[self.change_count - 1].prev_page_lsn = Lsn::ZERO;
         page
     }
 
     /// Whether this mini-transaction has changed any page.
     #[inline]
     pub fn is_changed(&self) -> bool {
-        self.used > 0
+        self.change_count > 0
     }
 
     /// Bytes of operations recorded so far.
@@ -225,18 +228,20 @@ impl<'p> Mtr<'p> {
     /// Like [`Mtr::commit`], but calls `on_cpl` with the consistency point before the VDL can pass it. The callback
     /// runs inside the append, so it must be short and must not wait.
     pub fn commit_with_callback(mut self, on_cpl: impl FnOnce(Lsn)) -> Lsn {
-        if self.used == 0 {
+        if self.change_count == 0 {
             return Lsn::ZERO;
         }
         let budget = self.budget.take().expect("an MTR commits once");
         self.log_inherited_as_full_images(&budget);
         let mut on_cpl = Some(on_cpl);
-        let (pages, used) = (&mut self.pages, self.used);
+        let (pages, used) = (&mut self.pages, self.change_count);
         let appended = self.pool.volume().append(budget, &mut self.changes[..used], &mut |index, lsn| {
-            let latched =
-                pages.iter_mut().find(|page| page.change == Some(index)).expect("each change has a page");
+            let latched = pages
+                .iter_mut()
+                .find(|page| page.change_index == Some(index))
+                .expect("each change has a page");
             let page = &mut latched.latch.as_mut().expect("a changed page is latched").guard;
-            finish(page, lsn);
+            finish_record(page, lsn);
             self.pool.last_changes().record(page.page_id(), lsn);
             if index + 1 == used {
                 on_cpl.take().expect("the last record is stamped once")(lsn);
@@ -247,16 +252,16 @@ impl<'p> Mtr<'p> {
             self.check_against_redo();
         }
         self.pool.count_mtr();
-        Count::RedoRecords.record(self.used as u64);
-        Count::RedoBytes.record(self.ops_bytes as u64);
+        UsageCounter::RedoRecords.record(self.change_count as u64);
+        UsageCounter::RedoBytes.record(self.ops_bytes as u64);
         self.clear_changes();
-        LAST_APPENDED.set(appended.cpl);
+        LAST_APPENDED_LSN.set(appended.cpl);
         appended.cpl
     }
 
     #[inline]
     fn add_latch(&mut self, latch: WriteLatch) -> LatchHandle {
-        self.pages.push(LatchedPage { latch: Some(latch), change: None, before: None });
+        self.pages.push(LatchedPage { latch: Some(latch), change_index: None, before_image: None });
         LatchHandle(self.pages.len() - 1)
     }
 
@@ -273,7 +278,7 @@ impl<'p> Mtr<'p> {
     fn check_against_redo(&self) {
         use redoubt_page::{PgId, RecordFlags, RecordHeader, apply, decode_record, encode_record};
         for page in &self.pages {
-            let (Some(change), Some(before)) = (page.change, &page.before) else { continue };
+            let (Some(change), Some(before)) = (page.change_index, &page.before_image) else { continue };
             let after: &Page = &page.latch.as_ref().expect("a changed page is latched").guard;
             let change = &self.changes[change];
             let header = RecordHeader {
@@ -296,20 +301,20 @@ impl<'p> Mtr<'p> {
 
     #[inline]
     fn clear_changes(&mut self) {
-        for change in &mut self.changes[..self.used] {
+        for change in &mut self.changes[..self.change_count] {
             change.ops.clear();
         }
-        self.used = 0;
+        self.change_count = 0;
     }
 }
 
 impl Drop for Mtr<'_> {
     fn drop(&mut self) {
-        assert!(self.used == 0, "an MTR that has changed pages was dropped without being committed");
+        assert!(self.change_count == 0, "an MTR that has changed pages was dropped without being committed");
         self.pages.clear();
         let (pages, changes) = (mem::take(&mut self.pages), mem::take(&mut self.changes));
         // The thread-local may already be destroyed if the thread is exiting. Then there is no next MTR to reuse the
         // vectors.
-        let _ = SPARE.try_with(|spare| *spare.borrow_mut() = (pages, changes));
+        let _ = SPARE_VECTORS.try_with(|spare| *spare.borrow_mut() = (pages, changes));
     }
 }

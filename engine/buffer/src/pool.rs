@@ -9,17 +9,17 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
-use redoubt_interrupts::memory::uncharged;
+use redoubt_interrupts::memory::without_charging;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use crate::file_cache::{FileCache, UnwrittenPage};
-use crate::last_changes::LastChanges;
+use crate::last_changes::LastChangeLsns;
 use crate::latch::{Frame, FrameContents, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
 use crate::striped::StripedCounters;
 use crate::volume::PageVolume;
-use crate::{ColdReads, Count, WaitEvent};
+use crate::{ColdReadCount, UsageCounter, WaitEvent};
 
 mod clock;
 mod copies;
@@ -33,11 +33,11 @@ mod replay;
 mod unread;
 
 pub(crate) use copies::CopySlot;
-use in_flight::{InFlightFetch, LoadingEntryGuard};
+use in_flight::{FetchRegistrationGuard, InFlightFetch};
 pub use inspect::BufferState;
 
 /// The maximum usage count of a frame: the number of clock sweeps that it survives unused, as in PostgreSQL.
-const MAX_USAGE: u8 = 4;
+const MAX_USAGE_COUNT: u8 = 4;
 /// The minimum number of frames per shard, so that a small pool is not split into uselessly small parts.
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
@@ -45,8 +45,8 @@ const MAX_SHARDS: usize = 128;
 /// pool.
 const SCAN_RING_DIVISOR: usize = 8;
 /// The index of the hit count in [`PoolInner::counters`].
-const HITS: usize = 0;
-const MTRS: usize = 1;
+const HITS_COUNTER: usize = 0;
+const MTRS_COUNTER: usize = 1;
 
 /// A hint on whether a page is likely to be accessed again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct BufferPool {
 
 pub(crate) struct PoolInner {
     /// The pool's ID, unique within the process.
-    number: u64,
+    pool_id: u64,
     volume: Arc<dyn PageVolume>,
     shards: Box<[Shard]>,
     /// The capacity of each shard, in pages.
@@ -76,25 +76,25 @@ pub(crate) struct PoolInner {
     counters: StripedCounters,
     checks_redo: AtomicBool,
     round_trips: AtomicU64,
-    finisher: fetch_ahead::CompletionThread,
+    completion_thread: fetch_ahead::CompletionThread,
     file_cache: OnceLock<FileCache>,
-    touched_pages: AtomicU64,
+    written_page_limit: AtomicU64,
     replay: replay::Replay,
-    last_changes: LastChanges,
+    last_changes: LastChangeLsns,
 }
 
 /// The read points of the fetches in progress, and the read floor last reported to the volume.
 #[derive(Default)]
 struct ReadPoints {
     in_flight: BTreeMap<Lsn, u32>,
-    reported_floor: Lsn,
+    reported_read_floor: Lsn,
 }
 
 /// The LSN as of which one fetch reads, and how many sequential round trips to storage lead up to it.
 #[derive(Clone, Copy)]
 struct ReadPoint {
-    at: Lsn,
-    round_trip: u64,
+    lsn: Lsn,
+    round_trip_number: u64,
 }
 
 #[repr(align(64))]
@@ -106,8 +106,8 @@ struct Shard {
 struct PageTable {
     slot_by_page: FxHashMap<PageId, usize>,
     slots: Vec<Slot>,
-    hand: usize,
-    loading: FxHashMap<PageId, Arc<InFlightFetch>>,
+    clock_hand: usize,
+    fetches_in_flight: FxHashMap<PageId, Arc<InFlightFetch>>,
     /// The pages loaded with [`Access::Once`] since the table became full, oldest first. The next such page replaces
     /// the oldest.
     scan_ring: VecDeque<PageId>,
@@ -116,12 +116,12 @@ struct PageTable {
 struct Slot {
     id: PageId,
     frame: Frame,
-    usage: AtomicU8,
+    usage_count: AtomicU8,
     /// Whether the page was prefetched and has not been used yet. The read is counted for the first session that uses
     /// it.
     is_prefetched: AtomicBool,
-    /// Whether the page was accessed since the last call of [`BufferPool::take_used_pages`].
-    is_used: AtomicBool,
+    /// Whether the page was accessed since the last call of [`BufferPool::take_accessed_page_count`].
+    was_accessed: AtomicBool,
 }
 
 impl Slot {
@@ -129,8 +129,8 @@ impl Slot {
     #[inline]
     fn pin(&self) -> PinnedPage {
         if self.is_prefetched.load(Ordering::Relaxed) && self.is_prefetched.swap(false, Ordering::Relaxed) {
-            Count::BlocksRead.record(1);
-            ColdReads::increment();
+            UsageCounter::BlocksRead.record(1);
+            ColdReadCount::increment();
         }
         PinnedPage::new(self.id, self.frame.clone())
     }
@@ -149,25 +149,25 @@ pub struct PoolStats {
     /// previous one had ended.
     pub round_trips: u64,
     /// Pages in the file cache now.
-    pub file_pages: usize,
+    pub file_cache_pages: usize,
     /// Pages read from the file cache.
-    pub file_hits: u64,
+    pub file_cache_hits: u64,
     /// Pages evicted from the pool.
     pub pages_evicted: u64,
     /// Mini-transactions appended.
-    pub mtrs: u64,
+    pub mtr_count: u64,
 }
 
 impl BufferPool {
     /// Returns the table of each page's last-change LSN.
-    pub fn last_changes(&self) -> &LastChanges {
+    pub fn last_changes(&self) -> &LastChangeLsns {
         &self.inner.last_changes
     }
 
     /// Creates a pool that keeps about `shared_buffers_pages` pages of `volume`. It grows beyond that instead of
     /// failing if all pages are pinned or not yet durable.
     pub fn new(volume: Arc<dyn PageVolume>, shared_buffers_pages: usize) -> Self {
-        static POOLS: AtomicU64 = AtomicU64::new(0);
+        static NEXT_POOL_ID: AtomicU64 = AtomicU64::new(0);
         let shards = (shared_buffers_pages / MIN_SHARD_FRAMES).clamp(1, MAX_SHARDS);
         let shards = 1usize << shards.ilog2();
         let capacity = shared_buffers_pages.div_ceil(shards).max(4);
@@ -176,8 +176,8 @@ impl BufferPool {
             inner: Arc::new(PoolInner {
                 volume,
                 shards,
-                number: POOLS.fetch_add(1, Ordering::Relaxed),
-                last_changes: LastChanges::default(),
+                pool_id: NEXT_POOL_ID.fetch_add(1, Ordering::Relaxed),
+                last_changes: LastChangeLsns::default(),
                 shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),
@@ -185,9 +185,9 @@ impl BufferPool {
                 counters: StripedCounters::default(),
                 checks_redo: AtomicBool::new(true),
                 round_trips: AtomicU64::new(0),
-                finisher: OnceLock::new(),
+                completion_thread: OnceLock::new(),
                 file_cache: OnceLock::new(),
-                touched_pages: AtomicU64::new(0),
+                written_page_limit: AtomicU64::new(0),
                 replay: replay::Replay::default(),
             }),
         }
@@ -228,7 +228,8 @@ impl BufferPool {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        WaitEvent::QuorumCommit.blocking(|| uncharged(|| self.inner.volume.wait_durable_blocking(lsn)))
+        WaitEvent::QuorumCommit
+            .report_while_blocking(|| without_charging(|| self.inner.volume.wait_durable_blocking(lsn)))
     }
 
     /// Pins a page, fetching it if it is not in the pool. May block, so no latch may be held unless the page is known
@@ -238,7 +239,7 @@ impl BufferPool {
     /// Fails if the volume cannot supply the page.
     #[inline]
     pub fn pin(&self, id: PageId) -> PgResult<PinnedPage> {
-        self.pin_for(id, Access::Normal)
+        self.pin_with_hint(id, Access::Normal)
     }
 
     /// Like [`BufferPool::pin`], with a hint on how the page will be used.
@@ -246,10 +247,10 @@ impl BufferPool {
     /// # Errors
     /// Fails if the volume cannot supply the page.
     #[inline]
-    pub fn pin_for(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
+    pub fn pin_with_hint(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         match self.pin_cached(id, access) {
             Some(page) => Ok(page),
-            None => uncharged(|| self.pin_missing(id, access)),
+            None => without_charging(|| self.pin_after_miss(id, access)),
         }
     }
 
@@ -259,46 +260,46 @@ impl BufferPool {
         let table = self.shard(id).table.read();
         let slot = &table.slots[*table.slot_by_page.get(&id)?];
         slot.touch(access);
-        self.inner.counters.add(HITS, 1);
+        self.inner.counters.add(HITS_COUNTER, 1);
         Some(slot.pin())
     }
 
     /// Whether a page is in the pool or the file cache, so that reading it needs no request to storage.
-    pub fn is_local(&self, id: PageId) -> bool {
+    pub fn is_cached_locally(&self, id: PageId) -> bool {
         self.shard(id).table.read().slot_by_page.contains_key(&id)
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
     /// Declares that any page below `pages` may have been written before. This is needed after the volume was rewound
     /// in place (a backtrack), because the space allocator then no longer has that information.
-    pub(crate) fn set_touched_pages(&self, pages: u64) {
-        self.inner.touched_pages.store(pages, Ordering::Relaxed);
+    pub(crate) fn set_written_page_limit(&self, pages: u64) {
+        self.inner.written_page_limit.store(pages, Ordering::Relaxed);
     }
 
     /// Pins a page that has never been written, without fetching it from the volume. The space allocator tracks which
     /// pages these are.
-    pub(crate) fn pin_untouched(&self, id: PageId) -> PgResult<PinnedPage> {
+    pub(crate) fn pin_never_written(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
-        let is_doubtful = id.get() < self.inner.touched_pages.load(Ordering::Relaxed);
-        if is_doubtful || table.slot_by_page.contains_key(&id) || table.loading.contains_key(&id) {
+        let is_doubtful = id.get() < self.inner.written_page_limit.load(Ordering::Relaxed);
+        if is_doubtful || table.slot_by_page.contains_key(&id) || table.fetches_in_flight.contains_key(&id) {
             // Another thread may be reading ahead. If a page were installed while it is being fetched, it could be
             // changed, made durable and evicted before the fetch installs its old version.
             drop(table);
             return self.pin(id);
         }
-        Ok(self.install_absent(table, id, Access::Normal))
+        Ok(self.install_empty_page(table, id, Access::Normal))
     }
 
-    fn install_absent(
+    fn install_empty_page(
         &self,
         table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
         access: Access,
     ) -> PinnedPage {
-        uncharged(|| {
-            let frame = new_frame(Page::absent(id));
-            self.install(table, id, frame.clone(), access, false);
+        without_charging(|| {
+            let frame = new_frame(Page::never_written(id));
+            self.install_page(table, id, frame.clone(), access, false);
             PinnedPage::new(id, frame)
         })
     }
@@ -317,13 +318,13 @@ impl BufferPool {
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
-            hits: self.inner.counters.stripe_values(HITS).sum(),
+            hits: self.inner.counters.stripe_values(HITS_COUNTER).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
             round_trips: self.inner.round_trips.load(Ordering::Relaxed),
-            file_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
-            file_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
+            file_cache_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
+            file_cache_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
             pages_evicted: self.inner.pages_evicted.load(Ordering::Relaxed),
-            mtrs: self.inner.counters.stripe_values(MTRS).sum(),
+            mtr_count: self.inner.counters.stripe_values(MTRS_COUNTER).sum(),
         }
     }
 
@@ -351,7 +352,7 @@ impl BufferPool {
                     place += 1;
                 }
             }
-            self.write_to_file(table, leaving);
+            self.write_to_file_cache(table, leaving);
         }
     }
 
@@ -359,15 +360,15 @@ impl BufferPool {
     pub fn advance_read_floor(&self) {
         let mut points = self.inner.read_points.lock();
         let floor = points.in_flight.keys().next().copied().unwrap_or_else(|| self.vdl());
-        if floor > points.reported_floor {
-            points.reported_floor = floor;
+        if floor > points.reported_read_floor {
+            points.reported_read_floor = floor;
             self.inner.volume.set_read_floor(floor);
         }
     }
 
     pub(crate) fn count_mtr(&self) {
         // The floor has to move even when everything is in memory and nothing is ever fetched.
-        if self.inner.counters.add(MTRS, 1) % 1024 == 1023 {
+        if self.inner.counters.add(MTRS_COUNTER, 1) % 1024 == 1023 {
             self.advance_read_floor();
         }
     }
@@ -378,21 +379,21 @@ impl BufferPool {
     }
 
     #[cold]
-    fn pin_missing(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
+    fn pin_after_miss(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         loop {
             let mut table = self.shard(id).table.write();
             if let Some(&place) = table.slot_by_page.get(&id) {
                 return Ok(table.slots[place].pin());
             }
-            let Some(other) = table.loading.get(&id).cloned() else {
+            let Some(other) = table.fetches_in_flight.get(&id).cloned() else {
                 let own = InFlightFetch::new(WaitEvent::BufferIo);
-                table.loading.insert(id, own.clone());
+                table.fetches_in_flight.insert(id, own.clone());
                 drop(table);
                 let _ending = own.completion_guard();
                 return self.fetch(id, access);
             };
             drop(table);
-            self.await_loading(&other);
+            self.wait_for_fetch(&other);
         }
     }
 
@@ -400,25 +401,28 @@ impl BufferPool {
     /// `fetches_in_flight`.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
-        Count::BlocksRead.record(1);
-        let fetching = LoadingEntryGuard {
+        UsageCounter::BlocksRead.record(1);
+        let fetching = FetchRegistrationGuard {
             pool: self,
             id,
             buffers_records: self.start_buffering_records(id),
             is_prefetch: false,
         };
-        if let Some(page) =
-            self.inner.file_cache.get().and_then(|cache| WaitEvent::DataFileRead.during(|| cache.read(id)))
+        if let Some(page) = self
+            .inner
+            .file_cache
+            .get()
+            .and_then(|cache| WaitEvent::DataFileRead.report_during(|| cache.read(id)))
         {
-            return Ok(PinnedPage::new(id, self.install_fetched(fetching, page, access)?));
+            return Ok(PinnedPage::new(id, self.install_fetched_page(fetching, page, access)?));
         }
         // The read point is taken after the entry was created, so no other thread can have fetched the page, changed it
         // and evicted it in between.
         let point = self.begin_read();
-        ColdReads::increment();
-        let fetched = WaitEvent::PageFetch.during(|| self.inner.volume.read_page(id, point.at));
+        ColdReadCount::increment();
+        let fetched = WaitEvent::PageFetch.report_during(|| self.inner.volume.read_page(id, point.lsn));
         self.end_read(point, usize::from(fetched.is_ok()));
-        Ok(PinnedPage::new(id, self.install_fetched(fetching, fetched?, access)?))
+        Ok(PinnedPage::new(id, self.install_fetched_page(fetching, fetched?, access)?))
     }
 
     /// On a reader, makes replay buffer the records of a page that is about to be fetched. Returns whether this is a
@@ -428,9 +432,9 @@ impl BufferPool {
     }
 
     /// Adds a fetched page to the pool.
-    fn install_fetched(
+    fn install_fetched_page(
         &self,
-        mut fetching: LoadingEntryGuard<'_>,
+        mut fetching: FetchRegistrationGuard<'_>,
         mut page: Page,
         access: Access,
     ) -> PgResult<Frame> {
@@ -443,7 +447,7 @@ impl BufferPool {
             "only the holder of the loading entry installs a page"
         );
         let frame = new_frame(page);
-        self.install(table, id, frame.clone(), access, fetching.is_prefetch);
+        self.install_page(table, id, frame.clone(), access, fetching.is_prefetch);
         drop(fetching);
         Ok(frame)
     }
@@ -454,26 +458,26 @@ impl BufferPool {
 
     fn begin_read(&self) -> ReadPoint {
         let mut points = self.inner.read_points.lock();
-        let at = self.vdl().max(self.inner.replay.applied());
-        *points.in_flight.entry(at).or_insert(0) += 1;
-        ReadPoint { at, round_trip: self.next_round_trip() }
+        let lsn = self.vdl().max(self.inner.replay.applied_lsn());
+        *points.in_flight.entry(lsn).or_insert(0) += 1;
+        ReadPoint { lsn, round_trip_number: self.next_round_trip() }
     }
 
-    fn end_read(&self, ReadPoint { at, round_trip }: ReadPoint, pages: usize) {
-        self.inner.round_trips.fetch_max(round_trip, Ordering::Relaxed);
+    fn end_read(&self, ReadPoint { lsn, round_trip_number }: ReadPoint, pages: usize) {
+        self.inner.round_trips.fetch_max(round_trip_number, Ordering::Relaxed);
         self.inner.pages_fetched.fetch_add(pages as u64, Ordering::Relaxed);
         let mut points = self.inner.read_points.lock();
-        let count = points.in_flight.get_mut(&at).expect("a read point ends once");
+        let count = points.in_flight.get_mut(&lsn).expect("a read point ends once");
         *count -= 1;
         if *count == 0 {
-            points.in_flight.remove(&at);
+            points.in_flight.remove(&lsn);
         }
         drop(points);
         // Storage builds page images only up to the read floor, and reads from images are the cheapest.
         self.advance_read_floor();
     }
 
-    fn install(
+    fn install_page(
         &self,
         mut table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
@@ -484,9 +488,9 @@ impl BufferPool {
         let slot = Slot {
             id,
             frame,
-            usage: AtomicU8::new(0),
+            usage_count: AtomicU8::new(0),
             is_prefetched: AtomicBool::new(is_ahead),
-            is_used: AtomicBool::new(false),
+            was_accessed: AtomicBool::new(false),
         };
         let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
         slot.touch(access);
@@ -519,7 +523,7 @@ impl BufferPool {
                 table.slots.push(slot);
             }
         }
-        self.write_to_file(table, leaving);
+        self.write_to_file_cache(table, leaving);
     }
 
     /// Handles a page's eviction. It must be called for every evicted page, under the page table's lock. Before the
@@ -533,11 +537,11 @@ impl BufferPool {
             cache.invalidate(slot.id);
             return None;
         }
-        cache.admit(page)
+        cache.register_evicted_page(page)
     }
 
     /// Unlocks the page table, then writes the evicted pages to the file cache.
-    fn write_to_file(&self, table: RwLockWriteGuard<'_, PageTable>, leaving: Vec<UnwrittenPage>) {
+    fn write_to_file_cache(&self, table: RwLockWriteGuard<'_, PageTable>, leaving: Vec<UnwrittenPage>) {
         drop(table);
         if let Some(cache) = self.inner.file_cache.get() {
             leaving.into_iter().for_each(|page| cache.write(page));

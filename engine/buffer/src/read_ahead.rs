@@ -9,7 +9,7 @@ const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 256;
 /// Limits a read-ahead window to the pool's capacity divided by this, because its pages must stay in the pool until
 /// they are read.
-const POOL_DIVISOR: usize = 64;
+const POOL_FRACTION_DIVISOR: usize = 64;
 
 thread_local! {
     static COLD_READS: Cell<u32> = const { Cell::new(0) };
@@ -18,9 +18,9 @@ thread_local! {
 /// A snapshot of this thread's count of cold reads: pages that it was the first to use after they were fetched from
 /// storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ColdReads(u32);
+pub struct ColdReadCount(u32);
 
-impl ColdReads {
+impl ColdReadCount {
     /// Returns the current count.
     #[inline]
     pub fn now() -> Self {
@@ -44,18 +44,18 @@ pub struct ReadAhead {
     next_window: u16,
     /// The number of items in the last window that have not been reached yet.
     remaining_in_window: u16,
-    last_step: Option<ColdReads>,
+    cold_reads_at_last_step: Option<ColdReadCount>,
 }
 
 impl ReadAhead {
     /// Returns the largest read-ahead window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
-        (pool.capacity_pages() / POOL_DIVISOR).clamp(1, MAX_WINDOW)
+        (pool.capacity_pages() / POOL_FRACTION_DIVISOR).clamp(1, MAX_WINDOW)
     }
 
     /// Grows the read-ahead window after a cache miss, and returns how many of the next items to prefetch. The first
     /// call returns zero, because the caller may need only one item.
-    pub fn grow(&mut self, pool: &BufferPool) -> usize {
+    pub fn grow_window(&mut self, pool: &BufferPool) -> usize {
         let window = usize::from(self.next_window);
         self.next_window = (window * 2).max(FIRST_WINDOW).min(Self::max_window(pool)) as u16;
         window
@@ -64,19 +64,22 @@ impl ReadAhead {
     /// Returns how many items of a list to prefetch now, starting with the current one. Callers that cannot observe
     /// their own cache misses call this before each item.
     #[inline]
-    pub fn step(&mut self, pool: &BufferPool) -> usize {
+    pub fn next_prefetch_count(&mut self, pool: &BufferPool) -> usize {
         self.remaining_in_window = self.remaining_in_window.saturating_sub(1);
         if self.remaining_in_window > 0
-            || !self.last_step.replace(ColdReads::now()).is_some_and(ColdReads::has_increased)
+            || !self
+                .cold_reads_at_last_step
+                .replace(ColdReadCount::now())
+                .is_some_and(ColdReadCount::has_increased)
         {
             return 0;
         }
-        self.remaining_in_window = self.grow(pool) as u16;
+        self.remaining_in_window = self.grow_window(pool) as u16;
         self.remaining_in_window.into()
     }
 
     /// Shortens the current window because only `items` of its items could be prefetched.
-    pub fn end_window_after(&mut self, items: usize) {
+    pub fn shorten_window(&mut self, items: usize) {
         self.remaining_in_window = usize::from(self.remaining_in_window).min(items) as u16;
     }
 }

@@ -125,7 +125,7 @@ impl Space {
     /// # Errors
     /// Fails if the volume is not empty, or cannot be read or written.
     pub fn create(pool: &BufferPool, system_identifier: u64) -> PgResult<Self> {
-        control::format(pool, system_identifier)?;
+        control::format_volume(pool, system_identifier)?;
         Self::open(pool)
     }
 
@@ -174,8 +174,8 @@ impl Space {
     }
 
     /// Returns a value that higher layers store on the control page. It is 0 until set.
-    pub fn register(&self, which: ControlRegister) -> u64 {
-        self.control.register(which)
+    pub fn register_value(&self, which: ControlRegister) -> u64 {
+        self.control.register_value(which)
     }
 
     /// Stores a value that belongs to a higher layer on the control page.
@@ -190,8 +190,8 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
-    pub fn mark_time(&self, time_us: i64) -> PgResult<()> {
-        self.control.mark_time(&self.pool, time_us)
+    pub fn log_time_mark(&self, time_us: i64) -> PgResult<()> {
+        self.control.log_time_mark(&self.pool, time_us)
     }
 
     /// Returns the time in the last timestamp record that this instance logged with [`Space::log_time_mark`], or 0 if
@@ -202,8 +202,8 @@ impl Space {
 
     /// Increments the control page's count of commits for which reader instances must take locks. This must be the
     /// first change of the commit's mini-transaction.
-    pub fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
-        self.control.count_exclusive_commit(mtr);
+    pub fn count_commit_with_locks(&self, mtr: &mut Mtr<'_>) {
+        self.control.count_commit_with_locks(mtr);
     }
 
     /// Whether `records` contain a commit for which reader instances must take locks. They must be the next records
@@ -211,8 +211,8 @@ impl Space {
     ///
     /// # Errors
     /// Fails if they cannot be applied to the control page.
-    pub fn has_exclusive_commit(&self, records: &[u8]) -> PgResult<bool> {
-        self.control.has_exclusive_commit(records)
+    pub fn has_commit_with_locks(&self, records: &[u8]) -> PgResult<bool> {
+        self.control.has_commit_with_locks(records)
     }
 
     /// Creates an empty relation fork on behalf of transaction `creator`. With 0, the creation is not transactional.
@@ -255,8 +255,8 @@ impl Space {
     }
 
     /// Returns the transaction whose abort would undo the fork's creation, or 0 if the creation is final.
-    pub fn creator(&self, key: RelKey) -> u64 {
-        self.directory.read().find(key).map_or(0, |entry| entry.creator())
+    pub fn creating_xid(&self, key: RelKey) -> u64 {
+        self.directory.read().find(key).map_or(0, |entry| entry.creating_xid())
     }
 
     /// Opens a relation fork that must exist.
@@ -280,15 +280,15 @@ impl Space {
     }
 
     /// Returns a relation's forks, including dropped ones. The main fork comes first.
-    pub fn forks_of(&self, node: RelNode) -> Vec<RelKey> {
+    pub fn relation_forks(&self, node: RelNode) -> Vec<RelKey> {
         let directory = self.directory.read();
         let keys = Fork::ALL.into_iter().map(|fork| RelKey { node, fork });
         keys.filter(|key| directory.find(*key).is_some()).collect()
     }
 
     /// Returns the relations freed since the last call, either by this instance or, on a reader, by the writer.
-    pub fn take_removed(&self) -> Vec<RelNode> {
-        self.directory.write().take_removed()
+    pub fn take_removed_relations(&self) -> Vec<RelNode> {
+        self.directory.write().take_removed_relations()
     }
 
     /// Returns all relation forks, including dropped ones, in no particular order.
@@ -306,19 +306,20 @@ impl Space {
     /// # Errors
     /// When the extent map has to be read and cannot be, or the relation has no such block.
     #[inline]
-    pub fn page_of(&self, relation: &Relation, block: BlockNo) -> PgResult<PageId> {
-        relation.page_of(&self.pool, block)
+    pub fn block_page_id(&self, relation: &Relation, block: BlockNo) -> PgResult<PageId> {
+        relation.block_page_id(&self.pool, block)
     }
 
     /// Like [`BufferPool::prefetch_items`], with items given by block and slot.
     pub fn prefetch_items(&self, relation: &Relation, items: impl Iterator<Item = (BlockNo, u16)>) {
-        self.pool
-            .prefetch_items(items.map_while(|(block, slot)| Some((relation.cached_page_of(block)?, slot))));
+        self.pool.prefetch_items(
+            items.map_while(|(block, slot)| Some((relation.cached_block_page_id(block)?, slot))),
+        );
     }
 
     /// Pins a block if neither it nor its extent map page has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
-        self.pool.pin_cached(relation.cached_page_of(block)?, Access::Normal)
+        self.pool.pin_cached(relation.cached_block_page_id(block)?, Access::Normal)
     }
 
     /// Pins a block.
@@ -327,7 +328,7 @@ impl Space {
     /// Fails if the block does not exist or cannot be read.
     #[inline]
     pub fn pin(&self, relation: &Relation, block: BlockNo) -> PgResult<PinnedPage> {
-        self.pin_for(relation, block, Access::Normal)
+        self.pin_with_hint(relation, block, Access::Normal)
     }
 
     /// Pins a block, with a hint on how it will be used.
@@ -335,9 +336,9 @@ impl Space {
     /// # Errors
     /// Fails if the block does not exist or cannot be read.
     #[inline]
-    pub fn pin_for(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
-        let page = self.page_of(relation, block)?;
-        relation.reads.count_pin(|| self.pool.pin_for(page, access))
+    pub fn pin_with_hint(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
+        let page = self.block_page_id(relation, block)?;
+        relation.read_stats.count_pin(|| self.pool.pin_with_hint(page, access))
     }
 
     /// Appends an empty block, initialised with `kind` and `special`, and pins it.
@@ -354,9 +355,9 @@ impl Space {
         let _tail = relation.extension_lock.lock();
         let block = relation.nblocks();
         let fresh = extents::ensure_extent(self, relation, block)?;
-        let id = relation.page_of_unchecked(&self.pool, block)?;
-        let untouched = fresh && block >= relation.high_water();
-        let untouched = untouched.then(|| self.pool.pin_untouched(id)).transpose()?;
+        let id = relation.block_page_id_unchecked(&self.pool, block)?;
+        let untouched = fresh && block >= relation.high_water_mark();
+        let untouched = untouched.then(|| self.pool.pin_never_written(id)).transpose()?;
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(2, 128 + special.len())?;
         let is_reused = untouched.is_none();
@@ -377,8 +378,11 @@ impl Space {
     ///
     /// # Errors
     /// Returns any error from `outcome_of` or the volume. Relations freed before the error stay freed.
-    pub fn sweep(&self, outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>) -> PgResult<usize> {
-        sweep::sweep(self, usize::MAX, outcome_of)
+    pub fn free_dead_relations(
+        &self,
+        outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
+    ) -> PgResult<usize> {
+        sweep::free_dead_relations(self, usize::MAX, outcome_of)
     }
 
     /// Like [`Space::free_dead_relations`], but stops after finding a few transactions that are still running or not
@@ -386,12 +390,12 @@ impl Space {
     ///
     /// # Errors
     /// See [`Space::free_dead_relations`].
-    pub fn sweep_oldest(
+    pub fn free_oldest_dead_relations(
         &self,
         outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
     ) -> PgResult<usize> {
-        const MAX_UNSETTLED: usize = 8;
-        sweep::sweep(self, MAX_UNSETTLED, outcome_of)
+        const MAX_PENDING_TRANSACTIONS: usize = 8;
+        sweep::free_dead_relations(self, MAX_PENDING_TRANSACTIONS, outcome_of)
     }
 
     /// The first page of an extent.

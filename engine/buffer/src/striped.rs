@@ -7,16 +7,16 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-const STRIPES: usize = 128;
+const STRIPE_COUNT: usize = 128;
 
 thread_local! {
-    static STRIPE: Cell<usize> = const { Cell::new(0) };
+    static THREAD_STRIPE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Up to eight striped counters, addressed by index.
 #[derive(Default)]
 pub(crate) struct StripedCounters {
-    first: Stripe,
+    first_stripe: Stripe,
     extra_stripes: OnceLock<Box<[Stripe]>>,
 }
 
@@ -38,18 +38,18 @@ impl StripedCounters {
 
     #[inline]
     pub(crate) fn thread_counter(&self, index: usize) -> &AtomicU64 {
-        &self.extra_stripes.get().map_or(&self.first, |stripes| &stripes[STRIPE.get()]).0[index]
+        &self.extra_stripes.get().map_or(&self.first_stripe, |stripes| &stripes[THREAD_STRIPE.get()]).0[index]
     }
 
     pub(crate) fn stripe_values(&self, index: usize) -> impl Iterator<Item = u64> {
         self.iter_extra_stripes()
-            .chain([&self.first])
+            .chain([&self.first_stripe])
             .map(move |stripe| stripe.0[index].load(Ordering::Relaxed))
     }
 
     pub(crate) fn set(&self, index: usize, value: u64) {
         self.iter_extra_stripes().for_each(|stripe| stripe.0[index].store(0, Ordering::Relaxed));
-        self.first.0[index].store(value, Ordering::Relaxed);
+        self.first_stripe.0[index].store(value, Ordering::Relaxed);
     }
 
     fn iter_extra_stripes(&self) -> impl Iterator<Item = &Stripe> {
@@ -58,9 +58,9 @@ impl StripedCounters {
 
     #[cold]
     fn change_stripe(&self) {
-        static NEXT: AtomicUsize = AtomicUsize::new(1);
-        self.extra_stripes.get_or_init(|| (0..STRIPES).map(|_| Stripe::default()).collect());
-        STRIPE.set(NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES);
+        static NEXT_STRIPE: AtomicUsize = AtomicUsize::new(1);
+        self.extra_stripes.get_or_init(|| (0..STRIPE_COUNT).map(|_| Stripe::default()).collect());
+        THREAD_STRIPE.set(NEXT_STRIPE.fetch_add(1, Ordering::Relaxed) % STRIPE_COUNT);
     }
 }
 
@@ -71,11 +71,11 @@ mod tests {
     #[test]
     fn no_count_is_lost_when_changing_stripes() {
         let counters = StripedCounters::default();
-        for _ in 0..2 * STRIPES {
+        for _ in 0..2 * STRIPE_COUNT {
             counters.add(1, 3);
             counters.change_stripe();
         }
-        assert_eq!(counters.stripe_values(1).sum::<u64>(), 6 * STRIPES as u64);
+        assert_eq!(counters.stripe_values(1).sum::<u64>(), 6 * STRIPE_COUNT as u64);
         counters.set(1, 5);
         assert_eq!([0, 1].map(|index| counters.stripe_values(index).sum::<u64>()), [0, 5]);
     }

@@ -4,7 +4,7 @@
 //! A session waits only where it holds no latch and no shared mutex: before it changes a row or an index entry, and
 //! after a transaction. Code that writes a megabyte without reaching such a point waits in [`BufferPool::begin_mtr`].
 
-use redoubt_client::{DeferredThrottle, is_throttle_due, throttle_between_transactions};
+use redoubt_client::{DeferredThrottle, needs_throttle_admission, throttle_between_transactions};
 use redoubt_error::PgResult;
 
 use crate::WaitEvent;
@@ -17,7 +17,7 @@ impl BufferPool {
     /// Fails if the statement is interrupted while waiting.
     #[inline]
     pub fn throttle(&self) -> PgResult<()> {
-        if is_throttle_due() { self.wait_for_admission() } else { Ok(()) }
+        if needs_throttle_admission() { self.wait_for_admission() } else { Ok(()) }
     }
 
     /// Waits for the write throttle now, and then exempts the thread from it until the returned guard is dropped. This
@@ -25,14 +25,14 @@ impl BufferPool {
     ///
     /// # Errors
     /// See [`BufferPool::throttle`].
-    pub fn defer_throttle(&self) -> PgResult<DeferredThrottle> {
+    pub fn throttle_then_defer(&self) -> PgResult<DeferredThrottle> {
         self.throttle()?;
         Ok(DeferredThrottle::begin())
     }
 
     /// Whether [`BufferPool::throttle`] would wait. It lets callers skip optional writes.
     pub fn is_throttled(&self) -> bool {
-        is_throttle_due() && self.volume().request_admission().is_some()
+        needs_throttle_admission() && self.volume().request_admission().is_some()
     }
 
     /// Waits for the throttle at the end of a transaction, when the session holds no row locks and must not fail. A
@@ -45,7 +45,7 @@ impl BufferPool {
     #[cold]
     pub(crate) fn wait_for_admission(&self) -> PgResult<()> {
         let Some(mut wait) = self.volume().request_admission() else { return Ok(()) };
-        WaitEvent::WriteThrottle.blocking(|| {
+        WaitEvent::WriteThrottle.report_while_blocking(|| {
             while !wait.wait_briefly() {
                 redoubt_interrupts::check()?;
             }
@@ -56,7 +56,8 @@ impl BufferPool {
     #[cold]
     fn wait_for_admission_unless(&self, should_stop: &dyn Fn() -> bool) {
         if let Some(mut wait) = self.volume().request_admission() {
-            WaitEvent::WriteThrottle.blocking(|| while !wait.wait_briefly() && !should_stop() {});
+            WaitEvent::WriteThrottle
+                .report_while_blocking(|| while !wait.wait_briefly() && !should_stop() {});
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::striped::StripedCounters;
 
 /// A usage counter. The first five are also counted per relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Count {
+pub enum UsageCounter {
     /// Blocks found in the pool.
     BlocksHit,
     /// Blocks that came from storage or the file cache, counted at their first use.
@@ -20,15 +20,15 @@ pub enum Count {
     /// Scans started.
     Scans,
     /// Rows returned by sequential scans, and entries returned by index scans.
-    Returned,
+    RowsReturned,
     /// Live rows fetched through an index.
-    Fetched,
+    RowsFetched,
     /// Rows inserted.
-    Inserted,
+    RowsInserted,
     /// Rows updated.
-    Updated,
+    RowsUpdated,
     /// Rows deleted.
-    Deleted,
+    RowsDeleted,
     /// The number of redo records written.
     RedoRecords,
     /// Bytes of operations in redo records.
@@ -67,51 +67,51 @@ pub enum Count {
     SessionUs,
 }
 
-const COUNTS: usize = Count::SessionUs as usize + 1;
-const PER_RELATION_COUNTS: usize = Count::Fetched as usize + 1;
+const NUM_COUNTERS: usize = UsageCounter::SessionUs as usize + 1;
+const NUM_RELATION_COUNTERS: usize = UsageCounter::RowsFetched as usize + 1;
 /// The index at which [`RelationReadStats`] stores the time of the last scan, after the counters.
-const LAST_SCAN_INDEX: usize = PER_RELATION_COUNTS;
+const LAST_SCAN_INDEX: usize = NUM_RELATION_COUNTERS;
 
 thread_local! {
-    static TOTALS: Cell<[u64; COUNTS]> = const { Cell::new([0; COUNTS]) };
+    static THREAD_TOTALS: Cell<[u64; NUM_COUNTERS]> = const { Cell::new([0; NUM_COUNTERS]) };
 }
 
-impl Count {
+impl UsageCounter {
     /// Adds to this thread's total.
     #[inline]
     pub fn record(self, amount: u64) {
-        TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].update(|total| total + amount));
+        THREAD_TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].update(|total| total + amount));
     }
 
     /// This thread's total.
     #[inline]
     pub fn thread_total(self) -> u64 {
-        TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].get())
+        THREAD_TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].get())
     }
 }
 
 /// A value for each [`UsageCounter`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage([u64; COUNTS]);
+pub struct Usage([u64; NUM_COUNTERS]);
 
 impl Usage {
     /// This thread's totals.
     #[inline]
     pub fn thread_totals() -> Usage {
-        Usage(TOTALS.get())
+        Usage(THREAD_TOTALS.get())
     }
 
     /// Adds this usage to the current thread's totals, for work that another thread did on its behalf.
     pub fn add_to_thread_totals(self) {
         let mut totals = Usage::thread_totals();
         totals += self;
-        TOTALS.set(totals.0);
+        THREAD_TOTALS.set(totals.0);
     }
 
     /// Adds what this thread has counted since it read `before`.
     #[inline]
-    pub fn add_since(&mut self, before: &Usage) {
-        TOTALS.with(|totals| {
+    pub fn add_thread_delta(&mut self, before: &Usage) {
+        THREAD_TOTALS.with(|totals| {
             for ((sum, total), before) in self.0.iter_mut().zip(totals.as_array_of_cells()).zip(&before.0) {
                 *sum = sum.wrapping_add(total.get().wrapping_sub(*before));
             }
@@ -119,15 +119,15 @@ impl Usage {
     }
 
     /// Returns the value of a byte counter, converted to blocks.
-    pub fn blocks(&self, bytes: Count) -> u64 {
+    pub fn bytes_as_blocks(&self, bytes: UsageCounter) -> u64 {
         self[bytes].div_ceil(redoubt_page::PAGE_BYTES as u64)
     }
 }
 
-impl Index<Count> for Usage {
+impl Index<UsageCounter> for Usage {
     type Output = u64;
 
-    fn index(&self, count: Count) -> &u64 {
+    fn index(&self, count: UsageCounter) -> &u64 {
         &self.0[count as usize]
     }
 }
@@ -155,7 +155,7 @@ pub struct RelationReadStats(StripedCounters);
 impl RelationReadStats {
     /// Adds to both the relation's counter and this thread's total.
     #[inline]
-    pub fn record(&self, count: Count, amount: u64) {
+    pub fn record(&self, count: UsageCounter, amount: u64) {
         count.record(amount);
         self.add(count, amount);
     }
@@ -164,15 +164,15 @@ impl RelationReadStats {
     /// a hit.
     #[inline]
     pub fn count_pin<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-        let before = Count::BlocksRead.thread_total();
-        pin().inspect(|_| match Count::BlocksRead.thread_total() == before {
-            true => self.record(Count::BlocksHit, 1),
-            false => self.add(Count::BlocksRead, 1),
+        let before = UsageCounter::BlocksRead.thread_total();
+        pin().inspect(|_| match UsageCounter::BlocksRead.thread_total() == before {
+            true => self.record(UsageCounter::BlocksHit, 1),
+            false => self.add(UsageCounter::BlocksRead, 1),
         })
     }
 
     /// Returns a counter's total over all threads.
-    pub fn total(&self, count: Count) -> u64 {
+    pub fn total(&self, count: UsageCounter) -> u64 {
         self.0.stripe_values(count as usize).sum()
     }
 
@@ -189,12 +189,12 @@ impl RelationReadStats {
 
     /// Replaces these statistics with those of `other`.
     pub fn copy_from(&self, other: &RelationReadStats) {
-        (0..PER_RELATION_COUNTS).for_each(|index| self.0.set(index, other.0.stripe_values(index).sum()));
+        (0..NUM_RELATION_COUNTERS).for_each(|index| self.0.set(index, other.0.stripe_values(index).sum()));
         self.0.set(LAST_SCAN_INDEX, other.last_scan_us().unwrap_or(0).cast_unsigned());
     }
 
     #[inline]
-    fn add(&self, count: Count, amount: u64) {
+    fn add(&self, count: UsageCounter, amount: u64) {
         self.0.add(count as usize, amount);
     }
 }

@@ -14,11 +14,11 @@ pub use redoubt_client::PendingRecord as PageChange;
 /// A reservation of log space for a number of records and bytes of operations. It is obtained before any latch is
 /// taken.
 #[derive(Debug)]
-pub struct Budget {
+pub struct LogReservation {
     /// Records that may be appended.
-    pub records: u32,
+    pub max_records: u32,
     /// Encoded bytes of operations that may be appended.
-    pub bytes: u32,
+    pub max_bytes: u32,
     /// The reservation from a volume on storage nodes. `None` for an in-memory volume.
     pub(crate) reservation: Option<redoubt_client::Reservation>,
 }
@@ -60,13 +60,13 @@ pub trait PageVolume: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if this instance is fenced, or the volume cannot be written.
-    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget>;
+    fn reserve(&self, records: u32, bytes: u32) -> PgResult<LogReservation>;
 
     /// Like [`PageVolume::reserve`], but returns `None` instead of waiting.
     ///
     /// # Errors
     /// See [`PageVolume::reserve`].
-    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
+    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<LogReservation>> {
         self.reserve(records, bytes).map(Some)
     }
 
@@ -85,7 +85,7 @@ pub trait PageVolume: Send + Sync + 'static {
     /// them. It is called with the pages latched, so it never waits and cannot fail.
     fn append(
         &self,
-        budget: Budget,
+        budget: LogReservation,
         changes: &mut [PageChange],
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange;

@@ -37,7 +37,7 @@ pub enum WaitEvent {
 }
 
 thread_local! {
-    static CURRENT: RefCell<Option<WaitEventSlot>> = const { RefCell::new(None) };
+    static CURRENT_SLOT: RefCell<Option<WaitEventSlot>> = const { RefCell::new(None) };
 }
 
 impl WaitEvent {
@@ -59,7 +59,7 @@ impl WaitEvent {
     ];
 
     /// Returns the event's `wait_event_type` and `wait_event`.
-    pub fn names(self) -> (&'static str, &'static str) {
+    pub fn type_and_name(self) -> (&'static str, &'static str) {
         match self {
             WaitEvent::QuorumCommit => ("IO", "QuorumCommit"),
             WaitEvent::PageFetch => ("IO", "PageFetch"),
@@ -90,8 +90,8 @@ impl WaitEvent {
     }
 
     /// Reports this event for the thread's current session, if any, while `wait` runs.
-    pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
-        let sign = CURRENT.with_borrow(Clone::clone);
+    pub fn report_during<R>(self, wait: impl FnOnce() -> R) -> R {
+        let sign = CURRENT_SLOT.with_borrow(Clone::clone);
         let _shown = sign.as_ref().map(|sign| sign.publish(self));
         let timed = self.totals().map(|totals| (totals, std::time::Instant::now()));
         let result = wait();
@@ -99,15 +99,15 @@ impl WaitEvent {
             let time = began.elapsed();
             totals.add(time);
             if matches!(self, WaitEvent::PageFetch | WaitEvent::DataFileRead) {
-                crate::Count::BlockReadUs.record(time.as_micros() as u64);
+                crate::UsageCounter::BlockReadUs.record(time.as_micros() as u64);
             }
         }
         result
     }
 
     /// Like [`WaitEvent::report_during`], but also notifies the runtime through [`blocking`](crate::blocking).
-    pub fn blocking<R>(self, wait: impl FnOnce() -> R) -> R {
-        self.during(|| crate::blocking(wait))
+    pub fn report_while_blocking<R>(self, wait: impl FnOnce() -> R) -> R {
+        self.report_during(|| crate::blocking(wait))
     }
 }
 
@@ -131,9 +131,9 @@ impl WaitEventSlot {
 
     /// Publishes this thread's wait events in this slot while `run` runs.
     pub fn with_current_thread<T>(&self, run: impl FnOnce() -> T) -> T {
-        let outer = CURRENT.replace(Some(self.clone()));
+        let outer = CURRENT_SLOT.replace(Some(self.clone()));
         let result = run();
-        CURRENT.set(outer);
+        CURRENT_SLOT.set(outer);
         result
     }
 }

@@ -87,7 +87,7 @@ impl Privileges {
 }
 
 /// The letters of the privileges, in bit order.
-const LETTERS: &[u8; 15] = b"arwdDxtXUCTcsAm";
+const PRIVILEGE_LETTERS: &[u8; 15] = b"arwdDxtXUCTcsAm";
 
 /// The bootstrap superuser, who counts as the owner of configuration parameters.
 pub const PARAMETER_OWNER: Oid = 10;
@@ -117,7 +117,7 @@ impl fmt::Display for AclItem {
 }
 
 fn write_privileges(f: &mut impl fmt::Write, all: Privileges, options: Privileges) -> fmt::Result {
-    for (bit, letter) in LETTERS.iter().enumerate() {
+    for (bit, letter) in PRIVILEGE_LETTERS.iter().enumerate() {
         let one = Privileges(1 << bit);
         if all.contains(one) {
             f.write_char(char::from(*letter))?;
@@ -147,7 +147,7 @@ impl AclItem {
                 grant_options |= last;
                 continue;
             }
-            let bit = LETTERS.iter().position(|known| *known == letter).ok_or_else(bad)?;
+            let bit = PRIVILEGE_LETTERS.iter().position(|known| *known == letter).ok_or_else(bad)?;
             last = 1 << bit;
             privileges |= last;
         }
@@ -189,7 +189,7 @@ pub struct Acl(pub Arc<[AclItem]>);
 
 /// The kinds of object that have privileges. Each kind has a default ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AclObject {
+pub enum AclObjectKind {
     /// A table, view, materialized view or foreign table.
     Table,
     /// A column of a relation. Its default ACL is empty.
@@ -218,45 +218,49 @@ pub enum AclObject {
     Parameter,
 }
 
-impl AclObject {
+impl AclObjectKind {
     /// Returns every privilege that applies to this kind of object in any supported version.
-    pub fn all_in_any_version(self) -> Privileges {
-        if self == AclObject::Table { self.all().union(Privileges::MAINTAIN) } else { self.all() }
+    pub fn privileges_in_any_version(self) -> Privileges {
+        if self == AclObjectKind::Table {
+            self.all_privileges().union(Privileges::MAINTAIN)
+        } else {
+            self.all_privileges()
+        }
     }
 
     /// Returns the privileges that GRANT ALL grants or, if `is_grant` is false, that REVOKE ALL revokes.
-    pub fn all_for(self, is_grant: bool) -> Privileges {
-        if is_grant { self.all() } else { self.all_in_any_version() }
+    pub fn all_for_grant_or_revoke(self, is_grant: bool) -> Privileges {
+        if is_grant { self.all_privileges() } else { self.privileges_in_any_version() }
     }
 
     /// Returns the privileges that apply to this kind of object in the cluster's PostgreSQL version.
-    pub fn all(self) -> Privileges {
+    pub fn all_privileges(self) -> Privileges {
         match self {
-            AclObject::Table if Behavior::MaintainPrivilege.is_on() => {
+            AclObjectKind::Table if Behavior::MaintainPrivilege.is_on() => {
                 Privileges::ALL_TABLE.union(Privileges::MAINTAIN)
             }
-            AclObject::Table => Privileges::ALL_TABLE,
-            AclObject::Column => Privileges::ALL_COLUMN,
-            AclObject::Sequence => Privileges::ALL_SEQUENCE,
-            AclObject::Database => Privileges::ALL_DATABASE,
-            AclObject::Schema => Privileges::ALL_SCHEMA,
-            AclObject::Function => Privileges::EXECUTE,
-            AclObject::LargeObject => Privileges::SELECT.union(Privileges::UPDATE),
-            AclObject::Tablespace => Privileges::CREATE,
-            AclObject::Parameter => Privileges::SET.union(Privileges::ALTER_SYSTEM),
-            AclObject::Language
-            | AclObject::ForeignDataWrapper
-            | AclObject::ForeignServer
-            | AclObject::Type => Privileges::USAGE,
+            AclObjectKind::Table => Privileges::ALL_TABLE,
+            AclObjectKind::Column => Privileges::ALL_COLUMN,
+            AclObjectKind::Sequence => Privileges::ALL_SEQUENCE,
+            AclObjectKind::Database => Privileges::ALL_DATABASE,
+            AclObjectKind::Schema => Privileges::ALL_SCHEMA,
+            AclObjectKind::Function => Privileges::EXECUTE,
+            AclObjectKind::LargeObject => Privileges::SELECT.union(Privileges::UPDATE),
+            AclObjectKind::Tablespace => Privileges::CREATE,
+            AclObjectKind::Parameter => Privileges::SET.union(Privileges::ALTER_SYSTEM),
+            AclObjectKind::Language
+            | AclObjectKind::ForeignDataWrapper
+            | AclObjectKind::ForeignServer
+            | AclObjectKind::Type => Privileges::USAGE,
         }
     }
 
     /// Returns the privileges that PUBLIC has by default on a new object of this kind.
-    pub fn public_defaults(self) -> Privileges {
+    pub fn default_public_privileges(self) -> Privileges {
         match self {
-            AclObject::Database => Privileges::TEMPORARY.union(Privileges::CONNECT),
-            AclObject::Function => Privileges::EXECUTE,
-            AclObject::Language | AclObject::Type => Privileges::USAGE,
+            AclObjectKind::Database => Privileges::TEMPORARY.union(Privileges::CONNECT),
+            AclObjectKind::Function => Privileges::EXECUTE,
+            AclObjectKind::Language | AclObjectKind::Type => Privileges::USAGE,
             _ => Privileges::NONE,
         }
     }
@@ -265,7 +269,7 @@ impl AclObject {
 impl Acl {
     /// Returns the default ACL, which applies when an object's ACL column is NULL: PUBLIC's default privileges, and all
     /// privileges for the owner.
-    pub fn default_for(kind: AclObject, owner: Oid) -> Acl {
+    pub fn default_for_kind(kind: AclObjectKind, owner: Oid) -> Acl {
         let item = |grantee, privileges| AclItem {
             grantee,
             grantor: owner,
@@ -273,11 +277,11 @@ impl Acl {
             grant_options: Privileges::NONE,
         };
         let mut items = Vec::new();
-        if !kind.public_defaults().is_empty() {
-            items.push(item(0, kind.public_defaults()));
+        if !kind.default_public_privileges().is_empty() {
+            items.push(item(0, kind.default_public_privileges()));
         }
-        if kind != AclObject::Column {
-            items.push(item(owner, kind.all()));
+        if kind != AclObjectKind::Column {
+            items.push(item(owner, kind.all_privileges()));
         }
         Acl(items.into())
     }
@@ -301,7 +305,7 @@ impl Acl {
 
     /// Returns the union of the privileges of PUBLIC and of every role for which `is_member` is true. The caller must
     /// handle the owner's implicit grant options.
-    pub fn privileges(&self, mut is_member: impl FnMut(Oid) -> bool) -> Privileges {
+    pub fn effective_privileges(&self, mut is_member: impl FnMut(Oid) -> bool) -> Privileges {
         let mut held = Privileges::NONE;
         for item in self.0.iter() {
             if !held.contains(item.privileges) && (item.grantee == 0 || is_member(item.grantee)) {
@@ -316,7 +320,7 @@ impl Acl {
 mod tests {
     use super::*;
 
-    fn check(text: &str, expect: Option<AclItem>) {
+    fn check_parse(text: &str, expect: Option<AclItem>) {
         let found = AclItem::from_stored(text);
         assert_eq!(found.as_ref().ok(), expect.as_ref(), "{text}");
         if let Ok(item) = found {
@@ -334,33 +338,33 @@ mod tests {
                 grant_options: Privileges(grant_options),
             })
         };
-        check("10=arwdDxt/10", item(10, 10, 0x7f, 0));
-        check("=r/10", item(0, 10, 2, 0));
-        check("11=r*w/10", item(11, 10, 6, 2));
-        check("11=/10", item(11, 10, 0, 0));
-        check("11=q/10", None);
-        check("11", None);
-        check("x=r/10", None);
-        check("11=r/", None);
+        check_parse("10=arwdDxt/10", item(10, 10, 0x7f, 0));
+        check_parse("=r/10", item(0, 10, 2, 0));
+        check_parse("11=r*w/10", item(11, 10, 6, 2));
+        check_parse("11=/10", item(11, 10, 0, 0));
+        check_parse("11=q/10", None);
+        check_parse("11", None);
+        check_parse("x=r/10", None);
+        check_parse("11=r/", None);
     }
 
     #[test]
     fn privileges_add_up_over_memberships() {
         let acl = Acl(["=r/10", "11=w/10", "12=d/10"].map(|t| AclItem::from_stored(t).unwrap()).into());
-        assert_eq!(acl.privileges(|_| false), Privileges::SELECT);
-        assert_eq!(acl.privileges(|role| role == 12), Privileges::SELECT.union(Privileges::DELETE));
+        assert_eq!(acl.effective_privileges(|_| false), Privileges::SELECT);
+        assert_eq!(acl.effective_privileges(|role| role == 12), Privileges::SELECT.union(Privileges::DELETE));
     }
 
     #[test]
     fn defaults_are_as_documented() {
         let shown = |kind| {
-            let acl = Acl::default_for(kind, 10);
+            let acl = Acl::default_for_kind(kind, 10);
             acl.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
         };
-        assert_eq!(shown(AclObject::Database), "=Tc/10,10=CTc/10");
-        assert_eq!(shown(AclObject::Function), "=X/10,10=X/10");
-        assert_eq!(shown(AclObject::Table), "10=arwdDxt/10");
-        assert_eq!(shown(AclObject::Schema), "10=UC/10");
-        assert_eq!(shown(AclObject::Column), "");
+        assert_eq!(shown(AclObjectKind::Database), "=Tc/10,10=CTc/10");
+        assert_eq!(shown(AclObjectKind::Function), "=X/10,10=X/10");
+        assert_eq!(shown(AclObjectKind::Table), "10=arwdDxt/10");
+        assert_eq!(shown(AclObjectKind::Schema), "10=UC/10");
+        assert_eq!(shown(AclObjectKind::Column), "");
     }
 }

@@ -5,7 +5,7 @@ use crate::database_storage::copy_system_relations;
 use crate::feature_tables::feature_tables;
 use crate::initial_data;
 use crate::page_index;
-use crate::storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1, system_node};
+use crate::storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1, system_rel_node};
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_access::{Engine, InsertOptions, TableId, form_tuple};
 use redoubt_buffer::{ControlRegister, RelKey};
@@ -18,7 +18,7 @@ use redoubt_txn::{Isolation, Txn};
 pub const CATALOG_VERSION: u64 = 6;
 /// The oldest catalog version that this binary can open. Volumes up to format 4 have this version. The catalog layout
 /// has not changed since, but the binaries that wrote those volumes would misread the data that is written now.
-pub(crate) const OLDEST_VERSION: u64 = 3;
+pub(crate) const OLDEST_CATALOG_VERSION: u64 = 3;
 
 /// Creates the catalogs if the volume has none. Otherwise, updates them if the initial data has changed. A new volume
 /// takes the process's PostgreSQL version; an existing volume sets the process's version.
@@ -28,13 +28,16 @@ pub(crate) const OLDEST_VERSION: u64 = 3;
 /// # Errors
 /// `XX001` if the catalogs have an unsupported version. Also fails if a page cannot be read or written.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
-    if (OLDEST_VERSION..CATALOG_VERSION).contains(&engine.space().register(ControlRegister::CatalogVersion)) {
+    if (OLDEST_CATALOG_VERSION..CATALOG_VERSION)
+        .contains(&engine.space().register_value(ControlRegister::CatalogVersion))
+    {
         engine.space().set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
     }
-    crate::version::sync_version(engine)?;
-    match engine.space().register(ControlRegister::CatalogVersion) {
+    crate::version::sync_postgres_version(engine)?;
+    match engine.space().register_value(ControlRegister::CatalogVersion) {
         CATALOG_VERSION
-            if engine.space().register(ControlRegister::BootstrapChecksum) == initial_data::checksum() =>
+            if engine.space().register_value(ControlRegister::BootstrapChecksum)
+                == initial_data::checksum() =>
         {
             return Ok(());
         }
@@ -44,7 +47,7 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     engine.sweep_storage()?;
     // The sweep has just removed anything that an unfinished bootstrap created. If `pg_class` exists, the catalogs are
     // complete and only the version remains to be written.
-    let pg_class = RelKey::main(system_node(TEMPLATE1, 1259));
+    let pg_class = RelKey::main(system_rel_node(TEMPLATE1, 1259));
     if engine.space().relation(pg_class)?.is_none() {
         write_initial_data(engine, write_catalogs)?;
     }
@@ -53,12 +56,12 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
 
 /// Runs `write` as one transaction, then records that the catalogs match this binary's initial data.
 fn write_initial_data(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
-    in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.record_catalog_change()))?;
+    run_in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.record_catalog_change()))?;
     engine.space().set_register(ControlRegister::BootstrapChecksum, initial_data::checksum())
 }
 
 /// Runs `work` as one transaction without a session.
-pub(crate) fn in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResult<()>) -> PgResult<()> {
+pub(crate) fn run_in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResult<()>) -> PgResult<()> {
     let backend = engine.txns().connect(0);
     let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
     let end = work(&txn).and_then(|()| txn.commit());
@@ -71,7 +74,7 @@ pub(crate) fn in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResul
 fn write_catalogs(engine: &Engine, txn: &Txn) -> PgResult<()> {
     for catalog in system_catalogs().iter().chain(feature_tables()) {
         let database = if catalog.shared { 0 } else { TEMPLATE1 };
-        write_catalog(engine, txn, database, catalog, &initial_data::rows(&catalog.columns))?;
+        write_catalog(engine, txn, database, catalog, &initial_data::initial_rows(&catalog.columns))?;
     }
     copy_system_relations(engine, txn, TEMPLATE1, TEMPLATE0)?;
     copy_system_relations(engine, txn, TEMPLATE1, POSTGRES)
@@ -86,7 +89,7 @@ pub(crate) fn write_catalog(
     rows: &[Vec<Datum>],
 ) -> PgResult<()> {
     let table = TableId { database, relation: catalog.oid };
-    let heap = engine.create_heap(system_node(database, catalog.oid), table, txn.xid()?)?;
+    let heap = engine.create_heap(system_rel_node(database, catalog.oid), table, txn.xid()?)?;
     let mut tuples = Vec::with_capacity(rows.len());
     for row in rows {
         let mut tuple = Vec::new();
@@ -95,5 +98,5 @@ pub(crate) fn write_catalog(
     }
     let mut tids = Vec::with_capacity(rows.len());
     heap.multi_insert(txn, &mut tuples, InsertOptions::default(), &mut tids)?;
-    page_index::build(engine, database, catalog, rows, &tids, txn.xid()?)
+    page_index::build_indexes(engine, database, catalog, rows, &tids, txn.xid()?)
 }

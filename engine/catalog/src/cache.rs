@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The kinds of catalog lookup that are cached. Each has its own key shape and result type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs)] // The variants say it.
-pub enum Lookup {
+pub enum LookupKind {
     NamespaceByOid,
     NamespaceByName,
     RelationByOid,
@@ -85,20 +85,20 @@ pub enum Lookup {
     OtherSharedObjects,
 }
 
-impl Lookup {
+impl LookupKind {
     /// Whether cached plans track their dependencies on this kind of lookup by individual key.
-    pub(crate) fn is_tracked(self) -> bool {
+    pub(crate) fn is_tracked_by_plans(self) -> bool {
         matches!(
             self,
-            Lookup::NamespaceByOid
-                | Lookup::NamespaceByName
-                | Lookup::RelationByOid
-                | Lookup::RelationByName
-                | Lookup::IndexByOid
-                | Lookup::ConstraintByOid
-                | Lookup::ChildrenByParent
-                | Lookup::TypeByOid
-                | Lookup::TypeByName
+            LookupKind::NamespaceByOid
+                | LookupKind::NamespaceByName
+                | LookupKind::RelationByOid
+                | LookupKind::RelationByName
+                | LookupKind::IndexByOid
+                | LookupKind::ConstraintByOid
+                | LookupKind::ChildrenByParent
+                | LookupKind::TypeByOid
+                | LookupKind::TypeByName
         )
     }
 
@@ -106,15 +106,15 @@ impl Lookup {
     pub fn is_shared(self) -> bool {
         matches!(
             self,
-            Lookup::RoleByOid
-                | Lookup::RoleByName
-                | Lookup::MembershipsByMember
-                | Lookup::MembershipOptions
-                | Lookup::DatabaseByOid
-                | Lookup::DatabaseByName
-                | Lookup::TablespaceByOid
-                | Lookup::TablespaceByName
-                | Lookup::OtherSharedObjects
+            LookupKind::RoleByOid
+                | LookupKind::RoleByName
+                | LookupKind::MembershipsByMember
+                | LookupKind::MembershipOptions
+                | LookupKind::DatabaseByOid
+                | LookupKind::DatabaseByName
+                | LookupKind::TablespaceByOid
+                | LookupKind::TablespaceByName
+                | LookupKind::OtherSharedObjects
         )
     }
 }
@@ -122,9 +122,9 @@ impl Lookup {
 /// A cache key: a kind of lookup and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    lookup: Lookup,
-    first: Oid,
-    second: Oid,
+    lookup: LookupKind,
+    first_oid: Oid,
+    second_oid: Oid,
     name: Option<Arc<str>>,
 }
 
@@ -132,34 +132,39 @@ pub struct Key {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRef<'a> {
     /// The kind of lookup.
-    pub lookup: Lookup,
+    pub lookup: LookupKind,
     /// The first OID argument (the schema, in a lookup by name), or 0.
-    pub first: Oid,
+    pub first_oid: Oid,
     /// The second OID argument, or 0.
-    pub second: Oid,
+    pub second_oid: Oid,
     /// The name being looked up, if any.
     pub name: Option<&'a str>,
 }
 
 impl<'a> KeyRef<'a> {
     /// Returns the key for a lookup by one OID.
-    pub fn oid(lookup: Lookup, oid: Oid) -> Self {
-        KeyRef { lookup, first: oid, second: 0, name: None }
+    pub fn by_oid(lookup: LookupKind, oid: Oid) -> Self {
+        KeyRef { lookup, first_oid: oid, second_oid: 0, name: None }
     }
 
     /// Returns the key for a lookup by two OIDs.
-    pub fn pair(lookup: Lookup, first: Oid, second: Oid) -> Self {
-        KeyRef { lookup, first, second, name: None }
+    pub fn by_oid_pair(lookup: LookupKind, first_oid: Oid, second_oid: Oid) -> Self {
+        KeyRef { lookup, first_oid, second_oid, name: None }
     }
 
     /// Returns the key for a lookup by name in a schema. `schema` is 0 if the lookup does not involve one.
-    pub fn name(lookup: Lookup, schema: Oid, name: &'a str) -> Self {
-        KeyRef { lookup, first: schema, second: 0, name: Some(name) }
+    pub fn by_name(lookup: LookupKind, schema: Oid, name: &'a str) -> Self {
+        KeyRef { lookup, first_oid: schema, second_oid: 0, name: Some(name) }
     }
 
     /// Converts to an owned [`Key`].
     pub fn to_key(self) -> Key {
-        Key { lookup: self.lookup, first: self.first, second: self.second, name: self.name.map(Arc::from) }
+        Key {
+            lookup: self.lookup,
+            first_oid: self.first_oid,
+            second_oid: self.second_oid,
+            name: self.name.map(Arc::from),
+        }
     }
 
     fn hash_code(&self) -> u64 {
@@ -172,18 +177,23 @@ impl<'a> KeyRef<'a> {
 impl Key {
     /// Returns a borrowed form of this key.
     pub fn as_ref(&self) -> KeyRef<'_> {
-        KeyRef { lookup: self.lookup, first: self.first, second: self.second, name: self.name.as_deref() }
+        KeyRef {
+            lookup: self.lookup,
+            first_oid: self.first_oid,
+            second_oid: self.second_oid,
+            name: self.name.as_deref(),
+        }
     }
 
     /// Returns the kind of lookup.
-    pub fn lookup(&self) -> Lookup {
+    pub fn lookup(&self) -> LookupKind {
         self.lookup
     }
 }
 
 impl Hash for KeyRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(u64::from(self.first) << 32 | u64::from(self.second));
+        state.write_u64(u64::from(self.first_oid) << 32 | u64::from(self.second_oid));
         state.write_u8(self.lookup as u8);
         if let Some(name) = self.name {
             state.write(name.as_bytes());
@@ -200,8 +210,8 @@ impl Hash for Key {
 impl Equivalent<Key> for KeyRef<'_> {
     fn equivalent(&self, key: &Key) -> bool {
         self.lookup == key.lookup
-            && self.first == key.first
-            && self.second == key.second
+            && self.first_oid == key.first_oid
+            && self.second_oid == key.second_oid
             && self.name == key.name.as_deref()
     }
 }
@@ -229,40 +239,42 @@ struct Shard {
     /// The LSN of each key's last change. Keys not in the map last changed at or before `default_last_change`.
     last_changes: HashMap<Key, Lsn, FxBuildHasher>,
     /// For each key, the number of transactions that changed it and are now committing.
-    pending: HashMap<Key, u32, FxBuildHasher>,
-    floor: Lsn,
+    pending_change_counts: HashMap<Key, u32, FxBuildHasher>,
+    default_last_change: Lsn,
 }
 
 impl Shard {
-    fn last_change(&self, key: &KeyRef<'_>) -> Lsn {
-        self.last_changes.get(key).map_or(self.floor, |lsn| (*lsn).max(self.floor))
+    fn last_change_lsn(&self, key: &KeyRef<'_>) -> Lsn {
+        self.last_changes
+            .get(key)
+            .map_or(self.default_last_change, |lsn| (*lsn).max(self.default_last_change))
     }
 }
 
-const SHARDS: usize = 16;
+const SHARD_COUNT: usize = 16;
 /// A shard is cleared when it reaches this many entries. This only bounds memory; it is not sized to a working set.
-const MAX_ENTRIES: usize = 16 * 1024;
+const MAX_SHARD_ENTRIES: usize = 16 * 1024;
 /// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
 /// time proportional to capacity, used or not.
 pub(crate) const RETAINED_CAPACITY: usize = 256;
 /// The maximum number of last-change LSNs that a shard stores. At this limit they are discarded, and the shard's
 /// `default_last_change` is raised to cover them.
-const MAX_CHANGES: usize = 4 * 1024;
+const MAX_LAST_CHANGE_LSNS: usize = 4 * 1024;
 
 /// The catalog cache of one database. The cache of database 0 serves the shared catalogs.
 #[derive(Debug, Default)]
 pub struct DatabaseCache {
-    shards: [RwLock<Shard>; SHARDS],
+    shards: [RwLock<Shard>; SHARD_COUNT],
     /// The highest LSN of a commit that changed the catalogs.
-    last_change: AtomicU64,
+    last_change_lsn: AtomicU64,
     /// The number of catalog-changing commits in progress.
-    committing: AtomicU64,
+    commits_in_progress: AtomicU64,
 }
 
 impl DatabaseCache {
     fn shard(&self, key: &KeyRef<'_>) -> &RwLock<Shard> {
         // The hash map uses the lowest and highest bits, so the bits used here are independent of its buckets.
-        &self.shards[(key.hash_code() >> 40) as usize % SHARDS]
+        &self.shards[(key.hash_code() >> 40) as usize % SHARD_COUNT]
     }
 
     /// Returns the cached result if it is valid for a snapshot at LSN `snapshot` (rule 4 in the module documentation).
@@ -276,11 +288,11 @@ impl DatabaseCache {
     /// is committing (rule 5 in the module documentation).
     pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, result: LookupResult) {
         let mut shard = self.shard(key).write();
-        let valid_from = shard.last_change(key);
-        if shard.pending.contains_key(key) || valid_from > snapshot {
+        let valid_from = shard.last_change_lsn(key);
+        if shard.pending_change_counts.contains_key(key) || valid_from > snapshot {
             return;
         }
-        if shard.entries.len() >= MAX_ENTRIES {
+        if shard.entries.len() >= MAX_SHARD_ENTRIES {
             shard.entries.clear();
         }
         shard.entries.insert(key.to_key(), Entry { valid_from, result });
@@ -289,13 +301,13 @@ impl DatabaseCache {
     /// Whether the key has not changed after `version` and has no pending change.
     pub(crate) fn is_unchanged(&self, key: &KeyRef<'_>, version: Lsn) -> bool {
         let shard = self.shard(key).read();
-        !shard.pending.contains_key(key) && shard.last_change(key) <= version
+        !shard.pending_change_counts.contains_key(key) && shard.last_change_lsn(key) <= version
     }
 
     /// Marks the key as having a pending change, and removes its entry (rule 2 in the module documentation).
     fn begin_change(&self, key: &Key) {
         let mut shard = self.shard(&key.as_ref()).write();
-        *shard.pending.entry(key.clone()).or_insert(0) += 1;
+        *shard.pending_change_counts.entry(key.clone()).or_insert(0) += 1;
         shard.entries.remove(key);
     }
 
@@ -303,15 +315,15 @@ impl DatabaseCache {
     /// documentation).
     fn end_change(&self, key: &Key, committed: Option<Lsn>) {
         let mut shard = self.shard(&key.as_ref()).write();
-        let count = shard.pending.get_mut(key).expect("an ending key is pending");
+        let count = shard.pending_change_counts.get_mut(key).expect("an ending key is pending");
         *count -= 1;
         if *count == 0 {
-            shard.pending.remove(key);
+            shard.pending_change_counts.remove(key);
         }
         let Some(lsn) = committed else { return };
-        if shard.last_changes.len() >= MAX_CHANGES {
+        if shard.last_changes.len() >= MAX_LAST_CHANGE_LSNS {
             let highest = shard.last_changes.values().copied().max().unwrap_or(Lsn::ZERO);
-            shard.floor = shard.floor.max(highest);
+            shard.default_last_change = shard.default_last_change.max(highest);
             shard.last_changes.clear();
         }
         let last = shard.last_changes.entry(key.clone()).or_insert(lsn);
@@ -321,23 +333,23 @@ impl DatabaseCache {
     /// Returns the LSN of the last catalog change, if a snapshot at `snapshot` includes it. Two snapshots with the same
     /// result see identical catalogs. Returns `None` while a change is committing.
     #[inline]
-    pub fn version(&self, snapshot: Lsn) -> Option<Lsn> {
-        // The order of the loads matters: if no commit is in progress, `last_change` covers every commit that a
+    pub fn visible_catalog_version(&self, snapshot: Lsn) -> Option<Lsn> {
+        // The order of the loads matters: if no commit is in progress, `last_change_lsn` covers every commit that a
         // snapshot can include (rule 2).
-        if self.committing.load(Ordering::Acquire) != 0 {
+        if self.commits_in_progress.load(Ordering::Acquire) != 0 {
             return None;
         }
-        let last = Lsn::new(self.last_change.load(Ordering::Acquire));
+        let last = Lsn::new(self.last_change_lsn.load(Ordering::Acquire));
         (last <= snapshot).then_some(last)
     }
 
     /// Invalidates every key as of `lsn`, which no snapshot includes yet. This applies rules 2 and 3 of the module
     /// documentation to all keys at once.
     pub(crate) fn invalidate(&self, lsn: Lsn) {
-        self.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
+        self.last_change_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
         for shard in &self.shards {
             let mut shard = shard.write();
-            shard.floor = shard.floor.max(lsn);
+            shard.default_last_change = shard.default_last_change.max(lsn);
             shard.entries.clear();
             shard.entries.shrink_to(RETAINED_CAPACITY);
         }
@@ -357,9 +369,9 @@ impl DatabaseCache {
 #[must_use = "keys stay pending until the transaction's end is told"]
 pub struct PendingInvalidations {
     keys: Vec<Key>,
-    database: Arc<DatabaseCache>,
-    shared: Arc<DatabaseCache>,
-    commit: Option<Lsn>,
+    database_cache: Arc<DatabaseCache>,
+    shared_cache: Arc<DatabaseCache>,
+    commit_lsn: Option<Lsn>,
 }
 
 impl PendingInvalidations {
@@ -367,39 +379,40 @@ impl PendingInvalidations {
     /// record is appended.
     pub fn begin(
         keys: Vec<Key>,
-        database: Arc<DatabaseCache>,
-        shared: Arc<DatabaseCache>,
+        database_cache: Arc<DatabaseCache>,
+        shared_cache: Arc<DatabaseCache>,
     ) -> PendingInvalidations {
-        let pending = PendingInvalidations { keys, database, shared, commit: None };
-        pending.shared.committing.fetch_add(1, Ordering::AcqRel);
-        pending.database.committing.fetch_add(1, Ordering::AcqRel);
+        let pending = PendingInvalidations { keys, database_cache, shared_cache, commit_lsn: None };
+        pending.shared_cache.commits_in_progress.fetch_add(1, Ordering::AcqRel);
+        pending.database_cache.commits_in_progress.fetch_add(1, Ordering::AcqRel);
         for key in &pending.keys {
-            pending.cache(key).begin_change(key);
+            pending.cache_for_key(key).begin_change(key);
         }
         pending
     }
 
-    fn cache(&self, key: &Key) -> &DatabaseCache {
-        if key.lookup.is_shared() { &self.shared } else { &self.database }
+    fn cache_for_key(&self, key: &Key) -> &DatabaseCache {
+        if key.lookup.is_shared() { &self.shared_cache } else { &self.database_cache }
     }
 
     /// Records that the transaction committed at `lsn`.
-    pub fn committed(mut self, lsn: Lsn) {
-        self.commit = Some(lsn);
+    pub fn mark_committed(mut self, lsn: Lsn) {
+        self.commit_lsn = Some(lsn);
     }
 }
 
 impl Drop for PendingInvalidations {
     fn drop(&mut self) {
         for key in &self.keys {
-            self.cache(key).end_change(key, self.commit);
+            self.cache_for_key(key).end_change(key, self.commit_lsn);
         }
         let touched = |shared| self.keys.iter().any(|key| key.lookup.is_shared() == shared);
-        for (cache, touched) in [(&self.shared, touched(true)), (&self.database, touched(false))] {
-            if let Some(lsn) = self.commit.filter(|_| touched) {
-                cache.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
+        for (cache, touched) in [(&self.shared_cache, touched(true)), (&self.database_cache, touched(false))]
+        {
+            if let Some(lsn) = self.commit_lsn.filter(|_| touched) {
+                cache.last_change_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             }
-            cache.committing.fetch_sub(1, Ordering::AcqRel);
+            cache.commits_in_progress.fetch_sub(1, Ordering::AcqRel);
         }
     }
 }
@@ -419,26 +432,29 @@ mod tests {
         }
     }
 
-    fn caches() -> (Arc<DatabaseCache>, Arc<DatabaseCache>) {
+    fn new_caches() -> (Arc<DatabaseCache>, Arc<DatabaseCache>) {
         Default::default()
     }
 
     #[test]
     fn entry_is_valid_for_snapshots_at_or_after_its_last_change() {
-        let (own, shared) = caches();
-        let key = KeyRef::name(Lookup::RelationByName, 2200, "t");
+        let (own, shared) = new_caches();
+        let key = KeyRef::by_name(LookupKind::RelationByName, 2200, "t");
         own.put(&key, lsn(5), LookupResult::Oid(1));
         assert_eq!(cached_oid(&own, &key, 1), Some(1), "nothing ever changed");
 
-        assert_eq!(own.version(lsn(9)), Some(lsn(0)));
+        assert_eq!(own.visible_catalog_version(lsn(9)), Some(lsn(0)));
         let pending = PendingInvalidations::begin(vec![key.to_key()], own.clone(), shared.clone());
         assert_eq!(cached_oid(&own, &key, 9), None);
         own.put(&key, lsn(9), LookupResult::Oid(1));
         assert_eq!(cached_oid(&own, &key, 9), None, "a pending key is not kept");
-        assert_eq!(own.version(lsn(9)), None, "a change is under way");
-        pending.committed(lsn(10));
-        assert_eq!((own.version(lsn(9)), own.version(lsn(11))), (None, Some(lsn(10))));
-        assert_eq!(shared.version(lsn(9)), Some(lsn(0)));
+        assert_eq!(own.visible_catalog_version(lsn(9)), None, "a change is under way");
+        pending.mark_committed(lsn(10));
+        assert_eq!(
+            (own.visible_catalog_version(lsn(9)), own.visible_catalog_version(lsn(11))),
+            (None, Some(lsn(10)))
+        );
+        assert_eq!(shared.visible_catalog_version(lsn(9)), Some(lsn(0)));
 
         own.put(&key, lsn(9), LookupResult::Oid(1));
         assert_eq!(cached_oid(&own, &key, 9), None, "an older reader's answer is not kept");
@@ -449,25 +465,28 @@ mod tests {
 
     #[test]
     fn abort_only_removes_the_entry() {
-        let (own, shared) = caches();
-        let key = KeyRef::oid(Lookup::RoleByOid, 10);
+        let (own, shared) = new_caches();
+        let key = KeyRef::by_oid(LookupKind::RoleByOid, 10);
         shared.put(&key, lsn(5), LookupResult::Oid(1));
         drop(PendingInvalidations::begin(vec![key.to_key()], own.clone(), shared.clone()));
-        assert_eq!((own.version(lsn(0)), shared.version(lsn(0))), (Some(lsn(0)), Some(lsn(0))));
+        assert_eq!(
+            (own.visible_catalog_version(lsn(0)), shared.visible_catalog_version(lsn(0))),
+            (Some(lsn(0)), Some(lsn(0)))
+        );
         shared.put(&key, lsn(1), LookupResult::Oid(1));
         assert_eq!(cached_oid(&shared, &key, 1), Some(1));
     }
 
     #[test]
-    fn discarding_last_change_lsns_raises_the_floor() {
-        let (own, shared) = caches();
+    fn discarding_last_change_lsns_raises_the_default_lsn() {
+        let (own, shared) = new_caches();
         let change = |n: u64| {
-            let key = KeyRef::oid(Lookup::TypeByOid, n as Oid).to_key();
-            PendingInvalidations::begin(vec![key], own.clone(), shared.clone()).committed(lsn(n));
+            let key = KeyRef::by_oid(LookupKind::TypeByOid, n as Oid).to_key();
+            PendingInvalidations::begin(vec![key], own.clone(), shared.clone()).mark_committed(lsn(n));
         };
         (1..=200_000).for_each(change);
         for n in [1, 1000, 199_999] {
-            let key = KeyRef::oid(Lookup::TypeByOid, n);
+            let key = KeyRef::by_oid(LookupKind::TypeByOid, n);
             own.put(&key, lsn(u64::from(n) - 1), LookupResult::Oid(n));
             assert_eq!(cached_oid(&own, &key, 200_000), None, "{n} changed after that snapshot");
             own.put(&key, lsn(200_000), LookupResult::Oid(n));

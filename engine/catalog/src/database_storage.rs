@@ -2,8 +2,10 @@
 
 use crate::page_store::{PageStore, open_catalog, scan_heap};
 use crate::rows::{CatalogRow, PgClass, PgCollation};
-use crate::storage_numbers::{has_system_node, node_of, system_node, unshared_system_relations};
-use crate::store::{WriteStore, catalog_of};
+use crate::storage_numbers::{
+    has_bootstrap_storage, rel_node_for_class, system_rel_node, unshared_system_relations,
+};
+use crate::store::{WriteStore, catalog_for_row_type};
 use redoubt_access::{Engine, visit_blocks};
 use redoubt_buffer::{Access, PinnedPage, RelKey, RelNode};
 use redoubt_error::PgResult;
@@ -23,9 +25,9 @@ const CATALOG_PREFETCH_BLOCKS: u32 = 32;
 pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgResult<()> {
     let (engine, txn) = (store.engine(), store.txn());
     copy_system_relations(engine, txn, template, database)?;
-    let session = store.catalog().session(database);
+    let session = store.catalog().new_session(database);
     let target = PageStore::new(engine, store.catalog(), &session, txn, &store.snapshot());
-    let catalog = catalog_of::<PgClass>();
+    let catalog = catalog_for_row_type::<PgClass>();
     for (row, node) in user_relations(engine, template, &store.snapshot())? {
         let copy = RelNode(store.allocate_oid()?);
         copy_relation(engine, txn, node, copy)?;
@@ -47,16 +49,21 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
 /// # Errors
 /// Fails if a catalog page cannot be read or written.
 pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str) -> PgResult<()> {
-    let session = store.catalog().session(database);
+    let session = store.catalog().new_session(database);
     let target = PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot());
-    for oid in redoubt_functions::collation::ENGLISH {
+    for oid in redoubt_functions::collation::EN_US_OIDS {
         let key = [redoubt_functions::Datum::Oid(oid)];
         for (id, old) in
             crate::store::probe_rows::<PgCollation>(&target, crate::index_oids::COLLATION_OID, &key)?
         {
             if old.collversion.as_deref() != Some(version) {
                 let new = PgCollation { collversion: Some(version.into()), ..old.clone() };
-                target.update(catalog_of::<PgCollation>(), id, &old.to_datums(), &new.to_datums())?;
+                target.update(
+                    catalog_for_row_type::<PgCollation>(),
+                    id,
+                    &old.to_datums(),
+                    &new.to_datums(),
+                )?;
             }
         }
     }
@@ -66,7 +73,7 @@ pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str
 /// Starts prefetching the catalogs that nearly every statement reads, unless they are already open. Otherwise each
 /// would cost the first statement several round trips.
 pub fn prefetch_catalogs(engine: &Engine, database: Oid) {
-    const NAMES: [&str; 16] = [
+    const PREFETCHED_CATALOGS: [&str; 16] = [
         "pg_class",
         "pg_attribute",
         "pg_namespace",
@@ -84,12 +91,14 @@ pub fn prefetch_catalogs(engine: &Engine, database: Oid) {
         "pg_statistic",
         "pg_statistic_ext",
     ];
-    let catalogs = crate::system::system_catalogs().iter().filter(|catalog| NAMES.contains(&catalog.name));
+    let catalogs =
+        crate::system::system_catalogs().iter().filter(|catalog| PREFETCHED_CATALOGS.contains(&catalog.name));
     let relations =
         catalogs.flat_map(|catalog| catalog.indexes.iter().map(|index| index.oid).chain([catalog.oid]));
-    engine
-        .space()
-        .open_ahead(relations.map(|relation| system_node(database, relation)), CATALOG_PREFETCH_BLOCKS);
+    engine.space().prefetch_relations(
+        relations.map(|relation| system_rel_node(database, relation)),
+        CATALOG_PREFETCH_BLOCKS,
+    );
 }
 
 /// Frees the storage of a dropped database.
@@ -101,7 +110,7 @@ pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<(
         store.drop_storage(node)?;
     }
     for relation in unshared_system_relations() {
-        store.drop_storage(system_node(database, relation))?;
+        store.drop_storage(system_rel_node(database, relation))?;
     }
     Ok(())
 }
@@ -111,14 +120,14 @@ pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<(
 ///
 /// # Errors
 /// Fails if a catalog page cannot be read.
-pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
+pub fn database_page_count(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
     let engine = store.engine();
     let space = engine.space();
     let mut nodes: HashSet<RelNode> =
-        unshared_system_relations().map(|relation| system_node(database, relation)).collect();
+        unshared_system_relations().map(|relation| system_rel_node(database, relation)).collect();
     nodes.extend(user_relations(engine, database, &store.snapshot())?.into_iter().map(|(_, node)| node));
     let mut pages = 0;
-    for key in nodes.into_iter().flat_map(|node| space.forks_of(node)) {
+    for key in nodes.into_iter().flat_map(|node| space.relation_forks(node)) {
         if let Some(relation) = space.relation(key)? {
             pages += i64::from(space.nblocks(&relation));
         }
@@ -139,14 +148,14 @@ pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool>
 /// # Errors
 /// Fails if a catalog page cannot be read.
 pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<(PgClass, Option<RelNode>)>> {
-    let (catalog, mut relations) = (catalog_of::<PgClass>(), Vec::new());
+    let (catalog, mut relations) = (catalog_for_row_type::<PgClass>(), Vec::new());
     scan_heap(
         open_catalog(store.engine(), database, catalog)?,
         catalog,
         &store.snapshot(),
         &mut |_, row| {
             let row = PgClass::from_datums(row)?;
-            let node = row.has_storage().then(|| node_of(&row, database));
+            let node = row.has_storage().then(|| rel_node_for_class(&row, database));
             relations.push((row, node));
             Ok(())
         },
@@ -157,13 +166,13 @@ pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<
 /// Returns a database's relations that have storage, with their relfilenodes. Shared relations and system relations
 /// still at their bootstrap relfilenode are excluded.
 fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResult<Vec<(PgClass, RelNode)>> {
-    let catalog = catalog_of::<PgClass>();
+    let catalog = catalog_for_row_type::<PgClass>();
     let heap = open_catalog(engine, database, catalog)?;
     let mut relations = Vec::new();
     scan_heap(heap, catalog, snapshot, &mut |_, row| {
         let row = PgClass::from_datums(row)?;
-        let node = node_of(&row, database);
-        if row.has_storage() && !row.relisshared && !has_system_node(&row) {
+        let node = rel_node_for_class(&row, database);
+        if row.has_storage() && !row.relisshared && !has_bootstrap_storage(&row) {
             relations.push((row, node));
         }
         Ok(())
@@ -173,12 +182,12 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
 
 /// Copies the system relations of database `from` to database `to`.
 pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: Oid) -> PgResult<()> {
-    engine.space().open_ahead(
-        unshared_system_relations().map(|relation| system_node(from, relation)),
+    engine.space().prefetch_relations(
+        unshared_system_relations().map(|relation| system_rel_node(from, relation)),
         CATALOG_PREFETCH_BLOCKS,
     );
     for relation in unshared_system_relations() {
-        copy_relation(engine, txn, system_node(from, relation), system_node(to, relation))?;
+        copy_relation(engine, txn, system_rel_node(from, relation), system_rel_node(to, relation))?;
     }
     Ok(())
 }
@@ -187,7 +196,7 @@ pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: O
 /// adjustment.
 fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgResult<()> {
     let space = engine.space();
-    for key in space.forks_of(from) {
+    for key in space.relation_forks(from) {
         let source = space.existing_relation(key)?;
         let target = space.create_relation(RelKey { node: to, fork: key.fork }, txn.xid()?.get())?;
         visit_blocks(space, &source, 0..source.nblocks(), Access::Once, |block, page| {
@@ -203,22 +212,22 @@ fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgRe
 /// Copies a page's items to the same slots of a newly allocated page.
 fn copy_items(engine: &Engine, from: &Page, to: &PinnedPage) -> PgResult<()> {
     /// The size of one logged page operation, excluding the item that it inserts.
-    const OP_BYTES: usize = 16;
+    const OP_OVERHEAD_BYTES: usize = 16;
     let slots = from.slot_count();
     if slots == 0 {
         return Ok(());
     }
-    let bytes = (0..slots).map(|slot| from.item(slot).map_or(0, <[u8]>::len) + 2 * OP_BYTES).sum();
+    let bytes = (0..slots).map(|slot| from.item(slot).map_or(0, <[u8]>::len) + 2 * OP_OVERHEAD_BYTES).sum();
     let mut mtr = engine.pool().begin_mtr(1, bytes)?;
     let page = mtr.latch(to);
     for slot in 0..slots {
         let bytes = from.item(slot).unwrap_or_default();
-        mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
+        mtr.change(page, &Op::InsertItem { slot, bytes, shifts_slots: false });
     }
     // Unused slots between used ones were filled temporarily so that the later slots could be inserted. Delete them
     // now.
     for slot in (0..slots).filter(|slot| from.item(*slot).is_none()) {
-        mtr.change(page, &Op::DeleteItem { slot, shift: false });
+        mtr.change(page, &Op::DeleteItem { slot, shifts_slots: false });
     }
     mtr.commit();
     Ok(())

@@ -38,14 +38,14 @@ pub use address::{DependencyKind, ObjectAddress};
 pub use columns::{NewColumn, system_column};
 pub use constraints::NewConstraint;
 pub use databases::NewDatabase;
-pub use default_privileges::same_items;
+pub use default_privileges::have_same_items;
 pub use delete::{DeletionBehavior, DropResult};
 pub use extensions::ExtensionScript;
 pub use foreign_keys::NewForeignKey;
 pub use functions::NewFunction;
-pub use identity::Identity;
+pub use identity::ObjectIdentity;
 pub use indexes::{NewIndex, NewIndexColumn};
-pub use journal::{DroppedObject, Journal};
+pub use journal::{DdlJournal, DroppedObject};
 pub use large_objects::MAX_LARGE_OBJECT_BYTES;
 pub use objects::ObjectDependencies;
 pub use operators::{NewOperator, OperatorKey};
@@ -56,7 +56,7 @@ pub use sequences::NewSequence;
 pub use types::{EnumLabelPosition, NewDomain};
 
 use crate::rows::CatalogRow;
-use crate::store::{RowId, WriteStore, catalog_of, probe_rows};
+use crate::store::{RowId, WriteStore, catalog_for_row_type, probe_rows};
 use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
@@ -125,18 +125,18 @@ pub const MAX_NAME_BYTES: usize = 63;
 #[derive(Clone, Copy)]
 pub struct Ddl<'a> {
     store: &'a dyn WriteStore,
-    path: &'a [Oid],
+    search_path: &'a [Oid],
 }
 
 impl<'a> Ddl<'a> {
     /// Creates a handle that writes to `store`. `path` is the search path, which determines whether object names in
     /// messages are schema-qualified.
-    pub fn new(store: &'a dyn WriteStore, path: &'a [Oid]) -> Self {
-        Ddl { store, path }
+    pub fn new(store: &'a dyn WriteStore, search_path: &'a [Oid]) -> Self {
+        Ddl { store, search_path }
     }
 
     /// Returns a view of the catalogs that includes all changes so far.
-    pub fn view(&self) -> CatalogView<'a> {
+    pub fn catalog_view(&self) -> CatalogView<'a> {
         self.store.view()
     }
 
@@ -145,7 +145,7 @@ impl<'a> Ddl<'a> {
     /// # Errors
     /// Same as [`WriteStore::insert`].
     pub fn insert<R: CatalogRow>(&self, row: &R) -> PgResult<RowId> {
-        self.store.insert(catalog_of::<R>(), &row.to_datums())
+        self.store.insert(catalog_for_row_type::<R>(), &row.to_datums())
     }
 
     /// Replaces a previously read row.
@@ -153,7 +153,7 @@ impl<'a> Ddl<'a> {
     /// # Errors
     /// Same as [`WriteStore::update`].
     pub fn update<R: CatalogRow>(&self, id: RowId, old: &R, new: &R) -> PgResult<()> {
-        self.store.update(catalog_of::<R>(), id, &old.to_datums(), &new.to_datums())?;
+        self.store.update(catalog_for_row_type::<R>(), id, &old.to_datums(), &new.to_datums())?;
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl<'a> Ddl<'a> {
     /// # Errors
     /// Same as [`WriteStore::delete`].
     pub fn remove<R: CatalogRow>(&self, id: RowId, old: &R) -> PgResult<()> {
-        self.store.delete(catalog_of::<R>(), id, &old.to_datums())
+        self.store.delete(catalog_for_row_type::<R>(), id, &old.to_datums())
     }
 
     /// Returns the rows, with their row IDs, that match `key` on the leading columns of a system index.
@@ -177,7 +177,7 @@ impl<'a> Ddl<'a> {
     ///
     /// # Errors
     /// `XX000` if it does not. Also fails if a catalog page cannot be read.
-    pub fn find_oid<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<(RowId, R)> {
+    pub fn find_by_oid<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<(RowId, R)> {
         self.find(index, &[Datum::Oid(oid)])?
             .pop()
             .ok_or_else(|| PgError::internal(format!("could not find tuple {oid} in {}", R::CATALOG.name)))
@@ -187,13 +187,13 @@ impl<'a> Ddl<'a> {
     ///
     /// # Errors
     /// Same as [`Ddl::find_by_oid`] and [`Ddl::update`].
-    pub fn change<R: CatalogRow + Clone>(
+    pub fn update_by_oid<R: CatalogRow + Clone>(
         &self,
         index: Oid,
         oid: Oid,
         edit: impl FnOnce(&mut R),
     ) -> PgResult<()> {
-        let (id, old) = self.find_oid::<R>(index, oid)?;
+        let (id, old) = self.find_by_oid::<R>(index, oid)?;
         let mut new = old.clone();
         edit(&mut new);
         self.update(id, &old, &new)
@@ -204,16 +204,16 @@ impl<'a> Ddl<'a> {
     ///
     /// # Errors
     /// Same as [`Ddl::find_by_oid`] and [`WriteStore::overwrite`].
-    pub fn overwrite<R: CatalogRow + Clone>(
+    pub fn update_in_place<R: CatalogRow + Clone>(
         &self,
         index: Oid,
         oid: Oid,
         edit: impl FnOnce(&mut R),
     ) -> PgResult<()> {
-        let (id, old) = self.find_oid::<R>(index, oid)?;
+        let (id, old) = self.find_by_oid::<R>(index, oid)?;
         let mut new = old.clone();
         edit(&mut new);
-        self.store.overwrite(catalog_of::<R>(), id, &old.to_datums(), &new.to_datums())
+        self.store.overwrite(catalog_for_row_type::<R>(), id, &old.to_datums(), &new.to_datums())
     }
 
     /// Deletes all rows that match `key` on the leading columns of a system index.

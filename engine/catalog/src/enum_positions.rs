@@ -14,7 +14,7 @@ use redoubt_functions::{Datum, EnumValue, Oid};
 /// Controls how the OID of a new enum label is chosen when the label has the same sort position as a neighbor, so that
 /// OIDs decide their order. The free OID range is divided by this number, and that small share is left on the side
 /// where no further labels are expected.
-const GAP_DIVISOR: u64 = 32;
+const OID_GAP_DIVISOR: u64 = 32;
 
 impl CatalogView<'_> {
     /// Whether an enum was renumbered, so that the positions in its values differ from `enumsortorder`.
@@ -22,35 +22,35 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn is_renumbered_enum(&self, type_oid: Oid) -> PgResult<bool> {
-        Ok(!self.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &key(type_oid))?.is_empty())
+        Ok(!self.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &positions_row_key(type_oid))?.is_empty())
     }
 }
 
 /// Returns the index key of the `pg_seclabel` row that stores a type's label positions.
-pub(crate) fn key(type_oid: Oid) -> [Datum; 2] {
+pub(crate) fn positions_row_key(type_oid: Oid) -> [Datum; 2] {
     [type_oid, PgEnum::CATALOG.oid].map(Datum::Oid)
 }
 
 /// Builds the `pg_seclabel` row that stores the positions of `members`, which are listed oldest first.
-pub(crate) fn to_row(type_oid: Oid, members: &[EnumValue]) -> PgSeclabel {
-    let pairs = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.oid, member.sort)));
+pub(crate) fn positions_to_row(type_oid: Oid, members: &[EnumValue]) -> PgSeclabel {
+    let pairs = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.oid, member.sort_order)));
     let (provider, label) = ("redoubt".into(), pairs.join(" ").into());
     PgSeclabel { objoid: type_oid, classoid: PgEnum::CATALOG.oid, objsubid: 0, provider, label }
 }
 
 /// Parses an enum's label positions from the rows found under [`positions_row_key`]. The result is empty if the type
 /// was never renumbered.
-pub(crate) fn from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
+pub(crate) fn positions_from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
     let read = |pair: &str| {
         let (oid, sort) = pair.split_once('=')?;
-        Some(EnumValue { oid: oid.parse().ok()?, sort: sort.parse().ok()? })
+        Some(EnumValue { oid: oid.parse().ok()?, sort_order: sort.parse().ok()? })
     };
     let members: Option<_> = rows.iter().flat_map(|row| row.label.split(' ')).map(read).collect();
     members.ok_or_else(|| PgError::internal("the positions of an enum's labels are damaged"))
 }
 
 /// Returns a sort position between two neighbors, or `None` if a float cannot represent one.
-pub(crate) fn number_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
+pub(crate) fn sort_position_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
     let number = match neighbours {
         [None, None] => 1.0,
         [None, Some(first)] => first - 1.0,
@@ -63,17 +63,22 @@ pub(crate) fn number_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
 /// Returns candidate (sort position, OID) pairs for a new enum label between two labels that have no free position
 /// between them, best first. Labels tend to be added in series: `ascends` means that the next label is expected to sort
 /// after the new one.
-pub(crate) fn pairs_between(
+pub(crate) fn candidate_values_between(
     low: EnumValue,
     high: EnumValue,
     ascends: bool,
 ) -> impl Iterator<Item = EnumValue> {
     // Treat the OIDs at the higher position as continuing after those at the lower position.
-    let (from, to) =
-        (u64::from(low.oid), u64::from(high.oid) + (u64::from(low.sort < high.sort) << Oid::BITS));
+    let (from, to) = (
+        u64::from(low.oid),
+        u64::from(high.oid) + (u64::from(low.sort_order < high.sort_order) << Oid::BITS),
+    );
     let room = to.saturating_sub(from);
-    ((room / GAP_DIVISOR).max(1)..room).map(move |step| {
+    ((room / OID_GAP_DIVISOR).max(1)..room).map(move |step| {
         let at = if ascends { from + step } else { to - step };
-        EnumValue { oid: at as Oid, sort: if at >> Oid::BITS == 0 { low.sort } else { high.sort } }
+        EnumValue {
+            oid: at as Oid,
+            sort_order: if at >> Oid::BITS == 0 { low.sort_order } else { high.sort_order },
+        }
     })
 }

@@ -3,13 +3,13 @@
 
 use crate::initial_data;
 use crate::rows::{CatalogColumns, PgAttribute};
-use crate::system::{SystemCatalog, descriptor};
+use crate::system::{SystemCatalog, tuple_descriptor};
 use redoubt_functions::types::{INT4, TEXT};
 use std::sync::LazyLock;
 
 /// The names and columns of the `information_schema` tables that describe SQL conformance. A column is listed with the
 /// base type of its domain.
-pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
+pub(crate) static CONFORMANCE_TABLES: [CatalogColumns; 4] = [
     CatalogColumns {
         oid: 13391,
         name: "sql_features",
@@ -61,11 +61,11 @@ pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
             oid: columns.oid,
             name: columns.name,
             shared: false,
-            desc: descriptor(columns.oid, &attributes),
+            desc: tuple_descriptor(columns.oid, &attributes),
             columns: *columns,
             indexes: Vec::new(),
         };
-        FEATURE_TABLES.iter().map(table).collect()
+        CONFORMANCE_TABLES.iter().map(table).collect()
     });
     &TABLES
 }
@@ -80,7 +80,7 @@ mod tests {
             let names: Vec<&str> = table.desc.attrs.iter().map(|column| &*column.name).collect();
             let expected: Vec<&str> = table.columns.columns.iter().map(|(name, _)| *name).collect();
             assert_eq!(names, expected, "{}", table.name);
-            assert!(!initial_data::rows(&table.columns).is_empty(), "{}", table.name);
+            assert!(!initial_data::initial_rows(&table.columns).is_empty(), "{}", table.name);
         }
     }
 }

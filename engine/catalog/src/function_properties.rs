@@ -42,7 +42,7 @@ impl Volatility {
 
 /// The state that a function call reads or changes besides its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum FunctionEffect {
     /// The call may do anything that its volatility allows, except run queries.
     Unknown,
     /// The call reads settings or the catalogs, and changes nothing.
@@ -51,7 +51,7 @@ pub enum Effect {
     Independent,
     /// The call returns the next value of a series, as `nextval` does. The only requirement is that such calls are
     /// evaluated in order.
-    Generates,
+    GeneratesNextValue,
     /// The call runs user code or a query, which may do anything.
     RunsQueries,
 }
@@ -66,14 +66,14 @@ pub enum FailureMode {
     /// The call fails only if the second argument, a LIKE pattern, ends with its escape character.
     TrailingEscape,
     /// The call can fail, mainly when the last argument, a divisor, is zero.
-    Division,
+    DivisionByZero,
     /// The call may fail; the conditions are unknown.
-    Possible,
+    MayFail,
 }
 
 /// A function's volatility, side effects and failure conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Properties {
+pub struct FunctionProperties {
     /// The declared volatility.
     pub volatility: Volatility,
     /// Whether the function is implemented by the server or a built-in extension, rather than by user code.
@@ -81,16 +81,16 @@ pub struct Properties {
     /// Whether the function reveals nothing about its arguments except through its result.
     pub is_leakproof: bool,
     /// The state that the function reads or changes besides its arguments.
-    pub effect: Effect,
+    pub effect: FunctionEffect,
     /// The conditions under which the function can fail.
-    pub failure: FailureMode,
+    pub failure_mode: FailureMode,
 }
 
-impl Properties {
+impl FunctionProperties {
     /// Returns the properties of a built-in operation that has no `pg_proc` row.
     pub fn native(volatility: Volatility) -> Self {
-        let (effect, failure) = (Effect::Unknown, FailureMode::Possible);
-        Self { volatility, is_native: true, is_leakproof: false, effect, failure }
+        let (effect, failure_mode) = (FunctionEffect::Unknown, FailureMode::MayFail);
+        Self { volatility, is_native: true, is_leakproof: false, effect, failure_mode }
     }
 
     /// Whether the function is declared VOLATILE.
@@ -106,9 +106,9 @@ impl Properties {
 
 /// The symbols of the built-in functions that have each known effect. Extension symbols are listed without their
 /// argument types.
-const EFFECTS: [(Effect, &str); 4] = [
+const SYMBOLS_BY_EFFECT: [(FunctionEffect, &str); 4] = [
     (
-        Effect::ReadsSettings,
+        FunctionEffect::ReadsSettings,
         "show_config_by_name show_config_by_name_missing_ok text_concat text_format text_format_nv
          extract_timestamptz timestamptz_part timestamp_to_char timestamptz_to_char interval_to_char
          numeric_to_char int4_to_char int8_to_char float4_to_char float8_to_char
@@ -116,12 +116,15 @@ const EFFECTS: [(Effect, &str); 4] = [
          pg_trgm:strict_word_similarity_op pg_trgm:strict_word_similarity_commutator_op",
     ),
     (
-        Effect::Independent,
+        FunctionEffect::Independent,
         "now gen_random_uuid uuidv7 uuidv7_interval pgcrypto:gen_random_uuid uuid-ossp:uuid_generate_v4",
     ),
-    (Effect::Generates, "nextval_oid clock_timestamp drandom int4random int8random numeric_random"),
     (
-        Effect::RunsQueries,
+        FunctionEffect::GeneratesNextValue,
+        "nextval_oid clock_timestamp drandom int4random int8random numeric_random",
+    ),
+    (
+        FunctionEffect::RunsQueries,
         "query_to_xml query_to_xmlschema query_to_xml_and_xmlschema cursor_to_xml cursor_to_xmlschema
          table_to_xml table_to_xmlschema table_to_xml_and_xmlschema
          schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema
@@ -133,7 +136,7 @@ const EFFECTS: [(Effect, &str); 4] = [
 
 /// The symbols of the built-in functions that have each known failure mode. Leakproof functions never fail and need no
 /// entry. A `*` in a symbol expands to the name of each of the six comparison operators.
-const FAILURES: [(FailureMode, &str); 4] = [
+const SYMBOLS_BY_FAILURE_MODE: [(FailureMode, &str); 4] = [
     (
         FailureMode::Never,
         "numeric_* enum_* jsonb_* array_* range_* multirange_* tsvector_* tsquery_* citext:citext_*
@@ -146,7 +149,7 @@ const FAILURES: [(FailureMode, &str); 4] = [
     (FailureMode::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
     (FailureMode::TrailingEscape, "textlike textnlike"),
     (
-        FailureMode::Division,
+        FailureMode::DivisionByZero,
         "int2div int24div int28div int42div int4div int48div int82div int84div int8div int2mod int4mod int8mod
          float4div float48div float84div float8div numeric_div numeric_div_trunc numeric_mod interval_div
          cash_div_cash cash_div_flt4 cash_div_flt8 cash_div_int2 cash_div_int4 cash_div_int8
@@ -154,7 +157,7 @@ const FAILURES: [(FailureMode, &str); 4] = [
     ),
 ];
 
-fn by_symbol<T: Copy>(table: &[(T, &str)]) -> FxHashMap<String, T> {
+fn index_by_symbol<T: Copy>(table: &[(T, &str)]) -> FxHashMap<String, T> {
     let mut found = FxHashMap::default();
     for (property, symbols) in table {
         for symbol in symbols.split_whitespace() {
@@ -173,15 +176,18 @@ impl PgProc {
     }
 
     /// Returns the function's behavioral properties.
-    pub fn properties(&self) -> Properties {
+    pub fn properties(&self) -> FunctionProperties {
         /// The OIDs of the languages `internal` and `c`.
         const NATIVE_LANGUAGES: [Oid; 2] = [12, 13];
-        static EFFECT: LazyLock<FxHashMap<String, Effect>> = LazyLock::new(|| by_symbol(&EFFECTS));
-        static FAILURE: LazyLock<FxHashMap<String, FailureMode>> = LazyLock::new(|| by_symbol(&FAILURES));
+        static EFFECT_BY_SYMBOL: LazyLock<FxHashMap<String, FunctionEffect>> =
+            LazyLock::new(|| index_by_symbol(&SYMBOLS_BY_EFFECT));
+        static FAILURE_MODE_BY_SYMBOL: LazyLock<FxHashMap<String, FailureMode>> =
+            LazyLock::new(|| index_by_symbol(&SYMBOLS_BY_FAILURE_MODE));
         let volatility = Volatility::from_letter(self.provolatile);
-        let declared = Properties { is_leakproof: self.proleakproof, ..Properties::native(volatility) };
+        let declared =
+            FunctionProperties { is_leakproof: self.proleakproof, ..FunctionProperties::native(volatility) };
         if !is_built_in(self.oid) && !NATIVE_LANGUAGES.contains(&self.prolang) {
-            return Properties { is_native: false, effect: Effect::RunsQueries, ..declared };
+            return FunctionProperties { is_native: false, effect: FunctionEffect::RunsQueries, ..declared };
         }
         let symbol = self.prosrc.split_once('(').map_or(&*self.prosrc, |(name, _)| name);
         // These functions are STABLE only because they read the time zone, the date style or the text search
@@ -190,11 +196,16 @@ impl PgProc {
             && is_built_in(self.oid)
             && [types::DATE, types::TIMESTAMP, types::TIMESTAMPTZ, types::INTERVAL, types::TSQUERY]
                 .contains(&self.prorettype);
-        let effect = EFFECT.get(symbol).copied().or(reads_settings.then_some(Effect::ReadsSettings));
-        let failure = if self.proleakproof { Some(FailureMode::Never) } else { FAILURE.get(symbol).copied() };
-        Properties {
-            effect: effect.unwrap_or(Effect::Unknown),
-            failure: failure.unwrap_or(FailureMode::Possible),
+        let effect =
+            EFFECT_BY_SYMBOL.get(symbol).copied().or(reads_settings.then_some(FunctionEffect::ReadsSettings));
+        let failure = if self.proleakproof {
+            Some(FailureMode::Never)
+        } else {
+            FAILURE_MODE_BY_SYMBOL.get(symbol).copied()
+        };
+        FunctionProperties {
+            effect: effect.unwrap_or(FunctionEffect::Unknown),
+            failure_mode: failure.unwrap_or(FailureMode::MayFail),
             ..declared
         }
     }
@@ -208,7 +219,10 @@ mod tests {
     fn listed_built_in_symbols_exist_in_pg_proc() {
         let facts = [include_str!("../facts/pg_proc.tsv"), include_str!("../facts/18/pg_proc.tsv")];
         let fields = rustc_hash::FxHashSet::from_iter(facts.iter().flat_map(|file| file.split('\t')));
-        for symbol in by_symbol(&EFFECTS).into_keys().chain(by_symbol(&FAILURES).into_keys()) {
+        for symbol in index_by_symbol(&SYMBOLS_BY_EFFECT)
+            .into_keys()
+            .chain(index_by_symbol(&SYMBOLS_BY_FAILURE_MODE).into_keys())
+        {
             let is_extensions = symbol.contains(':') || symbol.starts_with("crosstab");
             assert!(is_extensions || fields.contains(&*symbol), "{symbol}");
         }

@@ -6,8 +6,8 @@ use redoubt_functions::{Datum, key};
 
 /// Returns the encoded key of a catalog row in one of the catalog's indexes.
 pub(crate) fn index_key(catalog: &SystemCatalog, index: &SystemIndex, row: &[Datum]) -> PgResult<Vec<u8>> {
-    let values = index.key.iter().map(|column| (*column, &row[*column]));
-    encode(catalog, values)
+    let values = index.key_columns.iter().map(|column| (*column, &row[*column]));
+    encode_key_columns(catalog, values)
 }
 
 /// Returns the common prefix of all keys whose leading columns equal `values`.
@@ -16,10 +16,10 @@ pub(crate) fn index_prefix(
     index: &SystemIndex,
     values: &[Datum],
 ) -> PgResult<Vec<u8>> {
-    encode(catalog, index.key.iter().copied().zip(values))
+    encode_key_columns(catalog, index.key_columns.iter().copied().zip(values))
 }
 
-fn encode<'a>(
+fn encode_key_columns<'a>(
     catalog: &SystemCatalog,
     columns: impl Iterator<Item = (usize, &'a Datum)>,
 ) -> PgResult<Vec<u8>> {

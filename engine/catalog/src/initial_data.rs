@@ -19,8 +19,8 @@ const SQL_LANGUAGE: Oid = 14;
 ///
 /// # Panics
 /// If a file does not match its catalog. That is a bug, since the files are compiled into the binary.
-pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
-    match parse(catalog) {
+pub fn initial_rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
+    match parse_data_file(catalog) {
         Ok(rows) => rows,
         Err(error) => panic!("facts of {}: {}", catalog.name, error.message()),
     }
@@ -32,12 +32,12 @@ pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
 /// Same as [`initial_rows`].
 pub fn typed_rows<R: CatalogRow>() -> Vec<R> {
     let typed: PgResult<Vec<R>> =
-        rows(&R::CATALOG.in_current_version()).iter().map(|row| R::from_datums(row)).collect();
+        initial_rows(&R::CATALOG.in_current_version()).iter().map(|row| R::from_datums(row)).collect();
     typed.expect("the facts have the row struct's types")
 }
 
 /// Returns the OIDs of the members of a preinstalled extension.
-pub(crate) fn members_of(extension: Oid) -> Vec<Oid> {
+pub(crate) fn extension_member_oids(extension: Oid) -> Vec<Oid> {
     let rows = typed_rows::<PgDepend>();
     rows.iter().filter(|row| row.deptype == 'e' && row.refobjid == extension).map(|row| row.objid).collect()
 }
@@ -45,12 +45,12 @@ pub(crate) fn members_of(extension: Oid) -> Vec<Oid> {
 /// Returns a nonzero checksum of the initial data and of the bodies of system views and functions.
 pub(crate) fn checksum() -> u64 {
     let (facts, views): (Vec<_>, Vec<_>) =
-        (files::in_use().collect(), crate::system_views::sources().collect());
-    FxBuildHasher.hash_one((facts, views, crate::sql_bodies::BODIES)).max(1)
+        (files::current_version_files().collect(), crate::system_views::current_sql_files().collect());
+    FxBuildHasher.hash_one((facts, views, crate::sql_bodies::FUNCTION_BODIES)).max(1)
 }
 
-fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
-    let (header, lines) = files::lines(catalog.name);
+fn parse_data_file(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
+    let (header, lines) = files::header_and_rows(catalog.name);
     if lines.is_empty() {
         return Ok(Vec::new());
     }
@@ -67,9 +67,9 @@ fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
             return Err(PgError::internal(format!("wrong number of columns: {line}")));
         }
         if catalog.oid == PgProc::CATALOG.oid {
-            add_body(&mut row);
+            fill_function_body(&mut row);
         } else if catalog.oid == PgRewrite::CATALOG.oid {
-            add_view(&mut row)?;
+            fill_view_query(&mut row)?;
         }
         rows.push(row);
     }
@@ -77,7 +77,7 @@ fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
 }
 
 /// Fills in Redoubt's own body for a built-in SQL-language function.
-fn add_body(row: &mut [Datum]) {
+fn fill_function_body(row: &mut [Datum]) {
     const PROLANG: usize = 4;
     const PROSRC: usize = 25;
     assert_eq!(PgProc::CATALOG.columns[PROSRC].0, "prosrc");
@@ -87,7 +87,7 @@ fn add_body(row: &mut [Datum]) {
 }
 
 /// Fills in Redoubt's own query for a system view's rule.
-fn add_view(row: &mut [Datum]) -> PgResult<()> {
+fn fill_view_query(row: &mut [Datum]) -> PgResult<()> {
     const EV_CLASS: usize = 2;
     const EV_ACTION: usize = 7;
     assert_eq!(PgRewrite::CATALOG.columns[EV_ACTION].0, "ev_action");
@@ -102,21 +102,21 @@ fn add_view(row: &mut [Datum]) -> PgResult<()> {
         return Ok(());
     }
     let view = relation_name(row[EV_CLASS].as_oid()?);
-    let body = view.and_then(crate::system_views::body);
+    let body = view.and_then(crate::system_views::view_query);
     row[EV_ACTION] = Datum::text(body.ok_or_else(|| PgError::internal("a view has no query"))?);
     Ok(())
 }
 
 /// Returns the name of the built-in relation with this OID.
 fn relation_name(oid: Oid) -> Option<&'static str> {
-    static NAMES: PerVersion<FxHashMap<Oid, &str>> = PerVersion::new(|| {
+    static RELATION_NAMES: PerVersion<FxHashMap<Oid, &str>> = PerVersion::new(|| {
         let name = |line: &'static str| {
             let mut columns = line.split('\t');
             Some((columns.next()?.parse().ok()?, columns.next()?))
         };
-        files::lines("pg_class").1.into_iter().filter_map(name).collect()
+        files::header_and_rows("pg_class").1.into_iter().filter_map(name).collect()
     });
-    NAMES.get(&oid).copied()
+    RELATION_NAMES.get(&oid).copied()
 }
 
 /// Decodes the backslash escapes of COPY's text format.
@@ -141,11 +141,11 @@ fn parse_value(text: &str, type_oid: Oid) -> PgResult<Datum> {
     Ok(match type_oid {
         t::BOOL => Datum::Bool(text == "t"),
         t::CHAR => Datum::Char(text.bytes().next().unwrap_or(0)),
-        t::INT2 => Datum::Int2(number(text)?),
-        t::INT4 => Datum::Int4(number(text)?),
-        t::INT8 => Datum::Int8(number(text)?),
-        t::FLOAT4 => Datum::Float4(number(text)?),
-        t::OID | t::XID | t::REGPROC => Datum::Oid(number(text)?),
+        t::INT2 => Datum::Int2(parse_number(text)?),
+        t::INT4 => Datum::Int4(parse_number(text)?),
+        t::INT8 => Datum::Int8(parse_number(text)?),
+        t::FLOAT4 => Datum::Float4(parse_number(text)?),
+        t::OID | t::XID | t::REGPROC => Datum::Oid(parse_number(text)?),
         t::NAME | t::TEXT | t::PG_NODE_TREE => Datum::text(text),
         t::ACLITEM => Datum::text(AclItem::parse(text, built_in_role_oid)?.to_string()),
         t::OIDVECTOR | t::INT2VECTOR => {
@@ -155,7 +155,7 @@ fn parse_value(text: &str, type_oid: Oid) -> PgResult<Datum> {
         }
         t::OID_ARRAY | t::INT2_ARRAY | t::CHAR_ARRAY | t::TEXT_ARRAY | t::ACLITEM_ARRAY => {
             let element = element_type(type_oid);
-            let items = array_items(text)?;
+            let items = split_array_items(text)?;
             let elems: PgResult<_> = items.iter().map(|item| parse_value(item, element)).collect();
             array_datum(type_oid, elems?)
         }
@@ -163,12 +163,12 @@ fn parse_value(text: &str, type_oid: Oid) -> PgResult<Datum> {
     })
 }
 
-fn number<T: std::str::FromStr>(text: &str) -> PgResult<T> {
+fn parse_number<T: std::str::FromStr>(text: &str) -> PgResult<T> {
     text.parse().map_err(|_| PgError::internal(format!("not a number: {text}")))
 }
 
 /// Splits the text of a one-dimensional array without NULLs into its elements.
-fn array_items(text: &str) -> PgResult<Vec<String>> {
+fn split_array_items(text: &str) -> PgResult<Vec<String>> {
     let inner = text
         .strip_prefix('{')
         .and_then(|rest| rest.strip_suffix('}'))
@@ -193,13 +193,13 @@ fn array_items(text: &str) -> PgResult<Vec<String>> {
 
 /// Returns the OID of a built-in role.
 fn built_in_role_oid(name: &str) -> PgResult<Oid> {
-    static ROLES: PerVersion<Vec<&str>> = PerVersion::new(|| files::lines("pg_authid").1);
-    let found = ROLES.iter().find_map(|line| {
+    static ROLE_DATA_LINES: PerVersion<Vec<&str>> = PerVersion::new(|| files::header_and_rows("pg_authid").1);
+    let found = ROLE_DATA_LINES.iter().find_map(|line| {
         let mut columns = line.split('\t');
         let oid = columns.next()?;
         (columns.next()? == name).then_some(oid)
     });
-    found.map_or_else(|| Err(PgError::internal(format!("unknown role {name}"))), number)
+    found.map_or_else(|| Err(PgError::internal(format!("unknown role {name}"))), parse_number)
 }
 
 #[cfg(test)]
@@ -211,13 +211,13 @@ mod tests {
     fn every_file_parses_into_its_catalog() {
         let mut count = 0;
         for catalog in CATALOGS {
-            count += rows(&catalog.in_current_version()).len();
+            count += initial_rows(&catalog.in_current_version()).len();
         }
         assert!(count > 10_000, "{count}");
         let mut all =
-            CATALOGS.iter().chain(&crate::feature_tables::FEATURE_TABLES).map(|catalog| catalog.name);
+            CATALOGS.iter().chain(&crate::feature_tables::CONFORMANCE_TABLES).map(|catalog| catalog.name);
         assert!(
-            files::in_use().all(|(name, _)| all.any(|catalog| catalog == *name)),
+            files::current_version_files().all(|(name, _)| all.any(|catalog| catalog == *name)),
             "they are in order of name"
         );
     }

@@ -1,6 +1,6 @@
 //! Maps a changed catalog row to the cache keys that it invalidates.
 
-use crate::cache::{Key, KeyRef, Lookup};
+use crate::cache::{Key, KeyRef, LookupKind};
 use crate::rows::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -19,8 +19,11 @@ pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
     {
         keys.add_named_object_keys(catalog, row)?;
     }
-    if let Some(other) = keys.0.iter().map(Key::lookup).find(|lookup| !lookup.is_tracked()) {
-        keys.add_oid(if other.is_shared() { Lookup::OtherSharedObjects } else { Lookup::OtherObjects }, 0);
+    if let Some(other) = keys.0.iter().map(Key::lookup).find(|lookup| !lookup.is_tracked_by_plans()) {
+        keys.add_oid(
+            if other.is_shared() { LookupKind::OtherSharedObjects } else { LookupKind::OtherObjects },
+            0,
+        );
     }
     Ok(keys.0)
 }
@@ -28,21 +31,28 @@ pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
 struct KeyCollector(Vec<Key>);
 
 impl KeyCollector {
-    fn add_oid(&mut self, lookup: Lookup, oid: Oid) {
-        self.0.push(KeyRef::oid(lookup, oid).to_key());
+    fn add_oid(&mut self, lookup: LookupKind, oid: Oid) {
+        self.0.push(KeyRef::by_oid(lookup, oid).to_key());
     }
 
-    fn add_name(&mut self, lookup: Lookup, schema: Oid, name: &str) {
-        self.0.push(KeyRef::name(lookup, schema, name).to_key());
+    fn add_name(&mut self, lookup: LookupKind, schema: Oid, name: &str) {
+        self.0.push(KeyRef::by_name(lookup, schema, name).to_key());
     }
 
-    fn add_oid_and_name(&mut self, by_oid: Lookup, oid: Oid, by_name: Lookup, schema: Oid, name: &str) {
+    fn add_oid_and_name(
+        &mut self,
+        by_oid: LookupKind,
+        oid: Oid,
+        by_name: LookupKind,
+        schema: Oid,
+        name: &str,
+    ) {
         self.add_oid(by_oid, oid);
         self.add_name(by_name, schema, name);
     }
 
     fn add_relation(&mut self, oid: Oid) {
-        self.add_oid(Lookup::RelationByOid, oid);
+        self.add_oid(LookupKind::RelationByOid, oid);
     }
 
     /// Adds the keys for a row that contributes to a [`crate::Relation`] or an [`crate::Index`]. Returns false for rows
@@ -52,25 +62,25 @@ impl KeyCollector {
             1259 => {
                 let row = PgClass::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::RelationByOid,
+                    LookupKind::RelationByOid,
                     row.oid,
-                    Lookup::RelationByName,
+                    LookupKind::RelationByName,
                     row.relnamespace,
                     &row.relname,
                 );
                 if matches!(row.relkind, 'i' | 'I') {
-                    self.add_oid(Lookup::IndexByOid, row.oid);
+                    self.add_oid(LookupKind::IndexByOid, row.oid);
                 }
             }
             1249 => {
                 let row = PgAttribute::from_datums(row)?;
                 self.add_relation(row.attrelid);
-                self.add_oid(Lookup::IndexByOid, row.attrelid);
+                self.add_oid(LookupKind::IndexByOid, row.attrelid);
             }
             2604 => self.add_relation(PgAttrdef::from_datums(row)?.adrelid),
             2606 => {
                 let row = PgConstraint::from_datums(row)?;
-                self.add_oid(Lookup::ConstraintByOid, row.oid);
+                self.add_oid(LookupKind::ConstraintByOid, row.oid);
                 if row.conrelid != 0 {
                     self.add_relation(row.conrelid);
                 }
@@ -78,19 +88,19 @@ impl KeyCollector {
                     self.add_relation(row.confrelid);
                 }
                 if row.contypid != 0 {
-                    self.add_oid(Lookup::DomainConstraints, row.contypid);
+                    self.add_oid(LookupKind::DomainConstraints, row.contypid);
                 }
             }
             2610 => {
                 let row = PgIndex::from_datums(row)?;
                 self.add_relation(row.indrelid);
-                self.add_oid(Lookup::IndexByOid, row.indexrelid);
+                self.add_oid(LookupKind::IndexByOid, row.indexrelid);
             }
             2611 => {
                 let row = PgInherits::from_datums(row)?;
                 self.add_relation(row.inhrelid);
                 self.add_relation(row.inhparent);
-                self.add_oid(Lookup::ChildrenByParent, row.inhparent);
+                self.add_oid(LookupKind::ChildrenByParent, row.inhparent);
             }
             2224 => self.add_relation(PgSequence::from_datums(row)?.seqrelid),
             2618 => self.add_relation(PgRewrite::from_datums(row)?.ev_class),
@@ -110,33 +120,35 @@ impl KeyCollector {
             1247 => {
                 let row = PgType::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::TypeByOid,
+                    LookupKind::TypeByOid,
                     row.oid,
-                    Lookup::TypeByName,
+                    LookupKind::TypeByName,
                     row.typnamespace,
                     &row.typname,
                 );
             }
             3501 => {
                 let row = PgEnum::from_datums(row)?;
-                self.add_oid(Lookup::EnumByType, row.enumtypid);
-                self.add_oid(Lookup::EnumByOid, row.oid);
+                self.add_oid(LookupKind::EnumByType, row.enumtypid);
+                self.add_oid(LookupKind::EnumByOid, row.oid);
             }
             3541 => {
                 let row = PgRange::from_datums(row)?;
-                self.add_oid(Lookup::RangeByType, row.rngtypid);
-                self.add_oid(Lookup::RangeByMultirange, row.rngmultitypid);
+                self.add_oid(LookupKind::RangeByType, row.rngtypid);
+                self.add_oid(LookupKind::RangeByMultirange, row.rngmultitypid);
             }
             2605 => {
                 let row = PgCast::from_datums(row)?;
-                self.0.push(KeyRef::pair(Lookup::CastByTypes, row.castsource, row.casttarget).to_key());
+                self.0.push(
+                    KeyRef::by_oid_pair(LookupKind::CastByTypes, row.castsource, row.casttarget).to_key(),
+                );
             }
             3456 => {
                 let row = PgCollation::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::CollationByOid,
+                    LookupKind::CollationByOid,
                     row.oid,
-                    Lookup::CollationsByName,
+                    LookupKind::CollationsByName,
                     0,
                     &row.collname,
                 );
@@ -150,41 +162,53 @@ impl KeyCollector {
         match catalog {
             1255 => {
                 let row = PgProc::from_datums(row)?;
-                self.add_oid_and_name(Lookup::ProcByOid, row.oid, Lookup::ProcsByName, 0, &row.proname);
+                self.add_oid_and_name(
+                    LookupKind::ProcByOid,
+                    row.oid,
+                    LookupKind::ProcsByName,
+                    0,
+                    &row.proname,
+                );
             }
-            2600 => self.add_oid(Lookup::AggregateByProc, PgAggregate::from_datums(row)?.aggfnoid),
+            2600 => self.add_oid(LookupKind::AggregateByProc, PgAggregate::from_datums(row)?.aggfnoid),
             2617 => {
                 let row = PgOperator::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::OperatorByOid,
+                    LookupKind::OperatorByOid,
                     row.oid,
-                    Lookup::OperatorsByName,
+                    LookupKind::OperatorsByName,
                     0,
                     &row.oprname,
                 );
             }
             2616 => {
                 let row = PgOpclass::from_datums(row)?;
-                self.add_oid(Lookup::OpclassByOid, row.oid);
-                self.add_oid(Lookup::OpclassesByMethod, row.opcmethod);
+                self.add_oid(LookupKind::OpclassByOid, row.oid);
+                self.add_oid(LookupKind::OpclassesByMethod, row.opcmethod);
             }
-            2753 => self.add_oid(Lookup::OpfamilyByOid, PgOpfamily::from_datums(row)?.oid),
+            2753 => self.add_oid(LookupKind::OpfamilyByOid, PgOpfamily::from_datums(row)?.oid),
             2602 => {
                 let row = PgAmop::from_datums(row)?;
-                self.add_oid(Lookup::AmopsByFamily, row.amopfamily);
-                self.add_oid(Lookup::AmopsByOperator, row.amopopr);
+                self.add_oid(LookupKind::AmopsByFamily, row.amopfamily);
+                self.add_oid(LookupKind::AmopsByOperator, row.amopopr);
             }
-            2603 => self.add_oid(Lookup::AmprocsByFamily, PgAmproc::from_datums(row)?.amprocfamily),
+            2603 => self.add_oid(LookupKind::AmprocsByFamily, PgAmproc::from_datums(row)?.amprocfamily),
             2601 => {
                 let row = PgAm::from_datums(row)?;
-                self.add_oid_and_name(Lookup::MethodByOid, row.oid, Lookup::MethodByName, 0, &row.amname);
+                self.add_oid_and_name(
+                    LookupKind::MethodByOid,
+                    row.oid,
+                    LookupKind::MethodByName,
+                    0,
+                    &row.amname,
+                );
             }
             2612 => {
                 let row = PgLanguage::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::LanguageByOid,
+                    LookupKind::LanguageByOid,
                     row.oid,
-                    Lookup::LanguageByName,
+                    LookupKind::LanguageByName,
                     0,
                     &row.lanname,
                 );
@@ -199,53 +223,58 @@ impl KeyCollector {
             2615 => {
                 let row = PgNamespace::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::NamespaceByOid,
+                    LookupKind::NamespaceByOid,
                     row.oid,
-                    Lookup::NamespaceByName,
+                    LookupKind::NamespaceByName,
                     0,
                     &row.nspname,
                 );
             }
             3602 => {
                 let row = PgTsConfig::from_datums(row)?;
-                self.add_oid(Lookup::TsMapping, row.oid);
+                self.add_oid(LookupKind::TsMapping, row.oid);
                 self.add_oid_and_name(
-                    Lookup::TsConfigByOid,
+                    LookupKind::TsConfigByOid,
                     row.oid,
-                    Lookup::TsConfigByName,
+                    LookupKind::TsConfigByName,
                     row.cfgnamespace,
                     &row.cfgname,
                 );
             }
-            3603 => self.add_oid(Lookup::TsMapping, PgTsConfigMap::from_datums(row)?.mapcfg),
+            3603 => self.add_oid(LookupKind::TsMapping, PgTsConfigMap::from_datums(row)?.mapcfg),
             3600 => {
                 let row = PgTsDict::from_datums(row)?;
-                self.add_oid(Lookup::TsDictionary, row.oid);
+                self.add_oid(LookupKind::TsDictionary, row.oid);
                 self.add_oid_and_name(
-                    Lookup::TsDictByOid,
+                    LookupKind::TsDictByOid,
                     row.oid,
-                    Lookup::TsDictByName,
+                    LookupKind::TsDictByName,
                     row.dictnamespace,
                     &row.dictname,
                 );
             }
             // Changes to publication members also invalidate this key, because plans were checked against them. It also
             // makes workers reread their subscriptions.
-            6100 | 6102 | 6104 | 6106 | 6237 => self.add_oid(Lookup::Publications, 0),
+            6100 | 6102 | 6104 | 6106 | 6237 => self.add_oid(LookupKind::Publications, 0),
             1260 => {
                 let row = PgAuthid::from_datums(row)?;
-                self.add_oid_and_name(Lookup::RoleByOid, row.oid, Lookup::RoleByName, 0, &row.rolname);
+                self.add_oid_and_name(
+                    LookupKind::RoleByOid,
+                    row.oid,
+                    LookupKind::RoleByName,
+                    0,
+                    &row.rolname,
+                );
             }
-            1261 => self.add_oid(Lookup::MembershipsByMember, PgAuthMembers::from_datums(row)?.member),
-            3592 => {
-                self.add_oid(Lookup::MembershipOptions, crate::rows::PgShseclabel::from_datums(row)?.objoid)
-            }
+            1261 => self.add_oid(LookupKind::MembershipsByMember, PgAuthMembers::from_datums(row)?.member),
+            3592 => self
+                .add_oid(LookupKind::MembershipOptions, crate::rows::PgShseclabel::from_datums(row)?.objoid),
             1262 => {
                 let row = PgDatabase::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::DatabaseByOid,
+                    LookupKind::DatabaseByOid,
                     row.oid,
-                    Lookup::DatabaseByName,
+                    LookupKind::DatabaseByName,
                     0,
                     &row.datname,
                 );
@@ -253,9 +282,9 @@ impl KeyCollector {
             1213 => {
                 let row = PgTablespace::from_datums(row)?;
                 self.add_oid_and_name(
-                    Lookup::TablespaceByOid,
+                    LookupKind::TablespaceByOid,
                     row.oid,
-                    Lookup::TablespaceByName,
+                    LookupKind::TablespaceByName,
                     0,
                     &row.spcname,
                 );

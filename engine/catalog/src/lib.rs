@@ -7,7 +7,7 @@
 //! | connect | [`Catalog::session`] → [`SessionCatalog`] |
 //! | look up objects | [`PageStore::new`], its `view()` → [`CatalogView`]; without a volume [`MemoryCatalog::view`] |
 //! | modify objects | [`ddl::Ddl::new`] over a [`PageStore`] or a [`MemoryCatalog`] |
-//! | end a transaction | [`SessionCatalog::begin_commit`], [`SessionCatalog::transaction_ended`] |
+//! | end a transaction | [`SessionCatalog::begin_commit`], [`SessionCatalog::on_transaction_end`] |
 //! | create and drop databases | [`ddl::Ddl::create_database`] and [`copy_database`]; [`drop_database_storage`] |
 //! | read a catalog as a table | nothing special: its relation's `node` identifies an ordinary heap |
 //!
@@ -51,7 +51,7 @@ mod view;
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
 pub use cache::{Key, PendingInvalidations};
 pub use database_storage::{
-    copy_database, database_pages, database_relations, drop_database_storage, is_empty_database,
+    copy_database, database_page_count, database_relations, drop_database_storage, is_empty_database,
     prefetch_catalogs, set_collation_version,
 };
 pub use index_methods::{BLOOM, BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
@@ -64,11 +64,11 @@ pub use relation::{
     split_expressions,
 };
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
-pub use store::{RowId, Store, StoreSnapshot, Visit, WriteStore};
+pub use store::{RowId, RowVisitor, Store, StoreSnapshot, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{
-    BTREE, Catalog, CatalogState, CatalogView, Dependencies, DerivedOrder, GIST, HASH, RdsRole, Recording,
-    SPGIST, SessionCatalog, SortOperators, Type,
+    BTREE, Catalog, CatalogState, CatalogView, Dependencies, DependencyRecording, DerivedOrder, GIST, HASH,
+    RdsRole, SPGIST, SessionCatalog, SortOperators, Type,
 };

@@ -29,10 +29,10 @@ use redoubt_version::{Behavior, PostgresVersion};
 
 /// An upgrade in progress: the differences between two versions, and the steps that apply them.
 pub struct MajorUpgrade {
-    from: PostgresVersion,
-    to: PostgresVersion,
-    differences: Vec<CatalogDiff>,
-    changes: BuiltInChanges,
+    old_version: PostgresVersion,
+    new_version: PostgresVersion,
+    catalog_diffs: Vec<CatalogDiff>,
+    built_in_changes: BuiltInChanges,
 }
 
 impl MajorUpgrade {
@@ -40,13 +40,18 @@ impl MajorUpgrade {
     ///
     /// # Errors
     /// Fails if a page cannot be written.
-    pub fn begin(engine: &Engine, txn: &Txn, to: PostgresVersion) -> PgResult<Self> {
-        let from = PostgresVersion::current();
+    pub fn begin(engine: &Engine, txn: &Txn, new_version: PostgresVersion) -> PgResult<Self> {
+        let old_version = PostgresVersion::current();
         // An earlier attempt that was killed may have left behind the storage of the new indexes.
         engine.sweep_storage()?;
-        crate::version::record_pending_upgrade(engine, to, txn.xid()?)?;
-        to.make_current();
-        Ok(Self { from, to, differences: built_in::differences(from)?, changes: BuiltInChanges::since(from) })
+        crate::version::record_pending_upgrade(engine, new_version, txn.xid()?)?;
+        new_version.make_current();
+        Ok(Self {
+            old_version,
+            new_version,
+            catalog_diffs: built_in::diff_initial_data(old_version)?,
+            built_in_changes: BuiltInChanges::since_version(old_version),
+        })
     }
 
     /// Upgrades the shared catalogs: converts their rows to the new column layout, then applies the changes to the
@@ -54,10 +59,10 @@ impl MajorUpgrade {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
-    pub fn upgrade_shared(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
-        self.convert(store, true)?;
-        self.changes.renumber_columns(store, true)?;
-        built_in::apply(store, &self.differences, true)
+    pub fn upgrade_shared_catalogs(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
+        self.convert_catalogs(store, true)?;
+        self.built_in_changes.renumber_columns(store, true)?;
+        built_in::apply_diffs(store, &self.catalog_diffs, true)
     }
 
     /// Rewrites a database's catalog rows in the new version's column layout, as the first step of its upgrade. Returns
@@ -66,11 +71,15 @@ impl MajorUpgrade {
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
     pub fn convert_rows(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
-        self.convert(store, false)?;
-        if self.introduces(Behavior::MaintainPrivilege) {
-            conversion::add_maintain(store)?;
+        self.convert_catalogs(store, false)?;
+        if self.introduces_behavior(Behavior::MaintainPrivilege) {
+            conversion::grant_maintain_privilege(store)?;
         }
-        Ok([self.changes.blockers(store)?, self.inheritance_blockers(store)?].concat())
+        Ok([
+            self.built_in_changes.describe_blocking_objects(store)?,
+            self.describe_inheritance_conflicts(store)?,
+        ]
+        .concat())
     }
 
     /// Applies the differences between the two versions' initial data to a database, as the second step of its upgrade.
@@ -79,10 +88,10 @@ impl MajorUpgrade {
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
     pub fn apply_initial_data(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
-        self.changes.renumber_columns(store, false)?;
-        let blockers = built_in::apply(store, &self.differences, false)?;
+        self.built_in_changes.renumber_columns(store, false)?;
+        let blockers = built_in::apply_diffs(store, &self.catalog_diffs, false)?;
         built_in::refill_feature_tables(store)?;
-        if self.introduces(Behavior::NamedNotNull) {
+        if self.introduces_behavior(Behavior::NamedNotNull) {
             Ddl::new(store, &[PG_CATALOG]).create_missing_not_null_constraints()?;
         }
         Ok(blockers)
@@ -94,13 +103,13 @@ impl MajorUpgrade {
     /// # Errors
     /// Fails if a page cannot be written.
     pub fn end(self, engine: &Engine) -> PgResult<()> {
-        crate::version::sync_version(engine)?;
+        crate::version::sync_postgres_version(engine)?;
         engine.space().set_register(ControlRegister::BootstrapChecksum, crate::initial_data::checksum())
     }
 
     /// Whether `behavior` is on in the new version but not in the old one.
-    pub fn introduces(&self, behavior: Behavior) -> bool {
-        self.from.major() < behavior.since() && behavior.since() <= self.to.major()
+    pub fn introduces_behavior(&self, behavior: Behavior) -> bool {
+        self.old_version.major() < behavior.since() && behavior.since() <= self.new_version.major()
     }
 }
 
@@ -114,7 +123,7 @@ fn with_version<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
 }
 
 /// Returns the rows of a catalog that satisfy a predicate.
-fn rows_where(
+fn matching_rows(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
     predicate: impl Fn(&[Datum]) -> bool,

@@ -7,9 +7,9 @@ use crate::ddl::ObjectAddress;
 use crate::index_key::{index_key, index_prefix};
 use crate::initial_data;
 use crate::invalidation::keys_of_row;
-use crate::page_index::duplicate_key;
+use crate::page_index::duplicate_key_error;
 use crate::storage_numbers::POSTGRES;
-use crate::store::{RowId, Store, Visit, WriteStore};
+use crate::store::{RowId, RowVisitor, Store, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, system_catalogs};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use parking_lot::{Mutex, RwLock};
@@ -34,7 +34,7 @@ pub struct MemoryStore {
 #[derive(Debug, Default)]
 struct Table {
     rows: BTreeMap<u32, Vec<Datum>>,
-    next: u32,
+    next_row_number: u32,
     /// For each index OID, its entries: an encoded key and a row number.
     indexes: FxHashMap<Oid, BTreeMap<(Vec<u8>, u32), ()>>,
 }
@@ -50,7 +50,7 @@ impl MemoryStore {
     pub fn new() -> MemoryStore {
         let store = MemoryStore { tables: RwLock::default(), next_oid: AtomicU32::new(FIRST_NORMAL_OID) };
         for catalog in system_catalogs() {
-            for row in initial_data::rows(&catalog.columns) {
+            for row in initial_data::initial_rows(&catalog.columns) {
                 store.add(catalog, &row).expect("the facts violate no unique index");
             }
         }
@@ -60,12 +60,12 @@ impl MemoryStore {
     fn add(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<u32> {
         let mut tables = self.tables.write();
         let table = tables.entry(catalog.oid).or_default();
-        let number = table.next;
+        let number = table.next_row_number;
         let mut keys = Vec::with_capacity(catalog.indexes.len());
         for index in &catalog.indexes {
             let key = index_key(catalog, index, row)?;
             if index.unique && table.find(index.oid, &key).next().is_some() {
-                return Err(duplicate_key(catalog, index, row));
+                return Err(duplicate_key_error(catalog, index, row));
             }
             keys.push((index.oid, key));
         }
@@ -73,7 +73,7 @@ impl MemoryStore {
             table.indexes.entry(index).or_default().insert((key, number), ());
         }
         table.rows.insert(number, row.to_vec());
-        table.next += 1;
+        table.next_row_number += 1;
         Ok(number)
     }
 
@@ -104,12 +104,12 @@ fn row_id(number: u32) -> RowId {
 }
 
 impl Store for MemoryStore {
-    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()> {
+    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut RowVisitor<'_>) -> PgResult<()> {
         let rows = self.tables.read().get(&catalog.oid).map(|table| table.rows.clone()).unwrap_or_default();
         rows.iter().try_for_each(|(number, row)| visit(row_id(*number), row))
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()> {
+    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
         let catalog = crate::system::system_catalog(index.catalog).expect("an index has its catalog");
         let prefix = index_prefix(catalog, index, key)?;
         let found: Vec<(u32, Vec<Datum>)> = match self.tables.read().get(&index.catalog) {
@@ -125,7 +125,7 @@ impl Store for MemoryStore {
 pub struct MemoryCatalog {
     store: MemoryStore,
     session: SessionCatalog,
-    changes: Mutex<u64>,
+    commit_count: Mutex<u64>,
     _catalog: Arc<Catalog>,
 }
 
@@ -139,35 +139,35 @@ impl MemoryCatalog {
     /// Creates the catalogs of a new database.
     pub fn new() -> MemoryCatalog {
         let catalog = Catalog::new();
-        let session = catalog.session(POSTGRES);
-        MemoryCatalog { store: MemoryStore::new(), session, changes: Mutex::new(0), _catalog: catalog }
+        let session = catalog.new_session(POSTGRES);
+        MemoryCatalog { store: MemoryStore::new(), session, commit_count: Mutex::new(0), _catalog: catalog }
     }
 
     /// Returns a view of the current state of the catalogs.
     pub fn view(&self) -> CatalogView<'_> {
-        self.session.view_of(&self.store, Lsn::new(*self.changes.lock()))
+        self.session.view_over_store(&self.store, Lsn::new(*self.commit_count.lock()))
     }
 
     fn commit_changed_rows(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
         for row in rows {
             self.session.record_change(keys_of_row(catalog.oid, row)?);
         }
-        let mut changes = self.changes.lock();
+        let mut changes = self.commit_count.lock();
         *changes += 1;
         if let Some(pending) = self.session.begin_commit() {
-            pending.committed(Lsn::new(*changes));
+            pending.mark_committed(Lsn::new(*changes));
         }
-        self.session.transaction_ended();
+        self.session.on_transaction_end();
         Ok(())
     }
 }
 
 impl Store for MemoryCatalog {
-    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()> {
+    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut RowVisitor<'_>) -> PgResult<()> {
         self.store.scan(catalog, visit)
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()> {
+    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
         self.store.probe(index, key, visit)
     }
 }
@@ -229,7 +229,7 @@ impl WriteStore for MemoryCatalog {
 mod tests {
     use super::*;
     use crate::rows::{CatalogRow, PgDatabase};
-    use crate::store::catalog_of;
+    use crate::store::catalog_for_row_type;
     use redoubt_error::code;
 
     #[test]
@@ -247,7 +247,7 @@ mod tests {
     fn unique_indexes_reject_duplicates() {
         let catalog = MemoryCatalog::new();
         let row = catalog.view().database_by_name("postgres").unwrap().unwrap();
-        let error = catalog.insert(catalog_of::<PgDatabase>(), &row.to_datums()).unwrap_err();
+        let error = catalog.insert(catalog_for_row_type::<PgDatabase>(), &row.to_datums()).unwrap_err();
         assert_eq!(error.code(), code::UNIQUE_VIOLATION);
     }
 }

@@ -32,10 +32,10 @@ pub fn make_object_name(name1: &str, name2: Option<&str>, label: Option<&str>) -
     while len1 + len2 > room {
         if len1 > len2 { len1 -= 1 } else { len2 -= 1 }
     }
-    let mut name = clip(name1, len1).to_string();
+    let mut name = truncate_at_char_boundary(name1, len1).to_string();
     if let Some(name2) = name2 {
         name.push('_');
-        name.push_str(clip(name2, len2));
+        name.push_str(truncate_at_char_boundary(name2, len2));
     }
     if let Some(label) = label {
         name.push('_');
@@ -44,7 +44,7 @@ pub fn make_object_name(name1: &str, name2: Option<&str>, label: Option<&str>) -
     name
 }
 
-fn clip(name: &str, mut len: usize) -> &str {
+fn truncate_at_char_boundary(name: &str, mut len: usize) -> &str {
     while !name.is_char_boundary(len) {
         len -= 1;
     }
@@ -88,7 +88,8 @@ impl CatalogView<'_> {
     }
 
     fn qualified_type_name(&self, schema: Oid, name: &str, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let visible = self.type_in_path(&with_pg_catalog(path), name)?.is_some_and(|seen| seen.oid == oid);
+        let visible =
+            self.type_in_path(&path_with_pg_catalog(path), name)?.is_some_and(|seen| seen.oid == oid);
         self.quote_in_schema((!visible).then_some(schema), name)
     }
 
@@ -109,7 +110,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_name(&self, relation: &crate::Relation, path: &[Oid]) -> PgResult<String> {
-        let visible = self.relation_is_visible(&with_pg_catalog(path), relation)?;
+        let visible = self.relation_is_visible(&path_with_pg_catalog(path), relation)?;
         self.quote_in_schema((!visible).then_some(relation.namespace), &relation.name)
     }
 
@@ -119,7 +120,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn function_signature(&self, row: &crate::rows::PgProc, path: &[Oid]) -> PgResult<String> {
         let mut visible = false;
-        for schema in self.routine_path(path) {
+        for schema in self.path_without_temp_schema(path) {
             let procs = self.procs_for_path(&row.proname, path)?;
             let same = procs.iter().find(|p| p.pronamespace == schema && p.proargtypes == row.proargtypes);
             if let Some(found) = same {
@@ -129,13 +130,13 @@ impl CatalogView<'_> {
         }
         let mut text = self.quote_in_schema((!visible).then_some(row.pronamespace), &row.proname)?;
         text.push('(');
-        text.push_str(&self.type_list(&row.proargtypes, path)?);
+        text.push_str(&self.format_type_list(&row.proargtypes, path)?);
         text.push(')');
         Ok(text)
     }
 
     /// Formats type names as a comma-separated list.
-    pub(crate) fn type_list(&self, types: &[Oid], path: &[Oid]) -> PgResult<String> {
+    pub(crate) fn format_type_list(&self, types: &[Oid], path: &[Oid]) -> PgResult<String> {
         let names: PgResult<Vec<String>> =
             types.iter().map(|oid| self.format_type(*oid, None, path)).collect();
         Ok(names?.join(","))
@@ -207,7 +208,7 @@ impl CatalogView<'_> {
 }
 
 /// Returns the effective search path: `pg_catalog` comes first unless `path` lists it explicitly.
-pub(crate) fn with_pg_catalog(path: &[Oid]) -> Vec<Oid> {
+pub(crate) fn path_with_pg_catalog(path: &[Oid]) -> Vec<Oid> {
     let mut schemas = Vec::with_capacity(path.len() + 1);
     if !path.contains(&PG_CATALOG) {
         schemas.push(PG_CATALOG);

@@ -7,7 +7,7 @@ use crate::index_key::index_prefix;
 use crate::page_index::open_index;
 use crate::page_store::PageStore;
 use crate::rows::PgDatabase;
-use crate::storage_numbers::NODES_PER_DATABASE;
+use crate::storage_numbers::STORAGE_NUMBERS_PER_DATABASE;
 use crate::store::scan_rows;
 use crate::system::system_catalogs;
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ struct ReservedOids {
     oids: Range<Oid>,
     has_wrapped: bool,
     /// For each database, the reserved OIDs that are already in use and must be skipped.
-    in_use: BTreeMap<Oid, BTreeSet<Oid>>,
+    used_oids_by_database: BTreeMap<Oid, BTreeSet<Oid>>,
 }
 
 impl OidAllocator {
@@ -47,10 +47,10 @@ impl OidAllocator {
         let reserved = &mut *self.reserved.lock();
         loop {
             if reserved.oids.end - reserved.oids.start < count {
-                *reserved = ReservedOids::reserve_next(store.engine().space())?;
+                *reserved = ReservedOids::reserve_next_range(store.engine().space())?;
             }
             let first = reserved.oids.start;
-            let Some(taken) = reserved.last_in_use(store, first..first + count)? else {
+            let Some(taken) = reserved.last_used_oid(store, first..first + count)? else {
                 reserved.oids.start += count;
                 return Ok(first);
             };
@@ -61,7 +61,7 @@ impl OidAllocator {
 }
 
 impl ReservedOids {
-    fn reserve_next(space: &Space) -> PgResult<Self> {
+    fn reserve_next_range(space: &Space) -> PgResult<Self> {
         let ceiling = space.reserved_limit(ReservedLimit::Oid);
         let (mut wraps, mut first) = (ceiling >> Oid::BITS, FIRST_NORMAL_OID.max(ceiling as Oid));
         if first.checked_add(OIDS_PER_RESERVATION).is_none() {
@@ -74,15 +74,15 @@ impl ReservedOids {
         Ok(Self {
             oids: first..first + OIDS_PER_RESERVATION,
             has_wrapped: wraps > 0,
-            in_use: BTreeMap::new(),
+            used_oids_by_database: BTreeMap::new(),
         })
     }
 
-    fn last_in_use(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
+    fn last_used_oid(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
         if !self.has_wrapped {
             return Ok(None);
         }
-        let in_use = match self.in_use.entry(store.session().database()) {
+        let in_use = match self.used_oids_by_database.entry(store.session().database()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => unknown.insert(find_oids_in_use(store, &self.oids)?),
         };
@@ -98,7 +98,8 @@ fn find_oids_in_use(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeS
     // number.
     let listed = sequence_list::read(store.engine().space())?.into_iter().map(|sequence| sequence.node.0);
     let databases = scan_rows::<PgDatabase>(store)?;
-    let blocks = databases.iter().flat_map(|(_, row)| row.oid..row.oid.saturating_add(NODES_PER_DATABASE));
+    let blocks =
+        databases.iter().flat_map(|(_, row)| row.oid..row.oid.saturating_add(STORAGE_NUMBERS_PER_DATABASE));
     let mut in_use: BTreeSet<Oid> =
         nodes.chain(listed).chain(blocks).filter(|oid| oids.contains(oid)).collect();
     for catalog in system_catalogs() {

@@ -2,8 +2,8 @@
 
 use crate::index_key::{index_key, index_prefix};
 use crate::page_store::{PageStore, open_catalog, row_id};
-use crate::storage_numbers::system_node;
-use crate::store::Visit;
+use crate::storage_numbers::system_rel_node;
+use crate::store::RowVisitor;
 use crate::system::{SystemCatalog, SystemIndex};
 use redoubt_access::{
     BTree, BTreeScan, BulkBuilder, Direction, Engine, FetchBuf, Heap, IndexInsertResult, KeyRange, Tid,
@@ -21,7 +21,7 @@ pub(crate) fn open_index(
     catalog: &SystemCatalog,
     index: &SystemIndex,
 ) -> PgResult<Arc<BTree>> {
-    engine.btree(system_node(if catalog.shared { 0 } else { database }, index.oid))
+    engine.btree(system_rel_node(if catalog.shared { 0 } else { database }, index.oid))
 }
 
 /// Visits, in index order, the visible rows whose leading index columns equal `key`.
@@ -30,7 +30,7 @@ pub(crate) fn probe(
     catalog: &'static SystemCatalog,
     index: &SystemIndex,
     key: &[Datum],
-    visit: &mut Visit<'_>,
+    visit: &mut RowVisitor<'_>,
 ) -> PgResult<()> {
     let database = store.session().database();
     let heap = open_catalog(store.engine(), database, catalog)?;
@@ -51,7 +51,7 @@ pub(crate) fn probe(
 }
 
 /// Builds the indexes of a new catalog from its rows and their TIDs.
-pub(crate) fn build(
+pub(crate) fn build_indexes(
     engine: &Engine,
     database: Oid,
     catalog: &SystemCatalog,
@@ -60,7 +60,7 @@ pub(crate) fn build(
     creator: Xid,
 ) -> PgResult<()> {
     for index in &catalog.indexes {
-        let node = system_node(if catalog.shared { 0 } else { database }, index.oid);
+        let node = system_rel_node(if catalog.shared { 0 } else { database }, index.oid);
         let tree = engine.create_btree(node, creator)?;
         let mut entries = Vec::with_capacity(rows.len());
         for (row, tid) in rows.iter().zip(tids) {
@@ -77,7 +77,7 @@ pub(crate) fn build(
 }
 
 /// Adds a new row version to all indexes of its catalog.
-pub(crate) fn insert(
+pub(crate) fn insert_index_entries(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
     heap: &Heap,
@@ -94,7 +94,7 @@ pub(crate) fn insert(
         match tree.insert_unique(store.txn(), heap, &key, tid, &[], UniqueCheckMode::Immediate)? {
             IndexInsertResult::Done => {}
             IndexInsertResult::Conflict(_) | IndexInsertResult::PossibleDuplicate => {
-                return Err(duplicate_key(catalog, index, row));
+                return Err(duplicate_key_error(catalog, index, row));
             }
         }
     }
@@ -112,9 +112,9 @@ pub(crate) fn keys_differ(catalog: &SystemCatalog, old: &[Datum], new: &[Datum])
 }
 
 /// Builds the `23505` unique violation error for a row.
-pub(crate) fn duplicate_key(catalog: &SystemCatalog, index: &SystemIndex, row: &[Datum]) -> PgError {
+pub(crate) fn duplicate_key_error(catalog: &SystemCatalog, index: &SystemIndex, row: &[Datum]) -> PgError {
     let env = PlainEnv::default();
-    let columns = || index.key.iter().map(|column| (catalog.columns.columns[*column], &row[*column]));
+    let columns = || index.key_columns.iter().map(|column| (catalog.columns.columns[*column], &row[*column]));
     let names: Vec<&str> = columns().map(|((name, _), _)| name).collect();
     let values: PgResult<Vec<String>> =
         columns().map(|((_, type_oid), value)| io::output_string(value, type_oid, &env)).collect();

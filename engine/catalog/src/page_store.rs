@@ -4,8 +4,8 @@ use crate::ddl::{ObjectAddress, class};
 use crate::invalidation::keys_of_row;
 use crate::relation::Index;
 use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
-use crate::storage_numbers::{NODES_PER_DATABASE, system_node};
-use crate::store::{RowId, Store, StoreSnapshot, Visit, WriteStore, probe_one};
+use crate::storage_numbers::{STORAGE_NUMBERS_PER_DATABASE, system_rel_node};
+use crate::store::{RowId, RowVisitor, Store, StoreSnapshot, WriteStore, probe_one};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
@@ -33,12 +33,12 @@ pub struct PageStore<'a> {
     initial_snapshot: Snapshot,
     /// The state for refreshing the snapshot after relation locks, or `None` if the snapshot is fixed. See
     /// [`PageStore::with_refresh_on_lock`].
-    refresh: Option<SnapshotRefresh>,
+    snapshot_refresh: Option<SnapshotRefresh>,
 }
 
 struct SnapshotRefresh {
     /// The value of [`Txn::relation_lock_count`] at the last check for catalog changes.
-    locks: Cell<u32>,
+    seen_lock_count: Cell<u32>,
     /// The newer snapshot that replaces the initial one, if any.
     newer_snapshot: RefCell<Option<Snapshot>>,
 }
@@ -63,38 +63,38 @@ impl<'a> PageStore<'a> {
             catalog,
             session,
             txn,
-            initial_snapshot: snapshot.at_command(CommandId::MAX),
-            refresh: None,
+            initial_snapshot: snapshot.with_command(CommandId::MAX),
+            snapshot_refresh: None,
         }
     }
 
     /// Returns a store that advances to the latest committed catalogs whenever the transaction acquires a relation lock
     /// (PostgreSQL's `AcceptInvalidationMessages`).
     #[inline]
-    pub fn refreshing_on_locks(&self) -> Self {
+    pub fn with_refresh_on_lock(&self) -> Self {
         let following = SnapshotRefresh {
-            locks: Cell::new(self.txn.relation_lock_count()),
+            seen_lock_count: Cell::new(self.txn.relation_lock_count()),
             newer_snapshot: RefCell::default(),
         };
-        PageStore { refresh: Some(following), ..self.at_snapshot(self.snapshot()) }
+        PageStore { snapshot_refresh: Some(following), ..self.at_snapshot(self.snapshot()) }
     }
 
     #[inline]
     fn at_snapshot(&self, snapshot: Snapshot) -> Self {
-        PageStore { initial_snapshot: snapshot, refresh: None, ..*self }
+        PageStore { initial_snapshot: snapshot, snapshot_refresh: None, ..*self }
     }
 
     #[inline]
     fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> T {
-        let Some(SnapshotRefresh { locks, newer_snapshot }) = &self.refresh else {
+        let Some(SnapshotRefresh { seen_lock_count, newer_snapshot }) = &self.snapshot_refresh else {
             return read(&self.initial_snapshot);
         };
         let (later, granted) = (&mut *newer_snapshot.borrow_mut(), self.txn.relation_lock_count());
-        if locks.replace(granted) != granted {
+        if seen_lock_count.replace(granted) != granted {
             let seen = later.as_ref().unwrap_or(&self.initial_snapshot).lsn();
             // On a reader, catalog commits are reported only to the caches, so check those too.
-            if seen < self.txn.manager().last_catalog_commit()
-                || self.session.view_of(self, seen).state().is_none()
+            if seen < self.txn.manager().last_catalog_commit_lsn()
+                || self.session.view_over_store(self, seen).state().is_none()
             {
                 *later = Some(self.txn.catalog_snapshot()).filter(|now| now.lsn() > seen).or(later.take());
             }
@@ -104,18 +104,19 @@ impl<'a> PageStore<'a> {
 
     /// Returns the snapshot's LSN. Commits up to this LSN are visible.
     #[inline(always)]
-    pub fn lsn(&self) -> Lsn {
-        match &self.refresh {
-            Some(SnapshotRefresh { locks, newer_snapshot })
-                if locks.get() != self.txn.relation_lock_count() || newer_snapshot.borrow().is_some() =>
+    pub fn snapshot_lsn(&self) -> Lsn {
+        match &self.snapshot_refresh {
+            Some(SnapshotRefresh { seen_lock_count, newer_snapshot })
+                if seen_lock_count.get() != self.txn.relation_lock_count()
+                    || newer_snapshot.borrow().is_some() =>
             {
-                self.lsn_after_locks()
+                self.refreshed_snapshot_lsn()
             }
             _ => self.initial_snapshot.lsn(),
         }
     }
 
-    fn lsn_after_locks(&self) -> Lsn {
+    fn refreshed_snapshot_lsn(&self) -> Lsn {
         self.with_snapshot(Snapshot::lsn)
     }
 
@@ -158,7 +159,7 @@ impl<'a> PageStore<'a> {
         let snapshot = match self.txn.isolation() {
             Isolation::ReadCommitted => snapshot.clone(),
             // Above READ COMMITTED, the transaction's snapshot predates all of its own index builds.
-            _ => snapshot.at_command(CommandId::FIRST),
+            _ => snapshot.with_command(CommandId::FIRST),
         };
         let (then, key) = (self.at_snapshot(snapshot), [Datum::Oid(found.oid)]);
         let flags: Option<PgIndex> = probe_one(&then, index::INDEX_INDEXRELID, &key)?;
@@ -227,24 +228,24 @@ impl<'a> PageStore<'a> {
         rows.iter().try_for_each(|row| self.invalidate(catalog, row))?;
         self.txn.advance_command()?;
         if let [_, new] = rows {
-            self.journal_write(catalog, new, false);
+            self.record_write_in_journal(catalog, new, false);
         }
         Ok(())
     }
 
-    fn journal_write(&self, catalog: &SystemCatalog, row: &[Datum], is_new: bool) {
+    fn record_write_in_journal(&self, catalog: &SystemCatalog, row: &[Datum], is_new: bool) {
         if let (Some(journal), Some(_), Some(Datum::Oid(oid))) =
             (&mut *self.session.journal().lock(), catalog.oid_index(), row.first())
-            && crate::ddl::Identity::kind_of(catalog.oid).is_ok()
+            && crate::ddl::ObjectIdentity::generic_type_name(catalog.oid).is_ok()
         {
-            journal.written.push((ObjectAddress::new(catalog.oid, *oid), is_new));
+            journal.written_objects.push((ObjectAddress::new(catalog.oid, *oid), is_new));
         }
     }
 
     /// Allocates a database's OID, together with the range of relation storage numbers for its system relations, which
     /// starts at that OID.
     pub(crate) fn allocate_database_oid(&self) -> PgResult<Oid> {
-        self.catalog.oids().allocate(self, NODES_PER_DATABASE)
+        self.catalog.oid_allocator().allocate(self, STORAGE_NUMBERS_PER_DATABASE)
     }
 
     /// Overwrites a row in place and invalidates the affected cache entries. The change is immediately visible to all
@@ -274,7 +275,7 @@ impl<'a> PageStore<'a> {
             return Ok(false);
         }
         // The change is visible to every later read, regardless of snapshot.
-        pending.committed(self.lsn());
+        pending.mark_committed(self.snapshot_lsn());
         // This transaction's private cache entries are stale too.
         self.session.record_change([]);
         Ok(true)
@@ -282,7 +283,7 @@ impl<'a> PageStore<'a> {
 
     /// Applies an in-place change to the newer versions of the row as well. GRANT takes no table lock, so it may have
     /// concurrently created a newer version with the old values, which would come back when the GRANT commits.
-    fn overwrite_successors(
+    fn overwrite_newer_versions(
         &self,
         catalog: &'static SystemCatalog,
         id: RowId,
@@ -291,14 +292,17 @@ impl<'a> PageStore<'a> {
     ) -> PgResult<()> {
         let (heap, mut version) = (self.heap(catalog)?, FetchBuf::default());
         let mut tid = Tid::new(id.block, id.slot);
-        if !heap.fetch_any(tid, &mut version)? {
+        if !heap.fetch_ignoring_visibility(tid, &mut version)? {
             return Ok(());
         }
         loop {
             let (next, updater) = (version.tuple().ctid(), version.tuple().xmax());
             // The slot of a rolled-back version may now hold any row, even one whose TOASTed values are gone.
-            let is_replaced = next != tid && heap.successor(tid)? == Some(next);
-            if !is_replaced || !heap.fetch_any(next, &mut version)? || version.tuple().xmin() != updater {
+            let is_replaced = next != tid && heap.successor_tid(tid)? == Some(next);
+            if !is_replaced
+                || !heap.fetch_ignoring_visibility(next, &mut version)?
+                || version.tuple().xmin() != updater
+            {
                 return Ok(());
             }
             let mut row = Vec::with_capacity(new.len());
@@ -327,7 +331,7 @@ fn with_concurrent_relhasindex(
     let Some(at) = catalog.desc.position("relhasindex") else { return Ok(None) };
     let is_set = |row: &[Datum]| matches!(row.get(at), Some(Datum::Bool(true)));
     let (mut version, mut latest) = (FetchBuf::default(), Vec::new());
-    if is_set(old) || is_set(new) || !heap.fetch_any(replaced, &mut version)? {
+    if is_set(old) || is_set(new) || !heap.fetch_ignoring_visibility(replaced, &mut version)? {
         return Ok(None);
     }
     deform(version.tuple(), &catalog.desc, at + 1, &mut latest)?;
@@ -343,7 +347,7 @@ fn encode_value(value: &Datum) -> PgResult<Vec<u8>> {
 pub(crate) fn open_catalog(engine: &Engine, database: Oid, catalog: &SystemCatalog) -> PgResult<Arc<Heap>> {
     let database = if catalog.shared { 0 } else { database };
     let table = TableId { database, relation: catalog.oid };
-    engine.heap(system_node(database, catalog.oid), table)
+    engine.heap(system_rel_node(database, catalog.oid), table)
 }
 
 /// Visits the rows of a catalog's heap that are visible to `snapshot`.
@@ -351,7 +355,7 @@ pub(crate) fn scan_heap(
     heap: Arc<Heap>,
     catalog: &SystemCatalog,
     snapshot: &Snapshot,
-    visit: &mut Visit<'_>,
+    visit: &mut RowVisitor<'_>,
 ) -> PgResult<()> {
     let mut scan = HeapScan::new(heap, snapshot.clone());
     let mut row = Vec::with_capacity(catalog.desc.len());
@@ -368,11 +372,11 @@ pub(crate) fn row_id(tid: Tid) -> RowId {
 }
 
 impl Store for PageStore<'_> {
-    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()> {
+    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut RowVisitor<'_>) -> PgResult<()> {
         scan_heap(self.heap(catalog)?, catalog, &self.snapshot(), visit)
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()> {
+    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
         let catalog = system_catalog(index.catalog).expect("an index has its catalog");
         page_index::probe(self, catalog, index, key, visit)
     }
@@ -380,7 +384,7 @@ impl Store for PageStore<'_> {
 
 impl WriteStore for PageStore<'_> {
     fn view(&self) -> CatalogView<'_> {
-        self.session.view_of(self, self.lsn())
+        self.session.view_over_store(self, self.snapshot_lsn())
     }
 
     fn insert(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<RowId> {
@@ -388,10 +392,10 @@ impl WriteStore for PageStore<'_> {
         form_tuple(&catalog.desc, row, &mut tuple)?;
         let heap = self.heap(catalog)?;
         let tid = heap.insert(self.txn, &mut tuple, InsertOptions::default())?;
-        page_index::insert(self, catalog, &heap, row, tid)?;
-        self.journal_write(catalog, row, true);
+        page_index::insert_index_entries(self, catalog, &heap, row, tid)?;
+        self.record_write_in_journal(catalog, row, true);
         if let Some(script) = &mut *self.session.extension_script().lock() {
-            script.record_inserted(catalog.oid, row);
+            script.record_inserted_row(catalog.oid, row);
         }
         self.finish_change(catalog, &[row])?;
         Ok(row_id(tid))
@@ -406,14 +410,18 @@ impl WriteStore for PageStore<'_> {
     ) -> PgResult<RowId> {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, new, &mut tuple)?;
-        let indexed_changed = page_index::keys_differ(catalog, old, new)?;
-        let options = UpdateOptions { key_changed: true, indexed_changed, insert: InsertOptions::default() };
+        let indexed_column_changed = page_index::keys_differ(catalog, old, new)?;
+        let options = UpdateOptions {
+            key_changed: true,
+            indexed_column_changed,
+            insert_options: InsertOptions::default(),
+        };
         let heap = self.heap(catalog)?;
         let tid = Tid::new(id.block, id.slot);
         let updated = heap.update(self.txn, tid, &mut tuple, options, LockWait::Block)?;
-        check_result(updated.result)?;
-        if !updated.hot {
-            page_index::insert(self, catalog, &heap, new, updated.tid)?;
+        check_modify_result(updated.result)?;
+        if !updated.is_hot {
+            page_index::insert_index_entries(self, catalog, &heap, new, updated.tid)?;
         }
         self.finish_change(catalog, &[old, new])?;
         let id = row_id(updated.tid);
@@ -431,7 +439,7 @@ impl WriteStore for PageStore<'_> {
         new: &[Datum],
     ) -> PgResult<()> {
         if PageStore::overwrite(self, catalog, id, new)? {
-            return self.overwrite_successors(catalog, id, old, new);
+            return self.overwrite_newer_versions(catalog, id, old, new);
         }
         // Larger numbers take more bytes. If the page has no space for them, fall back to a normal update, which moves
         // the row.
@@ -440,11 +448,11 @@ impl WriteStore for PageStore<'_> {
 
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()> {
         let tid = Tid::new(id.block, id.slot);
-        check_result(self.heap(catalog)?.delete(self.txn, tid, LockWait::Block)?)?;
+        check_modify_result(self.heap(catalog)?.delete(self.txn, tid, LockWait::Block)?)?;
         if catalog.oid == class::RELATION {
             let row: crate::rows::PgClass = crate::rows::CatalogRow::from_datums(old)?;
             if row.relpersistence == 't' {
-                self.txn.mark_used_temporary();
+                self.txn.mark_used_temp_objects();
             }
             // Dropping a table counts as a write to all of its rows.
             let table = TableId { database: self.session.database(), relation: row.oid };
@@ -454,7 +462,7 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn allocate_oid(&self) -> PgResult<Oid> {
-        self.catalog.oids().allocate(self, 1)
+        self.catalog.oid_allocator().allocate(self, 1)
     }
 
     fn allocate_database_oid(&self) -> PgResult<Oid> {
@@ -476,7 +484,7 @@ impl WriteStore for PageStore<'_> {
     fn transfer_statistics(&self, old: RelNode, new: RelNode) -> PgResult<()> {
         let open = |node| self.engine.space().relation(redoubt_buffer::RelKey::main(node));
         if let Some((old, new)) = open(old)?.zip(open(new)?) {
-            new.reads.copy_from(&old.reads);
+            new.read_stats.copy_from(&old.read_stats);
         }
         Ok(())
     }
@@ -497,12 +505,12 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn at_newer_snapshot(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
-        let now = self.txn.latest_snapshot()?.at_command(CommandId::MAX);
+        let now = self.txn.latest_snapshot()?.with_command(CommandId::MAX);
         Ok((now.lsn() != self.initial_snapshot.lsn()).then(|| Box::new(self.at_snapshot(now)) as _))
     }
 
     fn at_fixed_snapshot(&self, moment: StoreSnapshot) -> Option<Box<dyn WriteStore + '_>> {
-        self.refresh.as_ref()?;
+        self.snapshot_refresh.as_ref()?;
         Some(Box::new(self.at_snapshot(if moment == StoreSnapshot::Initial {
             self.initial_snapshot.clone()
         } else {
@@ -510,7 +518,7 @@ impl WriteStore for PageStore<'_> {
         })))
     }
 
-    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
+    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::DdlJournal>>> {
         Some(self.session.journal())
     }
 
@@ -555,7 +563,7 @@ impl WriteStore for PageStore<'_> {
 
 /// Converts the result of a heap update or delete into an error unless it succeeded. A concurrent change by another
 /// transaction is not retried.
-fn check_result(result: TmResult) -> PgResult<()> {
+fn check_modify_result(result: TmResult) -> PgResult<()> {
     match result {
         TmResult::Ok => Ok(()),
         TmResult::SelfModified { .. } => Err(PgError::internal("tuple already updated by self")),

@@ -93,22 +93,22 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// A syntax error for a malformed name, `42725` for an ambiguous name. Also fails if a catalog page cannot be read.
-    pub fn reg_lookup(&self, kind: RegKind, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
+    pub fn resolve_reg_name(&self, kind: RegKind, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         match kind {
             RegKind::Type => Ok(parse_type_name(self, text, path)?.map(|(oid, _)| oid)),
-            RegKind::Procedure => self.procedure_named(text, path),
-            RegKind::Operator => self.operator_with_types_named(text, path),
+            RegKind::Procedure => self.resolve_regprocedure(text, path),
+            RegKind::Operator => self.resolve_regoperator(text, path),
             RegKind::Oper => {
-                let (schema, name) = self.operator_name(text)?;
-                let found = self.operators_named(schema, name, path)?;
-                at_most_one(found.iter().map(|row| row.oid), || {
+                let (schema, name) = self.split_operator_name(text)?;
+                let found = self.find_operators_by_name(schema, name, path)?;
+                unique_candidate(found.iter().map(|row| row.oid), || {
                     format!("more than one operator named {text}")
                 })
             }
             RegKind::Proc => {
-                let (schema, name) = self.schema_and_name(split_name(text)?, kind)?;
-                let found = self.procs_named(schema, &name, path)?;
-                at_most_one(found.iter().map(|row| row.oid), || {
+                let (schema, name) = self.split_schema_and_name(split_name(text)?, kind)?;
+                let found = self.find_procs_by_name(schema, &name, path)?;
+                unique_candidate(found.iter().map(|row| row.oid), || {
                     format!("more than one function named \"{text}\"")
                 })
             }
@@ -122,7 +122,7 @@ impl CatalogView<'_> {
                 })
             }
             RegKind::Class | RegKind::Config | RegKind::Dictionary | RegKind::Collation => {
-                let (schema, name) = self.schema_and_name(split_name(text)?, kind)?;
+                let (schema, name) = self.split_schema_and_name(split_name(text)?, kind)?;
                 for schema in self.schemas_to_search(schema, path) {
                     if let Some(oid) = self.lookup_in_schema(kind, schema, &name)? {
                         return Ok(Some(oid));
@@ -147,9 +147,9 @@ impl CatalogView<'_> {
         }
         match kind {
             RegKind::Type | RegKind::Proc | RegKind::Procedure | RegKind::Oper | RegKind::Operator => {
-                redoubt_functions::reg_not_found(kind, text)
+                redoubt_functions::reg_not_found_error(kind, text)
             }
-            _ => redoubt_functions::reg_not_found(kind, &parts.join(".")),
+            _ => redoubt_functions::reg_not_found_error(kind, &parts.join(".")),
         }
     }
 
@@ -181,7 +181,7 @@ impl CatalogView<'_> {
 
     /// Splits a name of up to three parts into schema and name. The database part, if present, must be the current
     /// database.
-    pub(crate) fn schema_and_name(
+    pub(crate) fn split_schema_and_name(
         &self,
         mut parts: Vec<String>,
         kind: RegKind,
@@ -201,19 +201,23 @@ impl CatalogView<'_> {
             Some(name) => {
                 self.namespace_by_name(&name).ok().flatten().map(|row| row.oid).into_iter().collect()
             }
-            None => crate::names::with_pg_catalog(path),
+            None => crate::names::path_with_pg_catalog(path),
         }
     }
 
     /// Returns the search path for objects other than relations and types. It excludes the temporary schema.
-    pub fn routine_path(&self, path: &[Oid]) -> Vec<Oid> {
-        let mut schemas = crate::names::with_pg_catalog(path);
+    pub fn path_without_temp_schema(&self, path: &[Oid]) -> Vec<Oid> {
+        let mut schemas = crate::names::path_with_pg_catalog(path);
         schemas.retain(|schema| !self.is_temporary_namespace(*schema));
         schemas
     }
 
     fn routine_schemas(&self, schema: Option<String>, path: &[Oid]) -> Vec<Oid> {
-        if schema.is_some() { self.schemas_to_search(schema, path) } else { self.routine_path(path) }
+        if schema.is_some() {
+            self.schemas_to_search(schema, path)
+        } else {
+            self.path_without_temp_schema(path)
+        }
     }
 
     fn is_temporary_namespace(&self, schema: Oid) -> bool {
@@ -234,7 +238,12 @@ impl CatalogView<'_> {
 
     /// Returns the functions with this name. When searching the path, a function is omitted if an earlier schema has
     /// one with the same argument types.
-    fn procs_named(&self, schema: Option<String>, name: &str, path: &[Oid]) -> PgResult<Vec<Arc<PgProc>>> {
+    fn find_procs_by_name(
+        &self,
+        schema: Option<String>,
+        name: &str,
+        path: &[Oid],
+    ) -> PgResult<Vec<Arc<PgProc>>> {
         let schemas = self.routine_schemas(schema, path);
         let all = self.procs_for_path(name, &schemas)?;
         let mut found: Vec<Arc<PgProc>> = Vec::new();
@@ -248,7 +257,7 @@ impl CatalogView<'_> {
         Ok(found)
     }
 
-    fn operators_named(
+    fn find_operators_by_name(
         &self,
         schema: Option<String>,
         name: &str,
@@ -269,7 +278,7 @@ impl CatalogView<'_> {
     }
 
     /// Splits an operator name, `schema.+` or `+`, into schema and symbol.
-    fn operator_name<'t>(&self, text: &'t str) -> PgResult<(Option<String>, &'t str)> {
+    fn split_operator_name<'t>(&self, text: &'t str) -> PgResult<(Option<String>, &'t str)> {
         let text = text.trim();
         let symbols = text.trim_end_matches(|c| "+-*/<>=~!@#%^&|`?".contains(c));
         let name = &text[symbols.len()..];
@@ -279,16 +288,16 @@ impl CatalogView<'_> {
         match symbols.trim_end().strip_suffix('.') {
             Some(schema) => {
                 let parts = [split_name(schema)?, vec![name.to_owned()]].concat();
-                Ok((self.schema_and_name(parts, RegKind::Oper)?.0, name))
+                Ok((self.split_schema_and_name(parts, RegKind::Oper)?.0, name))
             }
             None if symbols.is_empty() => Ok((None, name)),
             None => Err(PgError::new(code::INVALID_NAME, "invalid name syntax")),
         }
     }
 
-    fn procedure_named(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
+    fn resolve_regprocedure(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         let (name, arguments) = split_signature(text)?;
-        let (schema, name) = self.schema_and_name(split_name(name)?, RegKind::Procedure)?;
+        let (schema, name) = self.split_schema_and_name(split_name(name)?, RegKind::Procedure)?;
         let mut types = Vec::with_capacity(arguments.len());
         for argument in arguments {
             let found = parse_type_name(self, argument, path)?;
@@ -297,13 +306,13 @@ impl CatalogView<'_> {
             };
             types.push(oid);
         }
-        let found = self.procs_named(schema, &name, path)?;
+        let found = self.find_procs_by_name(schema, &name, path)?;
         Ok(found.iter().find(|row| row.proargtypes == types).map(|row| row.oid))
     }
 
-    fn operator_with_types_named(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
+    fn resolve_regoperator(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         let (name, arguments) = split_signature(text)?;
-        let (schema, name) = self.operator_name(name)?;
+        let (schema, name) = self.split_operator_name(name)?;
         let [left, right] = arguments[..] else {
             let error = if arguments.len() < 2 {
                 PgError::new(code::UNDEFINED_PARAMETER, "missing argument")
@@ -322,7 +331,7 @@ impl CatalogView<'_> {
             found.map(|(oid, _)| oid).ok_or_else(|| self.reg_not_found_error(RegKind::Type, text))
         };
         let types = (argument(left)?, argument(right)?);
-        let found = self.operators_named(schema, name, path)?;
+        let found = self.find_operators_by_name(schema, name, path)?;
         Ok(found.iter().find(|row| (row.oprleft, row.oprright) == types).map(|row| row.oid))
     }
 
@@ -331,7 +340,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn reg_name(&self, kind: RegKind, oid: Oid, path: &[Oid]) -> PgResult<Option<String>> {
+    pub fn format_reg_name(&self, kind: RegKind, oid: Oid, path: &[Oid]) -> PgResult<Option<String>> {
         Ok(match kind {
             RegKind::Class => match self.relation_by_oid(oid)? {
                 Some(relation) => Some(self.relation_name(&relation, path)?),
@@ -353,7 +362,7 @@ impl CatalogView<'_> {
             },
             RegKind::Proc => match self.proc_by_oid(oid)? {
                 Some(row) => {
-                    let seen = self.procs_named(None, &row.proname, path)?;
+                    let seen = self.find_procs_by_name(None, &row.proname, path)?;
                     let alone = seen.len() == 1 && seen[0].oid == oid;
                     Some(self.quote_in_schema((!alone).then_some(row.pronamespace), &row.proname)?)
                 }
@@ -361,7 +370,7 @@ impl CatalogView<'_> {
             },
             RegKind::Oper => match self.operator_by_oid(oid)? {
                 Some(row) => {
-                    let seen = self.operators_named(None, &row.oprname, path)?;
+                    let seen = self.find_operators_by_name(None, &row.oprname, path)?;
                     let alone = seen.len() == 1 && seen[0].oid == oid;
                     let schema = self.namespace_by_oid(row.oprnamespace)?.filter(|_| !alone);
                     let schema = schema.map(|row| format!("{}.", quote_identifier(&row.nspname)));
@@ -385,7 +394,7 @@ impl CatalogView<'_> {
         };
         let Some((schema, name)) = found else { return Ok(None) };
         let mut seen = None;
-        for schema in crate::names::with_pg_catalog(path) {
+        for schema in crate::names::path_with_pg_catalog(path) {
             seen = self.lookup_in_schema(kind, schema, &name)?;
             if seen.is_some() {
                 break;
@@ -396,7 +405,7 @@ impl CatalogView<'_> {
 }
 
 /// Returns the only candidate, or `None` if there are none. Fails as ambiguous if there are several.
-fn at_most_one(
+fn unique_candidate(
     mut found: impl Iterator<Item = Oid>,
     several: impl FnOnce() -> String,
 ) -> PgResult<Option<Oid>> {
@@ -408,4 +417,4 @@ fn at_most_one(
 }
 
 /// A search path that contains only `pg_catalog`, used for the bodies of built-in functions.
-pub const SYSTEM_PATH: &[Oid] = &[PG_CATALOG];
+pub const SYSTEM_SEARCH_PATH: &[Oid] = &[PG_CATALOG];

@@ -4,14 +4,14 @@
 use crate::index_methods::IndexMethod;
 use crate::index_oids as index;
 use crate::rows::*;
-use crate::storage_numbers::node_of;
-use crate::store::{Store, probe_list, probe_one};
-use crate::system::attribute;
+use crate::storage_numbers::rel_node_for_class;
+use crate::store::{Store, probe_one, probe_rows_without_ids};
+use crate::system::attribute_from_row;
 use redoubt_access::{AccessMethod, Engine, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, ExtensionSymbol};
-use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadAs, TupleDesc, types};
+use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadConversion, TupleDesc, types};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
@@ -119,7 +119,7 @@ impl Relation {
         // Do not rely on `relhasindex`: it is a hint that a concurrent update of the row may lose.
         let mut indexes: Vec<PgIndex> = Vec::new();
         if matches!(class.relkind, 'r' | 'm' | 't' | 'p') {
-            indexes = probe_list(store, index::INDEX_INDRELID, &key)?;
+            indexes = probe_rows_without_ids(store, index::INDEX_INDRELID, &key)?;
             indexes.sort_unstable_by_key(|row| row.indexrelid);
         }
         let mut relation = Relation {
@@ -129,7 +129,7 @@ impl Relation {
             kind: class.relkind,
             owner: class.relowner,
             database: if class.relisshared { 0 } else { database },
-            node: node_of(&class, database),
+            node: rel_node_for_class(&class, database),
             persistence: class.relpersistence,
             desc: table_descriptor(store, database, &attributes)?,
             column_storage: attributes.iter().map(|row| (row.attstorage, row.attcompression)).collect(),
@@ -153,26 +153,26 @@ impl Relation {
     }
 
     fn load_related_rows(&mut self, store: &dyn Store, key: &[Datum]) -> PgResult<()> {
-        let constraints: Vec<PgConstraint> = probe_list(store, index::CONSTRAINT_CONRELID, key)?;
+        let constraints: Vec<PgConstraint> = probe_rows_without_ids(store, index::CONSTRAINT_CONRELID, key)?;
         self.constraints = sorted_by_name(constraints, |row| row.conname.clone());
         if self.attributes.iter().any(|a| a.atthasdef) {
-            let mut rows: Vec<PgAttrdef> = probe_list(store, index::ATTRDEF_ADRELID, key)?;
+            let mut rows: Vec<PgAttrdef> = probe_rows_without_ids(store, index::ATTRDEF_ADRELID, key)?;
             rows.sort_unstable_by_key(|row| row.adnum);
             let default =
                 |row: PgAttrdef| ColumnDefault { oid: row.oid, attnum: row.adnum, expression: row.adbin };
             self.defaults = rows.into_iter().map(default).collect();
         }
         if self.class.relhastriggers {
-            let rows: Vec<PgTrigger> = probe_list(store, index::TRIGGER_TGRELID, key)?;
+            let rows: Vec<PgTrigger> = probe_rows_without_ids(store, index::TRIGGER_TGRELID, key)?;
             self.triggers = sorted_by_name(rows, |row| row.tgname.clone());
         }
         if self.class.relhasrules {
-            let rows: Vec<PgRewrite> = probe_list(store, index::REWRITE_EV_CLASS, key)?;
+            let rows: Vec<PgRewrite> = probe_rows_without_ids(store, index::REWRITE_EV_CLASS, key)?;
             self.rules = sorted_by_name(rows, |row| row.rulename.clone());
         }
-        let policies: Vec<PgPolicy> = probe_list(store, index::POLICY_POLRELID, key)?;
+        let policies: Vec<PgPolicy> = probe_rows_without_ids(store, index::POLICY_POLRELID, key)?;
         self.policies = sorted_by_name(policies, |row| row.polname.clone());
-        let mut parents: Vec<PgInherits> = probe_list(store, index::INHERITS_RELID, key)?;
+        let mut parents: Vec<PgInherits> = probe_rows_without_ids(store, index::INHERITS_RELID, key)?;
         parents.sort_unstable_by_key(|row| row.inhseqno);
         self.parents = parents.iter().map(|row| row.inhparent).collect();
         match self.kind {
@@ -194,12 +194,12 @@ impl Relation {
     }
 
     /// The default or generation expression of the column with this attribute number.
-    pub fn default_of(&self, attnum: i16) -> Option<&ColumnDefault> {
+    pub fn column_default(&self, attnum: i16) -> Option<&ColumnDefault> {
         self.defaults.iter().find(|default| default.attnum == attnum)
     }
 
     /// Returns the CHECK constraints, sorted by name, which is their evaluation order.
-    pub fn checks(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
+    pub fn check_constraints(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
         self.constraints.iter().filter(|row| row.contype == 'c')
     }
 
@@ -213,7 +213,7 @@ impl Relation {
     pub fn matching_constraint(&self, ancestor: &Relation, row: &PgConstraint) -> Option<&Arc<PgConstraint>> {
         match ancestor.not_null_column(row) {
             Some(column) => self.not_null_constraint(&column.attname),
-            None => self.checks().find(|own| own.conname == row.conname),
+            None => self.check_constraints().find(|own| own.conname == row.conname),
         }
     }
 
@@ -233,15 +233,15 @@ impl Relation {
     /// Whether a column is guaranteed non-null in every row of this table, excluding its children, which must be
     /// checked separately. `attnotnull` is not enough, since the constraint may be NOT VALID.
     pub fn is_never_null(&self, attnum: i16) -> bool {
-        self.has_not_null_unless(attnum, |row| !row.convalidated)
+        self.has_not_null_excluding(attnum, |row| !row.convalidated)
     }
 
     /// Whether children inherit NOT NULL for a column.
     pub fn has_inheritable_not_null(&self, attnum: i16) -> bool {
-        self.has_not_null_unless(attnum, |row| row.connoinherit)
+        self.has_not_null_excluding(attnum, |row| row.connoinherit)
     }
 
-    fn has_not_null_unless(&self, attnum: i16, is_weak: impl Fn(&PgConstraint) -> bool) -> bool {
+    fn has_not_null_excluding(&self, attnum: i16, is_weak: impl Fn(&PgConstraint) -> bool) -> bool {
         let mut weak =
             self.constraints.iter().filter(|row| is_weak(row)).filter_map(|row| self.not_null_column(row));
         self.attributes.get((attnum as usize).wrapping_sub(1)).is_some_and(|column| column.attnotnull)
@@ -290,7 +290,8 @@ fn sorted_by_name<R>(mut rows: Vec<R>, name: impl Fn(&R) -> Arc<str>) -> Vec<Arc
 }
 
 fn load_attributes(store: &dyn Store, class: &PgClass) -> PgResult<Vec<PgAttribute>> {
-    let mut rows: Vec<PgAttribute> = probe_list(store, index::ATTRIBUTE_ATTNUM, &[Datum::Oid(class.oid)])?;
+    let mut rows: Vec<PgAttribute> =
+        probe_rows_without_ids(store, index::ATTRIBUTE_ATTNUM, &[Datum::Oid(class.oid)])?;
     rows.retain(|row| row.attnum > 0);
     rows.sort_unstable_by_key(|row| row.attnum);
     let complete = rows.iter().map(|row| row.attnum).eq(1..=class.relnatts);
@@ -305,45 +306,48 @@ fn load_attributes(store: &dyn Store, class: &PgClass) -> PgResult<Vec<PgAttribu
 
 fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]) -> PgResult<TupleDesc> {
     let column = |row: &PgAttribute| {
-        Ok(Attribute { read_as: read_as(store, database, row.atttypid)?, ..descriptor_of(row) })
+        Ok(Attribute {
+            conversion_on_read: read_conversion(store, database, row.atttypid)?,
+            ..column_descriptor(row)
+        })
     };
     attributes.iter().map(column).collect::<PgResult<Vec<_>>>().map(TupleDesc::new)
 }
 
 /// Returns the conversion, if any, to apply when stored values of this type are read. This reads only immutable
 /// properties of the type and database, so cached relations need no invalidation when those rows change.
-fn read_as(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadAs>> {
+fn read_conversion(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadConversion>> {
     match type_oid {
-        types::TIMESTAMP => return Ok(Some(ReadAs::Timestamp)),
-        types::TIMESTAMPTZ => return Ok(Some(ReadAs::TimestampTz)),
+        types::TIMESTAMP => return Ok(Some(ReadConversion::Timestamp)),
+        types::TIMESTAMPTZ => return Ok(Some(ReadConversion::TimestampTz)),
         _ if type_oid == 0 || redoubt_functions::builtin_type(type_oid).is_some() => return Ok(None),
         _ => {}
     }
     let input = match probe_one::<PgType>(store, index::TYPE_OID, &[Datum::Oid(type_oid)])? {
-        Some(row) if row.typtype == 'd' => return read_as(store, database, row.typbasetype),
+        Some(row) if row.typtype == 'd' => return read_conversion(store, database, row.typbasetype),
         Some(row) if row.typtype == 'b' => {
             probe_one::<PgProc>(store, index::PROC_OID, &[Datum::Oid(row.typinput)])?
         }
         _ => None,
     };
     match input.as_ref().map(|input| (&*input.prosrc, extension::lookup_symbol(&input.prosrc))) {
-        Some(("timestamp_in", _)) => Ok(Some(ReadAs::Timestamp)),
-        Some(("timestamptz_in", _)) => Ok(Some(ReadAs::TimestampTz)),
+        Some(("timestamp_in", _)) => Ok(Some(ReadConversion::Timestamp)),
+        Some(("timestamptz_in", _)) => Ok(Some(ReadConversion::TimestampTz)),
         Some((_, Some(ExtensionSymbol::Input(_, code)))) if code.name == "citext" => {
             let row = probe_one::<PgDatabase>(store, index::DATABASE_OID, &[Datum::Oid(database)])?;
-            row.map(|row| Ok(ReadAs::Citext(row.collation()?.letters))).transpose()
+            row.map(|row| Ok(ReadConversion::Citext(row.collation()?.letters))).transpose()
         }
         _ => Ok(None),
     }
 }
 
 /// Builds a column's descriptor, including the missing value for rows that predate the column.
-fn descriptor_of(row: &PgAttribute) -> Attribute {
-    let mut column = attribute(row);
+fn column_descriptor(row: &PgAttribute) -> Attribute {
+    let mut column = attribute_from_row(row);
     if row.atthasmissing
         && let Datum::Array(values) = &row.attmissingval
     {
-        column.missing = values.elems.first().cloned();
+        column.missing_value = values.elems.first().cloned();
     }
     column
 }
@@ -371,7 +375,7 @@ pub struct Index {
     /// The indexed columns: key columns first, then INCLUDE columns.
     pub columns: Vec<IndexColumn>,
     /// The number of key columns.
-    pub key_columns: usize,
+    pub key_column_count: usize,
     /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// The `pg_index` row: `indisunique`, `indisprimary`, `indisvalid` and so on.
@@ -429,7 +433,7 @@ impl Index {
             return Err(PgError::internal(format!("cache lookup failed for index {oid}")));
         };
         let attributes = load_attributes(store, &class)?;
-        let desc = TupleDesc::new(attributes.iter().map(descriptor_of).collect::<Vec<Attribute>>());
+        let desc = TupleDesc::new(attributes.iter().map(column_descriptor).collect::<Vec<Attribute>>());
         let mut expressions = split_expressions(row.indexprs.as_deref().unwrap_or_default()).into_iter();
         let mut columns = Vec::with_capacity(row.indkey.len());
         for (at, attnum) in row.indkey.iter().enumerate() {
@@ -462,9 +466,9 @@ impl Index {
             table: row.indrelid,
             method: IndexMethod::implementation_oid(class.relam),
             database: if class.relisshared { 0 } else { database },
-            node: node_of(&class, database),
+            node: rel_node_for_class(&class, database),
             columns,
-            key_columns: row.indnkeyatts as usize,
+            key_column_count: row.indnkeyatts as usize,
             predicate: row.indpred.clone(),
             desc,
             options: class.reloptions.clone().unwrap_or_default(),
@@ -474,15 +478,15 @@ impl Index {
 }
 
 /// Separates the expressions of an index in `pg_index.indexprs`. This character cannot occur in SQL text.
-const SEPARATOR: char = '\u{1}';
+const EXPRESSION_SEPARATOR: char = '\u{1}';
 
 /// Joins several stored expressions into one `pg_node_tree` value.
 pub fn join_expressions<S: AsRef<str>>(expressions: &[S]) -> String {
     let parts: Vec<&str> = expressions.iter().map(AsRef::as_ref).collect();
-    parts.join(&SEPARATOR.to_string())
+    parts.join(&EXPRESSION_SEPARATOR.to_string())
 }
 
 /// Splits a value built by [`join_expressions`] into its expressions.
 pub fn split_expressions(joined: &str) -> Vec<Arc<str>> {
-    if joined.is_empty() { Vec::new() } else { joined.split(SEPARATOR).map(Arc::from).collect() }
+    if joined.is_empty() { Vec::new() } else { joined.split(EXPRESSION_SEPARATOR).map(Arc::from).collect() }
 }

@@ -210,7 +210,7 @@ plain_fields! {
 
 #[cold]
 fn unexpected(datum: &Datum) -> PgError {
-    PgError::internal(format!("unexpected value of kind {}", datum.kind()))
+    PgError::internal(format!("unexpected value of kind {}", datum.variant_name()))
 }
 
 /// Maps `integer` columns, and also `smallint` columns, because some counts that were `integer` are `smallint` in later
@@ -370,7 +370,7 @@ impl Field for Acl {
         let items = self.0.iter().map(|item| Datum::text(item.to_string())).collect();
         // An empty ACL keeps its dimension, because psql shows "(none)" when the array length is 0.
         let mut array = ArrayValue::vector(element_type(type_oid), items);
-        array.dims[0].lower = 1;
+        array.dims[0].lower_bound = 1;
         Datum::Array(Arc::new(array))
     }
 }

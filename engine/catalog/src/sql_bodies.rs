@@ -6,19 +6,19 @@ use redoubt_functions::Oid;
 
 /// The body of the built-in SQL function with this OID.
 pub fn sql_body(function: Oid) -> Option<&'static str> {
-    let at = BODIES.binary_search_by_key(&function, |(oid, _)| *oid).ok()?;
-    Some(BODIES[at].1)
+    let at = FUNCTION_BODIES.binary_search_by_key(&function, |(oid, _)| *oid).ok()?;
+    Some(FUNCTION_BODIES[at].1)
 }
 
 /// The body of `timetz + date`, `interval + time` and similar operators, which call the same operator with swapped
 /// operands.
-const SUM_SWAPPED: &str = "SELECT $2 + $1";
-const OVERLAPS_INTERVAL_INTERVAL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
-const OVERLAPS_END_INTERVAL: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
-const OVERLAPS_INTERVAL_END: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
+const SWAPPED_ADDITION_SQL: &str = "SELECT $2 + $1";
+const OVERLAPS_INTERVAL_INTERVAL_SQL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
+const OVERLAPS_END_INTERVAL_SQL: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
+const OVERLAPS_INTERVAL_END_SQL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
 
 /// The function bodies, sorted by function OID.
-pub(crate) static BODIES: &[(Oid, &str)] = &[
+pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (879, "SELECT lpad($1, $2, ' ')"),
     (880, "SELECT rpad($1, $2, ' ')"),
     (1176, "SELECT CAST($1 + $2 AS timestamptz)"),
@@ -30,14 +30,14 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (1216, "SELECT description FROM pg_description WHERE objoid = $1 AND classoid = 1259 AND objsubid = $2"),
     (1285, "SELECT quote_literal(CAST($1 AS text))"),
     (1290, "SELECT quote_nullable(CAST($1 AS text))"),
-    (1296, SUM_SWAPPED),
-    (1298, SUM_SWAPPED),
-    (1305, OVERLAPS_INTERVAL_INTERVAL),
-    (1306, OVERLAPS_END_INTERVAL),
-    (1307, OVERLAPS_INTERVAL_END),
-    (1309, OVERLAPS_INTERVAL_INTERVAL),
-    (1310, OVERLAPS_END_INTERVAL),
-    (1311, OVERLAPS_INTERVAL_END),
+    (1296, SWAPPED_ADDITION_SQL),
+    (1298, SWAPPED_ADDITION_SQL),
+    (1305, OVERLAPS_INTERVAL_INTERVAL_SQL),
+    (1306, OVERLAPS_END_INTERVAL_SQL),
+    (1307, OVERLAPS_INTERVAL_END_SQL),
+    (1309, OVERLAPS_INTERVAL_INTERVAL_SQL),
+    (1310, OVERLAPS_END_INTERVAL_SQL),
+    (1311, OVERLAPS_INTERVAL_END_SQL),
     (1348, "SELECT description FROM pg_description WHERE objoid = $1 AND objsubid = 0"),
     (1384, "SELECT date_part($1, CAST($2 AS timestamp))"),
     (1386, "SELECT age(CAST(current_date AS timestamptz), $1)"),
@@ -50,7 +50,7 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (1810, "SELECT 8 * octet_length($1)"),
     (1811, "SELECT 8 * octet_length($1)"),
     (1812, "SELECT length($1)"),
-    (1848, SUM_SWAPPED),
+    (1848, SWAPPED_ADDITION_SQL),
     (
         1993,
         "SELECT d.description FROM pg_shdescription d JOIN pg_class c ON c.oid = d.classoid \
@@ -58,24 +58,24 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     ),
     (2003, "SELECT $1 || CAST($2 AS text)"),
     (2004, "SELECT CAST($1 AS text) || $2"),
-    (2042, OVERLAPS_INTERVAL_INTERVAL),
-    (2043, OVERLAPS_END_INTERVAL),
-    (2044, OVERLAPS_INTERVAL_END),
+    (2042, OVERLAPS_INTERVAL_INTERVAL_SQL),
+    (2043, OVERLAPS_END_INTERVAL_SQL),
+    (2044, OVERLAPS_INTERVAL_END_SQL),
     (2059, "SELECT age(CAST(current_date AS timestamp), $1)"),
     (2074, "SELECT \"substring\"($1, similar_to_escape($2, $3))"),
     (2325, "SELECT pg_relation_size($1, 'main')"),
-    (2546, SUM_SWAPPED),
-    (2547, SUM_SWAPPED),
-    (2548, SUM_SWAPPED),
-    (2549, SUM_SWAPPED),
-    (2550, SUM_SWAPPED),
-    (2631, SUM_SWAPPED),
+    (2546, SWAPPED_ADDITION_SQL),
+    (2547, SWAPPED_ADDITION_SQL),
+    (2548, SWAPPED_ADDITION_SQL),
+    (2549, SWAPPED_ADDITION_SQL),
+    (2550, SWAPPED_ADDITION_SQL),
+    (2631, SWAPPED_ADDITION_SQL),
     (2932, "SELECT xpath($1, $2, CAST('{}' AS text[]))"),
     (3050, "SELECT xpath_exists($1, $2, CAST('{}' AS text[]))"),
     (3935, "SELECT pg_sleep(CAST(extract(epoch FROM $1 + clock_timestamp() - clock_timestamp()) AS float8))"),
     (3936, "SELECT pg_sleep(CAST(extract(epoch FROM $1) - extract(epoch FROM clock_timestamp()) AS float8))"),
-    (5023, SUM_SWAPPED),
-    (6183, TS_DEBUG),
+    (5023, SWAPPED_ADDITION_SQL),
+    (6183, TS_DEBUG_SQL),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
     // Aurora compatibility functions, starting with `aurora_version`. Values that are not measured are NULL
     // (`docs/aurora.md`).
@@ -112,7 +112,7 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
         "SELECT s.slot_name::text, s.active_pid, NULL::int8, NULL::int8, NULL::int8, NULL::text, NULL::timestamptz \
          FROM pg_catalog.pg_replication_slots s WHERE slot_type = 'logical'",
     ),
-    (8972, AURORA_BUILTINS),
+    (8972, AURORA_BUILTINS_SQL),
     (
         8973,
         "SELECT CASE WHEN pg_is_in_recovery() AND $1 = aurora_db_instance_identifier() \
@@ -153,7 +153,7 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
 ];
 
 /// The query that lists the Aurora compatibility functions, with the same columns as psql's `\df+`.
-const AURORA_BUILTINS: &str = "SELECT p.proname::text, pg_get_function_result(p.oid), pg_get_function_arguments(p.oid), 'func', \
+const AURORA_BUILTINS_SQL: &str = "SELECT p.proname::text, pg_get_function_result(p.oid), pg_get_function_arguments(p.oid), 'func', \
      CASE p.provolatile WHEN 'i' THEN 'immutable' WHEN 's' THEN 'stable' ELSE 'volatile' END, \
      CASE p.proparallel WHEN 's' THEN 'safe' WHEN 'r' THEN 'restricted' ELSE 'unsafe' END, 'invoker', own.purpose \
      FROM pg_catalog.pg_proc p JOIN (VALUES \
@@ -167,7 +167,7 @@ const AURORA_BUILTINS: &str = "SELECT p.proname::text, pg_get_function_result(p.
 
 /// The body of `ts_debug`: returns each token of the document, the dictionaries that the configuration consults for it,
 /// and the first one that recognizes it.
-const TS_DEBUG: &str = "SELECT kind.alias, kind.description, word.token, \
+const TS_DEBUG_SQL: &str = "SELECT kind.alias, kind.description, word.token, \
      ARRAY(SELECT CAST(m.mapdict AS regdictionary) FROM pg_ts_config_map m \
            WHERE m.mapcfg = $1 AND m.maptokentype = word.tokid ORDER BY m.mapseqno), \
      first_hit.dictionary, ts_lexize(first_hit.dictionary, word.token) \
@@ -188,9 +188,9 @@ mod tests {
 
     #[test]
     fn bodies_are_sorted_and_complete() {
-        assert!(BODIES.is_sorted_by_key(|(oid, _)| *oid));
+        assert!(FUNCTION_BODIES.is_sorted_by_key(|(oid, _)| *oid));
         let functions: Vec<PgProc> = crate::initial_data::typed_rows();
         let in_sql: Vec<_> = functions.iter().filter(|p| p.prolang == 14).map(|p| p.oid).collect();
-        assert_eq!(in_sql, BODIES.iter().map(|(oid, _)| *oid).collect::<Vec<_>>());
+        assert_eq!(in_sql, FUNCTION_BODIES.iter().map(|(oid, _)| *oid).collect::<Vec<_>>());
     }
 }

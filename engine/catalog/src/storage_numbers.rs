@@ -5,7 +5,7 @@
 //! before any catalog can be read, so their numbers are computed: `template1` and the shared catalogs use the
 //! relfilenodes directly, and every other database has its own block of numbers.
 
-use crate::feature_tables::FEATURE_TABLES;
+use crate::feature_tables::CONFORMANCE_TABLES;
 use crate::index_oids;
 use crate::rows::PgClass;
 use crate::system::system_catalogs;
@@ -23,13 +23,13 @@ pub const POSTGRES: Oid = 5;
 
 /// The size of the range of storage numbers (`RelNode`s) reserved for each database's system relations. It exceeds the
 /// number of system relations, to allow for future ones.
-pub(crate) const NODES_PER_DATABASE: u32 = 512;
+pub(crate) const STORAGE_NUMBERS_PER_DATABASE: u32 = 512;
 /// The storage numbers (`RelNode`s) reserved for the system relations of `template0` and `postgres`. They lie in a gap
 /// between the OIDs of system relations.
-const BOOTSTRAP_BLOCKS: Range<u32> = 8192..8192 + 2 * NODES_PER_DATABASE;
+const BOOTSTRAP_STORAGE_NUMBERS: Range<u32> = 8192..8192 + 2 * STORAGE_NUMBERS_PER_DATABASE;
 /// The shared relations that later PostgreSQL versions added. They take no position in a database's range of storage
 /// numbers, so an upgrade does not renumber other relations.
-const EXCLUDED_FROM_BLOCK: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
+const LATER_SHARED_RELATIONS: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
 /// The sorted OIDs of the system catalogs, their indexes and the prepopulated `information_schema` tables. A relation's
 /// position in this list determines its offset in the range of storage numbers reserved for each database.
@@ -39,11 +39,11 @@ static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
         oids.push(catalog.oid);
         oids.extend(catalog.indexes.iter().map(|index| index.oid));
     }
-    oids.extend(FEATURE_TABLES.iter().map(|table| table.oid));
+    oids.extend(CONFORMANCE_TABLES.iter().map(|table| table.oid));
     oids.sort_unstable();
-    assert!(oids.len() <= NODES_PER_DATABASE as usize, "a block has room for the system relations");
+    assert!(oids.len() <= STORAGE_NUMBERS_PER_DATABASE as usize, "a block has room for the system relations");
     assert!(
-        !oids.iter().any(|oid| BOOTSTRAP_BLOCKS.contains(oid)),
+        !oids.iter().any(|oid| BOOTSTRAP_STORAGE_NUMBERS.contains(oid)),
         "blocks lie between the system relations"
     );
     oids
@@ -53,14 +53,14 @@ static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
 ///
 /// # Panics
 /// If there is no such system relation.
-pub(crate) fn system_node(database: Oid, relation: Oid) -> RelNode {
+pub(crate) fn system_rel_node(database: Oid, relation: Oid) -> RelNode {
     let at = SYSTEM_RELATIONS.binary_search(&relation).expect("a system relation");
-    let place =
-        at - EXCLUDED_FROM_BLOCK.iter().filter(|oid| **oid < relation && is_system_number(**oid)).count();
+    let place = at
+        - LATER_SHARED_RELATIONS.iter().filter(|oid| **oid < relation && is_system_filenode(**oid)).count();
     let block = match database {
         0 | TEMPLATE1 => return RelNode(relation),
-        TEMPLATE0 => BOOTSTRAP_BLOCKS.start,
-        POSTGRES => BOOTSTRAP_BLOCKS.start + NODES_PER_DATABASE,
+        TEMPLATE0 => BOOTSTRAP_STORAGE_NUMBERS.start,
+        POSTGRES => BOOTSTRAP_STORAGE_NUMBERS.start + STORAGE_NUMBERS_PER_DATABASE,
         // An ordinary database's block starts at the database's OID.
         ordinary => ordinary,
     };
@@ -68,10 +68,10 @@ pub(crate) fn system_node(database: Oid, relation: Oid) -> RelNode {
 }
 
 /// Returns the storage number of a relation, given its `pg_class` row and its database.
-pub(crate) fn node_of(class: &PgClass, database: Oid) -> RelNode {
+pub(crate) fn rel_node_for_class(class: &PgClass, database: Oid) -> RelNode {
     let number = filenode(class);
-    if is_system_number(number) {
-        system_node(if class.relisshared { 0 } else { database }, number)
+    if is_system_filenode(number) {
+        system_rel_node(if class.relisshared { 0 } else { database }, number)
     } else {
         RelNode(number)
     }
@@ -79,15 +79,15 @@ pub(crate) fn node_of(class: &PgClass, database: Oid) -> RelNode {
 
 /// Whether a relation still uses the storage that bootstrap created. A prepopulated `information_schema` table gets new
 /// storage when it is truncated or rewritten.
-pub(crate) fn has_system_node(class: &PgClass) -> bool {
-    is_system_number(filenode(class))
+pub(crate) fn has_bootstrap_storage(class: &PgClass) -> bool {
+    is_system_filenode(filenode(class))
 }
 
 fn filenode(class: &PgClass) -> u32 {
     if class.relfilenode == 0 { class.oid } else { class.relfilenode }
 }
 
-fn is_system_number(number: u32) -> bool {
+fn is_system_filenode(number: u32) -> bool {
     number < FIRST_ORDINARY_NODE && SYSTEM_RELATIONS.binary_search(&number).is_ok()
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn unshared_system_relations() -> impl Iterator<Item = Oid> {
     let unshared = system_catalogs().iter().filter(|catalog| !catalog.shared);
     unshared
         .flat_map(|catalog| std::iter::once(catalog.oid).chain(catalog.indexes.iter().map(|index| index.oid)))
-        .chain(FEATURE_TABLES.iter().map(|table| table.oid))
+        .chain(CONFORMANCE_TABLES.iter().map(|table| table.oid))
 }
 
 #[cfg(test)]
@@ -109,11 +109,11 @@ mod tests {
         let mut seen = HashSet::new();
         for database in [TEMPLATE1, TEMPLATE0, POSTGRES, 20_000, 20_512] {
             for relation in SYSTEM_RELATIONS.iter() {
-                assert!(seen.insert(system_node(database, *relation)), "{database} {relation}");
+                assert!(seen.insert(system_rel_node(database, *relation)), "{database} {relation}");
             }
         }
-        assert_eq!(system_node(TEMPLATE1, 1259), RelNode(1259));
-        assert_eq!(system_node(0, 1260), RelNode(1260));
+        assert_eq!(system_rel_node(TEMPLATE1, 1259), RelNode(1259));
+        assert_eq!(system_rel_node(0, 1260), RelNode(1260));
         assert!(seen.iter().all(|RelNode(n)| *n < FIRST_ORDINARY_NODE || (20_000..21_024).contains(n)));
     }
 }

@@ -13,7 +13,7 @@ use redoubt_functions::{Datum, Oid, TidValue};
 pub type RowId = TidValue;
 
 /// A callback that is invoked for each row.
-pub type Visit<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
+pub type RowVisitor<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
 
 /// Read access to the catalog rows that are visible to one snapshot.
 pub trait Store {
@@ -21,13 +21,13 @@ pub trait Store {
     ///
     /// # Errors
     /// Fails if a page cannot be read or the visitor fails.
-    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()>;
+    fn scan(&self, catalog: &'static SystemCatalog, visit: &mut RowVisitor<'_>) -> PgResult<()>;
 
     /// Visits every visible row whose leading index columns equal `key`, which may be a prefix of the index key.
     ///
     /// # Errors
     /// Fails if a page cannot be read or the visitor fails.
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()>;
+    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()>;
 }
 
 /// A modifiable store, plus the other engine services that DDL needs. Each change is visible to the next call.
@@ -36,7 +36,7 @@ pub trait WriteStore: Store {
     fn view(&self) -> CatalogView<'_>;
 
     /// Returns the journal in which changes are recorded for event triggers.
-    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
+    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::DdlJournal>>> {
         None
     }
 
@@ -160,14 +160,14 @@ pub enum StoreSnapshot {
 }
 
 /// Returns the system catalog that stores rows of type `R`.
-pub(crate) fn catalog_of<R: CatalogRow>() -> &'static SystemCatalog {
+pub(crate) fn catalog_for_row_type<R: CatalogRow>() -> &'static SystemCatalog {
     system_catalog(R::CATALOG.oid).expect("every row type has its catalog")
 }
 
 /// Returns all visible rows of a catalog, with their row IDs.
 pub(crate) fn scan_rows<R: CatalogRow>(store: &dyn Store) -> PgResult<Vec<(RowId, R)>> {
     let mut rows = Vec::new();
-    store.scan(catalog_of::<R>(), &mut |id, row| {
+    store.scan(catalog_for_row_type::<R>(), &mut |id, row| {
         rows.push((id, R::from_datums(row)?));
         Ok(())
     })?;
@@ -181,7 +181,7 @@ pub(crate) fn probe_rows<R: CatalogRow>(
     key: &[Datum],
 ) -> PgResult<Vec<(RowId, R)>> {
     let mut rows = Vec::new();
-    store.probe(catalog_of::<R>().index_of(index), key, &mut |id, row| {
+    store.probe(catalog_for_row_type::<R>().index_by_oid(index), key, &mut |id, row| {
         rows.push((id, R::from_datums(row)?));
         Ok(())
     })?;
@@ -189,7 +189,11 @@ pub(crate) fn probe_rows<R: CatalogRow>(
 }
 
 /// Returns the rows whose leading index columns equal `key`, without their row IDs.
-pub(crate) fn probe_list<R: CatalogRow>(store: &dyn Store, index: u32, key: &[Datum]) -> PgResult<Vec<R>> {
+pub(crate) fn probe_rows_without_ids<R: CatalogRow>(
+    store: &dyn Store,
+    index: u32,
+    key: &[Datum],
+) -> PgResult<Vec<R>> {
     Ok(probe_rows(store, index, key)?.into_iter().map(|(_, row)| row).collect())
 }
 

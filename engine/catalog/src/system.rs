@@ -35,33 +35,33 @@ pub struct SystemIndex {
     /// The OID of the indexed catalog.
     pub catalog: Oid,
     /// Positions of the key columns in the catalog's rows, from 0.
-    pub key: Vec<usize>,
+    pub key_columns: Vec<usize>,
     /// Whether the index is unique.
     pub unique: bool,
 }
 
-static SYSTEM: PerVersion<Vec<SystemCatalog>> = PerVersion::new(build_system_catalogs);
+static SYSTEM_CATALOGS: PerVersion<Vec<SystemCatalog>> = PerVersion::new(build_system_catalogs);
 
 /// Every system catalog, in order of OID.
 pub fn system_catalogs() -> &'static [SystemCatalog] {
-    &SYSTEM
+    &SYSTEM_CATALOGS
 }
 
 /// The system catalog with this OID.
 pub fn system_catalog(oid: Oid) -> Option<&'static SystemCatalog> {
-    let at = SYSTEM.binary_search_by_key(&oid, |catalog| catalog.oid).ok()?;
-    Some(&SYSTEM[at])
+    let at = SYSTEM_CATALOGS.binary_search_by_key(&oid, |catalog| catalog.oid).ok()?;
+    Some(&SYSTEM_CATALOGS[at])
 }
 
 /// Returns the system catalog with this name. Panics if there is none; callers pass constants.
-pub(crate) fn catalog_named(name: &str) -> &'static SystemCatalog {
-    SYSTEM.iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
+pub(crate) fn catalog_by_name(name: &str) -> &'static SystemCatalog {
+    SYSTEM_CATALOGS.iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
 }
 
 /// Whether a relation of this OID is a system catalog or an index of one.
 pub fn is_system_relation(oid: Oid) -> bool {
     system_catalog(oid).is_some()
-        || SYSTEM.iter().any(|catalog| catalog.indexes.iter().any(|index| index.oid == oid))
+        || SYSTEM_CATALOGS.iter().any(|catalog| catalog.indexes.iter().any(|index| index.oid == oid))
 }
 
 impl SystemCatalog {
@@ -69,21 +69,21 @@ impl SystemCatalog {
     ///
     /// # Panics
     /// If there is no such index. Callers pass constants of this crate.
-    pub fn index_of(&self, oid: Oid) -> &SystemIndex {
+    pub fn index_by_oid(&self, oid: Oid) -> &SystemIndex {
         self.indexes.iter().find(|index| index.oid == oid).expect("the catalog has the index")
     }
 
     /// Returns the unique index on the `oid` column, if the catalog has one.
     pub fn oid_index(&self) -> Option<&SystemIndex> {
         let has_oid = self.columns.columns[0].0 == "oid";
-        self.indexes.iter().find(|index| has_oid && index.unique && index.key == [0])
+        self.indexes.iter().find(|index| has_oid && index.unique && index.key_columns == [0])
     }
 
     /// Returns the zero-based position of the named column.
     ///
     /// # Panics
     /// If there is no such column.
-    pub fn column(&self, name: &str) -> usize {
+    pub fn column_position(&self, name: &str) -> usize {
         self.columns
             .columns
             .iter()
@@ -106,7 +106,7 @@ fn build_system_catalogs() -> Vec<SystemCatalog> {
             oid: columns.oid,
             name: columns.name,
             shared: class(columns.oid).relisshared,
-            desc: descriptor(columns.oid, &attributes),
+            desc: tuple_descriptor(columns.oid, &attributes),
             columns: columns.in_current_version(),
             indexes: indexes
                 .iter()
@@ -115,7 +115,7 @@ fn build_system_catalogs() -> Vec<SystemCatalog> {
                     oid: index.indexrelid,
                     name: class(index.indexrelid).relname.clone(),
                     catalog: columns.oid,
-                    key: index.indkey.iter().map(|attnum| *attnum as usize - 1).collect(),
+                    key_columns: index.indkey.iter().map(|attnum| *attnum as usize - 1).collect(),
                     unique: index.indisunique,
                 })
                 .collect(),
@@ -125,14 +125,14 @@ fn build_system_catalogs() -> Vec<SystemCatalog> {
     catalogs
 }
 
-pub(crate) fn descriptor(relation: Oid, attributes: &[PgAttribute]) -> TupleDesc {
+pub(crate) fn tuple_descriptor(relation: Oid, attributes: &[PgAttribute]) -> TupleDesc {
     let mut own: Vec<_> = attributes.iter().filter(|a| a.attrelid == relation && a.attnum > 0).collect();
     own.sort_unstable_by_key(|a| a.attnum);
-    TupleDesc::new(own.into_iter().map(attribute).collect::<Vec<Attribute>>())
+    TupleDesc::new(own.into_iter().map(attribute_from_row).collect::<Vec<Attribute>>())
 }
 
 /// Converts a `pg_attribute` row to the column descriptor used by functions and executors.
-pub(crate) fn attribute(row: &PgAttribute) -> Attribute {
+pub(crate) fn attribute_from_row(row: &PgAttribute) -> Attribute {
     let flag = |c: char| u8::try_from(c).unwrap_or(0);
     Attribute {
         typmod: row.atttypmod,
@@ -142,7 +142,7 @@ pub(crate) fn attribute(row: &PgAttribute) -> Attribute {
         has_default: row.atthasdef,
         identity: flag(row.attidentity),
         generated: flag(row.attgenerated),
-        missing: None,
+        missing_value: None,
         ..Attribute::new(row.attname.clone(), row.atttypid)
     }
 }
@@ -156,9 +156,12 @@ mod tests {
         let class = system_catalog(1259).unwrap();
         assert_eq!(class.name, "pg_class");
         assert!(!class.shared);
-        let by_name = class.index_of(2663);
+        let by_name = class.index_by_oid(2663);
         assert_eq!((&*by_name.name, by_name.unique), ("pg_class_relname_nsp_index", true));
-        assert_eq!(by_name.key, [class.column("relname"), class.column("relnamespace")]);
+        assert_eq!(
+            by_name.key_columns,
+            [class.column_position("relname"), class.column_position("relnamespace")]
+        );
         assert!(system_catalog(1262).unwrap().shared);
         assert!(is_system_relation(2663) && !is_system_relation(16384));
         assert_eq!(system_catalogs().len(), 64);

@@ -8,29 +8,29 @@ use rustc_hash::FxHashMap;
 
 /// The SQL files, each with the version it applies from. A later version's view replaces an earlier one with the same
 /// name.
-static SOURCES: &[(PostgresVersion, &str)] = &[
+static VIEW_SQL_FILES: &[(PostgresVersion, &str)] = &[
     (PostgresVersion::V15, include_str!("../views/pg_catalog.sql")),
     (PostgresVersion::V15, include_str!("../views/information_schema.sql")),
     (PostgresVersion::V18, include_str!("../views/18/pg_catalog.sql")),
     (PostgresVersion::V18, include_str!("../views/18/information_schema.sql")),
 ];
 
-static BODIES: PerVersion<FxHashMap<&'static str, &'static str>> =
-    PerVersion::new(|| sources().flat_map(statements).collect());
+static VIEW_QUERIES: PerVersion<FxHashMap<&'static str, &'static str>> =
+    PerVersion::new(|| current_sql_files().flat_map(parse_view_definitions).collect());
 
 /// Returns the SQL files that apply to the current version, oldest first.
-pub(crate) fn sources() -> impl Iterator<Item = &'static str> {
-    SOURCES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).map(|(_, source)| *source)
+pub(crate) fn current_sql_files() -> impl Iterator<Item = &'static str> {
+    VIEW_SQL_FILES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).map(|(_, source)| *source)
 }
 
 /// The query of the system view of this name.
-pub(crate) fn body(view: &str) -> Option<&'static str> {
-    BODIES.get(view).copied()
+pub(crate) fn view_query(view: &str) -> Option<&'static str> {
+    VIEW_QUERIES.get(view).copied()
 }
 
 /// Returns the name and query of each `CREATE VIEW name AS query;` in `source`. Each statement must start a line, and a
 /// query must not contain a semicolon at the end of a line.
-fn statements(source: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+fn parse_view_definitions(source: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     source.split("\nCREATE VIEW ").skip(1).map(|statement| {
         let (name, rest) = statement.split_once(" AS\n").expect("a view has a query");
         let (query, _) = rest.split_once(";\n").expect("a statement ends with a semicolon");
@@ -48,7 +48,7 @@ mod tests {
         let classes: Vec<PgClass> = crate::initial_data::typed_rows();
         let mut views: Vec<&str> =
             classes.iter().filter(|class| class.relkind == 'v').map(|class| &*class.relname).collect();
-        let mut bodies: Vec<&str> = BODIES.keys().copied().collect();
+        let mut bodies: Vec<&str> = VIEW_QUERIES.keys().copied().collect();
         views.sort_unstable();
         bodies.sort_unstable();
         assert_eq!(views, bodies);

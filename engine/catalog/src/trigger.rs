@@ -4,10 +4,10 @@ use crate::rows::PgTrigger;
 use redoubt_functions::Oid;
 
 /// The OID of the trigger function `RI_FKey_check_ins`.
-pub(crate) const CHECK_INSERT: Oid = 1644;
-pub(crate) const CHECK_UPDATE: Oid = 1645;
+pub(crate) const FK_CHECK_INSERT_FUNCTION: Oid = 1644;
+pub(crate) const FK_CHECK_UPDATE_FUNCTION: Oid = 1645;
 /// The OID of `unique_key_recheck`.
-pub(crate) const RECHECK_KEY: Oid = 1250;
+pub(crate) const UNIQUE_KEY_RECHECK_FUNCTION: Oid = 1250;
 
 /// The event that fires a trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl PgTrigger {
     pub const INSTEAD: i16 = 1 << 6;
 
     /// Whether the trigger is FOR EACH ROW rather than FOR EACH STATEMENT.
-    pub fn is_row(&self) -> bool {
+    pub fn is_row_level(&self) -> bool {
         self.tgtype & Self::ROW != 0
     }
 
@@ -86,7 +86,7 @@ impl PgTrigger {
 
     /// Whether this is a BEFORE ROW trigger for `event`.
     pub fn is_before_row(&self, event: TriggerEvent) -> bool {
-        self.fires_on(event) && self.is_row() && self.timing() == TriggerTiming::Before
+        self.fires_on(event) && self.is_row_level() && self.timing() == TriggerTiming::Before
     }
 
     /// Whether this is a user trigger that is not disabled. Internal triggers that implement constraints do not count.
@@ -95,19 +95,19 @@ impl PgTrigger {
     }
 
     /// Whether this is a foreign key's check trigger, on the referencing table.
-    pub fn checks_foreign_key(&self) -> bool {
-        self.tgisinternal && matches!(self.tgfoid, CHECK_INSERT | CHECK_UPDATE)
+    pub fn is_foreign_key_check(&self) -> bool {
+        self.tgisinternal && matches!(self.tgfoid, FK_CHECK_INSERT_FUNCTION | FK_CHECK_UPDATE_FUNCTION)
     }
 
     /// Whether this is a foreign key's action trigger, on the referenced table.
     pub fn is_foreign_key_action(&self) -> bool {
-        self.tgisinternal && !self.checks_foreign_key() && !self.rechecks_key()
+        self.tgisinternal && !self.is_foreign_key_check() && !self.is_unique_key_recheck()
     }
 
     /// Whether this is the recheck trigger of a deferrable unique or exclusion constraint. It fires only for rows that
     /// had a potential conflict.
-    pub fn rechecks_key(&self) -> bool {
-        self.tgisinternal && self.tgfoid == RECHECK_KEY
+    pub fn is_unique_key_recheck(&self) -> bool {
+        self.tgisinternal && self.tgfoid == UNIQUE_KEY_RECHECK_FUNCTION
     }
 
     /// Returns the trigger's arguments (`tgargs`) as strings.

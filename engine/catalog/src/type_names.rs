@@ -11,14 +11,14 @@ use redoubt_functions::{Oid, types as t};
 /// `42601` for an invalid type name, `22023` for a modifier that is out of range. Also fails if a catalog page cannot
 /// be read.
 pub fn parse_type_name(view: &CatalogView<'_>, text: &str, path: &[Oid]) -> PgResult<Option<(Oid, i32)>> {
-    let (base, is_array) = strip_array(text.trim());
+    let (base, is_array) = strip_array_suffix(text.trim());
     if base.is_empty() || base.to_ascii_lowercase().starts_with("setof ") {
         return Err(PgError::new(code::SYNTAX_ERROR, format!("invalid type name \"{text}\"")));
     }
     let (name, modifiers) = strip_modifiers(base, text)?;
-    let found = match sql_type(&name.to_ascii_lowercase(), &modifiers)? {
+    let found = match resolve_keyword_type(&name.to_ascii_lowercase(), &modifiers)? {
         Some(found) => Some(found),
-        None => named_type(view, &name, &modifiers, text, path)?,
+        None => resolve_catalog_type(view, &name, &modifiers, text, path)?,
     };
     let Some((oid, typmod)) = found else { return Ok(None) };
     if !is_array {
@@ -34,7 +34,7 @@ pub fn parse_type_name(view: &CatalogView<'_>, text: &str, path: &[Oid]) -> PgRe
 }
 
 /// Strips trailing `[]`, `[3]` and `ARRAY`, and returns whether there were any. The number of dimensions is ignored.
-fn strip_array(text: &str) -> (&str, bool) {
+fn strip_array_suffix(text: &str) -> (&str, bool) {
     let mut rest = text;
     let mut is_array = false;
     while let Some(open) = rest.strip_suffix(']').and_then(|inner| inner.rfind('[')) {
@@ -70,9 +70,10 @@ fn strip_modifiers(base: &str, whole: &str) -> PgResult<(String, Vec<i32>)> {
 }
 
 /// Resolves the type names that are part of the SQL grammar. Fails if the type does not accept the given modifiers.
-fn sql_type(name: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
+fn resolve_keyword_type(name: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
     let words: Vec<&str> = name.split_whitespace().collect();
-    let plain = |oid| if modifiers.is_empty() { Ok(Some((oid, -1))) } else { Err(no_modifier(name)) };
+    let plain =
+        |oid| if modifiers.is_empty() { Ok(Some((oid, -1))) } else { Err(modifier_not_allowed_error(name)) };
     match words[..] {
         ["int" | "integer"] => plain(t::INT4),
         ["smallint"] => plain(t::INT2),
@@ -80,7 +81,7 @@ fn sql_type(name: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
         ["real"] => plain(t::FLOAT4),
         ["double", "precision"] => plain(t::FLOAT8),
         ["boolean"] => plain(t::BOOL),
-        ["float"] => float(modifiers),
+        ["float"] => resolve_float_type(modifiers),
         ["decimal" | "dec" | "numeric"] => Ok(Some((t::NUMERIC, numeric_typmod(modifiers)?))),
         ["char" | "character" | "nchar"] | ["national", "char" | "character"] => {
             Ok(Some((t::BPCHAR, length_typmod("char", modifiers, 1)?)))
@@ -93,56 +94,62 @@ fn sql_type(name: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
         }
         ["bit"] => Ok(Some((t::BIT, bit_typmod("bit", modifiers, 1)?))),
         ["bit", "varying"] => Ok(Some((t::VARBIT, bit_typmod("varbit", modifiers, -1)?))),
-        ["time"] | ["time", "without", "time", "zone"] => time(t::TIME, "TIME", "", modifiers),
-        ["time", "with", "time", "zone"] => time(t::TIMETZ, "TIME", " WITH TIME ZONE", modifiers),
+        ["time"] | ["time", "without", "time", "zone"] => resolve_time_type(t::TIME, "TIME", "", modifiers),
+        ["time", "with", "time", "zone"] => {
+            resolve_time_type(t::TIMETZ, "TIME", " WITH TIME ZONE", modifiers)
+        }
         ["timestamp"] | ["timestamp", "without", "time", "zone"] => {
-            time(t::TIMESTAMP, "TIMESTAMP", "", modifiers)
+            resolve_time_type(t::TIMESTAMP, "TIMESTAMP", "", modifiers)
         }
         ["timestamp", "with", "time", "zone"] => {
-            time(t::TIMESTAMPTZ, "TIMESTAMP", " WITH TIME ZONE", modifiers)
+            resolve_time_type(t::TIMESTAMPTZ, "TIMESTAMP", " WITH TIME ZONE", modifiers)
         }
-        ["interval", ref fields @ ..] => interval(fields, modifiers),
+        ["interval", ref fields @ ..] => resolve_interval_type(fields, modifiers),
         _ => Ok(None),
     }
 }
 
-fn no_modifier(name: &str) -> PgError {
+fn modifier_not_allowed_error(name: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("type modifier is not allowed for type \"{name}\""))
 }
 
-fn out_of_range(message: String) -> PgError {
+fn out_of_range_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-fn float(modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
+fn resolve_float_type(modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
     Ok(Some(match modifiers {
         [] | [25..=53] => (t::FLOAT8, -1),
         [1..=24] => (t::FLOAT4, -1),
-        [..1] => return Err(out_of_range("precision for type float must be at least 1 bit".to_string())),
-        [_] => return Err(out_of_range("precision for type float must be less than 54 bits".to_string())),
-        _ => return Err(no_modifier("float")),
+        [..1] => {
+            return Err(out_of_range_error("precision for type float must be at least 1 bit".to_string()));
+        }
+        [_] => {
+            return Err(out_of_range_error("precision for type float must be less than 54 bits".to_string()));
+        }
+        _ => return Err(modifier_not_allowed_error("float")),
     }))
 }
 
 fn length_typmod(name: &str, modifiers: &[i32], default: i32) -> PgResult<i32> {
-    const MAX: i32 = 10 * 1024 * 1024;
+    const MAX_BITS: i32 = 10 * 1024 * 1024;
     match modifiers {
         [] => Ok(default + 4),
-        [..1] => Err(out_of_range(format!("length for type {name} must be at least 1"))),
-        [1..=MAX] => Ok(modifiers[0] + 4),
-        [_] => Err(out_of_range(format!("length for type {name} cannot exceed {MAX}"))),
-        _ => Err(out_of_range("invalid type modifier".to_string())),
+        [..1] => Err(out_of_range_error(format!("length for type {name} must be at least 1"))),
+        [1..=MAX_BITS] => Ok(modifiers[0] + 4),
+        [_] => Err(out_of_range_error(format!("length for type {name} cannot exceed {MAX_BITS}"))),
+        _ => Err(out_of_range_error("invalid type modifier".to_string())),
     }
 }
 
 fn bit_typmod(name: &str, modifiers: &[i32], default: i32) -> PgResult<i32> {
-    const MAX: i32 = 10 * 1024 * 1024 * 8;
+    const MAX_BITS: i32 = 10 * 1024 * 1024 * 8;
     match modifiers {
         [] => Ok(default),
-        [..1] => Err(out_of_range(format!("length for type {name} must be at least 1"))),
-        [1..=MAX] => Ok(modifiers[0]),
-        [_] => Err(out_of_range(format!("length for type {name} cannot exceed {MAX}"))),
-        _ => Err(out_of_range("invalid type modifier".to_string())),
+        [..1] => Err(out_of_range_error(format!("length for type {name} must be at least 1"))),
+        [1..=MAX_BITS] => Ok(modifiers[0]),
+        [_] => Err(out_of_range_error(format!("length for type {name} cannot exceed {MAX_BITS}"))),
+        _ => Err(out_of_range_error("invalid type modifier".to_string())),
     }
 }
 
@@ -151,30 +158,32 @@ fn numeric_typmod(modifiers: &[i32]) -> PgResult<i32> {
         [] => return Ok(-1),
         [precision] => (precision, 0),
         [precision, scale] => (precision, scale),
-        _ => return Err(out_of_range("invalid NUMERIC type modifier".to_string())),
+        _ => return Err(out_of_range_error("invalid NUMERIC type modifier".to_string())),
     };
     if !(1..=1000).contains(&precision) {
-        return Err(out_of_range(format!("NUMERIC precision {precision} must be between 1 and 1000")));
+        return Err(out_of_range_error(format!("NUMERIC precision {precision} must be between 1 and 1000")));
     }
     if !(-1000..=1000).contains(&scale) {
-        return Err(out_of_range(format!("NUMERIC scale {scale} must be between -1000 and 1000")));
+        return Err(out_of_range_error(format!("NUMERIC scale {scale} must be between -1000 and 1000")));
     }
     Ok(((precision << 16) | (scale & 0x7ff)) + 4)
 }
 
 /// The maximum number of fractional-second digits in time types.
-const MAX_PRECISION: i32 = 6;
+const MAX_TIME_PRECISION: i32 = 6;
 
-fn time(oid: Oid, name: &str, zone: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
+fn resolve_time_type(oid: Oid, name: &str, zone: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
     match *modifiers {
         [] => Ok(Some((oid, -1))),
-        [precision] if precision >= 0 => Ok(Some((oid, precision.min(MAX_PRECISION)))),
-        [precision] => Err(out_of_range(format!("{name}({precision}){zone} precision must not be negative"))),
-        _ => Err(out_of_range("invalid type modifier".to_string())),
+        [precision] if precision >= 0 => Ok(Some((oid, precision.min(MAX_TIME_PRECISION)))),
+        [precision] => {
+            Err(out_of_range_error(format!("{name}({precision}){zone} precision must not be negative")))
+        }
+        _ => Err(out_of_range_error("invalid type modifier".to_string())),
     }
 }
 
-fn interval(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
+fn resolve_interval_type(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
     const FULL_RANGE: i32 = 0x7fff;
     const FULL_PRECISION: i32 = 0xffff;
     let bit = |field: &str| match field {
@@ -204,17 +213,17 @@ fn interval(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> 
     let precision = match *modifiers {
         [] if fields.is_empty() => return Ok(Some((t::INTERVAL, -1))),
         [] => FULL_PRECISION,
-        [precision] if precision >= 0 => precision.min(MAX_PRECISION),
+        [precision] if precision >= 0 => precision.min(MAX_TIME_PRECISION),
         [precision] => {
-            return Err(out_of_range(format!("INTERVAL({precision}) precision must not be negative")));
+            return Err(out_of_range_error(format!("INTERVAL({precision}) precision must not be negative")));
         }
-        _ => return Err(out_of_range("invalid type modifier".to_string())),
+        _ => return Err(out_of_range_error("invalid type modifier".to_string())),
     };
     Ok(Some((t::INTERVAL, range << 16 | precision)))
 }
 
 /// Resolves a type name by looking it up in the catalogs.
-fn named_type(
+fn resolve_catalog_type(
     view: &CatalogView<'_>,
     name: &str,
     modifiers: &[i32],
@@ -223,7 +232,7 @@ fn named_type(
 ) -> PgResult<Option<(Oid, i32)>> {
     let parts = split_name(name)
         .map_err(|_| PgError::new(code::SYNTAX_ERROR, format!("invalid type name \"{whole}\"")))?;
-    let (schema, name) = view.schema_and_name(parts, redoubt_functions::RegKind::Type)?;
+    let (schema, name) = view.split_schema_and_name(parts, redoubt_functions::RegKind::Type)?;
     let schemas = view.schemas_to_search(schema, path);
     let Some(found) = view.type_in_path(&schemas, &name)? else { return Ok(None) };
     let typmod = match found.oid {
@@ -232,13 +241,14 @@ fn named_type(
         t::NUMERIC => numeric_typmod(modifiers)?,
         t::BIT | t::VARBIT => bit_typmod(&name, modifiers, 1)?,
         t::TIME | t::TIMETZ | t::TIMESTAMP | t::TIMESTAMPTZ => {
-            time(found.oid, &name.to_uppercase(), "", modifiers)?.map_or(-1, |(_, typmod)| typmod)
+            resolve_time_type(found.oid, &name.to_uppercase(), "", modifiers)?
+                .map_or(-1, |(_, typmod)| typmod)
         }
-        t::INTERVAL => interval(&[], modifiers)?.map_or(-1, |(_, typmod)| typmod),
+        t::INTERVAL => resolve_interval_type(&[], modifiers)?.map_or(-1, |(_, typmod)| typmod),
         _ if found.info.extension.is_some() && found.typmodin != 0 && matches!(modifiers, [1..=i32::MAX]) => {
             modifiers[0]
         }
-        _ => return Err(no_modifier(&name)),
+        _ => return Err(modifier_not_allowed_error(&name)),
     };
     Ok(Some((found.oid, typmod)))
 }

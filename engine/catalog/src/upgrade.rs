@@ -9,7 +9,7 @@ use crate::page_store::PageStore;
 use crate::rows::{CatalogRow, PgClass, PgDatabase, PgExtension, PgNamespace};
 use crate::storage_numbers::TEMPLATE1;
 use crate::store::{RowId, Store, WriteStore};
-use crate::system::{SystemCatalog, SystemIndex, catalog_named};
+use crate::system::{SystemCatalog, SystemIndex, catalog_by_name};
 use crate::view::Catalog;
 use redoubt_access::Engine;
 use redoubt_error::PgResult;
@@ -53,19 +53,24 @@ const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
 /// Updates every database from the initial data, in transaction `txn`. Requires exclusive use of the volume.
 pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
-    let shared = caches.session(TEMPLATE1);
+    let shared = caches.new_session(TEMPLATE1);
     let databases = PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
-    let rows: Vec<_> =
-        COMPARED_CATALOGS.iter().map(|(name, _)| initial_data::rows(&catalog_named(name).columns)).collect();
+    let rows: Vec<_> = COMPARED_CATALOGS
+        .iter()
+        .map(|(name, _)| initial_data::initial_rows(&catalog_by_name(name).columns))
+        .collect();
     for database in databases {
-        let session = caches.session(database.oid);
+        let session = caches.new_session(database.oid);
         let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
-        let mut upgrade =
-            DatabaseUpgrade { store, added: FxHashSet::default(), absent: FxHashSet::default() };
+        let mut upgrade = DatabaseUpgrade {
+            store,
+            added_objects: FxHashSet::default(),
+            absent_objects: FxHashSet::default(),
+        };
         upgrade.find_dropped_schemas()?;
         upgrade.find_dropped_extensions()?;
         for ((name, followed), rows) in COMPARED_CATALOGS.iter().zip(&rows) {
-            let catalog = catalog_named(name);
+            let catalog = catalog_by_name(name);
             rows.iter().try_for_each(|fact| upgrade.sync_row(catalog, followed, fact))?;
         }
         upgrade.add_object_metadata()?;
@@ -77,16 +82,16 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
 struct DatabaseUpgrade<'a> {
     store: PageStore<'a>,
     /// The built-in objects that this update has added, each as its catalog's OID and its own OID.
-    added: FxHashSet<(Oid, Oid)>,
+    added_objects: FxHashSet<(Oid, Oid)>,
     /// The built-in objects that this database will not have. Objects that refer to them are not added either.
-    absent: FxHashSet<Oid>,
+    absent_objects: FxHashSet<Oid>,
 }
 
 impl DatabaseUpgrade<'_> {
     fn find_dropped_schemas(&mut self) -> PgResult<()> {
         for schema in initial_data::typed_rows::<PgNamespace>() {
             if self.store.view().namespace_by_oid(schema.oid)?.is_none() {
-                self.absent.insert(schema.oid);
+                self.absent_objects.insert(schema.oid);
             }
         }
         Ok(())
@@ -96,7 +101,7 @@ impl DatabaseUpgrade<'_> {
         let present = self.store.view().scan::<PgExtension>()?;
         for extension in initial_data::typed_rows::<PgExtension>() {
             if present.iter().all(|row| row.oid != extension.oid) {
-                self.absent.extend(initial_data::members_of(extension.oid));
+                self.absent_objects.extend(initial_data::extension_member_oids(extension.oid));
             }
         }
         Ok(())
@@ -110,38 +115,38 @@ impl DatabaseUpgrade<'_> {
     ) -> PgResult<()> {
         // For `pg_attribute`, this picks the index by attribute number, which is its last unique index.
         let key = catalog.oid_index().or_else(|| catalog.indexes.iter().rfind(|index| index.unique));
-        if let Some((id, old)) = self.find(key.expect("a compared catalog has a key"), fact)? {
+        if let Some((id, old)) = self.find_existing_row(key.expect("a compared catalog has a key"), fact)? {
             let (mut new, mut differs) = (old.clone(), false);
-            for at in followed.iter().map(|name| catalog.column(name)) {
+            for at in followed.iter().map(|name| catalog.column_position(name)) {
                 differs |= !compare::eq(catalog.desc.attrs[at].type_oid, &old[at], &fact[at]);
                 new[at] = fact[at].clone();
             }
             return if differs { self.store.update(catalog, id, &old, &new).map(drop) } else { Ok(()) };
         }
         let oid = fact[0].as_oid()?;
-        if self.can_add(catalog, fact)? {
+        if self.can_add_row(catalog, fact)? {
             self.store.insert(catalog, fact)?;
-            self.added.insert((catalog.oid, oid));
+            self.added_objects.insert((catalog.oid, oid));
         } else if catalog.oid_index().is_some()
             && !matches!(catalog.oid, class::CAST | class::AMOP | class::AMPROC)
         {
             // Casts and operator family members are excluded: nothing refers to them by OID, and other objects may have
             // the same OIDs.
-            self.absent.insert(oid);
+            self.absent_objects.insert(oid);
         }
         Ok(())
     }
 
     /// Whether an initial row can be added. It cannot if it conflicts with a user's object, refers to a dropped schema
     /// or other absent object, or is a dropped table, whose storage no longer exists.
-    fn can_add(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
-        if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent.contains(oid)))
+    fn can_add_row(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
+        if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent_objects.contains(oid)))
             || catalog.oid == class::RELATION && PgClass::from_datums(fact)?.has_storage()
         {
             return Ok(false);
         }
         for index in catalog.indexes.iter().filter(|index| index.unique) {
-            if self.find(index, fact)?.is_some() {
+            if self.find_existing_row(index, fact)?.is_some() {
                 return Ok(false);
             }
         }
@@ -149,8 +154,12 @@ impl DatabaseUpgrade<'_> {
     }
 
     /// Finds the existing row that has the same key as an initial row in a unique index.
-    fn find(&self, index: &'static SystemIndex, fact: &[Datum]) -> PgResult<Option<(RowId, Vec<Datum>)>> {
-        let key: Vec<Datum> = index.key.iter().map(|at| fact[*at].clone()).collect();
+    fn find_existing_row(
+        &self,
+        index: &'static SystemIndex,
+        fact: &[Datum],
+    ) -> PgResult<Option<(RowId, Vec<Datum>)>> {
+        let key: Vec<Datum> = index.key_columns.iter().map(|at| fact[*at].clone()).collect();
         let mut found = None;
         self.store.probe(index, &key, &mut |id, row| {
             found = Some((id, row.to_vec()));
@@ -161,11 +170,11 @@ impl DatabaseUpgrade<'_> {
 
     fn add_object_metadata(&self) -> PgResult<()> {
         for (name, columns) in OBJECT_METADATA_CATALOGS {
-            let catalog = catalog_named(name);
-            let [class, object] = columns.map(|name| catalog.column(name));
-            for fact in initial_data::rows(&catalog.columns) {
-                if self.added.contains(&(fact[class].as_oid()?, fact[object].as_oid()?))
-                    && self.can_add(catalog, &fact)?
+            let catalog = catalog_by_name(name);
+            let [class, object] = columns.map(|name| catalog.column_position(name));
+            for fact in initial_data::initial_rows(&catalog.columns) {
+                if self.added_objects.contains(&(fact[class].as_oid()?, fact[object].as_oid()?))
+                    && self.can_add_row(catalog, &fact)?
                 {
                     self.store.insert(catalog, &fact)?;
                 }

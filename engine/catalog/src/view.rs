@@ -17,16 +17,16 @@ mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
 pub use class_order::DerivedOrder;
-pub use dependencies::{Dependencies, Recording};
+pub use dependencies::{Dependencies, DependencyRecording};
 pub use rds_roles::RdsRole;
 pub use types::Type;
 
 use crate::cache::{
-    DatabaseCache, Key, KeyRef, Lookup, LookupResult, PendingInvalidations, RETAINED_CAPACITY,
+    DatabaseCache, Key, KeyRef, LookupKind, LookupResult, PendingInvalidations, RETAINED_CAPACITY,
 };
 use crate::oids::OidAllocator;
 use crate::rows::CatalogRow;
-use crate::store::{Store, probe_list, scan_rows};
+use crate::store::{Store, probe_rows_without_ids, scan_rows};
 use hashbrown::{HashMap, HashSet};
 use parking_lot::{Mutex, RwLock};
 use redoubt_error::PgResult;
@@ -40,11 +40,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The instance-wide catalog caches and OID allocator. There is one per server, shared by all sessions.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    shared: Arc<DatabaseCache>,
-    databases: RwLock<FxHashMap<Oid, Arc<DatabaseCache>>>,
-    oids: OidAllocator,
+    shared_cache: Arc<DatabaseCache>,
+    database_caches: RwLock<FxHashMap<Oid, Arc<DatabaseCache>>>,
+    oid_allocator: OidAllocator,
     /// The LSN of the last [`Catalog::invalidate`]. It also applies to database caches that are created later.
-    last_invalidation: AtomicU64,
+    last_invalidation_lsn: AtomicU64,
 }
 
 impl Catalog {
@@ -54,38 +54,42 @@ impl Catalog {
     }
 
     /// Creates the catalog state for a new session of this database.
-    pub fn session(&self, database: Oid) -> SessionCatalog {
-        let known = self.databases.read().get(&database).cloned();
+    pub fn new_session(&self, database: Oid) -> SessionCatalog {
+        let known = self.database_caches.read().get(&database).cloned();
         let new = || {
             let cache = Arc::<DatabaseCache>::default();
-            cache.invalidate(Lsn::new(self.last_invalidation.load(Ordering::Acquire)));
+            cache.invalidate(Lsn::new(self.last_invalidation_lsn.load(Ordering::Acquire)));
             cache
         };
         let database_cache =
-            known.unwrap_or_else(|| self.databases.write().entry(database).or_insert_with(new).clone());
+            known.unwrap_or_else(|| self.database_caches.write().entry(database).or_insert_with(new).clone());
         SessionCatalog {
             database,
             database_cache,
-            shared: self.shared.clone(),
+            shared_cache: self.shared_cache.clone(),
             local: LocalCatalog::default(),
-            recorder: Default::default(),
+            dependency_recorder: Default::default(),
         }
     }
 
     /// On a reader, invalidates all caches because the writer changed the catalogs at or before `lsn`. Must be called
     /// before a snapshot can be taken at `lsn`.
     pub fn invalidate(&self, lsn: Lsn) {
-        self.last_invalidation.store(lsn.get(), Ordering::Release);
-        self.databases.read().values().chain([&self.shared]).for_each(|cache| cache.invalidate(lsn));
+        self.last_invalidation_lsn.store(lsn.get(), Ordering::Release);
+        self.database_caches
+            .read()
+            .values()
+            .chain([&self.shared_cache])
+            .for_each(|cache| cache.invalidate(lsn));
     }
 
-    pub(crate) fn oids(&self) -> &OidAllocator {
-        &self.oids
+    pub(crate) fn oid_allocator(&self) -> &OidAllocator {
+        &self.oid_allocator
     }
 
     /// Discards the cache of a dropped database.
     pub fn remove_database(&self, database: Oid) {
-        self.databases.write().remove(&database);
+        self.database_caches.write().remove(&database);
     }
 }
 
@@ -94,19 +98,19 @@ impl Catalog {
 pub struct SessionCatalog {
     database: Oid,
     database_cache: Arc<DatabaseCache>,
-    shared: Arc<DatabaseCache>,
+    shared_cache: Arc<DatabaseCache>,
     local: LocalCatalog,
-    recorder: dependencies::Recorder,
+    dependency_recorder: dependencies::DependencyRecorder,
 }
 
 impl SessionCatalog {
-    fn cache_of(&self, lookup: Lookup) -> &DatabaseCache {
-        if lookup.is_shared() { &self.shared } else { &self.database_cache }
+    fn cache_for_lookup(&self, lookup: LookupKind) -> &DatabaseCache {
+        if lookup.is_shared() { &self.shared_cache } else { &self.database_cache }
     }
 
     /// Returns the journal of the running statement's catalog changes. Changes are recorded only while a journal is
     /// installed.
-    pub fn journal(&self) -> &parking_lot::Mutex<Option<crate::ddl::Journal>> {
+    pub fn journal(&self) -> &parking_lot::Mutex<Option<crate::ddl::DdlJournal>> {
         &self.local.journal
     }
 
@@ -122,8 +126,8 @@ impl SessionCatalog {
 
     /// Returns a view that reads from `store` through the caches. `snapshot` is the LSN of the store's snapshot.
     #[inline]
-    pub fn view_of<'a>(&'a self, store: &'a dyn Store, snapshot: Lsn) -> CatalogView<'a> {
-        CatalogView { session: self, store, snapshot }
+    pub fn view_over_store<'a>(&'a self, store: &'a dyn Store, snapshot_lsn: Lsn) -> CatalogView<'a> {
+        CatalogView { session: self, store, snapshot_lsn }
     }
 
     /// Records that the transaction changed rows that affect `keys`, so that its lookups of those keys bypass the
@@ -133,8 +137,8 @@ impl SessionCatalog {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);
         local.clear_results();
-        local.keys.extend(keys);
-        self.local.has_changes.store(!local.keys.is_empty(), Ordering::Release);
+        local.changed_keys.extend(keys);
+        self.local.has_changes.store(!local.changed_keys.is_empty(), Ordering::Release);
     }
 
     /// Records an enum type that the transaction created outside any subtransaction.
@@ -160,7 +164,7 @@ impl SessionCatalog {
 
     /// Clears the transaction's private cache after a rollback to a savepoint, which may have undone some of its
     /// changes.
-    pub fn rolled_back_to_savepoint(&self) {
+    pub fn on_savepoint_rollback(&self) {
         self.record_change([]);
     }
 
@@ -177,22 +181,22 @@ impl SessionCatalog {
         if !self.local.is_modified() {
             return None;
         }
-        let keys = self.local.state.lock().keys.iter().cloned().collect();
-        Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone()))
+        let keys = self.local.state.lock().changed_keys.iter().cloned().collect();
+        Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone()))
     }
 
     /// Marks `keys` as having a pending change, before a non-transactional, in-place change to a catalog row. It is
     /// used like [`SessionCatalog::begin_commit`].
     pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> PendingInvalidations {
-        PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone())
+        PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone())
     }
 
     /// Resets the per-transaction state after a commit or abort.
-    pub fn transaction_ended(&self) {
+    pub fn on_transaction_end(&self) {
         if self.local.is_modified() {
             let mut local = self.local.state.lock();
-            local.keys.clear();
-            local.keys.shrink_to(RETAINED_CAPACITY);
+            local.changed_keys.clear();
+            local.changed_keys.shrink_to(RETAINED_CAPACITY);
             local.new_labels.clear();
             local.new_enums.clear();
             local.clear_results();
@@ -207,13 +211,13 @@ pub struct CatalogState {
     /// The LSN of the last committed catalog change.
     pub version: Lsn,
     /// A generation number for the changes made by the session's current transaction; 0 if there are none.
-    own_changes: u64,
+    local_change_generation: u64,
 }
 
 /// Transaction-local catalog state: the keys that must bypass the shared caches, and the results read for them.
 #[derive(Debug, Default)]
 struct LocalCatalog {
-    journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
+    journal: parking_lot::Mutex<Option<crate::ddl::DdlJournal>>,
     extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
     has_changes: AtomicBool,
     /// A counter that is incremented whenever the set of uncommitted catalog changes visible to this session's
@@ -224,7 +228,7 @@ struct LocalCatalog {
 
 #[derive(Debug, Default)]
 struct LocalState {
-    keys: HashSet<Key, FxBuildHasher>,
+    changed_keys: HashSet<Key, FxBuildHasher>,
     /// The privately cached results, each with the LSN of the snapshot it was read with. Other transactions may change
     /// the same object; for example, two can create indexes on a table concurrently.
     results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
@@ -257,7 +261,7 @@ impl LocalCatalog {
 pub struct CatalogView<'a> {
     session: &'a SessionCatalog,
     store: &'a dyn Store,
-    snapshot: Lsn,
+    snapshot_lsn: Lsn,
 }
 
 impl<'a> CatalogView<'a> {
@@ -273,8 +277,8 @@ impl<'a> CatalogView<'a> {
         if self.session.local.is_modified() {
             return None;
         }
-        let own = self.session.database_cache.version(self.snapshot)?;
-        Some(own.max(self.session.shared.version(self.snapshot)?))
+        let own = self.session.database_cache.visible_catalog_version(self.snapshot_lsn)?;
+        Some(own.max(self.session.shared_cache.visible_catalog_version(self.snapshot_lsn)?))
     }
 
     /// Like [`CatalogView::version`], for session-private caches: the state includes the current transaction's changes.
@@ -282,21 +286,25 @@ impl<'a> CatalogView<'a> {
     #[inline]
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
-        let own_changes = if local.is_modified() { local.generation.load(Ordering::Relaxed) } else { 0 };
-        let version = self.session.database_cache.version(self.snapshot)?;
-        Some(CatalogState { version: version.max(self.session.shared.version(self.snapshot)?), own_changes })
+        let local_change_generation =
+            if local.is_modified() { local.generation.load(Ordering::Relaxed) } else { 0 };
+        let version = self.session.database_cache.visible_catalog_version(self.snapshot_lsn)?;
+        Some(CatalogState {
+            version: version.max(self.session.shared_cache.visible_catalog_version(self.snapshot_lsn)?),
+            local_change_generation,
+        })
     }
 
     /// Whether an index's definition may have changed after `lsn`, or in the current transaction.
     pub(crate) fn has_index_changed(&self, index: Oid, lsn: Lsn) -> bool {
-        let (key, local) = (KeyRef::oid(Lookup::IndexByOid, index), &self.session.local);
-        local.is_modified() && local.state.lock().keys.contains(&key)
+        let (key, local) = (KeyRef::by_oid(LookupKind::IndexByOid, index), &self.session.local);
+        local.is_modified() && local.state.lock().changed_keys.contains(&key)
             || !self.session.database_cache.is_unchanged(&key, lsn)
     }
 
     /// Returns the underlying store, bypassing the caches. Any plan being built then depends on all catalog changes.
     pub fn store(&self) -> &'a dyn Store {
-        self.depend_on_all();
+        self.depend_on_all_catalogs();
         self.store
     }
 
@@ -317,7 +325,7 @@ impl<'a> CatalogView<'a> {
     /// # Panics
     /// If the catalog has no index with that OID.
     pub fn probe<R: CatalogRow>(&self, index: Oid, key: &[Datum]) -> PgResult<Vec<R>> {
-        probe_list(self.store(), index, key)
+        probe_rows_without_ids(self.store(), index, key)
     }
 
     fn cached_lookup(
@@ -325,27 +333,27 @@ impl<'a> CatalogView<'a> {
         key: KeyRef<'_>,
         load: impl FnOnce(&dyn Store) -> PgResult<LookupResult>,
     ) -> PgResult<LookupResult> {
-        self.session.recorder.add(key);
-        let (local, cache) = (&self.session.local, self.session.cache_of(key.lookup));
+        self.session.dependency_recorder.add_key(key);
+        let (local, cache) = (&self.session.local, self.session.cache_for_lookup(key.lookup));
         if local.is_modified() {
             let state = local.state.lock();
-            if state.keys.contains(&key) {
+            if state.changed_keys.contains(&key) {
                 if let Some((read_at, answer)) = state.results.get(&key)
-                    && (self.snapshot <= *read_at || cache.is_unchanged(&key, *read_at))
+                    && (self.snapshot_lsn <= *read_at || cache.is_unchanged(&key, *read_at))
                 {
                     return Ok(answer.clone());
                 }
                 drop(state);
                 let answer = load(self.store)?;
-                local.state.lock().results.insert(key.to_key(), (self.snapshot, answer.clone()));
+                local.state.lock().results.insert(key.to_key(), (self.snapshot_lsn, answer.clone()));
                 return Ok(answer);
             }
         }
-        if let Some(answer) = cache.get(&key, self.snapshot) {
+        if let Some(answer) = cache.get(&key, self.snapshot_lsn) {
             return Ok(answer);
         }
         let answer = load(self.store)?;
-        cache.put(&key, self.snapshot, answer.clone());
+        cache.put(&key, self.snapshot_lsn, answer.clone());
         Ok(answer)
     }
 
@@ -378,7 +386,7 @@ impl<'a> CatalogView<'a> {
         columns: &[Datum],
     ) -> PgResult<Arc<Vec<Arc<R>>>> {
         let found = self.cached_object(key, |store| {
-            let rows: Vec<R> = probe_list(store, index, columns)?;
+            let rows: Vec<R> = probe_rows_without_ids(store, index, columns)?;
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<Arc<R>>>()))
         })?;
         Ok(found.expect("a list is never absent"))

@@ -3,7 +3,7 @@
 //! Each accumulator has one state per group. `update_batch` may be called without arrays, just to create the groups.
 
 use crate::error::to_datafusion;
-use crate::repr::{ColumnBuilder, ColumnReader, Repr, widen};
+use crate::repr::{ColumnBuilder, ColumnReader, Repr, widen_to_int64};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array};
 use arrow::datatypes::Int64Type;
@@ -16,7 +16,7 @@ use redoubt_functions::{compare, types};
 use std::sync::{Arc, LazyLock};
 
 /// Removes and returns the states that `to` selects.
-pub(crate) fn emit<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
+pub(crate) fn take_states<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
     match to {
         EmitTo::All => std::mem::take(states),
         EmitTo::First(count) => {
@@ -37,16 +37,21 @@ fn add_integers(
     array: &ArrayRef,
     groups: &[usize],
     filter: Option<&BooleanArray>,
-    total: usize,
+    group_count: usize,
     mut add: impl FnMut(usize, i64, i128),
 ) {
     let all_count = filter.is_none() && array.null_count() == 0;
     if all_count && let Some(narrow) = array.as_primitive_opt::<arrow::datatypes::Int32Type>() {
-        return batch_sums::add_all(groups, total, narrow.values().iter().copied().map(i64::from), add);
+        return batch_sums::sum_by_group(
+            groups,
+            group_count,
+            narrow.values().iter().copied().map(i64::from),
+            add,
+        );
     }
-    let array = widen(array);
+    let array = widen_to_int64(array);
     if all_count {
-        return batch_sums::add_all(groups, total, array.values().iter().copied(), add);
+        return batch_sums::sum_by_group(groups, group_count, array.values().iter().copied(), add);
     }
     for (row, &group) in groups.iter().enumerate() {
         if array.is_valid(row) && passes_filter(filter, row) {
@@ -97,7 +102,7 @@ impl GroupsAccumulator for CountAccumulator {
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        Ok(Arc::new(Int64Array::from(emit(&mut self.counts, to))))
+        Ok(Arc::new(Int64Array::from(take_states(&mut self.counts, to))))
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -129,13 +134,13 @@ pub(crate) fn state_per_row(
 /// The accumulator for `sum` of integers. Sums are exact in 128 bits, which no number of rows can overflow.
 pub(crate) struct IntegerSumAccumulator {
     /// The result type: int8 or numeric.
-    result: Repr,
+    result_repr: Repr,
     sums: Vec<Option<i128>>,
 }
 
 impl IntegerSumAccumulator {
-    pub(crate) fn new(result: Repr) -> Self {
-        IntegerSumAccumulator { result, sums: Vec::new() }
+    pub(crate) fn new(result_repr: Repr) -> Self {
+        IntegerSumAccumulator { result_repr, sums: Vec::new() }
     }
 
     fn add(&mut self, group: usize, value: i128) {
@@ -144,9 +149,9 @@ impl IntegerSumAccumulator {
     }
 
     /// Converts a sum to the result type. A sum of int4 needs at least 2^32 rows to overflow int8.
-    fn result(&self, sum: Option<i128>) -> PgResult<Datum> {
+    fn sum_to_datum(&self, sum: Option<i128>) -> PgResult<Datum> {
         let Some(sum) = sum else { return Ok(Datum::Null) };
-        if self.result == Repr::Int8 {
+        if self.result_repr == Repr::Int8 {
             return to_bigint(sum);
         }
         Ok(Datum::numeric(Numeric::from(sum)))
@@ -192,21 +197,21 @@ impl GroupsAccumulator for IntegerSumAccumulator {
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        let sums = emit(&mut self.sums, to);
-        let mut builder = ColumnBuilder::new(self.result, sums.len());
+        let sums = take_states(&mut self.sums, to);
+        let mut builder = ColumnBuilder::new(self.result_repr, sums.len());
         for sum in sums {
-            let value = self.result(sum).map_err(to_datafusion)?;
+            let value = self.sum_to_datum(sum).map_err(to_datafusion)?;
             builder.push(&value).map_err(to_datafusion)?;
         }
         Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(vec![sums_array(emit(&mut self.sums, to).into_iter())])
+        Ok(vec![sums_array(take_states(&mut self.sums, to).into_iter())])
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(IntegerSumAccumulator::new(self.result), values, filter)
+        state_per_row(IntegerSumAccumulator::new(self.result_repr), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -226,7 +231,7 @@ impl IntegerAvgAccumulator {
         IntegerAvgAccumulator { groups: Vec::new() }
     }
 
-    fn result((count, sum): (i64, i128)) -> PgResult<Datum> {
+    fn average_to_datum((count, sum): (i64, i128)) -> PgResult<Datum> {
         if count == 0 { Ok(Datum::Null) } else { numeric_average(Numeric::from(sum), count) }
     }
 }
@@ -268,23 +273,23 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        let groups = emit(&mut self.groups, to);
+        let groups = take_states(&mut self.groups, to);
         let mut builder = ColumnBuilder::new(Repr::Numeric, groups.len());
         for group in groups {
             if let (ColumnBuilder::Numeric(to, _), Some(units)) =
                 (&mut builder, decimal::divide_by_count((group.1, 0), group.0))
             {
-                decimal::push_units(to, units);
+                decimal::push_scaled_int(to, units);
                 continue;
             }
-            let value = IntegerAvgAccumulator::result(group).map_err(to_datafusion)?;
+            let value = IntegerAvgAccumulator::average_to_datum(group).map_err(to_datafusion)?;
             builder.push(&value).map_err(to_datafusion)?;
         }
         Ok(builder.finish())
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        let groups = emit(&mut self.groups, to);
+        let groups = take_states(&mut self.groups, to);
         let counts: Int64Array = groups.iter().map(|(count, _)| Some(*count)).collect();
         Ok(vec![Arc::new(counts), sums_array(groups.iter().map(|(_, sum)| Some(*sum)))])
     }
@@ -302,13 +307,13 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
 pub(crate) struct MinMaxAccumulator {
     repr: Repr,
     is_max: bool,
-    best: Vec<Datum>,
+    extreme_values: Vec<Datum>,
     text_bytes: usize,
 }
 
 impl MinMaxAccumulator {
     pub(crate) fn new(repr: Repr, is_max: bool) -> Self {
-        MinMaxAccumulator { repr, is_max, best: Vec::new(), text_bytes: 0 }
+        MinMaxAccumulator { repr, is_max, extreme_values: Vec::new(), text_bytes: 0 }
     }
 
     fn accumulate(
@@ -324,22 +329,26 @@ impl MinMaxAccumulator {
                     continue;
                 }
                 let text = texts.value(row);
-                let better = match &self.best[group] {
+                let better = match &self.extreme_values[group] {
                     Datum::Text(best) => {
                         (text.as_bytes() > best.as_bytes()) == self.is_max && text != &**best
                     }
                     _ => true,
                 };
                 if better {
-                    let replaced = std::mem::replace(&mut self.best[group], Datum::text(text));
+                    let replaced = std::mem::replace(&mut self.extreme_values[group], Datum::text(text));
                     self.text_bytes = self.text_bytes + text.len() - text_bytes(&replaced);
                 }
             }
             return Ok(());
         }
         let (reader, mut rows) = (ColumnReader::new(self.repr, array), 0..groups.len());
-        if self.best.len() == 1 && filter.is_none() && array.null_count() == 0 && self.repr != Repr::Oid {
-            let numbers = widen(array);
+        if self.extreme_values.len() == 1
+            && filter.is_none()
+            && array.null_count() == 0
+            && self.repr != Repr::Oid
+        {
+            let numbers = widen_to_int64(array);
             let all = numbers.values().iter().copied();
             let best = if self.is_max { all.clone().max() } else { all.clone().min() };
             rows = { all }.position(|number| Some(number) == best).map_or(0..0, |row| row..row + 1);
@@ -349,7 +358,7 @@ impl MinMaxAccumulator {
                 continue;
             }
             let value = reader.get(row)?;
-            let best = &mut self.best[group];
+            let best = &mut self.extreme_values[group];
             let order = compare::cmp(0, &value, best);
             if best.is_null() || (if self.is_max { order.is_gt() } else { order.is_lt() }) {
                 *best = value;
@@ -367,7 +376,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        self.best.resize(total, Datum::Null);
+        self.extreme_values.resize(total, Datum::Null);
         match values.first() {
             Some(array) => self.accumulate(array, groups, filter).map_err(to_datafusion),
             None => Ok(()),
@@ -379,7 +388,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        let best = emit(&mut self.best, to);
+        let best = take_states(&mut self.extreme_values, to);
         self.text_bytes -= best.iter().map(text_bytes).sum::<usize>();
         let mut builder = ColumnBuilder::new(self.repr, best.len());
         best.iter().try_for_each(|value| builder.push(value)).map_err(to_datafusion)?;
@@ -395,7 +404,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
     }
 
     fn size(&self) -> usize {
-        self.best.capacity() * size_of::<Datum>() + self.text_bytes
+        self.extreme_values.capacity() * size_of::<Datum>() + self.text_bytes
     }
 }
 
@@ -458,7 +467,7 @@ impl GroupsAccumulator for FirstValueAccumulator {
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        let values = emit(&mut self.values, to);
+        let values = take_states(&mut self.values, to);
         self.bytes -= values.iter().flatten().map(text_bytes).sum::<usize>();
         let mut builder = ColumnBuilder::new(self.repr, values.len());
         for value in &values {

@@ -2,9 +2,9 @@
 
 use crate::accumulate::passes_filter;
 use crate::program_exec::schema_of_types;
-use crate::repr::widen;
+use crate::repr::widen_to_int64;
 use crate::run::BATCH_ROWS;
-use crate::transition::partial_unsupported;
+use crate::transition::partial_unsupported_error;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringViewArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) struct DistinctCounts {
     counts: Vec<i64>,
     /// The (group, value) pairs counted so far.
-    seen: HashSet<(usize, i64)>,
+    seen_pairs: HashSet<(usize, i64)>,
     /// Maps each distinct string to the integer ID that represents it in `seen_pairs`.
     text_ids: HashMap<Box<str>, i64>,
     text_bytes: usize,
@@ -30,17 +30,17 @@ impl DistinctCounts {
         })
     }
 
-    pub(crate) fn seen_bytes(&self) -> usize {
-        self.seen.allocation_size() + self.text_ids.allocation_size() + self.text_bytes
+    pub(crate) fn seen_pairs_bytes(&self) -> usize {
+        self.seen_pairs.allocation_size() + self.text_ids.allocation_size() + self.text_bytes
     }
 
     /// Resets the accumulator and returns the (group number, value) pairs that it had counted, for spilling.
-    pub(crate) fn take_seen(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
+    pub(crate) fn take_seen_pairs(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
         let empty = DistinctCounts { counts: vec![0; self.counts.len()], ..DistinctCounts::default() };
-        let DistinctCounts { seen, text_ids: numbers, .. } = std::mem::replace(self, empty);
+        let DistinctCounts { seen_pairs, text_ids: numbers, .. } = std::mem::replace(self, empty);
         let mut texts = vec![Box::default(); numbers.len()];
         numbers.into_iter().for_each(|(text, number)| texts[number as usize - 1] = text);
-        let mut seen = seen.into_iter();
+        let mut seen = seen_pairs.into_iter();
         std::iter::from_fn(move || {
             let (groups, numbers): (Vec<_>, Vec<_>) =
                 seen.by_ref().take(BATCH_ROWS).map(|(group, number)| (group as i64, number)).unzip();
@@ -74,11 +74,11 @@ impl GroupsAccumulator for DistinctCounts {
         let Some(array) = values.first() else { return Ok(()) };
         let numbers = match array.as_string_view_opt() {
             Some(texts) => Int64Array::from_unary(texts, |text| self.intern_text(text)),
-            None => widen(array),
+            None => widen_to_int64(array),
         };
         for (row, &group) in groups.iter().enumerate() {
             if numbers.is_valid(row) && passes_filter(filter, row) {
-                self.counts[group] += i64::from(self.seen.insert((group, numbers.value(row))));
+                self.counts[group] += i64::from(self.seen_pairs.insert((group, numbers.value(row))));
             }
         }
         Ok(())
@@ -90,18 +90,18 @@ impl GroupsAccumulator for DistinctCounts {
     }
 
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef], _: &[usize], _: usize) -> Result<()> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn size(&self) -> usize {
-        self.counts.capacity() * size_of::<i64>() + self.seen_bytes()
+        self.counts.capacity() * size_of::<i64>() + self.seen_pairs_bytes()
     }
 }

@@ -5,7 +5,9 @@
 //! Numeric addition is exact and keeps the larger scale, so the result depends neither on row order nor on how the rows
 //! are partitioned.
 
-use crate::accumulate::{emit, numeric_average, passes_filter, state_per_row, sum_at, sums_array, to_bigint};
+use crate::accumulate::{
+    numeric_average, passes_filter, state_per_row, sum_at, sums_array, take_states, to_bigint,
+};
 use crate::error::to_datafusion;
 use crate::numeric_kernels::align_scales;
 use crate::repr::{ColumnBuilder, Repr};
@@ -25,15 +27,15 @@ use std::sync::Arc;
 pub(crate) struct NumericSum {
     pub count: i64,
     /// The sum, in units of `10^-scale`.
-    units: i128,
+    scaled_sum: i128,
     scale: u32,
     /// The sum of the values that could not be added to `scaled_sum`, such as NaN and very large numbers.
-    overflow: Option<Box<Numeric>>,
+    overflow_sum: Option<Box<Numeric>>,
 }
 
 impl NumericSum {
     pub(crate) fn from_integer(value: i64) -> NumericSum {
-        NumericSum { count: 1, units: value.into(), ..NumericSum::default() }
+        NumericSum { count: 1, scaled_sum: value.into(), ..NumericSum::default() }
     }
 
     pub(crate) fn from_numeric(numbers: &BinaryViewArray, row: usize) -> PgResult<NumericSum> {
@@ -43,31 +45,34 @@ impl NumericSum {
 
     pub(crate) fn merge(&mut self, part: &NumericSum) -> PgResult<()> {
         self.count += part.count;
-        if !self.add_units(part.units, part.scale) {
-            self.add_overflow(&part.units_as_numeric()?)?;
+        if !self.try_add_scaled(part.scaled_sum, part.scale) {
+            self.add_overflow(&part.scaled_sum_as_numeric()?)?;
         }
-        part.overflow.as_ref().map_or(Ok(()), |rest| self.add_overflow(rest))
+        part.overflow_sum.as_ref().map_or(Ok(()), |rest| self.add_overflow(rest))
     }
 
     /// Returns a sum of integers as a bigint, or NULL if there were no values.
     pub(crate) fn as_bigint(&self) -> PgResult<Datum> {
-        if self.count == 0 { Ok(Datum::Null) } else { to_bigint(self.units) }
+        if self.count == 0 { Ok(Datum::Null) } else { to_bigint(self.scaled_sum) }
     }
 
     pub(crate) fn push_result(&self, average: bool, collector: &mut ColumnBuilder) -> PgResult<()> {
-        let units = Some((self.units, self.scale)).filter(|_| self.count > 0 && self.overflow.is_none());
+        let units =
+            Some((self.scaled_sum, self.scale)).filter(|_| self.count > 0 && self.overflow_sum.is_none());
         match (
             collector,
             if average { units.and_then(|sum| decimal::divide_by_count(sum, self.count)) } else { units },
         ) {
-            (ColumnBuilder::Numeric(to, _), Some(units)) => decimal::push_units(to, units),
-            (collector, _) => collector.push(&self.result(average)?)?,
+            (ColumnBuilder::Numeric(to, _), Some(units)) => decimal::push_scaled_int(to, units),
+            (collector, _) => collector.push(&self.sum_or_average(average)?)?,
         }
         Ok(())
     }
 
     fn add(&mut self, numbers: &BinaryViewArray, row: usize) -> PgResult<()> {
-        if decimal::units_at(numbers, row).is_some_and(|(units, scale)| self.add_units(units, scale)) {
+        if decimal::scaled_int_at(numbers, row)
+            .is_some_and(|(units, scale)| self.try_add_scaled(units, scale))
+        {
             return Ok(());
         }
         self.add_overflow(&into_numeric(decimal::datum_at(numbers, row)?)?)
@@ -75,45 +80,45 @@ impl NumericSum {
 
     /// Adds a scaled integer. Returns false, leaving the sum unchanged, if it would overflow.
     #[inline]
-    fn add_units(&mut self, units: i128, scale: u32) -> bool {
+    fn try_add_scaled(&mut self, units: i128, scale: u32) -> bool {
         // Zero is the same in every scale.
-        if (scale == self.scale || self.units == 0 && scale > self.scale)
-            && let Some(sum) = self.units.checked_add(units)
+        if (scale == self.scale || self.scaled_sum == 0 && scale > self.scale)
+            && let Some(sum) = self.scaled_sum.checked_add(units)
         {
-            (self.units, self.scale) = (sum, scale);
+            (self.scaled_sum, self.scale) = (sum, scale);
             return true;
         }
-        let sum = align_scales((self.units, self.scale), (units, scale))
+        let sum = align_scales((self.scaled_sum, self.scale), (units, scale))
             .and_then(|(own, other, scale)| Some((own.checked_add(other)?, scale)));
-        sum.inspect(|sum| (self.units, self.scale) = *sum).is_some()
+        sum.inspect(|sum| (self.scaled_sum, self.scale) = *sum).is_some()
     }
 
     fn add_overflow(&mut self, value: &Numeric) -> PgResult<()> {
-        let sum = match &self.overflow {
+        let sum = match &self.overflow_sum {
             Some(rest) => rest.plus(value)?,
             None => value.clone(),
         };
-        self.overflow = Some(Box::new(sum));
+        self.overflow_sum = Some(Box::new(sum));
         Ok(())
     }
 
     /// Converts `scaled_sum` to a numeric with display scale `scale`.
-    fn units_as_numeric(&self) -> PgResult<Numeric> {
-        into_numeric(decimal::to_datum((self.units, self.scale))?)
+    fn scaled_sum_as_numeric(&self) -> PgResult<Numeric> {
+        into_numeric(decimal::to_datum((self.scaled_sum, self.scale))?)
     }
 
-    fn total(&self) -> PgResult<Numeric> {
-        match &self.overflow {
-            None => self.units_as_numeric(),
-            Some(rest) => self.units_as_numeric()?.plus(rest),
+    fn total_sum(&self) -> PgResult<Numeric> {
+        match &self.overflow_sum {
+            None => self.scaled_sum_as_numeric(),
+            Some(rest) => self.scaled_sum_as_numeric()?.plus(rest),
         }
     }
 
-    fn result(&self, average: bool) -> PgResult<Datum> {
+    fn sum_or_average(&self, average: bool) -> PgResult<Datum> {
         match (self.count, average) {
             (0, _) => Ok(Datum::Null),
-            (count, true) => numeric_average(self.total()?, count),
-            (_, false) => Ok(Datum::numeric(self.total()?)),
+            (count, true) => numeric_average(self.total_sum()?, count),
+            (_, false) => Ok(Datum::numeric(self.total_sum()?)),
         }
     }
 }
@@ -143,10 +148,10 @@ impl NumericSumAccumulator {
             && let Some(scale) = decimal::common_scale(numbers)
         {
             let (all, mut left_over) =
-                (numbers.views().iter().map(|view| decimal::units_of(*view)), Vec::new());
-            batch_sums::add_all(groups, self.sums.len(), all, |group, count, units| {
+                (numbers.views().iter().map(|view| decimal::inline_scaled_value(*view)), Vec::new());
+            batch_sums::sum_by_group(groups, self.sums.len(), all, |group, count, units| {
                 self.sums[group].count += count;
-                if !self.sums[group].add_units(units, scale) {
+                if !self.sums[group].try_add_scaled(units, scale) {
                     left_over.push((group, units));
                 }
             });
@@ -172,26 +177,26 @@ impl NumericSumAccumulator {
                 .then(|| into_numeric(ValueReader::new(rests.value(row)).read()?).map(Box::new));
             self.sums[group].merge(&NumericSum {
                 count: counts.value(row),
-                units: sum_at(units, row).unwrap_or(0),
+                scaled_sum: sum_at(units, row).unwrap_or(0),
                 scale: scales.value(row) as u32,
-                overflow: rest.transpose()?,
+                overflow_sum: rest.transpose()?,
             })?;
         }
         Ok(())
     }
 
-    fn states(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        let sums = emit(&mut self.sums, to);
+    fn take_state_arrays(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
+        let sums = take_states(&mut self.sums, to);
         let counts = Int64Array::from_iter_values(sums.iter().map(|sum| sum.count));
         let scales = Int32Array::from_iter_values(sums.iter().map(|sum| sum.scale as i32));
         let mut rests = ColumnBuilder::new(Repr::Encoded, sums.len());
         for sum in &sums {
-            match &sum.overflow {
+            match &sum.overflow_sum {
                 Some(rest) => rests.push(&Datum::numeric((**rest).clone())).map_err(to_datafusion)?,
                 None => rests.push_null(),
             }
         }
-        let units = sums_array(sums.iter().map(|sum| Some(sum.units)));
+        let units = sums_array(sums.iter().map(|sum| Some(sum.scaled_sum)));
         Ok(vec![Arc::new(counts), units, Arc::new(scales), rests.finish()])
     }
 }
@@ -217,7 +222,7 @@ impl GroupsAccumulator for NumericSumAccumulator {
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        let sums = emit(&mut self.sums, to);
+        let sums = take_states(&mut self.sums, to);
         let mut builder = ColumnBuilder::new(Repr::Numeric, sums.len());
         sums.iter()
             .try_for_each(|sum| sum.push_result(self.is_average, &mut builder))
@@ -226,7 +231,7 @@ impl GroupsAccumulator for NumericSumAccumulator {
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        self.states(to)
+        self.take_state_arrays(to)
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
@@ -253,7 +258,7 @@ mod tests {
     }
 
     /// Checks the sum both when computed at once and when merged from one partial state per row.
-    fn check(texts: &[&str], expect: &str) {
+    fn check_sum(texts: &[&str], expect: &str) {
         let array = numeric_array(texts);
         let groups = vec![0; texts.len()];
         let mut whole = NumericSumAccumulator::new(false);
@@ -262,7 +267,7 @@ mod tests {
         let mut merged = NumericSumAccumulator::new(false);
         merged.merge_batch(&parts, &groups, 1).unwrap();
         for sums in [&mut whole, &mut merged] {
-            let result = sums.sums[0].result(false).unwrap();
+            let result = sums.sums[0].sum_or_average(false).unwrap();
             assert_eq!(
                 io::output_string(&result, types::NUMERIC, &*DEFAULT_ENV).unwrap(),
                 expect,
@@ -273,15 +278,18 @@ mod tests {
 
     #[test]
     fn sums_are_exact_and_keep_the_largest_scale() {
-        check(&["1.5", "2.25", "-0.000"], "3.750");
-        check(&["0", "0.00"], "0.00");
-        check(&["99999999999999999999", "0.000000000000000001"], "99999999999999999999.000000000000000001");
-        check(&["1e40", "1", "-1e40", "0.5"], "1.5");
-        check(&["1e-30", "1"], "1.000000000000000000000000000001");
-        check(&["NaN", "1"], "NaN");
-        check(&["Infinity", "1"], "Infinity");
-        check(&["Infinity", "-Infinity", "1"], "NaN");
+        check_sum(&["1.5", "2.25", "-0.000"], "3.750");
+        check_sum(&["0", "0.00"], "0.00");
+        check_sum(
+            &["99999999999999999999", "0.000000000000000001"],
+            "99999999999999999999.000000000000000001",
+        );
+        check_sum(&["1e40", "1", "-1e40", "0.5"], "1.5");
+        check_sum(&["1e-30", "1"], "1.000000000000000000000000000001");
+        check_sum(&["NaN", "1"], "NaN");
+        check_sum(&["Infinity", "1"], "Infinity");
+        check_sum(&["Infinity", "-Infinity", "1"], "NaN");
         let many = vec!["99999999999999999999.999999999999999999"; 2];
-        check(&many, "199999999999999999999.999999999999999998");
+        check_sum(&many, "199999999999999999999.999999999999999998");
     }
 }

@@ -67,15 +67,15 @@ impl AggregateKind {
         node: NodeId,
         at: usize,
     ) -> AggregateKind {
-        const COUNT_ROWS: Oid = 2803;
-        const COUNT_VALUES: Oid = 2147;
+        const COUNT_STAR_OID: Oid = 2803;
+        const COUNT_ANY_OID: Oid = 2147;
         let plain = call.distinct.is_none() && call.order.is_empty();
         let is_by_bytes =
             matches!(call.distinct.as_deref(), Some([equality]) if equality.type_oid != types::BPCHAR);
         match (proc_oid, arg) {
-            (COUNT_ROWS, _) if plain => AggregateKind::CountRows,
-            (COUNT_VALUES, Some(_)) if plain => AggregateKind::CountValues,
-            (COUNT_VALUES, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == Repr::Text) => {
+            (COUNT_STAR_OID, _) if plain => AggregateKind::CountRows,
+            (COUNT_ANY_OID, Some(_)) if plain => AggregateKind::CountValues,
+            (COUNT_ANY_OID, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == Repr::Text) => {
                 AggregateKind::CountDistinct
             }
             (2108, Some(Repr::Int4)) | (2109, Some(Repr::Int2)) if plain => AggregateKind::SumInt8,
@@ -86,10 +86,14 @@ impl AggregateKind {
             (2114, Some(Repr::Numeric)) if plain => AggregateKind::SumExact,
             (2103, Some(Repr::Numeric)) if plain => AggregateKind::AverageExact,
             // DISTINCT does not affect `min` and `max`.
-            (oid, Some(repr)) if MIN_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.collated => {
+            (oid, Some(repr))
+                if MIN_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
+            {
                 AggregateKind::Min
             }
-            (oid, Some(repr)) if MAX_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.collated => {
+            (oid, Some(repr))
+                if MAX_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
+            {
                 AggregateKind::Max
             }
             _ => AggregateKind::Call(node, at),
@@ -97,7 +101,7 @@ impl AggregateKind {
     }
 
     /// Whether the aggregate supports partial aggregation: states computed separately can be merged.
-    pub(crate) fn supports_partial(self) -> bool {
+    pub(crate) fn supports_partial_aggregation(self) -> bool {
         !matches!(self, AggregateKind::Call(..) | AggregateKind::CountDistinct)
     }
 }
@@ -114,8 +118,8 @@ fn has_native_order(repr: Repr) -> bool {
 /// An aggregate function, with the Arrow layouts of its arguments and result.
 pub(crate) struct PgAggregate {
     pub kind: AggregateKind,
-    pub args: Vec<Repr>,
-    pub result: Repr,
+    pub arg_reprs: Vec<Repr>,
+    pub result_repr: Repr,
     pub eval_context: Arc<EvalContext>,
     signature: Signature,
 }
@@ -123,14 +127,14 @@ pub(crate) struct PgAggregate {
 impl PgAggregate {
     pub(crate) fn new(
         kind: AggregateKind,
-        args: Vec<Repr>,
-        result: Repr,
+        arg_reprs: Vec<Repr>,
+        result_repr: Repr,
         eval_context: Arc<EvalContext>,
     ) -> Self {
         PgAggregate {
             kind,
-            args,
-            result,
+            arg_reprs,
+            result_repr,
             eval_context,
             signature: Signature::variadic_any(Volatility::Immutable),
         }
@@ -138,7 +142,7 @@ impl PgAggregate {
 
     /// Returns the column types of a partial state.
     fn state_types(&self) -> Vec<DataType> {
-        let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result.data_type());
+        let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result_repr.data_type());
         match self.kind {
             AggregateKind::CountRows | AggregateKind::CountValues | AggregateKind::CountDistinct => {
                 vec![count]
@@ -165,16 +169,16 @@ impl PgAggregate {
             AggregateKind::Average => Box::new(IntegerAvgAccumulator::new()),
             AggregateKind::SumExact => Box::new(NumericSumAccumulator::new(false)),
             AggregateKind::AverageExact => Box::new(NumericSumAccumulator::new(true)),
-            AggregateKind::Min => Box::new(MinMaxAccumulator::new(self.result, false)),
-            AggregateKind::Max => Box::new(MinMaxAccumulator::new(self.result, true)),
-            AggregateKind::First => Box::new(FirstValueAccumulator::new(self.result)),
+            AggregateKind::Min => Box::new(MinMaxAccumulator::new(self.result_repr, false)),
+            AggregateKind::Max => Box::new(MinMaxAccumulator::new(self.result_repr, true)),
+            AggregateKind::First => Box::new(FirstValueAccumulator::new(self.result_repr)),
             AggregateKind::Call(node, at) => Box::new(
                 TransitionAccumulator::new(
                     self.eval_context.clone(),
                     node,
                     at,
-                    self.args.clone(),
-                    self.result,
+                    self.arg_reprs.clone(),
+                    self.result_repr,
                 )
                 .map_err(to_datafusion)?,
             ),
@@ -184,13 +188,13 @@ impl PgAggregate {
 
 impl fmt::Debug for PgAggregate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PgAggregate({:?} of {:?} as {:?})", self.kind, self.args, self.result)
+        write!(f, "PgAggregate({:?} of {:?} as {:?})", self.kind, self.arg_reprs, self.result_repr)
     }
 }
 
 impl PartialEq for PgAggregate {
     fn eq(&self, other: &Self) -> bool {
-        (self.kind, &self.args, self.result) == (other.kind, &other.args, other.result)
+        (self.kind, &self.arg_reprs, self.result_repr) == (other.kind, &other.arg_reprs, other.result_repr)
             && Arc::ptr_eq(&self.eval_context, &other.eval_context)
     }
 }
@@ -199,7 +203,7 @@ impl Eq for PgAggregate {}
 
 impl Hash for PgAggregate {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.kind, &self.args, self.result).hash(state);
+        (self.kind, &self.arg_reprs, self.result_repr).hash(state);
     }
 }
 
@@ -213,7 +217,7 @@ impl AggregateUDFImpl for PgAggregate {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.result.data_type())
+        Ok(self.result_repr.data_type())
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -233,7 +237,7 @@ impl AggregateUDFImpl for PgAggregate {
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         Ok(Box::new(SingleGroupAccumulator {
-            groups: std::sync::Mutex::new(self.new_accumulator()?),
+            inner: std::sync::Mutex::new(self.new_accumulator()?),
             kind: self.kind,
         }))
     }
@@ -246,13 +250,13 @@ impl AggregateUDFImpl for PgAggregate {
 /// The accumulator for an aggregate without GROUP BY, which has a single group.
 struct SingleGroupAccumulator {
     // DataFusion requires accumulators to be Sync, though it never shares one. The row executor's states are not Sync.
-    groups: std::sync::Mutex<Box<dyn GroupsAccumulator>>,
+    inner: std::sync::Mutex<Box<dyn GroupsAccumulator>>,
     kind: AggregateKind,
 }
 
 impl SingleGroupAccumulator {
-    fn groups(&mut self) -> Result<&mut dyn GroupsAccumulator> {
-        match self.groups.get_mut() {
+    fn inner_mut(&mut self) -> Result<&mut dyn GroupsAccumulator> {
+        match self.inner.get_mut() {
             Ok(groups) => Ok(&mut **groups),
             Err(_) => Err(to_datafusion(PgError::internal("an accumulator has panicked before"))),
         }
@@ -271,27 +275,27 @@ fn single_group_indices(values: &[ArrayRef]) -> Vec<usize> {
 
 impl Accumulator for SingleGroupAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.groups()?.update_batch(values, &single_group_indices(values), None, 1)
+        self.inner_mut()?.update_batch(values, &single_group_indices(values), None, 1)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.groups()?.merge_batch(states, &single_group_indices(states), 1)
+        self.inner_mut()?.merge_batch(states, &single_group_indices(states), 1)
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        let groups = self.groups()?;
+        let groups = self.inner_mut()?;
         // If there were no input rows, the group has not been created yet.
         groups.update_batch(&[], &[], None, 1)?;
         ScalarValue::try_from_array(&groups.evaluate(EmitTo::All)?, 0)
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let groups = self.groups()?;
+        let groups = self.inner_mut()?;
         groups.update_batch(&[], &[], None, 1)?;
         groups.state(EmitTo::All)?.iter().map(|array| ScalarValue::try_from_array(array, 0)).collect()
     }
 
     fn size(&self) -> usize {
-        self.groups.lock().map_or(0, |groups| groups.size())
+        self.inner.lock().map_or(0, |groups| groups.size())
     }
 }

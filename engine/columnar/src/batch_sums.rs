@@ -2,29 +2,29 @@
 //! memory location cannot overlap in the CPU.
 
 /// The number of partial sums per group. Consecutive rows are added to different ones.
-const LANES: usize = 4;
+const PARTIAL_SUMS_PER_GROUP: usize = 4;
 
 /// Sums `values` by group, and reports the results by calling `add(group, count, sum)`, possibly several times for one
 /// group. Each row is included in exactly one call.
 #[inline]
-pub(crate) fn add_all(
+pub(crate) fn sum_by_group(
     groups: &[usize],
-    total: usize,
+    group_count: usize,
     values: impl Iterator<Item = i64>,
     mut add: impl FnMut(usize, i64, i128),
 ) {
-    if total == 1 && !groups.is_empty() {
+    if group_count == 1 && !groups.is_empty() {
         // Summing the high and low 32 bits separately cannot overflow within a batch, and can be vectorised.
         let (high, low) = values.fold((0_i64, 0_i64), |(high, low), value| {
             (high.wrapping_add(value >> 32), low.wrapping_add(value & 0xffff_ffff))
         });
         add(0, groups.len() as i64, (i128::from(high) << 32) + i128::from(low));
-    } else if total * LANES * 8 > groups.len() {
+    } else if group_count * PARTIAL_SUMS_PER_GROUP * 8 > groups.len() {
         groups.iter().zip(values).for_each(|(group, value)| add(*group, 1, value.into()));
     } else {
-        let mut parts = vec![[(0_i64, 0_i128); LANES]; total];
+        let mut parts = vec![[(0_i64, 0_i128); PARTIAL_SUMS_PER_GROUP]; group_count];
         for ((group, value), row) in groups.iter().zip(values).zip(0..groups.len()) {
-            let (count, sum) = &mut parts[*group][row % LANES];
+            let (count, sum) = &mut parts[*group][row % PARTIAL_SUMS_PER_GROUP];
             (*count, *sum) = (count.wrapping_add(1), sum.wrapping_add(value.into()));
         }
         for (group, lanes) in parts.iter().enumerate() {

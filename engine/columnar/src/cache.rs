@@ -20,7 +20,7 @@ pub(crate) const MAX_ROW_GROUP_BYTES: usize = 32 << 20;
 /// than the cache would keep evicting the part of the table that is cached.
 const EVICT_AFTER_IDLE: Duration = Duration::from_secs(60);
 /// How long after a table's last scan its cached columns are still refreshed in idle time.
-const REFRESH_AFTER_SCAN: Duration = Duration::from_secs(3600);
+const REFRESH_WINDOW_AFTER_SCAN: Duration = Duration::from_secs(3600);
 /// The cache file is considered full when it has less free space than this.
 const MIN_FILE_FREE_BYTES: usize = 1 << 20;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(crate) struct ColumnId {
     pub attribute: usize,
     pub repr: Repr,
     /// The encoded value to use for rows written before the column was added (`attmissingval`).
-    pub missing: Arc<[u8]>,
+    pub missing_value: Arc<[u8]>,
 }
 
 /// The cached columns of a range of consecutive heap blocks, each split into batches of rows. The columns may be from
@@ -43,8 +43,8 @@ pub(crate) struct ColumnId {
 #[derive(Clone, Default)]
 pub(crate) struct RowGroup {
     /// The most recently created version of the row group, which describes its rows as of the last refresh.
-    pub latest: Arc<RowGroupVersion>,
-    pub versions: HashMap<ColumnId, Arc<RowGroupVersion>>,
+    pub latest_version: Arc<RowGroupVersion>,
+    pub column_versions: HashMap<ColumnId, Arc<RowGroupVersion>>,
     pub columns: HashMap<ColumnId, Vec<PackedColumn>>,
     /// The columns kept in the cache file because memory was full. In the cache, a column is in memory or in the file,
     /// never both.
@@ -52,14 +52,14 @@ pub(crate) struct RowGroup {
 }
 
 impl RowGroup {
-    pub(crate) fn batch(&self, requested: &[ColumnId], batch: usize) -> Vec<PackedColumn> {
+    pub(crate) fn batch_columns(&self, requested: &[ColumnId], batch: usize) -> Vec<PackedColumn> {
         requested.iter().map(|id| self.columns[id][batch].clone()).collect()
     }
 
     /// Returns the version of the requested columns, or `None` if their versions differ. The columns must be cached.
     pub(crate) fn common_version(&self, requested: &[ColumnId]) -> Option<&Arc<RowGroupVersion>> {
-        let mut versions = requested.iter().map(|id| &self.versions[id]);
-        let first = versions.next().unwrap_or(&self.latest);
+        let mut versions = requested.iter().map(|id| &self.column_versions[id]);
+        let first = versions.next().unwrap_or(&self.latest_version);
         versions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
     }
 
@@ -70,10 +70,11 @@ impl RowGroup {
         requested: &[ColumnId],
         view: &ScanView,
     ) -> (Option<Arc<RowGroupVersion>>, Vec<ColumnId>) {
-        let current = (self.latest.count_changed(view) == 0).then(|| self.latest.clone());
+        let current =
+            (self.latest_version.count_changed_blocks(view) == 0).then(|| self.latest_version.clone());
         let is_current = |id: &ColumnId| {
             self.columns.contains_key(id)
-                && current.as_ref().is_some_and(|current| Arc::ptr_eq(current, &self.versions[id]))
+                && current.as_ref().is_some_and(|current| Arc::ptr_eq(current, &self.column_versions[id]))
         };
         let mut stale: Vec<_> = requested.iter().filter(|id| !is_current(id)).cloned().collect();
         stale.dedup();
@@ -84,20 +85,22 @@ impl RowGroup {
     /// changed since it was decoded.
     pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanView) -> RowGroup {
         let mut row_group = self.clone();
-        row_group.versions.retain(|id, edition| !stale.contains(id) && edition.has_unchanged_block(view));
-        row_group.columns.retain(|id, _| row_group.versions.contains_key(id));
-        row_group.file_columns.retain(|id, _| row_group.versions.contains_key(id));
+        row_group
+            .column_versions
+            .retain(|id, edition| !stale.contains(id) && edition.has_unchanged_block(view));
+        row_group.columns.retain(|id, _| row_group.column_versions.contains_key(id));
+        row_group.file_columns.retain(|id, _| row_group.column_versions.contains_key(id));
         row_group
     }
 
     /// Assigns a version to the refreshed columns and makes it the latest.
-    pub(crate) fn publish(&mut self, renewed: &[ColumnId], edition: Arc<RowGroupVersion>) {
-        self.versions.extend(renewed.iter().map(|id| (id.clone(), edition.clone())));
-        self.latest = edition;
+    pub(crate) fn set_column_versions(&mut self, refreshed: &[ColumnId], version: Arc<RowGroupVersion>) {
+        self.column_versions.extend(refreshed.iter().map(|id| (id.clone(), version.clone())));
+        self.latest_version = version;
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let mut versions: Vec<_> = self.versions.values().chain([&self.latest]).collect();
+        let mut versions: Vec<_> = self.column_versions.values().chain([&self.latest_version]).collect();
         versions.sort_unstable_by_key(|edition| Arc::as_ptr(edition));
         versions.dedup_by_key(|edition| Arc::as_ptr(edition));
         size_of::<RowGroup>()
@@ -138,7 +141,7 @@ impl RowGroup {
 
 /// The cache tier that has free space for more columns.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FreeTier {
+pub(crate) enum AvailableTier {
     Memory,
     File,
     None,
@@ -152,23 +155,28 @@ fn column_memory_limit(limit_bytes: usize) -> usize {
 
 /// Inserts or replaces a row group in the cache. It is admitted as long as the cache is below `limit_bytes`, so the
 /// cache may exceed the limit by one row group.
-pub(crate) fn store_row_group(heap: &Arc<Heap>, first: BlockNo, mut row_group: RowGroup, limit_bytes: usize) {
-    let held_bytes = CACHE.lock().remove(heap, first);
+pub(crate) fn store_row_group(
+    heap: &Arc<Heap>,
+    first_block: BlockNo,
+    mut row_group: RowGroup,
+    limit_bytes: usize,
+) {
+    let held_bytes = CACHE.lock().remove(heap, first_block);
     let is_too_large = held_bytes + row_group.bytes() > column_memory_limit(limit_bytes);
     match (is_too_large && held_bytes < limit_bytes).then(|| row_group.move_to_file()).flatten() {
         Some(moved) => row_group = moved,
         None => row_group.file_columns.retain(|id, _| !row_group.columns.contains_key(id)),
     }
     let mut cache = CACHE.lock();
-    if cache.remove(heap, first) < limit_bytes {
+    if cache.remove(heap, first_block) < limit_bytes {
         let entry = RowGroupEntry {
             bytes: row_group.bytes(),
             row_group: Arc::new(row_group),
-            read_at: Instant::now(),
+            last_read_time: Instant::now(),
         };
         let bytes = cache.bytes + entry.bytes;
         cache.set_bytes(bytes);
-        cache.table(heap).row_groups.insert(first, entry);
+        cache.table_entry(heap).row_groups.insert(first_block, entry);
     }
 }
 
@@ -178,9 +186,9 @@ pub struct CachedTable {
     /// The table's ID.
     pub table: TableId,
     /// The number of blocks for which any column is cached.
-    pub blocks: u64,
+    pub cached_blocks: u64,
     /// The memory used, in bytes.
-    pub bytes: u64,
+    pub memory_bytes: u64,
     /// The space used in the cache file, in bytes.
     pub file_bytes: u64,
     /// The number of blocks that scans served from the cache.
@@ -195,14 +203,14 @@ pub(crate) struct Cache {
     /// from being reused.
     tables: HashMap<usize, TableEntry>,
     bytes: usize,
-    swept_at: Option<Instant>,
+    last_sweep_time: Option<Instant>,
 }
 
 #[derive(Default)]
 struct TableEntry {
     heap: Weak<Heap>,
     row_groups: HashMap<BlockNo, RowGroupEntry>,
-    scanned_at: Option<Instant>,
+    last_scan_time: Option<Instant>,
     blocks_hit: u64,
     blocks_read: u64,
 }
@@ -210,7 +218,7 @@ struct TableEntry {
 struct RowGroupEntry {
     row_group: Arc<RowGroup>,
     bytes: usize,
-    read_at: Instant,
+    last_read_time: Instant,
 }
 
 impl Cache {
@@ -219,56 +227,56 @@ impl Cache {
     pub(crate) fn get(
         &mut self,
         heap: &Arc<Heap>,
-        first: BlockNo,
+        first_block: BlockNo,
         limit_bytes: usize,
-    ) -> (Option<Arc<RowGroup>>, FreeTier) {
-        let found = self.table(heap).row_groups.get_mut(&first).map(|entry| {
-            entry.read_at = Instant::now();
+    ) -> (Option<Arc<RowGroup>>, AvailableTier) {
+        let found = self.table_entry(heap).row_groups.get_mut(&first_block).map(|entry| {
+            entry.last_read_time = Instant::now();
             entry.row_group.clone()
         });
-        if self.swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
+        if self.last_sweep_time.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
             let is_in_memory = found.as_ref().is_some_and(|row_group| !row_group.columns.is_empty());
-            self.sweep(if is_in_memory { FreeTier::Memory } else { self.free_tier(limit_bytes) });
+            self.sweep(if is_in_memory { AvailableTier::Memory } else { self.available_tier(limit_bytes) });
         }
-        (found, self.free_tier(limit_bytes))
+        (found, self.available_tier(limit_bytes))
     }
 
     /// Like `get`, but does not mark the row group as read or evict anything.
     pub(crate) fn peek(
         &mut self,
         heap: &Arc<Heap>,
-        first: BlockNo,
+        first_block: BlockNo,
         limit_bytes: usize,
-    ) -> (Option<Arc<RowGroup>>, FreeTier) {
+    ) -> (Option<Arc<RowGroup>>, AvailableTier) {
         (
-            self.table(heap).row_groups.get(&first).map(|entry| entry.row_group.clone()),
-            self.free_tier(limit_bytes),
+            self.table_entry(heap).row_groups.get(&first_block).map(|entry| entry.row_group.clone()),
+            self.available_tier(limit_bytes),
         )
     }
 
     /// Returns the cache tier (memory or file) that has free space. While the file has space, memory is chosen only if
     /// it is less than three quarters full. Otherwise every read of a row group from the file would try again to move
     /// it to memory.
-    fn free_tier(&self, limit_bytes: usize) -> FreeTier {
+    fn available_tier(&self, limit_bytes: usize) -> AvailableTier {
         if self.bytes >= limit_bytes {
-            FreeTier::None
+            AvailableTier::None
         } else if self.bytes < limit_bytes / 4 * 3 || column_memory_limit(limit_bytes) == limit_bytes {
-            FreeTier::Memory
+            AvailableTier::Memory
         } else {
-            FreeTier::File
+            AvailableTier::File
         }
     }
 
     pub(crate) fn record_scan(&mut self, heap: &Arc<Heap>, blocks_hit: usize, blocks_read: usize) {
-        let table = self.table(heap);
-        table.scanned_at = Some(Instant::now());
+        let table = self.table_entry(heap);
+        table.last_scan_time = Some(Instant::now());
         table.blocks_hit += blocks_hit as u64;
         table.blocks_read += blocks_read as u64;
     }
 
     /// Removes a row group and returns the memory still in use.
-    fn remove(&mut self, heap: &Arc<Heap>, first: BlockNo) -> usize {
-        let removed_bytes = self.table(heap).row_groups.remove(&first).map_or(0, |old| old.bytes);
+    fn remove(&mut self, heap: &Arc<Heap>, first_block: BlockNo) -> usize {
+        let removed_bytes = self.table_entry(heap).row_groups.remove(&first_block).map_or(0, |old| old.bytes);
         self.set_bytes(self.bytes - removed_bytes);
         self.bytes
     }
@@ -276,22 +284,24 @@ impl Cache {
     /// Updates the cache's size and offsets the change in the session's memory accounting, since cached data is not
     /// charged to sessions.
     fn set_bytes(&mut self, bytes: usize) {
-        redoubt_functions::memory::adjust(std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64);
+        redoubt_functions::memory::adjust_charge(
+            std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64,
+        );
     }
 
-    fn table(&mut self, heap: &Arc<Heap>) -> &mut TableEntry {
+    fn table_entry(&mut self, heap: &Arc<Heap>) -> &mut TableEntry {
         let new = || TableEntry { heap: Arc::downgrade(heap), ..TableEntry::default() };
         self.tables.entry(Arc::as_ptr(heap).addr()).or_insert_with(new)
     }
 
     /// Removes dropped tables, and evicts idle row groups from the tiers that are full.
-    fn sweep(&mut self, room: FreeTier) {
-        let now = *self.swept_at.insert(Instant::now());
+    fn sweep(&mut self, available: AvailableTier) {
+        let now = *self.last_sweep_time.insert(Instant::now());
         self.tables.retain(|_, table| {
             table.row_groups.retain(|_, entry| {
-                let has_room =
-                    room == FreeTier::Memory || room == FreeTier::File && entry.row_group.columns.is_empty();
-                has_room || now - entry.read_at < EVICT_AFTER_IDLE
+                let has_room = available == AvailableTier::Memory
+                    || available == AvailableTier::File && entry.row_group.columns.is_empty();
+                has_room || now - entry.last_read_time < EVICT_AFTER_IDLE
             });
             table.heap.upgrade().is_some_and(|heap| !heap.is_freed())
         });
@@ -304,9 +314,13 @@ impl Cache {
 pub fn cached_tables() -> Vec<CachedTable> {
     let describe = |table: &TableEntry| {
         Some(CachedTable {
-            table: table.heap.upgrade()?.table(),
-            blocks: table.row_groups.values().map(|entry| entry.row_group.latest.blocks.len() as u64).sum(),
-            bytes: table.row_groups.values().map(|row_group| row_group.bytes as u64).sum(),
+            table: table.heap.upgrade()?.table_id(),
+            cached_blocks: table
+                .row_groups
+                .values()
+                .map(|entry| entry.row_group.latest_version.blocks.len() as u64)
+                .sum(),
+            memory_bytes: table.row_groups.values().map(|row_group| row_group.bytes as u64).sum(),
             file_bytes: (table.row_groups.values().flat_map(|entry| entry.row_group.file_columns.values()))
                 .map(|file_column| file_column.bytes() as u64)
                 .sum(),
@@ -315,7 +329,7 @@ pub fn cached_tables() -> Vec<CachedTable> {
         })
     };
     let mut cache = CACHE.lock();
-    cache.sweep(FreeTier::Memory);
+    cache.sweep(AvailableTier::Memory);
     cache.tables.values().filter_map(describe).collect()
 }
 
@@ -325,6 +339,8 @@ pub fn recently_scanned_tables() -> Vec<TableId> {
     let in_use = cache
         .tables
         .values()
-        .filter(|table| table.scanned_at.is_some_and(|at| at.elapsed() < REFRESH_AFTER_SCAN));
-    in_use.filter_map(|table| Some(table.heap.upgrade().filter(|heap| !heap.is_freed())?.table())).collect()
+        .filter(|table| table.last_scan_time.is_some_and(|at| at.elapsed() < REFRESH_WINDOW_AFTER_SCAN));
+    in_use
+        .filter_map(|table| Some(table.heap.upgrade().filter(|heap| !heap.is_freed())?.table_id()))
+        .collect()
 }

@@ -14,45 +14,45 @@ const BLOCK_BYTES: usize = 8 << 10;
 /// The buffer alignment required by the widest value type, an Arrow view.
 const ALIGNMENT: usize = 16;
 
-static FILE: OnceLock<CacheFile> = OnceLock::new();
+static CACHE_FILE: OnceLock<CacheFile> = OnceLock::new();
 
 struct CacheFile {
     directory: PathBuf,
     /// The temporary file, which is created when the first column is written. `None` if creating it failed.
     file: OnceLock<Option<TempFile>>,
-    space: Mutex<BlockAllocator>,
+    allocator: Mutex<BlockAllocator>,
 }
 
 struct BlockAllocator {
-    free: Vec<u32>,
+    free_list: Vec<u32>,
     /// The lowest block number that has never been allocated.
-    end: u32,
-    limit: u32,
+    next_new_block: u32,
+    max_blocks: u32,
 }
 
 /// Lets the column cache store up to `limit_bytes` in a file in `directory`. Only the first call in a process has any
 /// effect.
 pub fn enable_cache_file(directory: PathBuf, limit_bytes: u64) {
-    let limit = u32::try_from(limit_bytes / BLOCK_BYTES as u64).unwrap_or(u32::MAX);
-    let space = Mutex::new(BlockAllocator { free: Vec::new(), end: 0, limit });
-    FILE.get_or_init(|| CacheFile { directory, file: OnceLock::new(), space });
+    let max_blocks = u32::try_from(limit_bytes / BLOCK_BYTES as u64).unwrap_or(u32::MAX);
+    let allocator = Mutex::new(BlockAllocator { free_list: Vec::new(), next_new_block: 0, max_blocks });
+    CACHE_FILE.get_or_init(|| CacheFile { directory, file: OnceLock::new(), allocator });
 }
 
 /// Returns the free space in the cache file, in bytes.
 pub(crate) fn free_bytes() -> usize {
-    FILE.get().map_or(0, |file| file.space.lock().free_blocks() * BLOCK_BYTES)
+    CACHE_FILE.get().map_or(0, |file| file.allocator.lock().free_block_count() * BLOCK_BYTES)
 }
 
 impl BlockAllocator {
-    fn free_blocks(&self) -> usize {
-        self.free.len() + (self.limit - self.end) as usize
+    fn free_block_count(&self) -> usize {
+        self.free_list.len() + (self.max_blocks - self.next_new_block) as usize
     }
 
     fn allocate(&mut self, count: usize) -> Option<Vec<u32>> {
-        (count <= self.free_blocks()).then(|| {
-            let mut blocks = self.free.split_off(self.free.len().saturating_sub(count));
-            let new = self.end..self.end + (count - blocks.len()) as u32;
-            self.end = new.end;
+        (count <= self.free_block_count()).then(|| {
+            let mut blocks = self.free_list.split_off(self.free_list.len().saturating_sub(count));
+            let new = self.next_new_block..self.next_new_block + (count - blocks.len()) as u32;
+            self.next_new_block = new.end;
             blocks.extend(new);
             blocks
         })
@@ -69,10 +69,10 @@ impl FileColumn {
     /// Writes a column's batches to the file. Returns `None` if the file is full. After a write error, such as a full
     /// disk, the file stops growing.
     pub(crate) fn write(batches: &[PackedColumn]) -> Option<FileColumn> {
-        let cache = FILE.get()?;
+        let cache = CACHE_FILE.get()?;
         let mut bytes = encode(batches);
         bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
-        let blocks = cache.space.lock().allocate(bytes.len() / BLOCK_BYTES)?;
+        let blocks = cache.allocator.lock().allocate(bytes.len() / BLOCK_BYTES)?;
         let mut file_column = FileColumn { blocks, checksum: crc32c::crc32c(&bytes) };
         let make = || {
             WorkLimits::with_defaults(&WorkSpace::new(cache.directory.clone(), 0)).make_file(BLOCK_BYTES).ok()
@@ -84,14 +84,14 @@ impl FileColumn {
         }
         tracing::warn!("the column cache could not write to its file, which will not grow any further");
         file_column.blocks.clear();
-        let mut space = cache.space.lock();
-        space.limit = space.end;
+        let mut space = cache.allocator.lock();
+        space.max_blocks = space.next_new_block;
         None
     }
 
     /// Reads the column back. Returns `None` if it is corrupt or unreadable.
     pub(crate) fn read(&self, repr: Repr) -> Option<Vec<PackedColumn>> {
-        let file = FILE.get()?.file.get()?.as_ref()?;
+        let file = CACHE_FILE.get()?.file.get()?.as_ref()?;
         let mut bytes = MutableBuffer::from_len_zeroed(self.bytes());
         for (block, part) in self.blocks.iter().zip(bytes.chunks_mut(BLOCK_BYTES)) {
             file.read((*block).into(), part).ok()?;
@@ -110,7 +110,10 @@ impl FileColumn {
 
 impl Drop for FileColumn {
     fn drop(&mut self) {
-        FILE.get().into_iter().for_each(|file| file.space.lock().free.append(&mut self.blocks));
+        CACHE_FILE
+            .get()
+            .into_iter()
+            .for_each(|file| file.allocator.lock().free_list.append(&mut self.blocks));
     }
 }
 

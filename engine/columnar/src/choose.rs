@@ -1,8 +1,8 @@
 //! Chooses the subtrees of a plan to offload to DataFusion.
 
 use crate::evaluate::EvalContext;
-use crate::repr::is_opaque;
-use crate::run::DataFusion;
+use crate::repr::lacks_vector_kernels;
+use crate::run::DataFusionExecutor;
 use crate::subquery::can_stop_early;
 use crate::transition::{has_growing_state, sort_keys};
 use crate::translate::{
@@ -23,18 +23,18 @@ use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, children};
 use std::sync::Arc;
 
 /// The name that EXPLAIN shows for this executor.
-pub const NAME: &str = "DataFusion";
+pub const EXECUTOR_NAME: &str = "DataFusion";
 
 /// The factor applied to a subtree's estimated cost when DataFusion runs it on columns that are in the column cache.
-const CACHED_FACTOR: f64 = 0.05;
-const UNCACHED_FACTOR: f64 = 0.5;
+const CACHED_COST_FACTOR: f64 = 0.05;
+const UNCACHED_COST_FACTOR: f64 = 0.5;
 /// The factor applied to the estimated cost of index lookups when comparing them with scans. The estimate assumes disk
 /// reads, but the pages are likely to be in memory.
-pub const INDEX_FACTOR: f64 = 0.025;
+pub const INDEX_COST_FACTOR: f64 = 0.025;
 /// The approximate column cache space needed per unit of scan cost.
-const BYTES_PER_COST: f64 = 1000.0;
+const CACHE_BYTES_PER_COST_UNIT: f64 = 1000.0;
 /// The cost of passing one row to the row executor.
-const ROW_COST: f64 = 0.02;
+const ROW_TRANSFER_COST: f64 = 0.02;
 
 /// Offloads a whole plan to DataFusion.
 ///
@@ -44,13 +44,13 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     let plan = Arc::new(plan);
     let roots: Vec<_> = plan.ctes.iter().flatten().map(|cte| cte.root).chain([plan.root]).collect();
     for root in &roots {
-        check_translatable(&plan, *root).map_err(|Untranslatable(what)| unsupported(&what))?;
+        check_translatable(&plan, *root).map_err(|Untranslatable(what)| unsupported_error(&what))?;
     }
     if !plan.rule_plans().is_empty() {
-        return Err(unsupported("statements that rules rewrite"));
+        return Err(unsupported_error("statements that rules rewrite"));
     }
     let mut plan = unwrap_plan(plan);
-    roots.into_iter().for_each(|root| plan.offload(root, NAME));
+    roots.into_iter().for_each(|root| plan.offload(root, EXECUTOR_NAME));
     Ok(plan)
 }
 
@@ -60,33 +60,38 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
 /// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. `uses_indexes`
 /// says that the plan is being compared with an alternative that uses indexes; in that case, only subtrees that need no
 /// row-by-row processing are offloaded.
-pub fn offload_subtrees(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
+pub fn offload_subtrees(
+    plan: Plan,
+    min_cost: f64,
+    executor: &DataFusionExecutor,
+    uses_indexes: bool,
+) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
     let scans = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::SeqScan(_)));
-    let scanned_bytes = scans.map(|scan| scan.estimate.total * BYTES_PER_COST).sum::<f64>();
+    let scanned_bytes = scans.map(|scan| scan.estimate.total_cost * CACHE_BYTES_PER_COST_UNIT).sum::<f64>();
     let cached = (executor.cache_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
-    let factor = cached * CACHED_FACTOR + (1.0 - cached) * UNCACHED_FACTOR;
+    let cost_factor = cached * CACHED_COST_FACTOR + (1.0 - cached) * UNCACHED_COST_FACTOR;
     let limits =
-        OffloadCriteria { min_cost, memory_bytes: executor.memory_bytes as f64, factor, uses_indexes };
-    let saved = roots_run_once(&plan)
+        OffloadCriteria { min_cost, memory_bytes: executor.memory_bytes as f64, cost_factor, uses_indexes };
+    let saved = single_execution_roots(&plan)
         .map(|(root, is_whole)| {
             let first = chosen.len();
             choose_subtrees(&plan, root, is_whole, &limits, &mut chosen);
             let saved: f64 = chosen[first..].iter().map(|node| limits.cost_saved(&plan, *node)).sum();
-            saved.min(plan.nodes[root.index()].estimate.total * (1.0 - factor))
+            saved.min(plan.nodes[root.index()].estimate.total_cost * (1.0 - cost_factor))
         })
         .sum();
     let mut plan = unwrap_plan(plan);
     for node in &chosen {
-        plan.offload(*node, NAME);
+        plan.offload(*node, EXECUTOR_NAME);
     }
     (plan, saved)
 }
 
 /// Returns the root nodes of the statement and of its subqueries that run only once, each with whether all its rows are
 /// read.
-fn roots_run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
+fn single_execution_roots(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
     let subplans = plan
         .subplans
         .iter()
@@ -97,14 +102,14 @@ fn roots_run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
 }
 
 fn is_result_cached(plan: &Plan, subplan: &SubPlan) -> bool {
-    subplan.init
+    subplan.is_init_plan
         || matches!(subplan.kind, SubPlanKind::HashedAny { .. })
         || matches!(plan.nodes[subplan.root.index()].kind, NodeKind::Material(_))
 }
 
 /// Returns the estimated cost of a plan, including those of its subqueries that run only once.
 pub fn total_cost(plan: &Plan) -> f64 {
-    roots_run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
+    single_execution_roots(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total_cost).sum()
 }
 
 /// Whether every subquery of a plan runs only once. A plan that reruns a subquery needs its indexes.
@@ -116,33 +121,34 @@ pub fn runs_subqueries_once(plan: &Plan) -> bool {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RescanCosts {
     /// The cost of the subqueries that use no index.
-    pub seq_scans: f64,
+    pub seq_scan_cost: f64,
     /// The cost of the subqueries that use an index, multiplied by [`INDEX_COST_FACTOR`].
-    pub index_lookups: f64,
+    pub index_lookup_cost: f64,
 }
 
 impl RescanCosts {
     /// Estimates the rescan costs of a plan.
     pub fn for_plan(plan: &Plan) -> RescanCosts {
         let is_rescanned = |(_, subplan): &(usize, &SubPlan)| {
-            matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::Exists) && !subplan.init
+            matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::Exists) && !subplan.is_init_plan
         };
         let (mut rescans, mut fetched) = (RescanCosts::default(), Vec::new());
         for (at, subplan) in plan.subplans.iter().enumerate().filter(is_rescanned) {
             if fetched.is_empty() {
                 fetched = vec![1.0; plan.nodes.len()];
-                roots_run_once(plan)
+                single_execution_roots(plan)
                     .for_each(|(root, _)| record_fetched_fractions(plan, root, 1.0, &mut fetched));
             }
-            let nodes = plan.nodes.iter().zip(&fetched).filter(|(node, _)| has_outer_rows(node, at, subplan));
+            let nodes =
+                plan.nodes.iter().zip(&fetched).filter(|(node, _)| calls_or_feeds_subplan(node, at, subplan));
             let calls = nodes.map(|(node, share)| node.estimate.rows * share).reduce(f64::min).unwrap_or(1.0);
-            let Estimate { startup, total, rows, .. } = plan.nodes[subplan.root.index()].estimate;
+            let Estimate { startup_cost, total_cost, rows, .. } = plan.nodes[subplan.root.index()].estimate;
             let read = if can_stop_early(&subplan.kind) { 1.0 / rows.max(1.0) } else { 1.0 };
-            let cost = calls * (startup + (total - startup) * read);
-            if has_index(plan, subplan.root) {
-                rescans.index_lookups += cost * INDEX_FACTOR;
+            let cost = calls * (startup_cost + (total_cost - startup_cost) * read);
+            if subtree_uses_index(plan, subplan.root) {
+                rescans.index_lookup_cost += cost * INDEX_COST_FACTOR;
             } else {
-                rescans.seq_scans += cost;
+                rescans.seq_scan_cost += cost;
             }
         }
         rescans
@@ -150,12 +156,15 @@ impl RescanCosts {
 }
 
 /// Whether a node calls the subplan with index `at`, or produces a value that the subplan depends on.
-fn has_outer_rows(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
+fn calls_or_feeds_subplan(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
     let calls = |program: &Program| {
         program.steps.iter().any(|step| matches!(step, Step::SubPlan { id, .. } if id.index() == at))
     };
-    subplan.external.iter().any(|slot| node.live.contains(&slot) && !node.external.contains(slot))
-        || calls(&node.project)
+    subplan
+        .external_slots
+        .iter()
+        .any(|slot| node.live_slots.contains(&slot) && !node.external_slots.contains(slot))
+        || calls(&node.projection_program)
         || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
 }
 
@@ -178,18 +187,22 @@ fn record_fetched_fractions(plan: &Plan, id: NodeId, share: f64, fetched: &mut [
 /// Returns how much cheaper a plan's index scans are if their pages are in memory, as is assumed for DataFusion's
 /// columns.
 pub fn cached_index_savings(plan: &Plan) -> f64 {
-    roots_run_once(plan).map(|(root, _)| subtree_index_savings(plan, root)).sum()
+    single_execution_roots(plan).map(|(root, _)| subtree_index_savings(plan, root)).sum()
 }
 
 fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
     /// The cost of an index descent when the pages are in memory.
-    const SEARCH_COST: f64 = 0.5;
-    const FETCH_COST: f64 = 0.2;
+    const CACHED_INDEX_DESCENT_COST: f64 = 0.5;
+    const CACHED_ROW_FETCH_COST: f64 = 0.2;
     let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
-    let (total, kind) = (estimate(&id).total, &plan.nodes[id.index()].kind);
+    let (total, kind) = (estimate(&id).total_cost, &plan.nodes[id.index()].kind);
     let saved = match kind {
-        NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
-        NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
+        NodeKind::IndexScan(scan) => {
+            total - CACHED_INDEX_DESCENT_COST - scan.estimated_index_rows * CACHED_ROW_FETCH_COST
+        }
+        NodeKind::BitmapHeapScan(scan) => {
+            total - CACHED_INDEX_DESCENT_COST - estimate(&scan.bitmap).rows * CACHED_ROW_FETCH_COST
+        }
         NodeKind::NestedLoop(join) if !join.params.is_empty() => {
             subtree_index_savings(plan, join.outer)
                 + estimate(&join.outer).rows * subtree_index_savings(plan, join.inner)
@@ -198,7 +211,7 @@ fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
         NodeKind::Result { child: None, .. } => init_plans(plan, id)
             .map(|root| {
                 if is_uncorrelated(plan, root) {
-                    estimate(&root).total
+                    estimate(&root).total_cost
                 } else {
                     subtree_index_savings(plan, root)
                 }
@@ -207,23 +220,26 @@ fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
         _ => {
             // A limit, a cache or a merge join incurs only part of its inputs' cost.
             let inputs = children(kind);
-            let paid =
-                (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
+            let paid = (total / inputs.iter().map(|input| estimate(input).total_cost).sum::<f64>().max(1.0))
+                .min(1.0);
             paid * inputs.iter().map(|input| subtree_index_savings(plan, *input)).sum::<f64>()
         }
     };
-    saved.min(total * (1.0 - CACHED_FACTOR)).max(0.0)
+    saved.min(total * (1.0 - CACHED_COST_FACTOR)).max(0.0)
 }
 
 /// Whether a plan contains an index, bitmap or TID scan.
 pub fn uses_indexes(plan: &Plan) -> bool {
-    roots_run_once(plan).any(|(root, _)| has_index(plan, root))
+    single_execution_roots(plan).any(|(root, _)| subtree_uses_index(plan, root))
 }
 
-fn has_index(plan: &Plan, node: NodeId) -> bool {
+fn subtree_uses_index(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     matches!(kind, NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_))
-        || children(kind).into_iter().chain(init_plans(plan, node)).any(|child| has_index(plan, child))
+        || children(kind)
+            .into_iter()
+            .chain(init_plans(plan, node))
+            .any(|child| subtree_uses_index(plan, child))
 }
 
 /// Returns the roots of the init plans from which a childless Result node computes its row, as for `min` and `max`.
@@ -231,7 +247,7 @@ fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
     let node = &plan.nodes[node.index()];
     let is_bare = matches!(node.kind, NodeKind::Result { child: None, .. });
     let called = node.subplans.iter().map(move |id| &plan.subplans[id.index()]);
-    called.filter(move |subplan| is_bare && subplan.init).map(|subplan| subplan.root)
+    called.filter(move |subplan| is_bare && subplan.is_init_plan).map(|subplan| subplan.root)
 }
 
 /// Takes the plan back out of its `Arc`. No other reference may remain.
@@ -239,7 +255,7 @@ fn unwrap_plan(plan: Arc<Plan>) -> Plan {
     Arc::try_unwrap(plan).expect("what examined the plan is gone")
 }
 
-pub(crate) fn unsupported(what: &str) -> PgError {
+pub(crate) fn unsupported_error(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
         .hint("With redoubt.executor = auto, the row executor runs whatever DataFusion cannot.")
 }
@@ -248,22 +264,28 @@ pub(crate) fn unsupported(what: &str) -> PgError {
 struct OffloadCriteria {
     min_cost: f64,
     memory_bytes: f64,
-    factor: f64,
+    cost_factor: f64,
     uses_indexes: bool,
 }
 
 impl OffloadCriteria {
     fn cost_saved(&self, plan: &Plan, node: NodeId) -> f64 {
         let estimate = plan.nodes[node.index()].estimate;
-        estimate.total * (1.0 - self.factor) - estimate.rows * ROW_COST - supplied_cost(plan, node)
+        estimate.total_cost * (1.0 - self.cost_factor)
+            - estimate.rows * ROW_TRANSFER_COST
+            - row_executor_input_cost(plan, node)
     }
 }
 
 /// Returns the cost of the nodes in an offloaded subtree that the row executor still runs.
-fn supplied_cost(plan: &Plan, node: NodeId) -> f64 {
+fn row_executor_input_cost(plan: &Plan, node: NodeId) -> f64 {
     let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
-    let own = if is_supplied_by_row_executor(kind) { estimate.total + estimate.rows * ROW_COST } else { 0.0 };
-    own + children(kind).into_iter().map(|child| supplied_cost(plan, child)).sum::<f64>()
+    let own = if is_supplied_by_row_executor(kind) {
+        estimate.total_cost + estimate.rows * ROW_TRANSFER_COST
+    } else {
+        0.0
+    };
+    own + children(kind).into_iter().map(|child| row_executor_input_cost(plan, child)).sum::<f64>()
 }
 
 /// Whether a subtree takes rows from the row executor, or reads columns of a type that has no vectorised kernels.
@@ -273,7 +295,7 @@ fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
         && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.range].kind
     {
         let mut types = scan.columns.iter().map(|(attno, _)| desc.attrs[*attno as usize - 1].type_oid);
-        return types.any(|type_oid| is_opaque(base_type(&plan.base_types, type_oid)));
+        return types.any(|type_oid| lacks_vector_kernels(base_type(&plan.base_types, type_oid)));
     }
     is_supplied_by_row_executor(kind)
         || children(kind).into_iter().any(|child| needs_row_processing(plan, child))
@@ -284,12 +306,12 @@ fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
 fn choose_subtrees(
     plan: &Arc<Plan>,
     node: NodeId,
-    is_whole: bool,
+    reads_all_rows: bool,
     limits: &OffloadCriteria,
     chosen: &mut Vec<NodeId>,
 ) {
     let here = &plan.nodes[node.index()];
-    if here.estimate.total < limits.min_cost {
+    if here.estimate.total_cost < limits.min_cost {
         return;
     }
     let fits = unspillable_bytes(plan, node) <= limits.memory_bytes;
@@ -297,7 +319,7 @@ fn choose_subtrees(
     // node.
     let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
     if fits
-        && (is_whole || cannot_fail_after_first_row(plan, node))
+        && (reads_all_rows || cannot_fail_after_first_row(plan, node))
         && !is_part
         && !prefers_row_executor(plan, node)
         && !(limits.uses_indexes && needs_row_processing(plan, node))
@@ -310,14 +332,14 @@ fn choose_subtrees(
     }
     let (children, is_whole) = match &here.kind {
         // Do not offload inputs that are rescanned: DataFusion would have to start anew each time.
-        NodeKind::NestedLoop(join) => (vec![join.outer], is_whole),
-        NodeKind::RecursiveUnion(union) => (vec![union.non_recursive_term], is_whole),
+        NodeKind::NestedLoop(join) => (vec![join.outer], reads_all_rows),
+        NodeKind::RecursiveUnion(union) => (vec![union.non_recursive_term], reads_all_rows),
         NodeKind::Limit(limit) => (vec![limit.child], false),
         // A hashed SetOp needs one input after the other, and DataFusion would interleave them.
         NodeKind::SetOp(operation) if operation.hashed => {
             (children(&plan.nodes[operation.child.index()].kind), true)
         }
-        kind => (children(kind), is_whole || is_blocking(kind)),
+        kind => (children(kind), reads_all_rows || is_blocking(kind)),
     };
     children.into_iter().for_each(|child| choose_subtrees(plan, child, is_whole, limits, chosen));
 }
@@ -330,8 +352,8 @@ fn choose_subtrees(
 ///   comparison would do.
 fn prefers_row_executor(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
-        is_opaque(call.result_type)
-            && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(is_opaque))
+        lacks_vector_kernels(call.result_type)
+            && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(lacks_vector_kernels))
     };
     match &plan.nodes[node.index()].kind {
         NodeKind::Append { pruning: Some(_), .. } => true,
@@ -369,27 +391,27 @@ fn benefits_from_offload(plan: &Plan, node: NodeId) -> bool {
 /// of each window, and aggregate states that grow.
 fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
     /// The overhead per buffered row, in addition to its columns.
-    const ROW_BYTES: f64 = 32.0;
+    const ROW_OVERHEAD_BYTES: f64 = 32.0;
     /// The assumed ratio of a window's largest partition to its mean partition size.
-    const SKEW: f64 = 8.0;
+    const WINDOW_PARTITION_SKEW: f64 = 8.0;
     /// The assumed size of an aggregate state, per group and call.
-    const STATE_BYTES: f64 = 240.0;
+    const AGGREGATE_STATE_BYTES: f64 = 240.0;
     let table = |inner: NodeId| {
         let estimate = plan.nodes[inner.index()].estimate;
-        estimate.rows * (f64::from(estimate.width) + ROW_BYTES)
+        estimate.rows * (f64::from(estimate.width) + ROW_OVERHEAD_BYTES)
     };
     let kind = &plan.nodes[node.index()].kind;
     let own = match kind {
         NodeKind::NestedLoop(join) => table(join.inner),
         NodeKind::Window(window) => {
-            let all = 2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES;
-            all * (SKEW / window.partitions).min(1.0)
+            let all = 2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_OVERHEAD_BYTES;
+            all * (WINDOW_PARTITION_SKEW / window.estimated_partitions).min(1.0)
         }
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
             let growing =
                 aggregation.calls.iter().filter(|call| has_growing_state(call) || call.distinct.is_some());
-            aggregation.groups.max(1.0) * growing.count() as f64 * STATE_BYTES
+            aggregation.estimated_groups.max(1.0) * growing.count() as f64 * AGGREGATE_STATE_BYTES
                 + 2.0 * sorting as f64 * table(aggregation.child)
         }
         kind if is_supplied_by_row_executor(kind) => table(node),
@@ -407,7 +429,7 @@ fn check_translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Untranslatab
     match translator.translate(node) {
         Ok(_) => Ok(()),
         // An invalid LIMIT is reported when it is evaluated at run time.
-        Err(_) if translator.error.is_some() => Ok(()),
+        Err(_) if translator.open_error.is_some() => Ok(()),
         Err(refusal) => Err(refusal),
     }
 }

@@ -10,7 +10,7 @@
 
 use arrow::array::{Array, BinaryViewArray, BinaryViewBuilder};
 use arrow::buffer::NullBuffer;
-use redoubt_access::value::{ValueReader, encode, numeric_units, put_numeric_units};
+use redoubt_access::value::{ValueReader, decode_scaled_numeric, encode, put_scaled_numeric};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -18,7 +18,7 @@ use redoubt_functions::Datum;
 pub(crate) type ScaledInt = (i128, u32);
 
 /// The largest scale of a `numeric` that is stored inline in an Arrow binary view.
-pub(crate) const MAX_SCALE: u32 = 18;
+pub(crate) const MAX_INLINE_SCALE: u32 = 18;
 const INLINE_HEADER: u64 = 12;
 const SCALE_SHIFT: u32 = 40;
 
@@ -28,13 +28,13 @@ pub(crate) fn inline_view(units: i64, scale: u32) -> u128 {
 }
 
 #[inline]
-pub(crate) fn units_of(view: u128) -> i64 {
+pub(crate) fn inline_scaled_value(view: u128) -> i64 {
     (view >> 64) as i64
 }
 
 /// Returns the scale of an inline number, or `None` if the view refers to a heap encoding.
 #[inline]
-pub(crate) fn scale_of(view: u128) -> Option<u32> {
+pub(crate) fn inline_scale(view: u128) -> Option<u32> {
     (view as u64 & ((1 << SCALE_SHIFT) - 1) == INLINE_HEADER).then_some((view as u64 >> SCALE_SHIFT) as u32)
 }
 
@@ -43,14 +43,14 @@ pub(crate) fn common_scale(array: &BinaryViewArray) -> Option<u32> {
     let views = array.views();
     let Some(nulls) = array.nulls().filter(|nulls| nulls.null_count() > 0) else {
         let first = *views.first()?;
-        return scale_of(first)
+        return inline_scale(first)
             .filter(|_| views.iter().fold(0, |bits, view| bits | (view ^ first) as u64) == 0);
     };
     let first = views[nulls.valid_indices().next()?];
-    scale_of(first).filter(|_| nulls.valid_indices().all(|row| views[row] as u64 == first as u64))
+    inline_scale(first).filter(|_| nulls.valid_indices().all(|row| views[row] as u64 == first as u64))
 }
 
-pub(crate) fn array_from_units(
+pub(crate) fn array_from_scaled_ints(
     units: impl Iterator<Item = i64>,
     scale: u32,
     nulls: Option<NullBuffer>,
@@ -60,54 +60,58 @@ pub(crate) fn array_from_units(
 
 /// Returns the number in a row as a scaled integer, or `None` for NaN, infinities and very large or long numbers.
 #[inline]
-pub(crate) fn units_at(array: &BinaryViewArray, row: usize) -> Option<ScaledInt> {
+pub(crate) fn scaled_int_at(array: &BinaryViewArray, row: usize) -> Option<ScaledInt> {
     let view = array.views()[row];
-    scale_of(view).map(|scale| (units_of(view).into(), scale)).or_else(|| numeric_units(array.value(row)))
+    inline_scale(view)
+        .map(|scale| (inline_scaled_value(view).into(), scale))
+        .or_else(|| decode_scaled_numeric(array.value(row)))
 }
 
-pub(crate) fn units_of_datum(datum: &Datum) -> Option<ScaledInt> {
+pub(crate) fn scaled_int_from_datum(datum: &Datum) -> Option<ScaledInt> {
     let mut stored = Vec::new();
-    encode(datum, &mut stored).ok().and_then(|()| numeric_units(&stored))
+    encode(datum, &mut stored).ok().and_then(|()| decode_scaled_numeric(&stored))
 }
 
 pub(crate) fn to_datum((units, scale): ScaledInt) -> PgResult<Datum> {
     let mut stored = Vec::with_capacity(32);
-    put_numeric_units(units, scale, &mut stored);
+    put_scaled_numeric(units, scale, &mut stored);
     ValueReader::new(&stored).read()
 }
 
 /// Returns the number in a row, which must not be NULL.
 pub(crate) fn datum_at(array: &BinaryViewArray, row: usize) -> PgResult<Datum> {
     let view = array.views()[row];
-    scale_of(view).map_or_else(
+    inline_scale(view).map_or_else(
         || ValueReader::new(array.value(row)).read(),
-        |scale| to_datum((units_of(view).into(), scale)),
+        |scale| to_datum((inline_scaled_value(view).into(), scale)),
     )
 }
 
 #[inline]
-pub(crate) fn push_units(to: &mut BinaryViewBuilder, (units, scale): ScaledInt) {
+pub(crate) fn push_scaled_int(to: &mut BinaryViewBuilder, (units, scale): ScaledInt) {
     match i64::try_from(units) {
-        Ok(units) if scale <= MAX_SCALE => to.append_value(&inline_view(units, scale).to_le_bytes()[4..]),
+        Ok(units) if scale <= MAX_INLINE_SCALE => {
+            to.append_value(&inline_view(units, scale).to_le_bytes()[4..])
+        }
         _ => {
             let mut stored = Vec::with_capacity(32);
-            put_numeric_units(units, scale, &mut stored);
+            put_scaled_numeric(units, scale, &mut stored);
             to.append_value(stored);
         }
     }
 }
 
 #[inline]
-pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
-    match numeric_units(stored) {
-        Some(units) => push_units(to, units),
+pub(crate) fn push_heap_encoded(to: &mut BinaryViewBuilder, stored: &[u8]) {
+    match decode_scaled_numeric(stored) {
+        Some(units) => push_scaled_int(to, units),
         None => to.append_value(stored),
     }
 }
 
 /// Divides a number by a row count, giving the result the same scale as PostgreSQL's numeric division would: at least
 /// 16 significant digits, estimated in base-10000 digits. Returns `None` for large numbers.
-pub(crate) fn divide_by_count((dividend, own_scale): ScaledInt, divisor: i64) -> Option<ScaledInt> {
+pub(crate) fn divide_by_count((dividend, dividend_scale): ScaledInt, divisor: i64) -> Option<ScaledInt> {
     let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
     // Returns the weight and value of the leading group of four digits. Groups are aligned at the decimal point.
     let lead = |number: u64, scale: u32| {
@@ -115,10 +119,11 @@ pub(crate) fn divide_by_count((dividend, own_scale): ScaledInt, divisor: i64) ->
         let Some(digits) = padded.checked_ilog10() else { return Some((0, 0)) };
         Some(((digits / 4) as i32 - scale.div_ceil(4) as i32, padded / 10_000_u64.pow(digits / 4)))
     };
-    let (above, below) = (lead(size, own_scale)?, lead(divisor, 0)?);
-    let scale = (16 - 4 * (above.0 - below.0 - i32::from(above.1 <= below.1))).max(own_scale as i32) as u32;
+    let (above, below) = (lead(size, dividend_scale)?, lead(divisor, 0)?);
+    let scale =
+        (16 - 4 * (above.0 - below.0 - i32::from(above.1 <= below.1))).max(dividend_scale as i32) as u32;
     let rounded = i128::from(size)
-        .checked_mul(10_i128.checked_pow(scale - own_scale)?)?
+        .checked_mul(10_i128.checked_pow(scale - dividend_scale)?)?
         .checked_add((divisor / 2).into())?
         .checked_div(divisor.into())?;
     (scale <= 36).then_some((dividend.signum() * rounded, scale))

@@ -18,11 +18,11 @@ use std::sync::Arc;
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The assumed compression ratio of TOASTed values that a scan does not read. Their estimated size still counts towards
 /// the batch size limit, because their column may be added to the cached batch later.
-const ASSUMED_COMPRESSION: usize = 8;
+const ASSUMED_COMPRESSION_RATIO: usize = 8;
 
 impl ColumnId {
     /// Returns the IDs of a table's columns that have an Arrow layout.
-    pub(crate) fn all_supported(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
+    pub(crate) fn for_supported_columns(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
         let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
         let bases = base_types(attributes.clone().map(|attribute| desc.attrs[attribute].type_oid), env)?;
         Ok(attributes.filter_map(|attribute| ColumnId::for_attribute(desc, attribute, &bases)).collect())
@@ -31,13 +31,14 @@ impl ColumnId {
     /// Returns the ID of a column, or `None` if its type has no Arrow layout.
     pub(crate) fn for_attribute(desc: &TupleDesc, attribute: usize, bases: &BaseTypes) -> Option<ColumnId> {
         let (attr, mut missing) = (&desc.attrs[attribute], Vec::new());
-        encode(attr.missing.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing).ok()?;
+        encode(attr.missing_value.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing)
+            .ok()?;
         let (attribute, repr) = if attr.dropped {
             (usize::MAX, Repr::Encoded)
         } else {
             (attribute, Repr::for_type(base_type(bases, attr.type_oid))?)
         };
-        Some(ColumnId { attribute, repr, missing: missing.into() })
+        Some(ColumnId { attribute, repr, missing_value: missing.into() })
     }
 }
 
@@ -51,9 +52,9 @@ pub(crate) struct BlockDecoder {
 }
 
 impl BlockDecoder {
-    pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> BlockDecoder {
-        let scan = HeapScan::for_blocks(heap.clone(), snapshot.clone(), within.start, within.end);
-        let scan = if heap.is_large(heap.nblocks()) { scan.with_bulk_read() } else { scan };
+    pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, blocks: &Range<BlockNo>) -> BlockDecoder {
+        let scan = HeapScan::for_blocks(heap.clone(), snapshot.clone(), blocks.start, blocks.end);
+        let scan = if heap.is_large_scan(heap.nblocks()) { scan.with_bulk_read() } else { scan };
         BlockDecoder {
             heap: heap.clone(),
             scan,
@@ -68,7 +69,7 @@ impl BlockDecoder {
     pub(crate) fn start(&mut self, blocks: Vec<BlockNo>, pushdown: Option<&Pushdown>) {
         if std::mem::replace(&mut self.is_filtered, pushdown.is_some()) != pushdown.is_some() {
             self.scan.rewind();
-            pushdown.into_iter().for_each(|pushdown| self.scan.push_down(pushdown));
+            pushdown.into_iter().for_each(|pushdown| self.scan.enable_pushdown(pushdown));
         }
         (self.blocks, self.rows_left_in_block) = (blocks.into_iter(), 0);
         self.block_info.clear();
@@ -81,9 +82,9 @@ impl BlockDecoder {
     }
 
     #[inline]
-    fn has_row(&mut self) -> PgResult<bool> {
+    fn ensure_row_available(&mut self) -> PgResult<bool> {
         while self.rows_left_in_block == 0 {
-            if self.block_info.len().is_multiple_of(self.heap.max_read_ahead()) {
+            if self.block_info.len().is_multiple_of(self.heap.max_read_ahead_blocks()) {
                 self.scan.read_ahead(self.blocks.as_slice().iter().copied());
             }
             let Some(block) = self.blocks.next() else { return Ok(false) };
@@ -101,7 +102,7 @@ impl BlockDecoder {
         columns: &[ColumnId],
         known_rows: Option<usize>,
     ) -> PgResult<(usize, Vec<ArrayRef>)> {
-        if !self.has_row()? {
+        if !self.ensure_row_available()? {
             return Ok((0, Vec::new()));
         }
         let (max_rows, max_bytes) =
@@ -110,8 +111,9 @@ impl BlockDecoder {
         let mut builders: Vec<_> =
             columns.iter().map(|id| ColumnBuilder::new(id.repr, expected_rows)).collect();
         let (mut rows, mut bytes, mut unread_bytes) = (0, 0, 0);
-        while rows < max_rows && bytes + unread_bytes < max_bytes && self.has_row()? {
-            let (_, row) = self.scan.next_partial(Direction::Forward)?.expect("the block has a row left");
+        while rows < max_rows && bytes + unread_bytes < max_bytes && self.ensure_row_available()? {
+            let (_, row) =
+                self.scan.next_without_detoasting(Direction::Forward)?.expect("the block has a row left");
             self.rows_left_in_block -= 1;
             rows += 1;
             let Some(tuple) = row.as_plain() else {
@@ -123,14 +125,14 @@ impl BlockDecoder {
             let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
             for (builder, id) in builders.iter_mut().zip(columns) {
                 if id.attribute >= stored {
-                    builder.push_stored(&mut ValueReader::new(&id.missing))?;
+                    builder.push_heap_encoded(&mut ValueReader::new(&id.missing_value))?;
                     continue;
                 }
                 for _ in next..id.attribute {
                     values.skip()?;
                 }
                 next = id.attribute + 1;
-                builder.push_stored(&mut values)?;
+                builder.push_heap_encoded(&mut values)?;
             }
         }
         redoubt_functions::memory::check()?;
@@ -149,14 +151,15 @@ fn append_toasted_row(
     let size = |value: &StoredValue<'_>| match value {
         StoredValue::Inline(bytes) => bytes.len(),
         StoredValue::Compressed(form) => redoubt_access::compression::uncompressed_len(form),
-        StoredValue::Unread(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION,
+        StoredValue::OutOfLine(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION_RATIO,
     };
     let values = heap.stored_values(row)?;
     let (mut read_bytes, mut other_bytes) = (0, values.iter().map(size).sum::<usize>());
     for (builder, id) in builders.iter_mut().zip(columns) {
         let stored = values.get(id.attribute);
-        let bytes = heap.read_stored_value(stored.copied().unwrap_or(StoredValue::Inline(&id.missing)))?;
-        builder.push_stored(&mut ValueReader::new(&bytes))?;
+        let bytes =
+            heap.read_stored_value(stored.copied().unwrap_or(StoredValue::Inline(&id.missing_value)))?;
+        builder.push_heap_encoded(&mut ValueReader::new(&bytes))?;
         read_bytes += bytes.len();
         other_bytes -= stored.map_or(0, size);
     }

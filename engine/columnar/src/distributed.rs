@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// identified by the run ID of its process.
 pub trait ReaderDirectory: Send + Sync {
     /// Returns the readers that are alive and not lagging far behind, always in the same order.
-    fn available(&self) -> Vec<u64>;
+    fn available_readers(&self) -> Vec<u64>;
 
     /// Whether a message has recently been received from the reader.
     fn is_alive(&self, reader: u64) -> bool;
@@ -37,7 +37,7 @@ pub trait ReaderDirectory: Send + Sync {
     fn connect(&self, reader: u64) -> io::Result<UnixStream>;
 
     /// Waits, for a few seconds at most, until this instance's snapshots include `lsn`.
-    fn catch_up(&self, lsn: Lsn);
+    fn wait_for_lsn(&self, lsn: Lsn);
 }
 
 /// A session's settings for distributing queries across readers.

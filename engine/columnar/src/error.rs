@@ -44,7 +44,7 @@ pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError
 }
 
 /// Converts a library error to an internal error, unless its text contains an error sent by a reader.
-fn from_library(library: &str, error: &dyn std::fmt::Display) -> PgError {
+fn from_library_error(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
     let sent = text
         .split_once(SENT_ERROR_MARKER)
@@ -64,7 +64,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             Some(ours) => ours.clone(),
             None => match inner.downcast_ref::<DataFusionError>() {
                 Some(nested) => from_datafusion(nested),
-                None => from_library("DataFusion", inner),
+                None => from_library_error("DataFusion", inner),
             },
         },
         DataFusionError::ArrowError(inner, _) => from_arrow(inner),
@@ -77,7 +77,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             error = error.detail(what.clone());
             error.hint("Raise redoubt.datafusion_mem, or set redoubt.executor to row.")
         }
-        other => from_library("DataFusion", other),
+        other => from_library_error("DataFusion", other),
     }
 }
 
@@ -87,11 +87,11 @@ fn from_arrow(error: &ArrowError) -> PgError {
             Some(nested) => from_datafusion(nested),
             None => match inner.downcast_ref::<PgError>() {
                 Some(ours) => ours.clone(),
-                None => from_library("Arrow", inner),
+                None => from_library_error("Arrow", inner),
             },
         },
         ArrowError::IoError(_, inner) => from_io(inner),
-        other => from_library("Arrow", other),
+        other => from_library_error("Arrow", other),
     }
 }
 

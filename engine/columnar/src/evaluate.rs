@@ -6,7 +6,7 @@
 
 use crate::flow::{BatchFlow, Selection};
 use crate::packed::{PackedColumn, PackedEncoding};
-use crate::repr::{Repr, repeat};
+use crate::repr::{Repr, repeat_value};
 use crate::session_values::SessionValues;
 use crate::steps;
 use crate::subquery::SubqueryResult;
@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct EvalContext {
     /// The statement's plan, or `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
-    pub code: ProgramMetadata,
+    pub program_metadata: ProgramMetadata,
     /// A copy of the row executor's slot values from when the offloaded subtree started, including its constants,
     /// parameters and outer values.
     pub frame: Vec<Datum>,
@@ -56,14 +56,16 @@ pub(crate) struct ProgramMetadata {
 impl EvalContext {
     pub(crate) fn new(plan: &Arc<Plan>, frame: &[Datum], env: PlainEnv) -> Self {
         let look_ups = plan.subplans.iter().map(|subplan| match &subplan.kind {
-            SubPlanKind::HashedAny { left, keys, .. } => {
-                (left.clone(), keys.iter().map(|key| key.left).collect())
+            SubPlanKind::HashedAny { left_program, keys, .. } => {
+                (left_program.clone(), keys.iter().map(|key| key.left).collect())
             }
-            SubPlanKind::Quantified { left, left_slots, .. }
-            | SubPlanKind::RowCompare { left, left_slots, .. } => (left.clone(), left_slots.clone()),
+            SubPlanKind::Quantified { left_program: left, left_slots, .. }
+            | SubPlanKind::RowCompare { left_program: left, left_slots, .. } => {
+                (left.clone(), left_slots.clone())
+            }
             _ => Default::default(),
         });
-        let (mut call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);
+        let (mut call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_cache_count);
         for type_oid in call_sites.iter_mut().flat_map(|site| &mut site.arg_types) {
             *type_oid = strip_domains(&plan.base_types, *type_oid);
         }
@@ -76,12 +78,12 @@ impl EvalContext {
         EvalContext { plan: Some(plan.clone()), ..Self::without_plan(code, frame.to_vec(), env) }
     }
 
-    pub(crate) fn without_plan(code: ProgramMetadata, frame: Vec<Datum>, env: PlainEnv) -> Self {
-        let element_sets = (0..code.array_caches).map(|_| OnceLock::new()).collect();
-        let subquery_results = code.look_ups.iter().map(|_| OnceLock::new()).collect();
+    pub(crate) fn without_plan(program_metadata: ProgramMetadata, frame: Vec<Datum>, env: PlainEnv) -> Self {
+        let element_sets = (0..program_metadata.array_caches).map(|_| OnceLock::new()).collect();
+        let subquery_results = program_metadata.look_ups.iter().map(|_| OnceLock::new()).collect();
         EvalContext {
             plan: None,
-            code,
+            program_metadata,
             frame,
             env,
             element_sets,
@@ -111,9 +113,9 @@ impl Column {
 
     pub(crate) fn into_array(self, repr: Repr, rows: usize) -> PgResult<ArrayRef> {
         match self {
-            Column::Constant(datum) => repeat(repr, &datum, rows),
+            Column::Constant(datum) => repeat_value(repr, &datum, rows),
             Column::PerRow(held, array) if held == repr => Ok(array),
-            Column::PerRow(_, array) if array.null_count() == rows => repeat(repr, &Datum::Null, rows),
+            Column::PerRow(_, array) if array.null_count() == rows => repeat_value(repr, &Datum::Null, rows),
             Column::PerRow(held, _) => {
                 Err(PgError::internal(format!("a column of layout {held:?} where {repr:?} is planned")))
             }
@@ -150,26 +152,26 @@ impl<'s> Batch<'s> {
 
     /// Sets a slot for all rows.
     pub(crate) fn set(&mut self, slot: Slot, column: PackedColumn) {
-        self.write(slot, &Selection::All, SlotValues::FullBatch(column));
+        self.write_slot(slot, &Selection::All, SlotValues::FullBatch(column));
     }
 
     pub(crate) fn set_constant(&mut self, slot: Slot, value: Datum) {
-        self.write(slot, &Selection::All, SlotValues::Dense(Column::Constant(value)));
+        self.write_slot(slot, &Selection::All, SlotValues::Dense(Column::Constant(value)));
     }
 
     /// Returns a slot's values for the given rows, with NULL for rows that were not written.
-    pub(crate) fn get(&self, slot: Slot, rows: &Selection) -> PgResult<Column> {
-        self.read(slot, rows).map(|written| written.into_column(rows))
+    pub(crate) fn get_column(&self, slot: Slot, rows: &Selection) -> PgResult<Column> {
+        self.read_slot(slot, rows).map(|written| written.into_column(rows))
     }
 
     /// Returns a slot's values for the given rows, as an array with the layout `repr`.
-    pub(crate) fn array(&self, slot: Slot, repr: Repr, rows: &Selection) -> PgResult<ArrayRef> {
-        self.get(slot, rows)?.into_array(repr, rows.len(self.rows))
+    pub(crate) fn get_array(&self, slot: Slot, repr: Repr, rows: &Selection) -> PgResult<ArrayRef> {
+        self.get_column(slot, rows)?.into_array(repr, rows.len(self.rows))
     }
 
     /// Returns a mask of the rows whose boolean slot equals `value`.
     pub(crate) fn equals_mask(&self, slot: Slot, rows: &Selection, value: bool) -> PgResult<BooleanBuffer> {
-        match self.get(slot, rows)? {
+        match self.get_column(slot, rows)? {
             Column::Constant(datum) => {
                 Ok(self.uniform_mask(rows, matches!(datum, Datum::Bool(held) if held == value)))
             }
@@ -183,7 +185,7 @@ impl<'s> Batch<'s> {
     }
 
     fn not_null_mask(&self, slot: Slot, rows: &Selection) -> PgResult<BooleanBuffer> {
-        Ok(match self.get(slot, rows)? {
+        Ok(match self.get_column(slot, rows)? {
             Column::Constant(datum) => self.uniform_mask(rows, !datum.is_null()),
             Column::PerRow(_, array) => {
                 array.nulls().map_or_else(|| self.uniform_mask(rows, true), |nulls| nulls.inner().clone())
@@ -199,20 +201,22 @@ impl<'s> Batch<'s> {
     pub(crate) fn run(&mut self, program: &Program, rows: Selection) -> PgResult<Selection> {
         let mut flow = BatchFlow::new(rows, self.rows);
         for (at, step) in program.steps.iter().enumerate() {
-            flow.resume_at(at as u32);
-            if !flow.active.is_empty(self.rows) {
-                self.step(step, &mut flow)?;
+            flow.resume_at_step(at as u32);
+            if !flow.active_rows.is_empty(self.rows) {
+                self.execute_step(step, &mut flow)?;
             }
         }
-        flow.resume_at(program.steps.len() as u32);
+        flow.resume_at_step(program.steps.len() as u32);
         Ok(flow.finish())
     }
 
-    fn step(&mut self, step: &Step, flow: &mut BatchFlow) -> PgResult<()> {
-        let rows = &flow.active.clone();
+    fn execute_step(&mut self, step: &Step, flow: &mut BatchFlow) -> PgResult<()> {
+        let rows = &flow.active_rows.clone();
         match *step {
-            Step::Copy { from, to } => self.write(to, rows, self.read(from, rows)?),
-            Step::Require(condition) => flow.active = rows.filter(&self.equals_mask(condition, rows, true)?),
+            Step::Copy { from, to } => self.write_slot(to, rows, self.read_slot(from, rows)?),
+            Step::Require(condition) => {
+                flow.active_rows = rows.filter(&self.equals_mask(condition, rows, true)?)
+            }
             Step::Jump(to) => flow.jump(to, &self.uniform_mask(rows, true)),
             Step::JumpUnless { condition, to } => flow.jump(to, &!&self.equals_mask(condition, rows, true)?),
             Step::JumpIfNotNull { value, to } => flow.jump(to, &self.not_null_mask(value, rows)?),
@@ -221,11 +225,11 @@ impl<'s> Batch<'s> {
                 let deciding = matches!(step, Step::Or { .. });
                 let decided = self.equals_mask(arg, rows, deciding)?;
                 if first {
-                    self.write(out, rows, self.read(arg, rows)?);
+                    self.write_slot(out, rows, self.read_slot(arg, rows)?);
                 } else {
                     let unknown = rows.filter(&!&self.not_null_mask(arg, rows)?);
-                    self.write(out, &unknown, SlotValues::Dense(Column::Constant(Datum::Null)));
-                    self.write(
+                    self.write_slot(out, &unknown, SlotValues::Dense(Column::Constant(Datum::Null)));
+                    self.write_slot(
                         out,
                         &rows.filter(&decided),
                         SlotValues::Dense(Column::Constant(Datum::Bool(deciding))),
@@ -233,19 +237,19 @@ impl<'s> Batch<'s> {
                 }
                 flow.jump(end, &decided);
             }
-            _ => self.compute(step, rows)?,
+            _ => self.compute_step(step, rows)?,
         }
         Ok(())
     }
 
-    fn compute(&mut self, step: &Step, rows: &Selection) -> PgResult<()> {
+    fn compute_step(&mut self, step: &Step, rows: &Selection) -> PgResult<()> {
         let eval_context = self.eval_context;
         if let Step::SubPlan { id, .. } = step {
-            self.run(&eval_context.code.look_ups[id.index()].0, rows.clone())?;
+            self.run(&eval_context.program_metadata.look_ups[id.index()].0, rows.clone())?;
         }
-        let (slots, out) = steps::input_output_slots(&eval_context.code, step);
-        let operands = slots.iter().map(|slot| self.read(*slot, rows)).collect::<PgResult<Vec<_>>>()?;
-        let result = match self.compute_packed(step, &operands, rows) {
+        let (slots, out) = steps::input_output_slots(&eval_context.program_metadata, step);
+        let operands = slots.iter().map(|slot| self.read_slot(*slot, rows)).collect::<PgResult<Vec<_>>>()?;
+        let result = match self.compute_step_on_packed(step, &operands, rows) {
             Some(result) => result,
             None => {
                 let operands: Vec<_> =
@@ -253,7 +257,7 @@ impl<'s> Batch<'s> {
                 SlotValues::Dense(steps::compute(eval_context, step, &operands, rows.len(self.rows))?)
             }
         };
-        self.write(out.expect("what was computed has a slot"), rows, result);
+        self.write_slot(out.expect("what was computed has a slot"), rows, result);
         Ok(())
     }
 
@@ -262,9 +266,16 @@ impl<'s> Batch<'s> {
     ///
     /// Those may include values from rows that are not selected. So an error is not reported, and only makes this
     /// return `None`.
-    fn compute_packed(&self, step: &Step, operands: &[SlotValues], rows: &Selection) -> Option<SlotValues> {
+    fn compute_step_on_packed(
+        &self,
+        step: &Step,
+        operands: &[SlotValues],
+        rows: &Selection,
+    ) -> Option<SlotValues> {
         // A function's run time could leak information about rows hidden by row-level security.
-        if self.eval_context.code.has_policies && !steps::only_compares(&self.eval_context.code, step) {
+        if self.eval_context.program_metadata.has_policies
+            && !steps::is_simple_operator(&self.eval_context.program_metadata, step)
+        {
             return None;
         }
         let mut varying =
@@ -295,8 +306,8 @@ impl<'s> Batch<'s> {
                     encoding: PackedEncoding::Dictionary { values, keys: keys.clone() },
                 }))
             }
-            _ if steps::is_inequality(&self.eval_context.code, step) => {
-                let (_, ends) = over(&packed.bounds()?)?;
+            _ if steps::is_inequality(&self.eval_context.program_metadata, step) => {
+                let (_, ends) = over(&packed.min_and_max()?)?;
                 let mut ends = ends.as_boolean().iter();
                 let (least, greatest) = (ends.next()??, ends.next()??);
                 (least == greatest).then_some(SlotValues::Dense(Column::Constant(Datum::Bool(least))))
@@ -305,7 +316,7 @@ impl<'s> Batch<'s> {
         }
     }
 
-    fn write(&mut self, slot: Slot, rows: &Selection, written: SlotValues) {
+    fn write_slot(&mut self, slot: Slot, rows: &Selection, written: SlotValues) {
         let writes = &mut self.slots[slot.index()];
         match (rows, written) {
             (Selection::All, SlotValues::Dense(Column::PerRow(repr, array))) => {
@@ -316,7 +327,7 @@ impl<'s> Batch<'s> {
         }
     }
 
-    fn read(&self, slot: Slot, rows: &Selection) -> PgResult<SlotValues> {
+    fn read_slot(&self, slot: Slot, rows: &Selection) -> PgResult<SlotValues> {
         match self.slots[slot.index()].as_slice() {
             [] => Ok(SlotValues::Dense(Column::Constant(self.eval_context.frame[slot.index()].clone()))),
             [.., (written_for, written)]
@@ -324,19 +335,19 @@ impl<'s> Batch<'s> {
             {
                 Ok(written.clone())
             }
-            writes => self.merge(writes, rows).map(SlotValues::Dense),
+            writes => self.merge_slot_writes(writes, rows).map(SlotValues::Dense),
         }
     }
 
     /// Returns, for each of the rows, the last value written for it.
-    fn merge(&self, writes: &[(Selection, SlotValues)], rows: &Selection) -> PgResult<Column> {
+    fn merge_slot_writes(&self, writes: &[(Selection, SlotValues)], rows: &Selection) -> PgResult<Column> {
         let columns: Vec<Column> =
             writes.iter().map(|(rows, written)| written.clone().into_column(rows)).collect();
         let has_values = |column: &&Column| !matches!(column, Column::PerRow(_, array) if array.null_count() == array.len());
         let Some(repr) = columns.iter().rev().filter(has_values).find_map(Column::repr) else {
             return Ok(Column::Constant(Datum::Null));
         };
-        let (mut arrays, mut picks) = (vec![repeat(repr, &Datum::Null, 1)?], vec![(0, 0); self.rows]);
+        let (mut arrays, mut picks) = (vec![repeat_value(repr, &Datum::Null, 1)?], vec![(0, 0); self.rows]);
         for ((rows, _), column) in writes.iter().zip(columns) {
             let (source, is_each) = (arrays.len(), matches!(column, Column::PerRow(..)));
             rows.iter(self.rows)
@@ -370,16 +381,16 @@ mod tests {
     use super::*;
     use arrow::array::StringViewArray;
     use redoubt_functions::{CallContext, types};
-    use redoubt_plan::program::SiteId;
+    use redoubt_plan::program::CallSiteId;
 
-    fn report_argument(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    fn emit_argument_as_notice(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let [Datum::Text(text)] = args else { panic!("one text") };
-        context.env.notice(PgError::internal(text.to_string()));
+        context.env.send_notice(PgError::internal(text.to_string()));
         Ok(Datum::Null)
     }
 
     /// Checks the arguments that a function is called with for the first four rows of a cached column.
-    fn check(has_policies: bool, expect: &[&str]) {
+    fn check_function_arguments(has_policies: bool, expect: &[&str]) {
         let site = CallSite {
             arg_types: [types::TEXT].into(),
             result_type: types::TEXT,
@@ -396,20 +407,20 @@ mod tests {
             (Batch::new(&eval_context, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
         batch.set(Slot(0), PackedColumn::new(Repr::Text, Arc::new(texts)));
         let call = Step::Call {
-            function: report_argument,
+            function: emit_argument_as_notice,
             args: Slot(0),
             count: 1,
             strict: true,
             out: Slot(1),
-            site: SiteId(0),
+            site: CallSiteId(0),
         };
-        batch.compute(&call, &Selection::from_indices(vec![0, 1, 2, 3], 5)).expect("nothing fails");
+        batch.compute_step(&call, &Selection::from_indices(vec![0, 1, 2, 3], 5)).expect("nothing fails");
         assert_eq!(eval_context.env.take_notices().iter().map(PgError::message).collect::<Vec<_>>(), expect);
     }
 
     #[test]
     fn functions_are_not_called_on_rows_hidden_by_a_policy() {
-        check(false, &["a", "hidden"]);
-        check(true, &["a"; 4]);
+        check_function_arguments(false, &["a", "hidden"]);
+        check_function_arguments(true, &["a"; 4]);
     }
 }

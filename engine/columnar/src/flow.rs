@@ -15,27 +15,27 @@ pub(crate) enum Selection {
 
 impl Selection {
     /// Creates a selection from row indices in a batch of `batch_rows` rows.
-    pub(crate) fn from_indices(rows: Vec<u32>, total: usize) -> Selection {
-        if rows.len() == total { Selection::All } else { Selection::Some(rows.into()) }
+    pub(crate) fn from_indices(rows: Vec<u32>, batch_rows: usize) -> Selection {
+        if rows.len() == batch_rows { Selection::All } else { Selection::Some(rows.into()) }
     }
 
-    pub(crate) fn is_empty(&self, total: usize) -> bool {
+    pub(crate) fn is_empty(&self, batch_rows: usize) -> bool {
         match self {
-            Selection::All => total == 0,
+            Selection::All => batch_rows == 0,
             Selection::Some(rows) => rows.is_empty(),
         }
     }
 
-    pub(crate) fn len(&self, total: usize) -> usize {
+    pub(crate) fn len(&self, batch_rows: usize) -> usize {
         match self {
-            Selection::All => total,
+            Selection::All => batch_rows,
             Selection::Some(rows) => rows.len(),
         }
     }
 
-    pub(crate) fn iter(&self, total: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn iter(&self, batch_rows: usize) -> impl Iterator<Item = usize> {
         let (all, some) = match self {
-            Selection::All => (0..total, &[][..]),
+            Selection::All => (0..batch_rows, &[][..]),
             Selection::Some(rows) => (0..0, &rows[..]),
         };
         all.chain(some.iter().map(|row| *row as usize))
@@ -79,57 +79,57 @@ impl Selection {
     }
 
     /// Returns a mask with one entry per row of the batch, true for the selected rows.
-    pub(crate) fn to_mask(&self, total: usize) -> BooleanArray {
-        let mut flags = vec![false; total];
-        self.iter(total).for_each(|row| flags[row] = true);
-        BooleanBuffer::collect_bool(total, |row| flags[row]).into()
+    pub(crate) fn to_mask(&self, batch_rows: usize) -> BooleanArray {
+        let mut flags = vec![false; batch_rows];
+        self.iter(batch_rows).for_each(|row| flags[row] = true);
+        BooleanBuffer::collect_bool(batch_rows, |row| flags[row]).into()
     }
 }
 
 /// Tracks the program step that each row of a batch has reached.
 pub(crate) struct BatchFlow {
-    pub active: Selection,
+    pub active_rows: Selection,
     /// The number of rows in the batch.
-    total: usize,
+    batch_rows: usize,
     /// The rows that have jumped, each list with the step at which it resumes.
-    suspended: Vec<(u32, Vec<u32>)>,
+    suspended_rows: Vec<(u32, Vec<u32>)>,
 }
 
 impl BatchFlow {
     /// Starts tracking a batch, with `active_rows` at the first step of the program.
-    pub(crate) fn new(active: Selection, total: usize) -> BatchFlow {
-        BatchFlow { active, total, suspended: Vec::new() }
+    pub(crate) fn new(active_rows: Selection, batch_rows: usize) -> BatchFlow {
+        BatchFlow { active_rows, batch_rows, suspended_rows: Vec::new() }
     }
 
     /// Returns the rows that reached the end of the program.
     pub(crate) fn finish(self) -> Selection {
-        assert!(self.suspended.is_empty(), "jumps end within the program or right behind it");
-        self.active
+        assert!(self.suspended_rows.is_empty(), "jumps end within the program or right behind it");
+        self.active_rows
     }
 
     /// Makes the active rows whose bits are set jump to the later step `to`.
     pub(crate) fn jump(&mut self, to: u32, jumping: &BooleanBuffer) {
-        self.suspend(to, self.active.filter(jumping));
-        self.active = self.active.filter(&!jumping);
+        self.suspend(to, self.active_rows.filter(jumping));
+        self.active_rows = self.active_rows.filter(&!jumping);
     }
 
     /// Suspends rows until step `to`.
     fn suspend(&mut self, to: u32, rows: Selection) {
-        if !rows.is_empty(self.total) {
-            self.suspended.push((to, rows.iter(self.total).map(|row| row as u32).collect()));
+        if !rows.is_empty(self.batch_rows) {
+            self.suspended_rows.push((to, rows.iter(self.batch_rows).map(|row| row as u32).collect()));
         }
     }
 
     /// Resumes the rows that jumped to step `at`.
-    pub(crate) fn resume_at(&mut self, at: u32) {
-        if self.suspended.iter().all(|(to, _)| *to != at) {
+    pub(crate) fn resume_at_step(&mut self, at: u32) {
+        if self.suspended_rows.iter().all(|(to, _)| *to != at) {
             return;
         }
-        let mut here = match std::mem::replace(&mut self.active, Selection::Some(Vec::new().into())) {
+        let mut here = match std::mem::replace(&mut self.active_rows, Selection::Some(Vec::new().into())) {
             Selection::All => unreachable!("no row waits while all are active"),
             Selection::Some(rows) => rows.to_vec(),
         };
-        self.suspended.retain_mut(|(to, rows)| {
+        self.suspended_rows.retain_mut(|(to, rows)| {
             let stays = *to != at;
             if !stays {
                 here.append(rows);
@@ -137,7 +137,7 @@ impl BatchFlow {
             stays
         });
         here.sort();
-        self.active = Selection::from_indices(here, self.total);
+        self.active_rows = Selection::from_indices(here, self.batch_rows);
     }
 }
 
@@ -146,22 +146,22 @@ mod tests {
     use super::*;
 
     fn rows(flow: &BatchFlow) -> Vec<usize> {
-        flow.active.iter(flow.total).collect()
+        flow.active_rows.iter(flow.batch_rows).collect()
     }
 
     #[test]
     fn suspended_rows_resume_at_their_target_step() {
         let mut flow = BatchFlow::new(Selection::All, 5);
         // Rows 1 and 3 jump to step 4 and row 0 to step 2. Rows 2 and 4 continue.
-        flow.active = Selection::Some(vec![2, 4].into());
+        flow.active_rows = Selection::Some(vec![2, 4].into());
         flow.suspend(4, Selection::Some(vec![1, 3].into()));
         flow.suspend(2, Selection::Some(vec![0].into()));
-        flow.resume_at(1);
+        flow.resume_at_step(1);
         assert_eq!(rows(&flow), [2, 4]);
-        flow.resume_at(2);
+        flow.resume_at_step(2);
         assert_eq!(rows(&flow), [0, 2, 4]);
-        flow.resume_at(4);
-        assert!(matches!(flow.active, Selection::All), "all have come together");
+        flow.resume_at_step(4);
+        assert!(matches!(flow.active_rows, Selection::All), "all have come together");
         assert_eq!(rows(&flow), [0, 1, 2, 3, 4]);
         assert!(matches!(flow.finish(), Selection::All));
     }
@@ -169,9 +169,9 @@ mod tests {
     #[test]
     fn filtered_rows_are_not_resumed() {
         let mut flow = BatchFlow::new(Selection::All, 3);
-        flow.active = Selection::Some(vec![1].into());
+        flow.active_rows = Selection::Some(vec![1].into());
         flow.suspend(3, Selection::Some(Vec::new().into()));
-        flow.resume_at(3);
+        flow.resume_at_step(3);
         assert_eq!(rows(&flow), [1]);
         assert_eq!(flow.finish().len(3), 1);
     }

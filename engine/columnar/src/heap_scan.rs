@@ -20,7 +20,7 @@ use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Plan
 use futures_util::{Stream, stream};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::{Heap, Pushdown};
-use redoubt_buffer::{Count, Usage};
+use redoubt_buffer::{Usage, UsageCounter};
 use redoubt_error::{PgError, PgResult};
 use redoubt_plan::Slot;
 use redoubt_txn::{Backend, Snapshot};
@@ -54,13 +54,13 @@ pub(crate) struct SnapshotUsers {
     count: Mutex<usize>,
     released: Condvar,
     /// The scans' resource usage that has not yet been added to the session thread's counters.
-    pending_usage: Mutex<Usage>,
+    pending_resource_usage: Mutex<Usage>,
 }
 
 impl SnapshotUsers {
     /// Adds the scans' resource usage so far to the calling thread's counters.
     pub(crate) fn collect_usage(&self) {
-        std::mem::take(&mut *self.pending_usage.lock()).add_to_thread_totals();
+        std::mem::take(&mut *self.pending_resource_usage.lock()).add_to_thread_totals();
     }
 
     /// Waits until all users have released the snapshot.
@@ -98,12 +98,12 @@ impl Drop for SnapshotGuard {
 /// The part of a table that one task of a distributed query reads.
 #[derive(Clone, Copy)]
 pub(crate) struct TaskShare {
-    pub task: usize,
-    pub tasks: usize,
+    pub task_index: usize,
+    pub task_count: usize,
 }
 
 impl TaskShare {
-    pub(crate) const ALL: TaskShare = TaskShare { task: 0, tasks: 1 };
+    pub(crate) const ALL: TaskShare = TaskShare { task_index: 0, task_count: 1 };
 }
 
 /// A scan of a whole table, or of one task's share of it.
@@ -115,13 +115,13 @@ pub(crate) struct HeapScanExec {
     /// The columns to read, in attribute order.
     pub columns: Arc<[ColumnId]>,
     pub slots: Vec<Slot>,
-    pub runner: BatchProcessor,
-    pub partitions: usize,
+    pub processor: BatchProcessor,
+    pub partition_count: usize,
     pub share: TaskShare,
     ranges: ScanRanges,
-    in_order: bool,
+    preserves_order: bool,
     /// The table's length in blocks when the scan was created, so that all partitions split the same length.
-    pub blocks: u32,
+    pub table_blocks: u32,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -131,27 +131,27 @@ impl HeapScanExec {
         source: Option<ScanSource>,
         columns: Vec<ColumnId>,
         slots: Vec<Slot>,
-        runner: BatchProcessor,
-        partitions: usize,
-        in_order: bool,
+        processor: BatchProcessor,
+        partition_count: usize,
+        preserves_order: bool,
     ) -> Self {
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(runner.schema.clone()),
-            Partitioning::UnknownPartitioning(partitions),
+            EquivalenceProperties::new(processor.schema.clone()),
+            Partitioning::UnknownPartitioning(partition_count),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        let blocks = source.as_ref().map_or(0, |source| source.heap.blocks_to_scan(&source.snapshot));
+        let table_blocks = source.as_ref().map_or(0, |source| source.heap.blocks_to_scan(&source.snapshot));
         HeapScanExec {
             source,
-            blocks,
+            table_blocks,
             slots,
-            runner,
+            processor,
             columns: columns.into(),
-            partitions,
+            partition_count,
             share: TaskShare::ALL,
             ranges: ScanRanges::default(),
-            in_order,
+            preserves_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         }
@@ -159,14 +159,14 @@ impl HeapScanExec {
 
     /// Returns a copy of the scan split among `task_count` tasks. Each task determines its share when it receives the
     /// plan.
-    pub(crate) fn split_among(&self, tasks: usize) -> Self {
-        HeapScanExec { share: TaskShare { task: 0, tasks }, ..self.clone() }
+    pub(crate) fn split_among_tasks(&self, task_count: usize) -> Self {
+        HeapScanExec { share: TaskShare { task_index: 0, task_count }, ..self.clone() }
     }
 }
 
 impl fmt::Debug for HeapScanExec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HeapScanExec({} columns, {} partitions)", self.columns.len(), self.partitions)
+        write!(f, "HeapScanExec({} columns, {} partitions)", self.columns.len(), self.partition_count)
     }
 }
 
@@ -216,18 +216,21 @@ impl ExecutionPlan for HeapScanExec {
         let Some(source) = &self.source else {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
-        let own =
-            split_range(&(0..self.blocks.div_ceil(ROW_GROUP_BLOCKS)), self.share.task, self.share.tasks);
-        let Some(range) = self.ranges.start_partition(&own, partition, self.partitions) else {
+        let own = split_range(
+            &(0..self.table_blocks.div_ceil(ROW_GROUP_BLOCKS)),
+            self.share.task_index,
+            self.share.task_count,
+        );
+        let Some(range) = self.ranges.start_partition(&own, partition, self.partition_count) else {
             return Err(to_datafusion(PgError::internal("a scan is run twice")));
         };
-        source.heap.reads().record(Count::Scans, u64::from(partition == 0));
-        source.heap.reads().record_scan_time(redoubt_functions::timestamp::now_us());
+        source.heap.read_stats().record(UsageCounter::Scans, u64::from(partition == 0));
+        source.heap.read_stats().record_scan_time(redoubt_functions::timestamp::now_us());
         let batches = PartitionScan {
             reader: None,
             range,
             metrics: BaselineMetrics::new(&self.metrics, partition),
-            done: false,
+            is_done: false,
             scan: self.clone(),
             guard: source.guard.clone(),
         };
@@ -260,7 +263,7 @@ struct PartitionScan {
     range: PartitionRange,
     scan: HeapScanExec,
     metrics: BaselineMetrics,
-    done: bool,
+    is_done: bool,
     /// Registers this partition as a user of the snapshot. It is declared after `scan`, so that it is dropped after the
     /// snapshot that `scan` holds.
     guard: SnapshotGuard,
@@ -268,33 +271,34 @@ struct PartitionScan {
 
 impl PartitionScan {
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
-        let ScanBatch { len, rows, columns } = loop {
+        let ScanBatch { len, selected_rows, columns } = loop {
             if let Some(piece) = self.reader.as_mut().map_or(Ok(None), RowGroupReader::next)? {
                 break piece;
             }
             let Some(rest) = self.range.remaining_or_steal() else { return Ok(None) };
-            self.reader = Some(self.open(rest));
+            self.reader = Some(self.open_reader(rest));
         };
-        let mut batch = Batch::new(&self.scan.runner.eval_context, len);
+        let mut batch = Batch::new(&self.scan.processor.eval_context, len);
         self.scan.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
-        self.scan.runner.run(batch, rows).map(Some)
+        self.scan.processor.run(batch, selected_rows).map(Some)
     }
 
-    fn open(&self, run: Range<u32>) -> RowGroupReader {
-        let HeapScanExec { source, columns, blocks, in_order, runner, .. } = &self.scan;
+    fn open_reader(&self, row_groups: Range<u32>) -> RowGroupReader {
+        let HeapScanExec { source, columns, table_blocks, preserves_order, processor, .. } = &self.scan;
         let ScanSource { heap, snapshot, cache_bytes, pushdown, .. } = source.as_ref().expect("it runs");
-        let [first, end] = [run.start, run.end].map(|at| at.saturating_mul(ROW_GROUP_BLOCKS).min(*blocks));
+        let [first, end] = [row_groups.start, row_groups.end]
+            .map(|at| at.saturating_mul(ROW_GROUP_BLOCKS).min(*table_blocks));
         let mut reader =
             RowGroupReader::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_bytes);
-        (reader.in_order, reader.range) = (*in_order, Some(self.range.clone()));
-        reader.pushdown = pushdown.clone().zip(runner.backend.clone());
+        (reader.preserves_order, reader.range) = (*preserves_order, Some(self.range.clone()));
+        reader.pushdown = pushdown.clone().zip(processor.backend.clone());
         reader
     }
 }
 
 /// Fails if the session has a pending interrupt, or if the subtree that this task belongs to has ended.
 pub(crate) fn check_task_interrupts(backend: &Backend) -> PgResult<()> {
-    crate::tasks::check_session(backend)?;
+    crate::tasks::check_session_interrupts(backend)?;
     redoubt_functions::interrupts::check()
 }
 
@@ -302,14 +306,14 @@ impl Iterator for PartitionScan {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
+        if self.is_done {
             return None;
         }
         let time = self.metrics.elapsed_compute().clone();
         let timer = time.timer();
         let before = Usage::thread_totals();
         let batch = self.next_batch();
-        *self.guard.0.pending_usage.lock() += Usage::thread_totals() - before;
+        *self.guard.0.pending_resource_usage.lock() += Usage::thread_totals() - before;
         drop(timer);
         match batch {
             Ok(Some(batch)) => {
@@ -318,7 +322,7 @@ impl Iterator for PartitionScan {
             }
             Ok(None) => None,
             Err(error) => {
-                self.done = true;
+                self.is_done = true;
                 Some(Err(to_datafusion(error)))
             }
         }

@@ -2,7 +2,7 @@
 //! scalar function.
 
 use crate::evaluate::Column;
-use crate::repr::{Repr, widen};
+use crate::repr::{Repr, widen_to_int64};
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, PrimitiveArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, Int16Type, Int32Type, Int64Type};
@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_plan::program::FastOp;
 use std::sync::Arc;
 
-pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
+pub(crate) fn apply_operator(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
     match op {
         FastOp::Int4Add => match (left, right) {
             (Column::PerRow(Repr::Int2, array), Column::Constant(Datum::Int4(more))) => {
@@ -30,21 +30,21 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column>
     }
 }
 
-pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
+pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     let zero = &Column::Constant(Datum::Int4(0));
     match (proc_oid, operands) {
         // smallint with integer
-        (178 | 179, [left, right]) => apply(FastOp::Int4Add, left, right),
-        (182 | 183, [left, right]) => apply(FastOp::Int4Sub, left, right),
-        (170 | 171, [left, right]) => apply(FastOp::Int4Mul, left, right),
+        (178 | 179, [left, right]) => apply_operator(FastOp::Int4Add, left, right),
+        (182 | 183, [left, right]) => apply_operator(FastOp::Int4Sub, left, right),
+        (170 | 171, [left, right]) => apply_operator(FastOp::Int4Mul, left, right),
         // `/` and `%`
         (154 | 172 | 173, [left, right]) => int4_op(left, right, i64::checked_div),
         (156, [left, right]) => int4_op(left, right, i64::checked_rem),
         (466 | 1277 | 1281, [left, right]) => int8_op(left, right, i64::checked_div),
         (945, [left, right]) => int8_op(left, right, i64::checked_rem),
         // casts
-        (313 | 480, [value]) => apply(FastOp::Int4Add, value, zero),
-        (481 | 754, [value]) => apply(FastOp::Int8Add, value, zero),
+        (313 | 480, [value]) => apply_operator(FastOp::Int4Add, value, zero),
+        (481 | 754, [value]) => apply_operator(FastOp::Int8Add, value, zero),
         _ => None,
     }
 }
@@ -76,7 +76,9 @@ fn map_pairs<T: ArrowPrimitiveType>(
     compute: impl Fn(i64, i64) -> Option<T::Native>,
 ) -> Option<ArrayRef> {
     let wide = |column: &Column| {
-        Some(widen(&column.clone().into_array(column.repr().filter(|repr| repr.is_integer())?, 1).ok()?))
+        Some(widen_to_int64(
+            &column.clone().into_array(column.repr().filter(|repr| repr.is_integer())?, 1).ok()?,
+        ))
     };
     let (left, right) = (wide(left)?, wide(right)?);
     let (lefts, rights, len): (&[i64], &[i64], _) =

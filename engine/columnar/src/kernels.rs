@@ -2,7 +2,7 @@
 //! call per row. Everything else is computed by the row executor's functions.
 
 use crate::evaluate::Column;
-use crate::repr::{Repr, repeat, widen};
+use crate::repr::{Repr, repeat_value, widen_to_int64};
 use crate::time_kernels::DAY_US;
 use crate::{integer_kernels, numeric_kernels, steps, text_kernels, time_kernels};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
@@ -28,7 +28,7 @@ impl ArrowDatum for Operand {
 }
 
 /// Applies a strict binary operator to operands of `rows` rows each.
-pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
+pub(crate) fn apply_operator(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
     if let (Column::Constant(left), Column::Constant(right)) = (left, right) {
         return Ok(Column::Constant(redoubt_exec::apply_fast(op, left, right)?));
     }
@@ -56,33 +56,33 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
             || apply_row_by_row(op, left, right, rows),
             |array| Ok(Column::PerRow(Repr::Bool, array)),
         ),
-        _ => integer_kernels::apply(op, left, right)
+        _ => integer_kernels::apply_operator(op, left, right)
             .map_or_else(|| apply_row_by_row(op, left, right, rows), Ok),
     }
 }
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel, or if a row needs the scalar function
 /// to handle it (overflow, division by zero).
-pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
+pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
     Ok(match (proc_oid, operands) {
         _ if operands.iter().all(|operand| matches!(operand, Column::Constant(_))) => None,
         (216..=219, _) => float_arithmetic(proc_oid, operands, rows),
         // A date compared with a timestamp at midnight, which is what adding an interval to a date returns.
         (2338..=2343, [dates, Column::Constant(Datum::Timestamp(time_us))]) if time_us % DAY_US == 0 => {
             let date = Column::Constant(Datum::Date((time_us / DAY_US) as i32));
-            comparison_of(proc_oid)
-                .map(|comparison| apply(FastOp::Date(comparison), dates, &date, rows))
+            comparison_for_function(proc_oid)
+                .map(|comparison| apply_operator(FastOp::Date(comparison), dates, &date, rows))
                 .transpose()?
         }
-        (3508..=3513, [left, right]) if left.repr() == right.repr() => comparison_of(proc_oid)
+        (3508..=3513, [left, right]) if left.repr() == right.repr() => comparison_for_function(proc_oid)
             .map(|comparison| {
                 compare_natively(FastOp::Int(comparison), comparison, Repr::Enum, left, right, rows)
             })
             .transpose()?,
-        _ => numeric_kernels::call(proc_oid, operands, rows)
-            .or_else(|| text_kernels::call(proc_oid, operands))
-            .or_else(|| time_kernels::call(proc_oid, operands))
-            .or_else(|| integer_kernels::call(proc_oid, operands)),
+        _ => numeric_kernels::call_function(proc_oid, operands, rows)
+            .or_else(|| text_kernels::call_function(proc_oid, operands))
+            .or_else(|| time_kernels::call_function(proc_oid, operands))
+            .or_else(|| integer_kernels::call_function(proc_oid, operands)),
     })
 }
 
@@ -106,15 +106,15 @@ pub(crate) fn scalar_array_op(
     }
     let mut all: Option<BooleanBuffer> = None;
     for element in list.elems.iter() {
-        let truths =
-            apply(op, values, &Column::Constant(element.clone()), rows)?.into_array(Repr::Bool, rows)?;
+        let truths = apply_operator(op, values, &Column::Constant(element.clone()), rows)?
+            .into_array(Repr::Bool, rows)?;
         let bits = truths.as_boolean().values();
         all = Some(all.map_or_else(|| bits.clone(), |all| if is_any { &all | bits } else { &all & bits }));
     }
     Ok(all.map(|bits| Column::PerRow(Repr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))))
 }
 
-pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
+pub(crate) fn null_test(column: &Column, negated: bool) -> Column {
     match column {
         Column::Constant(datum) => Column::Constant(Datum::Bool(datum.is_null() != negated)),
         Column::PerRow(_, array) => array.nulls().map_or(Column::Constant(Datum::Bool(negated)), |nulls| {
@@ -126,7 +126,7 @@ pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
 
 /// Returns the comparison that a built-in function performs, if it compares `char(n)`, `numeric` or enum values, or a
 /// date with a timestamp.
-pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
+pub(crate) fn comparison_for_function(proc_oid: Oid) -> Option<Comparison> {
     Some(match proc_oid {
         1048 | 1718 | 2340 | 3508 => Comparison::Eq,
         1053 | 1719 | 2343 | 3509 => Comparison::Ne,
@@ -151,21 +151,21 @@ pub(crate) fn satisfies(comparison: Comparison, order: Ordering) -> bool {
 }
 
 fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
-    const FLOAT8_MUL: Oid = 216;
-    const FLOAT8_DIV: Oid = 217;
-    const FLOAT8_PL: Oid = 218;
-    const FLOAT8_MI: Oid = 219;
+    const FLOAT8_MUL_OID: Oid = 216;
+    const FLOAT8_DIV_OID: Oid = 217;
+    const FLOAT8_PL_OID: Oid = 218;
+    const FLOAT8_MI_OID: Oid = 219;
     let ordinary = |value: f64, left: f64, right: f64| {
         value.is_finite() || left.is_infinite() || right.is_infinite() || value.is_nan()
     };
     let compute: fn(f64, f64) -> f64 = match proc_oid {
-        FLOAT8_MUL => |left, right| left * right,
-        FLOAT8_DIV => |left, right| left / right,
-        FLOAT8_PL => |left, right| left + right,
-        FLOAT8_MI => |left, right| left - right,
+        FLOAT8_MUL_OID => |left, right| left * right,
+        FLOAT8_DIV_OID => |left, right| left / right,
+        FLOAT8_PL_OID => |left, right| left + right,
+        FLOAT8_MI_OID => |left, right| left - right,
         _ => return None,
     };
-    let scales = matches!(proc_oid, FLOAT8_MUL | FLOAT8_DIV);
+    let scales = matches!(proc_oid, FLOAT8_MUL_OID | FLOAT8_DIV_OID);
     let (left, right) = (as_float8_operand(&operands[0])?, as_float8_operand(&operands[1])?);
     let mut values = Vec::with_capacity(rows);
     for row in 0..rows {
@@ -173,7 +173,8 @@ fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<C
             (Some(left), Some(right)) => {
                 let value = compute(left, right);
                 let underflow = scales && value == 0.0 && left != 0.0;
-                if !ordinary(value, left, right) || underflow || (proc_oid == FLOAT8_DIV && right == 0.0) {
+                if !ordinary(value, left, right) || underflow || (proc_oid == FLOAT8_DIV_OID && right == 0.0)
+                {
                     return None;
                 }
                 Some(value)
@@ -184,9 +185,9 @@ fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<C
     Some(Column::PerRow(Repr::Float8, Arc::new(Float64Array::from(values))))
 }
 
-fn operand(column: &Column, repr: Repr) -> PgResult<Operand> {
+fn to_operand(column: &Column, repr: Repr) -> PgResult<Operand> {
     Ok(match column {
-        Column::Constant(datum) => Operand { array: repeat(repr, datum, 1)?, is_scalar: true },
+        Column::Constant(datum) => Operand { array: repeat_value(repr, datum, 1)?, is_scalar: true },
         Column::PerRow(_, array) => Operand { array: array.clone(), is_scalar: false },
     })
 }
@@ -197,9 +198,9 @@ fn as_int64_operand(column: &Column) -> PgResult<Option<Operand>> {
         Some(repr @ (Repr::Int2 | Repr::Int4 | Repr::Int8)) => repr,
         _ => return Ok(None),
     };
-    let mut operand = operand(column, repr)?;
+    let mut operand = to_operand(column, repr)?;
     if repr != Repr::Int8 {
-        operand.array = Arc::new(widen(&operand.array));
+        operand.array = Arc::new(widen_to_int64(&operand.array));
     }
     Ok(Some(operand))
 }
@@ -216,7 +217,7 @@ fn compare_natively(
     if left.repr() != Some(repr) || right.repr() != Some(repr) {
         return apply_row_by_row(op, left, right, rows);
     }
-    arrow_compare(comparison, &operand(left, repr)?, &operand(right, repr)?)
+    arrow_compare(comparison, &to_operand(left, repr)?, &to_operand(right, repr)?)
 }
 
 fn arrow_compare(comparison: Comparison, left: &Operand, right: &Operand) -> PgResult<Column> {
@@ -284,20 +285,20 @@ mod tests {
     use crate::repr::{ColumnBuilder, ColumnReader};
     use std::slice;
 
-    fn column(repr: Repr, values: &[Datum]) -> Column {
+    fn make_column(repr: Repr, values: &[Datum]) -> Column {
         let mut builder = ColumnBuilder::new(repr, values.len());
         values.iter().for_each(|value| builder.push(value).unwrap());
         Column::PerRow(repr, builder.finish())
     }
 
-    fn value(column: &Column, row: usize) -> Datum {
+    fn value_at(column: &Column, row: usize) -> Datum {
         match column {
             Column::Constant(datum) => datum.clone(),
             Column::PerRow(repr, array) => ColumnReader::new(*repr, array).get(row).unwrap(),
         }
     }
 
-    fn samples(repr: Repr) -> Vec<Datum> {
+    fn sample_values(repr: Repr) -> Vec<Datum> {
         let mut values = match repr {
             Repr::Bool => [false, true].map(Datum::Bool).to_vec(),
             Repr::Int2 => [i16::MIN, -1, 0, 7, i16::MAX].map(Datum::Int2).to_vec(),
@@ -318,15 +319,15 @@ mod tests {
         values
     }
 
-    fn check(op: FastOp, left: Repr, right: Repr) {
-        for one in samples(left) {
-            for other in samples(right) {
+    fn check_matches_row_executor(op: FastOp, left: Repr, right: Repr) {
+        for one in sample_values(left) {
+            for other in sample_values(right) {
                 let expected = redoubt_exec::apply_fast(op, &one, &other);
                 let (ones, others) =
-                    (column(left, slice::from_ref(&one)), column(right, slice::from_ref(&other)));
+                    (make_column(left, slice::from_ref(&one)), make_column(right, slice::from_ref(&other)));
                 let same = |datum: &Datum| Column::Constant(datum.clone());
                 for (l, r) in [(&ones, &others), (&same(&one), &others), (&ones, &same(&other))] {
-                    let got = apply(op, l, r, 1).map(|column| value(&column, 0));
+                    let got = apply_operator(op, l, r, 1).map(|column| value_at(&column, 0));
                     let text = |result: &PgResult<Datum>| match result {
                         Ok(datum) => format!("{datum:?}"),
                         Err(error) => error.message().to_string(),
@@ -345,34 +346,38 @@ mod tests {
         for comparison in COMPARISONS {
             for left in [Repr::Int2, Repr::Int4, Repr::Int8] {
                 for right in [Repr::Int2, Repr::Int4, Repr::Int8] {
-                    check(FastOp::Int(comparison), left, right);
+                    check_matches_row_executor(FastOp::Int(comparison), left, right);
                 }
             }
-            check(FastOp::Float(comparison), Repr::Float8, Repr::Float8);
-            check(FastOp::Text(comparison), Repr::Text, Repr::Text);
-            check(FastOp::Oid(comparison), Repr::Oid, Repr::Oid);
-            check(FastOp::Date(comparison), Repr::Date, Repr::Date);
-            check(FastOp::Timestamp(comparison), Repr::Timestamp, Repr::Timestamp);
-            check(FastOp::Timestamp(comparison), Repr::TimestampTz, Repr::TimestampTz);
-            check(FastOp::Bool(comparison), Repr::Bool, Repr::Bool);
+            check_matches_row_executor(FastOp::Float(comparison), Repr::Float8, Repr::Float8);
+            check_matches_row_executor(FastOp::Text(comparison), Repr::Text, Repr::Text);
+            check_matches_row_executor(FastOp::Oid(comparison), Repr::Oid, Repr::Oid);
+            check_matches_row_executor(FastOp::Date(comparison), Repr::Date, Repr::Date);
+            check_matches_row_executor(FastOp::Timestamp(comparison), Repr::Timestamp, Repr::Timestamp);
+            check_matches_row_executor(FastOp::Timestamp(comparison), Repr::TimestampTz, Repr::TimestampTz);
+            check_matches_row_executor(FastOp::Bool(comparison), Repr::Bool, Repr::Bool);
         }
         for op in [FastOp::Int4Add, FastOp::Int4Sub, FastOp::Int4Mul] {
-            check(op, Repr::Int4, Repr::Int4);
+            check_matches_row_executor(op, Repr::Int4, Repr::Int4);
         }
         for op in [FastOp::Int8Add, FastOp::Int8Sub, FastOp::Int8Mul] {
-            check(op, Repr::Int8, Repr::Int8);
-            check(op, Repr::Int8, Repr::Int4);
-            check(op, Repr::Int4, Repr::Int8);
+            check_matches_row_executor(op, Repr::Int8, Repr::Int8);
+            check_matches_row_executor(op, Repr::Int8, Repr::Int4);
+            check_matches_row_executor(op, Repr::Int4, Repr::Int8);
         }
     }
 
     #[test]
     fn float_kernels_fall_back_to_scalar_functions_on_errors() {
         let both = |left: f64, right: f64| {
-            [column(Repr::Float8, &[Datum::Float8(left)]), column(Repr::Float8, &[Datum::Float8(right)])]
+            [
+                make_column(Repr::Float8, &[Datum::Float8(left)]),
+                make_column(Repr::Float8, &[Datum::Float8(right)]),
+            ]
         };
-        let got =
-            |oid, left, right| call(oid, &both(left, right), 1).unwrap().map(|column| value(&column, 0));
+        let got = |oid, left, right| {
+            call_function(oid, &both(left, right), 1).unwrap().map(|column| value_at(&column, 0))
+        };
         assert!(matches!(got(218, 1.0, 2.0), Some(Datum::Float8(3.0))));
         assert!(got(216, 1e200, 1e200).is_none(), "overflow");
         assert!(got(216, 1e-200, 1e-200).is_none(), "underflow");

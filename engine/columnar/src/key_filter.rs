@@ -4,7 +4,7 @@
 //! The scan drops non-matching rows before unpacking their other columns. It drops none until the build side is
 //! complete.
 
-use crate::repr::widen;
+use crate::repr::widen_to_int64;
 use arrow::array::{Array, ArrayRef};
 use arrow::buffer::BooleanBuffer;
 use parking_lot::Mutex;
@@ -13,20 +13,20 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The lower bound on the size limit of a filter's bitmap. The limit is `BITS_PER_KEY` bits per key, clamped to
 /// `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, keys share bits.
-const MIN_BITS: u64 = 1 << 24;
+const MIN_BITMAP_BITS: u64 = 1 << 24;
 const BITS_PER_KEY: u64 = 64;
-const MAX_BITS: u64 = 1 << 26;
+const MAX_BITMAP_BITS: u64 = 1 << 26;
 /// No filter is built for a build side with more keys than this.
 const MAX_KEYS: usize = 1 << 21;
 /// The number of rows after which a join filter is disabled if it has passed more than three quarters of them.
-const TRIAL_ROWS: usize = 1 << 16;
+const SELECTIVITY_SAMPLE_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyFilter {
     /// Identifies the filter, so that its producer and consumer can be linked after deserialisation in another process.
-    pub number: u64,
+    pub id: u64,
     keys: Mutex<Vec<i64>>,
-    bits: OnceLock<KeyBitmap>,
+    bitmap: OnceLock<KeyBitmap>,
     rows_tested: AtomicUsize,
     rows_passed: AtomicUsize,
 }
@@ -34,7 +34,7 @@ pub(crate) struct KeyFilter {
 #[derive(Debug)]
 struct KeyBitmap {
     min_key: i64,
-    span: u64,
+    key_span: u64,
     /// The bitmap. Its length is a power of two.
     words: Vec<u64>,
 }
@@ -46,24 +46,24 @@ pub(crate) mod by_number {
     use std::sync::Arc;
 
     pub(crate) fn serialize<S: Serializer>(filter: &KeyFilter, output: S) -> Result<S::Ok, S::Error> {
-        filter.number.serialize(output)
+        filter.id.serialize(output)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<KeyFilter>, D::Error> {
-        Ok(Arc::new(KeyFilter { number: u64::deserialize(input)?, ..KeyFilter::default() }))
+        Ok(Arc::new(KeyFilter { id: u64::deserialize(input)?, ..KeyFilter::default() }))
     }
 }
 
 impl KeyFilter {
     pub(crate) fn new() -> KeyFilter {
-        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
-        KeyFilter { number: NEXT_NUMBER.fetch_add(1, Relaxed), ..KeyFilter::default() }
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        KeyFilter { id: NEXT_ID.fetch_add(1, Relaxed), ..KeyFilter::default() }
     }
 
     pub(crate) fn add(&self, keys: &ArrayRef) {
         let mut all = self.keys.lock();
         if all.len() <= MAX_KEYS {
-            all.extend(widen(keys).iter().flatten());
+            all.extend(widen_to_int64(keys).iter().flatten());
         }
     }
 
@@ -77,35 +77,36 @@ impl KeyFilter {
         }
         let keys = std::mem::take(&mut *all);
         let min_key = keys.iter().copied().min().unwrap_or(0);
-        let span = keys.iter().map(|key| key.abs_diff(min_key)).max().unwrap_or(0);
-        let count = (keys.len() as u64 * BITS_PER_KEY).clamp(MIN_BITS, MAX_BITS);
+        let key_span = keys.iter().map(|key| key.abs_diff(min_key)).max().unwrap_or(0);
+        let count = (keys.len() as u64 * BITS_PER_KEY).clamp(MIN_BITMAP_BITS, MAX_BITMAP_BITS);
         let mut bits = KeyBitmap {
             min_key,
-            span,
-            words: vec![0; (span.min(count - 1) as usize / 64 + 1).next_power_of_two()],
+            key_span,
+            words: vec![0; (key_span.min(count - 1) as usize / 64 + 1).next_power_of_two()],
         };
         for key in keys {
             let (word, bit) = bits.bit_position(key.abs_diff(min_key));
             bits.words[word] |= bit;
         }
-        self.bits.get_or_init(|| bits);
+        self.bitmap.get_or_init(|| bits);
     }
 
     pub(crate) fn is_worthwhile(&self) -> bool {
         let asked = self.rows_tested.load(Relaxed);
-        self.bits.get().is_some() && (asked < TRIAL_ROWS || self.rows_passed.load(Relaxed) < asked / 4 * 3)
+        self.bitmap.get().is_some()
+            && (asked < SELECTIVITY_SAMPLE_ROWS || self.rows_passed.load(Relaxed) < asked / 4 * 3)
     }
 
     /// Returns a mask of the keys that may have a match.
     pub(crate) fn may_match(&self, keys: &ArrayRef) -> BooleanBuffer {
-        let (Some(bits), keys) = (self.bits.get(), widen(keys)) else {
+        let (Some(bits), keys) = (self.bitmap.get(), widen_to_int64(keys)) else {
             return BooleanBuffer::new_set(keys.len());
         };
         let keys: &[i64] = keys.values();
         let passing = BooleanBuffer::collect_bool(keys.len(), |row| {
             let distance = keys[row].wrapping_sub(bits.min_key) as u64;
             let (word, bit) = bits.bit_position(distance);
-            (distance <= bits.span) & (bits.words[word] & bit != 0)
+            (distance <= bits.key_span) & (bits.words[word] & bit != 0)
         });
         self.rows_tested.fetch_add(keys.len(), Relaxed);
         self.rows_passed.fetch_add(passing.count_set_bits(), Relaxed);
@@ -115,7 +116,7 @@ impl KeyFilter {
 
 impl KeyBitmap {
     #[inline]
-    fn bit_position(&self, distance: u64) -> (usize, u64) {
-        ((distance / 64) as usize & self.words.len().wrapping_sub(1), 1 << (distance % 64))
+    fn bit_position(&self, key_offset: u64) -> (usize, u64) {
+        ((key_offset / 64) as usize & self.words.len().wrapping_sub(1), 1 << (key_offset % 64))
     }
 }

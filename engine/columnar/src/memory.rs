@@ -9,20 +9,20 @@ use std::fmt;
 
 #[derive(Debug)]
 pub(crate) struct SubtreeMemoryPool {
-    fair: FairSpillPool,
+    fair_pool: FairSpillPool,
     limit_bytes: usize,
 }
 
 impl SubtreeMemoryPool {
     pub(crate) fn new(limit_bytes: usize) -> SubtreeMemoryPool {
         SubtreeMemoryPool {
-            fair: FairSpillPool::new(limit_bytes - (limit_bytes / 4).min(UNSPILLABLE_RESERVE_BYTES)),
+            fair_pool: FairSpillPool::new(limit_bytes - (limit_bytes / 4).min(UNSPILLABLE_RESERVE_BYTES)),
             limit_bytes,
         }
     }
 }
 
-pub(crate) fn limit_of(pool: &dyn MemoryPool) -> usize {
+pub(crate) fn pool_limit_bytes(pool: &dyn MemoryPool) -> usize {
     let MemoryLimit::Finite(bytes) = pool.memory_limit() else { unreachable!("every subtree has a limit") };
     bytes
 }
@@ -41,7 +41,7 @@ fn charged_bytes(reservation: &MemoryReservation, bytes: usize) -> usize {
 
 impl fmt::Display for SubtreeMemoryPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.fair.fmt(f)
+        self.fair_pool.fmt(f)
     }
 }
 
@@ -51,19 +51,19 @@ impl MemoryPool for SubtreeMemoryPool {
     }
 
     fn register(&self, consumer: &MemoryConsumer) {
-        self.fair.register(consumer);
+        self.fair_pool.register(consumer);
     }
 
     fn unregister(&self, consumer: &MemoryConsumer) {
-        self.fair.unregister(consumer);
+        self.fair_pool.unregister(consumer);
     }
 
     fn grow(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair.grow(reservation, charged_bytes(reservation, bytes));
+        self.fair_pool.grow(reservation, charged_bytes(reservation, bytes));
     }
 
     fn shrink(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair.shrink(reservation, charged_bytes(reservation, bytes));
+        self.fair_pool.shrink(reservation, charged_bytes(reservation, bytes));
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
@@ -75,17 +75,17 @@ impl MemoryPool for SubtreeMemoryPool {
             (false, free_bytes) => free_bytes.is_some(),
             (true, Some(FAIR_SHARE_BYTES..)) => true,
             (true, None | Some(..UNSPILLABLE_RESERVE_BYTES)) if self.limit_bytes > FAIR_SHARE_BYTES => false,
-            (true, _) => return self.fair.try_grow(reservation, bytes),
+            (true, _) => return self.fair_pool.try_grow(reservation, bytes),
         };
         if !may_grow {
             return resources_err!("{} has no memory for {}", self.name(), reservation.consumer().name());
         }
-        self.fair.grow(reservation, bytes);
+        self.fair_pool.grow(reservation, bytes);
         Ok(())
     }
 
     fn reserved(&self) -> usize {
-        self.fair.reserved()
+        self.fair_pool.reserved()
     }
 
     fn memory_limit(&self) -> MemoryLimit {

@@ -6,16 +6,16 @@
 
 use crate::decimal::{self, ScaledInt};
 use crate::evaluate::Column;
-use crate::kernels::{comparison_of, satisfies};
-use crate::repr::{Repr, widen};
+use crate::kernels::{comparison_for_function, satisfies};
+use crate::repr::{Repr, widen_to_int64};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray};
 use arrow::buffer::NullBuffer;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-const ADD: Oid = 1724;
-const SUBTRACT: Oid = 1725;
-const MULTIPLY: Oid = 1726;
+const NUMERIC_ADD_OID: Oid = 1724;
+const NUMERIC_SUB_OID: Oid = 1725;
+const NUMERIC_MUL_OID: Oid = 1726;
 
 #[derive(Clone, Copy)]
 enum Operand<'a> {
@@ -27,7 +27,7 @@ impl<'a> Operand<'a> {
     fn from_column(column: &'a Column) -> Option<Operand<'a>> {
         match column {
             Column::Constant(datum @ Datum::Numeric(_)) => {
-                decimal::units_of_datum(datum).map(Operand::Constant)
+                decimal::scaled_int_from_datum(datum).map(Operand::Constant)
             }
             Column::PerRow(Repr::Numeric, array) => Some(Operand::PerRow(array.as_binary_view())),
             _ => None,
@@ -43,7 +43,7 @@ impl<'a> Operand<'a> {
     fn get(self, row: usize) -> Option<ScaledInt> {
         match self {
             Operand::Constant(units) => Some(units),
-            Operand::PerRow(array) => decimal::units_at(array, row),
+            Operand::PerRow(array) => decimal::scaled_int_at(array, row),
         }
     }
 
@@ -58,20 +58,25 @@ impl<'a> Operand<'a> {
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel, or if a row needs the scalar function
 /// (NaN, infinities, very large or long numbers).
-pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
+pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
     let (left, right) = match (proc_oid, operands) {
         // Casts from integers.
         (1740 | 1781 | 1782, [Column::PerRow(repr, array)]) if repr.is_integer() => {
-            let numbers =
-                decimal::array_from_units(widen(array).values().iter().copied(), 0, array.nulls().cloned());
+            let numbers = decimal::array_from_scaled_ints(
+                widen_to_int64(array).values().iter().copied(),
+                0,
+                array.nulls().cloned(),
+            );
             return Some(Column::PerRow(Repr::Numeric, Arc::new(numbers)));
         }
-        (1718..=MULTIPLY, [left, right]) => (Operand::from_column(left)?, Operand::from_column(right)?),
+        (1718..=NUMERIC_MUL_OID, [left, right]) => {
+            (Operand::from_column(left)?, Operand::from_column(right)?)
+        }
         _ => return None,
     };
     let nulls = NullBuffer::union(left.nulls(), right.nulls());
     let is_valid = |row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-    if let Some(comparison) = comparison_of(proc_oid) {
+    if let Some(comparison) = comparison_for_function(proc_oid) {
         let mut truths = vec![false; rows];
         for row in (0..rows).filter(|row| is_valid(*row)) {
             let (left, right, _) = align_scales(left.get(row)?, right.get(row)?)?;
@@ -85,9 +90,10 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Co
     let mut numbers = BinaryViewBuilder::with_capacity(rows);
     for row in 0..rows {
         match is_valid(row) {
-            true => {
-                decimal::push_units(&mut numbers, arithmetic_i128(proc_oid, left.get(row)?, right.get(row)?)?)
-            }
+            true => decimal::push_scaled_int(
+                &mut numbers,
+                arithmetic_i128(proc_oid, left.get(row)?, right.get(row)?)?,
+            ),
             false => numbers.append_null(),
         }
     }
@@ -95,11 +101,14 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Co
 }
 
 fn arithmetic_i128(proc_oid: Oid, left: ScaledInt, right: ScaledInt) -> Option<ScaledInt> {
-    if proc_oid == MULTIPLY {
+    if proc_oid == NUMERIC_MUL_OID {
         return Some((left.0.checked_mul(right.0)?, left.1 + right.1));
     }
     let (left, right, scale) = align_scales(left, right)?;
-    Some((if proc_oid == ADD { left.checked_add(right)? } else { left.checked_sub(right)? }, scale))
+    Some((
+        if proc_oid == NUMERIC_ADD_OID { left.checked_add(right)? } else { left.checked_sub(right)? },
+        scale,
+    ))
 }
 
 fn arithmetic_i64(
@@ -109,10 +118,10 @@ fn arithmetic_i64(
     nulls: Option<NullBuffer>,
 ) -> Option<ArrayRef> {
     let (left_scale, right_scale) = (left.common_scale()?, right.common_scale()?);
-    if proc_oid == MULTIPLY {
+    if proc_oid == NUMERIC_MUL_OID {
         return map_pairs(left, right, left_scale + right_scale, nulls, i64::checked_mul);
     }
-    let (scale, sign) = (left_scale.max(right_scale), if proc_oid == SUBTRACT { -1 } else { 1 });
+    let (scale, sign) = (left_scale.max(right_scale), if proc_oid == NUMERIC_SUB_OID { -1 } else { 1 });
     let factors = (10_i64.pow(scale - left_scale), sign * 10_i64.pow(scale - right_scale));
     map_pairs(left, right, scale, nulls, move |left, right| {
         left.checked_mul(factors.0)?.checked_add(right.checked_mul(factors.1)?)
@@ -127,10 +136,10 @@ fn map_pairs(
     nulls: Option<NullBuffer>,
     compute: impl Fn(i64, i64) -> Option<i64>,
 ) -> Option<ArrayRef> {
-    fn inline_units(array: &BinaryViewArray) -> impl Iterator<Item = i64> {
-        array.views().iter().map(|view| decimal::units_of(*view))
+    fn inline_scaled_values(array: &BinaryViewArray) -> impl Iterator<Item = i64> {
+        array.views().iter().map(|view| decimal::inline_scaled_value(*view))
     }
-    let mut fits = scale <= decimal::MAX_SCALE;
+    let mut fits = scale <= decimal::MAX_INLINE_SCALE;
     let mut compute = |left, right| {
         compute(left, right).unwrap_or_else(|| {
             fits = false;
@@ -138,18 +147,20 @@ fn map_pairs(
         })
     };
     let numbers = match (left, right) {
-        (Operand::PerRow(left), Operand::PerRow(right)) => decimal::array_from_units(
-            inline_units(left).zip(inline_units(right)).map(|(left, right)| compute(left, right)),
+        (Operand::PerRow(left), Operand::PerRow(right)) => decimal::array_from_scaled_ints(
+            inline_scaled_values(left)
+                .zip(inline_scaled_values(right))
+                .map(|(left, right)| compute(left, right)),
             scale,
             nulls,
         ),
-        (Operand::PerRow(left), Operand::Constant((right, _))) => decimal::array_from_units(
-            inline_units(left).map(|left| compute(left, right as i64)),
+        (Operand::PerRow(left), Operand::Constant((right, _))) => decimal::array_from_scaled_ints(
+            inline_scaled_values(left).map(|left| compute(left, right as i64)),
             scale,
             nulls,
         ),
-        (Operand::Constant((left, _)), Operand::PerRow(right)) => decimal::array_from_units(
-            inline_units(right).map(|right| compute(left as i64, right)),
+        (Operand::Constant((left, _)), Operand::PerRow(right)) => decimal::array_from_scaled_ints(
+            inline_scaled_values(right).map(|right| compute(left as i64, right)),
             scale,
             nulls,
         ),
@@ -175,7 +186,7 @@ mod tests {
     use crate::repr::{ColumnBuilder, ColumnReader};
     use redoubt_functions::{CallContext, PlainEnv, builtin, io, types};
 
-    const FUNCTIONS: [(Oid, &str); 9] = [
+    const TESTED_FUNCTIONS: [(Oid, &str); 9] = [
         (1718, "numeric_eq"),
         (1719, "numeric_ne"),
         (1720, "numeric_gt"),
@@ -187,11 +198,11 @@ mod tests {
         (1726, "numeric_mul"),
     ];
 
-    fn number(text: &str) -> Datum {
+    fn parse_numeric(text: &str) -> Datum {
         io::input(types::NUMERIC, -1, text, &PlainEnv::default()).unwrap()
     }
 
-    fn column(value: &Datum) -> Column {
+    fn single_value_column(value: &Datum) -> Column {
         let mut builder = ColumnBuilder::new(Repr::Numeric, 1);
         builder.push(value).unwrap();
         Column::PerRow(Repr::Numeric, builder.finish())
@@ -213,19 +224,21 @@ mod tests {
             "0.000000000000000001",
         ];
         let env = PlainEnv::default();
-        for (oid, name) in FUNCTIONS {
+        for (oid, name) in TESTED_FUNCTIONS {
             let function = builtin(name).expect("the library has it");
             for (left, right) in
-                texts.iter().flat_map(|left| texts.map(|right| (number(left), number(right))))
+                texts.iter().flat_map(|left| texts.map(|right| (parse_numeric(left), parse_numeric(right))))
             {
                 let expect = function(&CallContext::new(&env), &[left.clone(), right.clone()]).unwrap();
                 for operands in [
-                    [column(&left), column(&right)],
-                    [Column::Constant(left.clone()), column(&right)],
-                    [column(&left), Column::Constant(right.clone())],
+                    [single_value_column(&left), single_value_column(&right)],
+                    [Column::Constant(left.clone()), single_value_column(&right)],
+                    [single_value_column(&left), Column::Constant(right.clone())],
                 ] {
                     // A product that overflows 128 bits is left to the scalar function.
-                    let Some(Column::PerRow(repr, array)) = call(oid, &operands, 1) else { continue };
+                    let Some(Column::PerRow(repr, array)) = call_function(oid, &operands, 1) else {
+                        continue;
+                    };
                     let got = ColumnReader::new(repr, &array).get(0).unwrap();
                     assert_eq!(format!("{got:?}"), format!("{expect:?}"), "{name} of {left:?} and {right:?}");
                 }
@@ -235,13 +248,23 @@ mod tests {
 
     #[test]
     fn special_and_huge_values_fall_back_to_scalar_functions() {
-        let got = |left: &str, right: &str| call(1726, &[column(&number(left)), column(&number(right))], 1);
+        let got = |left: &str, right: &str| {
+            call_function(
+                1726,
+                &[single_value_column(&parse_numeric(left)), single_value_column(&parse_numeric(right))],
+                1,
+            )
+        };
         assert!(got("21168.23", "0.04").is_some());
         assert!(got("NaN", "1").is_none());
         assert!(got("Infinity", "1").is_none());
         assert!(got("1e30", "1").is_none());
         assert!(got("99999999999999999999.5", "99999999999999999999.5").is_none(), "128 bits are too few");
-        let null = call(1724, &[column(&Datum::Null), column(&number("1"))], 1);
+        let null = call_function(
+            1724,
+            &[single_value_column(&Datum::Null), single_value_column(&parse_numeric("1"))],
+            1,
+        );
         assert!(matches!(null, Some(Column::PerRow(Repr::Numeric, array)) if array.is_null(0)));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::decimal;
 use crate::flow::Selection;
-use crate::repr::{Repr, widen};
+use crate::repr::{Repr, widen_to_int64};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, GenericByteViewArray, Int32Array, Int64Array, UInt8Array,
     UInt32Array,
@@ -57,15 +57,15 @@ impl PackedColumn {
                 .or_else(|| Some(PackedEncoding::Plain(Arc::new(array.as_string_view().gc())))),
             Repr::Numeric => encode_dictionary(array.as_binary_view()).or_else(|| {
                 let numbers = array.as_binary_view();
-                let units = numbers.views().iter().map(|view| decimal::units_of(*view)).collect();
+                let units = numbers.views().iter().map(|view| decimal::inline_scaled_value(*view)).collect();
                 let units = Int64Array::new(units, array.nulls().cloned());
                 let packed = decimal::common_scale(numbers).and_then(|scale| encode_offsets(&units, scale));
                 packed.or_else(|| Some(PackedEncoding::Plain(Arc::new(numbers.gc()))))
             }),
             Repr::Int4 | Repr::Date | Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
-                encode_offsets(&widen(&array), 0)
+                encode_offsets(&widen_to_int64(&array), 0)
             }
-            Repr::Enum => build_dictionary(&array, widen(&array).iter())
+            Repr::Enum => build_dictionary(&array, widen_to_int64(&array).iter())
                 .map(|(values, keys)| PackedEncoding::Dictionary { values, keys }),
             _ => None,
         };
@@ -90,7 +90,7 @@ impl PackedColumn {
     }
 
     /// Returns the minimum and maximum, if they are known and no value is NULL.
-    pub(crate) fn bounds(&self) -> Option<ArrayRef> {
+    pub(crate) fn min_and_max(&self) -> Option<ArrayRef> {
         let PackedEncoding::FrameOfReference { min, max, scale, nulls: None, .. } = self.encoding else {
             return None;
         };
@@ -123,13 +123,13 @@ impl PackedColumn {
 
     fn unpack_offsets<T: Copy + Into<u64>>(
         &self,
-        least: i64,
+        min: i64,
         all: &[T],
         rows: &Selection,
         scale: u32,
         nulls: Option<NullBuffer>,
     ) -> ArrayRef {
-        let number = move |distance: T| least.wrapping_add_unsigned(distance.into());
+        let number = move |distance: T| min.wrapping_add_unsigned(distance.into());
         match rows {
             Selection::All => self.to_array(all.iter().copied().map(number), scale, nulls),
             Selection::Some(rows) => {
@@ -145,7 +145,7 @@ impl PackedColumn {
         nulls: Option<NullBuffer>,
     ) -> ArrayRef {
         match self.repr {
-            Repr::Numeric => Arc::new(decimal::array_from_units(numbers, scale, nulls)),
+            Repr::Numeric => Arc::new(decimal::array_from_scaled_ints(numbers, scale, nulls)),
             Repr::Int4 | Repr::Date => {
                 Arc::new(Int32Array::new(numbers.map(|number| number as i32).collect(), nulls))
             }

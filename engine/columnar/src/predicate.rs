@@ -26,7 +26,7 @@ pub(crate) struct Predicate {
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.
-    pub columns: Vec<Option<(Slot, Repr)>>,
+    pub column_slots: Vec<Option<(Slot, Repr)>>,
 }
 
 impl fmt::Debug for Predicate {
@@ -67,7 +67,7 @@ impl PhysicalExpr for Predicate {
 
     fn evaluate(&self, input: &RecordBatch) -> Result<ColumnarValue> {
         self.backend.as_deref().map_or(Ok(()), check_task_interrupts).map_err(to_datafusion)?;
-        let mut batch = load_batch(&self.eval_context, &self.columns, input);
+        let mut batch = load_batch(&self.eval_context, &self.column_slots, input);
         let passing = batch.run(&self.program, Selection::All).map_err(to_datafusion)?;
         Ok(ColumnarValue::Array(Arc::new(passing.to_mask(input.num_rows()))))
     }

@@ -7,8 +7,8 @@ use crate::flow::Selection;
 use crate::heap_scan::check_task_interrupts;
 use crate::key_filter::KeyFilter;
 use crate::packed::PackedColumn;
-use crate::repr::{ColumnReader, Repr, widen};
-use crate::views::compact;
+use crate::repr::{ColumnReader, Repr, widen_to_int64};
+use crate::views::compact_if_wasteful;
 use arrow::array::{Array, ArrayRef, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_common::Result;
@@ -26,7 +26,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, Oid, key};
 use redoubt_plan::Slot;
-use redoubt_plan::program::{Program, Value};
+use redoubt_plan::program::{CompiledValue, Program};
 use redoubt_txn::Backend;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -55,7 +55,7 @@ pub(crate) enum BatchOp {
     /// Runs a program that computes slots.
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that pass its FILTER.
-    Arguments { filter: Option<Value>, program: Program, args: Vec<(Slot, Repr)> },
+    Arguments { filter: Option<CompiledValue>, program: Program, args: Vec<(Slot, Repr)> },
 }
 
 /// A column of the result.
@@ -76,7 +76,7 @@ impl OutputColumn {
     pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> OutputColumn {
         OutputColumn::Key {
             slot,
-            order: ValueOrder::plain(type_oid),
+            order: ValueOrder::code_point(type_oid),
             descending: false,
             nulls_first: false,
             keep_null,
@@ -90,7 +90,7 @@ pub(crate) struct ProgramExec {
     backend: Option<Arc<Backend>>,
     input: Arc<dyn ExecutionPlan>,
     /// The slots of the input's columns; `None` for columns that are not needed.
-    pub columns: Vec<Option<(Slot, Repr)>>,
+    pub input_slots: Vec<Option<(Slot, Repr)>>,
     pub ops: Vec<BatchOp>,
     pub outputs: Vec<OutputColumn>,
     properties: Arc<PlanProperties>,
@@ -102,11 +102,11 @@ impl ProgramExec {
         eval_context: Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
         input: Arc<dyn ExecutionPlan>,
-        columns: Vec<Option<(Slot, Repr)>>,
+        input_slots: Vec<Option<(Slot, Repr)>>,
         ops: Vec<BatchOp>,
         outputs: Vec<OutputColumn>,
     ) -> Self {
-        let schema = schema_of(&outputs, &ops);
+        let schema = output_schema(&outputs, &ops);
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             input.output_partitioning().clone(),
@@ -117,7 +117,7 @@ impl ProgramExec {
             eval_context,
             backend,
             input,
-            columns,
+            input_slots,
             ops,
             outputs,
             properties: Arc::new(properties),
@@ -140,7 +140,7 @@ pub(crate) fn schema_of_types(types: impl IntoIterator<Item = DataType>) -> Sche
     Arc::new(Schema::new(fields))
 }
 
-pub(crate) fn schema_of(outputs: &[OutputColumn], work: &[BatchOp]) -> SchemaRef {
+pub(crate) fn output_schema(outputs: &[OutputColumn], ops: &[BatchOp]) -> SchemaRef {
     let mut types = Vec::new();
     for output in outputs {
         match output {
@@ -148,7 +148,7 @@ pub(crate) fn schema_of(outputs: &[OutputColumn], work: &[BatchOp]) -> SchemaRef
             OutputColumn::Wide(_) => types.push(DataType::Int64),
             OutputColumn::Key { .. } => types.push(DataType::LargeBinary),
             OutputColumn::Arguments(call) => {
-                let (filter, args) = arguments(work, *call);
+                let (filter, args) = aggregate_call_arguments(ops, *call);
                 types.extend(args.iter().map(|(_, repr)| repr.data_type()));
                 types.extend(filter.map(|_| DataType::Boolean));
             }
@@ -158,8 +158,8 @@ pub(crate) fn schema_of(outputs: &[OutputColumn], work: &[BatchOp]) -> SchemaRef
 }
 
 /// Returns the FILTER and the arguments of the aggregate call with index `call`.
-fn arguments(work: &[BatchOp], call: usize) -> (Option<&Value>, &[(Slot, Repr)]) {
-    let mut calls = work.iter().filter_map(|work| match work {
+fn aggregate_call_arguments(ops: &[BatchOp], call: usize) -> (Option<&CompiledValue>, &[(Slot, Repr)]) {
+    let mut calls = ops.iter().filter_map(|work| match work {
         BatchOp::Arguments { filter, args, .. } => Some((filter.as_ref(), args.as_slice())),
         _ => None,
     });
@@ -211,7 +211,7 @@ impl ExecutionPlan for ProgramExec {
             self.eval_context.clone(),
             self.backend.clone(),
             children.swap_remove(0),
-            self.columns.clone(),
+            self.input_slots.clone(),
             self.ops.clone(),
             self.outputs.clone(),
         )))
@@ -228,7 +228,7 @@ impl ExecutionPlan for ProgramExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = match self.passes_one_time_filter() {
             Ok(true) if matches!(self.ops.first(), Some(BatchOp::Slice)) => {
-                self.input.execute(partition, context)?.map_ok(slices).try_flatten().boxed()
+                self.input.execute(partition, context)?.map_ok(stream_slices).try_flatten().boxed()
             }
             Ok(true) => self.input.execute(partition, context)?.boxed(),
             // The error is raised only when a row is requested.
@@ -242,7 +242,7 @@ impl ExecutionPlan for ProgramExec {
             schema: self.schema(),
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let (columns, work) = (self.columns.clone(), self.ops.clone());
+        let (columns, work) = (self.input_slots.clone(), self.ops.clone());
         let end = futures_util::stream::poll_fn(move |_| {
             for work in &work {
                 if let BatchOp::Collect(_, filter) = work {
@@ -268,7 +268,7 @@ impl ExecutionPlan for ProgramExec {
 }
 
 /// Implements [`BatchOp::Slice`]: splits a batch into slices, yielding before each.
-fn slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
+fn stream_slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
     let count = (batch.num_rows() / MIN_SLICE_ROWS).max(1);
     futures_util::stream::iter(0..count).then(move |at| {
         let [start, end] = [at, at + 1].map(|at| batch.num_rows() * at / count);
@@ -308,7 +308,7 @@ impl BatchProcessor {
                 BatchOp::Compute(program) => drop(batch.run(program, rows.clone())?),
                 BatchOp::Arguments { filter, program, args } => {
                     assert!(matches!(rows, Selection::All), "rows are filtered in a node before");
-                    calls.push(run_arguments(&mut batch, filter.as_ref(), program, args)?);
+                    calls.push(compute_aggregate_arguments(&mut batch, filter.as_ref(), program, args)?);
                 }
             }
         }
@@ -316,11 +316,13 @@ impl BatchProcessor {
         let mut arrays = Vec::with_capacity(self.schema.fields().len());
         for output in &self.outputs {
             match *output {
-                OutputColumn::Slot(slot, repr) => arrays.push(compact(batch.array(slot, repr, &rows)?)),
+                OutputColumn::Slot(slot, repr) => {
+                    arrays.push(compact_if_wasteful(batch.get_array(slot, repr, &rows)?))
+                }
                 OutputColumn::Wide(slot) => arrays.push(widened_slot(&batch, slot, &rows)?),
                 OutputColumn::Key { slot, order, descending, nulls_first, keep_null } => {
                     arrays.push(encode_keys(
-                        batch.get(slot, &rows)?,
+                        batch.get_column(slot, &rows)?,
                         count,
                         order,
                         descending,
@@ -353,9 +355,9 @@ pub(crate) fn load_batch<'s>(
 }
 
 /// Computes the arguments of an aggregate call and, if it has a FILTER, whether each row passes it.
-fn run_arguments(
+fn compute_aggregate_arguments(
     batch: &mut Batch<'_>,
-    filter: Option<&Value>,
+    filter: Option<&CompiledValue>,
     program: &Program,
     args: &[(Slot, Repr)],
 ) -> PgResult<Vec<ArrayRef>> {
@@ -369,7 +371,7 @@ fn run_arguments(
     batch.run(program, passing.clone())?;
     let mut arrays = Vec::with_capacity(args.len() + 1);
     for (slot, repr) in args {
-        arrays.push(batch.array(*slot, *repr, &Selection::All)?);
+        arrays.push(batch.get_array(*slot, *repr, &Selection::All)?);
     }
     if filter.is_some() {
         arrays.push(Arc::new(passing.to_mask(batch.rows())));
@@ -378,10 +380,10 @@ fn run_arguments(
 }
 
 fn widened_slot(batch: &Batch<'_>, slot: Slot, rows: &Selection) -> PgResult<ArrayRef> {
-    let column = batch.get(slot, rows)?;
+    let column = batch.get_column(slot, rows)?;
     // A constant NULL has no layout of its own.
     let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(Repr::Int8);
-    Ok(Arc::new(widen(&column.into_array(repr, rows.len(batch.rows()))?)))
+    Ok(Arc::new(widen_to_int64(&column.into_array(repr, rows.len(batch.rows()))?)))
 }
 
 fn encode_keys(

@@ -22,12 +22,15 @@ pub(crate) struct RepeatExec {
     pub is_intersect: bool,
 }
 
-fn repeat_groups(groups: RecordBatch, intersects: bool) -> impl Iterator<Item = Result<RecordBatch>> {
+fn repeat_groups(groups: RecordBatch, is_intersect: bool) -> impl Iterator<Item = Result<RecordBatch>> {
     let [all, right] =
         [2, 1].map(|back| groups.column(groups.num_columns() - back).as_primitive::<Int64Type>().clone());
     let mut rows = (0..groups.num_rows()).flat_map(move |row| {
         let (left, right) = (all.value(row) - right.value(row), right.value(row));
-        iter::repeat_n(row as u32, if intersects { left.min(right) } else { (left - right).max(0) } as usize)
+        iter::repeat_n(
+            row as u32,
+            if is_intersect { left.min(right) } else { (left - right).max(0) } as usize,
+        )
     });
     iter::from_fn(move || {
         let rows: Vec<u32> = rows.by_ref().take(BATCH_ROWS).collect();

@@ -57,7 +57,7 @@ impl Repr {
             types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
             types::ANYENUM => Repr::Enum,
             types::JSON => Repr::Text,
-            _ if is_opaque(type_oid) => Repr::Encoded,
+            _ if lacks_vector_kernels(type_oid) => Repr::Encoded,
             _ => return None,
         })
     }
@@ -115,10 +115,10 @@ impl Repr {
 }
 
 /// Whether a type has a layout but no vectorised kernels, so that every call has to decode each row's value.
-pub(crate) fn is_opaque(type_oid: Oid) -> bool {
+pub(crate) fn lacks_vector_kernels(type_oid: Oid) -> bool {
     use types::*;
     let is_array = |info: &TypeInfo| {
-        info.category == 'A' && builtin_type(info.elem).is_some_and(|elem| elem.array == type_oid)
+        info.category == 'A' && builtin_type(info.elem).is_some_and(|elem| elem.array_type == type_oid)
     };
     matches!(type_oid, JSON | JSONB | JSONPATH | INET | CIDR | MACADDR | MACADDR8 | BIT | VARBIT | PG_LSN)
         || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE)
@@ -191,7 +191,7 @@ impl ColumnBuilder {
             (ColumnBuilder::Numeric(to, scratch), Datum::Numeric(_)) => {
                 scratch.clear();
                 value::encode(datum, scratch)?;
-                decimal::push_stored(to, scratch);
+                decimal::push_heap_encoded(to, scratch);
             }
             (ColumnBuilder::Encoded(to, scratch), datum) => {
                 scratch.clear();
@@ -224,12 +224,12 @@ impl ColumnBuilder {
     /// # Errors
     /// `XX001` if the bytes are corrupt.
     #[inline]
-    pub(crate) fn push_stored(&mut self, values: &mut ValueReader<'_>) -> PgResult<()> {
+    pub(crate) fn push_heap_encoded(&mut self, values: &mut ValueReader<'_>) -> PgResult<()> {
         match self {
             ColumnBuilder::Text(to) => to.append_option(values.read_text()?),
-            ColumnBuilder::Encoded(to, _) => to.append_option(values.read_raw()?),
-            ColumnBuilder::Numeric(to, _) => match values.read_raw()? {
-                Some(stored) => decimal::push_stored(to, stored),
+            ColumnBuilder::Encoded(to, _) => to.append_option(values.next_non_null_bytes()?),
+            ColumnBuilder::Numeric(to, _) => match values.next_non_null_bytes()? {
+                Some(stored) => decimal::push_heap_encoded(to, stored),
                 None => to.append_null(),
             },
             _ => self.push(&values.read()?)?,
@@ -341,7 +341,7 @@ impl<'a> ColumnReader<'a> {
 }
 
 /// Returns an array that repeats one value `rows` times.
-pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRef> {
+pub(crate) fn repeat_value(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRef> {
     if datum.is_null() {
         return Ok(new_null_array(&repr.data_type(), rows));
     }
@@ -356,7 +356,7 @@ pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRe
 }
 
 /// Widens an array of signed integers to 64 bits.
-pub(crate) fn widen(array: &ArrayRef) -> Int64Array {
+pub(crate) fn widen_to_int64(array: &ArrayRef) -> Int64Array {
     match array.data_type() {
         DataType::Int16 => array.as_primitive::<Int16Type>().unary(i64::from),
         DataType::Int32 => array.as_primitive::<Int32Type>().unary(i64::from),

@@ -1,15 +1,15 @@
 //! Reads a table's columns one row group at a time, from the cache or else from heap pages, filling the cache.
 
-use crate::cache::{self, CACHE, ColumnId, FreeTier, MAX_ROW_GROUP_BYTES, ROW_GROUP_BLOCKS, RowGroup};
+use crate::cache::{self, AvailableTier, CACHE, ColumnId, MAX_ROW_GROUP_BYTES, ROW_GROUP_BLOCKS, RowGroup};
 use crate::decode::BlockDecoder;
 use crate::flow::Selection;
 use crate::heap_scan::check_task_interrupts;
 use crate::packed::PackedColumn;
 use crate::row_group_version::{RowGroupVersion, ScanView};
-use crate::splice::{row_mismatch_error, splice};
+use crate::splice::{row_mismatch_error, splice_changed_blocks};
 use crate::work_stealing::PartitionRange;
 use redoubt_access::{Heap, Pushdown};
-use redoubt_buffer::{BlockNo, Count, Lsn};
+use redoubt_buffer::{BlockNo, Lsn, UsageCounter};
 use redoubt_error::PgResult;
 use redoubt_functions::{Env, TupleDesc};
 use redoubt_txn::{Backend, Snapshot};
@@ -22,7 +22,7 @@ pub(crate) struct ScanBatch {
     /// The number of rows in each column, including those that are not selected.
     pub len: usize,
     /// The rows of the batch that the scan returns.
-    pub rows: Selection,
+    pub selected_rows: Selection,
     pub columns: Vec<PackedColumn>,
 }
 
@@ -35,15 +35,15 @@ enum RowSource {
 /// Reads a range of blocks that starts at a row group boundary.
 pub(crate) struct RowGroupReader {
     heap: Arc<Heap>,
-    snapshot: Lsn,
+    snapshot_lsn: Lsn,
     decoder: BlockDecoder,
     /// The columns to read, in attribute order.
-    requested: Arc<[ColumnId]>,
+    requested_columns: Arc<[ColumnId]>,
     /// The blocks of the row groups that the reader has not started to read.
-    blocks: Range<BlockNo>,
+    remaining_blocks: Range<BlockNo>,
     cache_bytes: usize,
     /// Whether rows must be returned in table order.
-    pub in_order: bool,
+    pub preserves_order: bool,
     /// The scan partition's range of row groups, if other partitions may steal work from its end.
     pub range: Option<PartitionRange>,
     /// Whether a cached row group is refreshed as soon as one of its blocks has changed, instead of reading the changed
@@ -53,19 +53,19 @@ pub(crate) struct RowGroupReader {
     /// as long as it rejects all rows.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// The rest of the current row group, to be read after the blocks that the decoder is working on.
-    pending: VecDeque<RowSource>,
-    fill: Option<CacheFill>,
+    pending_sources: VecDeque<RowSource>,
+    cache_fill: Option<CacheFill>,
 }
 
 /// The state of a row group that is being decoded into the cache.
 struct CacheFill {
-    first: BlockNo,
+    first_block: BlockNo,
     view: ScanView,
     /// The row group being built. It starts with the cached columns that are not being decoded.
     row_group: RowGroup,
     /// The cached version of the row group that the new columns are added to, or `None` if a block has changed since
     /// that version.
-    current: Option<Arc<RowGroupVersion>>,
+    existing_version: Option<Arc<RowGroupVersion>>,
     columns: Vec<ColumnId>,
     batch_rows: Vec<usize>,
 }
@@ -74,41 +74,42 @@ impl RowGroupReader {
     pub(crate) fn new(
         heap: Arc<Heap>,
         snapshot: &Snapshot,
-        requested: Arc<[ColumnId]>,
-        blocks: Range<BlockNo>,
+        requested_columns: Arc<[ColumnId]>,
+        remaining_blocks: Range<BlockNo>,
         cache_bytes: usize,
     ) -> Self {
         // A serializable transaction must examine every row version, so it bypasses the cache.
-        let cache_bytes = if snapshot.serializable_reader(heap.table()).is_some() { 0 } else { cache_bytes };
-        snapshot.reveal_all();
-        let (decoder, snapshot) = (BlockDecoder::new(&heap, snapshot, &blocks), snapshot.lsn());
+        let cache_bytes =
+            if snapshot.serializable_reader(heap.table_id()).is_some() { 0 } else { cache_bytes };
+        snapshot.depend_on_included_commits();
+        let (decoder, snapshot_lsn) = (BlockDecoder::new(&heap, snapshot, &remaining_blocks), snapshot.lsn());
         RowGroupReader {
             heap,
-            snapshot,
+            snapshot_lsn,
             decoder,
-            requested,
-            blocks,
+            requested_columns,
+            remaining_blocks,
             cache_bytes,
-            in_order: false,
+            preserves_order: false,
             range: None,
             pushdown: None,
             always_refresh: false,
-            pending: VecDeque::new(),
-            fill: None,
+            pending_sources: VecDeque::new(),
+            cache_fill: None,
         }
     }
 
     pub(crate) fn next(&mut self) -> PgResult<Option<ScanBatch>> {
         loop {
-            let piece = match self.decode()? {
+            let piece = match self.decode_next_batch()? {
                 Some(piece) => piece,
-                None => match self.pending.pop_front() {
+                None => match self.pending_sources.pop_front() {
                     Some(RowSource::Cached(piece)) => piece,
                     Some(RowSource::Pages(blocks)) => {
                         self.decoder.start(blocks, None);
                         continue;
                     }
-                    None if self.blocks.is_empty() => return Ok(None),
+                    None if self.remaining_blocks.is_empty() => return Ok(None),
                     None if self.range.as_ref().is_some_and(|run| !run.reserve_next()) => return Ok(None),
                     None => {
                         self.begin_row_group()?;
@@ -116,15 +117,17 @@ impl RowGroupReader {
                     }
                 },
             };
-            self.heap.reads().record(Count::Returned, piece.rows.len(piece.len) as u64);
+            self.heap
+                .read_stats()
+                .record(UsageCounter::RowsReturned, piece.selected_rows.len(piece.len) as u64);
             return Ok(Some(piece));
         }
     }
 
     fn begin_row_group(&mut self) -> PgResult<()> {
-        let first = self.blocks.start;
-        let blocks = first..self.blocks.end.min(first.saturating_add(ROW_GROUP_BLOCKS));
-        self.blocks.start = blocks.end;
+        let first = self.remaining_blocks.start;
+        let blocks = first..self.remaining_blocks.end.min(first.saturating_add(ROW_GROUP_BLOCKS));
+        self.remaining_blocks.start = blocks.end;
         if self.cache_bytes > 0 {
             let hit = self.consult_cache(blocks.clone())?;
             CACHE.lock().record_scan(&self.heap, hit.unwrap_or(0), blocks.len() - hit.unwrap_or(0));
@@ -132,7 +135,7 @@ impl RowGroupReader {
                 return Ok(());
             }
         }
-        let pushdown = self.pushdown.as_ref().filter(|_| self.fill.is_none());
+        let pushdown = self.pushdown.as_ref().filter(|_| self.cache_fill.is_none());
         pushdown.map_or(Ok(()), |(_, backend)| check_task_interrupts(backend))?;
         self.decoder.start(blocks.collect(), pushdown.map(|(pushdown, _)| pushdown));
         Ok(())
@@ -141,51 +144,76 @@ impl RowGroupReader {
     /// Looks up a row group in the column cache, and queues the sources of its rows. Returns the number of blocks
     /// served from the cache, or `None` if all blocks must be read from heap pages.
     fn consult_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
-        let first = blocks.start;
-        let view = ScanView { snapshot: self.snapshot, changed_at: self.heap.last_changes(blocks.clone())? };
-        let (held, room) = CACHE.lock().get(&self.heap, first, self.cache_bytes);
-        let held = held.unwrap_or_default().load_from_file(&self.requested);
-        if room == FreeTier::Memory && self.requested.iter().any(|id| held.file_columns.contains_key(id)) {
-            cache::store_row_group(&self.heap, first, (*held).clone(), self.cache_bytes);
+        let first_block = blocks.start;
+        let view = ScanView {
+            snapshot_lsn: self.snapshot_lsn,
+            block_change_lsns: self.heap.last_change_lsns(blocks.clone())?,
+        };
+        let (held, room) = CACHE.lock().get(&self.heap, first_block, self.cache_bytes);
+        let held = held.unwrap_or_default().load_from_file(&self.requested_columns);
+        if room == AvailableTier::Memory
+            && self.requested_columns.iter().any(|id| held.file_columns.contains_key(id))
+        {
+            cache::store_row_group(&self.heap, first_block, (*held).clone(), self.cache_bytes);
         }
-        let has_columns =
-            !held.latest.blocks.is_empty() && self.requested.iter().all(|id| held.columns.contains_key(id));
-        if has_columns && let Some(version) = held.common_version(&self.requested) {
-            let changed = version.count_changed(&view);
+        let has_columns = !held.latest_version.blocks.is_empty()
+            && self.requested_columns.iter().all(|id| held.columns.contains_key(id));
+        if has_columns && let Some(version) = held.common_version(&self.requested_columns) {
+            let changed = version.count_changed_blocks(&view);
             if changed == 0 {
-                self.pending.extend(cached_batches(&held, version, &self.requested, |_| true));
+                self.pending_sources
+                    .extend(cached_batches(&held, version, &self.requested_columns, |_| true));
                 return Ok(Some(blocks.len()));
             }
-            if !self.always_refresh && version.is_worth_patching(changed, self.requested.len()) {
+            if !self.always_refresh && version.should_defer_refresh(changed, self.requested_columns.len()) {
                 let hit = (0..blocks.len()).filter(|at| version.is_block_valid(*at, &view)).count();
                 if hit > 0 {
-                    self.queue_patched_read(&held, version, blocks, |at| version.is_block_valid(at, &view));
+                    self.queue_partly_cached_read(&held, version, blocks, |at| {
+                        version.is_block_valid(at, &view)
+                    });
                 }
                 return Ok((hit > 0).then_some(hit));
             }
         }
         if has_columns
-            && let Some((stretch, hit)) = splice(&held, &self.requested, (first, &view), &mut self.decoder)?
+            && let Some((stretch, hit)) = splice_changed_blocks(
+                &held,
+                &self.requested_columns,
+                (first_block, &view),
+                &mut self.decoder,
+            )?
         {
-            self.pending.extend(cached_batches(&stretch, &stretch.latest, &self.requested, |_| true));
+            self.pending_sources.extend(cached_batches(
+                &stretch,
+                &stretch.latest_version,
+                &self.requested_columns,
+                |_| true,
+            ));
             if stretch.bytes() <= MAX_ROW_GROUP_BYTES {
-                cache::store_row_group(&self.heap, first, stretch, self.cache_bytes);
+                cache::store_row_group(&self.heap, first_block, stretch, self.cache_bytes);
             }
             return Ok(Some(hit));
         }
-        if room != FreeTier::None && !has_columns {
-            let (current, columns) = held.stale_columns(&self.requested, &view);
+        if room != AvailableTier::None && !has_columns {
+            let (existing_version, columns) = held.stale_columns(&self.requested_columns, &view);
             let row_group = held.without_columns(&columns, &view);
-            self.fill = Some(CacheFill { first, view, row_group, current, columns, batch_rows: Vec::new() });
+            self.cache_fill = Some(CacheFill {
+                first_block,
+                view,
+                row_group,
+                existing_version,
+                columns,
+                batch_rows: Vec::new(),
+            });
         }
         Ok(None)
     }
 
     /// Queues the reads for a row group that has partly changed: the valid blocks from the cache, and the others from
     /// heap pages. If row order matters, it alternates between the two to keep table order.
-    fn queue_patched_read(
+    fn queue_partly_cached_read(
         &mut self,
-        held: &RowGroup,
+        cached: &RowGroup,
         version: &RowGroupVersion,
         blocks: Range<BlockNo>,
         is_valid: impl Fn(usize) -> bool,
@@ -193,49 +221,58 @@ impl RowGroupReader {
         let mut start = 0;
         while start < blocks.len() {
             let next_valid = (start + 1..blocks.len()).find(|at| is_valid(*at) && !is_valid(at - 1));
-            let turn = start..next_valid.filter(|_| self.in_order).unwrap_or(blocks.len());
-            self.pending.extend(cached_batches(held, version, &self.requested, |at| {
+            let turn = start..next_valid.filter(|_| self.preserves_order).unwrap_or(blocks.len());
+            self.pending_sources.extend(cached_batches(cached, version, &self.requested_columns, |at| {
                 turn.contains(&at) && is_valid(at)
             }));
             let changed = turn.clone().filter(|at| !is_valid(*at)).map(|at| blocks.start + at as BlockNo);
-            self.pending.push_back(RowSource::Pages(changed.collect()));
+            self.pending_sources.push_back(RowSource::Pages(changed.collect()));
             start = turn.end;
         }
     }
 
-    fn decode(&mut self) -> PgResult<Option<ScanBatch>> {
-        let Some(mut filling) = self.fill.take() else {
-            let (len, arrays) = self.decoder.next_batch(&self.requested, None)?;
+    fn decode_next_batch(&mut self) -> PgResult<Option<ScanBatch>> {
+        let Some(mut filling) = self.cache_fill.take() else {
+            let (len, arrays) = self.decoder.next_batch(&self.requested_columns, None)?;
             let columns = self
-                .requested
+                .requested_columns
                 .iter()
                 .zip(arrays)
                 .map(|(id, array)| PackedColumn::plain(id.repr, array))
                 .collect();
-            return Ok((len > 0).then_some(ScanBatch { len, rows: Selection::All, columns }));
+            return Ok((len > 0).then_some(ScanBatch { len, selected_rows: Selection::All, columns }));
         };
-        let CacheFill { row_group, current, columns, batch_rows, view, .. } = &mut filling;
+        let CacheFill { row_group, existing_version, columns, batch_rows, view, .. } = &mut filling;
         let batch = batch_rows.len();
-        let known_rows = current.as_ref().map(|current| current.batch_rows.get(batch).copied().unwrap_or(0));
+        let known_rows =
+            existing_version.as_ref().map(|current| current.batch_rows.get(batch).copied().unwrap_or(0));
         let (len, arrays) = self.decoder.next_batch(columns, known_rows)?;
         if known_rows.is_some_and(|known| known != len) {
             return Err(row_mismatch_error());
         }
         if len == 0 {
-            let blocks =
-                self.decoder.block_info().iter().enumerate().map(|(at, met)| view.decoded_block(at, *met));
+            let blocks = self
+                .decoder
+                .block_info()
+                .iter()
+                .enumerate()
+                .map(|(at, met)| view.describe_decoded_block(at, *met));
             let new = || Arc::new(RowGroupVersion::new(blocks.collect(), std::mem::take(batch_rows)));
             columns.iter().for_each(|id| _ = row_group.columns.entry(id.clone()).or_default());
-            row_group.publish(columns, current.take().unwrap_or_else(new));
-            cache::store_row_group(&self.heap, filling.first, filling.row_group, self.cache_bytes);
+            row_group.set_column_versions(columns, existing_version.take().unwrap_or_else(new));
+            cache::store_row_group(&self.heap, filling.first_block, filling.row_group, self.cache_bytes);
             return Ok(None);
         }
         batch_rows.push(len);
         for (id, array) in columns.iter().zip(arrays) {
             row_group.columns.entry(id.clone()).or_default().push(PackedColumn::new(id.repr, array));
         }
-        let piece = ScanBatch { len, rows: Selection::All, columns: row_group.batch(&self.requested, batch) };
-        self.fill = (row_group.bytes() <= MAX_ROW_GROUP_BYTES).then_some(filling);
+        let piece = ScanBatch {
+            len,
+            selected_rows: Selection::All,
+            columns: row_group.batch_columns(&self.requested_columns, batch),
+        };
+        self.cache_fill = (row_group.bytes() <= MAX_ROW_GROUP_BYTES).then_some(filling);
         Ok(Some(piece))
     }
 }
@@ -255,11 +292,16 @@ fn cached_batches(
     let mut end = 0;
     let piece = |(batch, &len): (usize, &usize)| {
         end += len;
-        let rows = chosen
+        let selected_rows = chosen
             .as_ref()
             .map_or(Selection::All, |chosen| Selection::All.filter(&chosen.slice(end - len, len)));
-        (rows.len(len) > 0)
-            .then(|| RowSource::Cached(ScanBatch { len, rows, columns: row_group.batch(requested, batch) }))
+        (selected_rows.len(len) > 0).then(|| {
+            RowSource::Cached(ScanBatch {
+                len,
+                selected_rows,
+                columns: row_group.batch_columns(requested, batch),
+            })
+        })
     };
     version.batch_rows.iter().enumerate().filter_map(piece).collect()
 }
@@ -275,7 +317,7 @@ pub fn prewarm(
     snapshot: &Snapshot,
     cache_bytes: usize,
 ) -> PgResult<BlockNo> {
-    let requested = ColumnId::all_supported(desc, env)?.into();
+    let requested = ColumnId::for_supported_columns(desc, env)?.into();
     let blocks = heap.nblocks();
     let mut reader = RowGroupReader::new(heap, snapshot, requested, 0..blocks, cache_bytes);
     reader.always_refresh = true;
@@ -297,19 +339,22 @@ pub fn refresh_cached_columns(
     cache_bytes: usize,
     is_idle: impl Fn() -> bool,
 ) -> PgResult<()> {
-    let (all, end, mut last_wanted) = (ColumnId::all_supported(desc, env)?, heap.nblocks(), None);
+    let (all, end, mut last_wanted) = (ColumnId::for_supported_columns(desc, env)?, heap.nblocks(), None);
     for first in (0..end).step_by(ROW_GROUP_BLOCKS as usize).filter(|_| is_idle()) {
         redoubt_functions::interrupts::check()?;
-        let (held, FreeTier::Memory) = CACHE.lock().peek(heap, first, cache_bytes) else { break };
+        let (held, AvailableTier::Memory) = CACHE.lock().peek(heap, first, cache_bytes) else { break };
         if let Some(held) = &held {
             last_wanted =
                 Some(all.iter().filter(|id| held.columns.contains_key(*id)).cloned().collect::<Arc<[_]>>());
         }
         let Some(requested) = last_wanted.clone() else { continue };
         let blocks = first..end.min(first.saturating_add(ROW_GROUP_BLOCKS));
-        let view = ScanView { snapshot: snapshot.lsn(), changed_at: heap.last_changes(blocks.clone())? };
+        let view = ScanView {
+            snapshot_lsn: snapshot.lsn(),
+            block_change_lsns: heap.last_change_lsns(blocks.clone())?,
+        };
         if held.is_some_and(|held| {
-            held.common_version(&requested).is_some_and(|version| version.count_changed(&view) == 0)
+            held.common_version(&requested).is_some_and(|version| version.count_changed_blocks(&view) == 0)
         }) {
             continue;
         }
@@ -318,8 +363,8 @@ pub fn refresh_cached_columns(
         row_group.always_refresh = true;
         row_group.consult_cache(blocks.clone())?;
         row_group.decoder.start(blocks.collect(), None);
-        while row_group.fill.is_some() {
-            row_group.decode()?;
+        while row_group.cache_fill.is_some() {
+            row_group.decode_next_batch()?;
         }
     }
     Ok(())

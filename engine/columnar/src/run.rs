@@ -55,7 +55,7 @@ const STACK_BYTES: usize = 16 << 20;
 
 /// The DataFusion executor, configured for one session.
 #[derive(Clone)]
-pub struct DataFusion {
+pub struct DataFusionExecutor {
     /// The memory limit for a statement's sorts, hash tables and groups, in bytes. Beyond it, operators that can spill
     /// write to disk.
     pub memory_bytes: usize,
@@ -64,7 +64,7 @@ pub struct DataFusion {
     /// Provides the temporary files to spill to.
     pub spill_space: WorkLimits,
     /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
-    pub forced: bool,
+    pub is_forced: bool,
     /// The settings for distributed queries, if the cluster has readers.
     pub distribution: Option<DistributionOptions>,
 }
@@ -76,8 +76,8 @@ pub(crate) fn thread_count() -> usize {
 
 pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    static STARTING: std::sync::Mutex<()> = std::sync::Mutex::new(());
-    let _turn = RUNTIME.get().is_none().then(|| STARTING.lock());
+    static RUNTIME_INIT_LOCK: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _turn = RUNTIME.get().is_none().then(|| RUNTIME_INIT_LOCK.lock());
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
     }
@@ -113,7 +113,7 @@ pub(crate) fn new_runtime_env(memory_bytes: usize, work: WorkLimits) -> PgResult
         .map_err(|error| from_datafusion(&error))
 }
 
-pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
+pub(crate) fn configure_session(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
     let mut config = config.with_batch_size(BATCH_ROWS).with_target_partitions(thread_count());
     // Repartitioning threads deadlock if a batch is spilled to an open file other than the one being read.
     config.options_mut().execution.max_spill_file_size_bytes =
@@ -124,10 +124,10 @@ pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionCo
     config
 }
 
-impl DataFusion {
+impl DataFusionExecutor {
     fn task_context(&self) -> PgResult<TaskContext> {
         let env = new_runtime_env(self.memory_bytes, self.spill_space.clone())?;
-        let config = configure(SessionConfig::new(), self.memory_bytes);
+        let config = configure_session(SessionConfig::new(), self.memory_bytes);
         let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
         Ok(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env))
     }
@@ -138,7 +138,7 @@ impl DataFusion {
         (plan, node): (&Arc<Plan>, NodeId),
         ctx: &ExecContext<'_>,
         eval_context: &Arc<EvalContext>,
-        team: Option<&ReaderSet>,
+        reader_set: Option<&ReaderSet>,
         supplier: RowSupplier<'_>,
     ) -> PgResult<RunningSubtree> {
         let backend = ctx.storage.txn.backend().clone();
@@ -159,38 +159,42 @@ impl DataFusion {
             })
         };
         // A plan shows where rows must be merged only if it has several partitions.
-        let partitions = thread_count().max(1 + usize::from(team.is_some()));
+        let partitions = thread_count().max(1 + usize::from(reader_set.is_some()));
         let mut translator = Translator::new(eval_context, Some(backend.clone()), Some(&open), partitions);
-        translator.reader_set = team;
+        translator.reader_set = reader_set;
         let built = match translator.translate(node) {
             Ok(built) => built,
             Err(Untranslatable(what)) => {
-                return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
+                return Err(translator
+                    .open_error
+                    .take()
+                    .unwrap_or_else(|| crate::choose::unsupported_error(&what)));
             }
         };
         let of_session = translator.session_requests.evaluate(ctx.env, eval_context)?;
         eval_context.session_values.get_or_init(|| of_session);
         let subquery_stats = self.run_subqueries(plan, &translator.subqueries, ctx, eval_context)?;
         let cut = translator.reader_set.map_or(Ok(None), |team| team.split_into_stages(&built.exec));
-        let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
+        let cut = reader_set.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(MAX_QUEUED_BATCHES), self.task_context()?);
-        translator.supplied.values().try_for_each(|rows| rows.fill(supplier, &context))?;
+        translator.row_executor_inputs.values().try_for_each(|rows| rows.fill(supplier, &context))?;
         let interrupts = tasks::SubtreeInterrupts::new(backend.clone());
         let delegation = redoubt_functions::interrupts::WorkerContext::new(interrupts.clone());
         let task = match &cut {
-            None => runtime()?
-                .spawn(delegation.task(execute_plan(ready(Ok((built.exec, Arc::new(context)))), sender))),
+            None => runtime()?.spawn(
+                delegation.wrap_future(execute_plan(ready(Ok((built.exec, Arc::new(context)))), sender)),
+            ),
             Some((team, exec)) => {
                 let snapshot = (ctx.storage.snapshot.clone(), SnapshotGuard::new(&snapshot_users));
                 let prepared = team.prepare((exec.clone(), &context), self, eval_context, snapshot);
-                runtime()?.spawn(delegation.task(execute_plan(prepared, sender)))
+                runtime()?.spawn(delegation.wrap_future(execute_plan(prepared, sender)))
             }
         };
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
         Ok(RunningSubtree {
             pushdowns: pushdowns.take(),
             columns: built.columns,
-            nodes: std::mem::take(&mut translator.translated),
+            nodes: std::mem::take(&mut translator.translated_nodes),
             subquery_stats,
             reader_set: cut.map(|(team, _)| team.clone()),
             backend,
@@ -199,7 +203,7 @@ impl DataFusion {
             task: Some(task),
             snapshot_users: snapshot_users.clone(),
             batch: None,
-            row: 0,
+            next_row_index: 0,
             pending_error: None,
             evaluates_eagerly: translator.evaluates_eagerly,
         })
@@ -222,11 +226,11 @@ impl DataFusion {
             let reading = SubqueryReader {
                 rows: &mut *rows,
                 frame: eval_context.frame.clone(),
-                memory_bytes: self.memory_bytes,
+                memory_left_bytes: self.memory_bytes,
             };
             match SubqueryResult::from_rows(subplan, reading) {
                 Err(error) if can_stop_early(&subplan.kind) && is_data_dependent(&error) => {
-                    return Err(crate::choose::unsupported(
+                    return Err(crate::choose::unsupported_error(
                         "a subquery that fails in a row that may not be needed",
                     )
                     .detail(error.message()));
@@ -252,7 +256,7 @@ fn is_data_dependent(error: &PgError) -> bool {
     )
 }
 
-impl Offload for DataFusion {
+impl Offload for DataFusionExecutor {
     fn start(
         &self,
         plan: &Arc<Plan>,
@@ -267,18 +271,18 @@ impl Offload for DataFusion {
         let reader_set =
             self.distribution.as_ref().and_then(|distribution| ReaderSet::choose(distribution, ctx));
         let mut running = self.launch((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
-        if let Some(error) = running.early_reader_failure() {
+        if let Some(error) = running.check_readers_until_first_row() {
             tracing::warn!(cause = error.fields().detail, "retrying a query without the readers");
             metrics::counter!("redoubt_datafusion_retries_total").increment(1);
             drop(running);
             running = self.launch((plan, node), ctx, &eval_context, None, supplier)?;
         }
-        if running.evaluates_eagerly && !self.forced {
-            running.pending_error = running.has_row().err();
+        if running.evaluates_eagerly && !self.is_forced {
+            running.pending_error = running.ensure_row_available().err();
             if let Some(error) =
                 running.pending_error.take_if(|error| error.class() == ErrorClass::DataException)
             {
-                return Err(crate::choose::unsupported("an error in a value that may not be needed")
+                return Err(crate::choose::unsupported_error("an error in a value that may not be needed")
                     .detail(error.message()));
             }
         }
@@ -289,7 +293,7 @@ impl Offload for DataFusion {
     /// because sizes were only estimated and the row executor can spill. The other is an unsupported subquery, because
     /// that may become apparent only from the subquery's rows.
     fn allows_fallback(&self, error: &PgError) -> bool {
-        !self.forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
+        !self.is_forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
 }
 
@@ -332,7 +336,7 @@ struct RunningSubtree {
     task: Option<JoinHandle<()>>,
     snapshot_users: Arc<SnapshotUsers>,
     batch: Option<RecordBatch>,
-    row: usize,
+    next_row_index: usize,
     /// An error that occurred before a row was requested. The next fetch reports it.
     pending_error: Option<PgError>,
     /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
@@ -342,7 +346,7 @@ struct RunningSubtree {
 
 impl Drop for RunningSubtree {
     fn drop(&mut self) {
-        self.interrupts.end();
+        self.interrupts.stop_tasks();
         self.task.iter().for_each(JoinHandle::abort);
         // Queued batches and the plan itself also hold the snapshot.
         self.batches.close();
@@ -352,21 +356,21 @@ impl Drop for RunningSubtree {
 }
 
 /// Returns the error for a distributed query that failed because of its readers.
-fn reader_failure(cause: &str) -> PgError {
+fn reader_failure_error(cause: &str) -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not finish the query on the readers").detail(cause)
 }
 
 impl RunningSubtree {
     /// Waits for the first row of a distributed subtree. Returns the error if the readers fail before producing it.
-    fn early_reader_failure(&mut self) -> Option<PgError> {
+    fn check_readers_until_first_row(&mut self) -> Option<PgError> {
         self.reader_set.as_ref()?;
-        self.pending_error = self.has_row().err();
+        self.pending_error = self.ensure_row_available().err();
         self.pending_error.take_if(|error| error.code() == code::T_R_SERIALIZATION_FAILURE)
     }
 
-    fn has_row(&mut self) -> PgResult<bool> {
-        while self.batch.as_ref().is_none_or(|batch| self.row >= batch.num_rows()) {
-            self.row = 0;
+    fn ensure_row_available(&mut self) -> PgResult<bool> {
+        while self.batch.as_ref().is_none_or(|batch| self.next_row_index >= batch.num_rows()) {
+            self.next_row_index = 0;
             self.batch = self.pending_error.take().map_or_else(|| self.next_batch(), Err)?;
             if self.batch.is_none() {
                 return Ok(false);
@@ -387,7 +391,7 @@ impl RunningSubtree {
             self.snapshot_users.collect_usage();
             match waited {
                 Err(_) if self.reader_set.as_ref().is_none_or(ReaderSet::all_alive) => continue,
-                Err(_) => return Err(reader_failure("A reader has stopped or does not answer.")),
+                Err(_) => return Err(reader_failure_error("A reader has stopped or does not answer.")),
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),
                 Ok(Some(Err(error))) => {
                     // Prefer the session's own interrupt, which gives the cause: a cancel, a timeout or a closed
@@ -407,7 +411,7 @@ impl RunningSubtree {
                     return Err(if is_own || self.reader_set.is_none() {
                         error
                     } else {
-                        reader_failure(error.message())
+                        reader_failure_error(error.message())
                     });
                 }
                 Ok(None) => return self.join_task(),
@@ -427,16 +431,16 @@ impl RunningSubtree {
 
 impl OffloadedRows for RunningSubtree {
     fn next(&mut self, frame: &mut [Datum]) -> PgResult<bool> {
-        if !self.has_row()? {
+        if !self.ensure_row_available()? {
             return Ok(false);
         }
         let batch = self.batch.as_ref().expect("a batch with a row left");
         for (column, array) in self.columns.iter().zip(batch.columns()) {
             if let Some((slot, repr)) = column {
-                frame[slot.index()] = ColumnReader::new(*repr, array).get(self.row)?;
+                frame[slot.index()] = ColumnReader::new(*repr, array).get(self.next_row_index)?;
             }
         }
-        self.row += 1;
+        self.next_row_index += 1;
         Ok(true)
     }
 
@@ -444,14 +448,15 @@ impl OffloadedRows for RunningSubtree {
         self.subquery_stats.iter().for_each(|(id, stats)| tell(*id, *stats));
         if let Some(reader_set) = &self.reader_set {
             for (at, (id, _)) in self.nodes.iter().rev().enumerate() {
-                let detail = (at == 0).then_some(NodeDetail::Readers(reader_set.readers.len() as u64));
-                tell(*id, NodeStats { detail, ..reader_set.stats(*id) });
+                let detail =
+                    (at == 0).then_some(NodeDetail::ParallelReaders(reader_set.reader_ids.len() as u64));
+                tell(*id, NodeStats { detail, ..reader_set.node_stats(*id) });
             }
             return;
         }
         for (id, exec) in &self.nodes {
             let rows = exec.metrics().and_then(|metrics| metrics.output_rows()).unwrap_or(0) as u64;
-            let total_ms = compute_ms(exec);
+            let total_ms = total_compute_time_ms(exec);
             let detail = self.pushdowns.get(id).and_then(pushdown_detail);
             tell(
                 *id,
@@ -462,7 +467,7 @@ impl OffloadedRows for RunningSubtree {
 }
 
 /// Returns the compute time of a node and its descendants in milliseconds, summed over all threads.
-fn compute_ms(exec: &Arc<dyn ExecutionPlan>) -> f64 {
+fn total_compute_time_ms(exec: &Arc<dyn ExecutionPlan>) -> f64 {
     let own: usize = exec.metrics().map_or(0, |metrics| {
         let times = metrics.iter().filter_map(|metric| match metric.value() {
             MetricValue::ElapsedCompute(time) => Some(time.value()),
@@ -470,5 +475,5 @@ fn compute_ms(exec: &Arc<dyn ExecutionPlan>) -> f64 {
         });
         times.sum()
     });
-    own as f64 / 1e6 + exec.children().into_iter().map(compute_ms).sum::<f64>()
+    own as f64 / 1e6 + exec.children().into_iter().map(total_compute_time_ms).sum::<f64>()
 }

@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, io};
 use redoubt_plan::Slot;
-use redoubt_plan::program::SiteId;
+use redoubt_plan::program::CallSiteId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct SessionRequests {
     /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.
-    pub calls: Vec<(ScalarFn, SiteId, Vec<Slot>)>,
+    pub calls: Vec<(ScalarFn, CallSiteId, Vec<Slot>)>,
     /// The enum types that are cast to or from text.
-    pub enums: BTreeSet<Oid>,
+    pub enum_types: BTreeSet<Oid>,
 }
 
 #[derive(Default)]
 pub(crate) struct SessionValues {
     /// The results of the calls, keyed by call site.
-    results: HashMap<u32, PgResult<Datum>>,
+    call_results: HashMap<u32, PgResult<Datum>>,
     enums: HashMap<Oid, EnumLabels>,
 }
 
@@ -32,7 +32,7 @@ struct EnumLabels {
     type_name: String,
     labels_by_oid: HashMap<Oid, Arc<str>>,
     /// The enum values by label. An uncommitted label maps to an error, since it cannot be used yet.
-    members: HashMap<Arc<str>, PgResult<Datum>>,
+    values_by_label: HashMap<Arc<str>, PgResult<Datum>>,
 }
 
 impl SessionRequests {
@@ -40,22 +40,22 @@ impl SessionRequests {
         let mut values = SessionValues::default();
         for (function, site, args) in &self.calls {
             let args: Vec<_> = args.iter().map(|slot| eval_context.frame[slot.index()].clone()).collect();
-            let proc_oid = eval_context.code.call_sites[site.0 as usize].proc_oid;
-            let context = CallContext { env, function: proc_oid, ..eval_context.call_context(*site) };
+            let proc_oid = eval_context.program_metadata.call_sites[site.0 as usize].proc_oid;
+            let context = CallContext { env, function_oid: proc_oid, ..eval_context.call_context(*site) };
             let result =
                 if args.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, &args) };
-            values.results.insert(site.0, defer_error(result)?);
+            values.call_results.insert(site.0, defer_error(result)?);
         }
-        for &type_oid in &self.enums {
-            let (mut labels_by_oid, mut members) = (HashMap::new(), HashMap::new());
+        for &type_oid in &self.enum_types {
+            let (mut labels_by_oid, mut values_by_label) = (HashMap::new(), HashMap::new());
             for member in env.enum_members(type_oid)? {
                 let label: Arc<str> = io::output_string(&Datum::Enum(member), type_oid, env)?.into();
-                members.insert(label.clone(), defer_error(io::input(type_oid, -1, &label, env))?);
+                values_by_label.insert(label.clone(), defer_error(io::input(type_oid, -1, &label, env))?);
                 labels_by_oid.insert(member.oid, label);
             }
             values.enums.insert(
                 type_oid,
-                EnumLabels { type_name: env.type_name(type_oid, -1)?, labels_by_oid, members },
+                EnumLabels { type_name: env.type_name(type_oid, -1)?, labels_by_oid, values_by_label },
             );
         }
         Ok(values)
@@ -81,12 +81,12 @@ fn defer_error(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
 
 impl EvalContext {
     /// Returns the result of a call, if the session evaluated it in advance.
-    pub(crate) fn session_result(&self, site: SiteId) -> Option<PgResult<Datum>> {
-        self.session_values.get()?.results.get(&site.0).cloned()
+    pub(crate) fn precomputed_call_result(&self, site: CallSiteId) -> Option<PgResult<Datum>> {
+        self.session_values.get()?.call_results.get(&site.0).cloned()
     }
 
     pub(crate) fn is_enum(&self, type_oid: Oid) -> bool {
-        self.labels(type_oid).is_some()
+        self.enum_labels(type_oid).is_some()
     }
 
     /// Casts a value through its text form.
@@ -96,21 +96,22 @@ impl EvalContext {
         from: Oid,
         (to, typmod): (Oid, i32),
     ) -> PgResult<Datum> {
-        let text = match (value, self.labels(from)) {
+        let text = match (value, self.enum_labels(from)) {
             (Datum::Null, _) => return Ok(Datum::Null),
-            (Datum::Enum(member), Some(labels)) => labels.label(member.oid)?,
+            (Datum::Enum(member), Some(labels)) => labels.label_for_oid(member.oid)?,
             _ => &io::output_string(value, from, &self.env)?,
         };
-        self.labels(to).map_or_else(|| io::input(to, typmod, text, &self.env), |labels| labels.member(text))
+        self.enum_labels(to)
+            .map_or_else(|| io::input(to, typmod, text, &self.env), |labels| labels.value_for_label(text))
     }
 
-    fn labels(&self, type_oid: Oid) -> Option<&EnumLabels> {
+    fn enum_labels(&self, type_oid: Oid) -> Option<&EnumLabels> {
         self.session_values.get()?.enums.get(&type_oid)
     }
 }
 
 impl EnumLabels {
-    fn label(&self, member: Oid) -> PgResult<&str> {
+    fn label_for_oid(&self, member: Oid) -> PgResult<&str> {
         self.labels_by_oid.get(&member).map(|label| &**label).ok_or_else(|| {
             PgError::new(
                 code::INVALID_BINARY_REPRESENTATION,
@@ -119,8 +120,8 @@ impl EnumLabels {
         })
     }
 
-    fn member(&self, label: &str) -> PgResult<Datum> {
-        self.members.get(label).cloned().unwrap_or_else(|| {
+    fn value_for_label(&self, label: &str) -> PgResult<Datum> {
+        self.values_by_label.get(label).cloned().unwrap_or_else(|| {
             let message = format!("invalid input value for enum {}: \"{label}\"", self.type_name);
             Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message))
         })

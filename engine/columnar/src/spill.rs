@@ -24,7 +24,7 @@ struct SpillBlockStore {
     spill_space: WorkLimits,
     /// The file and its number of blocks. It is created when the first block is allocated.
     file: RwLock<Option<(TempFile, u64)>>,
-    free: Mutex<Vec<u64>>,
+    free_blocks: Mutex<Vec<u64>>,
 }
 
 /// One spill file, which may be read while it is still being written.
@@ -36,7 +36,7 @@ struct SpillFileBlocks {
     block_numbers: Vec<u64>,
     /// The bytes after the last written block, buffered until the block is full or the file is finished.
     tail: Vec<u8>,
-    bytes: usize,
+    total_bytes: usize,
 }
 
 impl SpillFileFactory {
@@ -44,27 +44,31 @@ impl SpillFileFactory {
         SpillFileFactory(Arc::new(SpillBlockStore {
             spill_space,
             file: RwLock::default(),
-            free: Mutex::default(),
+            free_blocks: Mutex::default(),
         }))
     }
 }
 
 impl TempFileFactory for SpillFileFactory {
     fn create_temp_file(&self, _description: &str) -> Result<Arc<dyn SpillFile>> {
-        let blocks =
-            SpillFileBlocks { store: self.0.clone(), block_numbers: Vec::new(), tail: Vec::new(), bytes: 0 };
+        let blocks = SpillFileBlocks {
+            store: self.0.clone(),
+            block_numbers: Vec::new(),
+            tail: Vec::new(),
+            total_bytes: 0,
+        };
         Ok(Arc::new(SpillFileHandle(Arc::new(Mutex::new(blocks)))))
     }
 }
 
 impl SpillFile for SpillFileHandle {
     fn size(&self) -> Option<u64> {
-        Some(self.0.lock().bytes as u64)
+        Some(self.0.lock().total_bytes as u64)
     }
 
     fn read_stream(&self) -> Result<Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>> {
         let (spill, mut at) = (self.clone(), 0);
-        let next = move || match spill.0.lock().rest_of_block(at) {
+        let next = move || match spill.0.lock().read_to_block_end(at) {
             Ok(bytes) if bytes.is_empty() => None,
             read => Some(read.inspect(|bytes| at += bytes.len()).map_err(to_datafusion)),
         };
@@ -98,7 +102,7 @@ impl SpillWriter for SpillFileHandle {
 
 impl SpillBlockStore {
     fn allocate(&self) -> PgResult<u64> {
-        if let Some(number) = self.free.lock().pop() {
+        if let Some(number) = self.free_blocks.lock().pop() {
             return Ok(number);
         }
         let mut file = self.file.write();
@@ -106,7 +110,7 @@ impl SpillBlockStore {
             Some(file) => file,
             none => none.insert((self.spill_space.make_file(BLOCK_BYTES)?, 0)),
         };
-        file.extend(BLOCK_BYTES as u64)?;
+        file.account_for_growth(BLOCK_BYTES as u64)?;
         *count += 1;
         Ok(*count - 1)
     }
@@ -124,7 +128,7 @@ impl SpillFileBlocks {
         }
         let taken = bytes.len().min(BLOCK_BYTES - self.tail.len());
         self.tail.extend_from_slice(&bytes[..taken]);
-        self.bytes += taken;
+        self.total_bytes += taken;
         Ok(taken)
     }
 
@@ -138,12 +142,12 @@ impl SpillFileBlocks {
         Ok(())
     }
 
-    fn rest_of_block(&self, at: usize) -> PgResult<Bytes> {
+    fn read_to_block_end(&self, at: usize) -> PgResult<Bytes> {
         let (start, within) = (at - at % BLOCK_BYTES, at % BLOCK_BYTES);
         let Some(&number) = self.block_numbers.get(at / BLOCK_BYTES) else {
             return Ok(Bytes::copy_from_slice(&self.tail[at - self.block_numbers.len() * BLOCK_BYTES..]));
         };
-        let mut block = vec![0; BLOCK_BYTES.min(self.bytes - start)];
+        let mut block = vec![0; BLOCK_BYTES.min(self.total_bytes - start)];
         self.store.with_file(|file| file.read(number, &mut block))?;
         Ok(Bytes::from(block).slice(within..))
     }
@@ -151,6 +155,6 @@ impl SpillFileBlocks {
 
 impl Drop for SpillFileBlocks {
     fn drop(&mut self) {
-        self.store.free.lock().extend(self.block_numbers.iter().rev());
+        self.store.free_blocks.lock().extend(self.block_numbers.iter().rev());
     }
 }

@@ -12,7 +12,7 @@ pub(crate) use buckets::{BatchStream, BucketWriter};
 pub(crate) use sort::sort_stream;
 
 use crate::error::to_datafusion;
-use crate::memory::limit_of;
+use crate::memory::pool_limit_bytes;
 use arrow::datatypes::SchemaRef;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{Result, internal_err};
@@ -37,7 +37,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-type Exec = Arc<dyn ExecutionPlan>;
+type ExecPlanRef = Arc<dyn ExecutionPlan>;
 
 /// The maximum amount of an input that is buffered before it is written to spill files. Less is buffered if memory is
 /// scarce.
@@ -46,17 +46,17 @@ const MAX_BUFFER_BYTES: usize = 2 << 20;
 pub(crate) struct SpillingExec {
     /// The node that describes the operation. It is never run, but is exposed as a child so that it is rewritten and
     /// serialised like any other.
-    node: Exec,
-    join: join::SharedBuild,
+    node: ExecPlanRef,
+    shared_join_build: join::SharedBuild,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SpillingExec {
     /// Wraps a hash join, a sort without a limit, or a final aggregation.
-    pub(crate) fn wrap(node: Exec) -> Exec {
+    pub(crate) fn wrap(node: ExecPlanRef) -> ExecPlanRef {
         Arc::new(SpillingExec {
             node,
-            join: join::SharedBuild::default(),
+            shared_join_build: join::SharedBuild::default(),
             metrics: ExecutionPlanMetricsSet::new(),
         })
     }
@@ -65,43 +65,43 @@ impl SpillingExec {
 /// The context of one execution of a spilling node.
 #[derive(Clone)]
 struct OperatorContext {
-    node: Exec,
+    node: ExecPlanRef,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl OperatorContext {
-    fn partitions(&self) -> usize {
+    fn partition_count(&self) -> usize {
         self.node.output_partitioning().partition_count()
     }
 
     fn limit_bytes(&self) -> usize {
-        limit_of(&**self.context.memory_pool())
+        pool_limit_bytes(&**self.context.memory_pool())
     }
 
     /// Tries to reserve memory for groups or for rows to sort. A small request is granted even if memory is exhausted.
     fn try_reserve(&self, memory: &MemoryReservation, bytes: usize) -> bool {
-        if bytes <= self.limit_bytes() / 16 / self.partitions() {
+        if bytes <= self.limit_bytes() / 16 / self.partition_count() {
             memory.resize(bytes);
         }
         memory.try_resize(bytes).is_ok()
     }
 
     /// Returns the size up to which a hash table may always stay in memory.
-    fn small_table_bytes(&self) -> usize {
+    fn small_hash_table_limit(&self) -> usize {
         self.limit_bytes() / 32
     }
 
     /// Tries to reserve memory for a hash table that stays in memory. Large tables must leave half of the limit for
     /// spilling joins, aggregations and sorts.
-    fn try_reserve_table(&self, memory: &MemoryReservation, bytes: usize) -> bool {
+    fn try_reserve_hash_table(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
-        (bytes <= self.small_table_bytes() || of_others + bytes <= self.limit_bytes() / 2)
+        (bytes <= self.small_hash_table_limit() || of_others + bytes <= self.limit_bytes() / 2)
             && memory.try_resize(bytes).is_ok()
     }
 
     fn buffer_bytes(&self) -> usize {
-        (self.limit_bytes() / 16 / self.partitions()).min(MAX_BUFFER_BYTES)
+        (self.limit_bytes() / 16 / self.partition_count()).min(MAX_BUFFER_BYTES)
     }
 
     /// Returns a timer whose time EXPLAIN attributes to the node.
@@ -139,7 +139,7 @@ pub(crate) fn with_reservation(batches: BatchStream, memory: Arc<MemoryReservati
 }
 
 /// Creates a leaf node from streams that are already running.
-fn stream_source(schema: SchemaRef, partitions: Vec<BatchStream>) -> Result<Exec> {
+fn stream_source(schema: SchemaRef, partitions: Vec<BatchStream>) -> Result<ExecPlanRef> {
     let started = |batches| Arc::new(RunningStream(schema.clone(), Mutex::new(Some(batches)))) as _;
     let partitions = partitions.into_iter().map(started).collect();
     Ok(Arc::new(StreamingTableExec::try_new(schema, partitions, None, [], false, None)?))
@@ -185,7 +185,7 @@ impl ExecutionPlan for SpillingExec {
         self.node.properties()
     }
 
-    fn children(&self) -> Vec<&Exec> {
+    fn children(&self) -> Vec<&ExecPlanRef> {
         vec![&self.node]
     }
 
@@ -196,7 +196,7 @@ impl ExecutionPlan for SpillingExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Exec>) -> Result<Exec> {
+    fn with_new_children(self: Arc<Self>, mut children: Vec<ExecPlanRef>) -> Result<ExecPlanRef> {
         Ok(SpillingExec::wrap(children.swap_remove(0)))
     }
 
@@ -206,7 +206,7 @@ impl ExecutionPlan for SpillingExec {
             Result::<_>::Ok(run.node.children()[0].execute(partition, run.context.clone())?.boxed())
         };
         let batches = if self.node.is::<HashJoinExec>() {
-            self.join.execute(run, partition)?
+            self.shared_join_build.execute(run, partition)?
         } else if self.node.is::<AggregateExec>() {
             groups::execute(input(&run)?, run)?
         } else if self.node.is::<SortExec>() {

@@ -15,25 +15,26 @@ use std::sync::Arc;
 
 /// Refreshes the requested columns, which must be cached, to match the scan's view. Returns the new row group and the
 /// number of blocks that did not have to be read, or `None` if the new rows are too large.
-pub(crate) fn splice(
+pub(crate) fn splice_changed_blocks(
     cached: &RowGroup,
     requested: &[ColumnId],
     (first, view): (BlockNo, &ScanView),
     decoder: &mut BlockDecoder,
 ) -> PgResult<Option<(RowGroup, usize)>> {
     let (current, stale) = cached.stale_columns(requested, view);
-    let old = stale.first().map_or(&cached.latest, |id| &cached.versions[id]);
+    let old = stale.first().map_or(&cached.latest_version, |id| &cached.column_versions[id]);
     let stays = |at| {
-        old.is_block_valid(at, view) && stale.iter().all(|id| cached.versions[id].is_block_valid(at, view))
+        old.is_block_valid(at, view)
+            && stale.iter().all(|id| cached.column_versions[id].is_block_valid(at, view))
     };
-    let stay: Vec<bool> = (0..view.changed_at.len()).map(stays).collect();
+    let stay: Vec<bool> = (0..view.block_change_lsns.len()).map(stays).collect();
     let changed = stay.iter().zip(first..).filter(|(stays, _)| !**stays).map(|(_, block)| block);
     decoder.start(changed.collect(), None);
     let Some(fresh) = decode_all(decoder, &stale)? else { return Ok(None) };
     let mut met = decoder.block_info().iter();
     let block = |(at, stays): (usize, &bool)| match stays {
         true => old.blocks[at],
-        false => view.decoded_block(at, *met.next().expect("each changed block was entered")),
+        false => view.describe_decoded_block(at, *met.next().expect("each changed block was entered")),
     };
     let blocks: Vec<CachedBlock> = stay.iter().enumerate().map(block).collect();
     let version = match current {
@@ -45,12 +46,12 @@ pub(crate) fn splice(
     };
     let mut row_group = cached.without_columns(&stale, view);
     for (id, fresh) in stale.iter().zip(fresh) {
-        let picks = interleave_indices(&cached.versions[id], &version, &stay);
+        let picks = interleave_indices(&cached.column_versions[id], &version, &stay);
         let batches =
             splice_column(id, [unpack_all(&cached.columns[id]), fresh], &picks, &version.batch_rows);
         row_group.columns.insert(id.clone(), batches.map_err(|error| PgError::internal(error.to_string()))?);
     }
-    row_group.publish(&stale, version);
+    row_group.set_column_versions(&stale, version);
     Ok(Some((row_group, stay.iter().filter(|stays| **stays).count())))
 }
 
@@ -78,10 +79,14 @@ fn new_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersi
 }
 
 /// Returns the source of each new row: (0, index among the old rows) or (1, index among the newly decoded rows).
-fn interleave_indices(old: &RowGroupVersion, new: &RowGroupVersion, stay: &[bool]) -> Vec<(usize, usize)> {
+fn interleave_indices(
+    old: &RowGroupVersion,
+    new: &RowGroupVersion,
+    is_unchanged: &[bool],
+) -> Vec<(usize, usize)> {
     let (mut picks, mut next) = (Vec::with_capacity(new.batch_rows.iter().sum()), [0, 0]);
     for (at, block) in new.blocks.iter().enumerate() {
-        let source = usize::from(!stay[at]);
+        let source = usize::from(!is_unchanged[at]);
         picks.extend((next[source]..next[source] + block.rows).map(|row| (source, row)));
         next[0] += old.blocks.get(at).map_or(0, |block| block.rows);
         next[1] += source * block.rows;

@@ -4,17 +4,17 @@
 use crate::evaluate::{Column, EvalContext, ProgramMetadata};
 use crate::kernels;
 use crate::repr::{ColumnBuilder, ColumnReader, Repr};
-use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ElementSet, compare_with_elements, make_array, subscript};
+use redoubt_exec::{ElementSet, compare_with_elements, eval_subscript, make_array};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare};
-use redoubt_plan::program::{ArrayOp, Comparison, FastOp, Program, SiteId, Step};
+use redoubt_plan::program::{ArrayOp, CallSiteId, Comparison, FastOp, Program, Step};
 use redoubt_plan::{Slot, SlotSet};
 use std::sync::Arc;
 
 /// Returns the slots that a step reads and the slot that it writes. Returns no slots for a step that cannot be
 /// translated.
-pub(crate) fn input_output_slots(code: &ProgramMetadata, step: &Step) -> (Vec<Slot>, Option<Slot>) {
+pub(crate) fn input_output_slots(metadata: &ProgramMetadata, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
         Step::Require(slot)
@@ -40,41 +40,43 @@ pub(crate) fn input_output_slots(code: &ProgramMetadata, step: &Step) -> (Vec<Sl
             let indexes = op.indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten();
             ([op.container].into_iter().chain(indexes).collect(), Some(op.out))
         }
-        Step::SubPlan { id, out } => (code.look_ups[id.index()].1.clone(), Some(out)),
+        Step::SubPlan { id, out } => (metadata.look_ups[id.index()].1.clone(), Some(out)),
         _ => (Vec::new(), None),
     }
 }
 
 /// Adds the slots that a program reads to `reads`.
-pub(crate) fn add_reads(code: &ProgramMetadata, program: &Program, reads: &mut SlotSet) {
+pub(crate) fn collect_read_slots(metadata: &ProgramMetadata, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
-        reads.extend(input_output_slots(code, step).0);
+        reads.extend(input_output_slots(metadata, step).0);
         if let Step::SubPlan { id, .. } = step {
-            add_reads(code, &code.look_ups[id.index()].0, reads);
+            collect_read_slots(metadata, &metadata.look_ups[id.index()].0, reads);
         }
     }
 }
 
 /// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
 /// it does so for all values between them.
-pub(crate) fn is_inequality(code: &ProgramMetadata, step: &Step) -> bool {
+pub(crate) fn is_inequality(metadata: &ProgramMetadata, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
-        Step::Call { site, .. } => kernels::comparison_of(code.call_sites[site.0 as usize].proc_oid),
+        Step::Call { site, .. } => {
+            kernels::comparison_for_function(metadata.call_sites[site.0 as usize].proc_oid)
+        }
         _ => None,
     };
     !matches!(comparison, None | Some(Comparison::Eq | Comparison::Ne))
 }
 
 /// Whether a step only compares values or does simple arithmetic.
-pub(crate) fn only_compares(code: &ProgramMetadata, step: &Step) -> bool {
+pub(crate) fn is_simple_operator(metadata: &ProgramMetadata, step: &Step) -> bool {
     let site = match step {
         Step::Call { site, .. } => site,
         Step::ArrayOp(op) => &op.site,
         _ => return matches!(step, Step::Fast { .. } | Step::IsNull { .. } | Step::Not { .. }),
     };
-    let proc_oid = code.call_sites[site.0 as usize].proc_oid;
-    FastOp::from_function(proc_oid).is_some() || kernels::comparison_of(proc_oid).is_some()
+    let proc_oid = metadata.call_sites[site.0 as usize].proc_oid;
+    FastOp::from_function(proc_oid).is_some() || kernels::comparison_for_function(proc_oid).is_some()
 }
 
 /// Computes a step's result for operands of `rows` rows each.
@@ -88,17 +90,17 @@ pub(crate) fn compute(
         |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| compute_row_by_row(Repr::Bool, operands, rows, of);
     let known = |datum: &Datum| if let Datum::Bool(value) = datum { Some(*value) } else { None };
     match *step {
-        Step::Fast { op, .. } => kernels::apply(op, &operands[0], &operands[1], rows),
-        Step::Call { site, .. } if let Some(result) = eval_context.session_result(site) => {
+        Step::Fast { op, .. } => kernels::apply_operator(op, &operands[0], &operands[1], rows),
+        Step::Call { site, .. } if let Some(result) = eval_context.precomputed_call_result(site) => {
             result.map(Column::Constant)
         }
         Step::Call { function, strict, site, .. } => {
             let (context, site) =
-                (eval_context.call_context(site), &eval_context.code.call_sites[site.0 as usize]);
-            if let Some(column) = kernels::call(site.proc_oid, operands, rows)? {
+                (eval_context.call_context(site), &eval_context.program_metadata.call_sites[site.0 as usize]);
+            if let Some(column) = kernels::call_function(site.proc_oid, operands, rows)? {
                 return Ok(column);
             }
-            compute_row_by_row(layout(site.result_type)?, operands, rows, |values| {
+            compute_row_by_row(result_layout(site.result_type)?, operands, rows, |values| {
                 if strict && values.iter().any(Datum::is_null) {
                     Ok(Datum::Null)
                 } else {
@@ -106,31 +108,35 @@ pub(crate) fn compute(
                 }
             })
         }
-        Step::Not { .. } => kernels::apply(
+        Step::Not { .. } => kernels::apply_operator(
             FastOp::Bool(Comparison::Eq),
             &operands[0],
             &Column::Constant(Datum::Bool(false)),
             rows,
         ),
-        Step::IsNull { negated, .. } => Ok(kernels::is_null(&operands[0], negated)),
+        Step::IsNull { negated, .. } => Ok(kernels::null_test(&operands[0], negated)),
         Step::BooleanTest { value, negated, .. } => {
             truths(&|values| Ok(Datum::Bool((known(&values[0]) == value) != negated)))
         }
         Step::Distinct { function, negated, site, .. } => {
-            truths(&|pair| Ok(Datum::Bool(eval_context.equal(function, pair, site)? == negated)))
+            truths(&|pair| Ok(Datum::Bool(eval_context.are_not_distinct(function, pair, site)? == negated)))
         }
         Step::NullIf { function, site, .. } => {
             compute_row_by_row(operands[0].repr().unwrap_or(Repr::Encoded), operands, rows, |pair| {
-                Ok(if eval_context.equal(function, pair, site)? { Datum::Null } else { pair[0].clone() })
+                Ok(if eval_context.are_not_distinct(function, pair, site)? {
+                    Datum::Null
+                } else {
+                    pair[0].clone()
+                })
             })
         }
         Step::MinMax { greatest, type_oid, .. } => {
-            compute_row_by_row(layout(type_oid)?, operands, rows, |values| {
+            compute_row_by_row(result_layout(type_oid)?, operands, rows, |values| {
                 Ok(greatest_or_least(values, type_oid, greatest))
             })
         }
         Step::ViaText { from, to, typmod, .. } => {
-            let repr = if eval_context.is_enum(to) { Repr::Enum } else { layout(to)? };
+            let repr = if eval_context.is_enum(to) { Repr::Enum } else { result_layout(to)? };
             compute_row_by_row(repr, operands, rows, |values| {
                 eval_context.cast_via_text(&values[0], from, (to, typmod))
             })
@@ -142,17 +148,17 @@ pub(crate) fn compute(
             })
         }
         Step::Subscript(ref op) => {
-            let (read, _) = input_output_slots(&eval_context.code, step);
+            let (read, _) = input_output_slots(&eval_context.program_metadata, step);
             let place = |slot| read.iter().position(|own| *own == slot).expect("it is an operand");
-            compute_row_by_row(layout(op.result_type)?, operands, rows, |values| {
-                subscript(op, |slot| &values[place(slot)])
+            compute_row_by_row(result_layout(op.result_type)?, operands, rows, |values| {
+                eval_subscript(op, |slot| &values[place(slot)])
             })
         }
         Step::SubPlan { id, .. } => {
             let answer = eval_context.subquery_results[id.index()].get().expect("subqueries have run before");
-            answer.as_ref().map_err(PgError::clone)?.apply(eval_context, operands, rows)
+            answer.as_ref().map_err(PgError::clone)?.evaluate(eval_context, operands, rows)
         }
-        _ => Err(unsupported_step(&format!("{step:?}"))),
+        _ => Err(unsupported_step_error(&format!("{step:?}"))),
     }
 }
 
@@ -173,7 +179,7 @@ fn compute_array_op(
     rows: usize,
 ) -> PgResult<Column> {
     if let Some(column) = kernels::scalar_array_op(
-        eval_context.code.call_sites[op.site.0 as usize].proc_oid,
+        eval_context.program_metadata.call_sites[op.site.0 as usize].proc_oid,
         op.any,
         operands,
         rows,
@@ -186,7 +192,7 @@ fn compute_array_op(
                 .get_or_init(|| (value.clone(), ElementSet::new(type_oid, array)));
             // A CASE may choose another array for the next batch.
             let is_shared = matches!(hashed, Datum::Array(hashed) if Arc::ptr_eq(hashed, array));
-            set.as_ref().filter(|_| is_shared || same_datum(0, hashed, value))
+            set.as_ref().filter(|_| is_shared || datums_identical(0, hashed, value))
         }
         _ => None,
     };
@@ -224,18 +230,18 @@ pub(crate) fn compute_row_by_row(
 }
 
 impl EvalContext {
-    pub(crate) fn call_context(&self, site: SiteId) -> CallContext<'_> {
-        let site = &self.code.call_sites[site.0 as usize];
+    pub(crate) fn call_context(&self, site: CallSiteId) -> CallContext<'_> {
+        let site = &self.program_metadata.call_sites[site.0 as usize];
         CallContext {
             collation: site.collation,
             arg_types: &site.arg_types,
             result_type: site.result_type,
-            variadic: site.variadic,
+            is_variadic_call: site.variadic,
             ..CallContext::new(&self.env)
         }
     }
 
-    fn equal(&self, function: ScalarFn, pair: &[Datum], site: SiteId) -> PgResult<bool> {
+    fn are_not_distinct(&self, function: ScalarFn, pair: &[Datum], site: CallSiteId) -> PgResult<bool> {
         match pair {
             [Datum::Null, other] | [other, Datum::Null] => Ok(other.is_null()),
             _ => Ok(matches!(function(&self.call_context(site), pair)?, Datum::Bool(true))),
@@ -243,12 +249,12 @@ impl EvalContext {
     }
 }
 
-fn layout(type_oid: Oid) -> PgResult<Repr> {
-    Repr::for_type(type_oid).ok_or_else(|| unsupported_step("a result of this type"))
+fn result_layout(type_oid: Oid) -> PgResult<Repr> {
+    Repr::for_type(type_oid).ok_or_else(|| unsupported_step_error("a result of this type"))
 }
 
 /// Returns the error for a step that cannot be computed here, although translation accepted it. Failing is better than
 /// returning a wrong result.
-fn unsupported_step(what: &str) -> PgError {
+fn unsupported_step_error(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
 }

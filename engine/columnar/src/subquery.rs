@@ -6,7 +6,7 @@
 mod quantified;
 mod set;
 
-pub(crate) use set::MAX_KEYS;
+pub(crate) use set::MAX_KEY_COLUMNS;
 
 use crate::evaluate::{Column, EvalContext};
 use crate::repr::Repr;
@@ -34,7 +34,7 @@ pub(crate) struct SubqueryReader<'a> {
     pub rows: &'a mut dyn OffloadedRows,
     pub frame: Vec<Datum>,
     /// The memory that the result may still use.
-    pub memory_bytes: usize,
+    pub memory_left_bytes: usize,
 }
 
 impl SubqueryReader<'_> {
@@ -47,8 +47,8 @@ impl SubqueryReader<'_> {
     }
 
     fn charge_memory(&mut self, bytes: usize) -> PgResult<()> {
-        let left = self.memory_bytes.checked_sub(bytes);
-        self.memory_bytes = left.ok_or_else(|| PgError::new(code::OUT_OF_MEMORY, "out of memory"))?;
+        let left = self.memory_left_bytes.checked_sub(bytes);
+        self.memory_left_bytes = left.ok_or_else(|| PgError::new(code::OUT_OF_MEMORY, "out of memory"))?;
         Ok(())
     }
 
@@ -56,12 +56,12 @@ impl SubqueryReader<'_> {
     /// several.
     fn read_single_row(
         &mut self,
-        answer: impl FnOnce(&Self) -> PgResult<SubqueryResult>,
+        make_result: impl FnOnce(&Self) -> PgResult<SubqueryResult>,
     ) -> PgResult<SubqueryResult> {
         if !self.next()? {
             return Ok(SubqueryResult::Value(Datum::Null));
         }
-        let answer = answer(self)?;
+        let answer = make_result(self)?;
         if self.next()? {
             let message = "more than one row returned by a subquery used as an expression";
             return Err(PgError::new(code::CARDINALITY_VIOLATION, message));
@@ -102,7 +102,7 @@ impl SubqueryResult {
                 .map_or(SubqueryResult::Value(Datum::Bool(false)), SubqueryResult::Set)),
             SubPlanKind::RowCompare { left_slots, test, .. } => rows.read_single_row(|row| {
                 let mut compared = QuantifiedComparison::new(true, left_slots, columns, test);
-                compared.add(row)?;
+                compared.add_row(row)?;
                 Ok(SubqueryResult::Compared(compared))
             }),
             SubPlanKind::Quantified { any, left_slots, test, .. } => {
@@ -114,19 +114,21 @@ impl SubqueryResult {
     }
 
     /// Returns the value of the subquery expression for each row of the left-hand operands.
-    pub(crate) fn apply(
+    pub(crate) fn evaluate(
         &self,
         eval_context: &EvalContext,
-        lefts: &[Column],
+        left_operands: &[Column],
         rows: usize,
     ) -> PgResult<Column> {
         match self {
             SubqueryResult::Value(value) => Ok(Column::Constant(value.clone())),
             SubqueryResult::Set(set) => {
                 let mut scratch = Vec::new();
-                compute_row_by_row(Repr::Bool, lefts, rows, |values| set.contains(values, &mut scratch))
+                compute_row_by_row(Repr::Bool, left_operands, rows, |values| {
+                    set.contains(values, &mut scratch)
+                })
             }
-            SubqueryResult::Compared(compared) => compared.apply(eval_context, lefts, rows),
+            SubqueryResult::Compared(compared) => compared.evaluate(eval_context, left_operands, rows),
         }
     }
 }

@@ -22,17 +22,17 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The rows that the row executor supplies for one plan node.
 #[derive(Debug)]
-pub(crate) struct SuppliedRows {
+pub(crate) struct RowExecutorInput {
     node: NodeId,
     columns: Vec<(Slot, Repr)>,
     schema: SchemaRef,
     batches: OnceLock<(Vec<RecordBatch>, MemoryReservation)>,
 }
 
-impl SuppliedRows {
-    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> SuppliedRows {
+impl RowExecutorInput {
+    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> RowExecutorInput {
         let schema = schema_of_types(columns.iter().map(|(_, repr)| repr.data_type()));
-        SuppliedRows { node, columns, schema, batches: OnceLock::new() }
+        RowExecutorInput { node, columns, schema, batches: OnceLock::new() }
     }
 
     /// Fetches the rows from the row executor, and charges them to the subtree's memory pool.
@@ -77,7 +77,7 @@ struct OpenBatch {
     bytes: usize,
 }
 
-impl PartitionStream for SuppliedRows {
+impl PartitionStream for RowExecutorInput {
     fn schema(&self) -> &SchemaRef {
         &self.schema
     }

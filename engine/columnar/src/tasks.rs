@@ -10,7 +10,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-type Output = Box<dyn Any + Send>;
+type TaskOutput = Box<dyn Any + Send>;
 
 /// Makes the tasks that DataFusion spawns inherit the session context of the spawning task.
 pub(crate) fn install_tracer() {
@@ -30,49 +30,56 @@ pub(crate) fn prepare_thread() {
 /// task that never yields cannot be aborted.
 pub(crate) struct SubtreeInterrupts {
     backend: Arc<Backend>,
-    has_ended: AtomicBool,
+    is_stopped: AtomicBool,
 }
 
 impl SubtreeInterrupts {
     pub(crate) fn new(backend: Arc<Backend>) -> Arc<Self> {
-        Arc::new(SubtreeInterrupts { backend, has_ended: AtomicBool::new(false) })
+        Arc::new(SubtreeInterrupts { backend, is_stopped: AtomicBool::new(false) })
     }
 
     /// Signals that no more rows are needed. Each task fails at its next interrupt check.
-    pub(crate) fn end(&self) {
-        self.has_ended.store(true, Ordering::Relaxed);
+    pub(crate) fn stop_tasks(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 }
 
 impl Interruptible for SubtreeInterrupts {
     fn check(&self) -> PgResult<()> {
-        if self.has_ended.load(Ordering::Relaxed) { Err(canceled()) } else { check_session(&self.backend) }
+        if self.is_stopped.load(Ordering::Relaxed) {
+            Err(query_canceled_error())
+        } else {
+            check_session_interrupts(&self.backend)
+        }
     }
 }
 
 /// Fails if the session has a pending interrupt. The interrupt is not cleared; the session's own thread reports it.
-pub(crate) fn check_session(backend: &Backend) -> PgResult<()> {
+pub(crate) fn check_session_interrupts(backend: &Backend) -> PgResult<()> {
     if !backend.interrupts().is_pending() {
         return redoubt_functions::memory::check();
     }
     Err(match backend.interrupts().is_raised(Interrupt::OutOfMemory) {
         true => redoubt_functions::memory::out_of_memory(),
-        false => canceled(),
+        false => query_canceled_error(),
     })
 }
 
-fn canceled() -> PgError {
+fn query_canceled_error() -> PgError {
     PgError::new(code::QUERY_CANCELED, "canceling statement due to user request")
 }
 
 struct SessionContextTracer;
 
 impl JoinSetTracer for SessionContextTracer {
-    fn trace_future(&self, future: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
-        Box::pin(WorkerContext::inherit().task(future))
+    fn trace_future(&self, future: BoxFuture<'static, TaskOutput>) -> BoxFuture<'static, TaskOutput> {
+        Box::pin(WorkerContext::inherit().wrap_future(future))
     }
 
-    fn trace_block(&self, work: Box<dyn FnOnce() -> Output + Send>) -> Box<dyn FnOnce() -> Output + Send> {
+    fn trace_block(
+        &self,
+        work: Box<dyn FnOnce() -> TaskOutput + Send>,
+    ) -> Box<dyn FnOnce() -> TaskOutput + Send> {
         let delegation = WorkerContext::inherit();
         Box::new(move || delegation.run(work))
     }

@@ -1,7 +1,7 @@
 //! Vectorised string functions.
 
 use crate::evaluate::Column;
-use crate::kernels::{comparison_of, satisfies};
+use crate::kernels::{comparison_for_function, satisfies};
 use crate::repr::Repr;
 use arrow::array::{AsArray, BooleanArray, Int32Array, StringViewArray};
 use memchr::memmem::Finder;
@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel for it.
-pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
+pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     let [Column::PerRow(Repr::Text, texts), others @ ..] = operands else { return None };
     let texts = texts.as_string_view();
     let truths = match (proc_oid, others) {
@@ -41,12 +41,12 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
         }
         // LIKE and NOT LIKE, of text and of char(n)
         (850 | 851 | 1631 | 1632, [Column::Constant(Datum::Text(pattern))]) => {
-            let (pattern, is_like) = (Pattern::parse(pattern)?, matches!(proc_oid, 850 | 1631));
+            let (pattern, is_like) = (LikePattern::parse(pattern)?, matches!(proc_oid, 850 | 1631));
             BooleanArray::from_unary(texts, |text| pattern.matches(text.as_bytes()) == is_like)
         }
         // equality of char(n); ordering is not handled, since it depends on the database's locale
         (1048 | 1053, [Column::Constant(Datum::Text(other))]) => {
-            let (comparison, other) = (comparison_of(proc_oid)?, other.trim_end_matches(' '));
+            let (comparison, other) = (comparison_for_function(proc_oid)?, other.trim_end_matches(' '));
             BooleanArray::from_unary(texts, |text| {
                 satisfies(comparison, text.trim_end_matches(' ').cmp(other))
             })
@@ -57,19 +57,19 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
 }
 
 /// A LIKE pattern whose only special character is `%`.
-struct Pattern<'a> {
+struct LikePattern<'a> {
     prefix: &'a [u8],
-    inner: Vec<Finder<'a>>,
+    middle_parts: Vec<Finder<'a>>,
     suffix: &'a [u8],
 }
 
-impl<'a> Pattern<'a> {
+impl<'a> LikePattern<'a> {
     fn parse(pattern: &'a str) -> Option<Self> {
         let mut parts = pattern.split('%').map(str::as_bytes);
         let (prefix, suffix) = (parts.next()?, parts.next_back()?);
-        (!pattern.contains(['_', '\\'])).then(|| Pattern {
+        (!pattern.contains(['_', '\\'])).then(|| LikePattern {
             prefix,
-            inner: parts.map(Finder::new).collect(),
+            middle_parts: parts.map(Finder::new).collect(),
             suffix,
         })
     }
@@ -79,7 +79,7 @@ impl<'a> Pattern<'a> {
         let text =
             if self.suffix.is_empty() { text } else { text.and_then(|text| text.strip_suffix(self.suffix)) };
         text.and_then(|text| {
-            self.inner
+            self.middle_parts
                 .iter()
                 .try_fold(text, |rest, part| Some(&rest[part.find(rest)? + part.needle().len()..]))
         })

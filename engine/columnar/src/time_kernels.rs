@@ -3,7 +3,7 @@
 
 use crate::decimal;
 use crate::evaluate::Column;
-use crate::repr::{Repr, widen};
+use crate::repr::{Repr, widen_to_int64};
 use redoubt_functions::timestamp::year_month_day;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use std::sync::Arc;
 const MINUTE_US: i64 = 60_000_000;
 pub(crate) const DAY_US: i64 = 24 * 60 * MINUTE_US;
 
-pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
+pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     let [Column::Constant(Datum::Text(field)), Column::PerRow(_, array)] = operands else { return None };
     let (units_per_day, infinities) = match proc_oid {
         6199 => (1, [i32::MIN, i32::MAX].map(i64::from)),
         6202 => (DAY_US, [i64::MIN, i64::MAX]),
         _ => return None,
     };
-    let times = widen(array);
+    let times = widen_to_int64(array);
     if times.values().iter().any(|time| infinities.contains(time)) {
         return None;
     }
@@ -38,6 +38,6 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     };
     Some(Column::PerRow(
         Repr::Numeric,
-        Arc::new(decimal::array_from_units(fields.into_iter(), 0, array.nulls().cloned())),
+        Arc::new(decimal::array_from_scaled_ints(fields.into_iter(), 0, array.nulls().cloned())),
     ))
 }

@@ -13,7 +13,7 @@ use crate::error::to_datafusion;
 use crate::evaluate::{Batch, Column, EvalContext};
 use crate::flow::Selection;
 use crate::ordered_input::OrderedInput;
-use crate::repr::{ColumnBuilder, ColumnReader, Repr, is_opaque};
+use crate::repr::{ColumnBuilder, ColumnReader, Repr, lacks_vector_kernels};
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -43,7 +43,7 @@ pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
 /// Whether a call's state grows with its input, as those of `array_agg` and `string_agg` do.
 pub(crate) fn has_growing_state(call: &AggCall) -> bool {
     let is_string = matches!(call.result_type, types::TEXT | types::BYTEA);
-    is_opaque(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
+    lacks_vector_kernels(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
 }
 
 /// The state of one aggregate call for one group.
@@ -52,15 +52,15 @@ struct GroupState {
     /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
     no_trans_value: bool,
     /// For DISTINCT, the keys of the arguments aggregated so far.
-    seen: HashSet<Box<[u8]>>,
+    seen_distinct_keys: HashSet<Box<[u8]>>,
 }
 
 impl GroupState {
     fn new(call: &AggCall) -> GroupState {
         GroupState {
-            state: AggState::Value(call.initial.clone()),
-            no_trans_value: call.initial.is_null(),
-            seen: HashSet::new(),
+            state: AggState::Value(call.initial_state.clone()),
+            no_trans_value: call.initial_state.is_null(),
+            seen_distinct_keys: HashSet::new(),
         }
     }
 }
@@ -70,46 +70,46 @@ pub(crate) struct TransitionAccumulator {
     eval_context: Arc<EvalContext>,
     node: NodeId,
     call_index: usize,
-    args: Vec<Repr>,
-    result: Repr,
+    arg_reprs: Vec<Repr>,
+    result_repr: Repr,
     states: Vec<GroupState>,
     ordered_input: OrderedInput,
     /// The approximate heap memory that the states own.
-    bytes: usize,
+    state_heap_bytes: usize,
 }
 
 /// The assumed size of an aggregate state of type `internal`, since such states do not report their size.
-const STATE_BYTES: usize = 160;
+const ASSUMED_STATE_BYTES: usize = 160;
 
 impl TransitionAccumulator {
     pub(crate) fn new(
         eval_context: Arc<EvalContext>,
         node: NodeId,
         call_index: usize,
-        args: Vec<Repr>,
-        result: Repr,
+        arg_reprs: Vec<Repr>,
+        result_repr: Repr,
     ) -> PgResult<Self> {
         let transitions = TransitionAccumulator {
             eval_context,
             node,
             call_index,
-            args,
-            result,
+            arg_reprs,
+            result_repr,
             states: Vec::new(),
             ordered_input: OrderedInput::default(),
-            bytes: 0,
+            state_heap_bytes: 0,
         };
-        transitions.call()?;
+        transitions.agg_call()?;
         Ok(transitions)
     }
 
-    fn call(&self) -> PgResult<&AggCall> {
+    fn agg_call(&self) -> PgResult<&AggCall> {
         find_call(&self.eval_context, self.node, self.call_index)
     }
 
-    fn grow(&mut self, total: usize) -> PgResult<()> {
+    fn ensure_group_count(&mut self, group_count: usize) -> PgResult<()> {
         let call = find_call(&self.eval_context, self.node, self.call_index)?;
-        self.states.resize_with(total.max(self.states.len()), || GroupState::new(call));
+        self.states.resize_with(group_count.max(self.states.len()), || GroupState::new(call));
         Ok(())
     }
 
@@ -121,9 +121,9 @@ impl TransitionAccumulator {
     ) -> PgResult<()> {
         let eval_context = self.eval_context.clone();
         let call = find_call(&eval_context, self.node, self.call_index)?;
-        let count = usize::from(call.count);
+        let count = usize::from(call.arg_count);
         let readers: Vec<ColumnReader<'_>> =
-            values.iter().zip(&self.args).map(|(array, repr)| ColumnReader::new(*repr, array)).collect();
+            values.iter().zip(&self.arg_reprs).map(|(array, repr)| ColumnReader::new(*repr, array)).collect();
         let context = eval_context.call_context(call.transition_site);
         // An ordinary transition function takes the state as its first argument.
         let mut args = vec![Datum::Null; count + 1];
@@ -147,11 +147,11 @@ impl TransitionAccumulator {
                 for (equality, arg) in distinct.iter().zip(&args[1..]) {
                     key::encode(equality.type_oid, arg, false, false, &mut scratch)?;
                 }
-                if state.seen.contains(&*scratch) {
+                if state.seen_distinct_keys.contains(&*scratch) {
                     continue;
                 }
-                self.bytes += scratch.len() + 48;
-                state.seen.insert(scratch.clone().into());
+                self.state_heap_bytes += scratch.len() + 48;
+                state.seen_distinct_keys.insert(scratch.clone().into());
             }
             if !order.is_empty() {
                 scratch.clear();
@@ -170,8 +170,10 @@ impl TransitionAccumulator {
                 continue;
             }
             match args.get(1) {
-                Some(Datum::Text(text)) if keeps_rows || state.no_trans_value => self.bytes += text.len(),
-                _ if keeps_rows => self.bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
+                Some(Datum::Text(text)) if keeps_rows || state.no_trans_value => {
+                    self.state_heap_bytes += text.len()
+                }
+                _ if keeps_rows => self.state_heap_bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
                 _ => {}
             }
             advance_state(call, &context, state, &mut args)?;
@@ -185,9 +187,9 @@ impl TransitionAccumulator {
             (std::mem::take(&mut self.states), std::mem::take(&mut self.ordered_input));
         let eval_context = self.eval_context.clone();
         let call = find_call(&eval_context, self.node, self.call_index)?;
-        let mut builder = ColumnBuilder::new(self.result, states.len());
+        let mut builder = ColumnBuilder::new(self.result_repr, states.len());
         let context = eval_context.call_context(call.transition_site);
-        let mut args = vec![Datum::Null; usize::from(call.count) + 1];
+        let mut args = vec![Datum::Null; usize::from(call.arg_count) + 1];
         let direct = direct_arguments(&eval_context, call)?;
         waiting.sort();
         for (group, mut state) in states.into_iter().enumerate() {
@@ -230,10 +232,10 @@ fn advance_state(
         }
     }
     state.no_trans_value = false;
-    apply(call.transition, context, state, args)
+    call_transition_function(call.transition, context, state, args)
 }
 
-fn apply(
+fn call_transition_function(
     transition: Transition,
     context: &CallContext<'_>,
     state: &mut GroupState,
@@ -256,12 +258,12 @@ fn apply(
 fn direct_arguments(eval_context: &EvalContext, call: &AggCall) -> PgResult<Vec<Datum>> {
     let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
     let mut batch = Batch::new(eval_context, 1);
-    batch.run(&finalizer.direct, Selection::All)?;
-    let value = |at| match batch.get(finalizer.args.plus(at), &Selection::All)? {
+    batch.run(&finalizer.direct_args_program, Selection::All)?;
+    let value = |at| match batch.get_column(finalizer.state_slot.plus(at), &Selection::All)? {
         Column::Constant(value) => Ok(value),
         Column::PerRow(repr, array) => ColumnReader::new(repr, &array).get(0),
     };
-    (1..=usize::from(finalizer.count)).map(value).collect()
+    (1..=usize::from(finalizer.extra_arg_count)).map(value).collect()
 }
 
 fn finalize(
@@ -301,7 +303,7 @@ impl GroupsAccumulator for TransitionAccumulator {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        self.grow(total).map_err(to_datafusion)?;
+        self.ensure_group_count(total).map_err(to_datafusion)?;
         self.update(values, groups, filter).map_err(to_datafusion)
     }
 
@@ -310,24 +312,24 @@ impl GroupsAccumulator for TransitionAccumulator {
     }
 
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef], _: &[usize], _: usize) -> Result<()> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Err(partial_unsupported())
+        Err(partial_unsupported_error())
     }
 
     fn size(&self) -> usize {
-        self.states.len() * (size_of::<GroupState>() + STATE_BYTES)
-            + self.bytes
+        self.states.len() * (size_of::<GroupState>() + ASSUMED_STATE_BYTES)
+            + self.state_heap_bytes
             + self.ordered_input.size_bytes()
     }
 }
 
-pub(crate) fn partial_unsupported() -> datafusion_common::DataFusionError {
+pub(crate) fn partial_unsupported_error() -> datafusion_common::DataFusionError {
     datafusion_common::internal_datafusion_err!("an aggregate without parts is asked for one")
 }

@@ -25,10 +25,10 @@ use crate::chain::ChainExec;
 use crate::distributed::{MeterExec, ReaderSet};
 use crate::evaluate::EvalContext;
 use crate::heap_scan::{HeapScanExec, ScanSource};
-use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, schema_of};
+use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
 use crate::repr::Repr;
 use crate::session_values::SessionRequests;
-use crate::supplied::SuppliedRows;
+use crate::supplied::RowExecutorInput;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::union::UnionExec;
@@ -62,7 +62,7 @@ impl From<DataFusionError> for Untranslatable {
 }
 
 /// A callback that opens the tables of a plan that is about to run.
-pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanSource>;
+pub(crate) type OpenScanSourceFn<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanSource>;
 
 /// A translated subtree: its DataFusion node, and the slot that each output column belongs to.
 pub(crate) struct TranslatedNode {
@@ -78,12 +78,12 @@ pub(crate) struct Translator<'a> {
     backend: Option<Arc<Backend>>,
     /// The callback that opens tables, or `None` during a trial translation, which only checks whether the subtree can
     /// be translated.
-    open: Option<OpenSource<'a>>,
+    open_source: Option<OpenScanSourceFn<'a>>,
     partitions: usize,
     /// The readers that the plan may be distributed across.
     pub reader_set: Option<&'a ReaderSet>,
     /// Whether rows must be produced in the row executor's order.
-    in_order: bool,
+    preserves_order: bool,
     /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
     /// statement.
     pub evaluates_eagerly: bool,
@@ -96,46 +96,46 @@ pub(crate) struct Translator<'a> {
     /// The values to fetch from the session before the subtree starts.
     pub session_requests: SessionRequests,
     /// The rows that the row executor must supply before the subtree starts, by node ID.
-    pub supplied: BTreeMap<u32, Arc<SuppliedRows>>,
+    pub row_executor_inputs: BTreeMap<u32, Arc<RowExecutorInput>>,
     /// The layouts of slots written in the subtree.
-    layouts: HashMap<Slot, Repr>,
+    slot_layouts: HashMap<Slot, Repr>,
     /// The DataFusion node for each plan node.
-    pub translated: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
+    pub translated_nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     /// An error from opening a table, to be reported instead of the translation failure.
-    pub error: Option<redoubt_error::PgError>,
+    pub open_error: Option<redoubt_error::PgError>,
 }
 
 impl<'a> Translator<'a> {
     pub(crate) fn new(
         eval_context: &'a Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
-        open: Option<OpenSource<'a>>,
+        open_source: Option<OpenScanSourceFn<'a>>,
         partitions: usize,
     ) -> Self {
         Translator {
             plan: eval_context.plan.as_ref().expect("the statement is this instance's"),
             eval_context: eval_context.clone(),
             backend,
-            open,
+            open_source,
             partitions,
             reader_set: None,
-            in_order: false,
+            preserves_order: false,
             evaluates_eagerly: false,
             grouping_set_count: 0,
             pending_key_filters: HashMap::new(),
             subqueries: Vec::new(),
             session_requests: SessionRequests::default(),
-            supplied: BTreeMap::new(),
-            layouts: HashMap::new(),
-            translated: Vec::new(),
-            error: None,
+            row_executor_inputs: BTreeMap::new(),
+            slot_layouts: HashMap::new(),
+            translated_nodes: Vec::new(),
+            open_error: None,
         }
     }
 
     /// Translates the subtree at `root` into a plan with a single output partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> TranslateResult<TranslatedNode> {
         if order::must_run_in_order(self.plan, root) {
-            (self.in_order, self.partitions, self.reader_set) = (true, 1, None);
+            (self.preserves_order, self.partitions, self.reader_set) = (true, 1, None);
         }
         let built = self.translate_node(root)?;
         Ok(coalesce_partitions(built))
@@ -149,7 +149,7 @@ impl<'a> Translator<'a> {
         let node = self.plan_node(id);
         let built = match &node.kind {
             // The pattern lists every field, so that adding one causes a compile error here.
-            NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.scan(id, scan)?,
+            NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.translate_scan(id, scan)?,
             NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return reject("TABLESAMPLE"),
             NodeKind::SubqueryScan { child, .. }
             | NodeKind::Offload { child, .. }
@@ -157,22 +157,22 @@ impl<'a> Translator<'a> {
             | NodeKind::Material(child) => self.translate_node(*child)?,
             NodeKind::Result { child: Some(child), one_time_filter: None } => self.translate_node(*child)?,
             NodeKind::Result { child: Some(child), one_time_filter: Some(once) } => {
-                self.one_time_filter(*child, &once.program)?
+                self.translate_one_time_filter(*child, &once.program)?
             }
-            kind if is_supplied_by_row_executor(kind) => self.translate_supplied(id)?,
-            NodeKind::HashJoin(join) => self.hash_join(id, join)?,
-            NodeKind::NestedLoop(join) => self.nested_loop(id, join)?,
-            NodeKind::Aggregate(aggregation) => self.aggregate(id, aggregation)?,
+            kind if is_supplied_by_row_executor(kind) => self.translate_row_executor_input(id)?,
+            NodeKind::HashJoin(join) => self.translate_hash_join(id, join)?,
+            NodeKind::NestedLoop(join) => self.translate_nested_loop(id, join)?,
+            NodeKind::Aggregate(aggregation) => self.translate_aggregate(id, aggregation)?,
             NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => {
-                self.unique(*child, keys)?
+                self.translate_unique(*child, keys)?
             }
-            NodeKind::Sort { child, keys, bound } => self.sort(*child, keys, bound.as_ref())?,
-            NodeKind::Window(windowing) => self.window(id, windowing)?,
-            NodeKind::Limit(limit) => self.limit(limit)?,
-            NodeKind::SetOp(operation) => self.set_operation(operation)?,
+            NodeKind::Sort { child, keys, bound } => self.translate_sort(*child, keys, bound.as_ref())?,
+            NodeKind::Window(windowing) => self.translate_window(id, windowing)?,
+            NodeKind::Limit(limit) => self.translate_limit(limit)?,
+            NodeKind::SetOp(operation) => self.translate_set_op(operation)?,
             NodeKind::Append { children, pruning, .. } => {
                 self.evaluates_eagerly |= pruning.is_some();
-                self.append(children)?
+                self.translate_append(children)?
             }
             other => return reject(describe_node(other)),
         };
@@ -181,16 +181,20 @@ impl<'a> Translator<'a> {
         } else {
             self.filter_and_project(node, built)?
         };
-        self.translated.push((id, built.exec.clone()));
+        self.translated_nodes.push((id, built.exec.clone()));
         let Some(reader_set) = self.reader_set else { return Ok(built) };
         let exec = Arc::new(MeterExec { node: id, input: built.exec, metrics: reader_set.metrics.clone() });
         Ok(TranslatedNode { exec, columns: built.columns })
     }
 
     /// Translates a child whose rows are returned only if a one-time filter is true.
-    fn one_time_filter(&mut self, child: NodeId, condition: &Program) -> TranslateResult<TranslatedNode> {
+    fn translate_one_time_filter(
+        &mut self,
+        child: NodeId,
+        condition: &Program,
+    ) -> TranslateResult<TranslatedNode> {
         // Supplied rows are computed in advance, and might raise an error that the condition is meant to prevent.
-        if has_supplied(self.plan, child) {
+        if has_row_executor_input(self.plan, child) {
             return reject("a one-time filter over rows that do not come from tables");
         }
         self.check_program(condition)?;
@@ -201,11 +205,11 @@ impl<'a> Translator<'a> {
     }
 
     /// Translates a scan, including the node's filter and projection.
-    fn scan(&mut self, id: NodeId, scan: &ScanColumns) -> TranslateResult<TranslatedNode> {
-        if !scan.system.is_empty() {
+    fn translate_scan(&mut self, id: NodeId, scan: &ScanColumns) -> TranslateResult<TranslatedNode> {
+        if !scan.system_columns.is_empty() {
             return reject("system columns");
         }
-        if scan.whole_row.is_some() {
+        if scan.whole_row_slot.is_some() {
             return reject("whole-row references");
         }
         let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
@@ -224,25 +228,25 @@ impl<'a> Translator<'a> {
             columns.push(column);
             slots.push(slot);
         }
-        let source = match self.open {
+        let source = match self.open_source {
             None => None,
             Some(open) => match open(id, *relid) {
                 Ok(source) => Some(source),
                 Err(error) => {
-                    self.error = Some(error);
+                    self.open_error = Some(error);
                     return reject("a table that cannot be opened");
                 }
             },
         };
         let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
         let partitions = match self.reader_set {
-            Some(reader_set) if blocks >= reader_set.min_blocks => self.partitions,
+            Some(reader_set) if blocks >= reader_set.min_split_blocks => self.partitions,
             _ => self.partitions.min((blocks / ROW_GROUP_BLOCKS) as usize).max(1),
         };
         let (node, probes) = (self.plan_node(id), self.pending_key_filters.remove(&id).unwrap_or_default());
         let (ops, wanted) = (self.node_ops(node, probes)?, self.live_columns(node));
         let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
-        let schema = schema_of(&outputs, &ops);
+        let schema = output_schema(&outputs, &ops);
         let runner = BatchProcessor {
             eval_context: self.eval_context.clone(),
             backend: self.backend.clone(),
@@ -250,7 +254,7 @@ impl<'a> Translator<'a> {
             outputs,
             schema,
         };
-        let exec = HeapScanExec::new(source, columns, slots, runner, partitions, self.in_order);
+        let exec = HeapScanExec::new(source, columns, slots, runner, partitions, self.preserves_order);
         Ok(TranslatedNode { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
     }
 
@@ -260,36 +264,36 @@ impl<'a> Translator<'a> {
             self.check_program(&filter.program)?;
             between.insert(0, BatchOp::Filter(filter.program.clone()));
         }
-        if !node.project.steps.is_empty() {
-            self.check_program(&node.project)?;
-            between.push(BatchOp::Compute(node.project.clone()));
+        if !node.projection_program.steps.is_empty() {
+            self.check_program(&node.projection_program)?;
+            between.push(BatchOp::Compute(node.projection_program.clone()));
         }
         Ok(between)
     }
 
     /// Returns the slots that a node's parents need, with their layouts.
     fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
-        node.live.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
+        node.live_slots.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
     }
 
     /// Applies a node's filter and projection to its output, keeping only the columns that its parents need.
     fn filter_and_project(
         &mut self,
         node: &PlanNode,
-        built: TranslatedNode,
+        input: TranslatedNode,
     ) -> TranslateResult<TranslatedNode> {
         let (work, wanted) = (self.node_ops(node, Vec::new())?, self.live_columns(node));
         // A nested loop can return many batches without reading any. The program node above it checks for interrupts.
         let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
         if work.is_empty()
             && !needs_check
-            && built.columns.iter().copied().eq(wanted.iter().copied().map(Some))
+            && input.columns.iter().copied().eq(wanted.iter().copied().map(Some))
         {
-            return Ok(built);
+            return Ok(input);
         }
         let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         Ok(TranslatedNode {
-            exec: self.program_exec(built, work, outputs),
+            exec: self.program_exec(input, work, outputs),
             columns: wanted.into_iter().map(Some).collect(),
         })
     }
@@ -304,13 +308,13 @@ impl<'a> Translator<'a> {
         Arc::new(ProgramExec::new(eval_context, backend, input.exec, input.columns, work, outputs))
     }
 
-    fn union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> TranslateResult<Arc<dyn ExecutionPlan>> {
+    fn build_union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> TranslateResult<Arc<dyn ExecutionPlan>> {
         let union = UnionExec::try_new(inputs)?;
-        Ok(if self.in_order { ChainExec::wrap(union) } else { union })
+        Ok(if self.preserves_order { ChainExec::wrap(union) } else { union })
     }
 
     /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
-    fn append(&mut self, children: &[NodeId]) -> TranslateResult<TranslatedNode> {
+    fn translate_append(&mut self, children: &[NodeId]) -> TranslateResult<TranslatedNode> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
         let mut columns: Option<Vec<Option<(Slot, Repr)>>> = None;
         for child in children {
@@ -325,7 +329,9 @@ impl<'a> Translator<'a> {
             columns = Some(these);
         }
         match columns {
-            Some(columns) if inputs.len() > 1 => Ok(TranslatedNode { exec: self.union(inputs)?, columns }),
+            Some(columns) if inputs.len() > 1 => {
+                Ok(TranslatedNode { exec: self.build_union(inputs)?, columns })
+            }
             Some(columns) => Ok(TranslatedNode { exec: inputs.swap_remove(0), columns }),
             None => reject("a query without tables"),
         }
@@ -333,17 +339,17 @@ impl<'a> Translator<'a> {
 }
 
 /// Merges a node's output into a single partition.
-pub(crate) fn coalesce_partitions(built: TranslatedNode) -> TranslatedNode {
-    if built.exec.output_partitioning().partition_count() <= 1 {
-        return built;
+pub(crate) fn coalesce_partitions(input: TranslatedNode) -> TranslatedNode {
+    if input.exec.output_partitioning().partition_count() <= 1 {
+        return input;
     }
-    TranslatedNode { exec: Arc::new(CoalescePartitionsExec::new(built.exec)), columns: built.columns }
+    TranslatedNode { exec: Arc::new(CoalescePartitionsExec::new(input.exec)), columns: input.columns }
 }
 
-fn has_supplied(plan: &Plan, root: NodeId) -> bool {
+fn has_row_executor_input(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
     is_supplied_by_row_executor(kind)
-        || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
+        || redoubt_plan::children(kind).into_iter().any(|child| has_row_executor_input(plan, child))
 }
 
 /// Returns the description of an untranslatable node for the error message.
@@ -353,7 +359,7 @@ fn describe_node(kind: &NodeKind) -> &'static str {
         NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_) => "an index scan",
         NodeKind::BitmapIndexScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => "an index scan",
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",
-        NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full merge join",
+        NodeKind::MergeJoin(join) if join.join_type == JoinType::Full => "a full merge join",
         NodeKind::MergeJoin(_) => "a merge join",
         NodeKind::ForeignScan(_) => "a foreign scan",
         NodeKind::LockRows(_) => "row locks",

@@ -18,7 +18,7 @@ pub(crate) type BaseTypes = BTreeMap<Oid, Oid>;
 /// # Errors
 /// Fails if the catalog cannot be read.
 pub fn with_base_types(plan: Plan, env: &dyn Env) -> PgResult<Plan> {
-    let columns = plan.ranges.iter().flat_map(|range| &range.columns);
+    let columns = plan.ranges.iter().flat_map(|range| &range.column_types);
     Ok(Plan { base_types: base_types(columns.map(|column| column.type_oid), env)?, ..plan })
 }
 
@@ -53,13 +53,13 @@ pub(crate) fn strip_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
 
 /// Encodes an enum value as its sort position, which never changes, followed by its OID.
 pub(crate) fn encode_enum(member: EnumValue) -> i64 {
-    i64::from(order_preserving_bits(member.sort.to_bits().cast_signed())) << 32 | i64::from(member.oid)
+    i64::from(order_preserving_bits(member.sort_order.to_bits().cast_signed())) << 32 | i64::from(member.oid)
 }
 
 pub(crate) fn decode_enum(number: i64) -> EnumValue {
     EnumValue {
         oid: number as Oid,
-        sort: f32::from_bits(order_preserving_bits((number >> 32) as i32).cast_unsigned()),
+        sort_order: f32::from_bits(order_preserving_bits((number >> 32) as i32).cast_unsigned()),
     }
 }
 
@@ -75,8 +75,8 @@ mod tests {
     #[test]
     fn enum_encoding_round_trips_and_preserves_order() {
         let members = [(9, -2.0), (Oid::MAX, -1.5), (7, 0.0), (Oid::MAX, 0.5), (5, 1.0), (1, 300.0)];
-        let numbers = members.map(|(oid, sort)| encode_enum(EnumValue { oid, sort }));
+        let numbers = members.map(|(oid, sort_order)| encode_enum(EnumValue { oid, sort_order }));
         assert!(numbers.is_sorted());
-        assert_eq!(numbers.map(decode_enum).map(|member| (member.oid, member.sort)), members);
+        assert_eq!(numbers.map(decode_enum).map(|member| (member.oid, member.sort_order)), members);
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
 }
 
 /// Like `copy_view_buffers`, but only if the array has many buffers or uses little of them.
-pub(crate) fn compact(array: ArrayRef) -> ArrayRef {
+pub(crate) fn compact_if_wasteful(array: ArrayRef) -> ArrayRef {
     let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
         let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
         buffers > MAX_BUFFERS || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()

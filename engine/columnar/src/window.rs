@@ -48,10 +48,10 @@ pub(crate) struct WindowSpec {
     /// The number of leading input columns that are passed through. The function results follow them.
     pub passthrough_columns: usize,
     /// The columns to sort by. Empty if the input is already sorted.
-    pub sort: Vec<(usize, SortOptions)>,
+    pub sort_columns: Vec<(usize, SortOptions)>,
     /// The key columns: those of PARTITION BY, then those of ORDER BY.
-    pub keys: Range<usize>,
-    pub partition_keys: usize,
+    pub key_columns: Range<usize>,
+    pub partition_key_count: usize,
     pub frame: FrameSpec,
     pub functions: Vec<WindowFunctionCall>,
     pub backend: Option<Arc<Backend>>,
@@ -64,18 +64,19 @@ impl WindowSpec {
 
     /// Returns the row indices in sort order.
     fn sort_indices(&self, all: &RecordBatch) -> Result<UInt32Array> {
-        if self.sort.is_empty() {
+        if self.sort_columns.is_empty() {
             return Ok((0..all.num_rows() as u32).collect());
         }
-        let columns: Vec<ArrayRef> = self.sort.iter().map(|(at, _)| all.column(*at).clone()).collect();
+        let columns: Vec<ArrayRef> =
+            self.sort_columns.iter().map(|(at, _)| all.column(*at).clone()).collect();
         let field = |((_, options), column): (&(usize, SortOptions), &ArrayRef)| {
             SortField::new_with_options(column.data_type().clone(), *options)
         };
-        let keys = RowConverter::new(self.sort.iter().zip(&columns).map(field).collect())?
+        let keys = RowConverter::new(self.sort_columns.iter().zip(&columns).map(field).collect())?
             .convert_columns(&columns)?;
         let are_short = keys.iter().all(|key| key.data().len() <= size_of::<u128>());
         let mut entries: Vec<_> =
-            keys.iter().zip(0_u32..).map(|(key, row)| (prefix(key.data()), row)).collect();
+            keys.iter().zip(0_u32..).map(|(key, row)| (key_prefix(key.data()), row)).collect();
         let mut compared = 0_u16;
         redoubt_exec::quicksort(&mut entries, &mut |a: &([u64; 2], u32), b: &([u64; 2], u32)| {
             compared = compared.wrapping_add(1);
@@ -98,10 +99,11 @@ impl WindowSpec {
         let sorted = |columns: Range<usize>| -> Result<Vec<ArrayRef>> {
             columns.map(|at| Ok(take(all.column(at), order, None)?)).collect()
         };
-        let peers = PeerGroups::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
+        let peers =
+            PeerGroups::new(&sorted(self.key_columns.clone())?, self.partition_key_count, all.num_rows())?;
         let reached = |edge: &FrameEdge, is_start| match edge {
             FrameEdge::Range(reach) if self.functions.iter().any(WindowFunctionCall::uses_frame) => reach
-                .bound_rows(&take(all.column(reach.column), order, None)?, &peers, is_start)
+                .bound_rows(&take(all.column(reach.key_column), order, None)?, &peers, is_start)
                 .map_err(to_datafusion),
             _ => Ok(Vec::new()),
         };
@@ -111,7 +113,8 @@ impl WindowSpec {
         for function in &self.functions {
             self.check_interrupts().map_err(to_datafusion)?;
             results.push(
-                function.compute(&sorted(function.columns.clone())?, &frames, || self.check_interrupts())?,
+                function
+                    .compute(&sorted(function.arg_columns.clone())?, &frames, || self.check_interrupts())?,
             );
         }
         Ok(results)
@@ -119,7 +122,7 @@ impl WindowSpec {
 }
 
 /// Returns the first 16 bytes of a key as integers that compare in the same order.
-fn prefix(key: &[u8]) -> [u64; 2] {
+fn key_prefix(key: &[u8]) -> [u64; 2] {
     let (mut bytes, len) = ([0; 16], key.len().min(16));
     bytes[..len].copy_from_slice(&key[..len]);
     let whole = u128::from_be_bytes(bytes);
@@ -138,7 +141,8 @@ impl WindowExec {
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>, window: Arc<WindowSpec>) -> Self {
         let fields = input.schema().fields().clone();
         let passed = fields[..window.passthrough_columns].iter().map(|field| field.data_type().clone());
-        let schema = schema_of_types(passed.chain(window.functions.iter().map(|one| one.result.data_type())));
+        let schema =
+            schema_of_types(passed.chain(window.functions.iter().map(|one| one.result_repr.data_type())));
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             Partitioning::UnknownPartitioning(1),
@@ -172,12 +176,12 @@ struct WindowExecution {
 }
 
 impl WindowExecution {
-    async fn results(self, mut input: BatchStream) -> Result<BatchStream> {
+    async fn compute_results(self, mut input: BatchStream) -> Result<BatchStream> {
         let mut batches = Vec::new();
         while let Some(batch) = input.try_next().await? {
             let reserved = self.memory.try_grow(needed_bytes(&batch));
             batches.push(batch);
-            if reserved.is_err() && self.window.partition_keys > 0 {
+            if reserved.is_err() && self.window.partition_key_count > 0 {
                 return self.compute_spilled(stream::iter(batches).map(Ok).chain(input).boxed()).await;
             }
             reserved?;
@@ -268,7 +272,7 @@ impl ExecutionPlan for WindowExec {
             metrics: self.metrics.clone(),
             time: metrics.elapsed_compute().clone(),
         };
-        let batches = stream::once(run.results(input)).try_flatten();
+        let batches = stream::once(run.compute_results(input)).try_flatten();
         let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }

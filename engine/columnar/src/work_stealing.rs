@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub(crate) struct ScanRanges {
     remaining: Arc<Mutex<Vec<Range<u32>>>>,
-    started: Arc<Mutex<Vec<usize>>>,
+    started_partitions: Arc<Mutex<Vec<usize>>>,
 }
 
 /// One partition's handle to its range of row groups.
@@ -34,7 +34,7 @@ impl ScanRanges {
         partition: usize,
         partitions: usize,
     ) -> Option<PartitionRange> {
-        let (mut runs, mut started) = (self.remaining.lock(), self.started.lock());
+        let (mut runs, mut started) = (self.remaining.lock(), self.started_partitions.lock());
         if started.contains(&partition) {
             return None;
         }
@@ -72,7 +72,7 @@ mod tests {
 
     /// Lets the partitions each read one row group, in the order listed in `turns`, and checks which row groups they
     /// get. A partition that has ended gets no more.
-    fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
+    fn check_read_order(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
         let shares = ScanRanges::default();
         let runs: Vec<PartitionRange> =
             (0..partitions).map(|at| shares.start_partition(&all, at, partitions).unwrap()).collect();
@@ -88,10 +88,10 @@ mod tests {
 
     #[test]
     fn each_row_group_is_read_once_and_idle_partitions_steal_work() {
-        check(0..4, 2, "010101", "0 2 1 3 - -");
-        check(0..8, 2, "0000000011", "0 1 2 3 6 7 5 - 4 -");
-        check(10..19, 3, "2221220111000", "16 17 18 13 12 15 10 14 - - 11 - -");
-        check(0..1, 2, "011", "- 0 -");
-        check(0..0, 1, "0", "-");
+        check_read_order(0..4, 2, "010101", "0 2 1 3 - -");
+        check_read_order(0..8, 2, "0000000011", "0 1 2 3 6 7 5 - 4 -");
+        check_read_order(10..19, 3, "2221220111000", "16 17 18 13 12 15 10 14 - - 11 - -");
+        check_read_order(0..1, 2, "011", "- 0 -");
+        check_read_order(0..0, 1, "0", "-");
     }
 }

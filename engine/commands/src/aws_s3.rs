@@ -7,7 +7,7 @@ pub use object::validate_options;
 
 use crate::copy::copy;
 use flate2::bufread::MultiGzDecoder;
-use object::Object;
+use object::S3Object;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io, types};
 use redoubt_sql::tree::{Copy, CopySource, Statement, StatementKind, UtilityStatement};
@@ -24,7 +24,7 @@ const CHUNK_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Implements `aws_s3.table_import_from_s3`.
-pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn table_import_from_s3(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
     let [table, columns, options, bucket, path, region, key_id, secret, token] = flatten_arguments(args);
     let table = require_argument(table, "table_name")?;
     let relation = env.scope.relation(io::input(types::REGCLASS, -1, table, env)?.as_oid()?)?;
@@ -35,8 +35,12 @@ pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text = format!("COPY {name} FROM STDIN {}", options.unwrap_or_default());
     let statement = Copy { source: target.source, ..parse_copy(&text, "options")? };
 
-    let download =
-        Download::start(Object::locate(env.scope, [bucket, path, region], [key_id, secret, token], None)?)?;
+    let download = Download::start(S3Object::from_arguments(
+        env.scope,
+        [bucket, path, region],
+        [key_id, secret, token],
+        None,
+    )?)?;
     let bytes = download.size_bytes;
     let mut data = decompress_if_gzip(download)?;
     let source = move || {
@@ -56,17 +60,18 @@ pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// Implements `aws_s3.query_export_to_s3`. Returns the numbers of rows, files and bytes uploaded.
-pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
+pub fn query_export_to_s3(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
     let [query, bucket, path, region, options, kms_key] = flatten_arguments(args);
     let query = require_argument(query, "query")?;
-    let source = Some(parse_one(query, "query")?).filter(|statement| statement.kind.as_dml().is_some());
+    let source =
+        Some(parse_single_statement(query, "query")?).filter(|statement| statement.kind.as_dml().is_some());
     let source = CopySource::Query { statement: source.ok_or_else(|| invalid_value_error("query"))?.into() };
     let options = options.map(|list| format!("({list})")).unwrap_or_default();
     let text = format!("COPY t TO STDOUT {options}");
     let statement = Copy { source, ..parse_copy(&text, "options")? };
     crate::copy::check_options(&statement).map_err(|error| with_internal_query(error, &text))?;
 
-    let upload = Rc::new(RefCell::new(Upload::new(Object::locate(
+    let upload = Rc::new(RefCell::new(Upload::new(S3Object::from_arguments(
         env.scope,
         [bucket, path, region],
         [None; 3],
@@ -81,7 +86,7 @@ pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
         CapturedOutput { copy_sink: Some(Box::new(sink)), ..CapturedOutput::default() },
     )?;
     // The query may have seen a commit that is not durable yet.
-    env.tx.txn().wait_for_observed()?;
+    env.tx.txn().wait_for_observed_commits()?;
     let bytes = upload.borrow_mut().finish()?;
     Ok([rows, 1, bytes as i64].map(Datum::Int8).into())
 }
@@ -110,13 +115,13 @@ fn with_internal_query(error: PgError, text: &str) -> PgError {
     if error.fields().position.is_some() { error.in_internal_query(text) } else { error }
 }
 
-fn parse_one(text: &str, argument: &str) -> PgResult<Statement> {
+fn parse_single_statement(text: &str, argument: &str) -> PgResult<Statement> {
     let mut statements = redoubt_sql::parse(text).map_err(|error| with_internal_query(error, text))?;
     statements.pop().filter(|_| statements.is_empty()).ok_or_else(|| invalid_value_error(argument))
 }
 
 fn parse_copy(text: &str, argument: &str) -> PgResult<Copy> {
-    if let StatementKind::Utility(utility) = &parse_one(text, argument)?.kind
+    if let StatementKind::Utility(utility) = &parse_single_statement(text, argument)?.kind
         && let UtilityStatement::Copy(copy) = &**utility
         && copy.filename.is_none()
     {

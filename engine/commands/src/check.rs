@@ -30,7 +30,7 @@ const MAX_EXAMPLES: usize = 3;
 const MAX_REPAIRED_ROWS: usize = 10_000;
 
 /// A table to be checked.
-pub struct Table {
+pub struct TableToCheck {
     /// The table's OID.
     pub oid: Oid,
     /// The quoted, schema-qualified name.
@@ -38,7 +38,7 @@ pub struct Table {
     /// Whether the table is a shared catalog, common to all databases.
     pub is_shared: bool,
     /// The estimated number of pages that checking the table reads.
-    pub cost_pages: u64,
+    pub estimated_pages: u64,
 }
 
 /// One item of a table to check, such as its pages, an index or a constraint.
@@ -47,11 +47,11 @@ pub struct CheckTarget {
     pub kind: &'static str,
     /// The quoted name; empty if a table has only one item of this kind.
     pub name: String,
-    task: Task,
+    check_kind: CheckKind,
 }
 
 #[derive(Clone, Copy)]
-enum Task {
+enum CheckKind {
     Pages,
     NotNull,
     Partition,
@@ -83,7 +83,7 @@ pub enum Finding {
 ///
 /// # Errors
 /// `42P01` or `42809` if a name does not refer to a table.
-pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
+pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<TableToCheck>> {
     let scope = StatementScope::latest(tx)?;
     let (catalog, mut oids, mut tables) = (scope.catalog(), Vec::new(), Vec::new());
     let is_table = |kind| matches!(kind, 'r' | 'm' | 'p' | 'f');
@@ -98,12 +98,12 @@ pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>
     oids.sort_unstable();
     for class in catalog.scan::<PgClass>()? {
         if is_table(class.relkind) && (names.is_empty() || oids.binary_search(&class.oid).is_ok()) {
-            tables.push(Table {
+            tables.push(TableToCheck {
                 oid: class.oid,
                 name: catalog.quote_in_schema(Some(class.relnamespace), &class.relname)?,
                 is_shared: class.relisshared,
                 // Errors are ignored here: they are reported when the table is checked.
-                cost_pages: 1 + cost_pages(&scope, class.oid).unwrap_or(0),
+                estimated_pages: 1 + estimate_pages_to_read(&scope, class.oid).unwrap_or(0),
             });
         }
     }
@@ -115,10 +115,10 @@ pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<Vec<CheckTarget>> {
+pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) -> PgResult<Vec<CheckTarget>> {
     let scope = StatementScope::latest(tx)?;
-    let whole = |kind, task| CheckTarget { kind, name: String::new(), task };
-    let skipped = |reason| Ok(vec![whole("table", Task::Skip(reason))]);
+    let whole = |kind, check_kind| CheckTarget { kind, name: String::new(), check_kind };
+    let skipped = |reason| Ok(vec![whole("table", CheckKind::Skip(reason))]);
     let table = match scope.catalog().relation_by_oid(table)? {
         None => return skipped(REASON_DROPPED),
         Some(table) if table.persistence == 't' => return skipped("it is temporary"),
@@ -127,18 +127,20 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResu
     };
     let mut all = Vec::new();
     if table.has_storage() {
-        all.push(whole("table", Task::Pages));
+        all.push(whole("table", CheckKind::Pages));
         let has_not_null = table.attributes.iter().any(|column| table.is_never_null(column.attnum));
-        all.extend(has_not_null.then(|| whole("not-null constraints", Task::NotNull)));
-        all.extend(table.class.relispartition.then(|| whole("partition constraint", Task::Partition)));
+        all.extend(has_not_null.then(|| whole("not-null constraints", CheckKind::NotNull)));
+        all.extend(table.class.relispartition.then(|| whole("partition constraint", CheckKind::Partition)));
         all.extend(
-            table.checks().map(|row| constraint_target("check constraint", row, Task::Check(row.oid))),
+            table
+                .check_constraints()
+                .map(|row| constraint_target("check constraint", row, CheckKind::Check(row.oid))),
         );
         let not_valid = table.constraints.iter().filter(|row| row.contype == 'n' && !row.convalidated);
-        all.extend(not_valid.map(|row| constraint_target("not-null constraints", row, Task::NotNull)));
-        for index in scope.catalog().indexes_of(&table)? {
+        all.extend(not_valid.map(|row| constraint_target("not-null constraints", row, CheckKind::NotNull)));
+        for index in scope.catalog().relation_indexes(&table)? {
             let name = quote_identifier(&index.name);
-            all.push(CheckTarget { kind: "index", name, task: Task::Index(index.oid) });
+            all.push(CheckTarget { kind: "index", name, check_kind: CheckKind::Index(index.oid) });
         }
     }
     for key in table.foreign_keys() {
@@ -146,7 +148,9 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResu
         let is_covered = scope.catalog().constraint_by_oid(key.conparentid)?.is_some_and(|parent| {
             parent.convalidated && chosen.binary_search_by_key(&parent.conrelid, |table| table.oid).is_ok()
         });
-        all.extend((!is_covered).then(|| constraint_target("foreign key", key, Task::ForeignKey(key.oid))));
+        all.extend(
+            (!is_covered).then(|| constraint_target("foreign key", key, CheckKind::ForeignKey(key.oid))),
+        );
     }
     Ok(all)
 }
@@ -155,41 +159,47 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResu
 ///
 /// # Errors
 /// Returns the error that stopped the check. Anything found before it is in `findings`.
-pub fn check(
+pub fn check_target(
     tx: Transaction<'_>,
     (table, subject): (Oid, &CheckTarget),
     progress: &dyn Fn(f64),
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
-    if let Task::Skip(reason) = subject.task {
+    if let CheckKind::Skip(reason) = subject.check_kind {
         findings.push(Finding::Skipped(reason));
         return Ok(());
     }
-    let Some(scope) = lock_for_task(tx, table, subject.task)? else {
+    let Some(scope) = lock_for_check(tx, table, subject.check_kind)? else {
         findings.push(Finding::Skipped(REASON_DROPPED));
         return Ok(());
     };
     let table = scope.relation(table)?;
-    if let Task::ForeignKey(key) = subject.task {
-        return foreign_key::check(&scope, &table, key, findings);
+    if let CheckKind::ForeignKey(key) = subject.check_kind {
+        return foreign_key::check_foreign_key(&scope, &table, key, findings);
     }
-    tx.as_owner_of(table.oid, || {
+    tx.run_as_table_owner(table.oid, || {
         // Fix the search path: the database's owner must not be able to choose which functions another owner's
         // expressions call.
-        tx.settings.set("search_path", Some("pg_catalog, pg_temp"), true, tx.setting_level(), true)?;
+        tx.settings.set(
+            "search_path",
+            Some("pg_catalog, pg_temp"),
+            true,
+            tx.setting_nesting_level(),
+            true,
+        )?;
         let scope = StatementScope::latest(tx)?;
-        let heap = scope.heap_of(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
+        let heap = scope.open_heap(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
         // Reload the table, because a constraint validated after the snapshot need not hold for the rows that the
         // snapshot sees.
         let table = scope.relation(table.oid)?;
         let rows = VisibleRows { scope: &scope, table: &table, heap, progress };
-        match subject.task {
-            Task::Pages => rows::check_pages(&rows, findings),
-            Task::NotNull => rows::check_not_null(&rows, findings),
-            Task::Partition => rows::check_partition(&rows, findings),
-            Task::Check(constraint) => rows::check_constraint(&rows, constraint, findings),
-            Task::Index(index) => index::check(&rows, index, findings),
-            Task::ForeignKey(_) | Task::Skip(_) => unreachable!("these were dealt with"),
+        match subject.check_kind {
+            CheckKind::Pages => rows::check_pages(&rows, findings),
+            CheckKind::NotNull => rows::check_not_null(&rows, findings),
+            CheckKind::Partition => rows::check_partition(&rows, findings),
+            CheckKind::Check(constraint) => rows::check_constraint(&rows, constraint, findings),
+            CheckKind::Index(index) => index::check_index(&rows, index, findings),
+            CheckKind::ForeignKey(_) | CheckKind::Skip(_) => unreachable!("these were dealt with"),
         }
     })
 }
@@ -197,29 +207,29 @@ pub fn check(
 const REASON_DROPPED: &str = "it was dropped or replaced during the check";
 const REASON_NOT_VALID: &str = "it is not valid";
 
-fn cost_pages(scope: &StatementScope<'_>, table: Oid) -> PgResult<u64> {
+fn estimate_pages_to_read(scope: &StatementScope<'_>, table: Oid) -> PgResult<u64> {
     let table = scope.relation(table)?;
-    let pages = if table.has_storage() { scope.blocks_of(&table)? } else { 0 };
+    let pages = if table.has_storage() { scope.table_block_count(&table)? } else { 0 };
     Ok(u64::from(pages) * (1 + table.indexes.len() + table.constraints.len()) as u64)
 }
 
-fn constraint_target(kind: &'static str, row: &PgConstraint, task: Task) -> CheckTarget {
-    let task = if row.convalidated { task } else { Task::Skip(REASON_NOT_VALID) };
-    CheckTarget { kind, name: quote_identifier(&row.conname), task }
+fn constraint_target(kind: &'static str, row: &PgConstraint, task: CheckKind) -> CheckTarget {
+    let check_kind = if row.convalidated { task } else { CheckKind::Skip(REASON_NOT_VALID) };
+    CheckTarget { kind, name: quote_identifier(&row.conname), check_kind }
 }
 
 /// Locks all relations that a check reads, and returns a `StatementScope` created under those locks, or `None` if the
 /// table was dropped. It never waits for a lock while holding another, so that a check cannot make a migration the
 /// victim of a deadlock.
-fn lock_for_task(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<StatementScope<'_>>> {
+fn lock_for_check(tx: Transaction<'_>, table: Oid, task: CheckKind) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {
         let scope = StatementScope::latest(tx)?;
         let Some(table) = scope.catalog().relation_by_oid(table)? else { return Ok(None) };
         let mut needed = vec![table.oid];
         match task {
-            Task::Index(index) => needed.push(index),
-            Task::ForeignKey(key) => needed.extend(foreign_key::joined_tables(&scope, key)?),
+            CheckKind::Index(index) => needed.push(index),
+            CheckKind::ForeignKey(key) => needed.extend(foreign_key::joined_tables(&scope, key)?),
             _ => {}
         }
         let (database, held_before, mut busy) = (table.table_id().database, held.len(), None);
@@ -255,7 +265,7 @@ impl VisibleRows<'_> {
     /// to).
     fn for_each_row(&self, mut visit: impl FnMut(Tid, TupleRef<'_>) -> PgResult<()>) -> PgResult<()> {
         let (tx, blocks) = (self.scope.tx, f64::from(self.heap.nblocks()));
-        self.heap.visit_roots(&self.scope.snapshot, &mut |root, tuple| {
+        self.heap.visit_rows_with_root_tids(&self.scope.snapshot, &mut |root, tuple| {
             tx.session_info.backend.check_for_interrupts()?;
             (self.progress)(f64::from(root.block) / blocks);
             visit(root, tuple)
@@ -263,7 +273,7 @@ impl VisibleRows<'_> {
     }
 
     /// Formats a fault as `what: 2, at ctid (0,1), (0,7)`. Returns `None` if no row has the fault.
-    fn describe(&self, what: &str, tally: &FaultyRows) -> PgResult<Option<String>> {
+    fn describe_fault(&self, what: &str, tally: &FaultyRows) -> PgResult<Option<String>> {
         let (mut buf, mut places) = (FetchBuf::default(), Vec::new());
         for root in tally.first_tids.iter().take(MAX_EXAMPLES) {
             let seen = self.heap.fetch_from_index(*root, &self.scope.snapshot, &mut buf)?;

@@ -16,7 +16,7 @@ mod to;
 mod tuple_builder;
 
 pub use file_fdw::{read_foreign_table, validate_file_options};
-pub use files::{create_export, file_error};
+pub use files::{create_export_file, file_error};
 
 use from::copy_from;
 use options::CopyOptions;
@@ -28,7 +28,7 @@ use redoubt_statement::client::Client;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::{Command, Param, ProgressGuard};
+use redoubt_txn::progress::{Command, ProgressGuard, ProgressParam};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 use to::copy_to;
@@ -58,26 +58,26 @@ pub(crate) fn check_options(copy: &Copy) -> PgResult<()> {
 }
 
 /// The table being copied.
-struct Target {
+struct CopyTarget {
     relation: Arc<Relation>,
     schema: Arc<str>,
     /// The positions in the table of the columns being copied.
     columns: Vec<usize>,
 }
 
-impl Target {
+impl CopyTarget {
     /// Looks up and locks a table and resolves its column list. An empty list means all columns that are not generated.
     fn find(
         scope: &StatementScope<'_>,
         name: &ObjectName,
         columns: &[Ident],
         mode: LockMode,
-    ) -> PgResult<Target> {
-        scope.lock_listed(mode, || Ok(vec![find_relation(scope, name)?.oid]))?;
+    ) -> PgResult<CopyTarget> {
+        scope.lock_listed_relations(mode, || Ok(vec![find_relation(scope, name)?.oid]))?;
         let relation = find_relation(scope, name)?;
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.map_or_else(|| "".into(), |row| row.nspname.clone());
-        let mut target = Target { relation, schema, columns: Vec::new() };
+        let mut target = CopyTarget { relation, schema, columns: Vec::new() };
         if columns.is_empty() {
             let all = target.relation.desc.attrs.iter().enumerate();
             target.columns = all
@@ -86,7 +86,7 @@ impl Target {
                 .collect();
         }
         for column in columns {
-            let at = target.column(column.as_str())?;
+            let at = target.column_position(column.as_str())?;
             if target.attribute(at).generated != 0 {
                 let column = column.as_str();
                 let message = format!("column \"{column}\" is a generated column");
@@ -107,7 +107,7 @@ impl Target {
         &self.relation.desc.attrs[at]
     }
 
-    fn column(&self, name: &str) -> PgResult<usize> {
+    fn column_position(&self, name: &str) -> PgResult<usize> {
         let attributes = self.relation.desc.attrs.iter();
         let mut found = attributes.enumerate().filter(|(_, column)| !column.dropped && *column.name == *name);
         match found.next() {
@@ -131,20 +131,22 @@ impl Target {
         let what = match self.relation.kind {
             'r' | 'p' => return Ok(()),
             'v' if self.relation.triggers.iter().any(|trigger| {
-                trigger.is_row() && trigger.fires_on(redoubt_catalog::TriggerEvent::Insert)
+                trigger.is_row_level() && trigger.fires_on(redoubt_catalog::TriggerEvent::Insert)
             }) =>
             {
                 return Ok(());
             }
             'v' => {
-                return Err(wrong_kind(format!("cannot copy to view \"{name}\""))
+                return Err(wrong_object_type_error(format!("cannot copy to view \"{name}\""))
                     .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
             }
             'm' => "materialized view",
             'S' => "sequence",
-            _ => return Err(wrong_kind(format!("cannot copy to non-table relation \"{name}\""))),
+            _ => {
+                return Err(wrong_object_type_error(format!("cannot copy to non-table relation \"{name}\"")));
+            }
         };
-        Err(wrong_kind(format!("cannot copy to {what} \"{name}\"")))
+        Err(wrong_object_type_error(format!("cannot copy to {what} \"{name}\"")))
     }
 
     fn check_relkind_for_copy_to(&self) -> PgResult<()> {
@@ -162,25 +164,29 @@ impl Target {
             }
             'm' => "materialized view",
             'f' => "foreign table",
-            'S' => return Err(wrong_kind(format!("cannot copy from sequence \"{name}\""))),
+            'S' => return Err(wrong_object_type_error(format!("cannot copy from sequence \"{name}\""))),
             'p' => "partitioned table",
-            _ => return Err(wrong_kind(format!("cannot copy from non-table relation \"{name}\""))),
+            _ => {
+                return Err(wrong_object_type_error(format!(
+                    "cannot copy from non-table relation \"{name}\""
+                )));
+            }
         };
-        Err(wrong_kind(format!("cannot copy from {what} \"{name}\""))
+        Err(wrong_object_type_error(format!("cannot copy from {what} \"{name}\""))
             .hint("Try the COPY (SELECT ...) TO variant."))
     }
 }
 
 fn find_relation(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Arc<Relation>> {
-    let relation = scope.relation_named(name)?;
+    let relation = scope.require_relation_by_name(name)?;
     match relation.kind {
-        'i' | 'I' => Err(wrong_kind(format!("\"{}\" is an index", relation.name))),
-        'c' => Err(wrong_kind(format!("\"{}\" is a composite type", relation.name))),
+        'i' | 'I' => Err(wrong_object_type_error(format!("\"{}\" is an index", relation.name))),
+        'c' => Err(wrong_object_type_error(format!("\"{}\" is a composite type", relation.name))),
         _ => Ok(relation),
     }
 }
 
-fn wrong_kind(message: String) -> PgError {
+fn wrong_object_type_error(message: String) -> PgError {
     PgError::new(code::WRONG_OBJECT_TYPE, message)
 }
 
@@ -190,7 +196,7 @@ fn synthetic_ident(name: &Arc<str>) -> Ident {
 }
 
 /// Returns the operating system's error message, as C's `strerror` would.
-fn os_error(error: &std::io::Error) -> String {
+fn os_error_message(error: &std::io::Error) -> String {
     let text = error.to_string();
     match text.split_once(" (os error") {
         Some((words, _)) => words.to_string(),
@@ -200,7 +206,9 @@ fn os_error(error: &std::io::Error) -> String {
 
 /// Starts progress reporting for a COPY. The numeric codes are those of `pg_stat_progress_copy`.
 fn start_copy_progress(tx: Transaction<'_>, relation: u32, is_from: bool, is_file: bool) -> ProgressGuard {
-    let first =
-        [(Param::COPY_COMMAND, if is_from { 1 } else { 2 }), (Param::COPY_TYPE, if is_file { 1 } else { 3 })];
+    let first = [
+        (ProgressParam::COPY_COMMAND, if is_from { 1 } else { 2 }),
+        (ProgressParam::COPY_TYPE, if is_file { 1 } else { 3 }),
+    ];
     tx.session_info.backend.start_progress(Command::Copy, relation, &first)
 }

@@ -7,8 +7,8 @@ pub mod statements;
 pub use link::validate_options;
 
 use crate::postgres_fdw::Connections;
-use crate::remote::Outcome;
-use link::{Link, is_connection_lost};
+use crate::remote::StatementOutcome;
+use link::{DblinkConnection, is_connection_lost};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::{StoreWriter, TupleStore};
 use redoubt_functions::{Datum, TupleDesc, io};
@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 
 /// The maximum number of connections per session. Each uses a file descriptor, and all sessions share the process's
 /// limit.
-const MAX_LINKS: usize = 128;
+const MAX_CONNECTIONS: usize = 128;
 const MAX_NAME_BYTES: usize = 63;
 
 /// A session's `dblink` connections, by name.
 #[derive(Default)]
-pub struct Links(RefCell<BTreeMap<Option<String>, Link>>);
+pub struct DblinkConnections(RefCell<BTreeMap<Option<String>, DblinkConnection>>);
 
-impl Links {
+impl DblinkConnections {
     /// Whether no connection is open.
     pub fn is_empty(&self) -> bool {
         self.0.borrow().is_empty()
@@ -39,35 +39,35 @@ impl Links {
 
 /// A call of a `dblink` function whose arguments are `[connection,] ... [, fail_on_error]`. Each public method
 /// implements the SQL function of the same name.
-pub struct Call<'a> {
+pub struct DblinkCall<'a> {
     env: &'a StatementEnv<'a>,
-    links: &'a RefCell<BTreeMap<Option<String>, Link>>,
-    connection: Option<&'a str>,
+    links: &'a RefCell<BTreeMap<Option<String>, DblinkConnection>>,
+    connection_name: Option<&'a str>,
     args: &'a [Datum],
     fails_on_error: bool,
 }
 
 /// The result of a remote statement, with the DateStyle and IntervalStyle that its values are formatted in.
 pub struct DblinkResult {
-    outcome: Option<Outcome>,
-    styles: [(&'static str, String); 2],
+    outcome: Option<StatementOutcome>,
+    output_styles: [(&'static str, String); 2],
 }
 
-impl<'a> Call<'a> {
+impl<'a> DblinkCall<'a> {
     /// Parses a call's arguments. `required` is the number of arguments between the optional ones.
-    pub fn new(env: &'a StatementEnv<'a>, args: &'a [Datum], required: usize) -> PgResult<Call<'a>> {
+    pub fn new(env: &'a StatementEnv<'a>, args: &'a [Datum], required: usize) -> PgResult<DblinkCall<'a>> {
         let (args, fails_on_error) = match args {
             [rest @ .., Datum::Bool(fails)] => (rest, *fails),
             all => (all, true),
         };
         let (connection, args) = args.split_at(args.len().saturating_sub(required));
-        let connection = connection.first().map(Datum::as_str).transpose()?;
+        let connection_name = connection.first().map(Datum::as_str).transpose()?;
         // The data sent to the other server may reveal a commit that is not durable yet.
-        env.tx.txn().wait_for_observed()?;
-        Ok(Call {
+        env.tx.txn().wait_for_observed_commits()?;
+        Ok(DblinkCall {
             env,
-            links: &Connections::for_transaction(env.tx).links.0,
-            connection,
+            links: &Connections::for_transaction(env.tx).dblink_connections.0,
+            connection_name,
             args,
             fails_on_error,
         })
@@ -75,25 +75,25 @@ impl<'a> Call<'a> {
 
     /// Opens a connection. An unnamed connection replaces the previous unnamed one.
     pub fn connect(&self) -> PgResult<Datum> {
-        let key = self.key();
+        let key = self.connection_key();
         if key.is_some() && self.links.borrow().contains_key(&key) {
             return Err(PgError::new(code::DUPLICATE_OBJECT, "duplicate connection name"));
         }
-        if key.is_some() && self.links.borrow().len() >= MAX_LINKS {
-            let message = format!("a session can have at most {MAX_LINKS} dblink connections");
+        if key.is_some() && self.links.borrow().len() >= MAX_CONNECTIONS {
+            let message = format!("a session can have at most {MAX_CONNECTIONS} dblink connections");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let link = Link::open(self.env.scope, self.connection, self.args[0].as_str()?)?;
+        let link = DblinkConnection::open(self.env.scope, self.connection_name, self.args[0].as_str()?)?;
         self.links.borrow_mut().insert(key, link);
-        Ok(status(true))
+        Ok(status_datum(true))
     }
 
     /// Closes a connection.
     pub fn disconnect(&self) -> PgResult<Datum> {
         self.links
             .borrow_mut()
-            .remove(&self.key())
-            .map(|_| status(true))
+            .remove(&self.connection_key())
+            .map(|_| status_datum(true))
             .ok_or_else(|| self.no_connection_error())
     }
 
@@ -108,8 +108,8 @@ impl<'a> Call<'a> {
     pub fn exec(&self) -> PgResult<Datum> {
         self.with_named_or_temporary_link(|link| {
             match self.run(link, self.args[0].as_str()?, "executing command")? {
-                None => Ok(status(false)),
-                Some(Outcome::Command(tag)) => Ok(Datum::text(tag)),
+                None => Ok(status_datum(false)),
+                Some(StatementOutcome::CommandTag(tag)) => Ok(Datum::text(tag)),
                 Some(_) => Err(PgError::new(
                     code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED,
                     "statement returning results not allowed",
@@ -125,10 +125,12 @@ impl<'a> Call<'a> {
         let doing = format!("opening cursor \"{cursor}\"");
         self.with_link(|link| {
             if !link.remote.server_status.is_in_transaction {
-                link.cursors = self.run(link, "BEGIN", &doing)?.map(|_| 0);
+                link.open_cursor_count = self.run(link, "BEGIN", &doing)?.map(|_| 0);
             }
-            link.cursors = link.cursors.map(|open| open + 1);
-            Ok(status(self.run(link, &format!("DECLARE {cursor} CURSOR FOR {query}"), &doing)?.is_some()))
+            link.open_cursor_count = link.open_cursor_count.map(|open| open + 1);
+            Ok(status_datum(
+                self.run(link, &format!("DECLARE {cursor} CURSOR FOR {query}"), &doing)?.is_some(),
+            ))
         })
     }
 
@@ -146,11 +148,11 @@ impl<'a> Call<'a> {
         let doing = format!("closing cursor \"{cursor}\"");
         self.with_link(|link| {
             if self.run(link, &format!("CLOSE {cursor}"), &doing)?.is_none() {
-                return Ok(status(false));
+                return Ok(status_datum(false));
             }
-            link.cursors = link.cursors.map(|open| open.saturating_sub(1));
-            let is_last = link.cursors.take_if(|open| *open == 0).is_some();
-            Ok(status(!is_last || self.run(link, "COMMIT", &doing)?.is_some()))
+            link.open_cursor_count = link.open_cursor_count.map(|open| open.saturating_sub(1));
+            let is_last = link.open_cursor_count.take_if(|open| *open == 0).is_some();
+            Ok(status_datum(!is_last || self.run(link, "COMMIT", &doing)?.is_some()))
         })
     }
 
@@ -158,8 +160,9 @@ impl<'a> Call<'a> {
     pub fn send_query(&self) -> PgResult<Datum> {
         self.with_link(|link| {
             link.last_error = None;
-            let failure = link.attempt(|remote| remote.send_query(self.args[0].as_str()?).map(|()| None))?;
-            if let Some(Outcome::Failed(error)) = &failure {
+            let failure =
+                link.run_recording_error(|remote| remote.send_query(self.args[0].as_str()?).map(|()| None))?;
+            if let Some(StatementOutcome::Failed(error)) = &failure {
                 self.env.tx.send_notice(
                     code::SUCCESSFUL_COMPLETION,
                     format!("could not send query: {}", error.message()),
@@ -171,13 +174,14 @@ impl<'a> Call<'a> {
 
     /// Returns 1 if [`DblinkCall::get_result`] would wait.
     pub fn is_busy(&self) -> PgResult<Datum> {
-        self.with_link(|link| Ok(Datum::Int4(poll(link)?.into())))
+        self.with_link(|link| Ok(Datum::Int4(poll_is_busy(link)?.into())))
     }
 
     /// Waits for the result of the next statement of the query sent earlier.
     pub fn get_result(&self) -> PgResult<DblinkResult> {
         self.with_link(|link| {
-            let outcome = link.attempt(|remote| remote.next_outcome(&self.env.tx.work_limits()))?;
+            let outcome =
+                link.run_recording_error(|remote| remote.next_outcome(&self.env.tx.work_limits()))?;
             Ok(DblinkResult::new(self.handle_failure(link, outcome, "executing query")?, link))
         })
     }
@@ -186,59 +190,68 @@ impl<'a> Call<'a> {
     pub fn cancel_query(&self) -> PgResult<Datum> {
         self.with_link(|link| {
             link.remote.cancel();
-            Ok(status(true))
+            Ok(status_datum(true))
         })
     }
 
     /// Returns the last query's error message, or `OK`.
     pub fn error_message(&self) -> PgResult<Datum> {
-        self.with_link(|link| Ok(link.last_error.as_deref().map_or(status(true), Datum::text)))
+        self.with_link(|link| Ok(link.last_error.as_deref().map_or(status_datum(true), Datum::text)))
     }
 
     /// Returns and clears the notifications received so far.
     pub fn get_notify(&self) -> PgResult<Vec<Vec<Datum>>> {
         self.with_link(|link| {
-            poll(link)
+            poll_is_busy(link)
                 .map(|_| link.remote.server_status.notifications.replace(Vec::new()).unwrap_or_default())
         })
     }
 
-    fn key(&self) -> Option<String> {
-        self.connection.map(|name| name[..name.floor_char_boundary(MAX_NAME_BYTES)].into())
+    fn connection_key(&self) -> Option<String> {
+        self.connection_name.map(|name| name[..name.floor_char_boundary(MAX_NAME_BYTES)].into())
     }
 
     fn no_connection_error(&self) -> PgError {
-        let name = self.connection.map(|name| format!(" \"{name}\"")).unwrap_or_default();
+        let name = self.connection_name.map(|name| format!(" \"{name}\"")).unwrap_or_default();
         PgError::new(code::CONNECTION_DOES_NOT_EXIST, format!("connection{name} not available"))
     }
 
-    fn with_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
-        work(self.links.borrow_mut().get_mut(&self.key()).ok_or_else(|| self.no_connection_error())?)
+    fn with_link<T>(&self, work: impl FnOnce(&mut DblinkConnection) -> PgResult<T>) -> PgResult<T> {
+        work(
+            self.links
+                .borrow_mut()
+                .get_mut(&self.connection_key())
+                .ok_or_else(|| self.no_connection_error())?,
+        )
     }
 
     /// Runs `work` on the named connection. If there is none by that name, treats the name as a connection target and
     /// connects for this call only.
-    fn with_named_or_temporary_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
-        match self.connection.filter(|_| !self.links.borrow().contains_key(&self.key())) {
-            Some(target) => work(&mut Link::open(self.env.scope, None, target)?),
+    fn with_named_or_temporary_link<T>(
+        &self,
+        work: impl FnOnce(&mut DblinkConnection) -> PgResult<T>,
+    ) -> PgResult<T> {
+        match self.connection_name.filter(|_| !self.links.borrow().contains_key(&self.connection_key())) {
+            Some(target) => work(&mut DblinkConnection::open(self.env.scope, None, target)?),
             None => self.with_link(work),
         }
     }
 
-    fn run(&self, link: &mut Link, sql: &str, doing: &str) -> PgResult<Option<Outcome>> {
+    fn run(&self, link: &mut DblinkConnection, sql: &str, doing: &str) -> PgResult<Option<StatementOutcome>> {
         let outcome = link.run(sql, &self.env.tx.work_limits())?;
-        link.cursors = link.cursors.filter(|_| link.remote.server_status.is_in_transaction);
+        link.open_cursor_count =
+            link.open_cursor_count.filter(|_| link.remote.server_status.is_in_transaction);
         self.handle_failure(link, Some(outcome), doing)
     }
 
     /// Turns a remote failure into an error or, if `fails_on_error` is off, into a notice and `None`.
     fn handle_failure(
         &self,
-        link: &Link,
-        outcome: Option<Outcome>,
+        link: &DblinkConnection,
+        outcome: Option<StatementOutcome>,
         doing: &str,
-    ) -> PgResult<Option<Outcome>> {
-        let Some(Outcome::Failed(error)) = outcome else { return Ok(outcome) };
+    ) -> PgResult<Option<StatementOutcome>> {
+        let Some(StatementOutcome::Failed(error)) = outcome else { return Ok(outcome) };
         let error = error.context(format!("while {doing} on {}", link.description));
         if self.fails_on_error {
             return Err(error);
@@ -249,11 +262,11 @@ impl<'a> Call<'a> {
 }
 
 impl DblinkResult {
-    fn new(outcome: Option<Outcome>, link: &Link) -> DblinkResult {
+    fn new(outcome: Option<StatementOutcome>, link: &DblinkConnection) -> DblinkResult {
         let reported = &link.remote.server_status;
         DblinkResult {
             outcome,
-            styles: [
+            output_styles: [
                 ("datestyle", reported.date_style.clone()),
                 ("intervalstyle", reported.interval_style.clone()),
             ],
@@ -262,15 +275,15 @@ impl DblinkResult {
 
     /// Whether the statement returned rows rather than only a command tag.
     pub fn is_query(&self) -> bool {
-        matches!(self.outcome, Some(Outcome::Rows { .. }))
+        matches!(self.outcome, Some(StatementOutcome::Rows { .. }))
     }
 
     /// Returns the rows, converted to the types of the call's column definition list. A command tag is returned as one
     /// row.
     pub fn rows(self, env: &StatementEnv<'_>, desc: &TupleDesc) -> PgResult<TupleStore> {
         let (columns, mut texts) = match self.outcome {
-            Some(Outcome::Rows { columns, rows }) => (columns, *rows),
-            Some(Outcome::Command(tag)) => {
+            Some(StatementOutcome::Rows { column_count, rows }) => (column_count, *rows),
+            Some(StatementOutcome::CommandTag(tag)) => {
                 let mut only = StoreWriter::new(env.tx.work_limits());
                 only.push([Datum::text(tag)])?;
                 (1, only.store)
@@ -281,7 +294,7 @@ impl DblinkResult {
             let message = "remote query result rowtype does not match the specified FROM clause rowtype";
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
-        let styles = self.styles.iter().map(|(name, value)| (*name, &**value));
+        let styles = self.output_styles.iter().map(|(name, value)| (*name, &**value));
         let differs = |(name, value): &(&str, &str)| {
             !value.is_empty() && env.tx.settings.show(name).is_ok_and(|own| own != *value)
         };
@@ -303,10 +316,12 @@ impl DblinkResult {
 
 /// Returns whether the connection is busy. A lost connection does not count as busy, so that reading its result reports
 /// the error.
-fn poll(link: &mut Link) -> PgResult<bool> {
-    link.remote.poll().or_else(|error| if is_connection_lost(&error) { Ok(false) } else { Err(error) })
+fn poll_is_busy(link: &mut DblinkConnection) -> PgResult<bool> {
+    link.remote
+        .poll_is_busy()
+        .or_else(|error| if is_connection_lost(&error) { Ok(false) } else { Err(error) })
 }
 
-fn status(is_ok: bool) -> Datum {
+fn status_datum(is_ok: bool) -> Datum {
     Datum::text(if is_ok { "OK" } else { "ERROR" })
 }

@@ -25,21 +25,22 @@ pub(crate) mod views;
 pub use data_types::cast::{create_cast, drop_cast};
 pub use data_types::domain::{alter_domain, create_domain};
 pub use data_types::type_definition::{alter_enum, alter_type_owner, create_type, move_type, rename_in_type};
-pub use databases::database::{OtherSessions, database_lock};
+pub use databases::database::{OtherSessions, database_lock_tag};
 pub use databases::database::{
     alter_database, alter_database_owner, create_database, drop_database, move_database, rename_database,
 };
-pub use databases::database_settings::{UNFINISHED_IMPORT, alter_database_set, alter_role_set};
+pub use databases::database_settings::{UNFINISHED_IMPORT_SETTING, alter_database_set, alter_role_set};
 pub use databases::schema::create_schema;
 pub use extension::{
-    Control, Package, RunUtility, Versions, alter_extension, create_extension, mark_configuration_table,
+    ControlParameters, ExtensionPackage, RunUtility, Versions, alter_extension, create_extension,
+    mark_configuration_table,
 };
 pub use indexes::access_method::check_default_table_method;
 pub use indexes::concurrent_index::{
     create_index_concurrently, drop_index_concurrently, reindex_concurrently,
 };
 pub use indexes::create_index::create_index;
-pub use indexes::operator_class::define_ordering;
+pub use indexes::operator_class::execute_collation_or_opclass_ddl;
 pub use indexes::reindex::{ReindexOptions, reindex};
 pub use objects::comment::comment_on;
 pub use objects::drop::drop_objects;
@@ -57,7 +58,7 @@ pub use roles::role::{alter_role, create_role, drop_roles};
 pub use routines::aggregate::create_aggregate;
 pub use routines::alter_function::{alter_function, alter_function_owner, move_function, rename_function};
 pub use routines::create_function::create_function;
-pub use routines::library::{load_library, no_label_provider};
+pub use routines::library::{load_library, no_label_provider_error};
 pub use routines::operator::{alter_operator, create_operator};
 pub use sequences::sequence::{alter_sequence, create_sequence};
 pub use tables::alter_table::alter_table;
@@ -67,8 +68,8 @@ pub use tables::policy::{alter_policy, create_policy};
 pub use tables::temporary::{clean_temporary_schemas, discard_temporary, run_on_commit_actions};
 pub use tables::trigger::create_trigger;
 pub use tables::truncate::truncate;
-pub use text_search::text_search;
-pub use upgrades::bind_texts::bind_texts;
+pub use text_search::execute_text_search_ddl;
+pub use upgrades::bind_texts::bind_sql_definitions;
 pub use upgrades::major_upgrade::upgrade_database;
 pub use views::materialized_view::refresh_materialized_view;
 pub use views::view::create_view;
@@ -105,17 +106,17 @@ pub(crate) fn creation_target(
         None => scope.creation_namespace()?,
         Some(schema) if schema.as_str() == PG_TEMP => None,
         Some(schema) => {
-            Some(scope.schema_named(schema.as_str()).map_err(|error| error.at(Some(name.pos())))?)
+            Some(scope.require_schema_by_name(schema.as_str()).map_err(|error| error.at(Some(name.pos())))?)
         }
     };
     let named = |persistence| {
-        move |namespace| CreationTarget { namespace, name: name.last().name.to_string(), persistence }
+        move |namespace| CreationTarget { namespace, name: name.last_part().name.to_string(), persistence }
     };
-    let Some(namespace) = schema.filter(|oid| scope.own_temporary_schema() != Some(*oid)) else {
+    let Some(namespace) = schema.filter(|oid| scope.session_temp_schema() != Some(*oid)) else {
         if persistence == Persistence::Unlogged {
             return Err(wrong("only temporary relations may be created in temporary schemas"));
         }
-        return scope.tx.temporary_schema(scope).map(named('t'));
+        return scope.tx.get_or_create_temp_schema(scope).map(named('t'));
     };
     if scope.is_temporary_schema(namespace)? {
         return Err(wrong("cannot create relations in temporary schemas of other sessions"));
@@ -125,7 +126,7 @@ pub(crate) fn creation_target(
     }
     const PG_CATALOG: Oid = 11;
     if namespace == PG_CATALOG && scope.tx.catalog.extension_script().lock().is_none() {
-        let message = format!("permission denied to create \"pg_catalog.{}\"", name.last().name);
+        let message = format!("permission denied to create \"pg_catalog.{}\"", name.last_part().name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
             .detail("System catalog modifications are currently disallowed."));
     }
@@ -140,7 +141,7 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
 }
 
 /// Removes an error's position in the statement text, unless [`Behavior::DefinitionErrorPositions`] is on.
-fn keep_position_if_enabled(error: PgError) -> PgError {
+fn strip_position_unless_enabled(error: PgError) -> PgError {
     if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
 }
 

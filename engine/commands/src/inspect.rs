@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A locked relation to inspect.
-struct Target<'a> {
+struct InspectedRelation<'a> {
     scope: StatementScope<'a>,
     relation: Arc<Relation>,
     /// For an index or a TOAST table, the table that it belongs to; otherwise the relation itself.
@@ -29,12 +29,12 @@ struct Target<'a> {
 
 /// Locks a relation and runs `work` on it. The locks are released afterwards, so that one query can inspect all
 /// relations.
-fn with_target<T>(
+fn with_locked_relation<T>(
     tx: Transaction<'_>,
     oid: Oid,
-    work: impl FnOnce(&Target<'_>) -> PgResult<T>,
+    work: impl FnOnce(&InspectedRelation<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
-    let table = Target::open(tx, oid)?.table;
+    let table = InspectedRelation::open(tx, oid)?.table;
     let database = if table.class.relisshared { 0 } else { tx.session_info.database };
     let (mode, mut acquired) = (LockMode::AccessShare, Vec::new());
     for tag in [table.oid, oid].map(|relation| LockTag::Relation { database, relation }) {
@@ -42,14 +42,14 @@ fn with_target<T>(
             acquired.push(tag);
         }
     }
-    let result = redoubt_buffer::blocking(|| work(&Target::open(tx, oid)?))?;
+    let result = redoubt_buffer::blocking(|| work(&InspectedRelation::open(tx, oid)?))?;
     acquired.into_iter().for_each(|tag| {
         tx.session_info.shared.engine.locks().release_early(&tx.session_info.backend, tag, mode)
     });
     Ok(result)
 }
 
-impl<'a> Target<'a> {
+impl<'a> InspectedRelation<'a> {
     fn open(tx: Transaction<'a>, oid: Oid) -> PgResult<Self> {
         let scope = StatementScope::latest(tx)?;
         let relation = scope.relation(oid)?;
@@ -58,8 +58,8 @@ impl<'a> Target<'a> {
             None => scope.catalog().index_by_oid(oid)?.map(|index| index.table),
         };
         let table = scope.relation(table.unwrap_or(oid))?;
-        tx.check_not_others_temporary(&scope, &table)?;
-        Ok(Target { scope, relation, table })
+        tx.check_not_other_session_temp(&scope, &table)?;
+        Ok(InspectedRelation { scope, relation, table })
     }
 
     /// Returns the relation's heap, or `None` if it has no storage, such as a TOAST table that has never held a value.
@@ -68,7 +68,7 @@ impl<'a> Target<'a> {
             return Ok(None);
         }
         let heap = self.scope.open(self.table.oid)?.heap;
-        if self.relation.kind == 't' { heap.overflow() } else { Ok(Some(heap)) }
+        if self.relation.kind == 't' { heap.overflow_fork() } else { Ok(Some(heap)) }
     }
 
     /// Returns the index, or `None` if the relation is a partitioned index or not an index.
@@ -90,13 +90,13 @@ impl<'a> Target<'a> {
     }
 }
 
-fn invalid_parameter(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 fn check_not_null(args: &[Datum], names: &[&str]) -> PgResult<()> {
     let missing = args.iter().zip(names).find(|(value, _)| value.is_null());
-    missing.map_or(Ok(()), |(_, name)| Err(invalid_parameter(format!("{name} cannot be null"))))
+    missing.map_or(Ok(()), |(_, name)| Err(invalid_parameter_error(format!("{name} cannot be null"))))
 }
 
 /// Returns the range of blocks from `first` to `last`. NULL means the relation's first or last block.
@@ -104,7 +104,10 @@ fn block_range(first: &Datum, last: &Datum, blocks: u32) -> PgResult<Range<u32>>
     let checked = |value: &Datum, which: &str| {
         let block = u32::try_from(value.as_int8()?).ok().filter(|block| *block < blocks);
         block.ok_or_else(|| {
-            invalid_parameter(format!("{which} block number must be between 0 and {}", i64::from(blocks) - 1))
+            invalid_parameter_error(format!(
+                "{which} block number must be between 0 and {}",
+                i64::from(blocks) - 1
+            ))
         })
     };
     let start = if first.is_null() { 0 } else { checked(first, "starting")? };

@@ -1,18 +1,20 @@
 //! The limits on threads and memory for an index build or a vacuum.
 
-use redoubt_access::Workers;
+use redoubt_access::WorkerCount;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
-pub(crate) fn maintenance_workers(tx: Transaction<'_>) -> Workers {
-    Workers::up_to(tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize)
+pub(crate) fn maintenance_workers(tx: Transaction<'_>) -> WorkerCount {
+    WorkerCount::up_to(tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize)
 }
 
 /// Returns the memory limit for a maintenance operation, in bytes.
 pub(crate) fn maintenance_memory_bytes(tx: Transaction<'_>) -> usize {
     /// The minimum value of `autovacuum_work_mem`. As in PostgreSQL, a lower setting is raised to it.
-    const MIN_KIB: usize = 1024;
-    let is_automatic = tx.state.transaction_stats.borrow().is_automatic;
+    const MIN_AUTOVACUUM_WORK_MEM_KIB: usize = 1024;
+    let is_automatic = tx.state.transaction_stats.borrow().is_autovacuum;
     let own = usize::try_from(tx.settings.int(Parameter::AutovacuumWorkMem)).ok().filter(|_| is_automatic);
-    own.map_or(tx.settings.int(Parameter::MaintenanceWorkMem) as usize, |kib| kib.max(MIN_KIB)) * 1024
+    own.map_or(tx.settings.int(Parameter::MaintenanceWorkMem) as usize, |kib| {
+        kib.max(MIN_AUTOVACUUM_WORK_MEM_KIB)
+    }) * 1024
 }

@@ -10,7 +10,7 @@ use redoubt_statement::transaction::Transaction;
 
 /// Returns an option's Boolean value, like PostgreSQL's `defGetBoolean`.
 pub fn option_boolean(element: &DefElem) -> PgResult<bool> {
-    let Some(text) = element.string() else { return Ok(true) };
+    let Some(text) = element.value_text() else { return Ok(true) };
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "1" => Ok(true),
         "false" | "off" | "0" => Ok(false),
@@ -25,7 +25,7 @@ pub fn option_boolean(element: &DefElem) -> PgResult<bool> {
 /// identifiers are quoted where necessary.
 pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgResult<String> {
     if let [SetValue::Interval { type_name, text }] = values {
-        return zone_of_interval(tx, type_name, text);
+        return interval_to_zone_offset(tx, type_name, text);
     }
     let list = Parameter::by_name(name).is_some_and(|parameter| parameter.has_flag(Flag::List));
     if values.len() > 1 && !list {
@@ -45,8 +45,8 @@ pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgR
 }
 
 /// Converts the interval in SET TIME ZONE INTERVAL to an offset in hours.
-fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
-    const HOUR_US: f64 = 3600e6;
+fn interval_to_zone_offset(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
+    const MICROSECONDS_PER_HOUR: f64 = 3600e6;
     tx.ensure_transaction()?;
     let scope = StatementScope::latest(tx)?;
     let env = scope.env();
@@ -56,7 +56,7 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
     let too_large = match &value {
         Datum::Interval(interval) if interval.months != 0 => "months",
         Datum::Interval(interval) if interval.days == 0 => {
-            return Ok((interval.usecs as f64 / HOUR_US).to_string());
+            return Ok((interval.usecs as f64 / MICROSECONDS_PER_HOUR).to_string());
         }
         _ => "days",
     };
@@ -67,15 +67,17 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
 }
 
 /// Checks that each `name=value` option has a name listed in `known`. Used by foreign data wrapper validators.
-pub fn check_foreign_names(options: &[&str], known: &str, code: redoubt_error::SqlState) -> PgResult<()> {
+pub fn check_fdw_option_names(options: &[&str], known: &str, code: redoubt_error::SqlState) -> PgResult<()> {
     let mut names = options.iter().filter_map(|option| option.split('=').next());
     let Some(name) = names.find(|name| known.split(", ").all(|known| known != *name)) else { return Ok(()) };
     let error = PgError::new(code, format!("invalid option \"{name}\""));
     if !known.is_empty() && redoubt_version::Behavior::NearestOptionHint.is_on() {
-        const MAX_EDITS: usize = 4;
+        const MAX_EDIT_DISTANCE: usize = 4;
         let near = known.split(", ").map(|known| (strsim::levenshtein(name, known), known));
         return Err(
-            match near.filter(|(edits, _)| *edits <= MAX_EDITS.min(name.len() / 2)).min_by_key(|near| near.0)
+            match near
+                .filter(|(edits, _)| *edits <= MAX_EDIT_DISTANCE.min(name.len() / 2))
+                .min_by_key(|near| near.0)
             {
                 Some((_, nearest)) => error.hint(format!("Perhaps you meant the option \"{nearest}\".")),
                 None => error,

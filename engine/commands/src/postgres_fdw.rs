@@ -4,7 +4,7 @@ pub(crate) mod connections;
 mod import;
 mod options;
 
-use crate::remote::{ConnectionInfo, RemoteResult, RowCallback, protocol_violation};
+use crate::remote::{ConnectionInfo, RemoteResult, RowCallback, protocol_violation_error};
 pub use connections::Connections;
 pub(crate) use import::table_definitions;
 pub use options::validate_options;
@@ -12,7 +12,7 @@ use redoubt_analyze::query::CommandType;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
+use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
 use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
 use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_statement::scope::StatementScope;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 const DEFAULT_FETCH_SIZE: usize = 100;
 
 /// A foreign table that a statement is accessing.
-struct Table<'a> {
+struct OpenForeignTable<'a> {
     scope: &'a StatementScope<'a>,
     relation: Arc<Relation>,
     server: PgForeignServer,
@@ -34,13 +34,13 @@ struct Table<'a> {
 
 /// Passes the next rows of a scan to `emit`, with their values as text. `cursor` is the number of the scan's open
 /// remote cursor.
-pub fn read(
+pub fn fetch_rows(
     scope: &StatementScope<'_>,
     read: &ForeignRead<'_>,
     cursor: &mut Option<u64>,
     emit: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-) -> PgResult<ForeignProgress> {
-    let table = Table::open(scope, read.relid, read.user)?;
+) -> PgResult<ForeignScanProgress> {
+    let table = OpenForeignTable::open(scope, read.relid, read.user)?;
     let mut count = 0;
     let mut each = |texts: Vec<Option<String>>| {
         count += 1;
@@ -54,13 +54,13 @@ pub fn read(
         }
         // Do not use a cursor inside a savepoint: a rollback would close it, whereas a local sort or join would keep
         // its rows.
-        if !statement.is_plain_scan && scope.tx.subtransactions() > 0 {
+        if !statement.is_plain_scan && scope.tx.subtransaction_depth() > 0 {
             return table.run_without_cursor(&text, None, &mut each);
         }
         let connections = Connections::for_transaction(scope.tx);
-        let number = connections.next_cursor();
+        let number = connections.next_cursor_number();
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
-        let unfinished = cursor.replace(number).filter(|earlier| connections.is_known_open(*earlier));
+        let unfinished = cursor.replace(number).filter(|earlier| connections.is_cursor_known_open(*earlier));
         sql.extend(unfinished.map(|unfinished| format!("CLOSE c{unfinished}; ")));
     }
     let number = cursor.ok_or_else(handler_changed_error)?;
@@ -71,29 +71,30 @@ pub fn read(
         .unwrap_or(DEFAULT_FETCH_SIZE);
     table.query(&format!("{sql}FETCH {fetch_size} FROM c{number}"), Some(&mut each))?;
     if count == fetch_size {
-        return Ok(ForeignProgress::More);
+        return Ok(ForeignScanProgress::More);
     }
     *cursor = None;
-    table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignProgress::Done)
+    table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignScanProgress::Done)
 }
 
 /// Inserts, updates or deletes one remote row. Returns the row as stored on the other server if that is needed, or
 /// `None` if no row changed.
 pub fn modify_row(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
-    let table = Table::open(scope, change.relid, change.user)?;
-    scope.catalog().check_foreign_table_writable(&table.relation, change.operation.verb())?;
+    let table = OpenForeignTable::open(scope, change.relid, change.user)?;
+    scope.catalog().check_foreign_table_writable(&table.relation, change.operation.error_verb())?;
     // The partition's own scan may run later and would see the moved row again.
     if change.is_moved_row {
         return Err(PgError::unsupported("moving a row into a foreign partition"));
     }
-    let RemoteTable { name, columns, .. } = table.remote()?;
+    let RemoteTable { name, columns, .. } = table.remote_table()?;
     let list = |indexes: &[usize]| Vec::from_iter(indexes.iter().map(|at| columns[*at].as_str()));
-    let [tableoid, ctid] = change.remote_row_id.each_ref().map(|text| literal(scope, text, types::TEXT));
+    let [tableoid, ctid] =
+        change.remote_row_id.each_ref().map(|text| format_literal(scope, text, types::TEXT));
     let place = format!("tableoid = {} AND ctid = {}", tableoid?, ctid?);
-    let written: Vec<usize> = table.columns().filter(|at| change.written[*at]).collect();
+    let written: Vec<usize> = table.undropped_columns().filter(|at| change.written_columns[*at]).collect();
     let value = |at: &usize| match &table.relation.desc.attrs[*at] {
         column if column.generated != 0 => Ok("DEFAULT".into()),
-        column => literal(scope, &change.row[*at], column.type_oid),
+        column => format_literal(scope, &change.row[*at], column.type_oid),
     };
     let values: Vec<String> = written.iter().map(value).collect::<PgResult<_>>()?;
     let (mut sql, what) = match change.operation {
@@ -114,16 +115,16 @@ pub fn modify_row(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgR
         }
         _ => (format!("DELETE FROM {name} WHERE {place}"), "deletes"),
     };
-    table.check_allows("updatable", what)?;
+    table.check_option_allows("updatable", what)?;
     if change.ignores_conflicts {
         sql += " ON CONFLICT DO NOTHING";
     }
-    let returned: Vec<usize> = table.columns().filter(|_| change.needs_returning).collect();
+    let returned: Vec<usize> = table.undropped_columns().filter(|_| change.needs_returning).collect();
     if !returned.is_empty() {
         sql += &format!(" RETURNING {}", list(&returned).join(", "));
     }
     let RemoteResult { mut rows, tag } = table.query(&sql, None)?;
-    (!tag.ends_with(" 0")).then(|| table.values(&returned, &rows.pop().unwrap_or_default())).transpose()
+    (!tag.ends_with(" 0")).then(|| table.build_row(&returned, &rows.pop().unwrap_or_default())).transpose()
 }
 
 /// Truncates the foreign tables among `tables`, with one statement per server.
@@ -133,13 +134,17 @@ pub(crate) fn truncate(
     cascades: bool,
     restarts: bool,
 ) -> PgResult<()> {
-    let foreign =
-        tables.iter().filter(|table| table.kind == 'f').map(|table| Table::open(scope, table.oid, 0));
+    let foreign = tables
+        .iter()
+        .filter(|table| table.kind == 'f')
+        .map(|table| OpenForeignTable::open(scope, table.oid, 0));
     let mut foreign = foreign.collect::<PgResult<Vec<_>>>()?;
     foreign.sort_by_key(|table| table.server.oid);
     for group in foreign.chunk_by(|a, b| a.server.oid == b.server.oid) {
         let names = group.iter().map(|table| {
-            table.check_allows("truncatable", "truncates").and_then(|()| Ok(table.remote()?.name))
+            table
+                .check_option_allows("truncatable", "truncates")
+                .and_then(|()| Ok(table.remote_table()?.name))
         });
         let (identity, behavior) =
             (if restarts { "RESTART" } else { "CONTINUE" }, if cascades { "CASCADE" } else { "RESTRICT" });
@@ -154,14 +159,14 @@ pub(crate) fn truncate(
     Ok(())
 }
 
-impl<'a> Table<'a> {
-    fn open(scope: &'a StatementScope<'a>, oid: Oid, user: Oid) -> PgResult<Table<'a>> {
+impl<'a> OpenForeignTable<'a> {
+    fn open(scope: &'a StatementScope<'a>, oid: Oid, user: Oid) -> PgResult<OpenForeignTable<'a>> {
         let (catalog, relation) = (scope.catalog(), scope.relation(oid)?);
         let foreign = catalog.foreign_table(oid)?;
         let server: PgForeignServer = catalog.row_by_oid(foreign.ftserver)?;
         let options =
             ConnectionInfo::from_options(server.srvoptions.iter().chain(&foreign.ftoptions).flatten());
-        Ok(Table { scope, relation, server, options, user })
+        Ok(OpenForeignTable { scope, relation, server, options, user })
     }
 
     fn query(&self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
@@ -174,18 +179,21 @@ impl<'a> Table<'a> {
         sql: &str,
         command: Option<CommandType>,
         each: RowCallback<'_>,
-    ) -> PgResult<ForeignProgress> {
+    ) -> PgResult<ForeignScanProgress> {
         let Some(command) = command else {
-            return self.query(sql, Some(each)).map(|_| ForeignProgress::Done);
+            return self.query(sql, Some(each)).map(|_| ForeignScanProgress::Done);
         };
-        self.check_allows("updatable", if command == CommandType::Update { "updates" } else { "deletes" })?;
+        self.check_option_allows(
+            "updatable",
+            if command == CommandType::Update { "updates" } else { "deletes" },
+        )?;
         let tag = self.query(sql, Some(each))?.tag;
         let count = tag.split_once(' ').and_then(|(_, count)| count.parse().ok());
-        count.map(ForeignProgress::Changed).ok_or_else(protocol_violation)
+        count.map(ForeignScanProgress::Changed).ok_or_else(protocol_violation_error)
     }
 
-    fn check_allows(&self, option: &str, what: &str) -> PgResult<()> {
-        if is_on(&self.options, option) {
+    fn check_option_allows(&self, option: &str, what: &str) -> PgResult<()> {
+        if is_option_on(&self.options, option) {
             return Ok(());
         }
         Err(PgError::new(
@@ -194,18 +202,18 @@ impl<'a> Table<'a> {
         ))
     }
 
-    fn remote(&self) -> PgResult<RemoteTable> {
+    fn remote_table(&self) -> PgResult<RemoteTable> {
         RemoteTable::from_catalog(self.scope.catalog(), &self.relation)?.ok_or_else(handler_changed_error)
     }
 
-    fn columns(&self) -> impl Iterator<Item = usize> {
+    fn undropped_columns(&self) -> impl Iterator<Item = usize> {
         (0..self.relation.desc.len()).filter(|at| !self.relation.desc.attrs[*at].dropped)
     }
 
     /// Builds a row of the table from the text values of `columns`. The other columns are NULL.
-    fn values(&self, columns: &[usize], texts: &[Option<String>]) -> PgResult<Vec<Datum>> {
+    fn build_row(&self, columns: &[usize], texts: &[Option<String>]) -> PgResult<Vec<Datum>> {
         if texts.len() != columns.len() {
-            return Err(protocol_violation());
+            return Err(protocol_violation_error());
         }
         let (mut row, env) = (vec![Datum::Null; self.relation.desc.len()], self.scope.env());
         for (at, text) in columns.iter().zip(texts) {
@@ -226,7 +234,7 @@ impl<'a> Table<'a> {
 }
 
 /// Returns the value of a Boolean option that defaults to true.
-fn is_on(options: &ConnectionInfo, name: &str) -> bool {
+fn is_option_on(options: &ConnectionInfo, name: &str) -> bool {
     options.get(name).and_then(parse_bool).unwrap_or(true)
 }
 
@@ -239,15 +247,15 @@ fn handler_changed_error() -> PgError {
 
 /// Builds a remote statement's text, with its parameter values inserted as quoted literals.
 fn statement_text(scope: &StatementScope<'_>, statement: &RemoteStatement<'_>) -> PgResult<String> {
-    let mut sql = statement.texts[0].clone();
-    for ((value, type_oid), following) in statement.values.iter().zip(&statement.texts[1..]) {
-        sql += &literal(scope, value, *type_oid)?;
+    let mut sql = statement.sql_fragments[0].clone();
+    for ((value, type_oid), following) in statement.values.iter().zip(&statement.sql_fragments[1..]) {
+        sql += &format_literal(scope, value, *type_oid)?;
         sql += following;
     }
     Ok(sql)
 }
 
-fn literal(scope: &StatementScope<'_>, value: &Datum, type_oid: Oid) -> PgResult<String> {
+fn format_literal(scope: &StatementScope<'_>, value: &Datum, type_oid: Oid) -> PgResult<String> {
     Ok(if value.is_null() {
         "NULL".into()
     } else {

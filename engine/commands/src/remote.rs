@@ -11,15 +11,15 @@ mod results;
 mod transport;
 
 pub use conninfo::ConnectionInfo;
-pub(crate) use conninfo::KEYWORDS;
+pub(crate) use conninfo::SERVER_KEYWORDS;
 use pgwire::messages::copy::{CopyData, CopyDone};
 use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::interrupts;
-pub use redoubt_plan::foreign::quoted;
+pub use redoubt_plan::foreign::quote_remote_name;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-pub(crate) use results::{Outcome, RemoteServerStatus};
+pub(crate) use results::{RemoteServerStatus, StatementOutcome};
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 use transport::{Address, Stream};
@@ -38,7 +38,7 @@ pub struct RemoteConnection {
     address: socket2::SockAddr,
     input: Vec<u8>,
     /// The number of bytes of `input` that have been consumed.
-    consumed: usize,
+    consumed_bytes: usize,
     cancel_key: Vec<u8>,
     deadline: Option<Instant>,
     /// Whether a query has been sent and its response is not yet complete.
@@ -82,7 +82,8 @@ impl RemoteConnection {
         tx: Transaction<'_>,
         info: &ConnectionInfo,
     ) -> PgResult<RemoteConnection> {
-        let mut remote = RemoteConnection::start(&RemoteConnection::with_defaults(tx, info), &[], None)?;
+        let mut remote =
+            RemoteConnection::connect_and_log_in(&RemoteConnection::with_defaults(tx, info), &[], None)?;
         remote.server_status.notifications = Some(Vec::new());
         Ok(remote)
     }
@@ -102,10 +103,10 @@ impl RemoteConnection {
 
     /// Connects from outside a session. `info` must specify the user.
     pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<RemoteConnection> {
-        RemoteConnection::start(info, parameters, Some(SESSION_SETUP_SQL))
+        RemoteConnection::connect_and_log_in(info, parameters, Some(SESSION_SETUP_SQL))
     }
 
-    fn start(
+    fn connect_and_log_in(
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
         set_up: Option<&str>,
@@ -113,20 +114,20 @@ impl RemoteConnection {
         info.check_supported()?;
         let (address, deadline) = (
             Address::from_info(info)?,
-            info.duration_s("connect_timeout")?.map(|time| Instant::now() + time),
+            info.duration_from_seconds("connect_timeout")?.map(|time| Instant::now() + time),
         );
         let open = || {
-            let stream = transport::open(&address, info, deadline)?;
+            let stream = transport::open_stream(&address, info, deadline)?;
             // For a Unix socket use the path that was given, because the peer may report a different one.
             let reached = match &address {
                 Address::Unix(path) => socket2::SockAddr::unix(path),
                 Address::Tcp(..) => stream.socket().peer_addr(),
             };
             let mut remote = RemoteConnection {
-                address: reached.map_err(connection_failure)?,
+                address: reached.map_err(connection_failure_error)?,
                 stream,
                 input: Vec::new(),
-                consumed: 0,
+                consumed_bytes: 0,
                 cancel_key: Vec::new(),
                 deadline,
                 is_busy: false,
@@ -141,21 +142,28 @@ impl RemoteConnection {
         };
         open().map_err(|error: PgError| match error.code() {
             found if found == code::ADMIN_SHUTDOWN || is_interrupt(&error) => error,
-            _ => connection_failure(format!("connection to server {address} failed: {}", error.message())),
+            _ => connection_failure_error(format!(
+                "connection to server {address} failed: {}",
+                error.message()
+            )),
         })
     }
 
     /// Runs statements and reads their results until they finish or COPY data begins.
     pub fn query(&mut self, sql: &str) -> PgResult<RemoteResult> {
-        self.query_into(sql, None)
+        self.query_with_callback(sql, None)
     }
 
     /// Runs statements like [`RemoteConnection::query`]. If `each` is given, rows are passed to it instead of being
     /// collected in the result.
-    pub(crate) fn query_into(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
+    pub(crate) fn query_with_callback(
+        &mut self,
+        sql: &str,
+        each: Option<RowCallback<'_>>,
+    ) -> PgResult<RemoteResult> {
         self.is_busy = true;
         self.send(Query::new(sql.into()))?;
-        self.read_result_into(each)
+        self.read_result_with_callback(each)
     }
 
     /// Returns the process ID of the session on the other server.
@@ -172,7 +180,7 @@ impl RemoteConnection {
     }
 
     /// Returns the next chunk of COPY data, or `None` at the end.
-    pub fn copy_data(&mut self) -> PgResult<Option<Vec<u8>>> {
+    pub fn next_copy_data(&mut self) -> PgResult<Option<Vec<u8>>> {
         loop {
             match self.receive()? {
                 (b'd', data) => return Ok(Some(data)),
@@ -212,7 +220,7 @@ impl RemoteConnection {
         self.deadline = Some(Instant::now() + CLEANUP_TIMEOUT);
         while self.is_busy {
             // The server ignores a cancel request that arrives before the statement has started, so repeat it.
-            transport::cancel(&self.address, &self.cancel_key);
+            transport::send_cancel_request(&self.address, &self.cancel_key);
             while self.is_busy && self.has_message(true)? {
                 self.receive()?;
             }
@@ -224,15 +232,15 @@ impl RemoteConnection {
     pub fn end_stream(mut self) {
         self.deadline = Some(Instant::now() + CLEANUP_TIMEOUT);
         if self.send(CopyDone::new()).is_ok() {
-            while let Ok(Some(_)) = self.copy_data() {}
+            while let Ok(Some(_)) = self.next_copy_data() {}
         }
     }
 
     fn read_result(&mut self) -> PgResult<RemoteResult> {
-        self.read_result_into(None)
+        self.read_result_with_callback(None)
     }
 
-    fn read_result_into(&mut self, mut each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
+    fn read_result_with_callback(&mut self, mut each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         let (mut answer, mut error) = (RemoteResult::default(), None);
         loop {
             let (kind, body) = self.receive().map_err(|lost| {
@@ -241,8 +249,12 @@ impl RemoteConnection {
             let mut fields = MessageReader(&body);
             match kind {
                 b'D' => {
-                    let values = (0..fields.u16()?)
-                        .map(|_| fields.value()?.map(|bytes| text(bytes).map(str::to_owned)).transpose());
+                    let values = (0..fields.u16()?).map(|_| {
+                        fields
+                            .nullable_value()?
+                            .map(|bytes| validate_text(bytes).map(str::to_owned))
+                            .transpose()
+                    });
                     let row = values.collect::<PgResult<_>>()?;
                     match &mut each {
                         Some(each) => each(row)?,
@@ -255,11 +267,11 @@ impl RemoteConnection {
                 b'S' if fields.string()? == "server_version" => {
                     let digits = fields.string()?.split(|c: char| !c.is_ascii_digit()).next();
                     self.major_version =
-                        digits.and_then(|digits| digits.parse().ok()).ok_or_else(protocol_violation)?;
+                        digits.and_then(|digits| digits.parse().ok()).ok_or_else(protocol_violation_error)?;
                 }
                 b'Z' | b'G' | b'H' | b'W' => return error.map_or(Ok(answer), Err),
                 b'T' | b'I' | b'S' => {}
-                _ => return Err(protocol_violation()),
+                _ => return Err(protocol_violation_error()),
             }
         }
     }
@@ -267,8 +279,8 @@ impl RemoteConnection {
     fn receive(&mut self) -> PgResult<(u8, Vec<u8>)> {
         loop {
             if let Some(bytes) = self.complete_message_length()? {
-                let message = &self.input[self.consumed..][..bytes];
-                self.consumed += bytes;
+                let message = &self.input[self.consumed_bytes..][..bytes];
+                self.consumed_bytes += bytes;
                 self.is_busy &= message[0] != b'Z';
                 self.server_status.handle_message(message[0], &message[5..])?;
                 return Ok((message[0], message[5..].to_vec()));
@@ -280,14 +292,16 @@ impl RemoteConnection {
     /// Returns the length of the next message if all of it has arrived. Notices and notifications are consumed and
     /// skipped.
     fn complete_message_length(&mut self) -> PgResult<Option<usize>> {
-        while let [kind, a, b, c, d, ..] = self.input[self.consumed..] {
+        while let [kind, a, b, c, d, ..] = self.input[self.consumed_bytes..] {
             match u32::from_be_bytes([a, b, c, d]) as usize {
-                ..4 | MAX_MESSAGE_BYTES.. => return Err(protocol_violation()),
-                length if self.consumed + length >= self.input.len() => break,
+                ..4 | MAX_MESSAGE_BYTES.. => return Err(protocol_violation_error()),
+                length if self.consumed_bytes + length >= self.input.len() => break,
                 length if matches!(kind, b'N' | b'A') => {
-                    self.server_status
-                        .handle_message(kind, &self.input[self.consumed + 5..=self.consumed + length])?;
-                    self.consumed += length + 1;
+                    self.server_status.handle_message(
+                        kind,
+                        &self.input[self.consumed_bytes + 5..=self.consumed_bytes + length],
+                    )?;
+                    self.consumed_bytes += length + 1;
                 }
                 length => return Ok(Some(length + 1)),
             }
@@ -298,9 +312,9 @@ impl RemoteConnection {
     fn read_some(&mut self) -> PgResult<()> {
         check_deadline(self.deadline)?;
         let mut piece = [0; 32 << 10];
-        self.input.drain(..std::mem::take(&mut self.consumed));
+        self.input.drain(..std::mem::take(&mut self.consumed_bytes));
         match try_io(self.deadline, || self.stream.read(&mut piece))? {
-            Some(0) => return Err(connection_failure("server closed the connection unexpectedly")),
+            Some(0) => return Err(connection_failure_error("server closed the connection unexpectedly")),
             bytes => self.input.extend_from_slice(&piece[..bytes.unwrap_or(0)]),
         }
         Ok(())
@@ -323,11 +337,11 @@ impl Drop for RemoteConnection {
 
 impl RemoteResult {
     /// Returns the rows, which must have `N` values each. NULL becomes the empty string.
-    pub fn texts<const N: usize>(self) -> PgResult<Vec<[String; N]>> {
+    pub fn into_text_rows<const N: usize>(self) -> PgResult<Vec<[String; N]>> {
         let row = |row| {
             <[Option<String>; N]>::try_from(row)
                 .map(|row| row.map(Option::unwrap_or_default))
-                .map_err(|_| protocol_violation())
+                .map_err(|_| protocol_violation_error())
         };
         self.rows.into_iter().map(row).collect()
     }
@@ -336,7 +350,7 @@ impl RemoteResult {
 impl<'a> MessageReader<'a> {
     /// Reads `N` bytes.
     pub fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
-        let (first, rest) = self.0.split_first_chunk().ok_or_else(protocol_violation)?;
+        let (first, rest) = self.0.split_first_chunk().ok_or_else(protocol_violation_error)?;
         self.0 = rest;
         Ok(*first)
     }
@@ -363,27 +377,27 @@ impl<'a> MessageReader<'a> {
 
     /// Reads a null-terminated string.
     pub fn string(&mut self) -> PgResult<&'a str> {
-        let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(protocol_violation)?);
+        let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(protocol_violation_error)?);
         self.0 = &rest[1..];
-        text(string)
+        validate_text(string)
     }
 
     /// Reads a length-prefixed value. Returns `None` for NULL.
-    pub fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
+    pub fn nullable_value(&mut self) -> PgResult<Option<&'a [u8]>> {
         match self.u32()? {
             u32::MAX => Ok(None),
-            length => self.0.split_off(..length as usize).map(Some).ok_or_else(protocol_violation),
+            length => self.0.split_off(..length as usize).map(Some).ok_or_else(protocol_violation_error),
         }
     }
 }
 
 /// Validates bytes from the other server as UTF-8 text without null bytes.
-pub fn text(bytes: &[u8]) -> PgResult<&str> {
-    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(protocol_violation)
+pub fn validate_text(bytes: &[u8]) -> PgResult<&str> {
+    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(protocol_violation_error)
 }
 
 /// Builds the `08P01` error for an invalid message from the other server.
-pub fn protocol_violation() -> PgError {
+pub fn protocol_violation_error() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "invalid message from the remote server")
 }
 
@@ -395,7 +409,7 @@ fn encode_message(message: impl Message) -> PgResult<bytes::BytesMut> {
     Ok(bytes)
 }
 
-fn connection_failure(message: impl ToString) -> PgError {
+fn connection_failure_error(message: impl ToString) -> PgError {
     PgError::new(code::CONNECTION_FAILURE, message.to_string())
 }
 
@@ -411,14 +425,14 @@ fn try_io<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) ->
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
             check_deadline(deadline).map(|()| None)
         }
-        result => result.map(Some).map_err(connection_failure),
+        result => result.map(Some).map_err(connection_failure_error),
     }
 }
 
 fn check_deadline(deadline: Option<Instant>) -> PgResult<()> {
     interrupts::check()?;
     if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-        Err(connection_failure("timeout expired"))
+        Err(connection_failure_error("timeout expired"))
     } else {
         Ok(())
     }
@@ -431,8 +445,9 @@ fn parse_error_response(body: &[u8]) -> PgResult<PgError> {
             .find_map(|field| field.strip_prefix(&[kind]))
             .map(String::from_utf8_lossy)
     };
-    let state =
-        field(b'C').filter(|state| state.len() == 5 && state.is_ascii()).ok_or_else(protocol_violation)?;
+    let state = field(b'C')
+        .filter(|state| state.len() == 5 && state.is_ascii())
+        .ok_or_else(protocol_violation_error)?;
     let error = PgError::new(SqlState::new(&state), field(b'M').unwrap_or_default());
     let error = field(b'D').into_iter().fold(error, PgError::detail);
     let error = field(b'H').into_iter().fold(error, PgError::hint);

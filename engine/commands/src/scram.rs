@@ -20,7 +20,7 @@ pub const SALT_BYTES: usize = 16;
 /// The Base64 codec. Like PostgreSQL, it ignores the unused bits of the last digit.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
-const PREFIX: &str = "SCRAM-SHA-256$";
+const VERIFIER_PREFIX: &str = "SCRAM-SHA-256$";
 
 /// A parsed SCRAM verifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct Verifier {
 impl Verifier {
     /// Whether this verifier matches the password. It tries with and without SASLprep, because releases before 0.3.0
     /// did not apply it.
-    pub fn accepts(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
+    pub fn matches_password(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
         let fits = |form: &str| {
             is_same(
                 &Verifier::from_password(form, self.salt.clone(), self.iterations).stored_key,
@@ -51,7 +51,7 @@ impl Verifier {
 
     /// Computes the verifier of a password, without applying SASLprep.
     pub fn from_password(password: &str, salt: Vec<u8>, iterations: u32) -> Verifier {
-        let salted = derive(password.as_bytes(), &salt, iterations);
+        let salted = derive_salted_password(password.as_bytes(), &salt, iterations);
         let client_key = hmac(&salted, &[b"Client Key"]);
         Verifier {
             iterations,
@@ -63,7 +63,7 @@ impl Verifier {
 
     /// Parses a stored verifier. Returns `None` if the text is not one.
     pub fn parse(text: &str) -> Option<Verifier> {
-        let (parameters, keys) = text.strip_prefix(PREFIX)?.split_once('$')?;
+        let (parameters, keys) = text.strip_prefix(VERIFIER_PREFIX)?.split_once('$')?;
         let (iterations, salt) = parameters.split_once(':')?;
         let (stored, server) = keys.split_once(':')?;
         let iterations = iterations.parse().ok().filter(|count| *count > 0)?;
@@ -80,7 +80,7 @@ impl Verifier {
 impl std::fmt::Display for Verifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (salt, stored) = (to_base64(&self.salt), to_base64(&self.stored_key));
-        write!(f, "{PREFIX}{}:{salt}${stored}:{}", self.iterations, to_base64(&self.server_key))
+        write!(f, "{VERIFIER_PREFIX}{}:{salt}${stored}:{}", self.iterations, to_base64(&self.server_key))
     }
 }
 
@@ -90,11 +90,11 @@ impl std::fmt::Display for Verifier {
 /// # Errors
 /// `XX000` if random numbers are unavailable.
 pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -> PgResult<String> {
-    if Verifier::parse(password).is_some() || is_md5(password) {
+    if Verifier::parse(password).is_some() || is_md5_hash(password) {
         return Ok(password.to_string());
     }
     if let Some(role) = md5_for {
-        return Ok(md5(password, role.as_bytes()));
+        return Ok(md5_password_hash(password, role.as_bytes()));
     }
     let mut salt = vec![0; SALT_BYTES];
     getrandom::fill(&mut salt)
@@ -111,23 +111,23 @@ fn saslprep(password: &str) -> Cow<'_, str> {
 /// Whether the text is the empty password, in plain text or hashed. A verifier with a very high iteration count is not
 /// checked.
 pub(crate) fn is_empty_password(text: &str, role: &str) -> bool {
-    const MAX_ITERATIONS: u32 = 100_000;
-    match Verifier::parse(text).filter(|given| given.iterations <= MAX_ITERATIONS) {
+    const MAX_CHECKED_ITERATIONS: u32 = 100_000;
+    match Verifier::parse(text).filter(|given| given.iterations <= MAX_CHECKED_ITERATIONS) {
         Some(given) => {
             Verifier::from_password("", given.salt, given.iterations).stored_key == given.stored_key
         }
-        None => text.is_empty() || text == md5("", role.as_bytes()),
+        None => text.is_empty() || text == md5_password_hash("", role.as_bytes()),
     }
 }
 
 /// Returns `md5` followed by the hexadecimal MD5 hash of a secret and a salt.
-pub fn md5(secret: &str, salt: &[u8]) -> String {
+pub fn md5_password_hash(secret: &str, salt: &[u8]) -> String {
     let hash = md5::Md5::new().chain_update(secret).chain_update(salt).finalize();
     format!("md5{:032x}", u128::from_be_bytes(hash.into()))
 }
 
 /// Whether the text is an MD5 hash in PostgreSQL's stored format.
-pub fn is_md5(text: &str) -> bool {
+pub fn is_md5_hash(text: &str) -> bool {
     text.strip_prefix("md5").is_some_and(|hex| {
         hex.len() == 32 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
     })
@@ -142,7 +142,7 @@ pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; KEY_BYTES] {
 
 /// Derives the salted password, which is RFC 5802's function `Hi`: PBKDF2 with HMAC-SHA-256 and one block of output
 /// (RFC 8018).
-pub fn derive(password: &[u8], salt: &[u8], iterations: u32) -> [u8; KEY_BYTES] {
+pub fn derive_salted_password(password: &[u8], salt: &[u8], iterations: u32) -> [u8; KEY_BYTES] {
     let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
     let mut key = [0; KEY_BYTES];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password, &mut key);
@@ -175,8 +175,9 @@ mod tests {
 
     #[test]
     fn verifiers_with_and_without_saslprep_accept_their_password() {
-        let accepts =
-            |stored, given| Verifier::from_password(stored, vec![1], 2).accepts(given, |a, b| a == b);
+        let accepts = |stored, given| {
+            Verifier::from_password(stored, vec![1], 2).matches_password(given, |a, b| a == b)
+        };
         assert!(accepts("IX", "\u{2168}") && accepts("\u{2168}", "\u{2168}") && !accepts("X", "\u{2168}"));
     }
 
@@ -185,8 +186,8 @@ mod tests {
         for text in ["", "pencil", "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", "SCRAM-SHA-256$x:AAAA$A:B"] {
             assert_eq!(Verifier::parse(text), None, "{text}");
         }
-        assert!(is_md5("md5c4ca4238a0b923820dcc509a6f75849b"));
-        assert!(!is_md5("md5C4CA4238A0B923820DCC509A6F75849B"));
+        assert!(is_md5_hash("md5c4ca4238a0b923820dcc509a6f75849b"));
+        assert!(!is_md5_hash("md5C4CA4238A0B923820DCC509A6F75849B"));
     }
 
     #[test]

@@ -18,9 +18,9 @@ pub const SEQUENCE_ROW_TID: Tid = Tid { block: 0, slot: 1 };
 /// An upper bound on the size of the encoded row.
 pub const MAX_ROW_BYTES: usize = 96;
 /// The number of values that PostgreSQL logs in advance (`SEQ_LOG_VALS`). `log_cnt` counts down from it.
-const LOGGED_AHEAD: i64 = 32;
+const VALUES_LOGGED_AHEAD: i64 = 32;
 
-static COLUMNS: LazyLock<TupleDesc> = LazyLock::new(|| {
+static SEQUENCE_ROW_DESC: LazyLock<TupleDesc> = LazyLock::new(|| {
     let column = |name: &str, type_oid| Attribute::new(name, type_oid);
     TupleDesc::new(vec![
         column("last_value", types::INT8),
@@ -54,10 +54,10 @@ impl SequenceRow {
     }
 
     /// Encodes the row as a heap tuple.
-    pub fn form(self) -> PgResult<Vec<u8>> {
+    pub fn to_tuple(self) -> PgResult<Vec<u8>> {
         let values = [Datum::Int8(self.last_value), Datum::Int8(self.log_cnt), Datum::Bool(self.is_called)];
         let mut bytes = Vec::with_capacity(MAX_ROW_BYTES);
-        form_tuple(&COLUMNS, &values, &mut bytes)?;
+        form_tuple(&SEQUENCE_ROW_DESC, &values, &mut bytes)?;
         Ok(bytes)
     }
 }
@@ -68,9 +68,9 @@ pub struct ReservedValues {
     /// The sequence's row after the reservation.
     pub row: SequenceRow,
     /// The first value, which the current call returns.
-    pub first: i64,
+    pub first_value: i64,
     /// The last value. The session caches the values up to this one for later calls.
-    pub last: i64,
+    pub last_value: i64,
 }
 
 /// Reserves as many values as the sequence's CACHE setting specifies, or as many as remain.
@@ -79,7 +79,7 @@ pub struct ReservedValues {
 /// `2200H` if the sequence is exhausted.
 pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<ReservedValues> {
     let mut next = row.last_value;
-    let (mut first, mut last) = (next, next);
+    let (mut first_value, mut last_value) = (next, next);
     let mut taken = 0;
     let mut wanted = of.seqcache;
     if !row.is_called {
@@ -89,7 +89,7 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
     }
     let mut logged = row.log_cnt;
     if logged < wanted || !row.is_called {
-        wanted += LOGGED_AHEAD;
+        wanted += VALUES_LOGGED_AHEAD;
         logged = wanted;
     }
     while wanted > 0 {
@@ -109,14 +109,14 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
         if taken < of.seqcache {
             logged -= 1;
             taken += 1;
-            last = next;
+            last_value = next;
             if taken == 1 {
-                first = next;
+                first_value = next;
             }
         }
     }
-    let row = SequenceRow { last_value: last, log_cnt: logged - wanted, is_called: true };
-    Ok(ReservedValues { row, first, last })
+    let row = SequenceRow { last_value: last_value, log_cnt: logged - wanted, is_called: true };
+    Ok(ReservedValues { row, first_value, last_value })
 }
 
 /// Returns the value after this one, or `None` if that is out of bounds.
@@ -136,13 +136,13 @@ fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
 #[derive(Clone, Copy, Debug)]
 pub struct UsedSequence {
     /// The sequence storage that the reserved values came from.
-    pub node: RelNode,
+    pub storage: RelNode,
     /// The value that `nextval` last returned in this session, if any.
-    pub current: Option<i64>,
+    pub current_value: Option<i64>,
     /// The most recently used of the session's reserved values.
-    pub last: i64,
+    pub last_used_value: i64,
     /// The last value that the session has reserved.
-    pub cached: i64,
+    pub last_reserved_value: i64,
     /// The step between reserved values.
     pub increment: i64,
 }
@@ -150,39 +150,39 @@ pub struct UsedSequence {
 /// The sequences that the session has used, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
 pub struct UsedSequences {
-    known: FxHashMap<Oid, UsedSequence>,
+    sequences: FxHashMap<Oid, UsedSequence>,
     /// The sequence that `nextval` was last called for.
-    pub last: Option<Oid>,
+    pub last_used_sequence: Option<Oid>,
 }
 
 impl UsedSequences {
     /// Returns the cached state for a sequence. Values reserved from storage that has since been replaced are
     /// discarded.
-    pub fn entry(&mut self, sequence: Oid, node: RelNode) -> &mut UsedSequence {
-        let known = self.known.entry(sequence).or_insert(UsedSequence {
-            node,
-            current: None,
-            last: 0,
-            cached: 0,
+    pub fn entry(&mut self, sequence: Oid, storage: RelNode) -> &mut UsedSequence {
+        let known = self.sequences.entry(sequence).or_insert(UsedSequence {
+            storage,
+            current_value: None,
+            last_used_value: 0,
+            last_reserved_value: 0,
             increment: 0,
         });
-        if known.node != node {
-            known.node = node;
-            known.cached = known.last;
+        if known.storage != storage {
+            known.storage = storage;
+            known.last_reserved_value = known.last_used_value;
         }
         known
     }
 
     /// Returns all cached state and the last used sequence, for moving the session to another instance.
-    pub fn export_for_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
-        let UsedSequences { known, last } = self;
-        (known.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last)
+    pub fn export_for_session_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
+        let UsedSequences { sequences, last_used_sequence } = self;
+        (sequences.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last_used_sequence)
     }
 
     /// Clears all cached state, for DISCARD SEQUENCES.
     pub fn discard(&mut self) {
-        self.known.clear();
-        self.last = None;
+        self.sequences.clear();
+        self.last_used_sequence = None;
     }
 }
 
@@ -203,12 +203,12 @@ mod tests {
         }
     }
 
-    fn check(of: &PgSequence, mut row: SequenceRow, calls: usize, expect: &str) {
+    fn assert_reserved_values(of: &PgSequence, mut row: SequenceRow, calls: usize, expect: &str) {
         let mut shown = Vec::new();
         for _ in 0..calls {
             match reserve_values(row, of, "s") {
                 Ok(taken) => {
-                    shown.push(format!("{}-{}/{}", taken.first, taken.last, taken.row.log_cnt));
+                    shown.push(format!("{}-{}/{}", taken.first_value, taken.last_value, taken.row.log_cnt));
                     row = taken.row;
                 }
                 Err(error) => shown.push(error.message().to_string()),
@@ -221,22 +221,22 @@ mod tests {
     #[test]
     fn reserved_values_follow_the_sequence_parameters() {
         let start = SequenceRow::starting_at;
-        check(&sequence(1, 1, i64::MAX, 1, false), start(1), 3, "1-1/32, 2-2/31, 3-3/30");
-        check(&sequence(1, 1, i64::MAX, 10, false), start(1), 2, "1-10/32, 11-20/22");
-        check(
+        assert_reserved_values(&sequence(1, 1, i64::MAX, 1, false), start(1), 3, "1-1/32, 2-2/31, 3-3/30");
+        assert_reserved_values(&sequence(1, 1, i64::MAX, 10, false), start(1), 2, "1-10/32, 11-20/22");
+        assert_reserved_values(
             &sequence(1, 1, 2, 1, false),
             start(1),
             3,
             "1-1/1, 2-2/0, nextval: reached maximum value of sequence \"s\" (2)",
         );
-        check(
+        assert_reserved_values(
             &sequence(-1, -2, -1, 1, false),
             start(-1),
             3,
             "-1--1/1, -2--2/0, nextval: reached minimum value of sequence \"s\" (-2)",
         );
-        check(&sequence(1, 1, 3, 2, true), start(1), 3, "1-2/1, 3-3/0, 1-2/1");
-        check(
+        assert_reserved_values(&sequence(1, 1, 3, 2, true), start(1), 3, "1-2/1, 3-3/0, 1-2/1");
+        assert_reserved_values(
             &sequence(i64::MAX, i64::MIN, i64::MAX, 1, false),
             start(i64::MAX - 1),
             2,
@@ -250,7 +250,7 @@ mod tests {
             SequenceRow { last_value: i64::MIN, log_cnt: 0, is_called: false },
             SequenceRow { last_value: i64::MAX, log_cnt: 32, is_called: true },
         ] {
-            let bytes = row.form().unwrap();
+            let bytes = row.to_tuple().unwrap();
             assert!(bytes.len() <= MAX_ROW_BYTES);
             assert_eq!(SequenceRow::read(TupleRef::new(&bytes).unwrap()).unwrap(), row);
         }

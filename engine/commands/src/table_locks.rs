@@ -1,13 +1,13 @@
 //! LOCK TABLE (PostgreSQL's src/backend/commands/lockcmds.c).
 
-use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, visit};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_to_resolve_names, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{self as ast, RelationName};
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
@@ -32,13 +32,13 @@ pub fn lock_named_tables(
     mode: ast::LockMode,
     nowait: bool,
 ) -> PgResult<()> {
-    if tx.block.state() == State::Idle && tx.state.call_depth.get() == 0 {
+    if tx.block.state() == BlockState::Idle && tx.state.call_depth.get() == 0 {
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
     }
     tx.ensure_transaction()?;
     let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
-    let request = TableLockRequest { mode: lock_mode(mode), wait };
+    let request = TableLockRequest { mode: convert_lock_mode(mode), wait };
     for relation in relations {
         lock_named_table(tx, relation, request)?;
     }
@@ -48,7 +48,7 @@ pub fn lock_named_tables(
 fn lock_named_table(tx: Transaction<'_>, name: &RelationName, request: TableLockRequest) -> PgResult<()> {
     loop {
         let scope = StatementScope::latest(tx)?;
-        let (seen, found) = (scope.catalog_lsn(), scope.relation_named(&name.name)?);
+        let (seen, found) = (scope.catalog_lsn(), scope.require_relation_by_name(&name.name)?);
         if !matches!(found.kind, 'r' | 'p' | 'v') {
             let message = format!("cannot lock relation \"{}\"", found.name);
             let detail = format!("This operation is not supported for {}.", relkind_plural(found.kind));
@@ -101,13 +101,13 @@ fn lock_view_relations(
     let context = AnalyzeContext {
         catalog: scope.catalog(),
         env: &env,
-        path: &scope.path,
-        params: Params::fixed(Vec::new()),
+        search_path: &scope.search_path,
+        params: Params::with_fixed_types(Vec::new()),
     };
-    let mut query =
-        analyze_for_names(&select.ok_or_else(lost)?, context).map_err(redoubt_analyze::without_position)?;
+    let mut query = analyze_to_resolve_names(&select.ok_or_else(lost)?, context)
+        .map_err(redoubt_analyze::without_position)?;
     let mut read: Vec<(Oid, Oid, bool)> = Vec::new();
-    visit::each_query(&mut query, 0, &mut |query, _| {
+    visit::for_each_query(&mut query, 0, &mut |query, _| {
         let entries = query.rtable.iter().filter(|entry| entry.perms_relid != 0);
         read.extend(entries.map(|entry| (entry.perms_relid, entry.check_as_user, entry.only)));
     });
@@ -136,7 +136,7 @@ fn check_and_lock(
     let catalog = scope.catalog();
     if !catalog.is_superuser(role)? {
         let held = catalog.privileges_on_relation(role, relation)?;
-        if held.intersection(privileges_allowing(request.mode)).is_empty() {
+        if held.intersection(privileges_for_lock_mode(request.mode)).is_empty() {
             let word = if relation.kind == 'v' { "view" } else { "table" };
             let message = format!("permission denied for {word} {}", relation.name);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -147,7 +147,7 @@ fn check_and_lock(
 
 fn lock_table(tx: Transaction<'_>, relation: &Relation, request: TableLockRequest) -> PgResult<()> {
     if relation.persistence == 't' {
-        tx.txn().mark_used_temporary();
+        tx.txn().mark_used_temp_objects();
     }
     let database = if relation.class.relisshared { 0 } else { tx.session_info.database };
     let tag = LockTag::Relation { database, relation: relation.oid };
@@ -174,15 +174,15 @@ pub(crate) fn relkind_plural(kind: char) -> &'static str {
 }
 
 /// Returns the privileges that allow locking a table in this mode. Any one of them is enough.
-fn privileges_allowing(mode: LockMode) -> Privileges {
+fn privileges_for_lock_mode(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
         // A privilege that allows a lock mode also allows the weaker ones.
         LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
-            privileges_allowing(LockMode::RowExclusive).union(Privileges::SELECT)
+            privileges_for_lock_mode(LockMode::RowExclusive).union(Privileges::SELECT)
         }
         LockMode::RowShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
-            privileges_allowing(LockMode::RowExclusive)
+            privileges_for_lock_mode(LockMode::RowExclusive)
         }
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.union(Privileges::INSERT),
@@ -190,7 +190,7 @@ fn privileges_allowing(mode: LockMode) -> Privileges {
     })
 }
 
-fn lock_mode(mode: ast::LockMode) -> LockMode {
+fn convert_lock_mode(mode: ast::LockMode) -> LockMode {
     use ast::LockMode as M;
     match mode {
         M::AccessShare => LockMode::AccessShare,

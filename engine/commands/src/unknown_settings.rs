@@ -3,25 +3,26 @@
 use redoubt_error::{PgError, Severity, code};
 use redoubt_statement::settings::{DEFINITIONS, Parameter};
 
-const PREFIX: &str = "redoubt.";
+const SETTING_PREFIX: &str = "redoubt.";
 /// The number of characters compared when searching for the nearest name. No setting's name is longer.
-const COMPARED_CHARS: usize = 64;
+const MAX_COMPARED_CHARS: usize = 64;
 
 /// Whether a name begins with `redoubt.`.
-pub fn has_prefix(name: &str) -> bool {
-    name.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+pub fn has_redoubt_prefix(name: &str) -> bool {
+    name.get(..SETTING_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(SETTING_PREFIX))
 }
 
 /// Returns a warning if the name begins with `redoubt.` but is not a known setting. The warning suggests the nearest
 /// known name.
-pub fn warning(name: &str) -> Option<PgError> {
-    if !has_prefix(name) || Parameter::by_name(name).is_some() {
+pub fn unknown_setting_warning(name: &str) -> Option<PgError> {
+    if !has_redoubt_prefix(name) || Parameter::by_name(name).is_some() {
         return None;
     }
-    let typed = String::from_iter(name[PREFIX.len()..].chars().take(COMPARED_CHARS)).to_ascii_lowercase();
+    let typed =
+        String::from_iter(name[SETTING_PREFIX.len()..].chars().take(MAX_COMPARED_CHARS)).to_ascii_lowercase();
     // The prefix itself may be the mistake, as in `redoubt.work_mem`.
     let distance = |known: &&str| {
-        let own = known.strip_prefix(PREFIX);
+        let own = known.strip_prefix(SETTING_PREFIX);
         strsim::osa_distance(own.unwrap_or(known), &typed) * if own.is_some() { 1 } else { 3 }
     };
     let nearest = DEFINITIONS.iter().map(|definition| definition.name).min_by_key(distance)?;

@@ -15,13 +15,13 @@ mod truncate;
 
 pub use cluster::{cluster_all, cluster_table};
 
-pub(crate) use full::SCANNING_HEAP;
+pub(crate) use full::PHASE_SCANNING_HEAP;
 
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use crate::options::option_boolean;
 use crate::steps::TransactionSteps;
 use full::vacuum_full;
-use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, Workers};
+use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, WorkerCount};
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgClass;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -45,13 +45,13 @@ struct Options {
     analyze: bool,
     verbose: bool,
     skip_locked: bool,
-    all_pages: bool,
+    disable_page_skipping: bool,
     /// Whether to truncate empty pages at the table's end. If `None`, the table's storage parameter decides.
     truncate: Option<bool>,
     /// The INDEX_CLEANUP option, if specified. `Some(None)` means AUTO.
     index_cleanup: Option<Option<bool>>,
     /// The PARALLEL option, if specified.
-    workers: Option<usize>,
+    parallel_workers: Option<usize>,
     process_toast: bool,
     process_main: bool,
     /// Whether ONLY_DATABASE_STATS was specified. It updates only the oldest unfrozen transaction IDs, which never
@@ -59,13 +59,13 @@ struct Options {
     only_database_stats: bool,
     buffer_limit_pages: Option<u32>,
     /// Whether this is an autovacuum run.
-    automatic: bool,
+    is_autovacuum: bool,
     /// Whether to rewrite the table into new storage (VACUUM FULL).
     full: bool,
 }
 
 /// A table to vacuum or analyze, and the columns requested for it.
-struct Target {
+struct VacuumTarget {
     relid: Oid,
     /// The table's name if the statement lists it. A table included only implicitly has none, and is skipped without a
     /// warning.
@@ -79,7 +79,7 @@ pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<
     let options = read_options(steps.tx(), statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
     steps.tx().check_outside_block(&verb.to_uppercase())?;
-    check_columns(statement, options)?;
+    check_column_lists(statement, options)?;
     if options.only_database_stats {
         return Ok(());
     }
@@ -106,7 +106,7 @@ pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<
 }
 
 /// Vacuums one table. Returns false if it was skipped. For a TOAST table, vacuums its owning table's TOASTed values.
-fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
+fn vacuum_target(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<bool> {
     // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be replaced.
     let moves = options.full && options.process_main && !is_built_in(target.relid);
     let scope = StatementScope::current(tx)?;
@@ -114,7 +114,7 @@ fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgRe
     let owner = toast.map_or(Ok(None), |toast| scope.catalog().owner_of_toast(&toast))?;
     drop(scope);
     let owner =
-        owner.map(|owner| Target { relid: owner.oid, name: target.name.clone(), columns: Vec::new() });
+        owner.map(|owner| VacuumTarget { relid: owner.oid, name: target.name.clone(), columns: Vec::new() });
     let (target, options) = match &owner {
         Some(owner) => {
             (owner, Options { process_main: false, process_toast: options.process_main, ..options })
@@ -134,7 +134,7 @@ pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
     if statement.is_vacuum {
         return tx.check_outside_block("VACUUM");
     }
-    check_columns(statement, options)?;
+    check_column_lists(statement, options)?;
     tx.ensure_transaction()?;
     let targets = vacuum_targets(tx, &statement.relations, "analyze")?;
     targets.iter().try_for_each(|target| analyze_table(tx, target, options))
@@ -144,7 +144,7 @@ pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
 /// `vacuum_is_permitted_for_relation`).
 fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgResult<bool> {
     let (catalog, user) = (scope.catalog(), scope.session_info().user_oid());
-    if scope.session_info().superuser() || catalog.may_maintain(user, class)? {
+    if scope.session_info().is_superuser() || catalog.may_maintain(user, class)? {
         return Ok(true);
     }
     let database = catalog.database_by_oid(scope.session_info().database)?;
@@ -165,12 +165,12 @@ fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgRe
 }
 
 /// Returns the named tables, or all tables if none is named, excluding those that the user may not maintain.
-fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> PgResult<Vec<Target>> {
+fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> PgResult<Vec<VacuumTarget>> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     if named.is_empty() {
         let mut classes: Vec<PgClass> = catalog.scan()?;
-        let own = scope.own_temporary_schema();
+        let own = scope.session_temp_schema();
         // Skip other sessions' temporary tables.
         classes.retain(|class| {
             matches!(class.relkind, 'r' | 'm' | 'p')
@@ -183,15 +183,15 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
                 permitted.push(class);
             }
         }
-        let target = |class: PgClass| Target { relid: class.oid, name: None, columns: Vec::new() };
+        let target = |class: PgClass| VacuumTarget { relid: class.oid, name: None, columns: Vec::new() };
         return Ok(permitted.into_iter().map(target).collect());
     }
     let mut targets = Vec::with_capacity(named.len());
     for one in named {
-        let relation = scope.relation_named(&one.name)?;
+        let relation = scope.require_relation_by_name(&one.name)?;
         if may_maintain(&scope, &relation.class, verb)? {
-            let columns = columns_of(&relation, &one.columns)?;
-            targets.push(Target { relid: relation.oid, name: Some(relation.name.clone()), columns });
+            let columns = resolve_column_numbers(&relation, &one.columns)?;
+            targets.push(VacuumTarget { relid: relation.oid, name: Some(relation.name.clone()), columns });
         }
         if one.only && relation.kind == 'p' && verb == "vacuum" {
             tx.warn(
@@ -206,12 +206,12 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
         for (part, _) in catalog.all_inheritors(relation.oid)?.into_iter().skip(1) {
             let child = scope.relation(part)?;
             let is_foreign_temporary =
-                child.persistence == 't' && scope.own_temporary_schema() != Some(child.namespace);
+                child.persistence == 't' && scope.session_temp_schema() != Some(child.namespace);
             if is_foreign_temporary || !may_maintain(&scope, &child.class, verb)? {
                 continue;
             }
-            let columns = columns_of(&child, &one.columns)?;
-            targets.push(Target { relid: part, name: None, columns });
+            let columns = resolve_column_numbers(&child, &one.columns)?;
+            targets.push(VacuumTarget { relid: part, name: None, columns });
         }
     }
     Ok(targets)
@@ -221,7 +221,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
 /// SKIP_LOCKED, or cannot be processed. A partitioned table is returned although it has no rows of its own.
 fn lock_target(
     tx: Transaction<'_>,
-    target: &Target,
+    target: &VacuumTarget,
     mode: LockMode,
     options: Options,
     verb: &str,
@@ -257,7 +257,7 @@ fn lock_target(
 }
 
 /// Vacuums a table in place and returns a summary, or `None` if it was skipped.
-fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<Option<String>> {
+fn vacuum_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<Option<String>> {
     let mode = LockMode::ShareUpdateExclusive;
     let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
     if relation.kind == 'p' {
@@ -267,11 +267,11 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     let _shown = tx.session_info.backend.start_progress(Command::Vacuum, relation.oid, &[]);
     let scope = StatementScope::current(tx)?;
     let table = scope.open(relation.oid)?;
-    let indexes = scope.catalog().indexes_of(&relation)?;
+    let indexes = scope.catalog().relation_indexes(&relation)?;
     let trees: PgResult<Vec<Arc<dyn AccessMethod>>> =
         indexes.iter().map(|index| index.open(scope.engine())).collect();
     let trees = trees?;
-    if relation.persistence == 't' && options.workers > Some(0) && trees.len() > 1 {
+    if relation.persistence == 't' && options.parallel_workers > Some(0) && trees.len() > 1 {
         let reason = "cannot vacuum temporary tables in parallel";
         tx.warn(
             code::WARNING,
@@ -285,15 +285,15 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     // Release the scope's snapshot, which would prevent the removal of rows that died after it was taken.
     drop(scope);
     let how = VacuumOptions {
-        all_pages: options.all_pages,
+        scan_all_pages: options.disable_page_skipping,
         index_cleanup: options
             .index_cleanup
             .unwrap_or_else(|| relation.boolean_option("vacuum_index_cleanup")),
-        workers: Workers(maintenance_workers(tx).0.min(options.workers.unwrap_or(usize::MAX))),
+        workers: WorkerCount(maintenance_workers(tx).0.min(options.parallel_workers.unwrap_or(usize::MAX))),
         max_dead_rows: maintenance_memory_bytes(tx) / size_of::<Tid>(),
         process_toast: options.process_toast,
         buffer_limit_pages: options.buffer_limit_pages,
-        pause: cost_delay(&relation).filter(|_| options.automatic),
+        throttling: cost_delay(&relation).filter(|_| options.is_autovacuum),
     };
     if !options.process_main {
         return vacuum_toast(tx, &relation, &table.heap, how).map(|()| Some(String::new()));
@@ -306,7 +306,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
     if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
-        crate::ddl::index_builds::index_nearest::vacuum_graphs(
+        crate::ddl::index_builds::index_nearest::vacuum_hnsw_graphs(
             tx,
             relation.oid,
             maintenance_memory_bytes(tx),
@@ -365,14 +365,14 @@ fn update_relation_sizes(
     let scope = StatementScope::current(tx)?;
     // Assume that skipped pages have the same row density as when they were last counted.
     let known = f64::from(relation.class.reltuples.max(0.0));
-    let skipped = f64::from(stats.pages - stats.pages_scanned);
+    let skipped = f64::from(stats.total_pages - stats.pages_scanned);
     let old_pages = f64::from(relation.class.relpages.max(0));
     let before = if old_pages > 0.0 {
         known / old_pages * skipped
     } else if skipped > 0.0 {
         // COPY FREEZE filled these pages and their rows have never been counted, so take a sample.
         const SAMPLE_BLOCKS: usize = 100;
-        tx.sample(&scope, relation, SAMPLE_BLOCKS)?.table_rows / f64::from(stats.pages) * skipped
+        tx.sample_rows(&scope, relation, SAMPLE_BLOCKS)?.table_rows / f64::from(stats.total_pages) * skipped
     } else {
         0.0
     };
@@ -385,7 +385,7 @@ fn update_relation_sizes(
     let visible = heap.all_visible_blocks()?;
     let pages = heap.nblocks();
     scope.store().set_relation_size(relation.oid, pages as i32, rows as f32, visible as i32)?;
-    for index in scope.catalog().indexes_of(relation)? {
+    for index in scope.catalog().relation_indexes(relation)? {
         let pages = index.open(scope.engine())?.nblocks();
         scope.store().set_relation_size(index.oid, pages as i32, rows as f32, 0)?;
     }
@@ -404,7 +404,7 @@ pub fn autovacuum_table(
     vacuum: bool,
     analyze: bool,
 ) -> PgResult<Option<String>> {
-    let target = Target { relid: relation.oid, name: None, columns: Vec::new() };
+    let target = VacuumTarget { relid: relation.oid, name: None, columns: Vec::new() };
     let options = Options {
         analyze,
         verbose: false,
@@ -415,9 +415,9 @@ pub fn autovacuum_table(
         process_main: true,
         only_database_stats: false,
         buffer_limit_pages: None,
-        automatic: true,
-        workers: Some(0),
-        all_pages: false,
+        is_autovacuum: true,
+        parallel_workers: Some(0),
+        disable_page_skipping: false,
         truncate: None,
         full: false,
     };
@@ -436,7 +436,7 @@ pub fn autovacuum_table(
 }
 
 /// Resolves column names to attribute numbers.
-fn columns_of(relation: &Relation, named: &[Ident]) -> PgResult<Vec<i16>> {
+fn resolve_column_numbers(relation: &Relation, named: &[Ident]) -> PgResult<Vec<i16>> {
     let mut columns: Vec<i16> = Vec::with_capacity(named.len());
     for column in named {
         let wrong = |code, what: &str| {
@@ -464,9 +464,9 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
         process_main: true,
         only_database_stats: false,
         buffer_limit_pages: None,
-        automatic: false,
-        workers: None,
-        all_pages: false,
+        is_autovacuum: false,
+        parallel_workers: None,
+        disable_page_skipping: false,
         truncate: None,
         full: false,
     };
@@ -477,7 +477,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
             ("verbose", _) => options.verbose = option_boolean(element)?,
             ("skip_locked", _) => options.skip_locked = option_boolean(element)?,
             ("analyze", true) => options.analyze = option_boolean(element)?,
-            ("disable_page_skipping", true) => options.all_pages = option_boolean(element)?,
+            ("disable_page_skipping", true) => options.disable_page_skipping = option_boolean(element)?,
             ("truncate", true) => options.truncate = Some(option_boolean(element)?),
             // FREEZE has no effect, because rows are never frozen.
             ("freeze", true) => does_work |= option_boolean(element)?,
@@ -489,15 +489,15 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
                 options.process_main = option_boolean(element)?
             }
             ("buffer_usage_limit", _) if Behavior::VacuumBufferLimit.is_on() => {
-                options.buffer_limit_pages = Some(buffer_limit(element)?)
+                options.buffer_limit_pages = Some(parse_buffer_usage_limit(element)?)
             }
             ("full", true) => options.full = option_boolean(element)?,
             ("index_cleanup", true) => {
-                let is_auto = element.string().is_some_and(|word| word.eq_ignore_ascii_case("auto"));
+                let is_auto = element.value_text().is_some_and(|word| word.eq_ignore_ascii_case("auto"));
                 options.index_cleanup = Some(if is_auto { None } else { Some(option_boolean(element)?) });
             }
             ("process_toast", true) => options.process_toast = option_boolean(element)?,
-            ("parallel", true) => options.workers = Some(check_parallel(element)? as usize),
+            ("parallel", true) => options.parallel_workers = Some(parse_parallel_option(element)? as usize),
             (name, _) => {
                 let message = format!("unrecognized {command} option \"{name}\"");
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)));
@@ -505,14 +505,16 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
         }
     }
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-    does_work |= options.full || options.analyze || options.skip_locked || options.all_pages;
+    does_work |= options.full || options.analyze || options.skip_locked || options.disable_page_skipping;
     match options.full {
-        true if options.workers > Some(0) => refuse("VACUUM FULL cannot be performed in parallel"),
-        true if options.all_pages => refuse("VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL"),
+        true if options.parallel_workers > Some(0) => refuse("VACUUM FULL cannot be performed in parallel"),
+        true if options.disable_page_skipping => {
+            refuse("VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL")
+        }
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if !options.process_toast && tx.rejects(Leniency::VacuumFullWithoutToast) => {
+        true if !options.process_toast && tx.rejects_leniency(Leniency::VacuumFullWithoutToast) => {
             refuse("PROCESS_TOAST required with VACUUM FULL")
         }
         _ if options.only_database_stats && !statement.relations.is_empty() => {
@@ -528,19 +530,21 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
 /// Returns the autovacuum throttling that a table's cost parameters specify: a number of pages, and the delay after
 /// each such batch.
 fn cost_delay(table: &Relation) -> Option<(u32, std::time::Duration)> {
-    const DEFAULT_LIMIT: f64 = 200.0;
+    const DEFAULT_COST_LIMIT: f64 = 200.0;
     const PAGE_COST: f64 = 2.0;
     let number = |name| table.option(name)?.parse::<f64>().ok();
     let delay_ms =
         number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0 && *delay_ms <= 100.0)?;
-    let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_LIMIT) / PAGE_COST).ceil();
+    let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_COST_LIMIT) / PAGE_COST).ceil();
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
 
 /// Parses BUFFER_USAGE_LIMIT into a number of pages.
-fn buffer_limit(element: &DefElem) -> PgResult<u32> {
-    match value::parse(Parameter::VacuumBufferUsageLimit.definition(), &element.string().unwrap_or_default())
-    {
+fn parse_buffer_usage_limit(element: &DefElem) -> PgResult<u32> {
+    match value::parse(
+        Parameter::VacuumBufferUsageLimit.definition(),
+        &element.value_text().unwrap_or_default(),
+    ) {
         Ok(value::Value::Int(0)) => Ok(u32::MAX),
         Ok(value::Value::Int(size_kib @ 128..)) => Ok((size_kib / 8) as u32),
         other => {
@@ -555,9 +559,9 @@ fn buffer_limit(element: &DefElem) -> PgResult<u32> {
 }
 
 /// Parses the PARALLEL option, the maximum number of workers.
-fn check_parallel(element: &DefElem) -> PgResult<i32> {
+fn parse_parallel_option(element: &DefElem) -> PgResult<i32> {
     const MAX_WORKERS: i32 = 1024;
-    let workers = element.string().and_then(|text| text.parse::<i32>().ok());
+    let workers = element.value_text().and_then(|text| text.parse::<i32>().ok());
     match workers {
         Some(workers @ 0..=MAX_WORKERS) => Ok(workers),
         Some(_) => {
@@ -572,7 +576,7 @@ fn check_parallel(element: &DefElem) -> PgResult<i32> {
 }
 
 /// Rejects column lists unless ANALYZE is specified.
-fn check_columns(statement: &Vacuum, options: Options) -> PgResult<()> {
+fn check_column_lists(statement: &Vacuum, options: Options) -> PgResult<()> {
     if options.analyze || statement.relations.iter().all(|relation| relation.columns.is_empty()) {
         return Ok(());
     }

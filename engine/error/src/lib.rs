@@ -92,23 +92,23 @@ pub struct Report {
     /// servers can produce any code, and temporary files are not stored data.
     pub is_corruption: bool,
     /// The location in the server's source code that created the report.
-    pub source: Source,
+    pub source: SourceLocation,
 }
 
 /// The source code location that created a report. It is ignored when reports are compared for equality.
 #[derive(Clone, Copy, Debug, Eq)]
-pub struct Source {
+pub struct SourceLocation {
     location: &'static Location<'static>,
     routine: Option<&'static str>,
 }
 
-impl PartialEq for Source {
-    fn eq(&self, _: &Source) -> bool {
+impl PartialEq for SourceLocation {
+    fn eq(&self, _: &SourceLocation) -> bool {
         true
     }
 }
 
-impl Source {
+impl SourceLocation {
     /// The source file.
     pub fn file(&self) -> &'static str {
         self.location.file()
@@ -152,7 +152,7 @@ impl PgError {
             internal_query: None,
             is_hard: false,
             is_corruption: false,
-            source: Source { location: Location::caller(), routine: None },
+            source: SourceLocation { location: Location::caller(), routine: None },
         }))
     }
 
@@ -281,7 +281,7 @@ impl PgError {
 
     /// Marks the error as one that must end the statement even where invalid input is tolerated. Use it for an error
     /// that occurs while a value is parsed but does not mean that the value is invalid.
-    pub fn hard(mut self) -> Self {
+    pub fn into_hard_error(mut self) -> Self {
         self.0.is_hard = true;
         self
     }

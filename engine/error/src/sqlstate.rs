@@ -21,8 +21,8 @@ impl SqlState {
     }
 
     /// The condition name, such as `division_by_zero`, if PostgreSQL has one.
-    pub fn condition(&self) -> Option<&'static str> {
-        code::ALL.iter().find(|(code, _)| code == self).map(|(_, name)| *name)
+    pub fn condition_name(&self) -> Option<&'static str> {
+        code::ALL_CONDITIONS.iter().find(|(code, _)| code == self).map(|(_, name)| *name)
     }
 }
 
@@ -312,7 +312,7 @@ pub mod code {
     pub const INDEX_CORRUPTED: SqlState = SqlState::new("XX002");
 
     /// Every code with its condition name.
-    pub static ALL: &[(SqlState, &str)] = &[
+    pub static ALL_CONDITIONS: &[(SqlState, &str)] = &[
         (SUCCESSFUL_COMPLETION, "successful_completion"),
         (WARNING, "warning"),
         (WARNING_DYNAMIC_RESULT_SETS_RETURNED, "warning_dynamic_result_sets_returned"),

@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use crate::keys::{compare_key, same_key, sort_prefix};
+use crate::keys::{compare_key, is_same_group_key, sort_prefix};
 use crate::spill::sorted_row::SortedRow;
 use crate::spill::{ExternalSort, Reservation};
 use redoubt_analyze::query::Expr;
@@ -10,11 +10,11 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{AggState, Datum};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, Transition};
 use redoubt_plan::node::KeyEquality;
-use redoubt_plan::program::{SiteId, Step};
+use redoubt_plan::program::{CallSiteId, Step};
 use std::cmp::Ordering;
 
 /// The state of one aggregate call for one group.
-pub(crate) struct CallState {
+pub(crate) struct AggCallState {
     state: AggState,
     /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
     no_trans_value: bool,
@@ -23,32 +23,32 @@ pub(crate) struct CallState {
     /// The number of bytes by which the state has grown, which are charged to a reservation.
     reserved_bytes: usize,
     /// The number of rows aggregated into the state.
-    rows: u64,
+    aggregated_rows: u64,
 }
 
-impl CallState {
+impl AggCallState {
     pub(crate) fn new(call: &AggCall, x: &Exec<'_>) -> Self {
-        let work = &x.ctx.storage.work;
-        CallState {
-            state: AggState::Value(call.initial.clone()),
-            no_trans_value: call.initial.is_null(),
+        let work = &x.ctx.storage.work_limits;
+        AggCallState {
+            state: AggState::Value(call.initial_state.clone()),
+            no_trans_value: call.initial_state.is_null(),
             sorter: (!call.order.is_empty()).then(|| Box::new(ExternalSort::new(work, work.sort_bytes))),
             reserved_bytes: 0,
-            rows: 0,
+            aggregated_rows: 0,
         }
     }
 }
 
-impl CallState {
+impl AggCallState {
     /// Drops the state and returns its memory to the reservation.
-    pub(crate) fn release(self, held: &mut Reservation) -> PgResult<()> {
-        held.set(held.bytes() - self.reserved_bytes)
+    pub(crate) fn release(self, reservation: &mut Reservation) -> PgResult<()> {
+        reservation.set(reservation.bytes() - self.reserved_bytes)
     }
 }
 
 /// Creates the states of all calls for a new group.
-pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[CallState]> {
-    calls.iter().map(|call| CallState::new(call, x)).collect()
+pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[AggCallState]> {
+    calls.iter().map(|call| AggCallState::new(call, x)).collect()
 }
 
 impl<'a> Exec<'a> {
@@ -57,11 +57,11 @@ impl<'a> Exec<'a> {
     pub(crate) fn accumulate(
         &mut self,
         call: &'a AggCall,
-        state: &mut CallState,
-        held: &mut Reservation,
+        state: &mut AggCallState,
+        reservation: &mut Reservation,
     ) -> PgResult<()> {
         if let Some(filter) = &call.filter
-            && !is_true(self.value(filter)?)
+            && !is_true(self.eval_value(filter)?)
         {
             return Ok(());
         }
@@ -71,49 +71,54 @@ impl<'a> Exec<'a> {
         let first = match (&*call.program.steps, call.transition) {
             // A plain column argument is read from its own slot, without copying.
             ([Step::Copy { from, to }], Transition::State(_))
-                if call.count == 1 && to.index() == call.args.index() + 1 =>
+                if call.arg_count == 1 && to.index() == call.state_slot.index() + 1 =>
             {
                 from.index()
             }
-            _ => self.run(&call.program).map(|_| call.args.index() + 1)?,
+            _ => self.run(&call.program).map(|_| call.state_slot.index() + 1)?,
         };
-        self.transition_from(call, first, state)?;
+        self.advance_with_args_at_slot(call, first, state)?;
         let grown = state.state.heap_bytes();
         if grown != state.reserved_bytes {
-            held.set(held.bytes() + grown - state.reserved_bytes)?;
+            reservation.set(reservation.bytes() + grown - state.reserved_bytes)?;
             state.reserved_bytes = grown;
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn add_to_sorter(&mut self, call: &'a AggCall, waiting: &mut ExternalSort<SortedRow>) -> PgResult<()> {
+    fn add_to_sorter(&mut self, call: &'a AggCall, sorter: &mut ExternalSort<SortedRow>) -> PgResult<()> {
         self.run(&call.program)?;
         // A strict transition function would skip the row anyway, so it need not be sorted.
-        if call.strict && self.has_null_argument(call, call.args.index() + 1) {
+        if call.strict && self.has_null_argument(call, call.state_slot.index() + 1) {
             return Ok(());
         }
-        let row = SortedRow::from_slots(self, sort_prefix(self, &call.order), &call.inputs);
-        waiting.push(row, &mut |a, b| self.compare_buffered(call, a, b))
+        let row = SortedRow::from_slots(self, sort_prefix(self, &call.order), &call.input_slots);
+        sorter.push(row, &mut |a, b| self.compare_buffered_rows(call, a, b))
     }
 
     /// Runs the transition function on the call's arguments, which must already be computed.
-    pub(crate) fn transition(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
-        self.transition_from(call, call.args.index() + 1, state)
+    pub(crate) fn advance_transition(&mut self, call: &'a AggCall, state: &mut AggCallState) -> PgResult<()> {
+        self.advance_with_args_at_slot(call, call.state_slot.index() + 1, state)
     }
 
     /// Runs an aggregate call's transition function on the arguments in the frame slots starting at `first_arg_slot`.
     #[inline(always)]
-    fn transition_from(&mut self, call: &'a AggCall, first: usize, state: &mut CallState) -> PgResult<()> {
-        if call.strict && self.has_null_argument(call, first) {
+    fn advance_with_args_at_slot(
+        &mut self,
+        call: &'a AggCall,
+        first_arg_slot: usize,
+        state: &mut AggCallState,
+    ) -> PgResult<()> {
+        if call.strict && self.has_null_argument(call, first_arg_slot) {
             return Ok(());
         }
-        state.rows += 1;
+        state.aggregated_rows += 1;
         if call.strict {
             if state.no_trans_value {
                 // The first value becomes the state.
                 state.no_trans_value = false;
-                state.state = AggState::Value(self.frame[first].clone());
+                state.state = AggState::Value(self.frame[first_arg_slot].clone());
                 return Ok(());
             }
             if state.state.is_null() {
@@ -121,69 +126,69 @@ impl<'a> Exec<'a> {
             }
         }
         state.no_trans_value = false;
-        self.apply(call, first, (call.transition, call.transition_site), state)
+        self.call_transition_function(call, first_arg_slot, (call.transition, call.transition_site), state)
     }
 
     /// Removes the current row from a moving aggregate's state. Returns false if the state must be rebuilt.
-    pub(crate) fn retract(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<bool> {
+    pub(crate) fn retract_row(&mut self, call: &'a AggCall, state: &mut AggCallState) -> PgResult<bool> {
         let Some(inverse) = call.inverse else { return Ok(false) };
         if let Some(filter) = &call.filter
-            && !is_true(self.value(filter)?)
+            && !is_true(self.eval_value(filter)?)
         {
             return Ok(true);
         }
         self.run(&call.program)?;
-        if call.strict && self.has_null_argument(call, call.args.index() + 1) {
+        if call.strict && self.has_null_argument(call, call.state_slot.index() + 1) {
             return Ok(true);
         }
         // The inverse function cannot restore the initial state, which may be NULL.
-        if state.rows <= 1 {
-            *state = CallState { reserved_bytes: state.reserved_bytes, ..CallState::new(call, self) };
+        if state.aggregated_rows <= 1 {
+            *state = AggCallState { reserved_bytes: state.reserved_bytes, ..AggCallState::new(call, self) };
             return Ok(true);
         }
         if state.state.is_null() {
             return Ok(false);
         }
-        state.rows -= 1;
-        self.apply(call, call.args.index() + 1, inverse, state)?;
+        state.aggregated_rows -= 1;
+        self.call_transition_function(call, call.state_slot.index() + 1, inverse, state)?;
         Ok(!state.state.is_null())
     }
 
     #[inline(always)]
-    fn apply(
+    fn call_transition_function(
         &mut self,
         call: &AggCall,
-        first: usize,
-        (transition, site): (Transition, SiteId),
-        state: &mut CallState,
+        first_arg_slot: usize,
+        (transition, site): (Transition, CallSiteId),
+        state: &mut AggCallState,
     ) -> PgResult<()> {
         let context = self.call_context(site);
         match transition {
             Transition::State(function) => {
-                let args = &self.frame[first..first + usize::from(call.count)];
+                let args = &self.frame[first_arg_slot..first_arg_slot + usize::from(call.arg_count)];
                 function(&context, &mut state.state, args)
             }
             Transition::Scalar(function) => {
                 let AggState::Value(value) = &mut state.state else {
                     return Err(PgError::internal("an ordinary transition function got an internal state"));
                 };
-                self.frame[first - 1].set(std::mem::replace(value, Datum::Null));
-                let args = &self.frame[first - 1..first + usize::from(call.count)];
+                self.frame[first_arg_slot - 1].set(std::mem::replace(value, Datum::Null));
+                let args = &self.frame[first_arg_slot - 1..first_arg_slot + usize::from(call.arg_count)];
                 value.set(function(&context, args)?);
                 Ok(())
             }
         }
     }
 
-    fn has_null_argument(&self, call: &AggCall, first: usize) -> bool {
-        self.frame[first..first + usize::from(call.count)].iter().any(Datum::is_null)
+    fn has_null_argument(&self, call: &AggCall, first_arg_slot: usize) -> bool {
+        self.frame[first_arg_slot..first_arg_slot + usize::from(call.arg_count)].iter().any(Datum::is_null)
     }
 
     /// Computes a call's result into its slot.
-    pub(crate) fn finish_call(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
+    pub(crate) fn finish_call(&mut self, call: &'a AggCall, state: &mut AggCallState) -> PgResult<()> {
         if let Some(mut waiting) = state.sorter.take() {
             match &call.finalizer {
-                Some(finalizer) if call.hypothetical => {
+                Some(finalizer) if call.is_hypothetical => {
                     self.aggregate_hypothetical(call, finalizer, state, &mut waiting)?
                 }
                 _ => self.aggregate_sorted(call, state, &mut waiting)?,
@@ -195,7 +200,7 @@ impl<'a> Exec<'a> {
     }
 
     /// Returns the result for the current state, which remains usable.
-    pub(crate) fn current_result(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<Datum> {
+    pub(crate) fn current_result(&mut self, call: &'a AggCall, state: &mut AggCallState) -> PgResult<Datum> {
         match &call.finalizer {
             Some(finalizer) => self.finalize(finalizer, state),
             None => state.state.to_datum().ok_or_else(|| {
@@ -204,13 +209,13 @@ impl<'a> Exec<'a> {
         }
     }
 
-    fn finalize(&mut self, finalizer: &'a Finalizer, state: &mut CallState) -> PgResult<Datum> {
-        self.run(&finalizer.direct)?;
+    fn finalize(&mut self, finalizer: &'a Finalizer, state: &mut AggCallState) -> PgResult<Datum> {
+        self.run(&finalizer.direct_args_program)?;
         if finalizer.strict && state.state.is_null() {
             return Ok(Datum::Null);
         }
-        let first = finalizer.args.index() + 1;
-        let count = usize::from(finalizer.count);
+        let first = finalizer.state_slot.index() + 1;
+        let count = usize::from(finalizer.extra_arg_count);
         let context = self.call_context(finalizer.site);
         match finalizer.function {
             FinalFunction::State(function) => {
@@ -228,15 +233,25 @@ impl<'a> Exec<'a> {
 
     /// Compares two buffered input rows by the call's sort keys.
     #[inline(always)]
-    fn compare_buffered(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
-        left.prefix.compare(&right.prefix).map_or_else(|| self.compare_inputs(call, left, right), Ok)
+    fn compare_buffered_rows(
+        &self,
+        call: &AggCall,
+        left: &SortedRow,
+        right: &SortedRow,
+    ) -> PgResult<Ordering> {
+        left.prefix.compare(&right.prefix).map_or_else(|| self.compare_by_sort_keys(call, left, right), Ok)
     }
 
     #[inline(never)]
-    fn compare_inputs(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+    fn compare_by_sort_keys(
+        &self,
+        call: &AggCall,
+        left: &SortedRow,
+        right: &SortedRow,
+    ) -> PgResult<Ordering> {
         self.ctx.check_for_interrupts()?;
         for key in &call.order {
-            let at = call.inputs.iter().position(|input| *input == key.slot).expect("keys are inputs");
+            let at = call.input_slots.iter().position(|input| *input == key.slot).expect("keys are inputs");
             let order = compare_key(self, key, &left.values[at], &right.values[at])?;
             if order.is_ne() {
                 return Ok(order);
@@ -249,24 +264,24 @@ impl<'a> Exec<'a> {
     fn aggregate_sorted(
         &mut self,
         call: &'a AggCall,
-        state: &mut CallState,
+        state: &mut AggCallState,
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
-        rows.finish(&mut |a, b| self.compare_buffered(call, a, b))?;
-        let mut held = self.ctx.storage.work.reserve();
+        rows.finish(&mut |a, b| self.compare_buffered_rows(call, a, b))?;
+        let mut held = self.ctx.storage.work_limits.reserve();
         let mut previous: Option<Box<[Datum]>> = None;
-        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered(call, a, b))? {
+        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered_rows(call, a, b))? {
             self.ctx.check_for_interrupts()?;
             if let Some(equalities) = &call.distinct {
                 if let Some(previous) = &previous
-                    && self.same_arguments(equalities, previous, &row.values)?
+                    && self.have_equal_arguments(equalities, previous, &row.values)?
                 {
                     continue;
                 }
                 previous = Some(row.values.clone());
             }
-            row.load(self, &call.inputs);
-            self.transition(call, state)?;
+            row.load(self, &call.input_slots);
+            self.advance_transition(call, state)?;
             held.set(state.state.heap_bytes())?;
         }
         Ok(())
@@ -278,24 +293,24 @@ impl<'a> Exec<'a> {
         &mut self,
         call: &'a AggCall,
         finalizer: &'a Finalizer,
-        state: &mut CallState,
+        state: &mut AggCallState,
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
         let (Transition::State(transition), Expr::Aggregate(written)) = (call.transition, &call.expr) else {
             return self.aggregate_sorted(call, state, rows);
         };
-        self.run(&finalizer.direct)?;
-        let first = finalizer.args.index() + 1 + written.direct_args - call.order.len();
-        rows.finish(&mut |a, b| self.compare_buffered(call, a, b))?;
+        self.run(&finalizer.direct_args_program)?;
+        let first = finalizer.state_slot.index() + 1 + written.direct_args - call.order.len();
+        rows.finish(&mut |a, b| self.compare_buffered_rows(call, a, b))?;
         let mut previous = None;
-        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered(call, a, b))? {
+        while let Some(row) = rows.next(&mut |a, b| self.compare_buffered_rows(call, a, b))? {
             self.ctx.check_for_interrupts()?;
             let mut order = Ordering::Equal;
             for (key, (own, asked)) in call.order.iter().zip(row.values.iter().zip(&self.frame[first..])) {
                 order = order.then(compare_key(self, key, own, asked)?);
             }
             let differs = match &previous {
-                Some(previous) => self.compare_buffered(call, previous, row)?.is_ne(),
+                Some(previous) => self.compare_buffered_rows(call, previous, row)?.is_ne(),
                 None => true,
             };
             transition(
@@ -309,9 +324,14 @@ impl<'a> Exec<'a> {
     }
 
     /// Whether two buffered rows have equal arguments. The arguments are the first values of each row.
-    fn same_arguments(&self, equalities: &[KeyEquality], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
+    fn have_equal_arguments(
+        &self,
+        equalities: &[KeyEquality],
+        left: &[Datum],
+        right: &[Datum],
+    ) -> PgResult<bool> {
         for (equality, (left, right)) in equalities.iter().zip(left.iter().zip(right)) {
-            if !same_key(self, equality, left, right)? {
+            if !is_same_group_key(self, equality, left, right)? {
                 return Ok(false);
             }
         }

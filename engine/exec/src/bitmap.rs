@@ -8,61 +8,63 @@ use redoubt_access::Tid;
 /// A set of rows of one table, grouped by page. After insertions it must be [normalised](TidBitmap::normalize) before
 /// it is read.
 #[derive(Debug, Default)]
-pub(crate) struct Bitmap {
+pub(crate) struct TidBitmap {
     /// The bitmap words. Once normalised, they are in ascending order, and a lossy page has only one.
     words: Vec<BitmapWord>,
     /// The number of words already consumed by `pop_page`.
-    consumed: usize,
+    consumed_words: usize,
     /// The number of words above which the set is normalised (sorted and merged) automatically, which bounds its
     /// memory.
     max_words: usize,
     /// The maximum number of exact (not lossy) pages.
     max_exact_pages: usize,
-    exact_pages: usize,
+    exact_page_count: usize,
 }
 
 /// The bits for 64 slots of one page. Bit `n` represents slot `64 * (word_number - 1) + n`.
 #[derive(Clone, Copy, Debug)]
 struct BitmapWord {
     block: u32,
-    number: u16,
+    word_number: u16,
     bits: u64,
 }
 
 impl BitmapWord {
     fn sort_key(&self) -> u64 {
-        u64::from(self.block) << 16 | u64::from(self.number)
+        u64::from(self.block) << 16 | u64::from(self.word_number)
     }
 
     fn first_slot(&self) -> u16 {
-        self.number.checked_sub(1).map_or(0, |before| before * WORD_BITS + self.bits.trailing_zeros() as u16)
+        self.word_number
+            .checked_sub(1)
+            .map_or(0, |before| before * WORD_BITS + self.bits.trailing_zeros() as u16)
     }
 }
 
 /// The word number that marks a lossy page.
-const LOSSY: u16 = 0;
+const LOSSY_WORD_NUMBER: u16 = 0;
 /// The approximate memory used per page.
-const PAGE_BYTES: usize = 96;
+const MEMORY_PER_PAGE_BYTES: usize = 96;
 /// The number of words at which the set is normalised (sorted and merged) even if memory is plentiful. Until then, each
 /// row that is inserted out of order takes a word of its own.
 const MAX_UNSORTED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 
-impl Bitmap {
+impl TidBitmap {
     /// Creates an empty set that uses about `bytes` of memory before it becomes lossy.
     pub(crate) fn new(bytes: usize) -> Self {
-        let max_exact_pages = (bytes / PAGE_BYTES).max(16);
-        Bitmap {
+        let max_exact_pages = (bytes / MEMORY_PER_PAGE_BYTES).max(16);
+        TidBitmap {
             words: Vec::with_capacity(32),
-            consumed: 0,
+            consumed_words: 0,
             max_words: max_exact_pages.min(MAX_UNSORTED_WORDS),
             max_exact_pages,
-            exact_pages: 0,
+            exact_page_count: 0,
         }
     }
 
     fn pages(&self) -> impl Iterator<Item = &[BitmapWord]> {
-        self.words[self.consumed..].chunk_by(|a, b| a.block == b.block)
+        self.words[self.consumed_words..].chunk_by(|a, b| a.block == b.block)
     }
 
     /// Returns the block numbers of the remaining pages, in order.
@@ -71,27 +73,27 @@ impl Bitmap {
     }
 
     /// Returns the block number and first slot of each remaining page, in order.
-    pub(crate) fn first_rows(&self) -> impl Iterator<Item = (u32, u16)> {
+    pub(crate) fn first_tid_per_page(&self) -> impl Iterator<Item = (u32, u16)> {
         self.pages().map(|page| (page[0].block, page[0].first_slot()))
     }
 
     /// Adds a row.
     #[inline]
     pub(crate) fn insert(&mut self, tid: Tid) {
-        self.add(BitmapWord {
+        self.add_word(BitmapWord {
             block: tid.block,
-            number: tid.slot / WORD_BITS + 1,
+            word_number: tid.slot / WORD_BITS + 1,
             bits: 1 << (tid.slot % WORD_BITS),
         });
     }
 
     /// Adds whole pages, as lossy entries.
-    pub(crate) fn insert_pages(&mut self, blocks: std::ops::Range<u32>) {
-        blocks.for_each(|block| self.add(BitmapWord { block, number: LOSSY, bits: 0 }));
+    pub(crate) fn insert_lossy_pages(&mut self, blocks: std::ops::Range<u32>) {
+        blocks.for_each(|block| self.add_word(BitmapWord { block, word_number: LOSSY_WORD_NUMBER, bits: 0 }));
     }
 
     #[inline]
-    fn add(&mut self, word: BitmapWord) {
+    fn add_word(&mut self, word: BitmapWord) {
         match self.words.last_mut() {
             Some(last) if last.sort_key() == word.sort_key() => last.bits |= word.bits,
             _ => self.words.push(word),
@@ -105,10 +107,14 @@ impl Bitmap {
     pub(crate) fn normalize(&mut self) {
         self.words.sort_by_key(BitmapWord::sort_key);
         self.merge_words();
-        if self.exact_pages > self.max_exact_pages {
-            let pages =
-                self.words.chunk_by_mut(|a, b| a.block == b.block).filter(|page| page[0].number != LOSSY);
-            pages.take(self.exact_pages - self.max_exact_pages / 2).for_each(|page| page[0].number = LOSSY);
+        if self.exact_page_count > self.max_exact_pages {
+            let pages = self
+                .words
+                .chunk_by_mut(|a, b| a.block == b.block)
+                .filter(|page| page[0].word_number != LOSSY_WORD_NUMBER);
+            pages
+                .take(self.exact_page_count - self.max_exact_pages / 2)
+                .for_each(|page| page[0].word_number = LOSSY_WORD_NUMBER);
             self.merge_words();
         }
         self.max_words = self.max_exact_pages.min(MAX_UNSORTED_WORDS).max(2 * self.words.len());
@@ -116,30 +122,32 @@ impl Bitmap {
 
     fn merge_words(&mut self) {
         self.words.dedup_by(|word, kept| {
-            let is_covered = word.block == kept.block && (word.number == kept.number || kept.number == LOSSY);
+            let is_covered = word.block == kept.block
+                && (word.word_number == kept.word_number || kept.word_number == LOSSY_WORD_NUMBER);
             kept.bits |= if is_covered { word.bits } else { 0 };
             is_covered
         });
-        self.exact_pages = self.pages().filter(|page| page[0].number != LOSSY).count();
+        self.exact_page_count = self.pages().filter(|page| page[0].word_number != LOSSY_WORD_NUMBER).count();
     }
 
     /// Adds all rows of another set.
-    pub(crate) fn union_with(&mut self, other: Bitmap) {
-        other.words.into_iter().for_each(|word| self.add(word));
+    pub(crate) fn union_with(&mut self, other: TidBitmap) {
+        other.words.into_iter().for_each(|word| self.add_word(word));
     }
 
     /// Keeps only the rows that are, or may be, in both sets. Both must be normalised.
-    pub(crate) fn intersect(&mut self, other: &Bitmap) {
+    pub(crate) fn intersect(&mut self, other: &TidBitmap) {
         let (mut common, mut others) = (Vec::new(), other.pages().peekable());
         for page in self.pages() {
             while others.next_if(|with| with[0].block < page[0].block).is_some() {}
             let Some(with) = others.next_if(|with| with[0].block == page[0].block) else { continue };
-            match (page[0].number, with[0].number) {
-                (_, LOSSY) => common.extend_from_slice(page),
+            match (page[0].word_number, with[0].word_number) {
+                (_, LOSSY_WORD_NUMBER) => common.extend_from_slice(page),
                 // This page is lossy, so use the other set's rows for it.
-                (LOSSY, _) => common.extend_from_slice(with),
+                (LOSSY_WORD_NUMBER, _) => common.extend_from_slice(with),
                 _ => common.extend(page.iter().filter_map(|word| {
-                    let bits = word.bits & with.iter().find(|with| with.number == word.number)?.bits;
+                    let bits =
+                        word.bits & with.iter().find(|with| with.word_number == word.word_number)?.bits;
                     (bits != 0).then_some(BitmapWord { bits, ..*word })
                 })),
             }
@@ -149,21 +157,23 @@ impl Bitmap {
 
     /// Whether the set has no rows.
     pub(crate) fn is_empty(&self) -> bool {
-        self.words.len() == self.consumed
+        self.words.len() == self.consumed_words
     }
 
     /// Removes the lowest-numbered page and returns its block number. Fills `rows` with its TIDs in ascending order, or
     /// leaves it empty if the page is lossy.
     #[inline]
-    pub(crate) fn pop(&mut self, rows: &mut Vec<Tid>) -> Option<u32> {
+    pub(crate) fn pop_page(&mut self, rows: &mut Vec<Tid>) -> Option<u32> {
         rows.clear();
-        let block = self.words.get(self.consumed)?.block;
-        while let Some(mut word) = self.words.get(self.consumed).copied().filter(|word| word.block == block) {
-            while word.number != LOSSY && word.bits != 0 {
+        let block = self.words.get(self.consumed_words)?.block;
+        while let Some(mut word) =
+            self.words.get(self.consumed_words).copied().filter(|word| word.block == block)
+        {
+            while word.word_number != LOSSY_WORD_NUMBER && word.bits != 0 {
                 rows.push(Tid::new(block, word.first_slot()));
                 word.bits &= word.bits - 1;
             }
-            self.consumed += 1;
+            self.consumed_words += 1;
         }
         Some(block)
     }
@@ -183,17 +193,17 @@ mod tests {
         (0..len).map(|_| (next(blocks) as u32, next(290) as u16 + 1)).collect()
     }
 
-    fn bitmap(rows: &[(u32, u16)], bytes: usize) -> Bitmap {
-        let mut map = Bitmap::new(bytes);
+    fn build_bitmap(rows: &[(u32, u16)], bytes: usize) -> TidBitmap {
+        let mut map = TidBitmap::new(bytes);
         rows.iter().for_each(|(block, slot)| map.insert(Tid::new(*block, *slot)));
         map.normalize();
         map
     }
 
     /// Returns every row that the set may contain, assuming that each page has 290 slots.
-    fn members(mut map: Bitmap) -> BTreeSet<(u32, u16)> {
+    fn possible_rows(mut map: TidBitmap) -> BTreeSet<(u32, u16)> {
         let (mut found, mut rows) = (BTreeSet::new(), Vec::new());
-        while let Some(block) = map.pop(&mut rows) {
+        while let Some(block) = map.pop_page(&mut rows) {
             found.extend(rows.iter().map(|row| (row.block, row.slot)));
             if rows.is_empty() {
                 found.extend((1..=290).map(|slot| (block, slot)));
@@ -208,13 +218,13 @@ mod tests {
             let (a, b) = (random_tids(seed, 300, 20), random_tids(seed + 1000, 300, 20));
             let (set_a, set_b): (BTreeSet<_>, BTreeSet<_>) =
                 (a.iter().copied().collect(), b.iter().copied().collect());
-            let mut union = bitmap(&a, 1 << 20);
-            union.union_with(bitmap(&b, 1 << 20));
+            let mut union = build_bitmap(&a, 1 << 20);
+            union.union_with(build_bitmap(&b, 1 << 20));
             union.normalize();
-            assert_eq!(members(union), set_a.union(&set_b).copied().collect());
-            let mut both = bitmap(&a, 1 << 20);
-            both.intersect(&bitmap(&b, 1 << 20));
-            assert_eq!(members(both), set_a.intersection(&set_b).copied().collect());
+            assert_eq!(possible_rows(union), set_a.union(&set_b).copied().collect());
+            let mut both = build_bitmap(&a, 1 << 20);
+            both.intersect(&build_bitmap(&b, 1 << 20));
+            assert_eq!(possible_rows(both), set_a.intersection(&set_b).copied().collect());
         }
     }
 
@@ -224,15 +234,15 @@ mod tests {
             let (a, b) = (random_tids(seed, 500, 200), random_tids(seed + 1000, 500, 200));
             let (set_a, set_b): (BTreeSet<_>, BTreeSet<_>) =
                 (a.iter().copied().collect(), b.iter().copied().collect());
-            let mut union = bitmap(&a, 0);
-            assert!(union.exact_pages <= 16);
-            union.union_with(bitmap(&b, 0));
+            let mut union = build_bitmap(&a, 0);
+            assert!(union.exact_page_count <= 16);
+            union.union_with(build_bitmap(&b, 0));
             union.normalize();
-            assert!(union.exact_pages <= 16);
-            assert!(members(union).is_superset(&set_a.union(&set_b).copied().collect()));
-            let mut both = bitmap(&a, 0);
-            both.intersect(&bitmap(&b, 1 << 20));
-            assert!(members(both).is_superset(&set_a.intersection(&set_b).copied().collect()));
+            assert!(union.exact_page_count <= 16);
+            assert!(possible_rows(union).is_superset(&set_a.union(&set_b).copied().collect()));
+            let mut both = build_bitmap(&a, 0);
+            both.intersect(&build_bitmap(&b, 1 << 20));
+            assert!(possible_rows(both).is_superset(&set_a.intersection(&set_b).copied().collect()));
         }
     }
 }

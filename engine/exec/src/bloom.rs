@@ -4,7 +4,7 @@
 //! bits for each of those columns. The rest is the signature. This keeps an entry valid when ALTER INDEX changes the
 //! parameters.
 
-use crate::bitmap::Bitmap;
+use crate::bitmap::TidBitmap;
 use crate::exec::Exec;
 use crate::index_key::{hash_code, key_type};
 use redoubt_access::{BTreeScan, Direction, KeyRange};
@@ -23,7 +23,10 @@ pub(crate) fn encode_key<'v>(
     out: &mut Vec<u8>,
 ) -> PgResult<()> {
     out.extend(
-        layout.columns.chunk_by(|a, b| a.bits == b.bits).flat_map(|run| [run.len() as u8, run[0].bits]),
+        layout
+            .columns
+            .chunk_by(|a, b| a.bits_per_value == b.bits_per_value)
+            .flat_map(|run| [run.len() as u8, run[0].bits_per_value]),
     );
     let start = out.len();
     out.resize(start + layout.signature_bytes, 0);
@@ -31,7 +34,7 @@ pub(crate) fn encode_key<'v>(
         if !value.is_null() {
             let column = &index.columns[at];
             let hash = hash_code(&part.hash_functions, column, (key_type(column), value), env)?;
-            set_bits(&mut out[start..], at, hash, part.bits);
+            set_bits(&mut out[start..], at, hash, part.bits_per_value);
         }
     }
     Ok(())
@@ -55,7 +58,7 @@ pub fn bloom_key_matches(
             hashes.push((at, hash_code(&part.hash_functions, column, (key_type(column), value), env)?));
         }
     }
-    Ok(key.ends_with(&SearchSignature::for_parameters_of(key, layout.columns.len(), &hashes)?.signature))
+    Ok(key.ends_with(&SearchSignature::for_key_parameters(key, layout.columns.len(), &hashes)?.signature))
 }
 
 /// Adds the rows that may satisfy the conditions to `bitmap`, and returns their number.
@@ -63,28 +66,30 @@ pub(crate) fn search<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     layout: &BloomLayout,
-    bitmap: &mut Bitmap,
+    bitmap: &mut TidBitmap,
 ) -> PgResult<u64> {
     let (env, storage, mut hashes) = (x.ctx.env, x.ctx.storage, Vec::new());
     for condition in &node.conditions {
         let IndexTest::Compare { value, type_oid, .. } = &condition.test else { continue };
-        let (at, value) = (condition.column, x.value(value)?);
+        let (at, value) = (condition.column, x.eval_value(value)?);
         if value.is_null() {
             return Ok(0);
         }
         let functions = &layout.columns[at].hash_functions;
         hashes.push((at, hash_code(functions, &node.index.columns[at], (*type_oid, value), env)?));
     }
-    storage.index_locks(node.relid, &node.index)?.lock_all();
-    let mut scan = BTreeScan::new(storage.open_index(node.index.storage)?, KeyRange::all());
+    storage.index_predicate_locker(node.relid, &node.index)?.lock_all_keys();
+    let mut scan = BTreeScan::new(storage.open_btree(node.index.file_number)?, KeyRange::all());
     let (mut probes, mut found) = (Vec::<SearchSignature>::new(), 0);
     while let Some(entry) = scan.next(Direction::Forward)? {
         x.ctx.check_for_interrupts()?;
         let probe = match probes.iter().position(|probe| probe.has_same_parameters(entry.key)) {
             Some(at) => &probes[at],
-            None => {
-                probes.push_mut(SearchSignature::for_parameters_of(entry.key, layout.columns.len(), &hashes)?)
-            }
+            None => probes.push_mut(SearchSignature::for_key_parameters(
+                entry.key,
+                layout.columns.len(),
+                &hashes,
+            )?),
         };
         if entry.key[probe.parameters.len()..]
             .iter()
@@ -106,7 +111,7 @@ struct SearchSignature {
 }
 
 impl SearchSignature {
-    fn for_parameters_of(key: &[u8], columns: usize, hashes: &[(usize, u32)]) -> PgResult<SearchSignature> {
+    fn for_key_parameters(key: &[u8], columns: usize, hashes: &[(usize, u32)]) -> PgResult<SearchSignature> {
         let (mut bits, mut rest) = (Vec::new(), key);
         while bits.len() < columns {
             let &[count, each, _, ..] = rest else {

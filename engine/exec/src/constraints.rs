@@ -18,19 +18,19 @@ impl<'a> Exec<'a> {
     /// `23502`, `23514`, and any error from evaluating the expressions.
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
         for (at, attr) in node.write_info.desc.attrs.iter().enumerate() {
-            let value = &mut self.frame[node.new_row.plus(at).index()];
+            let value = &mut self.frame[node.new_row.column_slot(at).index()];
             value.upgrade_composites(self.ctx.env)?;
             if attr.not_null && !attr.dropped && value.is_null() && !attr.is_virtual() {
                 return Err(self.not_null_violation(node, table, at));
             }
         }
-        for (attno, value) in &node.not_null_virtuals {
-            if self.value(value)?.is_null() {
+        for (attno, value) in &node.not_null_virtual_columns {
+            if self.eval_value(value)?.is_null() {
                 return Err(self.not_null_violation(node, table, *attno as usize - 1));
             }
         }
         for (name, check) in &node.checks {
-            if matches!(self.value(check)?, Datum::Bool(false)) {
+            if matches!(self.eval_value(check)?, Datum::Bool(false)) {
                 let message =
                     format!("new row for relation \"{}\" violates check constraint \"{name}\"", table.name);
                 let error = PgError::new(code::CHECK_VIOLATION, message)
@@ -48,7 +48,7 @@ impl<'a> Exec<'a> {
     /// `42501`, and any error from evaluating the expressions.
     pub(crate) fn check_policies(&mut self, node: &'a ModifyTable, row: CheckedRow) -> PgResult<()> {
         for check in node.policy_checks.iter().filter(|check| check.row == row) {
-            if !is_true(self.value(&check.condition)?) {
+            if !is_true(self.eval_value(&check.condition)?) {
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, &*check.message));
             }
         }
@@ -59,9 +59,9 @@ impl<'a> Exec<'a> {
     ///
     /// # Errors
     /// `44000`, and any error from evaluating the expressions.
-    pub(crate) fn check_views(&mut self, node: &'a ModifyTable) -> PgResult<()> {
+    pub(crate) fn check_view_options(&mut self, node: &'a ModifyTable) -> PgResult<()> {
         for (view, check) in &node.view_checks {
-            if !is_true(self.value(check)?) {
+            if !is_true(self.eval_value(check)?) {
                 let message = format!("new row violates check option for view \"{view}\"");
                 return Err(self
                     .add_failing_row_detail(node, PgError::new(code::WITH_CHECK_OPTION_VIOLATION, message)));
@@ -75,7 +75,7 @@ impl<'a> Exec<'a> {
     /// # Errors
     /// `23514` if it does not.
     pub(crate) fn check_partition(&mut self, node: &'a ModifyTable, name: &str) -> PgResult<()> {
-        if self.belongs_to_partition(node)? && self.fits_narrowed_bound(node)? {
+        if self.belongs_to_partition(node)? && self.fits_current_partition_bound(node)? {
             return Ok(());
         }
         let message = format!("new row for relation \"{name}\" violates partition constraint");
@@ -85,19 +85,20 @@ impl<'a> Exec<'a> {
     /// Whether the new row satisfies the partition constraint in the plan.
     pub(crate) fn belongs_to_partition(&mut self, node: &'a ModifyTable) -> PgResult<bool> {
         match &node.partition_check {
-            Some(condition) => Ok(!matches!(self.value(condition)?, Datum::Bool(false))),
+            Some(condition) => Ok(!matches!(self.eval_value(condition)?, Datum::Bool(false))),
             None => Ok(true),
         }
     }
 
     /// Whether the new row satisfies the table's current partition constraint. It is checked only for a default
     /// partition that has lost values to a new partition since the statement was planned.
-    fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
+    fn fits_current_partition_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
-        if !node.write_info.relation.class.relispartition || !relations.is_narrowed(node.relid) {
+        if !node.write_info.relation.class.relispartition || !relations.has_lost_partition_values(node.relid)
+        {
             return Ok(true);
         }
-        let Some(rules) = relations.table_rules(node.relid)? else { return Ok(true) };
+        let Some(rules) = relations.table_write_info(node.relid)? else { return Ok(true) };
         let mut bound = relations.compile(&Expr::And(rules.partition_constraint.clone()), &rules.desc)?;
         bound.evaluate(self.ctx, &self.detoasted_row(node, node.new_row)?)?;
         Ok(!matches!(bound.output(0), Datum::Bool(false)))
@@ -135,7 +136,9 @@ impl<'a> Exec<'a> {
         let may_read_all = relations.may_read(rules.relid, &[])?;
         let own = self.plan.permissions.iter().filter(|permission| permission.relid == rules.relid);
         let written: Vec<i16> = own
-            .flat_map(|permission| permission.modified.iter().chain(&permission.also_updated))
+            .flat_map(|permission| {
+                permission.modified_columns.iter().chain(&permission.extra_updated_columns)
+            })
             .copied()
             .collect();
         let columns = rules.desc.attrs.iter().enumerate().filter(|(_, column)| !column.dropped);
@@ -145,7 +148,8 @@ impl<'a> Exec<'a> {
             if !may_read_all && !written.contains(&attno) && !relations.may_read(rules.relid, &[attno])? {
                 continue;
             }
-            let slot = node.error_columns.get(live).map_or_else(|| node.new_row.plus(at), |(slot, _)| *slot);
+            let slot =
+                node.error_columns.get(live).map_or_else(|| node.new_row.column_slot(at), |(slot, _)| *slot);
             names.push(&column.name);
             values.push(if column.is_virtual() {
                 "virtual".into()

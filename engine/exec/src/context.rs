@@ -1,6 +1,6 @@
 //! The context of an execution: session, storage and transaction.
 
-use crate::foreign::{ForeignChange, ForeignProgress, ForeignRead};
+use crate::foreign::{ForeignChange, ForeignRead, ForeignScanProgress};
 use crate::offload::Offload;
 use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
@@ -8,7 +8,7 @@ use crate::spill::WorkLimits;
 use crate::triggers::TriggerFiring;
 use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, VectorIndex};
 use redoubt_access::{InsertOptions, ToastOptions};
-use redoubt_analyze::properties::Properties;
+use redoubt_analyze::properties::FunctionProperties;
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -41,7 +41,7 @@ pub struct Storage<'a> {
     /// The interface to the session and catalogs, which opens tables by OID.
     pub relations: &'a dyn Relations,
     /// The statement's limits for memory and temporary files.
-    pub work: WorkLimits,
+    pub work_limits: WorkLimits,
     /// The executor that runs offloaded subtrees. `None` if plans are never offloaded.
     pub offload: Option<&'a dyn Offload>,
 }
@@ -63,7 +63,7 @@ pub trait Relations {
     fn lock_and_check_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
     /// Whether a new partition has taken over values from this default partition since a running statement was planned.
-    fn is_narrowed(&self, partition: Oid) -> bool;
+    fn has_lost_partition_values(&self, partition: Oid) -> bool;
 
     /// Whether other transactions have changed the catalogs since the statement began.
     fn has_stale_catalogs(&self) -> bool;
@@ -82,7 +82,7 @@ pub trait Relations {
     fn count_changes(&self, relid: Oid, changes: crate::ChangeCounts);
 
     /// Returns the transaction's scan counters.
-    fn scans(&self) -> crate::TransactionScans;
+    fn scan_counters(&self) -> crate::TransactionScans;
 
     /// Passes a changed row to logical replication or, for a catalog row, to the caches.
     ///
@@ -107,43 +107,43 @@ pub trait Relations {
     }
 
     /// Returns the current user.
-    fn user(&self) -> Oid;
+    fn current_user(&self) -> Oid;
 
     /// Calls `run` as another user.
     ///
     /// # Errors
     /// Fails if `run` fails or the catalogs cannot be read.
-    fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
+    fn run_as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
     /// Calls `run` as the owner of a table.
     ///
     /// # Errors
     /// Fails if `run` fails or the catalogs cannot be read.
-    fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
+    fn run_as_table_owner(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
     /// Passes the next rows of a foreign table to `on_row`, and returns whether there may be more. `cursor` is `None`
     /// on the first call.
     ///
     /// # Errors
     /// Returns any error from the foreign data wrapper or from `on_row`.
-    fn read_foreign(
+    fn read_foreign_rows(
         &self,
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
-        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<ForeignProgress>;
+        on_row: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<ForeignScanProgress>;
 
     /// Changes a row of a foreign table, and returns it as stored, or `None` if no row was changed.
     ///
     /// # Errors
     /// Returns any error from the foreign data wrapper.
-    fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>>;
+    fn modify_foreign_row(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>>;
 
     /// Calls `run` as the statement's next command, which sees `snapshot` plus the transaction's changes since then.
     ///
     /// # Errors
     /// Returns any error from `run`.
-    fn in_next_command(
+    fn run_in_next_command(
         &self,
         snapshot: &Snapshot,
         run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
@@ -175,7 +175,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if locking or reading the catalogs fails.
-    fn keys_of_pending_partitions(&self, _key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+    fn detaching_partition_fkeys(&self, _key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         Ok(Vec::new())
     }
 
@@ -183,7 +183,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    fn table_rules(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>>;
+    fn table_write_info(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>>;
 
     /// Compiles an expression over a table's row.
     ///
@@ -198,16 +198,16 @@ pub trait Relations {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>>;
+    fn function_properties(&self, function: Oid) -> PgResult<Option<FunctionProperties>>;
 
     /// Returns the value of `redoubt.storage_pushdown`.
     fn pushdown_mode(&self) -> crate::PushdownMode;
 
     /// Whether `session_replication_role` is `replica`.
-    fn is_replica(&self) -> bool;
+    fn is_replication_role_replica(&self) -> bool;
 
     /// Whether a trigger fires under the session's `session_replication_role`.
-    fn is_enabled(&self, trigger: &PgTrigger) -> bool;
+    fn is_trigger_enabled(&self, trigger: &PgTrigger) -> bool;
 
     /// Whether a trigger's WHEN condition is true or absent.
     ///
@@ -220,7 +220,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// Any error from the function, or `0A000` if this context cannot run triggers.
-    fn fire(&self, firing: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
+    fn fire_trigger(&self, firing: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
         Err(PgError::unsupported(format!("trigger \"{}\"", firing.trigger.tgname)))
     }
 }
@@ -243,17 +243,22 @@ impl Storage<'_> {
     /// Opens an index for inserting entries.
     pub(crate) fn open_for_insert(&self, index: &IndexInfo) -> PgResult<OpenIndex> {
         Ok(match &index.form {
-            IndexForm::Gist(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
-            IndexForm::Gin(_) => OpenIndex::Gin(self.open_index(index.storage)?),
+            IndexForm::Gist(columns) => OpenIndex::Gist(self.open_gist(index.file_number)?, columns.clone()),
+            IndexForm::Gin(_) => OpenIndex::Gin(self.open_btree(index.file_number)?),
             IndexForm::Brin(layout) => {
-                OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, layout: layout.clone() })
+                OpenIndex::Brin(Brin { tree: self.open_btree(index.file_number)?, layout: layout.clone() })
             }
             &IndexForm::Vector { method, class, .. } => {
-                let tree = self.open_index(index.storage)?;
-                OpenIndex::Vector(Box::new(VectorIndex::new(tree, method, class, self.work.hash_bytes)))
+                let tree = self.open_btree(index.file_number)?;
+                OpenIndex::Vector(Box::new(VectorIndex::new(
+                    tree,
+                    method,
+                    class,
+                    self.work_limits.hash_bytes,
+                )))
             }
             _ => {
-                let tree = self.open_index(index.storage)?;
+                let tree = self.open_btree(index.file_number)?;
                 tree.set_deduplication(index.deduplicates);
                 OpenIndex::BTree(tree)
             }
@@ -266,7 +271,7 @@ impl Storage<'_> {
     }
 
     /// Opens a B-tree by its storage number.
-    pub(crate) fn open_index(&self, storage: u32) -> PgResult<Arc<BTree>> {
+    pub(crate) fn open_btree(&self, storage: u32) -> PgResult<Arc<BTree>> {
         self.engine.btree(RelNode(storage))
     }
 }

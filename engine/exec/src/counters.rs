@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use redoubt_access::Heap;
-use redoubt_buffer::{Count, RelKey, RelNode, Relation};
+use redoubt_buffer::{RelKey, RelNode, Relation, UsageCounter};
 use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
@@ -27,16 +27,16 @@ pub struct ChangeCounts {
 
 impl ChangeCounts {
     /// Returns the counts for this many inserted rows.
-    pub fn inserted(inserted: u64) -> Self {
+    pub fn for_inserts(inserted: u64) -> Self {
         ChangeCounts { inserted, ..Self::default() }
     }
 
     /// Returns the counts for this many deleted rows.
-    pub fn deleted(deleted: u64) -> Self {
+    pub fn for_deletes(deleted: u64) -> Self {
         ChangeCounts { deleted, ..Self::default() }
     }
 
-    pub(crate) fn update(is_hot: bool, on_new_page: bool) -> Self {
+    pub(crate) fn for_one_update(is_hot: bool, on_new_page: bool) -> Self {
         ChangeCounts {
             updated: 1,
             hot_updated: is_hot.into(),
@@ -46,7 +46,7 @@ impl ChangeCounts {
     }
 
     /// Returns the net change in the table's row count.
-    pub fn growth(&self) -> i64 {
+    pub fn net_row_change(&self) -> i64 {
         self.inserted.cast_signed() - self.deleted.cast_signed()
     }
 }
@@ -65,7 +65,7 @@ impl std::ops::AddAssign for ChangeCounts {
 impl Exec<'_> {
     pub(crate) fn count_changes(&self, heap: &Heap, changes: ChangeCounts) {
         let changes = ChangeCounts { pruned: heap.take_pruned_count().into(), ..changes };
-        self.ctx.storage.relations.count_changes(heap.table().relation, changes);
+        self.ctx.storage.relations.count_changes(heap.table_id().relation, changes);
     }
 }
 
@@ -75,9 +75,9 @@ pub struct ScanCounts {
     /// The number of scans started ([`Count::Scans`]).
     pub scans: u64,
     /// The number of rows returned by sequential scans, or of entries returned by index scans ([`Count::Returned`]).
-    pub returned: u64,
-    /// The number of live rows fetched through an index ([`Count::Fetched`]).
-    pub fetched: u64,
+    pub tuples_returned: u64,
+    /// The number of live rows fetched through an index ([`Count::RowsFetched`]).
+    pub tuples_fetched: u64,
 }
 
 /// The counters of a transaction's finished scans, by relation file number. Each scan node keeps a reference to them,
@@ -112,38 +112,38 @@ pub(crate) struct NodeScanCounters {
     relation: Option<Arc<Relation>>,
     transaction: Option<(TransactionScans, u32)>,
     pub scans: u64,
-    pub returned: u64,
-    pub fetched: u64,
+    pub tuples_returned: u64,
+    pub tuples_fetched: u64,
 }
 
 impl NodeScanCounters {
     pub(crate) fn new(x: &Exec<'_>, storage: u32) -> PgResult<Self> {
         let relation = x.ctx.storage.engine.space().relation(RelKey::main(RelNode(storage)))?;
-        let transaction = Some((x.ctx.storage.relations.scans(), storage));
-        Ok(NodeScanCounters { relation, transaction, scans: 0, returned: 0, fetched: 0 })
+        let transaction = Some((x.ctx.storage.relations.scan_counters(), storage));
+        Ok(NodeScanCounters { relation, transaction, scans: 0, tuples_returned: 0, tuples_fetched: 0 })
     }
 
     /// Adds the counts to the relation's and the transaction's statistics, and resets them.
     pub(crate) fn flush(&mut self) {
-        if self.scans | self.returned | self.fetched == 0 {
+        if self.scans | self.tuples_returned | self.tuples_fetched == 0 {
             return;
         }
         if let Some(relation) = &self.relation {
-            relation.reads.record(Count::Scans, self.scans);
+            relation.read_stats.record(UsageCounter::Scans, self.scans);
             if self.scans > 0 && Behavior::DetailedStatistics.is_on() {
-                relation.reads.record_scan_time(redoubt_functions::timestamp::now_us());
+                relation.read_stats.record_scan_time(redoubt_functions::timestamp::now_us());
             }
-            relation.reads.record(Count::Returned, self.returned);
-            relation.reads.record(Count::Fetched, self.fetched);
+            relation.read_stats.record(UsageCounter::RowsReturned, self.tuples_returned);
+            relation.read_stats.record(UsageCounter::RowsFetched, self.tuples_fetched);
         }
         if let Some((scans, storage)) = &self.transaction {
             let mut all = scans.lock();
             let own = all.entry(*storage).or_default();
             own.scans += self.scans;
-            own.returned += self.returned;
-            own.fetched += self.fetched;
+            own.tuples_returned += self.tuples_returned;
+            own.tuples_fetched += self.tuples_fetched;
         }
-        (self.scans, self.returned, self.fetched) = (0, 0, 0);
+        (self.scans, self.tuples_returned, self.tuples_fetched) = (0, 0, 0);
     }
 }
 

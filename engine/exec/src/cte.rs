@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult};
 pub(crate) struct CteState {
     root: PlanState,
     pub store: TupleStore,
-    complete: bool,
+    is_complete: bool,
 }
 
 impl Exec<'_> {
@@ -22,17 +22,17 @@ impl Exec<'_> {
         let mut state = self.ctes[cte].take().unwrap_or_else(|| {
             Box::new(CteState {
                 root: PlanState::new(self.plan, plan.root),
-                store: TupleStore::new(&self.ctx.storage.work, plan.columns.len()),
-                complete: false,
+                store: TupleStore::new(&self.ctx.storage.work_limits, plan.columns.len()),
+                is_complete: false,
             })
         });
         let mut result = Ok(());
-        while !state.complete && state.store.len() <= position {
+        while !state.is_complete && state.store.len() <= position {
             let found = state.root.next(self).and_then(|found| {
                 if found { state.store.push(self, &plan.columns).map(|()| true) } else { Ok(false) }
             });
             match found {
-                Ok(found) => state.complete = !found,
+                Ok(found) => state.is_complete = !found,
                 Err(error) => {
                     result = Err(error);
                     break;
@@ -47,10 +47,10 @@ impl Exec<'_> {
     /// Empties a WITH query's store and rescans it, because its outer values have changed.
     pub(crate) fn restart_cte(&mut self, cte: usize) -> PgResult<()> {
         let Some(mut state) = self.ctes[cte].take() else { return Ok(()) };
-        let changed = &self.plan.nodes[state.root.id().index()].external;
+        let changed = &self.plan.nodes[state.root.id().index()].external_slots;
         state.root.rescan(self, changed)?;
         state.store.clear();
-        state.complete = false;
+        state.is_complete = false;
         self.ctes[cte] = Some(state);
         Ok(())
     }

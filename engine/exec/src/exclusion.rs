@@ -35,12 +35,12 @@ pub fn find_conflicting_row(
     index: &IndexInfo,
     heap: &Heap,
     values: &[Datum],
-    own: Tid,
+    new_row_tid: Tid,
     read: &mut dyn FnMut(TupleRef<'_>) -> PgResult<Vec<Datum>>,
 ) -> PgResult<Option<ConflictingRow>> {
-    let keys = &values[..index.key_columns];
+    let keys = &values[..index.key_column_count];
     // An empty period overlaps nothing, so it would let duplicates in.
-    if let Some((column, table)) = &index.period
+    if let Some((column, table)) = &index.period_names
         && let Some(Datum::Range(period) | Datum::Multirange(period)) = keys.last()
         && period.spans.is_empty()
     {
@@ -56,7 +56,7 @@ pub fn find_conflicting_row(
     let mut buf = FetchBuf::default();
     while let Some(root) = search.next_tid()? {
         ctx.check_for_interrupts()?;
-        if root == own {
+        if root == new_row_tid {
             continue;
         }
         let (tid, in_progress_xid) = match heap.liveness(ctx.storage.txn, root)? {
@@ -65,7 +65,7 @@ pub fn find_conflicting_row(
             Liveness::InProgress(xid, tid) => (tid, Some(xid)),
         };
         // A row that has been removed in the meantime cannot conflict.
-        if !heap.fetch_any(tid, &mut buf)? {
+        if !heap.fetch_ignoring_visibility(tid, &mut buf)? {
             continue;
         }
         let found = read(buf.tuple())?;
@@ -91,21 +91,21 @@ impl ConflictSearch {
         let IndexForm::Gist(columns) = &index.form else {
             let mut key = Vec::new();
             encode_key(index, ctx.env, keys.iter(), &mut key)?;
-            let tree = ctx.storage.open_index(index.storage)?;
+            let tree = ctx.storage.open_btree(index.file_number)?;
             return Ok(ConflictSearch::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
         };
         let mut conditions = Vec::with_capacity(keys.len());
-        for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
+        for (column, (operator, value)) in index.exclusion_operators.iter().zip(keys).enumerate() {
             let Some(strategy) = operator.strategy else {
                 conditions.push(GistCondition { column, test: GistTest::NotNull });
                 continue;
             };
             let mut query = Vec::new();
-            columns[column].query(value, strategy, ctx.env, &mut query)?;
+            columns[column].encode_query(value, strategy, ctx.env, &mut query)?;
             let test = GistTest::Operator { strategy, query };
             conditions.push(GistCondition { column, test });
         }
-        let tree = ctx.storage.open_gist(index.storage)?;
+        let tree = ctx.storage.open_gist(index.file_number)?;
         Ok(ConflictSearch::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
     }
 
@@ -125,13 +125,14 @@ pub fn rows_conflict(
     new: &[Datum],
     old: &[Datum],
 ) -> PgResult<bool> {
-    for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
+    for (at, (operator, (new, old))) in index.exclusion_operators.iter().zip(new.iter().zip(old)).enumerate()
+    {
         let arg_types = [operator.type_oid; 2];
         let collation = index.columns[at].collation;
-        let (call, function) = operator.function;
+        let (call, function_oid) = operator.function;
         let context = CallContext {
             collation,
-            function,
+            function_oid,
             ..CallContext::new(ctx.env).with_types(&arg_types, types::BOOL)
         };
         if !matches!(call(&context, &[new.clone(), old.clone()])?, Datum::Bool(true)) {

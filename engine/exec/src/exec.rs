@@ -6,9 +6,9 @@ use crate::instrument::Instrumentation;
 use crate::interpret::ArrayCache;
 use crate::lazy_detoast::ToastSources;
 use crate::node::PlanState;
-use crate::recheck::Candidates;
+use crate::recheck::RecheckRows;
 use crate::referential::EventQueue;
-use crate::sent_texts::SentTexts;
+use crate::sent_texts::RawTextColumns;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
 use crate::table::TableRow;
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 /// The state of an execution, apart from that of its nodes.
 #[derive(Default)]
-pub(crate) struct Runtime {
+pub(crate) struct RuntimeState {
     pub frame: Vec<Datum>,
     pub array_caches: Vec<Option<ArrayCache>>,
     pub subplans: Vec<Option<Box<SubPlanState>>>,
@@ -34,7 +34,7 @@ pub(crate) struct Runtime {
     /// The working tables of recursive WITH queries.
     pub work_tables: Vec<TupleStore>,
     /// The number of rows changed, for the command tag.
-    pub processed: u64,
+    pub rows_processed: u64,
     /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
     /// The tables with triggers that the statement changes.
@@ -42,24 +42,24 @@ pub(crate) struct Runtime {
     /// The instrumentation for EXPLAIN ANALYZE.
     pub instrumentation: Option<Box<Instrumentation>>,
     /// In a foreign key action, the snapshot to which every changed row must be visible.
-    pub crosscheck: Option<Arc<Snapshot>>,
+    pub crosscheck_snapshot: Option<Arc<Snapshot>>,
     pub toast_sources: ToastSources,
 }
 
-impl Runtime {
+impl RuntimeState {
     /// Clears all state left by the previous run.
     fn reset(&mut self, plan: &Plan) {
-        let Runtime {
+        let RuntimeState {
             frame,
             array_caches,
             subplans,
             ctes,
             work_tables,
-            processed,
+            rows_processed,
             events,
             trigger_tables,
             instrumentation,
-            crosscheck,
+            crosscheck_snapshot,
             toast_sources,
         } = self;
         for (slot, first) in frame.iter_mut().zip(&plan.frame) {
@@ -69,7 +69,7 @@ impl Runtime {
         subplans.iter_mut().flatten().for_each(|subplan| subplan.reset(plan));
         ctes.fill_with(|| None);
         work_tables.fill_with(TupleStore::default);
-        (*processed, *instrumentation, *crosscheck) = (0, None, None);
+        (*rows_processed, *instrumentation, *crosscheck_snapshot) = (0, None, None);
         if !events.is_unused() {
             *events = EventQueue::default();
         }
@@ -84,7 +84,7 @@ impl Runtime {
 pub type RowCallback<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
 
 /// Like [`RowCallback`], but also receives the text columns that were not converted to datums.
-pub type SentRowCallback<'a> = &'a mut dyn FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>;
+pub type ClientRowCallback<'a> = &'a mut dyn FnMut(&[Datum], Option<&RawTextColumns>) -> PgResult<()>;
 
 /// An execution while it is running: its plan, context and frame.
 pub(crate) struct Exec<'a> {
@@ -98,15 +98,15 @@ pub(crate) struct Exec<'a> {
     pub ctes: Vec<Option<Box<CteState>>>,
     /// The working tables of recursive WITH queries.
     pub work_tables: Vec<TupleStore>,
-    pub processed: u64,
+    pub rows_processed: u64,
     /// During a recheck (EvalPlanQual), the row that each FROM item returns.
-    pub candidates: Option<Candidates>,
+    pub recheck_rows: Option<RecheckRows>,
     /// Whether the caller will fetch all remaining rows with no other statement in between, so that rows may be
     /// computed ahead; see [`Execution::declare_fetch_all`].
     pub fetches_all_rows: bool,
     /// The text columns that are sent to the client as stored bytes, without being converted to datums. Set only during
     /// [`Execution::fetch_for_client`].
-    pub sent_texts: Option<Box<SentTexts>>,
+    pub raw_text_columns: Option<Box<RawTextColumns>>,
     /// Whether an updated row is being moved to another partition.
     pub is_moving_row: bool,
     /// The foreign key checks and other events to process at the end of the statement.
@@ -116,24 +116,24 @@ pub(crate) struct Exec<'a> {
     /// The instrumentation for EXPLAIN ANALYZE, or `None` if it is not enabled.
     pub instrumentation: Option<Box<Instrumentation>>,
     /// In a foreign key action, the snapshot to which every changed row must be visible.
-    pub crosscheck: Option<Arc<Snapshot>>,
+    pub crosscheck_snapshot: Option<Arc<Snapshot>>,
     pub toast_sources: ToastSources,
 }
 
 impl<'a> Exec<'a> {
     #[inline]
-    pub(crate) fn resume(plan: &'a Plan, ctx: &'a ExecContext<'a>, runtime: Runtime) -> Self {
-        let Runtime {
+    pub(crate) fn resume(plan: &'a Plan, ctx: &'a ExecContext<'a>, runtime: RuntimeState) -> Self {
+        let RuntimeState {
             frame,
             array_caches,
             subplans,
             ctes,
             work_tables,
-            processed,
+            rows_processed,
             events,
             trigger_tables,
             instrumentation,
-            crosscheck,
+            crosscheck_snapshot,
             toast_sources,
         } = runtime;
         Exec {
@@ -145,65 +145,65 @@ impl<'a> Exec<'a> {
             subplans,
             ctes,
             work_tables,
-            processed,
-            candidates: None,
-            sent_texts: None,
+            rows_processed,
+            recheck_rows: None,
+            raw_text_columns: None,
             is_moving_row: false,
             fetches_all_rows: false,
             events,
             trigger_tables,
             instrumentation,
-            crosscheck,
+            crosscheck_snapshot,
             toast_sources,
         }
     }
 
     #[inline]
-    pub(crate) fn suspend(self) -> Runtime {
+    pub(crate) fn suspend(self) -> RuntimeState {
         let Exec {
             frame,
             array_caches,
             subplans,
             ctes,
             work_tables,
-            processed,
+            rows_processed,
             events,
             trigger_tables,
             instrumentation,
-            crosscheck,
+            crosscheck_snapshot,
             toast_sources,
             ..
         } = self;
-        Runtime {
+        RuntimeState {
             frame,
             array_caches,
             subplans,
             ctes,
             work_tables,
-            processed,
+            rows_processed,
             events,
             trigger_tables,
             instrumentation,
-            crosscheck,
+            crosscheck_snapshot,
             toast_sources,
         }
     }
 
     #[inline]
-    fn fetch_from(
+    fn fetch_rows(
         &mut self,
         root: &mut PlanState,
         limit: u64,
-        mut each: impl FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>,
+        mut each: impl FnMut(&[Datum], Option<&RawTextColumns>) -> PgResult<()>,
     ) -> PgResult<u64> {
-        let first = self.plan.first_column.index();
+        let first = self.plan.first_column_slot.index();
         let end = first + self.plan.columns.len();
         for rows in 0..limit {
             if !root.next(self)? {
                 self.finish_ctes()?;
                 return self.run_events().map(|()| rows);
             }
-            each(if first == end { &[] } else { &self.frame[first..end] }, self.sent_texts.as_deref())?;
+            each(if first == end { &[] } else { &self.frame[first..end] }, self.raw_text_columns.as_deref())?;
         }
         Ok(limit)
     }
@@ -233,9 +233,9 @@ pub enum RuleOutput<'a> {
 /// through `RunningStatement` in `engine/statement`.
 pub struct Execution {
     plan: Arc<Plan>,
-    runtime: Runtime,
+    runtime: RuntimeState,
     root: PlanState,
-    done: bool,
+    is_done: bool,
     fetches_all_rows: bool,
     /// All result rows and the index of the next one, if the plan was run to completion before the first row was
     /// returned.
@@ -246,25 +246,25 @@ pub struct Execution {
     /// The execution time so far, while timing is on.
     elapsed: Option<Duration>,
     has_failed: bool,
-    sent_texts: Option<Box<SentTexts>>,
+    raw_text_columns: Option<Box<RawTextColumns>>,
     /// A number that a caller sets when it caches the execution between runs, so that it can later tell whether the
     /// execution is still valid. 0 if it is not cached.
-    pub generation: u64,
+    pub cache_generation: u64,
 }
 
 impl Execution {
     /// Repositions the execution so that the next row is `row` (0-based), which was returned before. Returns false if
     /// the top node does not store its rows.
-    pub fn rewind_to(&mut self, row: usize) -> bool {
-        let went = self.root.rewind_to(row);
-        self.done &= !went;
+    pub fn rewind_to_row(&mut self, row: usize) -> bool {
+        let went = self.root.rewind_to_row(row);
+        self.is_done &= !went;
         went
     }
     /// Prepares an execution. `params` are the values of `$1`, `$2`, ...
     pub fn new(plan: Arc<Plan>, params: &[Datum]) -> Execution {
         let frame = plan.frame.clone();
         let mut array_caches = Vec::new();
-        array_caches.resize_with(plan.array_caches as usize, || None);
+        array_caches.resize_with(plan.array_cache_count as usize, || None);
         let mut subplans = Vec::new();
         subplans.resize_with(plan.subplans.len(), || None);
         let mut ctes = Vec::new();
@@ -272,20 +272,21 @@ impl Execution {
         let root = PlanState::new(&plan, plan.root);
         let mut work_tables = Vec::new();
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
-        let runtime = Runtime { frame, array_caches, subplans, ctes, work_tables, ..Runtime::default() };
-        let rule_params = plan.rewritten.as_ref().map(|_| params.into());
+        let runtime =
+            RuntimeState { frame, array_caches, subplans, ctes, work_tables, ..RuntimeState::default() };
+        let rule_params = plan.rule_products.as_ref().map(|_| params.into());
         let mut execution = Execution {
             plan,
             runtime,
             root,
-            done: false,
+            is_done: false,
             fetches_all_rows: false,
             stored_rows: None,
             rule_params,
             elapsed: None,
             has_failed: false,
-            sent_texts: None,
-            generation: 0,
+            raw_text_columns: None,
+            cache_generation: 0,
         };
         execution.set_params(params);
         execution
@@ -294,7 +295,7 @@ impl Execution {
     /// Sets the values of `$1`, `$2`, ... in an execution that has been [reset](Execution::reset).
     #[inline]
     pub fn set_params(&mut self, params: &[Datum]) {
-        for (slot, value) in self.plan.params.iter().zip(params) {
+        for (slot, value) in self.plan.param_slots.iter().zip(params) {
             if let Some(slot) = slot {
                 self.runtime.frame[slot.index()].set_copy(value);
             }
@@ -305,23 +306,23 @@ impl Execution {
     /// run must have the same user and catalogs, and the plan's tables must be locked. Returns false if the execution
     /// cannot be reused.
     pub fn reset(&mut self) -> bool {
-        if self.has_failed || self.is_instrumented() || self.plan.rewritten.is_some() {
+        if self.has_failed || self.is_instrumented() || self.plan.rule_products.is_some() {
             return false;
         }
         self.root.reset(&self.plan);
         self.runtime.reset(&self.plan);
-        (self.done, self.fetches_all_rows, self.stored_rows, self.elapsed) = (false, false, None, None);
+        (self.is_done, self.fetches_all_rows, self.stored_rows, self.elapsed) = (false, false, None, None);
         true
     }
 
     /// Enables instrumentation on a new execution: the rows and loops of every node and, with `timing`, their times.
-    pub fn instrument(&mut self, timing: bool) {
+    pub fn enable_instrumentation(&mut self, timing: bool) {
         self.runtime.instrumentation = Some(Box::new(Instrumentation::new(self.plan.nodes.len(), timing)));
     }
 
     /// Declares that all remaining rows will be fetched, with no other statement in between. Some may then be computed
     /// ahead.
-    pub fn will_fetch_all(&mut self) {
+    pub fn declare_fetch_all(&mut self) {
         self.fetches_all_rows = true;
     }
 
@@ -354,7 +355,7 @@ impl Execution {
     /// # Errors
     /// Returns any error from executing the statement.
     pub fn run_and_store_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        let work = &ctx.storage.work;
+        let work = &ctx.storage.work_limits;
         let mut rows = TupleStore::new(work, self.plan.columns.len());
         self.fetch(ctx, u64::MAX, &mut |row| rows.push_result(work, row.iter().cloned()))?;
         self.stored_rows = Some(Box::new((rows, 0)));
@@ -367,16 +368,16 @@ impl Execution {
     /// # Errors
     /// Returns any error from executing the statement.
     pub fn finish(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        if self.plan.command != CommandType::Select || self.plan.rewritten.is_some() {
+        if self.plan.command != CommandType::Select || self.plan.rule_products.is_some() {
             return self.fetch(ctx, u64::MAX, &mut |_| Ok(())).map(drop);
         }
-        self.drive_to_end(ctx, |exec, _| exec.finish_ctes().and_then(|()| exec.run_events()))
+        self.with_nodes_then_finish(ctx, |exec, _| exec.finish_ctes().and_then(|()| exec.run_events()))
     }
 
     /// Whether the plan's nodes have finished or failed, and so will not run again.
     #[inline]
     pub fn is_done(&self) -> bool {
-        self.done
+        self.is_done
     }
 
     /// Returns the statistics collected so far. They are empty unless instrumentation is enabled.
@@ -388,23 +389,27 @@ impl Execution {
     }
 
     /// Sets the crosscheck snapshot. Changing a row that is not visible to it fails with `40001`.
-    pub(crate) fn set_crosscheck(&mut self, snapshot: Option<Arc<Snapshot>>) {
-        self.runtime.crosscheck = snapshot;
+    pub(crate) fn set_crosscheck_snapshot(&mut self, snapshot: Option<Arc<Snapshot>>) {
+        self.runtime.crosscheck_snapshot = snapshot;
     }
 
     /// Calls `run` with the plan's root node, for a caller that runs the nodes itself, and then marks the execution as
     /// done.
-    pub(crate) fn drive_to_end<T>(
+    pub(crate) fn with_nodes_then_finish<T>(
         &mut self,
         ctx: &ExecContext<'_>,
         run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> PgResult<T>,
     ) -> PgResult<T> {
-        let result = self.drive(ctx, run);
-        (self.done, self.has_failed) = (true, result.is_err());
+        let result = self.with_nodes(ctx, run);
+        (self.is_done, self.has_failed) = (true, result.is_err());
         result
     }
 
-    fn drive<T>(&mut self, ctx: &ExecContext<'_>, run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T) -> T {
+    fn with_nodes<T>(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T,
+    ) -> T {
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
         (exec.shared_plan, exec.fetches_all_rows) = (Some(&self.plan), self.fetches_all_rows);
         let result = run(&mut exec, &mut self.root);
@@ -414,7 +419,7 @@ impl Execution {
     }
 
     /// Returns the initial runtime state, for a caller that runs the plan's nodes itself.
-    pub(crate) fn into_runtime(self) -> Runtime {
+    pub(crate) fn into_runtime(self) -> RuntimeState {
         self.runtime
     }
 
@@ -434,14 +439,14 @@ impl Execution {
         if self.rule_params.is_some() {
             self.run_rewritten(ctx, &mut |_| Ok(()))?;
         }
-        let Some(kept) = &mut self.stored_rows else { return self.step(ctx) };
+        let Some(kept) = &mut self.stored_rows else { return self.fetch_one_row(ctx) };
         let (rows, at) = &mut **kept;
         ctx.storage.txn.backend().check_for_interrupts()?;
         if *at == rows.len() {
             return Ok(false);
         }
         let row = rows.row(*at)?;
-        self.runtime.frame[self.plan.first_column.index()..][..row.len()].clone_from_slice(row);
+        self.runtime.frame[self.plan.first_column_slot.index()..][..row.len()].clone_from_slice(row);
         *at += 1;
         Ok(true)
     }
@@ -467,18 +472,24 @@ impl Execution {
     ///
     /// # Errors
     /// The same as [`Execution::fetch`].
-    pub fn send(&mut self, ctx: &ExecContext<'_>, limit: u64, each: SentRowCallback<'_>) -> PgResult<u64> {
-        if self.done || !self.can_fetch_directly() {
+    pub fn fetch_for_client(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        limit: u64,
+        each: ClientRowCallback<'_>,
+    ) -> PgResult<u64> {
+        if self.is_done || !self.can_fetch_directly() {
             return self.fetch(ctx, limit, &mut |row| each(row, None));
         }
-        let new_texts = || self.plan.has_output_only_columns().then(|| Box::new(SentTexts::new(&self.plan)));
-        let texts = self.sent_texts.take().or_else(new_texts);
-        let (fetched, mut texts) = self.drive(ctx, |exec, root| {
-            exec.sent_texts = texts;
-            (exec.fetch_from(root, limit, each), exec.sent_texts.take())
+        let new_texts =
+            || self.plan.has_output_only_columns().then(|| Box::new(RawTextColumns::new(&self.plan)));
+        let texts = self.raw_text_columns.take().or_else(new_texts);
+        let (fetched, mut texts) = self.with_nodes(ctx, |exec, root| {
+            exec.raw_text_columns = texts;
+            (exec.fetch_rows(root, limit, each), exec.raw_text_columns.take())
         });
         texts.iter_mut().for_each(|texts| texts.shrink());
-        self.sent_texts = texts;
+        self.raw_text_columns = texts;
         self.end_fetch(fetched, limit)
     }
 
@@ -500,11 +511,11 @@ impl Execution {
         selected: &mut dyn FnMut(RuleOutput<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let plan = self.plan.clone();
-        let (Some(rewritten), Some(params)) = (&plan.rewritten, &self.rule_params.take()) else {
+        let (Some(rewritten), Some(params)) = (&plan.rule_products, &self.rule_params.take()) else {
             return Ok(());
         };
-        let mut rows = TupleStore::new(&ctx.storage.work, plan.columns.len());
-        let (mut others, mut processed) = (rewritten.others.iter(), 0);
+        let mut rows = TupleStore::new(&ctx.storage.work_limits, plan.columns.len());
+        let (mut others, mut processed) = (rewritten.other_queries.iter(), 0);
         for place in 0..=others.len() {
             let other = if rewritten.main_index == Some(place) { None } else { others.next() };
             let query = other.filter(|other| !other.columns.is_empty());
@@ -512,55 +523,57 @@ impl Execution {
                 selected(RuleOutput::Start(query))?;
             }
             let mut started = other.map(|other| Execution::new(other.clone(), params));
-            started.iter_mut().for_each(|other| other.set_crosscheck(self.runtime.crosscheck.clone()));
+            started
+                .iter_mut()
+                .for_each(|other| other.set_crosscheck_snapshot(self.runtime.crosscheck_snapshot.clone()));
             let execution = started.as_mut().unwrap_or(&mut *self);
-            ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
-                while execution.step(ctx)? {
+            ctx.storage.relations.run_in_next_command(&ctx.storage.snapshot, &mut |ctx| {
+                while execution.fetch_one_row(ctx)? {
                     if other.is_none() {
-                        rows.push_result(&ctx.storage.work, execution.row().iter().cloned())?;
+                        rows.push_result(&ctx.storage.work_limits, execution.row().iter().cloned())?;
                     } else if query.is_some() {
                         selected(RuleOutput::Row(execution.row()))?;
                     }
                 }
                 Ok(())
             })?;
-            if rewritten.tag_index == Some(place) {
-                processed = execution.processed();
+            if rewritten.command_tag_index == Some(place) {
+                processed = execution.rows_processed();
             }
         }
         ctx.storage.txn.command_for_write();
-        (self.runtime.processed, self.stored_rows) = (processed, Some(Box::new((rows, 0))));
+        (self.runtime.rows_processed, self.stored_rows) = (processed, Some(Box::new((rows, 0))));
         Ok(())
     }
 
     #[inline]
-    fn step(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+    fn fetch_one_row(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
         self.run_nodes(ctx, 1, &mut |_| Ok(())).map(|rows| rows == 1)
     }
 
     fn run_nodes(&mut self, ctx: &ExecContext<'_>, limit: u64, each: RowCallback<'_>) -> PgResult<u64> {
-        if self.done {
+        if self.is_done {
             return Ok(0);
         }
-        let fetched = self.drive(ctx, |exec, root| exec.fetch_from(root, limit, |row, _| each(row)));
+        let fetched = self.with_nodes(ctx, |exec, root| exec.fetch_rows(root, limit, |row, _| each(row)));
         self.end_fetch(fetched, limit)
     }
 
     #[inline]
     fn end_fetch(&mut self, fetched: PgResult<u64>, limit: u64) -> PgResult<u64> {
-        (self.done, self.has_failed) = (!matches!(fetched, Ok(rows) if rows == limit), fetched.is_err());
+        (self.is_done, self.has_failed) = (!matches!(fetched, Ok(rows) if rows == limit), fetched.is_err());
         fetched
     }
 
     /// Returns the visible columns of the current row.
     #[inline]
     pub fn row(&self) -> &[Datum] {
-        let first = self.plan.first_column.index();
+        let first = self.plan.first_column_slot.index();
         &self.runtime.frame[first..first + self.plan.columns.len()]
     }
 
     /// Returns the table and TID of the current row, for a plan whose rows come straight from a table scan
-    /// ([`crate::Updatable::ByScan`]).
+    /// ([`crate::CursorRowMapping::FromSingleScan`]).
     pub fn scanned_row(&self) -> Option<TableRow> {
         self.root.scanned_row()
     }
@@ -569,12 +582,13 @@ impl Execution {
     pub fn locked_row(&self, lock: &RowLock) -> Option<TableRow> {
         let frame = &self.runtime.frame;
         let Datum::Tid(place) = &frame[lock.ctid.index()] else { return None };
-        let table = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| frame[tree.tableoid.index()].as_oid());
+        let table =
+            lock.tree_members.as_ref().map_or(Ok(lock.relid), |tree| frame[tree.tableoid.index()].as_oid());
         Some((table.ok()?, Tid::new(place.block, place.slot)))
     }
 
     /// Returns the number of rows inserted, updated or deleted so far, for the command tag.
-    pub fn processed(&self) -> u64 {
-        self.runtime.processed
+    pub fn rows_processed(&self) -> u64 {
+        self.runtime.rows_processed
     }
 }

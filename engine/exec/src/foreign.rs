@@ -20,7 +20,7 @@ pub struct ForeignRead<'a> {
 
 /// The state of a foreign scan after a fetch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ForeignProgress {
+pub enum ForeignScanProgress {
     /// There may be more rows.
     More,
     /// All rows have been returned.
@@ -42,7 +42,7 @@ pub struct ForeignChange<'a> {
     /// The new row.
     pub row: &'a [Datum],
     /// For each column, whether it is written.
-    pub written: Vec<bool>,
+    pub written_columns: Vec<bool>,
     /// Whether the statement has ON CONFLICT DO NOTHING.
     pub ignores_conflicts: bool,
     /// Whether the row is being moved from another partition.
@@ -53,7 +53,7 @@ pub struct ForeignChange<'a> {
 
 /// Returns the permission entry through which a statement accesses a table: its own, or that of the ancestor named in
 /// the statement.
-pub(crate) fn permission_for(plan: &Plan, range: usize) -> Option<&Permission> {
+pub(crate) fn permission_for_range(plan: &Plan, range: usize) -> Option<&Permission> {
     let mut upwards = std::iter::successors(Some(range), |range| plan.ranges[*range].parent);
     upwards.find_map(|range| plan.permissions.iter().find(|permission| permission.range == range))
 }

@@ -3,7 +3,7 @@
 
 use redoubt_access::compression::pglz_compress;
 use redoubt_access::value::{self, ValueReader};
-use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, VectorIndex, gin_keys, gist_key};
+use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, VectorIndex, build_gist_key, encode_gin_keys};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{ValueOrder, normalize_nested_domains};
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
@@ -12,7 +12,7 @@ use redoubt_plan::metadata::{IndexColumn, IndexForm, IndexInfo, SupportFunction}
 
 /// Returns the type used to encode a column's values: that of the operator class, unless it is polymorphic.
 pub(crate) fn key_type(column: &IndexColumn) -> Oid {
-    match column.class_type {
+    match column.opclass_input_type {
         0
         | types::ANYARRAY
         | types::ANYENUM
@@ -50,14 +50,14 @@ pub fn encode_key<'v>(
     out.clear();
     let mut has_null = false;
     match &index.form {
-        IndexForm::Gist(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
-        IndexForm::Gin(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
+        IndexForm::Gist(classes) => return build_gist_key(classes, values, out).map(|()| Some(false)),
+        IndexForm::Gin(classes) => return encode_gin_keys(classes, values, out).map(|()| Some(false)),
         IndexForm::Bloom(layout) => {
             return crate::bloom::encode_key(index, layout, env, values, out).map(|()| Some(false));
         }
         IndexForm::Btree | IndexForm::Hash(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } => {}
     }
-    for (at, (column, value)) in index.columns[..index.key_columns].iter().zip(values).enumerate() {
+    for (at, (column, value)) in index.columns[..index.key_column_count].iter().zip(values).enumerate() {
         has_null |= value.is_null();
         match &index.form {
             IndexForm::Btree => encode_column(column, &*normalize_nested_domains(env, value)?, out)?,
@@ -68,11 +68,13 @@ pub fn encode_key<'v>(
                 out.extend_from_slice(&code.to_be_bytes());
             }
             IndexForm::Brin(layout) if value.is_null() => layout.summarize(at, None, out),
-            IndexForm::Brin(layout) => {
-                layout.summarize(at, Some(&crate::brin_key::key(layout.classes[at], column, value)?), out)
-            }
+            IndexForm::Brin(layout) => layout.summarize(
+                at,
+                Some(&crate::brin_key::encode_brin_key(layout.classes[at], column, value)?),
+                out,
+            ),
             IndexForm::Vector { class, .. } => {
-                return Ok(VectorIndex::key(class, value, out)?.then_some(false));
+                return Ok(VectorIndex::encode_key(class, value, out)?.then_some(false));
             }
             _ => unreachable!("its key is made at once"),
         }
@@ -93,13 +95,13 @@ pub(crate) fn hash_code(
 ) -> PgResult<u32> {
     let of = |wanted: Oid| functions.iter().find(|(oid, _)| *oid == wanted);
     // Fall back to the class's own type for types that it accepts unconverted (varchar as text, any array, any enum).
-    let function = of(type_oid).or_else(|| of(column.class_type));
+    let function = of(type_oid).or_else(|| of(column.opclass_input_type));
     let (_, (function, proc_oid)) =
         function.ok_or_else(|| PgError::internal(format!("missing support function for type {type_oid}")))?;
     let types = [type_oid];
     let context = CallContext {
         collation: column.collation,
-        function: *proc_oid,
+        function_oid: *proc_oid,
         ..CallContext::new(env).with_types(&types, types::INT4)
     };
     match function(&context, std::slice::from_ref(value))? {
@@ -110,8 +112,8 @@ pub(crate) fn hash_code(
 
 /// Returns the number of leading index columns that can be decoded from the key. The other columns' values are stored
 /// in the payload.
-pub(crate) fn columns_in_key(index: &IndexInfo) -> usize {
-    let keys = &index.columns[..if index.is_ordered() { index.key_columns } else { 0 }];
+pub(crate) fn decodable_key_column_count(index: &IndexInfo) -> usize {
+    let keys = &index.columns[..if index.is_ordered() { index.key_column_count } else { 0 }];
     // An operator class for another type encodes keys as that type, as with `text_ops` on `varchar`.
     let reversible = |column: &IndexColumn| {
         key::is_reversible(key_type(column))
@@ -136,7 +138,9 @@ pub fn encode_payload<'v>(
     if index.is_ordered() && LongKey::new(key).is_some() {
         return check_compressed_size(index, values);
     }
-    for (_, value) in values.enumerate().skip(columns_in_key(index)).filter(|(at, _)| index.can_return(*at)) {
+    for (_, value) in
+        values.enumerate().skip(decodable_key_column_count(index)).filter(|(at, _)| index.can_return(*at))
+    {
         value::encode(value, out)?;
     }
     if key.len() + out.len()
@@ -156,9 +160,9 @@ pub fn encode_payload<'v>(
 #[cold]
 fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
     const ROW_HEADER_BYTES: usize = 8;
-    const MAX_ROW_BYTES: usize = 8191;
+    const PG_MAX_INDEX_ROW_BYTES: usize = 8191;
     let (mut bytes, mut stored) = (ROW_HEADER_BYTES, Vec::new());
-    for value in values.take(index.key_columns) {
+    for value in values.take(index.key_column_count) {
         stored.clear();
         value::encode(value, &mut stored)?;
         let packed = pglz_compress(&stored).map_or(stored.len(), |packed| packed.len().min(stored.len()));
@@ -171,8 +175,8 @@ fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v
     let error = |message| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message);
     match bytes.next_multiple_of(8) {
         ..=MAX_ENTRY_BYTES => Ok(()),
-        bytes if bytes > MAX_ROW_BYTES => {
-            Err(error(format!("index row requires {bytes} bytes, maximum size is {MAX_ROW_BYTES}")))
+        bytes if bytes > PG_MAX_INDEX_ROW_BYTES => {
+            Err(error(format!("index row requires {bytes} bytes, maximum size is {PG_MAX_INDEX_ROW_BYTES}")))
         }
         bytes => Err(error(format!(
             "index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES} for index \"{}\"",
@@ -197,24 +201,24 @@ const MAX_KEY_AND_PAYLOAD_BYTES: usize = MAX_ENTRY_BYTES - 16;
 #[inline]
 pub(crate) fn decode_entry(
     index: &IndexInfo,
-    in_key: usize,
+    decodable_key_columns: usize,
     entry: &IndexEntry<'_>,
     slots: &[Option<Slot>],
     frame: &mut [Datum],
 ) -> PgResult<bool> {
     let mut key = entry.key;
-    for (column, slot) in index.columns[..in_key].iter().zip(slots) {
+    for (column, slot) in index.columns[..decodable_key_columns].iter().zip(slots) {
         let value = key_order(column).decode_key(column.descending, &mut key)?;
         if let Some(slot) = slot {
             frame[slot.index()].set(value);
         }
     }
-    if slots.len() > in_key {
+    if slots.len() > decodable_key_columns {
         let mut stored = ValueReader::new(entry.payload);
         // A GiST entry written before its operator class stored values has fewer of them, which can be detected only at
         // its end.
         let end = if index.is_ordered() { slots.len() } else { index.columns.len() };
-        for at in (in_key..end).filter(|at| index.can_return(*at)) {
+        for at in (decodable_key_columns..end).filter(|at| index.can_return(*at)) {
             match slots.get(at) {
                 _ if stored.is_empty() => return Ok(false),
                 Some(Some(slot)) => stored.read_into(&mut frame[slot.index()])?,

@@ -3,7 +3,7 @@
 //! An execution that is not instrumented has no [`Instrumentation`], and pays only one pointer test per row and node.
 
 use crate::exec::Exec;
-use redoubt_buffer::{Count, Usage};
+use redoubt_buffer::{Usage, UsageCounter};
 use redoubt_plan::NodeId;
 use redoubt_plan::explain::{NodeStats, NodeUsage};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The measurements of all nodes of a plan.
 pub(crate) struct Instrumentation {
     nodes: Vec<NodeInstrumentation>,
-    timing: bool,
+    is_timing_on: bool,
 }
 
 /// The measurements of one node.
@@ -19,7 +19,7 @@ pub(crate) struct Instrumentation {
 struct NodeInstrumentation {
     stats: NodeStats,
     /// Whether the node has been called since it was last started.
-    running: bool,
+    is_running: bool,
     /// The time that the node took to return from its first call in the current loop.
     first_row_time: Duration,
     /// The total time in this loop.
@@ -32,24 +32,24 @@ struct NodeInstrumentation {
 pub(crate) struct CallStart(Option<Instant>, Usage);
 
 impl Instrumentation {
-    pub(crate) fn new(nodes: usize, timing: bool) -> Self {
-        Instrumentation { nodes: vec![NodeInstrumentation::default(); nodes], timing }
+    pub(crate) fn new(nodes: usize, is_timing_on: bool) -> Self {
+        Instrumentation { nodes: vec![NodeInstrumentation::default(); nodes], is_timing_on }
     }
 
     /// Takes the starting measurements before a node is called.
     pub(crate) fn start(&self) -> CallStart {
-        CallStart(self.timing.then(Instant::now), Usage::thread_totals())
+        CallStart(self.is_timing_on.then(Instant::now), Usage::thread_totals())
     }
 
     /// Records the measurements after a node has returned.
-    pub(crate) fn stop(&mut self, id: NodeId, CallStart(started, used): CallStart, found: bool) {
+    pub(crate) fn stop(&mut self, id: NodeId, CallStart(started, usage_before): CallStart, found: bool) {
         let node = &mut self.nodes[id.index()];
         if let Some(started) = started {
             node.loop_time += started.elapsed();
         }
-        node.usage += Usage::thread_totals() - used;
-        if !node.running {
-            node.running = true;
+        node.usage += Usage::thread_totals() - usage_before;
+        if !node.is_running {
+            node.is_running = true;
             node.first_row_time = node.loop_time;
         }
         node.stats.rows += u64::from(found);
@@ -58,7 +58,7 @@ impl Instrumentation {
     /// Ends a node's current loop, because it has finished or is about to be rescanned.
     pub(crate) fn end_loop(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.index()];
-        if !std::mem::take(&mut node.running) {
+        if !std::mem::take(&mut node.is_running) {
             return;
         }
         node.stats.startup_ms += std::mem::take(&mut node.first_row_time).as_secs_f64() * 1000.0;
@@ -67,7 +67,7 @@ impl Instrumentation {
     }
 
     /// Sets the statistics of a node that another executor ran.
-    pub(crate) fn set(&mut self, id: NodeId, stats: NodeStats) {
+    pub(crate) fn set_node_stats(&mut self, id: NodeId, stats: NodeStats) {
         self.nodes[id.index()].stats = stats;
     }
 
@@ -102,11 +102,11 @@ impl Exec<'_> {
 /// Converts usage counters to the figures that EXPLAIN shows.
 pub fn explain_usage(used: Usage) -> NodeUsage {
     NodeUsage {
-        hit: used[Count::BlocksHit],
-        read: used[Count::BlocksRead],
-        temp_read: used.blocks(Count::TempReadBytes),
-        temp_written: used.blocks(Count::TempWrittenBytes),
-        wal_records: used[Count::RedoRecords],
-        wal_bytes: used[Count::RedoBytes],
+        shared_hit_blocks: used[UsageCounter::BlocksHit],
+        shared_read_blocks: used[UsageCounter::BlocksRead],
+        temp_read_blocks: used.bytes_as_blocks(UsageCounter::TempReadBytes),
+        temp_written_blocks: used.bytes_as_blocks(UsageCounter::TempWrittenBytes),
+        wal_records: used[UsageCounter::RedoRecords],
+        wal_bytes: used[UsageCounter::RedoBytes],
     }
 }

@@ -10,7 +10,7 @@ macro_rules! put {
         let value = $value;
         match &mut $slot {
             Datum::$variant(old) => *old = value,
-            other => $crate::interpret::set_other_kind(other, Datum::$variant(value)),
+            other => $crate::interpret::set_different_variant(other, Datum::$variant(value)),
         }
     }};
 }
@@ -21,7 +21,7 @@ mod fast;
 pub(crate) mod row;
 pub(crate) mod store;
 
-pub use array::{make as make_array, subscript};
+pub use array::{eval_subscript, make_array};
 pub(crate) use elements::ArrayCache;
 pub use elements::{ElementSet, compare_with_elements};
 pub use fast::apply as apply_fast;
@@ -29,7 +29,7 @@ pub use fast::apply as apply_fast;
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, Env, ScalarFn, io};
-use redoubt_plan::program::{Program, SiteId, Step, Value};
+use redoubt_plan::program::{CallSiteId, CompiledValue, Program, Step};
 use redoubt_plan::subplan::SubPlanId;
 use redoubt_plan::{Plan, Slot};
 
@@ -45,14 +45,14 @@ impl<'a> Exec<'a> {
 
     /// Computes a value and returns a reference to it.
     #[inline]
-    pub(crate) fn value(&mut self, value: &'a Value) -> PgResult<&Datum> {
+    pub(crate) fn eval_value(&mut self, value: &'a CompiledValue) -> PgResult<&Datum> {
         self.run(&value.program)?;
         Ok(&self.frame[value.slot.index()])
     }
 
     /// Returns the function call context for a call site.
     #[inline]
-    pub(crate) fn call_context(&self, site: SiteId) -> CallContext<'a> {
+    pub(crate) fn call_context(&self, site: CallSiteId) -> CallContext<'a> {
         call_context(self.plan, self.ctx.env, site)
     }
 }
@@ -68,8 +68,8 @@ impl<'a> Interpreter<'a> for Exec<'a> {
         (&mut self.frame, &mut self.array_caches)
     }
 
-    fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum> {
-        self.subplan(id)
+    fn eval_subquery(&mut self, id: SubPlanId) -> PgResult<Datum> {
+        self.subplan_value(id)
     }
 }
 
@@ -77,7 +77,7 @@ impl<'a> Interpreter<'a> for Exec<'a> {
 pub(crate) trait Interpreter<'a>: Sized {
     fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env);
     fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]);
-    fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum>;
+    fn eval_subquery(&mut self, id: SubPlanId) -> PgResult<Datum>;
 
     /// Runs steps, starting at index `at`. Returns false if a conjunct of a filter was not true.
     #[inline(never)]
@@ -97,25 +97,25 @@ pub(crate) trait Interpreter<'a>: Sized {
                         frame[out.index()].set(value);
                     }
                 }
-                Some(other) => self.run_uncommon(other)?,
+                Some(other) => self.run_uncommon_step(other)?,
             }
             at += 1;
         }
     }
 
     #[inline(never)]
-    fn run_uncommon(&mut self, step: &Step) -> PgResult<()> {
+    fn run_uncommon_step(&mut self, step: &Step) -> PgResult<()> {
         let ((plan, env), (frame, caches)) = (self.plan_and_env(), self.frame_and_caches());
         let (out, value) = match step {
             Step::Fast { op, left, right, out } => {
                 (*out, fast::apply(*op, &frame[left.index()], &frame[right.index()])?)
             }
             Step::ArrayOp(op) => {
-                (op.out, array::compare(op, &call_context(plan, env, op.site), frame, caches)?)
+                (op.out, array::eval_any_all(op, &call_context(plan, env, op.site), frame, caches)?)
             }
-            Step::ArrayCast(cast) => (cast.out, array::cast(self, cast)?),
-            Step::SubPlan { id, out } => (*out, self.subquery(*id)?),
-            other => compute(other, frame, plan, env)?,
+            Step::ArrayCast(cast) => (cast.out, array::cast_elements(self, cast)?),
+            Step::SubPlan { id, out } => (*out, self.eval_subquery(*id)?),
+            other => compute_uncommon_step(other, frame, plan, env)?,
         };
         self.frame_and_caches().0[out.index()].set(value);
         Ok(())
@@ -129,7 +129,7 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
     while let Some(step) = steps.get(at) {
         let mut next = at + 1;
         match *step {
-            Step::Copy { from, to } => copy(frame, from, to),
+            Step::Copy { from, to } => copy_slot(frame, from, to),
             Step::Fast { op, left, right, out } => {
                 if fast::apply_in_frame(op, frame, [left, right, out]).is_none() {
                     break;
@@ -164,12 +164,12 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
 
 #[cold]
 #[inline(never)]
-fn set_other_kind(slot: &mut Datum, value: Datum) {
+fn set_different_variant(slot: &mut Datum, value: Datum) {
     slot.set(value);
 }
 
 #[inline(always)]
-fn copy(frame: &mut [Datum], from: Slot, to: Slot) {
+fn copy_slot(frame: &mut [Datum], from: Slot, to: Slot) {
     match frame.get_disjoint_mut([from.index(), to.index()]) {
         Ok([Datum::Int4(from), Datum::Int4(to)]) => *to = *from,
         Ok([Datum::Int8(from), Datum::Int8(to)]) => *to = *from,
@@ -179,7 +179,7 @@ fn copy(frame: &mut [Datum], from: Slot, to: Slot) {
 }
 
 #[inline]
-fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: SiteId) -> CallContext<'a> {
+fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: CallSiteId) -> CallContext<'a> {
     let site = &plan.call_sites[site.0 as usize];
     CallContext {
         env,
@@ -187,8 +187,8 @@ fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: SiteId) -> CallConte
         arg_types: &site.arg_types,
         result_type: site.result_type,
         result_desc: site.result_desc.as_ref(),
-        variadic: site.variadic,
-        function: site.proc_oid,
+        is_variadic_call: site.variadic,
+        function_oid: site.proc_oid,
     }
 }
 
@@ -207,7 +207,12 @@ fn apply_bool_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: b
 
 /// Computes an uncommon step that only reads the frame. Returns the output slot and its value.
 #[inline(always)]
-fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult<(Slot, Datum)> {
+fn compute_uncommon_step(
+    step: &Step,
+    frame: &[Datum],
+    plan: &Plan,
+    env: &dyn Env,
+) -> PgResult<(Slot, Datum)> {
     // Whether two values are not distinct: both NULL, or equal by the function.
     let are_equal = |function: ScalarFn, args: Slot, site| match &frame[args.index()..args.index() + 2] {
         [Datum::Null, other] | [other, Datum::Null] => Ok(other.is_null()),
@@ -215,7 +220,7 @@ fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult
     };
     Ok(match step {
         Step::RowIsNull { arg, negated, out } => {
-            (*out, Datum::Bool(row::is_null(&frame[arg.index()], *negated)))
+            (*out, Datum::Bool(row::eval_null_test(&frame[arg.index()], *negated)))
         }
         Step::BooleanTest { arg, value, negated, out } => {
             let holds = match &frame[arg.index()] {
@@ -235,7 +240,7 @@ fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult
         }
         Step::MinMax { greatest, args, count, type_oid, out } => {
             let args = &frame[args.index()..args.index() + usize::from(*count)];
-            (*out, min_max(args, *type_oid, *greatest))
+            (*out, greatest_or_least(args, *type_oid, *greatest))
         }
         Step::ViaText { arg, from, to, typmod, out } => {
             let value = match &frame[arg.index()] {
@@ -252,14 +257,14 @@ fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult
             env.check_domain(*domain, &value)?;
             (*out, value)
         }
-        Step::Field { arg, field, ty, out } => (*out, row::field(&frame[arg.index()], *field, *ty, env)?),
+        Step::Field { arg, field, ty, out } => (*out, row::get_field(&frame[arg.index()], *field, *ty, env)?),
         Step::MakeRow(make) => (make.out, row::make_row(make, frame)),
         Step::MakeArray { args, count, element_type, multidim, out } => {
             let elements = &frame[args.index()..args.index() + *count as usize];
-            (*out, array::make(elements, *element_type, *multidim)?)
+            (*out, array::make_array(elements, *element_type, *multidim)?)
         }
-        Step::Subscript(op) => (op.out, array::subscript(op, |slot| &frame[slot.index()])?),
-        Step::Store(op) => (op.out, store::store(op, frame, env)?),
+        Step::Subscript(op) => (op.out, array::eval_subscript(op, |slot| &frame[slot.index()])?),
+        Step::Store(op) => (op.out, store::assign_part(op, frame, env)?),
         Step::Unsupported(what) => return Err(PgError::unsupported(what)),
         other => unreachable!("{other:?} is a common step"),
     })
@@ -271,7 +276,7 @@ pub(crate) fn is_true(value: &Datum) -> bool {
     matches!(value, Datum::Bool(true))
 }
 
-fn min_max(args: &[Datum], type_oid: u32, greatest: bool) -> Datum {
+fn greatest_or_least(args: &[Datum], type_oid: u32, greatest: bool) -> Datum {
     let mut best: Option<&Datum> = None;
     for arg in args.iter().filter(|arg| !arg.is_null()) {
         let better = best.is_none_or(|best| {

@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::ValueOrder;
-use redoubt_functions::key::{Prefix, PrefixBuilder};
+use redoubt_functions::key::{PrefixBuilder, SortKeyPrefix};
 use redoubt_functions::{Datum, compare, types};
 use redoubt_plan::node::{KeyEquality, SortKey};
 use rustc_hash::FxHasher;
@@ -13,7 +13,12 @@ use std::hash::{Hash, Hasher};
 
 /// Whether two key values belong to the same group. Two NULLs count as equal.
 #[inline]
-pub(crate) fn same_key(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
+pub(crate) fn is_same_group_key(
+    x: &Exec<'_>,
+    equality: &KeyEquality,
+    left: &Datum,
+    right: &Datum,
+) -> PgResult<bool> {
     match (left, right) {
         (Datum::Null, Datum::Null) => Ok(true),
         (Datum::Null, _) | (_, Datum::Null) => Ok(false),
@@ -76,7 +81,7 @@ impl<'d> NormalizedKey<'d> {
 #[inline(never)]
 fn equal_slow_path(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match &equality.function {
-        None => equality.order().equal_in(x.ctx.env, left, right),
+        None => equality.order().equal_with_env(x.ctx.env, left, right),
         Some((function, site)) => {
             Ok(is_true(&function(&x.call_context(*site), &[left.clone(), right.clone()])?))
         }
@@ -105,9 +110,9 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
         (true, true) => return Ok(Ordering::Equal),
         (true, false) => return Ok(if key.nulls_first { Ordering::Less } else { Ordering::Greater }),
         (false, true) => return Ok(if key.nulls_first { Ordering::Greater } else { Ordering::Less }),
-        (false, false) => match &key.less {
+        (false, false) => match &key.less_function {
             None => ValueOrder { type_oid: key.type_oid, collator: key.collator }
-                .compare_in(x.ctx.env, left, right)?,
+                .compare_with_env(x.ctx.env, left, right)?,
             Some((less, site)) => {
                 let context = x.call_context(*site);
                 if is_true(&less(&context, &[left.clone(), right.clone()])?) {
@@ -124,9 +129,9 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
 }
 
 /// Returns a prefix of the normalised sort key of the row in the slots.
-pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> Prefix {
+pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> SortKeyPrefix {
     let mut prefix = PrefixBuilder::default();
-    let is_whole = keys.iter().all(|key| match (&key.less, key.collator) {
+    let is_whole = keys.iter().all(|key| match (&key.less_function, key.collator) {
         (Some(_), _) => false,
         (None, None) => prefix.push(key.type_oid, x.get(key.slot), key.descending, key.nulls_first),
         (None, collator) => {
@@ -176,8 +181,9 @@ mod tests {
     #[test]
     fn normalized_keys_hash_and_compare_like_their_values() {
         let check = |type_oid, values: [Datum; 2]| {
-            let key =
-                |value| NormalizedKey::from_datum(ValueOrder::plain(type_oid), value).expect("it has one");
+            let key = |value| {
+                NormalizedKey::from_datum(ValueOrder::code_point(type_oid), value).expect("it has one")
+            };
             assert!(key(&values[0]) != key(&values[1]));
             for value in &values {
                 let mut hasher = FxHasher::default();
@@ -191,6 +197,8 @@ mod tests {
         check(types::TIMESTAMP, [-1, 1].map(Datum::Timestamp));
         check(types::UUID, [[0; 16], [1; 16]].map(Datum::Uuid));
         check(types::TEXT, ["a", "a "].map(Datum::text));
-        assert!(NormalizedKey::from_datum(ValueOrder::plain(types::BPCHAR), &Datum::text("a ")).is_none());
+        assert!(
+            NormalizedKey::from_datum(ValueOrder::code_point(types::BPCHAR), &Datum::text("a ")).is_none()
+        );
     }
 }

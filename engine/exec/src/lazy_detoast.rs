@@ -25,7 +25,7 @@ pub(crate) fn read_column(
 ) -> PgResult<Datum> {
     match stored {
         _ if attr.dropped => Ok(Datum::Null),
-        None => Ok(attr.missing.clone().unwrap_or(Datum::Null)),
+        None => Ok(attr.missing_value.clone().unwrap_or(Datum::Null)),
         Some(stored) => {
             let mut value = ValueReader::new(&heap.read_stored_value(*stored)?).read()?;
             attr.convert_stored(&mut value).map(|()| value)
@@ -42,11 +42,11 @@ impl Exec<'_> {
         (heap, desc): (&Arc<Heap>, &TupleDesc),
         row: PartialTuple<'_>,
         columns: &[(i16, Slot)],
-        is_late: &dyn Fn(Slot) -> bool,
+        is_deferred: &dyn Fn(Slot) -> bool,
     ) -> PgResult<()> {
         match row.as_plain() {
             Some(row) => deform_into(row, desc, columns, &mut self.frame),
-            None => self.deform_with_toast_pointers((heap, desc), row, columns, is_late),
+            None => self.deform_with_toast_pointers((heap, desc), row, columns, is_deferred),
         }
     }
 
@@ -56,7 +56,7 @@ impl Exec<'_> {
         (heap, desc): (&Arc<Heap>, &TupleDesc),
         row: PartialTuple<'_>,
         columns: &[(i16, Slot)],
-        is_late: &dyn Fn(Slot) -> bool,
+        is_deferred: &dyn Fn(Slot) -> bool,
     ) -> PgResult<()> {
         let values = heap.stored_values(row)?;
         for &(attno, slot) in columns {
@@ -64,10 +64,10 @@ impl Exec<'_> {
             let value = match values.get(attno as usize - 1) {
                 // A value stored under the column's previous type can be converted only here, where the column is
                 // known.
-                Some(StoredValue::Unread(unread))
-                    if is_late(slot) && !attr.dropped && attr.read_as.is_none() =>
+                Some(StoredValue::OutOfLine(unread))
+                    if is_deferred(slot) && !attr.dropped && attr.conversion_on_read.is_none() =>
                 {
-                    self.toast_sources.entry(unread.storage).or_insert_with(|| heap.clone());
+                    self.toast_sources.entry(unread.storage_number).or_insert_with(|| heap.clone());
                     Datum::Toasted(*unread)
                 }
                 stored => read_column(heap, attr, stored)?,
@@ -77,10 +77,10 @@ impl Exec<'_> {
         Ok(())
     }
 
-    fn detoast(&self, unread: ToastPointer) -> PgResult<Datum> {
-        let heap = self.toast_sources.get(&unread.storage);
+    fn detoast(&self, pointer: ToastPointer) -> PgResult<Datum> {
+        let heap = self.toast_sources.get(&pointer.storage_number);
         let heap = heap.ok_or_else(|| PgError::internal("an unread value has left its statement"))?;
-        ValueReader::new(&heap.read_stored_value(StoredValue::Unread(unread))?).read()
+        ValueReader::new(&heap.read_stored_value(StoredValue::OutOfLine(pointer))?).read()
     }
 
     /// Returns the value in a slot, detoasting it if necessary.
@@ -116,7 +116,7 @@ impl Exec<'_> {
         row: RowSlots,
         is_wanted: &dyn Fn(i16) -> bool,
     ) -> PgResult<Cow<'_, [Datum]>> {
-        let values = &self.frame[row.plus(0).index()..][..node.write_info.desc.len()];
+        let values = &self.frame[row.column_slot(0).index()..][..node.write_info.desc.len()];
         let mut found = Cow::Borrowed(values);
         if !self.toast_sources.is_empty() {
             for (at, value) in values.iter().enumerate() {
@@ -132,6 +132,6 @@ impl Exec<'_> {
 
     /// Writes all values of a row to its slots.
     pub(crate) fn set_row(&mut self, row: RowSlots, values: &[Datum]) {
-        self.frame[row.plus(0).index()..][..values.len()].clone_from_slice(values);
+        self.frame[row.column_slot(0).index()..][..values.len()].clone_from_slice(values);
     }
 }

@@ -5,7 +5,7 @@
 mod rules;
 mod scans;
 
-pub use rules::is_self_contained;
+pub use rules::cannot_see_inserted_rows;
 pub(crate) use rules::{has_no_subquery, is_order_independent, runs_no_other_statement};
 pub(crate) use scans::add_first_scans;
 
@@ -13,21 +13,21 @@ use crate::exec::Exec;
 use crate::node::PlanState;
 use crate::spill::row_bytes;
 use redoubt_access::IndexPrefetcher;
-use redoubt_buffer::{ColdReads, ReadAhead};
+use redoubt_buffer::{ColdReadCount, ReadAhead};
 use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;
 
 /// Adds to the prefetcher the index searches that a node will make for the row in the slots.
-type AddLookups = fn(&mut Exec<'_>, NodeId, &mut IndexPrefetcher) -> PgResult<()>;
+type AddLookupsFn = fn(&mut Exec<'_>, NodeId, &mut IndexPrefetcher) -> PgResult<()>;
 
 pub(crate) struct LookAhead {
     input: PlanState,
     consumer: NodeId,
-    add_lookups: AddLookups,
+    add_lookups: AddLookupsFn,
     /// The count of cache misses when the last row was returned to the consumer.
-    misses_at_last_row: Option<ColdReads>,
+    misses_at_last_row: Option<ColdReadCount>,
     /// The rows computed ahead of time. The buffer is created when the consuming node first misses the buffer cache.
     buffer: Option<Box<LookAheadBuffer>>,
 }
@@ -35,37 +35,37 @@ pub(crate) struct LookAhead {
 #[derive(Default)]
 struct LookAheadBuffer {
     window: ReadAhead,
-    is_allowed: Option<bool>,
+    may_look_ahead: Option<bool>,
     /// The buffered rows, each as the values of the input's live slots. Once the last one has been restored, the slots
     /// are again as the input left them, so that it can resume.
     rows: VecDeque<Vec<Datum>>,
     /// How the input ended after the buffered rows, normally or with an error. `None` if it has not ended.
-    end: Option<PgResult<()>>,
+    input_end: Option<PgResult<()>>,
 }
 
 impl LookAhead {
-    pub(crate) fn new(input: PlanState, consumer: NodeId, add_lookups: AddLookups) -> Self {
+    pub(crate) fn new(input: PlanState, consumer: NodeId, add_lookups: AddLookupsFn) -> Self {
         LookAhead { input, consumer, add_lookups, misses_at_last_row: None, buffer: None }
     }
 
     /// Produces the input's next row, from the look-ahead buffer if it has one; see [`PlanState::next`].
     #[inline]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let was_cold = self.misses_at_last_row.is_some_and(ColdReads::has_increased)
-            || x.plan.settings.always_looks_ahead;
+        let was_cold = self.misses_at_last_row.is_some_and(ColdReadCount::has_increased)
+            || x.plan.settings.always_computes_rows_ahead;
         let found = if was_cold || self.buffer.is_some() {
             self.next_buffered(x, was_cold)
         } else {
             self.input.next(x)
         };
-        self.misses_at_last_row = Some(ColdReads::now());
+        self.misses_at_last_row = Some(ColdReadCount::now());
         found
     }
 
     /// Discards the buffered rows and restarts the input; see [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.misses_at_last_row = None;
-        if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+        if self.buffer.take().is_some_and(|early| matches!(early.input_end, Some(Err(_)))) {
             self.input = PlanState::new(x.plan, self.input.id());
         }
         self.input.rescan(x, changed)
@@ -74,7 +74,7 @@ impl LookAhead {
     /// Ends the current run and prepares the input for the next; see [`PlanState::reset`].
     pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
         self.misses_at_last_row = None;
-        if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+        if self.buffer.take().is_some_and(|early| matches!(early.input_end, Some(Err(_)))) {
             self.input = PlanState::new(plan, self.input.id());
         } else {
             self.input.reset(plan);
@@ -82,9 +82,9 @@ impl LookAhead {
     }
 
     #[inline(never)]
-    fn next_buffered(&mut self, x: &mut Exec<'_>, was_cold: bool) -> PgResult<bool> {
+    fn next_buffered(&mut self, x: &mut Exec<'_>, had_cache_miss: bool) -> PgResult<bool> {
         let mut early = self.buffer.take().unwrap_or_default();
-        if was_cold && early.rows.is_empty() && early.end.is_none() {
+        if had_cache_miss && early.rows.is_empty() && early.input_end.is_none() {
             self.fill(x, &mut early)?;
         }
         let early = self.buffer.insert(early);
@@ -92,30 +92,31 @@ impl LookAhead {
             x.restore_live_slots(self.input.id(), row);
             return Ok(true);
         }
-        early.end.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
+        early.input_end.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
     }
 
-    fn fill(&mut self, x: &mut Exec<'_>, early: &mut LookAheadBuffer) -> PgResult<()> {
-        let window = early.window.grow(x.ctx.storage.engine.pool());
-        if window > 0 && early.is_allowed.is_none() {
-            early.is_allowed = Some(rules::may_look_ahead(x, self.consumer)?);
+    fn fill(&mut self, x: &mut Exec<'_>, buffer: &mut LookAheadBuffer) -> PgResult<()> {
+        let window = buffer.window.grow_window(x.ctx.storage.engine.pool());
+        if window > 0 && buffer.may_look_ahead.is_none() {
+            buffer.may_look_ahead = Some(rules::may_look_ahead(x, self.consumer)?);
         }
-        if early.is_allowed != Some(true) {
+        if buffer.may_look_ahead != Some(true) {
             return Ok(());
         }
         let (mut lookups, mut bytes) = (IndexPrefetcher::default(), 0);
-        while early.rows.len() < window && bytes < x.ctx.storage.work.sort_bytes && !lookups.is_full() {
+        while buffer.rows.len() < window && bytes < x.ctx.storage.work_limits.sort_bytes && !lookups.is_full()
+        {
             match propagate_transient(self.input.next(x))? {
                 Ok(true) => {}
                 end => {
-                    early.end = Some(end.map(drop));
+                    buffer.input_end = Some(end.map(drop));
                     break;
                 }
             }
-            let live = x.plan.nodes[self.input.id().index()].live.iter();
+            let live = x.plan.nodes[self.input.id().index()].live_slots.iter();
             let row: Vec<Datum> = live.map(|slot| x.get(*slot).clone()).collect();
             bytes += row_bytes(&row);
-            early.rows.push_back(row);
+            buffer.rows.push_back(row);
             ignore_prefetch_error((self.add_lookups)(x, self.consumer, &mut lookups))?;
         }
         lookups.start();

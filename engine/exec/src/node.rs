@@ -4,7 +4,7 @@ mod interrupt_watch;
 
 use crate::exec::Exec;
 use crate::nodes;
-use crate::recheck::CandidateScan;
+use crate::recheck::RecheckRowScan;
 use crate::table::TableRow;
 use interrupt_watch::InterruptWatch;
 use redoubt_error::PgResult;
@@ -45,7 +45,7 @@ pub(crate) trait Node: Send {
 
     /// Repositions the node so that the next row is `row` (0-based), which was returned before. Returns false if the
     /// node does not store its rows.
-    fn rewind_to(&mut self, _row: usize) -> bool {
+    fn rewind_to_row(&mut self, _row: usize) -> bool {
         false
     }
 }
@@ -59,7 +59,7 @@ pub(crate) struct PlanState {
     defers_columns: bool,
     /// Whether the node has no filter, no projection and no deferred columns, so that its rows are returned unchanged.
     is_pass_through: bool,
-    watch: InterruptWatch,
+    interrupt_watch: InterruptWatch,
     node: Box<dyn Node>,
 }
 
@@ -71,13 +71,18 @@ impl PlanState {
 
     /// Builds the node state for an EvalPlanQual recheck. Each scan returns only the single row being rechecked, except
     /// the scans of the FROM items in `rescanned_items`, which run normally.
-    pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck, searched: &[usize]) -> PlanState {
+    pub(crate) fn for_recheck(
+        plan: &Plan,
+        id: NodeId,
+        recheck: &Recheck,
+        rescanned_items: &[usize],
+    ) -> PlanState {
         let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
-            Some(range) if searched.contains(&range) => build(plan, id),
-            Some(range) => Box::new(CandidateScan::new(plan, id, range, recheck)),
-            None => {
-                build_with_children(plan, id, &|child| PlanState::for_recheck(plan, child, recheck, searched))
-            }
+            Some(range) if rescanned_items.contains(&range) => build(plan, id),
+            Some(range) => Box::new(RecheckRowScan::new(plan, id, range, recheck)),
+            None => build_with_children(plan, id, &|child| {
+                PlanState::for_recheck(plan, child, recheck, rescanned_items)
+            }),
         };
         PlanState::wrap(plan, id, state)
     }
@@ -85,11 +90,11 @@ impl PlanState {
     fn wrap(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
         let has_filter = node.filter.is_some();
-        let has_projection = !node.project.steps.is_empty() || !node.deferred_fetches.is_empty();
+        let has_projection = !node.projection_program.steps.is_empty() || !node.deferred_fetches.is_empty();
         let defers_columns = match &node.kind {
-            NodeKind::SeqScan(node) => node.scan.split.is_some(),
-            NodeKind::IndexScan(node) => node.scan.split.is_some(),
-            NodeKind::BitmapHeapScan(node) => node.scan.split.is_some(),
+            NodeKind::SeqScan(node) => node.scan.split_columns.is_some(),
+            NodeKind::IndexScan(node) => node.scan.split_columns.is_some(),
+            NodeKind::BitmapHeapScan(node) => node.scan.split_columns.is_some(),
             _ => false,
         };
         let is_pass_through = !(has_filter || has_projection || defers_columns);
@@ -99,7 +104,7 @@ impl PlanState {
             has_projection,
             defers_columns,
             is_pass_through,
-            watch: InterruptWatch::NEW,
+            interrupt_watch: InterruptWatch::INITIAL,
             node: state,
         }
     }
@@ -121,8 +126,8 @@ impl PlanState {
     /// its own check only in a loop that neither returns a row nor fetches one from a child.
     #[inline(always)]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.watch.is_due() {
-            self.next_checked(x)
+        if self.interrupt_watch.is_check_due() {
+            self.next_with_interrupt_check(x)
         } else if x.instrumentation.is_some() {
             self.next_instrumented(x)
         } else if self.is_pass_through {
@@ -133,8 +138,8 @@ impl PlanState {
     }
 
     #[cold]
-    fn next_checked(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        self.watch.check(x.ctx)?;
+    fn next_with_interrupt_check(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        self.interrupt_watch.check(x.ctx)?;
         if x.instrumentation.is_some() { self.next_instrumented(x) } else { self.next_row(x) }
     }
 
@@ -157,10 +162,10 @@ impl PlanState {
             if self.has_filter {
                 let filter = x.plan.nodes[self.id.index()].filter.as_ref().expect("filtered nodes have one");
                 if !x.run(&filter.program)? {
-                    if self.watch.is_due() {
-                        self.watch.check(x.ctx)?;
+                    if self.interrupt_watch.is_check_due() {
+                        self.interrupt_watch.check(x.ctx)?;
                     }
-                    x.update_stats(self.id, |stats| stats.filtered += 1);
+                    x.update_stats(self.id, |stats| stats.removed_by_filter += 1);
                     continue;
                 }
             }
@@ -172,7 +177,7 @@ impl PlanState {
                 if !node.deferred_fetches.is_empty() {
                     x.detoast_slots(&node.deferred_fetches)?;
                 }
-                x.run(&node.project)?;
+                x.run(&node.projection_program)?;
             }
             return Ok(true);
         }
@@ -194,13 +199,13 @@ impl PlanState {
         }
     }
 
-    pub(crate) fn rewind_to(&mut self, row: usize) -> bool {
-        self.node.rewind_to(row)
+    pub(crate) fn rewind_to_row(&mut self, row: usize) -> bool {
+        self.node.rewind_to_row(row)
     }
 
     /// Whether the node's rows depend on any of these slots.
-    pub(crate) fn depends_on(&self, x: &Exec<'_>, changed: &SlotSet) -> bool {
-        x.plan.nodes[self.id.index()].external.intersects(changed)
+    pub(crate) fn depends_on_slots(&self, x: &Exec<'_>, changed: &SlotSet) -> bool {
+        x.plan.nodes[self.id.index()].external_slots.intersects(changed)
     }
 }
 

@@ -5,16 +5,16 @@ use redoubt_plan::modify::RowLock;
 use redoubt_plan::{NodeKind, Plan};
 
 /// How a plan's output rows map to the rows of one table.
-pub enum Updatable<'p> {
+pub enum CursorRowMapping<'p> {
     /// The plan locks rows, so the table's current row is identified through these row locks on it.
-    ByLocks(Vec<&'p RowLock>),
+    FromRowLocks(Vec<&'p RowLock>),
     /// A single scan of the table passes its rows straight to the output.
-    ByScan,
+    FromSingleScan,
     /// The output rows cannot be mapped to the table's rows.
     NotUpdatable,
 }
 
-impl<'p> Updatable<'p> {
+impl<'p> CursorRowMapping<'p> {
     /// Determines how a plan's rows map to those of `table`.
     pub fn for_plan(plan: &'p Plan, table: Oid) -> Self {
         let (mut scans, mut open, mut has_branched) = (0, vec![plan.root], false);
@@ -22,9 +22,9 @@ impl<'p> Updatable<'p> {
             match &plan.nodes[id.index()].kind {
                 NodeKind::LockRows(node) if !has_branched => {
                     let in_tree = |lock: &RowLock| {
-                        lock.tree.iter().flat_map(|tree| &tree.tables).any(|(_, oid)| *oid == table)
+                        lock.tree_members.iter().flat_map(|tree| &tree.tables).any(|(_, oid)| *oid == table)
                     };
-                    return Self::ByLocks(
+                    return Self::FromRowLocks(
                         node.locks.iter().filter(|lock| lock.relid == table || in_tree(lock)).collect(),
                     );
                 }
@@ -42,6 +42,6 @@ impl<'p> Updatable<'p> {
                 _ => {}
             }
         }
-        if scans == 1 { Self::ByScan } else { Self::NotUpdatable }
+        if scans == 1 { Self::FromSingleScan } else { Self::NotUpdatable }
     }
 }

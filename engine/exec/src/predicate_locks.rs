@@ -1,7 +1,7 @@
 //! The predicate locks that index searches take under SERIALIZABLE. The heap takes row and table locks itself.
 
 use crate::context::Storage;
-use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, gin_ranges};
+use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, visit_gin_key_ranges};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::{GinQuery, Oid};
@@ -10,39 +10,43 @@ use redoubt_txn::{IndexKeySet, Isolation, ReadTarget, SerializableReader};
 use std::sync::Arc;
 
 /// Takes predicate locks on one index before it is searched. Does nothing at other isolation levels.
-pub(crate) struct IndexLocks<'a> {
+pub(crate) struct IndexPredicateLocker<'a> {
     reader: Option<SerializableReader<'a>>,
     index: &'a IndexInfo,
 }
 
 impl Storage<'_> {
     #[inline]
-    pub(crate) fn index_locks<'a>(&'a self, table: Oid, index: &'a IndexInfo) -> PgResult<IndexLocks<'a>> {
+    pub(crate) fn index_predicate_locker<'a>(
+        &'a self,
+        table: Oid,
+        index: &'a IndexInfo,
+    ) -> PgResult<IndexPredicateLocker<'a>> {
         let reader = match self.txn.isolation() {
             Isolation::Serializable => {
-                self.snapshot.serializable_reader(self.relations.open(table)?.heap.table())
+                self.snapshot.serializable_reader(self.relations.open(table)?.heap.table_id())
             }
             _ => None,
         };
-        Ok(IndexLocks { reader, index })
+        Ok(IndexPredicateLocker { reader, index })
     }
 }
 
-impl IndexLocks<'_> {
-    pub(crate) fn lock_all(&self) {
+impl IndexPredicateLocker<'_> {
+    pub(crate) fn lock_all_keys(&self) {
         self.lock(IndexKeySet::All);
     }
 
     #[inline]
     pub(crate) fn lock_range(&self, range: &KeyRange) {
         if self.reader.is_some() && !range.is_empty() {
-            self.lock(range.keys());
+            self.lock(range.to_key_set());
         }
     }
 
     pub(crate) fn lock_gist_search(&self, columns: &Arc<GistColumns>, conditions: &[GistCondition]) {
         if self.reader.is_some() {
-            self.lock(GistSearch::keys(columns.clone(), conditions.to_vec()));
+            self.lock(GistSearch::predicate_lock_keys(columns.clone(), conditions.to_vec()));
         }
     }
 
@@ -50,9 +54,9 @@ impl IndexLocks<'_> {
     /// finds has one of those keys. A search that requires no key scans the table instead.
     pub(crate) fn lock_gin_search(&self, queries: &[(usize, GinQuery)]) {
         if self.reader.is_some() {
-            queries
-                .iter()
-                .for_each(|(column, query)| gin_ranges(*column, query, &mut |range| self.lock_range(&range)));
+            queries.iter().for_each(|(column, query)| {
+                visit_gin_key_ranges(*column, query, &mut |range| self.lock_range(&range))
+            });
         }
     }
 
@@ -63,7 +67,7 @@ impl IndexLocks<'_> {
 
     fn lock(&self, keys: IndexKeySet<'_>) {
         if let Some(reader) = self.reader {
-            reader.lock(ReadTarget::Index(self.index.oid, RelNode(self.index.storage), keys));
+            reader.lock(ReadTarget::Index(self.index.oid, RelNode(self.index.file_number), keys));
         }
     }
 }

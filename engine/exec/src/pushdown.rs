@@ -6,7 +6,7 @@ mod roles;
 use redoubt_access::{Condition, Heap, Pushdown};
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_functions::{Datum, Env, collation};
-use redoubt_page::filter::{EQUAL, GREATER, LESS, MAX_TESTS, NULL};
+use redoubt_page::filter::{MAX_TESTS, OUTCOME_EQUAL, OUTCOME_GREATER, OUTCOME_LESS, OUTCOME_NULL};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::program::{Comparison, FastOp};
 use redoubt_plan::{NodeId, NodeKind, Plan};
@@ -16,8 +16,8 @@ use crate::ExecContext;
 /// Scans of fewer blocks never use pushdown, and do not even check the setting.
 const MIN_PUSHDOWN_BLOCKS: u32 = 16;
 /// Conditions nested more deeply than this are not pushed down.
-const MAX_DEPTH: u32 = 16;
-const NOT_NULL: u8 = LESS | EQUAL | GREATER;
+const MAX_CONDITION_DEPTH: u32 = 16;
+const ANY_NON_NULL_ORDERING: u8 = OUTCOME_LESS | OUTCOME_EQUAL | OUTCOME_GREATER;
 const DAY_US: i64 = 86_400_000_000;
 
 /// The values of `redoubt.storage_pushdown`.
@@ -60,47 +60,55 @@ pub fn pushdown_for_scan(
             PushdownMode::Auto if heap.is_worth_pushdown() => false,
             _ => return None,
         };
-    let translator = PushdownTranslator { env: ctx.env, plan, frame, range: scan.range };
+    let translator = PushdownTranslator { env: ctx.env, plan, frame, range_index: scan.range };
     // A conjunct that may fail or have side effects must still see the rows that later conjuncts reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
     let conditions: Vec<Condition> =
-        conjuncts.clone().map_while(|expr| translator.condition(expr, false, 0)).collect();
+        conjuncts.clone().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
     let roles = translator.column_roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
-    let pushdown = match scan.whole_row {
+    let pushdown = match scan.whole_row_slot {
         Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS, None),
         None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1), roles),
     };
     pushdown.filter(|pushdown| {
-        is_forced || pushdown.drops_rows() || pushdown.pre_aggregates() && heap.seems_all_visible()
+        is_forced
+            || pushdown.can_filter_rows()
+            || pushdown.can_pre_aggregate() && heap.is_mostly_all_visible()
     })
 }
 
 /// Returns the conditions that a Seq Scan can test locally on stored bytes, before it decodes a row.
-pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option<Pushdown> {
+pub(crate) fn prefilter_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option<Pushdown> {
     let node = &x.plan.nodes[id.index()];
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
         return None;
     };
     let filter =
         node.filter.as_ref().filter(|_| x.ctx.storage.relations.pushdown_mode() != PushdownMode::Off)?;
-    let translator = PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range: scan.range };
+    let translator =
+        PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range_index: scan.range };
     let conditions: Vec<_> =
-        filter.exprs.iter().map_while(|expr| translator.condition(expr, false, 0)).collect();
-    Pushdown::new(&conditions, 0..0, None).filter(Pushdown::drops_rows)
+        filter.exprs.iter().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
+    Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
 }
 
 /// Returns the pushdown statistics for EXPLAIN ANALYZE, or `None` if storage has filtered no page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
-    let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());
-    let aggregated = pushdown.filtering().aggregated_pages();
-    (pages > 0).then(|| NodeDetail::Pushdown { pages, aggregated, kib: bytes.div_ceil(1024) })
+    let (filtered_pages, bytes) =
+        (pushdown.filtered_scan().filtered_pages(), pushdown.filtered_scan().received_bytes());
+    let aggregated_pages = pushdown.filtered_scan().aggregated_pages();
+    (filtered_pages > 0).then(|| NodeDetail::Pushdown {
+        filtered_pages,
+        aggregated_pages,
+        transferred_kib: bytes.div_ceil(1024),
+    })
 }
 
 struct PushdownTranslator<'a> {
     env: &'a dyn Env,
     plan: &'a Plan,
     frame: &'a [Datum],
-    range: usize,
+    range_index: usize,
 }
 
 /// The kind of operands that a comparison operator takes.
@@ -114,68 +122,83 @@ enum OperandKind {
 
 /// An always-true condition. It replaces a condition that has no side effects and cannot fail, but that storage nodes
 /// cannot evaluate.
-const UNTESTED: Condition = Condition::All(Vec::new());
+const ALWAYS_TRUE: Condition = Condition::All(Vec::new());
 
 impl PushdownTranslator<'_> {
     /// Translates an expression to a condition that holds whenever the expression is true (or, with `is_negated`,
     /// whenever it is false). Returns `None` unless the expression is known to have no side effects and raise no
     /// errors.
-    fn condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
+    fn translate_condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
         let join = |is_all: bool, terms| {
             if is_all != is_negated { Condition::All(terms) } else { Condition::Any(terms) }
         };
-        let test = |expr, passing, value| {
-            Some(Condition::Compare { column: self.column(expr)?, passing, value, is_padded: false })
+        let test = |expr, accepted_orderings, value| {
+            Some(Condition::Compare {
+                column: self.as_column(expr)?,
+                accepted_orderings,
+                value,
+                ignores_trailing_spaces: false,
+            })
         };
         match expr {
-            _ if depth == MAX_DEPTH => None,
+            _ if depth == MAX_CONDITION_DEPTH => None,
             Expr::And(terms) | Expr::Or(terms) => {
-                let terms = terms.iter().map(|term| self.condition(term, is_negated, depth + 1));
+                let terms = terms.iter().map(|term| self.translate_condition(term, is_negated, depth + 1));
                 Some(join(matches!(expr, Expr::And(_)), terms.collect::<Option<_>>()?))
             }
-            Expr::Not(term) => self.condition(term, !is_negated, depth + 1),
-            Expr::Var(_) => test(expr, EQUAL, Datum::Bool(!is_negated)),
-            Expr::IsNull { arg, negated, row: false } => {
-                test(arg, if *negated == is_negated { NULL } else { NOT_NULL }, Datum::Null)
-            }
+            Expr::Not(term) => self.translate_condition(term, !is_negated, depth + 1),
+            Expr::Var(_) => test(expr, OUTCOME_EQUAL, Datum::Bool(!is_negated)),
+            Expr::IsNull { arg, negated, row: false } => test(
+                arg,
+                if *negated == is_negated { OUTCOME_NULL } else { ANY_NON_NULL_ORDERING },
+                Datum::Null,
+            ),
             Expr::Call(call) => {
-                let (operands, passing) = self.operator(call, is_negated)?;
+                let (operands, passing) = self.classify_comparison(call, is_negated)?;
                 let [left, right] = call.args.as_slice() else { return None };
-                let mirrored = passing & EQUAL | (passing & LESS) << 2 | (passing & GREATER) >> 2;
-                Some(match (self.column(left), self.column(right)) {
-                    (Some(column), None) => comparison(column, operands, passing, self.value(right)?),
-                    (None, Some(column)) => comparison(column, operands, mirrored, self.value(left)?),
-                    (Some(_), Some(_)) => UNTESTED,
+                let mirrored = passing & OUTCOME_EQUAL
+                    | (passing & OUTCOME_LESS) << 2
+                    | (passing & OUTCOME_GREATER) >> 2;
+                Some(match (self.as_column(left), self.as_column(right)) {
+                    (Some(column), None) => {
+                        make_comparison(column, operands, passing, self.as_constant(right)?)
+                    }
+                    (None, Some(column)) => {
+                        make_comparison(column, operands, mirrored, self.as_constant(left)?)
+                    }
+                    (Some(_), Some(_)) => ALWAYS_TRUE,
                     (None, None) => return None,
                 })
             }
             Expr::ScalarArrayOp { call, any } => {
                 let ((operands, passing), column) =
-                    (self.operator(call, is_negated)?, self.column(call.args.first()?)?);
-                let term = |value| comparison(column, operands, passing, value);
-                Some(match self.value(call.args.get(1)?)? {
+                    (self.classify_comparison(call, is_negated)?, self.as_column(call.args.first()?)?);
+                let term = |value| make_comparison(column, operands, passing, value);
+                Some(match self.as_constant(call.args.get(1)?)? {
                     Datum::Array(array) if array.elems.len() <= MAX_TESTS => {
                         join(!any, array.elems.iter().map(term).collect())
                     }
-                    _ => UNTESTED,
+                    _ => ALWAYS_TRUE,
                 })
             }
             _ => None,
         }
     }
 
-    fn column(&self, expr: &Expr) -> Option<u16> {
+    fn as_column(&self, expr: &Expr) -> Option<u16> {
         match strip_relabels(expr) {
-            Expr::Var(var) if var.rt == self.range && var.levels_up == 0 => u16::try_from(var.attno - 1).ok(),
+            Expr::Var(var) if var.rt == self.range_index && var.levels_up == 0 => {
+                u16::try_from(var.attno - 1).ok()
+            }
             _ => None,
         }
     }
 
-    fn value<'e>(&'e self, expr: &'e Expr) -> Option<&'e Datum> {
+    fn as_constant<'e>(&'e self, expr: &'e Expr) -> Option<&'e Datum> {
         match strip_relabels(expr) {
             Expr::Const { value, .. } => Some(value),
             Expr::Param { number, .. } => {
-                self.frame.get((*self.plan.params.get(number.checked_sub(1)?)?)?.index())
+                self.frame.get((*self.plan.param_slots.get(number.checked_sub(1)?)?)?.index())
             }
             _ => None,
         }
@@ -183,7 +206,7 @@ impl PushdownTranslator<'_> {
 
     /// Recognises a built-in comparison operator. Returns the kind of its operands, and a bit mask of the orderings
     /// (less, equal, greater) for which it is true or, with `is_negated`, false.
-    fn operator(&self, call: &Call, is_negated: bool) -> Option<(OperandKind, u8)> {
+    fn classify_comparison(&self, call: &Call, is_negated: bool) -> Option<(OperandKind, u8)> {
         use Comparison::{Eq, Ge, Gt, Le, Lt, Ne};
         let (operands, comparison) = match call.proc_oid as usize {
             bpchar @ 1048..=1053 => (OperandKind::BlankPadded, [Eq, Lt, Le, Gt, Ge, Ne][bpchar - 1048]),
@@ -200,39 +223,51 @@ impl PushdownTranslator<'_> {
                 _ => return None,
             },
         };
-        let collator =
-            if matches!(comparison, Eq | Ne) { collation::for_equality } else { collation::for_order };
+        let collator = if matches!(comparison, Eq | Ne) {
+            collation::equality_collator
+        } else {
+            collation::ordering_collator
+        };
         if matches!(operands, OperandKind::Text | OperandKind::BlankPadded)
             && collator(self.env, call.input_collation).ok()?.is_some()
         {
             return None;
         }
         let passing = match comparison {
-            Eq => EQUAL,
-            Ne => LESS | GREATER,
-            Lt => LESS,
-            Le => LESS | EQUAL,
-            Gt => GREATER,
-            Ge => GREATER | EQUAL,
+            Eq => OUTCOME_EQUAL,
+            Ne => OUTCOME_LESS | OUTCOME_GREATER,
+            Lt => OUTCOME_LESS,
+            Le => OUTCOME_LESS | OUTCOME_EQUAL,
+            Gt => OUTCOME_GREATER,
+            Ge => OUTCOME_GREATER | OUTCOME_EQUAL,
         };
-        Some((operands, if is_negated { passing ^ NOT_NULL } else { passing }))
+        Some((operands, if is_negated { passing ^ ANY_NON_NULL_ORDERING } else { passing }))
     }
 }
 
-fn comparison(column: u16, operands: OperandKind, passing: u8, value: &Datum) -> Condition {
+fn make_comparison(column: u16, operands: OperandKind, accepted_orderings: u8, value: &Datum) -> Condition {
     let (passing, value) = match (operands, value) {
         (_, Datum::Null)
         | (OperandKind::DateAndTimestamp, Datum::Date(_) | Datum::Timestamp(i64::MIN | i64::MAX)) => {
-            return UNTESTED;
+            return ALWAYS_TRUE;
         }
         (OperandKind::DateAndTimestamp, Datum::Timestamp(us)) => {
             // For a timestamp after midnight, the date of the same day compares as less.
-            let passing = if us % DAY_US == 0 { passing } else { passing & !EQUAL | (passing & LESS) << 1 };
+            let passing = if us % DAY_US == 0 {
+                accepted_orderings
+            } else {
+                accepted_orderings & !OUTCOME_EQUAL | (accepted_orderings & OUTCOME_LESS) << 1
+            };
             (passing, Datum::Date(us.div_euclid(DAY_US) as i32))
         }
-        _ => (passing, value.clone()),
+        _ => (accepted_orderings, value.clone()),
     };
-    Condition::Compare { column, passing, value, is_padded: operands == OperandKind::BlankPadded }
+    Condition::Compare {
+        column,
+        accepted_orderings: passing,
+        value,
+        ignores_trailing_spaces: operands == OperandKind::BlankPadded,
+    }
 }
 
 /// Strips COLLATE clauses and binary-compatible casts between string types from an expression. Other casts are kept,

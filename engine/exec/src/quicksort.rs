@@ -8,9 +8,9 @@ use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
 /// Runs shorter than this are sorted by insertion.
-const INSERTION_MAX: usize = 7;
+const INSERTION_SORT_THRESHOLD: usize = 7;
 /// The slice length above which the pivot is the median of three medians.
-const NINTHER_MIN: usize = 40;
+const MEDIAN_OF_NINE_THRESHOLD: usize = 40;
 
 /// Sorts in place.
 ///
@@ -20,7 +20,7 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
     let mut items = items;
     loop {
         let len = items.len();
-        if len < INSERTION_MAX {
+        if len < INSERTION_SORT_THRESHOLD {
             return insertion_sort(items, compare);
         }
         check_for_interrupts(len)?;
@@ -57,8 +57,8 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
 /// Checks for interrupts if the number of items is large, since the comparison function might not.
 #[inline]
 pub(crate) fn check_for_interrupts(items: usize) -> PgResult<()> {
-    const MANY_ITEMS: usize = 4096;
-    if items < MANY_ITEMS { Ok(()) } else { redoubt_functions::interrupts::check() }
+    const MIN_ITEMS_FOR_INTERRUPT_CHECK: usize = 4096;
+    if items < MIN_ITEMS_FOR_INTERRUPT_CHECK { Ok(()) } else { redoubt_functions::interrupts::check() }
 }
 
 fn insertion_sort<T>(
@@ -87,11 +87,11 @@ fn is_sorted<T>(items: &[T], compare: &mut impl FnMut(&T, &T) -> PgResult<Orderi
 fn choose_pivot<T>(items: &[T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<usize> {
     let len = items.len();
     let middle = len / 2;
-    if len <= INSERTION_MAX {
+    if len <= INSERTION_SORT_THRESHOLD {
         return Ok(middle);
     }
     let (mut low, mut mid, mut high) = (0, middle, len - 1);
-    if len > NINTHER_MIN {
+    if len > MEDIAN_OF_NINE_THRESHOLD {
         let step = len / 8;
         low = median(items, low, low + step, low + 2 * step, compare)?;
         mid = median(items, mid - step, mid, mid + step, compare)?;

@@ -14,7 +14,7 @@ use crate::node::{Node, PlanState, build};
 use crate::subplan::SubPlanState;
 use crate::table::load_row_version;
 use redoubt_access::{FetchBuf, Tid};
-use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::modify::{MarkedRow, Recheck, SourceMark};
@@ -24,21 +24,21 @@ use std::sync::Arc;
 
 /// The single row that a FROM item returns during an EvalPlanQual recheck. An item that was null-extended by an outer
 /// join has none.
-pub(crate) struct Candidate {
+pub(crate) struct RecheckRow {
     /// The range table index of the FROM item.
-    item: usize,
+    range_index: usize,
     /// The table that contains the row, or 0 if the item is not a table.
     table: Oid,
-    row: CandidateRow,
+    row: RecheckRowData,
 }
 
-enum CandidateRow {
+enum RecheckRowData {
     Version(Tid, Vec<u8>),
     Values(Vec<(Slot, Datum)>),
 }
 
 /// The rows that the FROM items return during a recheck.
-pub(crate) type Candidates = Arc<[Candidate]>;
+pub(crate) type RecheckRows = Arc<[RecheckRow]>;
 
 /// The saved states of subqueries and WITH queries, with their indices.
 struct SavedStates {
@@ -46,10 +46,10 @@ struct SavedStates {
     ctes: Vec<(usize, Option<Box<CteState>>)>,
 }
 
-impl Candidate {
+impl RecheckRow {
     /// Creates the row that a FROM item returns during a recheck, from a version of a table's row.
-    pub(crate) fn from_version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
-        Candidate { item, table, row: CandidateRow::Version(tid, row.bytes().to_vec()) }
+    pub(crate) fn from_version(range_index: usize, table: Oid, tid: Tid, row: &FetchBuf) -> RecheckRow {
+        RecheckRow { range_index, table, row: RecheckRowData::Version(tid, row.bytes().to_vec()) }
     }
 }
 
@@ -64,21 +64,21 @@ impl<'a> Exec<'a> {
         &mut self,
         input: NodeId,
         recheck: &Recheck,
-        newer: Vec<Candidate>,
+        newer: Vec<RecheckRow>,
         original: &mut Option<Vec<Datum>>,
     ) -> PgResult<bool> {
         let mut candidates = newer;
         for mark in &recheck.marks {
-            if candidates.iter().all(|candidate| candidate.item != mark.range) {
-                candidates.extend(self.marked_row(mark)?);
+            if candidates.iter().all(|candidate| candidate.range_index != mark.range) {
+                candidates.extend(self.row_for_source_mark(mark)?);
             }
         }
         // Save the slots, since the input's own node states are in the middle of their scans.
-        let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
-        let outer = (self.candidates.replace(candidates.into()), self.instrumentation.take());
-        let kept = self.take_dependent_states(&recheck.written);
-        let found = self.join_candidates(input, recheck);
-        (self.candidates, self.instrumentation) = outer;
+        let saved = Vec::from_iter(recheck.written_slots.iter().map(|slot| (slot, self.get(slot).clone())));
+        let outer = (self.recheck_rows.replace(candidates.into()), self.instrumentation.take());
+        let kept = self.take_dependent_states(&recheck.written_slots);
+        let found = self.recheck_rows_still_join(input, recheck);
+        (self.recheck_rows, self.instrumentation) = outer;
         self.restore_states(kept);
         let row = found?.then(|| self.save_live_slots(input));
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
@@ -90,21 +90,21 @@ impl<'a> Exec<'a> {
 
     /// Whether the rows being rechecked still join to form a row of `input`. If the row that a UNION ALL originally
     /// contributed no longer joins, the union's other rows are tried.
-    fn join_candidates(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
+    fn recheck_rows_still_join(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
         let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
         let mut searched = Vec::new();
         // One union's new row may not join the marked row of the next.
         loop {
             let known = searched.len();
-            for mark in recheck.marks.iter().filter(|mark| mark.is_searchable) {
-                if (!found || self.get(mark.table).is_null()) && !searched.contains(&mark.range) {
+            for mark in recheck.marks.iter().filter(|mark| mark.may_search_other_rows) {
+                if (!found || self.get(mark.tableoid_slot).is_null()) && !searched.contains(&mark.range) {
                     searched.push(mark.range);
                 }
             }
             if searched.len() == known {
                 return Ok(found);
             }
-            let earlier = self.take_dependent_states(&recheck.written);
+            let earlier = self.take_dependent_states(&recheck.written_slots);
             let outcome = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
             // Keep the state of any WITH query that ran in an earlier iteration, so that it is known to have run.
             for (at, state) in earlier.ctes {
@@ -123,9 +123,9 @@ impl<'a> Exec<'a> {
         (tid, version): (Tid, &FetchBuf),
     ) -> PgResult<()> {
         let scan = recheck
-            .scan_of(self.plan, input, range)
+            .find_marked_scan(self.plan, input, range)
             .ok_or_else(|| PgError::internal("a row without a scan"))?;
-        let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
+        let saved = Vec::from_iter(recheck.written_slots.iter().map(|slot| (slot, self.get(slot).clone())));
         load_row_version(self, scan, tid, version.bytes())?;
         let row = self.save_live_slots(input);
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
@@ -137,7 +137,7 @@ impl<'a> Exec<'a> {
     /// results for the row from before the recheck.
     fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedStates {
         let plan = self.plan;
-        let depends = |root: NodeId| plan.nodes[root.index()].external.intersects(slots);
+        let depends = |root: NodeId| plan.nodes[root.index()].external_slots.intersects(slots);
         let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
         let ctes =
             (0..plan.ctes.len()).filter(|at| plan.ctes[*at].as_ref().is_some_and(|cte| depends(cte.root)));
@@ -147,58 +147,60 @@ impl<'a> Exec<'a> {
         }
     }
 
-    fn restore_states(&mut self, kept: SavedStates) {
-        kept.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
-        for (at, state) in kept.ctes {
+    fn restore_states(&mut self, saved: SavedStates) {
+        saved.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
+        for (at, state) in saved.ctes {
             // A WITH query that ran during the recheck has had its slots overwritten, so it must restart.
             self.ctes[at] = state.filter(|_| self.ctes[at].is_none());
         }
     }
 
     /// Returns the row that a FROM item contributed to the current row.
-    fn marked_row(&self, mark: &SourceMark) -> PgResult<Option<Candidate>> {
-        let &Datum::Oid(table) = self.get(mark.table) else { return Ok(None) };
+    fn row_for_source_mark(&self, mark: &SourceMark) -> PgResult<Option<RecheckRow>> {
+        let &Datum::Oid(table) = self.get(mark.tableoid_slot) else { return Ok(None) };
         match &mark.row {
             MarkedRow::Values(slots) => {
                 let values = slots.iter().map(|slot| (*slot, self.get(*slot).clone())).collect();
-                Ok(Some(Candidate { item: mark.range, table, row: CandidateRow::Values(values) }))
+                Ok(Some(RecheckRow { range_index: mark.range, table, row: RecheckRowData::Values(values) }))
             }
             MarkedRow::Ctid(ctid) => {
                 let Datum::Tid(place) = self.get(*ctid) else { return Ok(None) };
                 let (tid, mut row) = (Tid::new(place.block, place.slot), FetchBuf::default());
-                if !self.ctx.storage.relations.open(table)?.heap.fetch_any(tid, &mut row)? {
+                if !self.ctx.storage.relations.open(table)?.heap.fetch_ignoring_visibility(tid, &mut row)? {
                     return Err(PgError::internal(format!("the joined row {tid} of table {table} has gone")));
                 }
-                Ok(Some(Candidate::from_version(mark.range, table, tid, &row)))
+                Ok(Some(RecheckRow::from_version(mark.range, table, tid, &row)))
             }
         }
     }
 
     /// Loads the row being rechecked for the FROM item `range` into the slots, as the scan node `id` would. Returns
     /// false if that scan would not find the row.
-    fn load_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
-        let (plan, candidates) = (self.plan, self.candidates.clone().expect("a row is being checked again"));
+    fn load_recheck_row(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
+        let (plan, candidates) =
+            (self.plan, self.recheck_rows.clone().expect("a row is being checked again"));
         let item = plan.ranges[range].parent.unwrap_or(range);
         let table = if let RangeKind::Relation { relid, .. } = plan.ranges[range].kind { relid } else { 0 };
-        let Some(candidate) = candidates.iter().find(|own| (own.item, own.table) == (item, table)) else {
+        let Some(candidate) = candidates.iter().find(|own| (own.range_index, own.table) == (item, table))
+        else {
             return Ok(false);
         };
         match &candidate.row {
-            CandidateRow::Values(values) => {
+            RecheckRowData::Values(values) => {
                 values.iter().for_each(|(slot, value)| self.set(*slot, value.clone()))
             }
-            CandidateRow::Version(tid, bytes) => load_row_version(self, id, *tid, bytes)?,
+            RecheckRowData::Version(tid, bytes) => load_row_version(self, id, *tid, bytes)?,
         }
         // The scan's own search conditions are not part of the filter, so check them here.
         match (&plan.nodes[id.index()].kind, &candidate.row) {
             (NodeKind::IndexScan(node), _) => self.run(&node.recheck.program),
             (NodeKind::BitmapHeapScan(node), _) => self.run(&node.recheck.program),
             (NodeKind::ForeignScan(node), _) => {
-                let recheck = node.remote.as_ref().and_then(|query| query.recheck.as_ref());
+                let recheck = node.remote_query.as_ref().and_then(|query| query.recheck.as_ref());
                 recheck.map_or(Ok(true), |filter| self.run(&filter.program))
             }
-            (NodeKind::TidScan(node), CandidateRow::Version(tid, _))
-                if node.exprs.iter().all(|expr| expr.current_of().is_none()) =>
+            (NodeKind::TidScan(node), RecheckRowData::Version(tid, _))
+                if node.exprs.iter().all(|expr| expr.as_current_of_call().is_none()) =>
             {
                 crate::nodes::tid_scan::includes_tid(self, node, *tid)
             }
@@ -208,48 +210,49 @@ impl<'a> Exec<'a> {
 
     /// Copies a subtree's live slots, to be restored by [`Exec::restore_live_slots`].
     pub(crate) fn save_live_slots(&self, child: NodeId) -> Vec<Datum> {
-        self.plan.nodes[child.index()].live.iter().map(|slot| self.get(*slot).clone()).collect()
+        self.plan.nodes[child.index()].live_slots.iter().map(|slot| self.get(*slot).clone()).collect()
     }
 
     /// Writes saved values back to a subtree's live slots.
     pub(crate) fn restore_live_slots(&mut self, child: NodeId, values: Vec<Datum>) {
-        for (slot, value) in self.plan.nodes[child.index()].live.iter().zip(values) {
+        for (slot, value) in self.plan.nodes[child.index()].live_slots.iter().zip(values) {
             self.frame[slot.index()] = value;
         }
     }
 }
 
 /// A node that replaces a scan during an EvalPlanQual recheck, and returns only the row being rechecked.
-pub(crate) struct CandidateScan {
+pub(crate) struct RecheckRowScan {
     id: NodeId,
     range: usize,
     is_done: bool,
     /// The real scan, if the FROM item is a LATERAL union. Such a union reads the columns of other items, so it may no
     /// longer produce the row that it originally contributed.
-    lateral: Option<Box<dyn Node>>,
+    lateral_scan: Option<Box<dyn Node>>,
 }
 
-impl CandidateScan {
+impl RecheckRowScan {
     pub(crate) fn new(plan: &Plan, id: NodeId, range: usize, recheck: &Recheck) -> Self {
-        let is_lateral = recheck.marks.iter().any(|mark| mark.range == range && mark.is_searchable)
-            && plan.nodes[id.index()].external.intersects(&recheck.written);
-        CandidateScan { id, range, is_done: false, lateral: is_lateral.then(|| build(plan, id)) }
+        let is_lateral = recheck.marks.iter().any(|mark| mark.range == range && mark.may_search_other_rows)
+            && plan.nodes[id.index()].external_slots.intersects(&recheck.written_slots);
+        RecheckRowScan { id, range, is_done: false, lateral_scan: is_lateral.then(|| build(plan, id)) }
     }
 }
 
-impl Node for CandidateScan {
+impl Node for RecheckRowScan {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if std::mem::replace(&mut self.is_done, true) || !x.load_candidate(self.id, self.range)? {
+        if std::mem::replace(&mut self.is_done, true) || !x.load_recheck_row(self.id, self.range)? {
             return Ok(false);
         }
-        let Some(union) = &mut self.lateral else { return Ok(true) };
-        let marked =
-            Vec::from_iter(x.plan.ranges[self.range].columns.iter().zip(1..).filter_map(|(ty, attno)| {
+        let Some(union) = &mut self.lateral_scan else { return Ok(true) };
+        let marked = Vec::from_iter(x.plan.ranges[self.range].column_types.iter().zip(1..).filter_map(
+            |(ty, attno)| {
                 let slot = *x.plan.column_slots.get(&(self.range, attno))?;
                 Some((ty.type_oid, slot, x.get(slot).clone()))
-            }));
+            },
+        ));
         while union.next(x)? {
-            if marked.iter().all(|(type_oid, slot, value)| same_datum(*type_oid, x.get(*slot), value)) {
+            if marked.iter().all(|(type_oid, slot, value)| datums_identical(*type_oid, x.get(*slot), value)) {
                 return Ok(true);
             }
         }
@@ -258,6 +261,6 @@ impl Node for CandidateScan {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.is_done = false;
-        self.lateral.iter_mut().try_for_each(|union| union.rescan(x, changed))
+        self.lateral_scan.iter_mut().try_for_each(|union| union.rescan(x, changed))
     }
 }

@@ -13,7 +13,7 @@ mod row_events;
 pub use deferred::DeferredEvents;
 pub(crate) use index_check::{exclusion_violation, unique_violation};
 pub(crate) use queue::EventQueue;
-pub(crate) use row_events::{RowChangeKind, row_changed, row_moved};
+pub(crate) use row_events::{RowChangeKind, record_row_change, record_row_move};
 
 use crate::context::ExecContext;
 use crate::exec::Exec;
@@ -38,15 +38,15 @@ pub(crate) enum EventSource {
 #[derive(Clone)]
 pub struct RowEvent {
     /// The constraints and triggers of the changed table.
-    pub(crate) rules: Arc<TableWriteInfo>,
+    pub(crate) write_info: Arc<TableWriteInfo>,
     pub(crate) source: EventSource,
     /// The user who made the change.
     pub(crate) user: Oid,
     pub(crate) tids: RowTids,
     /// The old values, if they are needed.
-    pub(crate) old: Option<Vec<Datum>>,
+    pub(crate) old_values: Option<Vec<Datum>>,
     /// The new values, unless the row was deleted.
-    pub(crate) new: Option<Vec<Datum>>,
+    pub(crate) new_values: Option<Vec<Datum>>,
 }
 
 impl RowEvent {
@@ -55,21 +55,23 @@ impl RowEvent {
     /// # Errors
     /// A constraint violation, or any error from a trigger function.
     pub fn fire(mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        let Some(rules) = ctx.storage.relations.table_rules(self.rules.relid)? else { return Ok(()) };
-        self.rules = rules;
+        let Some(rules) = ctx.storage.relations.table_write_info(self.write_info.relid)? else {
+            return Ok(());
+        };
+        self.write_info = rules;
         let mut firing = EventProcessor { ctx, events: EventQueue::default(), trigger_tables: Vec::new() };
         firing.fire_and_read_ahead(&self, None)?;
         firing.finish()
     }
 
     /// Returns the other table that a foreign key event reads or changes, and the lock mode for it.
-    fn other_table(&self) -> Option<(&Arc<Relation>, LockMode)> {
+    fn foreign_key_other_table(&self) -> Option<(&Arc<Relation>, LockMode)> {
         let EventSource::Trigger(trigger) = self.source else { return None };
-        let key = foreign_key_for_trigger(&self.rules, find_trigger(&self.rules, trigger)?)?;
-        if self.old.is_none() {
+        let key = foreign_key_for_trigger(&self.write_info, find_trigger(&self.write_info, trigger)?)?;
+        if self.old_values.is_none() {
             return Some((&key.referenced_definition, LockMode::RowShare));
         }
-        let mode = match if self.new.is_some() { key.on_update } else { key.on_delete } {
+        let mode = match if self.new_values.is_some() { key.on_update } else { key.on_delete } {
             ForeignAction::NoAction | ForeignAction::Restrict => LockMode::RowShare,
             _ => LockMode::RowExclusive,
         };
@@ -93,8 +95,11 @@ impl EventProcessor<'_> {
             self.fire_after_statement(position)?;
             let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;
-            let due =
-                storage.relations.deferred_events().borrow_mut().queue_if_deferred(&storage.work, event)?;
+            let due = storage
+                .relations
+                .deferred_events()
+                .borrow_mut()
+                .queue_if_deferred(&storage.work_limits, event)?;
             if let Some(event) = due {
                 self.fire_and_read_ahead(&event, Some(position))?;
             }
@@ -113,14 +118,16 @@ impl EventProcessor<'_> {
         // The event must see the effects of the statement and of earlier events.
         txn.advance_command()?;
         let is_unchanged = event
-            .other_table()
+            .foreign_key_other_table()
             .map_or(Ok(true), |(table, mode)| relations.lock_and_check_unchanged(table, mode))?;
         if is_unchanged && !relations.has_stale_catalogs() {
-            return self.handle(event, &event.rules);
+            return self.dispatch_event(event, &event.write_info);
         }
         relations.with_snapshot(txn.statement_snapshot()?, &mut |ctx| {
-            let Some(rules) = ctx.storage.relations.table_rules(event.rules.relid)? else { return Ok(()) };
-            if let (EventSource::Trigger(oid), Some(_)) = (event.source, event.other_table())
+            let Some(rules) = ctx.storage.relations.table_write_info(event.write_info.relid)? else {
+                return Ok(());
+            };
+            if let (EventSource::Trigger(oid), Some(_)) = (event.source, event.foreign_key_other_table())
                 && find_trigger(&rules, oid).is_none()
             {
                 let message = format!(
@@ -134,25 +141,25 @@ impl EventProcessor<'_> {
                 events: std::mem::take(&mut self.events),
                 trigger_tables: std::mem::take(&mut self.trigger_tables),
             };
-            current.handle(event, &rules)?;
+            current.dispatch_event(event, &rules)?;
             (self.events, self.trigger_tables) = (current.events, current.trigger_tables);
             Ok(())
         })
     }
 
     /// Dispatches an event to its check, action or trigger. Does nothing if its trigger or index has been dropped.
-    fn handle(&mut self, event: &RowEvent, rules: &TableWriteInfo) -> PgResult<()> {
-        let (old, new) = (event.old.as_deref(), event.new.as_deref());
+    fn dispatch_event(&mut self, event: &RowEvent, rules: &TableWriteInfo) -> PgResult<()> {
+        let (old, new) = (event.old_values.as_deref(), event.new_values.as_deref());
         let trigger = match event.source {
             EventSource::Index(index) => {
-                return self.check_index(rules, index, event.tids.new, new.unwrap_or_default());
+                return self.recheck_index_constraint(rules, index, event.tids.new, new.unwrap_or_default());
             }
             EventSource::Trigger(oid) => find_trigger(rules, oid),
         };
         let Some(trigger) = trigger else { return Ok(()) };
         match (foreign_key_for_trigger(rules, trigger), old) {
             (None, _) => self.fire_after_row(trigger, old, new, event.tids, event.user),
-            (Some(key), None) => self.check_referencing(key, event.tids.new, new.unwrap_or_default()),
+            (Some(key), None) => self.check_referencing_row(key, event.tids.new, new.unwrap_or_default()),
             (Some(key), Some(old)) => self.apply_referential_action(key, old, new),
         }
     }
@@ -167,7 +174,7 @@ fn foreign_key_for_trigger<'r>(
     rules: &'r TableWriteInfo,
     trigger: &PgTrigger,
 ) -> Option<&'r Arc<ForeignKey>> {
-    if trigger.checks_foreign_key() {
+    if trigger.is_foreign_key_check() {
         return rules.foreign_keys.iter().find(|key| key.oid == trigger.tgconstraint);
     }
     let at = rules.referenced_by.binary_search_by_key(&trigger.tgconstraint, |key| key.oid).ok()?;
@@ -176,7 +183,7 @@ fn foreign_key_for_trigger<'r>(
 
 impl Exec<'_> {
     pub(crate) fn queue_event(&mut self, event: RowEvent) -> PgResult<()> {
-        self.events.push(&self.ctx.storage.work, event)
+        self.events.push(&self.ctx.storage.work_limits, event)
     }
 
     /// Processes the statement's events, or defers them to the end of the transaction, and fires its AFTER STATEMENT
@@ -185,7 +192,7 @@ impl Exec<'_> {
     /// # Errors
     /// Constraint violations, and any error from actions and triggers.
     pub(crate) fn run_events(&mut self) -> PgResult<()> {
-        if self.events.end() == 0 && self.trigger_tables.is_empty() {
+        if self.events.end_position() == 0 && self.trigger_tables.is_empty() {
             return Ok(());
         }
         let mut firing = EventProcessor {

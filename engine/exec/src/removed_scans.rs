@@ -12,17 +12,21 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Only transient errors from evaluating the values that partition keys are compared with.
-pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) -> PgResult<Vec<bool>> {
+pub fn initially_pruned_scans(
+    plan: &Arc<Plan>,
+    params: &[Datum],
+    ctx: &ExecContext<'_>,
+) -> PgResult<Vec<bool>> {
     // DataFusion reads all partitions.
     let offloads = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Offload { .. }));
-    let is_offloaded = plan.subtrees(offloads.flat_map(|node| children(&node.kind)).collect());
+    let is_offloaded = plan.mark_subtree_nodes(offloads.flat_map(|node| children(&node.kind)).collect());
     let mut x = Exec::resume(plan, ctx, Execution::new(plan.clone(), params).into_runtime());
     let mut removed = Vec::new();
     for (node, _) in plan.nodes.iter().zip(is_offloaded).filter(|(_, is_offloaded)| !is_offloaded) {
         if let NodeKind::Append { children, pruning: Some(pruning), .. }
         | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) = &node.kind
         {
-            let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env);
+            let kept = pruning.select_children_at_start(|operand| x.eval_value(operand).cloned(), ctx.env);
             // A condition higher in the plan may prevent a failing operand from ever being evaluated.
             let Ok(kept) = propagate_transient(kept)? else { continue };
             removed.extend(
@@ -30,5 +34,5 @@ pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) 
             );
         }
     }
-    Ok(plan.subtrees(removed))
+    Ok(plan.mark_subtree_nodes(removed))
 }

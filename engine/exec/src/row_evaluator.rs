@@ -20,7 +20,11 @@ pub struct RowEvaluator {
 impl RowEvaluator {
     /// Creates an evaluator for a program.
     pub fn new(program: RowProgram) -> Self {
-        RowEvaluator { frame: program.plan.frame.clone(), array_caches: array_caches(&program.plan), program }
+        RowEvaluator {
+            frame: program.plan.frame.clone(),
+            array_caches: new_array_caches(&program.plan),
+            program,
+        }
     }
 
     /// Evaluates all expressions over a row. `values` has one value per attribute.
@@ -29,8 +33,11 @@ impl RowEvaluator {
     /// Returns any error from the expressions.
     pub fn evaluate(&mut self, ctx: &ExecContext<'_>, values: &[Datum]) -> PgResult<()> {
         let RowEvaluator { program, frame, array_caches } = self;
-        assert_eq!(values.len(), program.columns, "a row has a value for each column");
-        frame[program.row.index()..].iter_mut().zip(values).for_each(|(slot, value)| slot.set_copy(value));
+        assert_eq!(values.len(), program.column_count, "a row has a value for each column");
+        frame[program.first_row_slot.index()..]
+            .iter_mut()
+            .zip(values)
+            .for_each(|(slot, value)| slot.set_copy(value));
         StandaloneInterpreter { plan: &program.plan, env: ctx.env, frame, array_caches }
             .run_steps(&program.program.steps, 0)
             .map(drop)
@@ -43,27 +50,27 @@ impl RowEvaluator {
 
     /// Returns the value of the compiled expression with index `at`.
     pub fn output(&self, at: usize) -> &Datum {
-        &self.frame[self.program.outputs[at].index()]
+        &self.frame[self.program.output_slots[at].index()]
     }
 }
 
 /// A [`RowProgram`] of one expression, relocated so that it runs in a frame that it shares with others. It reads its
 /// first columns in place, for example from a routine's variables, and uses its own region of the frame for all other
 /// slots.
-pub struct LinkedProgram {
+pub struct SharedFrameProgram {
     source: Arc<RowProgram>,
     program: Program,
     array_caches: Vec<Option<ArrayCache>>,
-    region: Range<usize>,
+    frame_region: Range<usize>,
     /// The slots, in the program's own region of the frame, for the columns that are not read in place.
-    own_columns: Range<usize>,
+    copied_column_slots: Range<usize>,
     /// The slots to clear after each run. If they kept a second reference to a large value, the variable that owns the
     /// value would have to copy it before changing it.
     temporaries: Vec<usize>,
-    output: usize,
+    output_slot: usize,
 }
 
-impl LinkedProgram {
+impl SharedFrameProgram {
     /// Relocates a program into the shared `frame`. `columns` gives the slots in which its first columns already are.
     /// The frame region of the `replaced` program is reused if it is large enough.
     pub fn new(
@@ -73,29 +80,40 @@ impl LinkedProgram {
         replaced: Option<Self>,
     ) -> Self {
         let initial = &source.plan.frame;
-        let free = replaced.map_or(0..0, |replaced| replaced.region);
+        let free = replaced.map_or(0..0, |replaced| replaced.frame_region);
         frame[free.clone()].fill(Datum::Null);
-        let region =
+        let frame_region =
             if free.len() >= initial.len() { free } else { frame.len()..frame.len() + initial.len() };
-        frame.resize(frame.len().max(region.end), Datum::Null);
-        frame[region.start..][..initial.len()].clone_from_slice(initial);
+        frame.resize(frame.len().max(frame_region.end), Datum::Null);
+        frame[frame_region.start..][..initial.len()].clone_from_slice(initial);
 
-        let (row, output) = (source.row.index(), region.start + source.outputs[0].index());
-        let own_columns = region.start + row + columns.len()..region.start + row + source.columns;
-        let (mut program, mut temporaries) = (source.program.clone(), Vec::from_iter(own_columns.clone()));
+        let (row, output_slot) =
+            (source.first_row_slot.index(), frame_region.start + source.output_slots[0].index());
+        let copied_column_slots =
+            frame_region.start + row + columns.len()..frame_region.start + row + source.column_count;
+        let (mut program, mut temporaries) =
+            (source.program.clone(), Vec::from_iter(copied_column_slots.clone()));
         // Argument lists have their own slots, so they stay consecutive.
         program.visit_slots(&mut |slot, used| {
             let column = slot.index().checked_sub(row).and_then(|at| columns.get(at));
             assert!(column.is_none() || used == SlotUse::Read, "an expression does not write its columns");
-            *slot = Slot(column.copied().unwrap_or(region.start + slot.index()) as u32);
-            if used == SlotUse::Write && slot.index() != output {
+            *slot = Slot(column.copied().unwrap_or(frame_region.start + slot.index()) as u32);
+            if used == SlotUse::WriteAllocated && slot.index() != output_slot {
                 temporaries.push(slot.index());
             }
         });
         temporaries.sort_unstable();
         temporaries.dedup();
-        let arrays = array_caches(&source.plan);
-        LinkedProgram { source, program, array_caches: arrays, region, own_columns, temporaries, output }
+        let arrays = new_array_caches(&source.plan);
+        SharedFrameProgram {
+            source,
+            program,
+            array_caches: arrays,
+            frame_region,
+            copied_column_slots,
+            temporaries,
+            output_slot,
+        }
     }
 
     /// Returns the original program, from before it was relocated into the shared frame.
@@ -106,8 +124,8 @@ impl LinkedProgram {
     /// Returns the slots in which the caller must store, before each run, the columns that the program does not read in
     /// place.
     #[inline]
-    pub fn own_columns(&self) -> Range<usize> {
-        self.own_columns.clone()
+    pub fn copied_column_slots(&self) -> Range<usize> {
+        self.copied_column_slots.clone()
     }
 
     /// Evaluates the expression, and returns the index of its value in the frame.
@@ -118,13 +136,13 @@ impl LinkedProgram {
     pub fn run(&mut self, frame: &mut [Datum], env: &dyn Env) -> PgResult<usize> {
         let at = run_plain_steps(&self.program.steps, 0, frame);
         if at < self.program.steps.len() || !self.temporaries.is_empty() {
-            self.finish(at, frame, env)?;
+            self.run_remaining_steps(at, frame, env)?;
         }
-        Ok(self.output)
+        Ok(self.output_slot)
     }
 
     #[inline(never)]
-    fn finish(&mut self, at: usize, frame: &mut [Datum], env: &dyn Env) -> PgResult<()> {
+    fn run_remaining_steps(&mut self, at: usize, frame: &mut [Datum], env: &dyn Env) -> PgResult<()> {
         let mut interpreter = StandaloneInterpreter {
             plan: &self.source.plan,
             env,
@@ -155,11 +173,11 @@ impl<'a> Interpreter<'a> for StandaloneInterpreter<'a> {
         (self.frame, self.array_caches)
     }
 
-    fn subquery(&mut self, _: SubPlanId) -> PgResult<Datum> {
+    fn eval_subquery(&mut self, _: SubPlanId) -> PgResult<Datum> {
         Err(PgError::internal("an expression over a row has a subquery"))
     }
 }
 
-fn array_caches(plan: &Plan) -> Vec<Option<ArrayCache>> {
-    (0..plan.array_caches).map(|_| None).collect()
+fn new_array_caches(plan: &Plan) -> Vec<Option<ArrayCache>> {
+    (0..plan.array_cache_count).map(|_| None).collect()
 }

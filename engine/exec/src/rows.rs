@@ -10,26 +10,26 @@ pub(crate) struct RowStore {
     values: Vec<Datum>,
     width: usize,
     /// The number of rows. It is stored separately because rows may have no columns.
-    rows: usize,
+    row_count: usize,
 }
 
 impl RowStore {
     pub(crate) fn new(width: usize) -> Self {
-        RowStore { values: Vec::new(), width, rows: 0 }
+        RowStore { values: Vec::new(), width, row_count: 0 }
     }
 
     /// Appends the current values of these slots as a row.
     pub(crate) fn push(&mut self, x: &Exec<'_>, slots: &[Slot]) {
         assert_eq!(slots.len(), self.width);
         self.values.extend(slots.iter().map(|slot| x.frame[slot.index()].clone()));
-        self.rows += 1;
+        self.row_count += 1;
     }
 
     /// Appends a row.
     pub(crate) fn push_row(&mut self, row: impl IntoIterator<Item = Datum>) {
         self.values.extend(row);
-        self.rows += 1;
-        assert_eq!(self.values.len(), self.rows * self.width);
+        self.row_count += 1;
+        assert_eq!(self.values.len(), self.row_count * self.width);
     }
 
     /// Writes a row back into its slots.
@@ -53,6 +53,6 @@ impl RowStore {
 
     /// Returns the number of rows.
     pub(crate) fn len(&self) -> usize {
-        self.rows
+        self.row_count
     }
 }

@@ -7,17 +7,17 @@ use std::ops::Range;
 const MAX_RETAINED_BYTES: usize = 512;
 
 /// The text columns of the current result row that bypass the slots, as stored UTF-8 bytes.
-pub struct SentTexts {
+pub struct RawTextColumns {
     first_slot: usize,
     bytes: Vec<u8>,
     /// For each result column, its range in `bytes`, if it has one.
     ranges: Vec<Option<Range<u32>>>,
 }
 
-impl SentTexts {
+impl RawTextColumns {
     pub(crate) fn new(plan: &Plan) -> Self {
         let ranges = vec![None; plan.columns.len()];
-        Self { first_slot: plan.first_column.index(), bytes: Vec::new(), ranges }
+        Self { first_slot: plan.first_column_slot.index(), bytes: Vec::new(), ranges }
     }
 
     /// Returns the stored text of a result column (0-based), if it was copied here; the column's datum is then NULL.
@@ -29,7 +29,7 @@ impl SentTexts {
     }
 
     #[inline]
-    pub(crate) fn put(&mut self, slot: Slot, text: &[u8]) {
+    pub(crate) fn set_text(&mut self, slot: Slot, text: &[u8]) {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(text);
         self.ranges[slot.index() - self.first_slot] = Some(start..self.bytes.len() as u32);

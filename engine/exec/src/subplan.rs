@@ -9,8 +9,8 @@ use crate::spill::row_set::RowSet;
 use crate::spill::{Reservation, row_bytes};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum};
-use redoubt_plan::program::Value;
-use redoubt_plan::subplan::{Dependents, HashedKey, SubPlan, SubPlanId, SubPlanKind};
+use redoubt_plan::program::CompiledValue;
+use redoubt_plan::subplan::{DependentCaches, HashedKey, SubPlan, SubPlanId, SubPlanKind};
 use redoubt_plan::{Plan, Slot};
 use std::sync::Arc;
 
@@ -19,19 +19,19 @@ pub(crate) struct SubPlanState {
     root: PlanState,
     has_run: bool,
     /// The subquery's value, if it is cached.
-    value: Option<Datum>,
-    hashed: Option<HashedSubPlan>,
+    cached_value: Option<Datum>,
+    hashed_rows: Option<HashedSubPlan>,
     /// The outer values of the last evaluation and the result for them, if the subquery always gives the same result
     /// for the same values.
-    last: Option<(Vec<Datum>, Datum)>,
+    last_params_and_result: Option<(Vec<Datum>, Datum)>,
 }
 
 impl SubPlanState {
     /// Resets the state for another run.
     pub(crate) fn reset(&mut self, plan: &Plan) {
-        let SubPlanState { root, has_run, value, hashed, last } = self;
+        let SubPlanState { root, has_run, cached_value, hashed_rows, last_params_and_result } = self;
         root.reset(plan);
-        (*has_run, *value, *hashed, *last) = (false, None, None, None);
+        (*has_run, *cached_value, *hashed_rows, *last_params_and_result) = (false, None, None, None);
     }
 }
 
@@ -41,27 +41,27 @@ struct HashedSubPlan {
     rows: RowSet,
     /// The subquery's rows that contain a NULL. They never make the ANY test true, but may make it NULL instead of
     /// false.
-    with_nulls: RowStore,
+    rows_with_nulls: RowStore,
     /// The memory reserved for the rows with NULLs, which do not spill.
     reservation: Reservation,
 }
 
 impl<'a> Exec<'a> {
     /// Returns the value of a subquery for the current outer row.
-    pub(crate) fn subplan(&mut self, id: SubPlanId) -> PgResult<Datum> {
+    pub(crate) fn subplan_value(&mut self, id: SubPlanId) -> PgResult<Datum> {
         let plan = self.plan;
         let subplan = &plan.subplans[id.index()];
-        self.reset_dependents(&subplan.dependents)?;
+        self.reset_dependents(&subplan.dependent_caches)?;
         let mut state = self.subplans[id.index()].take().unwrap_or_else(|| {
             Box::new(SubPlanState {
                 root: PlanState::new(plan, subplan.root),
                 has_run: false,
-                value: None,
-                hashed: None,
-                last: None,
+                cached_value: None,
+                hashed_rows: None,
+                last_params_and_result: None,
             })
         });
-        let result = match &state.value {
+        let result = match &state.cached_value {
             Some(value) => Ok(value.clone()),
             None if subplan.is_repeatable && plan.read_only => {
                 self.evaluate_or_reuse_subplan(subplan, &mut state)
@@ -69,7 +69,7 @@ impl<'a> Exec<'a> {
             None => self.evaluate_subplan(subplan, &mut state),
         };
         if let (true, Ok(value)) = (subplan.caches_result, &result) {
-            state.value = Some(value.clone());
+            state.cached_value = Some(value.clone());
         }
         // A row that was computed ahead may fail without ending the execution, so discard the state after an error.
         self.subplans[id.index()] = result.is_ok().then_some(state);
@@ -78,10 +78,10 @@ impl<'a> Exec<'a> {
 
     /// Discards cached results, because slots that they depend on have new values.
     #[inline]
-    pub(crate) fn reset_dependents(&mut self, dependents: &Dependents) -> PgResult<()> {
+    pub(crate) fn reset_dependents(&mut self, dependents: &DependentCaches) -> PgResult<()> {
         for id in &dependents.subplans {
             if let Some(state) = &mut self.subplans[id.index()] {
-                (state.value, state.hashed) = (None, None);
+                (state.cached_value, state.hashed_rows) = (None, None);
             }
         }
         dependents.ctes.iter().try_for_each(|cte| self.restart_cte(*cte))
@@ -101,23 +101,25 @@ impl<'a> Exec<'a> {
             (Datum::Text(now), Datum::Text(last)) => now == last,
             _ => false,
         };
-        if let Some((outer, answer)) = &state.last
-            && subplan.external.iter().zip(outer).all(is_same)
+        if let Some((outer, answer)) = &state.last_params_and_result
+            && subplan.external_slots.iter().zip(outer).all(is_same)
         {
             return Ok(answer.clone());
         }
-        let outer = subplan.external.iter().map(|slot| self.get(slot).clone()).collect();
+        let outer = subplan.external_slots.iter().map(|slot| self.get(slot).clone()).collect();
         let answer = self.evaluate_subplan(subplan, state)?;
-        state.last = Some((outer, answer.clone()));
+        state.last_params_and_result = Some((outer, answer.clone()));
         Ok(answer)
     }
 
     fn evaluate_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {
-        if let SubPlanKind::HashedAny { left, keys, test, .. } = &subplan.kind {
-            self.run(left)?;
+        if let SubPlanKind::HashedAny { left_program, keys, test, .. } = &subplan.kind {
+            self.run(left_program)?;
             return self.probe_subplan(state, keys, test);
         }
-        if let SubPlanKind::Quantified { left, .. } | SubPlanKind::RowCompare { left, .. } = &subplan.kind {
+        if let SubPlanKind::Quantified { left_program: left, .. }
+        | SubPlanKind::RowCompare { left_program: left, .. } = &subplan.kind
+        {
             self.run(left)?;
         }
         self.restart_subplan(state)?;
@@ -135,12 +137,12 @@ impl<'a> Exec<'a> {
                 if !state.root.next(self)? {
                     return Ok(Datum::Null);
                 }
-                let value = self.value(test)?.clone();
+                let value = self.eval_value(test)?.clone();
                 self.check_no_more_rows(state)?;
                 Ok(value)
             }
             SubPlanKind::Array { element_type, multidim } => {
-                self.subplan_array(subplan, state, *element_type, *multidim)
+                self.collect_subplan_array(subplan, state, *element_type, *multidim)
             }
             SubPlanKind::Quantified { any, test, .. } => self.evaluate_quantified(state, *any, test),
             SubPlanKind::HashedAny { .. } => unreachable!("handled above"),
@@ -150,7 +152,7 @@ impl<'a> Exec<'a> {
     /// Restarts the subquery for the current outer row.
     fn restart_subplan(&mut self, state: &mut SubPlanState) -> PgResult<()> {
         if state.has_run {
-            let changed = &self.plan.nodes[state.root.id().index()].external;
+            let changed = &self.plan.nodes[state.root.id().index()].external_slots;
             state.root.rescan(self, changed)?;
         }
         state.has_run = true;
@@ -167,7 +169,7 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    fn subplan_array(
+    fn collect_subplan_array(
         &mut self,
         subplan: &'a SubPlan,
         state: &mut SubPlanState,
@@ -175,7 +177,7 @@ impl<'a> Exec<'a> {
         multidim: bool,
     ) -> PgResult<Datum> {
         let mut elements = Vec::new();
-        let mut held = self.ctx.storage.work.reserve();
+        let mut held = self.ctx.storage.work_limits.reserve();
         while state.root.next(self)? {
             let value = self.get(subplan.columns[0]);
             held.add(size_of::<Datum>() + value.payload_bytes())?;
@@ -191,32 +193,32 @@ impl<'a> Exec<'a> {
     fn evaluate_quantified(
         &mut self,
         state: &mut SubPlanState,
-        any: bool,
-        test: &'a Value,
+        is_any: bool,
+        test: &'a CompiledValue,
     ) -> PgResult<Datum> {
         let mut unknown = false;
         while state.root.next(self)? {
-            match self.value(test)? {
-                Datum::Bool(answer) if *answer == any => return Ok(Datum::Bool(any)),
+            match self.eval_value(test)? {
+                Datum::Bool(answer) if *answer == is_any => return Ok(Datum::Bool(is_any)),
                 Datum::Bool(_) => {}
                 _ => unknown = true,
             }
         }
-        Ok(if unknown { Datum::Null } else { Datum::Bool(!any) })
+        Ok(if unknown { Datum::Null } else { Datum::Bool(!is_any) })
     }
 
     fn probe_subplan(
         &mut self,
         state: &mut SubPlanState,
         keys: &'a [HashedKey],
-        test: &'a Value,
+        test: &'a CompiledValue,
     ) -> PgResult<Datum> {
-        if state.hashed.is_none() {
+        if state.hashed_rows.is_none() {
             self.restart_subplan(state)?;
-            state.hashed = Some(self.hash_subplan(state, keys)?);
+            state.hashed_rows = Some(self.hash_subplan(state, keys)?);
         }
-        let hashed = state.hashed.as_mut().expect("just made");
-        if hashed.rows.len() == 0 && hashed.with_nulls.len() == 0 {
+        let hashed = state.hashed_rows.as_mut().expect("just made");
+        if hashed.rows.len() == 0 && hashed.rows_with_nulls.len() == 0 {
             return Ok(Datum::Bool(false));
         }
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
@@ -242,12 +244,12 @@ impl<'a> Exec<'a> {
         &mut self,
         hashed: &mut HashedSubPlan,
         slots: &[Slot],
-        test: &'a Value,
-        all: bool,
+        test: &'a CompiledValue,
+        compare_all_rows: bool,
     ) -> PgResult<Datum> {
         let mut unknown = false;
-        let whole = if all { hashed.rows.len() } else { 0 };
-        for at in 0..whole + hashed.with_nulls.len() {
+        let whole = if compare_all_rows { hashed.rows.len() } else { 0 };
+        for at in 0..whole + hashed.rows_with_nulls.len() {
             self.ctx.check_for_interrupts()?;
             if at < whole {
                 slots
@@ -255,9 +257,9 @@ impl<'a> Exec<'a> {
                     .zip(hashed.rows.row(at)?)
                     .for_each(|(slot, value)| self.set(*slot, value.clone()));
             } else {
-                hashed.with_nulls.load(self, slots, at - whole);
+                hashed.rows_with_nulls.load(self, slots, at - whole);
             }
-            match self.value(test)? {
+            match self.eval_value(test)? {
                 value if is_true(value) => return Ok(Datum::Bool(true)),
                 Datum::Null => unknown = true,
                 _ => {}
@@ -272,17 +274,19 @@ impl<'a> Exec<'a> {
     fn hash_subplan(&mut self, state: &mut SubPlanState, keys: &'a [HashedKey]) -> PgResult<HashedSubPlan> {
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
         let mut hashed = HashedSubPlan {
-            rows: RowSet::new(&self.ctx.storage.work, slots.len()),
-            with_nulls: RowStore::new(slots.len()),
-            reservation: self.ctx.storage.work.reserve(),
+            rows: RowSet::new(&self.ctx.storage.work_limits, slots.len()),
+            rows_with_nulls: RowStore::new(slots.len()),
+            reservation: self.ctx.storage.work_limits.reserve(),
         };
         while state.root.next(self)? {
             if slots.iter().any(|slot| self.get(*slot).is_null()) {
-                if slots.len() == 1 && hashed.with_nulls.len() > 0 {
+                if slots.len() == 1 && hashed.rows_with_nulls.len() > 0 {
                     continue;
                 }
-                hashed.with_nulls.push(self, &slots);
-                hashed.reservation.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;
+                hashed.rows_with_nulls.push(self, &slots);
+                hashed
+                    .reservation
+                    .add(row_bytes(hashed.rows_with_nulls.row(hashed.rows_with_nulls.len() - 1)))?;
                 continue;
             }
             let hash =
@@ -290,7 +294,7 @@ impl<'a> Exec<'a> {
             let values = || slots.iter().map(|slot| self.get(*slot));
             // Skip duplicates, since each one would have to be probed past to insert the next.
             if !hashed.rows.contains(hash, |known| Ok(known.iter().zip(values()).all(is_identical)))? {
-                hashed.rows.insert(&self.ctx.storage.work, hash, values().cloned())?;
+                hashed.rows.insert(&self.ctx.storage.work_limits, hash, values().cloned())?;
             }
         }
         Ok(hashed)

@@ -3,17 +3,17 @@
 use crate::context::OpenTable;
 use crate::exec::Exec;
 use crate::lazy_detoast::read_column;
-use crate::sent_texts::SentTexts;
+use crate::sent_texts::RawTextColumns;
 use redoubt_access::{PartialTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, ReadAs, RecordValue, TidValue, TupleDesc};
+use redoubt_functions::{Datum, Oid, ReadConversion, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 use std::cell::Cell;
 use std::sync::Arc;
 
-const XMAX: i16 = -4;
+const XMAX_ATTNO: i16 = -4;
 
 /// A table's OID and the TID of a row in it.
 pub(crate) type TableRow = (Oid, Tid);
@@ -24,7 +24,7 @@ pub(crate) struct TableReader {
     /// The table's columns as of planning.
     pub desc: TupleDesc,
     /// The table OID and TID of the last row returned.
-    pub last: Cell<Option<TableRow>>,
+    pub last_row: Cell<Option<TableRow>>,
     /// The minimum number of stored columns that a row needs in order to use the `IS_PLAIN` fast path of [`deform`].
     /// [`usize::MAX`] if the fast path is not known to be usable.
     fast_path_min_natts: usize,
@@ -37,7 +37,12 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), fast_path_min_natts: usize::MAX })
+        Ok(TableReader {
+            table,
+            desc: desc.clone(),
+            last_row: Cell::new(None),
+            fast_path_min_natts: usize::MAX,
+        })
     }
 
     /// Opens the table of a scan, and enables the fast path if the scan's columns allow it.
@@ -45,7 +50,11 @@ impl TableReader {
         let mut reader = Self::open(x, scan.range)?;
         let mut attrs = scan.columns.iter().map(|(attno, _)| &reader.desc.attrs[*attno as usize - 1]);
         if attrs.all(|attr| {
-            !attr.dropped && matches!(attr.read_as, None | Some(ReadAs::Timestamp | ReadAs::TimestampTz))
+            !attr.dropped
+                && matches!(
+                    attr.conversion_on_read,
+                    None | Some(ReadConversion::Timestamp | ReadConversion::TimestampTz)
+                )
         }) {
             reader.fast_path_min_natts = scan.columns.last().map_or(0, |(attno, _)| *attno as usize);
         }
@@ -73,9 +82,9 @@ impl TableReader {
         tuple: PartialTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
-        self.last.set(Some((scan.relid, tid)));
+        self.last_row.set(Some((scan.relid, tid)));
         self.decode(scan, columns, tuple, x)?;
-        if scan.system.is_empty() && scan.whole_row.is_none() {
+        if scan.system_columns.is_empty() && scan.whole_row_slot.is_none() {
             return Ok(());
         }
         self.load_system_and_whole_row(scan, tid, tuple, &mut x.frame)
@@ -88,7 +97,7 @@ impl TableReader {
         tuple: Option<PartialTuple<'_>>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
-        let rest = scan.split.as_ref().map_or(&[][..], |split| &split.rest);
+        let rest = scan.split_columns.as_ref().map_or(&[][..], |split| &split.after_filter);
         self.decode(scan, rest, tuple.expect("the scan is still on its row"), x)
     }
 
@@ -101,24 +110,24 @@ impl TableReader {
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         let plain = tuple.as_plain().filter(|row| row.natts() >= self.fast_path_min_natts);
-        if let Some(texts) = &mut x.sent_texts
-            && !scan.output_only.is_empty()
+        if let Some(texts) = &mut x.raw_text_columns
+            && !scan.output_only_slots.is_empty()
         {
             texts.clear();
             if let Some(row) = plain {
-                return deform_sending(
+                return deform_with_raw_text(
                     row,
                     &self.desc,
                     columns,
                     &mut x.frame,
-                    (&scan.output_only, texts.as_mut()),
+                    (&scan.output_only_slots, texts.as_mut()),
                 );
             }
         }
         match plain {
             Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame, None),
             None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
-                scan.deferred.contains(slot)
+                scan.deferred_slots.contains(slot)
             }),
         }
     }
@@ -131,15 +140,15 @@ impl TableReader {
         tuple: PartialTuple<'_>,
         frame: &mut [Datum],
     ) -> PgResult<()> {
-        for &(attno, slot) in &scan.system {
-            let locker = (attno == XMAX && !tuple.mvcc_header().xmax.is_valid())
-                .then(|| self.table.heap.any_locker(tid));
+        for &(attno, slot) in &scan.system_columns {
+            let locker = (attno == XMAX_ATTNO && !tuple.mvcc_header().xmax.is_valid())
+                .then(|| self.table.heap.find_lock_holder(tid));
             frame[slot.index()].set(match locker.flatten() {
-                Some(xid) => Datum::Oid(xid.low_bits()),
+                Some(xid) => Datum::Oid(xid.low_32_bits()),
                 None => system_column(attno, scan.relid, tid, tuple),
             });
         }
-        if let Some(slot) = scan.whole_row {
+        if let Some(slot) = scan.whole_row_slot {
             frame[slot.index()] = self.whole_row(tuple, scan)?;
         }
         Ok(())
@@ -171,17 +180,17 @@ pub(crate) fn deform_into(
 }
 
 /// The slots whose text is only sent to the client, and the buffer for that text.
-type SendTarget<'a> = (&'a SlotSet, &'a mut SentTexts);
+type RawTextTarget<'a> = (&'a SlotSet, &'a mut RawTextColumns);
 
 #[inline(never)]
-fn deform_sending(
+fn deform_with_raw_text(
     tuple: TupleRef<'_>,
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
-    sending: SendTarget<'_>,
+    raw_text: RawTextTarget<'_>,
 ) -> PgResult<()> {
-    deform::<true>(tuple, desc, columns, frame, Some(sending))
+    deform::<true>(tuple, desc, columns, frame, Some(raw_text))
 }
 
 /// Decodes columns of a row into slots.
@@ -194,7 +203,7 @@ fn deform<const IS_PLAIN: bool>(
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
-    mut sending: Option<SendTarget<'_>>,
+    mut raw_text: Option<RawTextTarget<'_>>,
 ) -> PgResult<()> {
     let (mut values, mut next_attno) = (tuple.values(), 1);
     for &(attno, slot) in columns {
@@ -203,18 +212,18 @@ fn deform<const IS_PLAIN: bool>(
         match attr {
             Some(attr) if attr.dropped => value.set(Datum::Null),
             Some(attr) if attno > tuple.natts() => {
-                value.set_copy(attr.missing.as_ref().unwrap_or(&Datum::Null))
+                value.set_copy(attr.missing_value.as_ref().unwrap_or(&Datum::Null))
             }
             _ => {
                 if attno > next_attno {
                     values.skip_many(attno - next_attno)?;
                 }
                 next_attno = attno + 1;
-                if let Some((only_sent, texts)) = &mut sending
+                if let Some((only_sent, texts)) = &mut raw_text
                     && only_sent.contains(slot)
                     && let Some(text) = values.take_text_bytes()?
                 {
-                    texts.put(slot, text);
+                    texts.set_text(slot, text);
                     if !value.is_null() {
                         value.set(Datum::Null);
                     }
@@ -222,8 +231,8 @@ fn deform<const IS_PLAIN: bool>(
                 }
                 values.read_into(value)?;
                 let is_timestamp = matches!(value, Datum::Timestamp(_) | Datum::TimestampTz(_));
-                if attr.map_or(is_timestamp, |attr| attr.read_as.is_some()) {
-                    convert_stored(desc, attno, value)?;
+                if attr.map_or(is_timestamp, |attr| attr.conversion_on_read.is_some()) {
+                    convert_to_current_type(desc, attno, value)?;
                 }
             }
         }
@@ -232,7 +241,7 @@ fn deform<const IS_PLAIN: bool>(
 }
 
 #[inline(never)]
-fn convert_stored(desc: &TupleDesc, attno: usize, value: &mut Datum) -> PgResult<()> {
+fn convert_to_current_type(desc: &TupleDesc, attno: usize, value: &mut Datum) -> PgResult<()> {
     desc.attrs[attno - 1].convert_stored(value)
 }
 
@@ -245,7 +254,7 @@ pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTupl
         -2 => Datum::Oid(stamps.xmin.get() as u32),
         // Show the stored value, whether it is cmin, cmax or a combo command ID, as PostgreSQL does.
         -3 | -5 => Datum::Oid(stamps.command.number),
-        XMAX => Datum::Oid(tuple.reported_xmax().low_bits()),
+        XMAX_ATTNO => Datum::Oid(tuple.reported_xmax().low_32_bits()),
         -6 => Datum::Oid(relid),
         other => unreachable!("no system column {other}"),
     }
@@ -269,13 +278,13 @@ pub(crate) fn load_row_version(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[
 /// Returns a table's row as one composite value. Its type is the row type of the FROM item, which may be an ancestor of
 /// the scanned table.
 pub(crate) fn whole_row_value(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
-    if let Some(item) = &scan.parent_row {
+    if let Some(item) = &scan.parent_row_map {
         let value = |attno: &i16| match attno {
             0 => Datum::Null,
             attno => fields[*attno as usize - 1].clone(),
         };
         fields = item.attnos.iter().map(value).collect();
     }
-    let desc = scan.parent_row.as_ref().map_or(desc, |item| &item.desc).clone();
+    let desc = scan.parent_row_map.as_ref().map_or(desc, |item| &item.desc).clone();
     Datum::Record(Arc::new(RecordValue { type_oid: scan.row_type, desc, fields: fields.into() }))
 }

@@ -25,7 +25,7 @@ impl TupleStore {
     /// Converts a store of single-column rows into a function's result set, whose only item is the store itself. A scan
     /// that reads the set several times can then share the store. Copying it instead could fail after the function has
     /// already had its side effects.
-    pub fn into_shared_set(self) -> Rows {
+    pub fn into_shared_result_set(self) -> Rows {
         Box::new(std::iter::once(Ok(Datum::Table(Arc::new(SharedStore(Mutex::new(self)))))))
     }
 }
@@ -52,7 +52,7 @@ impl TransitionTable {
         let (mut own, mut more) = (lock(own), lock(&more));
         (0..more.len()).try_for_each(|row| {
             ctx.check_for_interrupts()?;
-            own.push_result(&ctx.storage.work, more.row(row)?.iter().cloned())
+            own.push_result(&ctx.storage.work_limits, more.row(row)?.iter().cloned())
         })
     }
 

@@ -22,13 +22,13 @@ pub struct TriggerFiring<'a> {
     /// The event that it fires for.
     pub event: TriggerEvent,
     /// For a BEFORE UPDATE row trigger, the columns that the statement assigns.
-    pub assigned: &'a [i16],
+    pub assigned_columns: &'a [i16],
     /// The old row, with one value per attribute.
     pub old: Option<&'a [Datum]>,
     /// The new row, before or after it is stored.
     pub new: Option<&'a [Datum]>,
     /// The rows that the statement has changed, for triggers with transition tables.
-    pub transition_tables: Option<&'a ChangedRows>,
+    pub transition_tables: Option<&'a TransitionTables>,
     /// The TIDs of the old and new rows.
     pub tids: RowTids,
 }
@@ -52,7 +52,8 @@ impl RowTids {
 /// Fails if the row's page cannot be read.
 pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgResult<[Datum; 6]> {
     let mut row = FetchBuf::default();
-    let is_stored = tid != Tid::INVALID && relations.open(relid)?.heap.fetch_any(tid, &mut row)?;
+    let is_stored =
+        tid != Tid::INVALID && relations.open(relid)?.heap.fetch_ignoring_visibility(tid, &mut row)?;
     Ok(redoubt_analyze::SYSTEM_COLUMNS.map(|(name, attno, _)| match name {
         _ if is_stored => crate::table::system_column(attno, relid, tid, row.tuple().into()),
         "ctid" => Datum::Tid(redoubt_functions::TidValue { block: u32::MAX, slot: 0 }),
@@ -66,7 +67,7 @@ impl<'a> TriggerFiring<'a> {
         TriggerFiring {
             trigger,
             event,
-            assigned: &[],
+            assigned_columns: &[],
             old: None,
             new: None,
             transition_tables: None,
@@ -75,9 +76,9 @@ impl<'a> TriggerFiring<'a> {
     }
 
     /// Runs an AFTER trigger for a change made by `user`.
-    fn fire_queued(&self, relations: &dyn Relations, user: Oid) -> PgResult<()> {
-        let user = Behavior::TriggersKeepRole.choose(user, relations.user());
-        relations.as_user(user, &mut || relations.fire(self).map(drop))
+    fn fire_after_trigger(&self, relations: &dyn Relations, user: Oid) -> PgResult<()> {
+        let user = Behavior::TriggersKeepRole.choose(user, relations.current_user());
+        relations.run_as_user(user, &mut || relations.fire_trigger(self).map(drop))
     }
 
     /// Whether the trigger is enabled and its WHEN condition is true.
@@ -85,21 +86,21 @@ impl<'a> TriggerFiring<'a> {
     /// # Errors
     /// Returns any error from evaluating the condition.
     pub fn should_fire(&self, relations: &dyn Relations) -> PgResult<bool> {
-        Ok(relations.is_enabled(self.trigger) && relations.trigger_condition_passes(self)?)
+        Ok(relations.is_trigger_enabled(self.trigger) && relations.trigger_condition_passes(self)?)
     }
 }
 
 /// The old and new transition tables of a statement for one table.
 #[derive(Debug, Default)]
-pub struct ChangedRows {
+pub struct TransitionTables {
     /// The deleted rows, and the old versions of updated rows.
     pub old: TransitionTable,
     /// The inserted rows, and the new versions of updated rows.
     pub new: TransitionTable,
 }
 
-impl ChangedRows {
-    fn append(&mut self, ctx: &ExecContext<'_>, other: &mut ChangedRows) -> PgResult<()> {
+impl TransitionTables {
+    fn append(&mut self, ctx: &ExecContext<'_>, other: &mut TransitionTables) -> PgResult<()> {
         self.old.append(ctx, &mut other.old)?;
         self.new.append(ctx, &mut other.new)
     }
@@ -107,17 +108,17 @@ impl ChangedRows {
 
 /// The state that a statement keeps for one table, for the triggers that fire at its end.
 pub(crate) struct TableTriggerState {
-    rules: Arc<TableWriteInfo>,
+    write_info: Arc<TableWriteInfo>,
     /// Whether the statement names this table, so that statement triggers fire as well as row triggers.
-    is_named: bool,
+    is_named_in_statement: bool,
     /// The events that the statement performs on the table. An INSERT with ON CONFLICT DO UPDATE has two.
     events: Vec<StatementEventState>,
     /// The end position of the event queue when this part of the statement (its main query, a WITH query or a foreign
     /// key action) ended. Its AFTER STATEMENT triggers fire when processing reaches that position.
-    ended_at: u64,
+    queue_position_at_end: u64,
     /// Whether the table's AFTER STATEMENT triggers have fired. The entry is kept afterwards, so that a later foreign
     /// key action does not fire the BEFORE STATEMENT triggers again.
-    has_fired: bool,
+    has_fired_after_statement: bool,
     /// The user who makes the changes.
     user: Oid,
 }
@@ -126,11 +127,11 @@ pub(crate) struct TableTriggerState {
 struct StatementEventState {
     event: TriggerEvent,
     /// The columns that the statement assigns.
-    assigned: Arc<[i16]>,
-    transition_tables: ChangedRows,
+    assigned_columns: Arc<[i16]>,
+    transition_tables: TransitionTables,
     /// For each AFTER STATEMENT trigger, whether it is to fire. This is decided each time that a part of the statement
     /// (its main query, a WITH query or a foreign key action) with this event ends.
-    should_fire: Vec<(Oid, bool)>,
+    trigger_decisions: Vec<(Oid, bool)>,
     /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
     is_closed: bool,
 }
@@ -140,7 +141,7 @@ struct StatementEventState {
 fn update_on_conflict(node: &ModifyTable) -> Option<(&ConflictUpdate, &ModifyTable)> {
     let leaf = node.routing.as_ref().and_then(|routing| routing.leaves.first());
     let place = leaf.map_or(node, |leaf| &leaf.node);
-    Some((place.conflict.as_ref()?.update.as_ref()?, place))
+    Some((place.on_conflict.as_ref()?.update.as_ref()?, place))
 }
 
 /// Returns the columns that a node assigns.
@@ -148,18 +149,18 @@ fn assigned_columns(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
     if event != TriggerEvent::Update {
         return Arc::from([]);
     }
-    let own = node.assigned.iter().map(|(attno, _)| *attno);
+    let own = node.assigned_columns.iter().map(|(attno, _)| *attno);
     let of_conflict = update_on_conflict(node).into_iter().flat_map(|(update, place)| {
         let name = |attno: i16| &place.write_info.desc.attrs[attno as usize - 1].name;
         let attno = move |attno| node.write_info.desc.position(name(attno)).map(|at| at as i16 + 1);
-        update.assigned.iter().filter_map(move |(column, _)| attno(*column))
+        update.assigned_columns.iter().filter_map(move |(column, _)| attno(*column))
     });
     let mut all: Vec<i16> = own.chain(of_conflict).collect();
     // A generated column is updated whenever its inputs are, and a trigger may change those too.
     let has_trigger = node.write_info.triggers.iter().any(|trigger| trigger.is_before_row(event));
-    for (attno, expr) in &node.write_info.generated {
+    for (attno, expr) in &node.write_info.generated_columns {
         if has_trigger
-            || redoubt_analyze::references_of(expr).columns.iter().any(|column| all.contains(column))
+            || redoubt_analyze::expr_references(expr).columns.iter().any(|column| all.contains(column))
         {
             all.push(*attno);
         }
@@ -177,7 +178,7 @@ fn trigger_matches(
 ) -> bool {
     trigger.fires_on(event)
         && trigger.timing() == timing
-        && trigger.is_row() == is_row
+        && trigger.is_row_level() == is_row
         && (event != TriggerEvent::Update
             || trigger.tgattr.is_empty()
             || trigger.tgattr.iter().any(|attno| assigned.contains(attno)))
@@ -186,11 +187,11 @@ fn trigger_matches(
 /// Returns the kinds of change that a node may make to rows.
 fn possible_events(node: &ModifyTable) -> Vec<TriggerEvent> {
     let does = |operation, command| {
-        node.operation == operation || node.merge.iter().any(|when| when.command == command)
+        node.operation == operation || node.merge_clauses.iter().any(|when| when.command == command)
     };
     // The node for a partition or child table does not have the clauses of its MERGE.
     let updates = does(CommandType::Update, MergeCommand::Update)
-        || !node.assigned.is_empty()
+        || !node.assigned_columns.is_empty()
         || update_on_conflict(node).is_some();
     let events = [
         does(CommandType::Insert, MergeCommand::Insert).then_some(TriggerEvent::Insert),
@@ -218,11 +219,14 @@ type EventRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
 
 impl<'a> Exec<'a> {
     /// Returns the columns that the statement assigns in a table with triggers.
-    fn assigned_in(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
-        let tables =
-            self.trigger_tables.iter().rev().filter(|touched| Arc::ptr_eq(&touched.rules, &node.write_info));
+    fn assigned_columns_for_triggers(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
+        let tables = self
+            .trigger_tables
+            .iter()
+            .rev()
+            .filter(|touched| Arc::ptr_eq(&touched.write_info, &node.write_info));
         let done = tables.flat_map(|touched| &touched.events).find(|done| done.event == event);
-        done.map_or_else(|| Arc::from([]), |done| done.assigned.clone())
+        done.map_or_else(|| Arc::from([]), |done| done.assigned_columns.clone())
     }
 
     /// Whether a BEFORE ROW trigger fires for an event, in which case an existing row must be locked first.
@@ -231,7 +235,7 @@ impl<'a> Exec<'a> {
         if triggers.is_empty() {
             return false;
         }
-        let assigned = self.assigned_in(node, event);
+        let assigned = self.assigned_columns_for_triggers(node, event);
         triggers.iter().any(|trigger| trigger_matches(trigger, event, TriggerTiming::Before, true, &assigned))
     }
 
@@ -262,20 +266,20 @@ impl<'a> Exec<'a> {
         if node.write_info.triggers.is_empty() {
             return Ok(());
         }
-        let touched = TableTriggerState::new(node, true, self.ctx.storage.relations.user());
-        for StatementEventState { event, assigned, .. } in &touched.events {
+        let touched = TableTriggerState::new(node, true, self.ctx.storage.relations.current_user());
+        for StatementEventState { event, assigned_columns, .. } in &touched.events {
             let mut earlier = self
                 .trigger_tables
                 .iter()
-                .filter(|part| part.is_named && part.rules.relid == node.write_info.relid);
+                .filter(|part| part.is_named_in_statement && part.write_info.relid == node.write_info.relid);
             if earlier.any(|part| part.events.iter().any(|done| done.event == *event && !done.is_closed)) {
                 continue;
             }
             for trigger in &node.write_info.triggers {
-                if trigger_matches(trigger, *event, TriggerTiming::Before, false, assigned) {
+                if trigger_matches(trigger, *event, TriggerTiming::Before, false, assigned_columns) {
                     let firing = TriggerFiring::new(trigger, *event);
                     if firing.should_fire(self.ctx.storage.relations)? {
-                        self.ctx.storage.relations.fire(&firing)?;
+                        self.ctx.storage.relations.fire_trigger(&firing)?;
                     }
                 }
             }
@@ -285,9 +289,13 @@ impl<'a> Exec<'a> {
     }
 
     /// Registers a partition or child table before its first row is changed.
-    pub(crate) fn enter_table(&mut self, node: &ModifyTable) {
+    pub(crate) fn register_trigger_table(&mut self, node: &ModifyTable) {
         if !node.write_info.triggers.is_empty() {
-            self.trigger_tables.push(TableTriggerState::new(node, false, self.ctx.storage.relations.user()));
+            self.trigger_tables.push(TableTriggerState::new(
+                node,
+                false,
+                self.ctx.storage.relations.current_user(),
+            ));
         }
     }
 
@@ -302,12 +310,12 @@ impl<'a> Exec<'a> {
         if !self.has_before_row_trigger(node, event) {
             return Ok(true);
         }
-        let columns = self.assigned_in(node, event);
+        let columns = self.assigned_columns_for_triggers(node, event);
         let (old, new) = self.event_rows(node, event)?;
         let (old, mut new) = (old.map(Cow::into_owned), new.map(Cow::into_owned));
         if let Some(new) = &mut new {
             // Generated columns are computed later, from the row that the triggers return.
-            for (attno, _) in &node.write_info.generated {
+            for (attno, _) in &node.write_info.generated_columns {
                 new[*attno as usize - 1] = Datum::Null;
             }
         }
@@ -321,13 +329,13 @@ impl<'a> Exec<'a> {
                 old: old.as_deref(),
                 new: new.as_deref(),
                 transition_tables: None,
-                assigned: &columns,
+                assigned_columns: &columns,
                 tids: RowTids { old: old_tid, ..RowTids::NONE },
             };
             if !firing.should_fire(self.ctx.storage.relations)? {
                 continue;
             }
-            match self.ctx.storage.relations.fire(&firing)? {
+            match self.ctx.storage.relations.fire_trigger(&firing)? {
                 None => return Ok(false),
                 Some(mut row) if new.is_some() => {
                     for (value, column) in row.iter_mut().zip(node.write_info.desc.attrs.iter()) {
@@ -367,17 +375,21 @@ impl<'a> Exec<'a> {
     /// query, a WITH query or a foreign key action) has changed its last row.
     pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
         let is_it = |part: &TableTriggerState| {
-            part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.write_info)
+            part.is_named_in_statement
+                && part.queue_position_at_end == u64::MAX
+                && Arc::ptr_eq(&part.write_info, &node.write_info)
         };
         if let Some(at) = self.trigger_tables.iter().rposition(is_it) {
-            let mut part =
-                TableTriggerState { ended_at: self.events.end(), ..self.trigger_tables.remove(at) };
-            for StatementEventState { event, assigned, should_fire, .. } in &mut part.events {
+            let mut part = TableTriggerState {
+                queue_position_at_end: self.events.end_position(),
+                ..self.trigger_tables.remove(at)
+            };
+            for StatementEventState { event, assigned_columns, trigger_decisions, .. } in &mut part.events {
                 let triggers = node.write_info.triggers.iter();
-                for trigger in triggers
-                    .filter(|trigger| trigger_matches(trigger, *event, TriggerTiming::After, false, assigned))
-                {
-                    should_fire.push((
+                for trigger in triggers.filter(|trigger| {
+                    trigger_matches(trigger, *event, TriggerTiming::After, false, assigned_columns)
+                }) {
+                    trigger_decisions.push((
                         trigger.oid,
                         TriggerFiring::new(trigger, *event).should_fire(self.ctx.storage.relations)?,
                     ));
@@ -386,7 +398,7 @@ impl<'a> Exec<'a> {
             let behind = self
                 .trigger_tables
                 .iter()
-                .rposition(|other| other.ended_at != u64::MAX)
+                .rposition(|other| other.queue_position_at_end != u64::MAX)
                 .map_or(0, |at| at + 1);
             self.trigger_tables.insert(behind, part);
         }
@@ -401,7 +413,13 @@ impl<'a> Exec<'a> {
         event: TriggerEvent,
         tids: RowTids,
     ) -> PgResult<bool> {
-        if !trigger_matches(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
+        if !trigger_matches(
+            trigger,
+            event,
+            TriggerTiming::After,
+            true,
+            &self.assigned_columns_for_triggers(node, event),
+        ) {
             return Ok(false);
         }
         let (old, new) = self.event_rows(node, event)?;
@@ -417,7 +435,9 @@ impl<'a> Exec<'a> {
     /// Adds a changed row to the transition tables, if a trigger on the table named in the statement uses them.
     pub(crate) fn capture_transition_row(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
         let named = node.root_write_info.as_ref().unwrap_or(&node.write_info);
-        let is_it = |touched: &TableTriggerState| touched.is_named && Arc::ptr_eq(&touched.rules, named);
+        let is_it = |touched: &TableTriggerState| {
+            touched.is_named_in_statement && Arc::ptr_eq(&touched.write_info, named)
+        };
         let Some(table) = self.trigger_tables.iter().rposition(is_it) else { return Ok(()) };
         let done = &self.trigger_tables[table].events;
         // A row moved between partitions is a delete and an insert there, but an update for the statement.
@@ -438,7 +458,7 @@ impl<'a> Exec<'a> {
         let (old, new) = self.event_rows(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
         let (changed, work) =
-            (&mut self.trigger_tables[table].events[at].transition_tables, &self.ctx.storage.work);
+            (&mut self.trigger_tables[table].events[at].transition_tables, &self.ctx.storage.work_limits);
         old.map_or(Ok(()), |row| changed.old.push(work, row))?;
         new.map_or(Ok(()), |row| changed.new.push(work, row))
     }
@@ -446,25 +466,32 @@ impl<'a> Exec<'a> {
 
 impl EventProcessor<'_> {
     /// Returns the state of an event on a table named in the statement, if rows can still be added to it.
-    fn open_event_state(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut StatementEventState> {
-        let named =
-            self.trigger_tables.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
+    fn find_open_event_state(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut StatementEventState> {
+        let named = self
+            .trigger_tables
+            .iter_mut()
+            .filter(|touched| touched.is_named_in_statement && touched.write_info.relid == table);
         named.flat_map(|touched| &mut touched.events).find(|done| done.event == event && !done.is_closed)
     }
 
     /// Returns the transition tables for a row trigger, and closes them so that further changes go to new ones. The
     /// right tables are the oldest remaining ones for this table and event, since earlier ones were dropped when their
     /// statement triggers fired.
-    fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&ChangedRows> {
+    fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&TransitionTables> {
         let is_it = |part: &TableTriggerState| {
-            part.is_named && part.rules.relid == table && part.events.iter().any(|done| done.event == event)
+            part.is_named_in_statement
+                && part.write_info.relid == table
+                && part.events.iter().any(|done| done.event == event)
         };
         let at = self.trigger_tables.iter().position(is_it)?;
         // An action may still postpone the part's other events, so each gets its own entry, in firing order.
         while self.trigger_tables[at].events.len() > 1 {
             let part = &mut self.trigger_tables[at];
-            let single =
-                TableTriggerState { events: vec![part.events.remove(0)], rules: part.rules.clone(), ..*part };
+            let single = TableTriggerState {
+                events: vec![part.events.remove(0)],
+                write_info: part.write_info.clone(),
+                ..*part
+            };
             self.trigger_tables.insert(at + 1, single);
         }
         let done = &mut self.trigger_tables.iter_mut().find(|part| is_it(part))?.events[0];
@@ -476,32 +503,42 @@ impl EventProcessor<'_> {
     /// STATEMENT triggers fire once per table and event.
     pub(crate) fn merge_trigger_tables(&mut self, tables: Vec<TableTriggerState>) -> PgResult<()> {
         let ctx = self.ctx;
-        for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
+        for mut touched in tables.into_iter().filter(|touched| touched.is_named_in_statement) {
             let is_repeated = |done: &StatementEventState| {
                 !done.is_closed && touched.events.iter().any(|later| later.event == done.event)
             };
             for earlier in &mut self.trigger_tables {
-                if earlier.rules.relid == touched.rules.relid && earlier.events.iter().any(is_repeated) {
-                    match earlier.has_fired {
+                if earlier.write_info.relid == touched.write_info.relid
+                    && earlier.events.iter().any(is_repeated)
+                {
+                    match earlier.has_fired_after_statement {
                         true => earlier.events.retain(|done| !is_repeated(done)),
-                        false => earlier.ended_at = earlier.ended_at.max(touched.ended_at),
+                        false => {
+                            earlier.queue_position_at_end =
+                                earlier.queue_position_at_end.max(touched.queue_position_at_end)
+                        }
                     }
                 }
             }
             // Among parts that end at one position of the queue, the one that was postponed last fires last.
             self.trigger_tables.sort_by_key(|earlier| {
-                earlier.rules.relid == touched.rules.relid && earlier.events.iter().any(is_repeated)
+                earlier.write_info.relid == touched.write_info.relid && earlier.events.iter().any(is_repeated)
             });
             let mut moved = Ok(());
             touched.events.retain_mut(|done| {
-                let Some(known) = self.open_event_state(touched.rules.relid, done.event) else { return true };
+                let Some(known) = self.find_open_event_state(touched.write_info.relid, done.event) else {
+                    return true;
+                };
                 if moved.is_ok() {
                     moved = known.transition_tables.append(ctx, &mut done.transition_tables);
                 }
-                known.should_fire.retain(|(oid, _)| done.should_fire.iter().all(|(later, _)| later != oid));
-                known.should_fire.append(&mut done.should_fire);
-                let more = done.assigned.iter().filter(|attno| !known.assigned.contains(attno));
-                known.assigned = known.assigned.iter().chain(more).copied().collect();
+                known
+                    .trigger_decisions
+                    .retain(|(oid, _)| done.trigger_decisions.iter().all(|(later, _)| later != oid));
+                known.trigger_decisions.append(&mut done.trigger_decisions);
+                let more =
+                    done.assigned_columns.iter().filter(|attno| !known.assigned_columns.contains(attno));
+                known.assigned_columns = known.assigned_columns.iter().chain(more).copied().collect();
                 false
             });
             moved?;
@@ -530,8 +567,8 @@ impl EventProcessor<'_> {
         let has_tables = trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
         let transition_tables =
             if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
-        TriggerFiring { trigger, event, old, new, transition_tables, assigned: &[], tids }
-            .fire_queued(relations, user)
+        TriggerFiring { trigger, event, old, new, transition_tables, assigned_columns: &[], tids }
+            .fire_after_trigger(relations, user)
     }
 
     /// Fires the AFTER STATEMENT triggers of the tables that the statement names. Only the parts of the statement (main
@@ -540,28 +577,31 @@ impl EventProcessor<'_> {
         if self.trigger_tables.is_empty() {
             return Ok(());
         }
-        let mut ended = Vec::from_iter(
-            self.trigger_tables.extract_if(.., |touched| !touched.has_fired && touched.ended_at <= position),
-        );
-        ended.sort_by_key(|touched| touched.ended_at);
-        for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
+        let mut ended = Vec::from_iter(self.trigger_tables.extract_if(.., |touched| {
+            !touched.has_fired_after_statement && touched.queue_position_at_end <= position
+        }));
+        ended.sort_by_key(|touched| touched.queue_position_at_end);
+        for mut touched in ended.into_iter().filter(|touched| touched.is_named_in_statement) {
             self.ctx.storage.txn.advance_command()?;
             // For an INSERT that also updates, the UPDATE triggers fire before the INSERT triggers.
-            for StatementEventState { event, assigned, transition_tables, should_fire, .. } in
-                touched.events.iter().rev()
+            for StatementEventState {
+                event, assigned_columns, transition_tables, trigger_decisions, ..
+            } in touched.events.iter().rev()
             {
-                for trigger in &touched.rules.triggers {
-                    if !trigger_matches(trigger, *event, TriggerTiming::After, false, assigned) {
+                for trigger in &touched.write_info.triggers {
+                    if !trigger_matches(trigger, *event, TriggerTiming::After, false, assigned_columns) {
                         continue;
                     }
                     let firing = TriggerFiring {
                         transition_tables: Some(transition_tables),
                         ..TriggerFiring::new(trigger, *event)
                     };
-                    let tested =
-                        should_fire.iter().find(|(oid, _)| *oid == trigger.oid).map(|(_, applies)| *applies);
+                    let tested = trigger_decisions
+                        .iter()
+                        .find(|(oid, _)| *oid == trigger.oid)
+                        .map(|(_, applies)| *applies);
                     if tested.map_or_else(|| firing.should_fire(self.ctx.storage.relations), Ok)? {
-                        firing.fire_queued(self.ctx.storage.relations, touched.user)?;
+                        firing.fire_after_trigger(self.ctx.storage.relations, touched.user)?;
                     }
                 }
             }
@@ -569,28 +609,33 @@ impl EventProcessor<'_> {
             let saw_rows =
                 |trigger: &&Arc<PgTrigger>| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
             touched.events.retain(|done| {
-                !touched.rules.triggers.iter().filter(saw_rows).any(|trigger| trigger.fires_on(done.event))
+                !touched
+                    .write_info
+                    .triggers
+                    .iter()
+                    .filter(saw_rows)
+                    .any(|trigger| trigger.fires_on(done.event))
             });
-            self.trigger_tables.insert(0, TableTriggerState { has_fired: true, ..touched });
+            self.trigger_tables.insert(0, TableTriggerState { has_fired_after_statement: true, ..touched });
         }
         Ok(())
     }
 }
 
 impl TableTriggerState {
-    fn new(node: &ModifyTable, is_named: bool, user: Oid) -> TableTriggerState {
+    fn new(node: &ModifyTable, is_named_in_statement: bool, user: Oid) -> TableTriggerState {
         let done = |event| StatementEventState {
             event,
-            assigned: assigned_columns(node, event),
-            transition_tables: ChangedRows::default(),
-            should_fire: Vec::new(),
+            assigned_columns: assigned_columns(node, event),
+            transition_tables: TransitionTables::default(),
+            trigger_decisions: Vec::new(),
             is_closed: false,
         };
         TableTriggerState {
-            rules: node.write_info.clone(),
-            is_named,
-            ended_at: u64::MAX,
-            has_fired: false,
+            write_info: node.write_info.clone(),
+            is_named_in_statement,
+            queue_position_at_end: u64::MAX,
+            has_fired_after_statement: false,
             user,
             events: possible_events(node).into_iter().map(done).collect(),
         }

@@ -2,7 +2,7 @@
 //! implemented in `engine/exec/src/bloom.rs`.
 
 use crate::Extension;
-use crate::definition::Definition;
+use crate::definition::ExtensionDefinition;
 use redoubt_catalog::BLOOM;
 
 pub(crate) const EXTENSION: Extension = Extension {
@@ -10,10 +10,10 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "indexes of Bloom filters over several columns",
     trusted: false,
-    define,
+    define_objects: define_objects,
 };
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.unsupported_function("blhandler(internal) index_am_handler");
     x.access_methods.push(("bloom", BLOOM, "blhandler"));
     for name in ["int4", "text"] {

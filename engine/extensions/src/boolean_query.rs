@@ -4,13 +4,13 @@
 //! Queries are stored in postfix order and no function here is recursive, so they may nest to any depth.
 
 use crate::calls::{push_checked, syntax_error};
-use crate::index::terms::{Step, Term, TermCondition};
+use crate::index::terms::{ConditionStep, Term, TermCondition};
 use redoubt_error::PgResult;
 use std::fmt::Display;
 
-pub(crate) struct BooleanQuery<T>(Vec<Item<T>>);
+pub(crate) struct BooleanQuery<T>(Vec<PostfixItem<T>>);
 
-enum Item<T> {
+enum PostfixItem<T> {
     Operand(T),
     Not,
     And,
@@ -25,27 +25,28 @@ impl<T> BooleanQuery<T> {
         operand: impl Fn(&'t str) -> PgResult<(T, &'t str)>,
     ) -> PgResult<Self> {
         // On the operator stack, `None` represents an open parenthesis.
-        let (mut items, mut waiting, mut rest) = (Vec::new(), Vec::<Option<Item<T>>>::new(), text);
+        let (mut items, mut waiting, mut rest) = (Vec::new(), Vec::<Option<PostfixItem<T>>>::new(), text);
         let mut wants_operand = true;
         loop {
             rest = rest.trim_ascii_start();
             match (wants_operand, rest.chars().next()) {
-                (true, Some('!')) => push_checked(&mut waiting, Some(Item::Not))?,
+                (true, Some('!')) => push_checked(&mut waiting, Some(PostfixItem::Not))?,
                 (true, Some('(')) => push_checked(&mut waiting, None)?,
                 (true, _) => {
                     let (found, after) = operand(rest)?;
-                    push_checked(&mut items, Item::Operand(found))?;
+                    push_checked(&mut items, PostfixItem::Operand(found))?;
                     (rest, wants_operand) = (after, false);
                     continue;
                 }
                 (false, next) => {
-                    let is_due = |item: &Item<T>| next != Some('&') || !matches!(item, Item::Or);
+                    let is_due =
+                        |item: &PostfixItem<T>| next != Some('&') || !matches!(item, PostfixItem::Or);
                     while let Some(Some(item)) = waiting.pop_if(|top| top.as_ref().is_some_and(is_due)) {
                         push_checked(&mut items, item)?;
                     }
                     match next {
-                        Some('&') => push_checked(&mut waiting, Some(Item::And))?,
-                        Some('|') => push_checked(&mut waiting, Some(Item::Or))?,
+                        Some('&') => push_checked(&mut waiting, Some(PostfixItem::And))?,
+                        Some('|') => push_checked(&mut waiting, Some(PostfixItem::Or))?,
                         Some(')') if waiting.pop().is_some() => {}
                         None if waiting.is_empty() => return Ok(BooleanQuery(items)),
                         _ => return Err(syntax_error("syntax error")),
@@ -62,10 +63,10 @@ impl<T> BooleanQuery<T> {
         for item in &self.0 {
             let mut pop = || results.pop() == Some(true);
             let result = match item {
-                Item::Operand(operand) => test(operand)?,
-                Item::Not => !pop(),
-                Item::And => [pop(), pop()] == [true; 2],
-                Item::Or => [pop(), pop()] != [false; 2],
+                PostfixItem::Operand(operand) => test(operand)?,
+                PostfixItem::Not => !pop(),
+                PostfixItem::And => [pop(), pop()] == [true; 2],
+                PostfixItem::Or => [pop(), pop()] != [false; 2],
             };
             results.push(result);
         }
@@ -75,11 +76,12 @@ impl<T> BooleanQuery<T> {
     /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `term`
     /// returns `None`, do not restrict the search.
     pub(crate) fn index_condition(&self, term: impl Fn(&T) -> Option<Term>) -> TermCondition {
-        let step = |item: &Item<T>| match item {
-            Item::Operand(operand) => term(operand).map_or(Step::AtLeast { needed: 0, of: 0 }, Step::Has),
-            Item::Not => Step::AtLeast { needed: 0, of: 1 },
-            Item::And => Step::AtLeast { needed: 2, of: 2 },
-            Item::Or => Step::AtLeast { needed: 1, of: 2 },
+        let step = |item: &PostfixItem<T>| match item {
+            PostfixItem::Operand(operand) => term(operand)
+                .map_or(ConditionStep::AtLeast { min_true: 0, operand_count: 0 }, ConditionStep::HasTerm),
+            PostfixItem::Not => ConditionStep::AtLeast { min_true: 0, operand_count: 1 },
+            PostfixItem::And => ConditionStep::AtLeast { min_true: 2, operand_count: 2 },
+            PostfixItem::Or => ConditionStep::AtLeast { min_true: 1, operand_count: 2 },
         };
         TermCondition(self.0.iter().map(step).collect())
     }
@@ -96,13 +98,13 @@ impl<T: Display> Display for BooleanQuery<T> {
         let mut starts: Vec<usize> = Vec::with_capacity(self.0.len());
         for (at, item) in self.0.iter().enumerate() {
             starts.push(match item {
-                Item::Operand(_) => at,
-                Item::Not => starts[at - 1],
-                Item::And | Item::Or => starts[starts[at - 1] - 1],
+                PostfixItem::Operand(_) => at,
+                PostfixItem::Not => starts[at - 1],
+                PostfixItem::And | PostfixItem::Or => starts[starts[at - 1] - 1],
             });
         }
         let side = |at: usize| {
-            if matches!(self.0[at], Item::Or) {
+            if matches!(self.0[at], PostfixItem::Or) {
                 PrintStep::Parenthesized(at)
             } else {
                 PrintStep::Unparenthesized(at)
@@ -118,15 +120,17 @@ impl<T: Display> Display for BooleanQuery<T> {
                     PrintStep::Text("( "),
                 ]),
                 PrintStep::Unparenthesized(at) => match &self.0[at] {
-                    Item::Operand(operand) => operand.fmt(f)?,
-                    Item::Not if starts[at] == at - 1 => {
+                    PostfixItem::Operand(operand) => operand.fmt(f)?,
+                    PostfixItem::Not if starts[at] == at - 1 => {
                         stack.extend([PrintStep::Unparenthesized(at - 1), PrintStep::Text("!")])
                     }
-                    Item::Not => stack.extend([PrintStep::Parenthesized(at - 1), PrintStep::Text("!")]),
-                    Item::And => {
+                    PostfixItem::Not => {
+                        stack.extend([PrintStep::Parenthesized(at - 1), PrintStep::Text("!")])
+                    }
+                    PostfixItem::And => {
                         stack.extend([side(at - 1), PrintStep::Text(" & "), side(starts[at - 1] - 1)])
                     }
-                    Item::Or => {
+                    PostfixItem::Or => {
                         stack.extend([side(at - 1), PrintStep::Text(" | "), side(starts[at - 1] - 1)])
                     }
                 },

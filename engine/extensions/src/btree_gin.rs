@@ -3,7 +3,7 @@
 
 use crate::Extension;
 use crate::btree_gist::{ORDERED_TYPES, btree_key};
-use crate::definition::{COMPARISONS, Definition};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, GinClass, GinQuery, Oid, types};
 
@@ -12,7 +12,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.3",
     comment: "GIN operator classes for ordered types",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 /// A GIN operator class that indexes each value under a single key, its B-tree key. The type OID only matters for
@@ -20,7 +20,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 #[derive(Debug)]
 struct OrderedGinClass(Oid);
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     for &name in ORDERED_TYPES.iter().chain(&["char", "name", "varchar"]) {
         let code = if name == "bpchar" { &OrderedGinClass(types::BPCHAR) } else { &OrderedGinClass(0) };
         let class = x.gin_class(&format!("{}_ops", name.trim_start_matches("any")), name, code);
@@ -29,16 +29,16 @@ fn define(x: &mut Definition) {
             "varchar" => "text",
             other => other,
         };
-        class.with_numbered_operators(&COMPARISONS);
+        class.with_numbered_operators(&COMPARISON_OPERATORS);
     }
 }
 
 impl GinClass for OrderedGinClass {
-    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         btree_key(self.0, value).map(|key| keys.push(key))
     }
 
-    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+    fn extract_query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let key = btree_key(self.0, value)?;
         Ok(match strategy {
             1 | 2 => GinQuery::Between(None, Some(key)),

@@ -2,9 +2,9 @@
 //! exclusion constraints.
 
 use crate::Extension;
-use crate::calls::{call, scalar};
-use crate::definition::{COMPARISONS, Definition};
-use crate::index::bounds::{BoundsClass, Search};
+use crate::calls::{call_built_in, scalar};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
+use crate::index::bounds::{BoundsClass, SearchKind};
 use redoubt_error::PgResult;
 use redoubt_functions::{
     CallContext, DISTANCE_STRATEGY, Datum, Interval, Oid, ScalarFn, compare, key, types,
@@ -15,7 +15,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.7",
     comment: "GiST operator classes for ordered types",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 /// The types for which `btree_gist` defines an operator class. `btree_gin` has classes for all of them as well.
@@ -28,19 +28,23 @@ pub(crate) const ORDERED_TYPES: &[&str] = &[
 
 // `bpchar` is the only type whose sort order cannot be derived from the datum alone. A search with `<>` scans every
 // entry.
-static PLAIN_CLASS: BoundsClass = BoundsClass {
+static DEFAULT_BOUNDS_CLASS: BoundsClass = BoundsClass {
     encode: |value| btree_key(0, value),
-    search: |value, strategy| {
-        Ok((Search::AtLeast, if strategy == DISTANCE_STRATEGY { btree_key(0, value)? } else { Vec::new() }))
+    search_for_strategy: |value, strategy| {
+        Ok((
+            SearchKind::AtLeast,
+            if strategy == DISTANCE_STRATEGY { btree_key(0, value)? } else { Vec::new() },
+        ))
     },
     stores_values: true,
     distance: None,
-    terms: None,
+    signature_terms: None,
 };
-static INTEGER_CLASS: BoundsClass = BoundsClass { distance: Some(min_integer_distance), ..PLAIN_CLASS };
-static FLOAT_CLASS: BoundsClass = BoundsClass { distance: Some(min_float_distance), ..PLAIN_CLASS };
+static INTEGER_CLASS: BoundsClass =
+    BoundsClass { distance: Some(min_integer_distance), ..DEFAULT_BOUNDS_CLASS };
+static FLOAT_CLASS: BoundsClass = BoundsClass { distance: Some(min_float_distance), ..DEFAULT_BOUNDS_CLASS };
 static BPCHAR_CLASS: BoundsClass =
-    BoundsClass { encode: |value| btree_key(types::BPCHAR, value), ..PLAIN_CLASS };
+    BoundsClass { encode: |value| btree_key(types::BPCHAR, value), ..DEFAULT_BOUNDS_CLASS };
 
 /// Returns the key type of the operator class for the type `name`. The class for enums has none, because the engine
 /// needs the index column to have the actual enum type.
@@ -56,7 +60,7 @@ fn key_type(name: &str) -> Option<&'static str> {
     })
 }
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     for name in ["gbtreekey2", "gbtreekey4", "gbtreekey8", "gbtreekey16", "gbtreekey32"] {
         x.key_type(name);
     }
@@ -73,27 +77,27 @@ fn define(x: &mut Definition) {
             "float4" | "float8" => &FLOAT_CLASS,
             "date" | "int2" | "int4" | "int8" | "interval" | "money" | "oid" => &INTEGER_CLASS,
             "time" | "timestamp" | "timestamptz" => &INTEGER_CLASS,
-            _ => &PLAIN_CLASS,
+            _ => &DEFAULT_BOUNDS_CLASS,
         };
         let class = x.gist_class(&format!("gist_{short}_ops"), name, code);
         let left = if name == "cidr" { "inet" } else { name };
         (class.left_type, class.key_type) = (left, key_type(name));
-        class.with_numbered_operators(&COMPARISONS).with_operators(&[(6, "<>", left)]);
+        class.with_numbered_operators(&COMPARISON_OPERATORS).with_operators(&[(6, "<>", left)]);
     }
     let mut add = |short, name, result, code: ScalarFn| {
         x.function(&format!("{short}_dist({name}, {name}) {result}"), code)
             .operator_with_commutator("<->", "<->");
     };
-    add("cash", "money", "money", |ctx, args| distance(ctx, "cash_mi", args));
-    add("date", "date", "int4", |ctx, args| distance(ctx, "date_mi", args));
-    add("float4", "float4", "float4", |ctx, args| distance(ctx, "float4mi", args));
-    add("float8", "float8", "float8", |ctx, args| distance(ctx, "float8mi", args));
-    add("int2", "int2", "int2", |ctx, args| distance(ctx, "int2mi", args));
-    add("int4", "int4", "int4", |ctx, args| distance(ctx, "int4mi", args));
-    add("int8", "int8", "int8", |ctx, args| distance(ctx, "int8mi", args));
-    add("interval", "interval", "interval", |ctx, args| distance(ctx, "interval_mi", args));
+    add("cash", "money", "money", |ctx, args| absolute_difference(ctx, "cash_mi", args));
+    add("date", "date", "int4", |ctx, args| absolute_difference(ctx, "date_mi", args));
+    add("float4", "float4", "float4", |ctx, args| absolute_difference(ctx, "float4mi", args));
+    add("float8", "float8", "float8", |ctx, args| absolute_difference(ctx, "float8mi", args));
+    add("int2", "int2", "int2", |ctx, args| absolute_difference(ctx, "int2mi", args));
+    add("int4", "int4", "int4", |ctx, args| absolute_difference(ctx, "int4mi", args));
+    add("int8", "int8", "int8", |ctx, args| absolute_difference(ctx, "int8mi", args));
+    add("interval", "interval", "interval", |ctx, args| absolute_difference(ctx, "interval_mi", args));
     add("oid", "oid", "oid", scalar!(|a: &Datum, b: &Datum| Datum::Oid(a.as_oid()?.abs_diff(b.as_oid()?))));
-    add("time", "time", "interval", |ctx, args| distance(ctx, "time_mi_time", args));
+    add("time", "time", "interval", |ctx, args| absolute_difference(ctx, "time_mi_time", args));
     add("ts", "timestamp", "interval", timestamp_distance);
     add("tstz", "timestamptz", "interval", timestamp_distance);
 }
@@ -127,10 +131,10 @@ fn min_float_distance(low: &[u8], high: &[u8]) -> f64 {
 }
 
 /// Subtracts the smaller argument from the greater, using the built-in function named by `subtraction`.
-fn distance(ctx: &CallContext<'_>, subtraction: &str, args: &[Datum]) -> PgResult<Datum> {
+fn absolute_difference(ctx: &CallContext<'_>, subtraction: &str, args: &[Datum]) -> PgResult<Datum> {
     let mut args = args.to_vec();
     args.sort_by(|a, b| compare::cmp(0, b, a));
-    call(ctx, subtraction, &args)
+    call_built_in(ctx, subtraction, &args)
 }
 
 fn timestamp_distance(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -138,5 +142,5 @@ fn timestamp_distance(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
     if args.iter().any(is_infinite) {
         return Ok(Datum::Interval(Interval { months: i32::MAX, days: i32::MAX, usecs: i64::MAX }));
     }
-    distance(ctx, "timestamp_mi", args)
+    absolute_difference(ctx, "timestamp_mi", args)
 }

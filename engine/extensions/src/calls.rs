@@ -24,19 +24,19 @@ macro_rules! scalar {
 pub(crate) use crate::scalar;
 
 /// Calls a built-in function by its symbol.
-pub fn call(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
+pub fn call_built_in(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
     let function = builtin(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
     function(ctx, args)
 }
 
 /// Builds a one-dimensional array.
-pub fn array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
-    Ok(ArrayValue::from_elems(elem_type, datums(elems)?))
+pub fn build_array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
+    Ok(ArrayValue::from_elems(elem_type, collect_datums(elems)?))
 }
 
 /// Builds the result of a set-returning function from `values`.
-pub fn rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
-    Ok(Box::new(datums(values)?.into_iter().map(Ok)))
+pub fn build_rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
+    Ok(Box::new(collect_datums(values)?.into_iter().map(Ok)))
 }
 
 /// Builds a result set with the text columns `key` and `value`.
@@ -44,16 +44,16 @@ pub fn key_value_rows<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a s
     let desc = TupleDesc::new(["key", "value"].map(|name| Attribute::new(name, types::TEXT)));
     let row =
         |(key, value): (&str, Option<&str>)| vec![Datum::text(key), value.map_or(Datum::Null, Datum::text)];
-    rows(pairs.into_iter().map(|pair| record(types::RECORD, &desc, row(pair))))
+    build_rows(pairs.into_iter().map(|pair| build_record(types::RECORD, &desc, row(pair))))
 }
 
 /// Builds a record datum of the given row type.
-pub fn record(type_oid: Oid, desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
+pub fn build_record(type_oid: Oid, desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields: fields.into() }))
 }
 
 /// Returns the elements of an array, or an error if it contains a NULL.
-pub fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
+pub fn non_null_elements(array: &ArrayValue) -> PgResult<&[Datum]> {
     if array.has_nulls() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls"));
     }
@@ -71,7 +71,7 @@ pub fn corrupt_value_error() -> PgError {
 }
 
 /// Returns error `22023` (invalid parameter value).
-pub fn invalid_parameter(message: impl Into<String>) -> PgError {
+pub fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn push_checked<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
     Ok(())
 }
 
-fn datums(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Vec<Datum>> {
+fn collect_datums(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Vec<Datum>> {
     let mut datums = Vec::new();
     for value in values {
         push_checked(&mut datums, value.into_datum()?)?;

@@ -2,7 +2,7 @@
 //!
 //! Times are microseconds since 2000-01-01, in UTC unless they are described as local.
 
-use crate::calls::call;
+use crate::calls::call_built_in;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::timezone::Zone;
 use redoubt_functions::{CallContext, Datum, PlainEnv, Settings};
@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
-const DAY_MINUTES: i64 = 24 * 60;
+const MINUTES_PER_DAY: i64 = 24 * 60;
 /// How many days ahead to search for the next run. February 29 falls on every day of the week within this period.
 const MAX_SEARCH_DAYS: i64 = 40 * 366;
 /// The bit in the day-of-month mask that represents `$`, the last day of the month.
-const LAST_DAY: u64 = 1;
+const LAST_DAY_OF_MONTH_BIT: u64 = 1;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
@@ -46,7 +46,7 @@ struct CronFields {
 impl CronSchedule {
     /// The largest clock jump that the scheduler compensates for. A larger jump is treated as a clock correction, and
     /// schedules continue from the new time.
-    pub const CLOCK_CORRECTION_US: i64 = 180 * MINUTE_US;
+    pub const MAX_CLOCK_JUMP_US: i64 = 180 * MINUTE_US;
 
     /// Parses a schedule.
     ///
@@ -82,7 +82,7 @@ impl CronSchedule {
         match &self.0 {
             ScheduleKind::Seconds(_) => 0,
             ScheduleKind::Fields(fields) if fields.is_any_hour || fields.is_any_minute => MINUTE_US,
-            ScheduleKind::Fields(_) => Self::CLOCK_CORRECTION_US,
+            ScheduleKind::Fields(_) => Self::MAX_CLOCK_JUMP_US,
         }
     }
 
@@ -90,7 +90,7 @@ impl CronSchedule {
     ///
     /// # Errors
     /// `22008` near the limits of the timestamp range.
-    pub fn next(&self, after_us: i64, timezone: Arc<Zone>) -> PgResult<Option<i64>> {
+    pub fn next_run_time(&self, after_us: i64, timezone: Arc<Zone>) -> PgResult<Option<i64>> {
         let fields = match &self.0 {
             _ if matches!(after_us, i64::MIN | i64::MAX) => return Ok(None),
             ScheduleKind::Seconds(seconds) => return Ok(after_us.checked_add(seconds * SECOND_US)),
@@ -98,19 +98,20 @@ impl CronSchedule {
         };
         let env = PlainEnv::new(Settings { timezone, ..Settings::default() }, after_us);
         let ctx = &CallContext::new(&env);
-        let convert = |symbol, time| match call(ctx, symbol, &[time])? {
+        let convert = |symbol, time| match call_built_in(ctx, symbol, &[time])? {
             Datum::Timestamp(us) | Datum::TimestampTz(us) => Ok(us),
             _ => Err(PgError::internal("a time was converted to something else")),
         };
         let local = |us| convert("timestamptz_timestamp", Datum::TimestampTz(us));
         let local_after_us = local(after_us)?;
-        let Some(local_us) = fields.next(ctx, local_after_us)? else { return Ok(None) };
+        let Some(local_us) = fields.next_matching_time(ctx, local_after_us)? else { return Ok(None) };
         // An ambiguous local time resolves to its later occurrence. A local time that is skipped moves forward by the
         // size of the clock change.
         let next_us = convert("timestamp_timestamptz", Datum::Timestamp(local_us))?;
         let unshifted_us = after_us + (local_us - local_after_us);
         let shown_us = local(unshifted_us)?;
-        let is_due_too = fields.is_any_hour && fields.next(ctx, shown_us - 1)? == Some(shown_us);
+        let is_due_too =
+            fields.is_any_hour && fields.next_matching_time(ctx, shown_us - 1)? == Some(shown_us);
         Ok(Some(if is_due_too { next_us.min(unshifted_us) } else { next_us }))
     }
 }
@@ -123,7 +124,7 @@ impl CronFields {
         Some(CronFields {
             minutes: parse_field(minutes, 0..=59, &[])?,
             hours: parse_field(hours, 0..=23, &[])?,
-            days: if days == "$" { LAST_DAY } else { parse_field(days, 1..=31, &[])? },
+            days: if days == "$" { LAST_DAY_OF_MONTH_BIT } else { parse_field(days, 1..=31, &[])? },
             months: parse_field(months, 1..=12, MONTHS)?,
             weekdays: sunday_twice | sunday_twice >> 7,
             matches_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
@@ -133,16 +134,16 @@ impl CronFields {
     }
 
     /// Returns the first matching time after `after_us`. Both are local times.
-    fn next(&self, ctx: &CallContext<'_>, after_us: i64) -> PgResult<Option<i64>> {
+    fn next_matching_time(&self, ctx: &CallContext<'_>, after_us: i64) -> PgResult<Option<i64>> {
         let first = after_us.div_euclid(MINUTE_US) + 1;
-        let today = first.div_euclid(DAY_MINUTES);
+        let today = first.div_euclid(MINUTES_PER_DAY);
         for day in today..today + MAX_SEARCH_DAYS {
             if self.matches_day(ctx, day)? {
-                let mut minutes = (first - day * DAY_MINUTES).max(0)..DAY_MINUTES;
+                let mut minutes = (first - day * MINUTES_PER_DAY).max(0)..MINUTES_PER_DAY;
                 if let Some(at) =
                     minutes.find(|at| has_bit(self.hours, at / 60) && has_bit(self.minutes, at % 60))
                 {
-                    return Ok((day * DAY_MINUTES + at).checked_mul(MINUTE_US));
+                    return Ok((day * MINUTES_PER_DAY + at).checked_mul(MINUTE_US));
                 }
             }
         }
@@ -151,13 +152,13 @@ impl CronFields {
 
     fn matches_day(&self, ctx: &CallContext<'_>, day: i64) -> PgResult<bool> {
         let part = |name: &str, day: i64| -> PgResult<i64> {
-            let args = [Datum::text(name), Datum::Timestamp(day.saturating_mul(DAY_MINUTES * MINUTE_US))];
-            Ok(call(ctx, "timestamp_part", &args)?.as_float8()? as i64)
+            let args = [Datum::text(name), Datum::Timestamp(day.saturating_mul(MINUTES_PER_DAY * MINUTE_US))];
+            Ok(call_built_in(ctx, "timestamp_part", &args)?.as_float8()? as i64)
         };
         if !has_bit(self.months, part("month", day)?) {
             return Ok(false);
         }
-        let by_month = if self.days == LAST_DAY {
+        let by_month = if self.days == LAST_DAY_OF_MONTH_BIT {
             part("day", day + 1)? == 1
         } else {
             has_bit(self.days, part("day", day)?)
@@ -225,7 +226,8 @@ mod tests {
             ("30 * * * *", "2024-11-03 01:30-04", "2024-11-03 01:30-05"),
         ] {
             let zone = Zone::load("America/New_York").expect("a zone");
-            let found = CronSchedule::parse(schedule).and_then(|it| it.next(time(after).expect(after), zone));
+            let found = CronSchedule::parse(schedule)
+                .and_then(|it| it.next_run_time(time(after).expect(after), zone));
             assert_eq!(found, Ok(time(next)), "{schedule} after {after}");
         }
     }

@@ -6,7 +6,7 @@ mod value;
 
 use crate::Extension;
 use crate::calls::scalar;
-use crate::definition::{COMPARISONS, Definition};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::ArrayValue;
 use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
@@ -17,7 +17,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.5",
     comment: "boxes and points of many dimensions",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 static CUBE: ExtensionType = ExtensionType {
@@ -27,26 +27,26 @@ static CUBE: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-const CANNOT_EXTEND: &str = "can't extend cube";
-const TOO_LONG: &str = "array is too long";
+const CANNOT_EXTEND_MESSAGE: &str = "can't extend cube";
+const ARRAY_TOO_LONG_MESSAGE: &str = "array is too long";
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     let cube = x.base_type(&CUBE);
     cube.storage = 'p';
     cube.comment =
         Some("multi-dimensional cube '(FLOAT-1, FLOAT-2, ..., FLOAT-N), (FLOAT-1, FLOAT-2, ..., FLOAT-N)'");
-    x.equality("cube");
-    x.btree_class("cube_ops", "cube", "cube", COMPARISONS);
+    x.equality_operators("cube");
+    x.btree_class("cube_ops", "cube", "cube", COMPARISON_OPERATORS);
     define_constructors(x);
     x.function("cube_contains(cube, cube) bool", scalar!(|a: Cube, b: Cube| a.contains(&b)))
-        .comparison("@>", "<@", "", "cont");
+        .comparison_operator("@>", "<@", "", "cont");
     x.function("cube_contained(cube, cube) bool", scalar!(|a: Cube, b: Cube| b.contains(&a)))
-        .comparison("<@", "@>", "", "cont");
+        .comparison_operator("<@", "@>", "", "cont");
     x.function(
         "cube_overlap(cube, cube) bool",
         scalar!(|a: Cube, b: Cube| a.zip_sides(&b).all(|(a, b)| a.overlaps(b))),
     )
-    .comparison("&&", "&&", "", "area");
+    .comparison_operator("&&", "&&", "", "area");
     x.function(
         "cube_distance(cube, cube) float8",
         scalar!(|a: Cube, b: Cube| distance(Metric::Euclidean, &a, &b)),
@@ -75,15 +75,21 @@ fn define(x: &mut Definition) {
     );
     x.function("cube_coord(cube, int4) float8", scalar!(|cube: Cube, number: i32| coordinate(&cube, number)))
         .operator("->");
-    x.function("cube_coord_llur(cube, int4) float8", scalar!(|cube: Cube, number: i32| bound(&cube, number)))
-        .operator("~>");
+    x.function(
+        "cube_coord_llur(cube, int4) float8",
+        scalar!(|cube: Cube, number: i32| ordered_coordinate(&cube, number)),
+    )
+    .operator("~>");
     x.gist_class("gist_cube_ops", "cube", &gist::CubeGistClass).with_operators(gist::OPERATORS);
 }
 
-fn define_constructors(x: &mut Definition) {
-    x.function("cube(float8) cube", scalar!(|at: f64| Cube::point(&[at])));
+fn define_constructors(x: &mut ExtensionDefinition) {
+    x.function("cube(float8) cube", scalar!(|at: f64| Cube::from_point(&[at])));
     x.function("cube(float8, float8) cube", scalar!(|a: f64, b: f64| Cube(vec![Side(a, b)])));
-    x.function("cube(float8[]) cube", scalar!(|at: &ArrayValue| Cube::point(&elements(at, TOO_LONG)?)));
+    x.function(
+        "cube(float8[]) cube",
+        scalar!(|at: &ArrayValue| Cube::from_point(&per_dimension_elements(at, ARRAY_TOO_LONG_MESSAGE)?)),
+    );
     x.function(
         "cube(float8[], float8[]) cube",
         scalar!(|a: &ArrayValue, b: &ArrayValue| cube_from_arrays(a, b)),
@@ -111,7 +117,7 @@ fn array_subscript_error(message: impl Into<String>) -> PgError {
 
 /// Extracts the elements of an array that has one element per cube dimension. `too_many` is the error message for an
 /// array that is too long.
-fn elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgResult<Vec<T>> {
+fn per_dimension_elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgResult<Vec<T>> {
     if array.has_nulls() {
         return Err(array_subscript_error("cannot work with arrays containing NULLs"));
     }
@@ -125,20 +131,25 @@ fn get_one_based<T: Copy>(all: &[T], number: i32) -> Option<T> {
 }
 
 fn cube_from_arrays(a: &ArrayValue, b: &ArrayValue) -> PgResult<Cube> {
-    let (a, b) = (elements(a, CANNOT_EXTEND)?, elements(b, CANNOT_EXTEND)?);
+    let (a, b) = (
+        per_dimension_elements(a, CANNOT_EXTEND_MESSAGE)?,
+        per_dimension_elements(b, CANNOT_EXTEND_MESSAGE)?,
+    );
     if a.len() != b.len() {
         return Err(array_subscript_error("UR and LL arrays must be of same length"));
     }
-    Ok(Cube::between(&a, &b))
+    Ok(Cube::from_corners(&a, &b))
 }
 
 fn add_dimension(mut cube: Cube, side: Side) -> PgResult<Cube> {
     cube.0.push(side);
-    check_dimensions(cube.0.len(), CANNOT_EXTEND).map(|()| cube)
+    check_dimensions(cube.0.len(), CANNOT_EXTEND_MESSAGE).map(|()| cube)
 }
 
 fn subset(cube: &Cube, numbers: &ArrayValue) -> PgResult<Cube> {
-    let sides = elements(numbers, TOO_LONG)?.into_iter().map(|number| get_one_based(&cube.0, number));
+    let sides = per_dimension_elements(numbers, ARRAY_TOO_LONG_MESSAGE)?
+        .into_iter()
+        .map(|number| get_one_based(&cube.0, number));
     sides.collect::<Option<_>>().map(Cube).ok_or_else(|| array_subscript_error("Index out of bounds"))
 }
 
@@ -176,7 +187,7 @@ fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
 
 /// Implements the `~>` operator, which returns bound `number` of a cube. The lower and the upper bound of each
 /// dimension are numbered in turn. A negative `number` negates the result.
-fn bound(cube: &Cube, number: i32) -> PgResult<f64> {
+fn ordered_coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
     let at = number
         .unsigned_abs()
         .checked_sub(1)

@@ -6,7 +6,7 @@
 #![allow(missing_docs, reason = "most names are those of CREATE FUNCTION and its kin")]
 
 use crate::Extension;
-use crate::calls::{call, scalar};
+use crate::calls::{call_built_in, scalar};
 use redoubt_catalog::{BTREE, GIN, GIST, HASH};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, arg};
@@ -16,18 +16,18 @@ use redoubt_functions::{
 use redoubt_version::PostgresVersion;
 
 /// The usual names of a B-tree operator class's operators, in order of strategy number.
-pub const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
+pub const COMPARISON_OPERATORS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
-pub struct Definition {
+pub struct ExtensionDefinition {
     /// The PostgreSQL major version whose version of the extension is being defined. In an upgraded cluster this may be
     /// earlier than the cluster's own version.
     pub postgres_version: PostgresVersion,
     /// The other extensions that this extension depends on.
-    pub requires: &'static [&'static str],
+    pub required_extensions: &'static [&'static str],
     /// Whether an earlier Redoubt release installed this same extension version with fewer functions and operator
     /// classes.
-    pub has_added_objects: bool,
+    pub has_objects_added_later: bool,
     /// SQL scripts that run after the declared objects have been created, to add tables, views and PL/pgSQL functions.
     /// `@extschema@` is replaced by the extension's schema, and makes the extension non-relocatable.
     pub scripts: Vec<&'static str>,
@@ -38,7 +38,7 @@ pub struct Definition {
     /// Composite types, as (name, columns).
     pub composites: Vec<(String, Vec<Argument>)>,
     pub functions: Vec<Function>,
-    pub classes: Vec<OperatorClass>,
+    pub operator_classes: Vec<OperatorClass>,
     /// Text search templates, as (name, dictionary options). Each also gets a dictionary with the same name.
     pub dictionaries: Vec<(&'static str, &'static str)>,
     /// Index access methods, as (name, the engine's internal OID for the method, handler function).
@@ -77,7 +77,7 @@ pub struct Function {
     pub result: String,
     pub returns_set: bool,
     /// The Rust implementation. `None` for aggregates, SQL functions, and functions that the session implements.
-    pub code: Option<ExtensionSymbol>,
+    pub implementation: Option<ExtensionSymbol>,
     /// For a function written in SQL, the expression that it returns.
     pub body: Option<&'static str>,
     /// A suffix that is appended to the function's symbol (`pg_proc.prosrc`). It gives a changed implementation a new
@@ -88,15 +88,15 @@ pub struct Function {
     /// `pg_proc.procost`, if it differs from the language's default.
     pub cost: Option<f32>,
     /// The name of the function's planner support function, which must be declared first.
-    pub support: Option<&'static str>,
+    pub support_function: Option<&'static str>,
     pub operators: Vec<Operator>,
     /// `pg_cast.castcontext`, if the function implements a cast from its first argument type to its result type.
-    pub cast: Option<char>,
+    pub cast_context: Option<char>,
     pub aggregate: Option<Aggregate>,
     /// If set, a view with the function's name is created, which calls the function with these arguments.
     pub view_arguments: Option<&'static str>,
     /// Whether `PUBLIC` may execute the function.
-    pub is_public: bool,
+    pub is_executable_by_public: bool,
     /// Whether the function is implemented. False for a stub that only raises error `0A000`.
     pub is_implemented: bool,
 }
@@ -109,14 +109,14 @@ pub struct Operator {
     pub commutator: String,
     pub negator: &'static str,
     /// The name prefix of the operator's selectivity estimators.
-    pub estimator: &'static str,
+    pub estimator_prefix: &'static str,
 }
 
 /// An aggregate, given by the names of its functions. Its state type is the transition function's result type.
 pub struct Aggregate {
-    pub transition: &'static str,
+    pub transition_function: &'static str,
     pub final_function: Option<&'static str>,
-    pub initial: Option<&'static str>,
+    pub initial_state: Option<&'static str>,
 }
 
 /// An operator class.
@@ -134,37 +134,37 @@ pub struct OperatorClass {
     /// The operators, as (strategy number, name, right operand type).
     pub operators: Vec<(i16, &'static str, &'static str)>,
     /// The support functions, as (support number, name).
-    pub support: Vec<(i16, String)>,
+    pub support_functions: Vec<(i16, String)>,
 }
 
-impl Definition {
+impl ExtensionDefinition {
     /// Declares a function. It is immutable and strict unless the caller changes that on the result.
     pub fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
-        self.declare(signature, Some(ExtensionSymbol::Scalar(code)))
+        self.declare_function(signature, Some(ExtensionSymbol::Scalar(code)))
     }
 
     /// Declares a function that returns the SQL expression `body`, in which `@name` is replaced by the schema of the
     /// extension `name`. Calls in the body must pass exactly the declared argument types, so that an overload that a
     /// user creates in such a schema cannot be a better match.
     pub fn sql_function(&mut self, signature: &str, body: &'static str) -> &mut Function {
-        let function = self.declare(signature, None);
+        let function = self.declare_function(signature, None);
         function.body = Some(body);
         function
     }
 
     pub fn set_returning_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
-        self.declare(signature, Some(ExtensionSymbol::Set(code)))
+        self.declare_function(signature, Some(ExtensionSymbol::SetReturning(code)))
     }
 
     /// Declares a stub function that raises error `0A000`, so that objects that refer to it can still be restored.
     pub fn unsupported_function(&mut self, signature: &str) -> &mut Function {
         fn raise_unsupported<T>(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<T> {
-            let name = ctx.env.reg_name(RegKind::Procedure, ctx.function)?.unwrap_or_default();
+            let name = ctx.env.reg_name(RegKind::Procedure, ctx.function_oid)?.unwrap_or_default();
             Err(PgError::unsupported(format!("function {name}")))
         }
-        let function = self.declare(signature, None);
-        function.code = Some(if function.returns_set {
-            ExtensionSymbol::Set(raise_unsupported)
+        let function = self.declare_function(signature, None);
+        function.implementation = Some(if function.returns_set {
+            ExtensionSymbol::SetReturning(raise_unsupported)
         } else {
             ExtensionSymbol::Scalar(raise_unsupported)
         });
@@ -173,10 +173,14 @@ impl Definition {
     }
 
     pub fn aggregate(&mut self, signature: &str, aggregate: Aggregate) {
-        self.declare(signature, None).called_on_null().aggregate = Some(aggregate);
+        self.declare_function(signature, None).called_on_null().aggregate = Some(aggregate);
     }
 
-    pub fn declare(&mut self, signature: &str, code: Option<ExtensionSymbol>) -> &mut Function {
+    pub fn declare_function(
+        &mut self,
+        signature: &str,
+        implementation: Option<ExtensionSymbol>,
+    ) -> &mut Function {
         let (name, rest) = signature.split_once('(').expect("a signature has arguments");
         let (list, result) = rest.split_once(") ").expect("a signature has a result");
         self.functions.push_mut(Function {
@@ -184,18 +188,18 @@ impl Definition {
             arguments: parse_arguments(list),
             result: result.trim_start_matches("setof ").into(),
             returns_set: result.starts_with("setof "),
-            code,
+            implementation,
             body: None,
             symbol_suffix: "",
             volatility: 'i',
             strict: true,
             cost: None,
-            support: None,
+            support_function: None,
             operators: Vec::new(),
-            cast: None,
+            cast_context: None,
             aggregate: None,
             view_arguments: None,
-            is_public: true,
+            is_executable_by_public: true,
             is_implemented: true,
         })
     }
@@ -227,23 +231,28 @@ impl Definition {
 
     fn declare_type(&mut self, name: &'static str, code: &'static ExtensionType) -> &mut BaseType {
         let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
-        self.declare(&format!("{name}_in(cstring) {name}"), Some(ExtensionSymbol::Input(input, code)));
+        self.declare_function(
+            &format!("{name}_in(cstring) {name}"),
+            Some(ExtensionSymbol::Input(input, code)),
+        );
         let output: ScalarFn =
             scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
         self.function(&format!("{name}_out({name}) cstring"), output);
         self.types.push_mut(BaseType { name, is_string: false, delimiter: ',', storage: 'x', comment: None })
     }
 
-    pub fn composite(&mut self, name: String, columns: &str) {
+    pub fn composite_type(&mut self, name: String, columns: &str) {
         self.composites.push((name, parse_arguments(columns)));
     }
 
     /// Declares the operators `=` and `<>`, which compare the values' keys.
-    pub fn equality(&mut self, name: &str) {
-        let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_eq());
-        self.function(&format!("{name}_eq({name}, {name}) bool"), equal).comparison("=", "=", "<>", "eq");
-        let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ne());
-        self.function(&format!("{name}_ne({name}, {name}) bool"), unequal).comparison("<>", "<>", "=", "neq");
+    pub fn equality_operators(&mut self, name: &str) {
+        let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_eq());
+        self.function(&format!("{name}_eq({name}, {name}) bool"), equal)
+            .comparison_operator("=", "=", "<>", "eq");
+        let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_ne());
+        self.function(&format!("{name}_ne({name}, {name}) bool"), unequal)
+            .comparison_operator("<>", "<>", "=", "neq");
     }
 
     /// Declares a B-tree operator class, and its comparison operators other than `=` and `<>`. They compare the values'
@@ -270,7 +279,7 @@ impl Definition {
         let [lt, le, _, ge, gt] = operators;
         let mut add = |suffix, code: ScalarFn, [own, commutator, negator]: [&'static str; 3], estimator| {
             let signature = format!("{prefix}_{suffix}({name}, {name}) bool");
-            self.function(&signature, code).comparison(own, commutator, negator, estimator);
+            self.function(&signature, code).comparison_operator(own, commutator, negator, estimator);
         };
         add(
             "lt",
@@ -306,10 +315,12 @@ impl Definition {
 
     /// Declares functions that hash the values' keys, and their hash operator class.
     pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
-        self.function(&format!("{function}({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
+        self.function(&format!("{function}({name}) int4"), |ctx, args| {
+            hash_value_key(ctx, "hashvarlena", args)
+        });
         let extended = format!("{function}_extended");
         self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
-            hash(ctx, "hashvarlenaextended", args)
+            hash_value_key(ctx, "hashvarlenaextended", args)
         });
         self.operator_class(class, HASH, name, vec![(1, function.into()), (2, extended)])
             .with_numbered_operators(&["="]);
@@ -322,7 +333,7 @@ impl Definition {
         code: &'static dyn GistClass,
     ) -> &mut OperatorClass {
         let support = format!("{class}_consistent");
-        self.declare(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(code)));
+        self.declare_function(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(code)));
         self.operator_class(class, GIST, name, vec![(1, support)])
     }
 
@@ -333,7 +344,7 @@ impl Definition {
         code: &'static dyn GinClass,
     ) -> &mut OperatorClass {
         let support = format!("{class}_extract_value");
-        self.declare(&format!("{support}(internal) internal"), Some(ExtensionSymbol::Gin(code)));
+        self.declare_function(&format!("{support}(internal) internal"), Some(ExtensionSymbol::Gin(code)));
         self.operator_class(class, GIN, name, vec![(2, support)])
     }
 
@@ -342,10 +353,10 @@ impl Definition {
         name: &str,
         method: Oid,
         type_name: &'static str,
-        support: Vec<(i16, String)>,
+        support_functions: Vec<(i16, String)>,
     ) -> &mut OperatorClass {
         let (name, operators) = (name.into(), Vec::new());
-        self.classes.push_mut(OperatorClass {
+        self.operator_classes.push_mut(OperatorClass {
             name,
             family: None,
             method,
@@ -354,13 +365,13 @@ impl Definition {
             left_type: type_name,
             is_default: true,
             operators,
-            support,
+            support_functions,
         })
     }
 }
 
 impl Function {
-    pub fn inputs(&self) -> impl Iterator<Item = &str> {
+    pub fn input_types(&self) -> impl Iterator<Item = &str> {
         self.arguments.iter().filter(|argument| !argument.is_output).map(|argument| &*argument.type_name)
     }
 
@@ -371,7 +382,7 @@ impl Function {
             "{}:{}({}){}",
             extension.name,
             self.name,
-            Vec::from_iter(self.inputs()).join(","),
+            Vec::from_iter(self.input_types()).join(","),
             self.symbol_suffix
         )
     }
@@ -382,7 +393,7 @@ impl Function {
     }
 
     pub fn support(&mut self, function: &'static str) -> &mut Self {
-        self.support = Some(function);
+        self.support_function = Some(function);
         self
     }
 
@@ -402,15 +413,15 @@ impl Function {
     }
 
     pub fn implicit_cast(&mut self) {
-        self.cast = Some('i');
+        self.cast_context = Some('i');
     }
 
     pub fn assignment_cast(&mut self) {
-        self.cast = Some('a');
+        self.cast_context = Some('a');
     }
 
     pub fn explicit_cast(&mut self) {
-        self.cast = Some('e');
+        self.cast_context = Some('e');
     }
 
     pub fn operator(&mut self, name: &str) -> &mut Self {
@@ -420,21 +431,21 @@ impl Function {
     /// Declares an operator for this function, with the given commutator.
     pub fn operator_with_commutator(&mut self, name: &str, commutator: &str) -> &mut Self {
         let estimator = if self.result == "bool" { "matching" } else { "" };
-        self.comparison(name, commutator, "", estimator)
+        self.comparison_operator(name, commutator, "", estimator)
     }
 
-    pub fn comparison(
+    pub fn comparison_operator(
         &mut self,
         name: &str,
         commutator: &str,
         negator: &'static str,
-        estimator: &'static str,
+        estimator_prefix: &'static str,
     ) -> &mut Self {
         self.operators.push(Operator {
             name: name.into(),
             commutator: commutator.into(),
             negator,
-            estimator,
+            estimator_prefix,
         });
         self
     }
@@ -464,7 +475,7 @@ impl OperatorClass {
 }
 
 /// Compares two values of an extension type. No type OID is needed for this.
-pub fn compare_values(a: &Datum, b: &Datum) -> std::cmp::Ordering {
+pub fn compare_extension_values(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }
 
@@ -475,17 +486,17 @@ pub(crate) fn compare_with_collation<const COLLATED: bool>(
     a: &Datum,
     b: &Datum,
 ) -> PgResult<std::cmp::Ordering> {
-    use redoubt_functions::collation::{DEFAULT, INDETERMINATE, ValueOrder, for_order};
+    use redoubt_functions::collation::{DEFAULT_OID, INDETERMINATE_OID, ValueOrder, ordering_collator};
     if !COLLATED {
-        return Ok(compare_values(a, b));
+        return Ok(compare_extension_values(a, b));
     }
-    let collation = if ctx.collation == INDETERMINATE { DEFAULT } else { ctx.collation };
-    Ok(ValueOrder { type_oid: 0, collator: for_order(ctx.env, collation)? }.compare(a, b))
+    let collation = if ctx.collation == INDETERMINATE_OID { DEFAULT_OID } else { ctx.collation };
+    Ok(ValueOrder { type_oid: 0, collator: ordering_collator(ctx.env, collation)? }.compare(a, b))
 }
 
-fn hash(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
+fn hash_value_key(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
     let key = Datum::Bytea(arg::<&Datum>(args, 0)?.as_extension()?.0.into());
-    call(ctx, symbol, &[&[key], &args[1..]].concat())
+    call_built_in(ctx, symbol, &[&[key], &args[1..]].concat())
 }
 
 fn parse_arguments(list: &str) -> Vec<Argument> {

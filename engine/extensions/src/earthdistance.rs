@@ -5,7 +5,7 @@
 
 use crate::Extension;
 use crate::calls::scalar;
-use crate::definition::{Definition, Domain};
+use crate::definition::{Domain, ExtensionDefinition};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Geometry};
 use std::f64::consts::TAU;
@@ -15,21 +15,21 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "great-circle distances on the Earth",
     trusted: false,
-    define,
+    define_objects: define_objects,
 };
 
 const RADIUS_METRES: f64 = 6_378_168.0;
 const RADIUS_MILES: f64 = 3958.747716;
 
-const CHECKS: &[(&str, &str)] = &[
+const EARTH_DOMAIN_CHECKS: &[(&str, &str)] = &[
     ("not_point", "@cube.cube_is_point(VALUE)"),
     ("not_3d", "@cube.cube_dim(VALUE) <= 3"),
     ("on_surface", "abs(@cube.cube_distance(VALUE, '(0)'::@cube.cube) / @earthdistance.earth() - 1) < 1e-6"),
 ];
 
-fn define(x: &mut Definition) {
-    x.requires = &["cube"];
-    x.domains.push(Domain { name: "earth", base: "cube", checks: CHECKS });
+fn define_objects(x: &mut ExtensionDefinition) {
+    x.required_extensions = &["cube"];
+    x.domains.push(Domain { name: "earth", base: "cube", checks: EARTH_DOMAIN_CHECKS });
     x.function("earth() float8", scalar!(|| RADIUS_METRES));
     // Conversions from a chord length to the great-circle distance, and back.
     x.sql_function(
@@ -67,13 +67,13 @@ fn define(x: &mut Definition) {
     );
     x.function(
         "geo_distance(point, point) float8",
-        scalar!(|a: &Datum, b: &Datum| distance_in_miles(radians(a)?, radians(b)?)),
+        scalar!(|a: &Datum, b: &Datum| distance_in_miles(point_to_radians(a)?, point_to_radians(b)?)),
     )
     .operator_with_commutator("<@>", "<@>");
 }
 
 /// Returns a point's longitude and latitude in radians.
-fn radians(value: &Datum) -> PgResult<[f64; 2]> {
+fn point_to_radians(value: &Datum) -> PgResult<[f64; 2]> {
     if let Datum::Geometry(shape) = value
         && let Geometry::Point(point) = &**shape
     {

@@ -4,8 +4,8 @@ mod double_metaphone;
 mod metaphone;
 
 use crate::Extension;
-use crate::calls::{invalid_parameter, scalar};
-use crate::definition::Definition;
+use crate::calls::{invalid_parameter_error, scalar};
+use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::PostgresVersion;
 
@@ -14,12 +14,12 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "edit distances and phonetic codes",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
-const MAX_CHARS: usize = 255;
+const MAX_ARGUMENT_CHARS: usize = 255;
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     if x.postgres_version >= PostgresVersion::V18 {
         x.unsupported_function("daitch_mokotoff(text) text[]");
     }
@@ -43,8 +43,14 @@ fn define(x: &mut Definition) {
         scalar!(|a: &str, b: &str| difference(&soundex(a), &soundex(b))),
     );
     x.function("metaphone(text, int4) text", scalar!(|text: &str, len: i32| metaphone::metaphone(text, len)));
-    x.function("dmetaphone(text) text", scalar!(|text: &str| double_metaphone::codes(text).0));
-    x.function("dmetaphone_alt(text) text", scalar!(|text: &str| double_metaphone::codes(text).1));
+    x.function(
+        "dmetaphone(text) text",
+        scalar!(|text: &str| double_metaphone::double_metaphone_codes(text).0),
+    );
+    x.function(
+        "dmetaphone_alt(text) text",
+        scalar!(|text: &str| double_metaphone::double_metaphone_codes(text).1),
+    );
 }
 
 /// Returns the lowest total cost of insertions, deletions and substitutions that turn `from` into `to`. If `most` is
@@ -59,9 +65,9 @@ fn levenshtein(from: &str, to: &str, costs: [i32; 3], most: i32) -> PgResult<i32
     if from.is_empty() || to.is_empty() {
         return fitted(from_len * delete + to_len * insert);
     }
-    if from_len.max(to_len) > MAX_CHARS as i64 {
-        return Err(invalid_parameter(format!(
-            "levenshtein argument exceeds maximum length of {MAX_CHARS} characters"
+    if from_len.max(to_len) > MAX_ARGUMENT_CHARS as i64 {
+        return Err(invalid_parameter_error(format!(
+            "levenshtein argument exceeds maximum length of {MAX_ARGUMENT_CHARS} characters"
         )));
     }
     let mut row: Vec<i64> = (0..=to_len).map(|count| count * insert).collect();

@@ -4,8 +4,8 @@ mod convert;
 mod value;
 
 use crate::Extension;
-use crate::calls::{array, key_value_rows, rows, scalar};
-use crate::definition::Definition;
+use crate::calls::{build_array, build_rows, key_value_rows, scalar};
+use crate::definition::ExtensionDefinition;
 use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscript, arg};
@@ -13,51 +13,56 @@ use redoubt_functions::{ArrayValue, Datum, Env, ScalarFn, types};
 use rustc_hash::FxHashSet;
 use value::Hstore;
 
-pub(crate) const EXTENSION: Extension =
-    Extension { name: "hstore", version: "1.8", comment: "sets of keys with values", trusted: true, define };
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "hstore",
+    version: "1.8",
+    comment: "sets of keys with values",
+    trusted: true,
+    define_objects: define_objects,
+};
 
 static HSTORE: ExtensionType = ExtensionType {
     name: "hstore",
-    io: value::IO,
+    io: value::IO_FUNCTIONS,
     to_json: Some(|value, env| convert::to_json(&Hstore::from_datum(value)?, false, env)),
     subscript: Some(TextSubscript {
         fetch: |value, key| Hstore::from_datum(value)?.get(key).into_datum(),
-        assign,
+        assign: assign_subscript,
     }),
 };
 
-static KEYS_AND_VALUES: TermsClass =
+static INDEX_TERMS_CLASS: TermsClass =
     TermsClass { extract_value: value_terms, extract_query: query_condition };
 
-const CONTAINS: i16 = 7;
-const HAS_KEY: i16 = 9;
-const HAS_ANY: i16 = 10;
-const HAS_ALL: i16 = 11;
+const CONTAINS_STRATEGY: i16 = 7;
+const HAS_KEY_STRATEGY: i16 = 9;
+const HAS_ANY_KEY_STRATEGY: i16 = 10;
+const HAS_ALL_KEYS_STRATEGY: i16 = 11;
 const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
-    (CONTAINS, "@>", "hstore"),
-    (HAS_KEY, "?", "text"),
-    (HAS_ANY, "?|", "text[]"),
-    (HAS_ALL, "?&", "text[]"),
+    (CONTAINS_STRATEGY, "@>", "hstore"),
+    (HAS_KEY_STRATEGY, "?", "text"),
+    (HAS_ANY_KEY_STRATEGY, "?|", "text[]"),
+    (HAS_ALL_KEYS_STRATEGY, "?&", "text[]"),
 ];
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&HSTORE);
     x.key_type("ghstore");
-    x.equality("hstore");
+    x.equality_operators("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
     x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
-    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES)
+    x.gin_class("gin_hstore_ops", "hstore", &INDEX_TERMS_CLASS)
         .with_key_type("text")
         .with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES)
+    x.gist_class("gist_hstore_ops", "hstore", &INDEX_TERMS_CLASS)
         .with_key_type("ghstore")
         .with_operators(INDEXED_OPERATORS);
     define_predicates(x);
     define_accessors(x);
-    convert::define(x);
+    convert::define_objects(x);
 }
 
-fn define_predicates(x: &mut Definition) {
+fn define_predicates(x: &mut ExtensionDefinition) {
     let exists: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).is_some());
     x.function("exist(hstore, text) bool", exists).operator("?");
     x.function("isexists(hstore, text) bool", exists);
@@ -66,12 +71,12 @@ fn define_predicates(x: &mut Definition) {
     x.function("isdefined(hstore, text) bool", defined);
     x.function(
         "exists_any(hstore, text[]) bool",
-        scalar!(|h: Hstore, list: &ArrayValue| keys(list).any(|key| h.get(key).is_some())),
+        scalar!(|h: Hstore, list: &ArrayValue| keys_in_array(list).any(|key| h.get(key).is_some())),
     )
     .operator("?|");
     x.function(
         "exists_all(hstore, text[]) bool",
-        scalar!(|h: Hstore, list: &ArrayValue| keys(list).all(|key| h.get(key).is_some())),
+        scalar!(|h: Hstore, list: &ArrayValue| keys_in_array(list).all(|key| h.get(key).is_some())),
     )
     .operator("?&");
     x.function(
@@ -86,11 +91,11 @@ fn define_predicates(x: &mut Definition) {
     .operator_with_commutator("<@", "@>");
 }
 
-fn define_accessors(x: &mut Definition) {
+fn define_accessors(x: &mut ExtensionDefinition) {
     x.function("fetchval(hstore, text) text", scalar!(|h: Hstore, key: &str| h.get(key))).operator("->");
     x.function(
         "slice_array(hstore, text[]) text[]",
-        scalar!(|h: Hstore, list: &ArrayValue| values_of(&h, list)),
+        scalar!(|h: Hstore, list: &ArrayValue| values_for_keys(&h, list)),
     )
     .operator("->");
     x.function(
@@ -117,13 +122,19 @@ fn define_accessors(x: &mut Definition) {
         scalar!(|a: Hstore, b: Hstore| Hstore::new(b.pairs().chain(a.pairs()))),
     )
     .operator("||");
-    x.function("akeys(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.0))));
-    x.function("avals(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.1))));
+    x.function(
+        "akeys(hstore) text[]",
+        scalar!(|h: Hstore| build_array(types::TEXT, h.pairs().map(|pair| pair.0))),
+    );
+    x.function(
+        "avals(hstore) text[]",
+        scalar!(|h: Hstore| build_array(types::TEXT, h.pairs().map(|pair| pair.1))),
+    );
     x.set_returning_function("skeys(hstore) setof text", |_, args| {
-        rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.0))
+        build_rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.0))
     });
     x.set_returning_function("svals(hstore) setof text", |_, args| {
-        rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.1))
+        build_rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.1))
     });
     x.set_returning_function("each(hs hstore, out key text, out value text) setof record", |_, args| {
         key_value_rows(arg::<Hstore>(args, 0)?.pairs())
@@ -131,22 +142,22 @@ fn define_accessors(x: &mut Definition) {
 }
 
 /// Returns the keys listed in an array, skipping NULLs.
-fn keys(list: &ArrayValue) -> impl Iterator<Item = &str> {
+fn keys_in_array(list: &ArrayValue) -> impl Iterator<Item = &str> {
     list.elems.iter().filter_map(|key| key.as_str().ok())
 }
 
 /// Returns the pairs whose keys are in `list` if `listed` is true, and the other pairs if it is false.
 fn filter_by_keys<'a>(hstore: &Hstore<'a>, list: &ArrayValue, listed: bool) -> Hstore<'a> {
-    let keys: FxHashSet<&str> = keys(list).collect();
+    let keys: FxHashSet<&str> = keys_in_array(list).collect();
     Hstore::new(hstore.pairs().filter(|pair| keys.contains(pair.0) == listed))
 }
 
-fn values_of(hstore: &Hstore, list: &ArrayValue) -> PgResult<ArrayValue> {
-    let values = array(types::TEXT, list.elems.iter().map(|key| hstore.get(key.as_str().ok()?)))?;
+fn values_for_keys(hstore: &Hstore, list: &ArrayValue) -> PgResult<ArrayValue> {
+    let values = build_array(types::TEXT, list.elems.iter().map(|key| hstore.get(key.as_str().ok()?)))?;
     Ok(ArrayValue { dims: list.dims.clone(), ..values })
 }
 
-fn assign(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> {
+fn assign_subscript(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> {
     if key.is_null() {
         return Err(PgError::new(
             code::NULL_VALUE_NOT_ALLOWED,
@@ -166,11 +177,11 @@ fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
 }
 
 fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
-    let listed = || value.as_array().map(|list| keys(&list).map(Term::from).collect());
+    let listed = || value.as_array().map(|list| keys_in_array(&list).map(Term::from).collect());
     Ok(match strategy {
-        HAS_KEY => TermCondition::all(vec![value.as_str()?.into()]),
-        HAS_ANY => TermCondition::any(listed()?),
-        HAS_ALL => TermCondition::all(listed()?),
+        HAS_KEY_STRATEGY => TermCondition::all(vec![value.as_str()?.into()]),
+        HAS_ANY_KEY_STRATEGY => TermCondition::any(listed()?),
+        HAS_ALL_KEYS_STRATEGY => TermCondition::all(listed()?),
         _ => TermCondition::all(value_terms(value)?.into_iter().skip(1).step_by(2).collect()),
     })
 }

@@ -9,7 +9,7 @@ mod operators;
 mod update;
 
 use crate::Extension;
-use crate::definition::{Argument, BaseType, Definition};
+use crate::definition::{Argument, BaseType, ExtensionDefinition};
 use redoubt_catalog::ddl::{
     Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, ObjectDependencies, class,
 };
@@ -35,7 +35,7 @@ pub struct InstallTarget {
 struct Installer<'a> {
     ddl: Ddl<'a>,
     extension: &'a Extension,
-    definition: &'a Definition,
+    definition: &'a ExtensionDefinition,
     address: ObjectAddress,
     schema: Oid,
     owner: Oid,
@@ -70,7 +70,8 @@ impl Extension {
         )?;
         let address = ObjectAddress::new(class::EXTENSION, oid);
         ddl.set_comment(address, Some(self.comment))?;
-        Installer::new(ddl, self, &self.definition_for_version(version), &row, objects_owner).run()
+        Installer::new(ddl, self, &self.definition_for_version(version), &row, objects_owner)
+            .install_objects()
     }
 }
 
@@ -78,7 +79,7 @@ impl<'a> Installer<'a> {
     fn new(
         ddl: Ddl<'a>,
         extension: &'a Extension,
-        definition: &'a Definition,
+        definition: &'a ExtensionDefinition,
         row: &PgExtension,
         owner: Oid,
     ) -> Self {
@@ -87,7 +88,7 @@ impl<'a> Installer<'a> {
         Installer { ddl, extension, definition, address, schema, owner, functions, families }
     }
 
-    fn run(&mut self) -> PgResult<()> {
+    fn install_objects(&mut self) -> PgResult<()> {
         let definition = self.definition;
         definition.types.iter().try_for_each(|base| self.create_base_type(base))?;
         definition.domains.iter().try_for_each(|domain| self.create_domain(domain))?;
@@ -116,7 +117,7 @@ impl<'a> Installer<'a> {
             self.ddl.create_object(&PgAm { oid, amname: name.into(), amhandler, amtype: 'i' }, oid, &ties)?;
             self.add_member(class::ACCESS_METHOD, oid)?;
         }
-        definition.classes.iter().try_for_each(|class| self.create_operator_class(class))
+        definition.operator_classes.iter().try_for_each(|class| self.create_operator_class(class))
     }
 
     fn add_member(&self, class: Oid, oid: Oid) -> PgResult<()> {
@@ -125,14 +126,14 @@ impl<'a> Installer<'a> {
 
     /// Creates an object that consists of one catalog row. It becomes a member of the extension, unless it is part of
     /// another object.
-    fn create<R: CatalogRow>(
+    fn create_object<R: CatalogRow>(
         &self,
         ties: &ObjectDependencies<'_>,
         row: impl FnOnce(Oid) -> R,
     ) -> PgResult<Oid> {
         let oid = self.ddl.allocate_oid()?;
         self.ddl.create_object(&row(oid), oid, ties)?;
-        if ties.part_of.is_none() {
+        if ties.internal_owner.is_none() {
             self.add_member(R::CATALOG.oid, oid)?;
         }
         Ok(oid)
@@ -140,7 +141,7 @@ impl<'a> Installer<'a> {
 
     /// Returns the dependencies of an object that has a schema and an owner, and that also depends on the objects in
     /// `normal`.
-    fn dependencies<'t>(&self, normal: &'t [ObjectAddress]) -> ObjectDependencies<'t> {
+    fn object_dependencies<'t>(&self, normal: &'t [ObjectAddress]) -> ObjectDependencies<'t> {
         ObjectDependencies {
             namespace: self.schema,
             owner: self.owner,
@@ -150,8 +151,9 @@ impl<'a> Installer<'a> {
     }
 
     /// Returns the schema of this extension, or of an extension that it requires.
-    fn schema_of(&self, extension: &str) -> PgResult<Oid> {
-        let found = self.ddl.view().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == extension);
+    fn extension_schema(&self, extension: &str) -> PgResult<Oid> {
+        let found =
+            self.ddl.catalog_view().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == extension);
         found
             .map(|row| row.extnamespace)
             .ok_or_else(|| PgError::internal(format!("extension {extension} is missing")))
@@ -165,7 +167,8 @@ impl<'a> Installer<'a> {
             let (extension, rest) = part.split_once('.').expect("a name follows a schema");
             let (name, rest) =
                 rest.split_at(rest.find(|c: char| c != '_' && !c.is_alphanumeric()).unwrap_or(rest.len()));
-            text += &self.ddl.view().quote_in_schema(Some(self.schema_of(extension)?), name)?;
+            text +=
+                &self.ddl.catalog_view().quote_in_schema(Some(self.extension_schema(extension)?), name)?;
             text += rest;
         }
         Ok(text)
@@ -175,12 +178,14 @@ impl<'a> Installer<'a> {
     /// same name as a required extension.
     fn type_oid(&self, name: &str) -> PgResult<Oid> {
         let found = match (name.strip_suffix("[]"), builtin_type_by_name(name)) {
-            (Some(element), _) => self.ddl.view().array_type(self.type_oid(element)?)?,
+            (Some(element), _) => self.ddl.catalog_view().array_type(self.type_oid(element)?)?,
             (None, Some(builtin)) => Some(builtin.oid),
-            (None, None) if self.definition.requires.contains(&name) => {
-                self.ddl.view().type_by_name(self.schema_of(name)?, name)?.map(|found| found.oid)
-            }
-            (None, None) => self.ddl.view().type_by_name(self.schema, name)?.map(|found| found.oid),
+            (None, None) if self.definition.required_extensions.contains(&name) => self
+                .ddl
+                .catalog_view()
+                .type_by_name(self.extension_schema(name)?, name)?
+                .map(|found| found.oid),
+            (None, None) => self.ddl.catalog_view().type_by_name(self.schema, name)?.map(|found| found.oid),
         };
         found.ok_or_else(|| PgError::internal(format!("extension {} lacks type {name}", self.extension.name)))
     }
@@ -208,7 +213,7 @@ impl<'a> Installer<'a> {
             typanalyze,
             typdelim: base.delimiter,
             typmodin,
-            ..self.ddl.view().require_type(oid)?.row.clone()
+            ..self.ddl.catalog_view().require_type(oid)?.row.clone()
         })?;
         self.ddl.set_comment(ObjectAddress::type_(oid), base.comment)?;
         self.add_member(class::TYPE, oid)
@@ -222,7 +227,7 @@ impl<'a> Installer<'a> {
     ) -> PgResult<NewRelation> {
         let mut relation = NewRelation::new(kind, self.schema, name, self.owner);
         for column in columns {
-            let info = self.ddl.view().require_type_info(self.type_oid(&column.type_name)?)?;
+            let info = self.ddl.catalog_view().require_type_info(self.type_oid(&column.type_name)?)?;
             relation.columns.push(NewColumn::new(&*column.name, info.oid, -1, info.collation));
         }
         Ok(relation)
@@ -238,7 +243,8 @@ impl<'a> Installer<'a> {
             tmplinit: 0,
             tmpllexize,
         };
-        let dicttemplate = self.create(&ObjectDependencies { owner: 0, ..self.dependencies(&needs) }, row)?;
+        let dicttemplate =
+            self.create_object(&ObjectDependencies { owner: 0, ..self.object_dependencies(&needs) }, row)?;
         let row = |oid| PgTsDict {
             oid,
             dictname: name.into(),
@@ -247,8 +253,11 @@ impl<'a> Installer<'a> {
             dicttemplate,
             dictinitoption: Some(options.into()),
         };
-        self.create(&self.dependencies(&[ObjectAddress::new(class::TS_TEMPLATE, dicttemplate)]), row)
-            .map(drop)
+        self.create_object(
+            &self.object_dependencies(&[ObjectAddress::new(class::TS_TEMPLATE, dicttemplate)]),
+            row,
+        )
+        .map(drop)
     }
 }
 

@@ -3,8 +3,10 @@
 
 use crate::Extension;
 use crate::boolean_query::BooleanQuery;
-use crate::calls::{array, invalid_parameter, scalar, stored_text, syntax_error, without_nulls};
-use crate::definition::Definition;
+use crate::calls::{
+    build_array, invalid_parameter_error, non_null_elements, scalar, stored_text, syntax_error,
+};
+use crate::definition::ExtensionDefinition;
 use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
@@ -15,13 +17,13 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.5",
     comment: "arrays of integers as sets",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 static QUERY_INT: ExtensionType = ExtensionType {
     name: "query_int",
     io: TypeIo {
-        input: |text, _, _| Datum::extension(parse(text)?.to_string().as_bytes(), &[]),
+        input: |text, _, _| Datum::extension(parse_query(text)?.to_string().as_bytes(), &[]),
         output: |value, _, out| value.as_extension().map(|(text, _)| out.extend(text)),
         recv: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
         send: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
@@ -30,12 +32,17 @@ static QUERY_INT: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-static ELEMENTS: TermsClass = TermsClass { extract_value: value_terms, extract_query: query_condition };
+static INDEX_TERMS_CLASS: TermsClass =
+    TermsClass { extract_value: value_terms, extract_query: query_condition };
 
-const OVERLAPS: i16 = 3;
-const MATCHES: i16 = 20;
-const INDEXED_OPERATORS: &[(i16, &str, &str)] =
-    &[(OVERLAPS, "&&", "int4[]"), (6, "=", "anyarray"), (7, "@>", "int4[]"), (MATCHES, "@@", "query_int")];
+const OVERLAPS_STRATEGY: i16 = 3;
+const MATCHES_STRATEGY: i16 = 20;
+const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
+    (OVERLAPS_STRATEGY, "&&", "int4[]"),
+    (6, "=", "anyarray"),
+    (7, "@>", "int4[]"),
+    (MATCHES_STRATEGY, "@@", "query_int"),
+];
 
 type Query = BooleanQuery<i32>;
 
@@ -45,7 +52,7 @@ struct List(Vec<i32>);
 /// An array's elements, sorted and without duplicates.
 struct Set(Vec<i32>);
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&QUERY_INT).storage = 'p';
     x.key_type("intbig_gkey");
     x.function(
@@ -60,18 +67,18 @@ fn define(x: &mut Definition) {
     .operator_with_commutator("~~", "@@");
     define_sets(x);
     define_lists(x);
-    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS)
+    x.gin_class("gin__int_ops", "int4[]", &INDEX_TERMS_CLASS)
         .with_key_type("int4")
         .not_default()
         .with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist__int_ops", "int4[]", &ELEMENTS).with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS)
+    x.gist_class("gist__int_ops", "int4[]", &INDEX_TERMS_CLASS).with_operators(INDEXED_OPERATORS);
+    x.gist_class("gist__intbig_ops", "int4[]", &INDEX_TERMS_CLASS)
         .with_key_type("intbig_gkey")
         .not_default()
         .with_operators(INDEXED_OPERATORS);
 }
 
-fn define_sets(x: &mut Definition) {
+fn define_sets(x: &mut ExtensionDefinition) {
     x.function(
         "_int_contains(int4[], int4[]) bool",
         scalar!(|a: Set, b: List| b.0.iter().all(|n| a.contains(n))),
@@ -112,13 +119,16 @@ fn define_sets(x: &mut Definition) {
     x.function("intset(int4) int4[]", scalar!(|n: i32| List(vec![n])));
 }
 
-fn define_lists(x: &mut Definition) {
+fn define_lists(x: &mut ExtensionDefinition) {
     x.function("icount(int4[]) int4", scalar!(|a: &ArrayValue| a.elems.len() as i32)).operator("#");
     x.function("sort(int4[], text) int4[]", scalar!(|a: &Datum, direction: &str| sort(a, direction)));
     x.function("sort(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
     x.function("sort_asc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
     x.function("sort_desc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "desc")));
-    x.function("uniq(int4[]) int4[]", scalar!(|a: &Datum| shaped_like(a, uniq(List::from_datum(a)?.0))));
+    x.function(
+        "uniq(int4[]) int4[]",
+        scalar!(|a: &Datum| array_with_same_bounds(a, uniq(List::from_datum(a)?.0))),
+    );
     x.function(
         "idx(int4[], int4) int4",
         scalar!(|a: List, n: i32| a.0.iter().position(|m| *m == n).map_or(0, |at| at as i32 + 1)),
@@ -144,20 +154,23 @@ fn define_lists(x: &mut Definition) {
     .operator("+");
     x.function(
         "intarray_del_elem(int4[], int4) int4[]",
-        scalar!(|a: &Datum, n: i32| shaped_like(a, retain_matching(List::from_datum(a)?.0, |m| *m != n))),
+        scalar!(|a: &Datum, n: i32| array_with_same_bounds(
+            a,
+            retain_matching(List::from_datum(a)?.0, |m| *m != n)
+        )),
     )
     .operator("-");
 }
 
 impl FromDatum<'_> for List {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        without_nulls(&*datum.as_array()?)?.iter().map(Datum::as_int4).collect::<PgResult<_>>().map(List)
+        non_null_elements(&*datum.as_array()?)?.iter().map(Datum::as_int4).collect::<PgResult<_>>().map(List)
     }
 }
 
 impl IntoDatum for List {
     fn into_datum(self) -> PgResult<Datum> {
-        array(types::INT4, self.0).into_datum()
+        build_array(types::INT4, self.0).into_datum()
     }
 }
 
@@ -175,11 +188,11 @@ impl Set {
 
 impl FromDatum<'_> for Query {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        parse(stored_text(datum.as_extension()?.0)?)
+        parse_query(stored_text(datum.as_extension()?.0)?)
     }
 }
 
-fn parse(text: &str) -> PgResult<Query> {
+fn parse_query(text: &str) -> PgResult<Query> {
     BooleanQuery::parse(text, |rest| {
         let (number, rest) =
             rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '-').unwrap_or(rest.len()));
@@ -206,7 +219,7 @@ fn retain_matching(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
 
 /// Builds an array of the `new` elements with the same lower bounds as `old`. If the number of elements has changed,
 /// they are all placed along the first dimension.
-fn shaped_like(old: &Datum, new: List) -> PgResult<ArrayValue> {
+fn array_with_same_bounds(old: &Datum, new: List) -> PgResult<ArrayValue> {
     let old = old.as_array()?;
     let mut dims = old.dims.clone();
     if new.0.len() != old.elems.len() {
@@ -221,9 +234,9 @@ fn sort(value: &Datum, direction: &str) -> PgResult<ArrayValue> {
     if direction.eq_ignore_ascii_case("desc") {
         numbers.reverse();
     } else if !direction.eq_ignore_ascii_case("asc") && numbers.len() > 1 {
-        return Err(invalid_parameter("second parameter must be \"ASC\" or \"DESC\""));
+        return Err(invalid_parameter_error("second parameter must be \"ASC\" or \"DESC\""));
     }
-    shaped_like(value, List(numbers))
+    array_with_same_bounds(value, List(numbers))
 }
 
 /// Implements `subarray`. A negative `start` counts from the end. If `len` is not positive, that many elements are
@@ -235,18 +248,24 @@ fn subarray(numbers: &[i32], start: i64, len: i64) -> List {
     List(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
 }
 
-fn term(number: &i32) -> Term {
+fn index_term(number: &i32) -> Term {
     number.to_be_bytes().into()
 }
 
 fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
-    Ok(value.as_array()?.elems.iter().filter_map(|elem| elem.as_int4().ok()).map(|n| term(&n)).collect())
+    Ok(value
+        .as_array()?
+        .elems
+        .iter()
+        .filter_map(|elem| elem.as_int4().ok())
+        .map(|n| index_term(&n))
+        .collect())
 }
 
 fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     Ok(match strategy {
-        MATCHES => Query::from_datum(value)?.index_condition(|number| Some(term(number))),
-        OVERLAPS => TermCondition::any(value_terms(value)?),
+        MATCHES_STRATEGY => Query::from_datum(value)?.index_condition(|number| Some(index_term(number))),
+        OVERLAPS_STRATEGY => TermCondition::any(value_terms(value)?),
         _ => TermCondition::all(value_terms(value)?),
     })
 }

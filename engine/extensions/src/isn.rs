@@ -5,8 +5,8 @@ mod hyphens;
 mod number;
 
 use crate::Extension;
-use crate::calls::{call, scalar};
-use crate::definition::{COMPARISONS, Definition, compare_values};
+use crate::calls::{call_built_in, scalar};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition, compare_extension_values};
 use number::{Kind, Number};
 use redoubt_catalog::{BTREE, HASH};
 use redoubt_error::{PgError, PgResult, code};
@@ -18,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.2",
     comment: "standard numbers of products, books, music and serials",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 struct NumberType {
@@ -60,7 +60,7 @@ static TYPES: [NumberType; 8] = [
     number_type!("upc", Upc, short_text),
 ];
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     for own in &TYPES {
         let name = own.code.name;
         x.text_only_type(&own.code).storage = 'p';
@@ -71,7 +71,7 @@ fn define(x: &mut Definition) {
         );
         x.function(
             &format!("hash{name}({name}) int4"),
-            scalar!(ctx, |number: Number| call(ctx, "hashint8", &[Datum::Int8(number.key())])),
+            scalar!(ctx, |number: Number| call_built_in(ctx, "hashint8", &[Datum::Int8(number.sort_key())])),
         );
         if own.kind != Kind::Ean13 {
             x.function(&format!("{name}(ean13) {name}"), own.from_ean13).explicit_cast();
@@ -82,7 +82,9 @@ fn define(x: &mut Definition) {
         {
             let right = other.code.name;
             define_comparisons(x, name, right);
-            ordering.extend((1..).zip(COMPARISONS).map(|(strategy, operator)| (strategy, operator, right)));
+            ordering.extend(
+                (1..).zip(COMPARISON_OPERATORS).map(|(strategy, operator)| (strategy, operator, right)),
+            );
             equality.push((1, "=", right));
             if right != name && other.kind.includes(own.kind) {
                 x.binary_casts.push((name, right));
@@ -96,33 +98,55 @@ fn define(x: &mut Definition) {
                 .family = Some("isn_ops");
         }
     }
-    x.function("isn_weak(bool) bool", scalar!(ctx, |weak: bool| set_weak(ctx, weak))).volatile();
-    x.function("isn_weak() bool", |ctx, _| is_weak(ctx.env).map(Datum::Bool)).stable();
+    x.function("isn_weak(bool) bool", scalar!(ctx, |weak: bool| set_weak_mode(ctx, weak))).volatile();
+    x.function("isn_weak() bool", |ctx, _| is_weak_mode(ctx.env).map(Datum::Bool)).stable();
 }
 
-fn define_comparisons(x: &mut Definition, left: &str, right: &str) {
+fn define_comparisons(x: &mut ExtensionDefinition, left: &str, right: &str) {
     let mut add = |suffix, code: ScalarFn, [own, commutator, negator, estimator]: [&'static str; 4]| {
         x.function(&format!("isn{suffix}({left}, {right}) bool"), code)
-            .comparison(own, commutator, negator, estimator);
+            .comparison_operator(own, commutator, negator, estimator);
     };
-    add("lt", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_lt()), ["<", ">", ">=", "scalarlt"]);
-    add("le", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_le()), ["<=", ">=", ">", "scalarle"]);
-    add("eq", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_eq()), ["=", "=", "<>", "eq"]);
-    add("ge", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ge()), [">=", "<=", "<", "scalarge"]);
-    add("gt", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_gt()), [">", "<", "<=", "scalargt"]);
-    add("ne", scalar!(|a: &Datum, b: &Datum| compare_values(a, b).is_ne()), ["<>", "<>", "=", "neq"]);
+    add(
+        "lt",
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_lt()),
+        ["<", ">", ">=", "scalarlt"],
+    );
+    add(
+        "le",
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_le()),
+        ["<=", ">=", ">", "scalarle"],
+    );
+    add("eq", scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_eq()), ["=", "=", "<>", "eq"]);
+    add(
+        "ge",
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_ge()),
+        [">=", "<=", "<", "scalarge"],
+    );
+    add(
+        "gt",
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_gt()),
+        [">", "<", "<=", "scalargt"],
+    );
+    add(
+        "ne",
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_ne()),
+        ["<>", "<>", "=", "neq"],
+    );
     x.function(
         &format!("bt{left}cmp({left}, {right}) int4"),
-        scalar!(|a: &Datum, b: &Datum| compare_values(a, b) as i32),
+        scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b) as i32),
     );
 }
 
-fn is_weak(env: &dyn Env) -> PgResult<bool> {
+fn is_weak_mode(env: &dyn Env) -> PgResult<bool> {
     Ok(&*env.text_parameter("isn.weak")? == "on")
 }
 
-fn set_weak(ctx: &CallContext<'_>, weak: bool) -> PgResult<bool> {
-    ctx.env.select(ctx, &format!("SELECT pg_catalog.set_config('isn.weak', '{weak}', false)")).map(|_| weak)
+fn set_weak_mode(ctx: &CallContext<'_>, weak: bool) -> PgResult<bool> {
+    ctx.env
+        .run_select(ctx, &format!("SELECT pg_catalog.set_config('isn.weak', '{weak}', false)"))
+        .map(|_| weak)
 }
 
 fn no_binary(direction: &str, name: &str) -> PgError {

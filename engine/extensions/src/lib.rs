@@ -35,11 +35,11 @@ mod versions;
 
 pub use cron_schedule::CronSchedule;
 pub use install::InstallTarget;
-pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement, query_id};
-pub use scripted::{SCRIPTED, ScriptedExtension};
+pub use pg_stat_statements::{StatementExecution, StatementStatistics, normalized_statement, query_id};
+pub use scripted::{SCRIPTED_EXTENSIONS, ScriptedExtension};
 pub use versions::later_versions;
 
-use definition::Definition;
+use definition::ExtensionDefinition;
 use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
@@ -56,7 +56,7 @@ pub struct Extension {
     /// Whether the CREATE privilege on the database is enough to install it.
     pub trusted: bool,
     /// The function that declares the extension's objects.
-    pub define: fn(&mut Definition),
+    pub define_objects: fn(&mut ExtensionDefinition),
 }
 
 /// The built-in extensions, except those that are installed by an SQL script ([`SCRIPTED_EXTENSIONS`]).
@@ -91,7 +91,7 @@ static EXTERNAL_EXTENSIONS: OnceLock<&[Extension]> = OnceLock::new();
 
 /// Registers the extensions' functions with the engine. This must be called before any catalog is read.
 pub fn register(others: &'static [Extension]) {
-    static CODE: LazyLock<FxHashMap<String, ExtensionSymbol>> = LazyLock::new(|| {
+    static IMPLEMENTATIONS_BY_SYMBOL: LazyLock<FxHashMap<String, ExtensionSymbol>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
         for extension in Extension::all() {
             let functions = PostgresVersion::ALL.map(|postgres| extension.definition(postgres).functions);
@@ -99,7 +99,7 @@ pub fn register(others: &'static [Extension]) {
                 functions
                     .iter()
                     .flatten()
-                    .filter_map(|function| Some((function.symbol(extension), function.code?))),
+                    .filter_map(|function| Some((function.symbol(extension), function.implementation?))),
             );
         }
         code
@@ -107,9 +107,12 @@ pub fn register(others: &'static [Extension]) {
     EXTERNAL_EXTENSIONS.get_or_init(|| others);
     // Most symbols looked up here belong to functions that the session implements, so avoid building the table for
     // them.
-    extension::register(|symbol| {
+    extension::register_symbol_lookup(|symbol| {
         if symbol.contains(':') {
-            CODE.get(symbol).copied().or_else(|| vector::outdated_code(symbol))
+            IMPLEMENTATIONS_BY_SYMBOL
+                .get(symbol)
+                .copied()
+                .or_else(|| vector::stub_for_outdated_symbol(symbol))
         } else if symbol == "unaccent_dict" {
             // Applications redeclare this function as IMMUTABLE in order to use it in an index.
             Some(ExtensionSymbol::Scalar(|context, args| {
@@ -118,10 +121,11 @@ pub fn register(others: &'static [Extension]) {
                 } else {
                     "unaccent:unaccent(regdictionary,text)"
                 };
-                calls::call(context, symbol, args)
+                calls::call_built_in(context, symbol, args)
             }))
         } else {
-            tablefunc::code_for_symbol(symbol).or_else(|| regress::code_for_symbol(symbol))
+            tablefunc::implementation_for_symbol(symbol)
+                .or_else(|| regress::implementation_for_symbol(symbol))
         }
     });
 }
@@ -153,17 +157,17 @@ impl Extension {
     }
 
     /// The extensions that must be installed first.
-    pub fn requires(&self) -> &'static [&'static str] {
-        self.definition(PostgresVersion::current()).requires
+    pub fn required_extensions(&self) -> &'static [&'static str] {
+        self.definition(PostgresVersion::current()).required_extensions
     }
 
-    fn definition_for_version(&self, version: &str) -> Definition {
+    fn definition_for_version(&self, version: &str) -> ExtensionDefinition {
         self.definition(versions::introducing_postgres_version(self.name, version))
     }
 
-    fn definition(&self, postgres_version: PostgresVersion) -> Definition {
-        let mut definition = Definition { postgres_version, ..Definition::default() };
-        (self.define)(&mut definition);
+    fn definition(&self, postgres_version: PostgresVersion) -> ExtensionDefinition {
+        let mut definition = ExtensionDefinition { postgres_version, ..ExtensionDefinition::default() };
+        (self.define_objects)(&mut definition);
         definition
     }
 }

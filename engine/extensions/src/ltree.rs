@@ -8,19 +8,24 @@ mod pattern;
 mod search;
 
 use crate::Extension;
-use crate::calls::{invalid_parameter, scalar, stored_text};
-use crate::definition::{COMPARISONS, Definition};
+use crate::calls::{invalid_parameter_error, scalar, stored_text};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use pattern::{Lquery, Scanner};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, CtypeRules, ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, interrupts, io, types};
 use redoubt_version::PostgresVersion;
 
-pub(crate) const EXTENSION: Extension =
-    Extension { name: "ltree", version: "1.2", comment: "paths of labels in a tree", trusted: true, define };
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "ltree",
+    version: "1.2",
+    comment: "paths of labels in a tree",
+    trusted: true,
+    define_objects: define_objects,
+};
 
 const MAX_LEVELS: usize = 65535;
-const BINARY_VERSION: u8 = 1;
+const BINARY_FORMAT_VERSION: u8 = 1;
 
 static LTREE: ExtensionType = ExtensionType {
     name: "ltree",
@@ -49,7 +54,9 @@ static LQUERY: ExtensionType = ExtensionType {
 static LTXTQUERY: ExtensionType = ExtensionType {
     name: "ltxtquery",
     io: TypeIo {
-        input: |text, _, env| to_stored_datum(pattern::text_query(text, CtypeRules::for_database(env))?),
+        input: |text, _, env| {
+            to_stored_datum(pattern::parse_text_query(text, CtypeRules::for_database(env))?)
+        },
         output,
         recv: |bytes, _, env| recv(&LTXTQUERY, bytes, env),
         send,
@@ -61,12 +68,12 @@ static LTXTQUERY: ExtensionType = ExtensionType {
 /// The labels of an `ltree`.
 struct Path<'a>(Vec<&'a str>);
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     for code in [&LTREE, &LQUERY, &LTXTQUERY] {
         x.base_type(code);
     }
-    x.equality("ltree");
-    x.btree_class("ltree_ops", "ltree", "ltree", COMPARISONS);
+    x.equality_operators("ltree");
+    x.btree_class("ltree_ops", "ltree", "ltree", COMPARISON_OPERATORS);
     if x.postgres_version >= PostgresVersion::V18 {
         x.hash_class("hash_ltree_ops", "ltree", "hash_ltree");
     }
@@ -82,15 +89,18 @@ fn define(x: &mut Definition) {
         "subpath(ltree, int4) ltree",
         scalar!(|path: Path, start: i32| path.subpath(start.into(), MAX_LEVELS as i64)),
     );
-    x.function("index(ltree, ltree) int4", scalar!(|path: Path, part: Path| path.find(&part, 0)));
+    x.function("index(ltree, ltree) int4", scalar!(|path: Path, part: Path| path.find_subpath(&part, 0)));
     x.function(
         "index(ltree, ltree, int4) int4",
-        scalar!(|path: Path, part: Path, from: i32| path.find(&part, from)),
+        scalar!(|path: Path, part: Path, from: i32| path.find_subpath(&part, from)),
     );
     x.function("nlevel(ltree) int4", scalar!(|path: Path| path.0.len() as i32));
-    x.function("ltree2text(ltree) text", scalar!(|path: &Datum| text_of(path)));
+    x.function("ltree2text(ltree) text", scalar!(|path: &Datum| value_text(path)));
     x.function("text2ltree(text) ltree", scalar!(ctx, |text: &str| Path::parse(text, ctx.env)));
-    x.function("lca(ltree[]) ltree", scalar!(|paths: &Datum| common_ancestor(search::elements(paths)?)));
+    x.function(
+        "lca(ltree[]) ltree",
+        scalar!(|paths: &Datum| common_ancestor(search::elements_or_scalar(paths)?)),
+    );
     for count in 2..=8 {
         x.function(&format!("lca({}) ltree", vec!["ltree"; count].join(", ")), |_, args| {
             common_ancestor(args)
@@ -107,7 +117,7 @@ fn define(x: &mut Definition) {
         scalar!(ctx, |a: &str, b: Path| Path::parse(a, ctx.env)?.concat(b)),
     )
     .operator("||");
-    search::define(x);
+    search::define_objects(x);
 }
 
 impl<'a> Path<'a> {
@@ -115,21 +125,21 @@ impl<'a> Path<'a> {
         if text.is_empty() {
             return Ok(Path(Vec::new()));
         }
-        check_levels("ltree labels", text.split('.').count())?;
+        check_level_count("ltree labels", text.split('.').count())?;
         Scanner::new("ltree", text, CtypeRules::for_database(env))
-            .parse_dot_separated(Scanner::label)
+            .parse_dot_separated(Scanner::parse_label)
             .map(Path)
     }
 
     fn concat(mut self, other: Self) -> PgResult<Self> {
         self.0.extend(other.0);
-        check_levels("ltree levels", self.0.len()).map(|()| self)
+        check_level_count("ltree levels", self.0.len()).map(|()| self)
     }
 
     fn slice(&self, start: i64, end: i64) -> PgResult<Self> {
         let count = self.0.len() as i64;
         if !(0..count).contains(&start) || end < start {
-            return Err(invalid_parameter("invalid positions"));
+            return Err(invalid_parameter_error("invalid positions"));
         }
         Ok(Path(self.0[start as usize..end.min(count) as usize].to_vec()))
     }
@@ -143,7 +153,7 @@ impl<'a> Path<'a> {
         self.slice(start, if len < 0 { count + len } else { start + len })
     }
 
-    fn find(&self, part: &Path, from: i32) -> PgResult<i32> {
+    fn find_subpath(&self, part: &Path, from: i32) -> PgResult<i32> {
         let count = self.0.len() as i32;
         for at in (if from < 0 { (count + from).max(0) } else { from })..count {
             interrupts::check()?;
@@ -157,7 +167,7 @@ impl<'a> Path<'a> {
 
 impl<'a> FromDatum<'a> for Path<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        Ok(Path(text_of(datum)?.split_terminator('.').collect()))
+        Ok(Path(value_text(datum)?.split_terminator('.').collect()))
     }
 }
 
@@ -179,7 +189,7 @@ fn common_ancestor(paths: &[Datum]) -> PgResult<Datum> {
     common.map(Path).into_datum()
 }
 
-fn check_levels(what: &str, count: usize) -> PgResult<()> {
+fn check_level_count(what: &str, count: usize) -> PgResult<()> {
     if count > MAX_LEVELS {
         let message = format!("number of {what} ({count}) exceeds the maximum allowed ({MAX_LEVELS})");
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
@@ -196,19 +206,19 @@ fn sort_key(text: &str) -> Vec<u8> {
     text.replace('-', "/").into()
 }
 
-fn text_of(value: &Datum) -> PgResult<&str> {
+fn value_text(value: &Datum) -> PgResult<&str> {
     let (key, text) = value.as_extension()?;
     stored_text(if text.is_empty() { key } else { text })
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    text_of(value).map(|text| out.extend(text.as_bytes()))
+    value_text(value).map(|text| out.extend(text.as_bytes()))
 }
 
 fn recv(of: &ExtensionType, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let version = reader.u8()?;
-    if version != BINARY_VERSION {
+    if version != BINARY_FORMAT_VERSION {
         let message = format!("unsupported {} version number {version}", of.name);
         return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
     }
@@ -216,6 +226,6 @@ fn recv(of: &ExtensionType, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
 }
 
 fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    out.push(BINARY_VERSION);
-    io::send(&Datum::text(text_of(value)?), types::TEXT, env, out)
+    out.push(BINARY_FORMAT_VERSION);
+    io::send(&Datum::text(value_text(value)?), types::TEXT, env, out)
 }

@@ -6,8 +6,8 @@ mod fingerprint;
 mod tokens;
 
 use crate::Extension;
-use crate::calls::record;
-use crate::definition::Definition;
+use crate::calls::build_record;
+use crate::definition::ExtensionDefinition;
 use fingerprint::Fingerprint;
 use parking_lot::Mutex;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, timestamp, types};
@@ -20,13 +20,13 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.10",
     comment: "calls, time and rows of statements",
     trusted: false,
-    define,
+    define_objects: define_objects,
 };
 
 const MAX_QUERY_BYTES: usize = 16 * 1024;
 
 /// The view's columns, in groups of the same type. Version 1.12 adds the columns marked `+` and drops those marked `-`.
-const COLUMNS: &[(&str, &str)] = &[
+const VIEW_COLUMNS: &[(&str, &str)] = &[
     ("oid", "userid dbid"),
     ("bool", "toplevel"),
     ("int8", "queryid"),
@@ -56,50 +56,53 @@ const COLUMNS: &[(&str, &str)] = &[
     ("timestamptz", "+stats_since +minmax_stats_since"),
 ];
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     let (absent, reset) = if x.postgres_version >= PostgresVersion::V18 {
         ('-', ", minmax_only bool = false) timestamptz")
     } else {
         ('+', ") void")
     };
-    let outputs = COLUMNS.iter().flat_map(|(type_name, names)| {
+    let outputs = VIEW_COLUMNS.iter().flat_map(|(type_name, names)| {
         let names = names.split(' ').filter(|name| !name.starts_with(absent));
         names.map(move |name| format!("out {} {type_name}", name.trim_start_matches(['+', '-'])))
     });
     let outputs = Vec::from_iter(outputs).join(", ");
-    x.declare(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None)
+    x.declare_function(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None)
         .volatile()
         .view_arguments = Some("true");
-    x.declare("pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record", None)
-        .volatile()
-        .view_arguments = Some("");
-    x.declare(
+    x.declare_function(
+        "pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record",
+        None,
+    )
+    .volatile()
+    .view_arguments = Some("");
+    x.declare_function(
         &format!("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0{reset}"),
         None,
     )
     .volatile()
-    .is_public = false;
+    .is_executable_by_public = false;
 }
 
 /// Computes a statement's query ID.
 pub fn query_id(text: &str) -> Option<i64> {
-    Fingerprint::from_text(text).map(|print| print.id)
+    Fingerprint::from_text(text).map(|print| print.query_id)
 }
 
 /// Returns a statement's query ID, and its text with the constants replaced by parameters.
 pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
-    Fingerprint::from_text(text).map(|print| (print.id, print.normalized_text()))
+    Fingerprint::from_text(text).map(|print| (print.query_id, print.normalized_text()))
 }
 
 /// Measurements of one execution of a statement, or of one fetch if its rows are fetched in batches.
 #[derive(Clone, Copy, Debug)]
-pub struct StatementRun {
+pub struct StatementExecution {
     /// The current role.
     pub user: Oid,
     /// The session's database.
     pub database: Oid,
     /// The execution time.
-    pub time_ms: f64,
+    pub execution_ms: f64,
     /// The planning time, if the statement was planned and planning is tracked.
     pub planning_ms: Option<f64>,
     /// Rows returned or changed.
@@ -126,22 +129,22 @@ type Key = (Oid, Oid, i64, bool);
 struct State {
     entries: FxHashMap<Key, Entry>,
     evictions: i64,
-    reset_us: i64,
+    last_reset_at_us: i64,
 }
 
 #[derive(Clone, Default)]
 struct Entry {
     query: Arc<str>,
-    plans: TimingStats,
-    calls: TimingStats,
+    planning_stats: TimingStats,
+    execution_stats: TimingStats,
     resource_usage: [i64; 7],
     rows: i64,
     /// The accumulated time of fetches from a statement that has not finished yet.
-    pending_ms: f64,
+    unfinished_fetch_ms: f64,
     /// The entry's eviction score: its number of executions, reduced by 1% at each eviction pass so that statements
     /// that no longer run are eventually evicted.
-    usage: u64,
-    since_us: i64,
+    usage_score: u64,
+    stats_since_us: i64,
     min_max_since_us: i64,
 }
 
@@ -159,30 +162,31 @@ impl StatementStatistics {
     pub fn new(max_entries: usize) -> Self {
         StatementStatistics {
             max_entries,
-            state: Mutex::new(State { reset_us: timestamp::now_us(), ..State::default() }),
+            state: Mutex::new(State { last_reset_at_us: timestamp::now_us(), ..State::default() }),
         }
     }
 
     /// Records an execution of the statement `text`.
-    pub fn record(&self, text: &str, run: StatementRun, with_utility: bool) {
+    pub fn record(&self, text: &str, run: StatementExecution, with_utility: bool) {
         let Some(print) = Fingerprint::from_text(text).filter(|print| with_utility || !print.is_utility)
         else {
             return;
         };
-        let (key, mut state) = ((run.user, run.database, print.id, run.is_top_level), self.state.lock());
+        let (key, mut state) =
+            ((run.user, run.database, print.query_id, run.is_top_level), self.state.lock());
         if state.entries.len() >= self.max_entries && !state.entries.contains_key(&key) {
-            state.evict();
+            state.evict_least_used();
         }
         let new = || {
-            let (query, since_us) = (print.normalized_text(), timestamp::now_us());
+            let (query, stats_since_us) = (print.normalized_text(), timestamp::now_us());
             Entry {
                 query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
-                since_us,
-                min_max_since_us: since_us,
+                stats_since_us,
+                min_max_since_us: stats_since_us,
                 ..Entry::default()
             }
         };
-        state.entries.entry(key).or_insert_with(new).add(run);
+        state.entries.entry(key).or_insert_with(new).record_execution(run);
     }
 
     /// Removes the entries that match a user, a database and a query ID, where 0 matches any value. With
@@ -193,30 +197,34 @@ impl StatementStatistics {
             let is_meant =
                 [0, key.0].contains(&user) && [0, key.1].contains(&database) && [0, key.2].contains(&id);
             if is_meant {
-                (entry.plans.min_max_ms, entry.calls.min_max_ms, entry.min_max_since_us) =
+                (entry.planning_stats.min_max_ms, entry.execution_stats.min_max_ms, entry.min_max_since_us) =
                     (None, None, now_us);
             }
             only_min_max || !is_meant
         });
         if state.entries.is_empty() {
-            (state.evictions, state.reset_us) = (0, now_us);
+            (state.evictions, state.last_reset_at_us) = (0, now_us);
         }
         now_us
     }
 
     /// Returns the row of `pg_stat_statements_info`.
-    pub fn info(&self) -> Datum {
+    pub fn info_row(&self) -> Datum {
         let state = self.state.lock();
         let desc = TupleDesc::new([
             Attribute::new("dealloc", types::INT8),
             Attribute::new("stats_reset", types::TIMESTAMPTZ),
         ]);
-        record(types::RECORD, &desc, vec![Datum::Int8(state.evictions), Datum::TimestampTz(state.reset_us)])
+        build_record(
+            types::RECORD,
+            &desc,
+            vec![Datum::Int8(state.evictions), Datum::TimestampTz(state.last_reset_at_us)],
+        )
     }
 
     /// Returns the rows of `pg_stat_statements`. `may_read` decides whether the caller may see a given user's
     /// statements.
-    pub fn rows(&self, desc: &TupleDesc, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
+    pub fn view_rows(&self, desc: &TupleDesc, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
         let entries = self.state.lock().entries.clone();
         let row = |((user, database, id, is_top_level), entry): (Key, Entry)| {
             let fields = desc.attrs.iter().map(|column| match &*column.name {
@@ -226,60 +234,61 @@ impl StatementStatistics {
                 "queryid" if may_read(user) => Datum::Int8(id),
                 "query" if with_text && may_read(user) => Datum::Text(entry.query.clone()),
                 "query" if with_text => Datum::text("<insufficient privilege>"),
-                _ => entry.counter(column),
+                _ => entry.column_value(column),
             });
-            record(types::RECORD, desc, fields.collect())
+            build_record(types::RECORD, desc, fields.collect())
         };
-        entries.into_iter().filter(|(_, entry)| entry.calls.count > 0).map(row).collect()
+        entries.into_iter().filter(|(_, entry)| entry.execution_stats.count > 0).map(row).collect()
     }
 }
 
 impl State {
     /// Evicts the least used 5% of the entries.
-    fn evict(&mut self) {
-        let mut by_usage: Vec<_> = self.entries.iter().map(|(key, entry)| (entry.usage, *key)).collect();
+    fn evict_least_used(&mut self) {
+        let mut by_usage: Vec<_> =
+            self.entries.iter().map(|(key, entry)| (entry.usage_score, *key)).collect();
         by_usage.sort_unstable();
         for (_, key) in &by_usage[..by_usage.len().div_ceil(20)] {
             self.entries.remove(key);
         }
-        self.entries.values_mut().for_each(|entry| entry.usage -= entry.usage.div_ceil(100));
+        self.entries.values_mut().for_each(|entry| entry.usage_score -= entry.usage_score.div_ceil(100));
         self.evictions += 1;
     }
 }
 
 impl Entry {
-    fn add(&mut self, run: StatementRun) {
-        self.usage += 1;
+    fn record_execution(&mut self, run: StatementExecution) {
+        self.usage_score += 1;
         self.rows += run.rows;
         self.resource_usage
             .iter_mut()
             .zip(run.resource_usage)
             .for_each(|(total, more)| *total += more.cast_signed());
-        self.pending_ms += run.time_ms;
+        self.unfinished_fetch_ms += run.execution_ms;
         if let Some(time_ms) = run.planning_ms {
-            self.plans.add(time_ms);
+            self.planning_stats.add(time_ms);
         }
         if run.is_complete {
-            self.calls.add(std::mem::take(&mut self.pending_ms));
+            self.execution_stats.add(std::mem::take(&mut self.unfinished_fetch_ms));
         }
     }
 
-    fn counter(&self, column: &Attribute) -> Datum {
+    fn column_value(&self, column: &Attribute) -> Datum {
         match &*column.name {
-            "plans" => Datum::Int8(self.plans.count),
-            "calls" => Datum::Int8(self.calls.count),
+            "plans" => Datum::Int8(self.planning_stats.count),
+            "calls" => Datum::Int8(self.execution_stats.count),
             "rows" => Datum::Int8(self.rows),
             "shared_blks_hit" => Datum::Int8(self.resource_usage[0]),
             "shared_blks_read" => Datum::Int8(self.resource_usage[1]),
             "temp_blks_read" => Datum::Int8(self.resource_usage[2]),
             "temp_blks_written" => Datum::Int8(self.resource_usage[3]),
-            "stats_since" => Datum::TimestampTz(self.since_us),
+            "stats_since" => Datum::TimestampTz(self.stats_since_us),
             "minmax_stats_since" => Datum::TimestampTz(self.min_max_since_us),
             "blk_read_time" | "shared_blk_read_time" => Datum::Float8(self.resource_usage[6] as f64 / 1000.0),
             "wal_records" => Datum::Int8(self.resource_usage[4]),
             "wal_bytes" => Datum::numeric(self.resource_usage[5].into()),
-            name if name.ends_with("_plan_time") => Datum::Float8(self.plans.statistic_ms(name)),
-            name if name.ends_with("_exec_time") => Datum::Float8(self.calls.statistic_ms(name)),
+            name if name.ends_with("_plan_time") => Datum::Float8(self.planning_stats.statistic_ms(name)),
+            name if name.ends_with("_exec_time") => Datum::Float8(self.execution_stats.statistic_ms(name)),
             // Zero, as in PostgreSQL without `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
             "query" | "queryid" => Datum::Null,

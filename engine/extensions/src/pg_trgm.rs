@@ -5,8 +5,8 @@ mod gist;
 mod search;
 
 use crate::Extension;
-use crate::calls::{array, scalar};
-use crate::definition::Definition;
+use crate::calls::{build_array, scalar};
+use crate::definition::ExtensionDefinition;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::CtypeRules;
 use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
@@ -16,12 +16,12 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.6",
     comment: "similarity of texts, and indexes for it, by trigrams",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
-const THRESHOLD: &str = "pg_trgm.similarity_threshold";
-const WORD_THRESHOLD: &str = "pg_trgm.word_similarity_threshold";
-const STRICT_THRESHOLD: &str = "pg_trgm.strict_word_similarity_threshold";
+const THRESHOLD_SETTING: &str = "pg_trgm.similarity_threshold";
+const WORD_THRESHOLD_SETTING: &str = "pg_trgm.word_similarity_threshold";
+const STRICT_THRESHOLD_SETTING: &str = "pg_trgm.strict_word_similarity_threshold";
 
 /// The approximate memory needed to split a word into trigrams, per byte of the word.
 const MEMORY_PER_WORD_BYTE: usize = 16;
@@ -29,17 +29,20 @@ const MEMORY_PER_WORD_BYTE: usize = 16;
 /// Three ASCII characters, or the hash of three characters that are not all ASCII.
 type Trigram = [u8; 3];
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.function("set_limit(float4) float4", scalar!(ctx, |limit: f32| set_limit(ctx, limit))).volatile();
     x.function("show_limit() float4", |ctx, _| {
-        ctx.env.real_parameter(THRESHOLD).map(|limit| Datum::Float4(limit as f32))
+        ctx.env.real_parameter(THRESHOLD_SETTING).map(|limit| Datum::Float4(limit as f32))
     })
     .stable();
-    x.function("show_trgm(text) text[]", scalar!(ctx, |text: &str| array(types::TEXT, show(ctx, text)?)));
+    x.function(
+        "show_trgm(text) text[]",
+        scalar!(ctx, |text: &str| build_array(types::TEXT, show_trigrams(ctx, text)?)),
+    );
     x.function("similarity(text, text) float4", scalar!(ctx, |a: &str, b: &str| similarity(ctx, a, b)));
     x.function(
         "similarity_op(text, text) bool",
-        scalar!(ctx, |a: &str, b: &str| meets_threshold(ctx, similarity(ctx, a, b)?, THRESHOLD)),
+        scalar!(ctx, |a: &str, b: &str| meets_threshold(ctx, similarity(ctx, a, b)?, THRESHOLD_SETTING)),
     )
     .stable()
     .operator_with_commutator("%", "%");
@@ -51,18 +54,18 @@ fn define(x: &mut Definition) {
     define_word_similarity::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
     define_word_similarity::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
     x.key_type("gtrgm");
-    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS)
+    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAM_TERMS_CLASS)
         .with_key_type("int4")
         .not_default()
         .with_operators(search::OPERATORS);
-    x.gist_class("gist_trgm_ops", "text", &gist::CLASS)
+    x.gist_class("gist_trgm_ops", "text", &gist::TRIGRAM_GIST_CLASS)
         .with_key_type("gtrgm")
         .not_default()
         .with_operators(search::OPERATORS);
 }
 
 fn define_word_similarity<const STRICT: bool>(
-    x: &mut Definition,
+    x: &mut ExtensionDefinition,
     name: &str,
     test: [&str; 2],
     distance: [&str; 2],
@@ -97,7 +100,7 @@ fn define_word_similarity<const STRICT: bool>(
 
 fn set_limit(ctx: &CallContext<'_>, limit: f32) -> PgResult<f32> {
     ctx.env
-        .select(ctx, &format!("SELECT pg_catalog.set_config('{THRESHOLD}', '{limit}', false)"))
+        .run_select(ctx, &format!("SELECT pg_catalog.set_config('{THRESHOLD_SETTING}', '{limit}', false)"))
         .map(|_| limit)
 }
 
@@ -131,13 +134,13 @@ fn hash_trigram(bytes: &[u8]) -> Trigram {
 fn trigrams(text: &str, letters: CtypeRules) -> PgResult<Vec<Trigram>> {
     /// The approximate number of trigrams that are collected before the list is sorted and deduplicated. This keeps the
     /// list short, because even a long text has few distinct trigrams.
-    const MAX_UNSORTED: usize = 1 << 16;
+    const MAX_UNSORTED_TRIGRAMS: usize = 1 << 16;
     let (mut all, mut sorted) = (Vec::new(), 0);
     for word in words(text, letters) {
         memory::check_allocation(word.len() * MEMORY_PER_WORD_BYTE)?;
-        for piece in trigrams_of_part(word, true, true).chunks(MAX_UNSORTED) {
+        for piece in trigrams_of_part(word, true, true).chunks(MAX_UNSORTED_TRIGRAMS) {
             all.extend_from_slice(piece);
-            if all.len() >= 2 * sorted + MAX_UNSORTED {
+            if all.len() >= 2 * sorted + MAX_UNSORTED_TRIGRAMS {
                 interrupts::check()?;
                 all.sort_unstable();
                 all.dedup();
@@ -150,7 +153,7 @@ fn trigrams(text: &str, letters: CtypeRules) -> PgResult<Vec<Trigram>> {
     Ok(all)
 }
 
-fn show(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
+fn show_trigrams(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
     let mut all = trigrams(text, CtypeRules::for_database(ctx.env))?;
     all.sort_by_key(|trigram| trigram.map(u8::cast_signed));
     let shown = |trigram @ [a, b, c]: Trigram| match trigram
@@ -163,7 +166,7 @@ fn show(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
     Ok(all.into_iter().map(shown).collect())
 }
 
-fn ratio(shared: usize, in_either: usize) -> f32 {
+fn shared_fraction(shared: usize, in_either: usize) -> f32 {
     if shared == 0 { 0.0 } else { shared as f32 / in_either as f32 }
 }
 
@@ -171,24 +174,24 @@ fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<f32> {
     let letters = CtypeRules::for_database(ctx.env);
     let (a, b) = (trigrams(a, letters)?, trigrams(b, letters)?);
     let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
-    Ok(ratio(shared, a.len() + b.len() - shared))
+    Ok(shared_fraction(shared, a.len() + b.len() - shared))
 }
 
 fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<bool> {
     meets_threshold(
         ctx,
         word_similarity(ctx, sought, text, strict)?,
-        if strict { STRICT_THRESHOLD } else { WORD_THRESHOLD },
+        if strict { STRICT_THRESHOLD_SETTING } else { WORD_THRESHOLD_SETTING },
     )
 }
 
 /// One occurrence of a trigram in a text.
-struct Occurrence {
+struct TrigramOccurrence {
     /// The trigram's index among the text's distinct trigrams.
-    number: usize,
+    trigram_index: usize,
     is_in_query: bool,
-    may_start: bool,
-    may_end: bool,
+    may_start_range: bool,
+    may_end_range: bool,
 }
 
 /// Returns the greatest similarity between `sought` and a contiguous range of the text's trigrams. If `strict`, the
@@ -196,32 +199,32 @@ struct Occurrence {
 fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<f32> {
     let letters = CtypeRules::for_database(ctx.env);
     let (sought, distinct) = (trigrams(sought, letters)?, trigrams(text, letters)?);
-    memory::check_allocation(text.len() * size_of::<Occurrence>())?;
+    memory::check_allocation(text.len() * size_of::<TrigramOccurrence>())?;
     let mut sequence = Vec::new();
     for word in words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
         for (at, trigram) in word.iter().enumerate() {
             if sequence.len() % 4096 == 4095 {
                 interrupts::check()?;
             }
-            let (number, is_in_query) =
+            let (trigram_index, is_in_query) =
                 (distinct.partition_point(|other| other < trigram), sought.binary_search(trigram).is_ok());
-            let (may_start, may_end) =
+            let (may_start_range, may_end_range) =
                 if strict { (at == 0, at + 1 == word.len()) } else { (true, is_in_query) };
-            sequence.push(Occurrence { number, is_in_query, may_start, may_end });
+            sequence.push(TrigramOccurrence { trigram_index, is_in_query, may_start_range, may_end_range });
         }
     }
     let Some(first_sought) = sequence.iter().position(|one| one.is_in_query) else { return Ok(0.0) };
     let (mut start, mut best) = (if strict { 0 } else { first_sought }, 0.0_f32);
     let mut counted_for = vec![usize::MAX; distinct.len()];
-    for end in (first_sought..sequence.len()).filter(|end| sequence[*end].may_end) {
+    for end in (first_sought..sequence.len()).filter(|end| sequence[*end].may_end_range) {
         interrupts::check()?;
         let (mut shared, mut others, mut best_here) = (0, 0, 0.0);
         for (at, one) in sequence[..=end].iter().enumerate().skip(start).rev() {
-            if std::mem::replace(&mut counted_for[one.number], end) != end {
+            if std::mem::replace(&mut counted_for[one.trigram_index], end) != end {
                 *(if one.is_in_query { &mut shared } else { &mut others }) += 1;
             }
-            let similarity = ratio(shared, sought.len() + others);
-            if one.may_start && similarity >= best_here {
+            let similarity = shared_fraction(shared, sought.len() + others);
+            if one.may_start_range && similarity >= best_here {
                 (best_here, start) = (similarity, at);
             }
         }

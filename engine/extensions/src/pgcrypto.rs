@@ -8,8 +8,8 @@ mod pgp;
 mod sha_crypt;
 
 use crate::Extension;
-use crate::calls::{call, invalid_parameter, random_bytes, scalar};
-use crate::definition::Definition;
+use crate::calls::{call_built_in, invalid_parameter_error, random_bytes, scalar};
+use crate::definition::ExtensionDefinition;
 use hmac::digest::block_api::BlockSizeUser;
 use hmac::{KeyInit, Mac, SimpleHmac};
 use redoubt_error::{PgError, PgResult, code};
@@ -22,12 +22,12 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.3",
     comment: "digests, password hashes and encryption",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 const MAX_RANDOM_BYTES: usize = 1024;
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     if x.postgres_version >= PostgresVersion::V18 {
         // Always false: the cipher implementations have no FIPS mode.
         x.function("fips_mode() bool", |_, _| Ok(redoubt_functions::Datum::Bool(false))).volatile();
@@ -35,29 +35,29 @@ fn define(x: &mut Definition) {
     for data in ["text", "bytea"] {
         x.function(
             &format!("digest({data}, text) bytea"),
-            scalar!(|data: &Datum, name: &str| hash_by_name(name)?(bytes_of(data)?, None)),
+            scalar!(|data: &Datum, name: &str| hash_by_name(name)?(text_or_bytea_bytes(data)?, None)),
         );
         x.function(
             &format!("hmac({data}, {data}, text) bytea"),
             scalar!(|data: &Datum, key: &Datum, name: &str| hash_by_name(name)?(
-                bytes_of(data)?,
-                Some(bytes_of(key)?)
+                text_or_bytea_bytes(data)?,
+                Some(text_or_bytea_bytes(key)?)
             )),
         );
     }
     x.function("gen_random_bytes(int4) bytea", scalar!(|count: i32| gen_random_bytes(count))).volatile();
-    x.function("gen_random_uuid() uuid", |ctx, args| call(ctx, "gen_random_uuid", args)).volatile();
-    password::define(x);
-    cipher::define(x);
-    pgp::define(x);
-    armor::define(x);
+    x.function("gen_random_uuid() uuid", |ctx, args| call_built_in(ctx, "gen_random_uuid", args)).volatile();
+    password::define_objects(x);
+    cipher::define_objects(x);
+    pgp::define_objects(x);
+    armor::define_objects(x);
 }
 
 /// A function that computes the digest of its first argument, or the HMAC if a key is given.
-type Hash = fn(&[u8], Option<&[u8]>) -> Vec<u8>;
+type HashFn = fn(&[u8], Option<&[u8]>) -> Vec<u8>;
 
-fn hash_by_name(name: &str) -> PgResult<Hash> {
-    const UNSUPPORTED: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
+fn hash_by_name(name: &str) -> PgResult<HashFn> {
+    const UNSUPPORTED_HASH_PREFIXES: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
     let name = name.to_ascii_lowercase();
     Ok(match &*name.replace("sha-", "sha") {
         "md5" => hash::<md5::Md5>,
@@ -66,10 +66,10 @@ fn hash_by_name(name: &str) -> PgResult<Hash> {
         "sha256" => hash::<sha2::Sha256>,
         "sha384" => hash::<sha2::Sha384>,
         "sha512" => hash::<sha2::Sha512>,
-        _ if UNSUPPORTED.iter().any(|family| name.starts_with(family)) => {
+        _ if UNSUPPORTED_HASH_PREFIXES.iter().any(|family| name.starts_with(family)) => {
             return Err(PgError::unsupported(format!("hash algorithm {name}")));
         }
-        _ => return Err(invalid_parameter(format!("Cannot use \"{name}\": No such hash algorithm"))),
+        _ => return Err(invalid_parameter_error(format!("Cannot use \"{name}\": No such hash algorithm"))),
     })
 }
 
@@ -87,7 +87,7 @@ fn gen_random_bytes(count: i32) -> PgResult<Vec<u8>> {
 }
 
 /// Returns the bytes of a `text` or `bytea` value.
-fn bytes_of(value: &Datum) -> PgResult<&[u8]> {
+fn text_or_bytea_bytes(value: &Datum) -> PgResult<&[u8]> {
     match value {
         Datum::Text(text) => Ok(text.as_bytes()),
         other => other.as_bytes(),

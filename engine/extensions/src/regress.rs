@@ -1,19 +1,19 @@
 //! Parts of `regress`, the C library of PostgreSQL's regression suite: the types `widget` (a circle written `(x,y,r)`)
 //! and `city_budget` (four integers), and the encoding tests, which run the server's own converters.
 
-use crate::calls::{invalid_parameter, record, scalar};
+use crate::calls::{build_record, invalid_parameter_error, scalar};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, TypeIo};
 use redoubt_functions::{
     Attribute, Converter, Datum, Encoding, Env, Geometry, ScalarFn, TupleDesc, io, types,
 };
 
-pub(crate) fn code_for_symbol(symbol: &str) -> Option<ExtensionSymbol> {
+pub(crate) fn implementation_for_symbol(symbol: &str) -> Option<ExtensionSymbol> {
     let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
     let output: ScalarFn = scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
     Some(match symbol {
-        "widget_in" => ExtensionSymbol::Input(input, &WIDGET),
-        "int44in" => ExtensionSymbol::Input(input, &BUDGET),
+        "widget_in" => ExtensionSymbol::Input(input, &WIDGET_TYPE),
+        "int44in" => ExtensionSymbol::Input(input, &CITY_BUDGET_TYPE),
         "test_enc_setup" => ExtensionSymbol::Scalar(|_, _| check_encodings()),
         "test_enc_conversion" => {
             ExtensionSymbol::Scalar(scalar!(|bytes: &[u8], from: &str, to: &str, stops: bool| {
@@ -22,7 +22,7 @@ pub(crate) fn code_for_symbol(symbol: &str) -> Option<ExtensionSymbol> {
         }
         "widget_out" | "int44out" => ExtensionSymbol::Scalar(output),
         "pt_in_widget" => {
-            ExtensionSymbol::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args))
+            ExtensionSymbol::Scalar(|ctx, args| crate::calls::call_built_in(ctx, "pt_contained_circle", args))
         }
         // There is nothing to do, because in-memory values are already shared by reference.
         "make_tuple_indirect" => ExtensionSymbol::Scalar(|_, args| Ok(args[0].clone())),
@@ -30,15 +30,16 @@ pub(crate) fn code_for_symbol(symbol: &str) -> Option<ExtensionSymbol> {
     })
 }
 
-const TEXT_ONLY: TypeIo = TypeIo {
+const TEXT_ONLY_IO: TypeIo = TypeIo {
     // The regression suite uses this type as its example of an input function whose errors cannot be caught as soft
     // errors.
     input: |text, _, env| {
         io::input(types::CIRCLE, -1, text.trim().trim_matches(['(', ')']), env).map_err(|error| {
-            if !io::is_soft(&error) {
+            if !io::is_soft_error(&error) {
                 return error;
             }
-            PgError::new(error.code(), format!("invalid input syntax for type widget: \"{text}\"")).hard()
+            PgError::new(error.code(), format!("invalid input syntax for type widget: \"{text}\""))
+                .into_hard_error()
         })
     },
     output: write_widget,
@@ -46,15 +47,15 @@ const TEXT_ONLY: TypeIo = TypeIo {
     send: |_, _, _| Err(PgError::unsupported("binary output of this type")),
 };
 
-static WIDGET: ExtensionType =
-    ExtensionType { name: "widget", io: TEXT_ONLY, subscript: None, to_json: None };
+static WIDGET_TYPE: ExtensionType =
+    ExtensionType { name: "widget", io: TEXT_ONLY_IO, subscript: None, to_json: None };
 
-static BUDGET: ExtensionType = ExtensionType {
+static CITY_BUDGET_TYPE: ExtensionType = ExtensionType {
     name: "city_budget",
     io: TypeIo {
-        input: read_budget,
+        input: parse_city_budget,
         output: |value, env, out| io::output(value, types::TEXT, env, out),
-        ..TEXT_ONLY
+        ..TEXT_ONLY_IO
     },
     subscript: None,
     to_json: None,
@@ -82,7 +83,8 @@ fn check_encodings() -> PgResult<Datum> {
 /// conversion ends at an invalid character instead of raising an error.
 fn convert_prefix(bytes: &[u8], from: &str, to: &str, stops: bool) -> PgResult<Datum> {
     let named = |name: &str| {
-        Encoding::named(name).ok_or_else(|| invalid_parameter(format!("invalid encoding name \"{name}\"")))
+        Encoding::from_name(name)
+            .ok_or_else(|| invalid_parameter_error(format!("invalid encoding name \"{name}\"")))
     };
     let (mut rest, mut out) = (bytes, Vec::new());
     let outcome = Converter::new(named(from)?, named(to)?)?.convert(&mut rest, &mut out);
@@ -91,7 +93,7 @@ fn convert_prefix(bytes: &[u8], from: &str, to: &str, stops: bool) -> PgResult<D
     }
     let desc =
         TupleDesc::new([Attribute::new("validlen", types::INT4), Attribute::new("result", types::BYTEA)]);
-    Ok(record(
+    Ok(build_record(
         types::RECORD,
         &desc,
         vec![Datum::Int4((bytes.len() - rest.len()) as i32), Datum::Bytea(out.into())],
@@ -109,7 +111,7 @@ fn write_widget(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 /// Parses a `city_budget`. Omitted numbers are 0.
-fn read_budget(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
+fn parse_city_budget(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
     let numbers = text
         .split(',')
         .chain(["0"; 3])

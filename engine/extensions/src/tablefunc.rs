@@ -5,8 +5,8 @@
 mod connectby;
 
 use crate::Extension;
-use crate::calls::{invalid_parameter, record, rows, syntax_error};
-use crate::definition::Definition;
+use crate::calls::{build_record, build_rows, invalid_parameter_error, syntax_error};
+use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
 use redoubt_functions::random::Prng;
@@ -18,12 +18,12 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "pivot tables and walks through trees",
     trusted: true,
-    define,
+    define_objects: define_objects,
 };
 
 type TextRow = Vec<Option<String>>;
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.set_returning_function("normal_rand(int4, float8, float8) setof float8", normal_rand).volatile();
     x.set_returning_function("crosstab(text) setof record", crosstab).stable();
     x.set_returning_function("crosstab(text, int4) setof record", crosstab).stable();
@@ -31,7 +31,7 @@ fn define(x: &mut Definition) {
     let mut columns = String::from("row_name text, category_1 text");
     for count in 2..=4 {
         columns += &format!(", category_{count} text");
-        x.composite(format!("tablefunc_crosstab_{count}"), &columns);
+        x.composite_type(format!("tablefunc_crosstab_{count}"), &columns);
         x.set_returning_function(
             &format!("crosstab{count}(text) setof tablefunc_crosstab_{count}"),
             crosstab,
@@ -51,7 +51,7 @@ fn define(x: &mut Definition) {
 fn normal_rand(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (count, mean, deviation): (i32, f64, f64) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
     if count < 0 {
-        return Err(invalid_parameter("number of rows cannot be negative"));
+        return Err(invalid_parameter_error("number of rows cannot be negative"));
     }
     let mut random = Prng::from_entropy();
     Ok(Box::new((0..count).map(move |_| {
@@ -62,8 +62,8 @@ fn normal_rand(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 /// Runs a query, and returns its column types and its rows as text.
-fn select(ctx: &CallContext<'_>, query: &str) -> PgResult<(Vec<Oid>, Vec<TextRow>)> {
-    let (types, rows) = ctx.env.select(ctx, query)?;
+fn query_as_text(ctx: &CallContext<'_>, query: &str) -> PgResult<(Vec<Oid>, Vec<TextRow>)> {
+    let (types, rows) = ctx.env.run_select(ctx, query)?;
     let text = |(value, oid): (&Datum, &Oid)| {
         (!value.is_null()).then(|| io::output_string(value, *oid, ctx.env)).transpose()
     };
@@ -96,7 +96,7 @@ fn result_row<'t>(
                 None => io::null_input(column.type_oid, ctx.env),
             }
         });
-    Ok(record(ctx.result_type, desc, fields.collect::<PgResult<_>>()?))
+    Ok(build_record(ctx.result_type, desc, fields.collect::<PgResult<_>>()?))
 }
 
 fn invalid_return_type_error(detail: impl Into<String>) -> PgError {
@@ -105,23 +105,25 @@ fn invalid_return_type_error(detail: impl Into<String>) -> PgError {
 
 /// Looks up the symbols of `$libdir/tablefunc` that users refer to when they declare a `crosstab` function with their
 /// own result columns.
-pub(crate) fn code_for_symbol(symbol: &str) -> Option<redoubt_functions::extension::ExtensionSymbol> {
+pub(crate) fn implementation_for_symbol(
+    symbol: &str,
+) -> Option<redoubt_functions::extension::ExtensionSymbol> {
     let function: redoubt_functions::SrfFn = match symbol {
         "crosstab" => crosstab,
         "crosstab_hash" => crosstab_by_category,
         _ => return None,
     };
-    Some(redoubt_functions::extension::ExtensionSymbol::Set(function))
+    Some(redoubt_functions::extension::ExtensionSymbol::SetReturning(function))
 }
 
 fn invalid_source_query_error(detail: &str) -> PgError {
-    invalid_parameter("invalid source data SQL statement").detail(detail)
+    invalid_parameter_error("invalid source data SQL statement").detail(detail)
 }
 
 /// Implements `crosstab` without a category query. Values fill the columns from left to right, regardless of their
 /// category.
 fn crosstab(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let (desc, (types, source)) = (result_columns(ctx)?, select(ctx, arg(args, 0)?)?);
+    let (desc, (types, source)) = (result_columns(ctx)?, query_as_text(ctx, arg(args, 0)?)?);
     match (&types[..], &desc.attrs[..]) {
         _ if source.is_empty() => {}
         ([name, _, _], [first, _, ..]) if first.type_oid != *name => {
@@ -139,16 +141,16 @@ fn crosstab(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         }
     }
     let groups = source.chunk_by(|a, b| a[0] == b[0]);
-    rows(groups.map(|group| {
+    build_rows(groups.map(|group| {
         result_row(ctx, &desc, [&group[0][0]].into_iter().chain(group.iter().map(|row| &row[2])))
     }))
 }
 
 /// Runs the category query, and returns each category's position among the value columns.
-fn categories(ctx: &CallContext<'_>, query: &str) -> PgResult<FxHashMap<Option<String>, usize>> {
+fn query_categories(ctx: &CallContext<'_>, query: &str) -> PgResult<FxHashMap<Option<String>, usize>> {
     let mut positions = FxHashMap::default();
-    for (at, row) in select(ctx, query)?.1.into_iter().enumerate() {
-        let [name] = row.try_into().map_err(|_| no_categories())?;
+    for (at, row) in query_as_text(ctx, query)?.1.into_iter().enumerate() {
+        let [name] = row.try_into().map_err(|_| no_categories_error())?;
         if name.is_none() {
             return Err(syntax_error("provided \"categories\" SQL must not return NULL values"));
         }
@@ -159,18 +161,18 @@ fn categories(ctx: &CallContext<'_>, query: &str) -> PgResult<FxHashMap<Option<S
     Ok(positions)
 }
 
-fn no_categories() -> PgError {
+fn no_categories_error() -> PgError {
     syntax_error("provided \"categories\" SQL must return 1 column of at least one row")
 }
 
 fn crosstab_by_category(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let (desc, categories) = (result_columns(ctx)?, categories(ctx, arg(args, 1)?)?);
-    let (types, source) = select(ctx, arg(args, 0)?)?;
+    let (desc, categories) = (result_columns(ctx)?, query_categories(ctx, arg(args, 1)?)?);
+    let (types, source) = query_as_text(ctx, arg(args, 0)?)?;
     // The row's name and any extra columns come before the category and the value.
     let leading = types.len().saturating_sub(2);
     match (desc.len(), leading + categories.len()) {
         _ if source.is_empty() => {}
-        _ if categories.is_empty() => return Err(no_categories()),
+        _ if categories.is_empty() => return Err(no_categories_error()),
         _ if leading == 0 => {
             return Err(invalid_source_query_error(
                 "The provided SQL must return 3  columns; rowid, category, and values.",
@@ -183,7 +185,7 @@ fn crosstab_by_category(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
         }
         _ => {}
     }
-    rows(source.chunk_by(|a, b| a[0] == b[0]).map(|group| {
+    build_rows(source.chunk_by(|a, b| a[0] == b[0]).map(|group| {
         let mut values = vec![&None; categories.len()];
         for row in group {
             if let Some(at) = categories.get(&row[leading]) {

@@ -8,8 +8,8 @@ pub(crate) const AUTOINC: Extension = Extension {
     version: "1.0",
     comment: "a trigger that fills columns from sequences",
     trusted: false,
-    define: |x| {
-        x.declare("autoinc() trigger", None).volatile();
+    define_objects: |x| {
+        x.declare_function("autoinc() trigger", None).volatile();
     },
 };
 
@@ -18,7 +18,7 @@ pub(crate) const MODDATETIME: Extension = Extension {
     version: "1.0",
     comment: "a trigger that notes when a row was changed",
     trusted: false,
-    define: |x| {
-        x.declare("moddatetime() trigger", None).volatile();
+    define_objects: |x| {
+        x.declare_function("moddatetime() trigger", None).volatile();
     },
 };

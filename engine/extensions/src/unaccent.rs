@@ -1,15 +1,20 @@
 //! The `unaccent` extension: removes diacritics from Latin letters and symbols.
 
 use crate::Extension;
-use crate::calls::{array, scalar};
-use crate::definition::Definition;
+use crate::calls::{build_array, scalar};
+use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, RegKind, types};
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
-pub(crate) const EXTENSION: Extension =
-    Extension { name: "unaccent", version: "1.1", comment: "text without diacritics", trusted: true, define };
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "unaccent",
+    version: "1.1",
+    comment: "text without diacritics",
+    trusted: true,
+    define_objects: define_objects,
+};
 
 /// The replacement for each character. Each line of the file has a replacement, followed by the characters that
 /// PostgreSQL 15's `unaccent` maps to it.
@@ -18,7 +23,7 @@ static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
     lines.flat_map(|(plain, accented)| accented.chars().map(move |c| (c, plain))).collect()
 });
 
-fn define(x: &mut Definition) {
+fn define_objects(x: &mut ExtensionDefinition) {
     x.function("unaccent(text) text", scalar!(|text: &str| unaccent(text))).stable();
     x.function(
         "unaccent(regdictionary, text) text",
@@ -29,7 +34,7 @@ fn define(x: &mut Definition) {
         "unaccent_lexize(internal, internal, internal, internal) internal",
         scalar!(|token: &str| Some(unaccent(token))
             .filter(|plain| plain != token)
-            .map(|plain| array(types::TEXT, [plain]))),
+            .map(|plain| build_array(types::TEXT, [plain]))),
     );
     x.dictionaries.push(("unaccent", "rules = 'unaccent'"));
 }

@@ -9,8 +9,8 @@ mod sparse;
 mod value;
 
 use crate::Extension;
-use crate::calls::{array, call, invalid_parameter, scalar, without_nulls};
-use crate::definition::{COMPARISONS, Definition};
+use crate::calls::{build_array, call_built_in, invalid_parameter_error, non_null_elements, scalar};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use distance::Bits;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, FromDatum};
@@ -23,19 +23,19 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "0.8.1",
     comment: "vectors and distances between them",
     trusted: false,
-    define,
+    define_objects: define_objects,
 };
 
 static VECTOR: ExtensionType =
-    ExtensionType { name: "vector", io: Vector::IO, subscript: None, to_json: None };
+    ExtensionType { name: "vector", io: Vector::IO_FUNCTIONS, subscript: None, to_json: None };
 static HALFVEC: ExtensionType =
-    ExtensionType { name: "halfvec", io: HalfVector::IO, subscript: None, to_json: None };
+    ExtensionType { name: "halfvec", io: HalfVector::IO_FUNCTIONS, subscript: None, to_json: None };
 static SPARSEVEC: ExtensionType =
-    ExtensionType { name: "sparsevec", io: sparse::IO, subscript: None, to_json: None };
+    ExtensionType { name: "sparsevec", io: sparse::IO_FUNCTIONS, subscript: None, to_json: None };
 
 /// Returns an implementation that only raises an error, if `symbol` is one of the old typmod input symbols of `halfvec`
 /// and `sparsevec`. Earlier releases declared these types without the casts that enforce a column's dimensions.
-pub(crate) fn outdated_code(symbol: &str) -> Option<ExtensionSymbol> {
+pub(crate) fn stub_for_outdated_symbol(symbol: &str) -> Option<ExtensionSymbol> {
     let refuse: ScalarFn = |_, _| {
         Err(PgError::unsupported("type halfvec or sparsevec in this installation of extension \"vector\"")
             .hint("Run ALTER EXTENSION vector UPDATE."))
@@ -44,18 +44,18 @@ pub(crate) fn outdated_code(symbol: &str) -> Option<ExtensionSymbol> {
         .then_some(ExtensionSymbol::Scalar(refuse))
 }
 
-fn define(x: &mut Definition) {
-    x.has_added_objects = true;
+fn define_objects(x: &mut ExtensionDefinition) {
+    x.has_objects_added_later = true;
     define_dense::<false>(x, &VECTOR);
     define_dense::<true>(x, &HALFVEC);
     x.function(
         "vector_to_halfvec(vector, int4, bool) halfvec",
-        scalar!(|v: Vector, typmod: i32| Dense::<true>(v.0).with_modifier(typmod)),
+        scalar!(|v: Vector, typmod: i32| Dense::<true>(v.0).into_datum_for_typmod(typmod)),
     )
     .implicit_cast();
     x.function(
         "halfvec_to_vector(halfvec, int4, bool) vector",
-        scalar!(|v: HalfVector, typmod: i32| Dense::<false>(v.0).with_modifier(typmod)),
+        scalar!(|v: HalfVector, typmod: i32| Dense::<false>(v.0).into_datum_for_typmod(typmod)),
     )
     .assignment_cast();
     define_sparse(x);
@@ -63,13 +63,13 @@ fn define(x: &mut Definition) {
         .operator_with_commutator("<~>", "<~>");
     x.function("jaccard_distance(bit, bit) float8", scalar!(|a: Bits<'_>, b: Bits<'_>| a.jaccard(b)))
         .operator_with_commutator("<%>", "<%>");
-    operator_classes::define(x);
+    operator_classes::define_objects(x);
 }
 
 /// Declares a vector type with its sort order, its type modifier, the cast that enforces the modifier, and the casts
 /// from arrays.
 fn define_type(
-    x: &mut Definition,
+    x: &mut ExtensionDefinition,
     code: &'static ExtensionType,
     modifier: ScalarFn,
     enforce: ScalarFn,
@@ -79,31 +79,35 @@ fn define_type(
     x.base_type(code).storage = 'e';
     x.function(&format!("{name}_typmod_in(cstring[]) int4"), modifier).symbol_suffix =
         if name == "vector" { "" } else { "/2" };
-    x.equality(name);
-    x.btree_class(&format!("{name}_ops"), name, name, COMPARISONS);
+    x.equality_operators(name);
+    x.btree_class(&format!("{name}_ops"), name, name, COMPARISON_OPERATORS);
     x.function(&format!("{name}({name}, int4, bool) {name}"), enforce).implicit_cast();
     for element in ["int4", "float4", "float8", "numeric"] {
         x.function(&format!("array_to_{name}({element}[], int4, bool) {name}"), of_array).assignment_cast();
     }
 }
 
-fn define_dense<const HALF: bool>(x: &mut Definition, code: &'static ExtensionType) {
+fn define_dense<const HALF: bool>(x: &mut ExtensionDefinition, code: &'static ExtensionType) {
     let name = code.name;
     define_type(
         x,
         code,
-        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(Dense::<HALF>::LIMIT, words, ctx.env)),
+        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(
+            Dense::<HALF>::DIMENSION_LIMIT,
+            words,
+            ctx.env
+        )),
         scalar!(|v: &Datum, typmod: i32| check_typmod_dimensions(
             typmod,
             Dense::<HALF>::from_datum(v)?.0.len()
         )
         .map(|()| v.clone())),
         scalar!(ctx, |list: &ArrayValue, typmod: i32| Dense::<HALF>(array_to_floats(ctx, list)?)
-            .with_modifier(typmod)),
+            .into_datum_for_typmod(typmod)),
     );
     let to_array = x.function(
         &format!("{name}_to_float4({name}, int4, bool) float4[]"),
-        scalar!(|v: Dense<HALF>| array(types::FLOAT4, v.0)),
+        scalar!(|v: Dense<HALF>| build_array(types::FLOAT4, v.0)),
     );
     if HALF {
         to_array.assignment_cast();
@@ -112,44 +116,46 @@ fn define_dense<const HALF: bool>(x: &mut Definition, code: &'static ExtensionTy
     }
     x.function(
         &format!("{name}_to_sparsevec({name}, int4, bool) sparsevec"),
-        scalar!(|v: Dense<HALF>, typmod: i32| Sparse::from_dense(v.0)?.with_modifier(typmod)),
+        scalar!(|v: Dense<HALF>, typmod: i32| Sparse::from_dense(v.0)?.into_datum_for_typmod(typmod)),
     )
     .implicit_cast();
     x.function(
         &format!("sparsevec_to_{name}(sparsevec, int4, bool) {name}"),
-        scalar!(|v: Sparse, typmod: i32| v.to_dense::<HALF>()?.with_modifier(typmod)),
+        scalar!(|v: Sparse, typmod: i32| v.to_dense::<HALF>()?.into_datum_for_typmod(typmod)),
     )
     .assignment_cast();
-    distance::define::<Dense<HALF>>(x, name);
-    dense::define::<HALF>(x);
+    distance::define_objects::<Dense<HALF>>(x, name);
+    dense::define_objects::<HALF>(x);
 }
 
-fn define_sparse(x: &mut Definition) {
+fn define_sparse(x: &mut ExtensionDefinition) {
     define_type(
         x,
         &SPARSEVEC,
-        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(sparse::LIMIT, words, ctx.env)),
-        scalar!(|v: Sparse, typmod: i32| v.with_modifier(typmod)),
+        scalar!(ctx, |words: &ArrayValue| parse_type_modifier(sparse::DIMENSION_LIMIT, words, ctx.env)),
+        scalar!(|v: Sparse, typmod: i32| v.into_datum_for_typmod(typmod)),
         scalar!(ctx, |list: &ArrayValue, typmod: i32| Sparse::from_dense(array_to_floats(ctx, list)?)?
-            .with_modifier(typmod)),
+            .into_datum_for_typmod(typmod)),
     );
-    distance::define::<Sparse>(x, "sparsevec");
+    distance::define_objects::<Sparse>(x, "sparsevec");
     x.function("l2_norm(sparsevec) float8", scalar!(|v: Sparse| v.norm()));
     x.function("l2_normalize(sparsevec) sparsevec", scalar!(|v: Sparse| v.normalized()));
 }
 
 fn parse_type_modifier(
-    DimensionLimit { name, dimensions }: DimensionLimit,
+    DimensionLimit { name, max_dimensions }: DimensionLimit,
     words: &ArrayValue,
     env: &dyn Env,
 ) -> PgResult<i32> {
     let [Datum::Text(word)] = &words.elems[..] else {
-        return Err(invalid_parameter("invalid type modifier"));
+        return Err(invalid_parameter_error("invalid type modifier"));
     };
     match io::input(types::INT4, -1, word, env)?.as_int4()? {
-        ..1 => Err(invalid_parameter(format!("dimensions for type {name} must be at least 1"))),
-        count if count as usize <= dimensions => Ok(count),
-        _ => Err(invalid_parameter(format!("dimensions for type {name} cannot exceed {dimensions}"))),
+        ..1 => Err(invalid_parameter_error(format!("dimensions for type {name} must be at least 1"))),
+        count if count as usize <= max_dimensions => Ok(count),
+        _ => {
+            Err(invalid_parameter_error(format!("dimensions for type {name} cannot exceed {max_dimensions}")))
+        }
     }
 }
 
@@ -161,7 +167,7 @@ fn array_to_floats(ctx: &CallContext<'_>, list: &ArrayValue) -> PgResult<Vec<f32
         Datum::Int4(number) => Ok(number as f32),
         Datum::Float4(number) => Ok(number),
         Datum::Float8(number) => Ok(number as f32),
-        _ => call(ctx, "numeric_float4", std::slice::from_ref(elem))?.as_float4(),
+        _ => call_built_in(ctx, "numeric_float4", std::slice::from_ref(elem))?.as_float4(),
     };
-    without_nulls(list)?.iter().map(number).collect()
+    non_null_elements(list)?.iter().map(number).collect()
 }

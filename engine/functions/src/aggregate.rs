@@ -122,40 +122,41 @@ pub type FinalFn = fn(&CallContext<'_>, &AggState, &[Datum]) -> PgResult<Datum>;
 pub type CombineFn = fn(&CallContext<'_>, &mut AggState, &AggState) -> PgResult<()>;
 
 /// The transition functions of one submodule, by `pg_proc.prosrc`.
-pub(crate) type Transitions = &'static [(&'static str, TransFn)];
+pub(crate) type TransitionFnTable = &'static [(&'static str, TransFn)];
 /// The final functions of one submodule, by `pg_proc.prosrc`.
-pub(crate) type Finals = &'static [(&'static str, FinalFn)];
+pub(crate) type FinalFnTable = &'static [(&'static str, FinalFn)];
 /// The combine functions of one submodule, by `pg_proc.prosrc`.
-pub(crate) type Combines = &'static [(&'static str, CombineFn)];
+pub(crate) type CombineFnTable = &'static [(&'static str, CombineFn)];
 
-static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|| {
-    let families: [Transitions; _] = [
-        crate::aggregate::simple::TRANSITIONS,
-        crate::aggregate::interval::TRANSITIONS,
-        crate::aggregate::numeric::TRANSITIONS,
-        crate::aggregate::float::TRANSITIONS,
-        crate::aggregate::collect::TRANSITIONS,
-        crate::json::aggregates::TRANSITIONS,
-        crate::range::ops::TRANSITIONS,
+static TRANSITION_FNS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|| {
+    let families: [TransitionFnTable; _] = [
+        crate::aggregate::simple::TRANSITION_FNS,
+        crate::aggregate::interval::TRANSITION_FNS,
+        crate::aggregate::numeric::TRANSITION_FNS,
+        crate::aggregate::float::TRANSITION_FNS,
+        crate::aggregate::collect::TRANSITION_FNS,
+        crate::json::aggregates::TRANSITION_FNS,
+        crate::range::ops::TRANSITION_FNS,
     ];
     families.into_iter().flatten().copied().collect()
 });
 
-static FINALS: LazyLock<FxHashMap<&'static str, FinalFn>> = LazyLock::new(|| {
-    let families: [Finals; _] = [
-        crate::aggregate::simple::FINALS,
-        crate::aggregate::interval::FINALS,
-        crate::aggregate::numeric::FINALS,
-        crate::aggregate::float::FINALS,
-        crate::aggregate::collect::FINALS,
-        crate::json::aggregates::FINALS,
-        crate::range::ops::FINALS,
+static FINAL_FNS: LazyLock<FxHashMap<&'static str, FinalFn>> = LazyLock::new(|| {
+    let families: [FinalFnTable; _] = [
+        crate::aggregate::simple::FINAL_FNS,
+        crate::aggregate::interval::FINAL_FNS,
+        crate::aggregate::numeric::FINAL_FNS,
+        crate::aggregate::float::FINAL_FNS,
+        crate::aggregate::collect::FINAL_FNS,
+        crate::json::aggregates::FINAL_FNS,
+        crate::range::ops::FINAL_FNS,
     ];
     families.into_iter().flatten().copied().collect()
 });
 
-static COMBINES: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(|| {
-    let families: [Combines; 2] = [crate::aggregate::numeric::COMBINES, crate::aggregate::float::COMBINES];
+static COMBINE_FNS: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(|| {
+    let families: [CombineFnTable; 2] =
+        [crate::aggregate::numeric::COMBINE_FNS, crate::aggregate::float::COMBINE_FNS];
     families.into_iter().flatten().copied().collect()
 });
 
@@ -163,8 +164,8 @@ static COMBINES: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(||
 ///
 /// `None` means that it is an ordinary function of the state: look it up with
 /// [`crate::builtin`] and pass the state as its first argument.
-pub fn transition(prosrc: &str) -> Option<TransFn> {
-    TRANSITIONS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+pub fn transition_function(prosrc: &str) -> Option<TransFn> {
+    TRANSITION_FNS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Transition(function) => Some(function),
         _ => None,
     })
@@ -173,7 +174,7 @@ pub fn transition(prosrc: &str) -> Option<TransFn> {
 /// Looks up a final function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
 /// [`crate::builtin`] finds.
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
-    FINALS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+    FINAL_FNS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Final(function) => Some(function),
         _ => None,
     })
@@ -181,6 +182,6 @@ pub fn final_function(prosrc: &str) -> Option<FinalFn> {
 
 /// Looks up a combine function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
 /// [`crate::builtin`] finds.
-pub fn combine(prosrc: &str) -> Option<CombineFn> {
-    COMBINES.get(prosrc).copied()
+pub fn combine_function(prosrc: &str) -> Option<CombineFn> {
+    COMBINE_FNS.get(prosrc).copied()
 }

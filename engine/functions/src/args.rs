@@ -227,12 +227,12 @@ pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T>
 pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {
         Some(datum) => T::from_datum(datum),
-        None => Err(missing_argument(index)),
+        None => Err(missing_argument_error(index)),
     }
 }
 
 #[cold]
-fn missing_argument(index: usize) -> PgError {
+fn missing_argument_error(index: usize) -> PgError {
     PgError::internal(format!("function called without argument {}", index + 1))
 }
 

@@ -1,9 +1,9 @@
 //! `bit` and `varbit`: formats, casts, operators.
 
 use crate::args::{FromDatum, builtins};
-use crate::integer::ops::out_of_range;
+use crate::integer::ops::out_of_range_error;
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, incorrect_format};
+use crate::io::binary::{BinaryReader, incorrect_format_error};
 use crate::memory::check_allocation;
 use crate::{BitString, Datum};
 use redoubt_error::{PgError, PgResult, code};
@@ -19,13 +19,13 @@ pub(crate) static BIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
         check_exact_length(&value, typmod)?;
-        Ok(datum(value))
+        Ok(to_datum(value))
     },
     output,
     recv: |bytes, typmod, _| {
         let value = receive(bytes)?;
         check_exact_length(&value, typmod)?;
-        Ok(datum(value))
+        Ok(to_datum(value))
     },
     send,
 };
@@ -35,22 +35,22 @@ pub(crate) static VARBIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
         check_max_length(&value, typmod)?;
-        Ok(datum(value))
+        Ok(to_datum(value))
     },
     output,
     recv: |bytes, typmod, _| {
         let value = receive(bytes)?;
         check_max_length(&value, typmod)?;
-        Ok(datum(value))
+        Ok(to_datum(value))
     },
     send,
 };
 
-fn check_interrupts_at(at: usize) -> PgResult<()> {
+fn check_interrupts_periodically(at: usize) -> PgResult<()> {
     if at > 0 && at.is_multiple_of(INTERRUPT_CHECK_BITS) { crate::interrupts::check() } else { Ok(()) }
 }
 
-fn datum(value: BitString) -> Datum {
+fn to_datum(value: BitString) -> Datum {
     Datum::Bit(value.into())
 }
 
@@ -58,7 +58,7 @@ fn output(datum: &Datum, _: &dyn crate::Env, out: &mut Vec<u8>) -> PgResult<()> 
     let bits = <&BitString>::from_datum(datum)?;
     check_allocation(bits.len())?;
     for first in (0..bits.len()).step_by(INTERRUPT_CHECK_BITS) {
-        check_interrupts_at(first)?;
+        check_interrupts_periodically(first)?;
         let places = first..bits.len().min(first + INTERRUPT_CHECK_BITS);
         out.extend(places.map(|at| if bits.get(at) { b'1' } else { b'0' }));
     }
@@ -79,12 +79,12 @@ fn receive(bytes: &[u8]) -> PgResult<BitString> {
     })?;
     let value = reader.take(len.div_ceil(8))?.to_vec();
     if reader.remaining() > 0 {
-        return Err(incorrect_format());
+        return Err(incorrect_format_error());
     }
     Ok(BitString::from_bytes(value, len))
 }
 
-fn too_long() -> PgError {
+fn too_long_error() -> PgError {
     let message = format!("bit string length exceeds the maximum allowed ({MAX_BITS})");
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
 }
@@ -97,7 +97,7 @@ fn parse(text: &str) -> PgResult<BitString> {
     };
     if let Some(digits) = text.strip_prefix(['x', 'X']) {
         if digits.len() > MAX_BITS / 4 {
-            return Err(too_long());
+            return Err(too_long_error());
         }
         let mut bytes = vec![0; digits.len().div_ceil(2)];
         for (at, digit) in digits.chars().enumerate() {
@@ -150,7 +150,7 @@ impl BitString {
         check_allocation(len / 8)?;
         let mut bytes = vec![0; len.div_ceil(8)];
         for at in 0..len {
-            check_interrupts_at(at)?;
+            check_interrupts_periodically(at)?;
             bytes[at / 8] |= u8::from(bit(at)) << (7 - at % 8);
         }
         Ok(BitString { len_bits: len as u32, bytes: bytes.into() })
@@ -165,13 +165,13 @@ impl BitString {
         self.bytes.get(at / 8).is_some_and(|byte| byte & (0x80 >> (at % 8)) != 0)
     }
 
-    fn order(&self, other: &Self) -> Ordering {
+    fn compare(&self, other: &Self) -> Ordering {
         self.bytes.cmp(&other.bytes).then(self.len_bits.cmp(&other.len_bits))
     }
 }
 
 fn cmp(a: &BitString, b: &BitString) -> i32 {
-    a.order(b) as i32
+    a.compare(b) as i32
 }
 
 fn eq(a: &BitString, b: &BitString) -> bool {
@@ -183,19 +183,19 @@ fn ne(a: &BitString, b: &BitString) -> bool {
 }
 
 fn lt(a: &BitString, b: &BitString) -> bool {
-    a.order(b).is_lt()
+    a.compare(b).is_lt()
 }
 
 fn le(a: &BitString, b: &BitString) -> bool {
-    a.order(b).is_le()
+    a.compare(b).is_le()
 }
 
 fn gt(a: &BitString, b: &BitString) -> bool {
-    a.order(b).is_gt()
+    a.compare(b).is_gt()
 }
 
 fn ge(a: &BitString, b: &BitString) -> bool {
-    a.order(b).is_ge()
+    a.compare(b).is_ge()
 }
 
 /// The length coercion cast of `bit`. An explicit cast truncates or pads; an implicit one requires the exact length.
@@ -223,7 +223,7 @@ fn to_varbit(value: &BitString, typmod: i32, explicit: bool) -> PgResult<BitStri
 fn concat(a: &BitString, b: &BitString) -> PgResult<BitString> {
     let len = a.len() + b.len();
     if len > MAX_BITS {
-        return Err(too_long());
+        return Err(too_long_error());
     }
     if a.len().is_multiple_of(8) {
         check_allocation(len / 8)?;
@@ -236,7 +236,7 @@ fn concat(a: &BitString, b: &BitString) -> PgResult<BitString> {
 /// bits to the end.
 fn slice(value: &BitString, start: i32, length: Option<i32>) -> PgResult<BitString> {
     if length.is_some_and(|length| length < 0) {
-        return Err(negative_length());
+        return Err(negative_length_error());
     }
     let len = value.len() as i64;
     let end = length.map_or(len + 1, |length| (i64::from(start) + i64::from(length)).min(len + 1));
@@ -245,7 +245,7 @@ fn slice(value: &BitString, start: i32, length: Option<i32>) -> PgResult<BitStri
     BitString::from_bits(count, |at| value.get(at + first as usize - 1))
 }
 
-fn negative_length() -> PgError {
+fn negative_length_error() -> PgError {
     PgError::new(code::SUBSTRING_ERROR, "negative substring length not allowed")
 }
 
@@ -259,9 +259,9 @@ fn substring_to_end(value: &BitString, start: i32) -> PgResult<BitString> {
 
 fn overlay(value: &BitString, new: &BitString, start: i32, length: i32) -> PgResult<BitString> {
     if start <= 0 {
-        return Err(negative_length());
+        return Err(negative_length_error());
     }
-    let behind = start.checked_add(length).ok_or_else(|| out_of_range("integer"))?;
+    let behind = start.checked_add(length).ok_or_else(|| out_of_range_error("integer"))?;
     let head = slice(value, 1, Some(start - 1))?;
     concat(&concat(&head, new)?, &slice(value, behind, None)?)
 }
@@ -278,11 +278,11 @@ fn octet_length(value: &BitString) -> i32 {
     value.bytes.len() as i32
 }
 
-fn count(value: &BitString) -> i64 {
+fn bit_count(value: &BitString) -> i64 {
     value.bytes.iter().map(|byte| i64::from(byte.count_ones())).sum()
 }
 
-fn combine(a: &BitString, b: &BitString, verb: &str, with: fn(u8, u8) -> u8) -> PgResult<BitString> {
+fn bitwise_op(a: &BitString, b: &BitString, verb: &str, with: fn(u8, u8) -> u8) -> PgResult<BitString> {
     if a.len() != b.len() {
         let message = format!("cannot {verb} bit strings of different sizes");
         return Err(PgError::new(code::STRING_DATA_LENGTH_MISMATCH, message));
@@ -292,15 +292,15 @@ fn combine(a: &BitString, b: &BitString, verb: &str, with: fn(u8, u8) -> u8) -> 
 }
 
 fn and(a: &BitString, b: &BitString) -> PgResult<BitString> {
-    combine(a, b, "AND", |a, b| a & b)
+    bitwise_op(a, b, "AND", |a, b| a & b)
 }
 
 fn or(a: &BitString, b: &BitString) -> PgResult<BitString> {
-    combine(a, b, "OR", |a, b| a | b)
+    bitwise_op(a, b, "OR", |a, b| a | b)
 }
 
 fn xor(a: &BitString, b: &BitString) -> PgResult<BitString> {
-    combine(a, b, "XOR", |a, b| a ^ b)
+    bitwise_op(a, b, "XOR", |a, b| a ^ b)
 }
 
 fn not(value: &BitString) -> BitString {
@@ -308,16 +308,16 @@ fn not(value: &BitString) -> BitString {
 }
 
 /// Shifts left by `by` bits, or right if `by` is negative.
-fn shifted(value: &BitString, by: i64) -> PgResult<BitString> {
+fn shift_bits(value: &BitString, by: i64) -> PgResult<BitString> {
     BitString::from_bits(value.len(), |at| usize::try_from(at as i64 + by).is_ok_and(|from| value.get(from)))
 }
 
 fn shift_left(value: &BitString, by: i32) -> PgResult<BitString> {
-    shifted(value, by.into())
+    shift_bits(value, by.into())
 }
 
 fn shift_right(value: &BitString, by: i32) -> PgResult<BitString> {
-    shifted(value, -i64::from(by))
+    shift_bits(value, -i64::from(by))
 }
 
 /// Returns the one-based position of the first occurrence of `part` in `value`, or 0 if there is none.
@@ -329,7 +329,7 @@ fn position(value: &BitString, part: &BitString) -> PgResult<i32> {
     'starts: for start in 0..=value.len() - part.len() {
         for at in 0..part.len() {
             compared += 1;
-            check_interrupts_at(compared)?;
+            check_interrupts_periodically(compared)?;
             if value.get(start + at) != part.get(at) {
                 continue 'starts;
             }
@@ -374,7 +374,7 @@ fn from_int4(value: i32, typmod: i32) -> PgResult<BitString> {
 
 fn to_integer(value: &BitString, width: usize, type_name: &str) -> PgResult<u64> {
     if value.len() > width {
-        return Err(out_of_range(type_name));
+        return Err(out_of_range_error(type_name));
     }
     Ok((0..value.len()).fold(0, |sum, at| sum << 1 | u64::from(value.get(at))))
 }
@@ -404,7 +404,7 @@ builtins! {
     "bitoverlay_no_len" = overlay_default_length: 3;
     "bitlength" = length: 1;
     "bitoctetlength" = octet_length: 1;
-    "bit_bit_count" = count: 1;
+    "bit_bit_count" = bit_count: 1;
     "bit_and" = and: 2;
     "bit_or" = or: 2;
     "bitxor" = xor: 2;

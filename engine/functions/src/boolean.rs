@@ -114,11 +114,11 @@ fn char_cmp(a: CharArg, b: CharArg) -> i32 {
     i32::from(a.0) - i32::from(b.0)
 }
 
-fn booland(a: bool, b: bool) -> bool {
+fn bool_and(a: bool, b: bool) -> bool {
     a && b
 }
 
-fn boolor(a: bool, b: bool) -> bool {
+fn bool_or(a: bool, b: bool) -> bool {
     a || b
 }
 
@@ -141,8 +141,8 @@ builtins! {
     "boolge" = op::ge::<bool>: 2;
     "btboolcmp" = op::cmp::<bool>: 2;
     "booltext" = bool_text: 1;
-    "booland_statefunc" = booland: 2;
-    "boolor_statefunc" = boolor: 2;
+    "booland_statefunc" = bool_and: 2;
+    "boolor_statefunc" = bool_or: 2;
     "int4_bool" = int4_bool: 1;
     "bool_int4" = bool_int4: 1;
     "chareq" = op::eq::<CharArg>: 2;

@@ -8,11 +8,11 @@ use std::ops::RangeInclusive;
 
 /// When a summary's minimum or maximum has to move to cover a new value, it moves further by `(max - min)` divided by
 /// this number.
-const SLACK_DIVISOR: u128 = 16;
+const BOUND_WIDENING_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + 2 * BOUND_BYTES;
 /// The space for the summaries of all columns, which share one B-tree entry.
-const ENTRY_BYTES: usize = 2600;
+const MAX_SUMMARY_BYTES: usize = 2600;
 
 /// What a column's summary stores in addition to its minimum and maximum.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ pub struct BrinLayout {
 }
 
 /// Returns the first 16 bytes of a key, zero-padded, as a number. Summaries store their bounds in this form.
-pub fn bound(key: &[u8]) -> u128 {
+pub fn key_to_bound(key: &[u8]) -> u128 {
     u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
 }
 
@@ -59,34 +59,35 @@ struct Summary<'a> {
     min: u128,
     max: u128,
     /// Data specific to the column's class. If it is empty, it excludes no values.
-    detail: &'a [u8],
+    class_data: &'a [u8],
 }
 
-const EMPTY_SUMMARY: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, detail: &[] };
+const EMPTY_SUMMARY: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, class_data: &[] };
 
 impl Summary<'_> {
     fn write(self, class: BrinClass, out: &mut Vec<u8>) {
         out.push(u8::from(self.has_nulls));
         out.extend([self.min, self.max].map(u128::to_be_bytes).as_flattened());
         if !matches!(class, BrinClass::MinMax) {
-            out.extend((self.detail.len() as u16).to_be_bytes());
-            out.extend(self.detail);
+            out.extend((self.class_data.len() as u16).to_be_bytes());
+            out.extend(self.class_data);
         }
     }
 
     fn may_contain(self, class: BrinClass, test: &BrinTest) -> bool {
-        match (test, if self.detail.is_empty() { BrinClass::MinMax } else { class }) {
+        match (test, if self.class_data.is_empty() { BrinClass::MinMax } else { class }) {
             (BrinTest::IsNull, _) => self.has_nulls,
             (BrinTest::Equal(key), BrinClass::Bloom(_, hashes)) => {
-                bloom_bits(key, hashes, self.detail.len()).all(|(at, bit)| self.detail[at] & bit != 0)
+                bloom_bits(key, hashes, self.class_data.len()).all(|(at, bit)| self.class_data[at] & bit != 0)
             }
-            (BrinTest::Equal(key), _) => self.may_contain(class, &BrinTest::Between(bound(key)..=bound(key))),
-            (BrinTest::Between(wanted), BrinClass::Intervals(_)) => {
-                intervals(self.detail).any(|[low, high]| low <= *wanted.end() && *wanted.start() <= high)
+            (BrinTest::Equal(key), _) => {
+                self.may_contain(class, &BrinTest::Between(key_to_bound(key)..=key_to_bound(key)))
             }
+            (BrinTest::Between(wanted), BrinClass::Intervals(_)) => decode_intervals(self.class_data)
+                .any(|[low, high]| low <= *wanted.end() && *wanted.start() <= high),
             (BrinTest::Between(wanted), _) => self.min.max(*wanted.start()) <= self.max.min(*wanted.end()),
             (BrinTest::Operator(strategy, query), BrinClass::Inclusion(class)) => {
-                class.consistent(self.detail, *strategy, query, false)
+                class.consistent(self.class_data, *strategy, query, false)
             }
             (BrinTest::Operator(..), _) => self.min <= self.max,
         }
@@ -95,7 +96,7 @@ impl Summary<'_> {
 
 impl BrinLayout {
     /// Returns the summary of a range that has no rows.
-    pub fn empty(&self) -> Vec<u8> {
+    pub fn empty_summary(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.classes.iter().for_each(|class| EMPTY_SUMMARY.write(*class, &mut out));
         out
@@ -106,10 +107,10 @@ impl BrinLayout {
         let class = self.classes[column];
         let Some(key) = key else { return Summary { has_nulls: true, ..EMPTY_SUMMARY }.write(class, out) };
         let (at, detail) = match class {
-            BrinClass::MinMax => (bound(key), Vec::new()),
-            BrinClass::Intervals(_) => (bound(key), bound(key).to_be_bytes().repeat(2)),
+            BrinClass::MinMax => (key_to_bound(key), Vec::new()),
+            BrinClass::Intervals(_) => (key_to_bound(key), key_to_bound(key).to_be_bytes().repeat(2)),
             BrinClass::Bloom(bytes, hashes) => {
-                let mut filter = vec![0; bytes.clamp(1, self.max_detail_bytes())];
+                let mut filter = vec![0; bytes.clamp(1, self.max_class_data_bytes())];
                 bloom_bits(key, hashes, filter.len()).for_each(|(at, bit)| filter[at] |= bit);
                 (0, filter)
             }
@@ -117,7 +118,8 @@ impl BrinLayout {
         };
         // If a Bloom filter is dropped, only the bounds remain to decide a match, so they must cover all values.
         let max = if matches!(class, BrinClass::Bloom(..)) { u128::MAX } else { at };
-        Summary { has_nulls: false, min: at, max, detail: self.detail_if_fits(&detail) }.write(class, out);
+        Summary { has_nulls: false, min: at, max, class_data: self.class_data_or_empty(&detail) }
+            .write(class, out);
     }
 
     /// Returns the union of two summaries. With `with_slack`, the bounds of `one` are widened further than `other`
@@ -127,30 +129,38 @@ impl BrinLayout {
     /// `XX002` for a corrupted summary.
     pub fn merge_summaries(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
         let mut out = Vec::with_capacity(one.len());
-        for ((a, b), &class) in self.read(one)?.into_iter().zip(self.read(other)?).zip(&self.classes) {
+        for ((a, b), &class) in
+            self.decode_summaries(one)?.into_iter().zip(self.decode_summaries(other)?).zip(&self.classes)
+        {
             let (min, max) = (a.min.min(b.min), a.max.max(b.max));
-            let slack =
-                |moves: bool| if moves && with_slack { max.saturating_sub(min) / SLACK_DIVISOR } else { 0 };
+            let slack = |moves: bool| {
+                if moves && with_slack { max.saturating_sub(min) / BOUND_WIDENING_DIVISOR } else { 0 }
+            };
             let (min, max) = (min.saturating_sub(slack(min < a.min)), max.saturating_add(slack(max > a.max)));
-            let mut detail = a.detail.to_vec();
+            let mut detail = a.class_data.to_vec();
             match class {
-                _ if a.min > a.max || b.min > b.max => detail.extend(b.detail),
-                _ if a.detail.is_empty() || b.detail.is_empty() => detail.clear(),
+                _ if a.min > a.max || b.min > b.max => detail.extend(b.class_data),
+                _ if a.class_data.is_empty() || b.class_data.is_empty() => detail.clear(),
                 BrinClass::Intervals(most) => {
                     detail = merge_intervals(
-                        a.detail,
-                        b.detail,
-                        most.min(self.max_detail_bytes() / (2 * BOUND_BYTES)),
+                        a.class_data,
+                        b.class_data,
+                        most.min(self.max_class_data_bytes() / (2 * BOUND_BYTES)),
                     )
                 }
-                BrinClass::Bloom(..) if detail.len() == b.detail.len() => {
-                    detail.iter_mut().zip(b.detail).for_each(|(a, b)| *a |= b)
+                BrinClass::Bloom(..) if detail.len() == b.class_data.len() => {
+                    detail.iter_mut().zip(b.class_data).for_each(|(a, b)| *a |= b)
                 }
-                BrinClass::Inclusion(class) => class.union_with(&mut detail, b.detail),
+                BrinClass::Inclusion(class) => class.union_with(&mut detail, b.class_data),
                 _ => detail.clear(),
             }
-            Summary { has_nulls: a.has_nulls || b.has_nulls, min, max, detail: self.detail_if_fits(&detail) }
-                .write(class, &mut out);
+            Summary {
+                has_nulls: a.has_nulls || b.has_nulls,
+                min,
+                max,
+                class_data: self.class_data_or_empty(&detail),
+            }
+            .write(class, &mut out);
         }
         Ok(out)
     }
@@ -160,31 +170,31 @@ impl BrinLayout {
     /// # Errors
     /// `XX002` for a corrupted summary.
     pub fn may_match(&self, summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
-        let columns = self.read(summary)?;
+        let columns = self.decode_summaries(summary)?;
         Ok(tests.iter().all(|(at, test)| columns[*at].may_contain(self.classes[*at], test)))
     }
 
-    fn max_detail_bytes(&self) -> usize {
-        ENTRY_BYTES / self.classes.len() - HEADER_BYTES - 2
+    fn max_class_data_bytes(&self) -> usize {
+        MAX_SUMMARY_BYTES / self.classes.len() - HEADER_BYTES - 2
     }
 
-    fn detail_if_fits<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
-        if detail.len() <= self.max_detail_bytes() { detail } else { &[] }
+    fn class_data_or_empty<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
+        if detail.len() <= self.max_class_data_bytes() { detail } else { &[] }
     }
 
-    fn read<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<Summary<'a>>> {
+    fn decode_summaries<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<Summary<'a>>> {
         let columns = self.classes.iter().map(|class| {
             let head = bytes.split_off(..HEADER_BYTES)?;
             let len = match class {
                 BrinClass::MinMax => 0,
                 _ => u16::from_be_bytes(*bytes.split_off(..2)?.first_chunk()?),
             };
-            let detail = bytes.split_off(..usize::from(len))?;
+            let class_data = bytes.split_off(..usize::from(len))?;
             Some(Summary {
                 has_nulls: head[0] != 0,
-                min: bound(&head[1..]),
-                max: bound(&head[1 + BOUND_BYTES..]),
-                detail,
+                min: key_to_bound(&head[1..]),
+                max: key_to_bound(&head[1 + BOUND_BYTES..]),
+                class_data,
             })
         });
         columns
@@ -195,19 +205,19 @@ impl BrinLayout {
 
 /// Returns the byte index and bit mask for each hash function, computed by double hashing.
 fn bloom_bits(key: &[u8], hashes: usize, bytes: usize) -> impl Iterator<Item = (usize, u8)> + use<> {
-    let digest = bound(&Md5::digest(key));
+    let digest = key_to_bound(&Md5::digest(key));
     let bits = (0..hashes as u128)
         .map(move |turn| ((digest >> 64) + turn * u128::from(digest as u64 | 1)) % (bytes as u128 * 8));
     bits.map(|bit| (bit as usize / 8, 1 << (bit % 8)))
 }
 
-fn intervals(detail: &[u8]) -> impl Iterator<Item = [u128; 2]> {
+fn decode_intervals(detail: &[u8]) -> impl Iterator<Item = [u128; 2]> {
     detail.as_chunks().0.as_chunks().0.iter().map(|ends| ends.map(u128::from_be_bytes))
 }
 
 /// Merges two lists of intervals, closing the narrowest gaps until at most `max_intervals` are left.
 fn merge_intervals(one: &[u8], other: &[u8], max_intervals: usize) -> Vec<u8> {
-    let mut all = Vec::from_iter(intervals(one).chain(intervals(other)));
+    let mut all = Vec::from_iter(decode_intervals(one).chain(decode_intervals(other)));
     all.sort_unstable();
     while let Some((gap, at)) = (1..all.len()).map(|at| (all[at][0].saturating_sub(all[at - 1][1]), at)).min()
         && (gap == 0 || all.len() > max_intervals)

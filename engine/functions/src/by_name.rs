@@ -3,7 +3,10 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-fn find<'de, D: Deserializer<'de>, T>(input: D, find: impl Fn(&str) -> Option<T>) -> Result<T, D::Error> {
+fn deserialize_by_name<'de, D: Deserializer<'de>, T>(
+    input: D,
+    find: impl Fn(&str) -> Option<T>,
+) -> Result<T, D::Error> {
     let name = String::deserialize(input)?;
     find(&name).ok_or_else(|| de::Error::custom(format!("\"{name}\" is not known")))
 }
@@ -18,7 +21,7 @@ pub mod function {
     /// # Errors
     /// Fails if the function is not built in.
     pub fn serialize<S: Serializer>(function: &ScalarFn, output: S) -> Result<S::Ok, S::Error> {
-        let name = crate::registry::name_of(*function);
+        let name = crate::registry::builtin_symbol(*function);
         name.ok_or_else(|| ser::Error::custom("a function that is not built in"))?.serialize(output)
     }
 
@@ -27,7 +30,7 @@ pub mod function {
     /// # Errors
     /// Fails if the name is unknown.
     pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<ScalarFn, D::Error> {
-        find(input, builtin)
+        deserialize_by_name(input, builtin)
     }
 }
 
@@ -41,7 +44,7 @@ pub(crate) mod zone {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<Zone>, D::Error> {
-        find(input, Zone::load)
+        deserialize_by_name(input, Zone::load)
     }
 }
 
@@ -54,7 +57,7 @@ pub(crate) mod encoding {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Encoding, D::Error> {
-        find(input, Encoding::named)
+        deserialize_by_name(input, Encoding::from_name)
     }
 }
 
@@ -62,13 +65,13 @@ pub(crate) mod collator {
     use super::*;
     use crate::collation::Collator;
 
-    type Order = Option<&'static Collator>;
+    type OptionalCollator = Option<&'static Collator>;
 
-    pub(crate) fn serialize<S: Serializer>(order: &Order, output: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(order: &OptionalCollator, output: S) -> Result<S::Ok, S::Error> {
         order.map(|collator| (collator.name(), collator.deterministic)).serialize(output)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Order, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<OptionalCollator, D::Error> {
         let named = Option::<(String, bool)>::deserialize(input)?;
         let order = named.map(|(locale, deterministic)| Collator::named(&locale, deterministic));
         order.transpose().map_err(de::Error::custom)

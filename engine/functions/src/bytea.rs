@@ -38,7 +38,7 @@ pub(crate) static BYTEA_IO: TypeIo = TypeIo {
 };
 
 #[cold]
-fn malformed() -> PgError {
+fn malformed_input_error() -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type bytea")
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn unescape(text: &[u8]) -> PgResult<Vec<u8>> {
                 out.push(((a - b'0') << 6) | ((b - b'0') << 3) | (c - b'0'));
                 rest = &tail[3..];
             }
-            _ => return Err(malformed()),
+            _ => return Err(malformed_input_error()),
         }
     }
     Ok(out)
@@ -120,7 +120,8 @@ fn overlay(bytes: &[u8], replacement: &[u8], start: i32, length: i32) -> PgResul
     if start <= 0 {
         return Err(PgError::new(code::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
-    let resume = start.checked_add(length).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
+    let resume =
+        start.checked_add(length).ok_or_else(|| crate::integer::ops::out_of_range_error("integer"))?;
     Ok([slice(bytes, 1, Some(start - 1))?, replacement, slice(bytes, resume, None)?].concat())
 }
 
@@ -248,7 +249,8 @@ fn from_integer<const TYPE: crate::Oid>(ctx: &crate::CallContext<'_>, value: &Da
 
 /// Pads `bytes` with zeros on the left to `BYTES` bytes. Fails if it is longer.
 fn zero_extend<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; BYTES]> {
-    let start = BYTES.checked_sub(bytes.len()).ok_or_else(|| crate::integer::ops::out_of_range(type_name))?;
+    let start =
+        BYTES.checked_sub(bytes.len()).ok_or_else(|| crate::integer::ops::out_of_range_error(type_name))?;
     let mut all = [0; BYTES];
     all[start..].copy_from_slice(bytes);
     Ok(all)

@@ -97,18 +97,22 @@ fn parse_acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
             if name.is_empty() {
                 return Err(syntax_error("a name must follow the \"/\" sign"));
             }
-            (role(&name, env)?, rest)
+            (lookup_role(&name, env)?, rest)
         }
         None => {
             let message = format!("defaulting grantor to user ID {BOOTSTRAP_SUPERUSER}");
-            env.notice(PgError::report(redoubt_error::Severity::Warning, code::INVALID_GRANTOR, message));
+            env.send_notice(PgError::report(
+                redoubt_error::Severity::Warning,
+                code::INVALID_GRANTOR,
+                message,
+            ));
             (BOOTSTRAP_SUPERUSER, rest)
         }
     };
     if !rest.trim_start().is_empty() {
         return Err(syntax_error("extra garbage at the end of the ACL specification"));
     }
-    let grantee = if grantee.is_empty() { String::new() } else { role(&grantee, env)?.to_string() };
+    let grantee = if grantee.is_empty() { String::new() } else { lookup_role(&grantee, env)?.to_string() };
     Ok(format!("{grantee}={}/{grantor}", normalize_privileges(letters)))
 }
 
@@ -128,7 +132,7 @@ fn normalize_privileges(letters: &str) -> String {
 
 /// Parses a quoted or unquoted name. Returns it and the remaining text.
 fn parse_identifier(text: &str) -> PgResult<(String, &str)> {
-    const MAX_BYTES: usize = 63;
+    const MAX_IDENTIFIER_BYTES: usize = 63;
     let text = text.trim_start();
     let mut name = String::new();
     let mut quoted = false;
@@ -149,7 +153,7 @@ fn parse_identifier(text: &str) -> PgResult<(String, &str)> {
             break;
         }
     }
-    if name.len() > MAX_BYTES {
+    if name.len() > MAX_IDENTIFIER_BYTES {
         let message = "identifier too long";
         return Err(
             PgError::new(code::NAME_TOO_LONG, message).detail("Identifier must be less than 64 characters.")
@@ -158,7 +162,7 @@ fn parse_identifier(text: &str) -> PgResult<(String, &str)> {
     Ok((name, text[end..].trim_start()))
 }
 
-fn role(name: &str, env: &dyn Env) -> PgResult<Oid> {
+fn lookup_role(name: &str, env: &dyn Env) -> PgResult<Oid> {
     let quoted = format!("\"{}\"", name.replace('"', "\"\""));
     env.reg_lookup(RegKind::Role, &quoted)?
         .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
@@ -170,17 +174,17 @@ fn write_acl_item(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
     let (letters, grantor) = rest.split_once('/').ok_or_else(damaged)?;
     if !grantee.is_empty() {
-        put_role(grantee.parse().map_err(|_| damaged())?, env, out)?;
+        write_role_name(grantee.parse().map_err(|_| damaged())?, env, out)?;
     }
     out.push(b'=');
     out.extend_from_slice(letters.as_bytes());
     out.push(b'/');
-    put_role(grantor.parse().map_err(|_| damaged())?, env, out)
+    write_role_name(grantor.parse().map_err(|_| damaged())?, env, out)
 }
 
 /// Returns the input of PostgreSQL's `aclitem` hash: the sum of the privilege bits, the grantee and the grantor. Each
 /// privilege has one bit, in the order of [`PRIVILEGE_LETTERS`], and its grant option is 16 bits higher.
-pub(crate) fn acl_sum(stored: &str) -> PgResult<u32> {
+pub(crate) fn acl_hash_input(stored: &str) -> PgResult<u32> {
     let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
     let (letters, grantor) = rest.split_once('/').ok_or_else(damaged)?;
@@ -198,7 +202,7 @@ pub(crate) fn acl_sum(stored: &str) -> PgResult<u32> {
 }
 
 /// Writes a role's name, quoted if necessary, or its OID if the role no longer exists.
-fn put_role(oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+fn write_role_name(oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let Some(quoted) = env.reg_name(RegKind::Role, oid)? else {
         out.extend_from_slice(oid.to_string().as_bytes());
         return Ok(());
@@ -237,7 +241,7 @@ mod tests {
     #[test]
     fn acl_hash_sums_match_postgres() {
         for (stored, expect) in [("=r/10", 12), ("10=ar*w/10", 131_099), ("=/10", 10)] {
-            assert_eq!(acl_sum(stored).unwrap(), expect, "{stored}");
+            assert_eq!(acl_hash_input(stored).unwrap(), expect, "{stored}");
         }
     }
 

@@ -14,8 +14,8 @@ pub(crate) mod search;
 
 pub use collator::{Collator, Version};
 pub use locale::{builtin_locale, language_tag};
-pub use nested_domains::{contains_loose_domain, normalize_nested_domains};
-pub use ops::{collated_form_call, greatest, least};
+pub use nested_domains::{nests_bpchar_or_oidvector_domain, normalize_nested_domains};
+pub use ops::{greatest, least, to_collated_form};
 
 use crate::text::bpchar_key;
 use crate::text::unicode::CtypeRules;
@@ -29,20 +29,20 @@ use std::cmp::Ordering;
 /// The version of Unicode that ICU's sort keys cover.
 pub(crate) const UNICODE_VERSION: &str = "18.0";
 /// The collation version of the provider `builtin`, which sorts by code point.
-const BUILTIN_VERSION: &str = "1";
+const BUILTIN_PROVIDER_VERSION: &str = "1";
 /// `pg_collation.oid` of the database's collation.
-pub const DEFAULT: Oid = 100;
+pub const DEFAULT_OID: Oid = 100;
 /// `pg_collation.oid` of `"C"`.
-pub const C: Oid = 950;
+pub const C_OID: Oid = 950;
 /// `pg_collation.oid` of the built-in collations of `libc` that have a language: `"en_US.utf8"` and `"en_US"`.
-pub const ENGLISH: [Oid; 2] = [16010, 16011];
+pub const EN_US_OIDS: [Oid; 2] = [16010, 16011];
 /// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
-pub const INDETERMINATE: Oid = Oid::MAX;
+pub const INDETERMINATE_OID: Oid = Oid::MAX;
 
 /// Whether a collation can be resolved without a catalog lookup. That is true of OID 0 (no collation), the database's
 /// collation, `"C"`, `"POSIX"` and `ucs_basic`.
-pub fn is_basic(oid: Oid) -> bool {
-    matches!(oid, 0 | DEFAULT | C | 951 | 12340)
+pub fn is_known_without_catalog(oid: Oid) -> bool {
+    matches!(oid, 0 | DEFAULT_OID | C_OID | 951 | 12340)
 }
 
 /// Whether different strings may be equal under a collation. No built-in one allows that.
@@ -58,7 +58,7 @@ pub fn is_pattern_family(family: Oid) -> bool {
 
 /// The error raised when an operation needs a collation but its inputs' collations conflict.
 #[cold]
-pub fn indeterminate(purpose: &str) -> PgError {
+pub fn indeterminate_collation_error(purpose: &str) -> PgError {
     let message = format!("could not determine which collation to use for {purpose}");
     PgError::new(code::INDETERMINATE_COLLATION, message)
         .hint("Use the COLLATE clause to set the collation explicitly.")
@@ -94,27 +94,27 @@ impl Collation {
     /// Returns the collation's version. `"C"` and `"C.utf8"` have none.
     pub fn version(self) -> Option<std::sync::Arc<str>> {
         let of_language = self.collator.map(|collator| collator.version.name());
-        of_language.or(self.is_builtin.then_some(BUILTIN_VERSION)).map(Into::into)
+        of_language.or(self.is_builtin.then_some(BUILTIN_PROVIDER_VERSION)).map(Into::into)
     }
 
     /// Returns the collator, if it also applies to `citext` and `jsonb`.
-    pub fn all_types_collator(self) -> Option<&'static Collator> {
-        self.collator.filter(|collator| collator.orders_all_types)
+    pub fn citext_and_jsonb_collator(self) -> Option<&'static Collator> {
+        self.collator.filter(|collator| collator.orders_citext_and_jsonb)
     }
 
     /// Returns a collation that is known without a catalog lookup (see [`is_known_without_catalog`]), and fails for any
     /// other.
-    pub(crate) fn basic(oid: Oid, of_database: Collation) -> PgResult<Collation> {
+    pub(crate) fn resolve_without_catalog(oid: Oid, of_database: Collation) -> PgResult<Collation> {
         match oid {
-            0 | DEFAULT => Ok(of_database),
-            _ if is_basic(oid) => Ok(Collation::C),
+            0 | DEFAULT_OID => Ok(of_database),
+            _ if is_known_without_catalog(oid) => Ok(Collation::C),
             _ => Err(PgError::internal(format!("collation {oid} was used outside of a session"))),
         }
     }
 
     pub(crate) fn for_call(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Collation> {
-        if ctx.collation == INDETERMINATE {
-            Err(indeterminate(purpose))
+        if ctx.collation == INDETERMINATE_OID {
+            Err(indeterminate_collation_error(purpose))
         } else {
             ctx.env.collation(ctx.collation)
         }
@@ -164,10 +164,10 @@ impl Collation {
 ///
 /// # Errors
 /// `42P22` for [`INDETERMINATE_OID`]. Also fails if the catalog cannot be read.
-pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
+pub fn ordering_collator(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     match collation {
-        0 | C => Ok(None),
-        INDETERMINATE => Err(indeterminate("string comparison")),
+        0 | C_OID => Ok(None),
+        INDETERMINATE_OID => Err(indeterminate_collation_error("string comparison")),
         _ => Ok(env.collation(collation)?.collator),
     }
 }
@@ -177,11 +177,15 @@ pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Coll
 ///
 /// # Errors
 /// As [`ordering_collator`].
-pub fn for_values(env: &dyn Env, mut type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
+pub fn collator_for_type(
+    env: &dyn Env,
+    mut type_oid: Oid,
+    collation: Oid,
+) -> PgResult<Option<&'static Collator>> {
     if collation != 0 {
-        return for_order(env, collation);
+        return ordering_collator(env, collation);
     }
-    let Some(collator) = for_jsonb(env)? else { return Ok(None) };
+    let Some(collator) = jsonb_collator(env)? else { return Ok(None) };
     while !matches!(type_oid, 0 | types::JSONB) {
         let info = env.type_info(type_oid)?;
         type_oid = info.map_or(0, |info| if info.basetype == 0 { info.elem } else { info.basetype });
@@ -190,8 +194,8 @@ pub fn for_values(env: &dyn Env, mut type_oid: Oid, collation: Oid) -> PgResult<
 }
 
 /// The collator of the strings in `jsonb`.
-pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
-    Ok(env.collation(DEFAULT)?.all_types_collator())
+pub(crate) fn jsonb_collator(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
+    Ok(env.collation(DEFAULT_OID)?.citext_and_jsonb_collator())
 }
 
 /// Returns the collator that equality tests must use. Only nondeterministic collations need one.
@@ -199,18 +203,18 @@ pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
 /// # Errors
 /// As [`ordering_collator`].
 #[inline]
-pub fn for_equality(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
+pub fn equality_collator(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     if !may_be_nondeterministic(collation) {
         return Ok(None);
     }
-    Ok(for_order(env, collation)?.filter(|collator| !collator.deterministic))
+    Ok(ordering_collator(env, collation)?.filter(|collator| !collator.deterministic))
 }
 
 /// Fails if the call's collation is nondeterministic. Used by operations that are undefined when different strings can
 /// be equal.
 #[inline]
 pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgResult<()> {
-    if for_equality(ctx.env, ctx.collation)?.is_none() {
+    if equality_collator(ctx.env, ctx.collation)?.is_none() {
         return Ok(());
     }
     let message = format!("nondeterministic collations are not supported for {purpose}");
@@ -235,7 +239,7 @@ type FieldCollatorFn<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>
 
 impl ValueOrder {
     /// Returns the ordering of a type that compares strings by code point.
-    pub const fn plain(type_oid: Oid) -> ValueOrder {
+    pub const fn code_point(type_oid: Oid) -> ValueOrder {
         ValueOrder { type_oid, collator: None }
     }
 
@@ -245,13 +249,13 @@ impl ValueOrder {
         match (self.collator, a, b) {
             (None, ..) => compare::cmp(self.type_oid, a, b),
             (Some(collator), Datum::Text(a), Datum::Text(b)) => {
-                collator.compare(self.unpadded(a), self.unpadded(b))
+                collator.compare(self.strip_padding(a), self.strip_padding(b))
             }
-            (Some(collator), Datum::Jsonb(a), Datum::Jsonb(b)) if collator.orders_all_types => {
+            (Some(collator), Datum::Jsonb(a), Datum::Jsonb(b)) if collator.orders_citext_and_jsonb => {
                 a.compare_collated(b, Some(collator))
             }
             (Some(collator), ..)
-                if collator.orders_all_types
+                if collator.orders_citext_and_jsonb
                     && let (Some(a), Some(b)) = (citext_key(a), citext_key(b)) =>
             {
                 collator.compare(a, b)
@@ -265,11 +269,11 @@ impl ValueOrder {
     /// # Errors
     /// As [`ordering_collator`]; `42P22` for rows whose corresponding fields have conflicting collations.
     #[inline]
-    pub fn compare_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
-        if !is_nested(a) && !matches!(a, Datum::Jsonb(_)) {
+    pub fn compare_with_env(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
+        if !is_record_or_array(a) && !matches!(a, Datum::Jsonb(_)) {
             return Ok(self.compare(a, b));
         }
-        self.compare_nested(env, a, b, &|collation| for_order(env, collation))
+        self.compare_nested(env, a, b, &|collation| ordering_collator(env, collation))
     }
 
     /// Tests two values for equality like [`compare::eq`], using each row field's own collation.
@@ -277,11 +281,11 @@ impl ValueOrder {
     /// # Errors
     /// As [`ValueOrder::compare_with_env`].
     #[inline]
-    pub fn equal_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<bool> {
-        if self.collator.is_none() && !is_nested(a) {
+    pub fn equal_with_env(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<bool> {
+        if self.collator.is_none() && !is_record_or_array(a) {
             return Ok(compare::eq(self.type_oid, a, b));
         }
-        self.compare_nested(env, a, b, &|collation| for_equality(env, collation)).map(Ordering::is_eq)
+        self.compare_nested(env, a, b, &|collation| equality_collator(env, collation)).map(Ordering::is_eq)
     }
 
     /// Returns the value to hash instead of `value`, so that values equal under the collation have the same hash.
@@ -290,10 +294,10 @@ impl ValueOrder {
     /// As [`ordering_collator`].
     #[inline]
     pub fn hashable_form<'v>(self, env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
-        if self.collator.is_none() && !is_nested(value) {
+        if self.collator.is_none() && !is_record_or_array(value) {
             return Ok(Cow::Borrowed(value));
         }
-        self.replace_with_sort_keys(Some(env), value, &|collation| for_equality(env, collation))
+        self.replace_with_sort_keys(Some(env), value, &|collation| equality_collator(env, collation))
     }
 
     /// Returns the collated form of a value, with its strings replaced by sort keys. Comparing collated forms without a
@@ -316,10 +320,10 @@ impl ValueOrder {
         let Datum::Bytea(sort_key) = key::decode(types::BYTEA, descending, bytes)? else {
             return Ok(Datum::Null);
         };
-        collator.read_key(&sort_key).map(Datum::text).ok_or_else(key::corrupted_key_error)
+        collator.decode_sort_key(&sort_key).map(Datum::text).ok_or_else(key::corrupted_key_error)
     }
 
-    pub(crate) fn unpadded(self, text: &str) -> &str {
+    pub(crate) fn strip_padding(self, text: &str) -> &str {
         if self.type_oid == types::BPCHAR { bpchar_key(text) } else { text }
     }
 
@@ -337,7 +341,7 @@ impl ValueOrder {
                     live_fields(&of_a, a).zip(live_fields(&of_b, b)).enumerate()
                 {
                     if !have_same_representation(x, y) {
-                        return Err(dissimilar_columns(env, [left.type_oid, right.type_oid], at + 1));
+                        return Err(dissimilar_columns_error(env, [left.type_oid, right.type_oid], at + 1));
                     }
                     let collator = common_field_collator(left, right, of_field)?;
                     let order = ValueOrder { type_oid: left.type_oid, collator }
@@ -359,14 +363,17 @@ impl ValueOrder {
                         return Ok(order);
                     }
                 }
-                let shapes =
-                    if self.ignores_bounds(env, a)? { Ordering::Equal } else { compare::cmp_shapes(a, b) };
+                let shapes = if self.ignores_array_bounds(env, a)? {
+                    Ordering::Equal
+                } else {
+                    compare::cmp_shapes(a, b)
+                };
                 Ok(a.elems.len().cmp(&b.elems.len()).then(shapes))
             }
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
                 Ok(self.for_component(env)?.compare(a, b))
             }
-            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_collated(b, for_jsonb(env)?)),
+            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_collated(b, jsonb_collator(env)?)),
             _ => Ok(self.compare(a, b)),
         }
     }
@@ -388,19 +395,19 @@ impl ValueOrder {
                 Some(self.collated_form(&Datum::text(bpchar_key(text))).into_owned())
             }
             (Datum::Text(text), Some(collator)) => {
-                Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
+                Some(Datum::Bytea(collator.sort_key(self.strip_padding(text)).into()))
             }
-            (Datum::Jsonb(value), Some(collator)) if collator.orders_all_types => {
+            (Datum::Jsonb(value), Some(collator)) if collator.orders_citext_and_jsonb => {
                 let mut key = Vec::new();
                 value.encode_key(Some(collator), &mut key);
                 Some(Datum::Bytea(key.into()))
             }
-            (Datum::Extension { .. }, Some(collator)) if collator.orders_all_types => {
+            (Datum::Extension { .. }, Some(collator)) if collator.orders_citext_and_jsonb => {
                 citext_key(value).map(|text| Datum::Bytea(collator.sort_key(text).into()))
             }
             (Datum::Array(array), _)
                 if let Some(env) = env
-                    && self.ignores_bounds(env, array)? =>
+                    && self.ignores_array_bounds(env, array)? =>
             {
                 Some(Datum::Array(ArrayValue::vector(types::OID, array.elems.clone()).into()))
             }
@@ -444,15 +451,15 @@ pub(crate) fn common_field_collator(
     find: FieldCollatorFn<'_>,
 ) -> PgResult<Option<&'static Collator>> {
     match (a.collation, b.collation) {
-        (0 | DEFAULT, other) | (other, 0 | DEFAULT) if other != 0 => find(other),
+        (0 | DEFAULT_OID, other) | (other, 0 | DEFAULT_OID) if other != 0 => find(other),
         (a, b) if a == b || find(a)? == find(b)? => find(a),
-        _ => Err(indeterminate("string comparison")),
+        _ => Err(indeterminate_collation_error("string comparison")),
     }
 }
 
 /// The error for comparing rows whose fields have different types. `column` is one-based.
 #[cold]
-pub(crate) fn dissimilar_columns(env: &dyn Env, types: [Oid; 2], column: usize) -> PgError {
+pub(crate) fn dissimilar_columns_error(env: &dyn Env, types: [Oid; 2], column: usize) -> PgError {
     match types.map(|type_oid| env.type_name(type_oid, -1)) {
         [Ok(left), Ok(right)] => PgError::new(
             code::DATATYPE_MISMATCH,
@@ -478,7 +485,7 @@ fn citext_key(value: &Datum) -> Option<&str> {
     str::from_utf8(bytes.get(..*key_bytes as usize)?).ok()
 }
 
-fn is_nested(value: &Datum) -> bool {
+fn is_record_or_array(value: &Datum) -> bool {
     matches!(value, Datum::Record(_) | Datum::Array(_))
 }
 
@@ -498,14 +505,15 @@ fn live_fields<'r>(
 
 impl CallContext<'_> {
     /// Returns the ordering of a type's values under the call's collation.
-    pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        ValueOrder { type_oid, collator: for_values(self.env, type_oid, self.collation)? }
+    pub(crate) fn value_order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
+        ValueOrder { type_oid, collator: collator_for_type(self.env, type_oid, self.collation)? }
             .for_component(self.env)
     }
 
     /// Like [`CallContext::value_order`], for callers that only test equality.
     #[inline]
-    pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.for_component(self.env)
+    pub(crate) fn value_order_for_equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
+        ValueOrder { type_oid, collator: equality_collator(self.env, self.collation)? }
+            .for_component(self.env)
     }
 }

@@ -22,12 +22,12 @@ pub fn cmp(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Null, Datum::Null) => Ordering::Equal,
         (Datum::Null, _) => Ordering::Greater,
         (_, Datum::Null) => Ordering::Less,
-        _ => cmp_other(type_oid, a, b),
+        _ => cmp_slow_path(type_oid, a, b),
     }
 }
 
 /// The slow path of [`cmp`], for the less frequently compared types.
-fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
+fn cmp_slow_path(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
     match (a, b) {
         (Datum::Bool(a), Datum::Bool(b)) => a.cmp(b),
         (Datum::Char(a), Datum::Char(b)) => a.cmp(b),
@@ -47,7 +47,7 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Uuid(a), Datum::Uuid(b)) => a.cmp(b),
         (Datum::Macaddr(a), Datum::Macaddr(b)) => a.cmp(b),
         (Datum::Macaddr8(a), Datum::Macaddr8(b)) => a.cmp(b),
-        (Datum::Inet(a), Datum::Inet(b)) => a.order(b),
+        (Datum::Inet(a), Datum::Inet(b)) => a.compare(b),
         (Datum::Enum(a), Datum::Enum(b)) => cmp_enum(a, b),
         (Datum::Numeric(a), Datum::Numeric(b)) => a.cmp(b),
         (Datum::Bytea(a), Datum::Bytea(b)) => a.cmp(b),
@@ -73,9 +73,9 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         }
         (Datum::Record(a), Datum::Record(b)) => cmp_records(a, b),
         (Datum::Range(a), Datum::Range(b)) | (Datum::Multirange(a), Datum::Multirange(b)) => {
-            crate::range::cmp_spans(&a.spans, &b.spans, a.order())
+            crate::range::cmp_spans(&a.spans, &b.spans, a.bound_order())
         }
-        _ => panic!("cannot compare {} with {} as type {type_oid}", a.kind(), b.kind()),
+        _ => panic!("cannot compare {} with {} as type {type_oid}", a.variant_name(), b.variant_name()),
     }
 }
 
@@ -144,7 +144,11 @@ pub fn cmp_float(a: f64, b: f64) -> Ordering {
 }
 
 pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
-    if a.oid == b.oid { Ordering::Equal } else { a.sort.total_cmp(&b.sort).then(a.oid.cmp(&b.oid)) }
+    if a.oid == b.oid {
+        Ordering::Equal
+    } else {
+        a.sort_order.total_cmp(&b.sort_order).then(a.oid.cmp(&b.oid))
+    }
 }
 
 /// Whether the elements of one array cannot be compared with those of the other, as can happen in the `anyarray`
@@ -163,7 +167,7 @@ pub(crate) fn cmp_shapes(a: &crate::ArrayValue, b: &crate::ArrayValue) -> Orderi
     a.ndim()
         .cmp(&b.ndim())
         .then_with(|| a.dims.iter().map(|dim| dim.len).cmp(b.dims.iter().map(|dim| dim.len)))
-        .then_with(|| a.dims.iter().map(|dim| dim.lower).cmp(b.dims.iter().map(|dim| dim.lower)))
+        .then_with(|| a.dims.iter().map(|dim| dim.lower_bound).cmp(b.dims.iter().map(|dim| dim.lower_bound)))
 }
 
 fn cmp_elems(elem_type: Oid, a: &[Datum], b: &[Datum]) -> Ordering {
@@ -194,7 +198,7 @@ fn cmp_records(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
 impl crate::TimeTz {
     /// Returns a key that orders by UTC time, then by zone.
     pub(crate) fn sort_key(&self) -> (i64, i32) {
-        (self.time_us + i64::from(self.zone_s) * 1_000_000, self.zone_s)
+        (self.time_us + i64::from(self.offset_west_s) * 1_000_000, self.offset_west_s)
     }
 }
 
@@ -214,7 +218,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
     match datum {
         Datum::Null => state.write_u8(0xFF),
         Datum::Void => {}
-        Datum::Toasted(_) | Datum::Table(_) => panic!("a value of kind {} has no hash", datum.kind()),
+        Datum::Toasted(_) | Datum::Table(_) => panic!("a value of kind {} has no hash", datum.variant_name()),
         Datum::Bool(value) => state.write_u8(u8::from(*value)),
         Datum::Char(value) => state.write_u8(*value),
         Datum::Int2(value) => state.write_i64(i64::from(*value)),
@@ -232,7 +236,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Uuid(value) => state.write(value),
         Datum::Macaddr(value) => state.write(value),
         Datum::Macaddr8(value) => state.write(value),
-        Datum::Inet(value) => state.write_u64(value.hash(crate::hash::HashWidth::Long(0))),
+        Datum::Inet(value) => state.write_u64(value.hash(crate::hash::HashWidth::Bits64(0))),
         Datum::Enum(value) => state.write_u32(value.oid),
         Datum::Numeric(value) => value.hash(state),
         Datum::Text(value) if type_oid == types::BPCHAR => bpchar_key(value).hash(state),
@@ -240,9 +244,9 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Bytea(value) => value.hash(state),
         Datum::Extension { key_bytes, bytes } => bytes[..*key_bytes as usize].hash(state),
         Datum::Bit(value) => value.hash(state),
-        Datum::TsVector(value) => value.key().hash(state),
-        Datum::TsQuery(value) => value.key().hash(state),
-        Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::HashWidth::Long(0))),
+        Datum::TsVector(value) => value.sort_key().hash(state),
+        Datum::TsQuery(value) => value.sort_key().hash(state),
+        Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::HashWidth::Bits64(0))),
         // These types have no hashable equality.
         Datum::JsonPath(_) | Datum::Geometry(_) => {}
         Datum::Range(value) | Datum::Multirange(value) => crate::range::hash(value, state),

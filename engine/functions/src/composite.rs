@@ -15,7 +15,7 @@ pub struct Dimension {
     /// The number of subscripts in this dimension.
     pub len: i32,
     /// The first subscript.
-    pub lower: i32,
+    pub lower_bound: i32,
 }
 
 /// An array: dimensions and elements in row-major order.
@@ -37,27 +37,27 @@ impl ArrayValue {
 
     /// Returns a one-dimensional array whose first subscript is 1, or the empty array if `elems` is empty.
     pub fn from_elems(elem_type: Oid, elems: Vec<Datum>) -> Self {
-        Self::with_lower(elem_type, elems, 1)
+        Self::with_lower_bound(elem_type, elems, 1)
     }
 
     /// A one-dimensional array with a chosen first subscript. `oidvector` starts at 0 and keeps
     /// its dimension even when empty, see [`ArrayValue::vector`].
-    pub fn with_lower(elem_type: Oid, elems: Vec<Datum>, lower: i32) -> Self {
+    pub fn with_lower_bound(elem_type: Oid, elems: Vec<Datum>, lower: i32) -> Self {
         if elems.is_empty() {
             return Self::empty(elem_type);
         }
-        Self::vector_from(elem_type, elems, lower)
+        Self::one_dimensional(elem_type, elems, lower)
     }
 
     /// Builds an `oidvector` or `int2vector`, which always has one dimension and subscripts that start at 0.
     pub fn vector(elem_type: Oid, elems: Vec<Datum>) -> Self {
-        Self::vector_from(elem_type, elems, 0)
+        Self::one_dimensional(elem_type, elems, 0)
     }
 
-    fn vector_from(elem_type: Oid, elems: Vec<Datum>, lower: i32) -> Self {
+    fn one_dimensional(elem_type: Oid, elems: Vec<Datum>, lower_bound: i32) -> Self {
         assert!(elems.len() <= MAX_ARRAY_SIZE);
         let len = elems.len() as i32;
-        ArrayValue { elem_type, dims: smallvec::smallvec![Dimension { len, lower }], elems }
+        ArrayValue { elem_type, dims: smallvec::smallvec![Dimension { len, lower_bound }], elems }
     }
 
     /// A multi-dimensional array.
@@ -93,7 +93,7 @@ impl ArrayValue {
         }
         let mut offset = 0usize;
         for (dim, &subscript) in self.dims.iter().zip(subscripts) {
-            let at = i64::from(subscript) - i64::from(dim.lower);
+            let at = i64::from(subscript) - i64::from(dim.lower_bound);
             if at < 0 || at >= i64::from(dim.len) {
                 return None;
             }
@@ -109,7 +109,7 @@ impl ArrayValue {
 /// `54000` if a limit is exceeded.
 pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
     if dims.len() > MAX_DIMENSIONS {
-        return Err(too_many_dimensions(dims.len()));
+        return Err(too_many_dimensions_error(dims.len()));
     }
     if dims.is_empty() {
         return Ok(0);
@@ -123,10 +123,10 @@ pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
         if count > MAX_ARRAY_SIZE {
             return Err(array_size_error());
         }
-        if dim.lower.checked_add(dim.len).is_none() {
+        if dim.lower_bound.checked_add(dim.len).is_none() {
             return Err(PgError::new(
                 code::PROGRAM_LIMIT_EXCEEDED,
-                format!("array lower bound is too large: {}", dim.lower),
+                format!("array lower bound is too large: {}", dim.lower_bound),
             ));
         }
     }
@@ -134,7 +134,7 @@ pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
 }
 
 /// Returns the `54000` error for an array with too many dimensions.
-pub(crate) fn too_many_dimensions(found: usize) -> PgError {
+pub(crate) fn too_many_dimensions_error(found: usize) -> PgError {
     PgError::new(
         code::PROGRAM_LIMIT_EXCEEDED,
         format!("number of array dimensions ({found}) exceeds the maximum allowed ({MAX_DIMENSIONS})"),
@@ -160,11 +160,11 @@ impl Datum {
     /// `54001` when anonymous rows nest too deeply.
     #[inline]
     pub fn check_nesting(&self) -> PgResult<()> {
-        self.anonymous_parts().map_or(Ok(()), |parts| check_nesting(parts, 1))
+        self.anonymous_record_children().map_or(Ok(()), |parts| check_nesting(parts, 1))
     }
 
     #[inline]
-    fn anonymous_parts(&self) -> Option<&[Datum]> {
+    fn anonymous_record_children(&self) -> Option<&[Datum]> {
         match self {
             Datum::Record(record) if record.type_oid == crate::types::RECORD => Some(&record.fields),
             Datum::Array(array) if array.elem_type == crate::types::RECORD => Some(&array.elems),
@@ -175,9 +175,9 @@ impl Datum {
 
 fn check_nesting(parts: &[Datum], depth: usize) -> PgResult<()> {
     if depth > MAX_ROW_NESTING {
-        return Err(crate::json::parse::too_deep());
+        return Err(crate::json::parse::stack_depth_error());
     }
-    parts.iter().filter_map(Datum::anonymous_parts).try_for_each(|parts| {
+    parts.iter().filter_map(Datum::anonymous_record_children).try_for_each(|parts| {
         crate::interrupts::check()?;
         check_nesting(parts, depth + 1)
     })

@@ -16,14 +16,14 @@ impl Datum {
     #[inline]
     pub fn upgrade_composites(&mut self, env: &dyn Env) -> PgResult<()> {
         if matches!(self, Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_))
-            && self.is_outdated(env)?
+            && self.has_outdated_composite(env)?
         {
-            self.convert_parts(env)?;
+            self.convert_nested_composites(env)?;
         }
         Ok(())
     }
 
-    fn is_outdated(&self, env: &dyn Env) -> PgResult<bool> {
+    fn has_outdated_composite(&self, env: &dyn Env) -> PgResult<bool> {
         let parts = match self {
             Datum::Array(array) if crate::builtin_type(array.elem_type).is_none() => &array.elems[..],
             Datum::Record(row) if !matches!(row.type_oid, 0 | types::RECORD) => {
@@ -34,15 +34,17 @@ impl Datum {
             }
             Datum::Range(range) | Datum::Multirange(range) => {
                 let bounds = range.spans.iter().flat_map(|span| [span.lower.value(), span.upper.value()]);
-                return bounds.flatten().try_fold(false, |found, bound| Ok(found || bound.is_outdated(env)?));
+                return bounds
+                    .flatten()
+                    .try_fold(false, |found, bound| Ok(found || bound.has_outdated_composite(env)?));
             }
             _ => &[],
         };
-        parts.iter().try_fold(false, |found, part| Ok(found || part.is_outdated(env)?))
+        parts.iter().try_fold(false, |found, part| Ok(found || part.has_outdated_composite(env)?))
     }
 
     #[cold]
-    fn convert_parts(&mut self, env: &dyn Env) -> PgResult<()> {
+    fn convert_nested_composites(&mut self, env: &dyn Env) -> PgResult<()> {
         let parts = match self {
             Datum::Array(array) => &mut Arc::make_mut(array).elems[..],
             Datum::Record(row) => {
@@ -88,7 +90,7 @@ impl Datum {
 impl RecordValue {
     /// Returns the field at `at`, if it exists and has this type and type modifier.
     #[inline]
-    pub fn field_of_type(&self, at: usize, (type_oid, typmod): (Oid, i32)) -> Option<&Datum> {
+    pub fn field_if_type_matches(&self, at: usize, (type_oid, typmod): (Oid, i32)) -> Option<&Datum> {
         let own = self.desc.attrs.get(at)?;
         let has_typmod = typmod < 0 || own.typmod == typmod || self.type_oid == types::RECORD;
         self.fields.get(at).filter(|_| own.type_oid == type_oid && has_typmod)
@@ -100,8 +102,8 @@ impl RecordValue {
     /// # Errors
     /// Fails if the type's input function fails.
     #[inline]
-    pub fn field_as(&self, at: usize, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
-        if let Some(field) = self.field_of_type(at, ty) {
+    pub fn field_as_type(&self, at: usize, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
+        if let Some(field) = self.field_if_type_matches(at, ty) {
             return Ok(field.clone());
         }
         match self.fields.get(at).zip(self.desc.attrs.get(at)) {
@@ -126,7 +128,7 @@ impl RecordValue {
     pub fn convert_to(&self, desc: &TupleDesc, env: &dyn Env) -> PgResult<RecordValue> {
         let fields = desc.attrs.iter().enumerate().map(|(at, column)| match column.dropped {
             true => Ok(Datum::Null),
-            false => self.field_as(at, (column.type_oid, column.typmod), env),
+            false => self.field_as_type(at, (column.type_oid, column.typmod), env),
         });
         Ok(RecordValue {
             type_oid: self.type_oid,

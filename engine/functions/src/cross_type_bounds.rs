@@ -4,7 +4,7 @@
 use crate::datetime::calendar::USECS_PER_DAY;
 use crate::datetime::compare::date_as_timestamp;
 use crate::datetime::date;
-use crate::datetime::timestamp::{EARLY, LATE, is_infinite, local_to_utc, to_unix_seconds};
+use crate::datetime::timestamp::{NEG_INFINITY, POS_INFINITY, is_infinite, local_to_utc, to_unix_seconds};
 use crate::timezone::Zone;
 use crate::types::{DATE, FLOAT4, FLOAT8, TIMESTAMP, TIMESTAMPTZ};
 use crate::{Datum, Env, Oid};
@@ -29,14 +29,14 @@ pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<
         _ => return None,
     };
     let converted = locals_us.into_iter().map(|us| match (type_oid, us) {
-        (DATE, EARLY) => Datum::Date(date::EARLY),
-        (DATE, LATE) => Datum::Date(date::LATE),
+        (DATE, NEG_INFINITY) => Datum::Date(date::NEG_INFINITY),
+        (DATE, POS_INFINITY) => Datum::Date(date::POS_INFINITY),
         (DATE, _) => Datum::Date(us.div_euclid(USECS_PER_DAY) as i32),
         (TIMESTAMP, _) => Datum::Timestamp(us),
         _ => Datum::TimestampTz(local_to_utc(us, &env.settings().timezone).unwrap_or(if us < 0 {
-            EARLY
+            NEG_INFINITY
         } else {
-            LATE
+            POS_INFINITY
         })),
     });
     Some(converted.collect())
@@ -49,8 +49,8 @@ fn local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
     if is_infinite(moment_us) {
         return vec![moment_us];
     }
-    let offsets_s =
-        (-2..=2).map(|days| zone.at(to_unix_seconds(moment_us) + days * SECONDS_PER_DAY).offset_s);
+    let offsets_s = (-2..=2)
+        .map(|days| zone.local_time_type_at(to_unix_seconds(moment_us) + days * SECONDS_PER_DAY).offset_s);
     let mut times_us =
         Vec::from_iter(offsets_s.map(|offset_s| moment_us.saturating_add(i64::from(offset_s) * 1_000_000)));
     times_us.sort_unstable();

@@ -113,7 +113,7 @@ pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
 pub struct ToastPointer {
     /// The number that identifies the physical storage of the value's table, like PostgreSQL's relfilenode. It changes
     /// when the table is rewritten.
-    pub storage: u32,
+    pub storage_number: u32,
     /// The stored length of the value, after compression.
     pub stored_bytes: u32,
     /// The block that holds the value's first chunk.
@@ -137,7 +137,7 @@ pub struct TimeTz {
     /// Microseconds since local midnight.
     pub time_us: i64,
     /// Seconds WEST of UTC, as PostgreSQL stores it (the opposite of ISO 8601's sign).
-    pub zone_s: i32,
+    pub offset_west_s: i32,
 }
 
 /// An `interval` value: months, days and microseconds, which are independent of each other.
@@ -157,7 +157,7 @@ pub struct EnumValue {
     /// OID of the `pg_enum` row.
     pub oid: Oid,
     /// The member's sort position within its type (`pg_enum.enumsortorder`).
-    pub sort: f32,
+    pub sort_order: f32,
 }
 
 /// `bit` and `varbit`: bits in big-endian order, unused low bits of the last byte zero.
@@ -181,7 +181,7 @@ impl Datum {
     #[inline(always)]
     pub fn set(&mut self, value: Datum) {
         if !self.is_inline() {
-            self.release();
+            self.drop_payload();
         }
         std::mem::forget(std::mem::replace(self, value));
     }
@@ -192,12 +192,12 @@ impl Datum {
         match (self, value) {
             (Datum::Int4(old), Datum::Int4(new)) => *old = *new,
             (Datum::Int8(old), Datum::Int8(new)) => *old = *new,
-            (old, new) => old.set_clone(new),
+            (old, new) => old.set_copy_slow(new),
         }
     }
 
     #[inline(never)]
-    fn set_clone(&mut self, value: &Datum) {
+    fn set_copy_slow(&mut self, value: &Datum) {
         match (self, value) {
             (Datum::Text(old), Datum::Text(new)) if Arc::ptr_eq(old, new) => {}
             (Datum::Text(old), Datum::Text(new)) => *old = new.clone(),
@@ -206,7 +206,7 @@ impl Datum {
     }
 
     #[inline(never)]
-    fn release(&mut self) {
+    fn drop_payload(&mut self) {
         *self = Datum::Null;
     }
 
@@ -273,15 +273,15 @@ impl Datum {
             }
             Datum::Jsonb(value) => ARC_OVERHEAD_BYTES + value.original_form_bytes(),
             Datum::Geometry(value) => ARC_OVERHEAD_BYTES + geometry_bytes(value),
-            Datum::TsVector(value) => ARC_OVERHEAD_BYTES + vector_bytes(value),
-            Datum::TsQuery(value) => ARC_OVERHEAD_BYTES + value.count() * TREE_NODE_BYTES,
-            Datum::JsonPath(value) => ARC_OVERHEAD_BYTES + path_bytes(value),
+            Datum::TsVector(value) => ARC_OVERHEAD_BYTES + tsvector_bytes(value),
+            Datum::TsQuery(value) => ARC_OVERHEAD_BYTES + value.node_count() * TREE_NODE_BYTES,
+            Datum::JsonPath(value) => ARC_OVERHEAD_BYTES + jsonpath_bytes(value),
             _ => 0,
         }
     }
 
     /// The variant's name, for internal error messages.
-    pub fn kind(&self) -> &'static str {
+    pub fn variant_name(&self) -> &'static str {
         match self {
             Datum::Null => "null",
             Datum::Void => "void",
@@ -329,7 +329,7 @@ impl Datum {
     /// Returns the internal error for a datum whose variant does not match its declared type.
     #[cold]
     pub fn mismatch(&self, expected: &'static str) -> PgError {
-        PgError::internal(format!("expected a datum of kind {expected}, found {}", self.kind()))
+        PgError::internal(format!("expected a datum of kind {expected}, found {}", self.variant_name()))
     }
 }
 
@@ -338,7 +338,7 @@ const TREE_NODE_BYTES: usize = 64;
 
 /// Estimates the memory used by a `jsonpath` from its text, assuming one node per four characters.
 #[inline(never)]
-fn path_bytes(value: &JsonPath) -> usize {
+fn jsonpath_bytes(value: &JsonPath) -> usize {
     size_of::<JsonPath>() + value.to_string().len() * TREE_NODE_BYTES / 4
 }
 
@@ -353,7 +353,7 @@ fn geometry_bytes(value: &Geometry) -> usize {
 }
 
 #[inline(never)]
-fn vector_bytes(value: &TsVector) -> usize {
+fn tsvector_bytes(value: &TsVector) -> usize {
     let lexemes = value.lexemes.iter();
     let bytes =
         lexemes.map(|lexeme| size_of_val(lexeme) + lexeme.text.len() + size_of_val(&lexeme.positions[..]));

@@ -1,6 +1,6 @@
 //! The shape of rows: attributes and tuple descriptors.
 
-use crate::{Datum, Oid, ReadAs};
+use crate::{Datum, Oid, ReadConversion};
 use redoubt_error::PgResult;
 use std::sync::Arc;
 
@@ -27,10 +27,10 @@ pub struct Attribute {
     /// The generated column kind (`attgenerated`): `s` for stored, `v` for virtual, or a zero byte for none.
     pub generated: u8,
     /// The column's value in rows that were stored before the column was added (`attmissingval`).
-    pub missing: Option<Datum>,
+    pub missing_value: Option<Datum>,
     /// The conversion to apply when a stored value is read. It is set for a table column whose type was changed and
     /// whose older rows may still store the previous type.
-    pub read_as: Option<ReadAs>,
+    pub conversion_on_read: Option<ReadConversion>,
 }
 
 impl Attribute {
@@ -46,8 +46,8 @@ impl Attribute {
             has_default: false,
             identity: 0,
             generated: 0,
-            missing: None,
-            read_as: None,
+            missing_value: None,
+            conversion_on_read: None,
         }
     }
 
@@ -59,10 +59,10 @@ impl Attribute {
     /// Converts a value read from a stored row to the column's current type.
     ///
     /// # Errors
-    /// As [`ReadAs::convert`].
+    /// As [`ReadConversion::convert`].
     #[inline]
     pub fn convert_stored(&self, value: &mut Datum) -> PgResult<()> {
-        self.read_as.map_or(Ok(()), |read_as| read_as.convert(value))
+        self.conversion_on_read.map_or(Ok(()), |read_as| read_as.convert(value))
     }
 
     /// The same column with a type modifier.

@@ -52,17 +52,20 @@ fn enum_type(ctx: &CallContext<'_>) -> PgResult<Oid> {
         .ok_or_else(|| PgError::unsupported("could not determine actual enum type"))
 }
 
-fn first_or_last(ctx: &CallContext<'_>, pick: fn(&[EnumValue]) -> Option<&EnumValue>) -> PgResult<Datum> {
+fn first_or_last_member(
+    ctx: &CallContext<'_>,
+    pick: fn(&[EnumValue]) -> Option<&EnumValue>,
+) -> PgResult<Datum> {
     let enum_type = enum_type(ctx)?;
     if let Some(member) = pick(&ctx.env.enum_members(enum_type)?) {
-        return checked_result(ctx, enum_type, *member);
+        return checked_member_datum(ctx, enum_type, *member);
     }
     let name = ctx.env.type_name(enum_type, -1)?;
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("enum {name} contains no values")))
 }
 
-fn checked_result(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
-    if ctx.env.rejects(Leniency::UncommittedEnumResults)
+fn checked_member_datum(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
+    if ctx.env.rejects_leniency(Leniency::UncommittedEnumResults)
         && let Some(label) = ctx.env.enum_label(member.oid)?
     {
         // Looking the label up as input does raises the error for a label that is not committed yet.
@@ -72,11 +75,11 @@ fn checked_result(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> P
 }
 
 fn enum_first(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    first_or_last(ctx, |members| members.first())
+    first_or_last_member(ctx, |members| members.first())
 }
 
 fn enum_last(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    first_or_last(ctx, |members| members.last())
+    first_or_last_member(ctx, |members| members.last())
 }
 
 /// `enum_range(lower, upper)`: the members between two bounds. A NULL bound means no limit.
@@ -94,7 +97,7 @@ fn enum_range_bounds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         .into_iter()
         .filter(|member| lower.is_none_or(|lower| compare::cmp_enum(member, &lower).is_ge()))
         .filter(|member| upper.is_none_or(|upper| compare::cmp_enum(member, &upper).is_le()))
-        .map(|member| checked_result(ctx, enum_type, member))
+        .map(|member| checked_member_datum(ctx, enum_type, member))
         .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(enum_type, elems).into()))
 }

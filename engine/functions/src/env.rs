@@ -144,7 +144,7 @@ pub trait Env {
     fn settings(&self) -> Arc<Settings>;
 
     /// Whether the session rejects a construct that is accepted only while `redoubt.strict` is off.
-    fn rejects(&self, leniency: Leniency) -> bool {
+    fn rejects_leniency(&self, leniency: Leniency) -> bool {
         leniency.is_rejected(false)
     }
 
@@ -172,7 +172,7 @@ pub trait Env {
     /// # Errors
     /// Fails if the catalog cannot be read, and with `XX000` if no catalog is available.
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
-        Collation::basic(oid, self.settings().collation)
+        Collation::resolve_without_catalog(oid, self.settings().collation)
     }
 
     /// Returns the columns of a composite type.
@@ -222,8 +222,8 @@ pub trait Env {
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>>;
 
     /// Returns the error for a name that [`Env::reg_lookup`] did not find.
-    fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
-        crate::reg_not_found(kind, text)
+    fn reg_not_found_error(&self, kind: RegKind, text: &str) -> PgError {
+        crate::reg_not_found_error(kind, text)
     }
 
     /// Returns the text form of a `reg*` value, quoted and qualified as needed under the search path, or `None` if the
@@ -282,7 +282,7 @@ pub trait Env {
     ///
     /// # Errors
     /// Fails if the query fails, and with `XX000` if there is no session.
-    fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+    fn run_select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         let _ = (context, text);
         Err(PgError::internal("a query was run outside a session"))
     }
@@ -305,7 +305,12 @@ pub trait Env {
     ///
     /// # Errors
     /// `42703` when there is no such column.
-    fn column_summary(&self, _table: Oid, _column: &str, _inherited: bool) -> PgResult<Option<Vec<f32>>> {
+    fn column_statistics_summary(
+        &self,
+        _table: Oid,
+        _column: &str,
+        _inherited: bool,
+    ) -> PgResult<Option<Vec<f32>>> {
         Ok(None)
     }
 
@@ -353,7 +358,7 @@ pub trait Env {
     }
 
     /// Sends a notice or warning to the client.
-    fn notice(&self, report: PgError);
+    fn send_notice(&self, report: PgError);
 
     /// Whether an analyzed expression is immutable once its SQL function calls are inlined. The expression is passed as
     /// `Any` because this crate cannot name its type.
@@ -412,9 +417,9 @@ pub struct CallContext<'a> {
     /// The columns of a column definition list, for functions in FROM that return `record`.
     pub result_desc: Option<&'a TupleDesc>,
     /// Whether the call was written with the VARIADIC keyword, so that the last argument is an array.
-    pub variadic: bool,
+    pub is_variadic_call: bool,
     /// `pg_proc.oid` of the function that is called, or 0.
-    pub function: Oid,
+    pub function_oid: Oid,
 }
 
 impl<'a> CallContext<'a> {
@@ -426,8 +431,8 @@ impl<'a> CallContext<'a> {
             arg_types: &[],
             result_type: 0,
             result_desc: None,
-            variadic: false,
-            function: 0,
+            is_variadic_call: false,
+            function_oid: 0,
         }
     }
 

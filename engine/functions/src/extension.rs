@@ -9,11 +9,11 @@ mod statement_cache;
 pub use crate::args::{FromDatum, IntoDatum, arg};
 pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
-pub use crate::regex::outline::{Outline, regex_outlines};
 pub use crate::regex::regex_is_match;
+pub use crate::regex::required_literals::{LiteralPattern, required_literal_patterns};
 pub use crate::text::unicode::CtypeRules;
-pub use planning::{AnalyzeFn, ImpliedCondition, Operand, SUMMARY_KIND, SelectivityFn, SupportFn};
-pub use statement_cache::{StatementCache, cached};
+pub use planning::{AnalyzeFn, ImpliedCondition, Operand, SUMMARY_STAKIND, SelectivityFn, SupportFn};
+pub use statement_cache::{StatementCache, cached_for_statement};
 
 use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
 use redoubt_error::PgResult;
@@ -25,7 +25,7 @@ pub enum ExtensionSymbol {
     /// A scalar function.
     Scalar(ScalarFn),
     /// A set-returning function.
-    Set(SrfFn),
+    SetReturning(SrfFn),
     /// An aggregate's transition function that uses an internal state.
     Transition(TransFn),
     /// The final function of an aggregate that uses an internal state.
@@ -59,7 +59,7 @@ pub struct VectorClass {
     /// Computes the distance between two encoded values, exactly as the class's operator does.
     pub distance: fn(&[u8], &[u8]) -> PgResult<f64>,
     /// Whether IVFFlat clusters vectors by their direction alone, ignoring their length, as cosine distance requires.
-    pub by_direction: bool,
+    pub clusters_by_direction: bool,
 }
 
 /// The encoding of a type's values in nearest-neighbour indexes.
@@ -72,12 +72,12 @@ pub struct VectorFormat {
     /// Rejects an encoded value that is too large for an index, even though its column's declared type is allowed.
     pub check_size: fn(&[u8]) -> PgResult<()>,
     /// Conversions to and from coordinates, which IVFFlat needs in order to average values.
-    pub coordinates: Option<Coordinates>,
+    pub coordinates: Option<CoordinateCodec>,
 }
 
 /// Conversions between encoded values and points given by their coordinates.
 #[derive(Clone, Copy, Debug)]
-pub struct Coordinates {
+pub struct CoordinateCodec {
     /// Returns the coordinates of an encoded value.
     pub decode: fn(&[u8]) -> Vec<f32>,
     /// Returns the encoded value nearest to the given coordinates.
@@ -86,7 +86,7 @@ pub struct Coordinates {
 
 /// A nearest-neighbour index method, with the index's storage parameters.
 #[derive(Clone, Copy, Debug)]
-pub enum NearestMethod {
+pub enum VectorIndexMethod {
     /// HNSW, a layered proximity graph.
     Hnsw {
         /// The number of links per node on each level. The lowest level has twice as many.
@@ -110,11 +110,11 @@ pub struct ExtensionType {
     /// The implementation of `value['key']`, if the type supports subscripts.
     pub subscript: Option<TextSubscript>,
     /// The type's conversion for `to_json`. If it is `None`, the value becomes a JSON string.
-    pub to_json: Option<ToJson>,
+    pub to_json: Option<ToJsonFn>,
 }
 
 /// Writes a value as JSON text.
-pub type ToJson = fn(&Datum, &dyn Env) -> PgResult<String>;
+pub type ToJsonFn = fn(&Datum, &dyn Env) -> PgResult<String>;
 
 /// Subscripting with a single `text` key that yields a `text` element.
 #[derive(Clone, Copy, Debug)]
@@ -140,16 +140,16 @@ impl PartialEq for ExtensionType {
 
 impl Eq for ExtensionType {}
 
-static LOOKUP: OnceLock<fn(&str) -> Option<ExtensionSymbol>> = OnceLock::new();
+static SYMBOL_LOOKUP_FN: OnceLock<fn(&str) -> Option<ExtensionSymbol>> = OnceLock::new();
 
 /// Registers the function that looks up extension symbols. Calls after the first have no effect.
-pub fn register(lookup: fn(&str) -> Option<ExtensionSymbol>) {
-    LOOKUP.get_or_init(|| lookup);
+pub fn register_symbol_lookup(lookup: fn(&str) -> Option<ExtensionSymbol>) {
+    SYMBOL_LOOKUP_FN.get_or_init(|| lookup);
 }
 
 /// Looks up an extension's implementation by its symbol.
 pub fn lookup_symbol(symbol: &str) -> Option<ExtensionSymbol> {
-    LOOKUP.get()?(symbol)
+    SYMBOL_LOOKUP_FN.get()?(symbol)
 }
 
 impl Datum {

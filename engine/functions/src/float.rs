@@ -183,7 +183,7 @@ fn hex_value(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64
 
 /// Returns the `22003` error for a number that is out of range for a float type. The message quotes the number.
 #[cold]
-fn out_of_range(number: &str, type_name: &str) -> PgError {
+fn out_of_range_error(number: &str, type_name: &str) -> PgError {
     PgError::new(
         code::NUMERIC_VALUE_OUT_OF_RANGE,
         format!("\"{number}\" is out of range for type {type_name}"),
@@ -210,7 +210,7 @@ fn parse_float<F: Copy + PartialEq + Into<f64>>(
         Literal::Hex { mantissa, exponent } => {
             let value = from_f64(hex_value(mantissa, exponent, hex_shape.0, hex_shape.1));
             if value.into().is_infinite() || (value.into() == 0.0 && mantissa != 0) {
-                return Err(out_of_range(quoted(len), type_name));
+                return Err(out_of_range_error(quoted(len), type_name));
             }
             value
         }
@@ -219,7 +219,7 @@ fn parse_float<F: Copy + PartialEq + Into<f64>>(
             let mantissa = || digits.split(['e', 'E']).next().unwrap_or("");
             let is_zero = || !mantissa().bytes().any(|byte| (b'1'..=b'9').contains(&byte));
             if value.into().is_infinite() || (value.into() == 0.0 && !is_zero()) {
-                return Err(out_of_range(quoted(len), type_name));
+                return Err(out_of_range_error(quoted(len), type_name));
             }
             value
         }
@@ -355,7 +355,7 @@ pub(crate) fn write_general(value: f64, precision: i32, out: &mut Vec<u8>) {
 }
 
 /// Formats a `float8` like C's `%.{precision}g`, for messages and conversions.
-pub(crate) fn general_string(value: f64, precision: i32) -> String {
+pub(crate) fn format_general(value: f64, precision: i32) -> String {
     let mut out = Vec::new();
     if !write_special(value, &mut out) {
         write_general(value, precision, &mut out);

@@ -53,7 +53,7 @@ impl Geometry {
     }
 
     /// Returns a tag for the value's kind and its coordinates as a flat list, for storage.
-    pub fn numbers(&self) -> (u8, Vec<f64>) {
+    pub fn to_kind_and_coordinates(&self) -> (u8, Vec<f64>) {
         let flat = |points: &[Point]| points.iter().flat_map(|point| [point.x, point.y]).collect();
         match self {
             Geometry::Point(point) => (0, flat(&[*point])),
@@ -69,12 +69,12 @@ impl Geometry {
 
     /// Returns a key that compares values bit for bit, so that a NaN equals itself.
     pub(crate) fn bitwise_key(&self) -> (u8, Vec<u64>) {
-        let (kind, numbers) = self.numbers();
+        let (kind, numbers) = self.to_kind_and_coordinates();
         (kind, numbers.iter().map(|number| number.to_bits()).collect())
     }
 
     /// The inverse of [`Geometry::to_kind_and_coordinates`]. Returns `None` if the numbers do not fit the kind.
-    pub fn from_numbers(kind: u8, numbers: &[f64]) -> Option<Self> {
+    pub fn from_kind_and_coordinates(kind: u8, numbers: &[f64]) -> Option<Self> {
         let (pairs, rest) = numbers.as_chunks::<2>();
         let points: Vec<_> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
         if kind == 2 {
@@ -93,28 +93,28 @@ impl Geometry {
 }
 
 /// A parser for the text form of geometric values.
-struct Reader<'a> {
+struct GeometryParser<'a> {
     rest: &'a str,
-    whole: &'a str,
+    full_text: &'a str,
     type_name: &'static str,
 }
 
-impl<'a> Reader<'a> {
-    fn new(whole: &'a str, type_name: &'static str) -> Self {
-        let mut reader = Reader { rest: whole, whole, type_name };
+impl<'a> GeometryParser<'a> {
+    fn new(full_text: &'a str, type_name: &'static str) -> Self {
+        let mut reader = GeometryParser { rest: full_text, full_text, type_name };
         reader.skip_spaces();
         reader
     }
 
-    fn invalid(&self) -> PgError {
-        invalid_syntax(self.type_name, self.whole)
+    fn syntax_error(&self) -> PgError {
+        invalid_syntax(self.type_name, self.full_text)
     }
 
     fn skip_spaces(&mut self) {
         self.rest = self.rest.trim_start_matches(is_c_space);
     }
 
-    fn take(&mut self, delimiter: char) -> bool {
+    fn consume_if(&mut self, delimiter: char) -> bool {
         match self.rest.strip_prefix(delimiter) {
             Some(rest) => {
                 self.rest = rest;
@@ -125,26 +125,26 @@ impl<'a> Reader<'a> {
     }
 
     fn expect(&mut self, delimiter: char) -> PgResult<()> {
-        if self.take(delimiter) { Ok(()) } else { Err(self.invalid()) }
+        if self.consume_if(delimiter) { Ok(()) } else { Err(self.syntax_error()) }
     }
 
     fn finish(&self) -> PgResult<()> {
-        if self.rest.is_empty() { Ok(()) } else { Err(self.invalid()) }
+        if self.rest.is_empty() { Ok(()) } else { Err(self.syntax_error()) }
     }
 
-    fn number(&mut self) -> PgResult<f64> {
-        let (value, rest) = parse_float8_prefix(self.rest)?.ok_or_else(|| self.invalid())?;
+    fn parse_number(&mut self) -> PgResult<f64> {
+        let (value, rest) = parse_float8_prefix(self.rest)?.ok_or_else(|| self.syntax_error())?;
         self.rest = rest;
         Ok(value)
     }
 
     /// Parses `(x,y)`, with or without the parentheses.
-    fn pair(&mut self) -> PgResult<Point> {
+    fn parse_coordinate_pair(&mut self) -> PgResult<Point> {
         self.skip_spaces();
-        let in_parentheses = self.take('(');
-        let x = self.number()?;
+        let in_parentheses = self.consume_if('(');
+        let x = self.parse_number()?;
         self.expect(',')?;
-        let y = self.number()?;
+        let y = self.parse_number()?;
         if in_parentheses {
             self.expect(')')?;
             self.skip_spaces();
@@ -153,13 +153,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses `count` points enclosed in brackets, parentheses or nothing. Also returns whether they were in brackets.
-    fn points(&mut self, count: usize, may_be_open: bool) -> PgResult<(bool, Vec<Point>)> {
+    fn parse_points(&mut self, count: usize, may_be_open: bool) -> PgResult<(bool, Vec<Point>)> {
         self.skip_spaces();
         let mut depth = 0;
         let open = self.rest.starts_with('[');
         if open {
             if !may_be_open {
-                return Err(self.invalid());
+                return Err(self.syntax_error());
             }
             depth += 1;
             self.rest = &self.rest[1..];
@@ -173,13 +173,13 @@ impl<'a> Reader<'a> {
         }
         let mut points = Vec::with_capacity(count);
         for _ in 0..count {
-            points.push(self.pair()?);
-            self.take(',');
+            points.push(self.parse_coordinate_pair()?);
+            self.consume_if(',');
         }
         while depth > 0 {
-            let closed = self.take(')') || (open && depth == 1 && self.take(']'));
+            let closed = self.consume_if(')') || (open && depth == 1 && self.consume_if(']'));
             if !closed {
-                return Err(self.invalid());
+                return Err(self.syntax_error());
             }
             depth -= 1;
             self.skip_spaces();
@@ -187,8 +187,8 @@ impl<'a> Reader<'a> {
         Ok((open, points))
     }
 
-    fn two_points(mut self, may_be_open: bool) -> PgResult<[Point; 2]> {
-        let (_, points) = self.points(2, may_be_open)?;
+    fn parse_two_points(mut self, may_be_open: bool) -> PgResult<[Point; 2]> {
+        let (_, points) = self.parse_points(2, may_be_open)?;
         self.finish()?;
         Ok([points[0], points[1]])
     }
@@ -201,58 +201,58 @@ fn point_count(text: &str) -> Option<usize> {
 }
 
 fn parse_point(text: &str) -> PgResult<Geometry> {
-    let mut reader = Reader::new(text, "point");
-    let point = reader.pair()?;
+    let mut reader = GeometryParser::new(text, "point");
+    let point = reader.parse_coordinate_pair()?;
     reader.finish()?;
     Ok(Geometry::Point(point))
 }
 
 fn parse_lseg(text: &str) -> PgResult<Geometry> {
-    Reader::new(text, "lseg").two_points(true).map(Geometry::Lseg)
+    GeometryParser::new(text, "lseg").parse_two_points(true).map(Geometry::Lseg)
 }
 
 fn parse_box(text: &str) -> PgResult<Geometry> {
-    let [a, b] = Reader::new(text, "box").two_points(false)?;
-    Ok(Geometry::Box(crate::geometry::shapes::corners(a, b)))
+    let [a, b] = GeometryParser::new(text, "box").parse_two_points(false)?;
+    Ok(Geometry::Box(crate::geometry::shapes::box_corners(a, b)))
 }
 
-fn bad_line(message: &str) -> PgError {
+fn invalid_line_error(message: &str) -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, format!("invalid line specification: {message}"))
 }
 
 fn parse_line(text: &str) -> PgResult<Geometry> {
-    let mut reader = Reader::new(text, "line");
-    if !reader.take('{') {
-        let [a, b] = reader.two_points(true)?;
+    let mut reader = GeometryParser::new(text, "line");
+    if !reader.consume_if('{') {
+        let [a, b] = reader.parse_two_points(true)?;
         if crate::geometry::points::points_equal(a, b) {
-            return Err(bad_line("must be two distinct points"));
+            return Err(invalid_line_error("must be two distinct points"));
         }
         let slope = crate::geometry::points::slope(a, b)?;
         return crate::geometry::points::line_through(a, slope).map(Geometry::Line);
     }
-    let a = reader.number()?;
+    let a = reader.parse_number()?;
     reader.expect(',')?;
-    let b = reader.number()?;
+    let b = reader.parse_number()?;
     reader.expect(',')?;
-    let c = reader.number()?;
+    let c = reader.parse_number()?;
     reader.expect('}')?;
     reader.skip_spaces();
     reader.finish()?;
     if crate::geometry::points::is_zero(a) && crate::geometry::points::is_zero(b) {
-        return Err(bad_line("A and B cannot both be zero"));
+        return Err(invalid_line_error("A and B cannot both be zero"));
     }
     Ok(Geometry::Line([a, b, c]))
 }
 
 fn parse_path(text: &str) -> PgResult<Geometry> {
-    let mut reader = Reader::new(text, "path");
-    let count = point_count(text).ok_or_else(|| reader.invalid())?;
+    let mut reader = GeometryParser::new(text, "path");
+    let count = point_count(text).ok_or_else(|| reader.syntax_error())?;
     // If the only opening parenthesis is at the start, it encloses the whole path.
     let wrapped = reader.rest.starts_with('(') && !reader.rest[1..].contains('(');
     if wrapped {
         reader.rest = &reader.rest[1..];
     }
-    let (open, points) = reader.points(count, true)?;
+    let (open, points) = reader.parse_points(count, true)?;
     if wrapped {
         reader.expect(')')?;
         reader.skip_spaces();
@@ -262,17 +262,17 @@ fn parse_path(text: &str) -> PgResult<Geometry> {
 }
 
 fn parse_polygon(text: &str) -> PgResult<Geometry> {
-    let mut reader = Reader::new(text, "polygon");
-    let count = point_count(text).ok_or_else(|| reader.invalid())?;
-    let (_, points) = reader.points(count, false)?;
+    let mut reader = GeometryParser::new(text, "polygon");
+    let count = point_count(text).ok_or_else(|| reader.syntax_error())?;
+    let (_, points) = reader.parse_points(count, false)?;
     reader.finish()?;
     Ok(Geometry::Polygon(points))
 }
 
 fn parse_circle(text: &str) -> PgResult<Geometry> {
-    let mut reader = Reader::new(text, "circle");
+    let mut reader = GeometryParser::new(text, "circle");
     let mut depth = 0;
-    let angle = reader.take('<');
+    let angle = reader.consume_if('<');
     if angle {
         depth += 1;
     } else if let Some(inner) = reader.rest.strip_prefix('(') {
@@ -283,15 +283,15 @@ fn parse_circle(text: &str) -> PgResult<Geometry> {
             reader.rest = inner;
         }
     }
-    let center = reader.pair()?;
-    reader.take(',');
-    let radius = reader.number()?;
+    let center = reader.parse_coordinate_pair()?;
+    reader.consume_if(',');
+    let radius = reader.parse_number()?;
     if radius < 0.0 {
-        return Err(reader.invalid());
+        return Err(reader.syntax_error());
     }
     while depth > 0 {
-        if !reader.take(')') && !reader.take('>') {
-            return Err(reader.invalid());
+        if !reader.consume_if(')') && !reader.consume_if('>') {
+            return Err(reader.syntax_error());
         }
         depth -= 1;
         reader.skip_spaces();
@@ -358,7 +358,7 @@ fn send(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         Geometry::Polygon(points) => out.extend((points.len() as i32).to_be_bytes()),
         _ => {}
     }
-    value.numbers().1.iter().for_each(|number| out.extend(number.to_be_bytes()));
+    value.to_kind_and_coordinates().1.iter().for_each(|number| out.extend(number.to_be_bytes()));
     Ok(())
 }
 
@@ -373,11 +373,11 @@ fn read_numbers(mut reader: BinaryReader<'_>, count: usize) -> PgResult<Vec<f64>
 }
 
 fn datum_from_numbers(kind: u8, numbers: &[f64]) -> PgResult<Datum> {
-    let value = Geometry::from_numbers(kind, numbers);
+    let value = Geometry::from_kind_and_coordinates(kind, numbers);
     value.map(Geometry::into_datum).ok_or_else(|| PgError::internal("a geometric value without its numbers"))
 }
 
-fn invalid_external_value(what: &str, type_name: &str) -> PgError {
+fn invalid_binary_error(what: &str, type_name: &str) -> PgError {
     let message = format!("invalid {what} in external \"{type_name}\" value");
     PgError::new(code::INVALID_BINARY_REPRESENTATION, message)
 }
@@ -393,9 +393,9 @@ fn receive_line(bytes: &[u8]) -> PgResult<Datum> {
 
 fn receive_box(bytes: &[u8]) -> PgResult<Datum> {
     let [ax, ay, bx, by] = read_numbers(BinaryReader::new(bytes), 4)?[..] else {
-        return Err(crate::io::binary::insufficient_data());
+        return Err(crate::io::binary::insufficient_data_error());
     };
-    let corners = crate::geometry::shapes::corners(Point { x: ax, y: ay }, Point { x: bx, y: by });
+    let corners = crate::geometry::shapes::box_corners(Point { x: ax, y: ay }, Point { x: bx, y: by });
     Ok(Geometry::Box(corners).into_datum())
 }
 
@@ -403,14 +403,14 @@ fn receive_points(bytes: &[u8], type_name: &str) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let kind = if type_name == "path" { 4 + u8::from(reader.u8()? != 0) } else { 6 };
     let count = usize::try_from(reader.i32()?).ok().filter(|count| *count > 0);
-    let count = count.ok_or_else(|| invalid_external_value("number of points", type_name))?;
+    let count = count.ok_or_else(|| invalid_binary_error("number of points", type_name))?;
     datum_from_numbers(kind, &read_numbers(reader, count * 2)?)
 }
 
 fn receive_circle(bytes: &[u8]) -> PgResult<Datum> {
     let circle = read_numbers(BinaryReader::new(bytes), 3)?;
     if circle[2] < 0.0 {
-        return Err(invalid_external_value("radius", "circle"));
+        return Err(invalid_binary_error("radius", "circle"));
     }
     datum_from_numbers(7, &circle)
 }

@@ -18,14 +18,14 @@ pub trait GinClass: Debug + Send + Sync {
     ///
     /// # Errors
     /// `XX000` for a value of another type.
-    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()>;
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()>;
 
     /// Returns a condition that a row's keys satisfy whenever `column operator value` is true. The operator is
     /// identified by its strategy number in the operator family, and `value` is not NULL.
     ///
     /// # Errors
     /// `XX000` for a value of another type or a strategy that the class does not support.
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
+    fn extract_query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
 
     /// Whether the index query for this value is exact: every row that matches it satisfies the operator, so no recheck
     /// is needed.
@@ -52,22 +52,22 @@ pub enum GinQuery {
 impl GinQuery {
     /// Returns a query that matches if all of `parts` match.
     pub fn and(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
-        let mut parts = distinct(parts);
+        let mut parts = sort_and_dedup(parts);
         parts.retain(|part| *part != GinQuery::All);
         if parts.is_empty() { GinQuery::All } else { GinQuery::AtLeast(parts.len(), parts) }
     }
 
     /// Returns a query that matches if any of `parts` matches.
     pub fn or(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
-        let parts = distinct(parts);
+        let parts = sort_and_dedup(parts);
         if parts.contains(&GinQuery::All) { GinQuery::All } else { GinQuery::AtLeast(1, parts) }
     }
 
     /// Returns the number of index lookups that the query needs.
-    pub fn lookups(&self) -> usize {
+    pub fn lookup_count(&self) -> usize {
         match self {
             GinQuery::All => 0,
-            GinQuery::AtLeast(_, parts) => parts.iter().map(GinQuery::lookups).sum(),
+            GinQuery::AtLeast(_, parts) => parts.iter().map(GinQuery::lookup_count).sum(),
             _ => 1,
         }
     }
@@ -89,15 +89,15 @@ pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
 
 /// The maximum nesting depth of an index query. Deeper parts of a condition are only tested when the rows are
 /// rechecked.
-const MAX_DEPTH: usize = 64;
+const MAX_QUERY_DEPTH: usize = 64;
 
-fn distinct(parts: impl IntoIterator<Item = GinQuery>) -> Vec<GinQuery> {
+fn sort_and_dedup(parts: impl IntoIterator<Item = GinQuery>) -> Vec<GinQuery> {
     let mut parts: Vec<GinQuery> = parts.into_iter().collect();
     parts.sort_unstable();
     parts.dedup();
     parts
 }
 
-fn unknown_strategy(strategy: i16) -> PgError {
+fn unknown_strategy_error(strategy: i16) -> PgError {
     PgError::internal(format!("unrecognized strategy number: {strategy}"))
 }

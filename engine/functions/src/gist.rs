@@ -13,8 +13,8 @@ pub mod terms;
 mod text_search;
 
 use crate::extension::{self, ExtensionSymbol};
-use crate::gist::boxes::BOXES;
-use crate::gist::ranges::RANGES;
+use crate::gist::boxes::BOX_CLASS;
+use crate::gist::ranges::RANGE_CLASS;
 use crate::{Datum, Env};
 use redoubt_error::PgResult;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ use std::fmt::Debug;
 pub type Penalty = (f64, f64);
 
 /// Maps a key to its position on a space-filling curve.
-pub type Curve = fn(&[u8]) -> u64;
+pub type SpaceFillingCurveFn = fn(&[u8]) -> u64;
 
 /// The strategy number of a nearest-neighbour search. A class with several distance operators numbers them starting
 /// from this.
@@ -42,7 +42,7 @@ pub trait GistClass: Debug + Send + Sync {
     ///
     /// # Errors
     /// As [`GistClass::compress`].
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         let _ = (strategy, env);
         self.compress(value, out)
     }
@@ -78,12 +78,12 @@ pub trait GistClass: Debug + Send + Sync {
     }
 
     /// Returns a space-filling curve, if the class has one. The index is then built by sorting keys along it.
-    fn curve(&self) -> Option<Curve> {
+    fn space_filling_curve(&self) -> Option<SpaceFillingCurveFn> {
         None
     }
 
     /// Returns a variant of the class with signatures of the given length, if its keys are signatures.
-    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+    fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         let _ = bytes;
         None
     }
@@ -109,12 +109,14 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         | "spg_quad_config"
         | "spg_kd_config"
         | "spg_box_quad_config"
-        | "spg_bbox_quad_config" => Some(&BOXES),
-        "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => Some(&RANGES),
-        "inet_gist_consistent" | "inet_spg_config" => Some(&bounds::Networks),
-        "spg_text_config" => Some(&bounds::TEXTS),
-        "gtsvector_consistent" => Some(&text_search::VECTORS),
-        "gtsquery_consistent" => Some(&text_search::QUERIES),
+        | "spg_bbox_quad_config" => Some(&BOX_CLASS),
+        "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => {
+            Some(&RANGE_CLASS)
+        }
+        "inet_gist_consistent" | "inet_spg_config" => Some(&bounds::InetOps),
+        "spg_text_config" => Some(&bounds::TEXT_OPS),
+        "gtsvector_consistent" => Some(&text_search::TSVECTOR_OPS),
+        "gtsquery_consistent" => Some(&text_search::TSQUERY_OPS),
         _ => match extension::lookup_symbol(symbol)? {
             ExtensionSymbol::Gist(class) => Some(class),
             _ => None,

@@ -2,10 +2,10 @@
 //! and applications call `hashtext`. Bytes are hashed with Bob Jenkins' `lookup3`.
 
 use crate::args::{arg, builtins};
-use crate::catalog_types::acl_sum;
+use crate::catalog_types::acl_hash_input;
 use crate::jsonb::Jsonb;
 use crate::numeric::Numeric;
-use crate::range::io::{flag, flags};
+use crate::range::io::{flag, span_flags};
 use crate::range::{Bound, Span};
 use crate::text::bpchar_key;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RangeValue, RecordValue, types};
@@ -13,21 +13,21 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// Array hashing checks for interrupts once per this many elements. Elements may share one large value, so even a small
 /// array can take long to hash.
-const ELEMENTS_PER_CHECK: usize = 16;
+const ELEMENTS_PER_INTERRUPT_CHECK: usize = 16;
 
 /// The hash variant: 32 bits, or 64 bits with a seed (PostgreSQL's extended hash).
 #[derive(Clone, Copy)]
 pub(crate) enum HashWidth {
-    Short,
-    Long(u64),
+    Bits32,
+    Bits64(u64),
 }
 
 impl HashWidth {
     /// Returns the seed, or 0 for a 32-bit hash. Special values such as a zero float or a NaN numeric hash to this.
     pub(crate) fn seed(self) -> u64 {
         match self {
-            HashWidth::Short => 0,
-            HashWidth::Long(seed) => seed,
+            HashWidth::Bits32 => 0,
+            HashWidth::Bits64(seed) => seed,
         }
     }
 }
@@ -36,7 +36,7 @@ impl HashWidth {
 #[derive(Clone, Copy)]
 struct HashContext<'a> {
     env: &'a dyn Env,
-    jsonb: fn(&Jsonb, HashWidth) -> u64,
+    jsonb_hash_fn: fn(&Jsonb, HashWidth) -> u64,
 }
 
 /// The three-word internal state of `lookup3`.
@@ -47,7 +47,7 @@ impl Lookup3State {
     fn new(len: usize, width: HashWidth) -> Self {
         let start = 0x9E37_79B9_u32.wrapping_add(len as u32).wrapping_add(3_923_095);
         let mut words = Lookup3State(start, start, start);
-        if let HashWidth::Long(seed) = width
+        if let HashWidth::Bits64(seed) = width
             && seed != 0
         {
             words.0 = words.0.wrapping_add((seed >> 32) as u32);
@@ -88,8 +88,8 @@ impl Lookup3State {
         step(b, a, 14);
         step(c, b, 24);
         match width {
-            HashWidth::Short => u64::from(self.2),
-            HashWidth::Long(_) => u64::from(self.1) << 32 | u64::from(self.2),
+            HashWidth::Bits32 => u64::from(self.2),
+            HashWidth::Bits64(_) => u64::from(self.1) << 32 | u64::from(self.2),
         }
     }
 }
@@ -130,12 +130,12 @@ pub fn hash_words(words: &[u32]) -> u32 {
     for (at, word) in words.iter().enumerate() {
         bytes[at * 4..][..4].copy_from_slice(&word.to_le_bytes());
     }
-    hash_bytes(&bytes[..length], HashWidth::Short) as u32
+    hash_bytes(&bytes[..length], HashWidth::Bits32) as u32
 }
 
 /// Hashes a `float8` like PostgreSQL's `hashfloat8`.
 pub fn hash_float(value: f64) -> u32 {
-    hash_f64(value, HashWidth::Short) as u32
+    hash_f64(value, HashWidth::Bits32) as u32
 }
 
 fn hash_f64(value: f64, width: HashWidth) -> u64 {
@@ -152,15 +152,15 @@ pub(crate) fn hash_numeric(value: &Numeric, width: HashWidth) -> u64 {
     }
     if value.is_zero() {
         return match width {
-            HashWidth::Short => u64::from(u32::MAX),
-            HashWidth::Long(seed) => seed.wrapping_sub(1),
+            HashWidth::Bits32 => u64::from(u32::MAX),
+            HashWidth::Bits64(seed) => seed.wrapping_sub(1),
         };
     }
     let digits: Vec<u8> = value.digits.iter().flat_map(|digit| digit.to_le_bytes()).collect();
     let hash = hash_bytes(&digits, width);
     match width {
-        HashWidth::Short => u64::from(hash as u32 ^ value.weight as u32),
-        HashWidth::Long(_) => hash ^ i64::from(value.weight) as u64,
+        HashWidth::Bits32 => u64::from(hash as u32 ^ value.weight as u32),
+        HashWidth::Bits64(_) => hash ^ i64::from(value.weight) as u64,
     }
 }
 
@@ -168,11 +168,11 @@ fn hash_array(array: &ArrayValue, parts: HashContext<'_>, width: HashWidth) -> P
     check_hashable(array.elem_type, parts, width)?;
     let mut result = 1_u64;
     for (at, elem) in array.elems.iter().enumerate() {
-        if (at + 1).is_multiple_of(ELEMENTS_PER_CHECK) {
+        if (at + 1).is_multiple_of(ELEMENTS_PER_INTERRUPT_CHECK) {
             crate::interrupts::check()?;
         }
         let hash = if elem.is_null() { 0 } else { hash_value(array.elem_type, elem, parts, width)? };
-        result = combine(result, hash, width);
+        result = combine_hashes(result, hash, width);
     }
     Ok(result)
 }
@@ -182,16 +182,21 @@ fn hash_record(record: &RecordValue, parts: HashContext<'_>, width: HashWidth) -
     for (attr, field) in record.desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped) {
         check_hashable(attr.type_oid, parts, width)?;
         let hash = if field.is_null() { 0 } else { hash_value(attr.type_oid, field, parts, width)? };
-        result = combine(result, hash, width);
+        result = combine_hashes(result, hash, width);
     }
     Ok(result)
 }
 
 /// Hashes one range from its flags, lower bound and upper bound, rotating by one bit between the two bounds.
-fn hash_span(span: Option<&Span>, subtype: Oid, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
+fn hash_range_bounds(
+    span: Option<&Span>,
+    subtype: Oid,
+    parts: HashContext<'_>,
+    width: HashWidth,
+) -> PgResult<u64> {
     let Some(span) = span else { return Ok(rotate_halves(hash_u32(u32::from(flag::EMPTY), width), width)) };
     let bound = |bound: &Bound| bound.value().map_or(Ok(0), |value| hash_value(subtype, value, parts, width));
-    let result = hash_u32(u32::from(flags(span)), width) ^ bound(&span.lower)?;
+    let result = hash_u32(u32::from(span_flags(span)), width) ^ bound(&span.lower)?;
     Ok(rotate_halves(result, width) ^ bound(&span.upper)?)
 }
 
@@ -199,22 +204,22 @@ fn hash_span(span: Option<&Span>, subtype: Oid, parts: HashContext<'_>, width: H
 fn rotate_halves(hash: u64, width: HashWidth) -> u64 {
     let low = u64::from((hash as u32).rotate_left(1));
     match width {
-        HashWidth::Short => low,
-        HashWidth::Long(_) => u64::from(((hash >> 32) as u32).rotate_left(1)) << 32 | low,
+        HashWidth::Bits32 => low,
+        HashWidth::Bits64(_) => u64::from(((hash >> 32) as u32).rotate_left(1)) << 32 | low,
     }
 }
 
 fn hash_multirange(value: &RangeValue, parts: HashContext<'_>, width: HashWidth) -> PgResult<u64> {
     check_hashable(value.subtype, parts, width)?;
     value.spans.iter().try_fold(1, |result, span| {
-        Ok(combine(result, hash_span(Some(span), value.subtype, parts, width)?, width))
+        Ok(combine_hashes(result, hash_range_bounds(Some(span), value.subtype, parts, width)?, width))
     })
 }
 
 /// Combines hashes as `31 * result + hash`.
-fn combine(result: u64, hash: u64, width: HashWidth) -> u64 {
+fn combine_hashes(result: u64, hash: u64, width: HashWidth) -> u64 {
     let sum = result.wrapping_mul(31).wrapping_add(hash);
-    if matches!(width, HashWidth::Short) { u64::from(sum as u32) } else { sum }
+    if matches!(width, HashWidth::Bits32) { u64::from(sum as u32) } else { sum }
 }
 
 /// Fails for types without a default hash operator class.
@@ -241,7 +246,7 @@ fn check_hashable(type_oid: Oid, parts: HashContext<'_>, width: HashWidth) -> Pg
         return Ok(());
     }
     let kind =
-        if matches!(width, HashWidth::Short) { "a hash function" } else { "an extended hash function" };
+        if matches!(width, HashWidth::Bits32) { "a hash function" } else { "an extended hash function" };
     Err(PgError::new(
         code::UNDEFINED_FUNCTION,
         format!("could not identify {kind} for type {}", parts.env.type_name(type_oid, -1)?),
@@ -271,22 +276,22 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
             let slot = value.slot.to_le_bytes();
             hash_bytes(&[high[0], high[1], low[0], low[1], slot[0], slot[1]], width)
         }
-        Datum::TimeTz(value) => hash_i64(value.time_us, width) ^ hash_u32(value.zone_s as u32, width),
+        Datum::TimeTz(value) => hash_i64(value.time_us, width) ^ hash_u32(value.offset_west_s as u32, width),
         Datum::Interval(value) => hash_i64(value.sort_key() as i64, width),
         Datum::Macaddr(value) => hash_bytes(value, width),
         Datum::Macaddr8(value) => hash_bytes(value, width),
         Datum::Inet(value) => value.hash(width),
         Datum::Uuid(value) => hash_bytes(value, width),
         Datum::Numeric(value) => hash_numeric(value, width),
-        Datum::Text(value) if type_oid == types::ACLITEM => match (acl_sum(value)?, width) {
-            (sum, HashWidth::Short | HashWidth::Long(0)) => u64::from(sum),
-            (sum, HashWidth::Long(_)) => hash_u32(sum, width),
+        Datum::Text(value) if type_oid == types::ACLITEM => match (acl_hash_input(value)?, width) {
+            (sum, HashWidth::Bits32 | HashWidth::Bits64(0)) => u64::from(sum),
+            (sum, HashWidth::Bits64(_)) => hash_u32(sum, width),
         },
         Datum::Text(value) if type_oid == types::BPCHAR => hash_bytes(bpchar_key(value).as_bytes(), width),
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
         Datum::Bytea(value) => hash_bytes(value, width),
         Datum::Extension { key_bytes, bytes } => hash_bytes(&bytes[..*key_bytes as usize], width),
-        Datum::Jsonb(value) => (parts.jsonb)(value, width),
+        Datum::Jsonb(value) => (parts.jsonb_hash_fn)(value, width),
         Datum::Array(value) if type_oid == types::OIDVECTOR => {
             let mut bytes = Vec::with_capacity(value.elems.len() * 4);
             for elem in &value.elems {
@@ -298,7 +303,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
         Datum::Record(value) => hash_record(value, parts, width)?,
         Datum::Range(value) => {
             check_hashable(value.subtype, parts, width)?;
-            hash_span(value.spans.first(), value.subtype, parts, width)?
+            hash_range_bounds(value.spans.first(), value.subtype, parts, width)?
         }
         Datum::Multirange(value) => hash_multirange(value, parts, width)?,
         Datum::JsonPath(_)
@@ -316,17 +321,17 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
 }
 
 fn hash32(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let value = ctx.equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, HashContext { env: ctx.env, jsonb: Jsonb::hash }, HashWidth::Short)
+    let value = ctx.value_order_for_equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash }, HashWidth::Bits32)
         .map(|hash| Datum::Int4(hash as i32))
 }
 
 fn hash64(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_with_seed(type_oid, HashContext { env: ctx.env, jsonb: Jsonb::hash }, ctx, args)
+    hash_with_seed(type_oid, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash }, ctx, args)
 }
 
 fn hash_extended_format_4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_with_seed(0, HashContext { env: ctx.env, jsonb: Jsonb::hash_format_4 }, ctx, args)
+    hash_with_seed(0, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash_format_4 }, ctx, args)
 }
 
 fn hash_with_seed(
@@ -336,8 +341,8 @@ fn hash_with_seed(
     args: &[Datum],
 ) -> PgResult<Datum> {
     let seed: i64 = arg(args, 1)?;
-    let value = ctx.equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, parts, HashWidth::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
+    let value = ctx.value_order_for_equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, parts, HashWidth::Bits64(seed as u64)).map(|hash| Datum::Int8(hash as i64))
 }
 
 // The datum's variant determines the hash function, except where several types share a variant.

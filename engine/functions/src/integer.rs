@@ -50,14 +50,14 @@ integer_io!(/** `int4`. */ INT4_IO, Int4, i32, "integer");
 integer_io!(/** `int8`. */ INT8_IO, Int8, i64, "bigint");
 
 /// I/O functions of `oid`.
-pub(crate) static OID_IO: TypeIo = oid_like(|text, _, _| parse_oid(text).map(Datum::Oid));
+pub(crate) static OID_IO: TypeIo = oid_style_io(|text, _, _| parse_oid(text).map(Datum::Oid));
 /// I/O functions of `xid`, the low 32 bits of a transaction ID.
-pub(crate) static XID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
+pub(crate) static XID_IO: TypeIo = oid_style_io(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
 /// I/O functions of `cid`, a command ID.
-pub(crate) static CID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
+pub(crate) static CID_IO: TypeIo = oid_style_io(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
 
 /// The formats that `oid`, `xid` and `cid` share; only their input functions differ.
-const fn oid_like(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> TypeIo {
+const fn oid_style_io(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> TypeIo {
     TypeIo {
         input,
         output: |datum, _, out| {
@@ -104,9 +104,9 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
 #[cold]
 pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
     if found < expected {
-        crate::io::binary::insufficient_data()
+        crate::io::binary::insufficient_data_error()
     } else {
-        crate::io::binary::incorrect_format()
+        crate::io::binary::incorrect_format_error()
     }
 }
 
@@ -141,7 +141,7 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
         rest => (false, rest),
     };
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        if let Some((radix, digits)) = notation::strip_notation(digits)
+        if let Some((radix, digits)) = notation::strip_prefix_and_underscores(digits)
             && digits.iter().all(|digit| char::from(*digit).is_digit(radix))
         {
             let value = notation::parse_radix_digits(&digits, radix)
@@ -150,7 +150,7 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
                 .and_then(|value| value.try_into().ok())
                 .ok_or_else(|| value_out_of_range(text, type_name));
         }
-        return Err(overflow_before_garbage(digits, text, type_name));
+        return Err(trailing_garbage_error(digits, text, type_name));
     }
     // Accumulate as a negative number, because the negative range is the larger one.
     let mut value = 0i64;
@@ -169,7 +169,7 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
 /// Returns the error for digits followed by garbage. PostgreSQL parses from the left, so an overflow in the digits is
 /// reported in preference to the syntax error.
 #[cold]
-fn overflow_before_garbage(digits: &[u8], text: &str, type_name: &str) -> PgError {
+fn trailing_garbage_error(digits: &[u8], text: &str, type_name: &str) -> PgError {
     let limit_digits: u128 = match type_name {
         "smallint" => 32768,
         "integer" => 2_147_483_648,

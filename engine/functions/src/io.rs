@@ -128,7 +128,7 @@ pub fn output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// # Errors
 /// `08P01` and `22P03` for malformed bytes, and the type's own errors.
 pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
-    check_convertible(type_oid, env)?;
+    check_binary_encoding_support(type_oid, env)?;
     reserve_for_input(type_oid, bytes.len())?;
     match base_io(type_oid) {
         Some(io) if is_sent_as_text(type_oid) && !bytes.is_ascii() => {
@@ -144,7 +144,7 @@ pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult
 /// # Errors
 /// `42883` when the type has no binary output; errors of catalog look-ups.
 pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    check_convertible(type_oid, env)?;
+    check_binary_encoding_support(type_oid, env)?;
     let start = out.len();
     match base_io(type_oid) {
         Some(io) => (io.send)(datum, env, out)?,
@@ -161,7 +161,7 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
 #[inline]
 fn reserve_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
-        _ if bytes < crate::memory::STEP_BYTES => Ok(()),
+        _ if bytes < crate::memory::MEASUREMENT_STEP_BYTES => Ok(()),
         types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA | types::JSON => {
             crate::memory::check_allocation(bytes)
         }
@@ -181,7 +181,7 @@ fn is_sent_as_text(type_oid: Oid) -> bool {
 /// Rejects the binary forms of `tsvector` and `tsquery` if the client encoding needs conversion, because they mix text
 /// with binary numbers.
 #[inline]
-fn check_convertible(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
+fn check_binary_encoding_support(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
     if matches!(type_oid, types::TSVECTOR | types::TSQUERY)
         && env.settings().client_encoding.needs_conversion()
     {
@@ -205,7 +205,7 @@ pub fn output_string(datum: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<St
 /// # Errors
 /// As [`output`].
 pub fn output_text<'a>(datum: &'a Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Cow<'a, str>> {
-    if is_verbatim(type_oid) {
+    if is_raw_string_type(type_oid) {
         return datum.as_str().map(Cow::Borrowed);
     }
     let mut out = Vec::with_capacity(64);
@@ -215,7 +215,7 @@ pub fn output_text<'a>(datum: &'a Datum, type_oid: Oid, env: &dyn Env) -> PgResu
 
 /// Whether a type's text and binary forms are the bytes of its string, in the client's encoding.
 #[inline]
-pub fn is_verbatim(type_oid: Oid) -> bool {
+pub fn is_raw_string_type(type_oid: Oid) -> bool {
     matches!(type_oid, types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME | types::JSON)
 }
 
@@ -256,13 +256,13 @@ fn classify(type_oid: Oid, env: &dyn Env) -> PgResult<IoCategory> {
         'r' => Ok(IoCategory::Range),
         'm' => Ok(IoCategory::Multirange),
         _ if type_oid == types::RECORD => Ok(IoCategory::Composite),
-        _ if info.representation != 0 => Ok(IoCategory::Base(info)),
+        _ if info.representation_type != 0 => Ok(IoCategory::Base(info)),
         _ => Err(PgError::unsupported(format!("type {}", info.name))),
     }
 }
 
 /// Whether a type is a polymorphic pseudo-type, whose values carry their own actual type.
-fn is_any(type_oid: Oid) -> bool {
+fn is_polymorphic(type_oid: Oid) -> bool {
     matches!(
         type_oid,
         types::ANY
@@ -300,7 +300,7 @@ fn no_input_error(type_oid: Oid, env: &dyn Env) -> PgResult<PgError> {
     Ok(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {name}")))
 }
 
-fn enum_value(type_oid: Oid, label: &str, env: &dyn Env) -> PgResult<Datum> {
+fn parse_enum_label(type_oid: Oid, label: &str, env: &dyn Env) -> PgResult<Datum> {
     if let Some(member) = env.enum_by_label(type_oid, label)? {
         return Ok(Datum::Enum(member));
     }
@@ -328,19 +328,19 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
     if type_oid == types::VOID {
         return Ok(Datum::Void);
     }
-    if is_any(type_oid) {
+    if is_polymorphic(type_oid) {
         return Err(no_input_error(type_oid, env)?);
     }
     match classify(type_oid, env)? {
         IoCategory::Array(elem) => crate::array::io::input(&elem, typmod, text, env),
         IoCategory::Extension(io) => (io.input)(text, typmod, env),
-        IoCategory::Base(info) => input(info.representation, typmod, text, env),
+        IoCategory::Base(info) => input(info.representation_type, typmod, text, env),
         IoCategory::Domain(info) => {
             let value = input(info.basetype, info.typmod, text, env)?;
             env.check_domain(type_oid, &value)?;
             Ok(value)
         }
-        IoCategory::Enum => enum_value(type_oid, text, env),
+        IoCategory::Enum => parse_enum_label(type_oid, text, env),
         IoCategory::Composite => crate::io::record::input(type_oid, text, env),
         IoCategory::Range => range::io::input(type_oid, text, env),
         IoCategory::Multirange => range::io::multirange_input(type_oid, text, env),
@@ -372,7 +372,7 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
     match classify(type_oid, env)? {
         IoCategory::Domain(info) => output(datum, info.basetype, env, out),
         IoCategory::Extension(io) => (io.output)(datum, env, out),
-        IoCategory::Base(info) => output(datum, info.representation, env, out),
+        IoCategory::Base(info) => output(datum, info.representation_type, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }
 }
@@ -382,20 +382,20 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
     if type_oid == types::VOID {
         return Ok(Datum::Void);
     }
-    if is_any(type_oid) {
+    if is_polymorphic(type_oid) {
         return Err(no_input_error(type_oid, env)?);
     }
     match classify(type_oid, env)? {
         IoCategory::Array(elem) => crate::array::io::recv(elem.oid, typmod, bytes, env),
         IoCategory::Base(info) if info.receive == 0 => Err(no_binary_io_error(type_oid, "input", env)?),
         IoCategory::Extension(io) => (io.recv)(bytes, typmod, env),
-        IoCategory::Base(info) => recv(info.representation, typmod, bytes, env),
+        IoCategory::Base(info) => recv(info.representation_type, typmod, bytes, env),
         IoCategory::Domain(info) => {
             let value = recv(info.basetype, info.typmod, bytes, env)?;
             env.check_domain(type_oid, &value)?;
             Ok(value)
         }
-        IoCategory::Enum => enum_value(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
+        IoCategory::Enum => parse_enum_label(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
         IoCategory::Composite => crate::io::record::recv(type_oid, bytes, env),
         IoCategory::Range => range::io::recv(type_oid, bytes, env),
         IoCategory::Multirange => range::io::multirange_recv(type_oid, bytes, env),
@@ -417,7 +417,7 @@ fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) 
         IoCategory::Domain(info) => send(datum, info.basetype, env, out),
         IoCategory::Base(info) if info.send == 0 => Err(no_binary_io_error(type_oid, "output", env)?),
         IoCategory::Extension(io) => (io.send)(datum, env, out),
-        IoCategory::Base(info) => send(datum, info.representation, env, out),
+        IoCategory::Base(info) => send(datum, info.representation_type, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }
 }
@@ -439,7 +439,7 @@ pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
 
 /// Whether an error from [`input`] is a soft error, meaning only that the text is not a valid value of the type, so
 /// that the caller may continue.
-pub fn is_soft(error: &PgError) -> bool {
+pub fn is_soft_error(error: &PgError) -> bool {
     let is_about_value = match error.class() {
         ErrorClass::DataException
         | ErrorClass::IntegrityConstraintViolation

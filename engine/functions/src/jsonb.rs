@@ -10,7 +10,7 @@ pub use stored::JsonbValue;
 use crate::Datum;
 use crate::collation::Collator;
 use crate::hash::{HashWidth, hash_bytes, hash_numeric, hash_u32};
-use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
+use crate::json::parse::{EscapeMode, MAX_DEPTH, Node, NodeKind, parse, stack_depth_error};
 use crate::numeric::Numeric;
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
@@ -34,9 +34,9 @@ pub enum Jsonb {
 
 /// The maximum length or offset of an element in the stored form, and therefore of a string (PostgreSQL's
 /// `JENTRY_OFFLENMASK`).
-const MAX_PART_BYTES: usize = 0x0FFF_FFFF;
+const MAX_ELEMENT_BYTES: usize = 0x0FFF_FFFF;
 /// The maximum number of elements or members (PostgreSQL's `JB_CMASK`).
-const MAX_PARTS: usize = 0x0FFF_FFFF;
+const MAX_CONTAINER_ITEMS: usize = 0x0FFF_FFFF;
 
 /// Compares two object keys in their stored order: by length, then by bytes.
 pub(crate) fn key_order(a: &str, b: &str) -> Ordering {
@@ -53,7 +53,7 @@ impl Jsonb {
     /// # Errors
     /// `22P02` and `22P05` for malformed text, `54000` for a value that is too large.
     pub(crate) fn from_text(text: &str) -> PgResult<Self> {
-        Self::from_node(parse(text, Escapes::Decode)?, text)
+        Self::from_node(parse(text, EscapeMode::Decode)?, text)
     }
 
     /// Converts a parse tree to a `jsonb` value.
@@ -94,8 +94,9 @@ impl Jsonb {
     /// # Errors
     /// `54000` for too many elements.
     pub(crate) fn array(items: Vec<Jsonb>) -> PgResult<Self> {
-        if items.len() > MAX_PARTS {
-            let message = format!("number of jsonb array elements exceeds the maximum allowed ({MAX_PARTS})");
+        if items.len() > MAX_CONTAINER_ITEMS {
+            let message =
+                format!("number of jsonb array elements exceeds the maximum allowed ({MAX_CONTAINER_ITEMS})");
             return Err(limit_error(&message));
         }
         Ok(Jsonb::Array(items))
@@ -106,8 +107,9 @@ impl Jsonb {
     /// # Errors
     /// `54000` for too many members.
     pub(crate) fn object(mut members: Vec<(Box<str>, Jsonb)>) -> PgResult<Self> {
-        if members.len() > MAX_PARTS {
-            let message = format!("number of jsonb object pairs exceeds the maximum allowed ({MAX_PARTS})");
+        if members.len() > MAX_CONTAINER_ITEMS {
+            let message =
+                format!("number of jsonb object pairs exceeds the maximum allowed ({MAX_CONTAINER_ITEMS})");
             return Err(limit_error(&message));
         }
         // The sort is stable, so after reversing the list, the first of several equal keys is the one that was given
@@ -142,7 +144,7 @@ impl Jsonb {
     /// Rejects a value that is nested too deeply or is too large.
     pub(crate) fn check_limits(&self) -> PgResult<()> {
         check_depth(self)?;
-        crate::limits::check_jsonb(self.memory_bytes())
+        crate::limits::check_jsonb_size(self.memory_bytes())
     }
 
     /// Whether the value is neither an array nor an object.
@@ -193,7 +195,7 @@ impl Jsonb {
     }
 
     /// Returns the rank of the value's kind in the sort order.
-    fn rank(&self) -> u8 {
+    fn type_sort_rank(&self) -> u8 {
         match self {
             Jsonb::Null => 0,
             Jsonb::String(_) => 1,
@@ -248,7 +250,7 @@ impl Jsonb {
                     .map(|(a, b)| strings(&a.0, &b.0).then_with(|| a.1.compare_nested(&b.1, collator)));
                 orders.into_iter().find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
             }),
-            _ => self.rank().cmp(&other.rank()),
+            _ => self.type_sort_rank().cmp(&other.type_sort_rank()),
         }
     }
 
@@ -271,7 +273,7 @@ impl Jsonb {
                 out.push(0);
             }
         };
-        out.push(self.rank());
+        out.push(self.type_sort_rank());
         match self {
             Jsonb::Null => {}
             Jsonb::Bool(value) => out.push(u8::from(*value)),
@@ -297,37 +299,37 @@ impl Jsonb {
         match self {
             Jsonb::Array(items) if items.is_empty() => width.seed(),
             Jsonb::Object(members) if members.is_empty() => width.seed(),
-            _ => self.hash_from(0, width),
+            _ => self.hash_with_initial_state(0, width),
         }
     }
 
     /// Computes the older `jsonb` hash that Redoubt used up to storage format 4. Tables that were hash-partitioned
     /// under those formats still use it.
     pub(crate) fn hash_format_4(&self, width: HashWidth) -> u64 {
-        self.hash_from(width.seed(), width)
+        self.hash_with_initial_state(width.seed(), width)
     }
 
-    fn hash_from(&self, mut state: u64, width: HashWidth) -> u64 {
+    fn hash_with_initial_state(&self, mut state: u64, width: HashWidth) -> u64 {
         if self.is_scalar() {
             hash_container_start(&mut state, ARRAY_FLAG, width);
         }
-        self.hash_into(&mut state, width);
-        if matches!(width, HashWidth::Short) { u64::from(state as u32) } else { state }
+        self.update_hash(&mut state, width);
+        if matches!(width, HashWidth::Bits32) { u64::from(state as u32) } else { state }
     }
 
-    fn hash_into(&self, state: &mut u64, width: HashWidth) {
+    fn update_hash(&self, state: &mut u64, width: HashWidth) {
         let seed = width.seed();
         let scalar = match self {
             Jsonb::Array(items) => {
                 hash_container_start(state, ARRAY_FLAG, width);
-                items.iter().for_each(|item| item.hash_into(state, width));
+                items.iter().for_each(|item| item.update_hash(state, width));
                 return;
             }
             Jsonb::Object(members) => {
                 hash_container_start(state, OBJECT_FLAG, width);
                 for (key, value) in members {
                     hash_combine_scalar(state, hash_bytes(key.as_bytes(), width), width);
-                    value.hash_into(state, width);
+                    value.update_hash(state, width);
                 }
                 return;
             }
@@ -348,7 +350,7 @@ impl Jsonb {
 }
 
 fn check_string(value: &str) -> PgResult<()> {
-    if value.len() <= MAX_PART_BYTES {
+    if value.len() <= MAX_ELEMENT_BYTES {
         return Ok(());
     }
     let detail = "Due to an implementation restriction, jsonb strings cannot exceed 268435455 bytes.";
@@ -361,7 +363,7 @@ const SCALAR_FLAG: u32 = 0x1000_0000;
 
 /// Mixes the start of a container into a hash.
 fn hash_container_start(state: &mut u64, flag: u32, width: HashWidth) {
-    let high = if matches!(width, HashWidth::Short) { 0 } else { u64::from(flag) << 32 };
+    let high = if matches!(width, HashWidth::Bits32) { 0 } else { u64::from(flag) << 32 };
     *state ^= high | u64::from(flag);
 }
 
@@ -369,7 +371,7 @@ fn hash_container_start(state: &mut u64, flag: u32, width: HashWidth) {
 fn hash_combine_scalar(state: &mut u64, hash: u64, width: HashWidth) {
     let low = u64::from((*state as u32).rotate_left(1));
     let high = u64::from(((*state >> 32) as u32).rotate_left(1)) << 32;
-    *state = if matches!(width, HashWidth::Short) { low ^ hash } else { (high | low) ^ hash };
+    *state = if matches!(width, HashWidth::Bits32) { low ^ hash } else { (high | low) ^ hash };
 }
 
 const ENTRY_STRING: u32 = 0x0000_0000;
@@ -378,7 +380,7 @@ const ENTRY_FALSE: u32 = 0x2000_0000;
 const ENTRY_TRUE: u32 = 0x3000_0000;
 const ENTRY_NULL: u32 = 0x4000_0000;
 const ENTRY_CONTAINER: u32 = 0x5000_0000;
-const ENTRY_KIND: u32 = 0x7000_0000;
+const ENTRY_KIND_MASK: u32 = 0x7000_0000;
 const ENTRY_HAS_OFFSET: u32 = 0x8000_0000;
 const COUNT_MASK: u32 = 0x0FFF_FFFF;
 /// The interval between the entries of a stored container that hold an offset. All other entries hold a length.
@@ -396,16 +398,20 @@ impl Jsonb {
         let mut out = Vec::with_capacity(128);
         match self {
             Jsonb::Array(_) | Jsonb::Object(_) => write_container(self, &mut out)?,
-            scalar => {
-                write_parts(ARRAY_FLAG | SCALAR_FLAG, 1, &[Part::Value(scalar)], "array elements", &mut out)?
-            }
+            scalar => write_container_items(
+                ARRAY_FLAG | SCALAR_FLAG,
+                1,
+                &[ContainerItem::Value(scalar)],
+                "array elements",
+                &mut out,
+            )?,
         }
         Ok(out)
     }
 }
 
 /// A key or value of a container that is being serialized.
-enum Part<'a> {
+enum ContainerItem<'a> {
     Key(&'a str),
     Value(&'a Jsonb),
 }
@@ -413,29 +419,37 @@ enum Part<'a> {
 fn write_container(value: &Jsonb, out: &mut Vec<u8>) -> PgResult<()> {
     match value {
         Jsonb::Array(items) => {
-            let parts: Vec<_> = items.iter().map(Part::Value).collect();
-            write_parts(ARRAY_FLAG, items.len(), &parts, "array elements", out)
+            let parts: Vec<_> = items.iter().map(ContainerItem::Value).collect();
+            write_container_items(ARRAY_FLAG, items.len(), &parts, "array elements", out)
         }
         Jsonb::Object(members) => {
-            let keys = members.iter().map(|(key, _)| Part::Key(key));
-            let parts: Vec<_> = keys.chain(members.iter().map(|(_, value)| Part::Value(value))).collect();
-            write_parts(OBJECT_FLAG, members.len(), &parts, "object elements", out)
+            let keys = members.iter().map(|(key, _)| ContainerItem::Key(key));
+            let parts: Vec<_> =
+                keys.chain(members.iter().map(|(_, value)| ContainerItem::Value(value))).collect();
+            write_container_items(OBJECT_FLAG, members.len(), &parts, "object elements", out)
         }
         _ => unreachable!("a scalar is no container"),
     }
 }
 
-fn write_parts(flags: u32, count: usize, parts: &[Part<'_>], what: &str, out: &mut Vec<u8>) -> PgResult<()> {
+fn write_container_items(
+    flags: u32,
+    count: usize,
+    parts: &[ContainerItem<'_>],
+    what: &str,
+    out: &mut Vec<u8>,
+) -> PgResult<()> {
     out.extend_from_slice(&(flags | count as u32).to_le_bytes());
     let entries = out.len();
     out.resize(entries + 4 * parts.len(), 0);
     let data = out.len();
     for (at, part) in parts.iter().enumerate() {
         let start = out.len();
-        let kind = write_part(part, out)?;
+        let kind = write_container_item(part, out)?;
         let end = out.len() - data;
-        if end > MAX_PART_BYTES {
-            let message = format!("total size of jsonb {what} exceeds the maximum of {MAX_PART_BYTES} bytes");
+        if end > MAX_ELEMENT_BYTES {
+            let message =
+                format!("total size of jsonb {what} exceeds the maximum of {MAX_ELEMENT_BYTES} bytes");
             return Err(limit_error(&message));
         }
         let entry = if at % OFFSET_STRIDE == 0 {
@@ -448,13 +462,13 @@ fn write_parts(flags: u32, count: usize, parts: &[Part<'_>], what: &str, out: &m
     Ok(())
 }
 
-fn write_part(part: &Part<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
+fn write_container_item(part: &ContainerItem<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
     let value = match part {
-        Part::Key(key) => {
+        ContainerItem::Key(key) => {
             out.extend_from_slice(key.as_bytes());
             return Ok(ENTRY_STRING);
         }
-        Part::Value(value) => value,
+        ContainerItem::Value(value) => value,
     };
     Ok(match value {
         Jsonb::Null => ENTRY_NULL,
@@ -477,14 +491,16 @@ fn write_part(part: &Part<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
 
 /// Rejects values that are nested more deeply than input allows, because they could not be read back.
 fn check_depth(value: &Jsonb) -> PgResult<()> {
-    fn fits(value: &Jsonb, left: usize) -> bool {
+    fn is_within_depth(value: &Jsonb, left: usize) -> bool {
         match value {
-            Jsonb::Array(items) => left > 0 && items.iter().all(|item| fits(item, left - 1)),
-            Jsonb::Object(members) => left > 0 && members.iter().all(|(_, item)| fits(item, left - 1)),
+            Jsonb::Array(items) => left > 0 && items.iter().all(|item| is_within_depth(item, left - 1)),
+            Jsonb::Object(members) => {
+                left > 0 && members.iter().all(|(_, item)| is_within_depth(item, left - 1))
+            }
             _ => true,
         }
     }
-    if fits(value, MAX_DEPTH + 1) { Ok(()) } else { Err(too_deep()) }
+    if is_within_depth(value, MAX_DEPTH + 1) { Ok(()) } else { Err(stack_depth_error()) }
 }
 
 #[cfg(test)]
@@ -492,7 +508,7 @@ mod tests {
     use super::*;
 
     /// Test values as JSON text, in ascending `jsonb` order.
-    const SORTED: &[&str] = &[
+    const SORTED_VALUES: &[&str] = &[
         "[]",
         "null",
         "\"\"",
@@ -530,8 +546,8 @@ mod tests {
             value(text).encode_key(None, &mut key);
             key
         };
-        for (at, a) in SORTED.iter().enumerate() {
-            for (other, b) in SORTED.iter().enumerate() {
+        for (at, a) in SORTED_VALUES.iter().enumerate() {
+            for (other, b) in SORTED_VALUES.iter().enumerate() {
                 assert_eq!(value(a).compare(&value(b)), at.cmp(&other), "{a} {b}");
                 assert_eq!(key(a).cmp(&key(b)), at.cmp(&other), "keys of {a} {b}");
             }
@@ -541,7 +557,8 @@ mod tests {
     #[test]
     fn stored_form_round_trips() {
         let wide = format!("[{}]", (0..100).map(|at| at.to_string()).collect::<Vec<_>>().join(", "));
-        for text in SORTED.iter().copied().chain([wide.as_str(), "[1.00, [{\"x\": [\"ä\", null]}], false]"])
+        for text in
+            SORTED_VALUES.iter().copied().chain([wide.as_str(), "[1.00, [{\"x\": [\"ä\", null]}], false]"])
         {
             let stored = value(text).to_bytes().unwrap();
             assert_eq!(JsonbValue::from_bytes(&stored).unwrap().to_text(), text);

@@ -12,7 +12,7 @@ pub(crate) mod predicate;
 pub(crate) mod regex;
 
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, client_text};
+use crate::io::binary::{BinaryReader, validate_client_text};
 use crate::json::text::write_string;
 use crate::jsonpath::parse::parse;
 use crate::numeric::Numeric;
@@ -23,13 +23,13 @@ use redoubt_error::{PgError, PgResult};
 #[derive(Clone, Debug)]
 pub struct JsonPath {
     /// Whether the path is in lax mode, where arrays are unwrapped and structural errors are ignored.
-    pub(crate) lax: bool,
-    pub(crate) expr: Chain,
+    pub(crate) is_lax: bool,
+    pub(crate) expr: StepChain,
 }
 
 /// An operand followed by its accessors. It is never empty.
 #[derive(Clone, Debug)]
-pub(crate) struct Chain(pub(crate) Vec<Step>);
+pub(crate) struct StepChain(pub(crate) Vec<Step>);
 
 /// One item of a path.
 #[derive(Clone, Debug)]
@@ -42,13 +42,13 @@ pub(crate) enum Step {
     /// `$`, the document that is being queried.
     Root,
     /// `@`, the item that a filter is testing.
-    Current,
+    CurrentItem,
     /// `last`, the index of an array's last element.
-    Last,
-    Unary(Unary, Chain),
-    Binary(Binary, Chain, Chain),
+    LastIndex,
+    Unary(UnaryOp, StepChain),
+    Binary(BinaryOp, StepChain, StepChain),
     LikeRegex {
-        expr: Chain,
+        expr: StepChain,
         pattern: String,
         flags: RegexFlags,
     },
@@ -57,17 +57,17 @@ pub(crate) enum Step {
     /// `.*`, which selects the values of all members of an object.
     AnyKey,
     /// `[*]`, which selects all elements of an array.
-    AnyArray,
+    AnyElement,
     /// A list of array subscripts and subscript ranges, such as `[0, 2 to last]`.
-    Subscripts(Vec<(Chain, Option<Chain>)>),
+    Subscripts(Vec<(StepChain, Option<StepChain>)>),
     /// `.**{m to n}`, which selects the values nested at depths `m` to `n`. A depth of `u32::MAX` stands for the
     /// keyword `last`.
-    Any {
-        first: u32,
-        last: u32,
+    AnyDescendant {
+        first_level: u32,
+        last_level: u32,
     },
     /// `?(predicate)`, which keeps the items that satisfy the predicate.
-    Filter(Chain),
+    Filter(StepChain),
     Method(Method),
     /// A type conversion method with its arguments, such as `.integer()` or `.decimal(precision, scale)`.
     Convert(convert::Conversion, Vec<Numeric>),
@@ -76,7 +76,7 @@ pub(crate) enum Step {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unary {
+pub(crate) enum UnaryOp {
     Plus,
     Minus,
     Not,
@@ -85,7 +85,7 @@ pub(crate) enum Unary {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Binary {
+pub(crate) enum BinaryOp {
     Or,
     And,
     Equal,
@@ -118,8 +118,8 @@ pub(crate) struct RegexFlags {
     pub(crate) ignore_case: bool,
     pub(crate) dot_all: bool,
     pub(crate) multi_line: bool,
-    pub(crate) white_space: bool,
-    pub(crate) quote: bool,
+    pub(crate) ignore_whitespace: bool,
+    pub(crate) is_literal: bool,
 }
 
 /// I/O functions of `jsonpath`.
@@ -132,7 +132,8 @@ pub(crate) static JSONPATH_IO: TypeIo = TypeIo {
         if version != BINARY_VERSION {
             return Err(PgError::internal(format!("unsupported jsonpath version number: {version}")));
         }
-        parse(client_text(reader.take(reader.remaining())?)?).map(|path| Datum::JsonPath(path.into()))
+        parse(validate_client_text(reader.take(reader.remaining())?)?)
+            .map(|path| Datum::JsonPath(path.into()))
     },
     send: |datum, env, out| {
         out.push(BINARY_VERSION);
@@ -148,32 +149,32 @@ fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-impl Binary {
+impl BinaryOp {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Binary::Or => "||",
-            Binary::And => "&&",
-            Binary::Equal => "==",
-            Binary::NotEqual => "!=",
-            Binary::Less => "<",
-            Binary::Greater => ">",
-            Binary::LessOrEqual => "<=",
-            Binary::GreaterOrEqual => ">=",
-            Binary::StartsWith => "starts with",
-            Binary::Add => "+",
-            Binary::Sub => "-",
-            Binary::Mul => "*",
-            Binary::Div => "/",
-            Binary::Mod => "%",
+            BinaryOp::Or => "||",
+            BinaryOp::And => "&&",
+            BinaryOp::Equal => "==",
+            BinaryOp::NotEqual => "!=",
+            BinaryOp::Less => "<",
+            BinaryOp::Greater => ">",
+            BinaryOp::LessOrEqual => "<=",
+            BinaryOp::GreaterOrEqual => ">=",
+            BinaryOp::StartsWith => "starts with",
+            BinaryOp::Add => "+",
+            BinaryOp::Sub => "-",
+            BinaryOp::Mul => "*",
+            BinaryOp::Div => "/",
+            BinaryOp::Mod => "%",
         }
     }
 
-    fn priority(self) -> u8 {
+    fn precedence(self) -> u8 {
         match self {
-            Binary::Or => 0,
-            Binary::And => 1,
-            Binary::Add | Binary::Sub => 3,
-            Binary::Mul | Binary::Div | Binary::Mod => 4,
+            BinaryOp::Or => 0,
+            BinaryOp::And => 1,
+            BinaryOp::Add | BinaryOp::Sub => 3,
+            BinaryOp::Mul | BinaryOp::Div | BinaryOp::Mod => 4,
             _ => 2,
         }
     }
@@ -193,10 +194,10 @@ impl Method {
 }
 
 /// Returns a step's precedence for printing. Operands that bind no tighter than their operator are parenthesized.
-fn priority(step: &Step) -> u8 {
+fn step_precedence(step: &Step) -> u8 {
     match step {
-        Step::Binary(operator, ..) => operator.priority(),
-        Step::Unary(Unary::Plus | Unary::Minus, _) => 5,
+        Step::Binary(operator, ..) => operator.precedence(),
+        Step::Unary(UnaryOp::Plus | UnaryOp::Minus, _) => 5,
         _ => 6,
     }
 }
@@ -204,7 +205,7 @@ fn priority(step: &Step) -> u8 {
 impl JsonPath {
     /// Returns the path `$."key"`.
     pub fn for_member(key: &str) -> Self {
-        JsonPath { lax: true, expr: Chain(vec![Step::Root, Step::Key(key.into())]) }
+        JsonPath { is_lax: true, expr: StepChain(vec![Step::Root, Step::Key(key.into())]) }
     }
 
     /// Reads the text form.
@@ -219,7 +220,7 @@ impl JsonPath {
 impl std::fmt::Display for JsonPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut out = String::new();
-        if !self.lax {
+        if !self.is_lax {
             out.push_str("strict ");
         }
         write_chain(&self.expr, true, &mut out);
@@ -229,14 +230,14 @@ impl std::fmt::Display for JsonPath {
 
 /// Writes an operand. With `parentheses`, an operator expression is parenthesized.
 #[recursive::recursive]
-fn write_chain(chain: &Chain, parentheses: bool, out: &mut String) {
+fn write_chain(chain: &StepChain, parentheses: bool, out: &mut String) {
     for (at, step) in chain.0.iter().enumerate() {
         write_step(step, at > 0, at + 1 < chain.0.len(), parentheses || at > 0, out);
     }
 }
 
-fn write_operand(operand: &Chain, of: &Step, out: &mut String) {
-    write_chain(operand, priority(&operand.0[0]) <= priority(of), out);
+fn write_operand(operand: &StepChain, of: &Step, out: &mut String) {
+    write_chain(operand, step_precedence(&operand.0[0]) <= step_precedence(of), out);
 }
 
 fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out: &mut String) {
@@ -262,8 +263,8 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             write_string(name, out);
         }
         Step::Root => out.push('$'),
-        Step::Current => out.push('@'),
-        Step::Last => out.push_str("last"),
+        Step::CurrentItem => out.push('@'),
+        Step::LastIndex => out.push_str("last"),
         Step::Binary(operator, left, right) => {
             open(out);
             write_operand(left, step, out);
@@ -279,20 +280,20 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             write_flags(*flags, out);
             close(out);
         }
-        Step::Unary(operator @ (Unary::Plus | Unary::Minus), operand) => {
+        Step::Unary(operator @ (UnaryOp::Plus | UnaryOp::Minus), operand) => {
             open(out);
-            out.push(if *operator == Unary::Plus { '+' } else { '-' });
+            out.push(if *operator == UnaryOp::Plus { '+' } else { '-' });
             write_operand(operand, step, out);
             close(out);
         }
         Step::Unary(operator, operand) => {
             out.push_str(match operator {
-                Unary::Not => "!(",
-                Unary::Exists => "exists (",
+                UnaryOp::Not => "!(",
+                UnaryOp::Exists => "exists (",
                 _ => "(",
             });
             write_chain(operand, false, out);
-            out.push_str(if *operator == Unary::IsUnknown { ") is unknown" } else { ")" });
+            out.push_str(if *operator == UnaryOp::IsUnknown { ") is unknown" } else { ")" });
         }
         Step::Key(name) => {
             dot(out);
@@ -302,11 +303,11 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
             dot(out);
             out.push('*');
         }
-        Step::AnyArray => out.push_str("[*]"),
+        Step::AnyElement => out.push_str("[*]"),
         Step::Subscripts(subscripts) => write_subscripts(subscripts, out),
-        Step::Any { first, last } => {
+        Step::AnyDescendant { first_level, last_level } => {
             dot(out);
-            write_any(*first, *last, out);
+            write_any_descendant(*first_level, *last_level, out);
         }
         Step::Filter(predicate) => {
             out.push_str("?(");
@@ -335,8 +336,8 @@ fn write_flags(flags: RegexFlags, out: &mut String) {
         (flags.ignore_case, 'i'),
         (flags.dot_all, 's'),
         (flags.multi_line, 'm'),
-        (flags.white_space, 'x'),
-        (flags.quote, 'q'),
+        (flags.ignore_whitespace, 'x'),
+        (flags.is_literal, 'q'),
     ];
     let letters: String = all.iter().filter(|(set, _)| *set).map(|(_, letter)| *letter).collect();
     if !letters.is_empty() {
@@ -344,7 +345,7 @@ fn write_flags(flags: RegexFlags, out: &mut String) {
     }
 }
 
-fn write_subscripts(subscripts: &[(Chain, Option<Chain>)], out: &mut String) {
+fn write_subscripts(subscripts: &[(StepChain, Option<StepChain>)], out: &mut String) {
     out.push('[');
     for (at, (from, to)) in subscripts.iter().enumerate() {
         if at > 0 {
@@ -359,7 +360,7 @@ fn write_subscripts(subscripts: &[(Chain, Option<Chain>)], out: &mut String) {
     out.push(']');
 }
 
-fn write_any(first: u32, last: u32, out: &mut String) {
+fn write_any_descendant(first: u32, last: u32, out: &mut String) {
     let level = |level: u32| if level == u32::MAX { "last".to_owned() } else { level.to_string() };
     out.push_str("**");
     if (first, last) == (0, u32::MAX) {

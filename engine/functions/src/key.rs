@@ -7,21 +7,21 @@
 mod layout;
 mod prefix;
 
-pub use layout::Layout;
-pub use prefix::{Prefix, PrefixBuilder, leading_word};
+pub use layout::KeyLayout;
+pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_word};
 
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 
-const NULL_FIRST: u8 = 0x00;
-const NOT_NULL: u8 = 0x01;
-const NULL_LAST: u8 = 0x02;
+const NULL_FIRST_MARKER: u8 = 0x00;
+const NOT_NULL_MARKER: u8 = 0x01;
+const NULL_LAST_MARKER: u8 = 0x02;
 
 /// Ends an array's elements; sorts before any element's marker.
-const ARRAY_END: u8 = 0x00;
-const ELEM: u8 = 0x01;
-const ELEM_NULL: u8 = 0x02;
+const ARRAY_END_MARKER: u8 = 0x00;
+const ELEMENT_MARKER: u8 = 0x01;
+const NULL_ELEMENT_MARKER: u8 = 0x02;
 
 /// Appends the key of one column.
 ///
@@ -39,10 +39,10 @@ pub fn encode(
     out: &mut Vec<u8>,
 ) -> PgResult<()> {
     if datum.is_null() {
-        out.push(if nulls_first { NULL_FIRST } else { NULL_LAST });
+        out.push(if nulls_first { NULL_FIRST_MARKER } else { NULL_LAST_MARKER });
         return Ok(());
     }
-    out.push(NOT_NULL);
+    out.push(NOT_NULL_MARKER);
     let start = out.len();
     encode_value(type_oid, datum, out)?;
     if descending {
@@ -63,7 +63,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
             out.extend_from_slice(&(*value as u32 ^ 0x8000_0000).to_be_bytes());
         }
         Datum::Int8(value) | Datum::Time(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => {
-            out.extend_from_slice(&flip64(*value).to_be_bytes());
+            out.extend_from_slice(&flip_sign_bit(*value).to_be_bytes());
         }
         Datum::Float4(value) => encode_float(f64::from(*value), out),
         Datum::Float8(value) => encode_float(*value, out),
@@ -75,7 +75,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
         }
         Datum::TimeTz(value) => {
             let (utc_us, zone_s) = value.sort_key();
-            out.extend_from_slice(&flip64(utc_us).to_be_bytes());
+            out.extend_from_slice(&flip_sign_bit(utc_us).to_be_bytes());
             out.extend_from_slice(&(zone_s as u32 ^ 0x8000_0000).to_be_bytes());
         }
         Datum::Interval(value) => {
@@ -86,7 +86,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
         Datum::Macaddr8(value) => out.extend_from_slice(value),
         Datum::Inet(value) => value.encode_key(out),
         Datum::Enum(value) => {
-            encode_float(f64::from(value.sort), out);
+            encode_float(f64::from(value.sort_order), out);
             out.extend_from_slice(&value.oid.to_be_bytes());
         }
         Datum::Numeric(value) => value.encode_key(out),
@@ -111,7 +111,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
         Datum::Range(value) | Datum::Multirange(value) => value.encode_key(out)?,
         Datum::JsonPath(_) | Datum::Geometry(_) => return Err(no_order_error(type_oid)),
         Datum::Null | Datum::Void | Datum::Toasted(_) | Datum::Table(_) => {
-            panic!("a {} has no key", datum.kind())
+            panic!("a {} has no key", datum.variant_name())
         }
     }
     Ok(())
@@ -144,8 +144,8 @@ pub fn is_reversible(type_oid: Oid) -> bool {
 /// # Errors
 /// `XX002` if the bytes are not a valid key.
 pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datum> {
-    let [marker] = take(key)?;
-    if marker != NOT_NULL {
+    let [marker] = take_bytes(key)?;
+    if marker != NOT_NULL_MARKER {
         return Ok(Datum::Null);
     }
     let flip = if descending { 0xff } else { 0 };
@@ -180,9 +180,9 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
         types::BYTEA => {
             let mut bytes = Vec::new();
             loop {
-                let [byte] = take(key)?;
+                let [byte] = take_bytes(key)?;
                 if byte ^ flip == 0 {
-                    let [next] = take(key)?;
+                    let [next] = take_bytes(key)?;
                     if next ^ flip == 0 {
                         break;
                     }
@@ -195,7 +195,7 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
     })
 }
 
-fn take<const N: usize>(key: &mut &[u8]) -> PgResult<[u8; N]> {
+fn take_bytes<const N: usize>(key: &mut &[u8]) -> PgResult<[u8; N]> {
     let (taken, rest) = key.split_first_chunk().ok_or_else(corrupted_key_error)?;
     *key = rest;
     Ok(*taken)
@@ -206,7 +206,7 @@ pub(crate) fn corrupted_key_error() -> PgError {
     PgError::index_corrupted("an index key is damaged")
 }
 
-fn flip64(value: i64) -> u64 {
+fn flip_sign_bit(value: i64) -> u64 {
     value as u64 ^ (1 << 63)
 }
 
@@ -252,21 +252,21 @@ fn encode_array(type_oid: Oid, array: &crate::ArrayValue, out: &mut Vec<u8>) -> 
     }
     for elem in &array.elems {
         if elem.is_null() {
-            out.push(ELEM_NULL);
+            out.push(NULL_ELEMENT_MARKER);
         } else {
-            out.push(ELEM);
+            out.push(ELEMENT_MARKER);
             encode_value(array.elem_type, elem, out)?;
         }
     }
-    out.push(ARRAY_END);
-    let of_vector = [crate::composite::Dimension { len: array.elems.len() as i32, lower: 0 }];
+    out.push(ARRAY_END_MARKER);
+    let of_vector = [crate::composite::Dimension { len: array.elems.len() as i32, lower_bound: 0 }];
     let dims = if type_oid == types::OIDVECTOR { &of_vector[..] } else { &array.dims[..] };
     out.push(dims.len() as u8);
     for dim in dims {
         out.extend_from_slice(&(dim.len as u32).to_be_bytes());
     }
     for dim in dims {
-        out.extend_from_slice(&(dim.lower as u32 ^ 0x8000_0000).to_be_bytes());
+        out.extend_from_slice(&(dim.lower_bound as u32 ^ 0x8000_0000).to_be_bytes());
     }
     Ok(())
 }

@@ -74,7 +74,7 @@ pub use descriptor::{Attribute, TupleDesc};
 pub use env::{ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, Settings};
 pub use geometry::{Geometry, Point};
 pub use gin::{GinClass, GinQuery, gin_class};
-pub use gist::{Curve, DISTANCE_STRATEGY, GistClass, Penalty, bounds, gist_class, terms};
+pub use gist::{DISTANCE_STRATEGY, GistClass, Penalty, SpaceFillingCurveFn, bounds, gist_class, terms};
 pub use hash::{hash_float, hash_words};
 pub use io::functions::type_read_or_written_by;
 pub use jsonb::assign::assign_jsonb;
@@ -82,19 +82,19 @@ pub use jsonb::{Jsonb, JsonbValue};
 pub use jsonpath::JsonPath;
 pub use network::inet::Inet;
 pub use plain_env::PlainEnv;
-pub use range::{Bound, CANONICAL_FUNCTIONS, RangeType, RangeValue, Span, builtin_range};
-pub use read_as::ReadAs;
+pub use range::{Bound, CANONICAL_FUNCTION_OIDS, RangeType, RangeValue, Span, builtin_range};
+pub use read_as::ReadConversion;
 pub use redoubt_interrupts as interrupts;
-pub use reg::reg_not_found;
+pub use reg::reg_not_found_error;
 pub use registry::{ScalarFn, builtin, builtin_names};
-pub use set_returning::{Rows, SrfFn, set_returning};
+pub use set_returning::{Rows, SrfFn, builtin_srf};
 pub use snapshot_values::SnapshotValue;
 pub use text::conversion::{Converter, Encoding};
 pub use text::quote::{quote_identifier, quote_literal};
 pub use text_search::tsquery::TsQuery;
 pub use text_search::tsvector::TsVector;
 pub use types::info::{
-    TypeInfo, TypeRef, builtin_array_of, builtin_type, builtin_type_by_name, builtin_types, is_string_type,
+    TypeInfo, TypeRef, builtin_array_type, builtin_type, builtin_type_by_name, builtin_types, is_string_type,
 };
 
 pub use types::modifiers::modifier_text;

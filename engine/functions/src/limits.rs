@@ -7,11 +7,11 @@ use crate::text::check_value_size;
 use redoubt_error::{PgError, PgResult, code};
 
 /// The size of the length word that PostgreSQL includes in every string's size.
-const HEADER_BYTES: usize = 4;
+const VARLENA_HEADER_BYTES: usize = 4;
 /// The most memory that a decoded `jsonb` value may take.
 const MAX_JSONB_BYTES: usize = 1 << 30;
 
-fn out_of_memory(bytes: usize) -> PgError {
+fn out_of_memory_error(bytes: usize) -> PgError {
     PgError::new(code::OUT_OF_MEMORY, "out of memory").detail(format!("Failed on request of size {bytes}."))
 }
 
@@ -25,7 +25,7 @@ pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> 
         return Err(array_size_error());
     }
     reserve_for_growth(elements, elements.capacity(), more)?;
-    elements.try_reserve(more).map_err(|_| out_of_memory(count * size_of::<Datum>()))
+    elements.try_reserve(more).map_err(|_| out_of_memory_error(count * size_of::<Datum>()))
 }
 
 /// Concatenates two lists of elements. Fails like [`reserve_elements`].
@@ -60,9 +60,9 @@ pub(crate) fn check_growing_string(bytes: usize) -> PgResult<()> {
 /// Appends to a string that will become a value, checking the size and memory limits.
 pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     let bytes = text.len() + more.len();
-    check_value_size(bytes + HEADER_BYTES)?;
+    check_value_size(bytes + VARLENA_HEADER_BYTES)?;
     reserve_for_growth(text.as_bytes(), text.capacity(), more.len())?;
-    text.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
+    text.try_reserve(more.len()).map_err(|_| out_of_memory_error(bytes))?;
     text.push_str(more);
     Ok(())
 }
@@ -70,15 +70,15 @@ pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
 /// Appends to a byte string that will become a value, checking the size and memory limits.
 pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     let bytes = value.len() + more.len();
-    check_value_size(bytes + HEADER_BYTES)?;
+    check_value_size(bytes + VARLENA_HEADER_BYTES)?;
     reserve_for_growth(value, value.capacity(), more.len())?;
-    value.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
+    value.try_reserve(more.len()).map_err(|_| out_of_memory_error(bytes))?;
     value.extend_from_slice(more);
     Ok(())
 }
 
 /// Rejects a `jsonb` value if its size in memory, `bytes`, exceeds the limit.
-pub(crate) fn check_jsonb(bytes: usize) -> PgResult<()> {
+pub(crate) fn check_jsonb_size(bytes: usize) -> PgResult<()> {
     if bytes <= MAX_JSONB_BYTES {
         return Ok(());
     }

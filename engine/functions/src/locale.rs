@@ -32,10 +32,10 @@ pub(crate) enum DateNames {
 
 /// How amounts of money are written.
 pub(crate) struct MoneyFormat {
-    pub point: char,
-    pub separator: &'static str,
-    pub group_digits: usize,
-    pub symbol: &'static str,
+    pub decimal_point: char,
+    pub group_separator: &'static str,
+    pub digits_per_group: usize,
+    pub currency_symbol: &'static str,
 }
 
 /// The positions of the sign and the currency symbol in an amount. The values are those of C's `localeconv`.
@@ -50,7 +50,7 @@ impl Locale {
     ///
     /// # Errors
     /// `0A000` for a character set other than UTF-8.
-    pub fn named(name: &str) -> PgResult<Option<Locale>> {
+    pub fn from_name(name: &str) -> PgResult<Option<Locale>> {
         let lower = name.trim().to_ascii_lowercase();
         let (rest, modifier) = lower.split_at(lower.find('@').unwrap_or(lower.len()));
         let (place, charset) = rest.split_once('.').unwrap_or((rest, "utf8"));
@@ -104,17 +104,17 @@ impl Locale {
     /// decimal point must be a single byte.
     pub(crate) fn money_format(self) -> MoneyFormat {
         let point: &str = locale_match!(self.0 => LC_MONETARY::MON_DECIMAL_POINT);
-        let point = if let [byte] = point.as_bytes() { char::from(*byte) } else { '.' };
+        let decimal_point = if let [byte] = point.as_bytes() { char::from(*byte) } else { '.' };
         let separator: &'static str = locale_match!(self.0 => LC_MONETARY::MON_THOUSANDS_SEP);
         let groups: &[i64] = locale_match!(self.0 => LC_MONETARY::MON_GROUPING);
         MoneyFormat {
-            point,
-            separator: non_empty_or(separator, if point == ',' { "." } else { "," }),
-            group_digits: groups
+            decimal_point,
+            group_separator: non_empty_or(separator, if decimal_point == ',' { "." } else { "," }),
+            digits_per_group: groups
                 .first()
                 .filter(|size| (1..=6).contains(*size))
                 .map_or(3, |size| *size as usize),
-            symbol: self.currency_symbol("$"),
+            currency_symbol: self.currency_symbol("$"),
         }
     }
 
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn locale_names_are_parsed() {
-        let found = |name| Locale::named(name).unwrap().map(|locale| locale.0.to_string());
+        let found = |name| Locale::from_name(name).unwrap().map(|locale| locale.0.to_string());
         for name in ["", "C", "posix", "C.UTF-8", "C.utf8"] {
             assert_eq!(found(name).as_deref(), Some("POSIX"), "{name}");
         }
@@ -169,6 +169,6 @@ mod tests {
         for name in ["de", "xx_XX.UTF-8", ".UTF-8", "@", "English_United States.1252"] {
             assert_eq!(found(name), None, "{name}");
         }
-        assert!(Locale::named("de_DE.ISO-8859-1").is_err());
+        assert!(Locale::from_name("de_DE.ISO-8859-1").is_err());
     }
 }

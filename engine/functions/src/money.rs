@@ -3,7 +3,7 @@
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::generic as op;
 use crate::float;
-use crate::integer::ops::{division_by_zero, out_of_range};
+use crate::integer::ops::{division_by_zero, out_of_range_error};
 use crate::integer::value_out_of_range;
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
@@ -42,17 +42,17 @@ fn format_amount(value: i64, locale: Locale) -> String {
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let mut amount = String::new();
     for (at, digit) in whole.chars().enumerate() {
-        if at > 0 && (whole.len() - at).is_multiple_of(format.group_digits) {
-            amount.push_str(format.separator);
+        if at > 0 && (whole.len() - at).is_multiple_of(format.digits_per_group) {
+            amount.push_str(format.group_separator);
         }
         amount.push(digit);
     }
     if scale > 0 {
-        amount.push(format.point);
+        amount.push(format.decimal_point);
         amount.push_str(fraction);
     }
     let MoneyLayout { symbol_precedes, sep_by_space, sign_position } = locale.money_layout(value < 0);
-    let (amount, symbol, sign) = (amount.as_str(), format.symbol, if value < 0 { "-" } else { "" });
+    let (amount, symbol, sign) = (amount.as_str(), format.currency_symbol, if value < 0 { "-" } else { "" });
     let [amount_gap, sign_gap] = [1, 2].map(|kind| if sep_by_space == kind { " " } else { "" });
     match (sign_position, symbol_precedes) {
         (0, true) => ["(", symbol, amount_gap, amount, ")"],
@@ -74,11 +74,12 @@ fn strip_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
 
 /// Parses `[$][-]###[,]###[.##]`. Parentheses or a minus sign after the digits also mean a negative amount.
 fn parse(text: &str, locale: Locale) -> PgResult<i64> {
-    let (MoneyFormat { point, separator, symbol, .. }, scale) = (locale.money_format(), locale.money_scale());
+    let (MoneyFormat { decimal_point, group_separator, currency_symbol, .. }, scale) =
+        (locale.money_format(), locale.money_scale());
     let overflow = || value_out_of_range(text, "money");
-    let mut rest = strip_symbol(text, symbol);
+    let mut rest = strip_symbol(text, currency_symbol);
     let mut negative = rest.starts_with(['-', '(']);
-    rest = strip_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), symbol);
+    rest = strip_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), currency_symbol);
     // Accumulate as a negative number, because the negative range is larger by one.
     let mut value = 0_i64;
     let mut decimals: Option<u32> = None;
@@ -90,11 +91,11 @@ fn parse(text: &str, locale: Locale) -> PgResult<i64> {
                 decimals = decimals.map(|count| count + 1);
                 1
             }
-            None if next == point && decimals.is_none() => {
+            None if next == decimal_point && decimals.is_none() => {
                 decimals = Some(0);
                 1
             }
-            None if rest.starts_with(separator) => separator.len(),
+            None if rest.starts_with(group_separator) => group_separator.len(),
             _ => break,
         };
         rest = &rest[bytes..];
@@ -107,18 +108,19 @@ fn parse(text: &str, locale: Locale) -> PgResult<i64> {
     while !rest.is_empty() {
         negative |= rest.starts_with('-');
         let after_sign = rest.strip_prefix(|next: char| is_c_space(next) || matches!(next, '-' | '+' | ')'));
-        rest =
-            after_sign.or_else(|| rest.strip_prefix(symbol)).ok_or_else(|| invalid_syntax("money", text))?;
+        rest = after_sign
+            .or_else(|| rest.strip_prefix(currency_symbol))
+            .ok_or_else(|| invalid_syntax("money", text))?;
     }
     if negative { Ok(value) } else { value.checked_neg().ok_or_else(overflow) }
 }
 
 fn add(a: i64, b: i64) -> PgResult<i64> {
-    a.checked_add(b).ok_or_else(|| out_of_range("money"))
+    a.checked_add(b).ok_or_else(|| out_of_range_error("money"))
 }
 
 fn subtract(a: i64, b: i64) -> PgResult<i64> {
-    a.checked_sub(b).ok_or_else(|| out_of_range("money"))
+    a.checked_sub(b).ok_or_else(|| out_of_range_error("money"))
 }
 
 /// Rounds a floating-point product or quotient to an amount, with ties to even.
@@ -128,7 +130,7 @@ fn round_to_amount(value: f64) -> PgResult<i64> {
     if value >= i64::MIN as f64 && value < -(i64::MIN as f64) {
         return Ok(value as i64);
     }
-    Err(out_of_range("money"))
+    Err(out_of_range_error("money"))
 }
 
 fn times_float(a: i64, b: f64) -> PgResult<i64> {
@@ -156,7 +158,7 @@ fn divided_by_float4(a: i64, b: f32) -> PgResult<i64> {
 }
 
 fn times<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
-    a.checked_mul(b.into()).ok_or_else(|| out_of_range("money"))
+    a.checked_mul(b.into()).ok_or_else(|| out_of_range_error("money"))
 }
 
 fn times_reversed<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
@@ -167,7 +169,7 @@ fn times_reversed<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
 fn divide_by_integer<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     match b.into() {
         0 => Err(division_by_zero()),
-        b => a.checked_div(b).ok_or_else(|| out_of_range("money")),
+        b => a.checked_div(b).ok_or_else(|| out_of_range_error("money")),
     }
 }
 
@@ -176,25 +178,25 @@ fn ratio(a: i64, b: i64) -> PgResult<f64> {
 }
 
 /// Returns the number of smallest units in one whole currency unit, such as 100 cents.
-fn units(ctx: &CallContext<'_>) -> i64 {
+fn subunits_per_unit(ctx: &CallContext<'_>) -> i64 {
     10_i64.pow(monetary_locale(ctx.env).money_scale())
 }
 
 fn from_integer<T: Into<i64>>(ctx: &CallContext<'_>, value: T) -> PgResult<i64> {
-    value.into().checked_mul(units(ctx)).ok_or_else(|| out_of_range("bigint"))
+    value.into().checked_mul(subunits_per_unit(ctx)).ok_or_else(|| out_of_range_error("bigint"))
 }
 
 fn to_numeric(ctx: &CallContext<'_>, value: i64) -> Numeric {
-    Numeric::from_units(value.into(), monetary_locale(ctx.env).money_scale() as i32)
+    Numeric::from_scaled_integer(value.into(), monetary_locale(ctx.env).money_scale() as i32)
 }
 
 fn from_numeric(ctx: &CallContext<'_>, value: &Numeric) -> PgResult<i64> {
-    let product = value.times(&Numeric::from(units(ctx)))?;
-    let cast = crate::builtin("numeric_int8").ok_or_else(|| out_of_range("bigint"))?;
+    let product = value.times(&Numeric::from(subunits_per_unit(ctx)))?;
+    let cast = crate::builtin("numeric_int8").ok_or_else(|| out_of_range_error("bigint"))?;
     i64::from_datum(&cast(&CallContext::new(ctx.env), &[product.into_datum()?])?)
 }
 
-const SMALL: [&str; 20] = [
+const WORDS_BELOW_20: [&str; 20] = [
     "zero",
     "one",
     "two",
@@ -216,27 +218,27 @@ const SMALL: [&str; 20] = [
     "eighteen",
     "nineteen",
 ];
-const TENS: [&str; 10] =
+const WORDS_FOR_TENS: [&str; 10] =
     ["", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety"];
 
 /// A number below 1000 in words.
 fn words_below_1000(value: u64) -> String {
     let (hundreds, rest) = ((value / 100) as usize, (value % 100) as usize);
     let tail = match rest {
-        0..20 => SMALL[rest].to_owned(),
-        _ if rest % 10 == 0 => TENS[rest / 10].to_owned(),
-        _ => format!("{} {}", TENS[rest / 10], SMALL[rest % 10]),
+        0..20 => WORDS_BELOW_20[rest].to_owned(),
+        _ if rest % 10 == 0 => WORDS_FOR_TENS[rest / 10].to_owned(),
+        _ => format!("{} {}", WORDS_FOR_TENS[rest / 10], WORDS_BELOW_20[rest % 10]),
     };
     match (hundreds, rest) {
         (0, _) => tail,
-        (_, 0) => format!("{} hundred", SMALL[hundreds]),
-        (_, 1..20) => format!("{} hundred and {tail}", SMALL[hundreds]),
-        _ => format!("{} hundred {tail}", SMALL[hundreds]),
+        (_, 0) => format!("{} hundred", WORDS_BELOW_20[hundreds]),
+        (_, 1..20) => format!("{} hundred and {tail}", WORDS_BELOW_20[hundreds]),
+        _ => format!("{} hundred {tail}", WORDS_BELOW_20[hundreds]),
     }
 }
 
 fn amount_in_words(value: i64) -> String {
-    const GROUPS: [(u64, &str); 6] = [
+    const MAGNITUDE_WORDS: [(u64, &str); 6] = [
         (100_000_000_000_000_000, " quadrillion "),
         (100_000_000_000_000, " trillion "),
         (100_000_000_000, " billion "),
@@ -246,7 +248,7 @@ fn amount_in_words(value: i64) -> String {
     ];
     let cents = value.unsigned_abs();
     let mut amount = String::new();
-    for (unit, name) in GROUPS {
+    for (unit, name) in MAGNITUDE_WORDS {
         let group = cents / unit % 1000;
         if group != 0 {
             amount.push_str(&words_below_1000(group));
@@ -329,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn in_words() {
+    fn amounts_are_spelled_out() {
         for (cents, expected) in [
             (0, "Zero dollars and zero cents"),
             (123, "One dollar and twenty three cents"),

@@ -65,7 +65,7 @@ pub struct Numeric {
 
 /// Returns the `22003` error for a number that does not fit PostgreSQL's storage format.
 #[cold]
-pub(crate) fn format_overflow() -> PgError {
+pub(crate) fn format_overflow_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
@@ -167,7 +167,7 @@ impl Numeric {
     /// Builds a finite number from raw digits, which may have leading and trailing zeros.
     pub(crate) fn from_parts(negative: bool, weight: i32, dscale: i32, digits: Digits) -> Self {
         let mut value = Numeric { kind: Kind::Positive, dscale, weight, digits };
-        value.strip();
+        value.strip_zero_digits();
         if negative && !value.digits.is_empty() {
             value.kind = Kind::Negative;
         }
@@ -175,7 +175,7 @@ impl Numeric {
     }
 
     /// Removes leading and trailing zero digits, and normalizes zero.
-    pub(crate) fn strip(&mut self) {
+    pub(crate) fn strip_zero_digits(&mut self) {
         while self.digits.last() == Some(&0) {
             self.digits.pop();
         }
@@ -200,7 +200,7 @@ impl Numeric {
     /// `22003` when it is too large or has too many decimals.
     pub(crate) fn check_limits(self) -> PgResult<Self> {
         if self.weight > MAX_WEIGHT || self.weight < -MAX_WEIGHT - 1 || self.dscale > MAX_STORED_SCALE {
-            return Err(format_overflow());
+            return Err(format_overflow_error());
         }
         Ok(self)
     }
@@ -226,7 +226,7 @@ impl Numeric {
         let kept = (i64::from(self.weight) + 1) * i64::from(DEC_DIGITS) + i64::from(scale);
         if kept < 0 || self.digits.is_empty() {
             self.digits.clear();
-            self.strip();
+            self.strip_zero_digits();
             return;
         }
         let (whole, part) = ((kept / 4) as usize, (kept % 4) as u32);
@@ -252,7 +252,7 @@ impl Numeric {
         } else if carries {
             self.increment(whole);
         }
-        self.strip();
+        self.strip_zero_digits();
     }
 
     /// Adds one to the digit before position `end`, carrying as far as needed.
@@ -424,7 +424,7 @@ impl Hash for Numeric {
 impl Numeric {
     /// Returns the number as an integer count of `10^-scale`, together with `scale`, its display scale. Returns `None`
     /// if either is too large.
-    pub(crate) fn to_units(&self) -> Option<(i128, i32)> {
+    pub(crate) fn to_scaled_integer(&self) -> Option<(i128, i32)> {
         let last_weight = self.weight - self.digits.len() as i32 + 1;
         if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {
             return None;
@@ -454,7 +454,7 @@ impl Numeric {
     }
 
     /// Returns the number `units * 10^-scale`, with `scale` as its display scale.
-    pub(crate) fn from_units(units: i128, scale: i32) -> Self {
+    pub(crate) fn from_scaled_integer(units: i128, scale: i32) -> Self {
         // Shift by powers of ten to a whole number of base-10000 digits.
         let padding = (-scale).rem_euclid(DEC_DIGITS);
         let factor = 10i128.pow(padding as u32);
@@ -476,7 +476,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_round_trip() {
+    fn scaled_integers_round_trip() {
         for text in [
             "0",
             "0.00",
@@ -494,11 +494,14 @@ mod tests {
             "9999999999999999.000",
         ] {
             let number = crate::numeric::io::parse(text).unwrap();
-            let (units, scale) = number.to_units().unwrap();
-            let back = Numeric::from_units(units, scale);
+            let (units, scale) = number.to_scaled_integer().unwrap();
+            let back = Numeric::from_scaled_integer(units, scale);
             assert_eq!(back.to_string(), number.to_string());
             assert_eq!(back, number);
         }
-        assert_eq!(Numeric::from_units(i128::MAX, 3).to_string(), "170141183460469231731687303715884105.727");
+        assert_eq!(
+            Numeric::from_scaled_integer(i128::MAX, 3).to_string(),
+            "170141183460469231731687303715884105.727"
+        );
     }
 }

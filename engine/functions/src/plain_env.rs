@@ -47,7 +47,7 @@ impl Env for PlainEnv {
     }
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
-        Collation::basic(oid, self.settings.collation)
+        Collation::resolve_without_catalog(oid, self.settings.collation)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {
@@ -95,7 +95,7 @@ impl Env for PlainEnv {
         draw(&mut self.random.lock());
     }
 
-    fn notice(&self, report: PgError) {
+    fn send_notice(&self, report: PgError) {
         self.notices.lock().push(report);
     }
 

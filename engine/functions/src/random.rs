@@ -54,7 +54,7 @@ impl Prng {
     }
 
     /// Returns a uniformly distributed integer from 0 to `max`, inclusive.
-    pub(crate) fn up_to(&mut self, max: u64) -> u64 {
+    pub(crate) fn next_at_most(&mut self, max: u64) -> u64 {
         if max == 0 {
             return 0;
         }

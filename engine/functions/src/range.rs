@@ -18,31 +18,31 @@ pub struct RangeType {
     /// The OID of the range type.
     pub oid: Oid,
     /// The corresponding multirange type.
-    pub multirange: Oid,
+    pub multirange_oid: Oid,
     /// The type of the bounds, as declared.
     pub subtype: Oid,
     /// `rngcanonical`: the function that gives equal ranges equal bounds, or 0.
-    pub canonical: Oid,
+    pub canonical_function: Oid,
     /// The collator that orders the bounds, or `None` for code point order.
     pub collator: Option<&'static Collator>,
 }
 
 /// The OIDs of the built-in functions `int4range_canonical`, `daterange_canonical` and `int8range_canonical`.
-pub const CANONICAL_FUNCTIONS: [Oid; 3] = [3914, 3915, 3928];
+pub const CANONICAL_FUNCTION_OIDS: [Oid; 3] = [3914, 3915, 3928];
 
 #[rustfmt::skip]
 const BUILTIN_RANGES: [RangeType; 6] = [
-    RangeType { oid: types::INT4RANGE, multirange: types::INT4MULTIRANGE, subtype: types::INT4, canonical: 3914, collator: None },
-    RangeType { oid: types::NUMRANGE, multirange: types::NUMMULTIRANGE, subtype: types::NUMERIC, canonical: 0, collator: None },
-    RangeType { oid: types::TSRANGE, multirange: types::TSMULTIRANGE, subtype: types::TIMESTAMP, canonical: 0, collator: None },
-    RangeType { oid: types::TSTZRANGE, multirange: types::TSTZMULTIRANGE, subtype: types::TIMESTAMPTZ, canonical: 0, collator: None },
-    RangeType { oid: types::DATERANGE, multirange: types::DATEMULTIRANGE, subtype: types::DATE, canonical: 3915, collator: None },
-    RangeType { oid: types::INT8RANGE, multirange: types::INT8MULTIRANGE, subtype: types::INT8, canonical: 3928, collator: None },
+    RangeType { oid: types::INT4RANGE, multirange_oid: types::INT4MULTIRANGE, subtype: types::INT4, canonical_function: 3914, collator: None },
+    RangeType { oid: types::NUMRANGE, multirange_oid: types::NUMMULTIRANGE, subtype: types::NUMERIC, canonical_function: 0, collator: None },
+    RangeType { oid: types::TSRANGE, multirange_oid: types::TSMULTIRANGE, subtype: types::TIMESTAMP, canonical_function: 0, collator: None },
+    RangeType { oid: types::TSTZRANGE, multirange_oid: types::TSTZMULTIRANGE, subtype: types::TIMESTAMPTZ, canonical_function: 0, collator: None },
+    RangeType { oid: types::DATERANGE, multirange_oid: types::DATEMULTIRANGE, subtype: types::DATE, canonical_function: 3915, collator: None },
+    RangeType { oid: types::INT8RANGE, multirange_oid: types::INT8MULTIRANGE, subtype: types::INT8, canonical_function: 3928, collator: None },
 ];
 
 /// Returns the built-in range type that has this OID, or whose multirange type has it.
 pub fn builtin_range(oid: Oid) -> Option<RangeType> {
-    BUILTIN_RANGES.into_iter().find(|range| range.oid == oid || range.multirange == oid)
+    BUILTIN_RANGES.into_iter().find(|range| range.oid == oid || range.multirange_oid == oid)
 }
 
 /// The lower or upper bound of a range.
@@ -67,7 +67,7 @@ impl Bound {
 
     /// Returns the same bound with inclusive and exclusive swapped. That is the bound of the adjacent range on the
     /// other side.
-    fn opposite(&self) -> Bound {
+    fn toggle_inclusive(&self) -> Bound {
         match self {
             Bound::Infinite => Bound::Infinite,
             Bound::Inclusive(value) => Bound::Exclusive(value.clone()),
@@ -107,7 +107,7 @@ impl RangeValue {
 
     /// Returns the ordering of the bounds.
     #[inline]
-    pub fn order(&self) -> ValueOrder {
+    pub fn bound_order(&self) -> ValueOrder {
         ValueOrder { type_oid: self.subtype, collator: self.collator }
     }
 
@@ -128,26 +128,32 @@ pub(crate) struct BoundPosition<'a> {
     infinity_sign: i8,
     value: Option<&'a Datum>,
     /// -1 for just before the value, 1 for just after it, and 0 for exactly at it.
-    shift: i8,
+    offset_from_value: i8,
 }
 
 impl<'a> BoundPosition<'a> {
     pub(crate) fn at_value(value: &'a Datum) -> Self {
-        BoundPosition { infinity_sign: 0, value: Some(value), shift: 0 }
+        BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
     }
 
     /// Returns the position of a bound. `side` is -1 for a lower bound and 1 for an upper one.
     fn new(bound: &'a Bound, side: i8) -> Self {
         match bound {
-            Bound::Infinite => BoundPosition { infinity_sign: side, value: None, shift: 0 },
-            Bound::Inclusive(value) => BoundPosition { infinity_sign: 0, value: Some(value), shift: 0 },
-            Bound::Exclusive(value) => BoundPosition { infinity_sign: 0, value: Some(value), shift: -side },
+            Bound::Infinite => BoundPosition { infinity_sign: side, value: None, offset_from_value: 0 },
+            Bound::Inclusive(value) => {
+                BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
+            }
+            Bound::Exclusive(value) => {
+                BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: -side }
+            }
         }
     }
 
     pub(crate) fn cmp(self, other: BoundPosition<'_>, order: ValueOrder) -> Ordering {
         match (self.value, other.value) {
-            (Some(a), Some(b)) => order.compare(a, b).then(self.shift.cmp(&other.shift)),
+            (Some(a), Some(b)) => {
+                order.compare(a, b).then(self.offset_from_value.cmp(&other.offset_from_value))
+            }
             _ => self.infinity_sign.cmp(&other.infinity_sign),
         }
     }
@@ -246,13 +252,13 @@ pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<
                 break;
             }
             if span.start().cmp(cut.start(), order).is_lt() {
-                left.push(Span { lower: span.lower.clone(), upper: cut.lower.opposite() });
+                left.push(Span { lower: span.lower.clone(), upper: cut.lower.toggle_inclusive() });
             }
             rest = cut
                 .end()
                 .cmp(span.end(), order)
                 .is_lt()
-                .then(|| Span { lower: cut.upper.opposite(), upper: span.upper.clone() });
+                .then(|| Span { lower: cut.upper.toggle_inclusive(), upper: span.upper.clone() });
         }
         left.extend(rest);
     }
@@ -279,7 +285,7 @@ pub(crate) fn canonical_span(
             return Ok(None);
         }
     }
-    if range.canonical == 0 {
+    if range.canonical_function == 0 {
         return Ok(Some(Span { lower, upper }));
     }
     let lower = match lower {
@@ -307,17 +313,19 @@ pub(crate) fn canonical_span(
 fn successor(value: Datum) -> PgResult<(Datum, bool)> {
     Ok(match value {
         Datum::Int4(value) => {
-            let next = value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
+            let next =
+                value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range_error("integer"))?;
             (Datum::Int4(next), true)
         }
         Datum::Int8(value) => {
-            let next = value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("bigint"))?;
+            let next =
+                value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range_error("bigint"))?;
             (Datum::Int8(next), true)
         }
         Datum::Date(days) if crate::datetime::date::is_infinite(days) => (value, false),
         Datum::Date(days) => {
             if !crate::datetime::date::is_valid(days + 1) {
-                return Err(crate::datetime::date::out_of_range());
+                return Err(crate::datetime::date::out_of_range_error());
             }
             (Datum::Date(days + 1), true)
         }
@@ -326,7 +334,7 @@ fn successor(value: Datum) -> PgResult<(Datum, bool)> {
 }
 
 /// Returns the type used to compare bounds: the subtype, or its base type if it is a domain.
-fn compared_type(mut subtype: Oid, env: &dyn Env) -> PgResult<Oid> {
+fn bound_comparison_type(mut subtype: Oid, env: &dyn Env) -> PgResult<Oid> {
     while let Some(info) = env.type_info(subtype)?.filter(|info| info.typtype == 'd') {
         subtype = info.basetype;
     }
@@ -341,12 +349,15 @@ impl RangeValue {
     pub(crate) fn lookup_type(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, ValueOrder)> {
         let range = env.range_type(type_oid)?;
         let range = range.ok_or_else(|| PgError::internal(format!("type {type_oid} is not a range type")))?;
-        Ok((range, ValueOrder { type_oid: compared_type(range.subtype, env)?, collator: range.collator }))
+        Ok((
+            range,
+            ValueOrder { type_oid: bound_comparison_type(range.subtype, env)?, collator: range.collator },
+        ))
     }
 
     /// A value of the same type with other spans.
     pub(crate) fn with_spans(&self, spans: SmallVec<[Span; 1]>) -> RangeValue {
-        RangeValue::new(self.type_oid, self.order(), spans)
+        RangeValue::new(self.type_oid, self.bound_order(), spans)
     }
 
     /// Returns the heap memory used by the value, in bytes.
@@ -363,8 +374,8 @@ impl RangeValue {
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) -> PgResult<()> {
         for span in &self.spans {
             out.push(1);
-            encode_position(span.start(), self.order(), out)?;
-            encode_position(span.end(), self.order(), out)?;
+            encode_position(span.start(), self.bound_order(), out)?;
+            encode_position(span.end(), self.bound_order(), out)?;
         }
         out.push(0);
         Ok(())
@@ -380,7 +391,7 @@ pub(crate) fn encode_position(
     out.push((place.infinity_sign + 1) as u8);
     if let Some(value) = place.value {
         crate::key::encode_value(order.type_oid, &order.collated_form(value), out)?;
-        out.push((place.shift + 1) as u8);
+        out.push((place.offset_from_value + 1) as u8);
     }
     Ok(())
 }
@@ -392,14 +403,14 @@ pub(crate) fn hash<H: std::hash::Hasher>(value: &RangeValue, state: &mut H) {
             state.write_i8(place.infinity_sign);
             if let Some(bound) = place.value {
                 compare::hash(value.subtype, bound, state);
-                state.write_i8(place.shift);
+                state.write_i8(place.offset_from_value);
             }
         }
     }
 }
 
 /// The range type of a call's result, and how its bounds compare.
-pub(crate) fn result_types(ctx: &CallContext<'_>) -> PgResult<(RangeType, ValueOrder)> {
+pub(crate) fn result_range_type(ctx: &CallContext<'_>) -> PgResult<(RangeType, ValueOrder)> {
     RangeValue::lookup_type(ctx.result_type, ctx.env)
 }
 

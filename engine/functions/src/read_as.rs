@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 /// The conversion to apply when reading a column whose stored values may still have an earlier type. Each variant names
 /// the column's current type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadAs {
+pub enum ReadConversion {
     /// A `timestamp` column that may contain stored `timestamptz` values.
     Timestamp,
     /// A `timestamptz` column that may contain stored `timestamp` values, which are taken as UTC.
@@ -18,7 +18,7 @@ pub enum ReadAs {
     Citext(CtypeRules),
 }
 
-impl ReadAs {
+impl ReadConversion {
     /// Converts a stored value to this type.
     ///
     /// # Errors
@@ -26,9 +26,9 @@ impl ReadAs {
     #[inline]
     pub fn convert(self, value: &mut Datum) -> PgResult<()> {
         *value = match (self, &*value) {
-            (ReadAs::Timestamp, Datum::TimestampTz(us)) => Datum::Timestamp(*us),
-            (ReadAs::TimestampTz, Datum::Timestamp(us)) => Datum::TimestampTz(*us),
-            (ReadAs::Citext(letters), Datum::Text(text)) => Datum::citext(text, letters)?,
+            (ReadConversion::Timestamp, Datum::TimestampTz(us)) => Datum::Timestamp(*us),
+            (ReadConversion::TimestampTz, Datum::Timestamp(us)) => Datum::TimestampTz(*us),
+            (ReadConversion::Citext(letters), Datum::Text(text)) => Datum::citext(text, letters)?,
             _ => return Ok(()),
         };
         Ok(())

@@ -44,7 +44,7 @@ reg_io! {
 }
 
 /// Returns the text form of OID zero: `0` for the operator types, and a hyphen for the others.
-fn zero_name(kind: RegKind) -> &'static str {
+fn invalid_oid_text(kind: RegKind) -> &'static str {
     match kind {
         RegKind::Oper | RegKind::Operator => "0",
         _ => "-",
@@ -53,40 +53,44 @@ fn zero_name(kind: RegKind) -> &'static str {
 
 /// Parses a `reg*` value. A number is taken as the OID itself, and anything else is looked up in the catalog.
 fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
-    if text == zero_name(kind) {
+    if text == invalid_oid_text(kind) {
         return Ok(0);
     }
     if text.starts_with(|c: char| c.is_ascii_digit()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return crate::integer::parse_oid(text);
     }
-    let found = look_up(kind, text, env).map_err(|error| {
+    let found = lookup_by_name(kind, text, env).map_err(|error| {
         let is_malformed = error.code() == code::SYNTAX_ERROR && !text.trim().is_empty();
-        if is_malformed || error.code() == code::INVALID_PARAMETER_VALUE { error.hard() } else { error }
+        if is_malformed || error.code() == code::INVALID_PARAMETER_VALUE {
+            error.into_hard_error()
+        } else {
+            error
+        }
     });
-    found?.ok_or_else(|| env.reg_missing(kind, text))
+    found?.ok_or_else(|| env.reg_not_found_error(kind, text))
 }
 
-fn look_up(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
+fn lookup_by_name(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
     /// The number of copies of a name to reserve memory for: it is copied for the parser, and into an error, the log
     /// and the message to the client.
-    const COPIES: usize = 8;
-    crate::memory::check_allocation(COPIES * text.len())?;
+    const NAME_COPIES_TO_RESERVE: usize = 8;
+    crate::memory::check_allocation(NAME_COPIES_TO_RESERVE * text.len())?;
     env.reg_lookup(kind, text)
 }
 
 fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
     if !Behavior::SoftRegInput.is_on() {
-        return look_up(kind, text, env);
+        return lookup_by_name(kind, text, env);
     }
     match input(kind, text, env) {
-        Err(error) if crate::io::is_soft(&error) => Ok(None),
+        Err(error) if crate::io::is_soft_error(&error) => Ok(None),
         found => found.map(Some),
     }
 }
 
 /// The error for a name that refers to no existing object.
 #[cold]
-pub fn reg_not_found(kind: RegKind, text: &str) -> PgError {
+pub fn reg_not_found_error(kind: RegKind, text: &str) -> PgError {
     let (state, message): (SqlState, String) = match kind {
         RegKind::Proc | RegKind::Procedure => {
             (code::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))
@@ -114,7 +118,7 @@ pub fn reg_not_found(kind: RegKind, text: &str) -> PgError {
 fn output(kind: RegKind, datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let oid = datum.as_oid()?;
     if oid == 0 {
-        out.extend_from_slice(zero_name(kind).as_bytes());
+        out.extend_from_slice(invalid_oid_text(kind).as_bytes());
         return Ok(());
     }
     match env.reg_name(kind, oid)? {

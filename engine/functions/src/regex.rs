@@ -13,14 +13,14 @@ pub(crate) mod functions;
 mod greedy;
 mod interruptible;
 mod long_patterns;
-pub(crate) mod outline;
 pub(crate) mod parse;
+pub(crate) mod required_literals;
 pub(crate) mod syntax_tree;
 
 use crate::regex::greedy::GreedyMatcher;
-use crate::regex::interruptible::{BYTES_PER_CHECK, InterruptibleSearch};
-use crate::regex::parse::{Flags, invalid, parse};
-use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::regex::interruptible::{BYTES_PER_INTERRUPT_CHECK, InterruptibleSearch};
+use crate::regex::parse::{Flags, invalid_regex_error, parse};
+use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
 use crate::text::unicode::CtypeRules;
 use redoubt_error::PgResult;
 use regex_automata::hybrid::dfa::{Cache, DFA};
@@ -37,7 +37,7 @@ use std::rc::Rc;
 const MAX_AUTOMATON_BYTES: usize = 20 << 20;
 
 /// The maximum number of compiled expressions cached per thread.
-const MAX_CACHED: usize = 64;
+const MAX_CACHED_REGEXES: usize = 64;
 
 /// The maximum total size of a thread's cached expressions. A thread outlives its statements, so no statement's memory
 /// limit could reclaim this memory.
@@ -48,11 +48,11 @@ const COMPILE_BYTES_PER_PATTERN_BYTE: usize = 200;
 
 /// The maximum number of attempts at dividing one matched text among the subexpressions to find the capture groups.
 /// Beyond it the expression is reported as too complex.
-const MAX_ATTEMPTS: usize = 5_000_000;
+const MAX_DISSECTION_ATTEMPTS: usize = 5_000_000;
 
 /// The limit on the text's size times the automata's size, up to which the search of `regex-automata` is used. That
 /// search cannot be interrupted, and at this limit it takes some tens of milliseconds at worst.
-const MAX_UNCHECKED_WORK: usize = 1 << 28;
+const MAX_UNINTERRUPTIBLE_WORK: usize = 1 << 28;
 
 /// A match: the range of the whole match, and of each group that participated.
 #[derive(Clone, Debug)]
@@ -65,20 +65,20 @@ pub(crate) struct Match {
 pub(crate) struct Regex {
     tree: Tree,
     /// The approximate memory used by the expression and its pattern, before any search.
-    bytes: usize,
+    memory_bytes: usize,
     /// The `regex-automata` search that finds whether and where a match starts. It cannot be interrupted, and treats
     /// lookaround as always satisfied.
-    search: meta::Regex,
+    fast_search: meta::Regex,
     /// The maximum length of a text that is passed to `fast_search`.
-    max_unchecked_bytes: usize,
+    max_fast_search_bytes: usize,
     /// The interruptible search used for long texts, built on first use. It is `None` if the pattern is a list of words
     /// too large for an automaton, which `fast_search` matches in one pass.
-    stepping: OnceCell<Option<RefCell<InterruptibleSearch>>>,
-    is_regular: bool,
+    interruptible_search: OnceCell<Option<RefCell<InterruptibleSearch>>>,
+    is_exact_as_dfa: bool,
     /// Whether every match ends at the end of the text.
     is_anchored_at_end: bool,
     /// A fast path that is tried first for finding the groups of a simple sequence.
-    greedy: Option<GreedyMatcher>,
+    greedy_matcher: Option<GreedyMatcher>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
 
@@ -88,8 +88,8 @@ struct Automaton {
     cache: RefCell<Cache>,
 }
 
-pub(crate) fn too_complex() -> redoubt_error::PgError {
-    invalid("regular expression is too complex")
+pub(crate) fn too_complex_error() -> redoubt_error::PgError {
+    invalid_regex_error("regular expression is too complex")
 }
 
 /// Evaluates the operator `~` under the collation `"C"`.
@@ -120,11 +120,11 @@ pub(crate) fn compile(pattern: &str, flags: Flags, env: Option<&dyn crate::Env>)
         };
         // DataFusion's threads have no statement cache to hold a larger expression, and would recompile it for every
         // row.
-        if regex.bytes <= MAX_CACHED_BYTES || env.is_some_and(|env| env.statement_cache().is_none()) {
-            let mut bytes = regex.bytes;
-            cache.truncate(MAX_CACHED - 1);
+        if regex.memory_bytes <= MAX_CACHED_BYTES || env.is_some_and(|env| env.statement_cache().is_none()) {
+            let mut bytes = regex.memory_bytes;
+            cache.truncate(MAX_CACHED_REGEXES - 1);
             cache.retain(|(.., known)| {
-                bytes += known.bytes;
+                bytes += known.memory_bytes;
                 bytes <= MAX_CACHED_BYTES
             });
             cache.insert(0, (pattern.to_owned(), flags, regex.clone()));
@@ -146,36 +146,36 @@ impl Regex {
             2 * (tree.nodes.len() * COMPILE_BYTES_PER_PATTERN_BYTE).min(2 * MAX_AUTOMATON_BYTES),
         )?;
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
-        let search =
-            meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;
-        let is_regular = tree.is_regular(tree.root);
+        let fast_search =
+            meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex_error())?;
+        let is_exact_as_dfa = tree.is_exact_as_dfa(tree.root);
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
-        let max_unchecked_bytes = MAX_UNCHECKED_WORK / search.memory_usage().max(1);
-        let (stepping, automata) = Default::default();
-        let greedy = if tree.groups.is_empty() { None } else { GreedyMatcher::new(&tree) };
+        let max_fast_search_bytes = MAX_UNINTERRUPTIBLE_WORK / fast_search.memory_usage().max(1);
+        let (interruptible_search, automata) = Default::default();
+        let greedy_matcher = if tree.groups.is_empty() { None } else { GreedyMatcher::new(&tree) };
         Ok(Regex {
-            bytes: pattern.len() + 2 * size_of_val(tree.nodes.as_slice()) + search.memory_usage(),
+            memory_bytes: pattern.len() + 2 * size_of_val(tree.nodes.as_slice()) + fast_search.memory_usage(),
             tree,
-            search,
-            max_unchecked_bytes,
-            stepping,
-            is_regular,
+            fast_search,
+            max_fast_search_bytes,
+            interruptible_search,
+            is_exact_as_dfa,
             is_anchored_at_end,
-            greedy,
+            greedy_matcher,
             automata,
         })
     }
 
     /// Where the leftmost match of the automaton starts, at or after a byte offset.
-    fn start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
+    fn leftmost_match_start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
         let make =
             || InterruptibleSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
-        if text.len() - from > self.max_unchecked_bytes
-            && let Some(stepping) = self.stepping.get_or_init(make)
+        if text.len() - from > self.max_fast_search_bytes
+            && let Some(stepping) = self.interruptible_search.get_or_init(make)
         {
-            return stepping.borrow_mut().start(text, from);
+            return stepping.borrow_mut().leftmost_match_start(text, from);
         }
-        Ok(self.search.search(&Input::new(text).span(from..text.len())).map(|found| found.start()))
+        Ok(self.fast_search.search(&Input::new(text).span(from..text.len())).map(|found| found.start()))
     }
 
     /// Number of capturing groups.
@@ -188,11 +188,11 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn is_match(&self, text: &str) -> PgResult<bool> {
-        if self.is_regular && text.len() <= self.max_unchecked_bytes {
-            return Ok(self.search.is_match(text));
+        if self.is_exact_as_dfa && text.len() <= self.max_fast_search_bytes {
+            return Ok(self.fast_search.is_match(text));
         }
-        if self.is_regular {
-            return Ok(self.start(text, 0)?.is_some());
+        if self.is_exact_as_dfa {
+            return Ok(self.leftmost_match_start(text, 0)?.is_some());
         }
         Ok(self.find(text, 0, false)?.is_some())
     }
@@ -202,7 +202,7 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
-        let greedily = |whole| self.greedy.as_ref().filter(|_| with_groups)?.dissect(text, whole);
+        let greedily = |whole| self.greedy_matcher.as_ref().filter(|_| with_groups)?.dissect(text, whole);
         // Try matching the whole remaining text: no match could start earlier or be longer.
         if self.is_anchored_at_end
             && from <= text.len()
@@ -212,33 +212,34 @@ impl Regex {
         }
         let mut from = from;
         while from <= text.len() {
-            let Some(start) = self.start(text, from)? else { return Ok(None) };
+            let Some(start) = self.leftmost_match_start(text, from)? else { return Ok(None) };
             let mut ends = if self.is_anchored_at_end {
                 vec![text.len()]
             } else {
-                self.automaton(self.tree.root, 0)?.ends(text, start, text.len())?
+                self.automaton(self.tree.root, 0)?.match_end_offsets(text, start, text.len())?
             };
-            if self.tree.preference(self.tree.root) != Preference::Short {
+            if self.tree.greediness(self.tree.root) != Greediness::NonGreedy {
                 ends.reverse();
             }
             let groups = vec![None; self.group_count()];
-            if self.is_regular {
-                let Some(&end) = ends.first() else { return Err(too_complex()) };
+            if self.is_exact_as_dfa {
+                let Some(&end) = ends.first() else { return Err(too_complex_error()) };
                 if let Some(found) = greedily(start..end) {
                     return Ok(Some(found));
                 }
                 let mut found = Match { whole: start..end, groups };
                 if with_groups && self.group_count() > 0 {
-                    let mut division = Dissection { regex: self, text, groups: found.groups, attempts: 0 };
+                    let mut division =
+                        SubmatchSearch { regex: self, text, groups: found.groups, attempts: 0 };
                     if !division.dissect(self.tree.root, start, end)? {
-                        return Err(too_complex());
+                        return Err(too_complex_error());
                     }
                     found.groups = division.groups;
                 }
                 return Ok(Some(found));
             }
             for end in ends {
-                let mut division = Dissection { regex: self, text, groups: groups.clone(), attempts: 0 };
+                let mut division = SubmatchSearch { regex: self, text, groups: groups.clone(), attempts: 0 };
                 if division.dissect(self.tree.root, start, end)? {
                     return Ok(Some(Match { whole: start..end, groups: division.groups }));
                 }
@@ -270,28 +271,28 @@ impl Automaton {
         let nfa = thompson::Compiler::new()
             .configure(thompson::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)))
             .build_from_hir(hir)
-            .map_err(|_| too_complex())?;
+            .map_err(|_| too_complex_error())?;
         let config = DFA::config()
             .match_kind(MatchKind::All)
             .prefilter(None::<Prefilter>)
             .skip_cache_capacity_check(true);
-        let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| too_complex())?;
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| too_complex_error())?;
         let cache = RefCell::new(dfa.create_cache());
         Ok(Automaton { dfa, cache })
     }
 
     /// Returns all offsets up to `limit` at which a match from `start` may end, in ascending order.
-    fn ends(&self, text: &str, start: usize, limit: usize) -> PgResult<Vec<usize>> {
+    fn match_end_offsets(&self, text: &str, start: usize, limit: usize) -> PgResult<Vec<usize>> {
         let cache = &mut *self.cache.borrow_mut();
         let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes);
-        let mut state = self.dfa.start_state_forward(cache, &input).map_err(|_| too_complex())?;
+        let mut state = self.dfa.start_state_forward(cache, &input).map_err(|_| too_complex_error())?;
         let mut ends = Vec::new();
         for (at, &byte) in text.as_bytes().iter().enumerate().skip(start) {
-            if (at - start).is_multiple_of(BYTES_PER_CHECK) {
+            if (at - start).is_multiple_of(BYTES_PER_INTERRUPT_CHECK) {
                 crate::interrupts::check()?;
             }
             // The DFA reports a match one byte late, so that it can check assertions about the following character.
-            state = self.dfa.next_state(cache, state, byte).map_err(|_| too_complex())?;
+            state = self.dfa.next_state(cache, state, byte).map_err(|_| too_complex_error())?;
             if !state.is_tagged() && at < limit {
                 continue;
             }
@@ -302,11 +303,11 @@ impl Automaton {
                 return Ok(ends);
             }
             if state.is_quit() {
-                return Err(too_complex());
+                return Err(too_complex_error());
             }
         }
         if limit == text.len() {
-            state = self.dfa.next_eoi_state(cache, state).map_err(|_| too_complex())?;
+            state = self.dfa.next_eoi_state(cache, state).map_err(|_| too_complex_error())?;
             if state.is_match() {
                 ends.push(limit);
             }
@@ -315,8 +316,8 @@ impl Automaton {
     }
 
     /// True when a match from `start` may end exactly at `end`.
-    fn reaches(&self, text: &str, start: usize, end: usize) -> PgResult<bool> {
-        Ok(self.ends(text, start, end)?.last() == Some(&end))
+    fn can_end_at(&self, text: &str, start: usize, end: usize) -> PgResult<bool> {
+        Ok(self.match_end_offsets(text, start, end)?.last() == Some(&end))
     }
 }
 
@@ -325,10 +326,10 @@ impl Automaton {
 /// (`relaxed`), anchors are dropped too, because they applied at the group's position.
 fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
-        Node::Empty | Node::Boundary(_) | Node::Around { .. } => Hir::empty(),
+        Node::Empty | Node::WordBoundary(_) | Node::Lookaround { .. } => Hir::empty(),
         Node::Class(class) => Hir::class(Class::Unicode(class.clone())),
-        Node::Look(_) if relaxed => Hir::empty(),
-        Node::Look(look) => Hir::look(*look),
+        Node::Assertion(_) if relaxed => Hir::empty(),
+        Node::Assertion(look) => Hir::look(*look),
         Node::BackReference(group) => {
             // A group that did not participate matches nothing, but may still be referred to.
             to_hir(tree, tree.groups[group - 1], true)
@@ -349,25 +350,25 @@ fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
 
 /// The state of the search for capture groups. It divides a matched text among the subexpressions, which PostgreSQL
 /// calls dissecting the match.
-struct Dissection<'a> {
+struct SubmatchSearch<'a> {
     regex: &'a Regex,
     text: &'a str,
     groups: Vec<Option<Range<usize>>>,
     attempts: usize,
 }
 
-impl Dissection<'_> {
+impl SubmatchSearch<'_> {
     /// Divides the text from `start` to `end` among a node's subexpressions, and records the capture groups. Returns
     /// false if the node cannot match exactly that text. Groups remain set only on success.
     fn dissect(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
         crate::interrupts::check()?;
-        if self.attempts > MAX_ATTEMPTS {
-            return Err(too_complex());
+        if self.attempts > MAX_DISSECTION_ATTEMPTS {
+            return Err(too_complex_error());
         }
         let tree = &self.regex.tree;
-        if tree.is_regular(id) && !tree.has_groups(id) {
-            return self.regex.automaton(id, 0)?.reaches(self.text, start, end);
+        if tree.is_exact_as_dfa(id) && !tree.has_groups(id) {
+            return self.regex.automaton(id, 0)?.can_end_at(self.text, start, end);
         }
         match &tree.nodes[id] {
             Node::Group { node, index } => {
@@ -381,7 +382,7 @@ impl Dissection<'_> {
             }
             Node::Concat(parts) => {
                 let before = self.groups.clone();
-                if tree.is_regular(id) && self.dissect_regular_sequence(id, parts, start, end)? {
+                if tree.is_exact_as_dfa(id) && self.dissect_regular_sequence(id, parts, start, end)? {
                     return Ok(true);
                 }
                 self.groups = before;
@@ -390,7 +391,7 @@ impl Dissection<'_> {
             Node::Alternation(branches) => {
                 let before = self.groups.clone();
                 for branch in branches {
-                    if self.regex.automaton(*branch, 0)?.reaches(self.text, start, end)?
+                    if self.regex.automaton(*branch, 0)?.can_end_at(self.text, start, end)?
                         && self.dissect(*branch, start, end)?
                     {
                         return Ok(true);
@@ -403,18 +404,18 @@ impl Dissection<'_> {
             Node::Repeat { node, min, max, .. } => self.dissect_repetition(*node, (*min, *max), start, end),
             Node::BackReference(group) => {
                 let matched = self.groups[group - 1].clone();
-                Ok(matched.is_some_and(|range| self.same_text(range, start..end)))
+                Ok(matched.is_some_and(|range| self.ranges_have_same_text(range, start..end)))
             }
-            Node::Boundary(holds) => {
-                let letters = self.regex.tree.word_letters.unwrap_or(CtypeRules::Ascii);
+            Node::WordBoundary(holds) => {
+                let letters = self.regex.tree.word_char_rules.unwrap_or(CtypeRules::Ascii);
                 let in_word = |c| c == '_' || letters.is_alphanumeric(c);
                 Ok(start == end
                     && holds(self.text[..start].ends_with(in_word), self.text[start..].starts_with(in_word)))
             }
-            Node::Around { node, behind, negated } => {
-                Ok(start == end && self.look_around(*node, *behind, start)? != *negated)
+            Node::Lookaround { node, is_lookbehind, negated } => {
+                Ok(start == end && self.eval_lookaround(*node, *is_lookbehind, start)? != *negated)
             }
-            _ => self.regex.automaton(id, 0)?.reaches(self.text, start, end),
+            _ => self.regex.automaton(id, 0)?.can_end_at(self.text, start, end),
         }
     }
 
@@ -424,18 +425,18 @@ impl Dissection<'_> {
         matches!(self.regex.tree.nodes[id], Node::BackReference(group) if self.groups[group - 1].is_none())
     }
 
-    fn same_text(&self, a: Range<usize>, b: Range<usize>) -> bool {
-        let Some(letters) = self.regex.tree.caseless else { return self.text[a] == self.text[b] };
+    fn ranges_have_same_text(&self, a: Range<usize>, b: Range<usize>) -> bool {
+        let Some(letters) = self.regex.tree.ignore_case_rules else { return self.text[a] == self.text[b] };
         let lower = |range: Range<usize>| self.text[range].chars().map(|c| letters.lower(c));
         lower(a).eq(lower(b))
     }
 
     /// Evaluates a lookahead or lookbehind: whether the node matches starting or ending at `at`.
-    fn look_around(&mut self, node: NodeId, behind: bool, at: usize) -> PgResult<bool> {
+    fn eval_lookaround(&mut self, node: NodeId, behind: bool, at: usize) -> PgResult<bool> {
         let automaton = self.regex.automaton(node, 0)?;
-        let regular = self.regex.tree.is_regular(node);
+        let regular = self.regex.tree.is_exact_as_dfa(node);
         if !behind {
-            for end in automaton.ends(self.text, at, self.text.len())? {
+            for end in automaton.match_end_offsets(self.text, at, self.text.len())? {
                 if regular || self.dissect(node, at, end)? {
                     return Ok(true);
                 }
@@ -443,7 +444,7 @@ impl Dissection<'_> {
             return Ok(false);
         }
         for start in (0..=at).rev().filter(|start| self.text.is_char_boundary(*start)) {
-            if automaton.reaches(self.text, start, at)? && (regular || self.dissect(node, start, at)?) {
+            if automaton.can_end_at(self.text, start, at)? && (regular || self.dissect(node, start, at)?) {
                 return Ok(true);
             }
         }
@@ -465,17 +466,17 @@ impl Dissection<'_> {
         for (at, &part) in parts[..needed].iter().enumerate() {
             let middle = match tree.nodes[part] {
                 _ if at + 1 == parts.len() => end,
-                Node::Empty | Node::Look(_) => start,
+                Node::Empty | Node::Assertion(_) => start,
                 Node::Class(_) => self.text.ceil_char_boundary(start + 1),
                 _ => {
-                    let mut middles = regex.automaton(part, 0)?.ends(self.text, start, end)?;
-                    if tree.preference(part) == Preference::Short {
+                    let mut middles = regex.automaton(part, 0)?.match_end_offsets(self.text, start, end)?;
+                    if tree.greediness(part) == Greediness::NonGreedy {
                         middles.reverse();
                     }
                     loop {
                         let Some(middle) = middles.pop() else { return Ok(false) };
                         if middles.is_empty()
-                            || regex.automaton(id, at + 1)?.reaches(self.text, middle, end)?
+                            || regex.automaton(id, at + 1)?.can_end_at(self.text, middle, end)?
                         {
                             break middle;
                         }
@@ -504,14 +505,14 @@ impl Dissection<'_> {
         if first + 1 == parts.len() {
             return self.dissect(part, start, end);
         }
-        let mut middles = regex.automaton(part, 0)?.ends(self.text, start, end)?;
-        if regex.tree.preference(part) != Preference::Short {
+        let mut middles = regex.automaton(part, 0)?.match_end_offsets(self.text, start, end)?;
+        if regex.tree.greediness(part) != Greediness::NonGreedy {
             middles.reverse();
         }
         let rest = regex.automaton(id, first + 1)?;
         let before = self.groups.clone();
         for middle in middles {
-            if rest.reaches(self.text, middle, end)?
+            if rest.can_end_at(self.text, middle, end)?
                 && self.dissect(part, start, middle)?
                 && self.dissect_sequence(id, first + 1, middle, end)?
             {
@@ -552,8 +553,8 @@ impl Dissection<'_> {
         let (tree, text, automaton) = (&self.regex.tree, self.text, self.regex.automaton(node, 0)?);
         // Returns an iteration's start and its untried ends, with the preferred end last.
         let begin = |start| {
-            let mut ends = automaton.ends(text, start, end)?;
-            if tree.preference(node) == Preference::Short {
+            let mut ends = automaton.match_end_offsets(text, start, end)?;
+            if tree.greediness(node) == Greediness::NonGreedy {
                 ends.reverse();
             }
             crate::memory::check()?;
@@ -573,7 +574,7 @@ impl Dissection<'_> {
                 continue;
             }
             // Clear the groups set by earlier iterations.
-            tree.groups_in(node, &mut |group| self.groups[group - 1] = None);
+            tree.for_each_group(node, &mut |group| self.groups[group - 1] = None);
             match self.dissect(node, start, round_end)? {
                 true if is_last => return Ok(true),
                 true => begun.push(begin(round_end)?),

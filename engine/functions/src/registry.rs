@@ -86,21 +86,21 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     crate::xml::query::BUILTINS,
 ];
 
-static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
+static FUNCTIONS_BY_SYMBOL: LazyLock<FxHashMap<&'static str, ScalarFn>> =
     LazyLock::new(|| FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a built-in function by `pg_proc.prosrc`, PostgreSQL's C symbol name (`int4pl`).
 ///
 /// `None` means that it is not implemented; the caller reports `0A000`.
 pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
-    BY_NAME.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+    FUNCTIONS_BY_SYMBOL.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Scalar(function) | ExtensionSymbol::Input(function, _) => Some(function),
         _ => None,
     })
 }
 
 /// Returns a symbol for a built-in function. There may be several, because the compiler merges identical functions.
-pub(crate) fn name_of(function: ScalarFn) -> Option<&'static str> {
+pub(crate) fn builtin_symbol(function: ScalarFn) -> Option<&'static str> {
     let mut all = FUNCTION_TABLES.iter().copied().flatten();
     all.find(|(_, known)| std::ptr::fn_addr_eq(*known, function)).map(|(name, _)| *name)
 }

@@ -33,13 +33,13 @@ static SRF_TABLES: &[SrfTable] = &[
     crate::xml::query::SET_RETURNING,
 ];
 
-static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
+static SRFS_BY_SYMBOL: LazyLock<FxHashMap<&'static str, SrfFn>> =
     LazyLock::new(|| SRF_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a set-returning function by `pg_proc.prosrc`. `None` means that it is not implemented.
-pub fn set_returning(prosrc: &str) -> Option<SrfFn> {
-    BY_NAME.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
-        ExtensionSymbol::Set(function) => Some(function),
+pub fn builtin_srf(prosrc: &str) -> Option<SrfFn> {
+    SRFS_BY_SYMBOL.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
+        ExtensionSymbol::SetReturning(function) => Some(function),
         _ => None,
     })
 }

@@ -26,8 +26,8 @@ pub(crate) static SNAPSHOT_IO: TypeIo = TypeIo {
     },
     send: |datum, _, out| {
         let value = snapshot_from_datum(datum)?;
-        out.extend_from_slice(&(value.in_progress.len() as u32).to_be_bytes());
-        for number in [value.xmin, value.xmax].iter().chain(&value.in_progress) {
+        out.extend_from_slice(&(value.in_progress_xids.len() as u32).to_be_bytes());
+        for number in [value.xmin, value.xmax].iter().chain(&value.in_progress_xids) {
             out.extend_from_slice(&number.to_be_bytes());
         }
         Ok(())
@@ -37,7 +37,7 @@ pub(crate) static SNAPSHOT_IO: TypeIo = TypeIo {
 pub(crate) const BUILTINS: &[(&str, ScalarFn)] =
     &[("pg_snapshot_xmin", xmin), ("pg_snapshot_xmax", xmax), ("pg_visible_in_snapshot", is_visible)];
 
-pub(crate) const SET_RETURNING: &[(&str, SrfFn)] = &[("pg_snapshot_xip", in_progress)];
+pub(crate) const SET_RETURNING: &[(&str, SrfFn)] = &[("pg_snapshot_xip", snapshot_xip)];
 
 /// A parsed `pg_snapshot`: which transactions had finished when a snapshot was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,21 +47,22 @@ pub struct SnapshotValue {
     /// Transactions with this ID or a higher one had not started when the snapshot was taken.
     pub xmax: u64,
     /// The IDs between `xmin` and `xmax` of transactions that were still in progress, sorted and without duplicates.
-    pub in_progress: Vec<u64>,
+    pub in_progress_xids: Vec<u64>,
 }
 
 impl SnapshotValue {
     /// Validates the fields and removes duplicate IDs. Returns `None` if they are invalid.
-    fn try_new(xmin: u64, xmax: u64, mut in_progress: Vec<u64>) -> Option<Self> {
-        let in_order = in_progress.is_sorted() && in_progress.iter().all(|xid| (xmin..xmax).contains(xid));
-        in_progress.dedup();
+    fn try_new(xmin: u64, xmax: u64, mut in_progress_xids: Vec<u64>) -> Option<Self> {
+        let in_order =
+            in_progress_xids.is_sorted() && in_progress_xids.iter().all(|xid| (xmin..xmax).contains(xid));
+        in_progress_xids.dedup();
         // In PostgreSQL no ID has a low half of zero. Here such an ID is rejected only if it is zero or larger than any
         // counter can reach.
         let is_id = |xid: u64| xid != 0 && (xid as u32 != 0 || i64::try_from(xid).is_ok());
         (is_id(xmin) && is_id(xmax) && xmax >= xmin && in_order).then_some(SnapshotValue {
             xmin,
             xmax,
-            in_progress,
+            in_progress_xids,
         })
     }
 
@@ -94,7 +95,7 @@ impl SnapshotValue {
     /// Returns the text form, which is also the stored form.
     pub fn to_text(&self) -> String {
         let mut out = format!("{}:{}:", self.xmin, self.xmax);
-        for (at, xid) in self.in_progress.iter().enumerate() {
+        for (at, xid) in self.in_progress_xids.iter().enumerate() {
             let comma = if at == 0 { "" } else { "," };
             write!(out, "{comma}{xid}").expect("a String takes all writes");
         }
@@ -120,10 +121,10 @@ fn xmax(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(xid_datum(context.result_type, snapshot_from_datum(arg(args, 0)?)?.xmax))
 }
 
-fn in_progress(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn snapshot_xip(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let result_type = context.result_type;
     let value = snapshot_from_datum(arg(args, 0)?)?;
-    Ok(Box::new(value.in_progress.into_iter().map(move |xid| Ok(xid_datum(result_type, xid)))))
+    Ok(Box::new(value.in_progress_xids.into_iter().map(move |xid| Ok(xid_datum(result_type, xid)))))
 }
 
 fn is_visible(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -133,7 +134,7 @@ fn is_visible(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         other => return Err(other.mismatch("xid8")),
     };
     let value = snapshot_from_datum(arg(args, 1)?)?;
-    let visible = xid < value.xmin || xid < value.xmax && value.in_progress.binary_search(&xid).is_err();
+    let visible = xid < value.xmin || xid < value.xmax && value.in_progress_xids.binary_search(&xid).is_err();
     Ok(Datum::Bool(visible))
 }
 

@@ -11,70 +11,70 @@ pub use query::fallback_needed;
 
 /// The name of the internal function that implements a FORMAT clause by parsing a value as JSON. Its arguments are the
 /// value and the text of the clause.
-pub const FORMAT: &str = "sql_json_format";
+pub const FORMAT_FN_NAME: &str = "sql_json_format";
 /// The name of the internal function that casts the result of a JSON constructor or aggregate, its only argument, to
 /// the type of the RETURNING clause.
-pub const RETURNING: &str = "sql_json_returning";
+pub const RETURNING_FN_NAME: &str = "sql_json_returning";
 /// The name of the internal function that implements `JSON_OBJECT()`. Its arguments are flags for ABSENT ON NULL and
 /// WITH UNIQUE KEYS, followed by alternating keys and values.
-pub const OBJECT: &str = "sql_json_object";
+pub const OBJECT_FN_NAME: &str = "sql_json_object";
 /// The name of the internal function that implements `JSON_ARRAY()`. Its arguments are a flag for ABSENT ON NULL,
 /// followed by the values.
-pub const ARRAY: &str = "sql_json_array";
+pub const ARRAY_FN_NAME: &str = "sql_json_array";
 /// The name of the internal function that implements `JSON()`. Its arguments are the value and a flag for WITH UNIQUE
 /// KEYS.
-pub const PARSE: &str = "sql_json_parse";
+pub const PARSE_FN_NAME: &str = "sql_json_parse";
 /// The name of the internal function that implements `JSON_SCALAR()`. Its only argument is the value.
-pub const SCALAR: &str = "sql_json_scalar";
+pub const SCALAR_FN_NAME: &str = "sql_json_scalar";
 /// The name of the internal function that implements `JSON_SERIALIZE()`. Its only argument is the value.
-pub const SERIALIZE: &str = "sql_json_serialize";
+pub const SERIALIZE_FN_NAME: &str = "sql_json_serialize";
 /// The name of the internal function that implements `IS JSON`. Its arguments are the value, the required kind
 /// (`"value"`, `"scalar"`, `"array"` or `"object"`), and a flag for WITH UNIQUE KEYS.
-pub const PREDICATE: &str = "sql_json_predicate";
+pub const IS_JSON_FN_NAME: &str = "sql_json_predicate";
 /// The name of the internal function that implements JSON_EXISTS, JSON_QUERY and JSON_VALUE. It takes [`JsonQueryArgs`]
 /// with one clause.
-pub const QUERY: &str = "sql_json_query";
+pub const QUERY_FN_NAME: &str = "sql_json_query";
 /// The name of the internal function that implements JSON_TABLE. Its [`JsonQueryArgs`] have one clause for each row
 /// path, followed by that path's columns and then its nested paths.
-pub const TABLE: &str = "json_table";
+pub const TABLE_FN_NAME: &str = "json_table";
 
 /// The values of [`PathClause::kind`].
 pub mod kind {
     /// The clause kind of JSON_EXISTS, and of an EXISTS column of JSON_TABLE.
-    pub const EXISTS: &str = "JSON_EXISTS";
+    pub const JSON_EXISTS: &str = "JSON_EXISTS";
     /// The clause kind of JSON_QUERY, and of a formatted column of JSON_TABLE.
-    pub const QUERY: &str = "JSON_QUERY";
+    pub const JSON_QUERY: &str = "JSON_QUERY";
     /// The clause kind of JSON_VALUE, and of a scalar column of JSON_TABLE.
-    pub const VALUE: &str = "JSON_VALUE";
+    pub const JSON_VALUE: &str = "JSON_VALUE";
     /// The clause kind of a FOR ORDINALITY column of JSON_TABLE.
-    pub const ORDINALITY: &str = "ORDINALITY";
+    pub const FOR_ORDINALITY: &str = "ORDINALITY";
     /// The clause kind of a JSON_TABLE path whose items become rows.
-    pub const ROWS: &str = "ROWS";
+    pub const ROW_PATH: &str = "ROWS";
 }
 
 /// The number of function arguments that one [`PathClause`] occupies.
-const CLAUSE_ARGS: usize = 12;
+const ARGS_PER_CLAUSE: usize = 12;
 
 /// The argument positions of the DEFAULT expressions of ON EMPTY and ON ERROR, in a call of the function named by
 /// [`QUERY_FN_NAME`].
-pub const DEFAULT_ARGS: [usize; 2] = [11, 13];
+pub const DEFAULT_EXPR_ARG_INDEXES: [usize; 2] = [11, 13];
 
 /// A path expression, with the options that determine how its items become a result.
-pub struct Clause<T> {
+pub struct PathClause<T> {
     /// The kind of clause: one of the constants in [`kind`].
     pub kind: T,
     /// The name of the column or path; NULL outside of JSON_TABLE.
     pub name: T,
     /// The number of JSON_TABLE row paths that the clause is nested in.
-    pub depth: T,
+    pub nesting_depth: T,
     /// The path expression, a `jsonpath`.
     pub path: T,
     /// A NULL constant that carries the result's type.
-    pub typed: T,
+    pub result_type_null: T,
     /// The result's type modifier.
     pub typmod: T,
     /// The WITH WRAPPER option: true for UNCONDITIONAL, false for CONDITIONAL, and NULL for no wrapper.
-    pub wrapper: T,
+    pub is_wrapper_unconditional: T,
     /// Whether OMIT QUOTES was specified.
     pub omits_quotes: T,
     /// The ON EMPTY behavior: its keywords in upper case, and the value of its DEFAULT expression.
@@ -84,43 +84,83 @@ pub struct Clause<T> {
 }
 
 /// The arguments of JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE. `T` is an expression, a type or a value.
-pub struct Arguments<T> {
+pub struct JsonQueryArgs<T> {
     /// The input document, a `jsonb`.
     pub document: T,
     /// The path expressions with their options. There is at least one.
-    pub clauses: Vec<Clause<T>>,
+    pub clauses: Vec<PathClause<T>>,
     /// The names and values of the variables of the PASSING clause.
-    pub passing: Vec<[T; 2]>,
+    pub passing_variables: Vec<[T; 2]>,
 }
 
-impl<T> Arguments<T> {
+impl<T> JsonQueryArgs<T> {
     /// Flattens the arguments into call order. `count`, the number of clauses, comes first.
     pub fn into_list(self, count: T) -> Vec<T> {
         let mut list = vec![count, self.document];
         for clause in self.clauses {
-            let Clause { kind, name, depth, path, typed, typmod, wrapper, omits_quotes, on_empty, on_error } =
-                clause;
-            list.extend([kind, name, depth, path, typed, typmod, wrapper, omits_quotes]);
+            let PathClause {
+                kind,
+                name,
+                nesting_depth,
+                path,
+                result_type_null,
+                typmod,
+                is_wrapper_unconditional,
+                omits_quotes,
+                on_empty,
+                on_error,
+            } = clause;
+            list.extend([
+                kind,
+                name,
+                nesting_depth,
+                path,
+                result_type_null,
+                typmod,
+                is_wrapper_unconditional,
+                omits_quotes,
+            ]);
             list.extend(on_empty.into_iter().chain(on_error));
         }
-        list.extend(self.passing.into_iter().flatten());
+        list.extend(self.passing_variables.into_iter().flatten());
         list
     }
 }
 
-impl<'a, T> Arguments<&'a T> {
+impl<'a, T> JsonQueryArgs<&'a T> {
     /// Parses a flat argument list. It is the reverse of [`JsonQueryArgs::into_list`].
     pub fn from_list(list: &'a [T], count: i32) -> Self {
-        let (clauses, passing) = list[2..].split_at(count as usize * CLAUSE_ARGS);
-        let clause = |args: &'a [T; CLAUSE_ARGS]| {
-            let [kind, name, depth, path, typed, typmod, wrapper, omits_quotes, rest @ ..] = args;
+        let (clauses, passing) = list[2..].split_at(count as usize * ARGS_PER_CLAUSE);
+        let clause = |args: &'a [T; ARGS_PER_CLAUSE]| {
+            let [
+                kind,
+                name,
+                nesting_depth,
+                path,
+                result_type_null,
+                typmod,
+                is_wrapper_unconditional,
+                omits_quotes,
+                rest @ ..,
+            ] = args;
             let (on_empty, on_error) = ([&rest[0], &rest[1]], [&rest[2], &rest[3]]);
-            Clause { kind, name, depth, path, typed, typmod, wrapper, omits_quotes, on_empty, on_error }
+            PathClause {
+                kind,
+                name,
+                nesting_depth,
+                path,
+                result_type_null,
+                typmod,
+                is_wrapper_unconditional,
+                omits_quotes,
+                on_empty,
+                on_error,
+            }
         };
-        Arguments {
+        JsonQueryArgs {
             document: &list[1],
             clauses: clauses.as_chunks().0.iter().map(clause).collect(),
-            passing: passing.as_chunks::<2>().0.iter().map(|pair| pair.each_ref()).collect(),
+            passing_variables: passing.as_chunks::<2>().0.iter().map(|pair| pair.each_ref()).collect(),
         }
     }
 }

@@ -13,9 +13,9 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax("uuid", text)),
     output: |datum, _, out| {
         let UuidArg(bytes) = UuidArg::from_datum(datum)?;
-        const BYTE_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+        const HEX_PAIR_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
         let mut text = [b'-'; 36];
-        for (&at, byte) in BYTE_OFFSETS.iter().zip(&bytes) {
+        for (&at, byte) in HEX_PAIR_OFFSETS.iter().zip(&bytes) {
             text[at..at + 2].copy_from_slice(&crate::bytea::encoding::hex_pair(*byte));
         }
         out.extend_from_slice(&text);
@@ -96,7 +96,7 @@ fn parse_lsn(text: &str) -> Option<u64> {
     Some(half(high)? << 32 | half(low)?)
 }
 
-fn lsn_number(lsn: LsnArg) -> Numeric {
+fn lsn_to_numeric(lsn: LsnArg) -> Numeric {
     Numeric::from(i128::from(lsn.0))
 }
 
@@ -105,7 +105,7 @@ fn lsn_minus(a: LsnArg, b: LsnArg) -> Numeric {
     Numeric::from(i128::from(a.0) - i128::from(b.0))
 }
 
-fn number_to_lsn(number: &Numeric) -> PgResult<LsnArg> {
+fn numeric_to_lsn(number: &Numeric) -> PgResult<LsnArg> {
     let what = if number.is_nan() {
         "NaN"
     } else if number.is_infinite() {
@@ -123,14 +123,14 @@ fn lsn_plus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
     if bytes.is_nan() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot add NaN to pg_lsn"));
     }
-    number_to_lsn(&lsn_number(lsn).plus(bytes)?)
+    numeric_to_lsn(&lsn_to_numeric(lsn).plus(bytes)?)
 }
 
 fn lsn_minus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
     if bytes.is_nan() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot subtract NaN from pg_lsn"));
     }
-    number_to_lsn(&lsn_number(lsn).minus(bytes)?)
+    numeric_to_lsn(&lsn_to_numeric(lsn).minus(bytes)?)
 }
 
 /// I/O functions of `tid`, which consists of a block number and a line pointer number.
@@ -208,7 +208,7 @@ builtins! {
     "pg_wal_lsn_diff" = lsn_minus: 2;
     "pg_lsn_pli" = lsn_plus_bytes: 2;
     "pg_lsn_mii" = lsn_minus_bytes: 2;
-    "numeric_pg_lsn" = number_to_lsn: 1;
+    "numeric_pg_lsn" = numeric_to_lsn: 1;
     "tideq" = op::eq::<TidValue>: 2;
     "tidne" = op::ne::<TidValue>: 2;
     "tidlt" = op::lt::<TidValue>: 2;

@@ -9,7 +9,7 @@ pub(crate) mod unicode;
 
 use crate::args::builtins;
 use crate::io::TypeIo;
-use crate::io::binary::client_text;
+use crate::io::binary::validate_client_text;
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub const NAME_MAX_BYTES: usize = 63;
 
 /// The size of PostgreSQL's length word. The type modifier of `varchar(n)` and `char(n)` is `n` plus this number.
-const TYPMOD_HEADER: i32 = 4;
+const TYPMOD_HEADER_BYTES: i32 = 4;
 
 /// Whether a character is whitespace according to C's `isspace` in the C locale.
 pub fn is_c_space(c: char) -> bool {
@@ -35,7 +35,7 @@ fn output_text(datum: &Datum, _env: &dyn crate::Env, out: &mut Vec<u8>) -> PgRes
 pub(crate) static TEXT_IO: TypeIo = TypeIo {
     input: |text, _, _| Ok(Datum::text(text)),
     output: output_text,
-    recv: |bytes, _, _| client_text(bytes).map(Datum::text),
+    recv: |bytes, _, _| validate_client_text(bytes).map(Datum::text),
     send: output_text,
 };
 
@@ -43,7 +43,7 @@ pub(crate) static TEXT_IO: TypeIo = TypeIo {
 pub(crate) static VARCHAR_IO: TypeIo = TypeIo {
     input: |text, typmod, _| coerce_varchar(text, typmod, false).map(Datum::text),
     output: output_text,
-    recv: |bytes, typmod, _| coerce_varchar(client_text(bytes)?, typmod, false).map(Datum::text),
+    recv: |bytes, typmod, _| coerce_varchar(validate_client_text(bytes)?, typmod, false).map(Datum::text),
     send: output_text,
 };
 
@@ -51,7 +51,7 @@ pub(crate) static VARCHAR_IO: TypeIo = TypeIo {
 pub(crate) static BPCHAR_IO: TypeIo = TypeIo {
     input: |text, typmod, _| coerce_bpchar(text, typmod, false).map(Datum::text),
     output: output_text,
-    recv: |bytes, typmod, _| coerce_bpchar(client_text(bytes)?, typmod, false).map(Datum::text),
+    recv: |bytes, typmod, _| coerce_bpchar(validate_client_text(bytes)?, typmod, false).map(Datum::text),
     send: output_text,
 };
 
@@ -60,7 +60,7 @@ pub(crate) static NAME_IO: TypeIo = TypeIo {
     input: |text, _, _| Ok(Datum::text(truncate_name(text))),
     output: output_text,
     recv: |bytes, _, _| {
-        let text = client_text(bytes)?;
+        let text = validate_client_text(bytes)?;
         if text.len() > NAME_MAX_BYTES {
             return Err(PgError::new(code::NAME_TOO_LONG, "identifier too long")
                 .detail(format!("Identifier must be less than {} characters.", NAME_MAX_BYTES + 1)));
@@ -87,7 +87,7 @@ fn nth_char_offset(text: &str, index: usize) -> Option<usize> {
 }
 
 /// Returns the `22001` error for a string that is too long for its type.
-fn too_long(type_name: &str, limit: usize) -> PgError {
+fn value_too_long_error(type_name: &str, limit: usize) -> PgError {
     PgError::new(code::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {type_name}({limit})"))
 }
 
@@ -97,16 +97,16 @@ fn too_long(type_name: &str, limit: usize) -> PgError {
 /// # Errors
 /// `22001` if the value is too long.
 pub(crate) fn coerce_varchar(text: &str, typmod: i32, explicit: bool) -> PgResult<&str> {
-    if typmod < TYPMOD_HEADER {
+    if typmod < TYPMOD_HEADER_BYTES {
         return Ok(text);
     }
-    let limit = (typmod - TYPMOD_HEADER) as usize;
+    let limit = (typmod - TYPMOD_HEADER_BYTES) as usize;
     match nth_char_offset(text, limit) {
         None => Ok(text),
         Some(offset) if explicit || text.as_bytes()[offset..].iter().all(|&byte| byte == b' ') => {
             Ok(&text[..offset])
         }
-        Some(_) => Err(too_long("character varying", limit)),
+        Some(_) => Err(value_too_long_error("character varying", limit)),
     }
 }
 
@@ -115,15 +115,15 @@ pub(crate) fn coerce_varchar(text: &str, typmod: i32, explicit: bool) -> PgResul
 /// # Errors
 /// `22001` if the value is too long.
 pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult<Cow<'_, str>> {
-    if typmod < TYPMOD_HEADER {
+    if typmod < TYPMOD_HEADER_BYTES {
         return Ok(Cow::Borrowed(text));
     }
-    let limit = (typmod - TYPMOD_HEADER) as usize;
+    let limit = (typmod - TYPMOD_HEADER_BYTES) as usize;
     if let Some(offset) = nth_char_offset(text, limit) {
         if explicit || text.as_bytes()[offset..].iter().all(|&byte| byte == b' ') {
             return Ok(Cow::Borrowed(&text[..offset]));
         }
-        return Err(too_long("character", limit));
+        return Err(value_too_long_error("character", limit));
     }
     let missing = limit - ops::char_count(text);
     if missing == 0 {
@@ -144,8 +144,8 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
 /// `XX000`, with the message of PostgreSQL's allocator. Also fails if the statement uses much memory and has a pending
 /// interrupt.
 pub fn check_value_size(bytes: usize) -> PgResult<()> {
-    const MAX_ALLOCATION: usize = 0x3FFF_FFFF;
-    if bytes > MAX_ALLOCATION {
+    const MAX_ALLOCATION_BYTES: usize = 0x3FFF_FFFF;
+    if bytes > MAX_ALLOCATION_BYTES {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));
     }
     crate::interrupts::check_if_large()

@@ -25,4 +25,4 @@ pub use files::set_directory;
 pub use options::TsOption;
 pub use parser::TOKEN_TYPES;
 pub use rewrite::rewrite_by_rules;
-pub use text::{DEFAULT_PARSER, TsMapping, vector_of_texts};
+pub use text::{DEFAULT_PARSER_OID, TsMapping, texts_to_tsvector};

@@ -18,16 +18,16 @@ const TICKS_PER_US: i64 = 4;
 /// Returns the current time in quarters of a microsecond. The result increases with each call, so that the UUIDs that
 /// one instance generates ascend even if the clock is set back.
 fn next_tick(now_us: i64) -> i64 {
-    static NEXT: AtomicI64 = AtomicI64::new(i64::MIN);
-    NEXT.fetch_max(now_us * TICKS_PER_US, Relaxed);
-    NEXT.fetch_add(1, Relaxed)
+    static NEXT_TICK: AtomicI64 = AtomicI64::new(i64::MIN);
+    NEXT_TICK.fetch_max(now_us * TICKS_PER_US, Relaxed);
+    NEXT_TICK.fetch_add(1, Relaxed)
 }
 
-fn version_7(ctx: &CallContext<'_>) -> PgResult<UuidArg> {
-    shifted_version_7(ctx, Interval::default())
+fn uuidv7(ctx: &CallContext<'_>) -> PgResult<UuidArg> {
+    uuidv7_with_shift(ctx, Interval::default())
 }
 
-fn shifted_version_7(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg> {
+fn uuidv7_with_shift(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg> {
     let refuse = |what: &str, why: &str| {
         let message = format!("{what} out of range for UUID version 7");
         Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message).detail(format!("UUID version 7 {why}.")))
@@ -50,13 +50,13 @@ fn shifted_version_7(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg
 
 /// Implements `uuid_extract_version`. Returns NULL unless the UUID has the variant that RFC 9562 defines, which is the
 /// only one with version numbers.
-fn version(uuid: UuidArg) -> Option<i16> {
+fn uuid_extract_version(uuid: UuidArg) -> Option<i16> {
     (uuid.0[8] >> 6 == 0b10).then_some(i16::from(uuid.0[6] >> 4))
 }
 
-fn timestamp(uuid: UuidArg) -> Option<TimestampTzArg> {
+fn uuid_extract_timestamp(uuid: UuidArg) -> Option<TimestampTzArg> {
     let [a, b, c, d, e, f, g, h, ..] = uuid.0;
-    Some(TimestampTzArg(match version(uuid)? {
+    Some(TimestampTzArg(match uuid_extract_version(uuid)? {
         1 => GREGORIAN_EPOCH_US + i64::from_be_bytes([g & 0x0F, h, e, f, a, b, c, d]) / 10,
         7 => UNIX_EPOCH_US + i64::from_be_bytes([0, 0, a, b, c, d, e, f]) * 1000,
         _ => return None,
@@ -64,8 +64,8 @@ fn timestamp(uuid: UuidArg) -> Option<TimestampTzArg> {
 }
 
 builtins! {
-    "uuidv7" = version_7: (ctx, 0);
-    "uuidv7_interval" = shifted_version_7: (ctx, 1);
-    "uuid_extract_version" = version: 1;
-    "uuid_extract_timestamp" = timestamp: 1;
+    "uuidv7" = uuidv7: (ctx, 0);
+    "uuidv7_interval" = uuidv7_with_shift: (ctx, 1);
+    "uuid_extract_version" = uuid_extract_version: 1;
+    "uuid_extract_timestamp" = uuid_extract_timestamp: 1;
 }

@@ -14,7 +14,7 @@ pub use values::{escape_attribute, identifier_to_name, name_to_identifier, push_
 
 use crate::args::{IntoDatum, builtins};
 use crate::io::TypeIo;
-use crate::io::binary::client_text;
+use crate::io::binary::validate_client_text;
 use crate::{CallContext, Datum, Env};
 use quick_xml::Reader;
 use quick_xml::events::Event;
@@ -23,7 +23,7 @@ use redoubt_error::{PgError, PgResult, code};
 pub(crate) static XML_IO: TypeIo = TypeIo {
     input: |text, _, env| input(text, env),
     output,
-    recv: |bytes, _, env| input(client_text(bytes)?, env),
+    recv: |bytes, _, env| input(validate_client_text(bytes)?, env),
     send: output,
 };
 
@@ -39,10 +39,10 @@ fn parse_xml(text: &str, is_document: bool) -> PgResult<Datum> {
     let Some(flaws) = parse::well_formedness_errors(text, is_document)? else { return Ok(Datum::text(text)) };
     let error = match is_document {
         true => PgError::new(code::INVALID_XML_DOCUMENT, "invalid XML document"),
-        false if flaws.lines().next().is_some_and(|first| first.ends_with(parse::BAD_DECLARATION)) => {
+        false if flaws.lines().next().is_some_and(|first| first.ends_with(parse::BAD_DECLARATION_MSG)) => {
             PgError::new(
                 code::INVALID_XML_CONTENT,
-                format!("invalid XML content: {}", parse::BAD_DECLARATION),
+                format!("invalid XML content: {}", parse::BAD_DECLARATION_MSG),
             )
         }
         false => PgError::new(code::INVALID_XML_CONTENT, "invalid XML content"),
@@ -103,7 +103,7 @@ fn is_well_formed_as<const DOCUMENT: bool>(text: &str) -> PgResult<bool> {
     Ok(parse::well_formedness_errors(text, DOCUMENT)?.is_none())
 }
 
-fn comment(text: &str) -> PgResult<String> {
+fn xml_comment(text: &str) -> PgResult<String> {
     if text.contains("--") || text.ends_with('-') {
         return Err(PgError::new(code::INVALID_XML_COMMENT, "invalid XML comment"));
     }
@@ -136,6 +136,6 @@ builtins! {
     "xml_is_well_formed" = is_well_formed: (ctx, 1);
     "xml_is_well_formed_content" = is_well_formed_as::<false>: 1;
     "xml_is_well_formed_document" = is_well_formed_as::<true>: 1;
-    "xmlcomment" = comment: 1;
+    "xmlcomment" = xml_comment: 1;
     "xmlconcat2" = concat;
 }

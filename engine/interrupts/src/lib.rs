@@ -25,7 +25,7 @@ pub trait Interruptible: Send + Sync {
 }
 
 /// The number of calls to [`check_periodically`] between two full checks.
-const STEPS_PER_CHECK: u32 = 64;
+const CALLS_PER_FULL_CHECK: u32 = 64;
 
 thread_local! {
     static STEPS: Cell<u32> = const { Cell::new(0) };
@@ -45,13 +45,13 @@ pub fn hold_interrupts<T>(run: impl FnOnce() -> T) -> T {
 
 #[inline]
 fn with_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> T) -> T {
-    struct Restore(Option<Arc<dyn Interruptible>>);
-    impl Drop for Restore {
+    struct RestoreSourceGuard(Option<Arc<dyn Interruptible>>);
+    impl Drop for RestoreSourceGuard {
         fn drop(&mut self) {
             CURRENT.set(self.0.take());
         }
     }
-    let _restore = Restore(CURRENT.replace(source));
+    let _restore = RestoreSourceGuard(CURRENT.replace(source));
     run()
 }
 
@@ -77,7 +77,7 @@ pub fn check_periodically() -> PgResult<()> {
     }
     let steps = STEPS.get().wrapping_add(1);
     STEPS.set(steps);
-    if steps.is_multiple_of(STEPS_PER_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
+    if steps.is_multiple_of(CALLS_PER_FULL_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
 }
 
 /// A very cheap interrupt check for loops that allocate a little per iteration and only run long if they allocate a
@@ -88,12 +88,16 @@ pub fn check_periodically() -> PgResult<()> {
 #[inline]
 pub fn check_if_large() -> PgResult<()> {
     #[cold]
-    fn sample() -> PgResult<()> {
+    fn check_if_statement_large() -> PgResult<()> {
         memory::check()?;
         let usage = memory::current_account().map(|account| account.usage());
-        if usage.is_some_and(|usage| usage.statement_bytes >= memory::STEP_BYTES) { check() } else { Ok(()) }
+        if usage.is_some_and(|usage| usage.statement_bytes >= memory::MEASUREMENT_STEP_BYTES) {
+            check()
+        } else {
+            Ok(())
+        }
     }
-    if memory::is_sample_due() { sample() } else { Ok(()) }
+    if memory::is_sample_due() { check_if_statement_large() } else { Ok(()) }
 }
 
 /// Like `Iterator::any`, but checks for interrupts before each item, for predicates that may be slow.
@@ -150,36 +154,36 @@ impl WorkerContext {
             None => run(),
         };
         let result = match &self.account {
-            Some(account) => account.charge(heeded),
+            Some(account) => account.run_charged(heeded),
             None => heeded(),
         };
-        memory::pause();
+        memory::mark_reservation_idle();
         result
     }
 
     /// Wraps a future so that it is polled and dropped in this context.
-    pub fn task<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
-        Task { delegation: self, future: Some(Box::pin(future)) }
+    pub fn wrap_future<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        FutureInContext { context: self, future: Some(Box::pin(future)) }
     }
 }
 
-struct Task<F> {
-    delegation: WorkerContext,
+struct FutureInContext<F> {
+    context: WorkerContext,
     /// The wrapped future. It is `None` only while this wrapper is being dropped.
     future: Option<Pin<Box<F>>>,
 }
 
-impl<F: Future> Future for Task<F> {
+impl<F: Future> Future for FutureInContext<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let Task { delegation, future } = self.get_mut();
+        let FutureInContext { context: delegation, future } = self.get_mut();
         delegation.run(|| future.as_mut().expect("a dropped task is not polled").as_mut().poll(context))
     }
 }
 
-impl<F> Drop for Task<F> {
+impl<F> Drop for FutureInContext<F> {
     fn drop(&mut self) {
-        self.delegation.run(|| self.future = None);
+        self.context.run(|| self.future = None);
     }
 }

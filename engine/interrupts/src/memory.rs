@@ -19,11 +19,11 @@ mod mappings;
 
 pub use account::{Account, AccountOwner, AccountUsage};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
-pub use headroom::{pause, set_machine_limit};
+pub use headroom::{mark_reservation_idle, set_machine_limit};
 pub use interner::Interner;
 pub use mappings::{can_map_call_stack, can_map_stack, set_mapping_limits};
 
-use allocator::Counters;
+use allocator::AllocationCounters;
 use redoubt_error::PgResult;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -31,32 +31,32 @@ use std::time::{Duration, Instant};
 
 /// How much a statement may grow between two measurements of the process's memory. A statement that uses less never
 /// hits the limit.
-pub const STEP_BYTES: usize = 4 << 20;
+pub const MEASUREMENT_STEP_BYTES: usize = 4 << 20;
 /// The number of bytes that a thread may allocate and free between two samples of its counters.
-const SAMPLE_BYTES: u64 = 1 << 20;
+const SAMPLE_INTERVAL_BYTES: u64 = 1 << 20;
 /// The interval between measurements of the process's memory while it is near the limit. Timed measurements are needed
 /// because allocated memory only becomes resident when it is written to, which the allocator's counters do not show.
 const MEASURE_EVERY: Duration = Duration::from_millis(5);
 /// The value of [`AllocationMeter::next_sample_bytes`] for a thread whose allocations are not charged to any account.
-const NEVER: u64 = u64::MAX;
+const NEVER_SAMPLE: u64 = u64::MAX;
 
 /// A thread's allocation counters, and how much of them has been charged to an account.
-struct Meter {
-    counters: Cell<Counters>,
-    /// The value of [`Counters::traffic_bytes`] at which [`check`] takes the next sample.
-    next_sample: Cell<u64>,
+struct AllocationMeter {
+    counters: Cell<AllocationCounters>,
+    /// The value of [`Counters::allocated_plus_freed_bytes`] at which [`check`] takes the next sample.
+    next_sample_bytes: Cell<u64>,
     /// The value of [`Counters::net_bytes`] up to which allocations have been charged.
-    charged_net: Cell<i64>,
+    charged_net_bytes: Cell<i64>,
     /// When to measure the process's memory next. Only set near the limit.
     next_measurement: Cell<Option<Instant>>,
 }
 
 thread_local! {
-    static METER: Meter = const {
-        Meter {
-            counters: Cell::new(Counters::NONE),
-            next_sample: Cell::new(NEVER),
-            charged_net: Cell::new(0),
+    static METER: AllocationMeter = const {
+        AllocationMeter {
+            counters: Cell::new(AllocationCounters::NONE),
+            next_sample_bytes: Cell::new(NEVER_SAMPLE),
+            charged_net_bytes: Cell::new(0),
             next_measurement: Cell::new(None),
         }
     };
@@ -74,7 +74,7 @@ pub fn check() -> PgResult<()> {
 
 #[inline]
 pub(crate) fn is_sample_due() -> bool {
-    METER.with(|meter| meter.counters.get().traffic_bytes() >= meter.next_sample.get())
+    METER.with(|meter| meter.counters.get().allocated_plus_freed_bytes() >= meter.next_sample_bytes.get())
 }
 
 /// Checks that `bytes` more fit within the memory limit, before the caller allocates and fills them.
@@ -83,7 +83,7 @@ pub(crate) fn is_sample_due() -> bool {
 /// Same as [`check`], with these bytes included.
 #[inline]
 pub fn check_allocation(bytes: usize) -> PgResult<()> {
-    if bytes < STEP_BYTES { check() } else { sample(bytes) }
+    if bytes < MEASUREMENT_STEP_BYTES { check() } else { sample(bytes) }
 }
 
 /// Reserves headroom before a value of this size is copied or converted without an interrupt check (see `headroom.rs`).
@@ -92,7 +92,11 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
 /// Fails with `53200` if the machine lacks the free memory, or if the statement is canceled while waiting for it.
 #[inline]
 pub fn reserve_for_copies(bytes: usize) -> PgResult<()> {
-    if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes.saturating_mul(headroom::COPIES)) }
+    if bytes < MEASUREMENT_STEP_BYTES {
+        Ok(())
+    } else {
+        reserve(bytes.saturating_mul(headroom::MAX_ARGUMENT_COPIES))
+    }
 }
 
 /// Reserves headroom for the single copy that is made when a buffer of this size is reallocated.
@@ -101,33 +105,34 @@ pub fn reserve_for_copies(bytes: usize) -> PgResult<()> {
 /// Same as [`reserve_for_copies`].
 #[inline]
 pub fn reserve_for_realloc(bytes: usize) -> PgResult<()> {
-    if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes) }
+    if bytes < MEASUREMENT_STEP_BYTES { Ok(()) } else { reserve(bytes) }
 }
 
 #[cold]
 fn reserve(bytes: usize) -> PgResult<()> {
     // Round up, so that a value that grows slightly can keep its reservation.
-    let bytes = bytes.next_multiple_of(STEP_BYTES);
-    current_account().map_or(Ok(()), |account| uncharged(|| headroom::reserve(&account, bytes)))
+    let bytes = bytes.next_multiple_of(MEASUREMENT_STEP_BYTES);
+    current_account().map_or(Ok(()), |account| without_charging(|| headroom::reserve(&account, bytes)))
 }
 
 /// Runs a closure without charging its allocations to the session, for filling a shared cache or communicating with
 /// storage.
 #[inline]
-pub fn uncharged<T>(run: impl FnOnce() -> T) -> T {
-    let (owed, next_sample) = METER.with(|meter| (meter.uncharged_bytes(), meter.next_sample.replace(NEVER)));
+pub fn without_charging<T>(run: impl FnOnce() -> T) -> T {
+    let (owed, next_sample) =
+        METER.with(|meter| (meter.uncharged_bytes(), meter.next_sample_bytes.replace(NEVER_SAMPLE)));
     let result = run();
     METER.with(|meter| {
-        meter.charged_net.set(meter.counters.get().net_bytes().wrapping_sub(owed));
-        meter.next_sample.set(next_sample);
+        meter.charged_net_bytes.set(meter.counters.get().net_bytes().wrapping_sub(owed));
+        meter.next_sample_bytes.set(next_sample);
     });
     result
 }
 
 /// Charges the session for `bytes` that were allocated elsewhere and that it now owns. A negative value credits it for
 /// memory that it has given away.
-pub fn adjust(bytes: i64) {
-    METER.with(|meter| meter.charged_net.update(|net| net.wrapping_sub(bytes)));
+pub fn adjust_charge(bytes: i64) {
+    METER.with(|meter| meter.charged_net_bytes.update(|net| net.wrapping_sub(bytes)));
 }
 
 /// Returns the error for a statement that was interrupted by [`AccountOwner::interrupt`]. Other statements wait until
@@ -136,7 +141,9 @@ pub fn adjust(bytes: i64) {
 pub fn fail_statement() -> redoubt_error::PgError {
     current_account().inspect(|account| account.mark_failing());
     // Force a sample at the next check, which shows how much memory remains.
-    METER.with(|meter| meter.next_sample.update(|next| if next == NEVER { NEVER } else { 0 }));
+    METER.with(|meter| {
+        meter.next_sample_bytes.update(|next| if next == NEVER_SAMPLE { NEVER_SAMPLE } else { 0 })
+    });
     out_of_memory()
 }
 
@@ -147,9 +154,9 @@ pub(crate) fn current_account() -> Option<Arc<Account>> {
 impl Account {
     /// Runs a closure and charges its allocations to this account.
     #[inline]
-    pub fn charge<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
-        struct Restore(Option<Option<Arc<Account>>>);
-        impl Drop for Restore {
+    pub fn run_charged<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
+        struct RestoreAccountGuard(Option<Option<Arc<Account>>>);
+        impl Drop for RestoreAccountGuard {
             #[inline]
             fn drop(&mut self) {
                 if let Some(outer) = self.0.take() {
@@ -158,7 +165,7 @@ impl Account {
             }
         }
         let is_charged = ACCOUNT.with_borrow(|now| now.as_ref().is_some_and(|now| Arc::ptr_eq(now, self)));
-        let _restore = Restore((!is_charged).then(|| switch_account(Some(self.clone()))));
+        let _restore = RestoreAccountGuard((!is_charged).then(|| switch_account(Some(self.clone()))));
         run()
     }
 
@@ -166,38 +173,39 @@ impl Account {
     /// for other statements.
     #[inline]
     pub fn run_statement<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
-        struct End<'a>(Option<&'a Arc<Account>>);
-        impl Drop for End<'_> {
+        struct EndStatementGuard<'a>(Option<&'a Arc<Account>>);
+        impl Drop for EndStatementGuard<'_> {
             #[inline]
             fn drop(&mut self) {
                 if let Some(account) = self.0 {
-                    account.end_statement(METER.with(Meter::uncharged_bytes));
+                    account.end_statement(METER.with(AllocationMeter::uncharged_bytes));
                 }
             }
         }
-        self.charge(|| {
-            let is_outermost = self.begin_statement(METER.with(Meter::uncharged_bytes));
-            let _end = End(is_outermost.then_some(self));
+        self.run_charged(|| {
+            let is_outermost = self.begin_statement(METER.with(AllocationMeter::uncharged_bytes));
+            let _end = EndStatementGuard(is_outermost.then_some(self));
             run()
         })
     }
 }
 
-impl Meter {
+impl AllocationMeter {
     #[inline]
     fn uncharged_bytes(&self) -> i64 {
-        self.counters.get().net_bytes().wrapping_sub(self.charged_net.get())
+        self.counters.get().net_bytes().wrapping_sub(self.charged_net_bytes.get())
     }
 
     #[inline]
     fn take_uncharged_bytes(&self) -> i64 {
         let net = self.counters.get().net_bytes();
-        net.wrapping_sub(self.charged_net.replace(net))
+        net.wrapping_sub(self.charged_net_bytes.replace(net))
     }
 
     #[inline]
     fn schedule_next_sample(&self) {
-        self.next_sample.set(self.counters.get().traffic_bytes().saturating_add(SAMPLE_BYTES));
+        self.next_sample_bytes
+            .set(self.counters.get().allocated_plus_freed_bytes().saturating_add(SAMPLE_INTERVAL_BYTES));
     }
 }
 
@@ -205,13 +213,13 @@ impl Meter {
 fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
     let bytes = METER.with(|meter| {
         if meter.counters.get().is_none() {
-            meter.counters.set(Counters::for_current_thread());
+            meter.counters.set(AllocationCounters::for_current_thread());
         }
         meter.next_measurement.set(None);
         if next.is_some() {
             meter.schedule_next_sample()
         } else {
-            meter.next_sample.set(NEVER)
+            meter.next_sample_bytes.set(NEVER_SAMPLE)
         }
         meter.take_uncharged_bytes()
     });
@@ -220,7 +228,7 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
 
 /// Charges the thread's outstanding bytes to the account, and returns the account's retained bytes.
 fn flush_charges(account: &Account) -> i64 {
-    account.add(METER.with(Meter::take_uncharged_bytes));
+    account.add(METER.with(AllocationMeter::take_uncharged_bytes));
     account.retained_bytes()
 }
 
@@ -229,7 +237,8 @@ fn flush_charges(account: &Account) -> i64 {
 #[cold]
 fn sample(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {
-        let Some(account) = current_account().filter(|_| meter.next_sample.get() != NEVER) else {
+        let Some(account) = current_account().filter(|_| meter.next_sample_bytes.get() != NEVER_SAMPLE)
+        else {
             return Ok(());
         };
         account.add(meter.take_uncharged_bytes());
@@ -237,15 +246,15 @@ fn sample(claimed_bytes: usize) -> PgResult<()> {
         if account.needs_measurement() || is_time || claimed_bytes > 0 {
             meter.next_measurement.set(None);
             // Measuring allocates too.
-            let Some(is_near) = uncharged(|| budget::wait_for_memory(&account, claimed_bytes)) else {
+            let Some(is_near) = without_charging(|| budget::wait_for_memory(&account, claimed_bytes)) else {
                 // A cancel also ends the wait for memory, and its error takes precedence.
                 let error = fail_statement();
-                return Err(uncharged(crate::check).err().unwrap_or(error));
+                return Err(without_charging(crate::check).err().unwrap_or(error));
             };
             meter.next_measurement.set(is_near.then(|| Instant::now() + MEASURE_EVERY));
         }
         match meter.next_measurement.get() {
-            Some(_) => meter.next_sample.set(0),
+            Some(_) => meter.next_sample_bytes.set(0),
             None => meter.schedule_next_sample(),
         }
         Ok(())
@@ -273,12 +282,12 @@ mod tests {
         }
     }
 
-    fn block(megabytes: usize) -> Vec<u8> {
+    fn allocate_megabytes(megabytes: usize) -> Vec<u8> {
         black_box(vec![0; megabytes * MB])
     }
 
     /// Returns the session's, the running statement's and the peak usage, in whole megabytes.
-    fn megabytes(account: &Account) -> [usize; 3] {
+    fn usage_in_megabytes(account: &Account) -> [usize; 3] {
         let usage = account.usage();
         [usage.session_bytes, usage.statement_bytes, usage.peak_statement_bytes]
             .map(|bytes| (bytes + MB / 2) / MB)
@@ -288,23 +297,25 @@ mod tests {
     fn a_session_is_charged_with_its_workers_and_without_shared_memory() {
         let account = Account::new(Box::new(NoopOwner));
         let (kept, shared) = account.run_statement(|| {
-            let (kept, shared) = (block(2), uncharged(|| uncharged(|| block(16))));
+            let (kept, shared) =
+                (allocate_megabytes(2), without_charging(|| without_charging(|| allocate_megabytes(16))));
             let delegation = crate::WorkerContext::inherit();
-            let workers = std::thread::spawn(move || delegation.run(|| block(8))).join().unwrap();
+            let workers =
+                std::thread::spawn(move || delegation.run(|| allocate_megabytes(8))).join().unwrap();
             check().unwrap();
-            assert_eq!(megabytes(&account), [10, 10, 10]);
+            assert_eq!(usage_in_megabytes(&account), [10, 10, 10]);
             drop(workers);
             check().unwrap();
-            assert_eq!(megabytes(&account), [2, 2, 10]);
+            assert_eq!(usage_in_megabytes(&account), [2, 2, 10]);
             (kept, shared)
         });
-        assert_eq!(megabytes(&account), [2, 0, 10]);
-        account.charge(|| {
-            adjust(shared.len() as i64);
+        assert_eq!(usage_in_megabytes(&account), [2, 0, 10]);
+        account.run_charged(|| {
+            adjust_charge(shared.len() as i64);
             drop(shared);
         });
-        assert_eq!(megabytes(&account), [2, 0, 10]);
+        assert_eq!(usage_in_megabytes(&account), [2, 0, 10]);
         account.run_statement(|| drop(kept));
-        assert_eq!(megabytes(&account), [0, 0, 10]);
+        assert_eq!(usage_in_megabytes(&account), [0, 0, 10]);
     }
 }

@@ -1,7 +1,7 @@
 //! The Aggregate plan node and its aggregate calls.
 
 use crate::node::{GroupKey, KeyEquality, NodeId, SortKey};
-use crate::program::{Program, SiteId, Value};
+use crate::program::{CallSiteId, CompiledValue, Program};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::Expr;
 use redoubt_functions::{Datum, FinalFn, Oid, ScalarFn, TransFn};
@@ -31,25 +31,26 @@ pub struct Aggregation {
     pub keys: Vec<GroupKey>,
     /// The output slot of each grouping key. These differ from the input slots, which already hold the next row when a
     /// group is emitted.
-    pub key_outs: Vec<Slot>,
+    pub key_output_slots: Vec<Slot>,
     /// Columns that are functionally dependent on the keys, as (input slot, output slot). They are copied from each
     /// group's first row.
-    pub carried: Vec<(Slot, Slot)>,
+    pub dependent_columns: Vec<(Slot, Slot)>,
     /// The aggregate calls. Identical calls are evaluated only once.
     pub calls: Vec<AggCall>,
     /// Grouping sets, if there are any.
     pub sets: Option<GroupingSets>,
     /// Estimated number of groups, to size the hash table.
-    pub groups: f64,
+    pub estimated_groups: f64,
 }
 
 impl Aggregation {
     /// Makes an aggregation that only removes duplicates keep the `needed` slots of each group's first row, including
     /// row marks. Such a node returns that row in the same slots as its input.
-    pub(crate) fn carry_columns(&mut self, needed: &SlotSet, input: &SlotSet) {
-        if self.keys.first().is_some_and(|key| key.slot == self.key_outs[0]) {
-            let kept = needed.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
-            self.carried = kept.map(|slot| (slot, slot)).collect();
+    pub(crate) fn preserve_needed_slots(&mut self, needed: &SlotSet, input: &SlotSet) {
+        if self.keys.first().is_some_and(|key| key.slot == self.key_output_slots[0]) {
+            let kept =
+                needed.iter().filter(|slot| input.contains(*slot) && !self.key_output_slots.contains(slot));
+            self.dependent_columns = kept.map(|slot| (slot, slot)).collect();
         }
     }
 }
@@ -60,11 +61,11 @@ pub struct GroupingSets {
     /// For each set, a flag per key that says whether the set groups by that key.
     pub sets: Vec<Box<[bool]>>,
     /// The sorted passes over the input. Each computes the sets that are prefixes of its sort order.
-    pub sorted: Vec<SortedPass>,
+    pub sorted_passes: Vec<SortedPass>,
     /// The hashed sets, as (set number, key numbers). They are all computed in the first pass.
-    pub hashed: Vec<(usize, Vec<usize>)>,
+    pub hashed_sets: Vec<(usize, Vec<usize>)>,
     /// For each GROUPING() call, its key numbers (most significant first) and the slot for the resulting bit mask.
-    pub groupings: Vec<(Box<[usize]>, Slot)>,
+    pub grouping_calls: Vec<(Box<[usize]>, Slot)>,
 }
 
 /// One sorted pass over the input.
@@ -83,27 +84,27 @@ pub struct SortedPass {
 #[derive(Debug)]
 pub struct AggCall {
     /// The FILTER condition. Rows for which it is not true are skipped.
-    pub filter: Option<Value>,
+    pub filter: Option<CompiledValue>,
     /// Computes the arguments and the sort keys.
     pub program: Program,
     /// The slot just before the first argument. It receives the transition state if the transition function is an
     /// ordinary scalar function.
-    pub args: Slot,
+    pub state_slot: Slot,
     /// The number of aggregated arguments, excluding sort keys that are not arguments.
-    pub count: u16,
+    pub arg_count: u16,
     /// The transition function, which adds a row to the state.
     pub transition: Transition,
     /// Whether the transition function is strict: rows with NULL arguments are skipped, and the first argument becomes
     /// the state if there is no initial value.
     pub strict: bool,
     /// The initial state.
-    pub initial: Datum,
+    pub initial_state: Datum,
     /// The state's type.
     pub state_type: Oid,
     /// The call site of the transition function. Its `arg_types` include the type of the state.
-    pub transition_site: SiteId,
+    pub transition_site: CallSiteId,
     /// The inverse transition function, which removes a row from the state. Used in windows with a moving frame.
-    pub inverse: Option<(Transition, SiteId)>,
+    pub inverse: Option<(Transition, CallSiteId)>,
     /// The final function, which computes the result from the state, if the aggregate has one.
     pub finalizer: Option<Finalizer>,
     /// For a DISTINCT aggregate, the equality comparison of each argument.
@@ -111,11 +112,11 @@ pub struct AggCall {
     /// The sort order of the aggregate's input: the call's ORDER BY, or the order that DISTINCT needs.
     pub order: Vec<SortKey>,
     /// Whether the call compares strings under a collation other than code point order.
-    pub collated: bool,
+    pub uses_collation: bool,
     /// Whether this is a hypothetical-set aggregate, whose last direct arguments form a row to be ranked in `order`.
-    pub hypothetical: bool,
+    pub is_hypothetical: bool,
     /// The slots to save for each row when the input has to be sorted first.
-    pub inputs: Box<[Slot]>,
+    pub input_slots: Box<[Slot]>,
     /// The slot for the result.
     pub out: Slot,
     /// The result's type.
@@ -141,14 +142,14 @@ pub struct Finalizer {
     /// Whether the function is strict, and so is not called on a NULL state.
     pub strict: bool,
     /// Computes the direct arguments of an ordered-set aggregate.
-    pub direct: Program,
+    pub direct_args_program: Program,
     /// The slot that passes the state to an ordinary scalar function. The direct arguments and dummy NULLs are in the
     /// following slots.
-    pub args: Slot,
+    pub state_slot: Slot,
     /// The number of direct arguments and dummy NULLs.
-    pub count: u16,
+    pub extra_arg_count: u16,
     /// The call site of the final function.
-    pub site: SiteId,
+    pub site: CallSiteId,
 }
 
 /// The two kinds of final function.

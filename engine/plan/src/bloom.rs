@@ -17,7 +17,7 @@ pub struct BloomLayout {
 #[derive(Debug)]
 pub struct BloomColumn {
     /// How many bits a value sets: the parameter `colN`.
-    pub bits: u8,
+    pub bits_per_value: u8,
     /// The hash functions of the column's operator family, by argument type.
     pub hash_functions: Arc<[(Oid, SupportFunction)]>,
 }

@@ -5,7 +5,7 @@ use crate::metadata::{PlannerContext, Rewrite};
 use crate::node::{NodeId, NodeKind, Permission, PlanNode};
 use crate::planner::path::Path;
 use crate::planner::relset::RelSet;
-use crate::program::{CallSite, SiteId};
+use crate::program::{CallSite, CallSiteId};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
@@ -26,21 +26,21 @@ pub(crate) struct Builder<'a> {
     /// The initial contents of the frame for each execution.
     pub frame: Vec<Datum>,
     /// Slots that hold constants or parameters and are never written during execution.
-    pub fixed: SlotSet,
+    pub read_only_slots: SlotSet,
     /// The slot of each parameter `$n`, or `None` for a parameter that is not used.
-    pub params: Vec<Option<Slot>>,
+    pub param_slots: Vec<Option<Slot>>,
     /// The range-table entries of all query levels.
     pub ranges: Vec<PlanRange>,
     /// For each entry of `ranges`, its index in its own query's range table.
-    pub local_index: Vec<usize>,
+    pub local_range_indexes: Vec<usize>,
     /// Slots of columns, by range-table entry and attribute number.
-    pub columns: HashMap<(usize, i16), Slot>,
+    pub column_slots: HashMap<(usize, i16), Slot>,
     /// The row type of each range-table entry that has a whole-row reference.
     pub row_types: HashMap<usize, redoubt_functions::Oid>,
     /// The columns that the statement refers to, by range-table entry.
     pub referenced_columns: HashMap<usize, BTreeSet<i16>>,
     /// For each member table of an inheritance tree, by range-table entry, the mapping of its columns to the parent's.
-    pub inherited: HashMap<usize, ChildColumns>,
+    pub child_columns: HashMap<usize, ChildColumns>,
     /// The tables of `postgres_fdw`, by their range-table entries.
     pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
     /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
@@ -58,7 +58,7 @@ pub(crate) struct Builder<'a> {
     /// The materialized WITH queries. An entry is filled in when its query is planned.
     pub ctes: Vec<CteState>,
     /// The number of array caches allocated so far.
-    pub array_caches: u32,
+    pub array_cache_count: u32,
     /// The privileges to check before execution.
     pub permissions: Vec<Permission>,
     /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
@@ -81,11 +81,11 @@ pub(crate) struct Builder<'a> {
     /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the needed columns.
     pub narrowed_unions: RelSet,
     /// Whether the statement changes data or locks rows.
-    pub writes: bool,
+    pub writes_or_locks_rows: bool,
     /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
-    pub replanning: Vec<crate::planner::path::parameterized_subquery::Replanning>,
+    pub replanned_subqueries: Vec<crate::planner::path::parameterized_subquery::ReplanState>,
     /// The number of partitions that would be subject to pruning if the parameter values were known.
-    pub prunable_partitions: Cell<usize>,
+    pub prunable_partition_count: Cell<usize>,
     /// Whether any of the statement's tables has pages at planning time. See [`crate::Plan::has_nonempty_table`].
     pub has_nonempty_table: Cell<bool>,
     /// Whether a cast may run a domain's constraints. See [`crate::Plan::checks_domains`].
@@ -189,14 +189,14 @@ impl<'a> Builder<'a> {
         Builder {
             ctx,
             frame: Vec::new(),
-            fixed: SlotSet::new(),
-            params: Vec::new(),
+            read_only_slots: SlotSet::new(),
+            param_slots: Vec::new(),
             ranges: Vec::new(),
-            local_index: Vec::new(),
-            columns: HashMap::new(),
+            local_range_indexes: Vec::new(),
+            column_slots: HashMap::new(),
             row_types: HashMap::new(),
             referenced_columns: HashMap::new(),
-            inherited: HashMap::new(),
+            child_columns: HashMap::new(),
             remote_tables: BTreeMap::new(),
             scanned_targets: Vec::new(),
             single_child_scans: Vec::new(),
@@ -205,15 +205,15 @@ impl<'a> Builder<'a> {
             subplans: Vec::new(),
             grouped_subqueries: Vec::new(),
             ctes: Vec::new(),
-            array_caches: 0,
+            array_cache_count: 0,
             permissions: Vec::new(),
             compiled_subplans: vec![Vec::new()],
             may_recheck_rows: false,
             repeatable_unions: RelSet::new(),
             narrowed_unions: RelSet::new(),
-            writes: false,
-            replanning: Vec::new(),
-            prunable_partitions: Cell::new(0),
+            writes_or_locks_rows: false,
+            replanned_subqueries: Vec::new(),
+            prunable_partition_count: Cell::new(0),
             has_nonempty_table: Cell::new(false),
             checks_domains: false,
             is_parameter_sensitive: false,
@@ -242,7 +242,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the slot that represents the contents of a recursive query's working table.
-    pub(crate) fn work_slot(&mut self, cte: usize) -> Slot {
+    pub(crate) fn work_table_slot(&mut self, cte: usize) -> Slot {
         if let Some(slot) = self.ctes[cte].work_table_slot {
             return slot;
         }
@@ -259,39 +259,39 @@ impl<'a> Builder<'a> {
     }
 
     /// Allocates a slot that holds a constant.
-    pub(crate) fn constant(&mut self, value: Datum) -> Slot {
+    pub(crate) fn constant_slot(&mut self, value: Datum) -> Slot {
         let slot = Slot(self.frame.len() as u32);
         self.frame.push(value);
-        self.fixed.insert(slot);
+        self.read_only_slots.insert(slot);
         slot
     }
 
     /// The slot of `$number`.
-    pub(crate) fn param(&mut self, number: usize) -> Slot {
-        if self.params.len() < number {
-            self.params.resize(number, None);
+    pub(crate) fn param_slot(&mut self, number: usize) -> Slot {
+        if self.param_slots.len() < number {
+            self.param_slots.resize(number, None);
         }
-        if let Some(slot) = self.params[number - 1] {
+        if let Some(slot) = self.param_slots[number - 1] {
             return slot;
         }
-        let slot = self.constant(Datum::Null);
-        self.params[number - 1] = Some(slot);
+        let slot = self.constant_slot(Datum::Null);
+        self.param_slots[number - 1] = Some(slot);
         slot
     }
 
     /// Returns the slot of a column, which the scan of the range-table entry fills. The member tables of an inheritance
     /// tree share their parent's slots.
-    pub(crate) fn column(&mut self, mut range: usize, mut attno: i16) -> Slot {
-        if let Some(columns) = self.inherited.get(&range)
+    pub(crate) fn column_slot(&mut self, mut range: usize, mut attno: i16) -> Slot {
+        if let Some(columns) = self.child_columns.get(&range)
             && let Some(shared) = columns.parent_attno(attno)
         {
             (range, attno) = (columns.parent, shared);
         }
-        if let Some(&slot) = self.columns.get(&(range, attno)) {
+        if let Some(&slot) = self.column_slots.get(&(range, attno)) {
             return slot;
         }
         let slot = self.new_slot();
-        self.columns.insert((range, attno), slot);
+        self.column_slots.insert((range, attno), slot);
         slot
     }
 
@@ -303,28 +303,32 @@ impl<'a> Builder<'a> {
             sample: None,
             alias: Arc::from(""),
             column_names: Vec::new(),
-            columns: exprs.iter().map(Expr::ty).collect(),
+            column_types: exprs.iter().map(Expr::ty).collect(),
             kind: RangeKind::Computed(exprs),
             parent: None,
         });
-        self.local_index.push(usize::MAX);
+        self.local_range_indexes.push(usize::MAX);
         range
     }
 
     /// Returns a `Var` for one value of a computed range-table entry. `index` counts from 0.
     pub(crate) fn computed_var(&self, range: usize, index: usize) -> Expr {
-        column_var(range, index as i16 + 1, self.ranges[range].columns[index])
+        column_var(range, index as i16 + 1, self.ranges[range].column_types[index])
     }
 
     /// Returns the number of subplans compiled so far at the current query level. It serves as the `mark` argument of
     /// `replace_sublinks_with_subplans`.
-    pub(crate) fn subplan_mark(&self) -> usize {
+    pub(crate) fn compiled_subplan_count(&self) -> usize {
         self.compiled_subplans.last().map_or(0, Vec::len)
     }
 
     /// Replaces the subqueries in `exprs`, which are kept for EXPLAIN, by references to the subplans compiled since
     /// `mark`. The compiler visited them in the same order.
-    pub(crate) fn name_subplans<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mark: usize) {
+    pub(crate) fn replace_sublinks_with_subplans<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e mut Expr>,
+        mark: usize,
+    ) {
         let trail = self.compiled_subplans.last_mut().expect("there is always a level");
         let mut ids = trail.split_off(mark.min(trail.len())).into_iter();
         for expr in exprs {
@@ -337,11 +341,11 @@ impl<'a> Builder<'a> {
                         sample: None,
                         alias: Arc::from(""),
                         column_names: Vec::new(),
-                        columns: vec![ty],
+                        column_types: vec![ty],
                         kind: RangeKind::SubPlan(id),
                         parent: None,
                     });
-                    self.local_index.push(usize::MAX);
+                    self.local_range_indexes.push(usize::MAX);
                     *node = column_var(range, 1, ty);
                 }
                 false
@@ -350,9 +354,9 @@ impl<'a> Builder<'a> {
     }
 
     /// Registers a call site.
-    pub(crate) fn add_call_site(&mut self, site: CallSite) -> SiteId {
+    pub(crate) fn add_call_site(&mut self, site: CallSite) -> CallSiteId {
         self.call_sites.push(site);
-        SiteId(self.call_sites.len() as u32 - 1)
+        CallSiteId(self.call_sites.len() as u32 - 1)
     }
 
     /// Adds a node without filter and projection.
@@ -361,13 +365,13 @@ impl<'a> Builder<'a> {
             kind,
             filter: None,
             deferred_fetches: Vec::new(),
-            project: Default::default(),
+            projection_program: Default::default(),
             subplans: Vec::new(),
-            dependents: Default::default(),
-            live: Box::default(),
-            external: SlotSet::new(),
+            dependent_caches: Default::default(),
+            live_slots: Box::default(),
+            external_slots: SlotSet::new(),
             estimate: Default::default(),
-            output: Vec::new(),
+            projections: Vec::new(),
         });
         NodeId(self.nodes.len() as u32 - 1)
     }

@@ -29,7 +29,7 @@ use redoubt_analyze::query::{Call, Expr};
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
 use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{self, ExtensionSymbol, NearestMethod};
+use redoubt_functions::extension::{self, ExtensionSymbol, VectorIndexMethod};
 use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, collation, gin_class};
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub struct CatalogReader<'a> {
     /// The session, for analyzing stored expressions.
     pub env: &'a dyn Env,
     /// The search path, for analyzing stored expressions.
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
     /// Supplies the information that is not in the catalogs.
     pub host: &'a dyn PlannerHost,
 }
@@ -55,22 +55,27 @@ impl<'a> CatalogReader<'a> {
     /// path and privileges do not apply.
     fn analyze_context(&self) -> AnalyzeContext<'a> {
         const PG_CATALOG: Oid = 11;
-        AnalyzeContext { catalog: self.view, env: self.env, path: &[PG_CATALOG], params: Params::default() }
+        AnalyzeContext {
+            catalog: self.view,
+            env: self.env,
+            search_path: &[PG_CATALOG],
+            params: Params::default(),
+        }
     }
 
     /// The C symbol of a function or of its language's handler, and whether it is strict.
-    fn symbol(&self, oid: Oid) -> PgResult<(Arc<str>, bool)> {
+    fn function_symbol(&self, oid: Oid) -> PgResult<(Arc<str>, bool)> {
         let proc = self.proc(oid)?;
         let proc =
             proc.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))?;
         Ok((proc.symbol().into(), proc.strict))
     }
 
-    fn optional_symbol(&self, oid: Oid) -> PgResult<(Option<Arc<str>>, bool)> {
+    fn optional_function_symbol(&self, oid: Oid) -> PgResult<(Option<Arc<str>>, bool)> {
         if oid == 0 {
             return Ok((None, false));
         }
-        self.symbol(oid).map(|(source, strict)| (Some(source), strict))
+        self.function_symbol(oid).map(|(source, strict)| (Some(source), strict))
     }
 
     fn estimator_symbol(&self, oid: Oid) -> PgResult<Option<Arc<str>>> {
@@ -97,10 +102,10 @@ impl<'a> CatalogReader<'a> {
                 let family = index.columns.first().map_or(0, |column| column.opfamily);
                 Ok(IndexForm::Hash(self.hash_functions(family)?))
             }
-            GIST | SPGIST => self.gist_form(index),
-            redoubt_catalog::BLOOM => self.bloom_form(index),
-            BRIN => self.brin_form(index),
-            HNSW | IVFFLAT => self.vector_form(index),
+            GIST | SPGIST => self.gist_index_form(index),
+            redoubt_catalog::BLOOM => self.bloom_index_form(index),
+            BRIN => self.brin_index_form(index),
+            HNSW | IVFFLAT => self.vector_index_form(index),
             // Support function 2 is `extractValue`.
             GIN => Ok(IndexForm::Gin(self.operator_classes(index, 2, gin_class)?)),
             method => {
@@ -111,15 +116,16 @@ impl<'a> CatalogReader<'a> {
         }
     }
 
-    fn vector_form(&self, index: &Index) -> PgResult<IndexForm> {
+    fn vector_index_form(&self, index: &Index) -> PgResult<IndexForm> {
         let option = |name: &str, default| {
             index.options.iter().find_map(|text| text.strip_prefix(name)?.parse().ok()).unwrap_or(default)
         };
         let method = match index.method {
-            HNSW => {
-                NearestMethod::Hnsw { m: option("m=", 16), ef_construction: option("ef_construction=", 64) }
-            }
-            _ => NearestMethod::IvfFlat { lists: option("lists=", 100) },
+            HNSW => VectorIndexMethod::Hnsw {
+                m: option("m=", 16),
+                ef_construction: option("ef_construction=", 64),
+            },
+            _ => VectorIndexMethod::IvfFlat { lists: option("lists=", 100) },
         };
         let classes = self.operator_classes(index, 1, |symbol| match extension::lookup_symbol(symbol)? {
             ExtensionSymbol::Vector(class) => Some(class),
@@ -142,23 +148,23 @@ impl<'a> CatalogReader<'a> {
                 .iter()
                 .find(|row| row.amprocnum == support && row.amproclefttype == column.input_type)
                 .ok_or_else(|| PgError::internal(format!("missing support function {support}")))?;
-            let (symbol, _) = self.symbol(row.amproc)?;
+            let (symbol, _) = self.function_symbol(row.amproc)?;
             find(&symbol).ok_or_else(|| {
                 PgError::unsupported(format!("operator class of indexes with the support function {symbol}"))
             })
         };
-        index.columns[..index.key_columns].iter().map(class).collect()
+        index.columns[..index.key_column_count].iter().map(class).collect()
     }
 
     /// The hash functions of an operator family, by type.
     fn hash_functions(&self, family: Oid) -> PgResult<Arc<[(Oid, crate::metadata::SupportFunction)]>> {
         /// Support function number of the 32-bit hash.
-        const HASH_CODE: i16 = 1;
+        const HASH_SUPPORT_NUMBER: i16 = 1;
         let rows = self.view.procs_of_family(family)?;
         let mut functions = Vec::new();
-        for row in rows.iter().filter(|row| row.amprocnum == HASH_CODE) {
-            let (symbol, _) = self.symbol(row.amproc)?;
-            let function = self.host.function(&symbol);
+        for row in rows.iter().filter(|row| row.amprocnum == HASH_SUPPORT_NUMBER) {
+            let (symbol, _) = self.function_symbol(row.amproc)?;
+            let function = self.host.internal_function(&symbol);
             let function = function.ok_or_else(|| PgError::unsupported(format!("hash function {symbol}")))?;
             functions.push((row.amproclefttype, (function, row.amproc)));
         }
@@ -182,16 +188,16 @@ impl<'a> CatalogReader<'a> {
             let pretty = redoubt_analyze::DeparseContext {
                 catalog: self.view,
                 env: self.env,
-                path: self.path,
+                search_path: self.search_path,
                 pretty: true,
             };
             let text =
                 expr.as_ref().map(|expr| redoubt_analyze::deparse_key(expr, &shape, pretty)).transpose()?;
             let collator = self.view.key_collator(column.opfamily, column.type_oid, column.collation)?;
             if collator.is_some()
-                && let Some(warning) = self.view.version_mismatch(column.type_oid, column.collation)?
+                && let Some(warning) = self.view.check_collation_version(column.type_oid, column.collation)?
             {
-                self.env.notice(warning);
+                self.env.send_notice(warning);
                 is_current = false;
             }
             let (family, is_reversed) = self.key_family(index.method, column)?;
@@ -199,10 +205,10 @@ impl<'a> CatalogReader<'a> {
                 collator,
                 attno: column.attnum,
                 expr,
-                text: text.map(Arc::from),
+                expr_text: text.map(Arc::from),
                 type_oid: column.type_oid,
                 family,
-                class_type: column.input_type,
+                opclass_input_type: column.input_type,
                 collation: column.collation,
                 descending: column.descending != is_reversed,
                 nulls_first: column.nulls_first,
@@ -217,18 +223,18 @@ impl<'a> CatalogReader<'a> {
         Ok(IndexInfo {
             oid: index.oid,
             name: index.name.clone(),
-            storage: index.node.0,
+            file_number: index.node.0,
             form,
             columns,
-            key_columns: index.key_columns,
+            key_column_count: index.key_column_count,
             deduplicates: deduplicates.and_then(redoubt_functions::parse_bool).unwrap_or(true),
             unique: index.row.indisunique && !index.row.indisexclusion,
-            period: (index.row.indisunique && index.row.indisexclusion).then(|| {
-                let attnum = index.columns[index.key_columns - 1].attnum;
+            period_names: (index.row.indisunique && index.row.indisexclusion).then(|| {
+                let attnum = index.columns[index.key_column_count - 1].attnum;
                 (relation.desc.attrs[attnum as usize - 1].name.clone(), relation.name.clone())
             }),
             nulls_not_distinct: index.row.indnullsnotdistinct,
-            exclusion: self.exclusion_operators(relation, index)?,
+            exclusion_operators: self.exclusion_operators(relation, index)?,
             primary: index.row.indisprimary,
             immediate: index.row.indimmediate,
             valid: index.row.indisvalid
@@ -284,12 +290,12 @@ impl PlanCatalog for CatalogReader<'_> {
             return Ok(Vec::new());
         }
         let mut all = Vec::new();
-        for index in self.view.indexes_of(&relation)?.iter() {
+        for index in self.view.relation_indexes(&relation)?.iter() {
             let mut facts = self.index_info(&relation, index)?;
-            for column in &facts.columns[..facts.key_columns] {
+            for column in &facts.columns[..facts.key_column_count] {
                 let of_table = || column_type(&relation.desc, column.attno);
                 let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
-                facts.valid &= !collation::contains_loose_domain(self.env, indexed.type_oid)?;
+                facts.valid &= !collation::nests_bpchar_or_oidvector_domain(self.env, indexed.type_oid)?;
             }
             facts.valid &= !facts.has_varying_cast(self.env)?;
             all.push(Arc::new(facts));
@@ -298,14 +304,14 @@ impl PlanCatalog for CatalogReader<'_> {
     }
 
     fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<MemberTable>>> {
-        self.tables_of_tree(relid)
+        self.inheritance_tree_members(relid)
     }
 
     fn partition_info(&self, relid: Oid) -> PgResult<Arc<PartitionInfo>> {
         self.cached_partition_info(relid)
     }
 
-    fn has_constraints(&self, mut type_oid: Oid) -> PgResult<bool> {
+    fn is_constrained_domain(&self, mut type_oid: Oid) -> PgResult<bool> {
         while redoubt_functions::builtin_type(type_oid).is_none_or(|info| info.typtype == 'd') {
             let found = self.view.require_type(type_oid)?;
             if found.row.typtype != 'd' {
@@ -331,7 +337,7 @@ impl PlanCatalog for CatalogReader<'_> {
         self.index_ancestors(index)
     }
 
-    fn extended_hash(
+    fn extended_hash_function(
         &self,
         family: Oid,
         type_oid: Oid,
@@ -341,17 +347,21 @@ impl PlanCatalog for CatalogReader<'_> {
         let rows = self.view.procs_of_family(family)?;
         let row = rows.iter().find(|row| row.amprocnum == EXTENDED_HASH && row.amproclefttype == type_oid);
         let Some(row) = row else { return Ok(None) };
-        let symbol = self.symbol(row.amproc)?.0;
+        let symbol = self.function_symbol(row.amproc)?.0;
         let is_old = crate::partition::JSONB_HASH_FUNCTIONS.contains(&&*symbol)
             && self.host.uses_format_4_partition_hash();
-        let function = self.host.function(if is_old { crate::partition::FORMAT_4_HASH } else { &symbol });
+        let function = self.host.internal_function(if is_old {
+            crate::partition::FORMAT_4_HASH_FUNCTION
+        } else {
+            &symbol
+        });
         Ok(function.map(|function| (function, row.amproc)))
     }
 
     fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {
         let table = self.relation(relid)?;
         if self.host.are_constraints_valid_for_snapshot(&table)? {
-            self.constraints_of(&table)
+            self.read_table_constraints(&table)
         } else {
             Ok(Vec::new())
         }
@@ -362,7 +372,7 @@ impl PlanCatalog for CatalogReader<'_> {
         let language = self.view.language_by_oid(row.prolang)?;
         Ok(Some(Arc::new(ProcInfo {
             name: row.proname.clone(),
-            source: row.prosrc.clone(),
+            prosrc: row.prosrc.clone(),
             language: // Whatever it has been renamed to.
 match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql", Some((_, 12)) => "internal", Some((_, 13)) => "c", Some(_) => "sql", None => "" }.into(),
             cost: f64::from(row.procost),
@@ -370,16 +380,16 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
             strict: row.proisstrict,
             properties: row.properties(),
             result_type: row.prorettype,
-            support: self.estimator_symbol(row.prosupport)?,
+            support_function: self.estimator_symbol(row.prosupport)?,
         })))
     }
 
-    fn function(&self, source: &str) -> Option<ScalarFn> {
-        self.host.function(source)
+    fn internal_function(&self, source: &str) -> Option<ScalarFn> {
+        self.host.internal_function(source)
     }
 
-    fn set_function(&self, source: &str) -> Option<SrfFn> {
-        self.host.set_function(source)
+    fn internal_srf(&self, source: &str) -> Option<SrfFn> {
+        self.host.internal_srf(source)
     }
 
     fn sql_body(&self, oid: Oid, arg_types: &[Oid]) -> PgResult<Option<SqlBody>> {
@@ -425,13 +435,16 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
             .collect())
     }
 
-    fn user_comparison(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
-        self.view.user_comparison(family, type_oid)?.map(|oid| self.support_function(oid)).transpose()
+    fn user_comparison_function(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+        self.view
+            .user_comparison_function(family, type_oid)?
+            .map(|oid| self.support_function(oid))
+            .transpose()
     }
 
-    fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
+    fn operator_strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let Some(member) = self.view.strategy_in_family(operator, family)? else { return Ok(None) };
-        Ok(self.is_searchable(&member)?.then_some(member.amopstrategy))
+        Ok(self.index_can_evaluate(&member)?.then_some(member.amopstrategy))
     }
 
     fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>> {
@@ -450,64 +463,64 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         self.view.is_pattern_family(family)
     }
 
-    fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>> {
-        let Some(range) = self.view.range(range)? else { return Ok(None) };
+    fn range_bound_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>> {
+        let Some(range) = self.view.range_row(range)? else { return Ok(None) };
         Ok(self.view.opclass_by_oid(range.rngsubopc)?.map(|class| (class.opcfamily, range.rngcollation)))
     }
 
-    fn in_range(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
+    fn in_range_symbol(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
         /// Support function number of `in_range` in B-tree families.
         const IN_RANGE: i16 = 3;
         let rows = self.view.procs_of_family(family)?;
         let found = rows.iter().find(|row| {
             row.amprocnum == IN_RANGE && row.amproclefttype == type_oid && row.amprocrighttype == offset
         });
-        found.map(|row| Ok(self.symbol(row.amproc)?.0)).transpose()
+        found.map(|row| Ok(self.function_symbol(row.amproc)?.0)).transpose()
     }
 
     fn is_hashable(&self, type_oid: Oid) -> PgResult<bool> {
         Ok(self.view.sort_operators(type_oid)?.hashable)
     }
 
-    fn aggregate(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateInfo>>> {
+    fn aggregate_info(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateInfo>>> {
         let Some(row) = self.view.aggregate(proc_oid)? else { return Ok(None) };
-        let (transition, transition_strict) = self.symbol(row.aggtransfn)?;
-        let (finalizer, final_strict) = self.optional_symbol(row.aggfinalfn)?;
-        let moving = if row.aggmtransfn == 0 {
+        let (transition, transition_strict) = self.function_symbol(row.aggtransfn)?;
+        let (finalizer, final_strict) = self.optional_function_symbol(row.aggfinalfn)?;
+        let moving_aggregate = if row.aggmtransfn == 0 {
             None
         } else {
-            let (transition, transition_strict) = self.symbol(row.aggmtransfn)?;
-            let (finalizer, final_strict) = self.optional_symbol(row.aggmfinalfn)?;
+            let (transition_symbol, transition_strict) = self.function_symbol(row.aggmtransfn)?;
+            let (final_symbol, final_strict) = self.optional_function_symbol(row.aggmfinalfn)?;
             let forward = AggregateInfo {
-                transition,
+                transition_symbol,
                 transition_proc: row.aggmtransfn,
                 transition_strict,
                 transition_type: row.aggmtranstype,
-                finalizer,
+                final_symbol,
                 final_proc: row.aggmfinalfn,
                 final_strict,
                 final_extra: row.aggmfinalextra,
-                initial: row.aggminitval.clone(),
+                initial_value: row.aggminitval.clone(),
                 kind: row.aggkind,
                 sort_operator: 0,
-                moving: None,
+                moving_aggregate: None,
             };
-            let inverse = self.symbol(row.aggminvtransfn)?.0;
-            Some(Box::new(MovingAggregateInfo { forward, inverse, inverse_proc: row.aggminvtransfn }))
+            let inverse_symbol = self.function_symbol(row.aggminvtransfn)?.0;
+            Some(Box::new(MovingAggregateInfo { forward, inverse_symbol, inverse_proc: row.aggminvtransfn }))
         };
         Ok(Some(Arc::new(AggregateInfo {
-            transition,
+            transition_symbol: transition,
             transition_proc: row.aggtransfn,
             transition_strict,
             transition_type: row.aggtranstype,
-            finalizer,
+            final_symbol: finalizer,
             final_proc: row.aggfinalfn,
             final_strict,
             final_extra: row.aggfinalextra,
-            initial: row.agginitval.clone(),
+            initial_value: row.agginitval.clone(),
             kind: row.aggkind,
             sort_operator: row.aggsortop,
-            moving,
+            moving_aggregate,
         })))
     }
 
@@ -522,7 +535,7 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
 
     fn column_default(&self, relid: Oid, attno: i16) -> PgResult<Option<Expr>> {
         let relation = self.relation(relid)?;
-        let Some(default) = relation.default_of(attno) else { return Ok(None) };
+        let Some(default) = relation.column_default(attno) else { return Ok(None) };
         let raw = redoubt_sql::parse_expression(&default.expression)?;
         let column = &relation.desc.attrs[attno as usize - 1];
         analyze_default(&raw, column, self.analyze_context()).map(Some)

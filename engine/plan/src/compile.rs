@@ -7,7 +7,7 @@ use crate::builder::Builder;
 use crate::node::Filter;
 use crate::planner::collation::collated_call;
 use crate::program::CallSite;
-use crate::program::{ArrayCast, Program, Step, Value};
+use crate::program::{ArrayCast, CompiledValue, Program, Step};
 use crate::slot::Slot;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::*;
@@ -24,15 +24,15 @@ pub(crate) struct Compiler<'b, 'a> {
     case_test_slots: Vec<Slot>,
     /// The subqueries of multiple-column assignments that have already been emitted, with the slots of their result
     /// rows.
-    assigned_rows: Vec<(usize, SubPlanId, Slot)>,
+    multi_assign_subqueries: Vec<(usize, SubPlanId, Slot)>,
 }
 
 impl<'a> Builder<'a> {
     /// Compiles an expression into a program and the slot that holds its result.
-    pub(crate) fn compile(&mut self, expr: &Expr) -> PgResult<Value> {
+    pub(crate) fn compile(&mut self, expr: &Expr) -> PgResult<CompiledValue> {
         let mut compiler = Compiler::new(self);
         let slot = compiler.emit_expr(expr, None)?;
-        Ok(Value { program: compiler.finish(), slot })
+        Ok(CompiledValue { program: compiler.finish(), slot })
     }
 
     /// Compiles an expression so that its result is stored in `slot`. Other programs may write to the same slot.
@@ -57,7 +57,7 @@ impl<'a> Builder<'a> {
         if exprs.is_empty() {
             return Ok(None);
         }
-        let mark = self.subplan_mark();
+        let mark = self.compiled_subplan_count();
         let mut compiler = Compiler::new(self);
         for expr in exprs {
             let slot = compiler.emit_expr(expr, None)?;
@@ -65,22 +65,27 @@ impl<'a> Builder<'a> {
         }
         let program = compiler.finish();
         let mut exprs = exprs.to_vec();
-        self.name_subplans(&mut exprs, mark);
+        self.replace_sublinks_with_subplans(&mut exprs, mark);
         Ok(Some(Filter { program, exprs }))
     }
 
     /// Compiles an expression in which a `CaseTest` stands for the value in `test`.
-    pub(crate) fn compile_with_test(&mut self, expr: &Expr, test: Slot) -> PgResult<Value> {
+    pub(crate) fn compile_with_case_test(&mut self, expr: &Expr, test: Slot) -> PgResult<CompiledValue> {
         let mut compiler = Compiler::new(self);
         compiler.case_test_slots.push(test);
         let slot = compiler.emit_expr(expr, None)?;
-        Ok(Value { program: compiler.finish(), slot })
+        Ok(CompiledValue { program: compiler.finish(), slot })
     }
 }
 
 impl<'b, 'a> Compiler<'b, 'a> {
     pub(crate) fn new(builder: &'b mut Builder<'a>) -> Self {
-        Compiler { builder, steps: Vec::new(), case_test_slots: Vec::new(), assigned_rows: Vec::new() }
+        Compiler {
+            builder,
+            steps: Vec::new(),
+            case_test_slots: Vec::new(),
+            multi_assign_subqueries: Vec::new(),
+        }
     }
 
     pub(crate) fn finish(self) -> Program {
@@ -93,15 +98,15 @@ impl<'b, 'a> Compiler<'b, 'a> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
             Expr::Const { value, ty } => {
-                let slot = self.builder.constant(crate::relabel::relabel(value.clone(), ty.type_oid));
+                let slot = self.builder.constant_slot(crate::relabel::relabel(value.clone(), ty.type_oid));
                 Ok(self.copy_to_target(slot, target))
             }
             Expr::Var(var) => {
-                let slot = self.builder.column(var.rt, var.attno);
+                let slot = self.builder.column_slot(var.rt, var.attno);
                 Ok(self.copy_to_target(slot, target))
             }
             Expr::Param { number, .. } => {
-                let slot = self.builder.param(*number);
+                let slot = self.builder.param_slot(*number);
                 Ok(self.copy_to_target(slot, target))
             }
             Expr::CaseTest(_) => {
@@ -112,10 +117,10 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 Ok(self.copy_to_target(slot, target))
             }
             Expr::Collate { arg, .. } => self.emit_expr(arg, target),
-            Expr::Relabel { arg, ty, .. } => self.relabel(arg, *ty, target),
-            Expr::Call(call) => self.call(call, target),
-            Expr::And(args) => self.and_or(args, true, target),
-            Expr::Or(args) => self.and_or(args, false, target),
+            Expr::Relabel { arg, ty, .. } => self.emit_relabel(arg, *ty, target),
+            Expr::Call(call) => self.emit_call(call, target),
+            Expr::And(args) => self.emit_and_or(args, true, target),
+            Expr::Or(args) => self.emit_and_or(args, false, target),
             Expr::Not(arg) => {
                 let arg = self.emit_expr(arg, None)?;
                 self.emit_step(target, |out| Step::Not { arg, out })
@@ -138,24 +143,26 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 self.builder.checks_domains |= !is_built_in(to);
                 self.emit_step(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
-            Expr::Case { .. } => self.case(expr, target),
-            Expr::Placeholder { presence, value } => self.placeholder(presence, value, target),
-            Expr::Coalesce { args, .. } => self.coalesce(args, target),
+            Expr::Case { .. } => self.emit_case(expr, target),
+            Expr::Placeholder { presence, value } => self.emit_placeholder(presence, value, target),
+            Expr::Coalesce { args, .. } => self.emit_coalesce(args, target),
             Expr::FieldSelect { arg, field, ty, .. } => {
                 let (arg, field) = (self.emit_expr(arg, None)?, *field);
                 self.emit_step(target, |out| Step::Field { arg, field, ty: (ty.type_oid, ty.typmod), out })
             }
-            Expr::SubLink(link) => self.sublink(link, target),
+            Expr::SubLink(link) => self.emit_sublink(link, target),
             _ => self.emit_uncommon_expr(expr, target),
         }
     }
 
-    fn sublink(&mut self, link: &SubLink, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_sublink(&mut self, link: &SubLink, target: Option<Slot>) -> PgResult<Slot> {
         if let Some(hashed) = self.builder.hashed_exists(link)? {
             return self.emit_expr(&hashed, target);
         }
         // Assigned values are never skipped by a jump, so the first copy of the subquery has already run at this point.
-        if let Some(&(_, id, row)) = self.assigned_rows.iter().find(|(of, ..)| Some(*of) == link.assignment) {
+        if let Some(&(_, id, row)) =
+            self.multi_assign_subqueries.iter().find(|(of, ..)| Some(*of) == link.assignment)
+        {
             self.builder.compiled_subplans.last_mut().expect("there is always a level").push(id);
             return Ok(self.copy_to_target(row, target));
         }
@@ -164,26 +171,26 @@ impl<'b, 'a> Compiler<'b, 'a> {
             return self.emit_step(target, |out| Step::SubPlan { id, out });
         };
         let row = self.emit_step(None, |out| Step::SubPlan { id, out })?;
-        self.assigned_rows.push((assignment, id, row));
+        self.multi_assign_subqueries.push((assignment, id, row));
         Ok(self.copy_to_target(row, target))
     }
 
     fn emit_uncommon_expr(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         match expr {
-            Expr::Distinct { equality, negated } => self.distinct(equality, *negated, target),
-            Expr::NullIf { equality, .. } => self.null_if(equality, target),
-            Expr::ScalarArrayOp { call, any } => self.array_op(call, *any, target),
+            Expr::Distinct { equality, negated } => self.emit_is_distinct(equality, *negated, target),
+            Expr::NullIf { equality, .. } => self.emit_null_if(equality, target),
+            Expr::ScalarArrayOp { call, any } => self.emit_array_op(call, *any, target),
             Expr::MinMax { greatest, args, ty } if self.builder.may_be_collated(*ty)? => {
                 let function = if *greatest { collation::greatest } else { collation::least };
                 self.emit_expr(&collated_call(function, "GREATEST or LEAST", args.clone(), *ty), target)
             }
             Expr::MinMax { greatest, args, ty } => {
-                let (first, count) = self.args(args)?;
+                let (first, count) = self.emit_args(args)?;
                 let (greatest, type_oid) = (*greatest, self.builder.base_type(ty.type_oid)?);
                 self.emit_step(target, |out| Step::MinMax { greatest, args: first, count, type_oid, out })
             }
             Expr::Array { elements, element_type, multidim, .. } => {
-                let (first, _) = self.args(elements)?;
+                let (first, _) = self.emit_args(elements)?;
                 let (count, element_type, multidim) = (elements.len() as u32, *element_type, *multidim);
                 self.emit_step(target, |out| Step::MakeArray {
                     args: first,
@@ -193,12 +200,16 @@ impl<'b, 'a> Compiler<'b, 'a> {
                     out,
                 })
             }
-            Expr::ArrayCoerce { arg, element, ty } => self.array_cast(arg, element, *ty, target),
-            Expr::Row { fields, ty, names } => self.row(fields, names, *ty, target),
-            Expr::RowCompare { calls, equalities, op } => self.row_compare(calls, equalities, *op, target),
-            Expr::Subscript { arg, indexes, slice, ty } => self.subscript(arg, indexes, *slice, *ty, target),
-            Expr::Store(store) => self.store(store, target),
-            Expr::SqlValue { function, ty } => self.sql_value(*function, *ty, target),
+            Expr::ArrayCoerce { arg, element, ty } => self.emit_array_cast(arg, element, *ty, target),
+            Expr::Row { fields, ty, names } => self.emit_row(fields, names, *ty, target),
+            Expr::RowCompare { calls, equalities, op } => {
+                self.emit_row_compare(calls, equalities, *op, target)
+            }
+            Expr::Subscript { arg, indexes, slice, ty } => {
+                self.emit_subscript(arg, indexes, *slice, *ty, target)
+            }
+            Expr::Store(store) => self.emit_partial_assignment(store, target),
+            Expr::SqlValue { function, ty } => self.emit_sql_value_function(*function, *ty, target),
             Expr::SetToDefault(_) => {
                 Err(PgError::internal("DEFAULT was not replaced by the column's default"))
             }
@@ -238,7 +249,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(out)
     }
 
-    fn relabel(&mut self, arg: &Expr, ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_relabel(&mut self, arg: &Expr, ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
         let info = |oid| -> PgResult<TypeRef> {
             let info = self.builder.ctx.env.type_info(oid)?;
             info.ok_or_else(|| PgError::internal(format!("cache lookup failed for type {oid}")))
@@ -247,13 +258,14 @@ impl<'b, 'a> Compiler<'b, 'a> {
         let from = arg.ty().type_oid;
         let to = info(domain)?;
         if from == domain || to.typtype != 'd' {
-            let stored_as =
-                |info: &TypeRef| if info.representation == 0 { info.oid } else { info.representation };
+            let stored_as = |info: &TypeRef| {
+                if info.representation_type == 0 { info.oid } else { info.representation_type }
+            };
             let (from, to) = (stored_as(&info(from)?), stored_as(&to));
-            let Some(function) = crate::relabel::conversion(from, to) else {
+            let Some(function) = crate::relabel::conversion_function(from, to) else {
                 return self.emit_expr(arg, target);
             };
-            let (args, count) = self.args(std::slice::from_ref(arg))?;
+            let (args, count) = self.emit_args(std::slice::from_ref(arg))?;
             let site = self.builder.add_call_site(CallSite {
                 arg_types: [from].into(),
                 result_type: to,
@@ -272,7 +284,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 site,
             });
         }
-        if !self.builder.ctx.catalog.has_constraints(domain)? {
+        if !self.builder.ctx.catalog.is_constrained_domain(domain)? {
             return self.emit_expr(arg, target);
         }
         let arg = self.emit_expr(arg, None)?;
@@ -280,7 +292,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         self.emit_step(target, |out| Step::CheckDomain { arg, domain, out })
     }
 
-    fn and_or(&mut self, args: &[Expr], and: bool, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_and_or(&mut self, args: &[Expr], and: bool, target: Option<Slot>) -> PgResult<Slot> {
         // The result is accumulated while the arguments are evaluated, so it must not be in a slot that they may read.
         let out = self.builder.new_slot();
         let mut jumps = Vec::with_capacity(args.len());
@@ -314,7 +326,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         self.steps.len() - 1
     }
 
-    fn case(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_case(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         let Expr::Case { arg, whens, otherwise, .. } = expr else { unreachable!("only called on CASE") };
         if let Some(arg) = arg {
             // Copy the test value, because the conditions may reuse the argument's slots.
@@ -327,11 +339,11 @@ impl<'b, 'a> Compiler<'b, 'a> {
         for (condition, result) in whens {
             let condition = self.emit_expr(condition, None)?;
             let next = self.emit_jump(Step::JumpUnless { condition, to: 0 });
-            self.case_result(arg.is_some(), result, out)?;
+            self.emit_case_result(arg.is_some(), result, out)?;
             ends.push(self.emit_jump(Step::Jump(0)));
             self.patch_jumps(&[next]);
         }
-        self.case_result(arg.is_some(), otherwise, out)?;
+        self.emit_case_result(arg.is_some(), otherwise, out)?;
         self.patch_jumps(&ends);
         if arg.is_some() {
             self.case_test_slots.pop();
@@ -339,7 +351,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(self.copy_to_target(out, target))
     }
 
-    fn placeholder(&mut self, presence: &Expr, value: &Expr, target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_placeholder(&mut self, presence: &Expr, value: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         let out = self.builder.new_slot();
         let condition = self.emit_expr(presence, None)?;
         let absent = self.emit_jump(Step::JumpUnless { condition, to: 0 });
@@ -353,14 +365,14 @@ impl<'b, 'a> Compiler<'b, 'a> {
 
     /// Emits the steps for one THEN or ELSE result of a CASE. Inside that result, `CaseTest` refers to the test value
     /// of the next outer CASE.
-    fn case_result(&mut self, has_test: bool, result: &Expr, out: Slot) -> PgResult<()> {
+    fn emit_case_result(&mut self, has_test: bool, result: &Expr, out: Slot) -> PgResult<()> {
         let test = if has_test { self.case_test_slots.pop() } else { None };
         let done = self.emit_expr_into(result, out);
         self.case_test_slots.extend(test);
         done
     }
 
-    fn coalesce(&mut self, args: &[Expr], target: Option<Slot>) -> PgResult<Slot> {
+    fn emit_coalesce(&mut self, args: &[Expr], target: Option<Slot>) -> PgResult<Slot> {
         let out = self.builder.new_slot();
         let mut ends = Vec::with_capacity(args.len());
         for (index, arg) in args.iter().enumerate() {
@@ -373,7 +385,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(self.copy_to_target(out, target))
     }
 
-    fn array_cast(
+    fn emit_array_cast(
         &mut self,
         arg: &Expr,
         element: &Expr,
@@ -387,7 +399,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         let value = self.emit_expr(element, None);
         let program = Program { steps: std::mem::replace(&mut self.steps, outside).into() };
         self.case_test_slots.pop();
-        let cast = Value { program, slot: value? };
+        let cast = CompiledValue { program, slot: value? };
         let element_type = self
             .builder
             .ctx
@@ -396,25 +408,25 @@ impl<'b, 'a> Compiler<'b, 'a> {
             .map(|info| info.elem)
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for type {}", ty.type_oid)))?;
         self.emit_step(target, |out| {
-            Step::ArrayCast(Box::new(ArrayCast { arg, element: slot, cast, element_type, out }))
+            Step::ArrayCast(Box::new(ArrayCast { arg, element_slot: slot, cast, element_type, out }))
         })
     }
 
     /// Emits the steps that compute arguments into new consecutive slots. Constant arguments need no step, because they
     /// are stored in the initial frame.
-    fn args(&mut self, exprs: &[Expr]) -> PgResult<(Slot, u16)> {
+    fn emit_args(&mut self, exprs: &[Expr]) -> PgResult<(Slot, u16)> {
         let first = self.builder.new_slots(exprs.len());
         for (index, expr) in exprs.iter().enumerate() {
-            self.arg(expr, first.plus(index))?;
+            self.emit_arg(expr, first.plus(index))?;
         }
         Ok((first, exprs.len() as u16))
     }
 
     /// Computes one argument into a slot that nothing else writes.
-    fn arg(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
+    fn emit_arg(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
         if let Expr::Const { value, ty } = expr {
             self.builder.frame[slot.index()] = crate::relabel::relabel(value.clone(), ty.type_oid);
-            self.builder.fixed.insert(slot);
+            self.builder.read_only_slots.insert(slot);
             return Ok(());
         }
         self.emit_expr_into(expr, slot)

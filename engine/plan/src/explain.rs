@@ -8,7 +8,7 @@ mod expr;
 mod layout;
 mod names;
 mod structured;
-pub(crate) use names::range_of;
+pub(crate) use names::node_range;
 mod properties;
 mod text;
 mod usage;
@@ -72,7 +72,7 @@ pub struct ExplainContext<'a> {
     /// The session, for printing constants.
     pub env: &'a dyn Env,
     /// The search path.
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
 }
 
 /// The execution statistics of one node.
@@ -87,13 +87,13 @@ pub struct NodeStats {
     /// How often the node was started.
     pub loops: u64,
     /// Rows that the filter dropped, over all loops.
-    pub filtered: u64,
+    pub removed_by_filter: u64,
     /// Rows that the join condition dropped, over all loops.
-    pub join_filtered: u64,
+    pub removed_by_join_filter: u64,
     /// Rows that failed the recheck of the index conditions, over all loops.
-    pub recheck_filtered: u64,
+    pub removed_by_recheck: u64,
     /// Searches of an index from its root, over all loops.
-    pub searches: u64,
+    pub index_searches: u64,
     /// Buffer and WAL usage, over all loops.
     pub usage: NodeUsage,
     /// Statistics specific to this kind of node.
@@ -108,21 +108,21 @@ pub enum NodeDetail {
         /// The sort method, as PostgreSQL names it.
         method: &'static str,
         /// The memory or disk space used.
-        kib: u64,
+        space_kib: u64,
         /// Whether the sort spilled to disk.
-        disk: bool,
+        spilled_to_disk: bool,
     },
     /// A sequential scan whose filter was pushed down to the storage nodes.
     Pushdown {
         /// The number of pages that storage filtered.
-        pages: u64,
+        filtered_pages: u64,
         /// The number of pages whose rows storage aggregated.
-        aggregated: u64,
+        aggregated_pages: u64,
         /// The amount of data that storage sent.
-        kib: u64,
+        transferred_kib: u64,
     },
     /// For the top node of a subtree that DataFusion runs, the number of parallel readers.
-    Readers(u64),
+    ParallelReaders(u64),
     /// The hash table of a Hash node.
     Hash {
         /// The number of buckets.
@@ -130,19 +130,19 @@ pub enum NodeDetail {
         /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
         /// The memory used.
-        kib: u64,
+        memory_kib: u64,
     },
     /// The statistics of a hashed aggregate.
     HashAggregate {
         /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
         /// The memory used.
-        kib: u64,
+        memory_kib: u64,
         /// The disk space used.
         disk_kib: u64,
     },
     /// The cache statistics of a Memoize node.
-    Cache(CacheCounts),
+    Memoize(CacheCounts),
     /// The number of heap fetches of an index-only scan.
     HeapFetches(u64),
     /// The numbers of exact and lossy pages of a bitmap heap scan.
@@ -153,13 +153,13 @@ pub enum NodeDetail {
         lossy: u64,
     },
     /// The numbers of rows that MERGE inserted, updated, deleted and skipped.
-    Merged([u64; 4]),
+    MergeCounts([u64; 4]),
     /// The row counts of INSERT ... ON CONFLICT.
     Conflicts {
         /// Rows inserted.
-        inserted: u64,
+        inserted_rows: u64,
         /// Rows that conflicted with an existing row.
-        conflicting: u64,
+        conflicting_rows: u64,
     },
 }
 
@@ -191,9 +191,9 @@ pub struct Measurements {
 #[derive(Clone, Copy, Debug)]
 pub struct Report<'a> {
     /// The execution statistics, with ANALYZE.
-    pub measured: Option<&'a Measurements>,
+    pub measurements: Option<&'a Measurements>,
     /// For each node, whether pruning removed it before execution. Empty if that is not known.
-    pub removed: &'a [bool],
+    pub pruned_nodes: &'a [bool],
     /// How long planning took.
     pub planning_ms: Option<f64>,
     /// The buffer usage of planning.
@@ -221,11 +221,13 @@ pub fn explain(
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let Some(rewritten) = &plan.rewritten else { return explain_one(plan, options, report, context) };
+    let Some(rewritten) = &plan.rule_products else {
+        return explain_single_plan(plan, options, report, context);
+    };
     let mut plans: Vec<_> = rewritten
-        .others
+        .other_queries
         .iter()
-        .map(|other| (&**other, Report { measured: None, removed: &[], ..*report }))
+        .map(|other| (&**other, Report { measurements: None, pruned_nodes: &[], ..*report }))
         .collect();
     if let Some(place) = rewritten.main_index {
         plans.insert(place, (plan, *report));
@@ -238,50 +240,55 @@ pub fn explain(
     if plans.is_empty() {
         return Ok(vec!["Query rewrites to nothing".into()]);
     }
-    let each = plans.into_iter().map(|(plan, report)| explain_one(plan, options, &report, context));
+    let each = plans.into_iter().map(|(plan, report)| explain_single_plan(plan, options, &report, context));
     Ok(each.collect::<PgResult<Vec<_>>>()?.join(&String::new()))
 }
 
 /// The number of decimal places in the row count per loop.
-fn row_digits() -> usize {
+fn row_count_decimals() -> usize {
     redoubt_version::Behavior::RevisedExplain.choose(2, 0)
 }
 
-fn explain_one(
+fn explain_single_plan(
     plan: &Plan,
     options: &ExplainOptions,
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let layout = &layout::Layout::new(plan, report.removed)?;
+    let layout = &layout::Layout::new(plan, report.pruned_nodes)?;
     let names = &names::RelationNames::new(layout);
     let explainer = properties::Explainer {
         plan,
         options,
-        measured: report.measured,
+        measurements: report.measurements,
         context,
         layout,
         names,
         line_index: 0,
     };
     let root = explainer.explain_node(None)?;
-    let measured = report.measured;
-    let mut planning = if options.buffers { report.planning_usage.buffers() } else { Vec::new() };
-    planning.extend(report.memory.iter().flat_map(PlanningMemory::properties));
+    let measured = report.measurements;
+    let mut planning_properties =
+        if options.buffers { report.planning_usage.buffer_properties() } else { Vec::new() };
+    planning_properties.extend(report.memory.iter().flat_map(PlanningMemory::properties));
     let summary = properties::Summary {
         planning_ms: report.planning_ms.filter(|_| options.summary),
         execution_ms: measured.map(|measured| measured.execution_ms).filter(|_| options.summary),
-        planning,
-        serialization: report.serialization.iter().flat_map(|output| output.properties(options)).collect(),
-        analyzed: measured.is_some(),
+        planning_properties,
+        serialization_properties: report
+            .serialization
+            .iter()
+            .flat_map(|output| output.properties(options))
+            .collect(),
+        is_analyzed: measured.is_some(),
         settings: report.settings,
         query_id: report.query_id,
         query_text: report.query_text,
     };
     Ok(match options.format {
-        ExplainFormat::Text => text::write(&root, &summary),
-        ExplainFormat::Json => vec![structured::json(&root, &summary)],
-        ExplainFormat::Xml => vec![structured::xml(&root, &summary)],
-        ExplainFormat::Yaml => vec![structured::yaml(&root, &summary)],
+        ExplainFormat::Text => text::format_text(&root, &summary),
+        ExplainFormat::Json => vec![structured::format_json(&root, &summary)],
+        ExplainFormat::Xml => vec![structured::format_xml(&root, &summary)],
+        ExplainFormat::Yaml => vec![structured::format_yaml(&root, &summary)],
     })
 }

@@ -12,10 +12,10 @@ pub struct ExtendedStats {
     /// For each key that is an expression, its statistics in the form that `pg_statistic` has for a column.
     pub expression_stats: Vec<Option<Arc<ColumnStats>>>,
     /// The n-distinct statistics: sets of key indexes, each with its number of distinct combinations.
-    pub distinct: Vec<(Vec<usize>, f64)>,
+    pub distinct_counts: Vec<(Vec<usize>, f64)>,
     /// The functional dependencies: sets of key indexes, each with the fraction of rows in which the other keys
     /// determine the last one.
     pub dependencies: Vec<(Vec<usize>, f64)>,
     /// The most common combinations of all keys.
-    pub most_common: Vec<McvItem>,
+    pub most_common_items: Vec<McvItem>,
 }

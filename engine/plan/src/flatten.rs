@@ -19,14 +19,14 @@ use redoubt_error::{PgError, PgResult};
 /// The information about a query level that its nested levels need.
 pub(crate) struct EnclosingLevel {
     /// The number of the level's first range-table entry.
-    base: usize,
+    first_range: usize,
     /// How references to each of the level's WITH queries are replaced.
     ctes: Vec<CteUse>,
     /// The `EvaluationId` that all window functions of this query level share.
     identity: EvaluationId,
     /// The subqueries in the keys of the level's grouping sets, before and after renumbering. They are recorded so that
     /// another occurrence of the same subquery still compares equal to the key afterwards.
-    key_subqueries: Vec<(SubLink, Option<SubLink>)>,
+    grouping_key_subqueries: Vec<(SubLink, Option<SubLink>)>,
 }
 
 /// How a reference to a WITH query is replaced.
@@ -61,17 +61,17 @@ impl Builder<'_> {
 
     fn flatten(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
-        let base = self.ranges.len();
+        let first_range = self.ranges.len();
         for (index, entry) in query.rtable.iter().enumerate() {
             self.add_range(entry, index);
         }
         outer.push(EnclosingLevel {
-            base,
+            first_range,
             ctes: Vec::new(),
             identity: self.new_identity(),
-            key_subqueries: key_subqueries(query),
+            grouping_key_subqueries: grouping_key_subqueries(query),
         });
-        let result = self.flatten_level(query, outer, base);
+        let result = self.flatten_level(query, outer, first_range);
         outer.pop();
         result
     }
@@ -105,12 +105,12 @@ impl Builder<'_> {
         if let Some(operation) = &mut query.set_operation {
             shift_set_operation(operation, base);
         }
-        self.flatten_own_exprs(query, outer)
+        self.flatten_level_exprs(query, outer)
     }
 
     /// Renumbers the range-table references in a query level's expressions. Expressions inside its range table are left
     /// to `flatten_entry`.
-    fn flatten_own_exprs(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
+    fn flatten_level_exprs(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let rtable = std::mem::take(&mut query.rtable);
         let mut failure = None;
         visit::rewrite_query(query, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
@@ -146,7 +146,7 @@ impl Builder<'_> {
                     .len()
                     .checked_sub(1 + var.levels_up)
                     .ok_or_else(|| PgError::internal("bogus varlevelsup in a column reference"))?;
-                var.rt += outer[level].base;
+                var.rt += outer[level].first_range;
                 var.levels_up = 0;
                 Ok(true)
             }
@@ -179,7 +179,7 @@ impl Builder<'_> {
 
     fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let level = outer.len() - 1;
-        let keys = &outer[level].key_subqueries;
+        let keys = &outer[level].grouping_key_subqueries;
         let key = keys.iter().position(|(written, _)| written == link);
         if let Some(numbered) = key.and_then(|at| keys[at].1.as_ref()) {
             *link = numbered.clone();
@@ -193,7 +193,7 @@ impl Builder<'_> {
         }
         self.flatten(&mut link.query, outer)?;
         if let Some(at) = key {
-            outer[level].key_subqueries[at].1 = Some(link.clone());
+            outer[level].grouping_key_subqueries[at].1 = Some(link.clone());
         }
         Ok(())
     }
@@ -287,9 +287,9 @@ impl Builder<'_> {
                 relkind,
                 check_as_user: entry.check_as_user,
                 perms: entry.required_perms,
-                selected: entry.selected_columns.clone(),
-                modified: entry.modified_columns.clone(),
-                also_updated: entry.also_updated.clone(),
+                selected_columns: entry.selected_columns.clone(),
+                modified_columns: entry.modified_columns.clone(),
+                extra_updated_columns: entry.also_updated.clone(),
             });
         }
         let kind = match &entry.kind {
@@ -306,17 +306,17 @@ impl Builder<'_> {
         self.ranges.push(PlanRange {
             alias: entry.alias.clone(),
             column_names: entry.column_names.clone(),
-            columns: entry.columns.clone(),
+            column_types: entry.columns.clone(),
             kind,
             sample: entry.sample.clone(),
             parent: None,
         });
-        self.local_index.push(local);
+        self.local_range_indexes.push(local);
     }
 }
 
 /// Collects the subqueries in the keys of a query's grouping sets, for [`EnclosingLevel::grouping_key_subqueries`].
-fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
+fn grouping_key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
     let mut found = Vec::new();
     for key in query.group_by.iter().filter(|_| query.grouping_sets.is_some()) {
         visit::visit(&query.target_list[key.target].expr, 0, &mut |node, _| {
@@ -354,10 +354,11 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     // Row locks and volatile calls must run exactly once.
     let simple = !cte.recursive
         && cte.query.command == CommandType::Select
-        && !any_level(&mut cte.query, |query| !query.row_marks.is_empty())
+        && !any_query_level(&mut cte.query, |query| !query.row_marks.is_empty())
         && !properties::is_volatile_query(&cte.query);
     // A query level finds its aggregates by walking its tree, which does not include materialized WITH queries.
-    let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
+    let computed_outside =
+        visit::any_node_in_query(&cte.query, &mut |expr, depth| aggregate_levels_up(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {
         return Err(PgError::unsupported("an aggregate of an outer query in a materialized WITH query"));
     }
@@ -366,17 +367,17 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
 
 /// Whether a query reads another WITH query. Inlining nested WITH queries would grow the statement exponentially.
 pub(crate) fn reads_ctes(query: &mut Query) -> bool {
-    any_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
+    any_query_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
 }
 
-pub(crate) fn any_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> bool {
+pub(crate) fn any_query_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> bool {
     let mut found = false;
-    visit::each_query(query, 0, &mut |query, _| found |= test(query));
+    visit::for_each_query(query, 0, &mut |query, _| found |= test(query));
     found
 }
 
 /// Returns how many query levels up an aggregate or GROUPING belongs, or 0 for any other expression.
-fn own_level(expr: &Expr) -> usize {
+fn aggregate_levels_up(expr: &Expr) -> usize {
     match expr {
         Expr::Aggregate(aggregate) => aggregate.levels_up,
         Expr::Grouping { levels_up, .. } => *levels_up,

@@ -2,7 +2,7 @@
 
 use crate::join::JoinType;
 use crate::node::Filter;
-use crate::program::Value;
+use crate::program::CompiledValue;
 use crate::scan::ScanColumns;
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, Expr};
@@ -16,18 +16,18 @@ pub struct ForeignScan {
     /// The OIDs of the foreign tables that the scan reads.
     pub relids: Vec<Oid>,
     /// The destination slots, if the rows come from a single table. Otherwise each [`RemoteColumn`] has a slot.
-    pub table: Option<ScanColumns>,
+    pub table_columns: Option<ScanColumns>,
     /// The command that modifies the scanned rows, if any. Unless the remote query performs it, each row ends with its
     /// `tableoid` and `ctid`.
     pub modifying_command: Option<CommandType>,
     /// The query for the remote server. A table of `file_fdw` has none.
-    pub remote: Option<RemoteQuery>,
+    pub remote_query: Option<RemoteQuery>,
 }
 
 impl ForeignScan {
     /// Returns the command, if this node is an UPDATE or DELETE that the remote server runs as one statement.
     pub fn direct_command(&self) -> Option<CommandType> {
-        self.modifying_command.filter(|_| self.table.is_none())
+        self.modifying_command.filter(|_| self.table_columns.is_none())
     }
 }
 
@@ -44,11 +44,11 @@ pub enum ForeignSource {
 
 impl ForeignSource {
     /// Returns the range-table entries of all foreign tables in this source. There is at least one.
-    pub fn tables(&self) -> Vec<usize> {
+    pub fn table_ranges(&self) -> Vec<usize> {
         match self {
             Self::Table(range) => vec![*range],
-            Self::Join(_, sides) => sides.iter().flat_map(Self::tables).collect(),
-            Self::Aggregate(_, input) => input.tables(),
+            Self::Join(_, sides) => sides.iter().flat_map(Self::table_ranges).collect(),
+            Self::Aggregate(_, input) => input.table_ranges(),
         }
     }
 }
@@ -57,9 +57,9 @@ impl ForeignSource {
 #[derive(Debug)]
 pub struct RemoteQuery {
     /// The pieces of SQL text before, between and after the `values`.
-    pub texts: Vec<String>,
+    pub sql_fragments: Vec<String>,
     /// The values to insert into the SQL text. They are computed locally when the scan starts.
-    pub values: Vec<Value>,
+    pub values: Vec<CompiledValue>,
     /// The expressions that the values were compiled from.
     pub value_exprs: Vec<Expr>,
     /// The columns of the remote query's result.
@@ -68,9 +68,9 @@ pub struct RemoteQuery {
     /// after a concurrent update of one of those tables.
     pub recheck: Option<Filter>,
     /// The slots that the values are computed from. The query is sent again when one of them changes.
-    pub value_reads: SlotSet,
+    pub value_input_slots: SlotSet,
     /// Whether the remote query has LIMIT or OFFSET.
-    pub is_limited: bool,
+    pub has_limit: bool,
     /// Whether the query is a simple table scan that needs no order and runs once per statement.
     pub is_plain_scan: bool,
 }
@@ -89,7 +89,7 @@ pub struct RemoteColumn {
 /// A statement for a remote server, with its values computed, ready to be sent.
 pub struct RemoteStatement<'a> {
     /// The pieces of SQL text before, between and after the `values`.
-    pub texts: &'a [String],
+    pub sql_fragments: &'a [String],
     /// The values with their types. The wrapper writes them as quoted literals.
     pub values: Vec<(Datum, Oid)>,
     /// Whether the statement's rows are fetched in batches, through a cursor.
@@ -118,6 +118,6 @@ pub struct RemoteTable {
 }
 
 /// Quotes a name unconditionally, because the remote server may have different keywords.
-pub fn quoted(name: &str) -> String {
+pub fn quote_remote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -54,8 +54,8 @@ pub(crate) enum HintKind {
     /// rules methods out.
     Scan {
         table: String,
-        methods: Methods,
-        is_forced: bool,
+        methods: MethodSet,
+        forces_methods: bool,
         indexes: IndexNames,
     },
     DisableIndex {
@@ -64,8 +64,8 @@ pub(crate) enum HintKind {
     },
     Join {
         tables: Vec<String>,
-        methods: Methods,
-        is_forced: bool,
+        methods: MethodSet,
+        forces_methods: bool,
     },
     Memoize {
         tables: Vec<String>,
@@ -76,7 +76,7 @@ pub(crate) enum HintKind {
     Leading {
         tables: Vec<String>,
         joins: Vec<LeadingJoin>,
-        is_directed: bool,
+        fixes_outer_side: bool,
     },
     Rows {
         tables: Vec<String>,
@@ -106,25 +106,25 @@ pub(crate) enum IndexNames {
 
 /// A set of scan or join methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Methods(u8);
+pub(crate) struct MethodSet(u8);
 
-impl Methods {
-    pub(crate) const SEQ_SCAN: Methods = Methods(1);
-    pub(crate) const INDEX_SCAN: Methods = Methods(1 << 1);
-    pub(crate) const INDEX_ONLY_SCAN: Methods = Methods(1 << 2);
-    pub(crate) const BITMAP_SCAN: Methods = Methods(1 << 3);
-    pub(crate) const TID_SCAN: Methods = Methods(1 << 4);
-    pub(crate) const NESTED_LOOP: Methods = Methods(1 << 5);
-    pub(crate) const HASH_JOIN: Methods = Methods(1 << 6);
-    pub(crate) const MERGE_JOIN: Methods = Methods(1 << 7);
+impl MethodSet {
+    pub(crate) const SEQ_SCAN: MethodSet = MethodSet(1);
+    pub(crate) const INDEX_SCAN: MethodSet = MethodSet(1 << 1);
+    pub(crate) const INDEX_ONLY_SCAN: MethodSet = MethodSet(1 << 2);
+    pub(crate) const BITMAP_SCAN: MethodSet = MethodSet(1 << 3);
+    pub(crate) const TID_SCAN: MethodSet = MethodSet(1 << 4);
+    pub(crate) const NESTED_LOOP: MethodSet = MethodSet(1 << 5);
+    pub(crate) const HASH_JOIN: MethodSet = MethodSet(1 << 6);
+    pub(crate) const MERGE_JOIN: MethodSet = MethodSet(1 << 7);
 
-    pub(crate) fn contains(self, method: Methods) -> bool {
+    pub(crate) fn contains(self, method: MethodSet) -> bool {
         self.0 & method.0 != 0
     }
 
     /// Whether a hint for these methods allows `method`. `is_enabled` says whether the session's settings enable that
     /// method.
-    pub(crate) fn allows(self, is_forced: bool, method: Methods, is_enabled: bool) -> bool {
+    pub(crate) fn allows(self, is_forced: bool, method: MethodSet, is_enabled: bool) -> bool {
         self.contains(method) && (is_forced || is_enabled)
     }
 }
@@ -154,21 +154,21 @@ impl Hints {
     }
 
     /// Returns the hints that are well-formed and not overridden.
-    pub(crate) fn active(&self) -> impl Iterator<Item = &Arc<Hint>> {
+    pub(crate) fn active_hints(&self) -> impl Iterator<Item = &Arc<Hint>> {
         self.0.iter().filter(|hint| !hint.is_duplicate && !matches!(hint.kind, HintKind::Invalid))
     }
 
     /// The `Set` hints, each with its parameter and value.
-    pub fn settings(&self) -> impl Iterator<Item = (&Hint, &str, &str)> {
-        self.active().filter_map(|hint| match &hint.kind {
+    pub fn set_hints(&self) -> impl Iterator<Item = (&Hint, &str, &str)> {
+        self.active_hints().filter_map(|hint| match &hint.kind {
             HintKind::Set { name, value } => Some((&**hint, name.as_str(), value.as_str())),
             _ => None,
         })
     }
 
     /// Whether a hint determined a scan method, a join method or the join order.
-    pub fn affected_plan(&self) -> bool {
-        self.active().any(|hint| {
+    pub fn has_affected_plan(&self) -> bool {
+        self.active_hints().any(|hint| {
             matches!(hint.kind, HintKind::Scan { .. } | HintKind::Join { .. } | HintKind::Leading { .. })
                 && hint.outcome() == HintOutcome::Used
         })
@@ -185,7 +185,7 @@ impl Hints {
 
     /// Marks the `Parallel` hints that a finished plan follows as used.
     pub fn mark_parallel_hints_used(&self, plan: &Plan) {
-        let is_parallel = plan.offloaded().next().is_some();
+        let is_parallel = plan.offloaded_subtrees().next().is_some();
         for (hint, asked) in self.parallel_hints(plan) {
             if is_parallel == (asked.workers > 0) {
                 hint.mark_used();
@@ -194,7 +194,7 @@ impl Hints {
     }
 
     fn parallel_hints(&self, plan: &Plan) -> impl Iterator<Item = (&Hint, Parallelism)> {
-        self.active().filter_map(move |hint| {
+        self.active_hints().filter_map(move |hint| {
             let HintKind::Parallel { table, parallelism } = &hint.kind else { return None };
             let mut tables =
                 plan.ranges.iter().filter(|range| matches!(range.kind, RangeKind::Relation { .. }));

@@ -1,7 +1,7 @@
 //! The join nodes of a plan.
 
 use crate::node::{Filter, KeyEquality, NodeId};
-use crate::program::{SiteId, Value};
+use crate::program::{CallSiteId, CompiledValue};
 use crate::slot::SlotSet;
 use redoubt_analyze::query::Expr;
 use redoubt_functions::{Oid, ScalarFn};
@@ -26,7 +26,7 @@ pub enum JoinType {
 
 impl JoinType {
     /// Whether DataFusion builds a hash join's table from the outer side. The plan does not record this.
-    pub fn hashes_outer(self, outer_rows: f64, inner_rows: f64) -> bool {
+    pub fn hashes_outer_side(self, outer_rows: f64, inner_rows: f64) -> bool {
         matches!(self, JoinType::Semi | JoinType::Anti) && outer_rows < inner_rows
     }
 }
@@ -39,11 +39,11 @@ pub struct NestedLoop {
     /// Inner input, rescanned for each outer row.
     pub inner: NodeId,
     /// The join type.
-    pub join: JoinType,
+    pub join_type: JoinType,
     /// The join condition. The node's filter, in contrast, is tested after null extension.
     pub condition: Option<Filter>,
     /// Whether the search stops at the first matching inner row, because at most one can match.
-    pub single_match: bool,
+    pub stops_at_first_match: bool,
     /// Outer slots that the inner input reads.
     pub params: SlotSet,
 }
@@ -52,9 +52,9 @@ pub struct NestedLoop {
 #[derive(Debug)]
 pub struct HashKey {
     /// The key value of the outer row.
-    pub outer: Value,
+    pub outer: CompiledValue,
     /// The key value of the inner row.
-    pub inner: Value,
+    pub inner: CompiledValue,
     /// How the two values are compared. Equal values of both sides have the same hash code.
     pub equality: KeyEquality,
     /// The type by which the outer value is hashed.
@@ -71,33 +71,33 @@ pub struct HashJoin {
     /// The `Hash` node over the inner input.
     pub inner: NodeId,
     /// The join type.
-    pub join: JoinType,
+    pub join_type: JoinType,
     /// The hash keys.
     pub keys: Vec<HashKey>,
     /// The slots that the inner key expressions read. The hash table is rebuilt if an outer query changes one of them.
-    pub inner_key_reads: crate::SlotSet,
+    pub inner_key_input_slots: crate::SlotSet,
     /// The keys as expressions, for EXPLAIN.
-    pub exprs: Vec<Expr>,
+    pub key_exprs: Vec<Expr>,
     /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
     /// Whether the search stops at the first matching inner row, because at most one can match.
-    pub single_match: bool,
+    pub stops_at_first_match: bool,
 }
 
 /// One column of a merge join's key.
 #[derive(Debug)]
 pub struct MergeKey {
     /// The key value of the outer row.
-    pub outer: Value,
+    pub outer: CompiledValue,
     /// The key value of the inner row.
-    pub inner: Value,
+    pub inner: CompiledValue,
     /// The outer side's type.
     pub outer_type: Oid,
     /// The inner side's type.
     pub inner_type: Oid,
     /// The functions for `outer < inner` and `outer = inner`. `None` if the sides have the same type or are both
     /// integers.
-    pub operators: Option<[(ScalarFn, SiteId); 2]>,
+    pub operators: Option<[(ScalarFn, CallSiteId); 2]>,
     /// Whether both inputs are sorted in descending order.
     pub descending: bool,
     /// Whether both inputs sort NULLs first.
@@ -112,13 +112,13 @@ pub struct MergeJoin {
     /// Inner input.
     pub inner: NodeId,
     /// The join type.
-    pub join: JoinType,
+    pub join_type: JoinType,
     /// The merge keys.
     pub keys: Vec<MergeKey>,
     /// The keys as expressions, for EXPLAIN.
-    pub exprs: Vec<Expr>,
+    pub key_exprs: Vec<Expr>,
     /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
     /// Whether the search stops at the first matching inner row, because at most one can match.
-    pub single_match: bool,
+    pub stops_at_first_match: bool,
 }

@@ -37,7 +37,9 @@ use redoubt_analyze::equal;
 pub use catalog_reader::{CatalogReader, Partitions, PlannerCache, PlannerHost, SampledTable};
 pub use metadata::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
-pub use planner::{DISABLE_COST, children, is_implied, plan, plan_copy, uses_skipping, yields_null};
+pub use planner::{
+    DISABLE_COST, children, is_predicate_implied, plan, plan_copy, skips_through_array, yields_null,
+};
 pub use relabel::{can_relabel, relabel_keeps_datum};
-pub use row_program::{RowProgram, plan_row};
+pub use row_program::{RowProgram, compile_row_program};
 pub use slot::{Slot, SlotSet};

@@ -6,12 +6,12 @@
 
 use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::partition::{PartitionKey, PartitionLookup};
-use redoubt_analyze::properties::{Properties, has_varying_cast};
+use redoubt_analyze::properties::{FunctionProperties, has_mutable_text_cast};
 use redoubt_analyze::query::{Call, Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{NearestMethod, VectorClass};
+use redoubt_functions::extension::{VectorClass, VectorIndexMethod};
 use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
 use std::sync::Arc;
 
@@ -44,13 +44,13 @@ pub struct IndexColumn {
     /// The expression (its `Var`s name range-table entry 0), when `attno` is 0.
     pub expr: Option<Expr>,
     /// The expression as SQL text, for messages.
-    pub text: Option<Arc<str>>,
+    pub expr_text: Option<Arc<str>>,
     /// Type of the key as the operator class stores it.
     pub type_oid: Oid,
     /// Operator family of the column's operator class; 0 for an included column.
     pub family: Oid,
     /// The operator class's declared input type.
-    pub class_type: Oid,
+    pub opclass_input_type: Oid,
     /// The collation of the index column.
     pub collation: Oid,
     /// The collator that orders the column's strings, or `None` for code point order.
@@ -79,7 +79,7 @@ pub enum IndexForm {
     /// An hnsw or ivfflat index, which finds vectors by their distance from a value.
     Vector {
         /// The access method, hnsw or ivfflat, with its parameters.
-        method: NearestMethod,
+        method: VectorIndexMethod,
         /// The column's operator class.
         class: &'static VectorClass,
         /// The distance operator.
@@ -112,13 +112,13 @@ pub struct IndexInfo {
     /// Its name.
     pub name: Arc<str>,
     /// The file number of the index's storage.
-    pub storage: u32,
+    pub file_number: u32,
     /// How the index organizes its values.
     pub form: IndexForm,
     /// Key columns, then included ones.
     pub columns: Vec<IndexColumn>,
     /// The number of key columns at the start of `columns`.
-    pub key_columns: usize,
+    pub key_column_count: usize,
     /// Whether the index is UNIQUE.
     pub unique: bool,
     /// The storage parameter `deduplicate_items`.
@@ -126,10 +126,10 @@ pub struct IndexInfo {
     /// Whether the unique index treats NULLs as equal (NULLS NOT DISTINCT).
     pub nulls_not_distinct: bool,
     /// An exclusion constraint's operators, one for each key column; none for other indexes.
-    pub exclusion: Vec<ExclusionOperator>,
+    pub exclusion_operators: Vec<ExclusionOperator>,
     /// For a WITHOUT OVERLAPS key, the names of the period column and its table. Such a key is enforced through
     /// `exclusion_operators`, not `unique`.
-    pub period: Option<(Arc<str>, Arc<str>)>,
+    pub period_names: Option<(Arc<str>, Arc<str>)>,
     /// Whether the index backs a PRIMARY KEY.
     pub primary: bool,
     /// Whether the constraint is checked as each row is changed. False for the index of a DEFERRABLE constraint.
@@ -159,15 +159,15 @@ impl IndexInfo {
     /// Fails if the catalogs cannot be read.
     pub fn has_varying_cast(&self, env: &dyn Env) -> PgResult<bool> {
         let mut exprs = self.columns.iter().flat_map(|column| &column.expr).chain(&self.predicate);
-        exprs.try_fold(false, |found, expr| Ok(found || has_varying_cast(expr, env)?))
+        exprs.try_fold(false, |found, expr| Ok(found || has_mutable_text_cast(expr, env)?))
     }
 
     /// Whether an index-only scan can return the values of a column.
     pub fn can_return(&self, column: usize) -> bool {
         match &self.form {
-            IndexForm::Gist(classes) => {
-                classes.get(column).is_none_or(|class| class.stores_values(self.columns[column].class_type))
-            }
+            IndexForm::Gist(classes) => classes
+                .get(column)
+                .is_none_or(|class| class.stores_values(self.columns[column].opclass_input_type)),
             _ => self.is_ordered(),
         }
     }
@@ -226,7 +226,7 @@ pub struct TableConstraint {
     /// The condition.
     pub expr: Expr,
     /// Whether the condition is true for every row. Otherwise it may also be NULL, as a CHECK constraint may.
-    pub never_null: bool,
+    pub is_never_null: bool,
 }
 
 /// The parts of a `pg_proc` row that the planner needs.
@@ -235,7 +235,7 @@ pub struct ProcInfo {
     /// The function's name.
     pub name: Arc<str>,
     /// The function's `prosrc`, which is the C symbol for a built-in function.
-    pub source: Arc<str>,
+    pub prosrc: Arc<str>,
     /// `pg_language` name: `internal`, `c`, `sql`, `plpgsql`.
     pub language: Arc<str>,
     /// Estimated cost in `cpu_operator_cost` units.
@@ -245,11 +245,11 @@ pub struct ProcInfo {
     /// Whether the function is strict: it returns NULL if any argument is NULL.
     pub strict: bool,
     /// The function's volatility and related properties.
-    pub properties: Properties,
+    pub properties: FunctionProperties,
     /// Declared result type.
     pub result_type: Oid,
     /// Name of the planner support function, if any.
-    pub support: Option<Arc<str>>,
+    pub support_function: Option<Arc<str>>,
 }
 
 impl ProcInfo {
@@ -264,7 +264,7 @@ impl ProcInfo {
     /// Returns the C symbol through which the function is called: its own, or that of its language's call handler.
     pub fn symbol(&self) -> &str {
         match &*self.language {
-            "internal" | "c" => &self.source,
+            "internal" | "c" => &self.prosrc,
             "sql" => "fmgr_sql",
             "plpgsql" => "plpgsql_call_handler",
             _ => "",
@@ -323,7 +323,7 @@ pub struct BtreeMember {
 #[derive(Clone, Debug)]
 pub struct AggregateInfo {
     /// `prosrc` of the transition function.
-    pub transition: Arc<str>,
+    pub transition_symbol: Arc<str>,
     /// The OID of the transition function, which a language handler needs.
     pub transition_proc: Oid,
     /// Whether the transition function is strict.
@@ -331,7 +331,7 @@ pub struct AggregateInfo {
     /// The actual result type of the transition function.
     pub transition_type: Oid,
     /// `prosrc` of the final function, if any.
-    pub finalizer: Option<Arc<str>>,
+    pub final_symbol: Option<Arc<str>>,
     /// The OID of the final function.
     pub final_proc: Oid,
     /// Whether the final function is strict.
@@ -339,13 +339,13 @@ pub struct AggregateInfo {
     /// Whether the final function takes dummy NULLs for the aggregated arguments.
     pub final_extra: bool,
     /// `agginitval`, in the transition type's text form.
-    pub initial: Option<Arc<str>>,
+    pub initial_value: Option<Arc<str>>,
     /// The aggregate's `aggkind`: `n` for normal, `o` for ordered-set, `h` for hypothetical-set.
     pub kind: char,
     /// For an aggregate that works like MIN or MAX, its sort operator (`aggsortop`). Otherwise 0.
     pub sort_operator: Oid,
     /// The moving-aggregate implementation, if there is one.
-    pub moving: Option<Box<MovingAggregateInfo>>,
+    pub moving_aggregate: Option<Box<MovingAggregateInfo>>,
 }
 
 /// The moving-window form of an aggregate.
@@ -354,7 +354,7 @@ pub struct MovingAggregateInfo {
     /// The forward transition function and the final function.
     pub forward: AggregateInfo,
     /// The symbol of the inverse transition function, which removes a row from the state.
-    pub inverse: Arc<str>,
+    pub inverse_symbol: Arc<str>,
     /// The OID of the inverse transition function.
     pub inverse_proc: Oid,
 }
@@ -371,15 +371,15 @@ pub struct TableWriteInfo {
     /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
     /// entry 0.
     pub checks: Vec<(Arc<str>, Expr)>,
-    /// The old and the new type of a field whose type has changed, if [`redoubt_analyze::find_retyped_field`] found one
-    /// in the CHECK constraints. It is set only if `redoubt.strict` rejects such constraints.
+    /// The old and the new type of a field whose type has changed, if [`redoubt_analyze::find_field_type_change`] found
+    /// one in the CHECK constraints. It is set only if `redoubt.strict` rejects such constraints.
     pub retyped_field: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
-    pub generated: Vec<(i16, Expr)>,
+    pub generated_columns: Vec<(i16, Expr)>,
     /// The stored generated columns whose values depend on settings, each with the columns that it reads.
-    pub mutable_generated: Vec<(i16, Vec<i16>)>,
+    pub mutable_generated_columns: Vec<(i16, Vec<i16>)>,
     /// Foreign keys of this table.
     pub foreign_keys: Vec<Arc<ForeignKey>>,
     /// The foreign keys that refer to this table, including self-referencing ones.
@@ -424,7 +424,7 @@ pub struct ForeignKey {
     /// The referencing columns.
     pub columns: Vec<i16>,
     /// The referenced table.
-    pub referenced: Oid,
+    pub referenced_table: Oid,
     /// The referenced table's name.
     pub referenced_name: Arc<str>,
     /// The referenced table's schema name.
@@ -447,7 +447,7 @@ pub struct ForeignKey {
     pub referenced_condition: Option<String>,
     /// The SQL condition that finds the referenced row from values of the referenced columns. `referenced_condition`
     /// does the same from values of the referencing columns.
-    pub same_key_condition: Option<String>,
+    pub condition_by_referenced_key: Option<String>,
     /// The action of ON DELETE.
     pub on_delete: ForeignAction,
     /// The action of ON UPDATE.
@@ -492,7 +492,7 @@ pub trait PlanCatalog {
         Ok(Vec::new())
     }
     /// The function that makes 64-bit hash codes of a type's values in a hash operator family.
-    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+    fn extended_hash_function(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
         let _ = (family, type_oid);
         Ok(None)
     }
@@ -502,7 +502,7 @@ pub trait PlanCatalog {
         Ok(Vec::new())
     }
     /// Whether a type is a domain with constraints.
-    fn has_constraints(&self, type_oid: Oid) -> PgResult<bool>;
+    fn is_constrained_domain(&self, type_oid: Oid) -> PgResult<bool>;
 
     /// The type of arrays of a type, if it has one.
     fn array_type(&self, element: Oid) -> PgResult<Option<Oid>>;
@@ -511,10 +511,10 @@ pub trait PlanCatalog {
     fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcInfo>>>;
     /// Returns the implementation of an internal function by its C symbol, including the functions that the session
     /// layer implements.
-    fn function(&self, source: &str) -> Option<ScalarFn>;
+    fn internal_function(&self, source: &str) -> Option<ScalarFn>;
     /// The implementation of an internal set-returning function, by C symbol.
-    fn set_function(&self, source: &str) -> Option<SrfFn> {
-        redoubt_functions::set_returning(source)
+    fn internal_srf(&self, source: &str) -> Option<SrfFn> {
+        redoubt_functions::builtin_srf(source)
     }
     /// Returns the analyzed body of a SQL-language function that may replace a call with these argument types, or
     /// `None` if there is none.
@@ -528,14 +528,14 @@ pub trait PlanCatalog {
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
 
     /// Returns the function by which a B-tree family compares values of a type, if it is user-defined.
-    fn user_comparison(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+    fn user_comparison_function(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
         Ok(None)
     }
     /// Returns all B-tree families of an operator, including that of `*=`, which joins cannot use.
     fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
     /// Returns an operator's strategy number in an operator family of any access method. Returns `None` if it is not a
     /// member, or if no index can evaluate it.
-    fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
+    fn operator_strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let members = self.btree_members(operator)?;
         let member = members.iter().find(|member| member.family == family);
         Ok(member.map(|member| i16::from(member.strategy)))
@@ -552,9 +552,9 @@ pub trait PlanCatalog {
         Ok(redoubt_functions::collation::is_pattern_family(family))
     }
     /// The B-tree family and the collation that order the bounds of a range type.
-    fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;
+    fn range_bound_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;
     /// The C symbol of a family's `in_range` support function for this column and offset type.
-    fn in_range(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
+    fn in_range_symbol(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
         let _ = (family, type_oid, offset);
         Ok(None)
     }
@@ -565,7 +565,7 @@ pub trait PlanCatalog {
         Ok(true)
     }
     /// Looks up an aggregate.
-    fn aggregate(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateInfo>>>;
+    fn aggregate_info(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateInfo>>>;
     /// Returns the constraints, indexes and triggers that apply when the table's rows are modified.
     fn table_write_info(&self, relid: Oid) -> PgResult<Arc<TableWriteInfo>>;
     /// The expressions of a table's virtual columns.

@@ -3,7 +3,7 @@
 use crate::metadata::{IndexInfo, TableWriteInfo};
 use crate::node::{Filter, NodeId, NodeKind, Plan};
 use crate::partition::PartitionLookup;
-use crate::program::{Program, SiteId, Value};
+use crate::program::{CallSiteId, CompiledValue, Program};
 use crate::slot::{RowSlots, Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MatchKind, MergeCommand, PolicyCheck};
 use redoubt_functions::{Oid, ScalarFn};
@@ -27,59 +27,59 @@ pub struct ModifyTable {
     /// For UPDATE, DELETE and ON CONFLICT, the existing row, with one slot per attribute.
     pub old_row: Option<RowSlots>,
     /// For UPDATE, the assigned attributes, each with the slot in which the child node stores its value.
-    pub assigned: Vec<(i16, Slot)>,
+    pub assigned_columns: Vec<(i16, Slot)>,
     /// The constraints, indexes and triggers of the target table.
     pub write_info: Arc<TableWriteInfo>,
     /// For a member of an inheritance tree, the `TableWriteInfo` of the table that the statement names. The statement
     /// triggers that fire are those of the named table.
     pub root_write_info: Option<Arc<TableWriteInfo>>,
     /// Computes stored generated columns in the new row.
-    pub generated: Program,
+    pub generated_columns_program: Program,
     /// The values of virtual columns that are NOT NULL, by attribute number.
-    pub not_null_virtuals: Vec<(i16, Value)>,
+    pub not_null_virtual_columns: Vec<(i16, CompiledValue)>,
     /// The WHERE condition of COPY FROM, evaluated on the new row. Rows that do not satisfy it are skipped.
-    pub condition: Option<Value>,
+    pub copy_condition: Option<CompiledValue>,
     /// For COPY FROM, whether a column default or the WHERE condition may read the rows that were inserted earlier.
-    pub reads_earlier_rows: bool,
+    pub may_read_copied_rows: bool,
     /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
     /// have to move.
-    pub partition_check: Option<Value>,
+    pub partition_check: Option<CompiledValue>,
     /// The CHECK constraints with their names, compiled over the new row. The row is rejected if one returns false.
-    pub checks: Vec<(Arc<str>, Value)>,
+    pub checks: Vec<(Arc<str>, CompiledValue)>,
     /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. The row is rejected unless each
     /// returns true.
-    pub view_checks: Vec<(Arc<str>, Value)>,
+    pub view_checks: Vec<(Arc<str>, CompiledValue)>,
     /// The row security checks, which are tested before any constraint.
-    pub policy_checks: Vec<PolicyCheck<Value>>,
+    pub policy_checks: Vec<PolicyCheck<CompiledValue>>,
     /// The indexes to maintain.
     pub indexes: Vec<IndexMaintenance>,
     /// For each attribute, whether an index uses it in a column, an expression or a predicate.
-    pub indexed: Vec<bool>,
+    pub is_column_indexed: Vec<bool>,
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
-    pub referenceable: Vec<bool>,
+    pub is_column_referenceable: Vec<bool>,
     /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it. A TOASTed value
     /// of such an attribute need not be fetched. The list may be empty.
-    pub unread: Vec<bool>,
+    pub is_column_unread: Vec<bool>,
     /// The ON CONFLICT clause, if there is one.
-    pub conflict: Option<Conflict>,
+    pub on_conflict: Option<OnConflictPlan>,
     /// The WHEN clauses of MERGE.
-    pub merge: Vec<MergeWhen>,
+    pub merge_clauses: Vec<MergeWhen>,
     /// For MERGE with NOT MATCHED BY SOURCE, tests whether the input row includes a source row.
-    pub has_source: Option<Value>,
+    pub source_row_test: Option<CompiledValue>,
     /// The slots through which RETURNING reads OLD, NEW and `merge_action()`.
-    pub returned: ReturnedSlots,
+    pub returning_slots: ReturningSlots,
     /// Whether there is a RETURNING clause. If so, the node's projection computes an output row for each modified row.
-    pub returning: bool,
+    pub has_returning: bool,
     /// System columns of the changed row that RETURNING reads.
-    pub returning_system: Vec<(i16, Slot)>,
+    pub returning_system_columns: Vec<(i16, Slot)>,
     /// Whether the modified rows are counted for the command tag. False inside a WITH query.
-    pub sets_tag: bool,
+    pub sets_command_tag: bool,
     /// How a row is rechecked after a concurrent update. Empty for the members of an inheritance tree, which use their
     /// parent node's.
     pub recheck: Recheck,
     /// The member tables, if the target is an inheritance tree or a partitioned table.
-    pub tree: Option<Box<TargetTree>>,
+    pub target_tree: Option<Box<TargetTree>>,
     /// For a member table, the slots and types of the row's columns in the layout of the statement's target, for error
     /// messages. Empty for a standalone table.
     pub error_columns: Vec<(Slot, Oid)>,
@@ -90,7 +90,7 @@ pub struct ModifyTable {
 impl ModifyTable {
     /// Whether RETURNING or a view's check option reads a row after it is modified.
     pub fn reads_modified_rows(&self) -> bool {
-        self.returning || !self.view_checks.is_empty()
+        self.has_returning || !self.view_checks.is_empty()
     }
 
     /// Whether the target, or the table that the statement names, has triggers.
@@ -102,13 +102,13 @@ impl ModifyTable {
 
 /// The slots for the values that RETURNING reads other than the columns of the statement's tables.
 #[derive(Debug, Default)]
-pub struct ReturnedSlots {
+pub struct ReturningSlots {
     /// The slots of OLD, by the attribute numbers of the node's own table.
     pub old: Vec<(i16, Slot)>,
     /// The slot copies that fill RETURNING's NEW, as (slot of the modified row, slot of NEW).
     pub new: Vec<(Slot, Slot)>,
     /// The slot for the result of `merge_action()`.
-    pub action: Option<Slot>,
+    pub merge_action: Option<Slot>,
 }
 
 /// Tuple routing: directs the new rows of a partitioned table to their partitions.
@@ -128,7 +128,7 @@ pub struct RoutedTable {
     /// The slot copies that pass a row to the partition, as (partitioned table's slot, partition's slot).
     pub input_slots: Vec<(Slot, Slot)>,
     /// The slot copies that return the row's columns to the partitioned table's slots, for RETURNING.
-    pub returned: Vec<(Slot, Slot)>,
+    pub returning_copies: Vec<(Slot, Slot)>,
 }
 
 /// Finds the partition of a row of one partitioned table.
@@ -160,7 +160,7 @@ pub struct RouterKey {
     /// Its name or expression text, for error messages.
     pub text: Arc<str>,
     /// Its hash function, for hash partitioning.
-    pub hash: Option<(ScalarFn, SiteId)>,
+    pub hash: Option<(ScalarFn, CallSiteId)>,
 }
 
 /// The destination of a routed row: a leaf partition, or a partition that is itself partitioned.
@@ -188,7 +188,7 @@ pub struct TreeTarget {
     /// the rows of the whole tree.
     pub node: ModifyTable,
     /// The slot copies that pass the row's columns to RETURNING, as (member table's slot, parent's slot).
-    pub returned: Vec<(Slot, Slot)>,
+    pub returning_copies: Vec<(Slot, Slot)>,
 }
 
 /// The member tables that one FROM item reads. A row's `tableoid` identifies its table.
@@ -206,14 +206,14 @@ pub struct MergeWhen {
     /// The rows that the clause applies to: matched or not matched.
     pub kind: MatchKind,
     /// The clause's AND condition, if it has one.
-    pub condition: Option<Value>,
+    pub condition: Option<CompiledValue>,
     /// The action to perform.
     pub command: MergeCommand,
     /// The program that computes the values of the written attributes. For UPDATE they go to the slots in
     /// [`ModifyTable::assigned_columns`].
-    pub set: Program,
+    pub assignment_program: Program,
     /// For INSERT, the assigned attributes and the slots of their values.
-    pub assigned: Vec<(i16, Slot)>,
+    pub assigned_columns: Vec<(i16, Slot)>,
 }
 
 /// Describes how one index of the target table is maintained.
@@ -226,12 +226,12 @@ pub struct IndexMaintenance {
     /// The slots that hold the values of the index columns for the new row.
     pub columns: Vec<Slot>,
     /// A partial index's predicate over the new row.
-    pub predicate: Option<Value>,
+    pub predicate: Option<CompiledValue>,
 }
 
 /// The compiled ON CONFLICT clause of an INSERT.
 #[derive(Debug)]
-pub struct Conflict {
+pub struct OnConflictPlan {
     /// The arbiter indexes, as positions in `ModifyTable::indexes`. If the list is empty, every unique index is an
     /// arbiter.
     pub arbiters: Vec<usize>,
@@ -245,13 +245,13 @@ pub struct ConflictUpdate {
     /// The `excluded` row, with one slot per attribute.
     pub excluded: RowSlots,
     /// The existing row's system columns that the clauses read.
-    pub system: Vec<(i16, Slot)>,
+    pub system_columns: Vec<(i16, Slot)>,
     /// The WHERE condition of DO UPDATE.
     pub condition: Option<Filter>,
     /// Computes the assigned columns.
-    pub set: Program,
+    pub assignment_program: Program,
     /// Assigned attributes and the slots of their values.
-    pub assigned: Vec<(i16, Slot)>,
+    pub assigned_columns: Vec<(i16, Slot)>,
 }
 
 /// The information that a node needs to rerun its input for a single row after a concurrent update, like PostgreSQL's
@@ -261,9 +261,9 @@ pub struct Recheck {
     /// One row mark for each FROM item that the input scans.
     pub marks: Vec<SourceMark>,
     /// The slots that the input writes.
-    pub written: SlotSet,
+    pub written_slots: SlotSet,
     /// Whether every row is rechecked even without a concurrent update (`redoubt.recheck_all_rows`).
-    pub is_forced: bool,
+    pub rechecks_all_rows: bool,
 }
 
 /// A row mark, which identifies the current row of a FROM item so that it can be fetched again.
@@ -272,12 +272,12 @@ pub struct SourceMark {
     /// The FROM item's range-table entry.
     pub range: usize,
     /// The slot with the OID of the row's table, which is 0 if the item is not a table.
-    pub table: Slot,
+    pub tableoid_slot: Slot,
     /// The identity of the marked row: its ctid or its column values.
     pub row: MarkedRow,
     /// Whether a recheck may search the FROM item for another row if the marked one no longer joins. This is the case
     /// for a UNION ALL.
-    pub is_searchable: bool,
+    pub may_search_other_rows: bool,
 }
 
 /// The identity of the row that a row mark refers to. If an outer join has null-extended the FROM item, the ctid or the
@@ -299,12 +299,12 @@ impl Recheck {
     }
 
     /// Returns the node at or below `id` that scans `range`, a range-table entry with a row mark.
-    pub fn scan_of(&self, plan: &Plan, id: NodeId, range: usize) -> Option<NodeId> {
+    pub fn find_marked_scan(&self, plan: &Plan, id: NodeId, range: usize) -> Option<NodeId> {
         if self.marked_range(plan, id) == Some(range) {
             return Some(id);
         }
         let children = crate::planner::children(&plan.nodes[id.index()].kind);
-        children.into_iter().find_map(|child| self.scan_of(plan, child, range))
+        children.into_iter().find_map(|child| self.find_marked_scan(plan, child, range))
     }
 
     /// Returns the slots that the row marks read.
@@ -314,7 +314,7 @@ impl Recheck {
                 MarkedRow::Ctid(ctid) => std::slice::from_ref(ctid),
                 MarkedRow::Values(slots) => slots,
             };
-            row.iter().copied().chain([mark.table])
+            row.iter().copied().chain([mark.tableoid_slot])
         })
     }
 }
@@ -327,7 +327,7 @@ impl NodeKind {
             NodeKind::IndexScan(node) => Some(node.scan.range),
             NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
             NodeKind::TidScan(node) => Some(node.scan.range),
-            NodeKind::ForeignScan(node) => node.table.as_ref().map(|table| table.range),
+            NodeKind::ForeignScan(node) => node.table_columns.as_ref().map(|table| table.range),
             NodeKind::SubqueryScan { range, .. } => Some(*range),
             NodeKind::FunctionScan(node) => Some(node.range),
             NodeKind::TuplestoreScan(node) => Some(node.range),
@@ -363,5 +363,5 @@ pub struct RowLock {
     /// What to do if another transaction holds a conflicting lock.
     pub wait: LockWait,
     /// The member tables that may contain the row, if the relation has several.
-    pub tree: Option<TreeMembers>,
+    pub tree_members: Option<TreeMembers>,
 }

@@ -8,7 +8,7 @@ use crate::aggregate::Aggregation;
 use crate::foreign::ForeignScan;
 use crate::join::{HashJoin, MergeJoin, NestedLoop};
 use crate::modify::{LockRows, ModifyTable};
-use crate::program::{CallSite, Program, SiteId, Value};
+use crate::program::{CallSite, CallSiteId, CompiledValue, Program};
 use crate::projection::Projection;
 use crate::prune::Pruning;
 use crate::range::PlanRange;
@@ -17,7 +17,7 @@ use crate::scan::{
     ValuesScan,
 };
 use crate::slot::{Slot, SlotSet};
-use crate::subplan::{CtePlan, Dependents, SubPlan};
+use crate::subplan::{CtePlan, DependentCaches, SubPlan};
 use crate::window::WindowAgg;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Perms, SetOp};
 use redoubt_functions::collation::{Collator, ValueOrder};
@@ -48,8 +48,8 @@ pub struct Plan {
     /// The initial contents of the frame: constants, and NULL elsewhere.
     pub frame: Vec<Datum>,
     /// The slots that take the values of `$1`, `$2`, ...; `None` for one that is not used.
-    pub params: Vec<Option<Slot>>,
-    /// The call sites of all function calls, indexed by [`SiteId`].
+    pub param_slots: Vec<Option<Slot>>,
+    /// The call sites of all function calls, indexed by [`CallSiteId`].
     pub call_sites: Vec<CallSite>,
     /// The plans of the subqueries in expressions.
     pub subplans: Vec<SubPlan>,
@@ -62,9 +62,9 @@ pub struct Plan {
     /// The visible columns of the result; empty for DML without RETURNING.
     pub columns: Vec<OutputColumn>,
     /// The first of the consecutive slots that hold the visible columns.
-    pub first_column: Slot,
+    pub first_column_slot: Slot,
     /// The number of array caches that each execution allocates, for hashing the arrays of `= ANY` and `<> ALL`.
-    pub array_caches: u32,
+    pub array_cache_count: u32,
     /// Privileges to check before execution.
     pub permissions: Vec<Permission>,
     /// Whether the statement neither changes data nor locks rows.
@@ -72,7 +72,7 @@ pub struct Plan {
     /// The start and end time of planning. `pg_stat_statements` takes the value out at the first execution.
     pub planning_period: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// The number of partitions that would be subject to pruning if the parameter values were known.
-    pub prunable_partitions: usize,
+    pub prunable_partition_count: usize,
     /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,
     /// Whether any of the plan's tables had pages at planning time. The estimates do not show this, because they assume
@@ -82,26 +82,26 @@ pub struct Plan {
     pub checks_domains: bool,
     /// Whether the functions that the plan calls may change data or see changes. It is computed when a PL/pgSQL loop
     /// first iterates over the plan's rows.
-    pub has_effects: std::sync::OnceLock<bool>,
+    pub has_side_effects: std::sync::OnceLock<bool>,
     /// Whether row security policies apply to any of the plan's tables.
     pub has_policies: bool,
     /// The tables read by the SQL functions that the plan calls. They are locked with the plan's own tables, before its
     /// snapshot is taken.
-    pub tables_of_functions: Vec<Oid>,
+    pub tables_read_by_functions: Vec<Oid>,
     /// The relations whose row types the plan uses. Execution first waits for concurrent changes to them.
-    pub row_types: Vec<Oid>,
+    pub row_type_relations: Vec<Oid>,
     /// The settings that the plan was made with, for EXPLAIN.
     pub settings: crate::metadata::PlannerSettings,
     /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled for an
     /// offloaded plan.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The additional plans that rewrite rules produced from the statement.
-    pub rewritten: Option<Box<redoubt_analyze::query::RuleProducts<Arc<Plan>>>>,
+    pub rule_products: Option<Box<redoubt_analyze::query::RuleQueries<Arc<Plan>>>>,
 }
 
 impl Plan {
     /// Returns, for each node, whether it is one of the given nodes or a descendant of one.
-    pub fn subtrees(&self, mut open: Vec<NodeId>) -> Vec<bool> {
+    pub fn mark_subtree_nodes(&self, mut open: Vec<NodeId>) -> Vec<bool> {
         let mut is_inside = vec![false; self.nodes.len()];
         while let Some(id) = open.pop() {
             is_inside[id.index()] = true;
@@ -112,7 +112,7 @@ impl Plan {
 
     /// Returns the additional plans that rewrite rules produced from the statement.
     pub fn rule_plans(&self) -> &[Arc<Plan>] {
-        self.rewritten.as_ref().map_or(&[], |rewritten| &rewritten.others)
+        self.rule_products.as_ref().map_or(&[], |rewritten| &rewritten.other_queries)
     }
 }
 
@@ -125,7 +125,7 @@ pub struct OutputColumn {
     pub ty: ColumnType,
     /// The OID of the table and the attribute number that the column comes from unchanged, or zeros for a computed
     /// column.
-    pub origin: (Oid, i16),
+    pub source_column: (Oid, i16),
 }
 
 /// Privileges that a statement needs on a relation.
@@ -142,12 +142,12 @@ pub struct Permission {
     /// Privileges on the whole table.
     pub perms: Perms,
     /// Columns that must be readable.
-    pub selected: Vec<i16>,
+    pub selected_columns: Vec<i16>,
     /// Columns that must be writable.
-    pub modified: Vec<i16>,
+    pub modified_columns: Vec<i16>,
     /// The columns that the statement updates, if it also inserts. `modified_columns` then lists only the inserted
     /// columns.
-    pub also_updated: Vec<i16>,
+    pub extra_updated_columns: Vec<i16>,
 }
 
 /// One node of a plan.
@@ -161,30 +161,30 @@ pub struct PlanNode {
     /// projection.
     pub deferred_fetches: Vec<Slot>,
     /// The projection, which is computed for every returned row.
-    pub project: Program,
+    pub projection_program: Program,
     /// The subplans that this node's expressions call.
     pub subplans: Vec<crate::subplan::SubPlanId>,
     /// The subplans and WITH queries that a nested loop resets for each outer row, and a recursive union for each
     /// iteration.
-    pub dependents: Dependents,
+    pub dependent_caches: DependentCaches,
     /// The slots that are written in this subtree and read above it. A node that buffers rows must save them, and an
     /// outer join sets them to NULL.
-    pub live: Box<[Slot]>,
+    pub live_slots: Box<[Slot]>,
     /// Slots read in this subtree but written outside it.
-    pub external: SlotSet,
+    pub external_slots: SlotSet,
     /// The planner's estimate.
     pub estimate: Estimate,
     /// The projections that `projection_program` was compiled from, in order. Used by EXPLAIN.
-    pub output: Vec<Projection>,
+    pub projections: Vec<Projection>,
 }
 
 /// The planner's estimate for a node, in PostgreSQL's cost units.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Estimate {
     /// The estimated cost before the first row is returned.
-    pub startup: f64,
+    pub startup_cost: f64,
     /// The estimated cost of returning all rows.
-    pub total: f64,
+    pub total_cost: f64,
     /// The estimated number of rows.
     pub rows: f64,
     /// The estimated average row width in bytes.
@@ -206,7 +206,7 @@ pub struct KeyEquality {
     /// The type whose default operator class compares and hashes the keys.
     pub type_oid: Oid,
     /// The equality function, if the query requires one other than the type's default.
-    pub function: Option<(ScalarFn, SiteId)>,
+    pub function: Option<(ScalarFn, CallSiteId)>,
     /// The collator, if the collation is nondeterministic.
     pub collator: Option<&'static Collator>,
 }
@@ -232,7 +232,7 @@ pub struct SortKey {
     /// Whether NULLs sort first.
     pub nulls_first: bool,
     /// A `<` function other than the type's own (`ORDER BY ... USING`).
-    pub less: Option<(ScalarFn, SiteId)>,
+    pub less_function: Option<(ScalarFn, CallSiteId)>,
     /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
     /// The key's expression, for EXPLAIN.
@@ -396,7 +396,7 @@ pub struct MergeAppend {
     /// The sort keys, most significant first. Their slots are those of the first input.
     pub keys: Vec<SortKey>,
     /// The key slots of each input.
-    pub slots: Vec<Box<[Slot]>>,
+    pub key_slots: Vec<Box<[Slot]>>,
     /// Whether all rows of each input sort before those of the next. The node then runs, and is shown, as an Append.
     pub is_disjoint: bool,
     /// Run-time partition pruning, as for an Append.
@@ -407,9 +407,9 @@ pub struct MergeAppend {
 #[derive(Clone, Debug)]
 pub struct SortBound {
     /// The value of LIMIT.
-    pub count: Value,
+    pub count: CompiledValue,
     /// The value of OFFSET, if there is one.
-    pub offset: Option<Value>,
+    pub offset: Option<CompiledValue>,
 }
 
 /// The plan node that applies LIMIT and OFFSET.
@@ -418,11 +418,11 @@ pub struct Limit {
     /// The input node.
     pub child: NodeId,
     /// The value of OFFSET, as an `int8`.
-    pub offset: Option<Value>,
+    pub offset: Option<CompiledValue>,
     /// The value of LIMIT, as an `int8`. NULL means no limit.
-    pub count: Option<Value>,
+    pub count: Option<CompiledValue>,
     /// For WITH TIES, the sort keys. Further rows that equal the last row in these keys are returned as well.
-    pub ties: Option<Vec<GroupKey>>,
+    pub with_ties_keys: Option<Vec<GroupKey>>,
 }
 
 /// The plan node that expands the set-returning functions in a target list. All functions advance together, and the
@@ -432,24 +432,24 @@ pub struct ProjectSet {
     /// The input node.
     pub child: NodeId,
     /// The calls of set-returning functions.
-    pub calls: Vec<SetCall>,
+    pub calls: Vec<SrfCall>,
 }
 
 /// A call of a set-returning function.
 #[derive(Debug)]
-pub struct SetCall {
+pub struct SrfCall {
     /// The function, or `None` if it is not implemented. Calling it then raises `0A000`.
     pub function: Option<SrfFn>,
     /// Computes the arguments.
     pub program: Program,
     /// The slot of the first argument.
-    pub args: Slot,
+    pub first_arg: Slot,
     /// Number of arguments.
-    pub count: u16,
+    pub arg_count: u16,
     /// Whether the function is strict, and so returns no rows if an argument is NULL.
     pub strict: bool,
     /// The call site of the function.
-    pub site: SiteId,
+    pub site: CallSiteId,
     /// The slot for each returned value.
     pub out: Slot,
     /// The expression of the call, for EXPLAIN.
@@ -468,7 +468,7 @@ pub struct SetOperationNode {
     /// Whether the node uses a hash table instead of sorted input.
     pub hashed: bool,
     /// The slot that holds 0 for a row of the left input and 1 for a row of the right input.
-    pub flag: Slot,
+    pub side_flag: Slot,
     /// The columns by which rows are compared.
     pub keys: Vec<GroupKey>,
 }
@@ -487,7 +487,7 @@ pub struct RecursiveUnion {
     /// Result columns, which both terms write.
     pub columns: Vec<Slot>,
     /// For UNION, the keys by which duplicates are detected. `None` for UNION ALL.
-    pub distinct: Option<Vec<GroupKey>>,
+    pub distinct_keys: Option<Vec<GroupKey>>,
 }
 
 /// A node's inputs, outer before inner.

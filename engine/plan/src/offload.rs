@@ -15,12 +15,12 @@ impl Plan {
         self.nodes
             .iter_mut()
             .filter_map(|node| node.kind.table_scan_mut())
-            .for_each(|scan| scan.deferred = Default::default());
+            .for_each(|scan| scan.deferred_slots = Default::default());
         self.insert_above(child, NodeKind::Offload { child, executor });
     }
 
     /// Adds a Material node on top, so that a cursor can scroll backwards.
-    pub fn materialize(&mut self) {
+    pub fn add_material_on_top(&mut self) {
         self.insert_above(self.root, NodeKind::Material(self.root));
     }
 
@@ -30,13 +30,13 @@ impl Plan {
             kind,
             filter: None,
             deferred_fetches: Vec::new(),
-            project: Program::default(),
+            projection_program: Program::default(),
             subplans: Vec::new(),
-            dependents: Default::default(),
-            live: top.live.clone(),
-            external: top.external.clone(),
+            dependent_caches: Default::default(),
+            live_slots: top.live_slots.clone(),
+            external_slots: top.external_slots.clone(),
             estimate: top.estimate,
-            output: Vec::new(),
+            projections: Vec::new(),
         };
         let offload = NodeId(self.nodes.len() as u32);
         let parent = self.nodes.iter().position(|node| children(&node.kind).contains(&child));
@@ -56,7 +56,7 @@ impl Plan {
     }
 
     /// Returns the root of each offloaded subtree, with its executor's name.
-    pub fn offloaded(&self) -> impl Iterator<Item = (NodeId, &'static str)> + '_ {
+    pub fn offloaded_subtrees(&self) -> impl Iterator<Item = (NodeId, &'static str)> + '_ {
         self.nodes.iter().filter_map(|node| match node.kind {
             NodeKind::Offload { child, executor } => Some((child, executor)),
             _ => None,

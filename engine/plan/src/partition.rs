@@ -70,7 +70,7 @@ pub struct PartitionColumn {
     /// The operator family of the column's operator class, which is a B-tree or a hash family.
     pub family: Oid,
     /// The type that the operator class is for.
-    pub class_type: Oid,
+    pub opclass_input_type: Oid,
     /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
     /// A user-defined comparison that replaces [`PartitionColumn::order`].
@@ -85,15 +85,15 @@ impl PartitionColumn {
         env: &dyn redoubt_functions::Env,
     ) -> redoubt_error::PgResult<bool> {
         Ok(self.user_order.is_none()
-            && !redoubt_functions::collation::contains_loose_domain(env, self.type_oid)?
-            && !redoubt_analyze::properties::has_varying_cast(&self.expr, env)?)
+            && !redoubt_functions::collation::nests_bpchar_or_oidvector_domain(env, self.type_oid)?
+            && !redoubt_analyze::properties::has_mutable_text_cast(&self.expr, env)?)
     }
 
     /// Returns the comparison for the column's values.
     pub fn order(&self) -> ValueOrder {
-        let is_polymorphic = crate::planner::inspect::is_polymorphic(self.class_type);
+        let is_polymorphic = crate::planner::inspect::is_polymorphic(self.opclass_input_type);
         ValueOrder {
-            type_oid: if is_polymorphic { self.type_oid } else { self.class_type },
+            type_oid: if is_polymorphic { self.type_oid } else { self.opclass_input_type },
             collator: self.collator,
         }
     }
@@ -169,7 +169,7 @@ pub fn compare_range_bounds(types: &[ValueOrder], a: &[RangeDatum], b: &[RangeDa
 }
 
 /// Compares a row's key with a range bound.
-fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum]) -> Ordering {
+fn compare_key_with_bound(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum]) -> Ordering {
     for ((value, end), ty) in key.iter().zip(end).zip(types) {
         let order = match end {
             RangeDatum::Min => Ordering::Greater,
@@ -187,16 +187,16 @@ fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum]) -> Order
 pub(crate) trait KeyIntervals {
     /// Returns whether a value is below, inside or above the column's interval. If `side` is `Less` or `Greater`, the
     /// position just below or just above the value is tested instead.
-    fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
+    fn compare_with_interval(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
     /// Whether the column's interval contains at most one value.
-    fn is_point(&self, column: usize) -> bool;
+    fn is_single_value(&self, column: usize) -> bool;
     fn excludes_null(&self, column: usize) -> bool;
 }
 
 /// Returns whether the keys next to a range bound are below, inside or above the selected intervals. With `is_before`,
 /// these are the last keys before the bound. Otherwise they are the first keys from the bound on. A column is
 /// considered only if each earlier column is restricted to one value.
-fn locate_bound(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool) -> Ordering {
+fn compare_bound_with_intervals(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool) -> Ordering {
     for (column, part) in end.iter().enumerate() {
         let side = match (end.get(column + 1), is_before) {
             (None | Some(RangeDatum::Min), true) => Ordering::Less,
@@ -205,10 +205,10 @@ fn locate_bound(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool)
         };
         let place = match part {
             RangeDatum::Min => Ordering::Less,
-            RangeDatum::Value(value) => wanted.locate(column, value, side),
+            RangeDatum::Value(value) => wanted.compare_with_interval(column, value, side),
             RangeDatum::Max => Ordering::Greater,
         };
-        if place.is_ne() || !wanted.is_point(column) {
+        if place.is_ne() || !wanted.is_single_value(column) {
             return place;
         }
     }
@@ -220,53 +220,53 @@ fn locate_bound(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool)
 pub struct PartitionLookup {
     /// The partitioning strategy.
     pub strategy: PartitionStrategy,
-    types: Vec<ValueOrder>,
+    key_orders: Vec<ValueOrder>,
     /// For list partitioning, the sorted values, each with its partition.
-    values: Vec<(Datum, usize)>,
+    list_values: Vec<(Datum, usize)>,
     /// For list partitioning, the partition that accepts NULL.
-    null: Option<usize>,
+    null_partition: Option<usize>,
     /// For range partitioning, the sorted ranges, each with its partition.
     ranges: Vec<(Vec<RangeDatum>, Vec<RangeDatum>, usize)>,
     /// For hash partitioning, the partition for each remainder of the greatest modulus.
-    remainders: Vec<Option<usize>>,
-    default: Option<usize>,
+    partitions_by_remainder: Vec<Option<usize>>,
+    default_partition: Option<usize>,
     /// The partitions in the order of their bounds: the order in which they are read.
-    order: Vec<usize>,
+    partitions_in_order: Vec<usize>,
     /// For each partition, its position in `partitions_in_order`.
-    ranks: Vec<usize>,
+    positions_in_order: Vec<usize>,
     /// The sorted bound values of each key column that has a user-defined order. For those columns, the stored bounds
     /// hold ranks among these values instead of the values themselves.
-    user_ranks: Vec<user_order::Ranks>,
+    user_order_ranks: Vec<user_order::BoundRanks>,
 }
 
 impl PartitionLookup {
     /// Sorts the bounds, which may be given in any order. A partition is identified by its index in `bounds`.
     pub fn new(
         strategy: PartitionStrategy,
-        types: Vec<ValueOrder>,
+        key_orders: Vec<ValueOrder>,
         bounds: &[PartitionBound],
     ) -> PartitionLookup {
         let mut table = PartitionLookup {
             strategy,
-            types,
-            values: Vec::new(),
-            null: None,
+            key_orders,
+            list_values: Vec::new(),
+            null_partition: None,
             ranges: Vec::new(),
-            remainders: Vec::new(),
-            default: None,
-            order: Vec::new(),
-            ranks: vec![usize::MAX; bounds.len()],
-            user_ranks: Vec::new(),
+            partitions_by_remainder: Vec::new(),
+            default_partition: None,
+            partitions_in_order: Vec::new(),
+            positions_in_order: vec![usize::MAX; bounds.len()],
+            user_order_ranks: Vec::new(),
         };
         let mut hashes: Vec<(i32, i32, usize)> = Vec::new();
         for (at, bound) in bounds.iter().enumerate() {
             match bound {
-                PartitionBound::Default => table.default = Some(at),
+                PartitionBound::Default => table.default_partition = Some(at),
                 PartitionBound::List(values) => {
                     for value in values {
                         match value {
-                            Datum::Null => table.null = Some(at),
-                            value => table.values.push((value.clone(), at)),
+                            Datum::Null => table.null_partition = Some(at),
+                            value => table.list_values.push((value.clone(), at)),
                         }
                     }
                 }
@@ -274,166 +274,183 @@ impl PartitionLookup {
                 PartitionBound::Hash { modulus, remainder } => hashes.push((*modulus, *remainder, at)),
             }
         }
-        let types = &table.types;
-        table.values.sort_by(|a, b| types[0].compare(&a.0, &b.0));
+        let types = &table.key_orders;
+        table.list_values.sort_by(|a, b| types[0].compare(&a.0, &b.0));
         table.ranges.sort_by(|a, b| compare_range_bounds(types, &a.0, &b.0));
         hashes.sort_unstable();
         let greatest = hashes.last().map_or(0, |(modulus, ..)| *modulus as usize);
-        table.remainders = vec![None; greatest];
+        table.partitions_by_remainder = vec![None; greatest];
         for (modulus, remainder, at) in &hashes {
             for place in (*remainder as usize..greatest).step_by(*modulus as usize) {
-                table.remainders[place] = Some(*at);
+                table.partitions_by_remainder[place] = Some(*at);
             }
         }
-        let in_order = table.values.iter().map(|(_, at)| *at);
+        let in_order = table.list_values.iter().map(|(_, at)| *at);
         let in_order = in_order.chain(table.ranges.iter().map(|(.., at)| *at));
-        let in_order =
-            in_order.chain(hashes.iter().map(|(.., at)| *at)).chain(table.null).chain(table.default);
+        let in_order = in_order
+            .chain(hashes.iter().map(|(.., at)| *at))
+            .chain(table.null_partition)
+            .chain(table.default_partition);
         let mut order: Vec<usize> = Vec::with_capacity(bounds.len());
         for at in in_order {
-            if table.ranks[at] == usize::MAX {
-                table.ranks[at] = order.len();
+            if table.positions_in_order[at] == usize::MAX {
+                table.positions_in_order[at] = order.len();
                 order.push(at);
             }
         }
-        table.order = order;
+        table.partitions_in_order = order;
         table
     }
 
     /// The partitions in the order of their bounds, the default one last.
-    pub fn in_order(&self) -> &[usize] {
-        &self.order
+    pub fn ordered_partitions(&self) -> &[usize] {
+        &self.partitions_in_order
     }
 
     /// Returns the list or range partitions that may hold keys within these intervals, as positions in
     /// [`PartitionLookup::ordered_partitions`].
-    pub(crate) fn candidates(&self, wanted: &impl KeyIntervals) -> BTreeSet<usize> {
-        let locate = |value: &Datum| wanted.locate(0, value, Ordering::Equal);
-        let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
+    pub(crate) fn candidate_partitions(&self, wanted: &impl KeyIntervals) -> BTreeSet<usize> {
+        let locate = |value: &Datum| wanted.compare_with_interval(0, value, Ordering::Equal);
+        let values =
+            &self.list_values[self.list_values.partition_point(|(value, _)| locate(value).is_lt())..];
         let values = &values[..values.partition_point(|(value, _)| locate(value).is_le())];
-        let none_before = |end: &[RangeDatum]| locate_bound(wanted, end, true).is_lt();
-        let none_from = |end: &[RangeDatum]| locate_bound(wanted, end, false).is_gt();
+        let none_before = |end: &[RangeDatum]| compare_bound_with_intervals(wanted, end, true).is_lt();
+        let none_from = |end: &[RangeDatum]| compare_bound_with_intervals(wanted, end, false).is_gt();
         let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| none_before(to))..];
         let ranges = &ranges[..ranges.partition_point(|(from, ..)| !none_from(from))];
         // The default partition holds the gaps between ranges, and every key that contains a NULL.
         let is_covered = || match ranges.first().zip(ranges.last()) {
             Some(((from, ..), (_, to, _))) => {
-                (0..self.types.len()).all(|column| wanted.excludes_null(column))
+                (0..self.key_orders.len()).all(|column| wanted.excludes_null(column))
                     && none_before(from)
                     && none_from(to)
                     && ranges
                         .windows(2)
-                        .all(|pair| compare_range_bounds(&self.types, &pair[0].1, &pair[1].0).is_eq())
+                        .all(|pair| compare_range_bounds(&self.key_orders, &pair[0].1, &pair[1].0).is_eq())
             }
-            None => wanted.is_point(0) && !values.is_empty(),
+            None => wanted.is_single_value(0) && !values.is_empty(),
         };
         let found = values.iter().map(|(_, at)| *at).chain(ranges.iter().map(|(.., at)| *at));
-        found.chain(self.default.filter(|_| !is_covered())).map(|at| self.ranks[at]).collect()
+        found
+            .chain(self.default_partition.filter(|_| !is_covered()))
+            .map(|at| self.positions_in_order[at])
+            .collect()
     }
 
     /// Returns a partition's position in [`PartitionLookup::ordered_partitions`].
-    pub(crate) fn position_of(&self, partition: usize) -> usize {
-        self.ranks[partition]
+    pub(crate) fn partition_position(&self, partition: usize) -> usize {
+        self.positions_in_order[partition]
     }
 
     /// Returns a lookup with the same key in which a single partition accepts every row.
     pub(crate) fn with_single_partition(&self) -> PartitionLookup {
-        PartitionLookup::new(self.strategy, self.types.clone(), &[PartitionBound::Default])
+        PartitionLookup::new(self.strategy, self.key_orders.clone(), &[PartitionBound::Default])
     }
 
     /// The default partition.
     pub fn default_partition(&self) -> Option<usize> {
-        self.default
+        self.default_partition
     }
 
     /// The partition of a row with this key; `hash` is the key's hash code where the strategy needs it.
-    pub fn find(&self, key: &[Datum], hash: u64) -> Option<usize> {
+    pub fn find_partition(&self, key: &[Datum], hash: u64) -> Option<usize> {
         let found = match self.strategy {
             PartitionStrategy::Hash => {
-                let greatest = self.remainders.len() as u64;
-                return (greatest > 0).then(|| self.remainders[(hash % greatest) as usize]).flatten();
+                let greatest = self.partitions_by_remainder.len() as u64;
+                return (greatest > 0)
+                    .then(|| self.partitions_by_remainder[(hash % greatest) as usize])
+                    .flatten();
             }
             PartitionStrategy::List => match &key[0] {
-                Datum::Null => self.null,
+                Datum::Null => self.null_partition,
                 value => {
-                    let place =
-                        self.values.binary_search_by(|(known, _)| self.types[0].compare(known, value));
-                    place.ok().map(|place| self.values[place].1)
+                    let place = self
+                        .list_values
+                        .binary_search_by(|(known, _)| self.key_orders[0].compare(known, value));
+                    place.ok().map(|place| self.list_values[place].1)
                 }
             },
             // No range contains NULL.
             PartitionStrategy::Range if key.iter().any(Datum::is_null) => None,
             PartitionStrategy::Range => {
-                let after =
-                    self.ranges.partition_point(|(from, ..)| compare_key(&self.types, key, from).is_ge());
+                let after = self.ranges.partition_point(|(from, ..)| {
+                    compare_key_with_bound(&self.key_orders, key, from).is_ge()
+                });
                 after.checked_sub(1).and_then(|place| {
                     let (_, to, at) = &self.ranges[place];
-                    compare_key(&self.types, key, to).is_lt().then_some(*at)
+                    compare_key_with_bound(&self.key_orders, key, to).is_lt().then_some(*at)
                 })
             }
         };
-        found.or(self.default)
+        found.or(self.default_partition)
     }
 
     /// Returns the pairs of partitions, one from each of two tables with compatible keys, that may hold equal non-NULL
     /// keys. Pairs may be repeated. Returns `None` if neither hash modulus divides the other.
     pub(crate) fn overlapping_pairs(&self, other: &PartitionLookup) -> Option<Vec<(usize, usize)>> {
-        let mut pairs = Vec::from_iter(self.default.zip(other.default));
-        for (value, _) in self.values.iter().chain(&other.values) {
+        let mut pairs = Vec::from_iter(self.default_partition.zip(other.default_partition));
+        for (value, _) in self.list_values.iter().chain(&other.list_values) {
             let key = std::slice::from_ref(value);
-            pairs.extend(self.find(key, 0).zip(other.find(key, 0)));
+            pairs.extend(self.find_partition(key, 0).zip(other.find_partition(key, 0)));
         }
         for end in self.ranges.iter().chain(&other.ranges).flat_map(|(from, to, _)| [from, to]) {
-            pairs.extend(self.partition_from_bound(end).zip(other.partition_from_bound(end)));
+            pairs.extend(self.partition_at_bound(end).zip(other.partition_at_bound(end)));
         }
-        let moduli = [self, other].map(|table| table.remainders.len() as u64);
+        let moduli = [self, other].map(|table| table.partitions_by_remainder.len() as u64);
         let greatest = moduli[0].max(moduli[1]);
-        pairs.extend((0..greatest).filter_map(|hash| self.find(&[], hash).zip(other.find(&[], hash))));
+        pairs.extend(
+            (0..greatest)
+                .filter_map(|hash| self.find_partition(&[], hash).zip(other.find_partition(&[], hash))),
+        );
         moduli.iter().all(|modulus| greatest.is_multiple_of(*modulus)).then_some(pairs)
     }
 
     /// Returns the partition that holds the first keys at or after a range bound.
-    fn partition_from_bound(&self, end: &[RangeDatum]) -> Option<usize> {
-        let begun =
-            self.ranges.partition_point(|(from, ..)| compare_range_bounds(&self.types, from, end).is_le());
+    fn partition_at_bound(&self, end: &[RangeDatum]) -> Option<usize> {
+        let begun = self
+            .ranges
+            .partition_point(|(from, ..)| compare_range_bounds(&self.key_orders, from, end).is_le());
         let last = self.ranges[..begun]
             .last()
-            .filter(|(_, to, _)| compare_range_bounds(&self.types, end, to).is_lt());
-        last.map(|(.., at)| *at).or(self.default)
+            .filter(|(_, to, _)| compare_range_bounds(&self.key_orders, end, to).is_lt());
+        last.map(|(.., at)| *at).or(self.default_partition)
     }
 
     /// Returns an existing partition whose bound overlaps `bound`.
-    pub fn overlapping(&self, bound: &PartitionBound) -> Option<usize> {
+    pub fn find_overlapping_partition(&self, bound: &PartitionBound) -> Option<usize> {
         match bound {
-            PartitionBound::Default => self.default,
+            PartitionBound::Default => self.default_partition,
             PartitionBound::List(values) => values.iter().find_map(|value| match value {
-                Datum::Null => self.null,
+                Datum::Null => self.null_partition,
                 value => {
-                    let same = |(known, _): &&(Datum, usize)| self.types[0].compare(known, value).is_eq();
-                    self.values.iter().find(same).map(|(_, at)| *at)
+                    let same =
+                        |(known, _): &&(Datum, usize)| self.key_orders[0].compare(known, value).is_eq();
+                    self.list_values.iter().find(same).map(|(_, at)| *at)
                 }
             }),
             PartitionBound::Range { from, to } => {
                 let overlaps = |(start, end, _): &&(Vec<RangeDatum>, Vec<RangeDatum>, usize)| {
-                    compare_range_bounds(&self.types, start, to).is_lt()
-                        && compare_range_bounds(&self.types, from, end).is_lt()
+                    compare_range_bounds(&self.key_orders, start, to).is_lt()
+                        && compare_range_bounds(&self.key_orders, from, end).is_lt()
                 };
                 self.ranges.iter().find(overlaps).map(|(.., at)| *at)
             }
             PartitionBound::Hash { modulus, remainder } => {
-                let greatest = self.remainders.len();
+                let greatest = self.partitions_by_remainder.len();
                 let (modulus, remainder) = (*modulus as usize, *remainder as usize);
                 if greatest >= modulus {
-                    return (remainder..greatest).step_by(modulus).find_map(|place| self.remainders[place]);
+                    return (remainder..greatest)
+                        .step_by(modulus)
+                        .find_map(|place| self.partitions_by_remainder[place]);
                 }
-                self.remainders.get(remainder % greatest.max(1)).copied().flatten()
+                self.partitions_by_remainder.get(remainder % greatest.max(1)).copied().flatten()
             }
         }
     }
 }
 
 /// `pg_proc.oid` of `satisfies_hash_partition`.
-pub const SATISFIES_HASH: Oid = 5028;
+pub const SATISFIES_HASH_PARTITION_OID: Oid = 5028;
 
 /// The seed of the hash function for hash partitioning (`HASH_PARTITION_SEED`).
 pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
@@ -450,7 +467,7 @@ pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
 
 /// The function that replaces each of `JSONB_HASH_FUNCTIONS` for a table that was partitioned under data format 4 or
 /// earlier.
-pub const FORMAT_4_HASH: &str = "hash_extended_format_4";
+pub const FORMAT_4_HASH_FUNCTION: &str = "hash_extended_format_4";
 
 /// Adds a column's hash code to that of the columns before it (`hash_combine64`).
 pub fn combine_hashes(all: u64, next: u64) -> u64 {
@@ -473,9 +490,13 @@ mod tests {
     #[test]
     fn rows_are_routed_by_partition_bounds() {
         let check = |strategy, bounds: &[PartitionBound], expect: &[(Datum, Option<usize>)]| {
-            let table = PartitionLookup::new(strategy, vec![ValueOrder::plain(INT4)], bounds);
+            let table = PartitionLookup::new(strategy, vec![ValueOrder::code_point(INT4)], bounds);
             for (value, at) in expect {
-                assert_eq!(table.find(std::slice::from_ref(value), 0), *at, "{value:?} in {bounds:?}");
+                assert_eq!(
+                    table.find_partition(std::slice::from_ref(value), 0),
+                    *at,
+                    "{value:?} in {bounds:?}"
+                );
             }
         };
         let value = |value| RangeDatum::Value(int(value));
@@ -503,19 +524,20 @@ mod tests {
     fn overlaps_are_found() {
         let value = |value| RangeDatum::Value(int(value));
         let known = [range(value(10), value(20)), range(RangeDatum::Min, value(5))];
-        let table = PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::plain(INT4)], &known);
-        assert_eq!(table.overlapping(&range(value(5), value(10))), None);
-        assert_eq!(table.overlapping(&range(value(5), value(11))), Some(0));
-        assert_eq!(table.overlapping(&range(value(4), value(6))), Some(1));
-        assert_eq!(table.overlapping(&range(value(20), RangeDatum::Max)), None);
+        let table =
+            PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::code_point(INT4)], &known);
+        assert_eq!(table.find_overlapping_partition(&range(value(5), value(10))), None);
+        assert_eq!(table.find_overlapping_partition(&range(value(5), value(11))), Some(0));
+        assert_eq!(table.find_overlapping_partition(&range(value(4), value(6))), Some(1));
+        assert_eq!(table.find_overlapping_partition(&range(value(20), RangeDatum::Max)), None);
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
         let table = PartitionLookup::new(
             PartitionStrategy::Hash,
-            vec![ValueOrder::plain(INT4)],
+            vec![ValueOrder::code_point(INT4)],
             &[hash(4, 1), hash(2, 0)],
         );
-        assert_eq!(table.overlapping(&hash(4, 3)), None);
-        assert_eq!(table.overlapping(&hash(8, 5)), Some(0));
-        assert_eq!(table.overlapping(&hash(2, 1)), Some(0));
+        assert_eq!(table.find_overlapping_partition(&hash(4, 3)), None);
+        assert_eq!(table.find_overlapping_partition(&hash(8, 5)), Some(0));
+        assert_eq!(table.find_overlapping_partition(&hash(2, 1)), Some(0));
     }
 }

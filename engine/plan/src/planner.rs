@@ -22,7 +22,7 @@ use crate::metadata::{PlannerContext, Rewrite};
 use crate::node::{NodeKind, OutputColumn, Plan};
 use crate::projection::{ProjectionKind, junk_targets};
 use level::{LevelPlanner, PlannedLevel};
-use redoubt_analyze::properties::may_read_changes;
+use redoubt_analyze::properties::may_see_statement_changes;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 
@@ -32,15 +32,22 @@ use redoubt_error::{PgError, PgResult};
 /// Fails if evaluating a constant expression or reading the catalog fails, and with `0A000` for an unsupported feature.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if let Some(rewritten) = query.rewritten.take() {
-        let RuleProducts { command, others, main_index, tag_index, rule_kind } = *rewritten;
-        let others = others.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
-        let rewritten = Some(Box::new(RuleProducts { command, others, main_index, tag_index, rule_kind }));
-        return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
+        let RuleQueries { command, other_queries, main_index, command_tag_index, rule_kind } = *rewritten;
+        let others =
+            other_queries.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
+        let rule_products = Some(Box::new(RuleQueries {
+            command,
+            other_queries: others,
+            main_index,
+            command_tag_index,
+            rule_kind,
+        }));
+        return Ok(Plan { command, read_only: false, rule_products, ..plan(query, ctx)? });
     }
     prep::expand::expand_sql_calls(&mut query, ctx)?;
-    prep::virtual_columns::expand(&mut query, ctx)?;
+    prep::virtual_columns::expand_virtual_columns(&mut query, ctx)?;
     if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
-        prep::row_lists::make_subqueries(&mut query);
+        prep::row_lists::convert_row_lists_to_subqueries(&mut query);
     }
     if !prep::constant_relations::has_single_row_values(&mut query)
         && !prep::fold::rows::has_constant_row(&query)
@@ -75,14 +82,14 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
 /// The same as [`plan`].
 pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
-    let condition_reads = condition.as_ref().is_some_and(may_read_changes);
+    let condition_reads = condition.as_ref().is_some_and(may_see_statement_changes);
     builder.copy_condition = condition;
     builder.flatten_statement(&mut query)?;
     let planned = builder.plan_modify(query, true)?;
     let input = children(&builder.nodes[planned.root.index()].kind)[0];
-    let defaults_read = builder.nodes[input.index()].last_values().any(may_read_changes);
+    let defaults_read = builder.nodes[input.index()].last_projection_exprs().any(may_see_statement_changes);
     if let NodeKind::ModifyTable(node) = &mut builder.node_mut(planned.root).kind {
-        node.reads_earlier_rows = condition_reads || defaults_read;
+        node.may_read_copied_rows = condition_reads || defaults_read;
     }
     builder.finish(CommandType::Insert, planned)
 }
@@ -91,19 +98,26 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
 pub(crate) struct TopPlan {
     pub root: crate::node::NodeId,
     pub columns: Vec<OutputColumn>,
-    pub first_column: crate::slot::Slot,
+    pub first_column_slot: crate::slot::Slot,
 }
 
 impl<'a> Builder<'a> {
     /// Builds the candidate paths of a query level. The caller picks one of them and converts it to a plan.
-    pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
-        self.plan_level_for(query, &path::demand::Demand { fraction, ..Default::default() })
+    pub(crate) fn plan_level(&mut self, query: Query, tuple_fraction: f64) -> PgResult<PlannedLevel> {
+        self.plan_level_with_request(
+            query,
+            &path::demand::RequestedOutput { tuple_fraction, ..Default::default() },
+        )
     }
 
-    fn plan_level_for(&mut self, query: Query, demand: &path::demand::Demand) -> PgResult<PlannedLevel> {
+    fn plan_level_with_request(
+        &mut self,
+        query: Query,
+        demand: &path::demand::RequestedOutput,
+    ) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
-        let mut planner = LevelPlanner::new(self, query, demand.fraction);
-        planner.demand = demand.applicable_to(&mut planner.query);
+        let mut planner = LevelPlanner::new(self, query, demand.tuple_fraction);
+        planner.requested_output = demand.restricted_for_query(&mut planner.query);
         if planner.query.set_operation.is_some() {
             planner.plan_set_operation()
         } else {
@@ -119,15 +133,15 @@ impl<'a> Builder<'a> {
             .iter()
             .map(|&at| {
                 let entry = &query.target_list[at];
-                OutputColumn { name: entry.name.clone(), ty: entry.expr.ty(), origin: entry.origin }
+                OutputColumn { name: entry.name.clone(), ty: entry.expr.ty(), source_column: entry.origin }
             })
             .collect();
-        let first_column = self.new_slots(columns.len());
+        let first_column_slot = self.new_slots(columns.len());
         // The scan of a plain column writes directly into the result row. This does not apply to a grouping, which has
         // its own output slots.
         for (index, &at) in visible.iter().enumerate().filter(|_| query.group_by.is_empty()) {
             if let Expr::Var(var) = &query.target_list[at].expr {
-                self.columns.entry((var.rt, var.attno)).or_insert(first_column.plus(index));
+                self.column_slots.entry((var.rt, var.attno)).or_insert(first_column_slot.plus(index));
             }
         }
         let fraction = self.ctx.tuple_fraction;
@@ -139,15 +153,15 @@ impl<'a> Builder<'a> {
         let outputs: Vec<(Expr, crate::slot::Slot)> = visible
             .iter()
             .enumerate()
-            .map(|(index, &at)| (planned.level.targets[at].expr.clone(), first_column.plus(index)))
+            .map(|(index, &at)| (planned.level.targets[at].expr.clone(), first_column_slot.plus(index)))
             .collect();
-        self.project_row(root, outputs)?;
-        self.describe_row(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
-        Ok(TopPlan { root, columns, first_column })
+        self.add_output_projection(root, outputs)?;
+        self.describe_last_projection(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
+        Ok(TopPlan { root, columns, first_column_slot })
     }
 
     fn finish(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
-        self.fill_scans();
+        self.fill_scan_columns();
         if self.subplans.iter().any(|subplan| subplan.is_repeatable) {
             // A volatile call between two runs may change a setting that the subquery reads.
             for site in &self.call_sites {
@@ -158,45 +172,45 @@ impl<'a> Builder<'a> {
             }
         }
         let ctes = std::mem::take(&mut self.ctes).into_iter().map(|state| state.plan).collect::<Vec<_>>();
-        let fixed = self.fixed;
+        let fixed = self.read_only_slots;
         let mut plan = Plan {
             command,
             nodes: self.nodes,
             root: top.root,
             frame: self.frame,
-            params: self.params,
+            param_slots: self.param_slots,
             call_sites: self.call_sites,
             subplans: self.subplans,
             ctes,
             ranges: self.ranges,
-            column_slots: self.columns,
+            column_slots: self.column_slots,
             columns: top.columns,
-            first_column: top.first_column,
-            array_caches: self.array_caches,
+            first_column_slot: top.first_column_slot,
+            array_cache_count: self.array_cache_count,
             permissions: self.permissions,
-            read_only: !self.writes,
+            read_only: !self.writes_or_locks_rows,
             planning_period: None.into(),
-            prunable_partitions: self.prunable_partitions.get(),
+            prunable_partition_count: self.prunable_partition_count.get(),
             is_parameter_sensitive: self.is_parameter_sensitive,
             has_nonempty_table: self.has_nonempty_table.get(),
             checks_domains: self.checks_domains,
-            has_effects: Default::default(),
+            has_side_effects: Default::default(),
             has_policies: false,
-            tables_of_functions: Vec::new(),
-            row_types: Vec::new(),
+            tables_read_by_functions: Vec::new(),
+            row_type_relations: Vec::new(),
             settings: self.ctx.settings.clone(),
             base_types: Default::default(),
-            rewritten: None,
+            rule_products: None,
         };
-        plan::liveness::annotate(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
+        plan::liveness::annotate_liveness(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
         Ok(plan)
     }
 }
 
 pub use crate::node::children;
-pub use conditions::constraint_proof::is_implied;
+pub use conditions::constraint_proof::is_predicate_implied;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
 pub(crate) use path::inheritance::map_columns_by_name;
 pub use path::order::DISABLE_COST;
-pub use path::skip_scan::uses_skipping;
+pub use path::skip_scan::skips_through_array;

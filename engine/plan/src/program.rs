@@ -47,17 +47,17 @@ impl Program {
 
 /// An expression with the slot that holds its value once its program has run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Value {
+pub struct CompiledValue {
     /// The steps that compute the value. Empty for a column, parameter or constant.
     pub program: Program,
     /// The slot that holds the value after the program has run.
     pub slot: Slot,
 }
 
-impl Value {
+impl CompiledValue {
     /// Returns a value that is already in a slot and needs no program.
-    pub fn from_slot(slot: Slot) -> Value {
-        Value { program: Program::default(), slot }
+    pub fn from_slot(slot: Slot) -> CompiledValue {
+        CompiledValue { program: Program::default(), slot }
     }
 }
 
@@ -84,7 +84,7 @@ pub struct CallSite {
 
 /// The number of a call site in `Plan::call_sites`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SiteId(pub u32);
+pub struct CallSiteId(pub u32);
 
 /// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +154,7 @@ pub enum Step {
         /// The slot for the result.
         out: Slot,
         /// The call site of the function.
-        site: SiteId,
+        site: CallSiteId,
     },
     /// Evaluates a built-in operator inline, without a function call.
     Fast {
@@ -260,7 +260,7 @@ pub enum Step {
         /// The slot for the result.
         out: Slot,
         /// The call site of the equality function.
-        site: SiteId,
+        site: CallSiteId,
     },
     /// Evaluates NULLIF, which returns NULL if its two arguments are equal, and otherwise the first.
     NullIf {
@@ -272,7 +272,7 @@ pub enum Step {
         /// The slot for the result.
         out: Slot,
         /// The call site of the equality function.
-        site: SiteId,
+        site: CallSiteId,
     },
     /// GREATEST or LEAST over consecutive slots.
     MinMax {
@@ -320,7 +320,7 @@ pub enum Step {
     Subscript(Box<SubscriptOp>),
     /// Builds a copy of a value with one field, element or slice replaced.
     #[serde(skip)]
-    Store(Box<StoreOp>),
+    Store(Box<PartialAssignOp>),
     /// An I/O conversion cast, which goes through the text representation.
     ViaText {
         /// The slot of the value to convert.
@@ -372,7 +372,7 @@ pub struct ArrayOp {
     /// The slot for the result.
     pub out: Slot,
     /// The call site of the operator.
-    pub site: SiteId,
+    pub site: CallSiteId,
     /// The type by which the elements can be hashed, and the number of the execution's array cache that holds the hash
     /// table. It is set if only equal elements affect the result. A long array is hashed when it occurs a second time.
     pub hashed: Option<(Oid, u32)>,
@@ -382,9 +382,9 @@ pub struct ArrayOp {
 #[derive(Debug, Clone)]
 pub struct MakeRow {
     /// The slot of the first field.
-    pub args: Slot,
+    pub first_field: Slot,
     /// Number of fields.
-    pub count: u32,
+    pub field_count: u32,
     /// The row's type: `record` or a named composite type.
     pub type_oid: Oid,
     /// The fields' descriptor.
@@ -415,13 +415,13 @@ pub struct SubscriptOp {
 
 /// The operands of a step that replaces a field, element or slice of a value.
 #[derive(Debug, Clone)]
-pub struct StoreOp {
+pub struct PartialAssignOp {
     /// The slot of the value before the assignment.
-    pub old: Slot,
+    pub old_value: Slot,
     /// The part to replace.
     pub part: AssignmentTarget,
     /// The slot of the new value for the replaced part.
-    pub new: Slot,
+    pub new_part: Slot,
     /// The slot for the result.
     pub out: Slot,
 }
@@ -455,7 +455,7 @@ pub enum Container {
     /// An array of this element type.
     Array(Oid),
     /// A type of fixed length, such as `point`.
-    Fixed,
+    FixedLength,
     /// A `jsonb` value.
     Jsonb,
     /// An extension's type.
@@ -468,9 +468,9 @@ pub struct ArrayCast {
     /// The slot of the array.
     pub arg: Slot,
     /// The slot that holds each element while it is cast.
-    pub element: Slot,
+    pub element_slot: Slot,
     /// The compiled cast of one element.
-    pub cast: Value,
+    pub cast: CompiledValue,
     /// Element type of the result.
     pub element_type: Oid,
     /// The slot for the result.
@@ -502,11 +502,11 @@ impl FastOp {
             296 => FastOp::Float(Le),
             297 => FastOp::Float(Gt),
             298 => FastOp::Float(Ge),
-            _ => return FastOp::from_other_function(proc_oid),
+            _ => return FastOp::from_text_oid_or_time_function(proc_oid),
         })
     }
 
-    fn from_other_function(proc_oid: Oid) -> Option<FastOp> {
+    fn from_text_oid_or_time_function(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {
             62 | 67 => FastOp::Text(Eq),

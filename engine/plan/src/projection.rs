@@ -16,7 +16,7 @@ pub struct Projection {
     /// The expressions and their destination slots.
     pub(crate) values: Vec<(Expr, Slot)>,
     /// The level's other targets, such as sort keys, each with its position in the full target list.
-    pub(crate) hidden: Vec<(usize, Expr)>,
+    pub(crate) hidden_targets: Vec<(usize, Expr)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,25 +28,25 @@ pub(crate) enum ProjectionKind {
     /// The columns of a subquery in FROM. `is_plain` says that it only joins and filters.
     Subquery { range: usize, is_plain: bool },
     /// The projection copies the row of one input of a set operation to the columns of `result`.
-    Branch { range: usize, result: usize },
+    SetOpBranch { range: usize, result: usize },
 }
 
 impl Projection {
     pub(crate) fn new(kind: ProjectionKind, values: Vec<(Expr, Slot)>) -> Self {
-        Projection { kind, values, hidden: Vec::new() }
+        Projection { kind, values, hidden_targets: Vec::new() }
     }
 
     /// Returns all targets of the query level in their original order, including the hidden ones.
     pub(crate) fn targets(&self) -> Vec<Expr> {
         let mut targets = Vec::from_iter(self.values.iter().map(|(expr, _)| expr.clone()));
-        for (place, expr) in &self.hidden {
+        for (place, expr) in &self.hidden_targets {
             targets.insert(targets.len().min(*place), expr.clone());
         }
         targets
     }
 
     pub(crate) fn ends_subquery(&self) -> bool {
-        matches!(self.kind, ProjectionKind::Subquery { .. } | ProjectionKind::Branch { .. })
+        matches!(self.kind, ProjectionKind::Subquery { .. } | ProjectionKind::SetOpBranch { .. })
     }
 
     /// Returns the range-table entry whose columns this projection computes.
@@ -55,23 +55,28 @@ impl Projection {
             ProjectionKind::Row => None,
             ProjectionKind::Computed(range)
             | ProjectionKind::Subquery { range, .. }
-            | ProjectionKind::Branch { result: range, .. } => Some(range),
+            | ProjectionKind::SetOpBranch { result: range, .. } => Some(range),
         }
     }
 }
 
 impl PlanNode {
     /// Returns the expressions of the node's last projection.
-    pub(crate) fn last_values(&self) -> impl Iterator<Item = &Expr> {
-        self.output.last().into_iter().flat_map(|last| &last.values).map(|(expr, _)| expr)
+    pub(crate) fn last_projection_exprs(&self) -> impl Iterator<Item = &Expr> {
+        self.projections.last().into_iter().flat_map(|last| &last.values).map(|(expr, _)| expr)
     }
 }
 
 impl Builder<'_> {
     /// Sets the kind and the hidden targets of the projection that was just added to a node.
-    pub(crate) fn describe_row(&mut self, node: NodeId, kind: ProjectionKind, hidden: Vec<(usize, Expr)>) {
-        let row = self.node_mut(node).output.last_mut().expect("a row was projected");
-        (row.kind, row.hidden) = (kind, hidden);
+    pub(crate) fn describe_last_projection(
+        &mut self,
+        node: NodeId,
+        kind: ProjectionKind,
+        hidden: Vec<(usize, Expr)>,
+    ) {
+        let row = self.node_mut(node).projections.last_mut().expect("a row was projected");
+        (row.kind, row.hidden_targets) = (kind, hidden);
     }
 }
 

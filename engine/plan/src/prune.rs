@@ -5,8 +5,8 @@
 
 use crate::metadata::PartitionInfo;
 use crate::partition::{HASH_SEED, KeyIntervals, PartitionStrategy, combine_hashes};
-use crate::planner::conditions::implication::order_of_datums;
-use crate::program::Value;
+use crate::planner::conditions::implication::compare_datums;
+use crate::program::CompiledValue;
 use redoubt_error::{PgError, PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use std::cell::Cell;
@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The strategy number of `<` in B-tree operator families.
-const LESS: u8 = 1;
-pub(crate) const EQUAL: u8 = 3;
-const GREATER: u8 = 5;
+const LESS_STRATEGY: u8 = 1;
+pub(crate) const EQUAL_STRATEGY: u8 = 3;
+const GREATER_STRATEGY: u8 = 5;
 /// The maximum number of combinations of lists and ORs that are searched for a key of several columns.
 const MAX_COMBINATIONS: usize = 256;
 
@@ -25,12 +25,12 @@ const MAX_COMBINATIONS: usize = 256;
 #[derive(Debug)]
 pub struct Pruning {
     /// The values that the keys are compared with.
-    pub operands: Vec<Value>,
+    pub operands: Vec<CompiledValue>,
     /// For each operand, whether it needs an outer row or a subquery.
     pub(crate) needs_outer_row: Vec<bool>,
     /// For each operand, whether an error in it may be ignored. The scans raise the error again if a row reaches the
     /// condition.
-    pub(crate) is_speculative: Vec<bool>,
+    pub(crate) may_ignore_error: Vec<bool>,
     pub(crate) root: PruneNode,
 }
 
@@ -39,12 +39,12 @@ impl Pruning {
     ///
     /// # Errors
     /// Fails if a hash function fails, or if `compute` fails for an operand whose errors cannot be ignored.
-    pub fn choose<'a>(
+    pub fn select_children<'a>(
         &'a self,
-        compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        compute: impl FnMut(&'a CompiledValue) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
-        self.choose_without(Vec::new(), compute, env)
+        self.select_with_known_operands(Vec::new(), compute, env)
     }
 
     /// Selects the children like [`Pruning::select_children`], but uses only the operands that are known before the
@@ -52,18 +52,18 @@ impl Pruning {
     ///
     /// # Errors
     /// The same as [`Pruning::select_children`].
-    pub fn choose_at_start<'a>(
+    pub fn select_children_at_start<'a>(
         &'a self,
-        compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        compute: impl FnMut(&'a CompiledValue) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
-        self.choose_without(self.needs_outer_row.clone(), compute, env)
+        self.select_with_known_operands(self.needs_outer_row.clone(), compute, env)
     }
 
-    fn choose_without<'a>(
+    fn select_with_known_operands<'a>(
         &'a self,
         mut is_unknown: Vec<bool>,
-        mut compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        mut compute: impl FnMut(&'a CompiledValue) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
         let mut values = vec![Datum::Null; self.operands.len()];
@@ -72,17 +72,17 @@ impl Pruning {
                 continue;
             }
             match propagate_transient(compute(operand))? {
-                Err(_) if self.is_speculative[at] => {
+                Err(_) if self.may_ignore_error[at] => {
                     is_unknown.resize(values.len(), false);
                     is_unknown[at] = true;
                 }
                 value => values[at] = value?,
             }
         }
-        self.choose_by(&values, &is_unknown, env)
+        self.select_by_values(&values, &is_unknown, env)
     }
 
-    fn choose_by(&self, values: &[Datum], is_unknown: &[bool], env: &dyn Env) -> PgResult<Vec<usize>> {
+    fn select_by_values(&self, values: &[Datum], is_unknown: &[bool], env: &dyn Env) -> PgResult<Vec<usize>> {
         let (mut chosen, mut open) = (Vec::new(), vec![&self.root]);
         while let Some(choice) = open.pop() {
             match choice {
@@ -116,7 +116,7 @@ pub(crate) enum KeyTest {
     /// An OR, which is true if all tests of some arm are.
     Or(Vec<Vec<KeyTest>>),
     /// A test that a key column is NULL, or that it has a given boolean value.
-    Is {
+    IsNullOrBoolean {
         column: usize,
         value: Datum,
     },
@@ -124,11 +124,11 @@ pub(crate) enum KeyTest {
 
 impl KeyTest {
     /// Whether the test restricts this key column. An OR does so only if all its arms do.
-    pub(crate) fn restricts(&self, column: usize) -> bool {
+    pub(crate) fn restricts_column(&self, column: usize) -> bool {
         match self {
             KeyTest::Compare(test) | KeyTest::CompareAny(test) => test.column == column,
-            KeyTest::Or(arms) => arms.iter().all(|arm| arm.iter().any(|test| test.restricts(column))),
-            KeyTest::Is { column: own, .. } => *own == column,
+            KeyTest::Or(arms) => arms.iter().all(|arm| arm.iter().any(|test| test.restricts_column(column))),
+            KeyTest::IsNullOrBoolean { column: own, .. } => *own == column,
         }
     }
 }
@@ -140,17 +140,17 @@ pub(crate) struct Comparison {
     pub column: usize,
     pub strategy: u8,
     /// The index of the comparison's operand in the list of operand values.
-    pub operand: usize,
+    pub operand_index: usize,
     /// For a hash key, the operand's hash function. Otherwise the operator's function, which is used for an operand of
     /// another type.
     pub function: ScalarFn,
     pub arg_types: [Oid; 2],
     /// Whether the key is the operator's second argument.
-    pub commuted: bool,
+    pub is_commuted: bool,
 }
 
 /// A set of partitions, as positions in the order of their bounds. `None` means all partitions.
-type Candidates = Option<BTreeSet<usize>>;
+type CandidatePartitions = Option<BTreeSet<usize>>;
 
 pub(crate) struct BoundSearch<'a> {
     pub info: &'a PartitionInfo,
@@ -175,7 +175,7 @@ impl<'a> Restriction<'a> {
     }
 
     fn strategy(&self) -> u8 {
-        self.test.map_or(EQUAL, |test| test.strategy)
+        self.test.map_or(EQUAL_STRATEGY, |test| test.strategy)
     }
 }
 
@@ -200,7 +200,7 @@ impl<'a> BoundSearch<'a> {
     pub(crate) fn matching_partitions(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
         let budget = if self.info.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
         let found = self.candidates_for_all(tests, Vec::new(), Vec::new(), budget)?;
-        Ok(found.unwrap_or_else(|| (0..self.info.lookup.in_order().len()).collect()))
+        Ok(found.unwrap_or_else(|| (0..self.info.lookup.ordered_partitions().len()).collect()))
     }
 
     /// Returns the candidates for rows that pass all of `tests`, `known` and `open`. At most `budget` combinations of
@@ -211,17 +211,19 @@ impl<'a> BoundSearch<'a> {
         mut known: Vec<Restriction<'a>>,
         mut open: Vec<Alternatives<'a>>,
         budget: usize,
-    ) -> PgResult<Candidates> {
+    ) -> PgResult<CandidatePartitions> {
         for test in tests {
             match test {
                 KeyTest::Compare(test) | KeyTest::CompareAny(test)
-                    if self.is_unknown.get(test.operand) == Some(&true) => {}
-                KeyTest::Compare(test) => known.push(Restriction::new(test, &self.values[test.operand])),
-                KeyTest::Is { column, value } => {
+                    if self.is_unknown.get(test.operand_index) == Some(&true) => {}
+                KeyTest::Compare(test) => {
+                    known.push(Restriction::new(test, &self.values[test.operand_index]))
+                }
+                KeyTest::IsNullOrBoolean { column, value } => {
                     known.push(Restriction { column: *column, value, test: None })
                 }
                 KeyTest::Or(arms) => open.push(Alternatives::Arms(arms)),
-                KeyTest::CompareAny(test) => match &self.values[test.operand] {
+                KeyTest::CompareAny(test) => match &self.values[test.operand_index] {
                     Datum::Array(array) => open.push(Alternatives::Elements(test, &array.elems)),
                     Datum::Null => return Ok(Some(BTreeSet::new())),
                     _ => {}
@@ -242,7 +244,7 @@ impl<'a> BoundSearch<'a> {
         known: &[Restriction<'a>],
         open: &[Alternatives<'a>],
         budget: usize,
-    ) -> PgResult<Candidates> {
+    ) -> PgResult<CandidatePartitions> {
         let budget = budget / alternatives.count().max(1);
         match alternatives {
             Alternatives::Arms(arms) => union(
@@ -255,42 +257,49 @@ impl<'a> BoundSearch<'a> {
         }
     }
 
-    fn search(&self, known: &[Restriction<'_>]) -> PgResult<Candidates> {
+    fn search(&self, restrictions: &[Restriction<'_>]) -> PgResult<CandidatePartitions> {
         let table = &self.info.lookup;
-        let only =
-            |found: Option<usize>| BTreeSet::from_iter(found.map(|partition| table.position_of(partition)));
-        let nulls = || known.iter().filter(|one| one.value.is_null());
-        let has_value = |column: usize| known.iter().any(|one| one.column == column && !one.value.is_null());
+        let only = |found: Option<usize>| {
+            BTreeSet::from_iter(found.map(|partition| table.partition_position(partition)))
+        };
+        let nulls = || restrictions.iter().filter(|one| one.value.is_null());
+        let has_value =
+            |column: usize| restrictions.iter().any(|one| one.column == column && !one.value.is_null());
         if nulls().any(|null| null.test.is_some() || has_value(null.column)) {
             return Ok(Some(BTreeSet::new()));
         }
         if table.strategy == PartitionStrategy::Hash {
-            return Ok(self.hash(known)?.map(|code| only(table.find(&[], code))));
+            return Ok(self.key_hash(restrictions)?.map(|code| only(table.find_partition(&[], code))));
         }
         if nulls().next().is_some() {
-            return Ok(Some(only(table.find(&[Datum::Null], 0))));
+            return Ok(Some(only(table.find_partition(&[Datum::Null], 0))));
         }
         if !has_value(0) {
             return Ok(None);
         }
-        let intervals =
-            Intervals { search: self, known, incomparable: Cell::new(None), failure: Cell::new(None) };
-        let found = table.candidates(&intervals);
-        match (intervals.failure.take(), intervals.incomparable.get()) {
+        let intervals = Intervals {
+            search: self,
+            restrictions,
+            incomparable_restriction: Cell::new(None),
+            error: Cell::new(None),
+        };
+        let found = table.candidate_partitions(&intervals);
+        match (intervals.error.take(), intervals.incomparable_restriction.get()) {
             (Some(error), _) => Err(error),
-            (None, Some(at)) => self.search(&[&known[..at], &known[at + 1..]].concat()),
+            (None, Some(at)) => self.search(&[&restrictions[..at], &restrictions[at + 1..]].concat()),
             (None, None) => Ok(Some(found)),
         }
     }
 
     /// Returns the key's hash code, if every column has a known value. NULLs do not contribute to it.
-    fn hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
+    fn key_hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
         let mut all = 0;
         for column in 0..self.info.key.columns.len() {
             match known.iter().find(|one| one.column == column) {
                 Some(Restriction { value: Datum::Null, .. }) => {}
                 Some(&Restriction { value, test: Some(test), .. }) => {
-                    let code = self.call(test, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?;
+                    let code =
+                        self.call_test_function(test, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?;
                     all = combine_hashes(all, code.as_int8()? as u64);
                 }
                 _ => return Ok(None),
@@ -301,25 +310,30 @@ impl<'a> BoundSearch<'a> {
 
     /// Returns whether a bound value is below, among or above the keys that pass a restriction. If `side` is `Less` or
     /// `Greater`, the position just below or just above the value is tested instead.
-    fn locate(&self, one: &Restriction<'_>, bound: &Datum, side: Ordering) -> PgResult<Option<Ordering>> {
-        let Some(order) = order_of_datums(self.info.key.columns[one.column].order(), bound, one.value) else {
-            let Some(test) = one.test.filter(|test| test.strategy != EQUAL) else { return Ok(None) };
+    fn compare_bound_with_keys(
+        &self,
+        one: &Restriction<'_>,
+        bound: &Datum,
+        side: Ordering,
+    ) -> PgResult<Option<Ordering>> {
+        let Some(order) = compare_datums(self.info.key.columns[one.column].order(), bound, one.value) else {
+            let Some(test) = one.test.filter(|test| test.strategy != EQUAL_STRATEGY) else { return Ok(None) };
             let mut args = [bound.clone(), one.value.clone()];
-            args.rotate_left(usize::from(test.commuted));
-            let passes = propagate_transient(self.call(test, args, types::BOOL))?.ok();
+            args.rotate_left(usize::from(test.is_commuted));
+            let passes = propagate_transient(self.call_test_function(test, args, types::BOOL))?.ok();
             return Ok(passes.map(|passes| match passes {
                 Datum::Bool(true) => Ordering::Equal,
-                _ => EQUAL.cmp(&test.strategy),
+                _ => EQUAL_STRATEGY.cmp(&test.strategy),
             }));
         };
         Ok(Some(match (order.then(side), one.strategy()) {
-            (Ordering::Less, EQUAL..) | (Ordering::Equal, GREATER) => Ordering::Less,
-            (Ordering::Greater, ..=EQUAL) | (Ordering::Equal, LESS) => Ordering::Greater,
+            (Ordering::Less, EQUAL_STRATEGY..) | (Ordering::Equal, GREATER_STRATEGY) => Ordering::Less,
+            (Ordering::Greater, ..=EQUAL_STRATEGY) | (Ordering::Equal, LESS_STRATEGY) => Ordering::Greater,
             _ => Ordering::Equal,
         }))
     }
 
-    fn call(&self, test: &Comparison, args: [Datum; 2], result_type: Oid) -> PgResult<Datum> {
+    fn call_test_function(&self, test: &Comparison, args: [Datum; 2], result_type: Oid) -> PgResult<Datum> {
         let context = CallContext::new(self.env).with_types(&test.arg_types, result_type);
         (test.function)(
             &CallContext { collation: self.info.key.columns[test.column].collation, ..context },
@@ -332,37 +346,37 @@ impl<'a> BoundSearch<'a> {
 /// values.
 struct Intervals<'a> {
     search: &'a BoundSearch<'a>,
-    known: &'a [Restriction<'a>],
+    restrictions: &'a [Restriction<'a>],
     /// The index of a restriction whose value cannot be compared with the bounds. The search must be repeated without
     /// it.
-    incomparable: Cell<Option<usize>>,
-    failure: Cell<Option<PgError>>,
+    incomparable_restriction: Cell<Option<usize>>,
+    error: Cell<Option<PgError>>,
 }
 
 impl KeyIntervals for Intervals<'_> {
-    fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering {
+    fn compare_with_interval(&self, column: usize, value: &Datum, side: Ordering) -> Ordering {
         let mut place = Ordering::Equal;
-        for (at, one) in self.known.iter().enumerate().filter(|(_, one)| one.column == column) {
-            match self.search.locate(one, value, side) {
+        for (at, one) in self.restrictions.iter().enumerate().filter(|(_, one)| one.column == column) {
+            match self.search.compare_bound_with_keys(one, value, side) {
                 Ok(Some(Ordering::Less)) => return Ordering::Less,
                 Ok(Some(found)) => place = place.max(found),
-                Ok(None) => self.incomparable.set(Some(at)),
-                Err(error) => self.failure.set(Some(error)),
+                Ok(None) => self.incomparable_restriction.set(Some(at)),
+                Err(error) => self.error.set(Some(error)),
             }
         }
         place
     }
 
-    fn is_point(&self, column: usize) -> bool {
-        self.known.iter().any(|one| one.column == column && one.strategy() == EQUAL)
+    fn is_single_value(&self, column: usize) -> bool {
+        self.restrictions.iter().any(|one| one.column == column && one.strategy() == EQUAL_STRATEGY)
     }
 
     fn excludes_null(&self, column: usize) -> bool {
-        self.known.iter().any(|one| one.column == column)
+        self.restrictions.iter().any(|one| one.column == column)
     }
 }
 
-fn union(sets: impl Iterator<Item = PgResult<Candidates>>) -> PgResult<Candidates> {
+fn union(sets: impl Iterator<Item = PgResult<CandidatePartitions>>) -> PgResult<CandidatePartitions> {
     let mut all = BTreeSet::new();
     for set in sets {
         let Some(set) = set? else { return Ok(None) };

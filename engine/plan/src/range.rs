@@ -13,7 +13,7 @@ pub struct PlanRange {
     /// Column names.
     pub column_names: Vec<Arc<str>>,
     /// Column types.
-    pub columns: Vec<ColumnType>,
+    pub column_types: Vec<ColumnType>,
     /// The kind of entry.
     pub kind: RangeKind,
     /// The TABLESAMPLE clause of a table.

@@ -7,19 +7,19 @@ use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, types};
 
 /// Returns the function that converts a datum between two binary-compatible built-in types, or `None` if both use the
 /// same kind of datum. The function must be called with `to` as its result type.
-pub(crate) fn conversion(from: Oid, to: Oid) -> Option<ScalarFn> {
+pub(crate) fn conversion_function(from: Oid, to: Oid) -> Option<ScalarFn> {
     let (from, to) = (from_bits(from, 0)?, from_bits(to, 0)?);
-    (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(reinterpret as ScalarFn)
+    (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(relabel_argument as ScalarFn)
 }
 
 /// Whether a datum of one built-in type is valid unchanged for the other, given that they are binary-compatible.
 pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
-    conversion(from, to).is_none()
+    conversion_function(from, to).is_none()
 }
 
 /// Relabels a constant as another type.
 pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
-    bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
+    to_bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
 }
 
 /// Whether values of one built-in type can be reinterpreted as the other. PostgreSQL lets a superuser create such a
@@ -31,12 +31,12 @@ pub fn can_relabel(from: Oid, to: Oid) -> bool {
         || (from_bits(from, 0).is_some() && from_bits(to, 0).is_some())
 }
 
-fn reinterpret(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn relabel_argument(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(relabel(args[0].clone(), context.result_type))
 }
 
 /// The bits of a value that PostgreSQL passes by value.
-fn bits(value: &Datum) -> Option<u64> {
+fn to_bits(value: &Datum) -> Option<u64> {
     Some(match *value {
         Datum::Bool(value) => u64::from(value),
         Datum::Char(value) => u64::from(value),
@@ -103,8 +103,8 @@ mod tests {
         check(Datum::Float4(1.0), types::INT4, Datum::Int4(0x3f80_0000));
         check(Datum::Float8(-0.0), types::INT8, Datum::Int8(i64::MIN));
         check(Datum::text("as it is"), types::VARCHAR, Datum::text("as it is"));
-        assert!(conversion(types::INT4, types::REGCLASS).is_some());
-        assert!(conversion(types::TEXT, types::VARCHAR).is_none());
-        assert!(conversion(types::OID, types::REGCLASS).is_none());
+        assert!(conversion_function(types::INT4, types::REGCLASS).is_some());
+        assert!(conversion_function(types::TEXT, types::VARCHAR).is_none());
+        assert!(conversion_function(types::OID, types::REGCLASS).is_none());
     }
 }

@@ -19,11 +19,11 @@ pub struct RowProgram {
     /// Computes all outputs.
     pub program: Program,
     /// The first slot of the input row, which has one slot per attribute.
-    pub row: Slot,
+    pub first_row_slot: Slot,
     /// The number of attributes.
-    pub columns: usize,
+    pub column_count: usize,
     /// The slots of the results, in the order of the expressions.
-    pub outputs: Vec<Slot>,
+    pub output_slots: Vec<Slot>,
 }
 
 /// Compiles expressions whose columns are `Var`s with `rt` 0, as produced by [`redoubt_analyze::analyze_check`] and
@@ -31,34 +31,42 @@ pub struct RowProgram {
 ///
 /// # Errors
 /// Fails with `0A000` for system columns, and if evaluating a constant subexpression fails.
-pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> PgResult<RowProgram> {
+pub fn compile_row_program(
+    exprs: &[Expr],
+    desc: &TupleDesc,
+    ctx: &PlannerContext<'_>,
+) -> PgResult<RowProgram> {
     let mut builder = Builder::new(ctx);
     let count = desc.len();
-    let row = builder.new_slots(count);
+    let first_row_slot = builder.new_slots(count);
     for range in 0..=ROW_RANGE {
         builder.ranges.push(PlanRange {
             sample: None,
             alias: "".into(),
             column_names: desc.attrs.iter().map(|attr| attr.name.clone()).collect(),
-            columns: (1..=count as i16).map(|attno| column_type(desc, attno)).collect(),
+            column_types: (1..=count as i16).map(|attno| column_type(desc, attno)).collect(),
             kind: RangeKind::NewRow,
             parent: None,
         });
-        builder.local_index.push(range);
+        builder.local_range_indexes.push(range);
     }
     for at in 0..count {
-        builder.columns.insert((ROW_RANGE, at as i16 + 1), row.plus(at));
+        builder.column_slots.insert((ROW_RANGE, at as i16 + 1), first_row_slot.plus(at));
     }
     let mut program = Program::default();
-    let mut outputs = Vec::with_capacity(exprs.len());
+    let mut output_slots = Vec::with_capacity(exprs.len());
     for expr in exprs {
         let expr = builder.map_to_row(expr, ROW_RANGE)?;
         let slot = builder.new_slot();
         let step = builder.compile_into(&expr, slot)?;
         program.append(step);
-        outputs.push(slot);
+        output_slots.push(slot);
     }
-    if builder.columns.keys().any(|(_, attno)| AttributeKind::from_attno(*attno) == AttributeKind::System) {
+    if builder
+        .column_slots
+        .keys()
+        .any(|(_, attno)| AttributeKind::from_attno(*attno) == AttributeKind::System)
+    {
         return Err(PgError::unsupported("system columns in expressions over a table's rows"));
     }
     if !builder.subplans.is_empty() {
@@ -70,30 +78,30 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         nodes: builder.nodes,
         root: NodeId(0),
         frame: builder.frame,
-        params: builder.params,
+        param_slots: builder.param_slots,
         call_sites: builder.call_sites,
         subplans: builder.subplans,
         ctes: Vec::new(),
         ranges: builder.ranges,
         columns: Vec::new(),
-        first_column: row,
-        array_caches: builder.array_caches,
+        first_column_slot: first_row_slot,
+        array_cache_count: builder.array_cache_count,
         permissions: Vec::new(),
         read_only: true,
         planning_period: None.into(),
-        prunable_partitions: 0,
+        prunable_partition_count: 0,
         is_parameter_sensitive: false,
         has_nonempty_table: false,
         checks_domains: builder.checks_domains,
-        has_effects: Default::default(),
+        has_side_effects: Default::default(),
         has_policies: false,
-        tables_of_functions: Vec::new(),
-        row_types: Vec::new(),
+        tables_read_by_functions: Vec::new(),
+        row_type_relations: Vec::new(),
         settings: ctx.settings.clone(),
         base_types: Default::default(),
-        rewritten: None,
+        rule_products: None,
     };
-    Ok(RowProgram { plan, program, row, columns: count, outputs })
+    Ok(RowProgram { plan, program, first_row_slot, column_count: count, output_slots })
 }
 
 /// The range-table entry that represents the row. The input expressions refer to it as entry 0.

@@ -1,7 +1,7 @@
 //! Scans: the leaves of a plan.
 
-use crate::node::{Filter, NodeId, SetCall};
-use crate::program::{Program, Value};
+use crate::node::{Filter, NodeId, SrfCall};
+use crate::program::{CompiledValue, Program};
 use crate::slot::Slot;
 use redoubt_analyze::query::{Expr, SampleMethod};
 use redoubt_functions::{Datum, Oid, TupleDesc};
@@ -18,26 +18,26 @@ pub struct ScanColumns {
     pub columns: Box<[(i16, Slot)]>,
     /// The column slots that receive only the location of a TOASTed value. A node above fetches it, as listed in its
     /// `deferred_fetches`.
-    pub deferred: crate::slot::SlotSet,
+    pub deferred_slots: crate::slot::SlotSet,
     /// The slots of text columns that go directly to the result, without any node reading or storing them.
-    pub output_only: crate::slot::SlotSet,
+    pub output_only_slots: crate::slot::SlotSet,
     /// Set if some columns should be decoded only for the rows that pass the filter.
-    pub split: Option<Box<SplitColumns>>,
+    pub split_columns: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.
-    pub system: Box<[(i16, Slot)]>,
+    pub system_columns: Box<[(i16, Slot)]>,
     /// The slot for the whole row as a composite value, if it is referenced.
-    pub whole_row: Option<Slot>,
+    pub whole_row_slot: Option<Slot>,
     /// The composite type of the whole row.
     pub row_type: Oid,
     /// For an inheritance child, the conversion of its row to the parent's row type.
-    pub parent_row: Option<Arc<ParentRowMap>>,
+    pub parent_row_map: Option<Arc<ParentRowMap>>,
 }
 
 impl ScanColumns {
     /// The user columns that have to be in their slots before the filter runs.
     #[inline]
-    pub fn before_filter(&self) -> &[(i16, Slot)] {
-        self.split.as_ref().map_or(&self.columns, |split| &split.tested)
+    pub fn columns_before_filter(&self) -> &[(i16, Slot)] {
+        self.split_columns.as_ref().map_or(&self.columns, |split| &split.before_filter)
     }
 }
 
@@ -45,9 +45,9 @@ impl ScanColumns {
 #[derive(Clone, Debug)]
 pub struct SplitColumns {
     /// The columns that the recheck and the filter read.
-    pub tested: Box<[(i16, Slot)]>,
+    pub before_filter: Box<[(i16, Slot)]>,
     /// The remaining columns, which are decoded only for rows that pass the filter.
-    pub rest: Box<[(i16, Slot)]>,
+    pub after_filter: Box<[(i16, Slot)]>,
 }
 
 /// Describes how to build a row of the parent table from a child table's columns.
@@ -74,9 +74,9 @@ pub struct Sample {
     /// How rows are chosen.
     pub method: SampleMethod,
     /// The sample size: a percentage as `float4`, or a number of rows as `int8`.
-    pub size: Value,
+    pub size: CompiledValue,
     /// REPEATABLE's seed, `float8`.
-    pub seed: Option<Value>,
+    pub seed: Option<CompiledValue>,
     /// The size and seed expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
@@ -89,7 +89,7 @@ pub struct IndexCondition {
     /// The test on the column.
     pub test: IndexTest,
     /// For a row comparison, the bound's values for the index columns after `column`.
-    pub following_values: Vec<Value>,
+    pub later_column_values: Vec<CompiledValue>,
 }
 
 /// The test that an index condition applies to its column.
@@ -100,7 +100,7 @@ pub enum IndexTest {
         /// The B-tree strategy number of the comparison.
         strategy: u8,
         /// The value to compare with. NULL matches nothing.
-        value: Value,
+        value: CompiledValue,
         /// The value's type, which may differ from the column's within the operator family.
         type_oid: Oid,
     },
@@ -109,7 +109,7 @@ pub enum IndexTest {
         /// The strategy number, as in `Compare`. In B-trees and hash indexes it is always `=`.
         strategy: u8,
         /// The array of values to search for.
-        array: Value,
+        array: CompiledValue,
         /// Its element type.
         type_oid: Oid,
     },
@@ -131,9 +131,9 @@ pub struct IndexScan {
     /// The conditions as a filter, for EXPLAIN and for rechecking rows.
     pub recheck: Filter,
     /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
-    pub exact: Option<ExactSearch>,
+    pub exact_search: Option<ExactSearch>,
     /// How many rows the index is expected to find, before the filter.
-    pub fetched_rows: f64,
+    pub estimated_index_rows: f64,
     /// Whether the index is scanned backward.
     pub backward: bool,
     /// Whether this is an index-only scan, which takes the columns from the index entry if the heap page is
@@ -143,9 +143,9 @@ pub struct IndexScan {
     /// holds the value that the distance is measured from.
     pub order_by: Vec<Expr>,
     /// The distance ordering, for a GiST index.
-    pub distance: Option<Box<Distance>>,
+    pub distance: Option<Box<DistanceOrdering>>,
     /// The columns that only the predicate of a partial index refers to, and that are therefore not read.
-    pub unread: Vec<i16>,
+    pub unneeded_columns: Vec<i16>,
     /// The number of entries that the scan is expected to read before a LIMIT above stops it.
     pub expected_entries: Option<usize>,
 }
@@ -157,20 +157,20 @@ pub struct ExactSearch {
     /// The columns to decode before the filter, excluding those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
     /// Whether the recheck runs anyway, and a row that fails it is an error. Used by `redoubt.verify_plans`.
-    pub is_verified: bool,
+    pub verifies_with_recheck: bool,
 }
 
 /// An order by the distance of a column from a point.
 #[derive(Debug)]
-pub struct Distance {
+pub struct DistanceOrdering {
     /// The index column whose distance is measured.
     pub column: usize,
     /// The strategy number of the distance operator in the column's operator class.
     pub strategy: i16,
     /// The point that distances are measured from.
-    pub origin: Value,
+    pub query_point: CompiledValue,
     /// Computes the exact distance of the current row.
-    pub exact: Value,
+    pub exact_distance: CompiledValue,
 }
 
 /// Reads the rows of the pages in a bitmap, in page order.
@@ -183,7 +183,7 @@ pub struct BitmapHeapScan {
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
     /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
-    pub exact: Option<ExactSearch>,
+    pub exact_search: Option<ExactSearch>,
 }
 
 /// The plan node that builds a bitmap of the rows that an index finds.
@@ -207,7 +207,7 @@ pub struct TidScan {
     /// The table and the columns to read.
     pub scan: ScanColumns,
     /// The tests on ctid. They are either a list of TIDs, of which any may match, or range bounds that must all hold.
-    pub tids: Vec<(Value, TidTest)>,
+    pub tids: Vec<(CompiledValue, TidTest)>,
     /// The conditions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
@@ -220,7 +220,7 @@ pub struct FunctionScan {
     /// The function calls.
     pub functions: Vec<ScanFunction>,
     /// The slot for the row number of WITH ORDINALITY.
-    pub ordinality: Option<Slot>,
+    pub ordinality_slot: Option<Slot>,
 }
 
 /// One function of a FunctionScan.
@@ -229,15 +229,15 @@ pub struct ScanFunction {
     /// The call; its value is the whole row for a function of several columns.
     pub call: ScanCall,
     /// Whether a second call might give other rows, or have effects.
-    pub volatile: bool,
+    pub is_volatile: bool,
     /// Whether the arguments refer to columns of other relations.
-    pub correlated: bool,
+    pub is_correlated: bool,
     /// The call, for EXPLAIN.
     pub expr: Expr,
     /// The slot of each column, or `None` for a column that is not read.
     pub columns: Box<[Option<Slot>]>,
     /// Whether the value is a composite that is split into columns.
-    pub composite: bool,
+    pub is_composite: bool,
     /// The column types that the query expects, for a function that returns anonymous records. Empty if the function's
     /// definition determines them.
     pub expected_types: Box<[redoubt_functions::Oid]>,
@@ -247,9 +247,9 @@ pub struct ScanFunction {
 #[derive(Debug)]
 pub enum ScanCall {
     /// A set-returning call.
-    Set(SetCall),
+    SetReturning(SrfCall),
     /// A call that returns one value, which becomes a single row.
-    Scalar(Value),
+    Scalar(CompiledValue),
 }
 
 /// The plan node that scans a trigger's transition table.
@@ -258,7 +258,7 @@ pub struct TuplestoreScan {
     /// The range-table entry.
     pub range: usize,
     /// The parameter that holds the transition table's rows.
-    pub rows: Value,
+    pub rows_param: CompiledValue,
     /// Columns that are read: column index and slot.
     pub columns: Box<[(usize, Slot)]>,
 }
@@ -305,15 +305,15 @@ pub struct CteScan {
 pub enum TidTest {
     Equal,
     AnyOf,
-    Below,
-    AtMost,
-    AtLeast,
-    Above,
+    Less,
+    LessOrEqual,
+    GreaterOrEqual,
+    Greater,
 }
 
 impl TidTest {
     /// Whether the test is a bound of a TID range.
-    pub fn is_bound(self) -> bool {
+    pub fn is_range_bound(self) -> bool {
         !matches!(self, TidTest::Equal | TidTest::AnyOf)
     }
 }

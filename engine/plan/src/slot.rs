@@ -34,7 +34,7 @@ pub struct RowSlots(pub(crate) Slot);
 impl RowSlots {
     /// The slot of a column, counted from 0.
     #[inline]
-    pub fn plus(self, column: usize) -> Slot {
+    pub fn column_slot(self, column: usize) -> Slot {
         self.0.plus(column)
     }
 }

@@ -1,7 +1,7 @@
 //! Subqueries in expressions, and WITH queries.
 
 use crate::node::{KeyEquality, NodeId};
-use crate::program::{Program, Value};
+use crate::program::{CompiledValue, Program};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, EvaluationId, Expr};
 use std::sync::Arc;
@@ -27,19 +27,19 @@ pub struct SubPlan {
     /// The kind of subquery.
     pub kind: SubPlanKind,
     /// The slots that the subplan reads and that are written outside it. If there are any, it is correlated.
-    pub external: SlotSet,
+    pub external_slots: SlotSet,
     /// Whether this is an init plan, which refers to no column of the calling row.
-    pub init: bool,
+    pub is_init_plan: bool,
     /// Whether the result is independent of the calling row, and so is cached. It is reset by the nodes that list the
     /// subplan in their [`DependentCaches`].
     pub caches_result: bool,
     /// The cached results to reset for each calling row.
-    pub dependents: Dependents,
+    pub dependent_caches: DependentCaches,
     /// Whether this is a correlated aggregate without volatile calls, so that the same outer values give the same
     /// result.
     pub is_repeatable: bool,
     /// For the source of `SET (a, b) = (SELECT ...)`, the number of assigned columns. Otherwise 0.
-    pub assigned_columns: usize,
+    pub assigned_column_count: usize,
     /// The outer columns that the subplan reads, for EXPLAIN.
     pub outer_columns: Vec<Expr>,
     /// The output columns of the subquery.
@@ -50,7 +50,7 @@ pub struct SubPlan {
 
 /// The cached results that depend on some slots. The node that writes new values to those slots resets them.
 #[derive(Debug, Default)]
-pub struct Dependents {
+pub struct DependentCaches {
     /// Subqueries that cache a value or a hash table.
     pub subplans: Vec<SubPlanId>,
     /// Materialized WITH queries.
@@ -76,29 +76,29 @@ pub enum SubPlanKind {
         /// True for ANY, false for ALL.
         any: bool,
         /// Computes the left sides, before the subquery runs.
-        left: Program,
+        left_program: Program,
         /// The slots of the left operands.
         left_slots: Vec<Slot>,
         /// Compares the left sides with the current row.
-        test: Value,
+        test: CompiledValue,
     },
     /// A row comparison with the subquery's single row. The result is NULL if there is no row.
     RowCompare {
         /// Computes the left sides.
-        left: Program,
+        left_program: Program,
         /// The slots of the left operands.
         left_slots: Vec<Slot>,
         /// Compares the left operands with the subquery's row.
-        test: Value,
+        test: CompiledValue,
     },
     /// ANY over a subquery that does not depend on the outer row: probes a hash table of its rows.
     HashedAny {
         /// Computes the left sides.
-        left: Program,
+        left_program: Program,
         /// The hash keys. Each pairs a left operand with a subquery column, and says how they are hashed and compared.
         keys: Vec<HashedKey>,
         /// Compares the left sides with one row, for keys that contain NULLs.
-        test: Value,
+        test: CompiledValue,
         /// Whether a NULL result may be returned as false.
         unknown_is_false: bool,
     },
@@ -127,5 +127,5 @@ pub struct CtePlan {
     /// The kind of statement. One that modifies data always runs to completion.
     pub command: CommandType,
     /// The slots that the WITH query reads and that are written outside it.
-    pub external: SlotSet,
+    pub external_slots: SlotSet,
 }

@@ -2,7 +2,7 @@
 
 use crate::aggregate::AggCall;
 use crate::node::{GroupKey, NodeId, SortKey};
-use crate::program::{Program, SiteId, Value};
+use crate::program::{CallSiteId, CompiledValue, Program};
 use crate::slot::Slot;
 use redoubt_analyze::query::{Expr, FrameExclude, FrameMode};
 use redoubt_functions::{Oid, ScalarFn};
@@ -22,11 +22,11 @@ pub struct WindowAgg {
     /// The input node, sorted by the PARTITION BY and ORDER BY keys.
     pub child: NodeId,
     /// The PARTITION BY keys.
-    pub partition: Vec<GroupKey>,
+    pub partition_keys: Vec<GroupKey>,
     /// The estimated number of partitions.
-    pub partitions: f64,
+    pub estimated_partitions: f64,
     /// The ORDER BY keys, compared for equality. Rows that are equal in them are peers.
-    pub order: Vec<GroupKey>,
+    pub peer_keys: Vec<GroupKey>,
     /// The ORDER BY keys with their directions, for a RANGE frame with an offset.
     pub order_keys: Vec<SortKey>,
     /// The window frame.
@@ -41,35 +41,35 @@ pub struct Frame {
     /// The frame mode: ROWS, RANGE or GROUPS.
     pub mode: FrameMode,
     /// The start of the frame.
-    pub start: Bound,
+    pub start: CompiledFrameBound,
     /// The end of the frame.
-    pub end: Bound,
+    pub end: CompiledFrameBound,
     /// The frame's EXCLUDE clause.
     pub exclude: FrameExclude,
     /// For RANGE with an offset, the `in_range` functions that compare with the order key plus or minus the offset.
-    pub in_range: Option<InRange>,
+    pub in_range: Option<InRangeFunctions>,
 }
 
 /// One end of a frame.
 #[derive(Debug)]
 #[allow(missing_docs)]
-pub enum Bound {
+pub enum CompiledFrameBound {
     UnboundedPreceding,
-    Preceding(Value),
+    Preceding(CompiledValue),
     CurrentRow,
-    Following(Value),
+    Following(CompiledValue),
     UnboundedFollowing,
 }
 
 /// The `in_range` support function of the order key's operator class.
 #[derive(Debug)]
-pub struct InRange {
+pub struct InRangeFunctions {
     /// `in_range(value, base, offset, subtract, less)` for the frame's start, if that has an offset.
-    pub start: Option<(ScalarFn, SiteId)>,
+    pub start: Option<(ScalarFn, CallSiteId)>,
     /// The `in_range` function for the frame's end, if that has an offset.
-    pub end: Option<(ScalarFn, SiteId)>,
+    pub end: Option<(ScalarFn, CallSiteId)>,
     /// Five consecutive slots for the arguments.
-    pub args: Slot,
+    pub first_arg: Slot,
 }
 
 /// One window function call.
@@ -93,13 +93,13 @@ pub enum WindowFunction {
     /// An extension's function, which processes a whole partition at once.
     Extension {
         /// The function's implementation.
-        code: redoubt_functions::extension::WindowFn,
+        implementation: redoubt_functions::extension::WindowFn,
         /// Computes the arguments for a row.
         program: Program,
         /// The slot of the first argument.
-        args: Slot,
+        first_arg: Slot,
         /// Number of arguments.
-        count: u16,
+        arg_count: u16,
     },
     /// A built-in window function.
     Builtin {
@@ -111,9 +111,9 @@ pub enum WindowFunction {
         /// the default.
         arg_programs: Box<[Program]>,
         /// The slot of the first argument.
-        args: Slot,
+        first_arg: Slot,
         /// Number of arguments.
-        count: u16,
+        arg_count: u16,
     },
 }
 

@@ -6,11 +6,11 @@ use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::memory;
 use std::collections::HashMap;
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     for first in ["geom geometry", "geog geography"] {
         x.function(&format!("st_srid({first}) int4"), scalar!(|g: StoredGeometry| g.srid));
         x.function(
@@ -24,15 +24,15 @@ pub(crate) fn define(x: &mut Definition) {
         "st_geometrytype(geometry) text",
         scalar!(|g: StoredGeometry| format!("ST_{}", g.kind.name())),
     );
-    x.function("st_x(geometry) float8", scalar!(|g: StoredGeometry| position(g, 'X')?.map(|at| at.x)));
-    x.function("st_y(geometry) float8", scalar!(|g: StoredGeometry| position(g, 'Y')?.map(|at| at.y)));
+    x.function("st_x(geometry) float8", scalar!(|g: StoredGeometry| point_coord(g, 'X')?.map(|at| at.x)));
+    x.function("st_y(geometry) float8", scalar!(|g: StoredGeometry| point_coord(g, 'Y')?.map(|at| at.y)));
     x.function(
         "st_z(geometry) float8",
-        scalar!(|g: StoredGeometry| position(g, 'Z')?.filter(|_| g.dims.z).map(|at| at.z)),
+        scalar!(|g: StoredGeometry| point_coord(g, 'Z')?.filter(|_| g.dims.has_z).map(|at| at.z)),
     );
     x.function(
         "st_m(geometry) float8",
-        scalar!(|g: StoredGeometry| position(g, 'M')?.filter(|_| g.dims.m).map(|at| at.m)),
+        scalar!(|g: StoredGeometry| point_coord(g, 'M')?.filter(|_| g.dims.has_m).map(|at| at.m)),
     );
     x.function("st_ndims(geometry) int2", scalar!(|g: StoredGeometry| g.dims.count() as i16));
     x.function("st_coorddim(geometry geometry) int2", scalar!(|g: StoredGeometry| g.dims.count() as i16));
@@ -63,10 +63,10 @@ pub(crate) fn define(x: &mut Definition) {
             scalar!(|a: StoredGeometry, b: StoredGeometry| a.bytes == b.bytes),
         );
     }
-    define_parts(x);
+    define_part_accessors(x);
 }
 
-fn define_parts(x: &mut Definition) {
+fn define_part_accessors(x: &mut ExtensionDefinition) {
     x.function("st_numgeometries(geometry) int4", scalar!(|g: Geometry| members(&g.shape).len() as i32));
     x.function(
         "st_geometryn(geometry, int4) geometry",
@@ -77,11 +77,11 @@ fn define_parts(x: &mut Definition) {
     );
     x.function(
         "st_numpatches(geometry) int4",
-        scalar!(|g: Geometry| patches(&g).map(|all| all.len() as i32)),
+        scalar!(|g: Geometry| surface_patches(&g).map(|all| all.len() as i32)),
     );
     x.function(
         "st_patchn(geometry, int4) geometry",
-        scalar!(|g: Geometry, n: i32| patches(&g)
+        scalar!(|g: Geometry, n: i32| surface_patches(&g)
             .and_then(|all| nth(all, n))
             .map(|patch| g.with_shape(patch))),
     );
@@ -106,10 +106,10 @@ fn define_parts(x: &mut Definition) {
     );
     x.function(
         "st_startpoint(geometry) geometry",
-        scalar!(|g: Geometry| g.shape.coords().next().map(|at| g.with_shape(point(at)))),
+        scalar!(|g: Geometry| g.shape.coords().next().map(|at| g.with_shape(point_shape(at)))),
     );
-    x.function("st_endpoint(geometry) geometry", scalar!(|g: Geometry| vertex(&g, -1)));
-    x.function("st_pointn(geometry, int4) geometry", scalar!(|g: Geometry, n: i32| vertex(&g, n)));
+    x.function("st_endpoint(geometry) geometry", scalar!(|g: Geometry| nth_vertex(&g, -1)));
+    x.function("st_pointn(geometry, int4) geometry", scalar!(|g: Geometry, n: i32| nth_vertex(&g, n)));
     x.function(
         "st_points(geometry) geometry",
         scalar!(|g: Geometry| g.with_shape(multi_point(g.shape.coords()))),
@@ -149,7 +149,7 @@ pub(crate) fn rings(shape: Shape) -> Option<Vec<Shape>> {
     }
 }
 
-pub(crate) fn position(g: StoredGeometry<'_>, letter: char) -> PgResult<Option<Coord>> {
+pub(crate) fn point_coord(g: StoredGeometry<'_>, letter: char) -> PgResult<Option<Coord>> {
     if g.kind == Kind::Point {
         Ok(g.point())
     } else {
@@ -157,13 +157,13 @@ pub(crate) fn position(g: StoredGeometry<'_>, letter: char) -> PgResult<Option<C
     }
 }
 
-fn point(at: Coord) -> Shape {
+fn point_shape(at: Coord) -> Shape {
     count_steps(1);
     Shape::Point(Some(at))
 }
 
 fn multi_point(positions: impl Iterator<Item = Coord>) -> Shape {
-    Shape::Collection(Kind::MultiPoint, positions.map(point).collect())
+    Shape::Collection(Kind::MultiPoint, positions.map(point_shape).collect())
 }
 
 fn xyz_key(at: Coord) -> [u64; 3] {
@@ -184,7 +184,7 @@ fn members(shape: &Shape) -> &[Shape] {
     }
 }
 
-fn patches(g: &Geometry) -> Option<&[Shape]> {
+fn surface_patches(g: &Geometry) -> Option<&[Shape]> {
     (g.kind() == Kind::PolyhedralSurface).then(|| members(&g.shape))
 }
 
@@ -194,9 +194,9 @@ fn nth<T: Clone>(items: &[T], n: i32) -> Option<T> {
 }
 
 /// Returns vertex `n` of a curve, counting from 1 at the start or from -1 at the end.
-fn vertex(g: &Geometry, n: i32) -> Option<Geometry> {
+fn nth_vertex(g: &Geometry, n: i32) -> Option<Geometry> {
     let path = is_curve(g).then(|| Vec::from_iter(g.shape.coords()))?;
-    nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with_shape(point(at)))
+    nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with_shape(point_shape(at)))
 }
 
 fn is_closed(shape: &Shape, dims: Dims) -> bool {
@@ -210,7 +210,7 @@ fn is_closed(shape: &Shape, dims: Dims) -> bool {
                 let (a, b) = (xyz_key(edge[0]), xyz_key(edge[1]));
                 *faces_at.entry((a.min(b), a.max(b))).or_default() += 1;
             }
-            dims.z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a != b && *count == 2)
+            dims.has_z && faces.len() > 3 && faces_at.iter().all(|((a, b), count)| a != b && *count == 2)
         }
         Shape::Collection(_, members) => members.iter().all(|member| is_closed(member, dims)),
         _ => shape.paths().all(|path| is_closed_3d(path.iter().copied())),
@@ -266,23 +266,29 @@ fn has_stored_bbox(shape: &Shape) -> bool {
 /// Returns the size that the geometry would have in PostGIS. Applications compare it with sizes that they measured in
 /// PostGIS.
 fn serialized_bytes(g: &Geometry) -> usize {
-    fn words(shape: &Shape) -> usize {
+    fn count_header_words(shape: &Shape) -> usize {
         1 + match shape {
             Shape::Polygon(rings) => rings.len().div_ceil(2),
-            _ => shape.members().iter().map(words).sum(),
+            _ => shape.members().iter().map(count_header_words).sum(),
         }
     }
     8 * (1
-        + words(&g.shape)
+        + count_header_words(&g.shape)
         + g.dims.count() * (g.shape.coords().count() + usize::from(has_stored_bbox(&g.shape))))
 }
 
 fn summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
     let mut out = String::new();
-    summarize(&mut out, g, &g.shape, geodetic, 0).map(|()| out)
+    write_summary(&mut out, g, &g.shape, geodetic, 0).map(|()| out)
 }
 
-fn summarize(out: &mut String, g: &Geometry, shape: &Shape, geodetic: &str, indent: usize) -> PgResult<()> {
+fn write_summary(
+    out: &mut String,
+    g: &Geometry,
+    shape: &Shape,
+    geodetic: &str,
+    indent: usize,
+) -> PgResult<()> {
     count_steps(1 + indent);
     memory::check_allocation(indent)?;
     let (boxed, located) =
@@ -301,7 +307,7 @@ fn summarize(out: &mut String, g: &Geometry, shape: &Shape, geodetic: &str, inde
             *out += &counted(members.len(), "element");
             for member in members {
                 out.push('\n');
-                summarize(out, g, member, geodetic, indent + 2)?;
+                write_summary(out, g, member, geodetic, indent + 2)?;
             }
         }
         _ => *out += &format!(" with {} points", shape.coords().count()),

@@ -36,8 +36,8 @@ impl Bounds {
     pub fn union(self, other: Bounds) -> Bounds {
         // Avoid `f64::min`, which may return either of 0 and -0: these bits become part of a key.
         Bounds {
-            min: self.min.zip(other.min, |a, b| if b < a || a.is_nan() { b } else { a }),
-            max: self.max.zip(other.max, |a, b| if b > a || a.is_nan() { b } else { a }),
+            min: self.min.zip_with(other.min, |a, b| if b < a || a.is_nan() { b } else { a }),
+            max: self.max.zip_with(other.max, |a, b| if b > a || a.is_nan() { b } else { a }),
         }
     }
 
@@ -51,20 +51,23 @@ impl Bounds {
 
     /// Returns the box expanded by `by` on both sides of each axis.
     pub fn expanded(self, by: Coord) -> Bounds {
-        Bounds { min: self.min.zip(by, |a, b| a - b), max: self.max.zip(by, |a, b| a + b) }
+        Bounds { min: self.min.zip_with(by, |a, b| a - b), max: self.max.zip_with(by, |a, b| a + b) }
     }
 
     /// Returns the box rounded outwards to single precision, which is what the bounding box operators compare.
-    pub fn rounded(self) -> Bounds {
+    pub fn rounded_to_f32(self) -> Bounds {
         let down = |value: f64| {
             let near = (value as f32).clamp(f32::MIN, f32::MAX);
             f64::from(if f64::from(near) > value { near.next_down().max(f32::MIN) } else { near })
         };
-        Bounds { min: self.min.zip(self.min, |a, _| down(a)), max: self.max.zip(self.max, |a, _| -down(-a)) }
+        Bounds {
+            min: self.min.zip_with(self.min, |a, _| down(a)),
+            max: self.max.zip_with(self.max, |a, _| -down(-a)),
+        }
     }
 
     /// Returns the box as a polygon, running clockwise from the lower corner.
-    pub fn polygon(self) -> Shape {
+    pub fn to_polygon(self) -> Shape {
         let Bounds { min, max } = self;
         Shape::Polygon(vec![vec![min, Coord { y: max.y, ..min }, max, Coord { y: min.y, ..max }, min]])
     }
@@ -74,7 +77,7 @@ impl Bounds {
         let ends = Bounds::from_coord(start)
             .union(Bounds::from_coord(end))
             .union(Bounds::from_coord(Coord { x: start.x, y: start.y, ..middle }));
-        let Some((center, radius)) = circle_through(arc) else { return ends };
+        let Some((center, radius)) = circle_through_points(arc) else { return ends };
         let is_left = |at: Coord| (end.x - start.x) * (at.y - start.y) > (end.y - start.y) * (at.x - start.x);
         [(-radius, 0.0), (radius, 0.0), (0.0, -radius), (0.0, radius)]
             .into_iter()
@@ -87,7 +90,7 @@ impl Bounds {
 
 /// Returns the center and radius of the arc through three points, or `None` if they lie on a straight line. The
 /// arithmetic must not change, because the keys of stored values depend on its exact result.
-pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
+pub fn circle_through_points([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
     count_steps(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
     let (a, b, cross) = (ax * ax + ay * ay, bx * bx + by * by, 2.0 * (ax * by - bx * ay));

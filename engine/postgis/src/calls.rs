@@ -2,8 +2,8 @@
 
 use crate::model::Geometry;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_extensions::calls::{array, record};
-use redoubt_extensions::definition::{Aggregate, Definition};
+use redoubt_extensions::calls::{build_array, build_record};
+use redoubt_extensions::definition::{Aggregate, ExtensionDefinition};
 use redoubt_functions::extension::{ExtensionSymbol, FromDatum, IntoDatum};
 use redoubt_functions::{
     AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, interrupts, types,
@@ -22,7 +22,7 @@ macro_rules! scalar {
 /// Builds an `SrfFn` from a closure with typed arguments that returns an iterable.
 #[macro_export]
 macro_rules! set {
-    ($($closure:tt)+) => { $crate::guarded!(redoubt_extensions::calls::rows; $($closure)+) };
+    ($($closure:tt)+) => { $crate::guarded!(redoubt_extensions::calls::build_rows; $($closure)+) };
 }
 
 /// Builds the `FinalFn` of an aggregate whose transition function is [`gather`]: `gathered!(ctx, |rows| ...)`. Each row
@@ -55,24 +55,24 @@ macro_rules! guarded {
 
 /// The number of work steps between interrupt checks. A step takes tens of nanoseconds and allocates at most a few
 /// hundred bytes.
-const STEPS_PER_CHECK: usize = 4096;
+const STEPS_PER_INTERRUPT_CHECK: usize = 4096;
 
 thread_local! {
     /// The number of work steps since interrupts were last checked.
-    static STEPS: Cell<usize> = const { Cell::new(0) };
-    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
+    static STEPS_SINCE_INTERRUPT_CHECK: Cell<usize> = const { Cell::new(0) };
+    static IS_CATCHING_UNWIND: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs code that calls [`count_steps`] or a geometry library, and converts unwinding into an error. That includes
 /// panics: the libraries panic on some invalid shapes, and they contain no server state that could be left
 /// inconsistent.
 pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    let was_guarded = IS_GUARDED.replace(true);
+    let was_guarded = IS_CATCHING_UNWIND.replace(true);
     if !was_guarded {
-        STEPS.take();
+        STEPS_SINCE_INTERRUPT_CHECK.take();
     }
     let outcome = catch_unwind(AssertUnwindSafe(run));
-    IS_GUARDED.with(|is_guarded| is_guarded.set(was_guarded));
+    IS_CATCHING_UNWIND.with(|is_guarded| is_guarded.set(was_guarded));
     outcome.unwrap_or_else(|payload| Err(unwind_payload_to_error(payload)))
 }
 
@@ -92,18 +92,18 @@ fn unwind_payload_to_error(payload: Box<dyn Any + Send>) -> PgError {
 /// functions, and in R-tree callbacks.
 #[inline]
 pub fn count_steps(steps: usize) {
-    STEPS.with(|sum| {
+    STEPS_SINCE_INTERRUPT_CHECK.with(|sum| {
         sum.set(sum.get().wrapping_add(steps));
-        if sum.get() >= STEPS_PER_CHECK {
-            check_or_unwind();
+        if sum.get() >= STEPS_PER_INTERRUPT_CHECK {
+            unwind_if_interrupted();
         }
     });
 }
 
 #[cold]
-fn check_or_unwind() {
-    STEPS.set(0);
-    if IS_GUARDED.get()
+fn unwind_if_interrupted() {
+    STEPS_SINCE_INTERRUPT_CHECK.set(0);
+    if IS_CATCHING_UNWIND.get()
         && let Err(interrupt) = interrupts::check()
     {
         resume_unwind(Box::new(interrupt));
@@ -132,7 +132,7 @@ pub fn error(message: impl Into<String>) -> PgError {
 
 /// Sends a NOTICE.
 pub fn notice(env: &dyn Env, message: impl Into<String>) {
-    env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+    env.send_notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
 }
 
 /// The non-NULL elements of a `geometry[]`.
@@ -166,39 +166,42 @@ pub fn result_array(
 ) -> PgResult<ArrayValue> {
     let info =
         ctx.env.type_info(ctx.result_type)?.ok_or_else(|| PgError::internal("a result has no type"))?;
-    array(info.elem, elements)
+    build_array(info.elem, elements)
 }
 
 /// Builds the result of a function that returns a composite type or has OUT arguments.
 pub fn result_row(ctx: &CallContext<'_>, fields: Vec<Datum>) -> PgResult<Datum> {
     Ok(match ctx.result_desc {
-        Some(desc) if ctx.result_type == types::RECORD => record(types::RECORD, desc, fields),
-        _ => record(ctx.result_type, &ctx.env.composite_desc(ctx.result_type)?, fields),
+        Some(desc) if ctx.result_type == types::RECORD => build_record(types::RECORD, desc, fields),
+        _ => build_record(ctx.result_type, &ctx.env.composite_desc(ctx.result_type)?, fields),
     })
 }
 
 /// Declares an aggregate with an `internal` state, and its transition and final functions. Overloads may share these
 /// functions by using the same names.
-pub fn aggregate(
-    x: &mut Definition,
+pub fn declare_aggregate(
+    x: &mut ExtensionDefinition,
     signature: &str,
     transition: (&'static str, TransFn),
     last: (&'static str, FinalFn),
 ) {
     x.aggregate(
         signature,
-        Aggregate { transition: transition.0, final_function: Some(last.0), initial: None },
+        Aggregate { transition_function: transition.0, final_function: Some(last.0), initial_state: None },
     );
     let declared = x.functions.pop().expect("it was just declared");
-    let inputs = Vec::from_iter(declared.inputs()).join(", ");
-    x.declare(
+    let inputs = Vec::from_iter(declared.input_types()).join(", ");
+    x.declare_function(
         &format!("{}(internal, {inputs}) internal", transition.0),
         Some(ExtensionSymbol::Transition(transition.1)),
     )
     .called_on_null();
     if x.functions.iter().all(|function| function.name != last.0) {
-        x.declare(&format!("{}(internal) {}", last.0, declared.result), Some(ExtensionSymbol::Final(last.1)))
-            .called_on_null();
+        x.declare_function(
+            &format!("{}(internal) {}", last.0, declared.result),
+            Some(ExtensionSymbol::Final(last.1)),
+        )
+        .called_on_null();
     }
     x.functions.push(declared);
 }

@@ -1,40 +1,42 @@
 //! Constructors, which build geometries from numbers and from simpler geometries.
 
 use crate::boxes::Bounds;
-use crate::calls::{Geometries, aggregate, argument, error, gather, notice};
+use crate::calls::{Geometries, argument, declare_aggregate, error, gather, notice};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::types::valid_srid;
 use crate::{gathered, scalar};
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{CallContext, Datum, Env};
 
-pub(crate) fn define(x: &mut Definition) {
-    const PLANE: &str = "xcoordinate float8, ycoordinate float8";
-    x.function("st_point(float8, float8) geometry", point::<false, false>);
-    x.function("st_point(float8, float8, srid int4) geometry", point::<false, false>);
-    x.function("st_makepoint(float8, float8) geometry", point::<false, false>);
-    x.function("st_makepoint(float8, float8, float8) geometry", point::<true, false>);
-    x.function("st_makepoint(float8, float8, float8, float8) geometry", point::<true, true>);
-    x.function("st_makepointm(float8, float8, float8) geometry", point::<false, true>);
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
+    const XY_ARGUMENTS: &str = "xcoordinate float8, ycoordinate float8";
+    x.function("st_point(float8, float8) geometry", make_point::<false, false>);
+    x.function("st_point(float8, float8, srid int4) geometry", make_point::<false, false>);
+    x.function("st_makepoint(float8, float8) geometry", make_point::<false, false>);
+    x.function("st_makepoint(float8, float8, float8) geometry", make_point::<true, false>);
+    x.function("st_makepoint(float8, float8, float8, float8) geometry", make_point::<true, true>);
+    x.function("st_makepointm(float8, float8, float8) geometry", make_point::<false, true>);
     x.function(
-        &format!("st_pointz({PLANE}, zcoordinate float8, srid int4 = 0) geometry"),
-        point::<true, false>,
+        &format!("st_pointz({XY_ARGUMENTS}, zcoordinate float8, srid int4 = 0) geometry"),
+        make_point::<true, false>,
     );
     x.function(
-        &format!("st_pointm({PLANE}, mcoordinate float8, srid int4 = 0) geometry"),
-        point::<false, true>,
+        &format!("st_pointm({XY_ARGUMENTS}, mcoordinate float8, srid int4 = 0) geometry"),
+        make_point::<false, true>,
     );
     x.function(
-        &format!("st_pointzm({PLANE}, zcoordinate float8, mcoordinate float8, srid int4 = 0) geometry"),
-        point::<true, true>,
+        &format!(
+            "st_pointzm({XY_ARGUMENTS}, zcoordinate float8, mcoordinate float8, srid int4 = 0) geometry"
+        ),
+        make_point::<true, true>,
     );
     x.function(
         "st_makeenvelope(float8, float8, float8, float8, int4 = 0) geometry",
         scalar!(ctx, |left: f64, bottom: f64, right: f64, top: f64, srid: i32| {
-            let shape = Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.polygon();
+            let shape = Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.to_polygon();
             Geometry { srid: valid_srid(srid, ctx.env), dims: Dims::XY, shape }
         }),
     );
@@ -45,15 +47,18 @@ pub(crate) fn define(x: &mut Definition) {
                 return Err(error("ST_MakeLine joins only points and linestrings"));
             }
             a.check_same_srid(&b, "LWGEOM_makeline")?;
-            line(Geometries(vec![a, b]), ctx.env)
+            make_line(Geometries(vec![a, b]), ctx.env)
         }),
     );
-    x.function("st_makeline(geometry[]) geometry", scalar!(ctx, |parts: Geometries| line(parts, ctx.env)));
-    aggregate(
+    x.function(
+        "st_makeline(geometry[]) geometry",
+        scalar!(ctx, |parts: Geometries| make_line(parts, ctx.env)),
+    );
+    declare_aggregate(
         x,
         "st_makeline(geometry) geometry",
         ("pgis_makeline_transfn", gather),
-        ("pgis_makeline_finalfn", gathered!(ctx, |rows| line(Geometries::from_rows(rows)?, ctx.env))),
+        ("pgis_makeline_finalfn", gathered!(ctx, |rows| make_line(Geometries::from_rows(rows)?, ctx.env))),
     );
     x.function(
         "st_linefrommultipoint(geometry) geometry",
@@ -64,22 +69,25 @@ pub(crate) fn define(x: &mut Definition) {
             g.with_shape(Shape::LineString(g.shape.coords().collect()))
         }),
     );
-    x.function("st_makepolygon(geometry) geometry", scalar!(|shell: Geometry| polygon(shell, Vec::new())));
+    x.function(
+        "st_makepolygon(geometry) geometry",
+        scalar!(|shell: Geometry| make_polygon(shell, Vec::new())),
+    );
     x.function(
         "st_makepolygon(geometry, geometry[]) geometry",
-        scalar!(|shell: Geometry, holes: Geometries| polygon(shell, holes.0)),
+        scalar!(|shell: Geometry, holes: Geometries| make_polygon(shell, holes.0)),
     );
     x.function(
         "st_polygon(geometry, int4) geometry",
         scalar!(ctx, |shell: Geometry, srid: i32| {
-            polygon(Geometry { srid: valid_srid(srid, ctx.env), ..shell }, Vec::new())
+            make_polygon(Geometry { srid: valid_srid(srid, ctx.env), ..shell }, Vec::new())
         }),
     );
 }
 
 /// Builds a point. The arguments are its ordinates, optionally followed by an SRID.
-fn point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (dims, mut ordinates) = (Dims { z: Z, m: M }, [0.0; 4]);
+fn make_point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (dims, mut ordinates) = (Dims { has_z: Z, has_m: M }, [0.0; 4]);
     for (at, ordinate) in ordinates[..dims.count()].iter_mut().enumerate() {
         *ordinate = argument(args, at)?;
     }
@@ -87,7 +95,7 @@ fn point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum]) ->
     Geometry { srid, dims, shape: Shape::Point(Some(Coord::from_ordinates(dims, ordinates))) }.into_datum()
 }
 
-fn line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geometry>> {
+fn make_line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geometry>> {
     if parts.is_empty() {
         return Ok(None);
     }
@@ -107,7 +115,7 @@ fn line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geo
     Ok(Some(Geometry { srid: first.srid, dims, shape: Shape::LineString(path) }))
 }
 
-fn polygon(shell: Geometry, holes: Vec<Geometry>) -> PgResult<Geometry> {
+fn make_polygon(shell: Geometry, holes: Vec<Geometry>) -> PgResult<Geometry> {
     let (srid, dims) = (shell.srid, shell.dims);
     let ring = |(at, g): (usize, Geometry)| {
         let fault = match g.shape {

@@ -3,37 +3,43 @@
 mod fitting;
 
 use crate::accessors::rings;
-use crate::boxes::circle_through;
+use crate::boxes::circle_through_points;
 use crate::calls::{count_steps, error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::{interrupts, memory};
 use std::f64::consts::{FRAC_PI_2, TAU};
 
 const MAX_SEGMENTS_PER_ARC: f64 = 1e7;
-const SYMMETRIC: i32 = 1;
-const RETAIN_ANGLE: i32 = 2;
+const SYMMETRIC_FLAG: i32 = 1;
+const RETAIN_ANGLE_FLAG: i32 = 2;
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_curvetoline(geom geometry, tol float8 = 32, toltype int4 = 0, flags int4 = 0) geometry",
         scalar!(|g: Geometry, tolerance: f64, tolerance_type: i32, flags: i32| {
-            Geometry { shape: LinearizeOptions { tolerance, tolerance_type, flags }.shape(g.shape)?, ..g }
+            Geometry {
+                shape: LinearizeOptions { tolerance, tolerance_type, flags }.linearize_shape(g.shape)?,
+                ..g
+            }
         }),
     );
     x.function(
         "st_linetocurve(geometry geometry) geometry",
         scalar!(|g: Geometry| g.with_shape(fitting::fit_arcs(&g.shape))),
     );
-    x.function("st_forcecurve(geometry) geometry", scalar!(|g: Geometry| g.map(as_curve)));
+    x.function("st_forcecurve(geometry) geometry", scalar!(|g: Geometry| g.map(to_curve_type)));
     for version in ["", ", version text"] {
         x.function(
             &format!("st_forcesfs(geometry{version}) geometry"),
             scalar!(|g: Geometry, version: Option<&str>| {
                 let shape = linearize(g.shape)?;
-                Geometry { shape: if version == Some("1.2") { shape } else { without_surfaces(shape) }, ..g }
+                Geometry {
+                    shape: if version == Some("1.2") { shape } else { surfaces_to_polygons(shape) },
+                    ..g
+                }
             }),
         );
     }
@@ -41,10 +47,10 @@ pub(crate) fn define(x: &mut Definition) {
 
 /// Approximates the arcs of a shape by straight segments, using 32 segments per quarter circle.
 pub(crate) fn linearize(shape: Shape) -> PgResult<Shape> {
-    LinearizeOptions { tolerance: 32.0, tolerance_type: 0, flags: 0 }.shape(shape)
+    LinearizeOptions { tolerance: 32.0, tolerance_type: 0, flags: 0 }.linearize_shape(shape)
 }
 
-fn as_curve(shape: Shape) -> Shape {
+fn to_curve_type(shape: Shape) -> Shape {
     match shape {
         Shape::LineString(_) if shape.is_empty() => Shape::empty(Kind::CompoundCurve),
         Shape::LineString(_) => Shape::Collection(Kind::CompoundCurve, vec![shape]),
@@ -56,11 +62,14 @@ fn as_curve(shape: Shape) -> Shape {
 }
 
 /// Replaces triangles by polygons, and TINs and polyhedral surfaces by plain geometry collections.
-pub(crate) fn without_surfaces(shape: Shape) -> Shape {
+pub(crate) fn surfaces_to_polygons(shape: Shape) -> Shape {
     match shape {
         Shape::Triangle(ring) => Shape::Polygon(Vec::from_iter((!ring.is_empty()).then_some(ring))),
         Shape::Collection(Kind::Tin | Kind::PolyhedralSurface | Kind::GeometryCollection, members) => {
-            Shape::Collection(Kind::GeometryCollection, members.into_iter().map(without_surfaces).collect())
+            Shape::Collection(
+                Kind::GeometryCollection,
+                members.into_iter().map(surfaces_to_polygons).collect(),
+            )
         }
         _ => shape,
     }
@@ -74,13 +83,13 @@ struct LinearizeOptions {
 }
 
 impl LinearizeOptions {
-    fn shape(&self, shape: Shape) -> PgResult<Shape> {
+    fn linearize_shape(&self, shape: Shape) -> PgResult<Shape> {
         Ok(match shape {
             Shape::CircularString(_) | Shape::Collection(Kind::CompoundCurve, _) => {
-                Shape::LineString(self.path(&shape)?)
+                Shape::LineString(self.linearize_curve(&shape)?)
             }
             Shape::Collection(Kind::CurvePolygon, rings) => {
-                Shape::Polygon(rings.iter().map(|ring| self.path(ring)).collect::<PgResult<_>>()?)
+                Shape::Polygon(rings.iter().map(|ring| self.linearize_curve(ring)).collect::<PgResult<_>>()?)
             }
             Shape::Collection(kind, members) => {
                 let kind = match kind {
@@ -90,14 +99,17 @@ impl LinearizeOptions {
                 };
                 Shape::Collection(
                     kind,
-                    members.into_iter().map(|member| self.shape(member)).collect::<PgResult<_>>()?,
+                    members
+                        .into_iter()
+                        .map(|member| self.linearize_shape(member))
+                        .collect::<PgResult<_>>()?,
                 )
             }
             _ => shape,
         })
     }
 
-    fn path(&self, curve: &Shape) -> PgResult<Vec<Coord>> {
+    fn linearize_curve(&self, curve: &Shape) -> PgResult<Vec<Coord>> {
         let mut out = Vec::new();
         for section in curve.leaves() {
             let Shape::CircularString(path) = section else {
@@ -133,10 +145,10 @@ impl LinearizeOptions {
     }
 
     fn interior_points(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {
-        let Some((center, radius)) = circle_through(arc) else { return Ok(vec![middle]) };
+        let Some((center, radius)) = circle_through_points(arc) else { return Ok(vec![middle]) };
         let is_clockwise =
             (middle.x - start.x) * (end.y - start.y) < (middle.y - start.y) * (end.x - start.x);
-        let is_mirrored = is_clockwise && self.flags & SYMMETRIC != 0;
+        let is_mirrored = is_clockwise && self.flags & SYMMETRIC_FLAG != 0;
         let (start, end) = if is_mirrored { (end, start) } else { (start, end) };
         let sign = if is_clockwise && !is_mirrored { -1.0 } else { 1.0 };
         let bearing = |at: Coord| (at.y - center.y).atan2(at.x - center.x);
@@ -149,8 +161,8 @@ impl LinearizeOptions {
             step = whole / least;
         }
         let mut lead = 0.0;
-        if self.flags & SYMMETRIC != 0 {
-            if self.flags & RETAIN_ANGLE == 0 {
+        if self.flags & SYMMETRIC_FLAG != 0 {
+            if self.flags & RETAIN_ANGLE_FLAG == 0 {
                 step = whole / (whole / step).ceil();
             } else {
                 lead = (whole - step * (whole / step).trunc()) / 2.0;
@@ -177,7 +189,7 @@ impl LinearizeOptions {
             Coord {
                 x: center.x + radius * cos,
                 y: center.y + radius * sin,
-                ..from.zip(to, |a, b| a + (b - a) * share)
+                ..from.zip_with(to, |a, b| a + (b - a) * share)
             }
         };
         let numbers = u32::from(lead <= 0.0)..segments as u32;

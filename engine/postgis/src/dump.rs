@@ -5,15 +5,15 @@ use crate::calls::{error, result_row};
 use crate::model::{Coord, Geometry, Shape};
 use crate::set;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::array;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::calls::build_array;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.set_returning_function(
         "st_dump(geometry) setof geometry_dump",
-        set!(ctx, |g: Geometry| Dump::run(ctx, &g, |dump, leaf| dump.emit(&[], leaf.clone()))?),
+        set!(ctx, |g: Geometry| Dump::run(ctx, &g, |dump, leaf| dump.emit_row(&[], leaf.clone()))?),
     );
     x.set_returning_function(
         "st_dumppoints(geometry) setof geometry_dump",
@@ -40,36 +40,36 @@ pub(crate) fn define(x: &mut Definition) {
             Dump::run(ctx, &g, |dump, leaf| {
                 leaf.paths()
                     .zip(0..)
-                    .try_for_each(|(ring, at)| dump.emit(&[at], Shape::Polygon(vec![ring.into()])))
+                    .try_for_each(|(ring, at)| dump.emit_row(&[at], Shape::Polygon(vec![ring.into()])))
             })?
         }),
     );
 }
 
-type Visit = fn(&mut Dump<'_>, &Shape) -> PgResult<()>;
+type DumpVisitor = fn(&mut Dump<'_>, &Shape) -> PgResult<()>;
 
 struct Dump<'a> {
     ctx: &'a CallContext<'a>,
-    whole: &'a Geometry,
-    path: Vec<i32>,
+    input_geometry: &'a Geometry,
+    index_path: Vec<i32>,
     rows: Vec<Datum>,
 }
 
 impl Dump<'_> {
-    fn run(ctx: &CallContext<'_>, whole: &Geometry, visit: Visit) -> PgResult<Vec<Datum>> {
-        let mut dump = Dump { ctx, whole, path: Vec::new(), rows: Vec::new() };
-        if !whole.is_empty() {
-            dump.descend(&whole.shape, visit)?;
+    fn run(ctx: &CallContext<'_>, input_geometry: &Geometry, visit: DumpVisitor) -> PgResult<Vec<Datum>> {
+        let mut dump = Dump { ctx, input_geometry, index_path: Vec::new(), rows: Vec::new() };
+        if !input_geometry.is_empty() {
+            dump.visit_members(&input_geometry.shape, visit)?;
         }
         Ok(dump.rows)
     }
 
-    fn descend(&mut self, shape: &Shape, visit: Visit) -> PgResult<()> {
+    fn visit_members(&mut self, shape: &Shape, visit: DumpVisitor) -> PgResult<()> {
         let Shape::Collection(_, members) = shape else { return visit(self, shape) };
         for (member, at) in members.iter().zip(1..) {
-            self.path.push(at);
-            self.descend(member, visit)?;
-            self.path.pop();
+            self.index_path.push(at);
+            self.visit_members(member, visit)?;
+            self.index_path.pop();
         }
         Ok(())
     }
@@ -79,18 +79,18 @@ impl Dump<'_> {
         let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
         for (path, ring) in leaf.paths().zip(1..) {
             for (run, at) in path.windows(length).zip(1..) {
-                self.emit(&[ring, at][usize::from(!has_rings)..], shape(run))?;
+                self.emit_row(&[ring, at][usize::from(!has_rings)..], shape(run))?;
             }
         }
         Ok(())
     }
 
-    fn emit(&mut self, steps: &[i32], shape: Shape) -> PgResult<()> {
+    fn emit_row(&mut self, steps: &[i32], shape: Shape) -> PgResult<()> {
         interrupts::check()?;
-        let path = array(types::INT4, self.path.iter().chain(steps).copied()).into_datum()?;
+        let path = build_array(types::INT4, self.index_path.iter().chain(steps).copied()).into_datum()?;
         memory::push_value_checked(
             &mut self.rows,
-            result_row(self.ctx, vec![path, self.whole.with_shape(shape).into_datum()?])?,
+            result_row(self.ctx, vec![path, self.input_geometry.with_shape(shape).into_datum()?])?,
         )
     }
 }

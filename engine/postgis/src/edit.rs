@@ -8,18 +8,18 @@ mod vertices;
 use crate::calls::error;
 use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
-use crate::types::{geography, with_valid_srid};
+use crate::types::{to_geography, with_valid_srid};
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_setsrid(geom geometry, srid int4) geometry",
         scalar!(ctx, |g: Geometry, srid: i32| with_valid_srid(Geometry { srid, ..g }, ctx.env)),
     );
     x.function(
         "st_setsrid(geog geography, srid int4) geography",
-        scalar!(ctx, |g: Geometry, srid: i32| geography(Geometry { srid, ..g }, ctx.env)),
+        scalar!(ctx, |g: Geometry, srid: i32| to_geography(Geometry { srid, ..g }, ctx.env)),
     );
     x.function("postgis_noop(geometry) geometry", scalar!(|g: Geometry| g));
     x.function("st_force2d(geometry) geometry", scalar!(|g: Geometry| force_dims(g, None, None)));
@@ -62,12 +62,12 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(|g: Option<Geometry>, x: Option<i32>, y: Option<i32>, z: Option<i32>, m: Option<i32>| {
             let x = x.ok_or_else(|| error("Must specify precision"))?;
             let decimals = Coord::from_ordinates(Dims::XYZM, [None, y, z, m].map(|own| own.unwrap_or(x).into()));
-            g.map(|g| map_coords(g, |at| at.zip(decimals, quantize)))
+            g.map(|g| map_coords(g, |at| at.zip_with(decimals, quantize)))
         })).called_on_null();
-    affine::define(x);
-    collections::define(x);
-    order::define(x);
-    vertices::define(x);
+    affine::define_objects(x);
+    collections::define_objects(x);
+    order::define_objects(x);
+    vertices::define_objects(x);
 }
 
 fn map_coords(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
@@ -78,13 +78,13 @@ fn map_coords(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
 /// Gives the geometry Z if `z` is set and M if `m` is set, and removes them otherwise. The arguments are the values for
 /// ordinates that are added.
 fn force_dims(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
-    let (had, dims) = (g.dims, Dims { z: z.is_some(), m: m.is_some() });
+    let (had, dims) = (g.dims, Dims { has_z: z.is_some(), has_m: m.is_some() });
     if dims != had {
-        collections::clear_empty(&mut g.shape);
+        collections::clear_empty_collections(&mut g.shape);
     }
     map_coords(Geometry { dims, ..g }, |at| Coord {
-        z: z.filter(|_| !had.z).unwrap_or(at.z),
-        m: m.filter(|_| !had.m).unwrap_or(at.m),
+        z: z.filter(|_| !had.has_z).unwrap_or(at.z),
+        m: m.filter(|_| !had.has_m).unwrap_or(at.m),
         ..at
     })
 }
@@ -101,7 +101,7 @@ fn swap_ordinates(g: Geometry, names: &str) -> PgResult<Geometry> {
             .ok_or_else(|| error(format!("Invalid ordinate name '{letter}'. Expected x,y,z or m")))
     };
     let axes = [axis(first.into())?, axis(second.into())?];
-    for (axis, is_there, name) in [(3, g.dims.m, "an M"), (2, g.dims.z, "a Z")] {
+    for (axis, is_there, name) in [(3, g.dims.has_m, "an M"), (2, g.dims.has_z, "a Z")] {
         if axes.contains(&axis) && !is_there {
             return Err(error(format!("Geometry does not have {name} ordinate")));
         }

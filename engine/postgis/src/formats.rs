@@ -18,9 +18,9 @@ use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::types::{self, with_valid_srid};
 use crate::{scalar, spatial};
 use Dialect::{Extended, Iso};
-use number::DECIMALS;
+use number::DEFAULT_DECIMALS;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{CallContext, Datum, Env, ScalarFn};
 
@@ -32,31 +32,31 @@ pub(crate) enum Dialect {
     Extended,
 }
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     define_writers(x);
     define_readers(x);
     for define in [
-        geohash::define,
-        geojson::define,
-        gml::define,
-        kml::define,
-        lat_lon::define,
-        polyline::define,
-        svg::define,
-        twkb::define,
+        geohash::define_objects,
+        geojson::define_objects,
+        gml::define_objects,
+        kml::define_objects,
+        lat_lon::define_objects,
+        polyline::define_objects,
+        svg::define_objects,
+        twkb::define_objects,
     ] {
         define(x);
     }
 }
 
-fn define_writers(x: &mut Definition) {
+fn define_writers(x: &mut ExtensionDefinition) {
     for arguments in ["geometry", "geometry, int4", "geography", "geography, int4", "text"] {
         x.function(
             &format!("st_astext({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
                 &geometry_argument(ctx, g)?,
                 Iso,
-                decimals.unwrap_or(DECIMALS)
+                decimals.unwrap_or(DEFAULT_DECIMALS)
             )),
         );
         x.function(
@@ -64,7 +64,7 @@ fn define_writers(x: &mut Definition) {
             scalar!(ctx, |g: &Datum, decimals: Option<i32>| wkt::write(
                 &geometry_argument(ctx, g)?,
                 Extended,
-                decimals.unwrap_or(DECIMALS)
+                decimals.unwrap_or(DEFAULT_DECIMALS)
             )),
         );
     }
@@ -82,7 +82,7 @@ fn define_writers(x: &mut Definition) {
     x.function("text(geometry) text", hex).implicit_cast();
 }
 
-fn define_readers(x: &mut Definition) {
+fn define_readers(x: &mut ExtensionDefinition) {
     let text: ScalarFn = scalar!(ctx, |text: &str| types::parse(text, ctx.env));
     let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| with_valid_srid(wkb::read(bytes)?, ctx.env));
     x.function("geometry(text) geometry", text).implicit_cast();
@@ -91,23 +91,23 @@ fn define_readers(x: &mut Definition) {
         x.function(&format!("{prefix}geomfromewkt(text) geometry"), text);
         x.function(&format!("{prefix}geomfromewkb(bytea) geometry"), binary);
     }
-    let text: ScalarFn = scalar!(ctx, |text: &str| types::geography(wkt::read(text)?, ctx.env));
-    let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| types::geography(wkb::read(bytes)?, ctx.env));
+    let text: ScalarFn = scalar!(ctx, |text: &str| types::to_geography(wkt::read(text)?, ctx.env));
+    let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| types::to_geography(wkb::read(bytes)?, ctx.env));
     x.function("st_geogfromtext(text) geography", text);
     x.function("st_geographyfromtext(text) geography", text);
     x.function("st_geogfromwkb(bytea) geography", binary);
     x.function("geography(bytea) geography", binary).implicit_cast();
-    x.function("st_wkttosql(text) geometry", read_standard::<0>);
-    x.function("st_wkbtosql(wkb bytea) geometry", read_standard::<0>);
+    x.function("st_wkttosql(text) geometry", read_wkt_or_wkb::<0>);
+    x.function("st_wkbtosql(wkb bytea) geometry", read_wkt_or_wkb::<0>);
     let by_kind: [(&str, &str, ScalarFn); 8] = [
-        ("geom geometry", "geom", read_standard::<0>),
-        ("point", "point", read_standard::<{ Kind::Point as u8 }>),
-        ("line", "line linestring", read_standard::<{ Kind::LineString as u8 }>),
-        ("poly polygon", "poly polygon", read_standard::<{ Kind::Polygon as u8 }>),
-        ("mpoint multipoint", "mpoint multipoint", read_standard::<{ Kind::MultiPoint as u8 }>),
-        ("mline multilinestring", "mline multiline", read_standard::<{ Kind::MultiLineString as u8 }>),
-        ("mpoly multipolygon", "mpoly multipoly", read_standard::<{ Kind::MultiPolygon as u8 }>),
-        ("geomcoll", "geomcoll", read_standard::<{ Kind::GeometryCollection as u8 }>),
+        ("geom geometry", "geom", read_wkt_or_wkb::<0>),
+        ("point", "point", read_wkt_or_wkb::<{ Kind::Point as u8 }>),
+        ("line", "line linestring", read_wkt_or_wkb::<{ Kind::LineString as u8 }>),
+        ("poly polygon", "poly polygon", read_wkt_or_wkb::<{ Kind::Polygon as u8 }>),
+        ("mpoint multipoint", "mpoint multipoint", read_wkt_or_wkb::<{ Kind::MultiPoint as u8 }>),
+        ("mline multilinestring", "mline multiline", read_wkt_or_wkb::<{ Kind::MultiLineString as u8 }>),
+        ("mpoly multipolygon", "mpoly multipoly", read_wkt_or_wkb::<{ Kind::MultiPolygon as u8 }>),
+        ("geomcoll", "geomcoll", read_wkt_or_wkb::<{ Kind::GeometryCollection as u8 }>),
     ];
     for (of_text, of_binary, code) in by_kind {
         for srid in ["", ", int4"] {
@@ -123,7 +123,7 @@ fn define_readers(x: &mut Definition) {
 
 /// Parses WKT or WKB, with an optional SRID argument. If `KIND` is not 0, the result is NULL for any other geometry
 /// type.
-fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn read_wkt_or_wkb<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     guard(|| {
         let (g, warning) = match argument::<&Datum>(args, 0)? {
             Datum::Text(text) => (
@@ -136,7 +136,7 @@ fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgRes
             ),
         };
         if g.srid > 0 {
-            ctx.env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
+            ctx.env.send_notice(PgError::report(Severity::Warning, code::WARNING, warning));
         }
         let srid = argument::<Option<i32>>(args, 1)?.unwrap_or(g.srid);
         (KIND == 0 || g.kind() as u8 == KIND)
@@ -160,7 +160,7 @@ fn crs_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> 
     if srid == 0 {
         return Ok(None);
     }
-    let (authority, code) = spatial::authority(env, srid)?
+    let (authority, code) = spatial::authority_and_code(env, srid)?
         .ok_or_else(|| error(format!("SRID {srid} unknown in spatial_ref_sys table")))?;
     Ok(Some(if as_urn {
         format!("urn:ogc:def:crs:{authority}::{code}")
@@ -170,7 +170,7 @@ fn crs_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> 
 }
 
 /// Returns an error if the shape contains a geometry type that the format `form` cannot represent.
-fn check_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
+fn check_supported_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
     shape
         .find_unsupported_kind(also)
         .map_or(Ok(()), |kind| Err(error(format!("a {} cannot be written as {form}", kind.name()))))

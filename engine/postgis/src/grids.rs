@@ -6,37 +6,38 @@ use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::record;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::calls::build_record;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Attribute, CallContext, Datum, Rows, TupleDesc, types};
 use std::ops::RangeInclusive;
 
 /// The square extent that Web Mercator tiles subdivide.
-const WEB_MERCATOR: &str =
+const WEB_MERCATOR_EXTENT: &str =
     "SRID=3857;LINESTRING(-20037508.342789244 -20037508.342789244,20037508.342789244 20037508.342789244)";
 
-pub(crate) fn define(x: &mut Definition) {
-    const CELL: &str = "(size float8, cell_i int4, cell_j int4, origin geometry = 'POINT(0 0)') geometry";
-    const GRID: &str =
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
+    const CELL_SIGNATURE: &str =
+        "(size float8, cell_i int4, cell_j int4, origin geometry = 'POINT(0 0)') geometry";
+    const GRID_SIGNATURE: &str =
         "(size float8, bounds geometry, out geom geometry, out i int4, out j int4) setof record";
-    x.function(&format!("st_tileenvelope(zoom int4, x int4, y int4, bounds geometry = '{WEB_MERCATOR}', margin float8 = 0.0) geometry"),
-        scalar!(|zoom: i32, x: i32, y: i32, world: StoredGeometry, margin: f64| tile(zoom, x, y, world, margin)));
-    x.function(&format!("st_square{CELL}"), |_, args| {
+    x.function(&format!("st_tileenvelope(zoom int4, x int4, y int4, bounds geometry = '{WEB_MERCATOR_EXTENT}', margin float8 = 0.0) geometry"),
+        scalar!(|zoom: i32, x: i32, y: i32, world: StoredGeometry, margin: f64| tile_envelope(zoom, x, y, world, margin)));
+    x.function(&format!("st_square{CELL_SIGNATURE}"), |_, args| {
         Tiling::Squares(argument(args, 0)?).cell_from_args(args)
     });
-    x.function(&format!("st_hexagon{CELL}"), |_, args| {
+    x.function(&format!("st_hexagon{CELL_SIGNATURE}"), |_, args| {
         Tiling::Hexagons(argument(args, 0)?).cell_from_args(args)
     });
-    x.set_returning_function(&format!("st_squaregrid{GRID}"), |ctx, args| {
-        Tiling::Squares(argument(args, 0)?).cells_covering(ctx, argument(args, 1)?)
+    x.set_returning_function(&format!("st_squaregrid{GRID_SIGNATURE}"), |ctx, args| {
+        Tiling::Squares(argument(args, 0)?).covering_cells(ctx, argument(args, 1)?)
     });
-    x.set_returning_function(&format!("st_hexagongrid{GRID}"), |ctx, args| {
-        Tiling::Hexagons(argument(args, 0)?).cells_covering(ctx, argument(args, 1)?)
+    x.set_returning_function(&format!("st_hexagongrid{GRID_SIGNATURE}"), |ctx, args| {
+        Tiling::Hexagons(argument(args, 0)?).covering_cells(ctx, argument(args, 1)?)
     });
 }
 
-fn tile(zoom: i32, x: i32, y: i32, world: StoredGeometry<'_>, margin: f64) -> PgResult<Geometry> {
+fn tile_envelope(zoom: i32, x: i32, y: i32, world: StoredGeometry<'_>, margin: f64) -> PgResult<Geometry> {
     let refuse = |reason: String| Err(error(format!("ST_TileEnvelope: {reason}")));
     let Some(Bounds { min, max }) = world.bounds().filter(|b| b.min.x < b.max.x && b.min.y < b.max.y) else {
         return refuse("the bounds have no area".into());
@@ -60,7 +61,7 @@ fn tile(zoom: i32, x: i32, y: i32, world: StoredGeometry<'_>, margin: f64) -> Pg
     Ok(Geometry {
         srid: world.srid,
         dims: Dims::XY,
-        shape: Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.polygon(),
+        shape: Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.to_polygon(),
     })
 }
 
@@ -82,7 +83,7 @@ impl Tiling {
                 min: at(size * column, size * row),
                 max: at(size * (column + 1.0), size * (row + 1.0)),
             }
-            .polygon(),
+            .to_polygon(),
             Tiling::Hexagons(size) => {
                 let corners = [
                     (-1.0, 0.0),
@@ -118,9 +119,10 @@ impl Tiling {
         )
     }
 
-    fn cells_covering(self, ctx: &CallContext<'_>, area: StoredGeometry<'_>) -> PgResult<Rows> {
+    fn covering_cells(self, ctx: &CallContext<'_>, area: StoredGeometry<'_>) -> PgResult<Rows> {
         let (Tiling::Squares(size) | Tiling::Hexagons(size), srid) = (self, area.srid);
-        let Some(Bounds { min, max }) = area.bounds().map(Bounds::rounded).filter(|_| size > 0.0) else {
+        let Some(Bounds { min, max }) = area.bounds().map(Bounds::rounded_to_f32).filter(|_| size > 0.0)
+        else {
             return Ok(Box::new(std::iter::empty()));
         };
         let span = |from: f64, to: f64| -> RangeInclusive<i32> { from as i32..=to.floor() as i32 };
@@ -141,7 +143,7 @@ impl Tiling {
             Attribute::new("j", types::INT4),
         ]);
         Ok(Box::new(columns.flat_map(rows).map(move |(i, j)| {
-            Ok(record(
+            Ok(build_record(
                 types::RECORD,
                 &desc,
                 vec![self.cell(i, j, Coord::default(), srid)?, Datum::Int4(i), Datum::Int4(j)],

@@ -19,7 +19,7 @@ mod types;
 mod unsupported;
 
 use redoubt_extensions::Extension;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
 /// The `postgis` extension. Its version is that of the PostGIS release whose results it reproduces.
 pub const EXTENSION: Extension = Extension {
@@ -27,20 +27,20 @@ pub const EXTENSION: Extension = Extension {
     version: "3.3.2",
     comment: "PostGIS geometry and geography spatial types and functions",
     trusted: false,
-    define,
+    define_objects: define_objects,
 };
 
-fn define(x: &mut Definition) {
-    types::define(x);
-    formats::define(x);
-    constructors::define(x);
-    accessors::define(x);
-    edit::define(x);
-    dump::define(x);
-    curves::define(x);
-    grids::define(x);
-    planar::define(x);
-    spatial::define(x);
-    management::define(x);
-    unsupported::define(x);
+fn define_objects(x: &mut ExtensionDefinition) {
+    types::define_objects(x);
+    formats::define_objects(x);
+    constructors::define_objects(x);
+    accessors::define_objects(x);
+    edit::define_objects(x);
+    dump::define_objects(x);
+    curves::define_objects(x);
+    grids::define_objects(x);
+    planar::define_objects(x);
+    spatial::define_objects(x);
+    management::define_objects(x);
+    unsupported::define_objects(x);
 }

@@ -2,16 +2,16 @@
 //! spatial columns.
 
 use crate::{EXTENSION, scalar};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
 
 /// The GEOS version that is reported, which clients use to detect features. Like the PROJ version, it is the one used
 /// by the reference PostGIS build.
-const GEOS: &str = "3.11.1-CAPI-1.17.1";
-const PROJ: &str = "9.1.1";
+const GEOS_VERSION: &str = "3.11.1-CAPI-1.17.1";
+const PROJ_VERSION: &str = "9.1.1";
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     for name in ["lib_version", "liblwgeom_version", "scripts_installed", "scripts_released"] {
         x.function(&format!("postgis_{name}() text"), scalar!(|| EXTENSION.version));
     }
@@ -28,13 +28,13 @@ pub(crate) fn define(x: &mut Definition) {
         x.function(&format!("postgis_{name}() text"), scalar!(|| Datum::Null));
     }
     x.function("postgis_version() text", scalar!(|| "3.3 USE_GEOS=1 USE_PROJ=1 USE_STATS=1"));
-    x.function("postgis_geos_version() text", scalar!(|| GEOS));
-    x.function("postgis_proj_version() text", scalar!(|| PROJ));
+    x.function("postgis_geos_version() text", scalar!(|| GEOS_VERSION));
+    x.function("postgis_proj_version() text", scalar!(|| PROJ_VERSION));
     x.function(
         "postgis_full_version() text",
         scalar!(|| {
             let (version, major) = (EXTENSION.version, PostgresVersion::current().major());
-            format!(r#"POSTGIS="{version} Redoubt" [EXTENSION] PGSQL="{major}0" GEOS="{GEOS}" PROJ="{PROJ}""#)
+            format!(r#"POSTGIS="{version} Redoubt" [EXTENSION] PGSQL="{major}0" GEOS="{GEOS_VERSION}" PROJ="{PROJ_VERSION}""#)
         }),
     );
     x.sql_function("equals(geom1 geometry, geom2 geometry) bool", "@postgis.st_equals($1, $2)");

@@ -7,9 +7,9 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The maximum nesting depth of collections. All parsers and the stored format enforce it, so other code can safely
 /// recurse.
-pub const MAX_DEPTH: usize = 200;
+pub const MAX_NESTING_DEPTH: usize = 200;
 /// The SRID for longitude and latitude on WGS 84.
-pub const WGS84: i32 = 4326;
+pub const WGS84_SRID: i32 = 4326;
 /// The largest valid SRID.
 pub const MAX_SRID: i32 = 999_999;
 
@@ -27,8 +27,8 @@ pub struct Coord {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct Dims {
-    pub z: bool,
-    pub m: bool,
+    pub has_z: bool,
+    pub has_m: bool,
 }
 
 /// A geometry type. The discriminant is the type's number in type modifiers and stored values.
@@ -94,7 +94,7 @@ impl Coord {
 
     /// Returns X and Y, followed by Z and M if `dims` includes them.
     pub fn ordinates(self, dims: Dims) -> impl Iterator<Item = f64> {
-        [self.x, self.y, if dims.z { self.z } else { self.m }, self.m].into_iter().take(dims.count())
+        [self.x, self.y, if dims.has_z { self.z } else { self.m }, self.m].into_iter().take(dims.count())
     }
 
     /// Builds a position from X and Y, followed by Z and M if `dims` includes them. This is the inverse of
@@ -102,11 +102,11 @@ impl Coord {
     pub fn from_ordinates(dims: Dims, ordinates: impl IntoIterator<Item = f64>) -> Coord {
         let mut ordinates = ordinates.into_iter();
         let mut next = |is_there: bool| if is_there { ordinates.next().unwrap_or(0.0) } else { 0.0 };
-        Coord { x: next(true), y: next(true), z: next(dims.z), m: next(dims.m) }
+        Coord { x: next(true), y: next(true), z: next(dims.has_z), m: next(dims.has_m) }
     }
 
     /// Combines each ordinate with the corresponding ordinate of `other`, using `f`.
-    pub fn zip(self, other: Coord, f: impl Fn(f64, f64) -> f64) -> Coord {
+    pub fn zip_with(self, other: Coord, f: impl Fn(f64, f64) -> f64) -> Coord {
         Coord { x: f(self.x, other.x), y: f(self.y, other.y), z: f(self.z, other.z), m: f(self.m, other.m) }
     }
 }
@@ -125,28 +125,28 @@ impl From<geo::Coord> for Coord {
 
 #[allow(missing_docs)]
 impl Dims {
-    pub const XY: Dims = Dims { z: false, m: false };
-    pub const XYZ: Dims = Dims { z: true, m: false };
-    pub const XYM: Dims = Dims { z: false, m: true };
-    pub const XYZM: Dims = Dims { z: true, m: true };
+    pub const XY: Dims = Dims { has_z: false, has_m: false };
+    pub const XYZ: Dims = Dims { has_z: true, has_m: false };
+    pub const XYM: Dims = Dims { has_z: false, has_m: true };
+    pub const XYZM: Dims = Dims { has_z: true, has_m: true };
 
     /// Returns the number of ordinates per position, from 2 to 4.
     pub fn count(self) -> usize {
-        2 + usize::from(self.z) + usize::from(self.m)
+        2 + usize::from(self.has_z) + usize::from(self.has_m)
     }
 
     /// Returns the dimensions that are present in either operand.
     pub fn union(self, other: Dims) -> Dims {
-        Dims { z: self.z || other.z, m: self.m || other.m }
+        Dims { has_z: self.has_z || other.has_z, has_m: self.has_m || other.has_m }
     }
 
     /// Returns the dimensions as bit flags: 2 for Z, plus 1 for M.
     pub fn flags(self) -> u8 {
-        u8::from(self.z) << 1 | u8::from(self.m)
+        u8::from(self.has_z) << 1 | u8::from(self.has_m)
     }
 
     pub fn from_flags(flags: u8) -> Dims {
-        Dims { z: flags & 2 != 0, m: flags & 1 != 0 }
+        Dims { has_z: flags & 2 != 0, has_m: flags & 1 != 0 }
     }
 
     /// Returns the suffix for a geometry type's name: `Z`, `M`, `ZM` or nothing.
@@ -186,7 +186,7 @@ impl Kind {
     }
 
     /// Returns the most specific collection type that can contain several shapes of this type.
-    pub fn multi(self) -> Kind {
+    pub fn collection_kind(self) -> Kind {
         match self {
             Kind::Point => Kind::MultiPoint,
             Kind::LineString => Kind::MultiLineString,
@@ -199,7 +199,7 @@ impl Kind {
     }
 
     /// Returns the default member type of a collection, which is the one that WKT writes without a type name.
-    pub fn default_member(self) -> Option<Kind> {
+    pub fn default_member_kind(self) -> Option<Kind> {
         match self {
             Kind::MultiPoint => Some(Kind::Point),
             Kind::MultiLineString | Kind::CompoundCurve | Kind::CurvePolygon | Kind::MultiCurve => {
@@ -213,7 +213,7 @@ impl Kind {
 
     /// Whether a collection of this type can contain a member of the type `member`.
     pub fn can_contain(self, member: Kind) -> bool {
-        self.default_member() == Some(member)
+        self.default_member_kind() == Some(member)
             || matches!(
                 (self, member),
                 (Kind::GeometryCollection, _)
@@ -241,7 +241,7 @@ impl Shape {
     pub fn collect(members: Vec<Shape>) -> Shape {
         let shared =
             members.first().map(Shape::kind).filter(|kind| members.iter().all(|one| one.kind() == *kind));
-        Shape::Collection(shared.map_or(Kind::GeometryCollection, Kind::multi), members)
+        Shape::Collection(shared.map_or(Kind::GeometryCollection, Kind::collection_kind), members)
     }
 
     /// Returns the shape's geometry type.
@@ -277,7 +277,7 @@ impl Shape {
     pub fn into_parts(self) -> Vec<Shape> {
         count_steps(1);
         match self {
-            Shape::Collection(kind, members) if kind.multi() == Kind::GeometryCollection => {
+            Shape::Collection(kind, members) if kind.collection_kind() == Kind::GeometryCollection => {
                 members.into_iter().flat_map(Shape::into_parts).collect()
             }
             _ => vec![self],
@@ -422,9 +422,9 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
 /// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds
 /// [`MAX_NESTING_DEPTH`].
 pub(crate) fn member_depth(depth: usize) -> PgResult<usize> {
-    if depth >= MAX_DEPTH {
+    if depth >= MAX_NESTING_DEPTH {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")
-            .detail(format!("The limit is {MAX_DEPTH}.")));
+            .detail(format!("The limit is {MAX_NESTING_DEPTH}.")));
     }
     Ok(depth + 1)
 }

@@ -26,8 +26,8 @@ mod simplify;
 mod validity;
 mod visvalingam;
 
-pub(crate) use distance_3d::measure_near;
-pub(crate) use functions::define;
+pub(crate) use distance_3d::nearest_m_value;
+pub(crate) use functions::define_objects;
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::memory;
@@ -50,7 +50,7 @@ fn check_limit(count: usize, limit: usize, what: &str) -> PgResult<()> {
     Ok(())
 }
 
-fn check_vertices(count: usize) -> PgResult<()> {
+fn check_vertex_count(count: usize) -> PgResult<()> {
     check_limit(count, MAX_VERTICES, "vertices")
 }
 
@@ -63,7 +63,7 @@ fn is_in_range(at: geo::Coord) -> bool {
     at.x.abs() <= MAX_COORDINATE && at.y.abs() <= MAX_COORDINATE
 }
 
-fn check_range<'a>(coords: impl IntoIterator<Item = &'a geo::Coord>) -> PgResult<()> {
+fn check_coordinate_range<'a>(coords: impl IntoIterator<Item = &'a geo::Coord>) -> PgResult<()> {
     if coords.into_iter().all(|at| is_in_range(*at)) {
         return Ok(());
     }

@@ -14,21 +14,23 @@ mod support;
 mod surface;
 mod system;
 
-pub(crate) use reference::{authority, is_geographic, is_north_first, srid_for_authority_code, transform};
+pub(crate) use reference::{
+    authority_and_code, is_geographic, is_north_first, srid_for_authority_code, transform,
+};
 
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
 /// The `pg_proc.procost` of functions that process entire shapes.
-const COST: f32 = 500.0;
+const SHAPE_FUNCTION_COST: f32 = 500.0;
 
 /// Declares this module's objects. It must run after the planar predicates are declared, because it sets their support
 /// function.
-pub(crate) fn define(x: &mut Definition) {
-    estimates::define(x);
-    operators::define(x);
-    operator_classes::define(x);
-    spheroid::define(x);
-    geography::define(x);
-    reference::define(x);
-    support::define(x);
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
+    estimates::define_objects(x);
+    operators::define_objects(x);
+    operator_classes::define_objects(x);
+    spheroid::define_objects(x);
+    geography::define_objects(x);
+    reference::define_objects(x);
+    support::define_objects(x);
 }

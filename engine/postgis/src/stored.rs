@@ -13,15 +13,15 @@
 
 use crate::boxes::Bounds;
 use crate::calls::{count_steps, error, guard, interruptible};
-use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84, check_same_srid, member_depth};
+use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID, check_same_srid, member_depth};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::corrupt_value_error;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{Datum, memory};
 
-const EMPTY: u8 = 0;
-const BOXED: u8 = 1;
-const POINT: u8 = 2;
+const LAYOUT_EMPTY: u8 = 0;
+const LAYOUT_WITH_BOX: u8 = 1;
+const LAYOUT_POINT: u8 = 2;
 
 /// A `geometry` or `geography` in its storage format, with its shape not yet decoded.
 #[derive(Clone, Copy, Debug)]
@@ -35,22 +35,23 @@ pub struct StoredGeometry<'a> {
     /// The geometry type.
     pub kind: Kind,
     layout: u8,
-    corners: &'a [[u8; 8]],
-    shape: &'a [u8],
+    bbox_corners: &'a [[u8; 8]],
+    encoded_shape: &'a [u8],
 }
 
 impl<'a> StoredGeometry<'a> {
     /// Parses the header and the trailer of a stored value, without decoding its shape.
     pub fn new(bytes: &'a [u8]) -> PgResult<Self> {
-        let Some(&[layout @ EMPTY..=POINT, ref rest @ .., a, b, c]) = bytes.get(8..) else {
+        let Some(&[layout @ LAYOUT_EMPTY..=LAYOUT_POINT, ref rest @ .., a, b, c]) = bytes.get(8..) else {
             return Err(corrupt_value_error());
         };
-        let (corners, shape) =
-            rest.split_at_checked(if layout == BOXED { 32 } else { 0 }).ok_or_else(corrupt_value_error)?;
+        let (corners, encoded_shape) = rest
+            .split_at_checked(if layout == LAYOUT_WITH_BOX { 32 } else { 0 })
+            .ok_or_else(corrupt_value_error)?;
         let (srid, dims) = (i32::from_be_bytes([0, a, b, c]) >> 2, Dims::from_flags(c));
         let kind = match layout {
-            POINT => (shape.len() == 8 * dims.count()).then_some(Kind::Point),
-            _ => shape.first().copied().and_then(Kind::from_number),
+            LAYOUT_POINT => (encoded_shape.len() == 8 * dims.count()).then_some(Kind::Point),
+            _ => encoded_shape.first().copied().and_then(Kind::from_number),
         };
         Ok(StoredGeometry {
             bytes,
@@ -58,25 +59,25 @@ impl<'a> StoredGeometry<'a> {
             dims,
             kind: kind.ok_or_else(corrupt_value_error)?,
             layout,
-            corners: corners.as_chunks().0,
-            shape,
+            bbox_corners: corners.as_chunks().0,
+            encoded_shape,
         })
     }
 
     /// Whether the geometry is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
-        self.layout == EMPTY
+        self.layout == LAYOUT_EMPTY
     }
 
     /// Returns the position, if the geometry is a non-empty point.
     pub fn point(&self) -> Option<Coord> {
-        (self.layout == POINT).then(|| coord(self.shape, self.dims))
+        (self.layout == LAYOUT_POINT).then(|| decode_coord(self.encoded_shape, self.dims))
     }
 
     /// Returns the exact 2D bounding box, or `None` if the geometry is empty. Use [`Shape::bounds`] to include Z and M.
     pub fn bounds(&self) -> Option<Bounds> {
         let corner = |x, y| Coord::xy(from_sortable(x), from_sortable(y));
-        match *self.corners {
+        match *self.bbox_corners {
             [left, bottom, right, top] => Some(Bounds { min: corner(left, bottom), max: corner(right, top) }),
             _ => self.point().map(|at| Bounds::from_coord(Coord::xy(at.x, at.y))),
         }
@@ -87,8 +88,8 @@ impl<'a> StoredGeometry<'a> {
         count_steps(1);
         let shape = match self.point() {
             None => {
-                memory::check_allocation(2 * self.shape.len())?;
-                guard(|| Reader { rest: self.shape, dims: self.dims }.shape(0))?
+                memory::check_allocation(2 * self.encoded_shape.len())?;
+                guard(|| Reader { rest: self.encoded_shape, dims: self.dims }.read_shape(0))?
             }
             point => Shape::Point(point),
         };
@@ -133,10 +134,10 @@ impl Geometry {
         let (mut out, bounds) = (Vec::with_capacity(64), self.shape.bounds());
         out.extend(bounds.map_or(0, |bounds| sort_position(bounds, self.srid)).to_be_bytes());
         if let Shape::Point(Some(point)) = self.shape {
-            out.push(POINT);
+            out.push(LAYOUT_POINT);
             put_coord(&mut out, point, self.dims);
         } else {
-            out.push(if bounds.is_some() { BOXED } else { EMPTY });
+            out.push(if bounds.is_some() { LAYOUT_WITH_BOX } else { LAYOUT_EMPTY });
             if let Some(Bounds { min, max }) = bounds {
                 out.extend([min.x, min.y, max.x, max.y].map(to_sortable).as_flattened());
             }
@@ -151,27 +152,27 @@ impl Geometry {
 /// The SRIDs whose Hilbert curve fills a rectangle around the origin, each with the base-2 logarithms of the
 /// rectangle's width and height. These are the smallest rectangles that reproduce a PostGIS server's sort order; the
 /// test `sort_key` determines them.
-const CURVE_FRAMES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84, [9, 8])];
+const HILBERT_RECTANGLES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84_SRID, [9, 8])];
 
 /// Returns the Hilbert curve position of a bounding box's center, by which geometries are sorted. The curve runs over
 /// the bits of single-precision numbers. For an SRID in `HILBERT_RECTANGLES`, that SRID's rectangle is first mapped to
 /// the numbers from 1 to 2, which are evenly spaced.
 pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
-    let Bounds { min, max } = bounds.rounded();
-    let center = min.zip(max, |low, high| f64::from(((low + high) / 2.0) as f32));
-    let frame = CURVE_FRAMES.iter().find(|(framed, _)| *framed == srid);
+    let Bounds { min, max } = bounds.rounded_to_f32();
+    let center = min.zip_with(max, |low, high| f64::from(((low + high) / 2.0) as f32));
+    let frame = HILBERT_RECTANGLES.iter().find(|(framed, _)| *framed == srid);
     let cell = |axis: usize, at: f64| {
         let at = frame.map_or(at, |(_, powers)| 1.5 + at / f64::from(1_u32 << powers[axis]));
         if at.is_nan() { 0x7FC0_0000 } else { (at as f32).to_bits() }
     };
-    hilbert(cell(1, center.y), cell(0, center.x))
+    hilbert_distance(cell(1, center.y), cell(0, center.x))
 }
 
 /// Returns the distance of a cell along the Hilbert curve of order 32.
-pub fn hilbert(x: u32, y: u32) -> u64 {
+pub fn hilbert_distance(x: u32, y: u32) -> u64 {
     /// A lookup table for computing Hilbert curve distances. It maps the current orientation and four bits each of X
     /// and Y to the next orientation and eight bits of the distance.
-    static STEPS: [u16; 1024] = {
+    static HILBERT_STEP_TABLE: [u16; 1024] = {
         let (mut steps, mut at) = ([0; 1024], 0);
         while at < 1024 {
             let (mut swapped, mut mirrored, mut distance, mut bit) = (at >> 9, at >> 8 & 1, 0, 4);
@@ -191,7 +192,8 @@ pub fn hilbert(x: u32, y: u32) -> u64 {
     };
     let (mut step, mut distance) = (0, 0);
     for shift in [28, 24, 20, 16, 12, 8, 4, 0] {
-        step = u32::from(STEPS[(step & 0x300 | (x >> shift & 15) << 4 | y >> shift & 15) as usize]);
+        step =
+            u32::from(HILBERT_STEP_TABLE[(step & 0x300 | (x >> shift & 15) << 4 | y >> shift & 15) as usize]);
         distance = distance << 8 | u64::from(step & 0xFF);
     }
     distance
@@ -246,7 +248,7 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
     Ok(())
 }
 
-fn coord(bytes: &[u8], dims: Dims) -> Coord {
+fn decode_coord(bytes: &[u8], dims: Dims) -> Coord {
     Coord::from_ordinates(dims, bytes.as_chunks().0.iter().copied().map(f64::from_le_bytes))
 }
 
@@ -256,21 +258,21 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn length(&mut self) -> PgResult<usize> {
+    fn read_length(&mut self) -> PgResult<usize> {
         count_steps(1);
         let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(corrupt_value_error)?;
         self.rest = rest;
         Ok(u32::from_le_bytes(*bytes) as usize)
     }
 
-    fn path(&mut self) -> PgResult<Vec<Coord>> {
-        let (length, coord_bytes) = (self.length()?, 8 * self.dims.count());
+    fn read_path(&mut self) -> PgResult<Vec<Coord>> {
+        let (length, coord_bytes) = (self.read_length()?, 8 * self.dims.count());
         let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(corrupt_value_error)?;
         count_steps(length);
-        Ok(bytes.chunks_exact(coord_bytes).map(|bytes| coord(bytes, self.dims)).collect())
+        Ok(bytes.chunks_exact(coord_bytes).map(|bytes| decode_coord(bytes, self.dims)).collect())
     }
 
-    fn shape(&mut self, depth: usize) -> PgResult<Shape> {
+    fn read_shape(&mut self, depth: usize) -> PgResult<Shape> {
         Ok(
             match self
                 .rest
@@ -279,16 +281,18 @@ impl Reader<'_> {
                 .and_then(Kind::from_number)
                 .ok_or_else(corrupt_value_error)?
             {
-                Kind::Point => Shape::Point(self.path()?.pop()),
-                Kind::LineString => Shape::LineString(self.path()?),
-                Kind::CircularString => Shape::CircularString(self.path()?),
-                Kind::Triangle => Shape::Triangle(self.path()?),
-                Kind::Polygon => {
-                    Shape::Polygon((0..self.length()?).map(|_| self.path()).collect::<PgResult<_>>()?)
-                }
+                Kind::Point => Shape::Point(self.read_path()?.pop()),
+                Kind::LineString => Shape::LineString(self.read_path()?),
+                Kind::CircularString => Shape::CircularString(self.read_path()?),
+                Kind::Triangle => Shape::Triangle(self.read_path()?),
+                Kind::Polygon => Shape::Polygon(
+                    (0..self.read_length()?).map(|_| self.read_path()).collect::<PgResult<_>>()?,
+                ),
                 kind => Shape::Collection(
                     kind,
-                    (0..self.length()?).map(|_| self.shape(member_depth(depth)?)).collect::<PgResult<_>>()?,
+                    (0..self.read_length()?)
+                        .map(|_| self.read_shape(member_depth(depth)?))
+                        .collect::<PgResult<_>>()?,
                 ),
             },
         )

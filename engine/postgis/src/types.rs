@@ -5,21 +5,21 @@ mod modifier;
 
 use crate::calls::{error, guard, notice};
 use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
-use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84};
+use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID};
 use crate::stored::{StoredGeometry, sort_position};
 use crate::{scalar, spatial};
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::invalid_parameter;
-use redoubt_extensions::definition::{COMPARISONS, Definition};
+use redoubt_extensions::calls::invalid_parameter_error;
+use redoubt_extensions::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, Geometry as Native, Point};
 
 static GEOMETRY: ExtensionType = ExtensionType {
     name: "geometry",
     io: TypeIo {
-        input: |text, typmod, env| guard(|| modifier::enforce(parse(text, env).into_datum()?, typmod)),
+        input: |text, typmod, env| guard(|| modifier::enforce_typmod(parse(text, env).into_datum()?, typmod)),
         recv: |bytes, typmod, env| {
-            guard(|| modifier::enforce(with_valid_srid(wkb::read(bytes)?, env).into_datum()?, typmod))
+            guard(|| modifier::enforce_typmod(with_valid_srid(wkb::read(bytes)?, env).into_datum()?, typmod))
         },
         output,
         send,
@@ -32,10 +32,10 @@ static GEOGRAPHY: ExtensionType = ExtensionType {
     name: "geography",
     io: TypeIo {
         input: |text, typmod, env| {
-            guard(|| modifier::enforce(geography(parse(text, env)?, env).into_datum()?, typmod))
+            guard(|| modifier::enforce_typmod(to_geography(parse(text, env)?, env).into_datum()?, typmod))
         },
         recv: |bytes, typmod, env| {
-            guard(|| modifier::enforce(geography(wkb::read(bytes)?, env).into_datum()?, typmod))
+            guard(|| modifier::enforce_typmod(to_geography(wkb::read(bytes)?, env).into_datum()?, typmod))
         },
         output,
         send,
@@ -44,30 +44,42 @@ static GEOGRAPHY: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-pub(crate) fn define(x: &mut Definition) {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     for code @ ExtensionType { name, .. } in [&GEOMETRY, &GEOGRAPHY] {
         let base = x.base_type(code);
         (base.delimiter, base.storage) = (':', 'm');
-        x.equality(name);
-        x.btree_class(&format!("btree_{name}_ops"), name, name, COMPARISONS);
+        x.equality_operators(name);
+        x.btree_class(&format!("btree_{name}_ops"), name, name, COMPARISON_OPERATORS);
         x.hash_class(&format!("hash_{name}_ops"), name, &format!("{name}_hash"));
     }
-    modifier::define(x);
-    boxes::define(x);
-    x.composite("geometry_dump".into(), "path int4[], geom geometry");
-    x.function("geography(geometry) geography", scalar!(ctx, |g: Geometry| geography(g, ctx.env)))
+    modifier::define_objects(x);
+    boxes::define_objects(x);
+    x.composite_type("geometry_dump".into(), "path int4[], geom geometry");
+    x.function("geography(geometry) geography", scalar!(ctx, |g: Geometry| to_geography(g, ctx.env)))
         .implicit_cast();
     x.function("geometry(geography) geometry", scalar!(|g: &Datum| g.clone())).explicit_cast();
     for name in ["point", "path", "polygon"] {
-        x.function(&format!("geometry({name}) geometry"), scalar!(|value: &Datum| from_native(value)))
-            .explicit_cast();
+        x.function(
+            &format!("geometry({name}) geometry"),
+            scalar!(|value: &Datum| from_postgres_geometric(value)),
+        )
+        .explicit_cast();
     }
-    x.function("point(geometry) point", scalar!(|g: Geometry| to_native(&g, Kind::Point, "point")))
-        .explicit_cast();
-    x.function("path(geometry) path", scalar!(|g: Geometry| to_native(&g, Kind::LineString, "path")))
-        .explicit_cast();
-    x.function("polygon(geometry) polygon", scalar!(|g: Geometry| to_native(&g, Kind::Polygon, "polygon")))
-        .explicit_cast();
+    x.function(
+        "point(geometry) point",
+        scalar!(|g: Geometry| to_postgres_geometric(&g, Kind::Point, "point")),
+    )
+    .explicit_cast();
+    x.function(
+        "path(geometry) path",
+        scalar!(|g: Geometry| to_postgres_geometric(&g, Kind::LineString, "path")),
+    )
+    .explicit_cast();
+    x.function(
+        "polygon(geometry) polygon",
+        scalar!(|g: Geometry| to_postgres_geometric(&g, Kind::Polygon, "polygon")),
+    )
+    .explicit_cast();
     x.function(
         "_st_sortablehash(geom geometry) int8",
         scalar!(|g: StoredGeometry| g.bounds().map(|bounds| sort_position(bounds, g.srid) as i64)),
@@ -107,9 +119,9 @@ pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
 
 /// Converts a geometry to a `geography`. It must have no curves and a longitude/latitude reference system. Out-of-range
 /// coordinates are wrapped.
-pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
+pub(crate) fn to_geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
     if let Some(kind) = g.shape.find_unsupported_kind(&[]) {
-        return Err(invalid_parameter(format!("a {} cannot be a geography", kind.name())));
+        return Err(invalid_parameter_error(format!("a {} cannot be a geography", kind.name())));
     }
     g.srid = geographic_srid(g.srid, env)?;
     let mut has_wrapped = false;
@@ -148,9 +160,9 @@ pub(crate) fn wrap_latitude(degrees: f64) -> f64 {
 
 fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
     match valid_srid(srid, env) {
-        0 | WGS84 => Ok(WGS84),
+        0 | WGS84_SRID => Ok(WGS84_SRID),
         srid if spatial::is_geographic(env, srid)? => Ok(srid),
-        _ => Err(invalid_parameter("Only lon/lat coordinate systems are supported in geography.")),
+        _ => Err(invalid_parameter_error("Only lon/lat coordinate systems are supported in geography.")),
     }
 }
 
@@ -163,9 +175,11 @@ fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     guard(|| Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None))))
 }
 
-fn from_native(value: &Datum) -> PgResult<Geometry> {
+fn from_postgres_geometric(value: &Datum) -> PgResult<Geometry> {
     let Datum::Geometry(native) = value else { return Err(value.mismatch("geometry")) };
-    let mut path = Vec::from_iter(native.numbers().1.as_chunks().0.iter().map(|&[x, y]| Coord::xy(x, y)));
+    let mut path = Vec::from_iter(
+        native.to_kind_and_coordinates().1.as_chunks().0.iter().map(|&[x, y]| Coord::xy(x, y)),
+    );
     let shape = match **native {
         Native::Point(_) => Shape::Point(path.pop()),
         Native::Polygon(_) => {
@@ -179,7 +193,7 @@ fn from_native(value: &Datum) -> PgResult<Geometry> {
     Ok(Geometry { srid: 0, dims: Dims::XY, shape })
 }
 
-fn to_native(g: &Geometry, kind: Kind, name: &str) -> PgResult<Datum> {
+fn to_postgres_geometric(g: &Geometry, kind: Kind, name: &str) -> PgResult<Datum> {
     if g.kind() != kind {
         return Err(error(format!("only a {} can be cast to {name}", kind.name())));
     }

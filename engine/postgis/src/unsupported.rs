@@ -1,11 +1,11 @@
 //! Stubs for the functions in PostGIS's manual that are not implemented and raise error `0A000`. They exist so that
 //! views and routines that use them can be restored.
 
-use crate::calls::{aggregate, gather};
+use crate::calls::{declare_aggregate, gather};
 use redoubt_error::PgError;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
-const FUNCTIONS: &[&str] = &[
+const UNSUPPORTED_SIGNATURES: &[&str] = &[
     "addauth(text) bool",
     "checkauth(text, text) int4",
     "checkauth(text, text, text) int4",
@@ -34,15 +34,15 @@ const FUNCTIONS: &[&str] = &[
     "unlockrows(text) int4",
 ];
 
-pub(crate) fn define(x: &mut Definition) {
-    for signature in FUNCTIONS {
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
+    for signature in UNSUPPORTED_SIGNATURES {
         // The stubs must not be strict: with an argument that defaults to NULL, they would return NULL instead of
         // raising the error.
         x.unsupported_function(signature).called_on_null();
     }
     let first = x.functions.len();
     for more in ["", ", text"] {
-        aggregate(
+        declare_aggregate(
             x,
             &format!("st_asgeobuf(anyelement{more}) bytea"),
             ("pgis_asgeobuf_transfn", gather),
@@ -50,7 +50,7 @@ pub(crate) fn define(x: &mut Definition) {
         );
     }
     for more in ["", ", bool", ", bool, text"] {
-        aggregate(
+        declare_aggregate(
             x,
             &format!("st_asflatgeobuf(anyelement{more}) bytea"),
             ("pgis_asflatgeobuf_transfn", gather),

@@ -1,7 +1,7 @@
 //! Pins the bytes stored in tables and indexes. Every release must be able to read them exactly as they appear here, so
 //! any change requires a migration.
 
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{ExtensionSymbol, FromDatum, IntoDatum};
 use redoubt_postgis::EXTENSION;
@@ -14,7 +14,7 @@ fn stored_value_encoding_is_stable() {
     let ring = [(0.0, 0.0), (4.0, 0.0), (0.0, 4.0), (0.0, 0.0)].map(|(x, y)| Coord { x, y, z: 1.0, m: 2.0 });
     let members = vec![Shape::Point(None), Shape::Polygon(vec![ring.into()])];
     for (value, hex) in [
-        (empty(), "0000000000000000 00 01 00000000 000000"),
+        (empty_geometry(), "0000000000000000 00 01 00000000 000000"),
         (Geometry::point(0, 1.0, 2.0), "1fffeaaaaaaaaaaa 02 000000000000f03f0000000000000040 000000"),
         (sample_point(), "0aaaa1492141414e 02 cdcccccccccc2a400000000000404a4000000000000008c0 00439a"),
         (
@@ -24,7 +24,7 @@ fn stored_value_encoding_is_stable() {
              0000000080842e410000000080843e410000000000002040 003c45",
         ),
         (
-            empty().with_shape(arc),
+            empty_geometry().with_shape(arc),
             "0aaa8fddf5fdd7fe 01 404b3a7c525a4acf8000000000000000c008000000000000c000a62c1d6d2daa
              08 03000000 00000000000000000000000000000000 000000000000f03f0000000000000040
              0000000000000840000000000000f03f 000000",
@@ -74,7 +74,7 @@ fn geometry_type_numbers_are_stable() {
     ];
     for (kind, number) in all.into_iter().zip(1..) {
         assert_stored_as(
-            empty().with_shape(Shape::empty(kind)),
+            empty_geometry().with_shape(Shape::empty(kind)),
             &format!("0000000000000000 00 {number:02x} 00000000 000000"),
         );
     }
@@ -82,13 +82,13 @@ fn geometry_type_numbers_are_stable() {
 
 #[test]
 fn index_key_encoding_is_stable() {
-    let mut definition = Definition::default();
-    (EXTENSION.define)(&mut definition);
+    let mut definition = ExtensionDefinition::default();
+    (EXTENSION.define_objects)(&mut definition);
     let flat = "gist_geometry_ops_2d spgist_geometry_ops_2d brin_geometry_inclusion_ops_2d";
     let full = "gist_geometry_ops_nd spgist_geometry_ops_nd brin_geometry_inclusion_ops_3d brin_geometry_inclusion_ops_4d";
     let globe = "gist_geography_ops spgist_geography_ops_nd brin_geography_inclusion_ops";
     for (classes, value, hex) in [
-        (flat, empty(), "0000807f000080ff 0000807f000080ff"),
+        (flat, empty_geometry(), "0000807f000080ff 0000807f000080ff"),
         (flat, sample_measured_line(), "cdccccbd00247449 000000000024f449"),
         ("spgist_geometry_ops_3d", sample_point(), "6666564167665641 0000524200005242 000040c0000040c0"),
         (full, sample_measured_line(), "cdccccbd00247449 000000000024f449 000080ff0000807f 0000e04000000041"),
@@ -96,7 +96,9 @@ fn index_key_encoding_is_stable() {
     ] {
         for name in classes.split(' ').map(|class| format!("{class}_consistent")) {
             let support = definition.functions.iter().find(|function| function.name == name).expect(&name);
-            let Some(ExtensionSymbol::Gist(class)) = support.code else { panic!("{name} makes no keys") };
+            let Some(ExtensionSymbol::Gist(class)) = support.implementation else {
+                panic!("{name} makes no keys")
+            };
             let mut key = Vec::new();
             class
                 .compress(&value.clone().into_datum().expect("it is stored"), &mut key)
@@ -106,7 +108,7 @@ fn index_key_encoding_is_stable() {
     }
 }
 
-fn empty() -> Geometry {
+fn empty_geometry() -> Geometry {
     Geometry { srid: 0, dims: Dims::XY, shape: Shape::Point(None) }
 }
 

@@ -1,6 +1,6 @@
 //! The context and services that the calling session provides to a routine.
 
-use crate::routine::Routines;
+use crate::routine::RoutineState;
 use redoubt_analyze::Params;
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::PgResult;
@@ -17,7 +17,7 @@ pub struct Caller<'a> {
     /// The transaction that the routine's statements run in.
     pub tx: Transaction<'a>,
     /// The session's cache of compiled routine bodies.
-    pub routines: &'a Routines,
+    pub routines: &'a RoutineState,
     /// The session's interface for running utility statements and cursors.
     pub host: &'a dyn RoutineHost,
 }
@@ -37,7 +37,7 @@ pub enum CursorQuery {
 }
 
 /// A callback that receives the rows of a FETCH.
-pub type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
+pub type RowSink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
 
 /// The interface through which routines run utility statements and use cursors, both of which belong to the session. It
 /// corresponds to PostgreSQL's SPI.
@@ -67,7 +67,7 @@ pub trait RoutineHost {
         &self,
         name: &str,
         direction: FetchDirection,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> PgResult<(Columns, u64)>;
     /// Makes a cursor holdable, so that it outlives its transaction whether that commits or rolls back.
     fn hold_cursor(&self, name: &str) -> PgResult<()>;

@@ -22,8 +22,8 @@ mod variable_types;
 pub(crate) use cast::CastCache;
 pub(crate) use expression::PlanRegistry;
 pub(crate) use loop_queries::LoopQueries;
-pub(crate) use machine::Frame;
-pub(crate) use program::Function;
+pub(crate) use machine::CallFrame;
+pub(crate) use program::CompiledFunction;
 pub use trigger::{call_event_trigger, call_trigger};
 
 use crate::caller::Caller;
@@ -49,45 +49,55 @@ pub fn call(
     args: &[Datum],
 ) -> PgResult<Datum> {
     let row = called_function(env, context)?;
-    let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
-    if matches!(result, types::TRIGGER | types::EVENT_TRIGGER) {
+    let result_type = if context.result_type == 0 { row.prorettype } else { context.result_type };
+    if matches!(result_type, types::TRIGGER | types::EVENT_TRIGGER) {
         let message = "trigger functions can only be called as triggers";
         let context = format!("compilation of PL/pgSQL function \"{}\" near line 1", row.proname);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).context(context));
     }
     let arguments = argument_types(&row, context, args);
-    let shape =
-        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
+    let signature = CallSignature {
+        function: row.oid,
+        argument_types: arguments,
+        result_type,
+        collation: context.collation,
+        trigger_table: 0,
+    };
     let call = Call {
-        row: &row,
-        shape,
+        proc_row: &row,
+        signature,
         caller_snapshot: snapshot_for_non_volatile(env, &row),
         expected_columns: context.result_desc,
         atomic: true,
     };
-    call.run(caller, Some(&env.scope.env()), args, |machine, returned| machine.result(returned))
+    call.run(caller, Some(&env.scope.env()), args, |machine, returned| machine.final_result(returned))
 }
 
 /// Calls a set-returning PL/pgSQL function.
-pub fn call_set(
+pub fn call_set_returning(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
     let row = called_function(env, context)?;
-    let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
+    let result_type = if context.result_type == 0 { row.prorettype } else { context.result_type };
     let arguments = argument_types(&row, context, args);
-    let shape =
-        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
+    let signature = CallSignature {
+        function: row.oid,
+        argument_types: arguments,
+        result_type,
+        collation: context.collation,
+        trigger_table: 0,
+    };
     let call = Call {
-        row: &row,
-        shape,
+        proc_row: &row,
+        signature,
         caller_snapshot: snapshot_for_non_volatile(env, &row),
         expected_columns: context.result_desc,
         atomic: true,
     };
-    let rows = call.run(caller, Some(&env.scope.env()), args, |machine, _| Ok(machine.results.take()))?;
+    let rows = call.run(caller, Some(&env.scope.env()), args, |machine, _| Ok(machine.result_rows.take()))?;
     Ok(match rows {
         Some(rows) => rows.store.into_values(),
         None => Box::new(std::iter::empty()),
@@ -101,8 +111,8 @@ fn snapshot_for_non_volatile(env: &StatementEnv<'_>, row: &PgProc) -> Option<Sna
 
 /// A call of a PL/pgSQL function or procedure.
 struct Call<'a> {
-    row: &'a Arc<PgProc>,
-    shape: CallSignature,
+    proc_row: &'a Arc<PgProc>,
+    signature: CallSignature,
     caller_snapshot: Option<Snapshot>,
     expected_columns: Option<&'a TupleDesc>,
     atomic: bool,
@@ -116,13 +126,13 @@ impl Call<'_> {
         args: &[Datum],
         finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
     ) -> PgResult<T> {
-        caller.before_call(self.row)?;
-        run_nested_call(caller.tx, self.row, || {
-            let function = get_or_compile(caller, env, self.row, self.shape)?;
+        caller.materialize_before_call(self.proc_row)?;
+        run_nested_call(caller.tx, self.proc_row, || {
+            let function = get_or_compile(caller, env, self.proc_row, self.signature)?;
             let mut machine = Machine::new(caller, &function, self.caller_snapshot, self.atomic);
             machine.caller_env = env;
             machine.expected_columns = self.expected_columns.cloned();
-            for (slot, value) in function.inputs.iter().zip(args) {
+            for (slot, value) in function.input_slots.iter().zip(args) {
                 machine.values[*slot].set_copy(value);
             }
             run_body(machine, finish)
@@ -138,21 +148,21 @@ fn run_body<T>(
 ) -> PgResult<T> {
     let function = machine.function;
     if !function.row_types.is_empty() {
-        machine.caller.tx.await_row_types(&function.row_types)?;
+        machine.caller.tx.wait_for_row_type_changes(&function.row_types)?;
     }
-    machine.caller.routines.stack.borrow_mut().push(Frame {
+    machine.caller.routines.plpgsql_stack.borrow_mut().push(CallFrame {
         function: function.clone(),
         line: 0,
         activity: "",
         statement: None,
     });
-    let result = machine.block(&function.body).and_then(|flow| {
+    let result = machine.run_block(&function.body).and_then(|flow| {
         machine.set_position((0, "during function exit"));
         finish(&mut machine, matches!(flow, Flow::Return))
     });
-    machine.caller.routines.stack.borrow_mut().pop();
+    machine.caller.routines.plpgsql_stack.borrow_mut().pop();
     let result = result.map_err(|error| machine.with_function_context(error));
-    function.deactivate(machine.activation, machine.values);
+    function.release_activation(machine.activation, machine.values);
     result
 }
 
@@ -162,13 +172,17 @@ fn get_or_compile(
     env: Option<&StatementEnv<'_>>,
     row: &Arc<PgProc>,
     shape: CallSignature,
-) -> PgResult<Arc<Function>> {
-    let is_good = |function: &Function, catalog: CatalogView<'_>| {
-        function.catalog_dependencies.as_ref().is_some_and(|lookups| catalog.satisfies(lookups))
+) -> PgResult<Arc<CompiledFunction>> {
+    let is_good = |function: &CompiledFunction, catalog: CatalogView<'_>| {
+        function.catalog_dependencies.as_ref().is_some_and(|lookups| catalog.satisfies_dependencies(lookups))
     };
     let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
-    let known = match caller.routines.find_plpgsql(&shape, row) {
-        Some(known) if known.leniency.is_some_and(|leniency| caller.tx.rejects(leniency)) => None,
+    let known = match caller.routines.find_plpgsql_function(&shape, row) {
+        Some(known)
+            if known.required_leniency.is_some_and(|leniency| caller.tx.rejects_leniency(leniency)) =>
+        {
+            None
+        }
         Some(known)
             if !known.depends_on_catalog || current().is_some_and(|catalog| is_good(&known, catalog)) =>
         {
@@ -184,10 +198,10 @@ fn get_or_compile(
         collation: shape.collation,
         text: &row.prosrc,
         name: &row.proname,
-        signature: signature(&scope, row)?,
+        signature: format_signature(&scope, row)?,
         proc_row: Some(row),
-        arguments: &shape.arguments,
-        result: shape.result,
+        argument_types: &shape.argument_types,
+        result_type: shape.result_type,
         is_for_call: true,
         statement_offset: None,
     };
@@ -196,7 +210,7 @@ fn get_or_compile(
         None => error,
     });
     let function = Arc::new(compiled?);
-    caller.routines.insert_plpgsql(shape, function.clone());
+    caller.routines.insert_plpgsql_function(shape, function.clone());
     Ok(function)
 }
 
@@ -211,7 +225,7 @@ pub fn check_plpgsql_body(
     statement_offset: Option<usize>,
 ) -> PgResult<()> {
     let catalog = scope.catalog();
-    let shown = |oid| catalog.format_type(oid, None, &scope.path);
+    let shown = |oid| catalog.format_type(oid, None, &scope.search_path);
     let invalid = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let is_pseudo =
         |oid| catalog.require_type_info(oid).map(|info| info.typtype == 'p' && !is_polymorphic(oid));
@@ -233,8 +247,8 @@ pub fn check_plpgsql_body(
         name: &row.proname,
         signature: row.proname.to_string(),
         proc_row: Some(&row),
-        arguments: &arguments,
-        result: placeholder_type(row.prorettype),
+        argument_types: &arguments,
+        result_type: placeholder_type(row.prorettype),
         is_for_call: false,
         statement_offset,
     };
@@ -242,7 +256,7 @@ pub fn check_plpgsql_body(
 }
 
 /// Runs a DO block. Errors from compiling it have positions relative to `text`.
-pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
+pub(crate) fn run_do_block(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
     let scope = StatementScope::current(caller.tx)?;
     let name = "inline_code_block";
     let source = CompileInput {
@@ -251,8 +265,8 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
         collation: 0,
         signature: name.to_string(),
         proc_row: None,
-        arguments: &[],
-        result: types::VOID,
+        argument_types: &[],
+        result_type: types::VOID,
         is_for_call: false,
         statement_offset: None,
     };
@@ -270,15 +284,15 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
 /// Runs a PL/pgSQL procedure and returns its output parameters.
 pub(crate) fn run_procedure(
     caller: Caller<'_>,
-    row: &Arc<PgProc>,
-    shape: CallSignature,
+    proc_row: &Arc<PgProc>,
+    signature: CallSignature,
     args: &[Datum],
     atomic: bool,
 ) -> PgResult<Datum> {
     // A procedure cannot end transactions while SECURITY DEFINER or a SET clause is in effect.
-    let atomic = atomic || row.prosecdef || row.proconfig.is_some();
-    let call = Call { row, shape, caller_snapshot: None, expected_columns: None, atomic };
-    call.run(caller, None, args, |machine, returned| machine.result(returned))
+    let atomic = atomic || proc_row.prosecdef || proc_row.proconfig.is_some();
+    let call = Call { proc_row, signature, caller_snapshot: None, expected_columns: None, atomic };
+    call.run(caller, None, args, |machine, returned| machine.final_result(returned))
 }
 
 /// Returns a concrete type to use in place of a polymorphic one when validating a function.
@@ -293,8 +307,8 @@ fn placeholder_type(oid: Oid) -> Oid {
 }
 
 /// Formats a function's signature for messages, such as `f(integer,text)` (PostgreSQL's `format_procedure`).
-fn signature(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<String> {
+fn format_signature(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<String> {
     let catalog = scope.catalog();
-    let name = catalog.reg_name(redoubt_functions::RegKind::Procedure, row.oid, &scope.path)?;
+    let name = catalog.format_reg_name(redoubt_functions::RegKind::Procedure, row.oid, &scope.search_path)?;
     Ok(name.unwrap_or_else(|| row.proname.to_string()))
 }

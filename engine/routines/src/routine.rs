@@ -11,14 +11,14 @@ mod search_path;
 pub mod sql;
 
 pub(crate) use cache::CallSignature;
-pub use cache::{MovedRoutines, Routines};
+pub use cache::{MovedRoutines, RoutineState};
 pub use check::check_sql_body;
 pub use library_triggers::is_library_trigger;
 pub use procedure::{
     ResolvedCall, call_parameter_types, call_result_columns, do_block, output_columns, resolve_call, run_call,
 };
-pub use query_text::read_query;
-pub(crate) use result::{ResultShape, same_columns, shape_of_result};
+pub use query_text::run_read_only_query;
+pub(crate) use result::{ResultShape, have_same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
 use redoubt_catalog::rows::PgProc;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 /// The amount that each call counts against `max_stack_depth`. It is roughly the stack space that a call uses in
 /// PostgreSQL.
-const CALL_KB: i64 = 3;
+const STACK_KB_PER_CALL: i64 = 3;
 /// The minimum free stack space at the start of a call. Each call plans and runs statements, and the most deeply nested
 /// statement that is allowed needs 12 MB.
 const MIN_FREE_STACK_BYTES: usize = 14 << 20;
@@ -41,7 +41,7 @@ const STACK_GROWTH_BYTES: usize = 48 << 20;
 
 /// Returns the `pg_proc` row of the function being called.
 pub fn called_function(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
-    let oid: Oid = context.function;
+    let oid: Oid = context.function_oid;
     let row = env.catalog.proc_by_oid(oid)?;
     row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
 }
@@ -50,7 +50,7 @@ pub fn called_function(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgR
 pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let depth = &tx.state.call_depth;
     let limit_kb = tx.settings.int(Parameter::MaxStackDepth);
-    if i64::from(depth.get()) * CALL_KB >= limit_kb {
+    if i64::from(depth.get()) * STACK_KB_PER_CALL >= limit_kb {
         return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
             "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), after ensuring the \
              platform's stack depth limit is adequate.",
@@ -63,7 +63,7 @@ pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T
         _ => Err(memory::out_of_memory()),
     };
     depth.set(depth.get() - 1);
-    result.inspect_err(|_| tx.abort_dropped_queries())
+    result.inspect_err(|_| tx.abort_abandoned_queries())
 }
 
 /// Runs a function's body as a nested call, applying its SECURITY DEFINER and SET clauses if it has any.
@@ -74,11 +74,11 @@ pub fn run_nested_call<T>(
 ) -> PgResult<T> {
     tx.audit_call(row)?;
     let command = tx.txn().command();
-    let run = || tx.count_call(row, run);
+    let run = || tx.run_tracked_call(row, run);
     let result = with_stack_check(tx, || match (row.prosecdef, &row.proconfig) {
         (false, None) => run(),
         (false, Some(_)) => with_function_settings(tx, row, run),
-        (true, _) => tx.as_owner(row.proowner, || with_function_settings(tx, row, run)),
+        (true, _) => tx.run_as_owner(row.proowner, || with_function_settings(tx, row, run)),
     });
     // A procedure may have ended the transaction, in which case there is no command to resume.
     if row.prokind != 'p' {
@@ -108,12 +108,12 @@ pub fn commit_in_modifying_loop_error() -> PgError {
 }
 
 /// The `pg_language.lanname` of PL/pgSQL.
-pub const PLPGSQL: &str = "plpgsql";
+pub const PLPGSQL_LANGUAGE_NAME: &str = "plpgsql";
 
 /// Returns the error for a language that does not exist in the database.
-pub fn missing_language(name: &str) -> PgError {
+pub fn missing_language_error(name: &str) -> PgError {
     let error = PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
-    if name == PLPGSQL {
+    if name == PLPGSQL_LANGUAGE_NAME {
         error.hint("Use CREATE EXTENSION to load the language into the database.")
     } else {
         error

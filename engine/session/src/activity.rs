@@ -2,7 +2,7 @@
 
 use crate::session::Session;
 use parking_lot::Mutex;
-use redoubt_buffer::{Count, WaitEvent};
+use redoubt_buffer::{UsageCounter, WaitEvent};
 use redoubt_error::{PgError, code};
 use redoubt_functions::{Oid, timestamp};
 use redoubt_plan::Plan;
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// How much of a statement's text is shown (`track_activity_query_size`).
-pub(crate) const QUERY_BYTES: usize = 1023;
+pub(crate) const MAX_QUERY_TEXT_BYTES: usize = 1023;
 
 /// A session's state, as shown in `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,11 +49,11 @@ pub(crate) struct Activity {
     /// Whether this is a subscription's apply worker.
     pub is_apply_worker: bool,
     /// Whether this is the console's monitoring session.
-    pub is_observer: bool,
+    pub is_console_monitor: bool,
     /// The session's `track_activities` setting.
     pub is_tracked: bool,
     /// The WAL sender's progress, if this is a replication connection.
-    pub sender: Option<crate::replication::Progress>,
+    pub wal_sender_progress: Option<crate::replication::WalSenderProgress>,
     pub application_name: String,
     pub client_address: Option<(IpAddr, u16)>,
     pub encryption: Option<EncryptionInfo>,
@@ -69,7 +69,7 @@ pub(crate) struct Activity {
     /// The plan of the running query.
     pub plan: Option<Arc<Plan>>,
     /// `wait_event_type` and `wait_event`. Filled in only when another session reads the row.
-    pub wait: Option<(&'static str, &'static str)>,
+    pub wait_event: Option<(&'static str, &'static str)>,
 }
 
 /// The fields of an idle session's row that are preserved when the session moves to another instance.
@@ -98,15 +98,15 @@ impl Activity {
             // Sessions of these kinds never move to another instance.
             is_background: _,
             is_apply_worker: _,
-            is_observer: _,
-            sender: _,
+            is_console_monitor: _,
+            wal_sender_progress: _,
             // These fields only matter during a statement or a transaction.
             transaction_start_us: _,
             state: _,
             substatement: _,
             substatement_start_us: _,
             plan: _,
-            wait: _,
+            wait_event: _,
         } = self.clone();
         MovedActivity { session_start_us, query_start_us, state_change_us, query }
     }
@@ -118,7 +118,7 @@ impl Activity {
     }
 
     /// Returns the text of the running statement within the query string.
-    pub(crate) fn statement(&self) -> &str {
+    pub(crate) fn running_statement_text(&self) -> &str {
         if self.substatement.is_empty() { &self.query } else { &self.substatement }
     }
 
@@ -143,11 +143,11 @@ impl Activity {
     /// Switches to a new state, and adds the time spent in the previous state to the statistics.
     fn change_state(&mut self, doing: ActivityState, now_us: i64) {
         let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
-        Count::SessionUs.record(spent_us);
+        UsageCounter::SessionUs.record(spent_us);
         match self.state {
-            ActivityState::Active => Count::ActiveUs.record(spent_us),
+            ActivityState::Active => UsageCounter::ActiveUs.record(spent_us),
             ActivityState::Idle => {}
-            _ => Count::IdleInTransactionUs.record(spent_us),
+            _ => UsageCounter::IdleInTransactionUs.record(spent_us),
         }
         (self.state, self.state_change_us) = (doing, now_us);
     }
@@ -156,14 +156,15 @@ impl Activity {
     /// its response has been sent.
     pub(crate) fn with_wait_event(&self, wait: Option<WaitEvent>, lock: Option<&'static str>) -> Activity {
         let state = if wait.is_some() { ActivityState::Active } else { self.state };
-        let wait = wait.or((state != ActivityState::Active).then_some(WaitEvent::ClientRead)).map(wait_names);
-        Activity { state, wait: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
+        let wait =
+            wait.or((state != ActivityState::Active).then_some(WaitEvent::ClientRead)).map(wait_event_names);
+        Activity { state, wait_event: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
     }
 }
 
 /// Returns `wait_event_type` and `wait_event`, spelled as in the cluster's PostgreSQL version.
-pub(crate) fn wait_names(wait: WaitEvent) -> (&'static str, &'static str) {
-    let (kind, name) = wait.names();
+pub(crate) fn wait_event_names(wait: WaitEvent) -> (&'static str, &'static str) {
+    let (kind, name) = wait.type_and_name();
     let revised = match wait {
         WaitEvent::BufferIo => "BufferIo",
         WaitEvent::WalWrite => "WalWrite",
@@ -181,9 +182,9 @@ impl Default for Activity {
             user: 0,
             is_background: false,
             is_apply_worker: false,
-            is_observer: false,
+            is_console_monitor: false,
             is_tracked: true,
-            sender: None,
+            wal_sender_progress: None,
             application_name: String::new(),
             client_address: None,
             encryption: None,
@@ -196,7 +197,7 @@ impl Default for Activity {
             substatement: String::new(),
             substatement_start_us: 0,
             plan: None,
-            wait: None,
+            wait_event: None,
         }
     }
 }
@@ -227,16 +228,16 @@ impl Session {
 
     /// Marks the session as active with a newly received query string.
     pub(crate) fn report_running(&self, text: &str) {
-        let mut end = text.len().min(QUERY_BYTES);
+        let mut end = text.len().min(MAX_QUERY_TEXT_BYTES);
         while !text.is_char_boundary(end) {
             end -= 1;
         }
         if end < text.len() {
-            text.clone_into(&mut self.long_text.borrow_mut());
-            self.sync_long_text();
-        } else if !self.long_text.borrow().is_empty() {
-            self.long_text.take();
-            self.sync_long_text();
+            text.clone_into(&mut self.full_query_text.borrow_mut());
+            self.sync_full_query_text();
+        } else if !self.full_query_text.borrow().is_empty() {
+            self.full_query_text.take();
+            self.sync_full_query_text();
         }
         let now = self.info.statement_timestamp_us;
         let mut row = self.registration.activity.lock();
@@ -254,9 +255,9 @@ impl Session {
     /// Reports the start of one statement of a multi-statement query string.
     pub(crate) fn report_substatement(&self, text: &str) {
         let mut row = self.registration.activity.lock();
-        text[..text.floor_char_boundary(QUERY_BYTES)].clone_into(&mut row.substatement);
+        text[..text.floor_char_boundary(MAX_QUERY_TEXT_BYTES)].clone_into(&mut row.substatement);
         row.substatement_start_us =
-            if self.instance.calls.is_on() { timestamp::now_us() } else { row.query_start_us };
+            if self.instance.call_statistics.is_enabled() { timestamp::now_us() } else { row.query_start_us };
         row.plan = None;
     }
 
@@ -264,7 +265,7 @@ impl Session {
     /// of the client's statement.
     pub(crate) fn report_executed_plan(&self, plan: &Arc<Plan>) {
         let row = self.registration.activity.lock();
-        let word = row.statement().trim_start().get(.."execute".len());
+        let word = row.running_statement_text().trim_start().get(.."execute".len());
         if row.plan.is_none() && word.is_some_and(|word| word.eq_ignore_ascii_case("execute")) {
             drop(row);
             self.report_plan(plan);
@@ -274,35 +275,35 @@ impl Session {
     /// Reports the plan of the running statement. Skipped if the query text is very long, because the plan may then be
     /// very large.
     pub(crate) fn report_plan(&self, plan: &Arc<Plan>) {
-        const LONGEST_BYTES: usize = 16 << 10;
-        if self.long_text.borrow().len() <= LONGEST_BYTES {
+        const MAX_QUERY_BYTES_FOR_PLAN: usize = 16 << 10;
+        if self.full_query_text.borrow().len() <= MAX_QUERY_BYTES_FOR_PLAN {
             self.registration.activity.lock().plan = Some(plan.clone());
         }
     }
 
     /// Counts a new client session in the statistics.
     pub fn report_connected(&self) {
-        self.handle().run_in_session(|| Count::Sessions.record(1));
+        self.handle().run_in_session(|| UsageCounter::Sessions.record(1));
     }
 
     /// Counts the fatal error that ends the session in the statistics.
     pub fn report_fatal(&self, error: &PgError) {
         let count = match error.code() {
-            code::CONNECTION_FAILURE => Count::SessionsAbandoned,
-            code::ADMIN_SHUTDOWN => Count::SessionsKilled,
-            _ => Count::SessionsFatal,
+            code::CONNECTION_FAILURE => UsageCounter::SessionsAbandoned,
+            code::ADMIN_SHUTDOWN => UsageCounter::SessionsKilled,
+            _ => UsageCounter::SessionsFatal,
         };
         self.handle().run_in_session(|| {
             count.record(1);
-            Count::LockConflicts.record((error.code() == code::T_R_SERIALIZATION_FAILURE).into());
-            Count::SnapshotConflicts.record((error.code() == code::SNAPSHOT_TOO_OLD).into());
+            UsageCounter::LockConflicts.record((error.code() == code::T_R_SERIALIZATION_FAILURE).into());
+            UsageCounter::SnapshotConflicts.record((error.code() == code::SNAPSHOT_TOO_OLD).into());
         });
     }
 
     /// Updates the statistics when the session ends, counting an open transaction as rolled back.
     pub(crate) fn report_end(&self) {
         self.handle().run_in_session(|| {
-            Count::Rollbacks.record(self.txn.get().is_some().into());
+            UsageCounter::Rollbacks.record(self.txn.get().is_some().into());
             self.tx().publish_changes(0, false);
             self.registration.activity.lock().change_state(ActivityState::Idle, timestamp::now_us());
         });
@@ -310,13 +311,13 @@ impl Session {
 
     /// Returns the full text of the last query that the client sent.
     pub(crate) fn last_query_text(&self) -> String {
-        let long = self.long_text.borrow();
+        let long = self.full_query_text.borrow();
         if long.is_empty() { self.registration.activity.lock().query.clone() } else { long.clone() }
     }
 
     /// Marks the session as idle, waiting for its client.
     pub(crate) fn report_idle(&self) {
-        let doing = match self.block.status() {
+        let doing = match self.transaction_block.status_byte() {
             b'T' => ActivityState::IdleInTransaction,
             b'E' => ActivityState::IdleInFailedTransaction,
             _ => ActivityState::Idle,

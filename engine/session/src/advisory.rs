@@ -2,7 +2,7 @@
 
 mod freeze;
 
-pub(crate) use freeze::{Freeze, MovedLock};
+pub(crate) use freeze::{AdvisoryLockFreeze, MovedLock};
 
 use crate::functions::{FunctionTable, session_functions};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -41,7 +41,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
 };
 
 /// Builds the lock tag from one 64-bit key or two 32-bit keys. The two key spaces do not overlap.
-fn tag(env: &Env<'_>, args: &[Datum]) -> PgResult<LockTag> {
+fn advisory_lock_tag(env: &Env<'_>, args: &[Datum]) -> PgResult<LockTag> {
     let (key1, key2, kind) = match args {
         [key] => {
             let key = key.as_int8()? as u64;
@@ -60,7 +60,7 @@ fn acquire(
     for_session: bool,
     wait: LockWait,
 ) -> PgResult<LockOutcome> {
-    let tag = tag(env, args)?;
+    let tag = advisory_lock_tag(env, args)?;
     let (backend, freeze) =
         (&env.session_info.backend, &crate::Session::from_tx(env.tx).instance.advisory_freeze);
     let locks = env.session_info.shared.engine.txns().locks();
@@ -73,7 +73,7 @@ fn acquire(
     // to another instance.
     let thawed = freeze.wait(backend);
     if thawed.is_err() && for_session && outcome != LockOutcome::NotAvailable {
-        locks.release_one(backend, tag, mode);
+        locks.release_session_lock(backend, tag, mode);
     }
     thawed.map(|()| outcome)
 }
@@ -89,8 +89,12 @@ fn try_lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) ->
 }
 
 fn unlock(env: &Env<'_>, args: &[Datum], mode: LockMode) -> PgResult<Datum> {
-    let tag = tag(env, args)?;
-    let had = env.session_info.shared.engine.txns().locks().release_one(&env.session_info.backend, tag, mode);
+    let tag = advisory_lock_tag(env, args)?;
+    let had = env.session_info.shared.engine.txns().locks().release_session_lock(
+        &env.session_info.backend,
+        tag,
+        mode,
+    );
     if !had {
         let message = format!("you don't own a lock of type {}", mode.name());
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
@@ -99,6 +103,6 @@ fn unlock(env: &Env<'_>, args: &[Datum], mode: LockMode) -> PgResult<Datum> {
 }
 
 fn unlock_all(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.session_info.shared.engine.txns().locks().release_session(&env.session_info.backend);
+    env.session_info.shared.engine.txns().locks().release_all_session_locks(&env.session_info.backend);
     Ok(Datum::Void)
 }

@@ -12,7 +12,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// The C symbol shared by the two event trigger functions of `pgaudit`.
-pub(crate) const EVENT_TRIGGER: &str = "pgaudit:log_objects";
+pub(crate) const EVENT_TRIGGER_SYMBOL: &str = "pgaudit:log_objects";
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pgaudit:log_objects": |_, _, _| Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, "not fired by event trigger manager"));
@@ -47,19 +47,19 @@ impl Session {
 
 /// Logs the rows of `pg_event_trigger_ddl_commands` or `pg_event_trigger_dropped_objects`.
 pub(crate) fn log_objects(tx: Transaction<'_>, tag: &str) {
-    fn text(value: &Datum) -> &str {
+    fn text_or_empty(value: &Datum) -> &str {
         value.as_str().unwrap_or_default()
     }
-    let Some((event, rows)) = &*tx.state.triggers.event.borrow() else { return };
+    let Some((event, rows)) = &*tx.state.triggers.current_ddl_event.borrow() else { return };
     for row in rows {
         match (*event, &row[..]) {
             (EVENT_COMMAND_END, [_, _, _, tag, kind, _, identity, ..]) => {
-                tx.audit_object(text(tag), text(kind), text(identity))
+                tx.audit_object(text_or_empty(tag), text_or_empty(kind), text_or_empty(identity))
             }
             (EVENT_SQL_DROP, [.., kind, schema, _, identity, _, _])
-                if text(kind) != "type" && !matches!(text(schema), "" | "pg_toast") =>
+                if text_or_empty(kind) != "type" && !matches!(text_or_empty(schema), "" | "pg_toast") =>
             {
-                tx.audit_object(tag, text(kind), text(identity));
+                tx.audit_object(tag, text_or_empty(kind), text_or_empty(identity));
             }
             _ => {}
         }

@@ -22,22 +22,22 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// The user that autovacuum runs as.
-pub(crate) const USER: &str = "postgres";
+pub(crate) const AUTOVACUUM_USER: &str = "postgres";
 /// The stack size of autovacuum threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
 /// How many launcher rounds pass between examinations of all tables, including unchanged ones. These remove the
 /// counters of dropped tables.
-const ROUNDS_PER_SWEEP: u64 = 60;
+const ROUNDS_PER_FULL_SCAN: u64 = 60;
 /// The number of tables examined under one snapshot.
 const TABLES_PER_TRANSACTION: usize = 256;
 /// The threshold settings that [`needs_vacuum_or_analyze`] reads.
-const THRESHOLDS: [Parameter; 4] = [
+const THRESHOLD_SETTINGS: [Parameter; 4] = [
     Parameter::AutovacuumVacuumThreshold,
     Parameter::AutovacuumVacuumMaxThreshold,
     Parameter::AutovacuumVacuumInsertThreshold,
     Parameter::AutovacuumAnalyzeThreshold,
 ];
-const SCALE_FACTORS: [Parameter; 3] = [
+const SCALE_FACTOR_SETTINGS: [Parameter; 3] = [
     Parameter::AutovacuumVacuumScaleFactor,
     Parameter::AutovacuumVacuumInsertScaleFactor,
     Parameter::AutovacuumAnalyzeScaleFactor,
@@ -48,30 +48,30 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// State shared by the launcher and the workers.
 #[derive(Default)]
 pub(crate) struct Autovacuum {
-    stopping: Mutex<bool>,
+    is_stopping: Mutex<bool>,
     changed: Condvar,
-    rounds: AtomicU64,
+    round_count: AtomicU64,
     /// The threshold settings used by the last round. `None` makes the next round examine all tables.
-    last_settings: Mutex<Option<([i64; THRESHOLDS.len()], [u64; SCALE_FACTORS.len()])>>,
+    last_settings: Mutex<Option<([i64; THRESHOLD_SETTINGS.len()], [u64; SCALE_FACTOR_SETTINGS.len()])>>,
     queue: Mutex<Queue>,
     /// The persisted table counters. Only set on the writer.
-    saved: Mutex<Option<SavedCounters>>,
+    saved_counters: Mutex<Option<SavedCounters>>,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<TableKey>,
     /// Tables that are queued or being processed by a worker.
-    due: FxHashSet<TableKey>,
-    workers: usize,
+    queued_or_running: FxHashSet<TableKey>,
+    worker_count: usize,
 }
 
 impl Autovacuum {
     /// Saves the tables' modification counters. Returns the tables that have changed since the last call, and whether
     /// the save succeeded.
     fn save_counters(&self, shared: &SharedState) -> (Vec<TableKey>, PgResult<()>) {
-        let mut saved = self.saved.lock();
-        let touched = shared.counters.take_touched(saved.as_mut());
+        let mut saved = self.saved_counters.lock();
+        let touched = shared.table_counters.take_changed_tables(saved.as_mut());
         let save =
             |saved: &mut SavedCounters| shared.engine.pool().wait_durable(saved.save(shared.engine.space())?);
         (touched, saved.as_mut().map_or(Ok(()), save))
@@ -80,8 +80,8 @@ impl Autovacuum {
     /// Returns a worker's next table. If there is none, the worker is removed from the worker count.
     fn next_table(&self) -> Option<TableKey> {
         let mut queue = self.queue.lock();
-        let next = queue.waiting.pop_front().filter(|_| !*self.stopping.lock());
-        queue.workers -= usize::from(next.is_none());
+        let next = queue.waiting.pop_front().filter(|_| !*self.is_stopping.lock());
+        queue.worker_count -= usize::from(next.is_none());
         next
     }
 
@@ -92,13 +92,13 @@ impl Autovacuum {
 
     /// Wakes the sleeping background threads and makes them exit.
     pub(crate) fn stop(&self) {
-        *self.stopping.lock() = true;
+        *self.is_stopping.lock() = true;
         self.changed.notify_all();
     }
 
     /// Waits for the next round. Returns false if the server is stopping.
     fn sleep(&self, naptime: Duration) -> bool {
-        let mut stopping = self.stopping.lock();
+        let mut stopping = self.is_stopping.lock();
         if !*stopping {
             self.changed.wait_for(&mut stopping, naptime);
         }
@@ -115,8 +115,8 @@ impl Instance {
     pub fn start_autovacuum(self: &Arc<Self>) -> std::io::Result<()> {
         match SavedCounters::load(self.shared.engine.space()) {
             Ok(saved) => {
-                saved.records().for_each(|record| self.shared.counters.restore(record));
-                *self.autovacuum.saved.lock() = Some(saved);
+                saved.records().for_each(|record| self.shared.table_counters.restore(record));
+                *self.autovacuum.saved_counters.lock() = Some(saved);
             }
             Err(error) => tracing::warn!(error = error.message(), "the tables' counters could not be read"),
         }
@@ -173,29 +173,32 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     let (autovacuum, shared) = (&instance.autovacuum, &instance.shared);
     let settings = {
         let settings = instance.settings();
-        (THRESHOLDS.map(|name| settings.int(name)), SCALE_FACTORS.map(|name| settings.real(name).to_bits()))
+        (
+            THRESHOLD_SETTINGS.map(|name| settings.int(name)),
+            SCALE_FACTOR_SETTINGS.map(|name| settings.real(name).to_bits()),
+        )
     };
     let has_other_settings = autovacuum.last_settings.lock().replace(settings) != Some(settings);
-    let sweeps = autovacuum.rounds.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_SWEEP);
+    let sweeps = autovacuum.round_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_FULL_SCAN);
     let (touched, saved) = autovacuum.save_counters(shared);
-    let tables = if sweeps || has_other_settings { shared.counters.tables() } else { touched };
+    let tables = if sweeps || has_other_settings { shared.table_counters.tables() } else { touched };
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
         if let Err(error) = examine_database(instance, tables) {
             tracing::warn!(database = tables[0].0, error = error.message(), "autovacuum skipped a database");
-            tables.iter().for_each(|key| shared.counters.touch(*key));
+            tables.iter().for_each(|key| shared.table_counters.mark_changed(*key));
         }
     }
     saved
 }
 
 fn examine_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
-    let SharedState { engine, counters, .. } = &*instance.shared;
+    let SharedState { engine, table_counters, .. } = &*instance.shared;
     // Snapshots must see the catalog changes of the commits that updated the counters.
-    engine.pool().wait_durable(engine.txns().last_catalog_commit())?;
-    let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
+    engine.pool().wait_durable(engine.txns().last_catalog_commit_lsn())?;
+    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, tables[0].0)? else {
         // The database and its tables have been dropped. Shared catalogs belong to no database, so their counters are
         // kept.
-        tables.iter().filter(|key| key.0 != 0).for_each(|key| counters.remove(*key));
+        tables.iter().filter(|key| key.0 != 0).for_each(|key| table_counters.remove(*key));
         return Ok(());
     };
     tables
@@ -206,7 +209,7 @@ fn examine_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<(
 /// Queues those of `tables` that need vacuuming or analyzing. Reads only their `pg_class` rows, so that examining all
 /// tables does not fill the caches with unused table definitions.
 fn enqueue_due_tables(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
-    let counters = &instance.shared.counters;
+    let counters = &instance.shared.table_counters;
     session.tx().ensure_transaction()?;
     let scope = StatementScope::current(session.tx())?;
     for key in tables {
@@ -236,16 +239,16 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
         .filter(|limit| limit.exists());
     let most = limits.map(|limit| instance.settings().int(limit) as usize).fold(usize::MAX, usize::min);
     let mut queue = instance.autovacuum.queue.lock();
-    if queue.due.insert(table) {
+    if queue.queued_or_running.insert(table) {
         queue.waiting.push_back(table);
     }
-    if queue.workers < most.min(queue.due.len()) {
+    if queue.worker_count < most.min(queue.queued_or_running.len()) {
         let (own, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
         match thread.stack_size(STACK_BYTES).spawn(move || run_worker(&own)) {
-            Ok(_) => queue.workers += 1,
+            Ok(_) => queue.worker_count += 1,
             Err(error) => {
                 tracing::warn!(%error, "an autovacuum worker could not be started");
-                instance.shared.counters.touch(table);
+                instance.shared.table_counters.mark_changed(table);
             }
         }
     }
@@ -258,18 +261,18 @@ fn run_worker(instance: &Arc<Instance>) {
             crate::corruption::report_if_corruption(&error, None);
             tracing::warn!(error = error.message(), "autovacuum skipped a table");
         }
-        instance.autovacuum.queue.lock().due.remove(&table);
+        instance.autovacuum.queue.lock().queued_or_running.remove(&table);
         // The work may have been skipped or canceled.
-        instance.shared.counters.touch(table);
+        instance.shared.table_counters.mark_changed(table);
     }
 }
 
 /// Vacuums and analyzes a table, if it still needs it.
 fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker(instance, USER, table.0)? else { return Ok(()) };
+    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, table.0)? else { return Ok(()) };
     let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
     let (vacuum, analyze) =
-        needs_vacuum_or_analyze(instance, &relation.class, &instance.shared.counters.get(table));
+        needs_vacuum_or_analyze(instance, &relation.class, &instance.shared.table_counters.get(table));
     session.begin_work();
     session.report_running(&format!(
         "autovacuum: {} {}",
@@ -278,7 +281,12 @@ fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     ));
     let began = Instant::now();
     let done = session.handle().run_in_session(|| {
-        redoubt_commands::vacuum::autovacuum_table(&mut session.steps(), &relation, vacuum, analyze)
+        redoubt_commands::vacuum::autovacuum_table(
+            &mut session.transaction_steps(),
+            &relation,
+            vacuum,
+            analyze,
+        )
     });
     let summary = match done {
         Ok(summary) => summary,
@@ -327,8 +335,12 @@ fn needs_vacuum_or_analyze(instance: &Instance, class: &PgClass, counted: &Table
     };
     let cap = Parameter::AutovacuumVacuumMaxThreshold;
     let most_dead = own(cap).unwrap_or_else(|| settings.int(cap) as f64);
-    let vacuum = (cap.exists() && most_dead >= 0.0 && counted.dead as f64 > most_dead)
-        || over(counted.dead, Parameter::AutovacuumVacuumThreshold, Parameter::AutovacuumVacuumScaleFactor)
+    let vacuum = (cap.exists() && most_dead >= 0.0 && counted.dead_rows as f64 > most_dead)
+        || over(
+            counted.dead_rows,
+            Parameter::AutovacuumVacuumThreshold,
+            Parameter::AutovacuumVacuumScaleFactor,
+        )
         || over(
             counted.inserted_since_vacuum,
             Parameter::AutovacuumVacuumInsertThreshold,
@@ -358,7 +370,7 @@ impl Session {
             ..SessionStart::default()
         };
         let session = Session::start_as(instance, start, true, None)?;
-        session.state.transaction_stats.borrow_mut().is_automatic = true;
+        session.state.transaction_stats.borrow_mut().is_autovacuum = true;
         Ok(Some(session))
     }
 }

@@ -7,7 +7,7 @@ use crate::{SessionHandle, login};
 use parking_lot::Mutex;
 use redoubt_buffer::PageId;
 use redoubt_catalog::rows::PgDatabase;
-use redoubt_commands::check::{self as work, Table};
+use redoubt_commands::check::{self as work, TableToCheck};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_statement::temporary::SCHEMA_OWNER;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Settings of the check's sessions. They override those of the server, the database and the role.
-const SETTINGS: [(&str, &str); 5] = [
+const CHECK_SESSION_SETTINGS: [(&str, &str); 5] = [
     ("application_name", "redoubt ctl check"),
     ("default_transaction_read_only", "on"),
     ("default_transaction_isolation", "read committed"),
@@ -84,15 +84,15 @@ pub struct Finding {
 
 /// Lets other threads monitor and cancel a running check.
 #[derive(Default)]
-pub struct Handle {
+pub struct CheckHandle {
     done_pages: AtomicU64,
     total_pages: AtomicU64,
     is_cancelled: AtomicBool,
     session: Mutex<Option<SessionHandle>>,
-    visited: Mutex<Vec<(String, String)>>,
+    visited_tables: Mutex<Vec<(String, String)>>,
 }
 
-impl Handle {
+impl CheckHandle {
     /// Returns the number of pages done and the total number of pages.
     pub fn progress(&self) -> (u64, u64) {
         (self.done_pages.load(Ordering::Relaxed), self.total_pages.load(Ordering::Relaxed))
@@ -100,7 +100,7 @@ impl Handle {
 
     /// Returns the database and name of each table that the check has started on, written as in a [`Finding`].
     pub fn visited_tables(&self) -> Vec<(String, String)> {
-        self.visited.lock().clone()
+        self.visited_tables.lock().clone()
     }
 
     /// Cancels the check.
@@ -114,8 +114,8 @@ impl Handle {
 ///
 /// # Errors
 /// Fails if the request names a database or table that does not exist. Later errors are recorded in the report.
-pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgResult<Report> {
-    let mut databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
+pub fn run(instance: &Arc<Instance>, request: &Request, handle: &CheckHandle) -> PgResult<Report> {
+    let mut databases = login::read_shared_catalogs(instance, |catalog| catalog.scan::<PgDatabase>())?;
     if let Some(name) = &request.database {
         databases.retain(|row| *row.datname == **name);
         if databases.is_empty() {
@@ -132,12 +132,15 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
         (CheckRun { instance, request, handle, report: Report::default() }, Vec::new());
     for database in databases {
         let list = |tx: Transaction<'_>| work::list_tables(tx, &request.tables);
-        match run.connect(database.oid).and_then(|mut session| transaction(&mut session, "tables", list)) {
+        match run
+            .connect(database.oid)
+            .and_then(|mut session| in_rolled_back_transaction(&mut session, "tables", list))
+        {
             Ok(mut tables) => {
                 tables.retain(|table| listed.is_empty() || !table.is_shared);
                 handle
                     .total_pages
-                    .fetch_add(tables.iter().map(|table| table.cost_pages).sum(), Ordering::Relaxed);
+                    .fetch_add(tables.iter().map(|table| table.estimated_pages).sum(), Ordering::Relaxed);
                 listed.push((database, tables));
             }
             Err(error) if request.database.is_some() => return Err(error),
@@ -148,8 +151,8 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
     for (database, tables) in listed {
         let checked = stop.clone().map_or(Ok(()), Err).and_then(|()| {
             tables.iter().try_for_each(|table| {
-                done_pages += table.cost_pages;
-                run.check_table(database.oid, (table, &tables), done_pages - table.cost_pages)
+                done_pages += table.estimated_pages;
+                run.check_table(database.oid, (table, &tables), done_pages - table.estimated_pages)
             })
         });
         stop = stop.or(checked.err().and_then(|error| run.abandon_database(&database, error)));
@@ -165,31 +168,35 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
 /// # Errors
 /// Fails if the catalogs cannot be read.
 pub fn page_owners(instance: &Arc<Instance>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
-    let databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
+    let databases = login::read_shared_catalogs(instance, |catalog| catalog.scan::<PgDatabase>())?;
     let Some(database) = databases.iter().min_by_key(|row| (!row.datallowconn, row.oid)) else {
         return Ok(Vec::new());
     };
     let request = Request { database: None, tables: Vec::new(), lock_timeout_s: 60 };
-    let run = CheckRun { instance, request: &request, handle: &Handle::default(), report: Report::default() };
+    let run =
+        CheckRun { instance, request: &request, handle: &CheckHandle::default(), report: Report::default() };
     let mut session = run.connect(database.oid)?;
-    transaction(&mut session, "pages", |tx| redoubt_commands::inspect::page_owners::describe(tx, pages))
+    in_rolled_back_transaction(&mut session, "pages", |tx| {
+        redoubt_commands::inspect::page_owners::describe_pages(tx, pages)
+    })
 }
 
 struct CheckRun<'a> {
     instance: &'a Arc<Instance>,
     request: &'a Request,
-    handle: &'a Handle,
+    handle: &'a CheckHandle,
     report: Report,
 }
 
 impl CheckRun<'_> {
     fn connect(&self, database: Oid) -> PgResult<Session> {
-        let row = login::read_shared(self.instance, |catalog| catalog.database_by_oid(database))?;
+        let row = login::read_shared_catalogs(self.instance, |catalog| catalog.database_by_oid(database))?;
         let row = row.ok_or_else(|| PgError::new(code::UNDEFINED_DATABASE, "the database was dropped"))?;
-        let (user, _) = login::databases(self.instance, SCHEMA_OWNER)?;
+        let (user, _) = login::role_and_database_names(self.instance, SCHEMA_OWNER)?;
         let lock_timeout = format!("{}s", self.request.lock_timeout_s);
         let own = [("user", &*user), ("database", &*row.datname), ("lock_timeout", &*lock_timeout)];
-        let parameters = own.into_iter().chain(SETTINGS).map(|(name, value)| (name.into(), value.into()));
+        let parameters =
+            own.into_iter().chain(CHECK_SESSION_SETTINGS).map(|(name, value)| (name.into(), value.into()));
         let start = SessionStart {
             parameters: parameters.collect(),
             bypasses_login_checks: true,
@@ -212,7 +219,7 @@ impl CheckRun<'_> {
         // Connecting waits for a concurrent DROP DATABASE that may have terminated the previous session.
         drop(self.connect(database.oid));
         if matches!(
-            login::read_shared(self.instance, |catalog| catalog.database_by_oid(database.oid)),
+            login::read_shared_catalogs(self.instance, |catalog| catalog.database_by_oid(database.oid)),
             Ok(None)
         ) {
             self.report.skipped.push(Finding { problem: "it was dropped during the check".into(), ..about });
@@ -227,7 +234,7 @@ impl CheckRun<'_> {
     fn check_table(
         &mut self,
         database: Oid,
-        (table, all): (&Table, &[Table]),
+        (table, all): (&TableToCheck, &[TableToCheck]),
         done_pages: u64,
     ) -> PgResult<()> {
         let mut session = self.connect(database)?;
@@ -237,21 +244,22 @@ impl CheckRun<'_> {
             kind: "table".into(),
             ..Finding::default()
         };
-        self.handle.visited.lock().push((about.database.clone(), table.name.clone()));
-        let subjects =
-            match transaction(&mut session, &table.name, |tx| work::list_targets(tx, table.oid, all)) {
-                Ok(subjects) => subjects,
-                Err(error) => return self.record_error(about, error),
-            };
+        self.handle.visited_tables.lock().push((about.database.clone(), table.name.clone()));
+        let subjects = match in_rolled_back_transaction(&mut session, &table.name, |tx| {
+            work::list_targets(tx, table.oid, all)
+        }) {
+            Ok(subjects) => subjects,
+            Err(error) => return self.record_error(about, error),
+        };
         for (at, subject) in subjects.iter().enumerate() {
             let progress = |share: f64| {
-                let pages = table.cost_pages as f64 * (at as f64 + share) / subjects.len() as f64;
+                let pages = table.estimated_pages as f64 * (at as f64 + share) / subjects.len() as f64;
                 self.handle.done_pages.fetch_max(done_pages + pages as u64, Ordering::Relaxed);
             };
             let (mut found, activity) =
                 (Vec::new(), format!("{}: {} {}", table.name, subject.kind, subject.name));
-            let checked = transaction(&mut session, &activity, |tx| {
-                work::check(tx, (table.oid, subject), &progress, &mut found)
+            let checked = in_rolled_back_transaction(&mut session, &activity, |tx| {
+                work::check_target(tx, (table.oid, subject), &progress, &mut found)
             });
             progress(1.0);
             let name = Some(subject.name.clone()).filter(|name| !name.is_empty());
@@ -266,7 +274,7 @@ impl CheckRun<'_> {
                     break;
                 }
             }
-            self.report.add(&about, found, is_complete);
+            self.report.add_findings(&about, found, is_complete);
         }
         Ok(())
     }
@@ -285,7 +293,7 @@ impl CheckRun<'_> {
 }
 
 impl Report {
-    fn add(&mut self, about: &Finding, found: Vec<work::Finding>, is_complete: bool) {
+    fn add_findings(&mut self, about: &Finding, found: Vec<work::Finding>, is_complete: bool) {
         if is_complete
             && found
                 .iter()
@@ -310,7 +318,7 @@ impl Report {
 }
 
 /// Runs `work` in a transaction that is rolled back.
-fn transaction<T>(
+fn in_rolled_back_transaction<T>(
     session: &mut Session,
     activity: &str,
     work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
@@ -330,7 +338,7 @@ fn transaction<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redoubt_access::{Engine, Tid, gist_key};
+    use redoubt_access::{Engine, Tid, build_gist_key};
     use redoubt_functions::{PlainEnv, gist_class, io, types};
     use redoubt_statement::scope::StatementScope;
 
@@ -351,13 +359,17 @@ mod tests {
             crate::cron::run::execute(connect()?, sql)?;
         }
         let storage_of = |index: &str| {
-            transaction(&mut connect()?, "", |tx| {
+            in_rolled_back_transaction(&mut connect()?, "", |tx| {
                 let scope = StatementScope::latest(tx)?;
                 Ok(scope.relation(io::input(types::REGCLASS, -1, index, &scope.env())?.as_oid()?)?.node)
             })
         };
         let (columns, mut key) = ([gist_class("gist_point_consistent").expect("built in")], Vec::new());
-        gist_key(&columns, [io::input(types::POINT, -1, "(1,1)", &PlainEnv::default())?].iter(), &mut key)?;
+        build_gist_key(
+            &columns,
+            [io::input(types::POINT, -1, "(1,1)", &PlainEnv::default())?].iter(),
+            &mut key,
+        )?;
         for slot in [1, 2] {
             engine.gist(storage_of("i")?)?.insert(&columns, &key, Tid::new(0, slot), 0)?;
         }
@@ -365,7 +377,7 @@ mod tests {
 
         let tables = vec!["t".into(), "pg_am".into()];
         let request = Request { database: Some("postgres".into()), tables, lock_timeout_s: 0 };
-        let damaged = run(&instance, &request, &Handle::default())?.damaged;
+        let damaged = run(&instance, &request, &CheckHandle::default())?.damaged;
         let of_table = "rows indexed twice: 1, at ctid (0,1); entries that point to no row: 1, at ctid (0,2)";
         assert_eq!(
             Vec::from_iter(damaged.iter().map(|finding| (&*finding.problem, finding.repair.as_deref()))),

@@ -82,7 +82,7 @@ impl Member {
 
 /// The writer's state of the log stream to one reader.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sender {
+pub struct WalSenderState {
     /// When the stream started.
     pub started_us: i64,
     /// The LSN visible to the reader's snapshots, or 0 before its first report.
@@ -95,7 +95,7 @@ pub struct Sender {
 
 /// A reader's state of the log stream from the writer.
 #[derive(Clone, Copy, Debug)]
-pub struct Receiver {
+pub struct WalReceiverState {
     /// The LSN at which the stream started.
     pub start_lsn: u64,
     /// The end LSN of the last batch of log records received.
@@ -110,19 +110,19 @@ pub struct Receiver {
 #[derive(Clone, Debug, Default)]
 pub struct ClusterStatus {
     /// The state of this instance.
-    pub own: Member,
+    pub local_member: Member,
     /// All instances, as of their last heartbeats.
     pub members: Vec<Member>,
     /// On the writer: the log streams, keyed by each reader's [`Member::run`].
-    pub senders: BTreeMap<u64, Sender>,
+    pub senders: BTreeMap<u64, WalSenderState>,
     /// The LSN up to which the log has been sent to readers.
     pub sent_lsn: u64,
     /// The incoming log stream, on a reader that is connected to a writer.
-    pub receiver: Option<Receiver>,
+    pub receiver: Option<WalReceiverState>,
     /// The commit time of the last transaction that this instance has replayed.
     pub last_commit_us: Option<i64>,
     /// Whether replay is paused, on a reader.
-    pub pause: ReplayPauseState,
+    pub pause_state: ReplayPauseState,
 }
 
 /// The replay pause state, as controlled by `pg_wal_replay_pause()`.
@@ -210,7 +210,7 @@ impl Session {
             | U::Cluster { .. }
             | U::Reindex { .. }
             | U::Listen { .. }
-            | U::Notify { .. } => self.check_not_in_recovery(&utility.tag()),
+            | U::Notify { .. } => self.check_not_in_recovery(&utility.command_tag()),
             _ => Ok(()),
         }
     }
@@ -219,7 +219,7 @@ impl Session {
     /// data as SERIALIZABLE READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.must_stay_read_only()) {
-            return Err(redoubt_statement::settings::too_late_for_read_write());
+            return Err(redoubt_statement::settings::late_read_write_error());
         }
         if !read_only && self.in_recovery() {
             return Err(PgError::new(
@@ -241,7 +241,7 @@ impl Session {
             }
             (None, _) => true,
         };
-        redoubt_buffer::WaitEvent::SyncRep.blocking(|| {
+        redoubt_buffer::WaitEvent::SyncRep.report_while_blocking(|| {
             while !look(INTERRUPT_CHECK_INTERVAL.min(limit.saturating_sub(begun.elapsed()))) {
                 self.info.backend.check_for_interrupts()?;
                 if begun.elapsed() >= limit {
@@ -266,7 +266,7 @@ impl Session {
 
     /// Implements `redoubt.read_consistency = session`: before a transaction on a reader, waits until all commits
     /// acknowledged so far are visible.
-    pub(crate) fn catch_up(&self) -> PgResult<()> {
+    pub(crate) fn wait_for_acknowledged_commits(&self) -> PgResult<()> {
         let is_wanted = |_: &_| &*self.settings.text(Parameter::ReadConsistency) == "session";
         let Some(cluster) = self.instance.cluster().filter(is_wanted) else { return Ok(()) };
         let limit = Duration::from_secs(self.settings.int(Parameter::FailoverWait) as u64);
@@ -293,7 +293,9 @@ impl Session {
             && self.wait_for_condition(WaitCondition::AppliedByReaders(commit), Duration::MAX).is_err()
         {
             let warning = PgError::report(Severity::Warning, code::WARNING, "canceling wait for readers");
-            self.notice(warning.detail("The transaction has committed, but readers may not show it yet."));
+            self.emit_notice(
+                warning.detail("The transaction has committed, but readers may not show it yet."),
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A background thread that refreshes the column cache while no session is active.
 
-use crate::autovacuum::USER;
+use crate::autovacuum::AUTOVACUUM_USER;
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_access::TableId;
@@ -37,7 +37,9 @@ impl Instance {
 }
 
 fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker(instance, USER, database)? else { return Ok(()) };
+    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, database)? else {
+        return Ok(());
+    };
     session.begin_work();
     session.report_running("renewing the column cache");
     session.handle().run_in_session(|| {

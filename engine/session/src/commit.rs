@@ -8,7 +8,7 @@ use crate::session::Session;
 use redoubt_commands::ddl;
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Backend;
 use std::cell::OnceCell;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// How long all commits are made synchronous after a statement has had to wait for another session's asynchronous
 /// commit.
-const SYNCHRONOUS_FOR_US: i64 = 1_000_000;
+const FORCED_SYNCHRONOUS_PERIOD_US: i64 = 1_000_000;
 /// The number of commits that changed only temporary tables after which the log is flushed.
 const TEMPORARY_COMMITS_PER_FLUSH: u8 = 64;
 
@@ -28,20 +28,20 @@ impl DurabilityBarrier {
     /// Returns the LSN that must be durable before output is sent. It covers the session's own commits and the commits
     /// of other sessions that it has observed.
     #[inline]
-    pub fn position(&self) -> Lsn {
-        self.0.acknowledged_lsn().max(self.0.observed_lsn())
+    pub fn required_lsn(&self) -> Lsn {
+        self.0.acknowledged_lsn().max(self.0.observed_commit_lsn())
     }
 
     /// Returns the LSN that must be durable before a command tag, such as `UPDATE 3`, is sent. Unlike
     /// [`Self::required_lsn`], it excludes other sessions' commits that did not affect the number of rows changed.
     #[inline]
-    pub fn position_for_command_tags(&self) -> Lsn {
-        self.0.acknowledged_lsn().max(self.0.revealed_lsn())
+    pub fn required_lsn_for_command_tags(&self) -> Lsn {
+        self.0.acknowledged_lsn().max(self.0.command_tag_dependency_lsn())
     }
 
     /// Whether the session may hold row locks, in which case delaying it also delays other sessions.
     #[inline]
-    pub fn is_urgent(&self) -> bool {
+    pub fn may_hold_row_locks(&self) -> bool {
         self.0.top_xid().is_some()
     }
 }
@@ -52,20 +52,20 @@ impl DurabilityBarrier {
 /// statement has to wait for a flush. On a busy server it is cheaper to make commits synchronous for a while instead.
 #[derive(Default)]
 pub(crate) struct AsynchronousCommits {
-    last: AtomicU64,
+    last_commit_lsn: AtomicU64,
     suspended_until_us: AtomicI64,
 }
 
 impl AsynchronousCommits {
     fn record(&self, lsn: Lsn) {
-        self.last.fetch_max(lsn.get(), Ordering::Release);
+        self.last_commit_lsn.fetch_max(lsn.get(), Ordering::Release);
     }
 }
 
 impl crate::Instance {
     /// Returns the LSN of the last commit that was acknowledged without waiting for durability.
     pub fn last_asynchronous_commit(&self) -> Lsn {
-        Lsn::new(self.asynchronous_commits.last.load(Ordering::Acquire))
+        Lsn::new(self.asynchronous_commits.last_commit_lsn.load(Ordering::Acquire))
     }
 }
 
@@ -88,13 +88,13 @@ impl Session {
         self.portals.clear();
         if self.txn.get().is_none() {
             // A SET can run without a transaction. Commit it, so that a later failure does not roll it back.
-            self.end_settings_level(u32::from(self.block.state() != State::Idle), true);
+            self.end_settings_level(u32::from(self.transaction_block.state() != BlockState::Idle), true);
             return Ok(None);
         }
         let committed = self.end_transaction();
         self.txn = OnceCell::new();
         if committed.is_err() {
-            self.block.reset();
+            self.transaction_block.reset();
         }
         committed.map(Some)
     }
@@ -102,23 +102,23 @@ impl Session {
     /// Commits the transaction, but leaves the ended transaction in `self.txn`.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| {
-            let has_actions = !self.state.temporary.on_commit.borrow().is_empty();
+            let has_actions = !self.state.temporary_objects.on_commit_actions.borrow().is_empty();
             if has_actions { ddl::run_on_commit_actions(self.tx()) } else { Ok(()) }
         });
         let ready = ready.and_then(|()| self.tx().check_statements_ended());
         let ready = ready.and_then(|()| self.record_origin_progress());
-        let ready = ready.and_then(|()| match self.foreign.are_in_use() {
-            true => self.tx().txn().wait_for_observed(),
+        let ready = ready.and_then(|()| match self.foreign_connections.has_remote_transaction() {
+            true => self.tx().txn().wait_for_observed_commits(),
             false => Ok(()),
         });
         let ready = ready.and_then(|()| self.stop_transaction_timer());
         if let Err(error) =
-            ready.and_then(|()| self.check_notify_queue()).and_then(|()| self.foreign.commit())
+            ready.and_then(|()| self.check_notify_queue()).and_then(|()| self.foreign_connections.commit())
         {
             self.roll_back_transaction(0);
             return Err(error);
         }
-        let level = u32::from(self.block.state() != State::Idle);
+        let level = u32::from(self.transaction_block.state() != BlockState::Idle);
         self.large_objects.take();
         let frees_space =
             self.space_freeing_xid.take().is_some_and(|xid| self.info.backend.top_xid() == Some(xid));
@@ -128,8 +128,10 @@ impl Session {
         // Read the setting after deferred triggers, which may change it, and before SET LOCAL values are reverted.
         let synchronous = self.synchronous_commit(changed_catalogs);
         let has_written = self.info.backend.top_xid().is_some();
-        if let Some(sequence) =
-            self.prelogging_candidate.borrow_mut().take(self.info.backend.local_xid(), has_written)
+        if let Some(sequence) = self
+            .prelogging_candidate
+            .borrow_mut()
+            .take_sequence_to_prelog(self.info.backend.local_xid(), has_written)
         {
             let _commits_go_on_waiting = self.instance.prelogged_sequences.add(self.txns().space(), sequence);
         }
@@ -143,25 +145,25 @@ impl Session {
                     SynchronousCommit::Off if has_written => self.instance.asynchronous_commits.record(lsn),
                     SynchronousCommit::Off => {}
                     SynchronousCommit::On | SynchronousCommit::RemoteApply => {
-                        self.info.backend.acknowledge(lsn)
+                        self.info.backend.record_acknowledged_lsn(lsn)
                     }
                 }
                 self.apply_notify_actions(lsn);
                 drop(order);
-                if has_written && self.info.backend.last_temporary_commit() > lsn {
+                if has_written && self.info.backend.last_temporary_commit_lsn() > lsn {
                     self.count_temporary_commit();
                 }
                 self.info.shared.metrics.count_commit();
-                redoubt_buffer::Count::Commits.record(1);
+                redoubt_buffer::UsageCounter::Commits.record(1);
                 self.tx().publish_changes(0, true);
                 if let Some(pending) = pending {
-                    pending.committed(lsn);
+                    pending.mark_committed(lsn);
                 }
-                self.catalog.transaction_ended();
+                self.catalog.on_transaction_end();
                 self.end_settings_level(level, true);
                 if changed_catalogs {
                     self.instance.subscriptions.wake_launcher();
-                    self.sweep_storage();
+                    self.free_dropped_storage();
                 }
                 if has_written && synchronous == SynchronousCommit::RemoteApply {
                     self.wait_for_readers(lsn);
@@ -188,20 +190,20 @@ impl Session {
     /// Counts a commit of temporary tables, and periodically flushes the log. No session waits for such commits, but
     /// their dead row versions can only be pruned once they are durable.
     fn count_temporary_commit(&self) {
-        let unsent = (self.unsent_temporary_commits.get() + 1) % TEMPORARY_COMMITS_PER_FLUSH;
-        self.unsent_temporary_commits.set(unsent);
+        let unsent = (self.unflushed_temp_commit_count.get() + 1) % TEMPORARY_COMMITS_PER_FLUSH;
+        self.unflushed_temp_commit_count.set(unsent);
         if unsent == 0 {
-            self.instance.request_flush(self.info.backend.last_temporary_commit());
+            self.instance.request_flush(self.info.backend.last_temporary_commit_lsn());
         }
     }
 
     /// Ensures that the next snapshot includes every commit that has been acknowledged to a client.
-    pub(crate) fn observe_asynchronous_commits(&self) {
+    pub(crate) fn include_asynchronous_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
         let last = self.instance.last_asynchronous_commit();
         if last > self.info.backend.dependency_lsn() && last > self.instance.durable_lsn() {
-            self.info.backend.depend_on(last);
-            let until_us = self.info.statement_timestamp_us + SYNCHRONOUS_FOR_US;
+            self.info.backend.depend_on_commit(last);
+            let until_us = self.info.statement_timestamp_us + FORCED_SYNCHRONOUS_PERIOD_US;
             commits.suspended_until_us.store(until_us, Ordering::Relaxed);
         }
     }

@@ -2,7 +2,8 @@
 //! program that hosts the instance supplies the parser.
 
 use crate::functions::{
-    SetFunctionTable, all_rows, columns, project_declared_rows, record, row, session_sets,
+    SetFunctionTable, make_record, make_row, make_tuple_desc, project_declared_rows, rows_from_vec,
+    session_sets,
 };
 use crate::session::Session;
 use redoubt_error::PgResult;
@@ -82,20 +83,20 @@ pub struct ConfigurationFiles {
 }
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_hba_file_rules": rules;
-    "pg_ident_file_mappings": mappings;
-    "show_all_file_settings": settings;
+    "pg_hba_file_rules": pg_hba_file_rules;
+    "pg_ident_file_mappings": pg_ident_file_mappings;
+    "show_all_file_settings": show_all_file_settings;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn texts(items: &[String]) -> Datum {
+fn text_array(items: &[String]) -> Datum {
     let items = items.iter().map(|item| Datum::text(item.as_str())).collect();
     Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, items)))
 }
 
-fn optional(text: Option<&String>) -> Datum {
+fn text_or_null_datum(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(text.as_str()))
 }
 
@@ -105,55 +106,55 @@ fn file_name(env: &Env<'_>, place: &LineLocation, main: Parameter) -> Datum {
     Datum::text(place.included.as_ref().unwrap_or(&main).display().to_string())
 }
 
-fn rules(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_hba_file_rules(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let mut number = 0;
     let rows =
         Session::from_tx(env.tx).instance.configuration_files().rules.into_iter().map(|(place, rule)| {
             number += i32::from(rule.is_ok());
             let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
-            record([
+            make_record([
                 ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
                 ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
                 ("line_number", types::INT4, Datum::Int4(place.line)),
                 ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
-                ("database", types::TEXT_ARRAY, of(&|rule| texts(&rule.databases))),
-                ("user_name", types::TEXT_ARRAY, of(&|rule| texts(&rule.users))),
-                ("address", types::TEXT, of(&|rule| optional(rule.address.as_ref()))),
-                ("netmask", types::TEXT, of(&|rule| optional(rule.netmask.as_ref()))),
+                ("database", types::TEXT_ARRAY, of(&|rule| text_array(&rule.databases))),
+                ("user_name", types::TEXT_ARRAY, of(&|rule| text_array(&rule.users))),
+                ("address", types::TEXT, of(&|rule| text_or_null_datum(rule.address.as_ref()))),
+                ("netmask", types::TEXT, of(&|rule| text_or_null_datum(rule.netmask.as_ref()))),
                 ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
                 (
                     "options",
                     types::TEXT_ARRAY,
-                    of(&|rule| if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) }),
+                    of(&|rule| if rule.options.is_empty() { Datum::Null } else { text_array(&rule.options) }),
                 ),
-                ("error", types::TEXT, optional(rule.as_ref().err())),
+                ("error", types::TEXT, text_or_null_datum(rule.as_ref().err())),
             ])
         });
     project_declared_rows(env, context, rows.collect())
 }
 
-fn mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_ident_file_mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let mut number = 0;
     let rows =
         Session::from_tx(env.tx).instance.configuration_files().mappings.into_iter().map(|(place, words)| {
             number += i32::from(words.is_ok());
-            let word = |at: usize| optional(words.as_ref().ok().map(|words| &words[at]));
-            record([
+            let word = |at: usize| text_or_null_datum(words.as_ref().ok().map(|words| &words[at]));
+            make_record([
                 ("map_number", types::INT4, if words.is_ok() { Datum::Int4(number) } else { Datum::Null }),
                 ("file_name", types::TEXT, file_name(env, &place, Parameter::IdentFile)),
                 ("line_number", types::INT4, Datum::Int4(place.line)),
                 ("map_name", types::TEXT, word(0)),
                 ("sys_name", types::TEXT, word(1)),
                 ("pg_username", types::TEXT, word(2)),
-                ("error", types::TEXT, optional(words.as_ref().err())),
+                ("error", types::TEXT, text_or_null_datum(words.as_ref().err())),
             ])
         });
     project_declared_rows(env, context, rows.collect())
 }
 
 /// Returns the rows of `pg_file_settings`. If a parameter is set more than once, the last entry is applied.
-fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+fn show_all_file_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[
         ("sourcefile", types::TEXT),
         ("sourceline", types::INT4),
         ("seqno", types::INT4),
@@ -180,12 +181,12 @@ fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             Datum::text(path.as_str()),
             Datum::Int4(line),
             Datum::Int4(at as i32 + 1),
-            optional(name),
-            optional(value),
+            text_or_null_datum(name),
+            text_or_null_datum(value),
             Datum::Bool(applied),
-            optional(error),
+            text_or_null_datum(error),
         ];
-        rows.push(row(&desc, fields));
+        rows.push(make_row(&desc, fields));
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }

@@ -7,12 +7,12 @@ use redoubt_error::PgError;
 use std::sync::OnceLock;
 
 /// A callback that receives an error that reports data corruption, and the database name if it is known.
-pub type Observer = fn(&PgError, Option<&str>);
+pub type CorruptionObserver = fn(&PgError, Option<&str>);
 
-static OBSERVER: OnceLock<Observer> = OnceLock::new();
+static OBSERVER: OnceLock<CorruptionObserver> = OnceLock::new();
 
 /// Sets the process-wide callback for errors that report data corruption. Later calls have no effect.
-pub fn set_observer(observer: Observer) {
+pub fn set_observer(observer: CorruptionObserver) {
     OBSERVER.get_or_init(|| observer);
 }
 
@@ -34,13 +34,13 @@ mod tests {
     #[test]
     fn only_errors_about_stored_data_are_observed() {
         const DATABASE: Option<&str> = Some("observed");
-        static SEEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
+        static OBSERVED_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
         set_observer(|error, database| {
-            SEEN.lock().extend((database == DATABASE).then(|| error.message().into()))
+            OBSERVED_MESSAGES.lock().extend((database == DATABASE).then(|| error.message().into()))
         });
         report_if_corruption(&PgError::data_corrupted("row").context("in a function"), DATABASE);
         report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), DATABASE);
         report_if_corruption(&PgError::index_corrupted("key"), DATABASE);
-        assert_eq!(*SEEN.lock(), ["row", "key"]);
+        assert_eq!(*OBSERVED_MESSAGES.lock(), ["row", "key"]);
     }
 }

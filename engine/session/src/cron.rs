@@ -23,50 +23,51 @@ use tables::Job;
 const STACK_BYTES: usize = 16 << 20;
 /// How often the scheduler checks the clock, the configuration, and transactions that have changed jobs. This check
 /// reads no tables.
-const TICK_US: i64 = 200_000;
+const TICK_INTERVAL_US: i64 = 200_000;
 /// How long the scheduler waits after it could not read or write the `pg_cron` tables.
-const RETRY_US: i64 = 5_000_000;
+const RETRY_DELAY_US: i64 = 5_000_000;
 
 /// State shared by the scheduler, its jobs and sessions.
 #[derive(Default)]
 pub(crate) struct Scheduler {
-    state: Mutex<State>,
+    state: Mutex<SchedulerState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct SchedulerState {
     /// When the scheduler next reads the job tables.
-    next_us: Option<i64>,
-    not_before_us: i64,
+    next_read_us: Option<i64>,
+    retry_not_before_us: i64,
     /// The wall-clock time at the last tick.
-    clock_us: i64,
-    is_reading: bool,
+    last_tick_us: i64,
+    is_reading_jobs: bool,
     /// Whether this writer has read the job tables since it started, and since the clock last jumped forward.
-    has_read: bool,
+    has_read_jobs: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     modifying_xids: BTreeSet<Xid>,
     /// The running jobs, with the process IDs of their sessions.
-    running: BTreeMap<i64, Option<i32>>,
-    seen_reloads: u32,
+    running_jobs: BTreeMap<i64, Option<i32>>,
+    seen_reload_count: u32,
 }
 
-impl State {
+impl SchedulerState {
     fn schedule_read(&mut self, at_us: Option<i64>) {
-        self.next_us = self.next_us.into_iter().chain(at_us).min();
+        self.next_read_us = self.next_read_us.into_iter().chain(at_us).min();
     }
 
     /// Detects a jump of the wall clock, which invalidates the due times computed before it.
     fn detect_clock_jump(&mut self, now_us: i64) {
-        let passed_us = now_us - std::mem::replace(&mut self.clock_us, now_us);
-        if !(0..CronSchedule::CLOCK_CORRECTION_US).contains(&passed_us) {
-            (self.next_us, self.not_before_us, self.has_read) = (Some(0), 0, self.has_read && passed_us < 0);
+        let passed_us = now_us - std::mem::replace(&mut self.last_tick_us, now_us);
+        if !(0..CronSchedule::MAX_CLOCK_JUMP_US).contains(&passed_us) {
+            (self.next_read_us, self.retry_not_before_us, self.has_read_jobs) =
+                (Some(0), 0, self.has_read_jobs && passed_us < 0);
         }
     }
 
-    fn retry(&mut self, error: &PgError) {
+    fn schedule_retry(&mut self, error: &PgError) {
         tracing::warn!(error = error.message(), "pg_cron could not use its tables");
-        (self.next_us, self.not_before_us) = (Some(0), now_us() + RETRY_US);
+        (self.next_read_us, self.retry_not_before_us) = (Some(0), now_us() + RETRY_DELAY_US);
     }
 }
 
@@ -76,12 +77,13 @@ impl Instance {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start_cron(self: &Arc<Self>) -> std::io::Result<()> {
-        if !self.settings().preloads("pg_cron") {
+        if !self.settings().preloads_library("pg_cron") {
             return Ok(());
         }
         let modifying_xids =
             self.shared.engine.txns().prepared_transactions().iter().map(|prepared| prepared.xid).collect();
-        *self.cron.state.lock() = State { next_us: Some(0), modifying_xids, ..State::default() };
+        *self.cron.state.lock() =
+            SchedulerState { next_read_us: Some(0), modifying_xids, ..SchedulerState::default() };
         let instance = Arc::downgrade(self);
         let body = move || {
             while let Some(instance) = instance.upgrade().filter(|instance| !instance.is_stopping()) {
@@ -95,37 +97,39 @@ impl Instance {
     /// while a job is running or the next time is unknown.
     pub fn next_job_us(&self) -> Option<i64> {
         let state = self.cron.state.lock();
-        let is_idle = !state.is_reading && state.modifying_xids.is_empty() && state.running.is_empty();
-        if is_idle { state.next_us } else { Some(0) }
+        let is_idle =
+            !state.is_reading_jobs && state.modifying_xids.is_empty() && state.running_jobs.is_empty();
+        if is_idle { state.next_read_us } else { Some(0) }
     }
 
     fn tick(self: &Arc<Self>) {
         let (txns, is_promoted) = (self.shared.engine.txns(), !self.settings().bool(Parameter::InHotStandby));
         let mut state = self.cron.state.lock();
         state.detect_clock_jump(now_us());
-        let before = (state.modifying_xids.len(), state.seen_reloads);
-        state.modifying_xids.retain(|xid| matches!(txns.state(*xid), Ok(XidState::Running(_))));
-        state.seen_reloads = self.reloads();
-        if before != (state.modifying_xids.len(), state.seen_reloads) {
+        let before = (state.modifying_xids.len(), state.seen_reload_count);
+        state.modifying_xids.retain(|xid| matches!(txns.xid_state(*xid), Ok(XidState::Running(_))));
+        state.seen_reload_count = self.reload_count();
+        if before != (state.modifying_xids.len(), state.seen_reload_count) {
             state.schedule_read(Some(0));
         }
-        let next_us = state.next_us.filter(|_| is_promoted);
-        let wait_us = next_us.map_or(TICK_US, |at_us| at_us.max(state.not_before_us) - state.clock_us);
+        let next_us = state.next_read_us.filter(|_| is_promoted);
+        let wait_us = next_us
+            .map_or(TICK_INTERVAL_US, |at_us| at_us.max(state.retry_not_before_us) - state.last_tick_us);
         if wait_us > 0 {
             self.cron
                 .changed
-                .wait_for(&mut state, Duration::from_micros(wait_us.min(TICK_US).cast_unsigned()));
+                .wait_for(&mut state, Duration::from_micros(wait_us.min(TICK_INTERVAL_US).cast_unsigned()));
             return;
         }
-        (state.next_us, state.is_reading) = (None, true);
-        let running = state.running.clone();
+        (state.next_read_us, state.is_reading_jobs) = (None, true);
+        let running = state.running_jobs.clone();
         drop(state);
         let result = catch_panic(|| self.launch_due_jobs(&running));
         let mut state = self.cron.state.lock();
-        state.is_reading = false;
+        state.is_reading_jobs = false;
         match result {
             Ok(next_us) => state.schedule_read(next_us),
-            Err(error) => state.retry(&error),
+            Err(error) => state.schedule_retry(&error),
         }
     }
 
@@ -134,16 +138,16 @@ impl Instance {
     fn launch_due_jobs(self: &Arc<Self>, running: &BTreeMap<i64, Option<i32>>) -> PgResult<Option<i64>> {
         let settings = self.settings();
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
-        let has_read = self.cron.state.lock().has_read;
-        let jobs = tables::transaction(self, |tx| {
+        let has_read = self.cron.state.lock().has_read_jobs;
+        let jobs = tables::with_cron_transaction(self, |tx| {
             tables::resolve_orphaned_runs(tx, |job| running.contains_key(&job))?;
             if !has_read {
-                tables::skip_old_times(tx)?;
+                tables::skip_missed_runs(tx)?;
             }
             tables::reset_future_times(tx)?;
-            tables::jobs(tx, launches)
+            tables::read_jobs(tx, launches)
         })?;
-        self.cron.state.lock().has_read = true;
+        self.cron.state.lock().has_read_jobs = true;
         let jobs = jobs.unwrap_or_default();
         for pid in
             running.iter().filter(|(id, _)| jobs.iter().all(|job| job.id != **id)).filter_map(|(_, pid)| *pid)
@@ -155,7 +159,7 @@ impl Instance {
         for job in jobs.into_iter().filter(|job| !running.contains_key(&job.id)) {
             let Some(after_us) = job.done_until_us else { continue };
             match CronSchedule::parse(&job.schedule)
-                .and_then(|schedule| schedule.next(after_us, zone.clone()))
+                .and_then(|schedule| schedule.next_run_time(after_us, zone.clone()))
             {
                 Ok(due_us) => waiting.extend(due_us.map(|due_us| (due_us, job))),
                 Err(error) => {
@@ -169,19 +173,19 @@ impl Instance {
             if due_us > now_us() {
                 return Ok(Some(due_us));
             }
-            self.launch(job, due_us)?;
+            self.launch_job(job, due_us)?;
         }
         Ok(None)
     }
 
-    fn launch(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {
+    fn launch_job(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {
         let (instance, id) = (self.clone(), job.id);
         let body = move || {
             let result = catch_panic(|| run::run(&instance, &job, due_us));
             let mut state = instance.cron.state.lock();
-            state.running.remove(&id);
+            state.running_jobs.remove(&id);
             match result {
-                Err(error) if !instance.is_stopping() => state.retry(&error),
+                Err(error) if !instance.is_stopping() => state.schedule_retry(&error),
                 _ => state.schedule_read(Some(0)),
             }
             instance.cron.changed.notify_all();
@@ -189,7 +193,7 @@ impl Instance {
         let mut state = self.cron.state.lock();
         let thread = std::thread::Builder::new().name("cron job".into()).stack_size(STACK_BYTES);
         thread.spawn(body).map_err(|error| PgError::internal(error.to_string()))?;
-        state.running.insert(id, None);
+        state.running_jobs.insert(id, None);
         Ok(())
     }
 }

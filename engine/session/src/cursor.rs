@@ -16,9 +16,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Env};
 use redoubt_plan::Plan;
-use redoubt_routines::caller::{CursorQuery, Sink};
+use redoubt_routines::caller::{CursorQuery, RowSink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 /// How a cursor scrolls backward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scroll {
+enum ScrollMethod {
     /// The cursor cannot scroll backward.
     Never,
     /// The query is re-executed from the start.
@@ -50,16 +50,16 @@ pub(crate) struct Cursor {
     params: Vec<Datum>,
     /// The query string that declared the cursor.
     pub(crate) text: Arc<str>,
-    declared_us: i64,
-    binary: bool,
+    declared_at_us: i64,
+    is_binary: bool,
     pub(crate) columns: Arc<[OutputColumn]>,
-    scroll: Scroll,
-    hold: bool,
+    scroll: ScrollMethod,
+    is_holdable: bool,
     /// Whether a FETCH has failed, after which the cursor's position is unknown.
-    failed: bool,
+    has_failed: bool,
     /// The number of open savepoints when the cursor was declared. Rolling back to one of those savepoints closes the
     /// cursor.
-    level: usize,
+    savepoint_level: usize,
     /// The cursor's snapshot, or `None` once all of its rows are stored.
     snapshot: Option<Snapshot>,
     /// The running statement. A query starts when the cursor is opened, and a data-modifying statement at the first
@@ -69,12 +69,12 @@ pub(crate) struct Cursor {
     /// opened.
     definitions: Option<TableDefinitions>,
     /// The number of rows that the statement has returned.
-    delivered: u64,
+    returned_row_count: u64,
     rows: CursorRowStore,
     /// The current row number, starting at 1. It is 0 before the first row, and the row count plus one after the last.
     position: u64,
     /// The total number of rows, once it is known.
-    count: Option<u64>,
+    total_row_count: Option<u64>,
 }
 
 impl Session {
@@ -90,15 +90,15 @@ impl Session {
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
         }
         self.tx().ensure_transaction()?;
-        let planned = self.plan_cursor(declare, &bound.params())?;
+        let planned = self.plan_cursor(declare, &bound.to_analyzer_params())?;
         if !declare.hold
             && self.state.call_depth.get() == 0
-            && !matches!(self.block.state(), State::Block | State::Implicit)
+            && !matches!(self.transaction_block.state(), BlockState::InProgress | BlockState::Implicit)
         {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-        self.declare_with(declare, text, planned, bound.values)
+        self.declare_planned_cursor(declare, text, planned, bound.values)
     }
 
     pub(crate) fn plan_cursor(
@@ -113,12 +113,12 @@ impl Session {
             && let Some(plan) = Arc::get_mut(&mut planned.plan)
             && !supports_backward_scan(plan, plan.root)
         {
-            plan.materialize();
+            plan.add_material_on_top();
         }
         Ok(planned)
     }
 
-    fn declare_with(
+    fn declare_planned_cursor(
         &self,
         declare: &DeclareCursor,
         text: &str,
@@ -137,7 +137,7 @@ impl Session {
         let columns =
             planned.columns.iter().map(|column| OutputColumn { format, ..column.clone() }).collect();
         let cursor = self.new_cursor(CursorQuery::Planned(planned), values.to_vec(), scroll, text)?;
-        let cursor = Cursor { binary: declare.binary, columns, hold: declare.hold, ..cursor };
+        let cursor = Cursor { is_binary: declare.binary, columns, is_holdable: declare.hold, ..cursor };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
     }
@@ -146,10 +146,10 @@ impl Session {
         &self,
         query: CursorQuery,
         params: Vec<Datum>,
-        scroll: Scroll,
+        scroll: ScrollMethod,
         text: &str,
     ) -> PgResult<Cursor> {
-        let (tx, columns) = (self.tx(), self.begin_cursor(&query, &params, text)?);
+        let (tx, columns) = (self.tx(), self.audit_and_describe_cursor(&query, &params, text)?);
         Ok(Cursor {
             snapshot: Some(tx.txn().statement_snapshot()?),
             definitions: match &query {
@@ -158,7 +158,7 @@ impl Session {
             },
             statement: match &query {
                 CursorQuery::Planned(planned) => {
-                    Some(tx.start_new(&planned.plan, &params, StatementOwner::Client))
+                    Some(tx.start_with_new_execution(&planned.plan, &params, StatementOwner::Client))
                 }
                 _ => None,
             },
@@ -167,20 +167,20 @@ impl Session {
             query,
             params,
             text: text.into(),
-            declared_us: self.info.statement_timestamp_us,
-            binary: false,
+            declared_at_us: self.info.statement_timestamp_us,
+            is_binary: false,
             scroll,
-            hold: false,
-            failed: false,
-            level: self.tx().subtransactions(),
-            delivered: 0,
-            rows: if scroll == Scroll::Materialize {
+            is_holdable: false,
+            has_failed: false,
+            savepoint_level: self.tx().subtransaction_depth(),
+            returned_row_count: 0,
+            rows: if scroll == ScrollMethod::Materialize {
                 CursorRowStore::with_locations()
             } else {
                 CursorRowStore::default()
             },
             position: 0,
-            count: None,
+            total_row_count: None,
         })
     }
 
@@ -188,19 +188,19 @@ impl Session {
     /// failed.
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
-        let mut cursor = found.ok_or_else(|| cursor_not_found(name))?;
-        let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
+        let mut cursor = found.ok_or_else(|| cursor_not_found_error(name))?;
+        let result = if cursor.has_failed { Err(portal_cannot_run_error(name)) } else { f(&mut cursor) };
         if result.is_err() {
-            (cursor.failed, cursor.rows) = (true, CursorRowStore::default());
+            (cursor.has_failed, cursor.rows) = (true, CursorRowStore::default());
             cursor.statement.take().into_iter().for_each(RunningStatement::abort);
         }
-        self.put_back(name.to_string(), cursor);
+        self.reinsert_cursor(name.to_string(), cursor);
         result
     }
 
     /// Puts back a cursor that was removed while it ran. If functions in its query have opened another cursor of the
     /// same name, that one is closed.
-    fn put_back(&self, name: String, cursor: Cursor) {
+    fn reinsert_cursor(&self, name: String, cursor: Cursor) {
         self.cursors.borrow_mut().insert(name, cursor).into_iter().for_each(Cursor::close);
     }
 
@@ -208,11 +208,16 @@ impl Session {
     pub(crate) fn fetch_cursor(&self, fetch: &Fetch, client: &mut dyn Client) -> PgResult<String> {
         let name = fetch.cursor.as_str();
         self.tx().ensure_transaction()?;
-        let rows = self.with_cursor(name, |cursor| self.fetch_from(cursor, fetch, client))?;
+        let rows = self.with_cursor(name, |cursor| self.fetch_from_cursor(cursor, fetch, client))?;
         Ok(format!("{} {rows}", if fetch.is_move { "MOVE" } else { "FETCH" }))
     }
 
-    fn fetch_from(&self, cursor: &mut Cursor, fetch: &Fetch, client: &mut dyn Client) -> PgResult<u64> {
+    fn fetch_from_cursor(
+        &self,
+        cursor: &mut Cursor,
+        fetch: &Fetch,
+        client: &mut dyn Client,
+    ) -> PgResult<u64> {
         if fetch.is_move {
             return match fetch.direction {
                 FetchDirection::Backward(count @ 1..) => cursor.step_back(count as u64),
@@ -220,10 +225,10 @@ impl Session {
             };
         }
         let columns = self.begin_result_rows(cursor.fetched_columns(self), client)?;
-        self.send_from(cursor, fetch.direction, &columns, client)
+        self.send_cursor_rows(cursor, fetch.direction, &columns, client)
     }
 
-    fn send_from(
+    fn send_cursor_rows(
         &self,
         cursor: &mut Cursor,
         direction: FetchDirection,
@@ -245,7 +250,7 @@ impl Session {
     ) -> PgResult<()> {
         let cursor = Cursor {
             columns,
-            ..self.new_cursor(CursorQuery::Planned(planned), params, Scroll::Never, text)?
+            ..self.new_cursor(CursorQuery::Planned(planned), params, ScrollMethod::Never, text)?
         };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
@@ -256,9 +261,9 @@ impl Session {
         let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
         self.with_cursor(name, |cursor| {
             if let Some(plan) = cursor.plan() {
-                self.count_plan(plan);
+                self.count_planning_time(plan);
             }
-            self.send_from(cursor, direction, &cursor.columns.clone(), client)
+            self.send_cursor_rows(cursor, direction, &cursor.columns.clone(), client)
         })
     }
 
@@ -285,9 +290,9 @@ impl Session {
                 .borrow_mut()
                 .remove(name)
                 .map(Cursor::close)
-                .ok_or_else(|| cursor_not_found(name));
+                .ok_or_else(|| cursor_not_found_error(name));
         }
-        if self.close_portal(name) { Ok(()) } else { Err(cursor_not_found(name)) }
+        if self.close_portal(name) { Ok(()) } else { Err(cursor_not_found_error(name)) }
     }
 
     /// Closes the portal or cursor with this name, and returns whether it existed.
@@ -297,9 +302,10 @@ impl Session {
     }
 
     /// Returns the names of the portals and cursors that are closed by a rollback to the savepoint at `level`.
-    pub(crate) fn portals_from(&self, level: usize) -> Vec<String> {
-        let (mut names, cursors) = (self.portals.names_from(level), self.cursors.borrow());
-        let closed = cursors.iter().filter(|(_, cursor)| cursor.snapshot.is_some() && cursor.level >= level);
+    pub(crate) fn portals_closed_by_rollback(&self, level: usize) -> Vec<String> {
+        let (mut names, cursors) = (self.portals.names_since_savepoint(level), self.cursors.borrow());
+        let closed =
+            cursors.iter().filter(|(_, cursor)| cursor.snapshot.is_some() && cursor.savepoint_level >= level);
         names.extend(closed.map(|(name, _)| name.clone()));
         names
     }
@@ -312,7 +318,7 @@ impl Session {
 
     /// Whether this transaction has declared a cursor WITH HOLD.
     pub(crate) fn has_new_held_cursor(&self) -> bool {
-        self.cursors.borrow().values().any(|cursor| cursor.hold && cursor.snapshot.is_some())
+        self.cursors.borrow().values().any(|cursor| cursor.is_holdable && cursor.snapshot.is_some())
     }
 
     /// Prepares the cursors for commit: WITH HOLD cursors store their remaining rows, and all others are closed.
@@ -320,7 +326,7 @@ impl Session {
         if self.cursors.borrow().is_empty() {
             return Ok(());
         }
-        self.close_cursors(|cursor| !cursor.hold || cursor.failed && cursor.snapshot.is_some());
+        self.close_cursors(|cursor| !cursor.is_holdable || cursor.has_failed && cursor.snapshot.is_some());
         let (mut cursors, mut result) = (self.cursors.take(), Ok(()));
         for cursor in cursors.values_mut().filter(|cursor| cursor.snapshot.is_some()) {
             result = result.and_then(|()| cursor.materialize_all(self));
@@ -334,26 +340,26 @@ impl Session {
     /// Closes the cursors declared at savepoint depth `above` or deeper, when that part of the transaction is rolled
     /// back.
     pub(crate) fn drop_cursors(&self, above: usize) {
-        self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.level >= above);
+        self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.savepoint_level >= above);
     }
 
     /// Reassigns the cursors of released savepoints to the enclosing level, `savepoints`.
     pub(crate) fn release_cursors(&self, savepoints: usize) {
         for cursor in self.cursors.borrow_mut().values_mut() {
-            cursor.level = cursor.level.min(savepoints);
+            cursor.savepoint_level = cursor.savepoint_level.min(savepoints);
         }
     }
 }
 
-pub(crate) fn cursor_not_found(name: &str) -> PgError {
+pub(crate) fn cursor_not_found_error(name: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
-pub(crate) fn cannot_be_run(name: &str) -> PgError {
+pub(crate) fn portal_cannot_run_error(name: &str) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"))
 }
 
-fn forward_only() -> PgError {
+fn forward_only_error() -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
         .hint("Declare it with SCROLL option to enable backward scan.")
 }
@@ -363,7 +369,7 @@ fn emit_rows_backward(
     session: &Session,
     kept: &mut CursorRowStore,
     rows: RangeInclusive<u64>,
-    sink: Sink<'_>,
+    sink: RowSink<'_>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(session.tx())?;
     let env = scope.env();
@@ -388,22 +394,24 @@ impl Cursor {
     /// Returns the columns for a FETCH. BINARY applies in the simple protocol; in the extended protocol, the FETCH's
     /// Bind message sets the formats.
     fn fetched_columns(&self, session: &Session) -> &Arc<[OutputColumn]> {
-        if self.binary && session.portal_formats.is_none() { &self.columns } else { &self.text_columns }
+        if self.is_binary && session.portal_formats.is_none() { &self.columns } else { &self.text_columns }
     }
 
     /// Moves the cursor in a FETCH direction and sends the selected rows to `sink`. Returns the number of rows.
-    fn fetch(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
+    fn fetch(&mut self, session: &Session, direction: FetchDirection, sink: RowSink<'_>) -> PgResult<u64> {
         use FetchDirection as D;
         self.run_modifying_statement(session)?;
         match direction {
             D::Forward(0) | D::Backward(0) | D::Relative(0) => self.refetch_current(session, sink),
-            D::Forward(count) if count > 0 => self.forward(session, count as u64, sink),
-            D::Backward(count) if count < 0 => self.forward(session, count.unsigned_abs(), sink),
-            D::Forward(count) | D::Backward(count) => self.backward(session, count.unsigned_abs(), sink),
+            D::Forward(count) if count > 0 => self.fetch_forward(session, count as u64, sink),
+            D::Backward(count) if count < 0 => self.fetch_forward(session, count.unsigned_abs(), sink),
+            D::Forward(count) | D::Backward(count) => {
+                self.fetch_backward(session, count.unsigned_abs(), sink)
+            }
             D::Absolute(row) if row >= 0 => self.fetch_absolute(session, row as u64, sink),
             D::Absolute(row) => {
-                self.check_backward()?;
-                let count = self.count_all(session)?;
+                self.check_can_scroll_backward()?;
+                let count = self.count_all_rows(session)?;
                 let back = row.unsigned_abs();
                 self.fetch_absolute(session, (count + 1).saturating_sub(back), sink)
             }
@@ -411,49 +419,49 @@ impl Cursor {
                 self.fetch_absolute(session, self.position.saturating_add(by as u64), sink)
             }
             D::Relative(by) => {
-                self.check_backward()?;
+                self.check_can_scroll_backward()?;
                 self.fetch_absolute(session, self.position.saturating_sub(by.unsigned_abs()), sink)
             }
         }
     }
 
-    fn check_backward(&self) -> PgResult<()> {
-        if self.scroll == Scroll::Never { Err(forward_only()) } else { Ok(()) }
+    fn check_can_scroll_backward(&self) -> PgResult<()> {
+        if self.scroll == ScrollMethod::Never { Err(forward_only_error()) } else { Ok(()) }
     }
 
     /// Rewinds the statement to the point where `delivered` rows had been returned, or to the start if the plan does
     /// not store its rows.
     fn rewind(&mut self, delivered: u64) {
         if let Some(statement) = &mut self.statement {
-            self.delivered = statement.rewind(delivered, &self.params);
+            self.returned_row_count = statement.rewind(delivered, &self.params);
         }
     }
 
     /// Fetches the current row again.
-    fn refetch_current(&mut self, session: &Session, sink: Sink<'_>) -> PgResult<u64> {
-        if self.position == 0 || self.count.is_some_and(|count| self.position > count) {
+    fn refetch_current(&mut self, session: &Session, sink: RowSink<'_>) -> PgResult<u64> {
+        if self.position == 0 || self.total_row_count.is_some_and(|count| self.position > count) {
             return Ok(0);
         }
-        self.check_backward()?;
+        self.check_can_scroll_backward()?;
         self.emit_rows(session, self.position, self.position, sink)
     }
 
-    fn forward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
+    fn fetch_forward(&mut self, session: &Session, count: u64, sink: RowSink<'_>) -> PgResult<u64> {
         let last = self.position.saturating_add(count);
         let passed = self.emit_rows(session, self.position + 1, last, sink)?;
-        self.position = if passed == count { last } else { self.after_last() };
+        self.position = if passed == count { last } else { self.position_after_last_row() };
         Ok(passed)
     }
 
     /// Moves backward without reading any rows, and returns the number of rows skipped.
     fn step_back(&mut self, count: u64) -> PgResult<u64> {
-        self.check_backward()?;
+        self.check_can_scroll_backward()?;
         let passed = count.min(self.position.saturating_sub(1));
         self.position = self.position.saturating_sub(count);
         Ok(passed)
     }
 
-    fn backward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
+    fn fetch_backward(&mut self, session: &Session, count: u64, sink: RowSink<'_>) -> PgResult<u64> {
         let high = self.position.saturating_sub(1);
         let low = high + 1 - self.step_back(count)?;
         if low > high {
@@ -469,40 +477,41 @@ impl Cursor {
     }
 
     /// Moves to the given row, and sends it to `sink` if it exists.
-    fn fetch_absolute(&mut self, session: &Session, row: u64, sink: Sink<'_>) -> PgResult<u64> {
+    fn fetch_absolute(&mut self, session: &Session, row: u64, sink: RowSink<'_>) -> PgResult<u64> {
         if row <= self.position && self.position > 0 {
-            self.check_backward()?;
+            self.check_can_scroll_backward()?;
         }
         if row == 0 {
             self.position = 0;
             return Ok(0);
         }
         let passed = self.emit_rows(session, row, row, sink)?;
-        self.position = if passed == 1 { row } else { self.after_last() };
+        self.position = if passed == 1 { row } else { self.position_after_last_row() };
         Ok(passed)
     }
 
-    fn after_last(&self) -> u64 {
-        self.count.map_or(self.position, |count| count + 1)
+    fn position_after_last_row(&self) -> u64 {
+        self.total_row_count.map_or(self.position, |count| count + 1)
     }
 
-    fn count_all(&mut self, session: &Session) -> PgResult<u64> {
-        if self.count.is_none() {
+    fn count_all_rows(&mut self, session: &Session) -> PgResult<u64> {
+        if self.total_row_count.is_none() {
             self.emit_rows(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()))?;
         }
-        self.count.ok_or_else(|| PgError::internal("a cursor has an end"))
+        self.total_row_count.ok_or_else(|| PgError::internal("a cursor has an end"))
     }
 
     /// Sends the rows numbered `first` to `last` to `sink`, stopping at the end of the result. Returns how many were
     /// sent.
-    fn emit_rows(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
+    fn emit_rows(&mut self, session: &Session, first: u64, last: u64, sink: RowSink<'_>) -> PgResult<u64> {
         self.run_utility(session)?;
         let scope = match &self.snapshot {
             Some(snapshot) => StatementScope::new(session.tx(), snapshot.clone())?,
             None => StatementScope::current(session.tx())?,
         };
         let env = scope.env();
-        if self.scroll == Scroll::Rescan && self.statement.is_some() && self.delivered >= first {
+        if self.scroll == ScrollMethod::Rescan && self.statement.is_some() && self.returned_row_count >= first
+        {
             self.rewind(first - 1);
         }
         let (mut passed, mut next) = (0, first);
@@ -510,14 +519,18 @@ impl Cursor {
             if self.rows.contains(next) {
                 session.check_for_interrupts()?;
                 sink(self.rows.values(next)?, &env)?;
-            } else if self.scroll != Scroll::Materialize && self.count.is_none() && next == self.delivered + 1
+            } else if self.scroll != ScrollMethod::Materialize
+                && self.total_row_count.is_none()
+                && next == self.returned_row_count + 1
             {
-                return Ok(passed + self.stream(&scope, &env, last - self.delivered, sink)?);
-            } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, next)? {
+                return Ok(passed + self.stream_rows(&scope, &env, last - self.returned_row_count, sink)?);
+            } else if self.total_row_count.is_some_and(|count| next > count)
+                || !self.advance_to_row(&scope, next)?
+            {
                 break;
             } else {
                 let statement = self.statement.as_ref().expect("it has just delivered a row");
-                sink(statement.row(), &env)?;
+                sink(statement.current_row(), &env)?;
             }
             passed += 1;
             next += 1;
@@ -526,32 +539,32 @@ impl Cursor {
     }
 
     /// Sends the statement's next rows to `sink` in a single executor run, and returns how many were sent.
-    fn stream(
+    fn stream_rows(
         &mut self,
         scope: &StatementScope<'_>,
         env: &dyn Env,
         limit: u64,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> PgResult<u64> {
         let Some(statement) = &mut self.statement else { return Ok(0) };
         let rows = statement.fetch(scope, limit, &mut |row| {
-            self.delivered += 1;
+            self.returned_row_count += 1;
             sink(row, env)
         })?;
-        self.count = (rows < limit).then_some(self.delivered);
+        self.total_row_count = (rows < limit).then_some(self.returned_row_count);
         Ok(rows)
     }
 
     /// Runs the statement until it has returned row number `row`. Returns false if it ends first.
-    fn step_to(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
+    fn advance_to_row(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
         let Some(statement) = &mut self.statement else { return Ok(false) };
-        let work = (self.scroll == Scroll::Materialize).then(|| scope.tx.work_limits());
-        while self.delivered < row {
+        let work = (self.scroll == ScrollMethod::Materialize).then(|| scope.tx.work_limits());
+        while self.returned_row_count < row {
             if !statement.next_row(scope)? {
-                self.count = Some(self.delivered);
+                self.total_row_count = Some(self.returned_row_count);
                 return Ok(false);
             }
-            self.delivered += 1;
+            self.returned_row_count += 1;
             if let Some(work) = &work {
                 self.rows.push(work, statement)?;
             }
@@ -561,20 +574,20 @@ impl Cursor {
 
     /// Reads and stores all rows that may be fetched later, so that the cursor no longer needs its transaction.
     fn materialize_all(&mut self, session: &Session) -> PgResult<()> {
-        if self.failed {
+        if self.has_failed {
             // A failed cursor has no statement left, and its rows will never be fetched.
             self.snapshot = None;
             return Ok(());
         }
         match self.scroll {
-            Scroll::Materialize => {}
+            ScrollMethod::Materialize => {}
             // A utility statement has no `statement`, and stores all of its rows when it runs.
-            Scroll::Never if self.statement.is_none() => {}
-            Scroll::Never => self.rows = CursorRowStore::starting_after(self.delivered),
-            Scroll::Rescan => self.rewind(0),
+            ScrollMethod::Never if self.statement.is_none() => {}
+            ScrollMethod::Never => self.rows = CursorRowStore::starting_after(self.returned_row_count),
+            ScrollMethod::Rescan => self.rewind(0),
         }
-        let scroll = std::mem::replace(&mut self.scroll, Scroll::Materialize);
-        self.count.take_if(|_| self.statement.is_some());
+        let scroll = std::mem::replace(&mut self.scroll, ScrollMethod::Materialize);
+        self.total_row_count.take_if(|_| self.statement.is_some());
         let read = self.emit_rows(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()));
         self.scroll = scroll;
         read?;

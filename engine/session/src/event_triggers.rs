@@ -2,7 +2,7 @@
 
 use crate::session::Session;
 use crate::utility::is_non_ddl;
-use redoubt_commands::ddl::event_trigger::{EventTriggerScope, on_login};
+use redoubt_commands::ddl::event_trigger::{EventTriggerScope, fire_login_triggers};
 use redoubt_error::PgResult;
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::client::Client;
@@ -18,7 +18,8 @@ impl Session {
             return Ok(());
         }
         self.begin_message();
-        let result = self.handle().run_in_session(|| on_login(self.tx()).and_then(|()| self.commit()));
+        let result =
+            self.handle().run_in_session(|| fire_login_triggers(self.tx()).and_then(|()| self.commit()));
         if result.is_err() {
             self.abort();
         }
@@ -57,7 +58,7 @@ impl Session {
     ) -> PgResult<String> {
         let watch = EventTriggerScope::begin(self.tx(), utility)?;
         let result = run(self);
-        EventTriggerScope::end(watch, self.tx(), utility, result).map(|()| utility.tag())
+        EventTriggerScope::end(watch, self.tx(), utility, result).map(|()| utility.command_tag())
     }
 }
 

@@ -3,7 +3,7 @@
 //! An evicted prepared statement keeps its text and the description sent to its client, and shares those with other
 //! sessions. Its next use parses, analyzes and plans it again.
 
-use crate::extended::Prepared;
+use crate::extended::PreparedStatement;
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult};
@@ -15,8 +15,8 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-static TEXTS: Interner<str> = Interner::empty();
-static COLUMNS: Interner<[OutputColumn]> = Interner::empty();
+static INTERNED_TEXTS: Interner<str> = Interner::empty();
+static INTERNED_COLUMNS: Interner<[OutputColumn]> = Interner::empty();
 
 /// The syntax tree of a plannable (non-utility) prepared statement.
 pub(crate) struct SyntaxTree {
@@ -52,18 +52,18 @@ impl Session {
     pub(crate) fn evict_prepared(&self) {
         let mut all = self.prepared.borrow_mut();
         let named = all.iter_mut().filter(|(name, _)| !name.is_empty());
-        named.filter_map(|(_, prepared)| Arc::get_mut(prepared)).for_each(Prepared::evict);
+        named.filter_map(|(_, prepared)| Arc::get_mut(prepared)).for_each(PreparedStatement::evict);
     }
 }
 
-impl Prepared {
+impl PreparedStatement {
     /// Returns the syntax tree of a plannable statement, parsing the text again if it was evicted.
     pub(crate) fn syntax_tree(&self) -> PgResult<&DmlStatement> {
         let dml = self.dml.as_ref().expect("only planned statements are asked");
         if let Some(tree) = dml.tree.get() {
             return Ok(tree);
         }
-        let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
+        let statement = find_statement(&self.text, self.text_range.as_ref(), self.from_sql)?;
         let tree = statement.and_then(|statement| statement.kind.as_dml());
         let tree = tree.ok_or_else(|| PgError::internal("a prepared statement is not in its text"))?;
         Ok(dml.tree.get_or_init(|| tree))
@@ -76,8 +76,8 @@ impl Prepared {
         let evicted = self.evicted_plan.lock().take();
         let analysis = self.analysis.as_ref().filter(|analysis| analysis.is_valid(scope));
         let (Some(evicted), Some(analysis)) = (evicted, analysis) else { return Ok(()) };
-        let params = Params::fixed(self.param_types.to_vec());
-        scope.tx.record_statement_text(&self.text, self.range.as_ref().map_or(0, |range| range.start));
+        let params = Params::with_fixed_types(self.param_types.to_vec());
+        scope.tx.record_statement_text(&self.text, self.text_range.as_ref().map_or(0, |range| range.start));
         let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
         *self.cached_plan.lock() =
             cached.filter(|cached| self.has_columns(&cached.planned.columns)).map(Box::new);
@@ -95,8 +95,8 @@ impl Prepared {
         }
         *self.formatted_columns.get_mut() = None;
         if self.dml.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {
-            TEXTS.intern(&mut self.text);
-            COLUMNS.intern(&mut self.columns);
+            INTERNED_TEXTS.intern(&mut self.text);
+            INTERNED_COLUMNS.intern(&mut self.columns);
         }
     }
 }

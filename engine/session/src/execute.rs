@@ -1,6 +1,6 @@
 //! The extended protocol's Execute message.
 
-use crate::cursor::cannot_be_run;
+use crate::cursor::portal_cannot_run_error;
 use crate::held_rows::HeldRows;
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
@@ -10,7 +10,7 @@ use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::Client;
 use redoubt_statement::in_use::StatementOwner;
-use redoubt_statement::run::tag;
+use redoubt_statement::run::command_tag;
 use redoubt_statement::running::{ALL_ROWS, changes_rows};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::table_definitions::TableDefinitions;
@@ -31,8 +31,8 @@ impl Session {
     ///
     /// # Errors
     /// Same as [`Session::parse`].
-    pub fn execute_just_bound(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        self.observe_asynchronous_commits();
+    pub fn execute_with_bind(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        self.include_asynchronous_commits();
         self.execute_portal("", limit, true, client)
     }
 
@@ -54,15 +54,16 @@ impl Session {
         if !is_reported {
             self.report_running(&text);
         }
-        let (limit, had_failed) = (if limit == 0 { ALL_ROWS } else { limit }, self.is_failed());
+        let (limit, had_failed) = (if limit == 0 { ALL_ROWS } else { limit }, self.is_in_failed_block());
         let result = self.run_with_logging(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
-            session.before_other_statement()?;
+            session.save_portals_before_statement()?;
             match portal.as_deref_mut() {
                 Some(Portal { held_rows: Some(held), .. }) => held.send(session, limit, client),
-                Some(portal) if !may_run(portal) => {
-                    session.block.check_not_failed().and_then(|()| Err(cannot_be_run(name)))
-                }
+                Some(portal) if !can_execute_portal(portal) => session
+                    .transaction_block
+                    .check_not_failed()
+                    .and_then(|()| Err(portal_cannot_run_error(name))),
                 Some(portal) => session.run_portal(portal, limit, client),
                 None => session.run_cursor(name, &text, limit, client),
             }
@@ -74,8 +75,8 @@ impl Session {
             if result.is_err() && !had_failed {
                 portal.fail();
             }
-            if self.txn.get().is_some() && (result.is_err() || !self.ended_own_transaction(&portal)) {
-                portal.level = portal.level.min(self.block.depth());
+            if self.txn.get().is_some() && (result.is_err() || !self.has_portal_ended_transaction(&portal)) {
+                portal.savepoint_level = portal.savepoint_level.min(self.transaction_block.savepoint_depth());
                 self.portals.insert(name, portal);
             } else {
                 portal.close();
@@ -86,14 +87,14 @@ impl Session {
 
     /// Whether a portal's own statement has ended the transaction or subtransaction that the portal belongs to.
     #[inline]
-    fn ended_own_transaction(&self, portal: &Portal) -> bool {
+    fn has_portal_ended_transaction(&self, portal: &Portal) -> bool {
         let Some(StatementKind::Utility(utility)) = portal.prepared.utility.as_ref().map(|own| &own.kind)
         else {
             return false;
         };
         match &**utility {
             UtilityStatement::Transaction(TransactionStatement::RollbackTo(_)) => {
-                portal.level >= self.block.depth()
+                portal.savepoint_level >= self.transaction_block.savepoint_depth()
             }
             UtilityStatement::Transaction(
                 TransactionStatement::Commit { .. } | TransactionStatement::Rollback { .. },
@@ -115,76 +116,77 @@ impl Session {
         let began = self.begin_counting();
         let text = &*portal.prepared.text;
         self.tx().record_statement_text(text, statement.text_range.start);
-        let is_limited = limit != ALL_ROWS && self.columns_of(&portal.prepared)?.is_some();
+        let is_limited = limit != ALL_ROWS && self.result_columns(&portal.prepared)?.is_some();
         let mut captured = if is_limited {
-            CapturedOutput::storing_rows(self.tx().work_limits())
+            CapturedOutput::with_row_store(self.tx().work_limits())
         } else {
             CapturedOutput::default()
         };
         self.portal_formats = Some(portal.formats.clone());
         let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
-        self.block.take_needs_commit();
-        let frame = self.tx().begin_utility_audit(utility, self.audited_text(text), portal.bound());
-        let tag = self.run_client_utility(utility, text, portal.bound(), receiver);
+        self.transaction_block.take_needs_commit();
+        let frame = self.tx().begin_utility_audit(utility, self.audited_text(text), portal.bound_params());
+        let tag = self.run_client_utility(utility, text, portal.bound_params(), receiver);
         self.tx().end_utility_audit(frame, &tag);
         self.portal_formats = None;
         let tag = tag?;
-        self.count_parsed(began, statement, text, &tag);
-        if self.block.take_needs_commit() {
-            self.finish_implicit()?;
+        self.count_parsed_statement(began, statement, text, &tag);
+        if self.transaction_block.take_needs_commit() {
+            self.commit_implicit_transaction()?;
         } else if !matches!(**utility, UtilityStatement::Transaction(_))
-            && self.tx().rejects(Leniency::UtilitiesInPipeline)
+            && self.tx().rejects_leniency(Leniency::UtilitiesInPipeline)
         {
-            self.block.begin_pipeline();
+            self.transaction_block.begin_pipeline();
         }
         portal.state = PortalState::Finished;
         if is_limited {
             return portal.held_rows.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
         }
-        self.complete(&tag, client);
+        self.complete_command(&tag, client);
         Ok(())
     }
 
     fn run_portal_plan(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         let began = self.begin_counting();
-        self.block.check_not_failed()?;
-        self.block.begin_pipeline();
+        self.transaction_block.check_not_failed()?;
+        self.transaction_block.begin_pipeline();
         self.tx().ensure_transaction()?;
         let is_first = portal.state == PortalState::Bound;
         let limit = if portal.prepared.returns_rows() { limit } else { ALL_ROWS };
         let scope = match (portal.state, portal.snapshot.take()) {
             (PortalState::Bound, Some(bound_under)) if portal.definitions.is_none() => {
-                StatementScope::reusing_snapshot(self.tx(), bound_under)?
+                StatementScope::with_reused_snapshot(self.tx(), bound_under)?
             }
             (PortalState::Bound, bound_under) => self.scope_after_other_statements(portal, bound_under)?,
             (PortalState::Suspended, Some(snapshot)) => StatementScope::new(self.tx(), snapshot)?,
             _ => {
                 let planned = portal.planned.as_ref().ok_or_else(missing_plan_error)?;
-                self.complete(&tag(&planned.plan, 0), client);
+                self.complete_command(&command_tag(&planned.plan, 0), client);
                 return Ok(());
             }
         };
         let plan = &portal.planned.as_ref().ok_or_else(missing_plan_error)?.plan;
         self.report_plan(plan);
-        self.count_plan(plan);
+        self.count_planning_time(plan);
         let mut audit = AuditedPlan::default();
         if is_first {
             // The transaction may have become read-only since Bind.
             self.tx().check_read_only(plan)?;
             let text = self.audited_text(&portal.prepared.text);
-            audit = self.tx().audit_plan(plan, Some(text), portal.bound())?;
+            audit = self.tx().audit_plan(plan, Some(text), portal.bound_params())?;
         }
-        let statement =
-            portal.statement.get_or_insert_with(|| scope.start(plan, &portal.params, StatementOwner::Client));
+        let statement = portal
+            .statement
+            .get_or_insert_with(|| scope.start_plan(plan, &portal.params, StatementOwner::Client));
         if is_first {
             statement.begin_auto_explain(self.tx());
         }
         if is_first && limit != ALL_ROWS {
-            statement.move_to_subtransaction(portal.level);
+            statement.move_to_subtransaction(portal.savepoint_level);
             statement.complete_changes(&scope)?;
         }
-        let rows = statement.send(&scope, &portal.columns, limit, client)?;
-        audit.finish(rows.max(statement.execution().processed()));
+        let rows = statement.send_rows(&scope, &portal.columns, limit, client)?;
+        audit.finish(rows.max(statement.execution().rows_processed()));
         let Some(statement) = portal.statement.take_if(|_| rows < limit) else {
             self.tx().txn().advance_command()?;
             (portal.state, portal.snapshot) = (PortalState::Suspended, Some(scope.snapshot));
@@ -196,9 +198,9 @@ impl Session {
         self.tx().txn().advance_command()?;
         portal.state = PortalState::Finished;
         // After a suspension, the tag counts only the rows of the last Execute.
-        let tag = tag(plan, if is_first { count } else { rows });
+        let tag = command_tag(plan, if is_first { count } else { rows });
         self.count_statement(began, &portal.prepared.text, &tag);
-        self.complete(&tag, client);
+        self.complete_command(&tag, client);
         Ok(())
     }
 
@@ -214,7 +216,7 @@ impl Session {
         let (old, definitions) =
             portal.planned.as_ref().zip(portal.definitions.take()).ok_or_else(missing_plan_error)?;
         let new = definitions.replace_if_outdated(tx, &old.plan, || {
-            self.plan_to_bind(&mut StatementScope::current(tx)?, &portal.prepared, &portal.params)
+            self.plan_for_execution(&mut StatementScope::current(tx)?, &portal.prepared, &portal.params)
         })?;
         match (new, bound_under) {
             (None, Some(snapshot)) if !changes_rows(&old.plan) => StatementScope::new(tx, snapshot),
@@ -228,7 +230,7 @@ impl Session {
                 portal.planned = new;
                 if portal.planned.as_ref().is_some_and(|planned| !changes_rows(&planned.plan)) {
                     // A rollback of the DDL would drop indexes that the suspended query's new plan is still using.
-                    portal.level = self.block.depth();
+                    portal.savepoint_level = self.transaction_block.savepoint_depth();
                 }
                 StatementScope::current(tx)
             }
@@ -238,11 +240,11 @@ impl Session {
     /// Saves the state of the open portals before another statement runs, because it may change the rows and the
     /// definitions of their tables.
     #[inline]
-    pub(crate) fn before_other_statement(&self) -> PgResult<()> {
-        if self.portals.is_empty() || self.is_failed() {
+    pub(crate) fn save_portals_before_statement(&self) -> PgResult<()> {
+        if self.portals.is_empty() || self.is_in_failed_block() {
             return Ok(());
         }
-        self.portals.visit(|portal| self.save_portal_state(portal))
+        self.portals.visit_newly_bound(|portal| self.save_portal_state(portal))
     }
 
     fn save_portal_state(&self, portal: &mut Portal) -> PgResult<()> {
@@ -257,10 +259,13 @@ impl Session {
         }
         let is_idle =
             matches!(portal.state, PortalState::Bound | PortalState::Finished) && portal.statement.is_none();
-        if is_idle && !changes_rows(&planned.plan) && tx.rejects(Leniency::DdlUnderIdlePortal) {
-            let statement =
-                portal.statement.insert(tx.start_new(&planned.plan, &portal.params, StatementOwner::Client));
-            statement.move_to_subtransaction(portal.level);
+        if is_idle && !changes_rows(&planned.plan) && tx.rejects_leniency(Leniency::DdlUnderIdlePortal) {
+            let statement = portal.statement.insert(tx.start_with_new_execution(
+                &planned.plan,
+                &portal.params,
+                StatementOwner::Client,
+            ));
+            statement.move_to_subtransaction(portal.savepoint_level);
         }
         Ok(())
     }
@@ -268,7 +273,7 @@ impl Session {
 
 /// Whether a portal can be executed. A statement that returns no rows runs only once. A statement that returns rows can
 /// be executed again after it has finished, and then returns none.
-fn may_run(portal: &Portal) -> bool {
+fn can_execute_portal(portal: &Portal) -> bool {
     match portal.state {
         PortalState::Bound | PortalState::Suspended => true,
         PortalState::Finished => portal.prepared.returns_rows(),

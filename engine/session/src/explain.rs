@@ -27,9 +27,9 @@ use std::time::Instant;
 struct Options {
     display: ExplainOptions,
     analyze: bool,
-    settings: bool,
-    generic: bool,
-    memory: bool,
+    shows_settings: bool,
+    is_generic_plan: bool,
+    shows_memory: bool,
     serialization: Option<Serialization>,
 }
 
@@ -42,7 +42,7 @@ impl Session {
         bound: BoundParams<'_>,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        let mut options = options(&statement.options)?;
+        let mut options = parse_options(&statement.options)?;
         self.tx().ensure_transaction()?;
         let (started, used) = (Instant::now(), Usage::thread_totals());
         let mut creates = None;
@@ -57,11 +57,11 @@ impl Session {
             }
             creates = Some(create);
         }
-        let plan = || self.explained_plan(&statement.statement.kind, bound, options.generic);
+        let plan = || self.explained_plan(&statement.statement.kind, bound, options.is_generic_plan);
         let (mut planned, params) =
             if options.analyze { plan()? } else { self.tx().plan_without_running(plan)? };
-        let memory = options.memory.then(|| PlanningMemory::measure(&planned.plan));
-        let planning_ms = milliseconds(started);
+        let memory = options.shows_memory.then(|| PlanningMemory::measure(&planned.plan));
+        let planning_ms = milliseconds_since(started);
         let planning_usage = redoubt_exec::explain_usage(Usage::thread_totals() - used);
         // CREATE TABLE AS audits its own plan when it fills the new relation.
         let is_audited = creates.is_none() || !options.analyze;
@@ -69,30 +69,34 @@ impl Session {
         // Skipped for CREATE TABLE AS, which executes a different plan, and for a generic plan, which has no parameter
         // values.
         let mut removed = Vec::new();
-        if is_audited && !options.generic {
+        if is_audited && !options.is_generic_plan {
             let scope = StatementScope::current(self.tx())?;
-            removed = scope
-                .with_executor(|context| redoubt_exec::removed_scans(&planned.plan, &params, context))?;
+            removed = scope.with_executor(|context| {
+                redoubt_exec::initially_pruned_scans(&planned.plan, &params, context)
+            })?;
         }
         let measured = match creates {
             _ if !options.analyze => None,
-            Some(create) => {
-                Some(self.measure_creation(create, bound, (&mut planned, params), options.display.timing)?)
-            }
-            None => Some(self.measure(&planned, &params, &mut options)?),
+            Some(create) => Some(self.measure_create_table_as(
+                create,
+                bound,
+                (&mut planned, params),
+                options.display.timing,
+            )?),
+            None => Some(self.measure_plan(&planned, &params, &mut options)?),
         };
         // A statement can change what a stable function returns, as by `set_config`. A scan that ran is always shown.
         let stats = measured.iter().flat_map(|measured| &measured.nodes);
         if stats.zip(&removed).any(|(stats, is_removed)| *is_removed && stats.loops > 0) {
             removed.clear();
         }
-        let settings = if options.settings { self.tx().changed_planner_settings() } else { Vec::new() };
+        let settings = if options.shows_settings { self.tx().changed_planner_settings() } else { Vec::new() };
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
-        let context = ExplainContext { catalog: scope.catalog(), env: &env, path: &scope.path };
+        let context = ExplainContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path };
         let report = Report {
-            measured: measured.as_ref(),
-            removed: &removed,
+            measurements: measured.as_ref(),
+            pruned_nodes: &removed,
             planning_ms: Some(planning_ms),
             planning_usage,
             memory,
@@ -102,7 +106,7 @@ impl Session {
             query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.display.verbose),
         };
         // Every output format is already rendered as text.
-        let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];
+        let columns = [OutputColumn { type_oid: types::TEXT, ..result_columns(statement)[0].clone() }];
         for line in explain(&planned.plan, &options.display, &report, &context)? {
             client.data_row(&columns, &[Datum::text(line)], &env)?;
         }
@@ -116,7 +120,11 @@ impl Session {
         bound: BoundParams<'_>,
         generic: bool,
     ) -> PgResult<(PlannedStatement, Vec<Datum>)> {
-        let params = if generic { Params::variable(bound.types.to_vec()) } else { bound.params() };
+        let params = if generic {
+            Params::with_inferred_types(bound.types.to_vec())
+        } else {
+            bound.to_analyzer_params()
+        };
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
@@ -133,7 +141,7 @@ impl Session {
                     source: CreateTableAsSource::Execute(execute),
                     ..
                 }) => return self.bind_query(execute),
-                other => return Err(PgError::unsupported(format!("EXPLAIN {}", other.tag()))),
+                other => return Err(PgError::unsupported(format!("EXPLAIN {}", other.command_tag()))),
             },
             planned => planned
                 .as_dml()
@@ -148,39 +156,49 @@ impl Session {
     }
 
     /// Executes and measures CREATE TABLE AS. `planned` is replaced by the plan that filled the relation.
-    fn measure_creation(
+    fn measure_create_table_as(
         &self,
         create: &CreateTableAs,
         bound: BoundParams<'_>,
         (planned, params): (&mut PlannedStatement, Vec<Datum>),
-        timing: bool,
+        measures_timing: bool,
     ) -> PgResult<Measurements> {
-        let (started, mut explained) = (Instant::now(), ddl::ExplainCapture { timing, measured: None });
+        let (started, mut explained) =
+            (Instant::now(), ddl::ExplainCapture { measures_timing, plan_and_measurements: None });
         ddl::create_table_as(self.tx(), create, bound, Some(&mut explained), |_| {
             Ok((planned.clone(), params.clone()))
         })?;
         self.tx().txn().advance_command()?;
-        let (plan, measured) = explained.measured.unwrap_or_else(|| {
+        let (plan, measured) = explained.plan_and_measurements.unwrap_or_else(|| {
             // With WITH NO DATA, no plan was executed.
-            let mut unused = self.tx().start_measured(&planned.plan, &params, StatementOwner::Nested, timing);
+            let mut unused = self.tx().start_for_explain_analyze(
+                &planned.plan,
+                &params,
+                StatementOwner::Nested,
+                measures_timing,
+            );
             let measured = unused.measurements();
             unused.abort();
             (planned.plan.clone(), measured)
         });
         planned.plan = plan;
-        Ok(Measurements { execution_ms: milliseconds(started), ..measured })
+        Ok(Measurements { execution_ms: milliseconds_since(started), ..measured })
     }
 
     /// Executes and measures the plan, discarding its rows.
-    fn measure(
+    fn measure_plan(
         &self,
         planned: &PlannedStatement,
         params: &[Datum],
         options: &mut Options,
     ) -> PgResult<Measurements> {
         let scope = StatementScope::current(self.tx())?;
-        let mut statement =
-            self.tx().start_measured(&planned.plan, params, StatementOwner::Client, options.display.timing);
+        let mut statement = self.tx().start_for_explain_analyze(
+            &planned.plan,
+            params,
+            StatementOwner::Client,
+            options.display.timing,
+        );
         let started = Instant::now();
         if let Some(output) = &mut options.serialization {
             let (env, mut bytes, mut used) = (scope.env(), Vec::new(), Usage::default());
@@ -188,44 +206,47 @@ impl Session {
             while statement.next_row(&scope)? {
                 let (started, before) = (options.display.timing.then(Instant::now), Usage::thread_totals());
                 bytes.clear();
-                for (value, column) in
-                    statement.row().iter().zip(&*planned.columns).filter(|(value, _)| !value.is_null())
+                for (value, column) in statement
+                    .current_row()
+                    .iter()
+                    .zip(&*planned.columns)
+                    .filter(|(value, _)| !value.is_null())
                 {
                     write(value, column.type_oid, &env, &mut bytes)?;
                 }
                 // A DataRow message also contains the number of values and the length of each.
                 output.bytes += (2 + 4 * planned.columns.len() + bytes.len()) as u64;
-                output.elapsed_ms += started.map_or(0.0, milliseconds);
+                output.elapsed_ms += started.map_or(0.0, milliseconds_since);
                 used += Usage::thread_totals() - before;
             }
             output.usage = redoubt_exec::explain_usage(used);
         } else {
-            statement.will_fetch_all();
+            statement.declare_fetch_all();
             statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
         }
         let mut measured = statement.measurements();
-        measured.execution_ms = milliseconds(started);
+        measured.execution_ms = milliseconds_since(started);
         statement.finish(&scope).map(|_| measured)
     }
 }
 
 /// Whether EXPLAIN executes the statement (ANALYZE).
 pub(crate) fn is_analyze(statement: &Explain) -> bool {
-    options(&statement.options).is_ok_and(|options| options.analyze)
+    parse_options(&statement.options).is_ok_and(|options| options.analyze)
 }
 
 /// Whether GENERIC_PLAN is set, so that the parameters belong to the explained statement and take no values.
 pub(crate) fn is_generic(statement: &Explain) -> bool {
-    options(&statement.options).is_ok_and(|options| options.generic)
+    parse_options(&statement.options).is_ok_and(|options| options.is_generic_plan)
 }
 
-fn milliseconds(since: Instant) -> f64 {
+fn milliseconds_since(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }
 
 /// Returns the single result column of EXPLAIN.
-pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
-    let type_oid = match options(&statement.options).map(|options| options.display.format) {
+pub(crate) fn result_columns(statement: &Explain) -> [OutputColumn; 1] {
+    let type_oid = match parse_options(&statement.options).map(|options| options.display.format) {
         Ok(ExplainFormat::Json) => types::JSON,
         Ok(ExplainFormat::Xml) => types::XML,
         _ => types::TEXT,
@@ -233,7 +254,7 @@ pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
     [OutputColumn {
         name: "QUERY PLAN".into(),
         table_oid: 0,
-        attribute: 0,
+        attribute_number: 0,
         type_oid,
         type_length: -1,
         typmod: -1,
@@ -241,21 +262,23 @@ pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
     }]
 }
 
-fn options(elements: &[DefElem]) -> PgResult<Options> {
+fn parse_options(elements: &[DefElem]) -> PgResult<Options> {
     let mut display = ExplainOptions::default();
-    let (mut analyze, mut settings, mut wal) = (false, false, false);
+    let (mut analyze, mut shows_settings, mut wal) = (false, false, false);
     let (mut timing, mut summary, mut buffers) = (None, None, None);
-    let (mut generic, mut memory, mut serialization) = (false, false, None);
+    let (mut is_generic_plan, mut shows_memory, mut serialization) = (false, false, None);
     for element in elements {
         match element.name.as_str() {
             "analyze" => analyze = option_boolean(element)?,
             "verbose" => display.verbose = option_boolean(element)?,
             "costs" => display.costs = option_boolean(element)?,
             "buffers" => buffers = Some(option_boolean(element)?),
-            "generic_plan" if Behavior::ExplainGenericPlan.is_on() => generic = option_boolean(element)?,
-            "memory" if Behavior::ExplainMemory.is_on() => memory = option_boolean(element)?,
+            "generic_plan" if Behavior::ExplainGenericPlan.is_on() => {
+                is_generic_plan = option_boolean(element)?
+            }
+            "memory" if Behavior::ExplainMemory.is_on() => shows_memory = option_boolean(element)?,
             "serialize" if Behavior::ExplainSerialize.is_on() => {
-                serialization = match element.string().as_deref() {
+                serialization = match element.value_text().as_deref() {
                     Some("off" | "none") => None,
                     None | Some("text") => Some(Serialization::default()),
                     Some("binary") => Some(Serialization { is_binary: true, ..Serialization::default() }),
@@ -263,10 +286,10 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
                 }
             }
             "wal" => wal = option_boolean(element)?,
-            "settings" => settings = option_boolean(element)?,
+            "settings" => shows_settings = option_boolean(element)?,
             "timing" => timing = Some(option_boolean(element)?),
             "summary" => summary = Some(option_boolean(element)?),
-            "format" => display.format = format(element)?,
+            "format" => display.format = parse_format(element)?,
             other => {
                 let message = format!("unrecognized EXPLAIN option \"{other}\"");
                 return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)));
@@ -286,18 +309,18 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
     if serialization.is_some() && !analyze {
         return needs_analyze("SERIALIZE");
     }
-    if generic && analyze {
+    if is_generic_plan && analyze {
         let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
     (display.wal, display.buffers) = (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_on()));
     display.timing = timing.unwrap_or(analyze);
     display.summary = summary.unwrap_or(analyze);
-    Ok(Options { display, analyze, settings, generic, memory, serialization })
+    Ok(Options { display, analyze, shows_settings, is_generic_plan, shows_memory, serialization })
 }
 
-fn format(element: &DefElem) -> PgResult<ExplainFormat> {
-    let text = element.string().ok_or_else(|| {
+fn parse_format(element: &DefElem) -> PgResult<ExplainFormat> {
+    let text = element.value_text().ok_or_else(|| {
         PgError::new(code::SYNTAX_ERROR, format!("{} requires a parameter", element.name.as_str()))
     })?;
     match text.as_str() {

@@ -1,14 +1,14 @@
 //! The extended query protocol: prepared statements and portals.
 
 use crate::eviction::SyntaxTree;
-use crate::portal::{check_counts, check_types_known, have_formats, with_formats};
+use crate::portal::{check_bind_counts, check_types_known, columns_have_formats, with_formats};
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::cached_analysis::CachedAnalysis;
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::plan_cache::{CachedPlan, EvictedPlan};
@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// A prepared statement.
-pub(crate) struct Prepared {
+pub(crate) struct PreparedStatement {
     pub(crate) text: Arc<str>,
     /// The statement's byte range in `text`, or `None` for an empty query.
-    pub(crate) range: Option<Range<usize>>,
+    pub(crate) text_range: Option<Range<usize>>,
     /// The parsed statement, if it is a utility statement.
     pub(crate) utility: Option<Box<Statement>>,
     /// The parsed statement, if it is plannable (not a utility statement).
@@ -41,7 +41,7 @@ pub(crate) struct Prepared {
     /// The result columns in the formats requested by the latest Bind.
     pub(crate) formatted_columns: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
     /// When the statement was prepared, in microseconds since 2000-01-01 UTC.
-    pub(crate) prepared_us: i64,
+    pub(crate) prepared_at_us: i64,
     /// The cached result of analysis. `None` for the unnamed statement, which is usually parsed again for each
     /// execution.
     pub(crate) analysis: Option<CachedAnalysis>,
@@ -53,14 +53,19 @@ pub(crate) struct Prepared {
     pub(crate) custom_plans: AtomicU64,
 }
 
-impl Prepared {
+impl PreparedStatement {
     /// Creates a prepared statement that has not been described or planned yet. `is_in_text` is whether `statement` can
     /// be recovered by parsing `text` again.
-    pub(crate) fn new(name: &str, text: &str, statement: Option<Statement>, is_in_text: bool) -> Prepared {
+    pub(crate) fn new(
+        name: &str,
+        text: &str,
+        statement: Option<Statement>,
+        is_in_text: bool,
+    ) -> PreparedStatement {
         let dml = statement.as_ref().and_then(|statement| statement.kind.as_dml());
-        Prepared {
+        PreparedStatement {
             text: text.into(),
-            range: statement.as_ref().map(|statement| statement.text_range.clone()),
+            text_range: statement.as_ref().map(|statement| statement.text_range.clone()),
             utility: statement.filter(|_| dml.is_none()).map(Box::new),
             dml: dml.map(|dml| SyntaxTree::new(dml, is_in_text)),
             declared_types: Vec::new(),
@@ -70,7 +75,7 @@ impl Prepared {
             param_types: Arc::from([]),
             columns: Arc::from([]),
             formatted_columns: parking_lot::Mutex::default(),
-            prepared_us: 0,
+            prepared_at_us: 0,
             analysis: (!name.is_empty()).then(CachedAnalysis::default),
             from_sql: false,
             generic_plans: 0.into(),
@@ -83,7 +88,7 @@ impl Prepared {
             return Ok(self.columns.clone());
         }
         match &mut *self.formatted_columns.lock() {
-            Some(last) if have_formats(last, formats) => Ok(last.clone()),
+            Some(last) if columns_have_formats(last, formats) => Ok(last.clone()),
             other => Ok(other.insert(with_formats(&self.columns, formats)?).clone()),
         }
     }
@@ -107,7 +112,7 @@ impl Session {
     /// Any error returned has already been sent to the client, and the connection must skip to Sync.
     pub fn parse(&mut self, name: &str, text: &str, types: &[Oid], client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
-        let text = &*match self.standard_text(text) {
+        let text = &*match self.to_standard_conforming(text) {
             Ok(text) => text,
             Err(error) => return self.finish_extended_command(Err(error), text, client),
         };
@@ -125,7 +130,7 @@ impl Session {
     }
 
     fn prepare(&mut self, name: &str, text: &str, types: &[Oid]) -> PgResult<()> {
-        self.before_other_statement()?;
+        self.save_portals_before_statement()?;
         if name.is_empty() && self.reuse_unnamed_statement(text, types)? {
             return Ok(());
         }
@@ -159,15 +164,15 @@ impl Session {
         let known = self.unnamed_statement_cache.borrow_mut().get_mut(text).cloned();
         let Some(known) = known.filter(|known| known.declared_types == types) else { return Ok(false) };
         if known.dml.is_some() {
-            self.block.check_not_failed()?;
+            self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let is_good = match &*known.cached_plan.lock() {
-                Some(cached) if cached.planned.evaluated_at_us.is_some() => false,
+                Some(cached) if cached.planned.constants_evaluated_at_us.is_some() => false,
                 // Bind locks the partitions that its parameter values select.
                 Some(cached) if cached.planned.reads_many_partitions() => {
                     cached.is_valid(&StatementScope::current(self.tx())?)
                 }
-                Some(cached) => self.tx().reuse(cached)?.is_some(),
+                Some(cached) => self.tx().reuse_cached_plan(cached)?.is_some(),
                 None => false,
             };
             if !is_good {
@@ -196,16 +201,16 @@ impl Session {
         }
         // For a PREPARE inside a routine, `text` may differ from the text that was parsed.
         let is_in_text = self.state.call_depth.get() == 0;
-        let mut prepared = Prepared {
+        let mut prepared = PreparedStatement {
             declared_types: types.to_vec(),
-            prepared_us: self.info.statement_timestamp_us,
+            prepared_at_us: self.info.statement_timestamp_us,
             from_sql,
-            ..Prepared::new(name, text, statement, is_in_text)
+            ..PreparedStatement::new(name, text, statement, is_in_text)
         };
         if prepared.dml.is_some() {
-            self.block.check_not_failed()?;
+            self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
-            let params = Params::variable(prepared.declared_types.clone());
+            let params = Params::with_inferred_types(prepared.declared_types.clone());
             (prepared.param_types, prepared.columns) =
                 match self.tx().plan_for_cache(|| self.plan_prepared(&prepared, &params, &[])) {
                     Ok((planned, cached)) => {
@@ -224,7 +229,7 @@ impl Session {
                         ]
                         .contains(&error.code()) =>
                     {
-                        self.describe_unplanned(prepared.syntax_tree()?, params.describe_only())?
+                        self.describe_unplanned(prepared.syntax_tree()?, params.for_describe_only())?
                     }
                     Err(error) => return Err(error),
                 };
@@ -246,16 +251,16 @@ impl Session {
     pub(crate) fn revalidate_or_replan<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
-        prepared: &Prepared,
+        prepared: &PreparedStatement,
     ) -> PgResult<PlannedStatement> {
         if let Some(cached) = &*prepared.cached_plan.lock()
-            && self.tx().revalidate_in(cached, scope, || StatementScope::current(self.tx()))?
+            && self.tx().revalidate_in_scope(cached, scope, || StatementScope::current(self.tx()))?
         {
             return Ok(cached.planned.clone());
         }
         // When the text is parsed again, its parameters may get different types.
         self.unnamed_statement_cache.borrow_mut().remove(&prepared.text);
-        let params = Params::fixed(prepared.param_types.to_vec());
+        let params = Params::with_fixed_types(prepared.param_types.to_vec());
         let (planned, cached) = self.tx().plan_for_cache(|| self.plan_prepared(prepared, &params, &[]))?;
         prepared.check_columns(&planned)?;
         *prepared.cached_plan.lock() = cached.map(Box::new);
@@ -298,7 +303,8 @@ impl Session {
         self.begin_message();
         self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| {
-            let prepared = known.as_ref().ok_or_else(|| crate::prepared::statement_not_found(statement))?;
+            let prepared =
+                known.as_ref().ok_or_else(|| crate::prepared::statement_not_found_error(statement))?;
             self.make_portal(prepared, portal, statement, formats, values, result_formats)
         });
         if result.is_ok() {
@@ -309,7 +315,7 @@ impl Session {
 
     fn make_portal(
         &mut self,
-        prepared: &Arc<Prepared>,
+        prepared: &Arc<PreparedStatement>,
         portal: &str,
         statement: &str,
         formats: &[i16],
@@ -321,14 +327,14 @@ impl Session {
         } else if self.portals.get(portal).is_some() || self.cursors.get_mut().contains_key(portal) {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
-        self.before_other_statement()?;
-        check_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
+        self.save_portals_before_statement()?;
+        check_bind_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Box::new(Portal {
             columns: prepared.columns_with_formats(result_formats)?,
             formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
             planned: None,
             params: self.portals.take_spare_params(),
-            level: self.block.depth(),
+            savepoint_level: self.transaction_block.savepoint_depth(),
             state: PortalState::Bound,
             snapshot: None,
             definitions: None,
@@ -337,26 +343,26 @@ impl Session {
             log_info: None,
             prepared: prepared.clone(),
         });
-        if self.is_failed()
+        if self.is_in_failed_block()
             && !prepared.utility.as_deref().map_or(prepared.dml.is_none(), may_end_failed_block)
         {
-            self.block.check_not_failed()?;
+            self.transaction_block.check_not_failed()?;
         }
         let has_params = !prepared.param_types.is_empty();
         if prepared.dml.is_some() || has_params {
-            self.block.check_not_failed()?;
+            self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let mut scope = StatementScope::current(self.tx())?;
             if has_params {
                 self.read_params(&scope, &prepared.param_types, formats, values, &mut bound.params)?;
             }
             if prepared.dml.is_some() {
-                bound.planned = Some(self.plan_to_bind(&mut scope, prepared, &bound.params)?);
+                bound.planned = Some(self.plan_for_execution(&mut scope, prepared, &bound.params)?);
                 bound.snapshot = Some(scope.snapshot);
             }
         }
         if self.may_log_statements() {
-            let parameters = self.format_parameters_for_log(bound.bound())?;
+            let parameters = self.format_parameters_for_log(bound.bound_params())?;
             bound.log_info = Some(self.log_bind(statement, portal, &prepared.text, parameters));
         }
         if let Some(planned) =
@@ -374,7 +380,7 @@ impl Session {
     /// Same as [`Session::parse`].
     pub fn describe_statement(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let described = self.find_prepared(name).and_then(|prepared| {
-            let columns = self.columns_of(&prepared)?;
+            let columns = self.result_columns(&prepared)?;
             if u16::try_from(prepared.param_types.len()).is_err() {
                 let message = "a statement with more than 65535 parameters cannot be described";
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
@@ -404,7 +410,7 @@ impl Session {
         let columns = match utility {
             None => self.read_portal_cursor(name, |cursor| Some(cursor.columns.clone())),
             Some((prepared, formats)) => self
-                .columns_of(&prepared)
+                .result_columns(&prepared)
                 .and_then(|columns| columns.map(|columns| with_formats(&columns, &formats)).transpose()),
         };
         let described = columns.map(|columns| describe_columns(columns.as_deref(), client));
@@ -431,7 +437,7 @@ impl Session {
     /// Returns only fatal errors.
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
-        let result = self.finish_implicit();
+        let result = self.commit_implicit_transaction();
         let settled = self.finish_command(result, "", client);
         self.report_idle();
         settled
@@ -454,13 +460,17 @@ impl Session {
         self.finish_command(Err(error.clone()), text, client).err().unwrap_or(error)
     }
 
-    pub(crate) fn find_prepared(&self, name: &str) -> PgResult<Arc<Prepared>> {
-        self.prepared.borrow().get(name).cloned().ok_or_else(|| crate::prepared::statement_not_found(name))
+    pub(crate) fn find_prepared(&self, name: &str) -> PgResult<Arc<PreparedStatement>> {
+        self.prepared
+            .borrow()
+            .get(name)
+            .cloned()
+            .ok_or_else(|| crate::prepared::statement_not_found_error(name))
     }
 
     /// Whether the transaction block has failed, so that only statements that end it are accepted.
-    pub fn is_failed(&self) -> bool {
-        self.block.state() == State::Failed
+    pub fn is_in_failed_block(&self) -> bool {
+        self.transaction_block.state() == BlockState::Failed
     }
 }
 

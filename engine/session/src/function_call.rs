@@ -39,7 +39,7 @@ impl Session {
         let mut answer = None;
         let result = self.start_statement_timer().and_then(|()| {
             let value = self.call_function(call)?;
-            self.finish_implicit().map(|()| answer = Some(value))
+            self.commit_implicit_transaction().map(|()| answer = Some(value))
         });
         self.stop_statement_timer();
         let settled = self.finish_command(result, "", client);
@@ -48,10 +48,10 @@ impl Session {
     }
 
     fn call_function(&self, call: &FunctionCall<'_>) -> PgResult<Option<Vec<u8>>> {
-        self.block.check_not_failed()?;
+        self.transaction_block.check_not_failed()?;
         let tx = self.tx();
         tx.ensure_transaction()?;
-        self.before_other_statement()?;
+        self.save_portals_before_statement()?;
         let scope = StatementScope::current(tx)?;
         let (function, env) = (look_up_called_function(&scope, call)?, scope.env());
         let mut values = Vec::new();
@@ -72,9 +72,9 @@ impl Session {
             .pop()
             .and_then(|only| only.kind.as_dml());
         let query = query.ok_or_else(|| PgError::internal("a call is a query"))?;
-        let planned = tx.plan(&query, &Params::fixed(function.proargtypes.clone()))?;
+        let planned = tx.plan(&query, &Params::with_fixed_types(function.proargtypes.clone()))?;
         let mut value = Datum::Null;
-        scope.run(&planned.plan, &values, StatementOwner::Client, 1, &mut |row| {
+        scope.run_plan_with_callback(&planned.plan, &values, StatementOwner::Client, 1, &mut |row| {
             value = row[0].clone();
             Ok(())
         })?;

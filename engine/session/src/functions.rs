@@ -5,8 +5,8 @@
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{
-    Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin,
-    set_returning, types,
+    Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin, builtin_srf,
+    types,
 };
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::session_info::SessionInfo;
@@ -48,8 +48,8 @@ mod type_input;
 mod visibility;
 mod xml_mapping;
 
-pub(crate) use activity::{check_may_signal, may_see};
-pub(crate) use replication::record;
+pub(crate) use activity::{check_may_signal, may_see_sessions};
+pub(crate) use replication::make_record;
 
 /// Wraps session functions as entries of the table of built-ins.
 macro_rules! session_functions {
@@ -85,12 +85,12 @@ pub(crate) type FunctionTable = &'static [(&'static str, ScalarFn)];
 pub(crate) type SetFunctionTable = &'static [(&'static str, SrfFn)];
 
 /// Builds the tuple descriptor of a set-returning function's rows.
-pub(crate) fn columns(names_and_types: &[(&str, Oid)]) -> TupleDesc {
+pub(crate) fn make_tuple_desc(names_and_types: &[(&str, Oid)]) -> TupleDesc {
     TupleDesc::new(names_and_types.iter().map(|(name, oid)| Attribute::new(*name, *oid)).collect::<Vec<_>>())
 }
 
 /// Builds one row of a set-returning function.
-pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
+pub(crate) fn make_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     assert_eq!(desc.len(), fields.len(), "a row has a value for each column");
     Datum::Record(Arc::new(RecordValue {
         type_oid: types::RECORD,
@@ -106,17 +106,20 @@ pub(crate) fn project_declared_rows(
     context: &CallContext<'_>,
     records: Vec<Datum>,
 ) -> PgResult<Rows> {
-    let Some(Datum::Record(first)) = records.first() else { return Ok(all_rows(records)) };
-    let lost =
-        || PgError::internal(format!("function {} does not return its declared columns", context.function));
-    let function = env.catalog.proc_by_oid(context.function)?.ok_or_else(lost)?;
+    let Some(Datum::Record(first)) = records.first() else { return Ok(rows_from_vec(records)) };
+    let lost = || {
+        PgError::internal(format!("function {} does not return its declared columns", context.function_oid))
+    };
+    let function = env.catalog.proc_by_oid(context.function_oid)?.ok_or_else(lost)?;
     let parameters = function.proargnames.iter().flatten().zip(function.proargmodes.iter().flatten());
     let places: Option<Vec<usize>> =
         parameters.filter(|(_, mode)| **mode == 'o').map(|(name, _)| first.desc.position(name)).collect();
     let places = places.ok_or_else(lost)?;
     let desc = TupleDesc::new(places.iter().map(|at| first.desc.attrs[*at].clone()).collect::<Vec<_>>());
     Ok(Box::new(records.into_iter().map(move |record| match record {
-        Datum::Record(record) => Ok(row(&desc, places.iter().map(|at| record.fields[*at].clone()).collect())),
+        Datum::Record(record) => {
+            Ok(make_row(&desc, places.iter().map(|at| record.fields[*at].clone()).collect()))
+        }
         other => Ok(other),
     })))
 }
@@ -131,7 +134,7 @@ pub(crate) fn project_declared_row(
 }
 
 /// Returns an iterator over rows that have already been computed.
-pub(crate) fn all_rows(rows: Vec<Datum>) -> Rows {
+pub(crate) fn rows_from_vec(rows: Vec<Datum>) -> Rows {
     Box::new(rows.into_iter().map(Ok))
 }
 
@@ -169,7 +172,7 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     sizes::BUILTINS,
     sslinfo::BUILTINS,
     statistics::BUILTINS,
-    statistics::COUNTERS,
+    statistics::COUNTER_FUNCTIONS,
     text_search::BUILTINS,
     type_info::BUILTINS,
     type_input::BUILTINS,
@@ -219,20 +222,20 @@ static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
     crate::prepared::SET_FUNCTIONS,
 ];
 
-static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
+static FUNCTIONS_BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
     LazyLock::new(|| FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 static SET_FUNCTIONS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
     LazyLock::new(|| SET_FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a built-in function of any crate by its C symbol.
-pub(crate) fn find(source: &str) -> Option<ScalarFn> {
-    BY_NAME.get(source).copied().or_else(|| builtin(source))
+pub(crate) fn find_function(source: &str) -> Option<ScalarFn> {
+    FUNCTIONS_BY_NAME.get(source).copied().or_else(|| builtin(source))
 }
 
 /// Looks up a built-in set-returning function of any crate by its C symbol.
-pub(crate) fn find_set(source: &str) -> Option<SrfFn> {
-    SET_FUNCTIONS_BY_NAME.get(source).copied().or_else(|| set_returning(source))
+pub(crate) fn find_set_function(source: &str) -> Option<SrfFn> {
+    SET_FUNCTIONS_BY_NAME.get(source).copied().or_else(|| builtin_srf(source))
 }
 
 const SESSION_FUNCTIONS: FunctionTable = &[

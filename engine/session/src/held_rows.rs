@@ -12,13 +12,13 @@ pub(crate) struct HeldRows {
     columns: Vec<OutputColumn>,
     rows: TupleStore,
     /// The number of rows already sent.
-    sent: usize,
+    sent_row_count: usize,
     tag: String,
 }
 
 impl HeldRows {
     pub(crate) fn new(mut captured: CapturedOutput, tag: String) -> Self {
-        Self { rows: captured.take_rows(), columns: captured.columns, sent: 0, tag }
+        Self { rows: captured.take_rows(), columns: captured.columns, sent_row_count: 0, tag }
     }
 
     /// Sends up to `limit` rows. A count in the command tag covers only the rows of this call.
@@ -28,20 +28,20 @@ impl HeldRows {
         limit: u64,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        session.block.check_not_failed()?;
-        session.block.begin_pipeline();
+        session.transaction_block.check_not_failed()?;
+        session.transaction_block.begin_pipeline();
         session.tx().ensure_transaction()?;
         let scope = StatementScope::latest(session.tx())?;
-        let (env, count) = (scope.env(), limit.min((self.rows.len() - self.sent) as u64));
+        let (env, count) = (scope.env(), limit.min((self.rows.len() - self.sent_row_count) as u64));
         for _ in 0..count {
             session.check_for_interrupts()?;
-            client.data_row(&self.columns, self.rows.row(self.sent)?, &env)?;
-            self.sent += 1;
+            client.data_row(&self.columns, self.rows.row(self.sent_row_count)?, &env)?;
+            self.sent_row_count += 1;
         }
         match self.tag.rsplit_once(' ') {
             _ if count == limit => client.portal_suspended(),
-            Some((words, _)) => session.complete(&format!("{words} {count}"), client),
-            None => session.complete(&self.tag, client),
+            Some((words, _)) => session.complete_command(&format!("{words} {count}"), client),
+            None => session.complete_command(&self.tag, client),
         }
         Ok(())
     }

@@ -6,11 +6,13 @@ mod observation;
 mod redact;
 mod shape;
 
-pub use latencies::Latencies;
+pub use latencies::LatencyHistogram;
 pub use observation::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
 
 use crate::activity::Activity;
-use crate::functions::{SetFunctionTable, all_rows, columns, may_see, row, session_sets};
+use crate::functions::{
+    SetFunctionTable, make_row, make_tuple_desc, may_see_sessions, rows_from_vec, session_sets,
+};
 use crate::{Instance, Session};
 use redoubt_error::PgResult;
 use redoubt_functions::types::{INT4, INT8, OID, TEXT, TIMESTAMPTZ};
@@ -25,11 +27,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const INTERVAL_US: i64 = 1_000_000;
+const SAMPLE_INTERVAL_US: i64 = 1_000_000;
 const MAX_PLANS: usize = 256;
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "redoubt_session_history": samples;
+    "redoubt_session_history": redoubt_session_history;
     "redoubt_sampled_plan": sampled_plan;
 };
 
@@ -51,7 +53,7 @@ pub struct HistoryKey {
     /// The login role.
     pub user: Oid,
     /// The query ID.
-    pub id: i64,
+    pub query_id: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -59,13 +61,13 @@ struct Sample {
     at_us: i64,
     pid: i32,
     statement: HistoryKey,
-    wait: Option<(&'static str, &'static str)>,
+    wait_event: Option<(&'static str, &'static str)>,
 }
 
 impl History {
-    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
+    fn add_sample(&mut self, at_us: i64, pid: i32, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
         self.texts.entry(statement).or_insert_with(|| (text.clone(), 0)).1 += 1;
-        self.samples.push_back(Sample { at_us, pid, statement, wait: seen.wait });
+        self.samples.push_back(Sample { at_us, pid, statement, wait_event: seen.wait_event });
         if let Some(plan) = seen.plan.clone() {
             self.plans.retain(|(known, _)| *known != statement);
             self.plans.push_back((statement, plan));
@@ -91,12 +93,12 @@ impl Instance {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start_sampling(self: &Arc<Self>, mut observer: Option<Observer>) -> std::io::Result<()> {
-        self.calls.is_on.store(observer.is_some(), Ordering::Relaxed);
+        self.call_statistics.is_enabled.store(observer.is_some(), Ordering::Relaxed);
         let instance = Arc::downgrade(self);
         let body = move || {
-            while instance.upgrade().map(|instance| instance.sample(observer.as_mut())).is_some() {
+            while instance.upgrade().map(|instance| instance.take_sample(observer.as_mut())).is_some() {
                 // Wake in the middle of the next wall-clock second, so that each second gets exactly one sample.
-                let rest_us = INTERVAL_US * 3 / 2 - timestamp::now_us().rem_euclid(INTERVAL_US);
+                let rest_us = SAMPLE_INTERVAL_US * 3 / 2 - timestamp::now_us().rem_euclid(SAMPLE_INTERVAL_US);
                 let due = Instant::now() + Duration::from_micros(rest_us.cast_unsigned());
                 while let Some(rest) = due.checked_duration_since(Instant::now()) {
                     std::thread::park_timeout(rest);
@@ -107,7 +109,7 @@ impl Instance {
         std::thread::Builder::new().name("redoubt-sampler".into()).stack_size(16 << 20).spawn(body).map(drop)
     }
 
-    fn sample(&self, observer: Option<&mut Observer>) {
+    fn take_sample(&self, observer: Option<&mut Observer>) {
         let most = self.settings().int(Parameter::SessionHistorySamples) as usize;
         let (all, now_us) =
             (if most > 0 { self.running_activities() } else { Vec::new() }, timestamp::now_us());
@@ -115,35 +117,35 @@ impl Instance {
         // Normalize each text only once, because thousands of sessions may be waiting in the same few statements.
         let mut normalized = FxHashMap::default();
         for (pid, seen) in &all {
-            let (id, text) = normalized.entry(seen.statement()).or_insert_with(|| {
-                let (id, text) = redact::statement(seen.statement());
+            let (id, text) = normalized.entry(seen.running_statement_text()).or_insert_with(|| {
+                let (id, text) = redact::redact_statement(seen.running_statement_text());
                 (id, Arc::from(text))
             });
-            let statement = HistoryKey { database: seen.database, user: seen.user, id: *id };
-            history.add(now_us, *pid, seen, statement, text);
-            if observer.is_some() && !seen.is_observer {
-                observation.add(seen, statement, text);
+            let statement = HistoryKey { database: seen.database, user: seen.user, query_id: *id };
+            history.add_sample(now_us, *pid, seen, statement, text);
+            if observer.is_some() && !seen.is_console_monitor {
+                observation.add_session(seen, statement, text);
             }
         }
         history.trim_to(most);
         drop(history);
         let Some(observe) = observer else { return };
-        self.calls.is_on.store(most > 0, Ordering::Relaxed);
+        self.call_statistics.is_enabled.store(most > 0, Ordering::Relaxed);
         // Collecting the totals also publishes each session's call counts.
         let mut totals = self.totals();
-        observation.commits = std::mem::take(&mut totals.unobserved_commits);
-        observation.latencies = std::mem::take(&mut totals.unobserved_latencies);
+        observation.commits = std::mem::take(&mut totals.commits_since_sample);
+        observation.latencies = std::mem::take(&mut totals.latencies_since_sample);
         drop(totals);
         observation.connections = self.client_count() as u64;
-        self.calls.drain(&mut observation);
+        self.call_statistics.drain(&mut observation);
         if most > 0 {
             observe(self, observation);
         }
     }
 }
 
-fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+fn redoubt_session_history(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[
         ("sample_time", TIMESTAMPTZ),
         ("pid", INT4),
         ("datid", OID),
@@ -158,12 +160,12 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
     drop(history);
     let mut visible = FxHashMap::default();
     for (statement, (text, _)) in texts {
-        visible.extend(may_see(env, statement.user)?.then_some((statement, text)));
+        visible.extend(may_see_sessions(env, statement.user)?.then_some((statement, text)));
     }
-    Ok(Box::new(samples.into_iter().filter_map(move |Sample { at_us, pid, statement, wait }| {
-        let (text, HistoryKey { database, user, id }) = (visible.get(&statement)?.clone(), statement);
+    Ok(Box::new(samples.into_iter().filter_map(move |Sample { at_us, pid, statement, wait_event }| {
+        let (text, HistoryKey { database, user, query_id }) = (visible.get(&statement)?.clone(), statement);
         let [kind, event] =
-            wait.map_or([Datum::Null, Datum::Null], |(kind, event)| [kind, event].map(Datum::text));
+            wait_event.map_or([Datum::Null, Datum::Null], |(kind, event)| [kind, event].map(Datum::text));
         let fields = vec![
             Datum::TimestampTz(at_us),
             Datum::Int4(pid),
@@ -171,18 +173,21 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
             Datum::Oid(user),
             kind,
             event,
-            Datum::Int8(id),
+            Datum::Int8(query_id),
             Datum::Text(text),
         ];
-        Some(Ok(row(&desc, fields)))
+        Some(Ok(make_row(&desc, fields)))
     })))
 }
 
 /// `redoubt_sampled_plan`. It prints the stored plan rather than replanning, because planning another role's text would
 /// run that role's functions with the caller's privileges.
 fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let wanted =
-        HistoryKey { database: env.session_info.database, user: args[0].as_oid()?, id: args[1].as_int8()? };
+    let wanted = HistoryKey {
+        database: env.session_info.database,
+        user: args[0].as_oid()?,
+        query_id: args[1].as_int8()?,
+    };
     let found = Session::from_tx(env.tx)
         .instance
         .history
@@ -191,18 +196,18 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
         .iter()
         .find(|(known, _)| *known == wanted)
         .cloned();
-    let (Some((_, plan)), true) = (found, may_see(env, wanted.user)?) else {
-        return Ok(all_rows(Vec::new()));
+    let (Some((_, plan)), true) = (found, may_see_sessions(env, wanted.user)?) else {
+        return Ok(rows_from_vec(Vec::new()));
     };
-    Ok(all_rows(plan_lines(env, &plan)?.into_iter().map(Datum::text).collect()))
+    Ok(rows_from_vec(plan_lines(env, &plan)?.into_iter().map(Datum::text).collect()))
 }
 
 /// Returns a plan's lines as EXPLAIN prints them, with constants redacted.
 fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
-    let context = ExplainContext { catalog: env.catalog, env, path: &env.scope.path };
+    let context = ExplainContext { catalog: env.catalog, env, search_path: &env.scope.search_path };
     let report = Report {
-        measured: None,
-        removed: &[],
+        measurements: None,
+        pruned_nodes: &[],
         planning_ms: None,
         planning_usage: NodeUsage::default(),
         memory: None,
@@ -212,5 +217,5 @@ fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
         query_id: None,
     };
     let lines = explain(plan, &ExplainOptions::default(), &report, &context)?;
-    Ok(lines.iter().map(|line| redact::plan_line(line)).collect())
+    Ok(lines.iter().map(|line| redact::redact_plan_line(line)).collect())
 }

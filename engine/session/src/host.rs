@@ -8,13 +8,13 @@ use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::TransactionSteps;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
+use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
-use redoubt_routines::caller::{Caller, Columns, CursorQuery, RoutineHost, Sink};
+use redoubt_routines::caller::{Caller, Columns, CursorQuery, RoutineHost, RowSink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::host::{Connection, Functions, Host};
+use redoubt_statement::host::{ConnectionCallbacks, FunctionCallbacks, StatementHost};
 use redoubt_statement::nested_usage::StatementUsage;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
@@ -27,8 +27,16 @@ use std::time::Duration;
 impl Session {
     /// Returns the transaction context in which statements run.
     pub(crate) fn tx(&self) -> Transaction<'_> {
-        let Session { info, settings, catalog, txn, block, state, .. } = self;
-        Transaction { session_info: info, settings, catalog, txn, block, state, host: self }
+        let Session { info, settings, catalog, txn, transaction_block, state, .. } = self;
+        Transaction {
+            session_info: info,
+            settings,
+            catalog,
+            txn,
+            block: transaction_block,
+            state,
+            host: self,
+        }
     }
 
     /// Returns the session that owns a transaction context, for system functions.
@@ -37,28 +45,28 @@ impl Session {
     }
 
     /// Returns the context in which routines run.
-    pub(crate) fn caller(&self) -> Caller<'_> {
+    pub(crate) fn routine_caller(&self) -> Caller<'_> {
         Caller { tx: self.tx(), routines: &self.routines, host: self }
     }
 
     /// Returns an interface for running a series of transactions, for a client's command or an internal one.
-    pub(crate) fn steps(&mut self) -> impl TransactionSteps + '_ {
+    pub(crate) fn transaction_steps(&mut self) -> impl TransactionSteps + '_ {
         SessionSteps { session: self }
     }
 }
 
-impl Host for Session {}
+impl StatementHost for Session {}
 
-impl Connection for Session {
+impl ConnectionCallbacks for Session {
     fn notice(&self, report: PgError) {
-        Session::notice(self, report);
+        Session::emit_notice(self, report);
     }
 
     fn log(&self, report: &PgError) {
         Session::log(self, report, "");
     }
 
-    fn sent_text(&self) -> String {
+    fn client_query_text(&self) -> String {
         Session::last_query_text(self)
     }
 
@@ -66,12 +74,12 @@ impl Connection for Session {
         redoubt_extensions::normalized_statement(text)
     }
 
-    fn counts_nested(&self) -> bool {
+    fn tracks_nested_statements(&self) -> bool {
         self.is_tracking(|level| level == "all")
     }
 
-    fn count_nested(&self, text: &str, rows: u64, spent: &StatementUsage) {
-        self.count_run(text, rows, spent, ExecutionKind::Nested);
+    fn record_nested_statement(&self, text: &str, rows: u64, spent: &StatementUsage) {
+        self.count_execution(text, rows, spent, ExecutionKind::Nested);
     }
 
     fn apply_timeouts(&self) {
@@ -82,12 +90,12 @@ impl Connection for Session {
         Session::update_transaction_timer(self)
     }
 
-    fn catch_up(&self) -> PgResult<()> {
-        Session::catch_up(self)
+    fn wait_for_writer_commits(&self) -> PgResult<()> {
+        Session::wait_for_acknowledged_commits(self)
     }
 
     fn foreign_connections(&self) -> &dyn Any {
-        &self.foreign
+        &self.foreign_connections
     }
 
     fn before_subscription_change(&self, subscription: Oid, stops_worker: bool) {
@@ -99,7 +107,7 @@ impl Connection for Session {
     }
 }
 
-impl Functions for Session {
+impl FunctionCallbacks for Session {
     fn body_to_inline(
         &self,
         env: &StatementEnv<'_>,
@@ -108,15 +116,15 @@ impl Functions for Session {
     ) -> PgResult<Option<Query>> {
         redoubt_routines::routine::body_to_inline(env, call, columns)
     }
-    fn function(&self, symbol: &str) -> Option<ScalarFn> {
-        functions::find(symbol)
+    fn find_scalar_function(&self, symbol: &str) -> Option<ScalarFn> {
+        functions::find_function(symbol)
     }
 
-    fn set_function(&self, symbol: &str) -> Option<SrfFn> {
-        functions::find_set(symbol)
+    fn find_set_function(&self, symbol: &str) -> Option<SrfFn> {
+        functions::find_set_function(symbol)
     }
 
-    fn select(
+    fn run_query_text(
         &self,
         env: &StatementEnv<'_>,
         context: &CallContext<'_>,
@@ -127,7 +135,7 @@ impl Functions for Session {
             types.extend(found.iter().map(|column| column.type_oid));
             true
         };
-        redoubt_routines::routine::read_query(env, context, text, note_types, &mut |row| {
+        redoubt_routines::routine::run_read_only_query(env, context, text, note_types, &mut |row| {
             rows.push(row.to_vec());
             Ok(())
         })?;
@@ -136,30 +144,33 @@ impl Functions for Session {
 
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()> {
         let row = StatementScope::current(self.tx())?.catalog().proc_by_oid(function)?;
-        if row.is_some_and(|row| *row.prosrc == *crate::audit::EVENT_TRIGGER) {
+        if row.is_some_and(|row| *row.prosrc == *crate::audit::EVENT_TRIGGER_SYMBOL) {
             crate::audit::log_objects(self.tx(), tag);
             return Ok(());
         }
-        redoubt_routines::plpgsql::call_event_trigger(self.caller(), function, event, tag)
+        redoubt_routines::plpgsql::call_event_trigger(self.routine_caller(), function, event, tag)
     }
 
-    fn read_foreign(
+    fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<ForeignProgress> {
-        if scope.catalog().is_postgres_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
-            return postgres_fdw::read(scope, read, cursor, take);
+    ) -> PgResult<ForeignScanProgress> {
+        if scope.catalog().is_postgres_fdw_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
+            return postgres_fdw::fetch_rows(scope, read, cursor, take);
         }
         if let Some(operation) = read.modifying_command {
-            scope.catalog().check_foreign_table_writable(&*scope.relation(read.relid)?, operation.verb())?;
+            scope
+                .catalog()
+                .check_foreign_table_writable(&*scope.relation(read.relid)?, operation.error_verb())?;
         }
-        redoubt_commands::copy::read_foreign_table(scope, read.relid, take).map(|()| ForeignProgress::Done)
+        redoubt_commands::copy::read_foreign_table(scope, read.relid, take)
+            .map(|()| ForeignScanProgress::Done)
     }
 
-    fn change_foreign(
+    fn modify_foreign_table(
         &self,
         scope: &StatementScope<'_>,
         change: &ForeignChange<'_>,
@@ -168,7 +179,7 @@ impl Functions for Session {
     }
 
     fn call_trigger(&self, occasion: &TriggerData<'_>) -> PgResult<Datum> {
-        redoubt_routines::plpgsql::call_trigger(self.caller(), occasion)
+        redoubt_routines::plpgsql::call_trigger(self.routine_caller(), occasion)
     }
 }
 
@@ -209,7 +220,7 @@ impl RoutineHost for Session {
         &self,
         name: &str,
         direction: FetchDirection,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> PgResult<(Columns, u64)> {
         Session::advance_cursor(self, name, direction, sink)
     }

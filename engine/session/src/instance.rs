@@ -62,40 +62,40 @@ pub struct Instance {
     session_ended: Condvar,
     on_session_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicU32,
-    stopping: AtomicBool,
+    is_stopping: AtomicBool,
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
     pub(crate) subscriptions: Arc<crate::subscriber::Subscriptions>,
     pub(crate) cron: crate::cron::Scheduler,
-    pub(crate) advisory_freeze: crate::advisory::Freeze,
+    pub(crate) advisory_freeze: crate::advisory::AdvisoryLockFreeze,
     pub(crate) notifications: Notifications,
     pub(crate) asynchronous_commits: crate::commit::AsynchronousCommits,
     pub(crate) prelogged_sequences: Arc<crate::sequence_prelogging::PreloggedSequences>,
     pub(crate) timers: TimerService,
-    pub(crate) origins: Arc<crate::replication_origins::ActiveOrigins>,
+    pub(crate) active_origins: Arc<crate::replication_origins::ActiveOrigins>,
     pub(crate) history: Mutex<crate::history::History>,
-    pub(crate) calls: crate::history::calls::CallStatistics,
-    totals: Mutex<statistics::Totals>,
+    pub(crate) call_statistics: crate::history::calls::CallStatistics,
+    totals: Mutex<statistics::CumulativeStatistics>,
     /// The key from which fake SCRAM salts are derived for users that do not exist.
-    pub(crate) mock_key: [u8; 32],
+    pub(crate) mock_scram_key: [u8; 32],
     /// The number of configuration reloads. A session that has seen fewer applies the new settings.
-    reloads: AtomicU32,
-    reload: Mutex<Option<Reload>>,
-    read_files: Mutex<Option<ReadFiles>>,
+    reload_count: AtomicU32,
+    reload_callback: Mutex<Option<ReloadFn>>,
+    read_config_files: Mutex<Option<ReadConfigFilesFn>>,
     pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
-    persist_settings: Mutex<Option<PersistSettings>>,
+    persist_settings: Mutex<Option<PersistSettingsFn>>,
     /// The parameters whose values in the configuration files only take effect after a restart.
-    pending_restart: Mutex<Vec<&'static str>>,
+    settings_pending_restart: Mutex<Vec<&'static str>>,
 }
 
 /// A callback that durably stores a change made by ALTER SYSTEM.
-type PersistSettings = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
+type PersistSettingsFn = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
 
 /// A callback that reads the current contents of the configuration files.
-type ReadFiles = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
+type ReadConfigFilesFn = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
 
 /// A callback that reloads and applies the configuration, and reports the outcome in the server log.
-type Reload = Box<dyn Fn(&Instance) + Send + Sync>;
+type ReloadFn = Box<dyn Fn(&Instance) + Send + Sync>;
 
 /// The callback that wakes a session that is waiting for its client when it is interrupted. `None` until one is set.
 pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
@@ -133,7 +133,7 @@ impl Registration {
     }
 
     /// Returns a closure that interrupts the session from another thread, even while it waits for its client.
-    pub(crate) fn interrupter(&self, interrupt: Interrupt) -> impl FnOnce() + Send + use<> {
+    pub(crate) fn interrupt_callback(&self, interrupt: Interrupt) -> impl FnOnce() + Send + use<> {
         let (lifeline, waker) = (self.handle.clone(), self.waker.clone());
         move || {
             lifeline.raise(interrupt);
@@ -160,14 +160,14 @@ impl Instance {
         settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
-        for assignment in settings.ignored() {
+        for assignment in settings.ignored_assignments() {
             tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
         }
         redoubt_statement::work_limits::remove_leftover_files(&settings);
-        redoubt_statement::executor_choice::cache_columns_in_file(&settings);
+        redoubt_statement::executor_choice::configure_column_cache_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
-        engine.txns().limit_change_log(crate::replication::retention_bytes(&settings));
+        engine.txns().set_change_log_limit(crate::replication::retention_bytes(&settings));
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::create_if_preloaded(&settings),
             shared: SharedState::new(engine, catalog),
@@ -178,7 +178,7 @@ impl Instance {
             session_ended: Condvar::new(),
             on_session_end: OnceLock::new(),
             next_process_id: AtomicU32::new(1),
-            stopping: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
             subscriptions: Arc::default(),
@@ -188,17 +188,17 @@ impl Instance {
             asynchronous_commits: Default::default(),
             prelogged_sequences: Arc::default(),
             timers: TimerService::default(),
-            origins: Arc::default(),
+            active_origins: Arc::default(),
             history: Mutex::default(),
-            calls: Default::default(),
+            call_statistics: Default::default(),
             totals: Mutex::default(),
-            mock_key: random_key(),
-            reloads: AtomicU32::new(0),
-            reload: Mutex::new(None),
-            read_files: Mutex::new(None),
+            mock_scram_key: random_key(),
+            reload_count: AtomicU32::new(0),
+            reload_callback: Mutex::new(None),
+            read_config_files: Mutex::new(None),
             archiver: OnceLock::new(),
             persist_settings: Mutex::new(None),
-            pending_restart: Mutex::default(),
+            settings_pending_restart: Mutex::default(),
         })
     }
 
@@ -209,25 +209,25 @@ impl Instance {
 
     /// Sets the callback that `pg_reload_conf` runs.
     pub fn on_reload(&self, reload: impl Fn(&Instance) + Send + Sync + 'static) {
-        *self.reload.lock() = Some(Box::new(reload));
+        *self.reload_callback.lock() = Some(Box::new(reload));
     }
 
     /// Reloads the configuration, if a reload callback is set.
     pub fn reload(&self) {
-        if let Some(reload) = &*self.reload.lock() {
+        if let Some(reload) = &*self.reload_callback.lock() {
             reload(self);
         }
     }
 
     /// Sets the callback that reads the configuration files for `pg_file_settings` and similar views.
     pub fn set_configuration_reader(&self, read: impl Fn() -> ConfigurationFiles + Send + Sync + 'static) {
-        *self.read_files.lock() = Some(Box::new(read));
+        *self.read_config_files.lock() = Some(Box::new(read));
     }
 
     /// Returns the current contents of the configuration files. The result is empty for a server without configuration
     /// files.
     pub(crate) fn configuration_files(&self) -> ConfigurationFiles {
-        self.read_files.lock().as_ref().map_or_else(ConfigurationFiles::default, |read| read())
+        self.read_config_files.lock().as_ref().map_or_else(ConfigurationFiles::default, |read| read())
     }
 
     /// Applies reloaded settings, immediately for new sessions and before the next statement for existing ones. Returns
@@ -236,11 +236,11 @@ impl Instance {
         let mut settings = self.settings.write();
         let mut adopted = (**settings).clone();
         let refused = adopted.apply_reload(new);
-        self.pending_restart.lock().clone_from(&refused);
-        self.shared.engine.txns().limit_change_log(crate::replication::retention_bytes(&adopted));
+        self.settings_pending_restart.lock().clone_from(&refused);
+        self.shared.engine.txns().set_change_log_limit(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
         crate::log::files::apply_settings(&settings);
-        self.reloads.fetch_add(1, Ordering::Release);
+        self.reload_count.fetch_add(1, Ordering::Release);
         refused
     }
 
@@ -249,13 +249,13 @@ impl Instance {
     pub fn apply_restart_settings(&self, new: &Settings, parameters: &[Parameter]) {
         let mut settings = self.settings.write();
         for parameter in parameters {
-            Arc::make_mut(&mut settings).copy_parameter_from(new, *parameter);
-            self.pending_restart.lock().retain(|name| *name != parameter.definition().name);
+            Arc::make_mut(&mut settings).copy_parameter(new, *parameter);
+            self.settings_pending_restart.lock().retain(|name| *name != parameter.definition().name);
         }
     }
 
     pub(crate) fn is_pending_restart(&self, parameter: &'static str) -> bool {
-        self.pending_restart.lock().contains(&parameter)
+        self.settings_pending_restart.lock().contains(&parameter)
     }
 
     /// Sets the callback that stores the changes of ALTER SYSTEM. Calls to it are serialized.
@@ -274,8 +274,8 @@ impl Instance {
     }
 
     /// Returns the number of configuration reloads so far.
-    pub(crate) fn reloads(&self) -> u32 {
-        self.reloads.load(Ordering::Acquire)
+    pub(crate) fn reload_count(&self) -> u32 {
+        self.reload_count.load(Ordering::Acquire)
     }
 
     /// Returns `authentication_timeout`, in seconds.
@@ -296,20 +296,20 @@ impl Instance {
         let began = Instant::now();
         // With a single client, this thread does the storage client's work here, which must not be charged to the
         // session.
-        let mut durable = memory::uncharged(|| self.durability.wait(lsn));
-        let result = poll_fn(|context| memory::uncharged(|| durable.as_mut().poll(context))).await;
-        memory::uncharged(|| drop(durable));
+        let mut durable = memory::without_charging(|| self.durability.wait(lsn));
+        let result = poll_fn(|context| memory::without_charging(|| durable.as_mut().poll(context))).await;
+        memory::without_charging(|| drop(durable));
         let waited = began.elapsed();
         self.shared.metrics.record_commit_wait(waited);
-        if self.calls.is_on() {
-            session.calls().lock().count_commit_wait(waited);
+        if self.call_statistics.is_enabled() {
+            session.statement_calls().lock().count_commit_wait(waited);
         }
         result
     }
 
     /// Starts sending the log up to `lsn` immediately. See [`Durability::request_flush`].
     pub fn request_flush(&self, lsn: Lsn) {
-        memory::uncharged(|| self.durability.request_flush(lsn));
+        memory::without_charging(|| self.durability.request_flush(lsn));
     }
 
     /// Whether [`Instance::wait_durable`] would return immediately.
@@ -320,13 +320,13 @@ impl Instance {
 
     /// Returns the number of sessions that are waiting for a lock in a queue that keeps moving, so that their waits are
     /// expected to be short.
-    pub fn short_lock_waits(&self) -> usize {
-        self.shared.engine.txns().locks().short_wait_count()
+    pub fn short_lock_wait_count(&self) -> usize {
+        self.shared.engine.txns().locks().contended_waiter_count()
     }
 
     /// Returns the type and name of a session's wait event, as in `pg_stat_activity`.
     pub fn wait_event(&self, process_id: i32) -> Option<(&'static str, &'static str)> {
-        self.activities().into_iter().find(|(pid, _)| *pid == process_id)?.1.wait
+        self.activities().into_iter().find(|(pid, _)| *pid == process_id)?.1.wait_event
     }
 
     /// Returns the LSN up to which the log is durable.
@@ -363,7 +363,7 @@ impl Instance {
         if secret.is_some_and(|secret| !secret.matches(session.secret)) {
             return false;
         }
-        raise(session, interrupt);
+        raise_and_wake(session, interrupt);
         true
     }
 
@@ -377,16 +377,16 @@ impl Instance {
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::SeqCst)
+        self.is_stopping.load(Ordering::SeqCst)
     }
 
     /// Terminates all sessions and rejects new ones.
     pub fn shut_down(&self) {
-        self.stopping.store(true, Ordering::SeqCst);
+        self.is_stopping.store(true, Ordering::SeqCst);
         self.autovacuum.stop();
         self.subscriptions.stop();
         for session in self.sessions.lock().values() {
-            raise(session, Interrupt::Terminate);
+            raise_and_wake(session, Interrupt::Terminate);
         }
         self.save_at_shutdown();
     }
@@ -418,7 +418,7 @@ impl Instance {
                 };
                 others += usize::from(there);
                 if there && automatic {
-                    raise(session, Interrupt::Terminate);
+                    raise_and_wake(session, Interrupt::Terminate);
                 }
             }
             let now = Instant::now();
@@ -479,7 +479,7 @@ impl Instance {
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
     ) -> PgResult<Registration> {
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
-        if self.stopping.load(Ordering::SeqCst) {
+        if self.is_stopping.load(Ordering::SeqCst) {
             return fatal(code::CANNOT_CONNECT_NOW, "the database system is shutting down");
         }
         let mut sessions = self.sessions.lock();
@@ -516,7 +516,7 @@ fn random_key() -> [u8; 32] {
     key
 }
 
-fn raise(session: &RegisteredSession, interrupt: Interrupt) {
+fn raise_and_wake(session: &RegisteredSession, interrupt: Interrupt) {
     session.handle.raise(interrupt);
     if let Some(wake) = session.waker.lock().as_ref() {
         wake();

@@ -9,7 +9,7 @@ mod statements;
 use crate::activity::{ActivityState, SharedActivity};
 use crate::instance::Instance;
 use crate::session::Session;
-use entry::{Client, Entry, LineNumbers, ProcessInfo};
+use entry::{Client, LineNumbers, LogEntry, ProcessInfo};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, Severity, code};
 use redoubt_functions::timestamp;
@@ -26,32 +26,32 @@ pub(crate) struct LogContext {
     activity: SharedActivity,
     user: Arc<str>,
     database: Arc<str>,
-    numbers: LineNumbers,
-    statements: statements::State,
+    line_numbers: LineNumbers,
+    statement_log_state: statements::StatementLogState,
     logs_lock_waits: AtomicBool,
     /// The full query text, if `log_lock_waits` is on and the activity row has only a truncated copy.
-    long_text: Mutex<String>,
+    full_query_text: Mutex<String>,
     /// A label that temporarily replaces the statement's command tag in log entries.
     phase: Mutex<Option<&'static str>>,
 }
 
 /// Copies one of the server's own events to the log files, if there are any.
 pub fn log_server_event(level: tracing::Level, message: impl FnOnce() -> String) {
-    static NUMBERS: LineNumbers = LineNumbers::new();
-    let Some((settings, started_us)) = files::settings_and_start() else { return };
+    static SERVER_LINE_NUMBERS: LineNumbers = LineNumbers::new();
+    let Some((settings, started_us)) = files::settings_and_start_time() else { return };
     let report = match level {
         tracing::Level::ERROR => PgError::internal(message()),
         tracing::Level::WARN => PgError::report(Severity::Warning, code::WARNING, message()),
-        _ => log_report(message()),
+        _ => make_log_report(message()),
     };
     let pid = std::process::id().cast_signed();
     let origin = ProcessInfo { pid, backend_type: "postmaster", started_us, ..ProcessInfo::default() };
-    if let Some(entry) = Entry::new(&settings, &report, "", &NUMBERS, || origin) {
+    if let Some(entry) = LogEntry::new(&settings, &report, "", &SERVER_LINE_NUMBERS, || origin) {
         entry.write_to_files();
     }
 }
 
-fn log_report(message: String) -> PgError {
+fn make_log_report(message: String) -> PgError {
     PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message)
 }
 
@@ -63,7 +63,7 @@ impl LogContext {
     /// Returns the last log line number, which the session continues from after a move.
     pub(crate) fn export_for_move(&self) -> u64 {
         let LogContext {
-            numbers,
+            line_numbers,
             // These fields are derived from the login and the settings.
             backend: _,
             activity: _,
@@ -71,15 +71,15 @@ impl LogContext {
             database: _,
             logs_lock_waits: _,
             // These fields only matter during a statement or a transaction.
-            statements: _,
-            long_text: _,
+            statement_log_state: _,
+            full_query_text: _,
             phase: _,
         } = self;
-        numbers.last()
+        line_numbers.last_line_number()
     }
 
-    pub(crate) fn continue_after(&self, lines: u64) {
-        self.numbers.continue_from(lines);
+    pub(crate) fn restore_line_number(&self, lines: u64) {
+        self.line_numbers.continue_from(lines);
     }
 
     pub(crate) fn new(
@@ -100,12 +100,14 @@ impl LogContext {
     /// Writes a report to the log if the settings require it. `statement` is the related statement, or empty if there
     /// is none.
     fn write(&self, settings: &Settings, report: &PgError, statement: &str) {
-        if let Some(entry) = Entry::new(settings, report, statement, &self.numbers, || self.process_info()) {
+        if let Some(entry) =
+            LogEntry::new(settings, report, statement, &self.line_numbers, || self.process_info())
+        {
             entry.write();
         }
     }
 
-    fn in_phase(&self, phase: Option<&'static str>, write: impl FnOnce()) {
+    fn with_phase_label(&self, phase: Option<&'static str>, write: impl FnOnce()) {
         *self.phase.lock() = phase;
         write();
         *self.phase.lock() = None;
@@ -115,12 +117,13 @@ impl LogContext {
         let (phase, backend) = (*self.phase.lock(), self.backend.upgrade());
         let is_waiting = backend.as_ref().is_some_and(|backend| backend.awaited_lock_tag().is_some());
         let activity = self.activity.lock();
-        let backend_type = match (activity.is_background, activity.is_apply_worker, &activity.sender) {
-            (_, true, _) => "logical replication worker",
-            (true, ..) => "autovacuum worker",
-            (.., Some(_)) => "walsender",
-            _ => "client backend",
-        };
+        let backend_type =
+            match (activity.is_background, activity.is_apply_worker, &activity.wal_sender_progress) {
+                (_, true, _) => "logical replication worker",
+                (true, ..) => "autovacuum worker",
+                (.., Some(_)) => "walsender",
+                _ => "client backend",
+            };
         let client = (!activity.is_background).then(|| Client {
             user: self.user.clone(),
             database: self.database.clone(),
@@ -138,7 +141,11 @@ impl LogContext {
                 .map(|backend| (backend.id().get(), if in_transaction { backend.local_xid() } else { 0 })),
             xid: backend.as_ref().and_then(|backend| backend.top_xid()).map_or(0, |xid| xid.get() as u32),
             phase: phase.or((!is_active).then(|| activity.state.as_str())),
-            running: if is_active { activity.statement().to_string() } else { String::new() },
+            running_statement: if is_active {
+                activity.running_statement_text().to_string()
+            } else {
+                String::new()
+            },
             is_waiting,
         }
     }
@@ -162,7 +169,7 @@ impl Instance {
         let (settings, numbers) = (self.settings(), LineNumbers::new());
         // An error's line number follows that of the "connection received" entry, if there was one.
         numbers.continue_from((logged_id.is_some() && report.fields().severity > Severity::Log).into());
-        if let Some(entry) = Entry::new(&settings, report, "", &numbers, origin) {
+        if let Some(entry) = LogEntry::new(&settings, report, "", &numbers, origin) {
             entry.write();
         }
     }
@@ -174,7 +181,11 @@ impl Instance {
             .settings()
             .list_includes(Parameter::LogConnections, "receipt")
             .then(|| self.allocate_process_id())?;
-        self.log(Some(logged_id), peer, &log_report(format!("connection received: {}", host_and_port(peer))));
+        self.log(
+            Some(logged_id),
+            peer,
+            &make_log_report(format!("connection received: {}", host_and_port(peer))),
+        );
         Some(logged_id)
     }
 }
@@ -193,9 +204,10 @@ impl Session {
                 "" => String::new(),
                 name => format!(" application_name={name}"),
             };
-            let report =
-                log_report(format!("connection authorized: user={user} database={database}{application}"));
-            self.log_context.in_phase(Some("authentication"), || self.log(&report, ""));
+            let report = make_log_report(format!(
+                "connection authorized: user={user} database={database}{application}"
+            ));
+            self.log_context.with_phase_label(Some("authentication"), || self.log(&report, ""));
         }
     }
 
@@ -208,7 +220,7 @@ impl Session {
                 format!("{}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
             let peer = host_and_port(self.info.client_address);
             self.log(
-                &log_report(format!(
+                &make_log_report(format!(
                     "disconnection: session time: {time} user={user} database={database} {peer}"
                 )),
                 "",

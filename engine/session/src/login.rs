@@ -2,19 +2,19 @@
 
 use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, RdsRole, index_oids as index};
-use redoubt_commands::ddl::database_lock;
+use redoubt_commands::ddl::database_lock_tag;
 use redoubt_commands::scram::{KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::{Datum, Oid, timestamp};
-use redoubt_statement::settings::{Context, Parameter, Settings, Source};
+use redoubt_statement::settings::{Context, Parameter, SettingSource, Settings};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
 /// The OID of `template1`, through which the shared catalogs are read before the session's own database is known.
-const TEMPLATE1: Oid = 1;
+const TEMPLATE1_OID: Oid = 1;
 
 /// The user and database information found at login.
 pub(crate) struct LoginInfo {
@@ -26,7 +26,7 @@ pub(crate) struct LoginInfo {
     /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
     locale: (String, String, redoubt_functions::collation::Collation),
     /// The settings stored by ALTER DATABASE ... SET and ALTER ROLE ... SET, lowest precedence first.
-    stored_settings: Vec<(Source, Vec<Arc<str>>)>,
+    stored_settings: Vec<(SettingSource, Vec<Arc<str>>)>,
 }
 
 impl LoginInfo {
@@ -45,11 +45,11 @@ impl LoginInfo {
                 // An earlier release may have stored a server-wide parameter as a custom one.
                 let is_the_servers = Parameter::by_name(name).is_some_and(|known| {
                     matches!(known.definition().context, Context::Postmaster | Context::Sighup)
-                        && !known.is_custom_in_sessions()
+                        && !known.is_server_config_only()
                 });
                 if !is_the_servers
-                    && !roles.intercept(name, value, *source)
-                    && let Err(error) = settings.set_base(name, value, *source)
+                    && !roles.store_if_role_setting(name, value, *source)
+                    && let Err(error) = settings.set_base_value(name, value, *source)
                 {
                     warnings.push(PgError::report(
                         Severity::Warning,
@@ -63,12 +63,12 @@ impl LoginInfo {
     }
 }
 
-fn fatal(code: SqlState, message: String) -> PgError {
+fn fatal_error(code: SqlState, message: String) -> PgError {
     PgError::report(Severity::Fatal, code, message)
 }
 
 /// Looks up the user and the database in the shared catalogs, and records them in the session's activity row.
-pub(crate) fn find(
+pub(crate) fn look_up_login(
     instance: &Instance,
     backend: &Arc<Backend>,
     registration: &Registration,
@@ -78,23 +78,23 @@ pub(crate) fn find(
 ) -> PgResult<LoginInfo> {
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
-        fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
+        fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
     })?;
     if !role.rolcanlogin && !is_admitted {
-        return Err(fatal(
+        return Err(fatal_error(
             code::INVALID_AUTHORIZATION_SPECIFICATION,
             format!("role \"{user}\" is not permitted to log in"),
         ));
     }
     let no_database = || {
-        fatal(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"))
+        fatal_error(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"))
             .routine("InitPostgres")
     };
     let look = || with_catalog(instance, &txn, |catalog| catalog.database_by_name(database));
     let seen = look()?.ok_or_else(no_database)?;
     // A statement that copies or drops the database holds this lock. If the database still exists once the lock is
     // acquired, it cannot disappear.
-    txn.lock(database_lock(seen.oid), LockMode::RowExclusive, LockWait::Block)?;
+    txn.lock(database_lock_tag(seen.oid), LockMode::RowExclusive, LockWait::Block)?;
     let row = look()?
         .filter(|row| row.oid == seen.oid)
         .ok_or_else(|| no_database().detail("It seems to have just been dropped or renamed."))?;
@@ -103,19 +103,19 @@ pub(crate) fn find(
         (activity.database, activity.user) = (row.oid, role.oid);
     }
     if !row.datallowconn && !is_admitted {
-        return Err(fatal(
+        return Err(fatal_error(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("database \"{database}\" is not currently accepting connections"),
         ));
     }
     if !role.rolsuper {
-        check_reserved(instance, &txn, role.oid)?;
+        check_reserved_connections(instance, &txn, role.oid)?;
         check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
     }
     // `pg_db_role_setting` has no cache, so a change of it may have been committed asynchronously.
     let last_commit = instance.last_asynchronous_commit();
     if last_commit > instance.durable_lsn() {
-        backend.depend_on(last_commit);
+        backend.depend_on_commit(last_commit);
     }
     let stored_settings =
         with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?;
@@ -133,8 +133,8 @@ pub(crate) fn find(
 
 /// Rejects ordinary users when only reserved connection slots remain. PostgreSQL versions without
 /// `reserved_connections` reserve none.
-fn check_reserved(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
-    const USE_RESERVED_CONNECTIONS: Oid = 4550;
+fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
+    const ROLE_PG_USE_RESERVED_CONNECTIONS: Oid = 4550;
     let free =
         Parameter::ReservedConnections.exists().then(|| instance.free_connections(txn.backend().pid()));
     let Some(free) = free.flatten() else { return Ok(()) };
@@ -144,13 +144,15 @@ fn check_reserved(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     let needed = if free < for_superusers {
         "the SUPERUSER attribute"
     } else if free < for_superusers + for_members
-        && !with_catalog(instance, txn, |catalog| catalog.has_privileges_of(role, USE_RESERVED_CONNECTIONS))?
+        && !with_catalog(instance, txn, |catalog| {
+            catalog.has_privileges_of(role, ROLE_PG_USE_RESERVED_CONNECTIONS)
+        })?
     {
         "privileges of the \"pg_use_reserved_connections\" role"
     } else {
         return Ok(());
     };
-    Err(fatal(
+    Err(fatal_error(
         code::TOO_MANY_CONNECTIONS,
         format!("remaining connection slots are reserved for roles with {needed}"),
     ))
@@ -168,23 +170,22 @@ fn check_limits(
 ) -> PgResult<()> {
     let name = &row.datname;
     let held = with_catalog(instance, txn, |catalog| {
-        catalog.privileges(role, AclObject::Database, row.datdba, row.datacl.as_ref())
+        catalog.privileges_on_object(role, AclObjectKind::Database, row.datdba, row.datacl.as_ref())
     })?;
     if !held.contains(Privileges::CONNECT) {
         let message = format!("permission denied for database \"{name}\"");
-        return Err(
-            fatal(code::INSUFFICIENT_PRIVILEGE, message).detail("User does not have CONNECT privilege.")
-        );
+        return Err(fatal_error(code::INSUFFICIENT_PRIVILEGE, message)
+            .detail("User does not have CONNECT privilege."));
     }
     let (there, own) = instance.count_sessions(row.oid, role);
     let over = |limit: i32, count: usize| usize::try_from(limit).is_ok_and(|limit| count > limit);
     if over(row.datconnlimit, there) {
         let message = format!("too many connections for database \"{name}\"");
-        return Err(fatal(code::TOO_MANY_CONNECTIONS, message));
+        return Err(fatal_error(code::TOO_MANY_CONNECTIONS, message));
     }
     if over(role_limit, own) {
         let message = format!("too many connections for role \"{user}\"");
-        return Err(fatal(code::TOO_MANY_CONNECTIONS, message));
+        return Err(fatal_error(code::TOO_MANY_CONNECTIONS, message));
     }
     Ok(())
 }
@@ -195,12 +196,12 @@ fn read_stored_settings(
     catalog: CatalogView<'_>,
     database: Oid,
     role: Oid,
-) -> PgResult<Vec<(Source, Vec<Arc<str>>)>> {
+) -> PgResult<Vec<(SettingSource, Vec<Arc<str>>)>> {
     let places = [
-        (0, 0, Source::Global),
-        (database, 0, Source::Database),
-        (0, role, Source::User),
-        (database, role, Source::DatabaseUser),
+        (0, 0, SettingSource::Global),
+        (database, 0, SettingSource::Database),
+        (0, role, SettingSource::User),
+        (database, role, SettingSource::DatabaseUser),
     ];
     let mut kept = Vec::new();
     for (database, role, source) in places {
@@ -217,19 +218,19 @@ fn with_catalog<R>(
     txn: &Txn,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
 ) -> PgResult<R> {
-    with_catalog_of(instance, TEMPLATE1, txn, read)
+    with_database_catalog(instance, TEMPLATE1_OID, txn, read)
 }
 
-fn with_catalog_of<R>(
+fn with_database_catalog<R>(
     instance: &Instance,
     database: Oid,
     txn: &Txn,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
 ) -> PgResult<R> {
     let snapshot = txn.statement_snapshot()?;
-    let session = instance.shared.catalog.session(database);
+    let session = instance.shared.catalog.new_session(database);
     let store = PageStore::new(&instance.shared.engine, &instance.shared.catalog, &session, txn, &snapshot);
-    read(session.view_of(&store, snapshot.lsn()))
+    read(session.view_over_store(&store, snapshot.lsn()))
 }
 
 /// The stored credentials against which a client's login is checked.
@@ -255,7 +256,7 @@ impl Instance {
     /// # Errors
     /// Fails if the catalogs cannot be read.
     pub fn login_secret(&self, user: &str) -> PgResult<LoginSecret> {
-        let role = read_shared(self, |catalog| catalog.role_by_name(user))?;
+        let role = read_shared_catalogs(self, |catalog| catalog.role_by_name(user))?;
         let until_us = role.as_ref().and_then(|role| role.rolvaliduntil);
         let has_expired = until_us.is_some_and(|until_us| until_us < timestamp::now_us());
         let stored = role.as_ref().and_then(|role| role.rolpassword.as_deref());
@@ -283,9 +284,13 @@ impl Instance {
     /// # Errors
     /// Fails if the catalogs cannot be read.
     pub fn is_member_of(&self, user: &str, role: &str) -> PgResult<bool> {
-        read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.role_by_name(role)?) {
-            (Some(user), Some(role)) => Ok(catalog.roles_of(user.oid, false)?.contains(&role.oid)),
-            _ => Ok(false),
+        read_shared_catalogs(self, |catalog| {
+            match (catalog.role_by_name(user)?, catalog.role_by_name(role)?) {
+                (Some(user), Some(role)) => {
+                    Ok(catalog.role_and_memberships(user.oid, false)?.contains(&role.oid))
+                }
+                _ => Ok(false),
+            }
         })
     }
 
@@ -295,14 +300,16 @@ impl Instance {
     /// # Errors
     /// Fails if the catalogs cannot be read.
     pub fn needs_token(&self, user: &str) -> PgResult<bool> {
-        read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.rds_role(RdsRole::Iam)?) {
-            (Some(user), Some(iam)) if !user.rolsuper => catalog.may_act_as(user.oid, iam),
-            _ => Ok(false),
+        read_shared_catalogs(self, |catalog| {
+            match (catalog.role_by_name(user)?, catalog.rds_role(RdsRole::Iam)?) {
+                (Some(user), Some(iam)) if !user.rolsuper => catalog.may_act_as_role(user.oid, iam),
+                _ => Ok(false),
+            }
         })
     }
 
     fn mock_verifier(&self, user: &str) -> Verifier {
-        let salt = redoubt_commands::scram::hmac(&self.mock_key, &[user.as_bytes()])
+        let salt = redoubt_commands::scram::hmac(&self.mock_scram_key, &[user.as_bytes()])
             [..redoubt_commands::scram::SALT_BYTES]
             .to_vec();
         let (stored_key, server_key) = ([0; KEY_BYTES], [0; KEY_BYTES]);
@@ -317,20 +324,20 @@ impl Instance {
 
 /// Returns a database's name from the shared catalogs, or `None` if it does not exist or does not allow connections.
 pub(crate) fn database_name(instance: &Instance, database: Oid) -> PgResult<Option<Arc<str>>> {
-    let row = read_shared(instance, |catalog| catalog.database_by_oid(database))?;
+    let row = read_shared_catalogs(instance, |catalog| catalog.database_by_oid(database))?;
     Ok(row.filter(|row| row.datallowconn).map(|row| row.datname.clone()))
 }
 
 /// Reads the shared catalogs without a session.
-pub(crate) fn read_shared<T>(
+pub(crate) fn read_shared_catalogs<T>(
     instance: &Instance,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
-    read_database(instance, TEMPLATE1, read)
+    read_database_catalogs(instance, TEMPLATE1_OID, read)
 }
 
 /// Reads a database's catalogs without a session. The caller must prevent the database from being dropped.
-pub(crate) fn read_database<T>(
+pub(crate) fn read_database_catalogs<T>(
     instance: &Instance,
     database: Oid,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
@@ -338,15 +345,15 @@ pub(crate) fn read_database<T>(
     let backend = instance.shared.engine.txns().connect(0);
     let result = {
         let txn = instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted);
-        with_catalog_of(instance, database, &txn, read)
+        with_database_catalog(instance, database, &txn, read)
     };
     instance.shared.engine.txns().disconnect(&backend);
     result
 }
 
 /// Returns the name of a role, and the names of all databases that allow connections.
-pub(crate) fn databases(instance: &Instance, role: Oid) -> PgResult<(Arc<str>, Vec<Arc<str>>)> {
-    read_shared(instance, |catalog| {
+pub(crate) fn role_and_database_names(instance: &Instance, role: Oid) -> PgResult<(Arc<str>, Vec<Arc<str>>)> {
+    read_shared_catalogs(instance, |catalog| {
         let role: Arc<str> = catalog.role_by_oid(role)?.map_or_else(|| "".into(), |row| row.rolname.clone());
         let rows = catalog.scan::<PgDatabase>()?;
         Ok((role, rows.into_iter().filter(|row| row.datallowconn).map(|row| row.datname).collect()))

@@ -2,15 +2,15 @@
 
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_statement::settings::{Parameter, Source};
+use redoubt_statement::settings::{Parameter, SettingSource};
 
 /// The values of `role` and `session_authorization` supplied at login, lowest precedence first.
 #[derive(Default)]
-pub(crate) struct LoginRoles(Vec<(Parameter, String, Source)>);
+pub(crate) struct LoginRoles(Vec<(Parameter, String, SettingSource)>);
 
 impl LoginRoles {
     /// Stores a setting if it is `role` or `session_authorization`, and returns whether it was.
-    pub(crate) fn intercept(&mut self, name: &str, value: &str, source: Source) -> bool {
+    pub(crate) fn store_if_role_setting(&mut self, name: &str, value: &str, source: SettingSource) -> bool {
         let parameter = [Parameter::Role, Parameter::SessionAuthorization]
             .into_iter()
             .find(|parameter| parameter.definition().name.eq_ignore_ascii_case(name));
@@ -23,11 +23,12 @@ impl Session {
     /// Sets the highest-precedence `role` that is permitted, which becomes the value that RESET restores. As in
     /// PostgreSQL, `session_authorization` is only validated.
     pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
-        self.warn_of_unknown_login_settings();
+        self.warn_about_unknown_login_settings();
         let tx = self.tx();
-        let (config, _, source) = self.settings.borrow().row(Parameter::DefaultTextSearchConfig);
-        let needs_schema =
-            !config.contains('.') && !matches!(source, Source::ConfigurationFile | Source::CommandLine);
+        let (config, _, source) =
+            self.settings.borrow().pg_settings_values(Parameter::DefaultTextSearchConfig);
+        let needs_schema = !config.contains('.')
+            && !matches!(source, SettingSource::ConfigurationFile | SettingSource::CommandLine);
         if needs_schema || !roles.is_empty() {
             // A reader may reject the default isolation level.
             tx.start_transaction("read committed")?;
@@ -37,16 +38,20 @@ impl Session {
             match tx.authorize_role_change(parameter, Some(&name)) {
                 Ok(()) if parameter == Parameter::Role => self.settings.set_internal(parameter, &name),
                 Err(error)
-                    if source != Source::Client
+                    if source != SettingSource::Client
                         && [code::INSUFFICIENT_PRIVILEGE, code::INVALID_PARAMETER_VALUE]
                             .contains(&error.code()) =>
                 {
-                    self.notice(PgError::report(Severity::Warning, error.code(), error.message().to_owned()));
+                    self.emit_notice(PgError::report(
+                        Severity::Warning,
+                        error.code(),
+                        error.message().to_owned(),
+                    ));
                 }
                 other => other?,
             }
         }
-        tx.apply_role();
+        tx.apply_role_settings();
         for parameter in [Parameter::ApplicationName]
             .into_iter()
             .chain(needs_schema.then_some(Parameter::DefaultTextSearchConfig))
@@ -65,10 +70,10 @@ impl Session {
 
     /// Warns about unknown settings given at login. Mistakes in the server's own configuration are left to the server
     /// log rather than sent to every client.
-    fn warn_of_unknown_login_settings(&self) {
+    fn warn_about_unknown_login_settings(&self) {
         for name in self.settings.borrow().custom_names() {
             if !self.instance.settings().custom_names().any(|configured| configured == name) {
-                self.warn_of_unknown_setting(name);
+                self.warn_about_unknown_setting(name);
             }
         }
     }

@@ -15,14 +15,14 @@ type NoticeSink = Box<dyn Fn(&PgError, &str) + Send>;
 pub(crate) struct Notices {
     sink: OnceCell<NoticeSink>,
     /// Notices raised during session startup, before the client could receive them.
-    early: RefCell<Vec<PgError>>,
+    startup_notices: RefCell<Vec<PgError>>,
     /// Whether the session is still starting, so that notices are queued in `startup_notices`.
     pub is_starting: bool,
 }
 
 impl Notices {
     pub fn with_startup_notices(early: Vec<PgError>) -> Notices {
-        Notices { early: RefCell::new(early), is_starting: true, ..Notices::default() }
+        Notices { startup_notices: RefCell::new(early), is_starting: true, ..Notices::default() }
     }
 }
 
@@ -32,13 +32,13 @@ impl Session {
     pub fn on_notice(&self, outlet: impl Fn(&PgError, &str) + Send + 'static) {
         let is_first = self.notices.sink.set(Box::new(outlet)).is_ok();
         assert!(is_first, "a session has one client");
-        self.notices.early.take().into_iter().for_each(|report| self.notice(report));
+        self.notices.startup_notices.take().into_iter().for_each(|report| self.emit_notice(report));
     }
 
     /// Logs a report, and sends it to the client if `client_min_messages` allows.
-    pub(crate) fn notice(&self, report: PgError) {
+    pub(crate) fn emit_notice(&self, report: PgError) {
         match report.fields().position {
-            _ if self.notices.is_starting => self.notices.early.borrow_mut().push(report),
+            _ if self.notices.is_starting => self.notices.startup_notices.borrow_mut().push(report),
             Some(_) => self.notice_for_statement(&report, &self.last_query_text()),
             None => self.notice_for_statement(&report, ""),
         }

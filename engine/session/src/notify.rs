@@ -8,7 +8,7 @@ mod queue;
 
 pub use queue::QueuePosition;
 
-use crate::functions::{FunctionTable, SetFunctionTable, all_rows, session_functions, session_sets};
+use crate::functions::{FunctionTable, SetFunctionTable, rows_from_vec, session_functions, session_sets};
 use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
@@ -31,16 +31,16 @@ const PAYLOAD_MAX_BYTES: usize = 7999;
 /// The size at which the notification queue is full. The limit is lower if a quarter of the memory limit is less.
 const QUEUE_MAX_BYTES: usize = 256 << 20;
 /// The memory charged to a session for each channel that it listens on.
-const LISTEN_BYTES: i64 = 350;
+const BYTES_PER_LISTENED_CHANNEL: i64 = 350;
 /// The approximate amount that a listener reads from the queue before it writes to its client.
-const BATCH_BYTES: usize = 32 << 10;
+const DELIVERY_BATCH_BYTES: usize = 32 << 10;
 
 /// The notification queue of a server.
 #[derive(Default)]
 pub(crate) struct Notifications {
     /// A lock held from before a commit until its notifications are queued, so that they are queued in commit order.
     /// Must be acquired before `queue`.
-    commit_order: Mutex<()>,
+    commit_order_lock: Mutex<()>,
     queue: Mutex<Queue>,
     /// A copy of [`Queue::bytes`] that can be read without the lock.
     queued_bytes: AtomicUsize,
@@ -51,7 +51,7 @@ pub(crate) struct Notifications {
 pub(crate) struct NotifyActions {
     actions: Vec<Action>,
     /// The channel and payload of each NOTIFY action, for detecting duplicates.
-    notified: FxHashSet<(Arc<str>, Arc<str>)>,
+    distinct_notifications: FxHashSet<(Arc<str>, Arc<str>)>,
     /// The number of actions at the time each savepoint was created.
     savepoint_marks: Vec<usize>,
 }
@@ -70,17 +70,17 @@ impl NotifyActions {
     }
 
     /// Records a new savepoint.
-    pub(crate) fn push(&mut self) {
+    pub(crate) fn push_savepoint(&mut self) {
         self.savepoint_marks.push(self.actions.len());
     }
 
     /// Releases the savepoints at `level` (starting at 1) and above.
-    pub(crate) fn release(&mut self, level: usize) {
+    pub(crate) fn release_savepoint(&mut self, level: usize) {
         self.savepoint_marks.truncate(level - 1);
     }
 
     /// Drops the actions since the savepoint at `level`. The savepoint itself remains.
-    pub(crate) fn roll_back(&mut self, level: usize) {
+    pub(crate) fn roll_back_to_savepoint(&mut self, level: usize) {
         if let Some(mark) = self.savepoint_marks.get(level - 1) {
             self.truncate(*mark);
         }
@@ -90,7 +90,7 @@ impl NotifyActions {
     /// Discards all actions at the end of the transaction.
     pub(crate) fn clear(&mut self) {
         self.actions.clear();
-        self.notified.clear();
+        self.distinct_notifications.clear();
         self.savepoint_marks.clear();
     }
 
@@ -110,7 +110,7 @@ impl NotifyActions {
             return invalid("payload string too long");
         }
         let notification = (Arc::from(channel), Arc::from(payload));
-        if self.notified.insert(notification.clone()) {
+        if self.distinct_notifications.insert(notification.clone()) {
             self.actions.push(Action::Notify(notification.0, notification.1));
         }
         Ok(())
@@ -120,7 +120,7 @@ impl NotifyActions {
     fn truncate(&mut self, length: usize) {
         for action in self.actions.drain(length..) {
             if let Action::Notify(channel, payload) = action {
-                self.notified.remove(&(channel, payload));
+                self.distinct_notifications.remove(&(channel, payload));
             }
         }
     }
@@ -150,7 +150,7 @@ impl Session {
 
     /// Whether the transaction has run NOTIFY.
     pub(crate) fn has_notified(&self) -> bool {
-        !self.notify_actions.borrow().notified.is_empty()
+        !self.notify_actions.borrow().distinct_notifications.is_empty()
     }
 
     /// Returns the fraction of the queue that is in use.
@@ -182,7 +182,7 @@ impl Session {
         drop(pending);
         // Apply LISTEN first: a transaction receives its own notifications on the channels that it listens on at
         // commit.
-        self.change_channels(&actions);
+        self.apply_listen_actions(&actions);
         let (notifications, process_id) = (&self.instance.notifications, self.process_id());
         let mut channels = FxHashSet::default();
         // Queue them one at a time, so that each payload is freed as it is copied, and listeners are not blocked for
@@ -203,7 +203,7 @@ impl Session {
 
     /// Applies the net effect of the LISTEN and UNLISTEN actions. A channel that is unlistened and then listened on
     /// again keeps its unread notifications.
-    fn change_channels(&self, actions: &[Action]) {
+    fn apply_listen_actions(&self, actions: &[Action]) {
         let (mut is_wanted, mut drops_others) = (BTreeMap::<&str, bool>::new(), false);
         for action in actions {
             match action {
@@ -231,10 +231,10 @@ impl Session {
             }
             queue.channel_count(process_id) as i64 - before as i64
         });
-        memory::adjust(added * LISTEN_BYTES);
+        memory::adjust_charge(added * BYTES_PER_LISTENED_CHANNEL);
         if is_wanted.values().any(|is_wanted| *is_wanted) {
             // The session's next query must see any commit whose notification it has missed.
-            self.info.backend.depend_on(self.info.shared.engine.txns().last_commit());
+            self.info.backend.depend_on_commit(self.info.shared.engine.txns().last_commit_lsn());
         }
     }
 
@@ -246,16 +246,22 @@ impl Session {
                 queue.listen_with_retained(self.process_id(), (self.info.database, channel.as_str().into()));
             }
         });
-        self.registration.handle.memory().charge(|| memory::adjust(channels.len() as i64 * LISTEN_BYTES));
+        self.registration
+            .handle
+            .memory()
+            .run_charged(|| memory::adjust_charge(channels.len() as i64 * BYTES_PER_LISTENED_CHANNEL));
     }
 
     /// Returns the queue position up to which notifications should be delivered now, or `None` if there are none or a
     /// transaction is in progress. Notifications queued later wake the session.
     #[inline]
-    pub fn pending_notifications(&self) -> Option<QueuePosition> {
+    pub fn pending_notifications_end(&self) -> Option<QueuePosition> {
         let notifications = &self.instance.notifications;
         // Fast path, because this runs after every statement of every session.
-        if notifications.queued_bytes() == 0 || self.txn.get().is_some() || self.block.status() != b'I' {
+        if notifications.queued_bytes() == 0
+            || self.txn.get().is_some()
+            || self.transaction_block.status_byte() != b'I'
+        {
             return None;
         }
         notifications.queue.lock().end_of_unread(self.process_id())
@@ -264,14 +270,16 @@ impl Session {
     /// Sends the client the next batch of notifications before `end`. Returns false if there were none left. The caller
     /// writes out each batch before requesting the next, so that no listener holds a copy of the whole queue.
     pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> bool {
-        let batch =
-            self.instance.notifications.with_queue(|queue| queue.read(self.process_id(), end, BATCH_BYTES));
+        let batch = self
+            .instance
+            .notifications
+            .with_queue(|queue| queue.read(self.process_id(), end, DELIVERY_BATCH_BYTES));
         for (channel, notification) in &batch {
-            self.info.backend.depend_on(notification.commit);
-            client.notification(notification.sender, channel, &notification.payload);
+            self.info.backend.depend_on_commit(notification.commit_lsn);
+            client.notification(notification.sender_pid, channel, &notification.payload);
         }
         let has_delivered = !batch.is_empty();
-        memory::uncharged(|| drop(batch));
+        memory::without_charging(|| drop(batch));
         has_delivered
     }
 }
@@ -279,19 +287,19 @@ impl Session {
 impl Instance {
     /// Retains all notifications from now on, for listeners that are moving here from another instance.
     pub fn retain_notifications(&self) {
-        self.notifications.with_queue(Queue::retain);
+        self.notifications.with_queue(Queue::start_retaining);
     }
 
     /// Stops retaining notifications for listeners that are moving here from another instance (see
     /// [`Instance::retain_notifications`]). Frees the retained notifications that no current listener has left to read.
     pub fn release_notifications(&self) {
-        self.notifications.with_queue(Queue::release);
+        self.notifications.with_queue(Queue::stop_retaining);
     }
 
     /// Whether a transaction is committing and has not queued its notifications yet. Once this is false after
     /// [`Instance::shut_down`], no more notifications are queued.
     pub fn is_committing_notifications(&self) -> bool {
-        self.notifications.commit_order.try_lock().is_none()
+        self.notifications.commit_order_lock.try_lock().is_none()
     }
 
     /// Fails if the instance is shutting down, because its listening sessions may already have moved to another
@@ -308,7 +316,9 @@ impl Instance {
 impl Notifications {
     /// Acquires `commit_order_lock`, waiting for any other transaction that is committing and queuing notifications.
     pub(crate) fn lock_commit_order(&self) -> MutexGuard<'_, ()> {
-        self.commit_order.try_lock().unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order.lock()))
+        self.commit_order_lock
+            .try_lock()
+            .unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order_lock.lock()))
     }
 
     /// Removes a session that has ended from all channels.
@@ -324,7 +334,7 @@ impl Notifications {
     /// Modifies the queue under its lock. Its memory is not charged to any session, because one session allocates it
     /// and another frees it.
     fn with_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        memory::uncharged(|| {
+        memory::without_charging(|| {
             let mut queue = self.queue.lock();
             let result = change(&mut queue);
             self.queued_bytes.store(queue.bytes(), Ordering::Relaxed);
@@ -364,7 +374,7 @@ fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
 
 fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let channels = Session::from_tx(env.tx).instance.notifications.channels(env.session_info.backend.pid());
-    Ok(all_rows(channels.into_iter().map(Datum::Text).collect()))
+    Ok(rows_from_vec(channels.into_iter().map(Datum::Text).collect()))
 }
 
 #[cfg(test)]
@@ -376,14 +386,14 @@ mod tests {
         let mut pending = NotifyActions::default();
         pending.notify("a", "1").expect("it is valid");
         pending.notify("a", "1").expect("it is valid");
-        pending.push();
+        pending.push_savepoint();
         pending.notify("b", "").expect("it is valid");
-        pending.push();
+        pending.push_savepoint();
         pending.notify("c", "").expect("it is valid");
-        pending.roll_back(2);
+        pending.roll_back_to_savepoint(2);
         assert_eq!((pending.actions.len(), pending.savepoint_marks.len()), (2, 2));
-        pending.release(2);
-        pending.roll_back(1);
+        pending.release_savepoint(2);
+        pending.roll_back_to_savepoint(1);
         assert_eq!((pending.actions.len(), pending.savepoint_marks.len()), (1, 1));
         let error = pending.notify("", "x").expect_err("empty");
         assert_eq!(error.message(), "channel name cannot be empty");

@@ -1,7 +1,7 @@
 //! A portal's parameters, result columns and formats, including those of utility statements and cursors.
 
 use crate::cursor::Cursor;
-use crate::extended::{BindValues, Prepared};
+use crate::extended::{BindValues, PreparedStatement};
 use crate::session::Session;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
@@ -62,8 +62,9 @@ impl Session {
         statement: &StatementKind,
         declared: &[Oid],
     ) -> PgResult<Arc<[Oid]>> {
-        let params = Params::variable(declared.to_vec());
-        let begin = || self.block.check_not_failed().and_then(|()| self.tx().ensure_transaction());
+        let params = Params::with_inferred_types(declared.to_vec());
+        let begin =
+            || self.transaction_block.check_not_failed().and_then(|()| self.tx().ensure_transaction());
         if let StatementKind::Utility(utility) = statement
             && let UtilityStatement::Call(call) = &**utility
         {
@@ -83,7 +84,10 @@ impl Session {
 
     /// Returns a statement's result columns, if it returns rows. For a statement that runs another, such as EXECUTE,
     /// they are only determined now.
-    pub(crate) fn columns_of(&self, prepared: &Prepared) -> PgResult<Option<Arc<[OutputColumn]>>> {
+    pub(crate) fn result_columns(
+        &self,
+        prepared: &PreparedStatement,
+    ) -> PgResult<Option<Arc<[OutputColumn]>>> {
         let Some(Statement { kind: StatementKind::Utility(utility), .. }) = prepared.utility.as_deref()
         else {
             return Ok(prepared.returns_rows().then(|| prepared.columns.clone()));
@@ -92,15 +96,15 @@ impl Session {
             UtilityStatement::Execute(execute) => self.columns_of_execute(execute),
             UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
             UtilityStatement::Call(call) => {
-                self.block.check_not_failed()?;
+                self.transaction_block.check_not_failed()?;
                 routine::call_result_columns(
                     self.tx(),
                     call,
-                    &redoubt_analyze::Params::fixed(prepared.param_types.to_vec()),
+                    &redoubt_analyze::Params::with_fixed_types(prepared.param_types.to_vec()),
                 )
             }
-            UtilityStatement::Show { name } => Ok(Some(crate::show::columns(name.as_deref()).into())),
-            UtilityStatement::Explain(explain) => Ok(Some(crate::explain::columns(explain).into())),
+            UtilityStatement::Show { name } => Ok(Some(crate::show::result_columns(name.as_deref()).into())),
+            UtilityStatement::Explain(explain) => Ok(Some(crate::explain::result_columns(explain).into())),
             _ => Ok(None),
         }
     }
@@ -110,7 +114,7 @@ impl Session {
         if self.cursors.borrow().contains_key(name)
             || self.failed_portals.borrow().iter().any(|failed| failed == name)
         {
-            self.block.check_not_failed()?;
+            self.transaction_block.check_not_failed()?;
         }
         let missing = || PgError::new(code::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"));
         self.cursors.borrow().get(name).map(take).ok_or_else(missing)
@@ -124,7 +128,7 @@ impl Session {
         limit: u64,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        self.block.begin_implicit();
+        self.transaction_block.begin_implicit();
         self.tx().ensure_transaction()?;
         let began = self.begin_counting();
         let rows = self.execute_cursor(name, limit, client)?;
@@ -132,7 +136,7 @@ impl Session {
         self.tx().txn().advance_command()?;
         match rows == limit {
             true => client.portal_suspended(),
-            false => self.complete(&format!("SELECT {rows}"), client),
+            false => self.complete_command(&format!("SELECT {rows}"), client),
         }
         Ok(())
     }
@@ -167,9 +171,9 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        let found = routine::resolve_call(self.tx(), call, bound.params(), bound.values)?;
+        let found = routine::resolve_call(self.tx(), call, bound.to_analyzer_params(), bound.values)?;
         let Datum::Record(record) =
-            routine::run_call(self.caller(), &found, !self.tx().may_end_transactions())?
+            routine::run_call(self.routine_caller(), &found, !self.tx().may_end_transactions())?
         else {
             return Ok(());
         };
@@ -191,7 +195,12 @@ pub(crate) fn check_types_known(found: &[Oid]) -> PgResult<()> {
 }
 
 /// Checks that a Bind message has the number of formats and values that its statement requires.
-pub(crate) fn check_counts(statement: &str, formats: usize, values: usize, required: usize) -> PgResult<()> {
+pub(crate) fn check_bind_counts(
+    statement: &str,
+    formats: usize,
+    values: usize,
+    required: usize,
+) -> PgResult<()> {
     if formats > 1 && formats != values {
         let message = format!("bind message has {formats} parameter formats but {values} parameters");
         return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
@@ -227,7 +236,7 @@ pub(crate) fn read_format(format: i16) -> PgResult<Format> {
 }
 
 /// Whether the columns already have the formats that a Bind requests.
-pub(crate) fn have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
+pub(crate) fn columns_have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
     (formats.len() <= 1 || formats.len() == columns.len())
         && columns
             .iter()
@@ -236,7 +245,7 @@ pub(crate) fn have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
 }
 
 pub(crate) fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
-    if formats.is_empty() || have_formats(columns, formats) {
+    if formats.is_empty() || columns_have_formats(columns, formats) {
         return Ok(columns.clone());
     }
     if formats.len() > 1 && formats.len() != columns.len() && !columns.is_empty() {

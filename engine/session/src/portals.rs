@@ -1,6 +1,6 @@
 //! A session's portals.
 
-use crate::extended::Prepared;
+use crate::extended::PreparedStatement;
 use crate::held_rows::HeldRows;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// A bound statement that is running or ready to run. A query that is bound to a named portal becomes a cursor instead.
 pub(crate) struct Portal {
-    pub(crate) prepared: Arc<Prepared>,
+    pub(crate) prepared: Arc<PreparedStatement>,
     pub(crate) planned: Option<PlannedStatement>,
     pub(crate) params: Vec<Datum>,
     pub(crate) columns: Arc<[OutputColumn]>,
@@ -23,7 +23,7 @@ pub(crate) struct Portal {
     pub(crate) formats: Box<[i16]>,
     /// The number of open savepoints when the portal was bound. Rolling back to one of those savepoints closes the
     /// portal.
-    pub(crate) level: usize,
+    pub(crate) savepoint_level: usize,
     pub(crate) state: PortalState,
     /// The snapshot taken at Bind, or after the first Execute the snapshot that the statement runs with.
     pub(crate) snapshot: Option<Snapshot>,
@@ -49,8 +49,8 @@ pub(crate) enum PortalState {
 }
 
 impl Portal {
-    pub(crate) fn bound(&self) -> BoundParams<'_> {
-        BoundParams::numbered(&self.prepared.param_types, &self.params)
+    pub(crate) fn bound_params(&self) -> BoundParams<'_> {
+        BoundParams::from_numbered(&self.prepared.param_types, &self.params)
     }
 
     /// Closes the portal's statement. A data-modifying statement has either made its changes at the first Execute or
@@ -81,7 +81,7 @@ struct PortalTable {
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
     /// The names of the named portals that have been bound since the last [`Portals::visit_newly_bound`].
-    unvisited: Vec<String>,
+    newly_bound_names: Vec<String>,
     /// An empty parameter vector left by the last unnamed portal, kept to reuse its allocation.
     spare_params: Vec<Datum>,
 }
@@ -103,7 +103,7 @@ impl Portals {
             all.unnamed = Some(portal);
         } else {
             if portal.state == PortalState::Bound {
-                all.unvisited.push(name.to_string());
+                all.newly_bound_names.push(name.to_string());
             }
             all.named.insert(name.to_string(), portal);
         }
@@ -125,11 +125,11 @@ impl Portals {
 
     #[inline]
     pub(crate) fn close_unnamed(&self) {
-        const MAX_KEPT_PARAMS: usize = 64;
+        const MAX_SPARE_PARAMS: usize = 64;
         let all = &mut *self.0.borrow_mut();
         let Some(mut portal) = all.unnamed.take() else { return };
         portal.close();
-        if portal.params.capacity() <= MAX_KEPT_PARAMS {
+        if portal.params.capacity() <= MAX_SPARE_PARAMS {
             portal.params.clear();
             std::mem::swap(&mut all.spare_params, &mut portal.params);
         }
@@ -139,44 +139,51 @@ impl Portals {
     #[inline]
     pub(crate) fn clear(&self) {
         self.close_unnamed();
-        let PortalTable { named, unvisited, .. } = &mut *self.0.borrow_mut();
-        unvisited.clear();
+        let PortalTable { named, newly_bound_names, .. } = &mut *self.0.borrow_mut();
+        newly_bound_names.clear();
         if !named.is_empty() {
             named.drain().for_each(|(_, mut portal)| portal.close());
         }
     }
 
     /// Returns the names of the portals that were bound after the savepoint at `level`.
-    pub(crate) fn names_from(&self, level: usize) -> Vec<String> {
+    pub(crate) fn names_since_savepoint(&self, level: usize) -> Vec<String> {
         let all = self.0.borrow();
         let named = all.named.iter().map(|(name, portal)| (name.as_str(), portal));
         let portals = named.chain(all.unnamed.iter().map(|portal| ("", portal)));
-        portals.filter(|(_, portal)| portal.level >= level).map(|(name, _)| name.to_string()).collect()
+        portals
+            .filter(|(_, portal)| portal.savepoint_level >= level)
+            .map(|(name, _)| name.to_string())
+            .collect()
     }
 
     /// Closes the portals that were bound after the savepoint at `level`, when rolling back to it.
-    pub(crate) fn close_from(&mut self, level: usize) {
+    pub(crate) fn close_since_savepoint(&mut self, level: usize) {
         let all = self.0.get_mut();
-        let unnamed = all.unnamed.take_if(|portal| portal.level >= level);
-        let named = all.named.extract_if(|_, portal| portal.level >= level).map(|(_, portal)| portal);
+        let unnamed = all.unnamed.take_if(|portal| portal.savepoint_level >= level);
+        let named =
+            all.named.extract_if(|_, portal| portal.savepoint_level >= level).map(|(_, portal)| portal);
         named.chain(unnamed).for_each(|mut portal| portal.close());
     }
 
     /// Reassigns the portals of released savepoints to the innermost of the remaining `savepoints`.
-    pub(crate) fn release(&mut self, savepoints: usize) {
+    pub(crate) fn release_savepoints(&mut self, savepoints: usize) {
         let all = self.0.get_mut();
         for portal in all.unnamed.iter_mut().chain(all.named.values_mut()) {
-            portal.level = portal.level.min(savepoints);
+            portal.savepoint_level = portal.savepoint_level.min(savepoints);
         }
     }
 
     /// Calls the closure for the unnamed portal, and once for each named portal before its first Execute. The closure
     /// must not run user code.
-    pub(crate) fn visit(&self, mut visit: impl FnMut(&mut Portal) -> PgResult<()>) -> PgResult<()> {
+    pub(crate) fn visit_newly_bound(
+        &self,
+        mut visit: impl FnMut(&mut Portal) -> PgResult<()>,
+    ) -> PgResult<()> {
         let all = &mut *self.0.borrow_mut();
-        while let Some(name) = all.unvisited.last() {
+        while let Some(name) = all.newly_bound_names.last() {
             all.named.get_mut(name).map_or(Ok(()), |portal| visit(portal))?;
-            all.unvisited.pop();
+            all.newly_bound_names.pop();
         }
         all.unnamed.as_deref_mut().map_or(Ok(()), visit)
     }

@@ -1,7 +1,7 @@
 //! PREPARE, EXECUTE and DEALLOCATE. They share their prepared statements with the extended protocol.
 
-use crate::extended::Prepared;
-use crate::functions::{SetFunctionTable, columns, project_declared_rows, row, session_sets};
+use crate::extended::PreparedStatement;
+use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, project_declared_rows, session_sets};
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
@@ -15,7 +15,7 @@ use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::executor_choice::StatementOrigin;
 use redoubt_statement::in_use::StatementOwner;
-use redoubt_statement::plan_cache::{CachedPlan, FIRST_CUSTOM_PLANS, unless_data_exception};
+use redoubt_statement::plan_cache::{CachedPlan, INITIAL_CUSTOM_PLAN_COUNT, ignore_parameter_value_errors};
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::scope::{StatementScope, analyze_context};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Session {
             dml,
             redoubt_analyze::AnalyzeContext { params, ..analyze_context(&scope, &env) },
         )?;
-        let shown = query.outputs().iter().filter(|target| !target.junk);
+        let shown = query.output_columns().iter().filter(|target| !target.junk);
         Ok((params.types().into(), shown.map(|target| (target.name.clone(), target.expr.ty())).collect()))
     }
 
@@ -87,7 +87,7 @@ impl Session {
             None => self.prepared.borrow_mut().retain(|name, _| name.is_empty()),
             Some(name) => {
                 if self.prepared.borrow_mut().remove(name.as_str()).is_none() {
-                    return Err(statement_not_found(name.as_str()));
+                    return Err(statement_not_found_error(name.as_str()));
                 }
             }
         }
@@ -104,14 +104,14 @@ impl Session {
     pub(crate) fn execute_named(&self, execute: &Execute, client: &mut dyn Client) -> PgResult<String> {
         let (prepared, planned, params) = self.bind_execute(execute)?;
         self.report_executed_plan(&planned.plan);
-        self.count_plan(&planned.plan);
+        self.count_planning_time(&planned.plan);
         let columns = if prepared.returns_rows() {
             self.begin_result_rows(&planned.columns, client)?
         } else {
             Arc::from([])
         };
 
-        let bound = BoundParams::numbered(&prepared.param_types, &params);
+        let bound = BoundParams::from_numbered(&prepared.param_types, &params);
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(&prepared.text)), bound)?;
         let tag =
@@ -124,21 +124,21 @@ impl Session {
     pub(crate) fn bind_execute(
         &self,
         execute: &Execute,
-    ) -> PgResult<(Arc<Prepared>, PlannedStatement, Vec<Datum>)> {
+    ) -> PgResult<(Arc<PreparedStatement>, PlannedStatement, Vec<Datum>)> {
         let name = execute.name.as_str();
         let prepared = self.find_prepared(name)?;
         if prepared.dml.is_none() {
             return Err(PgError::unsupported("EXECUTE of a statement that is not planned"));
         }
         self.tx().ensure_transaction()?;
-        let params = self.execute_params(name, &prepared, &execute.params)?;
+        let params = self.evaluate_execute_params(name, &prepared, &execute.params)?;
         // Drop the error position, because it refers to the prepared statement's text and not to this one.
         let planned = self
-            .plan_to_bind(&mut StatementScope::current(self.tx())?, &prepared, &params)
+            .plan_for_execution(&mut StatementScope::current(self.tx())?, &prepared, &params)
             .map_err(|error| match error.fields().position {
-                Some(_) => without_position(error),
-                None => error,
-            })?;
+            Some(_) => without_position(error),
+            None => error,
+        })?;
         Ok((prepared, planned, params))
     }
 
@@ -151,14 +151,19 @@ impl Session {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let mut context = analyze_context(&scope, &env);
-        context.params = bound.params().with_values(bound.values);
+        context.params = bound.to_analyzer_params().with_values(bound.values);
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::params_to_constants(&mut query, bound.values);
         let again = query.clone();
         self.tx().plan_query(&scope, query, &params, 0.0, || Ok(again.clone()))
     }
 
-    fn execute_params(&self, name: &str, prepared: &Prepared, raw: &[ast::Expr]) -> PgResult<Vec<Datum>> {
+    fn evaluate_execute_params(
+        &self,
+        name: &str,
+        prepared: &PreparedStatement,
+        raw: &[ast::Expr],
+    ) -> PgResult<Vec<Datum>> {
         let types = &prepared.param_types;
         // As in PostgreSQL, extra parameters are not an error if the statement expects none.
         if types.is_empty() {
@@ -177,7 +182,7 @@ impl Session {
         let mut targets = Vec::with_capacity(raw.len());
         for (index, (raw, type_oid)) in raw.iter().zip(types.iter()).enumerate() {
             targets.push(TargetEntry {
-                expr: parameter(&scope, &env, raw, *type_oid, index)?,
+                expr: analyze_parameter(&scope, &env, raw, *type_oid, index)?,
                 name: "".into(),
                 junk: false,
                 target_attno: 0,
@@ -203,7 +208,7 @@ impl Session {
         let plan =
             Arc::new(self.tx().with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?);
         let mut values = None;
-        scope.run(&plan, &[], StatementOwner::Nested, 1, &mut |row| {
+        scope.run_plan_with_callback(&plan, &[], StatementOwner::Nested, 1, &mut |row| {
             values = Some(row.to_vec());
             Ok(())
         })?;
@@ -213,30 +218,32 @@ impl Session {
     /// Plans a prepared statement, for the given parameter values if there are any, and locks its tables.
     pub(crate) fn plan_prepared(
         &self,
-        prepared: &Prepared,
+        prepared: &PreparedStatement,
         params: &redoubt_analyze::Params,
         values: &[Datum],
     ) -> PgResult<PlannedStatement> {
         let dml = prepared.syntax_tree()?;
-        self.tx()
-            .record_statement_text(&prepared.text, prepared.range.as_ref().map_or(0, |range| range.start));
-        self.tx().plan_locked(
+        self.tx().record_statement_text(
+            &prepared.text,
+            prepared.text_range.as_ref().map_or(0, |range| range.start),
+        );
+        self.tx().plan_and_lock(
             || StatementScope::current(self.tx()),
             |scope| match &prepared.analysis {
                 Some(analysis) => analysis.plan(scope, dml, params, values),
                 None if values.is_empty() => {
                     self.tx().plan_in_scope(scope, dml, params, StatementOrigin::Client)
                 }
-                None => self.plan_with_values(dml, BoundParams::numbered(&prepared.param_types, values)),
+                None => self.plan_with_values(dml, BoundParams::from_numbered(&prepared.param_types, values)),
             },
         )
     }
 
     /// Returns the plan for running a prepared statement with these values: its generic plan or a custom plan.
-    pub(crate) fn plan_to_bind<'s>(
+    pub(crate) fn plan_for_execution<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
-        prepared: &Prepared,
+        prepared: &PreparedStatement,
         values: &[Datum],
     ) -> PgResult<PlannedStatement> {
         if prepared.has_evicted_plan.load(Ordering::Relaxed) {
@@ -246,8 +253,8 @@ impl Session {
             // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
                 let (dml, bound) =
-                    (prepared.syntax_tree()?, BoundParams::numbered(&prepared.param_types, values));
-                let planned = self.tx().plan_locked(
+                    (prepared.syntax_tree()?, BoundParams::from_numbered(&prepared.param_types, values));
+                let planned = self.tx().plan_and_lock(
                     || StatementScope::current(self.tx()),
                     |_| self.plan_with_values(dml, bound),
                 )?;
@@ -260,18 +267,18 @@ impl Session {
     fn generic_or_custom_plan<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
-        prepared: &Prepared,
+        prepared: &PreparedStatement,
         values: &[Datum],
     ) -> PgResult<PlannedStatement> {
         let is_new = prepared.from_sql
             && !values.is_empty()
-            && self
-                .tx()
-                .should_use_custom_plan(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
+            && self.tx().should_use_custom_plan(
+                prepared.custom_plans.load(Ordering::Relaxed) < INITIAL_CUSTOM_PLAN_COUNT,
+            );
         let pays = |generic: &CachedPlan| match prepared.analysis {
             Some(_) => generic.prefers_custom_plan(),
             // The unnamed statement.
-            None => generic.planned.requires_custom_plan() || generic.is_trial_due(),
+            None => generic.planned.requires_custom_plan() || generic.is_custom_plan_trial_due(),
         };
         let needs_values = is_new
             || match &*prepared.cached_plan.lock() {
@@ -283,10 +290,10 @@ impl Session {
         if needs_values {
             let planned = self.plan_prepared(
                 prepared,
-                &BoundParams::numbered(&prepared.param_types, values).params(),
+                &BoundParams::from_numbered(&prepared.param_types, values).to_analyzer_params(),
                 values,
             );
-            let planned = if is_new { Some(planned?) } else { unless_data_exception(planned)? };
+            let planned = if is_new { Some(planned?) } else { ignore_parameter_value_errors(planned)? };
             if let Some(planned) = planned.filter(|planned| prepared.has_columns(&planned.columns)) {
                 prepared.cached_plan.lock().iter().for_each(|generic| generic.record_custom_plan(&planned));
                 prepared.custom_plans.fetch_add(1, Ordering::Relaxed);
@@ -308,7 +315,7 @@ impl Session {
 }
 
 /// Analyzes a parameter of EXECUTE, applying an assignment cast to its declared type.
-fn parameter(
+fn analyze_parameter(
     scope: &StatementScope<'_>,
     env: &dyn Env,
     raw: &ast::Expr,
@@ -336,7 +343,7 @@ fn parameter(
 }
 
 /// Returns the `26000` error for a prepared statement that does not exist.
-pub(crate) fn statement_not_found(name: &str) -> PgError {
+pub(crate) fn statement_not_found_error(name: &str) -> PgError {
     let message = if name.is_empty() {
         "unnamed prepared statement does not exist".to_string()
     } else {
@@ -345,7 +352,7 @@ pub(crate) fn statement_not_found(name: &str) -> PgError {
     PgError::new(code::INVALID_SQL_STATEMENT_NAME, message).routine("FetchPreparedStatement")
 }
 
-impl Prepared {
+impl PreparedStatement {
     /// Rejects a new plan whose result columns differ from those described to the client.
     pub(crate) fn check_columns(&self, planned: &PlannedStatement) -> PgResult<()> {
         if self.has_columns(&planned.columns) {
@@ -367,7 +374,7 @@ impl Prepared {
 
     /// Returns the part of the query string that contains this statement.
     pub(crate) fn statement_text(&self) -> Option<&str> {
-        self.text.get(self.range.clone()?)
+        self.text.get(self.text_range.clone()?)
     }
 }
 
@@ -387,7 +394,7 @@ const COLUMNS: [(&str, Oid); 8] = [
 ];
 
 fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&COLUMNS);
+    let desc = make_tuple_desc(&COLUMNS);
     // The unnamed statement is internal to the protocol and is not listed.
     let prepared = Session::from_tx(env.tx).prepared.borrow();
     let mut named: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).collect();
@@ -399,14 +406,14 @@ fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[D
         let fields = vec![
             Datum::text(name.as_str()),
             Datum::Text(prepared.text.clone()),
-            Datum::TimestampTz(prepared.prepared_us),
+            Datum::TimestampTz(prepared.prepared_at_us),
             Datum::Array(Arc::new(ArrayValue::from_elems(types::REGTYPE, params))),
             if prepared.returns_rows() { results } else { Datum::Null },
             Datum::Bool(prepared.from_sql),
             Datum::Int8(prepared.generic_plans.load(Ordering::Relaxed) as i64),
             Datum::Int8(prepared.custom_plans.load(Ordering::Relaxed) as i64),
         ];
-        row(&desc, fields)
+        make_row(&desc, fields)
     });
     project_declared_rows(env, context, rows.collect())
 }

@@ -20,7 +20,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{AcquiredSlot, Isolation, SlotDefinition, Snapshot, TxnManager};
 use redoubt_version::Behavior;
-pub(crate) use sender::Progress;
+pub(crate) use sender::WalSenderProgress;
 use std::time::{Duration, Instant};
 
 /// The extra state of a replication connection.
@@ -31,7 +31,7 @@ pub(crate) struct ReplicationConnection {
 }
 
 /// Checks permissions and limits for a replication connection, if the startup packet requests one.
-pub(crate) fn admit(
+pub(crate) fn admit_replication_connection(
     instance: &Instance,
     registration: &Registration,
     parameters: &[(String, String)],
@@ -56,9 +56,11 @@ pub(crate) fn admit(
             "must be superuser or replication role to start walsender".into(),
         );
     }
-    registration.activity.lock().sender = Some(Progress::default());
+    registration.activity.lock().wal_sender_progress = Some(WalSenderProgress::default());
     let limit = instance.settings().int(Parameter::MaxWalSenders) as usize;
-    if instance.activities().iter().filter(|(_, activity)| activity.sender.is_some()).count() > limit {
+    if instance.activities().iter().filter(|(_, activity)| activity.wal_sender_progress.is_some()).count()
+        > limit
+    {
         let message =
             format!("number of requested standby connections exceeds max_wal_senders (currently {limit})");
         return fatal(code::TOO_MANY_CONNECTIONS, message);
@@ -70,7 +72,9 @@ impl Instance {
     /// Terminates all replication connections before a switchover, which would otherwise wait for streams that never
     /// end. Their clients continue on the next writer.
     pub fn end_replication_connections(&self) {
-        for (pid, _) in self.activities().iter().filter(|(_, activity)| activity.sender.is_some()) {
+        for (pid, _) in
+            self.activities().iter().filter(|(_, activity)| activity.wal_sender_progress.is_some())
+        {
             self.interrupt(*pid, redoubt_txn::Interrupt::Terminate, None);
         }
     }
@@ -93,9 +97,9 @@ impl Session {
         let Some(command) = replication::parse(text)? else { return Ok(false) };
         if self.settings.bool(Parameter::LogReplicationCommands) {
             let message = format!("received replication command: {text}");
-            self.notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
+            self.emit_notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
         }
-        self.block.check_not_failed()?;
+        self.transaction_block.check_not_failed()?;
         self.tx().ensure_transaction()?;
         let tag = match command {
             Command::IdentifySystem => self.identify_system(client).map(|()| "IDENTIFY_SYSTEM"),
@@ -115,11 +119,12 @@ impl Session {
             Command::DropSlot { name, wait } => self.drop_slot(&name, wait).map(|()| "DROP_REPLICATION_SLOT"),
             Command::Start { slot, lsn, options } => {
                 self.tx().check_outside_block("START_REPLICATION")?;
-                sender::stream(self, &slot, Lsn::new(lsn), &options, client).map(|()| "START_REPLICATION")
+                sender::stream_changes(self, &slot, Lsn::new(lsn), &options, client)
+                    .map(|()| "START_REPLICATION")
             }
         }?;
         if !self.replication.as_ref().is_some_and(|connection| connection.exports_snapshot) {
-            self.finish_implicit()?;
+            self.commit_implicit_transaction()?;
         }
         client.command_complete(tag);
         Ok(true)
@@ -157,7 +162,7 @@ impl Session {
         options: &Options,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        check_distinct(options)?;
+        check_no_duplicate_options(options)?;
         let mut action = "export";
         for (name, value) in options {
             match (name.as_str(), value.as_deref()) {
@@ -167,16 +172,16 @@ impl Session {
                         "unrecognized value for CREATE_REPLICATION_SLOT option \"snapshot\": \"{}\"",
                         value.unwrap_or_default()
                     );
-                    return Err(invalid(message));
+                    return Err(invalid_parameter_error(message));
                 }
                 ("failover", _) if Behavior::FailoverSlots.is_on() => {
-                    definition.failover = boolean(name, value)?
+                    definition.failover = parse_boolean_option(name, value)?
                 }
-                ("two_phase", _) => reject_two_phase(boolean(name, value)?)?,
+                ("two_phase", _) => reject_two_phase(parse_boolean_option(name, value)?)?,
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
             }
         }
-        let (txn, is_in_block) = (self.tx().txn(), self.block.status() != b'I');
+        let (txn, is_in_block) = (self.tx().txn(), self.transaction_block.status_byte() != b'I');
         let rules = [
             ("export", is_in_block, "not be called inside a transaction"),
             ("use", !is_in_block, "be called inside a transaction"),
@@ -185,8 +190,8 @@ impl Session {
                 txn.isolation() != Isolation::RepeatableRead,
                 "be called in REPEATABLE READ isolation mode transaction",
             ),
-            ("use", txn.has_read(), "be called before any query"),
-            ("use", txn.nesting() > 1, "not be called in a subtransaction"),
+            ("use", txn.has_taken_snapshot(), "be called before any query"),
+            ("use", txn.nesting_depth() > 1, "not be called in a subtransaction"),
         ];
         if let Some((.., rule)) = rules.iter().find(|(of, is_broken, _)| *of == action && *is_broken) {
             let message = format!("CREATE_REPLICATION_SLOT ... (SNAPSHOT '{action}') must {rule}");
@@ -230,13 +235,13 @@ impl Session {
     }
 
     fn alter_slot(&self, slot: &str, options: &Options) -> PgResult<()> {
-        check_distinct(options)?;
+        check_no_duplicate_options(options)?;
         let mut slot = self.acquire_slot(slot)?;
         let mut failover = slot.definition.failover;
         for (name, value) in options {
             match name.as_str() {
-                "failover" => failover = boolean(name, value)?,
-                "two_phase" => reject_two_phase(boolean(name, value)?)?,
+                "failover" => failover = parse_boolean_option(name, value)?,
+                "two_phase" => reject_two_phase(parse_boolean_option(name, value)?)?,
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
             }
         }
@@ -248,10 +253,10 @@ impl Session {
     fn acquire_slot(&self, name: &str) -> PgResult<AcquiredSlot> {
         self.check_may_decode()?;
         let slot = self.txns().acquire_slot(name, self.process_id())?;
-        self.check_own_database(&slot.definition).map(|()| slot)
+        self.check_slot_database(&slot.definition).map(|()| slot)
     }
 
-    fn check_own_database(&self, slot: &SlotDefinition) -> PgResult<()> {
+    fn check_slot_database(&self, slot: &SlotDefinition) -> PgResult<()> {
         if slot.database == self.info.database {
             return Ok(());
         }
@@ -310,7 +315,7 @@ fn reject_two_phase(is_wanted: bool) -> PgResult<()> {
     if is_wanted { Err(PgError::unsupported("decoding at PREPARE TRANSACTION (two_phase)")) } else { Ok(()) }
 }
 
-fn check_distinct(options: &Options) -> PgResult<()> {
+fn check_no_duplicate_options(options: &Options) -> PgResult<()> {
     let mut seen = std::collections::HashSet::new();
     if options.iter().all(|(name, _)| seen.insert(name)) {
         return Ok(());
@@ -318,12 +323,13 @@ fn check_distinct(options: &Options) -> PgResult<()> {
     Err(PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options"))
 }
 
-fn boolean(name: &str, value: &Option<String>) -> PgResult<bool> {
+fn parse_boolean_option(name: &str, value: &Option<String>) -> PgResult<bool> {
     let Some(value) = value else { return Ok(true) };
-    parse_bool(value)
-        .ok_or_else(|| invalid(format!("could not parse value \"{value}\" for parameter \"{name}\"")))
+    parse_bool(value).ok_or_else(|| {
+        invalid_parameter_error(format!("could not parse value \"{value}\" for parameter \"{name}\""))
+    })
 }
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

@@ -21,13 +21,13 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_replication_origin_create": |env, _, args| Session::from_tx(env.tx).create_origin(&args[0]);
     "pg_replication_origin_drop": |env, _, args| Session::from_tx(env.tx).drop_origin(&args[0]);
     "pg_replication_origin_oid": |env, _, args| Ok(Session::from_tx(env.tx).find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
-    "pg_replication_origin_advance": |env, _, args| Session::from_tx(env.tx).advance_origin(&args[0], lsn(&args[1])?);
+    "pg_replication_origin_advance": |env, _, args| Session::from_tx(env.tx).advance_origin(&args[0], lsn_argument(&args[1])?);
     "pg_replication_origin_progress": |env, _, args| Session::from_tx(env.tx).origin_progress(Some(&args[0]));
     "pg_replication_origin_session_setup": |env, _, args| Session::from_tx(env.tx).set_up_origin(&args[0]);
-    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::from_tx(env.tx).origin.borrow().is_some()));
+    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::from_tx(env.tx).replication_origin.borrow().is_some()));
     "pg_replication_origin_session_progress": |env, _, _| Session::from_tx(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::from_tx(env.tx).origin.take().inspect(|_| env.session_info.backend.set_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(not_set_up);
-    "pg_replication_origin_xact_setup": |env, _, args| Session::from_tx(env.tx).set_remote_commit(lsn(&args[0])?, Some(time_us(&args[1])?)).ok_or_else(not_set_up);
+    "pg_replication_origin_session_reset": |env, _, _| Session::from_tx(env.tx).replication_origin.take().inspect(|_| env.session_info.backend.set_replication_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(no_origin_set_up_error);
+    "pg_replication_origin_xact_setup": |env, _, args| Session::from_tx(env.tx).set_remote_commit(lsn_argument(&args[0])?, Some(timestamp_argument_us(&args[1])?)).ok_or_else(no_origin_set_up_error);
     "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::from_tx(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
@@ -65,7 +65,9 @@ impl Session {
     }
 
     fn pending_origin_progress(&self) -> PgResult<Option<(Oid, u64)>> {
-        let Some(SessionOrigin { id, remote_lsn, .. }) = *self.origin.borrow() else { return Ok(None) };
+        let Some(SessionOrigin { id, remote_lsn, .. }) = *self.replication_origin.borrow() else {
+            return Ok(None);
+        };
         let moves = self.info.backend.top_xid().is_some() && remote_lsn > self.txns().origin_progress(id)?;
         Ok(moves.then_some((id, remote_lsn)))
     }
@@ -104,7 +106,7 @@ impl Session {
             id = found;
             self.lock_origin(id)?;
         }
-        let Some(pid) = self.instance.origins.lock().get(&id).copied() else { return Ok(id) };
+        let Some(pid) = self.instance.active_origins.lock().get(&id).copied() else { return Ok(id) };
         Err(PgError::new(
             code::OBJECT_IN_USE,
             format!("replication origin with ID {id} is already active for PID {pid}"),
@@ -131,7 +133,8 @@ impl Session {
         let roident = free.ok_or_else(|| {
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "could not find free replication origin ID")
         })?;
-        Ddl::new(scope.store(), &scope.path).insert(&PgReplicationOrigin { roident, roname: name.into() })?;
+        Ddl::new(scope.store(), &scope.search_path)
+            .insert(&PgReplicationOrigin { roident, roname: name.into() })?;
         // Reset the progress, because a dropped origin may have had the same ID.
         self.tx().txn().advance_origin(roident, 0).map(|()| Datum::Oid(roident))
     }
@@ -139,7 +142,7 @@ impl Session {
     fn drop_origin(&self, name: &Datum) -> PgResult<Datum> {
         self.lock_unused_origin(name)?;
         let scope = StatementScope::latest(self.tx())?;
-        Ddl::new(scope.store(), &scope.path)
+        Ddl::new(scope.store(), &scope.search_path)
             .remove_all::<PgReplicationOrigin>(REPLICATION_ORIGIN_NAME, std::slice::from_ref(name))?;
         Ok(Datum::Void)
     }
@@ -153,45 +156,53 @@ impl Session {
         if self.in_recovery() {
             return Err(PgError::unsupported("a replication origin's progress on a reader"));
         }
-        let own = || self.origin.borrow().as_ref().map(|origin| origin.id).ok_or_else(not_set_up);
+        let own = || {
+            self.replication_origin
+                .borrow()
+                .as_ref()
+                .map(|origin| origin.id)
+                .ok_or_else(no_origin_set_up_error)
+        };
         let remote_lsn =
             self.txns().origin_progress(name.map_or_else(own, |name| self.origin_named(name))?)?;
         // The result must be durable, because the caller may tell its source to discard earlier changes.
-        self.info.backend.acknowledge(self.txns().last_commit());
+        self.info.backend.record_acknowledged_lsn(self.txns().last_commit_lsn());
         Ok(if remote_lsn == 0 { Datum::Null } else { Datum::Lsn(remote_lsn) })
     }
 
     fn set_up_origin(&self, name: &Datum) -> PgResult<Datum> {
-        if self.origin.borrow().is_some() {
+        if self.replication_origin.borrow().is_some() {
             return Err(PgError::new(
                 code::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 "cannot setup replication origin when one is already setup",
             ));
         }
-        let (id, active_origins) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
+        let (id, active_origins) = (self.lock_unused_origin(name)?, self.instance.active_origins.clone());
         active_origins.lock().insert(id, self.process_id());
-        self.origin.replace(Some(SessionOrigin { active_origins, id, remote_lsn: 0 }));
-        self.info.backend.set_origin(CommitOrigin { id, time_us: None });
+        self.replication_origin.replace(Some(SessionOrigin { active_origins, id, remote_lsn: 0 }));
+        self.info.backend.set_replication_origin(CommitOrigin { id, time_us: None });
         Ok(Datum::Void)
     }
 
     /// Records the LSN and time of the remote commit that is being applied. Returns `None` if the session has no
     /// origin.
     fn set_remote_commit(&self, remote_lsn: u64, time_us: Option<i64>) -> Option<Datum> {
-        self.origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
-        self.info.backend.set_origin(CommitOrigin { time_us, ..self.info.backend.origin() });
+        self.replication_origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
+        self.info
+            .backend
+            .set_replication_origin(CommitOrigin { time_us, ..self.info.backend.replication_origin() });
         Some(Datum::Void)
     }
 }
 
-fn lsn(value: &Datum) -> PgResult<u64> {
+fn lsn_argument(value: &Datum) -> PgResult<u64> {
     if let Datum::Lsn(lsn) = value { Ok(*lsn) } else { Err(value.mismatch("pg_lsn")) }
 }
 
-fn time_us(value: &Datum) -> PgResult<i64> {
+fn timestamp_argument_us(value: &Datum) -> PgResult<i64> {
     if let Datum::TimestampTz(time_us) = value { Ok(*time_us) } else { Err(value.mismatch("timestamptz")) }
 }
 
-fn not_set_up() -> PgError {
+fn no_origin_set_up_error() -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "no replication origin is configured")
 }

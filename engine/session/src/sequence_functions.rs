@@ -3,7 +3,7 @@
 use crate::functions::session_functions;
 use crate::session::Session;
 use redoubt_access::FetchBuf;
-use redoubt_access::sequence_list::Sequence;
+use redoubt_access::sequence_list::ListedSequence;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
@@ -27,11 +27,11 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
     "setval3_oid": setval;
     "pg_sequence_last_value": last_value;
     "pg_get_sequence_data": sequence_data;
-    "pg_sequence_parameters": parameters;
+    "pg_sequence_parameters": pg_sequence_parameters;
 };
 
 fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let sequence = open(env, args[0].as_oid()?)?;
+    let sequence = open_sequence(env, args[0].as_oid()?)?;
     // For an identity column's sequence, the call has a second argument that SQL cannot supply, and no privilege is
     // needed.
     if args.len() == 1 {
@@ -39,13 +39,13 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     }
     check_not_read_only(env, &sequence, "nextval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
-    let definition = definition(&sequence)?;
+    let definition = sequence_definition(&sequence)?;
     let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
     let known = used.entry(sequence.oid, sequence.node);
-    let value = if known.last != known.cached {
-        known.last += known.increment;
-        known.last
+    let value = if known.last_used_value != known.last_reserved_value {
+        known.last_used_value += known.increment;
+        known.last_used_value
     } else {
         let mut taken = None;
         update_sequence_row(session, env, &sequence, SequenceUpdate::Advance, |row| {
@@ -54,22 +54,23 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
             Ok(new.row)
         })?;
         let taken = taken.expect("a change of the row says what it took");
-        known.last = taken.first;
-        known.cached = taken.last;
+        known.last_used_value = taken.first_value;
+        known.last_reserved_value = taken.last_value;
         known.increment = definition.seqincrement;
-        taken.first
+        taken.first_value
     };
-    known.current = Some(value);
-    used.last = Some(sequence.oid);
+    known.current_value = Some(value);
+    used.last_used_sequence = Some(sequence.oid);
     Ok(Datum::Int8(value))
 }
 
 fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let sequence = open(env, args[0].as_oid()?)?;
+    let sequence = open_sequence(env, args[0].as_oid()?)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(sequence.oid, sequence.node).current;
+    let current =
+        Session::from_tx(env.tx).sequences.borrow_mut().entry(sequence.oid, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(|| {
-        not_yet_defined(format!(
+        not_yet_defined_error(format!(
             "currval of sequence \"{}\" is not yet defined in this session",
             sequence.name
         ))
@@ -77,23 +78,23 @@ fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 }
 
 fn lastval(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let undefined = || not_yet_defined("lastval is not yet defined in this session".into());
-    let last = Session::from_tx(env.tx).sequences.borrow().last.ok_or_else(undefined)?;
+    let undefined = || not_yet_defined_error("lastval is not yet defined in this session".into());
+    let last = Session::from_tx(env.tx).sequences.borrow().last_used_sequence.ok_or_else(undefined)?;
     let sequence = env.catalog.relation_by_oid(last)?.ok_or_else(undefined)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(last, sequence.node).current;
+    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(last, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
 /// `setval`. The optional third argument specifies whether the value counts as already returned.
 fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let sequence = open(env, args[0].as_oid()?)?;
+    let sequence = open_sequence(env, args[0].as_oid()?)?;
     let value = args[1].as_int8()?;
     let is_called = args.get(2).map_or(Ok(true), Datum::as_bool)?;
     check_privileges(env, &sequence, Privileges::UPDATE)?;
     check_not_read_only(env, &sequence, "setval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
-    let definition = definition(&sequence)?;
+    let definition = sequence_definition(&sequence)?;
     let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
     let known = used.entry(sequence.oid, sequence.node);
@@ -111,16 +112,16 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
         Ok(SequenceRow { last_value: value, log_cnt: 0, is_called })
     })?;
     if is_called {
-        known.current = Some(value);
+        known.current_value = Some(value);
     }
-    known.last = value;
-    known.cached = value;
+    known.last_used_value = value;
+    known.last_reserved_value = value;
     Ok(Datum::Int8(value))
 }
 
 /// Returns the value for `pg_sequences.last_value`, which is NULL before the first `nextval`.
 fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let sequence = open(env, args[0].as_oid()?)?;
+    let sequence = open_sequence(env, args[0].as_oid()?)?;
     let privileges = Privileges::SELECT.union(Privileges::USAGE);
     if Behavior::UnreadableSequencesGiveNull.is_on() && !is_readable(env, &sequence, privileges)? {
         return Ok(Datum::Null);
@@ -144,7 +145,7 @@ fn sequence_data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) ->
         }
         _ => (Datum::Null, Datum::Null),
     };
-    Ok(crate::functions::record([
+    Ok(crate::functions::make_record([
         ("last_value", types::INT8, last_value),
         ("is_called", types::BOOL, is_called),
     ]))
@@ -153,10 +154,10 @@ fn sequence_data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) ->
 fn is_readable(env: &StatementEnv<'_>, sequence: &Relation, any_of: Privileges) -> PgResult<bool> {
     let held = env.catalog.privileges_on_relation(env.session_info.user_oid(), sequence)?;
     Ok(!held.intersection(any_of).is_empty()
-        && (sequence.persistence != 't' || env.scope.own_temporary_schema() == Some(sequence.namespace)))
+        && (sequence.persistence != 't' || env.scope.session_temp_schema() == Some(sequence.namespace)))
 }
 
-static PARAMETERS: LazyLock<TupleDesc> = LazyLock::new(|| {
+static PARAMETERS_TUPLE_DESC: LazyLock<TupleDesc> = LazyLock::new(|| {
     let column = |(name, type_oid)| Attribute::new(name, type_oid);
     let columns = [
         ("start_value", types::INT8),
@@ -170,14 +171,14 @@ static PARAMETERS: LazyLock<TupleDesc> = LazyLock::new(|| {
     TupleDesc::new(columns.map(column).to_vec())
 });
 
-fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let sequence = open(env, args[0].as_oid()?)?;
+fn pg_sequence_parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let sequence = open_sequence(env, args[0].as_oid()?)?;
     let any = Privileges::SELECT.union(Privileges::UPDATE).union(Privileges::USAGE);
     check_privileges(env, &sequence, any)?;
-    let row = definition(&sequence)?;
+    let row = sequence_definition(&sequence)?;
     Ok(Datum::Record(Arc::new(RecordValue {
         type_oid: types::RECORD,
-        desc: PARAMETERS.clone(),
+        desc: PARAMETERS_TUPLE_DESC.clone(),
         fields: vec![
             Datum::Int8(row.seqstart),
             Datum::Int8(row.seqmin),
@@ -191,7 +192,7 @@ fn parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     })))
 }
 
-fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
+fn open_sequence(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
     let relation = env.look_up_with_retry(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
         PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
     })?;
@@ -201,14 +202,14 @@ fn open(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
     Ok(relation)
 }
 
-fn definition(sequence: &Relation) -> PgResult<&PgSequence> {
+fn sequence_definition(sequence: &Relation) -> PgResult<&PgSequence> {
     let missing = || PgError::internal(format!("cache lookup failed for sequence {}", sequence.oid));
     sequence.sequence.as_ref().ok_or_else(missing)
 }
 
 /// Checks that the current user has at least one of `privileges` on the sequence.
 fn check_privileges(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) -> PgResult<()> {
-    if env.session_info.superuser() {
+    if env.session_info.is_superuser() {
         return Ok(());
     }
     let held = env.catalog.privileges_on_relation(env.session_info.user_oid(), sequence)?;
@@ -244,9 +245,12 @@ fn update_sequence_row(
 ) -> PgResult<()> {
     session.instance.recover_sequences()?;
     session.txns().space().pool().throttle()?;
-    let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.prelogged_sequences);
-    let entry =
-        Sequence { node: sequence.node, table: heap.table(), increment: definition(sequence)?.seqincrement };
+    let (heap, logged_ahead) = (env.scope.open_heap(sequence)?, &session.instance.prelogged_sequences);
+    let entry = ListedSequence {
+        node: sequence.node,
+        table: heap.table_id(),
+        increment: sequence_definition(sequence)?.seqincrement,
+    };
     match kind {
         _ if sequence.persistence == 't' => {}
         SequenceUpdate::Advance => mark_time_coarsely(session.txns().space())?,
@@ -257,14 +261,14 @@ fn update_sequence_row(
         let old = SequenceRow::read(old)?;
         let new = make(old)?;
         reservation = logged_ahead.reserve(entry, (kind == SequenceUpdate::Advance).then_some(old), new);
-        new.form().map(Some)
+        new.to_tuple().map(Some)
     })?;
     let mut lsn = changed.expect("the row is always written");
     match reservation {
         _ if sequence.persistence == 't' => return Ok(()),
         Some(number) => lsn = logged_ahead.required_lsn(entry.node, number, lsn),
         None if kind == SequenceUpdate::Advance => {
-            session.prelogging_candidate.borrow_mut().last =
+            session.prelogging_candidate.borrow_mut().last_used_sequence =
                 Some((entry, env.session_info.backend.local_xid()))
         }
         None => {}
@@ -275,13 +279,13 @@ fn update_sequence_row(
 
 fn read_row(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
     let mut found = FetchBuf::default();
-    if !env.scope.heap_of(sequence)?.fetch_any(SEQUENCE_ROW_TID, &mut found)? {
+    if !env.scope.open_heap(sequence)?.fetch_ignoring_visibility(SEQUENCE_ROW_TID, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
         return Err(PgError::data_corrupted(message));
     }
     SequenceRow::read(found.tuple())
 }
 
-fn not_yet_defined(message: String) -> PgError {
+fn not_yet_defined_error(message: String) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

@@ -5,7 +5,7 @@
 //! record of its reservation.
 
 use parking_lot::Mutex;
-use redoubt_access::sequence_list::{self, ENTRIES, Sequence};
+use redoubt_access::sequence_list::{self, ListedSequence, MAX_ENTRIES};
 use redoubt_access::{Engine, TableId};
 use redoubt_buffer::{FreeingSpaceGuard, RelKey, RelNode, Space};
 use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow};
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// How many of a session's commits must wait for the log because of `nextval` before the sequence is pre-logged. A
 /// pre-logged sequence skips values after a crash, so one that is used only occasionally is not pre-logged.
-const WAITS_BEFORE_LISTING: u8 = 2;
+const WAITS_BEFORE_PRELOGGING: u8 = 2;
 
 /// Tracks a session's use of sequences that are not pre-logged, to decide when to start pre-logging one. Pre-logging
 /// reserves values in the log in advance, so that `nextval` need not wait for the log.
@@ -24,18 +24,22 @@ const WAITS_BEFORE_LISTING: u8 = 2;
 pub(crate) struct PreloggingCandidate {
     /// The last sequence that the session took a value from and that is not pre-logged, and the `local_xid` of that
     /// transaction.
-    pub(crate) last: Option<(Sequence, u32)>,
-    waits: u8,
+    pub(crate) last_used_sequence: Option<(ListedSequence, u32)>,
+    commit_wait_count: u8,
 }
 
 impl PreloggingCandidate {
     /// Returns the sequence to start pre-logging, if any. Called at commit. A transaction that has written data is
     /// ignored, because it waits for the log anyway.
-    pub(crate) fn take(&mut self, local_xid: u32, has_written: bool) -> Option<Sequence> {
+    pub(crate) fn take_sequence_to_prelog(
+        &mut self,
+        local_xid: u32,
+        has_written: bool,
+    ) -> Option<ListedSequence> {
         let (sequence, _) =
-            self.last.take().filter(|(_, taken_in)| *taken_in == local_xid && !has_written)?;
-        self.waits = self.waits.saturating_add(1);
-        (self.waits > WAITS_BEFORE_LISTING).then_some(sequence)
+            self.last_used_sequence.take().filter(|(_, taken_in)| *taken_in == local_xid && !has_written)?;
+        self.commit_wait_count = self.commit_wait_count.saturating_add(1);
+        (self.commit_wait_count > WAITS_BEFORE_PRELOGGING).then_some(sequence)
     }
 }
 
@@ -45,27 +49,27 @@ impl PreloggingCandidate {
 pub(crate) struct PreloggedSequences {
     is_recovered: AtomicBool,
     /// The state of the list of pre-logged sequences. Locked while the copy of the list in the volume is changed.
-    list: Mutex<List>,
+    list: Mutex<ListState>,
     /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
     /// A sequence is added after its list entry is in the log, and removed before that entry is overwritten.
     reservations: Mutex<Reservations>,
 }
 
 #[derive(Default)]
-struct List {
-    added: usize,
+struct ListState {
+    added_count: usize,
     is_closed: bool,
 }
 
 #[derive(Default)]
 struct Reservations {
-    last_number: u64,
-    current: FxHashMap<RelNode, Reservation>,
+    last_reservation_id: u64,
+    by_sequence: FxHashMap<RelNode, Reservation>,
 }
 
 struct Reservation {
-    entry: usize,
-    number: u64,
+    list_index: usize,
+    id: u64,
     /// The LSN of a log record that establishes the reservation.
     lsn: Option<Lsn>,
 }
@@ -82,7 +86,7 @@ impl PreloggedSequences {
             let listed = sequence_list::read(engine.space())?;
             for sequence in &listed {
                 let TableId { database, relation } = sequence.table;
-                skip_reserved(*sequence, engine).map_err(|error| {
+                skip_reserved_values(*sequence, engine).map_err(|error| {
                     error
                         .detail(format!("Sequence {relation} of database {database} could not be recovered."))
                 })?;
@@ -97,21 +101,21 @@ impl PreloggedSequences {
 
     /// Starts pre-logging a sequence, unless another session is changing the list of pre-logged sequences. If the list
     /// is full, the oldest entry is replaced.
-    pub(crate) fn add(&self, space: &Space, sequence: Sequence) -> PgResult<()> {
+    pub(crate) fn add(&self, space: &Space, sequence: ListedSequence) -> PgResult<()> {
         let Some(mut list) = self.list.try_lock() else { return Ok(()) };
         if list.is_closed
-            || self.reservations.lock().current.contains_key(&sequence.node)
+            || self.reservations.lock().by_sequence.contains_key(&sequence.node)
             || space.relation(RelKey::main(sequence.node))?.is_none()
         {
             return Ok(());
         }
-        let entry = list.added % ENTRIES;
-        self.reservations.lock().current.retain(|_, reservation| reservation.entry != entry);
-        sequence_list::set(space, entry, sequence)?;
-        list.added += 1;
-        let Reservations { last_number, current } = &mut *self.reservations.lock();
-        *last_number += 1;
-        current.insert(sequence.node, Reservation { entry, number: *last_number, lsn: None });
+        let list_index = list.added_count % MAX_ENTRIES;
+        self.reservations.lock().by_sequence.retain(|_, reservation| reservation.list_index != list_index);
+        sequence_list::set_entry(space, list_index, sequence)?;
+        list.added_count += 1;
+        let Reservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
+        *last_reservation_id += 1;
+        by_sequence.insert(sequence.node, Reservation { list_index, id: *last_reservation_id, lsn: None });
         Ok(())
     }
 
@@ -120,27 +124,28 @@ impl PreloggedSequences {
     /// set explicitly.
     pub(crate) fn reserve(
         &self,
-        sequence: Sequence,
+        sequence: ListedSequence,
         taken_from: Option<SequenceRow>,
         new: SequenceRow,
     ) -> Option<u64> {
-        let Reservations { last_number, current } = &mut *self.reservations.lock();
-        let reservation = current.get_mut(&sequence.node)?;
+        let Reservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
+        let reservation = by_sequence.get_mut(&sequence.node)?;
         let covers = |old: SequenceRow| {
-            new.log_cnt < old.log_cnt && last_reserved(sequence, old) == last_reserved(sequence, new)
+            new.log_cnt < old.log_cnt
+                && last_reserved_value(sequence, old) == last_reserved_value(sequence, new)
         };
         if !taken_from.is_some_and(covers) {
-            *last_number += 1;
-            (reservation.number, reservation.lsn) = (*last_number, None);
+            *last_reservation_id += 1;
+            (reservation.id, reservation.lsn) = (*last_reservation_id, None);
         }
-        Some(reservation.number)
+        Some(reservation.id)
     }
 
     /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is that of the
     /// change to the sequence, and `number` is the ID of the reservation that it belongs to.
     pub(crate) fn required_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
-        match self.reservations.lock().current.get_mut(&node) {
-            Some(reservation) if reservation.number == number => *reservation.lsn.get_or_insert(lsn),
+        match self.reservations.lock().by_sequence.get_mut(&node) {
+            Some(reservation) if reservation.id == number => *reservation.lsn.get_or_insert(lsn),
             _ => lsn,
         }
     }
@@ -149,8 +154,8 @@ impl PreloggedSequences {
     pub(crate) fn close(&self, space: &Space) -> PgResult<()> {
         let mut list = self.list.lock();
         list.is_closed = true;
-        self.reservations.lock().current.clear();
-        if std::mem::take(&mut list.added) > 0 {
+        self.reservations.lock().by_sequence.clear();
+        if std::mem::take(&mut list.added_count) > 0 {
             space.pool().wait_durable(sequence_list::clear(space)?)?;
         }
         Ok(())
@@ -169,18 +174,20 @@ impl crate::Instance {
 
 /// Returns the last value that a sequence's row has reserved. Multiplying `log_cnt` by the increment may overflow, but
 /// the final sum is correct, because `log_cnt` includes no value beyond the sequence's bounds.
-fn last_reserved(sequence: Sequence, row: SequenceRow) -> i64 {
+fn last_reserved_value(sequence: ListedSequence, row: SequenceRow) -> i64 {
     row.last_value.wrapping_add(row.log_cnt.wrapping_mul(sequence.increment))
 }
 
-fn skip_reserved(sequence: Sequence, engine: &Engine) -> PgResult<()> {
+fn skip_reserved_values(sequence: ListedSequence, engine: &Engine) -> PgResult<()> {
     if engine.space().relation(RelKey::main(sequence.node))?.is_some() {
         engine.heap(sequence.node, sequence.table)?.modify_in_place(
             SEQUENCE_ROW_TID,
             MAX_ROW_BYTES,
             |old| {
                 let row = SequenceRow::read(old)?;
-                SequenceRow { last_value: last_reserved(sequence, row), log_cnt: 0, ..row }.form().map(Some)
+                SequenceRow { last_value: last_reserved_value(sequence, row), log_cnt: 0, ..row }
+                    .to_tuple()
+                    .map(Some)
             },
         )?;
     }

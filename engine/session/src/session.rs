@@ -1,18 +1,18 @@
 //! One connection's state.
 
 use crate::CancelSecret;
-use crate::extended::Prepared;
+use crate::extended::PreparedStatement;
 use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
 use crate::portals::Portals;
-use crate::startup_options::apply_startup;
+use crate::startup_options::apply_startup_settings;
 use crate::timers::Timer;
 use redoubt_catalog::SessionCatalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::timestamp;
 use redoubt_page::Lsn;
 use redoubt_sql::tree::Statement;
-use redoubt_statement::block::{Block, State};
+use redoubt_statement::block::{BlockState, TransactionBlock};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
@@ -53,7 +53,7 @@ pub struct SessionStart {
 /// The session of one client connection. It runs only when its connection calls it. It never waits for its own commits:
 /// its [`Client`] buffers the output until they are durable.
 pub struct Session {
-    pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
+    pub(crate) large_objects: RefCell<crate::functions::large_objects::LargeObjectDescriptors>,
     /// The last transaction that dropped or truncated something. It is allowed to commit on a full disk.
     pub(crate) space_freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
     pub(crate) instance: Arc<Instance>,
@@ -65,9 +65,9 @@ pub struct Session {
     pub(crate) registration: Registration,
     pub(crate) catalog: SessionCatalog,
     pub(crate) settings: SessionSettings,
-    pub(crate) block: Block,
+    pub(crate) transaction_block: TransactionBlock,
     pub(crate) txn: OnceCell<Txn>,
-    pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
+    pub(crate) prepared: RefCell<FxHashMap<String, Arc<PreparedStatement>>>,
     pub(crate) portals: Portals,
     /// The portals and cursors that were closed when the transaction block failed. They are treated as existing until
     /// its rollback.
@@ -77,25 +77,25 @@ pub struct Session {
     /// The result formats requested by Bind, while the portal of a utility statement runs.
     pub(crate) portal_formats: Option<Box<[i16]>>,
     /// A cache of the statements that were prepared without a name, keyed by their text.
-    pub(crate) unnamed_statement_cache: RefCell<BoundedTextMap<Arc<Prepared>>>,
+    pub(crate) unnamed_statement_cache: RefCell<BoundedTextMap<Arc<PreparedStatement>>>,
     /// A cache of parsed query strings that contain only transaction control statements.
     pub(crate) transaction_statement_cache: RefCell<BoundedTextMap<Arc<[Statement]>>>,
     /// The start and end of the running statement's planning, if that has not been counted yet.
-    pub(crate) planning: Cell<Option<std::ops::Range<std::time::Instant>>>,
+    pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
     pub(crate) prelogging_candidate: RefCell<crate::sequence_prelogging::PreloggingCandidate>,
-    pub(crate) unsent_temporary_commits: Cell<u8>,
+    pub(crate) unflushed_temp_commit_count: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
-    pub(crate) long_text: RefCell<String>,
-    pub(crate) routines: redoubt_routines::routine::Routines,
+    pub(crate) full_query_text: RefCell<String>,
+    pub(crate) routines: redoubt_routines::routine::RoutineState,
     /// The instance's reload count when the session last applied the configuration.
-    pub(crate) seen_reloads: u32,
+    pub(crate) seen_reload_count: u32,
     /// The `statement_timeout` timer, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
     pub(crate) transaction_timer: RefCell<Option<Timer>>,
-    pub(crate) origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
-    pub(crate) foreign: redoubt_commands::postgres_fdw::Connections,
+    pub(crate) replication_origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
+    pub(crate) foreign_connections: redoubt_commands::postgres_fdw::Connections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whether a client is waiting for responses. False for internal sessions, which receive no messages.
     pub(crate) has_client: bool,
@@ -137,7 +137,7 @@ impl Session {
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
         // The "connection received" entry was the session's first log line.
-        session.log_context.continue_after(logged_id.is_some().into());
+        session.log_context.restore_line_number(logged_id.is_some().into());
         redoubt_catalog::prefetch_catalogs(&instance.shared.engine, session.info.database);
         let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
         session.notices.is_starting = false;
@@ -153,8 +153,8 @@ impl Session {
         roles: &mut LoginRoles,
     ) -> PgResult<Session> {
         let (user, database_name) = Self::requested_user_and_database(&start);
-        let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
-        let found = crate::login::find(
+        let (now, seen_reload_count) = (timestamp::now_us(), instance.reload_count());
+        let found = crate::login::look_up_login(
             instance,
             &backend,
             &registration,
@@ -164,27 +164,31 @@ impl Session {
         )?;
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_stored_settings(&mut settings, roles);
-        apply_startup(&mut settings, &start.parameters, found.superuser, roles)?;
+        apply_startup_settings(&mut settings, &start.parameters, found.superuser, roles)?;
         settings.set_internal(Parameter::SessionAuthorization, &user);
         settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
-        let replication =
-            crate::replication::admit(instance, &registration, &start.parameters, found.may_replicate)?;
+        let replication = crate::replication::admit_replication_connection(
+            instance,
+            &registration,
+            &start.parameters,
+            found.may_replicate,
+        )?;
         let activity = registration.activity.clone();
         let session = Session {
             instance: instance.clone(),
             parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
             notify_actions: RefCell::default(),
-            foreign: Default::default(),
+            foreign_connections: Default::default(),
             log_context: crate::log::LogContext::new(&backend, activity, user.clone(), database_name.clone()),
             info: SessionInfo {
                 shared: instance.shared.clone(),
-                txns: instance.shared.engine.txns().for_session(),
+                txn_manager: instance.shared.engine.txns().clone_for_session(),
                 backend,
                 database: found.database,
                 database_name,
                 login_oid: found.user,
-                login_superuser: found.superuser,
+                is_login_superuser: found.superuser,
                 users: RefCell::new(Users::at_login(user, found.user, found.superuser)),
                 client_address: start.client_address,
                 server_address: start.server_address,
@@ -194,9 +198,9 @@ impl Session {
                 statement_timestamp_us: now,
             },
             registration,
-            catalog: instance.shared.catalog.session(found.database),
+            catalog: instance.shared.catalog.new_session(found.database),
             settings: SessionSettings::new(settings),
-            block: Block::default(),
+            transaction_block: TransactionBlock::default(),
             txn: OnceCell::new(),
             prepared: RefCell::default(),
             portals: Portals::default(),
@@ -205,21 +209,21 @@ impl Session {
             portal_formats: None,
             unnamed_statement_cache: RefCell::default(),
             transaction_statement_cache: RefCell::default(),
-            planning: Cell::default(),
+            planning_interval: Cell::default(),
             notices: crate::notices::Notices::with_startup_notices(warnings),
             sequences: RefCell::default(),
             prelogging_candidate: RefCell::default(),
-            unsent_temporary_commits: Cell::default(),
+            unflushed_temp_commit_count: Cell::default(),
             large_objects: RefCell::default(),
             space_freeing_xid: std::cell::Cell::new(None),
-            long_text: RefCell::default(),
-            routines: redoubt_routines::routine::Routines::default(),
-            seen_reloads,
+            full_query_text: RefCell::default(),
+            routines: redoubt_routines::routine::RoutineState::default(),
+            seen_reload_count,
             has_client: false,
             may_have_login_triggers: found.may_have_login_triggers,
             statement_timer: None,
             transaction_timer: RefCell::default(),
-            origin: RefCell::default(),
+            replication_origin: RefCell::default(),
             replication,
         };
         session.apply_timeouts();
@@ -248,7 +252,7 @@ impl Session {
     }
 
     /// Returns the secret key that a cancel request must contain.
-    pub fn secret(&self) -> CancelSecret {
+    pub fn cancel_secret(&self) -> CancelSecret {
         self.registration.secret
     }
 
@@ -287,13 +291,13 @@ impl Session {
 
     /// The status byte of ReadyForQuery.
     pub fn transaction_status(&self) -> u8 {
-        self.block.status()
+        self.transaction_block.status_byte()
     }
 
     /// Returns the LSN of a commit that the next statement depends on and that is not durable yet. The connection waits
     /// for it without blocking a thread.
     #[inline]
-    pub fn dependency(&self) -> Option<Lsn> {
+    pub fn pending_commit_lsn(&self) -> Option<Lsn> {
         let lsn = self.info.backend.snapshot_barrier_lsn();
         (lsn > Lsn::ZERO).then_some(lsn)
     }
@@ -302,7 +306,7 @@ impl Session {
     /// a lock anyway. It is delayed only if no other session can be waiting for this one, and if no timeout could be
     /// exceeded.
     #[inline]
-    pub fn needs_admission(&self) -> bool {
+    pub fn needs_admission_control(&self) -> bool {
         let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];
         self.info.backend.has_waited_recently()
             && self.is_between_transactions()
@@ -321,20 +325,20 @@ impl Session {
     /// Returns the idle timeout that applies in the current transaction state, in milliseconds.
     #[inline]
     pub fn idle_timeout_ms(&self) -> Option<u64> {
-        let parameter = match self.block.state() {
-            State::Idle | State::Implicit => Parameter::IdleSessionTimeout,
-            State::Block | State::Failed => Parameter::IdleInTransactionSessionTimeout,
+        let parameter = match self.transaction_block.state() {
+            BlockState::Idle | BlockState::Implicit => Parameter::IdleSessionTimeout,
+            BlockState::InProgress | BlockState::Failed => Parameter::IdleInTransactionSessionTimeout,
         };
         u64::try_from(self.settings.int(parameter)).ok().filter(|timeout| *timeout > 0)
     }
 
     /// Returns the error that terminates a session whose idle timeout has expired.
     pub fn idle_timeout_error(&self) -> PgError {
-        let (code, message) = match self.block.state() {
-            State::Idle | State::Implicit => {
+        let (code, message) = match self.transaction_block.state() {
+            BlockState::Idle | BlockState::Implicit => {
                 (code::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout")
             }
-            State::Block | State::Failed => (
+            BlockState::InProgress | BlockState::Failed => (
                 code::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
             ),
@@ -359,7 +363,7 @@ impl Session {
     }
 
     /// Counts a finished statement and sends its CommandComplete.
-    pub(crate) fn complete(&self, tag: &str, client: &mut dyn Client) {
+    pub(crate) fn complete_command(&self, tag: &str, client: &mut dyn Client) {
         self.info.shared.metrics.count_statement(tag);
         client.command_complete(tag);
         client.set_encoding(self.client_encoding());
@@ -367,10 +371,10 @@ impl Session {
 
     /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit, and the
     /// remaining storage is retried next time.
-    pub(crate) fn sweep_storage(&self) {
+    pub(crate) fn free_dropped_storage(&self) {
         if let Err(error) = self.info.shared.engine.sweep_oldest_storage() {
             let message = format!("storage could not be freed: {}", error.message());
-            self.notice(PgError::report(Severity::Warning, error.code(), message));
+            self.emit_notice(PgError::report(Severity::Warning, error.code(), message));
         }
     }
 
@@ -383,30 +387,31 @@ impl Session {
 
     /// Handles a failed statement. Inside a transaction block, the work and locks since the last savepoint, or those of
     /// the whole transaction if there is none, are released immediately.
-    pub(crate) fn fail(&mut self) {
-        if self.block.state() == State::Block {
-            self.failed_portals.replace(self.portals_from(self.block.depth()));
+    pub(crate) fn handle_statement_failure(&mut self) {
+        if self.transaction_block.state() == BlockState::InProgress {
+            self.failed_portals
+                .replace(self.portals_closed_by_rollback(self.transaction_block.savepoint_depth()));
         }
-        match self.block.fail() {
-            State::Idle | State::Implicit => self.abort(),
-            State::Block if self.block.depth() > 0 => {
-                self.portals.close_from(self.block.depth());
+        match self.transaction_block.record_failure() {
+            BlockState::Idle | BlockState::Implicit => self.abort(),
+            BlockState::InProgress if self.transaction_block.savepoint_depth() > 0 => {
+                self.portals.close_since_savepoint(self.transaction_block.savepoint_depth());
                 self.abort_subtransaction();
             }
-            State::Block => {
+            BlockState::InProgress => {
                 self.portals.clear();
                 self.roll_back_transaction(1);
                 self.txn.take();
             }
-            State::Failed => {}
+            BlockState::Failed => {}
         }
     }
 
     /// Applies the server's configuration if it has been reloaded.
     pub(crate) fn apply_reloaded_settings(&mut self) {
-        let reloads = self.instance.reloads();
-        if reloads != self.seen_reloads {
-            self.seen_reloads = reloads;
+        let reloads = self.instance.reload_count();
+        if reloads != self.seen_reload_count {
+            self.seen_reload_count = reloads;
             let settings = self.instance.settings();
             self.settings.apply_reload(&settings);
             if self.in_recovery() && !settings.bool(Parameter::InHotStandby) {
@@ -427,7 +432,7 @@ impl Session {
         self.registration.handle.set_client_check_interval(millis(Parameter::ClientConnectionCheckInterval));
         self.apply_log_settings();
         if let Err(error) = self.update_transaction_timer() {
-            self.notice(error.with_severity(Severity::Warning));
+            self.emit_notice(error.with_severity(Severity::Warning));
         }
     }
 
@@ -437,14 +442,14 @@ impl Session {
     /// # Errors
     /// Fails if a constraint is violated, or if a trigger or a cursor's query fails.
     pub(crate) fn finish_deferred_work(&self) -> PgResult<()> {
-        if self.state.triggers.deferred.borrow().is_unused() && self.cursors.borrow().is_empty() {
+        if self.state.triggers.deferred_events.borrow().is_unused() && self.cursors.borrow().is_empty() {
             return Ok(());
         }
         loop {
-            self.tx().fire_deferred(true)?;
+            self.tx().fire_deferred_events(true)?;
             self.persist_holdable_cursors()?;
-            if self.state.triggers.deferred.borrow().is_empty() {
-                self.state.triggers.deferred.take();
+            if self.state.triggers.deferred_events.borrow().is_empty() {
+                self.state.triggers.deferred_events.take();
                 return Ok(());
             }
         }
@@ -457,7 +462,7 @@ impl Drop for Session {
         // Cleanup must continue even though the client is gone.
         self.has_client = false;
         self.transaction_timer.take();
-        self.origin.take();
+        self.replication_origin.take();
         self.registration.handle.set_client_check_interval(std::time::Duration::ZERO);
         self.portals.clear();
         self.tx().abort_statements(0);
@@ -466,7 +471,7 @@ impl Drop for Session {
         self.report_end();
         if let Some(txn) = self.txn.take() {
             txn.abort();
-            self.catalog.transaction_ended();
+            self.catalog.on_transaction_end();
         }
         self.drop_temporary_objects();
         self.info.shared.engine.txns().disconnect(&self.info.backend);

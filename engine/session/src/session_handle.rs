@@ -3,7 +3,7 @@
 
 use crate::history::calls::SessionCalls;
 use crate::instance::SharedWaker;
-use crate::instance::statistics::Total;
+use crate::instance::statistics::ResettableUsage;
 use parking_lot::Mutex;
 use redoubt_buffer::{SessionWrites, Usage, WaitEvent, WaitEventSlot};
 use redoubt_error::PgResult;
@@ -16,17 +16,17 @@ use std::time::Duration;
 
 /// A handle to a session that any thread may use.
 #[derive(Clone)]
-pub struct SessionHandle(Arc<Shared>);
+pub struct SessionHandle(Arc<SharedSessionState>);
 
-struct Shared {
+struct SharedSessionState {
     interrupts: Arc<Interrupts>,
     /// The session's `client_connection_check_interval`. Zero disables the check.
     client_check_interval: Mutex<Duration>,
-    terminated: AtomicBool,
-    wait: WaitEventSlot,
+    is_terminated: AtomicBool,
+    wait_event: WaitEventSlot,
     writes: SessionWrites,
-    used: Mutex<Usage>,
-    total: Mutex<Total>,
+    recent_usage: Mutex<Usage>,
+    cumulative_usage: Mutex<ResettableUsage>,
     calls: Mutex<SessionCalls>,
     memory: Arc<Account>,
 }
@@ -66,7 +66,7 @@ impl AccountOwner for MemoryOwner {
     }
 }
 
-impl Interruptible for Shared {
+impl Interruptible for SharedSessionState {
     fn check(&self) -> PgResult<()> {
         self.interrupts.check()
     }
@@ -74,15 +74,15 @@ impl Interruptible for Shared {
 
 impl SessionHandle {
     pub(crate) fn new(interrupts: Arc<Interrupts>, waker: SharedWaker) -> SessionHandle {
-        SessionHandle(Arc::new(Shared {
+        SessionHandle(Arc::new(SharedSessionState {
             memory: Account::new(Box::new(MemoryOwner { interrupts: interrupts.clone(), waker })),
             interrupts,
             client_check_interval: Mutex::default(),
-            terminated: AtomicBool::new(false),
-            wait: WaitEventSlot::default(),
+            is_terminated: AtomicBool::new(false),
+            wait_event: WaitEventSlot::default(),
             writes: SessionWrites::default(),
-            used: Mutex::default(),
-            total: Mutex::default(),
+            recent_usage: Mutex::default(),
+            cumulative_usage: Mutex::default(),
             calls: Mutex::default(),
         }))
     }
@@ -96,7 +96,7 @@ impl SessionHandle {
             interrupt,
             Interrupt::Terminate | Interrupt::RecoveryConflict | Interrupt::TransactionTimeout
         );
-        self.0.terminated.fetch_or(is_end, Ordering::SeqCst);
+        self.0.is_terminated.fetch_or(is_end, Ordering::SeqCst);
         self.0.interrupts.raise(interrupt);
     }
 
@@ -105,9 +105,11 @@ impl SessionHandle {
     pub fn run_in_session<T>(self, run: impl FnOnce() -> T) -> T {
         let before = Usage::thread_totals();
         let heeded = || redoubt_functions::interrupts::with_interrupts(self.0.clone(), run);
-        let result =
-            self.0.writes.charge(|| self.0.memory.run_statement(|| self.0.wait.with_current_thread(heeded)));
-        self.0.used.lock().add_since(&before);
+        let result = self
+            .0
+            .writes
+            .track_writes(|| self.0.memory.run_statement(|| self.0.wait_event.with_current_thread(heeded)));
+        self.0.recent_usage.lock().add_thread_delta(&before);
         result
     }
 
@@ -119,20 +121,20 @@ impl SessionHandle {
 
     /// Returns the cell in which the session publishes its current wait event.
     pub fn wait_state(&self) -> &WaitEventSlot {
-        &self.0.wait
+        &self.0.wait_event
     }
 
     /// Returns and resets the usage accumulated by [`SessionHandle::run_in_session`].
     pub(crate) fn take_usage(&self) -> Usage {
-        std::mem::take(&mut self.0.used.lock())
+        std::mem::take(&mut self.0.recent_usage.lock())
     }
 
     /// Returns this session's own cumulative statistics.
-    pub(crate) fn total(&self) -> &Mutex<Total> {
-        &self.0.total
+    pub(crate) fn cumulative_usage(&self) -> &Mutex<ResettableUsage> {
+        &self.0.cumulative_usage
     }
 
-    pub(crate) fn calls(&self) -> &Mutex<SessionCalls> {
+    pub(crate) fn statement_calls(&self) -> &Mutex<SessionCalls> {
         &self.0.calls
     }
 
@@ -153,12 +155,12 @@ impl SessionHandle {
     /// Aborts the statement to free its thread, whatever it is doing. If it is blocked on a client that does not read,
     /// the session is terminated.
     pub fn reclaim_thread(&self) {
-        let is_stuck = self.0.wait.get() == Some(WaitEvent::ClientWrite);
+        let is_stuck = self.0.wait_event.get() == Some(WaitEvent::ClientWrite);
         self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
     }
 
     /// Whether the session has been told to terminate, in which case a client that does not read is not waited for.
     pub fn is_terminated(&self) -> bool {
-        self.0.terminated.load(Ordering::SeqCst)
+        self.0.is_terminated.load(Ordering::SeqCst)
     }
 }

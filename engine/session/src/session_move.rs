@@ -26,7 +26,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
 use redoubt_routines::routine::MovedRoutines;
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::session_move::MovedState;
 use redoubt_statement::settings::{MovedSettings, Parameter};
 use serde::{Deserialize, Serialize};
@@ -118,7 +118,9 @@ pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
 impl Session {
     /// Whether no transaction or statement is in progress.
     pub fn is_between_transactions(&self) -> bool {
-        self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
+        self.txn.get().is_none()
+            && self.transaction_block.state() == BlockState::Idle
+            && self.portals.is_empty()
     }
 
     /// Returns a name that identifies the session to an operator: process ID, application and client address.
@@ -148,13 +150,29 @@ impl Session {
         let statements =
             self.export_statements().map_err(|_| "its prepared statements could not be checked")?;
         let settings = self.settings.borrow().export_for_move();
-        let (values, custom_names) = settings.without_sources();
+        let (values, custom_names) = settings.to_legacy_form();
         let (cancel_key, activity) = self.registration.export_for_move();
-        let (used, last_sequence) = self.sequences.borrow().export_for_move();
+        let (used, last_sequence) = self.sequences.borrow().export_for_session_move();
         let (mut sequences, mut cached_values) = (Vec::new(), Vec::new());
-        for (sequence, UsedSequence { node: RelNode(node), current, last, cached, increment }) in used {
-            sequences.extend(current.map(|current| (sequence, node, current)));
-            cached_values.push(CachedValues { sequence, node, last, cached, increment });
+        for (
+            sequence,
+            UsedSequence {
+                storage: RelNode(node),
+                current_value,
+                last_used_value,
+                last_reserved_value,
+                increment,
+            },
+        ) in used
+        {
+            sequences.extend(current_value.map(|current| (sequence, node, current)));
+            cached_values.push(CachedValues {
+                sequence,
+                node,
+                last: last_used_value,
+                cached: last_reserved_value,
+                increment,
+            });
         }
         let (routines, log_lines) = (self.routines.export_for_move(), self.log_context.export_for_move());
         let channels = self.instance.notifications.channels(self.process_id());
@@ -185,7 +203,7 @@ impl Session {
             state: _,
             registration: _,
             settings: _,
-            seen_reloads: _,
+            seen_reload_count: _,
             prepared: _,
             sequences: _,
             routines: _,
@@ -193,16 +211,16 @@ impl Session {
             // These fields can prevent the move, which closes the session.
             replication,
             cursors,
-            origin,
-            foreign,
+            replication_origin,
+            foreign_connections,
             // Caches and counters that only save work.
             catalog: _,
             unnamed_statement_cache: _,
             transaction_statement_cache: _,
             prelogging_candidate: _,
-            unsent_temporary_commits: _,
+            unflushed_temp_commit_count: _,
             // These fields only matter during a statement or a transaction.
-            block: _,
+            transaction_block: _,
             txn: _,
             portals: _,
             failed_portals: _,
@@ -210,8 +228,8 @@ impl Session {
             notify_actions: _,
             large_objects: _,
             space_freeing_xid: _,
-            planning: _,
-            long_text: _,
+            planning_interval: _,
+            full_query_text: _,
             statement_timer: _,
             transaction_timer: _,
             // These fields are set again by the next instance, or only matter at login.
@@ -223,11 +241,14 @@ impl Session {
         let ties = [
             (replication.is_some(), "replication connection"),
             (!cursors.borrow().is_empty(), "cursor WITH HOLD"),
-            (self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id())), "replication slot"),
-            (origin.borrow().is_some(), "replication origin"),
+            (
+                self.txns().replication_slots().iter().any(|slot| slot.pid == Some(self.process_id())),
+                "replication slot",
+            ),
+            (replication_origin.borrow().is_some(), "replication origin"),
         ];
         ties.into_iter().try_for_each(|(is_tied, reason)| if is_tied { Err(reason) } else { Ok(()) })?;
-        foreign.check_may_move()
+        foreign_connections.check_session_may_move()
     }
 
     /// Resumes a moved session. Its user must still be allowed to connect and to assume its role.
@@ -253,20 +274,20 @@ impl Session {
             details,
         } = moved;
         let mut session =
-            Session::start_as(instance, login.start(details.is_some()), false, Some(cancel_key))?;
+            Session::start_as(instance, login.to_session_start(details.is_some()), false, Some(cancel_key))?;
         // Release 0.4.0 sends no manifest, without which the next instance does not avoid the process ids in use.
         if details.is_some() && session.process_id() != cancel_key.0 {
             return Err(PgError::unsupported("moving a session whose process ID is in use"));
         }
         // The client has already received the notices from its login.
         session.notices = Default::default();
-        let superuser = session.info.login_superuser;
+        let superuser = session.info.is_login_superuser;
         if let Some(details) = &details {
             session.settings.get_mut().restore_moved(&details.settings, &instance.settings(), superuser)?;
         } else {
             defaults.retain(|(name, ..)| session.settings.show(name).is_ok());
             defaults.extend(settings);
-            session.settings.get_mut().restore_without_sources(&defaults, &custom_names, superuser)?;
+            session.settings.get_mut().restore_from_legacy_form(&defaults, &custom_names, superuser)?;
         }
         session.apply_timeouts();
         // The session's default isolation level may wait for other transactions, and a reader may reject it.
@@ -277,13 +298,13 @@ impl Session {
         }
         session.tx().set_session_authorization(Some(&session_user), false)?;
         session.tx().set_role(Some(&role), false)?;
-        login.check_same(&session.info)?;
+        login.check_same_identity(&session.info)?;
         session.restore_statements(statements)?;
         session.commit()?;
         for (sequence, node, value) in sequences {
-            session.sequences.get_mut().entry(sequence, RelNode(node)).current = Some(value);
+            session.sequences.get_mut().entry(sequence, RelNode(node)).current_value = Some(value);
         }
-        session.sequences.get_mut().last = last_sequence;
+        session.sequences.get_mut().last_used_sequence = last_sequence;
         session.state.has_loaded_auto_explain.set(has_loaded_auto_explain);
         if let Some(details) = details {
             session.restore_details(details);
@@ -300,10 +321,10 @@ impl Session {
         self.state.restore_moved(state);
         self.routines.restore_moved(routines);
         self.registration.activity.lock().restore_moved(activity);
-        self.log_context.continue_after(log_lines);
+        self.log_context.restore_line_number(log_lines);
         for CachedValues { sequence, node, last, cached, increment } in cached_values {
             let known = self.sequences.get_mut().entry(sequence, RelNode(node));
-            (known.last, known.cached, known.increment) = (last, cached, increment);
+            (known.last_used_value, known.last_reserved_value, known.increment) = (last, cached, increment);
         }
     }
 }

@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
 use redoubt_sql::tree::TransactionModes;
 use redoubt_sql::tree::{SetAction, SetStatement};
-use redoubt_statement::settings::{Context, Flag, Parameter, Source};
+use redoubt_statement::settings::{Context, Flag, Parameter, SettingSource};
 use redoubt_version::Behavior;
 
 /// A change that ALTER SYSTEM makes to `postgresql.auto.conf`.
@@ -22,17 +22,17 @@ pub enum SystemChange<'a> {
 }
 
 impl Session {
-    pub(crate) fn warn_of_unknown_setting(&self, name: &str) {
-        if let Some(warning) = unknown_settings::warning(name) {
-            self.notice(warning);
+    pub(crate) fn warn_about_unknown_setting(&self, name: &str) {
+        if let Some(warning) = unknown_settings::unknown_setting_warning(name) {
+            self.emit_notice(warning);
         }
     }
 
     /// Warns about an unknown setting only the first time that the session sets it, because a function may set it for
     /// every row.
-    pub(crate) fn warn_of_new_unknown_setting(&self, name: &str) {
-        if unknown_settings::has_prefix(name) && self.settings.show(name).is_err() {
-            self.warn_of_unknown_setting(name);
+    pub(crate) fn warn_once_about_unknown_setting(&self, name: &str) {
+        if unknown_settings::has_redoubt_prefix(name) && self.settings.show(name).is_err() {
+            self.warn_about_unknown_setting(name);
         }
     }
 
@@ -51,27 +51,27 @@ impl Session {
     }
 
     /// Whether the current role may set a parameter even if it requires a privilege.
-    pub(crate) fn is_privileged_for(&self, name: &str) -> PgResult<bool> {
+    pub(crate) fn may_set_privileged_parameter(&self, name: &str) -> PgResult<bool> {
         // Until a library is loaded its settings have no effect, and any user may set them.
         let is_unloaded = name.starts_with("auto_explain.")
             && !self.state.has_loaded_auto_explain.get()
-            && !self.settings.borrow().preloads("auto_explain");
-        Ok(is_unloaded || self.tx().may_set_restricted(name)?)
+            && !self.settings.borrow().preloads_library("auto_explain");
+        Ok(is_unloaded || self.tx().is_superuser_for_parameter(name)?)
     }
 
     /// Executes RESET ALL. It skips the settings that the session could not reset by name, such as auditing enabled by
     /// a login trigger.
     pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
         // A session that logged in as a superuser could switch back to its login role and reset anything.
-        let may_reset_any = self.info.login_superuser && self.tx().owner_depth() == 0;
-        let changed = self.settings.borrow().changed_privileged();
+        let may_reset_any = self.info.is_login_superuser && self.tx().run_as_owner_depth() == 0;
+        let changed = self.settings.borrow().changed_superuser_parameters();
         let mut kept = Vec::new();
         for parameter in changed {
-            if !may_reset_any && !self.is_privileged_for(parameter.definition().name)? {
+            if !may_reset_any && !self.may_set_privileged_parameter(parameter.definition().name)? {
                 kept.push(parameter);
             }
         }
-        let level = self.tx().setting_level();
+        let level = self.tx().setting_nesting_level();
         self.settings.reset_all(level, &kept);
         self.apply_timeouts();
         Ok(())
@@ -100,7 +100,7 @@ impl Session {
                 (name, Some(options::setting_text(self.tx(), name, values)?))
             }
             SetAction::Default { name } | SetAction::Reset { name } => (name, None),
-            SetAction::ResetAll if self.info.superuser() => {
+            SetAction::ResetAll if self.info.is_superuser() => {
                 return instance.alter_system(&SystemChange::ResetAll);
             }
             SetAction::ResetAll => return denied("perform ALTER SYSTEM RESET ALL"),
@@ -110,7 +110,7 @@ impl Session {
             return denied(&format!("set parameter \"{name}\""));
         }
         if value.is_some() {
-            self.warn_of_unknown_setting(name);
+            self.warn_about_unknown_setting(name);
         }
         // In PostgreSQL 15, a custom parameter must be known to the session. Parameters left over from an upgrade can
         // be reset.
@@ -132,10 +132,10 @@ impl Session {
         // Validation for configuration files accepts values of other versions, so use it only for parameters that a
         // session would not validate at all.
         let source = match Parameter::by_name(name) {
-            Some(parameter) if parameter.is_custom_in_sessions() => Source::ConfigurationFile,
-            _ => Source::Global,
+            Some(parameter) if parameter.is_server_config_only() => SettingSource::ConfigurationFile,
+            _ => SettingSource::Global,
         };
-        self.settings.borrow().clone().set_base(name, &value, source)?;
+        self.settings.borrow().clone().set_base_value(name, &value, source)?;
         if value.contains('\n') {
             let message = "parameter value for ALTER SYSTEM must not contain a newline";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));

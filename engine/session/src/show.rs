@@ -13,7 +13,7 @@ impl Session {
         let Some(name) = name else { return Ok(()) };
         self.settings.show(name)?;
         self.tx().ensure_transaction()?;
-        StatementScope::latest(self.tx())?.check_may_examine(name)
+        StatementScope::latest(self.tx())?.check_may_read_parameter(name)
     }
 
     /// Executes SHOW name, or SHOW ALL. The row description has already been sent to the client.
@@ -24,12 +24,12 @@ impl Session {
         let env = scope.env();
         if let Some(name) = name {
             let value = self.settings.show(name)?;
-            return client.data_row(&columns(Some(name)), &[Datum::text(value)], &env);
+            return client.data_row(&result_columns(Some(name)), &[Datum::text(value)], &env);
         }
-        let columns = columns(None);
-        let listed = self.settings.borrow().listed();
+        let columns = result_columns(None);
+        let listed = self.settings.borrow().listed_parameters();
         for parameter in listed {
-            if scope.may_examine(parameter)? {
+            if scope.may_read_parameter(parameter)? {
                 let definition = parameter.definition();
                 let value = self.settings.borrow().show_parameter(parameter);
                 let row =
@@ -42,7 +42,7 @@ impl Session {
 }
 
 /// Returns SHOW's result columns: one named after the parameter, or the three of SHOW ALL.
-pub(crate) fn columns(name: Option<&str>) -> Vec<OutputColumn> {
+pub(crate) fn result_columns(name: Option<&str>) -> Vec<OutputColumn> {
     let Some(name) = name else { return ["name", "setting", "description"].map(text_column).to_vec() };
     vec![text_column(Parameter::by_name(name).map_or(name, |parameter| parameter.definition().name))]
 }
@@ -51,7 +51,7 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
     OutputColumn {
         name: name.into(),
         table_oid: 0,
-        attribute: 0,
+        attribute_number: 0,
         type_oid: types::TEXT,
         type_length: -1,
         typmod: -1,

@@ -1,13 +1,13 @@
 //! The simple query protocol: one message, any number of statements.
 
 use crate::session::Session;
-use crate::statement_statistics::with_comments;
+use crate::statement_statistics::text_with_comments;
 use redoubt_analyze::Params;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, timestamp};
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::block::State;
+use redoubt_statement::block::BlockState;
 use redoubt_statement::client::Client;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::scope::StatementScope;
@@ -23,7 +23,7 @@ impl Session {
     /// Returns only fatal errors, which end the connection.
     pub fn simple_query(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
-        let text = &*match self.standard_text(text) {
+        let text = &*match self.to_standard_conforming(text) {
             Ok(text) => text,
             Err(error) => return self.reject_message(error, text, client),
         };
@@ -38,7 +38,7 @@ impl Session {
     /// Fails the current transaction as an error would, unless it has failed already, and marks the session as idle.
     pub fn abandon_statement(&mut self) {
         self.stop_statement_timer();
-        self.fail();
+        self.handle_statement_failure();
         self.report_idle();
     }
 
@@ -55,11 +55,11 @@ impl Session {
 
     /// Rewrites a client's text to its equivalent under `standard_conforming_strings = on`, which all other code
     /// assumes.
-    pub(crate) fn standard_text<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
+    pub(crate) fn to_standard_conforming<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
         if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
             return Ok(Cow::Borrowed(text));
         }
-        self.tx().backslashes().standardize(text, |warning, _| {
+        self.tx().backslash_settings().rewrite_to_standard_strings(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
                 self.notice_for_statement(&warning, text);
             }
@@ -78,7 +78,7 @@ impl Session {
         self.info.statement_timestamp_us = timestamp::now_us();
         self.info.backend.interrupts().clear(Interrupt::Cancel);
         self.info.backend.interrupts().clear(Interrupt::OutOfThreads);
-        self.observe_asynchronous_commits();
+        self.include_asynchronous_commits();
         self.apply_reloaded_settings();
         self.clear_exported_snapshot();
     }
@@ -93,7 +93,7 @@ impl Session {
     ) -> PgResult<()> {
         let Err(error) = result else { return Ok(()) };
         let error = self.with_hint_for_restore(error);
-        redoubt_buffer::Count::Deadlocks
+        redoubt_buffer::UsageCounter::Deadlocks
             .record((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         self.count_error(&error);
         crate::corruption::report_if_corruption(&error, Some(&*self.info.database_name));
@@ -102,12 +102,12 @@ impl Session {
         if !is_fatal {
             self.log_error(&error, text);
         }
-        self.fail();
+        self.handle_statement_failure();
         self.log_temporary_files();
         if is_fatal {
             return Err(error.with_severity(Severity::Fatal));
         }
-        client.report(&error, text);
+        client.send_report(&error, text);
         Ok(())
     }
 
@@ -138,8 +138,8 @@ impl Session {
             && let Some(tag) = self.run_from_cache(text, client)?
         {
             self.count_statement(began, text, &tag);
-            self.finish_implicit()?;
-            self.complete(&tag, client);
+            self.commit_implicit_transaction()?;
+            self.complete_command(&tag, client);
             return Ok(());
         }
         let statements = match known {
@@ -157,7 +157,7 @@ impl Session {
         for (index, statement) in statements.iter().enumerate() {
             statement.notices.iter().for_each(|notice| self.notice_for_statement(notice, text));
             if several {
-                self.block.begin_implicit();
+                self.transaction_block.begin_implicit();
                 self.report_substatement(&text[statement.text_range.clone()]);
             }
             self.start_statement_timer()?;
@@ -171,13 +171,13 @@ impl Session {
             let audited = if several { own } else { text };
             let tag = cached.map_or_else(|| self.run_statement(statement, text, audited, client), Ok)?;
             let counted =
-                if several && began.is_some() { with_comments(text, &statements, index) } else { text };
-            self.count_parsed(began, statement, counted, &tag);
+                if several && began.is_some() { text_with_comments(text, &statements, index) } else { text };
+            self.count_parsed_statement(began, statement, counted, &tag);
             // Outside a transaction block, commit before reporting that the last statement succeeded.
             if index == last || !several {
-                self.finish_implicit()?;
+                self.commit_implicit_transaction()?;
             }
-            self.complete(&tag, client);
+            self.complete_command(&tag, client);
             // Each statement has its own timeout.
             self.stop_statement_timer();
         }
@@ -191,7 +191,7 @@ impl Session {
             return Ok(());
         }
         self.portals.close_unnamed();
-        self.before_other_statement()
+        self.save_portals_before_statement()
     }
 
     /// Parses a query string. Transaction control statements such as BEGIN and COMMIT are cached, because every
@@ -211,26 +211,26 @@ impl Session {
     }
 
     /// Commits the implicit transaction of a statement or message outside a transaction block.
-    pub(crate) fn finish_implicit(&mut self) -> PgResult<()> {
-        match self.block.state() {
-            State::Idle | State::Implicit => {
-                self.block.end_implicit();
+    pub(crate) fn commit_implicit_transaction(&mut self) -> PgResult<()> {
+        match self.transaction_block.state() {
+            BlockState::Idle | BlockState::Implicit => {
+                self.transaction_block.end_implicit();
                 self.commit().map(drop)
             }
-            State::Block | State::Failed => Ok(()),
+            BlockState::InProgress | BlockState::Failed => Ok(()),
         }
     }
 
     /// Runs a single statement with the cached plan of a statement that has the same normalized text. Returns `None` if
     /// there is no such plan.
     fn run_from_cache(&mut self, text: &str, client: &mut dyn Client) -> PgResult<Option<String>> {
-        if self.block.state() == State::Failed {
+        if self.transaction_block.state() == BlockState::Failed {
             return Ok(None);
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
         self.replace_unnamed_portal()?;
         self.tx().ensure_transaction()?;
-        let Some((planned, scope, params)) = self.tx().plan_of_text(text, normalised)? else {
+        let Some((planned, scope, params)) = self.tx().cached_plan_for_text(text, normalised)? else {
             return Ok(None);
         };
         self.run_planned(&scope, &planned, &params, text, client).map(Some)
@@ -246,7 +246,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.report_plan(&planned.plan);
-        self.count_plan(&planned.plan);
+        self.count_planning_time(&planned.plan);
         // The parameters are constants extracted from the text, so they are not audited as parameters.
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), BoundParams::default())?;
@@ -254,7 +254,7 @@ impl Session {
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.repeated_row_description(columns);
         }
-        let tag = match planned.plan.rewritten.is_some() && columns.is_empty() {
+        let tag = match planned.plan.rule_products.is_some() && columns.is_empty() {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
             false => self.tx().run_plan(scope, planned, params, columns, client)?,
         };
@@ -275,13 +275,13 @@ impl Session {
         if let StatementKind::Utility(utility) = &statement.kind {
             if let UtilityStatement::Show { name } = &**utility {
                 // Send the row description before the rows, but only once SHOW is known to succeed.
-                self.block.check_not_failed()?;
+                self.transaction_block.check_not_failed()?;
                 self.check_show(name.as_deref())?;
-                client.row_description(&crate::show::columns(name.as_deref()));
+                client.row_description(&crate::show::result_columns(name.as_deref()));
             }
             if let UtilityStatement::Explain(explain) = &**utility {
-                self.block.check_not_failed()?;
-                client.row_description(&crate::explain::columns(explain));
+                self.transaction_block.check_not_failed()?;
+                client.row_description(&crate::explain::result_columns(explain));
             }
             let frame =
                 self.tx().begin_utility_audit(utility, self.audited_text(own), BoundParams::default());
@@ -289,13 +289,13 @@ impl Session {
             self.tx().end_utility_audit(frame, &tag);
             return tag;
         }
-        self.block.check_not_failed()?;
+        self.transaction_block.check_not_failed()?;
         let dml = statement
             .kind
             .as_dml()
             .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?;
         self.tx().ensure_transaction()?;
-        let planned = self.tx().plan(&dml, &Params::fixed(Vec::new()))?;
+        let planned = self.tx().plan(&dml, &Params::with_fixed_types(Vec::new()))?;
         self.run_planned(&StatementScope::current(self.tx())?, &planned, &[], own, client)
     }
 }

@@ -2,19 +2,20 @@
 
 use crate::login_settings::LoginRoles;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_statement::settings::{Settings, Source};
+use redoubt_statement::settings::{SettingSource, Settings};
 
 /// Applies the settings in the startup packet, given by name or as `-c name=value` in `options`.
-pub(crate) fn apply_startup(
+pub(crate) fn apply_startup_settings(
     settings: &mut Settings,
     parameters: &[(String, String)],
     superuser: bool,
     roles: &mut LoginRoles,
 ) -> PgResult<()> {
-    let mut set = |name: &str, value: &str| match roles.intercept(name, value, Source::Client) {
-        true => Ok(()),
-        false => settings.set_startup(name, value, superuser),
-    };
+    let mut set =
+        |name: &str, value: &str| match roles.store_if_role_setting(name, value, SettingSource::Client) {
+            true => Ok(()),
+            false => settings.set_from_startup_packet(name, value, superuser),
+        };
     for (name, value) in parameters {
         match name.as_str() {
             "user" | "database" | "replication" => {}
@@ -78,7 +79,7 @@ mod tests {
     fn startup_options_have_the_same_restrictions_as_set() {
         let check = |name: &str, superuser: bool, expect: &str| {
             let parameters = [("options".to_string(), format!("-c {name}"))];
-            let got = match apply_startup(
+            let got = match apply_startup_settings(
                 &mut Settings::default(),
                 &parameters,
                 superuser,

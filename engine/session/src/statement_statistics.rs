@@ -3,10 +3,10 @@
 
 use crate::session::Session;
 use redoubt_buffer::Usage;
-use redoubt_extensions::{StatementRun, StatementStatistics};
+use redoubt_extensions::{StatementExecution, StatementStatistics};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::nested_usage::{StatementUsage, take_planning};
+use redoubt_statement::nested_usage::{StatementUsage, take_planning_span};
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_version::Behavior;
 use std::time::Instant;
@@ -16,13 +16,13 @@ type StatementBaseline = Option<Box<(Instant, Usage)>>;
 
 /// Creates the `pg_stat_statements` counters, if these settings preload the extension.
 pub(crate) fn create_if_preloaded(settings: &Settings) -> Option<StatementStatistics> {
-    let is_loaded = settings.preloads("pg_stat_statements");
+    let is_loaded = settings.preloads_library("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
 }
 
 /// Returns the text of one statement with its surrounding comments, from the end of the previous statement to the start
 /// of the next.
-pub(crate) fn with_comments<'t>(text: &'t str, statements: &[Statement], index: usize) -> &'t str {
+pub(crate) fn text_with_comments<'t>(text: &'t str, statements: &[Statement], index: usize) -> &'t str {
     let start = index.checked_sub(1).map_or(0, |before| statements[before].text_range.end);
     &text[start..statements.get(index + 1).map_or(text.len(), |next| next.text_range.start)]
 }
@@ -30,20 +30,20 @@ pub(crate) fn with_comments<'t>(text: &'t str, statements: &[Statement], index: 
 impl Session {
     /// Captures the time and usage counters, if the statement that starts now is tracked.
     pub(crate) fn begin_counting(&self) -> StatementBaseline {
-        self.planning.set(None);
+        self.planning_interval.set(None);
         self.is_tracking(|level| level != "none").then(|| Box::new((Instant::now(), Usage::thread_totals())))
     }
 
     /// Records the planning time of the plan that the tracked statement runs.
-    pub(crate) fn count_plan(&self, plan: &Plan) {
+    pub(crate) fn count_planning_time(&self, plan: &Plan) {
         if self.instance.statement_statistics.is_some() {
-            self.planning.set(take_planning(plan));
+            self.planning_interval.set(take_planning_span(plan));
         }
     }
 
     /// Counts a statement. `text` contains only this statement and its comments. EXECUTE is counted as the statement
     /// that it runs, and PREPARE is not counted.
-    pub(crate) fn count_parsed(
+    pub(crate) fn count_parsed_statement(
         &self,
         began: StatementBaseline,
         statement: &Statement,
@@ -101,7 +101,7 @@ impl Session {
 
     /// Counts a statement that has completed with a command tag.
     pub(crate) fn count_statement(&self, began: StatementBaseline, text: &str, tag: &str) {
-        if began.is_some() || self.instance.calls.is_on() {
+        if began.is_some() || self.instance.call_statistics.is_enabled() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
             self.count_fetch(began, text, rows.unwrap_or(0), true);
         }
@@ -109,18 +109,18 @@ impl Session {
 
     /// Counts one Execute of a portal.
     pub(crate) fn count_fetch(&self, began: StatementBaseline, text: &str, rows: u64, is_complete: bool) {
-        if self.instance.calls.is_on() {
+        if self.instance.call_statistics.is_enabled() {
             self.count_call(rows, is_complete);
         }
         if let Some((began, before)) = began.map(|began| *began) {
-            let span = self.planning.take();
+            let span = self.planning_interval.take();
             let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));
             let spent = StatementUsage {
-                time: began.elapsed().saturating_sub(planned_since.unwrap_or_default()),
+                execution_time: began.elapsed().saturating_sub(planned_since.unwrap_or_default()),
                 usage: Usage::thread_totals() - before,
-                planning: span.map(|span| span.end - span.start),
+                planning_time: span.map(|span| span.end - span.start),
             };
-            self.count_run(
+            self.count_execution(
                 text,
                 rows,
                 &spent,
@@ -129,24 +129,24 @@ impl Session {
         }
     }
 
-    pub(crate) fn count_run(&self, text: &str, rows: u64, spent: &StatementUsage, run: ExecutionKind) {
+    pub(crate) fn count_execution(&self, text: &str, rows: u64, spent: &StatementUsage, run: ExecutionKind) {
         let Some(statistics) = &self.instance.statement_statistics else { return };
         let used = redoubt_exec::explain_usage(spent.usage);
-        let run = StatementRun {
+        let run = StatementExecution {
             resource_usage: [
-                used.hit,
-                used.read,
-                used.temp_read,
-                used.temp_written,
+                used.shared_hit_blocks,
+                used.shared_read_blocks,
+                used.temp_read_blocks,
+                used.temp_written_blocks,
                 used.wal_records,
                 used.wal_bytes,
-                spent.usage[redoubt_buffer::Count::BlockReadUs],
+                spent.usage[redoubt_buffer::UsageCounter::BlockReadUs],
             ],
             user: self.info.user_oid(),
             database: self.info.database,
-            time_ms: spent.time.as_secs_f64() * 1000.0,
+            execution_ms: spent.execution_time.as_secs_f64() * 1000.0,
             planning_ms: (spent
-                .planning
+                .planning_time
                 .filter(|_| self.settings.bool(Parameter::PgStatStatementsTrackPlanning)))
             .map(|time| time.as_secs_f64() * 1000.0),
             rows: rows.cast_signed(),

@@ -8,7 +8,7 @@ mod roles;
 mod worker;
 
 use crate::functions::{
-    FunctionTable, SetFunctionTable, all_rows, project_declared_row, project_declared_rows, record,
+    FunctionTable, SetFunctionTable, make_record, project_declared_row, project_declared_rows, rows_from_vec,
     session_functions, session_sets,
 };
 use crate::instance::Instance;
@@ -31,36 +31,36 @@ use std::time::{Duration, Instant};
 const STACK_BYTES: usize = 16 << 20;
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_stat_get_subscription_stats": errors;
-    "pg_stat_reset_subscription_stats": reset_errors;
+    "pg_stat_get_subscription_stats": subscription_statistics;
+    "pg_stat_reset_subscription_stats": reset_subscription_statistics;
     "redoubt_mark_table_copied": mark_table_copied;
 };
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_subscription": workers;
-    "pg_show_replication_origin_status": origins;
+    "pg_stat_get_subscription": pg_stat_get_subscription;
+    "pg_show_replication_origin_status": origin_status_rows;
     "redoubt_subscription_errors": last_errors;
 };
 
 /// State shared by the launcher, the workers and the views.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
-    state: Mutex<State>,
+    state: Mutex<LauncherState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct LauncherState {
     /// Whether a subscription exists or has existed, in which case DDL commits must wake the launcher.
     is_in_use: bool,
     is_wakeup_pending: bool,
     is_stopping: bool,
-    all: BTreeMap<Oid, Status>,
-    last_errors: BTreeMap<Oid, Failure>,
+    status_by_subscription: BTreeMap<Oid, SubscriptionStatus>,
+    last_errors: BTreeMap<Oid, WorkerFailure>,
 }
 
 /// The error that ended a worker.
-struct Failure {
+struct WorkerFailure {
     error: PgError,
     at_us: i64,
     /// The OID and name, on the publisher, of the table whose change was being applied.
@@ -68,15 +68,15 @@ struct Failure {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Status {
+struct SubscriptionStatus {
     is_running: bool,
     pid: Option<i32>,
     /// The earliest time at which the worker may be restarted after a failure.
-    not_before: Option<Instant>,
+    restart_not_before: Option<Instant>,
     /// The last message's LSN, and when it was sent and received.
-    received: Option<(u64, i64, i64)>,
+    last_message: Option<(u64, i64, i64)>,
     /// The last keepalive's LSN and time.
-    latest_end: Option<(u64, i64)>,
+    last_keepalive: Option<(u64, i64)>,
     apply_errors: i64,
     copy_errors: i64,
     /// The number of conflicts of each kind, indexed by [`Conflict`].
@@ -108,14 +108,18 @@ impl Subscriptions {
         self.changed.notify_all();
     }
 
-    fn with_status<T>(&self, subscription: Oid, change: impl FnOnce(&mut Status) -> T) -> Option<T> {
-        self.state.lock().all.get_mut(&subscription).map(change)
+    fn with_status<T>(
+        &self,
+        subscription: Oid,
+        change: impl FnOnce(&mut SubscriptionStatus) -> T,
+    ) -> Option<T> {
+        self.state.lock().status_by_subscription.get_mut(&subscription).map(change)
     }
 
     /// Waits until the launcher is woken or the retry interval has passed. Returns false if the server is stopping.
     fn wait(&self, retry: Duration) -> bool {
         let mut state = self.state.lock();
-        let patience = if state.all.is_empty() { Duration::MAX } else { retry };
+        let patience = if state.status_by_subscription.is_empty() { Duration::MAX } else { retry };
         self.changed.wait_while_for(
             &mut state,
             |state| !state.is_wakeup_pending && !state.is_stopping,
@@ -150,7 +154,7 @@ impl Instance {
     pub(crate) fn before_subscription_change(&self, subscription: Oid, stops_worker: bool) {
         self.subscriptions.state.lock().is_in_use = true;
         let pid = self.subscriptions.with_status(subscription, |status| {
-            status.not_before = None;
+            status.restart_not_before = None;
             status.pid
         });
         if let Some(pid) = pid.flatten().filter(|_| stops_worker) {
@@ -164,20 +168,20 @@ impl Instance {
 
     fn launch_workers(self: &Arc<Self>) -> PgResult<()> {
         let (engine, settings) = (&self.shared.engine, self.settings());
-        engine.pool().wait_durable(engine.txns().last_commit())?;
-        let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
+        engine.pool().wait_durable(engine.txns().last_commit_lsn())?;
+        let rows = crate::login::read_shared_catalogs(self, |catalog| catalog.scan::<PgSubscription>())?;
         let exists = |oid| rows.iter().any(|row| row.oid == oid);
         engine.txns().retain_origins(|id| is_built_in(id) || exists(id))?;
         let mut state = self.subscriptions.state.lock();
-        state.all.retain(|oid, status| exists(*oid) || status.is_running);
+        state.status_by_subscription.retain(|oid, status| exists(*oid) || status.is_running);
         state.last_errors.retain(|oid, _| exists(*oid));
         state.is_in_use |= !rows.is_empty();
         for row in rows {
-            let running = state.all.values().filter(|status| status.is_running).count();
-            let status = state.all.entry(row.oid).or_default();
+            let running = state.status_by_subscription.values().filter(|status| status.is_running).count();
+            let status = state.status_by_subscription.entry(row.oid).or_default();
             if !row.subenabled
                 || status.is_running
-                || status.not_before.is_some_and(|time| time > Instant::now())
+                || status.restart_not_before.is_some_and(|time| time > Instant::now())
             {
                 continue;
             }
@@ -204,14 +208,14 @@ impl Instance {
             tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
             true
         });
-        let not_before = has_failed.then(|| Instant::now() + self.retry_interval());
+        let restart_not_before = has_failed.then(|| Instant::now() + self.retry_interval());
         self.subscriptions.with_status(row.oid, |status| {
-            *status = Status {
+            *status = SubscriptionStatus {
                 is_running: false,
                 pid: None,
-                not_before,
-                received: None,
-                latest_end: None,
+                restart_not_before,
+                last_message: None,
+                last_keepalive: None,
                 ..*status
             };
         });
@@ -233,13 +237,13 @@ fn is_selected(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
-fn state_of<'a>(env: &Env<'a>) -> MutexGuard<'a, State> {
+fn lock_launcher_state<'a>(env: &Env<'a>) -> MutexGuard<'a, LauncherState> {
     Session::from_tx(env.tx).instance.subscriptions.state.lock()
 }
 
 fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let row = |(oid, Failure { error, at_us, table }): (&Oid, &Failure)| {
-        record([
+    let row = |(oid, WorkerFailure { error, at_us, table }): (&Oid, &WorkerFailure)| {
+        make_record([
             ("subid", OID, Datum::Oid(*oid)),
             ("error_time", TIMESTAMPTZ, Datum::TimestampTz(*at_us)),
             ("remote_relid", OID, table.as_ref().map_or(Datum::Null, |(oid, _)| Datum::Oid(*oid))),
@@ -253,58 +257,58 @@ fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
             ("detail", TEXT, error.fields().detail.as_deref().map_or(Datum::Null, Datum::text)),
         ])
     };
-    Ok(all_rows(state_of(env).last_errors.iter().map(row).collect()))
+    Ok(rows_from_vec(lock_launcher_state(env).last_errors.iter().map(row).collect()))
 }
 
-fn workers(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let all = state_of(env).all.clone();
+fn pg_stat_get_subscription(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let all = lock_launcher_state(env).status_by_subscription.clone();
     let rows = all.iter().filter(|(oid, _)| is_selected(&args[0], **oid)).filter_map(|(oid, status)| {
-        Some(record([
+        Some(make_record([
             ("subid", OID, Datum::Oid(*oid)),
             ("relid", OID, Datum::Null),
             ("pid", INT4, Datum::Int4(status.pid?)),
             ("leader_pid", INT4, Datum::Null),
             ("worker_type", TEXT, Datum::text("apply")),
-            ("received_lsn", PG_LSN, status.received.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
+            ("received_lsn", PG_LSN, status.last_message.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
             (
                 "last_msg_send_time",
                 TIMESTAMPTZ,
-                timestamp_or_null(status.received.map(|(_, sent_us, _)| sent_us)),
+                timestamp_or_null(status.last_message.map(|(_, sent_us, _)| sent_us)),
             ),
             (
                 "last_msg_receipt_time",
                 TIMESTAMPTZ,
-                timestamp_or_null(status.received.map(|(.., received_us)| received_us)),
+                timestamp_or_null(status.last_message.map(|(.., received_us)| received_us)),
             ),
-            ("latest_end_lsn", PG_LSN, status.latest_end.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn))),
+            ("latest_end_lsn", PG_LSN, status.last_keepalive.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn))),
             (
                 "latest_end_time",
                 TIMESTAMPTZ,
-                timestamp_or_null(status.latest_end.map(|(_, sent_us)| sent_us)),
+                timestamp_or_null(status.last_keepalive.map(|(_, sent_us)| sent_us)),
             ),
         ]))
     });
     project_declared_rows(env, context, rows.collect())
 }
 
-fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn origin_status_rows(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let session = Session::from_tx(env.tx);
     let named = env.catalog.scan::<redoubt_catalog::rows::PgReplicationOrigin>()?;
     let named = named.into_iter().map(|row| (row.roident, row.roname.to_string()));
     let subscribed =
         env.catalog.scan::<PgSubscription>()?.into_iter().map(|row| (row.oid, format!("pg_{}", row.oid)));
     let rows = named.chain(subscribed).filter(|_| !session.in_recovery()).map(|(id, name)| {
-        Ok(record([
+        Ok(make_record([
             ("local_id", OID, Datum::Oid(id)),
             ("external_id", TEXT, Datum::text(name)),
             ("remote_lsn", PG_LSN, Datum::Lsn(session.txns().origin_progress(id)?)),
             ("local_lsn", PG_LSN, Datum::Null),
         ]))
     });
-    Ok(all_rows(rows.collect::<PgResult<_>>()?))
+    Ok(rows_from_vec(rows.collect::<PgResult<_>>()?))
 }
 
-fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn subscription_statistics(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let status = Session::from_tx(env.tx)
         .instance
         .subscriptions
@@ -314,7 +318,7 @@ fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<
     project_declared_row(
         env,
         context,
-        record([
+        make_record([
             ("subid", OID, args[0].clone()),
             ("apply_error_count", INT8, Datum::Int8(status.apply_errors)),
             ("sync_error_count", INT8, Datum::Int8(status.copy_errors)),
@@ -331,11 +335,11 @@ fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<
     )
 }
 
-fn reset_errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn reset_subscription_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_selected(&args[0], row.oid)) {
-        let mut state = state_of(env);
+        let mut state = lock_launcher_state(env);
         state.last_errors.remove(&row.oid);
-        let status = state.all.entry(row.oid).or_default();
+        let status = state.status_by_subscription.entry(row.oid).or_default();
         status.conflicts = Default::default();
         (status.apply_errors, status.copy_errors, status.reset_us) = (0, 0, Some(timestamp::now_us()));
     }

@@ -5,14 +5,14 @@ use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_statement::host::TransactionControl;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::transaction::isolation_named;
+use redoubt_statement::transaction::isolation_from_name;
 
 impl Session {
     /// Commits or reverts the settings of a transaction or subtransaction, and updates the state derived from them.
     pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
         if self.settings.undo_len() > 0 {
-            self.settings.end_level(level, commit);
-            self.tx().apply_role();
+            self.settings.end_nesting_level(level, commit);
+            self.tx().apply_role_settings();
             // Skip this during session cleanup, because it would re-enable the client connection check.
             if self.has_client {
                 self.apply_timeouts();
@@ -26,16 +26,16 @@ impl Session {
         self.drop_cursors(0);
         self.tx().abort_statements(0);
         self.large_objects.take();
-        self.state.triggers.deferred.take();
+        self.state.triggers.deferred_events.take();
         self.notify_actions.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
             self.info.shared.metrics.count_rollback();
-            redoubt_buffer::Count::Rollbacks.record(1);
+            redoubt_buffer::UsageCounter::Rollbacks.record(1);
             txn.abort();
         }
-        self.foreign.end_level(0, false);
+        self.foreign_connections.end_subtransaction_level(0, false);
         self.tx().publish_changes(0, false);
-        self.catalog.transaction_ended();
+        self.catalog.on_transaction_end();
         self.end_settings_level(level, false);
         self.throttle_after_transaction(false);
     }
@@ -44,42 +44,42 @@ impl Session {
 impl TransactionControl for Session {
     fn begin_subtransaction(&self) -> PgResult<()> {
         self.tx().txn().begin_sub()?;
-        self.state.triggers.deferred.borrow_mut().begin_subtransaction();
-        self.notify_actions.borrow_mut().push();
+        self.state.triggers.deferred_events.borrow_mut().begin_subtransaction();
+        self.notify_actions.borrow_mut().push_savepoint();
         Ok(())
     }
 
     fn commit_subtransaction(&self) {
-        let level = self.tx().subtransactions();
+        let level = self.tx().subtransaction_depth();
         self.tx().txn().commit_sub();
-        self.foreign.end_level(level, true);
-        self.state.transaction_stats.borrow_mut().release(level);
-        self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
+        self.foreign_connections.end_subtransaction_level(level, true);
+        self.state.transaction_stats.borrow_mut().merge_into_parent(level);
+        self.state.triggers.deferred_events.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
-        self.tx().release_statements(level);
-        self.large_objects.borrow_mut().release(level);
-        self.notify_actions.borrow_mut().release(level);
+        self.tx().move_statements_to_parent(level);
+        self.large_objects.borrow_mut().reassign_to_parent(level);
+        self.notify_actions.borrow_mut().release_savepoint(level);
         self.end_settings_level(level as u32 + 1, true);
     }
 
     fn abort_subtransaction(&self) {
-        let level = self.tx().subtransactions();
+        let level = self.tx().subtransaction_depth();
         self.tx().txn().abort_sub();
-        self.foreign.end_level(level, false);
+        self.foreign_connections.end_subtransaction_level(level, false);
         self.tx().publish_changes(level, false);
-        self.state.triggers.deferred.borrow_mut().end_subtransaction(false);
+        self.state.triggers.deferred_events.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);
         self.tx().abort_statements(level);
-        self.large_objects.borrow_mut().close_from(level);
+        self.large_objects.borrow_mut().close_from_level(level);
         let mut actions = self.notify_actions.borrow_mut();
-        actions.roll_back(level);
-        actions.release(level);
+        actions.roll_back_to_savepoint(level);
+        actions.release_savepoint(level);
         drop(actions);
-        self.catalog.rolled_back_to_savepoint();
+        self.catalog.on_savepoint_rollback();
         self.end_settings_level(level as u32 + 1, false);
     }
 
-    fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {
+    fn end_transaction_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {
         let chained = chain.then(|| self.current_modes());
         self.portals.clear();
         let ended = match commit {
@@ -90,11 +90,11 @@ impl TransactionControl for Session {
             }
         };
         self.info.transaction_timestamp_us.set(redoubt_functions::timestamp::now_us());
-        self.tx().txn().begin_next();
+        self.tx().txn().begin_next_transaction();
         if !chain {
             self.tx().reset_access_mode();
             let level = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
-            self.tx().txn().set_isolation(isolation_named(&level));
+            self.tx().txn().set_isolation(isolation_from_name(&level));
             self.settings.set_internal(Parameter::TransactionIsolation, &level);
         }
         ended.and(self.update_transaction_timer()).and(chained.map_or(Ok(()), |modes| self.set_modes(&modes)))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 impl Session {
     /// Drops the session's temporary objects when it ends, and frees its temporary schema for another session.
     pub(crate) fn drop_temporary_objects(&mut self) {
-        if self.state.temporary.schema_name().is_none() {
+        if self.state.temporary_objects.schema_name().is_none() {
             return;
         }
         // The interrupt that ended the session must not abort this cleanup.
@@ -29,7 +29,7 @@ impl Session {
             Interrupt::TransactionTimeout,
         ];
         all.into_iter().for_each(|interrupt| interrupts.clear(interrupt));
-        self.state.temporary.on_commit.borrow_mut().clear();
+        self.state.temporary_objects.on_commit_actions.borrow_mut().clear();
         let dropped = (|| {
             self.tx().ensure_transaction()?;
             ddl::discard_temporary(self.tx())?;
@@ -53,19 +53,19 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read or written.
     pub fn drop_orphaned_temporary_objects(self: &Arc<Self>) -> PgResult<()> {
-        self.in_each_database(|session| ddl::clean_temporary_schemas(session.tx()))
+        self.for_each_database(|session| ddl::clean_temporary_schemas(session.tx()))
     }
 
     /// Keeps the temporary schemas that a crash has left behind from being assigned to any session. Their objects
     /// remain until the next start. A server that cannot commit yet calls this instead of
     /// [`Instance::drop_orphaned_temporary_objects`].
     pub fn reserve_orphaned_temporary_schemas(self: &Arc<Self>) -> PgResult<()> {
-        self.in_each_database(|session| session.tx().withhold_temporary_schemas())
+        self.for_each_database(|session| session.tx().reserve_existing_temp_schemas())
     }
 
-    fn in_each_database(self: &Arc<Self>, work: fn(&Session) -> PgResult<()>) -> PgResult<()> {
+    fn for_each_database(self: &Arc<Self>, work: fn(&Session) -> PgResult<()>) -> PgResult<()> {
         // Connect as the owner of the schemas, which may have been renamed.
-        let (user, databases) = crate::login::databases(self, SCHEMA_OWNER)?;
+        let (user, databases) = crate::login::role_and_database_names(self, SCHEMA_OWNER)?;
         for database in databases {
             let parameters =
                 vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];

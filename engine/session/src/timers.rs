@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 /// The timers of one server. Dropping this ends the timer thread.
 #[derive(Default)]
-pub(crate) struct TimerService(Arc<Shared>);
+pub(crate) struct TimerService(Arc<SharedTimers>);
 
 #[derive(Default)]
-struct Shared {
+struct SharedTimers {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -24,22 +24,22 @@ struct Shared {
 #[derive(Default)]
 struct State {
     /// The pending timers by deadline. The number distinguishes timers with the same deadline.
-    due: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
-    next: u64,
+    pending_timers: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
+    next_timer_id: u64,
     /// When the thread wakes next. Timers with a later deadline need not wake it, so most statements do not.
     next_wakeup: Option<Instant>,
     /// Whether the thread has been started.
-    started: bool,
+    is_thread_started: bool,
     is_stopped: bool,
 }
 
 /// A running timer. Dropping it stops it, and clears the interrupt if it has already been raised.
 pub(crate) struct Timer {
-    shared: Arc<Shared>,
+    shared: Arc<SharedTimers>,
     key: (Instant, u64),
     /// The interrupt that the timer raises, which is cleared if the timer is dropped. `None` if the timer's action
     /// cannot be undone.
-    raises: Option<(Arc<Interrupts>, Interrupt)>,
+    interrupt_to_clear: Option<(Arc<Interrupts>, Interrupt)>,
 }
 
 impl TimerService {
@@ -55,13 +55,13 @@ impl TimerService {
     ) -> PgResult<Timer> {
         let target = interrupts.clone();
         let mut timer = self.schedule(after, move || target.raise(interrupt))?;
-        timer.raises = Some((interrupts.clone(), interrupt));
+        timer.interrupt_to_clear = Some((interrupts.clone(), interrupt));
         Ok(timer)
     }
 
     fn schedule(&self, after: Duration, action: impl FnOnce() + Send + 'static) -> PgResult<Timer> {
         let mut state = self.0.state.lock();
-        if !state.started {
+        if !state.is_thread_started {
             let shared = self.0.clone();
             let thread = std::thread::Builder::new().name("redoubt-timers".into());
             thread.spawn(move || shared.run()).map_err(|error| {
@@ -70,20 +70,20 @@ impl TimerService {
                     format!("timers cannot run: {error}"),
                 )
             })?;
-            state.started = true;
+            state.is_thread_started = true;
         }
-        let key = (Instant::now() + after, state.next);
-        state.next += 1;
+        let key = (Instant::now() + after, state.next_timer_id);
+        state.next_timer_id += 1;
         let is_first = state.next_wakeup.is_none_or(|alarm| key.0 < alarm);
         if is_first {
             state.next_wakeup = Some(key.0);
         }
-        state.due.insert(key, Box::new(action));
+        state.pending_timers.insert(key, Box::new(action));
         drop(state);
         if is_first {
             self.0.changed.notify_one();
         }
-        Ok(Timer { shared: self.0.clone(), key, raises: None })
+        Ok(Timer { shared: self.0.clone(), key, interrupt_to_clear: None })
     }
 }
 
@@ -98,20 +98,20 @@ impl Drop for Timer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         // Interrupts are raised under the lock, so a timer that is no longer pending has already raised its interrupt.
-        if state.due.remove(&self.key).is_none()
-            && let Some((interrupts, interrupt)) = &self.raises
+        if state.pending_timers.remove(&self.key).is_none()
+            && let Some((interrupts, interrupt)) = &self.interrupt_to_clear
         {
             interrupts.clear(*interrupt);
         }
     }
 }
 
-impl Shared {
+impl SharedTimers {
     fn run(&self) {
         let mut state = self.state.lock();
         while !state.is_stopped {
             let now = Instant::now();
-            let first = state.due.first_key_value().map(|(&(at, _), _)| at);
+            let first = state.pending_timers.first_key_value().map(|(&(at, _), _)| at);
             state.next_wakeup = state.next_wakeup.filter(|alarm| *alarm > now).into_iter().chain(first).min();
             let Some(at) = state.next_wakeup else {
                 self.changed.wait(&mut state);
@@ -119,7 +119,7 @@ impl Shared {
             };
             if at > now {
                 self.changed.wait_until(&mut state, at);
-            } else if let Some((_, action)) = state.due.pop_first() {
+            } else if let Some((_, action)) = state.pending_timers.pop_first() {
                 action();
             }
         }
@@ -156,7 +156,7 @@ impl Session {
             && self.replication.is_none()
             && self.txn.get().is_some_and(|txn| txn.is_active())
         {
-            let end_session = self.registration.interrupter(Interrupt::TransactionTimeout);
+            let end_session = self.registration.interrupt_callback(Interrupt::TransactionTimeout);
             *timer = Some(self.instance.timers.schedule(Duration::from_millis(timeout_ms), end_session)?);
         }
         Ok(())
@@ -194,6 +194,6 @@ mod tests {
         assert!(!interrupts.wait(None, || false));
         drop((short, again, long));
         assert!(interrupts.check().is_ok());
-        assert!(keeper.0.state.lock().due.is_empty());
+        assert!(keeper.0.state.lock().pending_timers.is_empty());
     }
 }

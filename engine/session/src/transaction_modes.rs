@@ -5,8 +5,8 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{IsolationLevel, TransactionModes};
 use redoubt_statement::settings::value::{self, Value};
-use redoubt_statement::settings::{Parameter, too_late_for_read_write};
-use redoubt_statement::transaction::isolation_named;
+use redoubt_statement::settings::{Parameter, late_read_write_error};
+use redoubt_statement::transaction::isolation_from_name;
 use redoubt_txn::Isolation;
 use redoubt_version::Leniency;
 
@@ -14,7 +14,7 @@ impl Session {
     /// Returns the current transaction's modes, which AND CHAIN carries over.
     pub(crate) fn current_modes(&self) -> TransactionModes {
         TransactionModes {
-            isolation: isolation_level(&self.settings.text(Parameter::TransactionIsolation)).ok(),
+            isolation: parse_isolation_level(&self.settings.text(Parameter::TransactionIsolation)).ok(),
             read_only: Some(self.settings.bool(Parameter::TransactionReadOnly)),
             deferrable: Some(self.settings.bool(Parameter::TransactionDeferrable)),
         }
@@ -24,7 +24,7 @@ impl Session {
     pub(crate) fn set_modes(&self, modes: &TransactionModes) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         if let Some(level) = modes.isolation {
-            self.choose_isolation(level)?;
+            self.set_isolation_level(level)?;
         }
         if let Some(read_only) = modes.read_only {
             self.check_change_of_access_mode(read_only)?;
@@ -32,9 +32,9 @@ impl Session {
         }
         if let Some(deferrable) = modes.deferrable {
             let txn = self.tx().txn();
-            if txn.has_read()
+            if txn.has_taken_snapshot()
                 && (txn.isolation() == Isolation::Serializable
-                    || self.tx().rejects(Leniency::LateTransactionModes))
+                    || self.tx().rejects_leniency(Leniency::LateTransactionModes))
             {
                 let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
@@ -48,10 +48,11 @@ impl Session {
     /// Handles SET of `transaction_isolation`. RESET never fails: if it is too late to change the level, the level
     /// stays as it is.
     pub(crate) fn assign_isolation(&self, text: Option<&str>) -> PgResult<()> {
-        let is_new =
-            |txn: &redoubt_txn::Txn| !txn.has_read() && txn.nesting() == 1 && txn.xid_if_assigned().is_none();
+        let is_new = |txn: &redoubt_txn::Txn| {
+            !txn.has_taken_snapshot() && txn.nesting_depth() == 1 && txn.xid_if_assigned().is_none()
+        };
         let text = text.or(self.txn.get().is_some_and(is_new).then_some("read committed"));
-        let isolation = text.map(isolation_level).transpose()?;
+        let isolation = text.map(parse_isolation_level).transpose()?;
         self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() })
     }
 
@@ -69,12 +70,12 @@ impl Session {
 
     fn check_change_of_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.settings.bool(Parameter::TransactionReadOnly) {
-            if self.tx().subtransactions() > 0 {
+            if self.tx().subtransaction_depth() > 0 {
                 let message = "cannot set transaction read-write mode inside a read-only transaction";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
             }
-            if self.tx().txn().has_read() {
-                return Err(too_late_for_read_write());
+            if self.tx().txn().has_taken_snapshot() {
+                return Err(late_read_write_error());
             }
         }
         self.check_access_mode(read_only)
@@ -82,17 +83,18 @@ impl Session {
 
     /// Sets the isolation level. A client may still switch between the two lower levels after its first query, but a
     /// routine may not.
-    fn choose_isolation(&self, level: IsolationLevel) -> PgResult<()> {
+    fn set_isolation_level(&self, level: IsolationLevel) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());
         }
-        let (txn, isolation) = (self.tx().txn(), isolation_named(level.as_str()));
+        let (txn, isolation) = (self.tx().txn(), isolation_from_name(level.as_str()));
         let is_nested = self.state.call_depth.get() > 0 || self.state.is_in_executor.get();
         let is_fixed = is_nested
             || [txn.isolation(), isolation].contains(&Isolation::Serializable)
-            || self.tx().rejects(Leniency::LateTransactionModes);
-        if txn.xid_if_assigned().is_some() || txn.nesting() > 1 || txn.has_read() && is_fixed {
-            return Err(too_late_for_isolation());
+            || self.tx().rejects_leniency(Leniency::LateTransactionModes);
+        if txn.xid_if_assigned().is_some() || txn.nesting_depth() > 1 || txn.has_taken_snapshot() && is_fixed
+        {
+            return Err(late_isolation_change_error());
         }
         txn.set_isolation(isolation);
         self.settings.set_internal(Parameter::TransactionIsolation, level.as_str());
@@ -100,7 +102,7 @@ impl Session {
     }
 }
 
-fn isolation_level(text: &str) -> PgResult<IsolationLevel> {
+fn parse_isolation_level(text: &str) -> PgResult<IsolationLevel> {
     use IsolationLevel as L;
     let levels = [L::Serializable, L::RepeatableRead, L::ReadCommitted, L::ReadUncommitted];
     levels.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
@@ -109,7 +111,7 @@ fn isolation_level(text: &str) -> PgResult<IsolationLevel> {
     })
 }
 
-fn too_late_for_isolation() -> PgError {
+fn late_isolation_change_error() -> PgError {
     let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
     PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
 }

@@ -1,8 +1,8 @@
 //! PREPARE TRANSACTION, COMMIT PREPARED, ROLLBACK PREPARED and `pg_prepared_xacts`.
 
-use crate::functions::{SetFunctionTable, all_rows, columns, row, session_sets};
+use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_sets};
 use crate::session::Session;
-use redoubt_buffer::Count;
+use redoubt_buffer::UsageCounter;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Rows, timestamp, types};
 use redoubt_page::Lsn;
@@ -19,20 +19,20 @@ impl Session {
     /// Executes PREPARE TRANSACTION, which ends the transaction block. If the transaction cannot be prepared, it is
     /// rolled back.
     pub(crate) fn prepare_transaction(&mut self, gid: &str) -> PgResult<String> {
-        if self.block.status() == b'I' {
+        if self.transaction_block.status_byte() == b'I' {
             self.tx().warn(code::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress".into());
             self.tx().ensure_transaction()?;
         }
         self.portals.clear();
         let prepared = self.check_no_origin_progress().and_then(|()| self.finish_and_prepare(gid));
         self.transaction_timer.take();
-        self.block.reset();
+        self.transaction_block.reset();
         let lsn = prepared.inspect_err(|_| self.abort())?;
-        self.info.backend.acknowledge(lsn);
+        self.info.backend.record_acknowledged_lsn(lsn);
         // Count the changes as committed: statistics are estimates, and nearly all prepared transactions commit.
         self.tx().publish_changes(0, true);
         self.txn.take();
-        self.catalog.transaction_ended();
+        self.catalog.on_transaction_end();
         self.notify_actions.borrow_mut().clear();
         self.end_settings_level(0, true);
         // The wait is short, because the prepared transaction still holds its locks.
@@ -43,15 +43,15 @@ impl Session {
     fn finish_and_prepare(&self, gid: &str) -> PgResult<Lsn> {
         let tx = self.tx();
         self.check_not_in_recovery("PREPARE TRANSACTION")?;
-        while tx.subtransactions() > 0 {
+        while tx.subtransaction_depth() > 0 {
             self.commit_subtransaction();
         }
-        tx.fire_deferred(true)?;
-        self.state.triggers.deferred.take();
+        tx.fire_deferred_events(true)?;
+        self.state.triggers.deferred_events.take();
         let bound_to_session = [
-            (self.foreign.are_in_use(), "operated on postgres_fdw foreign tables"),
+            (self.foreign_connections.has_remote_transaction(), "operated on postgres_fdw foreign tables"),
             (self.has_new_held_cursor(), "created a cursor WITH HOLD"),
-            (tx.txn().has_used_temporary(), "operated on temporary objects"),
+            (tx.txn().has_used_temp_objects(), "operated on temporary objects"),
             (!self.notify_actions.borrow().is_empty(), "executed LISTEN, UNLISTEN, or NOTIFY"),
         ];
         if let Some((_, what)) = bound_to_session.iter().find(|(is_so, _)| *is_so) {
@@ -74,7 +74,7 @@ impl Session {
 
     pub(crate) fn finish_prepared(&self, gid: &str, commit: bool) -> PgResult<String> {
         let tag = if commit { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
-        self.block.check_not_failed()?;
+        self.transaction_block.check_not_failed()?;
         self.check_not_in_recovery(tag)?;
         self.tx().check_outside_block(tag)?;
         let (shared, mut changes_catalog) = (&self.info.shared, false);
@@ -82,23 +82,26 @@ impl Session {
             changes_catalog = info.changes_catalog;
             self.check_may_finish(info)
         };
-        let lsn =
-            shared.engine.txns().finish_prepared(gid, commit, self.info.backend.origin(), check, |lsn| {
-                shared.catalog.invalidate(lsn)
-            })?;
-        self.info.backend.acknowledge(lsn);
+        let lsn = shared.engine.txns().finish_prepared(
+            gid,
+            commit,
+            self.info.backend.replication_origin(),
+            check,
+            |lsn| shared.catalog.invalidate(lsn),
+        )?;
+        self.info.backend.record_acknowledged_lsn(lsn);
         if commit {
             shared.metrics.count_commit();
-            Count::Commits.record(1);
+            UsageCounter::Commits.record(1);
         } else {
             shared.metrics.count_rollback();
-            Count::Rollbacks.record(1);
+            UsageCounter::Rollbacks.record(1);
         }
         if changes_catalog {
             self.instance.subscriptions.wake_launcher();
             // The tables were marked as changed at PREPARE, when their new storage parameters were not yet visible.
             self.instance.autovacuum.request_full_round();
-            self.sweep_storage();
+            self.free_dropped_storage();
         }
         if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {
             self.wait_for_readers(lsn);
@@ -107,7 +110,7 @@ impl Session {
     }
 
     fn check_may_finish(&self, info: &PreparedInfo) -> PgResult<()> {
-        if info.owner != self.info.user_oid() && !self.info.superuser() {
+        if info.owner != self.info.user_oid() && !self.info.is_superuser() {
             return Err(PgError::new(
                 code::INSUFFICIENT_PRIVILEGE,
                 "permission denied to finish prepared transaction",
@@ -126,7 +129,7 @@ impl Session {
 }
 
 fn prepared_transactions(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("transaction", types::XID),
         ("gid", types::TEXT),
         ("prepared", types::TIMESTAMPTZ),
@@ -134,8 +137,11 @@ fn prepared_transactions(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum
         ("dbid", types::OID),
     ]);
     let rows = env.session_info.shared.engine.txns().prepared_transactions().into_iter().map(|info| {
-        let [xid, owner, database] = [info.xid.low_bits(), info.owner, info.database].map(Datum::Oid);
-        row(&desc, vec![xid, Datum::text(info.gid), Datum::TimestampTz(info.prepared_us), owner, database])
+        let [xid, owner, database] = [info.xid.low_32_bits(), info.owner, info.database].map(Datum::Oid);
+        make_row(
+            &desc,
+            vec![xid, Datum::text(info.gid), Datum::TimestampTz(info.prepared_us), owner, database],
+        )
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }

@@ -10,7 +10,7 @@ use redoubt_sql::tree::{
     AlterTableCommand, DiscardTarget, ObjectType, SetAction, SetStatement, TransactionStatement,
     UtilityStatement,
 };
-use redoubt_statement::block::{Action, Control, State};
+use redoubt_statement::block::{BlockState, ControlStatement, TransactionAction};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::run::BoundParams;
@@ -28,51 +28,53 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         if let UtilityStatement::Transaction(statement) = utility {
-            return self.transaction_statement(statement);
+            return self.run_transaction_statement(statement);
         }
-        self.block.check_not_failed()?;
+        self.transaction_block.check_not_failed()?;
         self.check_utility_read_only(utility)?;
         if matches!(
             utility,
             UtilityStatement::Vacuum(_) | UtilityStatement::Cluster { .. } | UtilityStatement::CreateIndex(_)
         ) {
             // A row version only counts as dead once its deletion is durably committed.
-            self.txns().space().pool().wait_durable(self.info.backend.last_temporary_commit())?;
+            self.txns().space().pool().wait_durable(self.info.backend.last_temporary_commit_lsn())?;
         }
         // ANALYZE of a single table must not commit if that would close portals that are bound in the same pipeline.
         let has_portals = || !self.portals.is_empty() || !self.cursors.borrow().is_empty();
         match utility {
             UtilityStatement::Vacuum(vacuum)
                 if vacuum.is_vacuum
-                    || self.block.state() == State::Idle
+                    || self.transaction_block.state() == BlockState::Idle
                         && self.info.backend.top_xid().is_none()
                         && !(vacuum.relations.len() == 1 && has_portals()) =>
             {
-                vacuum::vacuum(&mut self.steps(), vacuum)?;
-                return Ok(utility.tag());
+                vacuum::vacuum(&mut self.transaction_steps(), vacuum)?;
+                return Ok(utility.command_tag());
             }
             UtilityStatement::Cluster { verbose, relation: None, .. } => {
-                vacuum::cluster_all(&mut self.steps(), *verbose)?;
-                return Ok(utility.tag());
+                vacuum::cluster_all(&mut self.transaction_steps(), *verbose)?;
+                return Ok(utility.command_tag());
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
                 return self.run_multi_transaction_utility(utility, |s| {
-                    ddl::create_index_concurrently(&mut s.steps(), create)
+                    ddl::create_index_concurrently(&mut s.transaction_steps(), create)
                 });
             }
             UtilityStatement::Reindex { kind, options, name }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
                 return self.run_multi_transaction_utility(utility, |s| {
-                    ddl::reindex_concurrently(&mut s.steps(), *kind, name.as_ref(), options)
+                    ddl::reindex_concurrently(&mut s.transaction_steps(), *kind, name.as_ref(), options)
                 });
             }
-            UtilityStatement::AlterTable(alter) if ddl::detach_concurrently(&mut self.steps(), alter)? => {
-                return Ok(utility.tag());
+            UtilityStatement::AlterTable(alter)
+                if ddl::detach_concurrently(&mut self.transaction_steps(), alter)? =>
+            {
+                return Ok(utility.command_tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
                 return self.run_multi_transaction_utility(utility, |s| {
-                    ddl::drop_index_concurrently(&mut s.steps(), drop)
+                    ddl::drop_index_concurrently(&mut s.transaction_steps(), drop)
                 });
             }
             _ => {}
@@ -92,7 +94,7 @@ impl Session {
         if !self.settings.bool(Parameter::TransactionReadOnly) {
             return Ok(());
         }
-        let message = format!("cannot execute {} in a read-only transaction", utility.tag());
+        let message = format!("cannot execute {} in a read-only transaction", utility.command_tag());
         Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
     }
 
@@ -127,7 +129,7 @@ impl Session {
                     ddl::create_table_as(self.tx(), create, bound, None, |execute| self.bind_query(execute))?;
                 return self.end_command(tag);
             }
-            UtilityStatement::Set(set) => self.set(set)?,
+            UtilityStatement::Set(set) => self.run_set_statement(set)?,
             UtilityStatement::AlterSystem(set) => self.alter_system(set)?,
             UtilityStatement::Show { name } => self.show(name.as_deref(), client)?,
             UtilityStatement::Explain(explain) => self.explain(explain, text, bound, client)?,
@@ -210,13 +212,13 @@ impl Session {
             }
             UtilityStatement::Cluster { relation: None, .. } => return Err(not_top_level_error("CLUSTER")),
             UtilityStatement::Rename(rename) if rename.object == ObjectType::Database => {
-                ddl::rename_database(self.tx(), self, rename.target.name.last(), &rename.new_name)?;
+                ddl::rename_database(self.tx(), self, rename.target.name.last_part(), &rename.new_name)?;
             }
             UtilityStatement::CreateFunction(create) => ddl::create_function(self.tx(), create)?,
             UtilityStatement::Call(call) => self.call_procedure(call, bound, client)?,
             UtilityStatement::Do { language, body, body_offset } => {
                 routine::do_block(
-                    self.caller(),
+                    self.routine_caller(),
                     language.as_ref(),
                     body,
                     *body_offset,
@@ -237,15 +239,17 @@ impl Session {
             }
             UtilityStatement::CreateType(create) => ddl::create_type(self.tx(), create)?,
             UtilityStatement::CreateAggregate(create) => ddl::create_aggregate(self.tx(), create)?,
-            UtilityStatement::TextSearch(statement) => ddl::text_search(self.tx(), statement)?,
+            UtilityStatement::TextSearch(statement) => ddl::execute_text_search_ddl(self.tx(), statement)?,
             UtilityStatement::CreateOperator(create) => ddl::create_operator(self.tx(), create)?,
             UtilityStatement::AlterOperator { target, options } => {
                 ddl::alter_operator(self.tx(), target, options)?
             }
-            UtilityStatement::CollationOrOpclass(statement) => ddl::define_ordering(self.tx(), statement)?,
+            UtilityStatement::CollationOrOpclass(statement) => {
+                ddl::execute_collation_or_opclass_ddl(self.tx(), statement)?
+            }
             UtilityStatement::Load { file } => ddl::load_library(self.tx(), file)?,
             UtilityStatement::SecurityLabel(provider) => {
-                return Err(ddl::no_label_provider(provider.as_deref()));
+                return Err(ddl::no_label_provider_error(provider.as_deref()));
             }
             UtilityStatement::CreateCast(create) => ddl::create_cast(self.tx(), create)?,
             UtilityStatement::DropCast { source, target, if_exists, behavior } => {
@@ -280,7 +284,7 @@ impl Session {
                 ddl::drop_database(self.tx(), self, name, *if_exists, *force)?;
             }
             UtilityStatement::AlterOwner { object: ObjectType::Database, target, new_owner } => {
-                ddl::alter_database_owner(self.tx(), target.name.last(), new_owner)?;
+                ddl::alter_database_owner(self.tx(), target.name.last_part(), new_owner)?;
             }
             UtilityStatement::Rename(rename) => ddl::rename(self.tx(), rename)?,
             UtilityStatement::AlterObjectSchema { object, target, if_exists, new_schema } => {
@@ -327,9 +331,9 @@ impl Session {
                 ddl::move_database(self.tx(), self, name, tablespace)?;
             }
             UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
-            other => return Err(PgError::unsupported(other.tag())),
+            other => return Err(PgError::unsupported(other.command_tag())),
         }
-        self.end_command(utility.tag())
+        self.end_command(utility.command_tag())
     }
 
     /// Advances the command counter, so that the next statement sees what this one and its functions have written.
@@ -360,55 +364,66 @@ impl Session {
         self.unlisten(None)?;
         self.discard_plans();
         self.sequences.borrow_mut().discard();
-        self.info.shared.engine.txns().locks().release_session(&self.info.backend);
+        self.info.shared.engine.txns().locks().release_all_session_locks(&self.info.backend);
         self.tx().ensure_transaction()?;
         ddl::discard_temporary(self.tx())
     }
 
-    fn transaction_statement(&mut self, statement: &TransactionStatement) -> PgResult<String> {
+    fn run_transaction_statement(&mut self, statement: &TransactionStatement) -> PgResult<String> {
         let (control, modes) = match statement {
-            TransactionStatement::Begin(modes) => (Control::Begin { start: false }, Some(modes)),
-            TransactionStatement::Start(modes) => (Control::Begin { start: true }, Some(modes)),
-            TransactionStatement::Commit { chain } => (Control::Commit { chain: *chain }, None),
-            TransactionStatement::Rollback { chain } => (Control::Rollback { chain: *chain }, None),
-            TransactionStatement::Savepoint(name) => (Control::Savepoint(name.as_str()), None),
-            TransactionStatement::Release(name) => (Control::Release(name.as_str()), None),
-            TransactionStatement::RollbackTo(name) => (Control::RollbackTo(name.as_str()), None),
-            TransactionStatement::PrepareTransaction(gid) if self.block.is_atomic() && !self.is_failed() => {
+            TransactionStatement::Begin(modes) => {
+                (ControlStatement::Begin { is_start_transaction: false }, Some(modes))
+            }
+            TransactionStatement::Start(modes) => {
+                (ControlStatement::Begin { is_start_transaction: true }, Some(modes))
+            }
+            TransactionStatement::Commit { chain } => (ControlStatement::Commit { chain: *chain }, None),
+            TransactionStatement::Rollback { chain } => (ControlStatement::Rollback { chain: *chain }, None),
+            TransactionStatement::Savepoint(name) => (ControlStatement::Savepoint(name.as_str()), None),
+            TransactionStatement::Release(name) => (ControlStatement::Release(name.as_str()), None),
+            TransactionStatement::RollbackTo(name) => (ControlStatement::RollbackTo(name.as_str()), None),
+            TransactionStatement::PrepareTransaction(gid)
+                if self.transaction_block.is_atomic() && !self.is_in_failed_block() =>
+            {
                 return self.prepare_transaction(gid);
             }
-            TransactionStatement::PrepareTransaction(_) => (Control::Rollback { chain: false }, None),
+            TransactionStatement::PrepareTransaction(_) => {
+                (ControlStatement::Rollback { chain: false }, None)
+            }
             TransactionStatement::CommitPrepared(name) => return self.finish_prepared(name, true),
             TransactionStatement::RollbackPrepared(name) => {
                 return self.finish_prepared(name, false);
             }
         };
-        let chained = matches!(control, Control::Commit { chain: true } | Control::Rollback { chain: true })
-            .then(|| self.current_modes());
-        let outcome = self.block.control(control)?;
-        outcome.warning.into_iter().for_each(|notice| self.notice(notice));
+        let chained = matches!(
+            control,
+            ControlStatement::Commit { chain: true } | ControlStatement::Rollback { chain: true }
+        )
+        .then(|| self.current_modes());
+        let outcome = self.transaction_block.apply_control_statement(control)?;
+        outcome.warning.into_iter().for_each(|notice| self.emit_notice(notice));
         match outcome.action {
-            Action::Nothing => {}
-            Action::Start => self.tx().ensure_transaction()?,
-            Action::Commit { .. } => {
+            TransactionAction::Nothing => {}
+            TransactionAction::Start => self.tx().ensure_transaction()?,
+            TransactionAction::Commit { .. } => {
                 self.commit()?;
             }
-            Action::Abort { .. } => {
+            TransactionAction::Abort { .. } => {
                 self.abort();
-                self.info.backend.acknowledge(self.info.backend.permanent_change_lsn());
+                self.info.backend.record_acknowledged_lsn(self.info.backend.permanent_change_lsn());
             }
-            Action::Push(_) => {
+            TransactionAction::StartSubtransaction(_) => {
                 self.begin_subtransaction()?;
             }
-            Action::Release(level) => {
-                self.portals.release(level - 1);
-                while self.tx().subtransactions() >= level {
+            TransactionAction::Release(level) => {
+                self.portals.release_savepoints(level - 1);
+                while self.tx().subtransaction_depth() >= level {
                     self.commit_subtransaction();
                 }
             }
-            Action::RollbackTo(level) => {
-                self.portals.close_from(level);
-                while self.tx().subtransactions() >= level {
+            TransactionAction::RollbackTo(level) => {
+                self.portals.close_since_savepoint(level);
+                while self.tx().subtransaction_depth() >= level {
                     self.abort_subtransaction();
                 }
                 self.begin_subtransaction()?;
@@ -423,11 +438,11 @@ impl Session {
     /// Executes CHECKPOINT. Redoubt has no checkpoints and nothing to flush, so this only checks the privilege.
     fn checkpoint(&self) -> PgResult<()> {
         /// The OID of the predefined role `pg_checkpoint`.
-        const PG_CHECKPOINT: Oid = 4544;
+        const ROLE_PG_CHECKPOINT: Oid = 4544;
         self.tx().ensure_transaction()?;
         if StatementScope::current(self.tx())?
             .catalog()
-            .has_privileges_of(self.info.user_oid(), PG_CHECKPOINT)?
+            .has_privileges_of(self.info.user_oid(), ROLE_PG_CHECKPOINT)?
         {
             return Ok(());
         }
@@ -439,7 +454,7 @@ impl Session {
         ))
     }
 
-    fn set(&self, set: &SetStatement) -> PgResult<()> {
+    fn run_set_statement(&self, set: &SetStatement) -> PgResult<()> {
         match &set.action {
             SetAction::Value { name, values } => {
                 let text = options::setting_text(self.tx(), name, values)?;
@@ -450,11 +465,11 @@ impl Session {
             }
             SetAction::ResetAll => self.reset_all_settings(),
             SetAction::Transaction(modes) => {
-                if !self.block.is_atomic() && self.state.call_depth.get() == 0 {
+                if !self.transaction_block.is_atomic() && self.state.call_depth.get() == 0 {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
                     let warning =
                         PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
-                    self.notice(warning);
+                    self.emit_notice(warning);
                 }
                 self.set_modes(modes)
             }
@@ -480,10 +495,10 @@ impl Session {
     }
 
     pub(crate) fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if local && self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
+        if local && self.transaction_block.state() == BlockState::Idle && self.state.call_depth.get() == 0 {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
-            self.notice(warning);
+            self.emit_notice(warning);
         }
         self.assign_setting(name, text, local)
     }
@@ -511,14 +526,14 @@ impl Session {
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             None => {
-                self.tx().check_custom_name(name)?;
-                self.warn_of_new_unknown_setting(name)
+                self.tx().check_custom_setting_name(name)?;
+                self.warn_once_about_unknown_setting(name)
             }
             _ => {}
         }
-        let is_privileged = self.is_privileged_for(name)?;
+        let is_privileged = self.may_set_privileged_parameter(name)?;
         let text = text.map(|text| self.tx().canonical_setting(parameter, text)).transpose()?;
-        self.settings.set(name, text.as_deref(), local, self.tx().setting_level(), is_privileged)?;
+        self.settings.set(name, text.as_deref(), local, self.tx().setting_nesting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;
         if text.is_some() && parameter == Some(Parameter::Seed) {
             self.seed_random();

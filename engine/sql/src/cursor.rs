@@ -1,7 +1,7 @@
 //! A cursor over the token stream, with the lookahead and token-consuming helpers that all grammar rules use.
 
-use crate::keywords::{self, Category};
-use crate::lexer::{LexerOutput, bare_word, byte_range, is_interruptible, lex_for_parser};
+use crate::keywords::{self, KeywordCategory};
+use crate::lexer::{LexerOutput, byte_range, lex_for_parser, needs_interrupt_checks, unquoted_word};
 use crate::tree::{Ident, ObjectName};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -10,14 +10,14 @@ use std::ops::Range;
 
 /// Maximum nesting depth of expressions, parentheses and subqueries. PostgreSQL is limited by its stack size; this
 /// fixed count is chosen so that parsing, analysis and planning fit in a session's stack.
-pub const MAX_NESTING: usize = 1_000;
+pub const MAX_NESTING_DEPTH: usize = 1_000;
 
 /// Maximum height of an expression tree. A chain of operators (`1 + 1 + ...`) adds one level per operator; AND, OR, IN
 /// and VALUES lists are flat and do not count.
 pub const MAX_EXPRESSION_HEIGHT: usize = 2_500;
 
 /// Maximum length of a chain of set operations or joins, since each link adds a level to the tree.
-pub const MAX_QUERY_CHAIN: usize = 1_000;
+pub const MAX_QUERY_CHAIN_LENGTH: usize = 1_000;
 
 /// PostgreSQL's "stack depth limit exceeded" error.
 pub fn stack_depth_error() -> PgError {
@@ -32,15 +32,15 @@ pub(crate) struct Cursor<'t> {
     pub(crate) text: &'t str,
     tokens: Vec<TokenWithSpan>,
     /// Number of tokens consumed.
-    index: usize,
-    depth: usize,
+    token_index: usize,
+    nesting_depth: usize,
     /// Maximum height of the subexpressions parsed so far within the current expression.
-    pub(crate) height: usize,
+    pub(crate) expr_height: usize,
     /// The token index range of the last sequence of consecutive opening parentheses that was counted, cached so that
     /// it is scanned only once.
-    paren_run: Cell<(usize, usize)>,
+    cached_paren_run: Cell<(usize, usize)>,
     /// The byte offset and line number from the most recent `line_number_at` call, from which the next call counts.
-    last_line: Cell<(usize, u32)>,
+    cached_line_number: Cell<(usize, u32)>,
     /// The error that stopped the lexer. It is reported when the parser reaches the end of the tokens.
     lexical_error: Option<PgError>,
 }
@@ -56,48 +56,48 @@ impl<'t> Cursor<'t> {
         Cursor {
             text,
             tokens,
-            index: 0,
-            depth: 0,
-            height: 0,
-            paren_run: Cell::new((0, 0)),
-            last_line: Cell::new((0, 1)),
+            token_index: 0,
+            nesting_depth: 0,
+            expr_height: 0,
+            cached_paren_run: Cell::new((0, 0)),
+            cached_line_number: Cell::new((0, 1)),
             lexical_error,
         }
     }
 
     /// Fails unless all tokens are consumed and the lexer reached the end of the text without error.
     pub(crate) fn expect_end(&self) -> PgResult<()> {
-        if self.at_end() && self.lexical_error.is_none() { Ok(()) } else { self.unexpected() }
+        if self.at_end() && self.lexical_error.is_none() { Ok(()) } else { self.fail_unexpected() }
     }
 
     /// Runs `f` one nesting level deeper, or fails at the depth limit. All recursion in the grammar goes through here,
     /// and the stack is grown here when it runs low.
     #[recursive::recursive]
-    pub(crate) fn nested<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
-        if self.depth >= MAX_NESTING {
+    pub(crate) fn with_nesting<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+        if self.nesting_depth >= MAX_NESTING_DEPTH {
             return Err(stack_depth_error());
         }
         self.check_interrupts()?;
-        self.depth += 1;
+        self.nesting_depth += 1;
         let result = f(self);
-        self.depth -= 1;
+        self.nesting_depth -= 1;
         result
     }
 
     #[inline]
     pub(crate) fn check_interrupts(&self) -> PgResult<()> {
-        if is_interruptible(self.text) { redoubt_interrupts::check() } else { Ok(()) }
+        if needs_interrupt_checks(self.text) { redoubt_interrupts::check() } else { Ok(()) }
     }
 
     // Lookahead.
 
     /// The 1-based line number of a byte offset, counted incrementally from the previous call.
-    pub(crate) fn line_of(&self, at: usize) -> u32 {
-        let ((from, line), at) = (self.last_line.get(), at.min(self.text.len()));
+    pub(crate) fn line_number_at(&self, at: usize) -> u32 {
+        let ((from, line), at) = (self.cached_line_number.get(), at.min(self.text.len()));
         let between = &self.text.as_bytes()[from.min(at)..from.max(at)];
         let breaks = between.iter().filter(|byte| **byte == b'\n').count() as u32;
-        self.last_line.set((at, if at < from { line - breaks } else { line + breaks }));
-        self.last_line.get().1
+        self.cached_line_number.set((at, if at < from { line - breaks } else { line + breaks }));
+        self.cached_line_number.get().1
     }
 
     pub(crate) fn peek(&self) -> &Token {
@@ -106,18 +106,18 @@ impl<'t> Cursor<'t> {
 
     /// The token `n` positions ahead. The stream contains no whitespace, so this is a direct index.
     pub(crate) fn peek_nth(&self, n: usize) -> &Token {
-        self.tokens.get(self.index + n).map_or(&Token::EOF, |token| &token.token)
+        self.tokens.get(self.token_index + n).map_or(&Token::EOF, |token| &token.token)
     }
 
     /// Number of consecutive opening parentheses at the cursor. The result is cached, so each run is scanned only once.
-    pub(crate) fn leading_parens(&self) -> usize {
-        let at = self.index;
-        let (start, end) = self.paren_run.get();
+    pub(crate) fn count_leading_parens(&self) -> usize {
+        let at = self.token_index;
+        let (start, end) = self.cached_paren_run.get();
         if (start..end).contains(&at) {
             return end - at;
         }
         let count = (0..).take_while(|n| *self.peek_nth(*n) == Token::LParen).count();
-        self.paren_run.set((at, at + count));
+        self.cached_paren_run.set((at, at + count));
         count
     }
 
@@ -126,12 +126,12 @@ impl<'t> Cursor<'t> {
     }
 
     /// Byte range of the next token; an empty range at the end of the text.
-    pub(crate) fn range(&self) -> Range<usize> {
-        self.range_nth(0)
+    pub(crate) fn peek_range(&self) -> Range<usize> {
+        self.peek_range_nth(0)
     }
 
-    pub(crate) fn range_nth(&self, n: usize) -> Range<usize> {
-        match self.tokens.get(self.index + n) {
+    pub(crate) fn peek_range_nth(&self, n: usize) -> Range<usize> {
+        match self.tokens.get(self.token_index + n) {
             None | Some(TokenWithSpan { token: Token::EOF, .. }) => self.text.len()..self.text.len(),
             Some(token) => byte_range(token.span),
         }
@@ -139,34 +139,34 @@ impl<'t> Cursor<'t> {
 
     /// Byte offset of the start of the next token.
     pub(crate) fn pos(&self) -> usize {
-        self.range().start
+        self.peek_range().start
     }
 
     /// Byte offset of the end of the last consumed token.
     pub(crate) fn last_token_end(&self) -> usize {
-        self.tokens.get(self.index.wrapping_sub(1)).map_or(0, |token| byte_range(token.span).end)
+        self.tokens.get(self.token_index.wrapping_sub(1)).map_or(0, |token| byte_range(token.span).end)
     }
 
     /// The next token's word, if it is unquoted.
-    pub(crate) fn word(&self) -> Option<&str> {
-        bare_word(self.peek())
+    pub(crate) fn peek_word(&self) -> Option<&str> {
+        unquoted_word(self.peek())
     }
 
-    pub(crate) fn word_nth(&self, n: usize) -> Option<&str> {
-        bare_word(self.peek_nth(n))
+    pub(crate) fn peek_word_nth(&self, n: usize) -> Option<&str> {
+        unquoted_word(self.peek_nth(n))
     }
 
     /// Whether the next token is this keyword (lower case).
     pub(crate) fn at(&self, keyword: &str) -> bool {
-        self.word() == Some(keyword)
+        self.peek_word() == Some(keyword)
     }
 
     pub(crate) fn at_nth(&self, n: usize, keyword: &str) -> bool {
-        self.word_nth(n) == Some(keyword)
+        self.peek_word_nth(n) == Some(keyword)
     }
 
     pub(crate) fn at_any(&self, keywords: &[&str]) -> bool {
-        self.word().is_some_and(|w| keywords.contains(&w))
+        self.peek_word().is_some_and(|w| keywords.contains(&w))
     }
 
     /// Whether these keywords come next, in this order.
@@ -177,7 +177,7 @@ impl<'t> Cursor<'t> {
     // Consuming tokens.
 
     pub(crate) fn advance(&mut self) {
-        self.index += 1;
+        self.token_index += 1;
     }
 
     /// Consumes the keyword if it is next.
@@ -208,7 +208,7 @@ impl<'t> Cursor<'t> {
     }
 
     pub(crate) fn expect(&mut self, keyword: &str) -> PgResult<()> {
-        if self.eat(keyword) { Ok(()) } else { self.unexpected() }
+        if self.eat(keyword) { Ok(()) } else { self.fail_unexpected() }
     }
 
     pub(crate) fn expect_seq(&mut self, keywords: &[&str]) -> PgResult<()> {
@@ -224,7 +224,7 @@ impl<'t> Cursor<'t> {
     }
 
     pub(crate) fn expect_token(&mut self, token: &Token) -> PgResult<()> {
-        if self.eat_token(token) { Ok(()) } else { self.unexpected() }
+        if self.eat_token(token) { Ok(()) } else { self.fail_unexpected() }
     }
 
     pub(crate) fn expect_lparen(&mut self) -> PgResult<()> {
@@ -236,30 +236,30 @@ impl<'t> Cursor<'t> {
     }
 
     /// Consumes and returns one of the keywords, or fails with a syntax error.
-    pub(crate) fn expect_one(&mut self, keywords: &[&'static str]) -> PgResult<&'static str> {
+    pub(crate) fn expect_one_of(&mut self, keywords: &[&'static str]) -> PgResult<&'static str> {
         match keywords.iter().find(|k| self.at(k)) {
             Some(k) => {
                 self.advance();
                 Ok(k)
             }
-            None => self.unexpected(),
+            None => self.fail_unexpected(),
         }
     }
 
     /// Steps back over the last token.
     pub(crate) fn step_back(&mut self) {
-        self.index -= 1;
+        self.token_index -= 1;
     }
 
     // Errors.
 
     /// Fails with PostgreSQL's syntax error at the next token.
-    pub(crate) fn unexpected<T>(&self) -> PgResult<T> {
+    pub(crate) fn fail_unexpected<T>(&self) -> PgResult<T> {
         Err(self.syntax_error_nth(0))
     }
 
     /// Returns a syntax error at the token `n` positions ahead.
-    pub(crate) fn unexpected_nth<T>(&self, n: usize) -> PgResult<T> {
+    pub(crate) fn fail_unexpected_nth<T>(&self, n: usize) -> PgResult<T> {
         Err(self.syntax_error_nth(n))
     }
 
@@ -271,12 +271,12 @@ impl<'t> Cursor<'t> {
     }
 
     /// Builds a syntax error with a custom message that quotes the next token.
-    pub(crate) fn error_near(&self, message: &str) -> PgError {
+    pub(crate) fn error_near_next_token(&self, message: &str) -> PgError {
         self.error_at_token(0, message)
     }
 
     fn error_at_token(&self, n: usize, message: &str) -> PgError {
-        let range = self.range_nth(n);
+        let range = self.peek_range_nth(n);
         let message = match &self.text[range.clone()] {
             "" => format!("{message} at end of input"),
             near => format!("{message} at or near \"{near}\""),
@@ -286,12 +286,12 @@ impl<'t> Cursor<'t> {
 
     // Names.
 
-    fn ident_if_allowed(&mut self, allowed: impl Fn(Category) -> bool) -> PgResult<Ident> {
+    fn parse_ident_if_allowed(&mut self, allowed: impl Fn(KeywordCategory) -> bool) -> PgResult<Ident> {
         let pos = self.pos();
         let name = match self.peek() {
             Token::Word(Word { value, quote_style: Some(_), .. }) => value,
             Token::Word(Word { value, .. }) if keywords::category(value).is_none_or(allowed) => value,
-            _ => return self.unexpected(),
+            _ => return self.fail_unexpected(),
         };
         let name = name.as_str().into();
         self.advance();
@@ -306,45 +306,51 @@ impl<'t> Cursor<'t> {
     pub(crate) fn at_col_id_nth(&self, n: usize) -> bool {
         match self.peek_nth(n) {
             Token::Word(Word { quote_style: Some(_), .. }) => true,
-            Token::Word(Word { value, .. }) => {
-                !matches!(keywords::category(value), Some(Category::Reserved | Category::TypeOrFunction))
-            }
+            Token::Word(Word { value, .. }) => !matches!(
+                keywords::category(value),
+                Some(KeywordCategory::Reserved | KeywordCategory::TypeOrFunction)
+            ),
             _ => false,
         }
     }
 
     /// Parses a column or table name (gram.y's ColId).
-    pub(crate) fn col_id(&mut self) -> PgResult<Ident> {
-        self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::ColumnName))
+    pub(crate) fn parse_col_id(&mut self) -> PgResult<Ident> {
+        self.parse_ident_if_allowed(|c| {
+            matches!(c, KeywordCategory::Unreserved | KeywordCategory::ColumnName)
+        })
     }
 
     pub(crate) fn at_type_function_name(&self) -> bool {
         match self.peek() {
             Token::Word(Word { quote_style: Some(_), .. }) => true,
-            Token::Word(Word { value, .. }) => {
-                !matches!(keywords::category(value), Some(Category::Reserved | Category::ColumnName))
-            }
+            Token::Word(Word { value, .. }) => !matches!(
+                keywords::category(value),
+                Some(KeywordCategory::Reserved | KeywordCategory::ColumnName)
+            ),
             _ => false,
         }
     }
 
     /// Parses an identifier or any keyword (gram.y's ColLabel).
-    pub(crate) fn col_label(&mut self) -> PgResult<Ident> {
-        self.ident_if_allowed(|_| true)
+    pub(crate) fn parse_col_label(&mut self) -> PgResult<Ident> {
+        self.parse_ident_if_allowed(|_| true)
     }
 
     /// Parses a function or type name (gram.y's type_function_name).
-    pub(crate) fn type_function_name(&mut self) -> PgResult<Ident> {
-        self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::TypeOrFunction))
+    pub(crate) fn parse_type_function_name(&mut self) -> PgResult<Ident> {
+        self.parse_ident_if_allowed(|c| {
+            matches!(c, KeywordCategory::Unreserved | KeywordCategory::TypeOrFunction)
+        })
     }
 
     /// Parses an identifier or a non-reserved keyword (gram.y's NonReservedWord).
-    pub(crate) fn non_reserved_word(&mut self) -> PgResult<Ident> {
-        self.ident_if_allowed(|c| c != Category::Reserved)
+    pub(crate) fn parse_non_reserved_word(&mut self) -> PgResult<Ident> {
+        self.parse_ident_if_allowed(|c| c != KeywordCategory::Reserved)
     }
 
     /// Parses a column alias without AS, if one is next (gram.y's BareColLabel).
-    pub(crate) fn bare_label(&mut self) -> Option<Ident> {
+    pub(crate) fn parse_bare_label(&mut self) -> Option<Ident> {
         let pos = self.pos();
         let name = match self.peek() {
             Token::Word(Word { value, quote_style: Some(_), .. }) => value.as_str().into(),
@@ -358,26 +364,27 @@ impl<'t> Cursor<'t> {
     }
 
     /// Parses a dotted name such as `a.b.c` (gram.y's any_name).
-    pub(crate) fn any_name(&mut self) -> PgResult<ObjectName> {
-        let mut parts = vec![self.col_id()?];
+    pub(crate) fn parse_any_name(&mut self) -> PgResult<ObjectName> {
+        let mut parts = vec![self.parse_col_id()?];
         while self.eat_token(&Token::Period) {
-            parts.push(self.col_label()?);
+            parts.push(self.parse_col_label()?);
         }
         Ok(ObjectName { parts })
     }
 
     /// Parses a relation's name, which has at most three parts.
-    pub(crate) fn qualified_name(&mut self) -> PgResult<ObjectName> {
-        let name = self.any_name()?;
+    pub(crate) fn parse_qualified_name(&mut self) -> PgResult<ObjectName> {
+        let name = self.parse_any_name()?;
         if name.parts.len() > 3 {
-            let message = format!("improper qualified name (too many dotted names): {}", name.dotted());
+            let message =
+                format!("improper qualified name (too many dotted names): {}", name.to_dotted_string());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(name.pos())));
         }
         Ok(name)
     }
 
     /// Parses one or more comma-separated items.
-    pub(crate) fn comma_list<T>(
+    pub(crate) fn parse_comma_list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> PgResult<T>,
     ) -> PgResult<Vec<T>> {
@@ -389,16 +396,16 @@ impl<'t> Cursor<'t> {
     }
 
     /// Parses a parenthesized list of column names: `(a, b, c)`.
-    pub(crate) fn column_list(&mut self) -> PgResult<Vec<Ident>> {
+    pub(crate) fn parse_column_list(&mut self) -> PgResult<Vec<Ident>> {
         self.expect_lparen()?;
-        let list = self.comma_list(Self::col_id)?;
+        let list = self.parse_comma_list(Self::parse_col_id)?;
         self.expect_rparen()?;
         Ok(list)
     }
 
     /// Parses a column list if a parenthesis is next, and otherwise returns an empty list.
-    pub(crate) fn optional_column_list(&mut self) -> PgResult<Vec<Ident>> {
-        if *self.peek() == Token::LParen { self.column_list() } else { Ok(Vec::new()) }
+    pub(crate) fn parse_optional_column_list(&mut self) -> PgResult<Vec<Ident>> {
+        if *self.peek() == Token::LParen { self.parse_column_list() } else { Ok(Vec::new()) }
     }
 
     // Constants.
@@ -424,42 +431,42 @@ impl<'t> Cursor<'t> {
         )
     }
 
-    pub(crate) fn string(&mut self) -> PgResult<String> {
+    pub(crate) fn parse_string(&mut self) -> PgResult<String> {
         match self.peek_string().map(str::to_string) {
             Some(s) => {
                 self.advance();
                 Ok(s)
             }
-            None => self.unexpected(),
+            None => self.fail_unexpected(),
         }
     }
 
     /// Parses an integer constant that fits in `int4` (gram.y's Iconst).
-    pub(crate) fn integer(&mut self) -> PgResult<i32> {
+    pub(crate) fn parse_integer(&mut self) -> PgResult<i32> {
         match self.peek() {
             Token::Number(n, _) => match n.parse() {
                 Ok(value) => {
                     self.advance();
                     Ok(value)
                 }
-                Err(_) => self.unexpected(),
+                Err(_) => self.fail_unexpected(),
             },
-            _ => self.unexpected(),
+            _ => self.fail_unexpected(),
         }
     }
 
     /// Parses an integer with an optional sign (gram.y's SignedIconst).
-    pub(crate) fn signed_integer(&mut self) -> PgResult<i32> {
+    pub(crate) fn parse_signed_integer(&mut self) -> PgResult<i32> {
         let negative = self.eat_token(&Token::Minus);
         if !negative {
             self.eat_token(&Token::Plus);
         }
-        let value = self.integer()?;
+        let value = self.parse_integer()?;
         Ok(if negative { -value } else { value })
     }
 
     /// Parses a number of any size with an optional sign, and returns its text (gram.y's NumericOnly).
-    pub(crate) fn numeric_only(&mut self) -> PgResult<String> {
+    pub(crate) fn parse_numeric_only(&mut self) -> PgResult<String> {
         let negative = self.eat_token(&Token::Minus);
         if !negative {
             self.eat_token(&Token::Plus);
@@ -470,7 +477,7 @@ impl<'t> Cursor<'t> {
                 self.advance();
                 Ok(text)
             }
-            _ => self.unexpected(),
+            _ => self.fail_unexpected(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Hint comments, which begin with `/*+`. The planner interprets their contents (`engine/plan/src/hints.rs`).
 
-use crate::lexer::{bare_word, lex};
+use crate::lexer::{lex, unquoted_word};
 use crate::tree::{
     CopySource, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement,
 };
@@ -23,7 +23,7 @@ impl HintComment {
         let is_plain = |token: &Token| match token {
             Token::Number(digits, _) => digits.bytes().all(|byte| byte.is_ascii_digit()),
             Token::Comma | Token::LParen | Token::RParen => true,
-            other => bare_word(other).is_some(),
+            other => unquoted_word(other).is_some(),
         };
         let before = lex(&text[start..comment.start]).tokens;
         let mut own = before.iter().map(|token| &token.token).skip_while(|token| **token == Token::SemiColon);
@@ -37,7 +37,12 @@ impl HintComment {
 /// Attaches to each statement its first hint comment. A statement without one gets the first statement's hint comment,
 /// if that is a leading one. The statements begin at byte `from` of `text`.
 #[cold]
-pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comments: &[Range<usize>]) {
+pub(crate) fn attach_to_statements(
+    statements: &mut [Statement],
+    text: &str,
+    from: usize,
+    comments: &[Range<usize>],
+) {
     let (mut start, mut shared) = (from, None);
     let count = statements.len();
     for (at, statement) in statements.iter_mut().enumerate() {
@@ -96,17 +101,17 @@ impl StatementKind {
 
 impl Statement {
     /// Byte range of the plannable part: a whole query, or the query inside EXPLAIN, PREPARE and similar statements.
-    pub fn planned_range(&self) -> Option<Range<usize>> {
+    pub fn plannable_text_range(&self) -> Option<Range<usize>> {
         let StatementKind::Utility(utility) = &self.kind else { return Some(self.text_range.clone()) };
         match &**utility {
-            UtilityStatement::Explain(explain) => explain.statement.planned_range(),
-            UtilityStatement::Prepare { statement, .. } => statement.planned_range(),
+            UtilityStatement::Explain(explain) => explain.statement.plannable_text_range(),
+            UtilityStatement::Prepare { statement, .. } => statement.plannable_text_range(),
             UtilityStatement::DeclareCursor(declare) => Some(declare.query_range.clone()),
             UtilityStatement::CreateTableAs(create) => {
                 matches!(create.source, CreateTableAsSource::Query(_)).then(|| create.query_range.clone())
             }
             UtilityStatement::Copy(copy) => match &copy.source {
-                CopySource::Query { statement } => statement.planned_range(),
+                CopySource::Query { statement } => statement.plannable_text_range(),
                 CopySource::Relation { .. } => None,
             },
             _ => None,
@@ -153,8 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn statements_that_differ_in_hints_have_different_shapes() {
-        let shape = |text: &str| crate::normalise(text).expect(text).shape;
+    fn different_hints_give_different_normalised_text() {
+        let shape = |text: &str| crate::normalise(text).expect(text).normalised_text;
         assert_eq!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+a*/ 2"));
         assert_ne!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+b*/ 1"));
         assert_ne!(shape("SELECT /*+a*/ 1"), shape("SELECT 1"));

@@ -26,7 +26,7 @@ pub struct LexerOutput {
     /// Notices about truncated identifiers.
     pub notices: Vec<PgError>,
     /// Byte ranges of the hint comments, which begin with `/*+`.
-    pub hints: Vec<std::ops::Range<usize>>,
+    pub hint_ranges: Vec<std::ops::Range<usize>>,
     /// The error that stopped the lexer. It is reported only if the parser gets that far: an earlier syntax error takes
     /// precedence.
     pub error: Option<PgError>,
@@ -37,24 +37,24 @@ pub fn byte_range(span: Span) -> std::ops::Range<usize> {
     span.start.column as usize - 1..span.end.column as usize - 1
 }
 
-fn span(start: usize, end: usize) -> Span {
+fn make_span(start: usize, end: usize) -> Span {
     let at = |offset: usize| Location { line: 1, column: offset as u64 + 1 };
     Span { start: at(start), end: at(end) }
 }
 
 /// Builds a synthetic token with an empty span.
 pub(crate) fn synthetic_token(at: usize, token: Token) -> TokenWithSpan {
-    TokenWithSpan { token, span: span(at, at) }
+    TokenWithSpan { token, span: make_span(at, at) }
 }
 
 /// Splits a query string into tokens.
 pub fn lex(text: &str) -> LexerOutput {
-    lex_with(text, false)
+    run_lexer(text, false)
 }
 
 /// Splits a query string into tokens for the parser. An interrupt stops lexing and is reported like a lexical error.
 pub(crate) fn lex_for_parser(text: &str) -> LexerOutput {
-    let mut lexed = lex_with(text, is_interruptible(text));
+    let mut lexed = run_lexer(text, needs_interrupt_checks(text));
     // Drop the tokens, so that no syntax error takes precedence over the interrupt.
     if lexed.error.as_ref().is_some_and(PgError::is_transient) {
         lexed.tokens = Vec::new();
@@ -64,21 +64,21 @@ pub(crate) fn lex_for_parser(text: &str) -> LexerOutput {
 
 /// Whether `text` is long enough for parsing to check for interrupts. Shorter texts take only milliseconds and a few
 /// megabytes.
-pub(crate) fn is_interruptible(text: &str) -> bool {
+pub(crate) fn needs_interrupt_checks(text: &str) -> bool {
     text.len() > 64 << 10
 }
 
-fn lex_with(text: &str, checks_interrupts: bool) -> LexerOutput {
+fn run_lexer(text: &str, checks_interrupts: bool) -> LexerOutput {
     let mut lexer = Lexer {
         text,
         bytes: text.as_bytes(),
         pos: 0,
         tokens: Vec::new(),
         notices: Vec::new(),
-        hints: Vec::new(),
+        hint_ranges: Vec::new(),
     };
     let error = lexer.run(checks_interrupts).err();
-    LexerOutput { tokens: lexer.tokens, notices: lexer.notices, hints: lexer.hints, error }
+    LexerOutput { tokens: lexer.tokens, notices: lexer.notices, hint_ranges: lexer.hint_ranges, error }
 }
 
 pub(crate) struct Lexer<'t> {
@@ -87,7 +87,7 @@ pub(crate) struct Lexer<'t> {
     pos: usize,
     tokens: Vec<TokenWithSpan>,
     notices: Vec<PgError>,
-    hints: Vec<std::ops::Range<usize>>,
+    hint_ranges: Vec<std::ops::Range<usize>>,
 }
 
 pub(crate) fn is_ident_start(b: u8) -> bool {
@@ -115,7 +115,7 @@ impl Lexer<'_> {
                     redoubt_interrupts::memory::check_allocation(size_of_val(self.tokens.as_slice()))?;
                 }
             }
-            self.token()?;
+            self.lex_token()?;
         }
         Ok(())
     }
@@ -125,11 +125,11 @@ impl Lexer<'_> {
     }
 
     fn push(&mut self, token: Token, start: usize) {
-        self.tokens.push(TokenWithSpan { token, span: span(start, self.pos) });
+        self.tokens.push(TokenWithSpan { token, span: make_span(start, self.pos) });
     }
 
     /// Builds a lexical error that quotes the text from `start` to the current position.
-    fn error_from(&self, start: usize, message: &str) -> PgError {
+    fn error_near_text(&self, start: usize, message: &str) -> PgError {
         let near = &self.text[start..self.pos.max(start)];
         let text = if near.is_empty() {
             format!("{message} at end of input")
@@ -164,7 +164,7 @@ impl Lexer<'_> {
         let mut depth = 0usize;
         loop {
             match (self.bytes.get(self.pos), self.peek(1)) {
-                (None, _) => return Err(self.error_from(start, "unterminated /* comment")),
+                (None, _) => return Err(self.error_near_text(start, "unterminated /* comment")),
                 (Some(b'/'), b'*') => {
                     depth += 1;
                     self.pos += 2;
@@ -174,7 +174,7 @@ impl Lexer<'_> {
                     self.pos += 2;
                     if depth == 0 {
                         if self.bytes[start + 2] == b'+' {
-                            self.hints.push(start..self.pos);
+                            self.hint_ranges.push(start..self.pos);
                         }
                         return Ok(());
                     }
@@ -184,39 +184,41 @@ impl Lexer<'_> {
         }
     }
 
-    fn token(&mut self) -> PgResult<()> {
+    fn lex_token(&mut self) -> PgResult<()> {
         let start = self.pos;
         let b = self.bytes[start];
         match b {
-            b'\'' => self.standard_string(start, 0, Token::SingleQuotedString),
+            b'\'' => self.lex_standard_string(start, 0, Token::SingleQuotedString),
             b'b' | b'B' if self.peek(1) == b'\'' => {
-                self.standard_string(start, 1, Token::SingleQuotedByteStringLiteral)
+                self.lex_standard_string(start, 1, Token::SingleQuotedByteStringLiteral)
             }
-            b'x' | b'X' if self.peek(1) == b'\'' => self.standard_string(start, 1, Token::HexStringLiteral),
+            b'x' | b'X' if self.peek(1) == b'\'' => {
+                self.lex_standard_string(start, 1, Token::HexStringLiteral)
+            }
             b'n' | b'N' if self.peek(1) == b'\'' => {
-                self.standard_string(start, 1, Token::NationalStringLiteral)
+                self.lex_standard_string(start, 1, Token::NationalStringLiteral)
             }
-            b'e' | b'E' if self.peek(1) == b'\'' => self.escape_string(start),
+            b'e' | b'E' if self.peek(1) == b'\'' => self.lex_escape_string(start),
             b'u' | b'U' if self.peek(1) == b'&' && matches!(self.peek(2), b'\'' | b'"') => {
-                self.unicode_token(start)
+                self.lex_unicode_token(start)
             }
-            b'"' => self.quoted_identifier(start),
-            b'$' => self.dollar_token(start),
+            b'"' => self.lex_quoted_identifier(start),
+            b'$' => self.lex_dollar_token(start),
             _ if is_ident_start(b) => {
-                self.word(start);
+                self.lex_word(start);
                 Ok(())
             }
-            b'0'..=b'9' => self.number(start),
-            b'.' if self.peek(1).is_ascii_digit() => self.number(start),
-            _ if is_operator_char(b) => self.operator(start),
+            b'0'..=b'9' => self.lex_number(start),
+            b'.' if self.peek(1).is_ascii_digit() => self.lex_number(start),
+            _ if is_operator_char(b) => self.lex_operator(start),
             _ => {
-                self.punctuation(start);
+                self.lex_punctuation(start);
                 Ok(())
             }
         }
     }
 
-    fn punctuation(&mut self, start: usize) {
+    fn lex_punctuation(&mut self, start: usize) {
         let (token, len) = match (self.bytes[start], self.peek(1)) {
             (b':', b':') => (Token::DoubleColon, 2),
             (b':', b'=') => (Token::Assignment, 2),
@@ -241,15 +243,15 @@ impl Lexer<'_> {
         }
     }
 
-    fn word(&mut self, start: usize) {
+    fn lex_word(&mut self, start: usize) {
         self.skip_ident_part();
         let folded = self.text[start..self.pos].to_ascii_lowercase();
-        let value = self.truncate(folded);
+        let value = self.truncate_identifier(folded);
         self.push(word_token(value, None), start);
     }
 
     /// Truncates an identifier to [`MAX_IDENTIFIER_BYTES`], with a notice.
-    fn truncate(&mut self, mut name: String) -> String {
+    fn truncate_identifier(&mut self, mut name: String) -> String {
         if name.len() <= MAX_IDENTIFIER_BYTES {
             return name;
         }
@@ -261,25 +263,25 @@ impl Lexer<'_> {
         name
     }
 
-    fn quoted_identifier(&mut self, start: usize) -> PgResult<()> {
-        let name = self.quoted_identifier_body(start)?;
+    fn lex_quoted_identifier(&mut self, start: usize) -> PgResult<()> {
+        let name = self.read_quoted_identifier_body(start)?;
         if name.is_empty() {
-            return Err(self.error_from(start, "zero-length delimited identifier"));
+            return Err(self.error_near_text(start, "zero-length delimited identifier"));
         }
-        let name = self.truncate(name);
+        let name = self.truncate_identifier(name);
         self.push(word_token(name, Some('"')), start);
         Ok(())
     }
 
     /// Reads from the opening quote up to and including the closing quote.
-    fn quoted_identifier_body(&mut self, start: usize) -> PgResult<String> {
+    fn read_quoted_identifier_body(&mut self, start: usize) -> PgResult<String> {
         let mut name = String::new();
         self.pos += 1;
         loop {
             let rest = &self.text[self.pos..];
             let Some(quote) = rest.find('"') else {
                 self.pos = self.bytes.len();
-                return Err(self.error_from(start, "unterminated quoted identifier"));
+                return Err(self.error_near_text(start, "unterminated quoted identifier"));
             };
             name.push_str(&rest[..quote]);
             self.pos += quote + 1;
@@ -293,7 +295,7 @@ impl Lexer<'_> {
 
     /// Lexes a token that starts with `$`: a parameter such as `$1`, a dollar-quoted string, or a lone `$`, which the
     /// parser rejects.
-    fn dollar_token(&mut self, start: usize) -> PgResult<()> {
+    fn lex_dollar_token(&mut self, start: usize) -> PgResult<()> {
         if self.peek(1).is_ascii_digit() {
             self.pos += 1;
             while self.peek(0).is_ascii_digit() {
@@ -301,11 +303,11 @@ impl Lexer<'_> {
             }
             if is_ident_start(self.peek(0)) {
                 self.skip_ident_part();
-                return Err(self.error_from(start, "trailing junk after parameter"));
+                return Err(self.error_near_text(start, "trailing junk after parameter"));
             }
             let number = self.text[start..self.pos].to_string();
             if Behavior::ExtendedNumbers.is_on() && number[1..].parse::<i32>().is_err() {
-                return Err(self.error_from(start, "parameter number too large"));
+                return Err(self.error_near_text(start, "parameter number too large"));
             }
             self.push(Token::Placeholder(number), start);
             return Ok(());
@@ -325,7 +327,7 @@ impl Lexer<'_> {
         let body = end + 1;
         let Some(len) = self.text[body..].find(delimiter) else {
             self.pos = self.bytes.len();
-            return Err(self.error_from(start, "unterminated dollar-quoted string"));
+            return Err(self.error_near_text(start, "unterminated dollar-quoted string"));
         };
         let value = self.text[body..body + len].to_string();
         self.pos = body + len + delimiter.len();
@@ -333,7 +335,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    fn char_len(&self) -> usize {
+    fn next_char_len(&self) -> usize {
         self.text[self.pos..].chars().next().map_or(0, char::len_utf8)
     }
 
@@ -350,17 +352,17 @@ impl Lexer<'_> {
 
     /// Lexes an integer with a `0x`, `0o` or `0b` prefix. The token holds its decimal form, unless the value overflows
     /// `u128`.
-    fn prefixed_integer(&mut self, start: usize, radix: u32, name: &str) -> PgResult<()> {
+    fn lex_prefixed_integer(&mut self, start: usize, radix: u32, name: &str) -> PgResult<()> {
         self.pos += 2 + usize::from(self.peek(2) == b'_');
         let first = self.pos;
         self.skip_digits(radix);
         let end = self.pos;
         self.skip_ident_part();
         if self.pos > end {
-            return Err(self.error_from(start, "trailing junk after numeric literal"));
+            return Err(self.error_near_text(start, "trailing junk after numeric literal"));
         }
         if first == end {
-            return Err(self.error_from(start, &format!("invalid {name} integer")));
+            return Err(self.error_near_text(start, &format!("invalid {name} integer")));
         }
         let value = u128::from_str_radix(&self.text[first..end].replace('_', ""), radix);
         let digits = value.map_or_else(|_| self.text[start..end].to_string(), |value| value.to_string());
@@ -368,12 +370,12 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    fn number(&mut self, start: usize) -> PgResult<()> {
+    fn lex_number(&mut self, start: usize) -> PgResult<()> {
         if self.peek(0) == b'0' && Behavior::ExtendedNumbers.is_on() {
             match self.peek(1) {
-                b'x' | b'X' => return self.prefixed_integer(start, 16, "hexadecimal"),
-                b'o' | b'O' => return self.prefixed_integer(start, 8, "octal"),
-                b'b' | b'B' => return self.prefixed_integer(start, 2, "binary"),
+                b'x' | b'X' => return self.lex_prefixed_integer(start, 16, "hexadecimal"),
+                b'o' | b'O' => return self.lex_prefixed_integer(start, 8, "octal"),
+                b'b' | b'B' => return self.lex_prefixed_integer(start, 2, "binary"),
                 _ => {}
             }
         }
@@ -389,12 +391,12 @@ impl Lexer<'_> {
                 self.skip_digits(10);
             } else if signed {
                 self.pos += 2;
-                return Err(self.error_from(start, "trailing junk after numeric literal"));
+                return Err(self.error_near_text(start, "trailing junk after numeric literal"));
             }
         }
         if is_ident_start(self.peek(0)) {
             self.skip_ident_part();
-            return Err(self.error_from(start, "trailing junk after numeric literal"));
+            return Err(self.error_near_text(start, "trailing junk after numeric literal"));
         }
         let mut digits = self.text[start..self.pos].to_string();
         digits.retain(|c| c != '_');
@@ -404,7 +406,7 @@ impl Lexer<'_> {
 
     /// Lexes the longest run of operator characters, stopping before a comment. Trailing `+` and `-` are excluded
     /// unless the run contains a character that no standard operator has.
-    fn operator(&mut self, start: usize) -> PgResult<()> {
+    fn lex_operator(&mut self, start: usize) -> PgResult<()> {
         let run = self.bytes[start..].iter().take_while(|b| is_operator_char(**b)).count();
         let mut op = &self.text[start..start + run];
         if let Some(cut) = [op.find("--"), op.find("/*")].into_iter().flatten().min() {
@@ -417,7 +419,7 @@ impl Lexer<'_> {
         let op = op.to_string();
         self.pos = start + op.len();
         if op.len() > MAX_IDENTIFIER_BYTES {
-            return Err(self.error_from(start, "operator too long"));
+            return Err(self.error_near_text(start, "operator too long"));
         }
         let token = match op.as_str() {
             "=>" => Token::RArrow,
@@ -446,7 +448,7 @@ pub(crate) fn word_token(value: String, quote_style: Option<char>) -> Token {
 }
 
 /// The text of a token, if it is an unquoted word.
-pub(crate) fn bare_word(token: &Token) -> Option<&str> {
+pub(crate) fn unquoted_word(token: &Token) -> Option<&str> {
     match token {
         Token::Word(Word { value, quote_style: None, .. }) => Some(value),
         _ => None,

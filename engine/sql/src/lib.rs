@@ -17,7 +17,7 @@ mod parameterize;
 mod tag;
 mod utility;
 
-pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, stack_depth_error};
+pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING_DEPTH, MAX_QUERY_CHAIN_LENGTH, stack_depth_error};
 pub use hint_comment::HintComment;
 pub use normalise::{LiteralKind, LiteralToken, NormalisedStatement, normalise};
 pub use parameterize::{LiteralParam, parameterize_literals};
@@ -38,7 +38,7 @@ pub const MAX_TEXT_BYTES: usize = 1 << 30;
 pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     let mut lexed = lexer::lex_for_parser(text);
     let mut notices = std::mem::take(&mut lexed.notices);
-    let hints = std::mem::take(&mut lexed.hints);
+    let hints = std::mem::take(&mut lexed.hint_ranges);
     let mut cursor = Cursor::from_lexed(text, lexed);
     let mut statements = Vec::new();
     loop {
@@ -48,13 +48,13 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
             break;
         }
         cursor.check_interrupts()?;
-        statements.push(cursor.statement()?);
+        statements.push(cursor.parse_statement()?);
         if !cursor.at_end() && *cursor.peek() != Token::SemiColon {
-            return cursor.unexpected();
+            return cursor.fail_unexpected();
         }
     }
     if !hints.is_empty() {
-        hint_comment::attach(&mut statements, text, 0, &hints);
+        hint_comment::attach_to_statements(&mut statements, text, 0, &hints);
     }
     if let Some(first) = statements.first_mut() {
         first.notices = std::mem::take(&mut notices);
@@ -84,13 +84,13 @@ pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
         return Ok(tree::Expr::Stored(Box::new(stored)));
     }
     let mut cursor = Cursor::new(text);
-    let expr = cursor.expr()?;
+    let expr = cursor.parse_expr()?;
     cursor.expect_end().map(|()| expr)
 }
 
 /// Parses a type name in the syntax of `regtype` input and `format_type` output.
 pub fn parse_type_name(text: &str) -> PgResult<tree::TypeName> {
     let mut cursor = Cursor::new(text);
-    let type_name = cursor.type_name()?;
+    let type_name = cursor.parse_type_name()?;
     cursor.expect_end().map(|()| type_name)
 }

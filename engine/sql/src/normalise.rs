@@ -5,7 +5,7 @@
 //! parameters.
 
 use crate::hint_comment::HintComment;
-use crate::lexer::{bare_word, byte_range, lex};
+use crate::lexer::{byte_range, lex, unquoted_word};
 use sqlparser::tokenizer::Token;
 
 /// A statement split into its literals and the remaining text, which is the plan cache's key.
@@ -13,7 +13,7 @@ use sqlparser::tokenizer::Token;
 pub struct NormalisedStatement {
     /// The statement's tokens and hints, with each literal reduced to its kind. Statements for which this text is equal
     /// have the same parse tree except for literal values.
-    pub shape: String,
+    pub normalised_text: String,
     /// The literals, in the order of the text.
     pub literals: Vec<LiteralToken>,
 }
@@ -60,10 +60,10 @@ pub fn normalise(text: &str) -> Option<NormalisedStatement> {
     }
     let mut tokens = lexed.tokens;
     while tokens.pop_if(|last| last.token == Token::SemiColon).is_some() {}
-    if !matches!(bare_word(&tokens.first()?.token)?, "select" | "insert" | "update" | "delete") {
+    if !matches!(unquoted_word(&tokens.first()?.token)?, "select" | "insert" | "update" | "delete") {
         return None;
     }
-    let mut shape = String::with_capacity(text.len() + 2 * tokens.len());
+    let mut normalised_text = String::with_capacity(text.len() + 2 * tokens.len());
     let is_literal = |token: &Token| matches!(token, Token::Number(..) | Token::SingleQuotedString(_));
     let count = tokens.iter().filter(|token| is_literal(&token.token)).take(MAX_LITERALS).count();
     let (mut literals, mut last_minus) = (Vec::with_capacity(count), None);
@@ -74,7 +74,7 @@ pub fn normalise(text: &str) -> Option<NormalisedStatement> {
         match (literal_kind(&token.token).filter(|_| literals.len() < MAX_LITERALS), token.token) {
             (_, Token::Placeholder(_) | Token::SemiColon) => return None,
             (Some(kind), Token::Number(text, _) | Token::SingleQuotedString(text)) => {
-                shape.push_str(match kind {
+                normalised_text.push_str(match kind {
                     LiteralKind::Int4(_) => "$1",
                     LiteralKind::Int8(_) => "$2",
                     LiteralKind::Numeric => "$3",
@@ -82,16 +82,16 @@ pub fn normalise(text: &str) -> Option<NormalisedStatement> {
                 });
                 literals.push(LiteralToken { kind, text, pos: range.start, minus_pos });
             }
-            (_, other) => shape.push_str(bare_word(&other).unwrap_or(&text[range])),
+            (_, other) => normalised_text.push_str(unquoted_word(&other).unwrap_or(&text[range])),
         }
-        shape.push(' ');
+        normalised_text.push(' ');
     }
-    if let Some(comment) = lexed.hints.first() {
+    if let Some(comment) = lexed.hint_ranges.first() {
         // This encoding is unambiguous: no statement contains a zero byte, and no token contains a comment.
         let HintComment { text, is_leading } = HintComment::new(text, 0, comment);
-        shape.extend([if is_leading { "\0/*+" } else { "\0 /*+" }, text.as_str(), "*/"]);
+        normalised_text.extend([if is_leading { "\0/*+" } else { "\0 /*+" }, text.as_str(), "*/"]);
     }
-    Some(NormalisedStatement { shape, literals })
+    Some(NormalisedStatement { normalised_text, literals })
 }
 
 fn literal_kind(token: &Token) -> Option<LiteralKind> {

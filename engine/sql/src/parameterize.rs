@@ -12,7 +12,7 @@ use crate::tree::*;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LiteralParam {
     /// An index into the statement's literals.
-    pub literal: usize,
+    pub literal_index: usize,
     /// Whether the preceding minus sign is part of the value.
     pub is_negative: bool,
 }
@@ -21,13 +21,13 @@ pub struct LiteralParam {
 /// of `statement`.
 pub fn parameterize_literals(statement: &mut DmlStatement, literals: &[LiteralToken]) -> Vec<LiteralParam> {
     let mut parameterizer = Parameterizer { literals, params: Vec::new() };
-    parameterizer.statement(statement);
+    parameterizer.visit_statement(statement);
     parameterizer.params
 }
 
 /// The kinds of literal that may become parameters in a given context. Subqueries do not inherit the mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum LiteralMode {
+enum ReplaceableLiterals {
     Nothing,
     Numbers,
     /// Numbers and strings. Used where the context gives a string exactly one type.
@@ -40,41 +40,45 @@ struct Parameterizer<'a> {
 }
 
 impl Parameterizer<'_> {
-    fn statement(&mut self, statement: &mut DmlStatement) {
+    fn visit_statement(&mut self, statement: &mut DmlStatement) {
         match statement {
-            DmlStatement::Select(query) => self.query(query),
+            DmlStatement::Select(query) => self.visit_query(query),
             DmlStatement::Insert(insert) => {
                 match &mut insert.source {
                     Some(Query { body: QueryBody::Values { rows, .. }, .. }) => {
-                        self.expr_list(rows.iter_mut().flatten(), LiteralMode::All)
+                        self.visit_expr_list(rows.iter_mut().flatten(), ReplaceableLiterals::All)
                     }
-                    Some(query) => self.query(query),
+                    Some(query) => self.visit_query(query),
                     None => {}
                 }
                 if let Some(OnConflict { update: Some(update), .. }) = &mut insert.on_conflict {
-                    self.assignments(&mut update.set);
-                    self.sources_and_where(&mut [], &mut update.where_clause);
+                    self.visit_assignments(&mut update.set);
+                    self.visit_sources_and_where(&mut [], &mut update.where_clause);
                 }
             }
             DmlStatement::Update(update) => {
-                self.assignments(&mut update.set);
-                self.sources_and_where(&mut update.from, &mut update.where_clause);
+                self.visit_assignments(&mut update.set);
+                self.visit_sources_and_where(&mut update.from, &mut update.where_clause);
             }
             DmlStatement::Delete(delete) => {
-                self.sources_and_where(&mut delete.using, &mut delete.where_clause)
+                self.visit_sources_and_where(&mut delete.using, &mut delete.where_clause)
             }
             DmlStatement::Merge(_) | DmlStatement::Stored(_) => {}
         }
     }
 
-    fn assignments(&mut self, set: &mut [Assignment]) {
+    fn visit_assignments(&mut self, set: &mut [Assignment]) {
         for Assignment::Single { value, .. } | Assignment::Multiple { source: value, .. } in set {
-            self.expr(value, LiteralMode::All);
+            self.visit_expr(value, ReplaceableLiterals::All);
         }
     }
 
-    fn query(&mut self, query: &mut Query) {
-        query.with.iter_mut().flat_map(|with| &mut with.ctes).for_each(|cte| self.statement(&mut cte.query));
+    fn visit_query(&mut self, query: &mut Query) {
+        query
+            .with
+            .iter_mut()
+            .flat_map(|with| &mut with.ctes)
+            .for_each(|cte| self.visit_statement(&mut cte.query));
         match &mut query.body {
             QueryBody::Select(select) => {
                 let may_be_repeated = !select.group_by.is_empty()
@@ -84,34 +88,37 @@ impl Parameterizer<'_> {
                         .iter()
                         .any(|key| !matches!(key.expr, Expr::Column(_) | Expr::Literal { .. }));
                 if !may_be_repeated {
-                    self.expr_list(
+                    self.visit_expr_list(
                         select.targets.iter_mut().map(|target| &mut target.expr),
-                        LiteralMode::Nothing,
+                        ReplaceableLiterals::Nothing,
                     );
                 }
-                self.sources_and_where(&mut select.from, &mut select.where_clause);
+                self.visit_sources_and_where(&mut select.from, &mut select.where_clause);
             }
             QueryBody::SetOp(operation) => {
-                self.query(&mut operation.left);
-                self.query(&mut operation.right);
+                self.visit_query(&mut operation.left);
+                self.visit_query(&mut operation.right);
             }
             QueryBody::Values { .. } => {}
         }
-        self.expr_list(query.limit.count.iter_mut().chain(&mut query.limit.offset), LiteralMode::Numbers);
+        self.visit_expr_list(
+            query.limit.count.iter_mut().chain(&mut query.limit.offset),
+            ReplaceableLiterals::Numbers,
+        );
     }
 
-    fn sources_and_where(&mut self, from: &mut [TableRef], where_clause: &mut Option<Expr>) {
-        from.iter_mut().for_each(|table| self.table(table));
-        self.conditions(where_clause, LiteralMode::Numbers);
+    fn visit_sources_and_where(&mut self, from: &mut [TableRef], where_clause: &mut Option<Expr>) {
+        from.iter_mut().for_each(|table| self.visit_table(table));
+        self.visit_conditions(where_clause, ReplaceableLiterals::Numbers);
     }
 
-    fn table(&mut self, table: &mut TableRef) {
+    fn visit_table(&mut self, table: &mut TableRef) {
         match table {
-            TableRef::Subquery { query, .. } => self.query(query),
+            TableRef::Subquery { query, .. } => self.visit_query(query),
             TableRef::Join(join) => {
-                self.table(&mut join.left);
-                self.table(&mut join.right);
-                self.expr_list(&mut join.on, LiteralMode::Nothing);
+                self.visit_table(&mut join.left);
+                self.visit_table(&mut join.right);
+                self.visit_expr_list(&mut join.on, ReplaceableLiterals::Nothing);
             }
             TableRef::Relation { .. } | TableRef::Function(_) => {}
         }
@@ -119,25 +126,36 @@ impl Parameterizer<'_> {
 
     /// Replaces the literals in conditions with parameters. Constant conditions are skipped, because the planner must
     /// be able to fold them and drop the expressions that they guard, which might fail if evaluated.
-    fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mode: LiteralMode) {
-        self.expr_list(exprs.into_iter().filter(|expr| !is_constant(expr)), mode);
+    fn visit_conditions<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e mut Expr>,
+        mode: ReplaceableLiterals,
+    ) {
+        self.visit_expr_list(exprs.into_iter().filter(|expr| !is_constant(expr)), mode);
     }
 
-    fn expr_list<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mode: LiteralMode) {
+    fn visit_expr_list<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e mut Expr>,
+        mode: ReplaceableLiterals,
+    ) {
         for expr in exprs {
-            self.expr(expr, mode);
+            self.visit_expr(expr, mode);
         }
     }
 
-    fn expr(&mut self, expr: &mut Expr, mode: LiteralMode) {
-        let numbers = mode.min(LiteralMode::Numbers);
-        let compared = if mode == LiteralMode::Nothing { mode } else { LiteralMode::All };
+    fn visit_expr(&mut self, expr: &mut Expr, mode: ReplaceableLiterals) {
+        let numbers = mode.min(ReplaceableLiterals::Numbers);
+        let compared = if mode == ReplaceableLiterals::Nothing { mode } else { ReplaceableLiterals::All };
         match expr {
             Expr::Literal { value, pos } => {
-                let least =
-                    if matches!(value, Literal::String(_)) { LiteralMode::All } else { LiteralMode::Numbers };
+                let least = if matches!(value, Literal::String(_)) {
+                    ReplaceableLiterals::All
+                } else {
+                    ReplaceableLiterals::Numbers
+                };
                 if mode >= least
-                    && let Some(param) = self.find_token(value, *pos)
+                    && let Some(param) = self.find_literal_token(value, *pos)
                 {
                     self.params.push(param);
                     *expr = Expr::Param { number: self.params.len() as u32, pos: *pos };
@@ -145,57 +163,60 @@ impl Parameterizer<'_> {
             }
             Expr::Op(op) => {
                 let compares = matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
-                self.expr_list(
+                self.visit_expr_list(
                     op.left.iter_mut().chain([&mut op.right]),
                     if compares { compared } else { numbers },
                 );
             }
-            Expr::And { args, .. } | Expr::Or { args, .. } => self.conditions(args, numbers),
+            Expr::And { args, .. } | Expr::Or { args, .. } => self.visit_conditions(args, numbers),
             Expr::Not { arg, .. } | Expr::IsNull { arg, .. } | Expr::BooleanTest { arg, .. } => {
-                self.conditions([&mut **arg], numbers)
+                self.visit_conditions([&mut **arg], numbers)
             }
             // The first operand of IN and BETWEEN is compared several times, so a string there might be coerced to
             // several types.
             Expr::In { arg, list, .. } => {
-                self.expr(arg, numbers);
-                self.expr_list(list, compared);
+                self.visit_expr(arg, numbers);
+                self.visit_expr_list(list, compared);
             }
             Expr::Between(between) => {
-                self.expr(&mut between.arg, numbers);
-                self.expr_list([&mut between.low, &mut between.high], compared);
+                self.visit_expr(&mut between.arg, numbers);
+                self.visit_expr_list([&mut between.low, &mut between.high], compared);
             }
             Expr::ScalarArrayOp(op) => {
-                self.expr(&mut op.left, numbers);
-                self.expr(&mut op.right, LiteralMode::Nothing);
+                self.visit_expr(&mut op.left, numbers);
+                self.visit_expr(&mut op.right, ReplaceableLiterals::Nothing);
             }
-            Expr::Cast { arg, type_name, .. } if type_name.interval_typmod.is_none() => self.expr(arg, mode),
-            Expr::Row { fields, .. } => self.expr_list(fields, mode),
+            Expr::Cast { arg, type_name, .. } if type_name.interval_typmod.is_none() => {
+                self.visit_expr(arg, mode)
+            }
+            Expr::Row { fields, .. } => self.visit_expr_list(fields, mode),
             Expr::Case(case) => {
                 let is_over_column = case.arg.as_ref().is_some_and(|arg| !is_constant(arg));
                 for when in &mut case.whens {
                     if is_over_column || !is_constant(&when.condition) {
-                        self.expr(&mut when.condition, numbers);
+                        self.visit_expr(&mut when.condition, numbers);
                     }
-                    self.expr(&mut when.result, numbers);
+                    self.visit_expr(&mut when.result, numbers);
                 }
-                self.expr_list(&mut case.otherwise, numbers);
+                self.visit_expr_list(&mut case.otherwise, numbers);
             }
-            Expr::SubLink(link) => self.query(&mut link.query),
+            Expr::SubLink(link) => self.visit_query(&mut link.query),
             Expr::Coalesce { args, .. } | Expr::MinMax { args, .. } => {
-                self.expr_list(args, LiteralMode::Nothing)
+                self.visit_expr_list(args, ReplaceableLiterals::Nothing)
             }
-            Expr::Call(call) => {
-                self.expr_list(call.args.iter_mut().map(|arg| &mut arg.value), LiteralMode::Nothing)
-            }
+            Expr::Call(call) => self.visit_expr_list(
+                call.args.iter_mut().map(|arg| &mut arg.value),
+                ReplaceableLiterals::Nothing,
+            ),
             _ => {}
         }
     }
 
     /// Finds the source token of a literal. Returns `None` if the parser synthesized the literal or folded it from more
     /// tokens, as in `-(5)`.
-    fn find_token(&self, value: &Literal, pos: usize) -> Option<LiteralParam> {
-        let literal = self.literals.partition_point(|token| token.pos < pos);
-        let token = self.literals.get(literal)?;
+    fn find_literal_token(&self, value: &Literal, pos: usize) -> Option<LiteralParam> {
+        let literal_index = self.literals.partition_point(|token| token.pos < pos);
+        let token = self.literals.get(literal_index)?;
         let is_negative = token.minus_pos == Some(pos);
         let is_same_kind = matches!(
             (value, token.kind),
@@ -203,7 +224,8 @@ impl Parameterizer<'_> {
                 | (Literal::Number(_), LiteralKind::Int8(_) | LiteralKind::Numeric)
                 | (Literal::String(_), LiteralKind::String)
         );
-        (is_same_kind && (is_negative || token.pos == pos)).then_some(LiteralParam { literal, is_negative })
+        (is_same_kind && (is_negative || token.pos == pos))
+            .then_some(LiteralParam { literal_index, is_negative })
     }
 }
 

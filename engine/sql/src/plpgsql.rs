@@ -27,12 +27,12 @@ pub fn parse_body(text: &str) -> Result<Body, (PgError, u32)> {
     let mut lexed = lex_for_parser(text);
     let notices = std::mem::take(&mut lexed.notices);
     let mut cursor = Cursor::from_lexed(text, lexed);
-    read_body(&mut cursor, notices).map_err(|error| (error, cursor.line_of(cursor.pos())))
+    read_body(&mut cursor, notices).map_err(|error| (error, cursor.line_number_at(cursor.pos())))
 }
 
 fn read_body(cursor: &mut Cursor<'_>, notices: Vec<PgError>) -> PgResult<Body> {
-    let options = cursor.body_options()?;
-    let block = cursor.body_block()?;
+    let options = cursor.parse_body_options()?;
+    let block = cursor.parse_outermost_block()?;
     cursor.eat_token(&sqlparser::tokenizer::Token::SemiColon);
     cursor.expect_end()?;
     Ok(Body { options, block, notices })

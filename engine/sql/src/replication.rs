@@ -27,17 +27,22 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
     let command = if c.eat("identify_system") {
         Command::IdentifySystem
     } else if c.eat("create_replication_slot") {
-        let (name, temporary) = (identifier(&mut c)?, c.eat("temporary"));
-        if c.expect_one(&["logical", "physical"])? == "physical" {
+        let (name, temporary) = (parse_identifier(&mut c)?, c.eat("temporary"));
+        if c.expect_one_of(&["logical", "physical"])? == "physical" {
             return Err(physical_unsupported_error());
         }
-        Command::CreateSlot { name, temporary, plugin: identifier(&mut c)?, options: slot_options(&mut c)? }
+        Command::CreateSlot {
+            name,
+            temporary,
+            plugin: parse_identifier(&mut c)?,
+            options: parse_slot_options(&mut c)?,
+        }
     } else if Behavior::FailoverSlots.is_on() && c.eat("alter_replication_slot") {
-        Command::AlterSlot { name: identifier(&mut c)?, options: options(&mut c)? }
+        Command::AlterSlot { name: parse_identifier(&mut c)?, options: parse_options(&mut c)? }
     } else if c.eat("drop_replication_slot") {
-        Command::DropSlot { name: identifier(&mut c)?, wait: c.eat("wait") }
+        Command::DropSlot { name: parse_identifier(&mut c)?, wait: c.eat("wait") }
     } else if c.eat("start_replication") {
-        let slot = c.eat("slot").then(|| identifier(&mut c)).transpose()?;
+        let slot = c.eat("slot").then(|| parse_identifier(&mut c)).transpose()?;
         let Some(slot) = slot.filter(|_| c.eat("logical")) else { return Err(physical_unsupported_error()) };
         // An LSN is not an SQL token, so it is read directly from the text.
         let rest = text[c.last_token_end()..].trim_start();
@@ -45,7 +50,7 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
         let lsn = parse_lsn(&rest[..rest.len() - after.len()])
             .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "syntax error"))?;
         c = Cursor::new(after);
-        Command::Start { slot, lsn, options: options(&mut c)? }
+        Command::Start { slot, lsn, options: parse_options(&mut c)? }
     } else if c.at_any(&["base_backup", "timeline_history", "read_replication_slot"]) {
         return Err(physical_unsupported_error());
     } else {
@@ -101,36 +106,36 @@ fn physical_unsupported_error() -> PgError {
     PgError::unsupported("physical replication")
 }
 
-fn identifier(c: &mut Cursor<'_>) -> PgResult<String> {
-    Ok(c.col_label()?.name.to_string())
+fn parse_identifier(c: &mut Cursor<'_>) -> PgResult<String> {
+    Ok(c.parse_col_label()?.name.to_string())
 }
 
 /// Parses slot options: a parenthesized list, or the keyword syntax from before PostgreSQL 15.
-fn slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
+fn parse_slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
     const LEGACY_OPTIONS: [(&str, &str, &str); 4] = [
         ("export_snapshot", "snapshot", "export"),
         ("noexport_snapshot", "snapshot", "nothing"),
         ("use_snapshot", "snapshot", "use"),
         ("two_phase", "two_phase", "true"),
     ];
-    let mut all = options(c)?;
+    let mut all = parse_options(c)?;
     while let Some((_, name, value)) = LEGACY_OPTIONS.iter().find(|(word, ..)| c.eat(word)) {
         all.push((name.to_string(), Some(value.to_string())));
     }
     Ok(all)
 }
 
-fn options(c: &mut Cursor<'_>) -> PgResult<Options> {
+fn parse_options(c: &mut Cursor<'_>) -> PgResult<Options> {
     if !c.eat_token(&Token::LParen) {
         return Ok(Vec::new());
     }
-    let options = c.comma_list(|c| {
-        let name = identifier(c)?;
+    let options = c.parse_comma_list(|c| {
+        let name = parse_identifier(c)?;
         let value = match c.peek() {
             Token::Comma | Token::RParen => None,
-            Token::Number(..) => Some(c.numeric_only()?),
-            _ if c.at_string_nth(0) => Some(c.string()?),
-            _ => Some(identifier(c)?),
+            Token::Number(..) => Some(c.parse_numeric_only()?),
+            _ if c.at_string_nth(0) => Some(c.parse_string()?),
+            _ => Some(parse_identifier(c)?),
         };
         Ok((name, value))
     })?;

@@ -4,24 +4,24 @@ use crate::tree::*;
 
 impl StatementKind {
     /// Returns the command tag without a row count, such as `SELECT` or `CREATE TABLE`. The session appends the count.
-    pub fn tag(&self) -> String {
+    pub fn command_tag(&self) -> String {
         match self {
             StatementKind::Query(_) => "SELECT".into(),
             StatementKind::Insert(_) => "INSERT".into(),
             StatementKind::Update(_) => "UPDATE".into(),
             StatementKind::Delete(_) => "DELETE".into(),
             StatementKind::Merge(_) => "MERGE".into(),
-            StatementKind::Utility(u) => u.tag(),
+            StatementKind::Utility(u) => u.command_tag(),
         }
     }
 }
 
 impl UtilityStatement {
     /// The command tag, as PostgreSQL's CreateCommandTag names it.
-    pub fn tag(&self) -> String {
+    pub fn command_tag(&self) -> String {
         use UtilityStatement as U;
         let fixed = match self {
-            U::Transaction(t) => t.tag(),
+            U::Transaction(t) => t.command_tag(),
             U::CreateTable(_) => "CREATE TABLE",
             U::CreateTableAs(c) if c.materialized_view => "CREATE MATERIALIZED VIEW",
             U::CreateTableAs(c) if c.select_into => "SELECT INTO",
@@ -64,11 +64,11 @@ impl UtilityStatement {
             U::AlterDefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
             U::Drop(d) => return format!("DROP {}", d.object.tag_name()),
             U::CreateAggregate(_) => "CREATE AGGREGATE",
-            U::TextSearch(statement) => statement.tag(),
+            U::TextSearch(statement) => statement.command_tag(),
             U::CreateOperator(_) => "CREATE OPERATOR",
             U::AlterOperator { .. } => "ALTER OPERATOR",
             U::CreateCast(_) => "CREATE CAST",
-            U::CollationOrOpclass(statement) => statement.tag(),
+            U::CollationOrOpclass(statement) => statement.command_tag(),
             U::SecurityLabel(_) => "SECURITY LABEL",
             U::DropCast { .. } => "DROP CAST",
             U::Rename(r) => {
@@ -143,7 +143,7 @@ impl UtilityStatement {
             U::AlterFunction(a) => return format!("ALTER {}", a.object.tag_name()),
             U::AlterExtension { .. } => "ALTER EXTENSION",
             U::CreateExtension { .. } => "CREATE EXTENSION",
-            U::Object(statement) => return statement.tag(),
+            U::Object(statement) => return statement.command_tag(),
             U::NotYet { what } => what,
         };
         fixed.into()
@@ -151,7 +151,7 @@ impl UtilityStatement {
 }
 
 impl TransactionStatement {
-    fn tag(&self) -> &'static str {
+    fn command_tag(&self) -> &'static str {
         use TransactionStatement as T;
         match self {
             T::Begin(_) => "BEGIN",

@@ -7,7 +7,7 @@
 mod class;
 mod relations;
 
-pub(crate) use class::is_class_list;
+pub(crate) use class::is_valid_class_list;
 
 use crate::run::BoundParams;
 use crate::scope::{PG_CATALOG, StatementScope};
@@ -27,18 +27,18 @@ use std::sync::Arc;
 /// A session's audit state: the stack of running statements, and the ID counters.
 #[derive(Default)]
 pub(crate) struct AuditState {
-    stack: Vec<Frame>,
-    frames: u64,
+    stack: Vec<AuditFrame>,
+    frame_counter: u64,
     statement_id: u64,
     /// The number of substatement IDs assigned for the current stack.
-    substatements: u64,
+    substatement_count: u64,
 }
 
 impl AuditState {
     /// Returns the last audit statement ID, so that numbering continues when the session moves to another instance. The
     /// rest of the audit state does not outlive a statement.
     pub(crate) fn export_for_move(&self) -> u64 {
-        let AuditState { statement_id, stack: _, frames: _, substatements: _ } = self;
+        let AuditState { statement_id, stack: _, frame_counter: _, substatement_count: _ } = self;
         *statement_id
     }
 
@@ -52,7 +52,7 @@ impl AuditState {
 #[must_use]
 pub struct FrameId(u64);
 
-struct Frame {
+struct AuditFrame {
     id: FrameId,
     text: Arc<str>,
     parameters: Cow<'static, str>,
@@ -62,25 +62,25 @@ struct Frame {
     /// Whether the statement is a COPY of a table, which is logged through its plan.
     copies_table: bool,
     /// The entries to log when the statement ends.
-    pending: Vec<Entry>,
+    pending_entries: Vec<AuditEntry>,
     /// The functions whose calls have been logged.
-    called: Vec<Oid>,
+    logged_functions: Vec<Oid>,
 }
 
 #[derive(Clone)]
-struct Entry {
+struct AuditEntry {
     /// Whether this is an object audit entry, which `pgaudit.role` selects regardless of its class.
-    is_object: bool,
+    is_object_audit: bool,
     class: AuditClass,
     command: String,
     object_type: String,
     object_name: String,
 }
 
-impl Entry {
-    fn new(class: AuditClass, command: &str) -> Entry {
-        Entry {
-            is_object: false,
+impl AuditEntry {
+    fn new(class: AuditClass, command: &str) -> AuditEntry {
+        AuditEntry {
+            is_object_audit: false,
             class,
             command: command.into(),
             object_type: String::new(),
@@ -135,15 +135,15 @@ impl<'s> Transaction<'s> {
         text: Option<&str>,
         bound: BoundParams<'_>,
     ) -> PgResult<AuditedPlan<'s>> {
-        if self.is_audited() { self.begin_plan(plan, text, bound) } else { Ok(AuditedPlan(None)) }
+        if self.is_audited() { self.push_plan_frame(plan, text, bound) } else { Ok(AuditedPlan(None)) }
     }
 
     /// Audits a plan that a foreign key action is about to run. Foreign key checks are not audited, since most of them
     /// need no plan.
     #[inline]
-    pub(crate) fn audit_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
+    pub(crate) fn audit_foreign_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
         if self.is_audited() && plan.command != CommandType::Select {
-            self.begin_plan(plan, Some(text), BoundParams::numbered(types, &[]))?.finish(0);
+            self.push_plan_frame(plan, Some(text), BoundParams::from_numbered(types, &[]))?.finish(0);
         }
         Ok(())
     }
@@ -156,7 +156,8 @@ impl<'s> Transaction<'s> {
         text: &str,
         bound: BoundParams<'_>,
     ) -> Option<FrameId> {
-        (self.is_audited() && self.block.status() != b'E').then(|| self.begin_utility(utility, text, bound))
+        (self.is_audited() && self.block.status_byte() != b'E')
+            .then(|| self.push_utility_frame(utility, text, bound))
     }
 
     /// Logs a utility statement if it succeeded, unless it was already logged per object.
@@ -172,12 +173,16 @@ impl<'s> Transaction<'s> {
         let Some(state) = &self.state.audit else { return };
         let running = state.borrow_mut().stack.last_mut().and_then(|frame| {
             let class = frame.class?;
-            frame.pending.clear();
+            frame.pending_entries.clear();
             Some((frame.id, class))
         });
         if let Some((id, class)) = running {
             let (object_type, object_name) = (object_type.to_uppercase(), object_name.into());
-            self.write_entry(id, &Entry { object_type, object_name, ..Entry::new(class, command) }, 0);
+            self.write_entry(
+                id,
+                &AuditEntry { object_type, object_name, ..AuditEntry::new(class, command) },
+                0,
+            );
         }
     }
 
@@ -188,7 +193,7 @@ impl<'s> Transaction<'s> {
     }
 
     #[cold]
-    fn begin_plan(
+    fn push_plan_frame(
         self,
         plan: &Plan,
         text: Option<&str>,
@@ -197,26 +202,29 @@ impl<'s> Transaction<'s> {
         let may_log = self.logs_class(AuditClass::Read)
             || self.logs_class(AuditClass::Write)
             || !self.settings.text(Parameter::PgauditRole).is_empty();
-        let entries =
-            if may_log { relations::entries(&StatementScope::latest(self)?, plan)? } else { Vec::new() };
+        let entries = if may_log {
+            relations::plan_audit_entries(&StatementScope::latest(self)?, plan)?
+        } else {
+            Vec::new()
+        };
         let mut frame = self.new_frame(text, bound);
         let id = frame.id;
-        frame.pending = entries;
-        if text.is_none() && self.audit().stack.last().is_some_and(|outer| outer.copies_table) {
-            let whole = frame.pending.iter_mut().filter(|entry| entry.object_name.is_empty());
+        frame.pending_entries = entries;
+        if text.is_none() && self.audit_state().stack.last().is_some_and(|outer| outer.copies_table) {
+            let whole = frame.pending_entries.iter_mut().filter(|entry| entry.object_name.is_empty());
             whole.for_each(|entry| entry.command = "COPY".into());
         }
-        self.audit().stack.push(frame);
+        self.audit_state().stack.push(frame);
         if !self.settings.bool(Parameter::PgauditLogRows) {
-            self.write_pending(id, 0);
+            self.write_pending_entries(id, 0);
         }
         Ok(AuditedPlan(Some(Box::new((self, id)))))
     }
 
     #[cold]
-    fn begin_utility(self, utility: &UtilityStatement, text: &str, bound: BoundParams<'_>) -> FrameId {
-        let (class, tag) = (AuditClass::of_utility(utility), utility.tag());
-        let text = without_password(&tag, text);
+    fn push_utility_frame(self, utility: &UtilityStatement, text: &str, bound: BoundParams<'_>) -> FrameId {
+        let (class, tag) = (AuditClass::for_utility(utility), utility.command_tag());
+        let text = redact_password(&tag, text);
         let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
         let id = frame.id;
         frame.class = Some(class);
@@ -224,11 +232,11 @@ impl<'s> Transaction<'s> {
             frame.copies_table = matches!(copy.source, CopySource::Relation { .. });
         }
         if !frame.copies_table {
-            frame.pending.push(Entry::new(class, &tag));
+            frame.pending_entries.push(AuditEntry::new(class, &tag));
         }
-        self.audit().stack.push(frame);
+        self.audit_state().stack.push(frame);
         if class == AuditClass::Function {
-            self.write_pending(id, 0);
+            self.write_pending_entries(id, 0);
         }
         id
     }
@@ -239,9 +247,9 @@ impl<'s> Transaction<'s> {
         if is_trigger || function.pronamespace == PG_CATALOG || !self.logs_class(AuditClass::Function) {
             return Ok(());
         }
-        match self.audit().stack.last_mut() {
-            Some(caller) if caller.called.contains(&function.oid) => return Ok(()),
-            Some(caller) => caller.called.push(function.oid),
+        match self.audit_state().stack.last_mut() {
+            Some(caller) if caller.logged_functions.contains(&function.oid) => return Ok(()),
+            Some(caller) => caller.logged_functions.push(function.oid),
             None => {}
         }
         let object_name = StatementScope::latest(self)?
@@ -249,17 +257,17 @@ impl<'s> Transaction<'s> {
             .quote_in_schema(Some(function.pronamespace), &function.proname)?;
         let mut frame = self.new_frame(None, BoundParams::default());
         let id = frame.id;
-        frame.pending.push(Entry {
+        frame.pending_entries.push(AuditEntry {
             object_type: "FUNCTION".into(),
             object_name,
-            ..Entry::new(AuditClass::Function, "EXECUTE")
+            ..AuditEntry::new(AuditClass::Function, "EXECUTE")
         });
-        self.audit().stack.push(frame);
+        self.audit_state().stack.push(frame);
         self.pop_frame(id, Some(0));
         Ok(())
     }
 
-    fn audit(self) -> RefMut<'s, AuditState> {
+    fn audit_state(self) -> RefMut<'s, AuditState> {
         self.state.audit.as_ref().expect("the entry points have checked").borrow_mut()
     }
 
@@ -267,30 +275,30 @@ impl<'s> Transaction<'s> {
         class.is_included_in(&self.settings.text(Parameter::PgauditLog)) == Some(true)
     }
 
-    fn new_frame(self, text: Option<&str>, bound: BoundParams<'_>) -> Frame {
+    fn new_frame(self, text: Option<&str>, bound: BoundParams<'_>) -> AuditFrame {
         let parameters = match bound.values {
             [] if bound.types.is_empty() => "<none>".into(),
-            [] => NOT_LOGGED.into(),
-            _ if !self.settings.bool(Parameter::PgauditLogParameter) => NOT_LOGGED.into(),
+            [] => NOT_LOGGED_PLACEHOLDER.into(),
+            _ if !self.settings.bool(Parameter::PgauditLogParameter) => NOT_LOGGED_PLACEHOLDER.into(),
             // A parameter that cannot be formatted must not make the statement fail.
-            _ => self.parameter_list(bound).map_or(NOT_LOGGED.into(), Cow::from),
+            _ => self.format_parameter_list(bound).map_or(NOT_LOGGED_PLACEHOLDER.into(), Cow::from),
         };
-        let mut state = self.audit();
+        let mut state = self.audit_state();
         let text = text.map(Arc::from).or_else(|| Some(state.stack.last()?.text.clone()));
-        state.frames += 1;
-        Frame {
-            id: FrameId(state.frames),
-            text: text.unwrap_or_else(|| self.host.sent_text().into()),
+        state.frame_counter += 1;
+        AuditFrame {
+            id: FrameId(state.frame_counter),
+            text: text.unwrap_or_else(|| self.host.client_query_text().into()),
             parameters,
             substatement_id: None,
             class: None,
             copies_table: false,
-            pending: Vec::new(),
-            called: Vec::new(),
+            pending_entries: Vec::new(),
+            logged_functions: Vec::new(),
         }
     }
 
-    fn parameter_list(self, bound: BoundParams<'_>) -> PgResult<String> {
+    fn format_parameter_list(self, bound: BoundParams<'_>) -> PgResult<String> {
         self.ensure_transaction()?;
         let (scope, max_bytes) = (
             StatementScope::latest(self)?,
@@ -304,7 +312,8 @@ impl<'s> Transaction<'s> {
                 io::output_string(value, *type_oid, &scope.env())?
             };
             let is_long = max_bytes > 0 && text.len() > max_bytes;
-            fields.push(csv(if is_long { "<long param suppressed>" } else { &text }).into_owned());
+            fields
+                .push(quote_csv_field(if is_long { "<long param suppressed>" } else { &text }).into_owned());
         }
         Ok(fields.join(","))
     }
@@ -312,47 +321,47 @@ impl<'s> Transaction<'s> {
     /// Removes a frame and logs its pending entries. If `rows` is `None`, they are discarded instead.
     #[cold]
     fn pop_frame(self, id: FrameId, rows: Option<u64>) {
-        rows.into_iter().for_each(|rows| self.write_pending(id, rows));
-        let mut state = self.audit();
+        rows.into_iter().for_each(|rows| self.write_pending_entries(id, rows));
+        let mut state = self.audit_state();
         if let Some(at) = state.stack.iter().rposition(|frame| frame.id == id) {
             state.stack.remove(at);
         }
         if state.stack.is_empty() {
-            state.substatements = 0;
+            state.substatement_count = 0;
         }
     }
 
-    fn write_pending(self, id: FrameId, rows: u64) {
+    fn write_pending_entries(self, id: FrameId, rows: u64) {
         let pending = self
-            .audit()
+            .audit_state()
             .stack
             .iter_mut()
             .rfind(|frame| frame.id == id)
-            .map(|frame| std::mem::take(&mut frame.pending));
+            .map(|frame| std::mem::take(&mut frame.pending_entries));
         pending.iter().flatten().for_each(|entry| self.write_entry(id, entry, rows));
     }
 
-    fn write_entry(self, id: FrameId, entry: &Entry, rows: u64) {
-        if !entry.is_object && !self.logs_class(entry.class) {
+    fn write_entry(self, id: FrameId, entry: &AuditEntry, rows: u64) {
+        if !entry.is_object_audit && !self.logs_class(entry.class) {
             return;
         }
         let is_on = |parameter| self.settings.bool(parameter);
-        let AuditState { stack, statement_id, substatements, .. } = &mut *self.audit();
+        let AuditState { stack, statement_id, substatement_count, .. } = &mut *self.audit_state();
         let Some(frame) = stack.iter_mut().rfind(|frame| frame.id == id) else { return };
         let [text, parameters] = match frame.substatement_id {
-            _ if !is_on(Parameter::PgauditLogStatement) => [NOT_LOGGED; 2],
+            _ if !is_on(Parameter::PgauditLogStatement) => [NOT_LOGGED_PLACEHOLDER; 2],
             Some(_) if is_on(Parameter::PgauditLogStatementOnce) => ["<previously logged>"; 2],
             _ if is_on(Parameter::PgauditLogParameter) => [&*frame.text, &*frame.parameters],
-            _ => [&*frame.text, NOT_LOGGED],
+            _ => [&*frame.text, NOT_LOGGED_PLACEHOLDER],
         };
-        *statement_id += u64::from(*substatements == 0);
-        *substatements += u64::from(frame.substatement_id.is_none());
-        let substatement_id = frame.substatement_id.get_or_insert(*substatements);
+        *statement_id += u64::from(*substatement_count == 0);
+        *substatement_count += u64::from(frame.substatement_id.is_none());
+        let substatement_id = frame.substatement_id.get_or_insert(*substatement_count);
         let fields =
             [entry.class.name(), &entry.command, &entry.object_type, &entry.object_name, text, parameters]
-                .map(csv)
+                .map(quote_csv_field)
                 .join(",");
-        let kind = if entry.is_object { "OBJECT" } else { "SESSION" };
+        let kind = if entry.is_object_audit { "OBJECT" } else { "SESSION" };
         let rows = if is_on(Parameter::PgauditLogRows) { format!(",{rows}") } else { String::new() };
         let message = format!("AUDIT: {kind},{statement_id},{substatement_id},{fields}{rows}");
         let report = PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message);
@@ -364,16 +373,16 @@ impl<'s> Transaction<'s> {
     }
 }
 
-const NOT_LOGGED: &str = "<not logged>";
+const NOT_LOGGED_PLACEHOLDER: &str = "<not logged>";
 
 /// Redacts a statement that can set a password or other secret, by cutting its text after the keyword.
-fn without_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
-    const WORD: &str = "password";
+fn redact_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
+    const PASSWORD_KEYWORD: &str = "password";
     let object = tag.strip_prefix("CREATE ").or(tag.strip_prefix("ALTER "));
     let words: &[&str] = match object {
-        Some("ROLE" | "SERVER") => &[WORD],
+        Some("ROLE" | "SERVER") => &[PASSWORD_KEYWORD],
         Some("SUBSCRIPTION") => &["connection"],
-        Some("USER MAPPING") => &[WORD, "secret_access_key", "session_token"],
+        Some("USER MAPPING") => &[PASSWORD_KEYWORD, "secret_access_key", "session_token"],
         _ => return text.into(),
     };
     let lower = text.to_ascii_lowercase();
@@ -381,7 +390,7 @@ fn without_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
     end.map_or(text.into(), |end| format!("{} <REDACTED>", &text[..end]).into())
 }
 
-fn csv(field: &str) -> Cow<'_, str> {
+fn quote_csv_field(field: &str) -> Cow<'_, str> {
     if field.contains([',', '"', '\n', '\r']) {
         format!("\"{}\"", field.replace('"', "\"\"")).into()
     } else {

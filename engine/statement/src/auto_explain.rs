@@ -14,22 +14,22 @@ impl Transaction<'_> {
     #[inline]
     pub(crate) fn begin_auto_explain(self, execution: &mut Execution) {
         if self.settings.int(Parameter::AutoExplainLogMinDuration) >= 0 {
-            self.time_if_sampled(execution);
+            self.start_timing_if_sampled(execution);
         }
     }
 
     #[cold]
-    fn time_if_sampled(self, execution: &mut Execution) {
+    fn start_timing_if_sampled(self, execution: &mut Execution) {
         let settings = self.settings.borrow();
         // Do not use the session's random generator, whose sequence after `setseed` must not be disturbed.
         let chance = f64::from(RandomState::new().hash_one(0) as u32) / (f64::from(u32::MAX) + 1.0);
-        if (self.state.has_loaded_auto_explain.get() || settings.preloads("auto_explain"))
+        if (self.state.has_loaded_auto_explain.get() || settings.preloads_library("auto_explain"))
             && (self.state.call_depth.get() == 0 || settings.bool(Parameter::AutoExplainLogNestedStatements))
             && chance < settings.real(Parameter::AutoExplainSampleRate)
         {
             execution.start_clock();
             if settings.bool(Parameter::AutoExplainLogAnalyze) {
-                execution.instrument(settings.bool(Parameter::AutoExplainLogTiming));
+                execution.enable_instrumentation(settings.bool(Parameter::AutoExplainLogTiming));
             }
         }
     }
@@ -52,7 +52,7 @@ impl StatementScope<'_> {
             return;
         }
         let severity = tx.log_level(Parameter::AutoExplainLogLevel);
-        let text = text.map_or_else(|| tx.host.sent_text(), String::from);
+        let text = text.map_or_else(|| tx.host.client_query_text(), String::from);
         // A failure to explain the plan must not make the statement fail.
         let plan =
             self.plan_text(execution, &text).unwrap_or_else(|error| format!("{text}\n{}", error.message()));
@@ -82,8 +82,8 @@ impl StatementScope<'_> {
             Vec::new()
         };
         let report = Report {
-            measured: measured.as_ref(),
-            removed: &[],
+            measurements: measured.as_ref(),
+            pruned_nodes: &[],
             planning_ms: None,
             planning_usage: NodeUsage::default(),
             memory: None,
@@ -92,7 +92,8 @@ impl StatementScope<'_> {
             query_id: None,
             query_text: Some(text),
         };
-        let context = ExplainContext { catalog: self.catalog(), env: &self.env(), path: &self.path };
+        let context =
+            ExplainContext { catalog: self.catalog(), env: &self.env(), search_path: &self.search_path };
         Ok(explain(execution.plan(), &options, &report, &context)?.join("\n"))
     }
 }

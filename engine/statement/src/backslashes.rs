@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 impl Transaction<'_> {
     /// Returns the current rules for backslashes in string constants.
-    pub fn backslashes(self) -> BackslashSettings {
+    pub fn backslash_settings(self) -> BackslashSettings {
         BackslashSettings {
             escapes_in_plain_strings: !self.settings.bool(Parameter::StandardConformingStrings),
             allows_backslash_quote: match &*self.settings.text(Parameter::BackslashQuote) {
@@ -20,14 +20,16 @@ impl Transaction<'_> {
     }
 
     /// Rewrites SQL that a routine contains or generates to use standard-conforming strings.
-    pub fn standard_source(self, text: &str, escapes_in_plain_strings: bool) -> PgResult<Cow<'_, str>> {
-        BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }.standardize(
-            text,
-            |warning, _| {
+    pub fn to_standard_conforming_sql(
+        self,
+        text: &str,
+        escapes_in_plain_strings: bool,
+    ) -> PgResult<Cow<'_, str>> {
+        BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }
+            .rewrite_to_standard_strings(text, |warning, _| {
                 if self.settings.bool(Parameter::EscapeStringWarning) {
                     self.notice(warning.in_internal_query(text));
                 }
-            },
-        )
+            })
     }
 }

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 /// The session's transaction block state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum State {
+pub enum BlockState {
     /// No transaction is in progress.
     #[default]
     Idle,
@@ -16,18 +16,18 @@ pub enum State {
     /// message.
     Implicit,
     /// An explicit transaction block (BEGIN ... COMMIT) is in progress.
-    Block,
+    InProgress,
     /// An explicit transaction block has had an error. Only ending the block or rolling back to a savepoint is allowed.
     Failed,
 }
 
 /// A transaction control statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Control<'a> {
+pub enum ControlStatement<'a> {
     /// A BEGIN or START TRANSACTION statement.
     Begin {
         /// Whether the command was written as START TRANSACTION.
-        start: bool,
+        is_start_transaction: bool,
     },
     /// A COMMIT or END statement.
     Commit {
@@ -49,7 +49,7 @@ pub enum Control<'a> {
 
 /// The action that the caller must perform on the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum TransactionAction {
     /// No action.
     Nothing,
     /// Start a transaction if none is running.
@@ -65,7 +65,7 @@ pub enum Action {
         chain: bool,
     },
     /// Start a subtransaction at this nesting level (1 is the outermost).
-    Push(usize),
+    StartSubtransaction(usize),
     /// Commit the subtransactions at this level and deeper.
     Release(usize),
     /// Abort the subtransactions at this level and deeper, then restart this level.
@@ -74,9 +74,9 @@ pub enum Action {
 
 /// The result of a control statement.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct ControlOutcome {
     /// The action to perform on the transaction.
-    pub action: Action,
+    pub action: TransactionAction,
     /// A warning to send to the client.
     pub warning: Option<PgError>,
     /// The command tag.
@@ -85,8 +85,8 @@ pub struct Outcome {
 
 /// A transaction block's state, and the names of its open savepoints.
 #[derive(Debug, Default)]
-pub struct Block {
-    state: State,
+pub struct TransactionBlock {
+    state: BlockState,
     savepoints: Vec<String>,
     /// Whether the implicit transaction spans extended-protocol messages up to a Sync, rather than the statements of
     /// one query message.
@@ -96,30 +96,30 @@ pub struct Block {
     needs_commit: Cell<bool>,
 }
 
-impl Block {
+impl TransactionBlock {
     /// Returns the current block state.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> BlockState {
         self.state
     }
 
     /// How many subtransactions are open.
-    pub fn depth(&self) -> usize {
+    pub fn savepoint_depth(&self) -> usize {
         self.savepoints.len()
     }
 
     /// The status byte of ReadyForQuery.
-    pub fn status(&self) -> u8 {
+    pub fn status_byte(&self) -> u8 {
         match self.state {
-            State::Idle | State::Implicit => b'I',
-            State::Block => b'T',
-            State::Failed => b'E',
+            BlockState::Idle | BlockState::Implicit => b'I',
+            BlockState::InProgress => b'T',
+            BlockState::Failed => b'E',
         }
     }
 
     /// Starts the implicit transaction of a statement outside a block. It ends with the query message.
     pub fn begin_implicit(&mut self) {
-        if self.state == State::Idle {
-            self.state = State::Implicit;
+        if self.state == BlockState::Idle {
+            self.state = BlockState::Implicit;
         }
         self.is_pipeline = false;
     }
@@ -132,7 +132,7 @@ impl Block {
 
     /// Whether the client grouped statements into one transaction, with BEGIN or by sending them in one message.
     pub fn is_atomic(&self) -> bool {
-        self.state != State::Idle && !(self.state == State::Implicit && self.is_pipeline)
+        self.state != BlockState::Idle && !(self.state == BlockState::Implicit && self.is_pipeline)
     }
 
     /// Returns whether a statement that cannot be part of a longer transaction has run since the last call, and clears
@@ -143,32 +143,32 @@ impl Block {
 
     /// Records the end of the implicit transaction.
     pub fn end_implicit(&mut self) {
-        if self.state == State::Implicit {
-            self.state = State::Idle;
+        if self.state == BlockState::Implicit {
+            self.state = BlockState::Idle;
         }
     }
 
     /// Records that a statement failed, and returns the previous state, which determines what to abort. Outside a block
     /// that is the whole transaction. Inside one it is the innermost subtransaction, or the transaction if there is
     /// none.
-    pub fn fail(&mut self) -> State {
+    pub fn record_failure(&mut self) -> BlockState {
         let before = self.state;
         self.state = match before {
-            State::Idle | State::Implicit => State::Idle,
-            State::Block | State::Failed => State::Failed,
+            BlockState::Idle | BlockState::Implicit => BlockState::Idle,
+            BlockState::InProgress | BlockState::Failed => BlockState::Failed,
         };
         before
     }
 
     /// Returns to the idle state after the whole transaction has ended, whatever the block's state was.
     pub fn reset(&mut self) {
-        *self = Block::default();
+        *self = TransactionBlock::default();
     }
 
     /// Fails if the block is in the aborted state.
     #[inline]
     pub fn check_not_failed(&self) -> PgResult<()> {
-        if self.state != State::Failed {
+        if self.state != BlockState::Failed {
             return Ok(());
         }
         Err(PgError::new(
@@ -179,7 +179,7 @@ impl Block {
 
     /// Fails inside a transaction block. Called for statements that cannot run in one (`VACUUM`, `CREATE DATABASE`).
     pub fn check_outside_block(&self, statement: &str) -> PgResult<()> {
-        if self.state == State::Idle {
+        if self.state == BlockState::Idle {
             self.needs_commit.set(true);
             return Ok(());
         }
@@ -190,68 +190,74 @@ impl Block {
     }
 
     /// Applies a transaction control statement to the state, and returns the resulting action.
-    pub fn control(&mut self, control: Control<'_>) -> PgResult<Outcome> {
+    pub fn apply_control_statement(&mut self, control: ControlStatement<'_>) -> PgResult<ControlOutcome> {
         match control {
-            Control::Begin { start } => self.begin(if start { "START TRANSACTION" } else { "BEGIN" }),
-            Control::Commit { chain } => self.end(true, chain),
-            Control::Rollback { chain } => self.end(false, chain),
-            Control::Savepoint(name) => {
+            ControlStatement::Begin { is_start_transaction } => {
+                self.begin(if is_start_transaction { "START TRANSACTION" } else { "BEGIN" })
+            }
+            ControlStatement::Commit { chain } => self.end(true, chain),
+            ControlStatement::Rollback { chain } => self.end(false, chain),
+            ControlStatement::Savepoint(name) => {
                 self.check_not_failed()?;
                 self.require_block("SAVEPOINT")?;
                 self.savepoints.push(name.to_string());
-                Ok(outcome_without_warning(Action::Push(self.savepoints.len()), "SAVEPOINT"))
+                Ok(outcome_without_warning(
+                    TransactionAction::StartSubtransaction(self.savepoints.len()),
+                    "SAVEPOINT",
+                ))
             }
-            Control::Release(name) => {
+            ControlStatement::Release(name) => {
                 self.check_not_failed()?;
                 self.require_block("RELEASE SAVEPOINT")?;
-                let index = self.find(name)?;
+                let index = self.find_savepoint(name)?;
                 self.savepoints.truncate(index);
-                Ok(outcome_without_warning(Action::Release(index + 1), "RELEASE"))
+                Ok(outcome_without_warning(TransactionAction::Release(index + 1), "RELEASE"))
             }
-            Control::RollbackTo(name) => {
+            ControlStatement::RollbackTo(name) => {
                 self.require_block("ROLLBACK TO SAVEPOINT")?;
-                let index = self.find(name)?;
+                let index = self.find_savepoint(name)?;
                 self.savepoints.truncate(index + 1);
-                self.state = State::Block;
-                Ok(outcome_without_warning(Action::RollbackTo(index + 1), "ROLLBACK"))
+                self.state = BlockState::InProgress;
+                Ok(outcome_without_warning(TransactionAction::RollbackTo(index + 1), "ROLLBACK"))
             }
         }
     }
 
-    fn begin(&mut self, tag: &'static str) -> PgResult<Outcome> {
+    fn begin(&mut self, tag: &'static str) -> PgResult<ControlOutcome> {
         self.check_not_failed()?;
-        if self.state == State::Block {
+        if self.state == BlockState::InProgress {
             let warning = warning(code::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
-            return Ok(Outcome { action: Action::Nothing, warning: Some(warning), tag });
+            return Ok(ControlOutcome { action: TransactionAction::Nothing, warning: Some(warning), tag });
         }
-        self.state = State::Block;
-        Ok(outcome_without_warning(Action::Start, tag))
+        self.state = BlockState::InProgress;
+        Ok(outcome_without_warning(TransactionAction::Start, tag))
     }
 
-    fn end(&mut self, commit: bool, chain: bool) -> PgResult<Outcome> {
+    fn end(&mut self, commit: bool, chain: bool) -> PgResult<ControlOutcome> {
         let tag = if commit { "COMMIT" } else { "ROLLBACK" };
-        let in_block = matches!(self.state, State::Block | State::Failed);
+        let in_block = matches!(self.state, BlockState::InProgress | BlockState::Failed);
         if chain && !in_block {
             return Err(PgError::new(
                 code::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{tag} AND CHAIN can only be used in transaction blocks"),
             ));
         }
-        let commits = commit && self.state != State::Failed;
+        let commits = commit && self.state != BlockState::Failed;
         // This applies outside a block too, since a pipeline's earlier statements may have started a transaction.
-        let action = if commits { Action::Commit { chain } } else { Action::Abort { chain } };
+        let action =
+            if commits { TransactionAction::Commit { chain } } else { TransactionAction::Abort { chain } };
         self.savepoints.clear();
-        self.state = if chain { State::Block } else { State::Idle };
+        self.state = if chain { BlockState::InProgress } else { BlockState::Idle };
         let warning = (!in_block)
             .then(|| warning(code::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress"));
         let tag = if commit && commits { "COMMIT" } else { "ROLLBACK" };
-        Ok(Outcome { action, warning, tag })
+        Ok(ControlOutcome { action, warning, tag })
     }
 
     fn require_block(&self, statement: &str) -> PgResult<()> {
         match self.state {
-            State::Block | State::Failed => Ok(()),
-            State::Idle | State::Implicit => Err(PgError::new(
+            BlockState::InProgress | BlockState::Failed => Ok(()),
+            BlockState::Idle | BlockState::Implicit => Err(PgError::new(
                 code::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{statement} can only be used in transaction blocks"),
             )),
@@ -259,15 +265,15 @@ impl Block {
     }
 
     /// Returns the index of the innermost savepoint with this name.
-    fn find(&self, name: &str) -> PgResult<usize> {
+    fn find_savepoint(&self, name: &str) -> PgResult<usize> {
         self.savepoints.iter().rposition(|savepoint| savepoint == name).ok_or_else(|| {
             PgError::new(code::S_E_INVALID_SPECIFICATION, format!("savepoint \"{name}\" does not exist"))
         })
     }
 }
 
-fn outcome_without_warning(action: Action, tag: &'static str) -> Outcome {
-    Outcome { action, warning: None, tag }
+fn outcome_without_warning(action: TransactionAction, tag: &'static str) -> ControlOutcome {
+    ControlOutcome { action, warning: None, tag }
 }
 
 fn warning(code: redoubt_error::SqlState, message: &str) -> PgError {
@@ -279,31 +285,31 @@ mod tests {
     use super::*;
 
     /// Runs commands and describes, for each, its tag, action, warning or error, and the resulting state.
-    fn run(commands: &[&str]) -> Vec<String> {
-        let mut block = Block::default();
+    fn run_commands(commands: &[&str]) -> Vec<String> {
+        let mut block = TransactionBlock::default();
         let mut lines = Vec::new();
         for command in commands {
             let (verb, name) = command.split_once(' ').unwrap_or((command, ""));
             let control = match verb {
-                "begin" => Control::Begin { start: false },
-                "commit" => Control::Commit { chain: name == "chain" },
-                "rollback" => Control::Rollback { chain: name == "chain" },
-                "savepoint" => Control::Savepoint(name),
-                "release" => Control::Release(name),
-                "to" => Control::RollbackTo(name),
+                "begin" => ControlStatement::Begin { is_start_transaction: false },
+                "commit" => ControlStatement::Commit { chain: name == "chain" },
+                "rollback" => ControlStatement::Rollback { chain: name == "chain" },
+                "savepoint" => ControlStatement::Savepoint(name),
+                "release" => ControlStatement::Release(name),
+                "to" => ControlStatement::RollbackTo(name),
                 "implicit" => {
                     block.begin_implicit();
                     continue;
                 }
                 _ => {
-                    block.fail();
+                    block.record_failure();
                     continue;
                 }
             };
-            let line = match block.control(control) {
-                Ok(Outcome { action, warning, tag }) => {
+            let line = match block.apply_control_statement(control) {
+                Ok(ControlOutcome { action, warning, tag }) => {
                     let warning = warning.map(|w| format!(" ({})", w.message())).unwrap_or_default();
-                    format!("{tag} {action:?}{warning} {}", block.status() as char)
+                    format!("{tag} {action:?}{warning} {}", block.status_byte() as char)
                 }
                 Err(error) => format!("{} {}", error.code(), error.message()),
             };
@@ -312,14 +318,14 @@ mod tests {
         lines
     }
 
-    fn check(commands: &[&str], expect: &[&str]) {
-        assert_eq!(run(commands), expect, "{commands:?}");
+    fn check_commands(commands: &[&str], expect: &[&str]) {
+        assert_eq!(run_commands(commands), expect, "{commands:?}");
     }
 
     /// The expected tags, warnings and errors are those of PostgreSQL 15.18.
     #[test]
     fn transaction_blocks_match_postgresql() {
-        check(
+        check_commands(
             &["begin", "begin", "commit", "commit"],
             &[
                 "BEGIN Start T",
@@ -328,7 +334,7 @@ mod tests {
                 "COMMIT Commit { chain: false } (there is no transaction in progress) I",
             ],
         );
-        check(
+        check_commands(
             &["begin", "error", "begin", "commit"],
             &[
                 "BEGIN Start T",
@@ -336,18 +342,21 @@ mod tests {
                 "ROLLBACK Abort { chain: false } I",
             ],
         );
-        check(&["rollback"], &["ROLLBACK Abort { chain: false } (there is no transaction in progress) I"]);
-        check(&["commit chain"], &["25P01 COMMIT AND CHAIN can only be used in transaction blocks"]);
-        check(
+        check_commands(
+            &["rollback"],
+            &["ROLLBACK Abort { chain: false } (there is no transaction in progress) I"],
+        );
+        check_commands(&["commit chain"], &["25P01 COMMIT AND CHAIN can only be used in transaction blocks"]);
+        check_commands(
             &["begin", "commit chain", "error", "rollback chain"],
             &["BEGIN Start T", "COMMIT Commit { chain: true } T", "ROLLBACK Abort { chain: true } T"],
         );
-        check(&["implicit", "begin"], &["BEGIN Start T"]);
-        check(
+        check_commands(&["implicit", "begin"], &["BEGIN Start T"]);
+        check_commands(
             &["implicit", "commit"],
             &["COMMIT Commit { chain: false } (there is no transaction in progress) I"],
         );
-        check(
+        check_commands(
             &["implicit", "rollback"],
             &["ROLLBACK Abort { chain: false } (there is no transaction in progress) I"],
         );
@@ -355,10 +364,13 @@ mod tests {
 
     #[test]
     fn savepoints() {
-        check(&["savepoint a"], &["25P01 SAVEPOINT can only be used in transaction blocks"]);
-        check(&["implicit", "savepoint a"], &["25P01 SAVEPOINT can only be used in transaction blocks"]);
-        check(&["release a"], &["25P01 RELEASE SAVEPOINT can only be used in transaction blocks"]);
-        check(
+        check_commands(&["savepoint a"], &["25P01 SAVEPOINT can only be used in transaction blocks"]);
+        check_commands(
+            &["implicit", "savepoint a"],
+            &["25P01 SAVEPOINT can only be used in transaction blocks"],
+        );
+        check_commands(&["release a"], &["25P01 RELEASE SAVEPOINT can only be used in transaction blocks"]);
+        check_commands(
             &["begin", "savepoint a", "savepoint b", "savepoint a", "to b", "release a", "to b", "release x"],
             &[
                 "BEGIN Start T",
@@ -371,7 +383,7 @@ mod tests {
                 "3B001 savepoint \"x\" does not exist",
             ],
         );
-        check(
+        check_commands(
             &["begin", "savepoint a", "error", "savepoint b", "release a", "to a", "commit"],
             &[
                 "BEGIN Start T",

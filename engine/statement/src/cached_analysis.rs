@@ -28,22 +28,22 @@ use std::sync::{Arc, OnceLock};
 /// The most recent analysis of a prepared statement.
 #[derive(Default)]
 pub struct CachedAnalysis {
-    last: Mutex<Option<Arc<AnalyzedStatement>>>,
+    last_analysis: Mutex<Option<Arc<AnalyzedStatement>>>,
     /// The format settings for the first analysis of a statement whose session moved here from another instance. The
     /// session's own settings may have changed by then.
-    moved_formats: Option<Arc<FormatSettings>>,
+    formats_before_move: Option<Arc<FormatSettings>>,
 }
 
 struct AnalyzedStatement {
-    catalogs: Option<Dependencies>,
-    path: Vec<Oid>,
+    catalog_dependencies: Option<Dependencies>,
+    search_path: Vec<Oid>,
     /// Whether `session_replication_role` was `replica`, which determines the rules that apply.
-    is_replica: bool,
-    is_strict: bool,
+    has_replica_role: bool,
+    is_strict_mode: bool,
     /// The role whose USAGE privilege on the referenced schemas was checked.
     role: Oid,
     /// Whether the tree is valid only for `role`, because of row security. This is determined during planning.
-    is_for_one_role: AtomicBool,
+    is_role_specific: AtomicBool,
     /// The query tree. Empty after an eviction.
     query: OnceLock<Box<Query>>,
     param_types: Vec<Oid>,
@@ -51,13 +51,13 @@ struct AnalyzedStatement {
     params: Option<Params>,
     formats: Arc<FormatSettings>,
     /// The time at which a relative constant such as `'now'` was evaluated, if the statement has one.
-    evaluated_at_us: Option<i64>,
+    constants_evaluated_at_us: Option<i64>,
 }
 
 /// The time and settings under which a prepared statement's constants, such as `'now'` and dates, were evaluated. When
 /// the session moves to another instance, that instance needs them to reproduce the same values.
 #[derive(PartialEq, Serialize, Deserialize)]
-pub struct ConstantContext {
+pub struct ConstantEvaluationSettings {
     dated_us: Option<i64>,
     timezone: String,
     date_order: DateOrder,
@@ -69,7 +69,7 @@ pub struct ConstantContext {
     serves_all_roles: bool,
 }
 
-impl ConstantContext {
+impl ConstantEvaluationSettings {
     fn new(formats: &FormatSettings, dated_us: Option<i64>) -> Self {
         let FormatSettings { date_order, interval_style, array_nulls, .. } = *formats;
         let timezone = formats.timezone.name().to_string();
@@ -102,51 +102,54 @@ impl CachedAnalysis {
             visit::params_to_constants(&mut query, values);
             query
         };
-        let planned =
-            scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || {
-                Ok(query())
-            })?;
-        analyzed.is_for_one_role.store(planned.only_for_user.is_some(), Ordering::Relaxed);
+        let planned = scope.tx.plan_query(
+            scope,
+            query(),
+            &Params::with_fixed_types(analyzed.param_types.clone()),
+            0.0,
+            || Ok(query()),
+        )?;
+        analyzed.is_role_specific.store(planned.only_for_user.is_some(), Ordering::Relaxed);
         Ok(planned)
     }
 
     /// Whether the cached analysis is still valid, so that the next plan would use it.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
-        self.last.lock().as_ref().is_some_and(|kept| kept.is_valid(scope))
+        self.last_analysis.lock().as_ref().is_some_and(|kept| kept.is_valid(scope))
     }
 
     /// Drops the query tree, if it can be rebuilt identically.
     pub fn evict(&mut self) {
-        let Some(kept) = self.last.get_mut().as_mut().and_then(Arc::get_mut) else { return };
+        let Some(kept) = self.last_analysis.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
-            kept.catalogs.iter_mut().for_each(Dependencies::intern);
+            kept.catalog_dependencies.iter_mut().for_each(Dependencies::intern);
         }
     }
 
     /// Returns the time and settings under which the statement's constants were last evaluated, so that the session can
     /// move to another instance. Returns `None` if a new analysis under the `current` formats would give the constants
     /// the same values.
-    pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
-        let CachedAnalysis { last, moved_formats } = self;
-        let last = last.lock().clone();
+    pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantEvaluationSettings> {
+        let CachedAnalysis { last_analysis, formats_before_move } = self;
+        let last = last_analysis.lock().clone();
         let context = match &last {
-            Some(kept) => ConstantContext::new(&kept.formats, kept.evaluated_at_us),
-            None => ConstantContext::new(moved_formats.as_ref()?, None),
+            Some(kept) => ConstantEvaluationSettings::new(&kept.formats, kept.constants_evaluated_at_us),
+            None => ConstantEvaluationSettings::new(formats_before_move.as_ref()?, None),
         };
-        let serves_all_roles = last.is_some_and(|kept| !kept.is_for_one_role.load(Ordering::Relaxed));
-        (context != ConstantContext::new(current, None))
-            .then_some(ConstantContext { serves_all_roles, ..context })
+        let serves_all_roles = last.is_some_and(|kept| !kept.is_role_specific.load(Ordering::Relaxed));
+        (context != ConstantEvaluationSettings::new(current, None))
+            .then_some(ConstantEvaluationSettings { serves_all_roles, ..context })
     }
 
     /// Whether there is a cached analysis that is no longer valid.
     pub fn is_outdated(&self, scope: &StatementScope<'_>) -> bool {
-        self.last.lock().as_ref().is_some_and(|kept| !kept.is_valid(scope))
+        self.last_analysis.lock().as_ref().is_some_and(|kept| !kept.is_valid(scope))
     }
 
     /// Creates the cache for a statement whose session moved here from another instance. The statement is analyzed on
     /// first use, with these format settings.
     pub fn for_moved_statement(formats: Arc<FormatSettings>) -> Self {
-        Self { last: Mutex::default(), moved_formats: Some(formats) }
+        Self { last_analysis: Mutex::default(), formats_before_move: Some(formats) }
     }
 
     /// Analyzes a prepared statement whose session moved here from another instance. Its constants are evaluated with
@@ -154,14 +157,14 @@ impl CachedAnalysis {
     ///
     /// # Errors
     /// Returns any error from analysis.
-    pub fn restore_moved(
+    pub fn analyze_moved_statement(
         &self,
         scope: &StatementScope<'_>,
         statement: &DmlStatement,
         params: &Params,
-        context: ConstantContext,
+        context: ConstantEvaluationSettings,
     ) -> PgResult<()> {
-        let ConstantContext {
+        let ConstantEvaluationSettings {
             dated_us,
             timezone,
             date_order,
@@ -186,9 +189,10 @@ impl CachedAnalysis {
         let clock = &scope.tx.session_info.transaction_timestamp_us;
         let now_us = clock.replace(dated_us.unwrap_or(clock.get()));
         let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
-        let analyzed = scope.tx.without_notices(|| self.analyze_in(scope, &env, formats, statement, params));
+        let analyzed =
+            scope.tx.without_notices(|| self.analyze_in_env(scope, &env, formats, statement, params));
         clock.set(now_us);
-        analyzed?.is_for_one_role.store(!serves_all_roles, Ordering::Relaxed);
+        analyzed?.is_role_specific.store(!serves_all_roles, Ordering::Relaxed);
         Ok(())
     }
 
@@ -198,18 +202,20 @@ impl CachedAnalysis {
         statement: &DmlStatement,
         params: &Params,
     ) -> PgResult<Arc<AnalyzedStatement>> {
-        if let Some(kept) = self.last.lock().as_ref().filter(|kept| kept.is_valid(scope)) {
+        if let Some(kept) = self.last_analysis.lock().as_ref().filter(|kept| kept.is_valid(scope)) {
             return Ok(kept.clone());
         }
-        if let Some(formats) = self.moved_formats.as_ref().filter(|_| self.last.lock().is_none()) {
+        if let Some(formats) =
+            self.formats_before_move.as_ref().filter(|_| self.last_analysis.lock().is_none())
+        {
             let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
-            return self.analyze_in(scope, &env, formats.clone(), statement, params);
+            return self.analyze_in_env(scope, &env, formats.clone(), statement, params);
         }
-        self.analyze_in(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
+        self.analyze_in_env(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
     }
 
     /// Analyzes the statement in `env` and caches the result. `formats` must be the format settings of `env`.
-    fn analyze_in(
+    fn analyze_in_env(
         &self,
         scope: &StatementScope<'_>,
         env: &StatementEnv<'_>,
@@ -217,37 +223,42 @@ impl CachedAnalysis {
         statement: &DmlStatement,
         params: &Params,
     ) -> PgResult<Arc<AnalyzedStatement>> {
-        let recording = scope.catalog().record();
+        let recording = scope.catalog().start_recording();
         let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, env) };
-        let has_read_session = &scope.tx.state.has_read_session;
+        let has_read_session = &scope.tx.state.has_read_session_state;
         let outer = has_read_session.replace(false);
         let (result, is_dated) = detect_relative_times(|| analyze_statement(statement, context));
         let is_repeatable = !is_dated && !has_read_session.get();
         has_read_session.update(|inner| inner || outer);
         let (query, found) = result?;
         let analyzed = AnalyzedStatement {
-            catalogs: recording.finish(),
-            path: scope.path.clone(),
-            is_replica: is_replica(scope),
-            is_strict: scope.tx.settings.bool(Parameter::Strict),
+            catalog_dependencies: recording.finish(),
+            search_path: scope.search_path.clone(),
+            has_replica_role: has_replica_role(scope),
+            is_strict_mode: scope.tx.settings.bool(Parameter::Strict),
             role: scope.session_info().user_oid(),
-            is_for_one_role: AtomicBool::new(true),
+            is_role_specific: AtomicBool::new(true),
             query: Box::new(query).into(),
             param_types: found.types().to_vec(),
             params: is_repeatable.then(|| params.clone()),
             formats,
-            evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
+            constants_evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
         };
-        Ok(self.last.lock().insert(Arc::new(analyzed)).clone())
+        Ok(self.last_analysis.lock().insert(Arc::new(analyzed)).clone())
     }
 }
 
 impl AnalyzedStatement {
     fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         let is_strict = scope.tx.settings.bool(Parameter::Strict);
-        (&self.path, self.is_replica, self.is_strict) == (&scope.path, is_replica(scope), is_strict)
-            && (self.role == scope.session_info().user_oid() || !self.is_for_one_role.load(Ordering::Relaxed))
-            && self.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuse_if_valid(catalogs))
+        (&self.search_path, self.has_replica_role, self.is_strict_mode)
+            == (&scope.search_path, has_replica_role(scope), is_strict)
+            && (self.role == scope.session_info().user_oid()
+                || !self.is_role_specific.load(Ordering::Relaxed))
+            && self
+                .catalog_dependencies
+                .as_ref()
+                .is_some_and(|catalogs| scope.catalog().reuse_if_valid(catalogs))
     }
 
     /// Returns the query tree, rebuilding it if it was evicted. The analysis must still be valid.
@@ -259,12 +270,13 @@ impl AnalyzedStatement {
         let env = StatementEnv { formats: Some(self.formats.clone()), ..scope.env() };
         // USAGE is checked only for lookups that use the scope's own search path object. This is a copy, so the check
         // is skipped.
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &self.path, params };
+        let context =
+            AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &self.search_path, params };
         let (query, _) = scope.tx.without_notices(|| analyze_statement(statement, context))?;
         Ok(self.query.get_or_init(|| Box::new(query)))
     }
 }
 
-fn is_replica(scope: &StatementScope<'_>) -> bool {
+fn has_replica_role(scope: &StatementScope<'_>) -> bool {
     &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica"
 }

@@ -1,6 +1,6 @@
 //! An in-process [`Client`] that captures the output of utility statements for the function or portal that runs them.
 
-use crate::client::{Client, CopyData, Format, OutputColumn};
+use crate::client::{Client, CopyReadResult, Format, OutputColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{StoreWriter, TupleStore, WorkLimits};
 use redoubt_functions::{Datum, Env, Oid};
@@ -26,7 +26,7 @@ pub type CopySink = Box<dyn FnMut(&[u8]) -> PgResult<()>>;
 
 impl CapturedOutput {
     /// Creates a capture that stores the result rows.
-    pub fn storing_rows(work: WorkLimits) -> CapturedOutput {
+    pub fn with_row_store(work: WorkLimits) -> CapturedOutput {
         CapturedOutput { rows: Some(StoreWriter::new(work)), ..CapturedOutput::default() }
     }
 
@@ -55,12 +55,12 @@ impl Client for CapturedOutput {
             .ok_or_else(|| PgError::internal("a function has no client to copy from"))
     }
 
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData> {
+    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
         let Some(piece) = self.copy_source.as_mut().map_or(Ok(None), |next| next())? else {
-            return Ok(CopyData::Done);
+            return Ok(CopyReadResult::Done);
         };
         data.extend(piece);
-        Ok(CopyData::Some)
+        Ok(CopyReadResult::Received)
     }
 
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()> {
@@ -70,7 +70,7 @@ impl Client for CapturedOutput {
     // The remaining methods are wire protocol messages, which do not apply to functions.
     fn command_complete(&mut self, _: &str) {}
     fn empty_query(&mut self) {}
-    fn report(&mut self, _: &PgError, _: &str) {}
+    fn send_report(&mut self, _: &PgError, _: &str) {}
     fn parameter_status(&mut self, _: &str, _: &str) {}
     fn parse_complete(&mut self) {}
     fn bind_complete(&mut self) {}

@@ -11,7 +11,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::node::Permission;
 use redoubt_version::is_built_in;
 
-const UPDATABLE: &[(&str, &[&str])] = &[
+const UPDATABLE_CATALOG_COLUMNS: &[(&str, &[&str])] = &[
     ("pg_cast", &["castcontext"]),
     ("pg_class", &["relpages", "reltuples", "relallvisible", "reloptions"]),
     ("pg_constraint", &["convalidated"]),
@@ -25,9 +25,10 @@ const UPDATABLE: &[(&str, &[&str])] = &[
 ];
 
 /// Whether a statement makes only permitted changes to a catalog.
-pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
+pub(crate) fn is_catalog_edit_allowed(catalog: &Relation, permission: &Permission) -> bool {
     let wanted = Privileges(permission.perms.0);
-    let Some((name, columns)) = UPDATABLE.iter().find(|(name, _)| *name == &*catalog.name) else {
+    let Some((name, columns)) = UPDATABLE_CATALOG_COLUMNS.iter().find(|(name, _)| *name == &*catalog.name)
+    else {
         return false;
     };
     let is_updatable = |attnum: &i16| {
@@ -36,12 +37,12 @@ pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
     !wanted.contains(Privileges::INSERT)
         && (!wanted.contains(Privileges::DELETE)
             || matches!(*name, "pg_description" | "pg_enum" | "pg_shdescription"))
-        && permission.modified.iter().chain(&permission.also_updated).all(is_updatable)
+        && permission.modified_columns.iter().chain(&permission.extra_updated_columns).all(is_updatable)
 }
 
 impl StatementScope<'_> {
     /// Validates a catalog row that the executor changed, and invalidates the affected cache entries.
-    pub(crate) fn catalog_row_changed(
+    pub(crate) fn on_catalog_row_change(
         &self,
         catalog: &SystemCatalog,
         old: Option<&[Datum]>,
@@ -83,7 +84,7 @@ impl StatementScope<'_> {
             "pg_enum" => {
                 let (old, new) = (PgEnum::from_datums(old)?, PgEnum::from_datums(new)?);
                 if old.enumsortorder.to_bits() != new.enumsortorder.to_bits() {
-                    self.check_unused(ObjectAddress::type_(new.enumtypid))?;
+                    self.check_enum_unused(ObjectAddress::type_(new.enumtypid))?;
                     if self.catalog().is_renumbered_enum(new.enumtypid)? {
                         return Err(PgError::unsupported("reordering the labels of a renumbered enum type"));
                     }
@@ -96,18 +97,18 @@ impl StatementScope<'_> {
 
     /// Fails if anything uses the enum type. Enum values stored in rows and definitions contain their sort position, so
     /// the labels of a type in use cannot be reordered.
-    fn check_unused(&self, enum_type: ObjectAddress) -> PgResult<()> {
+    fn check_enum_unused(&self, enum_type: ObjectAddress) -> PgResult<()> {
         self.store().lock_for_drop(enum_type)?;
         let scope = StatementScope::latest(self.tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
-        for row in ddl.dependents_of(enum_type)? {
-            let user = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
+        for row in ddl.find_dependents(enum_type)? {
+            let user = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
             if row.classid != class::TYPE || row.deptype != 'i' {
                 return Err(PgError::unsupported("reordering the labels of an enum type that is in use")
                     .detail(format!("{} depends on it.", ddl.describe(user)?))
                     .hint("Create a type with the new order, and change the columns to it."));
             }
-            self.check_unused(user)?;
+            self.check_enum_unused(user)?;
         }
         Ok(())
     }

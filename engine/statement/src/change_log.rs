@@ -21,15 +21,15 @@ use std::sync::Arc;
 
 /// A session's cache of table descriptions for the change log.
 #[derive(Default)]
-pub(crate) struct DescribedTables {
+pub(crate) struct TableDescriptionCache {
     /// The command for which the other fields were last validated.
-    checked: Option<(Xid, SubId, CommandId)>,
-    has_slot: bool,
-    needs_details: bool,
+    validated_for_command: Option<(Xid, SubId, CommandId)>,
+    has_replication_slot: bool,
+    needs_column_details: bool,
     /// Whether any replication slot's plugin outputs materialized views. If none does, as with `pgoutput`, their rows
     /// are not logged, so that a large refresh cannot put those slots at risk.
-    needs_views: bool,
-    catalogs: Option<CatalogState>,
+    needs_materialized_views: bool,
+    catalog_state: Option<CatalogState>,
     /// Each table's description, with the transaction that last logged it. `None` for a table that is not replicated.
     tables: FxHashMap<Oid, Option<(Arc<EncodedDescription>, Xid)>>,
 }
@@ -67,16 +67,16 @@ impl StatementScope<'_> {
             old = None;
         }
         let new = new.map(|row| values(row, false)).transpose()?;
-        self.tx.log(&encode_change(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
+        self.tx.log_change(&encode_change(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
     }
 
     /// Whether a table's changed rows must be passed to [`Self::log_row`]. The transaction must already have written
     /// something.
-    pub fn logs_rows_of(&self, table: Oid) -> PgResult<bool> {
+    pub fn should_log_rows(&self, table: Oid) -> PgResult<bool> {
         Ok(self.tx.log_description(table)?.is_some())
     }
 
-    fn describe(
+    fn build_description(
         &self,
         oid: Oid,
         needs_details: bool,
@@ -90,11 +90,12 @@ impl StatementScope<'_> {
         let table = self.describe_table(&relation)?;
         let mut description = Description { tables: vec![table.clone()], publications: Vec::new() };
         for row in catalog.publications()?.iter().filter(|row| row.pubviaroot || relation.kind != 'p') {
-            let Some(shown) = catalog.published_as(row, &relation)? else { continue };
-            let is_whole = catalog.published_schema(row.oid, shown.namespace)?.is_some();
-            let member = catalog.published_table(row.oid, shown.oid)?.filter(|_| !is_whole);
+            let Some(shown) = catalog.published_target_table(row, &relation)? else { continue };
+            let is_whole = catalog.publication_namespace_row(row.oid, shown.namespace)?.is_some();
+            let member = catalog.publication_rel_row(row.oid, shown.oid)?.filter(|_| !is_whole);
             let (filter, columns) = member.map(|member| (member.prqual, member.prattrs)).unwrap_or_default();
-            let columns = columns.or_else(|| (row.pubgencols != 'n').then(|| row.default_columns(&shown)));
+            let columns =
+                columns.or_else(|| (row.pubgencols != 'n').then(|| row.default_published_columns(&shown)));
             let name = |attnum: i16| shown.desc.attrs[attnum as usize - 1].name.clone();
             let actions =
                 [('I', row.pubinsert), ('U', row.pubupdate), ('D', row.pubdelete), ('T', row.pubtruncate)];
@@ -109,7 +110,9 @@ impl StatementScope<'_> {
                 shown_as: shown.oid,
                 // Store the filter as SQL: the log is decoded without access to the table, and a filter uses only
                 // built-in objects.
-                filter: filter.map(|text| crate::stored_text::as_sql(self, &text, &shown)).transpose()?,
+                filter: filter
+                    .map(|text| crate::stored_text::stored_expression_to_sql(self, &text, &shown))
+                    .transpose()?,
                 columns: columns.map(|attnums| attnums.into_iter().map(name).collect()),
             });
             if description.tables.iter().all(|known| known.oid != shown.oid) {
@@ -178,7 +181,8 @@ impl Transaction<'_> {
         if tables.is_empty() {
             return Ok(());
         }
-        self.log(&encode_change(kind::TRUNCATION, &Truncation { tables, cascades, restarts })?).map(drop)
+        self.log_change(&encode_change(kind::TRUNCATION, &Truncation { tables, cascades, restarts })?)
+            .map(drop)
     }
 
     /// Logs a message for `pg_logical_emit_message`.
@@ -186,25 +190,29 @@ impl Transaction<'_> {
         let (txn, database, bytes) =
             (self.txn(), self.session_info.database, encode_change(kind::MESSAGE, message)?);
         let is_unlogged = is_transactional && txn.xid().map(|_| !txn.logs_changes())?;
-        if is_unlogged || !txn.manager().has_slot_in(database) {
+        if is_unlogged || !txn.manager().database_has_slot(database) {
             return Ok(self.session_info.shared.engine.pool().vdl());
         }
         if !is_transactional {
             return txn
                 .manager()
-                .log_non_transactional_change(database, &self.with_origin(&bytes)?)
+                .log_non_transactional_change(database, &self.with_replication_origin(&bytes)?)
                 .inspect(|lsn| self.session_info.backend.record_permanent_change(*lsn));
         }
-        txn.manager().advance_change_position()?;
-        self.log(&bytes)
+        txn.manager().advance_change_lsn()?;
+        self.log_change(&bytes)
     }
 
-    fn log(self, change: &[u8]) -> PgResult<Lsn> {
-        self.txn().log_event(self.session_info.database, self.txn().xid()?, &self.with_origin(change)?)
+    fn log_change(self, change: &[u8]) -> PgResult<Lsn> {
+        self.txn().log_change_with_unique_lsn(
+            self.session_info.database,
+            self.txn().xid()?,
+            &self.with_replication_origin(change)?,
+        )
     }
 
-    fn with_origin(self, change: &[u8]) -> PgResult<Cow<'_, [u8]>> {
-        let origin = self.session_info.backend.origin().id;
+    fn with_replication_origin(self, change: &[u8]) -> PgResult<Cow<'_, [u8]>> {
+        let origin = self.session_info.backend.replication_origin().id;
         if origin == 0 {
             return Ok(change.into());
         }
@@ -220,32 +228,43 @@ impl Transaction<'_> {
     fn log_description(self, table: Oid) -> PgResult<Option<Arc<EncodedDescription>>> {
         let txn = self.txn();
         let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
-        let known = &mut *self.state.described_tables.borrow_mut();
-        let now = Some((top, txn.current_sub(), txn.command()));
-        if known.checked != now {
-            if known.checked.is_none_or(|(xid, ..)| xid != top) {
-                known.has_slot = txn.manager().has_slot_in(self.session_info.database);
-                let has_plugin =
-                    |name| known.has_slot && txn.manager().has_plugin_in(self.session_info.database, name);
-                let needs_details = has_plugin(format::DETAILED_PLUGIN);
-                let needs_views = needs_details || has_plugin(format::TEXT_PLUGIN);
-                if (known.needs_details, known.needs_views) != (needs_details, needs_views) {
-                    (known.needs_details, known.needs_views) = (needs_details, needs_views);
+        let known = &mut *self.state.table_descriptions.borrow_mut();
+        let now = Some((top, txn.current_sub_id(), txn.command()));
+        if known.validated_for_command != now {
+            if known.validated_for_command.is_none_or(|(xid, ..)| xid != top) {
+                known.has_replication_slot = txn.manager().database_has_slot(self.session_info.database);
+                let has_plugin = |name| {
+                    known.has_replication_slot
+                        && txn.manager().database_uses_plugin(self.session_info.database, name)
+                };
+                let needs_details = has_plugin(format::WAL2JSON_PLUGIN);
+                let needs_views = needs_details || has_plugin(format::TEST_DECODING_PLUGIN);
+                if (known.needs_column_details, known.needs_materialized_views)
+                    != (needs_details, needs_views)
+                {
+                    (known.needs_column_details, known.needs_materialized_views) =
+                        (needs_details, needs_views);
                     known.tables.clear();
                 }
             }
             // Use the latest catalogs. The statement's own view may predate a slot that did not wait for it, and that
             // slot's publication.
-            let catalogs =
-                if known.has_slot { StatementScope::latest(self)?.catalog().state() } else { None };
-            if catalogs.is_none() || catalogs != known.catalogs {
+            let catalogs = if known.has_replication_slot {
+                StatementScope::latest(self)?.catalog().state()
+            } else {
+                None
+            };
+            if catalogs.is_none() || catalogs != known.catalog_state {
                 known.tables.clear();
             }
-            (known.checked, known.catalogs) = (now, catalogs);
+            (known.validated_for_command, known.catalog_state) = (now, catalogs);
         }
-        if known.has_slot && !known.tables.contains_key(&table) {
-            let described =
-                StatementScope::latest(self)?.describe(table, known.needs_details, known.needs_views)?;
+        if known.has_replication_slot && !known.tables.contains_key(&table) {
+            let described = StatementScope::latest(self)?.build_description(
+                table,
+                known.needs_column_details,
+                known.needs_materialized_views,
+            )?;
             known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
         }
         let Some(Some((described, logged_by))) = known.tables.get_mut(&table) else { return Ok(None) };

@@ -24,7 +24,7 @@ pub struct OutputColumn {
     /// Table the column comes from, 0 if it is an expression.
     pub table_oid: Oid,
     /// Attribute number in that table, 0 if it is an expression.
-    pub attribute: i16,
+    pub attribute_number: i16,
     /// The OID of the column's type.
     pub type_oid: Oid,
     /// The size of the column's type in bytes, or a negative number for a variable-length type (`pg_type.typlen`).
@@ -37,9 +37,9 @@ pub struct OutputColumn {
 
 /// The result of waiting for COPY data from the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CopyData {
+pub enum CopyReadResult {
     /// Data was received and appended to the buffer.
-    Some,
+    Received,
     /// The client has sent all of the data.
     Done,
     /// The client aborted the COPY, with this reason.
@@ -78,7 +78,7 @@ pub trait Client {
     /// Reports that the statement text was empty.
     fn empty_query(&mut self);
     /// Sends a notice, warning or error.
-    fn report(&mut self, report: &PgError, statement: &str);
+    fn send_report(&mut self, report: &PgError, statement: &str);
     /// Reports the new value of a setting (ParameterStatus).
     fn parameter_status(&mut self, name: &str, value: &str);
     /// Sends the response to Parse.
@@ -97,7 +97,7 @@ pub trait Client {
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()>;
     /// Waits for COPY data, marking the session as blocked, and appends what has arrived to `data`. An error means that
     /// the connection is lost.
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData>;
+    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult>;
     /// Announces that COPY data with this many columns follows.
     fn copy_out(&mut self, format: Format, columns: usize);
     /// Switches to bidirectional COPY. A client that accepts no data for `timeout` is treated as disconnected.
@@ -106,12 +106,12 @@ pub trait Client {
     }
     /// Sends the buffered output, then waits for COPY data from the client and appends it to `data`. Returns
     /// `Interrupted` if the timeout expires first.
-    fn exchange_copy(&mut self, data: &mut Vec<u8>, _timeout: Duration) -> PgResult<CopyData> {
+    fn flush_and_read_copy(&mut self, data: &mut Vec<u8>, _timeout: Duration) -> PgResult<CopyReadResult> {
         self.read_copy(data)
     }
     /// Appends any COPY data that has already arrived to `data`. This neither sends nor waits, so it also works after a
     /// send has failed.
-    fn read_arrived_copy(&mut self, _data: &mut Vec<u8>) {}
+    fn read_buffered_copy(&mut self, _data: &mut Vec<u8>) {}
     /// Sends a chunk of COPY data.
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
     /// Reports the end of the COPY data.

@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The value of the `role` setting that means no role.
-pub(crate) const NONE: &str = "none";
+pub(crate) const NO_ROLE_VALUE: &str = "none";
 
 /// A role's OID and superuser status at the time it was set.
 #[derive(Clone, Copy, Debug)]
@@ -30,40 +30,40 @@ struct ResolvedRole {
 pub(crate) struct ResolvedRoles {
     by_name: FxHashMap<Arc<str>, ResolvedRole>,
     /// The values of `session_authorization` and `role` from which the session user and the current user were last set.
-    applied: Option<(String, String)>,
+    applied_settings: Option<(String, String)>,
     /// The current user that results from the applied settings.
-    current: Option<Oid>,
+    current_user_oid: Option<Oid>,
 }
 
 impl Transaction<'_> {
     /// Implements SET ROLE, or RESET ROLE if `name` is `None`.
     pub fn set_role(self, name: Option<&str>, local: bool) -> PgResult<()> {
         self.authorize_role_change(Parameter::Role, name)?;
-        self.settings.set("role", name, local, self.setting_level(), true)?;
-        self.apply_role();
+        self.settings.set("role", name, local, self.setting_nesting_level(), true)?;
+        self.apply_role_settings();
         Ok(())
     }
 
     /// Implements SET SESSION AUTHORIZATION, or its DEFAULT form if `name` is `None`. Also resets any SET ROLE.
     pub fn set_session_authorization(self, name: Option<&str>, local: bool) -> PgResult<()> {
         self.authorize_role_change(Parameter::SessionAuthorization, name)?;
-        let level = self.setting_level();
+        let level = self.setting_nesting_level();
         self.settings.set("session_authorization", name, local, level, true)?;
-        self.settings.set("role", name.and(Some(NONE)), local, level, true)?;
-        self.apply_role();
+        self.settings.set("role", name.and(Some(NO_ROLE_VALUE)), local, level, true)?;
+        self.apply_role_settings();
         Ok(())
     }
 
     /// Checks that `role` or `session_authorization` may be set to `name` now, and stores the role that the name
     /// resolves to.
     pub fn authorize_role_change(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
-        if self.state.definer_depth.get() > 0 {
+        if self.state.security_definer_depth.get() > 0 {
             return Err(self.role_change_forbidden_error(parameter));
         }
         if let Some(name) = name
             && let Some(chosen) = self.resolve_permitted_role(parameter, name, "denied")?
         {
-            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
+            self.state.resolved_roles.borrow_mut().by_name.insert(name.into(), chosen);
         }
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Transaction<'_> {
     /// current user is restored from the settings, so the change is only allowed if the calling user is the one that
     /// the settings specify.
     pub(crate) fn authorize_role_change_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
-        if self.state.roles.borrow().current.unwrap_or(self.session_info.login_oid)
+        if self.state.resolved_roles.borrow().current_user_oid.unwrap_or(self.session_info.login_oid)
             != self.session_info.user_oid()
         {
             return Err(self.role_change_forbidden_error(parameter));
@@ -101,7 +101,7 @@ impl Transaction<'_> {
         name: &str,
         denied: &str,
     ) -> PgResult<Option<ResolvedRole>> {
-        if parameter == Parameter::Role && name == NONE {
+        if parameter == Parameter::Role && name == NO_ROLE_VALUE {
             return Ok(None);
         }
         self.ensure_transaction()?;
@@ -112,7 +112,7 @@ impl Transaction<'_> {
         } else {
             // PostgreSQL 15 checks whether the login role was a superuser at connection time.
             let is_superuser = Behavior::SessionAuthorizationRechecksRole
-                .choose(scope.catalog().is_superuser(facts.login_oid)?, facts.login_superuser);
+                .choose(scope.catalog().is_superuser(facts.login_oid)?, facts.is_login_superuser);
             ("session authorization", is_superuser || chosen.oid == facts.login_oid)
         };
         if !is_allowed {
@@ -125,7 +125,7 @@ impl Transaction<'_> {
     /// Builds the error for changing roles inside a security-definer function or a security-restricted operation.
     fn role_change_forbidden_error(self, parameter: Parameter) -> PgError {
         let place = match self.state.tables_in_maintenance.borrow().len()
-            < self.state.definer_depth.get().max(1) as usize
+            < self.state.security_definer_depth.get().max(1) as usize
         {
             true => "security-definer function",
             false => "security-restricted operation",
@@ -145,13 +145,13 @@ impl Transaction<'_> {
 
     /// Updates the session user and the current user to match the settings `session_authorization` and `role`, after
     /// those were changed or rolled back.
-    pub fn apply_role(self) {
-        let mut roles = self.state.roles.borrow_mut();
+    pub fn apply_role_settings(self) {
+        let mut roles = self.state.resolved_roles.borrow_mut();
         let (session_user, role) = {
             let settings = self.settings.borrow();
             let session_user = settings.text(Parameter::SessionAuthorization);
             let role = settings.text(Parameter::Role);
-            let known = match &roles.applied {
+            let known = match &roles.applied_settings {
                 Some((known_user, known_role)) => known_user == session_user && known_role == role,
                 // No role has ever been set.
                 None => roles.by_name.is_empty(),
@@ -161,11 +161,13 @@ impl Transaction<'_> {
             }
             (session_user.to_string(), role.to_string())
         };
-        let login =
-            ResolvedRole { oid: self.session_info.login_oid, superuser: self.session_info.login_superuser };
+        let login = ResolvedRole {
+            oid: self.session_info.login_oid,
+            superuser: self.session_info.is_login_superuser,
+        };
         let chosen = |name: &str| roles.by_name.get(name).copied();
         let user = chosen(&session_user).unwrap_or(login);
-        let current = chosen(&role).filter(|_| role != NONE);
+        let current = chosen(&role).filter(|_| role != NO_ROLE_VALUE);
         let current_user = if current.is_some() { role.as_str() } else { session_user.as_str() };
         let current = current.unwrap_or(user);
         self.session_info.users.replace(Users {
@@ -176,12 +178,12 @@ impl Transaction<'_> {
             superuser: current.superuser,
         });
         self.settings.set_internal(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
-        roles.applied = Some((session_user, role));
-        roles.current = Some(current.oid);
+        roles.applied_settings = Some((session_user, role));
+        roles.current_user_oid = Some(current.oid);
     }
 
     /// Runs `f` with `user` as the current user, so that everything it calls has that user's privileges.
-    pub fn as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    pub fn run_as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         if user == self.session_info.user_oid() {
             return f();
         }
@@ -198,21 +200,21 @@ impl Transaction<'_> {
     }
 
     /// Runs code supplied by an object's owner as that owner. The code cannot switch to another role.
-    pub fn as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        let definers = &self.state.definer_depth;
+    pub fn run_as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let definers = &self.state.security_definer_depth;
         definers.set(definers.get() + 1);
-        let result = self.as_user(owner, run);
+        let result = self.run_as_user(owner, run);
         definers.set(definers.get() - 1);
         result
     }
 
     /// Returns the number of nested calls of [`Transaction::run_as_owner`] that are running.
-    pub fn owner_depth(self) -> u32 {
-        self.state.definer_depth.get()
+    pub fn run_as_owner_depth(self) -> u32 {
+        self.state.security_definer_depth.get()
     }
 
     /// Rechecks whether the current user is a superuser, which a statement may have changed.
-    pub fn refresh_role(self) -> PgResult<()> {
+    pub fn refresh_superuser_status(self) -> PgResult<()> {
         let scope = StatementScope::current(self)?;
         let superuser = scope.catalog().is_superuser(self.session_info.user_oid())?;
         drop(scope);

@@ -9,27 +9,27 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_plan::metadata::PlannerContext;
-use redoubt_plan::{CatalogReader, plan_row};
+use redoubt_plan::{CatalogReader, compile_row_program};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// A session's cache of compiled domain constraints.
 #[derive(Default)]
-pub(crate) struct DomainChecks {
+pub(crate) struct DomainConstraintCache {
     by_domain: FxHashMap<Oid, CachedDomain>,
 }
 
 struct CachedDomain {
     /// The catalog state in which the constraints were compiled.
-    version: Option<CatalogState>,
-    rules: Arc<Mutex<DomainConstraints>>,
+    catalog_state: Option<CatalogState>,
+    constraints: Arc<Mutex<DomainConstraints>>,
 }
 
 struct DomainConstraints {
     not_null: bool,
-    names: Vec<Arc<str>>,
+    constraint_names: Vec<Arc<str>>,
     /// The functions that the domain's CHECK conditions call.
-    functions: Vec<Oid>,
+    called_functions: Vec<Oid>,
     /// The compiled CHECK conditions, one per constraint name. This is `None` while they are being evaluated, because a
     /// condition may use the same domain recursively.
     checks: Option<Vec<RowEvaluator>>,
@@ -38,13 +38,13 @@ struct DomainConstraints {
 impl DomainConstraints {
     /// Whether the constraints are available, that is, not currently being evaluated.
     fn is_available(&self) -> bool {
-        self.checks.is_some() || self.names.is_empty()
+        self.checks.is_some() || self.constraint_names.is_empty()
     }
 }
 
 /// Returns the index of the first check that the value violates. Later checks are not run, since they may raise errors
 /// on a value that an earlier one rejects.
-fn first_violated(
+fn first_violated_check(
     checks: &mut [RowEvaluator],
     context: &ExecContext<'_>,
     value: &Datum,
@@ -72,16 +72,16 @@ impl StatementEnv<'_> {
             let shown = self.type_name(domain, -1)?;
             return refuse(code::NOT_NULL_VIOLATION, format!("domain {shown} does not allow null values"));
         }
-        self.scope.check_may_call(&rules.lock().functions)?;
+        self.scope.check_may_call(&rules.lock().called_functions)?;
         let Some(mut checks) = rules.lock().checks.take() else { return Ok(()) };
         let storage = self.scope.storage();
         let context = ExecContext { env: self, storage: &storage };
-        let failed = first_violated(&mut checks, &context, value);
+        let failed = first_violated_check(&mut checks, &context, value);
         rules.lock().checks = Some(checks);
-        match failed.map_err(PgError::hard)? {
+        match failed.map_err(PgError::into_hard_error)? {
             None => Ok(()),
             Some(at) => {
-                let name = rules.lock().names[at].clone();
+                let name = rules.lock().constraint_names[at].clone();
                 let shown = self.type_name(domain, -1)?;
                 let message = format!("value for domain {shown} violates check constraint \"{name}\"");
                 refuse(code::CHECK_VIOLATION, message).map_err(|error| error.constraint(&*name))
@@ -90,24 +90,28 @@ impl StatementEnv<'_> {
     }
 
     fn cached_domain_constraints(&self, domain: Oid) -> PgResult<Arc<Mutex<DomainConstraints>>> {
-        let version = self.catalog.state();
-        if let Some(known) = self.tx.state.domain_checks.borrow().by_domain.get(&domain)
-            && known.version.is_some()
-            && known.version == version
-            && known.rules.lock().is_available()
+        let catalog_state = self.catalog.state();
+        if let Some(known) = self.tx.state.domain_constraints.borrow().by_domain.get(&domain)
+            && known.catalog_state.is_some()
+            && known.catalog_state == catalog_state
+            && known.constraints.lock().is_available()
         {
-            return Ok(known.rules.clone());
+            return Ok(known.constraints.clone());
         }
         let rules = Arc::new(Mutex::new(self.compile_domain_constraints(domain)?));
-        let known = CachedDomain { version, rules: rules.clone() };
-        self.tx.state.domain_checks.borrow_mut().by_domain.insert(domain, known);
+        let known = CachedDomain { catalog_state, constraints: rules.clone() };
+        self.tx.state.domain_constraints.borrow_mut().by_domain.insert(domain, known);
         Ok(rules)
     }
 
     /// Compiles the constraints of a domain and of its base domains, innermost first.
     fn compile_domain_constraints(&self, domain: Oid) -> PgResult<DomainConstraints> {
-        let mut rules =
-            DomainConstraints { not_null: false, names: Vec::new(), functions: Vec::new(), checks: None };
+        let mut rules = DomainConstraints {
+            not_null: false,
+            constraint_names: Vec::new(),
+            called_functions: Vec::new(),
+            checks: None,
+        };
         let (mut exprs, mut levels) = (Vec::new(), Vec::new());
         let mut at = domain;
         loop {
@@ -129,17 +133,22 @@ impl StatementEnv<'_> {
                 let context = AnalyzeContext {
                     catalog: self.catalog,
                     env: self,
-                    path: &path,
-                    params: Params::fixed(Vec::new()),
+                    search_path: &path,
+                    params: Params::with_fixed_types(Vec::new()),
                 };
                 exprs.push(analyze_check(&raw, &shape, context)?);
-                rules.names.push(constraint.conname.clone());
+                rules.constraint_names.push(constraint.conname.clone());
             }
             desc = Some(shape.desc);
         }
-        rules.functions = crate::privileges::functions_in(&exprs);
+        rules.called_functions = crate::privileges::called_functions(&exprs);
         if let Some(desc) = desc.filter(|_| !exprs.is_empty()) {
-            let facts = CatalogReader { view: self.catalog, env: self, path: self.path, host: self.scope };
+            let facts = CatalogReader {
+                view: self.catalog,
+                env: self,
+                search_path: self.search_path,
+                host: self.scope,
+            };
             let settings = self.tx.planner_settings();
             let planner = PlannerContext {
                 catalog: &facts,
@@ -150,7 +159,11 @@ impl StatementEnv<'_> {
             };
             let mut checks = Vec::with_capacity(exprs.len());
             for expr in &exprs {
-                checks.push(RowEvaluator::new(plan_row(std::slice::from_ref(expr), &desc, &planner)?));
+                checks.push(RowEvaluator::new(compile_row_program(
+                    std::slice::from_ref(expr),
+                    &desc,
+                    &planner,
+                )?));
             }
             rules.checks = Some(checks);
         }

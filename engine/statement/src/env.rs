@@ -2,7 +2,7 @@
 
 use crate::scope::StatementScope;
 use crate::session_info::SessionInfo;
-use crate::settings::{Kind, Parameter};
+use crate::settings::{Parameter, ParameterKind};
 use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
@@ -35,7 +35,7 @@ pub struct StatementEnv<'a> {
     /// The view of the catalogs that the statement's functions use.
     pub catalog: CatalogView<'a>,
     /// The search path.
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
     /// Format settings that override the session's, such as those for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
     /// The generator behind `random()`.
@@ -56,12 +56,12 @@ impl StatementEnv<'_> {
 
     /// Calls `run` with the current search path, which reflects any `set_config` call earlier in the same statement.
     fn with_current_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
-        if std::ptr::eq(self.path, &*self.scope.path)
+        if std::ptr::eq(self.search_path, &*self.scope.search_path)
             && let Some(scope) = self.scope.with_changed_path()?
         {
             return run(&StatementEnv {
                 scope: &scope,
-                path: &scope.path,
+                search_path: &scope.search_path,
                 formats: self.formats.clone(),
                 ..*self
             });
@@ -92,8 +92,8 @@ impl Env for StatementEnv<'_> {
         }
     }
 
-    fn rejects(&self, leniency: Leniency) -> bool {
-        self.tx.rejects(leniency)
+    fn rejects_leniency(&self, leniency: Leniency) -> bool {
+        self.tx.rejects_leniency(leniency)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {
@@ -110,7 +110,7 @@ impl Env for StatementEnv<'_> {
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
         match oid {
-            0 | collation::DEFAULT => Ok(self.tx.settings.borrow().formats().collation),
+            0 | collation::DEFAULT_OID => Ok(self.tx.settings.borrow().formats().collation),
             _ => self.catalog.collation(oid),
         }
     }
@@ -148,11 +148,11 @@ impl Env for StatementEnv<'_> {
 
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {
         let members = self.catalog.enum_members(type_oid)?;
-        Ok(members.iter().map(|row| EnumValue { oid: row.oid, sort: row.enumsortorder }).collect())
+        Ok(members.iter().map(|row| EnumValue { oid: row.oid, sort_order: row.enumsortorder }).collect())
     }
 
     fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()> {
-        self.tx.state.has_read_session.set(true);
+        self.tx.state.has_read_session_state.set(true);
         self.check_domain_value(domain, value)
     }
 
@@ -161,21 +161,23 @@ impl Env for StatementEnv<'_> {
             && let [.., schema, _] = &redoubt_catalog::regnames::split_name(text)?[..]
             && let Some(schema) = self.scope.schema_oid(schema)?
         {
-            self.tx.state.has_read_session.set(true);
+            self.tx.state.has_read_session_state.set(true);
             self.scope.check_schema_usage(schema)?;
         }
         self.with_current_path(|env| {
-            env.look_up_with_retry(|catalog| catalog.reg_lookup(kind, text, env.path))
+            env.look_up_with_retry(|catalog| catalog.resolve_reg_name(kind, text, env.search_path))
         })
         .map_err(|error| if kind == RegKind::Type { with_parser_error(error, text) } else { error })
     }
 
-    fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
+    fn reg_not_found_error(&self, kind: RegKind, text: &str) -> PgError {
         self.catalog.reg_not_found_error(kind, text)
     }
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.with_current_path(|env| env.look_up_with_retry(|catalog| catalog.reg_name(kind, oid, env.path)))
+        self.with_current_path(|env| {
+            env.look_up_with_retry(|catalog| catalog.format_reg_name(kind, oid, env.search_path))
+        })
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
@@ -183,20 +185,20 @@ impl Env for StatementEnv<'_> {
     }
 
     fn format_type(&self, oid: Oid, typmod: Option<i32>) -> PgResult<String> {
-        self.with_current_path(|env| env.catalog.format_type(oid, typmod, env.path))
+        self.with_current_path(|env| env.catalog.format_type(oid, typmod, env.search_path))
     }
 
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
-        if std::ptr::eq(path, self.path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
+        if std::ptr::eq(path, self.search_path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
     }
 
     fn real_parameter(&self, name: &str) -> PgResult<f64> {
         let parameter =
             Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
         Ok(match parameter.definition().kind {
-            Kind::Int(..) => self.tx.settings.int(parameter) as f64,
+            ParameterKind::Int(..) => self.tx.settings.int(parameter) as f64,
             // An enum setting is returned as its index in the list of choices.
-            Kind::Enum(choices) => {
+            ParameterKind::Enum(choices) => {
                 let chosen = self.tx.settings.text(parameter);
                 choices.iter().take_while(|choice| ***choice != *chosen).count() as f64
             }
@@ -205,16 +207,16 @@ impl Env for StatementEnv<'_> {
     }
 
     fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
-        self.tx.state.has_read_session.set(true);
+        self.tx.state.has_read_session_state.set(true);
         self.tx.settings.show(name).map(Arc::from)
     }
 
-    fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
-        self.tx.host.select(self, context, text)
+    fn run_select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+        self.tx.host.run_query_text(self, context, text)
     }
 
     fn statement_cache(&self) -> Option<&StatementCache> {
-        Some(&self.scope.cache)
+        Some(&self.scope.function_cache)
     }
 
     fn extension_schema(&self, extension: &str) -> PgResult<Option<String>> {
@@ -222,12 +224,18 @@ impl Env for StatementEnv<'_> {
         row.map_or(Ok(None), |row| self.reg_name(RegKind::Namespace, row.extnamespace))
     }
 
-    fn column_summary(&self, table: Oid, column: &str, inherited: bool) -> PgResult<Option<Vec<f32>>> {
+    fn column_statistics_summary(
+        &self,
+        table: Oid,
+        column: &str,
+        inherited: bool,
+    ) -> PgResult<Option<Vec<f32>>> {
         let Some(table) = self.catalog.relation_by_oid(table)? else { return Ok(None) };
-        let Some(attno) = self.scope.wholly_readable_column(&table, column)? else { return Ok(None) };
-        let facts = CatalogReader { view: self.catalog, env: self, path: self.path, host: self.scope };
+        let Some(attno) = self.scope.column_readable_in_all_rows(&table, column)? else { return Ok(None) };
+        let facts =
+            CatalogReader { view: self.catalog, env: self, search_path: self.search_path, host: self.scope };
         let of_tree = facts.inherited_stats(table.oid, attno)?.filter(|_| inherited);
-        Ok(of_tree.or(facts.column_stats(table.oid, attno)?).map(|stats| stats.summary.clone()))
+        Ok(of_tree.or(facts.column_stats(table.oid, attno)?).map(|stats| stats.type_specific_stats.clone()))
     }
 
     fn column_gist_key(
@@ -248,7 +256,7 @@ impl Env for StatementEnv<'_> {
         self.session_info.backend.check_for_interrupts()
     }
 
-    fn notice(&self, report: PgError) {
+    fn send_notice(&self, report: PgError) {
         self.tx.notice(report);
     }
 

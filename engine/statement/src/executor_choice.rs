@@ -4,8 +4,8 @@ use crate::session_info::SharedState;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
-    DataFusion, DistributionOptions, INDEX_FACTOR, Peers, RescanCosts, cached_index_savings, offload_all,
-    offload_subtrees, runs_subqueries_once, total_cost, uses_indexes, with_base_types,
+    DataFusionExecutor, DistributionOptions, INDEX_COST_FACTOR, Peers, RescanCosts, cached_index_savings,
+    offload_all, offload_subtrees, runs_subqueries_once, total_cost, uses_indexes, with_base_types,
 };
 use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Env;
@@ -35,22 +35,27 @@ fn column_cache_bytes(settings: &Settings) -> usize {
 }
 
 /// Configures the column cache's backing file.
-pub fn cache_columns_in_file(settings: &Settings) {
-    const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+pub fn configure_column_cache_file(settings: &Settings) {
+    const MAX_DEFAULT_FILE_BYTES: u64 = 16 << 30;
     let of_disk = || {
         let disk = rustix::fs::statvfs(settings.text(Parameter::DataDirectory));
-        disk.map_or(0, |disk| (disk.f_bavail / 20).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_BYTES))
+        disk.map_or(0, |disk| (disk.f_bavail / 20).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_FILE_BYTES))
     };
     let bytes = u64::try_from(settings.int(Parameter::ColumnCacheFileSize))
         .map_or_else(|_| of_disk(), |kib| kib * 1024);
-    redoubt_columnar::enable_cache_file(crate::work_limits::directory(settings), bytes);
+    redoubt_columnar::enable_cache_file(crate::work_limits::temp_file_directory(settings), bytes);
 }
 
 impl SharedState {
     /// Enables dividing queries among the cluster's readers, by initializing [`SharedState::peers`].
-    pub fn share_queries(&self, readers: Arc<dyn ReaderDirectory>, version: &str, settings: &Settings) {
+    pub fn enable_distributed_queries(
+        &self,
+        readers: Arc<dyn ReaderDirectory>,
+        version: &str,
+        settings: &Settings,
+    ) {
         let (cache_bytes, directory) =
-            (column_cache_bytes(settings), crate::work_limits::directory(settings));
+            (column_cache_bytes(settings), crate::work_limits::temp_file_directory(settings));
         self.peers.get_or_init(|| Peers::new(readers, version, self.engine.clone(), cache_bytes, directory));
     }
 }
@@ -58,8 +63,8 @@ impl SharedState {
 impl Transaction<'_> {
     /// Returns a DataFusion executor if parts of the plan are offloaded to DataFusion. Most plans have no such parts,
     /// and skip the setup.
-    pub fn datafusion_for(self, plan: &Plan) -> Option<DataFusion> {
-        plan.offloaded().next()?;
+    pub fn datafusion_for_plan(self, plan: &Plan) -> Option<DataFusionExecutor> {
+        plan.offloaded_subtrees().next()?;
         let mut executor = self.datafusion();
         let asked = plan.settings.hints.as_ref().and_then(|hints| hints.parallelism(plan));
         if let (Some(sharing), Some(asked)) = (&mut executor.distribution, asked) {
@@ -69,13 +74,13 @@ impl Transaction<'_> {
     }
 
     /// Returns a DataFusion executor configured from the session's settings.
-    fn datafusion(self) -> DataFusion {
+    fn datafusion(self) -> DataFusionExecutor {
         let memory_kib = self.settings.int(Parameter::RedoubtDatafusionMem);
-        DataFusion {
+        DataFusionExecutor {
             memory_bytes: memory_kib as usize * 1024,
             cache_bytes: self.column_cache_bytes(),
             spill_space: self.work_limits(),
-            forced: self.datafusion_only(),
+            is_forced: self.requires_datafusion(),
             distribution: self.session_info.shared.peers.get().map(|peers| DistributionOptions {
                 peers: peers.clone(),
                 max_readers: self.settings.int(Parameter::MaxReadersPerQuery) as usize,
@@ -85,7 +90,7 @@ impl Transaction<'_> {
     }
 
     /// Whether every client query must run in DataFusion.
-    pub(crate) fn datafusion_only(self) -> bool {
+    pub(crate) fn requires_datafusion(self) -> bool {
         &*self.settings.text(Parameter::RedoubtExecutor) == "datafusion"
     }
 
@@ -106,9 +111,10 @@ impl Transaction<'_> {
         let asked = hints.as_ref().and_then(|hints| hints.parallelism(&plan));
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row"
             || asked.is_some_and(|asked| asked.workers == 0);
-        if !by_rows && (self.datafusion_only() || asked.is_some_and(|asked| asked.is_hard)) {
+        if !by_rows && (self.requires_datafusion() || asked.is_some_and(|asked| asked.is_hard)) {
             let has_hints = hints.is_some();
-            let settings = PlannerSettings { inlines_shared_ctes: true, ..self.columnar_settings(hints) };
+            let settings =
+                PlannerSettings { inlines_shared_ctes: true, ..self.columnar_planner_settings(hints) };
             let whole = replan(&settings).and_then(offload_all);
             // A hint must never make a statement fail.
             return if has_hints { Ok(propagate_transient(whole)?.unwrap_or(plan)) } else { whole };
@@ -119,8 +125,8 @@ impl Transaction<'_> {
         if by_rows || in_part || !plan.read_only || !plan.has_nonempty_table || min_cost < 0.0 {
             return Ok(plan);
         }
-        let RescanCosts { seq_scans, index_lookups } = RescanCosts::for_plan(&plan);
-        let rescans = seq_scans + index_lookups;
+        let RescanCosts { seq_scan_cost, index_lookup_cost } = RescanCosts::for_plan(&plan);
+        let rescans = seq_scan_cost + index_lookup_cost;
         // DataFusion only does sequential scans.
         if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
@@ -132,17 +138,21 @@ impl Transaction<'_> {
         let (executor, has_indexes) = (self.datafusion(), uses_indexes(&plan));
         let (plan, saved) = offload_subtrees(with_base_types(plan, env)?, min_cost, &executor, false);
         if !runs_subqueries_once(&plan) && rescans == 0.0
-            || hints.as_deref().is_some_and(Hints::affected_plan)
+            || hints.as_deref().is_some_and(Hints::has_affected_plan)
         {
             return Ok(plan);
         }
         // Only an expensive statement gets here and is planned a second time.
-        let (other, other_saved) =
-            offload_subtrees(replan(&self.columnar_settings(hints))?, min_cost, &executor, has_indexes);
+        let (other, other_saved) = offload_subtrees(
+            replan(&self.columnar_planner_settings(hints))?,
+            min_cost,
+            &executor,
+            has_indexes,
+        );
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
         // Abandon index lookups only if they would be slower even with all their pages in memory.
-        let by_rows = match index_lookups > seq_scans && has_indexes {
-            true => (total_cost(&plan) - saved) * INDEX_FACTOR,
+        let by_rows = match index_lookup_cost > seq_scan_cost && has_indexes {
+            true => (total_cost(&plan) - saved) * INDEX_COST_FACTOR,
             false => total_cost(&plan) - saved - cached_index_savings(&plan),
         };
         let is_cheaper = total_cost(&other) - other_saved < by_rows + rescans;
@@ -156,7 +166,7 @@ impl Transaction<'_> {
 
     /// Returns planner settings that produce plans DataFusion can run: sequential scans, hash joins and hash
     /// aggregation.
-    fn columnar_settings(self, hints: Option<Arc<Hints>>) -> PlannerSettings {
+    fn columnar_planner_settings(self, hints: Option<Arc<Hints>>) -> PlannerSettings {
         let session = self.planner_settings();
         PlannerSettings {
             enable_indexscan: false,

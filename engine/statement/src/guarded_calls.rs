@@ -3,7 +3,7 @@
 //!
 //! Unused subquery columns are removed from the query itself, so no plan can call a function that was not checked.
 
-use crate::privileges::{filter_guarded, functions_in, guarded_functions};
+use crate::privileges::{called_functions, filter_restricted_functions, restricted_functions};
 use crate::scope::StatementScope;
 use crate::stored_text::virtual_columns;
 use redoubt_analyze::query::{CommandType, Distinct, Expr, Query, RteKind, SetOp, SetOperation, SubLinkKind};
@@ -14,42 +14,48 @@ use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 
 /// A set of attribute numbers, in which 0 means the whole row.
-type Columns = BTreeSet<i16>;
+type ColumnSet = BTreeSet<i16>;
 
 /// Returns the functions that a query calls and that not every role may execute. If the query mentions any, its unused
 /// columns are removed first.
-pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
-    if mentioned_guarded_functions(scope, query)?.is_empty() {
+pub(crate) fn calls_needing_execute_check(
+    scope: &StatementScope<'_>,
+    query: &mut Query,
+) -> PgResult<Vec<Oid>> {
+    if mentioned_restricted_functions(scope, query)?.is_empty() {
         return Ok(Vec::new());
     }
     visit::rewrite_query(query, 0, &mut |node, _| {
         if let Expr::SubLink(link) = node
             && link.kind == SubLinkKind::Exists
         {
-            clear_outputs(&mut link.query, &Columns::new());
+            clear_unread_outputs(&mut link.query, &ColumnSet::new());
         }
         true
     });
-    visit::each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
-    visit::each_query(query, 0, &mut |level, _| clear_unread_cte_outputs(level));
-    mentioned_guarded_functions(scope, query)
+    visit::for_each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
+    visit::for_each_query(query, 0, &mut |level, _| clear_unread_cte_outputs(level));
+    mentioned_restricted_functions(scope, query)
 }
 
-fn mentioned_guarded_functions(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
-    let (mut guarded, mut tables) = (guarded_functions(&scope.catalog(), query)?, Vec::new());
+fn mentioned_restricted_functions(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+    let (mut guarded, mut tables) = (restricted_functions(&scope.catalog(), query)?, Vec::new());
     if Behavior::VirtualColumns.is_on() {
-        visit::each_query(query, 0, &mut |level, _| collect_virtual_column_tables(level, &mut tables));
+        visit::for_each_query(query, 0, &mut |level, _| collect_virtual_column_tables(level, &mut tables));
     }
     for (table, read) in tables {
         let columns = virtual_columns(scope, &*scope.relation(table)?)?;
         let computed = columns.expressions().filter(|(attno, _)| read.contains(attno) || read.contains(&0));
-        guarded.extend(filter_guarded(&scope.catalog(), functions_in(computed.map(|(_, expr)| expr)))?);
+        guarded.extend(filter_restricted_functions(
+            &scope.catalog(),
+            called_functions(computed.map(|(_, expr)| expr)),
+        )?);
     }
     Ok(guarded)
 }
 
 /// Collects the tables of a query level that have virtual columns, each with the columns that are read.
-fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
+fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, ColumnSet)>) {
     let mut read = None;
     for (rt, entry) in level.rtable.iter().enumerate() {
         let is_of_target = entry.is_old_or_new() || matches!(entry.kind, RteKind::Excluded);
@@ -63,8 +69,8 @@ fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>
 }
 
 /// Returns the columns that are read from each range table entry.
-fn columns_read(level: &Query) -> Vec<Columns> {
-    let mut read = vec![Columns::new(); level.rtable.len()];
+fn columns_read(level: &Query) -> Vec<ColumnSet> {
+    let mut read = vec![ColumnSet::new(); level.rtable.len()];
     visit::visit_query(level, 0, &mut |node, depth| {
         if let Expr::Var(var) = node
             && var.levels_up == depth
@@ -87,7 +93,9 @@ fn clear_unread_inputs(level: &mut Query) {
     for rt in (0..level.rtable.len()).rev() {
         let read = &all_read[rt];
         match &mut level.rtable[rt].kind {
-            RteKind::Subquery(inner) if level.result_relation != Some(rt) => clear_outputs(inner, read),
+            RteKind::Subquery(inner) if level.result_relation != Some(rt) => {
+                clear_unread_outputs(inner, read)
+            }
             _ => continue,
         }
         if level.rtable[rt].lateral {
@@ -104,7 +112,7 @@ fn clear_unread_cte_outputs(level: &mut Query) {
         return;
     }
     let mut ctes = std::mem::take(&mut level.ctes);
-    let mut read = vec![Columns::new(); ctes.len()];
+    let mut read = vec![ColumnSet::new(); ctes.len()];
     collect_cte_columns(level, 0, 0, &mut read);
     for (at, cte) in ctes.iter_mut().enumerate() {
         // With RECURSIVE, a WITH query may also read later ones.
@@ -112,8 +120,8 @@ fn clear_unread_cte_outputs(level: &mut Query) {
     }
     for (at, cte) in ctes.iter_mut().enumerate().rev() {
         if !cte.recursive && !cte.materialized.unwrap_or(cte.references > 1) {
-            clear_outputs(&mut cte.query, &read[at]);
-            visit::each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_inputs(inner));
+            clear_unread_outputs(&mut cte.query, &read[at]);
+            visit::for_each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_inputs(inner));
         }
         collect_cte_columns(&mut cte.query, 1, 0, &mut read);
     }
@@ -122,8 +130,8 @@ fn clear_unread_cte_outputs(level: &mut Query) {
 
 /// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it, starting at index
 /// `first`.
-fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [Columns]) {
-    visit::each_query(query, depth, &mut |level, depth| {
+fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [ColumnSet]) {
+    visit::for_each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;
         for (rt, entry) in level.rtable.iter().enumerate() {
             if let RteKind::Cte { levels_up, index, .. } = entry.kind
@@ -139,7 +147,7 @@ fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut
 
 /// Replaces with NULL each output column that is not read, does not affect which rows are returned, and has no side
 /// effects.
-fn clear_outputs(query: &mut Query, read: &Columns) {
+fn clear_unread_outputs(query: &mut Query, read: &ColumnSet) {
     if read.contains(&0) || query.command != CommandType::Select {
         return;
     }
@@ -147,7 +155,7 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
         if query.sort.is_empty() && is_union_all_only(operation) {
             for entry in &mut query.rtable {
                 if let RteKind::Subquery(branch) = &mut entry.kind {
-                    clear_outputs(branch, read);
+                    clear_unread_outputs(branch, read);
                 }
             }
         }
@@ -165,7 +173,7 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
         };
         if !read.contains(&attno)
             && !keys.contains(&at)
-            && !visit::any(&entry.expr, &mut |node, _| has_effects(node))
+            && !visit::any_node(&entry.expr, &mut |node, _| has_effects(node))
         {
             entry.expr = Expr::Const { value: Datum::Null, ty: entry.expr.ty() };
         }

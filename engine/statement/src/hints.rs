@@ -16,11 +16,11 @@ use redoubt_sql::HintComment;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-const EXTENSION: &str = "pg_hint_plan";
+const EXTENSION_NAME: &str = "pg_hint_plan";
 
 /// The source of the text by which a statement is looked up in the hint table.
 #[derive(Clone, Copy)]
-pub(crate) enum StatementText<'t> {
+pub(crate) enum StatementTextSource<'t> {
     /// The client's text, from the last call of [`Transaction::record_statement_text`].
     Client,
     /// The text of a statement in a routine.
@@ -33,7 +33,7 @@ pub(crate) enum StatementText<'t> {
 struct AppliedHints {
     hints: Arc<Hints>,
     /// The previous values of the settings that `Set` hints changed.
-    changed: Vec<SavedSetting>,
+    saved_settings: Vec<SavedSetting>,
 }
 
 impl Transaction<'_> {
@@ -50,7 +50,7 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         comment: Option<Arc<HintComment>>,
-        text: StatementText<'_>,
+        text: StatementTextSource<'_>,
         plan: impl FnOnce(Option<&Arc<Hints>>) -> PgResult<PlannedStatement>,
     ) -> PgResult<PlannedStatement> {
         let may_have_hints = comment.is_some() || self.uses_hint_table();
@@ -67,13 +67,14 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         comment: Option<&HintComment>,
-        text: StatementText<'_>,
+        text: StatementTextSource<'_>,
     ) -> PgResult<Option<AppliedHints>> {
         if !self.settings.bool(Parameter::HintPlanEnableHint) {
             return Ok(None);
         }
         let table = hint_table(scope)?;
-        let is_loaded = self.state.has_loaded_hint_plan.get() || self.settings.borrow().preloads(EXTENSION);
+        let is_loaded =
+            self.state.has_loaded_hint_plan.get() || self.settings.borrow().preloads_library(EXTENSION_NAME);
         if table.is_none() && !is_loaded {
             return Ok(None);
         }
@@ -86,13 +87,13 @@ impl Transaction<'_> {
         let written =
             comment.filter(|comment| comment.is_leading || anywhere).map(|comment| comment.text.as_str());
         let Some(hints) = stored.as_deref().or(written).map(Hints::parse) else { return Ok(None) };
-        let mut changed = Vec::new();
-        for (hint, name, value) in hints.settings() {
+        let mut saved_settings = Vec::new();
+        for (hint, name, value) in hints.set_hints() {
             match Parameter::by_name(name) {
                 Some(parameter) if affects_only_planning(parameter) => {
                     match self.settings.set_for_call(name, value, false) {
                         Ok(before) => {
-                            changed.push(before);
+                            saved_settings.push(before);
                             // An executor hint is marked as used later, once the plan shows whether it was followed.
                             if parameter != Parameter::RedoubtExecutor {
                                 hint.mark_used();
@@ -107,7 +108,7 @@ impl Transaction<'_> {
                 _ => {}
             }
         }
-        Ok(Some(AppliedHints { hints: Arc::new(hints), changed }))
+        Ok(Some(AppliedHints { hints: Arc::new(hints), saved_settings }))
     }
 
     #[cold]
@@ -116,30 +117,35 @@ impl Transaction<'_> {
         applied: AppliedHints,
         planned: PgResult<PlannedStatement>,
     ) -> PgResult<PlannedStatement> {
-        let AppliedHints { hints, changed } = applied;
+        let AppliedHints { hints, saved_settings } = applied;
         let reported = planned.and_then(|planned| self.report_hints(&hints, &planned).map(|()| planned));
-        changed.into_iter().rev().for_each(|before| self.settings.end_call(before));
+        saved_settings.into_iter().rev().for_each(|before| self.settings.end_call(before));
         reported
     }
 
     fn report_hints(self, hints: &Hints, planned: &PlannedStatement) -> PgResult<()> {
         hints.mark_parallel_hints_used(&planned.plan);
-        let has_executor = !self.datafusion_only() || planned.plan.offloaded().next().is_some();
-        for (hint, name, _) in hints.settings() {
+        let has_executor = !self.requires_datafusion() || planned.plan.offloaded_subtrees().next().is_some();
+        for (hint, name, _) in hints.set_hints() {
             if has_executor && Parameter::by_name(name) == Some(Parameter::RedoubtExecutor) {
                 hint.mark_used();
             }
         }
         for hint in hints.all() {
             if let Some(detail) = hint.error() {
-                let message = format!("{EXTENSION}: hint syntax error at or near \"{}\"", hint.text);
-                self.report_at(Parameter::HintPlanParseMessages, code::SYNTAX_ERROR, message, Some(detail))?;
+                let message = format!("{EXTENSION_NAME}: hint syntax error at or near \"{}\"", hint.text);
+                self.report_at_level(
+                    Parameter::HintPlanParseMessages,
+                    code::SYNTAX_ERROR,
+                    message,
+                    Some(detail),
+                )?;
             }
         }
         if &*self.settings.text(Parameter::HintPlanDebugPrint) == "off" {
             return Ok(());
         }
-        let mut message = format!("{EXTENSION}:\n");
+        let mut message = format!("{EXTENSION_NAME}:\n");
         for (heading, outcome) in [
             ("used hint:\n", HintOutcome::Used),
             ("not used hint:\n", HintOutcome::NotUsed),
@@ -150,12 +156,12 @@ impl Transaction<'_> {
             message.push_str(heading);
             message.extend(listed.flat_map(|hint| [hint.text.as_str(), "\n"]));
         }
-        self.report_at(Parameter::HintPlanMessageLevel, code::INTERNAL_ERROR, message, None)
+        self.report_at_level(Parameter::HintPlanMessageLevel, code::INTERNAL_ERROR, message, None)
     }
 
     /// Sends a message at the level given by the setting `level`. At level `error`, the statement fails with
     /// `error_code`.
-    fn report_at(
+    fn report_at_level(
         self,
         level: Parameter,
         error_code: SqlState,
@@ -198,7 +204,7 @@ fn hint_table(scope: &StatementScope<'_>) -> PgResult<Option<Arc<Relation>>> {
     let catalog = scope.catalog();
     let Some(schema) = catalog.namespace_by_name("hint_plan")? else { return Ok(None) };
     let Some(table) = catalog.relation_by_name(schema.oid, "hints")? else { return Ok(None) };
-    let is_ours = |row: &PgExtension| &*row.extname == EXTENSION && row.extnamespace == schema.oid;
+    let is_ours = |row: &PgExtension| &*row.extname == EXTENSION_NAME && row.extnamespace == schema.oid;
     let is_installed = catalog.scan::<PgExtension>()?.iter().any(is_ours);
     Ok(is_installed.then_some(table))
 }

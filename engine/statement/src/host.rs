@@ -5,22 +5,22 @@ use crate::scope::StatementScope;
 use crate::triggers::TriggerData;
 use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
+use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
 /// All callbacks from a statement into the layers above this crate. `Any` lets functions in those layers downcast to
 /// the implementing type, which lower crates cannot name.
-pub trait Host: Any + Connection + Functions + TransactionControl {}
+pub trait StatementHost: Any + ConnectionCallbacks + FunctionCallbacks + TransactionControl {}
 
 /// Callbacks for the connection on which a statement runs.
-pub trait Connection {
+pub trait ConnectionCallbacks {
     /// Logs a notice or warning and sends it to the client.
     fn notice(&self, report: PgError);
     /// Logs a report that the client must not see.
     fn log(&self, report: &PgError);
     /// Returns the query text that the client sent most recently.
-    fn sent_text(&self) -> String;
+    fn client_query_text(&self) -> String;
     /// Returns a statement's query identifier, and its text with constants replaced by parameters.
     fn normalized_statement(&self, text: &str) -> Option<(i64, String)>;
     /// Applies the timeout settings. Called after settings have changed.
@@ -29,7 +29,7 @@ pub trait Connection {
     fn update_transaction_timer(&self) -> PgResult<()>;
     /// Called when a transaction begins on a reader. Waits for the writer's commits to arrive, if the session's
     /// settings require that.
-    fn catch_up(&self) -> PgResult<()>;
+    fn wait_for_writer_commits(&self) -> PgResult<()>;
     /// Returns the session's connections to other servers, which `postgres_fdw` and `dblink` use.
     fn foreign_connections(&self) -> &dyn Any;
     /// Called before a subscription is created, altered or dropped.
@@ -37,14 +37,14 @@ pub trait Connection {
     /// Whether any cursor is open.
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.
-    fn counts_nested(&self) -> bool;
+    fn tracks_nested_statements(&self) -> bool;
     /// Records a statement of a routine in `pg_stat_statements`. `rows` is the number of rows that it returned or
     /// changed.
-    fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested_usage::StatementUsage);
+    fn record_nested_statement(&self, text: &str, rows: u64, spent: &crate::nested_usage::StatementUsage);
 }
 
 /// Access to the functions implemented in all crates.
-pub trait Functions {
+pub trait FunctionCallbacks {
     /// Returns the analyzed body of a function, if it is a single SELECT that needs no privileges or settings of its
     /// own. `columns` are the result columns of a call in FROM. For a set-returning function, the caller checks
     /// EXECUTE.
@@ -55,11 +55,11 @@ pub trait Functions {
         columns: &[ColumnType],
     ) -> PgResult<Option<Query>>;
     /// Looks up a built-in function or language handler by its C symbol.
-    fn function(&self, symbol: &str) -> Option<ScalarFn>;
+    fn find_scalar_function(&self, symbol: &str) -> Option<ScalarFn>;
     /// Looks up a built-in set-returning function by its C symbol.
-    fn set_function(&self, symbol: &str) -> Option<SrfFn>;
+    fn find_set_function(&self, symbol: &str) -> Option<SrfFn>;
     /// Runs a query that was passed to a function as text. Returns its column types and rows.
-    fn select(
+    fn run_query_text(
         &self,
         env: &StatementEnv<'_>,
         context: &CallContext<'_>,
@@ -69,16 +69,16 @@ pub trait Functions {
     fn call_trigger(&self, trigger_data: &TriggerData<'_>) -> PgResult<Datum>;
 
     /// Reads a foreign table through its wrapper.
-    fn read_foreign(
+    fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<ForeignProgress>;
+    ) -> PgResult<ForeignScanProgress>;
 
     /// Changes a row of a foreign table through its wrapper.
-    fn change_foreign(
+    fn modify_foreign_table(
         &self,
         scope: &StatementScope<'_>,
         change: &ForeignChange<'_>,
@@ -99,5 +99,5 @@ pub trait TransactionControl {
     fn abort_subtransaction(&self);
     /// Implements COMMIT or ROLLBACK in a procedure. The next transaction begins immediately; with AND CHAIN it has the
     /// same characteristics.
-    fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()>;
+    fn end_transaction_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()>;
 }

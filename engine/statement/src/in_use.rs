@@ -29,43 +29,44 @@ pub(crate) type StatementRegistry = Arc<Mutex<RunningStatements>>;
 #[derive(Default)]
 pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
-    running: Vec<Entry>,
-    started: u64,
+    running: Vec<StatementEntry>,
+    started_count: u64,
     /// The nesting level of the outermost subtransaction in which a statement that wrote nothing was abandoned, that
     /// is, dropped without being finished or aborted.
-    dropped_query: Option<usize>,
+    abandoned_query_level: Option<usize>,
     /// The nesting level of the outermost subtransaction in which a statement that may have written was abandoned, that
     /// is, dropped without being finished or aborted.
-    dropped_change: Option<usize>,
+    abandoned_write_level: Option<usize>,
     /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
     /// transaction was running.
-    has_narrowed: bool,
+    has_narrowed_partitions: bool,
 }
 
-struct Entry {
-    number: u64,
+struct StatementEntry {
+    sequence_number: u64,
     plan: Arc<Plan>,
     owner: StatementOwner,
     /// The subtransaction nesting level of the statement.
-    level: usize,
+    subtransaction_level: usize,
     changes_rows: bool,
     /// The table that CREATE TABLE AS fills with the statement's rows.
-    target: Option<Oid>,
+    target_table: Option<Oid>,
     /// The default partitions whose range shrank because a partition was added while the statement was running.
-    narrowed: Vec<Oid>,
+    narrowed_partitions: Vec<Oid>,
 }
 
-impl Entry {
+impl StatementEntry {
     fn plans(&self) -> impl Iterator<Item = &Plan> {
-        plans_of(&self.plan)
+        with_rule_plans(&self.plan)
     }
 
-    fn reads(&self, table: Oid) -> bool {
+    fn reads_table(&self, table: Oid) -> bool {
         self.plans().flat_map(named_tables).any(|named| named == table)
     }
 
-    fn writes(&self, table: Oid) -> bool {
-        self.target == Some(table) || self.plans().flat_map(written_tables).any(|written| written == table)
+    fn writes_table(&self, table: Oid) -> bool {
+        self.target_table == Some(table)
+            || self.plans().flat_map(written_tables).any(|written| written == table)
     }
 }
 
@@ -73,144 +74,152 @@ impl RunningStatements {
     #[inline]
     fn position(&self, number: u64) -> Option<usize> {
         match self.running.last() {
-            Some(last) if last.number == number => Some(self.running.len() - 1),
-            _ => self.running.binary_search_by_key(&number, |entry| entry.number).ok(),
+            Some(last) if last.sequence_number == number => Some(self.running.len() - 1),
+            _ => self.running.binary_search_by_key(&number, |entry| entry.sequence_number).ok(),
         }
     }
 
     #[inline]
-    fn remove(&mut self, number: u64) -> Option<Entry> {
+    fn remove(&mut self, number: u64) -> Option<StatementEntry> {
         let at = self.position(number)?;
         Some(self.running.remove(at))
     }
 }
 
 /// A running statement's handle to its entry in the session's registry of running statements.
-pub(crate) struct Registration {
-    state: State,
+pub(crate) struct StatementRegistration {
+    state: RegistrationState,
     /// The statement's sequence number. Later statements have higher numbers.
-    pub(crate) number: u64,
+    pub(crate) sequence_number: u64,
     pub(crate) may_have_written: bool,
 }
 
-enum State {
+enum RegistrationState {
     /// The statement has an entry in the registry, unless a rollback has removed it.
     Running(StatementRegistry),
     Complete,
     Aborted,
 }
 
-impl Registration {
+impl StatementRegistration {
     #[inline]
     pub(crate) fn is_aborted(&self) -> bool {
         match &self.state {
-            State::Running(register) => register.lock().position(self.number).is_none(),
-            State::Complete => false,
-            State::Aborted => true,
+            RegistrationState::Running(register) => register.lock().position(self.sequence_number).is_none(),
+            RegistrationState::Complete => false,
+            RegistrationState::Aborted => true,
         }
     }
 
     /// Releases the statement's relations once all its work is done. Returns false if the statement had been aborted.
     #[inline]
     pub(crate) fn complete(&mut self) -> bool {
-        if let State::Running(register) = &self.state {
-            let was_running = register.lock().remove(self.number).is_some();
-            self.state = if was_running { State::Complete } else { State::Aborted };
+        if let RegistrationState::Running(register) = &self.state {
+            let was_running = register.lock().remove(self.sequence_number).is_some();
+            self.state = if was_running { RegistrationState::Complete } else { RegistrationState::Aborted };
         }
-        matches!(self.state, State::Complete)
+        matches!(self.state, RegistrationState::Complete)
     }
 
     pub(crate) fn abort(&mut self) {
         self.complete();
-        self.state = State::Aborted;
+        self.state = RegistrationState::Aborted;
     }
 
-    pub(crate) fn add_target(&self, table: Oid) {
-        self.change(|entry| entry.target = Some(table));
+    pub(crate) fn set_target_table(&self, table: Oid) {
+        self.update_entry(|entry| entry.target_table = Some(table));
     }
 
-    pub(crate) fn set_level(&self, level: usize) {
-        self.change(|entry| entry.level = level);
+    pub(crate) fn set_subtransaction_level(&self, level: usize) {
+        self.update_entry(|entry| entry.subtransaction_level = level);
     }
 
-    fn change(&self, change: impl FnOnce(&mut Entry)) {
-        let State::Running(register) = &self.state else { return };
+    fn update_entry(&self, change: impl FnOnce(&mut StatementEntry)) {
+        let RegistrationState::Running(register) = &self.state else { return };
         let mut statements = register.lock();
-        if let Some(at) = statements.position(self.number) {
+        if let Some(at) = statements.position(self.sequence_number) {
             change(&mut statements.running[at]);
         }
     }
 
     /// Records that the statement was dropped unfinished. Only a rollback clears this record.
     #[cold]
-    fn record_dropped(&self, register: &StatementRegistry) {
+    fn record_abandoned(&self, register: &StatementRegistry) {
         let statements = &mut *register.lock();
-        let Some(entry) = statements.remove(self.number) else { return };
+        let Some(entry) = statements.remove(self.sequence_number) else { return };
         let mark = if self.may_have_written {
-            &mut statements.dropped_change
+            &mut statements.abandoned_write_level
         } else {
-            &mut statements.dropped_query
+            &mut statements.abandoned_query_level
         };
-        *mark = Some(mark.map_or(entry.level, |level| level.min(entry.level)));
+        *mark = Some(mark.map_or(entry.subtransaction_level, |level| level.min(entry.subtransaction_level)));
     }
 }
 
-impl Drop for Registration {
+impl Drop for StatementRegistration {
     #[inline]
     fn drop(&mut self) {
-        if let State::Running(register) = &self.state {
-            self.record_dropped(register);
+        if let RegistrationState::Running(register) = &self.state {
+            self.record_abandoned(register);
         }
     }
 }
 
 impl Transaction<'_> {
     #[inline]
-    pub(crate) fn register(
+    pub(crate) fn register_statement(
         self,
         plan: &Arc<Plan>,
         owner: StatementOwner,
         changes_rows: bool,
-    ) -> Registration {
-        let (register, plan, level) = (self.state.running.clone(), plan.clone(), self.subtransactions());
+    ) -> StatementRegistration {
+        let (register, plan, subtransaction_level) =
+            (self.state.running_statements.clone(), plan.clone(), self.subtransaction_depth());
         let mut statements = register.lock();
-        statements.started += 1;
-        let number = statements.started;
-        statements.running.push(Entry {
-            number,
+        statements.started_count += 1;
+        let sequence_number = statements.started_count;
+        statements.running.push(StatementEntry {
+            sequence_number,
             plan,
             owner,
-            level,
+            subtransaction_level,
             changes_rows,
-            target: None,
-            narrowed: Vec::new(),
+            target_table: None,
+            narrowed_partitions: Vec::new(),
         });
         drop(statements);
-        Registration { state: State::Running(register), number, may_have_written: false }
+        StatementRegistration {
+            state: RegistrationState::Running(register),
+            sequence_number,
+            may_have_written: false,
+        }
     }
 
     /// Aborts the statements of the subtransactions at `level` and deeper, which are being rolled back. Level 0 is the
     /// whole transaction.
     pub fn abort_statements(self, level: usize) {
-        let mut statements = self.state.running.lock();
-        statements.running.retain(|entry| entry.level < level);
-        statements.dropped_query.take_if(|dropped| *dropped >= level);
-        statements.dropped_change.take_if(|dropped| *dropped >= level);
+        let mut statements = self.state.running_statements.lock();
+        statements.running.retain(|entry| entry.subtransaction_level < level);
+        statements.abandoned_query_level.take_if(|dropped| *dropped >= level);
+        statements.abandoned_write_level.take_if(|dropped| *dropped >= level);
     }
 
     /// Transfers the statements of the committing subtransaction at `level` to its parent.
-    pub fn release_statements(self, level: usize) {
-        let RunningStatements { running, dropped_query, dropped_change, .. } =
-            &mut *self.state.running.lock();
-        let levels =
-            running.iter_mut().map(|entry| &mut entry.level).chain(dropped_query).chain(dropped_change);
+    pub fn move_statements_to_parent(self, level: usize) {
+        let RunningStatements { running, abandoned_query_level, abandoned_write_level, .. } =
+            &mut *self.state.running_statements.lock();
+        let levels = running
+            .iter_mut()
+            .map(|entry| &mut entry.subtransaction_level)
+            .chain(abandoned_query_level)
+            .chain(abandoned_write_level);
         levels.for_each(|own| *own = (*own).min(level - 1));
     }
 
     /// Treats the statements that a failing routine left unfinished as aborted, if they wrote nothing. Normally a
     /// rollback does this, but the planner ignores some errors during constant folding, so a rollback may not follow.
-    pub fn abort_dropped_queries(self) {
-        self.state.running.lock().dropped_query = None;
+    pub fn abort_abandoned_queries(self) {
+        self.state.running_statements.lock().abandoned_query_level = None;
     }
 
     /// Checks, before a commit, that every statement has been finished or aborted.
@@ -220,11 +229,11 @@ impl Transaction<'_> {
     /// unchecked. Other unfinished statements are harmless, and are reported only with `redoubt.verify_plans`.
     #[inline]
     pub fn check_statements_ended(self) -> PgResult<()> {
-        let mut statements = self.state.running.lock();
-        statements.has_narrowed = false;
-        let has_change =
-            statements.dropped_change.is_some() || statements.running.iter().any(|entry| entry.changes_rows);
-        let has_query = statements.dropped_query.take().is_some() || !statements.running.is_empty();
+        let mut statements = self.state.running_statements.lock();
+        statements.has_narrowed_partitions = false;
+        let has_change = statements.abandoned_write_level.is_some()
+            || statements.running.iter().any(|entry| entry.changes_rows);
+        let has_query = statements.abandoned_query_level.take().is_some() || !statements.running.is_empty();
         if has_change || has_query && self.settings.bool(Parameter::VerifyPlans) {
             return Err(PgError::internal(
                 "a statement of this transaction was neither finished nor aborted",
@@ -234,28 +243,30 @@ impl Transaction<'_> {
     }
 
     /// Whether all DDL on a table must be rejected, because it is being written or is being read for the client.
-    pub fn is_in_use(self, table: Oid) -> bool {
-        let is_read = |entry: &Entry| entry.owner == StatementOwner::Client && entry.reads(table);
-        self.is_writing_to(table) || self.state.running.lock().running.iter().any(is_read)
+    pub fn is_table_in_use(self, table: Oid) -> bool {
+        let is_read =
+            |entry: &StatementEntry| entry.owner == StatementOwner::Client && entry.reads_table(table);
+        self.is_writing_table(table) || self.state.running_statements.lock().running.iter().any(is_read)
     }
 
     /// Whether any running statement reads a table.
-    pub fn is_reading(self, table: Oid) -> bool {
-        self.state.running.lock().running.iter().any(|entry| entry.reads(table))
+    pub fn is_reading_table(self, table: Oid) -> bool {
+        self.state.running_statements.lock().running.iter().any(|entry| entry.reads_table(table))
     }
 
     /// Whether a table is being written by a running statement, or by a command that called the current function.
-    pub fn is_writing_to(self, table: Oid) -> bool {
+    pub fn is_writing_table(self, table: Oid) -> bool {
         let depth = self.state.call_depth.get();
         self.state.tables_in_maintenance.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
-            || self.state.running.lock().running.iter().any(|entry| entry.writes(table))
+            || self.state.running_statements.lock().running.iter().any(|entry| entry.writes_table(table))
     }
 
     /// Returns the tables and indexes that running statements scan, and the tables that they change.
-    pub fn storage_in_use(self) -> BTreeSet<Oid> {
-        let statements = self.state.running.lock();
-        let mut used: BTreeSet<Oid> = statements.running.iter().filter_map(|entry| entry.target).collect();
-        for node in statements.running.iter().flat_map(Entry::plans).flat_map(unprunable_nodes) {
+    pub fn relations_in_use(self) -> BTreeSet<Oid> {
+        let statements = self.state.running_statements.lock();
+        let mut used: BTreeSet<Oid> =
+            statements.running.iter().filter_map(|entry| entry.target_table).collect();
+        for node in statements.running.iter().flat_map(StatementEntry::plans).flat_map(unprunable_nodes) {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
                 NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
@@ -271,22 +282,23 @@ impl Transaction<'_> {
 
     /// Records in the running statements that a new partition has shrunk the range of these default partitions.
     pub fn record_narrowed_partitions(self, partitions: &[Oid]) {
-        let mut statements = self.state.running.lock();
-        statements.has_narrowed = true;
+        let mut statements = self.state.running_statements.lock();
+        statements.has_narrowed_partitions = true;
         for entry in statements.running.iter_mut().filter(|entry| entry.changes_rows) {
-            entry.narrowed.extend_from_slice(partitions);
+            entry.narrowed_partitions.extend_from_slice(partitions);
         }
     }
 
     /// Whether a running statement was planned before this default partition's range shrank.
-    pub(crate) fn is_narrowed(self, partition: Oid) -> bool {
-        let statements = self.state.running.lock();
-        statements.has_narrowed && statements.running.iter().any(|entry| entry.narrowed.contains(&partition))
+    pub(crate) fn is_partition_narrowed(self, partition: Oid) -> bool {
+        let statements = self.state.running_statements.lock();
+        statements.has_narrowed_partitions
+            && statements.running.iter().any(|entry| entry.narrowed_partitions.contains(&partition))
     }
 }
 
 /// Returns a statement's plan and the additional plans produced by rewrite rules.
-pub(crate) fn plans_of(plan: &Plan) -> impl Iterator<Item = &Plan> {
+pub(crate) fn with_rule_plans(plan: &Plan) -> impl Iterator<Item = &Plan> {
     plan.rule_plans().iter().map(|other| &**other).chain([plan])
 }
 
@@ -305,7 +317,8 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
         _ => None,
     });
     changes.flat_map(|modify| {
-        let children = modify.tree.iter().flat_map(|tree| &tree.tables).map(|member| member.node.relid);
+        let children =
+            modify.target_tree.iter().flat_map(|tree| &tree.tables).map(|member| member.node.relid);
         let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| leaf.node.relid);
         children.chain(leaves).chain([modify.relid])
     })
@@ -319,7 +332,7 @@ fn unprunable_nodes(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
         NodeKind::MergeAppend(merge) => merge.pruning.is_some(),
         _ => false,
     };
-    let is_prunable =
-        plan.subtrees(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
+    let is_prunable = plan
+        .mark_subtree_nodes(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
     plan.nodes.iter().zip(is_prunable).filter_map(|(node, is_prunable)| (!is_prunable).then_some(node))
 }

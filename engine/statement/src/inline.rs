@@ -5,7 +5,7 @@
 //! the statement.
 
 use crate::env::StatementEnv;
-use crate::privileges::filter_guarded;
+use crate::privileges::filter_restricted_functions;
 use crate::run::PlannedStatement;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
@@ -19,7 +19,7 @@ use redoubt_plan::yields_null;
 use redoubt_version::{Leniency, is_built_in};
 
 /// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
-const MAX_DEPTH: usize = 6;
+const MAX_INLINING_DEPTH: usize = 6;
 
 /// The information that a plan needs about the function bodies examined during inlining.
 #[derive(Default)]
@@ -28,14 +28,14 @@ pub(crate) struct InliningInfo {
     pub tables: Vec<Oid>,
     /// The inlined functions that not every role may execute. The current user may, but each execution must check that
     /// again.
-    pub guarded_functions: Vec<Oid>,
+    pub restricted_functions: Vec<Oid>,
     /// Whether set-returning functions were left as calls.
     skips_set_functions: bool,
 }
 
 impl InliningInfo {
     /// Inlines the same calls in another copy of the query.
-    pub(crate) fn repeat(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
+    pub(crate) fn repeat_inlining(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
         inline_calls(env, query, self.skips_set_functions).map(drop)
     }
 }
@@ -51,17 +51,17 @@ pub(crate) fn plan_inlined(
     query: Query,
     plan: &dyn Fn(Query, InliningInfo) -> PgResult<PlannedStatement>,
 ) -> PgResult<PlannedStatement> {
-    if !visit::any_in_query(&query, &mut |node, _| inlining_candidate(node).is_some()) {
+    if !visit::any_node_in_query(&query, &mut |node, _| inlining_candidate(node).is_some()) {
         return plan(query, InliningInfo::default());
     }
     let attempt = |mut query, skips_set_functions| {
         let inlined = inline_calls(env, &mut query, skips_set_functions)?;
         plan(query, inlined)
     };
-    let has_set = visit::any_in_query(&query, &mut |node, _| {
+    let has_set = visit::any_node_in_query(&query, &mut |node, _| {
         inlining_candidate(node).is_some_and(|call| call.returns_set)
     });
-    if !has_set || env.tx.rejects(Leniency::UnreachedErrorsInSetFunctions) {
+    if !has_set || env.tx.rejects_leniency(Leniency::UnreachedErrorsInSetFunctions) {
         return attempt(query, false);
     }
     propagate_transient(attempt(query.clone(), false))?
@@ -88,7 +88,7 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
             && !is_built_in(call.proc_oid)
             && !call.properties.is_immutable()
         {
-            match inliner.body(call, &[]) {
+            match inliner.analyze_body(call, &[]) {
                 Ok(Some(body)) if is_immutable_body(&body) => {
                     call.properties.volatility = Volatility::Immutable
                 }
@@ -104,14 +104,14 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
 fn is_immutable_body(body: &Query) -> bool {
     body.target_list.iter().all(|target| {
         properties::is_valid_stored_expr(&target.expr)
-            && !visit::any(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+            && !visit::any_node(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
     })
 }
 
 struct Inliner<'a, 'e> {
     env: &'a StatementEnv<'e>,
     /// The stack of functions whose bodies are being inlined.
-    stack: Vec<Oid>,
+    function_stack: Vec<Oid>,
     /// Whether a function on the stack is recursive or nested too deeply. If so, none of them is inlined.
     is_recursive: bool,
     info: InliningInfo,
@@ -119,15 +119,15 @@ struct Inliner<'a, 'e> {
 
 impl<'a, 'e> Inliner<'a, 'e> {
     fn new(env: &'a StatementEnv<'e>) -> Self {
-        Inliner { env, stack: Vec::new(), is_recursive: false, info: InliningInfo::default() }
+        Inliner { env, function_stack: Vec::new(), is_recursive: false, info: InliningInfo::default() }
     }
 
     fn inline_query(&mut self, query: &mut Query) -> PgResult<()> {
-        if !visit::any_in_query(query, &mut |node, _| inlining_candidate(node).is_some()) {
+        if !visit::any_node_in_query(query, &mut |node, _| inlining_candidate(node).is_some()) {
             return Ok(());
         }
         let mut done = Ok(());
-        visit::each_query(query, 0, &mut |query, _| {
+        visit::for_each_query(query, 0, &mut |query, _| {
             if done.is_ok() {
                 done = query.rtable.iter_mut().try_for_each(|entry| self.inline_set_returning_call(entry));
             }
@@ -141,8 +141,9 @@ impl<'a, 'e> Inliner<'a, 'e> {
         done
     }
 
-    fn body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
-        self.is_recursive |= self.stack.contains(&call.proc_oid) || self.stack.len() == MAX_DEPTH;
+    fn analyze_body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
+        self.is_recursive |=
+            self.function_stack.contains(&call.proc_oid) || self.function_stack.len() == MAX_INLINING_DEPTH;
         if self.is_recursive {
             return Ok(None);
         }
@@ -157,40 +158,40 @@ impl<'a, 'e> Inliner<'a, 'e> {
             body => body?,
         };
         let Some(mut body) = body else { return Ok(None) };
-        visit::each_query(&mut body, 0, &mut |query, _| {
+        visit::for_each_query(&mut body, 0, &mut |query, _| {
             self.info
                 .tables
                 .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
         });
-        if !call.returns_set && !body.is_expression() {
+        if !call.returns_set && !body.is_single_expression() {
             return Ok(None);
         }
-        self.stack.push(call.proc_oid);
+        self.function_stack.push(call.proc_oid);
         self.inline_query(&mut body)?;
-        self.stack.pop();
+        self.function_stack.pop();
         let body = (!self.is_recursive).then_some(body);
-        self.is_recursive &= !self.stack.is_empty();
+        self.is_recursive &= !self.function_stack.is_empty();
         Ok(body)
     }
 
     /// Returns the body that may replace a call. The body is analyzed even if inlining is disabled, to find the tables
     /// it reads.
-    fn replacement(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
+    fn replacement_body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
         Ok(self
-            .body(call, columns)?
+            .analyze_body(call, columns)?
             .filter(|_| self.env.tx.planner_settings().rewrites.contains(Rewrite::FunctionInlining)))
     }
 
     fn inline_scalar_call(&mut self, node: &mut Expr) -> PgResult<()> {
         let is_fit = |call: &&Call| !call.returns_set && call.ty.type_oid != types::RECORD;
         let Some(call) = inlining_candidate(node).filter(is_fit) else { return Ok(()) };
-        if call.strict && call.args.iter().any(has_null) {
+        if call.strict && call.args.iter().any(contains_null_constant) {
             return Ok(());
         }
-        let Some(mut body) = self.replacement(call, &[])? else { return Ok(()) };
+        let Some(mut body) = self.replacement_body(call, &[])? else { return Ok(()) };
         let mut value = body.target_list.swap_remove(0).expr;
         if value.ty().type_oid != call.ty.type_oid
-            || visit::any(&value, &mut |node, _| {
+            || visit::any_node(&value, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
                     || !call.properties.is_volatile() && properties::calls_volatile(node)
             })
@@ -205,7 +206,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(());
         }
         visit::rewrite(&mut value, 0, &mut |node, depth| visit::substitute_argument(node, depth, &call.args));
-        *node = value.relabeled(call.ty);
+        *node = value.relabel_if_needed(call.ty);
         // The traversal continues below this node, so process the node itself again. An argument that ended up here
         // must be rewritten as it is elsewhere, for example in GROUP BY.
         self.inline_scalar_call(node)
@@ -230,7 +231,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(());
         };
         if self.info.skips_set_functions
-            || visit::any(&function.call, &mut |node, _| {
+            || visit::any_node(&function.call, &mut |node, _| {
                 properties::calls_volatile(node)
                     || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
             })
@@ -238,22 +239,28 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(());
         }
         // If EXECUTE is denied, leave the call in place so that it is rejected like any other.
-        let guarded = filter_guarded(&self.env.catalog, vec![call.proc_oid])?;
+        let guarded = filter_restricted_functions(&self.env.catalog, vec![call.proc_oid])?;
         if propagate_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
             return Ok(());
         }
-        let Some(mut body) = self.replacement(call, &entry.columns)? else { return Ok(()) };
+        let Some(mut body) = self.replacement_body(call, &entry.columns)? else { return Ok(()) };
         let mut only_selects = true;
-        visit::each_query(&mut body, 0, &mut |query, _| only_selects &= query.command == CommandType::Select);
+        visit::for_each_query(&mut body, 0, &mut |query, _| {
+            only_selects &= query.command == CommandType::Select
+        });
         let env = self.env;
-        let context =
-            AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
+        let context = AnalyzeContext {
+            catalog: env.catalog,
+            env,
+            search_path: env.search_path,
+            params: Params::with_fixed_types(Vec::new()),
+        };
         if only_selects && let Some(mut body) = relabel_results(body, &entry.columns, context)? {
-            self.info.guarded_functions.extend(guarded);
+            self.info.restricted_functions.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
                 visit::substitute_argument(node, depth, &call.args)
             });
-            entry.lateral = visit::any(&function.call, &mut |node, _| matches!(node, Expr::Var(_)));
+            entry.lateral = visit::any_node(&function.call, &mut |node, _| matches!(node, Expr::Var(_)));
             entry.kind = RteKind::Subquery(Box::new(body));
         }
         Ok(())
@@ -271,7 +278,7 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
     let passes_null =
         |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));
     // A cast to a domain may reject NULL.
-    let may_see_null = visit::any(value, &mut |node, _| match node {
+    let may_see_null = visit::any_node(value, &mut |node, _| match node {
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
         Expr::Call(call) => !call.strict || call.properties.is_volatile(),
         other => !matches!(
@@ -286,8 +293,8 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
     !may_see_null && (1..=args.len()).all(passes_null)
 }
 
-fn has_null(arg: &Expr) -> bool {
-    visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }))
+fn contains_null_constant(arg: &Expr) -> bool {
+    visit::any_node(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }))
 }
 
 fn count_parameter_uses(value: &Expr, parameter: usize) -> usize {
@@ -301,7 +308,7 @@ fn count_parameter_uses(value: &Expr, parameter: usize) -> usize {
 
 /// Whether an argument can be substituted into a body that uses it `uses` times.
 fn can_substitute(arg: &Expr, uses: usize) -> bool {
-    let is_bound_to_place = visit::any(arg, &mut |node, _| match node {
+    let is_bound_to_place = visit::any_node(arg, &mut |node, _| match node {
         Expr::Call(call) => call.returns_set,
         other => matches!(other, Expr::CaseTest { .. }),
     });

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The maximum number of internal plans cached per session.
-const MAX_PLANS: usize = 256;
+const MAX_CACHED_PLANS: usize = 256;
 
 /// The cache of internal plans, keyed by text and parameter types.
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl Transaction<'_> {
         let key = (text.to_string(), types.to_vec());
         let known = self.state.internal_plans.borrow_mut().0.remove(&key);
         if let Some(cached) = known
-            && let Some(planned) = self.reuse(&cached)?
+            && let Some(planned) = self.reuse_cached_plan(&cached)?
         {
             self.state.internal_plans.borrow_mut().0.insert(key, cached);
             return Ok(planned.plan);
@@ -40,11 +40,11 @@ impl Transaction<'_> {
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
         let (planned, cached) = self.plan_for_cache(|| {
-            self.plan_for(&dml, &Params::fixed(types.to_vec()), StatementOrigin::Server)
+            self.plan_for_origin(&dml, &Params::with_fixed_types(types.to_vec()), StatementOrigin::Server)
         })?;
         if let Some(cached) = cached {
             let mut plans = self.state.internal_plans.borrow_mut();
-            if plans.0.len() >= MAX_PLANS {
+            if plans.0.len() >= MAX_CACHED_PLANS {
                 plans.0.clear();
             }
             plans.0.insert(key, cached);
@@ -55,12 +55,15 @@ impl Transaction<'_> {
 
 impl StatementScope<'_> {
     /// Returns the copies of a foreign key in partitions whose detach is pending.
-    pub(crate) fn keys_in_detaching_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+    pub(crate) fn foreign_keys_in_detaching_partitions(
+        &self,
+        key: &ForeignKey,
+    ) -> PgResult<Vec<Arc<ForeignKey>>> {
         let (mut parents, mut copies) = (vec![key.table], Vec::new());
         while let Some(parent) = parents.pop() {
-            for child in self.catalog().all_children_of(parent)?.iter() {
+            for child in self.catalog().children_including_detaching(parent)?.iter() {
                 if child.inhdetachpending {
-                    copies.extend(self.key_in_partition(key, child.inhrelid)?);
+                    copies.extend(self.foreign_key_in_partition(key, child.inhrelid)?);
                 } else if self
                     .catalog()
                     .relation_by_oid(child.inhrelid)?
@@ -73,7 +76,11 @@ impl StatementScope<'_> {
         Ok(copies)
     }
 
-    fn key_in_partition(&self, key: &ForeignKey, partition: Oid) -> PgResult<Option<Arc<ForeignKey>>> {
+    fn foreign_key_in_partition(
+        &self,
+        key: &ForeignKey,
+        partition: Oid,
+    ) -> PgResult<Option<Arc<ForeignKey>>> {
         let root_of = |mut constraint: Oid| {
             while let Some(row) =
                 self.catalog().constraint_by_oid(constraint)?.filter(|row| row.conparentid != 0)
@@ -83,7 +90,7 @@ impl StatementScope<'_> {
             PgResult::Ok(constraint)
         };
         self.tx.lock_relation(self, partition, LockMode::RowShare)?;
-        for own in self.table_rules(partition)?.iter().flat_map(|rules| &rules.foreign_keys) {
+        for own in self.table_write_info(partition)?.iter().flat_map(|rules| &rules.foreign_keys) {
             if root_of(own.oid)? == root_of(key.oid)? {
                 return Ok(Some(own.clone()));
             }

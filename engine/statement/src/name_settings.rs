@@ -1,9 +1,9 @@
 //! Handles settings whose values are names. Validating them needs the catalogs or a way to send notices, which
 //! `Settings` does not have.
 
-use crate::current_role::NONE;
+use crate::current_role::NO_ROLE_VALUE;
 use crate::scope::StatementScope;
-use crate::settings::{Kind, Parameter, SavedSetting, hint_value, invalid_value};
+use crate::settings::{Parameter, ParameterKind, SavedSetting, check_hint_value, invalid_value_error};
 use crate::transaction::Transaction;
 use redoubt_catalog::ddl::truncate_name;
 use redoubt_catalog::regnames::split_name;
@@ -26,22 +26,28 @@ impl Transaction<'_> {
                 }
                 Ok(cut.into())
             }
-            Some(parameter @ Parameter::DefaultTextSearchConfig) => match self.text_search_config(text)? {
-                Some(name) => Ok(name.into()),
-                None if self.rejects(Leniency::MissingTextSearchConfig) => {
-                    Err(invalid_value(parameter.definition(), text))
+            Some(parameter @ Parameter::DefaultTextSearchConfig) => {
+                match self.qualified_ts_config_name(text)? {
+                    Some(name) => Ok(name.into()),
+                    None if self.rejects_leniency(Leniency::MissingTextSearchConfig) => {
+                        Err(invalid_value_error(parameter.definition(), text))
+                    }
+                    None => Ok(text.into()),
                 }
-                None => Ok(text.into()),
-            },
-            Some(parameter @ Parameter::ClientMinMessages) if self.rejects(Leniency::FatalClientMessages) => {
+            }
+            Some(parameter @ Parameter::ClientMinMessages)
+                if self.rejects_leniency(Leniency::FatalClientMessages) =>
+            {
                 let is_fatal = ["fatal", "panic"].iter().any(|level| text.eq_ignore_ascii_case(level));
                 match parameter.definition().kind {
-                    Kind::Enum(levels) if is_fatal => Err(invalid_value(parameter.definition(), text)
-                        .hint(format!("Available values: {}.", levels.join(", ")))),
+                    ParameterKind::Enum(levels) if is_fatal => {
+                        Err(invalid_value_error(parameter.definition(), text)
+                            .hint(format!("Available values: {}.", levels.join(", "))))
+                    }
                     _ => Ok(text.into()),
                 }
             }
-            Some(parameter) if parameter.is_for_hints() => {
+            Some(parameter) if parameter.is_hint_plan_parameter() => {
                 self.check_hint_setting(parameter, text).map(|()| Cow::Borrowed(text))
             }
             _ => Ok(text.into()),
@@ -50,8 +56,8 @@ impl Transaction<'_> {
 
     /// Warns that an invalid value for a `pg_hint_plan` parameter is replaced by the default.
     fn check_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
-        let Err(error) = hint_value(parameter, text) else { return Ok(()) };
-        if self.rejects(Leniency::InvalidHintSettings) {
+        let Err(error) = check_hint_value(parameter, text) else { return Ok(()) };
+        if self.rejects_leniency(Leniency::InvalidHintSettings) {
             return Err(error);
         }
         let warning = PgError::report(Severity::Warning, error.code(), error.message().to_string());
@@ -60,14 +66,14 @@ impl Transaction<'_> {
     }
 
     /// The qualified name of a text search configuration, if it exists.
-    fn text_search_config(self, name: &str) -> PgResult<Option<String>> {
+    fn qualified_ts_config_name(self, name: &str) -> PgResult<Option<String>> {
         if split_name(name).is_err() {
             return Ok(None);
         }
         self.ensure_transaction()?;
         let scope = StatementScope::latest(self)?;
         let catalog = scope.catalog();
-        let oid = catalog.reg_lookup(RegKind::Config, name, &scope.path)?;
+        let oid = catalog.resolve_reg_name(RegKind::Config, name, &scope.search_path)?;
         let row = catalog.ts_config_by_oid(oid.unwrap_or(0))?;
         row.map(|row| catalog.quote_in_schema(Some(row.cfgnamespace), &row.cfgname)).transpose()
     }
@@ -81,14 +87,14 @@ impl Transaction<'_> {
             Parameter::ApplicationName | Parameter::ClientMinMessages => {
                 self.canonical_setting(Some(parameter), text).map(drop)
             }
-            Parameter::DefaultTextSearchConfig if matches!(self.text_search_config(text), Ok(None)) => {
+            Parameter::DefaultTextSearchConfig if matches!(self.qualified_ts_config_name(text), Ok(None)) => {
                 self.send_notice(
                     code::UNDEFINED_OBJECT,
                     format!("text search configuration \"{text}\" does not exist"),
                 );
                 Ok(())
             }
-            _ if parameter.is_for_hints() => self.check_hint_setting(parameter, text),
+            _ if parameter.is_hint_plan_parameter() => self.check_hint_setting(parameter, text),
             _ => Ok(()),
         }
     }
@@ -105,7 +111,7 @@ impl Transaction<'_> {
             let parameter = Parameter::by_name(name);
             let Some(parameter @ (Parameter::Role | Parameter::SessionAuthorization)) = parameter else {
                 let (text, is_privileged) =
-                    (self.canonical_setting(parameter, text)?, self.may_set_restricted(name)?);
+                    (self.canonical_setting(parameter, text)?, self.is_superuser_for_parameter(name)?);
                 before.push(self.settings.set_for_call(name, &text, is_privileged)?);
                 return Ok(());
             };
@@ -113,9 +119,9 @@ impl Transaction<'_> {
             sets_role = true;
             before.push(self.settings.set_for_call(name, text, true)?);
             if parameter == Parameter::SessionAuthorization {
-                before.push(self.settings.set_for_call("role", NONE, true)?);
+                before.push(self.settings.set_for_call("role", NO_ROLE_VALUE, true)?);
             }
-            self.apply_role();
+            self.apply_role_settings();
             Ok(())
         });
         if before.is_empty() {
@@ -125,7 +131,7 @@ impl Transaction<'_> {
         let result = set.and_then(|()| run());
         before.into_iter().rev().for_each(|saved| self.settings.end_call(saved));
         if sets_role {
-            self.apply_role();
+            self.apply_role_settings();
         }
         self.host.apply_timeouts();
         result

@@ -10,27 +10,27 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub struct StatementUsage {
     /// Time in the executor.
-    pub time: Duration,
+    pub execution_time: Duration,
     /// The statement's block accesses, and the amount of redo log that it generated.
     pub usage: Usage,
     /// Time in the planner, if the plan was newly built.
-    pub planning: Option<Duration>,
+    pub planning_time: Option<Duration>,
 }
 
 /// Returns the time span in which a plan was built. Only the first call returns it, so a cached plan is counted once.
-pub fn take_planning(plan: &Plan) -> Option<Range<Instant>> {
+pub fn take_planning_span(plan: &Plan) -> Option<Range<Instant>> {
     plan.planning_period.lock().ok()?.take()
 }
 
 /// Measures a nested statement, if the session tracks nested statements.
-pub struct NestedMeter(Option<Box<StatementUsage>>);
+pub struct NestedUsageMeter(Option<Box<StatementUsage>>);
 
-impl NestedMeter {
+impl NestedUsageMeter {
     /// Starts measuring a statement.
-    pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedMeter {
-        NestedMeter(tx.host.counts_nested().then(|| {
-            let planning = plan.and_then(take_planning).map(|span| span.end - span.start);
-            Box::new(StatementUsage { planning, ..StatementUsage::default() })
+    pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedUsageMeter {
+        NestedUsageMeter(tx.host.tracks_nested_statements().then(|| {
+            let planning_time = plan.and_then(take_planning_span).map(|span| span.end - span.start);
+            Box::new(StatementUsage { planning_time, ..StatementUsage::default() })
         }))
     }
 
@@ -39,7 +39,7 @@ impl NestedMeter {
         let Some(spent) = &mut self.0 else { return part() };
         let (began, before) = (Instant::now(), Usage::thread_totals());
         let result = part();
-        spent.time += began.elapsed();
+        spent.execution_time += began.elapsed();
         spent.usage += Usage::thread_totals() - before;
         result
     }
@@ -47,7 +47,7 @@ impl NestedMeter {
     /// Reports the usage of a statement that completed successfully.
     pub fn finish(self, tx: Transaction<'_>, rows: u64, text: impl FnOnce() -> String) {
         if let Some(spent) = self.0 {
-            tx.host.count_nested(&text(), rows, &spent);
+            tx.host.record_nested_statement(&text(), rows, &spent);
         }
     }
 }

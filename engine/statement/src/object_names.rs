@@ -16,11 +16,11 @@ impl StatementScope<'_> {
         self.check_database_qualifier(name)?;
         let catalog = self.catalog();
         match name.schema() {
-            None => catalog.relation_in_path(&self.path, name.last().as_str()),
+            None => catalog.relation_in_path(&self.search_path, name.last_part().as_str()),
             Some(schema) => match self.schema_oid(schema.as_str())? {
                 Some(namespace) => {
                     self.check_schema_usage(namespace)?;
-                    catalog.relation_by_name(namespace, name.last().as_str())
+                    catalog.relation_by_name(namespace, name.last_part().as_str())
                 }
                 None => Ok(None),
             },
@@ -31,12 +31,12 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// `42P01` if it does not exist, `3F000` if its schema does not.
-    pub fn relation_named(&self, name: &ObjectName) -> PgResult<Arc<Relation>> {
+    pub fn require_relation_by_name(&self, name: &ObjectName) -> PgResult<Arc<Relation>> {
         if let Some(relation) = self.find_relation(name)? {
             return Ok(relation);
         }
         if let Some(schema) = name.schema() {
-            self.schema_named(schema.as_str())?;
+            self.require_schema_by_name(schema.as_str())?;
         }
         let name = relation_display_name(name);
         Err(PgError::new(code::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
@@ -52,7 +52,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// `3F000` if it does not exist.
-    pub fn schema_named(&self, name: &str) -> PgResult<Oid> {
+    pub fn require_schema_by_name(&self, name: &str) -> PgResult<Oid> {
         self.schema_oid(name)?.ok_or_else(|| {
             PgError::new(code::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
         })
@@ -62,15 +62,17 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// `3F000` if there is no such schema, `0A000` for a name in another database.
-    pub fn schema_of(&self, name: &ObjectName) -> PgResult<Option<Oid>> {
+    pub fn resolve_schema_qualifier(&self, name: &ObjectName) -> PgResult<Option<Oid>> {
         self.catalog().check_database_qualifier(name.parts.iter().map(Ident::as_str), false)?;
-        name.schema().map(|schema| self.schema_named(schema.as_str())).transpose()
+        name.schema().map(|schema| self.require_schema_by_name(schema.as_str())).transpose()
     }
 
     /// Resolves the schema qualifier, if any, of an operator name.
     pub fn schema_of_operator(&self, name: &OpName) -> PgResult<Option<Oid>> {
         let symbol = Ident { name: name.symbol.clone(), pos: 0 };
-        self.schema_of(&ObjectName { parts: name.schema.iter().cloned().chain([symbol]).collect() })
+        self.resolve_schema_qualifier(&ObjectName {
+            parts: name.schema.iter().cloned().chain([symbol]).collect(),
+        })
     }
 
     /// Rejects a relation name that refers to another database.
@@ -82,8 +84,8 @@ impl StatementScope<'_> {
 /// Formats a relation's name for messages, including the schema if one was specified.
 pub fn relation_display_name(name: &ObjectName) -> String {
     match name.schema() {
-        Some(schema) => format!("{}.{}", schema.name, name.last().name),
-        None => name.last().name.to_string(),
+        Some(schema) => format!("{}.{}", schema.name, name.last_part().name),
+        None => name.last_part().name.to_string(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The differences in how earlier releases stored data, and which migrations a volume has completed. A standby reads
 //! its primary's volume unchanged, so statements must also be correct before a migration has run.
 
-use crate::privileges::functions_in;
+use crate::privileges::called_functions;
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
 use redoubt_access::Engine;
@@ -51,18 +51,18 @@ impl Migration {
 
     /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
-        engine.space().register(ControlRegister::Migrations) & self.bit() == 0
+        engine.space().register_value(ControlRegister::Migrations) & self.bit_mask() == 0
     }
 
     /// Records that every database has completed this migration.
     ///
     /// # Errors
     /// Fails if the control page cannot be written.
-    pub fn complete(self, engine: &Engine) -> PgResult<()> {
+    pub fn mark_complete(self, engine: &Engine) -> PgResult<()> {
         let space = engine.space();
         space.set_register(
             ControlRegister::Migrations,
-            space.register(ControlRegister::Migrations) | self.bit(),
+            space.register_value(ControlRegister::Migrations) | self.bit_mask(),
         )
     }
 
@@ -70,19 +70,19 @@ impl Migration {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn changes_keys(self, scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+    pub fn changes_index_keys(self, scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
         if is_built_in(index.oid) {
             return Ok(false);
         }
         let table = scope.relation(index.table)?;
-        for column in &index.columns[..index.key_columns] {
+        for column in &index.columns[..index.key_column_count] {
             let holds = |part| match &column.expression {
                 Some(text) => type_contains(scope, read_expression(scope, text, &table)?.ty().type_oid, part),
                 None => type_contains(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
             };
             let is_changed = match self {
                 Self::BoundDefinitions => {
-                    collation::contains_loose_domain(&scope.env(), column.type_oid)?
+                    collation::nests_bpchar_or_oidvector_domain(&scope.env(), column.type_oid)?
                         && type_contains(scope, column.type_oid, types::BPCHAR)?
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
@@ -96,7 +96,7 @@ impl Migration {
         Ok(self == Self::JsonbHashes && calls_jsonb_hash(scope, index)?)
     }
 
-    fn bit(self) -> u64 {
+    fn bit_mask(self) -> u64 {
         1 << self as u8
     }
 }
@@ -124,7 +124,7 @@ pub fn type_contains(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgRes
 /// Whether a search of the index might miss entries that an earlier release created.
 pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
-        Ok(found || migration.is_pending(scope.engine()) && migration.changes_keys(scope, index)?)
+        Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
     })
 }
 
@@ -135,7 +135,7 @@ fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool>
     let (catalog, table) = (scope.catalog(), scope.relation(index.table)?);
     let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
     for text in index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate) {
-        open.extend(functions_in([&read_expression(scope, text, &table)?]));
+        open.extend(called_functions([&read_expression(scope, text, &table)?]));
     }
     while let Some(oid) = open.pop() {
         let Some(function) = catalog.proc_by_oid(oid)?.filter(|_| seen.insert(oid)) else { continue };

@@ -67,7 +67,7 @@ impl StatementScope<'_> {
         crate::run::RelationLock::for_relation(self, oid, relation.as_deref(), mode)
             .acquire(self.tx.txn())?;
         let is_unchanged = seen == self.catalog_lsn() && self.catalog().state().is_some();
-        if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked(oid) }
+        if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked_relation(oid) }
     }
 
     /// Like [`StatementScope::try_open_relation`], for a relation that must exist.
@@ -79,9 +79,9 @@ impl StatementScope<'_> {
     }
 
     /// Opens a relation under the lock that the transaction already has on it, or else under ACCESS SHARE.
-    fn reopen(&self, oid: Oid) -> PgResult<LockedRelation> {
+    fn reopen_relation(&self, oid: Oid) -> PgResult<LockedRelation> {
         self.ensure_lock(oid)?;
-        self.read_locked(oid)?.ok_or_else(|| missing_relation_error(oid))
+        self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))
     }
 
     /// Takes ACCESS SHARE on each of a plan's tables that the transaction has not locked. Returns whether there were
@@ -100,11 +100,11 @@ impl StatementScope<'_> {
         let tag = LockTag::Relation { database: self.session_info().database, relation: oid };
         // System catalogs need no lock, since their columns and storage never change.
         let is_safe = is_built_in(oid)
-            || self.engine().locks().strongest_held(&self.session_info().backend, tag).is_some();
+            || self.engine().locks().strongest_held_mode(&self.session_info().backend, tag).is_some();
         Ok(!is_safe && self.tx.lock_relation(self, oid, LockMode::AccessShare)?)
     }
 
-    fn read_locked(&self, oid: Oid) -> PgResult<Option<LockedRelation>> {
+    fn read_locked_relation(&self, oid: Oid) -> PgResult<Option<LockedRelation>> {
         Ok(self.catalog().relation_by_oid(oid)?.map(LockedRelation))
     }
 
@@ -112,7 +112,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if `list` fails or a lock cannot be acquired.
-    pub fn lock_listed(
+    pub fn lock_listed_relations(
         &self,
         mode: LockMode,
         mut list: impl FnMut() -> PgResult<Vec<Oid>>,
@@ -132,7 +132,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if `analyze` fails or a lock cannot be acquired.
-    pub fn analyze_unlocked<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
+    pub fn analyze_before_locking<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
         let seen = self.catalog_lsn();
         let (error, named) = match self.tx.catalog.collect_named_relations(analyze) {
             (Err(error), named) if DEFINITION_DEPENDENT_ERRORS.contains(&error.class()) => (error, named),
@@ -148,17 +148,20 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn heap_of(&self, relation: &LockedRelation) -> PgResult<Arc<Heap>> {
-        self.heap_in(relation.node, relation)
+    pub fn open_heap(&self, relation: &LockedRelation) -> PgResult<Arc<Heap>> {
+        self.open_heap_by_rel_node(relation.node, relation)
     }
 
     /// Creates a new, empty heap for a table, which keeps its old one until [`Ddl::switch_to_storage`].
     ///
     /// # Errors
     /// Fails if a page cannot be written.
-    pub fn new_heap_for(&self, table: Oid) -> PgResult<Arc<Heap>> {
-        let relation = self.reopen(table)?;
-        self.heap_in(Ddl::new(self.store(), &self.path).new_storage(table)?, &relation)
+    pub fn create_new_heap(&self, table: Oid) -> PgResult<Arc<Heap>> {
+        let relation = self.reopen_relation(table)?;
+        self.open_heap_by_rel_node(
+            Ddl::new(self.store(), &self.search_path).create_new_storage(table)?,
+            &relation,
+        )
     }
 
     /// Returns the number of blocks in a table. This takes no lock, so the result may describe storage that is being
@@ -166,8 +169,8 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn blocks_of(&self, table: &Relation) -> PgResult<u32> {
-        Ok(self.heap_in(table.node, table)?.nblocks())
+    pub fn table_block_count(&self, table: &Relation) -> PgResult<u32> {
+        Ok(self.open_heap_by_rel_node(table.node, table)?.nblocks())
     }
 
     /// Returns the number of blocks that hold a table's TOASTed values. Like [`StatementScope::table_block_count`],
@@ -175,11 +178,11 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn overflow_blocks_of(&self, table: &Relation) -> PgResult<u32> {
-        self.heap_in(table.node, table)?.overflow_blocks()
+    pub fn overflow_block_count(&self, table: &Relation) -> PgResult<u32> {
+        self.open_heap_by_rel_node(table.node, table)?.overflow_blocks()
     }
 
-    fn heap_in(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
+    fn open_heap_by_rel_node(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
         let database = if relation.class.relisshared { 0 } else { self.session_info().database };
         let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
         // A table whose persistence changes gets new storage, so mark only the current storage.
@@ -206,14 +209,14 @@ impl StatementScope<'_> {
 
     fn read_table(&self, oid: Oid, default_method: char) -> PgResult<OpenTable> {
         let (catalog, relation) =
-            (self.catalog(), self.read_locked(oid)?.ok_or_else(|| missing_relation_error(oid))?);
+            (self.catalog(), self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))?);
         if relation.kind == 'f' {
             catalog.check_foreign_table_writable(&relation, "change or lock rows of")?;
             return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
         }
         let schema = catalog.namespace_by_oid(relation.namespace)?;
         Ok(OpenTable {
-            heap: self.heap_of(&relation)?,
+            heap: self.open_heap(&relation)?,
             name: relation.name.clone(),
             schema: schema.map_or_else(|| "".into(), |row| row.nspname.clone()),
             fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),

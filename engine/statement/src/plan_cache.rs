@@ -6,21 +6,21 @@ mod executions;
 mod growth;
 mod plan_choice;
 
-pub use eviction::{EvictedPlan, ResolvedNames};
+pub use eviction::{EvictedPlan, NameResolutionConditions};
 pub(crate) use executions::ExecutionCache;
-pub use plan_choice::FIRST_CUSTOM_PLANS;
-pub(crate) use plan_choice::MAX_PARTITIONS;
+pub use plan_choice::INITIAL_CUSTOM_PLAN_COUNT;
+pub(crate) use plan_choice::MAX_GENERIC_PLAN_PARTITIONS;
 
 use crate::run::{PlannedStatement, RelationLock};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
-use crate::text_cache::TextCache;
+use crate::text_cache::TextPlanCache;
 use crate::transaction::Transaction;
 use executions::ExecutionSlot;
-use growth::SizeLimits;
+use growth::TableSizeLimits;
 use parking_lot::Mutex;
 use plan_choice::{CustomPlanStats, GenericPlanCost};
-use redoubt_catalog::{CatalogState, Dependencies, Recording};
+use redoubt_catalog::{CatalogState, Dependencies, DependencyRecording};
 use redoubt_error::{ErrorClass, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
@@ -32,51 +32,57 @@ use std::sync::Arc;
 /// The conditions under which a plan was built. The same conditions give the same plan.
 #[derive(Clone)]
 pub struct PlanConditions {
-    catalogs: Dependencies,
-    path: Vec<Oid>,
+    catalog_dependencies: Dependencies,
+    search_path: Vec<Oid>,
     /// The format settings at planning time. A change to the session's settings replaces this `Arc`, so comparing its
     /// address shows whether the settings are unchanged (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
     /// The snapshot's LSN, if it is older than the catalogs. Such a snapshot may be unable to use some indexes, and may
     /// see partitions that later ones do not, so its plans are valid for no other snapshot.
-    old_snapshot: Option<Lsn>,
+    old_snapshot_lsn: Option<Lsn>,
     /// The earliest command ID for which the plan is valid. This excludes snapshots, such as a cursor's, that predate
     /// the transaction's own catalog changes.
-    first_command: CommandId,
+    first_valid_command: CommandId,
 }
 
 impl PlanConditions {
     /// Returns the current conditions, with a dependency on all of the catalogs. Returns `None` while another
     /// transaction is committing catalog changes.
     pub fn current(scope: &StatementScope<'_>) -> Option<PlanConditions> {
-        Some(PlanConditions::with_dependencies(scope, Dependencies::on_all(scope.initial_catalog().state()?)))
+        Some(PlanConditions::with_dependencies(
+            scope,
+            Dependencies::on_all_catalogs(scope.initial_catalog().state()?),
+        ))
     }
 
     /// Returns the current conditions, with a dependency on only those catalog lookups that `recording` captured.
-    pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<PlanConditions> {
+    pub fn from_recording(
+        scope: &StatementScope<'_>,
+        recording: DependencyRecording<'_>,
+    ) -> Option<PlanConditions> {
         Some(PlanConditions::with_dependencies(scope, recording.finish()?))
     }
 
-    fn with_dependencies(scope: &StatementScope<'_>, catalogs: Dependencies) -> PlanConditions {
+    fn with_dependencies(scope: &StatementScope<'_>, catalog_dependencies: Dependencies) -> PlanConditions {
         PlanConditions {
-            old_snapshot: snapshot_before(scope, &catalogs),
-            first_command: if catalogs.include_own_changes() {
+            old_snapshot_lsn: snapshot_before(scope, &catalog_dependencies),
+            first_valid_command: if catalog_dependencies.may_include_uncommitted_changes() {
                 scope.snapshot.command()
             } else {
                 CommandId::FIRST
             },
-            catalogs,
-            path: scope.path.clone(),
+            catalog_dependencies,
+            search_path: scope.search_path.clone(),
             formats: scope.tx.settings.formats(),
         }
     }
 
     /// Whether the conditions are unchanged in `scope`.
     pub fn are_unchanged(&self, scope: &StatementScope<'_>) -> bool {
-        scope.catalog().satisfies(&self.catalogs)
-            && self.old_snapshot == snapshot_before(scope, &self.catalogs)
-            && self.first_command <= scope.snapshot.command()
-            && self.path.iter().eq(&scope.path)
+        scope.catalog().satisfies_dependencies(&self.catalog_dependencies)
+            && self.old_snapshot_lsn == snapshot_before(scope, &self.catalog_dependencies)
+            && self.first_valid_command <= scope.snapshot.command()
+            && self.search_path.iter().eq(&scope.search_path)
             && Arc::ptr_eq(&self.formats, scope.tx.settings.borrow().formats())
     }
 }
@@ -90,13 +96,13 @@ pub struct CachedPlan {
     conditions: PlanConditions,
     /// The planned statement that is cached.
     pub planned: PlannedStatement,
-    checked: Mutex<Option<CheckedAccess>>,
+    checked_access: Mutex<Option<CheckedAccess>>,
     execution: Arc<Mutex<ExecutionSlot>>,
     generic_cost: GenericPlanCost,
-    sizes: SizeLimits,
+    size_limits: TableSizeLimits,
     /// If set, the plan is valid only in the transaction with this start time.
-    only_for_transaction_us: Option<i64>,
-    custom: Mutex<CustomPlanStats>,
+    required_transaction_start_us: Option<i64>,
+    custom_plan_stats: Mutex<CustomPlanStats>,
 }
 
 /// The cached result of a successful privilege check, with the locks that the plan needs. It is valid for the same role
@@ -114,36 +120,36 @@ impl CachedPlan {
     ) -> CachedPlan {
         CachedPlan {
             conditions,
-            only_for_transaction_us: planned.evaluated_at_us,
+            required_transaction_start_us: planned.constants_evaluated_at_us,
             generic_cost: GenericPlanCost::from_plan(&planned),
-            sizes: SizeLimits::for_plan(scope, &planned),
+            size_limits: TableSizeLimits::for_plan(scope, &planned),
             planned,
-            checked: Mutex::default(),
+            checked_access: Mutex::default(),
             execution: Arc::default(),
-            custom: Mutex::default(),
+            custom_plan_stats: Mutex::default(),
         }
     }
 
     /// Marks the plan as a prepared statement's, so that constants such as `date 'today'` keep their values in later
     /// transactions.
-    pub fn prepared(self) -> CachedPlan {
-        CachedPlan { only_for_transaction_us: None, ..self }
+    pub fn for_prepared_statement(self) -> CachedPlan {
+        CachedPlan { required_transaction_start_us: None, ..self }
     }
 
     /// Whether the plan is still valid, because none of its conditions has changed.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
-            && self.sizes.are_respected()
+            && self.size_limits.are_tables_within_limits()
             && self.planned.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
             && self
-                .only_for_transaction_us
+                .required_transaction_start_us
                 .is_none_or(|at_us| at_us == scope.session_info().transaction_timestamp_us.get())
     }
 }
 
 /// Returns `None` if building a custom plan failed because of the parameter values. A custom plan evaluates them even
 /// in branches that no row takes, so the generic plan may still succeed.
-pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
+pub fn ignore_parameter_value_errors<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     match custom {
         Err(error)
             if matches!(
@@ -163,7 +169,7 @@ pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
 #[derive(Default)]
 pub(crate) struct StatementCache {
     /// The plans of statements sent as text, keyed by their normalized form.
-    pub(crate) texts: RefCell<TextCache>,
+    pub(crate) plans_by_text: RefCell<TextPlanCache>,
     pub(crate) planner_cache: PlannerCache,
 }
 
@@ -174,16 +180,18 @@ impl StatementScope<'_> {
         let (tx, plan) = (&self.tx, &cached.planned.plan);
         let under = self.catalog().state().map(|state| (tx.session_info.user_oid(), state));
         if let Some(checked) =
-            cached.checked.lock().as_ref().filter(|checked| Some(checked.role_and_state) == under)
+            cached.checked_access.lock().as_ref().filter(|checked| Some(checked.role_and_state) == under)
         {
             tx.check_read_only(plan)?;
-            tx.state.executions.borrow_mut().admit(plan, &cached.execution);
+            tx.state.execution_cache.borrow_mut().admit(plan, &cached.execution);
             let mut any_new = false;
             for lock in &checked.locks {
                 any_new |= lock.acquire(tx.txn())?;
             }
-            for plan in plan.rule_plans().iter().chain([plan]).filter(|plan| !plan.row_types.is_empty()) {
-                any_new |= self.await_row_types(&plan.row_types)?;
+            for plan in
+                plan.rule_plans().iter().chain([plan]).filter(|plan| !plan.row_type_relations.is_empty())
+            {
+                any_new |= self.wait_for_row_type_changes(&plan.row_type_relations)?;
             }
             return Ok(any_new);
         }
@@ -191,22 +199,22 @@ impl StatementScope<'_> {
         tx.check_read_only(plan)?;
         let mut locks = Vec::new();
         let any_new = tx.lock_and_list_tables(self, plan, &mut locks)?;
-        *cached.checked.lock() = under.map(|role_and_state| CheckedAccess { role_and_state, locks });
+        *cached.checked_access.lock() = under.map(|role_and_state| CheckedAccess { role_and_state, locks });
         Ok(any_new)
     }
 }
 
 impl<'s> Transaction<'s> {
     /// Returns the cached plan, with its tables locked, if it is still valid.
-    pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<PlannedStatement>> {
+    pub fn reuse_cached_plan(self, cached: &CachedPlan) -> PgResult<Option<PlannedStatement>> {
         let look = || StatementScope::current(self);
-        Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
+        Ok(self.revalidate_in_scope(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
 
     /// Validates a cached plan in `scope` and locks its tables. Returns whether it is still valid. If a lock is newly
     /// acquired and the log has advanced, the scope is replaced with a fresh one, since the previous lock holder may
     /// have changed the table.
-    pub fn revalidate_in(
+    pub fn revalidate_in_scope(
         self,
         cached: &CachedPlan,
         scope: &mut StatementScope<'s>,
@@ -218,7 +226,7 @@ impl<'s> Transaction<'s> {
         if !scope.check_and_lock(cached)? {
             return Ok(true);
         }
-        if !self.txn().is_latest(&scope.snapshot) {
+        if !self.txn().is_snapshot_current(&scope.snapshot) {
             *scope = look()?;
         } else if scope.initial_catalog().state().is_some() {
             // No transaction has changed the catalogs since the check above, and none is about to.
@@ -242,22 +250,22 @@ impl<'s> Transaction<'s> {
         self,
         plan: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<(PlannedStatement, Option<CachedPlan>)> {
-        let (planned, cached) = self.plan_for_cache_in(|| StatementScope::current(self), plan)?;
-        Ok((planned, cached.map(CachedPlan::prepared)))
+        let (planned, cached) = self.plan_for_cache_in_scope(|| StatementScope::current(self), plan)?;
+        Ok((planned, cached.map(CachedPlan::for_prepared_statement)))
     }
 
     /// Like [`Transaction::plan_for_cache`], in a scope with a different search path or snapshot from the session's.
     /// The entry is not marked as a prepared statement's (see [`CachedPlan::for_prepared_statement`]).
-    pub fn plan_for_cache_in(
+    pub fn plan_for_cache_in_scope(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
         plan: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<(PlannedStatement, Option<CachedPlan>)> {
         // Use the catalog state from before planning, because the plan's locks do not block CONCURRENTLY commands.
-        let recording = self.catalog.record(look()?.catalog().state());
+        let recording = self.catalog.start_recording(look()?.catalog().state());
         let planned = plan()?;
         let scope = look()?;
-        let made_under = PlanConditions::recorded(&scope, recording);
+        let made_under = PlanConditions::from_recording(&scope, recording);
         let cached = made_under.map(|made_under| CachedPlan::new(&scope, made_under, planned.clone()));
         Ok((planned, cached))
     }

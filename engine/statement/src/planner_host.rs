@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 impl PlannerHost for StatementScope<'_> {
     fn cache(&self) -> Ref<'_, PlannerCache> {
-        Ref::map(self.tx.state.statements.borrow(), |cache| &cache.planner_cache)
+        Ref::map(self.tx.state.planning_caches.borrow(), |cache| &cache.planner_cache)
     }
 
     fn sampled_stats(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
@@ -36,7 +36,7 @@ impl PlannerHost for StatementScope<'_> {
         }
         if !nodes.is_empty() {
             // Two blocks cover an index's meta page, or all of a tiny relation.
-            space.open_ahead(nodes, 2);
+            space.prefetch_relations(nodes, 2);
         }
         Ok(())
     }
@@ -44,7 +44,7 @@ impl PlannerHost for StatementScope<'_> {
     fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
         let (read, mut first) =
             (ForeignRead { relid, user, statement: Some(statement), modifying_command: None }, None);
-        redoubt_exec::Relations::read_foreign(self, &read, &mut None, &mut |row| {
+        redoubt_exec::Relations::read_foreign_rows(self, &read, &mut None, &mut |row| {
             if let (None, [value]) = (&first, row) {
                 first = Some(value.as_str()?.to_owned());
             }
@@ -54,7 +54,7 @@ impl PlannerHost for StatementScope<'_> {
     }
 
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
-        self.blocks_of(relation)
+        self.table_block_count(relation)
     }
 
     fn index_size(&self, index: &Index) -> PgResult<(u32, u32)> {
@@ -64,7 +64,9 @@ impl PlannerHost for StatementScope<'_> {
 
     fn are_constraints_valid_for_snapshot(&self, table: &Relation) -> PgResult<bool> {
         let then = self.snapshot.lsn();
-        if self.store().lsn() <= then || self.catalog().state().is_some_and(|now| now.version <= then) {
+        if self.store().snapshot_lsn() <= then
+            || self.catalog().state().is_some_and(|now| now.version <= then)
+        {
             return Ok(true);
         }
         let class: Vec<PgClass> = self.probe_at_snapshot(index_oids::CLASS_OID, table.oid)?;
@@ -87,14 +89,14 @@ impl PlannerHost for StatementScope<'_> {
     }
 
     fn sees_detaching_partition(&self, partition: Oid) -> PgResult<bool> {
-        Ok(!self.for_constraint && self.sees_attached(partition)?)
+        Ok(!self.is_for_constraint_query && self.sees_partition_as_attached(partition)?)
     }
 
-    fn function(&self, source: &str) -> Option<ScalarFn> {
-        self.tx.host.function(source)
+    fn internal_function(&self, source: &str) -> Option<ScalarFn> {
+        self.tx.host.find_scalar_function(source)
     }
 
-    fn set_function(&self, source: &str) -> Option<SrfFn> {
-        self.tx.host.set_function(source)
+    fn internal_srf(&self, source: &str) -> Option<SrfFn> {
+        self.tx.host.find_set_function(source)
     }
 }

@@ -1,7 +1,7 @@
 //! Collects the settings that control the planner, and lists those that differ from their defaults.
 
 use crate::scope::StatementScope;
-use crate::settings::{Flag, Parameter, Source, value};
+use crate::settings::{Flag, Parameter, SettingSource, value};
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
 use redoubt_plan::CatalogReader;
@@ -17,7 +17,7 @@ const REWRITE_PARAMETERS: &[(Rewrite, Parameter)] = &[
     (Rewrite::FunctionInlining, Parameter::EnableFunctionInlining),
     (Rewrite::HashedExists, Parameter::EnableHashedExists),
     (Rewrite::JoinRemoval, Parameter::EnableJoinRemoval),
-    (Rewrite::LateValues, Parameter::EnableLateValues),
+    (Rewrite::DeferredDetoast, Parameter::EnableLateValues),
     (Rewrite::LateralPullup, Parameter::EnableLateralPullup),
     (Rewrite::MinMax, Parameter::EnableMinMax),
     (Rewrite::OrRestrictions, Parameter::EnableOrRestrictions),
@@ -79,7 +79,7 @@ impl<'s> Transaction<'s> {
             inlines_shared_ctes: false,
             verifies_plans: settings.bool(P::VerifyPlans),
             batch_rows: settings.int(P::BatchRows) as usize,
-            always_looks_ahead: settings.bool(P::AlwaysLookAhead),
+            always_computes_rows_ahead: settings.bool(P::AlwaysLookAhead),
             hints: None,
             rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }
@@ -93,17 +93,18 @@ impl<'s> Transaction<'s> {
         plan: impl FnOnce(&PlannerContext<'_>) -> PgResult<R>,
     ) -> PgResult<R> {
         let env = scope.env();
-        let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+        let facts =
+            CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
         plan(&PlannerContext { catalog: &facts, env: &env, settings, params: None, tuple_fraction: 0.0 })
     }
 
     /// Returns the planner settings that differ from their built-in defaults, with their values as SHOW prints them.
     pub fn changed_planner_settings(self) -> Vec<(&'static str, String)> {
         let changed = |parameter: &&Parameter| {
-            let (value, _, source) = self.settings.borrow().row(**parameter);
-            source != Source::Default && value != default_text(**parameter)
+            let (value, _, source) = self.settings.borrow().pg_settings_values(**parameter);
+            source != SettingSource::Default && value != default_value_text(**parameter)
         };
-        let listed = self.settings.borrow().listed();
+        let listed = self.settings.borrow().listed_parameters();
         listed
             .iter()
             .filter(|parameter| parameter.has_flag(Flag::Explain))
@@ -114,7 +115,7 @@ impl<'s> Transaction<'s> {
 }
 
 /// A parameter's built-in value, as `pg_settings` shows values.
-fn default_text(parameter: Parameter) -> String {
+fn default_value_text(parameter: Parameter) -> String {
     let definition = parameter.definition();
-    value::show_raw(&value::parse(definition, definition.default).expect("defaults are valid"))
+    value::show_without_unit(&value::parse(definition, definition.default).expect("defaults are valid"))
 }

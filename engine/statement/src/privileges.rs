@@ -11,7 +11,7 @@ use crate::settings::{Flag, Parameter};
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Expr, Query};
 use redoubt_analyze::visit;
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::rows::PgLanguage;
 use redoubt_catalog::{CatalogView, Relation};
@@ -32,15 +32,15 @@ impl Transaction<'_> {
     /// # Errors
     /// `42501` if it does not.
     pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &PlannedStatement) -> PgResult<()> {
-        self.check_permissions(scope, &planned.plan)?;
-        scope.check_may_call(&planned.guarded_functions)
+        self.check_relation_privileges(scope, &planned.plan)?;
+        scope.check_may_call(&planned.restricted_functions)
     }
 
     /// Checks that the current role has the privileges that a plan needs on its relations.
     ///
     /// # Errors
     /// `42501` if it does not.
-    pub fn check_permissions(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
+    pub fn check_relation_privileges(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         let catalog = scope.catalog();
         for permission in &plan.permissions {
             let wanted = Privileges(permission.perms.0);
@@ -57,9 +57,9 @@ impl Transaction<'_> {
                 && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
                 && relation.namespace == PG_CATALOG
                 && relation.kind != 'v'
-                && !crate::catalog_edits::is_allowed(&relation, permission)
+                && !crate::catalog_edits::is_catalog_edit_allowed(&relation, permission)
             {
-                return Err(permission_denied(format!(
+                return Err(permission_denied_error(format!(
                     "permission denied: \"{}\" is a system catalog",
                     relation.name
                 )));
@@ -69,10 +69,10 @@ impl Transaction<'_> {
             }
             check_permission(&catalog, role, permission)?;
         }
-        plan.rule_plans().iter().try_for_each(|other| self.check_permissions(scope, other))?;
+        plan.rule_plans().iter().try_for_each(|other| self.check_relation_privileges(scope, other))?;
         plan.nodes.iter().try_for_each(|node| match &node.kind {
             NodeKind::ModifyTable(modify) if modify.operation != CommandType::Delete => {
-                scope.check_may_store(modify).and_then(|()| scope.check_replica_identities(modify))
+                scope.check_new_row_functions(modify).and_then(|()| scope.check_replica_identities(modify))
             }
             NodeKind::ModifyTable(modify) => scope.check_replica_identities(modify),
             _ => Ok(()),
@@ -83,9 +83,9 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn may_read(self, scope: &StatementScope<'_>, relid: Oid, columns: &[i16]) -> PgResult<bool> {
+    pub fn may_read_columns(self, scope: &StatementScope<'_>, relid: Oid, columns: &[i16]) -> PgResult<bool> {
         let (catalog, role) = (scope.catalog(), self.session_info.user_oid());
-        if self.session_info.superuser() {
+        if self.session_info.is_superuser() {
             return Ok(true);
         }
         let Some(relation) = catalog.relation_by_oid(relid)? else { return Ok(false) };
@@ -111,13 +111,13 @@ impl Transaction<'_> {
         columns: &[i16],
     ) -> PgResult<()> {
         let (catalog, role) = (scope.catalog(), self.session_info.user_oid());
-        if self.session_info.superuser()
+        if self.session_info.is_superuser()
             || catalog.privileges_on_relation(role, table)?.contains(Privileges::REFERENCES)
             || has_column_privilege(&catalog, role, table, Privileges::REFERENCES, columns)?
         {
             return Ok(());
         }
-        Err(permission_denied(format!("permission denied for table {}", table.name)))
+        Err(permission_denied_error(format!("permission denied for table {}", table.name)))
     }
 
     /// Builds a plan that will not be run now, which is allowed in a READ ONLY transaction. Routines called during
@@ -140,7 +140,7 @@ impl Transaction<'_> {
         {
             return Ok(());
         }
-        if changes_only_temporary(&StatementScope::current(self)?, plan)? {
+        if writes_only_temp_tables(&StatementScope::current(self)?, plan)? {
             return Ok(());
         }
         let verb = match plan.command {
@@ -156,14 +156,14 @@ impl Transaction<'_> {
 
     /// Whether the current role has a privilege on the session's database.
     pub fn has_database_privilege(self, scope: &StatementScope<'_>, privilege: Privileges) -> PgResult<bool> {
-        if self.session_info.superuser() {
+        if self.session_info.is_superuser() {
             return Ok(true);
         }
         let catalog = scope.catalog();
         let Some(row) = catalog.database_by_oid(self.session_info.database)? else { return Ok(true) };
-        let held = catalog.privileges(
+        let held = catalog.privileges_on_object(
             self.session_info.user_oid(),
-            AclObject::Database,
+            AclObjectKind::Database,
             row.datdba,
             row.datacl.as_ref(),
         )?;
@@ -177,7 +177,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if it may not.
     pub fn check_may_call(&self, functions: &[Oid]) -> PgResult<()> {
-        if self.session_info().superuser() {
+        if self.session_info().is_superuser() {
             return Ok(());
         }
         functions
@@ -187,24 +187,28 @@ impl StatementScope<'_> {
 
     /// Like [`StatementScope::check_may_call`], for the functions in expressions that are not part of a query.
     pub fn check_may_evaluate<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
-        if self.session_info().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
+        if self.session_info().is_superuser() {
+            Ok(())
+        } else {
+            self.check_may_call(&called_functions(exprs))
+        }
     }
 
     /// Checks EXECUTE on the functions that a table evaluates for new rows: in CHECK constraints, generated columns and
     /// index entries.
-    fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
+    fn check_new_row_functions(&self, node: &ModifyTable) -> PgResult<()> {
         let rules = &node.write_info;
         self.check_may_evaluate(rules.checks.iter().map(|(_, expr)| expr))?;
-        let computed = rules.generated.iter().filter(|(attno, _)| {
+        let computed = rules.generated_columns.iter().filter(|(attno, _)| {
             let column = &rules.desc.attrs[*attno as usize - 1];
             !column.is_virtual() || column.not_null
         });
         self.check_may_evaluate(computed.map(|(_, expr)| expr))?;
         self.check_may_evaluate(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
         self.check_may_evaluate(&rules.partition_constraint)?;
-        let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
-        tables.chain(leaves).try_for_each(|node| self.check_may_store(node))
+        tables.chain(leaves).try_for_each(|node| self.check_new_row_functions(node))
     }
 
     /// Checks that the current role has USAGE on these types, which it needs to create objects that depend on them. For
@@ -214,7 +218,7 @@ impl StatementScope<'_> {
     /// `42501` if it does not.
     pub fn check_type_usage(&self, types: impl IntoIterator<Item = Oid>) -> PgResult<()> {
         let (catalog, facts) = (self.catalog(), self.session_info());
-        if facts.superuser() {
+        if facts.is_superuser() {
             return Ok(());
         }
         for oid in types {
@@ -224,12 +228,16 @@ impl StatementScope<'_> {
             let row = &catalog
                 .require_type(catalog.owning_range_type(found.row.oid)?.unwrap_or(found.row.oid))?
                 .row;
-            let held =
-                catalog.privileges(facts.user_oid(), AclObject::Type, row.typowner, row.typacl.as_ref())?;
+            let held = catalog.privileges_on_object(
+                facts.user_oid(),
+                AclObjectKind::Type,
+                row.typowner,
+                row.typacl.as_ref(),
+            )?;
             if !held.contains(Privileges::USAGE) {
-                return Err(permission_denied(format!(
+                return Err(permission_denied_error(format!(
                     "permission denied for type {}",
-                    catalog.format_type(found.row.oid, None, &self.path)?
+                    catalog.format_type(found.row.oid, None, &self.search_path)?
                 )));
             }
         }
@@ -241,7 +249,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if the role lacks the privilege.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
-        if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating.get() {
+        if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating_definition.get() {
             return Ok(());
         }
         let types = references.iter().filter(|one| one.class == class::TYPE && !is_built_in(one.object));
@@ -257,7 +265,7 @@ impl StatementScope<'_> {
         if matches!(raw, redoubt_sql::tree::Expr::Stored(_)) {
             return Ok(());
         }
-        self.check_referenced_types(&redoubt_analyze::references_of_policy(expr, 0))
+        self.check_referenced_types(&redoubt_analyze::policy_references(expr, 0))
     }
 
     /// Checks that the current role may write code in a language. Untrusted languages are restricted to superusers.
@@ -266,11 +274,12 @@ impl StatementScope<'_> {
     /// `42501` if it may not.
     pub fn check_language_usage(&self, language: &PgLanguage) -> PgResult<()> {
         let (role, acl) = (self.session_info().user_oid(), language.lanacl.as_ref());
-        let held = self.catalog().privileges(role, AclObject::Language, language.lanowner, acl)?;
-        if self.session_info().superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
+        let held =
+            self.catalog().privileges_on_object(role, AclObjectKind::Language, language.lanowner, acl)?;
+        if self.session_info().is_superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
             return Ok(());
         }
-        Err(permission_denied(format!("permission denied for language {}", language.lanname)))
+        Err(permission_denied_error(format!("permission denied for language {}", language.lanname)))
     }
 }
 
@@ -286,11 +295,15 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
     }
     let mut allowed = missing.minus(COLUMN_PRIVILEGES).is_empty();
     for (privilege, columns) in [
-        (Privileges::SELECT, &permission.selected),
-        (Privileges::INSERT, &permission.modified),
+        (Privileges::SELECT, &permission.selected_columns),
+        (Privileges::INSERT, &permission.modified_columns),
         (
             Privileges::UPDATE,
-            if wanted.contains(Privileges::INSERT) { &permission.also_updated } else { &permission.modified },
+            if wanted.contains(Privileges::INSERT) {
+                &permission.extra_updated_columns
+            } else {
+                &permission.modified_columns
+            },
         ),
     ] {
         if allowed && missing.contains(privilege) {
@@ -308,7 +321,7 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
         'i' | 'I' => "index",
         _ => "table",
     };
-    Err(permission_denied(format!("permission denied for {word} {}", relation.name)))
+    Err(permission_denied_error(format!("permission denied for {word} {}", relation.name)))
 }
 
 /// Whether the role has a privilege on each of the columns, or on at least one column if `columns` is empty.
@@ -348,9 +361,9 @@ fn has_column_privilege(
 /// `42501` if it may not.
 pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgResult<()> {
     let Some(row) = catalog.proc_by_oid(function)? else { return Ok(()) };
-    let held = catalog.privileges(
+    let held = catalog.privileges_on_object(
         role,
-        AclObject::Function,
+        AclObjectKind::Function,
         row.proowner,
         catalog.function_acl(&row)?.as_deref(),
     )?;
@@ -362,20 +375,23 @@ pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgR
         'a' => "aggregate",
         _ => "function",
     };
-    Err(permission_denied(format!("permission denied for {word} {}", row.proname)))
+    Err(permission_denied_error(format!("permission denied for {word} {}", row.proname)))
 }
 
 /// Returns the functions in a query that have a non-default ACL. By default, every role may execute a function.
-pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
+pub fn restricted_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
     let mut called = Vec::new();
     visit::visit_query(query, 0, &mut |node, _| {
-        called.extend(functions_of(node));
+        called.extend(directly_called_functions(node));
         true
     });
-    filter_guarded(catalog, called)
+    filter_restricted_functions(catalog, called)
 }
 
-pub(crate) fn filter_guarded(catalog: &CatalogView<'_>, mut called: Vec<Oid>) -> PgResult<Vec<Oid>> {
+pub(crate) fn filter_restricted_functions(
+    catalog: &CatalogView<'_>,
+    mut called: Vec<Oid>,
+) -> PgResult<Vec<Oid>> {
     called.sort_unstable();
     called.dedup();
     let mut guarded = Vec::new();
@@ -388,11 +404,11 @@ pub(crate) fn filter_guarded(catalog: &CatalogView<'_>, mut called: Vec<Oid>) ->
 }
 
 /// The functions that expressions call.
-pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Oid> {
+pub(crate) fn called_functions<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Oid> {
     let mut called = Vec::new();
     for expr in exprs {
         visit::visit(expr, 0, &mut |node, _| {
-            called.extend(functions_of(node));
+            called.extend(directly_called_functions(node));
             true
         });
     }
@@ -404,7 +420,7 @@ pub fn index_expressions(index: &IndexInfo) -> impl Iterator<Item = &Expr> {
     index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
 }
 
-fn functions_of(node: &Expr) -> impl Iterator<Item = Oid> {
+fn directly_called_functions(node: &Expr) -> impl Iterator<Item = Oid> {
     let aggregate = match node {
         Expr::Aggregate(aggregate) => Some(aggregate.proc_oid),
         Expr::WindowFunc(function) => Some(function.proc_oid),
@@ -413,7 +429,7 @@ fn functions_of(node: &Expr) -> impl Iterator<Item = Oid> {
     visit::direct_calls(node).map(|call| call.proc_oid).chain(aggregate)
 }
 
-fn permission_denied(message: String) -> PgError {
+fn permission_denied_error(message: String) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
 }
 
@@ -423,12 +439,12 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn may_examine(&self, parameter: Parameter) -> PgResult<bool> {
+    pub fn may_read_parameter(&self, parameter: Parameter) -> PgResult<bool> {
         /// `pg_authid.oid` of `pg_read_all_settings`.
         const PG_READ_ALL_SETTINGS: Oid = 3374;
         let facts = self.session_info();
         Ok(!parameter.has_flag(Flag::SuperuserOnly)
-            || facts.superuser()
+            || facts.is_superuser()
             || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
     }
 
@@ -436,9 +452,9 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// `42501` if the role may not read the parameter.
-    pub fn check_may_examine(&self, name: &str) -> PgResult<()> {
+    pub fn check_may_read_parameter(&self, name: &str) -> PgResult<()> {
         let Some(parameter) = Parameter::by_name(name) else { return Ok(()) };
-        if self.may_examine(parameter)? {
+        if self.may_read_parameter(parameter)? {
             return Ok(());
         }
         let name = parameter.definition().name;
@@ -452,7 +468,7 @@ impl StatementScope<'_> {
     }
 }
 
-fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+fn writes_only_temp_tables(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
     let mut changed = plan
         .permissions
         .iter()
@@ -464,35 +480,35 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
 
 impl Transaction<'_> {
     /// Calls `run` to recreate a stored definition. This needs no USAGE on its types and no CREATE on its tablespace.
-    pub fn while_recreating<T>(self, run: impl FnOnce() -> T) -> T {
-        let before = self.state.is_recreating.replace(true);
+    pub fn run_recreating_definition<T>(self, run: impl FnOnce() -> T) -> T {
+        let before = self.state.is_recreating_definition.replace(true);
         let result = run();
-        self.state.is_recreating.set(before);
+        self.state.is_recreating_definition.set(before);
         result
     }
 
     /// Whether the current role is a superuser or has the privileges of `rds_superuser`.
-    pub fn is_administrator(self) -> PgResult<bool> {
-        if self.session_info.superuser() {
+    pub fn is_rds_administrator(self) -> PgResult<bool> {
+        if self.session_info.is_superuser() {
             return Ok(true);
         }
         self.ensure_transaction()?;
-        StatementScope::latest(self)?.catalog().is_administrator(self.session_info.user_oid())
+        StatementScope::latest(self)?.catalog().is_rds_administrator(self.session_info.user_oid())
     }
 
     /// Whether the current role is treated as a superuser when setting this parameter.
-    pub fn may_set_restricted(self, name: &str) -> PgResult<bool> {
+    pub fn is_superuser_for_parameter(self, name: &str) -> PgResult<bool> {
         match Parameter::by_name(name).map(|parameter| parameter.definition().context) {
             Some(crate::settings::Context::Superuser) => Ok(self
                 .has_parameter_privilege(name, Privileges::SET)?
-                || crate::settings::is_for_administrators(name) && self.is_administrator()?),
-            _ => Ok(self.session_info.superuser()),
+                || crate::settings::may_rds_superuser_set(name) && self.is_rds_administrator()?),
+            _ => Ok(self.session_info.is_superuser()),
         }
     }
 
     /// Whether the current role is a superuser or has been granted a privilege on a parameter.
     pub fn has_parameter_privilege(self, name: &str, privilege: Privileges) -> PgResult<bool> {
-        if self.session_info.superuser() {
+        if self.session_info.is_superuser() {
             return Ok(true);
         }
         self.ensure_transaction()?;
@@ -500,8 +516,8 @@ impl Transaction<'_> {
         let Some(acl) = scope.catalog().parameter_acl(name)?.and_then(|row| row.paracl) else {
             return Ok(false);
         };
-        let roles = scope.catalog().roles_of(self.session_info.user_oid(), true)?;
-        Ok(acl.privileges(|role| roles.contains(&role)).contains(privilege))
+        let roles = scope.catalog().role_and_memberships(self.session_info.user_oid(), true)?;
+        Ok(acl.effective_privileges(|role| roles.contains(&role)).contains(privilege))
     }
 }
 
@@ -509,11 +525,11 @@ impl Transaction<'_> {
 /// and who may do it.
 pub fn versioned_permission_error(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
     Behavior::DenialsSayWhoMay
-        .choose(permission_denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
+        .choose(action_denied_error(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
 }
 
 /// Builds the error "permission denied to ...", with the detail "Only roles with ...".
-pub fn permission_denied_to(action: &str, who_may: &str) -> PgError {
+pub fn action_denied_error(action: &str, who_may: &str) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {action}"))
         .detail(format!("Only roles with {who_may}."))
 }

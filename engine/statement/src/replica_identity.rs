@@ -3,8 +3,8 @@
 
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
+use redoubt_analyze::expr_references;
 use redoubt_analyze::query::{CommandType, MergeCommand};
-use redoubt_analyze::references_of;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::modify::ModifyTable;
@@ -17,15 +17,16 @@ impl StatementScope<'_> {
         if self.catalog().publications()?.is_empty() {
             return Ok(());
         }
-        let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
         for own in
             [node].into_iter().chain(tables).chain(leaves).filter(|own| own.write_info.relation.kind == 'r')
         {
             let merges = |command| {
-                own.operation == CommandType::Merge && node.merge.iter().any(|when| when.command == command)
+                own.operation == CommandType::Merge
+                    && node.merge_clauses.iter().any(|when| when.command == command)
             };
-            let upserts = own.conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
+            let upserts = own.on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
             if own.operation == CommandType::Update || upserts || merges(MergeCommand::Update) {
                 self.check_replica_identity(&own.write_info.relation, true)?;
             }
@@ -50,13 +51,13 @@ impl StatementScope<'_> {
         for publication in
             catalog.publications()?.iter().filter(|row| if updates { row.pubupdate } else { row.pubdelete })
         {
-            let Some(shown) = catalog.published_as(publication, table)? else { continue };
+            let Some(shown) = catalog.published_target_table(publication, table)? else { continue };
             is_published = true;
-            let member = catalog.published_table(publication.oid, shown.oid)?;
+            let member = catalog.publication_rel_row(publication.oid, shown.oid)?;
             if Behavior::PublishedGeneratedColumns.is_on()
                 && member.as_ref().is_none_or(|row| row.prattrs.is_none())
             {
-                let sent = publication.default_columns(table);
+                let sent = publication.default_published_columns(table);
                 let mut unsent = (1..)
                     .zip(table.desc.attrs.iter())
                     .filter(|(attnum, column)| !column.dropped && !sent.contains(attnum));
@@ -70,7 +71,7 @@ impl StatementScope<'_> {
                 shown.desc.attrs.get((*attnum as usize).wrapping_sub(1)).map(|column| &column.name)
             };
             if let Some(filter) = member.prqual.filter(|_| !is_full) {
-                let read = references_of(&read_expression(self, &filter, &shown)?).columns;
+                let read = expr_references(&read_expression(self, &filter, &shown)?).columns;
                 if !read.iter().all(|attnum| name(attnum).is_some_and(|name| identity.contains(name))) {
                     return unfit(
                         "Column used in the publication WHERE expression is not part of the replica identity.",
@@ -93,8 +94,8 @@ impl StatementScope<'_> {
     }
 
     /// Returns the index that serves as a table's replica identity, if any.
-    pub fn identity_index(&self, table: &Relation) -> PgResult<Option<Arc<redoubt_catalog::Index>>> {
-        let indexes = self.catalog().indexes_of(table)?.into_iter();
+    pub fn replica_identity_index(&self, table: &Relation) -> PgResult<Option<Arc<redoubt_catalog::Index>>> {
+        let indexes = self.catalog().relation_indexes(table)?.into_iter();
         let mut usable = indexes.filter(|index| index.row.indisvalid && index.row.indimmediate);
         Ok(usable.find(|index| match table.class.relreplident {
             'd' => index.row.indisprimary,
@@ -105,8 +106,8 @@ impl StatementScope<'_> {
 
     /// Returns the names of the key columns of a table's replica identity index.
     pub(crate) fn replica_identity_columns(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
-        let chosen = self.identity_index(table)?;
-        let key = chosen.iter().flat_map(|index| &index.columns[..index.key_columns]);
+        let chosen = self.replica_identity_index(table)?;
+        let key = chosen.iter().flat_map(|index| &index.columns[..index.key_column_count]);
         Ok(key.map(|column| table.desc.attrs[column.attnum as usize - 1].name.clone()).collect())
     }
 }

@@ -12,30 +12,30 @@ use redoubt_version::{Behavior, Leniency};
 
 impl Transaction<'_> {
     /// Calls `run` as a security-restricted operation, as the owner of `table`.
-    pub fn as_owner_of<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    pub fn run_as_table_owner<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
         let for_another = &self.state.is_restricted_for_other_owner;
         let was_for_another = for_another.replace(for_another.get() || owner != self.session_info.user_oid());
-        let was_restricted = self.state.triggers.deferred.borrow_mut().set_restricted(true);
+        let was_restricted = self.state.triggers.deferred_events.borrow_mut().set_restricted(true);
         let changes = self.settings.undo_len();
         self.state.tables_in_maintenance.borrow_mut().push((table, self.state.call_depth.get()));
-        let result = self.as_owner(owner, || {
+        let result = self.run_as_owner(owner, || {
             if Behavior::MaintainPrivilege.is_on() {
                 self.settings.set(
                     "search_path",
                     Some("pg_catalog, pg_temp"),
                     true,
-                    self.setting_level(),
+                    self.setting_nesting_level(),
                     true,
                 )?;
             }
             run()
         });
         self.state.tables_in_maintenance.borrow_mut().pop();
-        if self.settings.undo_since(changes) {
+        if self.settings.undo_changes_after(changes) {
             self.host.apply_timeouts();
         }
-        self.state.triggers.deferred.borrow_mut().set_restricted(was_restricted);
+        self.state.triggers.deferred_events.borrow_mut().set_restricted(was_restricted);
         for_another.set(was_for_another);
         result
     }
@@ -48,7 +48,7 @@ impl Transaction<'_> {
     /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
         let binds_owner = !self.state.tables_in_maintenance.borrow().is_empty()
-            && self.rejects(Leniency::UnrestrictedOwner);
+            && self.rejects_leniency(Leniency::UnrestrictedOwner);
         if !self.state.is_restricted_for_other_owner.get() && !binds_owner {
             return Ok(());
         }

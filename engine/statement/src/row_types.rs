@@ -16,12 +16,12 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use redoubt_version::is_built_in;
 
 /// The OIDs of the relations that define a set of row types.
-pub type RowTypes = Vec<Oid>;
+pub type RowTypeRelations = Vec<Oid>;
 
 impl StatementScope<'_> {
     /// Returns the row types that a query passes to or from routines, and the table row types of which it constructs
     /// values.
-    pub fn row_types_of(&self, query: &mut Query) -> PgResult<RowTypes> {
+    pub fn query_row_types(&self, query: &mut Query) -> PgResult<RowTypeRelations> {
         let (mut passed, mut made, mut with_outputs) = (Vec::new(), Vec::new(), Vec::new());
         let is_users = |oid: &Oid| !is_built_in(*oid);
         visit::visit_query(query, 0, &mut |node, _| {
@@ -36,7 +36,7 @@ impl StatementScope<'_> {
             }
             true
         });
-        visit::each_query(query, 0, &mut |query, _| {
+        visit::for_each_query(query, 0, &mut |query, _| {
             for entry in query.rtable.iter().filter(|entry| matches!(entry.kind, RteKind::Function { .. })) {
                 made.extend(entry.columns.iter().map(|column| column.type_oid).filter(is_users));
             }
@@ -49,8 +49,8 @@ impl StatementScope<'_> {
                     .flat_map(|row| row.proallargtypes.iter().flatten()),
             );
         }
-        let mut relations = self.row_types_in(passed)?;
-        for oid in self.row_types_in(made)? {
+        let mut relations = self.contained_row_types(passed)?;
+        for oid in self.contained_row_types(made)? {
             // Skip standalone composite types. ALTER TYPE waits for writers of the tables that store the type, so those
             // writers must not wait for it.
             if !relations.contains(&oid) && self.relation(oid)?.kind != 'c' {
@@ -61,7 +61,7 @@ impl StatementScope<'_> {
     }
 
     /// Returns the row types that these types are or contain.
-    pub fn row_types_in(&self, mut types: Vec<Oid>) -> PgResult<RowTypes> {
+    pub fn contained_row_types(&self, mut types: Vec<Oid>) -> PgResult<RowTypeRelations> {
         let (catalog, mut seen, mut relations) = (self.catalog(), Vec::new(), Vec::new());
         while let Some(oid) = types.pop() {
             if oid == 0 || is_built_in(oid) || seen.contains(&oid) {
@@ -72,8 +72,8 @@ impl StatementScope<'_> {
             types.extend([info.elem, info.basetype]);
             if matches!(info.typtype, 'r' | 'm') {
                 types.extend(catalog.range_type(oid)?.map(|range| range.subtype));
-            } else if info.relation != 0 {
-                relations.push(info.relation);
+            } else if info.relation_oid != 0 {
+                relations.push(info.relation_oid);
                 types.extend(catalog.composite_desc(oid)?.attrs.iter().map(|column| column.type_oid));
             }
         }
@@ -82,15 +82,16 @@ impl StatementScope<'_> {
 
     /// Waits for transactions that may be changing the columns of these relations (see
     /// [`Transaction::wait_for_row_type_changes`]). Returns whether the caller needs a new scope.
-    pub fn await_row_types(&self, relations: &[Oid]) -> PgResult<bool> {
-        let mut is_outdated = self.tx.await_row_types(relations)?;
+    pub fn wait_for_row_type_changes(&self, relations: &[Oid]) -> PgResult<bool> {
+        let mut is_outdated = self.tx.wait_for_row_type_changes(relations)?;
         if relations.is_empty() || self.initial_catalog().state().is_some() {
             return Ok(is_outdated);
         }
         for oid in relations {
             let (then, now) =
                 (self.initial_catalog().relation_by_oid(*oid)?, self.catalog().relation_by_oid(*oid)?);
-            is_outdated |= then.as_deref().map(columns_of) != now.as_deref().map(columns_of);
+            is_outdated |=
+                then.as_deref().map(column_names_and_types) != now.as_deref().map(column_names_and_types);
         }
         Ok(is_outdated)
     }
@@ -99,19 +100,19 @@ impl StatementScope<'_> {
 impl Transaction<'_> {
     /// Waits for transactions that may be changing the columns of these relations, and returns whether it had to wait.
     /// After the session's first use of a relation, it waits only for transactions that added or dropped a column.
-    pub fn await_row_types(self, relations: &[Oid]) -> PgResult<bool> {
+    pub fn wait_for_row_type_changes(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
             (self.session_info.shared.engine.locks(), &self.session_info.backend, LockMode::AccessShare);
         let mut has_waited = false;
         for &relation in relations {
             let tag = LockTag::Relation { database: self.session_info.database, relation };
             let is_first_use = self.state.used_row_types.borrow_mut().insert(relation);
-            if locks.strongest_held(backend, tag).is_some() {
+            if locks.strongest_held_mode(backend, tag).is_some() {
                 continue;
             }
             if self.txn().lock(tag, mode, LockWait::NoWait)? == LockOutcome::NotAvailable {
                 if !(is_first_use || self.has_pending_column_change(relation)?)
-                    || self.has_locked_table_storing(relation)?
+                    || self.has_locked_table_with_row_type(relation)?
                 {
                     continue;
                 }
@@ -143,9 +144,9 @@ impl Transaction<'_> {
 
     /// Whether this transaction has locked a table that stores the relation's row type. A transaction that adds or
     /// drops a column of the type waits for the users of such tables.
-    fn has_locked_table_storing(self, relation: Oid) -> PgResult<bool> {
+    fn has_locked_table_with_row_type(self, relation: Oid) -> PgResult<bool> {
         let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
-        for lock in self.session_info.shared.engine.locks().list() {
+        for lock in self.session_info.shared.engine.locks().list_locks() {
             if lock.backend.id() == self.session_info.backend.id()
                 && let LockTag::Relation { relation: locked, .. } = lock.tag
                 && let Some(table) = scope.catalog().relation_by_oid(locked)?
@@ -154,10 +155,10 @@ impl Transaction<'_> {
                 types.push(table.class.reltype);
             }
         }
-        Ok(scope.row_types_in(types)?.contains(&relation))
+        Ok(scope.contained_row_types(types)?.contains(&relation))
     }
 }
 
-fn columns_of(relation: &Relation) -> Vec<(&str, Oid, i32)> {
+fn column_names_and_types(relation: &Relation) -> Vec<(&str, Oid, i32)> {
     relation.attributes.iter().map(|column| (&*column.attname, column.atttypid, column.atttypmod)).collect()
 }

@@ -2,8 +2,8 @@
 
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor_choice::StatementOrigin;
-use crate::guarded_calls::guarded_calls;
-use crate::hints::StatementText;
+use crate::guarded_calls::calls_needing_execute_check;
+use crate::hints::StatementTextSource;
 use crate::in_use::StatementOwner;
 use crate::inline::{InliningInfo, plan_inlined};
 use crate::running::ALL_ROWS;
@@ -36,12 +36,12 @@ pub struct PlannedStatement {
     /// The result columns, as described to clients.
     pub columns: Arc<[OutputColumn]>,
     /// The functions that the statement calls and that not every role may execute.
-    pub guarded_functions: Arc<[Oid]>,
+    pub restricted_functions: Arc<[Oid]>,
     /// The only user for whom the plan is valid, if it involves a table with row security.
     pub only_for_user: Option<Oid>,
     /// The start time of the transaction that built the plan, if the statement has a relative constant such as `date
     /// 'today'`.
-    pub evaluated_at_us: Option<i64>,
+    pub constants_evaluated_at_us: Option<i64>,
 }
 
 /// A relation lock to acquire, with all the catalog information needed to acquire it.
@@ -73,7 +73,7 @@ impl RelationLock {
     /// Acquires the lock until the transaction ends. Returns whether it was newly acquired.
     pub(crate) fn acquire(&self, txn: &Txn) -> PgResult<bool> {
         if self.is_temporary {
-            txn.mark_used_temporary();
+            txn.mark_used_temp_objects();
         }
         match txn.lock(self.tag, self.mode, LockWait::Block)? {
             LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),
@@ -90,20 +90,20 @@ const MAX_REPLANS: usize = 100;
 impl<'s> Transaction<'s> {
     /// Plans a client statement and locks its tables. The session must be in a transaction.
     pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<PlannedStatement> {
-        self.plan_for(statement, params, StatementOrigin::Client)
+        self.plan_for_origin(statement, params, StatementOrigin::Client)
     }
 
     /// Like [`Transaction::plan`], for a statement from either the client or the server itself.
-    pub(crate) fn plan_for(
+    pub(crate) fn plan_for_origin(
         self,
         statement: &DmlStatement,
         params: &Params,
         origin: StatementOrigin,
     ) -> PgResult<PlannedStatement> {
-        self.plan_locked(
+        self.plan_and_lock(
             || {
                 let mut scope = StatementScope::current(self)?;
-                scope.for_constraint = matches!(origin, StatementOrigin::Server);
+                scope.is_for_constraint_query = matches!(origin, StatementOrigin::Server);
                 Ok(scope)
             },
             |scope| self.plan_in_scope(scope, statement, params, origin),
@@ -117,7 +117,7 @@ impl<'s> Transaction<'s> {
         params: &Params,
         fraction: f64,
     ) -> PgResult<PlannedStatement> {
-        self.plan_locked(
+        self.plan_and_lock(
             || StatementScope::current(self),
             |scope| {
                 self.plan_for_fraction_in_scope(
@@ -132,7 +132,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Plans a statement and locks its tables, repeating until the plan is still valid once its locks are granted.
-    pub fn plan_locked(
+    pub fn plan_and_lock(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
         mut make: impl FnMut(&StatementScope<'s>) -> PgResult<PlannedStatement>,
@@ -141,10 +141,10 @@ impl<'s> Transaction<'s> {
             let scope = look()?;
             let version = scope.catalog().version();
             let allowed = || {
-                let planned = self.tracking_relative_times(|| make(&scope))?;
+                let planned = self.plan_tracking_clock_reads(|| make(&scope))?;
                 self.check_privileges(&scope, &planned).map(|()| planned)
             };
-            let Some(planned) = scope.analyze_unlocked(allowed)? else { continue };
+            let Some(planned) = scope.analyze_before_locking(allowed)? else { continue };
             self.check_read_only(&planned.plan)?;
             self.check_views_allowed(&scope, &planned.plan)?;
             let some_new = self.lock_tables(&scope, &planned.plan)?;
@@ -162,13 +162,13 @@ impl<'s> Transaction<'s> {
 
     /// Calls `make` to analyze and plan a statement, and records in the result whether analysis read the current time,
     /// as it does for a constant such as `date 'today'`.
-    pub(crate) fn tracking_relative_times(
+    pub(crate) fn plan_tracking_clock_reads(
         self,
         make: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<PlannedStatement> {
         let (planned, is_dated) = redoubt_functions::detect_relative_times(make);
         Ok(PlannedStatement {
-            evaluated_at_us: is_dated.then(|| self.session_info.transaction_timestamp_us.get()),
+            constants_evaluated_at_us: is_dated.then(|| self.session_info.transaction_timestamp_us.get()),
             ..planned?
         })
     }
@@ -213,7 +213,7 @@ impl<'s> Transaction<'s> {
             let context = AnalyzeContext {
                 catalog: scope.catalog(),
                 env: &env,
-                path: &scope.path,
+                search_path: &scope.search_path,
                 params: params.clone(),
             };
             analyze_statement(statement, context)
@@ -238,7 +238,7 @@ impl<'s> Transaction<'s> {
         again: impl Fn() -> PgResult<Query>,
     ) -> PgResult<PlannedStatement> {
         let began = Instant::now();
-        self.with_hints(scope, query.hints.take(), StatementText::Client, |hints| {
+        self.with_hints(scope, query.hints.take(), StatementTextSource::Client, |hints| {
             // Only a cursor has a fraction, and a `Set` hint may have changed it.
             let fraction = match hints {
                 Some(_) if fraction > 0.0 => {
@@ -261,20 +261,21 @@ impl<'s> Transaction<'s> {
         began: Instant,
         again: &dyn Fn() -> PgResult<Query>,
     ) -> PgResult<PlannedStatement> {
-        let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
-        let only_for_user =
-            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.session_info.user_oid());
-        let mut guarded_functions = guarded_calls(scope, &mut query)?;
-        guarded_functions.extend(&inlined.guarded_functions);
-        let row_types = scope.row_types_of(&mut query)?;
+        let RowSecurity { depends_on_user, has_applied_policies, .. } =
+            scope.env().apply_policies(&mut query)?;
+        let only_for_user = (depends_on_user || !inlined.restricted_functions.is_empty())
+            .then(|| self.session_info.user_oid());
+        let mut guarded_functions = calls_needing_execute_check(scope, &mut query)?;
+        guarded_functions.extend(&inlined.restricted_functions);
+        let row_types = scope.query_row_types(&mut query)?;
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
                 let plan =
                     redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
                 Ok(Plan {
-                    has_policies: applied,
-                    tables_of_functions: inlined.tables.clone(),
-                    row_types: row_types.clone(),
+                    has_policies: has_applied_policies,
+                    tables_read_by_functions: inlined.tables.clone(),
+                    row_type_relations: row_types.clone(),
                     ..plan
                 })
             })
@@ -282,9 +283,9 @@ impl<'s> Transaction<'s> {
         let by_rows = plan(query, &PlannerSettings { hints: hints.cloned(), ..self.planner_settings() })?;
         let chosen = self.choose_executor(by_rows, fraction, &scope.env(), |settings| {
             let mut query = again()?;
-            inlined.repeat(&scope.env(), &mut query)?;
+            inlined.repeat_inlining(&scope.env(), &mut query)?;
             scope.env().apply_policies(&mut query)?;
-            guarded_calls(scope, &mut query)?;
+            calls_needing_execute_check(scope, &mut query)?;
             plan(query, settings)
         })?;
         Ok(PlannedStatement {
@@ -311,11 +312,11 @@ impl<'s> Transaction<'s> {
         params: &Params,
         text: Option<&str>,
     ) -> PgResult<PlannedStatement> {
-        let text = text.map_or(StatementText::Unknown, StatementText::Routine);
+        let text = text.map_or(StatementTextSource::Unknown, StatementTextSource::Routine);
         self.with_hints(scope, query.hints.take(), text, |hints| {
             plan_inlined(&scope.env(), query, &|mut query, inlined| {
                 let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-                let only_for_user = (depends_on_user || !inlined.guarded_functions.is_empty())
+                let only_for_user = (depends_on_user || !inlined.restricted_functions.is_empty())
                     .then(|| self.session_info.user_oid());
                 Ok(PlannedStatement {
                     only_for_user,
@@ -335,18 +336,18 @@ impl<'s> Transaction<'s> {
         inlined: InliningInfo,
         hints: Option<&Arc<Hints>>,
     ) -> PgResult<PlannedStatement> {
-        let mut guarded_functions = guarded_calls(scope, &mut query)?;
-        guarded_functions.extend(&inlined.guarded_functions);
-        let row_types = scope.row_types_of(&mut query)?;
+        let mut guarded_functions = calls_needing_execute_check(scope, &mut query)?;
+        guarded_functions.extend(&inlined.restricted_functions);
+        let row_type_relations = scope.query_row_types(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         settings.hints = hints.cloned();
-        if scope.is_validating {
+        if scope.is_validating_constraints {
             settings.constraint_exclusion = redoubt_plan::metadata::ConstraintExclusion::Off;
         }
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         self.finish_planning(
             scope,
-            Plan { tables_of_functions: inlined.tables, row_types, ..plan },
+            Plan { tables_read_by_functions: inlined.tables, row_type_relations, ..plan },
             params,
             guarded_functions,
             began,
@@ -370,9 +371,9 @@ impl<'s> Transaction<'s> {
             plan,
             param_types,
             columns: columns.into(),
-            guarded_functions: guarded_functions.into(),
+            restricted_functions: guarded_functions.into(),
             only_for_user: None,
-            evaluated_at_us: None,
+            constants_evaluated_at_us: None,
         })
     }
 
@@ -403,8 +404,8 @@ impl<'s> Transaction<'s> {
             // Lock a view before its tables. Otherwise this could deadlock with a transaction that drops the view in
             // order to alter them.
             while let Some(view) = views.next_if(|view| view.range <= at) {
-                let writes =
-                    view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0 || !view.modified.is_empty();
+                let writes = view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0
+                    || !view.modified_columns.is_empty();
                 let mode = if writes { LockMode::RowExclusive } else { LockMode::AccessShare };
                 any_new |= lock(view.relid, mode)?;
             }
@@ -423,14 +424,14 @@ impl<'s> Transaction<'s> {
             };
             any_new |= lock(relid, mode)?;
             if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
-                self.check_not_others_temporary(scope, &relation)?;
+                self.check_not_other_session_temp(scope, &relation)?;
                 check_populated(&relation)?;
             }
         }
-        for table in &plan.tables_of_functions {
+        for table in &plan.tables_read_by_functions {
             any_new |= lock(*table, LockMode::AccessShare)?;
         }
-        Ok(scope.await_row_types(&plan.row_types)? || any_new)
+        Ok(scope.wait_for_row_type_changes(&plan.row_type_relations)? || any_new)
     }
 
     /// Locks one relation until the transaction ends. Returns whether the lock is new.
@@ -447,8 +448,9 @@ impl<'s> Transaction<'s> {
         params: &[Datum],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let (mut statement, mut columns) = (scope.start(plan, params, StatementOwner::Client), Vec::new());
-        statement.drive(scope, |execution, context| {
+        let (mut statement, mut columns) =
+            (scope.start_plan(plan, params, StatementOwner::Client), Vec::new());
+        statement.run_executor(scope, |execution, context| {
             execution.run_rewritten(context, &mut |selected| match selected {
                 RuleOutput::Start(action) => {
                     columns = output_columns(scope, action)?;
@@ -458,7 +460,7 @@ impl<'s> Transaction<'s> {
                 RuleOutput::Row(row) => client.data_row(&columns, row, context.env),
             })
         })?;
-        Ok(tag(plan, statement.finish(scope)?))
+        Ok(command_tag(plan, statement.finish(scope)?))
     }
 
     /// Runs a plan to completion, sends its rows, and returns the command tag.
@@ -470,10 +472,10 @@ impl<'s> Transaction<'s> {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let mut statement = scope.start(&planned.plan, params, StatementOwner::Client);
+        let mut statement = scope.start_plan(&planned.plan, params, StatementOwner::Client);
         statement.begin_auto_explain(self);
-        statement.send(scope, columns, ALL_ROWS, client)?;
-        Ok(tag(&planned.plan, statement.finish(scope)?))
+        statement.send_rows(scope, columns, ALL_ROWS, client)?;
+        Ok(command_tag(&planned.plan, statement.finish(scope)?))
     }
 }
 
@@ -484,7 +486,7 @@ fn locks_rows_only(plan: &Plan, relid: Oid) -> bool {
 }
 
 /// The command tag of a planned statement that has returned or changed `count` rows.
-pub fn tag(plan: &Plan, count: u64) -> String {
+pub fn command_tag(plan: &Plan, count: u64) -> String {
     let words = match plan.command {
         CommandType::Select => "SELECT ",
         CommandType::Insert => "INSERT 0 ",
@@ -518,18 +520,18 @@ pub struct BoundParams<'a> {
 
 impl<'a> BoundParams<'a> {
     /// Binds parameters that are referenced only by number.
-    pub fn numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
+    pub fn from_numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
         BoundParams { types, values, variables: None }
     }
 
     /// Binds a routine's variables as named parameters.
-    pub fn named(params: &'a Params, values: &'a [Datum]) -> Self {
+    pub fn from_named(params: &'a Params, values: &'a [Datum]) -> Self {
         BoundParams { types: params.types(), values, variables: Some(params) }
     }
 
     /// Returns the parameters in the form that the analyzer takes.
-    pub fn params(self) -> Params {
-        self.variables.cloned().unwrap_or_else(|| Params::fixed(self.types.to_vec()))
+    pub fn to_analyzer_params(self) -> Params {
+        self.variables.cloned().unwrap_or_else(|| Params::with_fixed_types(self.types.to_vec()))
     }
 }
 
@@ -553,8 +555,8 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
         let (type_oid, typmod) = scope.catalog().base_type(column.ty.type_oid, column.ty.typmod)?;
         columns.push(OutputColumn {
             name: column.name.clone(),
-            table_oid: column.origin.0,
-            attribute: column.origin.1,
+            table_oid: column.source_column.0,
+            attribute_number: column.source_column.1,
             type_oid,
             type_length: scope.catalog().require_type_info(type_oid)?.len,
             typmod,
@@ -567,6 +569,6 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
 /// Clamps `cursor_tuple_fraction` to the open interval (0, 1), because the planner takes 0 to mean all rows and 1 to
 /// mean one row.
 fn clamp_tuple_fraction(fraction: f64) -> f64 {
-    const MARGIN: f64 = 1e-10;
-    fraction.clamp(MARGIN, 1.0 - MARGIN)
+    const FRACTION_MARGIN: f64 = 1e-10;
+    fraction.clamp(FRACTION_MARGIN, 1.0 - FRACTION_MARGIN)
 }

@@ -1,7 +1,7 @@
 //! The life cycle of a running statement: start, fetch, and finish or abort. Every caller of the executor uses it.
 
 use crate::client::{Client, OutputColumn};
-use crate::in_use::{Registration, StatementOwner};
+use crate::in_use::{StatementOwner, StatementRegistration};
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::CommandType;
@@ -24,10 +24,10 @@ pub const ALL_ROWS: u64 = u64::MAX;
 #[must_use]
 pub struct RunningStatement {
     execution: Box<Execution>,
-    registration: Registration,
+    registration: StatementRegistration,
     /// If set, rows are read with this snapshot instead of the scope's.
     snapshot: Option<Snapshot>,
-    fetched: u64,
+    fetched_row_count: u64,
     changes_rows: bool,
     uses_datafusion: bool,
 }
@@ -36,15 +36,15 @@ pub struct RunningStatement {
 #[inline]
 pub fn changes_rows(plan: &Plan) -> bool {
     !plan.read_only
-        && (plan.rewritten.is_some()
+        && (plan.rule_products.is_some()
             || plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_))))
 }
 
 impl StatementScope<'_> {
     /// Starts a plan whose tables are locked. A cached plan reuses the execution of its last run.
     #[inline]
-    pub fn start(&self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
-        RunningStatement::new(self.tx, self.execution_of(plan, params), owner)
+    pub fn start_plan(&self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
+        RunningStatement::new(self.tx, self.acquire_execution(plan, params), owner)
     }
 
     /// Starts a plan, passes up to `limit` rows to `each`, and finishes it. Returns the row count of
@@ -52,7 +52,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if the statement or `each` fails.
-    pub fn run(
+    pub fn run_plan_with_callback(
         &self,
         plan: &Arc<Plan>,
         params: &[Datum],
@@ -60,7 +60,7 @@ impl StatementScope<'_> {
         limit: u64,
         each: RowCallback<'_>,
     ) -> PgResult<u64> {
-        let mut statement = self.start(plan, params, owner);
+        let mut statement = self.start_plan(plan, params, owner);
         statement.fetch(self, limit, each)?;
         statement.finish(self)
     }
@@ -69,21 +69,26 @@ impl StatementScope<'_> {
 impl Transaction<'_> {
     /// Starts a plan whose tables are locked. Unlike [`StatementScope::start_plan`], this always creates new executor
     /// state instead of reusing that of an earlier run.
-    pub fn start_new(self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
+    pub fn start_with_new_execution(
+        self,
+        plan: &Arc<Plan>,
+        params: &[Datum],
+        owner: StatementOwner,
+    ) -> RunningStatement {
         RunningStatement::new(self, Box::new(Execution::new(plan.clone(), params)), owner)
     }
 
     /// Starts a plan for EXPLAIN ANALYZE, which counts the rows and loops of every node and, with `timing`, measures
     /// their times.
-    pub fn start_measured(
+    pub fn start_for_explain_analyze(
         self,
         plan: &Arc<Plan>,
         params: &[Datum],
         owner: StatementOwner,
         timing: bool,
     ) -> RunningStatement {
-        let mut statement = self.start_new(plan, params, owner);
-        statement.execution.instrument(timing);
+        let mut statement = self.start_with_new_execution(plan, params, owner);
+        statement.execution.enable_instrumentation(timing);
         statement
     }
 }
@@ -92,13 +97,14 @@ impl RunningStatement {
     #[inline]
     fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: StatementOwner) -> RunningStatement {
         let plan = execution.plan();
-        let (changes_rows, uses_datafusion) = (changes_rows(plan), plan.offloaded().next().is_some());
-        let registration = tx.register(plan, owner, changes_rows);
+        let (changes_rows, uses_datafusion) =
+            (changes_rows(plan), plan.offloaded_subtrees().next().is_some());
+        let registration = tx.register_statement(plan, owner, changes_rows);
         RunningStatement {
             execution,
             registration,
             snapshot: None,
-            fetched: 0,
+            fetched_row_count: 0,
             changes_rows,
             uses_datafusion,
         }
@@ -106,17 +112,17 @@ impl RunningStatement {
 
     /// Records that the statement's rows are being stored in `table`, which is then also in use.
     pub fn set_target_table(&mut self, table: Oid) {
-        self.registration.add_target(table);
+        self.registration.set_target_table(table);
     }
 
     /// Makes the statement read rows with `snapshot`, which is older than that of the scope it is fetched in.
-    pub fn read_as_of(&mut self, snapshot: Snapshot) {
+    pub fn set_read_snapshot(&mut self, snapshot: Snapshot) {
         self.snapshot = Some(snapshot);
     }
 
     /// Transfers the statement to the outer subtransaction in which its portal was bound.
     pub fn move_to_subtransaction(&mut self, level: usize) {
-        self.registration.set_level(level);
+        self.registration.set_subtransaction_level(level);
     }
 
     /// Arranges for the plan to be logged when the statement finishes, if `auto_explain` requires that.
@@ -127,8 +133,8 @@ impl RunningStatement {
 
     /// Declares that all rows will be fetched with no other statement in between, so that some may be computed early.
     #[inline]
-    pub fn will_fetch_all(&mut self) {
-        self.execution.will_fetch_all();
+    pub fn declare_fetch_all(&mut self) {
+        self.execution.declare_fetch_all();
     }
 
     /// Returns the statement's plan.
@@ -150,7 +156,7 @@ impl RunningStatement {
 
     /// The row that was fetched last.
     #[inline]
-    pub fn row(&self) -> &[Datum] {
+    pub fn current_row(&self) -> &[Datum] {
         self.execution.row()
     }
 
@@ -164,8 +170,8 @@ impl RunningStatement {
     /// # Errors
     /// Fails if execution fails. The statement is then aborted.
     pub fn next_row(&mut self, scope: &StatementScope<'_>) -> PgResult<bool> {
-        let has_row = self.drive(scope, |execution, context| execution.next(context))?;
-        self.fetched += u64::from(has_row);
+        let has_row = self.run_executor(scope, |execution, context| execution.next(context))?;
+        self.fetched_row_count += u64::from(has_row);
         Ok(has_row)
     }
 
@@ -175,8 +181,8 @@ impl RunningStatement {
     /// # Errors
     /// Fails if execution or `each` fails. The statement is then aborted.
     pub fn fetch(&mut self, scope: &StatementScope<'_>, limit: u64, each: RowCallback<'_>) -> PgResult<u64> {
-        let rows = self.drive(scope, |execution, context| execution.fetch(context, limit, each))?;
-        self.fetched += rows;
+        let rows = self.run_executor(scope, |execution, context| execution.fetch(context, limit, each))?;
+        self.fetched_row_count += rows;
         Ok(rows)
     }
 
@@ -185,7 +191,7 @@ impl RunningStatement {
     /// # Errors
     /// Fails if execution or the connection fails.
     #[inline]
-    pub fn send(
+    pub fn send_rows(
         &mut self,
         scope: &StatementScope<'_>,
         columns: &[OutputColumn],
@@ -193,15 +199,15 @@ impl RunningStatement {
         client: &mut dyn Client,
     ) -> PgResult<u64> {
         if limit == ALL_ROWS {
-            self.will_fetch_all();
+            self.declare_fetch_all();
         }
         // A query may have rows without columns.
         let has_rows = !columns.is_empty() || self.plan().command == CommandType::Select;
-        let rows = self.drive(scope, |execution, context| match has_rows {
+        let rows = self.run_executor(scope, |execution, context| match has_rows {
             true => client.data_rows(columns, execution, context, limit),
             false => execution.fetch(context, limit, &mut |_| Ok(())),
         })?;
-        self.fetched += rows;
+        self.fetched_row_count += rows;
         Ok(rows)
     }
 
@@ -215,14 +221,14 @@ impl RunningStatement {
         if !self.has_pending_changes() {
             return Ok(());
         }
-        self.drive(scope, |execution, context| execution.run_and_store_rows(context))
+        self.run_executor(scope, |execution, context| execution.run_and_store_rows(context))
     }
 
     /// Rewinds a query so that the already fetched row `row` (counted from 0) is fetched next. If the plan does not
     /// store its rows, rewinds to the start instead. Returns the number of the next row.
     pub fn rewind(&mut self, row: u64, params: &[Datum]) -> u64 {
         assert!(!self.changes_rows, "a statement that changes rows runs only once");
-        if self.execution.rewind_to(row as usize) {
+        if self.execution.rewind_to_row(row as usize) {
             return row;
         }
         *self.execution = Execution::new(self.plan().clone(), params);
@@ -245,13 +251,13 @@ impl RunningStatement {
     /// Same as [`finish`](Self::finish).
     pub fn finish_with_text(mut self, scope: &StatementScope<'_>, text: Option<&str>) -> PgResult<u64> {
         if self.has_pending_changes() {
-            self.drive(scope, |execution, context| execution.finish(context))?;
+            self.run_executor(scope, |execution, context| execution.finish(context))?;
         }
         if !self.registration.complete() {
             return Err(aborted_statement_error());
         }
         let is_query = self.plan().command == CommandType::Select;
-        let rows = if is_query { self.fetched } else { self.execution.processed() };
+        let rows = if is_query { self.fetched_row_count } else { self.execution.rows_processed() };
         scope.end_auto_explain(&mut self.execution, text);
         scope.release_execution(self.execution);
         Ok(rows)
@@ -267,7 +273,7 @@ impl RunningStatement {
 
     /// Closes several statements, newest first, because the registry removes its last entry fastest.
     pub fn close_all(mut statements: Vec<RunningStatement>) {
-        statements.sort_unstable_by_key(|statement| statement.registration.number);
+        statements.sort_unstable_by_key(|statement| statement.registration.sequence_number);
         statements.into_iter().rev().for_each(RunningStatement::close);
     }
 
@@ -283,12 +289,12 @@ impl RunningStatement {
 
     /// Calls `run` with the execution and an executor context for `scope`.
     #[inline]
-    pub(crate) fn drive<T>(
+    pub(crate) fn run_executor<T>(
         &mut self,
         scope: &StatementScope<'_>,
         run: impl FnOnce(&mut Execution, &ExecContext<'_>) -> PgResult<T>,
     ) -> PgResult<T> {
-        let datafusion = if self.uses_datafusion { scope.tx.datafusion_for(self.plan()) } else { None };
+        let datafusion = if self.uses_datafusion { scope.tx.datafusion_for_plan(self.plan()) } else { None };
         let (env, mut storage) = (scope.env(), scope.storage());
         storage.offload = datafusion.as_ref().map(|datafusion| datafusion as _);
         if let Some(snapshot) = &self.snapshot {

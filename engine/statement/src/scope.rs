@@ -6,7 +6,7 @@ use crate::env::StatementEnv;
 use crate::session_info::{SessionInfo, Users};
 use crate::transaction::Transaction;
 use redoubt_analyze::{AnalyzeContext, Params};
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Storage};
@@ -35,29 +35,29 @@ pub struct StatementScope<'a> {
     /// The snapshot with which table rows are read.
     pub snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
-    pub path: Vec<Oid>,
+    pub search_path: Vec<Oid>,
     /// The `search_path` value and the role for which `path` was computed.
-    path_for: (Arc<[String]>, Oid),
+    search_path_inputs: (Arc<[String]>, Oid),
     /// The SQL functions that the statement has called, each with the role of its first call.
-    called: RefCell<Vec<(Oid, Oid)>>,
+    called_functions: RefCell<Vec<(Oid, Oid)>>,
     /// State that the statement's functions cache between calls.
-    pub(crate) cache: redoubt_functions::extension::StatementCache,
+    pub(crate) function_cache: redoubt_functions::extension::StatementCache,
     /// The schema in which unqualified new objects are created.
-    creation: CreationSchema,
+    creation_schema: CreationSchema,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
     /// Whether the scope plans a constraint's query, which excludes a partition with a pending detach at any isolation
     /// level.
-    pub(crate) for_constraint: bool,
+    pub(crate) is_for_constraint_query: bool,
     /// Whether the scope's queries look for rows that violate constraints, so that the planner must not assume the
     /// constraints hold.
-    pub is_validating: bool,
+    pub is_validating_constraints: bool,
 }
 
 /// The default creation schema: the first usable one in `search_path`.
 #[derive(Clone, Copy)]
 enum CreationSchema {
-    Nowhere,
+    NoUsableSchema,
     Schema(Oid),
     /// The session's temporary schema (`pg_temp`), which may not exist yet.
     Temporary,
@@ -65,37 +65,37 @@ enum CreationSchema {
 
 /// The most recently computed search path. It is valid while its inputs are unchanged.
 pub(crate) struct CachedSearchPath {
-    inputs: PathInputs,
-    path: Vec<Oid>,
-    creation: CreationSchema,
+    inputs: SearchPathInputs,
+    search_path: Vec<Oid>,
+    creation_schema: CreationSchema,
     temporary_schema: Option<Oid>,
 }
 
-struct PathInputs {
-    catalogs: CatalogState,
-    setting: Arc<[String]>,
+struct SearchPathInputs {
+    catalog_state: CatalogState,
+    search_path_setting: Arc<[String]>,
     users: Users,
-    temporary_name: Option<Arc<str>>,
+    temporary_schema_name: Option<Arc<str>>,
     schema_being_created: Option<Oid>,
 }
 
-impl PathInputs {
+impl SearchPathInputs {
     /// Whether these inputs equal the current ones.
     #[inline]
     fn are_current(&self, tx: &Transaction<'_>, catalogs: CatalogState) -> bool {
         let users = tx.session_info.users.borrow();
-        self.catalogs == catalogs
-            && is_same(&self.setting, tx.settings.borrow().search_path())
+        self.catalog_state == catalogs
+            && arc_values_equal(&self.search_path_setting, tx.settings.borrow().search_path())
             && (self.users.user_oid, self.users.superuser) == (users.user_oid, users.superuser)
-            && is_same(&self.users.current_user, &users.current_user)
-            && self.temporary_name == tx.state.temporary.schema_name()
+            && arc_values_equal(&self.users.current_user, &users.current_user)
+            && self.temporary_schema_name == tx.state.temporary_objects.schema_name()
             && self.schema_being_created == tx.state.schema_being_created.get()
     }
 }
 
 /// Compares two `Arc`s by address first, and by value only if the addresses differ.
 #[inline]
-fn is_same<T: PartialEq + ?Sized>(one: &Arc<T>, other: &Arc<T>) -> bool {
+fn arc_values_equal<T: PartialEq + ?Sized>(one: &Arc<T>, other: &Arc<T>) -> bool {
     Arc::ptr_eq(one, other) || one == other
 }
 
@@ -103,7 +103,7 @@ impl<'a> StatementScope<'a> {
     /// Creates a scope that reads rows with `snapshot`. The session must be in a transaction.
     pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
         let txn = tx.txn();
-        let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_latest(&snapshot);
+        let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_snapshot_current(&snapshot);
         let catalog_snapshot = if is_enough { None } else { Some(txn.latest_snapshot()?) };
         StatementScope::with_snapshots(tx, snapshot, catalog_snapshot)
     }
@@ -122,22 +122,22 @@ impl<'a> StatementScope<'a> {
             tx.txn(),
             catalog_snapshot.as_ref().unwrap_or(&snapshot),
         );
-        let catalogs = tx.catalog.view_of(&store, store.lsn()).state();
-        if let Some(known) = &*tx.state.path.borrow()
+        let catalogs = tx.catalog.view_over_store(&store, store.snapshot_lsn()).state();
+        if let Some(known) = &*tx.state.cached_search_path.borrow()
             && catalogs.is_some_and(|now| known.inputs.are_current(&tx, now))
         {
             return Ok(StatementScope::from_parts(
                 tx,
                 snapshot,
                 store,
-                known.path.to_vec(),
-                known.creation,
+                known.search_path.to_vec(),
+                known.creation_schema,
                 known.temporary_schema,
             ));
         }
         let mut scope =
-            StatementScope::from_parts(tx, snapshot, store, Vec::new(), CreationSchema::Nowhere, None);
-        scope.set_path()?;
+            StatementScope::from_parts(tx, snapshot, store, Vec::new(), CreationSchema::NoUsableSchema, None);
+        scope.init_search_path()?;
         Ok(scope)
     }
 
@@ -146,29 +146,29 @@ impl<'a> StatementScope<'a> {
         tx: Transaction<'a>,
         snapshot: Snapshot,
         store: PageStore<'a>,
-        path: Vec<Oid>,
-        creation: CreationSchema,
+        search_path: Vec<Oid>,
+        creation_schema: CreationSchema,
         temporary_schema: Option<Oid>,
     ) -> Self {
         StatementScope {
             tx,
-            store: store.refreshing_on_locks(),
+            store: store.with_refresh_on_lock(),
             initial_store: store,
             snapshot,
-            path,
-            path_for: (tx.settings.search_path(), tx.session_info.user_oid()),
-            called: RefCell::default(),
-            cache: Default::default(),
-            creation,
+            search_path,
+            search_path_inputs: (tx.settings.search_path(), tx.session_info.user_oid()),
+            called_functions: RefCell::default(),
+            function_cache: Default::default(),
+            creation_schema,
             temporary_schema,
-            for_constraint: false,
-            is_validating: false,
+            is_for_constraint_query: false,
+            is_validating_constraints: false,
         }
     }
 
     /// Returns the LSN up to which commits are visible in the scope's catalogs.
     pub fn catalog_lsn(&self) -> Lsn {
-        self.store.lsn()
+        self.store.snapshot_lsn()
     }
 
     /// Creates a scope with the snapshot that a new statement would get.
@@ -183,8 +183,8 @@ impl<'a> StatementScope<'a> {
 
     /// Like [`StatementScope::current`], but reuses an earlier snapshot of the transaction if a new one would see
     /// nothing more.
-    pub fn reusing_snapshot(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
-        if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_latest(&earlier) {
+    pub fn with_reused_snapshot(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
+        if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_snapshot_current(&earlier) {
             return StatementScope::with_snapshots(tx, earlier, None);
         }
         drop(earlier);
@@ -206,13 +206,13 @@ impl<'a> StatementScope<'a> {
     /// Returns a view of the current catalogs.
     #[inline]
     pub fn catalog(&self) -> CatalogView<'_> {
-        self.tx.catalog.view_of(&self.store, self.store.lsn())
+        self.tx.catalog.view_over_store(&self.store, self.store.snapshot_lsn())
     }
 
     /// Returns a view of the catalogs as they were when the scope was created.
     #[inline]
     pub(crate) fn initial_catalog(&self) -> CatalogView<'_> {
-        self.tx.catalog.view_of(&self.initial_store, self.initial_store.lsn())
+        self.tx.catalog.view_over_store(&self.initial_store, self.initial_store.snapshot_lsn())
     }
 
     /// Returns the storage engine.
@@ -238,7 +238,7 @@ impl<'a> StatementScope<'a> {
             scope: self,
             session_info: self.tx.session_info,
             catalog: self.initial_catalog(),
-            path: &self.path,
+            search_path: &self.search_path,
             formats: None,
             random: &self.tx.state.random,
         }
@@ -257,7 +257,7 @@ impl<'a> StatementScope<'a> {
             txn: self.tx.txn(),
             snapshot: self.snapshot.clone(),
             relations: self,
-            work: self.tx.work_limits(),
+            work_limits: self.tx.work_limits(),
             offload: None,
         }
     }
@@ -268,7 +268,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// Whether the row snapshot predates a partition's pending detach, and so still sees it as attached.
-    pub(crate) fn sees_attached(&self, partition: Oid) -> PgResult<bool> {
+    pub(crate) fn sees_partition_as_attached(&self, partition: Oid) -> PgResult<bool> {
         let rows: Vec<redoubt_catalog::rows::PgInherits> =
             self.probe_at_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
@@ -282,26 +282,28 @@ impl<'a> StatementScope<'a> {
     ) -> PgResult<Vec<R>> {
         let (tx, shared) = (self.tx, &self.tx.session_info.shared);
         let store = PageStore::new(&shared.engine, &shared.catalog, tx.catalog, tx.txn(), &self.snapshot);
-        tx.catalog.view_of(&store, self.snapshot.lsn()).probe(index, &[redoubt_functions::Datum::Oid(object)])
+        tx.catalog
+            .view_over_store(&store, self.snapshot.lsn())
+            .probe(index, &[redoubt_functions::Datum::Oid(object)])
     }
 
     /// Returns a new scope with the current search path, if a function has changed `search_path` or the role since this
     /// scope was created.
     pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
-        let (setting, role) = &self.path_for;
-        if is_same(setting, self.tx.settings.borrow().search_path())
+        let (setting, role) = &self.search_path_inputs;
+        if arc_values_equal(setting, self.tx.settings.borrow().search_path())
             && *role == self.tx.session_info.user_oid()
         {
             return Ok(None);
         }
         let mut scope = Box::new(StatementScope::new(self.tx, self.snapshot.clone())?);
-        scope.called.clone_from(&self.called);
+        scope.called_functions.clone_from(&self.called_functions);
         Ok(Some(scope))
     }
 
     /// Records a successful call of a SQL function.
     pub fn record_call(&self, function: Oid, role: Oid) {
-        let mut called = self.called.borrow_mut();
+        let mut called = self.called_functions.borrow_mut();
         if called.iter().all(|(known, _)| *known != function) {
             called.push((function, role));
         }
@@ -309,14 +311,14 @@ impl<'a> StatementScope<'a> {
 
     /// Swaps the scope's list of called SQL functions with `calls`. This lets a statement keep the list when its rows
     /// are fetched in a series of scopes.
-    pub fn swap_calls(&self, calls: &mut Vec<(Oid, Oid)>) {
-        std::mem::swap(&mut *self.called.borrow_mut(), calls);
+    pub fn swap_called_functions(&self, calls: &mut Vec<(Oid, Oid)>) {
+        std::mem::swap(&mut *self.called_functions.borrow_mut(), calls);
     }
 
     /// Whether the statement called this function as a role other than the current one. The body of a FOR loop, for
     /// example, may change the role.
     pub fn has_called_as_another_role(&self, function: Oid) -> bool {
-        self.called
+        self.called_functions
             .borrow()
             .iter()
             .any(|(known, role)| *known == function && *role != self.tx.session_info.user_oid())
@@ -324,22 +326,22 @@ impl<'a> StatementScope<'a> {
 
     /// Computes the search path, and caches it for later scopes.
     #[cold]
-    fn set_path(&mut self) -> PgResult<()> {
-        let Some(catalogs) = self.initial_catalog().state() else { return self.compute_search_path() };
+    fn init_search_path(&mut self) -> PgResult<()> {
+        let Some(catalog_state) = self.initial_catalog().state() else { return self.compute_search_path() };
         let state = self.tx.state;
         self.compute_search_path()?;
-        let inputs = PathInputs {
-            catalogs,
-            setting: self.tx.settings.search_path(),
+        let inputs = SearchPathInputs {
+            catalog_state,
+            search_path_setting: self.tx.settings.search_path(),
             users: self.tx.session_info.users.borrow().clone(),
-            temporary_name: state.temporary.schema_name(),
+            temporary_schema_name: state.temporary_objects.schema_name(),
             schema_being_created: state.schema_being_created.get(),
         };
-        let StatementScope { creation, temporary_schema, .. } = *self;
-        state.path.replace(Some(CachedSearchPath {
+        let StatementScope { creation_schema, temporary_schema, .. } = *self;
+        state.cached_search_path.replace(Some(CachedSearchPath {
             inputs,
-            path: self.path.clone(),
-            creation,
+            search_path: self.search_path.clone(),
+            creation_schema,
             temporary_schema,
         }));
         Ok(())
@@ -352,16 +354,16 @@ impl<'a> StatementScope<'a> {
         // Refresh the superuser flag: the catalogs or the user have changed, perhaps through another session's ALTER
         // ROLE.
         let superuser = self.catalog().is_superuser(self.tx.session_info.user_oid())?;
-        if superuser != self.tx.session_info.superuser() {
+        if superuser != self.tx.session_info.is_superuser() {
             self.tx.session_info.users.borrow_mut().superuser = superuser;
         }
         let mut path = Vec::new();
-        let mut creation = CreationSchema::Nowhere;
+        let mut creation = CreationSchema::NoUsableSchema;
         if let Some(schema) = self.tx.state.schema_being_created.get() {
             path.push(schema);
             creation = CreationSchema::Schema(schema);
         }
-        let temporary = match self.tx.state.temporary.schema_name() {
+        let temporary = match self.tx.state.temporary_objects.schema_name() {
             Some(name) => self.catalog().namespace_by_name(&name)?.map(|row| row.oid),
             None => None,
         };
@@ -370,7 +372,7 @@ impl<'a> StatementScope<'a> {
         for name in self.tx.settings.search_path().iter() {
             let name = if name == "$user" { &*user } else { name.as_str() };
             if name == PG_TEMP {
-                if matches!(creation, CreationSchema::Nowhere) {
+                if matches!(creation, CreationSchema::NoUsableSchema) {
                     creation = CreationSchema::Temporary;
                 }
                 path.extend(temporary.filter(|oid| !path.contains(oid)));
@@ -381,7 +383,7 @@ impl<'a> StatementScope<'a> {
                 && self.may_use_schema(&namespace)?
             {
                 path.push(namespace.oid);
-                if matches!(creation, CreationSchema::Nowhere)
+                if matches!(creation, CreationSchema::NoUsableSchema)
                     && (namespace.oid != PG_CATALOG || self.tx.catalog.extension_script().lock().is_some())
                 {
                     creation = CreationSchema::Schema(namespace.oid);
@@ -394,8 +396,8 @@ impl<'a> StatementScope<'a> {
         if let Some(temporary) = temporary.filter(|oid| !path.contains(oid)) {
             path.insert(0, temporary);
         }
-        self.path = path;
-        self.creation = creation;
+        self.search_path = path;
+        self.creation_schema = creation;
         Ok(())
     }
 
@@ -421,7 +423,7 @@ impl<'a> StatementScope<'a> {
         if self.temporary_schema == Some(schema.oid) {
             return Ok(true);
         }
-        Ok(facts.superuser() || self.role_has_schema_privilege(facts.user_oid(), schema, privilege)?)
+        Ok(facts.is_superuser() || self.role_has_schema_privilege(facts.user_oid(), schema, privilege)?)
     }
 
     /// Whether a role has a privilege on a schema.
@@ -432,7 +434,7 @@ impl<'a> StatementScope<'a> {
         privilege: Privileges,
     ) -> PgResult<bool> {
         let acl = schema.nspacl.as_ref();
-        let held = self.catalog().privileges(role, AclObject::Schema, schema.nspowner, acl)?;
+        let held = self.catalog().privileges_on_object(role, AclObjectKind::Schema, schema.nspowner, acl)?;
         Ok(held.contains(privilege))
     }
 
@@ -459,7 +461,7 @@ impl<'a> StatementScope<'a> {
     }
 
     fn check_schema_privilege(&self, schema: Oid, privilege: Privileges) -> PgResult<()> {
-        if self.tx.session_info.superuser() {
+        if self.tx.session_info.is_superuser() {
             return Ok(());
         }
         match self.catalog().namespace_by_oid(schema)? {
@@ -474,10 +476,10 @@ impl<'a> StatementScope<'a> {
     /// Returns the schema in which unqualified new objects are created: the first usable one in `search_path`. `None`
     /// means the temporary schema.
     pub fn creation_namespace(&self) -> PgResult<Option<Oid>> {
-        match self.creation {
+        match self.creation_schema {
             CreationSchema::Schema(oid) => Ok(Some(oid)),
             CreationSchema::Temporary => Ok(None),
-            CreationSchema::Nowhere => Err(PgError::new(
+            CreationSchema::NoUsableSchema => Err(PgError::new(
                 redoubt_error::code::UNDEFINED_SCHEMA,
                 "no schema has been selected to create in",
             )),
@@ -487,5 +489,10 @@ impl<'a> StatementScope<'a> {
 
 /// Returns the analyzer context for a statement without parameters.
 pub fn analyze_context<'a>(scope: &'a StatementScope<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
-    AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
+    AnalyzeContext {
+        catalog: scope.catalog(),
+        env,
+        search_path: &scope.search_path,
+        params: Params::with_fixed_types(Vec::new()),
+    }
 }

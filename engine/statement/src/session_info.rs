@@ -2,7 +2,7 @@
 
 use crate::statement_metrics::StatementMetrics;
 use crate::statistics::counters::TableCounters;
-use crate::temporary::TemporaryNumbers;
+use crate::temporary::TempSchemaNumbers;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_functions::Oid;
@@ -16,7 +16,7 @@ pub struct SessionInfo {
     /// The state shared by all sessions.
     pub shared: Arc<SharedState>,
     /// The engine's transaction manager, with a reference count for this session.
-    pub txns: redoubt_txn::TxnManager,
+    pub txn_manager: redoubt_txn::TxnManager,
     /// The connection's per-backend state in the transaction manager.
     pub backend: Arc<Backend>,
     /// `pg_database.oid` of the database.
@@ -26,7 +26,7 @@ pub struct SessionInfo {
     /// OID of the user that connected.
     pub login_oid: Oid,
     /// Whether the login user was a superuser at connection time.
-    pub login_superuser: bool,
+    pub is_login_superuser: bool,
     /// The session user and the current user.
     pub users: RefCell<Users>,
     /// Address and port the client connects from.
@@ -51,9 +51,9 @@ pub struct EncryptionInfo {
     /// The cipher suite's name.
     pub cipher: String,
     /// The subject and issuer of the client's certificate, if it presented one.
-    pub certificate: Option<[String; 2]>,
+    pub subject_and_issuer: Option<[String; 2]>,
     /// The certificate's serial number, most significant byte first.
-    pub serial: Option<Vec<u8>>,
+    pub serial_number: Option<Vec<u8>>,
     /// The attributes of the certificate's subject and of its issuer, as short names and values.
     pub attributes: [Vec<(String, String)>; 2],
     /// The certificate's extensions: name, value, and whether each is critical.
@@ -112,7 +112,7 @@ impl SessionInfo {
 
     /// Whether the current user is a superuser.
     #[inline]
-    pub fn superuser(&self) -> bool {
+    pub fn is_superuser(&self) -> bool {
         self.users.borrow().superuser
     }
 }
@@ -124,13 +124,13 @@ pub struct SharedState {
     /// The caches of the catalogs.
     pub catalog: Arc<Catalog>,
     /// The per-table modification counters.
-    pub counters: TableCounters,
+    pub table_counters: TableCounters,
     /// The metrics of statements and transactions.
     pub metrics: StatementMetrics,
     /// The cluster's other instances, among which queries can be divided.
     pub peers: std::sync::OnceLock<Arc<redoubt_columnar::Peers>>,
     /// The assignment of temporary schema numbers to sessions.
-    pub(crate) temporary_numbers: TemporaryNumbers,
+    pub(crate) temp_schema_numbers: TempSchemaNumbers,
 }
 
 impl SharedState {
@@ -139,10 +139,10 @@ impl SharedState {
         Arc::new(SharedState {
             engine,
             catalog,
-            counters: TableCounters::default(),
+            table_counters: TableCounters::default(),
             metrics: StatementMetrics::new(),
             peers: Default::default(),
-            temporary_numbers: TemporaryNumbers::default(),
+            temp_schema_numbers: TempSchemaNumbers::default(),
         })
     }
 }

@@ -27,41 +27,41 @@ impl StatementState {
             has_loaded_plpgsql,
             has_loaded_hint_plan,
             audit,
-            temporary,
+            temporary_objects,
             triggers,
             // The session exports this itself, in the field where earlier releases expect it.
             has_loaded_auto_explain: _,
             // The roles are resolved again from the settings, and must come out the same.
-            roles: _,
+            resolved_roles: _,
             // Caches.
-            statements: _,
-            executions: _,
+            planning_caches: _,
+            execution_cache: _,
             open_tables: _,
             internal_plans: _,
-            domain_checks: _,
-            described_tables: _,
-            path: _,
+            domain_constraints: _,
+            table_descriptions: _,
+            cached_search_path: _,
             used_row_types: _,
             // These are specific to this instance.
             listed_buffers: _,
             work_space: _,
             // These do not outlive a statement or transaction.
             client_text: _,
-            definer_depth: _,
+            security_definer_depth: _,
             is_restricted_for_other_owner: _,
-            is_recreating: _,
+            is_recreating_definition: _,
             plan_only_depth: _,
-            suppressed_notice: _,
-            has_read_session: _,
+            notice_suppression: _,
+            has_read_session_state: _,
             call_depth: _,
-            running: _,
+            running_statements: _,
             is_in_executor: _,
             tables_in_maintenance: _,
             transaction_stats: _,
             schema_being_created: _,
         } = self;
-        temporary.check_may_move()?;
-        triggers.check_may_move()?;
+        temporary_objects.check_session_may_move()?;
+        triggers.check_session_may_move()?;
         Ok(MovedState {
             random: random.borrow().clone(),
             has_loaded_plpgsql: has_loaded_plpgsql.get(),

@@ -23,12 +23,12 @@ pub mod value;
 mod versions;
 
 pub use calls::SavedSetting;
-use checks::{check_context, unrecognized};
-pub(crate) use checks::{hint_value, invalid_value};
-pub use checks::{too_late_for_read_write, zone_by_name};
-pub use definition::{Context, Definition, Flag, Kind};
+use checks::{check_context, unrecognized_parameter_error};
+pub(crate) use checks::{check_hint_value, invalid_value_error};
+pub use checks::{late_read_write_error, zone_by_name};
+pub use definition::{Context, Definition, Flag, ParameterKind};
 pub use identifiers::split_identifiers;
-pub(crate) use rds::is_for_administrators;
+pub(crate) use rds::may_rds_superuser_set;
 use redoubt_error::PgResult;
 use redoubt_functions::{ByteaOutput, Encoding, IntervalStyle, Settings as FormatSettings};
 pub use session_move::MovedSettings;
@@ -40,7 +40,7 @@ use value::Value;
 
 /// Where a value came from (`pg_settings.source`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Source {
+pub enum SettingSource {
     /// The built-in default.
     Default,
     /// The value was set in `postgresql.conf`.
@@ -61,86 +61,86 @@ pub enum Source {
     Session,
 }
 
-impl Source {
+impl SettingSource {
     /// Returns the source's name, as in `pg_settings.source`.
     pub fn as_str(self) -> &'static str {
         match self {
-            Source::Default => "default",
-            Source::ConfigurationFile => "configuration file",
-            Source::CommandLine => "command line",
-            Source::Global => "global",
-            Source::Database => "database",
-            Source::User => "user",
-            Source::DatabaseUser => "database user",
-            Source::Client => "client",
-            Source::Session => "session",
+            SettingSource::Default => "default",
+            SettingSource::ConfigurationFile => "configuration file",
+            SettingSource::CommandLine => "command line",
+            SettingSource::Global => "global",
+            SettingSource::Database => "database",
+            SettingSource::User => "user",
+            SettingSource::DatabaseUser => "database user",
+            SettingSource::Client => "client",
+            SettingSource::Session => "session",
         }
     }
 }
 
 /// The value of a custom parameter that has been mentioned but has no value.
-const UNSET: (Value, Source) = (Value::Text(String::new()), Source::Default);
+const UNSET_CUSTOM_VALUE: (Value, SettingSource) = (Value::Text(String::new()), SettingSource::Default);
 
 /// The parameter that an undo entry applies to. Custom parameters (`a.b`) have no definition, and are identified by
 /// name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Target {
-    Known(Parameter),
+enum UndoTarget {
+    Defined(Parameter),
     Custom(String),
 }
 
 #[derive(Clone, Debug)]
-struct Undo {
-    level: u32,
-    local: bool,
-    target: Target,
-    previous: Option<(Value, Source)>,
+struct UndoEntry {
+    nesting_level: u32,
+    is_set_local: bool,
+    target: UndoTarget,
+    previous: Option<(Value, SettingSource)>,
 }
 
 /// All parameters of one session.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    values: Vec<(Value, Source)>,
-    reset: Vec<(Value, Source)>,
-    custom: BTreeMap<String, (Value, Source)>,
+    values: Vec<(Value, SettingSource)>,
+    reset_values: Vec<(Value, SettingSource)>,
+    custom_values: BTreeMap<String, (Value, SettingSource)>,
     /// The values that RESET gives to custom parameters, where those are not empty.
-    custom_reset: BTreeMap<String, (Value, Source)>,
-    undo: Vec<Undo>,
+    custom_reset_values: BTreeMap<String, (Value, SettingSource)>,
+    undo_stack: Vec<UndoEntry>,
     formats: Arc<FormatSettings>,
     search_path: Arc<[String]>,
-    reported: Vec<Parameter>,
+    pending_reports: Vec<Parameter>,
     /// The search path last reported to the client, if known.
-    reported_path: Option<String>,
-    ignored: Vec<String>,
+    reported_search_path: Option<String>,
+    ignored_assignments: Vec<String>,
     /// A cache of the format settings and search path that were derived from recently used combinations of parameter
     /// values, most recent first.
-    combinations: Vec<Arc<derived::ValueCombination>>,
+    derived_settings_cache: Vec<Arc<derived::ValueCombination>>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        let values: Vec<(Value, Source)> = table::ALL
+        let values: Vec<(Value, SettingSource)> = table::ALL
             .iter()
             .map(|parameter| {
                 let definition = parameter.definition();
                 let value = value::parse(definition, definition.default).expect("defaults are valid");
-                (value, Source::Default)
+                (value, SettingSource::Default)
             })
             .collect();
         let mut settings = Settings {
-            reset: values.clone(),
+            reset_values: values.clone(),
             values,
-            custom: BTreeMap::new(),
-            custom_reset: BTreeMap::new(),
-            undo: Vec::new(),
+            custom_values: BTreeMap::new(),
+            custom_reset_values: BTreeMap::new(),
+            undo_stack: Vec::new(),
             formats: Arc::default(),
             search_path: Arc::from([]),
-            reported: Vec::new(),
-            reported_path: None,
-            ignored: Vec::new(),
-            combinations: Vec::new(),
+            pending_reports: Vec::new(),
+            reported_search_path: None,
+            ignored_assignments: Vec::new(),
+            derived_settings_cache: Vec::new(),
         };
-        settings.refresh();
+        settings.refresh_derived();
         settings
     }
 }
@@ -148,35 +148,37 @@ impl Default for Settings {
 impl Settings {
     /// Sets a parameter's base value, from the configuration file, command line or startup packet. This becomes the
     /// value that RESET restores.
-    pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
-        let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
+    pub fn set_base_value(&mut self, name: &str, text: &str, source: SettingSource) -> PgResult<()> {
+        let is_the_servers = matches!(source, SettingSource::ConfigurationFile | SettingSource::CommandLine);
         let known = if is_the_servers { Self::defined_parameter } else { Self::assignable_parameter };
-        if is_custom(name) && known(self, name).is_none() {
+        if is_custom_name(name) && known(self, name).is_none() {
             let value = (Value::Text(text.to_string()), source);
-            self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
-            self.custom.insert(name.to_ascii_lowercase(), value);
+            self.custom_reset_values.insert(name.to_ascii_lowercase(), value.clone());
+            self.custom_values.insert(name.to_ascii_lowercase(), value);
             // Also set a library's real parameter: the file may no longer preload the library while it is still loaded.
             if Parameter::by_name(name).is_none_or(|parameter| {
-                parameter.is_custom_in_sessions() || self.check(parameter, text).is_err()
+                parameter.is_server_config_only() || self.check_value(parameter, text).is_err()
             }) {
                 return Ok(());
             }
         }
-        let checked = Parameter::by_name(name).ok_or_else(|| unrecognized(name)).and_then(|parameter| {
-            if parameter.definition().context == Context::Internal {
-                check_context(parameter, true)?;
-            }
-            Ok((parameter, self.check(parameter, text)?))
-        });
+        let checked = Parameter::by_name(name).ok_or_else(|| unrecognized_parameter_error(name)).and_then(
+            |parameter| {
+                if parameter.definition().context == Context::Internal {
+                    check_context(parameter, true)?;
+                }
+                Ok((parameter, self.check_value(parameter, text)?))
+            },
+        );
         if checked.is_err() && is_the_servers && self.is_valid_in_some_version(name, text) {
-            self.ignored.push(format!("{name} = '{text}'"));
+            self.ignored_assignments.push(format!("{name} = '{text}'"));
             return Ok(());
         }
         let (parameter, value) = checked?;
-        self.reset[parameter as usize] = (value.clone(), source);
+        self.reset_values[parameter as usize] = (value.clone(), source);
         self.values[parameter as usize] = (value, source);
-        self.refresh_base();
-        if parameter == Parameter::SharedPreloadLibraries { self.check_placeholders() } else { Ok(()) }
+        self.refresh_after_base_change();
+        if parameter == Parameter::SharedPreloadLibraries { self.check_placeholder_values() } else { Ok(()) }
     }
 
     /// Sets a parameter's base value, which RESET restores, from a client's startup packet. The client needs the same
@@ -185,7 +187,7 @@ impl Settings {
     /// # Errors
     /// `42501` or `55P02` if the client may not set the parameter, `42704` for an unknown name, `22023` for an invalid
     /// value.
-    pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
+    pub fn set_from_startup_packet(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
         if let Some(parameter) = self.assignable_parameter(name) {
             match parameter.definition().context {
                 Context::Backend => {}
@@ -193,7 +195,7 @@ impl Settings {
                 _ => check_context(parameter, superuser)?,
             }
         }
-        self.set_base(name, text, Source::Client)
+        self.set_base_value(name, text, SettingSource::Client)
     }
 
     /// Sets a parameter that reflects session state, such as `is_superuser`, bypassing the checks of SET.
@@ -204,20 +206,20 @@ impl Settings {
             Value::Text(known) => text == known,
             Value::Int(_) | Value::Real(_) => false,
         };
-        if says_so(&self.values[parameter as usize].0) && says_so(&self.reset[parameter as usize].0) {
+        if says_so(&self.values[parameter as usize].0) && says_so(&self.reset_values[parameter as usize].0) {
             return;
         }
         let value = value::parse(parameter.definition(), text).expect("facts are valid values");
-        self.reset[parameter as usize].0 = value.clone();
+        self.reset_values[parameter as usize].0 = value.clone();
         self.values[parameter as usize].0 = value;
         self.queue_report(parameter);
     }
 
     /// Whether the transaction modes already equal the defaults with which the next transaction begins.
     #[inline]
-    pub(crate) fn has_default_modes(&self) -> bool {
+    pub(crate) fn has_default_transaction_modes(&self) -> bool {
         use Parameter as P;
-        let both = |mode: P| (&self.values[mode as usize].0, &self.reset[mode as usize].0);
+        let both = |mode: P| (&self.values[mode as usize].0, &self.reset_values[mode as usize].0);
         let isolation = self.text(P::DefaultTransactionIsolation);
         let read_only = self.bool(P::DefaultTransactionReadOnly) || self.bool(P::InHotStandby);
         matches!(both(P::TransactionIsolation), (Value::Text(now), Value::Text(reset)) if now == isolation && reset == now)
@@ -235,7 +237,7 @@ impl Settings {
         Arc::make_mut(&mut self.formats).collation = collation;
         self.set_internal(Parameter::LcCollate, collate);
         self.set_internal(Parameter::LcCtype, ctype);
-        self.refresh_base();
+        self.refresh_after_base_change();
     }
 
     /// Implements SET or SET LOCAL at a transaction nesting level (0 outside a block, 1 inside one, and so on). A
@@ -244,37 +246,58 @@ impl Settings {
         &mut self,
         name: &str,
         text: Option<&str>,
-        local: bool,
-        level: u32,
+        is_set_local: bool,
+        nesting_level: u32,
         superuser: bool,
     ) -> PgResult<()> {
         let Some(parameter) = self.assignable_parameter(name) else {
-            return self.set_custom(name, text, local, level);
+            return self.set_custom(name, text, is_set_local, nesting_level);
         };
         check_context(parameter, superuser)?;
         let new = match text {
-            Some(text) => (self.check(parameter, text)?, Source::Session),
-            None => self.reset[parameter as usize].clone(),
+            Some(text) => (self.check_value(parameter, text)?, SettingSource::Session),
+            None => self.reset_values[parameter as usize].clone(),
         };
         let previous = std::mem::replace(&mut self.values[parameter as usize], new);
-        self.undo.push(Undo { level, local, target: Target::Known(parameter), previous: Some(previous) });
+        self.undo_stack.push(UndoEntry {
+            nesting_level,
+            is_set_local,
+            target: UndoTarget::Defined(parameter),
+            previous: Some(previous),
+        });
         self.queue_report(parameter);
         if derived::may_affect_plans(parameter) {
-            self.refresh();
+            self.refresh_derived();
         }
         Ok(())
     }
 
-    fn set_custom(&mut self, name: &str, text: Option<&str>, local: bool, level: u32) -> PgResult<()> {
-        if !is_custom(name) {
-            return Err(unrecognized(name));
+    fn set_custom(
+        &mut self,
+        name: &str,
+        text: Option<&str>,
+        is_set_local: bool,
+        nesting_level: u32,
+    ) -> PgResult<()> {
+        if !is_custom_name(name) {
+            return Err(unrecognized_parameter_error(name));
         }
         let key = name.to_ascii_lowercase();
         let previous = match text {
-            Some(text) => self.custom.insert(key.clone(), (Value::Text(text.to_string()), Source::Session)),
-            None => self.custom.insert(key.clone(), self.custom_reset.get(&key).cloned().unwrap_or(UNSET)),
+            Some(text) => self
+                .custom_values
+                .insert(key.clone(), (Value::Text(text.to_string()), SettingSource::Session)),
+            None => self.custom_values.insert(
+                key.clone(),
+                self.custom_reset_values.get(&key).cloned().unwrap_or(UNSET_CUSTOM_VALUE),
+            ),
         };
-        self.undo.push(Undo { level, local, target: Target::Custom(key), previous });
+        self.undo_stack.push(UndoEntry {
+            nesting_level,
+            is_set_local,
+            target: UndoTarget::Custom(key),
+            previous,
+        });
         Ok(())
     }
 
@@ -284,89 +307,103 @@ impl Settings {
     /// # Errors
     /// `42704` for an unknown name, or an error if the parameter cannot be set now or by this user.
     pub fn check_may_set(&self, name: &str, superuser: bool) -> PgResult<()> {
-        match Parameter::by_name(name).filter(|parameter| !parameter.is_custom_in_sessions()) {
+        match Parameter::by_name(name).filter(|parameter| !parameter.is_server_config_only()) {
             Some(parameter) => check_context(parameter, superuser),
-            None if is_custom(name) => Ok(()),
-            None => Err(unrecognized(name)),
+            None if is_custom_name(name) => Ok(()),
+            None => Err(unrecognized_parameter_error(name)),
         }
     }
 
     /// Implements RESET ALL: restores the reset value and source of every parameter that a session can set, except
     /// those in `kept`.
-    pub fn reset_all(&mut self, level: u32, kept: &[Parameter]) {
-        for (name, value) in &mut self.custom {
-            let previous =
-                Some(std::mem::replace(value, self.custom_reset.get(name).cloned().unwrap_or(UNSET)));
-            self.undo.push(Undo { level, local: false, target: Target::Custom(name.clone()), previous });
+    pub fn reset_all(&mut self, nesting_level: u32, kept: &[Parameter]) {
+        for (name, value) in &mut self.custom_values {
+            let previous = Some(std::mem::replace(
+                value,
+                self.custom_reset_values.get(name).cloned().unwrap_or(UNSET_CUSTOM_VALUE),
+            ));
+            self.undo_stack.push(UndoEntry {
+                nesting_level,
+                is_set_local: false,
+                target: UndoTarget::Custom(name.clone()),
+                previous,
+            });
         }
         for parameter in table::ALL {
             let index = *parameter as usize;
             if !parameter.has_flag(Flag::NoResetAll)
-                && self.values[index] != self.reset[index]
+                && self.values[index] != self.reset_values[index]
                 && matches!(parameter.definition().context, Context::User | Context::Superuser)
                 && !kept.contains(parameter)
             {
-                let previous = std::mem::replace(&mut self.values[index], self.reset[index].clone());
-                let target = Target::Known(*parameter);
-                self.undo.push(Undo { level, local: false, target, previous: Some(previous) });
+                let previous = std::mem::replace(&mut self.values[index], self.reset_values[index].clone());
+                let target = UndoTarget::Defined(*parameter);
+                self.undo_stack.push(UndoEntry {
+                    nesting_level,
+                    is_set_local: false,
+                    target,
+                    previous: Some(previous),
+                });
                 self.queue_report(*parameter);
             }
         }
-        self.refresh();
+        self.refresh_derived();
     }
 
     /// Ends nesting level `level` and all deeper ones. When a subtransaction commits, its undo entries pass to its
     /// parent. When the transaction commits (`level` 1 or 0), only SET LOCAL is undone.
-    pub fn end_level(&mut self, level: u32, commit: bool) {
-        if self.undo.is_empty() {
+    pub fn end_nesting_level(&mut self, level: u32, commit: bool) {
+        if self.undo_stack.is_empty() {
             return;
         }
         if commit && level > 1 {
             // Unlike other settings, READ ONLY is undone when the subtransaction that set it commits.
-            let own = self.undo.iter().rposition(|entry| entry.level < level).map_or(0, |at| at + 1);
-            let is_mode = |entry: &mut Undo| entry.target == Target::Known(Parameter::TransactionReadOnly);
-            let modes: Vec<_> = self.undo.extract_if(own.., is_mode).collect();
+            let own =
+                self.undo_stack.iter().rposition(|entry| entry.nesting_level < level).map_or(0, |at| at + 1);
+            let is_mode =
+                |entry: &mut UndoEntry| entry.target == UndoTarget::Defined(Parameter::TransactionReadOnly);
+            let modes: Vec<_> = self.undo_stack.extract_if(own.., is_mode).collect();
             modes.into_iter().rev().for_each(|entry| self.restore(entry));
-            for entry in &mut self.undo[own..] {
-                entry.level = entry.level.min(level - 1);
+            for entry in &mut self.undo_stack[own..] {
+                entry.nesting_level = entry.nesting_level.min(level - 1);
             }
             return;
         }
         // A committed SET overrides all earlier changes of its parameter. Later changes (SET LOCAL) have already been
         // undone when the loop reaches it.
-        let mut settled: Vec<Target> = Vec::new();
+        let mut settled: Vec<UndoTarget> = Vec::new();
         let mut affects_plans = false;
-        while self.undo.last().is_some_and(|entry| entry.level >= level || commit) {
-            let entry = self.undo.pop().expect("just seen");
+        while self.undo_stack.last().is_some_and(|entry| entry.nesting_level >= level || commit) {
+            let entry = self.undo_stack.pop().expect("just seen");
             if commit && settled.contains(&entry.target) {
                 continue;
             }
-            if commit && !entry.local {
+            if commit && !entry.is_set_local {
                 settled.push(entry.target);
             } else {
                 affects_plans |=
-                    matches!(entry.target, Target::Known(known) if derived::may_affect_plans(known));
+                    matches!(entry.target, UndoTarget::Defined(known) if derived::may_affect_plans(known));
                 self.restore(entry);
             }
         }
         if affects_plans {
-            self.refresh();
+            self.refresh_derived();
         }
     }
 
-    fn restore(&mut self, entry: Undo) {
+    fn restore(&mut self, entry: UndoEntry) {
         match (entry.target, entry.previous) {
-            (Target::Known(parameter), Some(previous)) => {
+            (UndoTarget::Defined(parameter), Some(previous)) => {
                 self.values[parameter as usize] = previous;
                 self.queue_report(parameter);
             }
-            (Target::Known(_), None) => unreachable!("known parameters always have a value"),
-            (Target::Custom(name), Some(previous)) => {
-                self.custom.insert(name, previous);
+            (UndoTarget::Defined(_), None) => unreachable!("known parameters always have a value"),
+            (UndoTarget::Custom(name), Some(previous)) => {
+                self.custom_values.insert(name, previous);
             }
             // As in PostgreSQL, a custom parameter stays defined, with an empty value, once it has been mentioned.
-            (Target::Custom(name), None) => {
-                self.custom.insert(name, (Value::Text(String::new()), Source::Session));
+            (UndoTarget::Custom(name), None) => {
+                self.custom_values.insert(name, (Value::Text(String::new()), SettingSource::Session));
             }
         }
     }
@@ -375,9 +412,9 @@ impl Settings {
     pub fn show(&self, name: &str) -> PgResult<String> {
         match self.shown_parameter(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
-            None => match self.custom.get(&name.to_ascii_lowercase()) {
-                Some((value, _)) => Ok(value::show_raw(value)),
-                None => Err(unrecognized(name)),
+            None => match self.custom_values.get(&name.to_ascii_lowercase()) {
+                Some((value, _)) => Ok(value::show_without_unit(value)),
+                None => Err(unrecognized_parameter_error(name)),
             },
         }
     }
@@ -385,7 +422,7 @@ impl Settings {
     /// The text `SHOW` prints for a known parameter.
     pub fn show_parameter(&self, parameter: Parameter) -> String {
         let stored = || value::show(parameter.definition(), &self.values[parameter as usize].0);
-        self.implied_value(parameter).map_or_else(stored, String::from)
+        self.implied_logical_wal_value(parameter).map_or_else(stored, String::from)
     }
 
     /// The value of a Boolean parameter.
@@ -431,11 +468,14 @@ impl Settings {
     }
 
     /// Returns the current value, the reset value and the source, for `pg_settings`.
-    pub fn row(&self, parameter: Parameter) -> (String, String, Source) {
+    pub fn pg_settings_values(&self, parameter: Parameter) -> (String, String, SettingSource) {
         let index = parameter as usize;
         let (value, source) = &self.values[index];
-        let show = |value| self.implied_value(parameter).map_or_else(|| value::show_raw(value), String::from);
-        (show(value), show(&self.reset[index].0), *source)
+        let show = |value| {
+            self.implied_logical_wal_value(parameter)
+                .map_or_else(|| value::show_without_unit(value), String::from)
+        };
+        (show(value), show(&self.reset_values[index].0), *source)
     }
 
     /// Returns the settings that type input and output functions depend on.
@@ -456,11 +496,11 @@ impl Settings {
 
     /// Returns the names of the custom (dotted) parameters that have been set and that the server does not define.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
-        self.custom.keys().map(String::as_str).filter(|name| self.shown_parameter(name).is_none())
+        self.custom_values.keys().map(String::as_str).filter(|name| self.shown_parameter(name).is_none())
     }
 
     /// Recomputes the format settings and the search path from the parameter values.
-    fn derive(&mut self) {
+    fn recompute_derived(&mut self) {
         let (date_format, date_order) = datestyle::parse(
             self.text(Parameter::DateStyle),
             self.formats.date_format,
@@ -486,7 +526,7 @@ impl Settings {
             array_nulls: self.bool(Parameter::ArrayNulls),
             standard_strings: self.bool(Parameter::StandardConformingStrings),
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),
-            client_encoding: Encoding::named(self.text(Parameter::ClientEncoding))
+            client_encoding: Encoding::from_name(self.text(Parameter::ClientEncoding))
                 .expect("checked when it was set"),
             collation: self.formats.collation,
         });
@@ -501,7 +541,7 @@ fn wrong_value_kind(parameter: Parameter, value: &Value) -> ! {
     unreachable!("{parameter:?} is of another kind: {value:?}")
 }
 
-fn is_custom(name: &str) -> bool {
+fn is_custom_name(name: &str) -> bool {
     name.contains('.')
 }
 
@@ -520,27 +560,27 @@ mod tests {
             s.set("work_mem", Some(text), local, level, false).expect(text)
         };
         set(&mut settings, "1MB", false, 1);
-        settings.end_level(1, false);
+        settings.end_nesting_level(1, false);
         assert_eq!(work_mem(&settings), "4MB");
         set(&mut settings, "1MB", false, 1);
         set(&mut settings, "2MB", true, 1);
         assert_eq!(work_mem(&settings), "2MB");
-        settings.end_level(1, true);
+        settings.end_nesting_level(1, true);
         assert_eq!(work_mem(&settings), "1MB");
         set(&mut settings, "2MB", true, 1);
         set(&mut settings, "3MB", false, 1);
-        settings.end_level(1, true);
+        settings.end_nesting_level(1, true);
         assert_eq!(work_mem(&settings), "3MB");
         set(&mut settings, "5MB", false, 1);
         set(&mut settings, "6MB", false, 2);
-        settings.end_level(2, false);
+        settings.end_nesting_level(2, false);
         assert_eq!(work_mem(&settings), "5MB");
         set(&mut settings, "7MB", false, 2);
-        settings.end_level(2, true);
-        settings.end_level(1, false);
+        settings.end_nesting_level(2, true);
+        settings.end_nesting_level(1, false);
         assert_eq!(work_mem(&settings), "3MB");
         settings.reset_all(0, &[]);
-        settings.end_level(0, true);
+        settings.end_nesting_level(0, true);
         assert_eq!(work_mem(&settings), "4MB");
     }
 

@@ -5,14 +5,14 @@ use metrics::{Counter, Histogram, counter, histogram};
 use std::time::Duration;
 
 /// The statement kinds that are counted, by the first word of the command tag. The last one covers all others.
-const KINDS: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "COPY", "BEGIN", "other"];
+const STATEMENT_KINDS: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "COPY", "BEGIN", "other"];
 
 /// The statement and transaction metrics of one server.
 pub struct StatementMetrics {
     commits: Counter,
     rollbacks: Counter,
     commit_wait: Histogram,
-    statements: [Counter; KINDS.len()],
+    statements: [Counter; STATEMENT_KINDS.len()],
     parses: Counter,
     plans: Counter,
 }
@@ -26,7 +26,8 @@ impl StatementMetrics {
             commits: counter!("redoubt_commits_total"),
             rollbacks: counter!("redoubt_rollbacks_total"),
             commit_wait: histogram!("redoubt_commit_wait_seconds"),
-            statements: KINDS.map(|kind| counter!("redoubt_statements_total", "kind" => kind.to_lowercase())),
+            statements: STATEMENT_KINDS
+                .map(|kind| counter!("redoubt_statements_total", "kind" => kind.to_lowercase())),
             parses: counter!("redoubt_parses_total"),
             plans: counter!("redoubt_plans_total"),
         }
@@ -58,7 +59,7 @@ impl StatementMetrics {
     pub fn count_statement(&self, tag: &str) {
         let is_kind =
             |kind: &&str| matches!(tag.as_bytes().strip_prefix(kind.as_bytes()), Some([] | [b' ', ..]));
-        let known = KINDS.iter().position(is_kind).unwrap_or(KINDS.len() - 1);
+        let known = STATEMENT_KINDS.iter().position(is_kind).unwrap_or(STATEMENT_KINDS.len() - 1);
         self.statements[known].increment(1);
     }
 }

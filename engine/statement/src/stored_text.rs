@@ -7,8 +7,8 @@ use crate::scope::StatementScope;
 use redoubt_analyze::VirtualColumns;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_for_names,
-    analyze_generated, deparse_expr, deparse_query, stored,
+    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_generated,
+    analyze_to_resolve_names, deparse_expr, deparse_query, stored,
 };
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_catalog::rows::PgConstraint;
@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 /// The search path for printing definitions as SQL. It contains only `pg_catalog`, so all other names are
 /// schema-qualified.
-const PATH: &[Oid] = &[PG_CATALOG];
+const CANONICAL_SEARCH_PATH: &[Oid] = &[PG_CATALOG];
 
 /// Returns the table description against which expressions on the table are analyzed.
-pub fn shape_of(table: &Relation) -> TableShape {
+pub fn table_shape(table: &Relation) -> TableShape {
     TableShape {
         name: table.name.clone(),
         relid: table.oid,
@@ -36,18 +36,18 @@ pub fn shape_of(table: &Relation) -> TableShape {
 /// and floats use the default settings, whose output is parsed identically under any settings.
 pub fn canonical_env<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
     let mut env = scope.env();
-    env.path = PATH;
+    env.search_path = CANONICAL_SEARCH_PATH;
     env.formats = Some(Arc::default());
     env
 }
 
 /// Converts an expression to its stored form.
-pub fn store_expression(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
+pub fn expression_to_stored(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     stored::serialize_expression(expr, scope.catalog())
 }
 
 /// Parses a stored expression of `table`, for a statement that copies it to another table with matching columns.
-pub fn copied_expression(text: &str, table: Oid) -> PgResult<ast::Expr> {
+pub fn parse_expression_for_copy(text: &str, table: Oid) -> PgResult<ast::Expr> {
     let mut raw = redoubt_sql::parse_expression(text)?;
     if let ast::Expr::Stored(stored) = &mut raw {
         stored.copied_from = Some(table);
@@ -57,16 +57,20 @@ pub fn copied_expression(text: &str, table: Oid) -> PgResult<ast::Expr> {
 
 /// Converts a table's stored expression to SQL that does not depend on the session: names outside `pg_catalog` are
 /// qualified, and constants are printed with the default settings.
-pub fn as_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
-    canonical_sql(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
+pub fn stored_expression_to_sql(
+    scope: &StatementScope<'_>,
+    text: &str,
+    table: &Relation,
+) -> PgResult<Arc<str>> {
+    canonical_sql(scope, &read_expression(scope, text, table)?, Some(&table_shape(table)))
 }
 
 /// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
 /// The expression is converted to SQL and parsed again first. That moves some casts, and the other expression may have
 /// been through the same conversion, in a dump or in an older volume format.
 pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
-    let sql = as_sql(scope, text, table)?;
-    match as_sql(scope, &sql, table) {
+    let sql = stored_expression_to_sql(scope, text, table)?;
+    match stored_expression_to_sql(scope, &sql, table) {
         // The SQL's names or constants can no longer be parsed back.
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
             Ok(sql)
@@ -83,18 +87,32 @@ pub fn canonical_sql(
     table: Option<&TableShape>,
 ) -> PgResult<Arc<str>> {
     let env = canonical_env(scope);
-    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: CANONICAL_SEARCH_PATH,
+        pretty: false,
+    };
     Ok(deparse_expr(expr, table, context)?.into())
 }
 
 /// Converts a view's query to its stored form. `columns` are the names of its output columns.
-pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>]) -> PgResult<Arc<str>> {
+pub fn view_query_to_stored(
+    scope: &StatementScope<'_>,
+    query: &Query,
+    columns: &[Arc<str>],
+) -> PgResult<Arc<str>> {
     if query.ctes.iter().any(|cte| cte.query.result_relation.is_some()) {
         let message = "views must not contain data-modifying statements in WITH";
         return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
     }
     let env = canonical_env(scope);
-    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: CANONICAL_SEARCH_PATH,
+        pretty: false,
+    };
     // Check that the query can be deparsed, since otherwise it could not be dumped.
     deparse_query(query, Some(columns), context)?;
     stored::serialize_view(query, scope.catalog())
@@ -105,24 +123,24 @@ pub fn with_analyze_context<T>(
     scope: &StatementScope<'_>,
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
-    with_analyze_context_in_path(scope, &scope.path, analyze)
+    with_analyze_context_in_path(scope, &scope.search_path, analyze)
 }
 
 /// Like [`with_analyze_context`], with a different search path.
 pub fn with_analyze_context_in_path<T>(
     scope: &StatementScope<'_>,
-    path: &[Oid],
+    search_path: &[Oid],
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
     let env = scope.env();
-    let params = Params::fixed(Vec::new());
-    analyze(AnalyzeContext { catalog: scope.catalog(), env: &env, path, params })
+    let params = Params::with_fixed_types(Vec::new());
+    analyze(AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params })
 }
 
 /// Reads a table's stored expression.
 pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
-    let shape = shape_of(table);
+    let shape = table_shape(table);
     let path = [PG_CATALOG, table.namespace];
     with_analyze_context_in_path(scope, &path, |context| {
         analyze_expression(&raw, ParseExprKind::Other, Some(&shape), context)
@@ -142,7 +160,7 @@ pub fn read_standalone_expression(
 }
 
 /// Reads a generated column's stored expression, cast to the column's type.
-pub fn read_generated(
+pub fn read_generation_expression(
     scope: &StatementScope<'_>,
     text: &str,
     column: &Attribute,
@@ -151,7 +169,7 @@ pub fn read_generated(
     let raw = redoubt_sql::parse_expression(text)?;
     let path = [PG_CATALOG, table.namespace];
     with_analyze_context_in_path(scope, &path, |context| {
-        analyze_generated(&raw, column, &shape_of(table), context)
+        analyze_generated(&raw, column, &table_shape(table), context)
     })
 }
 
@@ -161,23 +179,33 @@ pub fn virtual_columns(scope: &StatementScope<'_>, table: &Relation) -> PgResult
 }
 
 /// Reads a view's stored query.
-pub fn read_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query> {
+pub fn read_view_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
     let path = [PG_CATALOG, view.namespace];
-    with_analyze_context_in_path(scope, &path, |context| analyze_for_names(&dml, context))
+    with_analyze_context_in_path(scope, &path, |context| analyze_to_resolve_names(&dml, context))
 }
 
 /// Returns a constraint's definition as written in ALTER TABLE ... ADD, with all names qualified.
 pub fn definition_of_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<String> {
     let env = canonical_env(scope);
-    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: CANONICAL_SEARCH_PATH,
+        pretty: false,
+    };
     context.constraint_definition(row)
 }
 
 /// Returns the CREATE INDEX statement for an index, with all names qualified.
 pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<String> {
     let env = canonical_env(scope);
-    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: CANONICAL_SEARCH_PATH,
+        pretty: false,
+    };
     context.index_definition(index)
 }
 
@@ -185,10 +213,13 @@ pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResul
 ///
 /// # Errors
 /// Fails if a catalog page cannot be read.
-pub fn store_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
+pub fn routine_body_to_stored(
+    scope: &StatementScope<'_>,
+    body: &redoubt_analyze::RoutineBody,
+) -> PgResult<Arc<str>> {
     let env = canonical_env(scope);
     // Check that the body can be deparsed, since otherwise it could not be dumped.
-    DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
-        .routine_body(body, None)?;
+    DeparseContext { catalog: scope.catalog(), env: &env, search_path: CANONICAL_SEARCH_PATH, pretty: false }
+        .deparse_routine_body(body, None)?;
     body.serialize(scope.catalog())
 }

@@ -13,13 +13,14 @@ const PLPGSQL_PREFIX: &str = "plpgsql.";
 impl Transaction<'_> {
     /// Whether the behavior that `leniency` describes is currently an error. It is still accepted while a stored
     /// definition is being recreated.
-    pub fn rejects(self, leniency: Leniency) -> bool {
-        leniency.is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating.get())
+    pub fn rejects_leniency(self, leniency: Leniency) -> bool {
+        leniency
+            .is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating_definition.get())
     }
 
     /// Checks the name of a setting that the server does not define.
-    pub fn check_custom_name(self, name: &str) -> PgResult<()> {
-        if !self.rejects(Leniency::CustomSettingNames) || !name.contains('.') {
+    pub fn check_custom_setting_name(self, name: &str) -> PgResult<()> {
+        if !self.rejects_leniency(Leniency::CustomSettingNames) || !name.contains('.') {
             return Ok(());
         }
         let detail = if !name.split('.').all(is_identifier) {
@@ -29,25 +30,26 @@ impl Transaction<'_> {
         } else {
             return Ok(());
         };
-        Err(PgError::new(code::INVALID_NAME, invalid_name(name)).detail(detail))
+        Err(PgError::new(code::INVALID_NAME, invalid_name_message(name)).detail(detail))
     }
 
     /// Records a use of PL/pgSQL. The first use reserves the prefix of its settings.
     pub fn load_plpgsql(self) {
-        if self.state.has_loaded_plpgsql.replace(true) || !self.rejects(Leniency::CustomSettingNames) {
+        if self.state.has_loaded_plpgsql.replace(true) || !self.rejects_leniency(Leniency::CustomSettingNames)
+        {
             return;
         }
         let names: Vec<String> = self.settings.borrow().custom_names().map(String::from).collect();
         for name in names.iter().filter(|name| name.starts_with(PLPGSQL_PREFIX)) {
             self.settings.remove_custom(name);
-            let message = format!("{}, removing it", invalid_name(name));
+            let message = format!("{}, removing it", invalid_name_message(name));
             let warning = PgError::report(Severity::Warning, code::INVALID_NAME, message);
             self.notice(warning.detail("\"plpgsql\" is now a reserved prefix."));
         }
     }
 }
 
-fn invalid_name(name: &str) -> String {
+fn invalid_name_message(name: &str) -> String {
     format!("invalid configuration parameter name \"{name}\"")
 }
 

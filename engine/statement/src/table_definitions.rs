@@ -2,7 +2,7 @@
 //! statements run: that of a bound portal, or of a cursor that changes rows. Its tables are not yet in use, so the
 //! session's own DDL may change them.
 
-use crate::in_use::{named_tables, plans_of, written_tables};
+use crate::in_use::{named_tables, with_rule_plans, written_tables};
 use crate::run::PlannedStatement;
 use crate::running::changes_rows;
 use crate::scope::StatementScope;
@@ -19,52 +19,52 @@ use std::sync::Arc;
 
 /// A snapshot of the definitions of a plan's tables.
 pub struct TableDefinitions {
-    tables: BTreeMap<Oid, Option<Definition>>,
+    tables: BTreeMap<Oid, Option<TableDefinition>>,
     /// The column names of those tables and of the plan's row types. The plan does not depend on them, but the meaning
     /// of the statement's text does.
     column_names: BTreeMap<Oid, Vec<Arc<str>>>,
 }
 
-struct Definition {
+struct TableDefinition {
     storage: RelNode,
     /// The table's columns, with `None` for a dropped column.
-    columns: Vec<Option<Column>>,
-    attachments: Attachments,
+    columns: Vec<Option<ColumnDefinition>>,
+    related_objects: RelatedObjects,
 }
 
 /// A table's indexes, constraints, triggers and related partitions.
 #[derive(PartialEq)]
-struct Attachments {
+struct RelatedObjects {
     /// The indexes, each with its storage number.
     indexes: Vec<(Oid, Option<RelNode>)>,
     /// The constraint OIDs, sorted.
     constraints: Vec<Oid>,
     /// The triggers, in firing order.
-    triggers: Vec<Trigger>,
+    triggers: Vec<TriggerDefinition>,
     /// The table's children and ancestors, with their partition bounds. A default partition's siblings determine its
     /// bound, so they are included too.
     related_tables: Vec<(Oid, Option<Arc<str>>)>,
 }
 
 /// A column's type, type modifier, collation, NOT NULL flag and generation expression.
-type Column = (Oid, i32, Oid, bool, Option<Arc<str>>);
+type ColumnDefinition = (Oid, i32, Oid, bool, Option<Arc<str>>);
 
 /// A trigger's OID, function, event bits, enabled state, and deferrable and initially deferred flags.
-type Trigger = (Oid, Oid, i16, char, bool, bool);
+type TriggerDefinition = (Oid, Oid, i16, char, bool, bool);
 
-fn column(table: &Relation, row: &PgAttribute) -> Option<Column> {
+fn column_definition(table: &Relation, row: &PgAttribute) -> Option<ColumnDefinition> {
     let generation =
         table.defaults.iter().find(|default| default.attnum == row.attnum && row.attgenerated != '\0');
     let generation = generation.map(|default| default.expression.clone());
     (!row.attisdropped).then_some((row.atttypid, row.atttypmod, row.attcollation, row.attnotnull, generation))
 }
 
-fn trigger(row: &PgTrigger) -> Trigger {
+fn trigger_definition(row: &PgTrigger) -> TriggerDefinition {
     (row.oid, row.tgfoid, row.tgtype, row.tgenabled, row.tgdeferrable, row.tginitdeferred)
 }
 
 fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
-    let indexes = plans_of(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
+    let indexes = with_rule_plans(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
         NodeKind::IndexScan(scan) => Some(scan.index.oid),
         NodeKind::BitmapIndexScan(scan) => Some(scan.index.oid),
         _ => None,
@@ -72,22 +72,24 @@ fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
     indexes.collect()
 }
 
-impl Definition {
-    fn read(catalog: &CatalogView<'_>, table: &Relation, is_named: bool) -> PgResult<Definition> {
+impl TableDefinition {
+    fn read(catalog: &CatalogView<'_>, table: &Relation, is_named: bool) -> PgResult<TableDefinition> {
         let mut indexes = Vec::new();
         for index in &table.indexes {
             indexes.push((*index, catalog.relation_by_oid(*index)?.map(|index| index.node)));
         }
         let mut constraints = Vec::from_iter(table.constraints.iter().map(|row| row.oid));
         constraints.sort_unstable();
-        let mut family = Vec::from_iter(catalog.all_children_of(table.oid)?.iter().map(|row| row.inhrelid));
+        let mut family =
+            Vec::from_iter(catalog.children_including_detaching(table.oid)?.iter().map(|row| row.inhrelid));
         let mut links =
             Vec::from_iter(table.parents.iter().filter(|_| is_named).map(|parent| (table.oid, *parent)));
         while let Some((child, parent)) = links.pop() {
             family.extend([child, parent]);
             let Some(parent) = catalog.relation_by_oid(parent)? else { continue };
             if parent.partitioned.as_ref().is_some_and(|row| row.partdefid == child) {
-                family.extend(catalog.all_children_of(parent.oid)?.iter().map(|row| row.inhrelid));
+                family
+                    .extend(catalog.children_including_detaching(parent.oid)?.iter().map(|row| row.inhrelid));
             }
             links.extend(parent.parents.iter().map(|above| (parent.oid, *above)));
         }
@@ -95,24 +97,24 @@ impl Definition {
             let member = catalog.relation_by_oid(oid)?;
             PgResult::Ok((oid, member.and_then(|member| member.class.relpartbound.clone())))
         };
-        let attachments = Attachments {
+        let related_objects = RelatedObjects {
             indexes,
             constraints,
-            triggers: table.triggers.iter().map(|row| trigger(row)).collect(),
+            triggers: table.triggers.iter().map(|row| trigger_definition(row)).collect(),
             related_tables: family.into_iter().map(with_bound).collect::<PgResult<_>>()?,
         };
-        Ok(Definition {
+        Ok(TableDefinition {
             storage: table.node,
-            columns: table.attributes.iter().map(|row| column(table, row)).collect(),
-            attachments,
+            columns: table.attributes.iter().map(|row| column_definition(table, row)).collect(),
+            related_objects,
         })
     }
 
     /// Whether a plan built for this table definition is still correct for the definition `now`. Dropped columns are
     /// harmless, and so are new ones unless the plan stores rows. If the table has new storage, the plan finds it when
     /// it runs, but a query is not compatible because its snapshot may see no rows there.
-    fn is_compatible_with(&self, now: &Definition, stores_rows: bool, is_query: bool) -> bool {
-        self.attachments == now.attachments
+    fn is_compatible_with(&self, now: &TableDefinition, stores_rows: bool, is_query: bool) -> bool {
+        self.related_objects == now.related_objects
             && (!is_query || self.storage == now.storage)
             && (!stores_rows || self.columns.len() == now.columns.len())
             && self.columns.iter().zip(&now.columns).all(|(old, new)| new.is_none() || old == new)
@@ -129,23 +131,24 @@ impl TableDefinitions {
         let (catalog, mut definitions) = (scope.catalog(), BTreeMap::new());
         // A partition's ancestors matter only if the statement names the partition directly. Otherwise its root is
         // among the tables.
-        let named = Vec::from_iter(plans_of(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
-        for oid in plans_of(plan).flat_map(|plan| named_tables(plan).chain(written_tables(plan))) {
+        let named =
+            Vec::from_iter(with_rule_plans(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
+        for oid in with_rule_plans(plan).flat_map(|plan| named_tables(plan).chain(written_tables(plan))) {
             let table = catalog.relation_by_oid(oid)?;
-            let definition = table.map(|table| Definition::read(&catalog, &table, named.contains(&oid)));
+            let definition = table.map(|table| TableDefinition::read(&catalog, &table, named.contains(&oid)));
             definitions.insert(oid, definition.transpose()?);
         }
         if !changes_rows(plan) {
             // Replanning would lose a query's snapshot, so compare only what the query reads.
             let scanned = scanned_indexes(plan);
-            for Definition { attachments, .. } in definitions.values_mut().flatten() {
-                attachments.indexes.retain(|(index, _)| scanned.contains(index));
-                attachments.constraints.clear();
-                attachments.triggers.clear();
+            for TableDefinition { related_objects, .. } in definitions.values_mut().flatten() {
+                related_objects.indexes.retain(|(index, _)| scanned.contains(index));
+                related_objects.constraints.clear();
+                related_objects.triggers.clear();
             }
         }
         let mut column_names = BTreeMap::new();
-        for oid in definitions.keys().chain(plans_of(plan).flat_map(|plan| &plan.row_types)) {
+        for oid in definitions.keys().chain(with_rule_plans(plan).flat_map(|plan| &plan.row_type_relations)) {
             let Some(relation) = catalog.relation_by_oid(*oid)? else { continue };
             column_names.insert(*oid, relation.attributes.iter().map(|row| row.attname.clone()).collect());
         }
@@ -164,10 +167,10 @@ impl TableDefinitions {
         plan_again: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<Option<PlannedStatement>> {
         let current = TableDefinitions::capture(tx, old)?;
-        let stores_rows = plans_of(old)
+        let stores_rows = with_rule_plans(old)
             .flat_map(|plan| &plan.permissions)
-            .any(|used| used.perms.0 & Perms::INSERT.0 != 0 || !used.modified.is_empty());
-        let fits = |pair: (&Option<Definition>, &Option<Definition>)| match pair {
+            .any(|used| used.perms.0 & Perms::INSERT.0 != 0 || !used.modified_columns.is_empty());
+        let fits = |pair: (&Option<TableDefinition>, &Option<TableDefinition>)| match pair {
             (Some(before), Some(now)) => before.is_compatible_with(now, stores_rows, !changes_rows(old)),
             (before, _) => before.is_none(),
         };

@@ -20,14 +20,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The name prefix of temporary schemas.
-pub const PREFIX: &str = "pg_temp_";
+pub const TEMP_SCHEMA_PREFIX: &str = "pg_temp_";
 /// The owner of temporary schemas: the bootstrap superuser, as in PostgreSQL.
 pub const SCHEMA_OWNER: Oid = 10;
 
 /// The allocator of temporary schema numbers. Each number maps to the LSN since which its schema has been empty, or to
 /// `None` while a session uses it.
 #[derive(Default)]
-pub struct TemporaryNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
+pub struct TempSchemaNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 
 /// A session's state for temporary objects.
 #[derive(Default)]
@@ -35,10 +35,10 @@ pub struct TemporaryState {
     /// The schema's number and name, assigned on first use.
     schema: RefCell<Option<(u32, Arc<str>)>>,
     /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
-    pub on_commit: RefCell<Vec<(Oid, OnCommit)>>,
+    pub on_commit_actions: RefCell<Vec<(Oid, OnCommit)>>,
 }
 
-impl TemporaryNumbers {
+impl TempSchemaNumbers {
     /// Allocates the smallest number that is free for a snapshot that sees commits up to LSN `seen`.
     fn allocate(&self, seen: Lsn) -> u32 {
         let mut numbers = self.0.lock();
@@ -63,15 +63,15 @@ impl TemporaryState {
     }
 
     /// Fails if the session has a temporary schema, because temporary objects cannot move to another instance.
-    pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
-        let TemporaryState { schema, on_commit: _ } = self;
+    pub(crate) fn check_session_may_move(&self) -> Result<(), &'static str> {
+        let TemporaryState { schema, on_commit_actions: _ } = self;
         if schema.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
     }
 
     /// Registers a table's ON COMMIT action.
     pub fn register_on_commit(&self, table: Oid, action: OnCommit) {
         if matches!(action, OnCommit::DeleteRows | OnCommit::Drop) {
-            self.on_commit.borrow_mut().push((table, action));
+            self.on_commit_actions.borrow_mut().push((table, action));
         }
     }
 }
@@ -81,26 +81,26 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// `42501` if the role may not create temporary tables in the database.
-    pub fn temporary_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
-        self.check_may_make_temporary(scope)?;
-        self.txn().mark_used_temporary();
-        let name = match self.state.temporary.schema_name() {
+    pub fn get_or_create_temp_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
+        self.check_may_create_temp_objects(scope)?;
+        self.txn().mark_used_temp_objects();
+        let name = match self.state.temporary_objects.schema_name() {
             Some(name) => name,
             None => {
-                let number = self.session_info.shared.temporary_numbers.allocate(scope.catalog_lsn());
-                let name: Arc<str> = format!("{PREFIX}{number}").into();
-                *self.state.temporary.schema.borrow_mut() = Some((number, name.clone()));
+                let number = self.session_info.shared.temp_schema_numbers.allocate(scope.catalog_lsn());
+                let name: Arc<str> = format!("{TEMP_SCHEMA_PREFIX}{number}").into();
+                *self.state.temporary_objects.schema.borrow_mut() = Some((number, name.clone()));
                 name
             }
         };
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         match scope.catalog().namespace_by_name(&name)? {
             Some(row) => Ok(row.oid),
             None => ddl.create_schema(&name, SCHEMA_OWNER, true),
         }
     }
 
-    fn check_may_make_temporary(self, scope: &StatementScope<'_>) -> PgResult<()> {
+    fn check_may_create_temp_objects(self, scope: &StatementScope<'_>) -> PgResult<()> {
         self.check_not_restricted("create temporary table")?;
         if self.has_database_privilege(scope, Privileges::TEMPORARY)? {
             return Ok(());
@@ -111,17 +111,19 @@ impl Transaction<'_> {
     }
 
     /// Prevents every existing temporary schema of this database from being assigned to a session.
-    pub fn withhold_temporary_schemas(self) -> PgResult<()> {
+    pub fn reserve_existing_temp_schemas(self) -> PgResult<()> {
         let schemas = StatementScope::current(self)?.catalog().scan::<PgNamespace>()?;
-        let numbers = schemas.iter().filter_map(|row| row.nspname.strip_prefix(PREFIX)?.parse::<u32>().ok());
-        self.session_info.shared.temporary_numbers.0.lock().extend(numbers.map(|number| (number, None)));
+        let numbers = schemas
+            .iter()
+            .filter_map(|row| row.nspname.strip_prefix(TEMP_SCHEMA_PREFIX)?.parse::<u32>().ok());
+        self.session_info.shared.temp_schema_numbers.0.lock().extend(numbers.map(|number| (number, None)));
         Ok(())
     }
 
     /// Releases the session's temporary schema, which a commit has emptied, for use by another session.
     pub fn release_temporary_schema(self, empty_since: Lsn) {
-        if let Some((number, _)) = self.state.temporary.schema.take() {
-            self.session_info.shared.temporary_numbers.release(number, empty_since);
+        if let Some((number, _)) = self.state.temporary_objects.schema.take() {
+            self.session_info.shared.temp_schema_numbers.release(number, empty_since);
         }
     }
 }
@@ -131,12 +133,12 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// `0A000` if the table belongs to another session.
-    pub fn check_not_others_temporary(
+    pub fn check_not_other_session_temp(
         self,
         scope: &StatementScope<'_>,
         relation: &redoubt_catalog::Relation,
     ) -> PgResult<()> {
-        if relation.persistence != 't' || scope.own_temporary_schema() == Some(relation.namespace) {
+        if relation.persistence != 't' || scope.session_temp_schema() == Some(relation.namespace) {
             return Ok(());
         }
         let message = "cannot access temporary tables of other sessions";
@@ -146,7 +148,7 @@ impl Transaction<'_> {
 
 impl StatementScope<'_> {
     /// The session's temporary schema, if it has one.
-    pub fn own_temporary_schema(&self) -> Option<Oid> {
+    pub fn session_temp_schema(&self) -> Option<Oid> {
         self.temporary_schema
     }
 }
@@ -157,7 +159,7 @@ mod tests {
 
     #[test]
     fn number_is_reused_only_by_snapshots_that_see_its_schema_empty() {
-        let numbers = TemporaryNumbers::default();
+        let numbers = TempSchemaNumbers::default();
         assert_eq!((numbers.allocate(Lsn::new(5)), numbers.allocate(Lsn::new(5))), (1, 2));
         numbers.release(1, Lsn::new(9));
         // An older snapshot would still see the previous session's tables in that schema.

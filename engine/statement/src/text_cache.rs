@@ -6,7 +6,7 @@
 //! if it suits all values. If any step fails, the statement is planned as written.
 
 use crate::executor_choice::StatementOrigin;
-use crate::plan_cache::{CachedPlan, MAX_PARTITIONS, PlanConditions};
+use crate::plan_cache::{CachedPlan, MAX_GENERIC_PLAN_PARTITIONS, PlanConditions};
 use crate::run::PlannedStatement;
 use crate::scope::{StatementScope, analyze_context};
 use crate::text_map::BoundedTextMap;
@@ -22,16 +22,16 @@ use redoubt_sql::{LiteralKind, LiteralParam, LiteralToken, NormalisedStatement};
 use redoubt_version::is_built_in;
 
 /// The OID of the function `interval(interval, integer)`, which casts to an interval with a type modifier.
-const INTERVAL_WITH_FIELDS: Oid = 1200;
+const INTERVAL_TYPMOD_CAST_FUNCTION: Oid = 1200;
 
 /// A plan, the scope to run it in, and the values of its parameters.
 type TextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
 
 #[derive(Default)]
-pub(crate) struct TextCache {
+pub(crate) struct TextPlanCache {
     /// For each normalized statement text (the text without its literals), a bit mask of the literals that become
     /// parameters. `None` if the text has been seen only once.
-    shapes: BoundedTextMap<Option<u128>>,
+    literal_masks: BoundedTextMap<Option<u128>>,
     /// The plans, keyed by normalized statement text and by the literals that do not become parameters.
     plans: BoundedTextMap<TextPlanState>,
 }
@@ -46,41 +46,45 @@ enum TextPlanState {
 
 struct ParameterizedPlan {
     cached: CachedPlan,
-    lifted: Vec<LiteralParam>,
+    literal_params: Vec<LiteralParam>,
     /// The expressions over the literals that the planner would have constant-folded. They are evaluated first, so that
     /// their errors are raised even if the statement processes no rows.
-    folded: Option<RowEvaluator>,
+    literal_expressions: Option<RowEvaluator>,
 }
 
 impl<'s> Transaction<'s> {
     /// Returns a cached plan for a statement sent as text, or `None` if it must be planned as written. The session must
     /// be in a transaction.
-    pub fn plan_of_text(self, text: &str, normalised: NormalisedStatement) -> PgResult<Option<TextPlan<'s>>> {
-        if self.datafusion_only() {
+    pub fn cached_plan_for_text(
+        self,
+        text: &str,
+        normalised: NormalisedStatement,
+    ) -> PgResult<Option<TextPlan<'s>>> {
+        if self.requires_datafusion() {
             // DataFusion might be unable to run a generic plan, and few of its queries are cheap enough to benefit.
             return Ok(None);
         }
-        let mut cache = self.state.statements.borrow().texts.take();
+        let mut cache = self.state.planning_caches.borrow().plans_by_text.take();
         let found = self.find_or_plan(&mut cache, text, normalised);
-        self.state.statements.borrow().texts.replace(cache);
+        self.state.planning_caches.borrow().plans_by_text.replace(cache);
         found
     }
 
     fn find_or_plan(
         self,
-        cache: &mut TextCache,
+        cache: &mut TextPlanCache,
         text: &str,
         normalised: NormalisedStatement,
     ) -> PgResult<Option<TextPlan<'s>>> {
-        let NormalisedStatement { shape: mut key, literals } = normalised;
-        let Some(known) = cache.shapes.get_mut(&key) else {
-            cache.shapes.insert(key, None);
+        let NormalisedStatement { normalised_text: mut key, literals } = normalised;
+        let Some(known) = cache.literal_masks.get_mut(&key) else {
+            cache.literal_masks.insert(key, None);
             return Ok(None);
         };
         let mut parsed = None;
         if known.is_none() {
-            parsed = self.parse_lifted(text, &literals);
-            *known = parsed.as_ref().map(|(_, lifted)| lifted_literal_mask(lifted));
+            parsed = self.parse_and_parameterize(text, &literals);
+            *known = parsed.as_ref().map(|(_, lifted)| parameterized_literal_mask(lifted));
         }
         let Some(bits) = *known else { return Ok(None) };
         for (_, literal) in literals.iter().enumerate().filter(|(at, _)| bits & (1 << at) == 0) {
@@ -103,47 +107,47 @@ impl<'s> Transaction<'s> {
             }
             _ => {
                 let Some(made_under) = PlanConditions::current(&scope) else { return Ok(None) };
-                let parsed = parsed.or_else(|| self.parse_lifted(text, &literals));
+                let parsed = parsed.or_else(|| self.parse_and_parameterize(text, &literals));
                 let Some((statement, lifted)) =
-                    parsed.filter(|(_, lifted)| lifted_literal_mask(lifted) == bits)
+                    parsed.filter(|(_, lifted)| parameterized_literal_mask(lifted) == bits)
                 else {
                     return Ok(None);
                 };
                 // Do not cache a statement whose analysis emits a notice, because it must do so on every execution.
-                self.state.suppressed_notice.set(Some(false));
-                let plan = plan_lifted(&scope, &statement, lifted, &literals);
-                let is_quiet = self.state.suppressed_notice.take() == Some(false);
+                self.state.notice_suppression.set(Some(false));
+                let plan = plan_parameterized(&scope, &statement, lifted, &literals);
+                let is_quiet = self.state.notice_suppression.take() == Some(false);
                 let plan = propagate_transient(plan)?.ok().flatten().filter(|_| is_quiet);
                 *state = plan.map_or(TextPlanState::Uncacheable(made_under), TextPlanState::Planned);
                 scope = look()?;
             }
         }
         let TextPlanState::Planned(plan) = state else { return Ok(None) };
-        if plan.cached.is_trial_due() {
+        if plan.cached.is_custom_plan_trial_due() {
             drop(scope);
-            let Some(statement) = self.parse_single(text) else { return Ok(None) };
+            let Some(statement) = self.parse_single_statement(text) else { return Ok(None) };
             let custom = self.plan(&statement, &Params::default())?;
             plan.cached.record_custom_plan(&custom);
             return Ok(Some((custom, look()?, Vec::new())));
         }
-        if !self.revalidate_in(&plan.cached, &mut scope, look)? {
+        if !self.revalidate_in_scope(&plan.cached, &mut scope, look)? {
             return Ok(None);
         }
         let params = propagate_transient(plan.bind(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 
-    fn parse_single(self, text: &str) -> Option<DmlStatement> {
+    fn parse_single_statement(self, text: &str) -> Option<DmlStatement> {
         self.session_info.shared.metrics.count_parse();
         redoubt_sql::parse(text).ok()?.pop()?.kind.as_dml()
     }
 
-    fn parse_lifted(
+    fn parse_and_parameterize(
         self,
         text: &str,
         literals: &[LiteralToken],
     ) -> Option<(DmlStatement, Vec<LiteralParam>)> {
-        let mut statement = self.parse_single(text)?;
+        let mut statement = self.parse_single_statement(text)?;
         let lifted = redoubt_sql::parameterize_literals(&mut statement, literals);
         Some((statement, lifted))
     }
@@ -151,8 +155,8 @@ impl<'s> Transaction<'s> {
 
 impl ParameterizedPlan {
     fn bind(&mut self, scope: &StatementScope<'_>, literals: &[LiteralToken]) -> PgResult<Vec<Datum>> {
-        let params = literal_values(scope, &self.cached.planned.param_types, &self.lifted, literals)?;
-        if let Some(folded) = &mut self.folded {
+        let params = literal_values(scope, &self.cached.planned.param_types, &self.literal_params, literals)?;
+        if let Some(folded) = &mut self.literal_expressions {
             let computed = scope.with_executor(|context| folded.evaluate(context, &params));
             folded.clear_row();
             computed?;
@@ -161,61 +165,62 @@ impl ParameterizedPlan {
     }
 }
 
-fn lifted_literal_mask(lifted: &[LiteralParam]) -> u128 {
-    lifted.iter().fold(0, |bits, lifted| bits | (1 << lifted.literal))
+fn parameterized_literal_mask(lifted: &[LiteralParam]) -> u128 {
+    lifted.iter().fold(0, |bits, lifted| bits | (1 << lifted.literal_index))
 }
 
-fn plan_lifted(
+fn plan_parameterized(
     scope: &StatementScope<'_>,
     statement: &DmlStatement,
-    lifted: Vec<LiteralParam>,
+    literal_params: Vec<LiteralParam>,
     literals: &[LiteralToken],
 ) -> PgResult<Option<Box<ParameterizedPlan>>> {
     if scope.tx.uses_hint_table() {
         return Ok(None);
     }
-    let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().record());
-    let params =
-        Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());
+    let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().start_recording());
+    let params = Params::with_inferred_types(
+        literal_params.iter().map(|lifted| declared_type(literals[lifted.literal_index].kind)).collect(),
+    );
     let analyzed =
         |params| analyze_statement(statement, AnalyzeContext { params, ..analyze_context(scope, &env) });
-    if !tx.state.statements.borrow().planner_cache.partitions.is_empty() {
+    if !tx.state.planning_caches.borrow().planner_cache.partitions.is_empty() {
         // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
         // cached.
         let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());
-        settings.max_prunable_partitions = MAX_PARTITIONS;
+        settings.max_prunable_partitions = MAX_GENERIC_PLAN_PARTITIONS;
         tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
     }
-    let planned =
-        tx.tracking_relative_times(|| tx.plan_in_scope(scope, statement, &params, StatementOrigin::Client))?;
+    let planned = tx
+        .plan_tracking_clock_reads(|| tx.plan_in_scope(scope, statement, &params, StatementOrigin::Client))?;
     tx.check_views_allowed(scope, &planned.plan)?;
-    if planned.requires_custom_plan() || planned.evaluated_at_us.is_some() {
+    if planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
         return Ok(None);
     }
-    let mut folded = None;
-    if !lifted.is_empty() {
-        let (query, _) = analyzed(Params::fixed(planned.param_types.to_vec()))?;
+    let mut literal_expressions = None;
+    if !literal_params.is_empty() {
+        let (query, _) = analyzed(Params::with_fixed_types(planned.param_types.to_vec()))?;
         // `'7'` is seven days as an `interval day`, but seven seconds as a parameter that is cast to one.
         if planned.param_types.contains(&types::INTERVAL)
-            && visit::any_in_query(
+            && visit::any_node_in_query(
                 &query,
-                &mut |expr, _| matches!(expr, Expr::Call(call) if call.proc_oid == INTERVAL_WITH_FIELDS),
+                &mut |expr, _| matches!(expr, Expr::Call(call) if call.proc_oid == INTERVAL_TYPMOD_CAST_FUNCTION),
             )
         {
             return Ok(None);
         }
-        folded = compile_folded(scope, &query, &planned.param_types)?;
+        literal_expressions = compile_literal_expressions(scope, &query, &planned.param_types)?;
     }
-    let Some(made_under) = PlanConditions::recorded(scope, recording) else { return Ok(None) };
+    let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
     Ok(Some(Box::new(ParameterizedPlan {
         cached: CachedPlan::new(scope, made_under, planned),
-        lifted,
-        folded,
+        literal_params,
+        literal_expressions,
     })))
 }
 
 /// Compiles the calls that depend only on parameters and may fail, for evaluation over a row of the parameter values.
-fn compile_folded(
+fn compile_literal_expressions(
     scope: &StatementScope<'_>,
     query: &Query,
     param_types: &[Oid],
@@ -234,10 +239,10 @@ fn compile_folded(
         if !matches!(expr, Expr::Call(_)) {
             return true;
         }
-        if !properties::can_fail(expr) || visit::any(expr, &mut is_variable) {
+        if !properties::can_fail(expr) || visit::any_node(expr, &mut is_variable) {
             return true;
         }
-        if visit::any(expr, &mut |node, _| matches!(node, Expr::Param { .. })) {
+        if visit::any_node(expr, &mut |node, _| matches!(node, Expr::Param { .. })) {
             calls.push(expr.clone());
         }
         false
@@ -248,7 +253,7 @@ fn compile_folded(
     calls.iter_mut().for_each(visit::params_to_columns);
     let row = TupleDesc::new(param_types.iter().map(|oid| Attribute::new("", *oid)).collect::<Vec<_>>());
     let program = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
-        redoubt_plan::plan_row(&calls, &row, context)
+        redoubt_plan::compile_row_program(&calls, &row, context)
     })?;
     Ok(Some(RowEvaluator::new(program)))
 }
@@ -261,8 +266,8 @@ fn literal_values(
     literals: &[LiteralToken],
 ) -> PgResult<Vec<Datum>> {
     let mut values = Vec::with_capacity(lifted.len());
-    for (&LiteralParam { literal, is_negative }, type_oid) in lifted.iter().zip(types) {
-        let LiteralToken { kind, text, .. } = &literals[literal];
+    for (&LiteralParam { literal_index, is_negative }, type_oid) in lifted.iter().zip(types) {
+        let LiteralToken { kind, text, .. } = &literals[literal_index];
         values.push(match *kind {
             LiteralKind::Int4(value) => Datum::Int4(if is_negative { -value } else { value }),
             LiteralKind::Int8(value) => Datum::Int8(if is_negative { -value } else { value }),

@@ -15,7 +15,7 @@ pub struct BoundedTextMap<T> {
 struct Entry<T> {
     value: T,
     /// Whether the entry has been used since the last eviction pass.
-    used: bool,
+    was_recently_used: bool,
 }
 
 impl<T> Default for BoundedTextMap<T> {
@@ -28,7 +28,7 @@ impl<T> BoundedTextMap<T> {
     /// Returns the value for a text, and marks the entry as used.
     pub fn get_mut(&mut self, text: &str) -> Option<&mut T> {
         let entry = self.entries.get_mut(text)?;
-        entry.used = true;
+        entry.was_recently_used = true;
         Some(&mut entry.value)
     }
 
@@ -43,12 +43,12 @@ impl<T> BoundedTextMap<T> {
             return;
         }
         if self.entries.len() >= MAX_STATEMENTS {
-            self.entries.retain(|_, entry| std::mem::take(&mut entry.used));
+            self.entries.retain(|_, entry| std::mem::take(&mut entry.was_recently_used));
         }
         if self.entries.len() >= MAX_STATEMENTS {
             self.entries.clear();
         }
-        self.entries.insert(text, Entry { value, used: false });
+        self.entries.insert(text, Entry { value, was_recently_used: false });
     }
 }
 

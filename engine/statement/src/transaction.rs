@@ -1,9 +1,9 @@
 //! The transaction that a statement runs in.
 
-use crate::block::Block;
+use crate::block::TransactionBlock;
 use crate::current_role::ResolvedRoles;
-use crate::domain_check::DomainChecks;
-use crate::host::Host;
+use crate::domain_check::DomainConstraintCache;
+use crate::host::StatementHost;
 use crate::internal_plan::InternalPlans;
 use crate::plan_cache::{ExecutionCache, StatementCache};
 use crate::scope::CachedSearchPath;
@@ -35,53 +35,53 @@ pub struct Transaction<'a> {
     /// The underlying transaction, once it has begun.
     pub txn: &'a OnceCell<Txn>,
     /// The transaction block state.
-    pub block: &'a Block,
+    pub block: &'a TransactionBlock,
     /// The state that persists between the session's statements.
     pub state: &'a StatementState,
     /// The callbacks into the layers above this crate.
-    pub host: &'a dyn Host,
+    pub host: &'a dyn StatementHost,
 }
 
 /// The per-session state of this crate, which persists between statements.
 pub struct StatementState {
     /// The planning caches, including the plans of statements sent as text.
-    pub(crate) statements: RefCell<StatementCache>,
-    pub(crate) executions: RefCell<ExecutionCache>,
+    pub(crate) planning_caches: RefCell<StatementCache>,
+    pub(crate) execution_cache: RefCell<ExecutionCache>,
     pub(crate) open_tables: RefCell<crate::open::OpenTables>,
     /// The cached plans of foreign key actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
-    pub(crate) domain_checks: RefCell<DomainChecks>,
-    pub(crate) described_tables: RefCell<crate::change_log::DescribedTables>,
+    pub(crate) domain_constraints: RefCell<DomainConstraintCache>,
+    pub(crate) table_descriptions: RefCell<crate::change_log::TableDescriptionCache>,
     /// The audit state. `None` unless `pgaudit` is preloaded.
     pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
     /// The pages that `pg_buffercache` last listed, in `bufferid` order.
     pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
-    pub(crate) path: RefCell<Option<CachedSearchPath>>,
-    pub(crate) roles: RefCell<ResolvedRoles>,
+    pub(crate) cached_search_path: RefCell<Option<CachedSearchPath>>,
+    pub(crate) resolved_roles: RefCell<ResolvedRoles>,
     /// The relations whose row types the session has used.
     pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
     /// The temporary file space to which statements spill data.
     pub work_space: WorkSpace,
     /// The number of running functions that execute with their owner's privileges.
-    pub(crate) definer_depth: Cell<u32>,
+    pub(crate) security_definer_depth: Cell<u32>,
     /// Whether a security-restricted operation is running on a table owned by a role other than the one that requested
     /// it.
     pub(crate) is_restricted_for_other_owner: Cell<bool>,
     /// Whether a stored definition is being recreated from its SQL.
-    pub is_recreating: Cell<bool>,
+    pub is_recreating_definition: Cell<bool>,
     /// The function call depth at which plans are being built that will not be run, if any. Such plans may write even
     /// in a READ ONLY transaction.
     pub(crate) plan_only_depth: Cell<Option<u32>>,
     /// `Some` while notices are suppressed, during trial planning or a rebuild after eviction. The value is whether a
     /// notice has been suppressed.
-    pub(crate) suppressed_notice: Cell<Option<bool>>,
+    pub(crate) notice_suppression: Cell<Option<bool>>,
     /// Whether a function has read session state other than the format settings. If that happens during analysis, the
     /// query tree cannot be rebuilt identically, so it is not evicted. See [`crate::cached_analysis`].
-    pub(crate) has_read_session: Cell<bool>,
+    pub(crate) has_read_session_state: Cell<bool>,
     /// The nesting depth of running function calls.
     pub call_depth: Cell<u32>,
     /// The statements that have been started and have not ended.
-    pub(crate) running: crate::in_use::StatementRegistry,
+    pub(crate) running_statements: crate::in_use::StatementRegistry,
     /// Whether a running statement is currently inside the executor.
     pub is_in_executor: Cell<bool>,
     /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
@@ -97,7 +97,7 @@ pub struct StatementState {
     /// The generator behind `random()`.
     pub random: RefCell<Prng>,
     /// The session's temporary schema and ON COMMIT actions.
-    pub temporary: TemporaryState,
+    pub temporary_objects: TemporaryState,
     /// Compiled trigger conditions and deferred trigger events.
     pub triggers: TriggerState,
     /// The transaction's row change counts and other statistics.
@@ -111,26 +111,26 @@ impl StatementState {
     /// Creates the state of a new session.
     pub fn new(settings: &Settings, process_id: i32) -> StatementState {
         StatementState {
-            statements: RefCell::default(),
-            executions: RefCell::default(),
+            planning_caches: RefCell::default(),
+            execution_cache: RefCell::default(),
             open_tables: RefCell::default(),
             internal_plans: RefCell::default(),
-            domain_checks: RefCell::default(),
-            described_tables: RefCell::default(),
-            audit: settings.preloads("pgaudit").then(RefCell::default),
+            domain_constraints: RefCell::default(),
+            table_descriptions: RefCell::default(),
+            audit: settings.preloads_library("pgaudit").then(RefCell::default),
             listed_buffers: RefCell::default(),
-            path: RefCell::default(),
-            roles: RefCell::default(),
+            cached_search_path: RefCell::default(),
+            resolved_roles: RefCell::default(),
             used_row_types: RefCell::default(),
             work_space: crate::work_limits::new_work_space(settings, process_id),
-            definer_depth: Cell::new(0),
+            security_definer_depth: Cell::new(0),
             is_restricted_for_other_owner: Cell::new(false),
-            is_recreating: Cell::new(false),
+            is_recreating_definition: Cell::new(false),
             plan_only_depth: Cell::new(None),
-            suppressed_notice: Cell::new(None),
-            has_read_session: Cell::new(false),
+            notice_suppression: Cell::new(None),
+            has_read_session_state: Cell::new(false),
             call_depth: Cell::new(0),
-            running: Arc::default(),
+            running_statements: Arc::default(),
             is_in_executor: Cell::new(false),
             tables_in_maintenance: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
@@ -138,7 +138,7 @@ impl StatementState {
             client_text: RefCell::default(),
             has_loaded_plpgsql: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
-            temporary: TemporaryState::default(),
+            temporary_objects: TemporaryState::default(),
             triggers: TriggerState::default(),
             transaction_stats: RefCell::default(),
             schema_being_created: Cell::new(None),
@@ -147,7 +147,7 @@ impl StatementState {
 
     /// Discards the cached plans of statements sent as text.
     pub fn discard_plans(&self) {
-        self.statements.take();
+        self.planning_caches.take();
     }
 }
 
@@ -159,8 +159,14 @@ impl<'s> Transaction<'s> {
     /// Same as SET.
     pub fn set_access_mode(self, read_only: bool) -> PgResult<()> {
         let text = if read_only { "on" } else { "off" };
-        if self.subtransactions() > 0 {
-            return self.settings.set("transaction_read_only", Some(text), true, self.setting_level(), true);
+        if self.subtransaction_depth() > 0 {
+            return self.settings.set(
+                "transaction_read_only",
+                Some(text),
+                true,
+                self.setting_nesting_level(),
+                true,
+            );
         }
         self.settings.set_internal(Parameter::TransactionReadOnly, text);
         Ok(())
@@ -173,9 +179,9 @@ impl<'s> Transaction<'s> {
     }
 
     fn start_default_transaction(self) -> PgResult<()> {
-        if self.settings.borrow().has_default_modes() {
-            let level = isolation_named(&self.settings.text(Parameter::TransactionIsolation));
-            return self.begin_at(level);
+        if self.settings.borrow().has_default_transaction_modes() {
+            let level = isolation_from_name(&self.settings.text(Parameter::TransactionIsolation));
+            return self.begin_with_isolation(level);
         }
         let default = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
         self.start_transaction(&default)
@@ -190,15 +196,15 @@ impl<'s> Transaction<'s> {
             self.settings
                 .set_internal(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
-        self.begin_at(isolation_named(isolation))
+        self.begin_with_isolation(isolation_from_name(isolation))
     }
 
-    fn begin_at(self, level: Isolation) -> PgResult<()> {
+    fn begin_with_isolation(self, level: Isolation) -> PgResult<()> {
         self.session_info.transaction_timestamp_us.set(self.session_info.statement_timestamp_us);
-        let txn = self.session_info.txns.begin(&self.session_info.backend, level);
+        let txn = self.session_info.txn_manager.begin(&self.session_info.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
         self.host.update_transaction_timer()?;
-        if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }
+        if self.settings.bool(Parameter::InHotStandby) { self.host.wait_for_writer_commits() } else { Ok(()) }
     }
 
     /// Resets `transaction_read_only` to the value with which a transaction begins.
@@ -218,25 +224,28 @@ impl<'s> Transaction<'s> {
     /// serializable transaction is given its READ ONLY and DEFERRABLE modes and its predicate lock limits.
     pub fn txn_for_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
-        if txn.isolation() == Isolation::Serializable && !txn.has_read() {
+        if txn.isolation() == Isolation::Serializable && !txn.has_taken_snapshot() {
             let per_relation = match settings.int(Parameter::MaxPredLocksPerRelation) {
                 share @ ..0 => (settings.int(Parameter::MaxPredLocksPerTransaction) / -share - 1).max(0),
                 count => count,
             };
-            let per_page = settings.int(Parameter::MaxPredLocksPerPage) as usize;
+            let max_per_page = settings.int(Parameter::MaxPredLocksPerPage) as usize;
             txn.set_serializable_options(SerializableOptions {
                 // Ignore READ ONLY inside a subtransaction, since it may be rolled back.
-                read_only: settings.bool(Parameter::TransactionReadOnly) && txn.nesting() == 1,
+                read_only: settings.bool(Parameter::TransactionReadOnly) && txn.nesting_depth() == 1,
                 deferrable: settings.bool(Parameter::TransactionDeferrable),
-                promotion: LockPromotionLimits { per_page, per_relation: per_relation as usize },
+                promotion_limits: LockPromotionLimits {
+                    max_per_page,
+                    max_per_relation: per_relation as usize,
+                },
             });
         }
         txn
     }
 
     /// Returns the nesting depth of open subtransactions.
-    pub fn subtransactions(self) -> usize {
-        self.txn.get().map_or(0, |txn| txn.nesting().saturating_sub(1) as usize)
+    pub fn subtransaction_depth(self) -> usize {
+        self.txn.get().map_or(0, |txn| txn.nesting_depth().saturating_sub(1) as usize)
     }
 
     /// Fails inside a transaction block or a function. Called for statements that cannot run there (`VACUUM`, `CREATE
@@ -250,9 +259,9 @@ impl<'s> Transaction<'s> {
 
     /// Returns the nesting level whose rollback would undo a SET made now: 0 outside a block, 1 inside one, and one
     /// more for each subtransaction.
-    pub fn setting_level(self) -> u32 {
-        match self.subtransactions() {
-            0 if self.block.status() == b'I' => 0,
+    pub fn setting_nesting_level(self) -> u32 {
+        match self.subtransaction_depth() {
+            0 if self.block.status_byte() == b'I' => 0,
             open => open as u32 + 1,
         }
     }
@@ -265,8 +274,8 @@ impl<'s> Transaction<'s> {
 
     /// Logs a notice or warning and sends it to the client, unless notices are suppressed.
     pub fn notice(self, report: PgError) {
-        match self.state.suppressed_notice.get() {
-            Some(_) => self.state.suppressed_notice.set(Some(true)),
+        match self.state.notice_suppression.get() {
+            Some(_) => self.state.notice_suppression.set(Some(true)),
             None => self.host.notice(report),
         }
     }
@@ -300,7 +309,7 @@ impl<'s> Transaction<'s> {
 }
 
 /// Converts a `transaction_isolation` value to an isolation level.
-pub fn isolation_named(name: &str) -> Isolation {
+pub fn isolation_from_name(name: &str) -> Isolation {
     match name {
         "serializable" => Isolation::Serializable,
         "repeatable read" => Isolation::RepeatableRead,

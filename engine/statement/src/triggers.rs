@@ -26,25 +26,31 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct TriggerState {
     /// The cache of compiled WHEN conditions, keyed by trigger and by the role that was authorized to evaluate them.
-    conditions: RefCell<FxHashMap<(Oid, Oid), (PlanConditions, Condition)>>,
+    when_conditions: RefCell<FxHashMap<(Oid, Oid), (PlanConditions, WhenCondition)>>,
     /// The cached constraints and triggers of tables that have had deferred events.
-    rules: RefCell<Option<deferred::CachedTableRules>>,
+    cached_write_info: RefCell<Option<deferred::CachedWriteInfo>>,
     /// The nesting depth of running trigger functions.
-    pub depth: Cell<i32>,
+    pub trigger_depth: Cell<i32>,
     /// The events that are deferred until the end of the transaction.
-    pub deferred: RefCell<DeferredEvents>,
+    pub deferred_events: RefCell<DeferredEvents>,
     /// The event for which event triggers are running, with the rows that the event's information function returns.
-    pub event: RefCell<Option<Event>>,
+    pub current_ddl_event: RefCell<Option<EventTriggerInfo>>,
 }
 
-type Event = (&'static str, Vec<Vec<Datum>>);
+type EventTriggerInfo = (&'static str, Vec<Vec<Datum>>);
 
 impl TriggerState {
     /// Fails if deferred trigger events are pending, which prevents the session from moving to another instance. The
     /// other trigger state is either a cache or ends with the transaction.
-    pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
-        let TriggerState { deferred, conditions: _, rules: _, depth: _, event: _ } = self;
-        if deferred.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
+    pub(crate) fn check_session_may_move(&self) -> Result<(), &'static str> {
+        let TriggerState {
+            deferred_events,
+            when_conditions: _,
+            cached_write_info: _,
+            trigger_depth: _,
+            current_ddl_event: _,
+        } = self;
+        if deferred_events.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
     }
 }
 
@@ -59,13 +65,13 @@ pub struct TriggerData<'a> {
     /// The event that fired the trigger (`TG_OP`).
     pub event: TriggerEvent,
     /// For a BEFORE UPDATE row trigger, the columns that the statement assigns.
-    pub assigned: &'a [i16],
+    pub assigned_columns: &'a [i16],
     /// The `OLD` row, or NULL.
     pub old: Datum,
     /// The `NEW` row, or NULL.
     pub new: Datum,
     /// The physical locations of the `OLD` and `NEW` rows.
-    pub locations: RowTids,
+    pub row_tids: RowTids,
     /// The transition tables that the trigger declares. Each has the type of an array of the table's rows.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
@@ -75,7 +81,7 @@ impl TriggerData<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn schema(&self) -> PgResult<Arc<str>> {
+    pub fn table_schema_name(&self) -> PgResult<Arc<str>> {
         let schema = self.scope.catalog().namespace_by_oid(self.table.namespace)?;
         Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
     }
@@ -87,11 +93,11 @@ impl Transaction<'_> {
     /// # Errors
     /// Returns any error from the trigger function.
     pub fn fire_trigger(self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
-        self.fire_trigger_in(&StatementScope::current(self)?, fired)
+        self.fire_trigger_in_scope(&StatementScope::current(self)?, fired)
     }
 
     /// Like [`Transaction::fire_trigger`], in an existing scope that sees the current catalogs.
-    pub(crate) fn fire_trigger_in(
+    pub(crate) fn fire_trigger_in_scope(
         self,
         scope: &StatementScope<'_>,
         fired: &TriggerFiring<'_>,
@@ -119,17 +125,17 @@ impl Transaction<'_> {
             trigger,
             table: &table,
             event: fired.event,
-            assigned: fired.assigned,
-            locations: fired.tids,
+            assigned_columns: fired.assigned_columns,
+            row_tids: fired.tids,
             old,
             new,
             transition_tables,
         };
-        let depth = self.state.triggers.depth.replace(self.state.triggers.depth.get() + 1);
+        let depth = self.state.triggers.trigger_depth.replace(self.state.triggers.trigger_depth.get() + 1);
         let result = self.host.call_trigger(&occasion);
-        self.state.triggers.depth.set(depth);
+        self.state.triggers.trigger_depth.set(depth);
         let result = result?;
-        if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
+        if !trigger.is_row_level() || trigger.timing() == TriggerTiming::After {
             return Ok(unchanged());
         }
         // Drop these references so that a row returned unchanged is no longer shared, and need not be copied.
@@ -141,26 +147,28 @@ impl Transaction<'_> {
     }
 
     /// Evaluates a trigger's WHEN condition.
-    pub(crate) fn trigger_condition(self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
+    pub(crate) fn evaluate_when_condition(self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
         let (scope, trigger) = (&StatementScope::current(self)?, fired.trigger);
         let table = &*scope.relation(trigger.tgrelid)?;
         let (conditions, key) =
-            (&self.state.triggers.conditions, (trigger.oid, self.session_info.user_oid()));
+            (&self.state.triggers.when_conditions, (trigger.oid, self.session_info.user_oid()));
         let known = conditions.borrow_mut().remove(&key);
-        let Condition { mut evaluator, reads_system_columns } =
+        let WhenCondition { mut evaluator, reads_system_columns } =
             match known.filter(|(made_under, _)| made_under.are_unchanged(scope)) {
                 Some((_, condition)) => condition,
                 None => self.compile_condition(scope, trigger, table)?,
             };
         let mut rows = [fired.old, fired.new, None, None].map(|values| row_datum(table, values));
         if reads_system_columns {
-            let system = system_rows(scope, table.oid, [&rows[0], &rows[1]], fired.tids)?;
+            let system = system_column_records(scope, table.oid, [&rows[0], &rows[1]], fired.tids)?;
             rows[2..].clone_from_slice(&system);
         }
         let computed = scope.with_executor(|context| evaluator.evaluate(context, &rows));
         let holds = matches!(evaluator.output(0), Datum::Bool(true));
         if let Some(made_under) = PlanConditions::current(scope) {
-            conditions.borrow_mut().insert(key, (made_under, Condition { evaluator, reads_system_columns }));
+            conditions
+                .borrow_mut()
+                .insert(key, (made_under, WhenCondition { evaluator, reads_system_columns }));
         }
         computed.map(|()| holds)
     }
@@ -170,16 +178,18 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         trigger: &PgTrigger,
         table: &Relation,
-    ) -> PgResult<Condition> {
+    ) -> PgResult<WhenCondition> {
         let mut expr = read_condition(&scope.env(), table, trigger.tgqual.as_deref().unwrap_or("true"))?;
         expand_virtual_columns(scope, &mut expr, table, trigger.timing())?;
         let reads_system_columns =
-            visit::any(&expr, &mut |node, _| matches!(node, Expr::Param { number: 3.., .. }));
+            visit::any_node(&expr, &mut |node, _| matches!(node, Expr::Param { number: 3.., .. }));
         visit::params_to_columns(&mut expr);
-        let columns =
-            ROWS.iter().zip(row_types(table)).map(|(name, type_oid)| Attribute::new(*name, type_oid));
+        let columns = ROW_PARAMETER_NAMES
+            .iter()
+            .zip(row_types(table))
+            .map(|(name, type_oid)| Attribute::new(*name, type_oid));
         let evaluator = scope.compile(&expr, &TupleDesc::new(Vec::from_iter(columns)))?;
-        Ok(Condition { evaluator, reads_system_columns })
+        Ok(WhenCondition { evaluator, reads_system_columns })
     }
 }
 
@@ -225,20 +235,20 @@ fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
 }
 
 /// The names of a WHEN condition's row parameters. The last two hold the system columns of the first two.
-pub const ROWS: &[&str] = &["old", "new", "old", "new"];
+pub const ROW_PARAMETER_NAMES: &[&str] = &["old", "new", "old", "new"];
 
 fn row_types(table: &Relation) -> Vec<Oid> {
     vec![table.class.reltype, table.class.reltype, RECORD, RECORD]
 }
 
 /// A compiled WHEN condition.
-struct Condition {
+struct WhenCondition {
     evaluator: RowEvaluator,
     reads_system_columns: bool,
 }
 
 /// The system columns of OLD and NEW, as two records.
-pub fn system_rows(
+pub fn system_column_records(
     scope: &StatementScope<'_>,
     table: Oid,
     rows: [&Datum; 2],
@@ -260,30 +270,30 @@ pub fn system_rows(
 ///
 /// # Errors
 /// Returns any error from analyzing the expression.
-pub fn analyze_when(
+pub fn analyze_when_condition(
     raw: &ast::Expr,
     table: &Relation,
     env: &StatementEnv<'_>,
-    path: &[Oid],
+    search_path: &[Oid],
 ) -> PgResult<Expr> {
     let name = |name: &&str| VariableName {
         name: (*name).into(),
         fields: RecordFields::TableRow,
         ..VariableName::default()
     };
-    let system_rows = ROWS[2..].iter().map(|row| VariableName::system_columns_of(row));
+    let system_rows = ROW_PARAMETER_NAMES[2..].iter().map(|row| VariableName::system_columns_record(row));
     let names = VariableNames {
-        names: ROWS[..2].iter().map(name).chain(system_rows).collect(),
+        names: ROW_PARAMETER_NAMES[..2].iter().map(name).chain(system_rows).collect(),
         ..VariableNames::default()
     };
-    let params = Params::named(row_types(table), Arc::new(names));
-    let context = AnalyzeContext { catalog: env.catalog, env, path, params };
+    let params = Params::with_named_types(row_types(table), Arc::new(names));
+    let context = AnalyzeContext { catalog: env.catalog, env, search_path, params };
     analyze_expression(raw, ParseExprKind::TriggerWhen, None, context)
 }
 
 /// Reads a WHEN condition from its stored form.
 pub fn read_condition(env: &StatementEnv<'_>, table: &Relation, text: &str) -> PgResult<Expr> {
-    analyze_when(&redoubt_sql::parse_expression(text)?, table, env, &[crate::scope::PG_CATALOG])
+    analyze_when_condition(&redoubt_sql::parse_expression(text)?, table, env, &[crate::scope::PG_CATALOG])
 }
 
 /// Deparses a WHEN condition, as `pg_get_triggerdef` shows it.
@@ -294,5 +304,9 @@ pub fn deparse_condition(
     pretty: bool,
 ) -> PgResult<String> {
     let expr = read_condition(env, table, text)?;
-    deparse_with_row_params(&expr, ROWS, DeparseContext { catalog: env.catalog, env, path: env.path, pretty })
+    deparse_with_row_params(
+        &expr,
+        ROW_PARAMETER_NAMES,
+        DeparseContext { catalog: env.catalog, env, search_path: env.search_path, pretty },
+    )
 }

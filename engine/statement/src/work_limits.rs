@@ -7,7 +7,7 @@ use redoubt_version::Leniency;
 use std::path::PathBuf;
 
 /// Returns the directory for temporary files. The files are unlinked right after they are created.
-pub(crate) fn directory(settings: &Settings) -> PathBuf {
+pub(crate) fn temp_file_directory(settings: &Settings) -> PathBuf {
     match settings.text(Parameter::DataDirectory) {
         "" => std::env::temp_dir(),
         directory => PathBuf::from(directory).join(settings.text(Parameter::InstanceName)).join("pgsql_tmp"),
@@ -19,7 +19,7 @@ pub fn remove_leftover_files(settings: &Settings) {
     if settings.text(Parameter::DataDirectory).is_empty() {
         return;
     }
-    let directory = directory(settings);
+    let directory = temp_file_directory(settings);
     if let Err(error) = WorkSpace::remove_leftover_files(&directory) {
         tracing::warn!(directory = %directory.display(), %error, "temporary files could not be removed");
     }
@@ -27,7 +27,7 @@ pub fn remove_leftover_files(settings: &Settings) {
 
 /// Creates the temporary file space of a new session.
 pub(crate) fn new_work_space(settings: &Settings, process_id: i32) -> WorkSpace {
-    WorkSpace::new(directory(settings), process_id)
+    WorkSpace::new(temp_file_directory(settings), process_id)
 }
 
 impl Transaction<'_> {
@@ -49,7 +49,7 @@ impl Transaction<'_> {
             row_set_bytes: (statement_bytes / 2).min(memory_bytes / 8),
             statement_bytes,
             file_bytes,
-            result_file_bytes: file_bytes.and_then(|limit| self.result_file_bytes(limit, memory_bytes)),
+            result_file_bytes: file_bytes.and_then(|limit| self.result_file_limit_bytes(limit, memory_bytes)),
             space: self.state.work_space.clone(),
         }
     }
@@ -57,7 +57,8 @@ impl Transaction<'_> {
     /// Returns the size limit for the temporary files that store query results. Release 0.5.0 kept results in memory,
     /// so the limit must allow anything that would have fit there.
     #[cold]
-    fn result_file_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
-        (!self.rejects(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))
+    fn result_file_limit_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
+        (!self.rejects_leniency(Leniency::StoredRowsBeyondFileLimit))
+            .then_some(temp_file_bytes.max(memory_bytes))
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 /// The number of backends per word of a bitmap.
-pub(crate) const WORD_BACKENDS: usize = 64;
+pub(crate) const BACKENDS_PER_WORD: usize = 64;
 
 /// The kind of resource that a bitmap tracks.
 #[derive(Clone, Copy)]
@@ -19,12 +19,12 @@ pub(crate) enum HeldResource {
 
 /// One 64-bit word of each of the two bitmaps that track which backends may hold snapshots or fast-path locks.
 #[derive(Default)]
-pub(crate) struct ActiveWords([AtomicU64; 2]);
+pub(crate) struct ActiveBitmapWords([AtomicU64; 2]);
 
-impl ActiveWords {
+impl ActiveBitmapWords {
     /// Returns the positions of the set bits.
-    pub(crate) fn set_bits(&self, holding: HeldResource) -> impl Iterator<Item = usize> {
-        let word = self.0[holding as usize].load(Ordering::SeqCst);
+    pub(crate) fn set_bit_positions(&self, resource: HeldResource) -> impl Iterator<Item = usize> {
+        let word = self.0[resource as usize].load(Ordering::SeqCst);
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
         rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)
     }
@@ -33,30 +33,30 @@ impl ActiveWords {
 /// A handle to one backend's bit in the bitmaps of backends that may hold snapshots or fast-path locks. The default
 /// value belongs to no bitmap.
 #[derive(Default)]
-pub(crate) struct ActiveBits {
-    words: Arc<ActiveWords>,
+pub(crate) struct ActiveBitHandle {
+    words: Arc<ActiveBitmapWords>,
     mask: u64,
 }
 
-impl ActiveBits {
-    pub(crate) fn new(words: Arc<ActiveWords>, place: usize) -> Self {
-        Self { words, mask: 1 << (place % WORD_BACKENDS) }
+impl ActiveBitHandle {
+    pub(crate) fn new(words: Arc<ActiveBitmapWords>, backend_index: usize) -> Self {
+        Self { words, mask: 1 << (backend_index % BACKENDS_PER_WORD) }
     }
 
     /// Marks the backend as possibly holding `resource`. A memory fence orders this against a concurrent scan of the
     /// bitmap: either the scan sees the bit, or the caller's later reads see everything that the scanning thread read
     /// or wrote before its scan.
     #[inline]
-    pub(crate) fn set(&self, holding: HeldResource) {
-        let word = &self.words.0[holding as usize];
+    pub(crate) fn set(&self, resource: HeldResource) {
+        let word = &self.words.0[resource as usize];
         if word.load(Ordering::Relaxed) & self.mask == 0 {
             word.fetch_or(self.mask, Ordering::SeqCst);
             fence(Ordering::SeqCst);
         }
     }
 
-    pub(crate) fn clear(&self, holding: HeldResource) {
-        self.words.0[holding as usize].fetch_and(!self.mask, Ordering::SeqCst);
+    pub(crate) fn clear(&self, resource: HeldResource) {
+        self.words.0[resource as usize].fetch_and(!self.mask, Ordering::SeqCst);
     }
 }
 

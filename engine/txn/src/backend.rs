@@ -10,19 +10,19 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 
-use crate::active::{ActiveBits, ActiveWords, HeldResource, WORD_BACKENDS};
+use crate::active::{ActiveBitHandle, ActiveBitmapWords, BACKENDS_PER_WORD, HeldResource};
 use crate::combo::ComboCommands;
 use crate::commit_timestamps::CommitOrigin;
-use crate::dependencies::Dependencies;
+use crate::dependencies::CommitDependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::CommitEffects;
-use crate::locks::{HeldLocks, LastWait, LockTag, WaitLog, WaitLogging};
+use crate::locks::{HeldLocks, LastWait, LockTag, LongWaitCallback, WaitLogging};
 use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
 
 /// The number of transactions after a lock wait during which a connection counts as having waited recently, and so is
 /// expected to wait again.
-const CONTENDED_TRANSACTIONS: u32 = 16;
+const RECENT_WAIT_WINDOW_TXNS: u32 = 16;
 
 /// Identifies a connection. The ID is reused after the connection has ended.
 #[repr(transparent)]
@@ -48,14 +48,14 @@ pub struct Backend {
     interrupts: Arc<Interrupts>,
     /// The LSN and `xmin` of each live snapshot, which hold back the removal of row versions.
     pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
-    pub(crate) active: ActiveBits,
-    pub(crate) dependencies: Dependencies,
+    pub(crate) active_bits: ActiveBitHandle,
+    pub(crate) dependencies: CommitDependencies,
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
     pub(crate) last_waiting_local_xid: AtomicU32,
     pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
     /// The LSN up to which further output promises the client that the log is durable; see
     /// [`Backend::record_acknowledged_lsn`].
-    acknowledged: AtomicU64,
+    acknowledged_lsn: AtomicU64,
     /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
     permanent_change_lsn: AtomicU64,
     /// The local number of the current or last transaction, which is the second half of its virtual transaction ID.
@@ -63,20 +63,20 @@ pub struct Backend {
     /// The ID of the current top-level transaction, or 0 if it has none.
     pub(crate) top_xid: AtomicU64,
     /// The combo command IDs of the current transaction.
-    pub(crate) combos: ComboCommands,
+    pub(crate) combo_commands: ComboCommands,
     deadlock_timeout_ms: AtomicU64,
     lock_timeout_ms: AtomicU64,
-    pub(crate) held: Mutex<HeldLocks>,
-    pub(crate) granted: AtomicBool,
-    pub(crate) wait: Mutex<LastWait>,
+    pub(crate) held_locks: Mutex<HeldLocks>,
+    pub(crate) is_lock_granted: AtomicBool,
+    pub(crate) last_wait: Mutex<LastWait>,
     pub(crate) row_locks: Mutex<OwnedTiles>,
     /// The exclusive locks and catalog changes that the next commit must report to read replicas.
-    pub(crate) effects: Mutex<CommitEffects>,
+    pub(crate) commit_effects: Mutex<CommitEffects>,
     /// Whether the current transaction writes its changes to the change log for logical replication; see
     /// [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
-    pub(crate) changes: Mutex<Option<crate::changes::PendingChanges>>,
-    origin: Mutex<CommitOrigin>,
+    pub(crate) pending_changes: Mutex<Option<crate::changes::PendingChanges>>,
+    replication_origin: Mutex<CommitOrigin>,
     pub(crate) wait_log: Mutex<WaitLogging>,
     /// The progress of the current long-running command.
     pub progress: crate::progress::Progress,
@@ -89,25 +89,25 @@ impl Backend {
             pid,
             interrupts: Arc::default(),
             snapshots: Mutex::default(),
-            active: ActiveBits::default(),
-            dependencies: Dependencies::default(),
+            active_bits: ActiveBitHandle::default(),
+            dependencies: CommitDependencies::default(),
             last_waiting_local_xid: AtomicU32::new(0),
             temporary_commits: Default::default(),
-            acknowledged: AtomicU64::new(0),
+            acknowledged_lsn: AtomicU64::new(0),
             permanent_change_lsn: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),
             top_xid: AtomicU64::new(0),
-            combos: ComboCommands::default(),
+            combo_commands: ComboCommands::default(),
             deadlock_timeout_ms: AtomicU64::new(1000),
             lock_timeout_ms: AtomicU64::new(0),
-            held: Mutex::default(),
-            granted: AtomicBool::new(false),
-            wait: Mutex::default(),
+            held_locks: Mutex::default(),
+            is_lock_granted: AtomicBool::new(false),
+            last_wait: Mutex::default(),
             row_locks: Mutex::default(),
-            effects: Mutex::default(),
+            commit_effects: Mutex::default(),
             logs_changes: AtomicBool::new(false),
-            changes: Mutex::new(None),
-            origin: Mutex::default(),
+            pending_changes: Mutex::new(None),
+            replication_origin: Mutex::default(),
             wait_log: Mutex::default(),
             progress: Default::default(),
         }
@@ -124,13 +124,13 @@ impl Backend {
     }
 
     /// Returns the replication origin of the backend's transactions.
-    pub fn origin(&self) -> CommitOrigin {
-        *self.origin.lock()
+    pub fn replication_origin(&self) -> CommitOrigin {
+        *self.replication_origin.lock()
     }
 
     /// Sets the replication origin for all later changes and commits.
-    pub fn set_origin(&self, origin: CommitOrigin) {
-        *self.origin.lock() = origin;
+    pub fn set_replication_origin(&self, origin: CommitOrigin) {
+        *self.replication_origin.lock() = origin;
     }
 
     /// Whether the backend belongs to a session. The backends of prepared transactions and of replay do not.
@@ -154,13 +154,13 @@ impl Backend {
     }
 
     /// Sets the callback that reports lock waits longer than the deadlock timeout (`log_lock_waits`).
-    pub fn log_long_waits(&self, log: Option<WaitLog>) {
-        self.wait_log.lock().log = log;
+    pub fn set_long_wait_logger(&self, log: Option<LongWaitCallback>) {
+        self.wait_log.lock().callback = log;
     }
 
     /// Whether the backend holds any session-level locks.
     pub fn has_session_locks(&self) -> bool {
-        !self.held.lock().session_locks().is_empty()
+        !self.held_locks.lock().session_locks().is_empty()
     }
 
     /// Returns the lock that the backend is waiting for, if any.
@@ -172,14 +172,14 @@ impl Backend {
     #[inline]
     pub fn has_waited_recently(&self) -> bool {
         let waited_in = self.last_waiting_local_xid.load(Ordering::Relaxed);
-        waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < CONTENDED_TRANSACTIONS
+        waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < RECENT_WAIT_WINDOW_TXNS
     }
 
     /// Locks the backend's list of snapshots in order to add one, and marks the backend as holding snapshots.
     #[inline]
     pub(crate) fn lock_snapshots_for_add(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
         let kept = self.snapshots.lock();
-        self.active.set(HeldResource::Snapshots);
+        self.active_bits.set(HeldResource::Snapshots);
         kept
     }
 
@@ -187,14 +187,14 @@ impl Backend {
     /// passed to [`Backend::record_acknowledged_lsn`].
     #[inline]
     pub fn acknowledged_lsn(&self) -> Lsn {
-        Lsn::new(self.acknowledged.load(Ordering::Relaxed))
+        Lsn::new(self.acknowledged_lsn.load(Ordering::Relaxed))
     }
 
     /// Records that any further output to the client implies that the log is durable up to `lsn`.
     #[inline]
-    pub fn acknowledge(&self, lsn: Lsn) {
+    pub fn record_acknowledged_lsn(&self, lsn: Lsn) {
         if lsn > self.acknowledged_lsn() {
-            self.acknowledged.fetch_max(lsn.get(), Ordering::Relaxed);
+            self.acknowledged_lsn.fetch_max(lsn.get(), Ordering::Relaxed);
         }
     }
 
@@ -216,11 +216,11 @@ impl Backend {
     /// migration is decided; see `engine/session/src/session_move.rs`.
     pub fn lsn_for_migration(&self) -> Lsn {
         let Self {
-            acknowledged,
+            acknowledged_lsn,
             permanent_change_lsn,
             // The session itself saves its process ID, its advisory locks and its settings.
             pid: _,
-            held: _,
+            held_locks: _,
             deadlock_timeout_ms: _,
             lock_timeout_ms: _,
             wait_log: _,
@@ -231,25 +231,25 @@ impl Backend {
             // A session with temporary objects is closed instead.
             temporary_commits: _,
             // So is a session with a replication origin.
-            origin: _,
+            replication_origin: _,
             // These are local to this instance.
             id: _,
             local_xid: _,
             last_waiting_local_xid: _,
             // These last only as long as a transaction.
             snapshots: _,
-            active: _,
+            active_bits: _,
             top_xid: _,
-            combos: _,
-            granted: _,
-            wait: _,
+            combo_commands: _,
+            is_lock_granted: _,
+            last_wait: _,
             row_locks: _,
-            effects: _,
+            commit_effects: _,
             logs_changes: _,
-            changes: _,
+            pending_changes: _,
             progress: _,
         } = self;
-        Lsn::new(acknowledged.load(Ordering::Relaxed).max(permanent_change_lsn.load(Ordering::Relaxed)))
+        Lsn::new(acknowledged_lsn.load(Ordering::Relaxed).max(permanent_change_lsn.load(Ordering::Relaxed)))
     }
 
     /// Returns the local number of the current transaction. `pg_locks.virtualxid` is `id/local`.
@@ -258,7 +258,7 @@ impl Backend {
         self.local_xid.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn next_local_xid(&self) {
+    pub(crate) fn advance_local_xid(&self) {
         self.local_xid.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -276,12 +276,12 @@ impl Backend {
 
     /// Sets `deadlock_timeout`.
     pub fn set_deadlock_timeout(&self, timeout: Duration) {
-        self.deadlock_timeout_ms.store(millis(timeout), Ordering::Relaxed);
+        self.deadlock_timeout_ms.store(saturating_millis(timeout), Ordering::Relaxed);
     }
 
     /// Sets `lock_timeout`; zero switches it off.
     pub fn set_lock_timeout(&self, timeout: Duration) {
-        self.lock_timeout_ms.store(millis(timeout), Ordering::Relaxed);
+        self.lock_timeout_ms.store(saturating_millis(timeout), Ordering::Relaxed);
     }
 
     pub(crate) fn deadlock_timeout(&self) -> Duration {
@@ -296,7 +296,7 @@ impl Backend {
     }
 }
 
-fn millis(timeout: Duration) -> u64 {
+fn saturating_millis(timeout: Duration) -> u64 {
     u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -311,7 +311,7 @@ impl std::fmt::Debug for Backend {
 pub(crate) struct Backends {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
     /// The bitmaps of the backends that may hold snapshots or fast-path locks. This lock is taken after `slots`.
-    active: RwLock<Vec<Arc<ActiveWords>>>,
+    active_bitmaps: RwLock<Vec<Arc<ActiveBitmapWords>>>,
 }
 
 impl Backends {
@@ -322,10 +322,10 @@ impl Backends {
             slots.len() - 1
         });
         let id = BackendId(u32::try_from(place).expect("there are fewer than 2^32 connections"));
-        let mut words = self.active.write();
-        words.resize_with(slots.len().div_ceil(WORD_BACKENDS), Arc::default);
-        let active = ActiveBits::new(words[place / WORD_BACKENDS].clone(), place);
-        let backend = Arc::new(Backend { active, ..Backend::new(id, pid) });
+        let mut words = self.active_bitmaps.write();
+        words.resize_with(slots.len().div_ceil(BACKENDS_PER_WORD), Arc::default);
+        let active_bits = ActiveBitHandle::new(words[place / BACKENDS_PER_WORD].clone(), place);
+        let backend = Arc::new(Backend { active_bits, ..Backend::new(id, pid) });
         slots[place] = Some(backend.clone());
         backend
     }
@@ -334,8 +334,8 @@ impl Backends {
         let mut slots = self.slots.write();
         let old = slots[backend.id.0 as usize].take();
         assert!(old.is_some_and(|old| std::ptr::eq(&*old, backend)), "a connection ends once");
-        backend.active.clear(HeldResource::Snapshots);
-        backend.active.clear(HeldResource::FastPathLocks);
+        backend.active_bits.clear(HeldResource::Snapshots);
+        backend.active_bits.clear(HeldResource::FastPathLocks);
     }
 
     pub(crate) fn find(&self, id: BackendId) -> Option<Arc<Backend>> {
@@ -343,11 +343,11 @@ impl Backends {
     }
 
     /// Calls `visit` for every backend that holds this kind of resource, and possibly for others.
-    pub(crate) fn for_each_active(&self, holding: HeldResource, mut visit: impl FnMut(&Arc<Backend>)) {
+    pub(crate) fn for_each_active(&self, resource: HeldResource, mut visit: impl FnMut(&Arc<Backend>)) {
         fence(Ordering::SeqCst);
         let slots = self.slots.read();
-        for (slots, words) in slots.chunks(WORD_BACKENDS).zip(self.active.read().iter()) {
-            words.set_bits(holding).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
+        for (slots, words) in slots.chunks(BACKENDS_PER_WORD).zip(self.active_bitmaps.read().iter()) {
+            words.set_bit_positions(resource).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
         }
     }
 

@@ -35,8 +35,8 @@ impl TxnManager {
         if self.inner.space.pool().vdl() < lsn {
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, "the reader is behind the snapshot"));
         }
-        let (xmax, directory) = (self.next_xid(), self.inner.table.directory());
-        if !directory.reaches_back_to(xmin) {
+        let (xmax, directory) = (self.next_xid(), self.inner.commit_table.directory());
+        if !directory.covers_xids_since(xmin) {
             return Err(snapshot_too_old_error());
         }
         let backend = Arc::new(Backend::new(BORROWED_SNAPSHOT_BACKEND, 0));
@@ -45,14 +45,14 @@ impl TxnManager {
             txns: self.inner.clone(),
             backend,
             lsn,
-            durable: lsn,
+            durable_lsn: lsn,
             xmin,
             xmax,
             directory,
-            temporary: Default::default(),
+            temporary_commits: Default::default(),
         };
         let snapshot = Snapshot::new(shared, CommandId::FIRST);
-        snapshot.check_borrowed().map(|()| snapshot)
+        snapshot.check_borrowed_is_valid().map(|()| snapshot)
     }
 }
 
@@ -62,7 +62,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// `72000` if it is too old.
-    pub fn check_borrowed(&self) -> PgResult<()> {
+    pub fn check_borrowed_is_valid(&self) -> PgResult<()> {
         let from = self.shared.txns.min_borrowable_lsn.load(Ordering::SeqCst);
         if self.lsn().get() < from { Err(snapshot_too_old_error()) } else { Ok(()) }
     }

@@ -25,14 +25,14 @@ use crate::xid::Xid;
 pub use reader::{ChangeReader, LogEnd, LoggedChange};
 pub use ring::LoggedCommit;
 pub(crate) use ring::NewItem;
-use ring::{ChangeLogPosition, Ring};
+use ring::{ChangeLogPosition, PageRing};
 pub use slots::{AcquiredSlot, SlotDefinition, SlotStatistics, SlotStatus};
 use state_store::ReplicationStateStore;
 
 /// A transaction's buffered changes are written to the log's pages once they reach this size.
-const BUFFER_BYTES: usize = 32 << 10;
+const SPILL_THRESHOLD_BYTES: usize = 32 << 10;
 /// The size of a change's header: its length, subtransaction and LSN.
-const FRAME_BYTES: usize = 20;
+const CHANGE_HEADER_BYTES: usize = 20;
 
 pub(crate) struct ChangeLog {
     space: Arc<Space>,
@@ -41,20 +41,20 @@ pub(crate) struct ChangeLog {
     limit_pages: AtomicU64,
     /// The state of the change log. A commit holds this lock while it is logged, so that the log is in commit LSN
     /// order.
-    state: Mutex<State>,
+    state: Mutex<ChangeLogState>,
 }
 
 #[derive(Default)]
-struct State {
+struct ChangeLogState {
     /// The pages of the log, created with the first slot.
-    ring: Option<Ring>,
+    ring: Option<PageRing>,
     state_store: ReplicationStateStore,
     slots: BTreeMap<String, slots::Slot>,
     origins: BTreeMap<u32, origins::OriginProgress>,
     /// For each running transaction that has already written some of its changes to the log, the first page that holds
     /// them.
-    running_first_pages: BTreeMap<Xid, u64>,
-    last_commit: Lsn,
+    first_page_by_running_xid: BTreeMap<Xid, u64>,
+    last_commit_lsn: Lsn,
 }
 
 /// The logged changes of a running transaction. Stored as part of a prepared transaction's record.
@@ -74,7 +74,7 @@ pub(crate) struct PendingChanges {
 /// A read position between two commits in the change log, together with the first page that may hold changes of later
 /// commits.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Cursor {
+struct ChangeLogCursor {
     place: ChangeLogPosition,
     first_page: u64,
 }
@@ -93,12 +93,13 @@ impl Txn {
     ///
     /// # Errors
     /// An error from the volume, or `54000` for a change of 4 GB or more.
-    pub fn log_change(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
-        let (log, top) = (&self.manager().inner.changes, self.top_xid().expect("it has changed something"));
-        let mut pending = self.backend().changes.lock();
+    pub fn log_change(&self, database: u32, xid: Xid, change: &[u8]) -> PgResult<Lsn> {
+        let (log, top) =
+            (&self.manager().inner.change_log, self.top_xid().expect("it has changed something"));
+        let mut pending = self.backend().pending_changes.lock();
         let pending = pending.get_or_insert_with(|| PendingChanges { database, ..PendingChanges::default() });
-        let lsn = pending.push(by, redoubt_buffer::last_appended(), change)?;
-        if pending.buffer.len() >= BUFFER_BYTES {
+        let lsn = pending.push(xid, redoubt_buffer::last_appended_lsn(), change)?;
+        if pending.buffer.len() >= SPILL_THRESHOLD_BYTES {
             log.spill(top, pending)?;
         }
         Ok(lsn)
@@ -112,13 +113,14 @@ impl Txn {
     ///
     /// # Errors
     /// Same as [`Txn::log_change`].
-    pub fn log_event(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
-        let before = self.backend().changes.lock().as_ref().map_or(0, |pending| pending.last_event_lsn);
-        if redoubt_buffer::last_appended().get() <= before {
-            self.manager().advance_change_position()?;
+    pub fn log_change_with_unique_lsn(&self, database: u32, xid: Xid, change: &[u8]) -> PgResult<Lsn> {
+        let before =
+            self.backend().pending_changes.lock().as_ref().map_or(0, |pending| pending.last_event_lsn);
+        if redoubt_buffer::last_appended_lsn().get() <= before {
+            self.manager().advance_change_lsn()?;
         }
-        let lsn = self.log_change(database, by, change)?;
-        if let Some(pending) = &mut *self.backend().changes.lock() {
+        let lsn = self.log_change(database, xid, change)?;
+        if let Some(pending) = &mut *self.backend().pending_changes.lock() {
             pending.last_event_lsn = lsn.get();
         }
         Ok(lsn)
@@ -128,9 +130,9 @@ impl Txn {
 impl TxnManager {
     /// Limits the size of the change log. When the limit causes pages to be overwritten, the replication slots that
     /// still need those pages are invalidated.
-    pub fn limit_change_log(&self, bytes: Option<u64>) {
+    pub fn set_change_log_limit(&self, bytes: Option<u64>) {
         self.inner
-            .changes
+            .change_log
             .limit_pages
             .store(bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64, Ordering::Relaxed);
     }
@@ -139,9 +141,9 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn advance_change_position(&self) -> PgResult<Lsn> {
-        let log = &self.inner.changes;
-        let _deferred = log.space.pool().defer_throttle()?;
+    pub fn advance_change_lsn(&self) -> PgResult<Lsn> {
+        let log = &self.inner.change_log;
+        let _deferred = log.space.pool().throttle_then_defer()?;
         let mut state = log.state.lock();
         log.ensure_free_space(&mut state)?;
         state.ring().fragment_item(None, &[]).append(&log.space)
@@ -153,7 +155,7 @@ impl TxnManager {
     /// Same as [`Txn::log_change`].
     pub fn log_non_transactional_change(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
         let (log, mut pending) =
-            (&self.inner.changes, PendingChanges { database, ..PendingChanges::default() });
+            (&self.inner.change_log, PendingChanges { database, ..PendingChanges::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
         log.space.pool().throttle()?;
         mark_time(&log.space)?;
@@ -167,12 +169,13 @@ impl TxnManager {
 }
 
 impl PendingChanges {
-    fn push(&mut self, by: Xid, lsn: Lsn, change: &[u8]) -> PgResult<Lsn> {
+    fn push(&mut self, xid: Xid, lsn: Lsn, change: &[u8]) -> PgResult<Lsn> {
         let length = u32::try_from(change.len()).map_err(|_| {
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "row is too large for logical replication")
         })?;
         self.last_lsn = self.last_lsn.max(lsn.get());
-        for part in [&length.to_le_bytes()[..], &by.get().to_le_bytes(), &self.last_lsn.to_le_bytes(), change]
+        for part in
+            [&length.to_le_bytes()[..], &xid.get().to_le_bytes(), &self.last_lsn.to_le_bytes(), change]
         {
             self.buffer.extend_from_slice(part);
         }
@@ -193,8 +196,8 @@ impl ChangeLog {
     /// Loads the log, slots and origins that earlier writers have stored.
     pub(crate) fn recover(&self) -> PgResult<()> {
         let mut state = self.state.lock();
-        *state = State { ring: Ring::open(&self.space)?, ..State::default() };
-        for record in state.state_store.read(&self.space)? {
+        *state = ChangeLogState { ring: PageRing::open(&self.space)?, ..ChangeLogState::default() };
+        for record in state.state_store.load_records(&self.space)? {
             match record {
                 state_store::Record::Slot(slot) => {
                     state.slots.insert(slot.definition.name.clone(), slot);
@@ -217,9 +220,9 @@ impl ChangeLog {
     }
 
     /// Attaches a prepared transaction's changes to its backend.
-    pub(crate) fn adopt(&self, backend: &Backend, xid: Xid, pending: &PendingChanges) {
-        self.state.lock().running_first_pages.extend(pending.first_page.map(|page| (xid, page)));
-        *backend.changes.lock() = Some(pending.clone());
+    pub(crate) fn attach_prepared_changes(&self, backend: &Backend, xid: Xid, pending: &PendingChanges) {
+        self.state.lock().first_page_by_running_xid.extend(pending.first_page.map(|page| (xid, page)));
+        *backend.pending_changes.lock() = Some(pending.clone());
         backend.logs_changes.store(true, Ordering::Relaxed);
     }
 
@@ -230,9 +233,9 @@ impl ChangeLog {
         }
         backend.logs_changes.store(false, Ordering::Relaxed);
         if let (Some(PendingChanges { first_page: Some(_), .. }), Some(top)) =
-            (backend.changes.lock().take(), xids.first())
+            (backend.pending_changes.lock().take(), xids.first())
         {
-            self.state.lock().running_first_pages.remove(top);
+            self.state.lock().first_page_by_running_xid.remove(top);
         }
     }
 
@@ -241,30 +244,30 @@ impl ChangeLog {
     pub(crate) fn spill(&self, xid: Xid, pending: &mut PendingChanges) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
-            result = self.space.pool().defer_throttle().and_then(|_deferred| {
+            result = self.space.pool().throttle_then_defer().and_then(|_deferred| {
                 self.write_fragment(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
             });
         }
         pending.buffer.drain(..done);
-        pending.buffer.shrink_to(2 * BUFFER_BYTES);
+        pending.buffer.shrink_to(2 * SPILL_THRESHOLD_BYTES);
         result
     }
 
     fn write_fragment(
         &self,
-        state: &mut State,
+        state: &mut ChangeLogState,
         xid: Xid,
         pending: &mut PendingChanges,
         from: usize,
     ) -> PgResult<usize> {
         let bytes = self.ensure_free_space(state)?.min(pending.buffer.len() - from);
-        let place = state.ring().end();
+        let place = state.ring().end_position();
         state
             .ring()
             .fragment_item(pending.last_piece, &pending.buffer[from..from + bytes])
             .append(&self.space)?;
         pending.last_piece = Some(place);
-        state.running_first_pages.insert(xid, *pending.first_page.get_or_insert(place.page));
+        state.first_page_by_running_xid.insert(xid, *pending.first_page.get_or_insert(place.page));
         Ok(bytes)
     }
 
@@ -288,31 +291,31 @@ impl ChangeLog {
             done += self.write_fragment(&mut state, xid, pending, done)?;
         }
         let lsn = self.complete_up_to_lsn(&state).max(Lsn::new(pending.last_lsn)).next();
-        let first_page = state.end_cursor_excluding(xid).first_page;
-        let commit = LoggedCommit { xid, lsn, time_us, database: pending.database, first_page };
-        state.last_commit =
+        let oldest_needed_page = state.end_cursor_excluding(xid).first_page;
+        let commit = LoggedCommit { xid, lsn, time_us, database: pending.database, oldest_needed_page };
+        state.last_commit_lsn =
             append(&state.ring().commit_item(pending.last_piece, &commit, &pending.buffer[done..]), &commit)?;
-        state.running_first_pages.remove(&xid);
+        state.first_page_by_running_xid.remove(&xid);
         state.slots.values_mut().filter_map(|slot| slot.waker.take()).for_each(|wake| wake());
-        Ok(state.last_commit)
+        Ok(state.last_commit_lsn)
     }
 
     /// Returns an LSN such that every commit that is not yet in the change log will have a higher one.
-    fn complete_up_to_lsn(&self, state: &State) -> Lsn {
-        state.last_commit.max(self.space.pool().vdl())
+    fn complete_up_to_lsn(&self, state: &ChangeLogState) -> Lsn {
+        state.last_commit_lsn.max(self.space.pool().vdl())
     }
 
     /// Starts a new page if the current one is full. Returns how many bytes of changes the next item can hold.
-    fn ensure_free_space(&self, state: &mut State) -> PgResult<usize> {
+    fn ensure_free_space(&self, state: &mut ChangeLogState) -> PgResult<usize> {
         if state.ring().free_bytes() == 0 {
-            let oldest = state.ring().oldest_page;
+            let oldest = state.ring().oldest_page_number;
             let mut needed = state
                 .slots
                 .values()
                 .map(|slot| slot.cursor.first_page)
-                .chain(state.running_first_pages.values().copied());
+                .chain(state.first_page_by_running_xid.values().copied());
             let reuses = !needed.any(|page| page == oldest)
-                || state.ring().pages() >= self.limit_pages.load(Ordering::Relaxed);
+                || state.ring().page_count() >= self.limit_pages.load(Ordering::Relaxed);
             // These slots are invalidated regardless of the transaction's outcome.
             if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
                 mark_time(&self.space)?;
@@ -323,17 +326,17 @@ impl ChangeLog {
     }
 }
 
-impl State {
-    fn ring(&self) -> &Ring {
+impl ChangeLogState {
+    fn ring(&self) -> &PageRing {
         self.ring.as_ref().expect("the ring is made before the first slot")
     }
 
     /// Returns a cursor at the end of the change log, treating `xid` as already committed.
-    fn end_cursor_excluding(&self, xid: Xid) -> Cursor {
+    fn end_cursor_excluding(&self, xid: Xid) -> ChangeLogCursor {
         let (place, others) = (
-            self.ring().end(),
-            self.running_first_pages.iter().filter(|(open, _)| **open != xid && open.is_valid()),
+            self.ring().end_position(),
+            self.first_page_by_running_xid.iter().filter(|(open, _)| **open != xid && open.is_valid()),
         );
-        Cursor { place, first_page: others.fold(place.page, |first, (_, page)| first.min(*page)) }
+        ChangeLogCursor { place, first_page: others.fold(place.page, |first, (_, page)| first.min(*page)) }
     }
 }

@@ -31,14 +31,14 @@ impl From<CommandId> for RowCommand {
 pub(crate) struct ComboCommands {
     /// An exclusive upper bound on the command IDs in all pairs, or zero if there are none. Most visibility checks need
     /// only this, and take no lock.
-    bound: AtomicU64,
+    command_id_bound: AtomicU64,
     table: Mutex<ComboTable>,
 }
 
 #[derive(Default)]
 struct ComboTable {
     pairs: Vec<CommandPair>,
-    numbers: FxHashMap<CommandPair, u32>,
+    index_by_pair: FxHashMap<CommandPair, u32>,
 }
 
 /// The `cmin` and `cmax` of a row version.
@@ -48,47 +48,47 @@ impl ComboCommands {
     /// Returns the command that inserted a row version of the current transaction.
     #[inline]
     pub(crate) fn cmin(&self, command: RowCommand) -> CommandId {
-        if command.is_combo { self.pair(command.number).0 } else { CommandId::new(command.number) }
+        if command.is_combo { self.lookup_pair(command.number).0 } else { CommandId::new(command.number) }
     }
 
     /// Returns the command of the current transaction that deleted or updated a row version.
     #[inline]
     pub(crate) fn cmax(&self, command: RowCommand) -> CommandId {
-        if command.is_combo { self.pair(command.number).1 } else { CommandId::new(command.number) }
+        if command.is_combo { self.lookup_pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
     /// Whether a version is known to have been both inserted and deleted before `command`, without looking up its pair.
     #[inline]
-    pub(crate) fn is_entirely_before(&self, carried: RowCommand, command: CommandId) -> bool {
-        carried.is_combo && self.bound.load(Ordering::Relaxed) <= command.get().into()
+    pub(crate) fn is_combo_before_command(&self, stored: RowCommand, command: CommandId) -> bool {
+        stored.is_combo && self.command_id_bound.load(Ordering::Relaxed) <= command.get().into()
     }
 
     /// Returns the (`cmin`, `cmax`) pair for a combo command ID.
     ///
     /// The pair is missing only if the transaction ended after the caller checked its state. That can happen only to a
     /// thread that is still reading for a cancelled statement, whose result is discarded, so a dummy pair is returned.
-    fn pair(&self, number: u32) -> CommandPair {
+    fn lookup_pair(&self, number: u32) -> CommandPair {
         self.table.lock().pairs.get(number as usize).copied().unwrap_or((CommandId::MAX, CommandId::MAX))
     }
 
     /// Returns the combo command ID for a row version inserted by command `cmin` and deleted or updated by command
     /// `cmax`.
-    pub(crate) fn combine(&self, made: CommandId, ended: CommandId) -> RowCommand {
+    pub(crate) fn make_combo_id(&self, cmin: CommandId, cmax: CommandId) -> RowCommand {
         let mut known = self.table.lock();
         let next = u32::try_from(known.pairs.len()).expect("memory ends before numbers do");
-        let number = *known.numbers.entry((made, ended)).or_insert(next);
+        let number = *known.index_by_pair.entry((cmin, cmax)).or_insert(next);
         if number == next {
-            known.pairs.push((made, ended));
-            self.bound.fetch_max(u64::from(made.max(ended).get()) + 1, Ordering::Relaxed);
+            known.pairs.push((cmin, cmax));
+            self.command_id_bound.fetch_max(u64::from(cmin.max(cmax).get()) + 1, Ordering::Relaxed);
         }
         RowCommand { number, is_combo: true }
     }
 
     /// Discards all pairs at the end of the transaction.
     pub(crate) fn clear(&self) {
-        if self.bound.load(Ordering::Relaxed) != 0 {
+        if self.command_id_bound.load(Ordering::Relaxed) != 0 {
             *self.table.lock() = ComboTable::default();
-            self.bound.store(0, Ordering::Relaxed);
+            self.command_id_bound.store(0, Ordering::Relaxed);
         }
     }
 }

@@ -7,7 +7,7 @@ use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 use crate::manager::now_us;
 
 /// The minimum interval between the time marks (log records of the current time) that [`mark_time_coarsely`] writes.
-const SHARED_MARK_US: u64 = 100_000;
+const COARSE_TIME_MARK_INTERVAL_US: u64 = 100_000;
 
 /// Logs a time mark, which is a record of the current time. Call this before a non-transactional change, so that a
 /// restore to an earlier time stops before the change.
@@ -15,7 +15,7 @@ const SHARED_MARK_US: u64 = 100_000;
 /// # Errors
 /// Returns any error from the volume.
 pub fn mark_time(space: &Space) -> PgResult<()> {
-    space.mark_time(now_us())
+    space.log_time_mark(now_us())
 }
 
 /// Like [`mark_time`], but does nothing if the last mark is recent. For frequent changes that are harmless if a restore
@@ -25,10 +25,10 @@ pub fn mark_time(space: &Space) -> PgResult<()> {
 /// Returns any error from the volume.
 pub fn mark_time_coarsely(space: &Space) -> PgResult<()> {
     let time_us = now_us();
-    if time_us.abs_diff(space.last_time_mark_us()) < SHARED_MARK_US {
+    if time_us.abs_diff(space.last_time_mark_us()) < COARSE_TIME_MARK_INTERVAL_US {
         Ok(())
     } else {
-        space.mark_time(time_us)
+        space.log_time_mark(time_us)
     }
 }
 

@@ -17,8 +17,8 @@ use crate::manager::TxnManager;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-const ENTRIES: RelKey = RelKey::main(COMMIT_TIMESTAMPS_NODE);
-const HEADER: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overflow };
+const ENTRIES_RELATION_KEY: RelKey = RelKey::main(COMMIT_TIMESTAMPS_NODE);
+const HEADER_RELATION_KEY: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overflow };
 
 /// The size of an entry: a time and an origin. An all-zero entry is empty.
 const ENTRY_BYTES: usize = 12;
@@ -38,7 +38,7 @@ const HEADER_BYTES: usize = LAST_ENTRY_OFFSET + ENTRY_BYTES;
 /// An upper bound on the encoded size of a `PatchBytes` redo operation, excluding its data.
 const PATCH_OVERHEAD_BYTES: usize = 8;
 /// The maximum number of pages that one call of [`TxnManager::trim_commit_timestamps`] frees.
-const TRIM_BATCH: BlockNo = 256;
+const TRIM_BATCH_PAGES: BlockNo = 256;
 
 /// The commit time and replication origin of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,14 +62,14 @@ pub struct CommitOrigin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackedCommits {
     /// The lowest transaction ID that may have a commit timestamp.
-    pub oldest: Xid,
+    pub oldest_xid: Xid,
     /// The last commit in the order of the log. It may not be durable yet.
-    pub last: Option<(Xid, CommitTimestamp)>,
+    pub last_commit: Option<(Xid, CommitTimestamp)>,
 }
 
 /// The state that the writer needs to record commit timestamps, while `track_commit_timestamp` is on.
 pub(crate) struct TimestampTracker {
-    period: Period,
+    period: TrackingPeriod,
     header: PinnedPage,
     entries: Arc<Relation>,
     /// The number of most recent transaction IDs whose timestamps are retained.
@@ -87,7 +87,7 @@ pub(crate) struct PendingTimestamp<'a> {
 }
 
 #[derive(Clone, Copy)]
-struct Period {
+struct TrackingPeriod {
     first_xid: u64,
     first_block: BlockNo,
 }
@@ -99,22 +99,26 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn track_commit_timestamps(&self, kept_xids: Option<u64>) -> PgResult<()> {
-        if self.inner.timestamps.get().is_some() {
+    pub fn track_commit_timestamps(&self, retained_xids: Option<u64>) -> PgResult<()> {
+        if self.inner.timestamp_tracker.get().is_some() {
             return Ok(());
         }
         let space = &*self.inner.space;
         let stored = read_header(space)?.map(|(period, _)| period);
-        let tracker = match kept_xids {
+        let tracker = match retained_xids {
             Some(kept_xids) => Some(TimestampTracker::open(space, stored, self.next_xid(), kept_xids)?),
             None => {
                 if stored.is_some() {
-                    write_header(space, &space.pin(&*space.existing_relation(HEADER)?, 0)?, None)?;
+                    write_header(
+                        space,
+                        &space.pin(&*space.existing_relation(HEADER_RELATION_KEY)?, 0)?,
+                        None,
+                    )?;
                 }
                 None
             }
         };
-        self.inner.timestamps.get_or_init(|| tracker);
+        self.inner.timestamp_tracker.get_or_init(|| tracker);
         Ok(())
     }
 
@@ -124,10 +128,10 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn tracked_commits(&self) -> PgResult<Option<TrackedCommits>> {
         let space = &*self.inner.space;
-        let Some((period, last)) = read_header(space)? else { return Ok(None) };
-        let first_kept = space.relation(ENTRIES)?.map_or(0, |entries| entries.first_block());
-        let oldest = Xid::new(period.first_xid_on(first_kept.max(period.first_block)));
-        Ok(Some(TrackedCommits { oldest, last }))
+        let Some((period, last_commit)) = read_header(space)? else { return Ok(None) };
+        let first_kept = space.relation(ENTRIES_RELATION_KEY)?.map_or(0, |entries| entries.first_block());
+        let oldest_xid = Xid::new(period.first_xid_on_block(first_kept.max(period.first_block)));
+        Ok(Some(TrackedCommits { oldest_xid, last_commit }))
     }
 
     /// Returns a transaction's commit timestamp, if it committed after tracking was last turned on and the timestamp is
@@ -138,12 +142,13 @@ impl TxnManager {
     pub fn commit_timestamp(&self, xid: Xid) -> PgResult<Option<CommitTimestamp>> {
         let space = &*self.inner.space;
         let Some((period, _)) = read_header(space)? else { return Ok(None) };
-        let (Some(block), Some(entries)) = (period.block_for_xid(xid), space.relation(ENTRIES)?) else {
+        let (Some(block), Some(entries)) = (period.block_for_xid(xid), space.relation(ENTRIES_RELATION_KEY)?)
+        else {
             return Ok(None);
         };
         // The entries of subtransactions may be written before the commit, which a crash can then prevent.
         if block < entries.first_block()
-            || !matches!(self.state_blocking(xid)?, XidState::Committed(_))
+            || !matches!(self.xid_state_blocking(xid)?, XidState::Committed(_))
             || block >= entries.nblocks()
         {
             return Ok(None);
@@ -168,7 +173,9 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn trim_commit_timestamps(&self) -> PgResult<bool> {
         let space = &*self.inner.space;
-        let (Some(tracker), Some(entries)) = (self.inner.timestamps.get(), space.relation(ENTRIES)?) else {
+        let (Some(tracker), Some(entries)) =
+            (self.inner.timestamp_tracker.get(), space.relation(ENTRIES_RELATION_KEY)?)
+        else {
             return Ok(false);
         };
         // A running transaction still needs its page.
@@ -180,7 +187,7 @@ impl TxnManager {
                 period.block_for_xid(oldest).unwrap_or(period.first_block)
             });
         let watermark = first_kept.min(entries.nblocks().saturating_sub(1));
-        let end = watermark.min(entries.first_block().saturating_add(TRIM_BATCH));
+        let end = watermark.min(entries.first_block().saturating_add(TRIM_BATCH_PAGES));
         space.truncate_front(&entries, end)?;
         Ok(end < watermark)
     }
@@ -189,15 +196,21 @@ impl TxnManager {
 impl TimestampTracker {
     /// Creates the tracker. It continues `stored_period` if tracking was already on, and otherwise starts tracking at
     /// `next_xid`.
-    fn open(space: &Space, stored: Option<Period>, next_xid: Xid, retained_xids: u64) -> PgResult<Self> {
+    fn open(
+        space: &Space,
+        stored_period: Option<TrackingPeriod>,
+        next_xid: Xid,
+        retained_xids: u64,
+    ) -> PgResult<Self> {
         let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
-        let (entries, header) = (open(ENTRIES)?, open(HEADER)?);
+        let (entries, header) = (open(ENTRIES_RELATION_KEY)?, open(HEADER_RELATION_KEY)?);
         let header = match header.nblocks() {
             0 => space.extend(&header, kinds::COMMIT_TIMESTAMP_HEADER, &[0; HEADER_BYTES])?.1,
             _ => space.pin(&header, 0)?,
         };
-        let period = stored.unwrap_or(Period { first_xid: next_xid.get(), first_block: entries.nblocks() });
-        if stored.is_none() {
+        let period = stored_period
+            .unwrap_or(TrackingPeriod { first_xid: next_xid.get(), first_block: entries.nblocks() });
+        if stored_period.is_none() {
             write_header(space, &header, Some(period))?;
         }
         Ok(Self { period, header, entries, retained_xids, extension_lock: Mutex::new(()) })
@@ -208,7 +221,7 @@ impl TimestampTracker {
     ///
     /// The entries of the subtransactions may span more pages than the commit's mini-transaction can hold, so all pages
     /// but the first are written now.
-    pub(crate) fn prepare<'a>(
+    pub(crate) fn prepare_commit<'a>(
         &'a self,
         space: &Space,
         xids: &'a [Xid],
@@ -219,21 +232,27 @@ impl TimestampTracker {
             return Ok(None);
         };
         for group in groups {
-            let page = self.pin(space, group[0])?;
+            let page = self.pin_entry_page(space, group[0])?;
             let mut mtr = space.pool().begin_mtr(1, max_patch_bytes(group))?;
             self.write_entries(&mut mtr, &page, group, timestamp);
             mtr.commit();
         }
-        Ok(Some(PendingTimestamp { tracker: self, page: self.pin(space, first[0])?, xids: first, timestamp }))
+        Ok(Some(PendingTimestamp {
+            tracker: self,
+            page: self.pin_entry_page(space, first[0])?,
+            xids: first,
+            timestamp,
+        }))
     }
 
     /// Pins the page for `xid`, creating it if necessary.
-    fn pin(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
+    fn pin_entry_page(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
         let block = self.period.block_for_xid(xid).ok_or_else(corrupt_page_error)?;
         if block >= self.entries.nblocks() {
             let _turn = self.extension_lock.lock();
             while block >= self.entries.nblocks() {
-                let mut special = self.period.first_xid_on(self.entries.nblocks()).to_le_bytes().to_vec();
+                let mut special =
+                    self.period.first_xid_on_block(self.entries.nblocks()).to_le_bytes().to_vec();
                 special.resize(SPECIAL_BYTES, 0);
                 space.extend(&self.entries, kinds::COMMIT_TIMESTAMPS, &special)?;
             }
@@ -256,15 +275,15 @@ impl TimestampTracker {
 impl PendingTimestamp<'_> {
     /// The number of pages that writing the timestamp adds to the commit's mini-transaction: the header and one page of
     /// entries.
-    pub(crate) const PAGES: usize = 2;
+    pub(crate) const MTR_PAGE_COUNT: usize = 2;
 
-    pub(crate) fn max_bytes(&self) -> usize {
+    pub(crate) fn max_mtr_bytes(&self) -> usize {
         PATCH_OVERHEAD_BYTES + HEADER_BYTES + max_patch_bytes(self.xids)
     }
 
     /// Writes the timestamp in `mtr`. The header stays latched until the commit is appended, so it always names the
     /// last commit in the log.
-    pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
+    pub(crate) fn add_to_mtr(&self, mtr: &mut Mtr<'_>) {
         let mut last = [0; HEADER_BYTES - LAST_XID_OFFSET];
         let (xid, entry) = last.split_at_mut(LAST_ENTRY_OFFSET - LAST_XID_OFFSET);
         xid.copy_from_slice(&self.xids[0].get().to_le_bytes());
@@ -275,7 +294,7 @@ impl PendingTimestamp<'_> {
     }
 }
 
-impl Period {
+impl TrackingPeriod {
     /// Returns the block that holds the commit timestamp of `xid`, or `None` if `xid` is outside this tracking period.
     fn block_for_xid(self, xid: Xid) -> Option<BlockNo> {
         let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / XIDS_PER_PAGE).ok()?;
@@ -288,19 +307,19 @@ impl Period {
         ENTRIES_OFFSET + ((xid.get() - self.first_xid) % XIDS_PER_PAGE) as usize * ENTRY_BYTES
     }
 
-    fn first_xid_on(self, block: BlockNo) -> u64 {
+    fn first_xid_on_block(self, block: BlockNo) -> u64 {
         self.first_xid.saturating_add(u64::from(block.saturating_sub(self.first_block)) * XIDS_PER_PAGE)
     }
 
     fn page_matches_block(self, page: &Page, block: BlockNo) -> bool {
         page.kind() == kinds::COMMIT_TIMESTAMPS
             && page.special().len() == SPECIAL_BYTES
-            && u64_at(page.special(), 0) == self.first_xid_on(block)
+            && u64_at(page.special(), 0) == self.first_xid_on_block(block)
     }
 }
 
 impl CommitOrigin {
-    pub(crate) fn timestamp(self, local_time_us: i64) -> CommitTimestamp {
+    pub(crate) fn to_commit_timestamp(self, local_time_us: i64) -> CommitTimestamp {
         CommitTimestamp { time_us: self.time_us.unwrap_or(local_time_us), origin: self.id }
     }
 }
@@ -323,8 +342,9 @@ type LastCommit = Option<(Xid, CommitTimestamp)>;
 
 /// Reads the header page, which records where commit timestamp tracking started, and the last commit. Returns `None`
 /// while tracking is off.
-fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
-    let Some(relation) = space.relation(HEADER)?.filter(|relation| relation.nblocks() > 0) else {
+fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> {
+    let Some(relation) = space.relation(HEADER_RELATION_KEY)?.filter(|relation| relation.nblocks() > 0)
+    else {
         return Ok(None);
     };
     let pin = space.pin(&relation, 0)?;
@@ -333,16 +353,17 @@ fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     if page.kind() != kinds::COMMIT_TIMESTAMP_HEADER || special.len() != HEADER_BYTES {
         return Err(corrupt_page_error());
     }
-    let period = Period { first_xid: u64_at(special, 0), first_block: u32_at(special, FIRST_BLOCK_OFFSET) };
+    let period =
+        TrackingPeriod { first_xid: u64_at(special, 0), first_block: u32_at(special, FIRST_BLOCK_OFFSET) };
     let last = CommitTimestamp::decode(&special[LAST_ENTRY_OFFSET..])
         .map(|timestamp| (Xid::new(u64_at(special, LAST_XID_OFFSET)), timestamp));
     Ok((period.first_xid != 0).then_some((period, last)))
 }
 
 /// Writes the header page to record that commit timestamp tracking starts, or that it ends if `period` is `None`.
-fn write_header(space: &Space, header: &PinnedPage, period: Option<Period>) -> PgResult<()> {
+fn write_header(space: &Space, header: &PinnedPage, period: Option<TrackingPeriod>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
-    if let Some(Period { first_xid, first_block }) = period {
+    if let Some(TrackingPeriod { first_xid, first_block }) = period {
         special[..FIRST_BLOCK_OFFSET].copy_from_slice(&first_xid.to_le_bytes());
         special[FIRST_BLOCK_OFFSET..LAST_XID_OFFSET].copy_from_slice(&first_block.to_le_bytes());
     }

@@ -10,13 +10,13 @@ use crate::backend::Backend;
 /// The LSNs of the possibly non-durable commits that a connection depends on. They determine which of its snapshots and
 /// responses must wait for durability.
 #[derive(Default)]
-pub(crate) struct Dependencies {
-    barrier: MonotonicLsn,
-    observed: MonotonicLsn,
-    revealed: MonotonicLsn,
+pub(crate) struct CommitDependencies {
+    snapshot_barrier_lsn: MonotonicLsn,
+    observed_commit_lsn: MonotonicLsn,
+    tag_dependency_lsn: MonotonicLsn,
     /// The highest LSN of a commit that the connection encountered on a row that it locked or modified. Even a command
     /// tag must wait until that commit is durable, unless [`Backend::run_blind_write`] restores the earlier value.
-    encountered: MonotonicLsn,
+    row_commit_lsn: MonotonicLsn,
 }
 
 #[derive(Default)]
@@ -41,41 +41,41 @@ impl Backend {
     /// other transactions' commits that it depends on.
     #[inline]
     pub fn dependency_lsn(&self) -> Lsn {
-        self.snapshot_barrier_lsn().max(self.observed_lsn())
+        self.snapshot_barrier_lsn().max(self.observed_commit_lsn())
     }
 
     /// Returns the LSN that must be durable before the connection takes any snapshot.
     #[inline]
     pub fn snapshot_barrier_lsn(&self) -> Lsn {
-        self.dependencies.barrier.get()
+        self.dependencies.snapshot_barrier_lsn.get()
     }
 
     /// Returns the highest LSN of another transaction's commit that the connection depends on. Rows, errors and notices
     /// are not sent to the client until that commit is durable.
     #[inline]
-    pub fn observed_lsn(&self) -> Lsn {
-        self.dependencies.observed.get()
+    pub fn observed_commit_lsn(&self) -> Lsn {
+        self.dependencies.observed_commit_lsn.get()
     }
 
     /// Returns the LSN that must be durable before even a command tag, such as `UPDATE 1`, is sent to the client. It is
     /// that of the latest commit by another transaction that could have affected the tag.
     #[inline]
-    pub fn revealed_lsn(&self) -> Lsn {
-        self.dependencies.revealed.get().max(self.dependencies.encountered.get())
+    pub fn command_tag_dependency_lsn(&self) -> Lsn {
+        self.dependencies.tag_dependency_lsn.get().max(self.dependencies.row_commit_lsn.get())
     }
 
     /// Records that this connection depends on the commit at `lsn`. Its next snapshot waits until that is durable.
-    pub fn depend_on(&self, lsn: Lsn) {
-        self.dependencies.barrier.raise(lsn);
-        self.mark_revealed(lsn);
+    pub fn depend_on_commit(&self, lsn: Lsn) {
+        self.dependencies.snapshot_barrier_lsn.raise(lsn);
+        self.add_command_tag_dependency(lsn);
     }
 
     /// Records that the connection encountered the commit at `lsn` on a row that it locks or modifies. Responses to the
     /// client then wait until that commit is durable, but taking a snapshot does not.
     #[inline]
     pub fn depend_on_row_commit(&self, lsn: Lsn) {
-        self.dependencies.observed.raise(lsn);
-        self.dependencies.encountered.raise(lsn);
+        self.dependencies.observed_commit_lsn.raise(lsn);
+        self.dependencies.row_commit_lsn.raise(lsn);
     }
 
     /// Runs `change` as a blind write: a change to a row that is visible to the snapshot and whose values are not used
@@ -87,20 +87,20 @@ impl Backend {
     /// # Errors
     /// Returns any error from `change`.
     pub fn run_blind_write<E>(&self, change: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
-        let before = self.dependencies.encountered.get();
+        let before = self.dependencies.row_commit_lsn.get();
         let is_changed = change()?;
         if is_changed {
-            self.dependencies.encountered.0.store(before.get(), Ordering::Relaxed);
+            self.dependencies.row_commit_lsn.0.store(before.get(), Ordering::Relaxed);
         }
         Ok(is_changed)
     }
 
-    pub(crate) fn mark_revealed(&self, lsn: Lsn) {
-        self.dependencies.observed.raise(lsn);
-        self.dependencies.revealed.raise(lsn);
+    pub(crate) fn add_command_tag_dependency(&self, lsn: Lsn) {
+        self.dependencies.observed_commit_lsn.raise(lsn);
+        self.dependencies.tag_dependency_lsn.raise(lsn);
     }
 
     pub(crate) fn record_own_commit(&self, lsn: Lsn) {
-        self.dependencies.barrier.raise(lsn);
+        self.dependencies.snapshot_barrier_lsn.raise(lsn);
     }
 }

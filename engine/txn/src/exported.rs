@@ -18,7 +18,7 @@ pub(crate) struct ExportedSnapshot {
     pub(crate) snapshot: Snapshot,
     /// For each backend, the LSNs of its commits of temporary tables that are above the snapshot's LSN but had been
     /// acknowledged at the time of the export. A backend that imports the snapshot sees its own such commits.
-    temporary: HashMap<BackendId, CommitLsns>,
+    temporary_commits: HashMap<BackendId, CommitLsns>,
 }
 
 impl Txn {
@@ -28,7 +28,7 @@ impl Txn {
     /// # Errors
     /// `25001` in a subtransaction.
     pub fn export_snapshot(&self, snapshot: Snapshot, database: u32) -> PgResult<String> {
-        if self.nesting() > 1 {
+        if self.nesting_depth() > 1 {
             return Err(PgError::new(
                 code::ACTIVE_SQL_TRANSACTION,
                 "cannot export a snapshot from a subtransaction",
@@ -36,18 +36,24 @@ impl Txn {
         }
         self.manager().space().pool().wait_durable(snapshot.lsn())?;
         let backend = self.backend();
-        let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.count_export());
-        let of_each = |other: Arc<Backend>| (other.id(), other.temporary_commits.above(snapshot.lsn()));
-        let temporary = self
+        let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.next_export_number());
+        let of_each =
+            |other: Arc<Backend>| (other.id(), other.temporary_commits.commits_above_lsn(snapshot.lsn()));
+        let temporary_commits = self
             .manager()
             .backends()
             .into_iter()
             .map(of_each)
             .filter(|(_, commits)| !commits.is_empty())
             .collect();
-        let exported =
-            ExportedSnapshot { name: name.clone(), exporter: backend.id(), database, snapshot, temporary };
-        self.manager().inner.exported.write().push(exported);
+        let exported = ExportedSnapshot {
+            name: name.clone(),
+            exporter: backend.id(),
+            database,
+            snapshot,
+            temporary_commits,
+        };
+        self.manager().inner.exported_snapshots.write().push(exported);
         Ok(name)
     }
 
@@ -58,7 +64,7 @@ impl Txn {
     /// `25001` after the first query, `22023` for an unknown name, `0A000` if the snapshot cannot be shared.
     pub fn import_snapshot(&self, name: &str, database: u32) -> PgResult<()> {
         let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-        if self.has_snapshot() || self.top_xid().is_some() || self.nesting() > 1 {
+        if self.has_transaction_snapshot() || self.top_xid().is_some() || self.nesting_depth() > 1 {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
         }
@@ -67,7 +73,7 @@ impl Txn {
                 "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ",
             );
         }
-        let all = self.manager().inner.exported.read();
+        let all = self.manager().inner.exported_snapshots.read();
         let Some(found) = all.iter().find(|exported| exported.name == name) else {
             return Err(PgError::new(
                 code::INVALID_PARAMETER_VALUE,
@@ -77,8 +83,8 @@ impl Txn {
         if found.database != database {
             return refuse("cannot import a snapshot from a different database");
         }
-        let options = self.serial_options();
-        let serial = match &found.snapshot.serial {
+        let options = self.serializable_options();
+        let serial = match &found.snapshot.serializable_txn {
             _ if self.isolation() != Isolation::Serializable => None,
             None => {
                 return refuse(
@@ -93,11 +99,14 @@ impl Txn {
             Some(_) if options.waits_for_safe_snapshot() => {
                 return refuse("a snapshot-importing transaction must not be READ ONLY DEFERRABLE");
             }
-            Some(source) => Some(self.join_with_snapshot_of(source, options)),
+            Some(source) => Some(self.register_with_shared_snapshot(source, options)),
         };
-        let temporary = found.temporary.get(&self.backend().id()).cloned().unwrap_or_default();
+        let temporary = found.temporary_commits.get(&self.backend().id()).cloned().unwrap_or_default();
         self.adopt_snapshot(
-            found.snapshot.copy_for(self.backend(), self.command(), temporary).tracked_by(serial),
+            found
+                .snapshot
+                .copy_for_backend(self.backend(), self.command(), temporary)
+                .with_conflict_tracking(serial),
         );
         Ok(())
     }

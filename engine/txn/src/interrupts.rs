@@ -38,7 +38,7 @@ pub enum Interrupt {
     SessionMemoryExceeded = 2048,
 }
 
-const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
+const OUT_OF_THREADS_MESSAGE: &str = "canceling statement because the server cannot start another thread";
 
 /// A wrapping count of the interrupts raised in the whole process; see [`Interrupts::global_raise_count`].
 static RAISE_COUNT: AtomicU32 = AtomicU32::new(0);
@@ -47,36 +47,36 @@ impl Interrupt {
     /// Whether an error is a statement cancellation. Code that catches all errors must propagate these.
     pub fn is_cancellation(error: &PgError) -> bool {
         error.code() == code::QUERY_CANCELED
-            || error.code() == code::INSUFFICIENT_RESOURCES && error.message() == OUT_OF_THREADS
+            || error.code() == code::INSUFFICIENT_RESOURCES && error.message() == OUT_OF_THREADS_MESSAGE
     }
 }
 
 /// One connection's pending interrupts. Any thread may raise one, and the connection's own thread checks for them.
 #[derive(Default)]
 pub struct Interrupts {
-    pending: AtomicU32,
+    pending_bits: AtomicU32,
     lock: Mutex<()>,
-    changed: Condvar,
+    wakeup: Condvar,
 }
 
 impl Interrupts {
     /// Raises an interrupt and wakes the connection if it waits.
     pub fn raise(&self, interrupt: Interrupt) {
-        self.set(interrupt);
+        self.set_pending(interrupt);
         self.wake();
     }
 
-    fn set(&self, interrupt: Interrupt) {
-        self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
+    fn set_pending(&self, interrupt: Interrupt) {
+        self.pending_bits.fetch_or(interrupt as u32, Ordering::SeqCst);
         RAISE_COUNT.fetch_add(1, Ordering::Release);
     }
 
     /// Raises an interrupt only if the connection is sleeping in [`Interrupts::wait`], and returns whether it was.
     pub fn raise_if_waiting(&self, interrupt: Interrupt) -> bool {
         let _guard = self.lock.lock();
-        let is_waiting = self.changed.notify_all() > 0;
+        let is_waiting = self.wakeup.notify_all() > 0;
         if is_waiting {
-            self.set(interrupt);
+            self.set_pending(interrupt);
         }
         is_waiting
     }
@@ -84,15 +84,15 @@ impl Interrupts {
     /// Clears a pending interrupt, for a timer that was switched off or a cancel request that came too late.
     #[inline]
     pub fn clear(&self, interrupt: Interrupt) {
-        if self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0 {
-            self.pending.fetch_and(!(interrupt as u32), Ordering::SeqCst);
+        if self.pending_bits.load(Ordering::SeqCst) & interrupt as u32 != 0 {
+            self.pending_bits.fetch_and(!(interrupt as u32), Ordering::SeqCst);
         }
     }
 
     /// Whether any interrupt is pending.
     #[inline]
     pub fn is_pending(&self) -> bool {
-        self.pending.load(Ordering::Relaxed) != 0
+        self.pending_bits.load(Ordering::Relaxed) != 0
     }
 
     /// Returns a wrapping count of the interrupts raised in the whole process. While it is unchanged, no connection has
@@ -104,7 +104,7 @@ impl Interrupts {
 
     /// Whether the given interrupt is pending.
     pub fn is_raised(&self, interrupt: Interrupt) -> bool {
-        self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0
+        self.pending_bits.load(Ordering::SeqCst) & interrupt as u32 != 0
     }
 
     /// Checks for pending interrupts and the thread's memory limit. An interrupt that ends only the statement is
@@ -114,19 +114,23 @@ impl Interrupts {
     /// A `FATAL` error such as `57P01` if the connection must end; `57014` or `53200` if the statement must.
     #[inline]
     pub fn check(&self) -> PgResult<()> {
-        if self.is_pending() { self.report() } else { memory::check().map_err(|error| self.report_or(error)) }
+        if self.is_pending() {
+            self.report_pending()
+        } else {
+            memory::check().map_err(|error| self.interrupt_error_or(error))
+        }
     }
 
     /// Returns the error for a pending interrupt, or `error` if none is pending. Used when a wait for memory fails,
     /// since an interrupt may be what ended it.
     #[cold]
-    fn report_or(&self, error: PgError) -> PgError {
-        self.report().err().unwrap_or(error)
+    fn interrupt_error_or(&self, error: PgError) -> PgError {
+        self.report_pending().err().unwrap_or(error)
     }
 
     #[cold]
-    fn report(&self) -> PgResult<()> {
-        let pending = self.pending.load(Ordering::SeqCst);
+    fn report_pending(&self) -> PgResult<()> {
+        let pending = self.pending_bits.load(Ordering::SeqCst);
         let is = |interrupt: Interrupt| pending & interrupt as u32 != 0;
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
         if is(Interrupt::ClientGone) {
@@ -163,7 +167,7 @@ impl Interrupts {
         }
         if is(Interrupt::OutOfThreads) {
             self.clear(Interrupt::OutOfThreads);
-            return Err(PgError::new(code::INSUFFICIENT_RESOURCES, OUT_OF_THREADS)
+            return Err(PgError::new(code::INSUFFICIENT_RESOURCES, OUT_OF_THREADS_MESSAGE)
                 .hint("Raise the limit on tasks (TasksMax, pids.max, ulimit -u) above max_connections."));
         }
         for (interrupt, message) in [
@@ -186,7 +190,7 @@ impl Interrupts {
     pub fn wake(&self) {
         // Taking the lock ensures that a waiter has either seen the change or is already asleep.
         drop(self.lock.lock());
-        self.changed.notify_all();
+        self.wakeup.notify_all();
     }
 
     /// Sleeps until `is_done` returns true, an interrupt is raised, or the deadline `until` passes. Returns the result
@@ -197,13 +201,13 @@ impl Interrupts {
             if is_done() {
                 return true;
             }
-            if self.pending.load(Ordering::SeqCst) != 0 {
+            if self.pending_bits.load(Ordering::SeqCst) != 0 {
                 return false;
             }
             match until {
-                None => self.changed.wait(&mut guard),
+                None => self.wakeup.wait(&mut guard),
                 Some(until) => {
-                    if self.changed.wait_until(&mut guard, until).timed_out() {
+                    if self.wakeup.wait_until(&mut guard, until).timed_out() {
                         return is_done();
                     }
                 }

@@ -39,7 +39,7 @@ pub struct TxnOutcomes {
 }
 
 /// A commit that has not been sent to the read replicas yet.
-pub(crate) struct Commit {
+pub(crate) struct UnsentCommit {
     pub(crate) lsn: Lsn,
     pub(crate) time_us: i64,
     pub(crate) xids: Vec<Xid>,
@@ -51,7 +51,7 @@ pub(crate) struct Commit {
 pub(crate) struct ReplicaJournal {
     /// The commits not yet sent to the read replicas. They are in log order, since each is added while its record is
     /// appended to the log.
-    pub(crate) commits: Mutex<VecDeque<Commit>>,
+    pub(crate) commits: Mutex<VecDeque<UnsentCommit>>,
     /// The LSN and `xmin` of the oldest snapshot on any read replica.
     pub(crate) replica_horizon: Mutex<(Lsn, Xid)>,
 }
@@ -59,13 +59,15 @@ pub(crate) struct ReplicaJournal {
 impl TxnManager {
     /// Starts recording commits for read replicas. No row version is removed until [`TxnManager::set_replica_horizon`]
     /// allows it.
-    pub fn begin_journal(&self) {
+    pub fn start_replica_journal(&self) {
         let replica_horizon = Mutex::new((Lsn::ZERO, Xid::INVALID));
-        self.inner.journal.get_or_init(|| ReplicaJournal { commits: Mutex::default(), replica_horizon });
+        self.inner
+            .replica_journal
+            .get_or_init(|| ReplicaJournal { commits: Mutex::default(), replica_horizon });
     }
 
     fn journal(&self) -> &ReplicaJournal {
-        self.inner.journal.get().expect("the journal was begun")
+        self.inner.replica_journal.get().expect("the journal was begun")
     }
 
     /// Records that no read replica has or will have a snapshot older than `lsn` and `xmin`.
@@ -97,9 +99,9 @@ impl TxnManager {
 
     /// Returns the recent transaction outcomes for a read replica that starts at `vdl`. The replica cannot read them
     /// from the status pages, because those will be ahead of its snapshots.
-    pub fn outcomes_at(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
+    pub fn outcomes_for_new_replica(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let (settled, next_xid) = (settled.get(), self.next_xid().get());
-        let directory = self.inner.table.directory();
+        let directory = self.inner.commit_table.directory();
         let commits = (settled..next_xid).map(Xid::new).filter_map(|xid| match directory.state(xid) {
             Some(XidState::Committed(lsn)) if lsn <= vdl => Some((xid, lsn.get())),
             _ => None,

@@ -60,8 +60,8 @@ pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{CommitEffects, TxnOutcomes};
 pub use locks::{
-    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongWait, RowAction, RowWait,
-    TupleLock, WaitLog,
+    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongWait, LongWaitCallback,
+    RowAction, RowWait, TupleLock,
 };
 pub use manager::TxnManager;
 pub use prepared::{PreparedInfo, RowVersion};
@@ -73,7 +73,7 @@ pub use serializable::{
 };
 pub use snapshot::{Horizon, MvccHeader, Snapshot, VisibilityCache, XidVisibility};
 pub use speculation::SpeculativeInsertion;
-pub use status::StatusMissing;
+pub use status::StatusPageMissing;
 pub use table::XidState;
 pub use transaction::{Isolation, SubId, Txn};
 pub use xid::{CommandId, Xid};

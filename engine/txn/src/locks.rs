@@ -14,7 +14,7 @@ mod row_queue;
 mod shard;
 mod waiting;
 
-pub use long_waits::{LongWait, RowAction, RowWait, WaitLog};
+pub use long_waits::{LongWait, LongWaitCallback, RowAction, RowWait};
 pub use manager::{LockInfo, LockManager};
 pub use row_queue::TupleLock;
 
@@ -78,10 +78,10 @@ impl LockMode {
     /// Whether a request for this mode must wait for another backend that holds `other` (PostgreSQL's documentation,
     /// "Conflicting Lock Modes").
     pub const fn conflicts_with(self, other: Self) -> bool {
-        self.conflicts().contains(other)
+        self.conflicting_modes().contains(other)
     }
 
-    const fn conflicts(self) -> LockModeSet {
+    const fn conflicting_modes(self) -> LockModeSet {
         // Bit n represents mode n. Each line is a row of the table in the documentation.
         LockModeSet(match self {
             Self::AccessShare => 0b1_0000_0000,
@@ -111,7 +111,7 @@ impl LockMode {
 struct LockModeSet(u16);
 
 impl LockModeSet {
-    const WEAK: Self = Self(0b1110);
+    const WEAK_MODES: Self = Self(0b1110);
 
     const fn single(mode: LockMode) -> Self {
         Self(1 << mode as u8)
@@ -230,8 +230,8 @@ impl fmt::Display for LockTag {
             Self::Tuple { database, relation, block, slot } => {
                 write!(f, "tuple ({block},{slot}) of relation {relation} of database {database}")
             }
-            Self::Transaction(xid) => write!(f, "transaction {}", xid.low_bits()),
-            Self::Speculation(xid) => write!(f, "speculative token of transaction {}", xid.low_bits()),
+            Self::Transaction(xid) => write!(f, "transaction {}", xid.low_32_bits()),
+            Self::Speculation(xid) => write!(f, "speculative token of transaction {}", xid.low_32_bits()),
             Self::VirtualTransaction { backend, local } => write!(f, "virtual transaction {backend}/{local}"),
             Self::Object { database, class, object, .. } => {
                 write!(f, "object {object} of class {class} of database {database}")
@@ -269,7 +269,8 @@ pub enum LockScope {
     /// The lock is held until the subtransaction at this depth (1 for the top-level transaction) ends. If the
     /// subtransaction commits, the lock passes to its parent.
     Transaction {
-        /// The subtransaction nesting depth, which is 1 for the top-level transaction; see [`crate::Txn::nesting`].
+        /// The subtransaction nesting depth, which is 1 for the top-level transaction; see
+        /// [`crate::Txn::nesting_depth`].
         depth: u32,
     },
     /// The lock is held until it is released as many times as it was acquired, or the connection ends.

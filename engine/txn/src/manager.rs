@@ -13,15 +13,15 @@ use crate::backend::{Backend, BackendId, Backends};
 use crate::changes::{ChangeLog, NewItem};
 use crate::commit_timestamps::TimestampTracker;
 use crate::exported::ExportedSnapshot;
-use crate::journal::{Commit, ReplicaJournal};
+use crate::journal::{ReplicaJournal, UnsentCommit};
 use crate::locks::LockManager;
 use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
 use crate::serializable::{ConflictGraph, SerializableTxn};
 use crate::snapshot::{Horizon, Snapshot, SnapshotData};
 use crate::standby_gate::SnapshotGate;
-use crate::status::{CommitExtras, StatusLog, StatusMissing};
-use crate::table::{CHUNK_XIDS, CommitTable, XidState};
+use crate::status::{CommitExtras, StatusLog, StatusPageMissing};
+use crate::table::{CommitTable, XIDS_PER_CHUNK, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
@@ -29,16 +29,16 @@ use crate::xid::{CommandId, Xid};
 const XID_RESERVATION_STEP: u64 = 8192;
 /// The number of transaction IDs that are prepared for assignment at once. They share a status page and a chunk of the
 /// in-memory transaction table.
-const ASSIGNABLE_STEP: u64 = 256;
+const XID_ASSIGNMENT_BATCH: u64 = 256;
 const _: () = assert!(
-    crate::status::XIDS_PER_PAGE.is_multiple_of(ASSIGNABLE_STEP)
-        && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
+    crate::status::XIDS_PER_PAGE.is_multiple_of(XID_ASSIGNMENT_BATCH)
+        && XIDS_PER_CHUNK.is_multiple_of(XID_ASSIGNMENT_BATCH)
 );
 /// The maximum number of IDs by which taking one snapshot advances the settled watermark (the ID below which all
 /// transactions have ended), so that no single snapshot does all the work.
 const MAX_WATERMARK_STEPS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
-const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
+const POSTGRES_EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);
 
 /// Manages the transactions of one volume. Cheap to clone.
 #[derive(Clone)]
@@ -48,43 +48,43 @@ pub struct TxnManager {
 
 /// A reference to the manager's state. Its alignment gives the enclosing `Arc`'s reference count its own cache line.
 #[repr(align(64))]
-pub(crate) struct Handle(Arc<Inner>);
+pub(crate) struct Handle(Arc<TxnManagerState>);
 
 impl std::ops::Deref for Handle {
-    type Target = Inner;
+    type Target = TxnManagerState;
 
     #[inline]
-    fn deref(&self) -> &Inner {
+    fn deref(&self) -> &TxnManagerState {
         &self.0
     }
 }
 
-pub(crate) struct Inner {
+pub(crate) struct TxnManagerState {
     pub(crate) space: Arc<Space>,
-    pub(crate) status: StatusLog,
-    pub(crate) table: CommitTable,
-    pub(crate) gate: SnapshotGate,
+    pub(crate) status_log: StatusLog,
+    pub(crate) commit_table: CommitTable,
+    pub(crate) snapshot_gate: SnapshotGate,
     pub(crate) backends: Arc<Backends>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
-    pub(crate) conflicts: Mutex<ConflictGraph>,
+    pub(crate) conflict_graph: Mutex<ConflictGraph>,
     pub(crate) prepared: PreparedTransactions,
-    pub(crate) exported: parking_lot::RwLock<Vec<ExportedSnapshot>>,
+    pub(crate) exported_snapshots: parking_lot::RwLock<Vec<ExportedSnapshot>>,
     /// The exclusive upper bound of the transaction IDs that are ready to be assigned. Lower IDs are durably reserved,
     /// and have a status page and an entry in the transaction table.
-    assignable_limit: AtomicU64,
+    assignable_xid_limit: AtomicU64,
     /// Held while `assignable_xid_limit` is raised.
     extension_lock: Mutex<()>,
-    pub(crate) changes: ChangeLog,
+    pub(crate) change_log: ChangeLog,
     pub(crate) next_xid: AtomicU64,
     /// The settled watermark: all transactions with lower IDs have aborted or committed durably.
     pub(crate) settled_watermark: AtomicU64,
     watermark_lock: Mutex<()>,
     /// The LSN of the last commit that changed the catalogs.
-    last_catalog_commit: AtomicU64,
-    pub(crate) journal: OnceLock<ReplicaJournal>,
+    last_catalog_commit_lsn: AtomicU64,
+    pub(crate) replica_journal: OnceLock<ReplicaJournal>,
     /// The tracker of commit timestamps, or `None` if tracking is off. Set by [`TxnManager::track_commit_timestamps`].
-    pub(crate) timestamps: OnceLock<Option<TimestampTracker>>,
+    pub(crate) timestamp_tracker: OnceLock<Option<TimestampTracker>>,
     /// The lowest LSN at which this instance can still use another instance's snapshot; see
     /// [`TxnManager::set_min_borrowable_lsn`].
     pub(crate) min_borrowable_lsn: AtomicU64,
@@ -97,12 +97,12 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn open(space: Arc<Space>) -> PgResult<Self> {
-        let txns = Self::open_at(space.clone(), Xid::MAX)?;
-        let Some(oldest) = txns.oldest_prepared()? else { return Ok(txns) };
+        let txns = Self::open_for_replica(space.clone(), Xid::MAX)?;
+        let Some(oldest) = txns.oldest_prepared_xid()? else { return Ok(txns) };
         // The transaction table must extend back to the oldest prepared transaction. The commits since then precede
         // every snapshot.
-        let txns = Self::open_at(space, oldest)?;
-        txns.replay(&txns.final_outcomes(Lsn::ZERO.next())?)?;
+        let txns = Self::open_for_replica(space, oldest)?;
+        txns.replay_outcomes(&txns.read_unsent_outcomes(Lsn::ZERO.next())?)?;
         Ok(txns)
     }
 
@@ -111,30 +111,30 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn open_at(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
-        let status = StatusLog::open(&space)?;
+    pub fn open_for_replica(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
+        let status_log = StatusLog::open(&space)?;
         let next = Xid::new(space.reserved_limit(ReservedLimit::Xid)).min(settled);
         let backends = Arc::<Backends>::default();
-        let inner = Inner {
-            changes: ChangeLog::new(space.clone()),
+        let inner = TxnManagerState {
+            change_log: ChangeLog::new(space.clone()),
             space,
-            status,
-            table: CommitTable::new(next),
-            gate: SnapshotGate::default(),
+            status_log,
+            commit_table: CommitTable::new(next),
+            snapshot_gate: SnapshotGate::default(),
             locks: LockManager::new(backends.clone()),
             backends,
             row_locks: RowLocks::default(),
-            conflicts: Mutex::default(),
+            conflict_graph: Mutex::default(),
             prepared: PreparedTransactions::default(),
-            exported: parking_lot::RwLock::default(),
-            assignable_limit: AtomicU64::new(0),
+            exported_snapshots: parking_lot::RwLock::default(),
+            assignable_xid_limit: AtomicU64::new(0),
             extension_lock: Mutex::new(()),
             next_xid: AtomicU64::new(next.get()),
             settled_watermark: AtomicU64::new(next.get()),
             watermark_lock: Mutex::new(()),
-            last_catalog_commit: AtomicU64::new(0),
-            journal: OnceLock::new(),
-            timestamps: OnceLock::new(),
+            last_catalog_commit_lsn: AtomicU64::new(0),
+            replica_journal: OnceLock::new(),
+            timestamp_tracker: OnceLock::new(),
             min_borrowable_lsn: AtomicU64::new(0),
         };
         Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
@@ -142,7 +142,7 @@ impl TxnManager {
 
     /// Returns a handle for one session, so that its transactions and snapshots do not update a reference count shared
     /// with other sessions.
-    pub fn for_session(&self) -> Self {
+    pub fn clone_for_session(&self) -> Self {
         Self { inner: Arc::new(Handle(self.inner.0.clone())) }
     }
 
@@ -158,8 +158,8 @@ impl TxnManager {
     pub fn disconnect(&self, backend: &Arc<Backend>) {
         assert!(backend.top_xid().is_none(), "a connection ends after its transaction");
         assert!(backend.snapshots.lock().is_empty(), "a connection ends after its snapshots");
-        self.inner.locks.release_session(backend);
-        self.inner.changes.disconnect(backend);
+        self.inner.locks.release_all_session_locks(backend);
+        self.inner.change_log.drop_temporary_slots(backend);
         self.inner.backends.remove(backend);
     }
 
@@ -196,8 +196,8 @@ impl TxnManager {
     }
 
     /// Returns the LSN of the last commit, whether or not it is durable.
-    pub fn last_commit(&self) -> Lsn {
-        self.inner.locks.last_commit()
+    pub fn last_commit_lsn(&self) -> Lsn {
+        self.inner.locks.last_commit_lsn()
     }
 
     /// Takes a snapshot of the durable commits, for `backend` at `command`. First waits until the commits that the
@@ -207,56 +207,66 @@ impl TxnManager {
     /// Fails if this instance is fenced.
     pub fn take_snapshot(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
         self.inner.space.pool().wait_durable(backend.dependency_lsn())?;
-        Ok(self.snapshot_now(backend, command))
+        Ok(self.snapshot_without_waiting(backend, command))
     }
 
     /// Like [`TxnManager::take_snapshot`], but does not wait for the commits that the connection encountered on rows to
     /// become durable. The snapshot includes them anyway, so its LSN may be above VDL.
-    pub(crate) fn take_dependent_snapshot(
+    pub(crate) fn take_non_durable_snapshot(
         &self,
         backend: &Arc<Backend>,
         command: CommandId,
     ) -> PgResult<Snapshot> {
         let dependency = backend.dependency_lsn();
         // A commit can be encountered while it is still recording its subtransactions in the table.
-        if backend.observed_lsn() > self.last_commit() {
+        if backend.observed_commit_lsn() > self.last_commit_lsn() {
             return self.take_snapshot(backend, command);
         }
         // Catalogs are read through shared caches, which would not record the commits that they reveal.
-        let catalogs = self.last_catalog_commit();
+        let catalogs = self.last_catalog_commit_lsn();
         self.inner.space.pool().wait_durable(backend.snapshot_barrier_lsn().max(catalogs.min(dependency)))?;
-        Ok(self.snapshot_including(backend, command, dependency))
+        Ok(self.snapshot_including_commit(backend, command, dependency))
     }
 
     /// Returns the LSN of the last commit on this instance that changed the catalogs.
-    pub fn last_catalog_commit(&self) -> Lsn {
-        Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire))
+    pub fn last_catalog_commit_lsn(&self) -> Lsn {
+        Lsn::new(self.inner.last_catalog_commit_lsn.load(Ordering::Acquire))
     }
 
-    pub(crate) fn snapshot_now(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {
-        self.snapshot_including(backend, command, Lsn::ZERO)
+    pub(crate) fn snapshot_without_waiting(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {
+        self.snapshot_including_commit(backend, command, Lsn::ZERO)
     }
 
-    fn snapshot_including(&self, backend: &Arc<Backend>, command: CommandId, commit: Lsn) -> Snapshot {
+    fn snapshot_including_commit(&self, backend: &Arc<Backend>, command: CommandId, commit: Lsn) -> Snapshot {
         let inner = &self.inner;
         let shared = {
             // Register under the same lock that a horizon computation takes. The horizon then either includes this
             // snapshot, or was computed from values that are not above ours.
-            let mut kept = inner.gate.wait_for_admission(backend);
+            let mut kept = inner.snapshot_gate.wait_for_admission(backend);
             // The order matters. A transaction that was settled before VDL was read has committed at or below it, and
             // one that had no ID when VDL was read commits above it.
             let xmin = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
-            let durable = inner.space.pool().vdl();
+            let durable_lsn = inner.space.pool().vdl();
             // Commits enter the table in the order of the log, so all up to `commit` are there.
-            let lsn = durable.max(commit);
+            let lsn = durable_lsn.max(commit);
             let xmax = self.next_xid();
-            let directory = inner.table.directory();
+            let directory = inner.commit_table.directory();
             kept.push((lsn, xmin));
-            let (txns, temporary) = (inner.clone(), backend.temporary_commits.above(durable));
-            SnapshotData { txns, backend: backend.clone(), lsn, durable, xmin, xmax, directory, temporary }
+            let (txns, temporary_commits) =
+                (inner.clone(), backend.temporary_commits.commits_above_lsn(durable_lsn));
+            SnapshotData {
+                txns,
+                backend: backend.clone(),
+                lsn,
+                durable_lsn,
+                xmin,
+                xmax,
+                directory,
+                temporary_commits,
+            }
         };
         if shared.xmin < shared.xmax {
-            inner.try_advance_watermark(shared.durable, shared.xmax);
+            inner.try_advance_watermark(shared.durable_lsn, shared.xmax);
         }
         Snapshot::new(shared, command)
     }
@@ -267,18 +277,18 @@ impl TxnManager {
         let inner = &self.inner;
         let settled_watermark = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
         let (replica_lsn, xmin) = inner
-            .journal
+            .replica_journal
             .get()
             .map_or((Lsn::MAX, settled_watermark), |journal| *journal.replica_horizon.lock());
         let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(replica_lsn), xmin.min(settled_watermark));
-        let directory = inner.table.directory();
+        let directory = inner.commit_table.directory();
         // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
         // was already scanned.
-        let _exported = inner.exported.read();
+        let _exported = inner.exported_snapshots.read();
         inner.backends.for_each_active(HeldResource::Snapshots, |backend| {
             let kept = backend.snapshots.lock();
             if kept.is_empty() {
-                backend.active.clear(HeldResource::Snapshots);
+                backend.active_bits.clear(HeldResource::Snapshots);
             }
             for &(kept_lsn, kept_xmin) in kept.iter() {
                 lsn = lsn.min(kept_lsn);
@@ -294,8 +304,13 @@ impl TxnManager {
         let durable = self.inner.space.pool().vdl();
         let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
         // The session may still import one of the exported snapshots.
-        let lsn =
-            self.inner.exported.read().iter().map(|exported| exported.snapshot.lsn()).fold(lsn, Lsn::min);
+        let lsn = self
+            .inner
+            .exported_snapshots
+            .read()
+            .iter()
+            .map(|exported| exported.snapshot.lsn())
+            .fold(lsn, Lsn::min);
         Horizon { lsn, ..common }
     }
 
@@ -303,14 +318,14 @@ impl TxnManager {
     ///
     /// # Errors
     /// If a status page must be loaded first; see [`TxnManager::load_status`].
-    pub fn state(&self, xid: Xid) -> Result<XidState, StatusMissing> {
+    pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusPageMissing> {
         if !xid.is_normal() {
             return Ok(if xid.is_valid() { XidState::Committed(Lsn::ZERO) } else { XidState::Aborted });
         }
-        match self.inner.table.state(xid) {
+        match self.inner.commit_table.state(xid) {
             Some(state) => Ok(state),
             None if xid >= self.next_xid() => Ok(XidState::Aborted),
-            None if self.inner.status.has_committed(&self.inner.space, xid)? => {
+            None if self.inner.status_log.has_committed(&self.inner.space, xid)? => {
                 Ok(XidState::Committed(Lsn::ZERO))
             }
             None => Ok(XidState::Aborted),
@@ -321,9 +336,9 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn state_blocking(&self, xid: Xid) -> PgResult<XidState> {
+    pub fn xid_state_blocking(&self, xid: Xid) -> PgResult<XidState> {
         loop {
-            match self.state(xid) {
+            match self.xid_state(xid) {
                 Ok(state) => return Ok(state),
                 Err(missing) => self.load_status(missing)?,
             }
@@ -334,8 +349,8 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn load_status(&self, missing: StatusMissing) -> PgResult<()> {
-        self.inner.status.load(&self.inner.space, missing.xid)
+    pub fn load_status(&self, missing: StatusPageMissing) -> PgResult<()> {
+        self.inner.status_log.load_page(&self.inner.space, missing.xid)
     }
 
     /// Frees the relations whose drop is final or whose creation was aborted, and returns how many.
@@ -343,23 +358,24 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_relations(&self) -> PgResult<usize> {
-        self.inner.space.sweep(&mut self.outcome_resolver())
+        self.inner.space.free_dead_relations(&mut self.outcome_resolver())
     }
 
-    /// Like [`TxnManager::sweep_relations`], but only for the oldest transactions; see [`Space::sweep_oldest`].
+    /// Like [`TxnManager::sweep_relations`], but only for the oldest transactions; see
+    /// [`Space::free_oldest_dead_relations`].
     ///
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_oldest_relations(&self) -> PgResult<usize> {
-        self.inner.space.sweep_oldest(&mut self.outcome_resolver())
+        self.inner.space.free_oldest_dead_relations(&mut self.outcome_resolver())
     }
 
     fn outcome_resolver(&self) -> impl FnMut(u64) -> PgResult<TransactionOutcome> {
         let horizon = self.horizon();
         move |xid| {
             let xid = Xid::new(xid);
-            Ok(match self.state_blocking(xid)? {
-                XidState::Running(_) => TransactionOutcome::Unsettled,
+            Ok(match self.xid_state_blocking(xid)? {
+                XidState::Running(_) => TransactionOutcome::Pending,
                 XidState::Aborted => TransactionOutcome::Aborted,
                 XidState::Committed(_) => {
                     let settled = loop {
@@ -368,7 +384,7 @@ impl TxnManager {
                             Err(missing) => self.load_status(missing)?,
                         }
                     };
-                    if settled { TransactionOutcome::Settled } else { TransactionOutcome::Unsettled }
+                    if settled { TransactionOutcome::VisibleToAll } else { TransactionOutcome::Pending }
                 }
             })
         }
@@ -378,23 +394,23 @@ impl TxnManager {
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
-    pub fn wait_for(&self, backend: &Arc<Backend>, xid: Xid) -> PgResult<()> {
+    pub fn wait_for_xid(&self, backend: &Arc<Backend>, xid: Xid) -> PgResult<()> {
         self.inner.locks.wait_for_transaction(&self.inner, backend, xid)
     }
 
     /// Records that `backend` depends on the commit of `xid`, if that is not durable yet.
-    pub fn depend_on(&self, backend: &Backend, xid: Xid) {
-        if let Some(XidState::Committed(lsn)) = self.inner.table.state(xid)
+    pub fn depend_on_xid(&self, backend: &Backend, xid: Xid) {
+        if let Some(XidState::Committed(lsn)) = self.inner.commit_table.state(xid)
             && let vdl = self.inner.space.pool().vdl()
             && lsn > vdl
-            && !backend.temporary_commits.above(vdl).contains(lsn)
+            && !backend.temporary_commits.commits_above_lsn(vdl).contains(lsn)
         {
             backend.depend_on_row_commit(lsn);
         }
     }
 }
 
-impl Inner {
+impl TxnManagerState {
     /// Assigns the next transaction ID to a transaction or subtransaction of `backend`.
     pub(crate) fn assign_xid(&self, backend: BackendId) -> PgResult<Xid> {
         if self.space.pool().is_replaying() {
@@ -403,11 +419,11 @@ impl Inner {
         }
         loop {
             let next = self.next_xid.load(Ordering::Acquire);
-            if next >= self.assignable_limit.load(Ordering::Acquire) {
-                self.extend_assignable()?;
+            if next >= self.assignable_xid_limit.load(Ordering::Acquire) {
+                self.extend_assignable_xids()?;
                 continue;
             }
-            let is_ours = self.table.try_assign(Xid::new(next), backend);
+            let is_ours = self.commit_table.try_assign(Xid::new(next), backend);
             // A snapshot that sees the ID as assigned also finds its state in the table. Threads that lose the race do
             // not wait for the winner.
             self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
@@ -418,20 +434,21 @@ impl Inner {
     }
 
     #[cold]
-    fn extend_assignable(&self) -> PgResult<()> {
+    fn extend_assignable_xids(&self) -> PgResult<()> {
         let _turn = self.extension_lock.lock();
         let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
         if xid.get() >= self.space.reserved_limit(ReservedLimit::Xid) {
             self.space.raise_reserved_limit(ReservedLimit::Xid, xid.get() + XID_RESERVATION_STEP)?;
         }
-        self.status.ensure_page(&self.space, xid)?;
+        self.status_log.ensure_page(&self.space, xid)?;
         let settled = Xid::new(self.settled_watermark.load(Ordering::Acquire));
-        let for_readers = self.journal.get().map_or(settled, |journal| journal.replica_horizon.lock().1);
-        self.table.ensure_chunk_for(xid, settled.min(for_readers));
+        let for_readers =
+            self.replica_journal.get().map_or(settled, |journal| journal.replica_horizon.lock().1);
+        self.commit_table.ensure_chunk_for_xid(xid, settled.min(for_readers));
         let end = (xid.get() + 1)
-            .next_multiple_of(ASSIGNABLE_STEP)
+            .next_multiple_of(XID_ASSIGNMENT_BATCH)
             .min(self.space.reserved_limit(ReservedLimit::Xid));
-        self.assignable_limit.store(end, Ordering::Release);
+        self.assignable_xid_limit.store(end, Ordering::Release);
         Ok(())
     }
 
@@ -443,36 +460,46 @@ impl Inner {
         xids: &[Xid],
         on_append: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
-        let (time_us, journal) = (now_us(), self.journal.get());
+        let (time_us, journal) = (now_us(), self.replica_journal.get());
         let timestamp = match self.timestamp_tracker() {
-            Some(tracker) => tracker.prepare(&self.space, xids, backend.origin().timestamp(time_us))?,
+            Some(tracker) => tracker.prepare_commit(
+                &self.space,
+                xids,
+                backend.replication_origin().to_commit_timestamp(time_us),
+            )?,
             None => None,
         };
-        let mut effects = std::mem::take(&mut *backend.effects.lock());
+        let mut effects = std::mem::take(&mut *backend.commit_effects.lock());
         if journal.is_some() {
-            effects.locks.extend(backend.held.lock().access_exclusive_tags());
+            effects.locks.extend(backend.held_locks.lock().access_exclusive_tags());
         }
-        let append = |logged: Option<&NewItem<'_>>| {
+        let append = |change_log_item: Option<&NewItem<'_>>| {
             let extras = CommitExtras {
-                is_exclusive: !effects.locks.is_empty(),
-                logged,
+                has_exclusive_locks: !effects.locks.is_empty(),
+                change_log_item,
                 timestamp: timestamp.as_ref(),
             };
-            self.status.commit(&self.space, xids, time_us, extras, |lsn| {
+            self.status_log.commit(&self.space, xids, time_us, extras, |lsn| {
                 if effects.changes_catalog {
-                    self.last_catalog_commit.store(lsn.get(), Ordering::Release);
+                    self.last_catalog_commit_lsn.store(lsn.get(), Ordering::Release);
                 }
-                xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
+                xids.iter().for_each(|&xid| self.commit_table.set_committed(xid, lsn));
                 on_append(lsn);
                 if let Some(journal) = journal {
-                    journal.commits.lock().push_back(Commit { lsn, time_us, xids: xids.to_vec(), effects });
+                    journal.commits.lock().push_back(UnsentCommit {
+                        lsn,
+                        time_us,
+                        xids: xids.to_vec(),
+                        effects,
+                    });
                 }
             })
         };
-        let mut changes = backend.logs_changes.load(Ordering::Relaxed).then(|| backend.changes.lock());
+        let mut changes =
+            backend.logs_changes.load(Ordering::Relaxed).then(|| backend.pending_changes.lock());
         let lsn = match changes.as_deref_mut() {
             Some(Some(pending)) => {
-                self.changes.commit(xids[0], pending, time_us, |item, _| append(Some(item)))?
+                self.change_log.commit(xids[0], pending, time_us, |item, _| append(Some(item)))?
             }
             _ => append(None)?,
         };
@@ -482,12 +509,12 @@ impl Inner {
 
     #[inline]
     pub(crate) fn timestamp_tracker(&self) -> Option<&TimestampTracker> {
-        self.timestamps.get()?.as_ref()
+        self.timestamp_tracker.get()?.as_ref()
     }
 
     /// Finishes a transaction and releases its resources. `commit` is the LSN of its commit (zero if the commit wrote
     /// no record), or `None` to abort it.
-    pub(crate) fn finish(
+    pub(crate) fn finish_transaction(
         &self,
         backend: &Arc<Backend>,
         xids: &[Xid],
@@ -495,20 +522,20 @@ impl Inner {
         commit: Option<Lsn>,
     ) {
         if commit.is_none() {
-            xids.iter().for_each(|&xid| self.table.set_aborted(xid));
+            xids.iter().for_each(|&xid| self.commit_table.set_aborted(xid));
         }
         if let Some(serial) = serial {
             serial.end(self, commit);
         }
-        self.release(backend, xids, commit.unwrap_or_default());
+        self.release_resources(backend, xids, commit.unwrap_or_default());
     }
 
     /// Releases a transaction's resources, after the table has recorded its end. `lsn` is the commit's LSN, or zero.
-    pub(crate) fn release(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
+    pub(crate) fn release_resources(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
         backend.top_xid.store(0, Ordering::Release);
-        backend.combos.clear();
-        self.changes.end(backend, xids);
-        self.row_locks.release_from(backend, Xid::INVALID, self);
+        backend.combo_commands.clear();
+        self.change_log.end(backend, xids);
+        self.row_locks.release_from_xid(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
         self.locks.wake_transaction_waiters(xids);
         self.locks.wake_virtual_transaction_waiters(backend);
@@ -535,7 +562,7 @@ impl Inner {
         let mut settled = Xid::new(self.settled_watermark.load(Ordering::Relaxed));
         for _ in 0..steps {
             let is_settled = settled < next
-                && match self.table.state(settled) {
+                && match self.commit_table.state(settled) {
                     Some(XidState::Running(_)) => false,
                     Some(XidState::Committed(lsn)) => lsn <= vdl,
                     Some(XidState::Aborted) | None => true,
@@ -550,13 +577,14 @@ impl Inner {
 }
 
 /// Returns the `54000` error for a transaction whose commit would not fit in one mini-transaction.
-pub(crate) fn too_many_subtransactions() -> PgError {
+pub(crate) fn too_many_subtransactions_error() -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many subtransactions in one transaction")
 }
 
 /// Returns the current time in microseconds since PostgreSQL's epoch, 2000-01-01.
 pub(crate) fn now_us() -> i64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH + POSTGRES_EPOCH).unwrap_or_default();
+    let since_epoch =
+        SystemTime::now().duration_since(UNIX_EPOCH + POSTGRES_EPOCH_OFFSET).unwrap_or_default();
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
@@ -566,10 +594,10 @@ mod tests {
     use redoubt_buffer::{BufferPool, MemVolume};
 
     #[test]
-    fn a_read_writes_no_shared_reference_count() {
+    fn reading_does_not_touch_shared_reference_counts() {
         let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 1).expect("a volume");
         let txns = TxnManager::open(Arc::new(space)).expect("opened");
-        let (session, backend) = (txns.for_session(), txns.connect(1));
+        let (session, backend) = (txns.clone_for_session(), txns.connect(1));
         let counts = || [Arc::strong_count(&txns.inner), Arc::strong_count(&txns.inner.0)];
         let before = counts();
         let txn = session.begin(&backend, Isolation::ReadCommitted);

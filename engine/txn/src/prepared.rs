@@ -13,7 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
 use crate::commit_timestamps::CommitOrigin;
-use crate::manager::{Inner, TxnManager};
+use crate::manager::{TxnManager, TxnManagerState};
 use crate::replay::WRITER_BACKEND;
 use crate::rowlocks::RowKey;
 use crate::serializable::SerializableTxn;
@@ -21,7 +21,7 @@ use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 pub use row_locks::RowVersion;
-use store::{Contents, Record, Store};
+use store::{PrepareRecord, PrepareRecordStore, StoreContents};
 
 const MAX_GID_BYTES: usize = 199;
 
@@ -44,13 +44,13 @@ pub struct PreparedInfo {
 
 #[derive(Default)]
 pub(crate) struct PreparedTransactions {
-    by_gid: Mutex<BTreeMap<String, Entry>>,
-    store: Store,
+    by_gid: Mutex<BTreeMap<String, PreparedEntry>>,
+    store: PrepareRecordStore,
 }
 
 /// A prepared transaction in the registry. Both fields are `None` while its global identifier is only reserved.
 #[derive(Default)]
-struct Entry {
+struct PreparedEntry {
     info: Option<PreparedInfo>,
     /// The transaction's resources, or `None` once a session has started to commit or roll it back.
     resources: Option<PreparedResources>,
@@ -59,8 +59,8 @@ struct Entry {
 struct PreparedResources {
     backend: Arc<Backend>,
     xids: Vec<Xid>,
-    serial: Option<Arc<SerializableTxn>>,
-    blocks: Vec<BlockNo>,
+    serializable: Option<Arc<SerializableTxn>>,
+    record_blocks: Vec<BlockNo>,
 }
 
 impl Txn {
@@ -77,13 +77,13 @@ impl Txn {
         version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
     ) -> PgResult<Lsn> {
         let (prepared, gid) = (&self.manager().inner.prepared, info.gid.clone());
-        prepared.reserve(&gid, limit)?;
+        prepared.reserve_gid(&gid, limit)?;
         let (held, lsn) = self
             .detach_as_prepared(info.clone(), version_at)
             .inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
         // Even if the wait fails, the record may become durable, so the transaction stays prepared.
         let durable = self.manager().space().pool().wait_durable(lsn);
-        prepared.by_gid.lock().insert(gid, Entry { info: Some(info), resources: Some(held) });
+        prepared.by_gid.lock().insert(gid, PreparedEntry { info: Some(info), resources: Some(held) });
         durable.map(|()| lsn)
     }
 
@@ -94,23 +94,27 @@ impl Txn {
     ) -> PgResult<(PreparedResources, Lsn)> {
         let (inner, session) = (&self.manager().inner, self.backend());
         let refuse = |what| PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot PREPARE {what}"));
-        if inner.exported.read().iter().any(|exported| exported.exporter == session.id()) {
+        if inner.exported_snapshots.read().iter().any(|exported| exported.exporter == session.id()) {
             return Err(refuse("a transaction that has exported snapshots"));
         }
-        let locks = session.held.lock().transferable().ok_or_else(|| {
+        let locks = session.held_locks.lock().transferable_locks().ok_or_else(|| {
             refuse("while holding both session-level and transaction-level locks on the same object")
         })?;
-        session.changes.lock().iter_mut().try_for_each(|pending| inner.changes.spill(info.xid, pending))?;
-        let changes = session.changes.lock().clone();
+        session
+            .pending_changes
+            .lock()
+            .iter_mut()
+            .try_for_each(|pending| inner.change_log.spill(info.xid, pending))?;
+        let changes = session.pending_changes.lock().clone();
         // This snapshot stays registered until the prepared transaction holds back the horizon itself.
-        let now = self.manager().snapshot_now(session, self.command());
-        let row_lock_tiles = row_locks::list(self, now.lsn(), version_at)?;
-        let serial = self.serializable_state();
-        serial.iter().try_for_each(|serial| serial.pre_commit_check(inner))?;
-        let tables_read = serial.as_deref().map(SerializableTxn::detach);
-        let record = Record {
+        let now = self.manager().snapshot_without_waiting(session, self.command());
+        let row_lock_tiles = row_locks::list_row_locks(self, now.lsn(), version_at)?;
+        let serializable = self.serializable_state();
+        serializable.iter().try_for_each(|serial| serial.pre_commit_check(inner))?;
+        let tables_read = serializable.as_deref().map(SerializableTxn::detach_from_session);
+        let record = PrepareRecord {
             info,
-            xids: self.end(),
+            xids: self.take_all_xids(),
             xmin: now.xmin(),
             locks,
             row_locks: Vec::new(),
@@ -119,14 +123,14 @@ impl Txn {
             changes,
         };
         let backend = inner.create_prepared_backend(&record);
-        *backend.effects.lock() = std::mem::take(&mut *session.effects.lock());
+        *backend.commit_effects.lock() = std::mem::take(&mut *session.commit_effects.lock());
         inner.row_locks.transfer(session, &backend);
         inner.retain_key_share_versions(&backend, &record, now.lsn());
-        inner.release(session, &[], Lsn::ZERO);
+        inner.release_resources(session, &[], Lsn::ZERO);
         let written = inner.prepared.store.write(&inner.space, &record);
-        let held = PreparedResources { backend, xids: record.xids, serial, blocks: Vec::new() };
+        let held = PreparedResources { backend, xids: record.xids, serializable, record_blocks: Vec::new() };
         match written {
-            Ok((blocks, lsn)) => Ok((PreparedResources { blocks, ..held }, lsn)),
+            Ok((record_blocks, lsn)) => Ok((PreparedResources { record_blocks, ..held }, lsn)),
             Err(error) => {
                 held.end(self.manager(), None);
                 Err(error)
@@ -160,10 +164,10 @@ impl TxnManager {
         invalidate: impl Fn(Lsn),
     ) -> PgResult<Lsn> {
         let (inner, pool) = (&self.inner, self.space().pool());
-        let (info, held) = inner.prepared.take(gid, check)?;
+        let (info, held) = inner.prepared.take_resources(gid, check)?;
         let ended = if commit {
-            held.backend.effects.lock().changes_catalog |= info.changes_catalog;
-            held.backend.set_origin(origin);
+            held.backend.commit_effects.lock().changes_catalog |= info.changes_catalog;
+            held.backend.set_replication_origin(origin);
             inner.commit(&held.backend, &held.xids, |lsn| {
                 if info.changes_catalog {
                     invalidate(lsn);
@@ -171,14 +175,15 @@ impl TxnManager {
             })
         } else {
             // Read replicas must not be notified of a rollback that a crash could undo.
-            Store::cancel(&inner.space, &held.blocks).and_then(|lsn| pool.wait_durable(lsn).map(|()| lsn))
+            PrepareRecordStore::invalidate_record(&inner.space, &held.record_blocks)
+                .and_then(|lsn| pool.wait_durable(lsn).map(|()| lsn))
         };
         let Ok(lsn) = ended else {
             inner
                 .prepared
                 .by_gid
                 .lock()
-                .insert(gid.to_owned(), Entry { info: Some(info), resources: Some(held) });
+                .insert(gid.to_owned(), PreparedEntry { info: Some(info), resources: Some(held) });
             return ended;
         };
         held.end(self, commit.then_some(lsn));
@@ -198,41 +203,48 @@ impl TxnManager {
         mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
     ) -> PgResult<()> {
         let inner = &self.inner;
-        inner.changes.recover()?;
-        let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
-        let Contents { records, unused } = Store::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
-        inner.prepared.store.free(&unused);
+        inner.change_log.recover()?;
+        let is_inherited =
+            |xid: &Xid| inner.commit_table.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
+        let StoreContents { records, unused_blocks } =
+            PrepareRecordStore::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
+        inner.prepared.store.release_blocks(&unused_blocks);
         if let Some((record, _)) = records.iter().find(|(record, _)| !record.xids.iter().all(is_inherited)) {
             return Err(store::corrupt_record_error(record.info.xid));
         }
         let backends: Vec<_> =
             records.iter().map(|(record, _)| inner.create_prepared_backend(record)).collect();
         let others = (self.settled_watermark().get()..self.next_xid().get()).map(Xid::new);
-        others.filter(is_inherited).for_each(|xid| inner.table.set_aborted(xid));
-        for ((record, blocks), backend) in records.into_iter().zip(backends) {
+        others.filter(is_inherited).for_each(|xid| inner.commit_table.set_aborted(xid));
+        for ((record, record_blocks), backend) in records.into_iter().zip(backends) {
             record
                 .locks
                 .iter()
                 .for_each(|&(tag, mode)| inner.locks.terminate_conflicting_sessions(tag, mode));
             inner.retain_key_share_versions(&backend, &record, Lsn::ZERO);
-            row_locks::restore(self, &backend, &record, &mut version_at)?;
-            let Record { info, xids, tables_read, .. } = record;
-            let serial = tables_read.map(|tables| SerializableTxn::recover(inner, &backend, &xids, &tables));
-            let resources = Some(PreparedResources { backend, xids, serial, blocks });
-            inner.prepared.by_gid.lock().insert(info.gid.clone(), Entry { info: Some(info), resources });
+            row_locks::restore_row_locks(self, &backend, &record, &mut version_at)?;
+            let PrepareRecord { info, xids, tables_read, .. } = record;
+            let serializable =
+                tables_read.map(|tables| SerializableTxn::recover(inner, &backend, &xids, &tables));
+            let resources = Some(PreparedResources { backend, xids, serializable, record_blocks });
+            inner
+                .prepared
+                .by_gid
+                .lock()
+                .insert(info.gid.clone(), PreparedEntry { info: Some(info), resources });
         }
         Ok(())
     }
 
     /// Returns the oldest prepared transaction stored in the volume.
-    pub(crate) fn oldest_prepared(&self) -> PgResult<Option<Xid>> {
-        let contents = Store::read(self.space(), |xid| Ok(!self.has_commit_bits(xid)?))?;
+    pub(crate) fn oldest_prepared_xid(&self) -> PgResult<Option<Xid>> {
+        let contents = PrepareRecordStore::read(self.space(), |xid| Ok(!self.has_commit_bits(xid)?))?;
         Ok(contents.records.first().map(|(record, _)| record.info.xid))
     }
 }
 
 impl PreparedTransactions {
-    fn reserve(&self, gid: &str, limit: usize) -> PgResult<()> {
+    fn reserve_gid(&self, gid: &str, limit: usize) -> PgResult<()> {
         let refuse =
             |code, why| Err(PgError::new(code, format!("transaction identifier \"{gid}\" is {why}")));
         let mut by_gid = self.by_gid.lock();
@@ -253,11 +265,11 @@ impl PreparedTransactions {
             return Err(PgError::new(code::OUT_OF_MEMORY, "maximum number of prepared transactions reached")
                 .hint(format!("Increase max_prepared_transactions (currently {limit}).")));
         }
-        by_gid.insert(gid.to_owned(), Entry::default());
+        by_gid.insert(gid.to_owned(), PreparedEntry::default());
         Ok(())
     }
 
-    fn take(
+    fn take_resources(
         &self,
         gid: &str,
         check: impl FnOnce(&PreparedInfo) -> PgResult<()>,
@@ -265,7 +277,7 @@ impl PreparedTransactions {
         let refuse =
             |code, why| PgError::new(code, format!("prepared transaction with identifier \"{gid}\" {why}"));
         let mut by_gid = self.by_gid.lock();
-        let Some(Entry { info: Some(info), resources }) = by_gid.get_mut(gid) else {
+        let Some(PreparedEntry { info: Some(info), resources }) = by_gid.get_mut(gid) else {
             return Err(refuse(code::UNDEFINED_OBJECT, "does not exist"));
         };
         check(info)?;
@@ -279,25 +291,28 @@ impl PreparedTransactions {
 impl PreparedResources {
     fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
         // The memory of a prepared transaction's locks was not charged to the session that finishes it.
-        redoubt_interrupts::memory::uncharged(|| {
-            txns.inner.finish(&self.backend, &self.xids, self.serial, commit)
+        redoubt_interrupts::memory::without_charging(|| {
+            txns.inner.finish_transaction(&self.backend, &self.xids, self.serializable, commit)
         });
-        txns.inner.prepared.store.free(&self.blocks);
+        txns.inner.prepared.store.release_blocks(&self.record_blocks);
         self.backend.snapshots.lock().clear();
         txns.disconnect(&self.backend);
     }
 }
 
-impl Inner {
+impl TxnManagerState {
     /// Creates the backend that owns a prepared transaction's IDs and heavyweight locks from now on.
-    fn create_prepared_backend(&self, record: &Record) -> Arc<Backend> {
+    fn create_prepared_backend(&self, record: &PrepareRecord) -> Arc<Backend> {
         let backend = self.backends.add(0);
         backend.top_xid.store(record.info.xid.get(), Ordering::Release);
         record.locks.iter().for_each(|&(tag, mode)| self.locks.grant(&backend, tag, mode));
-        record.changes.iter().for_each(|pending| self.changes.adopt(&backend, record.info.xid, pending));
+        record
+            .changes
+            .iter()
+            .for_each(|pending| self.change_log.attach_prepared_changes(&backend, record.info.xid, pending));
         for &xid in &record.xids {
-            self.table.set_running(xid, backend.id());
-            self.locks.change_owner(xid, &backend);
+            self.commit_table.set_running(xid, backend.id());
+            self.locks.transfer_xid_lock(xid, &backend);
         }
         backend
     }
@@ -305,11 +320,11 @@ impl Inner {
     /// Prevents the removal of row versions while a prepared transaction holds FOR KEY SHARE locks. A row with such a
     /// lock may still be updated. Recovery finds its newest version by following the update chain from the version in
     /// the prepare record, so no version in between may be removed.
-    fn retain_key_share_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
-        if row_locks::has_key_share(record) {
+    fn retain_key_share_versions(&self, backend: &Backend, record: &PrepareRecord, since: Lsn) {
+        if row_locks::has_key_share_lock(record) {
             // Block horizon computations meanwhile, since one could check this backend too early and the session too
             // late.
-            let _exported = self.exported.write();
+            let _exported = self.exported_snapshots.write();
             backend.lock_snapshots_for_add().push((since, record.xmin));
         }
     }

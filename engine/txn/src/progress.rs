@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32};
 use crate::backend::Backend;
 
 /// The number of progress parameters, `param1` to `param20` of `pg_stat_get_progress_info`.
-const PARAMS: usize = 20;
-const IDLE: u8 = 0;
+const PARAM_COUNT: usize = 20;
+const NO_COMMAND: u8 = 0;
 
 /// The commands that have a progress view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,44 +24,44 @@ pub enum Command {
 /// A command and the one-based number of one of its progress parameters. The constants are named after the view's
 /// columns, and the view translates phases and kinds to text.
 #[derive(Clone, Copy, Debug)]
-pub struct Param(Command, usize);
+pub struct ProgressParam(Command, usize);
 
 #[allow(missing_docs)]
-impl Param {
-    pub const VACUUM_PHASE: Param = Param(Command::Vacuum, 1);
-    pub const VACUUM_HEAP_BLKS_TOTAL: Param = Param(Command::Vacuum, 2);
-    pub const VACUUM_HEAP_BLKS_SCANNED: Param = Param(Command::Vacuum, 3);
-    pub const VACUUM_HEAP_BLKS_VACUUMED: Param = Param(Command::Vacuum, 4);
-    pub const VACUUM_INDEX_VACUUM_COUNT: Param = Param(Command::Vacuum, 5);
-    pub const VACUUM_MAX_DEAD_TUPLES: Param = Param(Command::Vacuum, 6);
-    pub const VACUUM_NUM_DEAD_TUPLES: Param = Param(Command::Vacuum, 7);
-    pub const VACUUM_INDEXES_TOTAL: Param = Param(Command::Vacuum, 9);
-    pub const VACUUM_INDEXES_PROCESSED: Param = Param(Command::Vacuum, 10);
-    pub const ANALYZE_PHASE: Param = Param(Command::Analyze, 1);
-    pub const ANALYZE_SAMPLE_BLKS_TOTAL: Param = Param(Command::Analyze, 2);
-    pub const ANALYZE_SAMPLE_BLKS_SCANNED: Param = Param(Command::Analyze, 3);
-    pub const CLUSTER_COMMAND: Param = Param(Command::Cluster, 1);
-    pub const CLUSTER_PHASE: Param = Param(Command::Cluster, 2);
-    pub const CLUSTER_INDEX_RELID: Param = Param(Command::Cluster, 3);
-    pub const CLUSTER_HEAP_TUPLES_SCANNED: Param = Param(Command::Cluster, 4);
-    pub const CLUSTER_HEAP_TUPLES_WRITTEN: Param = Param(Command::Cluster, 5);
-    pub const CLUSTER_HEAP_BLKS_TOTAL: Param = Param(Command::Cluster, 6);
-    pub const CLUSTER_HEAP_BLKS_SCANNED: Param = Param(Command::Cluster, 7);
-    pub const CLUSTER_INDEX_REBUILD_COUNT: Param = Param(Command::Cluster, 8);
-    pub const INDEX_COMMAND: Param = Param(Command::CreateIndex, 1);
-    pub const INDEX_RELID: Param = Param(Command::CreateIndex, 7);
-    pub const INDEX_PHASE: Param = Param(Command::CreateIndex, 10);
-    pub const INDEX_TUPLES_TOTAL: Param = Param(Command::CreateIndex, 12);
-    pub const INDEX_TUPLES_DONE: Param = Param(Command::CreateIndex, 13);
-    pub const INDEX_BLOCKS_TOTAL: Param = Param(Command::CreateIndex, 16);
-    pub const INDEX_BLOCKS_DONE: Param = Param(Command::CreateIndex, 17);
-    pub const COPY_BYTES_PROCESSED: Param = Param(Command::Copy, 1);
-    pub const COPY_BYTES_TOTAL: Param = Param(Command::Copy, 2);
-    pub const COPY_TUPLES_PROCESSED: Param = Param(Command::Copy, 3);
-    pub const COPY_TUPLES_EXCLUDED: Param = Param(Command::Copy, 4);
-    pub const COPY_TUPLES_SKIPPED: Param = Param(Command::Copy, 7);
-    pub const COPY_COMMAND: Param = Param(Command::Copy, 5);
-    pub const COPY_TYPE: Param = Param(Command::Copy, 6);
+impl ProgressParam {
+    pub const VACUUM_PHASE: ProgressParam = ProgressParam(Command::Vacuum, 1);
+    pub const VACUUM_HEAP_BLKS_TOTAL: ProgressParam = ProgressParam(Command::Vacuum, 2);
+    pub const VACUUM_HEAP_BLKS_SCANNED: ProgressParam = ProgressParam(Command::Vacuum, 3);
+    pub const VACUUM_HEAP_BLKS_VACUUMED: ProgressParam = ProgressParam(Command::Vacuum, 4);
+    pub const VACUUM_INDEX_VACUUM_COUNT: ProgressParam = ProgressParam(Command::Vacuum, 5);
+    pub const VACUUM_MAX_DEAD_TUPLES: ProgressParam = ProgressParam(Command::Vacuum, 6);
+    pub const VACUUM_NUM_DEAD_TUPLES: ProgressParam = ProgressParam(Command::Vacuum, 7);
+    pub const VACUUM_INDEXES_TOTAL: ProgressParam = ProgressParam(Command::Vacuum, 9);
+    pub const VACUUM_INDEXES_PROCESSED: ProgressParam = ProgressParam(Command::Vacuum, 10);
+    pub const ANALYZE_PHASE: ProgressParam = ProgressParam(Command::Analyze, 1);
+    pub const ANALYZE_SAMPLE_BLKS_TOTAL: ProgressParam = ProgressParam(Command::Analyze, 2);
+    pub const ANALYZE_SAMPLE_BLKS_SCANNED: ProgressParam = ProgressParam(Command::Analyze, 3);
+    pub const CLUSTER_COMMAND: ProgressParam = ProgressParam(Command::Cluster, 1);
+    pub const CLUSTER_PHASE: ProgressParam = ProgressParam(Command::Cluster, 2);
+    pub const CLUSTER_INDEX_RELID: ProgressParam = ProgressParam(Command::Cluster, 3);
+    pub const CLUSTER_HEAP_TUPLES_SCANNED: ProgressParam = ProgressParam(Command::Cluster, 4);
+    pub const CLUSTER_HEAP_TUPLES_WRITTEN: ProgressParam = ProgressParam(Command::Cluster, 5);
+    pub const CLUSTER_HEAP_BLKS_TOTAL: ProgressParam = ProgressParam(Command::Cluster, 6);
+    pub const CLUSTER_HEAP_BLKS_SCANNED: ProgressParam = ProgressParam(Command::Cluster, 7);
+    pub const CLUSTER_INDEX_REBUILD_COUNT: ProgressParam = ProgressParam(Command::Cluster, 8);
+    pub const INDEX_COMMAND: ProgressParam = ProgressParam(Command::CreateIndex, 1);
+    pub const INDEX_RELID: ProgressParam = ProgressParam(Command::CreateIndex, 7);
+    pub const INDEX_PHASE: ProgressParam = ProgressParam(Command::CreateIndex, 10);
+    pub const INDEX_TUPLES_TOTAL: ProgressParam = ProgressParam(Command::CreateIndex, 12);
+    pub const INDEX_TUPLES_DONE: ProgressParam = ProgressParam(Command::CreateIndex, 13);
+    pub const INDEX_BLOCKS_TOTAL: ProgressParam = ProgressParam(Command::CreateIndex, 16);
+    pub const INDEX_BLOCKS_DONE: ProgressParam = ProgressParam(Command::CreateIndex, 17);
+    pub const COPY_BYTES_PROCESSED: ProgressParam = ProgressParam(Command::Copy, 1);
+    pub const COPY_BYTES_TOTAL: ProgressParam = ProgressParam(Command::Copy, 2);
+    pub const COPY_TUPLES_PROCESSED: ProgressParam = ProgressParam(Command::Copy, 3);
+    pub const COPY_TUPLES_EXCLUDED: ProgressParam = ProgressParam(Command::Copy, 4);
+    pub const COPY_TUPLES_SKIPPED: ProgressParam = ProgressParam(Command::Copy, 7);
+    pub const COPY_COMMAND: ProgressParam = ProgressParam(Command::Copy, 5);
+    pub const COPY_TYPE: ProgressParam = ProgressParam(Command::Copy, 6);
 }
 
 /// A connection's progress counters. Only that connection writes them, and other connections may read values from
@@ -70,13 +70,13 @@ impl Param {
 pub struct Progress {
     command: AtomicU8,
     relation: AtomicU32,
-    params: [AtomicI64; PARAMS],
+    params: [AtomicI64; PARAM_COUNT],
 }
 
 impl Progress {
     /// Sets a parameter. Does nothing unless its command is the one being reported.
     #[inline]
-    pub fn set(&self, Param(command, number): Param, value: impl TryInto<i64>) {
+    pub fn set(&self, ProgressParam(command, number): ProgressParam, value: impl TryInto<i64>) {
         if self.command.load(Relaxed) == command as u8 {
             self.params[number - 1].store(value.try_into().unwrap_or(i64::MAX), Relaxed);
         }
@@ -84,18 +84,18 @@ impl Progress {
 
     /// Adds to a progress parameter. Does nothing unless its command is the one being reported.
     #[inline]
-    pub fn add(&self, param: Param, more: usize) {
+    pub fn add(&self, param: ProgressParam, more: usize) {
         self.set(param, self.get(param).saturating_add_unsigned(more as u64));
     }
 
     /// Returns a parameter, which is meaningful only while its command is being reported.
     #[inline]
-    pub fn get(&self, param: Param) -> i64 {
+    pub fn get(&self, param: ProgressParam) -> i64 {
         self.params[param.1 - 1].load(Relaxed)
     }
 
     /// Returns the relation and the parameters, if `command` is in progress.
-    pub fn for_command(&self, command: Command) -> Option<(u32, [i64; PARAMS])> {
+    pub fn read_if_running(&self, command: Command) -> Option<(u32, [i64; PARAM_COUNT])> {
         (self.command.load(Acquire) == command as u8)
             .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))
     }
@@ -112,14 +112,16 @@ impl Backend {
         self: &Arc<Self>,
         command: Command,
         relation: u32,
-        first: &[(Param, u32)],
+        initial_values: &[(ProgressParam, u32)],
     ) -> ProgressGuard {
         let progress = &self.progress;
-        if progress.command.load(Relaxed) != IDLE {
+        if progress.command.load(Relaxed) != NO_COMMAND {
             return ProgressGuard(None);
         }
         progress.params.iter().for_each(|param| param.store(0, Relaxed));
-        first.iter().for_each(|(param, value)| progress.params[param.1 - 1].store((*value).into(), Relaxed));
+        initial_values
+            .iter()
+            .for_each(|(param, value)| progress.params[param.1 - 1].store((*value).into(), Relaxed));
         progress.relation.store(relation, Relaxed);
         progress.command.store(command as u8, Release);
         ProgressGuard(Some(self.clone()))
@@ -128,6 +130,6 @@ impl Backend {
 
 impl Drop for ProgressGuard {
     fn drop(&mut self) {
-        self.0.iter().for_each(|backend| backend.progress.command.store(IDLE, Release));
+        self.0.iter().for_each(|backend| backend.progress.command.store(NO_COMMAND, Release));
     }
 }

@@ -24,27 +24,27 @@ impl TxnManager {
     ///
     /// # Errors
     /// `XX001` if a transaction commits that was not running.
-    pub fn replay(&self, outcomes: &TxnOutcomes) -> PgResult<()> {
+    pub fn replay_outcomes(&self, outcomes: &TxnOutcomes) -> PgResult<()> {
         let inner = &self.inner;
         // IDs above the durably reserved limit would be assigned again by the next writer.
         let next_xid = outcomes.next_xid.min(inner.space.reserved_limit(ReservedLimit::Xid));
         let settled = self.settled_watermark();
         for xid in (self.next_xid().get()..next_xid).map(Xid::new) {
-            inner.table.ensure_chunk_for(xid, settled);
-            inner.table.set_running(xid, WRITER_BACKEND);
+            inner.commit_table.ensure_chunk_for_xid(xid, settled);
+            inner.commit_table.set_running(xid, WRITER_BACKEND);
         }
         inner.next_xid.fetch_max(next_xid, Ordering::AcqRel);
-        let directory = inner.table.directory();
+        let directory = inner.commit_table.directory();
         let is_running = |xid: &Xid| directory.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
         for (xid, lsn) in &outcomes.commits {
             if !is_running(xid) || lsn.cast_signed() <= 0 {
                 let message = format!("transaction {xid} cannot commit at LSN {lsn}");
                 return Err(PgError::data_corrupted(message));
             }
-            inner.table.set_committed(*xid, Lsn::new(*lsn));
+            inner.commit_table.set_committed(*xid, Lsn::new(*lsn));
         }
         let ended = (settled.get()..outcomes.settled.min(next_xid)).map(Xid::new);
-        ended.filter(is_running).for_each(|xid| inner.table.set_aborted(xid));
+        ended.filter(is_running).for_each(|xid| inner.commit_table.set_aborted(xid));
         Ok(())
     }
 
@@ -53,13 +53,13 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<TxnOutcomes> {
+    pub fn read_unsent_outcomes(&self, vdl: Lsn) -> PgResult<TxnOutcomes> {
         let inner = &self.inner;
         let ceiling = inner.space.reserved_limit(ReservedLimit::Xid);
-        let settled = self.oldest_prepared()?.map_or(ceiling, Xid::get);
+        let settled = self.oldest_prepared_xid()?.map_or(ceiling, Xid::get);
         let mut outcomes = TxnOutcomes { settled, next_xid: ceiling, ..TxnOutcomes::default() };
         outcomes.effects.changes_catalog = true;
-        let is_open = |xid: &Xid| matches!(inner.table.state(*xid), None | Some(XidState::Running(_)));
+        let is_open = |xid: &Xid| matches!(inner.commit_table.state(*xid), None | Some(XidState::Running(_)));
         for xid in (self.settled_watermark().get()..ceiling).map(Xid::new).filter(is_open) {
             outcomes.commits.extend(self.has_commit_bits(xid)?.then_some((xid, vdl.get())));
         }
@@ -68,7 +68,7 @@ impl TxnManager {
 
     pub(crate) fn has_commit_bits(&self, xid: Xid) -> PgResult<bool> {
         loop {
-            match self.inner.status.has_committed(&self.inner.space, xid) {
+            match self.inner.status_log.has_committed(&self.inner.space, xid) {
                 Ok(has_committed) => return Ok(has_committed),
                 Err(missing) => self.load_status(missing)?,
             }
@@ -82,16 +82,18 @@ impl TxnManager {
         tags: &[LockTag],
         vdl: Lsn,
         interval: Duration,
-        mut waiting: impl FnMut(&[i32]),
+        mut on_wait: impl FnMut(&[i32]),
     ) -> ReplayLocks {
         let (backend, locks) = (self.connect(0), self.locks());
         backend.set_lock_timeout(interval);
         let life = LockScope::Transaction { depth: 1 };
         for &tag in tags {
             while locks.acquire(&backend, tag, LockMode::AccessExclusive, life, LockWait::Block).is_err() {
-                let holders =
-                    self.backends().into_iter().filter(|other| locks.strongest_held(other, tag).is_some());
-                waiting(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
+                let holders = self
+                    .backends()
+                    .into_iter()
+                    .filter(|other| locks.strongest_held_mode(other, tag).is_some());
+                on_wait(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
             }
         }
         ReplayLocks { txns: self.clone(), backend, vdl }
@@ -101,8 +103,8 @@ impl TxnManager {
 impl crate::Txn {
     /// Makes read replicas take an ACCESS EXCLUSIVE lock before this transaction's commit becomes visible there,
     /// without taking the lock on the writer.
-    pub fn lock_on_readers(&self, tag: LockTag) {
-        self.backend().effects.lock().locks.push(tag);
+    pub fn lock_on_replicas(&self, tag: LockTag) {
+        self.backend().commit_effects.lock().locks.push(tag);
     }
 }
 

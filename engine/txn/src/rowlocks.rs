@@ -16,22 +16,22 @@ use redoubt_page::Lsn;
 use rustc_hash::{FxHashMap, FxHasher};
 
 use crate::backend::BackendId;
-use crate::manager::Inner;
+use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 pub(crate) use owners::OwnedTiles;
 use tile::TilePosition;
-pub(crate) use tile::{Bitmap, Tile};
+pub(crate) use tile::{Bitmap, RowTile};
 
-const SHARDS: usize = 64;
+const SHARD_COUNT: usize = 64;
 /// The number of slots in [`RowLocks::release_lsns`]. Rows that hash to the same slot share it, so a transaction that
 /// locks one of them may wait needlessly for a commit that unlocked another.
-const RELEASE_SLOTS: usize = 4096;
+const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
 /// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
 /// in it, oldest first. No list is empty.
-type Shard = FxHashMap<Tile, Vec<Holder>>;
+type Shard = FxHashMap<RowTile, Vec<Holder>>;
 
 /// The row lock modes, weakest first. Each mode implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -83,12 +83,12 @@ pub struct RowLocks {
     release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of [`RowTile`]s (groups of row positions) that have locks, over all shards. While it is zero,
     /// checking a row for locks costs only one memory load.
-    tiles: AtomicUsize,
+    tile_count: AtomicUsize,
 }
 
 /// The transaction and backend that hold a lock, and its mode.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Owner {
+struct RowLockOwner {
     xid: Xid,
     backend: BackendId,
     mode: RowLockMode,
@@ -96,21 +96,21 @@ struct Owner {
 
 /// The rows that one transaction has locked in one mode within one [`RowTile`] (a fixed group of row positions).
 struct Holder {
-    owner: Owner,
+    owner: RowLockOwner,
     rows: Bitmap,
 }
 
 /// Iterates over the owners of the locks on one row version.
-struct Owners<'a> {
+struct RowLockOwnerIter<'a> {
     holders: std::slice::Iter<'a, Holder>,
     position: TilePosition,
 }
 
-impl Iterator for Owners<'_> {
-    type Item = Owner;
+impl Iterator for RowLockOwnerIter<'_> {
+    type Item = RowLockOwner;
 
     #[inline]
-    fn next(&mut self) -> Option<Owner> {
+    fn next(&mut self) -> Option<RowLockOwner> {
         self.holders.find(|holder| holder.rows.contains(self.position)).map(|holder| holder.owner)
     }
 }
@@ -118,9 +118,9 @@ impl Iterator for Owners<'_> {
 impl Default for RowLocks {
     fn default() -> Self {
         Self {
-            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            release_lsns: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
-            tiles: AtomicUsize::new(0),
+            shards: (0..SHARD_COUNT).map(|_| Mutex::default()).collect(),
+            release_lsns: (0..RELEASE_LSN_SLOT_COUNT).map(|_| Default::default()).collect(),
+            tile_count: AtomicUsize::new(0),
         }
     }
 }
@@ -130,9 +130,9 @@ impl RowLocks {
     /// nothing and returns their IDs. The caller must hold at least a shared latch on the row's page.
     pub fn try_lock(&self, txn: &Txn, xid: Xid, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let inner = &txn.manager().inner;
-        let own = Owner { xid, backend: txn.backend().id(), mode };
-        let (tile, place) = Tile::locate(key);
-        let mut shard = self.shard(tile);
+        let own = RowLockOwner { xid, backend: txn.backend().id(), mode };
+        let (tile, place) = RowTile::containing_row(key);
+        let mut shard = self.lock_shard(tile);
         let holders = shard.entry(tile).or_default();
         let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
         for Holder { owner, rows } in holders.iter_mut() {
@@ -158,7 +158,7 @@ impl RowLocks {
                 txn.backend().row_locks.lock().add(xid, tile);
             }
         }
-        self.depend_on_releases(txn, key, mode);
+        self.depend_on_releasing_commits(txn, key, mode);
         in_the_way
     }
 
@@ -166,18 +166,18 @@ impl RowLocks {
     /// hold an exclusive latch on the row's page.
     pub fn conflicting_lockers(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
-        let blocks = |owner: &Owner| {
+        let blocks = |owner: &RowLockOwner| {
             owner.backend != own && owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner)
         };
         let in_the_way =
             self.with_owners(key, |owners| owners.filter(blocks).map(|owner| owner.xid).collect());
         // This must come last, because a commit is recorded before its lock is removed.
-        self.depend_on_releases(txn, key, mode);
+        self.depend_on_releasing_commits(txn, key, mode);
         in_the_way
     }
 
     /// Returns the strongest lock mode that `txn` holds on a row version.
-    pub fn held_by(&self, txn: &Txn, key: RowKey) -> Option<RowLockMode> {
+    pub fn strongest_mode_held_by(&self, txn: &Txn, key: RowKey) -> Option<RowLockMode> {
         let own = txn.backend().id();
         self.with_owners(key, |owners| {
             owners.filter(|owner| owner.backend == own).map(|owner| owner.mode).max()
@@ -199,7 +199,7 @@ impl RowLocks {
     pub fn copy_locks_to_successor(&self, txn: &Txn, from: RowKey, to: RowKey) {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         loop {
-            let others: Vec<Owner> =
+            let others: Vec<RowLockOwner> =
                 self.with_owners(from, |owners| owners.filter(|owner| owner.backend != own).collect());
             if others.is_empty() || others.into_iter().all(|owner| self.copy_lock(inner, owner, from, to)) {
                 break;
@@ -220,9 +220,9 @@ impl RowLocks {
         if self.is_empty() {
             return;
         }
-        for (tile, place) in rows.map(Tile::locate) {
+        for (tile, place) in rows.map(RowTile::containing_row) {
             // A holder without rows remains until its owner ends, because the owner's list refers to it.
-            self.shard(tile)
+            self.lock_shard(tile)
                 .get_mut(&tile)
                 .into_iter()
                 .flatten()
@@ -233,14 +233,14 @@ impl RowLocks {
     /// Whether no transaction has a row lock.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tiles.load(Ordering::Acquire) == 0
+        self.tile_count.load(Ordering::Acquire) == 0
     }
 
     /// Returns the memory used by the bitmaps and their hash tables.
     pub fn memory_bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
-            shard.capacity() * size_of::<(Tile, Vec<Holder>)>() + holders * size_of::<Holder>()
+            shard.capacity() * size_of::<(RowTile, Vec<Holder>)>() + holders * size_of::<Holder>()
         };
         self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
     }
@@ -248,30 +248,30 @@ impl RowLocks {
     /// Calls `read` with the owners of the locks on a row version, under the shard's mutex. Returns the default value
     /// if there are no locks.
     #[inline]
-    fn with_owners<T: Default>(&self, key: RowKey, read: impl FnOnce(Owners<'_>) -> T) -> T {
+    fn with_owners<T: Default>(&self, key: RowKey, read: impl FnOnce(RowLockOwnerIter<'_>) -> T) -> T {
         if self.is_empty() {
             return T::default();
         }
-        let (tile, position) = Tile::locate(key);
-        let shard = self.shard(tile);
+        let (tile, position) = RowTile::containing_row(key);
+        let shard = self.lock_shard(tile);
         let Some(holders) = shard.get(&tile) else { return T::default() };
-        read(Owners { holders: holders.iter(), position })
+        read(RowLockOwnerIter { holders: holders.iter(), position })
     }
 
     #[inline]
-    fn push_holder(&self, holders: &mut Vec<Holder>, owner: Owner, rows: Bitmap) {
+    fn push_holder(&self, holders: &mut Vec<Holder>, owner: RowLockOwner, rows: Bitmap) {
         if holders.is_empty() {
             // Most tiles never get a second holder.
             *holders = Vec::with_capacity(1);
-            self.tiles.fetch_add(1, Ordering::AcqRel);
+            self.tile_count.fetch_add(1, Ordering::AcqRel);
         }
         holders.push(Holder { owner, rows });
     }
 
     /// Whether a row lock's transaction is still running. If it has committed, records its commit LSN in
     /// `release_lsns`, as releasing the lock would.
-    fn is_held(&self, inner: &Inner, key: RowKey, owner: Owner) -> bool {
-        match inner.table.state(owner.xid) {
+    fn is_held(&self, inner: &TxnManagerState, key: RowKey, owner: RowLockOwner) -> bool {
+        match inner.commit_table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
             Some(XidState::Committed(lsn)) => self.record_release(key, owner.mode, lsn),
             // A transaction leaves the transaction table only once its outcome is durable.
@@ -286,7 +286,7 @@ impl RowLocks {
     }
 
     /// Makes `txn` depend on the commits that released conflicting locks on the row.
-    fn depend_on_releases(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
+    fn depend_on_releasing_commits(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
         let mut last = 0;
         for (lsn, other) in self.release_lsns_for(key).iter().zip(&RowLockMode::ALL) {
             if other.conflicts_with(mode) {
@@ -298,12 +298,12 @@ impl RowLocks {
 
     #[inline]
     fn release_lsns_for(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
-        &self.release_lsns[hash(key) % RELEASE_SLOTS]
+        &self.release_lsns[hash(key) % RELEASE_LSN_SLOT_COUNT]
     }
 
     #[inline]
-    fn shard(&self, tile: Tile) -> MutexGuard<'_, Shard> {
-        self.shards[hash(tile) % SHARDS].lock()
+    fn lock_shard(&self, tile: RowTile) -> MutexGuard<'_, Shard> {
+        self.shards[hash(tile) % SHARD_COUNT].lock()
     }
 }
 

@@ -19,7 +19,7 @@ use redoubt_version::is_built_in;
 
 use crate::backend::Backend;
 use crate::interrupts::Interrupts;
-use crate::manager::{Inner, TxnManager};
+use crate::manager::{TxnManager, TxnManagerState};
 use crate::snapshot::{MvccHeader, Snapshot, XidVisibility};
 use crate::table::XidState;
 use crate::transaction::Txn;
@@ -34,7 +34,7 @@ pub struct SerializableOptions {
     /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
     /// The thresholds at which the transaction's predicate locks are promoted to coarser ones.
-    pub promotion: LockPromotionLimits,
+    pub promotion_limits: LockPromotionLimits,
 }
 
 impl SerializableOptions {
@@ -62,9 +62,9 @@ pub(crate) struct SerializableTxn {
     pid: AtomicI32,
     virtual_xid: (u32, u32),
     interrupts: Arc<Interrupts>,
-    snapshot: Lsn,
+    snapshot_lsn: Lsn,
     pub(crate) options: SerializableOptions,
-    reads: Mutex<PredicateLockSet>,
+    predicate_locks: Mutex<PredicateLockSet>,
     /// The ID of the last transaction whose change this one encountered but could not see in its snapshot. It is cached
     /// to avoid recording the same conflict again, since adjacent rows usually have the same writer.
     last_unseen_writer: AtomicU64,
@@ -80,10 +80,10 @@ pub(crate) struct SerializableTxn {
 }
 
 impl SerializableTxn {
-    fn join(
+    fn register(
         graph: &mut ConflictGraph,
         backend: &Backend,
-        snapshot: Lsn,
+        snapshot_lsn: Lsn,
         options: SerializableOptions,
     ) -> Arc<Self> {
         let serial = Arc::new(Self {
@@ -91,46 +91,51 @@ impl SerializableTxn {
             pid: backend.pid().into(),
             virtual_xid: (backend.id().get(), backend.local_xid()),
             interrupts: backend.interrupts().clone(),
-            snapshot,
+            snapshot_lsn,
             options,
-            reads: Mutex::default(),
+            predicate_locks: Mutex::default(),
             last_unseen_writer: 0.into(),
             has_written: false.into(),
             is_doomed: false.into(),
             is_released: false.into(),
             is_unsafe: false.into(),
         });
-        graph.join(&serial);
+        graph.add_txn(&serial);
         serial
     }
 
     /// Restores a transaction that an earlier writer prepared, with locks on the tables that it had read.
-    pub(crate) fn recover(inner: &Inner, backend: &Backend, xids: &[Xid], tables: &[TableId]) -> Arc<Self> {
-        let mut graph = inner.conflicts.lock();
-        let serial = Self::join(&mut graph, backend, Lsn::ZERO, SerializableOptions::default());
-        graph.assume_worst(serial.id);
+    pub(crate) fn recover(
+        inner: &TxnManagerState,
+        backend: &Backend,
+        xids: &[Xid],
+        tables: &[TableId],
+    ) -> Arc<Self> {
+        let mut graph = inner.conflict_graph.lock();
+        let serial = Self::register(&mut graph, backend, Lsn::ZERO, SerializableOptions::default());
+        graph.assume_worst_conflicts(serial.id);
         xids.iter().for_each(|xid| graph.add_xid(&serial, *xid));
-        tables.iter().for_each(|table| serial.lock(*table, ReadTarget::Table));
+        tables.iter().for_each(|table| serial.add_predicate_lock(*table, ReadTarget::Table));
         serial.has_written.store(true, Ordering::Relaxed);
         serial
     }
 
     /// Detaches the transaction from its session at PREPARE. Returns the tables that [`SerializableTxn::recover`]
     /// needs.
-    pub(crate) fn detach(&self) -> Vec<TableId> {
+    pub(crate) fn detach_from_session(&self) -> Vec<TableId> {
         self.pid.store(0, Ordering::Relaxed);
-        self.reads.lock().tables().collect()
+        self.predicate_locks.lock().tables().collect()
     }
 
     /// Runs the final check for a serialization failure, before commit or PREPARE.
-    pub(crate) fn pre_commit_check(&self, inner: &Inner) -> PgResult<()> {
-        inner.conflicts.lock().pre_commit_check(self, inner.space.pool().vdl())
+    pub(crate) fn pre_commit_check(&self, inner: &TxnManagerState) -> PgResult<()> {
+        inner.conflict_graph.lock().pre_commit_check(self, inner.space.pool().vdl())
     }
 
     /// Ends the transaction in the conflict graph, after the transaction table has recorded its end. A commit without a
     /// record has LSN zero.
-    pub(crate) fn end(self: &Arc<Self>, inner: &Inner, commit: Option<Lsn>) {
-        let mut graph = inner.conflicts.lock();
+    pub(crate) fn end(self: &Arc<Self>, inner: &TxnManagerState, commit: Option<Lsn>) {
+        let mut graph = inner.conflict_graph.lock();
         match commit {
             Some(lsn) => graph.commit(self, lsn),
             None => graph.release(self),
@@ -142,11 +147,11 @@ impl SerializableTxn {
         self.pid.load(Ordering::Relaxed)
     }
 
-    fn lock(&self, table: TableId, read: ReadTarget<'_>) {
-        self.reads.lock().add(table, read, self.options.promotion);
+    fn add_predicate_lock(&self, table: TableId, read: ReadTarget<'_>) {
+        self.predicate_locks.lock().add(table, read, self.options.promotion_limits);
     }
 
-    fn tracks(&self, table: TableId) -> bool {
+    fn tracks_table(&self, table: TableId) -> bool {
         // System catalogs are read with the latest snapshot at every isolation level, so they are not tracked.
         !is_built_in(table.relation) && !self.is_released.load(Ordering::SeqCst)
     }
@@ -176,7 +181,7 @@ impl SerializableTxn {
 #[derive(Clone, Copy)]
 pub struct SerializableReader<'a> {
     snapshot: &'a Snapshot,
-    serial: &'a SerializableTxn,
+    txn: &'a SerializableTxn,
     table: TableId,
 }
 
@@ -184,32 +189,37 @@ impl SerializableReader<'_> {
     /// Takes a predicate lock. Call this before reading the data, or under the same page latch as the read, so that a
     /// concurrent writer cannot be missed.
     pub fn lock(self, read: ReadTarget<'_>) {
-        self.serial.lock(self.table, read);
+        self.txn.add_predicate_lock(self.table, read);
     }
 
     /// Records a read-write conflict if the row version has a change that the snapshot does not see.
     ///
     /// # Errors
     /// `40001` on a serialization failure.
-    pub fn check_conflict_out(self, stamps: &MvccHeader, is_visible: bool) -> PgResult<()> {
-        let Self { snapshot, serial, .. } = self;
-        serial.check_not_doomed("conflict out checking")?;
-        let xid = if is_visible { stamps.xmax } else { stamps.xmin };
+    pub fn check_conflict_out(self, header: &MvccHeader, is_visible: bool) -> PgResult<()> {
+        let Self { snapshot, txn, .. } = self;
+        txn.check_not_doomed("conflict out checking")?;
+        let xid = if is_visible { header.xmax } else { header.xmin };
         if xid < snapshot.xmin()
-            || xid.get() == serial.last_unseen_writer.load(Ordering::Relaxed)
-            || matches!(snapshot.xid_visibility(xid), Ok(XidVisibility::Committed | XidVisibility::Own))
+            || xid.get() == txn.last_unseen_writer.load(Ordering::Relaxed)
+            || matches!(
+                snapshot.xid_visibility(xid),
+                Ok(XidVisibility::Committed | XidVisibility::CurrentTransaction)
+            )
         {
             return Ok(());
         }
         let inner = &snapshot.shared.txns;
-        if inner.table.state(xid) != Some(XidState::Aborted) {
-            inner.conflicts.lock().record_conflict_out(serial, xid, || match inner.table.state(xid) {
-                Some(XidState::Committed(lsn)) => Some(lsn),
-                Some(XidState::Running(_) | XidState::Aborted) => None,
-                None => Some(Lsn::ZERO),
+        if inner.commit_table.state(xid) != Some(XidState::Aborted) {
+            inner.conflict_graph.lock().record_conflict_out(txn, xid, || {
+                match inner.commit_table.state(xid) {
+                    Some(XidState::Committed(lsn)) => Some(lsn),
+                    Some(XidState::Running(_) | XidState::Aborted) => None,
+                    None => Some(Lsn::ZERO),
+                }
             })?;
         }
-        serial.last_unseen_writer.store(xid.get(), Ordering::Relaxed);
+        txn.last_unseen_writer.store(xid.get(), Ordering::Relaxed);
         Ok(())
     }
 }
@@ -218,13 +228,13 @@ impl Snapshot {
     /// Returns the tracker for reads of `table`, or `None` if they need not be tracked.
     #[inline]
     pub fn serializable_reader(&self, table: TableId) -> Option<SerializableReader<'_>> {
-        let serial = self.serial.as_deref().filter(|serial| serial.tracks(table))?;
-        Some(SerializableReader { snapshot: self, serial, table })
+        let txn = self.serializable_txn.as_deref().filter(|serial| serial.tracks_table(table))?;
+        Some(SerializableReader { snapshot: self, txn, table })
     }
 
     /// Returns the same snapshot without conflict tracking, for reads that affect no result, such as ANALYZE's.
-    pub fn untracked(&self) -> Self {
-        self.clone().tracked_by(None)
+    pub fn without_conflict_tracking(&self) -> Self {
+        self.clone().with_conflict_tracking(None)
     }
 }
 
@@ -236,12 +246,12 @@ impl Txn {
     /// `40001` on a serialization failure.
     #[inline]
     pub fn record_serializable_write(&self, table: TableId, write: WriteTarget<'_>) -> PgResult<()> {
-        let Some(serial) = self.serializable_state().filter(|serial| serial.tracks(table)) else {
+        let Some(serial) = self.serializable_state().filter(|serial| serial.tracks_table(table)) else {
             return Ok(());
         };
         serial.check_not_doomed("conflict in checking")?;
         serial.has_written.store(true, Ordering::Relaxed);
-        self.manager().inner.conflicts.lock().record_conflicts_in(&serial, table, write)
+        self.manager().inner.conflict_graph.lock().record_conflicts_in(&serial, table, write)
     }
 
     /// Declares the relation files of the heap and indexes that a statement will write. Call this before writing.
@@ -251,7 +261,7 @@ impl Txn {
     pub fn declare_write_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
         if let Some(serial) = self.serializable_state() {
             let current: Vec<_> = storage.collect();
-            self.manager().inner.conflicts.lock().promote_outdated(&serial, table, &current);
+            self.manager().inner.conflict_graph.lock().promote_locks_on_old_files(&serial, table, &current);
         }
     }
 
@@ -272,35 +282,38 @@ impl Txn {
             .hint("You can use REPEATABLE READ instead."));
         }
         loop {
-            inner.space.pool().wait_durable(backend.dependency_lsn().max(backend.last_temporary_commit()))?;
+            inner
+                .space
+                .pool()
+                .wait_durable(backend.dependency_lsn().max(backend.last_temporary_commit_lsn()))?;
             // Take the snapshot under the graph's mutex, so that no commit that it misses is removed from the graph
             // meanwhile.
-            let mut graph = inner.conflicts.lock();
-            let snapshot = self.manager().snapshot_now(backend, self.command());
-            let serial = SerializableTxn::join(&mut graph, backend, snapshot.lsn(), options);
+            let mut graph = inner.conflict_graph.lock();
+            let snapshot = self.manager().snapshot_without_waiting(backend, self.command());
+            let serial = SerializableTxn::register(&mut graph, backend, snapshot.lsn(), options);
             drop(graph);
             if options.waits_for_safe_snapshot() {
                 blocking(|| backend.interrupts().wait(None, || serial.is_safety_known()));
             }
             if !options.waits_for_safe_snapshot() || serial.is_released.load(Ordering::SeqCst) {
-                return Ok(snapshot.tracked_by(Some(serial)));
+                return Ok(snapshot.with_conflict_tracking(Some(serial)));
             }
             serial.end(inner, None);
             backend.check_for_interrupts()?;
-            backend.depend_on(self.manager().last_commit());
+            backend.depend_on_commit(self.manager().last_commit_lsn());
         }
     }
 
     /// Adds this transaction to the conflict graph, using the same snapshot as `source`, which must still be open.
-    pub(crate) fn join_with_snapshot_of(
+    pub(crate) fn register_with_shared_snapshot(
         &self,
         source: &SerializableTxn,
         options: SerializableOptions,
     ) -> Arc<SerializableTxn> {
-        SerializableTxn::join(
-            &mut self.manager().inner.conflicts.lock(),
+        SerializableTxn::register(
+            &mut self.manager().inner.conflict_graph.lock(),
             self.backend(),
-            source.snapshot,
+            source.snapshot_lsn,
             options,
         )
     }
@@ -309,15 +322,15 @@ impl Txn {
 impl TxnManager {
     /// Returns all predicate locks that can still cause a conflict.
     pub fn predicate_locks(&self) -> Vec<PredicateLock> {
-        let mut graph = self.inner.conflicts.lock();
+        let mut graph = self.inner.conflict_graph.lock();
         graph.clean_up(self.inner.space.pool().vdl());
-        graph.list()
+        graph.list_predicate_locks()
     }
 
     /// Returns the process IDs of the sessions that the READ ONLY DEFERRABLE transaction of process `pid` is waiting
     /// for.
     pub fn safe_snapshot_blockers(&self, pid: i32) -> Vec<i32> {
-        self.inner.conflicts.lock().safe_snapshot_blockers(pid)
+        self.inner.conflict_graph.lock().safe_snapshot_blockers(pid)
     }
 }
 

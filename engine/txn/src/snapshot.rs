@@ -14,8 +14,8 @@ use crate::backend::Backend;
 use crate::combo::RowCommand;
 use crate::manager::Handle;
 use crate::serializable::SerializableTxn;
-use crate::status::StatusMissing;
-use crate::table::{Directory, XidState};
+use crate::status::StatusPageMissing;
+use crate::table::{ChunkDirectory, XidState};
 use crate::temporary_commits::CommitLsns;
 use crate::xid::{CommandId, Xid};
 
@@ -26,7 +26,7 @@ pub struct Snapshot {
     pub(crate) shared: Arc<SnapshotData>,
     command: CommandId,
     /// The serializable transaction whose reads through this snapshot are tracked.
-    pub(crate) serial: Option<Arc<SerializableTxn>>,
+    pub(crate) serializable_txn: Option<Arc<SerializableTxn>>,
 }
 
 pub(crate) struct SnapshotData {
@@ -35,12 +35,12 @@ pub(crate) struct SnapshotData {
     pub(crate) lsn: Lsn,
     /// The VDL when the snapshot was taken. The snapshot's `lsn` is higher only if it includes commits that the
     /// connection depends on and that were not durable yet.
-    pub(crate) durable: Lsn,
+    pub(crate) durable_lsn: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) directory: Arc<ChunkDirectory>,
     /// The session's commits of temporary tables, which are visible regardless of their LSNs.
-    pub(crate) temporary: CommitLsns,
+    pub(crate) temporary_commits: CommitLsns,
 }
 
 /// The visibility of a transaction to a snapshot.
@@ -51,7 +51,7 @@ pub enum XidVisibility {
     /// Running, aborted, or committed after the snapshot.
     Invisible,
     /// The transaction that took the snapshot, or one of its subtransactions that has not aborted.
-    Own,
+    CurrentTransaction,
 }
 
 /// The header fields of a row version that determine its visibility: two transaction IDs and a command ID.
@@ -81,11 +81,11 @@ impl Default for VisibilityCache {
 
 impl Snapshot {
     pub(crate) fn new(shared: SnapshotData, command: CommandId) -> Self {
-        Self { shared: Arc::new(shared), command, serial: None }
+        Self { shared: Arc::new(shared), command, serializable_txn: None }
     }
 
-    pub(crate) fn tracked_by(self, serial: Option<Arc<SerializableTxn>>) -> Self {
-        Self { serial, ..self }
+    pub(crate) fn with_conflict_tracking(self, serializable_txn: Option<Arc<SerializableTxn>>) -> Self {
+        Self { serializable_txn, ..self }
     }
 
     /// Returns the LSN up to which commits are visible.
@@ -95,7 +95,7 @@ impl Snapshot {
 
     /// Returns the ID below which all transactions had aborted or committed durably when the snapshot was taken.
     pub fn xmin(&self) -> Xid {
-        self.shared.txns.first_in_doubt().unwrap_or(self.shared.xmin)
+        self.shared.txns.first_in_doubt_xid().unwrap_or(self.shared.xmin)
     }
 
     /// Returns the first transaction ID that had not been assigned when the snapshot was taken.
@@ -110,23 +110,31 @@ impl Snapshot {
     }
 
     /// Returns a copy of the snapshot for another command of its transaction.
-    pub fn at_command(&self, command: CommandId) -> Self {
+    pub fn with_command(&self, command: CommandId) -> Self {
         Self { command, ..self.clone() }
     }
 
     /// Copies the snapshot for another backend. `temporary_commits` lists that backend's commits of temporary tables,
     /// which the copy sees too.
-    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: CommitLsns) -> Self {
-        let SnapshotData { lsn, durable, xmin, xmax, .. } = *self.shared;
+    pub(crate) fn copy_for_backend(
+        &self,
+        backend: &Arc<Backend>,
+        command: CommandId,
+        temporary_commits: CommitLsns,
+    ) -> Self {
+        let SnapshotData { lsn, durable_lsn, xmin, xmax, .. } = *self.shared;
         backend.lock_snapshots_for_add().push((lsn, xmin));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
         let backend = backend.clone();
-        Self::new(SnapshotData { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
+        Self::new(
+            SnapshotData { txns, backend, lsn, durable_lsn, xmin, xmax, directory, temporary_commits },
+            command,
+        )
     }
 
     /// Whether the snapshot may see commits of temporary tables above [`Snapshot::lsn`].
     pub fn has_temporary_commits(&self) -> bool {
-        !self.shared.temporary.is_empty()
+        !self.shared.temporary_commits.is_empty()
     }
 
     /// Returns the top-level transactions in `[xmin, xmax)` that are invisible and have not aborted, for
@@ -134,7 +142,7 @@ impl Snapshot {
     ///
     /// A subtransaction is recognized, and omitted, because it has the same backend or the same commit LSN as a lower
     /// ID. A read replica cannot recognize subtransactions that are still running.
-    pub fn in_progress(&self) -> Vec<Xid> {
+    pub fn in_progress_xids(&self) -> Vec<Xid> {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
         let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
         let unseen = range.map(Xid::new).filter(|&xid| match self.shared.directory.state(xid) {
@@ -142,7 +150,7 @@ impl Snapshot {
                 backend == crate::replay::WRITER_BACKEND || backends.insert(backend.get())
             }
             Some(XidState::Committed(lsn)) => {
-                lsn > self.shared.lsn && !self.shared.temporary.contains(lsn) && commits.insert(lsn)
+                lsn > self.shared.lsn && !self.shared.temporary_commits.contains(lsn) && commits.insert(lsn)
             }
             Some(XidState::Aborted) | None => false,
         });
@@ -154,7 +162,7 @@ impl Snapshot {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn xid_visibility(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
+    pub fn xid_visibility(&self, xid: Xid) -> Result<XidVisibility, StatusPageMissing> {
         if self.is_recent_durable_commit(xid) {
             Ok(XidVisibility::Committed)
         } else {
@@ -164,24 +172,26 @@ impl Snapshot {
 
     #[inline]
     fn is_recent_durable_commit(&self, xid: Xid) -> bool {
-        xid < self.shared.xmax && self.shared.directory.has_committed_by(xid, self.shared.durable)
+        xid < self.shared.xmax && self.shared.directory.has_committed_by_lsn(xid, self.shared.durable_lsn)
     }
 
     #[inline(never)]
-    fn visibility_from_state(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
+    fn visibility_from_state(&self, xid: Xid) -> Result<XidVisibility, StatusPageMissing> {
         if xid.is_normal() && xid < self.shared.xmax {
             return match self.shared.directory.state(xid) {
-                Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(XidVisibility::Committed),
-                Some(XidState::Committed(lsn)) if self.shared.temporary.contains(lsn) => {
+                Some(XidState::Committed(lsn)) if lsn <= self.shared.durable_lsn => {
+                    Ok(XidVisibility::Committed)
+                }
+                Some(XidState::Committed(lsn)) if self.shared.temporary_commits.contains(lsn) => {
                     Ok(XidVisibility::Committed)
                 }
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.lsn => {
-                    self.shared.backend.mark_revealed(lsn);
+                    self.shared.backend.add_command_tag_dependency(lsn);
                     Ok(XidVisibility::Committed)
                 }
                 Some(XidState::Committed(_) | XidState::Aborted) => Ok(XidVisibility::Invisible),
                 Some(XidState::Running(backend)) if backend == self.shared.backend.id() => {
-                    Ok(self.own_visibility())
+                    Ok(self.current_txn_visibility())
                 }
                 Some(XidState::Running(_)) => Ok(XidVisibility::Invisible),
                 None => self.visibility_from_status_page(xid),
@@ -194,9 +204,9 @@ impl Snapshot {
     /// This is for callers that read rows as of this snapshot without checking the visibility of each, since any
     /// response may then reflect any of those commits.
     #[inline]
-    pub fn reveal_all(&self) {
-        if self.shared.lsn > self.shared.durable {
-            self.shared.backend.mark_revealed(self.shared.lsn);
+    pub fn depend_on_included_commits(&self) {
+        if self.shared.lsn > self.shared.durable_lsn {
+            self.shared.backend.add_command_tag_dependency(self.shared.lsn);
         }
     }
 
@@ -204,14 +214,14 @@ impl Snapshot {
     /// snapshot includes are durable. The transaction's own rows may have been computed from rows that those commits
     /// wrote.
     #[inline]
-    fn own_visibility(&self) -> XidVisibility {
-        self.reveal_all();
-        XidVisibility::Own
+    fn current_txn_visibility(&self) -> XidVisibility {
+        self.depend_on_included_commits();
+        XidVisibility::CurrentTransaction
     }
 
-    fn visibility_from_status_page(&self, xid: Xid) -> Result<XidVisibility, StatusMissing> {
+    fn visibility_from_status_page(&self, xid: Xid) -> Result<XidVisibility, StatusPageMissing> {
         // The transaction left the table before the snapshot was taken, so its outcome was final by then.
-        let committed = self.shared.txns.status.has_committed(&self.shared.txns.space, xid)?;
+        let committed = self.shared.txns.status_log.has_committed(&self.shared.txns.space, xid)?;
         Ok(if committed { XidVisibility::Committed } else { XidVisibility::Invisible })
     }
 
@@ -222,8 +232,10 @@ impl Snapshot {
         if own_first == 0 || xid.get() < own_first {
             return XidVisibility::Invisible;
         }
-        match self.shared.directory.state(xid).or_else(|| self.shared.txns.table.state(xid)) {
-            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => self.own_visibility(),
+        match self.shared.directory.state(xid).or_else(|| self.shared.txns.commit_table.state(xid)) {
+            Some(XidState::Running(backend)) if backend == self.shared.backend.id() => {
+                self.current_txn_visibility()
+            }
             _ => XidVisibility::Invisible,
         }
     }
@@ -235,51 +247,51 @@ impl Snapshot {
     #[inline]
     pub fn is_visible(
         &self,
-        stamps: &MvccHeader,
+        header: &MvccHeader,
         cache: &mut VisibilityCache,
-    ) -> Result<bool, StatusMissing> {
-        if stamps.xmax.is_valid() {
+    ) -> Result<bool, StatusPageMissing> {
+        if header.xmax.is_valid() {
             // The inserting transaction then committed no later, so it reveals nothing new.
-            if self.is_recent_durable_commit(stamps.xmax) {
+            if self.is_recent_durable_commit(header.xmax) {
                 return Ok(false);
             }
-        } else if stamps.xmin == cache.xid && cache.visibility == XidVisibility::Committed
-            || self.is_recent_durable_commit(stamps.xmin)
+        } else if header.xmin == cache.xid && cache.visibility == XidVisibility::Committed
+            || self.is_recent_durable_commit(header.xmin)
         {
-            *cache = VisibilityCache { xid: stamps.xmin, visibility: XidVisibility::Committed };
+            *cache = VisibilityCache { xid: header.xmin, visibility: XidVisibility::Committed };
             return Ok(true);
         }
-        self.is_visible_slow(*stamps, cache)
+        self.is_visible_slow(*header, cache)
     }
 
     #[inline(never)]
     fn is_visible_slow(
         &self,
-        stamps: MvccHeader,
+        header: MvccHeader,
         cache: &mut VisibilityCache,
-    ) -> Result<bool, StatusMissing> {
-        let made = if stamps.xmin == cache.xid {
+    ) -> Result<bool, StatusPageMissing> {
+        let made = if header.xmin == cache.xid {
             cache.visibility
         } else {
-            let visibility = self.xid_visibility(stamps.xmin)?;
-            *cache = VisibilityCache { xid: stamps.xmin, visibility };
+            let visibility = self.xid_visibility(header.xmin)?;
+            *cache = VisibilityCache { xid: header.xmin, visibility };
             visibility
         };
-        let (combos, command) = (&self.shared.backend.combos, stamps.command);
+        let (combos, command) = (&self.shared.backend.combo_commands, header.command);
         let is_made = match made {
             XidVisibility::Committed => true,
-            XidVisibility::Own => {
-                combos.is_entirely_before(command, self.command) || combos.cmin(command) < self.command
+            XidVisibility::CurrentTransaction => {
+                combos.is_combo_before_command(command, self.command) || combos.cmin(command) < self.command
             }
             XidVisibility::Invisible => false,
         };
-        if !is_made || !stamps.xmax.is_valid() {
+        if !is_made || !header.xmax.is_valid() {
             return Ok(is_made);
         }
-        Ok(match self.xid_visibility(stamps.xmax)? {
+        Ok(match self.xid_visibility(header.xmax)? {
             XidVisibility::Committed => false,
-            XidVisibility::Own => {
-                !combos.is_entirely_before(command, self.command) && combos.cmax(command) >= self.command
+            XidVisibility::CurrentTransaction => {
+                !combos.is_combo_before_command(command, self.command) && combos.cmax(command) >= self.command
             }
             XidVisibility::Invisible => true,
         })
@@ -319,7 +331,7 @@ pub struct Horizon {
     pub(crate) settled_watermark: Xid,
     /// The LSN of the oldest snapshot on any read replica.
     pub(crate) replica_lsn: Lsn,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) directory: Arc<ChunkDirectory>,
 }
 
 impl Horizon {
@@ -336,7 +348,7 @@ impl Horizon {
 
     /// Whether no search can still reach an index page that was unlinked at `lsn`, when `next_xid` was the next
     /// transaction ID.
-    pub fn may_recycle(&self, next_xid: Xid, lsn: Lsn) -> bool {
+    pub fn may_recycle_index_page(&self, next_xid: Xid, lsn: Lsn) -> bool {
         next_xid < self.xmin && lsn <= self.replica_lsn
     }
 
@@ -345,14 +357,14 @@ impl Horizon {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn is_visible_to_all(&self, xid: Xid) -> Result<bool, StatusMissing> {
+    pub fn is_visible_to_all(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         if !xid.is_normal() {
             return Ok(xid.is_valid());
         }
         match self.directory.state(xid) {
             Some(XidState::Committed(lsn)) => Ok(lsn <= self.lsn),
             Some(XidState::Running(_) | XidState::Aborted) => Ok(false),
-            None if xid < self.xmin => self.txns.status.has_committed(&self.txns.space, xid),
+            None if xid < self.xmin => self.txns.status_log.has_committed(&self.txns.space, xid),
             None => Ok(false),
         }
     }
@@ -362,11 +374,11 @@ impl Horizon {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusMissing> {
+    pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         match self.directory.state(xid) {
             Some(state) => Ok(matches!(state, XidState::Committed(_))),
             None if xid.is_normal() && xid < self.settled_watermark => {
-                self.txns.status.has_committed(&self.txns.space, xid)
+                self.txns.status_log.has_committed(&self.txns.space, xid)
             }
             None => self.is_visible_to_all(xid),
         }
@@ -377,7 +389,7 @@ impl Horizon {
     /// # Errors
     /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
-    pub fn has_aborted(&self, xid: Xid) -> Result<bool, StatusMissing> {
+    pub fn has_aborted(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         if !xid.is_normal() {
             return Ok(!xid.is_valid());
         }
@@ -385,7 +397,7 @@ impl Horizon {
             Some(XidState::Aborted) => Ok(true),
             Some(_) => Ok(false),
             None if xid < self.settled_watermark => {
-                Ok(!self.txns.status.has_committed(&self.txns.space, xid)?)
+                Ok(!self.txns.status_log.has_committed(&self.txns.space, xid)?)
             }
             None => Ok(false),
         }

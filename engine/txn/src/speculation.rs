@@ -48,6 +48,6 @@ impl Txn {
             self.lock(tag, LockMode::Share, LockWait::Block)?;
         }
         self.manager().locks().release_early(self.backend(), tag, LockMode::Share);
-        if free { self.wait_for(xid) } else { Ok(()) }
+        if free { self.wait_for_xid(xid) } else { Ok(()) }
     }
 }

@@ -9,14 +9,14 @@ use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::{Lsn, ReservedLimit, blocking};
 
 use crate::backend::Backend;
-use crate::manager::{Inner, TxnManager};
+use crate::manager::{TxnManager, TxnManagerState};
 use crate::xid::Xid;
 
-const OPEN: u8 = 0;
+const GATE_OPEN: u8 = 0;
 /// The state of a standby's [`SnapshotGate`] in which only transactions that have already begun may take snapshots.
-const DRAINING: u8 = 1;
+const GATE_DRAINING: u8 = 1;
 /// The state of a standby's [`SnapshotGate`] in which only backends that already hold a snapshot may take another.
-const CLOSED: u8 = 2;
+const GATE_CLOSED: u8 = 2;
 /// The initial interval for polling running transactions. Sessions do not signal the end of a transaction, because that
 /// would add overhead on every server.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
@@ -37,7 +37,10 @@ impl SnapshotGate {
         loop {
             let kept = backend.lock_snapshots_for_add();
             let state = self.state.load(Ordering::SeqCst);
-            if state == OPEN || !kept.is_empty() || state == DRAINING && backend.held.lock().has_relation() {
+            if state == GATE_OPEN
+                || !kept.is_empty()
+                || state == GATE_DRAINING && backend.held_locks.lock().has_relation_lock()
+            {
                 return kept;
             }
             drop(kept);
@@ -46,23 +49,23 @@ impl SnapshotGate {
     }
 }
 
-impl Inner {
+impl TxnManagerState {
     /// On a standby, returns the first transaction ID that may still be running on the primary. Aborts are not logged,
     /// so a missing commit proves an abort only for the IDs whose status pages the primary has truncated.
-    pub(crate) fn first_in_doubt(&self) -> Option<Xid> {
-        self.gate.is_standby.load(Ordering::Relaxed).then(|| self.status.first_untruncated_xid())
+    pub(crate) fn first_in_doubt_xid(&self) -> Option<Xid> {
+        self.snapshot_gate.is_standby.load(Ordering::Relaxed).then(|| self.status_log.first_untruncated_xid())
     }
 }
 
 impl TxnManager {
     /// Switches this manager to standby mode. Must be called before the first snapshot.
     pub fn begin_standby(&self) {
-        self.inner.gate.is_standby.store(true, Ordering::Relaxed);
+        self.inner.snapshot_gate.is_standby.store(true, Ordering::Relaxed);
     }
 
     /// Whether a transaction that appears aborted here may still be running on the primary.
     pub fn is_in_doubt(&self, xid: Xid) -> bool {
-        self.inner.first_in_doubt().is_some_and(|first| xid >= first)
+        self.inner.first_in_doubt_xid().is_some_and(|first| xid >= first)
     }
 
     /// Runs `apply` once the running transactions have ended. New transactions wait in the meantime.
@@ -75,23 +78,24 @@ impl TxnManager {
         apply: impl FnOnce() -> T,
     ) -> Result<T, Vec<i32>> {
         let (inner, begun) = (&self.inner, Instant::now());
-        let _bar = inner.gate.closed_lock.lock();
-        inner.gate.state.store(DRAINING, Ordering::SeqCst);
+        let _bar = inner.snapshot_gate.closed_lock.lock();
+        inner.snapshot_gate.state.store(GATE_DRAINING, Ordering::SeqCst);
         while !self.pids_in_transaction().is_empty() && begun.elapsed() < timeout {
             std::thread::park_timeout(INITIAL_POLL_INTERVAL.max(begun.elapsed() / 4));
         }
-        inner.gate.state.store(CLOSED, Ordering::SeqCst);
+        inner.snapshot_gate.state.store(GATE_CLOSED, Ordering::SeqCst);
         let in_the_way = self.pids_in_transaction();
         let applied = in_the_way.is_empty().then(apply).ok_or(in_the_way);
         for end in [&inner.next_xid, &inner.settled_watermark] {
             end.store(inner.space.reserved_limit(ReservedLimit::Xid), Ordering::Release);
         }
-        inner.gate.state.store(OPEN, Ordering::SeqCst);
+        inner.snapshot_gate.state.store(GATE_OPEN, Ordering::SeqCst);
         applied
     }
 
     fn pids_in_transaction(&self) -> Vec<i32> {
-        let is_busy = |backend: &Backend| backend.xmin().is_some() || backend.held.lock().has_relation();
+        let is_busy =
+            |backend: &Backend| backend.xmin().is_some() || backend.held_locks.lock().has_relation_lock();
         self.backends().iter().filter(|backend| is_busy(backend)).map(|backend| backend.pid()).collect()
     }
 }

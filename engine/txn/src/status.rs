@@ -21,26 +21,26 @@ use crate::changes::NewItem;
 use crate::commit_timestamps::PendingTimestamp;
 use crate::xid::Xid;
 use history::StatusHistory;
-use summary::{Summary, SummaryCache};
+use summary::{StatusSummary, SummaryCache};
 
 /// The offset of the status bits. They are preceded by the time of the last commit on the page.
-const BITS_OFFSET: usize = 8;
-const BITS_BYTES: usize = 8000;
+const STATUS_BITS_OFFSET: usize = 8;
+const STATUS_BITS_BYTES: usize = 8000;
 /// The offset of the page's block number, which follows the bits and is needed because pages are reused. Formats 2 and
 /// 3 did not write it.
-const BLOCK_NUMBER_OFFSET: usize = BITS_OFFSET + BITS_BYTES;
+const BLOCK_NUMBER_OFFSET: usize = STATUS_BITS_OFFSET + STATUS_BITS_BYTES;
 /// The number of transactions per status page.
-pub(crate) const XIDS_PER_PAGE: u64 = BITS_BYTES as u64 * 4;
+pub(crate) const XIDS_PER_PAGE: u64 = STATUS_BITS_BYTES as u64 * 4;
 
-const COMMITTED: u8 = 0b01;
+const STATUS_COMMITTED: u8 = 0b01;
 /// The number of entries in [`StatusLog::known_commits`], the cache of transactions known to have committed.
-const KNOWN_COMMITS: usize = 4096;
+const KNOWN_COMMITS_CACHE_SIZE: usize = 4096;
 /// The maximum number of bytes of status bits that one redo operation writes.
-const PATCH_BYTES: usize = 64;
+const MAX_PATCH_BYTES: usize = 64;
 
 /// The error for a transaction whose status page is not in memory; see [`crate::TxnManager::load_status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StatusMissing {
+pub struct StatusPageMissing {
     /// The transaction whose status is needed.
     pub xid: Xid,
 }
@@ -48,9 +48,9 @@ pub struct StatusMissing {
 /// The data that a commit's mini-transaction writes in addition to the status bits.
 pub(crate) struct CommitExtras<'a> {
     /// Whether read replicas must take locks for the commit.
-    pub(crate) is_exclusive: bool,
+    pub(crate) has_exclusive_locks: bool,
     /// The commit's item in the change log.
-    pub(crate) logged: Option<&'a NewItem<'a>>,
+    pub(crate) change_log_item: Option<&'a NewItem<'a>>,
     pub(crate) timestamp: Option<&'a PendingTimestamp<'a>>,
 }
 
@@ -58,10 +58,10 @@ pub(crate) struct CommitExtras<'a> {
 pub(crate) struct StatusLog {
     relation: Arc<Relation>,
     history: StatusHistory,
-    cache: SummaryCache,
+    summary_cache: SummaryCache,
     /// A direct-mapped cache of transactions that were found committed. It serves the purpose of PostgreSQL's hint
     /// bits: the next check of such a row takes no lock and writes nothing.
-    known_commits: Box<[AtomicU64; KNOWN_COMMITS]>,
+    known_commits: Box<[AtomicU64; KNOWN_COMMITS_CACHE_SIZE]>,
 }
 
 impl StatusLog {
@@ -77,7 +77,7 @@ impl StatusLog {
         Ok(Self {
             relation,
             history: StatusHistory::default(),
-            cache: SummaryCache::default(),
+            summary_cache: SummaryCache::default(),
             known_commits,
         })
     }
@@ -98,10 +98,10 @@ impl StatusLog {
 
     /// Whether `xid`, which is not running, has committed. Never blocks.
     #[inline]
-    pub(crate) fn has_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
-        let cell = &self.known_commits[xid.get() as usize % KNOWN_COMMITS];
+    pub(crate) fn has_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusPageMissing> {
+        let cell = &self.known_commits[xid.get() as usize % KNOWN_COMMITS_CACHE_SIZE];
         if cell.load(Ordering::Relaxed) != xid.get() {
-            if !self.look_up(space, xid)? {
+            if !self.look_up_committed(space, xid)? {
                 return Ok(false);
             }
             cell.store(xid.get(), Ordering::Relaxed);
@@ -110,34 +110,34 @@ impl StatusLog {
     }
 
     #[inline(never)]
-    fn look_up(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
-        let missing = StatusMissing { xid };
+    fn look_up_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusPageMissing> {
+        let missing = StatusPageMissing { xid };
         if block_for_xid(xid) >= self.relation.nblocks() {
             // The ID is below the reserved limit, but no ID on its page was ever used.
             return Ok(false);
         }
         let (block, index) = (block_for_xid(xid), (xid.get() % XIDS_PER_PAGE) as u16);
-        if let Some(has_committed) = self.cache.has_committed(block, index) {
+        if let Some(has_committed) = self.summary_cache.has_committed(block, index) {
             return Ok(has_committed);
         }
         if block < self.relation.first_block() {
-            let summary = self.history.cached(space, block).ok_or(missing)?;
+            let summary = self.history.cached_summary(space, block).ok_or(missing)?;
             let has_committed = summary.has_committed(index);
-            self.cache.put(block, summary, true);
+            self.summary_cache.put(block, summary, true);
             return Ok(has_committed);
         }
         let pin = space.pin_cached(&self.relation, block).ok_or(missing)?;
         let page = pin.read();
         let bits = status_bits(&page, block).ok_or(missing)?;
         let has_committed = is_committed(bits, index);
-        if has_committed && self.cache.should_build_summary(block) {
-            self.cache.put(block, Summary::from_bits(bits), false);
+        if has_committed && self.summary_cache.should_build_summary(block) {
+            self.summary_cache.put(block, StatusSummary::from_bits(bits), false);
         }
         Ok(has_committed)
     }
 
     /// Loads the page that holds the status of `xid`. May block.
-    pub(crate) fn load(&self, space: &Space, xid: Xid) -> PgResult<()> {
+    pub(crate) fn load_page(&self, space: &Space, xid: Xid) -> PgResult<()> {
         let block = block_for_xid(xid);
         if block >= self.relation.first_block() {
             if status_bits(&space.pin(&self.relation, block)?.read(), block).is_some() {
@@ -148,7 +148,7 @@ impl StatusLog {
                 return Err(status_access_error(block));
             }
         }
-        self.history.load(space, block)
+        self.history.load_summary_page(space, block)
     }
 
     /// Records in one mini-transaction that `xids` (sorted, starting with the top-level transaction) committed at
@@ -159,7 +159,7 @@ impl StatusLog {
         space: &Space,
         xids: &[Xid],
         time_us: i64,
-        CommitExtras { is_exclusive, logged, timestamp }: CommitExtras<'_>,
+        CommitExtras { has_exclusive_locks, change_log_item, timestamp }: CommitExtras<'_>,
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
@@ -167,18 +167,19 @@ impl StatusLog {
             groups.push((space.pin(&self.relation, block_for_xid(group[0]))?, group));
         }
         let max_bytes: usize =
-            groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(2 * BITS_BYTES)).sum();
-        let (mut more_pages, mut more_bytes) = logged.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
+            groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(2 * STATUS_BITS_BYTES)).sum();
+        let (mut more_pages, mut more_bytes) =
+            change_log_item.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
         if let Some(timestamp) = timestamp {
-            more_pages += PendingTimestamp::PAGES;
-            more_bytes += timestamp.max_bytes();
+            more_pages += PendingTimestamp::MTR_PAGE_COUNT;
+            more_bytes += timestamp.max_mtr_bytes();
         }
         let mut mtr = space.pool().begin_mtr(groups.len() + more_pages, max_bytes + more_bytes)?;
-        if is_exclusive {
-            space.count_exclusive_commit(&mut mtr);
+        if has_exclusive_locks {
+            space.count_commit_with_locks(&mut mtr);
         }
-        logged.iter().for_each(|item| item.put(&mut mtr));
-        timestamp.iter().for_each(|timestamp| timestamp.put(&mut mtr));
+        change_log_item.iter().for_each(|item| item.add_to_mtr(&mut mtr));
+        timestamp.iter().for_each(|timestamp| timestamp.add_to_mtr(&mut mtr));
         for (pin, group) in &groups {
             mark_committed(&mut mtr, pin, group, time_us);
         }
@@ -188,12 +189,12 @@ impl StatusLog {
 
 /// Returns the status bits of `block`, or `None` if the page has since been truncated and reused.
 fn status_bits(page: &Page, block: BlockNo) -> Option<&[u8]> {
-    let (bits, number) = page.special().get(BITS_OFFSET..)?.split_at_checked(BITS_BYTES)?;
+    let (bits, number) = page.special().get(STATUS_BITS_OFFSET..)?.split_at_checked(STATUS_BITS_BYTES)?;
     (number.is_empty() || number == block.to_le_bytes()).then_some(bits)
 }
 
 fn is_committed(bits: &[u8], index: u16) -> bool {
-    bits[usize::from(index / 4)] >> (index % 4 * 2) & 0b11 == COMMITTED
+    bits[usize::from(index / 4)] >> (index % 4 * 2) & 0b11 == STATUS_COMMITTED
 }
 
 fn status_access_error(block: BlockNo) -> PgError {
@@ -204,7 +205,7 @@ fn status_access_error(block: BlockNo) -> PgError {
 /// Whether one mini-transaction can record the commit of IDs ranging from `first` to `last`.
 pub(crate) fn fits_one_commit(first: Xid, last: Xid, has_timestamp: bool) -> bool {
     let pages = block_for_xid(last) - block_for_xid(first) + 1;
-    pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::PAGES <= MAX_MTR_PAGES
+    pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::MTR_PAGE_COUNT <= MAX_MTR_PAGES
 }
 
 fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i64) {
@@ -213,16 +214,16 @@ fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i
     mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &time_us.to_le_bytes() });
     // The IDs of one transaction are usually adjacent, and patching runs of bytes is cheaper than patching single
     // bytes.
-    let patch_of = |xid: &Xid| bit_position(*xid).0 / PATCH_BYTES;
+    let patch_of = |xid: &Xid| bit_position(*xid).0 / MAX_PATCH_BYTES;
     for run in group.chunk_by(|a, b| b.get() - a.get() <= 16 && patch_of(a) == patch_of(b)) {
         let (first, _) = bit_position(run[0]);
         let (last, _) = bit_position(run[run.len() - 1]);
-        let mut bytes = [0; PATCH_BYTES];
+        let mut bytes = [0; MAX_PATCH_BYTES];
         let bytes = &mut bytes[..last - first + 1];
         bytes.copy_from_slice(&mtr.page(page).special()[first..=last]);
         for &xid in run {
             let (byte, shift) = bit_position(xid);
-            bytes[byte - first] |= COMMITTED << shift;
+            bytes[byte - first] |= STATUS_COMMITTED << shift;
         }
         // A special area is shorter than a page; the cast is exact.
         mtr.change(page, &Op::PatchBytes { target, offset: first as u16, bytes });
@@ -237,5 +238,5 @@ fn block_for_xid(xid: Xid) -> BlockNo {
 /// Returns the offset in the special area of the byte that holds the bits for `xid`, and their shift.
 fn bit_position(xid: Xid) -> (usize, u32) {
     let index = xid.get() % XIDS_PER_PAGE;
-    (BITS_OFFSET + (index / 4) as usize, (index % 4) as u32 * 2)
+    (STATUS_BITS_OFFSET + (index / 4) as usize, (index % 4) as u32 * 2)
 }

@@ -12,26 +12,26 @@ use redoubt_buffer::Lsn;
 use crate::backend::BackendId;
 use crate::xid::Xid;
 
-pub(crate) const CHUNK_XIDS: u64 = 8192;
+pub(crate) const XIDS_PER_CHUNK: u64 = 8192;
 /// The number of chunks of the in-memory transaction table that are retained even if all their transactions have ended.
 /// They cover a million transactions and take 8 MiB. Older transactions are looked up in the status pages.
 const RETAINED_CHUNKS: usize = 128;
 
 /// The number of copies of the transaction table's chunk directory. Threads use different copies, so that they share
 /// neither a lock nor a reference count.
-const STRIPES: usize = 32;
+const DIRECTORY_COPY_COUNT: usize = 32;
 
 thread_local! {
-    static STRIPE: usize = {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES
+    static THREAD_STRIPE_INDEX: usize = {
+        static NEXT_STRIPE_INDEX: AtomicUsize = AtomicUsize::new(0);
+        NEXT_STRIPE_INDEX.fetch_add(1, Ordering::Relaxed) % DIRECTORY_COPY_COUNT
     };
 }
 
 /// The flag in the state word of a running transaction. The other bits hold its backend ID.
-const RUNNING: u64 = 1 << 63;
+const RUNNING_FLAG: u64 = 1 << 63;
 /// The state word of an aborted transaction.
-const ABORTED: u64 = u64::MAX;
+const ABORTED_WORD: u64 = u64::MAX;
 
 /// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,47 +45,48 @@ pub enum XidState {
 }
 
 /// The state words of a range of consecutive transactions.
-type Chunk = [AtomicU64; CHUNK_XIDS as usize];
+type Chunk = [AtomicU64; XIDS_PER_CHUNK as usize];
 
 /// An immutable list of the chunks that make up the in-memory table of transaction states. The list is replaced when
 /// chunks are added or dropped.
 #[derive(Clone)]
 #[repr(align(64))]
-pub(crate) struct Directory {
+pub(crate) struct ChunkDirectory {
     first_chunk: u64,
     chunks: Vec<Arc<Chunk>>,
 }
 
-impl Directory {
+impl ChunkDirectory {
     /// Returns the state of `xid`, or `None` if it is not in this directory and must be looked up on a status page.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
-        match self.word(xid)?.load(Ordering::Acquire) {
+        match self.state_word(xid)?.load(Ordering::Acquire) {
             0 => None,
-            ABORTED => Some(XidState::Aborted),
-            word if word & RUNNING != 0 => Some(XidState::Running(BackendId::new(word as u32))),
+            ABORTED_WORD => Some(XidState::Aborted),
+            word if word & RUNNING_FLAG != 0 => Some(XidState::Running(BackendId::new(word as u32))),
             word => Some(XidState::Committed(Lsn::new(word))),
         }
     }
 
     /// Whether `xid` is in this directory and has committed at or below `lsn`.
     #[inline]
-    pub(crate) fn has_committed_by(&self, xid: Xid, lsn: Lsn) -> bool {
+    pub(crate) fn has_committed_by_lsn(&self, xid: Xid, lsn: Lsn) -> bool {
         // LSNs are lower than the words of running and aborted transactions, and 0 wraps around to a higher value.
-        self.word(xid)
-            .is_some_and(|word| word.load(Ordering::Acquire).wrapping_sub(1) < lsn.get().min(RUNNING - 1))
+        self.state_word(xid).is_some_and(|word| {
+            word.load(Ordering::Acquire).wrapping_sub(1) < lsn.get().min(RUNNING_FLAG - 1)
+        })
     }
 
     /// Whether this directory still has the states of `xid` and all later transactions.
-    pub(crate) fn reaches_back_to(&self, xid: Xid) -> bool {
-        xid.get() / CHUNK_XIDS >= self.first_chunk
+    pub(crate) fn covers_xids_since(&self, xid: Xid) -> bool {
+        xid.get() / XIDS_PER_CHUNK >= self.first_chunk
     }
 
     #[inline]
-    fn word(&self, xid: Xid) -> Option<&AtomicU64> {
-        let chunk = (xid.get() / CHUNK_XIDS).wrapping_sub(self.first_chunk);
+    fn state_word(&self, xid: Xid) -> Option<&AtomicU64> {
+        let chunk = (xid.get() / XIDS_PER_CHUNK).wrapping_sub(self.first_chunk);
         let chunk = self.chunks.get(usize::try_from(chunk).ok()?)?;
-        Some(&chunk[(xid.get() % CHUNK_XIDS) as usize])
+        Some(&chunk[(xid.get() % XIDS_PER_CHUNK) as usize])
     }
 }
 
@@ -95,80 +96,85 @@ pub(crate) struct CommitTable {
 }
 
 #[repr(align(64))]
-struct Stripe(RwLock<Arc<Directory>>);
+struct Stripe(RwLock<Arc<ChunkDirectory>>);
 
 impl CommitTable {
     /// Creates a table for transactions from `first` on. Earlier ones are looked up in the status pages.
     pub(crate) fn new(first: Xid) -> Self {
-        let directory = Directory { first_chunk: first.get() / CHUNK_XIDS, chunks: vec![new_chunk()] };
-        Self { stripes: (0..STRIPES).map(|_| Stripe(RwLock::new(Arc::new(directory.clone())))).collect() }
+        let directory =
+            ChunkDirectory { first_chunk: first.get() / XIDS_PER_CHUNK, chunks: vec![new_chunk()] };
+        Self {
+            stripes: (0..DIRECTORY_COPY_COUNT)
+                .map(|_| Stripe(RwLock::new(Arc::new(directory.clone()))))
+                .collect(),
+        }
     }
 
     #[inline]
-    fn current(&self) -> &RwLock<Arc<Directory>> {
-        &self.stripes[STRIPE.with(|stripe| *stripe)].0
+    fn directory_for_thread(&self) -> &RwLock<Arc<ChunkDirectory>> {
+        &self.stripes[THREAD_STRIPE_INDEX.with(|stripe| *stripe)].0
     }
 
     /// Returns the current list of the table's chunks.
     #[inline]
-    pub(crate) fn directory(&self) -> Arc<Directory> {
-        self.current().read().clone()
+    pub(crate) fn directory(&self) -> Arc<ChunkDirectory> {
+        self.directory_for_thread().read().clone()
     }
 
     /// Returns the state of `xid` without cloning the directory.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
-        self.current().read().state(xid)
+        self.directory_for_thread().read().state(xid)
     }
 
     /// Adds a chunk if one is needed for `xid`, the next ID to be assigned, and drops excess chunks whose transactions
     /// are all below `settled`. Calls must not overlap.
-    pub(crate) fn ensure_chunk_for(&self, xid: Xid, settled: Xid) {
+    pub(crate) fn ensure_chunk_for_xid(&self, xid: Xid, settled: Xid) {
         let now = self.directory();
-        if now.word(xid).is_some() {
+        if now.state_word(xid).is_some() {
             return;
         }
-        let settled_chunk = settled.get() / CHUNK_XIDS;
+        let settled_chunk = settled.get() / XIDS_PER_CHUNK;
         let droppable = settled_chunk.saturating_sub(now.first_chunk);
         let spare = (now.chunks.len() + 1).saturating_sub(RETAINED_CHUNKS);
         let drop = usize::try_from(droppable).map_or(spare, |droppable| droppable.min(spare));
         let mut chunks = now.chunks[drop..].to_vec();
         chunks.push(new_chunk());
-        let grown = Directory { first_chunk: now.first_chunk + drop as u64, chunks };
-        assert!(grown.word(xid).is_some(), "transactions are given out in order");
+        let grown = ChunkDirectory { first_chunk: now.first_chunk + drop as u64, chunks };
+        assert!(grown.state_word(xid).is_some(), "transactions are given out in order");
         self.stripes.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
     }
 
     /// Marks `xid` as running in `backend`. Returns false if another thread has already taken the ID.
     pub(crate) fn try_assign(&self, xid: Xid, backend: BackendId) -> bool {
-        let running = RUNNING | u64::from(backend.get());
+        let running = RUNNING_FLAG | u64::from(backend.get());
         let take =
             |word: &AtomicU64| word.compare_exchange(0, running, Ordering::AcqRel, Ordering::Acquire).is_ok();
-        self.current().read().word(xid).is_some_and(take)
+        self.directory_for_thread().read().state_word(xid).is_some_and(take)
     }
 
     pub(crate) fn set_running(&self, xid: Xid, backend: BackendId) {
-        self.set(xid, RUNNING | u64::from(backend.get()));
+        self.set_state_word(xid, RUNNING_FLAG | u64::from(backend.get()));
     }
 
     pub(crate) fn set_committed(&self, xid: Xid, lsn: Lsn) {
-        assert!(lsn > Lsn::ZERO && lsn.get() < RUNNING, "{lsn} is not a commit's position");
-        self.set(xid, lsn.get());
+        assert!(lsn > Lsn::ZERO && lsn.get() < RUNNING_FLAG, "{lsn} is not a commit's position");
+        self.set_state_word(xid, lsn.get());
     }
 
     pub(crate) fn set_aborted(&self, xid: Xid) {
-        self.set(xid, ABORTED);
+        self.set_state_word(xid, ABORTED_WORD);
     }
 
-    fn set(&self, xid: Xid, word: u64) {
-        let directory = self.current().read();
-        let cell = directory.word(xid).expect("running transactions are in the table");
+    fn set_state_word(&self, xid: Xid, word: u64) {
+        let directory = self.directory_for_thread().read();
+        let cell = directory.state_word(xid).expect("running transactions are in the table");
         cell.store(word, Ordering::Release);
     }
 }
 
 fn new_chunk() -> Arc<Chunk> {
-    let words: Arc<[AtomicU64]> = (0..CHUNK_XIDS).map(|_| AtomicU64::new(0)).collect();
+    let words: Arc<[AtomicU64]> = (0..XIDS_PER_CHUNK).map(|_| AtomicU64::new(0)).collect();
     words.try_into().expect("there is a word for each transaction")
 }
 
@@ -182,13 +188,13 @@ mod tests {
         let old = table.directory();
         assert_eq!(table.state(Xid::new(20_000)), None);
         let me = BackendId::new(5);
-        let last = 20_000 + 300 * CHUNK_XIDS;
+        let last = 20_000 + 300 * XIDS_PER_CHUNK;
         for xid in 20_000..last {
-            table.ensure_chunk_for(Xid::new(xid), Xid::new(xid.min(30 * CHUNK_XIDS)));
+            table.ensure_chunk_for_xid(Xid::new(xid), Xid::new(xid.min(30 * XIDS_PER_CHUNK)));
             table.set_running(Xid::new(xid), me);
         }
         // No chunk above the settled transactions was dropped, although that exceeds the number normally retained.
-        for xid in [30 * CHUNK_XIDS, last - 1] {
+        for xid in [30 * XIDS_PER_CHUNK, last - 1] {
             assert_eq!(table.state(Xid::new(xid)), Some(XidState::Running(me)));
         }
         assert_eq!(table.state(Xid::new(20_000)), None);
@@ -197,8 +203,8 @@ mod tests {
         table.set_aborted(Xid::new(last - 2));
         assert_eq!(table.state(Xid::new(last - 1)), Some(XidState::Committed(Lsn::new(77))));
         assert_eq!(table.state(Xid::new(last - 2)), Some(XidState::Aborted));
-        let next_chunk = Xid::new((last / CHUNK_XIDS + 1) * CHUNK_XIDS);
-        table.ensure_chunk_for(next_chunk, Xid::new(last - 10));
+        let next_chunk = Xid::new((last / XIDS_PER_CHUNK + 1) * XIDS_PER_CHUNK);
+        table.ensure_chunk_for_xid(next_chunk, Xid::new(last - 10));
         assert!(table.directory().chunks.len() <= RETAINED_CHUNKS);
     }
 }

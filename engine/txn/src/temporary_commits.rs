@@ -27,30 +27,32 @@ impl CommitLsns {
 /// One session's temporary-table commits that may not be durable yet.
 #[derive(Default)]
 pub(crate) struct TemporaryCommits {
-    last: AtomicU64,
-    positions: Mutex<Arc<VecDeque<Lsn>>>,
+    last_lsn: AtomicU64,
+    commit_lsns: Mutex<Arc<VecDeque<Lsn>>>,
 }
 
 impl TemporaryCommits {
     pub(crate) fn add(&self, lsn: Lsn, vdl: Lsn) {
-        let mut shared = self.positions.lock();
+        let mut shared = self.commit_lsns.lock();
         let positions = Arc::make_mut(&mut shared);
         positions.drain(..positions.partition_point(|earlier| *earlier <= vdl));
         positions.push_back(lsn);
-        self.last.store(lsn.get(), Ordering::Relaxed);
+        self.last_lsn.store(lsn.get(), Ordering::Relaxed);
     }
 
     /// Returns a list that includes at least all commits above `vdl`.
     #[inline]
-    pub(crate) fn above(&self, vdl: Lsn) -> CommitLsns {
-        CommitLsns((self.last.load(Ordering::Relaxed) > vdl.get()).then(|| self.positions.lock().clone()))
+    pub(crate) fn commits_above_lsn(&self, vdl: Lsn) -> CommitLsns {
+        CommitLsns(
+            (self.last_lsn.load(Ordering::Relaxed) > vdl.get()).then(|| self.commit_lsns.lock().clone()),
+        )
     }
 }
 
 impl Backend {
     /// Returns the backend's last commit that changed only temporary tables. [`Backend::dependency_lsn`] excludes such
     /// commits.
-    pub fn last_temporary_commit(&self) -> Lsn {
-        Lsn::new(self.temporary_commits.last.load(Ordering::Relaxed))
+    pub fn last_temporary_commit_lsn(&self) -> Lsn {
+        Lsn::new(self.temporary_commits.last_lsn.load(Ordering::Relaxed))
     }
 }

@@ -15,7 +15,7 @@ use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::TxnManager;
 use crate::serializable::{SerializableOptions, SerializableTxn};
 use crate::snapshot::Snapshot;
-use crate::status::StatusMissing;
+use crate::status::StatusPageMissing;
 use crate::table::XidState;
 use crate::xid::{CommandId, Xid};
 
@@ -54,55 +54,55 @@ pub struct Txn {
     depth: AtomicU32,
     command: AtomicU32,
     /// The highest command ID used so far. The current command ID is lower after [`Txn::resume_command`].
-    last_command: AtomicU32,
-    command_used: AtomicBool,
+    highest_command: AtomicU32,
+    is_command_used: AtomicBool,
     /// Whether any statement has taken a snapshot.
-    has_read: AtomicBool,
-    has_used_temporary: AtomicBool,
+    has_taken_snapshot: AtomicBool,
+    has_used_temp_objects: AtomicBool,
     /// Whether the transaction's ID may be stored in data that outlasts the session, so that its commit must be
     /// durable.
-    needs_quorum: AtomicBool,
-    relation_locks: AtomicU32,
-    state: Mutex<State>,
+    needs_durable_commit: AtomicBool,
+    relation_lock_count: AtomicU32,
+    state: Mutex<TxnState>,
 }
 
-struct State {
+struct TxnState {
     /// The transaction and its open subtransactions, outermost first; empty when it has ended.
-    levels: Vec<Level>,
+    levels: Vec<NestingLevel>,
     /// The IDs of the transaction and of its subtransactions that have not aborted, in ascending order.
     xids: Vec<Xid>,
     /// The number of IDs at the end of `xids` that were used only for row locks, and can be reused by the next
     /// subtransactions.
-    spare_xids: usize,
-    next_sub: u32,
+    reusable_xid_count: usize,
+    next_sub_id: u32,
     /// The single snapshot of a REPEATABLE READ or SERIALIZABLE transaction.
     snapshot: Option<Snapshot>,
     /// The number of snapshots that the transaction has exported.
-    exports: u32,
-    serial_options: SerializableOptions,
+    export_count: u32,
+    serializable_options: SerializableOptions,
 }
 
-struct Level {
-    sub: SubId,
+struct NestingLevel {
+    sub_id: SubId,
     xid: Option<Xid>,
     /// Whether this level's transaction ID may have been stored in data. It is false if the ID was used only to lock
     /// rows.
     may_write: bool,
 }
 
-impl Level {
-    const TOP: Self = Self { sub: SubId::TOP, xid: None, may_write: true };
+impl NestingLevel {
+    const TOP: Self = Self { sub_id: SubId::TOP, xid: None, may_write: true };
 }
 
-impl State {
-    fn serial(&self) -> Option<Arc<SerializableTxn>> {
-        self.snapshot.as_ref()?.serial.clone()
+impl TxnState {
+    fn serializable_txn(&self) -> Option<Arc<SerializableTxn>> {
+        self.snapshot.as_ref()?.serializable_txn.clone()
     }
 }
 
 impl Txn {
     pub(crate) fn new(txns: TxnManager, backend: Arc<Backend>, isolation: Isolation) -> Self {
-        backend.next_local_xid();
+        backend.advance_local_xid();
         Self {
             txns,
             backend,
@@ -110,20 +110,20 @@ impl Txn {
             current_xid: AtomicU64::new(0),
             depth: AtomicU32::new(1),
             command: AtomicU32::new(0),
-            last_command: AtomicU32::new(0),
-            command_used: AtomicBool::new(false),
-            has_read: AtomicBool::new(false),
-            has_used_temporary: AtomicBool::new(false),
-            needs_quorum: AtomicBool::new(false),
-            relation_locks: AtomicU32::new(0),
-            state: Mutex::new(State {
-                levels: vec![Level::TOP],
+            highest_command: AtomicU32::new(0),
+            is_command_used: AtomicBool::new(false),
+            has_taken_snapshot: AtomicBool::new(false),
+            has_used_temp_objects: AtomicBool::new(false),
+            needs_durable_commit: AtomicBool::new(false),
+            relation_lock_count: AtomicU32::new(0),
+            state: Mutex::new(TxnState {
+                levels: vec![NestingLevel::TOP],
                 xids: Vec::new(),
-                spare_xids: 0,
-                next_sub: 2,
+                reusable_xid_count: 0,
+                next_sub_id: 2,
                 snapshot: None,
-                exports: 0,
-                serial_options: SerializableOptions::default(),
+                export_count: 0,
+                serializable_options: SerializableOptions::default(),
             }),
         }
     }
@@ -159,33 +159,33 @@ impl Txn {
     }
 
     /// Whether any statement has taken a snapshot.
-    pub fn has_read(&self) -> bool {
-        self.has_read.load(Ordering::Relaxed)
+    pub fn has_taken_snapshot(&self) -> bool {
+        self.has_taken_snapshot.load(Ordering::Relaxed)
     }
 
     /// Records that the transaction has created, locked or dropped a temporary object, so that it cannot outlive its
     /// session.
-    pub fn mark_used_temporary(&self) {
-        self.has_used_temporary.store(true, Ordering::Relaxed);
+    pub fn mark_used_temp_objects(&self) {
+        self.has_used_temp_objects.store(true, Ordering::Relaxed);
     }
 
     /// Whether the transaction has created, locked or dropped a temporary object.
-    pub fn has_used_temporary(&self) -> bool {
-        self.has_used_temporary.load(Ordering::Relaxed)
+    pub fn has_used_temp_objects(&self) -> bool {
+        self.has_used_temp_objects.load(Ordering::Relaxed)
     }
 
     /// Sets the options that apply if the transaction is serializable when it takes its snapshot.
     pub fn set_serializable_options(&self, options: SerializableOptions) {
-        self.state.lock().serial_options = options;
+        self.state.lock().serializable_options = options;
     }
 
-    pub(crate) fn serial_options(&self) -> SerializableOptions {
-        self.state.lock().serial_options
+    pub(crate) fn serializable_options(&self) -> SerializableOptions {
+        self.state.lock().serializable_options
     }
 
     #[inline]
     pub(crate) fn serializable_state(&self) -> Option<Arc<SerializableTxn>> {
-        if self.isolation() == Isolation::Serializable { self.state.lock().serial() } else { None }
+        if self.isolation() == Isolation::Serializable { self.state.lock().serializable_txn() } else { None }
     }
 
     /// Returns the ID of the innermost subtransaction, assigning one if necessary. Enclosing levels are assigned theirs
@@ -195,7 +195,7 @@ impl Txn {
     /// An error from the volume, or `54000` if there are too many subtransactions.
     #[inline]
     pub fn xid(&self) -> PgResult<Xid> {
-        self.needs_quorum.store(true, Ordering::Relaxed);
+        self.needs_durable_commit.store(true, Ordering::Relaxed);
         self.xid_for_temporary_work()
     }
 
@@ -217,7 +217,7 @@ impl Txn {
     #[inline]
     pub fn xid_for_row_locks(&self, is_temporary: bool) -> PgResult<Xid> {
         if !is_temporary {
-            self.needs_quorum.store(true, Ordering::Relaxed);
+            self.needs_durable_commit.store(true, Ordering::Relaxed);
         }
         self.xid_if_assigned().map_or_else(|| self.assign_xids(false), Ok)
     }
@@ -235,10 +235,10 @@ impl Txn {
     }
 
     /// Whether `xid` is this transaction or one of its subtransactions that has not aborted.
-    pub fn is_own(&self, xid: Xid) -> bool {
+    pub fn is_current_xid(&self, xid: Xid) -> bool {
         let running = XidState::Running(self.backend.id());
         self.backend.top_xid().is_some_and(|top| xid >= top)
-            && self.txns.inner.table.state(xid) == Some(running)
+            && self.txns.inner.commit_table.state(xid) == Some(running)
     }
 
     /// Returns the current command ID.
@@ -251,28 +251,28 @@ impl Txn {
     /// [`Txn::advance_command`] takes effect.
     #[inline]
     pub fn command_for_write(&self) -> CommandId {
-        self.command_used.store(true, Ordering::Relaxed);
+        self.is_command_used.store(true, Ordering::Relaxed);
         self.command()
     }
 
     /// Returns the command ID to store when the current command deletes or updates a row version that `xmin` inserted.
-    pub fn command_for_delete(&self, xmin: Xid, carried: RowCommand) -> RowCommand {
+    pub fn command_for_delete(&self, xmin: Xid, stored: RowCommand) -> RowCommand {
         let ended = self.command_for_write();
-        if self.is_own(xmin) {
-            self.backend.combos.combine(self.resolve_cmin(carried), ended)
+        if self.is_current_xid(xmin) {
+            self.backend.combo_commands.make_combo_id(self.resolve_cmin(stored), ended)
         } else {
             ended.into()
         }
     }
 
     /// Returns the command that inserted a row version of this transaction.
-    pub fn resolve_cmin(&self, carried: RowCommand) -> CommandId {
-        self.backend.combos.cmin(carried)
+    pub fn resolve_cmin(&self, stored: RowCommand) -> CommandId {
+        self.backend.combo_commands.cmin(stored)
     }
 
     /// Returns the command of this transaction that deleted or updated a row version.
-    pub fn resolve_cmax(&self, carried: RowCommand) -> CommandId {
-        self.backend.combos.cmax(carried)
+    pub fn resolve_cmax(&self, stored: RowCommand) -> CommandId {
+        self.backend.combo_commands.cmax(stored)
     }
 
     /// Ends the current command, so that later snapshots see its changes. Does nothing if it wrote nothing.
@@ -280,17 +280,17 @@ impl Txn {
     /// # Errors
     /// `54000` after 2^32 - 2 commands.
     pub fn advance_command(&self) -> PgResult<()> {
-        if !self.command_used.load(Ordering::Relaxed) {
+        if !self.is_command_used.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.command_used.store(false, Ordering::Relaxed);
-        let next = self.last_command.load(Ordering::Relaxed) + 1;
+        self.is_command_used.store(false, Ordering::Relaxed);
+        let next = self.highest_command.load(Ordering::Relaxed) + 1;
         if next == u32::MAX {
             let message = "cannot have more than 2^32-2 commands in a transaction";
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         self.command.store(next, Ordering::Relaxed);
-        self.last_command.store(next, Ordering::Relaxed);
+        self.highest_command.store(next, Ordering::Relaxed);
         Ok(())
     }
 
@@ -298,7 +298,7 @@ impl Txn {
     /// writes belong to `command`, and the next command sees everything done in between.
     pub fn resume_command(&self, command: CommandId) {
         if self.command.swap(command.get(), Ordering::Relaxed) != command.get() {
-            self.command_used.store(true, Ordering::Relaxed);
+            self.is_command_used.store(true, Ordering::Relaxed);
         }
     }
 
@@ -310,14 +310,14 @@ impl Txn {
     pub fn statement_snapshot(&self) -> PgResult<Snapshot> {
         let command = self.command();
         if self.isolation() == Isolation::ReadCommitted {
-            self.has_read.store(true, Ordering::Relaxed);
-            return self.txns.take_dependent_snapshot(&self.backend, command);
+            self.has_taken_snapshot.store(true, Ordering::Relaxed);
+            return self.txns.take_non_durable_snapshot(&self.backend, command);
         }
         if let Some(snapshot) = &self.state.lock().snapshot {
-            return Ok(snapshot.at_command(command));
+            return Ok(snapshot.with_command(command));
         }
         let snapshot = match self.isolation() {
-            Isolation::Serializable => self.serializable_snapshot(self.serial_options())?,
+            Isolation::Serializable => self.serializable_snapshot(self.serializable_options())?,
             _ => self.txns.take_snapshot(&self.backend, command)?,
         };
         self.adopt_snapshot(snapshot.clone());
@@ -325,25 +325,25 @@ impl Txn {
     }
 
     /// Whether the transaction-level snapshot has been taken.
-    pub(crate) fn has_snapshot(&self) -> bool {
+    pub(crate) fn has_transaction_snapshot(&self) -> bool {
         self.state.lock().snapshot.is_some()
     }
 
     /// Counts an exported snapshot, and returns its one-based number.
-    pub(crate) fn count_export(&self) -> u32 {
+    pub(crate) fn next_export_number(&self) -> u32 {
         let mut state = self.state.lock();
-        state.exports += 1;
-        state.exports
+        state.export_count += 1;
+        state.export_count
     }
 
     /// Makes `snapshot` the transaction's snapshot (`SET TRANSACTION SNAPSHOT`, parallel workers).
     pub fn adopt_snapshot(&self, snapshot: Snapshot) {
         let mut state = self.state.lock();
-        if let Some(serial) = &snapshot.serial {
-            state.xids.iter().for_each(|&xid| self.txns.inner.conflicts.lock().add_xid(serial, xid));
+        if let Some(serial) = &snapshot.serializable_txn {
+            state.xids.iter().for_each(|&xid| self.txns.inner.conflict_graph.lock().add_xid(serial, xid));
         }
         state.snapshot = Some(snapshot);
-        self.has_read.store(true, Ordering::Relaxed);
+        self.has_taken_snapshot.store(true, Ordering::Relaxed);
     }
 
     /// Takes a new snapshot regardless of the isolation level, for catalog lookups and constraint checks, which must
@@ -353,13 +353,16 @@ impl Txn {
     /// Fails if this instance is fenced.
     pub fn latest_snapshot(&self) -> PgResult<Snapshot> {
         if self.isolation() == Isolation::ReadCommitted {
-            return self.txns.take_dependent_snapshot(&self.backend, self.command());
+            return self.txns.take_non_durable_snapshot(&self.backend, self.command());
         }
-        Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serializable_state()))
+        Ok(self
+            .txns
+            .take_snapshot(&self.backend, self.command())?
+            .with_conflict_tracking(self.serializable_state()))
     }
 
     /// Whether a snapshot taken now would see no more than this one.
-    pub fn is_latest(&self, snapshot: &Snapshot) -> bool {
+    pub fn is_snapshot_current(&self, snapshot: &Snapshot) -> bool {
         Arc::ptr_eq(&snapshot.shared.backend, &self.backend)
             && snapshot.command() == self.command()
             && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency_lsn())
@@ -372,21 +375,21 @@ impl Txn {
     /// Same as [`Txn::xid`]. An ID is needed because even an in-place change reaches the replicas through a commit
     /// record.
     pub fn record_catalog_change(&self) -> PgResult<()> {
-        if self.txns.inner.journal.get().is_some() {
+        if self.txns.inner.replica_journal.get().is_some() {
             self.xid()?;
         }
-        self.backend.effects.lock().changes_catalog = true;
+        self.backend.commit_effects.lock().changes_catalog = true;
         Ok(())
     }
 
     /// Returns the number of the innermost open subtransaction.
-    pub fn current_sub(&self) -> SubId {
-        self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub)
+    pub fn current_sub_id(&self) -> SubId {
+        self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub_id)
     }
 
     /// Returns the nesting depth of subtransactions, which is 1 for the top-level transaction.
     #[inline]
-    pub fn nesting(&self) -> u32 {
+    pub fn nesting_depth(&self) -> u32 {
         self.depth.load(Ordering::Relaxed)
     }
 
@@ -395,11 +398,11 @@ impl Txn {
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
     pub fn lock(&self, tag: LockTag, mode: LockMode, wait: LockWait) -> PgResult<LockOutcome> {
-        let life = LockScope::Transaction { depth: self.nesting() };
+        let life = LockScope::Transaction { depth: self.nesting_depth() };
         let outcome = self.txns.inner.locks.acquire(&self.backend, tag, mode, life, wait)?;
         if outcome == LockOutcome::Acquired && matches!(tag, LockTag::Relation { .. }) {
-            self.relation_locks.store(self.relation_lock_count().wrapping_add(1), Ordering::Relaxed);
-            let changed = self.txns.last_catalog_commit().min(self.backend.dependency_lsn());
+            self.relation_lock_count.store(self.relation_lock_count().wrapping_add(1), Ordering::Relaxed);
+            let changed = self.txns.last_catalog_commit_lsn().min(self.backend.dependency_lsn());
             self.txns.inner.space.pool().wait_durable(changed)?;
         }
         Ok(outcome)
@@ -408,14 +411,14 @@ impl Txn {
     /// Returns the number of relation locks that the transaction has been granted so far.
     #[inline]
     pub fn relation_lock_count(&self) -> u32 {
-        self.relation_locks.load(Ordering::Relaxed)
+        self.relation_lock_count.load(Ordering::Relaxed)
     }
 
     /// Returns a snapshot for reading the catalogs. It includes the catalog changes of the transactions that previously
     /// held this transaction's relation locks. It need not wait for those changes to be durable, because [`Txn::lock`]
     /// has already done so.
     pub fn catalog_snapshot(&self) -> Snapshot {
-        self.txns.snapshot_now(&self.backend, CommandId::MAX)
+        self.txns.snapshot_without_waiting(&self.backend, CommandId::MAX)
     }
 
     /// Waits until `xid` has ended, returning immediately if it already has. Must not be called under a latch. A caller
@@ -423,20 +426,20 @@ impl Txn {
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
-    pub fn wait_for(&self, xid: Xid) -> PgResult<()> {
-        self.txns.wait_for(&self.backend, xid)
+    pub fn wait_for_xid(&self, xid: Xid) -> PgResult<()> {
+        self.txns.wait_for_xid(&self.backend, xid)
     }
 
     /// Records that this connection depends on the commit of `xid`, if that is not durable yet.
     #[inline]
-    pub fn depend_on(&self, xid: Xid) {
-        self.txns.depend_on(&self.backend, xid);
+    pub fn depend_on_xid(&self, xid: Xid) {
+        self.txns.depend_on_xid(&self.backend, xid);
     }
 
     /// Whether `xid` has a commit that is not durable yet and that this connection does not depend on.
     pub fn is_committing(&self, xid: Xid) -> bool {
         let inner = &self.txns.inner;
-        matches!(inner.table.state(xid),
+        matches!(inner.commit_table.state(xid),
             Some(XidState::Committed(lsn)) if lsn > inner.space.pool().vdl().max(self.backend.dependency_lsn()))
     }
 
@@ -445,8 +448,8 @@ impl Txn {
     ///
     /// # Errors
     /// Fails if this instance is fenced.
-    pub fn wait_for_observed(&self) -> PgResult<()> {
-        self.txns.space().pool().wait_durable(self.backend.observed_lsn())
+    pub fn wait_for_observed_commits(&self) -> PgResult<()> {
+        self.txns.space().pool().wait_durable(self.backend.observed_commit_lsn())
     }
 
     /// Returns the current state of a transaction.
@@ -454,8 +457,8 @@ impl Txn {
     /// # Errors
     /// If a status page must be loaded first; see [`TxnManager::load_status`].
     #[inline]
-    pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusMissing> {
-        self.txns.state(xid)
+    pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusPageMissing> {
+        self.txns.xid_state(xid)
     }
 
     /// Commits the transaction and any open subtransactions, without waiting for durability. Returns the LSN that must
@@ -465,15 +468,15 @@ impl Txn {
     /// # Errors
     /// `40001`, or a failure to write the commit. The transaction has then aborted.
     pub fn commit(&self) -> PgResult<Lsn> {
-        while self.nesting() > 1 {
+        while self.nesting_depth() > 1 {
             self.commit_sub();
         }
         let (inner, serial) = (&self.txns.inner, self.serializable_state());
-        let xids = self.end();
+        let xids = self.take_all_xids();
         let is_temporary = !xids.is_empty()
-            && !self.needs_quorum.load(Ordering::Relaxed)
+            && !self.needs_durable_commit.load(Ordering::Relaxed)
             && serial.is_none()
-            && !self.backend.effects.lock().changes_catalog;
+            && !self.backend.commit_effects.lock().changes_catalog;
         let mut committed =
             serial.iter().try_for_each(|serial| serial.pre_commit_check(inner)).and_then(|()| {
                 if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
@@ -481,7 +484,7 @@ impl Txn {
         if is_temporary && let Ok(lsn) = &mut committed {
             self.backend.temporary_commits.add(std::mem::take(lsn), inner.space.pool().vdl());
         }
-        inner.finish(&self.backend, &xids, serial, committed.as_ref().ok().copied());
+        inner.finish_transaction(&self.backend, &xids, serial, committed.as_ref().ok().copied());
         self.backend.record_own_commit(committed?);
         Ok(self.backend.dependency_lsn().max(self.backend.permanent_change_lsn()))
     }
@@ -490,7 +493,7 @@ impl Txn {
     /// counts as aborted.
     pub fn abort(&self) {
         let serial = self.serializable_state();
-        self.txns.inner.finish(&self.backend, &self.end(), serial, None);
+        self.txns.inner.finish_transaction(&self.backend, &self.take_all_xids(), serial, None);
     }
 
     /// Reuses this ended transaction's handle for the next transaction. Procedures need this, because they end
@@ -498,19 +501,19 @@ impl Txn {
     ///
     /// # Panics
     /// If this transaction has not ended.
-    pub fn begin_next(&self) {
+    pub fn begin_next_transaction(&self) {
         let mut state = self.state.lock();
         assert!(state.levels.is_empty(), "a transaction ends before the next begins");
-        self.backend.next_local_xid();
-        state.levels.push(Level::TOP);
-        state.next_sub = 2;
+        self.backend.advance_local_xid();
+        state.levels.push(NestingLevel::TOP);
+        state.next_sub_id = 2;
         self.depth.store(1, Ordering::Relaxed);
         self.command.store(0, Ordering::Relaxed);
-        self.last_command.store(0, Ordering::Relaxed);
-        self.command_used.store(false, Ordering::Relaxed);
-        self.has_read.store(false, Ordering::Relaxed);
-        self.has_used_temporary.store(false, Ordering::Relaxed);
-        self.needs_quorum.store(false, Ordering::Relaxed);
+        self.highest_command.store(0, Ordering::Relaxed);
+        self.is_command_used.store(false, Ordering::Relaxed);
+        self.has_taken_snapshot.store(false, Ordering::Relaxed);
+        self.has_used_temp_objects.store(false, Ordering::Relaxed);
+        self.needs_durable_commit.store(false, Ordering::Relaxed);
     }
 
     /// Whether the transaction has neither committed nor aborted.
@@ -519,18 +522,22 @@ impl Txn {
     }
 
     /// Removes all nesting levels, so that the transaction cannot end twice. Returns their IDs in ascending order.
-    pub(crate) fn end(&self) -> Vec<Xid> {
+    pub(crate) fn take_all_xids(&self) -> Vec<Xid> {
         let mut state = self.state.lock();
         assert!(!state.levels.is_empty(), "a transaction ends once");
         self.current_xid.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
         let xids = std::mem::take(&mut state.xids);
-        state.spare_xids = 0;
+        state.reusable_xid_count = 0;
         state.levels.clear();
-        let exports = std::mem::take(&mut state.exports);
+        let exports = std::mem::take(&mut state.export_count);
         drop(state);
         if exports > 0 {
-            self.txns.inner.exported.write().retain(|exported| exported.exporter != self.backend.id());
+            self.txns
+                .inner
+                .exported_snapshots
+                .write()
+                .retain(|exported| exported.exporter != self.backend.id());
         }
         drop(snapshot);
         xids

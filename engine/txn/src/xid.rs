@@ -46,7 +46,7 @@ impl Xid {
     }
 
     /// Returns the low 32 bits, which are what PostgreSQL's `xid` type shows.
-    pub const fn low_bits(self) -> u32 {
+    pub const fn low_32_bits(self) -> u32 {
         self.0 as u32
     }
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 /// The contexts in which a keyword may be used as a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Category {
+pub enum KeywordCategory {
     /// Usable as any name.
     Unreserved,
     /// Usable as a column or table name, not as a function or type name.
@@ -18,42 +18,44 @@ pub enum Category {
 
 /// An entry in the table of SQL keywords.
 #[derive(Clone, Copy)]
-struct Entry {
+struct KeywordEntry {
     word: &'static str,
-    category: Category,
+    category: KeywordCategory,
     /// Whether the keyword can be a column label without AS.
-    bare_label: bool,
+    can_be_bare_label: bool,
 }
 
 /// The category of a word (lower case), if it is a keyword.
-pub fn category(word: &str) -> Option<Category> {
+pub fn category(word: &str) -> Option<KeywordCategory> {
     lookup(word).map(|e| e.category)
 }
 
 /// Whether a lower-case word may be a column label without AS. This is true for all words that are not keywords.
 pub fn is_bare_label(word: &str) -> bool {
-    lookup(word).is_none_or(|e| e.bare_label)
+    lookup(word).is_none_or(|e| e.can_be_bare_label)
 }
 
 /// Whether an identifier must be quoted when it is printed because it is a keyword.
 pub fn needs_quoting(word: &str) -> bool {
-    category(word).is_some_and(|c| c != Category::Unreserved)
+    category(word).is_some_and(|c| c != KeywordCategory::Unreserved)
 }
 
 /// Every keyword with its category and whether it may be a column label without AS, in order.
-pub fn all() -> impl Iterator<Item = (&'static str, Category, bool)> {
-    table(PostgresVersion::current()).iter().map(|entry| (entry.word, entry.category, entry.bare_label))
+pub fn all_keywords() -> impl Iterator<Item = (&'static str, KeywordCategory, bool)> {
+    keyword_table(PostgresVersion::current())
+        .iter()
+        .map(|entry| (entry.word, entry.category, entry.can_be_bare_label))
 }
 
-fn lookup(word: &str) -> Option<&'static Entry> {
-    let table = table(PostgresVersion::current());
+fn lookup(word: &str) -> Option<&'static KeywordEntry> {
+    let table = keyword_table(PostgresVersion::current());
     table.binary_search_by(|e| e.word.cmp(word)).ok().map(|i| &table[i])
 }
 
-fn table(version: PostgresVersion) -> &'static [Entry] {
-    static KEYWORDS_18: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+fn keyword_table(version: PostgresVersion) -> &'static [KeywordEntry] {
+    static KEYWORDS_18: LazyLock<Vec<KeywordEntry>> = LazyLock::new(|| {
         let kept = KEYWORDS.iter().filter(|entry| entry.word != "recheck");
-        let mut all: Vec<Entry> = kept.chain(ADDED_BY_18).copied().collect();
+        let mut all: Vec<KeywordEntry> = kept.chain(ADDED_BY_18).copied().collect();
         all.sort_by_key(|entry| entry.word);
         all
     });
@@ -63,21 +65,21 @@ fn table(version: PostgresVersion) -> &'static [Entry] {
     }
 }
 
-const fn u(word: &'static str, bare_label: bool) -> Entry {
-    Entry { word, category: Category::Unreserved, bare_label }
+const fn u(word: &'static str, can_be_bare_label: bool) -> KeywordEntry {
+    KeywordEntry { word, category: KeywordCategory::Unreserved, can_be_bare_label }
 }
-const fn c(word: &'static str, bare_label: bool) -> Entry {
-    Entry { word, category: Category::ColumnName, bare_label }
+const fn c(word: &'static str, can_be_bare_label: bool) -> KeywordEntry {
+    KeywordEntry { word, category: KeywordCategory::ColumnName, can_be_bare_label }
 }
-const fn t(word: &'static str, bare_label: bool) -> Entry {
-    Entry { word, category: Category::TypeOrFunction, bare_label }
+const fn t(word: &'static str, can_be_bare_label: bool) -> KeywordEntry {
+    KeywordEntry { word, category: KeywordCategory::TypeOrFunction, can_be_bare_label }
 }
-const fn r(word: &'static str, bare_label: bool) -> Entry {
-    Entry { word, category: Category::Reserved, bare_label }
+const fn r(word: &'static str, can_be_bare_label: bool) -> KeywordEntry {
+    KeywordEntry { word, category: KeywordCategory::Reserved, can_be_bare_label }
 }
 
 #[rustfmt::skip]
-static ADDED_BY_18: &[Entry] = &[
+static ADDED_BY_18: &[KeywordEntry] = &[
     u("absent", true), u("conditional", true), u("empty", true), u("enforced", true), u("error", true),
     u("format", true), u("indent", true), c("json", true), c("json_array", true), c("json_arrayagg", true),
     c("json_exists", true), c("json_object", true), c("json_objectagg", true), c("json_query", true),
@@ -90,7 +92,7 @@ static ADDED_BY_18: &[Entry] = &[
 
 /// The keywords of PostgreSQL 15, sorted alphabetically.
 #[rustfmt::skip]
-static KEYWORDS: &[Entry] = &[
+static KEYWORDS: &[KeywordEntry] = &[
     u("abort", true), u("absolute", true), u("access", true), u("action", true), u("add", true),
     u("admin", true), u("after", true), u("aggregate", true), r("all", true), u("also", true),
     u("alter", true), u("always", true), r("analyse", true), r("analyze", true), r("and", true),
@@ -193,12 +195,12 @@ mod tests {
     #[test]
     fn the_table_is_sorted_and_complete() {
         assert_eq!(KEYWORDS.len(), 460);
-        assert_eq!(table(PostgresVersion::V18).len(), 494);
+        assert_eq!(keyword_table(PostgresVersion::V18).len(), 494);
         assert!(KEYWORDS.windows(2).all(|w| w[0].word < w[1].word));
-        assert_eq!(category("select"), Some(Category::Reserved));
-        assert_eq!(category("between"), Some(Category::ColumnName));
-        assert_eq!(category("left"), Some(Category::TypeOrFunction));
-        assert_eq!(category("abort"), Some(Category::Unreserved));
+        assert_eq!(category("select"), Some(KeywordCategory::Reserved));
+        assert_eq!(category("between"), Some(KeywordCategory::ColumnName));
+        assert_eq!(category("left"), Some(KeywordCategory::TypeOrFunction));
+        assert_eq!(category("abort"), Some(KeywordCategory::Unreserved));
         assert_eq!(category("top"), None);
         assert!(!is_bare_label("year") && is_bare_label("select") && is_bare_label("x"));
     }

@@ -36,7 +36,7 @@ pub enum PostgresVersion {
 }
 
 /// The current version, as an index into [`PostgresVersion::ALL`].
-static CURRENT: AtomicU8 = AtomicU8::new(0);
+static CURRENT_VERSION_INDEX: AtomicU8 = AtomicU8::new(0);
 
 impl PostgresVersion {
     /// All supported versions, oldest first.
@@ -45,12 +45,12 @@ impl PostgresVersion {
     /// The version of this process's cluster.
     #[inline]
     pub fn current() -> Self {
-        Self::ALL[usize::from(CURRENT.load(Ordering::Relaxed))]
+        Self::ALL[usize::from(CURRENT_VERSION_INDEX.load(Ordering::Relaxed))]
     }
 
     /// Makes this the version of the process. No session may be running.
     pub fn make_current(self) {
-        CURRENT.store(self as u8, Ordering::Relaxed);
+        CURRENT_VERSION_INDEX.store(self as u8, Ordering::Relaxed);
     }
 
     /// Returns the major version number, such as 15.
@@ -70,12 +70,12 @@ impl PostgresVersion {
     }
 
     /// Returns the full version string, such as `15.18`.
-    pub fn release(self) -> String {
+    pub fn version_string(self) -> String {
         format!("{self}.{}", self.minor())
     }
 
     /// Returns the version number as in `server_version_num`.
-    pub const fn number(self) -> u32 {
+    pub const fn version_num(self) -> u32 {
         self.major() * 10_000 + self.minor()
     }
 

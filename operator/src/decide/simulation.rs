@@ -6,7 +6,7 @@
 //! decisions must be safe on their own.
 
 use super::*;
-use crate::report::{Group, History, Segment, Writer};
+use crate::report::{Group, ReportHistory, Segment, Writer};
 use fastrand::Rng;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ enum Bug {
     NeverDrains,
 }
 
-type Verdict = Result<(), &'static str>;
+type CheckResult = Result<(), &'static str>;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
@@ -43,14 +43,14 @@ enum Phase {
 /// The true state of one StatefulSet ordinal in the model.
 struct ModelSlot {
     name: String,
-    kind: Kind,
+    kind: MemberKind,
     ordinal: usize,
-    claim: Claim,
+    claim: ClaimState,
     /// The ID of the member whose data directory is on the volume.
-    member: Option<u16>,
+    member_id: Option<u16>,
     phase: Phase,
-    template: u32,
-    container: u64,
+    template_version: u32,
+    container_id: u64,
     served_at: Option<u64>,
 }
 
@@ -58,18 +58,18 @@ struct World {
     rng: Rng,
     bug: Option<Bug>,
     now: u64,
-    wanted: DesiredState,
+    desired: DesiredState,
     /// The pod template version in the spec, and the version that the StatefulSets currently have.
-    templates: (u32, u32),
+    template_versions: (u32, u32),
     replicas: usize,
     model_slots: Vec<ModelSlot>,
     members: Vec<Member>,
     last_id: u16,
     writer: Option<usize>,
-    history: History,
+    history: ReportHistory,
 }
 
-fn run(seed: u64, bug: Option<Bug>) -> Verdict {
+fn run(seed: u64, bug: Option<Bug>) -> CheckResult {
     let mut world = World::new(seed, bug);
     while world.now < FAULTY_TICKS + HEALING_TICKS {
         world.now += 1;
@@ -77,9 +77,9 @@ fn run(seed: u64, bug: Option<Bug>) -> Verdict {
             world.inject_fault();
         }
         for index in 0..world.model_slots.len() {
-            world.advance(index)?;
+            world.advance_pod(index)?;
         }
-        if world.pass()? == Step::Settled
+        if world.run_reconcile_pass()? == Step::Settled
             && world.now > FAULTY_TICKS + FAILURE_DETECTION_TICKS
             && world.is_in_desired_state()
         {
@@ -92,47 +92,48 @@ fn run(seed: u64, bug: Option<Bug>) -> Verdict {
 impl World {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let copies = if seed.is_multiple_of(3) { 3 } else { 6 };
-        let seats =
-            (0..copies).map(|n| (Kind::Node, n)).chain((0..MAX_INSTANCES).map(|n| (Kind::Instance, n)));
-        let place = |(kind, ordinal): (Kind, usize)| ModelSlot {
+        let seats = (0..copies)
+            .map(|n| (MemberKind::Node, n))
+            .chain((0..MAX_INSTANCES).map(|n| (MemberKind::Instance, n)));
+        let place = |(kind, ordinal): (MemberKind, usize)| ModelSlot {
             name: format!("{}-{ordinal}", kind.label()),
             kind,
             ordinal,
-            claim: Claim::Absent,
-            member: None,
+            claim: ClaimState::Absent,
+            member_id: None,
             phase: Phase::Absent,
-            template: 0,
-            container: 0,
+            template_version: 0,
+            container_id: 0,
             served_at: None,
         };
         Self {
             rng: Rng::with_seed(seed),
             bug,
             now: 0,
-            wanted: DesiredState { copies, readers: 1, is_restoring: false },
-            templates: (0, 0),
+            desired: DesiredState { copies, readers: 1, is_restoring: false },
+            template_versions: (0, 0),
             replicas: 0,
             model_slots: seats.map(place).collect(),
             members: Vec::new(),
             last_id: 0,
             writer: None,
-            history: History::default(),
+            history: ReportHistory::default(),
         }
     }
 
-    fn fault(&mut self, one_in: u32) -> bool {
+    fn should_inject_fault(&mut self, one_in: u32) -> bool {
         self.now < FAULTY_TICKS && self.rng.u32(..one_in) == 0
     }
 
     fn serving_nodes(&self) -> usize {
         self.model_slots
             .iter()
-            .filter(|place| place.kind == Kind::Node && place.phase == Phase::Serving)
+            .filter(|place| place.kind == MemberKind::Node && place.phase == Phase::Serving)
             .count()
     }
 
     fn has_quorum(&self) -> bool {
-        self.serving_nodes() > self.wanted.copies / 2
+        self.serving_nodes() > self.desired.copies / 2
     }
 
     fn stop(&mut self, index: usize, phase: Phase) {
@@ -144,18 +145,21 @@ impl World {
 
     fn inject_fault(&mut self) {
         let index = self.rng.usize(..self.model_slots.len());
-        let may_lose =
-            self.serving_nodes() == self.wanted.copies && self.model_slots[index].claim == Claim::Present;
+        let may_lose = self.serving_nodes() == self.desired.copies
+            && self.model_slots[index].claim == ClaimState::Present;
         match self.rng.u32(..250) {
-            0..2 => self.templates.0 += 1,
-            2..7 => self.wanted.readers = self.rng.usize(..MAX_INSTANCES),
+            0..2 => self.template_versions.0 += 1,
+            2..7 => self.desired.readers = self.rng.usize(..MAX_INSTANCES),
             7..10 => self.stop(index, Phase::Starting),
             10..13 => self.stop(index, Phase::Terminating),
-            13..15 if may_lose && self.model_slots.iter().all(|place| place.claim != Claim::Terminating) => {
-                (self.model_slots[index].claim, self.model_slots[index].member) = (Claim::Lost, None);
+            13..15
+                if may_lose
+                    && self.model_slots.iter().all(|place| place.claim != ClaimState::Terminating) =>
+            {
+                (self.model_slots[index].claim, self.model_slots[index].member_id) = (ClaimState::Lost, None);
                 self.stop(index, Phase::Starting);
             }
-            15 if may_lose => self.model_slots[index].claim = Claim::Terminating,
+            15 if may_lose => self.model_slots[index].claim = ClaimState::Terminating,
             16 if self.rng.bool() => {
                 (0..self.model_slots.len()).for_each(|index| self.stop(index, Phase::Starting))
             }
@@ -164,9 +168,9 @@ impl World {
     }
 
     /// Simulates one tick of what Kubernetes and the server do to a pod without the operator.
-    fn advance(&mut self, index: usize) -> Verdict {
-        let is_wanted =
-            self.model_slots[index].kind == Kind::Node || self.model_slots[index].ordinal < self.replicas;
+    fn advance_pod(&mut self, index: usize) -> CheckResult {
+        let is_wanted = self.model_slots[index].kind == MemberKind::Node
+            || self.model_slots[index].ordinal < self.replicas;
         if !is_wanted {
             self.stop(index, Phase::Terminating);
         }
@@ -176,40 +180,41 @@ impl World {
             Phase::Serving => place.served_at = Some(self.now),
             _ if self.rng.u32(..3) == 0 => {}
             Phase::Terminating => place.phase = Phase::Absent,
-            Phase::Absent if place.claim == Claim::Terminating => {
-                (place.claim, place.member) = (Claim::Absent, None)
+            Phase::Absent if place.claim == ClaimState::Terminating => {
+                (place.claim, place.member_id) = (ClaimState::Absent, None)
             }
             Phase::Absent if is_wanted => {
-                (place.phase, place.template) = (Phase::Starting, self.templates.1);
-                place.claim = if place.claim == Claim::Lost { Claim::Lost } else { Claim::Present };
+                (place.phase, place.template_version) = (Phase::Starting, self.template_versions.1);
+                place.claim =
+                    if place.claim == ClaimState::Lost { ClaimState::Lost } else { ClaimState::Present };
             }
-            Phase::Starting if place.claim == Claim::Present && place.member.is_none() => {
+            Phase::Starting if place.claim == ClaimState::Present && place.member_id.is_none() => {
                 self.last_id += 1;
                 let state =
                     if self.members.iter().any(is_namesake) { NodeState::Spare } else { NodeState::Active };
-                let state = (place.kind == Kind::Node).then_some(state);
+                let state = (place.kind == MemberKind::Node).then_some(state);
                 self.members.push(Member {
                     kind: place.kind,
                     id: self.last_id,
                     name: Some(place.name.clone()),
                     state,
                 });
-                (place.member, place.served_at) = (Some(self.last_id), None);
+                (place.member_id, place.served_at) = (Some(self.last_id), None);
             }
-            Phase::Starting if place.member.is_some() => {
+            Phase::Starting if place.member_id.is_some() => {
                 self.members
                     .iter()
-                    .find(|member| Some(member.id) == place.member)
+                    .find(|member| Some(member.id) == place.member_id)
                     .ok_or("a removed member's directory is started")?;
-                (place.phase, place.container) = (Phase::Running, self.rng.u64(..));
+                (place.phase, place.container_id) = (Phase::Running, self.rng.u64(..));
             }
             Phase::Running if self.rng.u32(..4) == 0 => {
                 let mut namesakes =
                     Vec::from_iter(self.members.iter_mut().filter(|member| is_namesake(member)));
                 let is_placed = namesakes
                     .iter()
-                    .all(|one| (one.state == Some(NodeState::Active)) == (Some(one.id) == place.member));
-                if is_placed || (place.kind == Kind::Instance && has_quorum) {
+                    .all(|one| (one.state == Some(NodeState::Active)) == (Some(one.id) == place.member_id));
+                if is_placed || (place.kind == MemberKind::Instance && has_quorum) {
                     namesakes.retain(|member| member.state == Some(NodeState::Draining));
                     namesakes.into_iter().for_each(|drained| drained.state = Some(NodeState::Spare));
                     place.phase = Phase::Serving;
@@ -217,7 +222,7 @@ impl World {
             }
             _ => {}
         }
-        if place.kind == Kind::Instance && place.phase == Phase::Serving && self.rng.bool() {
+        if place.kind == MemberKind::Instance && place.phase == Phase::Serving && self.rng.bool() {
             self.writer.get_or_insert(index);
         }
         Ok(())
@@ -225,12 +230,12 @@ impl World {
 
     /// Returns the writer's status report. The volume is idle, so only the connection state shows whether a node is
     /// serving.
-    fn writers_report(&self) -> Writer {
+    fn writer_report(&self) -> Writer {
         let segment = |place: &ModelSlot| {
             let ready = place.served_at.is_some_and(|at| self.now <= at + FAILURE_DETECTION_TICKS);
-            Some(Segment { node: place.member?, segment: 0, scl: 1, ready })
+            Some(Segment { node: place.member_id?, segment: 0, scl: 1, ready })
         };
-        let segments = self.model_slots[..self.wanted.copies].iter().filter_map(segment).collect();
+        let segments = self.model_slots[..self.desired.copies].iter().filter_map(segment).collect();
         Writer {
             postgres_version: None,
             archiver: None,
@@ -239,8 +244,8 @@ impl World {
     }
 
     fn observe(&mut self) -> ObservedState {
-        let has_report = !self.fault(10);
-        let report = self.writer.filter(|_| has_report).map(|_| self.writers_report());
+        let has_report = !self.should_inject_fault(10);
+        let report = self.writer.filter(|_| has_report).map(|_| self.writer_report());
         if let Some(report) = &report {
             let running = self
                 .model_slots
@@ -251,7 +256,7 @@ impl World {
             );
             self.history.record_sample(
                 at,
-                running.map(|place| place.container.to_string()).collect(),
+                running.map(|place| place.container_id.to_string()).collect(),
                 report,
             );
         }
@@ -259,11 +264,11 @@ impl World {
             let health = match (place.phase, place.kind, &report) {
                 (Phase::Terminating, ..) => Health::Terminating,
                 (Phase::Starting, ..) => Health::Down,
-                (_, Kind::Node, Some(report)) => {
-                    self.history.health(&place.container.to_string(), place.member, report)
+                (_, MemberKind::Node, Some(report)) => {
+                    self.history.health(&place.container_id.to_string(), place.member_id, report)
                 }
-                (Phase::Serving, Kind::Instance, _) if has_report => Health::Serving,
-                (_, Kind::Instance, _) if has_report => Health::Behind,
+                (Phase::Serving, MemberKind::Instance, _) if has_report => Health::Serving,
+                (_, MemberKind::Instance, _) if has_report => Health::Behind,
                 _ => Health::Unknown,
             };
             let health = match (self.bug, health) {
@@ -272,22 +277,25 @@ impl World {
                 | (Some(Bug::TerminatingCountsAsServing), Health::Terminating) => Health::Serving,
                 _ => health,
             };
-            let revision =
-                if place.template == self.templates.0 { Revision::Current } else { Revision::Outdated };
+            let revision = if place.template_version == self.template_versions.0 {
+                Revision::Current
+            } else {
+                Revision::Outdated
+            };
             let pod = (place.phase != Phase::Absent).then_some(Pod {
                 health,
                 revision,
                 is_writer: has_report && self.writer == Some(index),
             });
             let is_seen = pod.is_some()
-                || place.claim != Claim::Absent
+                || place.claim != ClaimState::Absent
                 || member_for_pod(&self.members, &place.name).is_some();
             is_seen.then(|| PodSlot {
                 name: place.name.clone(),
                 kind: place.kind,
                 ordinal: place.ordinal,
                 pod,
-                claim: place.claim,
+                claim_state: place.claim,
             })
         };
         let slots = self.model_slots.iter().enumerate().filter_map(seat).collect();
@@ -299,17 +307,20 @@ impl World {
     }
 
     fn maybe_restart_operator(&mut self) -> bool {
-        self.fault(60).then(|| self.history = History::default()).is_some()
+        self.should_inject_fault(60).then(|| self.history = ReportHistory::default()).is_some()
     }
 
-    fn pass(&mut self) -> Result<Step, &'static str> {
-        let Decision { instance_replicas, step, .. } = decide(self.wanted, &self.observe());
+    fn run_reconcile_pass(&mut self) -> Result<Step, &'static str> {
+        let Decision { instance_replicas, step, .. } = decide(self.desired, &self.observe());
         if self.maybe_restart_operator() {
             return Ok(step);
         }
-        self.templates.1 = self.templates.0;
-        self.replicas =
-            if self.bug == Some(Bug::ScalesDownAtOnce) { self.wanted.readers + 1 } else { instance_replicas };
+        self.template_versions.1 = self.template_versions.0;
+        self.replicas = if self.bug == Some(Bug::ScalesDownAtOnce) {
+            self.desired.readers + 1
+        } else {
+            instance_replicas
+        };
         if self.writer.is_some_and(|writer| self.model_slots[writer].ordinal >= self.replicas) {
             return Err("the writer is scaled away");
         }
@@ -320,7 +331,7 @@ impl World {
             (Some(Bug::NeverDrains), Step::DrainNode(_)) => Step::Settled,
             (Some(Bug::RemovesTheMemberBeforeItsClaim), Step::DeleteClaim(name)) => {
                 let member =
-                    member_for_pod(&self.members, &name).filter(|member| member.kind == Kind::Instance);
+                    member_for_pod(&self.members, &name).filter(|member| member.kind == MemberKind::Instance);
                 member.map_or(Step::DeleteClaim(name), |member| Step::RemoveInstance(member.id))
             }
             (_, step) => step,
@@ -331,9 +342,9 @@ impl World {
         Ok(step)
     }
 
-    fn execute_step(&mut self, step: &Step) -> Verdict {
+    fn execute_step(&mut self, step: &Step) -> CheckResult {
         let named = |name: &str| self.model_slots.iter().position(|place| place.name == name).unwrap();
-        let holder = |id: &u16| self.model_slots.iter().position(|place| place.member == Some(*id));
+        let holder = |id: &u16| self.model_slots.iter().position(|place| place.member_id == Some(*id));
         match step {
             Step::Settled | Step::Wait(_) => {}
             Step::Evict(name) | Step::DeletePod(name) => {
@@ -348,10 +359,12 @@ impl World {
             }
             Step::DeleteClaim(name) => {
                 let index = named(name);
-                if self.model_slots[index].kind == Kind::Node && self.model_slots[index].member.is_some() {
+                if self.model_slots[index].kind == MemberKind::Node
+                    && self.model_slots[index].member_id.is_some()
+                {
                     return Err("a copy is deleted");
                 }
-                self.model_slots[index].claim = Claim::Terminating;
+                self.model_slots[index].claim = ClaimState::Terminating;
             }
             Step::SwitchOver(id) => self.writer = holder(id),
             Step::DrainNode(id) | Step::RemoveNode(id) if holder(id).is_some() => {
@@ -367,10 +380,11 @@ impl World {
     }
 
     fn is_in_desired_state(&self) -> bool {
-        let (used, unused) = self.model_slots.split_at(self.wanted.copies + self.wanted.readers + 1);
+        let (used, unused) = self.model_slots.split_at(self.desired.copies + self.desired.readers + 1);
         used.iter().all(|place| {
-            (place.phase, place.template, place.claim) == (Phase::Serving, self.templates.0, Claim::Present)
-        }) && unused.iter().all(|place| (place.phase, place.claim) == (Phase::Absent, Claim::Absent))
+            (place.phase, place.template_version, place.claim)
+                == (Phase::Serving, self.template_versions.0, ClaimState::Present)
+        }) && unused.iter().all(|place| (place.phase, place.claim) == (Phase::Absent, ClaimState::Absent))
             && self.members.len() == used.len()
     }
 }

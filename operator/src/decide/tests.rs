@@ -3,15 +3,16 @@ use super::*;
 /// Builds a healthy cluster with the nodes `n0` to `n5` and `instances` instances, of which `i0` is the writer. Member
 /// IDs equal the ordinals. Each comma-separated entry of `deviations` is a prefix of pod names, followed by words that
 /// say how those pods differ.
-fn observed(instances: usize, deviations: &str) -> ObservedState {
+fn observed_state(instances: usize, deviations: &str) -> ObservedState {
     let (mut slots, mut members) = (Vec::new(), Vec::new());
-    for (kind, ordinal) in (0..6).map(|n| (Kind::Node, n)).chain((0..instances).map(|n| (Kind::Instance, n)))
+    for (kind, ordinal) in
+        (0..6).map(|n| (MemberKind::Node, n)).chain((0..instances).map(|n| (MemberKind::Instance, n)))
     {
         let name = format!("{:.1}{ordinal}", kind.label());
         let mut pod = Pod { health: Health::Serving, revision: Revision::Current, is_writer: name == "i0" };
-        let state = (kind == Kind::Node).then_some(NodeState::Active);
+        let state = (kind == MemberKind::Node).then_some(NodeState::Active);
         let mut member = Member { kind, id: ordinal as u16, name: Some(name.clone()), state };
-        let (mut claim, mut has_pod) = (Claim::Present, true);
+        let (mut claim_state, mut has_pod) = (ClaimState::Present, true);
         let own = deviations
             .split(", ")
             .filter_map(|one| one.split_once(' '))
@@ -25,9 +26,9 @@ fn observed(instances: usize, deviations: &str) -> ObservedState {
                 "unknown" => pod.health = Health::Unknown,
                 "writer" | "reader" => pod.is_writer = word == "writer",
                 "gone" => has_pod = false,
-                "lost" => claim = Claim::Lost,
-                "deleted" => claim = Claim::Terminating,
-                "unclaimed" => claim = Claim::Absent,
+                "lost" => claim_state = ClaimState::Lost,
+                "deleted" => claim_state = ClaimState::Terminating,
+                "unclaimed" => claim_state = ClaimState::Absent,
                 "spare" => member.state = Some(NodeState::Spare),
                 "active" => member.state = Some(NodeState::Active),
                 "then" => {
@@ -38,10 +39,10 @@ fn observed(instances: usize, deviations: &str) -> ObservedState {
             }
         }
         members.push(member);
-        slots.push(PodSlot { name, kind, ordinal, pod: has_pod.then_some(pod), claim });
+        slots.push(PodSlot { name, kind, ordinal, pod: has_pod.then_some(pod), claim_state });
     }
     let instance_replicas =
-        slots.iter().filter(|seat| seat.kind == Kind::Instance && seat.pod.is_some()).count();
+        slots.iter().filter(|seat| seat.kind == MemberKind::Instance && seat.pod.is_some()).count();
     ObservedState { instance_replicas, slots, members: Some(members) }
 }
 
@@ -55,7 +56,7 @@ fn desired_with_readers(readers: usize) -> DesiredState {
 fn check(readers: usize, rows: &[(&str, &str)]) {
     for (deviations, expected) in rows {
         let Decision { instance_replicas, step, .. } =
-            decide(desired_with_readers(readers), &observed(2, deviations));
+            decide(desired_with_readers(readers), &observed_state(2, deviations));
         assert_eq!(format!("{instance_replicas} {step:?}").replace('"', ""), *expected, "{deviations}");
     }
 }
@@ -128,7 +129,7 @@ fn scaling_down_never_removes_the_writer() {
 
 #[test]
 fn a_writer_without_readers_gets_one_for_its_update() {
-    assert_eq!(decide(desired_with_readers(0), &observed(1, "i0 old")).instance_replicas, 2);
+    assert_eq!(decide(desired_with_readers(0), &observed_state(1, "i0 old")).instance_replicas, 2);
     check(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
 }
 
@@ -151,7 +152,7 @@ fn incompatible_formats_stop_instances_and_then_nodes() {
         ("n other-formats deleted, i gone", (true, 0)),
         ("n gone, i gone", (true, 2)),
     ] {
-        let decision = decide(desired_with_readers(1), &observed(2, deviations));
+        let decision = decide(desired_with_readers(1), &observed_state(2, deviations));
         assert_eq!((decision.runs_nodes, decision.instance_replicas), expected, "{deviations}");
     }
 }

@@ -1,11 +1,12 @@
 //! Builds the pods of members and of tasks. A task runs one command until it succeeds.
 
 use super::{
-    CAUGHT_UP, CONTAINER, DATA, FORMATS, KEYS_FOLDER, Manifests, ORIGIN, REVISION, TLS_FOLDER, TOPOLOGY_ZONE,
+    CAUGHT_UP_GATE, CONTAINER_NAME, DATA_DIRECTORY, FORMATS_ANNOTATION, KEYS_FOLDER, Manifests,
+    ORIGIN_ANNOTATION, REVISION_ANNOTATION, TLS_FOLDER, TOPOLOGY_ZONE_LABEL,
 };
 use crate::api::{Archive, Import};
 use crate::config;
-use crate::decide::Kind;
+use crate::decide::MemberKind;
 use crate::quantity::min_quantity;
 use crate::record::digest;
 use crate::sql::percent_encode;
@@ -16,9 +17,9 @@ use std::net::{IpAddr, SocketAddr};
 /// The ID of the user and group `redoubt` in the image.
 const USER_ID: u32 = 999;
 /// How many seconds the sessions of a stopping instance get to end between transactions.
-const DRAIN_S: u32 = 30;
+const DRAIN_SECONDS: u32 = 30;
 /// The termination grace period of an instance, which covers a switchover, draining the sessions and the shutdown.
-const INSTANCE_GRACE_S: u32 = DRAIN_S + 60;
+const INSTANCE_GRACE_SECONDS: u32 = DRAIN_SECONDS + 60;
 /// For each resource: the amount that the pod of a one-off task requests, and the most that a task other than an import
 /// needs.
 const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
@@ -32,49 +33,58 @@ struct PodSpec {
 impl Manifests<'_> {
     /// Returns the annotations of an up-to-date pod. A pod that lacks one of them is replaced. Finishing a restore only
     /// removes an annotation, so it restarts no pods.
-    pub fn annotations(&self, kind: Kind) -> BTreeMap<&'static str, String> {
-        let spec = if kind == Kind::Node { self.node(0) } else { self.instance().finish() };
-        let credentials = if kind == Kind::Node { "" } else { &self.record.credentials_digest };
+    pub fn annotations(&self, kind: MemberKind) -> BTreeMap<&'static str, String> {
+        let spec = if kind == MemberKind::Node { self.node_pod(0) } else { self.instance_pod().finish() };
+        let credentials = if kind == MemberKind::Node { "" } else { &self.record.credentials_digest };
         let revision = digest(format!("{spec} {} {credentials}", self.record.progress.restarts));
-        let mut annotations = BTreeMap::from([(REVISION, revision), (FORMATS, self.record.formats.clone())]);
-        let origin = self.restore_container().filter(|_| kind == Kind::Instance);
-        annotations.extend(origin.map(|origin| (ORIGIN, digest(origin.finish().to_string()))));
+        let mut annotations = BTreeMap::from([
+            (REVISION_ANNOTATION, revision),
+            (FORMATS_ANNOTATION, self.record.formats.clone()),
+        ]);
+        let origin = self.restore_container().filter(|_| kind == MemberKind::Instance);
+        annotations.extend(origin.map(|origin| (ORIGIN_ANNOTATION, digest(origin.finish().to_string()))));
         annotations
     }
 
     /// Returns the task that verifies that the image can be pulled and run, and reports its formats. Without `--all`, a
     /// server prints only the formats of release 0.3.0.
-    pub fn image_task(&self) -> Value {
+    pub fn image_check_task(&self) -> Value {
         let script = "redoubt formats --all >/dev/termination-log";
-        self.task("image", self.pod(Kind::Instance, &["sh", "-c", script]))
+        self.task_pod("image", self.base_pod(MemberKind::Instance, &["sh", "-c", script]))
     }
 
     pub fn init_task(&self) -> Value {
-        const FOLDER: &str = "/etc/redoubt/config";
-        let mut pod =
-            self.pod(Kind::Instance, &["redoubt", "cluster", "init", "--if-missing", "--config", FOLDER]);
-        pod.option("metadata", Some(self.metadata_url()));
-        pod.option("copies", Some(self.record.spec.copies));
-        pod.option(
+        const CONFIG_FOLDER: &str = "/etc/redoubt/config";
+        let mut pod = self.base_pod(
+            MemberKind::Instance,
+            &["redoubt", "cluster", "init", "--if-missing", "--config", CONFIG_FOLDER],
+        );
+        pod.add_option("metadata", Some(self.metadata_url()));
+        pod.add_option("copies", Some(self.record.spec.copies));
+        pod.add_option(
             "postgres-version",
             self.record.spec.postgres_version.filter(|_| self.record.origin.is_none()),
         );
-        pod.mount("config", FOLDER, json!({ "configMap": { "name": self.cluster.child_name("state") } }));
+        pod.mount(
+            "config",
+            CONFIG_FOLDER,
+            json!({ "configMap": { "name": self.cluster.child_name("state") } }),
+        );
         // Corrected files change the digest, so the task is replaced without waiting for the failed one's back-off.
-        pod.variable(
+        pod.add_env_var(
             "CONFIGURATION_DIGEST",
-            json!({ "value": digest(config::files(self.record).to_string()) }),
+            json!({ "value": digest(config::config_files(self.record).to_string()) }),
         );
         self.grant_cluster_access(&mut pod);
-        self.task("init", pod)
+        self.task_pod("init", pod)
     }
 
     pub fn import_task(&self, import: &Import, writer: IpAddr, is_cutover: bool) -> Value {
-        let mut pod = self.pod(Kind::Instance, &["redoubt", "import", "$(SOURCE_URI)"]);
+        let mut pod = self.base_pod(MemberKind::Instance, &["redoubt", "import", "$(SOURCE_URI)"]);
         let from = |name: &str, key| json!({ "valueFrom": { "secretKeyRef": { "name": name, "key": key } } });
-        pod.variable("SOURCE_URI", from(&import.uri_secret, "uri"));
-        pod.variable("REDOUBT_TARGET_PASSWORD", from(&self.cluster.child_name("superuser"), "password"));
-        pod.option(
+        pod.add_env_var("SOURCE_URI", from(&import.uri_secret, "uri"));
+        pod.add_env_var("REDOUBT_TARGET_PASSWORD", from(&self.cluster.child_name("superuser"), "password"));
+        pod.add_option(
             "target",
             Some(format!(
                 "postgres://postgres@{}/{}",
@@ -82,9 +92,9 @@ impl Manifests<'_> {
                 percent_encode(&import.database)
             )),
         );
-        import.exclude.iter().for_each(|object| pod.option("exclude", Some(object)));
-        pod.arguments(is_cutover.then_some("--cutover"));
-        self.task(if is_cutover { "cutover" } else { "import" }, pod)
+        import.exclude.iter().for_each(|object| pod.add_option("exclude", Some(object)));
+        pod.add_arguments(is_cutover.then_some("--cutover"));
+        self.task_pod(if is_cutover { "cutover" } else { "import" }, pod)
     }
 
     pub fn destroy_archive_task(&self) -> Option<Value> {
@@ -106,18 +116,18 @@ impl Manifests<'_> {
         Some(self.cleanup_task("release-origin", &[command, action, name], archive, folder))
     }
 
-    pub(super) fn node(&self, zone: usize) -> Value {
-        let mut node = self.member(Kind::Node, &["node", "-D", DATA]);
-        node.option("zone", self.record.spec.zone_letters().get(zone));
-        node.pod["readinessGates"] = json!([{ "conditionType": CAUGHT_UP }]);
+    pub(super) fn node_pod(&self, zone: usize) -> Value {
+        let mut node = self.member_pod(MemberKind::Node, &["node", "-D", DATA_DIRECTORY]);
+        node.add_option("zone", self.record.spec.zone_letters().get(zone));
+        node.pod["readinessGates"] = json!([{ "conditionType": CAUGHT_UP_GATE }]);
         if let Some(name) = self.record.zones.get(zone) {
-            node.pod["nodeSelector"][TOPOLOGY_ZONE] = json!(name);
+            node.pod["nodeSelector"][TOPOLOGY_ZONE_LABEL] = json!(name);
         }
         node.finish()
     }
 
     pub(super) fn instance_with_restore_container(&self) -> Value {
-        let mut pod = self.instance().finish();
+        let mut pod = self.instance_pod().finish();
         if let Some(mut first) = self.restore_container() {
             first.container["name"] = json!("origin");
             pod["initContainers"] = json!([first.container]);
@@ -125,30 +135,30 @@ impl Manifests<'_> {
                 .as_array()
                 .into_iter()
                 .flatten()
-                .for_each(|volume| add(&mut pod["volumes"], volume.clone()));
+                .for_each(|volume| push_unique(&mut pod["volumes"], volume.clone()));
         }
         pod
     }
 
-    fn instance(&self) -> PodSpec {
+    fn instance_pod(&self) -> PodSpec {
         let spec = &self.record.spec;
-        let mut instance = self.member(Kind::Instance, &["start", "-D", DATA]);
-        instance.arguments(["-clisten_addresses=*", "-credoubt.metrics_address=0.0.0.0:9187"]);
+        let mut instance = self.member_pod(MemberKind::Instance, &["start", "-D", DATA_DIRECTORY]);
+        instance.add_arguments(["-clisten_addresses=*", "-credoubt.metrics_address=0.0.0.0:9187"]);
         let ports = [("writer", 5432), ("readers", 5433), ("metrics", 9187)];
         instance.container["ports"] =
             json!(ports.map(|(name, port)| json!({ "name": name, "containerPort": port })));
-        let hand_over = ["redoubt", "ctl", "failover", "-D", DATA, "--if-writer"];
+        let hand_over = ["redoubt", "ctl", "failover", "-D", DATA_DIRECTORY, "--if-writer"];
         instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
         // This is an environment variable because release 0.4.0 would reject the command-line option.
-        instance.variable("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_S.to_string() }));
-        instance.pod["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_S);
+        instance.add_env_var("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_SECONDS.to_string() }));
+        instance.pod["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_SECONDS);
         // There is no liveness probe, because the router replaces an instance that hangs.
         instance.container["readinessProbe"] = json!({ "httpGet": { "path": "/readyz", "port": "metrics" }, "periodSeconds": 2, "timeoutSeconds": 5 });
         if let Some(secret) = &spec.tls_secret {
             instance.mount_secret("tls", TLS_FOLDER, secret);
             let files = [("cert", "crt"), ("key", "key")]
                 .map(|(what, end)| format!("-cssl_{what}_file={TLS_FOLDER}/tls.{end}"));
-            instance.arguments(["-cssl=on", &files[0], &files[1]]);
+            instance.add_arguments(["-cssl=on", &files[0], &files[1]]);
         }
         self.record.archives_in_use().for_each(|archive| instance.add_archive_access(archive));
         instance
@@ -157,48 +167,52 @@ impl Manifests<'_> {
     /// Returns the init container that fills the volume by a restore or a clone before the first instance starts.
     fn restore_container(&self) -> Option<PodSpec> {
         let (archive, folder) = self.record.origin.as_ref().filter(|_| !self.record.has_volume())?;
-        let origin = self.record.spec.origin()?;
-        let command: &[_] =
-            if self.record.spec.is_clone() { &["ctl", "clone", DATA] } else { &["restore", "-D", DATA] };
-        let mut pod = self.member(Kind::Instance, command);
-        pod.arguments(["--if-missing"]);
-        pod.arguments(self.record.spec.is_clone_on_demand().then_some("--on-demand"));
-        pod.option("from", Some(archive.location(folder)));
-        pod.option("join", Some(self.metadata_url()));
+        let origin = self.record.spec.restore_source()?;
+        let command: &[_] = if self.record.spec.is_clone() {
+            &["ctl", "clone", DATA_DIRECTORY]
+        } else {
+            &["restore", "-D", DATA_DIRECTORY]
+        };
+        let mut pod = self.member_pod(MemberKind::Instance, command);
+        pod.add_arguments(["--if-missing"]);
+        pod.add_arguments(self.record.spec.is_clone_on_demand().then_some("--on-demand"));
+        pod.add_option("from", Some(archive.location(folder)));
+        pod.add_option("join", Some(self.metadata_url()));
         for (name, value) in [
             ("time", &origin.time),
             ("lsn", &origin.lsn),
             ("name", &origin.restore_point),
             ("snapshot", &origin.snapshot),
         ] {
-            pod.option(name, value.as_ref());
+            pod.add_option(name, value.as_ref());
         }
         pod.add_archive_access(archive);
         Some(pod)
     }
 
-    fn member(&self, kind: Kind, command: &[&str]) -> PodSpec {
-        let mut member = self.pod(kind, &[&["redoubt"], command, &["--advertise=$(POD_IP)"]].concat());
+    fn member_pod(&self, kind: MemberKind, command: &[&str]) -> PodSpec {
+        let mut member = self.base_pod(kind, &[&["redoubt"], command, &["--advertise=$(POD_IP)"]].concat());
         for (name, path) in [("POD_IP", "status.podIP"), ("REDOUBT_MEMBER_NAME", "metadata.name")] {
-            member.variable(name, json!({ "valueFrom": { "fieldRef": { "fieldPath": path } } }));
+            member.add_env_var(name, json!({ "valueFrom": { "fieldRef": { "fieldPath": path } } }));
         }
         for (name, value) in [
             ("REDOUBT_JOIN", &*self.metadata_url()),
-            ("PGDATA", DATA),
+            ("PGDATA", DATA_DIRECTORY),
             ("PGHOST", "/tmp"),
             ("PGUSER", "postgres"),
         ] {
-            member.variable(name, json!({ "value": value }));
+            member.add_env_var(name, json!({ "value": value }));
         }
-        add(
+        push_unique(
             &mut member.container["volumeMounts"],
             json!({ "name": "data", "mountPath": "/var/lib/redoubt" }),
         );
-        let spreads_zones = kind == Kind::Instance && !self.record.zones.is_empty();
-        for key in spreads_zones.then_some(TOPOLOGY_ZONE).into_iter().chain(["kubernetes.io/hostname"]) {
+        let spreads_zones = kind == MemberKind::Instance && !self.record.zones.is_empty();
+        for key in spreads_zones.then_some(TOPOLOGY_ZONE_LABEL).into_iter().chain(["kubernetes.io/hostname"])
+        {
             let selector = json!({ "matchLabels": self.labels(kind.label()) });
             let spread = json!({ "topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector });
-            add(&mut member.pod["topologySpreadConstraints"], spread);
+            push_unique(&mut member.pod["topologySpreadConstraints"], spread);
         }
         self.grant_cluster_access(&mut member);
         member
@@ -214,15 +228,15 @@ impl Manifests<'_> {
     fn mount_master_keys(&self, pod: &mut PodSpec) {
         if let Some(secret) = &self.record.spec.encryption_secret {
             pod.mount_secret("encryption", KEYS_FOLDER, secret);
-            pod.variable("REDOUBT_KEY_FILE", json!({ "value": format!("{KEYS_FOLDER}/keys") }));
+            pod.add_env_var("REDOUBT_KEY_FILE", json!({ "value": format!("{KEYS_FOLDER}/keys") }));
         }
     }
 
     /// Returns a base pod that complies with the Pod Security Standard `restricted`.
-    fn pod(&self, like: Kind, command: &[&str]) -> PodSpec {
+    fn base_pod(&self, like: MemberKind, command: &[&str]) -> PodSpec {
         let spec = &self.record.spec;
         let scheduling =
-            if like == Kind::Node { &spec.nodes } else { &spec.instances }.clone().unwrap_or_default();
+            if like == MemberKind::Node { &spec.nodes } else { &spec.instances }.clone().unwrap_or_default();
         let seccomp = match &spec.seccomp_profile {
             Some(profile) => json!({ "type": "Localhost", "localhostProfile": profile }),
             None => json!({ "type": "RuntimeDefault" }),
@@ -239,7 +253,7 @@ impl Manifests<'_> {
             },
         });
         let container = json!({
-            "name": CONTAINER,
+            "name": CONTAINER_NAME,
             "image": spec.image,
             "command": command,
             "resources": scheduling.resources,
@@ -255,12 +269,12 @@ impl Manifests<'_> {
 
     /// Returns the pod of a one-off task. It is scheduled like an instance, but requests fewer resources so that it
     /// fits next to the instances.
-    fn task(&self, suffix: &str, mut pod: PodSpec) -> Value {
+    fn task_pod(&self, suffix: &str, mut pod: PodSpec) -> Value {
         pod.pod["restartPolicy"] = json!("OnFailure");
         pod.container["resources"] = self.task_resources(matches!(suffix, "import" | "cutover"));
-        let mut task = self.owned("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
+        let mut task = self.owned_object("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
         task["metadata"]["labels"] = self.labels("task");
-        task["metadata"]["annotations"] = json!({ REVISION: digest(task["spec"].to_string()) });
+        task["metadata"]["annotations"] = json!({ REVISION_ANNOTATION: digest(task["spec"].to_string()) });
         task
     }
 
@@ -276,7 +290,7 @@ impl Manifests<'_> {
                 .as_ref()
                 .and_then(|instances| instances.resources.limits.get(name));
             resources["requests"][name] = json!(request);
-            if let Some(limit) = of_instances.map(|limit| limit.text()) {
+            if let Some(limit) = of_instances.map(|limit| limit.to_text()) {
                 resources["requests"][name] = json!(min_quantity(request, &limit));
                 resources["limits"][name] =
                     json!(if is_import { &*limit } else { min_quantity(enough, &limit) });
@@ -288,14 +302,14 @@ impl Manifests<'_> {
     /// Returns a cleanup task that runs a `ctl` command on an archive. The pod has no owner, because foreground
     /// deletion of the Cluster would otherwise terminate it.
     fn cleanup_task(&self, suffix: &str, words: &[&str], archive: &Archive, folder: &str) -> Value {
-        let mut pod = self.pod(Kind::Instance, &[&["redoubt", "ctl"], words].concat());
-        pod.option("from", Some(archive.location(folder)));
+        let mut pod = self.base_pod(MemberKind::Instance, &[&["redoubt", "ctl"], words].concat());
+        pod.add_option("from", Some(archive.location(folder)));
         pod.add_archive_access(archive);
-        if archive.uses_role() {
+        if archive.uses_service_account_role() {
             pod.pod["serviceAccountName"] = json!(self.cluster.child_name("member"));
         }
         self.mount_master_keys(&mut pod);
-        let mut task = self.task(suffix, pod);
+        let mut task = self.task_pod(suffix, pod);
         task["metadata"]["ownerReferences"] = json!([]);
         task
     }
@@ -306,25 +320,27 @@ impl Manifests<'_> {
 }
 
 impl PodSpec {
-    fn arguments<'a>(&mut self, arguments: impl IntoIterator<Item = &'a str>) {
-        arguments.into_iter().for_each(|argument| add(&mut self.container["command"], json!(argument)));
+    fn add_arguments<'a>(&mut self, arguments: impl IntoIterator<Item = &'a str>) {
+        arguments
+            .into_iter()
+            .for_each(|argument| push_unique(&mut self.container["command"], json!(argument)));
     }
 
     /// Adds a command-line option if there is a value. `$` is escaped, because Kubernetes would otherwise expand
     /// `$(NAME)` in it.
-    fn option(&mut self, name: &str, value: Option<impl std::fmt::Display>) {
-        self.arguments(value.map(|value| format!("--{name}={value}").replace('$', "$$")).as_deref());
+    fn add_option(&mut self, name: &str, value: Option<impl std::fmt::Display>) {
+        self.add_arguments(value.map(|value| format!("--{name}={value}").replace('$', "$$")).as_deref());
     }
 
-    fn variable(&mut self, name: &str, mut source: Value) {
+    fn add_env_var(&mut self, name: &str, mut source: Value) {
         source["name"] = json!(name);
-        add(&mut self.container["env"], source);
+        push_unique(&mut self.container["env"], source);
     }
 
     fn mount(&mut self, name: &str, path: &str, mut source: Value) {
         source["name"] = json!(name);
-        add(&mut self.pod["volumes"], source);
-        add(&mut self.container["volumeMounts"], json!({ "name": name, "mountPath": path }));
+        push_unique(&mut self.pod["volumes"], source);
+        push_unique(&mut self.container["volumeMounts"], json!({ "name": name, "mountPath": path }));
     }
 
     fn mount_secret(&mut self, name: &str, path: &str, secret: &str) {
@@ -337,7 +353,7 @@ impl PodSpec {
             self.mount(&name, &path, json!({ "persistentVolumeClaim": { "claimName": archive.claim } }));
         }
         if let Some(secret) = &archive.credentials_secret {
-            add(&mut self.container["envFrom"], json!({ "secretRef": { "name": secret } }));
+            push_unique(&mut self.container["envFrom"], json!({ "secretRef": { "name": secret } }));
         }
     }
 
@@ -348,7 +364,7 @@ impl PodSpec {
 }
 
 /// Appends `item` to a JSON array unless it is already there. Creates the array if necessary.
-fn add(list: &mut Value, item: Value) {
+fn push_unique(list: &mut Value, item: Value) {
     match list.as_array_mut() {
         Some(items) if items.contains(&item) => {}
         Some(items) => items.push(item),

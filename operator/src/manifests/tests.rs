@@ -1,14 +1,14 @@
 use super::*;
-use crate::api::spec_with;
+use crate::api::spec_with_fields;
 
-fn with<T>(record: &ClusterRecord, look: impl Fn(Manifests) -> T) -> T {
+fn with_manifests<T>(record: &ClusterRecord, look: impl Fn(Manifests) -> T) -> T {
     let mut cluster = Cluster::new("shop", record.spec.clone());
     cluster.metadata.uid = Some("1".into());
     look(Manifests { cluster: &cluster, record })
 }
 
-fn record(fields: &str) -> ClusterRecord {
-    ClusterRecord::new(spec_with(fields), "folder".into())
+fn record_with_fields(fields: &str) -> ClusterRecord {
+    ClusterRecord::new(spec_with_fields(fields), "folder".into())
 }
 
 #[test]
@@ -19,9 +19,11 @@ fn a_change_restarts_only_the_affected_pods() {
         ("nodes: {resources: {limits: {cpu: 2}}}", [true, false]),
         ("tlsSecret: tls", [false, true]),
     ] {
-        let of = |fields, kind| with(&record(fields), |manifests| manifests.annotations(kind));
+        let of = |fields, kind| {
+            with_manifests(&record_with_fields(fields), |manifests| manifests.annotations(kind))
+        };
         assert_eq!(
-            [Kind::Node, Kind::Instance].map(|kind| of(fields, kind) != of("", kind)),
+            [MemberKind::Node, MemberKind::Instance].map(|kind| of(fields, kind) != of("", kind)),
             expected,
             "{fields}"
         );
@@ -30,32 +32,36 @@ fn a_change_restarts_only_the_affected_pods() {
 
 #[test]
 fn a_restore_target_is_escaped_and_finishing_a_restore_restarts_no_pods() {
-    let mut record =
-        record("archive: {claim: backups}, source: {restore: {cluster: old, restorePoint: '$(PGDATA)'}}");
+    let mut record = record_with_fields(
+        "archive: {claim: backups}, source: {restore: {cluster: old, restorePoint: '$(PGDATA)'}}",
+    );
     record.origin = record.spec.archive.clone().zip(Some("old".into()));
     let template = |record: &ClusterRecord| {
-        with(record, |manifests| manifests.stateful_sets(true, 1)[3]["spec"]["template"].clone())
+        with_manifests(record, |manifests| manifests.stateful_sets(true, 1)[3]["spec"]["template"].clone())
     };
     let during = template(&record);
     (record.origin, record.progress.postgres_version) = (None, Some(15));
     let after = template(&record);
     assert!(during["spec"]["initContainers"].to_string().contains("--name=$$(PGDATA)"));
     assert!(after["spec"]["initContainers"].is_null());
-    assert_eq!(during["metadata"]["annotations"][REVISION], after["metadata"]["annotations"][REVISION]);
+    assert_eq!(
+        during["metadata"]["annotations"][REVISION_ANNOTATION],
+        after["metadata"]["annotations"][REVISION_ANNOTATION]
+    );
 }
 
 #[test]
 fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
     for (is_on_demand, release) in [(true, r#""backup","release","s""#), (false, r#""snapshot","drop","s""#)]
     {
-        let mut record = record(&format!(
+        let mut record = record_with_fields(&format!(
             "archive: {{claim: c}}, source: {{clone: {{cluster: old, onDemand: {is_on_demand}}}}}"
         ));
         record.origin = record.spec.archive.clone().zip(Some("old".into()));
         record.progress.origin_snapshot = Some("s".into());
-        let instances = with(&record, |manifests| manifests.stateful_sets(true, 1)[3].to_string());
+        let instances = with_manifests(&record, |manifests| manifests.stateful_sets(true, 1)[3].to_string());
         assert_eq!(instances.contains("--on-demand"), is_on_demand);
-        let task = with(&record, |manifests| manifests.release_origin_task()).unwrap().to_string();
+        let task = with_manifests(&record, |manifests| manifests.release_origin_task()).unwrap().to_string();
         assert!(task.contains(release), "{task}");
     }
 }
@@ -63,7 +69,7 @@ fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
 #[test]
 fn the_budget_leaves_a_write_quorum() {
     for (fields, expected) in [("copies: 6", 4), ("copies: 3", 2), ("copies: 1", 0)] {
-        let objects = with(&record(fields), |manifests| manifests.supporting_objects());
+        let objects = with_manifests(&record_with_fields(fields), |manifests| manifests.supporting_objects());
         let budget = objects.iter().find(|object| object["metadata"]["name"] == "shop-node").unwrap();
         assert_eq!(budget["spec"]["minAvailable"], expected);
         assert!(budget["spec"]["maxUnavailable"].is_null());
@@ -84,15 +90,15 @@ fn tasks_have_resource_limits_where_instances_have_them() {
             json!({ "cpu": "20m" }),
         ),
     ] {
-        let record = record(&format!(
+        let record = record_with_fields(&format!(
             "instances: {{resources: {{limits: {limits}}}}}, archive: {{claim: c}}, source: {{import: {{uriSecret: s, database: d}}}}"
         ));
-        let tasks = with(&record, |manifests| {
+        let tasks = with_manifests(&record, |manifests| {
             let import = |is_cutover| {
                 manifests.import_task(record.spec.import().unwrap(), [127, 0, 0, 1].into(), is_cutover)
             };
             [
-                manifests.image_task(),
+                manifests.image_check_task(),
                 manifests.init_task(),
                 manifests.destroy_archive_task().unwrap(),
                 import(false),
@@ -113,18 +119,18 @@ fn cleanup_tasks_access_an_archive_as_the_members_do() {
     for (url, account) in
         [("s3://b?region=r&credentials=role", json!("shop-member")), ("s3://b?region=r", json!(null))]
     {
-        let own = record(&format!("archive: {{url: '{url}'}}"));
-        let mut clone = record("");
+        let own = record_with_fields(&format!("archive: {{url: '{url}'}}"));
+        let mut clone = record_with_fields("");
         (clone.origin, clone.progress.origin_snapshot) =
             (own.spec.archive.clone().zip(Some("old".into())), Some("s".into()));
         for record in [own, clone] {
-            let task = with(&record, |manifests| {
+            let task = with_manifests(&record, |manifests| {
                 manifests.destroy_archive_task().or(manifests.release_origin_task())
             })
             .unwrap();
             assert_eq!(task["spec"]["serviceAccountName"], account);
             assert_eq!(task["spec"]["automountServiceAccountToken"], false);
-            let objects = with(&record, |manifests| manifests.supporting_objects());
+            let objects = with_manifests(&record, |manifests| manifests.supporting_objects());
             let object = objects.iter().find(|object| object["kind"] == "ServiceAccount").unwrap();
             assert_eq!(object["metadata"]["ownerReferences"].is_null(), !account.is_null());
         }
@@ -133,5 +139,9 @@ fn cleanup_tasks_access_an_archive_as_the_members_do() {
 
 #[test]
 fn the_image_task_prints_all_formats() {
-    assert!(with(&record(""), |manifests| manifests.image_task()).to_string().contains("formats --all"));
+    assert!(
+        with_manifests(&record_with_fields(""), |manifests| manifests.image_check_task())
+            .to_string()
+            .contains("formats --all")
+    );
 }

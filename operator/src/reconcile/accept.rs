@@ -3,10 +3,10 @@
 
 use super::ReconcilePass;
 use crate::api::{Archive, ClusterSpec, Storage};
-use crate::decide::Kind;
+use crate::decide::MemberKind;
 use crate::error::{Error, Result, refuse_if};
-use crate::manifests::{Manifests, TOPOLOGY_ZONE};
-use crate::observe::{claim_phase, kind_of};
+use crate::manifests::{Manifests, TOPOLOGY_ZONE_LABEL};
+use crate::observe::{claim_phase, member_kind};
 use crate::record::{ClusterRecord, digest};
 use crate::{config, quantity, refusals};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim};
@@ -23,9 +23,11 @@ struct ConfigReplaceOutput {
 }
 
 impl ReconcilePass<'_> {
-    pub(super) async fn accept(&mut self) -> Result {
-        let (mut new, is_first) =
-            (ClusterRecord { spec: self.desired_spec(), ..self.record.clone() }, self.stored.is_none());
+    pub(super) async fn accept_spec(&mut self) -> Result {
+        let (mut new, is_first) = (
+            ClusterRecord { spec: self.desired_spec(), ..self.record.clone() },
+            self.stored_record.is_none(),
+        );
         if !is_first && new == self.record {
             self.record.credentials_digest = self.credentials_digest(&new).await?;
             self.record.cluster_uid = self.cluster.uid();
@@ -33,26 +35,27 @@ impl ReconcilePass<'_> {
         }
         refusals::check_spec(&new.spec)?;
         if is_first {
-            let claims = self.view.claims.values().filter(|claim| kind_of(*claim) == Some(Kind::Node));
-            refusals::check_found_claims(claims.count(), &new.spec)?;
+            let claims =
+                self.view.claims.values().filter(|claim| member_kind(*claim) == Some(MemberKind::Node));
+            refusals::check_existing_claims(claims.count(), &new.spec)?;
             new.zones = self.find_zones(&new.spec).await?;
         } else {
             refusals::check_change(&self.record, &new.spec)?;
         }
         if !new.has_volume() {
-            new.origin = self.find_origin(&new.spec).await?;
+            new.origin = self.find_source_archive(&new.spec).await?;
         }
         self.check_references(&new).await?;
         new.credentials_digest = self.credentials_digest(&new).await?;
         let manifests = Manifests { cluster: self.cluster, record: &new };
         let logins = new.spec.all_roles().into_iter().filter(|role| role.can_log_in());
-        let secrets = Vec::from_iter(logins.map(|role| manifests.connection(&role, "")));
+        let secrets = Vec::from_iter(logins.map(|role| manifests.connection_secret(&role, "")));
         for object in [manifests.stateful_sets(true, 1), secrets].concat() {
             self.namespace.apply(&object, true).await?;
         }
         self.resize_claims(&new.spec.storage, true).await?;
         if is_first || new.spec.image != self.record.spec.image {
-            let printed = self.namespace.run_task(&manifests.image_task()).await?;
+            let printed = self.namespace.run_task(&manifests.image_check_task()).await?;
             new.formats = refusals::accept_formats(&self.record.formats, &printed, new.spec.allow_downtime)?;
         }
         if let (Some(version), None) = (new.pending_upgrade(), self.record.pending_upgrade()) {
@@ -63,16 +66,16 @@ impl ReconcilePass<'_> {
             let writer =
                 self.serving_writer().ok_or_else(|| Error::Waiting("waiting for a writer".into()))?;
             self.namespace
-                .redoubt(&writer, &format!("upgrade-postgres --check --to={version}"), None)
+                .run_redoubt(&writer, &format!("upgrade-postgres --check --to={version}"), None)
                 .await?;
         }
-        if new.progress.is_initialized && config::files(&new) != config::files(&self.record) {
+        if new.progress.is_initialized && config::config_files(&new) != config::config_files(&self.record) {
             self.restore_configuration().await?;
-            self.publish(&new).await?;
+            self.publish_configuration(&new).await?;
         }
         self.record =
             ClusterRecord { progress: self.record.progress.clone(), cluster_uid: self.cluster.uid(), ..new };
-        self.save().await
+        self.save_record().await
     }
 
     /// Sends the accepted configuration files to the cluster again if a reconcile pass was interrupted while sending
@@ -81,18 +84,18 @@ impl ReconcilePass<'_> {
         if self.record.progress.is_published || self.view.report.is_none() {
             return Ok(());
         }
-        self.publish(&self.record.clone()).await?;
-        self.save().await
+        self.publish_configuration(&self.record.clone()).await?;
+        self.save_record().await
     }
 
     pub(super) async fn resize_claims(&self, storage: &Storage, dry_run: bool) -> Result {
         for claim in self.view.claims.values().filter(|claim| claim_phase(claim) == Some("Bound")) {
-            let is_node = kind_of(claim) == Some(Kind::Node);
+            let is_node = member_kind(claim) == Some(MemberKind::Node);
             let [accepted, size] = [&self.record.spec.storage, storage]
                 .map(|storage| if is_node { &storage.size } else { &storage.instance_size });
             if needs_resizing(claim, accepted, size) {
                 let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
-                self.namespace.merge(claim, patch, dry_run).await?;
+                self.namespace.merge_patch(claim, patch, dry_run).await?;
             }
         }
         Ok(())
@@ -104,11 +107,11 @@ impl ReconcilePass<'_> {
         spec
     }
 
-    async fn publish(&mut self, record: &ClusterRecord) -> Result {
-        let (pod, files) = (self.any_member()?, config::files(record).to_string());
+    async fn publish_configuration(&mut self, record: &ClusterRecord) -> Result {
+        let (pod, files) = (self.any_member_pod()?, config::config_files(record).to_string());
         let was_published = std::mem::take(&mut self.record.progress.is_published);
-        self.save().await?;
-        let answer = self.namespace.redoubt(&pod, "ctl config replace", Some(&files)).await;
+        self.save_record().await?;
+        let answer = self.namespace.run_redoubt(&pod, "ctl config replace", Some(&files)).await;
         let progress = &mut self.record.progress;
         progress.is_published = was_published && matches!(answer, Err(Error::Refused(_)));
         let (replaced, mut settings) =
@@ -134,7 +137,7 @@ impl ReconcilePass<'_> {
         let parameters = ListParams::default().labels(&Vec::from_iter(labels).join(","));
         let machines = Api::<Node>::all(self.namespace.client.clone()).list_metadata(&parameters).await?;
         let zones = BTreeSet::from_iter(
-            machines.iter().filter_map(|machine| machine.labels().get(TOPOLOGY_ZONE).cloned()),
+            machines.iter().filter_map(|machine| machine.labels().get(TOPOLOGY_ZONE_LABEL).cloned()),
         );
         let reason = format!(
             "the machines are in {} zones, not three; set zones: [] to run without zones",
@@ -143,13 +146,14 @@ impl ReconcilePass<'_> {
         refuse_if(zones.len() < 3, reason).map(|()| zones.into_iter().take(3).collect())
     }
 
-    async fn find_origin(&self, spec: &ClusterSpec) -> Result<Option<(Archive, String)>> {
-        let Some(origin) = spec.origin() else { return Ok(None) };
+    async fn find_source_archive(&self, spec: &ClusterSpec) -> Result<Option<(Archive, String)>> {
+        let Some(origin) = spec.restore_source() else { return Ok(None) };
         let Some(name) = &origin.cluster else {
             return Ok(origin.archive.clone().zip(origin.folder.clone()));
         };
         let refused = |what| Error::Refused(format!("source: the cluster {name} {what}"));
-        let (parent, _) = self.namespace.record(name).await?.ok_or_else(|| refused("does not exist"))?;
+        let (parent, _) =
+            self.namespace.read_cluster_record(name).await?.ok_or_else(|| refused("does not exist"))?;
         if parent.spec.encryption_secret.is_some() && spec.encryption_secret.is_none() {
             return Err(refused("is encrypted; give its keys in encryptionSecret"));
         }
@@ -168,7 +172,7 @@ impl ReconcilePass<'_> {
         entries.extend(spec.roles.iter().map(|role| (role.password_secret.as_ref(), "password")));
         for (name, key) in entries {
             let Some(name) = name else { continue };
-            self.namespace.secret(name, key).await?;
+            self.namespace.secret_entry(name, key).await?;
         }
         for name in Vec::from_iter(
             spec.archive
@@ -191,8 +195,8 @@ impl ReconcilePass<'_> {
             BTreeSet::from_iter(new.archives_in_use().flat_map(|archive| &archive.credentials_secret));
         refuse_if(names.len() > 1, "a clone needs the same credentialsSecret as its source")?;
         let Some(name) = names.first() else { return Ok(String::new()) };
-        let id = self.namespace.secret(name, "AWS_ACCESS_KEY_ID").await?;
-        Ok(digest(id + &self.namespace.secret(name, "AWS_SECRET_ACCESS_KEY").await?))
+        let id = self.namespace.secret_entry(name, "AWS_ACCESS_KEY_ID").await?;
+        Ok(digest(id + &self.namespace.secret_entry(name, "AWS_SECRET_ACCESS_KEY").await?))
     }
 }
 

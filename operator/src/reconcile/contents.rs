@@ -3,10 +3,10 @@
 
 use super::ReconcilePass;
 use crate::api::{Import, Role, Snapshot};
-use crate::decide::Kind;
+use crate::decide::MemberKind;
 use crate::error::{Error, Result};
 use crate::kubernetes::{COMMAND_TIMEOUT, LONG_COMMAND_TIMEOUT, exclusive_command, redoubt_command};
-use crate::manifests::{CLUSTER, DATA, KEYS_FOLDER, TLS_FOLDER};
+use crate::manifests::{CLUSTER_LABEL, DATA_DIRECTORY, KEYS_FOLDER, TLS_FOLDER};
 use crate::record::{ImportStage, digest};
 use crate::{schedule, sql};
 use kube::ResourceExt;
@@ -14,34 +14,34 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The label on snapshots that the schedule has created and will eventually delete.
-const SCHEDULED: &str = "redoubt.dev/scheduled";
+const SCHEDULED_LABEL: &str = "redoubt.dev/scheduled";
 
 impl ReconcilePass<'_> {
     pub(super) async fn apply_roles(&mut self, writer: &str) -> Result {
         let (spec, mut passwords) = (self.record.spec.clone(), BTreeMap::new());
         for role in spec.all_roles().into_iter().filter(Role::can_log_in) {
             let password = self.password(&role).await?;
-            self.apply(vec![self.manifests().connection(&role, &password)]).await?;
+            self.apply(vec![self.manifests().connection_secret(&role, &password)]).await?;
             passwords.insert(role.name, password);
         }
         let contents =
             digest(json!([spec.roles, spec.databases, passwords, self.record.progress.import]).to_string());
-        if self.cache.contents == contents {
+        if self.cache.applied_roles_digest == contents {
             return Ok(());
         }
-        self.cache.contents.clear();
+        self.cache.applied_roles_digest.clear();
         self.record.progress.grants.extend(sql::grants(&spec));
-        self.save().await?;
+        self.save_record().await?;
         // The salt is deterministic, so that setting the same password again changes nothing.
         let salt = |role: &str| digest(format!("{} {role}", self.record.archive_folder));
-        let verifiers = passwords
-            .iter()
-            .map(|(role, password)| (role.clone(), sql::verifier(password, &salt(role).as_bytes()[..16])));
-        let script = sql::script(&spec, &verifiers.collect(), &self.record.progress);
-        self.namespace.psql(writer, &script).await?;
+        let verifiers = passwords.iter().map(|(role, password)| {
+            (role.clone(), sql::scram_verifier(password, &salt(role).as_bytes()[..16]))
+        });
+        let script = sql::apply_spec_script(&spec, &verifiers.collect(), &self.record.progress);
+        self.namespace.run_psql(writer, &script).await?;
         (self.record.progress.grants, self.record.progress.has_roles) = (sql::grants(&spec), true);
         self.record.progress.owners = spec.databases.into_iter().map(|one| (one.name, one.owner)).collect();
-        self.save().await.map(|()| self.cache.contents = contents)
+        self.save_record().await.map(|()| self.cache.applied_roles_digest = contents)
     }
 
     /// Activates a new certificate or master key once the kubelets have delivered it to all pods that need it.
@@ -52,13 +52,13 @@ impl ReconcilePass<'_> {
         {
             let Some(secret) = secret else { continue };
             let (wanted, is_key) =
-                (digest(self.namespace.secret(&secret, entry).await?), folder == KEYS_FOLDER);
+                (digest(self.namespace.secret_entry(&secret, entry).await?), folder == KEYS_FOLDER);
             if self.record.progress.secrets.get(entry) == Some(&wanted) {
                 continue;
             }
-            let seats = self.observed().slots.into_iter();
+            let seats = self.observed_state().slots.into_iter();
             let pods = Vec::from_iter(
-                seats.filter(|seat| is_key || seat.kind == Kind::Instance).map(|seat| seat.name),
+                seats.filter(|seat| is_key || seat.kind == MemberKind::Instance).map(|seat| seat.name),
             );
             for pod in &pods {
                 let found = self
@@ -71,12 +71,13 @@ impl ReconcilePass<'_> {
             }
             if is_key {
                 for pod in &pods {
-                    self.namespace.redoubt(pod, "ctl key rotate", None).await?;
+                    self.namespace.run_redoubt(pod, "ctl key rotate", None).await?;
                 }
             }
-            self.namespace.psql(writer, "SELECT pg_reload_conf();\n").await?;
+            self.namespace.run_psql(writer, "SELECT pg_reload_conf();\n").await?;
             if self.record.progress.secrets.insert(entry.into(), wanted).is_some() {
-                self.event("Renewed", &format!("the new {entry} of the Secret {secret} is in use")).await;
+                self.publish_event("Renewed", &format!("the new {entry} of the Secret {secret} is in use"))
+                    .await;
             }
         }
         Ok(())
@@ -88,10 +89,10 @@ impl ReconcilePass<'_> {
     pub(super) async fn record_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
-            && spec.origin().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
+            && spec.restore_source().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
         if has_one && self.record.progress.origin_snapshot.is_none() {
-            let command = ["cat", &format!("{DATA}/machine.json")];
-            let text = self.namespace.exec(&self.any_member()?, &command, None, COMMAND_TIMEOUT).await?;
+            let command = ["cat", &format!("{DATA_DIRECTORY}/machine.json")];
+            let text = self.namespace.exec(&self.any_member_pod()?, &command, None, COMMAND_TIMEOUT).await?;
             let number = serde_json::from_str::<Value>(&text)?["cluster"].as_u64();
             self.record.progress.origin_snapshot = number.map(|number| format!("clone-{number:016x}"));
         }
@@ -100,8 +101,10 @@ impl ReconcilePass<'_> {
 
     /// Detaches a clone from its source. The copying continues after the command times out, so the command only serves
     /// to detect when it is done.
-    pub(super) async fn detach(&mut self, writer: &str) -> Result {
-        if self.record.origin.is_none() || !self.record.spec.origin().is_some_and(|origin| origin.detach) {
+    pub(super) async fn detach_clone(&mut self, writer: &str) -> Result {
+        if self.record.origin.is_none()
+            || !self.record.spec.restore_source().is_some_and(|origin| origin.detach)
+        {
             return Ok(());
         }
         let command = [vec!["timeout", "15"], redoubt_command("ctl detach")].concat();
@@ -113,7 +116,7 @@ impl ReconcilePass<'_> {
                     self.release_origin().await?;
                 }
                 self.record.origin = None;
-                self.event("Detached", "the clone no longer needs its source").await;
+                self.publish_event("Detached", "the clone no longer needs its source").await;
             }
             Err(Error::Waiting(_)) => {}
             Err(error) => return Err(error),
@@ -126,7 +129,7 @@ impl ReconcilePass<'_> {
         let Some(task) = self.manifests().release_origin_task() else { return Ok(()) };
         match self.namespace.run_task(&task).await {
             // The source's archive may no longer exist, which must not block this Cluster forever.
-            Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
+            Err(Error::Refused(why)) => self.publish_event("SnapshotLeft", &why).await,
             outcome => drop(outcome?),
         }
         Ok(())
@@ -138,9 +141,11 @@ impl ReconcilePass<'_> {
         let Some(version) = self.record.pending_upgrade() else { return Ok(()) };
         let (words, note) =
             (format!("upgrade-postgres --to={version}"), format!("upgrading to PostgreSQL {version}"));
-        self.any_member()?;
-        if let Some(pod) = self.view.writer().or_else(|| self.view.running(Kind::Instance).next()) {
-            self.event("Upgrade", &note).await;
+        self.any_member_pod()?;
+        if let Some(pod) =
+            self.view.writer_pod().or_else(|| self.view.running_pods(MemberKind::Instance).next())
+        {
+            self.publish_event("Upgrade", &note).await;
             self.namespace
                 .exec(pod, &exclusive_command("/tmp/upgrade.lock", &words), None, LONG_COMMAND_TIMEOUT)
                 .await?;
@@ -149,7 +154,7 @@ impl ReconcilePass<'_> {
     }
 
     /// Advances an import. Returns `Ok` only after the cutover.
-    pub(super) async fn import(&mut self, import: &Import) -> Result {
+    pub(super) async fn advance_import(&mut self, import: &Import) -> Result {
         loop {
             let next = match self.record.progress.import {
                 ImportStage::Copying => ImportStage::Following,
@@ -159,12 +164,12 @@ impl ReconcilePass<'_> {
                 }
                 ImportStage::CutOver => return Ok(()),
             };
-            self.readiness()?;
+            self.check_ready()?;
             // Any instance forwards connections to the writer. Always using the first keeps the task's spec unchanged
             // after a switchover.
             let address = self
                 .view
-                .running(Kind::Instance)
+                .running_pods(MemberKind::Instance)
                 .find_map(|pod| self.view.pods[pod].status.as_ref()?.pod_ip.as_ref()?.parse().ok());
             let address = address.ok_or_else(|| Error::Waiting("no instance has an address".into()))?;
             self.namespace
@@ -179,8 +184,10 @@ impl ReconcilePass<'_> {
             self.record.progress.scheduled_until_s = None;
             return Ok(());
         };
-        let mut made =
-            self.namespace.list::<Snapshot>(&format!("{},{SCHEDULED}", self.cluster.selector())).await?;
+        let mut made = self
+            .namespace
+            .list::<Snapshot>(&format!("{},{SCHEDULED_LABEL}", self.cluster.selector()))
+            .await?;
         made.retain(|snapshot| snapshot.metadata.deletion_timestamp.is_none());
         // No snapshot is created or deleted while one is unfinished, so that failed snapshots neither accumulate nor
         // displace good ones.
@@ -193,12 +200,12 @@ impl ReconcilePass<'_> {
         }
         let now_s = chrono::Utc::now().timestamp();
         let since_s = *self.record.progress.scheduled_until_s.get_or_insert(now_s);
-        if let Some(time) = schedule::due(&schedule::parse(&plan.schedule)?, since_s, now_s) {
+        if let Some(time) = schedule::latest_due_time(&schedule::parse(&plan.schedule)?, since_s, now_s) {
             let (cluster, name) =
                 (self.cluster.name_any(), self.cluster.child_name(&time.format("%Y%m%d-%H%M").to_string()));
             let snapshot = json!({
                 "apiVersion": "redoubt.dev/v1alpha1", "kind": "Snapshot",
-                "metadata": { "name": name, "labels": { CLUSTER: cluster, SCHEDULED: "true" } },
+                "metadata": { "name": name, "labels": { CLUSTER_LABEL: cluster, SCHEDULED_LABEL: "true" } },
                 "spec": { "cluster": cluster },
             });
             self.namespace.apply(&snapshot, false).await?;
@@ -211,7 +218,7 @@ impl ReconcilePass<'_> {
     /// generated one.
     async fn password(&self, role: &Role) -> Result<String> {
         if let Some(secret) = &role.password_secret {
-            return self.namespace.secret(secret, "password").await;
+            return self.namespace.secret_entry(secret, "password").await;
         }
         let generate = || {
             let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
@@ -219,7 +226,7 @@ impl ReconcilePass<'_> {
         };
         Ok(self
             .namespace
-            .secret_if_any(&self.cluster.child_name(&role.secret_suffix()), "password")
+            .optional_secret_entry(&self.cluster.child_name(&role.secret_suffix()), "password")
             .await?
             .unwrap_or_else(generate))
     }

@@ -3,10 +3,10 @@
 
 use super::ReconcilePass;
 use crate::api::{DeletionPolicy, Snapshot};
-use crate::decide::Kind;
+use crate::decide::MemberKind;
 use crate::error::{Error, Result};
-use crate::manifests::{CLUSTER, MANAGED_BY, MANAGER};
-use crate::observe::kind_of;
+use crate::manifests::{CLUSTER_LABEL, MANAGED_BY_LABEL, MANAGER_NAME};
+use crate::observe::member_kind;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams};
@@ -15,9 +15,13 @@ impl ReconcilePass<'_> {
     /// Runs the finalizer's cleanup. Returns whether it is complete, so that the Cluster can be deleted.
     pub(super) async fn finalize(&mut self) -> Result<bool> {
         self.list_members().await?;
-        if self.cluster.spec.deletion_policy != DeletionPolicy::Retain && self.stored.is_some() {
-            if !self.record.belongs_to(self.cluster) {
-                self.event("Retained", "the volumes and the archive stay: they are another Cluster's").await;
+        if self.cluster.spec.deletion_policy != DeletionPolicy::Retain && self.stored_record.is_some() {
+            if !self.record.is_owned_by_cluster(self.cluster) {
+                self.publish_event(
+                    "Retained",
+                    "the volumes and the archive stay: they are another Cluster's",
+                )
+                .await;
             } else if let Err(error) = self.delete_data().await {
                 return self.write_status(&[("Settled", Err(error))]).await.map(|()| false);
             }
@@ -30,15 +34,18 @@ impl ReconcilePass<'_> {
     }
 
     async fn delete_data(&mut self) -> Result {
-        if self.view.pods.values().any(|pod| kind_of(pod).is_some()) {
+        if self.view.pods.values().any(|pod| member_kind(pod).is_some()) {
             // Nodes stop last, so that the writer can finish archiving.
-            let has_instances = self.view.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
+            let has_instances =
+                self.view.pods.values().any(|pod| member_kind(pod) == Some(MemberKind::Instance));
             self.apply(self.manifests().stateful_sets(has_instances, 0)).await?;
             return Err(Error::Waiting("waiting for all members to stop".into()));
         }
         if self.cluster.spec.deletion_policy == DeletionPolicy::DeleteAll {
-            let dependents =
-                self.namespace.dependents(&self.cluster.name_any(), &self.record.archive_folder).await?;
+            let dependents = self
+                .namespace
+                .dependent_clusters(&self.cluster.name_any(), &self.record.archive_folder)
+                .await?;
             if let Some((clone, _)) = dependents.first() {
                 return Err(Error::Refused(format!("the Cluster {clone} still needs the archive")));
             }
@@ -57,15 +64,15 @@ impl ReconcilePass<'_> {
         self.release_origin().await?;
         let is_retained = |account: &ServiceAccount| {
             account.owner_references().is_empty()
-                && account.labels().get(CLUSTER) == Some(&self.cluster.name_any())
+                && account.labels().get(CLUSTER_LABEL) == Some(&self.cluster.name_any())
         };
         if let Some(account) =
             self.namespace.get(&self.cluster.child_name("member")).await?.filter(is_retained)
         {
             self.namespace.delete(&account).await?;
         }
-        let own =
-            ListParams::default().labels(&format!("{},{MANAGED_BY}={MANAGER}", self.cluster.selector()));
+        let own = ListParams::default()
+            .labels(&format!("{},{MANAGED_BY_LABEL}={MANAGER_NAME}", self.cluster.selector()));
         self.namespace.api::<Secret>().delete_collection(&DeleteParams::default(), &own).await?;
         self.namespace
             .api::<ConfigMap>()

@@ -1,11 +1,11 @@
 //! Collects the state of a cluster's members, and executes the step that is decided from it.
 
 use super::ReconcilePass;
-use crate::decide::{DesiredState, Health, Kind, ObservedState, Step, decide};
+use crate::decide::{DesiredState, Health, MemberKind, ObservedState, Step, decide};
 use crate::error::{Error, Result};
 use crate::kubernetes::{delete_by_uid, redoubt_command};
-use crate::manifests::{CAUGHT_UP, ROLE};
-use crate::observe::{has_condition, kind_of, running_container, startup_failure};
+use crate::manifests::{CAUGHT_UP_GATE, ROLE_LABEL};
+use crate::observe::{has_condition, member_kind, running_container_id, startup_failure};
 use crate::report::{Report, Role};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -23,7 +23,7 @@ impl ReconcilePass<'_> {
         self.view.instance_replicas = set.and_then(|set| set.spec?.replicas).unwrap_or(0) as usize;
         let claims = self.namespace.list::<PersistentVolumeClaim>(&selector).await?.into_iter();
         let by_pod = |claim: PersistentVolumeClaim| {
-            kind_of(&claim).and(Some((claim.name_any().strip_prefix("data-")?.into(), claim)))
+            member_kind(&claim).and(Some((claim.name_any().strip_prefix("data-")?.into(), claim)))
         };
         self.view.claims = claims.filter_map(by_pod).collect();
         self.view.pods = self
@@ -40,10 +40,10 @@ impl ReconcilePass<'_> {
         self.list_members().await?;
         let at = self.operator.started.elapsed();
         self.view.report = self.fetch_report().await;
-        self.cache.reporter = self.any_member().ok();
+        self.cache.last_reporting_pod = self.any_member_pod().ok();
         if let Some(writer) = self.view.report().and_then(Report::writer) {
             let containers =
-                self.view.pods.values().filter_map(running_container).map(String::from).collect();
+                self.view.pods.values().filter_map(running_container_id).map(String::from).collect();
             self.cache.history.record_sample(at, containers, writer);
             self.record.progress.postgres_version = writer.postgres_version;
             self.record.origin.take_if(|_| !self.record.spec.is_clone());
@@ -58,9 +58,9 @@ impl ReconcilePass<'_> {
             self.record.progress.is_initialized = true;
         }
         // Save first, so that pods are only created from a record that the next pass will see.
-        self.save().await?;
-        let (spec, observed) = (&self.record.spec, self.observed());
-        let is_restoring = spec.origin().is_some() && !self.record.has_volume();
+        self.save_record().await?;
+        let (spec, observed) = (&self.record.spec, self.observed_state());
+        let is_restoring = spec.restore_source().is_some() && !self.record.has_volume();
         let decision = decide(
             DesiredState { copies: spec.copies as usize, readers: spec.readers as usize, is_restoring },
             &observed,
@@ -90,9 +90,13 @@ impl ReconcilePass<'_> {
     /// ready instances are then tried too.
     async fn fetch_report(&self) -> Option<(String, Report)> {
         let is_ready = |pod: &str| has_condition(&self.view.pods[pod], "ContainersReady");
-        let is_node = |pod: &str| kind_of(&self.view.pods[pod]) == Some(Kind::Node);
-        let mut pods = Vec::from_iter(self.view.running(Kind::Instance).chain(self.view.running(Kind::Node)));
-        pods.sort_by_key(|pod| (!is_ready(pod), is_node(pod), self.cache.reporter.as_deref() != Some(pod)));
+        let is_node = |pod: &str| member_kind(&self.view.pods[pod]) == Some(MemberKind::Node);
+        let mut pods = Vec::from_iter(
+            self.view.running_pods(MemberKind::Instance).chain(self.view.running_pods(MemberKind::Node)),
+        );
+        pods.sort_by_key(|pod| {
+            (!is_ready(pod), is_node(pod), self.cache.last_reporting_pod.as_deref() != Some(pod))
+        });
         let mut found = None;
         for pod in pods {
             if found.is_some() && (is_node(pod) || !is_ready(pod)) {
@@ -112,10 +116,12 @@ impl ReconcilePass<'_> {
     /// Sets the readiness gate on node pods, which the disruption budget counts, and the role label on instance pods.
     async fn mark_pods(&self, observed: &ObservedState) -> Result {
         for seat in &observed.slots {
-            let is_known = !seat.is(Health::Unknown) && !seat.is(Health::Terminating);
+            let is_known = !seat.has_health(Health::Unknown) && !seat.has_health(Health::Terminating);
             let Some(pod) = self.view.pods.get(&seat.name).filter(|_| is_known) else { continue };
-            if seat.kind == Kind::Node && has_condition(pod, CAUGHT_UP) != seat.is(Health::Serving) {
-                let gate = json!({ "type": CAUGHT_UP, "status": if seat.is(Health::Serving) { "True" } else { "False" } });
+            if seat.kind == MemberKind::Node
+                && has_condition(pod, CAUGHT_UP_GATE) != seat.has_health(Health::Serving)
+            {
+                let gate = json!({ "type": CAUGHT_UP_GATE, "status": if seat.has_health(Health::Serving) { "True" } else { "False" } });
                 let patch = json!({ "metadata": { "uid": pod.uid() }, "status": { "conditions": [gate] } });
                 self.namespace
                     .api::<Pod>()
@@ -127,8 +133,10 @@ impl ReconcilePass<'_> {
                 Some(Role::Reader) => Some("reader"),
                 _ => None,
             };
-            if pod.labels().get(ROLE).map(String::as_str) != role {
-                self.namespace.merge(pod, json!({ "metadata": { "labels": { ROLE: role } } }), false).await?;
+            if pod.labels().get(ROLE_LABEL).map(String::as_str) != role {
+                self.namespace
+                    .merge_patch(pod, json!({ "metadata": { "labels": { ROLE_LABEL: role } } }), false)
+                    .await?;
             }
         }
         Ok(())
@@ -143,7 +151,7 @@ impl ReconcilePass<'_> {
                     .view
                     .pods
                     .values()
-                    .filter(|pod| kind_of(*pod).is_some() && !has_condition(pod, "Ready"));
+                    .filter(|pod| member_kind(*pod).is_some() && !has_condition(pod, "Ready"));
                 let why = stuck
                     .filter_map(startup_failure)
                     .next()
@@ -168,24 +176,24 @@ impl ReconcilePass<'_> {
                 ("DeleteClaim", format!("deleting the claim of {pod}"))
             }
             Step::SwitchOver(id) => {
-                ("Switchover", self.command(format!("ctl failover --to=instance-{id}")).await?)
+                ("Switchover", self.run_command(format!("ctl failover --to=instance-{id}")).await?)
             }
-            Step::AddNode(id) => ("AddNode", self.command(format!("ctl node add {id}")).await?),
+            Step::AddNode(id) => ("AddNode", self.run_command(format!("ctl node add {id}")).await?),
             Step::DrainNode(id) => {
-                ("DrainNode", self.command(format!("ctl node drain {id} --no-wait")).await?)
+                ("DrainNode", self.run_command(format!("ctl node drain {id} --no-wait")).await?)
             }
-            Step::RemoveNode(id) => ("RemoveNode", self.command(format!("ctl node remove {id}")).await?),
+            Step::RemoveNode(id) => ("RemoveNode", self.run_command(format!("ctl node remove {id}")).await?),
             Step::RemoveInstance(id) => {
-                ("RemoveInstance", self.command(format!("cluster remove-instance {id}")).await?)
+                ("RemoveInstance", self.run_command(format!("cluster remove-instance {id}")).await?)
             }
         };
-        self.event(reason, &note).await;
+        self.publish_event(reason, &note).await;
         Err(Error::Waiting(note))
     }
 
-    async fn command(&self, words: String) -> Result<String> {
+    async fn run_command(&self, words: String) -> Result<String> {
         self.namespace
-            .redoubt(&self.any_member()?, &words, None)
+            .run_redoubt(&self.any_member_pod()?, &words, None)
             .await
             .map(|_| format!("ran redoubt {words}"))
     }

@@ -33,7 +33,7 @@ const MAX_ARCHIVE_LAG_S: u64 = 300;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for `redoubt start` to respond to a `Describe` request.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(5);
-const HANG_REMEDY: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
+const HUNG_PROCESS_ADVICE: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
 /// The free disk space, not counting the space kept in reserve, below which a disk is reported as nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
@@ -80,7 +80,7 @@ impl Diagnosis {
     pub(crate) fn diagnose(dir: &Path) -> Result<Self> {
         let running = process_discovery::is_running(dir);
         let directory = match DataDirectory::read(dir) {
-            Err(Error::NoCluster(_)) if running => return Ok(Self::during_first_start(dir)),
+            Err(Error::NoCluster(_)) if running => return Ok(Self::for_initializing_cluster(dir)),
             directory => directory?,
         };
         let topology = directory.topology().clone();
@@ -93,18 +93,18 @@ impl Diagnosis {
         let mut findings = Findings::new(dir, topology);
         findings.check_all(&status, running);
         findings.check_damage(&mut status);
-        let (last, pending_restart) = (LastStart::read(dir), status.pending_restart(dir));
-        last.iter().for_each(|last| findings.check_options(last));
+        let (last, pending_restart) = (LastStart::read(dir), status.settings_pending_restart(dir));
+        last.iter().for_each(|last| findings.check_omitted_start_options(last));
         if !pending_restart.is_empty() {
             let problem = format!("changed settings require a restart: {}", pending_restart.join(", "));
             findings.warn(problem, "stop the server, and start it again");
         }
-        let Findings { verdict, troubles, warnings, topology, .. } = findings;
+        let Findings { verdict, problems, warnings, topology, .. } = findings;
         let start_command = last.map(|last| start_command(dir, &topology, &last.options));
-        Ok(Self { verdict, troubles, warnings, running, start_command, pending_restart, status })
+        Ok(Self { verdict, troubles: problems, warnings, running, start_command, pending_restart, status })
     }
 
-    fn during_first_start(dir: &Path) -> Self {
+    fn for_initializing_cluster(dir: &Path) -> Self {
         let trouble = HealthIssue {
             problem: "the cluster is being created".into(),
             remedy: "wait; if this persists, see the server's log".into(),
@@ -134,14 +134,14 @@ pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
 
 fn start_command(dir: &Path, topology: &Topology, options: &[StartOption]) -> String {
     let words = match topology {
-        Topology::Machine(machine) if machine.is_node => "node",
+        Topology::MultiMachine(machine) if machine.is_node => "node",
         _ if topology.mode() == Mode::Processes && topology.machine().is_none() => "start --processes",
         _ => "start",
     };
-    format!("{} {}", command(words, dir), last_start::join(options)).trim_end().into()
+    format!("{} {}", format_command(words, dir), last_start::join_options(options)).trim_end().into()
 }
 
-fn command(words: &str, dir: &Path) -> String {
+fn format_command(words: &str, dir: &Path) -> String {
     format!("redoubt {words} -D {}", shell_quote(&dir.to_string_lossy()))
 }
 
@@ -150,7 +150,7 @@ fn command(words: &str, dir: &Path) -> String {
 fn probe_metadata(machine: Machine) -> Result<()> {
     let (tell, told) = std::sync::mpsc::channel();
     crate::program::spawn_or_run("redoubt-probe", move || {
-        let _is_late = tell.send(machine.connect().and_then(|store| Ok(store.probe()?)));
+        let _is_late = tell.send(machine.connect().and_then(|store| Ok(store.probe_writable()?)));
     });
     told.recv_timeout(PROBE_TIMEOUT).map_err(|_| format!("no answer within {} s", PROBE_TIMEOUT.as_secs()))?
 }
@@ -159,7 +159,7 @@ struct Findings {
     dir: PathBuf,
     topology: Topology,
     verdict: Verdict,
-    troubles: Vec<HealthIssue>,
+    problems: Vec<HealthIssue>,
     warnings: Vec<HealthIssue>,
 }
 
@@ -169,7 +169,7 @@ impl Findings {
             dir: dir.into(),
             topology,
             verdict: Verdict::Healthy,
-            troubles: Vec::new(),
+            problems: Vec::new(),
             warnings: Vec::new(),
         }
     }
@@ -178,21 +178,21 @@ impl Findings {
         self.warnings.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
-    fn add(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
+    fn add_problem(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
         self.verdict = self.verdict.max(verdict);
-        self.troubles.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
+        self.problems.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
     fn add_degraded(&mut self, problem: impl ToString, remedy: impl ToString) {
-        self.add(Verdict::Degraded, problem, remedy);
+        self.add_problem(Verdict::Degraded, problem, remedy);
     }
 
     fn check_all(&mut self, status: &Status, is_running: bool) {
-        let writer = status.any_writer();
+        let writer = status.local_or_remote_writer();
         if !is_running {
             let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Stopped };
             let remedy = start_advice(&self.dir, &self.topology);
-            self.add(verdict, Error::no_server_running(&self.dir), remedy);
+            self.add_problem(verdict, Error::no_server_running(&self.dir), remedy);
         }
         if self.verdict != Verdict::Stopped {
             let expected = self.expected_instances(status);
@@ -200,7 +200,7 @@ impl Findings {
                 let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Unavailable };
                 let problem =
                     "the router in redoubt start does not answer, so clients cannot connect to its ports";
-                self.add(verdict, problem, HANG_REMEDY);
+                self.add_problem(verdict, problem, HUNG_PROCESS_ADVICE);
             }
             match (writer, &status.standby) {
                 (Some(writer), _) => self.check_volume(writer),
@@ -216,12 +216,12 @@ impl Findings {
             self.check_nodes(status);
             self.check_instances(status, expected.unwrap_or_default());
             let timeout_s =
-                self.check_files(status).map_or(0, |settings| settings.int(Parameter::ArchiveTimeout));
+                self.check_config_files(status).map_or(0, |settings| settings.int(Parameter::ArchiveTimeout));
             if let Some(archiver) = writer.and_then(|writer| writer.archiver.as_ref()) {
                 self.check_archive(archiver, timeout_s as u64);
             }
         }
-        if writer.is_none() && self.dir.join(archiving::BEHIND_FILE).exists() {
+        if writer.is_none() && self.dir.join(archiving::ARCHIVE_BEHIND_FILE).exists() {
             self.add_degraded(
                 "the archive lacks the last writer's last commits",
                 "make redoubt.archive_location writable; the next writer archives them",
@@ -233,18 +233,18 @@ impl Findings {
         self.check_metadata(status);
     }
 
-    fn check_options(&mut self, LastStart { options, dropped }: &LastStart) {
+    fn check_omitted_start_options(&mut self, LastStart { options, dropped }: &LastStart) {
         if dropped.is_empty() {
             return;
         }
         let problem = format!(
             "the last start omitted options that an earlier start had: {}",
-            last_start::join(dropped)
+            last_start::join_options(dropped)
         );
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
-        let forget = command("ctl forget-options", &self.dir);
+        let forget = format_command("ctl forget-options", &self.dir);
         let remedy = format!("if that was intended, run {forget}. Otherwise restart with: {whole}");
-        if dropped.iter().any(StartOption::protects_cluster) {
+        if dropped.iter().any(StartOption::enables_failover_or_backups) {
             self.add_degraded(problem, remedy);
         } else {
             self.warn(problem, remedy);
@@ -263,7 +263,7 @@ impl Findings {
                 ),
             }
         }
-        let check = command("ctl check", &self.dir);
+        let check = format_command("ctl check", &self.dir);
         if let Some(Damage { problem, database, copies, .. }) = status.damage.first() {
             let place = database.as_ref().map(|name| format!(" in database {name}")).unwrap_or_default();
             let more = match status.damage.len() - 1 {
@@ -273,7 +273,7 @@ impl Findings {
             let remedy = match copies {
                 Some(_) => format!(
                     "do not replace any node yet. Compare the copies, and choose which to keep: {}",
-                    command("ctl repair", &self.dir)
+                    format_command("ctl repair", &self.dir)
                 ),
                 None => format!(
                     "bring missing nodes back. Repair, drop or restore what this finds, and run it again: {check}"
@@ -281,7 +281,7 @@ impl Findings {
             };
             self.add_degraded(format!("data are damaged{place}: {problem}{more}"), remedy);
         }
-        let embedded = status.any_writer().and_then(|writer| writer.embedded_nodes.as_ref());
+        let embedded = status.local_or_remote_writer().and_then(|writer| writer.embedded_nodes.as_ref());
         if let Some(nodes) = embedded.filter(|nodes| nodes.unrepaired_segments > 0) {
             self.add_degraded(
                 format!("segments that are not repaired yet: {}", nodes.unrepaired_segments),
@@ -323,18 +323,18 @@ impl Findings {
             "wait if it is starting, recovering or failing over; see the server's log".to_owned();
         if mode == TopologyKind::Processes && !are_instances_known {
             // A manually started writer would fence the router's writer.
-            remedy += &match crate::cluster::members(&self.dir) {
+            remedy += &match crate::cluster::fetch_members(&self.dir) {
                 Ok(Some(_)) => ". A server of an earlier release may only be paused: connect to it".into(),
-                Ok(None) => format!(". If it was stopped: {}", command("writer", &self.dir)),
+                Ok(None) => format!(". If it was stopped: {}", format_command("writer", &self.dir)),
                 Err(_) => String::new(),
             };
         }
-        self.add(Verdict::Unavailable, problem, remedy);
+        self.add_problem(Verdict::Unavailable, problem, remedy);
     }
 
     fn check_volume(&mut self, writer: &WriterStatus) {
         if writer.disk_full {
-            self.add(
+            self.add_problem(
                 Verdict::Unavailable,
                 "the disk is full, and writes fail",
                 "free space, or drop a table; nothing has to be restarted",
@@ -345,17 +345,17 @@ impl Findings {
                 format!("the volume still depends on its origin: {error}"),
                 format!(
                     "fix that error; the volume stops depending on its origin after {}",
-                    command("ctl detach", &self.dir)
+                    format_command("ctl detach", &self.dir)
                 ),
             );
         }
         match writer.tolerates {
-            Some(left) if left.data < 0 => self.add(
+            Some(left) if left.data < 0 => self.add_problem(
                 Verdict::Unavailable,
                 "too few storage nodes answer to confirm that the data is intact",
                 "bring nodes back; if their disks are lost, see redoubt restore and redoubt salvage",
             ),
-            Some(left) if left.writes < 0 => self.add(
+            Some(left) if left.writes < 0 => self.add_problem(
                 Verdict::Unavailable,
                 "there is no write quorum, and commits wait",
                 format!("bring at least {} of the missing storage nodes back", -left.writes),
@@ -374,7 +374,7 @@ impl Findings {
     /// Reports at most one problem for each storage node, however many protection groups it belongs to.
     fn check_nodes(&mut self, status: &Status) {
         let segments = status
-            .any_writer()
+            .local_or_remote_writer()
             .into_iter()
             .flat_map(|writer| &writer.groups)
             .flat_map(|group| &group.segments);
@@ -385,7 +385,7 @@ impl Findings {
             let id = node.node;
             let Some(process) = &node.process else {
                 failing.remove(&id);
-                let start = command(&format!("node --id {id}"), &self.dir);
+                let start = format_command(&format!("node --id {id}"), &self.dir);
                 self.add_degraded(
                     format!("node {id} does not answer"),
                     format!("unless it is starting, start it with: {start}"),
@@ -403,7 +403,7 @@ impl Findings {
             let remedy = match status.mode {
                 TopologyKind::Machine => format!(
                     "check its process, disk and network. If it is gone for good, add another to its zone, then: {}",
-                    command(&format!("ctl node drain {id}"), &self.dir)
+                    format_command(&format!("ctl node drain {id}"), &self.dir)
                 ),
                 _ => "if this persists, check the disk, and see the server's log".into(),
             };
@@ -430,7 +430,7 @@ impl Findings {
         if status.mode != TopologyKind::Processes || status.router_hangs {
             return None;
         }
-        let answer = RequestConnection::open(&self.dir, supervisor_socket::SOCKET)
+        let answer = RequestConnection::open(&self.dir, supervisor_socket::SUPERVISOR_SOCKET)
             .map_err(|error| Error::connect_failed("server", &self.dir, error))
             .and_then(|call| {
                 call.request::<SupervisorInfo>(
@@ -441,7 +441,7 @@ impl Findings {
         if matches!(answer, Err(Error::NoResponse(_))) {
             self.add_degraded(
                 "redoubt start does not answer, so crashed members are not restarted",
-                HANG_REMEDY,
+                HUNG_PROCESS_ADVICE,
             );
         }
         answer.ok()?.instances
@@ -471,7 +471,7 @@ impl Findings {
             };
             self.add_degraded(
                 format!("instance-{id} does not answer"),
-                format!("{advice}: {}", command(&format!("{words} {id}"), &self.dir)),
+                format!("{advice}: {}", format_command(&format!("{words} {id}"), &self.dir)),
             );
         }
     }
@@ -492,7 +492,10 @@ impl Findings {
         for warning in &archiver.warnings {
             self.add_degraded(
                 warning,
-                format!("fix that, then test the archive with: {}", command("ctl backup drill", &self.dir)),
+                format!(
+                    "fix that, then test the archive with: {}",
+                    format_command("ctl backup drill", &self.dir)
+                ),
             );
         }
     }
@@ -512,31 +515,35 @@ impl Findings {
         }
     }
 
-    fn check_files(&mut self, status: &Status) -> Option<Settings> {
-        let remedy = format!("correct it, then: {}", command("reload", &self.dir));
+    fn check_config_files(&mut self, status: &Status) -> Option<Settings> {
+        let remedy = format!("correct it, then: {}", format_command("reload", &self.dir));
         let loaded = process_control::load_settings(&self.dir, status);
         let settings = loaded
             .map_err(|error| self.add_degraded(format!("the configuration does not load: {error}"), &remedy))
             .ok()??;
-        for warning in settings.custom_names().filter_map(unknown_settings::warning) {
+        for warning in settings.custom_names().filter_map(unknown_settings::unknown_setting_warning) {
             self.add_degraded(warning.message(), &remedy);
         }
         Some(settings)
     }
 
     fn check_metadata(&mut self, status: &Status) {
-        const REMEDY: &str =
+        const METADATA_STORE_ADVICE: &str =
             "until it is back there is no failover; if its data are lost, see redoubt cluster rebuild";
-        let Topology::Machine(machine) = &self.topology else { return };
+        let Topology::MultiMachine(machine) = &self.topology else { return };
         if status.members.is_none() {
-            return self.add_degraded("the metadata store cannot be read", REMEDY);
+            return self.add_degraded("the metadata store cannot be read", METADATA_STORE_ADVICE);
         }
         if let Err(error) = probe_metadata(machine.clone()) {
-            return self.add_degraded(format!("the metadata store does not accept writes: {error}"), REMEDY);
+            return self.add_degraded(
+                format!("the metadata store does not accept writes: {error}"),
+                METADATA_STORE_ADVICE,
+            );
         }
         // Configuration files that do not load have been reported already.
-        for difference in
-            SharedConfig::for_directory(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
+        for difference in SharedConfig::for_directory(&self.dir)
+            .and_then(|shared| shared.differences_from_replica())
+            .unwrap_or_default()
         {
             self.add_degraded(
                 difference,
@@ -552,33 +559,41 @@ mod tests {
     use serde_json::{Value, json};
 
     #[track_caller]
-    fn check(writer: Value, verdict: Verdict, problems: &[&str]) {
+    fn assert_diagnosis(writer: Value, verdict: Verdict, problems: &[&str]) {
         let writer: WriterStatus = serde_json::from_value(writer).expect("a writer's report");
         let mut findings = Findings::new(Path::new("data"), Topology::Embedded);
         findings.check_volume(&writer);
         findings.check_archive(&writer.archiver.clone().unwrap_or_default(), 60);
         findings.check_nodes(&Status { writer: Some(writer), ..Status::default() });
-        let found = Vec::from_iter(findings.troubles.iter().map(|trouble| trouble.problem.as_str()));
+        let found = Vec::from_iter(findings.problems.iter().map(|trouble| trouble.problem.as_str()));
         assert_eq!((findings.verdict, &found[..]), (verdict, problems));
     }
 
     #[test]
     fn writer_problems_are_listed_and_the_worst_sets_the_verdict() {
         use Verdict::{Degraded, Healthy, Unavailable};
-        check(json!({ "archiver": { "lag_ms": 360_000 } }), Healthy, &[]);
-        check(json!({ "archiver": { "lag_ms": 361_000 } }), Degraded, &["the archive is 361 s behind"]);
-        check(
+        assert_diagnosis(json!({ "archiver": { "lag_ms": 360_000 } }), Healthy, &[]);
+        assert_diagnosis(
+            json!({ "archiver": { "lag_ms": 361_000 } }),
+            Degraded,
+            &["the archive is 361 s behind"],
+        );
+        assert_diagnosis(
             json!({ "disk_full": true, "groups": [{ "change": {} }, {}] }),
             Unavailable,
             &["the disk is full, and writes fail", "segments are being replaced in 1 of 2 groups"],
         );
-        check(
+        assert_diagnosis(
             json!({ "tolerates": { "writes": -1, "data": 0 } }),
             Unavailable,
             &["there is no write quorum, and commits wait"],
         );
         let group =
             json!({ "segments": [{ "node": 1, "ready": true }, { "node": 2, "failed": "no space" }] });
-        check(json!({ "groups": [group, group] }), Degraded, &["node 2 does not accept writes: no space"]);
+        assert_diagnosis(
+            json!({ "groups": [group, group] }),
+            Degraded,
+            &["node 2 does not accept writes: no space"],
+        );
     }
 }

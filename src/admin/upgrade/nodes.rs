@@ -1,8 +1,8 @@
 //! The storage nodes' side of a rolling upgrade. Nodes on other machines share only the metadata store with the
 //! command, so the command writes its request there, and each node writes its reply there.
 
-use super::check_server;
-use crate::cluster::progress_wait::{POLL_INTERVAL, ProgressMark, STALL_TIMEOUT, progress_now};
+use super::check_installed_binary;
+use crate::cluster::progress_wait::{POLL_INTERVAL, ProgressMark, STALL_TIMEOUT, fresh_progress_mark};
 use crate::error::{Error, RemoteError, Result};
 use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
@@ -51,7 +51,7 @@ pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, wor
         while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
             if read::<Request>(&*metadata, REQUEST_KEY).is_some() {
                 let _another_follows =
-                    overwrite(&*metadata, &heartbeat_key(node), &progress_now(program::run_id()));
+                    overwrite(&*metadata, &heartbeat_key(node), &fresh_progress_mark(program::run_id()));
             }
         }
     };
@@ -79,10 +79,10 @@ pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Res
             match request {
                 Some(Request { restart, .. }) if restart == Some(run) => {
                     flag.store(true, Ordering::SeqCst);
-                    return signals::stop();
+                    return signals::request_stop();
                 }
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
-                    let version = with_heartbeat(metadata.clone(), node, check_server);
+                    let version = with_heartbeat(metadata.clone(), node, check_installed_binary);
                     let reply = Reply { upgrade, run, version: version.map_err(RemoteError::from) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()
@@ -104,39 +104,42 @@ pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Res
 /// withdraws the request.
 pub(super) struct NodeUpgrade {
     metadata: Arc<dyn MetadataStore>,
-    upgrade: u64,
-    revision: u64,
+    upgrade_id: u64,
+    request_revision: u64,
 }
 
 impl NodeUpgrade {
     pub(super) fn begin(metadata: Arc<dyn MetadataStore>) -> Result<Self> {
-        let upgrade = getrandom::u64()?;
-        let revision = overwrite(&*metadata, REQUEST_KEY, &Request { upgrade, restart: None })?;
-        Ok(Self { metadata, upgrade, revision })
+        let upgrade_id = getrandom::u64()?;
+        let request_revision =
+            overwrite(&*metadata, REQUEST_KEY, &Request { upgrade: upgrade_id, restart: None })?;
+        Ok(Self { metadata, upgrade_id, request_revision })
     }
 
-    pub(super) fn reply(&self, node: u16) -> Option<Reply> {
-        read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade)
+    pub(super) fn read_reply(&self, node: u16) -> Option<Reply> {
+        read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade_id)
     }
 
-    pub(super) fn heartbeat(&self, node: u16) -> Option<ProgressMark> {
+    pub(super) fn read_heartbeat(&self, node: u16) -> Option<ProgressMark> {
         read(&*self.metadata, &heartbeat_key(node))
     }
 
-    pub(super) fn restart(&mut self, run: u64) -> Result<()> {
-        let request = serde_json::to_vec(&Request { upgrade: self.upgrade, restart: Some(run) })?;
-        self.revision = match self.metadata.compare_and_set(REQUEST_KEY, Some(self.revision), &request) {
-            Err(MetadataError::Conflict) => {
-                return Err("another upgrade has started; stopping this one".into());
-            }
-            outcome => outcome?,
-        };
+    pub(super) fn request_restart(&mut self, run: u64) -> Result<()> {
+        let request = serde_json::to_vec(&Request { upgrade: self.upgrade_id, restart: Some(run) })?;
+        self.request_revision =
+            match self.metadata.compare_and_set(REQUEST_KEY, Some(self.request_revision), &request) {
+                Err(MetadataError::Conflict) => {
+                    return Err("another upgrade has started; stopping this one".into());
+                }
+                outcome => outcome?,
+            };
         Ok(())
     }
 }
 
 impl Drop for NodeUpgrade {
     fn drop(&mut self) {
-        let _harmless_if_left = self.metadata.compare_and_set(REQUEST_KEY, Some(self.revision), b"null");
+        let _harmless_if_left =
+            self.metadata.compare_and_set(REQUEST_KEY, Some(self.request_revision), b"null");
     }
 }

@@ -2,10 +2,10 @@
 //! a published origin for an on-demand clone, and with a snapshot otherwise. Each instance builds its own `origin` from
 //! that before it starts.
 
-use super::{ORIGIN_DIR, State};
-use crate::backup::branch::{self, SourceHistory};
+use super::{CloneState, ORIGIN_DIR};
+use crate::backup::branch::{self, SourceState};
 use crate::backup::offline::NewVolume;
-use crate::backup::reservation::{self, Reservation};
+use crate::backup::reservation::{self, VolumeReservation};
 use crate::backup::{archiving, restore};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
@@ -26,7 +26,7 @@ const SNAPSHOT_PREFIX: &str = "clone-";
 
 /// The metadata store's record of a multi-machine clone's origin: the archive and LSN that it was cloned from.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SharedOrigin {
+pub(crate) struct OriginRecord {
     archive: String,
     /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or if the clone reads the
     /// archive on demand.
@@ -35,7 +35,7 @@ pub(crate) struct SharedOrigin {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<HoldRef>,
     lsn: u64,
-    pub(super) state: State,
+    pub(super) state: CloneState,
 }
 
 /// Creates the clone's volume, which must be reserved for the instance in `data`. Can be repeated for the same point in
@@ -46,36 +46,37 @@ pub(super) fn create_volume(
     origin: &Origin,
     data: &DataDirectory,
     machine: &Machine,
-    state: State,
-    source: SourceHistory,
+    state: CloneState,
+    source: SourceState,
 ) -> Result<()> {
     let dir = data.path();
-    if !shared_config::is_declared(dir)? {
+    if !shared_config::has_declared_config(dir)? {
         shared_config::publish_unchecked(dir)?;
     }
-    let (place, lsn) = (archive.location().absolute().to_string(), origin.lsn());
-    let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.store()?);
+    let (place, lsn) = (archive.location().to_absolute().to_string(), origin.lsn());
+    let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.open_store()?);
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
     reservation::fill_reserved_volume(data, &place, new, |volume| {
         let held = origin.publish(&dir.join(ORIGIN_DIR), &name)?;
         let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
-        let shared = SharedOrigin { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
+        let shared = OriginRecord { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
         if shared.held.is_none() {
             shared.create_snapshot(archive)?;
         }
-        progress::step("origin-shared");
-        let former = Reservation::read(&metadata)?.origin;
-        Reservation::set_origin(&metadata, &shared)?;
+        progress::mark_step("origin-shared");
+        let former = VolumeReservation::read(&metadata)?.origin;
+        VolumeReservation::set_origin(&metadata, &shared)?;
         former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
         volume.set_origin_lsn(Some(lsn))?;
-        volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
+        volume
+            .reserve_pages(PageId::new(pages_in_use(&origin.read_page(PageId::new(0))?).saturating_sub(1)))?;
         // Write page 0, so that the volume is not mistaken for an empty one.
-        origin.fill(volume, 1, &mut |_, _| ())?;
-        progress::step("volume-filled");
+        origin.write_to_volume(volume, 1, &mut |_, _| ())?;
+        progress::mark_step("volume-filled");
         volume.attach_origin(&super::origin_opener(dir))?;
-        branch::open(volume, source)
+        branch::open_and_record_branch(volume, source)
     })?;
-    if let Err(error) = release_other_holds(archive, &name, &metadata) {
+    if let Err(error) = release_stale_holds(archive, &name, &metadata) {
         tracing::warn!(%error, "an earlier attempt may have left a hold; redoubt ctl backup list shows it");
     }
     Ok(())
@@ -91,12 +92,13 @@ pub(crate) fn is_clone_snapshot(snapshot: &str) -> bool {
 /// Builds an instance's local copy of the clone's origin (the data shared with the parent), if the volume needs it and
 /// the instance does not have it yet.
 pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
-    let (dir, shared) = (&cluster.directory, Reservation::read(&*cluster.metadata()?)?.origin);
+    let (dir, shared) = (&cluster.directory, VolumeReservation::read(&*cluster.metadata()?)?.origin);
     let (folder, unfinished) = (dir.join(ORIGIN_DIR), dir.join("unfinished-origin"));
-    let is_missing = |shared: &SharedOrigin| shared.state != State::Detached && !shared.exists_in(&folder);
+    let is_missing =
+        |shared: &OriginRecord| shared.state != CloneState::Detached && !shared.has_local_copy(&folder);
     let Some(shared) = shared.filter(is_missing) else { return Ok(()) };
     let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
-    shared.create_in(&unfinished).context("the clone's origin")?;
+    shared.create_local_copy(&unfinished).context("the clone's origin")?;
     // An existing origin is damaged, or belongs to an attempt that another has superseded.
     Origin::abandon(&folder)?;
     let _absent = fs::remove_dir_all(&folder);
@@ -106,21 +108,21 @@ pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
 
 /// Deletes an instance's local copy of the clone's origin (the data shared with the parent) if the clone has been
 /// detached.
-pub(crate) fn remove_detached_origin(dir: &Path, reservation: &Reservation) {
-    if reservation.origin.as_ref().is_some_and(|shared| shared.state == State::Detached) {
+pub(crate) fn remove_detached_origin(dir: &Path, reservation: &VolumeReservation) {
+    if reservation.origin.as_ref().is_some_and(|shared| shared.state == CloneState::Detached) {
         let _absent_or_tried_again = fs::remove_dir_all(dir.join(ORIGIN_DIR));
     }
 }
 
 /// Updates the clone's state. A detached clone stays detached, and its snapshot is dropped.
-pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<()> {
-    let changed = Reservation::change_origin(metadata, |origin| {
+pub(super) fn set_state(metadata: &dyn MetadataStore, state: &CloneState) -> Result<()> {
+    let changed = VolumeReservation::update_origin(metadata, |origin| {
         origin
             .iter_mut()
-            .filter(|shared| shared.state != State::Detached)
+            .filter(|shared| shared.state != CloneState::Detached)
             .for_each(|shared| shared.state = state.clone());
     })?;
-    if let Some(shared) = changed.filter(|_| *state == State::Detached)
+    if let Some(shared) = changed.filter(|_| *state == CloneState::Detached)
         && let Err(error) = shared.drop_snapshot()
     {
         tracing::warn!(%error, snapshot = shared.snapshot, "the parent's snapshot is no longer needed, but was not dropped");
@@ -130,32 +132,35 @@ pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<(
 
 /// Releases a detached clone's retention hold, if it still has one.
 pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
-    let Some(held) = Reservation::read(metadata)?.origin.and_then(|shared| shared.held) else {
+    let Some(held) = VolumeReservation::read(metadata)?.origin.and_then(|shared| shared.held) else {
         return Ok(());
     };
-    progress::step("clone-detached");
-    held.release().context(format!("hold {} is no longer needed, but was not released", held.time().0))?;
-    Reservation::change_origin(metadata, |origin| origin.iter_mut().for_each(|shared| shared.held = None))
-        .map(drop)
+    progress::mark_step("clone-detached");
+    held.release()
+        .context(format!("hold {} is no longer needed, but was not released", held.created_at().0))?;
+    VolumeReservation::update_origin(metadata, |origin| {
+        origin.iter_mut().for_each(|shared| shared.held = None)
+    })
+    .map(drop)
 }
 
 /// Releases the retention holds left by earlier attempts to create this clone. That is safe once the clone's volume
 /// exists, because the hold recorded in the metadata store can no longer change.
-fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
-    let reservation = Reservation::read(metadata)?;
-    if !reservation.has_data(metadata)? {
+fn release_stale_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
+    let reservation = VolumeReservation::read(metadata)?;
+    if !reservation.cluster_has_volume(metadata)? {
         return Ok(());
     }
-    let kept = reservation.origin.and_then(|shared| shared.held).map(|held| held.time());
-    for hold in archive.holds()? {
-        if hold.clone.as_deref() == Some(name) && Some(hold.time) != kept {
-            archive.release_hold(hold.time)?;
+    let kept = reservation.origin.and_then(|shared| shared.held).map(|held| held.created_at());
+    for hold in archive.retention_holds()? {
+        if hold.clone_location.as_deref() == Some(name) && Some(hold.created_at) != kept {
+            archive.release_hold(hold.created_at)?;
         }
     }
     Ok(())
 }
 
-impl SharedOrigin {
+impl OriginRecord {
     /// Creates or re-creates the clone's snapshot, if it uses one.
     fn create_snapshot(&self, archive: &Archive) -> Result<()> {
         let lsn = Lsn::new(self.lsn);
@@ -163,29 +168,29 @@ impl SharedOrigin {
             self.drop_snapshot()?;
             // A snapshot consists of whole archive objects.
             let last =
-                archive.catalog.of_kind(ObjectKind::Log).find(|log| log.after < lsn && lsn <= log.upto);
+                archive.catalog.names_of_kind(ObjectKind::Log).find(|log| log.after < lsn && lsn <= log.upto);
             archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
         }
-        Ok(self.open()?.plan(&RestoreTarget::Lsn(lsn)).map(drop)?)
+        Ok(self.open_archive()?.plan(&RestoreTarget::Lsn(lsn)).map(drop)?)
     }
 
-    fn exists_in(&self, folder: &Path) -> bool {
+    fn has_local_copy(&self, folder: &Path) -> bool {
         self.held.as_ref().map_or_else(|| folder.exists(), |held| held.is_attached(folder))
     }
 
-    fn create_in(&self, folder: &Path) -> Result<()> {
+    fn create_local_copy(&self, folder: &Path) -> Result<()> {
         if let Some(held) = &self.held {
-            return Ok(held.attach(folder)?);
+            return Ok(held.attach_origin(folder)?);
         }
-        let archive = self.open()?;
+        let archive = self.open_archive()?;
         let plan = archive.plan(&RestoreTarget::Lsn(Lsn::new(self.lsn)))?;
         Ok(Origin::create(&archive, &plan, restore::commit_time, folder, &mut |_, _| ()).map(drop)?)
     }
 
-    fn open(&self) -> Result<Archive> {
+    fn open_archive(&self) -> Result<Archive> {
         let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
         Ok(match &self.snapshot {
-            Some(name) => archive.snapshot(name)?,
+            Some(name) => archive.open_snapshot(name)?,
             None => archive,
         })
     }
@@ -193,7 +198,7 @@ impl SharedOrigin {
     fn drop_snapshot(&self) -> Result<()> {
         let Some(name) = &self.snapshot else { return Ok(()) };
         let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
-        if archive.snapshots()?.contains(name) {
+        if archive.snapshot_names()?.contains(name) {
             archive.drop_snapshot(name)?;
         }
         Ok(())

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 
 /// The maximum number of clients handed to an instance each time it reports that it is ready for them. This many
 /// messages fit in the socket's buffer.
-const CLIENTS_PER_OFFER: usize = 32;
+const MAX_CLIENTS_PER_OFFER: usize = 32;
 
 /// An operation that a router performs for another router or for itself. Instances are identified by their run IDs,
 /// which are random IDs of their processes.
@@ -76,15 +76,15 @@ impl Router {
         on_failure: FailureRecipient,
     ) {
         let parcel = OutgoingCall { call, files, on_failure };
-        if let Some((peers, address)) = self.peers.as_ref().zip(self.address_of_run(to)) {
+        if let Some((peers, address)) = self.peers.as_ref().zip(self.router_address_of_instance(to)) {
             peers.deliver(address, vec![parcel]);
-        } else if !self.execute(&parcel.call, &parcel.files) {
+        } else if !self.execute_locally(&parcel.call, &parcel.files) {
             self.on_undelivered(parcel);
         }
     }
 
     /// Executes a call locally. Returns whether an instance on this machine received the message.
-    pub(super) fn execute(&mut self, call: &RouterCall, files: &[OwnedFd]) -> bool {
+    pub(super) fn execute_locally(&mut self, call: &RouterCall, files: &[OwnedFd]) -> bool {
         match *call {
             RouterCall::Gossip | RouterCall::Dial(_) | RouterCall::Command(_) | RouterCall::Resume(_) => {
                 false
@@ -108,7 +108,7 @@ impl Router {
         match on_failure {
             FailureRecipient::Nobody => {}
             FailureRecipient::Requester(key) => {
-                self.connections.entry(key).and_modify(|local| local.switchover = None);
+                self.connections.entry(key).and_modify(|local| local.pending_switchover = None);
                 self.send_to(
                     key,
                     &RouterMessage::from_error(Error::Unavailable("the writer does not answer".into())),
@@ -118,7 +118,7 @@ impl Router {
             FailureRecipient::Reader(key) => {
                 if let (Some(local), RouterCall::Feed { writer, .. }) = (self.connections.get_mut(&key), call)
                 {
-                    local.followed_writer.take_if(|followed| *followed == writer);
+                    local.followed_writer_run_id.take_if(|followed| *followed == writer);
                 }
             }
             FailureRecipient::Client { address, since_ms }
@@ -136,14 +136,14 @@ impl Router {
 
     /// Handles a request to connect to a named socket on an instance's machine. See
     /// [`crate::cluster::link::Request::Dial`].
-    pub(super) fn dial(
+    pub(super) fn handle_dial_request(
         &self,
         instance: Option<u16>,
         socket: String,
         files: Vec<OwnedFd>,
     ) -> Result<RouterMessage> {
         let appointment = self.election.appointment();
-        let router = instance.or(appointment.writer.map(|_| appointment.router)).unwrap_or(self.id);
+        let router = instance.or(appointment.writer_run_id.map(|_| appointment.router_id)).unwrap_or(self.id);
         let Some(peers) = self.peers.as_ref().filter(|_| router != self.id) else {
             return Ok(RouterMessage::Dialed { is_local: true });
         };
@@ -162,15 +162,15 @@ impl Router {
     }
 
     /// Accepts clients, and offers them to local instances or proxies them to remote ones.
-    pub(super) fn route(&mut self) {
-        let mut serving: Vec<Member> = self.serving().collect();
+    pub(super) fn route_clients(&mut self) {
+        let mut serving: Vec<Member> = self.serving_instances().collect();
         serving.sort_by_key(|member| member.id);
         for address in &mut self.addresses {
             address.accept(self.now_ms);
-            if self.drain_ordered_ms.is_some() {
-                address.reject_new();
+            if self.last_drain_sent_ms.is_some() {
+                address.reject_new_clients();
             }
-            address.assign(&Vec::from_iter(&serving));
+            address.assign_instances(&Vec::from_iter(&serving));
             address.reject_older_than(self.now_ms.saturating_sub(self.failover_wait_ms));
         }
         for member in serving {
@@ -178,8 +178,8 @@ impl Router {
             if clients.any(|client| client.instance == Some(member.id)) {
                 match self.connections.get_mut(&member.run) {
                     Some(local) => {
-                        local.has_offer =
-                            local.has_offer || local.link.send(&RouterMessage::Offer, &[]).is_ok()
+                        local.has_pending_client_offer = local.has_pending_client_offer
+                            || local.link.send(&RouterMessage::Offer, &[]).is_ok()
                     }
                     None => self.proxy_clients(&member),
                 }
@@ -188,7 +188,9 @@ impl Router {
     }
 
     fn proxy_clients(&mut self, to: &Member) {
-        let Some((peers, other)) = self.peers.as_ref().zip(self.address_of_run(to.run)) else { return };
+        let Some((peers, other)) = self.peers.as_ref().zip(self.router_address_of_instance(to.run)) else {
+            return;
+        };
         // Moved sessions are delivered one at a time and in order, because those that use LISTEN come first.
         let mut sessions = Vec::new();
         for (at, address) in self.addresses.iter_mut().enumerate() {
@@ -217,11 +219,11 @@ impl Router {
     }
 
     pub(super) fn hand_over_clients(&mut self, key: u64) {
-        let id = self.serving().find(|member| member.run == key).map(|member| member.id);
+        let id = self.serving_instances().find(|member| member.run == key).map(|member| member.id);
         let Some(local) = self.connections.get_mut(&key) else { return };
-        local.has_offer = false;
+        local.has_pending_client_offer = false;
         for address in self.addresses.iter_mut().filter(|_| id.is_some()) {
-            let mut room = CLIENTS_PER_OFFER;
+            let mut room = MAX_CLIENTS_PER_OFFER;
             address.waiting.retain(|client| {
                 let is_taken = room > 0
                     && client.instance == id
@@ -236,6 +238,6 @@ impl Router {
     }
 
     fn is_serving(&self, run: u64) -> bool {
-        self.serving().any(|member| member.run == run)
+        self.serving_instances().any(|member| member.run == run)
     }
 }

@@ -18,7 +18,7 @@ impl RouterHandle {
     pub(crate) fn drain(&self, limit: Duration) {
         tracing::info!("draining sessions");
         self.begin_shutdown();
-        self.0.drain.store(true, Ordering::SeqCst);
+        self.0.should_drain.store(true, Ordering::SeqCst);
         let begun = Instant::now();
         while !self.0.is_drained.load(Ordering::SeqCst) {
             if begun.elapsed() >= limit {
@@ -32,17 +32,17 @@ impl RouterHandle {
 
 impl Router {
     pub(super) fn drain(&mut self) {
-        if !self.signals.drain.load(Ordering::SeqCst) {
+        if !self.control_flags.should_drain.load(Ordering::SeqCst) {
             return;
         }
-        if self.drain_ordered_ms.is_none_or(|at_ms| self.now_ms >= at_ms + DRAIN_RESEND_INTERVAL_MS) {
-            self.drain_ordered_ms = Some(self.now_ms);
+        if self.last_drain_sent_ms.is_none_or(|at_ms| self.now_ms >= at_ms + DRAIN_RESEND_INTERVAL_MS) {
+            self.last_drain_sent_ms = Some(self.now_ms);
             self.broadcast(&RouterMessage::Drain { router: None });
         }
         let is_drained = self.connections.values().all(|local| local.member.is_none() || local.is_drained)
             && self.addresses.iter().all(|address| address.waiting.is_empty())
             && self.peers.as_ref().is_none_or(|peers| !peers.has_proxied_clients());
-        self.signals.is_drained.store(is_drained, Ordering::SeqCst);
+        self.control_flags.is_drained.store(is_drained, Ordering::SeqCst);
     }
 
     pub(super) fn on_drained(&mut self, key: u64) {

@@ -2,7 +2,7 @@
 //! router.
 
 use super::delivery::{OutgoingCall, RouterCall};
-use super::roles::RequestedChange;
+use super::roles::RequestedRoleChange;
 use super::view::Gossip;
 use crate::error::Result;
 use redoubt_protocol::ElectionRecord;
@@ -17,11 +17,11 @@ pub(super) enum Event {
     StoreResponse(Result<Option<(u64, ElectionRecord)>>),
     /// The result of checking that the metadata store is writable before a role change. The number identifies the
     /// connection that requested the change.
-    StoreChecked(u64, RequestedChange, Result<()>),
+    StoreChecked(u64, RequestedRoleChange, Result<()>),
     Gossip(Gossip),
     /// A call from another router, with the channel on which to report whether it was executed.
     IncomingCall(RouterCall, Vec<OwnedFd>, oneshot::Sender<bool>),
-    Undelivered(OutgoingCall),
+    CallUndelivered(OutgoingCall),
 }
 
 /// A channel that can be polled together with sockets.

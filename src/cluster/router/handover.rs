@@ -9,8 +9,8 @@ use super::peers::SuspendedSocket;
 use super::store::AppointmentJson;
 use super::view::Gossip;
 use super::{LocalConnection, Router};
-use crate::cluster::addresses::{Address, WaitingClient};
-use crate::cluster::link::Link;
+use crate::cluster::addresses::{ClientEndpoint, WaitingClient};
+use crate::cluster::link::RouterLink;
 use crate::cluster::restart::{FileIndex, HandoverFiles};
 use crate::error::Result;
 use redoubt_protocol::{Announcement, Appointment};
@@ -53,8 +53,8 @@ struct SavedConnection {
 impl Handover {
     /// Registers the handed-over listening sockets, so that the new router reuses them instead of binding their
     /// addresses again.
-    pub(crate) fn offer_listeners(&self, files: &mut HandoverFiles) -> Result<()> {
-        files.take_all(&self.listeners).map(Listeners::inherit)
+    pub(crate) fn register_inherited_listeners(&self, files: &mut HandoverFiles) -> Result<()> {
+        files.take_all(&self.listeners).map(Listeners::inherit_sockets)
     }
 }
 
@@ -62,7 +62,7 @@ impl Router {
     /// Performs the next step in preparing to pass the router's sockets to a re-executed process, if that was
     /// requested. Returns whether the router can stop now.
     pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
-        let limit = *self.signals.hand_over.lock();
+        let limit = *self.control_flags.handover_timeout.lock();
         if !self.is_suspending {
             let Some(limit) = limit.filter(|_| self.is_quiescent()) else { return false };
             self.peers.iter().for_each(|peers| peers.suspend(limit));
@@ -80,42 +80,53 @@ impl Router {
     fn is_quiescent(&self) -> bool {
         let is_steady = |(key, local): (&u64, &LocalConnection)| {
             !local.is_expelled
-                && local.switchover.is_none()
-                && (local.member.is_none() || self.serving().any(|member| member.run == *key))
+                && local.pending_switchover.is_none()
+                && (local.member.is_none() || self.serving_instances().any(|member| member.run == *key))
         };
         // The new router cannot start without the metadata store.
         !self.is_store_down
-            && self.pending_changes == 0
+            && self.pending_role_change_count == 0
             && self.connections.iter().all(is_steady)
-            && !self.addresses.iter().any(Address::awaits_reader)
-            && self.peers.as_ref().is_none_or(|peers| !peers.has_parked())
+            && !self.addresses.iter().any(ClientEndpoint::has_sessions_awaiting_reader)
+            && self.peers.as_ref().is_none_or(|peers| !peers.has_peer_suspended_sockets())
     }
 
     pub(super) fn into_handover(self, door: OwnedFd) -> Result<(Handover, HandoverFiles)> {
         let (mut files, mut listeners, mut waiting, mut carried) =
             (HandoverFiles::default(), Vec::new(), Vec::new(), Vec::new());
         let others = self.recent_gossip().map(|said| (said.router, said.clone())).collect();
-        for (sockets, clients) in self.addresses.into_iter().map(Address::into_sockets) {
-            listeners.extend(files.put_all(sockets));
-            waiting.push(clients.into_iter().map(|client| files.put_all(client.files)).collect());
+        for (sockets, clients) in self.addresses.into_iter().map(ClientEndpoint::into_sockets) {
+            listeners.extend(files.add_all(sockets));
+            waiting.push(clients.into_iter().map(|client| files.add_all(client.files)).collect());
         }
         if let Some(peers) = &self.peers {
-            listeners.push(files.put(peers.listener.as_fd().try_clone_to_owned()?));
+            listeners.push(files.add(peers.listener.as_fd().try_clone_to_owned()?));
             carried.extend(
                 peers
-                    .suspended
+                    .locally_suspended_sockets
                     .lock()
                     .drain(..)
-                    .map(|(socket, other, number)| (files.put(socket), other, number)),
+                    .map(|(socket, other, number)| (files.add(socket), other, number)),
             );
         }
-        let keep = |(key, LocalConnection { link, member, followed_writer, has_offer, .. })| {
-            (key, SavedConnection { link: files.put(link.0), member, follows: followed_writer, has_offer })
+        let keep = |(
+            key,
+            LocalConnection { link, member, followed_writer_run_id, has_pending_client_offer, .. },
+        )| {
+            (
+                key,
+                SavedConnection {
+                    link: files.add(link.0),
+                    member,
+                    follows: followed_writer_run_id,
+                    has_offer: has_pending_client_offer,
+                },
+            )
         };
         let Announcement { appointment, fenced_epoch, .. } = self.election.announcement(self.now_ms);
         let handover = Handover {
             locals: self.connections.into_iter().map(keep).collect(),
-            door: files.put(door),
+            door: files.add(door),
             listeners,
             waiting,
             others,
@@ -123,10 +134,10 @@ impl Router {
             appointment,
             fenced_epoch,
             inherited: self.inherited_readers,
-            evicted: self.evicted,
+            evicted: self.evicted_readers,
             keepalive: self.keepalive.0,
             next_job_us: self.scaler.as_ref().and_then(|scaler| scaler.next_job_us),
-            wanted: self.scaler.map(|scaler| scaler.desired.lock().clone()),
+            wanted: self.scaler.map(|scaler| scaler.desired_instances.lock().clone()),
         };
         Ok((handover, files))
     }
@@ -143,15 +154,24 @@ impl Router {
                 });
             }
         }
-        for (key, SavedConnection { link, member, follows: followed_writer, has_offer }) in left.locals {
-            member.iter().for_each(|member| self.election.on_joined(key, member.id, 0));
+        for (
+            key,
+            SavedConnection {
+                link,
+                member,
+                follows: followed_writer_run_id,
+                has_offer: has_pending_client_offer,
+            },
+        ) in left.locals
+        {
+            member.iter().for_each(|member| self.election.on_instance_started(key, member.id, 0));
             self.connections.insert(
                 key,
                 LocalConnection {
                     member,
-                    followed_writer,
-                    has_offer,
-                    ..LocalConnection::new(Link(files.take(&link)?))
+                    followed_writer_run_id,
+                    has_pending_client_offer,
+                    ..LocalConnection::new(RouterLink(files.take(&link)?))
                 },
             );
         }
@@ -161,17 +181,17 @@ impl Router {
             &Announcement { appointment, fenced_epoch, ..Announcement::default() },
             0,
         );
-        let _leads_already = self.election.poll_roles(0);
+        let _leads_already = self.election.poll_role_changes(0);
         self.peer_gossip = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
-        (self.inherited_readers, self.evicted, self.keepalive) =
+        (self.inherited_readers, self.evicted_readers, self.keepalive) =
             (left.inherited, left.evicted, Keepalive(left.keepalive));
         if let Some((scaler, wanted)) = self.scaler.as_mut().zip(left.wanted) {
-            *scaler.desired.lock() = wanted;
+            *scaler.desired_instances.lock() = wanted;
             scaler.next_job_us = left.next_job_us;
         }
         if let Some(peers) = &self.peers {
             for (socket, other, number) in left.carried {
-                peers.suspended.lock().push((files.take(&socket)?, other, number));
+                peers.locally_suspended_sockets.lock().push((files.take(&socket)?, other, number));
             }
         }
         files.take(&left.door)

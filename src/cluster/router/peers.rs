@@ -1,10 +1,10 @@
 //! Communication between the routers of different machines, over one mutual-TLS TCP connection per call. A call is one
 //! message and an empty response, after which a proxied socket's bytes may follow. A call is rejected with
-//! [`REJECTED`], or by closing the connection.
+//! [`REJECTION_RESPONSE`], or by closing the connection.
 
 use super::delivery::{OutgoingCall, RouterCall};
 use super::events::{Event, EventSender};
-use super::relay::{self, Outcome};
+use super::relay::{self, RelayOutcome};
 use super::view::Gossip;
 use crate::cluster::{router_client, stream};
 use crate::datadir::members::Cluster;
@@ -35,10 +35,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// The timeout for another router to respond to a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a failed call is returned to the router to be retried.
-const RETRY_AFTER: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How many consecutive intervals may pass without gossip from a machine before the connections through it are closed.
 /// Counting intervals instead of measuring time means that a stall of this process closes no connections.
-const SILENT_INTERVALS: u32 = 7;
+const MAX_SILENT_INTERVALS: u32 = 7;
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long this router keeps a proxied connection that another router has suspended for its restart.
@@ -46,7 +46,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The response to a call that reached no instance. Release 0.4.0 cannot parse it, and so also treats it as a
 /// rejection.
-const REJECTED: bool = false;
+const REJECTION_RESPONSE: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
@@ -63,20 +63,20 @@ pub(super) struct Peers {
     directory: PathBuf,
     connector: TlsConnector,
     acceptor: TlsAcceptor,
-    admitted: MemberAllowlist,
+    member_allowlist: MemberAllowlist,
     runtime: Handle,
     events: EventSender,
     gossip: watch::Sender<Option<Gossip>>,
     gossip_interval: Duration,
     /// The routers that this one sends gossip to, each with the number of messages received from it.
-    received_counts: Mutex<BTreeMap<SocketAddr, u64>>,
+    gossip_counts_by_peer: Mutex<BTreeMap<SocketAddr, u64>>,
     pub(super) listener: TcpListener,
-    suspension: watch::Sender<Option<Duration>>,
-    pub(super) suspended: Mutex<Vec<SuspendedSocket>>,
+    suspend_signal: watch::Sender<Option<Duration>>,
+    pub(super) locally_suspended_sockets: Mutex<Vec<SuspendedSocket>>,
     /// The proxied sockets that another router has suspended for its restart, each with the time of suspension.
-    parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
+    peer_suspended_sockets: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
     /// Counts the proxied clients through its reference count. See [`Peers::count_client`].
-    clients: Arc<()>,
+    proxied_client_counter: Arc<()>,
 }
 
 /// Completes when the router suspends proxying in order to restart. Returns the time allowed for suspending.
@@ -84,16 +84,18 @@ async fn wait_for_suspension(mut busy: SuspendSignal) -> Duration {
     busy.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default()
 }
 
-async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]) -> io::Result<()> {
+async fn send_message(connection: &mut Connection, message: &impl Serialize, more: &[u8]) -> io::Result<()> {
     connection.write_all(&SecretBytes::from(stream::encode(message, more))).await?;
     connection.flush().await
 }
 
-async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
-    timeout(CALL_TIMEOUT, read(connection)).await?
+async fn receive_with_timeout<T: DeserializeOwned>(
+    connection: &mut Connection,
+) -> io::Result<(T, SecretBytes)> {
+    timeout(CALL_TIMEOUT, read_message(connection)).await?
 }
 
-async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
+async fn read_message<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
     let lengths = [connection.read_u32_le().await?, connection.read_u32_le().await?];
     let mut bytes = SecretBytes::from(lengths.map(u32::to_le_bytes).concat());
     let (mut rest, mut piece) =
@@ -122,25 +124,25 @@ impl Peers {
             directory: cluster.directory.clone(),
             connector: Arc::new(identity.tls_client_config()?).into(),
             acceptor: Arc::new(identity.tls_server_config()?).into(),
-            admitted: identity.allowlist().clone(),
+            member_allowlist: identity.allowlist().clone(),
             runtime: runtime.handle().clone(),
             events,
             gossip: watch::Sender::new(None),
             gossip_interval: Duration::from_millis(heartbeat_interval_ms(lease_ms)),
-            received_counts: Mutex::default(),
+            gossip_counts_by_peer: Mutex::default(),
             listener,
-            suspension: watch::Sender::new(None),
-            suspended: Mutex::default(),
-            parked: Mutex::default(),
-            clients: Arc::default(),
+            suspend_signal: watch::Sender::new(None),
+            locally_suspended_sockets: Mutex::default(),
+            peer_suspended_sockets: Mutex::default(),
+            proxied_client_counter: Arc::default(),
         });
         Ok((peers, runtime))
     }
 
     /// Starts accepting calls, and resumes proxying the suspended sockets.
     pub(super) fn resume(self: &Arc<Self>) {
-        self.suspension.send_replace(None);
-        let (peers, busy) = (self.clone(), self.suspension.subscribe());
+        self.suspend_signal.send_replace(None);
+        let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
         self.runtime.spawn(async move {
             loop {
                 tokio::select! {
@@ -148,13 +150,13 @@ impl Peers {
                     _ = wait_for_suspension(busy.clone()) => return,
                     accepted = peers.listener.accept() => match accepted {
                         Ok((socket, _)) => drop(tokio::spawn(peers.clone().serve_call(socket, busy.clone()))),
-                        Err(_) => sleep(RETRY_AFTER).await,
+                        Err(_) => sleep(RETRY_DELAY).await,
                     },
                 }
             }
         });
-        for (socket, other, number) in self.suspended.lock().drain(..) {
-            let (peers, busy) = (self.clone(), self.suspension.subscribe());
+        for (socket, other, number) in self.locally_suspended_sockets.lock().drain(..) {
+            let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
             self.add_peer(other);
             self.runtime.spawn(async move {
                 let call = RouterCall::Resume(number);
@@ -167,37 +169,38 @@ impl Peers {
     /// Stops accepting calls, which stay in the listen backlog, and suspends proxying. A connection whose bytes are not
     /// consumed within `limit` is closed.
     pub(super) fn suspend(&self, limit: Duration) {
-        self.suspension.send_replace(Some(limit + CALL_TIMEOUT));
+        self.suspend_signal.send_replace(Some(limit + CALL_TIMEOUT));
     }
 
     /// Returns whether every proxying task has stopped after a call to [`Peers::suspend`].
     pub(super) fn is_suspended(&self) -> bool {
-        self.suspension.receiver_count() == 0
+        self.suspend_signal.receiver_count() == 0
     }
 
     /// Returns whether another router has suspended any proxied socket, which means that it is restarting.
-    pub(super) fn has_parked(&self) -> bool {
-        !self.parked.lock().is_empty()
+    pub(super) fn has_peer_suspended_sockets(&self) -> bool {
+        !self.peer_suspended_sockets.lock().is_empty()
     }
 
     /// Returns whether any proxied client connection is still open on both sides.
     pub(super) fn has_proxied_clients(&self) -> bool {
-        Arc::strong_count(&self.clients) > 1
+        Arc::strong_count(&self.proxied_client_counter) > 1
     }
 
     /// Returns a guard that counts the call as a proxied client until the guard is dropped, or `None` if the call is
     /// not for a client. A resumed connection is always counted, because its purpose is unknown.
     fn count_client(&self, call: &RouterCall) -> Option<Arc<()>> {
-        matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_)).then(|| self.clients.clone())
+        matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_))
+            .then(|| self.proxied_client_counter.clone())
     }
 
     /// Closes the proxied sockets that another router suspended for its restart and has not resumed in time.
-    pub(super) fn expire_parked(&self) {
-        self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_TIMEOUT);
+    pub(super) fn expire_peer_suspended_sockets(&self) {
+        self.peer_suspended_sockets.lock().retain(|_, (_, since)| since.elapsed() < RESUME_TIMEOUT);
     }
 
     /// Sets the gossip that is sent to the other routers from now on.
-    pub(super) fn publish(&self, gossip: Gossip) {
+    pub(super) fn publish_gossip(&self, gossip: Gossip) {
         self.gossip.send_if_modified(|last| {
             let is_news = last.as_ref().is_none_or(|last| gossip.differs_materially_from(last));
             *last = Some(gossip);
@@ -208,7 +211,7 @@ impl Peers {
     /// Starts sending gossip to a router, unless this has already started.
     pub(super) fn add_peer(self: &Arc<Self>, other: SocketAddr) {
         if other != self.address
-            && let Entry::Vacant(entry) = self.received_counts.lock().entry(other)
+            && let Entry::Vacant(entry) = self.gossip_counts_by_peer.lock().entry(other)
         {
             entry.insert(0);
             let peers = self.clone();
@@ -223,7 +226,7 @@ impl Peers {
     /// Makes the calls to the router at `to`, in order. If one fails, it and all later calls are returned to the local
     /// router as undelivered.
     pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
-        let (peers, busy) = (self.clone(), self.suspension.subscribe());
+        let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
             for parcel in parcels {
@@ -243,8 +246,8 @@ impl Peers {
                     Err(error) => tracing::warn!(%error, "a session was lost on its way to another machine"),
                 }
             }
-            sleep(RETRY_AFTER).await;
-            failed.into_iter().for_each(|parcel| peers.events.send(Event::Undelivered(parcel)));
+            sleep(RETRY_DELAY).await;
+            failed.into_iter().for_each(|parcel| peers.events.send(Event::CallUndelivered(parcel)));
         });
     }
 
@@ -253,7 +256,7 @@ impl Peers {
         socket.set_nodelay(true)?;
         let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
         let connection = self.connector.connect(name, socket).await?.into();
-        self.check_admitted(&connection).map(|()| connection)
+        self.check_peer_is_member(&connection).map(|()| connection)
     }
 
     /// Makes a call that transfers a session to another router. Returns `None` if the session is known not to have
@@ -273,20 +276,20 @@ impl Peers {
             return Ok(None);
         };
         let exchange = async {
-            send(&mut connection, &(self.address, call), &session).await?;
-            read::<Option<bool>>(&mut connection).await
+            send_message(&mut connection, &(self.address, call), &session).await?;
+            read_message::<Option<bool>>(&mut connection).await
         };
         let (answer, _) = tokio::select! {
             answer = timeout(RESUME_TIMEOUT, exchange) => answer??,
             () = self.wait_until_peer_lost(to) => return Err(io::ErrorKind::TimedOut.into()),
         };
-        Ok((answer != Some(REJECTED)).then_some(connection))
+        Ok((answer != Some(REJECTION_RESPONSE)).then_some(connection))
     }
 
     /// Completes when another machine has stopped sending gossip.
     async fn wait_until_peer_lost(&self, other: SocketAddr) {
-        let (heard, mut silent) = (|| self.received_counts.lock().get(&other).copied(), 0);
-        while silent < SILENT_INTERVALS {
+        let (heard, mut silent) = (|| self.gossip_counts_by_peer.lock().get(&other).copied(), 0);
+        while silent < MAX_SILENT_INTERVALS {
             let before = heard();
             sleep(LIVENESS_INTERVAL).await;
             silent = if heard() == before { silent + 1 } else { 0 };
@@ -298,8 +301,8 @@ impl Peers {
         let patience = if matches!(call, RouterCall::Resume(_)) { RESUME_TIMEOUT } else { CALL_TIMEOUT };
         let exchange = async {
             let mut connection = self.connect(to).await?;
-            send(&mut connection, &(self.address, call), &[]).await?;
-            receive::<()>(&mut connection).await?;
+            send_message(&mut connection, &(self.address, call), &[]).await?;
+            receive_with_timeout::<()>(&mut connection).await?;
             Ok(connection)
         };
         timeout(patience, exchange).await?
@@ -313,8 +316,8 @@ impl Peers {
         loop {
             let gossip = news.borrow_and_update().clone();
             if let Some(gossip) = gossip {
-                send(&mut connection, &gossip, &[]).await?;
-                receive::<()>(&mut connection).await?;
+                send_message(&mut connection, &gossip, &[]).await?;
+                receive_with_timeout::<()>(&mut connection).await?;
             }
             let _no_news = timeout(self.gossip_interval, news.changed()).await;
         }
@@ -332,19 +335,23 @@ impl Peers {
         Ok((connection.into(), is_instance))
     }
 
-    fn check_admitted(&self, connection: &Connection) -> io::Result<()> {
+    fn check_peer_is_member(&self, connection: &Connection) -> io::Result<()> {
         let chain = connection.get_ref().1.peer_certificates().unwrap_or_default();
-        if self.admitted.contains(chain) { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+        if self.member_allowlist.contains(chain) {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::PermissionDenied.into())
+        }
     }
 
     async fn serve_call(self: Arc<Self>, socket: TcpStream, busy: SuspendSignal) -> io::Result<()> {
         let (mut connection, is_instance) = timeout(CALL_TIMEOUT, self.accept(socket)).await??;
-        self.check_admitted(&connection)?;
-        let ((other, call), session) = receive(&mut connection).await?;
+        self.check_peer_is_member(&connection)?;
+        let ((other, call), session) = receive_with_timeout(&mut connection).await?;
         if let RouterCall::Command(command) = call {
             drop(busy);
             let run = move || command.run_locally(&self.directory).map_err(RemoteError::from);
-            return send(&mut connection, &tokio::task::spawn_blocking(run).await?, &[]).await;
+            return send_message(&mut connection, &tokio::task::spawn_blocking(run).await?, &[]).await;
         }
         if !is_instance {
             return Err(io::ErrorKind::PermissionDenied.into());
@@ -355,14 +362,14 @@ impl Peers {
             RouterCall::Gossip => {
                 drop(busy);
                 loop {
-                    self.check_admitted(&connection)?;
-                    send(&mut connection, &(), &[]).await?;
-                    self.events.send(Event::Gossip(receive(&mut connection).await?.0));
-                    self.received_counts.lock().entry(other).and_modify(|count| *count += 1);
+                    self.check_peer_is_member(&connection)?;
+                    send_message(&mut connection, &(), &[]).await?;
+                    self.events.send(Event::Gossip(receive_with_timeout(&mut connection).await?.0));
+                    self.gossip_counts_by_peer.lock().entry(other).and_modify(|count| *count += 1);
                 }
             }
             RouterCall::Resume(number) => {
-                self.parked.lock().remove(&number).ok_or(io::ErrorKind::NotFound)?.0.into()
+                self.peer_suspended_sockets.lock().remove(&number).ok_or(io::ErrorKind::NotFound)?.0.into()
             }
             RouterCall::Dial(name)
                 if Path::new(&name).components().all(|part| matches!(part, Component::Normal(_))) =>
@@ -379,13 +386,13 @@ impl Peers {
                     tell,
                 ));
                 if told.await != Ok(true) {
-                    return send(&mut connection, &REJECTED, &[]).await;
+                    return send_message(&mut connection, &REJECTION_RESPONSE, &[]).await;
                 }
                 ours
             }
         };
         drop(session);
-        send(&mut connection, &(), &[]).await?;
+        send_message(&mut connection, &(), &[]).await?;
         self.proxy(ours.into(), connection, other, busy, client).await
     }
 
@@ -412,14 +419,16 @@ impl Peers {
                 wait_for_suspension(busy.clone()).await;
             };
             match relay::run(&mut socket, &mut connection, suspend, || *client.lock() = None).await? {
-                Outcome::Ended => {}
-                Outcome::SuspendedByPeer(number) => {
-                    self.parked.lock().insert(number, (socket.into_std()?.into(), Instant::now()));
+                RelayOutcome::Ended => {}
+                RelayOutcome::SuspendedByPeer(number) => {
+                    self.peer_suspended_sockets
+                        .lock()
+                        .insert(number, (socket.into_std()?.into(), Instant::now()));
                 }
-                Outcome::SuspendedLocally(number) => {
+                RelayOutcome::SuspendedLocally(number) => {
                     // The other router closes the connection once it has parked its socket.
                     let _closed = connection.read_u8().await;
-                    self.suspended.lock().push((socket.into_std()?.into(), other, number));
+                    self.locally_suspended_sockets.lock().push((socket.into_std()?.into(), other, number));
                 }
             }
             Ok(())

@@ -1,7 +1,8 @@
 //! Proxies a socket's bytes over a connection to another router. The bytes are framed, so that both routers can stop at
 //! an exact byte and continue over another connection.
 //!
-//! A frame is a 32-bit length followed by that many bytes. The last frame in each direction is [`END`] or [`SUSPEND`].
+//! A frame is a 32-bit length followed by that many bytes. The last frame in each direction is [`END_FRAME`] or
+//! [`SUSPEND_FRAME`].
 
 use std::io;
 use std::pin::pin;
@@ -9,17 +10,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Notify;
 
-const END: u32 = 0;
+const END_FRAME: u32 = 0;
 /// The header of the frame that suspends proxying. It is followed by the ID with which the sender will resume the
 /// connection, or by zero if the frame acknowledges a suspension.
-const SUSPEND: u32 = u32::MAX;
+const SUSPEND_FRAME: u32 = u32::MAX;
 const HEADER_BYTES: usize = 4;
 /// The maximum frame size, which fits in one TLS record.
-const FRAME_BYTES: usize = 16 << 10;
+const MAX_FRAME_BYTES: usize = 16 << 10;
 
 /// Why proxying stopped. After a suspension, every byte read from one socket has been written to the other.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum RelayOutcome {
     Ended,
     SuspendedLocally(u64),
     SuspendedByPeer(u64),
@@ -32,7 +33,7 @@ pub(super) async fn run(
     connection: impl AsyncRead + AsyncWrite,
     suspend: impl Future<Output = ()>,
     on_end: impl Fn(),
-) -> io::Result<Outcome> {
+) -> io::Result<RelayOutcome> {
     let ((from_socket, to_socket), (from_peer, to_peer)) = (socket.split(), tokio::io::split(connection));
     let asked = Notify::new();
     let stop = async {
@@ -49,9 +50,9 @@ pub(super) async fn run(
     };
     let sent = async { send(from_socket, to_peer, stop).await.inspect(|_| on_end()) };
     Ok(match tokio::try_join!(sent, received)? {
-        (Some(0), Some(number)) => Outcome::SuspendedByPeer(number),
-        (Some(number), Some(0)) => Outcome::SuspendedLocally(number),
-        _ => Outcome::Ended,
+        (Some(0), Some(number)) => RelayOutcome::SuspendedByPeer(number),
+        (Some(number), Some(0)) => RelayOutcome::SuspendedLocally(number),
+        _ => RelayOutcome::Ended,
     })
 }
 
@@ -60,13 +61,13 @@ async fn send(
     mut peer: impl AsyncWrite + Unpin,
     stop: impl Future<Output = io::Result<u64>>,
 ) -> io::Result<Option<u64>> {
-    let (mut frame, mut stop) = (vec![0; FRAME_BYTES], pin!(stop));
+    let (mut frame, mut stop) = (vec![0; MAX_FRAME_BYTES], pin!(stop));
     loop {
         let length = tokio::select! {
             biased;
             number = &mut stop => {
                 let number = number?;
-                peer.write_all(&[&SUSPEND.to_le_bytes()[..], &number.to_le_bytes()].concat()).await?;
+                peer.write_all(&[&SUSPEND_FRAME.to_le_bytes()[..], &number.to_le_bytes()].concat()).await?;
                 return peer.flush().await.map(|()| Some(number));
             }
             length = socket.read(&mut frame[HEADER_BYTES..]) => length?,
@@ -84,11 +85,11 @@ async fn receive(
     mut peer: impl AsyncRead + Unpin,
     mut socket: impl AsyncWrite + Unpin,
 ) -> io::Result<Option<u64>> {
-    let mut frame = vec![0; FRAME_BYTES];
+    let mut frame = vec![0; MAX_FRAME_BYTES];
     loop {
         match peer.read_u32_le().await? {
-            END => return socket.shutdown().await.map(|()| None),
-            SUSPEND => return peer.read_u64_le().await.map(Some),
+            END_FRAME => return socket.shutdown().await.map(|()| None),
+            SUSPEND_FRAME => return peer.read_u64_le().await.map(Some),
             length => {
                 let bytes = frame.get_mut(..length as usize).ok_or(io::ErrorKind::InvalidData)?;
                 peer.read_exact(bytes).await?;

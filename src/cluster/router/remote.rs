@@ -3,8 +3,8 @@
 
 use super::delivery::RouterCall;
 use super::store;
-use crate::cluster::link::Link;
-use crate::cluster::{self, Overview, Recipient, stream};
+use crate::cluster::link::RouterLink;
+use crate::cluster::{self, ClusterOverview, Recipient, stream};
 use crate::datadir::endpoints::PROBE_TIMEOUT;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::Registry;
@@ -37,7 +37,7 @@ impl Command {
     /// Executes the command through the directory's own router if it is running, and otherwise through another
     /// machine's.
     pub(in crate::cluster) fn run<A: DeserializeOwned>(self, dir: &Path) -> Result<A> {
-        let answer = match Machine::read(dir)?.filter(|_| Link::connect(dir).is_err()) {
+        let answer = match Machine::read(dir)?.filter(|_| RouterLink::connect(dir).is_err()) {
             Some(machine) => self.forward(&machine)?,
             None => self.run_locally(dir)?,
         };
@@ -46,10 +46,10 @@ impl Command {
 
     pub(super) fn run_locally(self, dir: &Path) -> Result<Value> {
         Ok(match self {
-            Self::Overview => to_value(Overview::fetch_local(dir)?)?,
+            Self::Overview => to_value(ClusterOverview::fetch_local(dir)?)?,
             Self::Failover { to } => to_value(cluster::failover_via_local_router(dir, to)?)?,
             Self::Restart { id } => {
-                Link::request(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?
+                RouterLink::request(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?
             }
             Self::Request { to, request, limit } => to.connect(dir)?.request(&request, limit)?,
         })
@@ -59,7 +59,8 @@ impl Command {
         let (store, admitted) = (machine.connect()?, MemberAllowlist::default());
         admitted.set(Registry::read(&store)?.fingerprints(), thread::current());
         let identity = Arc::new(machine.identity()?.with_allowlist(admitted));
-        let (router, overview) = choose_router(store::routers(&store)?.1.into_values(), &identity)?;
+        let (router, overview) =
+            choose_router(store::read_router_addresses(&store)?.1.into_values(), &identity)?;
         let limit = match self {
             Self::Overview => return Ok(overview),
             Self::Request { limit, .. } => limit.map(|limit| limit + CONNECT_TIMEOUT),
@@ -94,8 +95,8 @@ impl Command {
 
 /// Fails if another copy of this instance is running, that is, if a router with the same certificate responds at the
 /// instance's previous address. Called before the instance listens at its new address, `own`.
-pub(super) fn check_no_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
-    let last = store::routers(&machine.connect()?)?.1.remove(&machine.id);
+pub(super) fn check_not_running_elsewhere(machine: &Machine, own: SocketAddr) -> Result<()> {
+    let last = store::read_router_addresses(&machine.connect()?)?.1.remove(&machine.id);
     let Some(address) = last.filter(|last| *last != own) else { return Ok(()) };
     let (identity, only_itself) = (machine.identity()?, MemberAllowlist::default());
     only_itself.set([identity.fingerprint()].into(), thread::current());

@@ -3,8 +3,8 @@
 
 use super::Router;
 use super::delivery::{FailureRecipient, RouterCall};
-use super::store::Job;
-use crate::cluster::addresses::Address;
+use super::store::StoreJob;
+use crate::cluster::addresses::ClientEndpoint;
 use crate::cluster::link::RouterMessage;
 use crate::cluster::{MAX_INSTANCES, SWITCHOVER_TIMEOUT_MESSAGE};
 use crate::error::{Error, Result};
@@ -16,14 +16,14 @@ use std::sync::atomic::Ordering;
 
 /// How many evicted readers the router keeps in its list, so that routers that were cut off by a network partition
 /// still learn of the evictions.
-const MAX_REMEMBERED_EVICTIONS: usize = 256;
+const MAX_RETAINED_EVICTIONS: usize = 256;
 /// How long the metadata store must go without a failure to count as recovered. One success is not enough, because a
 /// full store fails every write but no read.
 const STORE_RECOVERY_MS: u64 = 1000;
 
 /// A role change that an operator can request.
 #[derive(Clone, Copy)]
-pub(super) enum RequestedChange {
+pub(super) enum RequestedRoleChange {
     Switchover { to: Option<u16> },
     Restart { id: u16 },
 }
@@ -31,23 +31,23 @@ pub(super) enum RequestedChange {
 impl Router {
     /// Ensures that there is a writer, and that this machine's other instances follow it.
     pub(super) fn update_roles(&mut self) {
-        if self.signals.wind_down.load(Ordering::SeqCst) {
-            for seen in self.own_instances().collect::<Vec<_>>() {
+        if self.control_flags.is_shutting_down.load(Ordering::SeqCst) {
+            for seen in self.local_instances().collect::<Vec<_>>() {
                 match seen.member.role {
                     // The instance is waiting for a role, and would not otherwise notice the shutdown.
                     Role::Starting => self.expel(seen.member.run),
-                    _ => self.election.withdraw(seen.member.run),
+                    _ => self.election.withdraw_instance(seen.member.run),
                 }
             }
         }
-        if self.signals.reload.swap(false, Ordering::SeqCst) {
+        if self.control_flags.should_reload.swap(false, Ordering::SeqCst) {
             self.broadcast(&RouterMessage::Reload);
         }
-        for change in self.election.poll_roles(self.now_ms) {
+        for change in self.election.poll_role_changes(self.now_ms) {
             self.change_role(change);
         }
         if let Some(request) = self.election.poll_request(self.now_ms) {
-            let _panic_was_reported = self.store.send(Job::Election(request));
+            let _panic_was_reported = self.store_jobs.send(StoreJob::Election(request));
         }
         self.release_missing_readers();
         self.respond_to_switchovers();
@@ -66,15 +66,15 @@ impl Router {
             tracing::info!("writer and reader roles can be changed again");
         }
         match answer {
-            Ok(stored) => self.election.on_stored(stored, self.now_ms),
+            Ok(stored) => self.election.on_stored_record(stored, self.now_ms),
             Err(_) => self.election.on_store_failed(self.now_ms),
         }
     }
 
     fn change_role(&mut self, change: RoleChange) {
-        let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
+        let (RoleChange::BecomeWriter(run) | RoleChange::StepDown(run)) = change;
         let Some(member) = self.connections.get(&run).and_then(|local| local.member.as_ref()) else { return };
-        if change == RoleChange::Depose(run) {
+        if change == RoleChange::StepDown(run) {
             tracing::warn!("the lease of {} has expired", member.name());
             return self.expel(run);
         }
@@ -92,14 +92,14 @@ impl Router {
         if let Some(local) = self.connections.get_mut(&run) {
             (local.member, local.is_expelled) = (None, true);
             local.link.close();
-            self.election.withdraw(run);
+            self.election.withdraw_instance(run);
         }
     }
 
-    pub(super) fn evict(&mut self, writer: u64, reader: u64) {
-        if self.is_appointed(writer) && reader != writer && !self.evicted.contains(&reader) {
-            self.evicted.push_front(reader);
-            self.evicted.truncate(MAX_REMEMBERED_EVICTIONS);
+    pub(super) fn evict_reader(&mut self, writer: u64, reader: u64) {
+        if self.is_appointed_writer(writer) && reader != writer && !self.evicted_readers.contains(&reader) {
+            self.evicted_readers.push_front(reader);
+            self.evicted_readers.truncate(MAX_RETAINED_EVICTIONS);
             self.expel(reader);
         }
     }
@@ -108,10 +108,10 @@ impl Router {
     /// wait until its timeout for a reader that exited before it got a replication stream.
     fn release_missing_readers(&mut self) {
         let Some(writer) =
-            self.election.appointment().writer.filter(|run| self.connections.contains_key(run))
+            self.election.appointment().writer_run_id.filter(|run| self.connections.contains_key(run))
         else {
             self.inherited_readers.clear();
-            return self.evicted.clear();
+            return self.evicted_readers.clear();
         };
         let (mut inherited, members) = (std::mem::take(&mut self.inherited_readers), self.members());
         inherited.retain(|reader| {
@@ -124,7 +124,7 @@ impl Router {
     fn connect_readers_to_writer(&mut self) {
         let Some(writer) = self.serving_writer().map(|writer| writer.run) else { return };
         let unfed = self.connections.iter().filter(|(key, local)| {
-            **key != writer && local.member.is_some() && local.followed_writer != Some(writer)
+            **key != writer && local.member.is_some() && local.followed_writer_run_id != Some(writer)
         });
         for reader in unfed.map(|(key, _)| *key).collect::<Vec<_>>() {
             let fed = self
@@ -133,7 +133,9 @@ impl Router {
             if fed.count() + 1 < MAX_INSTANCES.into()
                 && let Ok((writers, readers)) = UnixStream::pair()
             {
-                self.connections.entry(reader).and_modify(|local| local.followed_writer = Some(writer));
+                self.connections
+                    .entry(reader)
+                    .and_modify(|local| local.followed_writer_run_id = Some(writer));
                 self.deliver(
                     writer,
                     RouterCall::Feed { writer, reader },
@@ -147,32 +149,32 @@ impl Router {
     }
 
     /// Returns the run ID of the reader that a switchover should promote.
-    pub(super) fn successor(&self, to: Option<u16>) -> Result<u64> {
-        let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.id);
+    pub(super) fn choose_successor(&self, to: Option<u16>) -> Result<u64> {
+        let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.instance_number);
         let to = to.or_else(next).ok_or(Error::NoReader)?;
-        let reader = self.serving().find(|member| member.id == to && member.role == Role::Reader);
+        let reader = self.serving_instances().find(|member| member.id == to && member.role == Role::Reader);
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
     /// Queues a role change, to begin once the metadata store is confirmed to accept writes. If it does not, no
     /// instance could be appointed to replace the one that steps down.
-    pub(super) fn request_change(&mut self, asker: u64, change: RequestedChange) {
-        self.pending_changes += 1;
-        let _panic_was_reported = self.store.send(Job::Check(asker, change));
+    pub(super) fn request_change(&mut self, asker: u64, change: RequestedRoleChange) {
+        self.pending_role_change_count += 1;
+        let _panic_was_reported = self.store_jobs.send(StoreJob::CheckWritable(asker, change));
     }
 
-    pub(super) fn begin_change(&mut self, asker: u64, change: RequestedChange) -> Result<()> {
+    pub(super) fn begin_change(&mut self, asker: u64, change: RequestedRoleChange) -> Result<()> {
         let (run, successor) = match change {
-            RequestedChange::Switchover { to } => {
+            RequestedRoleChange::Switchover { to } => {
                 let writer = self.serving_writer().ok_or(Error::FailoverUnderWay)?.run;
-                let successor = self.successor(to)?;
+                let successor = self.choose_successor(to)?;
                 self.connections
                     .entry(asker)
-                    .and_modify(|local| local.switchover = Some((self.now_ms, writer)));
+                    .and_modify(|local| local.pending_switchover = Some((self.now_ms, writer)));
                 (writer, Some(successor))
             }
-            RequestedChange::Restart { id } => {
-                let instance = self.serving().find(|member| member.id == id);
+            RequestedRoleChange::Restart { id } => {
+                let instance = self.serving_instances().find(|member| member.id == id);
                 let run = instance.ok_or(Error::Unavailable(format!("instance-{id} is not running")))?.run;
                 self.send_to(asker, &RouterMessage::Members(self.members()), &[]);
                 (run, None)
@@ -189,30 +191,30 @@ impl Router {
 
     /// Makes the local instance with run ID `run` give up its role and restart. This executes [`RouterCall::StepDown`].
     pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
-        let member = self.serving().find(|member| member.run == run && !self.is_store_down);
+        let member = self.serving_instances().find(|member| member.run == run && !self.is_store_down);
         let Some(member) = member.filter(|_| self.send_to(run, &RouterMessage::StepDown, &[])) else {
             return false;
         };
         let returns_at = match member.role {
             Role::Writer => 0,
-            _ => Address::index_for_reader(&mut self.addresses, member.id),
+            _ => ClientEndpoint::index_for_reader(&mut self.addresses, member.id),
         };
-        self.connections.entry(run).and_modify(|local| local.session_address = Some(returns_at));
-        self.election.withdraw(run);
-        successor.into_iter().for_each(|successor| self.election.prefer(successor));
+        self.connections.entry(run).and_modify(|local| local.session_endpoint_index = Some(returns_at));
+        self.election.withdraw_instance(run);
+        successor.into_iter().for_each(|successor| self.election.prefer_successor(successor));
         true
     }
 
     fn respond_to_switchovers(&mut self) {
         let writer = self.serving_writer();
         for local in self.connections.values_mut() {
-            let Some((asked_ms, before)) = local.switchover else { continue };
+            let Some((asked_ms, before)) = local.pending_switchover else { continue };
             let answer = match &writer {
                 Some(writer) if writer.run != before => RouterMessage::Promoted(writer.clone()),
                 _ if self.now_ms <= asked_ms + self.failover_wait_ms => continue,
                 _ => RouterMessage::from_error(Error::Unavailable(SWITCHOVER_TIMEOUT_MESSAGE.into())),
             };
-            local.switchover = None;
+            local.pending_switchover = None;
             let _gone = local.link.send(&answer, &[]);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::events::{Event, EventSender};
 use super::peers::Peers;
-use super::roles::RequestedChange;
+use super::roles::RequestedRoleChange;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata;
 use crate::error::Result;
@@ -20,18 +20,20 @@ const ELECTION_KEY: &str = "instances/election";
 const ROUTERS_KEY: &str = "instances/routers";
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) enum Job {
+pub(super) enum StoreJob {
     Election(ElectionRequest),
     /// Checks that the store is writable before a role change. See [`Event::StoreChecked`].
-    Check(u64, RequestedChange),
+    CheckWritable(u64, RequestedRoleChange),
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Appointment")]
 pub(super) struct AppointmentJson {
     term: u64,
-    writer: Option<u64>,
-    router: u16,
+    #[serde(rename = "writer")]
+    writer_run_id: Option<u64>,
+    #[serde(rename = "router")]
+    router_id: u16,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -45,7 +47,7 @@ struct Store {
     metadata: Arc<dyn MetadataStore>,
     /// This machine's member description, while a new multi-machine cluster has too few storage nodes to create a
     /// volume. Election requests fail during that time.
-    awaits_nodes: Option<Machine>,
+    member_awaiting_nodes: Option<Machine>,
 }
 
 /// Starts a thread that runs jobs in order until the returned sender is dropped.
@@ -53,13 +55,13 @@ pub(super) fn spawn(
     metadata: Arc<dyn MetadataStore>,
     machine: Option<Machine>,
     events: EventSender,
-) -> io::Result<mpsc::Sender<Job>> {
-    let ((sender, jobs), mut store) = (mpsc::channel(), Store { metadata, awaits_nodes: machine });
+) -> io::Result<mpsc::Sender<StoreJob>> {
+    let ((sender, jobs), mut store) = (mpsc::channel(), Store { metadata, member_awaiting_nodes: machine });
     thread::Builder::new().name("redoubt-election".into()).spawn(move || {
         for job in jobs {
             events.send(match job {
-                Job::Election(request) => Event::StoreResponse(store.execute(request)),
-                Job::Check(key, change) => {
+                StoreJob::Election(request) => Event::StoreResponse(store.execute(request)),
+                StoreJob::CheckWritable(key, change) => {
                     Event::StoreChecked(key, change, metadata::check_writable(&*store.metadata))
                 }
             });
@@ -70,13 +72,13 @@ pub(super) fn spawn(
 
 impl Store {
     fn execute(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
-        if let Some(machine) = &self.awaits_nodes
-            && let Some(nodes) = machine.registry(&*self.metadata)?.missing_nodes()
-            && !Placement::exists(&*self.metadata)?
+        if let Some(machine) = &self.member_awaiting_nodes
+            && let Some(nodes) = machine.read_registry(&*self.metadata)?.describe_missing_nodes()
+            && !Placement::volume_exists(&*self.metadata)?
         {
             return Err(format!("the volume needs {nodes}").into());
         }
-        self.awaits_nodes = None;
+        self.member_awaiting_nodes = None;
         match request {
             ElectionRequest::Read => Ok(self.metadata.read(ELECTION_KEY)?.map(|stored| {
                 // A damaged record is overwritten, just like a lost one.
@@ -110,13 +112,15 @@ pub(super) fn keep_registered(
 }
 
 /// Returns the revision of the router list, and the address of each router.
-pub(super) fn routers(metadata: &dyn MetadataStore) -> Result<(Option<u64>, BTreeMap<u16, SocketAddr>)> {
+pub(super) fn read_router_addresses(
+    metadata: &dyn MetadataStore,
+) -> Result<(Option<u64>, BTreeMap<u16, SocketAddr>)> {
     let (revision, value) = metadata.read(ROUTERS_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
     Ok((revision, serde_json::from_slice(&value.unwrap_or_default()).unwrap_or_default()))
 }
 
 fn register(metadata: &dyn MetadataStore, id: u16, peers: &Arc<Peers>) -> Result<()> {
-    let (revision, mut routers) = routers(metadata)?;
+    let (revision, mut routers) = read_router_addresses(metadata)?;
     routers.values().for_each(|address| peers.add_peer(*address));
     if routers.insert(id, peers.address) != Some(peers.address) {
         metadata.compare_and_set(ROUTERS_KEY, revision, &serde_json::to_vec(&routers)?)?;

@@ -3,7 +3,7 @@
 use super::Router;
 use super::store::AppointmentJson;
 use crate::cluster::link::RouterMessage;
-use crate::cluster::state::GOSSIP_DELAY_MS;
+use crate::cluster::state::GOSSIP_ALLOWANCE_MS;
 use redoubt_protocol::{Announcement, Appointment, Candidate};
 use redoubt_session::cluster::{Member, Role};
 use serde::{Deserialize, Serialize};
@@ -50,20 +50,20 @@ impl Gossip {
 }
 
 impl Router {
-    pub(super) fn announce(&self) {
+    pub(super) fn publish_gossip(&self) {
         let Some(peers) = &self.peers else { return };
         let Announcement { appointment, has_writer, fenced_epoch, candidate } =
             self.election.announcement(self.now_ms);
-        peers.publish(Gossip {
+        peers.publish_gossip(Gossip {
             router: self.id,
             address: peers.address,
             appointment,
             has_writer,
             fenced_epoch,
             candidate: candidate.map(|candidate| candidate.run_id),
-            instances: self.own_instances().collect(),
-            evicted: self.evicted.iter().copied().collect(),
-            is_draining: self.drain_ordered_ms.is_some(),
+            instances: self.local_instances().collect(),
+            evicted: self.evicted_readers.iter().copied().collect(),
+            is_draining: self.last_drain_sent_ms.is_some(),
         });
     }
 
@@ -71,8 +71,11 @@ impl Router {
         let Gossip { router, appointment, has_writer, fenced_epoch, .. } = said;
         let candidate =
             said.instances.iter().map(|seen| &seen.member).find(|member| Some(member.run) == said.candidate);
-        let candidate =
-            candidate.map(|member| Candidate { run_id: member.run, id: member.id, applied_lsn: member.lsn });
+        let candidate = candidate.map(|member| Candidate {
+            run_id: member.run,
+            instance_number: member.id,
+            applied_lsn: member.lsn,
+        });
         let announcement = Announcement { appointment, has_writer, fenced_epoch, candidate };
         self.election.on_announcement(router, &announcement, self.now_ms);
         // Ignore the evictions of a deposed writer: it evicts the readers that have moved to the next writer.
@@ -90,31 +93,33 @@ impl Router {
         }
     }
 
-    pub(super) fn own_instances(&self) -> impl Iterator<Item = InstanceView> {
+    pub(super) fn local_instances(&self) -> impl Iterator<Item = InstanceView> {
         self.connections.iter().filter_map(|(key, local)| {
             let member = local.member.clone()?;
-            let is_available = local.session_address.is_none()
-                && self.drain_ordered_ms.is_none()
+            let is_available = local.session_endpoint_index.is_none()
+                && self.last_drain_sent_ms.is_none()
                 && self.election.is_alive(*key, self.now_ms)
                 && self.scaler.as_ref().is_none_or(|scaler| scaler.accepts_clients(&member));
-            Some(InstanceView { member, is_available, has_followed: local.followed_writer.is_some() })
+            Some(InstanceView { member, is_available, has_followed: local.followed_writer_run_id.is_some() })
         })
     }
 
     /// Returns the last gossip of each router that has sent any recently.
     pub(super) fn recent_gossip(&self) -> impl Iterator<Item = &Gossip> {
-        let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(GOSSIP_DELAY_MS));
+        let oldest_ms =
+            self.now_ms.saturating_sub(self.join_response_template.lease_ms.max(GOSSIP_ALLOWANCE_MS));
         self.peer_gossip.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }
 
     /// Returns all known instances, except deposed writers and evicted readers whose routers have not learned of that
     /// yet.
     pub(super) fn instances(&self) -> impl Iterator<Item = InstanceView> {
-        let all =
-            self.own_instances().chain(self.recent_gossip().flat_map(|said| said.instances.iter().cloned()));
+        let all = self
+            .local_instances()
+            .chain(self.recent_gossip().flat_map(|said| said.instances.iter().cloned()));
         all.filter(|InstanceView { member, .. }| {
-            self.is_appointed(member.run)
-                || member.role != Role::Writer && !self.evicted.contains(&member.run)
+            self.is_appointed_writer(member.run)
+                || member.role != Role::Writer && !self.evicted_readers.contains(&member.run)
         })
     }
 
@@ -125,23 +130,23 @@ impl Router {
     }
 
     /// Returns the instances that currently accept clients.
-    pub(super) fn serving(&self) -> impl Iterator<Item = Member> {
+    pub(super) fn serving_instances(&self) -> impl Iterator<Item = Member> {
         let available = self.instances().filter(|seen| seen.is_available).map(|seen| seen.member);
         available.filter(|member| {
-            member.role == if self.is_appointed(member.run) { Role::Writer } else { Role::Reader }
+            member.role == if self.is_appointed_writer(member.run) { Role::Writer } else { Role::Reader }
         })
     }
 
     pub(super) fn serving_writer(&self) -> Option<Member> {
-        self.serving().find(|member| member.role == Role::Writer)
+        self.serving_instances().find(|member| member.role == Role::Writer)
     }
 
-    pub(super) fn is_appointed(&self, run: u64) -> bool {
-        self.election.appointment().writer == Some(run)
+    pub(super) fn is_appointed_writer(&self, run: u64) -> bool {
+        self.election.appointment().writer_run_id == Some(run)
     }
 
     /// Returns the address of the router of a remote instance, given the instance's run ID.
-    pub(super) fn address_of_run(&self, run: u64) -> Option<SocketAddr> {
+    pub(super) fn router_address_of_instance(&self, run: u64) -> Option<SocketAddr> {
         self.recent_gossip()
             .find(|said| said.instances.iter().any(|seen| seen.member.run == run))
             .map(|said| said.address)

@@ -2,7 +2,7 @@
 
 use super::StandbyStatus;
 use crate::backup::archiving::ENGINE_EPOCH;
-use crate::backup::reservation::Reservation;
+use crate::backup::reservation::VolumeReservation;
 use crate::backup::{cloning, restore};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::requests::RequestConnection;
@@ -16,7 +16,7 @@ use redoubt_archive::{ArchiveError, ArchivedPrimaryState, Location, LogMirror, O
 use redoubt_buffer::backtrack_start_lsn;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{
-    Cluster, ClusterStatus, Member, Receiver, Role, WaitCondition, cpu_percent, now_us,
+    Cluster, ClusterStatus, Member, Role, WaitCondition, WalReceiverState, cpu_percent, now_us,
 };
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The base timeout for the last fetch from the archive before a promotion that allows data loss. If the archive
 /// delivers nothing within the timeout, the promotion proceeds with the log already received.
-const FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+const BASE_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the last fetch before a promotion is extended by this multiple of the archive's recent response
 /// time. A poll in progress must finish first, and fetching objects takes longer than listing them.
 const FINAL_FETCH_RESPONSE_FACTOR: u32 = 4;
@@ -66,24 +66,24 @@ pub(super) enum StopReason {
 /// The state of a standby that follows its primary's archive, shared by its threads.
 pub(super) struct ArchiveFollower {
     pub(super) origin: Arc<Origin>,
-    pub(super) mirror: LogMirror,
+    pub(super) log_mirror: LogMirror,
     /// The LSN that new snapshots see.
     visible_lsn: AtomicU64,
-    replayed_objects: AtomicU64,
-    pub(super) source: Location,
+    replayed_object_count: AtomicU64,
+    pub(super) archive_location: Location,
     directory: PathBuf,
     /// The mode of the volume that a promotion will create.
     mode: Mode,
     /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. The next attempt
     /// must use the same LSN, because the nodes reject pages as of any other.
-    promoting_at: Option<Lsn>,
-    state: Mutex<State>,
+    interrupted_promotion_lsn: Option<Lsn>,
+    state: Mutex<FollowerState>,
     changed: Condvar,
-    this: Weak<Self>,
+    weak_self: Weak<Self>,
 }
 
 #[derive(Default)]
-struct State {
+struct FollowerState {
     status: ClusterStatus,
     /// The time since which objects received from the archive have been waiting to be replayed.
     behind_since_us: Option<i64>,
@@ -97,7 +97,7 @@ struct State {
     stop_reason: Option<StopReason>,
 }
 
-fn engine_us(time: Time) -> i64 {
+fn to_engine_time_us(time: Time) -> i64 {
     time.0 - ENGINE_EPOCH.0
 }
 
@@ -105,39 +105,42 @@ impl ArchiveFollower {
     pub(super) fn start(
         directory: &DataDirectory,
         origin: Arc<Origin>,
-        mirror: LogMirror,
-        source: Location,
+        log_mirror: LogMirror,
+        archive_location: Location,
         port: u16,
     ) -> Result<Arc<Self>> {
-        let mut promoting_at = None;
+        let mut interrupted_promotion_lsn = None;
         if let Some(machine) = directory.machine() {
-            let store = machine.store()?;
-            promoting_at =
-                Reservation::read(&store)?.started_restore_lsn(&store)?.filter(|lsn| *lsn == origin.lsn());
+            let store = machine.open_store()?;
+            interrupted_promotion_lsn = VolumeReservation::read(&store)?
+                .started_restore_lsn(&store)?
+                .filter(|lsn| *lsn == origin.lsn());
         }
-        if promoting_at.is_some() {
+        if interrupted_promotion_lsn.is_some() {
             tracing::warn!(
                 "a promotion was interrupted; nothing is replayed until redoubt ctl promote has finished it"
             );
         }
         // Until the archive responds, nothing is known beyond the last local object.
-        let known_at = mirror.last().time.max(origin.last_commit().unwrap_or(ENGINE_EPOCH));
-        let mut state = State { last_synced_us: engine_us(known_at), ..State::default() };
-        state.status.own =
+        let known_at =
+            log_mirror.last_received_object().time.max(origin.last_commit_time().unwrap_or(ENGINE_EPOCH));
+        let mut state =
+            FollowerState { last_synced_us: to_engine_time_us(known_at), ..FollowerState::default() };
+        state.status.local_member =
             Member { id: 1, pid: std::process::id(), port, role: Role::Reader, ..Member::default() };
-        state.status.last_commit_us = origin.last_commit().map(engine_us);
+        state.status.last_commit_us = origin.last_commit_time().map(to_engine_time_us);
         let following = Arc::new_cyclic(|this| Self {
             visible_lsn: origin.lsn().get().into(),
-            replayed_objects: AtomicU64::new(0),
+            replayed_object_count: AtomicU64::new(0),
             origin,
-            mirror,
-            source,
+            log_mirror,
+            archive_location,
             directory: directory.path().into(),
             mode: directory.mode(),
-            promoting_at,
+            interrupted_promotion_lsn,
             state: Mutex::new(state),
             changed: Condvar::new(),
-            this: this.clone(),
+            weak_self: this.clone(),
         });
         let receiving = following.clone();
         thread::Builder::new().name("redoubt-receive".into()).spawn(move || receiving.receive_loop())?;
@@ -151,17 +154,18 @@ impl ArchiveFollower {
     /// Makes everything replayed so far visible to new snapshots. `time` is the time of the archive object just
     /// applied.
     pub(super) fn make_visible(&self, time: Time) {
-        let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit());
-        self.update(|state| {
+        let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit_time());
+        self.update_state(|state| {
             self.visible_lsn.store(lsn.get(), Ordering::Release);
-            state.behind_since_us = (self.mirror.last().upto > lsn).then_some(engine_us(time));
-            state.status.last_commit_us = last_commit.map(engine_us);
+            state.behind_since_us =
+                (self.log_mirror.last_received_object().upto > lsn).then_some(to_engine_time_us(time));
+            state.status.last_commit_us = last_commit.map(to_engine_time_us);
         });
     }
 
     /// Saves the standby's replayed state to disk if a save is due. Call this after each replayed archive object.
     pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
-        let count = self.replayed_objects.fetch_add(1, Ordering::Relaxed) + 1;
+        let count = self.replayed_object_count.fetch_add(1, Ordering::Relaxed) + 1;
         if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
             self.origin.save()
         } else {
@@ -170,14 +174,14 @@ impl ArchiveFollower {
     }
 
     fn replayable_end(&self) -> Lsn {
-        self.promoting_at.unwrap_or_else(|| self.mirror.replayable_end())
+        self.interrupted_promotion_lsn.unwrap_or_else(|| self.log_mirror.replayable_end())
     }
 
     /// Replays all received log that can be replayed. No engine may be running.
     pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
         while self.origin.lsn() < end {
-            let (name, content) = self.mirror.next()?;
+            let (name, content) = self.log_mirror.next_log_object()?;
             self.origin.advance(&name, &content, restore::commit_time)?;
             self.make_visible(name.time);
             self.save_if_due()?;
@@ -198,7 +202,7 @@ impl ArchiveFollower {
     }
 
     fn is_within_backtrack(&self) -> Result<bool> {
-        Ok(backtrack_start_lsn(&self.origin.page(PageId::new(0))?)?.is_some())
+        Ok(backtrack_start_lsn(&self.origin.read_page(PageId::new(0))?)?.is_some())
     }
 
     /// Waits until there is log to replay and replay is not paused. Returns false if the standby is stopping.
@@ -206,15 +210,15 @@ impl ArchiveFollower {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| {
             state.stop_reason.is_none()
-                && (state.status.pause.confirm_pause() || self.replayable_end() <= self.visible_lsn())
+                && (state.status.pause_state.confirm_pause() || self.replayable_end() <= self.visible_lsn())
         });
         state.stop_reason.is_none()
     }
 
     /// Stops the standby. If this is called more than once, the first reason is kept.
     pub(super) fn request_stop(&self, end: StopReason) {
-        self.update(|state| state.stop_reason = state.stop_reason.take().or(Some(end)));
-        signals::stop();
+        self.update_state(|state| state.stop_reason = state.stop_reason.take().or(Some(end)));
+        signals::request_stop();
     }
 
     pub(super) fn take_stop_reason(&self) -> StopReason {
@@ -224,10 +228,13 @@ impl ArchiveFollower {
     pub(super) fn begin_promotion(&self, allow_data_loss: bool, call: Option<RequestConnection>) {
         let stopped_at =
             self.receive_remaining_log(allow_data_loss).and_then(|primary| match primary.is_stopped {
-                true if self.promoting_at.is_some_and(|lsn| lsn < self.mirror.replayable_end()) => {
+                true if self
+                    .interrupted_promotion_lsn
+                    .is_some_and(|lsn| lsn < self.log_mirror.replayable_end()) =>
+                {
                     Err("the primary has written more log since this promotion began".into())
                 }
-                true => Ok(primary.complete_at),
+                true => Ok(primary.complete_up_to_time),
                 false => Err("the primary has not been stopped cleanly".into()),
             });
         let checked = match stopped_at {
@@ -251,7 +258,7 @@ impl ArchiveFollower {
 
     /// Checks that a promotion can succeed, before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
-        if self.origin.lsn() > self.mirror.replayable_end() {
+        if self.origin.lsn() > self.log_mirror.replayable_end() {
             return Err("the standby has replayed only part of a backtrack; finish or undo it on the primary, or restore its archive".into());
         }
         dry_run::run().context("the standby was left running")?;
@@ -274,29 +281,30 @@ impl ArchiveFollower {
     }
 
     pub(super) fn standby_status(&self) -> StandbyStatus {
-        let (own, received) = (self.status().own, self.mirror.last().upto);
+        let (own, received) = (self.status().local_member, self.log_mirror.last_received_object().upto);
         let primary = self.state.lock().primary;
         StandbyStatus {
-            complete_at: primary.map(|primary| primary.complete_at.to_string()),
+            complete_at: primary.map(|primary| primary.complete_up_to_time.to_string()),
             replayed: cloning::recovery_point(&self.origin),
             pid: own.pid,
             port: own.port,
             lag_ms: own.lag_us / 1000,
-            archive: self.source.to_string(),
+            archive: self.archive_location.to_string(),
             received_lsn: PgLsn(received).to_string(),
             error: self.state.lock().error.clone(),
         }
     }
 
     fn receive_remaining_log(&self, may_give_up: bool) -> Result<ArchivedPrimaryState> {
-        let ((done, wait), this) = (mpsc::channel(), self.this.upgrade().expect("it lives"));
-        thread::Builder::new().spawn(move || drop(done.send(this.receive(may_give_up))))?;
+        let ((done, wait), this) = (mpsc::channel(), self.weak_self.upgrade().expect("it lives"));
+        thread::Builder::new().spawn(move || drop(done.send(this.fetch_from_archive(may_give_up))))?;
         loop {
-            let before = self.mirror.last();
+            let before = self.log_mirror.last_received_object();
             let patience = final_fetch_timeout(self.state.lock().response_time);
             match wait.recv_timeout(patience) {
                 Ok(received) => return received,
-                Err(mpsc::RecvTimeoutError::Timeout) if !may_give_up || self.mirror.last() != before => {}
+                Err(mpsc::RecvTimeoutError::Timeout)
+                    if !may_give_up || self.log_mirror.last_received_object() != before => {}
                 Err(_) => return Err("the archive does not answer".into()),
             }
         }
@@ -306,8 +314,8 @@ impl ArchiveFollower {
         let mut logged: Option<Instant> = None;
         let (mut news, mut worked) = (Instant::now(), Instant::now());
         while self.state.lock().stop_reason.is_none() {
-            let (begun, before) = (Instant::now(), self.mirror.last());
-            match self.receive(false) {
+            let (begun, before) = (Instant::now(), self.log_mirror.last_received_object());
+            match self.fetch_from_archive(false) {
                 Err(error) if logged.is_none_or(|at| at.elapsed() >= ERROR_LOG_INTERVAL) => {
                     tracing::error!(%error, "could not follow the primary's archive; reads are still served");
                     logged = Some(Instant::now());
@@ -318,7 +326,11 @@ impl ArchiveFollower {
                 _ => {}
             }
             // Each poll lists the whole archive directory, which may be large.
-            let rest = if self.mirror.last() == before { begun.elapsed() * 2 } else { Duration::ZERO };
+            let rest = if self.log_mirror.last_received_object() == before {
+                begun.elapsed() * 2
+            } else {
+                Duration::ZERO
+            };
             news = if rest.is_zero() { Instant::now() } else { news };
             worked = if logged.is_none() { Instant::now() } else { worked };
             thread::park_timeout(match logged {
@@ -328,27 +340,27 @@ impl ArchiveFollower {
         }
     }
 
-    fn receive(&self, is_last_call: bool) -> Result<ArchivedPrimaryState> {
-        let note = |state: &mut State| {
-            let last = self.mirror.last();
-            let (received_lsn, sent_us) = (last.upto.get(), engine_us(last.time));
+    fn fetch_from_archive(&self, is_last_call: bool) -> Result<ArchivedPrimaryState> {
+        let note = |state: &mut FollowerState| {
+            let last = self.log_mirror.last_received_object();
+            let (received_lsn, sent_us) = (last.upto.get(), to_engine_time_us(last.time));
             let start_lsn = state.status.receiver.map_or(last.after.get(), |receiver| receiver.start_lsn);
             state.status.receiver =
-                Some(Receiver { start_lsn, received_lsn, sent_us, received_us: now_us() });
+                Some(WalReceiverState { start_lsn, received_lsn, sent_us, received_us: now_us() });
             state.behind_since_us =
                 state.behind_since_us.or((last.upto > self.visible_lsn()).then_some(sent_us));
         };
-        let (begun_us, was_backtracking) = (now_us(), self.mirror.ends_in_backtrack());
+        let (begun_us, was_backtracking) = (now_us(), self.log_mirror.ends_in_backtrack());
         let (answered, answer_time) = (Cell::new(Instant::now()), Cell::new(Duration::ZERO));
         let time_answer =
             || answer_time.set(answer_time.get().max(answered.replace(Instant::now()).elapsed()));
         let on_object = || {
             time_answer();
-            self.update(note);
+            self.update_state(note);
         };
-        let received = self.mirror.receive(is_last_call, on_object).map_err(Error::from);
+        let received = self.log_mirror.receive(is_last_call, on_object).map_err(Error::from);
         time_answer();
-        if self.mirror.ends_in_backtrack() && !was_backtracking {
+        if self.log_mirror.ends_in_backtrack() && !was_backtracking {
             tracing::info!("the primary is being backtracked; replay waits until that has ended");
         }
         let mut state = self.state.lock();
@@ -360,7 +372,7 @@ impl ArchiveFollower {
         received
     }
 
-    fn update(&self, change: impl FnOnce(&mut State)) {
+    fn update_state(&self, change: impl FnOnce(&mut FollowerState)) {
         change(&mut self.state.lock());
         self.changed.notify_all();
     }
@@ -370,20 +382,21 @@ impl ArchiveFollower {
 impl Cluster for ArchiveFollower {
     fn status(&self) -> ClusterStatus {
         let (state, at_us) = (self.state.lock(), now_us());
-        let silent = state.primary.filter(|primary| primary.is_overdue(Time::now()));
+        let silent = state.primary.filter(|primary| primary.is_heartbeat_overdue(Time::now()));
         let doubts = [
             state.behind_since_us,
             Some(state.last_synced_us),
-            silent.map(|primary| engine_us(primary.complete_at)),
+            silent.map(|primary| to_engine_time_us(primary.complete_up_to_time)),
         ];
         let lag_us = at_us.abs_diff(doubts.into_iter().flatten().fold(at_us, i64::min));
         let cpu_percent = Some(cpu_percent());
-        let own = Member { lsn: self.visible_lsn().get(), lag_us, at_us, cpu_percent, ..state.status.own };
-        ClusterStatus { members: vec![own.clone()], own, ..state.status.clone() }
+        let local_member =
+            Member { lsn: self.visible_lsn().get(), lag_us, at_us, cpu_percent, ..state.status.local_member };
+        ClusterStatus { members: vec![local_member.clone()], local_member, ..state.status.clone() }
     }
 
     fn request_promotion(&self) {
-        let this = self.this.upgrade().expect("it lives");
+        let this = self.weak_self.upgrade().expect("it lives");
         if let Err(error) = thread::Builder::new().spawn(move || this.begin_promotion(true, None)) {
             tracing::error!(%error, "the promotion has failed");
         }
@@ -396,7 +409,7 @@ impl Cluster for ArchiveFollower {
     }
 
     fn pause_replay(&self, is_wanted: bool) {
-        self.update(|state| state.status.pause.set_requested(is_wanted));
+        self.update_state(|state| state.status.pause_state.set_requested(is_wanted));
     }
 
     fn wait(&self, goal: WaitCondition, patience: Duration) -> bool {
@@ -407,7 +420,7 @@ impl Cluster for ArchiveFollower {
 }
 
 fn final_fetch_timeout(answer_time: Duration) -> Duration {
-    MAX_FINAL_FETCH_TIMEOUT.min(FINAL_FETCH_TIMEOUT + FINAL_FETCH_RESPONSE_FACTOR * answer_time)
+    MAX_FINAL_FETCH_TIMEOUT.min(BASE_FINAL_FETCH_TIMEOUT + FINAL_FETCH_RESPONSE_FACTOR * answer_time)
 }
 
 #[cfg(test)]

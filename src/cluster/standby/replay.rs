@@ -8,7 +8,7 @@ use crate::instance::caches::CacheContext;
 use crate::instance::server::{BoundServer, Server};
 use redoubt_access::Engine;
 use redoubt_archive::ObjectName;
-use redoubt_buffer::{AppendedRange, Budget, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_buffer::{AppendedRange, LogReservation, PageChange, PageVolume, blocking, report_volume_error};
 use redoubt_catalog::Catalog;
 use redoubt_client::CloneOrigin;
 use redoubt_error::{PgError, PgResult, code};
@@ -30,7 +30,7 @@ const MAX_BLOCK_TIME: Duration = Duration::from_millis(320);
 /// The replay thread, which exits when the standby stops.
 pub(super) type ReplayThread = JoinHandle<Result<()>>;
 
-struct Replay {
+struct StandbyReplay {
     follower: Arc<ArchiveFollower>,
     engine: Arc<Engine>,
     catalog: Arc<Catalog>,
@@ -49,31 +49,33 @@ pub(super) fn build_server(
     engine.txns().begin_standby();
     let server = front.assemble(
         start,
-        &CacheContext { directory: &start.directory, writer_volume: Arc::default(), upstream: None },
+        &CacheContext { directory: &start.directory, writer_volume: Arc::default(), writer_info: None },
         &engine,
         catalog.clone(),
         Box::new(StandbyDurability(following.clone())),
     )?;
     server.instance.join_cluster(following.clone());
     crate::instance::checks::serve(start, &server.instance, None);
-    let replay = Replay { follower: following.clone(), engine, catalog, instance: server.instance.clone() };
+    let replay =
+        StandbyReplay { follower: following.clone(), engine, catalog, instance: server.instance.clone() };
     let run = move || replay.run();
     Ok((server, thread::Builder::new().name("redoubt-replay".into()).spawn(run)?))
 }
 
-impl Replay {
+impl StandbyReplay {
     fn run(&self) -> Result<()> {
         // Since when there has been log waiting to be replayed.
         let (following, mut behind) = (&self.follower, None);
         while following.wait_for_log() {
-            let (name, content) = following.mirror.next()?;
+            let (name, content) = following.log_mirror.next_log_object()?;
             if records(&content).flatten().any(|record| begins_backtrack(&record)) {
                 tracing::warn!("the primary was backtracked; starting again");
                 following.request_stop(StopReason::Restart);
                 break;
             }
             self.apply_when_possible(&name, &content, *behind.get_or_insert_with(Instant::now));
-            behind = behind.filter(|_| following.mirror.last().upto > following.visible_lsn());
+            behind =
+                behind.filter(|_| following.log_mirror.last_received_object().upto > following.visible_lsn());
             following.save_if_due()?;
         }
         Ok(())
@@ -113,7 +115,7 @@ impl Replay {
             .replay(content, name.upto, |records| changed.extend(records.iter().map(RecordRef::page_id)))?;
         changed.sort_unstable();
         changed.dedup();
-        self.engine.after_replay(&changed)?;
+        self.engine.refresh_after_replay(&changed)?;
         if redoubt_catalog::postgres_version(&self.engine)? != Some(PostgresVersion::current()) {
             tracing::warn!("the primary was upgraded; starting again");
             // No session may interpret the new catalogs as those of the old version.
@@ -128,7 +130,7 @@ impl Replay {
 }
 
 /// Stops the standby when replay ends, so that it does not keep serving as if it were still replaying.
-impl Drop for Replay {
+impl Drop for StandbyReplay {
     fn drop(&mut self) {
         self.follower.request_stop(StopReason::Stop);
     }
@@ -144,14 +146,19 @@ fn read_only_error<T>() -> PgResult<T> {
 
 impl PageVolume for ArchiveFollower {
     fn read_page(&self, id: PageId, _: Lsn) -> PgResult<Page> {
-        blocking(|| CloneOrigin::page(&*self.origin, id)).map_err(report_volume_error)
+        blocking(|| CloneOrigin::read_page(&*self.origin, id)).map_err(report_volume_error)
     }
 
-    fn reserve(&self, _: u32, _: u32) -> PgResult<Budget> {
+    fn reserve(&self, _: u32, _: u32) -> PgResult<LogReservation> {
         read_only_error()
     }
 
-    fn append(&self, _: Budget, _: &mut [PageChange], _: &mut dyn FnMut(usize, Lsn)) -> AppendedRange {
+    fn append(
+        &self,
+        _: LogReservation,
+        _: &mut [PageChange],
+        _: &mut dyn FnMut(usize, Lsn),
+    ) -> AppendedRange {
         unreachable!("a standby gives no budgets")
     }
 

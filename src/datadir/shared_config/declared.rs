@@ -1,8 +1,8 @@
 //! A declarative configuration, supplied in full from outside any member's directory, for example by a Kubernetes
 //! operator.
 
-use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, key_of};
-use super::record::{Author, DEFAULT_STAMP, Record};
+use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, setting_key};
+use super::record::{ChangeAuthor, ConfigRecord, DEFAULT_TIMESTAMP};
 use super::{ENCRYPTION_KEY, SharedConfig, record_reload};
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
 use crate::datadir::options::ServerOptions;
@@ -32,9 +32,9 @@ pub(crate) struct DeclaredConfig {
 
 /// Returns whether a directory's cluster has a declarative configuration. Files restored from an archive do not replace
 /// it.
-pub(crate) fn is_declared(dir: &Path) -> Result<bool> {
+pub(crate) fn has_declared_config(dir: &Path) -> Result<bool> {
     let Some((_, store)) = SharedConfig::for_directory(dir)?.member else { return Ok(false) };
-    Ok(super::read(&*store)?.1.value(DECLARED_KEY).is_some())
+    Ok(super::read_record(&*store)?.1.value(DECLARED_KEY).is_some())
 }
 
 impl DeclaredConfig {
@@ -46,13 +46,13 @@ impl DeclaredConfig {
 
     /// Stores this as the initial configuration of a new cluster, before any member can join it.
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
-        let (values, encryption) = (self.checked_values()?, super::encryption_of_process()?);
-        let change = |record: &mut Record| {
+        let (values, encryption) = (self.checked_values()?, super::new_dir_encryption_value()?);
+        let change = |record: &mut ConfigRecord| {
             record.0.remove(ENCRYPTION_KEY);
-            record.seed(ENCRYPTION_KEY, &encryption, DEFAULT_STAMP);
-            assign(record, &values, super::author(0));
+            record.set_unless_newer(ENCRYPTION_KEY, &encryption, DEFAULT_TIMESTAMP);
+            replace_values(record, &values, super::author_at_current_time(0));
         };
-        super::update(store, change).map(drop)
+        super::update_record(store, change).map(drop)
     }
 
     /// Makes this the configuration of a member's cluster, and makes all instances reload.
@@ -61,8 +61,8 @@ impl DeclaredConfig {
         if !shared.spans_machines() {
             return Err("this needs a cluster made with redoubt cluster init".into());
         }
-        shared.change(|record, author| {
-            assign(record, &values, author);
+        shared.apply_change(|record, author| {
+            replace_values(record, &values, author);
             record_reload(record, author);
         })
     }
@@ -81,21 +81,21 @@ impl DeclaredConfig {
     fn checked_values(&self) -> Result<BTreeMap<String, String>> {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
-        self.load_in(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
+        self.validate_by_loading(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
         let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (DECLARED_KEY, "")];
         let mut values = BTreeMap::from(texts.map(|(key, text)| (key.to_owned(), text.to_owned())));
         for Assignment { name, value } in config::parse(&self.settings)? {
             if name.starts_with("redoubt.") && Parameter::by_name(&name).is_none() {
                 return Err(format!("unrecognized configuration parameter \"{name}\"").into());
             }
-            let key = key_of(MAIN_FILE, &name).or_else(|| key_of(AUTO_FILE, &name));
+            let key = setting_key(MAIN_FILE, &name).or_else(|| setting_key(AUTO_FILE, &name));
             values.insert(key.ok_or(format!("parameter \"{name}\" is set per instance"))?, value);
         }
         Ok(values)
     }
 
     /// Loads the configuration in `dir` as a start would, except for the certificates, which only the instances have.
-    fn load_in(&self, dir: &Path) -> Result<()> {
+    fn validate_by_loading(&self, dir: &Path) -> Result<()> {
         for (name, text) in [(MAIN_FILE, &self.settings), (HBA_FILE, &self.rules), (IDENT_FILE, &self.maps)] {
             fs::write(dir.join(name), text)?;
         }
@@ -103,14 +103,14 @@ impl DeclaredConfig {
             &ServerOptions { directory: dir.into(), ..ServerOptions::default() },
             true,
         )?;
-        settings::check_no_scaling(&loaded)?;
+        settings::check_autoscaling_disabled(&loaded)?;
         settings::shard_options(&loaded)?;
         settings::load_rules(dir, &loaded, None, true).map(drop)
     }
 }
 
 /// Sets `values` in the shared configuration, and resets all other settings.
-fn assign(record: &mut Record, values: &BTreeMap<String, String>, author: Author) {
+fn replace_values(record: &mut ConfigRecord, values: &BTreeMap<String, String>, author: ChangeAuthor) {
     let settings = record.0.keys().filter(|key| key.starts_with(MAIN_FILE) || key.starts_with(AUTO_FILE));
     for key in settings.chain(values.keys()).cloned().collect::<BTreeSet<_>>() {
         let value = values.get(&key).map(String::as_str);

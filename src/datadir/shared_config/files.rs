@@ -46,7 +46,7 @@ const MACHINE_SETTINGS: &[&str] = &[
 ];
 
 /// Returns the key in the shared configuration for a setting in a file, or `None` if the setting is not shared.
-pub(super) fn key_of(file: &str, name: &str) -> Option<String> {
+pub(super) fn setting_key(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
     let is_local =
         INSTANCE_SETTINGS.contains(&&*name) || (file == MAIN_FILE && MACHINE_SETTINGS.contains(&&*name));
@@ -61,9 +61,11 @@ pub(super) fn normalise_rules(text: &str) -> String {
 
 /// Truncates each rule at its LDAP bind password, for display in the status and the log.
 pub(super) fn without_passwords(text: &str) -> String {
-    const OPTION: &str = "ldapbindpasswd=";
-    let cut =
-        |line: &str| line.split_once(OPTION).map_or(line.into(), |(kept, _)| format!("{kept}{OPTION}..."));
+    const LDAP_PASSWORD_OPTION: &str = "ldapbindpasswd=";
+    let cut = |line: &str| {
+        line.split_once(LDAP_PASSWORD_OPTION)
+            .map_or(line.into(), |(kept, _)| format!("{kept}{LDAP_PASSWORD_OPTION}..."))
+    };
     text.replace("\\\n", "").split('\n').map(cut).collect::<Vec<_>>().join("\n")
 }
 
@@ -90,14 +92,16 @@ impl SharedFile {
         [HBA_FILE, IDENT_FILE, MAIN_FILE, AUTO_FILE].into_iter().map(read).collect()
     }
 
-    pub(super) fn has_settings(&self) -> bool {
+    pub(super) fn is_settings_file(&self) -> bool {
         [MAIN_FILE, AUTO_FILE].contains(&self.name)
     }
 
-    pub(super) fn owns(&self, key: &str) -> bool {
+    pub(super) fn stores_key(&self, key: &str) -> bool {
         match key.split_once('/') {
-            Some((_, name)) => self.has_settings() && key_of(self.name, name).as_deref() == Some(key),
-            None => !self.has_settings() && key == self.name,
+            Some((_, name)) => {
+                self.is_settings_file() && setting_key(self.name, name).as_deref() == Some(key)
+            }
+            None => !self.is_settings_file() && key == self.name,
         }
     }
 
@@ -119,12 +123,13 @@ impl SharedFile {
 
     /// Returns the file's values that are shared across the cluster, by their keys in the shared configuration.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
-        if !self.has_settings() {
+        if !self.is_settings_file() {
             return self.text.iter().map(|text| (self.name.into(), text.clone())).collect();
         }
-        let assignments = config::lines(self.text.as_deref().unwrap_or_default()).flat_map(|(_, line)| line);
+        let assignments =
+            config::parse_lines(self.text.as_deref().unwrap_or_default()).flat_map(|(_, line)| line);
         assignments
-            .filter_map(|Assignment { name, value }| Some((key_of(self.name, &name)?, value)))
+            .filter_map(|Assignment { name, value }| Some((setting_key(self.name, &name)?, value)))
             .collect()
     }
 

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The timestamp given to a default value in the shared configuration, so that any other value overrides it.
-pub(super) const DEFAULT_STAMP: u64 = 0;
+pub(super) const DEFAULT_TIMESTAMP: u64 = 0;
 /// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
 /// higher one.
-pub(super) const INHERITED_STAMP: u64 = 1;
+pub(super) const PREEXISTING_TIMESTAMP: u64 = 1;
 
 /// A versioned value in the shared configuration. When two entries for the same key are merged, the greater one is
 /// kept.
@@ -25,20 +25,20 @@ pub(super) struct Entry {
 
 /// The member that makes a change, and the time of the change.
 #[derive(Clone, Copy)]
-pub(super) struct Author {
+pub(super) struct ChangeAuthor {
     pub(super) id: u16,
     pub(super) now_us: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record(pub(super) BTreeMap<String, Entry>);
+pub(super) struct ConfigRecord(pub(super) BTreeMap<String, Entry>);
 
-impl Record {
+impl ConfigRecord {
     pub(super) fn value(&self, key: &str) -> Option<&str> {
         self.0.get(key)?.value.as_deref()
     }
 
-    pub(super) fn merge(&mut self, other: &Record) {
+    pub(super) fn merge(&mut self, other: &ConfigRecord) {
         for (key, entry) in &other.0 {
             if self.0.get(key) < Some(entry) {
                 self.0.insert(key.clone(), entry.clone());
@@ -46,14 +46,15 @@ impl Record {
         }
     }
 
-    pub(super) fn set(&mut self, key: &str, value: Option<&str>, author: Author) {
-        let before = self.0.get(key).map_or(INHERITED_STAMP, |entry| entry.stamp.max(INHERITED_STAMP));
+    pub(super) fn set(&mut self, key: &str, value: Option<&str>, author: ChangeAuthor) {
+        let before =
+            self.0.get(key).map_or(PREEXISTING_TIMESTAMP, |entry| entry.stamp.max(PREEXISTING_TIMESTAMP));
         let stamp = author.now_us.max(before.saturating_add(1));
         self.0.insert(key.into(), Entry { stamp, by: author.id, value: value.map(String::from) });
     }
 
     /// Sets a key, unless it already has an entry with this timestamp or a higher one.
-    pub(super) fn seed(&mut self, key: &str, value: &str, stamp: u64) {
+    pub(super) fn set_unless_newer(&mut self, key: &str, value: &str, stamp: u64) {
         if self.0.get(key).is_none_or(|entry| entry.stamp < stamp) {
             self.0.insert(key.into(), Entry { stamp, by: 0, value: Some(value.into()) });
         }
@@ -65,10 +66,10 @@ impl Record {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Replica {
-    pub(super) record: Record,
+    pub(super) record: ConfigRecord,
     /// The configuration entries that the local files last matched. An entry of `record` that differs from these is an
     /// incoming change.
-    applied: Record,
+    applied: ConfigRecord,
     /// The values last seen in the local files. A value in the files that differs from these is a local edit.
     pub(super) seen: BTreeMap<String, String>,
     /// Whether the directory was created before the configuration was shared. If so, the values in its files are
@@ -95,13 +96,14 @@ pub(super) enum SyncAction {
 impl Replica {
     /// Decides how to reconcile a key. `local` is the file's value, and `edited_us` is the file's modification time if
     /// the file is valid. Between a local edit and an incoming change, the later wins.
-    pub(super) fn compare(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> SyncAction {
+    pub(super) fn sync_action(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> SyncAction {
         if local == self.record.value(key) {
             return SyncAction::InSync;
         }
         let edit_us = edited_us.filter(|_| local != self.seen.get(key).map(String::as_str));
         let news = self.record.0.get(key).filter(|entry| Some(*entry) != self.applied.0.get(key));
-        match news.map(|entry| entry.stamp).filter(|stamp| !self.keeps_own || *stamp > INHERITED_STAMP) {
+        match news.map(|entry| entry.stamp).filter(|stamp| !self.keeps_own || *stamp > PREEXISTING_TIMESTAMP)
+        {
             news_us if edit_us > news_us => SyncAction::Publish,
             Some(_) => {
                 SyncAction::Write { overwrites_local: local.is_some() && local != self.applied.value(key) }
@@ -122,14 +124,14 @@ impl Replica {
 mod tests {
     use super::*;
 
-    fn author_at(now_us: u64) -> Author {
-        Author { id: 1, now_us }
+    fn author_at(now_us: u64) -> ChangeAuthor {
+        ChangeAuthor { id: 1, now_us }
     }
 
     #[test]
     fn merging_an_older_copy_undoes_nothing_even_if_a_clock_is_behind() {
-        let mut old = Record::default();
-        old.seed("rules", "trust", DEFAULT_STAMP);
+        let mut old = ConfigRecord::default();
+        old.set_unless_newer("rules", "trust", DEFAULT_TIMESTAMP);
         old.set("work_mem", Some("1MB"), author_at(500));
         let mut new = old.clone();
         new.set("rules", Some("reject"), author_at(0));
@@ -150,20 +152,20 @@ mod tests {
         let mut replica = Replica::default();
         replica.record.set("key", Some("a"), author_at(10));
         replica.mark_in_sync("key");
-        assert_eq!(replica.compare("key", Some("edit"), Some(5)), SyncAction::Publish);
-        assert_eq!(replica.compare("key", Some("invalid"), None), SyncAction::Keep);
+        assert_eq!(replica.sync_action("key", Some("edit"), Some(5)), SyncAction::Publish);
+        assert_eq!(replica.sync_action("key", Some("invalid"), None), SyncAction::Keep);
         replica.record.set("key", Some("b"), author_at(20));
         assert_eq!(
-            replica.compare("key", Some("a"), Some(30)),
+            replica.sync_action("key", Some("a"), Some(30)),
             SyncAction::Write { overwrites_local: false }
         );
-        assert_eq!(replica.compare("key", Some("edit"), Some(30)), SyncAction::Publish);
+        assert_eq!(replica.sync_action("key", Some("edit"), Some(30)), SyncAction::Publish);
         assert_eq!(
-            replica.compare("key", Some("edit"), Some(15)),
+            replica.sync_action("key", Some("edit"), Some(15)),
             SyncAction::Write { overwrites_local: true }
         );
         assert_eq!(
-            replica.compare("key", Some("invalid"), None),
+            replica.sync_action("key", Some("invalid"), None),
             SyncAction::Write { overwrites_local: true }
         );
     }

@@ -1,13 +1,13 @@
 //! TLS settings are shared, but certificates are not. An instance keeps its current TLS settings until it could start
 //! with the cluster's.
 
-use super::files::{MAIN_FILE, key_of};
+use super::files::{MAIN_FILE, setting_key};
 use super::record::{Replica, SyncAction};
 use crate::datadir::config::{self, AUTO_FILE, LOCAL_FILE};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::Result;
-use redoubt_session::settings::{Settings, Source};
+use redoubt_session::settings::{SettingSource, Settings};
 
 const TLS_SETTINGS: [&str; 5] = ["ssl", "ssl_ca_file", "ssl_cert_file", "ssl_crl_file", "ssl_key_file"];
 
@@ -17,24 +17,24 @@ pub(super) fn is_tls_key(key: &str) -> bool {
 
 /// Returns whether the certificates would load once the cluster's changes are written to the files. Logs the reason if
 /// not.
-pub(super) fn could_load(start: &ServerOptions, replica: &Replica) -> bool {
-    with_changes(start, replica)
+pub(super) fn would_certificates_load(start: &ServerOptions, replica: &Replica) -> bool {
+    tls_settings_after_sync(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))
         .inspect_err(|error| tracing::error!(%error, "could not apply the cluster's TLS settings on this instance; fix the error and reload"))
         .is_ok()
 }
 
-fn with_changes(start: &ServerOptions, replica: &Replica) -> Result<Settings> {
+fn tls_settings_after_sync(start: &ServerOptions, replica: &Replica) -> Result<Settings> {
     let mut settings = Settings::default();
     for file in [MAIN_FILE, AUTO_FILE, LOCAL_FILE] {
         let lines = config::parse(&std::fs::read_to_string(start.directory.join(file)).unwrap_or_default())?;
         for name in TLS_SETTINGS {
             let own =
                 lines.iter().rfind(|line| line.name.eq_ignore_ascii_case(name)).map(|line| &*line.value);
-            let changed = key_of(file, name)
-                .filter(|key| matches!(replica.compare(key, own, None), SyncAction::Write { .. }));
+            let changed = setting_key(file, name)
+                .filter(|key| matches!(replica.sync_action(key, own, None), SyncAction::Write { .. }));
             if let Some(value) = changed.map_or(own, |key| replica.record.value(&key)) {
-                settings.set_base(name, value, Source::ConfigurationFile)?;
+                settings.set_base_value(name, value, SettingSource::ConfigurationFile)?;
             }
         }
     }

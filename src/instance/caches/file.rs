@@ -5,11 +5,11 @@
 //! there is any doubt, the cache starts empty.
 
 use super::saved_index::SavedIndex;
-use super::{CacheContext, ChangedPages, Upstream};
+use super::{CacheContext, ChangedPages, WriterCacheInfo};
 use crate::datadir::settings::page_cache_bytes;
 use crate::error::Result;
 use redoubt_buffer::{BufferPool, CacheFiles};
-use redoubt_client::{Follower, Volume};
+use redoubt_client::{LogFollower, Volume};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
 use redoubt_page::{Lsn, PAGE_BYTES, records};
 use redoubt_session::settings::{Parameter, Settings};
@@ -22,19 +22,19 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-const FOLDER: &str = "file_cache";
+const FILE_CACHE_FOLDER: &str = "file_cache";
 /// The metadata key that stores the random token of the last writer that saved a file cache index. The token
 /// distinguishes a volume from its copies.
 const TOKEN_KEY: &str = "file-cache";
 /// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
-const ALWAYS_CACHED_BYTES: u64 = 64 << 20;
+const ASSUMED_IN_MEMORY_BYTES: u64 = 64 << 20;
 /// Scales the interval between saves of the file cache's index with its size. The interval is one second plus one
 /// second per this many cached pages, so that saves write at most 240 kB per second.
-const PAGES_PER_SECOND: usize = 10_000;
+const PAGES_PER_SAVE_INTERVAL_S: usize = 10_000;
 /// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
-const TICK: Duration = Duration::from_secs(1);
+const PUNCH_HOLES_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for the last save of the file cache's index.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -60,9 +60,9 @@ pub(super) fn start(
     settings: &Settings,
     verifying: mpsc::Sender<()>,
 ) -> Result<Option<SaverHandle>> {
-    let (directory, written, upstream) =
-        (sources.directory, sources.writer_volume.clone(), sources.upstream.clone());
-    let (folder, size_kb) = (directory.join(FOLDER), settings.int(Parameter::FileCacheSize));
+    let (directory, writer_volume, writer_info) =
+        (sources.directory, sources.writer_volume.clone(), sources.writer_info.clone());
+    let (folder, size_kb) = (directory.join(FILE_CACHE_FOLDER), settings.int(Parameter::FileCacheSize));
     let (mut token, mut key) = ([0; 8], [0; KEY_BYTES]);
     getrandom::fill(&mut token).and(getrandom::fill(&mut key)).map_err(|error| error.to_string())?;
     let token = u64::from_le_bytes(token);
@@ -79,7 +79,7 @@ pub(super) fn start(
         let _tried_at_the_next_start = fs::remove_file(entry.path());
     }
     let capacity_bytes = capacity_bytes(size_kb.try_into().ok(), directory, &paths)?;
-    redoubt_archive::CachedOrigin::set_limit(capacity_bytes);
+    redoubt_archive::CachedOrigin::set_cache_limit(capacity_bytes);
     let capacity_blocks = capacity_bytes as usize / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
         return Ok(None);
@@ -88,22 +88,22 @@ pub(super) fn start(
     let open =
         |path| File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
     let files = [open(&paths[0])?, open(&paths[1])?];
-    let (key, since, pages) =
-        saved.map_or((key, None, Vec::new()), |saved| (saved.key, Some(saved.lsn), saved.pages));
+    let (encryption_key, since, pages) =
+        saved.map_or((key, None, Vec::new()), |saved| (saved.encryption_key, Some(saved.lsn), saved.pages));
     let blocks = pages.iter().map(|page| page.slot.block() + 1).max().unwrap_or(0);
-    for (file, bytes) in files.iter().zip(block_bytes()) {
+    for (file, bytes) in files.iter().zip(on_disk_block_bytes()) {
         file.set_len(blocks.min(capacity_blocks as u64) * bytes)?;
     }
-    let cipher = redoubt_crypto::is_enabled().then(|| Cipher::new(key));
+    let cipher = redoubt_crypto::is_enabled().then(|| Cipher::new(encryption_key));
     pool.set_file_cache(CacheFiles::new(files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
-        Saver {
+        IndexSaver {
             pool: pool.clone(),
-            written,
-            upstream,
+            writer_volume,
+            writer_info,
             folder,
             files,
-            key,
+            encryption_key,
             token,
             is_token_stored: false,
             exceeds_memory: false,
@@ -111,7 +111,7 @@ pub(super) fn start(
         mpsc::channel(),
     );
     std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || {
-        since.into_iter().for_each(|since| saver.verify(since));
+        since.into_iter().for_each(|since| saver.verify_cached_pages(since));
         drop(verifying);
         saver.run(&stopped);
     })?;
@@ -125,16 +125,16 @@ fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io
     Ok(size_kb.map_or(tenth.min(MAX_DEFAULT_BYTES), |size_kb| size_kb * 1024))
 }
 
-fn block_bytes() -> [u64; 2] {
+fn on_disk_block_bytes() -> [u64; 2] {
     CacheFiles::BLOCK_BYTES
         .map(|bytes| (bytes + if redoubt_crypto::is_enabled() { TRAILER_BYTES } else { 0 }) as u64)
 }
 
 fn is_from_same_history(saved: &SavedIndex, sources: &CacheContext<'_>, vdl: Lsn) -> bool {
-    match (sources.writer_volume.get(), &sources.upstream) {
+    match (sources.writer_volume.get(), &sources.writer_info) {
         (Some(volume), _) => is_from_previous_writer(saved, volume),
         (None, Some(upstream)) => {
-            saved.lineage.is_some() && saved.lineage == upstream.lineage() && saved.last_lsn() <= vdl
+            saved.lineage_id.is_some() && saved.lineage_id == upstream.lineage_id() && saved.last_lsn() <= vdl
         }
         (None, None) => false,
     }
@@ -143,7 +143,7 @@ fn is_from_same_history(saved: &SavedIndex, sources: &CacheContext<'_>, vdl: Lsn
 /// Returns whether the previous writer saved this index, and the volume has not been rolled back since, as by restoring
 /// a disk snapshot.
 fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
-    let log = volume.follow(0, || ());
+    let log = volume.follow_log(0, || ());
     saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())
         && log.is_durable(saved.last_lsn())
         && log
@@ -157,37 +157,37 @@ fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
 /// Returns the LSN of the last record of each page changed after `after`, or `None` if the storage nodes cannot supply
 /// all the records.
 pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<ChangedPages> {
-    let (log, mut changes) = (volume.follow(0, || ()), ChangedPages::new());
-    log.wait_for_appended().ok()?;
+    let (log, mut changes) = (volume.follow_log(0, || ()), ChangedPages::new());
+    log.wait_until_all_durable().ok()?;
     let end = volume.vdl();
     while after < end {
-        let stretch = log.records(after, end).ok()??;
+        let stretch = log.read_records(after, end).ok()??;
         for record in records(&stretch.records) {
             let record = record.ok()?;
             changes.insert(record.page_id(), record.lsn());
         }
-        after = stretch.upto;
+        after = stretch.last_lsn;
     }
     (after == end).then_some(changes)
 }
 
-struct Saver {
+struct IndexSaver {
     pool: BufferPool,
-    written: Arc<OnceLock<Volume>>,
-    upstream: Option<Arc<dyn Upstream>>,
+    writer_volume: Arc<OnceLock<Volume>>,
+    writer_info: Option<Arc<dyn WriterCacheInfo>>,
     folder: PathBuf,
     files: [File; 2],
-    key: [u8; KEY_BYTES],
+    encryption_key: [u8; KEY_BYTES],
     token: u64,
     is_token_stored: bool,
     exceeds_memory: bool,
 }
 
-impl Saver {
-    fn verify(&self, since: Lsn) {
-        let changes = match self.written.get() {
+impl IndexSaver {
+    fn verify_cached_pages(&self, since: Lsn) {
+        let changes = match self.writer_volume.get() {
             Some(volume) => changes_since(volume, since),
-            None => self.upstream.as_ref().and_then(|upstream| upstream.changes_since(since)),
+            None => self.writer_info.as_ref().and_then(|upstream| upstream.changes_since(since)),
         };
         let is_current =
             |id, lsn| changes.as_ref().is_some_and(|last| last.get(&id).is_none_or(|last| *last == lsn));
@@ -203,8 +203,8 @@ impl Saver {
             let stats = self.pool.stats();
             let state = Some((self.pool.vdl(), stats.pages_evicted, self.pool.is_replaying()));
             let is_last = !matches!(stopping, Err(RecvTimeoutError::Timeout));
-            let is_due = is_last || ticks_since_save > stats.file_pages / PAGES_PER_SECOND;
-            if is_due && saved != state && stats.file_pages > 0 {
+            let is_due = is_last || ticks_since_save > stats.file_cache_pages / PAGES_PER_SAVE_INTERVAL_S;
+            if is_due && saved != state && stats.file_cache_pages > 0 {
                 ticks_since_save = 0;
                 let done = self.save();
                 if let (Err(error), false) = (&done, std::mem::replace(&mut was_failing, done.is_err())) {
@@ -216,33 +216,41 @@ impl Saver {
                 return;
             }
             self.punch_holes();
-            self.compare_with_memory(stats.pages);
-            (pause, ticks_since_save) = (TICK, ticks_since_save.saturating_add(1));
+            self.update_exceeds_memory(stats.pages);
+            (pause, ticks_since_save) = (PUNCH_HOLES_INTERVAL, ticks_since_save.saturating_add(1));
         }
     }
 
     fn save(&mut self) -> Result<()> {
-        let volume = self.written.get().filter(|_| !self.pool.is_replaying());
-        let lineage = self.upstream.as_ref().and_then(|upstream| upstream.lineage());
-        if volume.is_none() && lineage.is_none() {
+        let volume = self.writer_volume.get().filter(|_| !self.pool.is_replaying());
+        let lineage_id = self.writer_info.as_ref().and_then(|upstream| upstream.lineage_id());
+        if volume.is_none() && lineage_id.is_none() {
             return Ok(());
         }
         if let Some(volume) = volume.filter(|_| !self.is_token_stored) {
-            store_token(&volume.follow(0, || ()), self.token).map_err(io::Error::other)?;
+            store_token(&volume.follow_log(0, || ()), self.token).map_err(io::Error::other)?;
             self.is_token_stored = true;
         }
         let (lsn, pages) = self.pool.checkpoint_file_cache();
         let epoch = volume.map_or(0, |volume| volume.volume_epoch().get());
-        Ok(SavedIndex { key: self.key, token: self.token, epoch, lineage, lsn, pages }.write(&self.folder)?)
+        Ok(SavedIndex {
+            encryption_key: self.encryption_key,
+            token: self.token,
+            epoch,
+            lineage_id,
+            lsn,
+            pages,
+        }
+        .write(&self.folder)?)
     }
 
     /// Updates whether the cache files count as too large for the kernel's page cache. They count as too large once
     /// they exceed half of its capacity, which other processes also use, and stay so until they shrink to a quarter.
-    fn compare_with_memory(&mut self, pool_pages: usize) {
+    fn update_exceeds_memory(&mut self, pool_pages: usize) {
         let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };
-        let exceeds_memory =
-            bytes > ALWAYS_CACHED_BYTES && bytes > page_cache_bytes((pool_pages * PAGE_BYTES) as u64) / part;
+        let exceeds_memory = bytes > ASSUMED_IN_MEMORY_BYTES
+            && bytes > page_cache_bytes((pool_pages * PAGE_BYTES) as u64) / part;
         if std::mem::replace(&mut self.exceeds_memory, exceeds_memory) != exceeds_memory {
             self.pool.set_file_cache_exceeds_memory(exceeds_memory);
             tracing::info!(exceeds_memory, "the file cache changes how it stores pages");
@@ -253,7 +261,7 @@ impl Saver {
     fn punch_holes(&self) {
         for run in self.pool.take_free_file_blocks() {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            for (file, bytes) in self.files.iter().zip(block_bytes()) {
+            for (file, bytes) in self.files.iter().zip(on_disk_block_bytes()) {
                 let _unsupported =
                     rustix::fs::fallocate(file, flags, run.start * bytes, (run.end - run.start) * bytes);
             }
@@ -261,7 +269,7 @@ impl Saver {
     }
 }
 
-fn store_token(log: &Follower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
+fn store_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
     let revision = log.metadata().read(TOKEN_KEY)?.map(|stored| stored.revision);
     log.metadata().compare_and_set(TOKEN_KEY, revision, token.to_string().as_bytes())
 }

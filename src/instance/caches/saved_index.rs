@@ -12,17 +12,17 @@ use std::path::Path;
 use std::{fs, io};
 
 const MAGIC: &[u8] = b"RdCache2";
-const FILE: &str = "index";
+const INDEX_FILE: &str = "index";
 
 pub(super) struct SavedIndex {
-    pub(super) key: [u8; KEY_BYTES],
+    pub(super) encryption_key: [u8; KEY_BYTES],
     /// A random number that identifies the process that saved the index. It is part of the cache files' names, and a
     /// writer also stores it in the cluster's metadata.
     pub(super) token: u64,
     /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
     /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfo::lineage_id`].
-    pub(super) lineage: Option<u64>,
+    pub(super) lineage_id: Option<u64>,
     /// The LSN as of which the cache is current: every cached page includes all its records up to this LSN.
     pub(super) lsn: Lsn,
     pub(super) pages: Vec<CachedPage>,
@@ -35,7 +35,7 @@ impl SavedIndex {
 
     /// Reads the index. Returns `None` if it is missing, damaged, or encrypted with another key.
     pub(super) fn read(folder: &Path) -> Option<Self> {
-        let mut bytes = fs::read(folder.join(FILE)).ok()?;
+        let mut bytes = fs::read(folder.join(INDEX_FILE)).ok()?;
         if redoubt_crypto::is_enabled() {
             bytes = MasterKeys::get().ok()?.decrypt(MAGIC, &bytes).ok()?;
         }
@@ -53,10 +53,10 @@ impl SavedIndex {
             })
         };
         Some(Self {
-            key: *key,
+            encryption_key: *key,
             token,
             epoch,
-            lineage: last.first().copied().map(u64::from_le_bytes),
+            lineage_id: last.first().copied().map(u64::from_le_bytes),
             lsn: Lsn::new(lsn),
             pages: triples.map(page).collect::<Option<_>>()?,
         })
@@ -65,20 +65,20 @@ impl SavedIndex {
     /// Writes the index without flushing it: an older index is equally valid, and a torn one is ignored.
     pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
         let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
-        let mut bytes = [MAGIC, &self.key].concat();
+        let mut bytes = [MAGIC, &self.encryption_key].concat();
         bytes.extend(
             [self.token, self.epoch, self.lsn.get()]
                 .into_iter()
                 .chain(pages)
-                .chain(self.lineage)
+                .chain(self.lineage_id)
                 .flat_map(u64::to_le_bytes),
         );
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         if redoubt_crypto::is_enabled() {
             bytes = MasterKeys::get().map_err(io::Error::other)?.encrypt(MAGIC, &bytes);
         }
-        let unfinished = folder.join(FILE).with_extension("tmp");
+        let unfinished = folder.join(INDEX_FILE).with_extension("tmp");
         fs::write(&unfinished, bytes)?;
-        fs::rename(unfinished, folder.join(FILE))
+        fs::rename(unfinished, folder.join(INDEX_FILE))
     }
 }

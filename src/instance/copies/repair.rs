@@ -1,18 +1,18 @@
 //! Reports on a page whose copies differ, and replaces all of its copies with the one that an operator has chosen.
 
-use super::{CopyChecker, Findings, UncomparedNode, update_damage_record};
+use super::{ComparisonFindings, CopyChecker, UncomparedNode, update_damage_record};
 use crate::datadir::saved_pages::SavedPages;
 use crate::error::{Error, Result};
 use redoubt_client::{ComparedPage, Comparison};
 use redoubt_page::{Lsn, Page, PageId};
-use redoubt_protocol::{Difference, NodeId, PageCopy};
+use redoubt_protocol::{CopyDifference, NodeId, PageCopy};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// How many times a repair is attempted when sessions keep changing the page.
-const ATTEMPTS: usize = 5;
+const MAX_REPAIR_ATTEMPTS: usize = 5;
 /// The number of bytes of each item that a report shows.
-const SHOWN_BYTES: usize = 160;
+const MAX_SHOWN_ITEM_BYTES: usize = 160;
 
 /// The report on one page's copies: an entry in the output of `redoubt ctl repair --json`.
 #[derive(Serialize, Deserialize)]
@@ -20,14 +20,14 @@ pub(crate) struct PageReport {
     pub(crate) page: u64,
     /// The block, relation and database that the page belongs to. The command fills this in.
     pub(crate) owner: Option<String>,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: CopyVerdict,
     pub(crate) copies: Vec<CopyReport>,
     pub(crate) uncompared: Vec<UncomparedNode>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Verdict {
+pub(crate) enum CopyVerdict {
     Equal,
     Outdated,
     Diverged,
@@ -78,16 +78,16 @@ impl CopyChecker {
                     page: page.page.get(),
                     owner: None,
                     verdict: match page.difference() {
-                        None => Verdict::Equal,
-                        Some(Difference::Outdated) => Verdict::Outdated,
-                        Some(Difference::Diverged) => Verdict::Diverged,
+                        None => CopyVerdict::Equal,
+                        Some(CopyDifference::Outdated) => CopyVerdict::Outdated,
+                        Some(CopyDifference::Diverged) => CopyVerdict::Diverged,
                     },
                     copies: page
                         .copies
                         .iter()
                         .map(|(node, copy)| describe_copy(page, *node, copy, with_items))
                         .collect(),
-                    uncompared: Findings::from_comparison(&comparison).uncompared,
+                    uncompared: ComparisonFindings::from_comparison(&comparison).uncompared,
                 }
             }));
         }
@@ -135,9 +135,9 @@ impl CopyChecker {
     fn repair_page(&self, id: PageId, choice: &RepairSource, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
         let folder = SavedPages::open(&self.directory)?;
         let pin = self.pool.pin(id).ok();
-        for _ in 0..ATTEMPTS {
-            let Comparison { at, pages, not_compared, .. } = self.read_copies(id, slow)?;
-            if let Some((node, reason)) = not_compared.first_key_value() {
+        for _ in 0..MAX_REPAIR_ATTEMPTS {
+            let Comparison { read_point, pages, skipped_nodes, .. } = self.read_copies(id, slow)?;
+            if let Some((node, reason)) = skipped_nodes.first_key_value() {
                 return Err(
                     format!("the copy of node {} cannot be saved, because {reason}", node.get()).into()
                 );
@@ -154,7 +154,7 @@ impl CopyChecker {
             }
             // A page that could not be read may have become readable, and may since have been changed and evicted.
             let _pin = pin.clone().or_else(|| self.pool.pin(id).ok());
-            if self.pool.replace_page(&image, at)? {
+            if self.pool.replace_page(&image, read_point)? {
                 return Ok(saved);
             }
         }
@@ -164,7 +164,7 @@ impl CopyChecker {
     /// Reads all copies of a page. Adds the nodes that timed out to `slow`.
     fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<Comparison> {
         let comparison = self.volume.read_copies(page, slow)?;
-        *slow = Findings::from_comparison(&comparison).slow_nodes().map(NodeId::new).collect();
+        *slow = ComparisonFindings::from_comparison(&comparison).slow_nodes().map(NodeId::new).collect();
         Ok(comparison)
     }
 }
@@ -173,11 +173,12 @@ fn chosen_image(page: &ComparedPage, node: u16, must_be_newest: bool) -> Result<
     let Some((_, chosen)) = page.copies.iter().find(|(other, _)| other.get() == node) else {
         return Err(format!("node {node} has no full segment for it").into());
     };
-    let is_newest = chosen.unapplied.is_none() && page.copies.iter().all(|(_, copy)| copy.lsn <= chosen.lsn);
+    let is_newest =
+        chosen.unapplied_record.is_none() && page.copies.iter().all(|(_, copy)| copy.lsn <= chosen.lsn);
     match page.difference() {
         None => Err("its copies are equal".into()),
         _ if chosen.lsn == Lsn::ZERO => Err(format!("node {node} lacks it").into()),
-        Some(Difference::Diverged) if must_be_newest => {
+        Some(CopyDifference::Diverged) if must_be_newest => {
             Err("its copies have diverged; choose with --page".into())
         }
         _ if must_be_newest && !is_newest => {
@@ -204,14 +205,14 @@ fn describe_copy(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items:
         lsn: copy.lsn.get(),
         digest: copy.digest,
         items: items().count(),
-        unapplied_lsn: copy.unapplied.map(|record| record.lsn.get()),
-        unapplied_follows: copy.unapplied.map(|record| record.prev_page_lsn.get()),
-        differing_items: differing.map(|(slot, item)| (slot, printable(item))).collect(),
+        unapplied_lsn: copy.unapplied_record.map(|record| record.lsn.get()),
+        unapplied_follows: copy.unapplied_record.map(|record| record.prev_page_lsn.get()),
+        differing_items: differing.map(|(slot, item)| (slot, format_item_prefix(item))).collect(),
     }
 }
 
 /// Formats the start of an item as text. Bytes other than printable ASCII become dots.
-fn printable(item: &[u8]) -> String {
-    let shown = item.iter().take(SHOWN_BYTES);
+fn format_item_prefix(item: &[u8]) -> String {
+    let shown = item.iter().take(MAX_SHOWN_ITEM_BYTES);
     shown.map(|byte| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' }).collect()
 }

@@ -26,17 +26,17 @@ struct Scrub {
     next_page: Option<u64>,
     /// When the current pass over the volume started at the first page. `None` during the first pass, which starts at a
     /// random page.
-    round_begun: Option<Instant>,
+    round_started_at: Option<Instant>,
     is_round_complete: bool,
 }
 
 /// Runs the scrub until the sender of `stop` is dropped.
 pub(super) fn run(copies: &Weak<CopyChecker>, period: Duration, stop: &Receiver<()>) {
-    let mut scrub = Scrub { period, next_page: None, round_begun: None, is_round_complete: true };
+    let mut scrub = Scrub { period, next_page: None, round_started_at: None, is_round_complete: true };
     let mut pause = START_DELAY;
     while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
         let Some(copies) = copies.upgrade() else { return };
-        pause = scrub.step(&copies).unwrap_or_else(|error| {
+        pause = scrub.compare_batch(&copies).unwrap_or_else(|error| {
             tracing::warn!(%error, "the scrub could not compare the copies of pages, and will try again");
             START_DELAY
         });
@@ -45,7 +45,7 @@ pub(super) fn run(copies: &Weak<CopyChecker>, period: Duration, stop: &Receiver<
 
 impl Scrub {
     /// Compares one batch of pages. Returns how long to wait before the next step.
-    fn step(&mut self, copies: &CopyChecker) -> Result<Duration> {
+    fn compare_batch(&mut self, copies: &CopyChecker) -> Result<Duration> {
         let (begun, volume_pages) = (Instant::now(), copies.volume.page_count().max(1));
         // The position is not stored. Each start picks a random one, so that short-lived writers together still cover
         // the volume.
@@ -54,9 +54,9 @@ impl Scrub {
             None => getrandom::u64()? % volume_pages,
         };
         if first == 0 {
-            (self.round_begun, self.is_round_complete) = (Some(begun), true);
+            (self.round_started_at, self.is_round_complete) = (Some(begun), true);
         }
-        let (findings, pages) = copies.compare_next(first, &[])?;
+        let (findings, pages) = copies.compare_next_batch(first, &[])?;
         let (took, next_page) = (begun.elapsed(), pages.end);
         self.is_round_complete &= findings.uncompared.is_empty();
         copies.record_findings(findings.uncompared.is_empty().then_some(pages).as_slice(), &findings)?;
@@ -67,7 +67,7 @@ impl Scrub {
         }
         self.next_page = Some(0);
         let period = if self.is_round_complete { self.period } else { RETRY_PERIOD };
-        Ok(self.round_begun.map_or(pause, |round| period.saturating_sub(round.elapsed()).max(pause)))
+        Ok(self.round_started_at.map_or(pause, |round| period.saturating_sub(round.elapsed()).max(pause)))
     }
 }
 

@@ -4,8 +4,8 @@ use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
 use redoubt_client::ThrottleCause;
 use redoubt_console::history::{
-    History, Measure, PAGE_BYTES, SampleSource, SecondSample, StatementKey, StatementStats, Summary, TextKey,
-    now_s,
+    ActivitySample, LoadHistory, Metric, PAGE_BYTES, SampleSource, StatementKey, StatementStats, Summary,
+    TextKey, now_s,
 };
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Role, cpu_percent};
@@ -21,14 +21,14 @@ use std::time::Instant;
 
 /// The maximum number of activity samples that are queued while the history recorder is blocked. Further samples are
 /// dropped.
-const MAX_QUEUED: usize = 120;
+const MAX_QUEUED_OBSERVATIONS: usize = 120;
 /// The interval after which the text of a statement or plan that is still in use is written to the history again.
 const TEXT_RESEND_INTERVAL_S: u64 = 60;
 /// The interval after which a statement's plan is printed again.
 const PLAN_REFRESH_INTERVAL_S: u64 = 10;
 const MAX_PLANS_PER_S: usize = 8;
 
-type Measures = Vec<(Measure, u64)>;
+type Measures = Vec<(Metric, u64)>;
 
 /// Returns the instance's name in the history.
 pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
@@ -48,26 +48,26 @@ pub(super) fn start(
     pool: &BufferPool,
     directory: &Path,
     name: &str,
-    history: Arc<History>,
+    history: Arc<LoadHistory>,
 ) -> io::Result<Observer> {
-    let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED));
+    let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED_OBSERVATIONS));
     let mut recorder =
         Recorder { source: (name.into(), now_s()), text_sent_at: BTreeMap::new(), plans: BTreeMap::new() };
     let run = move || {
         // Skip the first observation, which is taken before the instance has a role.
         for (at_s, observation, measures) in queued.into_iter().skip(1) {
             let Some(instance) = instance.upgrade() else { return };
-            history.record(recorder.build_second(&instance, at_s, &observation, measures));
+            history.record_sample(recorder.build_sample(&instance, at_s, &observation, measures));
         }
     };
     std::thread::Builder::new()
         .name("redoubt-history".into())
         .stack_size(redoubt_wire::STACK_BYTES)
         .spawn(run)?;
-    let mut meter = Meter {
+    let mut meter = MetricsReader {
         pool: pool.clone(),
         directory: directory.into(),
-        last: (Instant::now(), pool.stats()),
+        last_pool_stats: (Instant::now(), pool.stats()),
         throttled_us: [0; 4],
     };
     Ok(Box::new(move |instance, observation| {
@@ -76,55 +76,61 @@ pub(super) fn start(
     }))
 }
 
-struct Meter {
+struct MetricsReader {
     pool: BufferPool,
     directory: PathBuf,
-    last: (Instant, PoolStats),
+    last_pool_stats: (Instant, PoolStats),
     /// The total times for which writes had been throttled, in microseconds, as of the last reading.
     throttled_us: [u64; 4],
 }
 
-impl Meter {
+impl MetricsReader {
     fn read(&mut self, instance: &Instance, seen: &Observation) -> Measures {
-        let (then, before) = std::mem::replace(&mut self.last, (Instant::now(), self.pool.stats()));
-        let (now, pool) = &self.last;
+        let (then, before) =
+            std::mem::replace(&mut self.last_pool_stats, (Instant::now(), self.pool.stats()));
+        let (now, pool) = &self.last_pool_stats;
         let (hits, fetched) =
             (pool.hits.saturating_sub(before.hits), pool.pages_fetched - before.pages_fetched);
-        let reader =
-            instance.cluster().map(|cluster| cluster.status().own).filter(|own| own.role == Role::Reader);
+        let reader = instance
+            .cluster()
+            .map(|cluster| cluster.status().local_member)
+            .filter(|own| own.role == Role::Reader);
         let disk = rustix::fs::statvfs(&self.directory);
         let mut measures = vec![
-            (Measure::Seconds, 1),
-            (Measure::ElapsedMs, (*now - then).as_millis() as u64),
-            (Measure::ClientSeconds, 1),
-            (Measure::Connections, seen.connections),
-            (Measure::Errors, seen.errors),
-            (Measure::Deadlocks, seen.deadlocks),
-            (Measure::Commits, seen.commits),
-            (Measure::Calls, seen.statements.values().map(|one| one.calls).sum()),
-            (Measure::CallUs, seen.statements.values().map(|one| one.time_us).sum()),
-            (Measure::CommitWaits, seen.commit_waits),
-            (Measure::CommitWaitUs, seen.commit_wait_us),
-            (Measure::ProcessorPermille, (cpu_percent() * 10.0).round() as u64),
-            (Measure::MemoryKb, resident_kb().unwrap_or(0)),
-            (Measure::CacheHits, hits),
-            (Measure::CacheRequests, hits + fetched + pool.file_hits.saturating_sub(before.file_hits)),
-            (Measure::StorageReads, fetched),
-            (Measure::ReaderSeconds, reader.is_some().into()),
-            (Measure::LagUs, reader.map_or(0, |own| own.lag_us)),
-            (Measure::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
+            (Metric::SampleCount, 1),
+            (Metric::ElapsedMs, (*now - then).as_millis() as u64),
+            (Metric::ClientSampleCount, 1),
+            (Metric::Connections, seen.connections),
+            (Metric::Errors, seen.errors),
+            (Metric::Deadlocks, seen.deadlocks),
+            (Metric::Commits, seen.commits),
+            (Metric::Calls, seen.statements.values().map(|one| one.calls).sum()),
+            (Metric::CallTimeUs, seen.statements.values().map(|one| one.time_us).sum()),
+            (Metric::CommitWaits, seen.commit_waits),
+            (Metric::CommitWaitUs, seen.commit_wait_us),
+            (Metric::CpuPermille, (cpu_percent() * 10.0).round() as u64),
+            (Metric::MemoryKb, resident_kb().unwrap_or(0)),
+            (Metric::CacheHits, hits),
+            (
+                Metric::CacheRequests,
+                hits + fetched + pool.file_cache_hits.saturating_sub(before.file_cache_hits),
+            ),
+            (Metric::StorageReads, fetched),
+            (Metric::ReaderSampleCount, reader.is_some().into()),
+            (Metric::LagUs, reader.map_or(0, |own| own.lag_us)),
+            (Metric::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
         ];
         if let Some(throttle) = self.pool.volume().throttle_status() {
             let before_us = std::mem::replace(&mut self.throttled_us, throttle.waited_us);
             let since_us =
                 |cause: ThrottleCause| throttle.waited_us[cause as usize] - before_us[cause as usize];
             measures.extend([
-                (Measure::WriterSeconds, 1),
-                (Measure::BacklogUs, throttle.backlog_us),
-                (Measure::QuorumThrottleUs, since_us(ThrottleCause::Quorum)),
-                (Measure::CoalescingThrottleUs, since_us(ThrottleCause::Coalescing)),
-                (Measure::ReaderThrottleUs, since_us(ThrottleCause::Reader)),
-                (Measure::ArchiveThrottleUs, since_us(ThrottleCause::Archive)),
+                (Metric::WriterSampleCount, 1),
+                (Metric::BacklogUs, throttle.backlog_us),
+                (Metric::QuorumThrottleUs, since_us(ThrottleCause::Durability)),
+                (Metric::CoalescingThrottleUs, since_us(ThrottleCause::Coalescing)),
+                (Metric::ReaderThrottleUs, since_us(ThrottleCause::Reader)),
+                (Metric::ArchiveThrottleUs, since_us(ThrottleCause::Archive)),
             ]);
         }
         measures
@@ -145,20 +151,20 @@ struct Recorder {
 }
 
 impl Recorder {
-    fn build_second(
+    fn build_sample(
         &mut self,
         instance: &Arc<Instance>,
         at_s: u64,
         seen: &Observation,
         measures: Measures,
-    ) -> SecondSample {
+    ) -> ActivitySample {
         let name = self.source.0.clone();
         let mut summary = summarize(seen, &name);
-        measures.into_iter().for_each(|(measure, amount)| summary.add_measure(&name, measure, amount));
+        measures.into_iter().for_each(|(measure, amount)| summary.add_metric(&name, measure, amount));
         let mut texts = self.attach_plans(instance, at_s, seen, &mut summary);
         self.text_sent_at.retain(|_, then_s| then_s.abs_diff(at_s) < TEXT_RESEND_INTERVAL_S);
         texts.retain(|(key, _)| *self.text_sent_at.entry(*key).or_insert(at_s) == at_s);
-        SecondSample { at_s, source: self.source.clone(), summary, texts }
+        ActivitySample { at_s, source: self.source.clone(), summary, texts }
     }
 
     /// Attaches plans to the statements, most expensive first. Returns the statements' texts and the texts of the newly
@@ -172,9 +178,9 @@ impl Recorder {
     ) -> Vec<(TextKey, String)> {
         self.plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_REFRESH_INTERVAL_S);
         let (mut rows, mut texts, mut printed) = (Vec::from_iter(&mut summary.statements), Vec::new(), 0);
-        rows.sort_by_key(|(_, figures)| Reverse(figures.weight_us()));
+        rows.sort_by_key(|(_, figures)| Reverse(figures.total_time_us()));
         for (&key, figures) in rows {
-            let statement = HistoryKey { user: key.0, database: key.1, id: key.2 };
+            let statement = HistoryKey { user: key.0, database: key.1, query_id: key.2 };
             let Some(observed) = seen.statements.get(&statement) else { continue };
             texts.push(((key, None), observed.text.to_string()));
             let is_due = self
@@ -198,7 +204,7 @@ impl Recorder {
 }
 
 fn summarize(seen: &Observation, instance: &str) -> Summary {
-    let key = |statement: &HistoryKey| StatementKey(statement.user, statement.database, statement.id);
+    let key = |statement: &HistoryKey| StatementKey(statement.user, statement.database, statement.query_id);
     let mut summary = Summary::default();
     for (statement, one) in &seen.statements {
         let figures = StatementStats {
@@ -210,7 +216,7 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
         summary.statements.insert(key(statement), figures);
     }
     for session in &seen.sessions {
-        let wait = session.wait.map_or("CPU".into(), |(kind, event)| format!("{kind}:{event}"));
+        let wait = session.wait_event.map_or("CPU".into(), |(kind, event)| format!("{kind}:{event}"));
         let client = session.client.map_or("local".into(), |address| address.to_string());
         summary.add_sample(key(&session.statement), &wait, &session.application, &client, instance);
     }

@@ -13,7 +13,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many seconds without write throttling end a period of throttling. A gap is allowed because throttling comes in
 /// bursts.
 const THROTTLE_GAP_S: u64 = 10;
@@ -30,8 +30,8 @@ enum Condition {
 
 /// One continuous period during which a [`Condition`] held. Times are in seconds since the watcher started.
 struct Episode {
-    first_s: u64,
-    last_s: u64,
+    first_seen_s: u64,
+    last_seen_s: u64,
     is_reported: bool,
 }
 
@@ -51,14 +51,16 @@ pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> 
     let (stop, stopping) = mpsc::channel();
     let run = move || {
         let (mut watcher, begun) = (Watcher::default(), Instant::now());
-        while stopping.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        while stopping.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let Some(instance) = instance.upgrade() else { return };
             let Some(volume) = volume.get().filter(|volume| volume.terminal_error().is_none()) else {
                 continue;
             };
             let status = WriterStatus::collect(volume, &[], 0, None);
             let members = instance.cluster().map_or_else(Vec::new, |cluster| cluster.status().members);
-            for (kind, level, message, detail) in watcher.step(begun.elapsed().as_secs(), &status, &members) {
+            for (kind, level, message, detail) in
+                watcher.detect_events(begun.elapsed().as_secs(), &status, &members)
+            {
                 events::record(kind, level, &message, &detail);
             }
         }
@@ -67,15 +69,15 @@ pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> 
 }
 
 impl Watcher {
-    fn step(&mut self, now_s: u64, status: &WriterStatus, members: &[Member]) -> Vec<DetectedEvent> {
-        let (present, mut found) = (conditions(status), Vec::new());
+    fn detect_events(&mut self, now_s: u64, status: &WriterStatus, members: &[Member]) -> Vec<DetectedEvent> {
+        let (present, mut found) = (current_conditions(status), Vec::new());
         for condition in &present {
-            let new = Episode { first_s: now_s, last_s: now_s, is_reported: false };
+            let new = Episode { first_seen_s: now_s, last_seen_s: now_s, is_reported: false };
             let episode = self.episodes.entry(condition.clone()).or_insert(new);
-            episode.last_s = now_s;
+            episode.last_seen_s = now_s;
             // Wait one more tick, because a writer starts with a quorum of the nodes and connects to the others a
             // moment later.
-            let is_certain = condition.kind() == EventKind::Throttling || now_s > episode.first_s;
+            let is_certain = condition.kind() == EventKind::Throttling || now_s > episode.first_seen_s;
             if is_certain && !std::mem::replace(&mut episode.is_reported, true) {
                 let (level, message) = condition.start_message();
                 found.push((condition.kind(), level, message, String::new()));
@@ -83,9 +85,10 @@ impl Watcher {
         }
         self.episodes.retain(|condition, episode| {
             let goes_on = present.contains(condition)
-                || (matches!(condition, Condition::Throttled(_)) && now_s < episode.last_s + THROTTLE_GAP_S);
+                || (matches!(condition, Condition::Throttled(_))
+                    && now_s < episode.last_seen_s + THROTTLE_GAP_S);
             if !goes_on && episode.is_reported {
-                let detail = format!("it lasted about {} s", episode.last_s - episode.first_s + 1);
+                let detail = format!("it lasted about {} s", episode.last_seen_s - episode.first_seen_s + 1);
                 found.push((condition.kind(), EventLevel::Info, condition.end_message(status), detail));
             }
             goes_on
@@ -106,7 +109,7 @@ impl Watcher {
     }
 }
 
-fn conditions(status: &WriterStatus) -> BTreeSet<Condition> {
+fn current_conditions(status: &WriterStatus) -> BTreeSet<Condition> {
     let mut is_up = BTreeMap::<u16, bool>::new();
     for group in &status.groups {
         let joining = group.change.as_ref().map(|change| change.joining);
@@ -160,7 +163,7 @@ mod tests {
     use super::*;
     use crate::instance::reports::{GroupStatus, SegmentStatus};
 
-    fn status(nodes: &[u16], down: &[u16], throttled_by: Option<&str>) -> WriterStatus {
+    fn test_status(nodes: &[u16], down: &[u16], throttled_by: Option<&str>) -> WriterStatus {
         let segment =
             |&node: &u16| SegmentStatus { node, ready: !down.contains(&node), ..SegmentStatus::default() };
         let group = GroupStatus { segments: nodes.iter().map(segment).collect(), ..GroupStatus::default() };
@@ -173,26 +176,26 @@ mod tests {
     fn a_condition_is_reported_once_at_its_start_and_once_at_its_end() {
         let mut watcher = Watcher::default();
         let mut check = |now_s, status: WriterStatus, expect: &[&str]| {
-            let found = watcher.step(now_s, &status, &[]);
+            let found = watcher.detect_events(now_s, &status, &[]);
             assert_eq!(Vec::from_iter(found.iter().map(|event| event.2.as_str())), expect, "at {now_s} s");
         };
         let nodes = [0, 1, 2];
-        check(1, status(&nodes, &[2], None), &[]);
-        check(2, status(&nodes, &[0, 1], None), &[]);
+        check(1, test_status(&nodes, &[2], None), &[]);
+        check(2, test_status(&nodes, &[0, 1], None), &[]);
         check(
             3,
-            status(&nodes, &[0, 1], None),
+            test_status(&nodes, &[0, 1], None),
             &["storage node 0 is down", "storage node 1 is down", "there is no write quorum; commits wait"],
         );
         check(
             4,
-            status(&nodes, &[1], None),
+            test_status(&nodes, &[1], None),
             &["storage node 0 is up again", "there is a write quorum again"],
         );
-        check(5, status(&[0, 2, 3], &[], None), &["the segments of storage node 1 are replaced"]);
-        check(6, status(&nodes, &[], Some("reader")), &["writes are throttled (cause: reader)"]);
-        check(7, status(&nodes, &[], None), &[]);
-        check(8, status(&nodes, &[], Some("reader")), &[]);
-        check(18, status(&nodes, &[], None), &["writes are no longer throttled (cause: reader)"]);
+        check(5, test_status(&[0, 2, 3], &[], None), &["the segments of storage node 1 are replaced"]);
+        check(6, test_status(&nodes, &[], Some("reader")), &["writes are throttled (cause: reader)"]);
+        check(7, test_status(&nodes, &[], None), &[]);
+        check(8, test_status(&nodes, &[], Some("reader")), &[]);
+        check(18, test_status(&nodes, &[], None), &["writes are no longer throttled (cause: reader)"]);
     }
 }

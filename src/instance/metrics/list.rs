@@ -92,7 +92,7 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
 ];
 
 /// Registers the HELP texts with the recorder.
-pub(super) fn describe() {
+pub(super) fn register_descriptions() {
     for &(name, metric_type, help) in METRICS.iter().flat_map(|(_, metrics)| *metrics) {
         match metric_type {
             Counter => metrics::describe_counter!(name, help),

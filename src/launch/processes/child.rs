@@ -38,7 +38,7 @@ impl Child {
     pub(super) fn save(&mut self, files: &mut HandoverFiles) -> SavedChild {
         SavedChild {
             pid: self.pid.as_raw_nonzero().get(),
-            stdin: self.stdin.take().map(|stdin| files.put(stdin)),
+            stdin: self.stdin.take().map(|stdin| files.add(stdin)),
         }
     }
 }

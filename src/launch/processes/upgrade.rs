@@ -2,14 +2,14 @@
 
 use super::child::SavedChild;
 use super::{SupervisedMember, Supervisor};
-use crate::backup::reservation::Reservation;
+use crate::backup::reservation::VolumeReservation;
 use crate::cluster::Handover;
 use crate::cluster::restart::HandoverFiles;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::Result;
 use crate::launch::supervisor_requests::SupervisorSocket;
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
@@ -33,15 +33,15 @@ pub(super) struct SavedSupervisor {
     running: Vec<(SupervisedMember, SavedChild)>,
     due: Vec<SupervisedMember>,
     settings: Vec<(String, String)>,
-    pub(super) reservation: Option<Reservation>,
+    pub(super) reservation: Option<VolumeReservation>,
     pub(super) router: Option<Handover>,
 }
 
 impl SavedSupervisor {
-    pub(super) fn settings(&self, start: &ServerOptions) -> Result<Settings> {
+    pub(super) fn load_settings(&self, start: &ServerOptions) -> Result<Settings> {
         let mut settings = settings::load_settings(start, true)?;
         for (name, value) in &self.settings {
-            settings.set_base(name, value, Source::CommandLine)?;
+            settings.set_base_value(name, value, SettingSource::CommandLine)?;
         }
         Ok(settings)
     }
@@ -50,7 +50,7 @@ impl SavedSupervisor {
 impl Supervisor<'_> {
     /// Re-executes this process if an upgrade was requested and its router is ready.
     pub(super) fn upgrade_when_due(&mut self) -> Result<()> {
-        let is_asked = self.was_ready && SupervisorSocket::take_upgrade_request();
+        let is_asked = self.was_writer_ready && SupervisorSocket::take_upgrade_request();
         let (router, mut files) = match &mut self.router {
             Some(router) => {
                 if is_asked {
@@ -66,13 +66,13 @@ impl Supervisor<'_> {
         };
         let kept = SavedSupervisor {
             running: self
-                .running
+                .running_members
                 .iter_mut()
                 .map(|(member, child)| (*member, child.save(&mut files)))
                 .collect(),
             due: self.pending_starts.iter().map(|(member, _)| *member).collect(),
             settings: PRESERVED_SETTINGS
-                .map(|kept| (kept.definition().name.into(), self.settings.row(kept).0))
+                .map(|kept| (kept.definition().name.into(), self.settings.pg_settings_values(kept).0))
                 .into(),
             reservation: self.reservation.clone(),
             router,
@@ -81,12 +81,16 @@ impl Supervisor<'_> {
         files.re_exec(&kept)
     }
 
-    pub(super) fn adopt(&mut self, kept: SavedSupervisor, files: &mut HandoverFiles) -> Result<()> {
+    pub(super) fn restore_saved_state(
+        &mut self,
+        kept: SavedSupervisor,
+        files: &mut HandoverFiles,
+    ) -> Result<()> {
         for (member, child) in kept.running {
-            self.running.push((member, child.adopt(files)?));
+            self.running_members.push((member, child.adopt(files)?));
         }
         self.pending_starts = kept.due.into_iter().map(|member| (member, Instant::now())).collect();
-        self.was_ready = true;
+        self.was_writer_ready = true;
         Ok(())
     }
 }

@@ -12,26 +12,26 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use redoubt_client::{Backpressure, Follower, ThrottleCause, Volume};
+use redoubt_client::{Backpressure, LogFollower, ThrottleCause, Volume};
 use redoubt_page::{Lsn, Page};
-use redoubt_protocol::{ArchiveWriter, ClockJumpDetector, ClusterHome, Stamp};
+use redoubt_protocol::{ArchiveWriter, ClockJumpDetector, ClockStamp, ClusterLocation};
 
 use crate::ArchivedConfigFiles;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::ObjectName;
 use crate::point_in_time::{PointInTime, Time};
-use crate::restore::CommitTime;
+use crate::restore::CommitTimeFn;
 use crate::retention::ArchiveLimits;
 pub use pin::LogPin;
-use session::{ArchiveSession, Scrub};
+use session::{ArchiveSession, ScrubState};
 
 /// How often the archiver thread polls for work, and retries after a failure of the object store.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged again.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the writer records its archiving progress in the `owner` object.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a server that is shutting down waits for the archiver when the object store is slow.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The object store is considered hung after this long without a response.
@@ -42,7 +42,7 @@ const SHORT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const BASE_BACKUP_RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long write throttling stays in effect after the last response from the object store. A hung store therefore does
 /// not throttle writes forever.
-const THROTTLE_LEASE: Duration = Duration::from_secs(10);
+const THROTTLE_LEASE_DURATION: Duration = Duration::from_secs(10);
 /// The number of consecutive write conflicts in the archive folder that are retried immediately. A writer that has been
 /// replaced can cause a few.
 const MAX_CONFLICT_RETRIES: u32 = 4;
@@ -73,7 +73,7 @@ pub trait ArchiverHost: Send + 'static {
     /// Returns the number of pages that a volume has used, given its page 0.
     fn pages_in_use(&self, first: &Page) -> u64;
     /// Returns the function that extracts commit times from log records.
-    fn commit_time(&self) -> CommitTime;
+    fn commit_time(&self) -> CommitTimeFn;
     /// Records the folder, within the archive location, that this volume is archived in.
     ///
     /// # Errors
@@ -82,7 +82,7 @@ pub trait ArchiverHost: Send + 'static {
     /// Called once the archive contains every transaction that earlier writers committed.
     fn on_caught_up(&self);
     /// Returns the identity that distinguishes this cluster from its copies.
-    fn home(&self) -> ClusterHome;
+    fn cluster_identity(&self) -> ClusterLocation;
 }
 
 /// A request to the archiver. The response is a restorable LSN at or above the VDL at the time of the request.
@@ -116,9 +116,9 @@ pub struct ArchiverProgress {
     /// finished.
     pub restorable_from: Option<PointInTime>,
     /// The end of the archived log, and the last time at which that was also the end of the durable log.
-    pub archived: PointInTime,
+    pub archived_up_to: PointInTime,
     /// The total size of the archive's objects.
-    pub bytes: u64,
+    pub archive_bytes: u64,
     /// The number of log objects that this writer has archived.
     pub archived_count: u64,
     /// The log object archived most recently, and when.
@@ -126,13 +126,13 @@ pub struct ArchiverProgress {
     /// The number of failed archiving attempts.
     pub failed_count: u64,
     /// The time of the last failed attempt.
-    pub last_failed: Option<Time>,
+    pub last_failed_at: Option<Time>,
     /// The current error, while archiving is failing.
     pub error: Option<String>,
     /// How many times log records were discarded before they could be archived.
     pub gap_count: u64,
     /// The total time for which writes were throttled for the archive.
-    pub throttled: Duration,
+    pub throttled_duration: Duration,
     /// The number of objects found damaged when they were read back.
     pub damaged_count: u64,
     /// The number of damaged objects that were replaced.
@@ -182,12 +182,13 @@ impl Archiver {
     ) -> io::Result<Self> {
         let (messages, called) = mpsc::channel();
         let wake_sender = messages.clone();
-        let follower = volume.follow(buffer_bytes, move || drop(wake_sender.send(ArchiverMessage::Wake)));
-        let archived = PointInTime { lsn: Lsn::ZERO, time: Time::now() };
-        let status = Arc::new(Mutex::new(ArchiverProgress { archived, ..ArchiverProgress::default() }));
-        let (volume, host, serial) = (volume.clone(), Box::new(host), Cell::new(0));
-        let token = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
-        let identity = ArchiveWriter { token, epoch: volume.volume_epoch(), home: host.home() };
+        let follower = volume.follow_log(buffer_bytes, move || drop(wake_sender.send(ArchiverMessage::Wake)));
+        let archived_up_to = PointInTime { lsn: Lsn::ZERO, time: Time::now() };
+        let status = Arc::new(Mutex::new(ArchiverProgress { archived_up_to, ..ArchiverProgress::default() }));
+        let (volume, host, next_object_serial) = (volume.clone(), Box::new(host), Cell::new(0));
+        let writer_id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        let identity =
+            ArchiveWriter { writer_id, epoch: volume.volume_epoch(), location: host.cluster_identity() };
         let worker = Worker {
             identity,
             pin: pin.clone(),
@@ -197,9 +198,9 @@ impl Archiver {
             location,
             host,
             status: Arc::clone(&status),
-            serial,
-            started: Instant::now(),
-            clock: RefCell::default(),
+            next_object_serial,
+            started_at: Instant::now(),
+            clock_jump_detector: RefCell::default(),
             scrub: RefCell::default(),
         };
         std::thread::Builder::new().name("redoubt-archive".into()).spawn(move || worker.run(&called))?;
@@ -222,8 +223,10 @@ impl Archiver {
     ///
     /// # Errors
     /// When the store fails, or the archiver has stopped.
-    pub fn wait_for(&self, request: ArchiveRequest) -> Result<Lsn> {
-        self.submit(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
+    pub fn submit_and_wait(&self, request: ArchiveRequest) -> Result<Lsn> {
+        self.submit(request)
+            .recv()
+            .map_err(|_| ArchiveError::Unsatisfiable("the archiver has stopped".into()))?
     }
 
     /// Archives all appended log and stops the thread. Returns whether that finished in time; otherwise the next writer
@@ -266,14 +269,14 @@ struct Worker {
     /// Whether a base backup was in progress in the last iteration.
     is_backup_running: Cell<bool>,
     volume: Volume,
-    follower: Follower,
+    follower: LogFollower,
     location: Location,
     host: Box<dyn ArchiverHost>,
     status: Arc<Mutex<ArchiverProgress>>,
-    serial: Cell<u64>,
-    started: Instant,
-    clock: RefCell<ClockJumpDetector>,
-    scrub: RefCell<Scrub>,
+    next_object_serial: Cell<u64>,
+    started_at: Instant,
+    clock_jump_detector: RefCell<ClockJumpDetector>,
+    scrub: RefCell<ScrubState>,
 }
 
 impl Worker {
@@ -343,33 +346,37 @@ impl Worker {
 
     /// Returns the current time and VDL as a stamp. Any pending stamps that mark a clock jump must be archived before
     /// this one.
-    fn read_clock(&self) -> Stamp {
+    fn read_clock(&self) -> ClockStamp {
         // Read the clock first, so that every commit acknowledged before that time is at or below this VDL.
-        let (time, monotonic) = (Time::now(), self.started.elapsed());
-        let now = Stamp { lsn: self.volume.vdl(), time_us: time.0, epoch: self.identity.epoch };
-        if let Some(jump_us) = self.clock.borrow_mut().observe(now, monotonic.as_micros() as i64) {
+        let (time, monotonic) = (Time::now(), self.started_at.elapsed());
+        let now = ClockStamp { lsn: self.volume.vdl(), time_us: time.0, epoch: self.identity.epoch };
+        if let Some(jump_us) =
+            self.clock_jump_detector.borrow_mut().record_reading(now, monotonic.as_micros() as i64)
+        {
             tracing::warn!(by_ms = jump_us / 1000, "the clock has jumped");
         }
         now
     }
 
     /// Extends write throttling for another lease period. Called whenever the object store is seen to be working.
-    fn renew_throttle(&self) {
-        self.follower
-            .set_backpressure(self.host.throttle_bytes_per_s().map(Backpressure::Archive), THROTTLE_LEASE);
+    fn renew_throttle_lease(&self) {
+        self.follower.set_backpressure(
+            self.host.throttle_bytes_per_s().map(Backpressure::ArchiveLag),
+            THROTTLE_LEASE_DURATION,
+        );
         let waited_us = self.volume.throttle_status().waited_us[ThrottleCause::Archive as usize];
-        self.status.lock().throttled = Duration::from_micros(waited_us);
+        self.status.lock().throttled_duration = Duration::from_micros(waited_us);
     }
 
     fn record_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
-        self.follower.set_backpressure(None, THROTTLE_LEASE);
+        self.follower.set_backpressure(None, THROTTLE_LEASE_DURATION);
         if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
             tracing::error!(target: "event::backup", %error, "archiving has failed and will be retried; writes continue");
             *logged = Some(Instant::now());
         }
         let mut status = self.status.lock();
         status.failed_count += 1;
-        status.last_failed = Some(Time::now());
+        status.last_failed_at = Some(Time::now());
         status.error = Some(error.to_string());
     }
 }

@@ -4,24 +4,24 @@
 
 use std::collections::BTreeMap;
 
-use redoubt_client::Follower;
+use redoubt_client::LogFollower;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
-use crate::error::{Result, damaged};
+use crate::error::{Result, damaged_object_error};
 use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
-use crate::replay::records_above;
+use crate::replay::records_above_lsn;
 use crate::store::Store;
 
 /// Pages per part of a backup. Image object `n` holds the initialised pages of the range that starts at `n *
 /// PART_PAGES`.
 pub(crate) const PART_PAGES: u64 = 512;
 /// The number of pages per read request.
-pub(crate) const READ_PAGES: usize = 32;
+pub(crate) const PAGES_PER_READ: usize = 32;
 /// The number of log objects scanned per iteration of the archiver.
-const SCAN_OBJECTS: usize = 16;
+const LOG_OBJECTS_PER_SCAN: usize = 16;
 
 /// The format and geometry with which a restored volume is created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,10 +46,10 @@ pub(crate) struct BaseBackupContents {
 impl BaseBackupContents {
     /// Returns the names of the objects that hold the backup's page images, ordered by page range. Pages in a later
     /// object replace those in an earlier one.
-    pub(crate) fn images(&self, base: &ObjectName) -> Vec<ObjectName> {
+    pub(crate) fn image_objects(&self, base: &ObjectName) -> Vec<ObjectName> {
         match &self.objects {
             Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
-            None => base.possible_images().collect(),
+            None => base.possible_image_objects().collect(),
         }
     }
 }
@@ -80,13 +80,13 @@ pub(crate) struct RunningBackup {
     /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
     /// For an incremental backup, the pages changed between the start of its parent backup and `scanned_lsn`.
-    changed: Option<PageSet>,
-    scanned: Lsn,
+    changed_pages: Option<PageSet>,
+    scanned_lsn: Lsn,
 }
 
 impl RunningBackup {
     pub(crate) fn full(name: ObjectName, page_count: u64) -> Self {
-        Self { name, page_count, changed: None, scanned: name.after }
+        Self { name, page_count, changed_pages: None, scanned_lsn: name.after }
     }
 
     /// Starts an incremental backup from the changed-page set of the newest base backup. Returns `None` if that set is
@@ -98,71 +98,79 @@ impl RunningBackup {
         catalog: &Catalog,
     ) -> Result<Option<Self>> {
         let newest = catalog
-            .of_kind(ObjectKind::Base)
+            .names_of_kind(ObjectKind::BaseBackup)
             .next_back()
-            .filter(|base| Some(base.as_parent()) == name.parent);
+            .filter(|base| Some(base.full_backup_id()) == name.parent);
         let Some(newest) = newest else { return Ok(None) };
-        let changed = match newest.parent {
+        let changed_pages = match newest.parent {
             Some(_) => store.get_json::<BaseBackupContents>(newest)?.changed,
             None => Some(PageSet::default()),
         };
-        Ok(changed.is_some().then_some(Self { name, page_count, changed, scanned: newest.after }))
+        Ok(changed_pages.is_some().then_some(Self {
+            name,
+            page_count,
+            changed_pages,
+            scanned_lsn: newest.after,
+        }))
     }
 
     /// Whether the log scan has finished, so that the set of pages to copy is known.
-    pub(crate) fn is_scanned(&self) -> bool {
-        self.scanned >= self.name.after
+    pub(crate) fn is_log_scan_complete(&self) -> bool {
+        self.scanned_lsn >= self.name.after
     }
 
     /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false after a gap,
     /// or when a third of the pages have changed. Freed pages count as changed, so that a large dropped table
     /// eventually leaves the archive.
-    pub(crate) fn scan(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
-        let (from, changed) = (self.scanned, self.changed.get_or_insert_default());
+    pub(crate) fn scan_for_changed_pages(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
+        let (from, changed) = (self.scanned_lsn, self.changed_pages.get_or_insert_default());
         let is_needed = |log: &&ObjectName| log.after.max(from) < log.upto.min(self.name.after);
-        let log: Vec<_> = catalog.log_from(from).filter(is_needed).take(SCAN_OBJECTS).collect();
+        let log: Vec<_> =
+            catalog.contiguous_log_objects(from).filter(is_needed).take(LOG_OBJECTS_PER_SCAN).collect();
         for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
-            for record in records_above(name, &content?, self.scanned)? {
+            for record in records_above_lsn(name, &content?, self.scanned_lsn)? {
                 changed.insert(record.page_id().get());
             }
-            self.scanned = name.upto;
+            self.scanned_lsn = name.upto;
         }
-        Ok(self.scanned > from && changed.count() <= self.page_count / 3)
+        Ok(self.scanned_lsn > from && changed.count() <= self.page_count / 3)
     }
 
     /// Returns the name, content and highest page LSN of the next image object, or `None` after the last.
-    pub(crate) fn next_part(
+    pub(crate) fn read_next_part(
         &mut self,
-        follower: &Follower,
+        follower: &LogFollower,
         catalog: &Catalog,
     ) -> Result<Option<(ObjectName, Vec<u8>, Lsn)>> {
-        let is_due = |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.images(*part));
+        let is_due =
+            |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.image_object_name(*part));
         let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(None) };
         let is_wanted = |page: &u64| {
-            self.changed.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
+            self.changed_pages.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
         };
         let ids: Vec<_> =
             (part * PART_PAGES..(part + 1) * PART_PAGES).filter(is_wanted).map(PageId::new).collect();
-        let (content, highest) = read_images(follower, &ids)?;
+        let (content, highest) = read_page_images(follower, &ids)?;
         self.name.part = part + 1;
-        Ok(Some((self.name.images(part), content, highest)))
+        Ok(Some((self.name.image_object_name(part), content, highest)))
     }
 
     /// Returns the backup's name, without its end LSN and time, and the content of its manifest object.
     pub(crate) fn finish(self, manifest: Manifest, catalog: &Catalog) -> (ObjectName, BaseBackupContents) {
         let name = ObjectName { part: self.part_count(), ..self.name };
-        let objects =
-            name.possible_images().filter(|images| images.parent.is_none() || self.has_part(images.part));
+        let objects = name
+            .possible_image_objects()
+            .filter(|images| images.parent.is_none() || self.has_part(images.part));
         let objects = Some(objects.map(|images| (images, catalog.object_bytes(&images))).collect());
-        (name, BaseBackupContents { manifest, objects, changed: self.changed })
+        (name, BaseBackupContents { manifest, objects, changed: self.changed_pages })
     }
 
     fn has_part(&self, part: u64) -> bool {
-        self.changed.as_ref().is_none_or(|changed| changed.0.contains_key(&part))
+        self.changed_pages.as_ref().is_none_or(|changed| changed.0.contains_key(&part))
     }
 
     fn part_count(&self) -> u64 {
-        let changed = self.changed.iter().filter_map(|changed| changed.0.keys().next_back());
+        let changed = self.changed_pages.iter().filter_map(|changed| changed.0.keys().next_back());
         changed
             .map(|part| part + 1)
             .fold(self.page_count.div_ceil(PART_PAGES), u64::max)
@@ -171,9 +179,9 @@ impl RunningBackup {
 }
 
 /// Reads the current versions of these pages. Returns the content of an image object and the highest page LSN in it.
-pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
+pub(crate) fn read_page_images(follower: &LogFollower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
     let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
-    for ids in ids.chunks(READ_PAGES) {
+    for ids in ids.chunks(PAGES_PER_READ) {
         for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
             highest = highest.max(page.lsn());
             page.set_checksum(page.page_id());
@@ -189,12 +197,12 @@ pub(crate) fn page_ids_of_part(part: u64, page_count: u64) -> Vec<PageId> {
 }
 
 /// Parses and verifies the pages in an image object. They are returned sealed, that is, in their stored form.
-pub(crate) fn parse_images(name: &ObjectName, content: &[u8]) -> Result<Vec<Page>> {
+pub(crate) fn parse_page_images(name: &ObjectName, content: &[u8]) -> Result<Vec<Page>> {
     let check = |image| {
-        let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
-        page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
+        let page = Page::from_slice(image).map_err(|error| damaged_object_error(name, error))?;
+        page.verify(page.page_id()).map_err(|error| damaged_object_error(name, error))?;
         if page.page_id().get() / PART_PAGES != name.part {
-            return Err(damaged(name, format!("page {} does not belong there", page.page_id())));
+            return Err(damaged_object_error(name, format!("page {} does not belong there", page.page_id())));
         }
         Ok(page)
     };

@@ -47,7 +47,7 @@ impl Extend<(ObjectName, u64)> for Catalog {
 
 impl Catalog {
     /// Returns the total size of all objects.
-    pub fn bytes(&self) -> u64 {
+    pub fn total_bytes(&self) -> u64 {
         self.bytes
     }
 
@@ -57,22 +57,25 @@ impl Catalog {
     }
 
     /// The objects of one kind, oldest first.
-    pub fn of_kind(&self, kind: ObjectKind) -> impl DoubleEndedIterator<Item = &ObjectName> {
+    pub fn names_of_kind(&self, kind: ObjectKind) -> impl DoubleEndedIterator<Item = &ObjectName> {
         let first = ObjectName { kind, ..ObjectName::default() };
         self.objects.range(first..ObjectName { after: Lsn::MAX, ..first }).map(|(name, _)| name)
     }
 
     /// Returns the size of a base backup's image objects, excluding its parent's.
-    pub fn base_bytes(&self, base: &ObjectName) -> u64 {
-        self.objects.range(base.images(0)..base.images(base.part)).map(|(_, bytes)| bytes).sum()
+    pub fn base_backup_bytes(&self, base: &ObjectName) -> u64 {
+        self.objects
+            .range(base.image_object_name(0)..base.image_object_name(base.part))
+            .map(|(_, bytes)| bytes)
+            .sum()
     }
 
     /// Returns the restore windows, oldest first. There are several if the log has gaps.
-    pub fn windows(&self) -> Vec<RestoreWindow> {
+    pub fn restore_windows(&self) -> Vec<RestoreWindow> {
         let mut windows: Vec<RestoreWindow> = Vec::new();
-        for base in self.of_kind(ObjectKind::Base) {
+        for base in self.names_of_kind(ObjectKind::BaseBackup) {
             if windows.last().is_none_or(|last| last.to.lsn < base.after) {
-                windows.extend(self.window_of(base));
+                windows.extend(self.restore_window_of_backup(base));
             }
         }
         windows
@@ -104,11 +107,14 @@ impl Catalog {
                 self.objects.range(first..=ObjectName { after: merged.upto, upto: Lsn::MAX, ..first });
             within.map(|(name, _)| *name).filter(move |name| merged.replaces(name))
         };
-        let mut gone: Vec<_> =
-            self.of_kind(ObjectKind::Log).filter(|log| log.merge_level() > 0).flat_map(replaced_by).collect();
+        let mut gone: Vec<_> = self
+            .names_of_kind(ObjectKind::Log)
+            .filter(|log| log.merge_level() > 0)
+            .flat_map(replaced_by)
+            .collect();
         gone.iter().for_each(|name| self.remove(name));
         gone.extend(
-            self.of_kind(ObjectKind::Times)
+            self.names_of_kind(ObjectKind::MergedTimes)
                 .filter(|times| !self.contains(&ObjectName { kind: ObjectKind::Log, ..**times })),
         );
         gone.iter().for_each(|name| self.remove(name));
@@ -116,14 +122,14 @@ impl Catalog {
     }
 
     /// Returns the highest archived LSN, whether or not it is restorable.
-    pub fn end(&self) -> Lsn {
+    pub fn end_lsn(&self) -> Lsn {
         self.names().map(|name| name.upto).max().unwrap_or_default()
     }
 
     /// Returns the log objects from an LSN up to the first hole in the log. The objects of a writer that was replaced
     /// may overlap those of its successor.
-    pub(crate) fn log_from(&self, mut end: Lsn) -> impl Iterator<Item = &ObjectName> {
-        self.of_kind(ObjectKind::Log).filter(move |log| {
+    pub(crate) fn contiguous_log_objects(&self, mut end: Lsn) -> impl Iterator<Item = &ObjectName> {
+        self.names_of_kind(ObjectKind::Log).filter(move |log| {
             let goes_on = (log.after..=log.upto).contains(&end);
             if goes_on {
                 end = log.upto;
@@ -134,34 +140,38 @@ impl Catalog {
 
     /// Returns the restore window that starts at a base backup, or `None` if the log written during the backup is
     /// missing.
-    pub(crate) fn window_of(&self, base: &ObjectName) -> Option<RestoreWindow> {
+    pub(crate) fn restore_window_of_backup(&self, base: &ObjectName) -> Option<RestoreWindow> {
         let later = |a: PointInTime, b: PointInTime| {
             if b.time == Time::CLOCK_JUMP { PointInTime { lsn: b.lsn, ..a } } else { b }
         };
-        let ends = self.log_from(base.after).map(ObjectName::end).filter(|end| end.lsn >= base.upto);
-        Some(RestoreWindow { from: base.end(), to: ends.reduce(later)? })
+        let ends = self
+            .contiguous_log_objects(base.after)
+            .map(ObjectName::end_point)
+            .filter(|end| end.lsn >= base.upto);
+        Some(RestoreWindow { from: base.end_point(), to: ends.reduce(later)? })
     }
 
     /// Returns the name of an interrupted base backup, if there is one, and the end of the log that has been archived
     /// since it started. The name's `part` is the number of finished parts.
-    pub(crate) fn unfinished_base(&self) -> Option<(ObjectName, PointInTime)> {
-        let first = self.of_kind(ObjectKind::Images).next_back()?.images(0);
-        let end = self.log_from(first.after).last()?.end();
-        let part = (0..).take_while(|part| self.contains(&first.images(*part))).count() as u64;
-        (self.of_kind(ObjectKind::Base).all(|base| base.images(0) < first) && end.lsn == self.end())
-            .then_some((ObjectName { kind: ObjectKind::Base, part, ..first }, end))
+    pub(crate) fn unfinished_base_backup(&self) -> Option<(ObjectName, PointInTime)> {
+        let first = self.names_of_kind(ObjectKind::Images).next_back()?.image_object_name(0);
+        let end = self.contiguous_log_objects(first.after).last()?.end_point();
+        let part = (0..).take_while(|part| self.contains(&first.image_object_name(*part))).count() as u64;
+        (self.names_of_kind(ObjectKind::BaseBackup).all(|base| base.image_object_name(0) < first)
+            && end.lsn == self.end_lsn())
+        .then_some((ObjectName { kind: ObjectKind::BaseBackup, part, ..first }, end))
     }
 
     /// Returns the LSN ranges that were once archived but are now missing.
-    pub(crate) fn holes(&self) -> Vec<(Lsn, Lsn)> {
-        let Some(mut end) = self.of_kind(ObjectKind::Base).next().map(|base| base.after) else {
+    pub(crate) fn missing_lsn_ranges(&self) -> Vec<(Lsn, Lsn)> {
+        let Some(mut end) = self.names_of_kind(ObjectKind::BaseBackup).next().map(|base| base.after) else {
             return Vec::new();
         };
         let known = self
-            .of_kind(ObjectKind::Log)
-            .chain(self.of_kind(ObjectKind::Gap))
+            .names_of_kind(ObjectKind::Log)
+            .chain(self.names_of_kind(ObjectKind::Gap))
             .map(|name| (name.after, name.upto));
-        let mut known: Vec<_> = known.chain([(self.end(), self.end())]).collect();
+        let mut known: Vec<_> = known.chain([(self.end_lsn(), self.end_lsn())]).collect();
         known.sort_unstable();
         let mut holes = Vec::new();
         for (after, upto) in known {

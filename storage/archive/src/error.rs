@@ -10,10 +10,10 @@ use crate::name::ObjectName;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The object store is unreachable or full, or rejected the request.
-    #[error("archive \"{place}\": {reason}")]
+    #[error("archive \"{location}\": {reason}")]
     Store {
         /// The archive's location.
-        place: String,
+        location: String,
         /// The store's error message.
         reason: String,
     },
@@ -33,10 +33,10 @@ pub enum ArchiveError {
     Inconsistent(String),
     /// The request cannot be satisfied from the archive's contents.
     #[error("{0}")]
-    Refused(String),
+    Unsatisfiable(String),
     /// An I/O error on the temporary file in which pages are assembled.
     #[error("temporary file for pages: {0}")]
-    Scratch(String),
+    ScratchFile(String),
     /// The volume failed.
     #[error(transparent)]
     Volume(#[from] VolumeError),
@@ -54,6 +54,6 @@ impl ArchiveError {
 
 pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 
-pub(crate) fn damaged(name: &ObjectName, reason: impl Display) -> ArchiveError {
+pub(crate) fn damaged_object_error(name: &ObjectName, reason: impl Display) -> ArchiveError {
     ArchiveError::Damaged { name: Box::new(*name), reason: reason.to_string() }
 }

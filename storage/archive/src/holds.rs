@@ -19,9 +19,9 @@ const UNCONFIRMED_HOLD_TTL: Duration = Duration::from_secs(86_400);
 /// A clone's marker in an archive that keeps the objects that the clone reads from expiring.
 pub struct RetentionHold {
     /// When the hold was created. This also identifies it.
-    pub time: Time,
+    pub created_at: Time,
     /// Where the clone was created, or `None` if its creation has not finished.
-    pub clone: Option<String>,
+    pub clone_location: Option<String>,
 }
 
 impl Archive {
@@ -29,14 +29,14 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn holds(&self) -> Result<Vec<RetentionHold>> {
-        let all = self.store.list_kinds(&[ObjectKind::Hold, ObjectKind::Clone])?;
+    pub fn retention_holds(&self) -> Result<Vec<RetentionHold>> {
+        let all = self.store.list_kinds(&[ObjectKind::Hold, ObjectKind::CloneLocation])?;
         let read = |name: ObjectName| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
         let describe = |hold: &ObjectName| RetentionHold {
-            time: hold.time,
-            clone: Some(confirmation_name(hold)).filter(|name| all.contains(name)).map(read),
+            created_at: hold.time,
+            clone_location: Some(confirmation_name(hold)).filter(|name| all.contains(name)).map(read),
         };
-        Ok(all.of_kind(ObjectKind::Hold).map(describe).collect())
+        Ok(all.names_of_kind(ObjectKind::Hold).map(describe).collect())
     }
 
     /// Deletes the retention hold that was created at `time`. Returns whether it existed.
@@ -51,10 +51,10 @@ impl Archive {
 }
 
 /// Deletes the holds that have expired, and returns the others.
-pub(crate) fn expire(store: &Store) -> Result<Vec<ObjectName>> {
+pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ObjectName>> {
     let mut live = Vec::new();
     for hold in store.list_kinds(&[ObjectKind::Hold])?.names() {
-        if Time::now().since(hold.time) < UNCONFIRMED_HOLD_TTL || is_confirmed(store, hold)? {
+        if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL || is_confirmed(store, hold)? {
             live.push(*hold);
         } else {
             // Another OS user may have published the origin. Failing to remove it must not block all expiry.
@@ -69,16 +69,16 @@ pub(crate) fn expire(store: &Store) -> Result<Vec<ObjectName>> {
 }
 
 pub(crate) fn is_confirmed(store: &Store, hold: &ObjectName) -> Result<bool> {
-    store.has(&confirmation_name(hold))
+    store.has_object(&confirmation_name(hold))
 }
 
 pub(crate) fn confirm(store: &Store, hold: &ObjectName, clone: &str) -> Result<()> {
     store.put_json(&confirmation_name(hold), &clone)?;
-    if Time::now().since(hold.time) < UNCONFIRMED_HOLD_TTL / 2 && store.has(hold)? {
+    if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL / 2 && store.has_object(hold)? {
         return Ok(());
     }
     release(store, hold)?;
-    Err(ArchiveError::Refused("the clone's hold on the archive has expired or was released".into()))
+    Err(ArchiveError::Unsatisfiable("the clone's hold on the archive has expired or was released".into()))
 }
 
 /// Deletes a retention hold. If this is interrupted, the remaining objects expire later.
@@ -89,5 +89,5 @@ pub(crate) fn release(store: &Store, hold: &ObjectName) -> Result<()> {
 }
 
 fn confirmation_name(hold: &ObjectName) -> ObjectName {
-    ObjectName { kind: ObjectKind::Clone, ..*hold }
+    ObjectName { kind: ObjectKind::CloneLocation, ..*hold }
 }

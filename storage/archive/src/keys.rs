@@ -14,12 +14,15 @@ use crate::store::ENCRYPTED_MAGIC;
 ///
 /// # Errors
 /// When a folder or an object cannot be read.
-pub fn master_keys_in(folder: &Path) -> io::Result<BTreeSet<String>> {
+pub fn master_key_ids_in_folder(folder: &Path) -> io::Result<BTreeSet<String>> {
     let mut ids = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        match if path.is_dir() { master_keys_in(&path) } else { read_key_id(&path).map(BTreeSet::from_iter) }
-        {
+        match if path.is_dir() {
+            master_key_ids_in_folder(&path)
+        } else {
+            read_key_id(&path).map(BTreeSet::from_iter)
+        } {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             found => ids.extend(found?),
         }

@@ -63,7 +63,7 @@ impl Location {
     }
 
     /// Returns this location in a form that does not depend on the working directory.
-    pub fn absolute(&self) -> Self {
+    pub fn to_absolute(&self) -> Self {
         self.directory().and_then(|path| path.canonicalize().ok()).map_or_else(|| self.clone(), Self::from)
     }
 
@@ -76,7 +76,7 @@ impl Location {
     }
 
     pub(crate) fn store_error(&self, reason: impl Display) -> ArchiveError {
-        ArchiveError::Store { place: self.to_string(), reason: reason.to_string().replace('\n', " ") }
+        ArchiveError::Store { location: self.to_string(), reason: reason.to_string().replace('\n', " ") }
     }
 }
 

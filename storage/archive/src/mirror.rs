@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, apply_op, records};
-use redoubt_protocol::Departure;
+use redoubt_protocol::FolderSwitchReason;
 
-use crate::archiver::HEARTBEAT;
+use crate::archiver::HEARTBEAT_INTERVAL;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::{ObjectKind, ObjectName};
 use crate::origin::Origin;
-use crate::owner::Owner;
+use crate::owner::OwnerObject;
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PgLsn, Time};
-use crate::replay::records_above;
+use crate::replay::records_above_lsn;
 use crate::store::Store;
 
 /// The primary's state according to the archive, after all available log has been received.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchivedPrimaryState {
     /// The time, by the primary's clock, before which every commit has been received.
-    pub complete_at: Time,
+    pub complete_up_to_time: Time,
     /// Whether the primary was cleanly stopped at `complete_up_to_time`, with no known restart since.
     pub is_stopped: bool,
     /// Whether the primary is presumed to be running, and so should send heartbeats while idle.
@@ -33,8 +33,9 @@ pub struct ArchivedPrimaryState {
 
 impl ArchivedPrimaryState {
     /// Whether the primary's heartbeat is overdue. If so, it may be committing without being able to reach its archive.
-    pub fn is_overdue(&self, now: Time) -> bool {
-        self.expects_heartbeats && now.since(self.complete_at) > HEARTBEAT + Duration::from_secs(5)
+    pub fn is_heartbeat_overdue(&self, now: Time) -> bool {
+        self.expects_heartbeats
+            && now.duration_since(self.complete_up_to_time) > HEARTBEAT_INTERVAL + Duration::from_secs(5)
     }
 }
 
@@ -47,43 +48,44 @@ pub struct LogMirror {
     /// Returns whether an image of page 0 shows a backtrack in progress. Supplied by the engine, which defines that
     /// page's format.
     is_backtracking: fn(&Page) -> bool,
-    end: Mutex<ReceivedEnd>,
+    received_end: Mutex<ReceivedEnd>,
     /// The received log objects that have not been applied to the standby's pages yet.
-    waiting: Mutex<VecDeque<ObjectName>>,
+    unapplied_objects: Mutex<VecDeque<ObjectName>>,
 }
 
 /// The end of the received log.
 #[derive(Clone, Copy)]
 struct ReceivedEnd {
     /// The newest received log object.
-    last: ObjectName,
+    last_object: ObjectName,
     /// If a backtrack has started and its end has not been received, the LSN just before it.
-    before_backtrack: Option<Lsn>,
+    lsn_before_backtrack: Option<Lsn>,
 }
 
 /// A full-image record of page 0, which marks the start or end of a backtrack.
 struct BacktrackMarker {
-    after: Lsn,
+    previous_lsn: Lsn,
     is_backtracking: bool,
 }
 
 impl ReceivedEnd {
-    fn add(&mut self, name: ObjectName, marks: &[BacktrackMarker]) {
+    fn add_object(&mut self, name: ObjectName, marks: &[BacktrackMarker]) {
         // Objects may overlap.
-        for mark in marks.iter().filter(|mark| mark.after >= self.last.upto) {
-            self.before_backtrack = mark.is_backtracking.then(|| self.before_backtrack.unwrap_or(mark.after));
+        for mark in marks.iter().filter(|mark| mark.previous_lsn >= self.last_object.upto) {
+            self.lsn_before_backtrack =
+                mark.is_backtracking.then(|| self.lsn_before_backtrack.unwrap_or(mark.previous_lsn));
         }
-        self.last = name;
+        self.last_object = name;
     }
 }
 
 fn find_backtrack_markers(content: &[u8], is_backtracking: fn(&Page) -> bool) -> Vec<BacktrackMarker> {
     let mark = |record: RecordRef<'_>| {
         let image = record.ops().next().filter(|op| matches!(op, Op::FullImage { .. }))?;
-        let mut page = Page::absent(record.page_id());
+        let mut page = Page::never_written(record.page_id());
         apply_op(&mut page, &image).ok()?;
         Some(BacktrackMarker {
-            after: record.header().prev_volume_lsn,
+            previous_lsn: record.header().prev_volume_lsn,
             is_backtracking: is_backtracking(&page),
         })
     };
@@ -97,18 +99,20 @@ impl LogMirror {
     /// # Errors
     /// When the directory cannot be read.
     pub fn open(origin: Arc<Origin>, source: Location, is_backtracking: fn(&Page) -> bool) -> Result<Self> {
-        let (lsn, here) = (origin.lsn(), origin.store.list_from(ObjectKind::Log, Lsn::ZERO)?);
-        origin.store.clear_incoming()?;
+        let (lsn, here) = (origin.lsn(), origin.store.list_from_lsn(ObjectKind::Log, Lsn::ZERO)?);
+        origin.store.clear_staging_folder()?;
         // The origin may have been saved in the middle of a backtrack, so that the backtrack's start is before the
         // origin's LSN.
-        let before_backtrack = is_backtracking(&origin.page(PageId::new(0))?).then_some(Lsn::ZERO);
-        let mut end =
-            ReceivedEnd { last: ObjectName { upto: lsn, ..ObjectName::default() }, before_backtrack };
+        let lsn_before_backtrack = is_backtracking(&origin.read_page(PageId::new(0))?).then_some(Lsn::ZERO);
+        let mut end = ReceivedEnd {
+            last_object: ObjectName { upto: lsn, ..ObjectName::default() },
+            lsn_before_backtrack,
+        };
         let mut waiting = VecDeque::new();
-        for name in here.log_from(lsn) {
+        for name in here.contiguous_log_objects(lsn) {
             // A corrupt local copy is fetched again.
             let Ok(content) = origin.store.get(name) else { break };
-            end.add(*name, &find_backtrack_markers(&content, is_backtracking));
+            end.add_object(*name, &find_backtrack_markers(&content, is_backtracking));
             waiting.push_back(*name);
         }
         Ok(Self {
@@ -116,27 +120,27 @@ impl LogMirror {
             source,
             receive_lock: Mutex::default(),
             is_backtracking,
-            end: Mutex::new(end),
-            waiting: Mutex::new(waiting),
+            received_end: Mutex::new(end),
+            unapplied_objects: Mutex::new(waiting),
         })
     }
 
     /// Returns the newest log object that is durable locally.
-    pub fn last(&self) -> ObjectName {
-        self.end.lock().last
+    pub fn last_received_object(&self) -> ObjectName {
+        self.received_end.lock().last_object
     }
 
     /// Returns the LSN up to which the standby may apply the log. This is the end of the last received object or, if
     /// that lies within a backtrack, the LSN before the backtrack. The rest of the backtrack may never arrive, and
     /// applied log cannot be undone.
     pub fn replayable_end(&self) -> Lsn {
-        let end = *self.end.lock();
-        end.before_backtrack.unwrap_or(end.last.upto)
+        let end = *self.received_end.lock();
+        end.lsn_before_backtrack.unwrap_or(end.last_object.upto)
     }
 
     /// Whether the received log ends in the middle of a backtrack.
     pub fn ends_in_backtrack(&self) -> bool {
-        self.end.lock().before_backtrack.is_some()
+        self.received_end.lock().lsn_before_backtrack.is_some()
     }
 
     /// Copies new log objects from the archive, and calls `received` after each. While a new writer is taking over the
@@ -148,34 +152,37 @@ impl LogMirror {
     /// has stopped using the archive.
     pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<ArchivedPrimaryState> {
         let (_turn, source, last) =
-            (self.receive_lock.lock(), Store::open(self.source.clone())?, self.last());
-        let mut log = source.list_from(ObjectKind::Log, last.after)?;
-        let mut end = log.end();
-        if log.log_from(last.upto).last().is_none_or(|name| name.upto < end) {
+            (self.receive_lock.lock(), Store::open(self.source.clone())?, self.last_received_object());
+        let mut log = source.list_from_lsn(ObjectKind::Log, last.after)?;
+        let mut end = log.end_lsn();
+        if log.contiguous_log_objects(last.upto).last().is_none_or(|name| name.upto < end) {
             // A new writer's first object may start before its predecessor's last one, and a listing may miss a new
             // object.
-            log = source.list_from(ObjectKind::Log, Lsn::ZERO)?;
+            log = source.list_from_lsn(ObjectKind::Log, Lsn::ZERO)?;
         }
-        let owner = Owner::read(&source)?;
-        owner.remove_fenced(&mut log);
-        end = end.min(log.end());
-        let departure = owner.departure_reason().map(|reason| ArchiveError::Refused(reason.into()));
-        if let Some(rival) = departure.clone().filter(|_| owner.record.departure == Some(Departure::Rival)) {
+        let owner = OwnerObject::read(&source)?;
+        owner.remove_fenced_objects(&mut log);
+        end = end.min(log.end_lsn());
+        let departure = owner.abandonment_reason().map(|reason| ArchiveError::Unsatisfiable(reason.into()));
+        if let Some(rival) = departure
+            .clone()
+            .filter(|_| owner.record.folder_switch_reason == Some(FolderSwitchReason::OwnerConflict))
+        {
             return Err(rival);
         }
-        if owner.record.sealed_by.is_some() && !is_last_call {
+        if owner.record.sealing_writer_id.is_some() && !is_last_call {
             return Ok(self.primary_state(&owner));
         }
         let is_new =
             |name: &&ObjectName| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
-        let new: Vec<_> = log.log_from(last.upto).filter(is_new).copied().collect();
+        let new: Vec<_> = log.contiguous_log_objects(last.upto).filter(is_new).copied().collect();
         let copy = |name: &ObjectName| {
             let content = source.get(name)?;
             if (name.after..name.upto).contains(&last.upto)
-                && records_above(name, &content, last.upto).is_err()
+                && records_above_lsn(name, &content, last.upto).is_err()
             {
                 let lsn = PgLsn(last.upto);
-                return Err(ArchiveError::Refused(format!(
+                return Err(ArchiveError::Unsatisfiable(format!(
                     "the archive belongs to another branch, which lacks LSN {lsn}; recreate this standby"
                 )));
             }
@@ -186,27 +193,29 @@ impl LogMirror {
         };
         for copied in parallel_map(&new, copy) {
             let (name, marks) = copied?;
-            self.waiting.lock().push_back(name);
-            self.end.lock().add(name, &marks);
+            self.unapplied_objects.lock().push_back(name);
+            self.received_end.lock().add_object(name, &marks);
             received();
         }
-        match self.last().upto {
-            upto if upto < end => Err(ArchiveError::Refused(format!(
+        match self.last_received_object().upto {
+            upto if upto < end => Err(ArchiveError::Unsatisfiable(format!(
                 "the archive lacks the log after LSN {}; recreate this standby",
                 PgLsn(upto)
             ))),
-            upto if upto > log.end() => Err(self.source.store_error("its log is missing")),
+            upto if upto > log.end_lsn() => Err(self.source.store_error("its log is missing")),
             _ if owner.is_damaged => Err(self.source.store_error("its object \"owner\" is damaged")),
             _ => departure.map_or_else(|| Ok(self.primary_state(&owner)), Err),
         }
     }
 
-    fn primary_state(&self, owner: &Owner) -> ArchivedPrimaryState {
-        let (last, heartbeat) = (self.last(), owner.heartbeat);
+    fn primary_state(&self, owner: &OwnerObject) -> ArchivedPrimaryState {
+        let (last, heartbeat) = (self.last_received_object(), owner.heartbeat);
         let has_all = heartbeat.lsn <= last.upto.get();
         ArchivedPrimaryState {
-            complete_at: if has_all { last.time.max(Time(heartbeat.time_us)) } else { last.time },
-            is_stopped: has_all && last.is_final() && owner.record.has_no_writer_after(last.epoch),
+            complete_up_to_time: if has_all { last.time.max(Time(heartbeat.time_us)) } else { last.time },
+            is_stopped: has_all
+                && last.is_last_before_shutdown()
+                && owner.record.has_no_later_writer(last.epoch),
             expects_heartbeats: owner.record.owner.is_some() && !(has_all && heartbeat.is_last),
         }
     }
@@ -219,13 +228,13 @@ impl LogMirror {
     ///
     /// # Panics
     /// When the log has already been applied up to that LSN.
-    pub fn next(&self) -> Result<(ObjectName, Vec<u8>)> {
-        let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
+    pub fn next_log_object(&self) -> Result<(ObjectName, Vec<u8>)> {
+        let (lsn, mut waiting) = (self.origin.lsn(), self.unapplied_objects.lock());
         while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}
         let name = *waiting.front().expect("the origin is behind");
         drop(waiting);
         let content = self.origin.store.get(&name)?;
-        let (upto, above) = (name.upto.min(self.replayable_end()), records_above(&name, &content, lsn)?);
+        let (upto, above) = (name.upto.min(self.replayable_end()), records_above_lsn(&name, &content, lsn)?);
         let records: Vec<_> =
             above.iter().filter(|record| record.lsn() <= upto).map(RecordRef::bytes).collect();
         Ok((ObjectName { upto, ..name }, records.concat()))

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::Stamp;
+use redoubt_protocol::ClockStamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::point_in_time::{PointInTime, Time};
@@ -14,52 +14,52 @@ use crate::point_in_time::{PointInTime, Time};
 pub enum ObjectKind {
     /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
     #[default]
-    Base,
+    BaseBackup,
     /// Page images of the base backup whose name has the same `after`, `epoch` and `serial`.
     Images,
     /// An object that stores the name of a restore point at `upto`.
-    Point,
+    RestorePoint,
     /// The log records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
     Log,
     /// An empty marker: the records in `(after, upto]` were discarded before they could be archived.
     Gap,
     /// The configuration files as they were at `upto`.
-    Files,
+    ConfigFiles,
     /// The log records up to `upto` for the pages of one page range, `part`. Stored in an origin (a point-in-time image
     /// of a volume).
     Changes,
     /// The list of objects that make up each page range of an origin (a point-in-time image of a volume) as of `upto`.
     Index,
     /// The end LSNs and times of the objects that were merged into the log object with the same name.
-    Times,
+    MergedTimes,
     /// A retention hold: an empty object that shows that a clone still reads from a base backup and from the sorted log
     /// after it (its head). The backup's name matches the hold's except for `time`.
     Hold,
     /// The location of the clone that owns the retention hold with the same name. Written once the clone has been
     /// created.
-    Clone,
+    CloneLocation,
     /// A saved listing: the names and sizes of the log objects that start below `after`.
     Listing,
 }
 
 impl ObjectKind {
     pub(crate) fn folder(self) -> &'static str {
-        FOLDERS[self as usize].1
+        FOLDER_BY_KIND[self as usize].1
     }
 }
 
-const FOLDERS: [(ObjectKind, &str); 12] = [
-    (ObjectKind::Base, "bases"),
+const FOLDER_BY_KIND: [(ObjectKind, &str); 12] = [
+    (ObjectKind::BaseBackup, "bases"),
     (ObjectKind::Images, "images"),
-    (ObjectKind::Point, "points"),
+    (ObjectKind::RestorePoint, "points"),
     (ObjectKind::Log, "log"),
     (ObjectKind::Gap, "gaps"),
-    (ObjectKind::Files, "files"),
+    (ObjectKind::ConfigFiles, "files"),
     (ObjectKind::Changes, "changes"),
     (ObjectKind::Index, "index"),
-    (ObjectKind::Times, "times"),
+    (ObjectKind::MergedTimes, "times"),
     (ObjectKind::Hold, "holds"),
-    (ObjectKind::Clone, "clones"),
+    (ObjectKind::CloneLocation, "clones"),
     (ObjectKind::Listing, "listings"),
 ];
 
@@ -92,18 +92,18 @@ pub struct FullBackupId {
     after: Lsn,
     epoch: VolumeEpoch,
     serial: u64,
-    parts: u64,
+    part_count: u64,
     time: Time,
 }
 
 impl ObjectName {
     /// Returns the object's end LSN and time.
-    pub fn end(&self) -> PointInTime {
+    pub fn end_point(&self) -> PointInTime {
         PointInTime { lsn: self.upto, time: self.time }
     }
 
-    pub(crate) fn stamp(&self) -> Stamp {
-        Stamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
+    pub(crate) fn end_stamp(&self) -> ClockStamp {
+        ClockStamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
     }
 
     /// Returns a key that sorts objects in the order in which they were named, independent of the clock.
@@ -112,7 +112,7 @@ impl ObjectName {
     }
 
     /// Whether this is the last log object written before a clean cluster shutdown.
-    pub fn is_final(&self) -> bool {
+    pub fn is_last_before_shutdown(&self) -> bool {
         self.kind == ObjectKind::Log && self.part == 1
     }
 
@@ -130,8 +130,8 @@ impl ObjectName {
     }
 
     /// Returns the name of the [`ObjectKind::MergedTimes`] object that accompanies this merged log object.
-    pub(crate) fn times_name(&self) -> Self {
-        Self { kind: ObjectKind::Times, ..*self }
+    pub(crate) fn times_object_name(&self) -> Self {
+        Self { kind: ObjectKind::MergedTimes, ..*self }
     }
 
     /// Whether this object holds page images of a base backup, as opposed to page images that were produced later by
@@ -141,20 +141,20 @@ impl ObjectName {
     }
 
     /// Returns the name of the image object for one part of this base backup.
-    pub(crate) fn images(&self, part: u64) -> Self {
+    pub(crate) fn image_object_name(&self, part: u64) -> Self {
         Self { kind: ObjectKind::Images, upto: self.after, part, time: Time(0), ..*self }
     }
 
     /// Returns this base backup if it is full, or otherwise its parent. The parent's end LSN is not known here, and is
     /// set to its start LSN.
     pub(crate) fn full_backup(&self) -> Self {
-        self.parent.map_or(*self, |FullBackupId { after, epoch, serial, parts, time }| Self {
-            kind: ObjectKind::Base,
+        self.parent.map_or(*self, |FullBackupId { after, epoch, serial, part_count, time }| Self {
+            kind: ObjectKind::BaseBackup,
             after,
             upto: after,
             epoch,
             serial,
-            part: parts,
+            part: part_count,
             time,
             parent: None,
         })
@@ -162,20 +162,24 @@ impl ObjectName {
 
     /// Returns the ID of this backup if it is full, or otherwise of its parent. The next incremental backup would have
     /// that backup as its parent.
-    pub(crate) fn as_parent(&self) -> FullBackupId {
+    pub(crate) fn full_backup_id(&self) -> FullBackupId {
         let Self { after, epoch, serial, part, time, .. } = self.full_backup();
-        FullBackupId { after, epoch, serial, parts: part, time }
+        FullBackupId { after, epoch, serial, part_count: part, time }
     }
 
     /// Returns the parent backup's image object for a part, if there is one.
-    pub(crate) fn parent_images(&self, part: u64) -> Option<Self> {
-        self.parent.filter(|parent| part < parent.parts).map(|_| self.full_backup().images(part))
+    pub(crate) fn parent_image_object_name(&self, part: u64) -> Option<Self> {
+        self.parent
+            .filter(|parent| part < parent.part_count)
+            .map(|_| self.full_backup().image_object_name(part))
     }
 
     /// Returns the names of all image objects that this base backup may have, ordered by page range. Pages in a later
     /// object replace those in an earlier one.
-    pub(crate) fn possible_images(&self) -> impl Iterator<Item = Self> {
-        (0..self.part).flat_map(|part| self.parent_images(part).into_iter().chain([self.images(part)]))
+    pub(crate) fn possible_image_objects(&self) -> impl Iterator<Item = Self> {
+        (0..self.part).flat_map(|part| {
+            self.parent_image_object_name(part).into_iter().chain([self.image_object_name(part)])
+        })
     }
 
     /// Parses an object path. Returns `None` if it is not the name of an archive object.
@@ -184,7 +188,7 @@ impl ObjectName {
         let mut fields = rest.split('-');
         let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
         let name = Self {
-            kind: FOLDERS.iter().find(|(_, known)| *known == folder)?.0,
+            kind: FOLDER_BY_KIND.iter().find(|(_, known)| *known == folder)?.0,
             after: Lsn::new(next(16)?),
             upto: Lsn::new(next(16)?),
             epoch: VolumeEpoch::new(next(10)?),
@@ -192,12 +196,12 @@ impl ObjectName {
             part: next(10)?,
             time: Time(next(10)?.try_into().ok()?),
             parent: next(16).and_then(|after| {
-                let (epoch, serial, parts) = (VolumeEpoch::new(next(10)?), next(10)?, next(10)?);
+                let (epoch, serial, part_count) = (VolumeEpoch::new(next(10)?), next(10)?, next(10)?);
                 Some(FullBackupId {
                     after: Lsn::new(after),
                     epoch,
                     serial,
-                    parts,
+                    part_count,
                     time: Time(next(10)?.try_into().ok()?),
                 })
             }),
@@ -211,8 +215,8 @@ impl fmt::Display for ObjectName {
         let Self { kind, after, upto, epoch, serial, part, time, parent } = *self;
         let (folder, after, upto) = (kind.folder(), after.get(), upto.get());
         write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)?;
-        parent.map_or(Ok(()), |FullBackupId { after, epoch, serial, parts, time }| {
-            write!(f, "-{:016X}-{epoch}-{serial}-{parts}-{}", after.get(), time.0)
+        parent.map_or(Ok(()), |FullBackupId { after, epoch, serial, part_count, time }| {
+            write!(f, "-{:016X}-{epoch}-{serial}-{part_count}-{}", after.get(), time.0)
         })
     }
 }

@@ -18,16 +18,16 @@ use redoubt_client::{CloneOrigin, VolumeError};
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
-use crate::base_backup::{BaseBackupContents, Manifest, PART_PAGES, parse_images};
-use crate::error::{ArchiveError, Result, damaged};
+use crate::base_backup::{BaseBackupContents, Manifest, PART_PAGES, parse_page_images};
+use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::name::{ObjectKind, ObjectName};
 use crate::pages::ScratchPages;
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
-use crate::replay::records_above;
-use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
+use crate::replay::records_above_lsn;
+use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
-use crate::times::{last_commit, time_mark};
+use crate::times::{time_mark_timestamp, updated_last_commit_time};
 pub use cache::CachedOrigin;
 use published::PublishedOrigin;
 pub use source::HoldRef;
@@ -76,7 +76,10 @@ impl OriginIndex {
     fn from_base_backup(archive: &Store, base: ObjectName) -> Result<(OriginIndex, Lsn)> {
         let (contents, mut parts) =
             (archive.get_json::<BaseBackupContents>(&base)?, BTreeMap::<_, Vec<_>>::new());
-        contents.images(&base).into_iter().for_each(|name| parts.entry(name.part).or_default().push(name));
+        contents
+            .image_objects(&base)
+            .into_iter()
+            .for_each(|name| parts.entry(name.part).or_default().push(name));
         Ok((
             OriginIndex {
                 manifest: contents.manifest,
@@ -96,20 +99,20 @@ impl OriginIndex {
     }
 
     /// Returns the newest index in a store, and its LSN.
-    fn newest(store: &Store) -> Result<(OriginIndex, Lsn)> {
+    fn read_newest(store: &Store) -> Result<(OriginIndex, Lsn)> {
         let name = Self::newest_name(store)?;
         Ok((store.get_json(&name)?, name.upto))
     }
 
     /// Writes this index to `store` so that it replaces the newest one, at the same LSN.
-    fn supersede(&self, store: &Store) -> Result<ObjectName> {
+    fn write_as_newest(&self, store: &Store) -> Result<ObjectName> {
         let last = Self::newest_name(store)?;
         let name = ObjectName { part: last.part + 1, ..last };
         store.put_json(&name, self).map(|_| name)
     }
 
     fn newest_name(store: &Store) -> Result<ObjectName> {
-        let newest = store.list_from(ObjectKind::Index, Lsn::ZERO)?.names().last().copied();
+        let newest = store.list_from_lsn(ObjectKind::Index, Lsn::ZERO)?.names().last().copied();
         newest.ok_or_else(|| store.location.store_error("its index is missing"))
     }
 }
@@ -118,9 +121,9 @@ struct OriginState {
     index: OriginIndex,
     lsn: Lsn,
     /// For each part (page range), the log records that have not been saved in an object yet.
-    unsaved: BTreeMap<u64, Vec<u8>>,
+    unsaved_records: BTreeMap<u64, Vec<u8>>,
     /// The parts (page ranges) whose pages have been loaded into `pages`, where they are current as of `lsn`.
-    unpacked: BTreeSet<u64>,
+    unpacked_parts: BTreeSet<u64>,
     pages: ScratchPages,
 }
 
@@ -135,26 +138,26 @@ impl Origin {
     pub fn create(
         archive: &Archive,
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         if plan.is_on_demand {
-            let check = |origin: &Self| origin.page(PageId::new(0)).map(drop);
-            return Self::create_checked(archive, plan.clone(), commit_time, directory, progress, check);
+            let check = |origin: &Self| origin.read_page(PageId::new(0)).map(drop);
+            return Self::create_with_check(archive, plan.clone(), commit_time, directory, progress, check);
         }
-        Self::create_from(archive, plan, true, commit_time, directory, progress)
+        Self::create_with_head_option(archive, plan, true, commit_time, directory, progress)
     }
 
-    fn create_from(
+    fn create_with_head_option(
         archive: &Archive,
         plan: &RestorePlan,
         uses_head: bool,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        let base = plan.base();
+        let base = plan.best_base_backup();
         let must_encrypt = redoubt_crypto::is_enabled() && !archive.store.is_encrypted(&base)?;
         // Writers of format 3 do not respect retention holds.
         if plan.is_on_demand
@@ -178,7 +181,7 @@ impl Origin {
             }
             Ok((index, lsn))
         };
-        let start = match source.checkpoint(plan).filter(|_| uses_head).map(take) {
+        let start = match source.find_checkpoint(plan).filter(|_| uses_head).map(take) {
             Some(Ok(start)) => start,
             _ => take(OriginIndex::from_base_backup(&archive.store, base)?)?,
         };
@@ -193,21 +196,21 @@ impl Origin {
         archive: &Archive,
         plan: &RestorePlan,
         uses_head: bool,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         let (store, source) = (
             Store::create(directory.to_owned().into())?,
-            OriginSource::new(archive.store.clone(), &plan.base()),
+            OriginSource::new(archive.store.clone(), &plan.best_base_backup()),
         );
-        let checkpoint = if uses_head { source.checkpoint(plan) } else { None };
+        let checkpoint = if uses_head { source.find_checkpoint(plan) } else { None };
         // A backtrack needs no such check, because it reads all required pages before relying on them.
         let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.has_all_objects(index));
-        let start =
-            checkpoint.map_or_else(|| OriginIndex::from_base_backup(&archive.store, plan.base()), Ok)?;
+        let start = checkpoint
+            .map_or_else(|| OriginIndex::from_base_backup(&archive.store, plan.best_base_backup()), Ok)?;
         if plan.is_on_demand {
-            source.check_images(&start.0, &plan.base())?;
+            source.check_images(&start.0, &plan.best_base_backup())?;
         }
         let origin = Self::from_index(store, Some(source), start, directory)?;
         origin.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| origin)
@@ -218,12 +221,12 @@ impl Origin {
         &self,
         archive: &Archive,
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         save: fn(&Self) -> Result<()>,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<()> {
-        let (base, lsn) = (plan.base(), self.lsn());
-        let mut log = archive.log_objects_for(plan, &base);
+        let (base, lsn) = (plan.best_base_backup(), self.lsn());
+        let mut log = archive.required_log_objects(plan, &base);
         log.retain(|name| name.upto > lsn);
         for (done, content) in parallel_map(&log, |name| archive.store.get(name)).enumerate() {
             if self.apply_log(&log[done], &content?, commit_time, Some(plan))?.is_break() {
@@ -243,12 +246,12 @@ impl Origin {
     /// When the directory has no origin, or its index is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
-        let (index, lsn) = OriginIndex::newest(&store)?;
+        let (index, lsn) = OriginIndex::read_newest(&store)?;
         let source = index
             .published
             .as_ref()
-            .map(PublishedOrigin::source)
-            .or(index.held.as_ref().map(HoldRef::source));
+            .map(PublishedOrigin::open_source)
+            .or(index.held.as_ref().map(HoldRef::open_source));
         Self::from_index(store, source.transpose()?, (index, lsn), directory)
     }
 
@@ -263,7 +266,7 @@ impl Origin {
     }
 
     /// Returns the time of the last commit, if there was one after the base backup.
-    pub fn last_commit(&self) -> Option<Time> {
+    pub fn last_commit_time(&self) -> Option<Time> {
         self.state.lock().index.last_commit_us.map(Time)
     }
 
@@ -271,35 +274,35 @@ impl Origin {
     ///
     /// # Errors
     /// When an object that covers the page is damaged, or the temporary file fails.
-    pub fn page(&self, id: PageId) -> Result<Page> {
+    pub fn read_page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
-        self.unpack(&mut state, id.get() / PART_PAGES)?;
+        self.unpack_part(&mut state, id.get() / PART_PAGES)?;
         state.pages.read_copy(id)
     }
 
     /// Returns the number of parts (page ranges) in the origin.
     pub(crate) fn part_count(&self) -> u64 {
         let state = self.state.lock();
-        state.index.parts.keys().chain(state.unsaved.keys()).max().map_or(0, |last| last + 1)
+        state.index.parts.keys().chain(state.unsaved_records.keys()).max().map_or(0, |last| last + 1)
     }
 
     /// Returns the pages of one part (page range) in their stored form, omitting those that were never written. The
     /// pages are not cached.
     pub(crate) fn read_part(&self, part: u64) -> Result<Vec<Page>> {
-        self.assemble_current(&self.state.lock(), part)
+        self.assemble_current_part(&self.state.lock(), part)
     }
 
     /// Applies the next log records, which come from the object `name`.
     ///
     /// # Errors
     /// When the records do not apply to their pages. The origin must then be reopened.
-    pub fn advance(&self, name: &ObjectName, content: &[u8], commit_time: CommitTime) -> Result<()> {
+    pub fn advance(&self, name: &ObjectName, content: &[u8], commit_time: CommitTimeFn) -> Result<()> {
         self.apply_log(name, content, commit_time, None).map(drop)
     }
 
     /// Whether the unsaved records have reached the memory limit.
     pub fn is_save_due(&self) -> bool {
-        self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= MAX_UNSAVED_BYTES
+        self.state.lock().unsaved_records.values().map(Vec::len).sum::<usize>() >= MAX_UNSAVED_BYTES
     }
 
     fn log_failure(&self, error: &ArchiveError) {
@@ -312,8 +315,13 @@ impl Origin {
         (index, lsn): (OriginIndex, Lsn),
         scratch: &Path,
     ) -> Result<Self> {
-        let (unsaved, unpacked, pages) = (BTreeMap::new(), BTreeSet::new(), ScratchPages::new(scratch)?);
-        Ok(Self { store, source, state: Mutex::new(OriginState { index, lsn, unsaved, unpacked, pages }) })
+        let (unsaved_records, unpacked_parts, pages) =
+            (BTreeMap::new(), BTreeSet::new(), ScratchPages::new(scratch)?);
+        Ok(Self {
+            store,
+            source,
+            state: Mutex::new(OriginState { index, lsn, unsaved_records, unpacked_parts, pages }),
+        })
     }
 
     /// Applies whole mini-transactions, and returns `Break` at the plan's target. Up to the end of the base backup, a
@@ -322,21 +330,23 @@ impl Origin {
         &self,
         name: &ObjectName,
         content: &[u8],
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         plan: Option<&RestorePlan>,
     ) -> Result<ControlFlow<()>> {
-        let (state, consistent) = (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.base().upto));
-        let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.excludes(cpl, committed));
-        for mtr in
-            records_above(name, content, state.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
+        let (state, consistent) =
+            (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.best_base_backup().upto));
+        let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.is_beyond_target(cpl, committed));
+        for mtr in records_above_lsn(name, content, state.lsn)?
+            .split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
-            let marked = time_mark(mtr, commit_time).filter(|_| cpl > consistent);
+            let marked = time_mark_timestamp(mtr, commit_time).filter(|_| cpl > consistent);
             for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
-                    && (is_beyond(cpl, Some(time)) || name.time.since(time).as_secs() < MAX_COMMIT_AGE_S)
+                    && (is_beyond(cpl, Some(time))
+                        || name.time.duration_since(time).as_secs() < MAX_COMMIT_AGE_S)
                 {
-                    self.unpack(state, record.page_id().get() / PART_PAGES)?;
+                    self.unpack_part(state, record.page_id().get() / PART_PAGES)?;
                     committed = committed
                         .or((state.pages.page_mut(record.page_id())?.kind() == kind).then_some(time));
                 }
@@ -346,51 +356,51 @@ impl Origin {
             }
             for record in mtr {
                 let part = record.page_id().get() / PART_PAGES;
-                state.unsaved.entry(part).or_default().extend_from_slice(record.bytes());
-                if state.unpacked.contains(&part) {
+                state.unsaved_records.entry(part).or_default().extend_from_slice(record.bytes());
+                if state.unpacked_parts.contains(&part) {
                     apply(state.pages.page_mut(record.page_id())?, record)
-                        .map_err(|error| damaged(name, error))?;
+                        .map_err(|error| damaged_object_error(name, error))?;
                 }
             }
             state.lsn = cpl;
             let OriginIndex { last_commit_us, last_change_us, .. } = &mut state.index;
             for (last_us, time) in [(last_commit_us, committed), (last_change_us, committed.or(marked))] {
-                *last_us = last_commit(last_us.map(Time), time, name).map(|time| time.0);
+                *last_us = updated_last_commit_time(last_us.map(Time), time, name).map(|time| time.0);
             }
         }
         Ok(ControlFlow::Continue(()))
     }
 
-    fn assemble_current(&self, state: &OriginState, part: u64) -> Result<Vec<Page>> {
+    fn assemble_current_part(&self, state: &OriginState, part: u64) -> Result<Vec<Page>> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
-        self.assemble(part, objects, state.unsaved.get(&part).map_or(&[][..], Vec::as_slice))
+        self.assemble_part(part, objects, state.unsaved_records.get(&part).map_or(&[][..], Vec::as_slice))
     }
 
-    fn unpack(&self, state: &mut OriginState, part: u64) -> Result<()> {
-        if !state.unpacked.contains(&part) {
-            self.assemble_current(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
-            state.unpacked.insert(part);
+    fn unpack_part(&self, state: &mut OriginState, part: u64) -> Result<()> {
+        if !state.unpacked_parts.contains(&part) {
+            self.assemble_current_part(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
+            state.unpacked_parts.insert(part);
         }
         Ok(())
     }
 
     /// Builds the pages of one part (page range) from its objects and unsaved log records. Returns them in their stored
     /// form, omitting pages that were never written.
-    fn assemble(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
+    fn assemble_part(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
         let change = |pages: &mut BTreeMap<PageId, Page>, name: &ObjectName, content: &[u8]| -> Result<()> {
             for record in records(content) {
-                let record = record.map_err(|error| damaged(name, error))?;
-                let page = pages.entry(record.page_id()).or_insert_with_key(|id| Page::absent(*id));
-                apply(page, &record).map_err(|error| damaged(name, error))?;
+                let record = record.map_err(|error| damaged_object_error(name, error))?;
+                let page = pages.entry(record.page_id()).or_insert_with_key(|id| Page::never_written(*id));
+                apply(page, &record).map_err(|error| damaged_object_error(name, error))?;
             }
             Ok(())
         };
         for (name, content) in objects.iter().zip(self.get_all(objects)?) {
             match name.kind {
-                ObjectKind::Images => {
-                    pages.extend(parse_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)))
-                }
+                ObjectKind::Images => pages.extend(
+                    parse_page_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)),
+                ),
                 _ => change(&mut pages, name, &content)?,
             }
         }
@@ -405,16 +415,16 @@ impl Origin {
 }
 
 impl CloneOrigin for Origin {
-    fn lsn(&self) -> Lsn {
+    fn clone_lsn(&self) -> Lsn {
         self.lsn()
     }
 
-    fn try_page(&self, page: PageId) -> Option<Page> {
-        self.page(page).ok()
+    fn try_read_page(&self, page: PageId) -> Option<Page> {
+        self.read_page(page).ok()
     }
 
-    fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
-        self.page(page)
+    fn read_page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
+        self.read_page(page)
             .inspect_err(|error| self.log_failure(error))
             .map_err(|error| volume_error(page, &error))
     }
@@ -423,7 +433,7 @@ impl CloneOrigin for Origin {
 fn volume_error(page: PageId, error: &ArchiveError) -> VolumeError {
     match error {
         ArchiveError::Damaged { .. } => {
-            VolumeError::OriginDamaged(format!("could not read page {page} from the origin: {error}"))
+            VolumeError::CloneOriginDamaged(format!("could not read page {page} from the origin: {error}"))
         }
         _ => VolumeError::Unavailable(error.to_string()),
     }

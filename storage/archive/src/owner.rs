@@ -2,28 +2,28 @@
 //! encrypted.
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{ArchiveWriter, ClusterHome, Departure, OwnerRecord};
+use redoubt_protocol::{ArchiveWriter, ClusterLocation, FolderSwitchReason, OwnerRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::name::{ObjectKind, ObjectName};
-use crate::store::{Store, Version};
+use crate::store::{ObjectVersion, Store};
 
-const OBJECT: &str = "owner";
+const OWNER_OBJECT_NAME: &str = "owner";
 
 /// The `owner` object as it was read. The default value represents a missing object.
 #[derive(Clone, Default)]
-pub(crate) struct Owner {
+pub(crate) struct OwnerObject {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
     /// The name of the valid saved listing, an object that lists the older log objects. A writer that has been replaced
     /// cannot change this field.
-    pub(crate) listing: Option<ObjectName>,
+    pub(crate) saved_listing: Option<ObjectName>,
     /// Whether the `owner` object was damaged. It is then treated as missing, so that it cannot block a restore, and
     /// the next writer replaces it.
     pub(crate) is_damaged: bool,
-    version: Option<Version>,
+    version: Option<ObjectVersion>,
 }
 
 /// The writer's heartbeat. It lets standbys distinguish an idle primary from one that cannot archive, and shows a
@@ -52,18 +52,22 @@ struct StoredOwner {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoredDeparture(#[serde(with = "DepartureName")] pub(crate) Departure);
+pub(crate) struct StoredDeparture(#[serde(with = "DepartureName")] pub(crate) FolderSwitchReason);
 
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Departure", rename_all = "lowercase")]
+#[serde(remote = "FolderSwitchReason")]
 enum DepartureName {
-    Moved,
-    Rival,
+    #[serde(rename = "moved")]
+    ClusterMoved,
+    #[serde(rename = "rival")]
+    OwnerConflict,
 }
 
-impl Owner {
+impl OwnerObject {
     pub(crate) fn read(store: &Store) -> Result<Self> {
-        let Some((object, version)) = store.read_versioned(OBJECT)? else { return Ok(Self::default()) };
+        let Some((object, version)) = store.read_versioned(OWNER_OBJECT_NAME)? else {
+            return Ok(Self::default());
+        };
         let (version, framed) = (Some(version), object.split_at_checked(checksum_line(&[]).len()));
         let sound = framed.filter(|(line, json)| *line == checksum_line(json).as_bytes());
         let Some(stored) = sound.and_then(|(_, json)| serde_json::from_slice::<StoredOwner>(json).ok())
@@ -71,20 +75,26 @@ impl Owner {
             return Ok(Self { is_damaged: true, version, ..Self::default() });
         };
         let record = OwnerRecord {
-            owner: stored.owner.map(|(token, epoch, [id, path, device])| ArchiveWriter {
-                token,
+            owner: stored.owner.map(|(writer_id, epoch, [id, path_hash, device_id])| ArchiveWriter {
+                writer_id,
                 epoch: VolumeEpoch::new(epoch),
-                home: ClusterHome { id, path, device },
+                location: ClusterLocation { id, path_hash, device_id },
             }),
-            sealed_by: stored.sealed_by,
+            sealing_writer_id: stored.sealed_by,
             fences: stored
                 .fences
                 .iter()
                 .map(|(epoch, end)| (VolumeEpoch::new(*epoch), Lsn::new(*end)))
                 .collect(),
-            departure: stored.departure.map(|departure| departure.0),
+            folder_switch_reason: stored.departure.map(|departure| departure.0),
         };
-        Ok(Self { record, heartbeat: stored.heartbeat, listing: stored.listing, is_damaged: false, version })
+        Ok(Self {
+            record,
+            heartbeat: stored.heartbeat,
+            saved_listing: stored.listing,
+            is_damaged: false,
+            version,
+        })
     }
 
     /// Writes the `owner` object. Fails with `Conflict` if the object has changed since it was read.
@@ -92,36 +102,38 @@ impl Owner {
         let record = &self.record;
         let stored = StoredOwner {
             nonce: getrandom::u64().map_err(|error| store.location.store_error(error))?,
-            owner: record.owner.map(|ArchiveWriter { token, epoch, home }| {
-                (token, epoch.get(), [home.id, home.path, home.device])
+            owner: record.owner.map(|ArchiveWriter { writer_id, epoch, location }| {
+                (writer_id, epoch.get(), [location.id, location.path_hash, location.device_id])
             }),
-            sealed_by: record.sealed_by,
+            sealed_by: record.sealing_writer_id,
             fences: record.fences.iter().map(|(epoch, end)| (epoch.get(), end.get())).collect(),
-            departure: record.departure.map(StoredDeparture),
+            departure: record.folder_switch_reason.map(StoredDeparture),
             heartbeat: self.heartbeat,
-            listing: self.listing,
+            listing: self.saved_listing,
         };
         let json = serde_json::to_vec(&stored).expect("numbers are JSON");
         let object = [checksum_line(&json).into_bytes(), json].concat();
-        self.version = Some(store.replace(OBJECT, self.version.as_ref(), object)?);
+        self.version = Some(store.compare_and_set(OWNER_OBJECT_NAME, self.version.as_ref(), object)?);
         Ok(())
     }
 
     /// Removes from a catalog the log and gap objects that a replaced writer wrote after it was fenced off, and returns
     /// them. Other kinds of object stay, because they refer only to log that their writer had confirmed as archived.
-    pub(crate) fn remove_fenced(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
-        let log = catalog.of_kind(ObjectKind::Log).chain(catalog.of_kind(ObjectKind::Gap));
+    pub(crate) fn remove_fenced_objects(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
+        let log = catalog.names_of_kind(ObjectKind::Log).chain(catalog.names_of_kind(ObjectKind::Gap));
         let void: Vec<_> =
-            log.filter(|name| self.record.is_fenced_off(name.epoch, name.upto)).copied().collect();
+            log.filter(|name| self.record.is_object_fenced(name.epoch, name.upto)).copied().collect();
         void.iter().for_each(|name| catalog.remove(name));
         void
     }
 
     /// Returns the reason, if any, why the primary may have commits that will never reach this archive.
-    pub(crate) fn departure_reason(&self) -> Option<&'static str> {
-        self.record.departure.map(|departure| match departure {
-            Departure::Moved => "the primary, or a copy of it, has continued without this archive",
-            Departure::Rival => {
+    pub(crate) fn abandonment_reason(&self) -> Option<&'static str> {
+        self.record.folder_switch_reason.map(|departure| match departure {
+            FolderSwitchReason::ClusterMoved => {
+                "the primary, or a copy of it, has continued without this archive"
+            }
+            FolderSwitchReason::OwnerConflict => {
                 "two copies of the primary have claimed this archive, and one has continued in another \
                  folder (if the right one archives here, run redoubt ctl backup claim there)"
             }

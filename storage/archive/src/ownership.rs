@@ -2,11 +2,11 @@
 
 pub(crate) mod listing;
 
-use redoubt_client::{Follower, MetadataError, MetadataStore, VolumeError};
+use redoubt_client::{LogFollower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};
 use redoubt_protocol::{
-    ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
-    OwnershipStep,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderSwitchReason, LogPrefixMatch,
+    OwnerRecord, OwnershipCore, OwnershipStep,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +15,11 @@ use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::merge::MergedObject;
 use crate::name::{ObjectKind, ObjectName};
-use crate::owner::{Owner, StoredDeparture};
-use crate::restore::CommitTime;
+use crate::owner::{OwnerObject, StoredDeparture};
+use crate::restore::CommitTimeFn;
 use crate::store::{Store, VOLUME_PREFIX};
 
-pub(crate) const KEY: &str = "archive";
+pub(crate) const CLAIM_METADATA_KEY: &str = "archive";
 /// How many log objects are searched for a commit that also exists in the volume, which proves that the archive belongs
 /// to this volume's history.
 const LINEAGE_SEARCH_OBJECTS: usize = 64;
@@ -41,11 +41,11 @@ pub(crate) struct OwnedFolder {
     pub(crate) store: Store,
     pub(crate) catalog: Catalog,
     /// Unused objects that have not been deleted yet.
-    pub(crate) garbage: Vec<ObjectName>,
+    pub(crate) garbage_objects: Vec<ObjectName>,
     /// The object that was written last.
-    previous: Option<ObjectName>,
+    last_written_object: Option<ObjectName>,
     /// The name of the object that lists the older log objects, if the next writer may rely on it.
-    listing: Option<ObjectName>,
+    saved_listing: Option<ObjectName>,
     core: OwnershipCore,
 }
 
@@ -53,72 +53,88 @@ impl OwnedFolder {
     /// Makes one attempt to acquire ownership of the volume's folder.
     pub(crate) fn acquire(
         location: &Location,
-        follower: &Follower,
+        follower: &LogFollower,
         writer: ArchiveWriter,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
     ) -> Result<Self> {
         let mut core =
             OwnershipCore::new(writer, getrandom::u64().map_err(|error| location.store_error(error))?);
         let place = |folder| location.join(&folder_name(folder));
-        let (mut revision, mut owner) = (None, Owner::default());
-        let (mut catalog, mut garbage, mut listing) = (Catalog::default(), Vec::new(), None);
+        let (mut revision, mut owner) = (None, OwnerObject::default());
+        let (mut catalog, mut garbage_objects, mut saved_listing) = (Catalog::default(), Vec::new(), None);
         loop {
             match core.next_step() {
                 OwnershipStep::ReadClaim => {
-                    let stored = follower.metadata().read(KEY)?;
+                    let stored = follower.metadata().read(CLAIM_METADATA_KEY)?;
                     revision = stored.as_ref().map(|stored| stored.revision);
                     core.on_claim(stored.map(|stored| decode(&stored.value)).transpose()?);
                 }
                 OwnershipStep::WriteClaim(claim) => {
-                    revision = Some(follower.metadata().compare_and_set(KEY, revision, &encode(&claim))?);
-                    if let Some((former, departure)) = claim.pending_departure {
-                        log_departure(&place(former), departure);
+                    revision = Some(follower.metadata().compare_and_set(
+                        CLAIM_METADATA_KEY,
+                        revision,
+                        &encode(&claim),
+                    )?);
+                    if let Some((former, departure)) = claim.unrecorded_folder_switch {
+                        log_archive_abandoned(&place(former), departure);
                     }
                     core.on_claim(Some(claim));
                 }
-                OwnershipStep::Search => core.on_folders(list_owner_records(location)?),
-                OwnershipStep::ReadRecord(folder) => {
+                OwnershipStep::SearchFolders => core.on_folders(list_owner_records(location)?),
+                OwnershipStep::ReadOwnerRecord(folder) => {
                     owner = Store::open_if_exists(place(folder))?
                         .as_ref()
-                        .map(Owner::read)
+                        .map(OwnerObject::read)
                         .transpose()?
                         .unwrap_or_default();
                     core.on_record(folder, owner.record.clone());
                 }
-                OwnershipStep::WriteRecord(folder, record) => {
+                OwnershipStep::WriteOwnerRecord(folder, record) => {
                     (owner.record, owner.heartbeat.is_last) = (record.clone(), false);
                     owner.write(&Store::create(place(folder))?)?;
                     core.on_record_written(folder, record);
                 }
-                OwnershipStep::List { folder, needs_proof } => {
-                    let store = Store::open_if_exists(place(folder))?;
-                    let listed = store.as_ref().map(|store| listing::list(store, owner.listing));
-                    (catalog, listing) = listed.transpose()?.unwrap_or_default();
-                    garbage = owner.remove_fenced(&mut catalog);
-                    let (newest_epoch, end) = (catalog.names().map(|name| name.epoch).max(), catalog.end());
-                    let lineage = match store.filter(|_| newest_epoch.is_some()) {
-                        None => Lineage::Proven,
-                        Some(_) if !follower.is_durable(end) => Lineage::Diverged,
-                        Some(store) if needs_proof => check_lineage(&store, &catalog, follower, commit_time)?,
-                        Some(_) => Lineage::Plausible,
+                OwnershipStep::ListFolder { folder_id, must_compare_records } => {
+                    let store = Store::open_if_exists(place(folder_id))?;
+                    let listed =
+                        store.as_ref().map(|store| listing::load_catalog(store, owner.saved_listing));
+                    (catalog, saved_listing) = listed.transpose()?.unwrap_or_default();
+                    garbage_objects = owner.remove_fenced_objects(&mut catalog);
+                    let (newest_epoch, end_lsn) =
+                        (catalog.names().map(|name| name.epoch).max(), catalog.end_lsn());
+                    let prefix_match = match store.filter(|_| newest_epoch.is_some()) {
+                        None => LogPrefixMatch::Proven,
+                        Some(_) if !follower.is_durable(end_lsn) => LogPrefixMatch::Diverged,
+                        Some(store) if must_compare_records => {
+                            check_lineage(&store, &catalog, follower, commit_time)?
+                        }
+                        Some(_) => LogPrefixMatch::Plausible,
                     };
                     core.on_listing(FolderListing {
                         newest_epoch,
-                        end,
-                        lineage,
-                        has_fenced_objects: !garbage.is_empty(),
+                        end_lsn,
+                        prefix_match,
+                        has_fenced_objects: !garbage_objects.is_empty(),
                     });
                 }
-                OwnershipStep::Owned(folder) => {
+                OwnershipStep::Acquired(folder) => {
                     // A saved listing that could not be read now must not be trusted later.
-                    garbage.extend(owner.listing.filter(|_| listing.is_none()));
-                    garbage.extend(catalog.remove_merged());
-                    let (store, previous) = (
-                        Store::open(place(folder))?.uncached(),
-                        catalog.of_kind(ObjectKind::Log).next_back().copied(),
+                    garbage_objects.extend(owner.saved_listing.filter(|_| saved_listing.is_none()));
+                    garbage_objects.extend(catalog.remove_merged());
+                    let (store, last_written_object) = (
+                        Store::open(place(folder))?.without_page_cache(),
+                        catalog.names_of_kind(ObjectKind::Log).next_back().copied(),
                     );
                     let name = folder_name(folder);
-                    return Ok(Self { name, store, catalog, garbage, previous, listing, core });
+                    return Ok(Self {
+                        name,
+                        store,
+                        catalog,
+                        garbage_objects,
+                        last_written_object,
+                        saved_listing,
+                        core,
+                    });
                 }
                 OwnershipStep::Deposed(by) => return Err(VolumeError::Fenced { by }.into()),
             }
@@ -129,31 +145,33 @@ impl OwnedFolder {
     pub(crate) fn put(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
         self.invalidate_listing(&[name])?;
         let bytes = self.store.put(&name, content)?;
-        if self.confirm_ownership()?.record.departure == Some(Departure::Moved) {
+        if self.confirm_ownership()?.record.folder_switch_reason == Some(FolderSwitchReason::ClusterMoved) {
             self.update_owner(|_| ())?;
         }
         self.catalog.extend([(name, bytes)]);
-        self.previous = Some(name);
+        self.last_written_object = Some(name);
         Ok(())
     }
 
     /// Adds a merged log object. The objects that it replaces are deleted later, so that a concurrent listing shows no
     /// hole.
     pub(crate) fn put_merged(&mut self, merged: &MergedObject) -> Result<()> {
-        let (newest, times) = (self.previous, merged.name.times_name());
+        let (newest, times) = (self.last_written_object, merged.name.times_object_name());
         // An interrupted merge may have left this object behind.
-        self.garbage.retain(|name| *name != times);
-        let put = self.put_json(times, &merged.ends).and_then(|()| self.put(merged.name, &merged.records));
-        self.previous = newest;
-        self.garbage.extend(self.catalog.remove_merged());
+        self.garbage_objects.retain(|name| *name != times);
+        let put = self
+            .put_json(times, &merged.source_end_points)
+            .and_then(|()| self.put(merged.name, &merged.records));
+        self.last_written_object = newest;
+        self.garbage_objects.extend(self.catalog.remove_merged());
         put
     }
 
     /// Writes a damaged object again.
     pub(crate) fn rewrite(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
-        let newest = self.previous;
+        let newest = self.last_written_object;
         let put = self.confirm_ownership().and_then(|_| self.put(name, content));
-        self.previous = newest;
+        self.last_written_object = newest;
         put
     }
 
@@ -165,7 +183,7 @@ impl OwnedFolder {
         if !names.is_empty() {
             self.confirm_ownership()?;
             self.invalidate_listing(names)?;
-            self.previous.take_if(|previous| names.contains(previous));
+            self.last_written_object.take_if(|previous| names.contains(previous));
             self.store.delete(names)?;
             names.iter().for_each(|name| self.catalog.remove(name));
         }
@@ -174,16 +192,16 @@ impl OwnedFolder {
 
     /// Applies `change` to the folder's `owner` object. Also clears any record that the cluster has moved to another
     /// folder: this writer is still running here, so the cluster that moved was a copy.
-    pub(crate) fn update_owner(&self, change: impl FnOnce(&mut Owner)) -> Result<()> {
+    pub(crate) fn update_owner(&self, change: impl FnOnce(&mut OwnerObject)) -> Result<()> {
         let mut owner = self.confirm_ownership()?;
-        owner.record.departure.take_if(|departure| *departure == Departure::Moved);
+        owner.record.folder_switch_reason.take_if(|departure| *departure == FolderSwitchReason::ClusterMoved);
         change(&mut owner);
         owner.write(&self.store)
     }
 
-    pub(crate) fn confirm_ownership(&self) -> Result<Owner> {
-        let has_previous = self.previous.map_or(Ok(true), |name| self.store.has(&name))?;
-        let owner = Owner::read(&self.store)?;
+    pub(crate) fn confirm_ownership(&self) -> Result<OwnerObject> {
+        let has_previous = self.last_written_object.map_or(Ok(true), |name| self.store.has_object(&name))?;
+        let owner = OwnerObject::read(&self.store)?;
         match self.core.confirms_upload(&owner.record, has_previous) {
             true => Ok(owner),
             false => Err(ArchiveError::Conflict(self.store.location.to_string())),
@@ -192,13 +210,13 @@ impl OwnedFolder {
 }
 
 /// Returns the identity of the cluster directory in which the last archiving writer ran.
-pub fn claimed_home(metadata: &dyn MetadataStore) -> Option<ClusterHome> {
-    decode(&metadata.read(KEY).ok()??.value).ok()?.home
+pub fn last_archiving_cluster(metadata: &dyn MetadataStore) -> Option<ClusterLocation> {
+    decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?.location
 }
 
 /// The epoch of the last writer that has archived, or tried to.
-pub fn claimed_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
-    Some(decode(&metadata.read(KEY).ok()??.value).ok()?.epoch)
+pub fn last_archiving_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
+    Some(decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?.epoch)
 }
 
 /// Whether an object exists in a volume's archive folder, as seen from this machine.
@@ -206,7 +224,7 @@ pub fn claimed_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
 /// # Errors
 /// When the store fails.
 pub fn has_object(folder: &Location, name: &ObjectName) -> Result<bool> {
-    Store::open_if_exists(folder.clone())?.map_or(Ok(false), |store| store.has(name))
+    Store::open_if_exists(folder.clone())?.map_or(Ok(false), |store| store.has_object(name))
 }
 
 /// Records in an archive folder that the writer of this epoch archives elsewhere or not at all, so that standbys that
@@ -214,28 +232,29 @@ pub fn has_object(folder: &Location, name: &ObjectName) -> Result<bool> {
 ///
 /// # Errors
 /// When the object store fails.
-pub fn record_departure(folder: &Location, epoch: VolumeEpoch) -> Result<()> {
+pub fn record_archive_abandoned(folder: &Location, epoch: VolumeEpoch) -> Result<()> {
     let store = Store::open(folder.clone())?;
-    let mut owner = Owner::read(&store)?;
+    let mut owner = OwnerObject::read(&store)?;
     // The new location may be another name for the old one.
     let is_superseded = owner.record.owner.is_some_and(|owner| owner.epoch >= epoch);
     if is_superseded
-        || owner.record.departure.is_some()
-        || !store.has_objects_in(ObjectKind::Base.folder())?
+        || owner.record.folder_switch_reason.is_some()
+        || !store.folder_has_objects(ObjectKind::BaseBackup.folder())?
     {
         return Ok(());
     }
-    (owner.record.departure, owner.heartbeat.is_last) = (Some(Departure::Moved), false);
+    (owner.record.folder_switch_reason, owner.heartbeat.is_last) =
+        (Some(FolderSwitchReason::ClusterMoved), false);
     owner.write(&store)
 }
 
-fn log_departure(former: &Location, departure: Departure) {
+fn log_archive_abandoned(former: &Location, departure: FolderSwitchReason) {
     match departure {
-        Departure::Moved => tracing::warn!(
+        FolderSwitchReason::ClusterMoved => tracing::warn!(
             %former,
             "this directory is a copy, or was moved to another file system; beginning a new archive"
         ),
-        Departure::Rival => tracing::error!(
+        FolderSwitchReason::OwnerConflict => tracing::error!(
             %former,
             "a copy of this volume may have written to its archive; beginning a new one, which standbys do not follow"
         ),
@@ -245,8 +264,8 @@ fn log_departure(former: &Location, departure: Departure) {
 fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
     let Some(store) = Store::open_if_exists(location.clone())? else { return Ok(Vec::new()) };
     let mut found = Vec::new();
-    for folder in store.folders("")?.iter().filter_map(|name| folder_number(name)) {
-        match Store::open(location.join(&folder_name(folder))).and_then(|store| Owner::read(&store)) {
+    for folder in store.list_subfolders("")?.iter().filter_map(|name| folder_number(name)) {
+        match Store::open(location.join(&folder_name(folder))).and_then(|store| OwnerObject::read(&store)) {
             // A directory may hold the archives of several users.
             Err(_) if location.directory().is_some() => {}
             owner => found.push((folder, owner?.record)),
@@ -260,14 +279,14 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
 fn check_lineage(
     store: &Store,
     catalog: &Catalog,
-    follower: &Follower,
-    commit_time: CommitTime,
-) -> Result<Lineage> {
+    follower: &LogFollower,
+    commit_time: CommitTimeFn,
+) -> Result<LogPrefixMatch> {
     let is_same = |a: &RecordRef<'_>, b: &RecordRef<'_>| {
         (a.lsn(), a.page_id()) == (b.lsn(), b.page_id()) && a.ops().eq(b.ops())
     };
     for name in catalog
-        .of_kind(ObjectKind::Log)
+        .names_of_kind(ObjectKind::Log)
         .rev()
         .filter(|name| name.after < name.upto)
         .take(LINEAGE_SEARCH_OBJECTS)
@@ -278,18 +297,20 @@ fn check_lineage(
         };
         let (mut archived, mut last) = (records(&content).flatten(), name.after);
         while last < name.upto {
-            let Some(stretch) = follower.records(last, name.upto)? else { return Ok(Lineage::Plausible) };
+            let Some(stretch) = follower.read_records(last, name.upto)? else {
+                return Ok(LogPrefixMatch::Plausible);
+            };
             let mut own = records(&stretch.records).flatten();
             if !own.all(|own| archived.next().is_some_and(|other| is_same(&own, &other))) {
-                return Ok(Lineage::Diverged);
+                return Ok(LogPrefixMatch::Diverged);
             }
-            last = stretch.upto;
+            last = stretch.last_lsn;
         }
         if records(&content).flatten().any(|record| commit_time(&record).is_some()) {
-            return Ok(Lineage::Proven);
+            return Ok(LogPrefixMatch::Proven);
         }
     }
-    Ok(Lineage::Plausible)
+    Ok(LogPrefixMatch::Plausible)
 }
 
 fn folder_name(folder: u64) -> String {
@@ -302,23 +323,23 @@ fn folder_number(name: &str) -> Option<u64> {
 
 fn encode(claim: &ArchiveClaim) -> Vec<u8> {
     let stored = StoredClaim {
-        folder: folder_name(claim.folder),
+        folder: folder_name(claim.folder_id),
         epoch: claim.epoch.get(),
-        home: claim.home.map(|home| [home.id, home.path, home.device]),
-        tokens: claim.tokens.clone(),
-        left: claim.pending_departure.map(|(folder, departure)| (folder, StoredDeparture(departure))),
+        home: claim.location.map(|home| [home.id, home.path_hash, home.device_id]),
+        tokens: claim.writer_ids.clone(),
+        left: claim.unrecorded_folder_switch.map(|(folder, departure)| (folder, StoredDeparture(departure))),
     };
     serde_json::to_vec(&stored).expect("texts and numbers are JSON")
 }
 
 fn decode(bytes: &[u8]) -> Result<ArchiveClaim> {
-    let damaged = |reason: String| MetadataError::Damaged(format!("{KEY}: {reason}"));
+    let damaged = |reason: String| MetadataError::Damaged(format!("{CLAIM_METADATA_KEY}: {reason}"));
     let stored: StoredClaim = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
     Ok(ArchiveClaim {
-        folder: folder_number(&stored.folder).ok_or_else(|| damaged(stored.folder))?,
+        folder_id: folder_number(&stored.folder).ok_or_else(|| damaged(stored.folder))?,
         epoch: VolumeEpoch::new(stored.epoch),
-        home: stored.home.map(|[id, path, device]| ClusterHome { id, path, device }),
-        tokens: stored.tokens,
-        pending_departure: stored.left.map(|(folder, departure)| (folder, departure.0)),
+        location: stored.home.map(|[id, path_hash, device_id]| ClusterLocation { id, path_hash, device_id }),
+        writer_ids: stored.tokens,
+        unrecorded_folder_switch: stored.left.map(|(folder, departure)| (folder, departure.0)),
     })
 }

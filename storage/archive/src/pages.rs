@@ -12,62 +12,62 @@ use rustc_hash::FxHashMap;
 use crate::error::{ArchiveError, Result};
 
 /// The maximum number of changed pages kept in memory (256 MiB).
-const PAGES_IN_MEMORY: usize = 32_768;
+const MAX_PAGES_IN_MEMORY: usize = 32_768;
 
 /// Pages being restored, held in a temporary file and a write-back cache.
 pub(crate) struct ScratchPages {
     file: ScratchFile,
     /// One past the highest page number in the file.
-    end: u64,
-    changed: FxHashMap<PageId, Page>,
+    file_page_count: u64,
+    dirty_pages: FxHashMap<PageId, Page>,
 }
 
 impl ScratchPages {
     /// Returns one past the highest page number stored.
-    pub(crate) fn end(&self) -> u64 {
-        self.changed.keys().map(|id| id.get() + 1).fold(self.end, u64::max)
+    pub(crate) fn page_count(&self) -> u64 {
+        self.dirty_pages.keys().map(|id| id.get() + 1).fold(self.file_page_count, u64::max)
     }
 
     pub(crate) fn read_copy(&self, id: PageId) -> Result<Page> {
-        self.changed.get(&id).cloned().map_or_else(|| read(&self.file, self.end, id), Ok)
+        self.dirty_pages.get(&id).cloned().map_or_else(|| read(&self.file, self.file_page_count, id), Ok)
     }
 
     /// Returns a page for modification.
     pub(crate) fn page_mut(&mut self, id: PageId) -> Result<&mut Page> {
-        if self.changed.len() >= PAGES_IN_MEMORY {
-            self.write_changed()?;
+        if self.dirty_pages.len() >= MAX_PAGES_IN_MEMORY {
+            self.write_dirty_pages()?;
         }
-        Ok(match self.changed.entry(id) {
+        Ok(match self.dirty_pages.entry(id) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(read(&self.file, self.end, id)?),
+            Entry::Vacant(entry) => entry.insert(read(&self.file, self.file_page_count, id)?),
         })
     }
 
     pub(crate) fn new(directory: &Path) -> Result<Self> {
         Ok(Self {
             file: ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES),
-            end: 0,
-            changed: FxHashMap::default(),
+            file_page_count: 0,
+            dirty_pages: FxHashMap::default(),
         })
     }
 
     pub(crate) fn write(&mut self, sealed: &Page) -> Result<()> {
         let number = sealed.page_id().get();
         self.file.write(number, sealed.bytes()).map_err(scratch_error)?;
-        self.end = self.end.max(number + 1);
+        self.file_page_count = self.file_page_count.max(number + 1);
         Ok(())
     }
 
     /// Writes the changed pages to the file. Each stays in memory until its write succeeds; otherwise a full disk would
     /// cause its older version to be read.
-    fn write_changed(&mut self) -> Result<()> {
-        let mut changed: Vec<_> = self.changed.keys().copied().collect();
+    fn write_dirty_pages(&mut self) -> Result<()> {
+        let mut changed: Vec<_> = self.dirty_pages.keys().copied().collect();
         changed.sort_unstable();
         for id in changed {
-            let mut page = self.changed[&id].clone();
+            let mut page = self.dirty_pages[&id].clone();
             page.set_checksum(id);
             self.write(&page)?;
-            self.changed.remove(&id);
+            self.dirty_pages.remove(&id);
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ fn read(file: &ScratchFile, end: u64, id: PageId) -> Result<Page> {
         file.read(id.get(), &mut *bytes).map_err(scratch_error)?;
     }
     if *bytes == [0; PAGE_BYTES] {
-        return Ok(Page::absent(id));
+        return Ok(Page::never_written(id));
     }
     let mut page = Page::from_box(bytes);
     page.verify_and_clear_checksum(id).map_err(scratch_error)?;
@@ -87,7 +87,7 @@ fn read(file: &ScratchFile, end: u64, id: PageId) -> Result<Page> {
 }
 
 fn scratch_error(error: impl Display) -> ArchiveError {
-    ArchiveError::Scratch(error.to_string())
+    ArchiveError::ScratchFile(error.to_string())
 }
 
 #[cfg(test)]
@@ -99,12 +99,12 @@ mod tests {
     fn a_write_that_fails_changes_no_page() {
         let named = tempfile::NamedTempFile::new().expect("a file");
         let file = ScratchFile::new(std::fs::File::open(named.path()).expect("read-only"), PAGE_BYTES);
-        let mut pages = ScratchPages { file, end: 0, changed: FxHashMap::default() };
+        let mut pages = ScratchPages { file, file_page_count: 0, dirty_pages: FxHashMap::default() };
         let [hole, changed] = [1, 2].map(PageId::new);
         let page = pages.page_mut(changed).expect("a page");
         apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
-        let expected = [Page::absent(hole), page.clone()];
-        assert!(pages.write_changed().is_err());
+        let expected = [Page::never_written(hole), page.clone()];
+        assert!(pages.write_dirty_pages().is_err());
         assert!([hole, changed].map(|id| pages.read_copy(id).expect("read")) == expected);
     }
 
@@ -115,10 +115,10 @@ mod tests {
         pages.page_mut(looked_at).expect("a page");
         let page = pages.page_mut(changed).expect("a page");
         apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
-        let expected = [Page::absent(looked_at), Page::absent(hole), page.clone()];
-        pages.write_changed().expect("written");
+        let expected = [Page::never_written(looked_at), Page::never_written(hole), page.clone()];
+        pages.write_dirty_pages().expect("written");
         assert!(
-            pages.end() == 4
+            pages.page_count() == 4
                 && [looked_at, hole, changed].map(|id| pages.read_copy(id).expect("read")) == expected
         );
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use redoubt_page::Lsn;
-use redoubt_protocol::Stamp;
+use redoubt_protocol::ClockStamp;
 
 /// A timestamp from the writer's clock, in microseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +14,7 @@ pub struct Time(pub i64);
 
 impl Time {
     /// The special timestamp of a log object that marks a clock jump.
-    pub(crate) const CLOCK_JUMP: Self = Self(Stamp::MARK_US);
+    pub(crate) const CLOCK_JUMP: Self = Self(ClockStamp::JUMP_MARKER_US);
 
     /// Returns the current wall-clock time.
     pub fn now() -> Self {
@@ -22,7 +22,7 @@ impl Time {
     }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
-    pub fn since(self, earlier: Self) -> Duration {
+    pub fn duration_since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0).try_into().unwrap_or(0))
     }
 }

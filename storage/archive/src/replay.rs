@@ -5,14 +5,14 @@ use std::path::Path;
 
 use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::base_backup::{BaseBackupContents, Manifest, parse_images};
-use crate::error::{Result, damaged};
+use crate::base_backup::{BaseBackupContents, Manifest, parse_page_images};
+use crate::error::{Result, damaged_object_error};
 use crate::name::ObjectName;
 use crate::pages::ScratchPages;
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
-use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
-use crate::times::{last_commit, time_mark};
+use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
+use crate::times::{time_mark_timestamp, updated_last_commit_time};
 
 /// A volume's pages, restored to a point in time.
 pub struct RestoredVolume<'a> {
@@ -21,11 +21,11 @@ pub struct RestoredVolume<'a> {
     /// The consistency point that the pages reflect.
     pub lsn: Lsn,
     /// The time of the last commit, if there was one after the base backup.
-    pub last_commit: Option<Time>,
+    pub last_commit_time: Option<Time>,
     archive: &'a Archive,
     pub(crate) pages: ScratchPages,
-    base: ObjectName,
-    images: Vec<ObjectName>,
+    base_backup: ObjectName,
+    image_objects: Vec<ObjectName>,
 }
 
 impl<'a> RestoredVolume<'a> {
@@ -37,29 +37,29 @@ impl<'a> RestoredVolume<'a> {
         self.pages.page_mut(id)
     }
 
-    pub(crate) fn begin(archive: &'a Archive, base: ObjectName, scratch: &Path) -> Result<Self> {
+    pub(crate) fn begin(archive: &'a Archive, base_backup: ObjectName, scratch: &Path) -> Result<Self> {
         let (contents, pages) =
-            (archive.store.get_json::<BaseBackupContents>(&base)?, ScratchPages::new(scratch)?);
+            (archive.store.get_json::<BaseBackupContents>(&base_backup)?, ScratchPages::new(scratch)?);
         Ok(Self {
-            images: contents.images(&base),
+            image_objects: contents.image_objects(&base_backup),
             manifest: contents.manifest,
-            lsn: base.after,
-            last_commit: None,
+            lsn: base_backup.after,
+            last_commit_time: None,
             archive,
             pages,
-            base,
+            base_backup,
         })
     }
 
     pub(crate) fn replay(
         &mut self,
         plan: &RestorePlan,
-        commit_time: CommitTime,
-        progress: Progress<'_>,
+        commit_time: CommitTimeFn,
+        progress: ProgressCallback<'_>,
     ) -> Result<()> {
-        let (catalog, base) = (&self.archive.catalog, self.base);
-        let (store, log) = (&self.archive.store, self.archive.log_objects_for(plan, &base));
-        let images = std::mem::take(&mut self.images);
+        let (catalog, base) = (&self.archive.catalog, self.base_backup);
+        let (store, log) = (&self.archive.store, self.archive.required_log_objects(plan, &base));
+        let images = std::mem::take(&mut self.image_objects);
         let (mut done_bytes, total_bytes) =
             (0, images.iter().chain(&log).map(|name| catalog.object_bytes(name)).sum());
         let mut count = |name: &ObjectName| {
@@ -67,7 +67,7 @@ impl<'a> RestoredVolume<'a> {
             progress(done_bytes, total_bytes);
         };
         for (name, content) in images.iter().zip(parallel_map(&images, |name| store.get(name))) {
-            parse_images(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
+            parse_page_images(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
             count(name);
         }
         for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
@@ -85,29 +85,31 @@ impl<'a> RestoredVolume<'a> {
         name: &ObjectName,
         content: &[u8],
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
     ) -> Result<ControlFlow<()>> {
-        for mtr in
-            records_above(name, content, self.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
+        for mtr in records_above_lsn(name, content, self.lsn)?
+            .split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             // Up to the end of the base backup, a page may be newer than the record, so its kind cannot be used to
             // interpret the record.
-            let is_consistent = cpl > self.base.upto;
-            let marked = time_mark(mtr, commit_time).filter(|_| is_consistent);
+            let is_consistent = cpl > self.base_backup.upto;
+            let marked = time_mark_timestamp(mtr, commit_time).filter(|_| is_consistent);
             for record in mtr {
                 if let Some((kind, time)) = commit_time(record).filter(|_| is_consistent && marked.is_none())
                 {
                     committed = committed.or((self.page(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
-            if plan.excludes(cpl, committed.or(marked)) {
+            if plan.is_beyond_target(cpl, committed.or(marked)) {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {
-                apply(self.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
+                apply(self.page(record.page_id())?, record)
+                    .map_err(|error| damaged_object_error(name, error))?;
             }
-            (self.lsn, self.last_commit) = (cpl, last_commit(self.last_commit, committed, name));
+            (self.lsn, self.last_commit_time) =
+                (cpl, updated_last_commit_time(self.last_commit_time, committed, name));
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -115,21 +117,21 @@ impl<'a> RestoredVolume<'a> {
 
 /// Returns the records above `last` in a log object. They must form an unbroken chain from `last` to the end LSN in the
 /// object's name.
-pub(crate) fn records_above<'a>(
+pub(crate) fn records_above_lsn<'a>(
     name: &ObjectName,
     content: &'a [u8],
     mut last: Lsn,
 ) -> Result<Vec<RecordRef<'a>>> {
     let mut chain = Vec::new();
     for record in records(content) {
-        let record = record.map_err(|error| damaged(name, error))?;
+        let record = record.map_err(|error| damaged_object_error(name, error))?;
         if record.header().prev_volume_lsn == last {
             last = record.lsn();
             chain.push(record);
         }
     }
     if last != name.upto || chain.last().is_some_and(|record| !record.header().flags.is_cpl()) {
-        return Err(damaged(name, format!("the log ends unexpectedly after record {last}")));
+        return Err(damaged_object_error(name, format!("the log ends unexpectedly after record {last}")));
     }
     Ok(chain)
 }

@@ -7,10 +7,10 @@ use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
 use crate::ArchivedConfigFiles;
 use crate::catalog::Catalog;
-use crate::error::{ArchiveError, Result, damaged};
+use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
 use crate::name::{ObjectKind, ObjectName};
-use crate::owner::Owner;
+use crate::owner::OwnerObject;
 use crate::ownership::listing;
 use crate::point_in_time::{PgLsn, Time};
 use crate::replay::RestoredVolume;
@@ -19,12 +19,12 @@ use crate::store::Store;
 pub(crate) const MISSING_CONFIG_FILES_MESSAGE: &str = "the archived configuration files are missing";
 
 /// A progress callback, called with the amount of work done and the total.
-pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
+pub type ProgressCallback<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// A function, supplied by the engine, that extracts a possible commit time from a log record. The record is a commit
 /// only if its page has the returned kind. A time in a record of page 0, whatever the kind, dates a change made without
 /// a commit.
-pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
+pub type CommitTimeFn = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub enum RestoreTarget {
     /// Stop at the last consistency point at or below this LSN.
     Lsn(Lsn),
     /// Stop at the newest restore point with this name.
-    Name(String),
+    RestorePoint(String),
 }
 
 impl fmt::Display for RestoreTarget {
@@ -45,7 +45,7 @@ impl fmt::Display for RestoreTarget {
             Self::Latest => f.write_str("the end of the archive"),
             Self::Time(time) => time.fmt(f),
             Self::Lsn(lsn) => write!(f, "LSN {}", PgLsn(*lsn)),
-            Self::Name(name) => write!(f, "restore point \"{name}\""),
+            Self::RestorePoint(name) => write!(f, "restore point \"{name}\""),
         }
     }
 }
@@ -54,37 +54,43 @@ impl fmt::Display for RestoreTarget {
 #[derive(Clone, Debug)]
 pub struct RestorePlan {
     /// The base backups from which the target can be reached, with the best one last.
-    pub(crate) bases: Vec<ObjectName>,
+    pub(crate) base_backups: Vec<ObjectName>,
     /// No record above this LSN is applied.
-    pub(crate) upto: Lsn,
+    pub(crate) max_lsn: Lsn,
     /// For a restore to a time: replay stops at the first commit, or other timestamped change, that is above this LSN
     /// and later than this time.
-    until: Option<(Lsn, Time)>,
+    time_limit: Option<(Lsn, Time)>,
     /// The object that holds the configuration files.
-    pub(crate) files: Option<ObjectName>,
+    pub(crate) config_files_object: Option<ObjectName>,
     pub(crate) is_on_demand: bool,
 }
 
 impl RestorePlan {
     /// Returns a plan that restores only the pages, without configuration files.
-    pub(crate) fn from_base(base: ObjectName, upto: Lsn) -> Self {
-        Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
+    pub(crate) fn from_base_backup(base: ObjectName, max_lsn: Lsn) -> Self {
+        Self {
+            base_backups: vec![base],
+            max_lsn,
+            time_limit: None,
+            config_files_object: None,
+            is_on_demand: false,
+        }
     }
 
     /// Whether a mini-transaction that ends at `cpl` is beyond the restore target. `time` is its timestamp, if it has
     /// one.
-    pub(crate) fn excludes(&self, cpl: Lsn, time: Option<Time>) -> bool {
-        cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && time > Some(until))
+    pub(crate) fn is_beyond_target(&self, cpl: Lsn, time: Option<Time>) -> bool {
+        cpl > self.max_lsn || self.time_limit.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
 
     /// Returns the base backup that the restore tries first.
-    pub(crate) fn base(&self) -> ObjectName {
-        self.bases[self.bases.len() - 1]
+    pub(crate) fn best_base_backup(&self) -> ObjectName {
+        self.base_backups[self.base_backups.len() - 1]
     }
 
     /// Sets whether a clone reads its objects from the archive on demand, until
     /// [`crate::Origin::fetch_remaining_objects`] copies them.
-    pub fn on_demand(self, is_on_demand: bool) -> Self {
+    pub fn with_on_demand(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
     }
 }
@@ -104,7 +110,7 @@ pub struct Archive {
     pub(crate) store: Store,
     /// The archive's objects at the time it was opened.
     pub catalog: Catalog,
-    pub(crate) owner: Owner,
+    pub(crate) owner: OwnerObject,
 }
 
 impl Archive {
@@ -118,30 +124,30 @@ impl Archive {
 
     pub(crate) fn from_store(store: Store, source: CatalogSource) -> Result<Self> {
         // Read the heartbeat before listing, so that the listing must reach at least as far.
-        let Owner { listing, heartbeat, .. } = Owner::read(&store)?;
+        let OwnerObject { saved_listing, heartbeat, .. } = OwnerObject::read(&store)?;
         let mut catalog = match source {
             CatalogSource::Store => store.list()?,
-            CatalogSource::SavedListing => listing::list(&store, listing)?.0,
+            CatalogSource::SavedListing => listing::load_catalog(&store, saved_listing)?.0,
         };
         // A listing may miss a concurrently written object and still show a later one.
-        if !catalog.holes().is_empty() {
-            let (end, again) = (catalog.end(), store.list()?);
+        if !catalog.missing_lsn_ranges().is_empty() {
+            let (end, again) = (catalog.end_lsn(), store.list()?);
             catalog = Catalog::default();
             catalog.extend(
                 again.names().filter(|name| name.upto <= end).map(|name| (*name, again.object_bytes(name))),
             );
         }
         // Read the owner again after listing, so that it has the fences of every writer that appears in the listing.
-        let mut owner = Owner::read(&store)?;
+        let mut owner = OwnerObject::read(&store)?;
         owner.heartbeat = heartbeat;
-        owner.remove_fenced(&mut catalog);
+        owner.remove_fenced_objects(&mut catalog);
         catalog.remove_merged();
         Ok(Self { store, catalog, owner })
     }
 
     /// Returns the reason, if any, why the cluster may have commits that will never reach this archive.
-    pub fn departure_reason(&self) -> Option<&'static str> {
-        self.owner.departure_reason()
+    pub fn abandonment_reason(&self) -> Option<&'static str> {
+        self.owner.abandonment_reason()
     }
 
     /// The epoch of the last writer that has archived here, if that is known.
@@ -152,13 +158,13 @@ impl Archive {
     /// Returns the LSN in the writer's last heartbeat if the archived log now ends before it, which means that log was
     /// lost.
     pub fn lost_log_end(&self) -> Option<Lsn> {
-        Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end())
+        Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end_lsn())
     }
 
     /// Caches objects downloaded from a bucket in this directory. Objects that are already there are not downloaded
     /// again.
-    pub fn cache_downloads_in(&mut self, directory: &Path) {
-        self.store.downloads = Some(directory.into());
+    pub fn set_download_cache(&mut self, directory: &Path) {
+        self.store.download_cache_directory = Some(directory.into());
     }
 
     /// Returns the archive's location.
@@ -170,8 +176,8 @@ impl Archive {
     ///
     /// # Errors
     /// When its object cannot be read.
-    pub fn point_name(&self, point: &ObjectName) -> Result<String> {
-        String::from_utf8(self.store.get(point)?).map_err(|error| damaged(point, error))
+    pub fn restore_point_name(&self, point: &ObjectName) -> Result<String> {
+        String::from_utf8(self.store.get(point)?).map_err(|error| damaged_object_error(point, error))
     }
 
     /// Plans a restore to a target.
@@ -179,41 +185,42 @@ impl Archive {
     /// # Errors
     /// When the target cannot be reached. The message lists what can be restored.
     pub fn plan(&self, target: &RestoreTarget) -> Result<RestorePlan> {
-        let (upto, point, timed) = match target {
-            RestoreTarget::Latest => (self.catalog.end(), None, None),
+        let (max_lsn, point, timed) = match target {
+            RestoreTarget::Latest => (self.catalog.end_lsn(), None, None),
             RestoreTarget::Lsn(lsn) => (*lsn, None, None),
-            RestoreTarget::Name(name) => {
+            RestoreTarget::RestorePoint(name) => {
                 self.find_restore_point(name).map(|point| (point.upto, Some(point), None))?
             }
-            RestoreTarget::Time(time) => {
-                self.locate(*time).map(|at| (at.upto, None, Some((at.from, *time))))?
-            }
+            RestoreTarget::Time(time) => self
+                .find_log_range_at_time(*time)
+                .map(|at| (at.upper_bound, None, Some((at.lower_bound, *time))))?,
         };
         let leads_there = |base: &&ObjectName| {
-            let window = self.catalog.window_of(base);
-            window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&upto))
+            let window = self.catalog.restore_window_of_backup(base);
+            window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&max_lsn))
                 && timed.is_none_or(|(from, until)| {
                     base.upto <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
                 })
         };
-        let bases: Vec<_> = self.catalog.of_kind(ObjectKind::Base).filter(leads_there).copied().collect();
-        if bases.is_empty() {
+        let base_backups: Vec<_> =
+            self.catalog.names_of_kind(ObjectKind::BaseBackup).filter(leads_there).copied().collect();
+        if base_backups.is_empty() {
             return Err(self.out_of_range_error(target));
         }
         let was_there = |files: &&ObjectName| {
-            files.upto <= upto
+            files.upto <= max_lsn
                 && point.is_none_or(|point| files.sequence_key() < point.sequence_key())
                 && timed.is_none_or(|(from, until)| {
                     (files.upto, files.epoch) < (from.lsn, from.epoch) || files.time <= until
                 })
         };
-        let all = || self.catalog.of_kind(ObjectKind::Files);
-        let files = all().rfind(was_there).or(all().next()).copied();
+        let all = || self.catalog.names_of_kind(ObjectKind::ConfigFiles);
+        let config_files_object = all().rfind(was_there).or(all().next()).copied();
         Ok(RestorePlan {
-            bases,
-            upto,
-            until: timed.map(|(from, until)| (from.lsn, until)),
-            files,
+            base_backups,
+            max_lsn,
+            time_limit: timed.map(|(from, until)| (from.lsn, until)),
+            config_files_object,
             is_on_demand: false,
         })
     }
@@ -223,7 +230,7 @@ impl Archive {
     /// # Errors
     /// When their object cannot be read.
     pub fn config_files(&self, plan: &RestorePlan) -> Result<ArchivedConfigFiles> {
-        let Some(name) = &plan.files else {
+        let Some(name) = &plan.config_files_object else {
             tracing::warn!("{MISSING_CONFIG_FILES_MESSAGE}; the defaults are used");
             return Ok(ArchivedConfigFiles::new());
         };
@@ -237,11 +244,11 @@ impl Archive {
     pub fn restore(
         &self,
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         scratch: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<RestoredVolume<'_>> {
-        let mut bases = plan.bases.clone();
+        let mut bases = plan.base_backups.clone();
         loop {
             let base = bases.pop().expect("a plan has a base backup");
             let begun = RestoredVolume::begin(self, base, scratch);
@@ -257,23 +264,23 @@ impl Archive {
     }
 
     /// Returns the log objects needed to get from a base backup to a plan's target.
-    pub(crate) fn log_objects_for(&self, plan: &RestorePlan, base: &ObjectName) -> Vec<ObjectName> {
-        let is_needed = |log: &&ObjectName| log.after.max(base.after) < log.upto.min(plan.upto);
-        self.catalog.log_from(base.after).filter(is_needed).copied().collect()
+    pub(crate) fn required_log_objects(&self, plan: &RestorePlan, base: &ObjectName) -> Vec<ObjectName> {
+        let is_needed = |log: &&ObjectName| log.after.max(base.after) < log.upto.min(plan.max_lsn);
+        self.catalog.contiguous_log_objects(base.after).filter(is_needed).copied().collect()
     }
 
     fn find_restore_point(&self, point_name: &str) -> Result<&ObjectName> {
-        for point in self.catalog.of_kind(ObjectKind::Point).rev() {
-            if self.point_name(point)? == point_name {
+        for point in self.catalog.names_of_kind(ObjectKind::RestorePoint).rev() {
+            if self.restore_point_name(point)? == point_name {
                 return Ok(point);
             }
         }
-        Err(ArchiveError::Refused(format!("restore point \"{point_name}\" is not in the archive")))
+        Err(ArchiveError::Unsatisfiable(format!("restore point \"{point_name}\" is not in the archive")))
     }
 
     pub(crate) fn out_of_range_error(&self, target: &RestoreTarget) -> ArchiveError {
-        let windows: Vec<_> = self.catalog.windows().iter().map(ToString::to_string).collect();
-        ArchiveError::Refused(match windows.is_empty() {
+        let windows: Vec<_> = self.catalog.restore_windows().iter().map(ToString::to_string).collect();
+        ArchiveError::Unsatisfiable(match windows.is_empty() {
             true => format!("\"{}\" holds no complete base backup", self.location()),
             false => format!("{target} cannot be restored; the archive covers {}", windows.join(" and ")),
         })

@@ -13,16 +13,16 @@ use redoubt_client::Volume;
 use redoubt_page::{Lsn, Page, PageId, apply};
 
 use crate::archiver::{ArchiveRequest, Archiver};
-use crate::base_backup::{PART_PAGES, READ_PAGES, page_ids_of_part};
-use crate::error::{ArchiveError, Result, damaged};
+use crate::base_backup::{PAGES_PER_READ, PART_PAGES, page_ids_of_part};
+use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
 use crate::name::ObjectKind;
 use crate::origin::Origin;
 use crate::pages::ScratchPages;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
-use crate::replay::records_above;
+use crate::replay::records_above_lsn;
 use crate::restore::{
-    Archive, CatalogSource, MISSING_CONFIG_FILES_MESSAGE, Progress, RestorePlan, RestoreTarget,
+    Archive, CatalogSource, MISSING_CONFIG_FILES_MESSAGE, ProgressCallback, RestorePlan, RestoreTarget,
 };
 use crate::store::{Store, check_free_space};
 use crate::verify::describe_hole;
@@ -36,7 +36,7 @@ pub struct RestoreTest<'a> {
     /// The volume's folder in the archive.
     pub folder: &'a Location,
     /// An empty directory for the log since the last base backup, and for the pages that change meanwhile.
-    pub scratch: &'a Path,
+    pub scratch_directory: &'a Path,
     /// Returns the number of pages that a volume has used, given its page 0.
     pub pages_in_use: fn(&Page) -> u64,
 }
@@ -45,18 +45,18 @@ pub struct RestoreTest<'a> {
 #[derive(Clone, Debug)]
 pub struct RestoreTestReport {
     /// The point in time at which the restored pages matched the volume's.
-    pub at: PointInTime,
+    pub verified_point: PointInTime,
     /// The number of pages compared.
-    pub pages: u64,
+    pub compared_page_count: u64,
     /// Problems noticed in older parts of the archive, which the test does not read.
     pub warnings: Vec<String>,
 }
 
 /// Pages that have changed in the volume since the LSN under test.
 struct PagesChangedSinceTarget {
-    archived: ScratchPages,
+    archived_pages: ScratchPages,
     /// The LSN and checksum that each page had when it was read from the volume.
-    expected: BTreeMap<PageId, (Lsn, u64)>,
+    expected_versions: BTreeMap<PageId, (Lsn, u64)>,
 }
 
 impl RestoreTest<'_> {
@@ -64,7 +64,7 @@ impl RestoreTest<'_> {
     ///
     /// # Errors
     /// `Damaged` or `Inconsistent` when the archive is faulty. Any other error means that the test was inconclusive.
-    pub fn run(&self, lsn: Lsn, progress: Progress<'_>) -> Result<RestoreTestReport> {
+    pub fn run(&self, lsn: Lsn, progress: ProgressCallback<'_>) -> Result<RestoreTestReport> {
         let (time, store) = (Time::now(), Store::open_with_current_key(self.folder.clone())?);
         let archive = Archive::from_store(store, CatalogSource::Store)?;
         let plan =
@@ -73,48 +73,58 @@ impl RestoreTest<'_> {
             Err(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))
                 if archive.has_expired(&plan)? =>
             {
-                Err(ArchiveError::Refused(
+                Err(ArchiveError::Unsatisfiable(
                     "its base backup has expired meanwhile; raise the archive's limits".into(),
                 ))
             }
             pages => {
-                let warnings = archive.catalog.holes().into_iter().map(describe_hole).collect();
-                Ok(RestoreTestReport { at: PointInTime { lsn, time }, pages: pages?, warnings })
+                let warnings = archive.catalog.missing_lsn_ranges().into_iter().map(describe_hole).collect();
+                Ok(RestoreTestReport {
+                    verified_point: PointInTime { lsn, time },
+                    compared_page_count: pages?,
+                    warnings,
+                })
             }
         }
     }
 
-    fn compare(&self, archive: &Archive, plan: &RestorePlan, progress: Progress<'_>) -> Result<u64> {
-        plan.files.ok_or_else(|| ArchiveError::Inconsistent(MISSING_CONFIG_FILES_MESSAGE.into()))?;
+    fn compare(&self, archive: &Archive, plan: &RestorePlan, progress: ProgressCallback<'_>) -> Result<u64> {
+        plan.config_files_object
+            .ok_or_else(|| ArchiveError::Inconsistent(MISSING_CONFIG_FILES_MESSAGE.into()))?;
         archive.config_files(plan)?;
-        let past = Origin::create_temporary(archive, plan, false, |_| None, self.scratch, progress)?;
+        let past =
+            Origin::create_temporary(archive, plan, false, |_| None, self.scratch_directory, progress)?;
         let (follower, page_count) =
-            (self.volume.follow(0, || ()), (self.pages_in_use)(&past.page(PageId::new(0))?));
-        let mut changed =
-            PagesChangedSinceTarget { archived: ScratchPages::new(self.scratch)?, expected: BTreeMap::new() };
+            (self.volume.follow_log(0, || ()), (self.pages_in_use)(&past.read_page(PageId::new(0))?));
+        let mut changed = PagesChangedSinceTarget {
+            archived_pages: ScratchPages::new(self.scratch_directory)?,
+            expected_versions: BTreeMap::new(),
+        };
         let parts = past.part_count().max(page_count.div_ceil(PART_PAGES));
         for part in 0..parts {
-            check_free_space(self.scratch).map_err(|error| ArchiveError::Scratch(error.to_string()))?;
+            check_free_space(self.scratch_directory)
+                .map_err(|error| ArchiveError::ScratchFile(error.to_string()))?;
             let mut archived: BTreeMap<_, _> =
                 past.read_part(part)?.into_iter().map(|page| (page.page_id(), page)).collect();
-            for ids in page_ids_of_part(part, page_count.max(1)).chunks(READ_PAGES) {
+            for ids in page_ids_of_part(part, page_count.max(1)).chunks(PAGES_PER_READ) {
                 for (id, mut present) in ids.iter().zip(follower.read_pages(ids)?) {
-                    let mut archived = archived.remove(id).unwrap_or_else(|| Page::absent(*id));
+                    let mut archived = archived.remove(id).unwrap_or_else(|| Page::never_written(*id));
                     archived.set_checksum(*id);
                     present.set_checksum(*id);
-                    if present.lsn() > plan.upto {
-                        changed.archived.write(&archived)?;
-                        changed.expected.insert(*id, (present.lsn(), checksum(&present)));
+                    if present.lsn() > plan.max_lsn {
+                        changed.archived_pages.write(&archived)?;
+                        changed.expected_versions.insert(*id, (present.lsn(), checksum(&present)));
                     } else if present.bytes() != archived.bytes() {
-                        return Err(page_mismatch_error(*id, plan.upto));
+                        return Err(page_mismatch_error(*id, plan.max_lsn));
                     }
                 }
             }
             progress(part + 1, parts);
         }
-        if !changed.expected.is_empty() {
-            self.archiver.wait_for(ArchiveRequest::Flush)?;
-            changed.compare(&Archive::from_store(archive.store.clone(), CatalogSource::Store)?, plan.upto)?;
+        if !changed.expected_versions.is_empty() {
+            self.archiver.submit_and_wait(ArchiveRequest::Flush)?;
+            changed
+                .compare(&Archive::from_store(archive.store.clone(), CatalogSource::Store)?, plan.max_lsn)?;
         }
         Ok(page_count)
     }
@@ -123,43 +133,45 @@ impl RestoreTest<'_> {
 impl PagesChangedSinceTarget {
     /// Applies the log after `last` to each page, up to the version read from the volume, and compares the two.
     fn compare(mut self, archive: &Archive, mut last: Lsn) -> Result<()> {
-        for name in archive.catalog.log_from(last) {
-            if name.upto == last || self.expected.is_empty() {
+        for name in archive.catalog.contiguous_log_objects(last) {
+            if name.upto == last || self.expected_versions.is_empty() {
                 continue;
             }
-            for record in records_above(name, &archive.store.get(name)?, last)? {
+            for record in records_above_lsn(name, &archive.store.get(name)?, last)? {
                 let id = record.page_id();
-                let Some(&(lsn, expected)) = self.expected.get(&id) else { continue };
-                let page = self.archived.page_mut(id)?;
-                apply(page, &record).map_err(|error| damaged(name, error))?;
+                let Some(&(lsn, expected)) = self.expected_versions.get(&id) else { continue };
+                let page = self.archived_pages.page_mut(id)?;
+                apply(page, &record).map_err(|error| damaged_object_error(name, error))?;
                 if page.lsn() == lsn {
                     page.set_checksum(id);
                     if checksum(page) != expected {
                         return Err(page_mismatch_error(id, lsn));
                     }
-                    self.expected.remove(&id);
+                    self.expected_versions.remove(&id);
                 }
             }
             last = name.upto;
         }
-        self.expected.first_key_value().map_or(Ok(()), |(id, (lsn, _))| Err(page_mismatch_error(*id, *lsn)))
+        self.expected_versions
+            .first_key_value()
+            .map_or(Ok(()), |(id, (lsn, _))| Err(page_mismatch_error(*id, *lsn)))
     }
 }
 
 impl Archive {
     fn unrestorable_error(&self, error: &ArchiveError) -> ArchiveError {
         ArchiveError::Inconsistent(
-            self.catalog.holes().pop().map_or_else(|| error.to_string(), describe_hole),
+            self.catalog.missing_lsn_ranges().pop().map_or_else(|| error.to_string(), describe_hole),
         )
     }
 
     fn has_expired(&self, plan: &RestorePlan) -> Result<bool> {
         Ok(self
             .store
-            .list_kinds(&[ObjectKind::Base])?
+            .list_kinds(&[ObjectKind::BaseBackup])?
             .names()
             .next()
-            .is_some_and(|oldest| *oldest > plan.base()))
+            .is_some_and(|oldest| *oldest > plan.best_base_backup()))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redoubt_protocol::Stamp;
+use redoubt_protocol::ClockStamp;
 
 use crate::catalog::Catalog;
 use crate::name::{FullBackupId, ObjectKind, ObjectName};
@@ -12,17 +12,17 @@ use crate::point_in_time::Time;
 const MAX_CHANGES_DIVISOR: u64 = 4;
 /// A full base backup is taken at least once per this many retention periods, so that deleted rows eventually leave the
 /// archive.
-const RETENTIONS_PER_FULL: u32 = 7;
+const RETENTION_PERIODS_PER_FULL_BACKUP: u32 = 7;
 
 /// The archive settings that may change while a server runs.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchiveLimits {
     /// How long a durable record may wait to be archived.
-    pub interval: Duration,
+    pub flush_interval: Duration,
     /// How far back the restore window should reach, subject to `max_size_bytes`.
     pub retention: Duration,
     /// The size limit of the archive, which takes precedence over `retention`.
-    pub size_bytes: u64,
+    pub max_size_bytes: u64,
     /// The amount of new log after which the archive's head (a copy of the log, sorted by page for clones) is updated.
     /// 0 disables heads.
     pub head_lag_bytes: u64,
@@ -34,56 +34,58 @@ impl ArchiveLimits {
     /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is at
     /// least the size of the last full backup, so that a small archive size limit does not cause pages to be copied
     /// faster than they change.
-    pub(crate) fn is_base_due(&self, catalog: &Catalog, now: Stamp) -> bool {
-        let Some(base) = catalog.of_kind(ObjectKind::Base).next_back() else { return true };
+    pub(crate) fn is_base_backup_due(&self, catalog: &Catalog, now: ClockStamp) -> bool {
+        let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
         // An extra backup is harmless, so either measure of age may trigger one.
-        let is_old = catalog.age_of(base, now, self.retention).max(Time(now.time_us).since(base.time))
+        let is_old = catalog
+            .base_backup_age(base, now, self.retention)
+            .max(Time(now.time_us).duration_since(base.time))
             >= self.retention / 2;
-        log_bytes >= catalog.base_bytes(&base.full_backup()).max(self.size_bytes / 6)
+        log_bytes >= catalog.base_backup_bytes(&base.full_backup()).max(self.max_size_bytes / 6)
             || (is_old && log_bytes > 0)
     }
 
     /// Returns the full backup on which to base a new incremental backup, or `None` if the new backup should be full.
     /// `parts` is the volume's number of page ranges.
     pub(crate) fn choose_parent(&self, catalog: &Catalog, parts: u64, now: Time) -> Option<FullBackupId> {
-        let base = catalog.of_kind(ObjectKind::Base).next_back()?;
+        let base = catalog.names_of_kind(ObjectKind::BaseBackup).next_back()?;
         let changed_bytes =
-            base.parent.map_or(0, |_| catalog.base_bytes(base)) + log_bytes_since(catalog, base);
-        let is_near = changed_bytes < catalog.base_bytes(&base.full_backup()) / MAX_CHANGES_DIVISOR
+            base.parent.map_or(0, |_| catalog.base_backup_bytes(base)) + log_bytes_since(catalog, base);
+        let is_near = changed_bytes < catalog.base_backup_bytes(&base.full_backup()) / MAX_CHANGES_DIVISOR
             && parts <= base.full_backup().part + base.full_backup().part / MAX_CHANGES_DIVISOR;
         let apart = Duration::from_micros(now.0.abs_diff(base.full_backup().time.0));
-        (is_near && apart < self.retention * RETENTIONS_PER_FULL).then(|| base.as_parent())
+        (is_near && apart < self.retention * RETENTION_PERIODS_PER_FULL_BACKUP).then(|| base.full_backup_id())
     }
 
     /// Returns the objects that may be deleted next: the manifest of the oldest base backup, followed by the log that
     /// only this backup needs. The last two backups are never deleted because of size, or the restore window would
     /// shrink to nothing after each backup.
-    pub(crate) fn expired_objects(&self, catalog: &Catalog, now: Stamp) -> Vec<ObjectName> {
-        let bases: Vec<_> = catalog.of_kind(ObjectKind::Base).collect();
+    pub(crate) fn expired_objects(&self, catalog: &Catalog, now: ClockStamp) -> Vec<ObjectName> {
+        let bases: Vec<_> = catalog.names_of_kind(ObjectKind::BaseBackup).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
-        let is_too_large = catalog.bytes() > self.size_bytes && !newer.is_empty();
-        if !is_too_large && catalog.age_of(next, now, self.retention) < self.retention {
+        let is_too_large = catalog.total_bytes() > self.max_size_bytes && !newer.is_empty();
+        if !is_too_large && catalog.base_backup_age(next, now, self.retention) < self.retention {
             return Vec::new();
         }
         let files = catalog
-            .of_kind(ObjectKind::Files)
-            .rfind(|files| files.sequence_key() < next.images(0).sequence_key());
+            .names_of_kind(ObjectKind::ConfigFiles)
+            .rfind(|files| files.sequence_key() < next.image_object_name(0).sequence_key());
         let goes = |name: &&ObjectName| match name.kind {
-            ObjectKind::Base => name == oldest,
-            ObjectKind::Point => name.upto < next.upto,
+            ObjectKind::BaseBackup => name == oldest,
+            ObjectKind::RestorePoint => name.upto < next.upto,
             // The configuration files are archived again after a key rotation. On an idle volume, only they show which
             // objects still use the old key.
-            ObjectKind::Log | ObjectKind::Times | ObjectKind::Gap => {
+            ObjectKind::Log | ObjectKind::MergedTimes | ObjectKind::Gap => {
                 name.upto < next.after
                     || files.is_some_and(|files| name.sequence_key() < files.sequence_key())
             }
-            ObjectKind::Files => files.is_some_and(|files| *name < files),
+            ObjectKind::ConfigFiles => files.is_some_and(|files| *name < files),
             ObjectKind::Images
             | ObjectKind::Changes
             | ObjectKind::Index
             | ObjectKind::Hold
-            | ObjectKind::Clone
+            | ObjectKind::CloneLocation
             | ObjectKind::Listing => false,
         };
         catalog.names().filter(goes).copied().collect()
@@ -92,19 +94,20 @@ impl ArchiveLimits {
 
 /// Returns the image objects needed neither by a finished base backup nor by any of `others`, which are the running
 /// backup and the retention holds.
-pub(crate) fn orphans(catalog: &Catalog, others: &[ObjectName]) -> Vec<ObjectName> {
-    let bases = catalog.of_kind(ObjectKind::Base).chain(others);
-    let needed: Vec<_> = bases.flat_map(|base| [base.images(0), base.full_backup().images(0)]).collect();
+pub(crate) fn orphaned_images(catalog: &Catalog, others: &[ObjectName]) -> Vec<ObjectName> {
+    let bases = catalog.names_of_kind(ObjectKind::BaseBackup).chain(others);
+    let needed: Vec<_> =
+        bases.flat_map(|base| [base.image_object_name(0), base.full_backup().image_object_name(0)]).collect();
     catalog
-        .of_kind(ObjectKind::Images)
-        .filter(|images| !needed.contains(&images.images(0)))
+        .names_of_kind(ObjectKind::Images)
+        .filter(|images| !needed.contains(&images.image_object_name(0)))
         .copied()
         .collect()
 }
 
 fn log_bytes_since(catalog: &Catalog, base: &ObjectName) -> u64 {
     catalog
-        .of_kind(ObjectKind::Log)
+        .names_of_kind(ObjectKind::Log)
         .filter(|log| log.upto > base.upto)
         .map(|log| catalog.object_bytes(log))
         .sum()

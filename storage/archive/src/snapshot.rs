@@ -13,7 +13,7 @@ use crate::point_in_time::Time;
 use crate::restore::{Archive, RestoreTarget};
 use crate::store::Store;
 
-pub(crate) const FOLDER: &str = "snapshots";
+pub(crate) const SNAPSHOTS_FOLDER: &str = "snapshots";
 const MAX_NAME_BYTES: usize = 63;
 
 impl Archive {
@@ -24,14 +24,14 @@ impl Archive {
     pub fn create_snapshot(&self, name: &str, lsn: Lsn) -> Result<()> {
         let place = self.snapshot_location(name)?;
         if self.has_snapshot(name)? {
-            return Err(ArchiveError::Refused(format!("snapshot \"{name}\" already exists")));
+            return Err(ArchiveError::Unsatisfiable(format!("snapshot \"{name}\" already exists")));
         }
         let plan = self.plan(&RestoreTarget::Lsn(lsn))?;
-        let base = plan.base();
-        let mut names = self.store.get_json::<BaseBackupContents>(&base)?.images(&base);
-        names.extend(plan.files);
+        let base = plan.best_base_backup();
+        let mut names = self.store.get_json::<BaseBackupContents>(&base)?.image_objects(&base);
+        names.extend(plan.config_files_object);
         let is_needed = |log: &&ObjectName| log.upto <= lsn || log.merge_level() > 0 && log.after < lsn;
-        let log = self.catalog.log_from(base.after).filter(is_needed);
+        let log = self.catalog.contiguous_log_objects(base.after).filter(is_needed);
         // If a merged object extends past the snapshot's LSN, keep only its records up to that LSN.
         let log: Vec<_> = log
             .map(|log| {
@@ -40,17 +40,19 @@ impl Archive {
             .collect();
         // This restore point marks the end, so that a loss of the last records can be detected.
         let last = log.iter().rfind(|log| log.time != Time::CLOCK_JUMP).unwrap_or(&base);
-        let end = ObjectName { kind: ObjectKind::Point, after: lsn, upto: lsn, ..*last };
+        let end = ObjectName { kind: ObjectKind::RestorePoint, after: lsn, upto: lsn, ..*last };
         let replayed: Vec<_> = log.iter().filter(|log| log.upto > base.after).copied().collect();
         let kept = Store::create(place)?;
         let made = self
             .link_or_copy_log(&log, &kept)
             .and_then(|()| self.store.link_or_copy(&names, &kept))
-            .and_then(|()| parallel_map(&[&names[..], &replayed].concat(), |name| kept.check(name)).collect())
+            .and_then(|()| {
+                parallel_map(&[&names[..], &replayed].concat(), |name| kept.verify_object(name)).collect()
+            })
             .and_then(|()| kept.put(&end, name.as_bytes()));
         // The manifest goes last, because nothing can be restored from the snapshot without it.
         made.and_then(|_| self.store.link_or_copy(&[base], &kept))
-            .and_then(|()| kept.check(&base))
+            .and_then(|()| kept.verify_object(&base))
             .inspect_err(|_| {
                 let _in_vain = kept.destroy();
             })
@@ -60,9 +62,9 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn snapshots(&self) -> Result<Vec<String>> {
+    pub fn snapshot_names(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        for name in self.store.folders(FOLDER)? {
+        for name in self.store.list_subfolders(SNAPSHOTS_FOLDER)? {
             if self.snapshot_location(&name).is_ok() && self.has_snapshot(&name)? {
                 names.push(name);
             }
@@ -74,10 +76,10 @@ impl Archive {
     ///
     /// # Errors
     /// When the snapshot does not exist or is unfinished, or the store fails.
-    pub fn snapshot(&self, name: &str) -> Result<Archive> {
+    pub fn open_snapshot(&self, name: &str) -> Result<Archive> {
         let snapshot = Archive::open(&self.existing_snapshot_location(name)?, crate::CatalogSource::Store)?;
-        if snapshot.catalog.of_kind(ObjectKind::Base).next().is_none() {
-            return Err(ArchiveError::Refused(format!("snapshot \"{name}\" is unfinished")));
+        if snapshot.catalog.names_of_kind(ObjectKind::BaseBackup).next().is_none() {
+            return Err(ArchiveError::Unsatisfiable(format!("snapshot \"{name}\" is unfinished")));
         }
         Ok(snapshot)
     }
@@ -88,8 +90,8 @@ impl Archive {
     /// When the snapshot does not exist, or the store fails.
     pub fn drop_snapshot(&self, name: &str) -> Result<()> {
         let store = Store::open(self.existing_snapshot_location(name)?)?;
-        if let Some(hold) = holds::expire(&store)?.first() {
-            return Err(ArchiveError::Refused(format!(
+        if let Some(hold) = holds::delete_expired_holds(&store)?.first() {
+            return Err(ArchiveError::Unsatisfiable(format!(
                 "a clone still reads from snapshot \"{name}\"; start and detach that, or delete it and run: redoubt ctl backup release {}",
                 hold.time.0
             )));
@@ -101,28 +103,28 @@ impl Archive {
     /// from the merged object.
     fn link_or_copy_log(&self, log: &[ObjectName], to: &Store) -> Result<()> {
         let copy = |name: &ObjectName| {
-            if to.has(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) }
+            if to.has_object(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) }
         };
         self.store.link_or_copy(log, to).or_else(|_| parallel_map(log, copy).collect())
     }
 
     fn has_snapshot(&self, name: &str) -> Result<bool> {
-        self.store.has_objects_in(&format!("{FOLDER}/{name}"))
+        self.store.folder_has_objects(&format!("{SNAPSHOTS_FOLDER}/{name}"))
     }
 
     fn existing_snapshot_location(&self, name: &str) -> Result<Location> {
         let place = self.snapshot_location(name)?;
-        let absent = || ArchiveError::Refused(format!("snapshot \"{name}\" does not exist"));
+        let absent = || ArchiveError::Unsatisfiable(format!("snapshot \"{name}\" does not exist"));
         self.has_snapshot(name)?.then_some(place).ok_or_else(absent)
     }
 
     fn snapshot_location(&self, name: &str) -> Result<Location> {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if !is_plain || name.starts_with('.') || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
-            return Err(ArchiveError::Refused(format!(
+            return Err(ArchiveError::Unsatisfiable(format!(
                 "a snapshot name must be 1 to {MAX_NAME_BYTES} ASCII letters, digits, \"-\", \"_\" or \".\", and must not start with \".\""
             )));
         }
-        Ok(self.location().join(FOLDER).join(name))
+        Ok(self.location().join(SNAPSHOTS_FOLDER).join(name))
     }
 }

@@ -35,13 +35,13 @@ use tokio::runtime::Runtime;
 
 use crate::base_backup::BaseBackupContents;
 use crate::catalog::Catalog;
-use crate::error::{ArchiveError, Result, damaged};
+use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::{Location, LocationKind};
 use crate::merge;
 use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::s3;
-pub(crate) use conditional::Version;
+pub(crate) use conditional::ObjectVersion;
 pub use deletion::destroy;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
@@ -51,7 +51,7 @@ const MAX_CONTENT_BYTES: u64 = 64 << 20;
 /// small file system.
 const RESERVE_BYTES: u64 = 256 << 20;
 /// The staging folder that holds an object until it is durable.
-const INCOMING: &str = "incoming";
+const STAGING_FOLDER: &str = "incoming";
 /// The name prefix of each volume's folder.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
 /// A long-running job abandons a request that has been failing for this long. The archiver has its own retry loop.
@@ -79,9 +79,9 @@ pub(crate) struct Store {
     /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
     /// The directory in which objects downloaded from a bucket are cached.
-    pub(crate) downloads: Option<PathBuf>,
+    pub(crate) download_cache_directory: Option<PathBuf>,
     /// Whether files are dropped from the kernel's page cache after each use.
-    is_uncached: bool,
+    evicts_from_page_cache: bool,
 }
 
 #[derive(Clone)]
@@ -103,7 +103,7 @@ impl Store {
                 ),
                 LocationKind::S3(bucket, prefix) => {
                     let client = bucket.client()?;
-                    (client.objects()?, prefix.clone(), Backend::Bucket(client, s3::runtime()?))
+                    (client.default_store()?, prefix.clone(), Backend::Bucket(client, s3::runtime()?))
                 }
             })
         };
@@ -115,8 +115,8 @@ impl Store {
             location,
             merged_cache: Arc::default(),
             keys: None,
-            downloads: None,
-            is_uncached: false,
+            download_cache_directory: None,
+            evicts_from_page_cache: false,
         };
         Ok(if USES_LONG_RETRIES.load(Ordering::Relaxed) { store.with_long_retries() } else { store })
     }
@@ -139,7 +139,7 @@ impl Store {
     pub(crate) fn open_with_current_key(location: Location) -> Result<Self> {
         let keys = redoubt_crypto::is_enabled().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.store_error(error))?.map(Arc::new);
-        Ok(Self { keys, ..Self::open(location)?.with_long_retries().uncached() })
+        Ok(Self { keys, ..Self::open(location)?.with_long_retries().without_page_cache() })
     }
 
     /// Opens the store, or returns `None` if its directory does not exist.
@@ -150,7 +150,7 @@ impl Store {
 
     /// Returns the store of the single volume archived at this location or in a subfolder of it.
     pub(crate) fn into_single_volume(self) -> Result<Self> {
-        let mut folders = self.folders("")?;
+        let mut folders = self.list_subfolders("")?;
         folders.retain(|name| name.starts_with(VOLUME_PREFIX));
         match folders.as_slice() {
             [] => Ok(self),
@@ -173,21 +173,21 @@ impl Store {
 
     /// If root created this folder inside another user's archive, changes the owner of the folder, its parent and these
     /// objects to that user.
-    pub(crate) fn chown_to_owner_of(&self, archive: &Store, names: &[ObjectName]) -> Result<()> {
+    pub(crate) fn chown_to_archive_owner(&self, archive: &Store, names: &[ObjectName]) -> Result<()> {
         let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
             return Ok(());
         };
         let within = names.iter().flat_map(|name| [name.to_string(), name.kind.folder().to_string()]);
         within
-            .chain([INCOMING, "..", "."].map(String::from))
+            .chain([STAGING_FOLDER, "..", "."].map(String::from))
             .map(|path| folder.join(path))
             .filter(|path| path.exists())
-            .try_for_each(|path| chown_to_owner_of(root, &path))
+            .try_for_each(|path| chown_to_folder_owner(root, &path))
             .map_err(|error| self.location.store_error(error))
     }
 
     /// Removes the partial objects that earlier writers left in the staging folder.
-    pub(crate) fn clear_incoming(&self) -> Result<()> {
+    pub(crate) fn clear_staging_folder(&self) -> Result<()> {
         let Some(root) = self.location.directory() else { return Ok(()) };
         let files = staging_directory(root)
             .and_then(fs::read_dir)
@@ -198,7 +198,7 @@ impl Store {
     }
 
     /// Returns the sorted names of a folder's subfolders. Some stores also list folders that have become empty.
-    pub(crate) fn folders(&self, within: &str) -> Result<Vec<String>> {
+    pub(crate) fn list_subfolders(&self, within: &str) -> Result<Vec<String>> {
         let listed = self
             .request(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
             .common_prefixes;
@@ -207,11 +207,11 @@ impl Store {
         Ok(names)
     }
 
-    pub(crate) fn has_objects_in(&self, folder: &str) -> Result<bool> {
+    pub(crate) fn folder_has_objects(&self, folder: &str) -> Result<bool> {
         Ok(self.request(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
     }
 
-    pub(crate) fn has(&self, name: &ObjectName) -> Result<bool> {
+    pub(crate) fn has_object(&self, name: &ObjectName) -> Result<bool> {
         match self.with_retries(async || self.objects.head(&self.path(&name.to_string())).await) {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             found => found.map(|_| true).map_err(|error| self.location.store_error(error)),
@@ -221,23 +221,27 @@ impl Store {
     /// Lists all objects of an archive, including those that a writer wrote after it was fenced off.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[
-            ObjectKind::Base,
+            ObjectKind::BaseBackup,
             ObjectKind::Images,
-            ObjectKind::Point,
+            ObjectKind::RestorePoint,
             ObjectKind::Log,
-            ObjectKind::Times,
+            ObjectKind::MergedTimes,
             ObjectKind::Gap,
-            ObjectKind::Files,
+            ObjectKind::ConfigFiles,
         ])
     }
 
     /// Builds a writer's catalog of all objects except the log. Images are taken from the manifests and only newer ones
     /// are listed, so older orphaned images are not included.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
-        let mut catalog =
-            self.list_kinds(&[ObjectKind::Base, ObjectKind::Point, ObjectKind::Gap, ObjectKind::Files])?;
+        let mut catalog = self.list_kinds(&[
+            ObjectKind::BaseBackup,
+            ObjectKind::RestorePoint,
+            ObjectKind::Gap,
+            ObjectKind::ConfigFiles,
+        ])?;
         let (bases, folder): (Vec<_>, _) =
-            (catalog.of_kind(ObjectKind::Base).copied().collect(), ObjectKind::Images.folder());
+            (catalog.names_of_kind(ObjectKind::BaseBackup).copied().collect(), ObjectKind::Images.folder());
         let named: Option<Vec<_>> = parallel_map(&bases, |base| self.get_json::<BaseBackupContents>(base))
             .map(|contents| contents.ok()?.objects)
             .collect();
@@ -261,7 +265,7 @@ impl Store {
     }
 
     /// Lists the objects of one kind that start at or after `after`.
-    pub(crate) fn list_from(&self, kind: ObjectKind, after: Lsn) -> Result<Catalog> {
+    pub(crate) fn list_from_lsn(&self, kind: ObjectKind, after: Lsn) -> Result<Catalog> {
         self.list_limited(kind, after, usize::MAX)
     }
 
@@ -278,7 +282,10 @@ impl Store {
     pub(crate) fn link_or_copy(&self, names: &[ObjectName], to: &Store) -> Result<()> {
         if let Some((from, to)) = self.location.directory().zip(to.location.directory()) {
             use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
-            match names.chunk_by(|a, b| a.kind == b.kind).try_for_each(|names| link(names, from, to)) {
+            match names
+                .chunk_by(|a, b| a.kind == b.kind)
+                .try_for_each(|names| hard_link_objects(names, from, to))
+            {
                 Err(error)
                     if matches!(
                         error.kind(),
@@ -351,17 +358,18 @@ impl Store {
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
         // Objects of these kinds grow with the size of the volume.
-        let most_bytes = if matches!(name.kind, ObjectKind::Index | ObjectKind::Base | ObjectKind::Listing) {
-            32 * MAX_CONTENT_BYTES
-        } else {
-            MAX_CONTENT_BYTES
-        };
+        let most_bytes =
+            if matches!(name.kind, ObjectKind::Index | ObjectKind::BaseBackup | ObjectKind::Listing) {
+                32 * MAX_CONTENT_BYTES
+            } else {
+                MAX_CONTENT_BYTES
+            };
         zstd::bulk::decompress(packed, content_bytes.min(most_bytes) as usize)
-            .map_err(|error| damaged(name, error))
+            .map_err(|error| damaged_object_error(name, error))
     }
 
     pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &ObjectName) -> Result<T> {
-        serde_json::from_slice(&self.get(name)?).map_err(|error| damaged(name, error))
+        serde_json::from_slice(&self.get(name)?).map_err(|error| damaged_object_error(name, error))
     }
 
     /// Deletes the objects in the order given, finishing one kind before starting the next.
@@ -373,7 +381,7 @@ impl Store {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
                     Err(error) => Err(error),
                 });
-            self.wait(deleted.try_collect::<()>()).map_err(|error| self.location.store_error(error))?;
+            self.block_on(deleted.try_collect::<()>()).map_err(|error| self.location.store_error(error))?;
         }
         Ok(())
     }
@@ -402,7 +410,7 @@ impl Store {
 
     /// The key that encrypts new objects.
     pub(crate) fn current_key(&self) -> Result<Option<KeyId>> {
-        Ok(redoubt_crypto::is_enabled().then(|| self.keys()).transpose()?.map(|keys| keys.current()))
+        Ok(redoubt_crypto::is_enabled().then(|| self.keys()).transpose()?.map(|keys| keys.current_key_id()))
     }
 
     fn keys(&self) -> Result<Arc<MasterKeys>> {
@@ -424,15 +432,15 @@ impl Store {
             let folder = root.join(name.kind.folder());
             // The object store library would recreate a missing root directory, hiding the loss of everything else.
             make_directory(&folder)?;
-            if matches!(name.kind, ObjectKind::Hold | ObjectKind::Clone) {
-                chown_to_owner_of(root, &folder)?;
+            if matches!(name.kind, ObjectKind::Hold | ObjectKind::CloneLocation) {
+                chown_to_folder_owner(root, &folder)?;
             }
             check_free_space(root)?;
             // The object store library never flushes.
-            let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
-            self.wait(self.objects.put(&staged, object.into()))?;
+            let staged = ObjectPath::from(format!("{STAGING_FOLDER}/{}", path.as_ref().replace('/', "-")));
+            self.block_on(self.objects.put(&staged, object.into()))?;
             self.flush_file(&root.join(staged.as_ref()))?;
-            self.wait(self.objects.rename(&staged, &path))?;
+            self.block_on(self.objects.rename(&staged, &path))?;
             File::open(folder)?.sync_all()
         };
         write().map_err(|error| self.location.store_error(error))
@@ -447,10 +455,10 @@ impl Store {
             Backend::Bucket(client, _) => self.download(client, name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => damaged(name, "it is missing"),
+            io::ErrorKind::NotFound => damaged_object_error(name, "it is missing"),
             // A bad sector, or a file system checksum failure.
             _ if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)) => {
-                damaged(name, error)
+                damaged_object_error(name, error)
             }
             _ => self.location.store_error(format!("{name}: {error}")),
         })
@@ -480,12 +488,12 @@ impl Store {
     /// Performs an idempotent request, with retries if the store is a bucket.
     fn with_retries<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> object_store::Result<T> {
         match &self.backend {
-            Backend::Bucket(client, _) => self.wait(client.retrying(|| request())),
-            Backend::Directory(_) => self.wait(request()),
+            Backend::Bucket(client, _) => self.block_on(client.with_retries(|| request())),
+            Backend::Directory(_) => self.block_on(request()),
         }
     }
 
-    fn wait<T>(&self, request: impl Future<Output = T>) -> T {
+    fn block_on<T>(&self, request: impl Future<Output = T>) -> T {
         match self.backend {
             Backend::Bucket(_, runtime) => runtime.block_on(request),
             Backend::Directory(_) => redoubt_io::block_on(request),
@@ -499,15 +507,16 @@ fn verified_payload<'a>(name: &ObjectName, object: &'a [u8]) -> Result<&'a [u8]>
         .strip_prefix(MAGIC)
         .or(object.strip_prefix(ENCRYPTED_MAGIC))
         .and_then(<[u8]>::split_first_chunk);
-    let (sum, packed) = framed.ok_or_else(|| damaged(name, "its header has an unknown format"))?;
+    let (sum, packed) =
+        framed.ok_or_else(|| damaged_object_error(name, "its header has an unknown format"))?;
     if *sum != checksum(&name.to_string(), packed) {
-        return Err(damaged(name, "its checksum is wrong"));
+        return Err(damaged_object_error(name, "its checksum is wrong"));
     }
     Ok(packed)
 }
 
 /// Hard-links objects, which must all be of one kind, into another directory.
-fn link(names: &[ObjectName], from: &Path, to: &Path) -> io::Result<()> {
+fn hard_link_objects(names: &[ObjectName], from: &Path, to: &Path) -> io::Result<()> {
     let folder = to.join(names[0].kind.folder());
     make_directory(&folder)?;
     for path in names.iter().map(ObjectName::to_string) {
@@ -522,13 +531,13 @@ fn link(names: &[ObjectName], from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn staging_directory(root: &Path) -> io::Result<PathBuf> {
-    make_directory(&root.join(INCOMING))?;
-    chown_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
+    make_directory(&root.join(STAGING_FOLDER))?;
+    chown_to_folder_owner(root, &root.join(STAGING_FOLDER)).map(|()| root.join(STAGING_FOLDER))
 }
 
 /// When running as root, gives `path` the same owner as `folder`. A copy of a cluster that root starts writes to the
 /// original cluster's archive folder, and must not lock out the original's user.
-fn chown_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
+fn chown_to_folder_owner(folder: &Path, path: &Path) -> io::Result<()> {
     let folder = folder.metadata()?;
     if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {
         std::os::unix::fs::lchown(path, Some(folder.uid()), Some(folder.gid()))?;

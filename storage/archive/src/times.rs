@@ -1,41 +1,43 @@
-//! Maps a time to a position in the log, and computes the age of a base backup. `redoubt_protocol::Stamp` defines the
-//! terms. See README, rule 5.
+//! Maps a time to a position in the log, and computes the age of a base backup. `redoubt_protocol::ClockStamp` defines
+//! the terms. See README, rule 5.
 
 use std::time::Duration;
 
 use redoubt_page::{PageId, RecordRef};
-use redoubt_protocol::{Crossing, Stamp, TimeLocation, elapsed_us, locate_time};
+use redoubt_protocol::{ClockStamp, LogRangeForTime, TimeLookupResult, find_time_in_log, min_elapsed_us};
 
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::merge::end_points;
 use crate::name::{ObjectKind, ObjectName};
 use crate::point_in_time::{PgLsn, Time};
-use crate::restore::{Archive, CommitTime, RestoreTarget};
+use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 
 /// The most by which a commit's timestamp can be later than that of the log object that contains it, if the clock has
 /// not jumped.
 const MAX_COMMIT_TIME_LEAD: Duration = Duration::from_secs(1);
 /// Limits how much downtime counts towards a base backup's age: one period without a running writer counts as at most
 /// the retention time divided by this.
-const STOPS_PER_RETENTION: u32 = 4;
+const MAX_DOWNTIME_DIVISOR: u32 = 4;
 
 impl Archive {
-    pub(crate) fn locate(&self, time: Time) -> Result<Crossing> {
-        match locate_time(self.stamps_around(time)?, time.0) {
-            TimeLocation::Outside => Err(self.out_of_range_error(&RestoreTarget::Time(time))),
-            TimeLocation::At { crossing, is_disputed } => {
-                if is_disputed {
+    pub(crate) fn find_log_range_at_time(&self, time: Time) -> Result<LogRangeForTime> {
+        match find_time_in_log(self.log_stamps_for_time(time)?, time.0) {
+            TimeLookupResult::OutOfRange => Err(self.out_of_range_error(&RestoreTarget::Time(time))),
+            TimeLookupResult::Found { range, has_conflicting_stamps } => {
+                if has_conflicting_stamps {
                     tracing::warn!(
                         "the writer's clock has jumped across {time}; using the point at which it showed that time, near LSN {}",
-                        PgLsn(crossing.last_before)
+                        PgLsn(range.last_lsn_before_target)
                     );
                 }
-                Ok(crossing)
+                Ok(range)
             }
-            TimeLocation::Ambiguous(all) => {
-                let place = |at: &Crossing| format!("from {} to {}", PgLsn(at.last_before), PgLsn(at.upto));
-                Err(ArchiveError::Refused(format!(
+            TimeLookupResult::Ambiguous(all) => {
+                let place = |at: &LogRangeForTime| {
+                    format!("from {} to {}", PgLsn(at.last_lsn_before_target), PgLsn(at.upper_bound))
+                };
+                Err(ArchiveError::Unsatisfiable(format!(
                     "{time} is ambiguous, since the writer's clock has jumped: it passed that time in the log {}; choose with --lsn",
                     all.iter().map(place).collect::<Vec<_>>().join(" and ")
                 )))
@@ -45,8 +47,9 @@ impl Archive {
 
     /// Returns the timestamps of the whole archived log. The timestamps inside a merged object are read only if `time`
     /// may fall within that object.
-    fn stamps_around(&self, time: Time) -> Result<Vec<Stamp>> {
-        let (log, mut stamps): (Vec<_>, _) = (self.catalog.of_kind(ObjectKind::Log).collect(), Vec::new());
+    fn log_stamps_for_time(&self, time: Time) -> Result<Vec<ClockStamp>> {
+        let (log, mut stamps): (Vec<_>, _) =
+            (self.catalog.names_of_kind(ObjectKind::Log).collect(), Vec::new());
         for (at, name) in log.iter().enumerate() {
             // Format 4 merged across clock jumps, and gave the merged object the latest time.
             let may_pass = name.time >= time
@@ -55,21 +58,22 @@ impl Archive {
                     || log.get(at + 1).is_some_and(|next| next.time < name.time));
             let ends = match may_pass.then(|| end_points(&self.store, name)) {
                 // The commit times in the records still determine the exact stopping point.
-                None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end()],
+                None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end_point()],
                 Some(ends) => ends?,
             };
-            stamps.extend(ends.iter().map(|end| Stamp {
+            stamps.extend(ends.iter().map(|end| ClockStamp {
                 lsn: end.lsn.min(name.upto),
                 time_us: end.time.0,
                 epoch: name.epoch,
             }));
         }
         // The restore window starts at its base backup, even if no earlier timestamp remains.
-        if let Some(base) = self.catalog.of_kind(ObjectKind::Base).next()
-            && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != Stamp::MARK_US)
+        if let Some(base) = self.catalog.names_of_kind(ObjectKind::BaseBackup).next()
+            && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != ClockStamp::JUMP_MARKER_US)
             && first.time_us >= base.time.0
         {
-            stamps.insert(0, Stamp { lsn: base.after.min(first.lsn), time_us: base.time.0 - 1, ..*first });
+            stamps
+                .insert(0, ClockStamp { lsn: base.after.min(first.lsn), time_us: base.time.0 - 1, ..*first });
         }
         Ok(stamps)
     }
@@ -78,29 +82,41 @@ impl Archive {
 impl Catalog {
     /// Returns the time known to have passed since a base backup. All clock jumps before `now` must already be marked
     /// in the log.
-    pub(crate) fn age_of(&self, base: &ObjectName, now: Stamp, retention: Duration) -> Duration {
-        let mut log =
-            self.of_kind(ObjectKind::Log).filter(|log| log.sequence_key() > base.sequence_key()).peekable();
+    pub(crate) fn base_backup_age(
+        &self,
+        base: &ObjectName,
+        now: ClockStamp,
+        retention: Duration,
+    ) -> Duration {
+        let mut log = self
+            .names_of_kind(ObjectKind::Log)
+            .filter(|log| log.sequence_key() > base.sequence_key())
+            .peekable();
         // A log object is written when a base backup ends. Once that object has been merged, the manifest's timestamp
         // is used instead.
         let first = log.peek().filter(|log| log.merge_level() > 0).map(|_| base);
-        let stamps = first.into_iter().chain(log).map(ObjectName::stamp).chain([now]);
-        Duration::from_micros(elapsed_us(stamps, (retention / STOPS_PER_RETENTION).as_micros() as u64))
+        let stamps = first.into_iter().chain(log).map(ObjectName::end_stamp).chain([now]);
+        Duration::from_micros(min_elapsed_us(stamps, (retention / MAX_DOWNTIME_DIVISOR).as_micros() as u64))
     }
 }
 
 /// Returns the timestamp of a mini-transaction that is a time mark: a single record of page 0 that dates the following
 /// changes that have no commit record.
-pub(crate) fn time_mark(mtr: &[RecordRef<'_>], commit_time: CommitTime) -> Option<Time> {
+pub(crate) fn time_mark_timestamp(mtr: &[RecordRef<'_>], commit_time: CommitTimeFn) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
 
 /// Returns the updated time of the last commit after a mini-transaction in the object `log`. Commit times may be out of
 /// order, so the latest time wins, unless the clock has been set back since.
-pub(crate) fn last_commit(before: Option<Time>, committed: Option<Time>, log: &ObjectName) -> Option<Time> {
+pub(crate) fn updated_last_commit_time(
+    before: Option<Time>,
+    committed: Option<Time>,
+    log: &ObjectName,
+) -> Option<Time> {
     let is_taken_back = |before: &Time| {
-        committed.is_some_and(|time| time <= log.time) && before.since(log.time) > MAX_COMMIT_TIME_LEAD
+        committed.is_some_and(|time| time <= log.time)
+            && before.duration_since(log.time) > MAX_COMMIT_TIME_LEAD
     };
     committed.max(before.filter(|before| !is_taken_back(before)))
 }

@@ -5,15 +5,15 @@ use std::path::Path;
 
 use redoubt_page::Lsn;
 
-use crate::base_backup::parse_images;
+use crate::base_backup::parse_page_images;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::name::{ObjectKind, ObjectName};
 use crate::origin::{head, published};
 use crate::parallel::parallel_map;
 use crate::point_in_time::PgLsn;
-use crate::replay::records_above;
-use crate::restore::{Archive, MISSING_CONFIG_FILES_MESSAGE, Progress, RestorePlan, RestoreTarget};
+use crate::replay::records_above_lsn;
+use crate::restore::{Archive, MISSING_CONFIG_FILES_MESSAGE, ProgressCallback, RestorePlan, RestoreTarget};
 use crate::store::Store;
 
 /// The problems found by verification. The archive is valid if both sets are empty.
@@ -26,7 +26,7 @@ pub struct VerificationReport {
 }
 
 impl VerificationReport {
-    fn add(&mut self, place: &str, error: &ArchiveError) {
+    fn add_error(&mut self, place: &str, error: &ArchiveError) {
         let is_damage = matches!(error, ArchiveError::Damaged { .. });
         if is_damage { &mut self.damaged } else { &mut self.unverified }.insert(format!("{place}{error}"));
     }
@@ -34,11 +34,11 @@ impl VerificationReport {
 
 impl Store {
     /// Reads an object, and checks its pages or its chain of records.
-    pub(crate) fn check(&self, name: &ObjectName) -> Result<()> {
+    pub(crate) fn verify_object(&self, name: &ObjectName) -> Result<()> {
         let content = self.get(name)?;
         match name.kind {
-            ObjectKind::Images => parse_images(name, &content).map(drop),
-            ObjectKind::Log => records_above(name, &content, name.after).map(drop),
+            ObjectKind::Images => parse_page_images(name, &content).map(drop),
+            ObjectKind::Log => records_above_lsn(name, &content, name.after).map(drop),
             _ => Ok(()),
         }
     }
@@ -53,15 +53,15 @@ impl Archive {
     ///
     /// # Errors
     /// When there is nothing to restore, or the store or the temporary file in `scratch` fails.
-    pub fn verify(&self, scratch: &Path, progress: Progress<'_>) -> Result<VerificationReport> {
+    pub fn verify(&self, scratch: &Path, progress: ProgressCallback<'_>) -> Result<VerificationReport> {
         let catalog = &self.catalog;
-        let bases: Vec<_> = catalog.of_kind(ObjectKind::Base).copied().collect();
+        let bases: Vec<_> = catalog.names_of_kind(ObjectKind::BaseBackup).copied().collect();
         if bases.is_empty() {
             return Err(self.out_of_range_error(&RestoreTarget::Latest));
         }
         // Each error, with the object that was being checked when it occurred.
         let mut found = Vec::new();
-        let (mut done_bytes, total_bytes) = (0, 2 * catalog.bytes());
+        let (mut done_bytes, total_bytes) = (0, 2 * catalog.total_bytes());
         let names: Vec<_> = catalog.names().copied().collect();
         for (name, read) in names.iter().zip(parallel_map(&names, |name| self.store.get(name).map(drop))) {
             found.extend(read.err().map(|error| (*name, error)));
@@ -69,8 +69,8 @@ impl Archive {
             progress(done_bytes, total_bytes);
         }
         for (at, base) in bases.iter().enumerate() {
-            let upto = bases.get(at + 1).map_or(catalog.end(), |next| next.upto);
-            let (plan, before_bytes) = (RestorePlan::from_base(*base, upto), done_bytes);
+            let upto = bases.get(at + 1).map_or(catalog.end_lsn(), |next| next.upto);
+            let (plan, before_bytes) = (RestorePlan::from_base_backup(*base, upto), done_bytes);
             let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
                 progress(done_bytes, total_bytes);
@@ -79,23 +79,29 @@ impl Archive {
         }
         // Objects that expired during verification are not reported as missing.
         let (now, mut findings) = (self.store.list()?, VerificationReport::default());
-        let lost_end = self.lost_log_end().map(|once| (catalog.end(), once));
-        findings.damaged.extend(catalog.holes().into_iter().chain(lost_end).map(describe_hole));
+        let lost_end = self.lost_log_end().map(|once| (catalog.end_lsn(), once));
+        findings.damaged.extend(catalog.missing_lsn_ranges().into_iter().chain(lost_end).map(describe_hole));
         findings.damaged.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
         findings.damaged.extend(
-            catalog.of_kind(ObjectKind::Files).next().is_none().then(|| MISSING_CONFIG_FILES_MESSAGE.into()),
+            catalog
+                .names_of_kind(ObjectKind::ConfigFiles)
+                .next()
+                .is_none()
+                .then(|| MISSING_CONFIG_FILES_MESSAGE.into()),
         );
         for (_, error) in found.into_iter().filter(|(name, _)| now.contains(name)) {
             match error {
-                ArchiveError::Scratch(_) => return Err(error),
-                _ => findings.add("", &error),
+                ArchiveError::ScratchFile(_) => return Err(error),
+                _ => findings.add_error("", &error),
             }
         }
-        head::verify(&self.store)?.iter().for_each(|error| findings.add("in \"head\": ", error));
+        head::verify(&self.store)?.iter().for_each(|error| findings.add_error("in \"head\": ", error));
         for hold in self.store.list_kinds(&[ObjectKind::Hold])?.names() {
             let errors = published::verify(&self.store, hold).unwrap_or_else(|error| vec![error]);
             if holds::is_confirmed(&self.store, hold)? {
-                errors.iter().for_each(|error| findings.add(&format!("for hold {}: ", hold.time.0), error));
+                errors
+                    .iter()
+                    .for_each(|error| findings.add_error(&format!("for hold {}: ", hold.time.0), error));
             }
         }
         Ok(findings)

@@ -15,13 +15,13 @@ use crate::name::ObjectKind;
 use crate::origin::Origin;
 use crate::parallel::parallel_map;
 use crate::point_in_time::PgLsn;
-use crate::replay::{RestoredVolume, records_above};
-use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
+use crate::replay::{RestoredVolume, records_above_lsn};
+use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 
 /// The number of pages that are compressed to estimate the compressed size of all pages.
 const SAMPLED_PAGES: u64 = 1024;
 /// How often a backtrack that is waiting for disk space retries.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of times that a request is retried when a bucket rejects it, in case credentials are being renewed. More
 /// rejections may mean that different credentials are needed, which requires a new process.
@@ -33,7 +33,7 @@ impl RestoredVolume<'_> {
     /// # Errors
     /// When the temporary file fails.
     pub fn estimate_compressed_bytes(&self) -> Result<u64> {
-        estimate_compressed_bytes(self.pages.end(), |at| self.pages.read_copy(PageId::new(at)))
+        estimate_compressed_bytes(self.pages.page_count(), |at| self.pages.read_copy(PageId::new(at)))
     }
 
     /// Writes all restored pages to a volume. The volume's LSNs must start above `self.lsn`, because indexes store LSNs
@@ -42,16 +42,16 @@ impl RestoredVolume<'_> {
     ///
     /// # Errors
     /// When the volume or the temporary file fails.
-    pub fn fill(&self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
-        fill_volume(volume, self.pages.end(), |id| self.pages.read_copy(id), progress)
+    pub fn write_to_volume(&self, volume: &Volume, progress: ProgressCallback<'_>) -> Result<()> {
+        fill_volume(volume, self.pages.page_count(), |id| self.pages.read_copy(id), progress)
     }
 }
 
 /// The old images of the pages that have changed since a backtrack's target.
 pub struct Backtrack {
     /// The volume's pages as of the backtrack's target.
-    pub past: Origin,
-    changed: BTreeSet<PageId>,
+    pub target_image: Origin,
+    changed_pages: BTreeSet<PageId>,
 }
 
 impl Backtrack {
@@ -64,30 +64,33 @@ impl Backtrack {
     pub fn read(
         archive: &Archive,
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         end: Lsn,
         scratch: &Path,
         check_space: &dyn Fn(u64) -> std::result::Result<(), String>,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         let (mut plan, mut uses_head) = (plan.clone(), true);
         loop {
             let read = Origin::create_temporary(archive, &plan, uses_head, commit_time, scratch, progress)
-                .and_then(|past| {
-                    let changed = archive.changed_between(past.lsn(), end)?;
-                    let parts: BTreeSet<_> = changed.iter().map(|id| id.get() / PART_PAGES).collect();
+                .and_then(|target_image| {
+                    let changed_pages = archive.changed_pages_in_range(target_image.lsn(), end)?;
+                    let parts: BTreeSet<_> = changed_pages.iter().map(|id| id.get() / PART_PAGES).collect();
                     check_space(parts.len() as u64 * PART_PAGES * PAGE_BYTES as u64)
-                        .map_err(ArchiveError::Refused)?;
-                    changed.iter().chain([&PageId::new(0)]).try_for_each(|id| past.page(*id).map(drop))?;
-                    Ok(Self { past, changed })
+                        .map_err(ArchiveError::Unsatisfiable)?;
+                    changed_pages
+                        .iter()
+                        .chain([&PageId::new(0)])
+                        .try_for_each(|id| target_image.read_page(*id).map(drop))?;
+                    Ok(Self { target_image, changed_pages })
                 });
             match read {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
-                    if name.kind != ObjectKind::Log && (uses_head || plan.bases.len() > 1) =>
+                    if name.kind != ObjectKind::Log && (uses_head || plan.base_backups.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
                     if !std::mem::take(&mut uses_head) {
-                        plan.bases.pop();
+                        plan.base_backups.pop();
                     }
                 }
                 read => return read,
@@ -100,8 +103,10 @@ impl Backtrack {
     /// # Errors
     /// When the temporary file fails.
     pub fn estimate_compressed_bytes(&self) -> Result<u64> {
-        let changed: Vec<_> = self.changed.iter().collect();
-        estimate_compressed_bytes(changed.len() as u64, |at| self.past.page(*changed[at as usize]))
+        let changed: Vec<_> = self.changed_pages.iter().collect();
+        estimate_compressed_bytes(changed.len() as u64, |at| {
+            self.target_image.read_page(*changed[at as usize])
+        })
     }
 
     /// Rewinds the archived volume in place by writing the old images. There must be no other writes to it. The first
@@ -118,19 +123,20 @@ impl Backtrack {
         archiver: &Archiver,
         meanwhile: &Page,
         afterwards: Page,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<usize> {
-        let changed: Vec<_> = self.changed.iter().copied().filter(|id| *id != meanwhile.page_id()).collect();
+        let changed: Vec<_> =
+            self.changed_pages.iter().copied().filter(|id| *id != meanwhile.page_id()).collect();
         // Flush the archive after every step, because a retry needs every record of an interrupted attempt.
         let write = |images: &[Page]| {
-            overwrite(volume, images)?;
-            retry_transient_errors(|| archiver.wait_for(ArchiveRequest::Flush))
+            overwrite_pages(volume, images)?;
+            retry_transient_errors(|| archiver.submit_and_wait(ArchiveRequest::Flush))
                 .map(|lsn| volume.set_read_floor(lsn))
         };
         write(std::slice::from_ref(meanwhile))?;
         for (step, ids) in (0..).zip(changed.chunks(PART_PAGES as usize)) {
             progress(step * PART_PAGES, changed.len() as u64);
-            write(&ids.iter().map(|id| self.past.page(*id)).collect::<Result<Vec<_>>>()?)?;
+            write(&ids.iter().map(|id| self.target_image.read_page(*id)).collect::<Result<Vec<_>>>()?)?;
         }
         write(&[afterwards])?;
         Ok(changed.len())
@@ -153,7 +159,7 @@ fn retry_transient_errors<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T
                     tracing::warn!(%error, "the backtrack is waiting, and will continue when this error is fixed");
                     logged = Some(Instant::now());
                 }
-                std::thread::park_timeout(RETRY_AFTER);
+                std::thread::park_timeout(RETRY_INTERVAL);
             }
             outcome => return outcome,
         }
@@ -177,16 +183,16 @@ pub fn estimate_compressed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>)
 
 impl Archive {
     /// Returns the size of the full base backup that a plan starts from.
-    pub fn base_bytes(&self, plan: &RestorePlan) -> u64 {
-        self.catalog.base_bytes(&plan.base().full_backup())
+    pub fn base_backup_bytes(&self, plan: &RestorePlan) -> u64 {
+        self.catalog.base_backup_bytes(&plan.best_base_backup().full_backup())
     }
 
     /// Returns the pages that have log records above `last`.
-    fn changed_between(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
+    fn changed_pages_in_range(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
         let (mut changed, store) = (BTreeSet::new(), &self.store);
-        let log: Vec<_> = self.catalog.log_from(last).collect();
+        let log: Vec<_> = self.catalog.contiguous_log_objects(last).collect();
         for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
-            changed.extend(records_above(name, &content?, last)?.iter().map(|record| record.page_id()));
+            changed.extend(records_above_lsn(name, &content?, last)?.iter().map(|record| record.page_id()));
             last = name.upto;
         }
         if last != end {
@@ -194,7 +200,7 @@ impl Archive {
                 "the archive lacks the log after LSN {}; only redoubt restore can reach that target",
                 PgLsn(last)
             );
-            return Err(ArchiveError::Refused(reason));
+            return Err(ArchiveError::Unsatisfiable(reason));
         }
         Ok(changed)
     }
@@ -206,8 +212,13 @@ impl Origin {
     ///
     /// # Errors
     /// When the volume fails, or a page cannot be read.
-    pub fn fill(&self, volume: &Volume, page_count: u64, progress: Progress<'_>) -> Result<()> {
-        fill_volume(volume, page_count, |id| self.page(id), progress)
+    pub fn write_to_volume(
+        &self,
+        volume: &Volume,
+        page_count: u64,
+        progress: ProgressCallback<'_>,
+    ) -> Result<()> {
+        fill_volume(volume, page_count, |id| self.read_page(id), progress)
     }
 
     /// Initialises an empty volume as a clone of this origin. The volume's LSNs must start above the origin's. It gets
@@ -218,8 +229,8 @@ impl Origin {
     pub fn initialise_clone(&self, volume: &Volume, page_count: u64) -> Result<()> {
         volume.set_origin_lsn(Some(self.lsn()))?;
         volume.reserve_pages(PageId::new(page_count.saturating_sub(1)))?;
-        let first = image_record(&self.page(PageId::new(0))?, Lsn::ZERO);
-        Ok(volume.wait_durable_blocking(append(volume, &mut Vec::from_iter(first))?)?)
+        let first = image_record(&self.read_page(PageId::new(0))?, Lsn::ZERO);
+        Ok(volume.wait_durable_blocking(append_mtr(volume, &mut Vec::from_iter(first))?)?)
     }
 }
 
@@ -232,7 +243,7 @@ pub fn fill_volume(
     volume: &Volume,
     end: u64,
     page: impl Fn(PageId) -> Result<Page>,
-    progress: Progress<'_>,
+    progress: ProgressCallback<'_>,
 ) -> Result<()> {
     let (mut is_skipping, mut last) = (true, Lsn::ZERO);
     for first in (0..end).step_by(MAX_MTR_PAGES) {
@@ -251,7 +262,7 @@ pub fn fill_volume(
         if !is_skipping {
             // The read floor can advance, because nothing is read until all pages are written.
             volume.set_read_floor(last);
-            last = last.max(append(volume, &mut records)?);
+            last = last.max(append_mtr(volume, &mut records)?);
         }
         progress(first, end);
     }
@@ -261,7 +272,7 @@ pub fn fill_volume(
 }
 
 /// Overwrites pages with these images. All existing records of those pages must be durable.
-fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
+fn overwrite_pages(volume: &Volume, images: &[Page]) -> Result<()> {
     let images: Vec<_> = images.iter().filter(|image| image.is_initialised()).collect();
     for images in images.chunks(MAX_MTR_PAGES) {
         let ids: Vec<_> = images.iter().map(|image| image.page_id()).collect();
@@ -269,7 +280,7 @@ fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
         for (image, present) in images.iter().zip(volume.read_pages(&ids, volume.vdl())) {
             records.extend(image_record(image, present?.lsn()));
         }
-        retry_transient_errors(|| append(volume, &mut records))?;
+        retry_transient_errors(|| append_mtr(volume, &mut records))?;
     }
     Ok(())
 }
@@ -290,7 +301,7 @@ fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
 
 /// Appends records, sorted by page, as one mini-transaction. Returns its end LSN, or zero if there are no records.
 /// Nothing is appended on error.
-fn append(volume: &Volume, records: &mut [PendingRecord]) -> Result<Lsn> {
+fn append_mtr(volume: &Volume, records: &mut [PendingRecord]) -> Result<Lsn> {
     let Some(highest) = records.last() else { return Ok(Lsn::ZERO) };
     volume.reserve_pages(highest.page)?;
     let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();

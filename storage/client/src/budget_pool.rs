@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use redoubt_protocol::Budget;
+use redoubt_protocol::AppendBudget;
 
 use crate::core::WriteState;
 
@@ -13,8 +13,8 @@ use crate::core::WriteState;
 const POOL_SIZE: usize = 32;
 /// The number of records that a pooled append budget allows. It is enough to change a row or an index entry, or to
 /// commit.
-const BUDGET_RECORDS: u32 = 4;
-const BUDGET_BYTES: u32 = 16 << 10;
+const POOLED_BUDGET_RECORDS: u32 = 4;
+const POOLED_BUDGET_BYTES: u32 = 16 << 10;
 
 /// A pool of append budgets (reserved capacity for one mini-transaction each). It counts the budgets that are still
 /// available.
@@ -25,19 +25,24 @@ impl BudgetPool {
     /// Tries to reserve an append budget from the pool without locking. On success, the caller takes the budget when it
     /// next holds the writer's lock.
     pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
-        records <= BUDGET_RECORDS
-            && bytes <= BUDGET_BYTES
+        records <= POOLED_BUDGET_RECORDS
+            && bytes <= POOLED_BUDGET_BYTES
             && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
     }
 
     /// Reserves capacity for a mini-transaction directly from the writer, bypassing the pool. Returns `None` if too
     /// many records are not durable yet or the disks are full.
-    pub(crate) fn reserve(&self, writing: &mut WriteState, records: u32, bytes: u32) -> Option<Budget> {
+    pub(crate) fn reserve_unpooled(
+        &self,
+        writing: &mut WriteState,
+        records: u32,
+        bytes: u32,
+    ) -> Option<AppendBudget> {
         if !writing.disk_full.allows_append(writing.writer.unacked_bytes()) {
             return None;
         }
         writing.writer.reserve(records, bytes.into()).or_else(|| {
-            self.release(writing);
+            self.release_available(writing);
             writing.writer.reserve(records, bytes.into())
         })
     }
@@ -47,7 +52,8 @@ impl BudgetPool {
         if self.0.load(Ordering::Acquire) <= POOL_SIZE / 2 && disk_full.allows_all_appends() {
             let before = pooled_budgets.len();
             pooled_budgets.extend(
-                (0..POOL_SIZE / 2).map_while(|_| writer.reserve(BUDGET_RECORDS, BUDGET_BYTES.into())),
+                (0..POOL_SIZE / 2)
+                    .map_while(|_| writer.reserve(POOLED_BUDGET_RECORDS, POOLED_BUDGET_BYTES.into())),
             );
             self.0.fetch_add(pooled_budgets.len() - before, Ordering::AcqRel);
         }
@@ -55,7 +61,7 @@ impl BudgetPool {
 
     /// Releases the pool's unused budgets back to the writer. Used when capacity is low, so that every reservation is
     /// checked individually.
-    pub(crate) fn release(&self, WriteState { pooled_budgets, writer, .. }: &mut WriteState) {
+    pub(crate) fn release_available(&self, WriteState { pooled_budgets, writer, .. }: &mut WriteState) {
         let claimed = pooled_budgets.len() - self.0.swap(0, Ordering::AcqRel);
         pooled_budgets.drain(claimed..).for_each(|budget| writer.release(budget));
     }
@@ -64,15 +70,15 @@ impl BudgetPool {
 /// The capacity that backs a reservation: either a budget reserved just for it, or one from the pool.
 #[derive(Debug)]
 pub(crate) enum ReservedBudget {
-    Owned(Budget),
+    Unpooled(AppendBudget),
     Pooled,
 }
 
 impl ReservedBudget {
     #[inline]
-    pub(crate) fn into_budget(self, writing: &mut WriteState) -> Budget {
+    pub(crate) fn into_budget(self, writing: &mut WriteState) -> AppendBudget {
         match self {
-            Self::Owned(budget) => budget,
+            Self::Unpooled(budget) => budget,
             Self::Pooled => writing.pooled_budgets.pop().expect("there is a budget for each claim"),
         }
     }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CopyReport, Difference, Message, NodeId, PageCopy, RangeForm, ReadPage, ReadRange, RejectReason,
+    Address, CopyDifference, CopyReport, Message, NodeId, PageCopy, RangeReplyFormat, ReadPage, ReadRange,
+    RejectReason,
 };
 
 use crate::core::VolumeCore;
@@ -20,7 +21,7 @@ pub const MAX_COMPARED_PAGES: u64 = 64;
 /// The time limit for comparing the copies of pages. It also limits how long the comparison holds back the read floor.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying a segment that is behind.
-const RETRY_LIMIT: Duration = Duration::from_secs(3);
+const RETRY_DURATION: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a waiting thread checks whether a response can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -56,8 +57,8 @@ pub struct ComparedPage {
 
 impl ComparedPage {
     /// How the copies differ, or `None` if they are equal.
-    pub fn difference(&self) -> Option<Difference> {
-        Difference::between(self.copies.iter().map(|(_, copy)| copy))
+    pub fn difference(&self) -> Option<CopyDifference> {
+        CopyDifference::classify(self.copies.iter().map(|(_, copy)| copy))
     }
 }
 
@@ -65,11 +66,11 @@ impl ComparedPage {
 #[derive(Debug)]
 pub struct Comparison {
     /// The LSN as of which all copies were read.
-    pub at: Lsn,
+    pub read_point: Lsn,
     /// The requested pages.
     pub pages: Vec<ComparedPage>,
     /// The nodes whose copy of some or all pages is missing from `pages`.
-    pub not_compared: BTreeMap<NodeId, NotComparedReason>,
+    pub skipped_nodes: BTreeMap<NodeId, NotComparedReason>,
     /// The page number at which the next comparison should start. It skips the pages after `pages` that no responding
     /// node stores.
     pub next_page: u64,
@@ -82,7 +83,7 @@ impl Volume {
     /// # Errors
     /// Fails if the page is beyond the end of the volume, recovery has not finished, or this writer is fenced.
     pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
-        self.query_full_segments(first, MAX_COMPARED_PAGES, RangeForm::Digests, slow)
+        self.query_full_segments(first, MAX_COMPARED_PAGES, RangeReplyFormat::Digests, slow)
     }
 
     /// Fetches every full segment's copy of one page, including the page images, skipping the `slow` nodes. Blocks.
@@ -90,14 +91,14 @@ impl Volume {
     /// # Errors
     /// Same as [`Volume::compare_copies`].
     pub fn read_copies(&self, page: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
-        self.query_full_segments(page, 1, RangeForm::Images, slow)
+        self.query_full_segments(page, 1, RangeReplyFormat::Images, slow)
     }
 
     fn query_full_segments(
         &self,
         first: PageId,
         count: u64,
-        form: RangeForm,
+        form: RangeReplyFormat,
         slow: &[NodeId],
     ) -> Result<Comparison, VolumeError> {
         if self.is_recovering() {
@@ -111,14 +112,18 @@ impl Volume {
         let end = group_end.min(first.get() + count);
         let wanted = u64::MAX >> (MAX_COMPARED_PAGES - (end - first.get()));
         let query = ComparisonQuery::begin(&self.core, PgId::new(pg as u32), first, wanted, form);
-        let (at, answers) = (query.at, query.run(slow)?);
+        let (read_point, answers) = (query.read_point, query.run(slow)?);
         let pages = ReadRange::pages(first, wanted).map(|page| ComparedPage { page, copies: Vec::new() });
-        let mut comparison =
-            Comparison { at, pages: pages.collect(), not_compared: BTreeMap::new(), next_page: group_end };
+        let mut comparison = Comparison {
+            read_point,
+            pages: pages.collect(),
+            skipped_nodes: BTreeMap::new(),
+            next_page: group_end,
+        };
         for (node, answer) in answers {
             match answer {
-                Ok(report) => comparison.add(node, report, end),
-                Err(reason) => drop(comparison.not_compared.insert(node, reason)),
+                Ok(report) => comparison.add_report(node, report, end),
+                Err(reason) => drop(comparison.skipped_nodes.insert(node, reason)),
             }
         }
         comparison.pages.iter_mut().for_each(|page| page.copies.sort_by_key(|(node, _)| *node));
@@ -127,8 +132,8 @@ impl Volume {
 }
 
 impl Comparison {
-    fn add(&mut self, node: NodeId, report: CopyReport, end: u64) {
-        if let Some(next) = report.next_stored {
+    fn add_report(&mut self, node: NodeId, report: CopyReport, end: u64) {
+        if let Some(next) = report.next_stored_page {
             self.next_page = self.next_page.min(next.get().max(end));
         }
         let mut copies = report.copies.into_iter();
@@ -137,7 +142,7 @@ impl Comparison {
                 |copy: &PageCopy| copy.image.as_ref().is_none_or(|image| image.page_id() == page.page);
             match copies.next().flatten().filter(is_this_page) {
                 Some(copy) => page.copies.push((node, copy)),
-                None => drop(self.not_compared.insert(node, NotComparedReason::Unreadable)),
+                None => drop(self.skipped_nodes.insert(node, NotComparedReason::Unreadable)),
             }
         }
     }
@@ -149,44 +154,45 @@ type NodeResponse = (NodeId, Result<CopyReport, NotComparedReason>);
 /// dropped.
 struct ComparisonQuery<'a> {
     core: &'a VolumeCore,
-    at: Lsn,
+    read_point: Lsn,
     pg_tail: Lsn,
     first: PageId,
     page_mask: u64,
-    form: RangeForm,
+    form: RangeReplyFormat,
     /// The segments that have not sent a final response yet.
-    pending: Vec<(NodeId, Address)>,
+    pending_segments: Vec<(NodeId, Address)>,
     responses: Vec<NodeResponse>,
 }
 
 impl<'a> ComparisonQuery<'a> {
-    fn begin(core: &'a VolumeCore, pg: PgId, first: PageId, page_mask: u64, form: RangeForm) -> Self {
+    fn begin(core: &'a VolumeCore, pg: PgId, first: PageId, page_mask: u64, form: RangeReplyFormat) -> Self {
         let mut writing = core.write_state.lock();
-        let (at, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
-        let mut pending = Vec::new();
+        let (read_point, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
+        let mut pending_segments = Vec::new();
         if let Some(membership) = writing.writer.membership(pg) {
             let full = membership.members().iter().filter(|member| membership.is_full(member.segment));
-            pending.extend(full.map(|member| (member.node, Address { pg, segment: member.segment })));
+            pending_segments
+                .extend(full.map(|member| (member.node, Address { pg, segment: member.segment })));
         }
-        writing.tail.comparison_read_points.push(at);
-        core.update_pinned_floor(&mut writing);
-        Self { core, at, pg_tail, first, page_mask, form, pending, responses: Vec::new() }
+        writing.log_tail.comparison_read_points.push(read_point);
+        core.update_pinned_read_floor(&mut writing);
+        Self { core, read_point, pg_tail, first, page_mask, form, pending_segments, responses: Vec::new() }
     }
 
     fn run(mut self, slow: &[NodeId]) -> Result<Vec<NodeResponse>, VolumeError> {
         let (begun, core) = (Instant::now(), self.core);
-        self.abandon_where(NotComparedReason::Slow, |node, _| slow.contains(&node));
+        self.skip_matching_nodes(NotComparedReason::Slow, |node, _| slow.contains(&node));
         loop {
-            self.abandon_unreachable();
-            self.abandon_where(NotComparedReason::OlderRelease, |node, pg| {
+            self.skip_unreachable_nodes();
+            self.skip_matching_nodes(NotComparedReason::OlderRelease, |node, pg| {
                 !core.transport.supports_comparison(node, pg)
             });
-            self.query_pending(begun + TIMEOUT);
+            self.query_pending_segments(begun + TIMEOUT);
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);
             }
-            self.abandon_where(NotComparedReason::Slow, |_, _| begun.elapsed() >= RETRY_LIMIT);
-            if self.pending.is_empty() {
+            self.skip_matching_nodes(NotComparedReason::Slow, |_, _| begun.elapsed() >= RETRY_DURATION);
+            if self.pending_segments.is_empty() {
                 return Ok(std::mem::take(&mut self.responses));
             }
             std::thread::park_timeout(RETRY_INTERVAL);
@@ -194,14 +200,16 @@ impl<'a> ComparisonQuery<'a> {
     }
 
     /// Sends one request to each pending segment. Segments that are behind or do not respond stay pending.
-    fn query_pending(&mut self, deadline: Instant) {
+    fn query_pending_segments(&mut self, deadline: Instant) {
         let ((sender, replies), mut asked) = (mpsc::channel(), Vec::new());
-        for (node, to) in self.pending.iter().copied() {
+        for (node, to) in self.pending_segments.iter().copied() {
             let Some(epochs) = self.core.write_state.lock().writer.epochs(to) else { continue };
             let (request, page) = (next_fetch_request(), self.first);
-            let first = ReadPage { to, request, epochs, page, read_point: self.at, pg_tail: self.pg_tail };
-            let range = ReadRange { first, page_mask: self.page_mask, filter: None, form: self.form };
-            self.core.fetches.lock().insert(request, sender.clone());
+            let first_read =
+                ReadPage { to, request, epochs, page, read_point: self.read_point, pg_tail: self.pg_tail };
+            let range =
+                ReadRange { first_read, page_mask: self.page_mask, filter: None, reply_format: self.form };
+            self.core.pending_fetches.lock().insert(request, sender.clone());
             self.core.transport.send(node, Message::ReadRange(range));
             asked.push((to, request));
         }
@@ -214,38 +222,38 @@ impl<'a> ComparisonQuery<'a> {
                     self.handle_reply(&reply);
                 }
                 Err(_) => {
-                    self.abandon_unreachable();
-                    awaited.retain(|to| self.pending.iter().any(|(_, pending)| pending == to));
+                    self.skip_unreachable_nodes();
+                    awaited.retain(|to| self.pending_segments.iter().any(|(_, pending)| pending == to));
                 }
             }
         }
-        self.core.fetches.lock().retain(|request, _| asked.iter().all(|(_, own)| own != request));
+        self.core.pending_fetches.lock().retain(|request, _| asked.iter().all(|(_, own)| own != request));
     }
 
     fn handle_reply(&mut self, reply: &Message) {
         let answer = match reply {
             Message::RangeReply(reply) => {
-                CopyReport::decode(&reply.parts).map_err(|_| NotComparedReason::Unreadable)
+                CopyReport::decode(&reply.encoded_pages).map_err(|_| NotComparedReason::Unreadable)
             }
             Message::Rejected(refused) if !VolumeCore::is_transient(refused.reason) => {
                 Err(NotComparedReason::Rejected(refused.reason))
             }
             _ => return,
         };
-        if let Some(index) = self.pending.iter().position(|(_, to)| *to == reply.address()) {
-            self.responses.push((self.pending.remove(index).0, answer));
+        if let Some(index) = self.pending_segments.iter().position(|(_, to)| *to == reply.address()) {
+            self.responses.push((self.pending_segments.remove(index).0, answer));
         }
     }
 
-    fn abandon_unreachable(&mut self) {
+    fn skip_unreachable_nodes(&mut self) {
         let core = self.core;
-        self.abandon_where(NotComparedReason::Unreachable, |node, _| {
-            core.write_state.lock().unreachable.contains(&node)
+        self.skip_matching_nodes(NotComparedReason::Unreachable, |node, _| {
+            core.write_state.lock().unreachable_nodes.contains(&node)
         });
     }
 
-    fn abandon_where(&mut self, reason: NotComparedReason, applies: impl Fn(NodeId, PgId) -> bool) {
-        let given_up = self.pending.extract_if(.., |(node, to)| applies(*node, to.pg));
+    fn skip_matching_nodes(&mut self, reason: NotComparedReason, applies: impl Fn(NodeId, PgId) -> bool) {
+        let given_up = self.pending_segments.extract_if(.., |(node, to)| applies(*node, to.pg));
         self.responses.extend(given_up.map(|(node, _)| (node, Err(reason))));
     }
 }
@@ -253,9 +261,11 @@ impl<'a> ComparisonQuery<'a> {
 impl Drop for ComparisonQuery<'_> {
     fn drop(&mut self) {
         let mut writing = self.core.write_state.lock();
-        if let Some(index) = writing.tail.comparison_read_points.iter().position(|at| *at == self.at) {
-            writing.tail.comparison_read_points.swap_remove(index);
+        if let Some(index) =
+            writing.log_tail.comparison_read_points.iter().position(|at| *at == self.read_point)
+        {
+            writing.log_tail.comparison_read_points.swap_remove(index);
         }
-        self.core.update_pinned_floor(&mut writing);
+        self.core.update_pinned_read_floor(&mut writing);
     }
 }

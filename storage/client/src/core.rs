@@ -9,7 +9,7 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, Budget, DISK_FULL_NOTICE, Message, NodeId, RejectReason, RequestId, SegmentId,
+    Address, Append, AppendBudget, DISK_FULL_NOTICE_ID, Message, NodeId, RejectReason, RequestId, SegmentId,
     SegmentView, StatusRequest, VolumeId, WriterCore, WriterEvent,
 };
 
@@ -17,7 +17,7 @@ use crate::budget_pool::BudgetPool;
 use crate::disk_full::DiskFullState;
 use crate::error::VolumeError;
 use crate::follower::PendingFetches;
-use crate::growth::Growth;
+use crate::growth::AddGroupDriver;
 use crate::log_tail::LogTail;
 use crate::membership::{MembershipDriver, UnreachableNodes};
 use crate::metadata::{MetadataStore, VolumeRecord};
@@ -29,11 +29,11 @@ use crate::waiters::{ReadyWakers, Waiters};
 
 /// The bit that marks a request ID as that of a page read. The IDs of the writer state machine's requests start at one
 /// and never have it.
-pub(crate) const READ_REQUEST: u64 = 1 << 63;
+pub(crate) const READ_REQUEST_BIT: u64 = 1 << 63;
 /// The bit that marks a request ID as that of a segment creation.
-pub(crate) const CREATE_REQUEST: u64 = 1 << 62;
+pub(crate) const CREATE_REQUEST_BIT: u64 = 1 << 62;
 /// The bit that marks a request ID as that of a record fetch.
-pub(crate) const FETCH_REQUEST: u64 = 1 << 61;
+pub(crate) const FETCH_REQUEST_BIT: u64 = 1 << 61;
 
 /// The maximum size of the records that are buffered unsent. Below this size, the records of open transactions are only
 /// sent with the next commit.
@@ -45,29 +45,29 @@ pub(crate) struct VolumeCore {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     pub(crate) waiters: Waiters,
     pub(crate) reads: ReadTracker,
-    pub(crate) confirmation: LeaseConfirmation,
+    pub(crate) lease_confirmation: LeaseConfirmation,
     pub(crate) write_state: Mutex<WriteState>,
     pub(crate) budget_pool: BudgetPool,
     /// Signalled when capacity may have become available for another mini-transaction.
     pub(crate) capacity_freed: Condvar,
     /// The LSN that VDL and the read floor must reach before they are announced to the nodes that are waiting for them.
     /// It is `u64::MAX` if no node is waiting.
-    requested_position: AtomicU64,
+    lsn_to_announce: AtomicU64,
     /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
     /// The lowest LSN at which a log follower or a page comparison holds back the read floor.
-    pinned_floor: AtomicU64,
-    pub(crate) fetches: PendingFetches,
+    pinned_read_floor: AtomicU64,
+    pub(crate) pending_fetches: PendingFetches,
     /// The highest LSN whose durability any caller has waited for.
     awaited_lsn: AtomicU64,
     /// Whether the transport has been notified of outgoing messages and has not collected them yet.
     is_transport_notified: AtomicBool,
     /// The protection group whose creation was interrupted by a metadata store failure, if any. The mutex is held while
     /// the volume grows, so that one group is created at a time.
-    pub(crate) growth: Mutex<Option<Growth>>,
+    pub(crate) unfinished_group: Mutex<Option<AddGroupDriver>>,
     /// Responses to segment creation requests. They are queued for the thread that is adding a protection group.
     pub(crate) creation_responses: Mutex<Vec<Message>>,
-    pub(crate) creation_responded: Condvar,
+    pub(crate) creation_response_arrived: Condvar,
     /// Whether recovery is still running in the background. Until it ends, this volume sends only page reads, and the
     /// recovery handles all other messages.
     pub(crate) is_recovering: AtomicBool,
@@ -90,8 +90,8 @@ struct DirtyFlags {
 
 /// The result of sending a group's outgoing messages: whether some are left, and why.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Unsent {
-    Nothing,
+enum DrainOutcome {
+    AllSent,
     /// Some messages are left, because the pacing or the transport does not allow sending them yet.
     NotDue,
     /// Some messages are left, because the byte limit was reached.
@@ -103,28 +103,28 @@ pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
     /// The append budgets that were reserved in advance. [`VolumeCore::budget_pool`] counts how many are still
     /// available.
-    pub(crate) pooled_budgets: Vec<Budget>,
+    pub(crate) pooled_budgets: Vec<AppendBudget>,
     /// The node that stores each segment.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
     /// The queue of groups that have something to send. `dirty_flags` has the flags of each group.
-    dirty: VecDeque<PgId>,
+    dirty_groups: VecDeque<PgId>,
     dirty_flags: Vec<DirtyFlags>,
-    must_announce: bool,
+    must_announce_positions: bool,
     /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub(crate) redo_bytes: u64,
     /// The part of `redo_bytes` that was appended since the last send.
     buffered_bytes: u64,
     /// The highest LSN for which a node's request to announce VDL and the read floor has been served.
-    announced_position: u64,
+    announced_lsn: u64,
     /// Segments that cannot serve requests, each with the reason.
-    pub(crate) failed: BTreeMap<Address, RejectReason>,
+    pub(crate) failed_segments: BTreeMap<Address, RejectReason>,
     /// The number of the protection group that the last tick probed, to check that its segments still exist.
-    probed_group: u32,
+    last_probed_group: u32,
     /// Nodes to which there is no connection.
-    pub(crate) unreachable: UnreachableNodes,
-    pub(crate) tail: LogTail,
+    pub(crate) unreachable_nodes: UnreachableNodes,
+    pub(crate) log_tail: LogTail,
     pub(crate) disk_full: DiskFullState,
-    pub(crate) throttling: ThrottleDriver,
+    pub(crate) throttle: ThrottleDriver,
 }
 
 impl WriteState {
@@ -138,7 +138,7 @@ impl WriteState {
         let dirty = &mut self.dirty_flags[at];
         dirty.has_records |= has_records;
         if !std::mem::replace(&mut dirty.is_queued, true) {
-            self.dirty.push_back(pg);
+            self.dirty_groups.push_back(pg);
         }
     }
 
@@ -152,19 +152,19 @@ impl WriteState {
     }
 
     /// Whether there are buffered records whose sending has not been requested yet.
-    pub(crate) fn has_buffered(&self) -> bool {
+    pub(crate) fn has_buffered_records(&self) -> bool {
         self.buffered_bytes > 0
     }
 
     /// Resets the count of buffered bytes, and returns whether there were any. If so, the caller must trigger a send.
-    pub(crate) fn take_buffered(&mut self) -> bool {
+    pub(crate) fn reset_buffered_bytes(&mut self) -> bool {
         std::mem::take(&mut self.buffered_bytes) > 0
     }
 
-    fn mark_awake_groups_dirty(&mut self) {
-        for at in 0..self.writer.awake_groups().len() {
-            let pg = self.writer.awake_groups()[at];
-            if self.writer.has_any_pending(pg) {
+    fn mark_active_groups_dirty(&mut self) {
+        for at in 0..self.writer.active_groups().len() {
+            let pg = self.writer.active_groups()[at];
+            if self.writer.has_any_pending_message(pg) {
                 self.mark_dirty(pg, false);
             }
         }
@@ -177,12 +177,12 @@ impl WriteState {
         load: DrainOptions<'_>,
         loaded_bytes: &mut usize,
         send: &mut dyn FnMut(NodeId, Message),
-    ) -> Unsent {
-        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.accepts)(node, pg));
+    ) -> DrainOutcome {
+        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.accepts_messages)(node, pg));
         let has_records = self.dirty_flags[pg.get() as usize].has_records;
         while !due.is_empty() {
             if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
-                return Unsent::OverLimit;
+                return DrainOutcome::OverLimit;
             }
             self.writer.send_next(due, |node, message| {
                 if let Message::Append(Append { batch: Some(batch), .. }) = &message {
@@ -190,12 +190,12 @@ impl WriteState {
                 }
                 send(node, message);
             });
-            if !self.writer.has_any_pending(pg) {
-                return Unsent::Nothing;
+            if !self.writer.has_any_pending_message(pg) {
+                return DrainOutcome::AllSent;
             }
-            due = self.writer.still_due(due, load.pace);
+            due = self.writer.still_due_segments(due, load.pace);
         }
-        if self.writer.has_any_pending(pg) { Unsent::NotDue } else { Unsent::Nothing }
+        if self.writer.has_any_pending_message(pg) { DrainOutcome::NotDue } else { DrainOutcome::AllSent }
     }
 
     /// Registers a group's segments, which must exist. The writer then queries their positions and sends the records
@@ -204,7 +204,7 @@ impl WriteState {
         let Some(membership) = self.writer.membership(pg).cloned() else { return };
         for member in membership.members() {
             self.nodes.insert(member.segment, member.node);
-            if !self.unreachable.contains(&member.node) {
+            if !self.unreachable_nodes.contains(&member.node) {
                 self.writer.on_connected(Address { pg, segment: member.segment });
             }
         }
@@ -222,20 +222,20 @@ impl VolumeCore {
     ) -> Self {
         let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = WriteState {
-            throttling: ThrottleDriver::new(writer.max_unacked_bytes()),
+            throttle: ThrottleDriver::new(writer.max_unacked_bytes()),
             writer,
             pooled_budgets: Vec::new(),
             nodes: BTreeMap::new(),
-            dirty: VecDeque::new(),
+            dirty_groups: VecDeque::new(),
             dirty_flags: Vec::new(),
-            must_announce: false,
+            must_announce_positions: false,
             redo_bytes: 0,
             buffered_bytes: 0,
-            announced_position: 0,
-            failed: BTreeMap::new(),
-            probed_group: 0,
-            unreachable: UnreachableNodes::new(),
-            tail: LogTail::default(),
+            announced_lsn: 0,
+            failed_segments: BTreeMap::new(),
+            last_probed_group: 0,
+            unreachable_nodes: UnreachableNodes::new(),
+            log_tail: LogTail::default(),
             disk_full: DiskFullState::default(),
         };
         (0..groups).for_each(|pg| writing.connect_group(PgId::new(pg as u32)));
@@ -244,19 +244,19 @@ impl VolumeCore {
             metadata,
             waiters: Waiters::new(vdl),
             reads: ReadTracker::default(),
-            confirmation: LeaseConfirmation::new(),
+            lease_confirmation: LeaseConfirmation::new(),
             write_state: Mutex::new(writing),
             budget_pool: BudgetPool::default(),
             capacity_freed: Condvar::new(),
-            requested_position: AtomicU64::new(u64::MAX),
+            lsn_to_announce: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),
-            pinned_floor: AtomicU64::new(u64::MAX),
-            fetches: PendingFetches::default(),
+            pinned_read_floor: AtomicU64::new(u64::MAX),
+            pending_fetches: PendingFetches::default(),
             awaited_lsn: AtomicU64::new(0),
             is_transport_notified: AtomicBool::new(false),
-            growth: Mutex::new(None),
+            unfinished_group: Mutex::new(None),
             creation_responses: Mutex::default(),
-            creation_responded: Condvar::new(),
+            creation_response_arrived: Condvar::new(),
             is_recovering: AtomicBool::new(false),
             membership_changes,
             volume,
@@ -290,8 +290,8 @@ impl VolumeCore {
     }
 
     /// Sends buffered records that no caller has waited for, such as those of an asynchronous commit.
-    pub(crate) fn send_buffered(&self) {
-        if self.write_state.lock().has_buffered() {
+    pub(crate) fn send_buffered_records(&self) {
+        if self.write_state.lock().has_buffered_records() {
             self.notify_transport();
         }
     }
@@ -300,30 +300,30 @@ impl VolumeCore {
     /// batch.
     pub(crate) fn set_read_floor(&self, lsn: Lsn) {
         let before = self.read_floor.fetch_max(lsn.get(), Ordering::SeqCst);
-        // Load `requested_position` after raising the floor. `request_positions` does the reverse, so one of the two
-        // sees the other.
-        if before < lsn.get() && lsn.get() >= self.requested_position.load(Ordering::SeqCst) {
+        // Load `lsn_to_announce` after raising the floor. `request_positions` does the reverse, so one of the two sees
+        // the other.
+        if before < lsn.get() && lsn.get() >= self.lsn_to_announce.load(Ordering::SeqCst) {
             self.announce_if_requested(&mut self.write_state.lock());
         }
     }
 
     /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`, even if no further
     /// record follows. The nodes cannot free space until then.
-    pub(crate) fn request_positions(&self, lsn: Lsn) {
+    pub(crate) fn request_announcement(&self, lsn: Lsn) {
         let mut writing = self.write_state.lock();
         // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
-        self.requested_position.fetch_min(lsn.get(), Ordering::SeqCst);
+        self.lsn_to_announce.fetch_min(lsn.get(), Ordering::SeqCst);
         self.announce_if_requested(&mut writing);
     }
 
     fn announce_if_requested(&self, writing: &mut WriteState) {
-        let wanted = self.requested_position.load(Ordering::SeqCst);
+        let wanted = self.lsn_to_announce.load(Ordering::SeqCst);
         if writing.writer.vdl().min(self.read_floor()).get() >= wanted {
-            self.requested_position.store(u64::MAX, Ordering::SeqCst);
+            self.lsn_to_announce.store(u64::MAX, Ordering::SeqCst);
             // Announcing the same position again would not help.
-            writing.must_announce |= wanted > writing.announced_position;
-            if writing.must_announce {
-                writing.announced_position = wanted;
+            writing.must_announce_positions |= wanted > writing.announced_lsn;
+            if writing.must_announce_positions {
+                writing.announced_lsn = wanted;
                 self.notify_transport();
             }
         }
@@ -331,10 +331,10 @@ impl VolumeCore {
 
     /// Recomputes the lowest LSN at which the read floor is pinned, after a follower or a page comparison has changed
     /// its pin.
-    pub(crate) fn update_pinned_floor(&self, writing: &mut WriteState) {
-        let floors = writing.tail.followers.values().map(|wants| wants.floor);
-        let lowest = floors.chain(writing.tail.comparison_read_points.iter().copied()).min();
-        self.pinned_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
+    pub(crate) fn update_pinned_read_floor(&self, writing: &mut WriteState) {
+        let floors = writing.log_tail.followers.values().map(|wants| wants.pinned_read_floor);
+        let lowest = floors.chain(writing.log_tail.comparison_read_points.iter().copied()).min();
+        self.pinned_read_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
         self.announce_if_requested(writing);
     }
 
@@ -344,15 +344,15 @@ impl VolumeCore {
         // The order of the loads matters: a pin that is missed here was set later, at a VDL that is not below this
         // floor.
         let floor = self.read_floor.load(Ordering::SeqCst);
-        Lsn::new(floor.min(self.pinned_floor.load(Ordering::SeqCst)))
+        Lsn::new(floor.min(self.pinned_read_floor.load(Ordering::SeqCst)))
     }
 
     /// Records that a connection to a node was established or lost.
     pub(crate) fn set_reachable(&self, node: NodeId, is_reachable: bool) {
         let mut writing = self.write_state.lock();
         match is_reachable {
-            true => writing.unreachable.remove(&node),
-            false => writing.unreachable.insert(node),
+            true => writing.unreachable_nodes.remove(&node),
+            false => writing.unreachable_nodes.insert(node),
         };
         for pg in (0..writing.writer.group_count() as u32).map(PgId::new) {
             let on_node = |view: &SegmentView| writing.nodes.get(&view.segment) == Some(&node);
@@ -382,14 +382,15 @@ impl VolumeCore {
         if resend {
             writing.writer.on_tick();
         }
-        writing.must_announce = true;
+        writing.must_announce_positions = true;
         // Group 0 reveals a newer writer, which seals a write quorum of it but only a read quorum of the other groups.
-        let mut questions = writing.status_requests(PgId::new(0), self.confirmation.next_request_id());
+        let mut questions = writing.status_requests(PgId::new(0), self.lease_confirmation.next_request_id());
         // Probe the other groups round-robin, because a connected node may lose a segment that receives no writes.
-        writing.probed_group = (writing.probed_group + 1) % writing.writer.group_count().max(1) as u32;
-        let probed = PgId::new(writing.probed_group);
+        writing.last_probed_group =
+            (writing.last_probed_group + 1) % writing.writer.group_count().max(1) as u32;
+        let probed = PgId::new(writing.last_probed_group);
         writing.writer.refresh_positions(probed);
-        if writing.probed_group > 0 {
+        if writing.last_probed_group > 0 {
             questions.extend(writing.status_requests(probed, RequestId::new(0)));
         }
         drop(writing);
@@ -409,29 +410,29 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         let writing = &mut *writing;
         // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
-        if writing.take_buffered() && writing.throttling.machine.is_active() {
-            let now_us = writing.throttling.time_us(Instant::now());
-            writing.throttling.machine.on_send(now_us, writing.writer.backlog());
+        if writing.reset_buffered_bytes() && writing.throttle.machine.is_active() {
+            let now_us = writing.throttle.clock_us(Instant::now());
+            writing.throttle.machine.on_send(now_us, writing.writer.backlog());
         }
         let floor = self.read_floor().min(writing.writer.vdl());
         if floor > writing.writer.read_floor() {
             writing.writer.set_read_floor(floor);
         }
-        if std::mem::take(&mut writing.must_announce) {
+        if std::mem::take(&mut writing.must_announce_positions) {
             writing.writer.announce_positions();
-            writing.mark_awake_groups_dirty();
+            writing.mark_active_groups_dirty();
         }
         let (mut loaded_bytes, mut is_left) = (0, false);
-        for _ in 0..writing.dirty.len() {
+        for _ in 0..writing.dirty_groups.len() {
             if load.max_bytes > 0 && loaded_bytes >= load.max_bytes {
                 return true;
             }
-            let Some(pg) = writing.dirty.pop_front() else { break };
+            let Some(pg) = writing.dirty_groups.pop_front() else { break };
             let unsent = writing.drain_group(pg, load, &mut loaded_bytes, send);
-            is_left |= unsent == Unsent::OverLimit;
-            if unsent != Unsent::Nothing {
+            is_left |= unsent == DrainOutcome::OverLimit;
+            if unsent != DrainOutcome::AllSent {
                 // Requeue at the back, because VDL only advances once the records of every group are sent.
-                writing.dirty.push_back(pg);
+                writing.dirty_groups.push_back(pg);
             } else {
                 writing.dirty_flags[pg.get() as usize] = DirtyFlags::default();
             }
@@ -461,14 +462,14 @@ impl VolumeCore {
         for message in messages.iter() {
             writing.clear_failure(message);
             if let Message::Status(status) = message {
-                self.confirmation.on_status(status, &writing.writer);
+                self.lease_confirmation.on_status(status, &writing.writer);
                 // The segment may not have been ready for the last announcement, or may have lost it, so allow a
                 // repeat.
-                writing.announced_position = 0;
+                writing.announced_lsn = 0;
             }
             match writing.writer.on_message(message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
-                WriterEvent::Wake(address) => {
+                WriterEvent::ReadyToSend(address) => {
                     writing.mark_dirty(address.pg, true);
                     wake = true;
                 }
@@ -479,7 +480,7 @@ impl VolumeCore {
                     let current = known.unwrap_or_default();
                     writing.record_failure(address, RejectReason::StaleMembership { current });
                 }
-                WriterEvent::Contradiction(address) => {
+                WriterEvent::ImpossibleReport(address) => {
                     writing.record_failure(address, RejectReason::BadRecords);
                 }
             }
@@ -492,12 +493,12 @@ impl VolumeCore {
             self.announce_if_requested(&mut writing);
         }
         let mut admitted = None;
-        if after.0 > before.0 && writing.throttling.machine.is_active() {
-            let now_us = writing.throttling.time_us(Instant::now());
-            writing.throttling.machine.on_durable(now_us, after.0, self.awaited_lsn());
+        if after.0 > before.0 && writing.throttle.machine.is_active() {
+            let now_us = writing.throttle.clock_us(Instant::now());
+            writing.throttle.machine.on_durable(now_us, after.0, self.awaited_lsn());
             // The remaining records that the throttle is timing may have been held back until this batch was durable.
-            wake |= writing.throttling.machine.is_active();
-            admitted = writing.throttling.next_sleeper();
+            wake |= writing.throttle.machine.is_active();
+            admitted = writing.throttle.next_waiting_session();
         }
         drop(writing);
         due.wake();
@@ -530,7 +531,7 @@ impl VolumeCore {
             Message::HistoryWritten(written) => written.request,
             _ => return false,
         };
-        if request == DISK_FULL_NOTICE {
+        if request == DISK_FULL_NOTICE_ID {
             self.on_disk_full(message.address());
             return true;
         }
@@ -538,23 +539,23 @@ impl VolumeCore {
             self.on_disk_low();
             return true;
         }
-        if let Some(permille) = redoubt_protocol::reported_log_fill(message) {
-            self.record_log_fill(message.address(), permille);
+        if let Some(permille) = redoubt_protocol::reported_log_usage(message) {
+            self.record_log_usage(message.address(), permille);
             return true;
         }
-        if request.get() & READ_REQUEST != 0 {
+        if request.get() & READ_REQUEST_BIT != 0 {
             self.reads.on_response(request, message);
             return true;
         }
-        if request.get() & FETCH_REQUEST != 0 {
-            if let Some(answer) = self.fetches.lock().remove(&request) {
+        if request.get() & FETCH_REQUEST_BIT != 0 {
+            if let Some(answer) = self.pending_fetches.lock().remove(&request) {
                 let _given_up = answer.send(message.clone());
             }
             return true;
         }
-        if request.get() & CREATE_REQUEST != 0 {
+        if request.get() & CREATE_REQUEST_BIT != 0 {
             self.creation_responses.lock().push(message.clone());
-            self.creation_responded.notify_all();
+            self.creation_response_arrived.notify_all();
             return true;
         }
         false
@@ -574,8 +575,8 @@ impl VolumeCore {
 impl WriteState {
     /// Removes a segment from the failed segments when it sends any message other than a rejection.
     fn clear_failure(&mut self, message: &Message) {
-        if !self.failed.is_empty() && !matches!(message, Message::Rejected(_)) {
-            self.failed.remove(&message.address());
+        if !self.failed_segments.is_empty() && !matches!(message, Message::Rejected(_)) {
+            self.failed_segments.remove(&message.address());
         }
     }
 
@@ -586,6 +587,6 @@ impl WriteState {
     }
 
     fn record_failure(&mut self, address: Address, reason: RejectReason) {
-        self.failed.insert(address, reason);
+        self.failed_segments.insert(address, reason);
     }
 }

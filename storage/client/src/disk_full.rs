@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, DISK_LOW_NOTICE, Message, StatusRequest, USE_RESERVE_DURATION, USE_RESERVE_REQUEST,
+    Address, DISK_LOW_NOTICE_ID, Message, StatusRequest, USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
 };
 
 use crate::core::VolumeCore;
@@ -23,10 +23,10 @@ const LOW_DISK_MAX_UNACKED_BYTES: u64 = 2 << 20;
 /// How long a notice that a disk is nearly full stays in effect.
 const LOW_DISK_NOTICE_LIFETIME: Duration = Duration::from_secs(5);
 /// How long VDL must stall after a disk-full notice before the writer concludes that no write quorum has free space.
-const STUCK_AFTER: Duration = Duration::from_millis(500);
+const QUORUM_FULL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long an operation that frees disk space keeps waiting for the nodes to unblock it with their reserved disk
 /// space.
-const RESERVE_TIMEOUT: Duration = Duration::from_secs(20);
+const DISK_RESERVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 thread_local! {
     static IS_FREEING_SPACE: Cell<bool> = const { Cell::new(false) };
@@ -37,14 +37,14 @@ thread_local! {
 #[must_use = "it counts until it is dropped"]
 #[derive(Debug)]
 pub struct FreeingSpaceGuard {
-    was_freeing: bool,
+    was_freeing_space: bool,
     not_send: PhantomData<*const ()>,
 }
 
 impl FreeingSpaceGuard {
     /// Marks this thread as freeing space until the guard is dropped.
     pub fn begin() -> Self {
-        Self { was_freeing: IS_FREEING_SPACE.replace(true), not_send: PhantomData }
+        Self { was_freeing_space: IS_FREEING_SPACE.replace(true), not_send: PhantomData }
     }
 
     #[inline]
@@ -55,7 +55,7 @@ impl FreeingSpaceGuard {
 
 impl Drop for FreeingSpaceGuard {
     fn drop(&mut self) {
-        IS_FREEING_SPACE.set(self.was_freeing);
+        IS_FREEING_SPACE.set(self.was_freeing_space);
     }
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct DiskFullState {
     /// When a node last reported that its disk is nearly full.
     low_notice_at: Option<Instant>,
     /// The LSN whose durability an operation that frees disk space is waiting for, and when the wait began.
-    freeing_wait: Option<(Lsn, Instant)>,
+    space_freeing_wait: Option<(Lsn, Instant)>,
     /// When the writer last requested that a node use its reserved disk space.
     reserve_requested_at: Option<Instant>,
 }
@@ -77,7 +77,7 @@ impl Default for DiskFullState {
             full_since: None,
             timeout: Duration::from_secs(10),
             low_notice_at: None,
-            freeing_wait: None,
+            space_freeing_wait: None,
             reserve_requested_at: None,
         }
     }
@@ -86,7 +86,7 @@ impl Default for DiskFullState {
 impl DiskFullState {
     /// Whether the nodes' disk space allows this thread to append records.
     pub(crate) fn allows_append(&mut self, unacked_bytes: u64) -> bool {
-        self.reserve_requested_at.take_if(|at| at.elapsed() > USE_RESERVE_DURATION + STUCK_AFTER);
+        self.reserve_requested_at.take_if(|at| at.elapsed() > USE_RESERVE_DURATION + QUORUM_FULL_TIMEOUT);
         self.full_since.is_none()
             && (self.reserve_requested_at.is_none() || FreeingSpaceGuard::is_active())
             && (unacked_bytes < LOW_DISK_MAX_UNACKED_BYTES
@@ -107,35 +107,36 @@ impl DiskFullState {
     /// Records that this thread is waiting for `lsn` to become durable. Does nothing unless the thread's appends free
     /// disk space.
     #[inline]
-    pub(crate) fn record_freeing_wait(&mut self, lsn: Lsn) {
-        if FreeingSpaceGuard::is_active() && self.freeing_wait.is_none_or(|(known, _)| known < lsn) {
-            self.freeing_wait = Some((lsn, Instant::now()));
+    pub(crate) fn record_space_freeing_wait(&mut self, lsn: Lsn) {
+        if FreeingSpaceGuard::is_active() && self.space_freeing_wait.is_none_or(|(known, _)| known < lsn) {
+            self.space_freeing_wait = Some((lsn, Instant::now()));
         }
     }
 
     /// Whether this thread should stop waiting and fail with a disk-full error.
     pub(crate) fn has_timed_out(&self) -> bool {
-        self.has_been_full_for(self.timeout) && !(FreeingSpaceGuard::is_active() && self.reserve_may_help())
+        self.is_full_longer_than(self.timeout)
+            && !(FreeingSpaceGuard::is_active() && self.can_disk_reserve_help())
     }
 
-    fn has_been_full_for(&self, time: Duration) -> bool {
+    fn is_full_longer_than(&self, time: Duration) -> bool {
         self.full_since.is_some_and(|since| since.elapsed() >= time)
     }
 
-    fn reserve_may_help(&self) -> bool {
-        self.freeing_wait.is_some_and(|(_, since)| since.elapsed() < RESERVE_TIMEOUT)
+    fn can_disk_reserve_help(&self) -> bool {
+        self.space_freeing_wait.is_some_and(|(_, since)| since.elapsed() < DISK_RESERVE_TIMEOUT)
     }
 }
 
 pub(crate) fn is_disk_low_notice(message: &Message) -> bool {
-    matches!(message, Message::Rejected(refused) if refused.request == DISK_LOW_NOTICE)
+    matches!(message, Message::Rejected(refused) if refused.request == DISK_LOW_NOTICE_ID)
 }
 
 impl VolumeCore {
     /// Handles a node's notice that its disk is nearly full. The node repeats it once a second.
     pub(crate) fn on_disk_low(&self) {
         let mut writing = self.write_state.lock();
-        self.budget_pool.release(&mut writing);
+        self.budget_pool.release_available(&mut writing);
         writing.disk_full.low_notice_at = Some(Instant::now());
     }
 
@@ -147,21 +148,24 @@ impl VolumeCore {
             return;
         }
         let (vdl, node) = (writing.writer.vdl(), writing.nodes.get(&from.segment).copied());
-        self.budget_pool.release(&mut writing);
+        self.budget_pool.release_available(&mut writing);
         let full = &mut writing.disk_full;
         full.full_since.get_or_insert_with(Instant::now);
-        full.freeing_wait.take_if(|(lsn, _)| *lsn <= vdl);
-        let asked = node.filter(|_| full.freeing_wait.is_some() && full.has_been_full_for(STUCK_AFTER));
+        full.space_freeing_wait.take_if(|(lsn, _)| *lsn <= vdl);
+        let asked = node
+            .filter(|_| full.space_freeing_wait.is_some() && full.is_full_longer_than(QUORUM_FULL_TIMEOUT));
         if asked.is_some() {
             full.reserve_requested_at = Some(Instant::now());
         }
-        let due =
-            (full.has_been_full_for(full.timeout) && !full.reserve_may_help()).then(|| self.waiters.stall());
+        let due = (full.is_full_longer_than(full.timeout) && !full.can_disk_reserve_help())
+            .then(|| self.waiters.mark_stalled());
         drop(writing);
         due.into_iter().for_each(|due| due.wake());
         if let Some(node) = asked {
-            self.transport
-                .send(node, Message::StatusRequest(StatusRequest { to: from, request: USE_RESERVE_REQUEST }));
+            self.transport.send(
+                node,
+                Message::StatusRequest(StatusRequest { to: from, request: USE_RESERVE_REQUEST_ID }),
+            );
         }
     }
 }

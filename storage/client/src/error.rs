@@ -17,26 +17,26 @@ pub enum VolumeError {
     #[error("the volume is not available: {0}")]
     Unavailable(String),
     /// Every segment that could serve the page has a damaged copy of it.
-    #[error("every copy of page {page} that can be read as of {at} is damaged")]
+    #[error("every copy of page {page} that can be read as of {read_point} is damaged")]
     Corrupt {
         /// The damaged page.
         page: PageId,
         /// The LSN as of which the page was read.
-        at: Lsn,
+        read_point: Lsn,
     },
     /// An archive object that contains a clone's inherited page is damaged or missing. The message identifies the
     /// object.
     #[error("{0}")]
-    OriginDamaged(String),
+    CloneOriginDamaged(String),
     /// The read point is below the read floor, so that version of the page is no longer retained.
-    #[error("page {page} is no longer kept as of {at}; the read floor is {floor}")]
+    #[error("page {page} is no longer kept as of {read_point}; the read floor is {read_floor}")]
     ReadPointTooOld {
         /// The requested page.
         page: PageId,
         /// The requested read point.
-        at: Lsn,
+        read_point: Lsn,
         /// The lowest read point that is still served.
-        floor: Lsn,
+        read_floor: Lsn,
     },
     /// The nodes have no space for another protection group.
     #[error("no space left for another protection group")]
@@ -61,10 +61,10 @@ pub enum VolumeError {
 pub enum OpenError {
     /// No volume exists.
     #[error("there is no volume here")]
-    Absent,
+    NotFound,
     /// A volume exists already.
     #[error("a volume exists here already")]
-    Exists,
+    AlreadyExists,
     /// Another writer has started to open the volume with a newer epoch.
     #[error("another writer is opening the volume (volume epoch {by})")]
     Superseded {

@@ -12,7 +12,7 @@ use redoubt_protocol::{
     Address, FetchRecords, Message, NodeId, RecordBatch, Records, RejectReason, Rejected, RequestId,
 };
 
-use crate::core::{FETCH_REQUEST, VolumeCore, WriteState};
+use crate::core::{FETCH_REQUEST_BIT, VolumeCore, WriteState};
 use crate::error::VolumeError;
 use crate::log_tail::FollowerState;
 use crate::metadata::MetadataStore;
@@ -39,31 +39,37 @@ pub(crate) type PendingFetches = Mutex<HashMap<RequestId, mpsc::Sender<Message>>
 
 /// Returns a new request ID whose response is routed through [`PendingFetches`].
 pub(crate) fn next_fetch_request() -> RequestId {
-    RequestId::new(FETCH_REQUEST | NEXT_ID.fetch_add(1, Ordering::Relaxed))
+    RequestId::new(FETCH_REQUEST_BIT | NEXT_ID.fetch_add(1, Ordering::Relaxed))
 }
 
 /// The records of consecutive, complete mini-transactions.
 #[derive(Debug)]
 pub struct RecordRange {
     /// The LSN of the last record.
-    pub upto: Lsn,
+    pub last_lsn: Lsn,
     /// The encoded records. Their `prev_pg_lsn` is not meaningful.
     pub records: Vec<u8>,
 }
 
 /// A consumer of the volume's durable records, in LSN order. Created by [`crate::Volume::follow_log`].
-pub struct Follower {
+pub struct LogFollower {
     core: Arc<VolumeCore>,
     id: u64,
     timeout: Mutex<Duration>,
 }
 
-impl Follower {
+impl LogFollower {
     pub(crate) fn new(core: Arc<VolumeCore>, limit_bytes: usize, waker: Box<dyn Fn() + Send>) -> Self {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        core.write_state.lock().tail.followers.insert(
+        core.write_state.lock().log_tail.followers.insert(
             id,
-            FollowerState { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, backpressure: None, waker },
+            FollowerState {
+                released_lsn: Lsn::ZERO,
+                limit_bytes,
+                pinned_read_floor: Lsn::MAX,
+                backpressure: None,
+                waker,
+            },
         );
         Self { core, id, timeout: Mutex::new(INITIAL_TIMEOUT) }
     }
@@ -76,27 +82,31 @@ impl Follower {
     ///
     /// # Panics
     /// Panics if `upto` is not durable.
-    pub fn records(&self, after: Lsn, upto: Lsn) -> Result<Option<RecordRange>, VolumeError> {
+    pub fn read_records(&self, after: Lsn, upto: Lsn) -> Result<Option<RecordRange>, VolumeError> {
         assert!(upto <= self.core.waiters.vdl(), "record {upto} may yet be voided");
-        let mut stretch = RecordRange { upto: after, records: Vec::new() };
-        while stretch.upto < upto && stretch.records.len() < RECORD_RANGE_BYTES {
+        let mut stretch = RecordRange { last_lsn: after, records: Vec::new() };
+        while stretch.last_lsn < upto && stretch.records.len() < RECORD_RANGE_BYTES {
             // Grow the buffer here rather than under the lock.
             let (len, spare) = (stretch.records.len(), stretch.records.spare_capacity_mut().len());
             if spare < len.min(MAX_MTR_BYTES) {
                 // Doubling would reach a size for which the allocator creates a new mapping every time.
                 stretch.records.reserve_exact((3 * len).min(RECORD_RANGE_BYTES + MAX_MTR_BYTES - len));
             }
-            if !self.core.write_state.lock().tail.extend_range(&mut stretch, upto) {
+            if !self.core.write_state.lock().log_tail.extend_range(&mut stretch, upto) {
                 break;
             }
         }
-        if after < upto && stretch.records.is_empty() { self.fetch(after, upto) } else { Ok(Some(stretch)) }
+        if after < upto && stretch.records.is_empty() {
+            self.fetch_records(after, upto)
+        } else {
+            Ok(Some(stretch))
+        }
     }
 
     /// Allows the records up to `upto` to be dropped from memory, because this follower no longer needs them.
     pub fn release_up_to(&self, upto: Lsn) {
-        let tail = &mut self.core.write_state.lock().tail;
-        tail.followers.entry(self.id).and_modify(|wants| wants.after = upto);
+        let tail = &mut self.core.write_state.lock().log_tail;
+        tail.followers.entry(self.id).and_modify(|wants| wants.released_lsn = upto);
         tail.trim();
     }
 
@@ -105,14 +115,14 @@ impl Follower {
     pub fn set_backpressure(&self, backpressure: Option<Backpressure>, lease: Duration) {
         let backpressure = backpressure.map(|backpressure| (backpressure, Instant::now() + lease));
         let mut writing = self.core.write_state.lock();
-        writing.tail.followers.entry(self.id).and_modify(|wants| wants.backpressure = backpressure);
+        writing.log_tail.followers.entry(self.id).and_modify(|wants| wants.backpressure = backpressure);
         unlock_and_notify(writing);
     }
 
     /// The approximate number of bytes of records retained in memory for this follower.
     pub fn retained_bytes(&self) -> usize {
-        let tail = &self.core.write_state.lock().tail;
-        tail.bytes_above(tail.followers[&self.id].after)
+        let tail = &self.core.write_state.lock().log_tail;
+        tail.bytes_above(tail.followers[&self.id].released_lsn)
     }
 
     /// Prevents the read floor from rising above `lsn` until the next call. `Lsn::MAX` releases the pin.
@@ -121,8 +131,8 @@ impl Follower {
     /// above that VDL.
     pub fn pin_read_floor(&self, lsn: Lsn) -> Lsn {
         let mut writing = self.core.write_state.lock();
-        writing.tail.followers.entry(self.id).and_modify(|wants| wants.floor = lsn);
-        self.core.update_pinned_floor(&mut writing);
+        writing.log_tail.followers.entry(self.id).and_modify(|wants| wants.pinned_read_floor = lsn);
+        self.core.update_pinned_read_floor(&mut writing);
         writing.writer.vdl()
     }
 
@@ -131,7 +141,7 @@ impl Follower {
     /// # Errors
     /// Same as [`crate::Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId]) -> Result<Vec<Page>, VolumeError> {
-        let read = ranges::read(&*self.core, pages, self.pin_read_floor(self.core.waiters.vdl()), None);
+        let read = ranges::read_pages(&*self.core, pages, self.pin_read_floor(self.core.waiters.vdl()), None);
         self.pin_read_floor(Lsn::MAX);
         read.into_iter().collect()
     }
@@ -140,7 +150,7 @@ impl Follower {
     ///
     /// # Errors
     /// Fails if this writer has terminated.
-    pub fn wait_for_appended(&self) -> Result<(), VolumeError> {
+    pub fn wait_until_all_durable(&self) -> Result<(), VolumeError> {
         let writing = self.core.write_state.lock();
         let last = writing.previous_lsn(writing.writer.next_lsn());
         drop(writing);
@@ -172,16 +182,16 @@ impl Follower {
 
     /// Fetches each group's first records above `after`, and merges them up to the first gap in the volume's record
     /// chain.
-    fn fetch(&self, after: Lsn, upto: Lsn) -> Result<Option<RecordRange>, VolumeError> {
+    fn fetch_records(&self, after: Lsn, upto: Lsn) -> Result<Option<RecordRange>, VolumeError> {
         let mut batches = Vec::new();
         let groups = self.core.write_state.lock().writer.group_count() as u32;
         for pg in (0..groups).map(PgId::new) {
-            batches.extend(self.fetch_group(pg, after)?);
+            batches.extend(self.fetch_group_records(pg, after)?);
         }
         let mut all: Vec<_> = batches.iter().flat_map(|batch| records(batch.bytes()).flatten()).collect();
         all.sort_by_key(|record| record.lsn());
         let (mut stretch, mut last, mut whole_bytes) =
-            (RecordRange { upto: after, records: Vec::new() }, after, 0);
+            (RecordRange { last_lsn: after, records: Vec::new() }, after, 0);
         for record in all {
             if record.header().prev_volume_lsn != last
                 || record.lsn() > upto
@@ -192,7 +202,7 @@ impl Follower {
             stretch.records.extend_from_slice(record.bytes());
             last = record.lsn();
             if record.header().flags.is_cpl() {
-                (stretch.upto, whole_bytes) = (last, stretch.records.len());
+                (stretch.last_lsn, whole_bytes) = (last, stretch.records.len());
             }
         }
         stretch.records.truncate(whole_bytes);
@@ -201,15 +211,18 @@ impl Follower {
 
     /// Fetches a group's first records above `after`. Returns `None` if there are none, or the nodes no longer have
     /// them.
-    fn fetch_group(&self, pg: PgId, after: Lsn) -> Result<Option<RecordBatch>, VolumeError> {
+    fn fetch_group_records(&self, pg: PgId, after_lsn: Lsn) -> Result<Option<RecordBatch>, VolumeError> {
         let writing = self.core.write_state.lock();
-        let Some(upto) = writing.writer.pg_tail(pg).filter(|tail| *tail > after) else { return Ok(None) };
+        let Some(upto_lsn) = writing.writer.pg_tail(pg).filter(|tail| *tail > after_lsn) else {
+            return Ok(None);
+        };
         let volume_epoch = writing.writer.volume_epoch();
         let placed =
             writing.writer.segments(pg).filter_map(|view| Some((*writing.nodes.get(&view.segment)?, view)));
-        let mut sources: Vec<_> = placed.filter(|(node, _)| !writing.unreachable.contains(node)).collect();
+        let mut sources: Vec<_> =
+            placed.filter(|(node, _)| !writing.unreachable_nodes.contains(node)).collect();
         drop(writing);
-        sources.sort_by_key(|(_, view)| !(view.ready && view.scl >= upto));
+        sources.sort_by_key(|(_, view)| !(view.is_ready && view.scl >= upto_lsn));
         let mut outcome =
             Err(VolumeError::Unavailable(format!("could not fetch records from any segment of group {pg}")));
         for (node, view) in sources {
@@ -217,11 +230,11 @@ impl Follower {
             let request = next_fetch_request();
             match self.request_records(
                 node,
-                FetchRecords { to, request, volume_epoch, after, upto, max_bytes: FETCH_BYTES },
+                FetchRecords { to, request, volume_epoch, after_lsn, upto_lsn, max_bytes: FETCH_BYTES },
             )? {
                 Some(Message::Records(Records { batch: Some(batch), .. })) => return Ok(Some(batch)),
                 Some(Message::Rejected(Rejected {
-                    reason: RejectReason::RecordsCollected { .. } | RejectReason::Damaged,
+                    reason: RejectReason::RecordsGarbageCollected { .. } | RejectReason::Damaged,
                     ..
                 })) => {
                     outcome = Ok(None);
@@ -234,12 +247,12 @@ impl Follower {
 
     fn request_records(&self, node: NodeId, fetch: FetchRecords) -> Result<Option<Message>, VolumeError> {
         let (answer, answered) = mpsc::channel();
-        self.core.fetches.lock().insert(fetch.request, answer);
+        self.core.pending_fetches.lock().insert(fetch.request, answer);
         self.core.transport.send(node, Message::FetchRecords(fetch));
         let (begun, patience) = (Instant::now(), *self.timeout.lock());
         let may_come = || {
             self.core.waiters.terminal_error().is_none()
-                && !self.core.write_state.lock().unreachable.contains(&node)
+                && !self.core.write_state.lock().unreachable_nodes.contains(&node)
         };
         let answer = loop {
             match answered.recv_timeout(POLL_INTERVAL) {
@@ -252,23 +265,23 @@ impl Follower {
         {
             *self.timeout.lock() = (2 * begun.elapsed()).clamp(INITIAL_TIMEOUT, MAX_TIMEOUT);
         }
-        self.core.fetches.lock().remove(&fetch.request);
+        self.core.pending_fetches.lock().remove(&fetch.request);
         self.core.waiters.terminal_error().map_or(Ok(answer), Err)
     }
 }
 
-impl Drop for Follower {
+impl Drop for LogFollower {
     fn drop(&mut self) {
         let mut writing = self.core.write_state.lock();
-        writing.tail.followers.remove(&self.id);
-        writing.tail.trim();
-        self.core.update_pinned_floor(&mut writing);
+        writing.log_tail.followers.remove(&self.id);
+        writing.log_tail.trim();
+        self.core.update_pinned_read_floor(&mut writing);
     }
 }
 
 impl WriteState {
     /// The LSN of the record that precedes `lsn` in the volume, skipping truncated ranges.
     pub(crate) fn previous_lsn(&self, lsn: Lsn) -> Lsn {
-        self.writer.history().clamp_to_live(lsn.checked_sub(1).unwrap_or_default())
+        self.writer.history().clamp_to_untruncated(lsn.checked_sub(1).unwrap_or_default())
     }
 }

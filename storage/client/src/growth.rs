@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, Copies, GrowthCore, GrowthError, GrowthStep, Membership, Message, PROTOCOL_VERSION, RequestId,
-    SharedBytes, TruncationHistory, VolumeCounters, VolumeLayout, WriteMembership,
+    AddGroupCore, AddGroupError, AddGroupStep, Address, CopyCount, Membership, Message, PROTOCOL_VERSION,
+    RequestId, SharedBytes, TruncationHistory, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
-use crate::core::{CREATE_REQUEST, VolumeCore};
+use crate::core::{CREATE_REQUEST_BIT, VolumeCore};
 use crate::error::{MetadataError, VolumeError};
-use crate::layout::restore_if_behind;
-use crate::metadata::{MetadataStore, RevisedValue, VOLUME_KEY, VolumeRecord, group_key};
+use crate::layout::restore_layout_if_stale;
+use crate::metadata::{MetadataStore, VOLUME_KEY, ValueWithRevision, VolumeRecord, group_key};
 use crate::placement::Placement;
 use crate::transport::Transport;
 
@@ -26,31 +26,31 @@ const GROUP_BATCH_SIZE: usize = 512;
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
 
 pub(crate) fn next_create_request() -> RequestId {
-    RequestId::new(CREATE_REQUEST | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
+    RequestId::new(CREATE_REQUEST_BIT | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Runs the state machine that adds one protection group to the volume.
-pub(crate) struct Growth {
-    machine: GrowthCore,
+pub(crate) struct AddGroupDriver {
+    machine: AddGroupCore,
     started_at: Instant,
 }
 
-impl Growth {
+impl AddGroupDriver {
     pub(crate) fn begin(
         metadata: &dyn MetadataStore,
         layout: &VolumeLayout,
         history: Arc<TruncationHistory>,
         placement: &mut Placement,
-        copies: Copies,
+        copies: CopyCount,
         has_tails: bool,
     ) -> Result<Self, VolumeError> {
-        restore_if_behind(metadata, layout)?;
-        placement.nodes = read_volume(metadata)?.0.nodes;
-        let machine = GrowthCore::new(
+        restore_layout_if_stale(metadata, layout)?;
+        placement.active_nodes = read_volume_record(metadata)?.0.nodes;
+        let machine = AddGroupCore::new(
             layout,
             history,
             next_create_request(),
-            placement.choose_nodes_for_group(layout.counters.groups, copies, has_tails),
+            placement.choose_nodes_for_group(layout.counters.group_count, copies, has_tails),
             has_tails,
         );
         Ok(Self { machine, started_at: Instant::now() })
@@ -63,65 +63,69 @@ impl Growth {
         metadata: &dyn MetadataStore,
         transport: &dyn Transport,
         layout: &VolumeLayout,
-        keep_up: impl Fn(&mut GrowthCore),
+        keep_up: impl Fn(&mut AddGroupCore),
         wait: impl Fn(Instant) -> Result<Vec<Message>, VolumeError>,
-    ) -> Result<Result<Arc<Membership>, GrowthError>, VolumeError> {
-        let pg = PgId::new(layout.counters.groups);
+    ) -> Result<Result<Arc<Membership>, AddGroupError>, VolumeError> {
+        let pg = PgId::new(layout.counters.group_count);
         let (mut volume, mut group_revision) = (None, None);
         loop {
             keep_up(&mut self.machine);
             match self.machine.next_step(self.started_at.elapsed().as_millis() as u64) {
-                GrowthStep::ReadVolume => {
-                    volume = find_volume(metadata)?;
-                    self.machine.on_volume(
+                AddGroupStep::ReadVolume => {
+                    volume = find_volume_record(metadata)?;
+                    self.machine.on_volume_read(
                         volume.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters()),
                     );
                 }
-                GrowthStep::ReadGroup => {
+                AddGroupStep::ReadGroup => {
                     let stored = find_group(metadata, pg.get())?;
                     group_revision = stored.as_ref().map(|stored| stored.revision);
-                    self.machine.on_group(stored.as_ref().map(|stored| &*stored.membership));
+                    self.machine.on_group_read(stored.as_ref().map(|stored| &*stored.membership));
                 }
-                GrowthStep::WriteVolume(VolumeCounters { next_segment, groups, .. }) => {
+                AddGroupStep::WriteVolume(VolumeCounters { next_segment_id, group_count, .. }) => {
                     let (record, revision) = volume.take().expect("the record is read before it is written");
-                    let value = VolumeRecord { next_segment, groups, ..record }.encode();
-                    self.on_written(metadata.compare_and_set(VOLUME_KEY, Some(revision), &value).map(drop))?;
+                    let value = VolumeRecord { next_segment_id, group_count, ..record }.encode();
+                    self.handle_write_result(
+                        metadata.compare_and_set(VOLUME_KEY, Some(revision), &value).map(drop),
+                    )?;
                 }
-                GrowthStep::WriteGroup(membership) => {
-                    self.on_written(put_group(metadata, pg, group_revision, &membership))?
+                AddGroupStep::WriteGroup(membership) => {
+                    self.handle_write_result(put_group(metadata, pg, group_revision, &membership))?
                 }
-                GrowthStep::Send(messages) => {
+                AddGroupStep::Send(messages) => {
                     messages.into_iter().for_each(|(node, message)| transport.send(node, message))
                 }
-                GrowthStep::Wait(until_ms) => {
+                AddGroupStep::Wait(until_ms) => {
                     for message in wait(self.started_at + Duration::from_millis(until_ms))? {
                         self.machine.on_message(&message);
                     }
                 }
-                GrowthStep::RestoreLayout => {
-                    restore_if_behind(
+                AddGroupStep::RestoreLayout => {
+                    restore_layout_if_stale(
                         metadata,
                         &VolumeLayout { counters: self.machine.known_counters(), ..layout.clone() },
                     )?;
                 }
-                GrowthStep::Done(outcome) => return Ok(outcome),
+                AddGroupStep::Done(outcome) => return Ok(outcome),
             }
         }
     }
 
-    fn on_written(&mut self, result: Result<(), MetadataError>) -> Result<(), MetadataError> {
-        self.machine.on_written(result.is_ok());
+    fn handle_write_result(&mut self, result: Result<(), MetadataError>) -> Result<(), MetadataError> {
+        self.machine.on_write_result(result.is_ok());
         if result == Err(MetadataError::Conflict) { Ok(()) } else { result }
     }
 }
 
-impl From<GrowthError> for VolumeError {
-    fn from(error: GrowthError) -> Self {
+impl From<AddGroupError> for VolumeError {
+    fn from(error: AddGroupError) -> Self {
         match error {
-            GrowthError::Fenced(by) => Self::Fenced { by },
-            GrowthError::Conflict => Self::Unavailable("another process has added a protection group".into()),
-            GrowthError::TooFewNodes => Self::Unavailable("too few nodes created their segments".into()),
-            GrowthError::InvalidMembership(error) => MetadataError::Damaged(error.to_string()).into(),
+            AddGroupError::Fenced(by) => Self::Fenced { by },
+            AddGroupError::Conflict => {
+                Self::Unavailable("another process has added a protection group".into())
+            }
+            AddGroupError::TooFewNodes => Self::Unavailable("too few nodes created their segments".into()),
+            AddGroupError::InvalidMembership(error) => MetadataError::Damaged(error.to_string()).into(),
         }
     }
 }
@@ -132,7 +136,7 @@ pub(crate) fn update_volume_record(
     change: impl Fn(&mut VolumeRecord) -> Result<(), VolumeError>,
 ) -> Result<VolumeRecord, VolumeError> {
     loop {
-        let (mut record, revision) = read_volume(metadata)?;
+        let (mut record, revision) = read_volume_record(metadata)?;
         change(&mut record)?;
         match metadata.compare_and_set(VOLUME_KEY, Some(revision), &record.encode()) {
             Err(MetadataError::Conflict) => {}
@@ -142,12 +146,12 @@ pub(crate) fn update_volume_record(
 }
 
 /// Reads the volume record and its revision.
-pub(crate) fn read_volume(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
-    Ok(find_volume(metadata)?
+pub(crate) fn read_volume_record(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
+    Ok(find_volume_record(metadata)?
         .ok_or_else(|| MetadataError::Damaged("the volume's metadata record is missing".into()))?)
 }
 
-pub(crate) fn find_volume(
+pub(crate) fn find_volume_record(
     metadata: &dyn MetadataStore,
 ) -> Result<Option<(VolumeRecord, u64)>, MetadataError> {
     metadata
@@ -220,7 +224,7 @@ pub(crate) fn find_group(
     decode_group(pg, metadata.read(&group_key(pg))?)
 }
 
-fn decode_group(pg: u32, stored: Option<RevisedValue>) -> Result<Option<StoredGroup>, MetadataError> {
+fn decode_group(pg: u32, stored: Option<ValueWithRevision>) -> Result<Option<StoredGroup>, MetadataError> {
     let Some(mut stored) = stored else { return Ok(None) };
     // The encoding of this message has not changed since protocol version 2.
     if let Some(version @ 2) = stored.value.first_mut() {
@@ -256,7 +260,7 @@ pub(crate) fn put_group(
 impl VolumeCore {
     /// Adds protection groups until one covers the page `up_to`.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
-        let mut unfinished = self.growth.lock();
+        let mut unfinished = self.unfinished_group.lock();
         let is_short = || self.page_count.load(Ordering::Acquire) <= up_to.get();
         while is_short() {
             let mut layout = self.layout();
@@ -264,10 +268,10 @@ impl VolumeCore {
             for _ in (0..GROUP_BATCH_SIZE).take_while(|_| is_short()) {
                 self.waiters.terminal_error().map_or(Ok(()), Err)?;
                 let group = self.add_group(&mut unfinished, &layout, &mut placement)?;
-                placement.count_group(&group);
-                layout.counters.groups += 1;
-                layout.counters.next_segment =
-                    layout.counters.next_segment.max(group.max_segment_id().saturating_add(1));
+                placement.add_group_to_counts(&group);
+                layout.counters.group_count += 1;
+                layout.counters.next_segment_id =
+                    layout.counters.next_segment_id.max(group.max_segment_id().saturating_add(1));
                 layout.groups.push(group);
             }
         }
@@ -276,7 +280,7 @@ impl VolumeCore {
 
     fn add_group(
         &self,
-        unfinished: &mut Option<Growth>,
+        unfinished: &mut Option<AddGroupDriver>,
         layout: &VolumeLayout,
         placement: &mut Placement,
     ) -> Result<Arc<Membership>, VolumeError> {
@@ -285,20 +289,21 @@ impl VolumeCore {
             Some(growth) => growth,
             None => {
                 let history = Arc::clone(self.write_state.lock().writer.history());
-                let (copies, has_tails) = (layout.groups[0].copies(), layout.groups[0].has_tails());
-                unfinished.insert(Growth::begin(metadata, layout, history, placement, copies, has_tails)?)
+                let (copies, has_tails) = (layout.groups[0].copies(), layout.groups[0].has_tail_segments());
+                unfinished
+                    .insert(AddGroupDriver::begin(metadata, layout, history, placement, copies, has_tails)?)
             }
         };
-        let keep_up = |growth: &mut GrowthCore| {
+        let keep_up = |growth: &mut AddGroupCore| {
             let mut members = self.membership_changes.machine.lock();
             growth.sync_with_writer(&self.write_state.lock().writer, &mut members);
         };
         let outcome = growth
             .run(metadata, &*self.transport, layout, keep_up, |deadline| self.wait_for_responses(deadline))?;
         *unfinished = None;
-        if outcome == Err(GrowthError::Conflict) {
+        if outcome == Err(AddGroupError::Conflict) {
             // Only a new recovery can adopt the group that the other process added.
-            self.terminate(GrowthError::Conflict.into());
+            self.terminate(AddGroupError::Conflict.into());
         }
         let (group, mut writing) = (outcome?, self.write_state.lock());
         let pg = writing.writer.add_group(Arc::clone(&group));
@@ -315,7 +320,7 @@ impl VolumeCore {
         }
         let mut created = self.creation_responses.lock();
         if created.is_empty() {
-            self.creation_responded.wait_until(&mut created, deadline);
+            self.creation_response_arrived.wait_until(&mut created, deadline);
         }
         Ok(std::mem::take(&mut created))
     }
@@ -333,10 +338,10 @@ mod tests {
         let record = VolumeRecord {
             volume,
             segment_pages: 8,
-            allocation_limit: 8,
+            lsn_allocation_limit: 8,
             volume_epoch,
-            next_segment: 1,
-            groups: 0,
+            next_segment_id: 1,
+            group_count: 0,
             nodes,
         };
         metadata.compare_and_set(VOLUME_KEY, None, &record.encode()).expect("set");
@@ -347,17 +352,17 @@ mod tests {
     fn update_is_retried_after_a_conflict() {
         let metadata = volume();
         let take_one = |record: &mut VolumeRecord| {
-            record.next_segment += 1;
+            record.next_segment_id += 1;
             Ok(())
         };
         let changed = update_volume_record(&metadata, |record| {
-            record.next_segment += 10;
-            if record.next_segment == 11 {
+            record.next_segment_id += 10;
+            if record.next_segment_id == 11 {
                 update_volume_record(&metadata, take_one).map(drop)
             } else {
                 Ok(())
             }
         });
-        assert_eq!(changed.map(|record| record.next_segment), Ok(12));
+        assert_eq!(changed.map(|record| record.next_segment_id), Ok(12));
     }
 }

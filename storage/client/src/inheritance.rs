@@ -24,75 +24,75 @@ const ORIGIN_LSN_KEY: &str = "origin";
 /// cloned.
 pub trait CloneOrigin: Send + Sync {
     /// The LSN of the consistency point at which the clone was made.
-    fn lsn(&self) -> Lsn;
+    fn clone_lsn(&self) -> Lsn;
     /// Reads a page, which may be absent (never written). Blocks.
     ///
     /// # Errors
     /// Fails if the page cannot be read.
-    fn page(&self, page: PageId) -> Result<Page, VolumeError>;
+    fn read_page(&self, page: PageId) -> Result<Page, VolumeError>;
     /// Reads a page of the origin volume. Returns `None` on failure, without logging it.
-    fn try_page(&self, page: PageId) -> Option<Page> {
-        self.page(page).ok()
+    fn try_read_page(&self, page: PageId) -> Option<Page> {
+        self.read_page(page).ok()
     }
 }
 
 /// A callback that opens the volume from which a clone was made. It is only called for a clone that still needs that
 /// volume.
-pub type OpenOrigin<'a> = &'a dyn Fn() -> Result<Arc<dyn CloneOrigin>, String>;
+pub type OpenOriginFn<'a> = &'a dyn Fn() -> Result<Arc<dyn CloneOrigin>, String>;
 
 #[derive(Default)]
-pub(crate) struct Inheritance {
+pub(crate) struct CloneOriginSlot {
     origin: RwLock<Option<Arc<dyn CloneOrigin>>>,
-    lsn: AtomicU64,
+    origin_lsn: AtomicU64,
     metadata: OnceLock<Arc<dyn MetadataStore>>,
 }
 
-impl std::fmt::Debug for Inheritance {
+impl std::fmt::Debug for CloneOriginSlot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Inheritance").field(&self.lsn).finish()
+        f.debug_tuple("Inheritance").field(&self.origin_lsn).finish()
     }
 }
 
-impl Inheritance {
-    pub(crate) fn lsn(&self) -> Lsn {
-        Lsn::new(self.lsn.load(Ordering::Acquire))
+impl CloneOriginSlot {
+    pub(crate) fn origin_lsn(&self) -> Lsn {
+        Lsn::new(self.origin_lsn.load(Ordering::Acquire))
     }
 
     /// Returns `page` if the nodes have ever stored it. Otherwise reads the page from the volume that this one was
     /// cloned from, if there is one.
-    pub(crate) fn or_inherited(&self, page: Page) -> Result<Page, VolumeError> {
+    pub(crate) fn fall_back_to_origin(&self, page: Page) -> Result<Page, VolumeError> {
         let Some(origin) = (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() else {
             return Ok(page);
         };
-        if let Some(inherited) = origin.try_page(page.page_id()) {
+        if let Some(inherited) = origin.try_read_page(page.page_id()) {
             return Ok(inherited);
         }
         // Another instance may have detached the clone and deleted the origin. In that case the page was never written.
-        if self.metadata.get().is_some_and(|metadata| matches!(stored_lsn(&**metadata), Ok(Some(0)))) {
+        if self.metadata.get().is_some_and(|metadata| matches!(read_origin_lsn(&**metadata), Ok(Some(0)))) {
             *self.origin.write() = None;
             return Ok(page);
         }
-        origin.page(page.page_id())
+        origin.read_page(page.page_id())
     }
 
-    fn open(&self, metadata: &Arc<dyn MetadataStore>, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        let lsn = stored_lsn(&**self.metadata.get_or_init(|| metadata.clone()))?.unwrap_or(0);
+    fn open(&self, metadata: &Arc<dyn MetadataStore>, open: OpenOriginFn<'_>) -> Result<(), VolumeError> {
+        let lsn = read_origin_lsn(&**self.metadata.get_or_init(|| metadata.clone()))?.unwrap_or(0);
         if lsn > 0 {
             let origin = open().map_err(VolumeError::Unavailable)?;
-            if origin.lsn().get() != lsn {
+            if origin.clone_lsn().get() != lsn {
                 return Err(VolumeError::Unavailable(format!(
                     "its origin is at LSN {}, not {lsn}",
-                    origin.lsn()
+                    origin.clone_lsn()
                 )));
             }
             *self.origin.write() = Some(origin);
-            self.lsn.store(lsn, Ordering::Release);
+            self.origin_lsn.store(lsn, Ordering::Release);
         }
         Ok(())
     }
 }
 
-fn stored_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError> {
+fn read_origin_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError> {
     let Some(stored) = metadata.read(ORIGIN_LSN_KEY)? else { return Ok(None) };
     Ok(Some(u64::from_le_bytes(
         stored.value.try_into().map_err(|_| MetadataError::Damaged(ORIGIN_LSN_KEY.into()))?,
@@ -105,13 +105,13 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if the volume needs an origin and `open` fails or returns one at a different LSN.
-    pub fn attach_origin(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        self.core.reads.inheritance.open(&self.core.metadata, open)
+    pub fn attach_origin(&self, open: OpenOriginFn<'_>) -> Result<(), VolumeError> {
+        self.core.reads.clone_origin.open(&self.core.metadata, open)
     }
 
     /// The LSN at which this volume was cloned, or `None` if it does not read pages from an origin volume.
     pub fn origin_lsn(&self) -> Option<Lsn> {
-        Some(self.core.reads.inheritance.lsn()).filter(|lsn| *lsn > Lsn::ZERO)
+        Some(self.core.reads.clone_origin.origin_lsn()).filter(|lsn| *lsn > Lsn::ZERO)
     }
 
     /// The effective read floor: no instance or log follower reads below this LSN any more. It may not have been sent
@@ -126,11 +126,11 @@ impl Volume {
     /// # Errors
     /// Fails if the metadata store fails.
     pub fn set_origin_lsn(&self, lsn: Option<Lsn>) -> Result<(), VolumeError> {
-        let (metadata, inheritance) = (&self.core.metadata, &self.core.reads.inheritance);
+        let (metadata, inheritance) = (&self.core.metadata, &self.core.reads.clone_origin);
         let revision = metadata.read(ORIGIN_LSN_KEY)?.map(|stored| stored.revision);
         metadata.compare_and_set(ORIGIN_LSN_KEY, revision, &lsn.map_or(0, Lsn::get).to_le_bytes())?;
         *inheritance.origin.write() = None;
-        inheritance.lsn.store(0, Ordering::Release);
+        inheritance.origin_lsn.store(0, Ordering::Release);
         Ok(())
     }
 }
@@ -141,7 +141,7 @@ impl ReadOnlyVolume {
     ///
     /// # Errors
     /// Same as [`Volume::attach_origin`].
-    pub fn attach_origin(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        self.reads().inheritance.open(&self.metadata, open)
+    pub fn attach_origin(&self, open: OpenOriginFn<'_>) -> Result<(), VolumeError> {
+        self.read_tracker().clone_origin.open(&self.metadata, open)
     }
 }

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    LSN_ALLOCATION_LIMIT, Member, Membership, Message, NodeId, StoredLayout, SurveyCore, VolumeCounters,
-    VolumeLayout, Zone,
+    LSN_ALLOCATION_LIMIT, LayoutSurveyCore, Member, Membership, Message, NodeId, StoredLayout,
+    VolumeCounters, VolumeLayout, Zone,
 };
 
 use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{find_group, find_groups, find_volume, next_create_request, put_group};
+use crate::growth::{find_group, find_groups, find_volume_record, next_create_request, put_group};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::startup::Receiver;
+use crate::startup::MessageReceiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
@@ -23,7 +23,7 @@ use crate::volume::Volume;
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A layout survey (a query of which segments each node stores) is repeated if it took longer than this, because the
 /// metadata store may have changed and been restored in the meantime.
-const CONFIRM_AFTER: Duration = Duration::from_secs(2);
+const SURVEY_REPEAT_THRESHOLD: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry interval for requests that are sent to every group of a volume.
@@ -41,21 +41,23 @@ impl Volume {
         nodes: &[(NodeId, Zone)],
         metadata: &dyn MetadataStore,
         transport: &dyn Transport,
-        receiver: &Receiver,
+        receiver: &MessageReceiver,
     ) -> Result<(), OpenError> {
         let mut previous = None;
         loop {
-            let (begun, found) = (Instant::now(), find_volume(metadata)?);
-            let stored = stored_layout(metadata, found.as_ref())?;
-            let survey = SurveyCore::new(next_create_request(), nodes, stored.clone());
-            let layout = run_survey(survey, resend_interval(stored.counters.groups), transport, receiver)?;
-            let has_changed = find_volume(metadata)? != found;
+            let (begun, found) = (Instant::now(), find_volume_record(metadata)?);
+            let stored = read_stored_layout(metadata, found.as_ref())?;
+            let survey = LayoutSurveyCore::new(next_create_request(), nodes, stored.clone());
+            let layout =
+                run_survey(survey, resend_interval(stored.counters.group_count), transport, receiver)?;
+            let has_changed = find_volume_record(metadata)? != found;
             let is_confirmed = previous.replace(layout.clone()).as_ref() == Some(&layout);
-            if has_changed || begun.elapsed() > CONFIRM_AFTER && !is_confirmed {
+            if has_changed || begun.elapsed() > SURVEY_REPEAT_THRESHOLD && !is_confirmed {
                 continue;
             }
             let Some(layout) = layout else { return Ok(()) };
-            match restore(metadata, found, &stored, &layout, layout.corrected_counters(stored.counters)) {
+            match write_layout(metadata, found, &stored, &layout, layout.corrected_counters(stored.counters))
+            {
                 Err(MetadataError::Conflict) => {}
                 restored => return Ok(restored?),
             }
@@ -71,24 +73,24 @@ impl VolumeCore {
         let count = writer.group_count() as u32;
         let groups: Vec<_> = (0..count).filter_map(|pg| writer.membership(PgId::new(pg)).cloned()).collect();
         drop(writing);
-        let next_segment =
+        let next_segment_id =
             groups.iter().map(|group| group.max_segment_id()).max().unwrap_or(0).saturating_add(1);
-        let counters = VolumeCounters { volume_epoch, next_segment, groups: count };
+        let counters = VolumeCounters { volume_epoch, next_segment_id, group_count: count };
         VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
     }
 
     /// Writes this writer's volume layout to the metadata store, if the layout stored there is older.
     pub(crate) fn restore_layout(&self) -> Result<(), VolumeError> {
-        restore_if_behind(&*self.metadata, &self.layout())
+        restore_layout_if_stale(&*self.metadata, &self.layout())
     }
 }
 
-pub(crate) fn restore_if_behind(
+pub(crate) fn restore_layout_if_stale(
     metadata: &dyn MetadataStore,
     layout: &VolumeLayout,
 ) -> Result<(), VolumeError> {
     loop {
-        let found = find_volume(metadata)?;
+        let found = find_volume_record(metadata)?;
         let counters = found.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters());
         if counters.volume_epoch > layout.counters.volume_epoch {
             return Err(VolumeError::Fenced { by: counters.volume_epoch });
@@ -96,29 +98,29 @@ pub(crate) fn restore_if_behind(
         if !counters.is_behind(layout.counters) {
             return Ok(());
         }
-        let stored = stored_layout(metadata, found.as_ref())?;
-        match restore(metadata, found, &stored, layout, Some(counters.raised_to(layout.counters))) {
+        let stored = read_stored_layout(metadata, found.as_ref())?;
+        match write_layout(metadata, found, &stored, layout, Some(counters.advanced_past(layout.counters))) {
             Err(MetadataError::Conflict) => {}
             restored => return Ok(restored?),
         }
     }
 }
 
-fn stored_layout(
+fn read_stored_layout(
     metadata: &dyn MetadataStore,
     found: Option<&(VolumeRecord, u64)>,
 ) -> Result<StoredLayout, MetadataError> {
     let counters = found.map_or(VolumeCounters::NONE, |(record, _)| record.counters());
-    let groups = find_groups(metadata, counters.groups)?;
-    let active = found.map(|(record, _)| record.nodes.clone()).unwrap_or_default();
-    Ok(StoredLayout { counters, active, groups })
+    let groups = find_groups(metadata, counters.group_count)?;
+    let active_nodes = found.map(|(record, _)| record.nodes.clone()).unwrap_or_default();
+    Ok(StoredLayout { counters, active_nodes, groups })
 }
 
 fn run_survey(
-    mut survey: SurveyCore,
+    mut survey: LayoutSurveyCore,
     tick: Duration,
     transport: &dyn Transport,
-    receiver: &Receiver,
+    receiver: &MessageReceiver,
 ) -> Result<Option<VolumeLayout>, OpenError> {
     let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + tick);
     loop {
@@ -157,14 +159,14 @@ fn run_survey(
 }
 
 /// Writes `layout` to the metadata store. The volume record is written last, so an interrupted restore is repeated.
-fn restore(
+fn write_layout(
     metadata: &dyn MetadataStore,
     found: Option<(VolumeRecord, u64)>,
     stored: &StoredLayout,
     layout: &VolumeLayout,
     corrected: Option<VolumeCounters>,
 ) -> Result<(), MetadataError> {
-    if found.as_ref().is_some_and(|(record, _)| record.groups > 0 && record.volume != layout.volume) {
+    if found.as_ref().is_some_and(|(record, _)| record.group_count > 0 && record.volume != layout.volume) {
         return Err(MetadataError::Damaged(
             "they describe a different volume from the one on the storage nodes".into(),
         ));
@@ -177,19 +179,23 @@ fn restore(
             }
         }
     }
-    let Some(VolumeCounters { volume_epoch, next_segment, groups }) = corrected else { return Ok(()) };
+    let Some(VolumeCounters { volume_epoch, next_segment_id, group_count }) = corrected else {
+        return Ok(());
+    };
     let record = VolumeRecord {
         volume: layout.volume,
         segment_pages: layout.segment_pages,
-        allocation_limit: found.as_ref().map_or(LSN_ALLOCATION_LIMIT, |(record, _)| record.allocation_limit),
+        lsn_allocation_limit: found
+            .as_ref()
+            .map_or(LSN_ALLOCATION_LIMIT, |(record, _)| record.lsn_allocation_limit),
         volume_epoch,
-        next_segment,
-        groups,
-        nodes: active_nodes(stored, layout),
+        next_segment_id,
+        group_count,
+        nodes: infer_active_nodes(stored, layout),
     };
     metadata.compare_and_set(VOLUME_KEY, found.map(|(_, revision)| revision), &record.encode())?;
     tracing::warn!(
-        stored_groups = stored.counters.groups, groups, stored_epoch = %stored.counters.volume_epoch, epoch = %volume_epoch,
+        stored_groups = stored.counters.group_count, group_count, stored_epoch = %stored.counters.volume_epoch, epoch = %volume_epoch,
         "the stored layout of the volume was stale or lost, and has been rebuilt"
     );
     Ok(())
@@ -200,16 +206,18 @@ fn restore(
 /// A node that has segments only in `layout` was added, and one that has segments only in `stored` was drained. An
 /// earlier restore may already have rewritten some groups, so each zone is also filled up to the number of nodes that a
 /// group needs.
-fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
+fn infer_active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
     fn member_nodes<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
     }
     let (before, now) = (member_nodes(stored.groups.iter().flatten()), member_nodes(layout.groups.iter()));
-    let first_unknown = stored.counters.next_segment;
+    let first_unknown = stored.counters.next_segment_id;
     // If groups were rewritten, an idle node cannot be distinguished from a drained one.
     let is_rewritten = stored.groups.iter().flatten().any(|group| group.max_segment_id() >= first_unknown);
-    let kept =
-        stored.active.iter().filter(|node| now.contains(node) || !before.contains(node) && !is_rewritten);
+    let kept = stored
+        .active_nodes
+        .iter()
+        .filter(|node| now.contains(node) || !before.contains(node) && !is_rewritten);
     let mut active: Vec<_> = kept.copied().collect();
     let mut members: Vec<_> =
         layout.groups.iter().flat_map(|group| group.members().iter().map(move |m| (group, m))).collect();
@@ -219,7 +227,7 @@ fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zo
         let needed = group
             .members()
             .iter()
-            .filter(|m| m.zone == zone && group.alternatives()[0].write.contains(m.segment));
+            .filter(|m| m.zone == zone && group.quorum_alternatives()[0].write.contains(m.segment));
         let is_short = active.iter().filter(|(_, of)| *of == zone).count() < needed.count();
         let is_new = segment.get() >= first_unknown || !before.contains(&(node, zone));
         if (is_new || is_short) && !active.contains(&(node, zone)) {
@@ -238,25 +246,25 @@ mod tests {
 
     #[test]
     fn interrupted_restore_leaves_enough_nodes_in_every_zone() {
-        let (zone, join_point) = (Zone::new(0), Lsn::ZERO);
+        let (zone, join_lsn) = (Zone::new(0), Lsn::ZERO);
         let group = |members: [(u16, u64); 2]| {
             let members = members.map(|(node, id)| Member {
                 segment: SegmentId::new(id),
                 node: NodeId::new(node),
                 zone,
-                join_point,
+                join_lsn,
             });
             Arc::new(Membership::uniform(MembershipEpoch::new(1), members.into()).expect("a group"))
         };
         let nodes = |ids: [u16; 2]| ids.map(|id| (NodeId::new(id), zone)).to_vec();
         // Node 7 has replaced node 2, and the stored membership of group 0 already reflects that.
-        for (next_segment, in_second) in [(5, (2, 4)), (20, (2, 4)), (5, (7, 11))] {
-            let counters = VolumeCounters { next_segment, ..VolumeCounters::NONE };
+        for (next_segment_id, in_second) in [(5, (2, 4)), (20, (2, 4)), (5, (7, 11))] {
+            let counters = VolumeCounters { next_segment_id, ..VolumeCounters::NONE };
             let groups = vec![group([(1, 1), (7, 10)]), group([(1, 3), (7, 11)])];
             let keys = vec![Some(groups[0].clone()), Some(group([(1, 3), in_second]))];
-            let stored = StoredLayout { counters, active: nodes([1, 2]), groups: keys };
+            let stored = StoredLayout { counters, active_nodes: nodes([1, 2]), groups: keys };
             let layout = VolumeLayout { volume: VolumeId::new([1; 16]), segment_pages: 1, counters, groups };
-            assert_eq!(active_nodes(&stored, &layout), nodes([1, 7]));
+            assert_eq!(infer_active_nodes(&stored, &layout), nodes([1, 7]));
         }
     }
 }

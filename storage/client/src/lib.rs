@@ -34,9 +34,9 @@ pub use comparison::{ComparedPage, Comparison, MAX_COMPARED_PAGES, NotComparedRe
 pub use decompression::decompress;
 pub use disk_full::FreeingSpaceGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
-pub use follower::{Follower, RECORD_RANGE_BYTES, RecordRange};
-pub use inheritance::{CloneOrigin, OpenOrigin};
-pub use metadata::{MemoryMetadata, MetadataStore, RevisedValue, newest_epoch};
+pub use follower::{LogFollower, RECORD_RANGE_BYTES, RecordRange};
+pub use inheritance::{CloneOrigin, OpenOriginFn};
+pub use metadata::{MemoryMetadata, MetadataStore, ValueWithRevision, newest_epoch};
 pub use mirror::{MIRRORED_KEYS, MirroredMetadata, without_version};
 pub use placement::Placement;
 pub use ranges::{FilteredScan, StartedRead};
@@ -44,10 +44,10 @@ pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{
     ChangeStatus, ChangeStep, ReaderCore, StreamError, ThrottleCause, ThrottleStatus,
 };
-pub use startup::{OpenOptions, Receiver, VolumeParameters, WriterOptions};
+pub use startup::{MessageReceiver, OpenOptions, VolumeParameters, WriterOptions};
 pub use throttle::{
-    Backpressure, DeferredThrottle, SessionWrites, ThrottleWait, is_throttle_due, is_throttle_overdue,
-    throttle_between_transactions,
+    Backpressure, DeferredThrottle, SessionWrites, ThrottleWait, is_admission_overdue,
+    needs_throttle_admission, throttle_between_transactions,
 };
 pub use transport::{DrainOptions, Transport};
 pub use volume::{AppendedMtr, GroupStatus, PendingRecord, Reservation, SegmentStatus, Volume, VolumeStatus};

@@ -17,11 +17,11 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The state of one log follower: which records and page versions must be retained for it.
 pub(crate) struct FollowerState {
     /// The LSN up to which the follower has released the records. It still needs the later ones.
-    pub(crate) after: Lsn,
+    pub(crate) released_lsn: Lsn,
     /// The maximum number of bytes to retain for the follower.
     pub(crate) limit_bytes: usize,
     /// The LSN above which this follower prevents the read floor from rising.
-    pub(crate) floor: Lsn,
+    pub(crate) pinned_read_floor: Lsn,
     /// How the follower slows down writers, and when that expires.
     pub(crate) backpressure: Option<(Backpressure, Instant)>,
     pub(crate) waker: Box<dyn Fn() + Send>,
@@ -35,7 +35,7 @@ pub(crate) struct LogTail {
     /// The read points of the page comparisons in progress. The read floor must not rise above any of them.
     pub(crate) comparison_read_points: Vec<Lsn>,
     chunks: VecDeque<Chunk>,
-    bytes: usize,
+    retained_bytes: usize,
     /// The total number of bytes ever appended.
     appended_bytes: u64,
     bytes_since_wakeup: usize,
@@ -43,23 +43,23 @@ pub(crate) struct LogTail {
 
 /// A buffer of complete mini-transactions.
 struct Chunk {
-    after: Lsn,
+    previous_lsn: Lsn,
     /// The total number of bytes appended before this chunk.
     offset_bytes: u64,
     records: Vec<u8>,
     /// For each mini-transaction, the LSN of its last record and its end offset in `records`.
-    ends: Vec<(Lsn, usize)>,
+    mtr_ends: Vec<(Lsn, usize)>,
 }
 
 impl Chunk {
     fn last_lsn(&self) -> Lsn {
-        self.ends.last().map_or(self.after, |(lsn, _)| *lsn)
+        self.mtr_ends.last().map_or(self.previous_lsn, |(lsn, _)| *lsn)
     }
 
     /// The last mini-transaction that ends at or below `lsn`: its last LSN, and its end offset in `records`.
-    fn end_at(&self, lsn: Lsn) -> (Lsn, usize) {
-        let count = self.ends.partition_point(|(end, _)| *end <= lsn);
-        self.ends[..count].last().copied().unwrap_or((self.after, 0))
+    fn last_mtr_end(&self, lsn: Lsn) -> (Lsn, usize) {
+        let count = self.mtr_ends.partition_point(|(end, _)| *end <= lsn);
+        self.mtr_ends[..count].last().copied().unwrap_or((self.previous_lsn, 0))
     }
 }
 
@@ -68,8 +68,14 @@ impl LogTail {
     pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
         if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
             self.trim();
-            let (records, ends) = (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
-            self.chunks.push_back(Chunk { after: last, offset_bytes: self.appended_bytes, records, ends });
+            let (records, mtr_ends) =
+                (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
+            self.chunks.push_back(Chunk {
+                previous_lsn: last,
+                offset_bytes: self.appended_bytes,
+                records,
+                mtr_ends,
+            });
         }
         let chunk = self.chunks.back_mut().expect("there is one now");
         let (before_bytes, mut lsn) = (chunk.records.len(), first);
@@ -86,9 +92,9 @@ impl LogTail {
             encode_record(&header, record.ops.as_bytes(), &mut chunk.records);
             (last, lsn) = (lsn, lsn.next());
         }
-        chunk.ends.push((last, chunk.records.len()));
+        chunk.mtr_ends.push((last, chunk.records.len()));
         let bytes = chunk.records.len() - before_bytes;
-        self.bytes += bytes;
+        self.retained_bytes += bytes;
         self.appended_bytes += bytes as u64;
         self.bytes_since_wakeup += bytes;
         if self.bytes_since_wakeup >= RECORD_RANGE_BYTES {
@@ -98,15 +104,15 @@ impl LogTail {
     }
 
     /// The limit on the write rate that each lagging log follower imposes.
-    pub(crate) fn pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
+    pub(crate) fn follower_pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
         self.followers.values().filter_map(move |wants| {
             match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
-                Backpressure::Archive(rate) => Pressure::from_archive_lag(
-                    self.bytes_above(wants.after) as u64,
+                Backpressure::ArchiveLag(rate) => Pressure::from_archive_lag(
+                    self.bytes_above(wants.released_lsn) as u64,
                     wants.limit_bytes as u64,
                     rate,
                 ),
-                Backpressure::Measured(pressure) => Some(pressure),
+                Backpressure::MeasuredLag(pressure) => Some(pressure),
             }
         })
     }
@@ -116,14 +122,12 @@ impl LogTail {
     pub(crate) fn trim(&mut self) {
         while self.chunks.len() > usize::from(!self.followers.is_empty()) {
             let oldest = &self.chunks[0];
-            if self
-                .followers
-                .values()
-                .any(|wants| wants.after < oldest.last_lsn() && self.bytes <= wants.limit_bytes)
-            {
+            if self.followers.values().any(|wants| {
+                wants.released_lsn < oldest.last_lsn() && self.retained_bytes <= wants.limit_bytes
+            }) {
                 break;
             }
-            self.bytes -= oldest.records.len();
+            self.retained_bytes -= oldest.records.len();
             self.chunks.pop_front();
         }
     }
@@ -136,13 +140,13 @@ impl LogTail {
 
     /// Extends a range with the records of one chunk, up to `upto`. Returns whether any were added.
     pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn) -> bool {
-        let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.upto);
+        let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.last_lsn);
         let Some(chunk) = self.chunks.get(at) else { return false };
-        let ((after, start), (upto, end)) = (chunk.end_at(stretch.upto), chunk.end_at(upto));
-        let goes_on = after == stretch.upto && upto > after;
+        let ((after, start), (upto, end)) = (chunk.last_mtr_end(stretch.last_lsn), chunk.last_mtr_end(upto));
+        let goes_on = after == stretch.last_lsn && upto > after;
         if goes_on {
             stretch.records.extend_from_slice(&chunk.records[start..end]);
-            stretch.upto = upto;
+            stretch.last_lsn = upto;
         }
         goes_on
     }

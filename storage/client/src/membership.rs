@@ -16,7 +16,7 @@ use redoubt_protocol::{
 
 use crate::core::VolumeCore;
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{read_group, read_volume, update_volume_record, write_group};
+use crate::growth::{read_group, read_volume_record, update_volume_record, write_group};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::placement::Placement;
 use crate::transport::Transport;
@@ -57,7 +57,7 @@ impl MembershipDriver {
             request: RequestId::new(0),
         };
         let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, CREATE_TIMEOUT_MS));
-        machine.lock().reserve_segments_below(record.next_segment);
+        machine.lock().reserve_segment_ids(record.next_segment_id);
         Self { machine, store_state: Mutex::default(), started_at: Instant::now() }
     }
 
@@ -84,16 +84,16 @@ impl MembershipDriver {
         if opening.is_sealed() {
             return false;
         }
-        let active = read_volume(metadata).ok().map(|(record, _)| record.nodes.into_iter().collect());
+        let active = read_volume_record(metadata).ok().map(|(record, _)| record.nodes.into_iter().collect());
         let mut machine = self.machine.lock();
-        machine.set_pool(active.map(|active| NodePool { active, ..NodePool::default() }));
-        machine.observe(self.now_ms(), unreachable.iter().copied());
+        machine.set_node_pool(active.map(|active_nodes| NodePool { active_nodes, ..NodePool::default() }));
+        machine.update_reachability(self.now_ms(), unreachable.iter().copied());
         machine.tick_recovery(opening);
-        // A running writer moves segments between nodes only after `follow_placement` has been called.
-        machine.set_pool(None);
+        // A running writer moves segments between nodes only after `reload_placement` has been called.
+        machine.set_node_pool(None);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         drop(machine);
-        let has_changed = outputs.iter().any(|output| matches!(output, MembershipOutput::Wake(..)));
+        let has_changed = outputs.iter().any(|output| matches!(output, MembershipOutput::SendPending(..)));
         outputs.into_iter().for_each(|output| handle_output(output, transport));
         self.run_store_requests(metadata);
         has_changed
@@ -127,25 +127,27 @@ impl MembershipDriver {
 
 fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<LayoutResponse, VolumeError> {
     match request {
-        LayoutRequest::AllocateSegmentIds { count, at_least } => {
+        LayoutRequest::AllocateSegmentIds { count, min_id } => {
             let record = update_volume_record(metadata, |record| {
-                record.next_segment = record.next_segment.max(at_least).saturating_add(count);
+                record.next_segment_id = record.next_segment_id.max(min_id).saturating_add(count);
                 Ok(())
             })?;
-            return Ok(LayoutResponse::SegmentIds(record.next_segment - count..record.next_segment));
+            return Ok(LayoutResponse::SegmentIds(record.next_segment_id - count..record.next_segment_id));
         }
         LayoutRequest::ReadGroup(pg) => {
             let stored = read_group(metadata, pg.get())?;
             return Ok(LayoutResponse::Group(stored.revision, stored.membership));
         }
-        LayoutRequest::ReadEpoch => return Ok(LayoutResponse::Epoch(read_volume(metadata)?.0.volume_epoch)),
+        LayoutRequest::ReadEpoch => {
+            return Ok(LayoutResponse::Epoch(read_volume_record(metadata)?.0.volume_epoch));
+        }
         LayoutRequest::WriteGroup(pg, revision, next) => write_group(metadata, pg, revision, &next)?,
-        LayoutRequest::Activate(node, zone) => {
-            Placement::add(metadata, node, zone)?;
+        LayoutRequest::ActivateNode(node, zone) => {
+            Placement::add_node(metadata, node, zone)?;
             tracing::warn!(target: "event::repair", %node, "a spare storage node becomes active");
         }
-        LayoutRequest::Deactivate(node) => {
-            Placement::drain(metadata, node)?;
+        LayoutRequest::DeactivateNode(node) => {
+            Placement::drain_node(metadata, node)?;
             tracing::warn!(target: "event::repair", %node, "an unreachable storage node has been replaced; it becomes a spare if it returns");
         }
     }
@@ -154,27 +156,27 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
 
 fn handle_output(output: MembershipOutput, transport: &dyn Transport) {
     match output {
-        MembershipOutput::Create(node, create) => transport.send(node, Message::CreateSegment(create)),
-        MembershipOutput::Wake(..) => {}
-        MembershipOutput::Replacing(pg, old, new, ChangeReason::Lost) => tracing::warn!(
+        MembershipOutput::CreateSegment(node, create) => transport.send(node, Message::CreateSegment(create)),
+        MembershipOutput::SendPending(..) => {}
+        MembershipOutput::ReplacementStarted(pg, old, new, ChangeReason::Lost) => tracing::warn!(
             target: "event::repair", %pg, node = %old.node, leaving = %old.segment, joining = %new.segment,
             "a storage node has lost its segment; a new one takes its place"
         ),
-        MembershipOutput::Replacing(pg, old, new, reason) => {
+        MembershipOutput::ReplacementStarted(pg, old, new, reason) => {
             tracing::info!(target: "event::repair", %pg, from = %old.node, to = %new.node, ?reason, "moving a segment");
         }
-        MembershipOutput::Repairing(pg, new) => {
+        MembershipOutput::RepairStarted(pg, new) => {
             let new_on_nodes: Vec<u16> = new.iter().map(|member| member.node.get()).collect();
             tracing::warn!(target: "event::repair", %pg, ?new_on_nodes, "repairing a protection group from its read quorum");
         }
-        MembershipOutput::Done(pg, membership) => {
+        MembershipOutput::ChangeFinished(pg, membership) => {
             tracing::info!(target: "event::repair", %pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
         }
     }
 }
 
 /// Starts the thread that ticks the membership state machine for as long as the volume is in use.
-pub(crate) fn start(core: &Arc<VolumeCore>) {
+pub(crate) fn start_membership_thread(core: &Arc<VolumeCore>) {
     let watched = Arc::downgrade(core);
     let spawned =
         std::thread::Builder::new().name("redoubt-members".into()).spawn(move || run_tick_loop(&watched));
@@ -187,7 +189,7 @@ fn run_tick_loop(watched: &Weak<VolumeCore>) {
     loop {
         match watched.upgrade() {
             Some(core) if core.waiters.terminal_error().is_none() => {
-                core.send_buffered();
+                core.send_buffered_records();
                 core.tick_membership();
                 if core.membership_changes.run_store_requests(&*core.metadata) {
                     core.tick_membership();
@@ -212,17 +214,23 @@ impl VolumeCore {
     fn tick_membership(&self) {
         let mut machine = self.membership_changes.machine.lock();
         let mut writing = self.write_state.lock();
-        machine.observe(self.membership_changes.now_ms(), writing.unreachable.iter().copied());
+        machine
+            .update_reachability(self.membership_changes.now_ms(), writing.unreachable_nodes.iter().copied());
         machine.tick_writer(&mut writing.writer);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         for output in &outputs {
-            if let MembershipOutput::Wake(pg, membership) | MembershipOutput::Done(pg, membership) = output {
+            if let MembershipOutput::SendPending(pg, membership)
+            | MembershipOutput::ChangeFinished(pg, membership) = output
+            {
                 writing.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
                 writing.mark_dirty(*pg, true);
             }
-            if let MembershipOutput::Done(pg, membership) = output {
+            if let MembershipOutput::ChangeFinished(pg, membership) = output {
                 let has_left = |of: &Address| membership.member(of.segment).is_none();
-                writing.failed.extract_if(Address::group_range(*pg), |of, _| has_left(of)).for_each(drop);
+                writing
+                    .failed_segments
+                    .extract_if(Address::group_range(*pg), |of, _| has_left(of))
+                    .for_each(drop);
             }
         }
         drop((writing, machine));
@@ -232,20 +240,24 @@ impl VolumeCore {
         }
     }
 
-    pub(crate) fn follow_placement(&self) -> Result<(), VolumeError> {
+    pub(crate) fn reload_placement(&self) -> Result<(), VolumeError> {
         let turn = self.membership_changes.store_state.lock();
-        let (record, _) = read_volume(&*self.metadata)?;
+        let (record, _) = read_volume_record(&*self.metadata)?;
         if record.volume_epoch > self.write_state.lock().writer.volume_epoch() {
             return Err(VolumeError::Fenced { by: record.volume_epoch });
         }
-        let active: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
+        let active_nodes: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
         let mut leaving = self.nodes_in_quorums();
-        leaving.retain(|node| !active.contains_key(node));
-        Placement::set_leaving(&*self.metadata, &leaving)?;
+        leaving.retain(|node| !active_nodes.contains_key(node));
+        Placement::store_leaving_nodes(&*self.metadata, &leaving)?;
         let mut spares = turn.joined_nodes.clone();
-        spares.retain(|node, _| !active.contains_key(node) && !leaving.contains(node));
+        spares.retain(|node, _| !active_nodes.contains_key(node) && !leaving.contains(node));
         let replace_after_ms = turn.replace_after.map(|after| after.as_millis() as u64);
-        self.membership_changes.machine.lock().set_pool(Some(NodePool { active, spares, replace_after_ms }));
+        self.membership_changes.machine.lock().set_node_pool(Some(NodePool {
+            active_nodes,
+            spares,
+            replace_after_ms,
+        }));
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use crate::error::MetadataError;
 
 /// A value from the metadata store, with its revision. The revision increases with every change to the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RevisedValue {
+pub struct ValueWithRevision {
     /// The revision to pass to `compare_and_set` when changing the value.
     pub revision: u64,
     /// The stored bytes.
@@ -24,13 +24,13 @@ pub trait MetadataStore: Send + Sync {
     ///
     /// # Errors
     /// Fails if the store is unreachable or the value is damaged. A damaged value is never reported as absent.
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError>;
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError>;
 
     /// Reads adjacent keys, which must be in ascending order. A remote store reads them with one range request.
     ///
     /// # Errors
     /// Same as `read`.
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
         keys.iter().map(|key| self.read(key)).collect()
     }
 
@@ -46,11 +46,11 @@ pub trait MetadataStore: Send + Sync {
 /// An in-memory metadata store for tests.
 #[derive(Debug, Default)]
 pub struct MemoryMetadata {
-    values: Mutex<BTreeMap<String, RevisedValue>>,
+    values: Mutex<BTreeMap<String, ValueWithRevision>>,
 }
 
 impl MetadataStore for MemoryMetadata {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         Ok(self.values.lock().get(key).cloned())
     }
 
@@ -61,7 +61,7 @@ impl MetadataStore for MemoryMetadata {
             return Err(MetadataError::Conflict);
         }
         let revision = current.unwrap_or(0) + 1;
-        values.insert(key.to_owned(), RevisedValue { revision, value: value.to_vec() });
+        values.insert(key.to_owned(), ValueWithRevision { revision, value: value.to_vec() });
         Ok(revision)
     }
 }
@@ -76,7 +76,7 @@ pub fn newest_epoch(store: &dyn MetadataStore) -> Result<Option<VolumeEpoch>, Me
 
 /// The metadata key of the [`VolumeRecord`].
 pub(crate) const VOLUME_KEY: &str = "volume";
-const VERSION: u8 = 1;
+const VOLUME_RECORD_VERSION: u8 = 1;
 const HEADER_BYTES: usize = 1 + 16 + 8 + 8 + 8 + 8 + 4 + 2;
 
 /// The metadata key of a protection group's membership.
@@ -92,13 +92,13 @@ pub(crate) struct VolumeRecord {
     pub(crate) segment_pages: u64,
     /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log. It never changes,
     /// because every recovery truncates that many LSNs.
-    pub(crate) allocation_limit: u64,
+    pub(crate) lsn_allocation_limit: u64,
     /// The newest writer's epoch.
     pub(crate) volume_epoch: VolumeEpoch,
     /// The ID of the next segment. It is incremented before the segment is created, so no ID is used twice.
-    pub(crate) next_segment: u64,
+    pub(crate) next_segment_id: u64,
     /// The number of protection groups.
-    pub(crate) groups: u32,
+    pub(crate) group_count: u32,
     /// The nodes on which new groups are placed.
     pub(crate) nodes: Vec<(NodeId, Zone)>,
 }
@@ -107,19 +107,20 @@ impl VolumeRecord {
     pub(crate) fn counters(&self) -> VolumeCounters {
         VolumeCounters {
             volume_epoch: self.volume_epoch,
-            next_segment: self.next_segment,
-            groups: self.groups,
+            next_segment_id: self.next_segment_id,
+            group_count: self.group_count,
         }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = vec![VOLUME_RECORD_VERSION];
         out.extend_from_slice(&self.volume.get());
-        for number in [self.segment_pages, self.allocation_limit, self.volume_epoch.get(), self.next_segment]
+        for number in
+            [self.segment_pages, self.lsn_allocation_limit, self.volume_epoch.get(), self.next_segment_id]
         {
             out.extend_from_slice(&number.to_le_bytes());
         }
-        out.extend_from_slice(&self.groups.to_le_bytes());
+        out.extend_from_slice(&self.group_count.to_le_bytes());
         out.extend_from_slice(&(self.nodes.len() as u16).to_le_bytes());
         for (node, zone) in &self.nodes {
             out.extend_from_slice(&node.get().to_le_bytes());
@@ -131,7 +132,7 @@ impl VolumeRecord {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MetadataError> {
         let damaged = || MetadataError::Damaged("the volume's record".into());
         let (head, nodes) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(damaged)?;
-        if head[0] != VERSION {
+        if head[0] != VOLUME_RECORD_VERSION {
             return Err(MetadataError::Damaged(format!("unsupported record version {}", head[0])));
         }
         let number = |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("eight bytes"));
@@ -145,10 +146,10 @@ impl VolumeRecord {
         Ok(Self {
             volume: VolumeId::new(head[1..17].try_into().expect("sixteen bytes")),
             segment_pages: number(17),
-            allocation_limit: number(25),
+            lsn_allocation_limit: number(25),
             volume_epoch: VolumeEpoch::new(number(33)),
-            next_segment: number(41),
-            groups: u32::from_le_bytes(head[49..53].try_into().expect("four bytes")),
+            next_segment_id: number(41),
+            group_count: u32::from_le_bytes(head[49..53].try_into().expect("four bytes")),
             nodes: nodes.iter().map(node).collect(),
         })
     }

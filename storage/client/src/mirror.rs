@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use crate::error::MetadataError;
-use crate::metadata::{MetadataStore, RevisedValue};
+use crate::metadata::{MetadataStore, ValueWithRevision};
 
 /// The metadata keys of which each cluster member keeps a local copy. The others need no copy: the layout is rebuilt
 /// from the segments, and roles and addresses are announced again.
@@ -26,25 +26,25 @@ type Version = (u64, Reverse<u64>);
 /// A metadata store together with this cluster member's local copy of it.
 pub struct MirroredMetadata {
     store: Box<dyn MetadataStore>,
-    copy: Box<dyn MetadataStore>,
-    is_copy_failing: AtomicBool,
+    local_copy: Box<dyn MetadataStore>,
+    is_local_copy_stale: AtomicBool,
 }
 
 impl MirroredMetadata {
     /// Wraps `store` and `copy` without reading either.
-    pub fn new(store: Box<dyn MetadataStore>, copy: Box<dyn MetadataStore>) -> Self {
-        Self { store, copy, is_copy_failing: AtomicBool::new(false) }
+    pub fn new(store: Box<dyn MetadataStore>, local_copy: Box<dyn MetadataStore>) -> Self {
+        Self { store, local_copy, is_local_copy_stale: AtomicBool::new(false) }
     }
 
     /// Returns the value of a key from the local copy, without contacting the metadata store.
     ///
     /// # Errors
     /// Fails if the copy cannot be read or has missed a change.
-    pub fn read_copy(&self, key: &str) -> Result<Option<Vec<u8>>, MetadataError> {
-        if self.is_copy_failing.load(Ordering::Relaxed) {
+    pub fn read_local_copy(&self, key: &str) -> Result<Option<Vec<u8>>, MetadataError> {
+        if self.is_local_copy_stale.load(Ordering::Relaxed) {
             return Err(MetadataError::Failed("this member's copy is out of date".into()));
         }
-        Ok(self.copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
+        Ok(self.local_copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
     }
 
     /// Synchronizes the metadata store and the local copy. For every mirrored key, the newer value overwrites the older
@@ -58,18 +58,19 @@ impl MirroredMetadata {
 
     /// Reads a key from both the metadata store and the local copy, and overwrites the older value with the newer.
     /// Returns the newer value, including its version trailer.
-    fn read_newest(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read_newest(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         loop {
             // Read the copy first, so that a healthy store never appears to be the older one.
-            let (copied, stored) = (self.copy.read(key).ok().flatten(), self.store.read(key)?);
+            let (copied, stored) = (self.local_copy.read(key).ok().flatten(), self.store.read(key)?);
             let [copy_version, store_version] =
-                [&copied, &stored].map(|found| found.as_ref().map(version_of));
-            let Some(RevisedValue { value, .. }) = copied.clone().filter(|_| copy_version > store_version)
+                [&copied, &stored].map(|found| found.as_ref().map(parse_version));
+            let Some(ValueWithRevision { value, .. }) =
+                copied.clone().filter(|_| copy_version > store_version)
             else {
                 if let Some(stored) = &stored
                     && copied.is_none_or(|copied| copied.value != stored.value)
                 {
-                    self.update_copy(key, stored);
+                    self.update_local_copy(key, stored);
                 }
                 return Ok(stored);
             };
@@ -79,7 +80,7 @@ impl MirroredMetadata {
                         key,
                         "a stale or lost record of the metadata was restored from this member's copy"
                     );
-                    return Ok(Some(RevisedValue { revision, value }));
+                    return Ok(Some(ValueWithRevision { revision, value }));
                 }
                 Err(MetadataError::Conflict) => {}
                 Err(error) => return Err(error),
@@ -89,30 +90,34 @@ impl MirroredMetadata {
 
     /// Saves a value in the local copy. A failure is only logged, because the store has the value and the next read
     /// retries.
-    fn update_copy(&self, key: &str, stored: &RevisedValue) {
-        let attempt = || match self.copy.read(key)? {
-            Some(copied) if version_of(&copied) > version_of(stored) => Ok(copied.revision),
-            copied => self.copy.compare_and_set(key, copied.map(|copied| copied.revision), &stored.value),
+    fn update_local_copy(&self, key: &str, stored: &ValueWithRevision) {
+        let attempt = || match self.local_copy.read(key)? {
+            Some(copied) if parse_version(&copied) > parse_version(stored) => Ok(copied.revision),
+            copied => {
+                self.local_copy.compare_and_set(key, copied.map(|copied| copied.revision), &stored.value)
+            }
         };
         let kept = std::iter::repeat_with(attempt).find(|kept| *kept != Err(MetadataError::Conflict));
         let error = kept.and_then(Result::err);
-        if let (false, Some(error)) = (self.is_copy_failing.swap(error.is_some(), Ordering::Relaxed), error) {
+        if let (false, Some(error)) =
+            (self.is_local_copy_stale.swap(error.is_some(), Ordering::Relaxed), error)
+        {
             tracing::warn!(%error, "this member could not save its copy of the metadata");
         }
     }
 }
 
 impl MetadataStore for MirroredMetadata {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         if !MIRRORED_KEYS.contains(&key) {
             return self.store.read(key);
         }
         Ok(self
             .read_newest(key)?
-            .map(|found| RevisedValue { value: without_version(&found.value).to_vec(), ..found }))
+            .map(|found| ValueWithRevision { value: without_version(&found.value).to_vec(), ..found }))
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
         match keys.iter().any(|key| MIRRORED_KEYS.contains(&key.as_str())) {
             true => keys.iter().map(|key| self.read(key)).collect(),
             false => self.store.read_range(keys),
@@ -127,11 +132,11 @@ impl MetadataStore for MirroredMetadata {
         if before.as_ref().map(|before| before.revision) != expected {
             return Err(MetadataError::Conflict);
         }
-        let changes = before.map_or(0, |before| version_of(&before).0).saturating_add(1);
+        let changes = before.map_or(0, |before| parse_version(&before).0).saturating_add(1);
         let time_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
         let value = [value, format!("{TRAILER_PREFIX}{changes:016x} {time_us:016x}").as_bytes()].concat();
         let revision = self.store.compare_and_set(key, expected, &value)?;
-        self.update_copy(key, &RevisedValue { revision, value });
+        self.update_local_copy(key, &ValueWithRevision { revision, value });
         Ok(revision)
     }
 }
@@ -141,7 +146,7 @@ pub fn without_version(stored: &[u8]) -> &[u8] {
     split_trailer(stored).map_or(stored, |(value, _)| value)
 }
 
-fn version_of(stored: &RevisedValue) -> Version {
+fn parse_version(stored: &ValueWithRevision) -> Version {
     split_trailer(&stored.value).map_or((0, Reverse(0)), |(_, version)| version)
 }
 

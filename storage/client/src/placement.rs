@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use redoubt_protocol::{Copies, Membership, NodeId, Zone};
+use redoubt_protocol::{CopyCount, Membership, NodeId, Zone};
 
 use crate::error::{MetadataError, VolumeError};
 use crate::growth::{find_group, read_groups, update_volume_record};
@@ -13,18 +13,18 @@ use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 /// The metadata key that lists the drained nodes that are still in one of the writer's quorums, as two bytes per node.
 /// A new membership is stored before it takes effect, so the stored memberships alone would show such a node as unused
 /// too early.
-const LEAVING_KEY: &str = "leaving";
+const LEAVING_NODES_KEY: &str = "leaving";
 
 /// The number of segments on each node, and the nodes that may receive new ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// The active nodes, which receive new segments.
-    pub nodes: Vec<(NodeId, Zone)>,
+    pub active_nodes: Vec<(NodeId, Zone)>,
     /// The number of segments that the volume still needs on each node. A node has an entry of zero while the removal
     /// of its last segment is stored but not yet in effect.
-    pub segments: BTreeMap<NodeId, usize>,
+    pub segment_counts: BTreeMap<NodeId, usize>,
     /// The number of full (not tail) segments on each node.
-    pub full_segments: BTreeMap<NodeId, usize>,
+    pub full_segment_counts: BTreeMap<NodeId, usize>,
 }
 
 impl Placement {
@@ -32,10 +32,10 @@ impl Placement {
     ///
     /// # Errors
     /// Fails if the metadata store fails.
-    pub fn exists(metadata: &dyn MetadataStore) -> Result<bool, MetadataError> {
+    pub fn volume_exists(metadata: &dyn MetadataStore) -> Result<bool, MetadataError> {
         metadata
             .read(VOLUME_KEY)?
-            .map_or(Ok(false), |stored| Ok(VolumeRecord::decode(&stored.value)?.groups > 0))
+            .map_or(Ok(false), |stored| Ok(VolumeRecord::decode(&stored.value)?.group_count > 0))
     }
 
     /// Reads the placement from the metadata store. It is empty if there is no volume.
@@ -45,39 +45,40 @@ impl Placement {
     pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
         let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
         let record = VolumeRecord::decode(&stored.value)?;
-        let Self { mut segments, full_segments, .. } =
-            Self::from_groups(&read_groups(metadata, record.groups)?);
+        let Self { mut segment_counts, full_segment_counts, .. } =
+            Self::from_groups(&read_groups(metadata, record.group_count)?);
         // Read this key after the groups, because a node is added to it before its first segment moves.
-        let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
+        let leaving = metadata.read(LEAVING_NODES_KEY)?.map(|stored| stored.value).unwrap_or_default();
         for node in leaving.as_chunks().0 {
-            segments.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
+            segment_counts.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
         }
-        Ok(Self { nodes: record.nodes, segments, full_segments })
+        Ok(Self { active_nodes: record.nodes, segment_counts, full_segment_counts })
     }
 
     /// Creates a placement by counting the segments of `groups` on each node. The list of active nodes is left empty.
     pub(crate) fn from_groups(groups: &[Arc<Membership>]) -> Self {
         let mut placement = Self::default();
-        groups.iter().for_each(|group| placement.count_group(group));
+        groups.iter().for_each(|group| placement.add_group_to_counts(group));
         placement
     }
 
-    pub(crate) fn count_group(&mut self, group: &Membership) {
+    pub(crate) fn add_group_to_counts(&mut self, group: &Membership) {
         for member in group.members() {
-            *self.segments.entry(member.node).or_default() += 1;
-            *self.full_segments.entry(member.node).or_default() += usize::from(group.is_full(member.segment));
+            *self.segment_counts.entry(member.node).or_default() += 1;
+            *self.full_segment_counts.entry(member.node).or_default() +=
+                usize::from(group.is_full(member.segment));
         }
     }
 
     /// Stores the list of drained nodes that the writer still needs.
-    pub(crate) fn set_leaving(
+    pub(crate) fn store_leaving_nodes(
         metadata: &dyn MetadataStore,
         nodes: &BTreeSet<NodeId>,
     ) -> Result<(), MetadataError> {
         let value: Vec<u8> = nodes.iter().flat_map(|node| node.get().to_le_bytes()).collect();
-        let stored = metadata.read(LEAVING_KEY)?;
+        let stored = metadata.read(LEAVING_NODES_KEY)?;
         if stored.as_ref().map_or(&[][..], |stored| &stored.value) != value {
-            metadata.compare_and_set(LEAVING_KEY, stored.map(|stored| stored.revision), &value)?;
+            metadata.compare_and_set(LEAVING_NODES_KEY, stored.map(|stored| stored.revision), &value)?;
         }
         Ok(())
     }
@@ -86,7 +87,7 @@ impl Placement {
     ///
     /// # Errors
     /// Fails if the volume does not use the node's zone, or the metadata store fails.
-    pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
+    pub fn add_node(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
         let add = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             if nodes.iter().all(|(_, other)| *other != zone) {
                 return Err(VolumeError::ZoneTooSmall(Self::segments_per_zone(metadata)?));
@@ -102,7 +103,7 @@ impl Placement {
     ///
     /// # Errors
     /// Fails if too few nodes would remain in the zone, or the metadata store fails.
-    pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
+    pub fn drain_node(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
         let needed = Self::segments_per_zone(metadata)?;
         let drain = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             let Some(at) = nodes.iter().position(|(known, _)| *known == node) else { return Ok(()) };
@@ -114,14 +115,17 @@ impl Placement {
     }
 
     fn segments_per_zone(metadata: &dyn MetadataStore) -> Result<usize, MetadataError> {
-        Ok(find_group(metadata, 0)?.map(|first| first.membership.copies()).unwrap_or_default().per_zone())
+        Ok(find_group(metadata, 0)?
+            .map(|first| first.membership.copies())
+            .unwrap_or_default()
+            .copies_per_zone())
     }
 
     /// The active nodes of a zone, ordered by ascending number of segments.
     fn least_loaded_nodes(&self, zone: Zone) -> Vec<NodeId> {
         let mut nodes: Vec<_> =
-            self.nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
-        nodes.sort_by_key(|node| self.segments.get(node));
+            self.active_nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
+        nodes.sort_by_key(|node| self.segment_counts.get(node));
         nodes
     }
 
@@ -130,20 +134,20 @@ impl Placement {
     pub(crate) fn choose_nodes_for_group(
         &self,
         pg: u32,
-        copies: Copies,
+        copies: CopyCount,
         has_tails: bool,
     ) -> Vec<(NodeId, Zone)> {
         let is_chosen = |(node, zone): &(NodeId, Zone)| {
-            self.least_loaded_nodes(*zone).iter().take(copies.per_zone()).any(|n| n == node)
+            self.least_loaded_nodes(*zone).iter().take(copies.copies_per_zone()).any(|n| n == node)
         };
-        let mut chosen: Vec<_> = self.nodes.iter().copied().filter(is_chosen).collect();
+        let mut chosen: Vec<_> = self.active_nodes.iter().copied().filter(is_chosen).collect();
         // Break ties by a hash. Groups go round-robin to a node's shards, so strict alternation would give half of the
         // shards only tail segments.
         let mixed = pg.wrapping_mul(0x9e37_79b9);
         if has_tails && (mixed ^ mixed >> 15).wrapping_mul(0x85eb_ca6b) >> 31 == 1 {
             chosen.reverse();
         }
-        chosen.sort_by_key(|(node, _)| self.full_segments.get(node).copied().unwrap_or(0));
+        chosen.sort_by_key(|(node, _)| self.full_segment_counts.get(node).copied().unwrap_or(0));
         chosen
     }
 }
@@ -157,9 +161,9 @@ mod tests {
         let check = |held: &[(u16, usize)], expect: [u16; 4]| {
             let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
                 .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
-            let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
-            let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }
-                .choose_nodes_for_group(0, Copies::Six, true);
+            let segment_counts = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
+            let chosen = Placement { active_nodes: nodes.into(), segment_counts, ..Placement::default() }
+                .choose_nodes_for_group(0, CopyCount::Six, true);
             assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
         };
         check(&[], [1, 2, 3, 4]);

@@ -12,21 +12,26 @@ use crate::error::VolumeError;
 use crate::reads::{ActiveRead, PageSource, STRIPE_PAGES, verified_page};
 
 /// The maximum number of pages in one range request, whose page mask has one bit per page.
-const RANGE_PAGES: u64 = 64;
+const MAX_RANGE_PAGES: u64 = 64;
 
 /// A row filter, with statistics on the pages read through it.
 #[derive(Debug)]
 pub struct FilteredScan {
     filter: Arc<RowFilter>,
-    pages: AtomicU64,
-    bytes: AtomicU64,
+    filtered_pages: AtomicU64,
+    received_bytes: AtomicU64,
     aggregated_pages: AtomicU64,
 }
 
 impl FilteredScan {
     /// Creates a scan whose counters are zero.
     pub fn new(filter: RowFilter) -> Self {
-        Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), aggregated_pages: 0.into() }
+        Self {
+            filter: Arc::new(filter),
+            filtered_pages: 0.into(),
+            received_bytes: 0.into(),
+            aggregated_pages: 0.into(),
+        }
     }
 
     /// The filter program that the nodes evaluate.
@@ -35,8 +40,8 @@ impl FilteredScan {
     }
 
     /// The number of pages that the nodes have filtered.
-    pub fn pages(&self) -> u64 {
-        self.pages.load(Ordering::Relaxed)
+    pub fn filtered_pages(&self) -> u64 {
+        self.filtered_pages.load(Ordering::Relaxed)
     }
 
     /// The number of filtered pages whose rows the nodes have aggregated.
@@ -45,8 +50,8 @@ impl FilteredScan {
     }
 
     /// The number of bytes that the nodes have sent for the filtered pages.
-    pub fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+    pub fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -56,7 +61,7 @@ pub trait StartedRead: FnOnce() -> Vec<Result<Page, VolumeError>> + Send {}
 impl<F: FnOnce() -> Vec<Result<Page, VolumeError>> + Send> StartedRead for F {}
 
 /// Reads the pages as of `at` and returns them in order. Blocks.
-pub(crate) fn read(
+pub(crate) fn read_pages(
     source: &impl PageSource,
     pages: &[PageId],
     at: Lsn,
@@ -65,7 +70,7 @@ pub(crate) fn read(
     RangeReads::start(source, pages, at, filtering).finish(source, filtering)
 }
 
-pub(crate) fn start_shared<S: PageSource + Send + Sync>(
+pub(crate) fn start_shared_read<S: PageSource + Send + Sync>(
     source: Arc<S>,
     pages: &[PageId],
     at: Lsn,
@@ -76,19 +81,24 @@ pub(crate) fn start_shared<S: PageSource + Send + Sync>(
 
 /// The outstanding range requests of one multi-page read.
 struct RangeReads {
-    at: Lsn,
+    read_point: Lsn,
     started_at: Instant,
     reads: Vec<(Vec<PageId>, Result<ActiveRead, VolumeError>)>,
 }
 
 impl RangeReads {
-    fn start(source: &impl PageSource, pages: &[PageId], at: Lsn, filtering: Option<&FilteredScan>) -> Self {
+    fn start(
+        source: &impl PageSource,
+        pages: &[PageId],
+        read_point: Lsn,
+        filtering: Option<&FilteredScan>,
+    ) -> Self {
         let (segment_pages, started_at, mut requests) = (source.segment_pages(), Instant::now(), Vec::new());
-        let place = |page: &PageId| (page.get() / segment_pages, page.get() / RANGE_PAGES);
+        let place = |page: &PageId| (page.get() / segment_pages, page.get() / MAX_RANGE_PAGES);
         // Use short stripes for filtered reads, so that the nodes share the filtering work.
-        let stripe_pages = if filtering.is_some() { RANGE_PAGES } else { STRIPE_PAGES };
+        let stripe_pages = if filtering.is_some() { MAX_RANGE_PAGES } else { STRIPE_PAGES };
         let mut begin = |range: &[PageId]| {
-            let mut asking = source.begin_read(range[0], at, stripe_pages)?;
+            let mut asking = source.begin_read(range[0], read_point, stripe_pages)?;
             let wanted = range.iter().map(|page| 1 << (page.get() - range[0].get())).sum();
             asking.range = Some((wanted, filtering.map(|filtering| Arc::clone(&filtering.filter))));
             requests.extend(source.next_request(&mut asking));
@@ -97,7 +107,7 @@ impl RangeReads {
         let ranges = pages.chunk_by(|a, b| a < b && place(a) == place(b));
         let reads = ranges.map(|range| (range.to_vec(), begin(range))).collect();
         source.transport().send_reads(requests);
-        Self { at, started_at, reads }
+        Self { read_point, started_at, reads }
     }
 
     fn finish(
@@ -105,7 +115,7 @@ impl RangeReads {
         source: &impl PageSource,
         filtering: Option<&FilteredScan>,
     ) -> Vec<Result<Page, VolumeError>> {
-        let (reads, mut read, mut unavailable) = (source.reads(), Vec::new(), None);
+        let (reads, mut read, mut unavailable) = (source.read_tracker(), Vec::new(), None);
         // Use the longest timeout: a node works on several requests at once, so the first response may arrive only when
         // all are done.
         let patience = self.reads.iter().flat_map(|(_, asking)| asking).map(|asking| asking.timeout).max();
@@ -121,12 +131,11 @@ impl RangeReads {
                 source.finish_read(asking, self.started_at, &|parts| decode_pages(&range, parts, filtering))
             });
             match pages {
-                Ok(pages) => {
-                    read.extend(pages.into_iter().rev().map(|page| reads.inheritance.or_inherited(page)))
-                }
+                Ok(pages) => read
+                    .extend(pages.into_iter().rev().map(|page| reads.clone_origin.fall_back_to_origin(page))),
                 // Retry page by page, because a different page may be damaged on each segment.
                 Err(VolumeError::Corrupt { .. }) => {
-                    read.extend(range.iter().rev().map(|page| source.read_page(*page, self.at)))
+                    read.extend(range.iter().rev().map(|page| source.read_page(*page, self.read_point)))
                 }
                 Err(error) => {
                     read.extend(range.iter().map(|_| Err(error.clone())));
@@ -146,8 +155,8 @@ fn decode_pages(range: &[PageId], mut parts: &[u8], filtering: Option<&FilteredS
         let Some(filtering) = filtering.filter(|_| length < PAGE_BYTES) else {
             return verified_page(*id, part);
         };
-        filtering.pages.fetch_add(1, Ordering::Relaxed);
-        filtering.bytes.fetch_add(2 + length as u64, Ordering::Relaxed);
+        filtering.filtered_pages.fetch_add(1, Ordering::Relaxed);
+        filtering.received_bytes.fetch_add(2 + length as u64, Ordering::Relaxed);
         let page = filtering.filter.build_page(*id, part)?;
         filtering.aggregated_pages.fetch_add(Group::is_aggregated_page(&page).into(), Ordering::Relaxed);
         Some(page)

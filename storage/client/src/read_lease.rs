@@ -9,7 +9,7 @@ use redoubt_protocol::{ReadLease, RequestId, Status, WriterCore};
 
 /// The bit that marks a request ID as that of a read lease confirmation. The lower bits hold the time at which the
 /// request was sent.
-const CONFIRM_REQUEST: u64 = 1 << 59;
+const CONFIRM_REQUEST_BIT: u64 = 1 << 59;
 
 pub(crate) struct LeaseConfirmation {
     opened_at: Instant,
@@ -24,16 +24,17 @@ impl LeaseConfirmation {
     }
 
     pub(crate) fn next_request_id(&self) -> RequestId {
-        RequestId::new(CONFIRM_REQUEST | self.opened_at.elapsed().as_millis() as u64)
+        RequestId::new(CONFIRM_REQUEST_BIT | self.opened_at.elapsed().as_millis() as u64)
     }
 
     pub(crate) fn on_status(&self, status: &Status, writer: &WriterCore) {
         let request = status.request.get();
-        let Some(membership) = writer.membership(status.from.pg).filter(|_| request & CONFIRM_REQUEST != 0)
+        let Some(membership) =
+            writer.membership(status.from.pg).filter(|_| request & CONFIRM_REQUEST_BIT != 0)
         else {
             return;
         };
-        let (mut lease, asked_ms) = (self.lease.lock(), request & !CONFIRM_REQUEST);
+        let (mut lease, asked_ms) = (self.lease.lock(), request & !CONFIRM_REQUEST_BIT);
         lease.on_response(
             status.from.segment,
             asked_ms,
@@ -42,10 +43,10 @@ impl LeaseConfirmation {
             membership,
         );
         self.confirmed_request
-            .store(lease.confirmed_ms().map_or(0, |ms| CONFIRM_REQUEST | ms), Ordering::Release);
+            .store(lease.confirmed_ms().map_or(0, |ms| CONFIRM_REQUEST_BIT | ms), Ordering::Release);
     }
 
-    pub(crate) fn age(&self) -> Duration {
+    pub(crate) fn time_since_confirmation(&self) -> Duration {
         Duration::from_millis(
             self.next_request_id().get().saturating_sub(self.confirmed_request.load(Ordering::Acquire)),
         )

@@ -12,28 +12,28 @@ use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, RangeReply, Rejected};
 
 use crate::error::VolumeError;
-use crate::growth::{read_groups, read_volume};
+use crate::growth::{read_groups, read_volume_record};
 use crate::metadata::MetadataStore;
 use crate::ranges::{self, FilteredScan, StartedRead};
 use crate::reads::{PageSource, READ_TIMEOUT, ReadPlan, ReadTracker, rank_and_rotate};
-use crate::startup::Receiver;
+use crate::startup::MessageReceiver;
 use crate::transport::Transport;
 
 /// The bit that marks a request ID as a reader's. It is needed because, after a promotion, the read-only and the
 /// writable volume share one transport.
-const READER_REQUEST: u64 = 1 << 60;
+const READER_REQUEST_BIT: u64 = 1 << 60;
 /// The minimum delay between attempts to read a page. Reads are retried while connections to the nodes are being made,
 /// or a new writer is opening the volume.
-const RETRY_AFTER: Duration = Duration::from_millis(5);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// A volume opened by a reader instance, which can only read pages.
 pub struct ReadOnlyVolume {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
-    unreachable: Arc<Mutex<HashSet<NodeId>>>,
+    unreachable_nodes: Arc<Mutex<HashSet<NodeId>>>,
     reads: ReadTracker,
     layout: RwLock<Layout>,
-    tails: RwLock<HashMap<PgId, Lsn>>,
+    group_tail_lsns: RwLock<HashMap<PgId, Lsn>>,
 }
 
 struct Layout {
@@ -44,13 +44,13 @@ struct Layout {
 
 impl Layout {
     /// Whether this layout is older than `known`, which means that it came from a stale metadata store.
-    fn is_behind(&self, known: &Self) -> bool {
+    fn is_older_than(&self, known: &Self) -> bool {
         (self.volume_epoch, self.groups.len()) < (known.volume_epoch, known.groups.len())
     }
 
     fn read(metadata: &dyn MetadataStore) -> Result<Self, VolumeError> {
-        let (record, _) = read_volume(metadata)?;
-        let groups = read_groups(metadata, record.groups)?;
+        let (record, _) = read_volume_record(metadata)?;
+        let groups = read_groups(metadata, record.group_count)?;
         Ok(Self { volume_epoch: record.volume_epoch, segment_pages: record.segment_pages.max(1), groups })
     }
 }
@@ -63,24 +63,24 @@ impl ReadOnlyVolume {
     pub fn open(
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &Receiver,
+        receiver: &MessageReceiver,
     ) -> Result<Arc<Self>, VolumeError> {
         let (layout, reads) =
-            (RwLock::new(Layout::read(&*metadata)?), ReadTracker::with_request_bit(READER_REQUEST));
-        Ok(receiver.attach_reader(|unreachable| Self {
+            (RwLock::new(Layout::read(&*metadata)?), ReadTracker::with_request_bit(READER_REQUEST_BIT));
+        Ok(receiver.attach_reader(|unreachable_nodes| Self {
             metadata,
             transport,
-            unreachable,
+            unreachable_nodes,
             reads,
             layout,
-            tails: RwLock::default(),
+            group_tail_lsns: RwLock::default(),
         }))
     }
 
     /// Updates each protection group's last known LSN from the given durable records. All records up to a read point
     /// must be passed here before pages are read as of it.
-    pub fn advance_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
-        let mut tails = self.tails.write();
+    pub fn advance_group_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
+        let mut tails = self.group_tail_lsns.write();
         for (pg, lsn) in records {
             let tail = tails.entry(pg).or_default();
             *tail = lsn.max(*tail);
@@ -98,7 +98,7 @@ impl ReadOnlyVolume {
                 Err(VolumeError::Fenced { .. } | VolumeError::Unavailable(_))
                     if begun.elapsed() < READ_TIMEOUT =>
                 {
-                    std::thread::park_timeout(RETRY_AFTER.max(begun.elapsed() / 8));
+                    std::thread::park_timeout(MIN_RETRY_DELAY.max(begun.elapsed() / 8));
                     self.refresh_layout();
                 }
                 read => return read,
@@ -110,7 +110,7 @@ impl ReadOnlyVolume {
     /// have moved.
     pub fn is_readable(&self) -> bool {
         let reaches = |layout: &Layout| {
-            let unreachable = self.unreachable.lock();
+            let unreachable = self.unreachable_nodes.lock();
             layout.groups.iter().all(|group| {
                 group
                     .members()
@@ -124,7 +124,7 @@ impl ReadOnlyVolume {
 
     /// Starts reading several pages, without the retries of `read_page`. Call the result to wait for them.
     pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl StartedRead + use<> {
-        ranges::start_shared(self, pages, at)
+        ranges::start_shared_read(self, pages, at)
     }
 
     /// Reads several pages through a row filter, without the retries of `read_page`. Blocks.
@@ -134,7 +134,7 @@ impl ReadOnlyVolume {
         at: Lsn,
         filtering: &FilteredScan,
     ) -> Vec<Result<Page, VolumeError>> {
-        ranges::read(self, pages, at, Some(filtering))
+        ranges::read_pages(self, pages, at, Some(filtering))
     }
 
     /// Handles a response to one of this volume's reads. Returns whether the message was such a response.
@@ -143,8 +143,8 @@ impl ReadOnlyVolume {
             Message::PageReply(PageReply { request, .. })
             | Message::RangeReply(RangeReply { request, .. })
             | Message::Rejected(Rejected { request, .. })
-                if request.get() & READER_REQUEST != 0
-                    && redoubt_protocol::reported_log_fill(message).is_none() =>
+                if request.get() & READER_REQUEST_BIT != 0
+                    && redoubt_protocol::reported_log_usage(message).is_none() =>
             {
                 self.reads.on_response(*request, message);
                 true
@@ -158,13 +158,13 @@ impl PageSource for ReadOnlyVolume {
     fn refresh_layout(&self) {
         // Ignore errors: while the metadata store is down, the layout cannot change.
         if let Ok(layout) = Layout::read(&*self.metadata)
-            && !layout.is_behind(&self.layout.read())
+            && !layout.is_older_than(&self.layout.read())
         {
             *self.layout.write() = layout;
         }
     }
 
-    fn reads(&self) -> &ReadTracker {
+    fn read_tracker(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -186,17 +186,17 @@ impl PageSource for ReadOnlyVolume {
         let Some(membership) = layout.groups.get(group as usize) else {
             return Err(VolumeError::Unavailable(format!("page {page} lies beyond the volume's end")));
         };
-        let (pg, unreachable) = (PgId::new(group as u32), self.unreachable.lock());
+        let (pg, unreachable) = (PgId::new(group as u32), self.unreachable_nodes.lock());
         let epochs = Epochs { volume: layout.volume_epoch, membership: membership.epoch() };
         let members = membership.members().iter().filter(|member| !unreachable.contains(&member.node));
         let mut targets: Vec<_> =
             members.map(|member| (Address { pg, segment: member.segment }, member.node, epochs)).collect();
-        let preferred_count =
+        let preferred_target_count =
             rank_and_rotate(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
         Ok(ReadPlan {
             targets,
-            preferred_count,
-            pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default(),
+            preferred_target_count,
+            pg_tail: self.group_tail_lsns.read().get(&pg).copied().unwrap_or_default(),
         })
     }
 }

@@ -9,13 +9,13 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, Message, NodeId, RangeForm, ReadBalancer, ReadPage, ReadRange, RejectReason, RequestId,
-    SharedBytes,
+    Address, Epochs, Message, NodeId, RangeReplyFormat, ReadBalancer, ReadPage, ReadRange, RejectReason,
+    RequestId, SharedBytes,
 };
 
-use crate::core::{READ_REQUEST, VolumeCore};
+use crate::core::{READ_REQUEST_BIT, VolumeCore};
 use crate::error::VolumeError;
-use crate::inheritance::Inheritance;
+use crate::inheritance::CloneOriginSlot;
 use crate::transport::Transport;
 
 /// The minimum delay before a read is hedged to a second segment. A timer shorter than the kernel's tick would have to
@@ -30,7 +30,7 @@ pub(crate) const STRIPE_PAGES: u64 = 4096;
 const MIN_STRIPES: u64 = 64;
 /// How long a read waits without any response before it is resent to all segments. The interval grows after that.
 /// Resending is needed because a request is lost if its connection breaks.
-const REPEAT_AFTER: Duration = Duration::from_secs(1);
+const RESEND_DELAY: Duration = Duration::from_secs(1);
 /// If no segment responds for this long, the volume is reported as unavailable.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -38,27 +38,27 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct ReadTracker {
     next_request_id: AtomicU64,
-    waiting: Mutex<HashMap<RequestId, Arc<PendingRead>>>,
+    pending_reads: Mutex<HashMap<RequestId, Arc<PendingRead>>>,
     balancer: Mutex<ReadBalancer>,
     /// The time from which `now_us` is measured.
     started_at: Instant,
     /// The number of reads that were also sent to a second segment.
-    pub(crate) hedged: AtomicU64,
+    pub(crate) hedged_reads: AtomicU64,
     /// The number of responses that were damaged, in transit or at the segment.
-    pub(crate) damaged: AtomicU64,
-    pub(crate) inheritance: Inheritance,
+    pub(crate) damaged_responses: AtomicU64,
+    pub(crate) clone_origin: CloneOriginSlot,
 }
 
 impl Default for ReadTracker {
     fn default() -> Self {
         Self {
             next_request_id: AtomicU64::new(1),
-            waiting: Mutex::default(),
+            pending_reads: Mutex::default(),
             balancer: Mutex::default(),
             started_at: Instant::now(),
-            hedged: AtomicU64::default(),
-            damaged: AtomicU64::default(),
-            inheritance: Inheritance::default(),
+            hedged_reads: AtomicU64::default(),
+            damaged_responses: AtomicU64::default(),
+            clone_origin: CloneOriginSlot::default(),
         }
     }
 }
@@ -67,7 +67,7 @@ impl Default for ReadTracker {
 #[derive(Debug, Default)]
 struct PendingRead {
     state: Mutex<ReadResponses>,
-    responded: Condvar,
+    response_arrived: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +75,7 @@ struct ReadResponses {
     /// Replies that have not been validated yet. The waiting thread validates them.
     replies: Vec<(Address, SharedBytes)>,
     /// The segments that have rejected the read and have not been considered for a retry yet, each with its reason.
-    rejected_by: Vec<(Address, RejectReason)>,
+    rejecting_segments: Vec<(Address, RejectReason)>,
     rejections: Vec<RejectReason>,
     terminal_error: Option<VolumeError>,
 }
@@ -85,7 +85,7 @@ struct ReadResponses {
 pub(crate) struct ReadPlan {
     pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
     /// The number of leading `targets` that are equally likely to have the page.
-    pub(crate) preferred_count: usize,
+    pub(crate) preferred_target_count: usize,
     pub(crate) pg_tail: Lsn,
 }
 
@@ -101,7 +101,7 @@ impl ReadTracker {
 
     /// Unregisters a read's requests, so that late responses are ignored.
     pub(crate) fn unregister(&self, asking: &ActiveRead) {
-        let mut waiting = self.waiting.lock();
+        let mut waiting = self.pending_reads.lock();
         for request in &asking.requests {
             waiting.remove(request);
         }
@@ -113,29 +113,29 @@ impl ReadTracker {
             Message::Rejected(_) => self.balancer.lock().on_rejection(request, self.now_us()),
             _ => self.balancer.lock().on_response(request, self.now_us()),
         }
-        let Some(pending) = self.waiting.lock().remove(&request) else { return };
+        let Some(pending) = self.pending_reads.lock().remove(&request) else { return };
         let mut state = pending.state.lock();
         match message {
             Message::PageReply(reply) => state.replies.push((reply.from, reply.image.clone())),
-            Message::RangeReply(reply) => state.replies.push((reply.from, reply.parts.clone())),
+            Message::RangeReply(reply) => state.replies.push((reply.from, reply.encoded_pages.clone())),
             Message::Rejected(refused) => self.record_rejection(&mut state, refused.from, refused.reason),
             _ => return,
         }
         drop(state);
-        pending.responded.notify_all();
+        pending.response_arrived.notify_all();
     }
 
     /// Fails all outstanding reads with `error`.
     pub(crate) fn fail_all(&self, error: &VolumeError) {
-        for pending in self.waiting.lock().drain().map(|(_, pending)| pending) {
+        for pending in self.pending_reads.lock().drain().map(|(_, pending)| pending) {
             pending.state.lock().terminal_error = Some(error.clone());
-            pending.responded.notify_all();
+            pending.response_arrived.notify_all();
         }
     }
 
     fn record_rejection(&self, state: &mut ReadResponses, from: Address, reason: RejectReason) {
-        self.damaged.fetch_add(u64::from(reason == RejectReason::Damaged), Ordering::Relaxed);
-        state.rejected_by.push((from, reason));
+        self.damaged_responses.fetch_add(u64::from(reason == RejectReason::Damaged), Ordering::Relaxed);
+        state.rejecting_segments.push((from, reason));
         state.rejections.push(reason);
     }
 
@@ -160,7 +160,7 @@ impl ReadTracker {
             if state.rejections.len() >= asking.requests.len() || Instant::now() >= until {
                 return Ok(None);
             }
-            asking.pending.responded.wait_until(&mut state, until);
+            asking.pending.response_arrived.wait_until(&mut state, until);
         }
     }
 }
@@ -181,7 +181,7 @@ pub(crate) struct ActiveRead {
     pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
     /// How long to wait for the segment to which the last request was sent.
     pub(crate) timeout: Duration,
-    at: Lsn,
+    read_point: Lsn,
     plan: ReadPlan,
     pending: Arc<PendingRead>,
     requests: Vec<RequestId>,
@@ -189,7 +189,7 @@ pub(crate) struct ActiveRead {
 
 /// A volume from which pages can be read. It is implemented by the writer's volume and by a reader's read-only volume.
 pub(crate) trait PageSource {
-    fn reads(&self) -> &ReadTracker;
+    fn read_tracker(&self) -> &ReadTracker;
     fn transport(&self) -> &dyn Transport;
     fn segment_pages(&self) -> u64;
     fn terminal_error(&self) -> Option<VolumeError>;
@@ -203,22 +203,28 @@ pub(crate) trait PageSource {
         let begun = Instant::now();
         let mut asking = self.begin_read(page, at, STRIPE_PAGES)?;
         self.send_next_request(&mut asking);
-        self.probe(&mut asking);
+        self.send_latency_probe(&mut asking);
         let page = self.finish_read(asking, begun, &|image| verified_page(page, image))?;
-        self.reads().inheritance.or_inherited(page)
+        self.read_tracker().clone_origin.fall_back_to_origin(page)
     }
 
-    fn begin_read(&self, page: PageId, at: Lsn, stripe_pages: u64) -> Result<ActiveRead, VolumeError> {
+    fn begin_read(
+        &self,
+        page: PageId,
+        read_point: Lsn,
+        stripe_pages: u64,
+    ) -> Result<ActiveRead, VolumeError> {
         let stripe = page.get() / (self.segment_pages() / MIN_STRIPES).clamp(1, stripe_pages);
-        let (mut plan, requests) = (self.plan_read(page, at, stripe)?, Vec::with_capacity(2));
+        let (mut plan, requests) = (self.plan_read(page, read_point, stripe)?, Vec::with_capacity(2));
         if self.transport().is_network() {
-            let (equals, now_us) = (&mut plan.targets[..plan.preferred_count], self.reads().now_us());
-            self.reads().balancer.lock().order(equals, |target| target.1, now_us);
+            let (equals, now_us) =
+                (&mut plan.targets[..plan.preferred_target_count], self.read_tracker().now_us());
+            self.read_tracker().balancer.lock().sort_candidates(equals, |target| target.1, now_us);
         }
         Ok(ActiveRead {
             page,
             range: None,
-            at,
+            read_point,
             timeout: MIN_HEDGE_DELAY,
             plan,
             pending: Arc::default(),
@@ -227,12 +233,16 @@ pub(crate) trait PageSource {
     }
 
     /// Occasionally sends the read to a second segment right away, to measure that node's latency.
-    fn probe(&self, asking: &mut ActiveRead) {
+    fn send_latency_probe(&self, asking: &mut ActiveRead) {
         if !self.transport().is_network() {
             return;
         }
-        let (equals, patience) = (&mut asking.plan.targets[..asking.plan.preferred_count], asking.timeout);
-        let Some(at) = self.reads().balancer.lock().probe(equals, |target| target.1) else { return };
+        let (equals, patience) =
+            (&mut asking.plan.targets[..asking.plan.preferred_target_count], asking.timeout);
+        let Some(at) = self.read_tracker().balancer.lock().choose_probe_target(equals, |target| target.1)
+        else {
+            return;
+        };
         equals.swap(1, at);
         self.send_next_request(asking);
         asking.timeout = patience;
@@ -247,7 +257,7 @@ pub(crate) trait PageSource {
     ) -> Result<T, VolumeError> {
         let result = self.wait_with_hedging(&mut asking, begun, check);
         if asking.requests.len() > 1 || result.is_err() {
-            self.reads().unregister(&asking);
+            self.read_tracker().unregister(&asking);
         }
         result
     }
@@ -259,26 +269,36 @@ pub(crate) trait PageSource {
 
     fn next_request(&self, asking: &mut ActiveRead) -> Option<(NodeId, Message)> {
         let (address, node, epochs) = asking.plan.targets.get(asking.requests.len())?;
-        let request =
-            RequestId::new(READ_REQUEST | self.reads().next_request_id.fetch_add(1, Ordering::Relaxed));
-        self.reads().waiting.lock().insert(request, Arc::clone(&asking.pending));
+        let request = RequestId::new(
+            READ_REQUEST_BIT | self.read_tracker().next_request_id.fetch_add(1, Ordering::Relaxed),
+        );
+        self.read_tracker().pending_reads.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
         let pages = asking.range.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
-        let patience_us =
-            self.reads().balancer.lock().on_request(request, *node, pages, self.reads().now_us());
+        let patience_us = self.read_tracker().balancer.lock().on_request(
+            request,
+            *node,
+            pages,
+            self.read_tracker().now_us(),
+        );
         asking.timeout = Duration::from_micros(patience_us).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY);
         let read = ReadPage {
             to: *address,
             request,
             epochs: *epochs,
             page: asking.page,
-            read_point: asking.at,
+            read_point: asking.read_point,
             pg_tail: asking.plan.pg_tail,
         };
         Some(match asking.range.clone() {
             Some((page_mask, filter)) => (
                 *node,
-                Message::ReadRange(ReadRange { first: read, page_mask, filter, form: RangeForm::Pages }),
+                Message::ReadRange(ReadRange {
+                    first_read: read,
+                    page_mask,
+                    filter,
+                    reply_format: RangeReplyFormat::Pages,
+                }),
             ),
             None => (*node, Message::ReadPage(read)),
         })
@@ -297,28 +317,30 @@ pub(crate) trait PageSource {
             if let Some(error) = self.terminal_error() {
                 return Err(error);
             }
-            if let Some(answer) = self.reads().wait_for_response(asking, asked_at + asking.timeout, check)? {
+            if let Some(answer) =
+                self.read_tracker().wait_for_response(asking, asked_at + asking.timeout, check)?
+            {
                 return Ok(answer);
             }
             asked_at = Instant::now();
             if asking.requests.len() == asking.plan.targets.len() {
                 let waited = asked_at - *all_asked_at.get_or_insert(asked_at);
-                if waited >= READ_TIMEOUT || !self.requeue_retryable(asking)? {
+                if waited >= READ_TIMEOUT || !self.requeue_retryable_segments(asking)? {
                     break;
                 }
-                if asked_at >= *repeat_at.get_or_insert(asked_at + REPEAT_AFTER.max(waited / 3)) {
+                if asked_at >= *repeat_at.get_or_insert(asked_at + RESEND_DELAY.max(waited / 3)) {
                     repeat_at = None;
                     self.refresh_layout();
-                    asking.plan.targets.extend(self.plan_read(asking.page, asking.at, 0)?.targets);
+                    asking.plan.targets.extend(self.plan_read(asking.page, asking.read_point, 0)?.targets);
                 }
             }
             if self.send_next_request(asking) && asking.requests.len() == 2 {
-                self.reads().hedged.fetch_add(1, Ordering::Relaxed);
+                self.read_tracker().hedged_reads.fetch_add(1, Ordering::Relaxed);
             }
         }
         let mut refusals = std::mem::take(&mut asking.pending.state.lock().rejections);
         refusals.dedup();
-        Err(error_from_rejections(&refusals, asking.page, asking.at))
+        Err(error_from_rejections(&refusals, asking.page, asking.read_point))
     }
 
     /// Requeues the segments that rejected a read for a transient reason, after a short delay and with the current
@@ -326,18 +348,21 @@ pub(crate) trait PageSource {
     ///
     /// It is called once all segments were tried. The retry matters because the only up-to-date full segment may just
     /// have failed.
-    fn requeue_retryable(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
+    fn requeue_retryable_segments(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
         let again: Vec<_> =
-            state.rejected_by.drain(..).filter(|(_, reason)| Self::is_transient(*reason)).collect();
+            state.rejecting_segments.drain(..).filter(|(_, reason)| Self::is_transient(*reason)).collect();
         if again.is_empty()
             || state.rejections.iter().any(|reason| matches!(reason, RejectReason::Fenced { .. }))
         {
             return Ok(state.rejections.len() < asking.requests.len());
         }
-        asking.pending.responded.wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
+        asking
+            .pending
+            .response_arrived
+            .wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
         drop(state);
-        let targets = self.plan_read(asking.page, asking.at, 0)?.targets.into_iter();
+        let targets = self.plan_read(asking.page, asking.read_point, 0)?.targets.into_iter();
         asking.plan.targets.extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
         Ok(true)
     }
@@ -356,7 +381,7 @@ impl PageSource for VolumeCore {
         matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })
     }
 
-    fn reads(&self) -> &ReadTracker {
+    fn read_tracker(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -389,9 +414,9 @@ impl PageSource for VolumeCore {
         // stripe.
         let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
         let is_away =
-            |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable.contains(node));
+            |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable_nodes.contains(node));
         let equals = rank_and_rotate(&mut views, stripe, |view| {
-            ((!view.ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
+            ((!view.is_ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
         });
         let targets = views.iter().filter_map(|view| {
             let address = Address { pg, segment: view.segment };
@@ -399,7 +424,7 @@ impl PageSource for VolumeCore {
             Some((address, node, writer.epochs(address)?))
         });
         let targets: Vec<_> = targets.collect();
-        Ok(ReadPlan { preferred_count: equals.min(targets.len()), targets, pg_tail })
+        Ok(ReadPlan { preferred_target_count: equals.min(targets.len()), targets, pg_tail })
     }
 }
 
@@ -413,18 +438,18 @@ pub(crate) fn rank_and_rotate<T, R: Ord>(segments: &mut [T], stripe: u64, rank: 
 }
 
 /// Converts the rejections from all segments into one error.
-fn error_from_rejections(refusals: &[RejectReason], page: PageId, at: Lsn) -> VolumeError {
+fn error_from_rejections(refusals: &[RejectReason], page: PageId, read_point: Lsn) -> VolumeError {
     for refusal in refusals {
         match refusal {
             RejectReason::Fenced { current } => return VolumeError::Fenced { by: *current },
-            RejectReason::BelowReadFloor { floor } => {
-                return VolumeError::ReadPointTooOld { page, at, floor: *floor };
+            RejectReason::BelowReadFloor { read_floor } => {
+                return VolumeError::ReadPointTooOld { page, read_point, read_floor: *read_floor };
             }
             _ => {}
         }
     }
     if refusals.contains(&RejectReason::Damaged) {
-        return VolumeError::Corrupt { page, at };
+        return VolumeError::Corrupt { page, read_point };
     }
     let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
     VolumeError::Unavailable(match reasons.as_slice() {

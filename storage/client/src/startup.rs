@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    Copies, Message, NodeId, TruncatedRange, TruncationHistory, VolumeCounters, VolumeGeometry, VolumeId,
+    CopyCount, Message, NodeId, TruncatedRange, TruncationHistory, VolumeCounters, VolumeGeometry, VolumeId,
     VolumeLayout, WriterCore, Zone,
 };
 
 use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{Growth, read_volume};
+use crate::growth::{AddGroupDriver, read_volume_record};
 use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::placement::Placement;
@@ -37,7 +37,7 @@ pub struct VolumeParameters {
     /// The number of pages in each segment.
     pub segment_pages: u64,
     /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log.
-    pub allocation_limit: u64,
+    pub lsn_allocation_limit: u64,
     /// The last LSN of the volume whose pages this one will be filled with, or zero for an empty volume. If it is not
     /// zero, the new volume's LSNs start far above it.
     pub base_lsn: Lsn,
@@ -45,9 +45,9 @@ pub struct VolumeParameters {
     pub nodes: Vec<(NodeId, Zone)>,
     /// Whether to use tail segments, which store only records, so that only one segment per zone stores page images.
     /// Requires that nodes do not share shards.
-    pub has_tails: bool,
+    pub has_tail_segments: bool,
     /// The number of segments in each group. `nodes` must span exactly the zones that this requires.
-    pub copies: Copies,
+    pub copies: CopyCount,
 }
 
 /// Limits on the records that a writer keeps in memory.
@@ -78,7 +78,7 @@ pub struct OpenOptions {
     ///
     /// The value is the length of the read lease that unreachable segments may have granted to the previous writer.
     /// Commits wait both for recovery to finish and for that lease to expire.
-    pub early_reads: Option<Duration>,
+    pub early_read_lease: Option<Duration>,
 }
 
 impl From<WriterOptions> for OpenOptions {
@@ -90,7 +90,7 @@ impl From<WriterOptions> for OpenOptions {
 /// The handle through which a transport delivers messages from the nodes. Its clones share one state. It is created
 /// before the volume, because nodes already respond during recovery.
 #[derive(Clone, Default)]
-pub struct Receiver {
+pub struct MessageReceiver {
     shared: Arc<ReceiverShared>,
 }
 
@@ -102,13 +102,13 @@ struct ReceiverShared {
     /// is promoted.
     reader: OnceLock<Arc<ReadOnlyVolume>>,
     startup_messages: Mutex<VecDeque<Message>>,
-    arrived: Condvar,
+    message_arrived: Condvar,
     failure: Mutex<Option<String>>,
     /// Nodes that the transport has no connection to.
-    unreachable: Arc<Mutex<HashSet<NodeId>>>,
+    unreachable_nodes: Arc<Mutex<HashSet<NodeId>>>,
 }
 
-impl Receiver {
+impl MessageReceiver {
     /// Creates a receiver for a volume that is about to be opened.
     pub fn new() -> Self {
         Self::default()
@@ -118,7 +118,9 @@ impl Receiver {
         &self,
         make: impl FnOnce(Arc<Mutex<HashSet<NodeId>>>) -> ReadOnlyVolume,
     ) -> Arc<ReadOnlyVolume> {
-        Arc::clone(self.shared.reader.get_or_init(|| Arc::new(make(Arc::clone(&self.shared.unreachable)))))
+        Arc::clone(
+            self.shared.reader.get_or_init(|| Arc::new(make(Arc::clone(&self.shared.unreachable_nodes)))),
+        )
     }
 
     /// Delivers received messages and leaves the vector empty. Does not block for long.
@@ -137,10 +139,10 @@ impl Receiver {
         // Drop these notices. They are not responses to the recovery, and the nodes repeat them.
         messages.retain(|message| {
             !crate::disk_full::is_disk_low_notice(message)
-                && redoubt_protocol::reported_log_fill(message).is_none()
+                && redoubt_protocol::reported_log_usage(message).is_none()
         });
         self.shared.startup_messages.lock().extend(messages.drain(..));
-        self.shared.arrived.notify_all();
+        self.shared.message_arrived.notify_all();
     }
 
     /// Passes the outgoing messages to `send`, under the volume's lock. Returns whether some were left because of
@@ -158,16 +160,16 @@ impl Receiver {
 
     /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`. The nodes cannot free
     /// space until then.
-    pub fn request_positions(&self, lsn: Lsn) {
+    pub fn request_announcement(&self, lsn: Lsn) {
         if let Some(core) = self.shared.core.get() {
-            core.request_positions(lsn);
+            core.request_announcement(lsn);
         }
     }
 
     /// Reports that a connection to a node is established. It may be a new one, so messages in flight on an earlier
     /// connection count as lost.
     pub fn on_connected(&self, node: NodeId) {
-        self.shared.unreachable.lock().remove(&node);
+        self.shared.unreachable_nodes.lock().remove(&node);
         if let Some(core) = self.shared.core.get() {
             core.set_reachable(node, true);
         }
@@ -175,7 +177,7 @@ impl Receiver {
 
     /// Reports that there is no connection to a node.
     pub fn on_disconnected(&self, node: NodeId) {
-        self.shared.unreachable.lock().insert(node);
+        self.shared.unreachable_nodes.lock().insert(node);
         if let Some(core) = self.shared.core.get() {
             core.set_reachable(node, false);
         }
@@ -195,7 +197,7 @@ impl Receiver {
     /// Reports that the nodes are permanently gone. All threads that wait for the volume get an error.
     pub fn fail(&self, reason: String) {
         *self.shared.failure.lock() = Some(reason.clone());
-        self.shared.arrived.notify_all();
+        self.shared.message_arrived.notify_all();
         if let Some(core) = self.shared.core.get() {
             core.terminate(VolumeError::Unavailable(reason));
         }
@@ -210,8 +212,8 @@ impl Receiver {
 
     /// Passes the currently unreachable nodes to `core`. Call this after `core` is attached to this receiver, because
     /// only later changes are reported to it directly.
-    fn sync_unreachable(&self, core: &VolumeCore) {
-        self.shared.unreachable.lock().iter().for_each(|node| core.set_reachable(*node, false));
+    fn sync_unreachable_nodes(&self, core: &VolumeCore) {
+        self.shared.unreachable_nodes.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }
 
     /// Waits for a message until the deadline.
@@ -224,7 +226,7 @@ impl Receiver {
             if self.shared.failure.lock().is_some() {
                 return None;
             }
-            if self.shared.arrived.wait_until(&mut early, deadline).timed_out() {
+            if self.shared.message_arrived.wait_until(&mut early, deadline).timed_out() {
                 return early.pop_front();
             }
         }
@@ -246,24 +248,24 @@ impl Volume {
         options: WriterOptions,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &Receiver,
+        receiver: &MessageReceiver,
     ) -> Result<Self, OpenError> {
         let record = VolumeRecord {
             volume: shape.volume,
             segment_pages: shape.segment_pages,
-            allocation_limit: shape.allocation_limit,
+            lsn_allocation_limit: shape.lsn_allocation_limit,
             volume_epoch: VolumeEpoch::new(1),
-            next_segment: 1,
-            groups: 0,
+            next_segment_id: 1,
+            group_count: 0,
             nodes: shape.nodes.clone(),
         };
         match metadata.compare_and_set(VOLUME_KEY, None, &record.encode()) {
             Ok(_) => {}
             // An earlier attempt that failed before creating its first group has left only this record.
             Err(MetadataError::Conflict) => {
-                let (left, _) = read_volume(&*metadata).map_err(into_open_error)?;
-                if left.groups > 0 || left.nodes != record.nodes {
-                    return Err(OpenError::Exists);
+                let (left, _) = read_volume_record(&*metadata).map_err(into_open_error)?;
+                if left.group_count > 0 || left.nodes != record.nodes {
+                    return Err(OpenError::AlreadyExists);
                 }
             }
             Err(error) => return Err(error.into()),
@@ -286,7 +288,7 @@ impl Volume {
         options: impl Into<OpenOptions>,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &Receiver,
+        receiver: &MessageReceiver,
     ) -> Result<Self, OpenError> {
         let (options, mut retries): (OpenOptions, _) = (options.into(), 0..MAX_RETRIES);
         let (record, changes, recovery) = loop {
@@ -294,7 +296,7 @@ impl Volume {
             let changes = MembershipDriver::new(&record);
             let mut recovery =
                 Recovery::begin(&record, &options, metadata.clone(), transport.clone(), receiver.clone())?;
-            match recovery.run(&changes, options.early_reads.is_some()) {
+            match recovery.run(&changes, options.early_read_lease.is_some()) {
                 Ok(()) => break (record, changes, recovery),
                 Err(error) if recovery.failed_on_stale_metadata() && retries.next().is_some() => {
                     tracing::warn!(%error, "retrying to open the volume");
@@ -313,16 +315,15 @@ impl Volume {
         if receiver.shared.core.set(Arc::clone(&core)).is_err() {
             panic!("a receiver serves one volume");
         }
-        receiver.sync_unreachable(&core);
+        receiver.sync_unreachable_nodes(&core);
         if let Some(reason) = receiver.failure() {
             core.terminate(VolumeError::Unavailable(reason));
         }
         core.notify_transport();
         match recovery.is_done() {
-            true => membership::start(&core),
-            false => {
-                recovery.finish_in_background(Arc::clone(&core), options.early_reads.unwrap_or_default())?
-            }
+            true => membership::start_membership_thread(&core),
+            false => recovery
+                .finish_in_background(Arc::clone(&core), options.early_read_lease.unwrap_or_default())?,
         }
         Ok(Self::new(core))
     }
@@ -334,20 +335,20 @@ const BRANCH_GAP_LSNS: u64 = 1 << 40;
 
 /// Creates the segments of group 0 and records the group in the metadata store.
 fn create_first_group(
-    &VolumeParameters { base_lsn, has_tails, copies, .. }: &VolumeParameters,
+    &VolumeParameters { base_lsn, has_tail_segments, copies, .. }: &VolumeParameters,
     metadata: &dyn MetadataStore,
     transport: &dyn Transport,
-    receiver: &Receiver,
+    receiver: &MessageReceiver,
 ) -> Result<(), OpenError> {
-    let (record, _) = read_volume(metadata).map_err(into_open_error)?;
+    let (record, _) = read_volume_record(metadata).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(TruncatedRange {
-        after: Lsn::ZERO,
-        upto: Lsn::new(base_lsn.get().saturating_add(BRANCH_GAP_LSNS)),
+        start_lsn: Lsn::ZERO,
+        end_lsn: Lsn::new(base_lsn.get().saturating_add(BRANCH_GAP_LSNS)),
         epoch: VolumeEpoch::ZERO,
     });
     let history = TruncationHistory::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
     let history = Arc::new(history.expect("one range is in order"));
-    let counters = VolumeCounters { groups: 0, ..record.counters() };
+    let counters = VolumeCounters { group_count: 0, ..record.counters() };
     let layout = VolumeLayout {
         volume: record.volume,
         segment_pages: record.segment_pages,
@@ -359,19 +360,25 @@ fn create_first_group(
         (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
         (message, None) => Ok(Vec::from_iter(message)),
     };
-    let grow =
-        || {
-            Ok(Growth::begin(metadata, &layout, history, &mut Placement::default(), copies, has_tails)?
-                .run(metadata, transport, &layout, |_| (), wait)??)
-        };
+    let grow = || {
+        Ok(AddGroupDriver::begin(
+            metadata,
+            &layout,
+            history,
+            &mut Placement::default(),
+            copies,
+            has_tail_segments,
+        )?
+        .run(metadata, transport, &layout, |_| (), wait)??)
+    };
     grow().map(drop).map_err(into_open_error)
 }
 
 /// Durably acquires the next volume epoch. This must happen before the epoch is used.
 fn acquire_next_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, OpenError> {
-    let stored = metadata.read(VOLUME_KEY)?.ok_or(OpenError::Absent)?;
+    let stored = metadata.read(VOLUME_KEY)?.ok_or(OpenError::NotFound)?;
     let mut record = VolumeRecord::decode(&stored.value)?;
-    VolumeCounters { volume_epoch: record.volume_epoch, next_segment: record.next_segment, .. } =
+    VolumeCounters { volume_epoch: record.volume_epoch, next_segment_id: record.next_segment_id, .. } =
         record.counters().for_next_writer();
     metadata.compare_and_set(VOLUME_KEY, Some(stored.revision), &record.encode())?;
     Ok(record)

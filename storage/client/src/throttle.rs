@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, MutexGuard};
 use redoubt_protocol::{
-    Address, Admission, NodeId, PORTION_BYTES, Pressure, RecentWrites, SegmentId, Throttle, ThrottleStatus,
-    Ticket,
+    Address, Admission, BYTES_PER_ADMISSION, NodeId, Pressure, RecentWrites, SegmentId, Throttle,
+    ThrottleStatus, Ticket,
 };
 
 use crate::core::{VolumeCore, WriteState};
@@ -21,15 +21,15 @@ use crate::volume::{STALL_TIMEOUT, Volume};
 
 /// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, it
 /// is forced to wait at its next reservation.
-const OVERDUE_BYTES: u32 = 16 * PORTION_BYTES;
+const FORCED_ADMISSION_BYTES: u32 = 16 * BYTES_PER_ADMISSION;
 /// How long a node's report of its log usage stays in effect. The node repeats it every second.
-const LOG_FILL_LIFETIME: Duration = Duration::from_millis(2500);
+const LOG_USAGE_LIFETIME: Duration = Duration::from_millis(2500);
 
 thread_local! {
     /// The write throttle's counters for the session that this thread is running. Outside a session, they count the
     /// thread's own writes.
-    static WRITES: Cell<RecentWrites> = const { Cell::new(RecentWrites::NONE) };
-    static DEFERRALS: Cell<u32> = const { Cell::new(0) };
+    static RECENT_WRITES: Cell<RecentWrites> = const { Cell::new(RecentWrites::NONE) };
+    static DEFERRAL_DEPTH: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A session's counters for the write throttle, saved here while no thread is running the session.
@@ -39,10 +39,10 @@ pub struct SessionWrites(AtomicU64);
 impl SessionWrites {
     /// Runs `run`, and attributes the bytes that this thread appends meanwhile to this session.
     #[inline]
-    pub fn charge<T>(&self, run: impl FnOnce() -> T) -> T {
-        let outer = WRITES.replace(RecentWrites::from_bits(self.0.load(Ordering::Relaxed)));
+    pub fn track_writes<T>(&self, run: impl FnOnce() -> T) -> T {
+        let outer = RECENT_WRITES.replace(RecentWrites::from_bits(self.0.load(Ordering::Relaxed)));
         let result = run();
-        self.0.store(WRITES.replace(outer).to_bits(), Ordering::Relaxed);
+        self.0.store(RECENT_WRITES.replace(outer).to_bits(), Ordering::Relaxed);
         result
     }
 }
@@ -52,9 +52,9 @@ impl SessionWrites {
 pub enum Backpressure {
     /// Writers are slowed according to how much of the follower's memory limit is in use. The value is the minimum
     /// write rate, in bytes per second for all sessions together.
-    Archive(NonZeroU64),
+    ArchiveLag(NonZeroU64),
     /// Writers are slowed according to a lag that the follower measures itself.
-    Measured(Pressure),
+    MeasuredLag(Pressure),
 }
 
 /// A guard that exempts this thread from throttle waits. Use it while holding a mutex that other sessions need. The
@@ -66,43 +66,43 @@ impl DeferredThrottle {
     /// Defers throttling until the guard is dropped. Guards can be nested.
     #[must_use]
     pub fn begin() -> Self {
-        DEFERRALS.set(DEFERRALS.get() + 1);
+        DEFERRAL_DEPTH.set(DEFERRAL_DEPTH.get() + 1);
         Self(PhantomData)
     }
 }
 
 impl Drop for DeferredThrottle {
     fn drop(&mut self) {
-        DEFERRALS.set(DEFERRALS.get() - 1);
+        DEFERRAL_DEPTH.set(DEFERRAL_DEPTH.get() - 1);
     }
 }
 
 /// Whether this thread must request admission from the write throttle before it writes more rows.
 #[inline]
-pub fn is_throttle_due() -> bool {
-    WRITES.get().is_due() && DEFERRALS.get() == 0
+pub fn needs_throttle_admission() -> bool {
+    RECENT_WRITES.get().needs_admission() && DEFERRAL_DEPTH.get() == 0
 }
 
 /// Whether this thread has appended so much that it must wait for the write throttle before it reserves more log
 /// capacity.
 #[inline]
-pub fn is_throttle_overdue() -> bool {
-    WRITES.get().unadmitted_bytes() >= OVERDUE_BYTES && DEFERRALS.get() == 0
+pub fn is_admission_overdue() -> bool {
+    RECENT_WRITES.get().unadmitted_bytes() >= FORCED_ADMISSION_BYTES && DEFERRAL_DEPTH.get() == 0
 }
 
 /// Records that this thread's transaction has ended, and calls `wait` if the session must now request admission from
 /// the write throttle.
 #[inline]
 pub fn throttle_between_transactions(wait: impl FnOnce()) {
-    if WRITES.get().is_due_between_transactions() && DEFERRALS.get() == 0 {
+    if RECENT_WRITES.get().needs_admission_between_transactions() && DEFERRAL_DEPTH.get() == 0 {
         wait();
     }
-    WRITES.set(WRITES.get().after_transaction());
+    RECENT_WRITES.set(RECENT_WRITES.get().after_transaction());
 }
 
 #[inline]
-pub(crate) fn count_appended(bytes: u64) {
-    WRITES.set(WRITES.get().after_append(bytes as u32));
+pub(crate) fn count_appended_bytes(bytes: u64) {
+    RECENT_WRITES.set(RECENT_WRITES.get().after_append(bytes as u32));
 }
 
 /// The throttle state machine, its clock, and the log usage that the nodes have reported.
@@ -110,15 +110,15 @@ pub(crate) struct ThrottleDriver {
     pub(crate) machine: Throttle,
     started_at: Instant,
     /// The sessions that are waiting for admission, by ticket number. Only the next one in the queue is woken.
-    sleepers: BTreeMap<u64, Arc<Condvar>>,
+    waiting_sessions: BTreeMap<u64, Arc<Condvar>>,
     /// How full each shard's log is, keyed by the segment that reported it.
-    log_fills: BTreeMap<SegmentId, LogFill>,
+    log_usage_reports: BTreeMap<SegmentId, LogUsageReport>,
 }
 
-struct LogFill {
+struct LogUsageReport {
     node: NodeId,
-    permille: u16,
-    expires: Instant,
+    used_permille: u16,
+    expires_at: Instant,
 }
 
 impl ThrottleDriver {
@@ -126,36 +126,38 @@ impl ThrottleDriver {
         Self {
             machine: Throttle::new(max_unacked_bytes),
             started_at: Instant::now(),
-            sleepers: BTreeMap::new(),
-            log_fills: BTreeMap::new(),
+            waiting_sessions: BTreeMap::new(),
+            log_usage_reports: BTreeMap::new(),
         }
     }
 
     /// Converts `now` to the throttle's clock, in microseconds. The clock starts at one second, so that a session that
     /// was never admitted does not appear to be a fast writer.
-    pub(crate) fn time_us(&self, now: Instant) -> u64 {
+    pub(crate) fn clock_us(&self, now: Instant) -> u64 {
         1_000_000 + now.duration_since(self.started_at).as_micros() as u64
     }
 
     /// The condition variable of the next session in the throttle's queue. Notify it, after the lock is released, when
     /// VDL, the rate limit or the queue has changed.
-    pub(crate) fn next_sleeper(&self) -> Option<Arc<Condvar>> {
-        self.sleepers.get(&self.machine.next_in_queue()?).cloned()
+    pub(crate) fn next_waiting_session(&self) -> Option<Arc<Condvar>> {
+        self.waiting_sessions.get(&self.machine.next_ticket_number()?).cloned()
     }
 
     /// How full the fullest node's log is, in thousandths. A quorum tolerates one slow node, so with `has_spare_node`
     /// the second fullest node is used instead.
-    fn log_fill(&mut self, now: Instant, has_spare_node: bool) -> u16 {
-        self.log_fills.retain(|_, fill| now < fill.expires);
-        let fullest = self.log_fills.values().max_by_key(|fill| fill.permille).map(|fill| fill.node);
-        let counted = self.log_fills.values().filter(|fill| !has_spare_node || Some(fill.node) != fullest);
-        counted.map(|fill| fill.permille).max().unwrap_or(0)
+    fn log_usage_permille(&mut self, now: Instant, has_spare_node: bool) -> u16 {
+        self.log_usage_reports.retain(|_, fill| now < fill.expires_at);
+        let fullest =
+            self.log_usage_reports.values().max_by_key(|fill| fill.used_permille).map(|fill| fill.node);
+        let counted =
+            self.log_usage_reports.values().filter(|fill| !has_spare_node || Some(fill.node) != fullest);
+        counted.map(|fill| fill.used_permille).max().unwrap_or(0)
     }
 }
 
 /// Releases the volume's lock, and wakes the next session in the throttle's queue so that it retries.
 pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, WriteState>) {
-    let next = writing.throttling.next_sleeper();
+    let next = writing.throttle.next_waiting_session();
     drop(writing);
     if let Some(next) = next {
         next.notify_one();
@@ -163,32 +165,37 @@ pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, WriteState>) {
 }
 
 impl VolumeCore {
-    pub(crate) fn record_log_fill(&self, from: Address, permille: u16) {
+    pub(crate) fn record_log_usage(&self, from: Address, used_permille: u16) {
         let mut writing = self.write_state.lock();
         let Some(&node) = writing.nodes.get(&from.segment) else { return };
-        let fill = LogFill { node, permille, expires: Instant::now() + LOG_FILL_LIFETIME };
-        writing.throttling.log_fills.insert(from.segment, fill);
+        let fill = LogUsageReport { node, used_permille, expires_at: Instant::now() + LOG_USAGE_LIFETIME };
+        writing.throttle.log_usage_reports.insert(from.segment, fill);
         unlock_and_notify(writing);
     }
 
-    fn pressure(&self, writing: &mut WriteState, now: Instant) -> Option<Pressure> {
+    fn strongest_pressure(&self, writing: &mut WriteState, now: Instant) -> Option<Pressure> {
         let first = writing.writer.membership(redoubt_page::PgId::new(0));
         // The nodes of an embedded cluster share their logs.
         let has_spare_node =
             self.transport.is_network() && first.is_some_and(|first| first.copies().count() > 1);
-        let of_log = Pressure::from_log_fill(writing.throttling.log_fill(now, has_spare_node));
-        Pressure::strongest(writing.tail.pressures(now).chain(of_log))
+        let of_log = Pressure::from_log_usage(writing.throttle.log_usage_permille(now, has_spare_node));
+        Pressure::strongest(writing.log_tail.follower_pressures(now).chain(of_log))
     }
 
     /// Adds this thread's session to the write throttle's admission queue.
     fn request_admission(&self) -> Ticket {
         let mut writing = self.write_state.lock();
         let now = Instant::now();
-        let (now_us, pressure) = (writing.throttling.time_us(now), self.pressure(&mut writing, now));
-        let (backlog, portion) = (writing.writer.backlog(), WRITES.get().portion(now_us));
-        let ticket =
-            writing.throttling.machine.request(now_us, backlog, self.awaited_lsn(), portion, pressure);
-        let must_send = ticket.is_heavy() && writing.take_buffered();
+        let (now_us, pressure) = (writing.throttle.clock_us(now), self.strongest_pressure(&mut writing, now));
+        let (backlog, portion) = (writing.writer.backlog(), RECENT_WRITES.get().unadmitted_writes(now_us));
+        let ticket = writing.throttle.machine.request_admission(
+            now_us,
+            backlog,
+            self.awaited_lsn(),
+            portion,
+            pressure,
+        );
+        let must_send = ticket.is_bulk_writer() && writing.reset_buffered_bytes();
         drop(writing);
         if must_send {
             self.notify_transport();
@@ -202,41 +209,43 @@ impl VolumeCore {
         let mut now = Instant::now();
         let deadline = now + timeout;
         loop {
-            let now_us = writing.throttling.time_us(now);
+            let now_us = writing.throttle.clock_us(now);
             // In the first two cases the reservation itself fails or waits. Work that frees space must not be throttled
             // while space is low.
             if self.waiters.terminal_error().is_some()
                 || writing.disk_full.full_since.is_some()
                 || FreeingSpaceGuard::is_active() && !writing.disk_full.allows_all_appends()
             {
-                writing.throttling.machine.withdraw(ticket);
+                writing.throttle.machine.cancel_ticket(ticket);
             } else {
-                let (pressure, bytes) = (self.pressure(&mut writing, now), writing.writer.unacked_bytes());
+                let (pressure, bytes) =
+                    (self.strongest_pressure(&mut writing, now), writing.writer.unacked_bytes());
                 if let Admission::Wait { cause, until_us } =
-                    writing.throttling.machine.poll(now_us, bytes, &ticket, pressure)
+                    writing.throttle.machine.poll(now_us, bytes, &ticket, pressure)
                 {
                     if now >= deadline {
                         return Some(ticket);
                     }
                     let until = until_us.map(|until_us| now + Duration::from_micros(until_us - now_us));
-                    let sleeper = Arc::clone(writing.throttling.sleepers.entry(ticket.number()).or_default());
+                    let sleeper =
+                        Arc::clone(writing.throttle.waiting_sessions.entry(ticket.number()).or_default());
                     sleeper.wait_until(&mut writing, until.map_or(deadline, |until| until.min(deadline)));
-                    writing.throttling.sleepers.remove(&ticket.number());
+                    writing.throttle.waiting_sessions.remove(&ticket.number());
                     now = Instant::now();
-                    let later_us = writing.throttling.time_us(now);
-                    writing.throttling.machine.record_wait(later_us, cause, later_us - now_us);
+                    let later_us = writing.throttle.clock_us(now);
+                    writing.throttle.machine.record_wait(later_us, cause, later_us - now_us);
                     continue;
                 }
             }
-            WRITES.set(RecentWrites::after_admission(now_us));
+            RECENT_WRITES.set(RecentWrites::after_admission(now_us));
             unlock_and_notify(writing);
             return None;
         }
     }
 
-    fn withdraw(&self, ticket: Ticket) {
+    fn cancel_ticket(&self, ticket: Ticket) {
         let mut writing = self.write_state.lock();
-        writing.throttling.machine.withdraw(ticket);
+        writing.throttle.machine.cancel_ticket(ticket);
         unlock_and_notify(writing);
     }
 }
@@ -253,7 +262,7 @@ impl ThrottleWait<'_> {
     pub fn wait_briefly(&mut self) -> bool {
         if self.ticket.is_some() {
             // The end of the backlog may consist of buffered records that have not been sent.
-            self.core.send_buffered();
+            self.core.send_buffered_records();
         }
         self.ticket =
             self.ticket.take().and_then(|ticket| self.core.wait_for_admission(ticket, STALL_TIMEOUT));
@@ -264,7 +273,7 @@ impl ThrottleWait<'_> {
 impl Drop for ThrottleWait<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
-            self.core.withdraw(ticket);
+            self.core.cancel_ticket(ticket);
         }
     }
 }
@@ -280,7 +289,7 @@ impl Volume {
     /// The write throttle's statistics: the age of the oldest bulk write that is not durable yet, and why and for how
     /// long sessions have waited.
     pub fn throttle_status(&self) -> ThrottleStatus {
-        let throttling = &self.core.write_state.lock().throttling;
-        throttling.machine.status(throttling.time_us(Instant::now()))
+        let throttling = &self.core.write_state.lock().throttle;
+        throttling.machine.status(throttling.clock_us(Instant::now()))
     }
 }

@@ -1,7 +1,7 @@
 //! The interface through which a writer sends messages to the storage nodes.
 
 use redoubt_page::PgId;
-use redoubt_protocol::{Message, NodeId, Pace};
+use redoubt_protocol::{Message, NodeId, SendPacing};
 
 /// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::MessageReceiver`] with which the
 /// transport was created.
@@ -50,9 +50,9 @@ pub trait Transport: Send + Sync {
 #[derive(Clone, Copy)]
 pub struct DrainOptions<'a> {
     /// Whether the transport currently accepts messages for a node's segment of a group.
-    pub accepts: &'a dyn Fn(NodeId, PgId) -> bool,
+    pub accepts_messages: &'a dyn Fn(NodeId, PgId) -> bool,
     /// The pacing mode, which determines how many batches are sent and to which segments.
-    pub pace: Pace,
+    pub pace: SendPacing,
     /// The approximate limit on bytes of records, counting every copy. With zero, only messages without records are
     /// collected.
     pub max_bytes: usize,

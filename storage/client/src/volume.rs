@@ -5,15 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, ChangeStatus, Copies, NewRecord, NodeId, SegmentView};
+use redoubt_protocol::{Address, ChangeStatus, CopyCount, NewRecord, NodeId, SegmentView};
 
 use crate::budget_pool::ReservedBudget;
 use crate::core::VolumeCore;
 use crate::error::VolumeError;
-use crate::follower::Follower;
+use crate::follower::LogFollower;
 use crate::ranges::{self, FilteredScan};
 use crate::reads::PageSource;
-use crate::throttle::{count_appended, is_throttle_overdue};
+use crate::throttle::{count_appended_bytes, is_admission_overdue};
 
 pub use redoubt_protocol::AppendedMtr;
 
@@ -43,7 +43,7 @@ impl Reservation {
     /// record must then be a full image, which the reservation has space for.
     #[inline]
     pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
-        page_lsn <= self.core.reads.inheritance.lsn() && page_lsn > Lsn::ZERO
+        page_lsn <= self.core.reads.clone_origin.origin_lsn() && page_lsn > Lsn::ZERO
     }
 }
 
@@ -100,12 +100,12 @@ impl Volume {
     /// # Panics
     /// Same as [`Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        ranges::read(&*self.core, pages, at, None)
+        ranges::read_pages(&*self.core, pages, at, None)
     }
 
     /// Like `read_pages`, but returns as soon as the requests are sent. Call the result to wait for the pages.
     pub fn start_read(&self, pages: &[PageId], at: Lsn) -> impl ranges::StartedRead + use<> {
-        ranges::start_shared(self.core.clone(), pages, at)
+        ranges::start_shared_read(self.core.clone(), pages, at)
     }
 
     /// Whether commit latency is dominated by the network rather than by the CPU.
@@ -120,7 +120,7 @@ impl Volume {
         at: Lsn,
         filtering: &FilteredScan,
     ) -> Vec<Result<Page, VolumeError>> {
-        ranges::read(&*self.core, pages, at, Some(filtering))
+        ranges::read_pages(&*self.core, pages, at, Some(filtering))
     }
 
     /// Reserves capacity for one mini-transaction of up to `records` records and `bytes` encoded bytes of operations.
@@ -130,7 +130,7 @@ impl Volume {
     /// # Errors
     /// Fails if this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
     pub fn reserve(&self, records: u32, bytes: u32) -> Result<Reservation, VolumeError> {
-        if is_throttle_overdue()
+        if is_admission_overdue()
             && let Some(mut wait) = self.request_admission()
         {
             while !wait.wait_briefly() {}
@@ -157,12 +157,15 @@ impl Volume {
             if let Some(error) = self.core.waiters.terminal_error() {
                 return Err(error);
             }
-            let budget =
-                self.core.budget_pool.reserve(&mut writing, records, self.bytes_to_reserve(records, bytes));
-            if let Some(budget) = budget.map(ReservedBudget::Owned) {
+            let budget = self.core.budget_pool.reserve_unpooled(
+                &mut writing,
+                records,
+                self.bytes_to_reserve(records, bytes),
+            );
+            if let Some(budget) = budget.map(ReservedBudget::Unpooled) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
-            writing.disk_full.record_freeing_wait(self.vdl().next());
+            writing.disk_full.record_space_freeing_wait(self.vdl().next());
             if writing.disk_full.has_timed_out() {
                 return Err(VolumeError::DiskFull);
             }
@@ -187,15 +190,15 @@ impl Volume {
         if let Some(error) = self.core.waiters.terminal_error() {
             return Err(error);
         }
-        if is_throttle_overdue() {
+        if is_admission_overdue() {
             return Ok(None);
         }
         let (stock, bytes) = (&self.core.budget_pool, self.bytes_to_reserve(records, bytes));
         let budget = match stock.try_reserve_pooled(records, bytes) {
             true => Some(ReservedBudget::Pooled),
-            false => {
-                stock.reserve(&mut self.core.write_state.lock(), records, bytes).map(ReservedBudget::Owned)
-            }
+            false => stock
+                .reserve_unpooled(&mut self.core.write_state.lock(), records, bytes)
+                .map(ReservedBudget::Unpooled),
         };
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
@@ -243,12 +246,12 @@ impl Volume {
         let budget = budget.into_budget(&mut writing);
         let before_bytes = writing.writer.unacked_bytes();
         let appended = writing.writer.append(budget, new, stamp);
-        count_appended(writing.writer.unacked_bytes() - before_bytes);
+        count_appended_bytes(writing.writer.unacked_bytes() - before_bytes);
         self.core.budget_pool.refill(&mut writing);
-        writing.disk_full.record_freeing_wait(appended.cpl);
-        if !writing.tail.followers.is_empty() {
+        writing.disk_full.record_space_freeing_wait(appended.cpl);
+        if !writing.log_tail.followers.is_empty() {
             let last = writing.previous_lsn(appended.first);
-            writing.tail.push(last, appended.first, records, segment_pages);
+            writing.log_tail.push(last, appended.first, records, segment_pages);
         }
         drop(writing);
         if must_leave {
@@ -260,8 +263,8 @@ impl Volume {
     /// Registers a log follower. Up to `limit_bytes` of the records appended from now on are retained in memory until
     /// the follower releases them. Appends never wait for a follower unless it sets backpressure. `waker` is called
     /// under the volume's lock after every [`crate::RECORD_RANGE_BYTES`].
-    pub fn follow(&self, limit_bytes: usize, waker: impl Fn() + Send + 'static) -> Follower {
-        Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(waker))
+    pub fn follow_log(&self, limit_bytes: usize, waker: impl Fn() + Send + 'static) -> LogFollower {
+        LogFollower::new(Arc::clone(&self.core), limit_bytes, Box::new(waker))
     }
 
     /// The durable end of the log: the highest consistency point that no crash can lose. Costs one atomic load.
@@ -277,7 +280,7 @@ impl Volume {
     /// become durable.
     pub async fn wait_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.send_up_to(lsn);
-        self.watch_durable(lsn).await
+        self.wait_durable_no_send(lsn).await
     }
 
     /// Triggers the sending of all records up to `lsn`, without waiting for them to become durable. May make system
@@ -290,7 +293,7 @@ impl Volume {
     ///
     /// # Errors
     /// Same as `wait_durable`.
-    pub async fn watch_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
+    pub async fn wait_durable_no_send(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait(lsn).await
     }
 
@@ -299,7 +302,7 @@ impl Volume {
     ///
     /// # Errors
     /// Same as `wait_durable`. Also fails if the nodes' disks have been full for too long.
-    pub async fn watch_commit(&self, lsn: Lsn) -> Result<(), VolumeError> {
+    pub async fn wait_commit_no_send(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait_for_commit(lsn).await
     }
 
@@ -310,7 +313,7 @@ impl Volume {
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_up_to(lsn);
         if crate::FreeingSpaceGuard::is_active() && lsn > self.vdl() {
-            self.core.write_state.lock().disk_full.record_freeing_wait(lsn);
+            self.core.write_state.lock().disk_full.record_space_freeing_wait(lsn);
             // Other waiters may already have timed out. This thread frees space, so it first waits for the disk
             // reserve.
             drop(self.reserve(1, 0)?);
@@ -320,8 +323,8 @@ impl Volume {
 
     /// Sends the buffered records that no caller has waited for. They would be sent shortly anyway, so this is for use
     /// before shutdown.
-    pub fn send_buffered(&self) {
-        self.core.send_buffered();
+    pub fn send_buffered_records(&self) {
+        self.core.send_buffered_records();
     }
 
     /// The error that terminated this writer, such as being fenced, or `None` if it is still running.
@@ -353,8 +356,8 @@ impl Volume {
 
     /// The time since a quorum last confirmed that this writer is not fenced. Over a network, the nodes are polled four
     /// times a second.
-    pub fn unconfirmed_for(&self) -> Duration {
-        self.core.confirmation.age()
+    pub fn time_since_confirmation(&self) -> Duration {
+        self.core.lease_confirmation.time_since_confirmation()
     }
 
     /// Immediately requests confirmation from the nodes that this writer is not fenced.
@@ -367,9 +370,9 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if the metadata store fails.
-    pub fn follow_placement(&self) -> Result<(), VolumeError> {
+    pub fn reload_placement(&self) -> Result<(), VolumeError> {
         self.core.restore_layout()?;
-        self.core.follow_placement()
+        self.core.reload_placement()
     }
 
     /// This writer's volume epoch.
@@ -388,10 +391,10 @@ impl Volume {
         let groups = (0..count).map(PgId::new).map(|pg| {
             let segments = writer.segments(pg).map(|view| SegmentStatus {
                 node: writing.nodes.get(&view.segment).copied().unwrap_or_default(),
-                failed: writing
-                    .failed
+                failure_reason: writing
+                    .failed_segments
                     .get(&Address { pg, segment: view.segment })
-                    .filter(|_| !view.ready)
+                    .filter(|_| !view.is_ready)
                     .map(ToString::to_string),
                 is_full: writer.membership(pg).is_some_and(|members| members.is_full(view.segment)),
                 view,
@@ -399,7 +402,7 @@ impl Volume {
             GroupStatus {
                 pg,
                 pgcl: writer.pgcl(pg).unwrap_or(Lsn::ZERO),
-                tail: writer.pg_tail(pg).unwrap_or(Lsn::ZERO),
+                tail_lsn: writer.pg_tail(pg).unwrap_or(Lsn::ZERO),
                 membership_epoch: writer.membership(pg).map_or(0, |membership| membership.epoch().get()),
                 change: changes[pg.get() as usize],
                 segments: segments.collect(),
@@ -407,7 +410,7 @@ impl Volume {
         });
         VolumeStatus {
             copies: writer.membership(PgId::new(0)).map(|first| first.copies()).unwrap_or_default(),
-            awake_groups: writer.awake_groups().len(),
+            active_group_count: writer.active_groups().len(),
             volume_epoch: writer.volume_epoch(),
             vdl: writer.vdl(),
             vcl: writer.vcl(),
@@ -415,8 +418,8 @@ impl Volume {
             read_floor: writer.read_floor(),
             unacked_bytes: writer.unacked_bytes(),
             redo_bytes: writing.redo_bytes,
-            hedged_reads: self.core.reads.hedged.load(Ordering::Relaxed),
-            damaged_reads: self.core.reads.damaged.load(Ordering::Relaxed),
+            hedged_reads: self.core.reads.hedged_reads.load(Ordering::Relaxed),
+            damaged_reads: self.core.reads.damaged_responses.load(Ordering::Relaxed),
             groups: groups.collect(),
         }
     }
@@ -426,9 +429,9 @@ impl Volume {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeStatus {
     /// The number of segments that each group should have.
-    pub copies: Copies,
+    pub copies: CopyCount,
     /// The number of protection groups that are not idle, so that the writer still sends messages to them.
-    pub awake_groups: usize,
+    pub active_group_count: usize,
     /// This writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
     /// The durable end of the log.
@@ -459,7 +462,7 @@ pub struct GroupStatus {
     /// The LSN up to which a write quorum has all of the group's records.
     pub pgcl: Lsn,
     /// The group's last record at or below VDL.
-    pub tail: Lsn,
+    pub tail_lsn: Lsn,
     /// The epoch of the group's membership.
     pub membership_epoch: u64,
     /// The membership change in progress, if any.
@@ -478,5 +481,5 @@ pub struct SegmentStatus {
     /// Whether this is a full segment, which must store page images.
     pub is_full: bool,
     /// Why the segment does not accept records, if it has reported a reason.
-    pub failed: Option<String>,
+    pub failure_reason: Option<String>,
 }

@@ -29,20 +29,20 @@ pub(crate) struct Waiters {
 #[derive(Debug, Default)]
 struct Queue {
     /// The wakers, ordered by LSN and then by arrival.
-    waiting: VecDeque<((Lsn, u64), Waker)>,
-    arrivals: u64,
+    wakers: VecDeque<((Lsn, u64), Waker)>,
+    arrival_count: u64,
     /// Whether full disks have prevented VDL from advancing for too long.
     is_stalled: bool,
 }
 
 impl Queue {
     fn find(&self, key: (Lsn, u64)) -> Result<usize, usize> {
-        self.waiting.binary_search_by_key(&key, |(key, _)| *key)
+        self.wakers.binary_search_by_key(&key, |(key, _)| *key)
     }
 
-    fn take_up_to(&mut self, lsn: Lsn) -> ReadyWakers {
-        let mut due = Vec::with_capacity(self.waiting.partition_point(|((awaited, _), _)| *awaited <= lsn));
-        while let Some((_, waker)) = self.waiting.pop_front_if(|((awaited, _), _)| *awaited <= lsn) {
+    fn take_ready_wakers(&mut self, lsn: Lsn) -> ReadyWakers {
+        let mut due = Vec::with_capacity(self.wakers.partition_point(|((awaited, _), _)| *awaited <= lsn));
+        while let Some((_, waker)) = self.wakers.pop_front_if(|((awaited, _), _)| *awaited <= lsn) {
             due.push(waker);
         }
         ReadyWakers(due)
@@ -77,22 +77,22 @@ impl Waiters {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
         queue.is_stalled = false;
-        queue.take_up_to(vdl)
+        queue.take_ready_wakers(vdl)
     }
 
     /// Makes commit waits fail until VDL advances again. Dequeues all waiters, so that each checks whether it is
     /// affected.
-    pub(crate) fn stall(&self) -> ReadyWakers {
+    pub(crate) fn mark_stalled(&self) -> ReadyWakers {
         let mut queue = self.queue.lock();
         queue.is_stalled = true;
-        queue.take_up_to(Lsn::MAX)
+        queue.take_ready_wakers(Lsn::MAX)
     }
 
     /// Records that nothing more will become durable, and wakes all waiters with `error`.
     pub(crate) fn terminate(&self, error: VolumeError) {
         self.terminal_error.get_or_init(|| error);
         let mut queue = self.queue.lock();
-        let all = queue.take_up_to(Lsn::MAX);
+        let all = queue.take_ready_wakers(Lsn::MAX);
         drop(queue);
         all.wake();
     }
@@ -104,12 +104,12 @@ impl Waiters {
 
     /// Waits until VDL has reached `lsn`.
     pub(crate) fn wait(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, arrival: None, fails_on_stall: false }
+        DurableWait { waiters: self, lsn, arrival_number: None, fails_on_stall: false }
     }
 
     /// Like `wait`, but fails if full disks stall the log.
     pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, arrival: None, fails_on_stall: true }
+        DurableWait { waiters: self, lsn, arrival_number: None, fails_on_stall: true }
     }
 
     /// Like `wait_for_commit`, but blocks the thread.
@@ -117,7 +117,7 @@ impl Waiters {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        let waker = Waker::from(Arc::new(UnparkWaker(thread::current())));
         let mut context = Context::from_waker(&waker);
         let mut wait = self.wait_for_commit(lsn);
         loop {
@@ -130,9 +130,9 @@ impl Waiters {
 }
 
 /// A waker that unparks a thread.
-struct Unpark(Thread);
+struct UnparkWaker(Thread);
 
-impl Wake for Unpark {
+impl Wake for UnparkWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
@@ -142,7 +142,7 @@ impl Wake for Unpark {
 pub(crate) struct DurableWait<'a> {
     waiters: &'a Waiters,
     lsn: Lsn,
-    arrival: Option<u64>,
+    arrival_number: Option<u64>,
     fails_on_stall: bool,
 }
 
@@ -165,15 +165,15 @@ impl Future for DurableWait<'_> {
         if self.fails_on_stall && queue.is_stalled {
             return Poll::Ready(Err(VolumeError::DiskFullInDoubt));
         }
-        let place = self.arrival.unwrap_or(queue.arrivals);
-        queue.arrivals = queue.arrivals.max(place + 1);
+        let place = self.arrival_number.unwrap_or(queue.arrival_count);
+        queue.arrival_count = queue.arrival_count.max(place + 1);
         let key = (self.lsn, place);
         match queue.find(key) {
-            Ok(at) => queue.waiting[at].1.clone_from(context.waker()),
-            Err(at) => queue.waiting.insert(at, (key, context.waker().clone())),
+            Ok(at) => queue.wakers[at].1.clone_from(context.waker()),
+            Err(at) => queue.wakers.insert(at, (key, context.waker().clone())),
         }
         drop(queue);
-        self.arrival = Some(place);
+        self.arrival_number = Some(place);
         Poll::Pending
     }
 }
@@ -181,10 +181,10 @@ impl Future for DurableWait<'_> {
 impl Drop for DurableWait<'_> {
     fn drop(&mut self) {
         // If VDL has reached the LSN, the thread that advanced it removes this entry.
-        if let Some(place) = self.arrival.filter(|_| self.waiters.vdl() < self.lsn) {
+        if let Some(place) = self.arrival_number.filter(|_| self.waiters.vdl() < self.lsn) {
             let mut queue = self.waiters.queue.lock();
             if let Ok(at) = queue.find((self.lsn, place)) {
-                queue.waiting.remove(at);
+                queue.wakers.remove(at);
             }
         }
     }

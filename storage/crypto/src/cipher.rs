@@ -20,7 +20,7 @@ pub struct Cipher([u8; KEY_BYTES]);
 /// Decryption failed: the data was modified, belongs to a different context, or was encrypted with another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("encrypted data fails authentication")]
-pub struct NotAuthentic;
+pub struct AuthenticationError;
 
 impl Cipher {
     /// Creates a cipher from a key.
@@ -30,7 +30,7 @@ impl Cipher {
 
     /// Creates a cipher with a random key.
     pub fn random() -> Self {
-        Self(random())
+        Self(random_bytes())
     }
 
     /// Encrypts all but the last [`TRAILER_BYTES`] of `bytes` in place, and writes the trailer there. Decryption
@@ -41,8 +41,9 @@ impl Cipher {
     pub fn encrypt(&self, context: &[u8], bytes: &mut [u8]) {
         let (message, trailer) =
             bytes.split_last_chunk_mut::<TRAILER_BYTES>().expect("there is room for a trailer");
-        let salt: [u8; SALT_BYTES] = random();
-        let tag = self.key_for(&salt).seal_in_place_separate_tag(nonce(), Aad::from(context), message);
+        let salt: [u8; SALT_BYTES] = random_bytes();
+        let tag =
+            self.message_key(&salt).seal_in_place_separate_tag(zero_nonce(), Aad::from(context), message);
         trailer[..SALT_BYTES].copy_from_slice(&salt);
         trailer[SALT_BYTES..].copy_from_slice(tag.expect("no message has 64 GiB").as_ref());
     }
@@ -51,20 +52,24 @@ impl Cipher {
     ///
     /// # Errors
     /// When `bytes` was not produced by [`Cipher::encrypt`] with this `context`. Its contents are then undefined.
-    pub fn decrypt<'a>(&self, context: &[u8], bytes: &'a mut [u8]) -> Result<&'a mut [u8], NotAuthentic> {
-        let (message, trailer) = bytes.split_last_chunk_mut::<TRAILER_BYTES>().ok_or(NotAuthentic)?;
+    pub fn decrypt<'a>(
+        &self,
+        context: &[u8],
+        bytes: &'a mut [u8],
+    ) -> Result<&'a mut [u8], AuthenticationError> {
+        let (message, trailer) = bytes.split_last_chunk_mut::<TRAILER_BYTES>().ok_or(AuthenticationError)?;
         let (salt, tag) = trailer.split_at(SALT_BYTES);
-        let tag = Tag::try_from(tag).map_err(|_| NotAuthentic)?;
-        self.key_for(salt)
-            .open_in_place_separate_tag(nonce(), Aad::from(context), tag, message, 0..)
-            .map_err(|_| NotAuthentic)
+        let tag = Tag::try_from(tag).map_err(|_| AuthenticationError)?;
+        self.message_key(salt)
+            .open_in_place_separate_tag(zero_nonce(), Aad::from(context), tag, message, 0..)
+            .map_err(|_| AuthenticationError)
     }
 
     pub(crate) fn derive(&self, label: &[u8]) -> hmac::Tag {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), label)
     }
 
-    fn key_for(&self, salt: &[u8]) -> LessSafeKey {
+    fn message_key(&self, salt: &[u8]) -> LessSafeKey {
         LessSafeKey::new(
             UnboundKey::new(&AES_256_GCM, self.derive(salt).as_ref()).expect("SHA-256 is as long as a key"),
         )
@@ -78,11 +83,11 @@ impl fmt::Debug for Cipher {
 }
 
 /// Returns the all-zero nonce, which is safe because each derived key encrypts only one message.
-fn nonce() -> Nonce {
+fn zero_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-fn random<const N: usize>() -> [u8; N] {
+fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the kernel gives random numbers");
     bytes

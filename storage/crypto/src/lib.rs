@@ -5,6 +5,6 @@ mod cipher;
 mod master;
 mod scratch;
 
-pub use cipher::{Cipher, KEY_BYTES, NotAuthentic, TRAILER_BYTES};
+pub use cipher::{AuthenticationError, Cipher, KEY_BYTES, TRAILER_BYTES};
 pub use master::{KeyError, KeyId, MasterKeys, is_enabled};
 pub use scratch::ScratchFile;

@@ -9,16 +9,16 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{env, fmt, fs};
 
-use crate::cipher::{Cipher, KEY_BYTES, NotAuthentic, TRAILER_BYTES};
+use crate::cipher::{AuthenticationError, Cipher, KEY_BYTES, TRAILER_BYTES};
 
-const FILE: &str = "REDOUBT_KEY_FILE";
-const COMMAND: &str = "REDOUBT_KEY_COMMAND";
+const KEY_FILE_ENV_VAR: &str = "REDOUBT_KEY_FILE";
+const KEY_COMMAND_ENV_VAR: &str = "REDOUBT_KEY_COMMAND";
 
-static LOADED: Mutex<Option<Arc<MasterKeys>>> = Mutex::new(None);
+static LOADED_KEYS: Mutex<Option<Arc<MasterKeys>>> = Mutex::new(None);
 
 /// Whether this process encrypts what it stores.
 pub fn is_enabled() -> bool {
-    env_var(FILE).or_else(|| env_var(COMMAND)).is_some()
+    env_var(KEY_FILE_ENV_VAR).or_else(|| env_var(KEY_COMMAND_ENV_VAR)).is_some()
 }
 
 /// Identifies a key without revealing it.
@@ -29,17 +29,17 @@ pub struct KeyId([u8; 8]);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// No key source is configured.
-    #[error("it is encrypted; set {FILE} or {COMMAND}")]
+    #[error("it is encrypted; set {KEY_FILE_ENV_VAR} or {KEY_COMMAND_ENV_VAR}")]
     NoSource,
     /// The keys could not be read from their source.
     #[error("could not read the master keys: {0}")]
-    Source(String),
+    SourceFailed(String),
     /// The source does not provide the key with this ID.
     #[error("it is encrypted with master key {0}, which is not among the given keys")]
-    Unknown(KeyId),
+    UnknownKey(KeyId),
     /// The key is available, but the data fails authentication.
     #[error(transparent)]
-    Damaged(#[from] NotAuthentic),
+    Damaged(#[from] AuthenticationError),
 }
 
 /// A non-empty list of master keys, with the current key first.
@@ -52,7 +52,7 @@ impl MasterKeys {
     /// # Errors
     /// As [`MasterKeys::reload`].
     pub fn get() -> Result<Arc<Self>, KeyError> {
-        let loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let loaded = LOADED_KEYS.lock().unwrap_or_else(PoisonError::into_inner).clone();
         loaded.map_or_else(Self::reload, Ok)
     }
 
@@ -62,7 +62,7 @@ impl MasterKeys {
     /// When no source is configured, or it fails. The process then keeps its previous keys.
     pub fn reload() -> Result<Arc<Self>, KeyError> {
         let keys = Arc::new(Self::read()?);
-        *LOADED.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&keys));
+        *LOADED_KEYS.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&keys));
         Ok(keys)
     }
 
@@ -75,13 +75,13 @@ impl MasterKeys {
     }
 
     fn read() -> Result<Self, KeyError> {
-        let text = match (env_var(FILE), env_var(COMMAND)) {
+        let text = match (env_var(KEY_FILE_ENV_VAR), env_var(KEY_COMMAND_ENV_VAR)) {
             (None, None) => return Err(KeyError::NoSource),
-            (Some(_), Some(_)) => Err(format!("both {FILE} and {COMMAND} are set")),
+            (Some(_), Some(_)) => Err(format!("both {KEY_FILE_ENV_VAR} and {KEY_COMMAND_ENV_VAR} are set")),
             (Some(path), None) => fs::read(&path).map_err(|error| format!("\"{}\": {error}", path.display())),
             (None, Some(command)) => run_key_command(command),
         };
-        Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::Source)?))
+        Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::SourceFailed)?))
     }
 
     /// Parses one hexadecimal key per line, ignoring empty lines and lines that start with `#`.
@@ -93,20 +93,20 @@ impl MasterKeys {
             .zip(text.lines().map(str::trim))
             .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let key = |(number, line)| {
-            from_hex(line).ok_or_else(|| format!("line {number} is not 64 hexadecimal digits"))
+            parse_hex_key(line).ok_or_else(|| format!("line {number} is not 64 hexadecimal digits"))
         };
-        let keys: Vec<_> = lines.map(key).collect::<Result<_, _>>().map_err(KeyError::Source)?;
-        if keys.is_empty() { Err(KeyError::Source("there is no key".into())) } else { Ok(Self(keys)) }
+        let keys: Vec<_> = lines.map(key).collect::<Result<_, _>>().map_err(KeyError::SourceFailed)?;
+        if keys.is_empty() { Err(KeyError::SourceFailed("there is no key".into())) } else { Ok(Self(keys)) }
     }
 
     /// Returns the ID of the key used for encryption.
-    pub fn current(&self) -> KeyId {
+    pub fn current_key_id(&self) -> KeyId {
         KeyId::from_key(&self.0[0])
     }
 
     /// Encrypts a message with the current key, bound to `context`. The result starts with the key's ID.
     pub fn encrypt(&self, context: &[u8], message: &[u8]) -> Vec<u8> {
-        let id = self.current().0;
+        let id = self.current_key_id().0;
         let mut bytes = [&id, message, &[0; TRAILER_BYTES]].concat();
         self.0[0].encrypt(context, &mut bytes[id.len()..]);
         bytes
@@ -117,8 +117,8 @@ impl MasterKeys {
     /// # Errors
     /// `UnknownKey` or `Damaged`.
     pub fn decrypt(&self, context: &[u8], bytes: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let id = KeyId::from_ciphertext(bytes).ok_or(NotAuthentic)?;
-        let key = self.0.iter().find(|key| KeyId::from_key(key) == id).ok_or(KeyError::Unknown(id))?;
+        let id = KeyId::from_ciphertext(bytes).ok_or(AuthenticationError)?;
+        let key = self.0.iter().find(|key| KeyId::from_key(key) == id).ok_or(KeyError::UnknownKey(id))?;
         let mut message = bytes[id.0.len()..].to_vec();
         let message_bytes = key.decrypt(context, &mut message)?.len();
         message.truncate(message_bytes);
@@ -158,12 +158,12 @@ fn run_key_command(command: OsString) -> Result<Vec<u8>, String> {
         .output()
     {
         Ok(output) if output.status.success() => Ok(output.stdout),
-        Ok(output) => Err(format!("{COMMAND} ended with {}", output.status)),
-        Err(error) => Err(format!("{COMMAND}: {error}")),
+        Ok(output) => Err(format!("{KEY_COMMAND_ENV_VAR} ended with {}", output.status)),
+        Err(error) => Err(format!("{KEY_COMMAND_ENV_VAR}: {error}")),
     }
 }
 
-fn from_hex(line: &str) -> Option<Cipher> {
+fn parse_hex_key(line: &str) -> Option<Cipher> {
     let digits: Vec<u32> = line.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
     let byte = |at: usize| (digits[2 * at] << 4 | digits[2 * at + 1]) as u8;
     (digits.len() == 2 * KEY_BYTES).then(|| Cipher::new(std::array::from_fn(byte)))

@@ -44,14 +44,14 @@ impl ScratchFile {
     /// # Errors
     /// When the file cannot be read; `InvalidData` when an encrypted block is damaged.
     pub fn read(&self, block: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.read_with(block, bytes, File::read_exact_at)
+        self.read_with_reader(block, bytes, File::read_exact_at)
     }
 
     /// Reads a block using `read`, a function that fills a buffer from a file offset.
     ///
     /// # Errors
     /// As [`ScratchFile::read`].
-    pub fn read_with(
+    pub fn read_with_reader(
         &self,
         block: u64,
         bytes: &mut [u8],

@@ -1,6 +1,6 @@
 //! Tests of the cipher, key parsing, and encrypted temporary files.
 
-use redoubt_crypto::{Cipher, KeyError, MasterKeys, NotAuthentic, ScratchFile};
+use redoubt_crypto::{AuthenticationError, Cipher, KeyError, MasterKeys, ScratchFile};
 use std::os::unix::fs::FileExt;
 
 fn keys(digits: &str) -> MasterKeys {
@@ -22,8 +22,8 @@ fn decryption_requires_the_same_bytes_context_and_key() {
     let stored = keys("12").encrypt(b"here", b"a row");
     assert_ne!(stored, keys("12").encrypt(b"here", b"a row"));
     assert_eq!(keys("31").decrypt(b"here", &stored), Ok(b"a row".to_vec()));
-    assert_eq!(keys("2").decrypt(b"here", &stored), Err(KeyError::Unknown(keys("1").current())));
-    assert_eq!(keys("1").decrypt(b"there", &stored), Err(NotAuthentic.into()));
+    assert_eq!(keys("2").decrypt(b"here", &stored), Err(KeyError::UnknownKey(keys("1").current_key_id())));
+    assert_eq!(keys("1").decrypt(b"there", &stored), Err(AuthenticationError.into()));
     for bit in 0..stored.len() * 8 {
         let mut changed = stored.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
@@ -36,7 +36,7 @@ fn decryption_requires_the_same_bytes_context_and_key() {
 fn key_files_are_parsed_and_validated() {
     let check = |text: &str, expect: Option<&str>| {
         let error = MasterKeys::parse(&text.replace('K', &"aB".repeat(32))).err();
-        assert_eq!(error, expect.map(|reason| KeyError::Source(reason.into())), "{text}");
+        assert_eq!(error, expect.map(|reason| KeyError::SourceFailed(reason.into())), "{text}");
     };
     check("K", None);
     check("# new\r\n K\r\n\r\nK\r\n", None);

@@ -26,7 +26,7 @@ fn main() {
     let method = IoMethod::from_name(&method).expect("auto, glommio or portable");
     let choice = method.choose().expect("a device");
     println!("device: {choice}");
-    let options = EmbeddedOptions { device: choice.device, ..EmbeddedOptions::default() };
+    let options = EmbeddedOptions { io_backend: choice.backend, ..EmbeddedOptions::default() };
     let mut committers: Vec<u64> =
         arguments.map(|text| text.parse().expect("a number of committers")).collect();
     if committers.is_empty() {
@@ -54,7 +54,7 @@ fn run(volume: &Volume, cluster: &redoubt_embedded::ClusterHandle, count: u64, t
         let committers: Vec<_> = (0..count)
             .map(|number| {
                 let (volume, is_over, all_read) = (volume.clone(), &is_over, &all_read);
-                scope.spawn(move || commit_until_over(&volume, number, all_read, is_over))
+                scope.spawn(move || commit_until_stopped(&volume, number, all_read, is_over))
             })
             .collect();
         all_read.wait();
@@ -76,7 +76,7 @@ fn run(volume: &Volume, cluster: &redoubt_embedded::ClusterHandle, count: u64, t
     );
 }
 
-fn commit_until_over(volume: &Volume, number: u64, all_read: &Barrier, is_over: &AtomicBool) -> Vec<u64> {
+fn commit_until_stopped(volume: &Volume, number: u64, all_read: &Barrier, is_over: &AtomicBool) -> Vec<u64> {
     let first = number * PAGES_PER_COMMITTER;
     volume.reserve_pages(PageId::new(first + PAGES_PER_COMMITTER)).expect("the volume grows");
     let mut lsns = vec![Lsn::ZERO; PAGES_PER_COMMITTER as usize];
@@ -97,7 +97,7 @@ fn commit_until_over(volume: &Volume, number: u64, all_read: &Barrier, is_over: 
             .map(|place| {
                 let mut ops = OpsBuf::new();
                 ops.push(&Op::Initialise { kind: PageKind::new(1), special: &[] });
-                ops.push(&Op::InsertItem { slot: 0, bytes: &item, shift: true });
+                ops.push(&Op::InsertItem { slot: 0, bytes: &item, shifts_slots: true });
                 let page = PageId::new(first + *place as u64);
                 PendingRecord { page, prev_page_lsn: lsns[*place], ops }
             })

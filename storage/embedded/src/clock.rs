@@ -18,7 +18,7 @@ pub(crate) fn start_clock(
     thread::Builder::new().name("redoubt-clock".into()).spawn(move || {
         let start = Instant::now();
         loop {
-            let (now, company) = (start.elapsed(), LazyCell::new(|| other_cpu_time(&statistics)));
+            let (now, company) = (start.elapsed(), LazyCell::new(|| cpu_time_of_other_threads(&statistics)));
             let Some(next) = shards.iter().map(|shard| shard.tick(now, || *company)).min() else { return };
             if ended.recv_timeout(next.saturating_sub(start.elapsed()))
                 != Err(mpsc::RecvTimeoutError::Timeout)
@@ -42,7 +42,7 @@ pub(crate) fn thread_schedstat_path() -> PathBuf {
 ///
 /// If the kernel has no per-thread statistics, those threads are included. A shard that builds page images then
 /// mistakes its own work for competing load, and pauses occasionally.
-fn other_cpu_time(statistics: &[PathBuf]) -> Duration {
+fn cpu_time_of_other_threads(statistics: &[PathBuf]) -> Duration {
     let taken_ns = |thread: &PathBuf| fs::read_to_string(thread).ok()?.split(' ').next()?.parse::<u64>().ok();
     let own_ns = statistics.iter().filter_map(taken_ns).sum();
     processor_time(ClockId::ProcessCPUTime).saturating_sub(Duration::from_nanos(own_ns))
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     /// Busy-loops until this thread has used `time` more CPU time.
-    fn work(time: Duration) {
+    fn burn_cpu(time: Duration) {
         let until = processor_time(ClockId::ThreadCPUTime) + time;
         while processor_time(ClockId::ThreadCPUTime) < until {}
     }
@@ -67,12 +67,15 @@ mod tests {
     #[test]
     fn other_cpu_time_excludes_the_shards_own_thread() {
         let (much, most) = (Duration::from_millis(300), Duration::from_millis(250));
-        let before = other_cpu_time(&[thread_schedstat_path()]);
-        thread::spawn(move || work(much)).join().expect("it only computes");
-        assert!(other_cpu_time(&[thread_schedstat_path()]) - before >= most, "another thread's time counts");
-        work(much);
+        let before = cpu_time_of_other_threads(&[thread_schedstat_path()]);
+        thread::spawn(move || burn_cpu(much)).join().expect("it only computes");
+        assert!(
+            cpu_time_of_other_threads(&[thread_schedstat_path()]) - before >= most,
+            "another thread's time counts"
+        );
+        burn_cpu(much);
         // Any other work in this process counts in both terms of the difference.
-        let counted = other_cpu_time(&[thread_schedstat_path()]);
+        let counted = cpu_time_of_other_threads(&[thread_schedstat_path()]);
         assert!(processor_time(ClockId::ProcessCPUTime) - counted >= most, "its own does not");
     }
 }

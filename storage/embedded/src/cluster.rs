@@ -4,15 +4,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use redoubt_client::{MetadataStore, MirroredMetadata, OpenError, Receiver, Volume, VolumeParameters};
+use redoubt_client::{MessageReceiver, MetadataStore, MirroredMetadata, OpenError, Volume, VolumeParameters};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DirectoryLock, DiskStorage, LockError, PrefixedStorage, Storage, block_on};
 use redoubt_node::{Outbound, ShardCounters, ShardError, ShardHandle, ShardIdentity};
-use redoubt_protocol::{Copies, NodeId, VolumeId, Zone};
+use redoubt_protocol::{CopyCount, NodeId, VolumeId, Zone};
 
 use crate::metadata::ControlFileMetadata;
-use crate::options::{EmbeddedOptions, OnFailure};
-use crate::shards::{ShardPlan, Shards, random};
+use crate::options::{EmbeddedOptions, FailureAction};
+use crate::shards::{Shards, ShardsConfig, random_bytes};
 use crate::transport::{VolumeOutbound, connect};
 
 /// An error from creating or opening a cluster.
@@ -47,9 +47,9 @@ pub struct ClusterHandle {
 
 impl EmbeddedCluster {
     /// The nodes of an embedded cluster, and their zones.
-    pub fn nodes(copies: Copies) -> impl Iterator<Item = (NodeId, Zone)> {
+    pub fn nodes(copies: CopyCount) -> impl Iterator<Item = (NodeId, Zone)> {
         (0..copies.count())
-            .map(move |node| (NodeId::new(node as u16), Zone::new((node % copies.zones()) as u8)))
+            .map(move |node| (NodeId::new(node as u16), Zone::new((node % copies.zone_count()) as u8)))
     }
 
     /// Creates a cluster with an empty volume in a directory, which is created if it is missing.
@@ -64,7 +64,7 @@ impl EmbeddedCluster {
         std::fs::create_dir_all(directory)?;
         let lock = DirectoryLock::acquire(directory)?;
         let storage = open_storage(directory, &options)?;
-        let (volume, mut handle) = Self::create_on(storage, options)?;
+        let (volume, mut handle) = Self::create_on_storage(storage, options)?;
         handle._lock = Some(lock);
         Ok((volume, handle))
     }
@@ -77,7 +77,7 @@ impl EmbeddedCluster {
         options.check()?;
         let lock = DirectoryLock::acquire(directory)?;
         let storage = open_storage(directory, &options)?;
-        let (volume, mut handle) = Self::open_on(storage, options)?;
+        let (volume, mut handle) = Self::open_on_storage(storage, options)?;
         handle._lock = Some(lock);
         Ok((volume, handle))
     }
@@ -86,24 +86,27 @@ impl EmbeddedCluster {
     ///
     /// # Errors
     /// See `create`.
-    pub fn create_on<S>(storage: S, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError>
+    pub fn create_on_storage<S>(
+        storage: S,
+        options: EmbeddedOptions,
+    ) -> Result<(Volume, ClusterHandle), ClusterError>
     where
         S: Storage + Clone + Send + 'static,
     {
         let shape = VolumeParameters {
-            has_tails: false,
-            volume: VolumeId::new(random()?),
+            has_tail_segments: false,
+            volume: VolumeId::new(random_bytes()?),
             segment_pages: options.segment_pages,
-            allocation_limit: options.allocation_limit,
+            lsn_allocation_limit: options.lsn_allocation_limit,
             base_lsn: options.base_lsn,
             nodes: Self::nodes(options.copies).collect(),
             copies: options.copies,
         };
-        let receiver = Receiver::new();
+        let receiver = MessageReceiver::new();
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
-        let volume = Volume::create(&shape, options.writer, metadata, transport, &receiver)?;
+        let volume = Volume::create(&shape, options.writer_options, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 
@@ -111,32 +114,44 @@ impl EmbeddedCluster {
     ///
     /// # Errors
     /// See `open`.
-    pub fn open_on<S>(storage: S, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError>
+    pub fn open_on_storage<S>(
+        storage: S,
+        options: EmbeddedOptions,
+    ) -> Result<(Volume, ClusterHandle), ClusterError>
     where
         S: Storage + Clone + Send + 'static,
     {
-        let receiver = Receiver::new();
-        let identity = block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::Absent)?;
-        let copies = Copies::new(identity.nodes.len())
+        let receiver = MessageReceiver::new();
+        let identity = block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::NotFound)?;
+        let copies = CopyCount::new(identity.nodes.len())
             .ok_or(ClusterError::Options("the number of nodes is not 1, 3 or 6"))?;
         let options = EmbeddedOptions { copies, ..options };
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
         Volume::verify_layout(&Vec::from_iter(Self::nodes(copies)), &*metadata, &*transport, &receiver)?;
-        let volume = Volume::open(options.writer, metadata, transport, &receiver)?;
+        let volume = Volume::open(options.writer_options, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 }
 
 impl ClusterHandle {
     /// Starts the nodes on threads of their own.
-    fn start<S>(storage: &S, options: EmbeddedOptions, receiver: &Receiver) -> Result<Self, ClusterError>
+    fn start<S>(
+        storage: &S,
+        options: EmbeddedOptions,
+        receiver: &MessageReceiver,
+    ) -> Result<Self, ClusterError>
     where
         S: Storage + Clone + Send + 'static,
     {
         let nodes = EmbeddedCluster::nodes(options.copies).map(|(node, _)| node).collect();
-        let plan = ShardPlan { nodes, executors: options.shards, is_pinned: false, options: options.shard };
+        let plan = ShardsConfig {
+            nodes,
+            executor_count: options.shard_count,
+            is_pinned: false,
+            options: options.shard_options,
+        };
         let outbound = |_| {
             let receiver = receiver.clone();
             Ok(move || Ok(Box::new(VolumeOutbound { receiver }) as Box<dyn Outbound>))
@@ -144,7 +159,7 @@ impl ClusterHandle {
         let ended = receiver.clone();
         let on_end = move |result: &Result<(), ShardError>| match result {
             Ok(()) => ended.fail("the storage nodes were shut down".into()),
-            Err(error) => fail(error, options.on_failure, &ended),
+            Err(error) => handle_shard_failure(error, options.on_failure, &ended),
         };
         Ok(Self { shards: Shards::start(storage, &plan, outbound, on_end)?, _lock: None })
     }
@@ -174,15 +189,15 @@ fn open_metadata_store<S: Storage + Clone + Send + 'static>(storage: S) -> Arc<d
 }
 
 fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskStorage> {
-    DiskStorage::open(directory, options.device, PortableOptions::for_shards(options.shards))
+    DiskStorage::open(directory, options.io_backend, PortableOptions::for_shards(options.shard_count))
 }
 
 /// Handles a fatal shard error, by stopping the process or failing the volume. After such an error, only rereading the
 /// disk can show what is durable.
-fn fail(error: &ShardError, on_failure: OnFailure, receiver: &Receiver) {
+fn handle_shard_failure(error: &ShardError, on_failure: FailureAction, receiver: &MessageReceiver) {
     match on_failure {
-        OnFailure::FailVolume => receiver.fail(error.to_string()),
-        OnFailure::StopProcess => {
+        FailureAction::FailVolume => receiver.fail(error.to_string()),
+        FailureAction::StopProcess => {
             // `eprintln!` would panic before the exit if the log is on the disk that has failed.
             let _may_fail = writeln!(io::stderr(), "redoubt: storage failed, stopping: {error}");
             std::process::exit(1);

@@ -15,6 +15,6 @@ mod transport;
 
 pub use cluster::{ClusterError, ClusterHandle, EmbeddedCluster};
 pub use metadata::ControlFileMetadata;
-pub use options::{EmbeddedOptions, MIN_LOG_BYTES, OnFailure};
-pub use shards::{ConnectOutbound, ShardPlan, Shards, random, shard_storages};
+pub use options::{EmbeddedOptions, FailureAction, MIN_LOG_BYTES};
+pub use shards::{ConnectOutbound, Shards, ShardsConfig, random_bytes, shard_storages};
 pub use shared_metadata::SharedFileMetadata;

@@ -1,7 +1,7 @@
 //! The metadata store of an embedded cluster: control files in the data directory.
 
 use parking_lot::Mutex;
-use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
+use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use redoubt_io::{Storage, block_on};
 
 /// A metadata store with one control file per key, holding the revision and the value. Control files are replaced
@@ -17,24 +17,24 @@ impl<S: Storage> ControlFileMetadata<S> {
         Self { storage: Mutex::new(storage) }
     }
 
-    fn read_from(storage: &S, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read_value(storage: &S, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         let stored = block_on(storage.read_control(&file_name(key)));
         let Some(bytes) = stored.map_err(|error| metadata_error(key, &error))? else { return Ok(None) };
         let Some((revision, value)) = bytes.split_first_chunk::<8>() else {
             return Err(MetadataError::Damaged(format!("{key} is truncated")));
         };
-        Ok(Some(RevisedValue { revision: u64::from_le_bytes(*revision), value: value.to_vec() }))
+        Ok(Some(ValueWithRevision { revision: u64::from_le_bytes(*revision), value: value.to_vec() }))
     }
 }
 
 impl<S: Storage + Send> MetadataStore for ControlFileMetadata<S> {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
-        Self::read_from(&self.storage.lock(), key)
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
+        Self::read_value(&self.storage.lock(), key)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let storage = self.storage.lock();
-        let current = Self::read_from(&storage, key)?.map(|revised| revised.revision);
+        let current = Self::read_value(&storage, key)?.map(|revised| revised.revision);
         if current != expected {
             return Err(MetadataError::Conflict);
         }

@@ -10,7 +10,7 @@ use redoubt_node::Scheduler;
 
 /// A scheduler that uses the system clock and a timer thread. The thread ends when this is dropped.
 pub(crate) struct SystemScheduler {
-    started: Instant,
+    started_at: Instant,
     timers: mpsc::Sender<(Instant, oneshot::Sender<()>)>,
 }
 
@@ -26,13 +26,13 @@ impl SystemScheduler {
                 let _cancelled = done.send(());
             }
         })?;
-        Ok(Self { started: Instant::now(), timers })
+        Ok(Self { started_at: Instant::now(), timers })
     }
 }
 
 impl Scheduler for SystemScheduler {
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.started_at.elapsed()
     }
 
     /// Returns how long the thread has waited for a CPU. It is zero if the kernel keeps no such statistics, in which

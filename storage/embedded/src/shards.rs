@@ -16,26 +16,26 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, select, try_join_all};
 use redoubt_io::{DiskStorage, PrefixedStorage, Storage, block_on};
 use redoubt_node::{
-    MAX_SHARDS, Outbound, PageWork, Placement, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity,
-    ShardOptions,
+    MAX_SHARDS, Outbound, PageJobPool, Placement, Shard, ShardCounters, ShardError, ShardHandle,
+    ShardIdentity, ShardOptions,
 };
 use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::clock::{start_clock, thread_schedstat_path};
 use crate::scheduler::SystemScheduler;
-use crate::transport::WRITER;
+use crate::transport::WRITER_SENDER;
 
 /// The maximum number of copies of a page image that the nodes of one shard keep: one per zone.
-const MAX_STORES: usize = 3;
+const MAX_PAGE_STORES: usize = 3;
 
 /// The configuration of the shards to run.
 #[derive(Clone, Debug)]
-pub struct ShardPlan {
+pub struct ShardsConfig {
     /// The storage nodes to run. Every shard holds a part of each node.
     pub nodes: Vec<NodeId>,
     /// The number of executor threads, from one to [`MAX_SHARDS`].
-    pub executors: usize,
+    pub executor_count: usize,
     /// Whether each executor thread is pinned to a core.
     pub is_pinned: bool,
     /// Options for each shard's log and caches.
@@ -50,9 +50,9 @@ pub struct Shards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
     /// The sender whose drop ends the thread that ticks the shards.
-    clock: Option<mpsc::Sender<()>>,
+    clock_stop_sender: Option<mpsc::Sender<()>>,
     /// The senders whose drop ends the helper threads, which only work on pages.
-    helpers: Vec<oneshot::Sender<()>>,
+    helper_stop_senders: Vec<oneshot::Sender<()>>,
 }
 
 /// Returns the storage of each existing shard, and of further shards if there are fewer than `at_least`.
@@ -65,7 +65,7 @@ pub fn shard_storages<S: Storage + Clone>(
 ) -> io::Result<Vec<PrefixedStorage<S>>> {
     let number = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse::<usize>().ok();
     let last =
-        block_on(storage.names())?.iter().filter_map(number).filter(|number| *number < MAX_SHARDS).max();
+        block_on(storage.list_names())?.iter().filter_map(number).filter(|number| *number < MAX_SHARDS).max();
     let prefix = |number| if number == 0 { String::new() } else { format!("shard-{number}/") };
     let count = at_least.max(last.unwrap_or(0) + 1);
     Ok((0..count).map(|number| PrefixedStorage::new(storage.clone(), prefix(number))).collect())
@@ -80,7 +80,7 @@ impl Shards {
     /// Fails if a shard cannot be created, opened or connected.
     pub fn start<S, C>(
         storage: &S,
-        plan: &ShardPlan,
+        plan: &ShardsConfig,
         mut connect: impl FnMut(ShardHandle) -> io::Result<C>,
         on_end: impl FnOnce(&Result<(), ShardError>) + Clone + Send + 'static,
     ) -> Result<Self, ShardError>
@@ -88,22 +88,27 @@ impl Shards {
         S: Storage + Clone + Send + 'static,
         C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
     {
-        let mut shards = Self { handles: Vec::new(), threads: Vec::new(), clock: None, helpers: Vec::new() };
-        let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
-        let helpers = helper_threads(plan);
-        let work = PageWork::for_threads(plan.executors + helpers);
-        shards.helpers =
-            work[plan.executors..].iter().cloned().map(start_helper).collect::<Result<_, _>>()?;
+        let mut shards = Self {
+            handles: Vec::new(),
+            threads: Vec::new(),
+            clock_stop_sender: None,
+            helper_stop_senders: Vec::new(),
+        };
+        let mut executors: Vec<Vec<_>> = (0..plan.executor_count).map(|_| Vec::new()).collect();
+        let helpers = helper_thread_count(plan);
+        let work = PageJobPool::for_threads(plan.executor_count + helpers);
+        shards.helper_stop_senders =
+            work[plan.executor_count..].iter().cloned().map(start_helper).collect::<Result<_, _>>()?;
         // A log that holds the copies of several nodes fills too fast to defer coalescing.
         let scheduler = (plan.nodes.len() == 1).then(SystemScheduler::start).transpose()?.map(Arc::new);
-        for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
-            let mut handle =
-                ShardHandle::with_shared_page_work(work[number % plan.executors].clone()).with_clock();
+        for (number, storage) in shard_storages(storage, plan.executor_count)?.into_iter().enumerate() {
+            let mut handle = ShardHandle::with_shared_page_work(work[number % plan.executor_count].clone())
+                .with_timed_slices();
             if let Some(scheduler) = &scheduler {
                 handle = handle.with_scheduler(scheduler.clone());
             }
             shards.handles.push(handle.clone());
-            executors[number % plan.executors].push(UnopenedShard {
+            executors[number % plan.executor_count].push(UnopenedShard {
                 storage,
                 connect: connect(handle.clone())?,
                 handle,
@@ -114,7 +119,7 @@ impl Shards {
             let (storage, plan, on_end) = (storage.clone(), plan.clone(), on_end.clone());
             let (started, wait_started) = mpsc::channel();
             shards.threads.push(thread::Builder::new().name("redoubt-shard".into()).spawn(move || {
-                let pinned = if plan.is_pinned { pin(number) } else { Ok(()) };
+                let pinned = if plan.is_pinned { pin_to_core(number) } else { Ok(()) };
                 let first = own[0].handle.clone();
                 let life = async move {
                     let (shards, work) = (pin!(run(own, plan, started)), pin!(first.serve_page_work()));
@@ -131,7 +136,7 @@ impl Shards {
         let ended = |_| io::Error::other("a shard's thread ended while it was starting");
         let statistics =
             starting.iter().map(|started| started.recv().map_err(ended)?).collect::<Result<_, _>>()?;
-        shards.clock = Some(start_clock(shards.handles.clone(), statistics)?);
+        shards.clock_stop_sender = Some(start_clock(shards.handles.clone(), statistics)?);
         Ok(shards)
     }
 
@@ -142,7 +147,7 @@ impl Shards {
     /// Same as `start`.
     pub fn start_on_disk(
         storage: &DiskStorage,
-        plan: &ShardPlan,
+        plan: &ShardsConfig,
         connect: &mut dyn FnMut(ShardHandle) -> io::Result<ConnectOutbound>,
         on_end: fn(&Result<(), ShardError>),
     ) -> Result<Self, ShardError> {
@@ -172,15 +177,15 @@ impl Shards {
     /// # Errors
     /// If a shard had already stopped, returns the error that stopped it.
     pub fn stop(mut self) -> Result<(), ShardError> {
-        self.end()
+        self.stop_and_join()
     }
 
-    fn end(&mut self) -> Result<(), ShardError> {
-        self.clock = None;
+    fn stop_and_join(&mut self) -> Result<(), ShardError> {
+        self.clock_stop_sender = None;
         self.handles.iter().for_each(ShardHandle::close);
         let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         // Break a reference cycle: an embedded writer holds the handles, and they hold the writer.
-        self.handles.iter().for_each(|handle| handle.remove_sender(WRITER));
+        self.handles.iter().for_each(|handle| handle.remove_sender(WRITER_SENDER));
         ended.into_iter().try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 }
@@ -191,7 +196,7 @@ impl Drop for Shards {
             return self.handles.iter().for_each(ShardHandle::close);
         }
         // The failure was reported when it happened.
-        let _ = self.end();
+        let _ = self.stop_and_join();
     }
 }
 
@@ -206,7 +211,7 @@ struct UnopenedShard<S, C> {
 /// of its `schedstat` file.
 async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
     shards: Vec<UnopenedShard<S, C>>,
-    plan: ShardPlan,
+    plan: ShardsConfig,
     started: mpsc::Sender<Result<PathBuf, ShardError>>,
 ) -> Result<(), ShardError> {
     let open =
@@ -234,12 +239,12 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
 
 /// Returns the number of extra threads for page work. A single shard that serves several nodes gets one, so that a bulk
 /// load can use an idle core.
-fn helper_threads(plan: &ShardPlan) -> usize {
+fn helper_thread_count(plan: &ShardsConfig) -> usize {
     let has_spare_core = thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
-    usize::from(plan.executors == 1 && plan.nodes.len() > 1 && has_spare_core)
+    usize::from(plan.executor_count == 1 && plan.nodes.len() > 1 && has_spare_core)
 }
 
-fn start_helper(work: PageWork) -> io::Result<oneshot::Sender<()>> {
+fn start_helper(work: PageJobPool) -> io::Result<oneshot::Sender<()>> {
     let ((keep, ended), handle) = (oneshot::channel(), ShardHandle::with_shared_page_work(work));
     let serve = move || drop(block_on(select(ended, pin!(handle.serve_page_work()))));
     thread::Builder::new().name("redoubt-pages".into()).spawn(serve)?;
@@ -247,7 +252,7 @@ fn start_helper(work: PageWork) -> io::Result<oneshot::Sender<()>> {
 }
 
 /// Binds the calling thread to one of the cores that it may use.
-fn pin(number: usize) -> io::Result<()> {
+fn pin_to_core(number: usize) -> io::Result<()> {
     let allowed = sched_getaffinity(None)?;
     let mut own = CpuSet::new();
     (0..CpuSet::MAX_CPU)
@@ -259,13 +264,13 @@ fn pin(number: usize) -> io::Result<()> {
     Ok(sched_setaffinity(None, &own)?)
 }
 
-fn new_identity(plan: &ShardPlan) -> io::Result<ShardIdentity> {
-    let number = || random().map(u64::from_le_bytes);
+fn new_identity(plan: &ShardsConfig) -> io::Result<ShardIdentity> {
+    let number = || random_bytes().map(u64::from_le_bytes);
     Ok(ShardIdentity {
         log_id: number()?,
         chunk_bytes: plan.options.chunk_bytes,
         nodes: plan.nodes.iter().map(|node| Ok((*node, number()?))).collect::<io::Result<_>>()?,
-        stores: plan.nodes.len().min(MAX_STORES),
+        store_count: plan.nodes.len().min(MAX_PAGE_STORES),
     })
 }
 
@@ -273,7 +278,7 @@ fn new_identity(plan: &ShardPlan) -> io::Result<ShardIdentity> {
 ///
 /// # Errors
 /// Fails if the system cannot supply them.
-pub fn random<const N: usize>() -> io::Result<[u8; N]> {
+pub fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
@@ -283,19 +288,19 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
 mod tests {
     use super::*;
     use crate::transport::VolumeOutbound;
-    use redoubt_client::Receiver;
+    use redoubt_client::MessageReceiver;
     use redoubt_io::crash_sim::CrashSimStorage;
 
     #[test]
     fn pinned_shards_have_a_core_each() {
         let options = ShardOptions { chunk_bytes: 1 << 20, ..ShardOptions::default() };
-        let plan = ShardPlan { nodes: vec![NodeId::new(1)], executors: 2, is_pinned: true, options };
+        let plan = ShardsConfig { nodes: vec![NodeId::new(1)], executor_count: 2, is_pinned: true, options };
         let (tell, told) = mpsc::channel();
         let connect = |_| {
             let tell = tell.clone();
             Ok(move || {
                 tell.send(sched_getaffinity(None)?).expect("the test listens");
-                Ok(Box::new(VolumeOutbound { receiver: Receiver::new() }) as Box<dyn Outbound>)
+                Ok(Box::new(VolumeOutbound { receiver: MessageReceiver::new() }) as Box<dyn Outbound>)
             })
         };
         drop(Shards::start(&CrashSimStorage::new(), &plan, connect, |_| {}).expect("started"));

@@ -3,13 +3,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
+use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use redoubt_io::DirectoryLock;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 
 use crate::metadata::ControlFileMetadata;
 
-const LOCK_NAME: &str = ".changing";
+const LOCK_FILE_NAME: &str = ".changing";
 
 /// A metadata store of control files in a directory. Changes are made under an exclusive lock, which is released when
 /// its process exits for any reason, so compare-and-set is atomic across processes. Reads take no lock, because files
@@ -27,7 +27,7 @@ impl SharedFileMetadata {
     pub fn open(directory: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(directory)?;
         // Opening removes unfinished files, so no other process may be writing one at the same time.
-        let _lock = DirectoryLock::wait_for_named(directory, LOCK_NAME)?;
+        let _lock = DirectoryLock::wait_for_named(directory, LOCK_FILE_NAME)?;
         let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
         let storage = PortableStorage::open(directory, options)?;
         Ok(Self { files: ControlFileMetadata::new(storage), directory: directory.into() })
@@ -35,13 +35,13 @@ impl SharedFileMetadata {
 }
 
 impl MetadataStore for SharedFileMetadata {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         self.files.read(key)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let failure = |error: io::Error| MetadataError::Failed(format!("{key}: {error}"));
-        let _lock = DirectoryLock::wait_for_named(&self.directory, LOCK_NAME).map_err(failure)?;
+        let _lock = DirectoryLock::wait_for_named(&self.directory, LOCK_FILE_NAME).map_err(failure)?;
         self.files.compare_and_set(key, expected, value)
     }
 }

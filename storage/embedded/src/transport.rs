@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{DrainOptions, Receiver, Transport};
+use redoubt_client::{DrainOptions, MessageReceiver, Transport};
 use redoubt_node::{BatchSource, Outbound, Placement, ShardHandle};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Message, NodeId, Origin, Pace};
+use redoubt_protocol::{Message, NodeId, Origin, SendPacing};
 
 use crate::shards::Shards;
 
 /// The sender handle that identifies the only writer of an embedded cluster to the shards.
-pub(crate) const WRITER: Origin = Origin::new(1);
+pub(crate) const WRITER_SENDER: Origin = Origin::new(1);
 
 /// Delivers a writer's messages to the shards, each of which holds a part of every node.
 pub(crate) struct ShardTransport {
@@ -22,34 +22,34 @@ pub(crate) struct ShardTransport {
 impl Transport for ShardTransport {
     fn send(&self, _node: NodeId, message: Message) {
         // The shard finds the node by the segment that the message names.
-        self.shards[self.placement.shard_of(message.address().pg)].send(WRITER, message);
+        self.shards[self.placement.shard_of_group(message.address().pg)].send(WRITER_SENDER, message);
     }
 
     fn send_reads(&self, mut reads: Vec<(NodeId, Message)>) {
-        let shard_of = |read: &Message| self.placement.shard_of(read.address().pg);
+        let shard_of = |read: &Message| self.placement.shard_of_group(read.address().pg);
         while let Some(shard) = reads.first().map(|(_, read)| shard_of(read)) {
             let own = reads.extract_if(.., |(_, read)| shard_of(read) == shard);
-            self.shards[shard].send_reads(WRITER, own.map(|(_, read)| read));
+            self.shards[shard].send_reads(WRITER_SENDER, own.map(|(_, read)| read));
         }
     }
 
     fn notify_outgoing(&self) {
-        self.shards.iter().for_each(|shard| shard.notify_batches_ready(WRITER));
+        self.shards.iter().for_each(|shard| shard.notify_batches_ready(WRITER_SENDER));
     }
 }
 
 /// The source from which a shard pulls the volume's queued batches.
 struct VolumeBatchSource {
-    receiver: Receiver,
+    receiver: MessageReceiver,
     shard: usize,
     placement: Placement,
 }
 
 impl BatchSource for VolumeBatchSource {
     fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
-        let wanted = |_, pg| self.placement.shard_of(pg) == self.shard;
+        let wanted = |_, pg| self.placement.shard_of_group(pg) == self.shard;
         // All copies go into one write, and the shard pulls the next batches when the previous write is done.
-        let load = DrainOptions { accepts: &wanted, pace: Pace::All, max_bytes };
+        let load = DrainOptions { accepts_messages: &wanted, pace: SendPacing::All, max_bytes };
         self.receiver.drain_outgoing(load, &mut |_, message| messages.push(message))
     }
 
@@ -58,28 +58,28 @@ impl BatchSource for VolumeBatchSource {
     }
 
     fn request_positions(&self, lsn: Lsn) {
-        self.receiver.request_positions(lsn);
+        self.receiver.request_announcement(lsn);
     }
 }
 
 /// Delivers the shards' responses to the volume.
 pub(crate) struct VolumeOutbound {
-    pub(crate) receiver: Receiver,
+    pub(crate) receiver: MessageReceiver,
 }
 
 impl Outbound for VolumeOutbound {
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
-        assert_eq!(to, WRITER, "an embedded cluster has one writer");
+        assert_eq!(to, WRITER_SENDER, "an embedded cluster has one writer");
         self.receiver.deliver(messages);
     }
 }
 
 /// Connects a volume's receiver to the shards.
-pub(crate) fn connect(shards: &Shards, receiver: &Receiver) -> Arc<ShardTransport> {
+pub(crate) fn connect(shards: &Shards, receiver: &MessageReceiver) -> Arc<ShardTransport> {
     let placement = shards.placement();
     for (shard, handle) in shards.handles().iter().enumerate() {
         handle.set_batch_source(
-            WRITER,
+            WRITER_SENDER,
             Arc::new(VolumeBatchSource { receiver: receiver.clone(), shard, placement: placement.clone() }),
         );
     }

@@ -24,7 +24,7 @@ fn main() {
     println!("best device: {best}; {bytes} bytes and a flush each");
     let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
     let devices: Vec<IoBackend> =
-        methods.iter().filter_map(|method| Some(method.choose().ok()?.device)).collect();
+        methods.iter().filter_map(|method| Some(method.choose().ok()?.backend)).collect();
     let mut taken_us = vec![Vec::new(); devices.len()];
     let mut busy_us = vec![0; devices.len()];
     for _ in 0..rounds {

@@ -15,16 +15,16 @@ use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, Storage};
 
 const ROUNDS: usize = 2000;
 
-struct Unpark(Thread);
+struct UnparkWaker(Thread);
 
-impl Wake for Unpark {
+impl Wake for UnparkWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let waker = Waker::from(Arc::new(UnparkWaker(thread::current())));
     let mut future = pin!(future);
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -36,8 +36,8 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 fn main() -> std::io::Result<()> {
     let directory = std::env::args().nth(1).unwrap_or_else(|| String::from("."));
-    for direct_log in [true, false] {
-        let options = PortableOptions { direct_log, ..PortableOptions::default() };
+    for uses_direct_io_for_log in [true, false] {
+        let options = PortableOptions { uses_direct_io_for_log, ..PortableOptions::default() };
         let storage = PortableStorage::open(Path::new(&directory), options)?;
         let log = block_on(storage.open_log("flush-speed", 64 << 20))?;
         for in_one_call in [true, false] {
@@ -57,7 +57,11 @@ fn main() -> std::io::Result<()> {
             }
             taken_us.sort_unstable();
             let at = |percent: usize| taken_us[ROUNDS * percent / 100];
-            println!("direct {direct_log:5} one call {in_one_call:5}: p50 {} us, p99 {} us", at(50), at(99));
+            println!(
+                "direct {uses_direct_io_for_log:5} one call {in_one_call:5}: p50 {} us, p99 {} us",
+                at(50),
+                at(99)
+            );
         }
         block_on(storage.remove("flush-speed"))?;
     }

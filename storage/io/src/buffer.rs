@@ -16,7 +16,7 @@ pub struct IoBuf {
     /// alignment.
     backing: Vec<u8>,
     /// Where the bytes start in `backing`.
-    start: usize,
+    start_offset: usize,
     len: usize,
     /// The pool that the allocation returns to when the buffer is dropped, if any.
     pool: Option<IoBufPool>,
@@ -24,14 +24,14 @@ pub struct IoBuf {
 
 /// The maximum number of pooled buffers. Only those between `MIN_POOLED_BYTES` and `MAX_POOLED_BYTES` count: larger
 /// buffers are rare, and smaller ones would not fit the next request.
-const SPARE_COUNT: usize = 4;
-const SPARE_MIN_BYTES: usize = 64 << 10;
-const SPARE_MAX_BYTES: usize = 512 << 10;
+const MAX_POOLED_BUFFERS: usize = 4;
+const MIN_POOLED_BYTES: usize = 64 << 10;
+const MAX_POOLED_BYTES: usize = 512 << 10;
 /// The size of a huge page. Buffers above `MAX_POOLED_BYTES`, up to [`HUGE_BUFFER_BYTES`], are backed by huge pages, so
 /// that a direct write reaches the device in a few segments instead of hundreds. One such buffer is pooled.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
-const HUGE_BYTES: usize = 2 * HUGE_PAGE_BYTES;
-const HUGE_BACKING_BYTES: usize = HUGE_BYTES + HUGE_PAGE_BYTES;
+const HUGE_BUFFER_BYTES: usize = 2 * HUGE_PAGE_BYTES;
+const HUGE_BACKING_BYTES: usize = HUGE_BUFFER_BYTES + HUGE_PAGE_BYTES;
 
 /// A pool of reusable I/O buffers, so that a commit's flush does not allocate or zero memory. Clones share the pool.
 #[derive(Clone, Default)]
@@ -41,18 +41,18 @@ impl IoBufPool {
     /// Returns a buffer of `len` bytes with arbitrary contents. Its memory returns to the pool when it is dropped.
     pub fn take(&self, len: usize) -> IoBuf {
         let needed = len + IO_ALIGNMENT - 1;
-        let is_huge = needed > SPARE_MAX_BYTES && len <= HUGE_BYTES;
+        let is_huge = needed > MAX_POOLED_BYTES && len <= HUGE_BUFFER_BYTES;
         let mut spare = self.lock_free_list();
         let fitting = spare.iter().position(|backing| backing.len() >= needed);
         let fitting = fitting.map(|at| spare.swap_remove(at));
         drop(spare);
         let backing = fitting.unwrap_or_else(|| match is_huge {
-            true => huge_backing(),
-            false => vec![0; needed.next_power_of_two().max(SPARE_MIN_BYTES)],
+            true => allocate_huge_backing(),
+            false => vec![0; needed.next_power_of_two().max(MIN_POOLED_BYTES)],
         });
         let mut buffer = IoBuf::from_backing(backing);
         if is_huge {
-            buffer.start = buffer.backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
+            buffer.start_offset = buffer.backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
         }
         (buffer.len, buffer.pool) = (len, Some(self.clone()));
         buffer
@@ -61,7 +61,7 @@ impl IoBufPool {
     fn recycle(&self, backing: Vec<u8>) {
         let mut spare = self.lock_free_list();
         let is_huge = |backing: &Vec<u8>| backing.len() == HUGE_BACKING_BYTES;
-        if spare.len() < SPARE_COUNT && backing.len() <= SPARE_MAX_BYTES
+        if spare.len() < MAX_POOLED_BUFFERS && backing.len() <= MAX_POOLED_BYTES
             || is_huge(&backing) && !spare.iter().any(is_huge)
         {
             spare.push(backing);
@@ -77,10 +77,10 @@ impl IoBufPool {
 /// Allocates zeroed memory and advises the kernel to back its aligned part with huge pages. The memory is usable even
 /// if the advice is ignored.
 #[expect(unsafe_code, reason = "advice on memory has no safe interface")]
-fn huge_backing() -> Vec<u8> {
+fn allocate_huge_backing() -> Vec<u8> {
     let mut backing = vec![0_u8; HUGE_BACKING_BYTES];
     let start = backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
-    let aligned = &mut backing[start..start + HUGE_BYTES];
+    let aligned = &mut backing[start..start + HUGE_BUFFER_BYTES];
     // Pages that the allocator has used before must be dropped, or they would not become huge pages.
     for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
         // SAFETY: the range is whole pages of private, anonymous memory that is borrowed exclusively. It stays mapped, and
@@ -115,7 +115,7 @@ impl IoBuf {
     /// Creates an unaligned buffer of `len` zero bytes, for reads through the page cache, where aligning a short buffer
     /// costs more than the read.
     pub(crate) fn unaligned(len: usize) -> Self {
-        Self { backing: vec![0; len], start: 0, len, pool: None }
+        Self { backing: vec![0; len], start_offset: 0, len, pool: None }
     }
 
     /// Converts the buffer to a `Vec`, without copying if the bytes fill the whole allocation.
@@ -129,9 +129,9 @@ impl IoBuf {
     }
 
     fn from_backing(backing: Vec<u8>) -> Self {
-        let start = backing.as_ptr().align_offset(IO_ALIGNMENT);
-        assert!(start < IO_ALIGNMENT, "an allocation can be aligned by skipping bytes");
-        Self { backing, start, len: 0, pool: None }
+        let start_offset = backing.as_ptr().align_offset(IO_ALIGNMENT);
+        assert!(start_offset < IO_ALIGNMENT, "an allocation can be aligned by skipping bytes");
+        Self { backing, start_offset, len: 0, pool: None }
     }
 
     /// Creates a buffer with a copy of `bytes`.
@@ -143,13 +143,13 @@ impl IoBuf {
 
     /// How many bytes fit without another allocation.
     pub fn capacity(&self) -> usize {
-        self.backing.len() - self.start
+        self.backing.len() - self.start_offset
     }
 
     /// Appends `bytes`, moving everything to a larger allocation when they do not fit.
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
         self.reserve(bytes.len());
-        let end = self.start + self.len;
+        let end = self.start_offset + self.len;
         self.backing[end..end + bytes.len()].copy_from_slice(bytes);
         self.len += bytes.len();
     }
@@ -176,7 +176,7 @@ impl IoBuf {
     pub fn resize(&mut self, len: usize) {
         if len > self.len {
             self.reserve(len - self.len);
-            let (from, to) = (self.start + self.len, self.start + len);
+            let (from, to) = (self.start_offset + self.len, self.start_offset + len);
             self.backing[from..to].fill(0);
         }
         self.len = len;
@@ -193,14 +193,14 @@ impl Deref for IoBuf {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        &self.backing[self.start..self.start + self.len]
+        &self.backing[self.start_offset..self.start_offset + self.len]
     }
 }
 
 impl DerefMut for IoBuf {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
-        &mut self.backing[self.start..self.start + self.len]
+        &mut self.backing[self.start_offset..self.start_offset + self.len]
     }
 }
 
@@ -231,7 +231,14 @@ mod tests {
     #[test]
     fn large_pooled_buffers_reuse_one_huge_page_allocation() {
         let (spares, mut addresses) = (IoBufPool::default(), Vec::new());
-        for len in [SPARE_MAX_BYTES, HUGE_BYTES, 100, HUGE_BYTES + 1, 3 * HUGE_BYTES, HUGE_PAGE_BYTES] {
+        for len in [
+            MAX_POOLED_BYTES,
+            HUGE_BUFFER_BYTES,
+            100,
+            HUGE_BUFFER_BYTES + 1,
+            3 * HUGE_BUFFER_BYTES,
+            HUGE_PAGE_BYTES,
+        ] {
             let mut buffer = spares.take(len);
             buffer.fill(7);
             assert!(*buffer == *vec![7; len] && buffer.as_ptr().addr().is_multiple_of(IO_ALIGNMENT));
@@ -271,11 +278,14 @@ mod tests {
         let again = spare.take(20_000);
         assert_eq!((again.as_ptr(), again[4999]), (place, 7));
         drop(again);
-        let many: Vec<IoBuf> = (0..3 * SPARE_COUNT).map(|_| spare.take(100)).collect();
+        let many: Vec<IoBuf> = (0..3 * MAX_POOLED_BUFFERS).map(|_| spare.take(100)).collect();
         drop(many);
-        drop(spare.take(2 * HUGE_BYTES));
+        drop(spare.take(2 * HUGE_BUFFER_BYTES));
         let kept = spare.lock_free_list();
-        assert_eq!((kept.len(), kept.iter().map(Vec::len).max()), (SPARE_COUNT, Some(SPARE_MIN_BYTES)));
+        assert_eq!(
+            (kept.len(), kept.iter().map(Vec::len).max()),
+            (MAX_POOLED_BUFFERS, Some(MIN_POOLED_BYTES))
+        );
     }
 
     #[test]

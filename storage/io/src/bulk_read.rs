@@ -25,7 +25,7 @@ use crate::portable::IoThreadPool;
 /// The maximum size of one bulk read, all of which is held in memory at once.
 pub const MAX_BULK_READ_BYTES: usize = 4 << 20;
 /// The maximum number of concurrent reads for one request, and the size of the ring.
-const MAX_IN_FLIGHT: usize = 64;
+const MAX_READS_IN_FLIGHT: usize = 64;
 
 /// A byte range of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ struct BulkReaderInner {
     /// Why io_uring is unavailable, if the initial probe failed.
     unavailable_reason: Option<String>,
     /// The channel to the reader thread, set on the first request, or the reason why the thread could not be started.
-    ring: OnceLock<Result<UnboundedSender<Request>, String>>,
+    uring_sender: OnceLock<Result<UnboundedSender<Request>, String>>,
     threads: Arc<IoThreadPool>,
 }
 
@@ -67,7 +67,7 @@ struct Request {
 impl BulkReader {
     /// Creates a reader. `unavailable_reason` is the result of probing for io_uring. No thread is started yet.
     pub(crate) fn new(unavailable_reason: Option<String>, threads: Arc<IoThreadPool>) -> Self {
-        Self(Arc::new(BulkReaderInner { unavailable_reason, ring: OnceLock::new(), threads }))
+        Self(Arc::new(BulkReaderInner { unavailable_reason, uring_sender: OnceLock::new(), threads }))
     }
 
     /// Returns the thread pool for I/O that commits do not wait for.
@@ -78,7 +78,7 @@ impl BulkReader {
     /// Reads the ranges of a file, in the order given. `file` is a descriptor owned by this request.
     pub(crate) async fn read(&self, file: File, stretches: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
         let ranges = stretches.to_vec();
-        let Some(ring) = self.0.ring() else {
+        let Some(ring) = self.0.uring_sender() else {
             return self.0.threads.run(move || read_blocking(&file, &ranges)).await;
         };
         let (reply, answered) = oneshot::channel();
@@ -91,7 +91,7 @@ impl BulkReader {
 
 impl fmt::Display for BulkReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let failed = self.0.ring.get().and_then(|ring| ring.as_ref().err());
+        let failed = self.0.uring_sender.get().and_then(|ring| ring.as_ref().err());
         match self.0.unavailable_reason.as_ref().or(failed) {
             Some(reason) => write!(f, "portable, because {reason}"),
             None => f.write_str("tokio-uring"),
@@ -108,19 +108,21 @@ impl fmt::Debug for BulkReader {
 impl BulkReaderInner {
     /// Returns the channel to the io_uring thread, starting the thread on first use. Returns `None` if io_uring is
     /// unavailable.
-    fn ring(&self) -> Option<&UnboundedSender<Request>> {
+    fn uring_sender(&self) -> Option<&UnboundedSender<Request>> {
         if self.unavailable_reason.is_some() {
             return None;
         }
-        self.ring
-            .get_or_init(|| start().map_err(|error| format!("tokio-uring cannot start: {error}")))
+        self.uring_sender
+            .get_or_init(|| {
+                start_reader_thread().map_err(|error| format!("tokio-uring cannot start: {error}"))
+            })
             .as_ref()
             .ok()
     }
 }
 
 /// Starts the reader thread. It exits when the last storage and file that use it are dropped.
-fn start() -> io::Result<UnboundedSender<Request>> {
+fn start_reader_thread() -> io::Result<UnboundedSender<Request>> {
     let (ask, requests) = unbounded_channel();
     let (started, wait_started) = mpsc::channel();
     thread::Builder::new().name("redoubt-ship".into()).spawn(move || serve(requests, &started))?;
@@ -129,7 +131,8 @@ fn start() -> io::Result<UnboundedSender<Request>> {
 }
 
 fn serve(mut requests: UnboundedReceiver<Request>, started: &mpsc::Sender<io::Result<()>>) {
-    let runtime = match tokio_uring::Runtime::new(tokio_uring::builder().entries(MAX_IN_FLIGHT as u32)) {
+    let runtime = match tokio_uring::Runtime::new(tokio_uring::builder().entries(MAX_READS_IN_FLIGHT as u32))
+    {
         Ok(runtime) => runtime,
         Err(error) => {
             let _ = started.send(Err(error));
@@ -151,7 +154,7 @@ fn serve(mut requests: UnboundedReceiver<Request>, started: &mpsc::Sender<io::Re
 async fn read_with_uring(file: File, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
     let file = tokio_uring::fs::File::from_std(file);
     let mut all = Vec::with_capacity(ranges.len());
-    for some in ranges.chunks(MAX_IN_FLIGHT) {
+    for some in ranges.chunks(MAX_READS_IN_FLIGHT) {
         let reads = some.iter().map(|stretch| read_range(&file, *stretch));
         all.extend(try_join_all(reads).await?);
     }

@@ -5,7 +5,7 @@
 //! do:
 //!
 //! - A flush covers the writes that completed before it began, even if it takes long (see
-//!   [`CrashSimStorage::hold_flushes`]).
+//!   [`CrashSimStorage::pause_flushes`]).
 //! - For every unflushed 512-byte sector, a kill uses its seed to pick any version written since the last flush, the
 //!   previously flushed version, or a mixture of two consecutive versions torn inside the sector.
 //! - After a failed flush, the next flush succeeds and reads still return the written data, but that data is lost at
@@ -46,11 +46,11 @@ pub struct CrashSimStorage {
 
 /// An open log of a [`CrashSimStorage`]. Clones share it.
 #[derive(Clone, Debug)]
-pub struct CrashSimLog(Handle);
+pub struct CrashSimLog(FileHandle);
 
 /// An open page file of a [`CrashSimStorage`]. Clones share it.
 #[derive(Clone, Debug)]
-pub struct CrashSimPages(Handle);
+pub struct CrashSimPages(FileHandle);
 
 impl CrashSimStorage {
     /// Creates an empty storage with unlimited capacity.
@@ -66,7 +66,7 @@ impl CrashSimStorage {
     }
 
     /// Makes the next operation of this kind on this file fail.
-    pub fn inject(&self, name: &str, fault: Fault) {
+    pub fn inject_fault(&self, name: &str, fault: Fault) {
         self.disk().faults.insert((name.to_owned(), fault));
     }
 
@@ -83,20 +83,20 @@ impl CrashSimStorage {
     }
 
     /// Pauses flushes and control file writes: they start, but do not complete until they are resumed.
-    pub fn hold_flushes(&self) {
-        self.disk().is_holding = true;
+    pub fn pause_flushes(&self) {
+        self.disk().are_flushes_paused = true;
     }
 
     /// Returns the number of flushes and control file writes that are paused.
-    pub fn held_flushes(&self) -> usize {
-        self.disk().held.len()
+    pub fn paused_flush_count(&self) -> usize {
+        self.disk().paused_flushes.len()
     }
 
     /// Completes the paused operations in the order in which they started, and stops pausing new ones.
-    pub fn release_flushes(&self) {
+    pub fn resume_flushes(&self) {
         let mut disk = self.disk();
-        disk.is_holding = false;
-        let held = std::mem::take(&mut disk.held);
+        disk.are_flushes_paused = false;
+        let held = std::mem::take(&mut disk.paused_flushes);
         let done: Vec<_> =
             held.into_iter().map(|(change, sender)| (disk.make_durable(change), sender)).collect();
         // Sending wakes tasks, which may re-enter this storage on the same thread.
@@ -112,8 +112,10 @@ impl CrashSimStorage {
     /// When there is no such log or page file, or the range lies outside it.
     pub fn damage(&self, name: &str, offset: u64, bytes: &[u8]) {
         let mut disk = self.disk();
-        let Some(&Entry::File(id)) = disk.names.get(name) else { panic!("no file {name:?} to damage") };
-        disk.images.get_mut(&id).expect("a named file has an image").damage(offset, bytes);
+        let Some(&DirectoryEntry::File(id)) = disk.names.get(name) else {
+            panic!("no file {name:?} to damage")
+        };
+        disk.files.get_mut(&id).expect("a named file has an image").damage(offset, bytes);
     }
 
     /// Returns the contents that a log or page file would have after losing all unflushed data, or `None` if the file
@@ -121,7 +123,7 @@ impl CrashSimStorage {
     pub fn durable_contents(&self, name: &str) -> Option<Vec<u8>> {
         let disk = self.disk();
         match disk.names.get(name) {
-            Some(Entry::File(id)) => disk.images.get(id).map(SimulatedFile::durable),
+            Some(DirectoryEntry::File(id)) => disk.files.get(id).map(SimulatedFile::copy_durable_contents),
             _ => None,
         }
     }
@@ -151,15 +153,15 @@ impl CrashSimStorage {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn open(&self, name: &str, new_len_bytes: u64) -> io::Result<Handle> {
+    fn open(&self, name: &str, new_len_bytes: u64) -> io::Result<FileHandle> {
         check_name(name)?;
         let mut disk = self.disk();
-        let image = match disk.names.get(name) {
-            Some(Entry::File(id)) => *id,
-            Some(Entry::Control(_)) => return Err(wrong_kind(name)),
+        let file_id = match disk.names.get(name) {
+            Some(DirectoryEntry::File(id)) => *id,
+            Some(DirectoryEntry::Control(_)) => return Err(wrong_kind_error(name)),
             None => disk.create(name, new_len_bytes)?,
         };
-        Ok(Handle { storage: self.clone(), image, boot: disk.boot })
+        Ok(FileHandle { storage: self.clone(), file_id, boot_number: disk.boot_number })
     }
 
     /// Starts a flush or control file write. If flushes are paused, waits until they are resumed.
@@ -167,14 +169,14 @@ impl CrashSimStorage {
         let receiver = {
             let mut disk = self.disk();
             let change = begin(&mut disk)?;
-            if !disk.is_holding {
+            if !disk.are_flushes_paused {
                 return disk.make_durable(change);
             }
             let (sender, receiver) = oneshot::channel();
-            disk.held.push((change, sender));
+            disk.paused_flushes.push((change, sender));
             receiver
         };
-        receiver.await.unwrap_or_else(|_| Err(killed()))
+        receiver.await.unwrap_or_else(|_| Err(killed_error()))
     }
 }
 
@@ -193,8 +195,8 @@ impl Storage for CrashSimStorage {
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         check_name(name)?;
         self.persist(|disk| {
-            if matches!(disk.names.get(name), Some(Entry::File(_))) {
-                return Err(wrong_kind(name));
+            if matches!(disk.names.get(name), Some(DirectoryEntry::File(_))) {
+                return Err(wrong_kind_error(name));
             }
             disk.take_fault(name, Fault::Write)?;
             Ok(PendingSync::Control { name: name.to_owned(), bytes: bytes.to_vec() })
@@ -208,8 +210,8 @@ impl Storage for CrashSimStorage {
         disk.take_fault(name, Fault::Read)?;
         match disk.names.get(name) {
             None => Ok(None),
-            Some(Entry::Control(bytes)) => Ok(Some(bytes.clone())),
-            Some(Entry::File(_)) => Err(wrong_kind(name)),
+            Some(DirectoryEntry::Control(bytes)) => Ok(Some(bytes.clone())),
+            Some(DirectoryEntry::File(_)) => Err(wrong_kind_error(name)),
         }
     }
 
@@ -219,7 +221,7 @@ impl Storage for CrashSimStorage {
         Ok(())
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
+    async fn list_names(&self) -> io::Result<Vec<String>> {
         Ok(self.disk().names.keys().cloned().collect())
     }
 }
@@ -274,25 +276,25 @@ impl PageDevice for CrashSimPages {
 
 /// An open file, valid only until the next simulated crash.
 #[derive(Clone, Debug)]
-struct Handle {
+struct FileHandle {
     storage: CrashSimStorage,
-    image: u64,
-    boot: u64,
+    file_id: u64,
+    boot_number: u64,
 }
 
-impl Handle {
+impl FileHandle {
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.with_fault(Fault::Write, |disk, id, fault| {
             disk.fill_hole(id, offset, bytes.len() as u64)?;
             disk.written_bytes += bytes.len() as u64;
             let at = disk.next_time();
-            let image = disk.image(id);
+            let image = disk.file_mut(id);
             if !image.contains(offset, bytes.len()) {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "write beyond the end"));
             }
             let written = if fault.is_err() { bytes.len() / 2 } else { bytes.len() };
             image.write(at, offset, &bytes[..written]);
-            let (name, range) = (disk.images[&id].name(), offset..offset + written as u64);
+            let (name, range) = (disk.files[&id].name(), offset..offset + written as u64);
             disk.bad_sectors.retain(|(file, at)| file != name || !range.contains(at));
             fault
         })
@@ -300,14 +302,14 @@ impl Handle {
 
     async fn flush(&self) -> io::Result<()> {
         let begin = |disk: &mut Disk| {
-            disk.check_boot(self.boot)?;
-            let (image, up_to) = (self.image, disk.next_time());
-            let name = disk.image(image).name().to_owned();
+            disk.check_boot_number(self.boot_number)?;
+            let (file_id, up_to) = (self.file_id, disk.next_time());
+            let name = disk.file_mut(file_id).name().to_owned();
             if let Err(error) = disk.take_fault(&name, Fault::Flush) {
-                disk.image(image).lose_unflushed();
+                disk.file_mut(file_id).lose_unflushed();
                 return Err(error);
             }
-            Ok(PendingSync::Flush { image, up_to })
+            Ok(PendingSync::Flush { file_id, up_to })
         };
         self.storage.persist(begin).await
     }
@@ -315,12 +317,12 @@ impl Handle {
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         self.with_fault(Fault::Read, |disk, id, fault| {
             fault?;
-            let (name, range) = (disk.images[&id].name(), offset..offset.saturating_add(len as u64));
+            let (name, range) = (disk.files[&id].name(), offset..offset.saturating_add(len as u64));
             if disk.bad_sectors.iter().any(|(file, at)| file == name && range.contains(at)) {
                 return Err(rustix::io::Errno::IO.into());
             }
             disk.read_bytes += len as u64;
-            let bytes = disk.image(id).read(offset, len);
+            let bytes = disk.file_mut(id).read(offset, len);
             bytes
                 .map(IoBuf::from_slice)
                 .ok_or_else(|| io::Error::new(io::ErrorKind::UnexpectedEof, "read beyond the end"))
@@ -331,10 +333,10 @@ impl Handle {
         self.with_fault(Fault::Write, |disk, id, fault| {
             fault?;
             let at = disk.next_time();
-            let added_bytes = len_bytes.saturating_sub(disk.image(id).len_bytes());
+            let added_bytes = len_bytes.saturating_sub(disk.file_mut(id).len_bytes());
             disk.check_capacity(added_bytes)?;
             if added_bytes > 0 {
-                disk.image(id).grow(at, len_bytes);
+                disk.file_mut(id).grow(at, len_bytes);
             }
             Ok(())
         })
@@ -343,7 +345,7 @@ impl Handle {
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
         self.with_fault(Fault::Write, |disk, id, fault| {
             let at = disk.next_time();
-            fault.map(|()| disk.image(id).punch_hole(at, offset, len)).map(|()| true)
+            fault.map(|()| disk.file_mut(id).punch_hole(at, offset, len)).map(|()| true)
         })
     }
 
@@ -352,7 +354,7 @@ impl Handle {
     }
 
     fn len_bytes(&self) -> u64 {
-        self.storage.disk().images.get(&self.image).map_or(0, SimulatedFile::len_bytes)
+        self.storage.disk().files.get(&self.file_id).map_or(0, SimulatedFile::len_bytes)
     }
 
     /// Runs an operation on this file, passing it the injected fault of this kind, if there is one.
@@ -362,15 +364,15 @@ impl Handle {
         operate: impl FnOnce(&mut Disk, u64, io::Result<()>) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut disk = self.storage.disk();
-        disk.check_boot(self.boot)?;
-        let name = disk.image(self.image).name().to_owned();
+        disk.check_boot_number(self.boot_number)?;
+        let name = disk.file_mut(self.file_id).name().to_owned();
         let fault = disk.take_fault(&name, fault);
-        operate(&mut disk, self.image, fault)
+        operate(&mut disk, self.file_id, fault)
     }
 }
 
 #[derive(Debug)]
-enum Entry {
+enum DirectoryEntry {
     File(u64),
     Control(Vec<u8>),
 }
@@ -378,26 +380,26 @@ enum Entry {
 /// A flush or control file write that has started but is not durable yet.
 #[derive(Debug)]
 enum PendingSync {
-    Flush { image: u64, up_to: u64 },
+    Flush { file_id: u64, up_to: u64 },
     Control { name: String, bytes: Vec<u8> },
 }
 
 #[derive(Debug, Default)]
 struct Disk {
-    names: BTreeMap<String, Entry>,
+    names: BTreeMap<String, DirectoryEntry>,
     /// The files' contents, by ID rather than by name, because a removed file stays usable through open handles until
     /// the next simulated crash.
-    images: BTreeMap<u64, SimulatedFile>,
-    next_image: u64,
+    files: BTreeMap<u64, SimulatedFile>,
+    next_file_id: u64,
     /// The number of simulated crashes so far.
-    boot: u64,
+    boot_number: u64,
     /// A logical clock that orders writes and flushes.
-    time: u64,
+    logical_time: u64,
     capacity_bytes: Option<u64>,
     faults: BTreeSet<(String, Fault)>,
     bad_sectors: Vec<(String, u64)>,
-    is_holding: bool,
-    held: Vec<(PendingSync, oneshot::Sender<io::Result<()>>)>,
+    are_flushes_paused: bool,
+    paused_flushes: Vec<(PendingSync, oneshot::Sender<io::Result<()>>)>,
     flush_count: u64,
     written_bytes: u64,
     read_bytes: u64,
@@ -405,16 +407,16 @@ struct Disk {
 
 impl Disk {
     fn next_time(&mut self) -> u64 {
-        self.time += 1;
-        self.time
+        self.logical_time += 1;
+        self.logical_time
     }
 
-    fn image(&mut self, id: u64) -> &mut SimulatedFile {
-        self.images.get_mut(&id).expect("a handle of this boot has an image")
+    fn file_mut(&mut self, id: u64) -> &mut SimulatedFile {
+        self.files.get_mut(&id).expect("a handle of this boot has an image")
     }
 
-    fn check_boot(&self, boot: u64) -> io::Result<()> {
-        if boot == self.boot { Ok(()) } else { Err(killed()) }
+    fn check_boot_number(&self, boot: u64) -> io::Result<()> {
+        if boot == self.boot_number { Ok(()) } else { Err(killed_error()) }
     }
 
     fn take_fault(&mut self, name: &str, fault: Fault) -> io::Result<()> {
@@ -425,15 +427,15 @@ impl Disk {
     }
 
     fn fill_hole(&mut self, id: u64, offset: u64, len: u64) -> io::Result<()> {
-        self.check_capacity(self.images[&id].hole_bytes(offset, len))?;
-        self.image(id).fill_hole(offset, len);
+        self.check_capacity(self.files[&id].hole_bytes(offset, len))?;
+        self.file_mut(id).fill_hole(offset, len);
         Ok(())
     }
 
     fn used_bytes(&self) -> u64 {
         let named = self.names.values().filter_map(|entry| match entry {
-            Entry::File(id) => self.images.get(id).map(SimulatedFile::used_bytes),
-            Entry::Control(_) => None,
+            DirectoryEntry::File(id) => self.files.get(id).map(SimulatedFile::used_bytes),
+            DirectoryEntry::Control(_) => None,
         });
         named.sum()
     }
@@ -450,20 +452,20 @@ impl Disk {
 
     fn create(&mut self, name: &str, len_bytes: u64) -> io::Result<u64> {
         self.check_capacity(len_bytes)?;
-        self.next_image += 1;
-        self.images.insert(self.next_image, SimulatedFile::new(name, len_bytes));
-        self.names.insert(name.to_owned(), Entry::File(self.next_image));
-        Ok(self.next_image)
+        self.next_file_id += 1;
+        self.files.insert(self.next_file_id, SimulatedFile::new(name, len_bytes));
+        self.names.insert(name.to_owned(), DirectoryEntry::File(self.next_file_id));
+        Ok(self.next_file_id)
     }
 
     fn make_durable(&mut self, change: PendingSync) -> io::Result<()> {
         match change {
-            PendingSync::Flush { image, up_to } => {
-                self.image(image).flush(up_to);
+            PendingSync::Flush { file_id, up_to } => {
+                self.file_mut(file_id).flush(up_to);
                 self.flush_count += 1;
             }
             PendingSync::Control { name, bytes } => {
-                self.names.insert(name, Entry::Control(bytes));
+                self.names.insert(name, DirectoryEntry::Control(bytes));
             }
         }
         Ok(())
@@ -471,30 +473,30 @@ impl Disk {
 
     fn kill(&mut self, seed: u64) {
         let mut random = SplitMix64::new(seed);
-        self.boot += 1;
+        self.boot_number += 1;
         // Dropping the senders fails the operations in progress.
-        for (change, _) in std::mem::take(&mut self.held) {
-            if matches!(change, PendingSync::Control { .. }) && random.below(2) == 0 {
+        for (change, _) in std::mem::take(&mut self.paused_flushes) {
+            if matches!(change, PendingSync::Control { .. }) && random.next_below(2) == 0 {
                 let _ = self.make_durable(change);
             }
         }
         let named: BTreeSet<u64> = self
             .names
             .values()
-            .filter_map(|entry| if let Entry::File(id) = entry { Some(*id) } else { None })
+            .filter_map(|entry| if let DirectoryEntry::File(id) = entry { Some(*id) } else { None })
             .collect();
-        self.images.retain(|id, _| named.contains(id));
-        let now = self.time;
-        self.images.values_mut().for_each(|image| image.kill(&mut random, now));
+        self.files.retain(|id, _| named.contains(id));
+        let now = self.logical_time;
+        self.files.values_mut().for_each(|image| image.kill(&mut random, now));
         self.faults.clear();
-        self.is_holding = false;
+        self.are_flushes_paused = false;
     }
 }
 
-fn killed() -> io::Error {
+fn killed_error() -> io::Error {
     io::Error::other("the machine was killed")
 }
 
-fn wrong_kind(name: &str) -> io::Error {
+fn wrong_kind_error(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is a file of another kind"))
 }

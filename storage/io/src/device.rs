@@ -68,7 +68,7 @@ pub trait LogDevice {
     }
 
     /// Hints that nothing in the file will be read again before it is overwritten, so that caches may drop it.
-    fn discard(&self) {}
+    fn discard_cached_data(&self) {}
 
     /// The file's length, fixed when it was created.
     fn len_bytes(&self) -> u64;
@@ -147,7 +147,7 @@ pub trait Storage {
     type Pages: PageDevice;
 
     /// Returns the reserve of disk space that this storage keeps free, if any.
-    fn reserve(&self) -> Option<crate::DiskReserve> {
+    fn disk_reserve(&self) -> Option<crate::DiskReserve> {
         None
     }
 
@@ -198,7 +198,7 @@ pub trait Storage {
     ///
     /// # Errors
     /// Any device error.
-    async fn names(&self) -> io::Result<Vec<String>>;
+    async fn list_names(&self) -> io::Result<Vec<String>>;
 
     /// Runs a future to completion on this thread, using the executor that the devices require. Logs and page files
     /// must be opened and used from that future; control files, listing and removal work under any executor. The future

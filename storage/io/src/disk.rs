@@ -43,15 +43,15 @@ impl IoMethod {
     /// # Errors
     /// `Unsupported`, with the reason, when io_uring is required but unavailable.
     pub fn choose(self) -> io::Result<BackendChoice> {
-        let (device, refusal) = match self {
+        let (backend, refusal) = match self {
             Self::Auto | Self::IoUring => (IoBackend::IoUring, uring::unavailable_reason()),
             Self::Glommio => (IoBackend::Glommio, glommio_backend::unavailable_reason()),
             Self::Portable => (IoBackend::Portable, None),
         };
         match refusal {
-            None => Ok(BackendChoice { device, fallback_reason: None }),
+            None => Ok(BackendChoice { backend, fallback_reason: None }),
             Some(_) if self == Self::Auto => {
-                Ok(BackendChoice { device: IoBackend::Portable, fallback_reason: refusal })
+                Ok(BackendChoice { backend: IoBackend::Portable, fallback_reason: refusal })
             }
             Some(reason) => Err(io::Error::new(io::ErrorKind::Unsupported, reason)),
         }
@@ -73,14 +73,14 @@ pub enum IoBackend {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackendChoice {
     /// The chosen backend.
-    pub device: IoBackend,
+    pub backend: IoBackend,
     /// Why the preferred backend could not be used, if this is a fallback.
     pub fallback_reason: Option<String>,
 }
 
 impl fmt::Display for BackendChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.device {
+        f.write_str(match self.backend {
             IoBackend::IoUring => "io_uring",
             IoBackend::Glommio => "glommio",
             IoBackend::Portable => "portable",
@@ -94,20 +94,20 @@ impl fmt::Display for BackendChoice {
 #[derive(Clone, Debug)]
 pub struct DiskStorage {
     portable: PortableStorage,
-    device: IoBackend,
+    backend: IoBackend,
     bulk_reader: BulkReader,
 }
 
 /// An open log of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskLog(AnyFile<LogFile>, BulkReader);
+pub struct DiskLog(BackendFile<LogFile>, BulkReader);
 
 /// An open page file of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskPages(AnyFile<PageFile>, BulkReader);
+pub struct DiskPages(BackendFile<PageFile>, BulkReader);
 
 #[derive(Clone, Debug)]
-enum AnyFile<P> {
+enum BackendFile<P> {
     Portable(P),
     Glommio(GlommioFile),
     Uring(UringFile),
@@ -117,9 +117,9 @@ enum AnyFile<P> {
 macro_rules! any {
     ($any:expr, $file:ident => $call:expr) => {
         match &$any {
-            AnyFile::Portable($file) => $call,
-            AnyFile::Glommio($file) => $call,
-            AnyFile::Uring($file) => $call,
+            BackendFile::Portable($file) => $call,
+            BackendFile::Glommio($file) => $call,
+            BackendFile::Uring($file) => $call,
         }
     };
 }
@@ -130,11 +130,11 @@ impl DiskStorage {
     ///
     /// # Errors
     /// As [`PortableStorage::open`].
-    pub fn open(root: &Path, device: IoBackend, options: PortableOptions) -> io::Result<Self> {
+    pub fn open(root: &Path, backend: IoBackend, options: PortableOptions) -> io::Result<Self> {
         let portable = PortableStorage::open(root, options)?;
         let bulk_reader =
             BulkReader::new(glommio_backend::io_uring_unavailable_reason(), portable.page_threads());
-        Ok(Self { portable, device, bulk_reader })
+        Ok(Self { portable, backend, bulk_reader })
     }
 
     /// Describes, for the server log, the backend that serves bulk reads for peers that are catching up, and why if it
@@ -152,20 +152,20 @@ impl Storage for DiskStorage {
     type Log = DiskLog;
     type Pages = DiskPages;
 
-    fn reserve(&self) -> Option<crate::DiskReserve> {
-        self.portable.reserve()
+    fn disk_reserve(&self) -> Option<crate::DiskReserve> {
+        self.portable.disk_reserve()
     }
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLog> {
-        let file = match (self.device, Ring::current()) {
-            (IoBackend::Portable, _) => AnyFile::Portable(self.portable.open_log(name, len_bytes).await?),
+        let file = match (self.backend, Ring::current()) {
+            (IoBackend::Portable, _) => BackendFile::Portable(self.portable.open_log(name, len_bytes).await?),
             (IoBackend::IoUring, Some(ring)) => {
                 let (_, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
-                AnyFile::Uring(UringFile::new(ring, core, threads))
+                BackendFile::Uring(UringFile::new(ring, core, threads))
             }
             (IoBackend::Glommio, _) if glommio_backend::is_in_executor() => {
                 let (path, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
-                AnyFile::Glommio(GlommioFile::open_log(&path, core, threads).await?)
+                BackendFile::Glommio(GlommioFile::open_log(&path, core, threads).await?)
             }
             _ => return Err(wrong_executor_error()),
         };
@@ -177,15 +177,15 @@ impl Storage for DiskStorage {
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<DiskPages> {
-        let file = match (self.device, Ring::current()) {
-            (IoBackend::Portable, _) => AnyFile::Portable(self.portable.open_pages(name).await?),
+        let file = match (self.backend, Ring::current()) {
+            (IoBackend::Portable, _) => BackendFile::Portable(self.portable.open_pages(name).await?),
             (IoBackend::IoUring, Some(ring)) => {
                 let (_, core, threads) = self.portable.open_pages_core(name).await?;
-                AnyFile::Uring(UringFile::new(ring, core, threads))
+                BackendFile::Uring(UringFile::new(ring, core, threads))
             }
             (IoBackend::Glommio, _) if glommio_backend::is_in_executor() => {
                 let (path, core, threads) = self.portable.open_pages_core(name).await?;
-                AnyFile::Glommio(GlommioFile::open_pages(&path, core, threads).await?)
+                BackendFile::Glommio(GlommioFile::open_pages(&path, core, threads).await?)
             }
             _ => return Err(wrong_executor_error()),
         };
@@ -204,8 +204,8 @@ impl Storage for DiskStorage {
         self.portable.remove(name).await
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
-        self.portable.names().await
+    async fn list_names(&self) -> io::Result<Vec<String>> {
+        self.portable.list_names().await
     }
 
     fn drive<F>(&self, future: F) -> io::Result<F::Output>
@@ -213,7 +213,7 @@ impl Storage for DiskStorage {
         F: Future + 'static,
         F::Output: 'static,
     {
-        match self.device {
+        match self.backend {
             IoBackend::Glommio => glommio_backend::drive(future),
             IoBackend::IoUring => uring::drive(future),
             IoBackend::Portable => drive_with_poll(future),
@@ -246,8 +246,8 @@ impl LogDevice for DiskLog {
         any!(self.0, file => file.write_at_and_flush(offset, bytes).await)
     }
 
-    fn discard(&self) {
-        any!(self.0, file => file.core()).drop_cached(self.1.threads());
+    fn discard_cached_data(&self) {
+        any!(self.0, file => file.core()).drop_from_page_cache(self.1.threads());
     }
 }
 

@@ -22,9 +22,9 @@ use crate::watch::{self, WatchedSocket};
 /// How many times in a row a self-waking future is polled before the loop checks the kernel for events.
 const MAX_CONSECUTIVE_POLLS: usize = 2;
 
-const RUNNING: u8 = 0;
-const WOKEN: u8 = 1;
-const ASLEEP: u8 = 2;
+const STATE_RUNNING: u8 = 0;
+const STATE_WOKEN: u8 = 1;
+const STATE_ASLEEP: u8 = 2;
 
 /// Runs a future to completion on this thread, sleeping in `poll(2)`. Unlike with [`crate::block_on`], the future may
 /// use a [`crate::SocketWatch`].
@@ -46,7 +46,7 @@ pub(crate) trait EventWaiter {
     ) -> io::Result<()>;
 
     /// Wakes the tasks whose I/O operations have completed.
-    fn wake_completed(&mut self) {}
+    fn wake_completed_tasks(&mut self) {}
 
     /// Returns the io_uring that the loop sleeps on, if it has no operations in flight.
     fn idle_ring(&self) -> Option<Ring> {
@@ -56,37 +56,40 @@ pub(crate) trait EventWaiter {
 
 /// Runs a future to completion.
 pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Result<F::Output> {
-    let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-    let doorbell = Arc::new(LoopWaker { state: AtomicU8::new(WOKEN), event, poll: PollSlot::default() });
+    let event_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+    let doorbell =
+        Arc::new(LoopWaker { state: AtomicU8::new(STATE_WOKEN), event_fd, poll_slot: PollSlot::default() });
     let waker = Waker::from(Arc::clone(&doorbell));
     let mut context = Context::from_waker(&waker);
     let mut future = pin!(future);
     let mut sockets = Vec::new();
     loop {
         for _ in 0..MAX_CONSECUTIVE_POLLS {
-            if doorbell.state.swap(RUNNING, Ordering::AcqRel) != WOKEN {
+            if doorbell.state.swap(STATE_RUNNING, Ordering::AcqRel) != STATE_WOKEN {
                 break;
             }
             if let Poll::Ready(output) = future.as_mut().poll(&mut context) {
                 return Ok(output);
             }
         }
-        let deadline = watch::collect_armed(&mut sockets);
-        let timeout = match doorbell.try_transition(RUNNING, ASLEEP) {
+        let deadline = watch::collect_armed_sockets(&mut sockets);
+        let timeout = match doorbell.try_transition(STATE_RUNNING, STATE_ASLEEP) {
             true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
             false => Some(Duration::ZERO),
         };
         match sleep.idle_ring().filter(|_| timeout.is_none() && !watch::has_watched_sockets()) {
             Some(ring) => {
-                if let Poll::Ready(output) = sleep_shared(ring, &doorbell, future.as_mut(), &mut context)? {
+                if let Poll::Ready(output) =
+                    sleep_allowing_inline_poll(ring, &doorbell, future.as_mut(), &mut context)?
+                {
                     return Ok(output);
                 }
             }
-            None => sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?,
+            None => sleep.sleep(doorbell.event_fd.as_fd(), &sockets, timeout)?,
         }
         // Mark the loop as running before waking any task, so that those wake-ups need no system call.
-        doorbell.try_transition(ASLEEP, RUNNING);
-        sleep.wake_completed();
+        doorbell.try_transition(STATE_ASLEEP, STATE_RUNNING);
+        sleep.wake_completed_tasks();
         sockets.drain(..).for_each(|socket| socket.wake_if_due());
     }
 }
@@ -94,7 +97,7 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
 /// Sleeps on an io_uring that has no operations in flight. Meanwhile, other threads may poll the future through
 /// `lend_thread`. If the future finishes or panics on such a thread, its output is returned or its panic resumed here.
 #[expect(unsafe_code, reason = "see the module `lending`")]
-fn sleep_shared<F: Future>(
+fn sleep_allowing_inline_poll<F: Future>(
     mut ring: Ring,
     loop_waker: &LoopWaker,
     mut future: Pin<&mut F>,
@@ -105,36 +108,40 @@ fn sleep_shared<F: Future>(
     let mut poll = || {
         (0..MAX_CONSECUTIVE_POLLS).any(|_| {
             if matches!(polled, Ok(Poll::Pending)) {
-                loop_waker.state.swap(RUNNING, Ordering::AcqRel);
+                loop_waker.state.swap(STATE_RUNNING, Ordering::AcqRel);
                 polled = for_files
                     .with_current(|| catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))));
             }
-            matches!(polled, Ok(Poll::Pending)) && loop_waker.try_transition(RUNNING, ASLEEP)
+            matches!(polled, Ok(Poll::Pending)) && loop_waker.try_transition(STATE_RUNNING, STATE_ASLEEP)
         })
     };
     // SAFETY: sleeping touches only the ring's queues, not even its reference count. The future has no request in them,
     // and `Ring::run` makes none on a thread that is lent.
-    unsafe { loop_waker.poll.share(&mut poll, || ring.sleep(loop_waker.event.as_fd(), &[], None))? };
+    unsafe {
+        loop_waker
+            .poll_slot
+            .share_while_sleeping(&mut poll, || ring.sleep(loop_waker.event_fd.as_fd(), &[], None))?
+    };
     Ok(polled.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 /// The future's waker. It makes a system call only while the loop sleeps.
 pub(crate) struct LoopWaker {
     state: AtomicU8,
-    event: OwnedFd,
-    poll: PollSlot,
+    event_fd: OwnedFd,
+    poll_slot: PollSlot,
 }
 
 impl LoopWaker {
     /// Polls the woken future on the calling thread, and wakes the loop's thread if work remains.
     pub(crate) fn poll_on_this_thread(&self) {
-        if std::thread::panicking() || !self.poll.call() {
+        if std::thread::panicking() || !self.poll_slot.call() {
             self.signal_eventfd();
         }
     }
 
     fn signal_eventfd(&self) {
-        rustix::io::write(&self.event, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+        rustix::io::write(&self.event_fd, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
     }
 
     fn try_transition(&self, from: u8, to: u8) -> bool {
@@ -148,7 +155,8 @@ impl Wake for LoopWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP && !inline_poll::borrow_thread(self) {
+        if self.state.swap(STATE_WOKEN, Ordering::AcqRel) == STATE_ASLEEP && !inline_poll::borrow_thread(self)
+        {
             self.signal_eventfd();
         }
     }

@@ -8,12 +8,12 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
 /// Wakes a parked thread, unless it has been woken already.
-struct Unpark {
+struct UnparkWaker {
     thread: Thread,
     is_woken: AtomicBool,
 }
 
-impl Wake for Unpark {
+impl Wake for UnparkWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -27,7 +27,7 @@ impl Wake for Unpark {
 
 /// Runs a future to completion, parking the thread while the future is pending.
 pub fn block_on<F: Future>(future: F) -> F::Output {
-    let unpark = Arc::new(Unpark { thread: thread::current(), is_woken: AtomicBool::new(false) });
+    let unpark = Arc::new(UnparkWaker { thread: thread::current(), is_woken: AtomicBool::new(false) });
     let waker = Waker::from(Arc::clone(&unpark));
     let mut context = Context::from_waker(&waker);
     let mut future = pin!(future);

@@ -31,7 +31,7 @@ const RING_DEPTH: usize = 64;
 /// task ready but before the task runs, glommio 0.9 runs no task, loses track of the ready one, and sleeps
 /// (`LocalExecutor::run` and `run_task_queues`). The wake-up, whatever its source, is then lost until another event
 /// occurs. With only one task, preemption is not needed.
-const NO_PREEMPTION: Duration = Duration::from_secs(1 << 30);
+const PREEMPTION_INTERVAL: Duration = Duration::from_secs(1 << 30);
 
 thread_local! {
     /// Whether this thread is inside [`drive`].
@@ -52,12 +52,12 @@ where
     F: Future + 'static,
     F::Output: 'static,
 {
-    let executor = executor()?;
+    let executor = new_executor()?;
     let _inside = ExecutorGuard::enter();
     executor.run(async move {
         // Only for a task queue with a latency bound does glommio always deliver a wake-up from another thread as a
         // ring event, even if the executor appears to be awake.
-        let latency = Latency::Matters(NO_PREEMPTION);
+        let latency = Latency::Matters(PREEMPTION_INTERVAL);
         let queue = glommio::executor().create_task_queue(Shares::default(), latency, "shard");
         let output = glommio::spawn_local_into(waker::run(future), queue).map_err(io::Error::from)?.await;
         waker::yield_to_reactor().await;
@@ -65,9 +65,10 @@ where
     })
 }
 
-fn executor() -> io::Result<LocalExecutor> {
+fn new_executor() -> io::Result<LocalExecutor> {
     let builder = LocalExecutorBuilder::new(Placement::Unbound).name("redoubt-ring");
-    let builder = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(NO_PREEMPTION);
+    let builder =
+        builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(PREEMPTION_INTERVAL);
     builder.make().map_err(io::Error::from)
 }
 

@@ -25,8 +25,8 @@ enum LendingPhase {
 }
 
 thread_local! {
-    static PHASE: Cell<LendingPhase> = const { Cell::new(LendingPhase::None) };
-    static BORROWER: RefCell<Option<Arc<LoopWaker>>> = const { RefCell::new(None) };
+    static LENDING_PHASE: Cell<LendingPhase> = const { Cell::new(LendingPhase::None) };
+    static BORROWING_LOOP: RefCell<Option<Arc<LoopWaker>>> = const { RefCell::new(None) };
 }
 
 /// Calls `wake`. If that wakes a future that is sleeping on an idle io_uring, the future is polled on this thread, for
@@ -36,15 +36,15 @@ pub fn lend_thread(wake: impl FnOnce()) {
     struct FinishGuard;
     impl Drop for FinishGuard {
         fn drop(&mut self) {
-            if let Some(doorbell) = BORROWER.take() {
-                PHASE.set(LendingPhase::Lent { may_write: true });
+            if let Some(doorbell) = BORROWING_LOOP.take() {
+                LENDING_PHASE.set(LendingPhase::Lent { may_write: true });
                 doorbell.poll_on_this_thread();
             }
-            PHASE.set(LendingPhase::None);
+            LENDING_PHASE.set(LendingPhase::None);
         }
     }
-    assert!(PHASE.get() == LendingPhase::None, "a thread is lent once at a time");
-    PHASE.set(LendingPhase::Offered);
+    assert!(LENDING_PHASE.get() == LendingPhase::None, "a thread is lent once at a time");
+    LENDING_PHASE.set(LendingPhase::Offered);
     let _finish = FinishGuard;
     wake();
 }
@@ -52,22 +52,23 @@ pub fn lend_thread(wake: impl FnOnce()) {
 /// Reserves this thread to poll an event loop's future, if the thread is inside `lend_thread`. Returns whether it was
 /// reserved.
 pub(crate) fn borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
-    PHASE.get() == LendingPhase::Offered
-        && BORROWER.with_borrow_mut(|borrower| {
+    LENDING_PHASE.get() == LendingPhase::Offered
+        && BORROWING_LOOP.with_borrow_mut(|borrower| {
             Arc::ptr_eq(borrower.get_or_insert_with(|| Arc::clone(loop_waker)), loop_waker)
         })
 }
 
 /// Whether this thread is polling another thread's future.
-pub(crate) fn is_lent() -> bool {
-    matches!(PHASE.get(), LendingPhase::Lent { .. })
+pub(crate) fn is_thread_lent() -> bool {
+    matches!(LENDING_PHASE.get(), LendingPhase::Lent { .. })
 }
 
 /// Takes the permission for the one write that a thread may perform while it polls another thread's future. Returns
 /// false if the thread is not doing that, or has already written.
 pub(crate) fn take_write_permit() -> bool {
-    is_lent()
-        && PHASE.replace(LendingPhase::Lent { may_write: false }) == LendingPhase::Lent { may_write: true }
+    is_thread_lent()
+        && LENDING_PHASE.replace(LendingPhase::Lent { may_write: false })
+            == LendingPhase::Lent { may_write: true }
 }
 
 /// The slot in which a sleeping event loop publishes the function that polls its future.
@@ -88,7 +89,11 @@ impl PollSlot {
     /// # Safety
     /// `sleep` must not access anything that `poll` accesses, and `poll` must not access anything that is bound to a
     /// thread.
-    pub(crate) unsafe fn share<T>(&self, poll: &mut dyn FnMut() -> bool, sleep: impl FnOnce() -> T) -> T {
+    pub(crate) unsafe fn share_while_sleeping<T>(
+        &self,
+        poll: &mut dyn FnMut() -> bool,
+        sleep: impl FnOnce() -> T,
+    ) -> T {
         struct ClearSlotGuard<'a>(&'a PollSlot);
         impl Drop for ClearSlotGuard<'_> {
             fn drop(&mut self) {

@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
 
-const FILE_NAME: &str = ".lock";
+const LOCK_FILE_NAME: &str = ".lock";
 /// Each lock name maps to a byte range of this size in the directory. A holder locks the byte at the offset of its
 /// process ID, which Linux keeps below this number.
-const RANGE_BYTES: i64 = 1 << 22;
+const LOCK_RANGE_BYTES: i64 = 1 << 22;
 /// The byte-range lock on the directory cannot be waited for, so it is polled at this interval.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -27,12 +27,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// The lock is held by another process, or by another handle in this process.
-    #[error("{} is in use by another process{}", directory.display(), holder.as_ref().map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
+    #[error("{} is in use by another process{}", directory.display(), holder_pid.as_ref().map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
     Held {
         /// The directory that is locked.
         directory: PathBuf,
         /// The holder's process id, if it is known.
-        holder: Option<u32>,
+        holder_pid: Option<u32>,
     },
     /// The directory or the lock file could not be opened or locked.
     #[error("could not lock {}: {source}", directory.display())]
@@ -59,7 +59,7 @@ impl DirectoryLock {
     /// # Errors
     /// [`LockError`].
     pub fn acquire(directory: &Path) -> Result<Self, LockError> {
-        let mut lock = Self::acquire_named(directory, FILE_NAME)?;
+        let mut lock = Self::acquire_named(directory, LOCK_FILE_NAME)?;
         // The PID is only used in error messages, so a failure to write it, for example on a full disk, is ignored.
         let _ = lock.file.set_len(0).and_then(|()| writeln!(lock.file, "{}", std::process::id()));
         Ok(lock)
@@ -72,7 +72,7 @@ impl DirectoryLock {
     /// [`LockError`].
     pub fn acquire_named(directory: &Path, name: &str) -> Result<Self, LockError> {
         let io_error = |source| LockError::Io { directory: directory.to_owned(), source };
-        let held = |holder| LockError::Held { directory: directory.to_owned(), holder };
+        let held = |holder_pid| LockError::Held { directory: directory.to_owned(), holder_pid };
         let mut file = open_lock_file(directory, name).map_err(io_error)?;
         match file.try_lock() {
             Ok(()) => {}
@@ -121,19 +121,19 @@ fn lock_range(directory: &File, name: &str) -> Option<u32> {
         l_len,
         l_pid: 0,
     };
-    let start = i64::from(crc32fast::hash(name.as_bytes())) * RANGE_BYTES;
-    let own = range(libc::F_RDLCK, start + i64::from(std::process::id()) % RANGE_BYTES, 1);
-    let mut other = range(libc::F_WRLCK, start, RANGE_BYTES);
+    let start = i64::from(crc32fast::hash(name.as_bytes())) * LOCK_RANGE_BYTES;
+    let own = range(libc::F_RDLCK, start + i64::from(std::process::id()) % LOCK_RANGE_BYTES, 1);
+    let mut other = range(libc::F_WRLCK, start, LOCK_RANGE_BYTES);
     let tested = fcntl(directory, FcntlArg::F_OFD_SETLK(&own))
         .and_then(|_| fcntl(directory, FcntlArg::F_OFD_GETLK(&mut other)));
     if let Err(error) = tested {
-        static WARNING: Once = Once::new();
-        WARNING.call_once(
+        static WARN_ONCE: Once = Once::new();
+        WARN_ONCE.call_once(
             || tracing::warn!(%error, "directories cannot be locked here; never delete a lock file"),
         );
         return None;
     }
-    (libc::c_int::from(other.l_type) != libc::F_UNLCK).then_some((other.l_start % RANGE_BYTES) as u32)
+    (libc::c_int::from(other.l_type) != libc::F_UNLCK).then_some((other.l_start % LOCK_RANGE_BYTES) as u32)
 }
 
 #[cfg(test)]
@@ -145,7 +145,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let lock = DirectoryLock::acquire(directory.path()).expect("nobody has it");
         match DirectoryLock::acquire(directory.path()) {
-            Err(LockError::Held { holder, .. }) => assert_eq!(holder, Some(std::process::id())),
+            Err(LockError::Held { holder_pid, .. }) => assert_eq!(holder_pid, Some(std::process::id())),
             other => panic!("held, but: {other:?}"),
         }
         drop(lock);
@@ -161,9 +161,9 @@ mod tests {
         let lock = DirectoryLock::acquire(dir).expect("nobody has it");
         // A refused attempt must not release the holder's lock.
         for _ in 0..2 {
-            std::fs::remove_file(dir.join(FILE_NAME)).expect("removed");
+            std::fs::remove_file(dir.join(LOCK_FILE_NAME)).expect("removed");
             match DirectoryLock::acquire(dir) {
-                Err(LockError::Held { holder, .. }) => assert_eq!(holder, Some(std::process::id())),
+                Err(LockError::Held { holder_pid, .. }) => assert_eq!(holder_pid, Some(std::process::id())),
                 other => panic!("held, but: {other:?}"),
             }
         }
@@ -194,7 +194,7 @@ mod tests {
     fn locks_are_compatible_with_release_0_5() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let dir = directory.path();
-        let old = open_lock_file(dir, FILE_NAME).expect("opened");
+        let old = open_lock_file(dir, LOCK_FILE_NAME).expect("opened");
         old.try_lock().expect("nobody has it");
         assert!(matches!(DirectoryLock::acquire(dir), Err(LockError::Held { .. })));
         old.unlock().expect("released");

@@ -28,7 +28,7 @@ const TEMP_PREFIX: &str = ".tmp-";
 #[derive(Clone, Copy, Debug)]
 pub struct PortableOptions {
     /// Whether log files bypass the page cache where they can.
-    pub direct_log: bool,
+    pub uses_direct_io_for_log: bool,
     /// The number of threads for writes and flushes of logs. With two, a write can proceed while an earlier one is
     /// flushed.
     pub log_threads: usize,
@@ -38,7 +38,7 @@ pub struct PortableOptions {
 
 impl Default for PortableOptions {
     fn default() -> Self {
-        Self { direct_log: true, log_threads: 2, page_threads: 4 }
+        Self { uses_direct_io_for_log: true, log_threads: 2, page_threads: 4 }
     }
 }
 
@@ -56,7 +56,7 @@ pub struct PortableStorage {
     control: Arc<ControlFiles>,
     log_threads: Arc<IoThreadPool>,
     page_threads: Arc<IoThreadPool>,
-    direct_log: bool,
+    uses_direct_io_for_log: bool,
 }
 
 impl PortableStorage {
@@ -75,7 +75,7 @@ impl PortableStorage {
             control: Arc::new(ControlFiles::open(root)?),
             log_threads: IoThreadPool::start("redoubt-log-io", options.log_threads)?,
             page_threads: IoThreadPool::start("redoubt-page-io", options.page_threads)?,
-            direct_log: options.direct_log,
+            uses_direct_io_for_log: options.uses_direct_io_for_log,
         })
     }
 
@@ -86,7 +86,7 @@ impl PortableStorage {
         name: &str,
         len_bytes: u64,
     ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
-        let (path, direct) = (self.path(name)?, self.direct_log);
+        let (path, direct) = (self.path(name)?, self.uses_direct_io_for_log);
         let opened = path.clone();
         let core = self.page_threads.run(move || FileCore::open_log(&opened, len_bytes, direct)).await?;
         Ok((path, core, Arc::clone(&self.log_threads)))
@@ -119,7 +119,7 @@ impl Storage for PortableStorage {
     type Log = LogFile;
     type Pages = PageFile;
 
-    fn reserve(&self) -> Option<crate::DiskReserve> {
+    fn disk_reserve(&self) -> Option<crate::DiskReserve> {
         Some(crate::DiskReserve(self.root.to_path_buf()))
     }
 
@@ -159,7 +159,7 @@ impl Storage for PortableStorage {
             .await
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
+    async fn list_names(&self) -> io::Result<Vec<String>> {
         let root = Arc::clone(&self.root);
         self.page_threads
             .run(move || {

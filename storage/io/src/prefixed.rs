@@ -27,8 +27,8 @@ impl<S: Storage> Storage for PrefixedStorage<S> {
     type Log = S::Log;
     type Pages = S::Pages;
 
-    fn reserve(&self) -> Option<crate::DiskReserve> {
-        self.storage.reserve()
+    fn disk_reserve(&self) -> Option<crate::DiskReserve> {
+        self.storage.disk_reserve()
     }
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<S::Log> {
@@ -55,8 +55,8 @@ impl<S: Storage> Storage for PrefixedStorage<S> {
         self.storage.remove(&self.full_name(name)).await
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
-        let all = self.storage.names().await?;
+    async fn list_names(&self) -> io::Result<Vec<String>> {
+        let all = self.storage.list_names().await?;
         Ok(all.iter().filter_map(|name| name.strip_prefix(&self.prefix)).map(str::to_owned).collect())
     }
 

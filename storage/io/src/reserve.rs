@@ -11,11 +11,11 @@ use rustix::fs::{StatVfs, fstatvfs, statvfs};
 /// The amount of disk space that logs and page files normally leave free. Capped at a sixteenth of a small file system.
 const RESERVE_BYTES: u64 = 128 << 20;
 /// Free space is considered low below this, because a bulk load could then fill the disk within seconds.
-const LOW_BYTES: u64 = 1 << 30;
+const LOW_SPACE_BYTES: u64 = 1 << 30;
 
 /// The time until which files may grow into the reserved disk space. Process-wide, because the shards share a
 /// directory.
-static UNLOCKED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
+static RESERVE_UNLOCKED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// The reserve of free disk space on the file system that contains a directory.
 #[derive(Debug)]
@@ -24,13 +24,13 @@ pub struct DiskReserve(pub(crate) PathBuf);
 impl DiskReserve {
     /// Whether free space is low, so that files may soon be unable to grow.
     pub fn is_space_low(&self) -> bool {
-        statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, LOW_BYTES))
+        statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, LOW_SPACE_BYTES))
     }
 
     /// Whether part of the reserved disk space is in use although its use has not been allowed.
-    pub fn is_overdrawn(&self) -> bool {
-        !is_unlocked()
-            && statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, reserve_bytes(&space)))
+    pub fn is_used_while_locked(&self) -> bool {
+        !is_reserve_unlocked()
+            && statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, reserve_bytes(&space)))
     }
 
     /// Returns the free space of the file system, or `None` if it does not report a size.
@@ -40,8 +40,8 @@ impl DiskReserve {
     }
 
     /// Allows files to grow into the reserved disk space for the given time.
-    pub fn unlock_for(&self, time: Duration) {
-        let mut until = UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn unlock_temporarily(&self, time: Duration) {
+        let mut until = RESERVE_UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
         *until = (*until).max(Some(Instant::now() + time));
     }
 }
@@ -58,24 +58,27 @@ pub(crate) enum FileKind {
 /// Whether a file may grow by `len` bytes.
 pub(crate) fn can_grow(file: &File, kind: FileKind, len: u64) -> bool {
     let Ok(space) = fstatvfs(file) else { return true };
-    let part = match (kind, is_unlocked()) {
+    let part = match (kind, is_reserve_unlocked()) {
         (FileKind::Log, false) => 1,
         (FileKind::Pages, false) => 2,
         (FileKind::Log, true) => 16,
         (FileKind::Pages, true) => 64,
     };
-    !has_less_free_than(&space, len.saturating_add(reserve_bytes(&space) / part))
+    !is_free_space_below(&space, len.saturating_add(reserve_bytes(&space) / part))
 }
 
 fn reserve_bytes(space: &StatVfs) -> u64 {
     RESERVE_BYTES.min(space.f_blocks.saturating_mul(space.f_frsize) / 16)
 }
 
-fn is_unlocked() -> bool {
-    UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|end| Instant::now() < end)
+fn is_reserve_unlocked() -> bool {
+    RESERVE_UNLOCKED_UNTIL
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .is_some_and(|end| Instant::now() < end)
 }
 
-fn has_less_free_than(space: &StatVfs, bytes: u64) -> bool {
+fn is_free_space_below(space: &StatVfs, bytes: u64) -> bool {
     // Some file systems do not report a size.
     space.f_blocks > 0 && space.f_bavail.saturating_mul(space.f_frsize) < bytes
 }

@@ -29,13 +29,13 @@ use crate::watch::WatchedSocket;
 pub(crate) use file::UringFile;
 
 /// The number of entries in the submission queue. More operations than that take more system calls.
-const ENTRIES: u32 = 256;
+const SUBMISSION_QUEUE_ENTRIES: u32 = 256;
 /// The `user_data` of the request that polls the wake-up eventfd.
 const WAKE_FD_KEY: u64 = u64::MAX;
-const READABLE: u32 = PollFlags::IN.bits() as u32;
+const POLL_READABLE_MASK: u32 = PollFlags::IN.bits() as u32;
 
 thread_local! {
-    static CURRENT: RefCell<Option<Ring>> = const { RefCell::new(None) };
+    static CURRENT_RING: RefCell<Option<Ring>> = const { RefCell::new(None) };
 }
 
 /// Returns a log message explaining why this backend cannot be used, or `None` if it can.
@@ -47,9 +47,9 @@ pub(crate) fn unavailable_reason() -> Option<String> {
 /// Runs a future to completion on this thread, with a new io_uring.
 pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
     let mut ring = Ring::new()?;
-    assert!(CURRENT.replace(Some(ring.clone())).is_none(), "one executor runs on a thread at a time");
+    assert!(CURRENT_RING.replace(Some(ring.clone())).is_none(), "one executor runs on a thread at a time");
     let output = event_loop::run(future, &mut ring);
-    CURRENT.take();
+    CURRENT_RING.take();
     output
 }
 
@@ -69,7 +69,7 @@ enum Operation {
     /// Reads the data at `offset + filled` into the buffer, starting at index `filled`.
     Read {
         offset: u64,
-        filled: usize,
+        filled_bytes: usize,
     },
     Write {
         offset: u64,
@@ -100,8 +100,8 @@ impl Ring {
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_taskrun_flag()
-            .build(ENTRIES);
-        let uring = deferring.or_else(|_| IoUring::new(ENTRIES))?;
+            .build(SUBMISSION_QUEUE_ENTRIES);
+        let uring = deferring.or_else(|_| IoUring::new(SUBMISSION_QUEUE_ENTRIES))?;
         // Multishot polls have no feature flag, so test for a feature that was added in the same release.
         if !uring.params().is_feature_resource_tagging() {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "Linux 5.13 or later is needed"));
@@ -111,15 +111,15 @@ impl Ring {
 
     /// Returns the ring that this thread's event loop uses, if any.
     pub(crate) fn current() -> Option<Self> {
-        CURRENT.with_borrow(Clone::clone)
+        CURRENT_RING.with_borrow(Clone::clone)
     }
 
     /// Runs `poll` with this as the thread's current ring. Used when a thread polls another thread's future, so that
     /// the files that the future opens belong to its own ring. `poll` must not panic.
     pub(crate) fn with_current<T>(&self, poll: impl FnOnce() -> T) -> T {
-        let outer = CURRENT.replace(Some(self.clone()));
+        let outer = CURRENT_RING.replace(Some(self.clone()));
         let polled = poll();
-        CURRENT.set(outer);
+        CURRENT_RING.set(outer);
         polled
     }
 
@@ -138,7 +138,7 @@ impl Ring {
                 || pwritev2(file.write_handle(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags);
             return Ok((retry_on_intr(write)?, buffer));
         }
-        poll_fn(wait_for_own_thread).await;
+        poll_fn(yield_to_ring_thread).await;
         let key = self.0.borrow_mut().start(file, operation, buffer)?;
         let _claim = RequestGuard { ring: self, key };
         poll_fn(|context| match &mut self.0.borrow_mut().requests[key] {
@@ -158,8 +158,8 @@ impl Ring {
 
 /// If this thread is polling another thread's future, yields so that the thread that owns the ring resumes the
 /// operation. Only that thread may use the ring's queues.
-fn wait_for_own_thread(context: &mut Context<'_>) -> Poll<()> {
-    if !inline_poll::is_lent() {
+fn yield_to_ring_thread(context: &mut Context<'_>) -> Poll<()> {
+    if !inline_poll::is_thread_lent() {
         return Poll::Ready(());
     }
     context.waker().wake_by_ref();
@@ -187,9 +187,9 @@ impl Queues {
     fn start(&mut self, file: &Arc<FileCore>, operation: Operation, mut buffer: IoBuf) -> io::Result<usize> {
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(io::Error::other);
         let entry = match operation {
-            Operation::Read { offset, filled } => {
-                let (offset, rest) = (offset + filled as u64, &mut buffer[filled..]);
-                let (fd, len) = (Fd(file.cached().as_raw_fd()), length(rest)?);
+            Operation::Read { offset, filled_bytes } => {
+                let (offset, rest) = (offset + filled_bytes as u64, &mut buffer[filled_bytes..]);
+                let (fd, len) = (Fd(file.buffered_file().as_raw_fd()), length(rest)?);
                 opcode::Read::new(fd, rest.as_mut_ptr(), len).offset(offset).build()
             }
             Operation::Write { offset, flags } => {
@@ -198,7 +198,7 @@ impl Queues {
                 write.offset(offset).rw_flags(flags.bits().cast_signed()).build()
             }
             Operation::Flush => {
-                opcode::Fsync::new(Fd(file.cached().as_raw_fd())).flags(FsyncFlags::DATASYNC).build()
+                opcode::Fsync::new(Fd(file.buffered_file().as_raw_fd())).flags(FsyncFlags::DATASYNC).build()
             }
         };
         // SAFETY: the entry names a range of the buffer's heap allocation, which moving the buffer leaves in place, and
@@ -235,12 +235,12 @@ impl Queues {
                 let (has_completions, is_empty) = (queue.taskrun() || queue.cq_overflow(), queue.is_empty());
                 drop(queue);
                 match (has_completions, is_empty) {
-                    (true, _) => self.wait_for(Duration::ZERO),
+                    (true, _) => self.wait_with_timeout(Duration::ZERO),
                     (false, false) => self.uring.submit(),
                     (false, true) => Ok(0),
                 }
             }
-            Some(timeout) => self.wait_for(timeout),
+            Some(timeout) => self.wait_with_timeout(timeout),
             None => self.uring.submit_and_wait(1),
         };
         entered.map(drop).or_else(|error| match Errno::from_io_error(&error) {
@@ -249,11 +249,11 @@ impl Queues {
         })
     }
 
-    fn wait_for(&self, timeout: Duration) -> io::Result<usize> {
+    fn wait_with_timeout(&self, timeout: Duration) -> io::Result<usize> {
         self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(timeout)))
     }
 
-    fn reap(&mut self) {
+    fn reap_completions(&mut self) {
         for completion in self.uring.completion() {
             if completion.user_data() == WAKE_FD_KEY {
                 self.is_polling_wake_fd = cqueue::more(completion.flags());
@@ -269,7 +269,7 @@ impl Queues {
                 }
                 Request::Running { waker: None, .. } => {}
                 Request::Socket(watched) => {
-                    watched.is_in_ring.set(false);
+                    watched.has_pending_ring_poll.set(false);
                     watched.is_readable.set(true);
                 }
                 Request::Done { .. } => unreachable!("a request completes once"),
@@ -286,7 +286,7 @@ impl Drop for Queues {
             if self.enter(None).is_err() {
                 return std::mem::forget(std::mem::take(&mut self.requests));
             }
-            self.reap();
+            self.reap_completions();
         }
     }
 }
@@ -302,19 +302,22 @@ impl EventWaiter for Ring {
         // A multishot poll completes on every write to the eventfd, so its counter never needs to be read.
         if !std::mem::replace(&mut queues.is_polling_wake_fd, true) {
             queues.start_poll(
-                opcode::PollAdd::new(Fd(wake_fd.as_raw_fd()), READABLE).multi(true),
+                opcode::PollAdd::new(Fd(wake_fd.as_raw_fd()), POLL_READABLE_MASK).multi(true),
                 WAKE_FD_KEY,
             )?;
         }
-        for watched in sockets.iter().filter(|watched| !watched.is_in_ring.replace(true)) {
+        for watched in sockets.iter().filter(|watched| !watched.has_pending_ring_poll.replace(true)) {
             let key = queues.requests.insert(Request::Socket(Rc::clone(watched)));
-            queues.start_poll(opcode::PollAdd::new(Fd(watched.socket.as_raw_fd()), READABLE), key as u64)?;
+            queues.start_poll(
+                opcode::PollAdd::new(Fd(watched.socket.as_raw_fd()), POLL_READABLE_MASK),
+                key as u64,
+            )?;
         }
         queues.enter(timeout)
     }
 
-    fn wake_completed(&mut self) {
-        self.0.borrow_mut().reap();
+    fn wake_completed_tasks(&mut self) {
+        self.0.borrow_mut().reap_completions();
     }
 
     fn idle_ring(&self) -> Option<Ring> {

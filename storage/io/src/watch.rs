@@ -10,14 +10,14 @@ use std::time::Instant;
 use crate::glommio_backend::{self, GlommioWatch};
 
 thread_local! {
-    static WATCHED: RefCell<Vec<Weak<WatchedSocket>>> = const { RefCell::new(Vec::new()) };
+    static WATCHED_SOCKETS: RefCell<Vec<Weak<WatchedSocket>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Wakes a task when a socket has a datagram or a deadline has passed. For futures run by [`crate::Storage::drive`] or
 /// [`crate::drive_with_poll`].
-pub struct SocketWatch(Executor);
+pub struct SocketWatch(WatchBackend);
 
-enum Executor {
+enum WatchBackend {
     EventLoop(Rc<WatchedSocket>),
     Glommio(GlommioWatch),
 }
@@ -27,8 +27,8 @@ pub(crate) struct WatchedSocket {
     pub(crate) socket: UdpSocket,
     pub(crate) is_readable: Cell<bool>,
     /// Whether a poll request for this socket is pending in an io_uring.
-    pub(crate) is_in_ring: Cell<bool>,
-    armed: RefCell<Option<(Waker, Instant)>>,
+    pub(crate) has_pending_ring_poll: Cell<bool>,
+    waker_and_deadline: RefCell<Option<(Waker, Instant)>>,
 }
 
 impl SocketWatch {
@@ -37,40 +37,40 @@ impl SocketWatch {
     /// # Errors
     /// When the process has no descriptor left.
     pub fn new(socket: &UdpSocket) -> io::Result<Self> {
-        assert!(!crate::inline_poll::is_lent(), "sockets are watched from the loop's own thread");
+        assert!(!crate::inline_poll::is_thread_lent(), "sockets are watched from the loop's own thread");
         let socket = socket.try_clone()?;
         if glommio_backend::is_in_executor() {
-            return Ok(Self(Executor::Glommio(GlommioWatch::new(socket))));
+            return Ok(Self(WatchBackend::Glommio(GlommioWatch::new(socket))));
         }
         let watched = Rc::new(WatchedSocket {
             socket,
             is_readable: false.into(),
-            is_in_ring: false.into(),
-            armed: None.into(),
+            has_pending_ring_poll: false.into(),
+            waker_and_deadline: None.into(),
         });
-        WATCHED.with_borrow_mut(|all| {
+        WATCHED_SOCKETS.with_borrow_mut(|all| {
             all.retain(|other| other.strong_count() > 0);
             all.push(Rc::downgrade(&watched));
         });
-        Ok(Self(Executor::EventLoop(watched)))
+        Ok(Self(WatchBackend::EventLoop(watched)))
     }
 
     /// Whether the socket was found readable since the last call. It is reported again for as long as a datagram
     /// remains.
     pub fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
         match &mut self.0 {
-            Executor::EventLoop(watched) => watched.is_readable.take(),
-            Executor::Glommio(watch) => watch.take_readable(context),
+            WatchBackend::EventLoop(watched) => watched.is_readable.take(),
+            WatchBackend::Glommio(watch) => watch.take_readable(context),
         }
     }
 
     /// Arranges for the task to be woken once, when the socket is readable or at the deadline.
     pub fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
         match &mut self.0 {
-            Executor::EventLoop(watched) => {
-                *watched.armed.borrow_mut() = Some((context.waker().clone(), deadline))
+            WatchBackend::EventLoop(watched) => {
+                *watched.waker_and_deadline.borrow_mut() = Some((context.waker().clone(), deadline))
             }
-            Executor::Glommio(watch) => watch.arm(context, deadline),
+            WatchBackend::Glommio(watch) => watch.arm(context, deadline),
         }
     }
 }
@@ -79,7 +79,7 @@ impl WatchedSocket {
     pub(crate) fn wake_if_due(&self) {
         let is_due =
             |(_, deadline): &mut (Waker, Instant)| self.is_readable.get() || *deadline <= Instant::now();
-        if let Some((waker, _)) = self.armed.borrow_mut().take_if(is_due) {
+        if let Some((waker, _)) = self.waker_and_deadline.borrow_mut().take_if(is_due) {
             waker.wake();
         }
     }
@@ -87,14 +87,17 @@ impl WatchedSocket {
 
 /// Whether this thread has ever watched a socket.
 pub(crate) fn has_watched_sockets() -> bool {
-    WATCHED.with_borrow(|all| !all.is_empty())
+    WATCHED_SOCKETS.with_borrow(|all| !all.is_empty())
 }
 
 /// Collects this thread's armed sockets, and returns the earliest of their deadlines.
-pub(crate) fn collect_armed(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
-    WATCHED.with_borrow(|all| {
-        sockets
-            .extend(all.iter().filter_map(Weak::upgrade).filter(|watched| watched.armed.borrow().is_some()));
+pub(crate) fn collect_armed_sockets(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
+    WATCHED_SOCKETS.with_borrow(|all| {
+        sockets.extend(
+            all.iter()
+                .filter_map(Weak::upgrade)
+                .filter(|watched| watched.waker_and_deadline.borrow().is_some()),
+        );
     });
-    sockets.iter().filter_map(|watched| Some(watched.armed.borrow().as_ref()?.1)).min()
+    sockets.iter().filter_map(|watched| Some(watched.waker_and_deadline.borrow().as_ref()?.1)).min()
 }

@@ -39,7 +39,7 @@ pub enum SetupError {
 
 impl EtcdCredentials {
     /// Overrides each option whose `REDOUBT_ETCD_*` environment variable is set. An empty variable clears the option.
-    pub fn with_environment(self) -> Self {
+    pub fn with_env_overrides(self) -> Self {
         let variable = |name: &str| std::env::var(format!("REDOUBT_ETCD_{name}")).ok();
         let path = |name, own| variable(name).map_or(own, |path| std::path::absolute(path).ok());
         Self {
@@ -55,11 +55,11 @@ impl EtcdCredentials {
         if self.user.as_deref().is_none_or(|user| user.contains(':')) { Ok(()) } else { Err(malformed) }
     }
 
-    pub(crate) fn tls(&self, is_secure: bool) -> Result<TlsConfig, SetupError> {
+    pub(crate) fn tls_config(&self, is_secure: bool) -> Result<TlsConfig, SetupError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::clone(&provider));
         let authorities = match (is_secure, &self.cacert) {
-            (true, Some(path)) => certificates(path)?,
+            (true, Some(path)) => read_certificates(path)?,
             (true, None) => return Err(SetupError::Options("an etcds:// URL needs REDOUBT_ETCD_CACERT")),
             (false, None) if self.cert.is_none() && self.key.is_none() => return Ok(config.build()),
             (false, _) => return Err(SetupError::Options("certificates for etcd need an etcds:// URL")),
@@ -67,8 +67,8 @@ impl EtcdCredentials {
         let own = match (&self.cert, &self.key) {
             (None, None) => None,
             (Some(chain), Some(path)) => {
-                let chain = certificates(chain)?;
-                let key = read(path, |pem| {
+                let chain = read_certificates(chain)?;
+                let key = read_and_parse(path, |pem| {
                     let key = PrivateKey::from_pem(pem)?;
                     // Check the key here, because ureq panics on a key that does not match the certificate.
                     let ders = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
@@ -87,8 +87,8 @@ impl EtcdCredentials {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<Certificate<'static>>, SetupError> {
-    read(path, |pem| {
+fn read_certificates(path: &Path) -> Result<Vec<Certificate<'static>>, SetupError> {
+    read_and_parse(path, |pem| {
         let mut found = Vec::new();
         for item in parse_pem(pem) {
             if let PemItem::Certificate(certificate) = item? {
@@ -99,7 +99,7 @@ fn certificates(path: &Path) -> Result<Vec<Certificate<'static>>, SetupError> {
     })
 }
 
-fn read<T>(
+fn read_and_parse<T>(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<T, Box<dyn std::error::Error>>,
 ) -> Result<T, SetupError> {

@@ -4,7 +4,7 @@ use crate::agent;
 use crate::credentials::{EtcdCredentials, SetupError};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
-use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
+use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,15 +14,15 @@ const DEFAULT_PORT: u16 = 2379;
 /// The request timeout when there is another server to try.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(600);
 /// The request timeout when there is no other server to try.
-const FINAL_TIMEOUT: Duration = Duration::from_secs(5);
+const SINGLE_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a write when there is another server to try.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The key to which every compare-and-set also writes a random ID. If the response is lost, that ID shows whether the
 /// write was applied.
-const RECEIPT_KEY: &str = "receipt";
+const WRITE_ID_KEY: &str = "receipt";
 /// The maximum number of later versions of a key that are searched for a write whose response was lost.
-const MAX_LATER_VERSIONS: usize = 64;
+const MAX_VERSIONS_TO_SEARCH: usize = 64;
 /// The gRPC status codes for a token that has expired, or that predates a change to etcd's users.
 const STALE_TOKEN_CODES: [u64; 3] = [2, 3, 16];
 /// The etcd error messages for which retrying does not help. They are matched by text, because transient errors use the
@@ -39,8 +39,8 @@ pub struct Etcd {
     agent: agent::ReloadingAgent,
     scheme: &'static str,
     /// The etcd user and password, as `NAME:PASSWORD`.
-    user: Mutex<Option<String>>,
-    renewed_user: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    user_and_password: Mutex<Option<String>>,
+    reload_credentials: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The current login, or `None` before the first one. A login has no token while etcd's authentication is disabled.
     login: Mutex<Option<Login>>,
 }
@@ -80,8 +80,11 @@ fn decode_bytes(value: &Value) -> Result<Vec<u8>, MetadataError> {
         .map_err(|error| MetadataError::Damaged(error.to_string()))
 }
 
-fn parse_entry(entry: &Value) -> Result<RevisedValue, MetadataError> {
-    Ok(RevisedValue { revision: parse_u64(&entry["mod_revision"]), value: decode_bytes(&entry["value"])? })
+fn parse_entry(entry: &Value) -> Result<ValueWithRevision, MetadataError> {
+    Ok(ValueWithRevision {
+        revision: parse_u64(&entry["mod_revision"]),
+        value: decode_bytes(&entry["value"])?,
+    })
 }
 
 impl Etcd {
@@ -110,19 +113,19 @@ impl Etcd {
             current_server: AtomicUsize::new(0),
             agent: agent::ReloadingAgent::new(access, scheme == "https")?,
             scheme,
-            user: Mutex::new(access.user.clone()),
-            renewed_user: Box::new(|| None),
+            user_and_password: Mutex::new(access.user.clone()),
+            reload_credentials: Box::new(|| None),
             login: Mutex::default(),
         })
     }
 
     /// Sets a callback that supplies a new `NAME:PASSWORD` to try when etcd denies access.
     #[must_use]
-    pub fn with_renewed_user(
+    pub fn with_credential_reload(
         self,
         renewed_user: impl Fn() -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        Self { renewed_user: Box::new(renewed_user), ..self }
+        Self { reload_credentials: Box::new(renewed_user), ..self }
     }
 
     /// Checks that a write would succeed, by sending one with a condition that is never true. etcd checks quorum,
@@ -130,11 +133,14 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if a real write would fail.
-    pub fn probe(&self) -> Result<(), MetadataError> {
-        let key = self.key(RECEIPT_KEY);
+    pub fn check_writable(&self) -> Result<(), MetadataError> {
+        let key = self.encode_key(WRITE_ID_KEY);
         let never = json!({ "key": key, "target": "MOD", "result": "LESS", "mod_revision": "0" });
-        self.call("kv/txn", &json!({ "compare": [never], "success": [{ "request_put": { "key": key } }] }))
-            .map(drop)
+        self.call_with_retries(
+            "kv/txn",
+            &json!({ "compare": [never], "success": [{ "request_put": { "key": key } }] }),
+        )
+        .map(drop)
     }
 
     /// Returns the servers' addresses, each as `HOST:PORT`.
@@ -152,15 +158,16 @@ impl Etcd {
             *self.login.lock() = Some(login.clone());
             post(&login)
         };
-        let (user, known) = (self.user.lock().clone(), self.login.lock().clone());
+        let (user, known) = (self.user_and_password.lock().clone(), self.login.lock().clone());
         let known = known.as_ref().map(post);
         let known =
             known.filter(|answer| user.is_none() || !answer.as_ref().is_err_and(CallError::needs_login));
         let mut answer = known.unwrap_or_else(|| post_as(user.as_deref()));
         if answer.as_ref().is_err_and(CallError::is_access_denied)
-            && let Some(renewed) = (self.renewed_user)().filter(|renewed| Some(renewed) != user.as_ref())
+            && let Some(renewed) =
+                (self.reload_credentials)().filter(|renewed| Some(renewed) != user.as_ref())
         {
-            answer = post_as(Some(&renewed)).inspect(|_| *self.user.lock() = Some(renewed));
+            answer = post_as(Some(&renewed)).inspect(|_| *self.user_and_password.lock() = Some(renewed));
         }
         answer.map_err(|error| {
             self.current_server.store(turn + 1, Ordering::Relaxed);
@@ -191,7 +198,7 @@ impl Etcd {
         request: &Value,
         timeout: Duration,
     ) -> Result<Value, CallError> {
-        let mut post = self.agent.current().post(format!("{}://{server}/v3/{method}", self.scheme));
+        let mut post = self.agent.current_agent().post(format!("{}://{server}/v3/{method}", self.scheme));
         if let Some(token) = token {
             post = post.header("Authorization", token);
         }
@@ -211,39 +218,47 @@ impl Etcd {
 
     /// Sends an idempotent request. It retries the servers in rotation for long enough that a majority can elect a
     /// leader.
-    fn call(&self, method: &str, request: &Value) -> Result<Value, MetadataError> {
+    fn call_with_retries(&self, method: &str, request: &Value) -> Result<Value, MetadataError> {
         let attempts = if self.servers.len() > 1 { 3 * self.servers.len() } else { 0 };
         let answer = (0..attempts).find_map(|_| self.call_once(method, request, REQUEST_TIMEOUT).ok());
         answer.map_or_else(
-            || self.call_once(method, request, if attempts > 0 { REQUEST_TIMEOUT } else { FINAL_TIMEOUT }),
+            || {
+                self.call_once(
+                    method,
+                    request,
+                    if attempts > 0 { REQUEST_TIMEOUT } else { SINGLE_SERVER_TIMEOUT },
+                )
+            },
             Ok,
         )
     }
 
-    fn key(&self, key: &str) -> String {
+    fn encode_key(&self, key: &str) -> String {
         BASE64_STANDARD.encode(format!("{}{key}", self.prefix))
     }
 
     /// Reads a key as of a store revision. Revision zero means the latest.
-    fn read_at(&self, key: &str, revision: u64) -> Result<Option<RevisedValue>, MetadataError> {
-        let answer =
-            self.call("kv/range", &json!({ "key": self.key(key), "revision": revision.to_string() }))?;
+    fn read_at_revision(&self, key: &str, revision: u64) -> Result<Option<ValueWithRevision>, MetadataError> {
+        let answer = self.call_with_retries(
+            "kv/range",
+            &json!({ "key": self.encode_key(key), "revision": revision.to_string() }),
+        )?;
         answer["kvs"].get(0).map(parse_entry).transpose()
     }
 
     /// Checks whether an earlier attempt of this write was applied, after a retry has got a conflict. Returns that
     /// attempt's revision if so. The attempt is identified by the random ID in `receipt`. The value cannot identify it,
     /// because two processes may write the same value.
-    fn find_own_write(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
+    fn find_earlier_attempt(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
         let mut at = 0;
-        for _ in 0..MAX_LATER_VERSIONS {
-            let Some(RevisedValue { revision, .. }) =
-                self.read_at(key, at)?.filter(|found| found.revision > expected)
+        for _ in 0..MAX_VERSIONS_TO_SEARCH {
+            let Some(ValueWithRevision { revision, .. }) =
+                self.read_at_revision(key, at)?.filter(|found| found.revision > expected)
             else {
                 return Err(MetadataError::Conflict);
             };
             if self
-                .read_at(RECEIPT_KEY, revision)?
+                .read_at_revision(WRITE_ID_KEY, revision)?
                 .is_some_and(|found| found.value == receipt && found.revision == revision)
             {
                 return Ok(revision);
@@ -255,33 +270,33 @@ impl Etcd {
 }
 
 impl MetadataStore for Etcd {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
-        self.read_at(key, 0)
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
+        self.read_at_revision(key, 0)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
         let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(Vec::new()) };
-        let answer = self.call(
+        let answer = self.call_with_retries(
             "kv/range",
-            &json!({ "key": self.key(first), "range_end": self.key(&format!("{last}\0")) }),
+            &json!({ "key": self.encode_key(first), "range_end": self.encode_key(&format!("{last}\0")) }),
         )?;
         let entries = answer["kvs"].as_array().into_iter().flatten();
         let found: HashMap<&str, &Value> =
             entries.filter_map(|entry| Some((entry["key"].as_str()?, entry))).collect();
         keys.iter()
-            .map(|key| found.get(self.key(key).as_str()).copied().map(parse_entry).transpose())
+            .map(|key| found.get(self.encode_key(key).as_str()).copied().map(parse_entry).transpose())
             .collect()
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?.to_string();
-        let put = |key, value: &[u8]| json!({ "request_put": { "key": self.key(key), "value": BASE64_STANDARD.encode(value) } });
+        let put = |key, value: &[u8]| json!({ "request_put": { "key": self.encode_key(key), "value": BASE64_STANDARD.encode(value) } });
         let expected = expected.unwrap_or(0);
         let request = json!({
-            "compare": [{ "key": self.key(key), "target": "MOD", "result": "EQUAL", "mod_revision": expected.to_string() }],
-            "success": [put(key, value), put(RECEIPT_KEY, receipt.as_bytes())],
+            "compare": [{ "key": self.encode_key(key), "target": "MOD", "result": "EQUAL", "mod_revision": expected.to_string() }],
+            "success": [put(key, value), put(WRITE_ID_KEY, receipt.as_bytes())],
         });
-        let patience = if self.servers.len() > 1 { WRITE_TIMEOUT } else { FINAL_TIMEOUT };
+        let patience = if self.servers.len() > 1 { WRITE_TIMEOUT } else { SINGLE_SERVER_TIMEOUT };
         let (begun, mut failures) = (Instant::now(), 0);
         loop {
             match self.call_once("kv/txn", &request, patience) {
@@ -289,11 +304,13 @@ impl MetadataStore for Etcd {
                     return Ok(parse_u64(&answer["header"]["revision"]));
                 }
                 // After a new login, a single call may have sent the write twice.
-                Ok(_) if failures == 0 && self.user.lock().is_none() => return Err(MetadataError::Conflict),
-                Ok(_) => return self.find_own_write(key, expected, receipt.as_bytes()),
+                Ok(_) if failures == 0 && self.user_and_password.lock().is_none() => {
+                    return Err(MetadataError::Conflict);
+                }
+                Ok(_) => return self.find_earlier_attempt(key, expected, receipt.as_bytes()),
                 Err(error)
                     if failures >= 3 * self.servers.len()
-                        || failures > 0 && begun.elapsed() > FINAL_TIMEOUT =>
+                        || failures > 0 && begun.elapsed() > SINGLE_SERVER_TIMEOUT =>
                 {
                     return Err(error);
                 }

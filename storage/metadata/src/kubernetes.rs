@@ -11,7 +11,7 @@ use crate::credentials::{EtcdCredentials, SetupError};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use records::Records;
-use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
+use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use ureq::http::{Method, Request};
 
 const SCHEME: &str = "kubernetes://";
-const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The field of the Secret's `data` that holds the records.
 const RECORDS_FIELD: &str = "records";
 /// The timeout of a read's first attempt. It is short because a pooled connection may lead to a server that no longer
@@ -27,10 +27,10 @@ const RECORDS_FIELD: &str = "records";
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a write is retried while it conflicts with writes to other keys, or while responses are lost.
-const WRITE_LIMIT: Duration = Duration::from_secs(10);
+const WRITE_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RETRY_PAUSE_MS: u64 = 200;
 /// How long a request is retried while the API server is rate limiting.
-const THROTTLE_LIMIT: Duration = Duration::from_secs(20);
+const RATE_LIMIT_RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The address and credentials for the Kubernetes API.
 #[derive(Clone, Debug)]
@@ -51,23 +51,23 @@ impl ServiceAccount {
             ));
         };
         let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        Ok(Self { server, folder: ACCOUNT_FOLDER.into() })
+        Ok(Self { server, folder: SERVICE_ACCOUNT_DIR.into() })
     }
 }
 
 /// A metadata store kept in one Kubernetes Secret.
-pub struct Kubernetes {
+pub struct KubernetesStore {
     account: ServiceAccount,
     /// The Secret's URL.
-    address: String,
+    secret_url: String,
     agent: ReloadingAgent,
     /// The last text read from [`RECORDS_FIELD`], and its decoded form. Almost every read finds it unchanged.
-    decoded: Mutex<(String, Arc<Records>)>,
+    cached_records: Mutex<(String, Arc<Records>)>,
 }
 
-impl Kubernetes {
+impl KubernetesStore {
     /// Whether `text` has the URL scheme of a Kubernetes store.
-    pub fn is_url(text: &str) -> bool {
+    pub fn is_kubernetes_url(text: &str) -> bool {
         text.starts_with(SCHEME)
     }
 
@@ -89,9 +89,9 @@ impl Kubernetes {
             EtcdCredentials { cacert: Some(account.folder.join("ca.crt")), ..EtcdCredentials::default() };
         Ok(Self {
             account: account.clone(),
-            address: format!("https://{}/api/v1/namespaces/{namespace}/secrets/{name}", account.server),
+            secret_url: format!("https://{}/api/v1/namespaces/{namespace}/secrets/{name}", account.server),
             agent: ReloadingAgent::new(&access, true)?,
-            decoded: Mutex::default(),
+            cached_records: Mutex::default(),
         })
     }
 
@@ -99,7 +99,7 @@ impl Kubernetes {
     ///
     /// # Errors
     /// Fails if a real write would fail.
-    pub fn probe(&self) -> Result<(), MetadataError> {
+    pub fn check_writable(&self) -> Result<(), MetadataError> {
         match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), REQUEST_TIMEOUT) {
             Ok(_) | Err(MetadataError::Conflict) => Ok(()),
             Err(error) => Err(error),
@@ -107,8 +107,8 @@ impl Kubernetes {
     }
 
     /// Returns the random ID of the last write, to any key, that a read has seen. It sends no request.
-    pub fn last_write_seen(&self) -> Option<u64> {
-        self.decoded.lock().1.last_receipt()
+    pub fn last_seen_write_id(&self) -> Option<u64> {
+        self.cached_records.lock().1.last_write_id()
     }
 
     pub(crate) fn servers(&self) -> &[String] {
@@ -130,11 +130,11 @@ impl Kubernetes {
         let exchange = || -> Result<_, ureq::Error> {
             let request = Request::builder()
                 .method(&method)
-                .uri(format!("{}{query}", self.address))
+                .uri(format!("{}{query}", self.secret_url))
                 .header("Authorization", format!("Bearer {}", token.trim()))
                 .header("Content-Type", "application/json")
                 .header("User-Agent", "redoubt");
-            let agent = self.agent.current();
+            let agent = self.agent.current_agent();
             let mut response = match body {
                 "" => agent
                     .run(agent.configure_request(request.body(())?).timeout_global(Some(timeout)).build()),
@@ -151,7 +151,8 @@ impl Kubernetes {
             let (status, retry_after_s, body) =
                 exchange().map_err(|error| MetadataError::Failed(format!("{place}: {error}")))?;
             // A request rejected with 429 has had no effect.
-            let Some(left) = THROTTLE_LIMIT.checked_sub(begun.elapsed()).filter(|_| status == 429) else {
+            let Some(left) = RATE_LIMIT_RETRY_TIMEOUT.checked_sub(begun.elapsed()).filter(|_| status == 429)
+            else {
                 break (status, body);
             };
             std::thread::park_timeout(left.min(Duration::from_secs(retry_after_s.unwrap_or(1_u64).max(1))));
@@ -177,23 +178,23 @@ impl Kubernetes {
         let get = |patience| self.call(Method::GET, "", "", patience);
         let secret = get(FIRST_READ_TIMEOUT).or_else(|_| get(REQUEST_TIMEOUT))?;
         let (text, mut decoded) =
-            (secret["data"][RECORDS_FIELD].as_str().unwrap_or_default(), self.decoded.lock());
+            (secret["data"][RECORDS_FIELD].as_str().unwrap_or_default(), self.cached_records.lock());
         if decoded.0 != text {
             let records = BASE64_STANDARD.decode(text).ok().and_then(|bytes| Records::decode(&bytes));
-            let damaged = || MetadataError::Damaged(format!("\"{RECORDS_FIELD}\" of {}", self.address));
+            let damaged = || MetadataError::Damaged(format!("\"{RECORDS_FIELD}\" of {}", self.secret_url));
             *decoded = (text.into(), Arc::new(records.ok_or_else(damaged)?));
         }
         Ok((secret, decoded.1.clone()))
     }
 }
 
-impl MetadataStore for Kubernetes {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
+impl MetadataStore for KubernetesStore {
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         Ok(self.fetch()?.1.get(key).cloned())
     }
 
     /// Reads several keys. Unlike the trait's contract, this implementation accepts any keys in any order.
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
         let records = self.fetch()?.1;
         Ok(keys.iter().map(|key| records.get(key).cloned()).collect())
     }
@@ -205,17 +206,17 @@ impl MetadataStore for Kubernetes {
         let (begun, mut in_doubt, mut pause_ms) = (Instant::now(), None, 4);
         loop {
             let (mut secret, records) = self.fetch()?;
-            if let Some(revision) = records.revision_of(receipt) {
+            if let Some(revision) = records.revision_of_write(receipt) {
                 return Ok(revision);
             }
             if records.get(key).map(|found| found.revision) != expected {
                 // The Secret has changed, so any attempt still in flight will be rejected.
-                return Err(match in_doubt.is_none_or(|revision| records.has_receipts_from(revision)) {
+                return Err(match in_doubt.is_none_or(|revision| records.has_write_ids_since(revision)) {
                     true => MetadataError::Conflict,
                     false => MetadataError::Failed(format!("it is not known whether {key} was written")),
                 });
             }
-            let (revision, bytes) = records.encode_with(key, value, receipt)?;
+            let (revision, bytes) = records.encode_with_write(key, value, receipt)?;
             secret["data"][RECORDS_FIELD] = BASE64_STANDARD.encode(bytes).into();
             let failure = match self.call(Method::PUT, "", &secret.to_string(), REQUEST_TIMEOUT) {
                 Ok(_) => return Ok(revision),
@@ -228,7 +229,7 @@ impl MetadataStore for Kubernetes {
                 }
                 Err(error) => return Err(error),
             };
-            if begun.elapsed() > WRITE_LIMIT {
+            if begun.elapsed() > WRITE_RETRY_TIMEOUT {
                 return Err(MetadataError::Failed(failure));
             }
             // The random receipt provides jitter, so that competing writers do not collide again.

@@ -10,16 +10,16 @@ mod resolver;
 
 pub use credentials::{EtcdCredentials, SetupError};
 pub use etcd::Etcd;
-pub use kubernetes::{Kubernetes, ServiceAccount};
+pub use kubernetes::{KubernetesStore, ServiceAccount};
 
-use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
+use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 
 /// A metadata store selected by URL.
 pub enum RemoteStore {
     /// A store in etcd, selected by an `etcd://` or `etcds://` URL.
     Etcd(Etcd),
     /// A store in a Kubernetes Secret, selected by a `kubernetes://` URL.
-    Kubernetes(Kubernetes),
+    Kubernetes(KubernetesStore),
 }
 
 impl RemoteStore {
@@ -29,8 +29,8 @@ impl RemoteStore {
     /// # Errors
     /// Fails if the URL is malformed, or the credentials are not suitable for it.
     pub fn new(url: &str, access: &EtcdCredentials) -> Result<Self, SetupError> {
-        match Kubernetes::is_url(url) {
-            true => Kubernetes::new(url, &ServiceAccount::from_pod_environment()?).map(Self::Kubernetes),
+        match KubernetesStore::is_kubernetes_url(url) {
+            true => KubernetesStore::new(url, &ServiceAccount::from_pod_environment()?).map(Self::Kubernetes),
             false => Etcd::new(url, access).map(Self::Etcd),
         }
     }
@@ -39,10 +39,10 @@ impl RemoteStore {
     ///
     /// # Errors
     /// Fails if a real write would fail.
-    pub fn probe(&self) -> Result<(), MetadataError> {
+    pub fn check_writable(&self) -> Result<(), MetadataError> {
         match self {
-            Self::Etcd(etcd) => etcd.probe(),
-            Self::Kubernetes(kubernetes) => kubernetes.probe(),
+            Self::Etcd(etcd) => etcd.check_writable(),
+            Self::Kubernetes(kubernetes) => kubernetes.check_writable(),
         }
     }
 
@@ -54,7 +54,7 @@ impl RemoteStore {
         }
     }
 
-    fn store(&self) -> &dyn MetadataStore {
+    fn as_metadata_store(&self) -> &dyn MetadataStore {
         match self {
             Self::Etcd(etcd) => etcd,
             Self::Kubernetes(kubernetes) => kubernetes,
@@ -63,16 +63,16 @@ impl RemoteStore {
 }
 
 impl MetadataStore for RemoteStore {
-    fn read(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
-        self.store().read(key)
+    fn read(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
+        self.as_metadata_store().read(key)
     }
 
-    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
-        self.store().read_range(keys)
+    fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
+        self.as_metadata_store().read_range(keys)
     }
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
-        self.store().compare_and_set(key, expected, value)
+        self.as_metadata_store().compare_and_set(key, expected, value)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::log::block::trailer_bytes;
 use crate::log::bytes::u64_at;
 use crate::state::{NodeState, encode_state};
 
-const FILE_NAME: &str = "segments";
+const CHECKPOINT_FILE_NAME: &str = "segments";
 /// The size of the header: the log's ID and the checkpoint's number.
 const HEADER_BYTES: usize = 16;
 
@@ -25,7 +25,7 @@ pub(crate) struct Checkpoint {
     /// The state of each storage node, by its slot (index) in the shard.
     pub(crate) nodes: Vec<NodeState>,
     /// The number of segment states that have been written at the start of new log chunks since this checkpoint.
-    pub(crate) states_rewritten: usize,
+    pub(crate) rewritten_state_count: usize,
 }
 
 impl Checkpoint {
@@ -36,7 +36,7 @@ impl Checkpoint {
         cipher: Option<Cipher>,
     ) -> io::Result<Self> {
         Ok(storage
-            .read_control(FILE_NAME)
+            .read_control(CHECKPOINT_FILE_NAME)
             .await?
             .and_then(|bytes| Self::decode(bytes, log_id, cipher))
             .unwrap_or_default())
@@ -50,8 +50,8 @@ impl Checkpoint {
     ) -> io::Result<()> {
         let mut plain = Vec::new();
         for node in &self.nodes {
-            let states = node.segments.values().map(|state| (&state.control, Some(state.point)));
-            let items = encode_state(node.store, 0, states).concat();
+            let states = node.segments.values().map(|state| (&state.control, Some(state.restore_point)));
+            let items = encode_state(node.store_id_and_sequence, 0, states).concat();
             plain.extend((items.len() as u64).to_le_bytes());
             plain.extend(items);
         }
@@ -59,7 +59,7 @@ impl Checkpoint {
         let mut body = zstd::bulk::compress(&plain, 1)?;
         body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
         cipher.inspect(|cipher| cipher.encrypt(&head, &mut body));
-        storage.write_control(FILE_NAME, &[head, body].concat()).await
+        storage.write_control(CHECKPOINT_FILE_NAME, &[head, body].concat()).await
     }
 
     fn decode(mut bytes: Vec<u8>, log_id: u64, cipher: Option<Cipher>) -> Option<Self> {
@@ -75,6 +75,6 @@ impl Checkpoint {
             node.apply_items(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
             nodes.push(node);
         }
-        Some(Self { number: u64_at(head, 8), nodes, states_rewritten: 0 })
+        Some(Self { number: u64_at(head, 8), nodes, rewritten_state_count: 0 })
     }
 }

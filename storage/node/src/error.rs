@@ -20,10 +20,10 @@ pub enum ShardError {
     Storage(#[from] io::Error),
     /// The storage contains no shard.
     #[error("no shard has been made here")]
-    Absent,
+    NotFound,
     /// The storage already contains a shard.
     #[error("a shard exists here already")]
-    Exists,
+    AlreadyExists,
     /// The shard's identity or its nodes' persisted state is damaged or has an unsupported version.
     #[error("the shard cannot be opened: {0}")]
     Unusable(String),

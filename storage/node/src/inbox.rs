@@ -13,20 +13,20 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use redoubt_page::{Lsn, PgId};
-use redoubt_protocol::{CATCH_UP_TICK_MS, ImageProgress, Message, NodeId, Origin, SegmentId, Status};
+use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin, PageTransferProgress, SegmentId, Status};
 
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::signal::register_waker;
-use crate::time_slice::Slicing;
+use crate::time_slice::SliceMeasure;
 
 /// The interval between periodic ticks.
 const PERIODIC_TICK_MS: u64 = 1_000;
 /// The interval between two periodic ticks counts as idle only if fewer bytes of records than this arrive.
-const IDLE_BYTES: u64 = 64 << 10;
+const MAX_IDLE_RECORD_BYTES: u64 = 64 << 10;
 /// After this many consecutive idle periodic ticks, the shard is expected to stay idle for a while.
-const IDLE_TICKS: u32 = 20;
+const TICKS_UNTIL_IDLE: u32 = 20;
 /// The shard is not idle if this many pages are read between two periodic ticks.
-const BUSY_PAGES: u64 = 500;
+const BUSY_PAGES_PER_TICK: u64 = 500;
 /// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, a second apart.
 /// That indicates an engine working on pages that are all in memory.
 const BUSY_CPU_TIME: Duration = Duration::from_millis(100);
@@ -58,7 +58,7 @@ pub trait Outbound {
 
     /// Returns the connection on which to request missing records from a node in another shard, or `None` if there is
     /// currently no connection to it.
-    fn peer(&self, _node: NodeId, _pg: PgId) -> Option<Origin> {
+    fn peer_connection(&self, _node: NodeId, _pg: PgId) -> Option<Origin> {
         None
     }
 
@@ -79,11 +79,11 @@ pub trait Outbound {
 #[derive(Clone, Default)]
 pub struct ShardHandle {
     inbox: Arc<Mutex<Inbox>>,
-    ticks: Arc<ShardClock>,
+    clock: Arc<ShardClock>,
     counters: Arc<Mutex<ShardCounters>>,
     statuses: Arc<Mutex<PublishedStatus>>,
-    pub(crate) work: PageWork,
-    pub(crate) slicing: Slicing,
+    pub(crate) page_work: PageJobPool,
+    pub(crate) slicing: SliceMeasure,
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
@@ -102,7 +102,7 @@ struct ShardClock {
 #[derive(Clone, Debug, Default)]
 struct PublishedStatus {
     statuses: Vec<Status>,
-    incoming_transfers: Vec<(SegmentId, ImageProgress)>,
+    incoming_transfers: Vec<(SegmentId, PageTransferProgress)>,
 }
 
 /// Statistics of a shard since it was opened.
@@ -121,7 +121,7 @@ pub struct ShardCounters {
     /// Records applied to images to produce requested pages, either here or by the reader.
     pub records_applied: u64,
     /// Index entries read to find the records requested by peers and by recovery.
-    pub records_listed: u64,
+    pub index_entries_read: u64,
     /// The number of page images written, counted once per page store.
     pub images_written: u64,
     /// The number of deltas (log records stored with a page instead of a new image) written, counted once per page
@@ -134,7 +134,7 @@ pub struct ShardCounters {
     /// The number of log chunks freed for reuse.
     pub chunks_recycled: u64,
     /// The number of damaged log blocks and page images that were found.
-    pub damage_found: u64,
+    pub damage_found_count: u64,
     /// The number of damaged log blocks and page images that were replaced from a peer.
     pub damage_repaired: u64,
     /// The number of page stores that are currently unreadable and being rebuilt from other stores.
@@ -144,11 +144,11 @@ pub struct ShardCounters {
     /// The bytes of log records that writers sent.
     pub writer_record_bytes: u64,
     /// The bytes that compression saved in the log records that writers sent.
-    pub writer_saved_bytes: u64,
+    pub compression_saved_bytes: u64,
     /// Bytes of records received from peers during catch-up.
     pub peer_record_bytes: u64,
     /// The number of page images received from peers instead of log records.
-    pub peer_images: u64,
+    pub peer_images_received: u64,
     /// The number of page images read by the scrub, the periodic corruption check.
     pub images_scrubbed: u64,
     /// The number of page processing jobs that this shard's thread ran for shards on other threads.
@@ -163,21 +163,21 @@ impl std::iter::Sum for ShardCounters {
             pages_served_in_parts: a.pages_served_in_parts + b.pages_served_in_parts,
             reads_served: a.reads_served + b.reads_served,
             bytes_served: a.bytes_served + b.bytes_served,
-            writer_saved_bytes: a.writer_saved_bytes + b.writer_saved_bytes,
+            compression_saved_bytes: a.compression_saved_bytes + b.compression_saved_bytes,
             records_applied: a.records_applied + b.records_applied,
-            records_listed: a.records_listed + b.records_listed,
+            index_entries_read: a.index_entries_read + b.index_entries_read,
             images_written: a.images_written + b.images_written,
             deltas_written: a.deltas_written + b.deltas_written,
             pages_removed: a.pages_removed + b.pages_removed,
             chunks_in_use: a.chunks_in_use + b.chunks_in_use,
             chunks_recycled: a.chunks_recycled + b.chunks_recycled,
-            damage_found: a.damage_found + b.damage_found,
+            damage_found_count: a.damage_found_count + b.damage_found_count,
             damage_repaired: a.damage_repaired + b.damage_repaired,
             stores_lost: a.stores_lost + b.stores_lost,
             damage_unrepairable: a.damage_unrepairable + b.damage_unrepairable,
             writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,
             peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
-            peer_images: a.peer_images + b.peer_images,
+            peer_images_received: a.peer_images_received + b.peer_images_received,
             images_scrubbed: a.images_scrubbed + b.images_scrubbed,
             page_jobs_stolen: a.page_jobs_stolen + b.page_jobs_stolen,
         })
@@ -186,18 +186,18 @@ impl std::iter::Sum for ShardCounters {
 
 #[derive(Default)]
 struct Inbox {
-    changes: VecDeque<(Origin, Message)>,
+    write_messages: VecDeque<(Origin, Message)>,
     reads: VecDeque<(Origin, Message)>,
     batch_sources: Vec<(Origin, Arc<dyn BatchSource>)>,
     ready_senders: Vec<Origin>,
     /// Senders whose records were not fetched because the log had no space for them.
-    held_back: Vec<Origin>,
+    senders_awaiting_space: Vec<Origin>,
     /// Whether the write loop must run, even if there are no messages.
     is_poll_due: bool,
     idle: IdleDetector,
-    closed: bool,
-    change_waiter: Option<Waker>,
-    read_waiter: Option<Waker>,
+    is_closed: bool,
+    write_loop_waker: Option<Waker>,
+    read_loop_waker: Option<Waker>,
 }
 
 /// Detects when the shard is idle enough for deferrable work.
@@ -218,9 +218,9 @@ struct IdleDetector {
 impl IdleDetector {
     fn observe(&mut self, counters: &ShardCounters, other_cpu_time: Duration) {
         let record_bytes = counters.writer_record_bytes + counters.peer_record_bytes;
-        self.has_recent_writes = record_bytes - self.record_bytes >= IDLE_BYTES;
+        self.has_recent_writes = record_bytes - self.record_bytes >= MAX_IDLE_RECORD_BYTES;
         let is_quiet = !self.has_recent_writes
-            && counters.pages_served - self.pages_served < BUSY_PAGES
+            && counters.pages_served - self.pages_served < BUSY_PAGES_PER_TICK
             && other_cpu_time.saturating_sub(self.other_cpu_time) < BUSY_CPU_TIME;
         (self.record_bytes, self.pages_served) = (record_bytes, counters.pages_served);
         self.other_cpu_time = other_cpu_time;
@@ -228,7 +228,7 @@ impl IdleDetector {
     }
 
     fn is_idle(&self) -> bool {
-        self.idle_ticks >= IDLE_TICKS
+        self.idle_ticks >= TICKS_UNTIL_IDLE
     }
 }
 
@@ -246,7 +246,7 @@ pub(crate) struct WriteMessages {
     pub(crate) messages: Vec<Message>,
     /// The sender of each message.
     pub(crate) senders: Vec<Origin>,
-    to_fetch: Vec<(Origin, Arc<dyn BatchSource>)>,
+    sources_to_fetch: Vec<(Origin, Arc<dyn BatchSource>)>,
 }
 
 impl ShardHandle {
@@ -256,15 +256,15 @@ impl ShardHandle {
     }
 
     /// Like `new`, for a shard that shares its page jobs with other threads.
-    pub fn with_shared_page_work(work: PageWork) -> Self {
-        Self { work, ..Self::default() }
+    pub fn with_shared_page_work(page_work: PageJobPool) -> Self {
+        Self { page_work, ..Self::default() }
     }
 
     /// Makes the shard measure the time slices of its tasks with the clock. Otherwise it counts steps, as a simulation
     /// requires.
     #[must_use]
-    pub fn with_clock(self) -> Self {
-        Self { slicing: Slicing::Time, ..self }
+    pub fn with_timed_slices(self) -> Self {
+        Self { slicing: SliceMeasure::Time, ..self }
     }
 
     /// Makes the shard slow down coalescing while other threads need the CPUs.
@@ -276,7 +276,7 @@ impl ShardHandle {
     /// Runs CPU work on pages, such as decompression, for all shards of the node. Each thread must run one such future
     /// while its shards are opening or running.
     pub async fn serve_page_work(&self) -> Infallible {
-        self.work.serve(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs)).await
+        self.page_work.serve(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs)).await
     }
 
     #[inline]
@@ -302,8 +302,8 @@ impl ShardHandle {
             return self.send_reads(from, std::iter::once(message));
         }
         let mut inbox = self.inbox();
-        inbox.changes.push_back((from, message));
-        let waiter = inbox.change_waiter.take();
+        inbox.write_messages.push_back((from, message));
+        let waiter = inbox.write_loop_waker.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
@@ -312,7 +312,7 @@ impl ShardHandle {
     pub fn send_reads(&self, from: Origin, reads: impl Iterator<Item = Message>) {
         let mut inbox = self.inbox();
         inbox.reads.extend(reads.map(|read| (from, read)));
-        let waiter = inbox.read_waiter.take();
+        let waiter = inbox.read_loop_waker.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
@@ -334,7 +334,7 @@ impl ShardHandle {
         let mut inbox = self.inbox();
         inbox.batch_sources.retain(|(origin, _)| *origin != from);
         inbox.ready_senders.retain(|origin| *origin != from);
-        inbox.held_back.retain(|origin| *origin != from);
+        inbox.senders_awaiting_space.retain(|origin| *origin != from);
     }
 
     /// Advances the shard's clock to `now`, the monotonic time since its start, and returns when to call again. This is
@@ -343,14 +343,14 @@ impl ShardHandle {
     pub fn tick(&self, now: Duration, other_cpu_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
-        let before_ms = self.ticks.now_ms.fetch_max(now_ms, Ordering::AcqRel);
-        let deadline_ms = self.ticks.deadline_ms.load(Ordering::Acquire);
+        let before_ms = self.clock.now_ms.fetch_max(now_ms, Ordering::AcqRel);
+        let deadline_ms = self.clock.deadline_ms.load(Ordering::Acquire);
         if now_ms / PERIODIC_TICK_MS > before_ms / PERIODIC_TICK_MS {
             self.periodic_tick(other_cpu_time());
         } else if deadline_ms <= now_ms {
             let mut inbox = self.inbox();
             inbox.is_poll_due = true;
-            let waiter = inbox.change_waiter.take();
+            let waiter = inbox.write_loop_waker.take();
             drop(inbox);
             waiter.into_iter().for_each(Waker::wake);
         }
@@ -364,37 +364,41 @@ impl ShardHandle {
     /// The time of the last tick.
     #[inline]
     pub(crate) fn now_ms(&self) -> u64 {
-        self.ticks.now_ms.load(Ordering::Acquire)
+        self.clock.now_ms.load(Ordering::Acquire)
     }
 
     /// Requests that the write loop run at this time. It runs at the next periodic tick at the latest.
     #[inline]
     pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
-        self.ticks.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
+        self.clock.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
     }
 
     /// Returns the number of periodic ticks so far.
     #[inline]
     pub(crate) fn periodic_ticks(&self) -> u64 {
-        self.ticks.periodic_ticks.load(Ordering::Acquire)
+        self.clock.periodic_ticks.load(Ordering::Acquire)
     }
 
     /// Returns the segments' statuses as of the last gossip round, or as of startup.
     pub fn statuses(&self) -> Vec<Status> {
-        self.published().statuses.clone()
+        self.published_status().statuses.clone()
     }
 
     /// Returns the segments that are receiving page images instead of records, as of the last gossip round.
-    pub fn incoming_transfers(&self) -> Vec<(SegmentId, ImageProgress)> {
-        self.published().incoming_transfers.clone()
+    pub fn incoming_transfers(&self) -> Vec<(SegmentId, PageTransferProgress)> {
+        self.published_status().incoming_transfers.clone()
     }
 
-    fn published(&self) -> MutexGuard<'_, PublishedStatus> {
+    fn published_status(&self) -> MutexGuard<'_, PublishedStatus> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn publish(&self, statuses: Vec<Status>, incoming_transfers: Vec<(SegmentId, ImageProgress)>) {
-        *self.published() = PublishedStatus { statuses, incoming_transfers };
+    pub(crate) fn publish_status(
+        &self,
+        statuses: Vec<Status>,
+        incoming_transfers: Vec<(SegmentId, PageTransferProgress)>,
+    ) {
+        *self.published_status() = PublishedStatus { statuses, incoming_transfers };
     }
 
     /// Notifies the shard that a sender has batches to fetch. Repeated calls before the fetch have no further effect.
@@ -403,7 +407,7 @@ impl ShardHandle {
         if !inbox.ready_senders.contains(&from) {
             inbox.ready_senders.push(from);
         }
-        let waiter = inbox.change_waiter.take();
+        let waiter = inbox.write_loop_waker.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
@@ -432,9 +436,9 @@ impl ShardHandle {
         let mut inbox = self.inbox();
         inbox.idle.observe(&counters, other_cpu_time);
         inbox.is_poll_due = true;
-        self.ticks.is_idle.store(inbox.idle.is_idle(), Ordering::Release);
-        self.ticks.periodic_ticks.fetch_add(1, Ordering::AcqRel);
-        let waiter = inbox.change_waiter.take();
+        self.clock.is_idle.store(inbox.idle.is_idle(), Ordering::Release);
+        self.clock.periodic_ticks.fetch_add(1, Ordering::AcqRel);
+        let waiter = inbox.write_loop_waker.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
@@ -442,7 +446,7 @@ impl ShardHandle {
     /// Whether there have been almost no writes, reads or CPU use for a while.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
-        self.ticks.is_idle.load(Ordering::Acquire)
+        self.clock.is_idle.load(Ordering::Acquire)
     }
 
     /// Whether more than a few records arrived between the last two periodic ticks.
@@ -453,8 +457,8 @@ impl ShardHandle {
     /// Stops the shard once it has handled the messages already sent.
     pub fn close(&self) {
         let mut inbox = self.inbox();
-        inbox.closed = true;
-        let waiters = [inbox.change_waiter.take(), inbox.read_waiter.take()];
+        inbox.is_closed = true;
+        let waiters = [inbox.write_loop_waker.take(), inbox.read_loop_waker.take()];
         drop(inbox);
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
@@ -462,7 +466,7 @@ impl ShardHandle {
     /// Waits for state-changing messages and adds them to `changes`. Returns false once the shard is closed. Fetches at
     /// most about `max_bytes` of records, and none if that is zero. A batch becomes known as durable only through the
     /// VDL in a later batch, so smaller batches let that happen sooner.
-    pub(crate) fn poll_changes(
+    pub(crate) fn poll_write_messages(
         &self,
         context: &Context<'_>,
         max_bytes: usize,
@@ -470,32 +474,33 @@ impl ShardHandle {
     ) -> Poll<bool> {
         let mut guard = self.inbox();
         let inbox = &mut *guard;
-        if max_bytes > 0 && !inbox.held_back.is_empty() {
-            inbox.ready_senders.append(&mut inbox.held_back);
+        if max_bytes > 0 && !inbox.senders_awaiting_space.is_empty() {
+            inbox.ready_senders.append(&mut inbox.senders_awaiting_space);
         }
         let is_tick = std::mem::take(&mut inbox.is_poll_due);
-        if inbox.changes.is_empty() && inbox.ready_senders.is_empty() && !is_tick {
-            if inbox.closed {
+        if inbox.write_messages.is_empty() && inbox.ready_senders.is_empty() && !is_tick {
+            if inbox.is_closed {
                 return Poll::Ready(false);
             }
-            register_waker(&mut inbox.change_waiter, context.waker());
+            register_waker(&mut inbox.write_loop_waker, context.waker());
             return Poll::Pending;
         }
-        inbox.change_waiter = None;
-        while let Some((origin, message)) = inbox.changes.pop_front() {
+        inbox.write_loop_waker = None;
+        while let Some((origin, message)) = inbox.write_messages.pop_front() {
             changes.senders.push(origin);
             changes.messages.push(message);
         }
-        changes.to_fetch.extend(
+        changes.sources_to_fetch.extend(
             inbox.batch_sources.iter().filter(|(origin, _)| inbox.ready_senders.contains(origin)).cloned(),
         );
         inbox.ready_senders.clear();
         drop(guard);
         // Fetch without holding the lock, because the writer may be notifying the shard at the same time.
-        for (origin, cargo) in changes.to_fetch.drain(..) {
+        for (origin, cargo) in changes.sources_to_fetch.drain(..) {
             if cargo.fetch_batches(max_bytes, &mut changes.messages) {
                 let mut inbox = self.inbox();
-                let later = if max_bytes > 0 { &mut inbox.ready_senders } else { &mut inbox.held_back };
+                let later =
+                    if max_bytes > 0 { &mut inbox.ready_senders } else { &mut inbox.senders_awaiting_space };
                 later.push(origin);
             }
             changes.senders.resize(changes.messages.len(), origin);
@@ -510,10 +515,10 @@ impl ShardHandle {
             if !inbox.reads.is_empty() {
                 return Poll::Ready(ReadWork::Messages(inbox.reads.drain(..).collect()));
             }
-            if inbox.closed {
+            if inbox.is_closed {
                 return Poll::Ready(ReadWork::Closed);
             }
-            register_waker(&mut inbox.read_waiter, context.waker());
+            register_waker(&mut inbox.read_loop_waker, context.waker());
             Poll::Pending
         })
         .await
@@ -556,9 +561,9 @@ mod tests {
         };
         let hardly = Duration::from_millis(5);
         for (bytes, pages, company) in
-            [(IDLE_BYTES, 0, hardly), (0, BUSY_PAGES, hardly), (0, 0, BUSY_CPU_TIME)]
+            [(MAX_IDLE_RECORD_BYTES, 0, hardly), (0, BUSY_PAGES_PER_TICK, hardly), (0, 0, BUSY_CPU_TIME)]
         {
-            (1..IDLE_TICKS).for_each(|_| assert!(!look(100, 5, hardly)));
+            (1..TICKS_UNTIL_IDLE).for_each(|_| assert!(!look(100, 5, hardly)));
             assert!(look(100, 5, hardly));
             assert!(!look(bytes, pages, company), "somebody is busy");
             assert!(!look(0, 0, hardly), "he may go on");

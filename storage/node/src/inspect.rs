@@ -28,7 +28,7 @@ pub struct Inspector<S: Storage> {
     identity: ShardIdentity,
     cipher: Option<Cipher>,
     log: Log<S>,
-    scanned: Vec<ScannedChunk>,
+    scanned_chunks: Vec<ScannedChunk>,
     checkpoint: Checkpoint,
 }
 
@@ -54,11 +54,11 @@ impl<S: Storage> Inspector<S> {
     /// # Errors
     /// `NotFound`, or when the storage fails.
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
-        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
+        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
         let shape = identity.log_config(&ShardOptions { cipher, ..ShardOptions::default() });
-        let (log, scanned) = Log::open(Rc::clone(&storage), shape).await?;
+        let (log, scanned_chunks) = Log::open(Rc::clone(&storage), shape).await?;
         let checkpoint = Checkpoint::read(&*storage, identity.log_id, cipher).await?;
-        Ok(Self { storage, identity, cipher, log, scanned, checkpoint })
+        Ok(Self { storage, identity, cipher, log, scanned_chunks, checkpoint })
     }
 
     /// Returns the nodes that this shard hosts.
@@ -70,10 +70,10 @@ impl<S: Storage> Inspector<S> {
     ///
     /// # Errors
     /// When there is no such node, or the storage fails.
-    pub async fn has_segment_for(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
-        let slot = self.slot(node)?;
+    pub async fn has_segment_for_page(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
+        let slot = self.slot_of_node(node)?;
         Ok(find_segment(
-            &recover_node_state(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?,
+            &recover_node_state(&self.log, &mut self.scanned_chunks, &self.checkpoint, node, slot).await?,
             page,
         )
         .is_ok())
@@ -91,12 +91,13 @@ impl<S: Storage> Inspector<S> {
         page: PageId,
         upto: Option<Lsn>,
     ) -> Result<String, ShardError> {
-        let slot = self.slot(node)?;
-        let memory = recover_node_state(&self.log, &mut self.scanned, &self.checkpoint, node, slot).await?;
+        let slot = self.slot_of_node(node)?;
+        let memory =
+            recover_node_state(&self.log, &mut self.scanned_chunks, &self.checkpoint, node, slot).await?;
         let (pg, segment) = find_segment(&memory, page)?;
         let mut text = describe_segment(node, segment);
         let (name, store_id) = self.identity.store_file_and_id(slot);
-        if !self.storage.names().await?.contains(&name) {
+        if !self.storage.list_names().await?.contains(&name) {
             return Err(ShardError::Unusable(format!("its page store {name} is missing")));
         }
         let device = self.storage.open_pages(&name).await?;
@@ -121,7 +122,7 @@ impl<S: Storage> Inspector<S> {
         }
         let image = image.unwrap_or_else(|| {
             text.push_str("there is no image of this page yet\n");
-            Page::absent(page)
+            Page::never_written(page)
         });
         let upto = upto.unwrap_or_else(|| self.highest_persisted_vdl(node, slot, &memory, segment));
         self.describe_replay(&mut text, slot, pg, segment, image, upto).await?;
@@ -138,7 +139,7 @@ impl<S: Storage> Inspector<S> {
         mut image: Page,
         upto: Lsn,
     ) -> Result<(), ShardError> {
-        let found = self.log.find(pg, image.page_id(), image.lsn(), upto).await?;
+        let found = self.log.find_page_records(pg, image.page_id(), image.lsn(), upto).await?;
         for places in found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn) {
             let lsn = places[0].entry.lsn;
             if segment.control.history.is_truncated(lsn) {
@@ -180,13 +181,14 @@ impl<S: Storage> Inspector<S> {
         recovered: &RecoveredNode,
         segment: &SegmentState,
     ) -> Lsn {
-        let mut vdl = segment.point.persisted_vdl;
+        let mut vdl = segment.restore_point.persisted_vdl;
         let recent = self
-            .scanned
+            .scanned_chunks
             .iter()
             .filter(|chunk| recovered.state_generation.is_none_or(|since| chunk.generation >= since));
         for chunk in recent {
-            let blocks = chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records);
+            let blocks =
+                chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records);
             let all = blocks
                 .filter_map(|block| decode_batches(&block.header, &block.contents(&chunk.bytes)?))
                 .flatten();
@@ -202,7 +204,7 @@ impl<S: Storage> Inspector<S> {
     /// # Errors
     /// When the storage fails.
     pub async fn describe_log(&self, node: NodeId, from: Lsn, upto: Lsn) -> Result<String, ShardError> {
-        let slot = self.slot(node)?;
+        let slot = self.slot_of_node(node)?;
         let mut text = String::new();
         for chunk in self.log.chunks() {
             let overlaps = chunk.lsn_ranges().iter().any(|(_, low, high)| *low <= upto && *high >= from);
@@ -217,7 +219,7 @@ impl<S: Storage> Inspector<S> {
         Ok(text)
     }
 
-    fn slot(&self, node: NodeId) -> Result<usize, ShardError> {
+    fn slot_of_node(&self, node: NodeId) -> Result<usize, ShardError> {
         let slot = self.identity.nodes.iter().position(|(other, _)| *other == node);
         slot.ok_or_else(|| ShardError::Unusable(format!("there is no node {node} here")))
     }
@@ -264,11 +266,11 @@ fn describe_chunk(
     upto: Lsn,
 ) {
     let _ = writeln!(text, "chunk file {} in generation {}", chunk.file_number, chunk.generation.get());
-    for range in &scanned.scan.unreadable {
+    for range in &scanned.scan.unreadable_ranges {
         let (first, sectors) = (range.start / SECTOR_BYTES, range.len() / SECTOR_BYTES);
         let _ = writeln!(text, "  sectors {first} and on, {sectors} in all: no readable block");
     }
-    for block in scanned.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
+    for block in scanned.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records) {
         let Some(contents) = block.contents(&scanned.bytes) else { continue };
         for part in decode_batches(&block.header, &contents).unwrap_or_default() {
             let (positions, body) = (part.positions, &contents[part.records]);
@@ -286,9 +288,9 @@ fn describe_chunk(
                 "  block {} of node {node} at sector {}, {} sectors, segment {}, flushed up to {}: epoch {}, VDL {}, tail {}, read floor {}",
                 header.sequence,
                 block.offset / SECTOR_BYTES,
-                block_bytes(block.header.length as usize) / SECTOR_BYTES,
+                block_bytes(block.header.payload_bytes as usize) / SECTOR_BYTES,
                 part.segments[slot],
-                header.flushed.get(),
+                header.flushed_position.get(),
                 positions.volume_epoch,
                 positions.vdl,
                 positions.pg_tail,

@@ -23,6 +23,6 @@ mod time_slice;
 pub use error::ShardError;
 pub use inbox::{BatchSource, Outbound, ShardCounters, ShardHandle};
 pub use inspect::{Inspector, image_offsets};
-pub use page_work::PageWork;
+pub use page_work::PageJobPool;
 pub use placement::{MAX_SHARDS, Placement};
 pub use shard::{Salvage, SalvageError, SalvagedShard, Scheduler, Shard, ShardIdentity, ShardOptions};

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 /// Marks either end of the linked list.
-const NONE: usize = usize::MAX;
+const END_OF_LIST: usize = usize::MAX;
 
 struct Entry<K, V> {
     key: K,
     value: V,
-    newer: usize,
-    older: usize,
+    newer_index: usize,
+    older_index: usize,
 }
 
 /// A map of at most `capacity` entries. Entries live in one vector, linked by the order of their use.
@@ -18,21 +18,27 @@ pub struct Lru<K, V> {
     capacity: usize,
     indexes: HashMap<K, usize>,
     entries: Vec<Entry<K, V>>,
-    newest: usize,
-    oldest: usize,
+    newest_index: usize,
+    oldest_index: usize,
 }
 
 impl<K: Copy + Eq + Hash, V> Lru<K, V> {
     /// Creates an empty map for up to `capacity` entries. With zero, it stores nothing.
     pub fn new(capacity: usize) -> Self {
-        Self { capacity, indexes: HashMap::new(), entries: Vec::new(), newest: NONE, oldest: NONE }
+        Self {
+            capacity,
+            indexes: HashMap::new(),
+            entries: Vec::new(),
+            newest_index: END_OF_LIST,
+            oldest_index: END_OF_LIST,
+        }
     }
 
     /// The value of `key`, which becomes the most recently used.
     pub fn get(&mut self, key: K) -> Option<&V> {
         let place = *self.indexes.get(&key)?;
         self.unlink(place);
-        self.link_newest(place);
+        self.link_as_newest(place);
         Some(&self.entries[place].value)
     }
 
@@ -46,10 +52,10 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             self.unlink(place);
             place
         } else if self.entries.len() < self.capacity {
-            self.entries.push(Entry { key, value, newer: NONE, older: NONE });
+            self.entries.push(Entry { key, value, newer_index: END_OF_LIST, older_index: END_OF_LIST });
             self.entries.len() - 1
         } else {
-            let place = self.oldest;
+            let place = self.oldest_index;
             self.unlink(place);
             self.indexes.remove(&self.entries[place].key);
             self.entries[place].key = key;
@@ -57,7 +63,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             place
         };
         self.indexes.insert(key, place);
-        self.link_newest(place);
+        self.link_as_newest(place);
     }
 
     /// Removes the entry for `key`.
@@ -70,15 +76,15 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             return;
         }
         // The last entry moved into the removed one's position, so update its neighbours and the key map.
-        let (newer, older) = (self.entries[place].newer, self.entries[place].older);
+        let (newer, older) = (self.entries[place].newer_index, self.entries[place].older_index);
         self.indexes.insert(self.entries[place].key, place);
         match newer {
-            NONE => self.newest = place,
-            _ => self.entries[newer].older = place,
+            END_OF_LIST => self.newest_index = place,
+            _ => self.entries[newer].older_index = place,
         }
         match older {
-            NONE => self.oldest = place,
-            _ => self.entries[older].newer = place,
+            END_OF_LIST => self.oldest_index = place,
+            _ => self.entries[older].newer_index = place,
         }
     }
 
@@ -86,13 +92,13 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
         let entries = std::mem::take(&mut self.entries);
         let mut by_age: Vec<usize> = Vec::with_capacity(entries.len());
-        let mut place = self.oldest;
-        while place != NONE {
+        let mut place = self.oldest_index;
+        while place != END_OF_LIST {
             by_age.push(place);
-            place = entries[place].newer;
+            place = entries[place].newer_index;
         }
         self.indexes.clear();
-        (self.newest, self.oldest) = (NONE, NONE);
+        (self.newest_index, self.oldest_index) = (END_OF_LIST, END_OF_LIST);
         let mut entries: Vec<Option<Entry<K, V>>> = entries.into_iter().map(Some).collect();
         for place in by_age {
             let entry = entries[place].take().expect("an entry is linked once");
@@ -103,25 +109,25 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
     }
 
     fn unlink(&mut self, index: usize) {
-        let (newer, older) = (self.entries[index].newer, self.entries[index].older);
+        let (newer, older) = (self.entries[index].newer_index, self.entries[index].older_index);
         match newer {
-            NONE => self.newest = older,
-            _ => self.entries[newer].older = older,
+            END_OF_LIST => self.newest_index = older,
+            _ => self.entries[newer].older_index = older,
         }
         match older {
-            NONE => self.oldest = newer,
-            _ => self.entries[older].newer = newer,
+            END_OF_LIST => self.oldest_index = newer,
+            _ => self.entries[older].newer_index = newer,
         }
     }
 
-    fn link_newest(&mut self, index: usize) {
-        self.entries[index].newer = NONE;
-        self.entries[index].older = self.newest;
-        match self.newest {
-            NONE => self.oldest = index,
-            newest => self.entries[newest].newer = index,
+    fn link_as_newest(&mut self, index: usize) {
+        self.entries[index].newer_index = END_OF_LIST;
+        self.entries[index].older_index = self.newest_index;
+        match self.newest_index {
+            END_OF_LIST => self.oldest_index = index,
+            newest => self.entries[newest].newer_index = index,
         }
-        self.newest = index;
+        self.newest_index = index;
     }
 }
 

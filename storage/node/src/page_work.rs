@@ -24,9 +24,9 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// One thread's handle to a node's page job queues. The default has no queues, and runs each job inline.
 #[derive(Clone, Default)]
-pub struct PageWork {
+pub struct PageJobPool {
     queues: Option<Arc<[Queue]>>,
-    thread: usize,
+    thread_index: usize,
 }
 
 #[derive(Default)]
@@ -35,33 +35,33 @@ struct Queue {
     jobs: Mutex<VecDeque<Job>>,
     /// How many times this queue's thread has woken another thread for help. Used to choose the next helper
     /// round-robin.
-    help_requests: AtomicUsize,
+    helper_wake_count: AtomicUsize,
     is_notified: AtomicBool,
     waker: AtomicWaker,
 }
 
-impl PageWork {
+impl PageJobPool {
     /// A handle without queues, which runs each job immediately on the caller's thread.
-    pub const INLINE: &'static Self = &Self { queues: None, thread: 0 };
+    pub const INLINE: &'static Self = &Self { queues: None, thread_index: 0 };
 
     /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::serve_page_work`]
     /// concurrently with its shards.
     pub fn for_threads(count: usize) -> Vec<Self> {
         let queues: Option<Arc<[Queue]>> =
             (count > 1).then(|| (0..count).map(|_| Queue::default()).collect());
-        (0..count).map(|thread| Self { queues: queues.clone(), thread }).collect()
+        (0..count).map(|thread_index| Self { queues: queues.clone(), thread_index }).collect()
     }
 
     /// Returns the number of this thread's jobs that have not started.
-    pub fn waiting_jobs(&self) -> usize {
-        self.queues.as_ref().map_or(0, |queues| queues[self.thread].jobs().len())
+    pub fn waiting_job_count(&self) -> usize {
+        self.queues.as_ref().map_or(0, |queues| queues[self.thread_index].jobs().len())
     }
 
     /// Runs one job, if there is any. Returns whether it was stolen from another thread.
-    pub fn run_next(&self) -> Option<bool> {
+    pub fn run_next_job(&self) -> Option<bool> {
         let queues = self.queues.as_ref()?;
         let take =
-            |step: usize| Some((step, queues[(self.thread + step) % queues.len()].jobs().pop_front()?));
+            |step: usize| Some((step, queues[(self.thread_index + step) % queues.len()].jobs().pop_front()?));
         let (step, job) = (0..queues.len()).find_map(take)?;
         job();
         Some(step > 0)
@@ -79,7 +79,7 @@ impl PageWork {
     /// Runs a job on any of the node's threads, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let Some(queues) = &self.queues else { return job() };
-        let (own, (done, result)) = (&queues[self.thread], oneshot::channel());
+        let (own, (done, result)) = (&queues[self.thread_index], oneshot::channel());
         let waiting = {
             let mut jobs = own.jobs();
             jobs.push_back(Box::new(move || drop(done.send(job()))));
@@ -88,8 +88,8 @@ impl PageWork {
         // Always wake this thread too, because the others may be busy or may have exited.
         own.notify();
         if waiting > JOBS_PER_YIELD && waiting % JOBS_PER_YIELD == 1 {
-            let step = 1 + own.help_requests.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
-            queues[(self.thread + step) % queues.len()].notify();
+            let step = 1 + own.helper_wake_count.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
+            queues[(self.thread_index + step) % queues.len()].notify();
         }
         result.await.expect("a job on a page does not panic")
     }
@@ -98,9 +98,9 @@ impl PageWork {
     pub(crate) async fn serve(&self, on_stolen: impl Fn(u64)) -> Infallible {
         let Some(queues) = &self.queues else { return std::future::pending().await };
         loop {
-            queues[self.thread].notified().await;
+            queues[self.thread_index].wait_for_notification().await;
             loop {
-                let turn = std::iter::from_fn(|| self.run_next()).take(JOBS_PER_YIELD);
+                let turn = std::iter::from_fn(|| self.run_next_job()).take(JOBS_PER_YIELD);
                 let (done, stolen) =
                     turn.fold((0, 0), |(done, stolen), is_stolen| (done + 1, stolen + u64::from(is_stolen)));
                 on_stolen(stolen);
@@ -125,7 +125,7 @@ impl Queue {
         }
     }
 
-    async fn notified(&self) {
+    async fn wait_for_notification(&self) {
         poll_fn(|context| {
             self.waker.register(context.waker());
             if self.is_notified.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn other_threads_are_woken_only_for_a_backlog_and_are_not_required() {
         for (jobs, expected) in [(4, [0, 0]), (8, [4, 0]), (20, [4, 4])] {
-            let threads = PageWork::for_threads(3);
+            let threads = PageJobPool::for_threads(3);
             let mut all = pin!(join_all((0..jobs).map(|job| threads[0].run(move || job))));
             assert_eq!(all.as_mut().now_or_never(), None);
             let one_turn = |thread: usize| {

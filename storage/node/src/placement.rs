@@ -38,7 +38,7 @@ impl Placement {
     }
 
     /// Returns the shard that holds, or will hold, a protection group.
-    pub fn shard_of(&self, pg: PgId) -> usize {
+    pub fn shard_of_group(&self, pg: PgId) -> usize {
         self.exceptions.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
     }
 
@@ -74,7 +74,7 @@ mod tests {
                 .iter()
                 .map(|&(shard, pg, id)| (shard, Address { pg: PgId::new(pg), segment: SegmentId::new(id) }));
             let placement = Placement::new(spread, held);
-            assert_eq!([0, 1, 2, 3, 4].map(|pg| placement.shard_of(PgId::new(pg))), expect);
+            assert_eq!([0, 1, 2, 3, 4].map(|pg| placement.shard_of_group(PgId::new(pg))), expect);
             assert_eq!(Placement::parse(&placement.to_string(), 3), Some(placement));
         };
         check(2, &[], [0, 1, 0, 1, 0]);

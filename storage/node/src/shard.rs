@@ -114,7 +114,7 @@ impl Default for ShardOptions {
 impl ShardOptions {
     fn store_options(&self) -> StoreOptions {
         StoreOptions {
-            cached_nodes: self.cached_index_nodes,
+            cached_index_nodes: self.cached_index_nodes,
             extent_bytes: self.chunk_bytes / 16,
             cipher: self.cipher,
         }
@@ -126,18 +126,18 @@ impl ShardOptions {
 const RESERVED_CHUNKS: usize = 2;
 
 /// The sender and destination address for messages between nodes of the same shard.
-const LOCAL_PEERS: Origin = Origin::new(u64::MAX);
+const LOCAL_PEERS_ADDRESS: Origin = Origin::new(u64::MAX);
 
 /// One storage node of a shard.
 struct Node<S: Storage> {
     id: NodeId,
     /// The slot (index in the shard) of the first node that uses the same page store. That node updates the store for
     /// all that share it.
-    store_owner: usize,
+    store_owner_slot: usize,
     store: Rc<RefCell<Rc<PageStore<S::Pages>>>>,
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
-    by_group: RefCell<BTreeMap<PgId, SegmentId>>,
+    segment_by_group: RefCell<BTreeMap<PgId, SegmentId>>,
     /// The truncation histories, by volume epoch, that have already been written in the current log chunk.
     logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
@@ -150,7 +150,7 @@ struct Node<S: Storage> {
 struct CachedPage {
     page: Page,
     /// All of the page's records up to this LSN have been applied.
-    complete_to: Lsn,
+    complete_lsn: Lsn,
 }
 
 /// The storage nodes that share one thread and one log, with their page stores.
@@ -169,24 +169,24 @@ pub struct Shard<S: Storage> {
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
     outgoing: RefCell<outgoing::OutgoingMessages>,
-    pending: RefCell<pending::PendingWrites>,
-    creating: RefCell<Vec<write_loop::PendingCreation>>,
+    pending_writes: RefCell<pending::PendingWrites>,
+    pending_creations: RefCell<Vec<write_loop::PendingCreation>>,
     catch_up: RefCell<CatchUp>,
     transfers: catch_up::TransferBuffers,
-    reads: RefCell<std::collections::VecDeque<read_loop::ReadJob>>,
-    cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
-    damage: RefCell<repair::Damage>,
+    read_queue: RefCell<std::collections::VecDeque<read_loop::ReadJob>>,
+    page_cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
+    damage: RefCell<repair::UnrepairedDamage>,
     peer_repairs: RefCell<peer_repair::PeerRepairs>,
     healthy_peers: RefCell<reset::HealthyPeers>,
     /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
     /// quorum without this shard.
     reset_signal: Signal,
     reclaim: reclaim::ReclaimState,
-    scrub: Cell<scrub::Scrub>,
+    scrub: Cell<scrub::ScrubProgress>,
     /// Tracks the pages that have many log records newer than their stored images.
     hot_pages: RefCell<hot_pages::HotPages>,
     /// Wakes the read loop when there are reads to serve.
-    reads_waiting: Signal,
+    read_signal: Signal,
     /// Wakes the background loop: a chunk has filled up, the VDL or read floor has advanced, space is low, or damage
     /// was found.
     background_signal: Signal,
@@ -197,25 +197,25 @@ pub struct Shard<S: Storage> {
     /// Whether the write loop is waiting for log space.
     is_waiting_for_space: Cell<bool>,
     /// The generation of the oldest log chunk that may hold the start of a batch whose end has not been written yet.
-    partial_batch_from: Cell<Option<LogGeneration>>,
+    partial_batch_generation: Cell<Option<LogGeneration>>,
     /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
     is_store_full: Cell<bool>,
     /// The periodic tick at which writers were last notified that the disk is full.
-    disk_full_reported_at: Cell<Option<u64>>,
+    disk_full_report_tick: Cell<Option<u64>>,
     /// Prefetched records of the pages that are being coalesced.
-    prefetched: RefCell<prefetch::PrefetchedRecords>,
+    prefetched_records: RefCell<prefetch::PrefetchedRecords>,
     pacing: RefCell<pacing::Pacing>,
-    fill_report: Cell<pressure::FillReport>,
+    last_fill_report: Cell<pressure::FillReport>,
     /// The periodic tick at which free disk space was last checked.
-    disk_checked_at: Cell<Option<u64>>,
+    disk_check_tick: Cell<Option<u64>>,
     /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
     /// be dropped for lack of space.
     is_rejecting_out_of_order: Cell<bool>,
     /// Set once the page stores' latest commits have been recorded in the log.
-    store_commit_logged: Signal,
+    store_commit_logged_signal: Signal,
     /// Whether the background loop is waiting for a newer VDL or read floor to be persisted, or for a segment to
     /// receive missing records.
-    awaits_progress: Cell<bool>,
+    is_background_blocked: Cell<bool>,
     /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
     is_trim_due: Cell<bool>,
     /// Whether every segment that was damaged has been repaired and marked as clean again.
@@ -225,7 +225,7 @@ pub struct Shard<S: Storage> {
     idle_coalesce_budget: Cell<(u64, usize)>,
     /// The LSN of the last bulk load record for which the writer was asked to send its VDL and read floor.
     bulk_load_requested_lsn: Cell<Lsn>,
-    closed: Cell<bool>,
+    is_closed: Cell<bool>,
     #[cfg(feature = "injected-bugs")]
     injected_bug: Cell<redoubt_protocol::InjectedBug>,
 }
@@ -263,7 +263,7 @@ impl<S: Storage> Shard<S> {
 
     async fn run_loops(&self) -> Result<(), ShardError> {
         self.is_running.set(true);
-        self.count_lost_stores();
+        self.update_lost_store_count();
         let (write, mut read, mut background) =
             (pin!(self.write_loop()), pin!(self.read_loop()), pin!(self.background_loop()));
         let slicing = self.handle.slicing;
@@ -288,7 +288,7 @@ impl<S: Storage> Shard<S> {
         self.nodes
             .iter()
             .enumerate()
-            .filter(move |(_, node)| node.store_owner == self.nodes[slot].store_owner)
+            .filter(move |(_, node)| node.store_owner_slot == self.nodes[slot].store_owner_slot)
     }
 
     fn update_counters(&self, change: impl FnOnce(&mut ShardCounters)) {
@@ -316,7 +316,7 @@ impl<S: Storage> Shard<S> {
     /// Starts a new log chunk, which begins with every node's state.
     async fn begin_generation(&self) -> Result<(), ShardError> {
         let mut states = self.encode_node_states().await?;
-        self.carry_histories(&mut states);
+        self.carry_over_histories(&mut states);
         self.log.begin_generation(&states).await?;
         self.is_trim_due.set(true);
         let in_use = self.log.chunks().len() as u64;

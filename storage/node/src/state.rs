@@ -22,7 +22,7 @@ const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
 const SEGMENT_HEADER_BYTES: usize = 56;
 /// The maximum size of one part of a node's state, unless a single item is longer.
-const PART_BYTES: usize = 16 * 1024;
+const MAX_STATE_PART_BYTES: usize = 16 * 1024;
 
 /// A segment's persistent state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct SegmentState {
     /// The segment's identity, membership and epochs.
     pub control: ControlState,
     /// The segment's LSN positions. Ignored in an item that was written because the control state changed.
-    pub point: RestorePoint,
+    pub restore_point: RestorePoint,
 }
 
 /// A node's state, as recovered from the log.
@@ -40,9 +40,9 @@ pub struct NodeState {
     pub segments: BTreeMap<SegmentId, SegmentState>,
     /// The ID of the node's page store, and the sequence number of its last commit known to be durable. A store found
     /// at an older commit is treated as unusable.
-    pub store: (u64, u64),
+    pub store_id_and_sequence: (u64, u64),
     /// The number of the checkpoint that holds the states of the segments that are not in `segments`, or zero.
-    pub checkpoint: u64,
+    pub checkpoint_number: u64,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
 
@@ -53,14 +53,14 @@ pub struct StateError(&'static str);
 
 /// The error for a segment item whose truncation history is missing. It is the only state error that a lost or torn
 /// block can cause.
-pub const MISSING_HISTORY: StateError = StateError("a segment's history is missing");
+pub const MISSING_HISTORY_ERROR: StateError = StateError("a segment's history is missing");
 
 /// Appends a state item that holds a truncation history.
-pub fn put_history(out: &mut Vec<u8>, history: &TruncationHistory) {
+pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
     let mut item = Vec::with_capacity(8 + history.ranges().len() * 24);
     item.extend_from_slice(&history.epoch().get().to_le_bytes());
     for range in history.ranges() {
-        for number in [range.after.get(), range.upto.get(), range.epoch.get()] {
+        for number in [range.start_lsn.get(), range.end_lsn.get(), range.epoch.get()] {
             item.extend_from_slice(&number.to_le_bytes());
         }
     }
@@ -69,16 +69,16 @@ pub fn put_history(out: &mut Vec<u8>, history: &TruncationHistory) {
 
 /// Appends a state item that holds a segment's state. The segment's truncation history must be written before it in the
 /// same log chunk.
-pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoint) {
+pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoint) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
     let positions = [
-        point.linked,
+        point.complete_lsn,
         point.persisted_vdl,
         point.pg_tail,
         point.read_floor,
-        point.coalesced,
-        point.collected,
+        point.coalesced_lsn,
+        point.gc_lsn,
     ];
     item.extend_from_slice(&epoch.get().to_le_bytes());
     positions.iter().for_each(|lsn| item.extend_from_slice(&lsn.get().to_le_bytes()));
@@ -88,7 +88,7 @@ pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoi
 }
 
 /// Appends a page store item: the store's ID and the sequence number of its last commit.
-pub fn put_store(out: &mut Vec<u8>, store: (u64, u64)) {
+pub fn put_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
     put_item(out, STORE_TAG, &item);
@@ -109,17 +109,17 @@ pub fn encode_state<'a>(
 ) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
     let mut histories = BTreeMap::new();
-    put_store(&mut parts[0], store);
+    put_store_item(&mut parts[0], store);
     put_item(&mut parts[0], CHECKPOINT_TAG, &checkpoint.to_le_bytes());
     for (control, point) in segments {
-        if parts.last().is_some_and(|part| part.len() >= PART_BYTES) {
+        if parts.last().is_some_and(|part| part.len() >= MAX_STATE_PART_BYTES) {
             parts.push(Vec::new());
         }
         let part = parts.last_mut().expect("there is a first part");
         if histories.insert(control.history.epoch(), ()).is_none() {
-            put_history(part, &control.history);
+            put_history_item(part, &control.history);
         }
-        point.inspect(|point| put_segment(part, control, point));
+        point.inspect(|point| put_segment_item(part, control, point));
     }
     parts
 }
@@ -139,8 +139,10 @@ impl NodeState {
             match header[0] {
                 HISTORY_TAG => self.apply_history(item)?,
                 SEGMENT_TAG => self.apply_segment(item)?,
-                STORE_TAG if item.len() == 16 => self.store = (u64_at(item, 0), u64_at(item, 8)),
-                CHECKPOINT_TAG if item.len() == 8 => self.checkpoint = u64_at(item, 0),
+                STORE_TAG if item.len() == 16 => {
+                    self.store_id_and_sequence = (u64_at(item, 0), u64_at(item, 8))
+                }
+                CHECKPOINT_TAG if item.len() == 8 => self.checkpoint_number = u64_at(item, 0),
                 _ => return Err(StateError("an unknown item")),
             }
             items = rest;
@@ -154,8 +156,8 @@ impl NodeState {
             return Err(StateError("a history is truncated"));
         };
         let ranges = ranges.iter().map(|range| TruncatedRange {
-            after: Lsn::new(u64_at(range, 0)),
-            upto: Lsn::new(u64_at(range, 8)),
+            start_lsn: Lsn::new(u64_at(range, 0)),
+            end_lsn: Lsn::new(u64_at(range, 8)),
             epoch: VolumeEpoch::new(u64_at(range, 16)),
         });
         let epoch = VolumeEpoch::new(u64_at(epoch, 0));
@@ -169,21 +171,22 @@ impl NodeState {
             item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is truncated"))?;
         let lsn = |at: usize| Lsn::new(u64_at(head, 8 + at * 8));
         let point = RestorePoint {
-            linked: lsn(0),
+            complete_lsn: lsn(0),
             persisted_vdl: lsn(1),
             pg_tail: lsn(2),
             read_floor: lsn(3),
-            coalesced: lsn(4),
-            collected: lsn(5),
+            coalesced_lsn: lsn(4),
+            gc_lsn: lsn(5),
         };
         let bare = ControlState::decode(control).map_err(|_| StateError("a segment's promises"))?;
         let history = self.histories.get(&VolumeEpoch::new(u64_at(head, 0)));
-        let history = Arc::clone(history.ok_or(MISSING_HISTORY)?);
+        let history = Arc::clone(history.ok_or(MISSING_HISTORY_ERROR)?);
         let control = ControlState { history, ..bare };
         // A later block in the generation has the newer control state, but the positions come from the generation's
         // start.
-        let point = self.segments.get(&control.address.segment).map_or(point, |known| known.point);
-        self.segments.insert(control.address.segment, SegmentState { control, point });
+        let restore_point =
+            self.segments.get(&control.address.segment).map_or(point, |known| known.restore_point);
+        self.segments.insert(control.address.segment, SegmentState { control, restore_point });
         Ok(())
     }
 }

@@ -13,22 +13,22 @@ use crate::signal::yield_now;
 
 /// The length of a time slice. The event loop checks for completed I/O after every second poll, so a flush is noticed
 /// within two slices.
-const SLICE: Duration = Duration::from_micros(250);
+const SLICE_DURATION: Duration = Duration::from_micros(250);
 /// The length of a time slice in steps, used when steps are counted instead of time.
 const STEPS_PER_SLICE: u32 = 64;
 /// The number of elements sorted or merged between two yield points.
-const SORT_STEP: usize = 2048;
+const ELEMENTS_PER_SORT_STEP: usize = 2048;
 
 thread_local! {
     /// The state of the current slice. It is valid only within one poll, so a shard may move to another thread between
     /// polls.
-    static REMAINING: Cell<SliceBudget> = const { Cell::new(SliceBudget::Unlimited) };
+    static REMAINING_BUDGET: Cell<SliceBudget> = const { Cell::new(SliceBudget::Unlimited) };
     static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// How the time slices of a shard's tasks are measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Slicing {
+pub enum SliceMeasure {
     /// Slices are measured by counting steps, which is deterministic.
     #[default]
     Steps,
@@ -45,14 +45,14 @@ enum SliceBudget {
     Until(Instant),
 }
 
-impl Slicing {
+impl SliceMeasure {
     /// Polls a future for one slice. Also returns whether it yielded, which means that it has more work to do.
     pub(crate) fn poll<F: Future>(
         self,
         future: Pin<&mut F>,
         context: &mut Context<'_>,
     ) -> (Poll<F::Output>, bool) {
-        REMAINING.set(match self {
+        REMAINING_BUDGET.set(match self {
             Self::Steps => SliceBudget::Steps(STEPS_PER_SLICE),
             Self::Time => SliceBudget::NotStarted,
         });
@@ -78,11 +78,11 @@ pub(crate) fn mark_yielded() {
 
 /// A stable merge sort that yields between steps.
 pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
-    for run in items.chunks_mut(SORT_STEP) {
+    for run in items.chunks_mut(ELEMENTS_PER_SORT_STEP) {
         yield_if_due().await;
         run.sort_by_key(&key);
     }
-    let (mut merged, mut run_len) = (Vec::new(), SORT_STEP);
+    let (mut merged, mut run_len) = (Vec::new(), ELEMENTS_PER_SORT_STEP);
     while run_len < items.len() {
         merged.reserve_exact(items.len());
         for pair in items.chunks(2 * run_len) {
@@ -101,19 +101,19 @@ pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl F
 /// A stable radix sort that yields between steps. It makes a pass for each byte in which the numbers differ.
 pub(crate) async fn radix_sort<T: Copy>(items: &mut Vec<(u64, T)>) {
     let (mut differing, mut moved) = (0, Vec::with_capacity(items.len()));
-    for some in items.chunks(SORT_STEP) {
+    for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
         yield_if_due().await;
         differing = some.iter().fold(differing, |bits, (number, _)| bits | number ^ items[0].0);
         moved.extend_from_slice(some);
     }
     for shift in (0..u64::BITS).step_by(8).filter(|shift| (differing >> shift) as u8 != 0) {
         let (digit, mut starts) = (|number: u64| usize::from((number >> shift) as u8), vec![0; 256]);
-        for some in items.chunks(SORT_STEP) {
+        for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
             yield_if_due().await;
             some.iter().for_each(|(number, _)| starts[digit(*number)] += 1);
         }
         starts.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
-        for some in items.chunks(SORT_STEP) {
+        for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
             yield_if_due().await;
             for item in some {
                 let start = &mut starts[digit(item.0)];
@@ -132,7 +132,7 @@ fn merge_step<'a, T: Copy, K: Ord>(
     merged: &mut Vec<T>,
     key: impl Fn(&T) -> K,
 ) {
-    for _ in 0..SORT_STEP {
+    for _ in 0..ELEMENTS_PER_SORT_STEP {
         let lower = match (left.first(), right.first()) {
             (Some(first), Some(second)) if key(first) <= key(second) => &mut *left,
             (_, None) => &mut *left,
@@ -145,11 +145,11 @@ fn merge_step<'a, T: Copy, K: Ord>(
 
 /// Counts one step against the current time slice. Returns false if the slice is used up.
 fn take_step() -> bool {
-    match REMAINING.get() {
+    match REMAINING_BUDGET.get() {
         SliceBudget::Unlimited => {}
         SliceBudget::Steps(0) => return false,
-        SliceBudget::Steps(steps) => REMAINING.set(SliceBudget::Steps(steps - 1)),
-        SliceBudget::NotStarted => REMAINING.set(SliceBudget::Until(Instant::now() + SLICE)),
+        SliceBudget::Steps(steps) => REMAINING_BUDGET.set(SliceBudget::Steps(steps - 1)),
+        SliceBudget::NotStarted => REMAINING_BUDGET.set(SliceBudget::Until(Instant::now() + SLICE_DURATION)),
         SliceBudget::Until(end) => return Instant::now() < end,
     }
     true
@@ -160,7 +160,7 @@ struct SliceGuard;
 
 impl Drop for SliceGuard {
     fn drop(&mut self) {
-        REMAINING.set(SliceBudget::Unlimited);
+        REMAINING_BUDGET.set(SliceBudget::Unlimited);
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    fn count_slices(slicing: Slicing, future: impl Future<Output = ()>) -> usize {
+    fn count_slices(slicing: SliceMeasure, future: impl Future<Output = ()>) -> usize {
         let (mut future, mut slices) = (pin!(future), 1);
         while let (Poll::Pending, has_yielded) =
             slicing.poll(future.as_mut(), &mut Context::from_waker(Waker::noop()))
@@ -192,8 +192,8 @@ mod tests {
 
     #[test]
     fn work_yields_only_within_a_slice() {
-        assert_eq!(count_slices(Slicing::Steps, take_steps(STEPS_PER_SLICE)), 1);
-        assert_eq!(count_slices(Slicing::Steps, take_steps(2 * STEPS_PER_SLICE + 1)), 3);
+        assert_eq!(count_slices(SliceMeasure::Steps, take_steps(STEPS_PER_SLICE)), 1);
+        assert_eq!(count_slices(SliceMeasure::Steps, take_steps(2 * STEPS_PER_SLICE + 1)), 3);
         assert_eq!(take_steps(10 * STEPS_PER_SLICE).now_or_never(), Some(()));
     }
 
@@ -202,22 +202,22 @@ mod tests {
         let slow_steps = async {
             for _ in 0..3 {
                 yield_if_due().await;
-                let end = Instant::now() + SLICE;
+                let end = Instant::now() + SLICE_DURATION;
                 while Instant::now() < end {}
             }
         };
-        assert_eq!(count_slices(Slicing::Time, slow_steps), 3);
+        assert_eq!(count_slices(SliceMeasure::Time, slow_steps), 3);
     }
 
     #[test]
     fn the_radix_sort_is_stable_whichever_bytes_differ() {
         for mask in [0, 0xff, 0x1_00f0, 0xff << 56, u64::MAX] {
-            for len in [0, 1, 3 * SORT_STEP as u64 + 5] {
+            for len in [0, 1, 3 * ELEMENTS_PER_SORT_STEP as u64 + 5] {
                 let mut items: Vec<_> =
                     (0..len).map(|at| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) | !mask, at)).collect();
                 let mut expected = items.clone();
                 expected.sort_unstable();
-                count_slices(Slicing::Steps, radix_sort(&mut items));
+                count_slices(SliceMeasure::Steps, radix_sort(&mut items));
                 assert_eq!(items, expected);
             }
         }
@@ -225,13 +225,20 @@ mod tests {
 
     #[test]
     fn sorting_is_stable_and_a_long_sort_yields() {
-        for len in [0, 1, SORT_STEP, SORT_STEP + 1, 3 * SORT_STEP, 21 * SORT_STEP + 5] {
+        for len in [
+            0,
+            1,
+            ELEMENTS_PER_SORT_STEP,
+            ELEMENTS_PER_SORT_STEP + 1,
+            3 * ELEMENTS_PER_SORT_STEP,
+            21 * ELEMENTS_PER_SORT_STEP + 5,
+        ] {
             let mut items: Vec<_> = (0..len).map(|at| (at * 7919 % 1009, at)).collect();
             let mut expected = items.clone();
             expected.sort_unstable();
-            let slices = count_slices(Slicing::Steps, sort_by_key(&mut items, |item| item.0));
+            let slices = count_slices(SliceMeasure::Steps, sort_by_key(&mut items, |item| item.0));
             assert_eq!(items, expected);
-            assert_eq!(slices > 1, len > 3 * SORT_STEP);
+            assert_eq!(slices > 1, len > 3 * ELEMENTS_PER_SORT_STEP);
         }
     }
 }

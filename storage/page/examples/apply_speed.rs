@@ -14,35 +14,35 @@ const ROUNDS: u32 = 200_000;
 const ITEM: [u8; 100] = [7; 100];
 
 fn main() {
-    let mut empty = Page::absent(PageId::new(1));
+    let mut empty = Page::never_written(PageId::new(1));
     apply_op(&mut empty, &Op::Initialise { kind: PageKind::new(1), special: &[0; 16] }).expect("fits");
     let mut half = empty.clone();
     for slot in 0..35 {
-        apply_op(&mut half, &Op::InsertItem { slot, bytes: &ITEM, shift: false }).expect("fits");
+        apply_op(&mut half, &Op::InsertItem { slot, bytes: &ITEM, shifts_slots: false }).expect("fits");
     }
     let mut page = half.clone();
 
-    time("insert at the end, delete again", || {
-        apply_op(&mut page, black_box(&Op::InsertItem { slot: 35, bytes: &ITEM, shift: false }))
+    print_timing("insert at the end, delete again", || {
+        apply_op(&mut page, black_box(&Op::InsertItem { slot: 35, bytes: &ITEM, shifts_slots: false }))
             .expect("fits");
-        apply_op(&mut page, black_box(&Op::DeleteItem { slot: 35, shift: false })).expect("is there");
+        apply_op(&mut page, black_box(&Op::DeleteItem { slot: 35, shifts_slots: false })).expect("is there");
     });
-    time("insert in the middle, delete again", || {
-        apply_op(&mut page, black_box(&Op::InsertItem { slot: 17, bytes: &ITEM, shift: true }))
+    print_timing("insert in the middle, delete again", || {
+        apply_op(&mut page, black_box(&Op::InsertItem { slot: 17, bytes: &ITEM, shifts_slots: true }))
             .expect("fits");
-        apply_op(&mut page, black_box(&Op::DeleteItem { slot: 17, shift: true })).expect("is there");
+        apply_op(&mut page, black_box(&Op::DeleteItem { slot: 17, shifts_slots: true })).expect("is there");
     });
-    time("replace in place", || {
+    print_timing("replace in place", || {
         apply_op(&mut page, black_box(&Op::ReplaceItem { slot: 9, bytes: &ITEM })).expect("fits");
     });
-    time("patch 8 bytes of an item", || {
+    print_timing("patch 8 bytes of an item", || {
         let target = PatchTarget::Slot(9);
         apply_op(&mut page, black_box(&Op::PatchBytes { target, offset: 4, bytes: &ITEM[..8] }))
             .expect("fits");
     });
-    time("compact 35 items", || apply_op(&mut page, black_box(&Op::Compact)).expect("sound"));
-    time("copy a page", || black_box(&mut page).copy_from(black_box(&half)));
-    time("checksum", || {
+    print_timing("compact 35 items", || apply_op(&mut page, black_box(&Op::Compact)).expect("sound"));
+    print_timing("copy a page", || black_box(&mut page).copy_from(black_box(&half)));
+    print_timing("checksum", || {
         black_box(page_checksum(black_box(half.bytes())));
     });
 
@@ -52,7 +52,7 @@ fn main() {
             ops.push(&Op::PatchBytes { target: PatchTarget::Slot(9), offset: 4, bytes: &ITEM[..8] });
         }
         let (mut page, mut lsn, mut bytes) = (half.clone(), Lsn::ZERO, Vec::new());
-        time(&format!("encode, decode, apply a record of {ops_per_record}"), || {
+        print_timing(&format!("encode, decode, apply a record of {ops_per_record}"), || {
             let prev = lsn;
             lsn = lsn.next();
             bytes.clear();
@@ -75,7 +75,7 @@ fn header(lsn: Lsn, prev: Lsn) -> RecordHeader {
     }
 }
 
-fn time(what: &str, mut step: impl FnMut()) {
+fn print_timing(what: &str, mut step: impl FnMut()) {
     (0..ROUNDS / 10).for_each(|_| step());
     let start = Instant::now();
     (0..ROUNDS).for_each(|_| step());

@@ -20,7 +20,7 @@ use crate::record::RecordRef;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyOutcome {
     /// The record was applied, and the page is now at its LSN.
-    Done,
+    Applied,
     /// The page was already at or above the record's LSN, and is unchanged.
     AlreadyApplied,
 }
@@ -29,16 +29,16 @@ pub enum ApplyOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The record belongs to another page.
-    #[error("record for page {record_page} applied to page {page}")]
+    #[error("record for page {record_page_id} applied to page {page}")]
     WrongPage {
         /// The ID of the page being changed.
         page: PageId,
         /// The page ID in the record's header or in its full image.
-        record_page: u64,
+        record_page_id: u64,
     },
     /// The record applies to a different version of the page.
     #[error("record {lsn} follows {prev_page_lsn} on page {page}, which is at {page_lsn}")]
-    ChainBroken {
+    WrongPageVersion {
         /// The ID of the page being changed.
         page: PageId,
         /// The page's current LSN.
@@ -101,14 +101,14 @@ pub enum ApplyError {
 pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, ApplyError> {
     let header = record.header();
     if page.page_id() != header.page_id {
-        return Err(ApplyError::WrongPage { page: page.page_id(), record_page: header.page_id.get() });
+        return Err(ApplyError::WrongPage { page: page.page_id(), record_page_id: header.page_id.get() });
     }
     let page_lsn = page.lsn();
     if page_lsn >= header.lsn {
         return Ok(ApplyOutcome::AlreadyApplied);
     }
     if page_lsn != header.prev_page_lsn && !record.is_self_contained() {
-        return Err(ApplyError::ChainBroken {
+        return Err(ApplyError::WrongPageVersion {
             page: header.page_id,
             page_lsn,
             lsn: header.lsn,
@@ -119,22 +119,22 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, Ap
     let first = ops.next().expect("a decoded record has an operation");
     if ops.is_empty() {
         apply_op(page, &first)?;
-    } else if only_first_can_fail(page, &first, ops.clone()) {
+    } else if can_only_first_op_fail(page, &first, ops.clone()) {
         apply_op(page, &first)?;
         ops.try_for_each(|op| apply_op(page, &op))?;
     } else {
         apply_or_restore(page, record.ops())?;
     }
-    finish(page, header.lsn);
-    Ok(ApplyOutcome::Done)
+    finish_record(page, header.lsn);
+    Ok(ApplyOutcome::Applied)
 }
 
 /// Whether only the first operation of a record can fail, so that no backup copy of the page is needed. That is the
 /// case if `first` preserves every item's slot and length, and the other operations are patches that already fit, as in
 /// commits and most updates.
-fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
+fn can_only_first_op_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
     let Ok(space) = SpaceInfo::load(page) else { return false };
-    matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shift: false, .. })
+    matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shifts_slots: false, .. })
         && rest.all(|op| match op {
             Op::PatchBytes { target, offset, bytes } => {
                 space.patch_range(page, target, offset, bytes.len()).is_ok()
@@ -155,7 +155,7 @@ fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError>
 ///
 /// # Panics
 /// Panics if the page is uninitialised or already at or above `lsn`, which means that LSNs were assigned out of order.
-pub fn finish(page: &mut Page, lsn: Lsn) {
+pub fn finish_record(page: &mut Page, lsn: Lsn) {
     assert!(page.lsn() < lsn, "page {} is at {} and cannot go to {lsn}", page.page_id(), page.lsn());
     assert!(page.is_initialised(), "page {} goes to {lsn} and is not initialised", page.page_id());
     page.put_u64(LSN_OFFSET, lsn.get());
@@ -169,9 +169,9 @@ pub fn finish(page: &mut Page, lsn: Lsn) {
 pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
     match *op {
         Op::Initialise { kind, special } => initialise(page, kind.get(), special),
-        Op::InsertItem { slot, bytes, shift } => insert_item(page, slot, bytes, shift),
+        Op::InsertItem { slot, bytes, shifts_slots } => insert_item(page, slot, bytes, shifts_slots),
         Op::ReplaceItem { slot, bytes } => replace_item(page, slot, bytes),
-        Op::DeleteItem { slot, shift } => delete_item(page, slot, shift),
+        Op::DeleteItem { slot, shifts_slots: shift } => delete_item(page, slot, shift),
         Op::PatchBytes { target, offset, bytes } => patch_bytes(page, target, offset, bytes),
         Op::TruncateItems { from_slot } => truncate_items(page, from_slot),
         Op::Compact => {
@@ -182,18 +182,18 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
         }
         Op::FullImage { bytes } => full_image(page, bytes),
         Op::Discard => initialise(page, BLANK_KIND, &[]),
-        Op::CopyItem { slot, source, delta } => copy_item(page, slot, source, delta),
+        Op::CopyItem { slot, source_slot, delta } => copy_item(page, slot, source_slot, delta),
     }
 }
 
 fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<(), ApplyError> {
     let mut space = SpaceInfo::load(page)?;
-    let (_, source_bytes) = space.item(page, source)?;
+    let (_, source_bytes) = space.item_location(page, source)?;
     let len = visit_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
     let mut at = space.insert(page, slot, len, false)?.start;
     space.store(page);
     // The insertion may have compacted the page and moved the source item.
-    let (from, _) = space.item(page, source)?;
+    let (from, _) = space.item_location(page, source)?;
     let bytes = page.bytes_mut();
     visit_steps(source_bytes, delta, |literal, part| {
         bytes[at..at + literal.len()].copy_from_slice(literal);
@@ -230,15 +230,15 @@ fn insert_item(page: &mut Page, slot: u16, item: &[u8], shift: bool) -> Result<(
 
 fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyError> {
     let mut space = SpaceInfo::load(page)?;
-    let (offset, old_len) = space.item(page, slot)?;
+    let (offset, old_len) = space.item_location(page, slot)?;
     let index = usize::from(slot);
     if item.len() <= old_len {
         // The item does not move. The bytes freed at its end become garbage.
-        space.garbage = space
-            .garbage
+        space.garbage_bytes = space
+            .garbage_bytes
             .checked_add(old_len - item.len())
             .filter(|&g| g <= PAGE_BYTES)
-            .ok_or(BAD_COUNTERS)?;
+            .ok_or(BAD_COUNTERS_ERROR)?;
         page.bytes_mut()[offset..offset + item.len()].copy_from_slice(item);
         let offset = if item.is_empty() { space.special_start } else { offset };
         put_slot(page, index, offset, item.len());
@@ -254,7 +254,7 @@ fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyErro
 
 fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError> {
     let mut space = SpaceInfo::load(page)?;
-    let (offset, len) = space.item(page, slot)?;
+    let (offset, len) = space.item_location(page, slot)?;
     space.release(offset, len)?;
     let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
     if shift {
@@ -264,7 +264,7 @@ fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError
         page.bytes_mut()[at..at + SLOT_BYTES].fill(0);
         space.unused_slots += 1;
     }
-    space.trim(page);
+    space.trim_unused_slots(page);
     space.store(page);
     Ok(())
 }
@@ -282,13 +282,13 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
         return Err(space.no_such_slot(from_slot));
     }
     for index in first..space.slot_count {
-        match space.slot(page, index)? {
+        match space.slot_location(page, index)? {
             Some((offset, len)) => space.release(offset, len)?,
-            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS)?,
+            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS_ERROR)?,
         }
     }
     space.set_slot_count(first);
-    space.trim(page);
+    space.trim_unused_slots(page);
     space.store(page);
     Ok(())
 }
@@ -309,7 +309,7 @@ fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyErro
     Ok(())
 }
 
-const BAD_COUNTERS: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
+const BAD_COUNTERS_ERROR: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
 
 /// A working copy of the page header's free-space fields. It is loaded and checked at the start of an operation and
 /// stored at the end.
@@ -321,7 +321,7 @@ struct SpaceInfo {
     free_start: usize,
     free_end: usize,
     special_start: usize,
-    garbage: usize,
+    garbage_bytes: usize,
 }
 
 impl SpaceInfo {
@@ -332,7 +332,7 @@ impl SpaceInfo {
             free_start: PAGE_HEADER_BYTES,
             free_end: special_start,
             special_start,
-            garbage: 0,
+            garbage_bytes: 0,
         }
     }
 
@@ -353,13 +353,13 @@ impl SpaceInfo {
             free_start: field(FREE_START_OFFSET),
             free_end: field(FREE_END_OFFSET),
             special_start: field(SPECIAL_START_OFFSET),
-            garbage: field(GARBAGE_OFFSET),
+            garbage_bytes: field(GARBAGE_OFFSET),
         };
         let ordered = space.free_start == PAGE_HEADER_BYTES + space.slot_count * SLOT_BYTES
             && space.free_start <= space.free_end
             && space.free_end <= space.special_start
             && space.special_start <= PAGE_BYTES
-            && space.garbage <= space.special_start - space.free_end
+            && space.garbage_bytes <= space.special_start - space.free_end
             && space.unused_slots <= space.slot_count;
         if ordered { Ok(space) } else { Err(PageError::Structure("boundaries").into()) }
     }
@@ -370,7 +370,7 @@ impl SpaceInfo {
         page.put_u16(UNUSED_SLOTS_OFFSET, to_u16(self.unused_slots));
         page.put_u16(FREE_START_OFFSET, to_u16(self.free_start));
         page.put_u16(FREE_END_OFFSET, to_u16(self.free_end));
-        page.put_u16(GARBAGE_OFFSET, to_u16(self.garbage));
+        page.put_u16(GARBAGE_OFFSET, to_u16(self.garbage_bytes));
     }
 
     fn no_such_slot(&self, slot: u16) -> ApplyError {
@@ -384,7 +384,7 @@ impl SpaceInfo {
 
     /// The offset and length of a slot's item, or `None` if the slot is unused. `index` must be below the slot count.
     #[inline(always)]
-    fn slot(&self, page: &Page, index: usize) -> Result<Option<(usize, usize)>, ApplyError> {
+    fn slot_location(&self, page: &Page, index: usize) -> Result<Option<(usize, usize)>, ApplyError> {
         assert!(index < self.slot_count, "callers check the slot");
         let (offset, len) = page.slot_at(to_u16(index)).ok_or(PageError::Structure("slot array"))?;
         if offset == 0 {
@@ -398,11 +398,11 @@ impl SpaceInfo {
 
     /// The offset and length of a slot's item. Fails if the slot does not exist or is unused.
     #[inline(always)]
-    fn item(&self, page: &Page, slot: u16) -> Result<(usize, usize), ApplyError> {
+    fn item_location(&self, page: &Page, slot: u16) -> Result<(usize, usize), ApplyError> {
         if usize::from(slot) >= self.slot_count {
             return Err(self.no_such_slot(slot));
         }
-        self.slot(page, usize::from(slot))?.ok_or(ApplyError::SlotUnused(slot))
+        self.slot_location(page, usize::from(slot))?.ok_or(ApplyError::SlotUnused(slot))
     }
 
     /// The byte range of the page that a patch overwrites.
@@ -415,7 +415,7 @@ impl SpaceInfo {
         len: usize,
     ) -> Result<Range<usize>, ApplyError> {
         let (target_start, len_bytes) = match target {
-            PatchTarget::Slot(slot) => self.item(page, slot)?,
+            PatchTarget::Slot(slot) => self.item_location(page, slot)?,
             PatchTarget::Special => (self.special_start, PAGE_BYTES - self.special_start),
         };
         let start = usize::from(offset);
@@ -441,11 +441,11 @@ impl SpaceInfo {
             return Err(self.no_such_slot(slot));
         }
         let reuse = !shift && index < self.slot_count;
-        if reuse && self.slot(page, index)?.is_some() {
+        if reuse && self.slot_location(page, index)?.is_some() {
             return Err(ApplyError::SlotInUse(slot));
         }
         if reuse {
-            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS)?;
+            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS_ERROR)?;
         }
         self.ensure_free_space(page, len + if reuse { 0 } else { SLOT_BYTES }, None)?;
         if !reuse {
@@ -462,10 +462,10 @@ impl SpaceInfo {
         if offset == self.free_end {
             self.free_end += len;
         } else {
-            self.garbage += len;
+            self.garbage_bytes += len;
         }
         // Only overlapping items can free more bytes than there are.
-        if self.garbage > self.special_start - self.free_end { Err(BAD_COUNTERS) } else { Ok(()) }
+        if self.garbage_bytes > self.special_start - self.free_end { Err(BAD_COUNTERS_ERROR) } else { Ok(()) }
     }
 
     /// Ensures `needed_bytes` of contiguous free space, compacting only if necessary. The slot `without`, whose item
@@ -481,7 +481,7 @@ impl SpaceInfo {
         if needed_bytes <= contiguous {
             return Ok(());
         }
-        let available_bytes = contiguous + self.garbage;
+        let available_bytes = contiguous + self.garbage_bytes;
         if needed_bytes > available_bytes {
             return Err(ApplyError::NoSpace { needed_bytes, available_bytes });
         }
@@ -498,17 +498,19 @@ impl SpaceInfo {
         if let Some(index) = without {
             before[PAGE_HEADER_BYTES..].as_chunks_mut().0[index] = [0; SLOT_BYTES];
         }
-        let Some(end) = self.pack(&before, page.bytes_mut()) else {
+        let Some(end) = self.pack_items(&before, page.bytes_mut()) else {
             if let Some((index, entry)) = left_out {
                 before[PAGE_HEADER_BYTES..].as_chunks_mut().0[index] = entry;
             }
             *page.bytes_mut() = before;
             let mut others = (0..self.slot_count).filter(|&index| Some(index) != without);
-            return Err(others.find_map(|index| self.slot(page, index).err()).unwrap_or(BAD_COUNTERS));
+            return Err(others
+                .find_map(|index| self.slot_location(page, index).err())
+                .unwrap_or(BAD_COUNTERS_ERROR));
         };
         page.bytes_mut()[self.free_start..end].fill(0);
         self.free_end = end;
-        self.garbage = 0;
+        self.garbage_bytes = 0;
         Ok(())
     }
 
@@ -516,8 +518,8 @@ impl SpaceInfo {
     /// damaged page, which may be left partly changed.
     ///
     /// Most items are still contiguous from the last compaction. Each such run is checked and moved as a whole.
-    fn pack(&self, before: &[u8; PAGE_BYTES], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
-        let Self { free_start, free_end, special_start, garbage, .. } = *self;
+    fn pack_items(&self, before: &[u8; PAGE_BYTES], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
+        let Self { free_start, free_end, special_start, garbage_bytes, .. } = *self;
         let (front, items) = page.split_at_mut(free_start);
         let mut move_run = |run: Range<usize>, to: usize| {
             let bytes = before[..special_start].get(run.clone()).filter(|_| run.start >= free_end)?;
@@ -543,7 +545,7 @@ impl SpaceInfo {
         }
         move_run(run, end)?;
         // The totals match unless items overlap or the counters are wrong. Either would make the nodes' copies diverge.
-        (end == free_end + garbage).then_some(end)
+        (end == free_end + garbage_bytes).then_some(end)
     }
 
     /// Allocates an item's bytes from the free space, which must be large enough, and points its slot at them.
@@ -559,7 +561,7 @@ impl SpaceInfo {
 
     /// Removes unused slots from the end of the slot array. A page left without slots regains all its space.
     #[inline]
-    fn trim(&mut self, page: &Page) {
+    fn trim_unused_slots(&mut self, page: &Page) {
         while self.slot_count > 0 && matches!(page.slot_at(to_u16(self.slot_count - 1)), Some((0, _))) {
             self.set_slot_count(self.slot_count - 1);
             // Saturating, because a damaged page must not panic; `load` bounds the counter again.

@@ -5,12 +5,12 @@
 
 use crate::page::PAGE_BYTES;
 
-const FIELD_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
 /// Computes the checksum to store in the first four bytes of `bytes`. Their current contents are ignored.
 pub fn page_checksum(bytes: &[u8; PAGE_BYTES]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&[0; FIELD_BYTES]);
-    hasher.update(&bytes[FIELD_BYTES..]);
+    hasher.update(&[0; CHECKSUM_BYTES]);
+    hasher.update(&bytes[CHECKSUM_BYTES..]);
     hasher.finalize()
 }

@@ -35,7 +35,7 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
             at += skip;
             continue;
         }
-        let len = common_prefix(&source[offset..], &item[at..]);
+        let len = common_prefix_len(&source[offset..], &item[at..]);
         put_step(out, &item[literal_start..at], offset, len);
         at += len;
         literal_start = at;
@@ -56,7 +56,7 @@ pub(crate) fn visit_steps(
 ) -> Option<usize> {
     let (mut reader, mut item_bytes) = (Reader::new(delta), 0);
     while !reader.is_empty() {
-        let literal = reader.slice("literal length", MAX_ITEM_BYTES).ok()?;
+        let literal = reader.length_prefixed_slice("literal length", MAX_ITEM_BYTES).ok()?;
         let offset = usize::from(reader.u16("source offset").ok()?);
         let len = usize::from(reader.u16("source length").ok()?);
         item_bytes += literal.len() + len;
@@ -75,7 +75,7 @@ fn put_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, len: usize) {
     put_varint(out, len as u64);
 }
 
-fn common_prefix(left: &[u8], right: &[u8]) -> usize {
+fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
     let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
     let at = 8 * words.take_while(|(left, right)| left == right).count();
     at + left[at..].iter().zip(&right[at..]).take_while(|(left, right)| left == right).count()

@@ -35,22 +35,26 @@ pub fn describe(record: &RecordRef<'_>) -> String {
 /// Describes one operation on one line.
 pub fn describe_op(op: &Op<'_>) -> String {
     match *op {
-        Op::Initialise { kind, special } => format!("initialise kind {kind} special {}", hex(special)),
-        Op::InsertItem { slot, bytes, shift } => {
-            format!("insert item slot {slot}{} {}", shift_suffix(shift), hex(bytes))
+        Op::Initialise { kind, special } => {
+            format!("initialise kind {kind} special {}", format_hex_preview(special))
         }
-        Op::ReplaceItem { slot, bytes } => format!("replace item slot {slot} {}", hex(bytes)),
-        Op::DeleteItem { slot, shift } => format!("delete item slot {slot}{}", shift_suffix(shift)),
+        Op::InsertItem { slot, bytes, shifts_slots } => {
+            format!("insert item slot {slot}{} {}", shift_suffix(shifts_slots), format_hex_preview(bytes))
+        }
+        Op::ReplaceItem { slot, bytes } => format!("replace item slot {slot} {}", format_hex_preview(bytes)),
+        Op::DeleteItem { slot, shifts_slots: shift } => {
+            format!("delete item slot {slot}{}", shift_suffix(shift))
+        }
         Op::PatchBytes { target: PatchTarget::Slot(slot), offset, bytes } => {
-            format!("patch slot {slot} at {offset} {}", hex(bytes))
+            format!("patch slot {slot} at {offset} {}", format_hex_preview(bytes))
         }
         Op::PatchBytes { target: PatchTarget::Special, offset, bytes } => {
-            format!("patch special at {offset} {}", hex(bytes))
+            format!("patch special at {offset} {}", format_hex_preview(bytes))
         }
         Op::TruncateItems { from_slot } => format!("truncate items from slot {from_slot}"),
         Op::Discard => String::from("discard"),
-        Op::CopyItem { slot, source, delta } => {
-            format!("copy item slot {source} to {slot} delta {}", hex(delta))
+        Op::CopyItem { slot, source_slot, delta } => {
+            format!("copy item slot {source_slot} to {slot} delta {}", format_hex_preview(delta))
         }
         Op::Compact => String::from("compact"),
         Op::FullImage { .. } => String::from("full image"),
@@ -78,11 +82,11 @@ pub fn describe_page(page: &Page) -> String {
         let _ = write!(text, " DAMAGED: {error}");
     }
     if !page.special().is_empty() {
-        let _ = write!(text, "\n  special {}", hex(page.special()));
+        let _ = write!(text, "\n  special {}", format_hex_preview(page.special()));
     }
     for slot in 0..page.slot_count() {
         let _ = match page.item(slot) {
-            Some(item) => write!(text, "\n  slot {slot} {}", hex(item)),
+            Some(item) => write!(text, "\n  slot {slot} {}", format_hex_preview(item)),
             None => write!(text, "\n  slot {slot} unused"),
         };
     }
@@ -94,7 +98,7 @@ fn shift_suffix(shift: bool) -> &'static str {
 }
 
 /// Formats the length of `bytes`, followed by the first few in hexadecimal.
-fn hex(bytes: &[u8]) -> String {
+fn format_hex_preview(bytes: &[u8]) -> String {
     let mut text = format!("{} bytes", bytes.len());
     for (at, byte) in bytes.iter().take(SHOWN_BYTES).enumerate() {
         let _ = write!(text, "{}{byte:02x}", if at == 0 { " " } else { "" });

@@ -13,7 +13,7 @@ mod aggregate;
 mod codec;
 mod compare;
 
-pub use aggregate::{FieldRole, FieldTotal, Group, MAX_TOTALS, PageAggregation};
+pub use aggregate::{FieldRole, FieldTotal, Group, MAX_SUMMED_FIELDS, PageAggregation};
 pub use compare::Comparison;
 
 /// The maximum number of tests in a row filter program.
@@ -25,17 +25,17 @@ pub const LENGTH_PREFIXED: u8 = 0xfe;
 /// The entry in [`RowLayout::value_lengths`] for a tag that no field uses.
 pub const UNUSED_TAG: u8 = 0xff;
 /// The jump target that ends a filter program and keeps the row.
-pub const KEEP: u8 = 0xfe;
+pub const KEEP_ROW: u8 = 0xfe;
 /// The jump target that ends a filter program and drops the row.
-pub const DROP: u8 = 0xff;
+pub const DROP_ROW: u8 = 0xff;
 /// The outcome bit for a field that is less than the operand.
-pub const LESS: u8 = 1;
+pub const OUTCOME_LESS: u8 = 1;
 /// The outcome bit for a field that equals the operand.
-pub const EQUAL: u8 = 2;
+pub const OUTCOME_EQUAL: u8 = 2;
 /// The outcome bit for a field that is greater than the operand.
-pub const GREATER: u8 = 4;
+pub const OUTCOME_GREATER: u8 = 4;
 /// The outcome bit for a NULL field, which has tag zero and no value.
-pub const NULL: u8 = 8;
+pub const OUTCOME_NULL: u8 = 8;
 
 /// Describes how rows are encoded: a header, then fields up to the end of the row, each beginning with a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,26 +45,26 @@ pub struct RowLayout {
     /// The length of a row's header. Shorter items are not rows.
     pub header_bytes: u8,
     /// The length of the value that follows each tag, indexed by tag.
-    pub lengths: [u8; 256],
+    pub value_lengths: [u8; 256],
 }
 
 /// One instruction of a filter program: it compares a field with an operand and jumps according to the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldTest {
     /// The zero-based number of the field to test.
-    pub field: u16,
+    pub field_index: u16,
     /// The range of field tags (type bytes) whose values can be compared with the operand.
-    pub tags: RangeInclusive<u8>,
+    pub comparable_tags: RangeInclusive<u8>,
     /// How the field and the operand are compared.
     pub comparison: Comparison,
     /// The value to compare with, without its tag and length.
     pub operand: Vec<u8>,
     /// A bit mask of the outcomes that pass the test.
-    pub passing: u8,
+    pub passing_outcomes: u8,
     /// The jump target if the test passes: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
-    pub on_pass: u8,
+    pub pass_target: u8,
     /// The jump target if the test fails: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
-    pub on_fail: u8,
+    pub fail_target: u8,
 }
 
 /// A validated filter program.
@@ -90,7 +90,7 @@ impl RowLayout {
     #[inline]
     pub fn take_field<'a>(&self, fields: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         let tag = *fields.split_off_first()?;
-        let length = match self.lengths[usize::from(tag)] {
+        let length = match self.value_lengths[usize::from(tag)] {
             UNUSED_TAG => return None,
             // Two varint bytes suffice for any length within a page.
             LENGTH_PREFIXED => match usize::from(*fields.split_off_first()?) {
@@ -108,8 +108,8 @@ impl RowFilter {
     /// per field to return, lowest bit first.
     pub fn new(layout: RowLayout, tests: Vec<FieldTest>, field_mask: Vec<u8>) -> Option<Self> {
         let is_sound = |(at, test): (usize, &FieldTest)| {
-            let goes_on = |to: u8| to >= KEEP || (at + 1..tests.len()).contains(&usize::from(to));
-            goes_on(test.on_pass) && goes_on(test.on_fail) && test.operand.len() <= MAX_OPERAND_BYTES
+            let goes_on = |to: u8| to >= KEEP_ROW || (at + 1..tests.len()).contains(&usize::from(to));
+            goes_on(test.pass_target) && goes_on(test.fail_target) && test.operand.len() <= MAX_OPERAND_BYTES
         };
         let fits = tests.len() <= MAX_TESTS && field_mask.len() <= MAX_OPERAND_BYTES;
         (fits && tests.iter().enumerate().all(is_sound)).then_some(Self {
@@ -126,7 +126,7 @@ impl RowFilter {
     pub fn run(&self, page: &Page, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let has_flag = |folding: &&PageAggregation| {
-            page.special().first().is_some_and(|flags| flags & folding.flag != 0)
+            page.special().first().is_some_and(|flags| flags & folding.page_flag_mask != 0)
         };
         let mut put = || match self.aggregation.as_ref().filter(has_flag) {
             Some(folding) => self.put_groups(&folding.roles, page, out),
@@ -145,7 +145,7 @@ impl RowFilter {
     /// Builds a page from the output of [`RowFilter::run`], with each row in its slot and a single zero byte in the
     /// slots between.
     pub fn build_page(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
-        let mut page = Page::absent(id);
+        let mut page = Page::never_written(id);
         let special = if rows.starts_with(&aggregate::AGGREGATED_MARKER) {
             rows.split_off(..aggregate::AGGREGATED_MARKER.len())?
         } else {
@@ -155,16 +155,16 @@ impl RowFilter {
         while !rows.is_empty() {
             let (slot, length) = (codec::take_u16(&mut rows)?, codec::take_u16(&mut rows)?);
             for slot in page.slot_count()..slot {
-                apply_op(&mut page, &Op::InsertItem { slot, bytes: &[0], shift: false }).ok()?;
+                apply_op(&mut page, &Op::InsertItem { slot, bytes: &[0], shifts_slots: false }).ok()?;
             }
             let bytes = rows.split_off(..usize::from(length))?;
-            apply_op(&mut page, &Op::InsertItem { slot, bytes, shift: false }).ok()?;
+            apply_op(&mut page, &Op::InsertItem { slot, bytes, shifts_slots: false }).ok()?;
         }
         Some(page)
     }
 
     /// Counts how many of the leading `rows` definitely fail the filter.
-    pub fn count_failing<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
+    pub fn count_failing_rows<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut seen = Vec::with_capacity(16);
         let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));
         fields.take_while(|fields| self.evaluate(fields, &mut seen) == Some(Verdict::Fails)).count()
@@ -213,20 +213,21 @@ impl RowFilter {
         let (mut next, mut verdict) = (0, Verdict::Passes);
         seen.clear();
         while let Some(test) = self.tests.get(usize::from(next)) {
-            while seen.len() <= usize::from(test.field) && !fields.is_empty() {
+            while seen.len() <= usize::from(test.field_index) && !fields.is_empty() {
                 seen.push(self.layout.take_field(&mut fields)?);
             }
-            let outcome =
-                seen.get(usize::from(test.field)).and_then(|(tag, value)| test.outcome(*tag, value));
+            let outcome = seen
+                .get(usize::from(test.field_index))
+                .and_then(|(tag, value)| test.compare_field(*tag, value));
             if outcome.is_none() {
                 verdict = Verdict::MayPass;
             }
-            next = if outcome.is_none_or(|outcome| outcome & test.passing != 0) {
-                test.on_pass
+            next = if outcome.is_none_or(|outcome| outcome & test.passing_outcomes != 0) {
+                test.pass_target
             } else {
-                test.on_fail
+                test.fail_target
             };
         }
-        Some(if next == DROP { Verdict::Fails } else { verdict })
+        Some(if next == DROP_ROW { Verdict::Fails } else { verdict })
     }
 }

@@ -11,7 +11,7 @@ use crate::record::{RecordRef, encode_record, records};
 /// For any input, nothing may panic, a decoded record must re-encode to the same bytes, a rejected record must leave
 /// the page unchanged, and the page must stay valid.
 pub fn fuzz_decode_and_apply(bytes: &[u8]) {
-    let mut page = Page::absent(PageId::new(0));
+    let mut page = Page::never_written(PageId::new(0));
     for record in records(bytes) {
         let Ok(record) = record else { return };
         check_round_trip(&record);
@@ -28,7 +28,7 @@ pub fn fuzz_decode_and_apply(bytes: &[u8]) {
         let aimed = crate::decode_record(&encoded).expect("what was encoded decodes");
         let before = page.clone();
         match apply(&mut page, &aimed) {
-            Ok(ApplyOutcome::Done) => page.validate().expect("an applied record leaves a sound page"),
+            Ok(ApplyOutcome::Applied) => page.validate().expect("an applied record leaves a sound page"),
             Ok(ApplyOutcome::AlreadyApplied) => unreachable!("the record was aimed above the page"),
             Err(_) => assert!(page == before, "a refused record leaves the page alone"),
         }

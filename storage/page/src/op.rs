@@ -35,7 +35,7 @@ pub enum Op<'a> {
         /// The item, which may be empty.
         bytes: &'a [u8],
         /// Whether the slots from `slot` on move up by one (B-tree), or `slot` must be free (heap).
-        shift: bool,
+        shifts_slots: bool,
     },
     /// Replaces an item's bytes. The item stays in place unless it grows.
     ReplaceItem {
@@ -49,7 +49,7 @@ pub enum Op<'a> {
         /// The item's slot, which must be in use.
         slot: u16,
         /// Whether the higher slots move down by one. Otherwise `slot` remains as an unused slot.
-        shift: bool,
+        shifts_slots: bool,
     },
     /// Overwrites some bytes of an item or of the special area; lengths do not change.
     PatchBytes {
@@ -79,7 +79,7 @@ pub enum Op<'a> {
         /// The new item's slot: an unused slot or the slot count.
         slot: u16,
         /// The source item's slot, which must be in use.
-        source: u16,
+        source_slot: u16,
         /// The difference from the source item, as produced by [`crate::encode_delta`].
         delta: &'a [u8],
     },
@@ -97,7 +97,7 @@ const TAG_DISCARD: u8 = 9;
 const TAG_COPY: u8 = 10;
 /// A flag bit in an operation's tag. For an insertion or deletion it means that slots are shifted, and for a patch that
 /// the target is the special area.
-const TAG_VARIANT: u8 = 0x10;
+const TAG_VARIANT_BIT: u8 = 0x10;
 
 impl<'a> Op<'a> {
     /// Appends the encoded form.
@@ -108,8 +108,8 @@ impl<'a> Op<'a> {
                 out.push(kind.get());
                 put_slice(out, special);
             }
-            Op::InsertItem { slot, bytes, shift } => {
-                out.push(TAG_INSERT | if shift { TAG_VARIANT } else { 0 });
+            Op::InsertItem { slot, bytes, shifts_slots } => {
+                out.push(TAG_INSERT | if shifts_slots { TAG_VARIANT_BIT } else { 0 });
                 put_varint(out, u64::from(slot));
                 put_slice(out, bytes);
             }
@@ -118,8 +118,8 @@ impl<'a> Op<'a> {
                 put_varint(out, u64::from(slot));
                 put_slice(out, bytes);
             }
-            Op::DeleteItem { slot, shift } => {
-                out.push(TAG_DELETE | if shift { TAG_VARIANT } else { 0 });
+            Op::DeleteItem { slot, shifts_slots: shift } => {
+                out.push(TAG_DELETE | if shift { TAG_VARIANT_BIT } else { 0 });
                 put_varint(out, u64::from(slot));
             }
             Op::PatchBytes { target, offset, bytes } => {
@@ -128,7 +128,7 @@ impl<'a> Op<'a> {
                         out.push(TAG_PATCH);
                         put_varint(out, u64::from(slot));
                     }
-                    PatchTarget::Special => out.push(TAG_PATCH | TAG_VARIANT),
+                    PatchTarget::Special => out.push(TAG_PATCH | TAG_VARIANT_BIT),
                 }
                 put_varint(out, u64::from(offset));
                 put_slice(out, bytes);
@@ -139,10 +139,10 @@ impl<'a> Op<'a> {
             }
             Op::Compact => out.push(TAG_COMPACT),
             Op::Discard => out.push(TAG_DISCARD),
-            Op::CopyItem { slot, source, delta } => {
+            Op::CopyItem { slot, source_slot, delta } => {
                 out.push(TAG_COPY);
                 put_varint(out, u64::from(slot));
-                put_varint(out, u64::from(source));
+                put_varint(out, u64::from(source_slot));
                 put_slice(out, delta);
             }
             Op::FullImage { bytes } => {
@@ -155,39 +155,39 @@ impl<'a> Op<'a> {
     /// Decodes the next operation from `reader`.
     #[inline(always)]
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        const SHIFTED_INSERT: u8 = TAG_INSERT | TAG_VARIANT;
-        const SHIFTED_DELETE: u8 = TAG_DELETE | TAG_VARIANT;
-        const SPECIAL_PATCH: u8 = TAG_PATCH | TAG_VARIANT;
+        const TAG_SHIFTED_INSERT: u8 = TAG_INSERT | TAG_VARIANT_BIT;
+        const TAG_SHIFTED_DELETE: u8 = TAG_DELETE | TAG_VARIANT_BIT;
+        const TAG_SPECIAL_PATCH: u8 = TAG_PATCH | TAG_VARIANT_BIT;
         let tag = reader.byte()?;
         Ok(match tag {
             TAG_INITIALISE => Op::Initialise {
                 kind: PageKind::new(reader.byte()?),
-                special: reader.slice("special area length", MAX_SPECIAL_BYTES)?,
+                special: reader.length_prefixed_slice("special area length", MAX_SPECIAL_BYTES)?,
             },
-            TAG_INSERT | SHIFTED_INSERT => Op::InsertItem {
+            TAG_INSERT | TAG_SHIFTED_INSERT => Op::InsertItem {
                 slot: reader.u16("slot")?,
                 bytes: read_item(reader)?,
-                shift: tag == SHIFTED_INSERT,
+                shifts_slots: tag == TAG_SHIFTED_INSERT,
             },
             TAG_REPLACE => Op::ReplaceItem { slot: reader.u16("slot")?, bytes: read_item(reader)? },
-            TAG_DELETE | SHIFTED_DELETE => {
-                Op::DeleteItem { slot: reader.u16("slot")?, shift: tag == SHIFTED_DELETE }
+            TAG_DELETE | TAG_SHIFTED_DELETE => {
+                Op::DeleteItem { slot: reader.u16("slot")?, shifts_slots: tag == TAG_SHIFTED_DELETE }
             }
-            TAG_PATCH | SPECIAL_PATCH => Op::PatchBytes {
-                target: if tag == SPECIAL_PATCH {
+            TAG_PATCH | TAG_SPECIAL_PATCH => Op::PatchBytes {
+                target: if tag == TAG_SPECIAL_PATCH {
                     PatchTarget::Special
                 } else {
                     PatchTarget::Slot(reader.u16("slot")?)
                 },
                 offset: reader.u16("patch offset")?,
-                bytes: reader.slice("patch length", MAX_SPECIAL_BYTES)?,
+                bytes: reader.length_prefixed_slice("patch length", MAX_SPECIAL_BYTES)?,
             },
             TAG_TRUNCATE => Op::TruncateItems { from_slot: reader.u16("slot")? },
             TAG_COMPACT => Op::Compact,
             TAG_DISCARD => Op::Discard,
             TAG_COPY => Op::CopyItem {
                 slot: reader.u16("slot")?,
-                source: reader.u16("slot")?,
+                source_slot: reader.u16("slot")?,
                 delta: read_item(reader)?,
             },
             TAG_FULL_IMAGE => Op::FullImage {
@@ -220,7 +220,7 @@ impl OpsBuf {
     /// # Errors
     /// Returns the error for the first invalid operation.
     pub fn from_encoded(bytes: Vec<u8>) -> Result<Self, DecodeError> {
-        Ops::checked(&bytes)?;
+        Ops::from_untrusted(&bytes)?;
         Ok(Self { bytes })
     }
 
@@ -254,7 +254,7 @@ impl OpsBuf {
 
     /// The operations, in order.
     pub fn iter(&self) -> Ops<'_> {
-        Ops::trusted(&self.bytes)
+        Ops::from_validated(&self.bytes)
     }
 
     /// Removes all operations but keeps the allocation.
@@ -281,17 +281,17 @@ pub struct Ops<'a> {
 
 impl<'a> Ops<'a> {
     /// Validates all operations once, so that iterating later cannot fail.
-    pub(crate) fn checked(bytes: &'a [u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn from_untrusted(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         while !reader.is_empty() {
             Op::decode(&mut reader)?;
         }
-        Ok(Self::trusted(bytes))
+        Ok(Self::from_validated(bytes))
     }
 
     /// Creates an iterator over bytes that [`Ops::from_untrusted`] has accepted before.
     #[inline]
-    pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
+    pub(crate) const fn from_validated(bytes: &'a [u8]) -> Self {
         Self { reader: Reader::new(bytes) }
     }
 
@@ -315,7 +315,7 @@ impl<'a> Iterator for Ops<'a> {
 
 #[inline(always)]
 fn read_item<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
-    reader.slice("item length", MAX_ITEM_BYTES)
+    reader.length_prefixed_slice("item length", MAX_ITEM_BYTES)
 }
 
 #[inline]

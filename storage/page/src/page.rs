@@ -54,10 +54,10 @@ pub enum PageError {
         computed: u32,
     },
     /// The image belongs to another page, because of a misdirected write or read.
-    #[error("page {found} found where page {wanted} should be")]
+    #[error("page {found} found where page {expected} should be")]
     WrongPage {
         /// The ID of the requested page.
-        wanted: PageId,
+        expected: PageId,
         /// The page ID stored in the image.
         found: u64,
     },
@@ -77,8 +77,8 @@ pub struct Page {
 
 impl Page {
     /// Creates a page that no record has touched: uninitialised, with LSN 0.
-    pub fn absent(page_id: PageId) -> Self {
-        let mut page = Self { bytes: zeroed() };
+    pub fn never_written(page_id: PageId) -> Self {
+        let mut page = Self { bytes: zeroed_image() };
         page.put_u64(PAGE_ID_OFFSET, page_id.get());
         page
     }
@@ -86,7 +86,7 @@ impl Page {
     /// Creates the empty page that results from a discard at `lsn`. Unlike a page that was never written, it is
     /// initialised, and its next record follows that LSN.
     pub fn blank(page_id: PageId, lsn: Lsn) -> Self {
-        let mut page = Self::absent(page_id);
+        let mut page = Self::never_written(page_id);
         crate::apply_op(&mut page, &crate::Op::Discard).expect("any page can be discarded");
         page.put_u64(LSN_OFFSET, lsn.get());
         page
@@ -233,11 +233,12 @@ impl Page {
         if self.unused_slot_count() == 0 {
             return None;
         }
-        const GROUP: usize = 16;
+        const SLOTS_PER_GROUP: usize = 16;
         let (slots, is_unused) = (self.slots(), |entry: &[u8; SLOT_BYTES]| split_slot(*entry).0 == 0);
         // Test a group of slots at a time, to avoid a branch per slot.
-        let is_full = |group: &&[_; GROUP]| group.iter().fold(true, |all, entry| all & !is_unused(entry));
-        let first = GROUP * slots.as_chunks().0.iter().take_while(is_full).count();
+        let is_full =
+            |group: &&[_; SLOTS_PER_GROUP]| group.iter().fold(true, |all, entry| all & !is_unused(entry));
+        let first = SLOTS_PER_GROUP * slots.as_chunks().0.iter().take_while(is_full).count();
         slots[first..].iter().position(is_unused).map(|at| (first + at) as u16)
     }
 
@@ -325,7 +326,7 @@ impl Page {
 
     pub(crate) fn check_page_id(&self, page_id: PageId) -> Result<(), PageError> {
         let found = self.u64_at(PAGE_ID_OFFSET);
-        if found == page_id.get() { Ok(()) } else { Err(PageError::WrongPage { wanted: page_id, found }) }
+        if found == page_id.get() { Ok(()) } else { Err(PageError::WrongPage { expected: page_id, found }) }
     }
 
     /// Checks only the header: that the version is known and the boundaries are in order.
@@ -442,7 +443,7 @@ pub(crate) fn split_slot(entry: [u8; SLOT_BYTES]) -> (usize, usize) {
 }
 
 /// Allocates a zeroed page directly on the heap, which avoids 8 KiB of stack in unoptimised builds.
-fn zeroed() -> Box<[u8; PAGE_BYTES]> {
+fn zeroed_image() -> Box<[u8; PAGE_BYTES]> {
     match vec![0; PAGE_BYTES].into_boxed_slice().try_into() {
         Ok(bytes) => bytes,
         Err(_) => unreachable!("the vector was made with the page's length"),

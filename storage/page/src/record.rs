@@ -157,7 +157,7 @@ impl<'a> RecordRef<'a> {
     /// The record's operations, in order. There is at least one.
     #[inline]
     pub fn ops(&self) -> Ops<'a> {
-        Ops::trusted(self.ops)
+        Ops::from_validated(self.ops)
     }
 
     /// Whether the record can be applied to any older version of its page. This is true of a discard, and of the full
@@ -202,7 +202,7 @@ pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
 /// Fails if the encoding is invalid.
 pub fn decode_record_prefix(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let (record, rest) = split_first_record(bytes)?;
-    Ops::checked(record.ops)?;
+    Ops::from_untrusted(record.ops)?;
     Ok((record, rest))
 }
 
@@ -223,7 +223,8 @@ pub fn record_summaries(mut bytes: &[u8]) -> impl Iterator<Item = RecordSummary>
     core::iter::from_fn(move || {
         let record;
         (record, bytes) = split_first_record(bytes).ok()?;
-        let is_discard = record.ops.len() == 1 && Ops::checked(record.ops).is_ok() && record.is_discard();
+        let is_discard =
+            record.ops.len() == 1 && Ops::from_untrusted(record.ops).is_ok() && record.is_discard();
         Some(RecordSummary { header: record.header, len_bytes: record.bytes.len(), is_discard })
     })
 }
@@ -232,7 +233,7 @@ pub fn record_summaries(mut bytes: &[u8]) -> impl Iterator<Item = RecordSummary>
 #[inline]
 fn split_first_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let mut outer = Reader::new(bytes);
-    let body = outer.slice("record length", MAX_RECORD_BYTES)?;
+    let body = outer.length_prefixed_slice("record length", MAX_RECORD_BYTES)?;
     let record_bytes = bytes.len() - outer.rest().len();
     if record_bytes > MAX_RECORD_BYTES {
         return Err(DecodeError::OutOfRange { field: "record length", value: record_bytes as u64 });
@@ -257,20 +258,20 @@ fn decode_header(reader: &mut Reader<'_>) -> Result<RecordHeader, DecodeError> {
     let page = reader.varint()?;
     let page_id = PageId::try_new(page).ok_or(DecodeError::OutOfRange { field: "page id", value: page })?;
     // The bound makes the cast lossless.
-    let pg = PgId::new(reader.bounded("protection group", u64::from(u32::MAX))? as u32);
+    let pg = PgId::new(reader.bounded_varint("protection group", u64::from(u32::MAX))? as u32);
     Ok(RecordHeader {
         lsn,
         page_id,
         pg,
-        prev_pg_lsn: decode_previous(reader, lsn, "distance in the protection group")?,
-        prev_page_lsn: decode_previous(reader, lsn, "distance in the page")?,
-        prev_volume_lsn: decode_previous(reader, lsn, "distance in the volume")?,
+        prev_pg_lsn: decode_previous_lsn(reader, lsn, "distance in the protection group")?,
+        prev_page_lsn: decode_previous_lsn(reader, lsn, "distance in the page")?,
+        prev_volume_lsn: decode_previous_lsn(reader, lsn, "distance in the volume")?,
         flags,
     })
 }
 
 #[inline(always)]
-fn decode_previous(reader: &mut Reader<'_>, lsn: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
+fn decode_previous_lsn(reader: &mut Reader<'_>, lsn: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
     let distance = reader.varint()?;
     let prev = if distance == 0 { None } else { lsn.checked_sub(distance) };
     prev.ok_or(DecodeError::OutOfRange { field, value: distance })

@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a varint that must be at most `max`.
     #[inline(always)]
-    pub(crate) fn bounded(&mut self, field: &'static str, max: u64) -> Result<u64, DecodeError> {
+    pub(crate) fn bounded_varint(&mut self, field: &'static str, max: u64) -> Result<u64, DecodeError> {
         let value = self.varint()?;
         if value <= max { Ok(value) } else { Err(DecodeError::OutOfRange { field, value }) }
     }
@@ -146,13 +146,17 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     pub(crate) fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
         // The bound makes the cast lossless.
-        Ok(self.bounded(field, u64::from(u16::MAX))? as u16)
+        Ok(self.bounded_varint(field, u64::from(u16::MAX))? as u16)
     }
 
     /// Reads a length of at most `max`, then that many bytes.
     #[inline(always)]
-    pub(crate) fn slice(&mut self, field: &'static str, max: usize) -> Result<&'a [u8], DecodeError> {
-        let len = self.bounded(field, max as u64)? as usize;
+    pub(crate) fn length_prefixed_slice(
+        &mut self,
+        field: &'static str,
+        max: usize,
+    ) -> Result<&'a [u8], DecodeError> {
+        let len = self.bounded_varint(field, max as u64)? as usize;
         self.take(len)
     }
 }

@@ -2,7 +2,7 @@
 //! interval would fill the link with duplicates.
 
 /// The maximum retry interval.
-const MAX_TICKS: u32 = 64;
+const MAX_INTERVAL_TICKS: u32 = 64;
 
 /// The retry timer for a series of requests, of which one is outstanding at a time. The retry interval grows with each
 /// retry. For the next request it starts at twice the previous request's response time.
@@ -10,39 +10,40 @@ const MAX_TICKS: u32 = 64;
 pub struct Backoff {
     interval_ticks: u32,
     /// Ticks since the request was first sent.
-    outstanding_ticks: u32,
+    ticks_since_first_send: u32,
     /// Ticks since the request was last sent.
-    waited_ticks: u32,
+    ticks_since_last_send: u32,
 }
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self { interval_ticks: 1, outstanding_ticks: 0, waited_ticks: 0 }
+        Self { interval_ticks: 1, ticks_since_first_send: 0, ticks_since_last_send: 0 }
     }
 }
 
 impl Backoff {
     /// Records a tick without a response. Returns whether to resend the request now.
     pub fn on_tick(&mut self) -> bool {
-        self.outstanding_ticks = self.outstanding_ticks.saturating_add(1);
-        self.waited_ticks += 1;
-        let is_due = self.waited_ticks >= self.interval_ticks;
+        self.ticks_since_first_send = self.ticks_since_first_send.saturating_add(1);
+        self.ticks_since_last_send += 1;
+        let is_due = self.ticks_since_last_send >= self.interval_ticks;
         if is_due {
-            self.waited_ticks = 0;
-            self.interval_ticks = MAX_TICKS.min(self.interval_ticks + 1 + self.interval_ticks / 4);
+            self.ticks_since_last_send = 0;
+            self.interval_ticks = MAX_INTERVAL_TICKS.min(self.interval_ticks + 1 + self.interval_ticks / 4);
         }
         is_due
     }
 
     /// Records that the response has arrived. Returns how many ticks it took.
     pub fn on_response(&mut self) -> u32 {
-        let interval_ticks = (2 * self.outstanding_ticks.min(self.interval_ticks)).clamp(1, MAX_TICKS);
-        core::mem::replace(self, Self { interval_ticks, ..Self::default() }).outstanding_ticks
+        let interval_ticks =
+            (2 * self.ticks_since_first_send.min(self.interval_ticks)).clamp(1, MAX_INTERVAL_TICKS);
+        core::mem::replace(self, Self { interval_ticks, ..Self::default() }).ticks_since_first_send
     }
 
     /// Caps the retry interval at `ticks`. Used for requests that may legitimately get no response, so that silence
     /// does not indicate a slow link.
-    pub fn limit(&mut self, ticks: u32) {
+    pub fn cap_interval(&mut self, ticks: u32) {
         self.interval_ticks = self.interval_ticks.min(ticks);
     }
 }

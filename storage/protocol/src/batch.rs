@@ -25,7 +25,7 @@ const SPARE_BYTES: usize = 256;
 pub struct LsnRun {
     /// The record that precedes the first one in the volume. It is not always the next lower LSN, because of truncated
     /// ranges.
-    pub prev_volume: Lsn,
+    pub prev_volume_lsn: Lsn,
     /// The LSN of the first record.
     pub first: Lsn,
     /// The LSN of the last record.
@@ -100,7 +100,11 @@ impl BatchSummary {
     }
 
     fn push_run(&mut self, header: &RecordHeader) {
-        self.runs.push(LsnRun { prev_volume: header.prev_volume_lsn, first: header.lsn, last: header.lsn });
+        self.runs.push(LsnRun {
+            prev_volume_lsn: header.prev_volume_lsn,
+            first: header.lsn,
+            last: header.lsn,
+        });
     }
 
     #[inline]
@@ -171,12 +175,12 @@ pub struct RecordBatch(Arc<BatchContents>);
 struct BatchContents {
     bytes: SharedBytes,
     summary: Arc<BatchSummary>,
-    packed: Option<SharedBytes>,
+    compressed_blocks: Option<SharedBytes>,
 }
 
 impl RecordBatch {
     fn new(bytes: SharedBytes, summary: Arc<BatchSummary>) -> RecordBatch {
-        RecordBatch(Arc::new(BatchContents { bytes, summary, packed: None }))
+        RecordBatch(Arc::new(BatchContents { bytes, summary, compressed_blocks: None }))
     }
 
     /// Parses a batch from untrusted bytes. Decodes every record, and checks that each links to the previous one in the
@@ -208,15 +212,15 @@ impl RecordBatch {
 
     /// Attaches the compressed blocks that the batch was decompressed from, so that a node's log can store them
     /// unchanged.
-    pub fn with_packed(mut self, blocks: SharedBytes) -> RecordBatch {
-        Arc::make_mut(&mut self.0).packed = Some(blocks);
+    pub fn with_compressed_blocks(mut self, blocks: SharedBytes) -> RecordBatch {
+        Arc::make_mut(&mut self.0).compressed_blocks = Some(blocks);
         self
     }
 
     /// The batch in compressed form, if it was attached with [`RecordBatch::with_compressed_blocks`].
     #[inline]
-    pub fn packed(&self) -> Option<&SharedBytes> {
-        self.0.packed.as_ref()
+    pub fn compressed_blocks(&self) -> Option<&SharedBytes> {
+        self.0.compressed_blocks.as_ref()
     }
 
     /// Whether both batches refer to the same bytes in memory, as copies of a batch within one process do.

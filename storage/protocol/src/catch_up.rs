@@ -22,7 +22,7 @@ use donor::Donor;
 pub use donor::TransferId;
 use gossip::Gossip;
 pub use gossip::select_peer;
-pub use receiver::ImageProgress;
+pub use receiver::PageTransferProgress;
 
 /// The gossip interval. Every other interval is a multiple of it, so a driver's clock needs no finer resolution.
 pub const CATCH_UP_TICK_MS: u64 = 200;
@@ -45,7 +45,7 @@ pub trait LocalSegments {
     fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore));
 
     /// Returns at most `count` of the shard's protection groups, beginning at `first` and wrapping around.
-    fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId>;
+    fn groups_starting_at(&self, first: PgId, count: usize) -> Vec<PgId>;
 
     /// The route to the shard of `node` that stores a group, if there currently is one.
     fn route(&self, node: NodeId, pg: PgId) -> Option<Route>;
@@ -63,7 +63,7 @@ pub enum CatchUpEvent {
     /// A segment of the group has received pages.
     PagesReceived(PgId),
     /// The background worker has finished a pass, during which some segments of the shard may have overtaken others.
-    BackgroundPassDone,
+    BackgroundPassFinished,
     /// The pages of the segment's oldest `StageImages` request have been written to the staging area.
     PagesStaged(Address),
     /// The segment's received pages have been committed durably, as requested by `CommitImages`.
@@ -92,7 +92,7 @@ pub enum CatchUpAction {
     /// Send a message.
     Send(Origin, Message),
     /// Pass this request for missing records to a segment of the same shard.
-    RequestFromNeighbour(GapRequest),
+    RequestFromLocalPeer(GapRequest),
     /// Read the requested pages and send them, then prefetch the pages for the next message. Report `PagesSent` and
     /// `ServingEnded`.
     ServePages {
@@ -107,13 +107,13 @@ pub enum CatchUpAction {
     PollSegment(SegmentId),
     /// Try to trim (drop) the records of this group's tail segment, which cannot continue until it does. Trimming may
     /// not be allowed yet.
-    TryTrimming(PgId),
+    TryTrimmingTail(PgId),
     /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
     /// it.
     GossipRound(u64),
     /// Wake the background worker. It may have new work, because a transfer has released old page versions, a gap has
     /// shrunk, or staged pages are no longer needed.
-    WakeBackground,
+    WakeBackgroundWorker,
 }
 
 /// The state machine that brings a shard's lagging segments up to date, by gossip and page transfers.
@@ -122,11 +122,11 @@ pub struct CatchUp {
     /// The gossip state, or `None` in a shard without a network.
     gossip: Option<Gossip>,
     /// Whether several nodes share the shard.
-    has_neighbours: bool,
+    has_local_peers: bool,
     /// The groups whose segments in this shard may have different records.
     unsynced_groups: BTreeSet<PgId>,
     /// When the segments of the unsynced groups are next compared with each other.
-    compare_at_ms: Option<u64>,
+    next_comparison_ms: Option<u64>,
     /// The groups in which a segment may be receiving pages, each with the time of its next retry.
     retry_at_ms: BTreeMap<PgId, u64>,
     donor: Donor,
@@ -141,9 +141,9 @@ impl CatchUp {
     pub fn new(node_count: usize, has_remote_peers: bool) -> Self {
         Self {
             gossip: has_remote_peers.then(Gossip::new),
-            has_neighbours: node_count > 1,
+            has_local_peers: node_count > 1,
             unsynced_groups: BTreeSet::new(),
-            compare_at_ms: None,
+            next_comparison_ms: None,
             retry_at_ms: BTreeMap::new(),
             donor: Donor::default(),
             has_received_records: false,
@@ -177,7 +177,7 @@ impl CatchUp {
                     self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_MS);
                 }
             }
-            CatchUpEvent::BackgroundPassDone => self.compare_neighbours(now_ms, local, &mut actions),
+            CatchUpEvent::BackgroundPassFinished => self.sync_local_peers(now_ms, local, &mut actions),
             CatchUpEvent::PagesStaged(at) => {
                 with_segment(at, local, &mut actions, SegmentCore::on_images_staged);
             }
@@ -185,7 +185,7 @@ impl CatchUp {
                 with_segment(at, local, &mut actions, |core| core.on_images_committed(token));
             }
             CatchUpEvent::StagingFailed(at) => {
-                with_segment(at, local, &mut actions, SegmentCore::abandon_images);
+                with_segment(at, local, &mut actions, SegmentCore::abandon_page_transfer);
             }
             CatchUpEvent::PagesRequested { to, request } => {
                 self.donor.on_request(now_ms, to, request, &mut actions);
@@ -200,35 +200,35 @@ impl CatchUp {
     /// The time at which the state machine needs a `Tick` even if nothing else happens.
     pub fn next_deadline(&self) -> Option<u64> {
         let gossip = self.gossip.as_ref().map(Gossip::next_round_ms);
-        let timers = [gossip, self.compare_at_ms, self.donor.next_deadline()];
+        let timers = [gossip, self.next_comparison_ms, self.donor.next_deadline()];
         timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
     }
 
     /// The lowest LSN as of which a group's pages are being sent to a peer, if any. Durable page images must not
     /// advance beyond it.
-    pub fn pin(&self, pg: PgId) -> Option<Lsn> {
-        self.donor.pin(pg)
+    pub fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
+        self.donor.pinned_lsn(pg)
     }
 
     /// Whether any group's page versions are pinned by an outgoing transfer.
-    pub fn has_pins(&self) -> bool {
+    pub fn has_pinned_lsns(&self) -> bool {
         !self.donor.is_empty()
     }
 
     fn on_group_changed(&mut self, now_ms: u64, pg: PgId) {
         if let Some(gossip) = &mut self.gossip {
-            gossip.wake(now_ms, pg);
+            gossip.mark_group_active(now_ms, pg);
         }
-        if self.has_neighbours {
+        if self.has_local_peers {
             self.unsynced_groups.insert(pg);
-            self.compare_at_ms.get_or_insert(now_ms + RETRY_MS);
+            self.next_comparison_ms.get_or_insert(now_ms + RETRY_MS);
         }
     }
 
     fn on_tick(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
         let has_received_records = core::mem::take(&mut self.has_received_records);
         if has_received_records {
-            actions.push(CatchUpAction::WakeBackground);
+            actions.push(CatchUpAction::WakeBackgroundWorker);
         }
         self.retry_transfers(now_ms, local, actions);
         match &mut self.gossip {
@@ -236,10 +236,10 @@ impl CatchUp {
             Some(gossip) if has_received_records => gossip.continue_after_response(local, actions),
             _ => {}
         }
-        if self.compare_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
+        if self.next_comparison_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
             && !self.bugs.has(InjectedBug::EmbeddedTransferNotRestarted)
         {
-            self.compare_neighbours(now_ms, local, actions);
+            self.sync_local_peers(now_ms, local, actions);
         }
         self.donor.expire(now_ms, actions);
     }
@@ -255,13 +255,13 @@ impl CatchUp {
             *at_ms = now_ms + RETRY_MS;
             let mut goes_on = false;
             local.visit_group(*pg, &mut |core| {
-                if !core.is_receiving() {
+                if !core.is_receiving_pages() {
                     return;
                 }
                 // Keep the donors' pins alive. A receiver sends no requests while it waits for staging, which a busy
                 // background worker can delay for long.
                 for donor in core.responsive_donors() {
-                    self.donor.renew(now_ms, donor, core.control().address);
+                    self.donor.renew_timeout(now_ms, donor, core.control_state().address);
                 }
                 for (by_way_of, request) in core.retry_image_requests() {
                     match by_way_of {
@@ -272,9 +272,9 @@ impl CatchUp {
                     }
                 }
                 invite_donors(core, local, actions);
-                goes_on |= core.is_receiving();
-                if !core.is_receiving() && reports_end {
-                    actions.push(CatchUpAction::WakeBackground);
+                goes_on |= core.is_receiving_pages();
+                if !core.is_receiving_pages() && reports_end {
+                    actions.push(CatchUpAction::WakeBackgroundWorker);
                 }
             });
             goes_on
@@ -283,32 +283,27 @@ impl CatchUp {
 
     /// Compares each group's segments within this shard, and makes those that are behind request records from the most
     /// advanced one.
-    fn compare_neighbours(
-        &mut self,
-        now_ms: u64,
-        local: &dyn LocalSegments,
-        actions: &mut Vec<CatchUpAction>,
-    ) {
+    fn sync_local_peers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
         self.unsynced_groups.retain(|pg| {
             let mut best: Option<(Lsn, Address)> = None;
             local.visit_group(*pg, &mut |core| {
                 if best.is_none_or(|(scl, _)| core.scl() > scl) {
-                    best = Some((core.scl(), core.control().address));
+                    best = Some((core.scl(), core.control_state().address));
                 }
             });
             let Some((best_scl, best)) = best else { return false };
             let mut is_uneven = false;
             local.visit_group(*pg, &mut |core| {
-                let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_count() > 0);
+                let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_write_count() > 0);
                 // Records that are being flushed may close the gap.
                 if is_behind && !is_flushing {
-                    actions.extend(core.gap_request(best).map(CatchUpAction::RequestFromNeighbour));
+                    actions.extend(core.gap_request(best).map(CatchUpAction::RequestFromLocalPeer));
                 }
-                is_uneven |= is_behind || is_flushing || core.is_receiving();
+                is_uneven |= is_behind || is_flushing || core.is_receiving_pages();
             });
             is_uneven
         });
-        self.compare_at_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_MS);
+        self.next_comparison_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_MS);
     }
 }
 
@@ -319,7 +314,7 @@ fn with_segment(
     mut change: impl FnMut(&mut SegmentCore),
 ) {
     local.visit_group(address.pg, &mut |core| {
-        if core.control().address == address {
+        if core.control_state().address == address {
             change(core);
             actions.push(CatchUpAction::PollSegment(address.segment));
         }
@@ -327,8 +322,8 @@ fn with_segment(
 }
 
 /// The route to another segment of the same group.
-fn route_to(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Option<Route> {
-    local.route(core.control().membership.member(peer.segment)?.node, peer.pg)
+fn route_to_peer(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Option<Route> {
+    local.route(core.control_state().membership.member(peer.segment)?.node, peer.pg)
 }
 
 /// Sends a page request to a donor (the segment that supplies the pages). An unreachable donor is abandoned at once.
@@ -338,11 +333,11 @@ fn request_pages(
     local: &dyn LocalSegments,
     actions: &mut Vec<CatchUpAction>,
 ) {
-    match route_to(core, request.to, local) {
+    match route_to_peer(core, request.to, local) {
         Some(Route::Local(origin) | Route::Remote(origin)) => {
             actions.push(CatchUpAction::Send(origin, Message::ImageRequest(request)));
         }
-        None => core.on_source_gone(request.to.segment),
+        None => core.on_donor_disconnected(request.to.segment),
     }
 }
 
@@ -350,7 +345,7 @@ fn request_pages(
 /// they read from the same disk.
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
     for invitation in core.image_invitations() {
-        if let Some(Route::Remote(origin)) = route_to(core, invitation.to, local) {
+        if let Some(Route::Remote(origin)) = route_to_peer(core, invitation.to, local) {
             actions.push(CatchUpAction::Send(origin, Message::ImageRequest(invitation)));
         }
     }

@@ -104,8 +104,8 @@ impl<'a> Encoder<'a> {
         self.u64(history.epoch().get());
         self.count(history.ranges().len());
         for range in history.ranges() {
-            self.lsn(range.after);
-            self.lsn(range.upto);
+            self.lsn(range.start_lsn);
+            self.lsn(range.end_lsn);
             self.u64(range.epoch.get());
         }
     }
@@ -117,10 +117,10 @@ impl<'a> Encoder<'a> {
             self.u64(member.segment.get());
             self.u16(member.node.get());
             self.u8(member.zone.get());
-            self.lsn(member.join_point);
+            self.lsn(member.join_lsn);
         }
-        self.count(membership.alternatives().len());
-        for pair in membership.alternatives() {
+        self.count(membership.quorum_alternatives().len());
+        for pair in membership.quorum_alternatives() {
             self.quorum(&pair.write);
             self.quorum(&pair.read);
         }
@@ -128,9 +128,9 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn quorum(&mut self, quorum: &QuorumSet) {
         match quorum {
-            QuorumSet::AtLeast { k, segments } => {
+            QuorumSet::AtLeast { min_count, segments } => {
                 self.u8(0);
-                self.u8(*k);
+                self.u8(*min_count);
                 self.count(segments.len());
                 segments.iter().for_each(|s| self.u64(s.get()));
             }
@@ -149,21 +149,21 @@ impl<'a> Encoder<'a> {
 /// A cursor over untrusted bytes.
 pub(crate) struct Decoder<'a> {
     bytes: &'a [u8],
-    at: usize,
+    position: usize,
 }
 
 impl<'a> Decoder<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Decoder<'a> {
-        Decoder { bytes, at: 0 }
+        Decoder { bytes, position: 0 }
     }
 
     /// How many bytes have been read.
     pub(crate) fn position(&self) -> usize {
-        self.at
+        self.position
     }
 
     pub(crate) fn remaining(&self) -> usize {
-        self.bytes.len() - self.at
+        self.bytes.len() - self.position
     }
 
     /// Checks that everything was read.
@@ -175,8 +175,8 @@ impl<'a> Decoder<'a> {
         if len > self.remaining() {
             return Err(DecodeError::Truncated);
         }
-        let taken = &self.bytes[self.at..self.at + len];
-        self.at += len;
+        let taken = &self.bytes[self.position..self.position + len];
+        self.position += len;
         Ok(taken)
     }
 
@@ -242,11 +242,11 @@ impl<'a> Decoder<'a> {
         Ok(PgId::new(self.u32()?))
     }
 
-    pub(crate) fn segment(&mut self) -> Result<SegmentId, DecodeError> {
+    pub(crate) fn segment_id(&mut self) -> Result<SegmentId, DecodeError> {
         Ok(SegmentId::new(self.u64()?))
     }
 
-    pub(crate) fn request(&mut self) -> Result<RequestId, DecodeError> {
+    pub(crate) fn request_id(&mut self) -> Result<RequestId, DecodeError> {
         Ok(RequestId::new(self.u64()?))
     }
 
@@ -258,7 +258,7 @@ impl<'a> Decoder<'a> {
         Ok(MembershipEpoch::new(self.u64()?))
     }
 
-    pub(crate) fn volume(&mut self) -> Result<VolumeId, DecodeError> {
+    pub(crate) fn volume_id(&mut self) -> Result<VolumeId, DecodeError> {
         Ok(VolumeId::new(self.array()?))
     }
 
@@ -268,8 +268,8 @@ impl<'a> Decoder<'a> {
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
             ranges.push(TruncatedRange {
-                after: self.lsn()?,
-                upto: self.lsn()?,
+                start_lsn: self.lsn()?,
+                end_lsn: self.lsn()?,
                 epoch: self.volume_epoch()?,
             });
         }
@@ -285,10 +285,10 @@ impl<'a> Decoder<'a> {
         let mut members = Vec::with_capacity(count);
         for _ in 0..count {
             members.push(Member {
-                segment: self.segment()?,
+                segment: self.segment_id()?,
                 node: NodeId::new(self.u16()?),
                 zone: Zone::new(self.u8()?),
-                join_point: self.lsn()?,
+                join_lsn: self.lsn()?,
             });
         }
         let count = self.count("quorum pairs", 12)?;
@@ -308,13 +308,13 @@ impl<'a> Decoder<'a> {
     fn quorum(&mut self, depth_left: usize) -> Result<QuorumSet, DecodeError> {
         let tag = self.u8()?;
         if tag == 0 {
-            let k = self.u8()?;
+            let min_count = self.u8()?;
             let count = self.count("quorum segments", 8)?;
             if count > MAX_QUORUM_SEGMENTS {
                 return Err(DecodeError::OutOfRange { field: "quorum segments", value: count as u64 });
             }
-            let segments = (0..count).map(|_| self.segment()).collect::<Result<Vec<_>, _>>()?;
-            return Ok(QuorumSet::AtLeast { k, segments });
+            let segments = (0..count).map(|_| self.segment_id()).collect::<Result<Vec<_>, _>>()?;
+            return Ok(QuorumSet::AtLeast { min_count, segments });
         }
         let depth_left = depth_left.checked_sub(1).ok_or(QuorumError::TooDeep)?;
         let count = self.count("quorum terms", 5)?;

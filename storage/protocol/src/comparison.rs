@@ -8,7 +8,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 
 /// What the response to a [`crate::ReadRange`] contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RangeForm {
+pub enum RangeReplyFormat {
     /// The response contains the pages themselves, as for a normal read.
     Pages,
     /// The response is a [`CopyReport`] with checksums but without page images.
@@ -33,29 +33,29 @@ pub struct PageReplay {
     /// The page after the last record that was applied.
     pub page: Page,
     /// The record at which the replay stopped, if any.
-    pub unapplied: Option<UnappliedRecord>,
+    pub unapplied_record: Option<UnappliedRecord>,
 }
 
 impl PageReplay {
     /// Starts a replay from a page image.
     pub fn new(page: Page) -> Self {
-        Self { page, unapplied: None }
+        Self { page, unapplied_record: None }
     }
 
     /// Applies the page's next record.
     #[inline]
     pub fn apply(&mut self, record: &RecordRef<'_>) {
-        if self.unapplied.is_none() || record.is_self_contained() {
+        if self.unapplied_record.is_none() || record.is_self_contained() {
             let header = record.header();
             let is_refused = apply(&mut self.page, record).is_err();
-            self.unapplied = is_refused
+            self.unapplied_record = is_refused
                 .then_some(UnappliedRecord { lsn: header.lsn, prev_page_lsn: header.prev_page_lsn });
         }
     }
 
     /// Returns the page, or `None` if a record could not be applied.
     pub fn finish(self) -> Option<Page> {
-        self.unapplied.is_none().then_some(self.page)
+        self.unapplied_record.is_none().then_some(self.page)
     }
 }
 
@@ -67,22 +67,22 @@ pub struct PageCopy {
     /// The checksum of the copy's bytes.
     pub digest: u32,
     /// The record that could not be applied, if the copy did not reach the read point.
-    pub unapplied: Option<UnappliedRecord>,
+    pub unapplied_record: Option<UnappliedRecord>,
     /// The copy's bytes, if [`RangeReplyFormat::Images`] was requested.
     pub image: Option<Page>,
 }
 
 impl PageCopy {
     /// Describes the result of a replay.
-    pub fn new(PageReplay { page, unapplied }: PageReplay, form: RangeForm) -> Self {
+    pub fn new(PageReplay { page, unapplied_record }: PageReplay, form: RangeReplyFormat) -> Self {
         let (lsn, digest) = (page.lsn(), page_checksum(page.bytes()));
-        Self { lsn, digest, unapplied, image: (form == RangeForm::Images).then_some(page) }
+        Self { lsn, digest, unapplied_record, image: (form == RangeReplyFormat::Images).then_some(page) }
     }
 }
 
 /// How the copies of a page differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Difference {
+pub enum CopyDifference {
     /// Some copies are older than others, but there is no evidence that the writer has based a change on an outdated
     /// copy.
     Outdated,
@@ -90,20 +90,23 @@ pub enum Difference {
     Diverged,
 }
 
-impl Difference {
+impl CopyDifference {
     /// Classifies how the copies differ. Returns `None` if they are equal and none lacks a record.
-    pub fn between<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
+    pub fn classify<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
         let first = copies.clone().next()?;
         let has_twin = |copy: &PageCopy| {
             copies.clone().any(|other| other.lsn == copy.lsn && other.digest != copy.digest)
         };
         // A copy that is merely outdated is older than the version that its unapplied record applies to.
         let was_passed_over =
-            |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.prev_page_lsn <= copy.lsn);
+            |copy: &PageCopy| copy.unapplied_record.is_some_and(|record| record.prev_page_lsn <= copy.lsn);
         if copies.clone().any(|copy| has_twin(copy) || was_passed_over(copy)) {
             return Some(Self::Diverged);
         }
-        copies.clone().any(|copy| copy.lsn != first.lsn || copy.unapplied.is_some()).then_some(Self::Outdated)
+        copies
+            .clone()
+            .any(|copy| copy.lsn != first.lsn || copy.unapplied_record.is_some())
+            .then_some(Self::Outdated)
     }
 }
 
@@ -111,7 +114,7 @@ impl Difference {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
     /// The first page above the range that the segment has in its page store for this group.
-    pub next_stored: Option<PageId>,
+    pub next_stored_page: Option<PageId>,
     /// One entry per requested page, which is `None` if the page fails its checksum.
     pub copies: Vec<Option<PageCopy>>,
 }
@@ -121,15 +124,15 @@ impl CopyReport {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut w = Encoder::new(&mut bytes);
-        w.u64(self.next_stored.map_or(u64::MAX, |page| page.get()));
+        w.u64(self.next_stored_page.map_or(u64::MAX, |page| page.get()));
         w.count(self.copies.len());
         for copy in &self.copies {
             w.bool(copy.is_some());
             let Some(copy) = copy else { continue };
             w.lsn(copy.lsn);
             w.u32(copy.digest);
-            w.bool(copy.unapplied.is_some());
-            if let Some(record) = copy.unapplied {
+            w.bool(copy.unapplied_record.is_some());
+            if let Some(record) = copy.unapplied_record {
                 w.lsn(record.lsn);
                 w.lsn(record.prev_page_lsn);
             }
@@ -147,7 +150,7 @@ impl CopyReport {
     /// Fails if the bytes are malformed, or an image does not match its digest.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Decoder::new(bytes);
-        let mut report = Self { next_stored: PageId::try_new(r.u64()?), copies: Vec::new() };
+        let mut report = Self { next_stored_page: PageId::try_new(r.u64()?), copies: Vec::new() };
         let count = r.count("copies", 1)?;
         if count > u64::BITS as usize {
             return Err(DecodeError::OutOfRange { field: "copies", value: count as u64 });
@@ -160,9 +163,9 @@ impl CopyReport {
 }
 
 fn decode_copy(r: &mut Decoder<'_>) -> Result<PageCopy, DecodeError> {
-    let mut copy = PageCopy { lsn: r.lsn()?, digest: r.u32()?, unapplied: None, image: None };
+    let mut copy = PageCopy { lsn: r.lsn()?, digest: r.u32()?, unapplied_record: None, image: None };
     if r.bool("has an unapplied record")? {
-        copy.unapplied = Some(UnappliedRecord { lsn: r.lsn()?, prev_page_lsn: r.lsn()? });
+        copy.unapplied_record = Some(UnappliedRecord { lsn: r.lsn()?, prev_page_lsn: r.lsn()? });
     }
     if r.bool("has an image")? {
         let image = Page::from_slice(r.take(PAGE_BYTES)?).map_err(|_| DecodeError::Truncated)?;
@@ -184,8 +187,8 @@ mod tests {
 
     /// Replays records on a copy at `lsn`. Each record is given as its LSN, the page version that it applies to, and
     /// its operation.
-    fn replayed(lsn: u64, records: &[(u64, u64, Op<'_>)]) -> PageCopy {
-        let image = if lsn == 0 { Page::absent(PAGE) } else { Page::blank(PAGE, Lsn::new(lsn)) };
+    fn replayed_copy(lsn: u64, records: &[(u64, u64, Op<'_>)]) -> PageCopy {
+        let image = if lsn == 0 { Page::never_written(PAGE) } else { Page::blank(PAGE, Lsn::new(lsn)) };
         let mut replay = PageReplay::new(image);
         for (lsn, follows, op) in records {
             let header = RecordHeader {
@@ -202,36 +205,38 @@ mod tests {
             encode_record(&header, ops.as_bytes(), &mut bytes);
             replay.apply(&decode_record(&bytes).expect("a record"));
         }
-        PageCopy::new(replay, RangeForm::Images)
+        PageCopy::new(replay, RangeReplyFormat::Images)
     }
 
     #[test]
     fn records_distinguish_outdated_copies_from_diverged_ones() {
-        let check = |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<Difference>| {
-            let copies = images.map(|lsn| replayed(lsn, records));
-            assert_eq!(Difference::between(copies.iter()), expected, "{images:?} {records:?}");
+        let check = |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<CopyDifference>| {
+            let copies = images.map(|lsn| replayed_copy(lsn, records));
+            assert_eq!(CopyDifference::classify(copies.iter()), expected, "{images:?} {records:?}");
         };
         check([5, 5, 5], &[(9, 5, Op::Compact)], None);
         check([0, 0, 0], &[], None);
-        check([5, 5, 3], &[], Some(Difference::Outdated));
-        check([5, 0, 5], &[], Some(Difference::Outdated));
-        check([5, 5, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
-        check([3, 3, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
-        check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(Difference::Diverged));
+        check([5, 5, 3], &[], Some(CopyDifference::Outdated));
+        check([5, 0, 5], &[], Some(CopyDifference::Outdated));
+        check([5, 5, 3], &[(9, 5, Op::Compact)], Some(CopyDifference::Outdated));
+        check([3, 3, 3], &[(9, 5, Op::Compact)], Some(CopyDifference::Outdated));
+        check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(CopyDifference::Diverged));
         // A repair record makes the copies equal, whatever their earlier state.
         let image = Page::blank(PAGE, Lsn::new(5));
         let repair = Op::FullImage { bytes: image.bytes() };
         check([5, 0, 3], &[(9, 3, Op::Compact), (10, 0, repair), (11, 10, Op::Compact)], None);
 
-        let twins = [replayed(5, &[]), PageCopy { digest: 1, ..replayed(5, &[]) }];
-        assert_eq!(Difference::between(twins.iter()), Some(Difference::Diverged));
+        let twins = [replayed_copy(5, &[]), PageCopy { digest: 1, ..replayed_copy(5, &[]) }];
+        assert_eq!(CopyDifference::classify(twins.iter()), Some(CopyDifference::Diverged));
     }
 
     #[test]
     fn a_report_round_trips() {
-        let stopped = PageCopy { image: None, ..replayed(5, &[(9, 3, Op::Compact)]) };
-        let report =
-            CopyReport { next_stored: Some(PAGE), copies: vec![None, Some(stopped), Some(replayed(5, &[]))] };
+        let stopped = PageCopy { image: None, ..replayed_copy(5, &[(9, 3, Op::Compact)]) };
+        let report = CopyReport {
+            next_stored_page: Some(PAGE),
+            copies: vec![None, Some(stopped), Some(replayed_copy(5, &[]))],
+        };
         let mut bytes = report.encode();
         assert_eq!(CopyReport::decode(&bytes), Ok(report));
         assert_eq!(CopyReport::decode(&CopyReport::default().encode()), Ok(CopyReport::default()));

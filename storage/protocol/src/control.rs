@@ -32,11 +32,11 @@ pub struct ControlState {
     ///
     /// When two histories are compared, this epoch takes precedence over their own epochs. The reason is that a
     /// recovery may have to roll back a newer history, left by a recovery that never completed.
-    pub history_writer: VolumeEpoch,
+    pub history_writer_epoch: VolumeEpoch,
     /// The protection group's membership.
     pub membership: Arc<Membership>,
     /// Whether the segment has ever caught up with the records that were durable when it was added to its group.
-    pub joined: bool,
+    pub has_joined: bool,
 }
 
 impl ControlState {
@@ -55,19 +55,19 @@ impl ControlState {
             geometry,
             volume_epoch: message.volume_epoch,
             history: Arc::clone(&message.history),
-            history_writer: message.volume_epoch,
+            history_writer_epoch: message.volume_epoch,
             membership: Arc::clone(&message.membership),
-            joined: false,
+            has_joined: false,
         };
         state.check()?;
         let value = state.address.segment.get();
-        let join_point = state.join_point().ok_or(DecodeError::OutOfRange { field: "segment", value })?;
-        Ok(ControlState { joined: join_point == Lsn::ZERO, ..state })
+        let join_point = state.join_lsn().ok_or(DecodeError::OutOfRange { field: "segment", value })?;
+        Ok(ControlState { has_joined: join_point == Lsn::ZERO, ..state })
     }
 
     /// Checks that the epochs are consistent with each other.
     fn check(&self) -> Result<(), DecodeError> {
-        let (history, writer) = (self.history.epoch(), self.history_writer);
+        let (history, writer) = (self.history.epoch(), self.history_writer_epoch);
         if history > writer || writer > self.volume_epoch {
             let value = history.get();
             return Err(DecodeError::OutOfRange { field: "history epoch", value });
@@ -76,14 +76,14 @@ impl ControlState {
     }
 
     /// The SCL that the segment must reach before it counts in quorums, or `None` once it has left the membership.
-    pub fn join_point(&self) -> Option<Lsn> {
-        self.membership.member(self.address.segment).map(|m| m.join_point)
+    pub fn join_lsn(&self) -> Option<Lsn> {
+        self.membership.member(self.address.segment).map(|m| m.join_lsn)
     }
 
     /// Whether a truncation history supersedes the stored one: it was written by a later writer, or by the same writer
     /// with a later history epoch (rule 6).
     pub fn is_superseded_by(&self, history: &TruncationHistory, writer: VolumeEpoch) -> bool {
-        (writer, history.epoch()) > (self.history_writer, self.history.epoch())
+        (writer, history.epoch()) > (self.history_writer_epoch, self.history.epoch())
     }
 
     /// The volume and membership epochs.
@@ -110,8 +110,8 @@ impl ControlState {
         w.u64(self.address.segment.get());
         w.u64(self.geometry.segment_pages());
         w.u64(self.volume_epoch.get());
-        w.u64(self.history_writer.get());
-        w.bool(self.joined);
+        w.u64(self.history_writer_epoch.get());
+        w.bool(self.has_joined);
         w.history(&self.history);
         w.membership(&self.membership);
     }
@@ -126,14 +126,14 @@ impl ControlState {
         if version != CONTROL_VERSION {
             return Err(DecodeError::Version(version));
         }
-        let volume = r.volume()?;
-        let address = Address { pg: r.pg()?, segment: r.segment()? };
+        let volume = r.volume_id()?;
+        let address = Address { pg: r.pg()?, segment: r.segment_id()? };
         let pages = r.u64()?;
         let geometry = VolumeGeometry::new(pages)
             .ok_or(DecodeError::OutOfRange { field: "segment pages", value: pages })?;
         let volume_epoch = r.volume_epoch()?;
-        let history_writer = r.volume_epoch()?;
-        let joined = r.bool("joined")?;
+        let history_writer_epoch = r.volume_epoch()?;
+        let has_joined = r.bool("joined")?;
         let history = Arc::new(r.history()?);
         let membership = Arc::new(r.membership()?);
         r.finish()?;
@@ -143,9 +143,9 @@ impl ControlState {
             geometry,
             volume_epoch,
             history,
-            history_writer,
+            history_writer_epoch,
             membership,
-            joined,
+            has_joined,
         };
         state.check()?;
         Ok(state)

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::injected_bugs::{BugInjection, InjectedBug};
-use crate::lease::{Renewal, heartbeat_interval_ms};
+use crate::lease::{LeaseRenewal, heartbeat_interval_ms};
 
 /// The result of an election: which instance is the writer. Of two appointments, the one that compares greater is in
 /// effect. Two can only have the same term after the metadata store was rolled back.
@@ -26,9 +26,9 @@ pub struct Appointment {
     /// The appointment's sequence number.
     pub term: u64,
     /// The writer's run ID, a number that an instance chooses anew at each start.
-    pub writer: Option<u64>,
+    pub writer_run_id: Option<u64>,
     /// The ID of the router on the writer's machine.
-    pub router: u16,
+    pub router_id: u16,
 }
 
 /// The election state in the metadata store.
@@ -46,7 +46,7 @@ pub struct Candidate {
     /// The instance's run ID, which is new at each start.
     pub run_id: u64,
     /// The number in the instance's name.
-    pub id: u16,
+    pub instance_number: u16,
     /// The LSN up to which the instance has applied the writer's log, or zero before it has attached.
     pub applied_lsn: u64,
 }
@@ -78,27 +78,27 @@ pub enum ElectionRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
     /// Become the writer and open the volume.
-    Lead(u64),
+    BecomeWriter(u64),
     /// Restart, because another instance is now the writer.
-    Depose(u64),
+    StepDown(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum InstanceRole {
     Eligible,
     Withdrawn,
-    Leading,
+    Writer,
     Deposed,
 }
 
 #[derive(Debug)]
 struct Instance {
     candidate: Candidate,
-    standing: InstanceRole,
+    role: InstanceRole,
     /// The time of the instance's last heartbeat. For a deposed writer, this is the last one that renewed its lease.
     last_heartbeat_ms: u64,
     /// The instance's volume epoch, once it has completed taking over as the writer.
-    epoch: u64,
+    volume_epoch: u64,
 }
 
 /// The election record as it was last read or written.
@@ -112,29 +112,29 @@ struct StoredElection {
 /// One router's state machine for electing the writer.
 #[derive(Debug, Default)]
 pub struct Election {
-    router: u16,
+    router_id: u16,
     lease_ms: u64,
     instances: BTreeMap<u64, Instance>,
     /// For each other router, its best candidate for writer and the time of its last announcement.
-    peers: BTreeMap<u16, (Option<Candidate>, u64)>,
+    peer_routers: BTreeMap<u16, (Option<Candidate>, u64)>,
     appointment: Appointment,
     /// The time until which a writer on another machine is assumed to be alive, so that this router does not try to
     /// replace it.
     trusted_until_ms: u64,
-    successor: Option<u64>,
+    successor_run_id: Option<u64>,
     fenced_epoch: u64,
-    stored: StoredElection,
+    stored_record: StoredElection,
     /// Whether the cached election record is recent enough to base a write on.
-    is_stored_current: bool,
-    request: Option<ElectionRequest>,
+    is_stored_record_current: bool,
+    outstanding_request: Option<ElectionRequest>,
     next_read_ms: u64,
     bugs: BugInjection,
 }
 
 impl Election {
     /// Creates the state of a router that has just started.
-    pub fn new(router: u16, lease_ms: u64) -> Self {
-        Self { router, lease_ms, ..Self::default() }
+    pub fn new(router_id: u16, lease_ms: u64) -> Self {
+        Self { router_id, lease_ms, ..Self::default() }
     }
 
     /// Injects a bug, for tests that must detect it.
@@ -149,11 +149,11 @@ impl Election {
     }
 
     /// Registers an instance that has started on this machine.
-    pub fn on_joined(&mut self, run_id: u64, id: u16, now_ms: u64) {
-        let candidate = Candidate { run_id, id, applied_lsn: 0 };
+    pub fn on_instance_started(&mut self, run_id: u64, instance_number: u16, now_ms: u64) {
+        let candidate = Candidate { run_id, instance_number, applied_lsn: 0 };
         self.instances.insert(
             run_id,
-            Instance { candidate, standing: InstanceRole::Eligible, last_heartbeat_ms: now_ms, epoch: 0 },
+            Instance { candidate, role: InstanceRole::Eligible, last_heartbeat_ms: now_ms, volume_epoch: 0 },
         );
     }
 
@@ -162,42 +162,42 @@ impl Election {
     pub fn on_heartbeat(
         &mut self,
         run: u64,
-        sent_ms: u64,
+        heartbeat_sent_ms: u64,
         applied: u64,
         epoch: u64,
         now_ms: u64,
-    ) -> Option<Renewal> {
+    ) -> Option<LeaseRenewal> {
         let instance = self.instances.get_mut(&run)?;
-        let renewal = Renewal { sent_ms, fenced_epoch: self.fenced_epoch };
-        if instance.standing == InstanceRole::Deposed {
+        let renewal = LeaseRenewal { heartbeat_sent_ms, fenced_epoch: self.fenced_epoch };
+        if instance.role == InstanceRole::Deposed {
             return self.bugs.has(InjectedBug::DeposedLeaseRenewed).then_some(renewal);
         }
-        (instance.candidate.applied_lsn, instance.epoch, instance.last_heartbeat_ms) =
+        (instance.candidate.applied_lsn, instance.volume_epoch, instance.last_heartbeat_ms) =
             (applied, epoch, now_ms);
-        (instance.standing == InstanceRole::Leading && self.appointment.writer == Some(run))
+        (instance.role == InstanceRole::Writer && self.appointment.writer_run_id == Some(run))
             .then_some(renewal)
     }
 
     /// Removes an instance that is known to have stopped serving clients, so that its lease need not be waited for.
-    pub fn on_ended(&mut self, run: u64) {
+    pub fn on_instance_stopped(&mut self, run: u64) {
         if let Some(instance) = self.instances.remove(&run) {
-            self.fenced_epoch = self.fenced_epoch.max(instance.epoch);
+            self.fenced_epoch = self.fenced_epoch.max(instance.volume_epoch);
         }
     }
 
     /// Marks an instance that is about to stop as ineligible for appointment.
-    pub fn withdraw(&mut self, run: u64) {
+    pub fn withdraw_instance(&mut self, run: u64) {
         if let Some(instance) =
-            self.instances.get_mut(&run).filter(|found| found.standing == InstanceRole::Eligible)
+            self.instances.get_mut(&run).filter(|found| found.role == InstanceRole::Eligible)
         {
-            instance.standing = InstanceRole::Withdrawn;
+            instance.role = InstanceRole::Withdrawn;
         }
     }
 
     /// Makes this instance the preferred successor of the writer on this machine. It must still be eligible when the
     /// successor is chosen.
-    pub fn prefer(&mut self, run: u64) {
-        self.successor = Some(run);
+    pub fn prefer_successor(&mut self, run: u64) {
+        self.successor_run_id = Some(run);
     }
 
     /// Whether a local instance has sent a heartbeat within half a lease period. After a pause of the whole machine,
@@ -208,10 +208,10 @@ impl Election {
 
     /// The instance that this router would appoint now, and that instance's router.
     pub fn next_writer(&self, now_ms: u64) -> Option<(u16, Candidate)> {
-        let heard = self.peers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
+        let heard = self.peer_routers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
         let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
-        let all = others.chain(self.own_candidate(now_ms).map(|own| (self.router, own)));
-        all.filter(|(_, candidate)| Some(candidate.run_id) != self.appointment.writer)
+        let all = others.chain(self.best_local_candidate(now_ms).map(|own| (self.router_id, own)));
+        all.filter(|(_, candidate)| Some(candidate.run_id) != self.appointment.writer_run_id)
             .max_by_key(|(_, candidate)| self.rank(candidate))
     }
 
@@ -219,19 +219,19 @@ impl Election {
     pub fn announcement(&self, now_ms: u64) -> Announcement {
         Announcement {
             appointment: self.appointment,
-            has_writer: self.has_writer(now_ms),
+            has_writer: self.has_live_local_writer(now_ms),
             fenced_epoch: self.fenced_epoch,
-            candidate: self.own_candidate(now_ms),
+            candidate: self.best_local_candidate(now_ms),
         }
     }
 
     /// Handles an announcement from another router.
     pub fn on_announcement(&mut self, router: u16, announcement: &Announcement, now_ms: u64) {
-        self.peers.insert(router, (announcement.candidate, now_ms));
+        self.peer_routers.insert(router, (announcement.candidate, now_ms));
         self.fenced_epoch = self.fenced_epoch.max(announcement.fenced_epoch);
         if announcement.appointment > self.appointment {
-            self.adopt(announcement.appointment, now_ms);
-            (self.is_stored_current, self.next_read_ms) = (false, now_ms);
+            self.adopt_appointment(announcement.appointment, now_ms);
+            (self.is_stored_record_current, self.next_read_ms) = (false, now_ms);
         }
         if announcement.has_writer && announcement.appointment == self.appointment {
             self.trusted_until_ms = now_ms + self.lease_ms / 2;
@@ -240,23 +240,23 @@ impl Election {
 
     /// The next request to the metadata store, unless one is outstanding.
     pub fn poll_request(&mut self, now_ms: u64) -> Option<ElectionRequest> {
-        if self.request.is_some() {
+        if self.outstanding_request.is_some() {
             return None;
         }
         let wanted = self
             .desired_record(now_ms)
-            .filter(|record| self.is_stored_current && *record != self.stored.record);
-        let write = wanted.map(|record| ElectionRequest::Write(self.stored.revision, record));
-        self.request = write.or((now_ms >= self.next_read_ms).then_some(ElectionRequest::Read));
-        self.request
+            .filter(|record| self.is_stored_record_current && *record != self.stored_record.record);
+        let write = wanted.map(|record| ElectionRequest::Write(self.stored_record.revision, record));
+        self.outstanding_request = write.or((now_ms >= self.next_read_ms).then_some(ElectionRequest::Read));
+        self.outstanding_request
     }
 
     /// Handles the election record and its revision, as returned by a read or a successful write.
-    pub fn on_stored(&mut self, stored: Option<(u64, ElectionRecord)>, now_ms: u64) {
+    pub fn on_stored_record(&mut self, stored: Option<(u64, ElectionRecord)>, now_ms: u64) {
         let (revision, record) = stored.unzip();
         let record = record.unwrap_or_default();
-        if (revision, record) != (self.stored.revision, self.stored.record) {
-            if self.stored.record.is_challenged
+        if (revision, record) != (self.stored_record.revision, self.stored_record.record) {
+            if self.stored_record.record.is_challenged
                 && !record.is_challenged
                 && record.appointment == self.appointment
             {
@@ -264,102 +264,106 @@ impl Election {
                 // costs two writes.
                 self.trusted_until_ms = now_ms + 2 * self.lease_ms;
             }
-            self.stored = StoredElection { revision, record, first_seen_ms: now_ms };
+            self.stored_record = StoredElection { revision, record, first_seen_ms: now_ms };
         }
-        (self.request, self.is_stored_current) = (None, true);
+        (self.outstanding_request, self.is_stored_record_current) = (None, true);
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms);
         let is_believed =
             self.bugs.has(InjectedBug::OldAppointmentObeyed) && record.appointment < self.appointment;
         if record.appointment > self.appointment || is_believed {
-            self.adopt(record.appointment, now_ms);
+            self.adopt_appointment(record.appointment, now_ms);
         }
     }
 
     /// Handles a conflict or a timeout of a metadata store request. The next read shows whether a write took effect.
     pub fn on_store_failed(&mut self, now_ms: u64) {
-        if let Some(ElectionRequest::Write(_, record)) = self.request.take()
-            && self.bugs.has(InjectedBug::AppointedWithoutResponse)
+        if let Some(ElectionRequest::Write(_, record)) = self.outstanding_request.take()
+            && self.bugs.has(InjectedBug::FailedAppointmentAdopted)
         {
-            self.adopt(record.appointment, now_ms);
+            self.adopt_appointment(record.appointment, now_ms);
         }
-        self.is_stored_current = false;
+        self.is_stored_record_current = false;
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms) / 2;
     }
 
     /// Returns the role changes that the current appointment requires of this machine's instances.
-    pub fn poll_roles(&mut self, now_ms: u64) -> Vec<RoleChange> {
+    pub fn poll_role_changes(&mut self, now_ms: u64) -> Vec<RoleChange> {
         let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_lease_ms());
         for (run, instance) in &mut self.instances {
-            if instance.standing == InstanceRole::Leading && self.appointment.writer != Some(*run) {
-                instance.standing = InstanceRole::Deposed;
-                changes.push(RoleChange::Depose(*run));
+            if instance.role == InstanceRole::Writer && self.appointment.writer_run_id != Some(*run) {
+                instance.role = InstanceRole::Deposed;
+                changes.push(RoleChange::StepDown(*run));
             }
-            match instance.standing {
+            match instance.role {
                 // The deposed writer may have woken up and renewed its lease while the record was being written.
                 InstanceRole::Deposed if now_ms <= instance.last_heartbeat_ms + lease_ms => may_lead = false,
-                InstanceRole::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.epoch),
+                InstanceRole::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.volume_epoch),
                 _ => {}
             }
         }
-        let appointed = self.appointment.writer.and_then(|run| self.instances.get_mut(&run));
+        let appointed = self.appointment.writer_run_id.and_then(|run| self.instances.get_mut(&run));
         if let Some(instance) =
-            appointed.filter(|instance| may_lead && instance.standing == InstanceRole::Eligible)
+            appointed.filter(|instance| may_lead && instance.role == InstanceRole::Eligible)
         {
-            instance.standing = InstanceRole::Leading;
-            changes.push(RoleChange::Lead(instance.candidate.run_id));
+            instance.role = InstanceRole::Writer;
+            changes.push(RoleChange::BecomeWriter(instance.candidate.run_id));
         }
         changes
     }
 
     fn desired_record(&self, now_ms: u64) -> Option<ElectionRecord> {
         let appointment = self.appointment;
-        let next = |router, writer| ElectionRecord {
-            appointment: Appointment { term: appointment.term.saturating_add(1), writer, router },
+        let next = |router_id, writer_run_id| ElectionRecord {
+            appointment: Appointment { term: appointment.term.saturating_add(1), writer_run_id, router_id },
             is_challenged: false,
         };
-        if self.has_writer(now_ms) {
+        if self.has_live_local_writer(now_ms) {
             return Some(ElectionRecord { appointment, is_challenged: false });
         }
-        if appointment.writer.is_some() && appointment.router == self.router {
+        if appointment.writer_run_id.is_some() && appointment.router_id == self.router_id {
             return match self.next_writer(now_ms) {
                 Some((router, candidate)) => Some(next(router, Some(candidate.run_id))),
                 // Without a candidate, keep an unresponsive writer rather than having none.
-                None => self.own_writer().is_none().then(|| next(self.router, None)),
+                None => self.local_writer().is_none().then(|| next(self.router_id, None)),
             };
         }
-        let takeover = next(self.router, Some(self.own_candidate(now_ms)?.run_id));
-        if appointment.writer.is_none() {
+        let takeover = next(self.router_id, Some(self.best_local_candidate(now_ms)?.run_id));
+        if appointment.writer_run_id.is_none() {
             return Some(takeover);
         }
         let challenge = ElectionRecord { appointment, is_challenged: true };
-        let has_stood = self.stored.record == challenge && now_ms > self.stored.first_seen_ms + self.lease_ms;
+        let has_stood = self.stored_record.record == challenge
+            && now_ms > self.stored_record.first_seen_ms + self.lease_ms;
         let may_take_over = has_stood || self.bugs.has(InjectedBug::DeposedWithoutChallenge);
         (now_ms > self.trusted_until_ms).then_some(if may_take_over { takeover } else { challenge })
     }
 
-    fn adopt(&mut self, appointment: Appointment, now_ms: u64) {
-        (self.appointment, self.successor) = (appointment, None);
+    fn adopt_appointment(&mut self, appointment: Appointment, now_ms: u64) {
+        (self.appointment, self.successor_run_id) = (appointment, None);
         self.trusted_until_ms = now_ms + self.lease_ms / 2;
     }
 
-    fn own_writer(&self) -> Option<&Instance> {
-        let appointed = self.instances.get(&self.appointment.writer?);
-        appointed
-            .filter(|instance| matches!(instance.standing, InstanceRole::Eligible | InstanceRole::Leading))
+    fn local_writer(&self) -> Option<&Instance> {
+        let appointed = self.instances.get(&self.appointment.writer_run_id?);
+        appointed.filter(|instance| matches!(instance.role, InstanceRole::Eligible | InstanceRole::Writer))
     }
 
-    fn has_writer(&self, now_ms: u64) -> bool {
-        self.own_writer().is_some_and(|writer| now_ms <= writer.last_heartbeat_ms + self.granted_lease_ms())
+    fn has_live_local_writer(&self, now_ms: u64) -> bool {
+        self.local_writer().is_some_and(|writer| now_ms <= writer.last_heartbeat_ms + self.granted_lease_ms())
     }
 
-    fn own_candidate(&self, now_ms: u64) -> Option<Candidate> {
-        let eligible = self.instances.values().filter(|instance| instance.standing == InstanceRole::Eligible);
+    fn best_local_candidate(&self, now_ms: u64) -> Option<Candidate> {
+        let eligible = self.instances.values().filter(|instance| instance.role == InstanceRole::Eligible);
         let alive = eligible.filter(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms));
         alive.map(|instance| instance.candidate).max_by_key(|candidate| self.rank(candidate))
     }
 
     fn rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
-        (Some(candidate.run_id) == self.successor, candidate.applied_lsn, Reverse(candidate.id))
+        (
+            Some(candidate.run_id) == self.successor_run_id,
+            candidate.applied_lsn,
+            Reverse(candidate.instance_number),
+        )
     }
 
     fn is_recent(&self, heard_ms: u64, now_ms: u64) -> bool {

@@ -45,7 +45,7 @@ impl VolumeGeometry {
 
 /// The number of segments in each protection group. It is fixed when the volume is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Copies {
+pub enum CopyCount {
     /// One segment, in a single zone.
     One = 1,
     /// One segment in each of three zones.
@@ -55,7 +55,7 @@ pub enum Copies {
     Six = 6,
 }
 
-impl Copies {
+impl CopyCount {
     /// Converts a number of copies. Returns `None` unless `count` is 1, 3 or 6.
     pub fn new(count: usize) -> Option<Self> {
         [Self::One, Self::Three, Self::Six].into_iter().find(|copies| copies.count() == count)
@@ -67,13 +67,13 @@ impl Copies {
     }
 
     /// The number of zones that the segments span.
-    pub fn zones(self) -> usize {
+    pub fn zone_count(self) -> usize {
         self.count().min(3)
     }
 
     /// The number of segments in each zone.
-    pub fn per_zone(self) -> usize {
-        self.count() / self.zones()
+    pub fn copies_per_zone(self) -> usize {
+        self.count() / self.zone_count()
     }
 }
 
@@ -88,7 +88,7 @@ pub struct Member {
     pub zone: Zone,
     /// The group's durable LSN (PGCL) when the segment joined, or zero for an original member. The segment counts in no
     /// read, seal or recovery quorum until its SCL has reached this.
-    pub join_point: Lsn,
+    pub join_lsn: Lsn,
 }
 
 impl Member {
@@ -96,15 +96,16 @@ impl Member {
     ///
     /// The join LSN may not be that of a record, if the group was empty or a recovery has truncated it. That case is
     /// decided by `durable`: a VDL and the group's last record at or below it.
-    pub(crate) fn has_reached_join_point(
+    pub(crate) fn has_reached_join_lsn(
         &self,
         scl: Lsn,
         history: &TruncationHistory,
         durable: Option<(Lsn, Lsn)>,
     ) -> bool {
-        scl >= self.join_point
-            || durable
-                .is_some_and(|(vdl, pg_tail)| vdl >= history.clamp_to_live(self.join_point) && scl >= pg_tail)
+        scl >= self.join_lsn
+            || durable.is_some_and(|(vdl, pg_tail)| {
+                vdl >= history.clamp_to_untruncated(self.join_lsn) && scl >= pg_tail
+            })
     }
 }
 
@@ -126,9 +127,9 @@ pub struct QuorumPair {
 pub struct Membership {
     epoch: MembershipEpoch,
     members: Vec<Member>,
-    alternatives: Vec<QuorumPair>,
-    write: QuorumSet,
-    read: QuorumSet,
+    quorum_alternatives: Vec<QuorumPair>,
+    write_quorum: QuorumSet,
+    read_quorum: QuorumSet,
 }
 
 impl Membership {
@@ -140,24 +141,24 @@ impl Membership {
     pub fn new(
         epoch: MembershipEpoch,
         members: Vec<Member>,
-        alternatives: Vec<QuorumPair>,
+        quorum_alternatives: Vec<QuorumPair>,
     ) -> Result<Membership, QuorumError> {
-        let write = combine_quorums(&alternatives, |p| p.write.clone(), QuorumSet::And)?;
-        let read = combine_quorums(&alternatives, |p| p.read.clone(), QuorumSet::Or)?;
-        write.check()?;
-        read.check()?;
+        let write_quorum = combine_quorums(&quorum_alternatives, |p| p.write.clone(), QuorumSet::And)?;
+        let read_quorum = combine_quorums(&quorum_alternatives, |p| p.read.clone(), QuorumSet::Or)?;
+        write_quorum.check()?;
+        read_quorum.check()?;
         let mut segments: Vec<SegmentId> = members.iter().map(|m| m.segment).collect();
         segments.sort_unstable();
-        let mut named = write.segments();
-        named.extend(read.segments());
+        let mut named = write_quorum.segments();
+        named.extend(read_quorum.segments());
         named.sort_unstable();
         named.dedup();
         if segments != named {
-            return Err(QuorumError::MembersDiffer);
+            return Err(QuorumError::MembersMismatch);
         }
-        let membership = Membership { epoch, members, alternatives, write, read };
-        membership.check_reads_overlap(&membership.write)?;
-        if !overlaps(&membership.write, &membership.write, &[])? {
+        let membership = Membership { epoch, members, quorum_alternatives, write_quorum, read_quorum };
+        membership.check_reads_overlap(&membership.write_quorum)?;
+        if !overlaps(&membership.write_quorum, &membership.write_quorum, &[])? {
             return Err(QuorumError::WritesDisjoint);
         }
         Ok(membership)
@@ -184,29 +185,32 @@ impl Membership {
     ///
     /// # Errors
     /// Same as [`Membership::uniform`].
-    pub fn full_and_tail(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
-        let Membership { members, write, read, .. } = Membership::uniform(epoch, members)?;
+    pub fn with_tail_segments(
+        epoch: MembershipEpoch,
+        members: Vec<Member>,
+    ) -> Result<Membership, QuorumError> {
+        let Membership { members, write_quorum, read_quorum, .. } = Membership::uniform(epoch, members)?;
         let is_first = |m: &&Member| members.iter().find(|first| first.zone == m.zone) == Some(m);
         let segments = members.iter().filter(is_first).map(|m| m.segment).collect();
-        let read = QuorumSet::And(alloc::vec![read, QuorumSet::AtLeast { k: 1, segments }]);
-        Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
+        let read = QuorumSet::And(alloc::vec![read_quorum, QuorumSet::AtLeast { min_count: 1, segments }]);
+        Membership::new(epoch, members, alloc::vec![QuorumPair { write: write_quorum, read }])
     }
 
     /// Whether a segment is a full segment, which must store page images.
     pub fn is_full(&self, segment: SegmentId) -> bool {
-        self.alternatives.iter().any(|pair| match &pair.read {
+        self.quorum_alternatives.iter().any(|pair| match &pair.read {
             QuorumSet::And(terms) => terms.last().is_some_and(|full| full.contains(segment)),
             _ => true,
         })
     }
 
     /// The number of segments that the group has when no change is in progress.
-    pub fn copies(&self) -> Copies {
-        Copies::new(self.alternatives[0].write.segments().len()).unwrap_or_default()
+    pub fn copies(&self) -> CopyCount {
+        CopyCount::new(self.quorum_alternatives[0].write.segments().len()).unwrap_or_default()
     }
 
     /// Whether some members are tail segments, which store only records.
-    pub fn has_tails(&self) -> bool {
+    pub fn has_tail_segments(&self) -> bool {
         self.members.iter().any(|m| !self.is_full(m.segment))
     }
 
@@ -222,18 +226,18 @@ impl Membership {
 
     /// The quorums of each set of segments that a change in progress could end with. There is only one if no change is
     /// in progress.
-    pub fn alternatives(&self) -> &[QuorumPair] {
-        &self.alternatives
+    pub fn quorum_alternatives(&self) -> &[QuorumPair] {
+        &self.quorum_alternatives
     }
 
     /// The write quorum.
-    pub fn write(&self) -> &QuorumSet {
-        &self.write
+    pub fn write_quorum(&self) -> &QuorumSet {
+        &self.write_quorum
     }
 
     /// The read quorum.
-    pub fn read(&self) -> &QuorumSet {
-        &self.read
+    pub fn read_quorum(&self) -> &QuorumSet {
+        &self.read_quorum
     }
 
     /// The member with this segment ID, if any.
@@ -247,19 +251,19 @@ impl Membership {
     /// # Errors
     /// Fails if `failed` is not a member, `joining` already is one, or the quorums would not overlap, including those
     /// of the previous membership.
-    pub fn replacing(&self, failed: SegmentId, joining: Member) -> Result<Membership, QuorumError> {
+    pub fn with_replacement(&self, failed: SegmentId, joining: Member) -> Result<Membership, QuorumError> {
         if self.member(failed).is_none() || self.member(joining.segment).is_some() {
             return Err(QuorumError::NotReplaceable);
         }
-        let mut alternatives = self.alternatives.clone();
-        alternatives.extend(self.alternatives.iter().map(|pair| QuorumPair {
-            write: pair.write.substituted(failed, joining.segment),
-            read: pair.read.substituted(failed, joining.segment),
+        let mut alternatives = self.quorum_alternatives.clone();
+        alternatives.extend(self.quorum_alternatives.iter().map(|pair| QuorumPair {
+            write: pair.write.with_segment_replaced(failed, joining.segment),
+            read: pair.read.with_segment_replaced(failed, joining.segment),
         }));
         let mut members = self.members.clone();
         members.push(joining);
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
-        next.check_reads_overlap(&self.write)?;
+        next.check_reads_overlap(&self.write_quorum)?;
         Ok(next)
     }
 
@@ -268,15 +272,15 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if every quorum alternative includes `leaving`, or the quorums would not overlap.
-    pub fn without(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
+    pub fn without_segment(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
         let alternatives: Vec<QuorumPair> =
-            self.alternatives.iter().filter(|p| !p.write.contains(leaving)).cloned().collect();
+            self.quorum_alternatives.iter().filter(|p| !p.write.contains(leaving)).cloned().collect();
         if alternatives.is_empty() {
             return Err(QuorumError::NoQuorumLeft);
         }
         let members = self.members.iter().filter(|m| m.segment != leaving).copied().collect();
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
-        if !overlaps(&next.read, &self.write, &[])? {
+        if !overlaps(&next.read_quorum, &self.write_quorum, &[])? {
             return Err(QuorumError::ReadMissesWrite);
         }
         Ok(next)
@@ -284,20 +288,20 @@ impl Membership {
 
     /// Returns the membership after a repair. It has only the quorums `kept`, in which the segments listed in `swaps`
     /// are replaced by new members.
-    pub(crate) fn repaired(
+    pub(crate) fn with_repair(
         &self,
         epoch: MembershipEpoch,
         kept: &QuorumPair,
         swaps: &[(SegmentId, Member)],
     ) -> Result<Membership, QuorumError> {
         let pair = swaps.iter().fold(kept.clone(), |pair, (old, new)| QuorumPair {
-            write: pair.write.substituted(*old, new.segment),
-            read: pair.read.substituted(*old, new.segment),
+            write: pair.write.with_segment_replaced(*old, new.segment),
+            read: pair.read.with_segment_replaced(*old, new.segment),
         });
         let all = self.members.iter().chain(swaps.iter().map(|(_, new)| new));
         let members = all.filter(|member| pair.write.contains(member.segment)).copied().collect();
         let next = Membership::new(epoch, members, alloc::vec![pair])?;
-        next.check_reads_overlap(&self.write)?;
+        next.check_reads_overlap(&self.write_quorum)?;
         Ok(next)
     }
 
@@ -306,7 +310,7 @@ impl Membership {
     fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
             self.members.iter().map(|m| m.segment).filter(|s| !write.contains(*s)).collect();
-        if overlaps(&self.read, write, &joining)? { Ok(()) } else { Err(QuorumError::ReadMissesWrite) }
+        if overlaps(&self.read_quorum, write, &joining)? { Ok(()) } else { Err(QuorumError::ReadMissesWrite) }
     }
 }
 

@@ -28,10 +28,10 @@ const STRAGGLER_TIMEOUT_MS: u64 = 2000;
 const ROUND_TIMEOUT_MS: u64 = 30_000;
 /// The number of segment IDs that are skipped when a stale volume record is corrected. Nodes that are down may have
 /// segments with IDs that were never reported.
-const SKIPPED_SEGMENTS: u64 = 1 << 20;
+const SKIPPED_SEGMENT_IDS: u64 = 1 << 20;
 /// The size of each volume epoch's range of segment IDs. Separate ranges give two writers different IDs even if the
 /// metadata store was rolled back.
-const SEGMENTS_PER_EPOCH: u64 = 1_000_000_000;
+const SEGMENT_IDS_PER_EPOCH: u64 = 1_000_000_000;
 
 /// The counters in the volume record, which only increase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,35 +39,39 @@ pub struct VolumeCounters {
     /// The newest writer's epoch.
     pub volume_epoch: VolumeEpoch,
     /// The next segment ID. No segment has this ID or a higher one.
-    pub next_segment: u64,
+    pub next_segment_id: u64,
     /// The number of protection groups.
-    pub groups: u32,
+    pub group_count: u32,
 }
 
 impl VolumeCounters {
     /// The counters of a metadata store that has no volume.
-    pub const NONE: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment: 0, groups: 0 };
+    pub const NONE: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment_id: 0, group_count: 0 };
 
     /// Whether any of these counters is lower than in `known`, which means that the metadata store has lost an update.
     pub fn is_behind(self, known: Self) -> bool {
         self.volume_epoch < known.volume_epoch
-            || self.next_segment < known.next_segment
-            || self.groups < known.groups
+            || self.next_segment_id < known.next_segment_id
+            || self.group_count < known.group_count
     }
 
     /// The counters that a recovering writer stores to acquire its epoch.
     pub fn for_next_writer(self) -> Self {
         let volume_epoch = self.volume_epoch.next();
-        let next_segment = self.next_segment.max(volume_epoch.get().saturating_mul(SEGMENTS_PER_EPOCH));
-        Self { volume_epoch, next_segment, ..self }
+        let next_segment_id =
+            self.next_segment_id.max(volume_epoch.get().saturating_mul(SEGMENT_IDS_PER_EPOCH));
+        Self { volume_epoch, next_segment_id, ..self }
     }
 
     /// Returns the corrected counters for a metadata store whose counters are behind `known`.
-    pub fn raised_to(self, known: Self) -> Self {
+    pub fn advanced_past(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
-            next_segment: self.next_segment.max(known.next_segment).saturating_add(SKIPPED_SEGMENTS),
-            groups: (self.volume_epoch, self.groups).max((known.volume_epoch, known.groups)).1,
+            next_segment_id: self
+                .next_segment_id
+                .max(known.next_segment_id)
+                .saturating_add(SKIPPED_SEGMENT_IDS),
+            group_count: (self.volume_epoch, self.group_count).max((known.volume_epoch, known.group_count)).1,
         }
     }
 }
@@ -75,7 +79,7 @@ impl VolumeCounters {
 /// The driver's next step in adding a protection group. A write to the metadata store is conditional on the revision at
 /// which its key was last read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GrowthStep {
+pub enum AddGroupStep {
     /// Read the volume record, then call [`AddGroupCore::on_volume_read`].
     ReadVolume,
     /// Read the group's key, then call [`AddGroupCore::on_group_read`].
@@ -91,12 +95,12 @@ pub enum GrowthStep {
     /// The metadata store is stale: overwrite it with the writer's layout.
     RestoreLayout,
     /// The state machine has finished, with the new group or an error.
-    Done(Result<Arc<Membership>, GrowthError>),
+    Done(Result<Arc<Membership>, AddGroupError>),
 }
 
 /// The reason why a protection group could not be added.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GrowthError {
+pub enum AddGroupError {
     /// There is a newer writer.
     Fenced(VolumeEpoch),
     /// Another process has already added a group with this number.
@@ -109,7 +113,7 @@ pub enum GrowthError {
 
 /// The kind of request that is currently being sent to the segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Round {
+enum RequestRound {
     Create,
     Activate,
     Confirm,
@@ -117,7 +121,7 @@ enum Round {
 
 /// The state machine that adds one protection group to a volume.
 #[derive(Debug)]
-pub struct GrowthCore {
+pub struct AddGroupCore {
     known_counters: VolumeCounters,
     new_segment: NewSegmentParams,
     history: Arc<TruncationHistory>,
@@ -126,19 +130,19 @@ pub struct GrowthCore {
     nodes_in_use: BTreeSet<NodeId>,
     /// The membership of group 0, or `None` in a new volume.
     first_group: Option<Arc<Membership>>,
-    has_tails: bool,
-    step: GrowthStep,
+    has_tail_segments: bool,
+    step: AddGroupStep,
     /// The volume record's counters as last read.
-    stored: VolumeCounters,
+    stored_counters: VolumeCounters,
     membership: Option<Arc<Membership>>,
-    round: Round,
-    round_since_ms: Option<u64>,
-    responded: BTreeSet<SegmentId>,
+    round: RequestRound,
+    round_started_ms: Option<u64>,
+    responding_segments: BTreeSet<SegmentId>,
     is_published: bool,
     bugs: BugInjection,
 }
 
-impl GrowthCore {
+impl AddGroupCore {
     /// Creates a state machine that adds a group on `nodes` to the writer's layout. `request` must not have been used
     /// by another state machine.
     pub fn new(
@@ -146,7 +150,7 @@ impl GrowthCore {
         history: Arc<TruncationHistory>,
         request: RequestId,
         nodes: Vec<(NodeId, Zone)>,
-        has_tails: bool,
+        has_tail_segments: bool,
     ) -> Self {
         let is_holder =
             |node: &NodeId| layout.groups.iter().flat_map(|group| group.members()).any(|m| m.node == *node);
@@ -161,13 +165,13 @@ impl GrowthCore {
             nodes_in_use: nodes.iter().map(|(node, _)| *node).filter(is_holder).collect(),
             nodes,
             first_group: layout.groups.first().cloned(),
-            has_tails,
-            step: GrowthStep::ReadVolume,
-            stored: layout.counters,
+            has_tail_segments,
+            step: AddGroupStep::ReadVolume,
+            stored_counters: layout.counters,
             membership: None,
-            round: Round::Create,
-            round_since_ms: None,
-            responded: BTreeSet::new(),
+            round: RequestRound::Create,
+            round_started_ms: None,
+            responding_segments: BTreeSet::new(),
             is_published: false,
             bugs: BugInjection::default(),
         }
@@ -179,11 +183,12 @@ impl GrowthCore {
         self.first_group = writer.membership(PgId::new(0)).cloned();
         // The store may have been rolled back, and given the same IDs to both state machines, while its response was in
         // flight.
-        let is_just_planned = self.round == Round::Create && self.step == GrowthStep::Wait(0);
-        if is_just_planned && members.reserve_segments_below(0) > self.stored.next_segment {
-            (self.membership, self.step) = (None, GrowthStep::ReadVolume);
+        let is_just_planned = self.round == RequestRound::Create && self.step == AddGroupStep::Wait(0);
+        if is_just_planned && members.reserve_segment_ids(0) > self.stored_counters.next_segment_id {
+            (self.membership, self.step) = (None, AddGroupStep::ReadVolume);
         }
-        self.known_counters.next_segment = members.reserve_segments_below(self.known_counters.next_segment);
+        self.known_counters.next_segment_id =
+            members.reserve_segment_ids(self.known_counters.next_segment_id);
     }
 
     /// Injects a bug, for tests that must detect it.
@@ -199,21 +204,21 @@ impl GrowthCore {
     }
 
     /// Returns the driver's next step. A read step is returned repeatedly until its result is supplied.
-    pub fn next_step(&mut self, now_ms: u64) -> GrowthStep {
+    pub fn next_step(&mut self, now_ms: u64) -> AddGroupStep {
         match (&self.step, self.membership.clone()) {
-            (&GrowthStep::Wait(resend_ms), Some(membership)) => {
-                let waited_ms = now_ms.saturating_sub(*self.round_since_ms.get_or_insert(now_ms));
+            (&AddGroupStep::Wait(resend_ms), Some(membership)) => {
+                let waited_ms = now_ms.saturating_sub(*self.round_started_ms.get_or_insert(now_ms));
                 if self.try_end_round(&membership, waited_ms) {
-                    (self.round_since_ms, self.responded) = (None, BTreeSet::new());
+                    (self.round_started_ms, self.responding_segments) = (None, BTreeSet::new());
                     return self.next_step(now_ms);
                 } else if now_ms >= resend_ms {
-                    self.step = GrowthStep::Wait(now_ms + RESEND_MS);
-                    return GrowthStep::Send(self.round_requests(&membership));
+                    self.step = AddGroupStep::Wait(now_ms + RESEND_MS);
+                    return AddGroupStep::Send(self.round_requests(&membership));
                 }
             }
-            (GrowthStep::RestoreLayout, _) => {
-                self.step = self.first_read();
-                return GrowthStep::RestoreLayout;
+            (AddGroupStep::RestoreLayout, _) => {
+                self.step = self.first_read_step();
+                return AddGroupStep::RestoreLayout;
             }
             _ => {}
         }
@@ -221,41 +226,41 @@ impl GrowthCore {
     }
 
     /// Handles the result of reading the volume record.
-    pub fn on_volume(&mut self, stored: VolumeCounters) {
-        self.stored = stored;
+    pub fn on_volume_read(&mut self, stored: VolumeCounters) {
+        self.stored_counters = stored;
         let is_fenced = stored.volume_epoch > self.known_counters.volume_epoch
-            && !self.bugs.has(InjectedBug::DeposedWriterGrows);
+            && !self.bugs.has(InjectedBug::DeposedWriterAddsGroup);
         let is_stale =
-            stored.is_behind(self.known_counters) && !self.bugs.has(InjectedBug::GrowthTrustsStaleStore);
+            stored.is_behind(self.known_counters) && !self.bugs.has(InjectedBug::AddGroupTrustsStaleStore);
         self.step = match self.membership.clone() {
-            _ if is_fenced => GrowthStep::Done(Err(GrowthError::Fenced(stored.volume_epoch))),
-            _ if is_stale => GrowthStep::RestoreLayout,
-            own if stored.groups > self.known_counters.groups => {
+            _ if is_fenced => AddGroupStep::Done(Err(AddGroupError::Fenced(stored.volume_epoch))),
+            _ if is_stale => AddGroupStep::RestoreLayout,
+            own if stored.group_count > self.known_counters.group_count => {
                 let is_own = self.is_published && !self.bugs.has(InjectedBug::LostResponseTreatedAsFailure);
-                GrowthStep::Done(own.filter(|_| is_own).ok_or(GrowthError::Conflict))
+                AddGroupStep::Done(own.filter(|_| is_own).ok_or(AddGroupError::Conflict))
             }
             None => {
-                let next_segment = stored.next_segment.saturating_add(self.nodes.len() as u64);
-                GrowthStep::WriteVolume(VolumeCounters { next_segment, ..stored })
+                let next_segment_id = stored.next_segment_id.saturating_add(self.nodes.len() as u64);
+                AddGroupStep::WriteVolume(VolumeCounters { next_segment_id, ..stored })
             }
             Some(_) if self.is_published => self.increment_group_count(),
-            Some(membership) => GrowthStep::WriteGroup(membership),
+            Some(membership) => AddGroupStep::WriteGroup(membership),
         };
     }
 
     /// Handles the result of reading the group's key. The epoch is checked after this read, so that a deposed writer
     /// cannot overwrite the next writer's value.
-    pub fn on_group(&mut self, stored: Option<&Membership>) {
+    pub fn on_group_read(&mut self, stored: Option<&Membership>) {
         self.is_published = stored == self.membership.as_deref();
-        self.step = GrowthStep::ReadVolume;
+        self.step = AddGroupStep::ReadVolume;
     }
 
     /// Handles the result of a write. `is_confirmed` is false for both a conflict and an unknown outcome.
-    pub fn on_written(&mut self, is_confirmed: bool) {
+    pub fn on_write_result(&mut self, is_confirmed: bool) {
         self.step = match (&self.step, self.membership.clone()) {
-            _ if !is_confirmed => self.first_read(),
-            (GrowthStep::WriteGroup(_), _) => self.increment_group_count(),
-            (_, Some(membership)) => GrowthStep::Done(Ok(membership)),
+            _ if !is_confirmed => self.first_read_step(),
+            (AddGroupStep::WriteGroup(_), _) => self.increment_group_count(),
+            (_, Some(membership)) => AddGroupStep::Done(Ok(membership)),
             (_, None) => self.plan_membership(),
         };
     }
@@ -263,31 +268,33 @@ impl GrowthCore {
     /// Handles a segment's response.
     pub fn on_message(&mut self, message: &Message) {
         let (from, request, epoch) = match (self.round, message) {
-            (Round::Create | Round::Confirm, Message::Status(m)) => (m.from, m.request, m.volume_epoch),
-            (Round::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
+            (RequestRound::Create | RequestRound::Confirm, Message::Status(m)) => {
+                (m.from, m.request, m.volume_epoch)
+            }
+            (RequestRound::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
             _ => return,
         };
         if request != self.new_segment.request
             || from.pg != self.target_group()
-            || !matches!(self.step, GrowthStep::Wait(_))
+            || !matches!(self.step, AddGroupStep::Wait(_))
         {
             return;
         }
         if epoch > self.known_counters.volume_epoch {
-            self.step = GrowthStep::Done(Err(GrowthError::Fenced(epoch)));
+            self.step = AddGroupStep::Done(Err(AddGroupError::Fenced(epoch)));
         }
-        self.responded.insert(from.segment);
+        self.responding_segments.insert(from.segment);
     }
 
     fn target_group(&self) -> PgId {
-        PgId::new(if self.round == Round::Confirm { 0 } else { self.known_counters.groups })
+        PgId::new(if self.round == RequestRound::Confirm { 0 } else { self.known_counters.group_count })
     }
 
     fn round_requests(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
         let (NewSegmentParams { volume, segment_pages, request }, volume_epoch) =
             (self.new_segment, self.known_counters.volume_epoch);
         let question = |to| match self.round {
-            Round::Create => {
+            RequestRound::Create => {
                 let history = match self.first_group {
                     Some(_) => Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                     None => Arc::clone(&self.history),
@@ -297,86 +304,96 @@ impl GrowthCore {
                     CreateSegment { to, request, volume, segment_pages, volume_epoch, history, membership };
                 Message::CreateSegment(Box::new(create))
             }
-            Round::Activate => Message::WriteHistory(WriteHistory {
+            RequestRound::Activate => Message::WriteHistory(WriteHistory {
                 to,
                 request,
                 volume_epoch,
                 history: Arc::clone(&self.history),
             }),
-            Round::Confirm => Message::StatusRequest(StatusRequest { to, request }),
+            RequestRound::Confirm => Message::StatusRequest(StatusRequest { to, request }),
         };
-        let asked = self.first_group.as_ref().filter(|_| self.round == Round::Confirm).unwrap_or(new_group);
-        let silent = asked.members().iter().filter(|member| !self.responded.contains(&member.segment));
+        let asked =
+            self.first_group.as_ref().filter(|_| self.round == RequestRound::Confirm).unwrap_or(new_group);
+        let silent =
+            asked.members().iter().filter(|member| !self.responding_segments.contains(&member.segment));
         silent.map(|m| (m.node, question(Address { pg: self.target_group(), segment: m.segment }))).collect()
     }
 
     /// Moves on to the next step if the current round of requests to the segments is complete or has timed out. Returns
     /// whether it did.
     fn try_end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
-        let has_answered = |segment| self.responded.contains(&segment);
+        let has_answered = |segment| self.responding_segments.contains(&segment);
         let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));
         let is_holder = |m: &Member| {
-            self.nodes_in_use.contains(&m.node) || self.bugs.has(InjectedBug::GrowthHiddenOnSpares)
+            self.nodes_in_use.contains(&m.node) || self.bugs.has(InjectedBug::AddGroupCountsSpareNodes)
         };
         let has_quorum = is_complete
-            || new_group.write().is_met(|s| has_answered(s) && new_group.member(s).is_some_and(is_holder))
+            || new_group
+                .write_quorum()
+                .is_satisfied(|s| has_answered(s) && new_group.member(s).is_some_and(is_holder))
             || self.bugs.has(InjectedBug::GroupCountedWithoutQuorum);
-        let (is_late, ask) = (waited_ms >= STRAGGLER_TIMEOUT_MS, GrowthStep::Wait(0));
+        let (is_late, ask) = (waited_ms >= STRAGGLER_TIMEOUT_MS, AddGroupStep::Wait(0));
         (self.round, self.step) = match (self.round, &self.first_group) {
             // A new volume starts with all its segments, and its first recovery activates them.
-            (round, None) if is_complete => (round, GrowthStep::ReadGroup),
-            (Round::Create, Some(_)) if is_complete || has_quorum && is_late => (Round::Activate, ask),
-            (Round::Activate, _) if has_quorum => (Round::Confirm, ask),
-            (Round::Confirm, Some(first))
-                if first.write().is_met(has_answered) || self.bugs.has(InjectedBug::GrowthUnconfirmed) =>
+            (round, None) if is_complete => (round, AddGroupStep::ReadGroup),
+            (RequestRound::Create, Some(_)) if is_complete || has_quorum && is_late => {
+                (RequestRound::Activate, ask)
+            }
+            (RequestRound::Activate, _) if has_quorum => (RequestRound::Confirm, ask),
+            (RequestRound::Confirm, Some(first))
+                if first.write_quorum().is_satisfied(has_answered)
+                    || self.bugs.has(InjectedBug::AddGroupSkipsEpochCheck) =>
             {
-                (Round::Confirm, GrowthStep::ReadGroup)
+                (RequestRound::Confirm, AddGroupStep::ReadGroup)
             }
             // Unused nodes cannot substitute for unresponsive ones in the quorum. Place the group on group 0's nodes,
             // and rebalance later.
-            (Round::Create | Round::Activate, Some(first))
+            (RequestRound::Create | RequestRound::Activate, Some(first))
                 if is_late && !new_group.members().iter().all(is_holder) =>
             {
                 let mut members = first.members().to_vec();
-                members.retain(|member| first.alternatives()[0].write.contains(member.segment));
+                members.retain(|member| first.quorum_alternatives()[0].write.contains(member.segment));
                 members.sort_by_key(|member| !first.is_full(member.segment));
                 self.nodes = members.iter().map(|member| (member.node, member.zone)).collect();
                 self.nodes_in_use.extend(members.iter().map(|member| member.node));
                 self.membership = None;
-                (Round::Create, GrowthStep::ReadVolume)
+                (RequestRound::Create, AddGroupStep::ReadVolume)
             }
             (round, _) if waited_ms >= ROUND_TIMEOUT_MS => {
-                (round, GrowthStep::Done(Err(GrowthError::TooFewNodes)))
+                (round, AddGroupStep::Done(Err(AddGroupError::TooFewNodes)))
             }
             _ => return false,
         };
         true
     }
 
-    fn first_read(&self) -> GrowthStep {
-        if self.membership.is_some() { GrowthStep::ReadGroup } else { GrowthStep::ReadVolume }
+    fn first_read_step(&self) -> AddGroupStep {
+        if self.membership.is_some() { AddGroupStep::ReadGroup } else { AddGroupStep::ReadVolume }
     }
 
-    fn increment_group_count(&self) -> GrowthStep {
-        GrowthStep::WriteVolume(VolumeCounters { groups: self.known_counters.groups + 1, ..self.stored })
+    fn increment_group_count(&self) -> AddGroupStep {
+        AddGroupStep::WriteVolume(VolumeCounters {
+            group_count: self.known_counters.group_count + 1,
+            ..self.stored_counters
+        })
     }
 
-    fn plan_membership(&mut self) -> GrowthStep {
-        let first = self.stored.next_segment;
-        self.known_counters.next_segment = first.saturating_add(self.nodes.len() as u64);
+    fn plan_membership(&mut self) -> AddGroupStep {
+        let first = self.stored_counters.next_segment_id;
+        self.known_counters.next_segment_id = first.saturating_add(self.nodes.len() as u64);
         let members = self.nodes.iter().zip(first..u64::MAX).map(|(&(node, zone), segment)| Member {
             segment: SegmentId::new(segment),
             node,
             zone,
-            join_point: Lsn::ZERO,
+            join_lsn: Lsn::ZERO,
         });
-        let make = if self.has_tails { Membership::full_and_tail } else { Membership::uniform };
+        let make = if self.has_tail_segments { Membership::with_tail_segments } else { Membership::uniform };
         match make(MembershipEpoch::new(1), members.collect()) {
             Ok(membership) => {
                 self.membership = Some(Arc::new(membership));
-                GrowthStep::Wait(0)
+                AddGroupStep::Wait(0)
             }
-            Err(error) => GrowthStep::Done(Err(GrowthError::InvalidMembership(error))),
+            Err(error) => AddGroupStep::Done(Err(AddGroupError::InvalidMembership(error))),
         }
     }
 }

@@ -16,9 +16,9 @@ pub const MAX_TRUNCATED_RANGES: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TruncatedRange {
     /// The exclusive start of the range: the VDL that the recovery found.
-    pub after: Lsn,
+    pub start_lsn: Lsn,
     /// The inclusive end of the range: the highest LSN that any earlier writer could have allocated.
-    pub upto: Lsn,
+    pub end_lsn: Lsn,
     /// The volume epoch of the recovery that truncated the range.
     pub epoch: VolumeEpoch,
 }
@@ -71,14 +71,14 @@ impl TruncationHistory {
             return Err(HistoryError::TooLong);
         }
         for (i, range) in ranges.iter().enumerate() {
-            if range.after >= range.upto {
+            if range.start_lsn >= range.end_lsn {
                 return Err(HistoryError::EmptyRange);
             }
             if range.epoch > epoch {
                 return Err(HistoryError::EpochOutOfOrder);
             }
             let Some(before) = i.checked_sub(1).map(|j| &ranges[j]) else { continue };
-            if range.after <= before.upto {
+            if range.start_lsn <= before.end_lsn {
                 return Err(HistoryError::OutOfOrder);
             }
             if range.epoch <= before.epoch {
@@ -100,8 +100,8 @@ impl TruncationHistory {
 
     /// The end of the last truncated range, or zero. Every LSN allocated under this history is above it.
     #[inline]
-    pub fn end(&self) -> Lsn {
-        self.ranges.last().map_or(Lsn::ZERO, |r| r.upto)
+    pub fn end_lsn(&self) -> Lsn {
+        self.ranges.last().map_or(Lsn::ZERO, |r| r.end_lsn)
     }
 
     /// Returns this history with one more range, as written by the recovery of `epoch`. If no record survived between
@@ -112,22 +112,22 @@ impl TruncationHistory {
     pub fn with_truncation(
         &self,
         epoch: VolumeEpoch,
-        after: Lsn,
-        upto: Lsn,
+        start_lsn: Lsn,
+        end_lsn: Lsn,
     ) -> Result<TruncationHistory, HistoryError> {
-        if epoch <= self.epoch || upto < self.end() {
+        if epoch <= self.epoch || end_lsn < self.end_lsn() {
             return Err(HistoryError::NotAnExtension);
         }
-        if after >= upto {
+        if start_lsn >= end_lsn {
             return Err(HistoryError::EmptyRange);
         }
-        if self.is_truncated(after) {
+        if self.is_truncated(start_lsn) {
             return Err(HistoryError::StartsInTruncatedRange);
         }
-        let kept = self.ranges.partition_point(|r| r.after < after);
+        let kept = self.ranges.partition_point(|r| r.start_lsn < start_lsn);
         let mut ranges = Vec::with_capacity(kept + 1);
         ranges.extend_from_slice(&self.ranges[..kept]);
-        ranges.push(TruncatedRange { after, upto, epoch });
+        ranges.push(TruncatedRange { start_lsn, end_lsn, epoch });
         TruncationHistory::from_ranges(epoch, ranges)
     }
 
@@ -139,32 +139,32 @@ impl TruncationHistory {
 
     /// The highest LSN at or below `lsn` that is not truncated.
     #[inline]
-    pub fn clamp_to_live(&self, lsn: Lsn) -> Lsn {
-        self.range_containing(lsn).map_or(lsn, |r| r.after)
+    pub fn clamp_to_untruncated(&self, lsn: Lsn) -> Lsn {
+        self.range_containing(lsn).map_or(lsn, |r| r.start_lsn)
     }
 
     /// Whether any LSN in `first..=last` is truncated.
     pub fn truncates_any(&self, first: Lsn, last: Lsn) -> bool {
-        self.first_truncated_in(first, last).is_some()
+        self.first_truncated_lsn(first, last).is_some()
     }
 
     /// The lowest truncated LSN in `first..=last`.
-    pub fn first_truncated_in(&self, first: Lsn, last: Lsn) -> Option<Lsn> {
-        if first > self.end() || first > last {
+    pub fn first_truncated_lsn(&self, first: Lsn, last: Lsn) -> Option<Lsn> {
+        if first > self.end_lsn() || first > last {
             return None;
         }
-        let at = self.ranges.partition_point(|r| r.upto < first);
+        let at = self.ranges.partition_point(|r| r.end_lsn < first);
         let range = self.ranges.get(at)?;
-        if range.after >= last { None } else { Some(range.after.next().max(first)) }
+        if range.start_lsn >= last { None } else { Some(range.start_lsn.next().max(first)) }
     }
 
     #[inline]
     fn range_containing(&self, lsn: Lsn) -> Option<&TruncatedRange> {
         // Fast path: nearly every lookup is for a live LSN above all ranges.
-        if lsn > self.end() {
+        if lsn > self.end_lsn() {
             return None;
         }
-        let at = self.ranges.partition_point(|r| r.upto < lsn);
-        self.ranges.get(at).filter(|r| r.after < lsn)
+        let at = self.ranges.partition_point(|r| r.end_lsn < lsn);
+        self.ranges.get(at).filter(|r| r.start_lsn < lsn)
     }
 }

@@ -17,12 +17,12 @@ pub enum InjectedBug {
     /// A segment checks the epoch when records arrive but not when their flush completes.
     EpochCheckedOnlyAtReceipt,
     /// A segment's promise to reject older epochs is lost when it restarts.
-    VolatileEpoch,
+    EpochNotPersisted,
     /// A segment takes its report when the seal request arrives, but starts rejecting older epochs only once the new
     /// epoch is durable.
     ReportBeforeSeal,
     /// Recovery uses the lowest SCL that a group's segments report instead of the highest.
-    RecoverMinimum,
+    RecoveryUsesLowestScl,
     /// Recovery adds its truncated range to the union of all truncation histories that it saw.
     HistoryMerged,
     /// Recovery writes only its own truncated range, and drops the earlier ones.
@@ -30,18 +30,18 @@ pub enum InjectedBug {
     /// A segment accepts records from peers of any epoch, including truncated records.
     StaleGossipAccepted,
     /// Recovery and the writer count a joining segment in quorums before it has caught up.
-    JoinerCountsEarly,
+    JoiningSegmentCountsEarly,
     /// While a membership change is being published, the writer lets PGCL advance past the new segment's join LSN with
     /// only the old write quorum.
-    JoinPointPassed,
+    PgclPassesJoinLsn,
     /// A segment commits a page transfer after its first message.
     TransferCommittedEarly,
     /// When adding a group, the writer mistakes its own metadata write, whose response was lost, for another process's.
     LostResponseTreatedAsFailure,
     /// When adding a group, the writer does not check the volume epoch in the metadata store.
-    DeposedWriterGrows,
+    DeposedWriterAddsGroup,
     /// When adding a group, the writer allocates segment IDs from a metadata store that was rolled back.
-    GrowthTrustsStaleStore,
+    AddGroupTrustsStaleStore,
     /// The writer adds a group regardless of how few of its segments exist.
     GroupCountedWithoutQuorum,
     /// The layout survey before a recovery ignores groups beyond the metadata store's group count.
@@ -59,18 +59,18 @@ pub enum InjectedBug {
     /// A recovery does not survey the nodes for further groups again after it has sealed the segments.
     NoSurveyAfterSealing,
     /// When adding a group, the writer does not confirm with group 0 that it has not been deposed.
-    GrowthUnconfirmed,
+    AddGroupSkipsEpochCheck,
     /// When adding a group, the writer counts spare nodes in its quorum, although a later layout survey does not wait
     /// for them.
-    GrowthHiddenOnSpares,
+    AddGroupCountsSpareNodes,
     /// A membership change reuses segment IDs that are reserved for earlier epochs or for a group being added.
     RepairReusesSegmentIds,
     /// A recovery counts promises that were made to another recovery with the same epoch.
-    EpochShared,
+    RecoveriesShareEpoch,
     /// A recovery serves reads of records that only part of its read quorum has.
-    ReadBeforeCopied,
+    ReadBeforeRecordsCopied,
     /// A segment that lacks the new truncation history serves pages with records that the history truncates.
-    EarlyReadOfTruncated,
+    EarlyReadSeesTruncatedRecords,
     /// A segment commits a page transfer when only one donor's range is complete.
     TransferCommittedAfterOneRange,
     /// Vacuum advances past the snapshots of an evicted reader before the barrier record that stops that reader is
@@ -81,13 +81,13 @@ pub enum InjectedBug {
     /// The truncated range ends at the highest LSN seen rather than the highest that could exist.
     TruncateOnlySeenLsns,
     /// A segment serves a page although its SCL is below what the read point needs.
-    ReadsBehind,
+    LaggingSegmentServesReads,
     /// The writer uses the newest VCL as the VDL, which splits mini-transactions.
     VdlIgnoresCpl,
     /// The writer sends nothing to the slower segments as long as the fastest write quorum is connected.
     TrailingSegmentsSkipped,
     /// With several batches in flight, a write quorum of acknowledgements for the first counts for all of them.
-    FirstBatchCoversAll,
+    FirstAckCoversAllBatches,
     /// A node that was once slow never gets page reads again.
     SlowNodeNeverProbed,
     /// Page reads go to a node regardless of how many it has outstanding.
@@ -95,16 +95,16 @@ pub enum InjectedBug {
     /// Every new VDL and read floor is sent even to idle groups.
     IdleGroupsNotified,
     /// The writer treats a group as idle once it has sent the VDL and read floor, whether or not they arrived.
-    QuiescentUnconfirmed,
+    QuiescentBeforeConfirmation,
     /// A tail segment drops records that only one full segment has.
     TrimAfterOneFullSegment,
     /// A node frees a discarded page while its old version may still be read, or the discard record may still be
     /// truncated.
-    DiscardedEarly,
+    PageDiscardedEarly,
     /// A node applies a page discard whose record a recovery has truncated.
     TruncatedDiscardStored,
     /// A segment fetches only the pages that changed above its SCL, although its images lack older records.
-    PagesAboveSclSuffice,
+    TransferOmitsUncoalescedPages,
     /// A shard without a network never repeats a request for pages.
     EmbeddedRequestNotRepeated,
     /// A shard without a network does not restart a page transfer between its segments after it has timed out.
@@ -131,12 +131,12 @@ pub enum InjectedBug {
     /// over.
     ArchiveSealIgnored,
     /// The new owner of an archive folder does not invalidate the objects that earlier owners upload late.
-    ArchiveUnfenced,
+    ArchiveFenceOmitted,
     /// A writer continues the archived log of an unknown owner merely because that log ends at an LSN that the volume
     /// has.
     ArchiveLsnTrusted,
     /// A writer starts a new archive folder without recording that in the old one.
-    ArchiveLeftSilently,
+    ArchiveSwitchNotRecorded,
     /// The owner of an archive folder does not notice that the object store has lost its last objects.
     ArchiveRollbackIgnored,
     /// A reader exposes its pages between the records of a mini-transaction.
@@ -146,31 +146,31 @@ pub enum InjectedBug {
     /// A reader drops the records for a page that it is fetching.
     RecordsDroppedDuringFetch,
     /// The writer does not retain the page versions and snapshots that its readers still need.
-    ReaderFloorsIgnored,
+    ReaderHorizonsIgnored,
     /// A router obeys an older election result after the metadata store was rolled back.
     OldAppointmentObeyed,
     /// A router treats a failed write of an election result as a success.
-    AppointedWithoutResponse,
+    FailedAppointmentAdopted,
     /// A router that cannot reach the writer's router deposes the writer at once.
     DeposedWithoutChallenge,
     /// A new writer does not wait for the read lease of a previous writer that is not known to have stopped.
     ReadLeaseNotAwaited,
     /// Responses from segments that a newer writer has sealed still renew the old writer's read lease.
-    ConfirmedUnderAnyEpoch,
+    LeaseConfirmedUnderAnyEpoch,
     /// Responses to earlier requests renew the writer's read lease.
-    ConfirmedByOldResponses,
+    LeaseConfirmedByOldResponses,
     /// A writer is appointed while the previous writer's lease is still valid.
     LeaseCutShort,
     /// A deposed writer's lease is renewed.
     DeposedLeaseRenewed,
     /// The throttle lets sessions that write in bulk have a fixed number of bytes in flight, instead of adapting to the
     /// write rate.
-    WindowInBytes,
+    FixedThrottleWindow,
     /// The throttle never measures the unloaded write latency again, so it keeps the value from a disk that was slow
     /// once.
-    BaseDelayNeverRenewed,
+    BaseDelayNeverRemeasured,
     /// Sessions that write little are queued together with those that write in bulk.
-    LightSessionsThrottled,
+    NonBulkSessionsThrottled,
     /// A lagging reader, archive or node does not slow down writers.
     PressureIgnored,
 }

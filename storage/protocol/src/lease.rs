@@ -25,9 +25,9 @@ pub fn heartbeat_interval_ms(lease_ms: u64) -> u64 {
 
 /// A lease renewal: a router's response to its writer's heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Renewal {
+pub struct LeaseRenewal {
     /// When the heartbeat was sent.
-    pub sent_ms: u64,
+    pub heartbeat_sent_ms: u64,
     /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
     pub fenced_epoch: u64,
 }
@@ -56,10 +56,10 @@ impl Takeover {
     /// Whether the takeover is complete: this instance is still the elected writer, and all earlier writers have
     /// stopped serving. Earlier writers are identified by epoch, because the election record may have lost track of
     /// one.
-    pub fn is_complete(&self, renewal: Renewal) -> bool {
+    pub fn is_complete(&self, renewal: LeaseRenewal) -> bool {
         let follows_fenced = renewal.fenced_epoch.checked_add(1) == Some(self.epoch.get())
             || self.bugs.has(InjectedBug::ReadLeaseNotAwaited);
-        renewal.sent_ms > self.opened_ms + if follows_fenced { 0 } else { self.read_lease_ms }
+        renewal.heartbeat_sent_ms > self.opened_ms + if follows_fenced { 0 } else { self.read_lease_ms }
     }
 }
 
@@ -70,7 +70,7 @@ impl Takeover {
 #[derive(Debug, Default)]
 pub struct ReadLease {
     /// For each segment, the send time of the latest request that it has responded to.
-    responded_ms: BTreeMap<SegmentId, u64>,
+    acked_request_ms: BTreeMap<SegmentId, u64>,
     confirmed_ms: Option<u64>,
     bugs: BugInjection,
 }
@@ -92,15 +92,15 @@ impl ReadLease {
         own_epoch: VolumeEpoch,
         membership: &Membership,
     ) {
-        if epoch != own_epoch && !self.bugs.has(InjectedBug::ConfirmedUnderAnyEpoch) {
+        if epoch != own_epoch && !self.bugs.has(InjectedBug::LeaseConfirmedUnderAnyEpoch) {
             return;
         }
-        let last = self.responded_ms.entry(segment).or_default();
+        let last = self.acked_request_ms.entry(segment).or_default();
         *last = asked_ms.max(*last);
-        let oldest_ms = if self.bugs.has(InjectedBug::ConfirmedByOldResponses) { 0 } else { asked_ms };
-        let has_answered = |segment| self.responded_ms.get(&segment) >= Some(&oldest_ms);
+        let oldest_ms = if self.bugs.has(InjectedBug::LeaseConfirmedByOldResponses) { 0 } else { asked_ms };
+        let has_answered = |segment| self.acked_request_ms.get(&segment) >= Some(&oldest_ms);
         // During a membership change, the next writer may seal either alternative.
-        if membership.alternatives().iter().all(|pair| pair.read.is_met(has_answered)) {
+        if membership.quorum_alternatives().iter().all(|pair| pair.read.is_satisfied(has_answered)) {
             self.confirmed_ms = self.confirmed_ms.max(Some(asked_ms));
         }
     }

@@ -52,53 +52,55 @@ mod writer;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
 pub use catch_up::{
-    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, ImageProgress, LocalSegments, Route, TransferId,
-    select_peer,
+    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, PageTransferProgress, Route,
+    TransferId, select_peer,
 };
 pub use codec::DecodeError;
-pub use comparison::{CopyReport, Difference, PageCopy, PageReplay, RangeForm, UnappliedRecord};
+pub use comparison::{CopyDifference, CopyReport, PageCopy, PageReplay, RangeReplyFormat, UnappliedRecord};
 pub use control::ControlState;
 pub use election::{
     Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,
 };
-pub use geometry::{Copies, Member, Membership, QuorumPair, VolumeGeometry};
-pub use growth::{GrowthCore, GrowthError, GrowthStep, VolumeCounters};
+pub use geometry::{CopyCount, Member, Membership, QuorumPair, VolumeGeometry};
+pub use growth::{AddGroupCore, AddGroupError, AddGroupStep, VolumeCounters};
 pub use history::{HistoryError, MAX_TRUNCATED_RANGES, TruncatedRange, TruncationHistory};
 pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
 pub use injected_bugs::InjectedBug;
-pub use lease::{ReadLease, Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
+pub use lease::{LeaseRenewal, ReadLease, Takeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{
     ChangeReason, ChangeStatus, ChangeStep, LayoutRequest, LayoutResponse, MembershipCore, MembershipOutput,
     NodePool,
 };
 pub use message::*;
 pub use ownership::{
-    ArchiveClaim, ArchiveWriter, ClusterHome, Departure, FolderListing, Lineage, OwnerRecord, OwnershipCore,
-    OwnershipStep,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderSwitchReason, LogPrefixMatch,
+    OwnerRecord, OwnershipCore, OwnershipStep,
 };
 pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
 pub use read_balancer::ReadBalancer;
 pub use reader::{AcceptedRecords, ReaderCore, StreamError};
-pub use recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide};
+pub use recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide_recovery};
 pub use rejection::{
-    DISK_FULL_NOTICE, DISK_LOW_NOTICE, RejectReason, USE_RESERVE_DURATION, USE_RESERVE_REQUEST,
-    log_fill_notice, reported_log_fill,
+    DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, RejectReason, USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
+    log_usage_notice, reported_log_usage,
 };
 pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
-pub use roster::{Floors, ReaderRoster};
-pub use segment::{CompactOutput, Output, Positions, RecordRequester, RestorePoint, SegmentCore};
+pub use roster::{ReaderRegistry, RetentionHorizons};
+pub use segment::{CompactOutput, LogPositions, RecordRequester, RestorePoint, SegmentCore, SegmentOutput};
 pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
-pub use served_page::{Decompress, PageParts, decode_served_page};
+pub use served_page::{DecompressFn, PageParts, decode_served_page};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
-pub use survey::{StoredLayout, SurveyCore, SurveyResult, VolumeLayout};
+pub use survey::{LayoutSurveyCore, LayoutSurveyResult, StoredLayout, VolumeLayout};
 pub use throttle::{
-    Admission, Backlog, PORTION_BYTES, Portion, Pressure, RecentWrites, Throttle, ThrottleCause,
-    ThrottleStatus, Ticket,
+    Admission, BYTES_PER_ADMISSION, Backlog, Pressure, RecentWrites, Throttle, ThrottleCause, ThrottleStatus,
+    Ticket, UnadmittedWrites,
 };
 pub use volume_recovery::{RecoveryCore, RecoveryState};
-pub use wall_clock::{ClockJumpDetector, Crossing, Stamp, TimeLocation, elapsed_us, locate_time};
+pub use wall_clock::{
+    ClockJumpDetector, ClockStamp, LogRangeForTime, TimeLookupResult, find_time_in_log, min_elapsed_us,
+};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
-    AppendedMtr, Budget, DueSegments, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace,
-    SegmentView, WriterCore, WriterEvent, WriterStart,
+    AppendBudget, AppendedMtr, DueSegments, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord,
+    SegmentView, SendPacing, WriterCore, WriterEvent, WriterStart,
 };

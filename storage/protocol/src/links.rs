@@ -33,7 +33,7 @@ struct Extent {
     last: Lsn,
     token: PersistToken,
     epoch: VolumeEpoch,
-    persisted: bool,
+    is_persisted: bool,
 }
 
 /// A batch of durable records at or below SCL, whose LSNs a recovery may still need.
@@ -49,26 +49,26 @@ struct LinkedBatch {
 pub(crate) struct RecordLinks {
     scl: Lsn,
     /// The runs of received records above SCL, in ascending order and without overlap.
-    waiting: VecDeque<Extent>,
+    waiting_extents: VecDeque<Extent>,
     /// The LSN of the highest record received, whether or not there is a gap below it.
-    highest: Lsn,
+    highest_lsn: Lsn,
     /// The last record of the gapless chain at or below the persisted VDL.
-    base: Lsn,
+    chain_base: Lsn,
     /// The persisted VDL. Records below it need not be tracked individually.
-    chain_floor: Lsn,
+    tracked_above_lsn: Lsn,
     /// The batches of the gapless chain that have records above the persisted VDL.
     chain: VecDeque<LinkedBatch>,
 }
 
 impl RecordLinks {
     /// Creates the state of a segment that has all records up to `scl`. None of them is tracked individually.
-    pub(crate) fn starting_at(scl: Lsn, chain_floor: Lsn) -> RecordLinks {
+    pub(crate) fn starting_at(scl: Lsn, tracked_above_lsn: Lsn) -> RecordLinks {
         RecordLinks {
             scl,
-            waiting: VecDeque::new(),
-            highest: scl,
-            base: scl,
-            chain_floor,
+            waiting_extents: VecDeque::new(),
+            highest_lsn: scl,
+            chain_base: scl,
+            tracked_above_lsn,
             chain: VecDeque::new(),
         }
     }
@@ -77,23 +77,23 @@ impl RecordLinks {
         self.scl
     }
 
-    pub(crate) fn highest(&self) -> Lsn {
-        self.highest
+    pub(crate) fn highest_lsn(&self) -> Lsn {
+        self.highest_lsn
     }
 
-    pub(crate) fn base(&self) -> Lsn {
-        self.base
+    pub(crate) fn chain_base(&self) -> Lsn {
+        self.chain_base
     }
 
     /// The last LSN of the gap above SCL, if the segment has records above that gap.
     pub(crate) fn gap_end(&self) -> Option<Lsn> {
-        let first = self.waiting.front()?;
+        let first = self.waiting_extents.front()?;
         (first.summary.prev_pg_lsn() > self.scl).then(|| first.summary.prev_pg_lsn())
     }
 
     #[inline]
     pub(crate) fn has_capacity(&self) -> bool {
-        self.waiting.len() < MAX_WAITING_EXTENTS
+        self.waiting_extents.len() < MAX_WAITING_EXTENTS
     }
 
     /// Removes those new parts of a batch that would exceed the limit on waiting extents, and returns whether the batch
@@ -107,17 +107,17 @@ impl RecordLinks {
     /// the common case.
     #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
-        summary.first() > self.highest && summary.prev_pg_lsn() >= self.highest
+        summary.first() > self.highest_lsn && summary.prev_pg_lsn() >= self.highest_lsn
     }
 
     /// Collects the parts of a batch that the segment does not have yet, in ascending order.
-    pub(crate) fn collect_missing(
+    pub(crate) fn collect_new_parts(
         &self,
         batch: &RecordBatch,
         parts: &mut Vec<RecordBatch>,
     ) -> Result<(), ChainConflict> {
         let summary = batch.summary();
-        if summary.first() > self.highest {
+        if summary.first() > self.highest_lsn {
             if !self.is_extended_by(summary) {
                 return Err(ChainConflict);
             }
@@ -125,17 +125,17 @@ impl RecordLinks {
             return Ok(());
         }
         let mut lower = self.scl;
-        for extent in &self.waiting {
+        for extent in &self.waiting_extents {
             let before = extent.summary.first().checked_sub(1).unwrap_or(Lsn::ZERO);
-            self.collect_missing_between(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
+            self.collect_new_part_in_range(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
             lower = extent.last;
         }
-        self.collect_missing_between(batch, lower, Lsn::MAX, Lsn::MAX, parts)
+        self.collect_new_part_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
     /// Collects the part of `batch` in `(lower, upto]`. It must follow `lower`, and end at or before `next_prev`, the
     /// predecessor of the next stored record.
-    fn collect_missing_between(
+    fn collect_new_part_in_range(
         &self,
         batch: &RecordBatch,
         lower: Lsn,
@@ -158,60 +158,60 @@ impl RecordLinks {
     #[inline(always)]
     pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
         let extent =
-            Extent { summary: Arc::clone(summary), last: summary.last(), token, epoch, persisted: false };
-        if summary.first() > self.highest {
-            self.highest = extent.last;
-            self.waiting.push_back(extent);
+            Extent { summary: Arc::clone(summary), last: summary.last(), token, epoch, is_persisted: false };
+        if summary.first() > self.highest_lsn {
+            self.highest_lsn = extent.last;
+            self.waiting_extents.push_back(extent);
         } else {
-            let at = self.waiting.partition_point(|e| e.summary.first() < summary.first());
-            self.waiting.insert(at, extent);
+            let at = self.waiting_extents.partition_point(|e| e.summary.first() < summary.first());
+            self.waiting_extents.insert(at, extent);
         }
     }
 
     /// Marks the extent of a persist request as durable.
     #[inline]
     pub(crate) fn mark_persisted(&mut self, token: PersistToken, first: Lsn) {
-        if let Some(at) = self.find(token, first) {
-            self.waiting[at].persisted = true;
+        if let Some(at) = self.find_extent(token, first) {
+            self.waiting_extents[at].is_persisted = true;
         }
     }
 
     /// Removes the records of a persist request that has been invalidated. Returns whether they were still present.
     pub(crate) fn discard(&mut self, token: PersistToken, first: Lsn) -> bool {
-        let Some(at) = self.find(token, first) else { return false };
-        self.waiting.remove(at);
-        self.highest = self.waiting.back().map_or(self.scl, |e| e.last);
+        let Some(at) = self.find_extent(token, first) else { return false };
+        self.waiting_extents.remove(at);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
         true
     }
 
     /// Drops the durable extents that wait for a gap to close, and returns whether there were any. They count in no
     /// quorum, and are sent again after the missing records.
-    pub(crate) fn drop_waiting(&mut self) -> bool {
-        let before = self.waiting.len();
-        self.waiting.retain(|extent| !extent.persisted);
-        self.highest = self.waiting.back().map_or(self.scl, |e| e.last);
-        self.waiting.len() < before
+    pub(crate) fn drop_waiting_extents(&mut self) -> bool {
+        let before = self.waiting_extents.len();
+        self.waiting_extents.retain(|extent| !extent.is_persisted);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+        self.waiting_extents.len() < before
     }
 
     #[inline]
-    fn find(&self, token: PersistToken, first: Lsn) -> Option<usize> {
-        let at = match self.waiting.front()?.summary.first() < first {
-            true => self.waiting.partition_point(|e| e.summary.first() < first),
+    fn find_extent(&self, token: PersistToken, first: Lsn) -> Option<usize> {
+        let at = match self.waiting_extents.front()?.summary.first() < first {
+            true => self.waiting_extents.partition_point(|e| e.summary.first() < first),
             false => 0,
         };
-        self.waiting.get(at).filter(|e| e.token == token).map(|_| at)
+        self.waiting_extents.get(at).filter(|e| e.token == token).map(|_| at)
     }
 
     /// Advances SCL over every durable extent that follows it without a gap. Returns whether SCL changed.
     #[inline(always)]
-    pub(crate) fn advance(&mut self, over_gaps: bool) -> bool {
+    pub(crate) fn advance_scl(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
-        while let Some(front) = self.waiting.front() {
+        while let Some(front) = self.waiting_extents.front() {
             let linked = front.summary.prev_pg_lsn() == self.scl || over_gaps;
-            if !front.persisted || !linked {
+            if !front.is_persisted || !linked {
                 break;
             }
-            let Some(extent) = self.waiting.pop_front() else { break };
+            let Some(extent) = self.waiting_extents.pop_front() else { break };
             self.scl = extent.last;
             self.chain.push_back(LinkedBatch { summary: extent.summary, last: extent.last });
         }
@@ -222,17 +222,17 @@ impl RecordLinks {
     /// Stops tracking the records up to the newly persisted VDL individually, because recovery needs no details of
     /// them.
     #[inline]
-    pub(crate) fn raise_chain_floor(&mut self, persisted_vdl: Lsn) {
-        self.chain_floor = self.chain_floor.max(persisted_vdl);
+    pub(crate) fn on_vdl_persisted(&mut self, persisted_vdl: Lsn) {
+        self.tracked_above_lsn = self.tracked_above_lsn.max(persisted_vdl);
         self.trim_chain();
     }
 
     #[inline]
     fn trim_chain(&mut self) {
         while let Some(front) = self.chain.front() {
-            let below = front.summary.last_at_or_below(self.chain_floor.min(front.last));
-            self.base = self.base.max(below.unwrap_or(Lsn::ZERO));
-            if front.last > self.chain_floor {
+            let below = front.summary.last_at_or_below(self.tracked_above_lsn.min(front.last));
+            self.chain_base = self.chain_base.max(below.unwrap_or(Lsn::ZERO));
+            if front.last > self.tracked_above_lsn {
                 break;
             }
             self.chain.pop_front();
@@ -240,13 +240,13 @@ impl RecordLinks {
     }
 
     /// The records of the gapless chain above the persisted VDL, and the consistency points among them.
-    pub(crate) fn chain(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
+    pub(crate) fn linked_runs_and_cpls(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
         for part in &self.chain {
             for run in part.summary.runs() {
-                push_run(&mut runs, *run, self.chain_floor, part.last);
+                push_run(&mut runs, *run, self.tracked_above_lsn, part.last);
             }
-            let inside = |lsn: &&Lsn| **lsn > self.chain_floor && **lsn <= part.last;
+            let inside = |lsn: &&Lsn| **lsn > self.tracked_above_lsn && **lsn <= part.last;
             cpls.extend(part.summary.cpls().iter().filter(inside));
         }
         (runs, cpls)
@@ -254,15 +254,15 @@ impl RecordLinks {
 
     /// Advances SCL to `tail`, after page images have replaced all records up to it. `floor` is a VDL at which `tail`
     /// is the group's last record. Waiting extents that start below `tail` are dropped, and are sent again if needed.
-    pub(crate) fn jump_to(&mut self, tail: Lsn, floor: Lsn) {
-        self.chain_floor = self.chain_floor.max(floor);
+    pub(crate) fn skip_to_lsn(&mut self, tail: Lsn, floor: Lsn) {
+        self.tracked_above_lsn = self.tracked_above_lsn.max(floor);
         if tail > self.scl {
             self.scl = tail;
-            self.base = tail;
+            self.chain_base = tail;
             self.chain.clear();
-            self.waiting.retain(|e| e.summary.prev_pg_lsn() >= tail);
-            self.highest = self.waiting.back().map_or(self.scl, |e| e.last);
-            self.advance(false);
+            self.waiting_extents.retain(|e| e.summary.prev_pg_lsn() >= tail);
+            self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+            self.advance_scl(false);
         }
         self.trim_chain();
     }
@@ -270,7 +270,7 @@ impl RecordLinks {
     /// Checks that a truncation history can be applied. It must only truncate records that are still tracked
     /// individually.
     pub(crate) fn check_can_truncate(&self, history: &TruncationHistory) -> Result<(), TruncationTooDeep> {
-        if history.is_truncated(self.base) { Err(TruncationTooDeep) } else { Ok(()) }
+        if history.is_truncated(self.chain_base) { Err(TruncationTooDeep) } else { Ok(()) }
     }
 
     /// Drops every truncated record. SCL may decrease.
@@ -279,21 +279,21 @@ impl RecordLinks {
     /// Panics if `check_can_truncate` fails for this history.
     pub(crate) fn apply_history(&mut self, history: &TruncationHistory) {
         assert!(self.check_can_truncate(history).is_ok(), "the history voids what is not tracked");
-        self.chain_floor = history.clamp_to_live(self.chain_floor);
+        self.tracked_above_lsn = history.clamp_to_untruncated(self.tracked_above_lsn);
         self.truncate_chain(history);
-        for extent in &mut self.waiting {
-            let last = last_live_record(&extent.summary, extent.last, history);
+        for extent in &mut self.waiting_extents {
+            let last = last_untruncated_record(&extent.summary, extent.last, history);
             extent.last = last.unwrap_or(Lsn::ZERO);
         }
-        self.waiting.retain(|e| e.last > Lsn::ZERO);
-        self.highest = self.waiting.back().map_or(self.scl, |e| e.last);
-        self.advance(false);
+        self.waiting_extents.retain(|e| e.last > Lsn::ZERO);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+        self.advance_scl(false);
     }
 
     fn truncate_chain(&mut self, history: &TruncationHistory) {
         for at in 0..self.chain.len() {
             let part = &self.chain[at];
-            let live = last_live_record(&part.summary, part.last, history);
+            let live = last_untruncated_record(&part.summary, part.last, history);
             if live == Some(part.last) {
                 continue;
             }
@@ -303,7 +303,7 @@ impl RecordLinks {
             if let (Some(last), Some(part)) = (live, self.chain.back_mut()) {
                 part.last = last;
             }
-            self.scl = self.chain.back().map_or(self.base, |p| p.last);
+            self.scl = self.chain.back().map_or(self.chain_base, |p| p.last);
             return;
         }
     }
@@ -311,9 +311,9 @@ impl RecordLinks {
     /// Asserts the ordering invariants between the positions. Called after every step.
     #[inline]
     pub(crate) fn check_order(&self) {
-        assert!(self.scl <= self.highest, "SCL {} is above all received {}", self.scl, self.highest);
-        assert!(self.base <= self.scl, "chain base {} is above SCL {}", self.base, self.scl);
-        if let Some(front) = self.waiting.front() {
+        assert!(self.scl <= self.highest_lsn, "SCL {} is above all received {}", self.scl, self.highest_lsn);
+        assert!(self.chain_base <= self.scl, "chain base {} is above SCL {}", self.chain_base, self.scl);
+        if let Some(front) = self.waiting_extents.front() {
             assert!(front.summary.first() > self.scl, "a waiting extent lies below SCL {}", self.scl);
         }
         if let Some(back) = self.chain.back() {
@@ -322,14 +322,14 @@ impl RecordLinks {
     }
 
     /// The first LSN, last LSN and receiving epoch of each waiting extent, for traces.
-    pub(crate) fn waiting_epochs(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
-        self.waiting.iter().map(|e| (e.summary.first(), e.last, e.epoch))
+    pub(crate) fn waiting_extent_info(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
+        self.waiting_extents.iter().map(|e| (e.summary.first(), e.last, e.epoch))
     }
 }
 
 /// The last record of a batch that is at or below `last` and precedes the first truncated one.
-fn last_live_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
-    match history.first_truncated_in(summary.first(), last) {
+fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
+    match history.first_truncated_lsn(summary.first(), last) {
         None => Some(last),
         Some(voided) => summary.last_at_or_below(voided.checked_sub(1)?),
     }
@@ -344,10 +344,10 @@ fn push_run(runs: &mut Vec<LsnRun>, run: LsnRun, floor: Lsn, last: Lsn) {
     let cut = if run.first > floor {
         LsnRun { last: upto, ..run }
     } else {
-        LsnRun { prev_volume: floor, first: floor.next(), last: upto }
+        LsnRun { prev_volume_lsn: floor, first: floor.next(), last: upto }
     };
     match runs.last_mut() {
-        Some(before) if before.last == cut.prev_volume && before.last.next() == cut.first => {
+        Some(before) if before.last == cut.prev_volume_lsn && before.last.next() == cut.first => {
             before.last = cut.last;
         }
         _ => runs.push(cut),

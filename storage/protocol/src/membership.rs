@@ -40,10 +40,10 @@ const GROUPS_PER_SKIPPED_TICK: usize = 64;
 const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
 /// The limit on concurrent membership changes for replacing the segments of unreachable nodes. It is low because the
 /// node may return before the rest are started.
-const MAX_CONCURRENT_REBUILDS: usize = 16;
+const MAX_CHANGES_FOR_UNREACHABLE: usize = 16;
 /// The limit on concurrent membership changes for replacing lost segments. The metadata store is updated one membership
 /// at a time, so more changes would time out.
-const MAX_CONCURRENT_REFILLS: usize = 256;
+const MAX_CHANGES_FOR_LOST: usize = 256;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +51,7 @@ pub enum ChangeReason {
     /// The node reports that it does not have the segment.
     Lost,
     /// The node has been unreachable for `NodePool::replace_after_ms`.
-    Away,
+    Unreachable,
     /// The operator has drained the node.
     Drained,
     /// Another node in the zone has less than its share of segments.
@@ -67,22 +67,22 @@ pub enum ChangeStep {
     /// `naming`.
     Publishing,
     /// The change is waiting for enough segments to store the new membership. Status output calls this step `settling`.
-    Settling,
+    Installing,
     /// The change is waiting for the new segment to receive everything that was durable when it joined. Status output
     /// calls this step `filling`.
-    Filling,
+    CatchingUp,
 }
 
 /// The status of a group's membership change. For a repair, it describes the first new segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeStatus {
     /// The segment that is leaving.
-    pub leaving: SegmentId,
+    pub leaving_segment: SegmentId,
     /// The segment that is joining. It counts in no read quorum until it has everything that was durable when the
     /// change began.
-    pub joining: SegmentId,
+    pub joining_segment: SegmentId,
     /// The LSN up to which the group was durable when the change began.
-    pub join_point: Lsn,
+    pub join_lsn: Lsn,
     /// The step that the change is waiting on.
     pub step: ChangeStep,
 }
@@ -91,16 +91,16 @@ pub struct ChangeStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipOutput {
     /// Send this creation request to the node.
-    Create(NodeId, Box<CreateSegment>),
+    CreateSegment(NodeId, Box<CreateSegment>),
     /// Send the messages that the writer or recovery now has for this membership's segments. Some of those segments may
     /// be new.
-    Wake(PgId, Arc<Membership>),
+    SendPending(PgId, Arc<Membership>),
     /// The replacement of the first member by the second has begun.
-    Replacing(PgId, Member, Member, ChangeReason),
+    ReplacementStarted(PgId, Member, Member, ChangeReason),
     /// A repair has begun, with these new members.
-    Repairing(PgId, Vec<Member>),
+    RepairStarted(PgId, Vec<Member>),
     /// A change has finished, and this membership is in effect.
-    Done(PgId, Arc<Membership>),
+    ChangeFinished(PgId, Arc<Membership>),
 }
 
 #[derive(Debug)]
@@ -113,11 +113,11 @@ enum ChangeKind {
 struct Change {
     kind: ChangeKind,
     /// Each leaving segment, with the member that replaces it.
-    swaps: Vec<(SegmentId, Member)>,
+    replacements: Vec<(SegmentId, Member)>,
     step: ChangeStep,
     started_ms: u64,
     /// The member whose node was unreachable, if that is the only reason for the change.
-    absent: Option<Member>,
+    unreachable_member: Option<Member>,
 }
 
 /// The state machine that replaces, repairs and rebalances segments. One instance serves one volume epoch: first its
@@ -130,16 +130,16 @@ pub struct MembershipCore {
     /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (rule 30).
     creation_timeout_ms: u64,
     /// For each node, the last segment whose creation timed out.
-    overdue: BTreeMap<NodeId, SegmentId>,
+    timed_out_creations: BTreeMap<NodeId, SegmentId>,
     now_ms: u64,
     /// The nodes that may store segments, or `None` before `set_node_pool`. Until then, segments stay on their nodes.
-    pool: Option<NodePool>,
+    node_pool: Option<NodePool>,
     unreachable_since_ms: BTreeMap<NodeId, u64>,
     /// When each node last failed to create a segment.
     failed_at_ms: BTreeMap<NodeId, u64>,
-    lost: BTreeSet<Address>,
+    lost_segments: BTreeSet<Address>,
     /// Segments that were considered lost but have responded since the last tick.
-    reappeared: Vec<Address>,
+    reappeared_segments: Vec<Address>,
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, Change>,
@@ -147,16 +147,16 @@ pub struct MembershipCore {
     segment_ids: Range<u64>,
     segment_ids_needed: u64,
     /// The lowest segment ID that may be used, even if the metadata store hands out a lower one.
-    next_segment: u64,
+    min_segment_id: u64,
     /// The spare nodes that this state machine has activated.
-    activated: BTreeSet<NodeId>,
+    activated_spares: BTreeSet<NodeId>,
     /// The queue of work for the metadata store, which gets one request at a time.
-    jobs: VecDeque<StoreJob>,
+    store_jobs: VecDeque<StoreJob>,
     is_request_outstanding: bool,
     is_deposed: bool,
     /// The number of the group whose membership was last compared with the metadata store, and the time of that
     /// comparison.
-    last_audit: (u32, u64),
+    last_store_check: (u32, u64),
     /// The number of upcoming ticks that skip the scan of the groups.
     ticks_to_skip: usize,
     outputs: VecDeque<MembershipOutput>,
@@ -172,23 +172,23 @@ impl MembershipCore {
             new_segment,
             timeout_ms,
             creation_timeout_ms: timeout_ms,
-            overdue: BTreeMap::new(),
+            timed_out_creations: BTreeMap::new(),
             now_ms: 0,
-            pool: None,
+            node_pool: None,
             unreachable_since_ms: BTreeMap::new(),
             failed_at_ms: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            reappeared: Vec::new(),
+            lost_segments: BTreeSet::new(),
+            reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
             changes: BTreeMap::new(),
             segment_ids: 0..0,
             segment_ids_needed: 0,
-            next_segment: 0,
-            activated: BTreeSet::new(),
-            jobs: VecDeque::new(),
+            min_segment_id: 0,
+            activated_spares: BTreeSet::new(),
+            store_jobs: VecDeque::new(),
             is_request_outstanding: false,
             is_deposed: false,
-            last_audit: (0, 0),
+            last_store_check: (0, 0),
             ticks_to_skip: 0,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
@@ -202,25 +202,26 @@ impl MembershipCore {
     }
 
     /// Sets the nodes that may store segments. The pool must have been read after the last `on_response`.
-    pub fn set_pool(&mut self, pool: Option<NodePool>) {
+    pub fn set_node_pool(&mut self, pool: Option<NodePool>) {
         // A newly added node gets the full timeout to come up.
-        if let Some((before, now)) = self.pool.as_ref().zip(pool.as_ref()) {
-            self.unreachable_since_ms
-                .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
+        if let Some((before, now)) = self.node_pool.as_ref().zip(pool.as_ref()) {
+            self.unreachable_since_ms.retain(|node, _| {
+                before.active_nodes.contains_key(node) || !now.active_nodes.contains_key(node)
+            });
         }
-        if self.pool != pool {
-            (self.pool, self.ticks_to_skip) = (pool, 0);
+        if self.node_pool != pool {
+            (self.node_pool, self.ticks_to_skip) = (pool, 0);
         }
     }
 
     /// Records that all segment IDs below `next_segment` are in use. Returns the lowest ID not known to be in use.
-    pub fn reserve_segments_below(&mut self, next_segment: u64) -> u64 {
-        self.next_segment = self.next_segment.max(next_segment);
-        self.next_segment
+    pub fn reserve_segment_ids(&mut self, next_segment: u64) -> u64 {
+        self.min_segment_id = self.min_segment_id.max(next_segment);
+        self.min_segment_id
     }
 
     /// Supplies the current time and the unreachable nodes. Call this before each tick.
-    pub fn observe(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
+    pub fn update_reachability(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
         let since = |node| (node, self.unreachable_since_ms.get(&node).copied().unwrap_or(now_ms));
         let away: BTreeMap<_, _> = unreachable.map(since).collect();
         if away != self.unreachable_since_ms {
@@ -239,16 +240,16 @@ impl MembershipCore {
         let from = message.address();
         match message {
             Message::Rejected(refused) if refused.reason == RejectReason::UnknownSegment => {
-                self.lost.insert(from);
+                self.lost_segments.insert(from);
                 self.ticks_to_skip = 0;
             }
-            Message::SealReport(_) => _ = self.lost.remove(&from),
+            Message::SealReport(_) => _ = self.lost_segments.remove(&from),
             Message::Status(status) => {
-                if self.overdue.values().any(|segment| *segment == from.segment) {
-                    self.overdue.clear();
+                if self.timed_out_creations.values().any(|segment| *segment == from.segment) {
+                    self.timed_out_creations.clear();
                     self.creation_timeout_ms = self.creation_timeout_ms.saturating_mul(2);
                 }
-                self.reappeared.extend(self.lost.take(&from));
+                self.reappeared_segments.extend(self.lost_segments.take(&from));
                 let before = self.reported_epochs.insert(from, status.membership_epoch);
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
                     self.ticks_to_skip = 0;
@@ -256,7 +257,7 @@ impl MembershipCore {
                 match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
                     Some(ChangeKind::Replacement(core)) => core.on_created(status),
                     Some(ChangeKind::Repair(repair)) => {
-                        repair.uncreated.retain(|new| new.segment != from.segment)
+                        repair.members_to_create.retain(|new| new.segment != from.segment)
                     }
                     None => {}
                 }
@@ -272,9 +273,9 @@ impl MembershipCore {
 
     /// The status of a group's membership change, if one is in progress.
     pub fn change_status(&self, pg: PgId) -> Option<ChangeStatus> {
-        let Change { swaps, step, .. } = self.changes.get(&pg)?;
-        let (leaving, Member { segment: joining, join_point, .. }) = *swaps.first()?;
-        Some(ChangeStatus { leaving, joining, join_point, step: *step })
+        let Change { replacements, step, .. } = self.changes.get(&pg)?;
+        let (leaving_segment, Member { segment: joining_segment, join_lsn, .. }) = *replacements.first()?;
+        Some(ChangeStatus { leaving_segment, joining_segment, join_lsn, step: *step })
     }
 
     /// Advances every change in an open volume by one step, and starts any that are needed.
@@ -282,28 +283,31 @@ impl MembershipCore {
         if self.is_deposed || writer.fenced_by().is_some() {
             return;
         }
-        for address in core::mem::take(&mut self.reappeared) {
+        for address in core::mem::take(&mut self.reappeared_segments) {
             writer.on_connected(address);
-            self.wake(writer, address.pg);
+            self.queue_send_pending(writer, address.pg);
         }
         if self.ticks_to_skip > 0 {
             self.ticks_to_skip -= 1;
-            return self.audit(writer);
+            return self.check_stored_memberships(writer);
         }
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
         let groups: Vec<Arc<Membership>> = groups().collect();
-        if !groups.iter().any(|group| self.reaches_read_quorum(group)) {
+        if !groups.iter().any(|group| self.can_reach_read_quorum(group)) {
             // The writer itself is partitioned. Its connections return one by one, so restart the timers to give the
             // later ones the full timeout.
             self.unreachable_since_ms.values_mut().for_each(|since_ms| *since_ms = self.now_ms);
         }
-        let mut loads = self.loads(&groups);
+        let mut loads = self.node_loads(&groups);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
-            self.begin_for_writer(writer, pg, membership, &mut loads);
+            self.begin_needed_change(writer, pg, membership, &mut loads);
         }
         self.rebalance(writer, &groups, &mut loads);
-        self.release_absent_nodes(&loads, groups.first().map_or(0, |first| first.copies().per_zone()));
-        if self.changes.is_empty() && self.segment_ids_needed == 0 && self.jobs.is_empty() {
+        self.deactivate_unneeded_nodes(
+            &loads,
+            groups.first().map_or(0, |first| first.copies().copies_per_zone()),
+        );
+        if self.changes.is_empty() && self.segment_ids_needed == 0 && self.store_jobs.is_empty() {
             self.ticks_to_skip = groups.len()
                 / if self.unreachable_since_ms.is_empty() {
                     GROUPS_PER_SKIPPED_TICK
@@ -312,13 +316,13 @@ impl MembershipCore {
                 };
         }
         self.request_segment_ids(&groups);
-        self.audit(writer);
+        self.check_stored_memberships(writer);
         let mut changes = core::mem::take(&mut self.changes);
         changes.retain(|pg, change| self.advance_change(writer, *pg, change));
         self.changes = changes;
     }
 
-    fn begin_for_writer(
+    fn begin_needed_change(
         &mut self,
         writer: &mut WriterCore,
         pg: PgId,
@@ -327,8 +331,8 @@ impl MembershipCore {
     ) {
         let is_writable = |membership: &Arc<Membership>| {
             membership
-                .write()
-                .is_met(|segment| membership.member(segment).is_some_and(|m| self.is_available(pg, m)))
+                .write_quorum()
+                .is_satisfied(|segment| membership.member(segment).is_some_and(|m| self.is_available(pg, m)))
         };
         if !is_writable(newest) || !writer.membership(pg).is_some_and(is_writable) {
             return self.begin_writer_repair(writer, pg, newest, loads);
@@ -341,12 +345,13 @@ impl MembershipCore {
             return self.begin_writer_repair(writer, pg, newest, loads);
         }
         if let Some(core) = ReplacementCore::resume(pg, newest) {
-            let swaps =
-                Vec::from_iter(newest.member(core.joining()).map(|joining| (core.leaving(), *joining)));
-            return self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Settling);
+            let swaps = Vec::from_iter(
+                newest.member(core.joining_segment()).map(|joining| (core.leaving_segment(), *joining)),
+            );
+            return self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Installing);
         }
         let movable = newest.members().iter().filter_map(|member| {
-            let reason = self.reason_to_leave(pg, member).filter(|reason| self.may_begin(*reason))?;
+            let reason = self.reason_to_leave(pg, member).filter(|reason| self.may_begin_change(*reason))?;
             Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {
@@ -355,11 +360,11 @@ impl MembershipCore {
         }
     }
 
-    fn may_begin(&self, reason: ChangeReason) -> bool {
+    fn may_begin_change(&self, reason: ChangeReason) -> bool {
         let under_way = self.changes.len() + self.segment_ids_needed as usize;
         match reason {
-            ChangeReason::Lost => under_way < MAX_CONCURRENT_REFILLS,
-            ChangeReason::Away => under_way < MAX_CONCURRENT_REBUILDS,
+            ChangeReason::Lost => under_way < MAX_CHANGES_FOR_LOST,
+            ChangeReason::Unreachable => under_way < MAX_CHANGES_FOR_UNREACHABLE,
             ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MAX_CONCURRENT_MOVES,
         }
     }
@@ -377,16 +382,25 @@ impl MembershipCore {
         let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new_segment) else {
             return;
         };
-        let swaps = alloc::vec![(leaving.segment, Member { join_point: core.join_point(), ..joining })];
-        self.outputs.push_back(MembershipOutput::Replacing(pg, leaving, joining, reason));
+        let swaps = alloc::vec![(leaving.segment, Member { join_lsn: core.join_lsn(), ..joining })];
+        self.outputs.push_back(MembershipOutput::ReplacementStarted(pg, leaving, joining, reason));
         self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Creating);
-        self.changes
-            .entry(pg)
-            .and_modify(|change| change.absent = (reason == ChangeReason::Away).then_some(leaving));
+        self.changes.entry(pg).and_modify(|change| {
+            change.unreachable_member = (reason == ChangeReason::Unreachable).then_some(leaving)
+        });
     }
 
-    fn add_change(&mut self, pg: PgId, kind: ChangeKind, swaps: Vec<(SegmentId, Member)>, step: ChangeStep) {
-        self.changes.insert(pg, Change { kind, swaps, step, started_ms: self.now_ms, absent: None });
+    fn add_change(
+        &mut self,
+        pg: PgId,
+        kind: ChangeKind,
+        replacements: Vec<(SegmentId, Member)>,
+        step: ChangeStep,
+    ) {
+        self.changes.insert(
+            pg,
+            Change { kind, replacements, step, started_ms: self.now_ms, unreachable_member: None },
+        );
     }
 
     /// Advances a change by one step. Returns whether it is still in progress.
@@ -394,23 +408,23 @@ impl MembershipCore {
         let ChangeKind::Replacement(core) = &mut change.kind else {
             return self.step_writer_repair(writer, pg, change);
         };
-        let Some(&(_, joining)) = change.swaps.first() else { return false };
+        let Some(&(_, joining)) = change.replacements.first() else { return false };
         let is_late = change.step == ChangeStep::Creating
             && self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms);
-        self.overdue.extend(is_late.then_some((joining.node, joining.segment)));
+        self.timed_out_creations.extend(is_late.then_some((joining.node, joining.segment)));
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
-        let is_drained = change.step == ChangeStep::Filling && self.is_drained(joining.node);
-        if is_late || is_lost || is_drained || self.is_unreachable_for(joining.node, self.timeout_ms) {
+        let is_drained = change.step == ChangeStep::CatchingUp && self.is_drained(joining.node);
+        if is_late || is_lost || is_drained || self.has_been_unreachable(joining.node, self.timeout_ms) {
             self.failed_at_ms.insert(joining.node, self.now_ms);
             core.abandon();
         }
         let is_back = |old: Member| self.reason_to_leave(pg, &old).is_none() && writer.has_joined(pg, &old);
-        if change.absent.is_some_and(is_back) {
+        if change.unreachable_member.is_some_and(is_back) {
             core.abandon();
         }
         change.step = match core.next_step(writer) {
             Ok(ReplacementState::Create(create)) => {
-                self.create(joining.node, create);
+                self.queue_segment_creation(joining.node, create);
                 ChangeStep::Creating
             }
             Ok(ReplacementState::Publish(next)) => {
@@ -423,13 +437,13 @@ impl MembershipCore {
                 if is_new {
                     writer.on_connected(Address { pg, segment: joining.segment });
                 }
-                self.wake(writer, pg);
-                ChangeStep::Settling
+                self.queue_send_pending(writer, pg);
+                ChangeStep::Installing
             }
-            Ok(ReplacementState::Settling) => ChangeStep::Settling,
-            Ok(ReplacementState::Filling) => ChangeStep::Filling,
+            Ok(ReplacementState::WaitingForQuorum) => ChangeStep::Installing,
+            Ok(ReplacementState::CatchingUp) => ChangeStep::CatchingUp,
             Ok(ReplacementState::Done(membership)) => {
-                self.finish(pg, membership);
+                self.finish_change(pg, membership);
                 return false;
             }
             Ok(ReplacementState::Superseded) | Err(_) => return false,
@@ -437,23 +451,24 @@ impl MembershipCore {
         true
     }
 
-    fn create(&mut self, node: NodeId, create: Box<CreateSegment>) {
-        if !self.is_unreachable_for(node, 0) {
-            self.outputs.push_back(MembershipOutput::Create(node, create));
+    fn queue_segment_creation(&mut self, node: NodeId, create: Box<CreateSegment>) {
+        if !self.has_been_unreachable(node, 0) {
+            self.outputs.push_back(MembershipOutput::CreateSegment(node, create));
         }
     }
 
-    fn wake(&mut self, writer: &WriterCore, pg: PgId) {
-        self.outputs.extend(writer.newest_membership(pg).map(|m| MembershipOutput::Wake(pg, Arc::clone(m))));
+    fn queue_send_pending(&mut self, writer: &WriterCore, pg: PgId) {
+        self.outputs
+            .extend(writer.newest_membership(pg).map(|m| MembershipOutput::SendPending(pg, Arc::clone(m))));
     }
 
-    fn finish(&mut self, pg: PgId, membership: Arc<Membership>) {
+    fn finish_change(&mut self, pg: PgId, membership: Arc<Membership>) {
         let has_left = |address: &Address| membership.member(address.segment).is_none();
-        self.lost.extract_if(Address::group_range(pg), has_left).for_each(drop);
+        self.lost_segments.extract_if(Address::group_range(pg), has_left).for_each(drop);
         self.reported_epochs
             .extract_if(Address::group_range(pg), |address, _| has_left(address))
             .for_each(drop);
-        self.outputs.push_back(MembershipOutput::Done(pg, membership));
+        self.outputs.push_back(MembershipOutput::ChangeFinished(pg, membership));
     }
 
     fn highest_epoch(&self, pg: PgId, membership: &Membership) -> MembershipEpoch {
@@ -464,22 +479,22 @@ impl MembershipCore {
     }
 
     fn is_lost(&self, pg: PgId, member: &Member) -> bool {
-        self.lost.contains(&Address { pg, segment: member.segment })
+        self.lost_segments.contains(&Address { pg, segment: member.segment })
     }
 
-    fn is_unreachable_for(&self, node: NodeId, for_ms: u64) -> bool {
+    fn has_been_unreachable(&self, node: NodeId, for_ms: u64) -> bool {
         self.unreachable_since_ms
             .get(&node)
             .is_some_and(|since_ms| self.now_ms.saturating_sub(*since_ms) >= for_ms)
     }
 
-    fn reaches_read_quorum(&self, group: &Membership) -> bool {
+    fn can_reach_read_quorum(&self, group: &Membership) -> bool {
         let is_reachable =
-            |segment| group.member(segment).is_some_and(|m| !self.is_unreachable_for(m.node, 0));
-        group.alternatives().iter().any(|pair| pair.read.is_met(is_reachable))
+            |segment| group.member(segment).is_some_and(|m| !self.has_been_unreachable(m.node, 0));
+        group.quorum_alternatives().iter().any(|pair| pair.read.is_satisfied(is_reachable))
     }
 
     fn is_available(&self, pg: PgId, member: &Member) -> bool {
-        !self.is_lost(pg, member) && !self.is_unreachable_for(member.node, 0)
+        !self.is_lost(pg, member) && !self.has_been_unreachable(member.node, 0)
     }
 }

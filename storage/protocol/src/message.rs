@@ -9,7 +9,7 @@ use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
-use crate::comparison::RangeForm;
+use crate::comparison::RangeReplyFormat;
 use crate::geometry::Membership;
 use crate::history::TruncationHistory;
 use crate::ids::{RequestId, SegmentId, VolumeId};
@@ -117,13 +117,13 @@ pub struct PageReply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
     /// The read request for the first page.
-    pub first: ReadPage,
+    pub first_read: ReadPage,
     /// A bit mask of the requested pages. The lowest bit is the first page.
     pub page_mask: u64,
     /// A filter that selects the rows to return, or `None` for whole pages.
     pub filter: Option<Arc<RowFilter>>,
     /// What the response should contain. Only `Pages` can be combined with a filter.
-    pub form: RangeForm,
+    pub reply_format: RangeReplyFormat,
 }
 
 impl ReadRange {
@@ -145,16 +145,16 @@ pub struct RangeReply {
     /// The requested pages, each as a `u16` length and that many bytes. A full-length entry is the checksummed page. A
     /// shorter one is the filter's output, or the page's [`crate::PageParts`] if there is no filter. If page copies
     /// were requested for comparison, this is a [`crate::CopyReport`] instead.
-    pub parts: SharedBytes,
+    pub encoded_pages: SharedBytes,
 }
 
 /// An `Append` with compressed records. Transports compress and decompress it, so the state machines never see one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PackedAppend {
+pub struct CompressedAppend {
     /// The `Append` without its records.
-    pub head: Append,
+    pub header: Append,
     /// The records, in the compressed blocks that a log stores.
-    pub blocks: SharedBytes,
+    pub compressed_blocks: SharedBytes,
 }
 
 /// A recovery's request that a segment promise to reject all older epochs, and then report its stored records. The
@@ -181,10 +181,10 @@ pub struct SealReport {
     /// The newest membership that is durable on the segment.
     pub membership: Arc<Membership>,
     /// Whether the segment has ever caught up after being added to its group, and so counts in quorums.
-    pub joined: bool,
+    pub has_joined: bool,
     /// Whether all of the segment's data can be read back from disk. A damaged segment does not count in a recovery's
     /// quorum.
-    pub clean: bool,
+    pub is_undamaged: bool,
     /// The truncation history that is durable on the segment. The LSNs in this report exclude the records that it
     /// truncates.
     pub history: Arc<TruncationHistory>,
@@ -291,9 +291,9 @@ pub struct FetchRecords {
     /// The requester's volume epoch. The segment must have promised exactly this epoch.
     pub volume_epoch: VolumeEpoch,
     /// The start of the LSN range, exclusive.
-    pub after: Lsn,
+    pub after_lsn: Lsn,
     /// The end of the LSN range, inclusive.
-    pub upto: Lsn,
+    pub upto_lsn: Lsn,
     /// The maximum size of the response. At least one record is sent regardless.
     pub max_bytes: u32,
 }
@@ -322,7 +322,7 @@ pub enum FillSource {
 /// A message from a recovery or a peer with records that a segment is missing. The response is the same as for
 /// `Append`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fill {
+pub struct GapFill {
     /// The destination segment.
     pub to: Address,
     /// The sender's epochs.
@@ -338,10 +338,10 @@ pub struct Fill {
     pub batch: RecordBatch,
 }
 
-impl Fill {
+impl GapFill {
     /// Creates a peer's response to a `GapRequest`.
-    pub fn from_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> Fill {
-        Fill { to, epochs, source: FillSource::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
+    pub fn from_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> GapFill {
+        GapFill { to, epochs, source: FillSource::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
     }
 }
 
@@ -357,7 +357,7 @@ pub struct GapRequest {
     /// The requester's SCL.
     pub scl: Lsn,
     /// The last LSN of the gap if the requester has records above it, and otherwise the highest possible LSN.
-    pub upto: Lsn,
+    pub gap_end: Lsn,
 }
 
 /// A segment's request to a peer for the next pages of a page transfer. The response is `Images`. If the peer can no
@@ -374,11 +374,11 @@ pub struct ImageRequest {
     pub source: FillSource,
     /// The VDL as of which to send the pages, as offered by the peer. If it is zero, the peer chooses one and starts at
     /// the first page.
-    pub at: Lsn,
+    pub read_point: Lsn,
     /// The group's last record at or below `read_point`, as offered by the peer.
     pub pg_tail: Lsn,
     /// Only pages with a record above this LSN are requested.
-    pub above: Lsn,
+    pub changed_after: Lsn,
     /// The page at which to start.
     pub first_page: PageId,
 }
@@ -396,11 +396,11 @@ pub struct Images {
     /// Whether the transfer is for a recovery or between peers. A recovery relays the requests and responses.
     pub source: FillSource,
     /// The VDL as of which the pages are sent.
-    pub at: Lsn,
+    pub read_point: Lsn,
     /// The last record of the group at or below `read_point`.
     pub pg_tail: Lsn,
     /// Pages without a record above this LSN are omitted. The requester must already have images of them.
-    pub above: Lsn,
+    pub changed_after: Lsn,
     /// The start of the page range that this message covers.
     pub first_page: PageId,
     /// The exclusive end of the page range that this message covers, at which the transfer continues. `None` if these
@@ -436,17 +436,17 @@ pub struct Status {
     /// The segment's SCL.
     pub scl: Lsn,
     /// The LSN of the highest record received, whether or not there is a gap below it.
-    pub highest_received: Lsn,
+    pub highest_received_lsn: Lsn,
     /// The highest VDL that the segment has persisted.
     pub persisted_vdl: Lsn,
     /// The LSN up to which the durable page images include all records.
-    pub coalesced: Lsn,
+    pub coalesced_lsn: Lsn,
     /// The lowest read point that the segment serves.
     pub read_floor: Lsn,
     /// Whether the segment counts in quorums.
-    pub joined: bool,
+    pub has_joined: bool,
     /// Whether all of the segment's data can be read back from disk.
-    pub clean: bool,
+    pub is_undamaged: bool,
 }
 
 /// A message of the storage protocol.
@@ -481,7 +481,7 @@ pub enum Message {
     /// The response with the requested records. See [`Records`].
     Records(Records),
     /// Records that a segment is missing. See [`GapFill`].
-    Fill(Fill),
+    GapFill(GapFill),
     /// A segment's request to a peer for missing records. See [`GapRequest`].
     GapRequest(GapRequest),
     /// A request for a segment's status. See [`StatusRequest`].
@@ -497,7 +497,7 @@ pub enum Message {
     /// The response with several pages. See [`RangeReply`].
     RangeReply(RangeReply),
     /// Compressed records for a segment to store. See [`CompressedAppend`].
-    PackedAppend(Box<PackedAppend>),
+    CompressedAppend(Box<CompressedAppend>),
     /// A query of which segment of a group a node stores. See [`SegmentLookup`].
     SegmentLookup(SegmentLookup),
     /// A node's response to a segment lookup. See [`SegmentLookupReply`].
@@ -541,15 +541,15 @@ impl Message {
             Message::CreateSegment(m) => m.to,
             Message::FetchRecords(m) => m.to,
             Message::Records(m) => m.from,
-            Message::Fill(m) => m.to,
+            Message::GapFill(m) => m.to,
             Message::GapRequest(m) => m.to,
             Message::StatusRequest(m) => m.to,
             Message::Status(m) => m.from,
             Message::ImageRequest(m) => m.to,
             Message::Images(m) => m.to,
-            Message::ReadRange(m) => m.first.to,
+            Message::ReadRange(m) => m.first_read.to,
             Message::RangeReply(m) => m.from,
-            Message::PackedAppend(m) => m.head.to,
+            Message::CompressedAppend(m) => m.header.to,
             Message::SegmentLookup(m) => m.to,
             Message::SegmentLookupReply(m) => m.lookup.to,
         }

@@ -17,65 +17,65 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The maximum number of old entries that are retained in two lists: the writer IDs of an archive claim, and the fences
 /// of an owner record that no longer invalidate any object.
-const MAX_RETAINED: usize = 32;
+const MAX_RETAINED_ENTRIES: usize = 32;
 
 /// The physical location of a cluster. Unlike the cluster's files, it changes when the cluster is copied, so it tells a
 /// copy from the original.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClusterHome {
+pub struct ClusterLocation {
     /// An ID of the data directory within its file system. For a cluster on several machines, it is an ID of the
     /// cluster.
     pub id: u64,
     /// A hash of the directory's path.
-    pub path: u64,
+    pub path_hash: u64,
     /// The file system's device.
-    pub device: u64,
+    pub device_id: u64,
 }
 
-impl ClusterHome {
+impl ClusterLocation {
     /// Whether two locations belong to the same cluster. A rename changes the path and a reboot may change the device,
     /// so one of them may differ. A file system snapshot mounted next to its original changes both.
-    pub fn is_same(&self, other: &Self) -> bool {
-        self.id == other.id && (self.path == other.path || self.device == other.device)
+    pub fn is_same_cluster(&self, other: &Self) -> bool {
+        self.id == other.id && (self.path_hash == other.path_hash || self.device_id == other.device_id)
     }
 }
 
 /// The reason why a cluster has stopped using an archive folder and switched to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Departure {
+pub enum FolderSwitchReason {
     /// The cluster was copied or moved, or its settings changed. If the folder's original owner is still running, it
     /// clears this reason.
-    Moved,
+    ClusterMoved,
     /// Both this cluster and the folder's owner had a valid claim to the folder. Only an operator can determine which
     /// of the two is the primary.
-    Rival,
+    OwnerConflict,
 }
 
 /// The entry in the cluster's metadata store that identifies its archive folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveClaim {
     /// The folder's number.
-    pub folder: u64,
+    pub folder_id: u64,
     /// The epoch of the newest writer that has tried to take over the folder.
     pub epoch: VolumeEpoch,
     /// The location of the newest writer that has tried to take over the folder. Archive format 3 did not record this.
-    pub home: Option<ClusterHome>,
+    pub location: Option<ClusterLocation>,
     /// The random IDs of this cluster's most recent writers.
-    pub tokens: Vec<u64>,
+    pub writer_ids: Vec<u64>,
     /// The cluster's previous archive folder and the reason for leaving it, if the switch has not been recorded in that
     /// folder yet.
-    pub pending_departure: Option<(u64, Departure)>,
+    pub unrecorded_folder_switch: Option<(u64, FolderSwitchReason)>,
 }
 
 /// The identity of one run of a writer, as recorded in the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveWriter {
     /// A random ID. Copies of a volume use the same epochs, so the epoch alone does not identify a writer.
-    pub token: u64,
+    pub writer_id: u64,
     /// The writer's volume epoch.
     pub epoch: VolumeEpoch,
     /// Where the writer runs.
-    pub home: ClusterHome,
+    pub location: ClusterLocation,
 }
 
 /// The record in an archive folder that identifies the writer that owns it. The default value represents a folder
@@ -85,33 +85,33 @@ pub struct OwnerRecord {
     /// The writer that may add objects.
     pub owner: Option<ArchiveWriter>,
     /// The ID of a writer that is taking over the folder. While it is set, the current owner's uploads do not count.
-    pub sealed_by: Option<u64>,
+    pub sealing_writer_id: Option<u64>,
     /// The limits that invalidate late uploads by former owners, as pairs of an epoch and an LSN. A log object of a
     /// lower epoch that ends above the LSN is invalid.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
     /// Why a cluster has switched from this folder to another one, if any has. The primary's log may then continue in
     /// the other folder.
-    pub departure: Option<Departure>,
+    pub folder_switch_reason: Option<FolderSwitchReason>,
 }
 
 impl OwnerRecord {
     /// Whether a log object that ends at `upto` is invalid, because it was uploaded after its writer had lost ownership
     /// of the folder.
-    pub fn is_fenced_off(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
+    pub fn is_object_fenced(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
         self.fences.iter().any(|(from, end)| epoch < *from && upto > *end)
     }
 
     /// Whether no writer is known to have run after the writer of this epoch.
-    pub fn has_no_writer_after(&self, epoch: VolumeEpoch) -> bool {
+    pub fn has_no_later_writer(&self, epoch: VolumeEpoch) -> bool {
         self.owner.is_none_or(|owner| owner.epoch <= epoch)
-            && self.sealed_by.is_none()
-            && self.departure.is_none()
+            && self.sealing_writer_id.is_none()
+            && self.folder_switch_reason.is_none()
     }
 }
 
 /// Whether the log in an archive folder is a prefix of the volume's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lineage {
+pub enum LogPrefixMatch {
     /// The folder's log is not a prefix of the volume's.
     Diverged,
     /// The folder's log ends at a durable LSN of the volume, but a copy of the volume may have used that LSN for
@@ -127,9 +127,9 @@ pub struct FolderListing {
     /// The highest epoch among the objects, or `None` if there are none.
     pub newest_epoch: Option<VolumeEpoch>,
     /// The highest LSN among the objects.
-    pub end: Lsn,
+    pub end_lsn: Lsn,
     /// Whether the objects form a prefix of the volume's log.
-    pub lineage: Lineage,
+    pub prefix_match: LogPrefixMatch,
     /// Whether the folder also contains invalid objects, which former owners uploaded too late.
     pub has_fenced_objects: bool,
 }
@@ -143,20 +143,20 @@ pub enum OwnershipStep {
     /// Write this archive claim to the metadata store, and call [`OwnershipCore::on_claim`] with it.
     WriteClaim(ArchiveClaim),
     /// Read the owner records of all archive folders, and call [`OwnershipCore::on_folders`].
-    Search,
+    SearchFolders,
     /// Read a folder's record, and call [`OwnershipCore::on_record`].
-    ReadRecord(u64),
+    ReadOwnerRecord(u64),
     /// Write a folder's record, and call [`OwnershipCore::on_record_written`].
-    WriteRecord(u64, OwnerRecord),
+    WriteOwnerRecord(u64, OwnerRecord),
     /// List the folder, and call [`OwnershipCore::on_listing`].
-    List {
+    ListFolder {
         /// The folder to list. It is the one whose owner record was read last.
-        folder: u64,
+        folder_id: u64,
         /// Whether the folder's last records must be compared with the volume's.
-        needs_proof: bool,
+        must_compare_records: bool,
     },
     /// This writer now owns the folder with this ID. The last listing shows the folder's contents.
-    Owned(u64),
+    Acquired(u64),
     /// The volume has a newer writer.
     Deposed(VolumeEpoch),
 }
@@ -166,9 +166,9 @@ pub enum OwnershipStep {
 #[derive(Debug)]
 pub struct OwnershipCore {
     writer: ArchiveWriter,
-    new_folder: u64,
+    new_folder_id: u64,
     claim: ClaimState,
-    record: Option<(u64, OwnerRecord)>,
+    owner_record: Option<(u64, OwnerRecord)>,
     listing: Option<FolderListing>,
     bugs: BugInjection,
 }
@@ -181,13 +181,13 @@ enum ClaimState {
 }
 
 impl OwnershipCore {
-    /// Starts an attempt. `new_folder` is a random number to use if a new folder is needed.
-    pub fn new(writer: ArchiveWriter, new_folder: u64) -> Self {
+    /// Starts an attempt. `new_folder_id` is a random number to use if a new folder is needed.
+    pub fn new(writer: ArchiveWriter, new_folder_id: u64) -> Self {
         Self {
             writer,
-            new_folder,
+            new_folder_id,
             claim: ClaimState::Unread,
-            record: None,
+            owner_record: None,
             listing: None,
             bugs: BugInjection::default(),
         }
@@ -207,22 +207,23 @@ impl OwnershipCore {
     /// Supplies the folders at the archive location. One may belong to this cluster if its metadata was lost.
     pub fn on_folders(&mut self, folders: impl IntoIterator<Item = (u64, OwnerRecord)>) {
         let owned = folders.into_iter().filter_map(|(folder, record)| Some((folder, record.owner?)));
-        let ours = owned.filter(|(_, owner)| owner.home.is_same(&self.writer.home));
-        let folder = ours.max_by_key(|(_, owner)| owner.epoch).map_or(self.new_folder, |(folder, _)| folder);
-        self.claim = ClaimState::Known(ArchiveClaim { folder, ..ArchiveClaim::default() });
+        let ours = owned.filter(|(_, owner)| owner.location.is_same_cluster(&self.writer.location));
+        let folder_id =
+            ours.max_by_key(|(_, owner)| owner.epoch).map_or(self.new_folder_id, |(folder, _)| folder);
+        self.claim = ClaimState::Known(ArchiveClaim { folder_id, ..ArchiveClaim::default() });
     }
 
     /// Supplies the owner record that was read from a folder.
     pub fn on_record(&mut self, folder: u64, record: OwnerRecord) {
-        (self.record, self.listing) = (Some((folder, record)), None);
+        (self.owner_record, self.listing) = (Some((folder, record)), None);
     }
 
     /// Reports that this owner record was written to a folder.
     pub fn on_record_written(&mut self, folder: u64, record: OwnerRecord) {
-        if record.sealed_by.is_some() && !self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) {
+        if record.sealing_writer_id.is_some() && !self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) {
             self.listing = None;
         }
-        self.record = Some((folder, record));
+        self.owner_record = Some((folder, record));
     }
 
     /// Supplies the listing of the folder.
@@ -234,7 +235,7 @@ impl OwnershipCore {
     /// whether the object store still has the previous object. A store that was rolled back lacks that object.
     pub fn confirms_upload(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
-            && (record.sealed_by.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
+            && (record.sealing_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
             && (has_previous_object || self.bugs.has(InjectedBug::ArchiveRollbackIgnored))
     }
 
@@ -242,124 +243,137 @@ impl OwnershipCore {
     pub fn next_step(&self) -> OwnershipStep {
         let claim = match &self.claim {
             ClaimState::Unread => return OwnershipStep::ReadClaim,
-            ClaimState::Absent => return OwnershipStep::Search,
+            ClaimState::Absent => return OwnershipStep::SearchFolders,
             ClaimState::Known(claim) => claim,
         };
         if claim.epoch > self.writer.epoch {
             return OwnershipStep::Deposed(claim.epoch);
         }
-        let is_copy = claim.home.is_some_and(|home| !home.is_same(&self.writer.home));
-        if claim.pending_departure.is_none() && is_copy && !self.bugs.has(InjectedBug::ArchiveTakenByCopy) {
-            return self.leave_folder(claim, Departure::Moved);
+        let is_copy = claim.location.is_some_and(|home| !home.is_same_cluster(&self.writer.location));
+        if claim.unrecorded_folder_switch.is_none()
+            && is_copy
+            && !self.bugs.has(InjectedBug::ArchiveTakenByCopy)
+        {
+            return self.switch_to_new_folder(claim, FolderSwitchReason::ClusterMoved);
         }
-        let folder = claim.pending_departure.map_or(claim.folder, |(folder, _)| folder);
-        match (self.record.as_ref().filter(|(read, _)| *read == folder), claim.pending_departure) {
-            (None, _) => OwnershipStep::ReadRecord(folder),
+        let folder = claim.unrecorded_folder_switch.map_or(claim.folder_id, |(folder, _)| folder);
+        match (self.owner_record.as_ref().filter(|(read, _)| *read == folder), claim.unrecorded_folder_switch)
+        {
+            (None, _) => OwnershipStep::ReadOwnerRecord(folder),
             (Some((_, record)), Some((_, departure))) => {
-                self.record_departure(claim, folder, record, departure)
+                self.record_folder_switch(claim, folder, record, departure)
             }
             (Some((_, record)), None) => self.takeover_step(claim, record),
         }
     }
 
     fn takeover_step(&self, claim: &ArchiveClaim, record: &OwnerRecord) -> OwnershipStep {
-        let (me, folder) = (self.writer, claim.folder);
+        let (me, folder_id) = (self.writer, claim.folder_id);
         let is_mine = record.owner == Some(me);
-        let is_known = is_mine || record.owner.is_some_and(|owner| claim.tokens.contains(&owner.token));
-        let is_foreign = |owner: ArchiveWriter| owner.epoch >= me.epoch || !owner.home.is_same(&me.home);
+        let is_known =
+            is_mine || record.owner.is_some_and(|owner| claim.writer_ids.contains(&owner.writer_id));
+        let is_foreign =
+            |owner: ArchiveWriter| owner.epoch >= me.epoch || !owner.location.is_same_cluster(&me.location);
         if !is_known && record.owner.is_some_and(is_foreign) {
-            return self.leave_folder(claim, Departure::Rival);
+            return self.switch_to_new_folder(claim, FolderSwitchReason::OwnerConflict);
         }
-        let list = OwnershipStep::List { folder, needs_proof: !is_known };
-        let is_continued = |listing: FolderListing| match listing.lineage {
-            Lineage::Diverged => false,
-            Lineage::Plausible if is_known || self.bugs.has(InjectedBug::ArchiveLsnTrusted) => true,
-            Lineage::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
+        let list = OwnershipStep::ListFolder { folder_id, must_compare_records: !is_known };
+        let is_continued = |listing: FolderListing| match listing.prefix_match {
+            LogPrefixMatch::Diverged => false,
+            LogPrefixMatch::Plausible if is_known || self.bugs.has(InjectedBug::ArchiveLsnTrusted) => true,
+            LogPrefixMatch::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
             // A format 3 writer that started after this claim may still be running, and it ignores owner records.
-            Lineage::Proven if claim.home.is_none() && record.owner.is_none() => {
+            LogPrefixMatch::Proven if claim.location.is_none() && record.owner.is_none() => {
                 listing.newest_epoch <= Some(claim.epoch)
             }
-            Lineage::Proven => listing.newest_epoch <= Some(me.epoch),
+            LogPrefixMatch::Proven => listing.newest_epoch <= Some(me.epoch),
         };
         match self.listing {
-            Some(listing) if !is_continued(listing) => return self.leave_folder(claim, Departure::Rival),
+            Some(listing) if !is_continued(listing) => {
+                return self.switch_to_new_folder(claim, FolderSwitchReason::OwnerConflict);
+            }
             // List the folder of an unknown owner before disturbing that owner with a seal.
             None if !is_known || self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) => return list,
             _ => {}
         }
-        if !claim.tokens.contains(&me.token) {
-            let mut tokens = most_recent(&claim.tokens);
-            let owner = record.owner.map(|owner| owner.token);
-            tokens.extend(owner.filter(|token| is_known && !tokens.contains(token)));
-            tokens.push(me.token);
-            let (epoch, home) = (me.epoch, Some(me.home));
+        if !claim.writer_ids.contains(&me.writer_id) {
+            let mut writer_ids = most_recent_entries(&claim.writer_ids);
+            let owner = record.owner.map(|owner| owner.writer_id);
+            writer_ids.extend(owner.filter(|token| is_known && !writer_ids.contains(token)));
+            writer_ids.push(me.writer_id);
+            let (epoch, location) = (me.epoch, Some(me.location));
             return OwnershipStep::WriteClaim(ArchiveClaim {
-                folder,
+                folder_id,
                 epoch,
-                home,
-                tokens,
-                pending_departure: None,
+                location,
+                writer_ids,
+                unrecorded_folder_switch: None,
             });
         }
-        let mut next = OwnerRecord { sealed_by: None, ..record.clone() };
+        let mut next = OwnerRecord { sealing_writer_id: None, ..record.clone() };
         match self.listing {
             // Clear the seal, which makes the conditional write of the writer that set it fail.
-            _ if is_mine && record.sealed_by.is_some() => {}
-            _ if !is_mine && record.sealed_by != Some(me.token) => next.sealed_by = Some(me.token),
+            _ if is_mine && record.sealing_writer_id.is_some() => {}
+            _ if !is_mine && record.sealing_writer_id != Some(me.writer_id) => {
+                next.sealing_writer_id = Some(me.writer_id)
+            }
             None => return list,
-            Some(_) if is_mine => return OwnershipStep::Owned(folder),
+            Some(_) if is_mine => return OwnershipStep::Acquired(folder_id),
             Some(listing) => {
                 if !listing.has_fenced_objects {
-                    next.fences = most_recent(&record.fences);
+                    next.fences = most_recent_entries(&record.fences);
                 }
-                if !self.bugs.has(InjectedBug::ArchiveUnfenced) {
-                    next.fences.push((me.epoch, listing.end));
+                if !self.bugs.has(InjectedBug::ArchiveFenceOmitted) {
+                    next.fences.push((me.epoch, listing.end_lsn));
                 }
                 next.owner = Some(me);
-                next.departure.take_if(|departure| *departure == Departure::Moved);
+                next.folder_switch_reason.take_if(|departure| *departure == FolderSwitchReason::ClusterMoved);
             }
         }
-        OwnershipStep::WriteRecord(folder, next)
+        OwnershipStep::WriteOwnerRecord(folder_id, next)
     }
 
     /// Switches the cluster to a new archive folder, starting with the claim in the metadata store. That write fails
     /// for a deposed writer, which would otherwise mistake its successor for an unknown owner.
-    fn leave_folder(&self, claim: &ArchiveClaim, departure: Departure) -> OwnershipStep {
+    fn switch_to_new_folder(&self, claim: &ArchiveClaim, departure: FolderSwitchReason) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
             // Another copy of the cluster may already have taken this attempt's first new folder.
-            folder: self.new_folder.wrapping_add(u64::from(claim.folder == self.new_folder)),
+            folder_id: self.new_folder_id.wrapping_add(u64::from(claim.folder_id == self.new_folder_id)),
             epoch: self.writer.epoch,
-            home: Some(self.writer.home),
-            tokens: vec![self.writer.token],
-            pending_departure: (!self.bugs.has(InjectedBug::ArchiveLeftSilently))
-                .then_some((claim.folder, departure)),
+            location: Some(self.writer.location),
+            writer_ids: vec![self.writer.writer_id],
+            unrecorded_folder_switch: (!self.bugs.has(InjectedBug::ArchiveSwitchNotRecorded))
+                .then_some((claim.folder_id, departure)),
         })
     }
 
-    fn record_departure(
+    fn record_folder_switch(
         &self,
         claim: &ArchiveClaim,
-        folder: u64,
+        folder_id: u64,
         record: &OwnerRecord,
-        departure: Departure,
+        departure: FolderSwitchReason,
     ) -> OwnershipStep {
-        let mut next = OwnerRecord { departure: record.departure.max(Some(departure)), ..record.clone() };
-        next.sealed_by.take_if(|token| *token == self.writer.token);
+        let mut next = OwnerRecord {
+            folder_switch_reason: record.folder_switch_reason.max(Some(departure)),
+            ..record.clone()
+        };
+        next.sealing_writer_id.take_if(|token| *token == self.writer.writer_id);
         let is_unused = match self.listing {
             _ if *record != OwnerRecord::default() => false,
-            None => return OwnershipStep::List { folder, needs_proof: false },
+            None => return OwnershipStep::ListFolder { folder_id, must_compare_records: false },
             Some(listing) => listing.newest_epoch.is_none(),
         };
         if is_unused || next == *record {
-            OwnershipStep::WriteClaim(ArchiveClaim { pending_departure: None, ..claim.clone() })
+            OwnershipStep::WriteClaim(ArchiveClaim { unrecorded_folder_switch: None, ..claim.clone() })
         } else {
-            OwnershipStep::WriteRecord(folder, next)
+            OwnershipStep::WriteOwnerRecord(folder_id, next)
         }
     }
 }
 
-fn most_recent<T: Clone>(items: &[T]) -> Vec<T> {
-    items[items.len().saturating_sub(MAX_RETAINED)..].to_vec()
+fn most_recent_entries<T: Clone>(items: &[T]) -> Vec<T> {
+    items[items.len().saturating_sub(MAX_RETAINED_ENTRIES)..].to_vec()
 }
 
 #[cfg(test)]
@@ -369,22 +383,26 @@ mod tests {
     #[test]
     fn a_copy_leaves_a_folder_that_format_3_has_written_to_since() {
         let folder_after = |newest_epoch| {
-            let writer = ArchiveWriter { token: 7, epoch: VolumeEpoch::new(3), home: ClusterHome::default() };
+            let writer = ArchiveWriter {
+                writer_id: 7,
+                epoch: VolumeEpoch::new(3),
+                location: ClusterLocation::default(),
+            };
             let mut core = OwnershipCore::new(writer, 2);
             core.on_claim(Some(ArchiveClaim {
-                folder: 1,
+                folder_id: 1,
                 epoch: VolumeEpoch::new(2),
                 ..ArchiveClaim::default()
             }));
             core.on_record(1, OwnerRecord::default());
             core.on_listing(FolderListing {
                 newest_epoch: Some(VolumeEpoch::new(newest_epoch)),
-                end: Lsn::new(9),
-                lineage: Lineage::Proven,
+                end_lsn: Lsn::new(9),
+                prefix_match: LogPrefixMatch::Proven,
                 has_fenced_objects: false,
             });
             let OwnershipStep::WriteClaim(claim) = core.next_step() else { panic!("a claim comes first") };
-            claim.folder
+            claim.folder_id
         };
         assert_eq!((folder_after(2), folder_after(3)), (1, 2));
     }

@@ -25,7 +25,7 @@ pub enum QuorumSet {
     /// Satisfied by a set that contains at least `min_count` of `segments`.
     AtLeast {
         /// The number of segments needed, from 1 to `segments.len()`.
-        k: u8,
+        min_count: u8,
         /// The segments that count, without duplicates.
         segments: Vec<SegmentId>,
     },
@@ -61,7 +61,7 @@ pub enum QuorumError {
     WritesDisjoint,
     /// A quorum includes a segment that is not a member, or a member is in no quorum.
     #[error("the quorums and the members name different segments")]
-    MembersDiffer,
+    MembersMismatch,
     /// The segment to replace is not a member, or the new one already is.
     #[error("the segment cannot be replaced by the one given")]
     NotReplaceable,
@@ -72,22 +72,22 @@ pub enum QuorumError {
 
 impl QuorumSet {
     /// A quorum of at least `k` of the given segments.
-    pub fn at_least(k: u8, of: &[SegmentId]) -> QuorumSet {
-        QuorumSet::AtLeast { k, segments: of.to_vec() }
+    pub fn at_least(min_count: u8, of: &[SegmentId]) -> QuorumSet {
+        QuorumSet::AtLeast { min_count, segments: of.to_vec() }
     }
 
     /// Whether the segments for which `has` is true satisfy this quorum expression.
-    pub fn is_met(&self, has: impl Fn(SegmentId) -> bool) -> bool {
-        self.met_by(&has)
+    pub fn is_satisfied(&self, has: impl Fn(SegmentId) -> bool) -> bool {
+        self.is_satisfied_by(&has)
     }
 
-    fn met_by(&self, has: &impl Fn(SegmentId) -> bool) -> bool {
+    fn is_satisfied_by(&self, has: &impl Fn(SegmentId) -> bool) -> bool {
         match self {
-            QuorumSet::AtLeast { k, segments } => {
-                segments.iter().filter(|s| has(**s)).count() >= usize::from(*k)
+            QuorumSet::AtLeast { min_count, segments } => {
+                segments.iter().filter(|s| has(**s)).count() >= usize::from(*min_count)
             }
-            QuorumSet::And(terms) => terms.iter().all(|t| t.met_by(has)),
-            QuorumSet::Or(terms) => terms.iter().any(|t| t.met_by(has)),
+            QuorumSet::And(terms) => terms.iter().all(|t| t.is_satisfied_by(has)),
+            QuorumSet::Or(terms) => terms.iter().any(|t| t.is_satisfied_by(has)),
         }
     }
 
@@ -97,15 +97,15 @@ impl QuorumSet {
     /// Because expressions are monotone, the threshold distributes over them: the k-th highest for `AtLeast`, the
     /// minimum for **and**, and the maximum for **or**. Nothing is allocated.
     pub fn quorum_lsn(&self, position: impl Fn(SegmentId) -> Lsn) -> Lsn {
-        self.threshold(&position)
+        self.quorum_lsn_recursive(&position)
     }
 
-    fn threshold(&self, position: &impl Fn(SegmentId) -> Lsn) -> Lsn {
+    fn quorum_lsn_recursive(&self, position: &impl Fn(SegmentId) -> Lsn) -> Lsn {
         match self {
-            QuorumSet::AtLeast { k, segments } => {
+            QuorumSet::AtLeast { min_count, segments } => {
                 // Track the k highest so far, in descending order, by insertion sort over at most sixteen entries.
                 let mut highest = [Lsn::ZERO; MAX_QUORUM_SEGMENTS];
-                let k = usize::from(*k);
+                let k = usize::from(*min_count);
                 for segment in segments {
                     let mut lsn = position(*segment);
                     for held in &mut highest[..k] {
@@ -114,15 +114,19 @@ impl QuorumSet {
                 }
                 highest[k - 1]
             }
-            QuorumSet::And(terms) => terms.iter().map(|t| t.threshold(position)).min().unwrap_or(Lsn::ZERO),
-            QuorumSet::Or(terms) => terms.iter().map(|t| t.threshold(position)).max().unwrap_or(Lsn::ZERO),
+            QuorumSet::And(terms) => {
+                terms.iter().map(|t| t.quorum_lsn_recursive(position)).min().unwrap_or(Lsn::ZERO)
+            }
+            QuorumSet::Or(terms) => {
+                terms.iter().map(|t| t.quorum_lsn_recursive(position)).max().unwrap_or(Lsn::ZERO)
+            }
         }
     }
 
     /// A lower bound on the number of segments needed to meet the expression.
     pub(crate) fn min_segments(&self) -> usize {
         match self {
-            QuorumSet::AtLeast { k, .. } => usize::from(*k),
+            QuorumSet::AtLeast { min_count, .. } => usize::from(*min_count),
             QuorumSet::And(terms) => terms.iter().map(Self::min_segments).max().unwrap_or(0),
             QuorumSet::Or(terms) => terms.iter().map(Self::min_segments).min().unwrap_or(0),
         }
@@ -155,14 +159,18 @@ impl QuorumSet {
     }
 
     /// Returns the expression with the segment `old` replaced by `new`.
-    pub fn substituted(&self, old: SegmentId, new: SegmentId) -> QuorumSet {
+    pub fn with_segment_replaced(&self, old: SegmentId, new: SegmentId) -> QuorumSet {
         match self {
-            QuorumSet::AtLeast { k, segments } => QuorumSet::AtLeast {
-                k: *k,
+            QuorumSet::AtLeast { min_count, segments } => QuorumSet::AtLeast {
+                min_count: *min_count,
                 segments: segments.iter().map(|s| if *s == old { new } else { *s }).collect(),
             },
-            QuorumSet::And(terms) => QuorumSet::And(terms.iter().map(|t| t.substituted(old, new)).collect()),
-            QuorumSet::Or(terms) => QuorumSet::Or(terms.iter().map(|t| t.substituted(old, new)).collect()),
+            QuorumSet::And(terms) => {
+                QuorumSet::And(terms.iter().map(|t| t.with_segment_replaced(old, new)).collect())
+            }
+            QuorumSet::Or(terms) => {
+                QuorumSet::Or(terms.iter().map(|t| t.with_segment_replaced(old, new)).collect())
+            }
         }
     }
 
@@ -179,11 +187,11 @@ impl QuorumSet {
     fn check_term(&self, depth_left: usize, terms_left: &mut usize) -> Result<(), QuorumError> {
         *terms_left = terms_left.checked_sub(1).ok_or(QuorumError::TooLarge)?;
         match self {
-            QuorumSet::AtLeast { k, segments } => {
+            QuorumSet::AtLeast { min_count, segments } => {
                 if segments.len() > MAX_QUORUM_SEGMENTS {
                     return Err(QuorumError::TooLarge);
                 }
-                if *k == 0 || usize::from(*k) > segments.len() {
+                if *min_count == 0 || usize::from(*min_count) > segments.len() {
                     return Err(QuorumError::ImpossibleCount);
                 }
                 let repeated = segments.iter().enumerate().any(|(i, s)| segments[..i].contains(s));
@@ -213,7 +221,7 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     if named.len() > MAX_QUORUM_SEGMENTS {
         return Err(QuorumError::TooLarge);
     }
-    if uncounted.is_empty() && overlap_by_counts(first, second) {
+    if uncounted.is_empty() && overlaps_by_counting(first, second) {
         return Ok(true);
     }
     let place = |s: SegmentId| named.binary_search(&s).expect("both expressions' segments were collected");
@@ -221,7 +229,7 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
         let in_subset = |s: SegmentId| subset & 1 << place(s) != 0;
         let outside = |s: SegmentId| !in_subset(s) && !uncounted.contains(&s);
         // By monotonicity, it suffices to test each subset against its full complement.
-        if second.is_met(in_subset) && first.is_met(outside) {
+        if second.is_satisfied(in_subset) && first.is_satisfied(outside) {
             return Ok(false);
         }
     }
@@ -230,14 +238,15 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
 
 /// Whether two quorum expressions provably overlap by their counts alone. This is a fast path for the common
 /// memberships, because a recovery decodes and checks one membership for every segment.
-fn overlap_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
+fn overlaps_by_counting(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
-        (QuorumSet::AtLeast { k, segments }, QuorumSet::AtLeast { k: other_k, segments: other }) => {
-            segments == other && usize::from(*k) + usize::from(*other_k) > segments.len()
-        }
-        (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlap_by_counts(term, second)),
-        (QuorumSet::And(terms), _) => terms.iter().any(|term| overlap_by_counts(term, second)),
-        (_, QuorumSet::And(terms)) => terms.iter().any(|term| overlap_by_counts(first, term)),
+        (
+            QuorumSet::AtLeast { min_count, segments },
+            QuorumSet::AtLeast { min_count: other_k, segments: other },
+        ) => segments == other && usize::from(*min_count) + usize::from(*other_k) > segments.len(),
+        (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlaps_by_counting(term, second)),
+        (QuorumSet::And(terms), _) => terms.iter().any(|term| overlaps_by_counting(term, second)),
+        (_, QuorumSet::And(terms)) => terms.iter().any(|term| overlaps_by_counting(first, term)),
         (_, QuorumSet::Or(_)) => false,
     }
 }

@@ -8,7 +8,7 @@ use crate::ids::{NodeId, RequestId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The number of latency samples retained per node.
-const SAMPLES: usize = 32;
+const LATENCY_SAMPLES: usize = 32;
 /// The number of recent samples whose minimum is taken as a node's latency. One slow response is thus ignored, but one
 /// fast response counts.
 const RECENT_SAMPLES: usize = 3;
@@ -19,17 +19,17 @@ const SHORT_QUEUE_PAGES: u64 = 16;
 /// with this latency.
 const LOST_AFTER_US: u64 = 2_000_000;
 /// One read in this many is duplicated to the least recently used node, to measure that node's latency.
-const PROBE_INTERVAL: u64 = 128;
+const READS_PER_PROBE: u64 = 128;
 /// One read in this many is duplicated to a node that was recently much faster than the chosen one, to check whether it
 /// still is.
-const EAGER_PROBE_INTERVAL: u64 = 8;
+const READS_PER_EAGER_PROBE: u64 = 8;
 
 /// Balances page reads across nodes, by their latency and queue length.
 #[derive(Debug, Default)]
 pub struct ReadBalancer {
     nodes: BTreeMap<NodeId, NodeStats>,
     requests: BTreeMap<RequestId, OutstandingRead>,
-    reads: u64,
+    read_count: u64,
     bugs: BugInjection,
 }
 
@@ -38,11 +38,11 @@ struct NodeStats {
     /// Recent latencies, newest first.
     latencies_us: VecDeque<u64>,
     /// The average time that the node takes per page when its queue is long.
-    page_us: u64,
+    us_per_page: u64,
     queued_pages: u64,
     /// When the node last responded, or when its queue last became non-empty.
     waiting_since_us: u64,
-    requested_at_us: u64,
+    last_request_us: u64,
 }
 
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl NodeStats {
     fn p95_us(&self) -> u64 {
         let two_highest = |(first, second): (u64, u64), &us: &u64| (first.max(us), second.max(first.min(us)));
         let (first, second) = self.latencies_us.iter().fold((0, 0), two_highest);
-        if self.latencies_us.len() < SAMPLES { first } else { second }
+        if self.latencies_us.len() < LATENCY_SAMPLES { first } else { second }
     }
 }
 
@@ -83,8 +83,8 @@ impl ReadBalancer {
     }
 
     /// Moves the candidates that are much slower than the best to the end, fastest first. The others keep their order.
-    pub fn order<T>(&self, candidates: &mut [T], node_of: impl Fn(&T) -> NodeId, now_us: u64) {
-        let expected_us = |candidate: &T| self.expected_us(node_of(candidate), now_us);
+    pub fn sort_candidates<T>(&self, candidates: &mut [T], node_of: impl Fn(&T) -> NodeId, now_us: u64) {
+        let expected_us = |candidate: &T| self.expected_latency_us(node_of(candidate), now_us);
         let best_us = candidates.iter().map(expected_us).min().unwrap_or(0);
         candidates
             .sort_by_key(|candidate| Some(expected_us(candidate)).filter(|us| is_much_slower(*us, best_us)));
@@ -92,27 +92,32 @@ impl ReadBalancer {
 
     /// Occasionally returns the index of a candidate to query in addition to the first, to learn whether it has become
     /// faster.
-    pub fn probe<T>(&mut self, candidates: &[T], node_of: impl Fn(&T) -> NodeId) -> Option<usize> {
-        self.reads += 1;
-        if !self.reads.is_multiple_of(EAGER_PROBE_INTERVAL) || self.bugs.has(InjectedBug::SlowNodeNeverProbed)
+    pub fn choose_probe_target<T>(
+        &mut self,
+        candidates: &[T],
+        node_of: impl Fn(&T) -> NodeId,
+    ) -> Option<usize> {
+        self.read_count += 1;
+        if !self.read_count.is_multiple_of(READS_PER_EAGER_PROBE)
+            || self.bugs.has(InjectedBug::SlowNodeNeverProbed)
         {
             return None;
         }
         let node = |at: usize| self.nodes.get(&node_of(candidates.get(at)?));
         let chosen_us = node(0)?.min_latency_us(RECENT_SAMPLES);
         let is_due = |other: &NodeStats| {
-            self.reads.is_multiple_of(PROBE_INTERVAL)
-                || other.queued_pages == 0 && is_much_slower(chosen_us, other.min_latency_us(SAMPLES))
+            self.read_count.is_multiple_of(READS_PER_PROBE)
+                || other.queued_pages == 0 && is_much_slower(chosen_us, other.min_latency_us(LATENCY_SAMPLES))
         };
         let due = (1..candidates.len())
-            .filter_map(|at| Some((node(at).filter(|other| is_due(other))?.requested_at_us, at)));
+            .filter_map(|at| Some((node(at).filter(|other| is_due(other))?.last_request_us, at)));
         due.min().map(|(_, at)| at)
     }
 
     /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
     pub fn on_request(&mut self, request: RequestId, node: NodeId, pages: u64, now_us: u64) -> u64 {
         /// The factor by which a node's queue may take longer than usual before a read is hedged.
-        const QUEUE_SLACK: u64 = 8;
+        const QUEUE_TIME_FACTOR: u64 = 8;
         /// The minimum time allowed per queued page, which is about one disk read.
         const DISK_PAGE_US: u64 = 100;
 
@@ -125,12 +130,12 @@ impl ReadBalancer {
         if asked.queued_pages == 0 {
             asked.waiting_since_us = now_us;
         }
-        (asked.queued_pages, asked.requested_at_us) = (asked.queued_pages + pages, now_us);
+        (asked.queued_pages, asked.last_request_us) = (asked.queued_pages + pages, now_us);
         self.requests.insert(
             request,
             OutstandingRead { node, sent_at_us: now_us, pages, queued_pages: asked.queued_pages },
         );
-        asked.p95_us() + (asked.queued_pages - 1) * asked.page_us.max(DISK_PAGE_US) * QUEUE_SLACK
+        asked.p95_us() + (asked.queued_pages - 1) * asked.us_per_page.max(DISK_PAGE_US) * QUEUE_TIME_FACTOR
     }
 
     /// Records a response with pages. Call this even if another node responded first.
@@ -138,11 +143,11 @@ impl ReadBalancer {
         let Some((request, node)) = self.complete_request(request, now_us) else { return };
         let taken_us = now_us.saturating_sub(request.sent_at_us);
         if request.queued_pages <= SHORT_QUEUE_PAGES {
-            node.latencies_us.truncate(SAMPLES - 1);
+            node.latencies_us.truncate(LATENCY_SAMPLES - 1);
             node.latencies_us.push_front(taken_us);
         } else {
             let page_us = taken_us.saturating_sub(node.min_latency_us(RECENT_SAMPLES)) / request.queued_pages;
-            node.page_us = (node.page_us * 3 + page_us) / 4;
+            node.us_per_page = (node.us_per_page * 3 + page_us) / 4;
         }
     }
 
@@ -162,11 +167,11 @@ impl ReadBalancer {
         Some((request, node))
     }
 
-    fn expected_us(&self, node: NodeId, now_us: u64) -> u64 {
+    fn expected_latency_us(&self, node: NodeId, now_us: u64) -> u64 {
         let Some(node) = self.nodes.get(&node) else { return 0 };
         let queued_pages = if self.bugs.has(InjectedBug::ReadQueueIgnored) { 0 } else { node.queued_pages };
         let silent_us = if queued_pages > 0 { now_us.saturating_sub(node.waiting_since_us) } else { 0 };
-        let backlog_us = queued_pages.saturating_sub(SHORT_QUEUE_PAGES) * node.page_us;
+        let backlog_us = queued_pages.saturating_sub(SHORT_QUEUE_PAGES) * node.us_per_page;
         node.min_latency_us(RECENT_SAMPLES).max(silent_us) + backlog_us
     }
 }

@@ -51,16 +51,16 @@ impl<'a> AcceptedRecords<'a> {
 /// The state machine that validates the records of a reader's replication stream.
 #[derive(Debug, Default)]
 pub struct ReaderCore {
-    applied: Lsn,
+    applied_lsn: Lsn,
     /// The pages being fetched, each with the records that have arrived for it in the meantime.
-    loading: BTreeMap<PageId, Vec<u8>>,
+    pages_being_fetched: BTreeMap<PageId, Vec<u8>>,
     bugs: BugInjection,
 }
 
 impl ReaderCore {
     /// Creates the state of a reader that starts at `applied`, a consistency point assigned by the writer.
-    pub fn new(applied: Lsn) -> Self {
-        Self { applied, ..Self::default() }
+    pub fn new(applied_lsn: Lsn) -> Self {
+        Self { applied_lsn, ..Self::default() }
     }
 
     /// Injects a bug, for tests that must detect it.
@@ -70,8 +70,8 @@ impl ReaderCore {
     }
 
     /// The LSN of the last accepted record, which is the read point for fetches that start now.
-    pub fn applied(&self) -> Lsn {
-        self.applied
+    pub fn applied_lsn(&self) -> Lsn {
+        self.applied_lsn
     }
 
     /// Accepts the records from the reader's position up to `vdl`. The driver must apply them to its pages before it
@@ -81,7 +81,7 @@ impl ReaderCore {
     /// Fails, without changing anything, if `bytes` is not exactly those records.
     pub fn accept<'a>(&mut self, bytes: &'a [u8], vdl: Lsn) -> Result<AcceptedRecords<'a>, StreamError> {
         let records = records(bytes).collect::<Result<Vec<_>, _>>()?;
-        let mut last = self.applied;
+        let mut last = self.applied_lsn;
         for header in records.iter().map(RecordRef::header) {
             if header.prev_volume_lsn != last {
                 return Err(StreamError::Gap(last));
@@ -96,17 +96,17 @@ impl ReaderCore {
             return Err(StreamError::NotDurable(last));
         }
         for record in records.iter().filter(|_| !self.bugs.has(InjectedBug::RecordsDroppedDuringFetch)) {
-            if let Some(kept) = self.loading.get_mut(&record.header().page_id) {
+            if let Some(kept) = self.pages_being_fetched.get_mut(&record.header().page_id) {
                 kept.extend_from_slice(record.bytes());
             }
         }
-        self.applied = last;
+        self.applied_lsn = last;
         Ok(AcceptedRecords { records, bugs: self.bugs })
     }
 
     /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied_lsn`].
     pub fn begin_fetch(&mut self, page: PageId) {
-        self.loading.entry(page).or_default();
+        self.pages_being_fetched.entry(page).or_default();
     }
 
     /// Brings a fetched page up to the reader's position.
@@ -114,7 +114,7 @@ impl ReaderCore {
     /// # Errors
     /// Fails if a record cannot be applied to the page.
     pub fn finish_fetch(&mut self, page: &mut Page) -> Result<(), StreamError> {
-        for record in records(&self.loading.remove(&page.page_id()).unwrap_or_default()) {
+        for record in records(&self.pages_being_fetched.remove(&page.page_id()).unwrap_or_default()) {
             apply(page, &record?)?;
         }
         Ok(())
@@ -122,6 +122,6 @@ impl ReaderCore {
 
     /// Drops the buffered records of a page whose fetch has failed.
     pub fn abandon_fetch(&mut self, page: PageId) {
-        self.loading.remove(&page);
+        self.pages_being_fetched.remove(&page);
     }
 }

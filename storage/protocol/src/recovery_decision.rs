@@ -40,13 +40,13 @@ pub struct RecoveryDecision {
     /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
     /// For each protection group, its last record at or below VDL.
-    pub tails: Vec<Lsn>,
+    pub group_tails: Vec<Lsn>,
     /// The highest VDL that any segment persisted. Everything up to it was acknowledged to a writer, so it stays
     /// durable even if this recovery fails. In contrast, `vdl` is only certain once the recovery has copied the records
     /// to write quorums.
     pub persisted_vdl: Lsn,
     /// For each protection group, its last record at or below `persisted_vdl`.
-    pub persisted_tails: Vec<Lsn>,
+    pub persisted_group_tails: Vec<Lsn>,
 }
 
 /// Why no recovery decision can be made.
@@ -64,13 +64,13 @@ pub enum DecisionError {
     /// The nodes store different protection groups than the recovery started with. It must query the layout again and
     /// restart.
     #[error("the storage nodes hold other protection groups than recovery started with")]
-    OtherGroups,
+    LayoutChanged,
 }
 
 /// The quorum of group 0 that must have been sealed (promised to reject older epochs) before a recovery decides on the
 /// end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequiredPromises {
+pub(crate) enum RequiredSealQuorum {
     WriteQuorum,
     /// A read quorum, which is enough to serve page reads before the recovery is complete (rule 28).
     ReadQuorum,
@@ -87,19 +87,25 @@ struct VoterReport<'a> {
 ///
 /// # Errors
 /// Fails if more reports are needed, or the reports are inconsistent.
-pub fn decide(
+pub fn decide_recovery(
     epoch: VolumeEpoch,
     allocation_limit: u64,
     groups: &[GroupReports],
 ) -> Result<RecoveryDecision, DecisionError> {
-    decide_with(epoch, allocation_limit, groups, RequiredPromises::WriteQuorum, BugInjection::default())
+    decide_with_quorum(
+        epoch,
+        allocation_limit,
+        groups,
+        RequiredSealQuorum::WriteQuorum,
+        BugInjection::default(),
+    )
 }
 
-pub(crate) fn decide_with(
+pub(crate) fn decide_with_quorum(
     epoch: VolumeEpoch,
     allocation_limit: u64,
     groups: &[GroupReports],
-    promises: RequiredPromises,
+    promises: RequiredSealQuorum,
     bugs: BugInjection,
 ) -> Result<RecoveryDecision, DecisionError> {
     for (pg, group) in with_pg_ids(groups) {
@@ -110,14 +116,15 @@ pub(crate) fn decide_with(
     for (pg, group) in with_pg_ids(groups) {
         voices.push(best_report(pg, group, &base, bugs)?);
     }
-    let all_voters = || groups.iter().flat_map(|g| voters(g, bugs));
-    let persisted = all_voters().map(|r| base.clamp_to_live(r.persisted_vdl)).max().unwrap_or(Lsn::ZERO);
+    let all_voters = || groups.iter().flat_map(|g| voting_reports(g, bugs));
+    let persisted =
+        all_voters().map(|r| base.clamp_to_untruncated(r.persisted_vdl)).max().unwrap_or(Lsn::ZERO);
     let (vcl, vdl) = find_vcl_and_vdl(persisted, &voices);
     let tails_at = |vdl| -> Result<Vec<Lsn>, DecisionError> {
-        with_pg_ids(groups).zip(&voices).map(|((pg, _), voice)| tail_at(pg, voice, vdl)).collect()
+        with_pg_ids(groups).zip(&voices).map(|((pg, _), voice)| group_tail_at_vdl(pg, voice, vdl)).collect()
     };
-    let (tails, persisted_tails) = (tails_at(vdl)?, tails_at(persisted)?);
-    let limit_from = vdl.max(base.end());
+    let (group_tails, persisted_group_tails) = (tails_at(vdl)?, tails_at(persisted)?);
+    let limit_from = vdl.max(base.end_lsn());
     let upto = limit_from.checked_add(allocation_limit).filter(|upto| *upto < Lsn::MAX);
     // Only incorrect reports can exhaust the LSN space.
     let mut upto = upto.ok_or(DecisionError::Contradiction(PgId::new(0)))?;
@@ -135,9 +142,9 @@ pub(crate) fn decide_with(
         base_history: base,
         history,
         read_floor,
-        tails,
+        group_tails,
         persisted_vdl,
-        persisted_tails,
+        persisted_group_tails,
     })
 }
 
@@ -147,16 +154,16 @@ fn with_pg_ids(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupRep
 
 /// The reports that count in a recovery's quorum: those of members that have caught up since joining and can read back
 /// their data.
-pub(crate) fn voters(group: &GroupReports, bugs: BugInjection) -> impl Iterator<Item = &SealReport> {
+pub(crate) fn voting_reports(group: &GroupReports, bugs: BugInjection) -> impl Iterator<Item = &SealReport> {
     let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
-    let joined = move |r: &&SealReport| r.joined || bugs.has(InjectedBug::JoinerCountsEarly);
+    let joined = move |r: &&SealReport| r.has_joined || bugs.has(InjectedBug::JoiningSegmentCountsEarly);
     group.reports.iter().filter(is_member).filter(joined).filter(|r| r.is_healthy())
 }
 
 impl SealReport {
     /// Whether the segment can read back the data that it reports: it is neither damaged nor removed from its group.
     pub fn is_healthy(&self) -> bool {
-        self.clean && self.membership.member(self.from.segment).is_some()
+        self.is_undamaged && self.membership.member(self.from.segment).is_some()
     }
 }
 
@@ -166,7 +173,7 @@ fn check_group(
     pg: PgId,
     group: &GroupReports,
     epoch: VolumeEpoch,
-    promises: RequiredPromises,
+    promises: RequiredSealQuorum,
     bugs: BugInjection,
 ) -> Result<(), DecisionError> {
     if group.reports.iter().any(|r| r.volume_epoch != epoch || r.from.pg != pg) {
@@ -177,12 +184,12 @@ fn check_group(
     {
         return Err(DecisionError::NewerMembership(pg));
     }
-    let votes = |s: SegmentId| voters(group, bugs).any(|r| r.from.segment == s);
+    let votes = |s: SegmentId| voting_reports(group, bugs).any(|r| r.from.segment == s);
     let promised = |s: SegmentId| group.reports.iter().any(|r| r.from.segment == s);
-    let enough = group.membership.read().is_met(votes)
+    let enough = group.membership.read_quorum().is_satisfied(votes)
         && (pg != PgId::new(0)
-            || promises == RequiredPromises::ReadQuorum
-            || group.membership.write().is_met(promised));
+            || promises == RequiredSealQuorum::ReadQuorum
+            || group.membership.write_quorum().is_satisfied(promised));
     if enough { Ok(()) } else { Err(DecisionError::TooFewReports(pg)) }
 }
 
@@ -192,16 +199,17 @@ fn check_group(
 /// A newer history was written by a recovery that never completed, because completion needs a write quorum of every
 /// group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
-    let highest = |g: &GroupReports| voters(g, bugs).map(|r| r.history.epoch()).max();
+    let highest = |g: &GroupReports| voting_reports(g, bugs).map(|r| r.history.epoch()).max();
     // Ignore an empty last group, because writers may have opened the volume without it.
-    let is_empty =
-        |g| voters(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(InjectedBug::AbandonedHistoryTrusted);
+    let is_empty = |g| {
+        voting_reports(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(InjectedBug::AbandonedHistoryTrusted)
+    };
     let witnesses = match groups {
         [others @ .., last] if !others.is_empty() && is_empty(last) => others,
         all => all,
     };
     let e = witnesses.iter().filter_map(highest).min().unwrap_or(VolumeEpoch::ZERO);
-    let all = || groups.iter().flat_map(|g| voters(g, bugs)).map(|r| &r.history);
+    let all = || groups.iter().flat_map(|g| voting_reports(g, bugs)).map(|r| &r.history);
     if bugs.has(InjectedBug::HistoryDropped) {
         return Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
     }
@@ -218,11 +226,11 @@ fn merged_history<'a>(
     epoch: VolumeEpoch,
 ) -> TruncationHistory {
     let mut ranges: Vec<_> = all.flat_map(|h| h.ranges().iter().copied()).collect();
-    ranges.sort_by_key(|r| (r.after, core::cmp::Reverse(r.upto)));
+    ranges.sort_by_key(|r| (r.start_lsn, core::cmp::Reverse(r.end_lsn)));
     let mut union = TruncationHistory::new(VolumeEpoch::ZERO);
     for (at, range) in ranges.iter().enumerate() {
         let number = VolumeEpoch::new(epoch.get().min(at as u64 + 1));
-        union = union.with_truncation(number, range.after, range.upto).unwrap_or(union);
+        union = union.with_truncation(number, range.start_lsn, range.end_lsn).unwrap_or(union);
     }
     union
 }
@@ -236,11 +244,11 @@ fn best_report<'a>(
     base: &TruncationHistory,
     bugs: BugInjection,
 ) -> Result<VoterReport<'a>, DecisionError> {
-    let heard = voters(group, bugs).filter_map(|report| {
+    let heard = voting_reports(group, bugs).filter_map(|report| {
         is_report_consistent(report).then_some(())?;
-        Some(VoterReport { report, scl: live_scl(report, base)? })
+        Some(VoterReport { report, scl: untruncated_scl(report, base)? })
     });
-    let chosen = if bugs.has(InjectedBug::RecoverMinimum) {
+    let chosen = if bugs.has(InjectedBug::RecoveryUsesLowestScl) {
         heard.min_by_key(|v| v.scl)
     } else {
         heard.max_by_key(|v| v.scl)
@@ -250,7 +258,7 @@ fn best_report<'a>(
 
 /// Whether a report's positions are consistent with each other. The report comes from the network and is not trusted.
 fn is_report_consistent(report: &SealReport) -> bool {
-    let runs_link = report.chain.windows(2).all(|w| w[1].prev_volume >= w[0].last);
+    let runs_link = report.chain.windows(2).all(|w| w[1].prev_volume_lsn >= w[0].last);
     let starts = report.chain.first().is_none_or(|r| r.first > report.persisted_vdl);
     let ends = report.chain.last().map_or(report.chain_base, |r| r.last);
     let cpls_inside = report.cpls.iter().all(|c| report.chain.iter().any(|r| r.first <= *c && *c <= r.last));
@@ -261,13 +269,13 @@ fn is_report_consistent(report: &SealReport) -> bool {
 /// A report's SCL after applying the truncation history `base`, which may be newer than the segment's. The first
 /// truncated record and all later ones do not count. Returns `None` if the truncation reaches below the records that
 /// the report lists.
-pub(crate) fn live_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
+pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
     if base.is_truncated(report.chain_base) {
         return None;
     }
     let mut scl = report.chain_base;
     for run in &report.chain {
-        match base.first_truncated_in(run.first, run.last) {
+        match base.first_truncated_lsn(run.first, run.last) {
             None => scl = run.last,
             Some(voided) if voided > run.first => return voided.checked_sub(1),
             Some(_) => return Some(scl),
@@ -287,7 +295,7 @@ fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn
     runs.sort_unstable_by_key(|r| r.first);
     let mut vcl = persisted_vdl;
     for run in runs.iter().filter(|r| r.last > persisted_vdl) {
-        if run.first > vcl && run.prev_volume != vcl {
+        if run.first > vcl && run.prev_volume_lsn != vcl {
             break;
         }
         vcl = vcl.max(run.last);
@@ -299,7 +307,7 @@ fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn
 }
 
 /// A group's last record at or below VDL.
-fn tail_at(pg: PgId, voice: &VoterReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
+fn group_tail_at_vdl(pg: PgId, voice: &VoterReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
     if voice.report.persisted_vdl > vdl {
         return Err(DecisionError::Contradiction(pg));
     }

@@ -7,13 +7,13 @@ use crate::ids::RequestId;
 use crate::message::{Address, Message, Rejected};
 
 /// The request ID of an unsolicited rejection that reports that the node's disk has no space for its records.
-pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
+pub const DISK_FULL_NOTICE_ID: RequestId = RequestId::new(1 << 59);
 /// The request ID of an unsolicited rejection that reports a nearly full disk, so that the writer keeps few records in
 /// flight.
-pub const DISK_LOW_NOTICE: RequestId = RequestId::new(1 << 55);
+pub const DISK_LOW_NOTICE_ID: RequestId = RequestId::new(1 << 55);
 /// The ID of a status request that permits the node to use its reserved disk space. The writer sends it when records
 /// that would free space are waiting.
-pub const USE_RESERVE_REQUEST: RequestId = RequestId::new(1 << 55 | 1);
+pub const USE_RESERVE_REQUEST_ID: RequestId = RequestId::new(1 << 55 | 1);
 /// How long a node may use its reserved disk space after the writer has requested that.
 pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
 
@@ -51,10 +51,10 @@ pub enum RejectReason {
         scl: Lsn,
     },
     /// Page versions as old as the read point may have been garbage-collected.
-    #[error("the read point is below the read floor {floor}")]
+    #[error("the read point is below the read floor {read_floor}")]
     BelowReadFloor {
         /// The lowest read point that is still served.
-        floor: Lsn,
+        read_floor: Lsn,
     },
     /// The node does not have this segment. That never means an empty segment, because segments are created before they
     /// are used.
@@ -79,36 +79,36 @@ pub enum RejectReason {
     #[error("out of space")]
     OutOfSpace,
     /// The requested records have been garbage-collected. Their changes are in the pages.
-    #[error("records at or below {floor} have been garbage-collected")]
-    RecordsCollected {
+    #[error("records at or below {collected_lsn} have been garbage-collected")]
+    RecordsGarbageCollected {
         /// The highest LSN that has been garbage-collected.
-        floor: Lsn,
+        collected_lsn: Lsn,
     },
     /// The segment is a tail segment that has dropped the requested records, and has no pages to offer instead.
     #[error("a tail segment keeps no pages")]
     NoPages,
     /// The truncation history removes records that this segment no longer tracks individually, so the segment must be
     /// rebuilt.
-    #[error("the history truncates records at or below {linked}, which can no longer be undone here")]
-    HistoryTooDeep {
+    #[error("the history truncates records at or below {untracked_lsn}, which can no longer be undone here")]
+    TruncationTooDeep {
         /// The LSN up to which records are no longer tracked individually.
-        linked: Lsn,
+        untracked_lsn: Lsn,
     },
 }
 
 /// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 are
 /// set so that releases up to 0.5.0 mistake it for an unexpected page read response and drop it.
-const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 60 | 1 << 55;
+const LOG_USAGE_NOTICE_ID: u64 = 1 << 63 | 1 << 60 | 1 << 55;
 
 /// Creates a notice of how full a node's log is, in thousandths. The value is 0 until the log passes the coalescing
 /// threshold, and 1000 when there is no space for records.
-pub fn log_fill_notice(from: Address, permille: u16) -> Message {
-    let request = RequestId::new(LOG_FILL_NOTICE | u64::from(permille));
+pub fn log_usage_notice(from: Address, permille: u16) -> Message {
+    let request = RequestId::new(LOG_USAGE_NOTICE_ID | u64::from(permille));
     Message::Rejected(Rejected { from, request, reason: RejectReason::OutOfSpace })
 }
 
 /// The log usage that a message reports, if it is a [`log_usage_notice`].
-pub fn reported_log_fill(message: &Message) -> Option<u16> {
+pub fn reported_log_usage(message: &Message) -> Option<u16> {
     let Message::Rejected(refused) = message else { return None };
-    u16::try_from(refused.request.get() ^ LOG_FILL_NOTICE).ok()
+    u16::try_from(refused.request.get() ^ LOG_USAGE_NOTICE_ID).ok()
 }

@@ -37,9 +37,9 @@ pub enum ReplacementState {
     /// Pass this to `WriterCore::change_membership`, and connect to its new segments.
     Install(Arc<Membership>),
     /// Wait until the new membership is stored on a write quorum, both with the old segment and with the new one.
-    Settling,
+    WaitingForQuorum,
     /// Wait until the joining segment has everything that was durable when it joined. Its peers send it the data.
-    Filling,
+    CatchingUp,
     /// The replacement is complete, with this membership.
     Done(Arc<Membership>),
     /// The replacement is obsolete: the metadata store's membership differs from the one that it started from, or it
@@ -53,7 +53,7 @@ enum Phase {
     Creating(Box<CreateSegment>),
     Publishing,
     Installing,
-    Filling,
+    CatchingUp,
     Superseded,
 }
 
@@ -61,10 +61,10 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct ReplacementCore {
     pg: PgId,
-    leaving: SegmentId,
-    joining: SegmentId,
+    leaving_segment: SegmentId,
+    joining_segment: SegmentId,
     /// The membership that the current phase concerns: the one being published, being installed, or in effect.
-    target: Arc<Membership>,
+    target_membership: Arc<Membership>,
     phase: Phase,
     is_abandoned: bool,
 }
@@ -89,14 +89,14 @@ impl ReplacementCore {
     ) -> Result<ReplacementCore, QuorumError> {
         let known = writer.membership(pg).ok_or(QuorumError::NotReplaceable)?;
         let join_point = writer.pgcl(pg).ok_or(QuorumError::NotReplaceable)?;
-        if known.alternatives().len() != 1 {
+        if known.quorum_alternatives().len() != 1 {
             return Err(QuorumError::NotReplaceable);
         }
         // A join point of zero would mark an original member, which counts from the start. That is safe for a new,
         // empty group, but here records may be durable by the time that the change takes effect.
-        let join_point = join_point.max(Lsn::ZERO.next());
-        let joining = Member { join_point, ..joining };
-        let target = Arc::new(known.replacing(failed, joining)?);
+        let join_lsn = join_point.max(Lsn::ZERO.next());
+        let joining = Member { join_lsn, ..joining };
+        let target_membership = Arc::new(known.with_replacement(failed, joining)?);
         let create = CreateSegment {
             to: Address { pg, segment: joining.segment },
             request: new.request,
@@ -104,15 +104,15 @@ impl ReplacementCore {
             segment_pages: new.segment_pages,
             volume_epoch: writer.volume_epoch(),
             history: Arc::clone(writer.history()),
-            membership: Arc::clone(&target),
+            membership: Arc::clone(&target_membership),
         };
-        writer.expect_membership(pg, Some(Arc::clone(&target)));
+        writer.set_expected_membership(pg, Some(Arc::clone(&target_membership)));
         let phase = Phase::Creating(Box::new(create));
         Ok(ReplacementCore {
             pg,
-            leaving: failed,
-            joining: joining.segment,
-            target,
+            leaving_segment: failed,
+            joining_segment: joining.segment,
+            target_membership,
             phase,
             is_abandoned: false,
         })
@@ -121,12 +121,20 @@ impl ReplacementCore {
     /// Resumes a change that is in the metadata store but that an earlier writer did not finish. Returns `None` if the
     /// membership has no change in progress. Of nested changes, the newest is resumed first.
     pub fn resume(pg: PgId, known: &Arc<Membership>) -> Option<ReplacementCore> {
-        let joining = known.members().last().filter(|_| known.alternatives().len() > 1)?.segment;
-        let with = known.alternatives().iter().find(|p| p.write.contains(joining))?;
-        let without = known.alternatives().iter().find(|p| !p.write.contains(joining))?;
-        let leaving = without.write.segments().into_iter().find(|s| !with.write.contains(*s))?;
-        let target = Arc::clone(known);
-        Some(ReplacementCore { pg, leaving, joining, target, phase: Phase::Installing, is_abandoned: false })
+        let joining_segment =
+            known.members().last().filter(|_| known.quorum_alternatives().len() > 1)?.segment;
+        let with = known.quorum_alternatives().iter().find(|p| p.write.contains(joining_segment))?;
+        let without = known.quorum_alternatives().iter().find(|p| !p.write.contains(joining_segment))?;
+        let leaving_segment = without.write.segments().into_iter().find(|s| !with.write.contains(*s))?;
+        let target_membership = Arc::clone(known);
+        Some(ReplacementCore {
+            pg,
+            leaving_segment,
+            joining_segment,
+            target_membership,
+            phase: Phase::Installing,
+            is_abandoned: false,
+        })
     }
 
     /// The protection group.
@@ -135,19 +143,19 @@ impl ReplacementCore {
     }
 
     /// The segment that is leaving, unless the change is reverted.
-    pub fn leaving(&self) -> SegmentId {
-        self.leaving
+    pub fn leaving_segment(&self) -> SegmentId {
+        self.leaving_segment
     }
 
     /// The segment that is joining.
-    pub fn joining(&self) -> SegmentId {
-        self.joining
+    pub fn joining_segment(&self) -> SegmentId {
+        self.joining_segment
     }
 
     /// The group's durable LSN when the change began. The joining segment counts in quorums once it has caught up to
     /// this LSN.
-    pub fn join_point(&self) -> Lsn {
-        self.target.member(self.joining).map_or(Lsn::ZERO, |member| member.join_point)
+    pub fn join_lsn(&self) -> Lsn {
+        self.target_membership.member(self.joining_segment).map_or(Lsn::ZERO, |member| member.join_lsn)
     }
 
     /// Reverts the change, unless it completes first.
@@ -157,7 +165,7 @@ impl ReplacementCore {
 
     /// Handles the `Status` response to `Create`, which shows that the joining segment durably exists.
     pub fn on_created(&mut self, status: &Status) {
-        let is_it = status.from == Address { pg: self.pg, segment: self.joining };
+        let is_it = status.from == Address { pg: self.pg, segment: self.joining_segment };
         if is_it && matches!(self.phase, Phase::Creating(_)) {
             self.phase = Phase::Publishing;
         }
@@ -186,30 +194,35 @@ impl ReplacementCore {
             match &self.phase {
                 Phase::Creating(_) if self.is_abandoned => self.phase = Phase::Superseded,
                 Phase::Creating(create) => return Ok(ReplacementState::Create(create.clone())),
-                Phase::Publishing => return Ok(ReplacementState::Publish(Arc::clone(&self.target))),
+                Phase::Publishing => {
+                    return Ok(ReplacementState::Publish(Arc::clone(&self.target_membership)));
+                }
                 Phase::Superseded => {
-                    writer.expect_membership(self.pg, None);
+                    writer.set_expected_membership(self.pg, None);
                     return Ok(ReplacementState::Superseded);
                 }
-                Phase::Installing if in_force < Some(self.target.epoch()) => {
+                Phase::Installing if in_force < Some(self.target_membership.epoch()) => {
                     let known = writer.newest_membership(self.pg).map(|m| m.epoch());
-                    let is_known = known >= Some(self.target.epoch());
-                    let install = || ReplacementState::Install(Arc::clone(&self.target));
-                    return Ok(if is_known { ReplacementState::Settling } else { install() });
+                    let is_known = known >= Some(self.target_membership.epoch());
+                    let install = || ReplacementState::Install(Arc::clone(&self.target_membership));
+                    return Ok(if is_known { ReplacementState::WaitingForQuorum } else { install() });
                 }
-                Phase::Installing => self.phase = Phase::Filling,
-                Phase::Filling if self.target.member(self.joining).is_none() || !self.has_both_members() => {
-                    return Ok(ReplacementState::Done(Arc::clone(&self.target)));
+                Phase::Installing => self.phase = Phase::CatchingUp,
+                Phase::CatchingUp
+                    if self.target_membership.member(self.joining_segment).is_none()
+                        || !self.has_both_members() =>
+                {
+                    return Ok(ReplacementState::Done(Arc::clone(&self.target_membership)));
                 }
-                Phase::Filling => {
+                Phase::CatchingUp => {
                     let leaving = if self.is_complete(writer) {
-                        self.leaving
+                        self.leaving_segment
                     } else if self.is_abandoned {
-                        self.joining
+                        self.joining_segment
                     } else {
-                        return Ok(ReplacementState::Filling);
+                        return Ok(ReplacementState::CatchingUp);
                     };
-                    self.target = Arc::new(self.target.without(leaving)?);
+                    self.target_membership = Arc::new(self.target_membership.without_segment(leaving)?);
                     self.phase = Phase::Publishing;
                 }
             }
@@ -218,11 +231,14 @@ impl ReplacementCore {
 
     /// Whether both the leaving and the joining segment are still members.
     fn has_both_members(&self) -> bool {
-        self.target.member(self.leaving).is_some() && self.target.member(self.joining).is_some()
+        self.target_membership.member(self.leaving_segment).is_some()
+            && self.target_membership.member(self.joining_segment).is_some()
     }
 
     /// Whether the joining segment has everything that was durable when it joined (rule 8).
     fn is_complete(&self, writer: &WriterCore) -> bool {
-        self.target.member(self.joining).is_some_and(|member| writer.has_joined(self.pg, member))
+        self.target_membership
+            .member(self.joining_segment)
+            .is_some_and(|member| writer.has_joined(self.pg, member))
     }
 }

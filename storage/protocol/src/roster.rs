@@ -15,21 +15,21 @@ const PROGRESS_TIMEOUT_MS: u64 = 1000;
 
 /// The oldest page versions and snapshots that an instance may still need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Floors {
+pub struct RetentionHorizons {
     /// The oldest LSN as of which the instance may still read pages. The nodes must retain their log from there on.
     pub read_point: Lsn,
     /// The LSN of the oldest snapshot that the instance may still use. Together with `xmin`, it holds back vacuum.
-    pub snapshot: Lsn,
+    pub snapshot_lsn: Lsn,
     /// Every transaction below this ID has finished as seen by every snapshot.
     pub xmin: u64,
 }
 
-impl Floors {
+impl RetentionHorizons {
     /// Combines two sets of horizons by taking the minimum of each field.
-    pub fn lowest(self, other: Self) -> Self {
+    pub fn oldest(self, other: Self) -> Self {
         Self {
             read_point: self.read_point.min(other.read_point),
-            snapshot: self.snapshot.min(other.snapshot),
+            snapshot_lsn: self.snapshot_lsn.min(other.snapshot_lsn),
             xmin: self.xmin.min(other.xmin),
         }
     }
@@ -37,44 +37,44 @@ impl Floors {
 
 #[derive(Debug)]
 struct ReaderEntry {
-    floors: Floors,
+    horizons: RetentionHorizons,
     last_report_ms: u64,
     /// When the reader's read point last advanced.
-    advanced_ms: Option<u64>,
+    last_progress_ms: Option<u64>,
 }
 
 /// The writer's list of its readers. Each is identified by a number that its process chooses anew at each start.
 #[derive(Debug)]
-pub struct ReaderRoster {
+pub struct ReaderRegistry {
     timeout_ms: u64,
     max_lag_bytes: u64,
     /// The horizons at the end of the replication stream, where the next reader will start.
-    head: Floors,
+    stream_end: RetentionHorizons,
     streamed_bytes: u64,
     /// Byte offsets in the replication stream, used to measure lag. Each entry is an LSN that some reader has not
     /// passed yet, with the number of bytes streamed before it.
-    marks: VecDeque<(Lsn, u64)>,
+    stream_offsets: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, ReaderEntry>,
     /// The horizons that hold back vacuum after a reader's eviction, one per eviction. Each applies until the barrier
     /// record that stops the evicted reader is logged.
-    unlogged_barriers: VecDeque<Floors>,
+    unlogged_barriers: VecDeque<RetentionHorizons>,
     /// The number of unlogged barrier records (which stop evicted readers) that the driver has been requested to log.
     requested_barriers: usize,
     bugs: BugInjection,
 }
 
-impl ReaderRoster {
+impl ReaderRegistry {
     /// Creates a registry without readers, for a replication stream that starts at `head`.
-    pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
-        let (marks, readers, bugs) = Default::default();
+    pub fn new(stream_end: RetentionHorizons, timeout_ms: u64, max_lag_bytes: u64) -> Self {
+        let (stream_offsets, readers, bugs) = Default::default();
         // Start with one barrier, for readers that this writer does not know about.
-        let unlogged_barriers = [Floors::default()].into();
+        let unlogged_barriers = [RetentionHorizons::default()].into();
         Self {
             timeout_ms,
             max_lag_bytes,
-            head,
+            stream_end,
             streamed_bytes: 0,
-            marks,
+            stream_offsets,
             readers,
             unlogged_barriers,
             requested_barriers: 0,
@@ -92,17 +92,23 @@ impl ReaderRoster {
     }
 
     /// Adds a new reader, which starts at the end of the stream.
-    pub fn attach(&mut self, reader: u64, now_ms: u64) {
-        self.readers
-            .insert(reader, ReaderEntry { floors: self.head, last_report_ms: now_ms, advanced_ms: None });
+    pub fn add_new_reader(&mut self, reader: u64, now_ms: u64) {
+        self.readers.insert(
+            reader,
+            ReaderEntry { horizons: self.stream_end, last_report_ms: now_ms, last_progress_ms: None },
+        );
     }
 
     /// Adds a reader that was following the previous writer. All page versions and snapshots are retained for it until
     /// it reports which ones it needs.
-    pub fn inherit(&mut self, reader: u64, now_ms: u64) {
+    pub fn add_existing_reader(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(
             reader,
-            ReaderEntry { floors: Floors::default(), last_report_ms: now_ms, advanced_ms: None },
+            ReaderEntry {
+                horizons: RetentionHorizons::default(),
+                last_report_ms: now_ms,
+                last_progress_ms: None,
+            },
         );
     }
 
@@ -117,61 +123,63 @@ impl ReaderRoster {
     }
 
     /// Handles a reader's report of the oldest page versions and snapshots that it needs.
-    pub fn on_report(&mut self, reader: u64, floors: Floors, now_ms: u64) {
+    pub fn on_report(&mut self, reader: u64, horizons: RetentionHorizons, now_ms: u64) {
         if let Some(entry) = self.readers.get_mut(&reader) {
-            let has_advanced = floors.read_point > entry.floors.read_point;
-            let advanced_ms = if has_advanced { Some(now_ms) } else { entry.advanced_ms };
-            *entry = ReaderEntry { floors, last_report_ms: now_ms, advanced_ms };
+            let has_advanced = horizons.read_point > entry.horizons.read_point;
+            let last_progress_ms = if has_advanced { Some(now_ms) } else { entry.last_progress_ms };
+            *entry = ReaderEntry { horizons, last_report_ms: now_ms, last_progress_ms };
         }
     }
 
     /// Records that `bytes` more bytes of records were streamed, up to `head`.
-    pub fn on_streamed(&mut self, head: Floors, bytes: u64) {
+    pub fn on_streamed(&mut self, head: RetentionHorizons, bytes: u64) {
         if bytes > 0 {
-            self.marks.push_back((head.read_point, self.streamed_bytes));
+            self.stream_offsets.push_back((head.read_point, self.streamed_bytes));
         }
-        (self.head, self.streamed_bytes) = (head, self.streamed_bytes + bytes);
-        self.marks.drain(..self.marks_up_to(self.floors().read_point));
+        (self.stream_end, self.streamed_bytes) = (head, self.streamed_bytes + bytes);
+        self.stream_offsets.drain(..self.stream_offset_index(self.horizons().read_point));
     }
 
     /// The number of bytes of records streamed after `lsn`, which must be some reader's position.
     fn bytes_above(&self, lsn: Lsn) -> u64 {
-        self.marks.get(self.marks_up_to(lsn)).map_or(0, |(_, before)| self.streamed_bytes - before)
+        self.stream_offsets
+            .get(self.stream_offset_index(lsn))
+            .map_or(0, |(_, before)| self.streamed_bytes - before)
     }
 
-    fn marks_up_to(&self, lsn: Lsn) -> usize {
-        self.marks.partition_point(|(mark, _)| *mark <= lsn)
+    fn stream_offset_index(&self, lsn: Lsn) -> usize {
+        self.stream_offsets.partition_point(|(mark, _)| *mark <= lsn)
     }
 
     /// The limit on the rate of bulk writes that is caused by readers which are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
         let advancing = |entry: &&ReaderEntry| {
-            entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
+            entry.last_progress_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
         };
         let lags =
-            self.readers.values().filter(advancing).map(|entry| self.bytes_above(entry.floors.read_point));
+            self.readers.values().filter(advancing).map(|entry| self.bytes_above(entry.horizons.read_point));
         Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
     }
 
     /// The readers that have timed out or are too far behind. Their horizons still apply until
     /// [`ReaderRegistry::remove`].
-    pub fn overdue(&self, now_ms: u64) -> Vec<u64> {
+    pub fn readers_to_evict(&self, now_ms: u64) -> Vec<u64> {
         let is_overdue = |entry: &ReaderEntry| {
             now_ms > entry.last_report_ms + self.timeout_ms
-                || self.bytes_above(entry.floors.read_point) > self.max_lag_bytes
+                || self.bytes_above(entry.horizons.read_point) > self.max_lag_bytes
         };
         self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
     }
 
     /// Evicts a reader. It gets no further records from this writer or any later one.
     pub fn remove(&mut self, reader: u64) {
-        self.unlogged_barriers.push_back(self.floors());
+        self.unlogged_barriers.push_back(self.horizons());
         self.readers.remove(&reader);
     }
 
     /// Whether the driver must log another barrier record, which stops evicted readers. If so, it must then call
     /// [`ReaderRegistry::on_barrier_logged`].
-    pub fn poll_barrier(&mut self) -> bool {
+    pub fn take_barrier_request(&mut self) -> bool {
         let is_due = self.requested_barriers < self.unlogged_barriers.len();
         self.requested_barriers += usize::from(is_due);
         is_due
@@ -186,14 +194,14 @@ impl ReaderRoster {
     /// The horizons that vacuum must respect. They include those of an evicted reader until the barrier record that
     /// stops it is logged. The read floor need not wait for that record, because a read below it fails instead of
     /// returning wrong rows.
-    pub fn vacuum_floors(&self) -> Floors {
+    pub fn vacuum_horizons(&self) -> RetentionHorizons {
         let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
-        held.copied().fold(self.floors(), Floors::lowest)
+        held.copied().fold(self.horizons(), RetentionHorizons::oldest)
     }
 
     /// The oldest page versions and snapshots that current and future readers need.
-    pub fn floors(&self) -> Floors {
-        let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderFloorsIgnored));
-        counted.fold(self.head, |lowest, entry| lowest.lowest(entry.floors))
+    pub fn horizons(&self) -> RetentionHorizons {
+        let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderHorizonsIgnored));
+        counted.fold(self.stream_end, |lowest, entry| lowest.oldest(entry.horizons))
     }
 }

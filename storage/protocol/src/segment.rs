@@ -24,7 +24,7 @@ use crate::rejection::RejectReason;
 enum Health {
     Running,
     /// A flush failed. The log is unusable, and nothing is retried on it.
-    LogDead,
+    LogFailed,
 }
 
 /// A request to persist records that the driver has not yet reported durable.
@@ -33,7 +33,7 @@ struct UnflushedWrite {
     token: PersistToken,
     /// The LSN of the first record, or zero if the request only persists the VDL and read floor.
     first: Lsn,
-    positions: Positions,
+    positions: LogPositions,
     from: Origin,
 }
 
@@ -60,31 +60,31 @@ enum ControlReply {
 #[derive(Debug)]
 pub struct SegmentCore {
     /// The control state that is durable.
-    durable: ControlState,
+    durable_control: ControlState,
     /// The newest control state, which may not be durable yet. Requests with older epochs are already rejected.
-    promised: ControlState,
+    newest_control: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
     /// The first seal request with the newest epoch, which identifies the recovery that the epoch was promised to (rule
     /// 25). It is lost on restart.
     first_seal: Option<Seal>,
     links: RecordLinks,
-    unflushed: VecDeque<UnflushedWrite>,
+    unflushed_writes: VecDeque<UnflushedWrite>,
     next_token: u64,
     /// The newest VDL and read floor that the segment has received.
-    received: Positions,
+    received_positions: LogPositions,
     /// The newest VDL and read floor that the segment has persisted.
-    persisted: Positions,
-    coalesced: Lsn,
-    collected: Lsn,
+    persisted_positions: LogPositions,
+    coalesced_lsn: Lsn,
+    gc_lsn: Lsn,
     /// The driver's handle for the sender of the last append. Changes of SCL are reported to it unsolicited.
-    writer: Option<Origin>,
+    writer_connection: Option<Origin>,
     /// The incoming page transfer, if any.
-    receiver: TransferReceiver,
-    tail: tail::TailState,
+    transfer_receiver: TransferReceiver,
+    tail_state: tail::TailState,
     health: Health,
-    clean: bool,
-    out_of_space: bool,
+    is_undamaged: bool,
+    is_out_of_space: bool,
     /// Whether records that leave a gap are rejected, because the log has no space for the records that would close it.
     rejects_gaps: bool,
     outputs: VecDeque<CompactOutput>,
@@ -95,32 +95,32 @@ impl SegmentCore {
     /// Restores a segment from its durable control state and a restore point, which is all zero for a new segment. Pass
     /// the log's contents above that point to `restore_batch`, in log order, before any event.
     pub fn restore(control: ControlState, point: RestorePoint) -> SegmentCore {
-        let positions = Positions {
+        let positions = LogPositions {
             volume_epoch: control.volume_epoch,
             vdl: point.persisted_vdl,
             pg_tail: point.pg_tail,
             read_floor: point.read_floor,
         };
         let core = SegmentCore {
-            durable: control.clone(),
-            promised: control,
+            durable_control: control.clone(),
+            newest_control: control,
             unflushed_control: VecDeque::new(),
             next_control_token: 1,
             first_seal: None,
-            links: RecordLinks::starting_at(point.linked, point.persisted_vdl),
-            unflushed: VecDeque::new(),
+            links: RecordLinks::starting_at(point.complete_lsn, point.persisted_vdl),
+            unflushed_writes: VecDeque::new(),
             next_token: 1,
-            received: positions,
-            persisted: positions,
+            received_positions: positions,
+            persisted_positions: positions,
             // The group has no record between `linked` and the persisted VDL, so this loses nothing.
-            coalesced: point.coalesced.min(point.linked),
-            collected: point.collected.min(point.linked),
-            writer: None,
-            receiver: TransferReceiver::default(),
-            tail: tail::TailState::default(),
+            coalesced_lsn: point.coalesced_lsn.min(point.complete_lsn),
+            gc_lsn: point.gc_lsn.min(point.complete_lsn),
+            writer_connection: None,
+            transfer_receiver: TransferReceiver::default(),
+            tail_state: tail::TailState::default(),
             health: Health::Running,
-            clean: true,
-            out_of_space: false,
+            is_undamaged: true,
+            is_out_of_space: false,
             rejects_gaps: false,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
@@ -137,19 +137,19 @@ impl SegmentCore {
     pub fn restore_batch(
         &mut self,
         batch: Option<&RecordBatch>,
-        positions: Positions,
+        positions: LogPositions,
     ) -> Result<Vec<RecordBatch>, RejectReason> {
         let mut taken = Vec::new();
         if let Some(batch) = batch {
-            let history = Arc::clone(&self.durable.history);
-            let voided = history.first_truncated_in(batch.summary().first(), batch.summary().last());
+            let history = Arc::clone(&self.durable_control.history);
+            let voided = history.first_truncated_lsn(batch.summary().first(), batch.summary().last());
             let live = match voided.map(|lsn| lsn.checked_sub(1)) {
                 None => Some(batch.clone()),
                 Some(Some(upto)) => batch.slice(Lsn::ZERO, upto),
                 Some(None) => None,
             };
             if let Some(live) = live {
-                self.links.collect_missing(&live, &mut taken).map_err(|_| RejectReason::BadRecords)?;
+                self.links.collect_new_parts(&live, &mut taken).map_err(|_| RejectReason::BadRecords)?;
             }
         }
         for part in &taken {
@@ -157,9 +157,9 @@ impl SegmentCore {
             self.links.insert(part.summary(), token, positions.volume_epoch);
             self.links.mark_persisted(token, part.summary().first());
         }
-        self.links.advance(false);
-        self.persist_positions(positions);
-        self.received = self.persisted;
+        self.links.advance_scl(false);
+        self.update_persisted_positions(positions);
+        self.received_positions = self.persisted_positions;
         self.check_order();
         Ok(taken)
     }
@@ -168,10 +168,10 @@ impl SegmentCore {
     #[cfg(any(test, feature = "injected-bugs"))]
     pub fn inject_bug(&mut self, bug: InjectedBug) {
         self.bugs = BugInjection::with_bug(bug);
-        if self.bugs.has(InjectedBug::VolatileEpoch) {
+        if self.bugs.has(InjectedBug::EpochNotPersisted) {
             // This is injected right after a restart. It loses any promised epoch that is not in a history yet.
-            self.durable.volume_epoch = self.durable.history_writer;
-            self.promised = self.durable.clone();
+            self.durable_control.volume_epoch = self.durable_control.history_writer_epoch;
+            self.newest_control = self.durable_control.clone();
         }
     }
 
@@ -179,7 +179,7 @@ impl SegmentCore {
     /// `check_range_read`.
     pub fn on_message(&mut self, from: Origin, message: Message) {
         // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
-        self.join_if_reached();
+        self.join_if_caught_up();
         self.track_recovery_sender(from, &message);
         match message {
             Message::Append(m) => self.on_append(from, m),
@@ -189,7 +189,7 @@ impl SegmentCore {
             Message::WriteMembership(m) => self.on_write_membership(from, &m),
             Message::CreateSegment(m) => self.on_duplicate_create(from, &m),
             Message::FetchRecords(m) => self.on_fetch(from, m),
-            Message::Fill(m) => self.on_fill(from, m),
+            Message::GapFill(m) => self.on_gap_fill(from, m),
             Message::GapRequest(m) => self.on_gap_request(from, m),
             Message::StatusRequest(m) => self.send_status(from, m.request),
             Message::ImageRequest(m) => self.on_image_request(from, &m),
@@ -199,7 +199,7 @@ impl SegmentCore {
             | Message::PageReply(_)
             | Message::ReadRange(_)
             | Message::RangeReply(_)
-            | Message::PackedAppend(_)
+            | Message::CompressedAppend(_)
             | Message::SegmentLookup(_)
             | Message::SegmentLookupReply(_)
             | Message::SealReport(_)
@@ -212,17 +212,17 @@ impl SegmentCore {
 
     /// Handles records from the writer (SIGMOD 2017, figure 4, steps 1 and 2).
     pub fn on_append(&mut self, from: Origin, append: Append) {
-        self.join_if_reached();
-        if let Err(reason) = self.admit_append(&append) {
+        self.join_if_caught_up();
+        if let Err(reason) = self.check_append(&append) {
             return self.reject(from, RequestId::new(0), reason);
         }
-        self.writer = Some(from);
+        self.writer_connection = Some(from);
         self.receive_positions(&append);
-        self.join_if_reached();
+        self.join_if_caught_up();
         match append.batch {
             None => self.persist_positions_only(from),
             // A log that fills up with waiting records has no space left for the records that they wait for.
-            Some(batch) if self.is_beyond_images(&batch) || self.leaves_disallowed_gap(&batch) => {
+            Some(batch) if self.is_above_transfer_gap(&batch) || self.leaves_disallowed_gap(&batch) => {
                 self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
             }
             Some(batch) => self.accept_batch(from, batch),
@@ -230,22 +230,22 @@ impl SegmentCore {
         self.check_order();
     }
 
-    fn admit_append(&self, append: &Append) -> Result<(), RejectReason> {
-        self.admit(append.epochs)?;
+    fn check_append(&self, append: &Append) -> Result<(), RejectReason> {
+        self.check_epochs(append.epochs)?;
         if append.read_floor > append.vdl || append.pg_tail > append.vdl {
             return Err(RejectReason::BadRecords);
         }
         let Some(batch) = &append.batch else { return Ok(()) };
         // A writer only allocates LSNs above every truncated range.
-        if batch.summary().first() <= self.durable.history.end() {
+        if batch.summary().first() <= self.durable_control.history.end_lsn() {
             return Err(RejectReason::BadRecords);
         }
         Ok(())
     }
 
     /// Handles missing records sent by a recovery or a peer.
-    pub fn on_fill(&mut self, from: Origin, fill: Fill) {
-        let admitted = self.admit_fill(fill.epochs, fill.source);
+    pub fn on_gap_fill(&mut self, from: Origin, fill: GapFill) {
+        let admitted = self.check_gap_fill_epochs(fill.epochs, fill.source);
         match admitted {
             _ if fill.source == FillSource::Peer && self.bugs.has(InjectedBug::StaleGossipAccepted) => {
                 self.accept_batch(from, fill.batch);
@@ -256,7 +256,7 @@ impl SegmentCore {
             }
             Ok(()) => {
                 self.receive_vdl(fill.vdl, fill.pg_tail);
-                self.accept_fill(from, &fill.batch);
+                self.accept_gap_fill(from, &fill.batch);
             }
         }
         self.check_order();
@@ -266,17 +266,17 @@ impl SegmentCore {
     /// durable epochs, the segment must have that volume epoch's truncation history, and no newer epoch may be waiting
     /// to be flushed.
     #[inline]
-    fn admit(&self, epochs: Epochs) -> Result<(), RejectReason> {
-        self.admit_recovery(epochs.volume)?;
-        let installed = self.durable.history.epoch();
+    fn check_epochs(&self, epochs: Epochs) -> Result<(), RejectReason> {
+        self.check_recovery_epoch(epochs.volume)?;
+        let installed = self.durable_control.history.epoch();
         if installed != epochs.volume {
             return Err(RejectReason::NeedHistory { installed });
         }
-        let current = self.promised.membership_epoch();
+        let current = self.newest_control.membership_epoch();
         if epochs.membership < current {
             return Err(RejectReason::StaleMembership { current });
         }
-        let installed = self.durable.membership_epoch();
+        let installed = self.durable_control.membership_epoch();
         if epochs.membership > installed {
             return Err(RejectReason::NeedMembership { installed });
         }
@@ -287,17 +287,17 @@ impl SegmentCore {
     ///
     /// The batch may span a truncated LSN range, because the records on either side are adjacent in the group's chain.
     /// It is split there, since a stored extent is cut off at the first truncated LSN.
-    fn accept_fill(&mut self, from: Origin, batch: &RecordBatch) {
-        let history = Arc::clone(&self.durable.history);
+    fn accept_gap_fill(&mut self, from: Origin, batch: &RecordBatch) {
+        let history = Arc::clone(&self.durable_control.history);
         if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
             return self.accept_batch(from, batch.clone());
         }
         let ranges = history.ranges();
-        if ranges.iter().any(|void| batch.slice(void.after, void.upto).is_some()) {
+        if ranges.iter().any(|void| batch.slice(void.start_lsn, void.end_lsn).is_some()) {
             return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         }
         let mut after = Lsn::ZERO;
-        for end in ranges.iter().map(|void| void.after).chain([Lsn::MAX]) {
+        for end in ranges.iter().map(|void| void.start_lsn).chain([Lsn::MAX]) {
             if let Some(part) = batch.slice(after, end) {
                 self.accept_batch(from, part);
             }
@@ -305,23 +305,23 @@ impl SegmentCore {
         }
     }
 
-    fn admit_fill(&self, epochs: Epochs, source: FillSource) -> Result<(), RejectReason> {
+    fn check_gap_fill_epochs(&self, epochs: Epochs, source: FillSource) -> Result<(), RejectReason> {
         match source {
-            FillSource::Peer => self.admit(epochs),
-            FillSource::Recovery => self.admit_recovery(epochs.volume),
+            FillSource::Peer => self.check_epochs(epochs),
+            FillSource::Recovery => self.check_recovery_epoch(epochs.volume),
         }
     }
 
     /// Checks the epoch of records that a recovery copies to this segment. The epoch must be durable here, but its
     /// truncation history need not be written yet (rule 5).
-    fn admit_recovery(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
+    fn check_recovery_epoch(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
-        let current = self.promised.volume_epoch;
+        let current = self.newest_control.volume_epoch;
         if epoch < current {
             return Err(RejectReason::Fenced { current });
         }
-        if epoch > self.durable.volume_epoch {
-            return Err(RejectReason::NeedHistory { installed: self.durable.history.epoch() });
+        if epoch > self.durable_control.volume_epoch {
+            return Err(RejectReason::NeedHistory { installed: self.durable_control.history.epoch() });
         }
         Ok(())
     }
@@ -329,30 +329,30 @@ impl SegmentCore {
     fn check_health(&self) -> Result<(), RejectReason> {
         match self.health {
             Health::Running => Ok(()),
-            Health::LogDead => Err(RejectReason::LogDead),
+            Health::LogFailed => Err(RejectReason::LogDead),
         }
     }
 
     fn receive_positions(&mut self, append: &Append) {
-        self.received.volume_epoch = append.epochs.volume;
-        self.received.read_floor = self.received.read_floor.max(append.read_floor);
+        self.received_positions.volume_epoch = append.epochs.volume;
+        self.received_positions.read_floor = self.received_positions.read_floor.max(append.read_floor);
         self.receive_vdl(append.vdl, append.pg_tail);
     }
 
     fn receive_vdl(&mut self, vdl: Lsn, pg_tail: Lsn) {
-        if vdl > self.received.vdl {
-            self.received.vdl = vdl;
-            self.received.pg_tail = pg_tail;
+        if vdl > self.received_positions.vdl {
+            self.received_positions.vdl = vdl;
+            self.received_positions.pg_tail = pg_tail;
         }
     }
 
     /// Adds the new records of a batch to the segment's record chain, and outputs a request to persist them.
     #[inline(always)]
     fn accept_batch(&mut self, from: Origin, batch: RecordBatch) {
-        if self.out_of_space {
+        if self.is_out_of_space {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
-        if batch.summary().pg() != self.durable.address.pg {
+        if batch.summary().pg() != self.durable_control.address.pg {
             return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         }
         if self.links.is_extended_by(batch.summary()) && self.links.has_capacity() {
@@ -364,7 +364,7 @@ impl SegmentCore {
     #[cold]
     fn accept_missing_parts(&mut self, from: Origin, batch: &RecordBatch) {
         let mut parts = Vec::new();
-        if self.links.collect_missing(batch, &mut parts).is_err() {
+        if self.links.collect_new_parts(batch, &mut parts).is_err() {
             self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         } else if !self.links.retain_within_capacity(&mut parts) {
             self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
@@ -383,37 +383,44 @@ impl SegmentCore {
         let token = self.allocate_token();
         // A recovery's copies are received under its promised epoch, which may be newer than that of the received
         // positions.
-        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.received };
+        let positions =
+            LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
         self.links.insert(part.summary(), token, positions.volume_epoch);
-        self.unflushed.push_back(UnflushedWrite { token, first: part.summary().first(), positions, from });
+        self.unflushed_writes.push_back(UnflushedWrite {
+            token,
+            first: part.summary().first(),
+            positions,
+            from,
+        });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: Some(part), positions });
         if self.bugs.has(InjectedBug::AckBeforeFlush) {
-            let scl = self.links.highest();
+            let scl = self.links.highest_lsn();
             self.send_ack_with_scl(from, scl);
         }
     }
 
     fn persist_positions_only(&mut self, from: Origin) {
-        if self.received == self.persisted {
+        if self.received_positions == self.persisted_positions {
             return self.send_ack(from);
         }
         let token = self.allocate_token();
-        let positions = self.received;
-        self.unflushed.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
+        let positions = self.received_positions;
+        self.unflushed_writes.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
     /// Persists the received VDL and read floor without their records, unless that is in progress. Used when the log
     /// has no space for records, because the new LSNs may allow some to be freed.
     pub fn persist_received_positions(&mut self) {
-        let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.received };
-        let alone = self.unflushed.iter().rev().find(|intent| intent.first == Lsn::ZERO);
-        let newest = alone.map_or(self.persisted, |intent| intent.positions);
+        let positions =
+            LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
+        let alone = self.unflushed_writes.iter().rev().find(|intent| intent.first == Lsn::ZERO);
+        let newest = alone.map_or(self.persisted_positions, |intent| intent.positions);
         let is_news = positions.vdl > newest.vdl || positions.read_floor > newest.read_floor;
-        let told_by = self.unflushed.back().map(|intent| intent.from).or(self.writer);
+        let told_by = self.unflushed_writes.back().map(|intent| intent.from).or(self.writer_connection);
         let Some(from) = told_by.filter(|_| is_news && self.health == Health::Running) else { return };
         let token = self.allocate_token();
-        self.unflushed.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
+        self.unflushed_writes.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
@@ -426,49 +433,49 @@ impl SegmentCore {
     /// Reports that every persist request up to and including `upto` is durable. Only now can their records advance
     /// SCL, and only if no newer epoch was promised since they were received (rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
-        if self.health == Health::LogDead {
+        if self.health == Health::LogFailed {
             return;
         }
         let mut last_origin = None;
-        while let Some(done) = self.unflushed.front().copied().filter(|u| u.token <= upto) {
-            self.unflushed.pop_front();
-            let fenced = done.positions.volume_epoch != self.promised.volume_epoch;
+        while let Some(done) = self.unflushed_writes.front().copied().filter(|u| u.token <= upto) {
+            self.unflushed_writes.pop_front();
+            let fenced = done.positions.volume_epoch != self.newest_control.volume_epoch;
             if fenced && !self.bugs.has(InjectedBug::EpochCheckedOnlyAtReceipt) {
                 // These records were discarded when the newer epoch was promised.
                 continue;
             }
             self.links.mark_persisted(done.token, done.first);
-            self.persist_positions(done.positions);
+            self.update_persisted_positions(done.positions);
             if fenced {
-                self.links.advance(false);
+                self.links.advance_scl(false);
                 self.send_ack_with_epoch(done.positions.volume_epoch, done.from);
                 continue;
             }
             // One flush completes many batches, nearly always from one sender, so send one acknowledgement per sender.
             if last_origin.is_some_and(|o| o != done.from) {
-                self.acknowledge_persisted(last_origin);
+                self.acknowledge_durable_records(last_origin);
             }
             last_origin = Some(done.from);
         }
-        self.acknowledge_persisted(last_origin);
+        self.acknowledge_durable_records(last_origin);
         self.check_order();
     }
 
     /// Reports that every request up to and including `upto` that persists only the VDL and read floor is durable. Such
     /// requests may overtake records, because the records may be waiting for space that only the new LSNs can free.
     pub fn on_positions_persisted(&mut self, upto: PersistToken) {
-        if self.health == Health::LogDead {
+        if self.health == Health::LogFailed {
             return;
         }
         let mut origin = None;
-        for at in (0..self.unflushed.len()).rev() {
-            let done = self.unflushed[at];
+        for at in (0..self.unflushed_writes.len()).rev() {
+            let done = self.unflushed_writes[at];
             if done.token > upto || done.first > Lsn::ZERO {
                 continue;
             }
-            self.unflushed.remove(at);
-            if done.positions.volume_epoch == self.promised.volume_epoch {
-                self.persist_positions(done.positions);
+            self.unflushed_writes.remove(at);
+            if done.positions.volume_epoch == self.newest_control.volume_epoch {
+                self.update_persisted_positions(done.positions);
                 origin = origin.or(Some(done.from));
             }
         }
@@ -477,67 +484,72 @@ impl SegmentCore {
     }
 
     #[inline(always)]
-    fn acknowledge_persisted(&mut self, origin: Option<Origin>) {
-        let moved = self.links.advance(self.bugs.has(InjectedBug::SclOverGaps));
+    fn acknowledge_durable_records(&mut self, origin: Option<Origin>) {
+        let moved = self.links.advance_scl(self.bugs.has(InjectedBug::SclOverGaps));
         if let Some(origin) = origin {
             self.send_ack(origin);
         }
         if moved {
-            if self.writer.is_some() && self.writer != origin {
-                self.writer.into_iter().for_each(|w| self.send_ack(w));
+            if self.writer_connection.is_some() && self.writer_connection != origin {
+                self.writer_connection.into_iter().for_each(|w| self.send_ack(w));
             }
-            self.join_if_reached();
+            self.join_if_caught_up();
         }
     }
 
     /// Starts rejecting epochs older than `epoch`. Records that are still being flushed will not be acknowledged, so
     /// they are discarded now. A recovery may then send the same records again under its own epoch (rule 2).
     fn promise_epoch(&mut self, epoch: VolumeEpoch) {
-        if epoch == self.promised.volume_epoch {
+        if epoch == self.newest_control.volume_epoch {
             return;
         }
-        self.promised.volume_epoch = epoch;
+        self.newest_control.volume_epoch = epoch;
         if self.bugs.has(InjectedBug::EpochCheckedOnlyAtReceipt) {
             return;
         }
-        for intent in &self.unflushed {
+        for intent in &self.unflushed_writes {
             if self.links.discard(intent.token, intent.first) {
-                self.outputs.push_back(CompactOutput::Other(Output::Discard { token: intent.token }.into()));
+                self.outputs.push_back(CompactOutput::Other(
+                    SegmentOutput::DiscardRecords { token: intent.token }.into(),
+                ));
             }
         }
     }
 
     #[inline(always)]
-    fn persist_positions(&mut self, positions: Positions) {
-        self.persisted.volume_epoch = self.persisted.volume_epoch.max(positions.volume_epoch);
+    fn update_persisted_positions(&mut self, positions: LogPositions) {
+        self.persisted_positions.volume_epoch =
+            self.persisted_positions.volume_epoch.max(positions.volume_epoch);
         // A new history may have taken effect since the positions were received.
-        let vdl = self.durable.history.clamp_to_live(positions.vdl);
-        self.persisted.read_floor = self.persisted.read_floor.max(positions.read_floor.min(vdl));
-        if vdl > self.persisted.vdl {
-            self.persisted.vdl = vdl;
-            self.persisted.pg_tail = self.durable.history.clamp_to_live(positions.pg_tail);
-            self.links.raise_chain_floor(vdl);
+        let vdl = self.durable_control.history.clamp_to_untruncated(positions.vdl);
+        self.persisted_positions.read_floor =
+            self.persisted_positions.read_floor.max(positions.read_floor.min(vdl));
+        if vdl > self.persisted_positions.vdl {
+            self.persisted_positions.vdl = vdl;
+            self.persisted_positions.pg_tail =
+                self.durable_control.history.clamp_to_untruncated(positions.pg_tail);
+            self.links.on_vdl_persisted(vdl);
         }
     }
 
     /// Reports that a write or flush of the log failed. The log is then unusable: it has only what its last completed
     /// flush stored, nothing is retried, and the segment is rebuilt from its peers.
     pub fn on_flush_failed(&mut self) {
-        self.health = Health::LogDead;
+        self.health = Health::LogFailed;
         self.outputs.clear();
-        self.unflushed.clear();
+        self.unflushed_writes.clear();
         self.unflushed_control.clear();
     }
 
     /// Sets whether all durable records and images can be read back. If not, the segment does not count in a recovery's
     /// quorum until it is repaired.
-    pub fn set_clean(&mut self, clean: bool) {
-        self.clean = clean;
+    pub fn set_undamaged(&mut self, clean: bool) {
+        self.is_undamaged = clean;
     }
 
     /// Sets whether the disk has no space for records. Control state has reserved space and is still written.
     pub fn set_out_of_space(&mut self, out_of_space: bool) {
-        self.out_of_space = out_of_space;
+        self.is_out_of_space = out_of_space;
     }
 
     /// Drops the records above a gap, and returns whether there were any. Further such records are rejected until
@@ -545,9 +557,9 @@ impl SegmentCore {
     ///
     /// This is used when they keep a full log from being freed, since closing the gap needs space too. They are above
     /// SCL, so nothing relies on them.
-    pub fn drop_waiting(&mut self) -> bool {
+    pub fn drop_records_above_gap(&mut self) -> bool {
         self.rejects_gaps = true;
-        let had_any = self.links.drop_waiting();
+        let had_any = self.links.drop_waiting_extents();
         self.check_order();
         had_any
     }
@@ -558,36 +570,36 @@ impl SegmentCore {
     }
 
     fn leaves_disallowed_gap(&self, batch: &RecordBatch) -> bool {
-        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.links.highest()
+        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.links.highest_lsn()
     }
 
     /// Reports that the durable page images now include every record up to `upto`, which no recovery can truncate. If
     /// the images were built from the log of another segment in the same shard, they may include records that this
     /// segment lacked. Its SCL then advances to `upto`.
     pub fn on_coalesced(&mut self, upto: Lsn) {
-        if upto > self.persisted.vdl {
+        if upto > self.persisted_positions.vdl {
             // This VDL came from a neighbour and is not in the log yet. The images contain it, so a restart finds it
             // there.
-            self.persisted.vdl = upto;
-            self.persisted.pg_tail = upto;
-            self.received.vdl = self.received.vdl.max(upto);
-            self.received.pg_tail = self.received.pg_tail.max(upto);
+            self.persisted_positions.vdl = upto;
+            self.persisted_positions.pg_tail = upto;
+            self.received_positions.vdl = self.received_positions.vdl.max(upto);
+            self.received_positions.pg_tail = self.received_positions.pg_tail.max(upto);
         }
         if upto > self.links.scl() {
-            self.links.jump_to(upto, self.persisted.vdl);
-            self.writer.into_iter().for_each(|writer| self.send_ack(writer));
-            self.join_if_reached();
+            self.links.skip_to_lsn(upto, self.persisted_positions.vdl);
+            self.writer_connection.into_iter().for_each(|writer| self.send_ack(writer));
+            self.join_if_caught_up();
         }
-        self.coalesced = self.coalesced.max(upto);
+        self.coalesced_lsn = self.coalesced_lsn.max(upto);
         if self.is_tail() {
-            self.receiver.on_trimmed(self.coalesced);
+            self.transfer_receiver.on_trimmed(self.coalesced_lsn);
         }
         self.check_order();
     }
 
     /// Reports that page versions below `upto` have been garbage-collected. It is never above the coalesced LSN.
-    pub fn on_collected(&mut self, upto: Lsn) {
-        self.collected = self.collected.max(upto);
+    pub fn on_garbage_collected(&mut self, upto: Lsn) {
+        self.gc_lsn = self.gc_lsn.max(upto);
         self.check_order();
     }
 }
@@ -597,6 +609,6 @@ mod membership;
 mod outputs;
 mod promises;
 mod responses;
-pub use outputs::{CompactOutput, Output, Positions, RecordRequester, RestorePoint};
+pub use outputs::{CompactOutput, LogPositions, RecordRequester, RestorePoint, SegmentOutput};
 mod reads;
 mod tail;

@@ -44,7 +44,7 @@ pub struct SegmentLayoutInfo {
     /// The epoch of the segment's truncation history.
     pub history_epoch: VolumeEpoch,
     /// Whether the segment has caught up since it was added to its group.
-    pub joined: bool,
+    pub has_joined: bool,
     /// Whether the segment has received any record.
     pub has_records: bool,
     /// The membership of the segment's group.
@@ -54,15 +54,15 @@ pub struct SegmentLayoutInfo {
 impl SegmentLayoutInfo {
     /// Describes a segment.
     pub fn from_segment(core: &SegmentCore) -> Self {
-        let (control, status) = (core.control(), core.status(RequestId::new(0)));
+        let (control, status) = (core.control_state(), core.status(RequestId::new(0)));
         Self {
             id: control.address.segment,
             volume: control.volume,
             segment_pages: control.geometry.segment_pages(),
             volume_epoch: control.volume_epoch,
             history_epoch: status.history_epoch,
-            joined: control.joined,
-            has_records: status.highest_received.max(status.scl) > Lsn::ZERO,
+            has_joined: control.has_joined,
+            has_records: status.highest_received_lsn.max(status.scl) > Lsn::ZERO,
             membership: Arc::clone(&control.membership),
         }
     }
@@ -83,7 +83,7 @@ impl SegmentLookup {
     }
 
     pub(crate) fn decode(to: Address, r: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self { to, request: r.request()?, node: NodeId::new(r.u16()?) })
+        Ok(Self { to, request: r.request_id()?, node: NodeId::new(r.u16()?) })
     }
 }
 
@@ -97,7 +97,7 @@ impl SegmentLookupReply {
         w.u64(segment.segment_pages);
         w.u64(segment.volume_epoch.get());
         w.u64(segment.history_epoch.get());
-        w.bool(segment.joined);
+        w.bool(segment.has_joined);
         w.bool(segment.has_records);
         w.membership(&segment.membership);
     }
@@ -107,12 +107,12 @@ impl SegmentLookupReply {
         let segment = match r.bool("has a segment")? {
             false => None,
             true => Some(SegmentLayoutInfo {
-                id: r.segment()?,
-                volume: r.volume()?,
+                id: r.segment_id()?,
+                volume: r.volume_id()?,
                 segment_pages: r.u64()?,
                 volume_epoch: r.volume_epoch()?,
                 history_epoch: r.volume_epoch()?,
-                joined: r.bool("joined")?,
+                has_joined: r.bool("joined")?,
                 has_records: r.bool("has records")?,
                 membership: Arc::new(r.membership()?),
             }),

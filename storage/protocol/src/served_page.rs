@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 
 /// A function that decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
-pub type Decompress = fn(&[u8], &mut [u8; PAGE_BYTES]) -> Option<usize>;
+pub type DecompressFn = fn(&[u8], &mut [u8; PAGE_BYTES]) -> Option<usize>;
 
 /// A page as a base image plus records, which the client assembles.
 #[derive(Clone, Copy, Debug)]
@@ -48,10 +48,10 @@ impl<'a> PageParts<'a> {
         Some(Self { lsn: Lsn::new(u64::from_le_bytes(*lsn)), image, compressed_records, records })
     }
 
-    fn assemble(&self, decompress: Decompress) -> Option<Page> {
+    fn assemble(&self, decompress: DecompressFn) -> Option<Page> {
         let mut image = Box::new([0; PAGE_BYTES]);
         decompress(self.image, &mut image).filter(|bytes| *bytes == PAGE_BYTES)?;
-        let mut page = verified(Page::from_box(image))?;
+        let mut page = verify_page(Page::from_box(image))?;
         let mut apply_all = |bytes: &[u8]| {
             records(bytes).try_for_each(|record| apply(&mut page, &record.ok()?).ok().map(drop))
         };
@@ -66,14 +66,14 @@ impl<'a> PageParts<'a> {
 }
 
 /// Decodes and verifies the page in a read response. Returns `None` if it is damaged, or is not the `expected` page.
-pub fn decode_served_page(expected: Option<PageId>, bytes: &[u8], decompress: Decompress) -> Option<Page> {
+pub fn decode_served_page(expected: Option<PageId>, bytes: &[u8], decompress: DecompressFn) -> Option<Page> {
     let page = match bytes.len() {
-        PAGE_BYTES => verified(Page::from_slice(bytes).ok()?),
+        PAGE_BYTES => verify_page(Page::from_slice(bytes).ok()?),
         _ => PageParts::decode(bytes)?.assemble(decompress),
     };
     page.filter(|page| expected.is_none_or(|id| page.page_id() == id))
 }
 
-fn verified(mut page: Page) -> Option<Page> {
+fn verify_page(mut page: Page) -> Option<Page> {
     page.verify_and_clear_checksum(page.page_id()).ok().map(|()| page)
 }

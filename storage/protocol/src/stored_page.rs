@@ -12,9 +12,9 @@ pub const MAX_STORED_PAGES: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PageImages {
     /// The pages in the form in which their sender stores them.
-    Stored(Vec<StoredPage>),
+    StoredForm(Vec<StoredPage>),
     /// Concatenated checksummed images. This is the only form that release 0.3.0 supports.
-    Whole(SharedBytes),
+    FullImages(SharedBytes),
 }
 
 /// A page in the form in which a node stores it, but not encrypted.
@@ -50,8 +50,10 @@ impl PageImages {
     /// The memory that the pages occupy.
     pub fn len_bytes(&self) -> usize {
         match self {
-            Self::Stored(pages) => pages.iter().map(|page| size_of::<StoredPage>() + page.len_bytes()).sum(),
-            Self::Whole(bytes) => bytes.len(),
+            Self::StoredForm(pages) => {
+                pages.iter().map(|page| size_of::<StoredPage>() + page.len_bytes()).sum()
+            }
+            Self::FullImages(bytes) => bytes.len(),
         }
     }
 
@@ -59,8 +61,8 @@ impl PageImages {
     /// incomplete.
     pub(crate) fn to_stored(&self) -> Option<Vec<StoredPage>> {
         let whole = match self {
-            Self::Stored(pages) => return Some(pages.clone()),
-            Self::Whole(bytes) => bytes,
+            Self::StoredForm(pages) => return Some(pages.clone()),
+            Self::FullImages(bytes) => bytes,
         };
         let page_at = |start: usize| {
             let bytes = whole.slice(start..whole.len().min(start + PAGE_BYTES));

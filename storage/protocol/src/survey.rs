@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{PgId, VolumeEpoch};
 
-use crate::geometry::{Copies, Member, Membership};
+use crate::geometry::{CopyCount, Member, Membership};
 use crate::growth::VolumeCounters;
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::injected_bugs::{BugInjection, InjectedBug};
@@ -39,14 +39,14 @@ pub struct StoredLayout {
     /// The counters from the volume record.
     pub counters: VolumeCounters,
     /// The active nodes, which receive segments.
-    pub active: Vec<(NodeId, Zone)>,
+    pub active_nodes: Vec<(NodeId, Zone)>,
     /// The stored membership of each group, or `None` if the group's key is missing.
     pub groups: Vec<Option<Arc<Membership>>>,
 }
 
 /// The result of querying the nodes for the volume's layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SurveyResult {
+pub struct LayoutSurveyResult {
     /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
     /// Whether the result may still change: it is unexpected, and some nodes have not responded. A node that lost its
@@ -80,9 +80,9 @@ impl Membership {
 impl VolumeLayout {
     /// The counters to write to the volume record, if the stored ones disagree with this layout.
     pub fn corrected_counters(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
-        let groups = self.counters.groups;
-        (stored.is_behind(self.counters) || stored.groups > groups)
-            .then(|| VolumeCounters { groups, ..stored.raised_to(self.counters) })
+        let group_count = self.counters.group_count;
+        (stored.is_behind(self.counters) || stored.group_count > group_count)
+            .then(|| VolumeCounters { group_count, ..stored.advanced_past(self.counters) })
     }
 }
 
@@ -97,9 +97,9 @@ enum SurveyedGroup {
 
 /// The state machine that discovers a volume's layout by querying the nodes.
 #[derive(Debug)]
-pub struct SurveyCore {
+pub struct LayoutSurveyCore {
     request: RequestId,
-    stored: StoredLayout,
+    stored_layout: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
     /// The nodes that the metadata store lists as active or as storing segments. A newly added group must have had a
     /// write quorum on them, unless the store missed a membership change.
@@ -108,28 +108,29 @@ pub struct SurveyCore {
     first_group: usize,
     /// The nodes' responses, indexed by group. The last entry is for a group of which no node has reported a segment.
     responses: Vec<BTreeMap<NodeId, Option<SegmentLayoutInfo>>>,
-    requested: BTreeSet<(usize, NodeId)>,
+    sent_lookups: BTreeSet<(usize, NodeId)>,
     bugs: BugInjection,
 }
 
-impl SurveyCore {
+impl LayoutSurveyCore {
     /// Creates a layout survey that queries `nodes`, and every other node that the metadata store or a response
     /// mentions.
-    pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored: StoredLayout) -> Self {
-        let members = stored.groups.iter().flatten().flat_map(|group| group.members());
+    pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored_layout: StoredLayout) -> Self {
+        let members = stored_layout.groups.iter().flatten().flat_map(|group| group.members());
         let members = members.map(|member| (member.node, member.zone));
-        let holders: BTreeMap<NodeId, Zone> = stored.active.iter().copied().chain(members).collect();
+        let holders: BTreeMap<NodeId, Zone> =
+            stored_layout.active_nodes.iter().copied().chain(members).collect();
         let nodes = nodes.iter().copied().chain(holders.clone()).collect();
-        let responses = alloc::vec![BTreeMap::new(); stored.groups.len() + 1];
-        let (nodes_in_use, requested) = (holders.into_keys().collect(), BTreeSet::new());
+        let responses = alloc::vec![BTreeMap::new(); stored_layout.groups.len() + 1];
+        let (nodes_in_use, sent_lookups) = (holders.into_keys().collect(), BTreeSet::new());
         Self {
             request,
-            stored,
+            stored_layout,
             nodes,
             nodes_in_use,
             first_group: 0,
             responses,
-            requested,
+            sent_lookups,
             bugs: BugInjection::default(),
         }
     }
@@ -157,7 +158,7 @@ impl SurveyCore {
         for (pg, answers) in self.responses.iter().enumerate().skip(self.first_group) {
             let to = Address { pg: PgId::new(pg as u32), segment: SegmentId::new(0) };
             for &node in self.nodes.keys() {
-                if !answers.contains_key(&node) && self.requested.insert((pg, node)) {
+                if !answers.contains_key(&node) && self.sent_lookups.insert((pg, node)) {
                     questions.push(SegmentLookup { to, request: self.request, node });
                 }
             }
@@ -167,7 +168,7 @@ impl SurveyCore {
 
     /// Makes all lookups without a response due again, because messages may have been lost.
     pub fn on_tick(&mut self) {
-        self.requested.clear();
+        self.sent_lookups.clear();
     }
 
     /// Handles a node's response to a lookup.
@@ -195,32 +196,35 @@ impl SurveyCore {
     }
 
     /// The result, once enough nodes have responded.
-    pub fn outcome(&self) -> Option<SurveyResult> {
-        let (groups, count) = self.groups()?;
-        Some(SurveyResult { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
+    pub fn outcome(&self) -> Option<LayoutSurveyResult> {
+        let (groups, count) = self.surveyed_groups()?;
+        Some(LayoutSurveyResult {
+            is_tentative: self.is_tentative(&groups),
+            layout: self.layout(groups, count),
+        })
     }
 
     /// Whether the last group in the metadata store is really the volume's last. `None` until enough nodes have
     /// responded.
     pub(crate) fn confirms_stored_groups(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
-            self.groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
+            self.surveyed_groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
         Some(
             matches!((&groups[..], self.stored_group(self.first_group)), ([last], Some(stored)) if last.shares_segment_with(stored)),
         )
     }
 
     /// The memberships starting at the first queried group, and the volume's number of groups.
-    fn groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
-        let (mut groups, mut has_changed) = (Vec::new(), self.stored.groups.is_empty());
+    fn surveyed_groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
+        let (mut groups, mut has_changed) = (Vec::new(), self.stored_layout.groups.is_empty());
         for pg in self.first_group..self.responses.len() {
             let group = match self.classify_group(pg, has_changed)? {
                 SurveyedGroup::Absent => break,
-                SurveyedGroup::Lost => return Some((groups, self.stored.groups.len())),
+                SurveyedGroup::Lost => return Some((groups, self.stored_layout.groups.len())),
                 SurveyedGroup::InUse(group) => group,
             };
-            let is_witnessed =
-                self.is_complete(pg) || !group.write().is_met(|segment| !self.has_reported(pg, segment));
+            let is_witnessed = self.have_all_nodes_responded(pg)
+                || !group.write_quorum().is_satisfied(|segment| !self.has_reported(pg, segment));
             if !is_witnessed && !self.bugs.has(InjectedBug::SurveyEndsEarly) {
                 return None;
             }
@@ -232,7 +236,7 @@ impl SurveyCore {
     }
 
     fn is_tentative(&self, groups: &[Arc<Membership>]) -> bool {
-        let counted = self.stored.groups.len();
+        let counted = self.stored_layout.groups.len();
         let has_lost_segment = |(pg, group): (usize, &Arc<Membership>)| {
             group.members().iter().any(|member| self.responses[pg].get(&member.node) == Some(&None))
         };
@@ -248,11 +252,11 @@ impl SurveyCore {
         let all = || (0..self.responses.len()).flat_map(|pg| self.reported_segments(pg));
         let counters = VolumeCounters {
             volume_epoch: match self.bugs.has(InjectedBug::SurveyKeepsStoredEpoch) {
-                true => self.stored.counters.volume_epoch,
+                true => self.stored_layout.counters.volume_epoch,
                 false => all().map(|held| held.volume_epoch).max()?,
             },
-            next_segment: all().map(|held| held.membership.max_segment_id()).max()?.saturating_add(1),
-            groups: count as u32,
+            next_segment_id: all().map(|held| held.membership.max_segment_id()).max()?.saturating_add(1),
+            group_count: count as u32,
         };
         Some(VolumeLayout { volume: first.volume, segment_pages: first.segment_pages, counters, groups })
     }
@@ -265,18 +269,18 @@ impl SurveyCore {
         self.reported_segments(pg).any(|held| held.id == segment)
     }
 
-    fn is_complete(&self, pg: usize) -> bool {
+    fn have_all_nodes_responded(&self, pg: usize) -> bool {
         self.responses[pg].len() == self.nodes.len()
     }
 
     fn stored_group(&self, pg: usize) -> Option<&Arc<Membership>> {
-        self.stored.groups.get(pg)?.as_ref()
+        self.stored_layout.groups.get(pg)?.as_ref()
     }
 
     /// Classifies a group from the nodes' responses, or returns `None` while they are inconclusive. `has_changed` means
     /// that the metadata store has missed a membership change of an earlier group.
     fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroup> {
-        let counted = self.stored.groups.len();
+        let counted = self.stored_layout.groups.len();
         if pg >= counted && self.bugs.has(InjectedBug::SurveyStopsAtStoredCount) {
             return Some(SurveyedGroup::Absent);
         }
@@ -286,7 +290,7 @@ impl SurveyCore {
         }
         let Some(group) = self.newest_membership(pg) else {
             return match pg < counted || has_records {
-                true => self.is_complete(pg).then_some(SurveyedGroup::Lost),
+                true => self.have_all_nodes_responded(pg).then_some(SurveyedGroup::Lost),
                 false => Some(SurveyedGroup::Absent),
             };
         };
@@ -302,23 +306,25 @@ impl SurveyCore {
                 .any(|held| held.membership.epoch().get() == 1 && held.id.get() > stored.max_segment_id())
         };
         let is_counted = pg < counted && !self.stored_group(pg).is_some_and(is_displaced);
-        let is_used = has_records || has_successor || is_counted || group.read().is_met(may_exist);
+        let is_used =
+            has_records || has_successor || is_counted || group.read_quorum().is_satisfied(may_exist);
         Some(if is_used { SurveyedGroup::InUse(group) } else { SurveyedGroup::Absent })
     }
 
     fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
-        let stored = self.stored_group(pg).map(|stored| self.follow_changes(pg, stored));
+        let stored = self.stored_group(pg).map(|stored| self.follow_membership_changes(pg, stored));
         // Ignore new segments: a segment is created with a membership that may never take effect.
         let is_witness = |held: &&SegmentLayoutInfo| {
             let own = &held.membership;
-            let is_settled = own.member(held.id).is_none() || own.alternatives()[0].write.contains(held.id);
-            held.joined && is_settled && held.history_epoch > VolumeEpoch::ZERO
+            let is_settled =
+                own.member(held.id).is_none() || own.quorum_alternatives()[0].write.contains(held.id);
+            held.has_joined && is_settled && held.history_epoch > VolumeEpoch::ZERO
         };
         let witness = self.reported_segments(pg).filter(is_witness).max_by_key(|held| {
             (held.has_records, held.history_epoch, held.membership.epoch(), held.membership.max_segment_id())
         });
         let Some(witness) = witness else { return stored };
-        let found = self.follow_changes(pg, &witness.membership);
+        let found = self.follow_membership_changes(pg, &witness.membership);
         let is_ahead = |stored: &Arc<Membership>| match stored.shares_segment_with(&found) {
             true => stored.epoch() > found.epoch(),
             false if self.bugs.has(InjectedBug::AbandonedGroupKept) => true,
@@ -334,9 +340,13 @@ impl SurveyCore {
 
     /// Returns a group's newest membership. It starts at `newest`, and repeatedly moves to any newer membership that
     /// one of the current members has reported.
-    fn follow_changes<'a>(&'a self, pg: usize, mut newest: &'a Arc<Membership>) -> Arc<Membership> {
+    fn follow_membership_changes<'a>(
+        &'a self,
+        pg: usize,
+        mut newest: &'a Arc<Membership>,
+    ) -> Arc<Membership> {
         while let Some(held) = self.reported_segments(pg).find(|held| {
-            held.joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
+            held.has_joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
         }) {
             newest = &held.membership;
         }
@@ -348,15 +358,15 @@ impl SurveyCore {
     /// unresponsive nodes alone could have met that.
     fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
-            |copies: Copies| self.could_be_on_pending_nodes_with(pg, has_changed, copies.per_zone());
+            |copies: CopyCount| self.could_fit_on_pending_nodes(pg, has_changed, copies.copies_per_zone());
         match self.stored_group(0).or_else(|| self.reported_segments(0).next().map(|held| &held.membership)) {
-            _ if self.is_complete(pg) => false,
+            _ if self.have_all_nodes_responded(pg) => false,
             Some(first) => could_hold(first.copies()),
-            None => could_hold(Copies::Six) || could_hold(Copies::Three),
+            None => could_hold(CopyCount::Six) || could_hold(CopyCount::Three),
         }
     }
 
-    fn could_be_on_pending_nodes_with(&self, pg: usize, has_changed: bool, per_zone: usize) -> bool {
+    fn could_fit_on_pending_nodes(&self, pg: usize, has_changed: bool, per_zone: usize) -> bool {
         let places = |counts: &dyn Fn(&NodeId) -> bool| {
             let mut zones = BTreeMap::<Zone, usize>::new();
             for (_, zone) in self.nodes.iter().filter(|(node, _)| counts(node)) {
@@ -367,8 +377,8 @@ impl SurveyCore {
         let is_silent = |node: &NodeId| !self.responses[pg].contains_key(node);
         // Nodes with segments of groups beyond the store's count are in use too.
         let is_holder = |node: &NodeId| {
-            let mut uncounted =
-                (self.stored.groups.len().saturating_sub(1)..pg).flat_map(|pg| self.reported_segments(pg));
+            let mut uncounted = (self.stored_layout.groups.len().saturating_sub(1)..pg)
+                .flat_map(|pg| self.reported_segments(pg));
             has_changed
                 || self.nodes_in_use.contains(node)
                 || uncounted.any(|held| held.membership.members().iter().any(|member| member.node == *node))

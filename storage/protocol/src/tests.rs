@@ -28,7 +28,7 @@ use crate::geometry::{Member, Membership};
 use crate::ids::{NodeId, SegmentId, Zone};
 
 /// A small encoded operation.
-fn some_ops() -> OpsBuf {
+fn sample_ops() -> OpsBuf {
     let mut ops = OpsBuf::new();
     ops.push(&redoubt_page::Op::Initialise { kind: PageKind::new(1), special: &[] });
     ops
@@ -40,7 +40,7 @@ fn lsn(raw: u64) -> Lsn {
 
 /// Builds a batch from records given as (LSN, previous LSN in the volume, is CPL). The first follows `prev_pg` in its
 /// group.
-fn batch_of(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch {
+fn batch_from_records(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch {
     let mut builder = BatchBuilder::default();
     let mut prev = prev_pg;
     for &(number, prev_volume, cpl) in records {
@@ -53,17 +53,17 @@ fn batch_of(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch 
             prev_volume_lsn: lsn(prev_volume),
             flags: if cpl { RecordFlags::CPL } else { RecordFlags::NONE },
         };
-        builder.push(&header, some_ops().as_bytes());
+        builder.push(&header, sample_ops().as_bytes());
         prev = number;
     }
     builder.take().expect("a batch has records")
 }
 
 /// Builds a batch of the consecutive records `first..=last`. The last is a consistency point.
-fn run_of(prev_pg: u64, first: u64, last: u64) -> RecordBatch {
+fn consecutive_batch(prev_pg: u64, first: u64, last: u64) -> RecordBatch {
     let records: Vec<(u64, u64, bool)> =
         (first..=last).map(|n| (n, if n == first { prev_pg } else { n - 1 }, n == last)).collect();
-    batch_of(0, prev_pg, &records)
+    batch_from_records(0, prev_pg, &records)
 }
 
 fn member(segment: u64, join_point: u64) -> Member {
@@ -71,7 +71,7 @@ fn member(segment: u64, join_point: u64) -> Member {
         segment: SegmentId::new(segment),
         node: NodeId::new(segment as u16),
         zone: Zone::new((segment % 3) as u8),
-        join_point: lsn(join_point),
+        join_lsn: lsn(join_point),
     }
 }
 

@@ -20,22 +20,22 @@ use redoubt_page::Lsn;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
 pub use pressure::Pressure;
-pub use session::{PORTION_BYTES, Portion, RecentWrites};
-use window::Window;
+pub use session::{BYTES_PER_ADMISSION, RecentWrites, UnadmittedWrites};
+use window::BulkWriteWindow;
 
 /// How long a session that the throttle has just admitted is expected to take to append its next
 /// [`BYTES_PER_ADMISSION`].
-const ADMISSION_US: u64 = 2_000;
+const EXPECTED_APPEND_US: u64 = 2_000;
 /// The write rate above which a session counts as writing in bulk.
-const LIGHT_BYTES_PER_MS: u32 = 1 << 10;
+const BULK_THRESHOLD_BYTES_PER_MS: u32 = 1 << 10;
 /// How long the cause of a session's wait keeps being reported as the current throttling cause.
-const RECENT_US: u64 = 1_000_000;
+const CAUSE_REPORT_US: u64 = 1_000_000;
 
 /// The reason for which a session is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThrottleCause {
     /// Earlier records are not durable yet.
-    Quorum,
+    Durability,
     /// The nodes' logs fill faster than they are coalesced.
     Coalescing,
     /// A reader is lagging.
@@ -46,12 +46,12 @@ pub enum ThrottleCause {
 
 impl ThrottleCause {
     /// All causes, in declaration order.
-    pub const ALL: [Self; 4] = [Self::Quorum, Self::Coalescing, Self::Reader, Self::Archive];
+    pub const ALL: [Self; 4] = [Self::Durability, Self::Coalescing, Self::Reader, Self::Archive];
 
     /// The cause's name in metrics and status output.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Quorum => "quorum",
+            Self::Durability => "quorum",
             Self::Coalescing => "coalescing",
             Self::Reader => "reader",
             Self::Archive => "archive",
@@ -63,7 +63,7 @@ impl ThrottleCause {
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
     /// The LSN of the last record.
-    pub last: Lsn,
+    pub last_lsn: Lsn,
     /// The total size of the records.
     pub bytes: u64,
 }
@@ -73,16 +73,16 @@ pub struct Backlog {
 #[must_use = "an abandoned ticket blocks the queue"]
 pub struct Ticket {
     number: u64,
-    is_heavy: bool,
+    is_bulk_writer: bool,
     /// The earliest time at which the rate limit allows the session to continue.
-    start_us: u64,
-    cost_us: u64,
+    earliest_start_us: u64,
+    rate_limited_duration_us: u64,
 }
 
 impl Ticket {
     /// Whether the session was classified as writing in bulk.
-    pub fn is_heavy(&self) -> bool {
-        self.is_heavy
+    pub fn is_bulk_writer(&self) -> bool {
+        self.is_bulk_writer
     }
 
     /// The ticket's number, which is unique within one throttle.
@@ -120,19 +120,19 @@ pub struct ThrottleStatus {
 /// The admission control state machine, which keeps bulk writers from delaying commits.
 #[derive(Debug)]
 pub struct Throttle {
-    window: Window,
+    window: BulkWriteWindow,
     /// The ticket numbers of the waiting sessions that write in bulk, oldest first.
-    queue: VecDeque<u64>,
+    bulk_queue: VecDeque<u64>,
     last_ticket_number: u64,
     /// The highest LSN that any session is known to have waited for.
     awaited_lsn: Lsn,
     /// The expected size of the records that are not durable, once the sessions that were just admitted have appended
     /// theirs.
-    expected_bytes: u64,
-    expected_until_us: u64,
+    expected_backlog_bytes: u64,
+    estimate_expires_us: u64,
     /// The time at which the rate limit allows the next admission of a session that writes in bulk.
-    next_heavy_us: u64,
-    next_light_us: u64,
+    next_bulk_start_us: u64,
+    next_non_bulk_start_us: u64,
     waited_us: [u64; 4],
     last_wait: Option<(u64, ThrottleCause)>,
     bugs: BugInjection,
@@ -143,14 +143,14 @@ impl Throttle {
     /// other sessions always have capacity.
     pub fn new(max_unacked_bytes: u64) -> Self {
         Self {
-            window: Window::new(max_unacked_bytes / 4 * 3),
-            queue: VecDeque::new(),
+            window: BulkWriteWindow::new(max_unacked_bytes / 4 * 3),
+            bulk_queue: VecDeque::new(),
             last_ticket_number: 0,
             awaited_lsn: Lsn::ZERO,
-            expected_bytes: 0,
-            expected_until_us: 0,
-            next_heavy_us: 0,
-            next_light_us: 0,
+            expected_backlog_bytes: 0,
+            estimate_expires_us: 0,
+            next_bulk_start_us: 0,
+            next_non_bulk_start_us: 0,
             waited_us: [0; 4],
             last_wait: None,
             bugs: BugInjection::default(),
@@ -165,35 +165,45 @@ impl Throttle {
 
     /// Requests permission for a session to continue appending. If the ticket shows that it writes in bulk, the driver
     /// must send the unsent records now. `awaited` is the highest LSN that a commit has waited for.
-    pub fn request(
+    pub fn request_admission(
         &mut self,
         now_us: u64,
         backlog: Backlog,
         awaited: Lsn,
-        portion: Portion,
+        portion: UnadmittedWrites,
         pressure: Option<Pressure>,
     ) -> Ticket {
-        let light_bytes_per_ms = pressure.map_or(LIGHT_BYTES_PER_MS, Pressure::light_bytes_per_ms);
-        let is_heavy =
-            portion.is_heavy(light_bytes_per_ms) || self.bugs.has(InjectedBug::LightSessionsThrottled);
+        let light_bytes_per_ms =
+            pressure.map_or(BULK_THRESHOLD_BYTES_PER_MS, Pressure::bulk_threshold_bytes_per_ms);
+        let is_bulk_writer =
+            portion.is_bulk_write(light_bytes_per_ms) || self.bugs.has(InjectedBug::NonBulkSessionsThrottled);
         self.last_ticket_number += 1;
         self.update_awaited_lsn(now_us, awaited, portion.is_in_large_transaction);
-        if is_heavy {
-            self.window.on_portion(now_us, backlog, self.bugs);
-            self.queue.push_back(self.last_ticket_number);
+        if is_bulk_writer {
+            self.window.on_bulk_write(now_us, backlog, self.bugs);
+            self.bulk_queue.push_back(self.last_ticket_number);
         }
-        let mut ticket = Ticket { number: self.last_ticket_number, is_heavy, start_us: now_us, cost_us: 0 };
+        let mut ticket = Ticket {
+            number: self.last_ticket_number,
+            is_bulk_writer,
+            earliest_start_us: now_us,
+            rate_limited_duration_us: 0,
+        };
         let Some(pressure) = pressure.filter(|_| !self.bugs.has(InjectedBug::PressureIgnored)) else {
-            (self.next_heavy_us, self.next_light_us) = (0, 0);
+            (self.next_bulk_start_us, self.next_non_bulk_start_us) = (0, 0);
             return ticket;
         };
-        if is_heavy || pressure.slows_light_sessions() {
+        if is_bulk_writer || pressure.slows_all_sessions() {
             // Light sessions consume the heavy sessions' rate, but wait only for each other.
-            ticket.start_us = now_us.max(if is_heavy { self.next_heavy_us } else { self.next_light_us });
-            ticket.cost_us = pressure.time_us(portion.bytes);
-            self.next_heavy_us = self.next_heavy_us.max(now_us) + ticket.cost_us;
-            if !is_heavy {
-                self.next_light_us = ticket.start_us + ticket.cost_us;
+            ticket.earliest_start_us = now_us.max(if is_bulk_writer {
+                self.next_bulk_start_us
+            } else {
+                self.next_non_bulk_start_us
+            });
+            ticket.rate_limited_duration_us = pressure.write_time_us(portion.bytes);
+            self.next_bulk_start_us = self.next_bulk_start_us.max(now_us) + ticket.rate_limited_duration_us;
+            if !is_bulk_writer {
+                self.next_non_bulk_start_us = ticket.earliest_start_us + ticket.rate_limited_duration_us;
             }
         }
         ticket
@@ -207,51 +217,52 @@ impl Throttle {
         ticket: &Ticket,
         pressure: Option<Pressure>,
     ) -> Admission {
-        if let Some(pressure) = pressure.filter(|_| now_us < ticket.start_us) {
-            return Admission::Wait { cause: pressure.cause, until_us: Some(ticket.start_us) };
+        if let Some(pressure) = pressure.filter(|_| now_us < ticket.earliest_start_us) {
+            return Admission::Wait { cause: pressure.cause, until_us: Some(ticket.earliest_start_us) };
         }
-        if !ticket.is_heavy {
+        if !ticket.is_bulk_writer {
             return Admission::Granted;
         }
-        let wait = |until_us| Admission::Wait { cause: ThrottleCause::Quorum, until_us };
-        let window_bytes = self.window.bytes(now_us, self.bugs);
+        let wait = |until_us| Admission::Wait { cause: ThrottleCause::Durability, until_us };
+        let window_bytes = self.window.size_bytes(now_us, self.bugs);
         // Light sessions may fill the window by themselves. Heavy ones then get one portion per round trip.
         let is_full = backlog_bytes > window_bytes && self.window.has_probes();
-        if self.queue.front() != Some(&ticket.number) || is_full {
+        if self.bulk_queue.front() != Some(&ticket.number) || is_full {
             return wait(None);
         }
         if let Some(until_us) = self.window.sampling_until_us(now_us) {
             return wait(Some(until_us));
         }
-        let expected_bytes = if now_us < self.expected_until_us { self.expected_bytes } else { 0 };
+        let expected_bytes = if now_us < self.estimate_expires_us { self.expected_backlog_bytes } else { 0 };
         if expected_bytes > window_bytes {
-            return wait(Some(self.expected_until_us));
+            return wait(Some(self.estimate_expires_us));
         }
-        self.queue.pop_front();
-        self.expected_bytes = expected_bytes.max(backlog_bytes) + u64::from(PORTION_BYTES);
-        self.expected_until_us = now_us + ADMISSION_US;
+        self.bulk_queue.pop_front();
+        self.expected_backlog_bytes = expected_bytes.max(backlog_bytes) + u64::from(BYTES_PER_ADMISSION);
+        self.estimate_expires_us = now_us + EXPECTED_APPEND_US;
         Admission::Granted
     }
 
     /// Removes the ticket of a session that has stopped waiting without being admitted.
-    pub fn withdraw(&mut self, ticket: Ticket) {
-        self.queue.retain(|number| *number != ticket.number);
-        self.next_heavy_us = self.next_heavy_us.saturating_sub(ticket.cost_us);
-        if !ticket.is_heavy {
-            self.next_light_us = self.next_light_us.saturating_sub(ticket.cost_us);
+    pub fn cancel_ticket(&mut self, ticket: Ticket) {
+        self.bulk_queue.retain(|number| *number != ticket.number);
+        self.next_bulk_start_us = self.next_bulk_start_us.saturating_sub(ticket.rate_limited_duration_us);
+        if !ticket.is_bulk_writer {
+            self.next_non_bulk_start_us =
+                self.next_non_bulk_start_us.saturating_sub(ticket.rate_limited_duration_us);
         }
     }
 
     /// The [`Ticket::number`] of the first session in the queue of bulk writers.
-    pub fn next_in_queue(&self) -> Option<u64> {
-        self.queue.front().copied()
+    pub fn next_ticket_number(&self) -> Option<u64> {
+        self.bulk_queue.front().copied()
     }
 
     /// Whether any session has recently written in bulk. If not, the driver need not call [`Throttle::on_send`] or
     /// [`Throttle::on_durable`].
     #[inline]
     pub fn is_active(&self) -> bool {
-        self.window.has_probes() || !self.queue.is_empty()
+        self.window.has_probes() || !self.bulk_queue.is_empty()
     }
 
     /// Reports that the driver is sending the records that are not durable yet.
@@ -261,8 +272,8 @@ impl Throttle {
 
     /// Reports that VDL has advanced. `awaited` is the highest LSN that a commit has waited for.
     pub fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
-        self.expected_bytes = 0;
-        if !self.queue.is_empty() {
+        self.expected_backlog_bytes = 0;
+        if !self.bulk_queue.is_empty() {
             self.update_awaited_lsn(now_us, awaited, false);
         }
         self.window.on_durable(now_us, vdl);
@@ -273,7 +284,7 @@ impl Throttle {
     /// Only such commits reduce the bytes that bulk writers may have in flight, not a bulk writer's own. A commit is
     /// known to be another session's if it occurred while a bulk writer was queued or in the middle of a transaction.
     fn update_awaited_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
-        if awaited > self.awaited_lsn && (is_within_transaction || !self.queue.is_empty()) {
+        if awaited > self.awaited_lsn && (is_within_transaction || !self.bulk_queue.is_empty()) {
             self.window.on_concurrent_commit(now_us);
         }
         self.awaited_lsn = awaited;
@@ -283,7 +294,9 @@ impl Throttle {
     pub fn record_wait(&mut self, now_us: u64, cause: ThrottleCause, waited_us: u64) {
         self.waited_us[cause as usize] += waited_us;
         // Keep reporting another recent cause, because sessions throttled for it also wait for the quorum occasionally.
-        if cause != ThrottleCause::Quorum || self.recent_cause(now_us).is_none_or(|recent| recent == cause) {
+        if cause != ThrottleCause::Durability
+            || self.recent_cause(now_us).is_none_or(|recent| recent == cause)
+        {
             self.last_wait = Some((now_us, cause));
         }
     }
@@ -291,13 +304,13 @@ impl Throttle {
     /// The current backlog, the recent throttling cause, and the total wait times.
     pub fn status(&self, now_us: u64) -> ThrottleStatus {
         ThrottleStatus {
-            backlog_us: self.window.backlog_us(now_us),
+            backlog_us: self.window.backlog_age_us(now_us),
             cause: self.recent_cause(now_us),
             waited_us: self.waited_us,
         }
     }
 
     fn recent_cause(&self, now_us: u64) -> Option<ThrottleCause> {
-        self.last_wait.filter(|(at_us, _)| now_us < at_us + RECENT_US).map(|(_, cause)| cause)
+        self.last_wait.filter(|(at_us, _)| now_us < at_us + CAUSE_REPORT_US).map(|(_, cause)| cause)
     }
 }

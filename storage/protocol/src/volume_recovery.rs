@@ -23,7 +23,7 @@ use crate::injected_bugs::BugInjection;
 use crate::injected_bugs::InjectedBug;
 use crate::message::*;
 use crate::recovery_decision::{
-    DecisionError, GroupReports, RecoveryDecision, RequiredPromises, decide_with, live_scl,
+    DecisionError, GroupReports, RecoveryDecision, RequiredSealQuorum, decide_with_quorum, untruncated_scl,
 };
 use crate::rejection::RejectReason;
 use crate::writer::{GroupStart, WriterStart};
@@ -43,7 +43,7 @@ pub enum RecoveryState {
     /// Another recovery has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
     /// The reports do not allow a decision. `MembershipCore::tick_recovery` resolves the `NewerMembership` case.
-    Stuck(DecisionError),
+    Undecidable(DecisionError),
 }
 
 /// The recovery's view of one segment.
@@ -56,12 +56,12 @@ struct SegmentProgress {
     /// The epoch of the segment's truncation history.
     history_epoch: VolumeEpoch,
     membership_epoch: MembershipEpoch,
-    clean: bool,
+    is_undamaged: bool,
     /// Whether the segment can serve page reads, because it has stored a truncation history from this recovery.
-    serves_reads: bool,
-    transfer: CopyPacer,
+    can_serve_reads: bool,
+    copy_pacer: CopyPacer,
     /// The tick at which the segment was last sent a seal request.
-    sealed_at: Option<usize>,
+    seal_sent_tick: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -74,21 +74,21 @@ struct GroupProgress {
 #[derive(Debug)]
 pub struct RecoveryCore {
     epoch: VolumeEpoch,
-    allocation_limit: u64,
+    lsn_allocation_limit: u64,
     groups: Vec<GroupProgress>,
     state: RecoveryState,
     decision: Option<RecoveryDecision>,
     is_sealed: bool,
     is_paused: bool,
     has_progressed: bool,
-    check: Option<verification::Verification>,
+    verification: Option<verification::Verification>,
     early_reads_requested: bool,
     /// Whether pages are already being read although the recovery is unfinished. The recovered VDL is then final, even
     /// if sealing is not complete.
-    has_early_reads: bool,
+    is_serving_early_reads: bool,
     is_history_deferred: bool,
     next_request: u64,
-    ticks: usize,
+    tick_count: usize,
     outputs: VecDeque<(Address, Message)>,
     bugs: BugInjection,
 }
@@ -109,7 +109,7 @@ impl RecoveryCore {
         core
     }
 
-    fn new(epoch: VolumeEpoch, allocation_limit: u64, memberships: Vec<Arc<Membership>>) -> RecoveryCore {
+    fn new(epoch: VolumeEpoch, lsn_allocation_limit: u64, memberships: Vec<Arc<Membership>>) -> RecoveryCore {
         assert!(!memberships.is_empty(), "a volume has at least one protection group");
         let groups = memberships.into_iter().map(|membership| GroupProgress {
             segments: membership.members().iter().map(|m| SegmentProgress::new(m.segment)).collect(),
@@ -117,19 +117,19 @@ impl RecoveryCore {
         });
         RecoveryCore {
             epoch,
-            allocation_limit,
+            lsn_allocation_limit,
             groups: groups.collect(),
             state: RecoveryState::Sealing,
             decision: None,
             is_sealed: false,
             is_paused: false,
             has_progressed: false,
-            check: None,
+            verification: None,
             early_reads_requested: false,
-            has_early_reads: false,
+            is_serving_early_reads: false,
             is_history_deferred: false,
             next_request: 1,
-            ticks: 0,
+            tick_count: 0,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
         }
@@ -164,7 +164,7 @@ impl RecoveryCore {
     /// Resends every request that has no response yet. Call this periodically. Before the first tick, the recovery
     /// waits for reports from all segments. After that, it proceeds with quorums.
     pub fn on_tick(&mut self) {
-        self.ticks += 1;
+        self.tick_count += 1;
         self.survey().into_iter().for_each(|survey| survey.on_tick());
         self.check_groups();
         self.try_early_reads();
@@ -174,7 +174,7 @@ impl RecoveryCore {
             self.continue_copying();
         }
         for candidate in self.groups.iter_mut().flat_map(|g| &mut g.segments) {
-            candidate.transfer.on_tick();
+            candidate.copy_pacer.on_tick();
         }
         self.send_pending_requests();
     }
@@ -186,7 +186,7 @@ impl RecoveryCore {
             Message::MembershipWritten(written) => self.on_membership_written(written),
             Message::SegmentLookupReply(held) => self.on_lookup_reply(held),
             Message::Records(records) => self.on_records(records),
-            Message::AppendAck(ack) => self.on_copied(ack),
+            Message::AppendAck(ack) => self.on_copy_ack(ack),
             Message::Rejected(refused) => self.on_rejected(refused),
             Message::Images(images) => self.relay(images.to, images.epochs, message),
             Message::ImageRequest(ask) => self.relay(ask.to, ask.epochs, message),
@@ -197,7 +197,7 @@ impl RecoveryCore {
     /// Handles a segment's rejection. A seal request is only rejected because of a newer epoch. Any other request is
     /// retried by a tick, possibly at another segment.
     fn on_rejected(&mut self, refused: &Rejected) {
-        if let RejectReason::RecordsCollected { .. } = refused.reason {
+        if let RejectReason::RecordsGarbageCollected { .. } = refused.reason {
             return self.request_images(refused);
         }
         let RejectReason::Fenced { current } = refused.reason else { return };
@@ -214,16 +214,18 @@ impl RecoveryCore {
         let membership = group.reports.membership.epoch();
         // Leave the request outstanding: another, slower source may still have the records.
         let Some(candidate) = group.segment_for_request(refused.request) else { return };
-        let Some(above) = candidate.scl.filter(|_| self.state == RecoveryState::Copying) else { return };
-        candidate.transfer.expect_images();
+        let Some(changed_after) = candidate.scl.filter(|_| self.state == RecoveryState::Copying) else {
+            return;
+        };
+        candidate.copy_pacer.expect_images();
         let ask = ImageRequest {
             to: refused.from,
             from: candidate.segment,
             epochs: Epochs { volume: self.epoch, membership },
             source: FillSource::Recovery,
-            at: Lsn::ZERO,
+            read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            above,
+            changed_after,
             first_page: redoubt_page::PageId::new(0),
         };
         self.outputs.push_back((refused.from, Message::ImageRequest(ask)));
@@ -238,13 +240,13 @@ impl RecoveryCore {
         let Some(group) = self.groups.get_mut(to.pg.get() as usize) else { return };
         let Some(candidate) = group.segment_mut(to.segment) else { return };
         if matches!(message, Message::Images(_)) {
-            candidate.transfer.on_images();
+            candidate.copy_pacer.on_images();
         }
         self.outputs.push_back((to, message.clone()));
     }
 
     fn on_report(&mut self, report: &SealReport) {
-        let (epoch, is_contested) = (self.epoch, self.is_contested_by(report));
+        let (epoch, is_contested) = (self.epoch, self.shows_epoch_conflict(report));
         let base = self.decision.as_ref().map(|d| Arc::clone(&d.base_history));
         let Some(group) = self.groups.get_mut(report.from.pg.get() as usize) else { return };
         let known = group.reports.reports.iter().any(|r| r.from == report.from);
@@ -258,8 +260,8 @@ impl RecoveryCore {
         }
         candidate.history_epoch = report.history.epoch();
         candidate.membership_epoch = report.membership.epoch();
-        candidate.clean = report.is_healthy();
-        candidate.scl = base.and_then(|base| live_scl(report, &base));
+        candidate.is_undamaged = report.is_healthy();
+        candidate.scl = base.and_then(|base| untruncated_scl(report, &base));
         group.reports.reports.push(report.clone());
         if report.from.pg == PgId::new(0) {
             self.check_groups();
@@ -267,20 +269,20 @@ impl RecoveryCore {
         self.has_progressed = true;
     }
 
-    fn everyone_reported(&self) -> bool {
+    fn have_all_segments_reported(&self) -> bool {
         self.groups.iter().all(|g| g.reports.reports.len() == g.segments.len())
     }
 
     fn try_decide(&mut self) {
-        if self.decide(RequiredPromises::WriteQuorum) {
+        if self.decide(RequiredSealQuorum::WriteQuorum) {
             self.continue_copying();
         }
     }
 
     /// Tries to make the recovery decision. Returns whether the reports allowed one.
-    fn decide(&mut self, promises: RequiredPromises) -> bool {
+    fn decide(&mut self, promises: RequiredSealQuorum) -> bool {
         let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
-        match decide_with(self.epoch, self.allocation_limit, &reports, promises, self.bugs) {
+        match decide_with_quorum(self.epoch, self.lsn_allocation_limit, &reports, promises, self.bugs) {
             Ok(decision) => {
                 for group in &mut self.groups {
                     group.apply_base_history(&decision);
@@ -290,20 +292,21 @@ impl RecoveryCore {
                 return true;
             }
             Err(DecisionError::TooFewReports(_)) => {}
-            Err(undecided) => self.state = RecoveryState::Stuck(undecided),
+            Err(undecided) => self.state = RecoveryState::Undecidable(undecided),
         }
         false
     }
 
     fn continue_copying(&mut self) {
         if !self.try_end_sealing() {
-            if self.has_early_reads && self.state == RecoveryState::Copying {
+            if self.is_serving_early_reads && self.state == RecoveryState::Copying {
                 self.send_copies();
             }
             return;
         }
         let Some(decision) = &self.decision else { return };
-        let copied = self.groups.iter().zip(&decision.tails).all(|(g, tail)| g.is_copied(*tail));
+        let copied =
+            self.groups.iter().zip(&decision.group_tails).all(|(g, tail)| g.is_on_write_quorum(*tail));
         if self.state == RecoveryState::Copying && copied {
             self.state = RecoveryState::Truncating;
         }
@@ -317,7 +320,7 @@ impl RecoveryCore {
             RecoveryState::Copying if !self.is_sealed => {
                 self.send_seals();
                 self.send_memberships();
-                if self.has_early_reads {
+                if self.is_serving_early_reads {
                     self.send_copies();
                 }
             }
@@ -327,18 +330,23 @@ impl RecoveryCore {
             }
             RecoveryState::Truncating if self.is_history_deferred => {}
             RecoveryState::Truncating => self.send_histories(),
-            RecoveryState::Open | RecoveryState::Fenced(_) | RecoveryState::Stuck(_) => {}
+            RecoveryState::Open | RecoveryState::Fenced(_) | RecoveryState::Undecidable(_) => {}
         }
     }
 
     fn send_seals(&mut self) {
         let volume_epoch = self.epoch;
-        for to in self.addresses_where(|g, c| !g.has_reported(c.segment) && c.sealed_at != Some(self.ticks)) {
+        for to in self.matching_addresses(|g, c| {
+            !g.has_reported(c.segment) && c.seal_sent_tick != Some(self.tick_count)
+        }) {
             if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
-                candidate.sealed_at = Some(self.ticks);
+                candidate.seal_sent_tick = Some(self.tick_count);
             }
-            let request =
-                self.check.as_ref().map(|check| check.seal_request).unwrap_or_else(|| self.next_request_id());
+            let request = self
+                .verification
+                .as_ref()
+                .map(|check| check.seal_request)
+                .unwrap_or_else(|| self.next_request_id());
             self.outputs.push_back((to, Message::Seal(Seal { to, request, volume_epoch })));
         }
     }
@@ -349,18 +357,20 @@ impl RecoveryCore {
         let base = decision.base_history.epoch();
         // The new segments of a repair receive nothing until sealing is complete (rule 20).
         let may_get = |g: &GroupProgress, segment| {
-            g.reports.reports.iter().any(|r| r.from.segment == segment && (r.joined || self.is_sealed))
+            g.reports.reports.iter().any(|r| r.from.segment == segment && (r.has_joined || self.is_sealed))
         };
-        for to in self.addresses_where(|g, c| may_get(g, c.segment) && !c.transfer.is_busy && c.clean) {
+        for to in self.matching_addresses(|g, c| {
+            may_get(g, c.segment) && !c.copy_pacer.is_awaiting_response && c.is_undamaged
+        }) {
             let group = &self.groups[to.pg.get() as usize];
-            let tail = decision.tails[to.pg.get() as usize];
+            let tail = decision.group_tails[to.pg.get() as usize];
             let Some(candidate) = group.segments.iter().find(|c| c.segment == to.segment) else {
                 continue;
             };
-            let CopyPacer { request: mut open_request, max_bytes, retries, .. } = candidate.transfer;
+            let CopyPacer { request: mut open_request, max_bytes, retries, .. } = candidate.copy_pacer;
             let message = match candidate.scl {
                 scl if candidate.history_epoch < base
-                    || self.has_early_reads && !candidate.serves_reads
+                    || self.is_serving_early_reads && !candidate.can_serve_reads
                     || (candidate.history_epoch > base && scl < Some(tail)) =>
                 {
                     // Install the base history first. Either the segment missed earlier writers and must drop what they
@@ -372,15 +382,15 @@ impl RecoveryCore {
                     (to, Message::WriteHistory(WriteHistory { to, request, volume_epoch, history }))
                 }
                 Some(scl) if scl < tail => {
-                    let Some(source) = group.copy_source(tail, base, retries) else { continue };
+                    let Some(source) = group.choose_copy_source(tail, base, retries) else { continue };
                     let from = Address { pg: to.pg, segment: source };
                     let request = *open_request.get_or_insert_with(|| self.next_request_id());
                     let fetch = FetchRecords {
                         to: from,
                         request,
                         volume_epoch: self.epoch,
-                        after: scl,
-                        upto: tail,
+                        after_lsn: scl,
+                        upto_lsn: tail,
                         max_bytes,
                     };
                     (from, Message::FetchRecords(fetch))
@@ -388,7 +398,8 @@ impl RecoveryCore {
                 _ => continue,
             };
             if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
-                (candidate.transfer.is_busy, candidate.transfer.request) = (true, open_request);
+                (candidate.copy_pacer.is_awaiting_response, candidate.copy_pacer.request) =
+                    (true, open_request);
             }
             self.outputs.push_back(message);
         }
@@ -397,7 +408,7 @@ impl RecoveryCore {
     /// Resends seal requests to the segments that have not reported, because once sealed they can receive copies and
     /// help form a write quorum.
     fn resend_seals(&mut self) {
-        if self.ticks > 0 {
+        if self.tick_count > 0 {
             self.send_seals();
         }
     }
@@ -406,7 +417,7 @@ impl RecoveryCore {
     fn send_histories(&mut self) {
         let Some(history) = self.decision.as_ref().map(|d| Arc::clone(&d.history)) else { return };
         let volume_epoch = self.epoch;
-        for to in self.addresses_where(|_, c| c.history_epoch < volume_epoch) {
+        for to in self.matching_addresses(|_, c| c.history_epoch < volume_epoch) {
             let request = self.next_request_id();
             let history = Arc::clone(&history);
             let write = WriteHistory { to, request, volume_epoch, history };
@@ -414,7 +425,7 @@ impl RecoveryCore {
         }
     }
 
-    fn addresses_where(&self, wanted: impl Fn(&GroupProgress, &SegmentProgress) -> bool) -> Vec<Address> {
+    fn matching_addresses(&self, wanted: impl Fn(&GroupProgress, &SegmentProgress) -> bool) -> Vec<Address> {
         let mut found = Vec::new();
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             let wanted = group.segments.iter().filter(|c| wanted(group, c));
@@ -429,23 +440,23 @@ impl RecoveryCore {
         };
         let Some(group) = self.groups.get_mut(records.from.pg.get() as usize) else { return };
         let Some(candidate) = group.segment_for_request(records.request) else { return };
-        candidate.transfer.request = None;
+        candidate.copy_pacer.request = None;
         let to = Address { segment: candidate.segment, ..records.from };
         let Some(decision) = &self.decision else { return };
         let membership = group.reports.membership.epoch();
-        let fill = Fill {
+        let fill = GapFill {
             to,
             epochs: Epochs { volume: self.epoch, membership },
             source: FillSource::Recovery,
             vdl: decision.persisted_vdl,
-            pg_tail: decision.persisted_tails[to.pg.get() as usize],
+            pg_tail: decision.persisted_group_tails[to.pg.get() as usize],
             batch,
         };
-        self.outputs.push_back((to, Message::Fill(fill)));
+        self.outputs.push_back((to, Message::GapFill(fill)));
     }
 
     /// Handles a segment's acknowledgement of copied records.
-    fn on_copied(&mut self, ack: &AppendAck) {
+    fn on_copy_ack(&mut self, ack: &AppendAck) {
         if ack.volume_epoch != self.epoch || self.state != RecoveryState::Copying {
             return;
         }
@@ -460,7 +471,7 @@ impl RecoveryCore {
         // flush finishes.
         if candidate.scl < Some(ack.scl) {
             candidate.scl = Some(ack.scl);
-            candidate.transfer.on_progress();
+            candidate.copy_pacer.on_progress();
             self.has_progressed = true;
         }
     }
@@ -472,23 +483,23 @@ impl RecoveryCore {
             return;
         }
         let Some(candidate) = group.segment_mut(written.from.segment) else { return };
-        if !core::mem::replace(&mut candidate.serves_reads, true) && self.has_early_reads {
-            candidate.transfer.is_busy = false;
+        if !core::mem::replace(&mut candidate.can_serve_reads, true) && self.is_serving_early_reads {
+            candidate.copy_pacer.is_awaiting_response = false;
         }
         // Once the segment has this recovery's history, a response about the base history is stale.
         if written.history_epoch != candidate.history_epoch && candidate.history_epoch < epoch {
             candidate.history_epoch = written.history_epoch;
             candidate.scl = Some(written.scl);
-            candidate.transfer.on_progress();
+            candidate.copy_pacer.on_progress();
         }
         self.has_progressed = true;
     }
 
-    fn open_if_truncated(&mut self) {
+    fn open_if_history_durable(&mut self) {
         let epoch = self.epoch;
         let voided = self.groups.iter().all(|g| {
             let has = |s: SegmentId| g.segments.iter().any(|c| c.segment == s && c.history_epoch == epoch);
-            g.reports.membership.write().is_met(has)
+            g.reports.membership.write_quorum().is_satisfied(has)
         });
         if voided {
             self.state = RecoveryState::Open;
@@ -511,9 +522,9 @@ impl RecoveryCore {
         max_straggler_bytes: u64,
     ) -> Option<WriterStart> {
         let decision = self.decision.as_ref().filter(|_| self.is_readable())?;
-        let groups = self.groups.iter().zip(&decision.tails).map(|(group, tail)| GroupStart {
+        let groups = self.groups.iter().zip(&decision.group_tails).map(|(group, tail)| GroupStart {
             membership: Arc::clone(&group.reports.membership),
-            tail: *tail,
+            tail_lsn: *tail,
         });
         Some(WriterStart {
             volume_epoch: self.epoch,
@@ -522,7 +533,7 @@ impl RecoveryCore {
             vdl: decision.vdl,
             read_floor: decision.read_floor,
             groups: groups.collect(),
-            allocation_limit: self.allocation_limit,
+            lsn_allocation_limit: self.lsn_allocation_limit,
             max_unacked_bytes,
             max_straggler_bytes,
         })
@@ -536,10 +547,10 @@ impl SegmentProgress {
             scl: None,
             history_epoch: VolumeEpoch::ZERO,
             membership_epoch: MembershipEpoch::default(),
-            clean: false,
-            serves_reads: false,
-            transfer: CopyPacer::new(),
-            sealed_at: None,
+            is_undamaged: false,
+            can_serve_reads: false,
+            copy_pacer: CopyPacer::new(),
+            seal_sent_tick: None,
         }
     }
 }
@@ -551,7 +562,7 @@ impl GroupProgress {
 
     /// The segment for which this request is fetching records.
     fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
-        self.segments.iter_mut().find(|c| c.transfer.request == Some(request))
+        self.segments.iter_mut().find(|c| c.copy_pacer.request == Some(request))
     }
 
     fn has_reported(&self, segment: SegmentId) -> bool {
@@ -562,22 +573,23 @@ impl GroupProgress {
     fn apply_base_history(&mut self, decision: &RecoveryDecision) {
         for candidate in &mut self.segments {
             let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);
-            candidate.scl = report.and_then(|r| live_scl(r, &decision.base_history));
+            candidate.scl = report.and_then(|r| untruncated_scl(r, &decision.base_history));
         }
     }
 
     /// Whether a write quorum has all records up to `tail`.
-    fn is_copied(&self, tail: Lsn) -> bool {
+    fn is_on_write_quorum(&self, tail: Lsn) -> bool {
         let has = |s: SegmentId| {
-            self.segments.iter().any(|c| c.segment == s && c.clean && c.scl.is_some_and(|l| l >= tail))
+            self.segments.iter().any(|c| c.segment == s && c.is_undamaged && c.scl.is_some_and(|l| l >= tail))
         };
-        self.reports.membership.write().is_met(has)
+        self.reports.membership.write_quorum().is_satisfied(has)
     }
 
     /// Chooses a segment to copy from that has all records up to `tail`. Each attempt picks a different one.
-    fn copy_source(&self, tail: Lsn, base: VolumeEpoch, attempt: usize) -> Option<SegmentId> {
-        let holds =
-            |c: &&SegmentProgress| c.clean && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail);
+    fn choose_copy_source(&self, tail: Lsn, base: VolumeEpoch, attempt: usize) -> Option<SegmentId> {
+        let holds = |c: &&SegmentProgress| {
+            c.is_undamaged && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail)
+        };
         let mut holders: Vec<SegmentId> = self.segments.iter().filter(holds).map(|c| c.segment).collect();
         holders.sort_by_key(|segment| !self.reports.membership.is_full(*segment));
         holders.get(attempt.checked_rem(holders.len())?).copied()

@@ -12,10 +12,10 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 /// How far the wall clock and the monotonic clock may disagree between two readings without that counting as a jump of
 /// the wall clock.
-const TOLERANCE_US: u64 = 250_000;
+const JUMP_TOLERANCE_US: u64 = 250_000;
 /// The largest backward step of the clock that counts as a normal adjustment, or as the difference between two
 /// machines. Such a step does not make all times within a period of downtime ambiguous.
-const ADJUSTMENT_US: i64 = 60_000_000;
+const MAX_CLOCK_ADJUSTMENT_US: i64 = 60_000_000;
 /// The maximum number of clock readings that may wait to be archived. Beyond it, further clock jumps are merged into
 /// the last one.
 const MAX_PENDING_STAMPS: usize = 192;
@@ -23,7 +23,7 @@ const MAX_PENDING_STAMPS: usize = 192;
 /// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the clock of the writer of
 /// `epoch` showed `time_us`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp {
+pub struct ClockStamp {
     /// A consistency point: the VDL at the time of the reading.
     pub lsn: Lsn,
     /// The time in microseconds since 1970, or [`ClockStamp::JUMP_MARKER_US`].
@@ -32,29 +32,30 @@ pub struct Stamp {
     pub epoch: VolumeEpoch,
 }
 
-impl Stamp {
+impl ClockStamp {
     /// The special time value that marks a jump of the wall clock. Code that does not know about such markers reads it
     /// as a time in 1970, which is harmless because no commit is earlier.
-    pub const MARK_US: i64 = 0;
+    pub const JUMP_MARKER_US: i64 = 0;
 }
 
 /// Detects jumps of one writer's wall clock.
 #[derive(Debug, Default)]
 pub struct ClockJumpDetector {
-    last: Option<(Stamp, i64)>,
-    pending_stamps: VecDeque<Stamp>,
+    last_reading: Option<(ClockStamp, i64)>,
+    pending_stamps: VecDeque<ClockStamp>,
 }
 
 impl ClockJumpDetector {
     /// Records a reading of both clocks. Returns how far the wall clock has jumped since the last reading, if it has.
-    pub fn observe(&mut self, now: Stamp, monotonic_us: i64) -> Option<i64> {
-        let (before, before_us) = self.last.replace((now, monotonic_us))?;
+    pub fn record_reading(&mut self, now: ClockStamp, monotonic_us: i64) -> Option<i64> {
+        let (before, before_us) = self.last_reading.replace((now, monotonic_us))?;
         let jump_us = now.time_us.saturating_sub(before.time_us).saturating_sub(monotonic_us - before_us);
-        if jump_us.unsigned_abs() <= TOLERANCE_US {
+        if jump_us.unsigned_abs() <= JUMP_TOLERANCE_US {
             return None;
         }
         if self.pending_stamps.len() < MAX_PENDING_STAMPS {
-            self.pending_stamps.extend([before, Stamp { time_us: Stamp::MARK_US, ..before }]);
+            self.pending_stamps
+                .extend([before, ClockStamp { time_us: ClockStamp::JUMP_MARKER_US, ..before }]);
         } else {
             self.pending_stamps.pop_back();
         }
@@ -64,7 +65,7 @@ impl ClockJumpDetector {
 
     /// The next clock stamp that must be archived before any newer reading. It is the reading before or after a clock
     /// jump, or the jump marker between the two.
-    pub fn next_pending_stamp(&self) -> Option<Stamp> {
+    pub fn next_pending_stamp(&self) -> Option<ClockStamp> {
         self.pending_stamps.front().copied()
     }
 
@@ -77,46 +78,46 @@ impl ClockJumpDetector {
 /// The range of the log that contains a target time: the writer's clock passed that time while these records were
 /// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crossing {
+pub struct LogRangeForTime {
     /// The start of the range. Commits up to this clock stamp precede the target time, whatever their timestamps.
     /// Within the range, their timestamps decide.
-    pub from: Stamp,
+    pub lower_bound: ClockStamp,
     /// The LSN of the last clock reading before the target time.
-    pub last_before: Lsn,
+    pub last_lsn_before_target: Lsn,
     /// The end of the range. Commits above this LSN follow the target time, whatever their timestamps.
-    pub upto: Lsn,
+    pub upper_bound: Lsn,
 }
 
 /// The result of looking up a time in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TimeLocation {
+pub enum TimeLookupResult {
     /// The time is before the log's first clock reading, or after its last.
-    Outside,
+    OutOfRange,
     /// The time maps to one position in the log.
-    At {
+    Found {
         /// The range of the log in which the clock passed the time.
-        crossing: Crossing,
+        range: LogRangeForTime,
         /// Whether some clock readings contradict the result: they are before the range but have a later time, or after
         /// it but have an earlier time.
-        is_disputed: bool,
+        has_conflicting_stamps: bool,
     },
     /// The clock has shown this time more than once, or may have passed it only because it was wrong.
-    Ambiguous(Vec<Crossing>),
+    Ambiguous(Vec<LogRangeForTime>),
 }
 
 /// Finds the range of the log that contains a wall clock time, given the log's clock readings in log order.
-pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> TimeLocation {
-    let readings = readings(stamps);
+pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i64) -> TimeLookupResult {
+    let readings = clock_readings(stamps);
     let time = |at: usize| readings[at].1.time_us;
     let crossing = |at: usize| {
         // Go back up to two stamps: a stamp's VDL is read after its time, much later if there is a backlog, but always
         // before the time of the stamp after next.
-        let steady = (0..at).rev().take(2).take_while(|at| readings[*at].0 == Interval::Steady).count();
+        let steady = (0..at).rev().take(2).take_while(|at| readings[*at].0 == IntervalKind::Steady).count();
         let from = Some(at - 1 - steady).filter(|from| *from > 0).map(|from| readings[from].1);
-        Crossing {
-            from: from.unwrap_or_default(),
-            last_before: readings[at - 1].1.lsn,
-            upto: readings[at].1.lsn,
+        LogRangeForTime {
+            lower_bound: from.unwrap_or_default(),
+            last_lsn_before_target: readings[at - 1].1.lsn,
+            upper_bound: readings[at].1.lsn,
         }
     };
     let divides = |at: usize, below_us: i64, above_us: i64| {
@@ -124,7 +125,11 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Tim
     };
     let is_skipped_rightly = |at: usize| {
         let slack_us = |at: usize| {
-            if time(at).abs_diff(time_us) > ADJUSTMENT_US.unsigned_abs() { ADJUSTMENT_US } else { 0 }
+            if time(at).abs_diff(time_us) > MAX_CLOCK_ADJUSTMENT_US.unsigned_abs() {
+                MAX_CLOCK_ADJUSTMENT_US
+            } else {
+                0
+            }
         };
         let (below_us, above_us) = (time(at - 1) + slack_us(at - 1), time(at) - slack_us(at));
         divides(at, below_us, above_us)
@@ -132,24 +137,25 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Tim
     };
     let all: Vec<_> =
         (1..readings.len()).filter(|at| time(at - 1) < time_us && time_us <= time(*at)).collect();
-    let shown: Vec<_> = all.iter().copied().filter(|at| readings[*at].0 == Interval::Steady).collect();
+    let shown: Vec<_> = all.iter().copied().filter(|at| readings[*at].0 == IntervalKind::Steady).collect();
     match (&shown[..], &all[..]) {
-        (_, []) => TimeLocation::Outside,
-        (&[at], _) => {
-            TimeLocation::At { crossing: crossing(at), is_disputed: !divides(at, time_us, time_us) }
-        }
+        (_, []) => TimeLookupResult::OutOfRange,
+        (&[at], _) => TimeLookupResult::Found {
+            range: crossing(at),
+            has_conflicting_stamps: !divides(at, time_us, time_us),
+        },
         ([], &[at]) if is_skipped_rightly(at) => {
-            TimeLocation::At { crossing: crossing(at), is_disputed: false }
+            TimeLookupResult::Found { range: crossing(at), has_conflicting_stamps: false }
         }
-        _ => TimeLocation::Ambiguous(all.into_iter().map(crossing).collect()),
+        _ => TimeLookupResult::Ambiguous(all.into_iter().map(crossing).collect()),
     }
 }
 
 /// Estimates how much of the first interval in `readings` was clock error rather than real time, from later backward
 /// steps of the clock. Each backward step is attributed to the last downtime or jump before it that was at least as
 /// long.
-fn corrected_error_us(readings: &[(Interval, Stamp)]) -> i64 {
-    let unwatched = readings.windows(2).filter(|pair| pair[1].0 != Interval::Steady);
+fn corrected_error_us(readings: &[(IntervalKind, ClockStamp)]) -> i64 {
+    let unwatched = readings.windows(2).filter(|pair| pair[1].0 != IntervalKind::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
     let (first_us, mut longest_us, mut sum_us) = (steps_us.next().unwrap_or(0), 0, 0_i64);
     for step_us in steps_us {
@@ -166,19 +172,19 @@ fn corrected_error_us(readings: &[(Interval, Stamp)]) -> i64 {
 /// It excludes jumps, and time by which the clock was later set back. It also excludes the longest period without a
 /// writer, because the next writer may have started with a wrong clock. For the same reason, each other such period
 /// counts for at most `max_per_downtime_us`.
-pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, max_per_downtime_us: u64) -> u64 {
+pub fn min_elapsed_us(stamps: impl IntoIterator<Item = ClockStamp>, max_per_downtime_us: u64) -> u64 {
     let (mut sum_us, mut longest_us, mut end_us) = (0_u64, 0, i64::MAX);
-    for pair in readings(stamps).windows(2).rev() {
+    for pair in clock_readings(stamps).windows(2).rev() {
         let ((_, from), (interval, to)) = (pair[0], pair[1]);
         end_us = end_us.min(to.time_us);
         let length_us = end_us.saturating_sub(from.time_us).max(0).cast_unsigned();
         let counted_us = match interval {
-            Interval::Steady => length_us,
-            Interval::Jump => 0,
-            Interval::Restart if length_us > longest_us => {
+            IntervalKind::Steady => length_us,
+            IntervalKind::Jump => 0,
+            IntervalKind::Restart if length_us > longest_us => {
                 core::mem::replace(&mut longest_us, length_us).min(max_per_downtime_us)
             }
-            Interval::Restart => length_us.min(max_per_downtime_us),
+            IntervalKind::Restart => length_us.min(max_per_downtime_us),
         };
         sum_us = sum_us.saturating_add(counted_us);
     }
@@ -187,7 +193,7 @@ pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, max_per_downtime_us: 
 
 /// What happened between two clock readings.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Interval {
+enum IntervalKind {
     Steady,
     Restart,
     Jump,
@@ -195,19 +201,19 @@ enum Interval {
 
 /// Returns each clock reading with the kind of interval that precedes it. Jump markers are skipped. So are the stamps
 /// of objects archived from a backlog, which only repeat the previous time.
-fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
-    let (mut readings, mut is_marked) = (Vec::<(Interval, Stamp)>::new(), false);
+fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(IntervalKind, ClockStamp)> {
+    let (mut readings, mut is_marked) = (Vec::<(IntervalKind, ClockStamp)>::new(), false);
     for stamp in stamps {
         let interval = match readings.last() {
-            _ if stamp.time_us == Stamp::MARK_US => {
+            _ if stamp.time_us == ClockStamp::JUMP_MARKER_US => {
                 is_marked = true;
                 continue;
             }
             // A deposed writer's objects can overlap its successor's.
             Some((_, last)) if stamp.time_us == last.time_us || stamp.lsn < last.lsn => continue,
-            Some((_, last)) if is_marked || stamp.time_us < last.time_us => Interval::Jump,
-            Some((_, last)) if stamp.epoch == last.epoch => Interval::Steady,
-            _ => Interval::Restart,
+            Some((_, last)) if is_marked || stamp.time_us < last.time_us => IntervalKind::Jump,
+            Some((_, last)) if stamp.epoch == last.epoch => IntervalKind::Steady,
+            _ => IntervalKind::Restart,
         };
         readings.push((interval, stamp));
         is_marked = false;
@@ -220,32 +226,35 @@ mod tests {
     use super::*;
 
     /// Whether a time can be located in a log with these clock readings, which are given as (epoch, seconds).
-    fn is_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
-        let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| Stamp {
+    fn is_time_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
+        let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| ClockStamp {
             lsn: Lsn::new(lsn),
             time_us: time_s * 1_000_000,
             epoch: VolumeEpoch::new(*epoch),
         });
-        matches!(locate_time(stamps, time_s * 1_000_000), TimeLocation::At { .. })
+        matches!(find_time_in_log(stamps, time_s * 1_000_000), TimeLookupResult::Found { .. })
     }
 
     #[test]
     fn a_late_clock_correction_shortens_an_earlier_downtime() {
         // The second writer actually started at time 2000.
         let stamps = [(1, 1), (1, 1000), (2, 5000), (2, 20_000), (2, 17_000)];
-        assert!(is_found(&stamps, 1500));
-        assert!(!is_found(&stamps, 3000));
+        assert!(is_time_found(&stamps, 1500));
+        assert!(!is_time_found(&stamps, 3000));
     }
 
     #[test]
     fn correcting_a_later_jump_does_not_affect_a_downtime() {
-        assert!(is_found(&[(1, 1), (1, 1000), (2, 5000), (2, 6000), (2, 0), (2, 9001), (2, 6002)], 3000));
+        assert!(is_time_found(
+            &[(1, 1), (1, 1000), (2, 5000), (2, 6000), (2, 0), (2, 9001), (2, 6002)],
+            3000
+        ));
     }
 
     #[test]
     fn small_clock_steps_make_only_the_ends_of_a_downtime_ambiguous() {
         let stamps = [(1, 1), (1, 1002), (2, 1000), (3, 5000), (4, 4998)];
-        assert!(is_found(&stamps, 3000));
-        assert!(!is_found(&stamps, 4990));
+        assert!(is_time_found(&stamps, 3000));
+        assert!(!is_time_found(&stamps, 4990));
     }
 }

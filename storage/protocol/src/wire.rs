@@ -17,7 +17,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, PageId};
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::codec::{DecodeError, Decoder, Encoder};
-use crate::comparison::RangeForm;
+use crate::comparison::RangeReplyFormat;
 use crate::ids::RequestId;
 use crate::message::*;
 use crate::rejection::RejectReason;
@@ -97,7 +97,7 @@ impl Message {
         }
         let body = frame.slice(FRAME_HEADER_BYTES..frame.len());
         let mut reader = Decoder::new(&body);
-        let address = Address { pg: reader.pg()?, segment: reader.segment()? };
+        let address = Address { pg: reader.pg()?, segment: reader.segment_id()? };
         let message = decode_body(header[1], address, &mut reader, &body)?;
         reader.finish()?;
         Ok(message)
@@ -119,15 +119,15 @@ impl Message {
             Message::CreateSegment(_) => 12,
             Message::FetchRecords(_) => 13,
             Message::Records(_) => 14,
-            Message::Fill(_) => 15,
+            Message::GapFill(_) => 15,
             Message::GapRequest(_) => 16,
             Message::StatusRequest(_) => 17,
             Message::Status(_) => 18,
             Message::ImageRequest(_) => 19,
-            Message::Images(Images { images: PageImages::Whole(_), .. }) => 20,
-            Message::ReadRange(ReadRange { form: RangeForm::Pages, .. }) => 21,
+            Message::Images(Images { images: PageImages::FullImages(_), .. }) => 20,
+            Message::ReadRange(ReadRange { reply_format: RangeReplyFormat::Pages, .. }) => 21,
             Message::RangeReply(_) => 22,
-            Message::PackedAppend(_) => 23,
+            Message::CompressedAppend(_) => 23,
             Message::SegmentLookup(_) => 24,
             Message::SegmentLookupReply(_) => 25,
             Message::Images(_) => 26,
@@ -138,7 +138,9 @@ impl Message {
     fn encode_body(&self, w: &mut Encoder<'_>) -> Option<SharedBytes> {
         match self {
             Message::Append(m) => return data::write_append(w, m, m.batch.as_ref().map(RecordBatch::bytes)),
-            Message::PackedAppend(m) => return data::write_append(w, &m.head, Some(&m.blocks)),
+            Message::CompressedAppend(m) => {
+                return data::write_append(w, &m.header, Some(&m.compressed_blocks));
+            }
             Message::AppendAck(m) => {
                 w.u64(m.volume_epoch.get());
                 w.lsn(m.scl);
@@ -151,7 +153,7 @@ impl Message {
             Message::ReadRange(m) => return data::write_range_request(w, m),
             Message::RangeReply(m) => {
                 w.u64(m.request.get());
-                return Some(m.parts.clone());
+                return Some(m.encoded_pages.clone());
             }
             Message::PageReply(m) => {
                 w.u64(m.request.get());
@@ -193,15 +195,15 @@ impl Message {
             Message::FetchRecords(m) => {
                 w.u64(m.request.get());
                 w.u64(m.volume_epoch.get());
-                w.lsn(m.after);
-                w.lsn(m.upto);
+                w.lsn(m.after_lsn);
+                w.lsn(m.upto_lsn);
                 w.u32(m.max_bytes);
             }
             Message::Records(m) => {
                 w.u64(m.request.get());
                 return m.batch.as_ref().map(|b| b.bytes().clone());
             }
-            Message::Fill(m) => {
+            Message::GapFill(m) => {
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
                 w.lsn(m.vdl);
@@ -212,7 +214,7 @@ impl Message {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 w.lsn(m.scl);
-                w.lsn(m.upto);
+                w.lsn(m.gap_end);
             }
             Message::StatusRequest(m) => w.u64(m.request.get()),
             Message::Status(m) => write_status(w, m),
@@ -222,17 +224,17 @@ impl Message {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
-                [m.at, m.pg_tail, m.above].into_iter().for_each(|l| w.lsn(l));
+                [m.read_point, m.pg_tail, m.changed_after].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
             }
             Message::Images(m) => {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
-                [m.at, m.pg_tail, m.above].into_iter().for_each(|l| w.lsn(l));
+                [m.read_point, m.pg_tail, m.changed_after].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
                 w.u64(m.next_page.map_or(u64::MAX, |p| p.get()));
-                return images::write(w, &m.images);
+                return images::write_page_images(w, &m.images);
             }
         }
         None
@@ -254,8 +256,8 @@ fn write_fill_source(w: &mut Encoder<'_>, source: FillSource) {
 fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
     w.u64(m.request.get());
     w.u64(m.volume_epoch.get());
-    w.bool(m.joined);
-    w.bool(m.clean);
+    w.bool(m.has_joined);
+    w.bool(m.is_undamaged);
     [m.scl, m.persisted_vdl, m.read_floor, m.chain_base].into_iter().for_each(|l| w.lsn(l));
     w.membership(&m.membership);
     w.history(&m.history);
@@ -264,7 +266,7 @@ fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
     let mut at = Lsn::ZERO;
     for run in &m.chain {
         w.varint(run.first.records_since(at));
-        w.varint(run.first.records_since(run.prev_volume));
+        w.varint(run.first.records_since(run.prev_volume_lsn));
         w.varint(run.last.records_since(run.first));
         at = run.last;
     }
@@ -281,11 +283,11 @@ fn write_status(w: &mut Encoder<'_>, m: &Status) {
     w.u64(m.volume_epoch.get());
     w.u64(m.history_epoch.get());
     w.u64(m.membership_epoch.get());
-    [m.scl, m.highest_received, m.persisted_vdl, m.coalesced, m.read_floor]
+    [m.scl, m.highest_received_lsn, m.persisted_vdl, m.coalesced_lsn, m.read_floor]
         .into_iter()
         .for_each(|l| w.lsn(l));
-    w.bool(m.joined);
-    w.bool(m.clean);
+    w.bool(m.has_joined);
+    w.bool(m.is_undamaged);
 }
 
 fn write_reject_reason(w: &mut Encoder<'_>, reason: RejectReason) {
@@ -295,7 +297,7 @@ fn write_reject_reason(w: &mut Encoder<'_>, reason: RejectReason) {
         RejectReason::StaleMembership { current } => (3, current.get()),
         RejectReason::NeedMembership { installed } => (4, installed.get()),
         RejectReason::Behind { scl } => (5, scl.get()),
-        RejectReason::BelowReadFloor { floor } => (6, floor.get()),
+        RejectReason::BelowReadFloor { read_floor } => (6, read_floor.get()),
         RejectReason::UnknownSegment => (7, 0),
         RejectReason::WrongPage => (8, 0),
         RejectReason::BadRecords => (9, 0),
@@ -303,8 +305,8 @@ fn write_reject_reason(w: &mut Encoder<'_>, reason: RejectReason) {
         RejectReason::LogDead => (11, 0),
         RejectReason::Damaged => (12, 0),
         RejectReason::OutOfSpace => (13, 0),
-        RejectReason::RecordsCollected { floor } => (14, floor.get()),
-        RejectReason::HistoryTooDeep { linked } => (15, linked.get()),
+        RejectReason::RecordsGarbageCollected { collected_lsn } => (14, collected_lsn.get()),
+        RejectReason::TruncationTooDeep { untracked_lsn } => (15, untracked_lsn.get()),
         RejectReason::NoPages => (16, 0),
     };
     w.u8(code);
@@ -322,41 +324,41 @@ fn decode_body(
         2 => Message::AppendAck(AppendAck { from: address, volume_epoch: r.volume_epoch()?, scl: r.lsn()? }),
         3 => Message::Rejected(Rejected {
             from: address,
-            request: r.request()?,
+            request: r.request_id()?,
             reason: read_reject_reason(r)?,
         }),
         4 => Message::ReadPage(data::read_page_request(address, r)?),
         5 => read_page_reply(address, r, body)?,
-        6 => Message::Seal(Seal { to: address, request: r.request()?, volume_epoch: r.volume_epoch()? }),
+        6 => Message::Seal(Seal { to: address, request: r.request_id()?, volume_epoch: r.volume_epoch()? }),
         7 => Message::SealReport(Box::new(read_seal_report(address, r)?)),
         8 => Message::WriteHistory(WriteHistory {
             to: address,
-            request: r.request()?,
+            request: r.request_id()?,
             volume_epoch: r.volume_epoch()?,
             history: Arc::new(r.history()?),
         }),
         9 => Message::HistoryWritten(HistoryWritten {
             from: address,
-            request: r.request()?,
+            request: r.request_id()?,
             volume_epoch: r.volume_epoch()?,
             history_epoch: r.volume_epoch()?,
             scl: r.lsn()?,
         }),
         10 => Message::WriteMembership(WriteMembership {
             to: address,
-            request: r.request()?,
+            request: r.request_id()?,
             volume_epoch: r.volume_epoch()?,
             membership: Arc::new(r.membership()?),
         }),
         11 => Message::MembershipWritten(MembershipWritten {
             from: address,
-            request: r.request()?,
+            request: r.request_id()?,
             membership_epoch: r.membership_epoch()?,
         }),
         12 => Message::CreateSegment(Box::new(CreateSegment {
             to: address,
-            request: r.request()?,
-            volume: r.volume()?,
+            request: r.request_id()?,
+            volume: r.volume_id()?,
             segment_pages: r.u64()?,
             volume_epoch: r.volume_epoch()?,
             history: Arc::new(r.history()?),
@@ -364,17 +366,17 @@ fn decode_body(
         })),
         13 => Message::FetchRecords(FetchRecords {
             to: address,
-            request: r.request()?,
+            request: r.request_id()?,
             volume_epoch: r.volume_epoch()?,
-            after: r.lsn()?,
-            upto: r.lsn()?,
+            after_lsn: r.lsn()?,
+            upto_lsn: r.lsn()?,
             max_bytes: r.u32()?,
         }),
         14 => {
-            let request = r.request()?;
+            let request = r.request_id()?;
             Message::Records(Records { from: address, request, batch: read_batch(r, body)? })
         }
-        15 => Message::Fill(Fill {
+        15 => Message::GapFill(GapFill {
             to: address,
             epochs: read_epochs(r)?,
             source: read_fill_source(r)?,
@@ -384,31 +386,31 @@ fn decode_body(
         }),
         16 => Message::GapRequest(GapRequest {
             to: address,
-            from: r.segment()?,
+            from: r.segment_id()?,
             epochs: read_epochs(r)?,
             scl: r.lsn()?,
-            upto: r.lsn()?,
+            gap_end: r.lsn()?,
         }),
-        17 => Message::StatusRequest(StatusRequest { to: address, request: r.request()? }),
+        17 => Message::StatusRequest(StatusRequest { to: address, request: r.request_id()? }),
         18 => Message::Status(read_status(address, r)?),
         19 => Message::ImageRequest(ImageRequest {
             to: address,
-            from: r.segment()?,
+            from: r.segment_id()?,
             epochs: read_epochs(r)?,
             source: read_fill_source(r)?,
-            at: r.lsn()?,
+            read_point: r.lsn()?,
             pg_tail: r.lsn()?,
-            above: r.lsn()?,
+            changed_after: r.lsn()?,
             first_page: read_page_id(r)?,
         }),
         20 | 26 => read_images(kind, address, r, body)?,
         21 | 27 => data::read_range_request(kind, address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
-            request: r.request()?,
-            parts: read_rest(r, body)?,
+            request: r.request_id()?,
+            encoded_pages: read_rest(r, body)?,
         }),
-        23 => data::read_packed(address, r, body)?,
+        23 => data::read_compressed_append(address, r, body)?,
         24 => Message::SegmentLookup(SegmentLookup::decode(address, r)?),
         25 => SegmentLookupReply::decode(address, r)?,
         other => return Err(DecodeError::Kind(other)),
@@ -437,7 +439,7 @@ fn read_batch(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<RecordBa
 }
 
 fn read_page_reply(from: Address, r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
-    let request: RequestId = r.request()?;
+    let request: RequestId = r.request_id()?;
     let image = read_rest(r, body)?;
     if image.is_empty() || image.len() > PAGE_BYTES {
         return Err(DecodeError::OutOfRange { field: "page image length", value: image.len() as u64 });
@@ -451,8 +453,8 @@ fn read_images(
     r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    let (from, epochs, source) = (r.segment()?, read_epochs(r)?, read_fill_source(r)?);
-    let (at, pg_tail, above) = (r.lsn()?, r.lsn()?, r.lsn()?);
+    let (from, epochs, source) = (r.segment_id()?, read_epochs(r)?, read_fill_source(r)?);
+    let (read_point, pg_tail, changed_after) = (r.lsn()?, r.lsn()?, r.lsn()?);
     let first_page = read_page_id(r)?;
     let next_page = match r.u64()? {
         u64::MAX => None,
@@ -461,15 +463,16 @@ fn read_images(
             Some(page.ok_or(DecodeError::OutOfRange { field: "next page", value })?)
         }
     };
-    let images = if kind == 20 { images::read_whole(r, body)? } else { images::read_stored(r, body)? };
+    let images =
+        if kind == 20 { images::read_full_images(r, body)? } else { images::read_stored_pages(r, body)? };
     Ok(Message::Images(Images {
         to,
         from,
         epochs,
         source,
-        at,
+        read_point,
         pg_tail,
-        above,
+        changed_after,
         first_page,
         next_page,
         images,
@@ -487,10 +490,10 @@ fn read_fill_source(r: &mut Decoder<'_>) -> Result<FillSource, DecodeError> {
 fn read_seal_report(from: Address, r: &mut Decoder<'_>) -> Result<SealReport, DecodeError> {
     Ok(SealReport {
         from,
-        request: r.request()?,
+        request: r.request_id()?,
         volume_epoch: r.volume_epoch()?,
-        joined: r.bool("joined")?,
-        clean: r.bool("clean")?,
+        has_joined: r.bool("joined")?,
+        is_undamaged: r.bool("clean")?,
         scl: r.lsn()?,
         persisted_vdl: r.lsn()?,
         read_floor: r.lsn()?,
@@ -517,11 +520,11 @@ fn read_chain(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
         let first = read_lsn_delta(r, at, "chain run start")?;
         let back = r.varint("chain run link")?;
         let link = if back == 0 { None } else { first.checked_sub(back) };
-        let prev_volume = link.ok_or(DecodeError::OutOfRange { field: "chain run link", value: back })?;
+        let prev_volume_lsn = link.ok_or(DecodeError::OutOfRange { field: "chain run link", value: back })?;
         let length = r.varint("chain run length")?;
         let end = first.checked_add(length);
         let last = end.ok_or(DecodeError::OutOfRange { field: "chain run length", value: length })?;
-        chain.push(LsnRun { prev_volume, first, last });
+        chain.push(LsnRun { prev_volume_lsn, first, last });
         at = last;
     }
     Ok(chain)
@@ -541,17 +544,17 @@ fn read_cpls(r: &mut Decoder<'_>) -> Result<Vec<Lsn>, DecodeError> {
 fn read_status(from: Address, r: &mut Decoder<'_>) -> Result<Status, DecodeError> {
     Ok(Status {
         from,
-        request: r.request()?,
+        request: r.request_id()?,
         volume_epoch: r.volume_epoch()?,
         history_epoch: r.volume_epoch()?,
         membership_epoch: r.membership_epoch()?,
         scl: r.lsn()?,
-        highest_received: r.lsn()?,
+        highest_received_lsn: r.lsn()?,
         persisted_vdl: r.lsn()?,
-        coalesced: r.lsn()?,
+        coalesced_lsn: r.lsn()?,
         read_floor: r.lsn()?,
-        joined: r.bool("joined")?,
-        clean: r.bool("clean")?,
+        has_joined: r.bool("joined")?,
+        is_undamaged: r.bool("clean")?,
     })
 }
 
@@ -569,7 +572,7 @@ fn read_reject_reason(r: &mut Decoder<'_>) -> Result<RejectReason, DecodeError> 
         3 => RejectReason::StaleMembership { current: membership },
         4 => RejectReason::NeedMembership { installed: membership },
         5 => RejectReason::Behind { scl: lsn },
-        6 => RejectReason::BelowReadFloor { floor: lsn },
+        6 => RejectReason::BelowReadFloor { read_floor: lsn },
         7 => RejectReason::UnknownSegment,
         8 => RejectReason::WrongPage,
         9 => RejectReason::BadRecords,
@@ -577,8 +580,8 @@ fn read_reject_reason(r: &mut Decoder<'_>) -> Result<RejectReason, DecodeError> 
         11 => RejectReason::LogDead,
         12 => RejectReason::Damaged,
         13 => RejectReason::OutOfSpace,
-        14 => RejectReason::RecordsCollected { floor: lsn },
-        15 => RejectReason::HistoryTooDeep { linked: lsn },
+        14 => RejectReason::RecordsGarbageCollected { collected_lsn: lsn },
+        15 => RejectReason::TruncationTooDeep { untracked_lsn: lsn },
         16 => RejectReason::NoPages,
         other => {
             return Err(DecodeError::OutOfRange { field: "refusal code", value: u64::from(other) });

@@ -39,19 +39,19 @@ const BATCH_TARGET_BYTES: usize = 512 * 1024;
 
 /// The size at which the batch being filled is sent without waiting for the previous batch to be acknowledged. Filling
 /// it further would gain nothing.
-const BULK_BYTES: usize = 64 * 1024;
+const IMMEDIATE_SEND_BYTES: usize = 64 * 1024;
 
 /// Selects how many batches a driver sends at a time, and to which segments (rule 17). This affects when records are
 /// sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub enum SendPacing {
     /// Send one batch at a time, to the write quorum that acknowledged the previous batch first.
-    Leading,
+    FastestQuorum,
     /// Send up to this many batches at a time, to every segment. This suits nodes whose network latency exceeds the
     /// time of a flush.
     Pipelined(usize),
     /// Send the batches that some segments already got to the remaining segments.
-    Trailing,
+    RemainingSegments,
     /// Send all records to every segment.
     All,
 }
@@ -73,7 +73,7 @@ pub struct WriterStart {
     pub groups: Vec<GroupStart>,
     /// The maximum number of LSNs that the writer may allocate beyond the durable end of the log. It must be the limit
     /// with which the volume was created (see `LSN_ALLOCATION_LIMIT`).
-    pub allocation_limit: u64,
+    pub lsn_allocation_limit: u64,
     /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so the
     /// logs must fit them and still have space for a recovery's copies.
     pub max_unacked_bytes: u64,
@@ -88,7 +88,7 @@ pub struct GroupStart {
     /// The group's segments and quorums.
     pub membership: Arc<Membership>,
     /// The group's last record at or below the recovered VDL.
-    pub tail: Lsn,
+    pub tail_lsn: Lsn,
 }
 
 /// A record to append: the page, the page version that it applies to, and its encoded operations.
@@ -106,7 +106,7 @@ pub struct NewRecord<'a> {
 /// any page is latched, because a mini-transaction cannot fail or wait after its first record.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a budget is used by `append` or given back by `release`"]
-pub struct Budget {
+pub struct AppendBudget {
     records: u64,
     bytes: u64,
 }
@@ -128,7 +128,7 @@ pub enum WriterEvent {
     /// VDL has advanced, so commits at or below it are durable.
     VdlAdvanced,
     /// There is now something to send to this segment. Call `poll_send`.
-    Wake(Address),
+    ReadyToSend(Address),
     /// A newer writer exists. This writer is fenced and never acknowledges anything again.
     Fenced {
         /// The newer writer's epoch.
@@ -139,7 +139,7 @@ pub enum WriterEvent {
     /// The segment cannot serve requests and needs attention. Nothing is sent to it until `on_connected`.
     SegmentFailed(Address, RejectReason),
     /// The segment reported something impossible: an SCL above everything written, or that valid records are invalid.
-    Contradiction(Address),
+    ImpossibleReport(Address),
 }
 
 /// Consecutive records of one mini-transaction in one protection group.
@@ -158,7 +158,7 @@ pub struct WriterCore {
     volume_epoch: VolumeEpoch,
     geometry: VolumeGeometry,
     history: Arc<TruncationHistory>,
-    allocation_limit: u64,
+    lsn_allocation_limit: u64,
     max_unacked_bytes: u64,
     max_straggler_bytes: u64,
     /// The last record appended, or the recovered VDL. The next record follows it in the volume.
@@ -168,14 +168,14 @@ pub struct WriterCore {
     vdl: Lsn,
     read_floor: Lsn,
     groups: Vec<Group>,
-    awake_groups: Vec<PgId>,
+    active_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
     runs: VecDeque<RecordRun>,
     /// The number of entries at the front of `runs` that are at or below VCL.
-    complete_runs: usize,
+    complete_run_count: usize,
     /// The number of entries at the front of `runs` that are durable: those at or below VCL, up to the last one that
     /// ends a mini-transaction.
-    durable_runs: usize,
+    durable_run_count: usize,
     unacked_bytes: u64,
     reserved_records: u64,
     reserved_bytes: u64,
@@ -193,28 +193,28 @@ impl WriterCore {
     pub fn open(start: WriterStart) -> WriterCore {
         assert!(start.history.epoch() == start.volume_epoch, "a writer opens under its own epoch's history");
         assert!(start.max_unacked_bytes >= MIN_UNACKED_BYTES, "the cap is below one mini-transaction");
-        assert!(start.allocation_limit > 0, "a writer needs LSNs to allocate");
+        assert!(start.lsn_allocation_limit > 0, "a writer needs LSNs to allocate");
         let groups = start.groups.into_iter().enumerate().map(|(at, group)| {
-            assert!(group.tail <= start.vdl, "a group's tail is above VDL");
+            assert!(group.tail_lsn <= start.vdl, "a group's tail is above VDL");
             Group::open(PgId::new(u32::try_from(at).expect("groups are numbered")), group)
         });
         let core = WriterCore {
             volume_epoch: start.volume_epoch,
             geometry: start.geometry,
-            allocation_limit: start.allocation_limit,
+            lsn_allocation_limit: start.lsn_allocation_limit,
             max_unacked_bytes: start.max_unacked_bytes,
             max_straggler_bytes: start.max_straggler_bytes,
             last_lsn: start.vdl,
-            next_lsn: start.history.end().max(start.vdl).next(),
+            next_lsn: start.history.end_lsn().max(start.vdl).next(),
             vcl: start.vdl,
             vdl: start.vdl,
             read_floor: start.read_floor,
             groups: groups.collect(),
-            awake_groups: Vec::new(),
+            active_groups: Vec::new(),
             history: start.history,
             runs: VecDeque::new(),
-            complete_runs: 0,
-            durable_runs: 0,
+            complete_run_count: 0,
+            durable_run_count: 0,
             unacked_bytes: 0,
             reserved_records: 0,
             reserved_bytes: 0,
@@ -236,7 +236,7 @@ impl WriterCore {
     /// many LSNs or bytes are not durable yet, in which case retry after VDL has advanced. This is how backpressure is
     /// applied.
     #[inline]
-    pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<Budget> {
+    pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<AppendBudget> {
         let (records, headers) = (u64::from(records), u64::from(records) * MAX_RECORD_HEADER_BYTES as u64);
         let bytes = ops_bytes + headers;
         if !self.can_allocate(records, bytes) {
@@ -244,13 +244,13 @@ impl WriterCore {
         }
         self.reserved_records += records;
         self.reserved_bytes += bytes;
-        Some(Budget { records, bytes })
+        Some(AppendBudget { records, bytes })
     }
 
     /// Whether `records` more LSNs and `bytes` more unacknowledged bytes are allowed now.
     #[inline]
     pub fn can_allocate(&self, records: u64, bytes: u64) -> bool {
-        let limit = self.allocation_base().checked_add(self.allocation_limit);
+        let limit = self.lsn_allocation_base().checked_add(self.lsn_allocation_limit);
         let wanted = self.next_lsn.checked_add(self.reserved_records).and_then(|l| l.checked_add(records));
         let numbers = match (limit, wanted) {
             // `wanted` is one above the last LSN that would be allocated.
@@ -263,7 +263,7 @@ impl WriterCore {
 
     /// Releases reserved append capacity that was not used.
     #[inline]
-    pub fn release(&mut self, budget: Budget) {
+    pub fn release(&mut self, budget: AppendBudget) {
         self.reserved_records -= budget.records;
         self.reserved_bytes -= budget.bytes;
     }
@@ -275,7 +275,7 @@ impl WriterCore {
     /// Panics if there are no records, they exceed the budget, or one changes a page outside every protection group.
     pub fn append<'a>(
         &mut self,
-        budget: Budget,
+        budget: AppendBudget,
         records: impl ExactSizeIterator<Item = NewRecord<'a>>,
         mut stamp: impl FnMut(usize, Lsn),
     ) -> AppendedMtr {
@@ -298,19 +298,19 @@ impl WriterCore {
 
     fn append_record(&mut self, record: &NewRecord<'_>, is_last: bool) -> u64 {
         let pg = self.geometry.pg_of(record.page);
-        self.wake(pg);
+        self.activate_group(pg);
         let group = self.groups.get_mut(pg.get() as usize);
         let group = group.expect("a page is appended to only after its protection group was added");
         let header = RecordHeader {
             lsn: self.next_lsn,
             page_id: record.page,
             pg,
-            prev_pg_lsn: group.last(),
+            prev_pg_lsn: group.last_lsn(),
             prev_page_lsn: record.prev_page_lsn,
             prev_volume_lsn: self.last_lsn,
             flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
         };
-        group.update_idle_range(self.read_floor, self.history.end(), self.next_lsn);
+        group.update_empty_lsn_range(self.read_floor, self.history.end_lsn(), self.next_lsn);
         let bytes = group.push(&header, record.ops) as u64;
         self.last_lsn = self.next_lsn;
         self.next_lsn = self.next_lsn.next();
@@ -332,8 +332,8 @@ impl WriterCore {
     }
 
     /// Advances VCL and VDL as far as the PGCLs allow. Returns whether VDL changed.
-    fn advance(&mut self) -> bool {
-        while let Some(run) = self.runs.get(self.complete_runs) {
+    fn advance_vcl_and_vdl(&mut self) -> bool {
+        while let Some(run) = self.runs.get(self.complete_run_count) {
             let pgcl = self.groups[run.group as usize].pgcl();
             if pgcl < run.last {
                 // Within a run, every LSN is a record of the run's own group.
@@ -343,16 +343,16 @@ impl WriterCore {
                 break;
             }
             self.vcl = run.last;
-            self.complete_runs += 1;
+            self.complete_run_count += 1;
             if run.ends_mtr {
-                self.durable_runs = self.complete_runs;
+                self.durable_run_count = self.complete_run_count;
             }
         }
         let before = self.vdl;
-        self.complete_runs -= self.durable_runs;
-        for _ in 0..core::mem::take(&mut self.durable_runs) {
+        self.complete_run_count -= self.durable_run_count;
+        for _ in 0..core::mem::take(&mut self.durable_run_count) {
             let Some(run) = self.runs.pop_front() else { break };
-            self.groups[run.group as usize].set_tail(run.last);
+            self.groups[run.group as usize].set_tail_lsn(run.last);
             self.vdl = run.last;
             self.unacked_bytes -= run.bytes;
         }
@@ -365,7 +365,7 @@ impl WriterCore {
     /// Reports that a connection to a segment is established. The writer first queries its positions, then brings it up
     /// to date.
     pub fn on_connected(&mut self, to: Address) {
-        if let Some(group) = self.wake(to.pg) {
+        if let Some(group) = self.activate_group(to.pg) {
             group.on_connected(to.segment);
         }
     }
@@ -374,14 +374,14 @@ impl WriterCore {
     pub fn on_disconnected(&mut self, to: Address) {
         if let Some(group) = self.groups.get_mut(to.pg.get() as usize) {
             group.on_disconnected(to.segment);
-            group.release_stragglers(self.max_straggler_bytes);
+            group.drop_acked_batches(self.max_straggler_bytes);
         }
     }
 
     /// Handles a message from a segment. Messages that only writers send are ignored.
     #[inline]
     pub fn on_message(&mut self, message: &Message) -> WriterEvent {
-        self.wake(message.address().pg);
+        self.activate_group(message.address().pg);
         match message {
             Message::AppendAck(m) => self.on_ack(m),
             Message::Rejected(m) => self.on_rejected(m),
@@ -416,8 +416,8 @@ impl WriterCore {
             // This is a late response to the recovery, from before the segment had its history (rule 12).
             return WriterEvent::Nothing;
         }
-        if scl > group.last() {
-            return WriterEvent::Contradiction(from);
+        if scl > group.last_lsn() {
+            return WriterEvent::ImpossibleReport(from);
         }
         // Even an unchanged SCL may advance PGCL, because the quorum may have changed.
         group.update_scl(from.segment, scl);
@@ -429,8 +429,8 @@ impl WriterCore {
 
     #[inline(never)]
     fn on_pgcl_raised(&mut self, pg: PgId) -> WriterEvent {
-        self.groups[pg.get() as usize].release_stragglers(self.max_straggler_bytes);
-        let advanced = self.advance();
+        self.groups[pg.get() as usize].drop_acked_batches(self.max_straggler_bytes);
+        let advanced = self.advance_vcl_and_vdl();
         self.check_order();
         if advanced { WriterEvent::VdlAdvanced } else { WriterEvent::Nothing }
     }
@@ -458,7 +458,7 @@ impl WriterCore {
         }
         group.update_positions(status);
         let woken = group.on_membership_reported(status.from, status.membership_epoch);
-        self.update_scl_or(status.from, status.scl, woken)
+        self.update_scl_with_default_event(status.from, status.scl, woken)
     }
 
     fn on_history_written(&mut self, written: &HistoryWritten) -> WriterEvent {
@@ -472,7 +472,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         let woken = group.on_history_written(written.from);
-        self.update_scl_or(written.from, written.scl, woken)
+        self.update_scl_with_default_event(written.from, written.scl, woken)
     }
 
     fn on_membership_written(&mut self, written: &MembershipWritten) -> WriterEvent {
@@ -482,10 +482,10 @@ impl WriterCore {
         let woken = group.on_membership_reported(written.from, written.membership_epoch);
         // A membership change that has just taken effect may have advanced PGCL.
         group.raise_pgcl(self.bugs);
-        if self.advance() { WriterEvent::VdlAdvanced } else { woken }
+        if self.advance_vcl_and_vdl() { WriterEvent::VdlAdvanced } else { woken }
     }
 
-    fn update_scl_or(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
+    fn update_scl_with_default_event(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
         match self.update_scl(from, scl) {
             WriterEvent::Nothing => woken,
             event => event,
@@ -511,7 +511,7 @@ impl WriterCore {
     pub fn add_group(&mut self, membership: Arc<Membership>) -> PgId {
         let pg = PgId::new(u32::try_from(self.groups.len()).expect("groups are numbered in 32 bits"));
         assert!(!self.geometry.pages_of(pg).is_empty(), "{pg} would hold no page");
-        self.groups.push(Group::open(pg, GroupStart { membership, tail: Lsn::ZERO }));
+        self.groups.push(Group::open(pg, GroupStart { membership, tail_lsn: Lsn::ZERO }));
         pg
     }
 
@@ -522,13 +522,13 @@ impl WriterCore {
     /// # Panics
     /// Panics if the group does not exist.
     pub fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.wake(pg).expect("the group exists").change_membership(membership);
+        self.activate_group(pg).expect("the group exists").change_membership(membership);
     }
 
     /// Starts a repair that is already in the metadata store. It supersedes a change in progress, and takes effect once
     /// a read quorum of the previous membership has it (rule 20).
     pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.wake(pg).expect("the group exists").repair_membership(membership);
+        self.activate_group(pg).expect("the group exists").repair_membership(membership);
     }
 
     /// Replaces a group's membership outright. Only allowed before anything was sent. The segments must be connected
@@ -540,8 +540,8 @@ impl WriterCore {
     /// Registers a membership that is about to be written to the metadata store, or `None` if the change was abandoned.
     /// From now on, well before `change_membership`, records must also meet its write quorum. Its new segment's join
     /// LSN must be the group's PGCL.
-    pub(crate) fn expect_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
-        self.groups[pg.get() as usize].expect_membership(expected);
+    pub(crate) fn set_expected_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
+        self.groups[pg.get() as usize].set_expected_membership(expected);
     }
 
     /// Raises the lowest read point that any live instance may still request.

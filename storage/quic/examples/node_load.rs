@@ -7,8 +7,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use redoubt_client::{MemoryMetadata, PendingRecord, Receiver, Volume, VolumeParameters, WriterOptions};
-use redoubt_embedded::{ShardPlan, Shards};
+use redoubt_client::{
+    MemoryMetadata, MessageReceiver, PendingRecord, Volume, VolumeParameters, WriterOptions,
+};
+use redoubt_embedded::{Shards, ShardsConfig};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, IoMethod};
 use redoubt_node::ShardOptions;
@@ -41,18 +43,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::Error>> {
+fn measure(executor_count: usize, time: Duration) -> Result<u64, Box<dyn std::error::Error>> {
     let home = tempfile::tempdir()?;
-    tls::issue(home.path(), &[MemberName::Writer, MemberName::Node(NODE)])?;
+    tls::issue_certificates(home.path(), &[MemberName::Writer, MemberName::Node(NODE)])?;
     let storage = DiskStorage::open(
         home.path(),
-        IoMethod::Auto.choose()?.device,
-        PortableOptions::for_shards(executors),
+        IoMethod::Auto.choose()?.backend,
+        PortableOptions::for_shards(executor_count),
     )?;
     let (identity, listening) =
         (Identity::load(home.path(), MemberName::Node(NODE))?, Arc::new(SingleNodeAddress::default()));
     let mut server = NodeServer::new(identity, ([127, 0, 0, 1], 0).into(), &[NODE], listening.clone())?;
-    let plan = ShardPlan { nodes: vec![NODE], executors, is_pinned: false, options: ShardOptions::default() };
+    let plan = ShardsConfig {
+        nodes: vec![NODE],
+        executor_count,
+        is_pinned: false,
+        options: ShardOptions::default(),
+    };
     let shards = Shards::start(
         &storage,
         &plan,
@@ -61,14 +68,14 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
     )?;
     listening.0.get_or_init(|| server.into_address(shards.placement()));
 
-    let (identity, receiver) = (Identity::load(home.path(), MemberName::Writer)?, Receiver::new());
+    let (identity, receiver) = (Identity::load(home.path(), MemberName::Writer)?, MessageReceiver::new());
     let transport = QuicTransport::start(&identity, &[NODE], listening, &receiver)?;
     let shape = VolumeParameters {
-        has_tails: false,
-        copies: redoubt_protocol::Copies::Six,
+        has_tail_segments: false,
+        copies: redoubt_protocol::CopyCount::Six,
         volume: VolumeId::new([1; 16]),
         segment_pages: SEGMENT_PAGES,
-        allocation_limit: LSN_ALLOCATION_LIMIT,
+        lsn_allocation_limit: LSN_ALLOCATION_LIMIT,
         base_lsn: redoubt_page::Lsn::ZERO,
         nodes: vec![(NODE, Zone::new(0))],
     };
@@ -83,14 +90,14 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
     let until = Instant::now() + time;
     let commits = std::thread::scope(|scope| {
         let clients: Vec<_> =
-            (0..CLIENTS).map(|group| scope.spawn(move || client(volume, group, until))).collect();
+            (0..CLIENTS).map(|group| scope.spawn(move || run_client(volume, group, until))).collect();
         clients.into_iter().map(|client| client.join().expect("a client ends")).sum()
     });
     transport.stop();
     Ok(commits)
 }
 
-fn client(volume: &Volume, group: u64, until: Instant) -> u64 {
+fn run_client(volume: &Volume, group: u64, until: Instant) -> u64 {
     let page = |number: u64| PageId::new(group * SEGMENT_PAGES + number % SEGMENT_PAGES);
     let (mut lsns, mut commits) = ([Lsn::ZERO; SEGMENT_PAGES as usize], 0);
     while Instant::now() < until {

@@ -46,7 +46,7 @@ pub trait AddressDirectory: Send + Sync {
     fn address(&self, node: NodeId) -> Option<NodeAddress>;
 
     /// Returns the local address that an instance sends from. It has the same address family as the nodes.
-    fn source(&self) -> IpAddr {
+    fn local_address(&self) -> IpAddr {
         Ipv4Addr::UNSPECIFIED.into()
     }
 }
@@ -57,15 +57,15 @@ pub(crate) struct Resolver {
     cache: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
     /// The nodes with a queued lookup. Each node is queued at most once, because with a slow store the lookups for a
     /// node that is gone would otherwise starve all others.
-    queued: Arc<Mutex<HashSet<NodeId>>>,
+    queued_nodes: Arc<Mutex<HashSet<NodeId>>>,
     lookups: mpsc::Sender<NodeId>,
 }
 
 impl Resolver {
     pub(crate) fn start(addresses: Arc<dyn AddressDirectory>) -> io::Result<Self> {
         let (lookups, asked) = mpsc::channel();
-        let resolver = Self { cache: Arc::default(), queued: Arc::default(), lookups };
-        let (known, queued) = (Arc::clone(&resolver.cache), Arc::clone(&resolver.queued));
+        let resolver = Self { cache: Arc::default(), queued_nodes: Arc::default(), lookups };
+        let (known, queued) = (Arc::clone(&resolver.cache), Arc::clone(&resolver.queued_nodes));
         std::thread::Builder::new().name("redoubt-resolve".into()).spawn(move || {
             for node in asked {
                 queued.lock().remove(&node);
@@ -79,7 +79,7 @@ impl Resolver {
 
     /// Returns the node's cached address, and queues a lookup to refresh it.
     pub(crate) fn get_and_refresh(&self, node: NodeId) -> Option<NodeAddress> {
-        if self.queued.lock().insert(node) {
+        if self.queued_nodes.lock().insert(node) {
             let _panic_was_reported = self.lookups.send(node);
         }
         self.cache.lock().get(&node).cloned()

@@ -10,24 +10,25 @@ use crate::error::LinkError;
 /// The value in a frame header's message kind field that marks a compressed frame.
 const COMPRESSED_KIND: u8 = 0xff;
 /// The size of a compressed frame's header plus the length of the inner frame.
-const HEAD_BYTES: usize = FRAME_HEADER_BYTES + 4;
+const COMPRESSED_HEADER_BYTES: usize = FRAME_HEADER_BYTES + 4;
 /// Frames longer than this are sent uncompressed.
-const MAX_PLAIN_BYTES: usize = 4 << 20;
+const MAX_COMPRESSIBLE_BYTES: usize = 4 << 20;
 
 /// Appends the message as a compressed frame, if it carries pages or missed records and shrinks by at least an eighth.
 /// Returns whether it did.
 pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     let is_whole_page = matches!(message, Message::PageReply(reply) if reply.image.len() == PAGE_BYTES);
-    if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::Fill(_)) {
+    if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::GapFill(_)) {
         return false;
     }
     let plain = message.to_bytes();
-    let packed = (plain.len() <= MAX_PLAIN_BYTES).then(|| lz4_flex::compress(&plain));
-    let Some(packed) = packed.filter(|packed| HEAD_BYTES + packed.len() < plain.len() / 8 * 7) else {
+    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::compress(&plain));
+    let Some(packed) = packed.filter(|packed| COMPRESSED_HEADER_BYTES + packed.len() < plain.len() / 8 * 7)
+    else {
         return false;
     };
     out.extend([PROTOCOL_VERSION, COMPRESSED_KIND, 0, 0]);
-    for length in [HEAD_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
+    for length in [COMPRESSED_HEADER_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
         out.extend((length as u32).to_le_bytes());
     }
     out.extend_from_slice(&packed);
@@ -36,12 +37,13 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
 
 /// Decompresses a compressed frame. Returns any other frame unchanged.
 pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
-    let Some((&[_, COMPRESSED_KIND, .., a, b, c, d], packed)) = frame.split_first_chunk::<HEAD_BYTES>()
+    let Some((&[_, COMPRESSED_KIND, .., a, b, c, d], packed)) =
+        frame.split_first_chunk::<COMPRESSED_HEADER_BYTES>()
     else {
         return Ok(frame);
     };
     let plain_bytes = u32::from_le_bytes([a, b, c, d]) as usize;
-    let mut plain = vec![0; plain_bytes.min(MAX_PLAIN_BYTES)];
+    let mut plain = vec![0; plain_bytes.min(MAX_COMPRESSIBLE_BYTES)];
     match lz4_flex::decompress_into(packed, &mut plain) {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
         _ => Err(LinkError::ProtocolViolation("a compressed frame is damaged")),
@@ -55,5 +57,5 @@ pub(crate) fn with_uncompressed_pages(head: &Images, pages: &[StoredPage]) -> Op
     for page in pages {
         whole.extend_from_slice(to_sealed_page(page)?.bytes());
     }
-    Some(Message::Images(Images { images: PageImages::Whole(whole.into()), ..head.clone() }))
+    Some(Message::Images(Images { images: PageImages::FullImages(whole.into()), ..head.clone() }))
 }

@@ -10,25 +10,25 @@ use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig}
 
 /// The number of packets that QUIC may receive before it must acknowledge them. Usually a response carries the
 /// acknowledgement earlier.
-pub(crate) const UNACKED_PACKETS: u32 = 14;
+pub(crate) const MAX_UNACKED_PACKETS: u32 = 14;
 /// The minimum congestion window. It exceeds `MAX_UNACKED_PACKETS` packets of the largest size, or every window would
 /// end with a wait for the delayed acknowledgement.
 const MIN_WINDOW_BYTES: u64 = 256 << 10;
 
-pub(crate) struct FlooredCubicFactory;
+pub(crate) struct MinWindowCubicFactory;
 
-impl ControllerFactory for FlooredCubicFactory {
+impl ControllerFactory for MinWindowCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(FlooredCubic { cubic: Cubic::new(Arc::new(CubicConfig::default()), now, mtu) })
+        Box::new(MinWindowCubic { cubic: Cubic::new(Arc::new(CubicConfig::default()), now, mtu) })
     }
 }
 
 #[derive(Clone)]
-struct FlooredCubic {
+struct MinWindowCubic {
     cubic: Cubic,
 }
 
-impl Controller for FlooredCubic {
+impl Controller for MinWindowCubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }

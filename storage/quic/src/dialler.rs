@@ -19,7 +19,7 @@ const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum and maximum interval between connection attempts to the same address.
 const RETRY_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-pub(crate) struct Dialler {
+pub(crate) struct NodeConnector {
     pub(crate) node: NodeId,
     address: Option<NodeAddress>,
     /// The connection to each shard. Empty between attempts.
@@ -27,10 +27,10 @@ pub(crate) struct Dialler {
     is_up: bool,
     down_since: Instant,
     next_lookup_at: Instant,
-    next_dial_at: Instant,
+    next_connect_at: Instant,
 }
 
-impl Dialler {
+impl NodeConnector {
     pub(crate) fn new(node: NodeId) -> Self {
         let now = Instant::now();
         Self {
@@ -40,7 +40,7 @@ impl Dialler {
             is_up: false,
             down_since: now,
             next_lookup_at: now,
-            next_dial_at: now,
+            next_connect_at: now,
         }
     }
 
@@ -48,13 +48,16 @@ impl Dialler {
         self.is_up
     }
 
-    pub(crate) fn owns(&self, link: Origin) -> bool {
+    pub(crate) fn has_link(&self, link: Origin) -> bool {
         self.links.contains(&link)
     }
 
     /// Returns the connection to the shard that holds a group, provided that all of the node's connections are open.
-    pub(crate) fn link_for(&self, pg: PgId) -> Option<Origin> {
-        self.address.as_ref().filter(|_| self.is_up).map(|address| self.links[address.placement.shard_of(pg)])
+    pub(crate) fn link_for_group(&self, pg: PgId) -> Option<Origin> {
+        self.address
+            .as_ref()
+            .filter(|_| self.is_up)
+            .map(|address| self.links[address.placement.shard_of_group(pg)])
     }
 
     /// Returns the time at which `poll_connect` should next be called.
@@ -75,12 +78,12 @@ impl Dialler {
                 (away / 300).clamp(LOOKUP_INTERVAL_BOUNDS.1, MAX_LOOKUP_INTERVAL),
             );
         let Some(address) = resolver.get_and_refresh(self.node) else { return };
-        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_dial_at) {
+        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_connect_at) {
             return;
         }
         self.disconnect(endpoint, now);
         for shard in &address.shards {
-            match endpoint.dial(self.node, *shard, address.incarnation, now) {
+            match endpoint.connect(self.node, *shard, address.incarnation, now) {
                 Ok(link) => self.links.push(link),
                 Err(error) => {
                     tracing::debug!(node = self.node.get(), %error, "storage node is not reachable");
@@ -93,7 +96,7 @@ impl Dialler {
     }
 
     /// Handles the opening of one of the node's connections. Returns whether the node has just become fully connected.
-    pub(crate) fn on_opened(&mut self, endpoint: &Endpoint) -> bool {
+    pub(crate) fn on_link_opened(&mut self, endpoint: &Endpoint) -> bool {
         let are_open = self.links.iter().all(|link| endpoint.links.get(*link).is_some_and(Link::is_open));
         are_open && !std::mem::replace(&mut self.is_up, true)
     }
@@ -108,7 +111,7 @@ impl Dialler {
         if self.is_up {
             self.down_since = now;
         }
-        self.next_dial_at =
+        self.next_connect_at =
             now + (now - self.down_since).clamp(RETRY_INTERVAL_BOUNDS.0, RETRY_INTERVAL_BOUNDS.1);
         std::mem::take(&mut self.is_up)
     }
@@ -135,13 +138,13 @@ mod tests {
     #[test]
     fn connection_attempt_is_abandoned_when_the_address_changes() {
         let home = tempfile::tempdir().expect("a temporary directory");
-        tls::issue(home.path(), &[MemberName::Writer]).expect("certificates");
+        tls::issue_certificates(home.path(), &[MemberName::Writer]).expect("certificates");
         let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
         let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
         let mut endpoint = Endpoint::new(&identity, &socket, None).expect("an endpoint");
         let moving = Arc::new(ChangingAddress(AtomicU16::new(0)));
         let (resolver, mut dialler) =
-            (Resolver::start(moving.clone()).expect("a thread"), Dialler::new(NodeId::new(1)));
+            (Resolver::start(moving.clone()).expect("a thread"), NodeConnector::new(NodeId::new(1)));
         let deadline = Instant::now() + Duration::from_secs(60);
         for port in [4001, 4002] {
             moving.0.store(port, Ordering::Relaxed);

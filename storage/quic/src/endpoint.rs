@@ -14,7 +14,7 @@ use crate::config;
 use crate::error::{LinkError, QuicError};
 use crate::link::{Link, LinkEvent, LinkSetupState};
 use crate::links::Links;
-use crate::socket::{IncomingDatagrams, MAX_CALL_BYTES, OutgoingDatagrams, Socket};
+use crate::socket::{IncomingDatagrams, MAX_SYSCALL_BYTES, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
 /// The maximum number of connections on one endpoint.
@@ -27,7 +27,7 @@ pub(crate) struct Endpoint {
     quic: quinn_proto::Endpoint,
     client_config: ClientConfig,
     server_config: ServerConfig,
-    own_name: MemberName,
+    local_name: MemberName,
     allowlist: MemberAllowlist,
     /// The allowlist's version when the idle connections were last checked.
     allowlist_version: u64,
@@ -50,14 +50,14 @@ impl Endpoint {
         let server = incarnation.map(|_| Arc::new(server_config.clone()));
         Ok(Self {
             quic: quinn_proto::Endpoint::new(
-                Arc::new(config::endpoint()),
+                Arc::new(config::endpoint_config()),
                 server,
                 socket.can_probe_mtu(),
                 None,
             ),
             client_config: ClientConfig::new(Arc::new(identity.client_config()?)),
             server_config,
-            own_name: identity.name(),
+            local_name: identity.name(),
             allowlist: identity.allowlist().clone(),
             allowlist_version: 0,
             incarnation: incarnation.unwrap_or_default(),
@@ -68,24 +68,24 @@ impl Endpoint {
     }
 
     /// Starts connecting to one shard of a node.
-    pub(crate) fn dial(
+    pub(crate) fn connect(
         &mut self,
         node: NodeId,
         address: SocketAddr,
         incarnation: u64,
         now: Instant,
     ) -> Result<Origin, LinkError> {
-        let other = MemberName::Node(node);
-        let config = self.client_config.transport_config(config::transport(address)).clone();
-        let connection = self.quic.connect(now, config, address, &other.to_string())?;
-        Ok(self.add(Link::new(
+        let peer_name = MemberName::Node(node);
+        let config = self.client_config.transport_config(config::transport_config(address)).clone();
+        let connection = self.quic.connect(now, config, address, &peer_name.to_string())?;
+        Ok(self.add_link(Link::new(
             connection,
-            LinkSetupState::Dialling { own: self.own_name, other, incarnation },
+            LinkSetupState::Connecting { local_name: self.local_name, peer_name, incarnation },
             now,
         )))
     }
 
-    fn add(&mut self, link: Link) -> Origin {
+    fn add_link(&mut self, link: Link) -> Origin {
         self.last_link_id += 1;
         let origin = Origin::new(self.last_link_id);
         self.link_ids.insert(link.handle, origin);
@@ -94,7 +94,7 @@ impl Endpoint {
     }
 
     /// Processes received datagrams and expired timers.
-    pub(crate) fn advance(
+    pub(crate) fn process_datagrams_and_timers(
         &mut self,
         now: Instant,
         incoming: &mut IncomingDatagrams,
@@ -109,7 +109,7 @@ impl Endpoint {
         }
         let version = self.allowlist.version();
         if std::mem::replace(&mut self.allowlist_version, version) != version
-            || self.links.idle_until().is_some_and(|until| until <= now)
+            || self.links.next_idle_timer().is_some_and(|until| until <= now)
         {
             self.links.activate_all();
         }
@@ -118,7 +118,7 @@ impl Endpoint {
                 link.connection.handle_timeout(now);
                 link.advance(now);
             }
-            link.check_admission(&self.allowlist);
+            link.close_if_not_member(&self.allowlist);
         }
     }
 
@@ -139,13 +139,18 @@ impl Endpoint {
                 Some(self.quic.refuse(caller, response))
             }
             DatagramEvent::NewConnection(caller) => {
-                let config =
-                    self.server_config.transport_config(config::transport(caller.remote_address())).clone();
+                let config = self
+                    .server_config
+                    .transport_config(config::transport_config(caller.remote_address()))
+                    .clone();
                 match self.quic.accept(caller, now, response, Some(Arc::new(config))) {
                     Ok(connection) => {
-                        self.add(Link::new(
+                        self.add_link(Link::new(
                             connection,
-                            LinkSetupState::Accepting { incarnation: self.incarnation, received: Vec::new() },
+                            LinkSetupState::Accepting {
+                                incarnation: self.incarnation,
+                                received_hello: Vec::new(),
+                            },
                             now,
                         ));
                         None
@@ -183,8 +188,9 @@ impl Endpoint {
                         link.connection.handle_event(event);
                     }
                 }
-                let segments =
-                    socket.max_segments().min(MAX_CALL_BYTES / usize::from(link.connection.current_mtu()));
+                let segments = socket
+                    .max_datagrams_per_send()
+                    .min(MAX_SYSCALL_BYTES / usize::from(link.connection.current_mtu()));
                 link.needs_poll = (0..MAX_SENDS_PER_POLL)
                     .all(|_| outgoing.add(|bytes| link.connection.poll_transmit(now, segments, bytes)));
                 link.deadline = link.connection.poll_timeout();
@@ -195,7 +201,7 @@ impl Endpoint {
             latest = latest.min(if is_due { now } else { link.deadline.unwrap_or(latest) });
             is_due || !link.connection.is_drained()
         });
-        self.links.idle_until().map_or(latest, |until| until.min(latest))
+        self.links.next_idle_timer().map_or(latest, |until| until.min(latest))
     }
 
     /// Closes every connection and notifies the peers.

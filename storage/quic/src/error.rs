@@ -40,7 +40,7 @@ pub(crate) enum LinkError {
     #[error(transparent)]
     Connection(#[from] quinn_proto::ConnectionError),
     #[error("the connection was meant for this node before its restart")]
-    Restarted,
+    NodeRestarted,
     #[error("it does not speak the protocol: {0}")]
     Decode(#[from] DecodeError),
     #[error("the peer's identity is wrong: {0}")]

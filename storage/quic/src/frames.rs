@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PageImages, SharedBytes, body_length};
 
+use crate::batch_compression::decompress_append;
 use crate::compression::{compress, decompress, with_uncompressed_pages};
 use crate::error::LinkError;
-use crate::packing::unpack;
 
 /// The size below which records and images are copied into the buffer after their frame's header. For short data, that
 /// is cheaper than a separate chunk.
-const COPY_BELOW_BYTES: usize = 4096;
+const COPY_THRESHOLD_BYTES: usize = 4096;
 /// The maximum number of bytes queued while a stream's window is full. Further messages are dropped, and the protocol's
 /// state machines retry.
-const MAX_WAITING_BYTES: usize = 16 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 /// The maximum number of bytes that is allocated for a frame, on the basis of its declared length, before the data has
 /// arrived.
 const MAX_PREALLOCATED_BYTES: usize = 1 << 20;
@@ -24,34 +24,34 @@ const MAX_PREALLOCATED_BYTES: usize = 1 << 20;
 pub(crate) struct FrameWriter {
     chunks: VecDeque<Bytes>,
     /// Encoded bytes that come after `chunks`.
-    last: Vec<u8>,
-    waiting_bytes: usize,
+    trailing_bytes: Vec<u8>,
+    queued_bytes: usize,
     /// Whether the stream did not accept all chunks at the last write.
     pub(crate) is_blocked: bool,
     /// Whether the peer supports compressed frames.
-    pub(crate) compresses: bool,
+    pub(crate) uses_compression: bool,
 }
 
 impl FrameWriter {
     pub(crate) fn push(&mut self, message: &Message) {
-        if self.is_blocked && self.waiting_bytes >= MAX_WAITING_BYTES {
+        if self.is_blocked && self.queued_bytes >= MAX_QUEUED_BYTES {
             return;
         }
-        if let Message::Images(head @ Images { images: PageImages::Stored(pages), .. }) = message
-            && !self.compresses
+        if let Message::Images(head @ Images { images: PageImages::StoredForm(pages), .. }) = message
+            && !self.uses_compression
         {
             return match with_uncompressed_pages(head, pages) {
                 Some(whole) => self.push(&whole),
                 None => tracing::warn!("page images were not sent to a peer: one cannot be decompressed"),
             };
         }
-        let before = self.last.len();
-        let is_written = self.compresses && compress(message, &mut self.last);
-        let rest = if is_written { None } else { message.encode(&mut self.last) };
-        self.waiting_bytes += self.last.len() - before + rest.as_ref().map_or(0, |rest| rest.len());
+        let before = self.trailing_bytes.len();
+        let is_written = self.uses_compression && compress(message, &mut self.trailing_bytes);
+        let rest = if is_written { None } else { message.encode(&mut self.trailing_bytes) };
+        self.queued_bytes += self.trailing_bytes.len() - before + rest.as_ref().map_or(0, |rest| rest.len());
         match rest {
             None => {}
-            Some(rest) if rest.len() < COPY_BELOW_BYTES => self.last.extend_from_slice(&rest),
+            Some(rest) if rest.len() < COPY_THRESHOLD_BYTES => self.trailing_bytes.extend_from_slice(&rest),
             Some(rest) => self.chunks().push_back(Bytes::from_owner(rest)),
         }
     }
@@ -60,15 +60,15 @@ impl FrameWriter {
     pub(crate) fn on_written(&mut self, bytes: usize, chunks: usize) {
         self.chunks.drain(..chunks);
         // The hello message is not included in `queued_bytes`.
-        self.waiting_bytes = self.waiting_bytes.saturating_sub(bytes);
+        self.queued_bytes = self.queued_bytes.saturating_sub(bytes);
         self.is_blocked = !self.chunks.is_empty();
     }
 
     /// Returns all queued data as chunks.
     pub(crate) fn chunks(&mut self) -> &mut VecDeque<Bytes> {
-        if !self.last.is_empty() {
-            self.chunks.push_back(Bytes::copy_from_slice(&self.last));
-            self.last.clear();
+        if !self.trailing_bytes.is_empty() {
+            self.chunks.push_back(Bytes::copy_from_slice(&self.trailing_bytes));
+            self.trailing_bytes.clear();
         }
         &mut self.chunks
     }
@@ -78,7 +78,7 @@ impl FrameWriter {
 #[derive(Default)]
 pub(crate) struct FrameReader {
     /// The part of the next frame received so far.
-    frame: Vec<u8>,
+    partial_frame: Vec<u8>,
 }
 
 impl FrameReader {
@@ -87,18 +87,18 @@ impl FrameReader {
     pub(crate) fn push(&mut self, mut bytes: &[u8], messages: &mut Vec<Message>) -> Result<(), LinkError> {
         loop {
             // If the header arrived in one piece, the frame needs no second allocation.
-            let begun = if self.frame.is_empty() { bytes } else { &self.frame };
+            let begun = if self.partial_frame.is_empty() { bytes } else { &self.partial_frame };
             let body_bytes = begun.first_chunk().map(body_length).transpose()?;
-            let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
+            let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.partial_frame.len();
             if missing == 0 {
-                let frame = decompress(std::mem::take(&mut self.frame))?;
-                messages.push(unpack(Message::decode(&SharedBytes::from(frame))?)?);
+                let frame = decompress(std::mem::take(&mut self.partial_frame))?;
+                messages.push(decompress_append(Message::decode(&SharedBytes::from(frame))?)?);
             } else if bytes.is_empty() {
                 return Ok(());
             } else {
                 let (part, rest) = bytes.split_at(missing.min(bytes.len()));
-                self.frame.reserve(missing.min(MAX_PREALLOCATED_BYTES));
-                self.frame.extend_from_slice(part);
+                self.partial_frame.reserve(missing.min(MAX_PREALLOCATED_BYTES));
+                self.partial_frame.extend_from_slice(part);
                 bytes = rest;
             }
         }
@@ -124,7 +124,7 @@ mod tests {
         vec![ask(1), reply, ask(2)]
     }
 
-    fn bytes() -> Vec<u8> {
+    fn encoded_messages() -> Vec<u8> {
         let mut writer = FrameWriter::default();
         sample_messages().iter().for_each(|message| writer.push(message));
         let chunks = writer.chunks().make_contiguous();
@@ -141,14 +141,14 @@ mod tests {
                 writer.on_written(0, 0);
             }
             let (bytes, chunks) = (writer.chunks().iter().map(Bytes::len).sum(), writer.chunks().len());
-            assert!((MAX_WAITING_BYTES..MAX_WAITING_BYTES + 9000).contains(&bytes), "{bytes}");
+            assert!((MAX_QUEUED_BYTES..MAX_QUEUED_BYTES + 9000).contains(&bytes), "{bytes}");
             writer.on_written(bytes, chunks);
         }
     }
 
     #[test]
     fn messages_round_trip_wherever_the_stream_is_split() {
-        let bytes = bytes();
+        let bytes = encoded_messages();
         for cut_at in [0, 1, 7, 8, 30, 100, 8000, bytes.len()] {
             let mut messages = Vec::new();
             let mut reader = FrameReader::default();
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn pages_are_compressed_if_the_peer_supports_it() {
         let (mut writer, mut messages) =
-            (FrameWriter { compresses: true, ..FrameWriter::default() }, Vec::new());
+            (FrameWriter { uses_compression: true, ..FrameWriter::default() }, Vec::new());
         sample_messages().iter().for_each(|message| writer.push(message));
         let good = writer.chunks().make_contiguous().concat();
         assert!(good.len() < 200, "{} bytes", good.len());
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn corrupt_frames_never_cause_a_panic() {
-        let good = bytes();
+        let good = encoded_messages();
         for at in 0..64 {
             for bit in 0..8 {
                 let mut bad = good.clone();

@@ -39,7 +39,7 @@ fn queued_bytes(message: &Message) -> usize {
 fn record_bytes(message: &Message) -> usize {
     match message {
         Message::Append(append) => append.batch.as_ref().map_or(0, |batch| batch.bytes().len()),
-        Message::Fill(fill) => fill.batch.bytes().len(),
+        Message::GapFill(fill) => fill.batch.bytes().len(),
         _ => 0,
     }
 }
@@ -51,7 +51,7 @@ impl InboundQueue {
     }
 
     /// Appends messages to the queue, in order.
-    pub(crate) fn put(&self, messages: &mut Vec<Message>) {
+    pub(crate) fn push_all(&self, messages: &mut Vec<Message>) {
         let mut queue = self.queue.lock();
         queue.bytes += messages.iter().map(queued_bytes).sum::<usize>();
         queue.messages.extend(messages.drain(..));
@@ -96,7 +96,7 @@ impl BatchSource for InboundQueue {
 mod tests {
     use super::*;
     use redoubt_page::PgId;
-    use redoubt_protocol::{Address, BatchBuilder, Epochs, Fill, RequestId, SegmentId, StatusRequest};
+    use redoubt_protocol::{Address, BatchBuilder, Epochs, GapFill, RequestId, SegmentId, StatusRequest};
 
     fn address() -> Address {
         Address { pg: PgId::new(0), segment: SegmentId::new(1) }
@@ -106,7 +106,7 @@ mod tests {
         Message::StatusRequest(StatusRequest { to: address(), request: RequestId::new(number) })
     }
 
-    fn records() -> Message {
+    fn records_message() -> Message {
         use redoubt_page::{
             MembershipEpoch, Op, OpsBuf, PageId, PageKind, RecordFlags, RecordHeader, VolumeEpoch,
         };
@@ -125,20 +125,20 @@ mod tests {
         batch.push(&header, ops.as_bytes());
         let epochs = Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) };
         let batch = batch.take().expect("a record was pushed");
-        Message::Fill(Fill::from_peer(address(), epochs, batch))
+        Message::GapFill(GapFill::from_peer(address(), epochs, batch))
     }
 
     #[test]
     fn only_messages_without_records_are_fetched_when_the_log_is_full() {
         let inbound = InboundQueue::default();
-        inbound.queue.lock().messages.extend([status_request(1), records(), status_request(2)]);
-        inbound.queue.lock().bytes = queued_bytes(&records());
+        inbound.queue.lock().messages.extend([status_request(1), records_message(), status_request(2)]);
+        inbound.queue.lock().bytes = queued_bytes(&records_message());
         let mut loaded = Vec::new();
         assert!(inbound.fetch_batches(0, &mut loaded), "the records are left");
         assert_eq!(loaded, [status_request(1), status_request(2)]);
         loaded.clear();
         assert!(!inbound.fetch_batches(1, &mut loaded));
-        assert_eq!(loaded, [records()]);
+        assert_eq!(loaded, [records_message()]);
         assert_eq!(inbound.queue.lock().bytes, 0);
     }
 }

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod admission;
+mod batch_compression;
 mod compression;
 mod config;
 mod congestion;
@@ -17,7 +18,6 @@ mod frames;
 mod inbound;
 mod link;
 mod links;
-mod packing;
 mod server;
 mod socket;
 pub mod tls;

@@ -28,26 +28,26 @@ const MAGIC: [u8; 4] = *b"RdQL";
 const COMPRESSION_VERSION: u8 = 4;
 const PAGE_PARTS_VERSION: u8 = 5;
 const COPY_REPORTS_VERSION: u8 = 6;
-const GREETING_BYTES: usize = 32;
+const HELLO_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One of a connection's three streams, identified by the traffic that it carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lane {
+pub(crate) enum StreamKind {
     /// The stream for all requests that change state, in order, and their responses.
-    Changes,
+    StateChanges,
     /// The stream for single-page reads and their responses.
-    Reads,
+    PageReads,
     /// The stream for multi-page reads and their responses. It is separate so that a scan does not delay single-page
     /// reads.
-    Ranges,
+    RangeReads,
 }
 
-impl Lane {
-    pub(crate) const ALL: [Self; 3] = [Self::Changes, Self::Reads, Self::Ranges];
+impl StreamKind {
+    pub(crate) const ALL: [Self; 3] = [Self::StateChanges, Self::PageReads, Self::RangeReads];
 
-    fn stream(self) -> StreamId {
+    fn stream_id(self) -> StreamId {
         StreamId::new(Side::Client, Dir::Bi, self as u64)
     }
 }
@@ -55,15 +55,15 @@ impl Lane {
 /// The state of a connection's setup.
 pub(crate) enum LinkSetupState {
     /// This member is connecting to a node, and expects a specific run (incarnation) of it.
-    Dialling {
-        own: MemberName,
-        other: MemberName,
+    Connecting {
+        local_name: MemberName,
+        peer_name: MemberName,
         incarnation: u64,
     },
     /// This node has accepted the connection, and has received part of the peer's hello message.
     Accepting {
         incarnation: u64,
-        received: Vec<u8>,
+        received_hello: Vec<u8>,
     },
     Open,
     Closed,
@@ -88,11 +88,11 @@ pub(crate) struct Link {
     started_at: Instant,
     /// The version of the member allowlist against which the connection was last checked.
     allowlist_version: u64,
-    streams: [Stream; Lane::ALL.len()],
+    streams: [Stream; StreamKind::ALL.len()],
     /// The stream used for multi-page reads. Nodes of release 0.3.0 or earlier have no third stream.
-    pub(crate) lane_for_ranges: Lane,
-    pub(crate) reads_page_parts: bool,
-    pub(crate) reports_copies: bool,
+    pub(crate) range_read_stream: StreamKind,
+    pub(crate) supports_page_parts: bool,
+    pub(crate) supports_copy_reports: bool,
 }
 
 #[derive(Default)]
@@ -118,9 +118,9 @@ impl Link {
             started_at: now,
             allowlist_version: 0,
             streams: Default::default(),
-            lane_for_ranges: Lane::Reads,
-            reads_page_parts: false,
-            reports_copies: false,
+            range_read_stream: StreamKind::PageReads,
+            supports_page_parts: false,
+            supports_copy_reports: false,
         }
     }
 
@@ -135,82 +135,96 @@ impl Link {
     fn process_events(&mut self, now: Instant) -> Result<(), LinkError> {
         while let Some(event) = self.connection.poll() {
             match event {
-                Event::Connected => self.send_greeting()?,
+                Event::Connected => self.send_hello()?,
                 Event::ConnectionLost { reason } => return Err(reason.into()),
                 Event::Stream(StreamEvent::Opened { dir }) => {
                     while self.connection.streams().accept(dir).is_some() {}
                     self.streams.iter_mut().for_each(|stream| stream.may_have_bytes = true);
                 }
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    let lane =
-                        Lane::ALL.into_iter().find(|lane| lane.stream() == id).unwrap_or(Lane::Changes);
+                    let lane = StreamKind::ALL
+                        .into_iter()
+                        .find(|lane| lane.stream_id() == id)
+                        .unwrap_or(StreamKind::StateChanges);
                     self.streams[lane as usize].may_have_bytes = true;
                 }
                 _ => {}
             }
         }
-        self.receive_greeting()?;
+        self.receive_hello()?;
         match self.state {
-            LinkSetupState::Accepting { .. } if now > self.started_at + GREETING_TIMEOUT => {
+            LinkSetupState::Accepting { .. } if now > self.started_at + HELLO_TIMEOUT => {
                 Err(LinkError::ProtocolViolation("it did not identify itself"))
             }
             _ => Ok(()),
         }
     }
 
-    fn send_greeting(&mut self) -> Result<(), LinkError> {
-        let LinkSetupState::Dialling { own, other, incarnation } = self.state else { return Ok(()) };
-        let is_granted = |lane: &Lane| self.connection.streams().open(Dir::Bi) == Some(lane.stream());
-        let last = Lane::ALL.into_iter().take_while(is_granted).last().filter(|lane| *lane != Lane::Changes);
-        self.lane_for_ranges = last.ok_or(LinkError::ProtocolViolation("it allows too few streams"))?;
-        let mut greeting = [&MAGIC[..], &incarnation.to_le_bytes(), own.to_string().as_bytes()].concat();
-        greeting.resize(GREETING_BYTES, 0);
-        self.streams[Lane::Changes as usize].writer.chunks().push_back(greeting.into());
+    fn send_hello(&mut self) -> Result<(), LinkError> {
+        let LinkSetupState::Connecting { local_name, peer_name, incarnation } = self.state else {
+            return Ok(());
+        };
+        let is_granted =
+            |lane: &StreamKind| self.connection.streams().open(Dir::Bi) == Some(lane.stream_id());
+        let last = StreamKind::ALL
+            .into_iter()
+            .take_while(is_granted)
+            .last()
+            .filter(|lane| *lane != StreamKind::StateChanges);
+        self.range_read_stream = last.ok_or(LinkError::ProtocolViolation("it allows too few streams"))?;
+        let mut greeting =
+            [&MAGIC[..], &incarnation.to_le_bytes(), local_name.to_string().as_bytes()].concat();
+        greeting.resize(HELLO_BYTES, 0);
+        self.streams[StreamKind::StateChanges as usize].writer.chunks().push_back(greeting.into());
         // Page requests have priority over records.
-        self.open(other, [self.lane_for_ranges, Lane::Reads])
+        self.open(peer_name, [self.range_read_stream, StreamKind::PageReads])
     }
 
-    fn receive_greeting(&mut self) -> Result<(), LinkError> {
-        let LinkSetupState::Accepting { incarnation, received } = &mut self.state else { return Ok(()) };
-        if !self.streams[Lane::Changes as usize].may_have_bytes {
+    fn receive_hello(&mut self) -> Result<(), LinkError> {
+        let LinkSetupState::Accepting { incarnation, received_hello } = &mut self.state else {
+            return Ok(());
+        };
+        if !self.streams[StreamKind::StateChanges as usize].may_have_bytes {
             return Ok(());
         }
-        read(&mut self.connection, Lane::Changes, GREETING_BYTES - received.len(), |bytes| {
-            received.extend_from_slice(bytes);
+        read(&mut self.connection, StreamKind::StateChanges, HELLO_BYTES - received_hello.len(), |bytes| {
+            received_hello.extend_from_slice(bytes);
             Ok(())
         })?;
-        if received.len() < GREETING_BYTES {
+        if received_hello.len() < HELLO_BYTES {
             return Ok(());
         }
-        let rest = received
+        let rest = received_hello
             .strip_prefix(&MAGIC)
             .ok_or(LinkError::ProtocolViolation("its stream begins with an unexpected message"))?;
-        let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
+        let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::NodeRestarted)?;
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
         // Acknowledgements have priority over pages, and single pages over ranges.
         self.open(
             name.ok_or(LinkError::WrongIdentity("its name is not a member name"))?,
-            [Lane::Reads, Lane::Changes],
+            [StreamKind::PageReads, StreamKind::StateChanges],
         )
     }
 
     /// Verifies the peer's identity and marks the connection open. The two `urgent` streams have priority over the
     /// remaining one, and the second of them has the highest priority.
-    fn open(&mut self, other: MemberName, urgent: [Lane; 2]) -> Result<(), LinkError> {
+    fn open(&mut self, other: MemberName, urgent: [StreamKind; 2]) -> Result<(), LinkError> {
         if !is_issued_to(&peer_chain(&self.connection), other) {
             return Err(LinkError::WrongIdentity("its certificate is another member's"));
         }
         for (lane, priority) in urgent.into_iter().zip(1..) {
             self.connection
-                .send_stream(lane.stream())
+                .send_stream(lane.stream_id())
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
         let version = negotiated_version(&self.connection);
-        self.streams.iter_mut().for_each(|stream| stream.writer.compresses = version >= COMPRESSION_VERSION);
-        self.reads_page_parts = version >= PAGE_PARTS_VERSION;
-        self.reports_copies = version >= COPY_REPORTS_VERSION;
+        self.streams
+            .iter_mut()
+            .for_each(|stream| stream.writer.uses_compression = version >= COMPRESSION_VERSION);
+        self.supports_page_parts = version >= PAGE_PARTS_VERSION;
+        self.supports_copy_reports = version >= COPY_REPORTS_VERSION;
         self.state = LinkSetupState::Open;
         self.events.push_back(LinkEvent::Opened(other));
         Ok(())
@@ -218,7 +232,7 @@ impl Link {
 
     /// Closes the connection if the peer is not, or is no longer, a cluster member, regardless of which side initiated
     /// it.
-    pub(crate) fn check_admission(&mut self, admitted: &MemberAllowlist) {
+    pub(crate) fn close_if_not_member(&mut self, admitted: &MemberAllowlist) {
         let version = admitted.version();
         if version != self.allowlist_version && self.is_open() {
             self.allowlist_version = version;
@@ -249,7 +263,7 @@ impl Link {
     }
 
     /// Whether a stream may have bytes that were not read.
-    pub(crate) fn is_readable(&self, lane: Lane) -> bool {
+    pub(crate) fn is_readable(&self, lane: StreamKind) -> bool {
         self.is_open() && self.streams[lane as usize].may_have_bytes
     }
 
@@ -257,7 +271,7 @@ impl Link {
     /// disallowed message closes the connection.
     pub(crate) fn receive(
         &mut self,
-        lane: Lane,
+        lane: StreamKind,
         max_bytes: usize,
         is_allowed: impl Fn(&Message) -> bool,
         messages: &mut Vec<Message>,
@@ -279,7 +293,7 @@ impl Link {
     }
 
     /// Queues a message.
-    pub(crate) fn send(&mut self, lane: Lane, message: &Message) {
+    pub(crate) fn send(&mut self, lane: StreamKind, message: &Message) {
         if self.is_open() {
             self.streams[lane as usize].writer.push(message);
             self.needs_poll = true;
@@ -287,19 +301,19 @@ impl Link {
     }
 
     /// Whether messages are queued because the stream's window is full.
-    pub(crate) fn is_blocked(&self, lane: Lane) -> bool {
+    pub(crate) fn is_blocked(&self, lane: StreamKind) -> bool {
         self.streams[lane as usize].writer.is_blocked
     }
 
     /// Passes queued messages to QUIC, as far as the flow control windows allow.
     pub(crate) fn write(&mut self) {
-        for lane in Lane::ALL {
+        for lane in StreamKind::ALL {
             let writer = &mut self.streams[lane as usize].writer;
             let chunks = writer.chunks();
             if chunks.is_empty() {
                 continue;
             }
-            match self.connection.send_stream(lane.stream()).write_chunks(chunks.make_contiguous()) {
+            match self.connection.send_stream(lane.stream_id()).write_chunks(chunks.make_contiguous()) {
                 Ok(written) => writer.on_written(written.bytes, written.chunks),
                 Err(WriteError::Blocked) => writer.on_written(0, 0),
                 Err(_) => return self.close(LinkError::Closed),
@@ -311,11 +325,11 @@ impl Link {
 /// Passes up to `max_bytes` of a stream to `take`. Returns whether more may be available.
 fn read(
     connection: &mut Connection,
-    lane: Lane,
+    lane: StreamKind,
     mut max_bytes: usize,
     mut take: impl FnMut(&[u8]) -> Result<(), LinkError>,
 ) -> Result<bool, LinkError> {
-    let mut stream = connection.recv_stream(lane.stream());
+    let mut stream = connection.recv_stream(lane.stream_id());
     // Dropping `chunks` gives the peer flow control credit for the bytes read.
     let mut chunks = stream.read(true).map_err(|_| LinkError::Closed)?;
     while max_bytes > 0 {

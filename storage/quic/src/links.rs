@@ -18,7 +18,7 @@ pub(crate) struct Links {
     active: Vec<(Origin, Box<Link>)>,
     idle: BTreeMap<Origin, Box<Link>>,
     /// A lower bound on the earliest timer of any idle connection.
-    idle_until: Option<Instant>,
+    next_idle_timer: Option<Instant>,
 }
 
 impl Links {
@@ -63,12 +63,12 @@ impl Links {
     pub(crate) fn activate_all(&mut self) {
         self.active.extend(std::mem::take(&mut self.idle));
         self.active.sort_by_key(|(origin, _)| *origin);
-        self.idle_until = None;
+        self.next_idle_timer = None;
     }
 
     /// Returns the time at which [`Links::activate_all`] must be called.
-    pub(crate) fn idle_until(&self) -> Option<Instant> {
-        self.idle_until
+    pub(crate) fn next_idle_timer(&self) -> Option<Instant> {
+        self.next_idle_timer
     }
 
     /// Removes the active connections for which `keep` returns false, and moves those with no work in the near future
@@ -77,7 +77,7 @@ impl Links {
         self.active.retain_mut(|(_, link)| keep(link));
         let soon = Some(now + MIN_IDLE_TIME);
         for (origin, link) in self.active.extract_if(.., |(_, link)| link.deadline > soon && link.is_idle()) {
-            self.idle_until = self.idle_until.into_iter().chain(link.deadline).min();
+            self.next_idle_timer = self.next_idle_timer.into_iter().chain(link.deadline).min();
             self.idle.insert(origin, link);
         }
     }

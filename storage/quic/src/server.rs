@@ -18,25 +18,25 @@ use redoubt_page::PgId;
 use redoubt_protocol::{FillSource, Message, NodeId, Origin, RequestId};
 
 use crate::addresses::{AddressDirectory, NodeAddress, Resolver};
-use crate::dialler::Dialler;
+use crate::dialler::NodeConnector;
 use crate::endpoint::Endpoint;
 use crate::error::{LinkError, QuicError};
 use crate::inbound::InboundQueue;
-use crate::link::{Lane, Link, LinkEvent};
+use crate::link::{Link, LinkEvent, StreamKind};
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
 /// The network is polled at least this often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of pages in outstanding reads on one stream of a member's connection.
-const MAX_READ_PAGES: u32 = 1024;
+const MAX_PENDING_READ_PAGES: u32 = 1024;
 /// The number of bytes read from a stream before checking again whether there is capacity for more.
 const READ_BYTES: usize = 16 << 10;
 
 /// The network server of a storage node while it is starting. It opens a socket for each shard.
 pub struct NodeServer {
     identity: Identity,
-    listen: SocketAddr,
+    listen_address: SocketAddr,
     peers: Vec<NodeId>,
     resolver: Resolver,
     incarnation: u64,
@@ -50,7 +50,7 @@ impl NodeServer {
     /// Fails if the system cannot provide a thread or a random number.
     pub fn new(
         identity: Identity,
-        listen: SocketAddr,
+        listen_address: SocketAddr,
         nodes: &[NodeId],
         addresses: Arc<dyn AddressDirectory>,
     ) -> Result<Self, QuicError> {
@@ -58,7 +58,7 @@ impl NodeServer {
         let incarnation = getrandom::u64().map_err(io::Error::other)?;
         Ok(Self {
             identity,
-            listen,
+            listen_address,
             peers,
             resolver: Resolver::start(addresses)?,
             incarnation,
@@ -75,22 +75,22 @@ impl NodeServer {
         &mut self,
         shard: ShardHandle,
     ) -> Result<impl FnOnce() -> io::Result<Box<dyn Outbound>> + Send + use<>, QuicError> {
-        let socket = Socket::bind(self.listen)?;
-        self.listen.set_port(0);
+        let socket = Socket::bind(self.listen_address)?;
+        self.listen_address.set_port(0);
         self.shards.push(socket.udp.local_addr()?);
         let endpoint = Endpoint::new(&self.identity, &socket, Some(self.incarnation))?;
         let (peers, resolver) =
-            (self.peers.iter().copied().map(Dialler::new).collect(), self.resolver.clone());
+            (self.peers.iter().copied().map(NodeConnector::new).collect(), self.resolver.clone());
         Ok(move || {
             let network = ShardNetwork {
-                watch: SocketWatch::new(&socket.udp)?,
+                socket_watch: SocketWatch::new(&socket.udp)?,
                 socket,
                 endpoint,
                 peers,
                 resolver,
                 shard,
                 members: BTreeMap::new(),
-                poll_at: Instant::now(),
+                next_poll_at: Instant::now(),
                 incoming: IncomingDatagrams::default(),
                 outgoing: OutgoingDatagrams::default(),
                 messages: Vec::new(),
@@ -110,13 +110,13 @@ struct ShardServer(RefCell<ShardNetwork>);
 /// One shard's socket and connections.
 struct ShardNetwork {
     socket: Socket,
-    watch: SocketWatch,
+    socket_watch: SocketWatch,
     endpoint: Endpoint,
-    peers: Vec<Dialler>,
+    peers: Vec<NodeConnector>,
     resolver: Resolver,
     shard: ShardHandle,
     members: BTreeMap<Origin, RemoteMember>,
-    poll_at: Instant,
+    next_poll_at: Instant,
     incoming: IncomingDatagrams,
     outgoing: OutgoingDatagrams,
     messages: Vec<Message>,
@@ -129,8 +129,8 @@ struct RemoteMember {
     is_outgoing: bool,
     inbound: Arc<InboundQueue>,
     /// The outstanding page reads, each with its stream and number of pages.
-    pending_reads: BTreeMap<RequestId, (Lane, u32)>,
-    pending_pages: [u32; Lane::ALL.len()],
+    pending_reads: BTreeMap<RequestId, (StreamKind, u32)>,
+    pending_pages: [u32; StreamKind::ALL.len()],
 }
 
 impl Outbound for ShardServer {
@@ -142,7 +142,7 @@ impl Outbound for ShardServer {
             return messages.clear();
         };
         let has_ack = messages.iter().any(|message| matches!(message, Message::AppendAck(_)));
-        messages.drain(..).for_each(|answer| link.send(member.response_lane(&answer), &answer));
+        messages.drain(..).for_each(|answer| link.send(member.response_stream(&answer), &answer));
         if has_ack {
             // Send acknowledgements now, so that a commit does not wait for the rest of the shard's iteration.
             network.transmit();
@@ -153,41 +153,41 @@ impl Outbound for ShardServer {
         true
     }
 
-    fn peer(&self, node: NodeId, pg: PgId) -> Option<Origin> {
+    fn peer_connection(&self, node: NodeId, pg: PgId) -> Option<Origin> {
         let peers = &mut self.0.borrow_mut().peers;
         if peers.iter().all(|peer| peer.node != node) {
             // The peer has joined the cluster since this node started.
-            peers.push(Dialler::new(node));
+            peers.push(NodeConnector::new(node));
         }
-        peers.iter().find(|peer| peer.node == node)?.link_for(pg)
+        peers.iter().find(|peer| peer.node == node)?.link_for_group(pg)
     }
 
     fn supports_page_parts(&self, to: Origin) -> bool {
-        self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.reads_page_parts)
+        self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.supports_page_parts)
     }
 
     fn before_poll(&self, context: &mut Context<'_>) {
         let network = &mut *self.0.borrow_mut();
-        if network.watch.take_readable(context) {
+        if network.socket_watch.take_readable(context) {
             network.socket.receive(&mut network.incoming);
         }
         let now = Instant::now();
-        network.endpoint.advance(now, &mut network.incoming, &mut network.outgoing);
+        network.endpoint.process_datagrams_and_timers(now, &mut network.incoming, &mut network.outgoing);
         network.maintain_connections(now);
         network.deliver_to_shard();
-        if now >= network.poll_at {
-            network.poll_at = now + POLL_INTERVAL;
+        if now >= network.next_poll_at {
+            network.next_poll_at = now + POLL_INTERVAL;
         }
     }
 
     fn after_poll(&self, context: &mut Context<'_>) {
         let network = &mut *self.0.borrow_mut();
         let deadline = network.transmit();
-        network.watch.arm(context, deadline);
+        network.socket_watch.arm(context, deadline);
         // This iteration may have freed capacity for data that was left unread on a stream.
         let ShardNetwork { members, endpoint, .. } = network;
         let is_left = |(origin, link): (Origin, &Link)| {
-            let mut readable = Lane::ALL.into_iter().filter(|lane| link.is_readable(*lane));
+            let mut readable = StreamKind::ALL.into_iter().filter(|lane| link.is_readable(*lane));
             readable.any(|lane| members.get(&origin).is_some_and(|member| member.may_read(link, lane)))
         };
         if endpoint.links.active().any(is_left) {
@@ -199,7 +199,8 @@ impl Outbound for ShardServer {
 impl ShardNetwork {
     /// Sends the datagrams that are ready, and returns the time of the next deadline.
     fn transmit(&mut self) -> Instant {
-        let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.poll_at, Instant::min);
+        let latest =
+            self.peers.iter().filter_map(NodeConnector::deadline).fold(self.next_poll_at, Instant::min);
         let deadline = self.endpoint.transmit(&self.socket, &mut self.outgoing, latest);
         self.socket.send(&mut self.outgoing);
         deadline
@@ -207,10 +208,10 @@ impl ShardNetwork {
 
     fn maintain_connections(&mut self, now: Instant) {
         while let Some((origin, from, news)) = self.endpoint.next_event() {
-            let peer = self.peers.iter_mut().find(|peer| peer.owns(origin));
+            let peer = self.peers.iter_mut().find(|peer| peer.has_link(origin));
             match news {
                 LinkEvent::Opened(name) => {
-                    let is_outgoing = peer.map(|peer| peer.on_opened(&self.endpoint)).is_some();
+                    let is_outgoing = peer.map(|peer| peer.on_link_opened(&self.endpoint)).is_some();
                     let member = RemoteMember {
                         name,
                         is_outgoing,
@@ -241,13 +242,13 @@ impl ShardNetwork {
 
     /// Passes received messages to the shard, as far as it has capacity.
     fn deliver_to_shard(&mut self) {
-        let is_readable = |link: &Link| Lane::ALL.into_iter().any(|lane| link.is_readable(lane));
+        let is_readable = |link: &Link| StreamKind::ALL.into_iter().any(|lane| link.is_readable(lane));
         for (origin, link) in self.endpoint.links.active_mut().filter(|(_, link)| is_readable(link)) {
             let Some(member) = self.members.get_mut(&origin) else { continue };
-            for lane in Lane::ALL {
+            for lane in StreamKind::ALL {
                 while member.may_read(link, lane) {
                     let is_allowed = |message: &Message| {
-                        member.is_outgoing && lane == Lane::Changes
+                        member.is_outgoing && lane == StreamKind::StateChanges
                             || is_message_allowed(member.name, lane, message)
                     };
                     link.receive(lane, READ_BYTES, is_allowed, &mut self.messages);
@@ -265,41 +266,49 @@ impl Drop for ShardNetwork {
 }
 
 impl RemoteMember {
-    fn may_read(&self, link: &Link, lane: Lane) -> bool {
+    fn may_read(&self, link: &Link, lane: StreamKind) -> bool {
         link.is_readable(lane)
             && match lane {
-                Lane::Changes => self.inbound.has_capacity(),
-                Lane::Reads | Lane::Ranges => {
-                    self.pending_pages[lane as usize] < MAX_READ_PAGES && !link.is_blocked(lane)
+                StreamKind::StateChanges => self.inbound.has_capacity(),
+                StreamKind::PageReads | StreamKind::RangeReads => {
+                    self.pending_pages[lane as usize] < MAX_PENDING_READ_PAGES && !link.is_blocked(lane)
                 }
             }
     }
 
-    fn dispatch(&mut self, lane: Lane, messages: &mut Vec<Message>, shard: &ShardHandle, origin: Origin) {
+    fn dispatch(
+        &mut self,
+        lane: StreamKind,
+        messages: &mut Vec<Message>,
+        shard: &ShardHandle,
+        origin: Origin,
+    ) {
         messages.retain(|message| match message {
-            Message::Fill(fill) if self.is_outgoing => fill.source == FillSource::Peer,
+            Message::GapFill(fill) if self.is_outgoing => fill.source == FillSource::Peer,
             Message::Images(images) if self.is_outgoing => images.source == FillSource::Peer,
             Message::WriteMembership(write) if self.is_outgoing => write.is_retirement_notice(),
             _ if self.is_outgoing => matches!(message, Message::PageReply(_) | Message::Status(_)),
-            Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(lane, read.request, 1),
+            Message::ReadPage(read) if lane == StreamKind::PageReads => {
+                self.begin_read(lane, read.request, 1)
+            }
             Message::ReadRange(range) => {
-                self.begin_read(lane, range.first.request, range.page_mask.count_ones())
+                self.begin_read(lane, range.first_read.request, range.page_mask.count_ones())
             }
             // Responses to a fill are of no use to a peer, so drop them.
             message => !matches!(message, Message::AppendAck(_) | Message::Rejected(_)),
         });
         match lane {
             _ if messages.is_empty() => {}
-            Lane::Reads | Lane::Ranges => shard.send_reads(origin, messages.drain(..)),
-            Lane::Changes => {
-                self.inbound.put(messages);
+            StreamKind::PageReads | StreamKind::RangeReads => shard.send_reads(origin, messages.drain(..)),
+            StreamKind::StateChanges => {
+                self.inbound.push_all(messages);
                 shard.notify_batches_ready(origin);
             }
         }
     }
 
     /// Registers an outstanding read. Returns whether the request is new.
-    fn begin_read(&mut self, lane: Lane, request: RequestId, pages: u32) -> bool {
+    fn begin_read(&mut self, lane: StreamKind, request: RequestId, pages: u32) -> bool {
         let is_new = !self.pending_reads.contains_key(&request);
         if is_new {
             self.pending_reads.insert(request, (lane, pages));
@@ -309,14 +318,16 @@ impl RemoteMember {
     }
 
     /// Returns the stream for a response, which is the stream that its request arrived on.
-    fn response_lane(&mut self, response: &Message) -> Lane {
+    fn response_stream(&mut self, response: &Message) -> StreamKind {
         let request = match response {
             Message::PageReply(reply) => reply.request,
             Message::RangeReply(reply) => reply.request,
             Message::Rejected(refused) => refused.request,
-            _ => return Lane::Changes,
+            _ => return StreamKind::StateChanges,
         };
-        let Some((lane, pages)) = self.pending_reads.remove(&request) else { return Lane::Changes };
+        let Some((lane, pages)) = self.pending_reads.remove(&request) else {
+            return StreamKind::StateChanges;
+        };
         self.pending_pages[lane as usize] -= pages;
         lane
     }
@@ -334,12 +345,14 @@ fn is_peer_fault(ended: &LinkError) -> bool {
 /// Whether a member may send this message on this stream. Only a holder of the writer's certificate may change
 /// anything; peers may only request data that they are missing. Whether a writer is still the current one is decided by
 /// its epoch.
-fn is_message_allowed(member: MemberName, lane: Lane, message: &Message) -> bool {
+fn is_message_allowed(member: MemberName, lane: StreamKind, message: &Message) -> bool {
     match (member, lane) {
-        (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),
-        (MemberName::Writer, Lane::Ranges) => matches!(message, Message::ReadRange(_)),
-        (MemberName::Writer, Lane::Changes) => match message {
-            Message::Fill(fill) => fill.source == FillSource::Recovery,
+        (MemberName::Writer, StreamKind::PageReads) => {
+            matches!(message, Message::ReadPage(_) | Message::ReadRange(_))
+        }
+        (MemberName::Writer, StreamKind::RangeReads) => matches!(message, Message::ReadRange(_)),
+        (MemberName::Writer, StreamKind::StateChanges) => match message {
+            Message::GapFill(fill) => fill.source == FillSource::Recovery,
             // During recovery, the writer relays one node's request to another, and relays the response back.
             Message::ImageRequest(ask) => ask.source == FillSource::Recovery,
             Message::Images(images) => images.source == FillSource::Recovery,
@@ -353,7 +366,7 @@ fn is_message_allowed(member: MemberName, lane: Lane, message: &Message) -> bool
             | Message::StatusRequest(_) => true,
             _ => false,
         },
-        (MemberName::Node(_), Lane::Changes) => match message {
+        (MemberName::Node(_), StreamKind::StateChanges) => match message {
             Message::ImageRequest(ask) => ask.source == FillSource::Peer,
             Message::ReadPage(read) => read.read_point == redoubt_page::Lsn::MAX,
             Message::GapRequest(_)
@@ -362,6 +375,6 @@ fn is_message_allowed(member: MemberName, lane: Lane, message: &Message) -> bool
             | Message::Rejected(_) => true,
             _ => false,
         },
-        (MemberName::Node(_), Lane::Reads | Lane::Ranges) => false,
+        (MemberName::Node(_), StreamKind::PageReads | StreamKind::RangeReads) => false,
     }
 }

@@ -11,12 +11,12 @@ use quinn_udp::{EcnCodepoint, RecvMeta, UdpSocketState};
 use crate::error::QuicError;
 
 /// The most bytes that one system call sends or receives for one peer, however they are split into datagrams.
-pub(crate) const MAX_CALL_BYTES: usize = 65_000;
-const SLOT_BYTES: usize = 1 << 16;
+pub(crate) const MAX_SYSCALL_BYTES: usize = 65_000;
+const RECEIVE_SLOT_BYTES: usize = 1 << 16;
 /// The number of datagrams, or offloaded groups of datagrams, that one system call receives.
-const SLOTS: usize = 16;
+const RECEIVE_SLOT_COUNT: usize = 16;
 /// The socket buffer size requested for each direction. The kernel grants up to `net.core.rmem_max` and `wmem_max`.
-const BUFFER_BYTES: usize = 4 << 20;
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// How long to retry binding a port that is in use. The kernel tears down a killed process's io_uring, and with it the
 /// socket, shortly after the process has exited.
 const BIND_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,32 +29,32 @@ pub(crate) struct Socket {
 /// Datagrams queued for sending, and spare buffers for further ones.
 #[derive(Default)]
 pub(crate) struct OutgoingDatagrams {
-    ready: Vec<(Transmit, Vec<u8>)>,
-    spare: Vec<Vec<u8>>,
+    queued: Vec<(Transmit, Vec<u8>)>,
+    spare_buffers: Vec<Vec<u8>>,
 }
 
 /// Received datagrams, and the buffer for further ones.
 pub(crate) struct IncomingDatagrams {
     pub(crate) datagrams: Vec<(RecvMeta, BytesMut)>,
-    slots: Vec<u8>,
+    receive_buffer: Vec<u8>,
 }
 
 impl Default for IncomingDatagrams {
     fn default() -> Self {
-        Self { datagrams: Vec::new(), slots: vec![0; SLOTS * SLOT_BYTES] }
+        Self { datagrams: Vec::new(), receive_buffer: vec![0; RECEIVE_SLOT_COUNT * RECEIVE_SLOT_BYTES] }
     }
 }
 
 impl OutgoingDatagrams {
     /// Queues the datagram that `make` writes, if any. Returns whether it wrote one.
     pub(crate) fn add(&mut self, make: impl FnOnce(&mut Vec<u8>) -> Option<Transmit>) -> bool {
-        let mut bytes = self.spare.pop().unwrap_or_default();
+        let mut bytes = self.spare_buffers.pop().unwrap_or_default();
         bytes.clear();
         let Some(transmit) = make(&mut bytes) else {
-            self.spare.push(bytes);
+            self.spare_buffers.push(bytes);
             return false;
         };
-        self.ready.push((transmit, bytes));
+        self.queued.push((transmit, bytes));
         true
     }
 }
@@ -71,8 +71,8 @@ impl Socket {
             }
         };
         let state = UdpSocketState::new((&udp).into())?;
-        state.set_recv_buffer_size((&udp).into(), BUFFER_BYTES)?;
-        state.set_send_buffer_size((&udp).into(), BUFFER_BYTES)?;
+        state.set_recv_buffer_size((&udp).into(), SOCKET_BUFFER_BYTES)?;
+        state.set_send_buffer_size((&udp).into(), SOCKET_BUFFER_BYTES)?;
         Ok(Self { udp, state })
     }
 
@@ -82,13 +82,13 @@ impl Socket {
     }
 
     /// How many datagrams one call may send.
-    pub(crate) fn max_segments(&self) -> usize {
+    pub(crate) fn max_datagrams_per_send(&self) -> usize {
         self.state.max_gso_segments()
     }
 
     /// Sends all queued datagrams. One that the kernel rejects counts as lost, and QUIC retransmits its content.
     pub(crate) fn send(&self, outgoing: &mut OutgoingDatagrams) {
-        for (transmit, bytes) in outgoing.ready.drain(..) {
+        for (transmit, bytes) in outgoing.queued.drain(..) {
             let datagrams = quinn_udp::Transmit {
                 destination: transmit.destination,
                 ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
@@ -97,18 +97,18 @@ impl Socket {
                 src_ip: transmit.src_ip,
             };
             let _ = self.state.try_send((&self.udp).into(), &datagrams);
-            outgoing.spare.push(bytes);
+            outgoing.spare_buffers.push(bytes);
         }
-        outgoing.spare.truncate(SLOTS);
+        outgoing.spare_buffers.truncate(RECEIVE_SLOT_COUNT);
     }
 
     /// Receives the datagrams that one system call returns. Errors are ignored, because they refer to earlier datagrams
     /// whose loss QUIC detects itself.
     pub(crate) fn receive(&self, incoming: &mut IncomingDatagrams) {
-        let mut slots = incoming.slots.chunks_mut(SLOT_BYTES).map(IoSliceMut::new);
-        let mut slots: [IoSliceMut<'_>; SLOTS] =
+        let mut slots = incoming.receive_buffer.chunks_mut(RECEIVE_SLOT_BYTES).map(IoSliceMut::new);
+        let mut slots: [IoSliceMut<'_>; RECEIVE_SLOT_COUNT] =
             std::array::from_fn(|_| slots.next().expect("there are so many"));
-        let mut metas = [RecvMeta::default(); SLOTS];
+        let mut metas = [RecvMeta::default(); RECEIVE_SLOT_COUNT];
         let count = self.state.recv((&self.udp).into(), &mut slots, &mut metas).unwrap_or(0);
         for (meta, slot) in metas.iter().zip(&slots).take(count) {
             let datagrams = slot[..meta.len].chunks(meta.stride.max(1));

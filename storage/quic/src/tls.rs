@@ -31,10 +31,10 @@ use crate::error::QuicError;
 
 /// The versions of the connection protocol, as ALPN names, newest first. Two members use the first that both support.
 /// Release 0.3.0 uses version 3.
-const ALPN: [&[u8]; 4] =
+const ALPN_PROTOCOLS: [&[u8]; 4] =
     [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
-const AUTHORITY: &str = "ca";
-const SEPARATOR: &str = "\x0c";
+const CA_FILE_STEM: &str = "ca";
+const BACKUP_SEPARATOR: &str = "\x0c";
 
 /// A member of a cluster, as its certificate names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -70,7 +70,7 @@ impl MemberName {
 #[derive(Debug)]
 pub struct Identity {
     name: MemberName,
-    authority: CertificateDer<'static>,
+    ca_certificate: CertificateDer<'static>,
     certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
     allowlist: MemberAllowlist,
@@ -80,10 +80,10 @@ pub struct Identity {
 ///
 /// # Errors
 /// Fails if the files already exist or cannot be written.
-pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> {
+pub fn issue_certificates(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> {
     let key = new_authority_key()?;
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
-    write_file(file(directory, AUTHORITY, "key"), &key, 0o600)?;
+    write_file(file_path(directory, CA_FILE_STEM, "key"), &key, 0o600)?;
     issue_with_key(directory, &key, members)
 }
 
@@ -112,7 +112,7 @@ pub fn issue_with_key(
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     let certificate = params.self_signed(&key).map_err(failure)?;
-    write_file(file(directory, AUTHORITY, "pem"), &certificate.pem(), 0o644)?;
+    write_file(file_path(directory, CA_FILE_STEM, "pem"), &certificate.pem(), 0o644)?;
     let authority = Issuer::new(params, key);
     for member in members {
         let name = member.to_string();
@@ -120,8 +120,8 @@ pub fn issue_with_key(
         let mut params = CertificateParams::new(vec![name.clone()]).map_err(failure)?;
         params.distinguished_name.push(DnType::CommonName, &name);
         let certificate = params.signed_by(&key, &authority).map_err(failure)?;
-        write_file(file(directory, &name, "pem"), &certificate.pem(), 0o644)?;
-        write_file(file(directory, &name, "key"), &key.serialize_pem(), 0o600)?;
+        write_file(file_path(directory, &name, "pem"), &certificate.pem(), 0o644)?;
+        write_file(file_path(directory, &name, "key"), &key.serialize_pem(), 0o600)?;
     }
     File::open(directory)
         .and_then(|directory| directory.sync_all())
@@ -137,13 +137,13 @@ fn write_file(path: PathBuf, text: &str, mode: u32) -> Result<(), QuicError> {
     written.map_err(|source| QuicError::File { path, source })
 }
 
-fn file(directory: &Path, name: &str, kind: &str) -> PathBuf {
+fn file_path(directory: &Path, name: &str, kind: &str) -> PathBuf {
     directory.join(format!("{name}.{kind}"))
 }
 
 /// Atomically replaces the content of a certificate file or its backup. A failure is only logged, because the other of
 /// the two still has the data.
-fn replace(path: &Path, text: &str) {
+fn replace_file(path: &Path, text: &str) {
     let draft = path.with_added_extension(format!("{:x}", std::process::id()));
     let _left_by_a_crash = fs::remove_file(&draft);
     let rename =
@@ -159,15 +159,16 @@ impl Identity {
     /// # Errors
     /// Fails if one of them is missing or corrupt, and so is the backup copy.
     pub fn load(directory: &Path, name: MemberName) -> Result<Self, QuicError> {
-        let own = |kind| file(directory, &name.to_string(), kind);
+        let own = |kind| file_path(directory, &name.to_string(), kind);
         let read = |path: &PathBuf| fs::read_to_string(path).unwrap_or_default();
-        let (paths, copy_path) = ([file(directory, AUTHORITY, "pem"), own("pem"), own("key")], own("copy"));
+        let (paths, copy_path) =
+            ([file_path(directory, CA_FILE_STEM, "pem"), own("pem"), own("key")], own("copy"));
         let (texts, copy) = (paths.each_ref().map(read), read(&copy_path));
-        let joined = texts.join(SEPARATOR);
+        let joined = texts.join(BACKUP_SEPARATOR);
         let error = match Self::parse(&joined, name) {
             Ok(identity) if joined == copy => return Ok(identity),
             Ok(identity) => {
-                replace(&copy_path, &joined);
+                replace_file(&copy_path, &joined);
                 return Ok(identity);
             }
             Err(error) => {
@@ -178,10 +179,10 @@ impl Identity {
             }
         };
         let identity = Self::parse(&copy, name).map_err(|_| QuicError::Certificates(error))?;
-        for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(SEPARATOR)) {
+        for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(BACKUP_SEPARATOR)) {
             if text != sound {
                 tracing::warn!(file = %path.display(), "restoring a damaged file from its copy");
-                replace(path, sound);
+                replace_file(path, sound);
             }
         }
         Ok(identity)
@@ -189,13 +190,13 @@ impl Identity {
 
     /// Parses an identity. Fails unless the authority signed the certificate for this member and the key matches it.
     fn parse(joined: &str, name: MemberName) -> Result<Self, Box<dyn std::error::Error>> {
-        let mut texts = joined.split(SEPARATOR);
+        let mut texts = joined.split(BACKUP_SEPARATOR);
         let mut next = || texts.next().unwrap_or_default().as_bytes();
-        let (authority, certificate) =
+        let (ca_certificate, certificate) =
             (PemObject::from_pem_slice(next())?, PemObject::from_pem_slice(next())?);
         let identity = Self {
             name,
-            authority,
+            ca_certificate,
             certificate,
             key: PemObject::from_pem_slice(next())?,
             allowlist: MemberAllowlist::default(),
@@ -207,7 +208,7 @@ impl Identity {
     }
 
     fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, QuicError> {
-        WebPkiClientVerifier::builder_with_provider(self.roots()?, provider())
+        WebPkiClientVerifier::builder_with_provider(self.root_store()?, crypto_provider())
             .build()
             .map_err(certificate_error)
     }
@@ -241,9 +242,9 @@ impl Identity {
             .into()
     }
 
-    fn roots(&self) -> Result<Arc<RootCertStore>, QuicError> {
+    fn root_store(&self) -> Result<Arc<RootCertStore>, QuicError> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.clone()).map_err(certificate_error)?;
+        roots.add(self.ca_certificate.clone()).map_err(certificate_error)?;
         Ok(Arc::new(roots))
     }
 
@@ -257,13 +258,13 @@ impl Identity {
     /// # Errors
     /// Fails if the certificate or key is unusable.
     pub fn tls_client_config(&self) -> Result<rustls::ClientConfig, QuicError> {
-        let mut config = rustls::ClientConfig::builder_with_provider(provider())
+        let mut config = rustls::ClientConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(certificate_error)?
-            .with_root_certificates(self.roots()?)
+            .with_root_certificates(self.root_store()?)
             .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificate_error)?;
-        config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
+        config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         Ok(config)
     }
 
@@ -277,13 +278,13 @@ impl Identity {
     /// # Errors
     /// Fails if the certificate or key is unusable.
     pub fn tls_server_config(&self) -> Result<rustls::ServerConfig, QuicError> {
-        let mut config = rustls::ServerConfig::builder_with_provider(provider())
+        let mut config = rustls::ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(certificate_error)?
             .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificate_error)?;
-        config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
+        config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         // Disable 0-RTT data, because it can be replayed, which would duplicate an append.
         config.max_early_data_size = 0;
         Ok(config)
@@ -316,7 +317,7 @@ pub fn is_issued_to(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
     certificate.verify_is_valid_for_subject_name(&name).is_ok()
 }
 
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -331,7 +332,7 @@ mod tests {
     #[test]
     fn certificates_and_their_backup_are_restored_from_each_other() {
         let home = tempfile::tempdir().expect("a directory");
-        issue(home.path(), &[MemberName::Writer]).expect("issued");
+        issue_certificates(home.path(), &[MemberName::Writer]).expect("issued");
         let load = || Identity::load(home.path(), MemberName::Writer).map(drop);
         let read = |name: &str| fs::read(home.path().join(name)).expect(name);
         // Damages a key or a signature while keeping the file valid Base64.
@@ -371,16 +372,16 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let members = [MemberName::Writer, MemberName::Node(NodeId::new(1))];
-        issue(directory.path(), &members).expect("made");
+        issue_certificates(directory.path(), &members).expect("made");
         for member in members {
             let identity = Identity::load(directory.path(), member).expect("read");
             identity.client_config().expect("it can dial");
             identity.server_config().expect("it can be dialled");
-            let key = fs::metadata(file(directory.path(), &member.to_string(), "key")).expect("a key");
+            let key = fs::metadata(file_path(directory.path(), &member.to_string(), "key")).expect("a key");
             assert_eq!(key.permissions().mode() & 0o777, 0o600);
         }
         assert!(
-            matches!(issue(directory.path(), &members), Err(QuicError::File { .. })),
+            matches!(issue_certificates(directory.path(), &members), Err(QuicError::File { .. })),
             "never overwritten"
         );
         assert!(Identity::load(directory.path(), MemberName::Node(NodeId::new(2))).is_err());

@@ -16,45 +16,45 @@ use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use redoubt_client::{DrainOptions, Receiver, Transport};
+use redoubt_client::{DrainOptions, MessageReceiver, Transport};
 use redoubt_io::{SocketWatch, drive_with_poll};
 use redoubt_node::log::compression::BlockCompressor;
-use redoubt_protocol::{FillSource, Message, NodeId, Pace};
+use redoubt_protocol::{FillSource, Message, NodeId, SendPacing};
 
 use crate::addresses::{AddressDirectory, Resolver};
-use crate::dialler::Dialler;
+use crate::batch_compression::CompressionQueue;
+use crate::dialler::NodeConnector;
 use crate::endpoint::Endpoint;
 use crate::error::QuicError;
-use crate::link::{Lane, LinkEvent};
-use crate::packing::PackingQueue;
+use crate::link::{LinkEvent, StreamKind};
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::Identity;
 
 /// The maximum number of record bytes that the transport takes from the volume's outgoing queue at once, counting every
 /// copy.
-const MAX_FETCH_BYTES: usize = 4 << 20;
+const MAX_DRAIN_BYTES: usize = 4 << 20;
 /// The maximum number of bytes that a sending thread compresses itself. That takes about as long as waking the
 /// compression thread.
-const INLINE_PACK_BYTES: usize = 32 << 10;
+const INLINE_COMPRESSION_BYTES: usize = 32 << 10;
 /// The maximum number of messages queued for one node while it is not connected.
-const MAX_WAITING: usize = 16 * 1024;
+const MAX_QUEUED_MESSAGES: usize = 16 * 1024;
 /// How often the writer sends a changed VDL and read floor to the nodes, and checks whether it has been fenced.
-const TICK: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of ticks after which requests that have made no progress are resent.
 const TICKS_PER_RESEND: u32 = 4;
 /// How often records are sent to the segments that are not in the fastest write quorum. This is also the most that a
 /// commit is delayed when a segment of that quorum becomes slow or fails.
-const TRAILING_INTERVAL: Duration = Duration::from_millis(10);
+const SLOW_SEGMENT_SEND_INTERVAL: Duration = Duration::from_millis(10);
 /// The minimum round-trip time at which several batches are kept in flight to a node. Nearer nodes get one batch at a
 /// time.
-const DISTANT_RTT: Duration = Duration::from_micros(400);
+const PIPELINING_MIN_RTT: Duration = Duration::from_micros(400);
 /// The minimum average interval between batches when several are kept in flight. It is about the duration of a flush.
-const BATCH_INTERVAL: Duration = Duration::from_micros(125);
+const MIN_BATCH_INTERVAL: Duration = Duration::from_micros(125);
 /// The maximum number of batches sent to a node per round trip.
-const MAX_BATCHES: usize = 16;
+const MAX_BATCHES_IN_FLIGHT: usize = 16;
 
 thread_local! {
-    static OUTGOING: RefCell<OutgoingDatagrams> = RefCell::default();
+    static OUTGOING_DATAGRAMS: RefCell<OutgoingDatagrams> = RefCell::default();
 }
 
 /// The writer's QUIC transport to the storage nodes.
@@ -65,10 +65,10 @@ pub struct QuicTransport {
 
 struct TransportShared {
     socket: Socket,
-    receiver: Receiver,
+    receiver: MessageReceiver,
     connections: Mutex<Connections>,
     /// The condition variable that wakes the thread which compresses batches.
-    packing_needed: Condvar,
+    compression_needed: Condvar,
     receive_thread_waker: AtomicWaker,
     /// The number of batches that a protection group may have in flight.
     max_batches_in_flight: AtomicUsize,
@@ -79,19 +79,19 @@ struct TransportShared {
 struct Connections {
     endpoint: Endpoint,
     /// The nodes, each with the messages queued until it is connected.
-    nodes: Vec<(Dialler, Vec<Message>)>,
+    nodes: Vec<(NodeConnector, Vec<Message>)>,
     /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
     /// everything.
-    trailing_deadline: Option<Instant>,
+    slow_segment_deadline: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     wake_at: Option<Instant>,
-    loaded: Vec<(NodeId, Message)>,
+    drained_messages: Vec<(NodeId, Message)>,
     /// The pending requests to take outgoing messages from the volume. They are deferred while a batch needs
     /// compressing, so that the volume's batches fill up meanwhile.
-    pending_fetches: VecDeque<Pace>,
-    packing: PackingQueue,
+    pending_drains: VecDeque<SendPacing>,
+    compression_queue: CompressionQueue,
     /// The batch compressor, or `None` while a thread is using it.
-    packer: Option<BlockCompressor>,
+    compressor: Option<BlockCompressor>,
 }
 
 impl QuicTransport {
@@ -103,25 +103,25 @@ impl QuicTransport {
         identity: &Identity,
         nodes: &[NodeId],
         addresses: Arc<dyn AddressDirectory>,
-        receiver: &Receiver,
+        receiver: &MessageReceiver,
     ) -> Result<Arc<Self>, QuicError> {
-        let socket = Socket::bind((addresses.source(), 0).into())?;
+        let socket = Socket::bind((addresses.local_address(), 0).into())?;
         nodes.iter().for_each(|node| receiver.on_disconnected(*node));
         let connections = Mutex::new(Connections {
             endpoint: Endpoint::new(identity, &socket, None)?,
-            nodes: nodes.iter().map(|node| (Dialler::new(*node), Vec::new())).collect(),
-            trailing_deadline: None,
+            nodes: nodes.iter().map(|node| (NodeConnector::new(*node), Vec::new())).collect(),
+            slow_segment_deadline: None,
             wake_at: None,
-            loaded: Vec::new(),
-            pending_fetches: VecDeque::new(),
-            packing: PackingQueue::default(),
-            packer: Some(BlockCompressor::default()),
+            drained_messages: Vec::new(),
+            pending_drains: VecDeque::new(),
+            compression_queue: CompressionQueue::default(),
+            compressor: Some(BlockCompressor::default()),
         });
         let shared = Arc::new(TransportShared {
             socket,
             receiver: receiver.clone(),
             connections,
-            packing_needed: Condvar::new(),
+            compression_needed: Condvar::new(),
             receive_thread_waker: AtomicWaker::new(),
             max_batches_in_flight: 1.into(),
             is_notified: false.into(),
@@ -136,7 +136,8 @@ impl QuicTransport {
         })?;
         let own = Arc::clone(&shared);
         let transport = Self { shared, threads: Mutex::new(vec![thread]) };
-        let packing = thread::Builder::new().name("redoubt-pack".into()).spawn(move || own.run_packing())?;
+        let packing =
+            thread::Builder::new().name("redoubt-pack".into()).spawn(move || own.run_compression_loop())?;
         transport.threads.lock().push(packing);
         Ok(Arc::new(transport))
     }
@@ -157,7 +158,7 @@ impl QuicTransport {
         self.shared.receive_thread_waker.wake();
         // The packing thread checks the flag under this lock.
         drop(self.shared.connections.lock());
-        self.shared.packing_needed.notify_one();
+        self.shared.compression_needed.notify_one();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != thread::current().id()) {
             // A panic was reported when it happened.
@@ -174,7 +175,7 @@ impl Drop for QuicTransport {
 
 impl Transport for QuicTransport {
     fn send(&self, node: NodeId, message: Message) {
-        self.shared.transmit(0, |connections| connections.queue(node, message));
+        self.shared.transmit(0, |connections| connections.queue_message(node, message));
     }
 
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
@@ -183,7 +184,7 @@ impl Transport for QuicTransport {
 
     fn send_all(&self, messages: Vec<(NodeId, Message)>) {
         self.shared.transmit(0, |connections| {
-            messages.into_iter().for_each(|(node, message)| connections.queue(node, message))
+            messages.into_iter().for_each(|(node, message)| connections.queue_message(node, message))
         });
     }
 
@@ -194,12 +195,13 @@ impl Transport for QuicTransport {
     fn supports_comparison(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
         let connections = self.shared.connections.lock();
         let dialler = connections.nodes.iter().find(|(dialler, _)| dialler.node == node);
-        let link = dialler.and_then(|(dialler, _)| connections.endpoint.links.get(dialler.link_for(pg)?));
-        link.is_none_or(|link| link.reports_copies || !link.is_open())
+        let link =
+            dialler.and_then(|(dialler, _)| connections.endpoint.links.get(dialler.link_for_group(pg)?));
+        link.is_none_or(|link| link.supports_copy_reports || !link.is_open())
     }
 
     fn is_high_latency(&self) -> bool {
-        self.shared.pace() != Pace::Leading
+        self.shared.send_pacing() != SendPacing::FastestQuorum
     }
 
     fn notify_outgoing(&self) {
@@ -207,15 +209,17 @@ impl Transport for QuicTransport {
     }
 
     fn notify_outgoing_inline(&self) {
-        self.shared.transmit(INLINE_PACK_BYTES, |connections| connections.request_fetch(self.shared.pace()));
+        self.shared.transmit(INLINE_COMPRESSION_BYTES, |connections| {
+            connections.request_drain(self.shared.send_pacing())
+        });
     }
 }
 
 impl TransportShared {
-    fn pace(&self) -> Pace {
+    fn send_pacing(&self) -> SendPacing {
         match self.max_batches_in_flight.load(Ordering::Relaxed) {
-            1 => Pace::Leading,
-            batches => Pace::Pipelined(batches),
+            1 => SendPacing::FastestQuorum,
+            batches => SendPacing::Pipelined(batches),
         }
     }
 
@@ -227,10 +231,10 @@ impl TransportShared {
     /// Sends the messages that `queue` adds. If sending sets a timer that expires before the receive thread's next
     /// wakeup, that thread is woken.
     fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
-        OUTGOING.with_borrow_mut(|outgoing| {
+        OUTGOING_DATAGRAMS.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
             queue(&mut connections);
-            self.fetch_and_pack(&mut connections, pack_bytes);
+            self.drain_and_compress(&mut connections, pack_bytes);
             let latest = connections.wake_at.unwrap_or_else(Instant::now);
             let deadline = connections.transmit(&self.socket, outgoing, latest);
             let is_sooner = connections.wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
@@ -244,17 +248,17 @@ impl TransportShared {
 
     /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` of their batches. The
     /// compression thread handles any remainder.
-    fn fetch_and_pack(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
-        while connections.packer.is_some() {
-            if let Some(batch) = connections.packing.next_batch() {
+    fn drain_and_compress(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
+        while connections.compressor.is_some() {
+            if let Some(batch) = connections.compression_queue.next_batch_to_compress() {
                 let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
-                    self.packing_needed.notify_one();
+                    self.compression_needed.notify_one();
                     return;
                 };
                 pack_bytes = left_bytes;
-                pack_next(connections);
-            } else if let Some(pace) = connections.pending_fetches.pop_front() {
-                self.fetch(connections, pace);
+                compress_next_batch(connections);
+            } else if let Some(pace) = connections.pending_drains.pop_front() {
+                self.drain_volume(connections, pace);
             } else {
                 return;
             }
@@ -262,35 +266,40 @@ impl TransportShared {
     }
 
     /// Takes outgoing batches from the volume for the connections that are not blocked.
-    fn fetch(&self, connections: &mut Connections, pace: Pace) {
-        let mut loaded = std::mem::take(&mut connections.loaded);
+    fn drain_volume(&self, connections: &mut Connections, pace: SendPacing) {
+        let mut loaded = std::mem::take(&mut connections.drained_messages);
         let Connections { nodes, endpoint, .. } = &*connections;
         let wanted = |node, pg| {
             let link = nodes
                 .iter()
                 .find(|(dialler, _)| dialler.node == node)
-                .and_then(|(dialler, _)| dialler.link_for(pg));
-            link.and_then(|link| endpoint.links.get(link)).is_some_and(|link| !link.is_blocked(Lane::Changes))
+                .and_then(|(dialler, _)| dialler.link_for_group(pg));
+            link.and_then(|link| endpoint.links.get(link))
+                .is_some_and(|link| !link.is_blocked(StreamKind::StateChanges))
         };
-        let load = DrainOptions { accepts: &wanted, pace, max_bytes: MAX_FETCH_BYTES };
+        let load = DrainOptions { accepts_messages: &wanted, pace, max_bytes: MAX_DRAIN_BYTES };
         if self.receiver.drain_outgoing(load, &mut |node, message| loaded.push((node, message))) {
-            connections.request_fetch(pace);
+            connections.request_drain(pace);
         }
-        if !loaded.is_empty() || connections.blocked_links() > 0 {
-            connections.trailing_deadline.get_or_insert_with(|| Instant::now() + TRAILING_INTERVAL);
+        if !loaded.is_empty() || connections.blocked_link_count() > 0 {
+            connections
+                .slow_segment_deadline
+                .get_or_insert_with(|| Instant::now() + SLOW_SEGMENT_SEND_INTERVAL);
         }
-        loaded.drain(..).for_each(|(node, message)| connections.queue(node, message));
+        loaded.drain(..).for_each(|(node, message)| connections.queue_message(node, message));
         connections.write();
-        connections.loaded = loaded;
+        connections.drained_messages = loaded;
     }
 
     /// The compression thread's main loop. It sends each batch before it compresses the next.
-    fn run_packing(&self) {
+    fn run_compression_loop(&self) {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
-            self.transmit(0, pack_next);
-            self.packing_needed.wait_while(&mut self.connections.lock(), |connections| {
-                !is_stopped() && (connections.packer.is_none() || connections.packing.next_batch().is_none())
+            self.transmit(0, compress_next_batch);
+            self.compression_needed.wait_while(&mut self.connections.lock(), |connections| {
+                !is_stopped()
+                    && (connections.compressor.is_none()
+                        || connections.compression_queue.next_batch_to_compress().is_none())
             });
         }
     }
@@ -298,51 +307,53 @@ impl TransportShared {
 
 /// Compresses the batch that queued messages are waiting for, unless another thread is doing so, and then queues them
 /// for sending. The lock is released while compressing.
-fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
-    let Some(batch) = connections.packing.next_batch().cloned() else { return };
-    let Some(mut packer) = connections.packer.take() else { return };
+fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
+    let Some(batch) = connections.compression_queue.next_batch_to_compress().cloned() else { return };
+    let Some(mut packer) = connections.compressor.take() else { return };
     let blocks = MutexGuard::unlocked(connections, || packer.compress_batch(&batch));
-    connections.packer = Some(packer);
-    connections.packing.on_packed(&batch, blocks);
-    while let Some((node, message)) = connections.packing.pop() {
-        connections.queue_packed(node, message);
+    connections.compressor = Some(packer);
+    connections.compression_queue.on_compressed(&batch, blocks);
+    while let Some((node, message)) = connections.compression_queue.pop() {
+        connections.queue_ready_message(node, message);
     }
     connections.write();
 }
 
 impl Connections {
-    fn request_fetch(&mut self, pace: Pace) {
-        if !self.pending_fetches.contains(&pace) {
-            self.pending_fetches.push_back(pace);
+    fn request_drain(&mut self, pace: SendPacing) {
+        if !self.pending_drains.contains(&pace) {
+            self.pending_drains.push_back(pace);
         }
     }
 
     /// Queues a message for a node. Reads overtake batches that are being compressed.
-    fn queue(&mut self, node: NodeId, message: Message) {
+    fn queue_message(&mut self, node: NodeId, message: Message) {
         if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
-            self.queue_packed(node, message);
-        } else if let Some(message) = self.packing.push(node, message) {
-            self.queue_packed(node, message);
+            self.queue_ready_message(node, message);
+        } else if let Some(message) = self.compression_queue.push(node, message) {
+            self.queue_ready_message(node, message);
         }
     }
 
-    fn queue_packed(&mut self, node: NodeId, message: Message) {
+    fn queue_ready_message(&mut self, node: NodeId, message: Message) {
         let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
             // The node has joined the cluster since this transport started.
-            return self.nodes.push((Dialler::new(node), vec![message]));
+            return self.nodes.push((NodeConnector::new(node), vec![message]));
         };
-        let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
+        let link =
+            dialler.link_for_group(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
         match (link, &message) {
-            (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
+            (Some(link), Message::ReadPage(_)) => link.send(StreamKind::PageReads, &message),
             // Drop the request, because an older node would close the connection on it.
             (Some(link), Message::ReadRange(range))
-                if range.form != redoubt_protocol::RangeForm::Pages && !link.reports_copies => {}
-            (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
-            (Some(link), _) => link.send(Lane::Changes, &message),
+                if range.reply_format != redoubt_protocol::RangeReplyFormat::Pages
+                    && !link.supports_copy_reports => {}
+            (Some(link), Message::ReadRange(_)) => link.send(link.range_read_stream, &message),
+            (Some(link), _) => link.send(StreamKind::StateChanges, &message),
             // Drop the request. It is retried, here or on another node, and by the time there is a connection nothing
             // would be waiting for the response.
             (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::StatusRequest(_)) => {}
-            (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
+            (None, _) if waiting.len() < MAX_QUEUED_MESSAGES => waiting.push(message),
             // Drop the message, as an overloaded network would.
             (None, _) => {}
         }
@@ -363,34 +374,37 @@ impl Connections {
             self.endpoint.links.all().filter(|link| link.is_open()).map(|link| &link.connection);
         let remote = connections.filter(|connection| !connection.remote_address().ip().is_loopback());
         let paths = remote.map(|connection| connection.stats().path);
-        let mut batches: Vec<usize> = paths.map(|path| batches_for(path.min_rtt, path.rtt)).collect();
+        let mut batches: Vec<usize> =
+            paths.map(|path| batches_in_flight_for_rtt(path.min_rtt, path.rtt)).collect();
         batches.sort_unstable();
         batches.get(batches.len() / 2).copied().unwrap_or(1)
     }
 
-    fn blocked_links(&self) -> usize {
-        self.endpoint.links.active().filter(|(_, link)| link.is_blocked(Lane::Changes)).count()
+    fn blocked_link_count(&self) -> usize {
+        self.endpoint.links.active().filter(|(_, link)| link.is_blocked(StreamKind::StateChanges)).count()
     }
 
     /// Produces the datagrams that are ready to send. Returns the time of the next deadline, at most `latest`.
     fn transmit(&mut self, socket: &Socket, outgoing: &mut OutgoingDatagrams, latest: Instant) -> Instant {
         let timers =
-            self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.trailing_deadline);
+            self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.slow_segment_deadline);
         self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
     }
 
     /// Connects to nodes as needed, and notifies the volume of nodes that have connected or disconnected.
-    fn maintain_connections(&mut self, receiver: &Receiver, resolver: &Resolver, now: Instant) {
+    fn maintain_connections(&mut self, receiver: &MessageReceiver, resolver: &Resolver, now: Instant) {
         while let Some((link, _, news)) = self.endpoint.next_event() {
-            let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.owns(link))
+            let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.has_link(link))
             else {
                 continue;
             };
             let node = dialler.node;
             match news {
-                LinkEvent::Opened(_) if dialler.on_opened(&self.endpoint) => {
+                LinkEvent::Opened(_) if dialler.on_link_opened(&self.endpoint) => {
                     tracing::info!(node = node.get(), "connected to storage node");
-                    std::mem::take(waiting).into_iter().for_each(|message| self.queue_packed(node, message));
+                    std::mem::take(waiting)
+                        .into_iter()
+                        .for_each(|message| self.queue_ready_message(node, message));
                     receiver.on_connected(node);
                 }
                 LinkEvent::Closed(ended) if dialler.disconnect(&mut self.endpoint, now) => {
@@ -408,12 +422,12 @@ impl Connections {
 
 /// Returns the number of batches to keep in flight on one path. The minimum round-trip time reflects the distance. Any
 /// excess in the smoothed round-trip time is queueing delay, for which fewer batches work better.
-fn batches_for(min_rtt: Duration, smoothed_rtt: Duration) -> usize {
-    if min_rtt < DISTANT_RTT {
+fn batches_in_flight_for_rtt(min_rtt: Duration, smoothed_rtt: Duration) -> usize {
+    if min_rtt < PIPELINING_MIN_RTT {
         return 1;
     }
     let idle_share = min_rtt.div_duration_f32(smoothed_rtt.max(min_rtt));
-    ((min_rtt.div_duration_f32(BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES)
+    ((min_rtt.div_duration_f32(MIN_BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES_IN_FLIGHT)
 }
 
 /// The state of the receive thread.
@@ -424,8 +438,8 @@ struct ReceiveLoop<'a> {
     incoming: IncomingDatagrams,
     outgoing: OutgoingDatagrams,
     messages: Vec<Message>,
-    tick_at: Instant,
-    ticks: u32,
+    next_tick_at: Instant,
+    tick_count: u32,
 }
 
 impl ReceiveLoop<'_> {
@@ -437,8 +451,8 @@ impl ReceiveLoop<'_> {
             incoming: IncomingDatagrams::default(),
             outgoing: OutgoingDatagrams::default(),
             messages: Vec::new(),
-            tick_at: Instant::now(),
-            ticks: 0,
+            next_tick_at: Instant::now(),
+            tick_count: 0,
         };
         drive_with_poll(poll_fn(|context| {
             // A notification that arrives while responses are processed is seen by `send`, and needs no further
@@ -457,16 +471,16 @@ impl ReceiveLoop<'_> {
         }
         let mut connections = self.shared.connections.lock();
         connections.wake_at = None;
-        let (now, blocked) = (Instant::now(), connections.blocked_links());
-        connections.endpoint.advance(now, &mut self.incoming, &mut self.outgoing);
+        let (now, blocked) = (Instant::now(), connections.blocked_link_count());
+        connections.endpoint.process_datagrams_and_timers(now, &mut self.incoming, &mut self.outgoing);
         connections.maintain_connections(&self.shared.receiver, &self.resolver, now);
         for (_, link) in connections.endpoint.links.active_mut() {
-            Lane::ALL
+            StreamKind::ALL
                 .into_iter()
                 .for_each(|lane| link.receive(lane, usize::MAX, is_allowed_from_node, &mut self.messages));
         }
         connections.write();
-        if connections.blocked_links() < blocked {
+        if connections.blocked_link_count() < blocked {
             self.shared.notify();
         }
         drop(connections);
@@ -477,23 +491,23 @@ impl ReceiveLoop<'_> {
 
     fn send(&mut self, context: &mut Context<'_>) {
         let now = Instant::now();
-        let is_tick = now >= self.tick_at;
+        let is_tick = now >= self.next_tick_at;
         if is_tick {
-            (self.tick_at, self.ticks) = (now + TICK, self.ticks.wrapping_add(1));
-            self.shared.receiver.tick(self.ticks.is_multiple_of(TICKS_PER_RESEND));
+            (self.next_tick_at, self.tick_count) = (now + TICK_INTERVAL, self.tick_count.wrapping_add(1));
+            self.shared.receiver.tick(self.tick_count.is_multiple_of(TICKS_PER_RESEND));
         }
         let mut connections = self.shared.connections.lock();
         if is_tick {
             self.shared.max_batches_in_flight.store(connections.batches_per_round_trip(), Ordering::Relaxed);
         }
-        if connections.trailing_deadline.take_if(|trail_at| *trail_at <= now).is_some() {
-            connections.request_fetch(Pace::Trailing);
+        if connections.slow_segment_deadline.take_if(|trail_at| *trail_at <= now).is_some() {
+            connections.request_drain(SendPacing::RemainingSegments);
         }
         if self.shared.is_notified.swap(false, Ordering::AcqRel) || is_tick {
-            connections.request_fetch(if is_tick { Pace::All } else { self.shared.pace() });
+            connections.request_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
         }
-        self.shared.fetch_and_pack(&mut connections, INLINE_PACK_BYTES);
-        let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.tick_at);
+        self.shared.drain_and_compress(&mut connections, INLINE_COMPRESSION_BYTES);
+        let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.next_tick_at);
         connections.wake_at = Some(deadline);
         drop(connections);
         self.shared.socket.send(&mut self.outgoing);
@@ -518,7 +532,10 @@ mod tests {
     #[test]
     fn batches_in_flight_grow_with_distance_and_shrink_with_queueing() {
         let check = |least_us, usual_us, expect| {
-            assert_eq!(batches_for(Duration::from_micros(least_us), Duration::from_micros(usual_us)), expect);
+            assert_eq!(
+                batches_in_flight_for_rtt(Duration::from_micros(least_us), Duration::from_micros(usual_us)),
+                expect
+            );
         };
         check(100, 5_000, 1);
         check(1_050, 1_050, 8);

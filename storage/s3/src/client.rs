@@ -99,11 +99,11 @@ impl Client {
     ///
     /// # Errors
     /// When the HTTP client cannot be created.
-    pub fn objects(&self) -> Result<Arc<AmazonS3>> {
-        self.store(RequestOptions::default())
+    pub fn default_store(&self) -> Result<Arc<AmazonS3>> {
+        self.store_with_options(RequestOptions::default())
     }
 
-    pub(crate) fn store(&self, options: RequestOptions) -> Result<Arc<AmazonS3>> {
+    pub(crate) fn store_with_options(&self, options: RequestOptions) -> Result<Arc<AmazonS3>> {
         match self.shared.stores.lock().entry(options) {
             Entry::Occupied(known) => Ok(known.get().clone()),
             Entry::Vacant(new) => Ok(new.insert(Arc::new(self.shared.build(options)?)).clone()),

@@ -8,7 +8,7 @@ use std::{env, fs, io};
 use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::{CredentialProvider, StaticCredentialProvider};
 
-const FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const CREDENTIALS_FILE_ENV_VAR: &str = "AWS_SHARED_CREDENTIALS_FILE";
 
 /// The source of a client's credentials. There is no fallback to other sources.
 pub enum Credentials {
@@ -49,8 +49,8 @@ struct Profile {
 
 impl Profile {
     fn from_environment() -> io::Result<Self> {
-        let path =
-            env::var_os(FILE).ok_or_else(|| io::Error::other(format!("credentials=file needs {FILE}")))?;
+        let path = env::var_os(CREDENTIALS_FILE_ENV_VAR)
+            .ok_or_else(|| io::Error::other(format!("credentials=file needs {CREDENTIALS_FILE_ENV_VAR}")))?;
         let profile = Self { path: path.into(), name: env::var("AWS_PROFILE").unwrap_or("default".into()) };
         profile.read().map(|_| profile)
     }

@@ -14,7 +14,7 @@ type Body = BoxStream<'static, Result<Bytes>>;
 /// A resumable download of one version of an object.
 pub struct Download {
     client: Client,
-    version: ObjectMeta,
+    object_meta: ObjectMeta,
     /// The response body, or `None` after an interruption.
     body: Option<Body>,
     received_bytes: u64,
@@ -28,15 +28,15 @@ impl Download {
     /// # Errors
     /// As [`Client::with_retries`].
     pub async fn start(client: &Client, path: &Path) -> Result<Self> {
-        let objects = client.objects()?;
-        let answer = client.retrying(|| objects.get(path)).await?;
-        let (version, body) = (answer.meta.clone(), Some(answer.into_stream()));
-        Ok(Self { client: client.clone(), version, body, received_bytes: 0, resumed_at_bytes: 0 })
+        let objects = client.default_store()?;
+        let answer = client.with_retries(|| objects.get(path)).await?;
+        let (object_meta, body) = (answer.meta.clone(), Some(answer.into_stream()));
+        Ok(Self { client: client.clone(), object_meta, body, received_bytes: 0, resumed_at_bytes: 0 })
     }
 
     /// Returns the size of the whole object.
     pub fn size_bytes(&self) -> u64 {
-        self.version.size
+        self.object_meta.size
     }
 
     /// Returns the next chunk of bytes, or `None` at the end.
@@ -47,7 +47,7 @@ impl Download {
         let mut backoff = Backoff::new();
         loop {
             match self.read().await {
-                Err(_) if self.received_bytes >= self.version.size => return Ok(None),
+                Err(_) if self.received_bytes >= self.object_meta.size => return Ok(None),
                 // Requests have a timeout. However slow the link is, a request that received some bytes does not count
                 // as failed.
                 Err(_) if self.received_bytes > self.resumed_at_bytes => {}
@@ -60,11 +60,11 @@ impl Download {
     async fn read(&mut self) -> Result<Option<Bytes>> {
         let mut body = match self.body.take() {
             Some(body) => body,
-            None if self.received_bytes >= self.version.size => return Ok(None),
+            None if self.received_bytes >= self.object_meta.size => return Ok(None),
             None => self.resume().await?,
         };
         let Some(piece) = body.try_next().await? else {
-            let is_whole = self.received_bytes >= self.version.size;
+            let is_whole = self.received_bytes >= self.object_meta.size;
             return if is_whole { Ok(None) } else { Err(crate::generic_error("the response ended early")) };
         };
         self.received_bytes += piece.len() as u64;
@@ -74,10 +74,10 @@ impl Download {
 
     async fn resume(&mut self) -> Result<Body> {
         self.resumed_at_bytes = self.received_bytes;
-        let ObjectMeta { location, e_tag, last_modified, size, .. } = &self.version;
+        let ObjectMeta { location, e_tag, last_modified, size, .. } = &self.object_meta;
         let range = Some(GetRange::Offset(self.received_bytes));
         let options = GetOptions { range, if_match: e_tag.clone(), ..GetOptions::default() };
-        let rest = self.client.objects()?.get_opts(location, options).await?;
+        let rest = self.client.default_store()?.get_opts(location, options).await?;
         // Not every store honours the condition, or has ETags.
         let is_same = (&rest.meta.e_tag, rest.meta.size) == (e_tag, *size)
             && (e_tag.is_some() || rest.meta.last_modified == *last_modified);

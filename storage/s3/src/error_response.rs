@@ -16,7 +16,7 @@ use object_store::{ClientOptions, Error};
 const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
 /// The prefix of `object_store`'s description of a key that a successful DeleteObjects request failed to delete. The
 /// text ends with the error code.
-const DELETE_PREFIX: &str = "DeleteObjects request failed for key ";
+const DELETE_ERROR_PREFIX: &str = "DeleteObjects request failed for key ";
 
 pub(crate) struct S3ErrorResponse {
     status: u16,
@@ -29,9 +29,13 @@ impl S3ErrorResponse {
     pub(crate) fn from_error(error: &Error) -> Option<Self> {
         iter::successors(error.source(), |cause| (*cause).source()).find_map(|cause| {
             let text = cause.to_string();
-            if let Some(rest) = text.strip_prefix(DELETE_PREFIX) {
+            if let Some(rest) = text.strip_prefix(DELETE_ERROR_PREFIX) {
                 let code = rest.strip_suffix(')')?.rsplit_once("(code: ")?.1;
-                return Some(Self { status: status_for(code), code: code.into(), message: String::new() });
+                return Some(Self {
+                    status: status_for_error_code(code),
+                    code: code.into(),
+                    message: String::new(),
+                });
             }
             Self::parse(text.strip_prefix(STATUS_PREFIX)?)
         })
@@ -45,7 +49,7 @@ impl S3ErrorResponse {
 
     /// Parses the text that follows [`STATUS_PREFIX`].
     fn parse(text: &str) -> Option<Self> {
-        let field = |name: &str| element(text, name).unwrap_or_default().to_owned();
+        let field = |name: &str| xml_element_text(text, name).unwrap_or_default().to_owned();
         Some(Self { status: text.get(..3)?.parse().ok()?, code: field("Code"), message: field("Message") })
     }
 }
@@ -72,15 +76,15 @@ pub(crate) struct Connector;
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(LateErrorService(ReqwestConnector::default().connect(options)?)))
+        Ok(HttpClient::new(ErrorInSuccessBodyService(ReqwestConnector::default().connect(options)?)))
     }
 }
 
 #[derive(Debug)]
-struct LateErrorService(HttpClient);
+struct ErrorInSuccessBodyService(HttpClient);
 
 #[async_trait]
-impl HttpService for LateErrorService {
+impl HttpService for ErrorInSuccessBodyService {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let has_upload_id = request.uri().query().is_some_and(|query| query.starts_with("uploadId="));
         let may_fail_late = request.method().as_str() == "POST" && has_upload_id
@@ -91,9 +95,9 @@ impl HttpService for LateErrorService {
         }
         let (mut head, body) = response.into_parts();
         let mut body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
-        if let Some(code) = element(&body, "Code") {
-            head.status = status_for(code).try_into().expect("it is a valid status");
-        } else if let Some(tag) = element(&body, "ETag") {
+        if let Some(code) = xml_element_text(&body, "Code") {
+            head.status = status_for_error_code(code).try_into().expect("it is a valid status");
+        } else if let Some(tag) = xml_element_text(&body, "ETag") {
             body = format!("<Result><ETag>{tag}</ETag></Result>");
         }
         Ok(HttpResponse::from_parts(head, body.into()))
@@ -102,22 +106,22 @@ impl HttpService for LateErrorService {
 
 /// Returns the HTTP status for an error code that came inside a `200 OK`. Stores have their own codes for transient
 /// errors, so an unknown code is treated as transient.
-fn status_for(code: &str) -> u16 {
-    const BAD_REQUESTS: [&str; 6] =
+fn status_for_error_code(code: &str) -> u16 {
+    const BAD_REQUEST_CODES: [&str; 6] =
         ["BadDigest", "EntityToo", "ExpiredToken", "Invalid", "KMS.", "Malformed"];
     match code {
         "AccessDenied" | "AllAccessDisabled" | "QuotaExceeded" | "SignatureDoesNotMatch" => 403,
         "PreconditionFailed" => 412,
         "NotImplemented" => 501,
         _ if code.starts_with("NoSuch") => 404,
-        _ if BAD_REQUESTS.iter().any(|prefix| code.starts_with(prefix)) => 400,
+        _ if BAD_REQUEST_CODES.iter().any(|prefix| code.starts_with(prefix)) => 400,
         _ => 500,
     }
 }
 
 /// Returns the text of the first XML element with this name. An object's name cannot be mistaken for an element,
 /// because `<` is escaped in text.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+fn xml_element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }
 
@@ -180,16 +184,17 @@ mod tests {
             (404, error("NoSuchKey")),
             (400, error("RequestTimeout")),
         ]);
-        let (store, path, id) = (client.objects().expect("a store"), Path::from(KEY), String::from("1"));
+        let (store, path, id) =
+            (client.default_store().expect("a store"), Path::from(KEY), String::from("1"));
         let complete = || store.complete_multipart(&path, &id, vec![PartId { content_id: "1".into() }]);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            client.retrying(complete).await.expect("the third attempt succeeds");
-            let refused = client.retrying(complete).await.expect_err("too small");
+            client.with_retries(complete).await.expect("the third attempt succeeds");
+            let refused = client.with_retries(complete).await.expect_err("too small");
             assert_eq!(S3ErrorResponse::from_error(&refused).expect("an answer").code, "EntityTooSmall");
-            let denied = client.retrying(|| store.copy(&path, &path)).await.expect_err("denied");
+            let denied = client.with_retries(|| store.copy(&path, &path)).await.expect_err("denied");
             assert_eq!(http_status(&denied), Some(403));
-            let missing = client.retrying(|| store.get(&path)).await.expect_err("missing");
+            let missing = client.with_retries(|| store.get(&path)).await.expect_err("missing");
             assert!(http_status(&missing) == Some(404) && is_rejection(&missing.to_string()), "{missing}");
             let late = store.get(&path).await.expect_err("timed out");
             assert!(

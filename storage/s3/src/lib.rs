@@ -16,7 +16,7 @@ pub use client::{Client, Config, parse_endpoint};
 pub use credentials::{Credentials, is_valid_header_value};
 pub use download::Download;
 pub use error_response::{http_status, is_rejection};
-pub use multipart::Multipart;
+pub use multipart::MultipartUploader;
 
 /// Creates an error for a failure that is not a response from the store.
 fn generic_error(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use crate::client::{Client, RequestOptions};
 
 /// A multipart upload. The object appears when it is completed, and dropping it before that aborts the upload.
-pub struct Multipart {
+pub struct MultipartUploader {
     client: Client,
     path: Path,
     id: MultipartId,
@@ -20,14 +20,14 @@ pub struct Multipart {
     runtime: Handle,
 }
 
-impl Multipart {
+impl MultipartUploader {
     /// Begins an upload with its first part.
     ///
     /// # Errors
     /// As [`Client::with_retries`].
     pub async fn start(client: &Client, path: &Path, part: &PutPayload) -> Result<Self> {
         let attempt = |options: RequestOptions| async move {
-            let store = client.store(options)?;
+            let store = client.store_with_options(options)?;
             let mut upload = Self {
                 id: store.create_multipart(path).await?,
                 client: client.clone(),
@@ -41,7 +41,7 @@ impl Multipart {
             upload.parts.push(first);
             Ok(upload)
         };
-        client.retrying(|| client.upload(part.content_length(), attempt)).await
+        client.with_retries(|| client.upload(part.content_length(), attempt)).await
     }
 
     /// Uploads the next part.
@@ -50,7 +50,7 @@ impl Multipart {
     /// As [`Client::with_retries`].
     pub async fn append(&mut self, part: &PutPayload) -> Result<()> {
         let attempt = |options| self.send(options, part);
-        let sent = self.client.retrying(|| self.client.upload(part.content_length(), attempt)).await?;
+        let sent = self.client.with_retries(|| self.client.upload(part.content_length(), attempt)).await?;
         self.parts.push(sent);
         Ok(())
     }
@@ -60,26 +60,30 @@ impl Multipart {
     /// # Errors
     /// As [`Client::with_retries`].
     pub async fn complete(mut self) -> Result<()> {
-        let store =
-            self.client.store(RequestOptions { has_checksum: self.has_checksum, timeout_doublings: 0 })?;
-        self.client.retrying(|| store.complete_multipart(&self.path, &self.id, self.parts.clone())).await?;
+        let store = self
+            .client
+            .store_with_options(RequestOptions { has_checksum: self.has_checksum, timeout_doublings: 0 })?;
+        self.client
+            .with_retries(|| store.complete_multipart(&self.path, &self.id, self.parts.clone()))
+            .await?;
         self.is_complete = true;
         Ok(())
     }
 
     async fn send(&self, options: RequestOptions, part: &PutPayload) -> Result<PartId> {
-        let store = self.client.store(RequestOptions { has_checksum: self.has_checksum, ..options })?;
+        let store =
+            self.client.store_with_options(RequestOptions { has_checksum: self.has_checksum, ..options })?;
         store.put_part(&self.path, &self.id, self.parts.len(), part.clone()).await
     }
 }
 
-impl Drop for Multipart {
+impl Drop for MultipartUploader {
     fn drop(&mut self) {
         if !self.is_complete {
             let (client, path, id) = (self.client.clone(), self.path.clone(), self.id.clone());
             self.runtime.spawn(async move {
-                let objects = client.objects()?;
-                client.retrying(|| objects.abort_multipart(&path, &id)).await
+                let objects = client.default_store()?;
+                client.with_retries(|| objects.abort_multipart(&path, &id)).await
             });
         }
     }

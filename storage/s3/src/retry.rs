@@ -46,7 +46,7 @@ impl Client {
     ///
     /// # Errors
     /// The last error, when it is permanent or the client's retry timeout is exhausted.
-    pub async fn retrying<T, F: Future<Output = Result<T>>>(
+    pub async fn with_retries<T, F: Future<Output = Result<T>>>(
         &self,
         mut request: impl FnMut() -> F,
     ) -> Result<T> {

@@ -12,8 +12,8 @@ use crate::retry::transport_error;
 
 /// The size up to which an upload always uses the normal timeout, which is enough on any link. A small upload therefore
 /// never waits long for a hung store.
-const SMALL_BYTES: usize = 16 << 10;
-const MAX_DOUBLINGS: u32 = 6;
+const SMALL_UPLOAD_BYTES: usize = 16 << 10;
+const MAX_TIMEOUT_DOUBLINGS: u32 = 6;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct UploadTuning {
@@ -30,7 +30,7 @@ impl Client {
     /// Any error from the store.
     pub async fn put(&self, path: &Path, payload: &PutPayload, mode: &PutMode) -> Result<PutResult> {
         let put = |options| async move {
-            self.store(options)?.put_opts(path, payload.clone(), mode.clone().into()).await
+            self.store_with_options(options)?.put_opts(path, payload.clone(), mode.clone().into()).await
         };
         self.upload(payload.content_length(), put).await
     }
@@ -44,7 +44,8 @@ impl Client {
         put: impl Fn(RequestOptions) -> F,
     ) -> Result<T> {
         let (limit, begun) = (self.shared.request_timeout, Instant::now());
-        let most_doublings = MAX_DOUBLINGS.min(bytes.div_ceil(SMALL_BYTES).next_power_of_two().ilog2());
+        let most_doublings =
+            MAX_TIMEOUT_DOUBLINGS.min(bytes.div_ceil(SMALL_UPLOAD_BYTES).next_power_of_two().ilog2());
         let mut options = self.shared.upload_tuning.lock().options;
         options.timeout_doublings = options.timeout_doublings.min(most_doublings);
         let mut answer = put(options).await;

@@ -1,14 +1,14 @@
 //! Simulates archive ownership for one seed. Writers fail over while the old ones keep running, and clusters are copied
 //! while they run. Both the object store and the metadata store lose responses, hang and roll back.
 //!
-//! A *twin* is a copy with the same `ClusterHome`, as a machine snapshot produces. A seed has either twins or an object
-//! store that rolls back, but not both, because the rollback would lose the fences between the twins.
+//! A *twin* is a copy with the same `ClusterLocation`, as a machine snapshot produces. A seed has either twins or an
+//! object store that rolls back, but not both, because the rollback would lose the fences between the twins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    ArchiveClaim, ArchiveWriter, ClusterHome, FolderListing, Lineage, OwnerRecord, OwnershipCore,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, LogPrefixMatch, OwnerRecord, OwnershipCore,
     OwnershipStep,
 };
 
@@ -28,7 +28,7 @@ type Record = (u64, u64);
 
 #[derive(Clone)]
 struct Cluster {
-    home: ClusterHome,
+    identity: ClusterLocation,
     epoch: u64,
     log: Vec<Record>,
     next_lsn: u64,
@@ -42,7 +42,7 @@ struct Object {
     folder: u64,
     epoch: VolumeEpoch,
     /// The index of the object's first record in the log.
-    start: usize,
+    first_record_index: usize,
     records: Vec<Record>,
     is_confirmed: bool,
 }
@@ -52,8 +52,8 @@ impl Object {
         Lsn::new(self.records.last().map_or(0, |(lsn, _)| *lsn))
     }
 
-    fn is_part_of(&self, log: &[Record]) -> bool {
-        log.get(self.start..).is_some_and(|rest| rest.starts_with(&self.records))
+    fn is_part_of_log(&self, log: &[Record]) -> bool {
+        log.get(self.first_record_index..).is_some_and(|rest| rest.starts_with(&self.records))
     }
 }
 
@@ -75,13 +75,13 @@ struct Writer {
     identity: ArchiveWriter,
     /// Set once another writer has replaced this one: the log's length at that time, and the time when this writer's
     /// process exits.
-    deposed: Option<(usize, u64)>,
+    deposed_log_len_and_exit_ms: Option<(usize, u64)>,
     core: Option<OwnershipCore>,
     pending: Option<PendingRequest>,
     claim_revision: Option<u64>,
-    record: (Option<u64>, OwnerRecord),
+    owner_revision_and_record: (Option<u64>, OwnerRecord),
     /// The number of records that the writer considers archived, and the object that contains the last of them.
-    archived: (usize, Option<usize>),
+    archived_count_and_object: (usize, Option<usize>),
 }
 
 struct World {
@@ -89,16 +89,16 @@ struct World {
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
     bugs: SimBugs,
     now_ms: u64,
-    has_twins: bool,
+    has_identical_copies: bool,
     metadata: SimulatedStore<usize, StoredValue>,
     store: SimulatedStore<usize, StoredValue>,
     clusters: Vec<Cluster>,
     writers: Vec<Writer>,
     objects: Vec<Object>,
     /// The cluster identity of each archive folder's first owner.
-    homes: BTreeMap<u64, ClusterHome>,
+    first_owner_by_folder: BTreeMap<u64, ClusterLocation>,
     /// The archive folders in which it was ever recorded that their cluster stopped using them.
-    departed: BTreeSet<u64>,
+    abandoned_folders: BTreeSet<u64>,
 }
 
 /// Runs the archive ownership simulation for one seed.
@@ -107,22 +107,29 @@ struct World {
 /// Fails if a folder mixes histories, loses confirmed objects or is taken over by a copy, or if a cluster is not fully
 /// archived in the end.
 pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
-    let faults =
-        |goes_back: bool| StoreFaults { rollback: 10 * u64::from(goes_back), ..StoreFaults::UNRELIABLE };
-    let first =
-        Cluster { home: ClusterHome::default(), epoch: 0, log: Vec::new(), next_lsn: 1, folder: None };
+    let faults = |goes_back: bool| StoreFaults {
+        rollback_permille: 10 * u64::from(goes_back),
+        ..StoreFaults::UNRELIABLE
+    };
+    let first = Cluster {
+        identity: ClusterLocation::default(),
+        epoch: 0,
+        log: Vec::new(),
+        next_lsn: 1,
+        folder: None,
+    };
     let mut world = World {
         rng: Rng::new(seed, 0),
         bugs,
         now_ms: 0,
-        has_twins: seed.is_multiple_of(2),
+        has_identical_copies: seed.is_multiple_of(2),
         metadata: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
         store: SimulatedStore::new(!seed, faults(seed % 4 == 1)),
         clusters: vec![first],
         writers: Vec::new(),
         objects: Vec::new(),
-        homes: BTreeMap::new(),
-        departed: BTreeSet::new(),
+        first_owner_by_folder: BTreeMap::new(),
+        abandoned_folders: BTreeSet::new(),
     };
     world.start_writer(0);
     for now_ms in 0..END_MS {
@@ -142,9 +149,9 @@ pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
     }
     let is_archived = |cluster: &Cluster| {
         let folder = cluster.folder.unwrap_or(0);
-        let listed = world.list(folder, &world.owner_record(folder));
+        let listed = world.restorable_objects(folder, &world.owner_record(folder));
         world.contiguous_prefix(&listed).0 == cluster.log.len()
-            && listed.iter().all(|at| world.objects[*at].is_part_of(&cluster.log))
+            && listed.iter().all(|at| world.objects[*at].is_part_of_log(&cluster.log))
     };
     ensure(world.clusters.iter().all(is_archived), "a cluster's log is not in its folder")
 }
@@ -159,19 +166,19 @@ fn record_key(folder: u64) -> String {
 
 impl World {
     fn inject_random_events(&mut self) {
-        let at = self.rng.below(self.clusters.len());
-        if self.rng.permille(80) {
+        let at = self.rng.next_below(self.clusters.len());
+        if self.rng.chance_permille(80) {
             let cluster = &mut self.clusters[at];
             cluster.log.push((cluster.next_lsn, self.rng.next()));
             cluster.next_lsn += 1;
         }
-        if self.rng.permille(8) {
+        if self.rng.chance_permille(8) {
             self.start_writer(at);
         }
-        if self.clusters.len() < MAX_CLUSTERS && self.rng.permille(3) {
+        if self.clusters.len() < MAX_CLUSTERS && self.rng.chance_permille(3) {
             let (mut copy, id) = (self.clusters[at].clone(), self.clusters.len());
-            if !self.has_twins || self.rng.permille(200) {
-                copy.home.id = id as u64;
+            if !self.has_identical_copies || self.rng.chance_permille(200) {
+                copy.identity.id = id as u64;
             }
             if let Some(claim) = self.metadata.peek(&claim_key(at)).cloned() {
                 self.metadata.put(&claim_key(id), claim);
@@ -179,7 +186,7 @@ impl World {
             self.clusters.push(copy);
             self.start_writer(id);
             // Simulate a cold copy: the original restarts too, and both use the same LSNs.
-            if self.rng.permille(500) {
+            if self.rng.chance_permille(500) {
                 self.start_writer(at);
             }
         }
@@ -188,33 +195,35 @@ impl World {
     fn start_writer(&mut self, at: usize) {
         let cluster = &mut self.clusters[at];
         for writer in self.writers.iter_mut().filter(|writer| writer.cluster == at) {
-            writer.deposed.get_or_insert((cluster.log.len(), self.now_ms + self.rng.between(0, 300)));
+            writer
+                .deposed_log_len_and_exit_ms
+                .get_or_insert((cluster.log.len(), self.now_ms + self.rng.next_between(0, 300)));
         }
         // Failed attempts to open the volume also consume epochs.
-        cluster.epoch += self.rng.between(1, 2);
+        cluster.epoch += self.rng.next_between(1, 2);
         cluster.next_lsn += TRUNCATED_LSNS;
-        let (token, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
+        let (writer_id, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
         self.writers.push(Writer {
             cluster: at,
-            identity: ArchiveWriter { token, epoch, home: cluster.home },
-            deposed: None,
+            identity: ArchiveWriter { writer_id, epoch, location: cluster.identity },
+            deposed_log_len_and_exit_ms: None,
             core: None,
             pending: None,
             claim_revision: None,
-            record: Default::default(),
-            archived: (0, None),
+            owner_revision_and_record: Default::default(),
+            archived_count_and_object: (0, None),
         });
     }
 
-    fn log_of(&self, id: usize) -> &[Record] {
+    fn writer_log(&self, id: usize) -> &[Record] {
         let (writer, log) = (&self.writers[id], &self.clusters[self.writers[id].cluster].log);
-        &log[..writer.deposed.map_or(log.len(), |(length, _)| length)]
+        &log[..writer.deposed_log_len_and_exit_ms.map_or(log.len(), |(length, _)| length)]
     }
 
     fn step_writer(&mut self, id: usize) -> Result<(), String> {
         let (writer, now_ms) = (&mut self.writers[id], self.now_ms);
-        let has_ended = writer.deposed.is_some_and(|(_, end_ms)| end_ms <= now_ms);
-        if writer.pending.is_some() || has_ended || self.rng.permille(700) {
+        let has_ended = writer.deposed_log_len_and_exit_ms.is_some_and(|(_, end_ms)| end_ms <= now_ms);
+        if writer.pending.is_some() || has_ended || self.rng.chance_permille(700) {
             return Ok(());
         }
         let core = writer.core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
@@ -232,37 +241,50 @@ impl World {
                     StoredValue::Claim(claim),
                 );
             }
-            OwnershipStep::Search | OwnershipStep::List { .. } => self.store.read(now_ms, id, ""),
-            OwnershipStep::ReadRecord(folder) => self.store.read(now_ms, id, &record_key(folder)),
-            OwnershipStep::WriteRecord(folder, record) => {
+            OwnershipStep::SearchFolders | OwnershipStep::ListFolder { .. } => {
+                self.store.read(now_ms, id, "")
+            }
+            OwnershipStep::ReadOwnerRecord(folder) => self.store.read(now_ms, id, &record_key(folder)),
+            OwnershipStep::WriteOwnerRecord(folder, record) => {
                 self.store.compare_and_set(
                     now_ms,
                     id,
                     &record_key(folder),
-                    writer.record.0,
+                    writer.owner_revision_and_record.0,
                     StoredValue::Record(record),
                 );
             }
-            OwnershipStep::Owned(folder) => return self.archive(id, folder),
-            OwnershipStep::Deposed(_) => return ensure(writer.deposed.is_some(), "the writer gives up"),
+            OwnershipStep::Acquired(folder) => return self.archive(id, folder),
+            OwnershipStep::Deposed(_) => {
+                return ensure(writer.deposed_log_len_and_exit_ms.is_some(), "the writer gives up");
+            }
         }
         writer.pending = Some(PendingRequest::Step(step));
         Ok(())
     }
 
     fn archive(&mut self, id: usize, folder: u64) -> Result<(), String> {
-        let Writer { cluster, identity, deposed, archived: (start, _), .. } = self.writers[id];
-        let home = *self.homes.entry(folder).or_insert(identity.home);
-        ensure(home == identity.home, "a copy owns its original's folder")?;
-        if deposed.is_none()
+        let Writer {
+            cluster,
+            identity,
+            deposed_log_len_and_exit_ms,
+            archived_count_and_object: (first_record_index, _),
+            ..
+        } = self.writers[id];
+        let home = *self.first_owner_by_folder.entry(folder).or_insert(identity.location);
+        ensure(home == identity.location, "a copy owns its original's folder")?;
+        if deposed_log_len_and_exit_ms.is_none()
             && let Some(former) =
                 self.clusters[cluster].folder.replace(folder).filter(|former| *former != folder)
-            && self.metadata.rollbacks() + self.store.rollbacks() == 0
+            && self.metadata.rollback_count() + self.store.rollback_count() == 0
         {
-            ensure(self.departed.contains(&former), "a folder is left without a note")?;
-            ensure(self.has_twins || self.homes[&former] != home, "a folder is left without a reason")?;
+            ensure(self.abandoned_folders.contains(&former), "a folder is left without a note")?;
+            ensure(
+                self.has_identical_copies || self.first_owner_by_folder[&former] != home,
+                "a folder is left without a reason",
+            )?;
         }
-        let records = self.log_of(id).get(start..).unwrap_or_default().to_vec();
+        let records = self.writer_log(id).get(first_record_index..).unwrap_or_default().to_vec();
         self.writers[id].pending = Some(if records.is_empty() {
             self.store.read(self.now_ms, id, &record_key(folder));
             PendingRequest::Confirmation(None)
@@ -273,7 +295,7 @@ impl World {
                 key,
                 folder,
                 epoch: identity.epoch,
-                start,
+                first_record_index,
                 records,
                 is_confirmed: false,
             });
@@ -304,35 +326,38 @@ impl World {
                 writer.claim_revision = revision;
                 core.on_claim(Some(claim));
             }
-            PendingRequest::Step(OwnershipStep::ReadRecord(folder)) => {
-                self.departed.extend(record.departure.map(|_| folder));
-                writer.record = (revision, record.clone());
+            PendingRequest::Step(OwnershipStep::ReadOwnerRecord(folder)) => {
+                self.abandoned_folders.extend(record.folder_switch_reason.map(|_| folder));
+                writer.owner_revision_and_record = (revision, record.clone());
                 core.on_record(folder, record);
             }
-            PendingRequest::Step(OwnershipStep::WriteRecord(folder, record)) => {
-                self.departed.extend(record.departure.map(|_| folder));
-                writer.record = (revision, record.clone());
+            PendingRequest::Step(OwnershipStep::WriteOwnerRecord(folder, record)) => {
+                self.abandoned_folders.extend(record.folder_switch_reason.map(|_| folder));
+                writer.owner_revision_and_record = (revision, record.clone());
                 core.on_record_written(folder, record);
             }
-            PendingRequest::Step(OwnershipStep::List { folder, needs_proof }) => {
-                core.on_listing(self.listing(id, folder, needs_proof));
+            PendingRequest::Step(OwnershipStep::ListFolder { folder_id, must_compare_records }) => {
+                core.on_listing(self.listing(id, folder_id, must_compare_records));
             }
-            PendingRequest::Step(_) => {
-                core.on_folders(self.homes.keys().map(|folder| (*folder, self.owner_record(*folder))))
-            }
+            PendingRequest::Step(_) => core.on_folders(
+                self.first_owner_by_folder.keys().map(|folder| (*folder, self.owner_record(*folder))),
+            ),
             PendingRequest::Put(at) => {
                 self.store.read(self.now_ms, id, &record_key(self.objects[at].folder));
                 writer.pending = Some(PendingRequest::Confirmation(Some(at)));
             }
             PendingRequest::Confirmation(put) => {
-                let has_previous =
-                    writer.archived.1.is_none_or(|at| self.store.peek(&self.objects[at].key).is_some());
+                let has_previous = writer
+                    .archived_count_and_object
+                    .1
+                    .is_none_or(|at| self.store.peek(&self.objects[at].key).is_some());
                 if !core.confirms_upload(&record, has_previous) {
                     return;
                 }
                 if let Some(object) = put.map(|at| &mut self.objects[at]) {
                     object.is_confirmed = true;
-                    writer.archived = (object.start + object.records.len(), put);
+                    writer.archived_count_and_object =
+                        (object.first_record_index + object.records.len(), put);
                 }
             }
         }
@@ -340,25 +365,25 @@ impl World {
     }
 
     fn listing(&mut self, id: usize, folder: u64, needs_proof: bool) -> FolderListing {
-        let listed = self.list(folder, &self.writers[id].record.1);
-        self.writers[id].archived = self.contiguous_prefix(&listed);
+        let listed = self.restorable_objects(folder, &self.writers[id].owner_revision_and_record.1);
+        self.writers[id].archived_count_and_object = self.contiguous_prefix(&listed);
         // The nodes may no longer have the records needed for a comparison.
-        let can_compare = needs_proof && self.rng.permille(500);
-        let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.log_of(id));
+        let can_compare = needs_proof && self.rng.chance_permille(500);
+        let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.writer_log(id));
         let last = objects.clone().max_by_key(|object| object.last_lsn());
-        let lineage = match last {
-            None => Lineage::Proven,
-            Some(last) if can_compare && last.is_part_of(log) => Lineage::Proven,
+        let prefix_match = match last {
+            None => LogPrefixMatch::Proven,
+            Some(last) if can_compare && last.is_part_of_log(log) => LogPrefixMatch::Proven,
             Some(last) if !can_compare && log.iter().any(|(lsn, _)| *lsn == last.last_lsn().get()) => {
-                Lineage::Plausible
+                LogPrefixMatch::Plausible
             }
-            Some(_) => Lineage::Diverged,
+            Some(_) => LogPrefixMatch::Diverged,
         };
         FolderListing {
             newest_epoch: objects.map(|object| object.epoch).max(),
-            end: last.map_or(Lsn::ZERO, Object::last_lsn),
-            lineage,
-            has_fenced_objects: self.list(folder, &OwnerRecord::default()).len() > listed.len(),
+            end_lsn: last.map_or(Lsn::ZERO, Object::last_lsn),
+            prefix_match,
+            has_fenced_objects: self.restorable_objects(folder, &OwnerRecord::default()).len() > listed.len(),
         }
     }
 
@@ -370,36 +395,36 @@ impl World {
     }
 
     /// Returns the objects that a restore would read, in log order.
-    fn list(&self, folder: u64, record: &OwnerRecord) -> Vec<usize> {
+    fn restorable_objects(&self, folder: u64, record: &OwnerRecord) -> Vec<usize> {
         let is_listed = |object: &Object| {
             object.folder == folder
                 && self.store.peek(&object.key).is_some()
-                && !record.is_fenced_off(object.epoch, object.last_lsn())
+                && !record.is_object_fenced(object.epoch, object.last_lsn())
         };
         let mut listed: Vec<_> = (0..self.objects.len()).filter(|at| is_listed(&self.objects[*at])).collect();
-        listed.sort_by_key(|at| self.objects[*at].start);
+        listed.sort_by_key(|at| self.objects[*at].first_record_index);
         listed
     }
 
     /// Returns the number of records before the first gap, and the object that contains the last of them.
     fn contiguous_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
-            let Object { start, records, .. } = &self.objects[*at];
-            let end = start + records.len();
-            if (*start..end).contains(&length) { (end, Some(*at)) } else { (length, last) }
+            let Object { first_record_index, records, .. } = &self.objects[*at];
+            let end = first_record_index + records.len();
+            if (*first_record_index..end).contains(&length) { (end, Some(*at)) } else { (length, last) }
         })
     }
 
     fn check_folders(&self) -> Result<(), String> {
-        self.homes.keys().try_for_each(|folder| {
-            let listed = self.list(*folder, &self.owner_record(*folder));
+        self.first_owner_by_folder.keys().try_for_each(|folder| {
+            let listed = self.restorable_objects(*folder, &self.owner_record(*folder));
             let has_all =
-                |cluster: &Cluster| listed.iter().all(|at| self.objects[*at].is_part_of(&cluster.log));
+                |cluster: &Cluster| listed.iter().all(|at| self.objects[*at].is_part_of_log(&cluster.log));
             ensure(self.clusters.iter().any(has_all), "a folder mixes two histories")?;
             let is_lost = |(at, object): (usize, &Object)| {
                 object.folder == *folder && object.is_confirmed && !listed.contains(&at)
             };
-            let is_whole = self.store.rollbacks() > 0 || !self.objects.iter().enumerate().any(is_lost);
+            let is_whole = self.store.rollback_count() > 0 || !self.objects.iter().enumerate().any(is_lost);
             ensure(is_whole, "a confirmed object is void")
         })
     }

@@ -4,7 +4,7 @@
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{Address, GapRequest, Message, RequestId, SegmentId, StatusRequest};
 
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::world::{Event, World};
 
 /// How long the cluster may take to converge after the faults stop. A run that is a hundred times slower gets ten times
@@ -17,15 +17,15 @@ impl World {
     pub(crate) fn step_clock(&mut self, host: usize) {
         self.host_states[host].host.advance_clock();
         if self.host_states[host].host.is_running() && !self.host_states[host].is_paused {
-            for to in self.addresses_on(host) {
+            for to in self.segments_on_host(host) {
                 let ask = Message::StatusRequest(StatusRequest { to, request: RequestId::new(0) });
-                self.host_states[host].host.deliver(Party::Status(host).origin(), ask);
+                self.host_states[host].host.deliver(Endpoint::StatusPoller(host).to_origin(), ask);
             }
             self.host_states[host].host.tick();
             self.run_host(host);
         }
-        let delay_us = self.rng.between(8_000, 25_000);
-        self.schedule(delay_us, Event::Clock { host });
+        let delay_us = self.rng.next_between(8_000, 25_000);
+        self.schedule(delay_us, Event::ClockStep { host });
     }
 
     /// Records a segment's status response.
@@ -40,17 +40,19 @@ impl World {
             if !self.host_states[host].host.is_running() || self.host_states[host].is_paused {
                 continue;
             }
-            let addresses = self.addresses_on(host);
+            let addresses = self.segments_on_host(host);
             let Some(to) = self.rng.pick(&addresses).copied() else { continue };
             let Some(status) = self.statuses.get(&to.segment).copied() else { continue };
             let epochs =
                 redoubt_protocol::Epochs { volume: status.volume_epoch, membership: status.membership_epoch };
             // The request names the segment itself as its sender, so that the response identifies the segment.
-            let ask = GapRequest { to, from: to.segment, epochs, scl: Lsn::ZERO, upto: Lsn::MAX };
-            self.host_states[host].host.deliver(Party::Probe(host).origin(), Message::GapRequest(ask));
+            let ask = GapRequest { to, from: to.segment, epochs, scl: Lsn::ZERO, gap_end: Lsn::MAX };
+            self.host_states[host]
+                .host
+                .deliver(Endpoint::RecordChecker(host).to_origin(), Message::GapRequest(ask));
             self.run_host(host);
         }
-        let delay_us = self.rng.between(10_000, 40_000);
+        let delay_us = self.rng.next_between(10_000, 40_000);
         self.schedule(delay_us, Event::Probe);
     }
 
@@ -58,11 +60,11 @@ impl World {
     pub(crate) fn on_probe_response(&mut self, host: usize, message: &Message) {
         // Only scripts send requests in another segment's name.
         if matches!(message, Message::Images(offer) if offer.from != offer.to.segment) {
-            return self.send(Party::Probe(host), Party::Host(host), message.clone());
+            return self.send(Endpoint::RecordChecker(host), Endpoint::Host(host), message.clone());
         }
-        let Message::Fill(fill) = message else { return };
+        let Message::GapFill(fill) = message else { return };
         self.coverage.hit("chain of a segment checked");
-        self.truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
+        self.ground_truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
     }
 
     /// Stops all faults and checks convergence. A recovery must open the volume, its writer's records must be
@@ -74,7 +76,7 @@ impl World {
         self.network.heal();
         self.metadata.store.faults = crate::metadata_store::StoreFaults::default();
         for host in 0..self.host_states.len() {
-            self.host_states[host].slowness = 1;
+            self.host_states[host].flush_slowdown_factor = 1;
             self.host_states[host].is_paused = false;
             self.free_disk_space(host);
             // Restart the host, to clear injected faults that have not triggered yet.
@@ -84,8 +86,8 @@ impl World {
             self.start_host(host);
         }
         self.computes.iter_mut().for_each(|c| c.is_alive = false);
-        let end_us = self.now_us + CONVERGENCE_TIMEOUT_US * self.plan.slowdown.isqrt();
-        while !self.is_open() {
+        let end_us = self.now_us + CONVERGENCE_TIMEOUT_US * self.plan.slowdown_factor.isqrt();
+        while !self.is_volume_open() {
             assert!(
                 self.now_us < end_us,
                 "the volume does not open: {:?}",
@@ -95,14 +97,14 @@ impl World {
         }
         self.append_to_every_group();
         while !self.has_converged() {
-            let why = || self.describe_unconverged();
+            let why = || self.describe_lagging_segments();
             assert!(self.now_us < end_us, "the world does not settle: {}", why());
             self.run_until(self.now_us + 20_000);
         }
         let epoch = self.computes.last().expect("one is open").epoch;
-        self.truth.check_all_acknowledged(epoch);
-        let (_, history) = self.truth.newest_history().expect("one is open");
-        let void = self.truth.check_survivors(&history);
+        self.ground_truth.check_all_acknowledged(epoch);
+        let (_, history) = self.ground_truth.newest_history().expect("one is open");
+        let void = self.ground_truth.check_acknowledged_survive(&history);
         self.coverage.add("records void in the end", void);
         self.read_everything(end_us);
         if self.undamaged_members().is_empty() {
@@ -116,10 +118,10 @@ impl World {
         let at = self.computes.len() - 1;
         let (epoch, geometry) = (self.computes[at].epoch, self.geometry);
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
-        for page in Vec::from_iter(self.truth.pages()) {
-            for to in self.addresses_on(0).into_iter().filter(|to| to.pg == geometry.pg_of(page)) {
+        for page in Vec::from_iter(self.ground_truth.pages()) {
+            for to in self.segments_on_host(0).into_iter().filter(|to| to.pg == geometry.pg_of(page)) {
                 let read = self.computes[at].read_at(to, page, vdl).expect("it is open");
-                self.send(Party::Compute(epoch), Party::Host(0), read);
+                self.send(Endpoint::Compute(epoch), Endpoint::Host(0), read);
             }
             let end_us = self.now_us + 100_000;
             while !self.computes[at].verified_reads.contains(&(page, vdl)) {
@@ -129,16 +131,16 @@ impl World {
         }
     }
 
-    fn is_open(&self) -> bool {
+    fn is_volume_open(&self) -> bool {
         self.computes.last().is_some_and(|c| c.is_alive && c.writer.is_some())
     }
 
     /// Makes the last writer change one page in every protection group.
     pub(crate) fn append_to_every_group(&mut self) {
         let at = self.computes.len() - 1;
-        for pg in 0..u64::from(self.config.groups) {
+        for pg in 0..u64::from(self.config.group_count) {
             let pages = [PageId::new(pg * self.config.segment_pages)];
-            let appended = self.computes[at].append(&pages, 10, &mut self.truth);
+            let appended = self.computes[at].append(&pages, 10, &mut self.ground_truth);
             assert!(appended, "a writer that has just opened has no room");
         }
         let epoch = self.computes[at].epoch;
@@ -150,17 +152,17 @@ impl World {
         let groups = (0_u32..).map(PgId::new).zip(&self.metadata.memberships);
         let all =
             groups.flat_map(|(pg, m)| m.members().iter().map(move |m| Address { pg, segment: m.segment }));
-        all.filter(|a| !self.truth.is_damaged(a.segment)).collect()
+        all.filter(|a| !self.ground_truth.is_damaged(a.segment)).collect()
     }
 
-    fn scl_of(&self, segment: SegmentId) -> Option<Lsn> {
+    fn segment_scl(&self, segment: SegmentId) -> Option<Lsn> {
         self.statuses.get(&segment).map(|s| s.scl)
     }
 
     fn has_converged(&self) -> bool {
         let Some(writer) = self.computes.last().and_then(|c| c.writer.as_ref()) else { return false };
         let is_acknowledged = writer.vdl().next() >= writer.next_lsn() && writer.unacked_bytes() == 0;
-        let is_at_tail = |a: &Address| self.scl_of(a.segment) == writer.pg_tail(a.pg);
+        let is_at_tail = |a: &Address| self.segment_scl(a.segment) == writer.pg_tail(a.pg);
         let is_whole = (0..self.host_states.len()).all(|host| self.is_repaired(host));
         // A published membership may not have reached all segments yet, and they reject reads under the previous one.
         let is_installed = |a: &Address| {
@@ -174,15 +176,23 @@ impl World {
             && self.undamaged_members().iter().all(is_at_tail)
     }
 
-    fn describe_unconverged(&self) -> String {
+    fn describe_lagging_segments(&self) -> String {
         let Some(writer) = self.computes.last().and_then(|c| c.writer.as_ref()) else {
             return "no writer".into();
         };
-        let behind =
-            self.undamaged_members().into_iter().filter(|a| self.scl_of(a.segment) != writer.pg_tail(a.pg));
+        let behind = self
+            .undamaged_members()
+            .into_iter()
+            .filter(|a| self.segment_scl(a.segment) != writer.pg_tail(a.pg));
         let behind: Vec<String> = behind
             .map(|a| {
-                format!("g{}/s{} {:?} of {:?}", a.pg, a.segment, self.scl_of(a.segment), writer.pg_tail(a.pg))
+                format!(
+                    "g{}/s{} {:?} of {:?}",
+                    a.pg,
+                    a.segment,
+                    self.segment_scl(a.segment),
+                    writer.pg_tail(a.pg)
+                )
             })
             .collect();
         let down: Vec<usize> =
@@ -202,7 +212,7 @@ impl World {
         self.computes[at].abandon_reads();
         let before = self.coverage.count("page read and compared");
         let mut asked = 0;
-        let pages: Vec<PageId> = self.truth.pages().collect();
+        let pages: Vec<PageId> = self.ground_truth.pages().collect();
         let geometry = self.geometry;
         let mut full = self.undamaged_members();
         full.retain(|a| self.metadata.memberships[a.pg.get() as usize].is_full(a.segment));
@@ -211,7 +221,7 @@ impl World {
                 let Some(host) = self.host_of_segment(to) else { continue };
                 let read = self.computes[at].read_at(to, *page, vdl).expect("it is open");
                 asked += 1;
-                self.send(Party::Compute(epoch), Party::Host(host), read);
+                self.send(Endpoint::Compute(epoch), Endpoint::Host(host), read);
             }
         }
         while self.computes[at].pending_read_count() > 0 {

@@ -3,12 +3,12 @@
 //! and true time of all events.
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{ClockJumpDetector, Stamp, TimeLocation, elapsed_us, locate_time};
+use redoubt_protocol::{ClockJumpDetector, ClockStamp, TimeLookupResult, find_time_in_log, min_elapsed_us};
 
 use crate::readers::ensure;
 use crate::rng::Rng;
 
-const TICKS: usize = 300;
+const TICK_COUNT: usize = 300;
 const TICK_US: i64 = 1_000_000;
 const MAX_AGE_PER_RESTART_US: i64 = 100 * TICK_US;
 const START_US: i64 = 1 << 50;
@@ -28,22 +28,22 @@ pub enum ClockBug {
 
 /// An interval between two clock readings in which the clock did not jump.
 struct Tick {
-    from_us: i64,
+    start_us: i64,
     /// The number of commits at the middle of the interval.
-    commits: usize,
+    commit_count: usize,
 }
 
 #[derive(Default)]
 struct World {
-    true_us: i64,
+    true_time_us: i64,
     offset_us: i64,
     epoch: u64,
     jump_detector: ClockJumpDetector,
     /// The timestamp of each commit. A commit's LSN is its position here, counted from 1.
-    commits: Vec<i64>,
-    archived: Vec<Stamp>,
+    commit_times_us: Vec<i64>,
+    archived_stamps: Vec<ClockStamp>,
     /// Every clock reading, with the true time at which it was taken.
-    readings: Vec<(Stamp, i64)>,
+    readings: Vec<(ClockStamp, i64)>,
     ticks: Vec<Tick>,
     /// The true times of the restarts at which the wall clock had jumped forward.
     skewed_restarts_us: Vec<i64>,
@@ -58,17 +58,17 @@ struct World {
 pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
     let (mut rng, mut world, mut away_until) = (Rng::new(seed, 0), World::default(), 0);
     world.archive(bug);
-    for tick in 0..TICKS {
-        if rng.permille(10) {
+    for tick in 0..TICK_COUNT {
+        if rng.chance_permille(10) {
             world.restart(&mut rng, bug);
         }
-        if rng.permille(20) {
-            away_until = tick + rng.below(30);
+        if rng.chance_permille(20) {
+            away_until = tick + rng.next_below(30);
         }
         world.tick(&mut rng);
-        if tick >= away_until && rng.permille(400) {
+        if tick >= away_until && rng.chance_permille(400) {
             world.archive(bug);
-            world.check_age(rng.below(world.archived.len()), bug)?;
+            world.check_age(rng.next_below(world.archived_stamps.len()), bug)?;
         }
     }
     world.archive(bug);
@@ -77,89 +77,89 @@ pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
 
 impl World {
     fn wall_us(&self) -> i64 {
-        START_US + self.true_us + self.offset_us
+        START_US + self.true_time_us + self.offset_us
     }
 
     /// Makes the wall clock jump by seconds to weeks in either direction, or back to the true time.
-    fn jump(&mut self, rng: &mut Rng) {
-        let by_us = (TICK_US << rng.below(22)) + rng.between(1, 100_000).cast_signed();
-        self.offset_us = match self.offset_us != 0 && rng.permille(600) {
+    fn jump_clock(&mut self, rng: &mut Rng) {
+        let by_us = (TICK_US << rng.next_below(22)) + rng.next_between(1, 100_000).cast_signed();
+        self.offset_us = match self.offset_us != 0 && rng.chance_permille(600) {
             true if self.offset_us.abs() >= TICK_US => 0,
-            _ => self.offset_us + if rng.permille(500) { by_us } else { -by_us },
+            _ => self.offset_us + if rng.chance_permille(500) { by_us } else { -by_us },
         };
-        self.steady_since_us = self.true_us;
+        self.steady_since_us = self.true_time_us;
     }
 
     fn restart(&mut self, rng: &mut Rng, bug: Option<ClockBug>) {
         self.archive(bug);
         let before_us = self.offset_us;
-        self.true_us += TICK_US << rng.below(12);
-        if rng.permille(500) {
-            self.jump(rng);
+        self.true_time_us += TICK_US << rng.next_below(12);
+        if rng.chance_permille(500) {
+            self.jump_clock(rng);
         }
-        self.skewed_restarts_us.extend((self.offset_us > before_us).then_some(self.true_us));
+        self.skewed_restarts_us.extend((self.offset_us > before_us).then_some(self.true_time_us));
         (self.epoch, self.jump_detector, self.steady_since_us) =
-            (self.epoch + 1, ClockJumpDetector::default(), self.true_us);
+            (self.epoch + 1, ClockJumpDetector::default(), self.true_time_us);
         self.archive(bug);
     }
 
     fn tick(&mut self, rng: &mut Rng) {
-        let from_us = self.wall_us();
+        let start_us = self.wall_us();
         self.half_tick(rng);
-        match rng.permille(15) {
-            true => self.jump(rng),
-            false => self.ticks.push(Tick { from_us, commits: self.commits.len() }),
+        match rng.chance_permille(15) {
+            true => self.jump_clock(rng),
+            false => self.ticks.push(Tick { start_us, commit_count: self.commit_times_us.len() }),
         }
         self.half_tick(rng);
         self.read_clock();
     }
 
     fn half_tick(&mut self, rng: &mut Rng) {
-        self.commits.extend(rng.permille(300).then_some(self.wall_us() + TICK_US / 4));
-        self.true_us += TICK_US / 2;
+        self.commit_times_us.extend(rng.chance_permille(300).then_some(self.wall_us() + TICK_US / 4));
+        self.true_time_us += TICK_US / 2;
     }
 
-    fn read_clock(&mut self) -> Stamp {
-        let (lsn, epoch) = (Lsn::new(self.commits.len() as u64), VolumeEpoch::new(self.epoch));
-        let now = Stamp { lsn, time_us: self.wall_us(), epoch };
-        self.jump_detector.observe(now, self.true_us);
-        self.readings.push((now, self.true_us));
+    fn read_clock(&mut self) -> ClockStamp {
+        let (lsn, epoch) = (Lsn::new(self.commit_times_us.len() as u64), VolumeEpoch::new(self.epoch));
+        let now = ClockStamp { lsn, time_us: self.wall_us(), epoch };
+        self.jump_detector.record_reading(now, self.true_time_us);
+        self.readings.push((now, self.true_time_us));
         now
     }
 
     fn archive(&mut self, bug: Option<ClockBug>) {
         let now = self.read_clock();
         while let Some(owed) = self.jump_detector.next_pending_stamp() {
-            self.archived.extend((bug != Some(ClockBug::JumpsNotRecorded)).then_some(owed));
+            self.archived_stamps.extend((bug != Some(ClockBug::JumpsNotRecorded)).then_some(owed));
             self.jump_detector.on_archived();
         }
-        self.archived.push(now);
+        self.archived_stamps.push(now);
     }
 
     fn check_age(&self, first: usize, bug: Option<ClockBug>) -> Result<(), String> {
-        let stamps = &self.archived[first..];
+        let stamps = &self.archived_stamps[first..];
         let Some((_, then_us)) = self.readings.iter().find(|(read, _)| *read == stamps[0]) else {
             return Ok(());
         };
         let age_us = match bug {
             Some(ClockBug::AgeFromWallClock) => (self.wall_us() - stamps[0].time_us).max(0),
-            _ => elapsed_us(stamps.iter().copied(), MAX_AGE_PER_RESTART_US.cast_unsigned()).cast_signed(),
+            _ => min_elapsed_us(stamps.iter().copied(), MAX_AGE_PER_RESTART_US.cast_unsigned()).cast_signed(),
         };
         let further_wrong_starts = self.skewed_restarts_us.iter().filter(|at_us| *at_us > then_us).skip(1);
         let error_us: i64 = further_wrong_starts.map(|_| MAX_AGE_PER_RESTART_US).sum();
-        ensure(age_us <= self.true_us - then_us + error_us, "something expires early")?;
+        ensure(age_us <= self.true_time_us - then_us + error_us, "something expires early")?;
         ensure(
-            age_us + TICK_US >= self.true_us - self.steady_since_us.max(*then_us),
+            age_us + TICK_US >= self.true_time_us - self.steady_since_us.max(*then_us),
             "something does not age",
         )
     }
 
     fn check_restore(&self, tick: &Tick, bug: Option<ClockBug>) -> Result<(), String> {
-        let target_us = tick.from_us + TICK_US / 2;
-        let shows = |other: &&Tick| (1..=TICK_US).contains(&(target_us - other.from_us));
-        let crossing = match locate_time(self.archived.iter().copied(), target_us) {
-            TimeLocation::At { crossing, .. } => crossing,
-            TimeLocation::Ambiguous(all) if bug == Some(ClockBug::FirstAmbiguousMatchUsed) => all[0],
+        let target_us = tick.start_us + TICK_US / 2;
+        let shows = |other: &&Tick| (1..=TICK_US).contains(&(target_us - other.start_us));
+        let crossing = match find_time_in_log(self.archived_stamps.iter().copied(), target_us) {
+            TimeLookupResult::Found { range, .. } => range,
+            TimeLookupResult::Ambiguous(all) if bug == Some(ClockBug::FirstAmbiguousMatchUsed) => all[0],
             _ => {
                 return ensure(
                     self.ticks.iter().filter(shows).count() > 1,
@@ -168,9 +168,10 @@ impl World {
             }
         };
         let timed_from =
-            if bug == Some(ClockBug::StopAtFirstLaterCommit) { 0 } else { crossing.from.lsn.get() };
+            if bug == Some(ClockBug::StopAtFirstLaterCommit) { 0 } else { crossing.lower_bound.lsn.get() };
         let is_taken = |(lsn, time_us): &(u64, &i64)| *lsn <= timed_from || **time_us <= target_us;
-        let restored = (1..=crossing.upto.get()).zip(&self.commits).take_while(is_taken).count();
-        ensure(restored == tick.commits, "a restore has the wrong commits")
+        let restored =
+            (1..=crossing.upper_bound.get()).zip(&self.commit_times_us).take_while(is_taken).count();
+        ensure(restored == tick.commit_count, "a restore has the wrong commits")
     }
 }

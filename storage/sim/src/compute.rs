@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use redoubt_node::pages::blob::decompress;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish};
+use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish_record};
 use redoubt_protocol::{
     Address, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, ReadPage, RecoveryCore,
     RecoveryState, RequestId, TruncationHistory, VolumeGeometry, WriterCore, WriterEvent,
@@ -23,7 +23,7 @@ const DISCARD_ONE_IN: u64 = 7;
 #[derive(Clone, Copy, Debug)]
 pub struct PendingRead {
     page: PageId,
-    at: Lsn,
+    read_lsn: Lsn,
 }
 
 /// The number of messages that a connection accepts per send window.
@@ -34,15 +34,15 @@ const SEND_WINDOW_US: u64 = 400;
 /// Limits the rate at which a connection accepts messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SendWindow {
-    since_us: u64,
+    start_us: u64,
     attempts: u32,
 }
 
 impl SendWindow {
     /// Reserves capacity for one message. Returns whether there was any.
     pub fn try_reserve(&mut self, now_us: u64) -> bool {
-        if now_us >= self.since_us + SEND_WINDOW_US {
-            *self = SendWindow { since_us: now_us, attempts: 0 };
+        if now_us >= self.start_us + SEND_WINDOW_US {
+            *self = SendWindow { start_us: now_us, attempts: 0 };
         }
         self.attempts += 1;
         self.attempts <= SEND_WINDOW_MESSAGES
@@ -58,10 +58,10 @@ pub struct Compute {
     /// The interval between the process's ticks, at which it resends lost messages.
     pub tick_us: u64,
     recovery: RecoveryCore,
-    has_decided: bool,
+    has_recovery_decided: bool,
     /// Whether the writer sends only to the fastest write quorum of segments between ticks, as it does over a network.
     /// Otherwise it always sends to all segments.
-    pub is_paced: bool,
+    pub sends_to_quorum_first: bool,
     /// Whether a tick has occurred since the writer last sent.
     pub has_ticked: bool,
     /// The send window of the connection to each segment.
@@ -73,13 +73,13 @@ pub struct Compute {
     /// The current pages in this process's memory.
     pages: BTreeMap<PageId, Page>,
     reads: BTreeMap<RequestId, PendingRead>,
-    next_read: u64,
+    next_read_id: u64,
     /// The pages that were read and verified, with their read points.
     pub verified_reads: BTreeSet<(PageId, Lsn)>,
     /// The recent read points that reads may still use. The read floor is the oldest of them.
     read_points: VecDeque<Lsn>,
     /// The membership state machine, which replaces and repairs segments.
-    pub members: MembershipCore,
+    pub membership_core: MembershipCore,
     /// The time when the process started.
     pub started_us: u64,
     /// Whether the metadata store has been rolled back. A recovery's choice of VDL is then not final until it has
@@ -113,16 +113,16 @@ impl Compute {
         allocation_limit: u64,
         geometry: VolumeGeometry,
         memberships: Vec<Arc<Membership>>,
-        members: MembershipCore,
+        membership_core: MembershipCore,
     ) -> Compute {
         Compute {
             epoch,
             is_alive: true,
-            is_paced: epoch.get().is_multiple_of(3),
+            sends_to_quorum_first: epoch.get().is_multiple_of(3),
             has_ticked: false,
             tick_us,
             recovery: RecoveryCore::start(epoch, allocation_limit, memberships),
-            has_decided: false,
+            has_recovery_decided: false,
             send_windows: BTreeMap::new(),
             writer: None,
             history: Arc::new(TruncationHistory::new(epoch)),
@@ -130,9 +130,9 @@ impl Compute {
             pages: BTreeMap::new(),
             reads: BTreeMap::new(),
             verified_reads: BTreeSet::new(),
-            next_read: 1,
+            next_read_id: 1,
             read_points: VecDeque::new(),
-            members,
+            membership_core,
             started_us: 0,
             may_have_stale_metadata: false,
             has_discards: false,
@@ -144,7 +144,7 @@ impl Compute {
     #[cfg(feature = "injected-bugs")]
     pub fn inject_bug(&mut self, bug: redoubt_protocol::InjectedBug) {
         self.recovery.inject_bug(bug);
-        self.members.inject_bug(bug);
+        self.membership_core.inject_bug(bug);
     }
 
     /// Returns the state of the recovery.
@@ -161,9 +161,10 @@ impl Compute {
     /// been opened.
     pub fn check_recovery_progress(&mut self, truth: &mut GroundTruth, max_straggler_bytes: u64) -> bool {
         let is_binding = self.recovery.is_sealed() || !self.may_have_stale_metadata;
-        if let Some(decision) = self.recovery.decision().filter(|_| !self.has_decided && is_binding) {
-            truth.on_decided(self.epoch, decision);
-            self.has_decided = true;
+        if let Some(decision) = self.recovery.decision().filter(|_| !self.has_recovery_decided && is_binding)
+        {
+            truth.on_recovery_decided(self.epoch, decision);
+            self.has_recovery_decided = true;
         }
         if self.writer.is_some() || *self.recovery.state() != RecoveryState::Open {
             return false;
@@ -174,7 +175,7 @@ impl Compute {
             max_straggler_bytes,
         );
         let start = start.expect("an open volume has a start");
-        truth.on_opened(&start);
+        truth.on_volume_opened(&start);
         self.history = Arc::clone(&start.history);
         for page in truth.pages() {
             self.pages.insert(page, truth.page_at(&self.history, page, start.vdl));
@@ -195,13 +196,13 @@ impl Compute {
 
     /// Ticks the membership state machine.
     pub fn tick_members(&mut self, now_us: u64, unreachable: Vec<NodeId>, pool: NodePool) {
-        self.members.set_pool(Some(pool));
-        self.members.observe((now_us - self.started_us) / 1000, unreachable.into_iter());
+        self.membership_core.set_node_pool(Some(pool));
+        self.membership_core.update_reachability((now_us - self.started_us) / 1000, unreachable.into_iter());
         match &mut self.writer {
-            Some(writer) => self.members.tick_writer(writer),
-            None => self.members.tick_recovery(&mut self.recovery),
+            Some(writer) => self.membership_core.tick_writer(writer),
+            None => self.membership_core.tick_recovery(&mut self.recovery),
         }
-        self.has_decided &= self.recovery.decision().is_some();
+        self.has_recovery_decided &= self.recovery.decision().is_some();
     }
 
     /// Handles a message from a segment.
@@ -209,7 +210,7 @@ impl Compute {
         if let Some(heard) = self.handle_read_response(message, truth) {
             return heard;
         }
-        self.members.on_message(message);
+        self.membership_core.on_message(message);
         let Some(writer) = &mut self.writer else {
             self.recovery.on_message(message);
             return if matches!(self.recovery.state(), RecoveryState::Fenced(_)) {
@@ -225,7 +226,7 @@ impl Compute {
                 MessageOutcome::VdlAdvanced(truth.on_acknowledged(self.epoch, writer.vdl()))
             }
             WriterEvent::Fenced { .. } => MessageOutcome::Fenced,
-            WriterEvent::Contradiction(from) if !truth.is_damaged(from.segment) => {
+            WriterEvent::ImpossibleReport(from) if !truth.is_damaged(from.segment) => {
                 panic!("a segment contradicts the writer of epoch {}: {message:?}", self.epoch)
             }
             _ => MessageOutcome::Nothing,
@@ -240,17 +241,17 @@ impl Compute {
                 };
                 let found = redoubt_protocol::decode_served_page(Some(read.page), &reply.image, decompress)
                     .unwrap_or_else(|| panic!("{:?} sent page {} damaged", reply.from, read.page));
-                let expected = truth.page_at(&self.history, read.page, read.at);
+                let expected = truth.page_at(&self.history, read.page, read.read_lsn);
                 assert!(
                     found == expected,
                     "page {} as of {} from {:?} is as of LSN {}, not {}",
                     read.page,
-                    read.at,
+                    read.read_lsn,
                     reply.from,
                     found.lsn(),
                     expected.lsn()
                 );
-                self.verified_reads.insert((read.page, read.at));
+                self.verified_reads.insert((read.page, read.read_lsn));
                 Some(MessageOutcome::ReadVerified)
             }
             Message::Rejected(refused) if refused.request.get() & READ_REQUEST_BIT != 0 => {
@@ -274,7 +275,7 @@ impl Compute {
         let mut records = Vec::new();
         self.next_value += 1;
         for page in pages {
-            let mut image = self.pages.get(page).cloned().unwrap_or_else(|| Page::absent(*page));
+            let mut image = self.pages.get(page).cloned().unwrap_or_else(|| Page::never_written(*page));
             let is_freed = self.has_discards && (self.next_value + page.get()).is_multiple_of(DISCARD_ONE_IN);
             let prev_page_lsn = if is_freed || image.is_blank() { Lsn::ZERO } else { image.lsn() };
             let mut text = format!("e{} m{} p{page} ", self.epoch, self.next_value).into_bytes();
@@ -293,7 +294,7 @@ impl Compute {
         writer.append(budget, new, |_, lsn| numbers.push(lsn));
         let mut told = Vec::new();
         for ((page, _, _, mut image), lsn) in records.into_iter().zip(numbers) {
-            finish(&mut image, lsn);
+            finish_record(&mut image, lsn);
             let pg = self.geometry.pg_of(page);
             self.pages.insert(page, image.clone());
             told.push((lsn, pg, image));
@@ -307,18 +308,18 @@ impl Compute {
         let writer = self.writer.as_ref()?;
         let (vdl, floor) = (writer.vdl(), writer.read_floor());
         // Usually read at the current VDL, and otherwise at an earlier VDL of this writer.
-        let older = self.read_points.iter().filter(|p| **p >= floor).nth(rng.below(4)).copied();
-        self.read_at(to, page, if rng.permille(700) { vdl } else { older.unwrap_or(vdl) })
+        let older = self.read_points.iter().filter(|p| **p >= floor).nth(rng.next_below(4)).copied();
+        self.read_at(to, page, if rng.chance_permille(700) { vdl } else { older.unwrap_or(vdl) })
     }
 
     /// Builds a request to read a page from a segment as of `at`, which must be a VDL of this writer.
-    pub fn read_at(&mut self, to: Address, page: PageId, at: Lsn) -> Option<Message> {
+    pub fn read_at(&mut self, to: Address, page: PageId, read_lsn: Lsn) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (epochs, pg_tail) = (writer.epochs(to)?, writer.pg_tail(to.pg)?);
-        let request = RequestId::new(READ_REQUEST_BIT | self.next_read);
-        self.next_read += 1;
-        self.reads.insert(request, PendingRead { page, at });
-        Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: at, pg_tail }))
+        let request = RequestId::new(READ_REQUEST_BIT | self.next_read_id);
+        self.next_read_id += 1;
+        self.reads.insert(request, PendingRead { page, read_lsn });
+        Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: read_lsn, pg_tail }))
     }
 
     /// Adds the current VDL to the read points, retains the newest `keep` of them, and advances the read floor to the
@@ -363,6 +364,6 @@ fn change_page(image: &mut Page, text: Option<&[u8]>) -> OpsBuf {
     if image.is_blank() || !image.is_initialised() || !image.fits(text.len()) {
         push(Op::Initialise { kind: PageKind::new(7), special: b"special" }, image);
     }
-    push(Op::InsertItem { slot: 0, bytes: text, shift: true }, image);
+    push(Op::InsertItem { slot: 0, bytes: text, shifts_slots: true }, image);
     ops
 }

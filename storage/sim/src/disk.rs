@@ -19,7 +19,7 @@ pub enum FlushBug {
     /// Flushes report success but do nothing.
     NeverFlushed,
     /// A failed flush is reported as successful.
-    ErrorSwallowed,
+    ErrorIgnored,
 }
 
 /// Counts of the disk operations that actually failed.
@@ -32,7 +32,7 @@ pub struct FailureCounts {
     /// The number of failed reads.
     pub reads: u64,
     /// The number of times that a file could not be grown or created because the disk was full.
-    pub full: u64,
+    pub disk_full_errors: u64,
 }
 
 /// A simulated disk that counts failures and can inject flush bugs. Clones share the same disk.
@@ -42,7 +42,7 @@ pub struct SimDisk {
     bug: FlushBug,
     failures: Rc<Cell<FailureCounts>>,
     /// The number of page images read for peers that are catching up.
-    shipped_pages: Rc<Cell<u64>>,
+    pages_read_for_peers: Rc<Cell<u64>>,
 }
 
 /// An open file.
@@ -55,7 +55,12 @@ pub struct SimFile<F> {
 impl SimDisk {
     /// Creates an empty disk.
     pub fn new(bug: FlushBug) -> SimDisk {
-        SimDisk { inner: CrashSimStorage::new(), bug, failures: Rc::default(), shipped_pages: Rc::default() }
+        SimDisk {
+            inner: CrashSimStorage::new(),
+            bug,
+            failures: Rc::default(),
+            pages_read_for_peers: Rc::default(),
+        }
     }
 
     /// Returns the counts of failed operations so far.
@@ -64,8 +69,8 @@ impl SimDisk {
     }
 
     /// Returns the number of page images read through the disk's bulk read path for peers that are catching up.
-    pub fn shipped_pages(&self) -> u64 {
-        self.shipped_pages.get()
+    pub fn pages_read_for_peers(&self) -> u64 {
+        self.pages_read_for_peers.get()
     }
 
     fn count_failure<T>(
@@ -76,7 +81,7 @@ impl SimDisk {
         if let Err(error) = &result {
             let mut failures = self.failures.get();
             match error.kind() {
-                io::ErrorKind::StorageFull => failures.full += 1,
+                io::ErrorKind::StorageFull => failures.disk_full_errors += 1,
                 // Operations on a killed device fail too, but those failures are not counted.
                 _ if error.raw_os_error().is_some() => count(&mut failures),
                 _ => {}
@@ -88,7 +93,7 @@ impl SimDisk {
 
     /// Returns the names and durable contents of the log and page files.
     pub fn files(&self) -> Vec<(String, Vec<u8>)> {
-        let mut names = pin!(self.inner.names());
+        let mut names = pin!(self.inner.list_names());
         let Poll::Ready(Ok(names)) = names.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
             panic!("names in memory are known at once");
         };
@@ -105,7 +110,7 @@ impl SimDisk {
         match self.bug {
             FlushBug::None => self.count_failure(flush.await, |f| f.flushes += 1),
             FlushBug::NeverFlushed => Ok(()),
-            FlushBug::ErrorSwallowed => {
+            FlushBug::ErrorIgnored => {
                 let _ = self.count_failure(flush.await, |f| f.flushes += 1);
                 Ok(())
             }
@@ -145,7 +150,7 @@ impl PageDevice for SimFile<CrashSimPages> {
     }
 
     async fn read_ranges(&self, stretches: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
-        let shipped = &self.disk.shipped_pages;
+        let shipped = &self.disk.pages_read_for_peers;
         shipped.set(shipped.get() + stretches.len() as u64);
         self.disk.count_failure(self.inner.read_ranges(stretches).await, |f| f.reads += 1)
     }
@@ -192,7 +197,7 @@ impl Storage for SimDisk {
         self.inner.remove(name).await
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
-        self.inner.names().await
+    async fn list_names(&self) -> io::Result<Vec<String>> {
+        self.inner.list_names().await
     }
 }

@@ -7,9 +7,9 @@ use redoubt_protocol::NodeId;
 use crate::disk::SimDisk;
 use crate::faults::Fault;
 use crate::host::Host;
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::rng::Rng;
-use crate::world::{Event, World, ZONES};
+use crate::world::{Event, World, ZONE_COUNT};
 
 impl World {
     /// Injects a fault now, and schedules the next fault of the same kind.
@@ -17,21 +17,21 @@ impl World {
         if self.is_healing {
             return;
         }
-        if let Some(mean_us) = self.plan.mean_us(fault) {
-            let delay_us = self.fault_rng.interval(mean_us);
+        if let Some(mean_us) = self.plan.mean_interval_us(fault) {
+            let delay_us = self.fault_rng.next_interval(mean_us);
             self.schedule(delay_us, Event::InjectFault(fault));
         }
-        let host = self.fault_rng.below(self.host_states.len());
-        let for_us = self.fault_rng.between(20_000, 200_000);
+        let host = self.fault_rng.next_below(self.host_states.len());
+        let for_us = self.fault_rng.next_between(20_000, 200_000);
         match fault {
             Fault::Loss | Fault::Duplicate | Fault::Delay => {}
             Fault::Partition => self.partition(for_us),
             Fault::OneWay => self.block_one_way(host, for_us),
-            Fault::Kill => self.kill_for(host, for_us / 4, "host killed"),
+            Fault::Kill => self.kill_host_temporarily(host, for_us / 4, "host killed"),
             Fault::ZoneLoss => self.lose_zone(for_us),
             Fault::Slow => {
-                self.host_states[host].slowness = self.fault_rng.between(5, 60);
-                self.trace_major(&Party::Host(host), format_args!("is slow"));
+                self.host_states[host].flush_slowdown_factor = self.fault_rng.next_between(5, 60);
+                self.trace_major(&Endpoint::Host(host), format_args!("is slow"));
                 self.schedule(for_us, Event::EndSlowdown { host });
             }
             Fault::Pause => self.pause(host, for_us),
@@ -42,37 +42,41 @@ impl World {
             Fault::DiskFull => self.fill_disk(host, for_us),
             Fault::WriterKill => self.kill_writer(),
             Fault::Takeover => self.take_over(),
-            Fault::Wipe => self.wipe(host),
+            Fault::Wipe => self.wipe_disk_if_tolerable(host),
         }
     }
 
     fn partition(&mut self, for_us: u64) {
         let id = self.network.new_block_id();
-        let count = 1 + self.fault_rng.below((self.host_states.len() / 2).max(1));
-        let apart: Vec<usize> = (0..count).map(|_| self.fault_rng.below(self.host_states.len())).collect();
+        let count = 1 + self.fault_rng.next_below((self.host_states.len() / 2).max(1));
+        let apart: Vec<usize> =
+            (0..count).map(|_| self.fault_rng.next_below(self.host_states.len())).collect();
         self.trace_major(&"network", format_args!("hosts {apart:?} are cut off"));
-        let parties: Vec<Party> = (0..self.host_states.len())
+        let parties: Vec<Endpoint> = (0..self.host_states.len())
             .filter(|host| !apart.contains(host))
-            .map(Party::Host)
-            .chain(self.computes.iter().filter(|c| c.is_alive).map(|c| Party::Compute(c.epoch)))
+            .map(Endpoint::Host)
+            .chain(self.computes.iter().filter(|c| c.is_alive).map(|c| Endpoint::Compute(c.epoch)))
             .collect();
         for host in apart {
-            parties.iter().for_each(|other| self.network.block(id, Party::Host(host), *other, None));
+            parties.iter().for_each(|other| self.network.block(id, Endpoint::Host(host), *other, None));
         }
         self.schedule(for_us, Event::Unblock(id));
     }
 
     fn block_one_way(&mut self, host: usize, for_us: u64) {
         let id = self.network.new_block_id();
-        let computes: Vec<Party> =
-            self.computes.iter().filter(|c| c.is_alive).map(|c| Party::Compute(c.epoch)).collect();
-        let peer = Party::Host(self.fault_rng.below(self.host_states.len()));
+        let computes: Vec<Endpoint> =
+            self.computes.iter().filter(|c| c.is_alive).map(|c| Endpoint::Compute(c.epoch)).collect();
+        let peer = Endpoint::Host(self.fault_rng.next_below(self.host_states.len()));
         let other =
             self.fault_rng.pick(&computes).copied().filter(|_| self.host_states.len() < 3).unwrap_or(peer);
-        let other =
-            if self.fault_rng.permille(700) { computes.last().copied().unwrap_or(other) } else { other };
-        let (mut from, mut to) = (Party::Host(host), other);
-        if self.fault_rng.permille(500) {
+        let other = if self.fault_rng.chance_permille(700) {
+            computes.last().copied().unwrap_or(other)
+        } else {
+            other
+        };
+        let (mut from, mut to) = (Endpoint::Host(host), other);
+        if self.fault_rng.chance_permille(500) {
             std::mem::swap(&mut from, &mut to);
         }
         self.trace_major(&"network", format_args!("{to} does not hear {from}"));
@@ -84,52 +88,52 @@ impl World {
     /// unaware of the recovery. The worst case is to cut it off from the segments with the most records.
     pub(crate) fn partition_recovery(&mut self, epoch: redoubt_page::VolumeEpoch) {
         let is_on = self.plan.strength(Fault::Partition) + self.plan.strength(Fault::OneWay) > 0;
-        if self.is_healing || !is_on || self.fault_rng.permille(300) {
+        if self.is_healing || !is_on || self.fault_rng.chance_permille(300) {
             return;
         }
         let id = self.network.new_block_id();
-        let by_progress = self.fault_rng.permille(500);
-        let hides = self.fault_rng.permille(700);
+        let by_progress = self.fault_rng.chance_permille(500);
+        let hides = self.fault_rng.chance_permille(700);
         let older = self.computes.iter().rev().find(|c| c.is_alive && c.epoch < epoch).map(|c| c.epoch);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(self.metadata.memberships.clone()) {
             // Group 0 needs promises from a write quorum, and the other groups from a read quorum.
             let most = if pg == PgId::new(0) { 2 } else { 3 };
             let mut order: Vec<_> = membership.members().to_vec();
             for at in (1..order.len()).rev() {
-                order.swap(at, self.fault_rng.below(at + 1));
+                order.swap(at, self.fault_rng.next_below(at + 1));
             }
             if by_progress {
                 let scl = |m: &redoubt_protocol::Member| self.statuses.get(&m.segment).map(|s| s.scl);
                 order.sort_by_key(|m| std::cmp::Reverse(scl(m)));
             }
-            let count = self.fault_rng.below(most + 1);
+            let count = self.fault_rng.next_below(most + 1);
             for (at, member) in order.iter().enumerate() {
-                let host = Party::Host(self.host_of(member.node));
+                let host = Endpoint::Host(self.host_of_node(member.node));
                 if at < count {
-                    self.network.block(id, Party::Compute(epoch), host, Some(pg));
+                    self.network.block(id, Endpoint::Compute(epoch), host, Some(pg));
                 } else if let Some(older) = older.filter(|_| hides) {
-                    self.network.block(id, Party::Compute(older), host, Some(pg));
+                    self.network.block(id, Endpoint::Compute(older), host, Some(pg));
                 }
             }
         }
         self.trace_major(&"network", format_args!("writer e{epoch} reaches a part of the segments"));
-        let for_us = self.fault_rng.between(20_000, 300_000);
+        let for_us = self.fault_rng.next_between(20_000, 300_000);
         self.schedule(for_us, Event::Unblock(id));
     }
 
-    pub(crate) fn kill_for(&mut self, host: usize, away_us: u64, why: &'static str) {
+    pub(crate) fn kill_host_temporarily(&mut self, host: usize, away_us: u64, why: &'static str) {
         if !self.host_states[host].host.is_up() {
             return;
         }
         self.coverage.hit(why);
-        self.trace_major(&Party::Host(host), format_args!("is killed"));
+        self.trace_major(&Endpoint::Host(host), format_args!("is killed"));
         self.kill_host(host);
         self.schedule(away_us, Event::StartHost { host });
     }
 
     fn lose_zone(&mut self, for_us: u64) {
-        let zone = self.fault_rng.below(usize::from(ZONES)) as u16;
-        let is_in = |nodes: &[NodeId]| nodes.iter().any(|n| n.get() % ZONES == zone);
+        let zone = self.fault_rng.next_below(usize::from(ZONE_COUNT)) as u16;
+        let is_in = |nodes: &[NodeId]| nodes.iter().any(|n| n.get() % ZONE_COUNT == zone);
         let hosts: Vec<usize> =
             (0..self.host_states.len()).filter(|host| is_in(&self.host_states[*host].host.nodes)).collect();
         if hosts.len() == self.host_states.len() && hosts.len() > 1 {
@@ -137,7 +141,7 @@ impl World {
         }
         self.coverage.hit("zone lost");
         for host in hosts {
-            self.kill_for(host, for_us, "host killed with its zone");
+            self.kill_host_temporarily(host, for_us, "host killed with its zone");
         }
     }
 
@@ -146,7 +150,7 @@ impl World {
             return;
         }
         self.coverage.hit("host paused");
-        self.trace_major(&Party::Host(host), format_args!("is paused"));
+        self.trace_major(&Endpoint::Host(host), format_args!("is paused"));
         self.host_states[host].is_paused = true;
         self.schedule(for_us, Event::Resume { host });
     }
@@ -158,8 +162,8 @@ impl World {
         let used: Vec<&String> =
             files.iter().filter(|(_, b)| b.iter().any(|b| *b != 0)).map(|(n, _)| n).collect();
         let Some(name) = self.fault_rng.pick(&used) else { return };
-        self.trace_major(&Party::Host(host), format_args!("will fail its next {fault:?} of {name}"));
-        self.host_states[host].host.storage.inject(name, fault);
+        self.trace_major(&Endpoint::Host(host), format_args!("will fail its next {fault:?} of {name}"));
+        self.host_states[host].host.storage.inject_fault(name, fault);
     }
 
     /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must survive
@@ -179,10 +183,11 @@ impl World {
 
     /// Whether all segments that a host lost in a wipe have been replaced. True if it was never wiped.
     pub(crate) fn is_repaired(&self, host: usize) -> bool {
-        let wiped_before = self.host_states[host].wiped_before;
-        let is_settled = |pg: PgId| self.metadata.memberships[pg.get() as usize].alternatives().len() == 1;
+        let wiped_before = self.host_states[host].next_segment_id_at_wipe;
+        let is_settled =
+            |pg: PgId| self.metadata.memberships[pg.get() as usize].quorum_alternatives().len() == 1;
         wiped_before == 0
-            || self.addresses_on(host).iter().all(|a| a.segment.get() >= wiped_before && is_settled(a.pg))
+            || self.segments_on_host(host).iter().all(|a| a.segment.get() >= wiped_before && is_settled(a.pg))
     }
 
     fn corrupt_sector(&mut self, host: usize) {
@@ -204,33 +209,33 @@ impl World {
         let sectors = bytes.len() / 512;
         let is_used = |sector: usize| bytes[sector * 512..][..512].iter().any(|b| *b != 0);
         let Some(sector) =
-            (0..200).map(|_| self.fault_rng.below(sectors.max(1))).find(|s| *s < sectors && is_used(*s))
+            (0..200).map(|_| self.fault_rng.next_below(sectors.max(1))).find(|s| *s < sectors && is_used(*s))
         else {
             return;
         };
         let mut noise = Rng::new(self.fault_rng.next(), 9);
         let rotten: Vec<u8> = (0..64).map(|_| noise.next() as u8).collect();
-        let offset = (sector * 512 + self.fault_rng.below(448)) as u64;
+        let offset = (sector * 512 + self.fault_rng.next_below(448)) as u64;
         self.host_states[host].host.storage.damage(name, offset, &rotten);
         self.host_states[host].is_damaged = true;
         self.coverage.hit("sector rotted");
-        self.trace_major(&Party::Host(host), format_args!("rots: {name} at {offset}"));
-        for address in self.addresses_on(host) {
-            self.truth.mark_damaged(address.segment);
+        self.trace_major(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
+        for address in self.segments_on_host(host) {
+            self.ground_truth.mark_damaged(address.segment);
         }
     }
 
     fn fill_disk(&mut self, host: usize, for_us: u64) {
         let storage = &self.host_states[host].host.storage;
         storage.set_capacity_bytes(Some(storage.used_bytes()));
-        self.host_states[host].is_full = true;
-        self.trace_major(&Party::Host(host), format_args!("has no more space"));
+        self.host_states[host].is_disk_full = true;
+        self.trace_major(&Endpoint::Host(host), format_args!("has no more space"));
         self.schedule(for_us, Event::FreeDiskSpace { host });
     }
 
     pub(crate) fn free_disk_space(&mut self, host: usize) {
         let place = &mut self.host_states[host];
-        if std::mem::take(&mut place.is_full) {
+        if std::mem::take(&mut place.is_disk_full) {
             place.host.storage.set_capacity_bytes(None);
         }
     }
@@ -242,7 +247,7 @@ impl World {
         if was_open {
             self.coverage.hit("writer killed");
         }
-        self.trace_major(&Party::Compute(epoch), format_args!("is killed"));
+        self.trace_major(&Endpoint::Compute(epoch), format_args!("is killed"));
     }
 
     fn take_over(&mut self) {
@@ -253,25 +258,26 @@ impl World {
     }
 
     /// Wipes a host's disk, unless too many hosts are damaged already. Its node restarts empty.
-    pub(crate) fn wipe(&mut self, host: usize) {
+    pub(crate) fn wipe_disk_if_tolerable(&mut self, host: usize) {
         let place = &self.host_states[host];
         let may = place.host.nodes.len() == 1 && !place.is_damaged && self.is_repaired(host);
         if may && self.damaged_host_count() < self.max_damaged_hosts() {
-            self.lose_disk(host);
+            self.wipe_disk(host);
         }
     }
 
     /// Wipes a host's disk, regardless of how many hosts are damaged already. Its node restarts empty.
-    pub(crate) fn lose_disk(&mut self, host: usize) {
+    pub(crate) fn wipe_disk(&mut self, host: usize) {
         self.coverage.hit("disk wiped");
-        self.trace_major(&Party::Host(host), format_args!("loses its disk"));
+        self.trace_major(&Endpoint::Host(host), format_args!("loses its disk"));
         self.kill_host(host);
-        let (hosts, options) = (self.host_states[host].host.hosts(), self.host_states[host].host.options());
+        let (hosts, options) =
+            (self.host_states[host].host.nodes_by_host(), self.host_states[host].host.options());
         let disk = SimDisk::new(self.flush_bug);
-        disk.inner().hold_flushes();
+        disk.inner().pause_flushes();
         self.host_states[host].host = Host::new(disk, host, hosts, options);
-        self.host_states[host].wiped_before = self.metadata.next_segment;
-        let away_us = self.fault_rng.between(1_000, 50_000);
+        self.host_states[host].next_segment_id_at_wipe = self.metadata.next_segment_id;
+        let away_us = self.fault_rng.next_between(1_000, 50_000);
         self.schedule(away_us, Event::StartHost { host });
     }
 }

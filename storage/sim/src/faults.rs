@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 
 use crate::rng::Rng;
 
@@ -89,7 +89,7 @@ pub struct FaultPlan {
     /// Whether a script drives the run. It then has no random faults, one host per node, and several groups.
     pub is_scripted: bool,
     /// Whether nodes 3 to 5 have tail (log-only) segments. Each node then has its own host.
-    pub has_tails: bool,
+    pub has_tail_segments: bool,
     /// Whether there are six spare hosts, which start without segments.
     pub has_spares: bool,
     /// Whether writers discard pages.
@@ -101,10 +101,10 @@ pub struct FaultPlan {
     /// Whether writers keep several batches in flight.
     pub is_pipelined: bool,
     /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
-    pub slowdown: u64,
+    pub slowdown_factor: u64,
     /// The number of copies. Groups start on that many of the first nodes. If each node has its own host, they are
     /// rebalanced over the other nodes of their zones.
-    pub copies: Copies,
+    pub copies: CopyCount,
 }
 
 /// The faults allowed in seeds with small logs.
@@ -129,12 +129,12 @@ impl FaultPlan {
     pub fn from_seed(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
         // Vary the fault probability between seeds, because a fixed probability would hide some bugs.
-        let likely = [250, 450, 650][rng.below(3)];
-        let has_small_logs = rng.permille(250);
-        let shares_log = has_small_logs && Rng::new(seed, 10).permille(400);
+        let likely = [250, 450, 650][rng.next_below(3)];
+        let has_small_logs = rng.chance_permille(250);
+        let shares_log = has_small_logs && Rng::new(seed, 10).chance_permille(400);
         let mut strength = BTreeMap::new();
         for fault in Fault::ALL {
-            let (is_on, how) = (rng.permille(likely), 1 + rng.below(3) as u64);
+            let (is_on, how) = (rng.chance_permille(likely), 1 + rng.next_below(3) as u64);
             let fits = match (has_small_logs, shares_log) {
                 (true, true) => SHARED_LOG_FAULTS.contains(fault),
                 (true, false) => SMALL_LOG_FAULTS.contains(fault),
@@ -149,14 +149,14 @@ impl FaultPlan {
             has_small_logs,
             shares_log,
             is_scripted: false,
-            has_tails: false,
+            has_tail_segments: false,
             has_spares: false,
             has_discards: false,
             has_cold_pages: false,
             offloads_page_work: false,
             is_pipelined: false,
-            slowdown: 1,
-            copies: Copies::Six,
+            slowdown_factor: 1,
+            copies: CopyCount::Six,
         }
     }
 
@@ -164,27 +164,28 @@ impl FaultPlan {
     /// such seeds.
     pub fn with_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
-        let drawn = SHARED_LOG_FAULTS.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.below(4) as u64));
+        let drawn =
+            SHARED_LOG_FAULTS.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.next_below(4) as u64));
         let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
         FaultPlan { strength, has_small_logs: true, shares_log: true, ..Self::from_seed(seed, without) }
     }
 
     /// Returns a plan without random faults, for a script. Half of the seeds have small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
-        let has_small_logs = Rng::new(seed, 1).permille(500);
+        let has_small_logs = Rng::new(seed, 1).chance_permille(500);
         FaultPlan {
             strength: BTreeMap::new(),
             has_small_logs,
             shares_log: false,
             is_scripted: true,
-            has_tails: false,
+            has_tail_segments: false,
             has_spares: false,
             has_discards: false,
             has_cold_pages: false,
             offloads_page_work: false,
             is_pipelined: false,
-            slowdown: 1,
-            copies: Copies::Six,
+            slowdown_factor: 1,
+            copies: CopyCount::Six,
         }
     }
 
@@ -200,7 +201,7 @@ impl FaultPlan {
 
     /// Returns the mean interval between two faults of a kind, in microseconds. `None` if the fault affects individual
     /// messages or is not in the plan.
-    pub fn mean_us(&self, fault: Fault) -> Option<u64> {
+    pub fn mean_interval_us(&self, fault: Fault) -> Option<u64> {
         let strength = self.strength(fault);
         (strength > 0 && fault.mean_ms() > 0).then(|| fault.mean_ms() * 3000 / strength)
     }

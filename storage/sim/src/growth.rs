@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, GrowthStep, Member, Membership, Message, NodeId, Origin, RequestId, SegmentId,
+    AddGroupStep, Address, CreateSegment, Member, Membership, Message, NodeId, Origin, RequestId, SegmentId,
     TruncationHistory, VolumeCounters, VolumeId, Zone,
 };
 
@@ -52,26 +52,26 @@ struct World {
     is_traced: bool,
     wipes_disks: bool,
     /// A scripted step that runs at each tick in place of random faults, until it finishes.
-    prelude: Option<fn(&mut World)>,
+    scripted_start: Option<fn(&mut World)>,
     /// Until this tick, writers add protection groups more often, while a recovering process is frozen and so misses
     /// those changes.
     fast_growth_until: u64,
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
-    store: SimulatedStore<(u32, GrowthStep), StoredValue>,
+    store: SimulatedStore<(u32, AddGroupStep), StoredValue>,
     backups: Vec<StoreBackup<StoredValue>>,
-    joined: Vec<(NodeId, Zone)>,
+    joined_nodes: Vec<(NodeId, Zone)>,
     nodes: Vec<Node>,
     /// The messages in flight, as (sender, receiver, message), keyed by arrival time.
     network: BTreeMap<u64, Vec<(u32, u32, Message)>>,
     processes: Vec<Process>,
-    last_process: u32,
-    opened: BTreeMap<VolumeEpoch, checks::RecoveredState>,
+    last_process_id: u32,
+    recovered_by_epoch: BTreeMap<VolumeEpoch, checks::RecoveredState>,
     group_counts: BTreeMap<VolumeEpoch, usize>,
-    acknowledged: BTreeMap<Lsn, (VolumeEpoch, PgId)>,
-    opened_at: u64,
-    grown_at: u64,
-    committed_at: u64,
+    acknowledged_records: BTreeMap<Lsn, (VolumeEpoch, PgId)>,
+    last_open_tick: u64,
+    last_growth_tick: u64,
+    last_commit_tick: u64,
 }
 
 /// Runs the simulation of adding protection groups to a volume for one seed. Prints a trace if `REDOUBT_TRACE` is set.
@@ -86,12 +86,12 @@ pub fn run_growth(seed: u64, bugs: SimBugs) -> Result<(), String> {
     for (node, segment) in
         world.nodes.iter().enumerate().flat_map(|(at, node)| node.segments.values().map(move |s| (at, s)))
     {
-        let (control, scl) = (segment.core.control(), segment.core.scl());
+        let (control, scl) = (segment.core.control_state(), segment.core.scl());
         let members: Vec<_> =
             control.membership.members().iter().map(|member| member.segment.get()).collect();
         let (Address { pg, segment }, epochs, history) =
             (control.address, control.epochs(), control.history.epoch());
-        let (volume, membership, joined) = (epochs.volume, epochs.membership, control.joined);
+        let (volume, membership, joined) = (epochs.volume, epochs.membership, control.has_joined);
         world.trace(format_args!("g{pg} node {node} s{segment} e{volume} h{history} scl {scl} joined {joined} m{membership} {members:?}"));
     }
     outcome
@@ -106,7 +106,7 @@ impl World {
             bugs,
             fast_growth_until: 0,
             wipes_disks: seed.is_multiple_of(3),
-            prelude: match seed % 16 {
+            scripted_start: match seed % 16 {
                 1 | 9 => Some(Self::grow_onto_spares_then_roll_back),
                 2 => Some(Self::abandon_a_group),
                 _ => None,
@@ -115,17 +115,20 @@ impl World {
             is_traced: std::env::var_os("REDOUBT_TRACE").is_some(),
             store: SimulatedStore::new(seed, StoreFaults::UNRELIABLE),
             backups: vec![StoreBackup::default()],
-            joined: (0..).zip(zones).map(|(node, zone)| (NodeId::new(node), Zone::new(*zone))).collect(),
+            joined_nodes: (0..)
+                .zip(zones)
+                .map(|(node, zone)| (NodeId::new(node), Zone::new(*zone)))
+                .collect(),
             nodes: zones.iter().map(|_| Node::default()).collect(),
             network: BTreeMap::new(),
             processes: Vec::new(),
-            last_process: PROCESS_ID_BASE,
-            opened: BTreeMap::new(),
+            last_process_id: PROCESS_ID_BASE,
+            recovered_by_epoch: BTreeMap::new(),
             group_counts: BTreeMap::new(),
-            acknowledged: BTreeMap::new(),
-            opened_at: 0,
-            grown_at: 0,
-            committed_at: 0,
+            acknowledged_records: BTreeMap::new(),
+            last_open_tick: 0,
+            last_growth_tick: 0,
+            last_commit_tick: 0,
         }
     }
 
@@ -134,7 +137,7 @@ impl World {
             segment: SegmentId::new(segment),
             node,
             zone,
-            join_point: Lsn::ZERO,
+            join_lsn: Lsn::ZERO,
         };
         let group = Membership::uniform(
             MembershipEpoch::new(1),
@@ -153,13 +156,16 @@ impl World {
             };
             node.handle_message(Origin::new(0), Message::CreateSegment(Box::new(create)), self.bugs);
         }
-        self.correct_layout(Some(VolumeCounters { volume_epoch, next_segment: 7, groups: 1 }), &[group]);
+        self.correct_layout(
+            Some(VolumeCounters { volume_epoch, next_segment_id: 7, group_count: 1 }),
+            &[group],
+        );
     }
 
     fn run(&mut self) -> Result<(), String> {
-        while self.opened_at < FAULTY_TICKS
-            || self.grown_at < self.opened_at
-            || self.committed_at < self.grown_at
+        while self.last_open_tick < FAULTY_TICKS
+            || self.last_growth_tick < self.last_open_tick
+            || self.last_commit_tick < self.last_growth_tick
         {
             ensure(
                 self.now < FAULTY_TICKS + FAULT_FREE_TICKS,
@@ -169,27 +175,29 @@ impl World {
             if self.now == FAULTY_TICKS {
                 self.store.faults = StoreFaults::default();
                 self.processes.clear();
-            } else if self.is_faulty() && !self.opened.is_empty() {
-                self.prelude.unwrap_or(Self::inject_fault)(self);
+            } else if self.are_faults_enabled() && !self.recovered_by_epoch.is_empty() {
+                self.scripted_start.unwrap_or(Self::inject_fault)(self);
             }
             if self
                 .processes
                 .iter()
-                .all(|process| process.paused_until > self.now || process.frozen.is_some())
+                .all(|process| process.paused_until > self.now || process.frozen_until_and_store.is_some())
             {
                 self.start_process();
             }
             self.deliver();
             for mut process in std::mem::take(&mut self.processes) {
-                if let Some((_, backup)) = process.frozen.take_if(|(until, _)| self.now >= *until) {
+                if let Some((_, backup)) =
+                    process.frozen_until_and_store.take_if(|(until, _)| self.now >= *until)
+                {
                     self.backups.push(self.store.backup());
                     self.store.restore(backup);
-                    if process.recovery.is_some() && self.rng.permille(500) {
+                    if process.recovery.is_some() && self.rng.chance_permille(500) {
                         self.start_process();
                     }
                     self.trace(format_args!("process {} goes on with {:?}", process.id, self.counters()));
                 }
-                if self.now >= process.paused_until && process.frozen.is_none() {
+                if self.now >= process.paused_until && process.frozen_until_and_store.is_none() {
                     self.step(&mut process)?;
                 }
                 self.processes.extend(Some(process).filter(|process| !process.has_ended));
@@ -198,7 +206,7 @@ impl World {
         Ok(())
     }
 
-    fn is_faulty(&self) -> bool {
+    fn are_faults_enabled(&self) -> bool {
         self.now < FAULTY_TICKS
     }
 
@@ -214,12 +222,12 @@ impl World {
         let is_busy = |process: &Process| process.growth.is_some() || process.recovery.is_some();
         let busy =
             self.processes.iter().position(|process| is_busy(process) && process.paused_until <= self.now);
-        let (node, until) = (self.rng.below(self.nodes.len()), self.now + self.rng.between(1, 300));
-        match (self.rng.below(1000), busy) {
+        let (node, until) = (self.rng.next_below(self.nodes.len()), self.now + self.rng.next_between(1, 300));
+        match (self.rng.next_below(1000), busy) {
             (0..4, _) => self.nodes[node].down_until = until,
             // Take one zone down and bring the other nodes back up, as when a partition moves.
             (4..7, _) => {
-                let (zone, spares_too) = (ZONES[node], self.rng.permille(500));
+                let (zone, spares_too) = (ZONES[node], self.rng.chance_permille(500));
                 for (at, node) in self.nodes.iter_mut().enumerate() {
                     node.down_until =
                         if at < 6 && ZONES[at] == zone || at >= 6 && spares_too { until } else { 0 };
@@ -228,11 +236,11 @@ impl World {
             (7..9, _) => self.set_active(NodeId::new(node as u16), true),
             (9..11, _) => self.start_process(),
             (11..15, _) => {
-                let back = if self.rng.permille(700) { 3 } else { usize::MAX };
-                let chosen = self.backups.len() - 1 - self.rng.below(self.backups.len().min(back));
+                let back = if self.rng.chance_permille(700) { 3 } else { usize::MAX };
+                let chosen = self.backups.len() - 1 - self.rng.next_below(self.backups.len().min(back));
                 self.store.restore(self.backups[chosen].clone());
                 self.trace(format_args!("the store goes back to {:?}", self.counters()));
-                if self.rng.permille(500) {
+                if self.rng.chance_permille(500) {
                     self.start_process();
                 }
             }
@@ -249,16 +257,19 @@ impl World {
     /// Randomly decides whether to freeze a process at a critical step. If so, returns the time at which it resumes,
     /// and the metadata store's current contents, on which it will then act although they may be stale.
     fn maybe_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
-        let longest = if self.rng.permille(300) { 12 } else { 150 };
-        (self.is_faulty() && !self.opened.is_empty() && self.prelude.is_none() && self.rng.permille(permille))
-            .then(|| (self.now + self.rng.between(longest / 3, longest), self.store.backup()))
+        let longest = if self.rng.chance_permille(300) { 12 } else { 150 };
+        (self.are_faults_enabled()
+            && !self.recovered_by_epoch.is_empty()
+            && self.scripted_start.is_none()
+            && self.rng.chance_permille(permille))
+        .then(|| (self.now + self.rng.next_between(longest / 3, longest), self.store.backup()))
     }
 
     /// A scripted start for some seeds. Two spare nodes become active while a zone is down. As soon as a protection
     /// group has been added, those spares and another zone go down instead, and the metadata store is rolled back to
     /// before all this.
     fn grow_onto_spares_then_roll_back(&mut self) {
-        let has_grown = self.grown_at > 0;
+        let has_grown = self.last_growth_tick > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
             let is_away = if has_grown { matches!(at, 2 | 3 | 6 | 7) } else { ZONES[at] == 2 };
             node.down_until = if is_away { self.now + 100 } else { 0 };
@@ -269,7 +280,7 @@ impl World {
         } else if has_grown {
             self.store.restore(self.backups[1].clone());
             self.processes.clear();
-            self.prelude = None;
+            self.scripted_start = None;
         }
     }
 
@@ -278,11 +289,11 @@ impl World {
     /// group without node 0 and commits to it. Then the store is restored to the state that has the abandoned group.
     fn abandon_a_group(&mut self) {
         let (pg, stage) = (PgId::new(1), self.backups.len());
-        let is_active = |held: &Segment| held.core.control().history.epoch() > VolumeEpoch::ZERO;
+        let is_active = |held: &Segment| held.core.control_state().history.epoch() > VolumeEpoch::ZERO;
         let (away, is_over) = match stage {
             1 => (0..0, self.nodes[0].segments.get(&pg).is_some_and(is_active)),
-            2 => (3..6, self.counters().groups > 1),
-            _ => (0..1, self.acknowledged.values().any(|(_, to)| *to == pg)),
+            2 => (3..6, self.counters().group_count > 1),
+            _ => (0..1, self.acknowledged_records.values().any(|(_, to)| *to == pg)),
         };
         self.nodes[away].iter_mut().for_each(|node| node.down_until = self.now + 1);
         let activates =
@@ -296,7 +307,7 @@ impl World {
                 self.store.restore(self.backups[stage - 1].clone());
             }
             self.processes.clear();
-            self.prelude = self.prelude.filter(|_| stage < 3);
+            self.scripted_start = self.scripted_start.filter(|_| stage < 3);
         }
     }
 
@@ -306,14 +317,14 @@ impl World {
             return;
         };
         let wiped: Vec<usize> =
-            (0..self.rng.between(1, 3)).map(|_| self.rng.below(self.nodes.len())).collect();
+            (0..self.rng.next_between(1, 3)).map(|_| self.rng.next_below(self.nodes.len())).collect();
         let is_whole = |(pg, group): (PgId, Arc<Membership>)| {
             let is_complete = |Segment { core, .. }: &Segment| {
-                let control = core.control();
+                let control = core.control_state();
                 let is_current =
                     [control.volume_epoch, control.history.epoch()] == [writer.volume_epoch(); 2];
                 is_current
-                    && control.joined
+                    && control.has_joined
                     && control.membership == group
                     && Some(core.scl()) >= writer.pg_tail(pg)
             };
@@ -322,7 +333,9 @@ impl World {
                 .iter()
                 .all(|member| self.segment(pg, &group, member.segment).is_some_and(is_complete))
         };
-        if writer.unacked_bytes() == 0 && (0..).map(PgId::new).zip(process::groups_of(writer)).all(is_whole) {
+        if writer.unacked_bytes() == 0
+            && (0..).map(PgId::new).zip(process::writer_groups(writer)).all(is_whole)
+        {
             self.trace(format_args!("nodes {wiped:?} lose their disks"));
             wiped.iter().for_each(|node| self.nodes[*node].segments.clear());
             self.network
@@ -333,7 +346,7 @@ impl World {
 
     fn segment(&self, pg: PgId, group: &Membership, id: SegmentId) -> Option<&Segment> {
         let node = &self.nodes[usize::from(group.member(id)?.node.get())];
-        node.segments.get(&pg).filter(|held| held.core.control().address.segment == id)
+        node.segments.get(&pg).filter(|held| held.core.control_state().address.segment == id)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -345,10 +358,10 @@ impl World {
     }
 
     fn send(&mut self, from: u32, to: u32, message: Message) {
-        let longest = if self.rng.permille(30) { 400 } else { 3 };
-        if !self.rng.permille(30) {
+        let longest = if self.rng.chance_permille(30) { 400 } else { 3 };
+        if !self.rng.chance_permille(30) {
             self.network
-                .entry(self.now + self.rng.between(1, longest))
+                .entry(self.now + self.rng.next_between(1, longest))
                 .or_default()
                 .push((from, to, message));
         }

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use redoubt_io::Storage;
 use redoubt_io::crash_sim::CrashSimStorage;
-use redoubt_node::{Outbound, PageWork, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
+use redoubt_node::{Outbound, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin};
 
 #[cfg(feature = "injected-bugs")]
 use redoubt_protocol::InjectedBug;
 
 use crate::disk::SimDisk;
-use crate::party::Party;
+use crate::party::Endpoint;
 
 /// The messages that a host's nodes have queued for sending, in order.
 type Outbox = Rc<RefCell<Vec<(Origin, Message)>>>;
@@ -29,7 +29,7 @@ type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 /// An `Outbound` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
 struct OutboxSender {
     outbox: Outbox,
-    hosts: Rc<Vec<Vec<NodeId>>>,
+    nodes_by_host: Rc<Vec<Vec<NodeId>>>,
 }
 
 impl Outbound for OutboxSender {
@@ -38,12 +38,15 @@ impl Outbound for OutboxSender {
     }
 
     fn has_remote_peers(&self) -> bool {
-        self.hosts.len() > 1
+        self.nodes_by_host.len() > 1
     }
 
-    fn peer(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
+    fn peer_connection(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
         // The simulated network decides whether messages actually arrive.
-        self.hosts.iter().position(|nodes| nodes.contains(&node)).map(|host| Party::Host(host).origin())
+        self.nodes_by_host
+            .iter()
+            .position(|nodes| nodes.contains(&node))
+            .map(|host| Endpoint::Host(host).to_origin())
     }
 }
 
@@ -82,27 +85,27 @@ pub struct Host {
     /// The nodes of the shard.
     pub nodes: Vec<NodeId>,
     /// The nodes of every host, including this one.
-    hosts: Rc<Vec<Vec<NodeId>>>,
+    nodes_by_host: Rc<Vec<Vec<NodeId>>>,
     options: ShardOptions,
     process: Process,
     handle: ShardHandle,
     /// The time since the process started, by the host's own clock.
     clock: Duration,
     /// The time of the shard's next requested tick.
-    tick_at: Duration,
-    work: PageWork,
+    next_tick_at: Duration,
+    page_work: PageJobPool,
     outbox: Outbox,
-    woken: Arc<WakeFlag>,
+    wake_flag: Arc<WakeFlag>,
     #[cfg(feature = "injected-bugs")]
     injected_bug: InjectedBug,
 }
 
 impl Host {
     /// Creates a host with an empty disk.
-    pub fn new(disk: SimDisk, at: usize, hosts: Rc<Vec<Vec<NodeId>>>, options: ShardOptions) -> Host {
-        let nodes = hosts[at].clone();
+    pub fn new(disk: SimDisk, at: usize, nodes_by_host: Rc<Vec<Vec<NodeId>>>, options: ShardOptions) -> Host {
+        let nodes = nodes_by_host[at].clone();
         Host {
-            hosts,
+            nodes_by_host,
             storage: disk.inner().clone(),
             disk: Rc::new(disk),
             nodes,
@@ -110,10 +113,10 @@ impl Host {
             process: Process::Down,
             handle: ShardHandle::new(),
             clock: Duration::ZERO,
-            tick_at: Duration::ZERO,
-            work: PageWork::default(),
+            next_tick_at: Duration::ZERO,
+            page_work: PageJobPool::default(),
             outbox: Outbox::default(),
-            woken: Arc::new(WakeFlag(AtomicBool::new(false))),
+            wake_flag: Arc::new(WakeFlag(AtomicBool::new(false))),
             #[cfg(feature = "injected-bugs")]
             injected_bug: InjectedBug::None,
         }
@@ -148,24 +151,26 @@ impl Host {
     /// Starts the process. If the disk is empty, it creates the shard with IDs derived from `log_id`.
     pub fn start(&mut self, log_id: u64, offloads_page_work: bool) {
         assert!(!self.is_up(), "a host has one process");
-        self.work = PageWork::for_threads(1 + usize::from(offloads_page_work)).swap_remove(0);
-        self.handle = ShardHandle::with_shared_page_work(self.work.clone());
-        (self.clock, self.tick_at) = (Duration::ZERO, Duration::ZERO);
+        self.page_work = PageJobPool::for_threads(1 + usize::from(offloads_page_work)).swap_remove(0);
+        self.handle = ShardHandle::with_shared_page_work(self.page_work.clone());
+        (self.clock, self.next_tick_at) = (Duration::ZERO, Duration::ZERO);
         self.outbox = Outbox::default();
-        self.woken = Arc::new(WakeFlag(AtomicBool::new(true)));
+        self.wake_flag = Arc::new(WakeFlag(AtomicBool::new(true)));
         let (disk, options, handle) = (Rc::clone(&self.disk), self.options, self.handle.clone());
-        let outbound =
-            Box::new(OutboxSender { outbox: Rc::clone(&self.outbox), hosts: Rc::clone(&self.hosts) });
+        let outbound = Box::new(OutboxSender {
+            outbox: Rc::clone(&self.outbox),
+            nodes_by_host: Rc::clone(&self.nodes_by_host),
+        });
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
         // In most runs, nodes that share a log also share page stores, two nodes per store.
-        let stores = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
-        let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, stores };
+        let store_count = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
+        let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, store_count };
         self.process = Process::Starting(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,
                 None => {
                     // Remove the files of an earlier attempt that crashed before writing the shard's identity.
-                    for name in disk.names().await? {
+                    for name in disk.list_names().await? {
                         disk.remove(&name).await?;
                     }
                     Shard::create(disk, identity, options, handle, outbound).await
@@ -178,7 +183,7 @@ impl Host {
     pub fn kill(&mut self, seed: u64) {
         self.process = Process::Down;
         self.storage.kill(seed);
-        self.storage.hold_flushes();
+        self.storage.pause_flushes();
     }
 
     /// Delivers a message to the process.
@@ -187,8 +192,8 @@ impl Host {
     }
 
     /// Returns the nodes of every host.
-    pub fn hosts(&self) -> Rc<Vec<Vec<NodeId>>> {
-        Rc::clone(&self.hosts)
+    pub fn nodes_by_host(&self) -> Rc<Vec<Vec<NodeId>>> {
+        Rc::clone(&self.nodes_by_host)
     }
 
     /// Returns the time since the process started, by the host's own clock.
@@ -203,27 +208,27 @@ impl Host {
 
     /// Ticks the shard if its next tick is due, as the real server's clock thread does.
     pub fn tick(&mut self) {
-        if self.clock >= self.tick_at {
-            self.tick_at = self.handle.tick(self.clock, Duration::default);
+        if self.clock >= self.next_tick_at {
+            self.next_tick_at = self.handle.tick(self.clock, Duration::default);
         }
     }
 
     /// Returns the number of flushes and control file writes that have started but not completed.
     pub fn pending_flushes(&self) -> usize {
-        self.storage.held_flushes()
+        self.storage.paused_flush_count()
     }
 
     /// Whether any flushes or page jobs are pending.
     pub fn has_pending_work(&self) -> bool {
-        self.pending_flushes() + self.work.waiting_jobs() > 0
+        self.pending_flushes() + self.page_work.waiting_job_count() > 0
     }
 
     /// Completes all pending flushes and page jobs. Those that the process starts afterwards stay pending until the
     /// next call.
     pub fn complete_pending_work(&self) {
-        while self.work.run_next().is_some() {}
-        self.storage.release_flushes();
-        self.storage.hold_flushes();
+        while self.page_work.run_next_job().is_some() {}
+        self.storage.resume_flushes();
+        self.storage.pause_flushes();
     }
 
     /// Returns the nodes' counters, such as recycled chunks and detected damage.
@@ -236,11 +241,11 @@ impl Host {
     /// # Errors
     /// The second result is an error if the process has exited.
     pub fn run(&mut self) -> (Vec<(Origin, Message)>, Result<(), ExitReason>) {
-        let waker = Waker::from(Arc::clone(&self.woken));
+        let waker = Waker::from(Arc::clone(&self.wake_flag));
         let mut context = Context::from_waker(&waker);
         let mut result = Ok(());
-        self.woken.0.store(true, Ordering::Relaxed);
-        while self.woken.0.swap(false, Ordering::Relaxed) {
+        self.wake_flag.0.store(true, Ordering::Relaxed);
+        while self.wake_flag.0.swap(false, Ordering::Relaxed) {
             match &mut self.process {
                 Process::Down => break,
                 Process::Starting(opening) => match opening.as_mut().poll(&mut context) {
@@ -249,7 +254,7 @@ impl Host {
                         #[cfg(feature = "injected-bugs")]
                         shard.inject_bug(self.injected_bug);
                         self.process = Process::Running(Box::pin(shard.run()));
-                        self.woken.0.store(true, Ordering::Relaxed);
+                        self.wake_flag.0.store(true, Ordering::Relaxed);
                     }
                     Poll::Ready(Err(error)) => {
                         self.process = Process::Down;

@@ -4,7 +4,7 @@
 
 use redoubt_page::{PageId, PgId};
 
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::world::World;
 
 /// Enough time for the read floor to reach the VDL, and for the segments to confirm it.
@@ -30,13 +30,13 @@ impl World {
         }
         self.network.traffic_log = Some(Vec::new());
         for _ in 0..20 {
-            assert!(self.computes[at].append(&[PageId::new(0)], 10, &mut self.truth), "there is room");
+            assert!(self.computes[at].append(&[PageId::new(0)], 10, &mut self.ground_truth), "there is room");
             self.send_writer_messages(epoch);
             self.run_until(self.now_us + 10_000);
         }
         for (from, to) in self.network.traffic_log.take().unwrap_or_default() {
             assert!(
-                from != Party::Compute(epoch) || !idle.contains(&to),
+                from != Endpoint::Compute(epoch) || !idle.contains(&to),
                 "an idle segment is sent messages: {to:?}"
             );
         }

@@ -17,7 +17,7 @@ struct WrittenRecord {
     epoch: VolumeEpoch,
     pg: PgId,
     page: PageId,
-    prev_pg: Lsn,
+    prev_pg_lsn: Lsn,
     /// The page after this record is applied.
     image: Page,
 }
@@ -25,11 +25,11 @@ struct WrittenRecord {
 /// The state that a segment has reported. Its later reports must be consistent with it.
 #[derive(Clone, Debug, Default)]
 struct ReportedState {
-    promised: VolumeEpoch,
+    promised_epoch: VolumeEpoch,
     /// For each epoch of truncation history, the lowest and highest SCL in the last batch of messages that reported
     /// one.
-    scl: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
-    joined: bool,
+    scl_range_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
+    counts_in_quorums: bool,
 }
 
 impl ReportedState {
@@ -40,19 +40,23 @@ impl ReportedState {
     /// the later history truncated do not come back. The SCL may then be lower than it was under the earlier history,
     /// but not lower than under the later one.
     fn check_and_merge(&mut self, segment: SegmentId, new: ReportedState) {
-        for (history, (scl, _)) in &new.scl {
+        for (history, (scl, _)) in &new.scl_range_by_epoch {
             let later = (Bound::Excluded(*history), Bound::Unbounded);
-            let taken_back =
-                self.scl.range(later).chain(new.scl.range(later)).map(|(_, (low, _))| *low).min();
-            let known = self.scl.get(history).map_or(Lsn::ZERO, |(_, high)| *high);
+            let taken_back = self
+                .scl_range_by_epoch
+                .range(later)
+                .chain(new.scl_range_by_epoch.range(later))
+                .map(|(_, (low, _))| *low)
+                .min();
+            let known = self.scl_range_by_epoch.get(history).map_or(Lsn::ZERO, |(_, high)| *high);
             let known = taken_back.map_or(known, |told| told.min(known));
             assert!(known <= *scl, "SCL of {segment:?} fell from {known} to {scl} under history {history}");
         }
-        self.promised = self.promised.max(new.promised);
-        self.joined |= new.joined;
-        if let Some((earliest, _)) = new.scl.first_key_value() {
-            self.scl.retain(|history, _| history < earliest);
-            self.scl.extend(new.scl);
+        self.promised_epoch = self.promised_epoch.max(new.promised_epoch);
+        self.counts_in_quorums |= new.counts_in_quorums;
+        if let Some((earliest, _)) = new.scl_range_by_epoch.first_key_value() {
+            self.scl_range_by_epoch.retain(|history, _| history < earliest);
+            self.scl_range_by_epoch.extend(new.scl_range_by_epoch);
         }
     }
 }
@@ -61,26 +65,26 @@ impl ReportedState {
 #[derive(Debug, Default)]
 pub struct GroundTruth {
     /// The VDL that each recovery chose first, when it had the fewest segment reports.
-    first_decisions: BTreeMap<VolumeEpoch, Lsn>,
+    first_recovery_vdls: BTreeMap<VolumeEpoch, Lsn>,
     /// Every record that was ever assigned an LSN.
-    written: BTreeMap<Lsn, WrittenRecord>,
+    written_records: BTreeMap<Lsn, WrittenRecord>,
     /// The LSNs of each page's records.
     lsns_by_page: BTreeMap<PageId, BTreeSet<Lsn>>,
     lsns_by_group: BTreeMap<PgId, BTreeSet<Lsn>>,
     /// The LSN of each group's last record, as each writer sees it.
-    tails: BTreeMap<(VolumeEpoch, PgId), Lsn>,
+    tail_lsns: BTreeMap<(VolumeEpoch, PgId), Lsn>,
     /// The LSN of each MTR's last record, with the number of groups that the MTR spans.
     cpls: BTreeMap<Lsn, usize>,
     /// The highest LSN that each writer has reported to its clients as durable.
-    acknowledged: BTreeMap<VolumeEpoch, Lsn>,
+    acknowledged_lsns: BTreeMap<VolumeEpoch, Lsn>,
     vcl: BTreeMap<VolumeEpoch, Lsn>,
     /// The VDL and truncation history with which each epoch opened the volume.
-    opened: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
-    reported: BTreeMap<SegmentId, ReportedState>,
+    opened_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
+    reported_states: BTreeMap<SegmentId, ReportedState>,
     /// Segments whose disk was damaged. They may have lost what they reported earlier.
-    damaged: BTreeSet<SegmentId>,
+    damaged_segments: BTreeSet<SegmentId>,
     /// Segments that have left their protection groups. They may have dropped records that they reported earlier.
-    retired: BTreeSet<SegmentId>,
+    retired_segments: BTreeSet<SegmentId>,
 }
 
 impl GroundTruth {
@@ -91,8 +95,9 @@ impl GroundTruth {
         let cpl = records.last().map(|(lsn, ..)| *lsn).expect("a mini-transaction has records");
         for (lsn, pg, image) in records {
             let page = image.page_id();
-            let prev_pg = self.tails.insert((epoch, pg), lsn).unwrap_or(Lsn::ZERO);
-            let before = self.written.insert(lsn, WrittenRecord { epoch, pg, page, prev_pg, image });
+            let prev_pg_lsn = self.tail_lsns.insert((epoch, pg), lsn).unwrap_or(Lsn::ZERO);
+            let before =
+                self.written_records.insert(lsn, WrittenRecord { epoch, pg, page, prev_pg_lsn, image });
             if let Some(before) = before {
                 panic!("LSN {lsn} was given out by epoch {epoch} and by epoch {}", before.epoch);
             }
@@ -105,20 +110,20 @@ impl GroundTruth {
     /// Records that a writer reported everything up to `vdl` as durable. Asserts that no later recovery has truncated
     /// any of it. Returns how many of the newly durable MTRs span several groups.
     pub fn on_acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) -> u64 {
-        for (later, recovered) in self.first_decisions.range(epoch.next()..) {
+        for (later, recovered) in self.first_recovery_vdls.range(epoch.next()..) {
             assert!(
                 vdl <= *recovered,
                 "epoch {epoch} acknowledged {vdl} after epoch {later} had found {recovered}"
             );
         }
         assert!(self.cpls.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
-        for (later, (recovered, history)) in self.opened.range(epoch.next()..) {
+        for (later, (recovered, history)) in self.opened_by_epoch.range(epoch.next()..) {
             assert!(
                 vdl <= *recovered && !history.is_truncated(vdl),
                 "epoch {epoch} acknowledged {vdl} although epoch {later} had opened at {recovered}"
             );
         }
-        let known = self.acknowledged.entry(epoch).or_default();
+        let known = self.acknowledged_lsns.entry(epoch).or_default();
         assert!(*known <= vdl, "VDL of epoch {epoch} fell from {known} to {vdl}");
         let before = std::mem::replace(known, vdl);
         self.cpls.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count() as u64
@@ -134,41 +139,41 @@ impl GroundTruth {
 
     /// Records a recovery's decision, even if that recovery never opens the volume. Asserts that the decision includes
     /// all acknowledged records.
-    pub fn on_decided(&mut self, epoch: VolumeEpoch, decision: &RecoveryDecision) {
-        self.first_decisions.insert(epoch, decision.vdl);
-        for (writer, acknowledged) in self.acknowledged.range(..epoch) {
+    pub fn on_recovery_decided(&mut self, epoch: VolumeEpoch, decision: &RecoveryDecision) {
+        self.first_recovery_vdls.insert(epoch, decision.vdl);
+        for (writer, acknowledged) in self.acknowledged_lsns.range(..epoch) {
             assert!(
                 *acknowledged <= decision.vdl,
                 "recovery {epoch} found VDL {}, but epoch {writer} had acknowledged {acknowledged}",
                 decision.vdl
             );
-            for (lsn, written) in self.written.range(..=*acknowledged) {
+            for (lsn, written) in self.written_records.range(..=*acknowledged) {
                 let is_dead = written.epoch == *writer && decision.history.is_truncated(*lsn);
                 assert!(!is_dead, "recovery {epoch} voids {lsn}, acknowledged by epoch {writer}");
             }
         }
-        for (pg, tail) in (0_u32..).map(PgId::new).zip(&decision.tails) {
-            let expected = self.tail_at(&decision.history, pg, decision.vdl);
+        for (pg, tail) in (0_u32..).map(PgId::new).zip(&decision.group_tails) {
+            let expected = self.tail_lsn_at(&decision.history, pg, decision.vdl);
             assert_eq!(*tail, expected, "recovery {epoch}: tail of group {pg} at {}", decision.vdl);
         }
         let at_cpl = decision.vdl == Lsn::ZERO || self.cpls.contains_key(&decision.vdl);
         assert!(at_cpl, "recovery {epoch} found VDL {} inside a mini-transaction", decision.vdl);
-        let Some((opened, (_, before))) = self.opened.range(..epoch).next_back() else { return };
+        let Some((opened, (_, before))) = self.opened_by_epoch.range(..epoch).next_back() else { return };
         for range in before.ranges() {
-            let (first, last) = (range.after.next(), range.upto);
+            let (first, last) = (range.start_lsn.next(), range.end_lsn);
             let still = decision.history.is_truncated(first) && decision.history.is_truncated(last);
             assert!(still, "recovery {epoch} revives {first}..{last}, void since epoch {opened}");
         }
     }
 
     /// Records and checks the state with which a recovery opened the volume.
-    pub fn on_opened(&mut self, start: &WriterStart) {
+    pub fn on_volume_opened(&mut self, start: &WriterStart) {
         let epoch = start.volume_epoch;
-        if let Some((_, (vdl, _))) = self.opened.range(..epoch).next_back() {
+        if let Some((_, (vdl, _))) = self.opened_by_epoch.range(..epoch).next_back() {
             assert!(*vdl <= start.vdl, "VDL fell from {vdl} to {} across a recovery", start.vdl);
         }
         // A writer that is being fenced may receive old acknowledgements after the decision, but no new ones.
-        for (writer, acknowledged) in self.acknowledged.range(..epoch) {
+        for (writer, acknowledged) in self.acknowledged_lsns.range(..epoch) {
             assert!(
                 *acknowledged <= start.vdl,
                 "epoch {epoch} opens at {}, but epoch {writer} had acknowledged {acknowledged}",
@@ -176,44 +181,44 @@ impl GroundTruth {
             );
         }
         for (pg, group) in (0_u32..).map(PgId::new).zip(&start.groups) {
-            let expected = self.tail_at(&start.history, pg, start.vdl);
-            assert_eq!(group.tail, expected, "tail of group {pg} at {} in epoch {epoch}", start.vdl);
-            self.tails.insert((epoch, pg), group.tail);
+            let expected = self.tail_lsn_at(&start.history, pg, start.vdl);
+            assert_eq!(group.tail_lsn, expected, "tail of group {pg} at {} in epoch {epoch}", start.vdl);
+            self.tail_lsns.insert((epoch, pg), group.tail_lsn);
         }
-        self.opened.insert(epoch, (start.vdl, Arc::clone(&start.history)));
+        self.opened_by_epoch.insert(epoch, (start.vdl, Arc::clone(&start.history)));
     }
 
     /// Returns the LSN of a group's last record at or below `upto` that survives in `history`.
-    pub fn tail_at(&self, history: &TruncationHistory, pg: PgId, upto: Lsn) -> Lsn {
+    pub fn tail_lsn_at(&self, history: &TruncationHistory, pg: PgId, upto: Lsn) -> Lsn {
         let mut mine = self.lsns_by_group.get(&pg).into_iter().flat_map(|of| of.range(..=upto).rev());
-        mine.find(|lsn| self.survives_in(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
+        mine.find(|lsn| self.survives_in_history(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
     }
 
     /// Whether a record is part of the volume that has this truncation history, that is, no recovery has truncated it.
-    fn survives_in(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
-        !history.is_truncated(lsn) && self.written[&lsn].epoch <= history.epoch()
+    fn survives_in_history(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
+        !history.is_truncated(lsn) && self.written_records[&lsn].epoch <= history.epoch()
     }
 
     /// Returns a page as of a read point, in the volume that has this truncation history.
     pub fn page_at(&self, history: &TruncationHistory, page: PageId, at: Lsn) -> Page {
         let mut of_page = self.lsns_by_page.get(&page).into_iter().flat_map(|of| of.range(..=at).rev());
-        let newest = of_page.find(|lsn| self.survives_in(history, **lsn));
-        newest.map_or_else(|| Page::absent(page), |lsn| self.written[lsn].image.clone())
+        let newest = of_page.find(|lsn| self.survives_in_history(history, **lsn));
+        newest.map_or_else(|| Page::never_written(page), |lsn| self.written_records[lsn].image.clone())
     }
 
     /// Records that a segment's disk was damaged.
     pub fn mark_damaged(&mut self, segment: SegmentId) {
-        self.damaged.insert(segment);
+        self.damaged_segments.insert(segment);
     }
 
     /// Records that a membership without this segment is in use.
     pub fn mark_retired(&mut self, segment: SegmentId) {
-        self.retired.insert(segment);
+        self.retired_segments.insert(segment);
     }
 
     /// Whether a segment's disk was damaged.
     pub fn is_damaged(&self, segment: SegmentId) -> bool {
-        self.damaged.contains(&segment)
+        self.damaged_segments.contains(&segment)
     }
 
     /// Checks one batch of messages from the segments of a host. Their relative order is unknown, because nodes sort
@@ -224,55 +229,59 @@ impl GroundTruth {
         let mut news: BTreeMap<SegmentId, ReportedState> = BTreeMap::new();
         for message in messages {
             let from = message.address();
-            if self.damaged.contains(&from.segment) || self.retired.contains(&from.segment) {
+            if self.damaged_segments.contains(&from.segment) || self.retired_segments.contains(&from.segment)
+            {
                 continue;
             }
             let (promised, history, scl, joined) = match message {
                 // An acknowledgement carries the newest epoch that the segment has seen, which may not be durable yet.
                 Message::AppendAck(m) => (VolumeEpoch::ZERO, None, m.scl, None),
-                Message::SealReport(m) => (m.volume_epoch, Some(m.history.epoch()), m.scl, Some(m.joined)),
+                Message::SealReport(m) => {
+                    (m.volume_epoch, Some(m.history.epoch()), m.scl, Some(m.has_joined))
+                }
                 Message::HistoryWritten(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, None),
-                Message::Status(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, Some(m.joined)),
+                Message::Status(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, Some(m.has_joined)),
                 _ => continue,
             };
-            let is_record = scl == Lsn::ZERO || self.written.get(&scl).is_some_and(|w| w.pg == from.pg);
+            let is_record =
+                scl == Lsn::ZERO || self.written_records.get(&scl).is_some_and(|w| w.pg == from.pg);
             assert!(is_record, "{from:?} counts up to {scl}, which is no record of its group");
-            let before = self.reported.entry(from.segment).or_default();
+            let before = self.reported_states.entry(from.segment).or_default();
             let new = news.entry(from.segment).or_default();
             if promised > VolumeEpoch::ZERO {
-                let known = before.promised;
+                let known = before.promised_epoch;
                 assert!(known <= promised, "{from:?} promised epoch {known} and then {promised}");
-                new.promised = new.promised.max(promised);
+                new.promised_epoch = new.promised_epoch.max(promised);
             }
             if let Some(joined) = joined {
-                assert!(joined || !before.joined, "{from:?} counted in quorums and now does not");
-                new.joined |= joined;
+                assert!(joined || !before.counts_in_quorums, "{from:?} counted in quorums and now does not");
+                new.counts_in_quorums |= joined;
             }
             if let Some(history) = history {
                 // If the batch reports two SCLs, the lower one came first.
-                let (low, high) = new.scl.entry(history).or_insert((scl, scl));
+                let (low, high) = new.scl_range_by_epoch.entry(history).or_insert((scl, scl));
                 (*low, *high) = (scl.min(*low), scl.max(*high));
             }
         }
         for (segment, new) in news {
-            self.reported.entry(segment).or_default().check_and_merge(segment, new);
+            self.reported_states.entry(segment).or_default().check_and_merge(segment, new);
         }
     }
 
     /// Checks the first batch of a segment's response to a request for all its records above `after`. Each record in
     /// the chain must be one that was written and that survives in the history of `epoch`.
     pub fn check_chain(&self, from: Address, epoch: VolumeEpoch, after: Lsn, batch: &RecordBatch) {
-        let Some((_, (_, history))) = self.opened.range(..=epoch).next_back() else { return };
+        let Some((_, (_, history))) = self.opened_by_epoch.range(..=epoch).next_back() else { return };
         let mut at = batch.summary().prev_pg_lsn();
         assert!(at <= after, "{from:?} leaves out what follows {after}: the first follows {at}");
         for record in redoubt_page::records(batch.bytes()) {
             let header = *record.expect("a batch was decoded").header();
-            let written = self.written.get(&header.lsn);
+            let written = self.written_records.get(&header.lsn);
             let Some(written) = written.filter(|w| (w.pg, w.page) == (header.pg, header.page_id)) else {
                 panic!("{from:?} has a record {} that nobody wrote", header.lsn);
             };
-            let is_next = header.prev_pg_lsn == at && written.prev_pg == at;
-            assert!(is_next, "{from:?} counts {} after {at}; it follows {}", header.lsn, written.prev_pg);
+            let is_next = header.prev_pg_lsn == at && written.prev_pg_lsn == at;
+            assert!(is_next, "{from:?} counts {} after {at}; it follows {}", header.lsn, written.prev_pg_lsn);
             let is_voided = history.is_truncated(header.lsn);
             assert!(!is_voided, "{from:?} holds {}, void since epoch {epoch}", header.lsn);
             at = header.lsn;
@@ -281,22 +290,22 @@ impl GroundTruth {
 
     /// Asserts that the writer of `epoch` appended records and that all of them were acknowledged.
     pub fn check_all_acknowledged(&self, epoch: VolumeEpoch) {
-        let acknowledged = self.acknowledged.get(&epoch).copied().unwrap_or_default();
-        let mut mine = self.written.iter().filter(|(_, w)| w.epoch == epoch).map(|(lsn, _)| *lsn);
+        let acknowledged = self.acknowledged_lsns.get(&epoch).copied().unwrap_or_default();
+        let mut mine = self.written_records.iter().filter(|(_, w)| w.epoch == epoch).map(|(lsn, _)| *lsn);
         assert!(mine.all(|l| l <= acknowledged), "epoch {epoch} is stuck at {acknowledged}");
         assert!(acknowledged > Lsn::ZERO, "epoch {epoch} had nothing acknowledged after everything healed");
     }
 
     /// Asserts that no MTR that any writer acknowledged is truncated by this history. Returns the number of records
     /// that it does truncate.
-    pub fn check_survivors(&self, history: &TruncationHistory) -> u64 {
-        for (writer, acknowledged) in &self.acknowledged {
-            for (lsn, written) in self.written.range(..=*acknowledged) {
-                let is_lost = written.epoch == *writer && !self.survives_in(history, *lsn);
+    pub fn check_acknowledged_survive(&self, history: &TruncationHistory) -> u64 {
+        for (writer, acknowledged) in &self.acknowledged_lsns {
+            for (lsn, written) in self.written_records.range(..=*acknowledged) {
+                let is_lost = written.epoch == *writer && !self.survives_in_history(history, *lsn);
                 assert!(!is_lost, "record {lsn}, acknowledged by epoch {writer}, is lost");
             }
         }
-        self.written.keys().filter(|lsn| !self.survives_in(history, **lsn)).count() as u64
+        self.written_records.keys().filter(|lsn| !self.survives_in_history(history, **lsn)).count() as u64
     }
 
     /// Returns all pages that were ever written.
@@ -306,6 +315,6 @@ impl GroundTruth {
 
     /// Returns the epoch and truncation history with which the volume was last opened.
     pub fn newest_history(&self) -> Option<(VolumeEpoch, Arc<TruncationHistory>)> {
-        self.opened.last_key_value().map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
+        self.opened_by_epoch.last_key_value().map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
     }
 }

@@ -10,8 +10,8 @@ use redoubt_protocol::{
 };
 
 use crate::metadata_store::{SimulatedStore, StoreFaults, StoreResponse};
-use crate::party::Party;
-use crate::world::{World, ZONES};
+use crate::party::Endpoint;
+use crate::world::{World, ZONE_COUNT};
 
 /// The timeout of the state machine that replaces and repairs segments, passed to `MembershipCore::new`.
 pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
@@ -21,23 +21,23 @@ pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 /// it is never rolled back.
 pub(crate) struct Metadata {
     pub(crate) epoch: VolumeEpoch,
-    pub(crate) next_segment: u64,
+    pub(crate) next_segment_id: u64,
     pub(crate) pool: NodePool,
     pub(crate) store: SimulatedStore<(VolumeEpoch, LayoutRequest), Arc<Membership>>,
     /// The memberships that the store currently contains.
     pub(crate) memberships: Vec<Arc<Membership>>,
     /// Every membership that the store has ever contained, with the volume epoch at which it first appeared.
-    published: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
+    published_memberships: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
     /// The node of every segment that has been in any stored membership.
-    pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
+    pub(crate) node_by_segment: BTreeMap<SegmentId, NodeId>,
 }
 
 /// Returns a host's node and zone, in runs with one node per host.
-pub(crate) fn node_of(host: usize) -> (NodeId, Zone) {
-    (NodeId::new(host as u16), Zone::new((host as u16 % ZONES) as u8))
+pub(crate) fn node_of_host(host: usize) -> (NodeId, Zone) {
+    (NodeId::new(host as u16), Zone::new((host as u16 % ZONE_COUNT) as u8))
 }
 
-fn key(pg: PgId) -> String {
+fn group_key(pg: PgId) -> String {
     format!("group-{pg}")
 }
 
@@ -45,27 +45,28 @@ impl Metadata {
     pub(crate) fn new(seed: u64, faults: StoreFaults, nodes: usize) -> Self {
         Self {
             epoch: VolumeEpoch::new(1),
-            next_segment: 1,
-            pool: NodePool { active: (0..nodes).map(node_of).collect(), ..NodePool::default() },
+            next_segment_id: 1,
+            pool: NodePool { active_nodes: (0..nodes).map(node_of_host).collect(), ..NodePool::default() },
             store: SimulatedStore::new(seed, faults),
             memberships: Vec::new(),
-            published: Vec::new(),
-            nodes: BTreeMap::new(),
+            published_memberships: Vec::new(),
+            node_by_segment: BTreeMap::new(),
         }
     }
 
     pub(crate) fn add_group(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.store.put(&key(pg), membership);
+        self.store.put(&group_key(pg), membership);
         self.sync_from_store();
     }
 
     pub(crate) fn sync_from_store(&mut self) {
-        let stored = (0_u32..).map(PgId::new).map_while(|pg| self.store.peek(&key(pg)).cloned());
+        let stored = (0_u32..).map(PgId::new).map_while(|pg| self.store.peek(&group_key(pg)).cloned());
         self.memberships = stored.collect();
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&self.memberships) {
-            if !self.published.iter().any(|(_, known, _)| Arc::ptr_eq(known, membership)) {
-                self.published.push((pg, Arc::clone(membership), self.epoch));
-                self.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
+            if !self.published_memberships.iter().any(|(_, known, _)| Arc::ptr_eq(known, membership)) {
+                self.published_memberships.push((pg, Arc::clone(membership), self.epoch));
+                self.node_by_segment
+                    .extend(membership.members().iter().map(|member| (member.segment, member.node)));
             }
         }
     }
@@ -73,8 +74,10 @@ impl Metadata {
     /// Asserts that a membership used by the writer of epoch `by` was in the store before any later recovery could read
     /// the group.
     fn check_published(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
-        let is_named =
-            self.published.iter().any(|(of, named, at)| *of == pg && named == membership && *at <= by);
+        let is_named = self
+            .published_memberships
+            .iter()
+            .any(|(of, named, at)| *of == pg && named == membership && *at <= by);
         assert!(
             is_named,
             "epoch {by} uses membership {} of group {pg}, which was not named in time",
@@ -85,9 +88,9 @@ impl Metadata {
     fn submit(&mut self, now_ms: u64, by: VolumeEpoch, request: LayoutRequest) {
         match request.clone() {
             LayoutRequest::WriteGroup(pg, revision, next) => {
-                self.store.compare_and_set(now_ms, (by, request), &key(pg), Some(revision), next);
+                self.store.compare_and_set(now_ms, (by, request), &group_key(pg), Some(revision), next);
             }
-            LayoutRequest::ReadGroup(pg) => self.store.read(now_ms, (by, request), &key(pg)),
+            LayoutRequest::ReadGroup(pg) => self.store.read(now_ms, (by, request), &group_key(pg)),
             _ => self.store.read(now_ms, (by, request), "volume"),
         }
     }
@@ -104,12 +107,12 @@ impl Metadata {
             }
             (LayoutRequest::ReadEpoch, _) => return LayoutResponse::Epoch(self.epoch),
             (LayoutRequest::AllocateSegmentIds { count, .. }, _) => {
-                self.next_segment += count;
-                return LayoutResponse::SegmentIds(self.next_segment - count..self.next_segment);
+                self.next_segment_id += count;
+                return LayoutResponse::SegmentIds(self.next_segment_id - count..self.next_segment_id);
             }
-            (LayoutRequest::Activate(node, zone), _) => self.pool.active.extend([(*node, *zone)]),
-            (LayoutRequest::Deactivate(node), _) => {
-                self.pool.spares.extend(self.pool.active.remove_entry(node))
+            (LayoutRequest::ActivateNode(node, zone), _) => self.pool.active_nodes.extend([(*node, *zone)]),
+            (LayoutRequest::DeactivateNode(node), _) => {
+                self.pool.spares.extend(self.pool.active_nodes.remove_entry(node))
             }
             _ => {}
         }
@@ -121,19 +124,19 @@ impl World {
     /// Delivers the store's responses that are due, and submits the next requests. Runs at most once per millisecond.
     pub(crate) fn serve_store(&mut self) {
         let now_ms = self.now_us / 1000;
-        if std::mem::replace(&mut self.store_served_ms, now_ms) == now_ms {
+        if std::mem::replace(&mut self.store_last_served_ms, now_ms) == now_ms {
             return;
         }
         while let Some(((by, request), answer)) = self.metadata.store.poll(now_ms) {
             self.metadata.sync_from_store();
             let answer = self.metadata.to_layout_response(&request, answer);
             if let Some(compute) = self.computes.iter_mut().find(|c| c.epoch == by) {
-                compute.members.on_response(answer);
+                compute.membership_core.on_response(answer);
             }
         }
         self.metadata.sync_from_store();
         for compute in self.computes.iter_mut().filter(|c| c.is_alive) {
-            if let Some(request) = compute.members.poll_request() {
+            if let Some(request) = compute.membership_core.poll_request() {
                 self.metadata.submit(now_ms, compute.epoch, request);
             }
         }
@@ -142,24 +145,25 @@ impl World {
     /// Ticks a process's membership state machine.
     pub(crate) fn tick_members(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
-        let party = Party::Compute(epoch);
+        let party = Endpoint::Compute(epoch);
         let is_cut_off = |host: &usize| {
-            !self.host_states[*host].host.is_running() || self.network.is_cut(party, Party::Host(*host))
+            !self.host_states[*host].host.is_running()
+                || self.network.is_fully_blocked(party, Endpoint::Host(*host))
         };
         let hosts = (0..self.host_states.len()).filter(is_cut_off);
         let unreachable: Vec<NodeId> =
             hosts.flat_map(|host| self.host_states[host].host.nodes.clone()).collect();
         self.computes[at].tick_members(self.now_us, unreachable, self.metadata.pool.clone());
-        while let Some(output) = self.computes[at].members.poll_output() {
+        while let Some(output) = self.computes[at].membership_core.poll_output() {
             match output {
-                MembershipOutput::Create(node, create) => {
-                    self.send(party, Party::Host(self.host_of(node)), Message::CreateSegment(create));
+                MembershipOutput::CreateSegment(node, create) => {
+                    self.send(party, Endpoint::Host(self.host_of_node(node)), Message::CreateSegment(create));
                 }
-                MembershipOutput::Wake(pg, membership) => {
+                MembershipOutput::SendPending(pg, membership) => {
                     self.metadata.check_published(pg, &membership, epoch);
                     self.mark_retired_segments(pg, &membership);
                 }
-                MembershipOutput::Replacing(pg, old, new, reason) => {
+                MembershipOutput::ReplacementStarted(pg, old, new, reason) => {
                     self.coverage.hit("replacement begun");
                     self.trace_major(
                         &party,
@@ -169,7 +173,7 @@ impl World {
                         ),
                     );
                 }
-                MembershipOutput::Repairing(pg, new) => {
+                MembershipOutput::RepairStarted(pg, new) => {
                     let is_open = self.computes[at].writer.is_some();
                     self.coverage.hit(if is_open { "repair by a writer" } else { "repair by an opener" });
                     let new: Vec<_> =
@@ -179,7 +183,7 @@ impl World {
                         format_args!("repairs group {pg} with segments on nodes {new:?}"),
                     );
                 }
-                MembershipOutput::Done(pg, membership) => {
+                MembershipOutput::ChangeFinished(pg, membership) => {
                     self.coverage.hit("segment replaced");
                     self.trace_major(
                         &party,
@@ -194,12 +198,12 @@ impl World {
     pub(crate) fn mark_retired_segments(&mut self, pg: PgId, membership: &Membership) {
         let earlier = self
             .metadata
-            .published
+            .published_memberships
             .iter()
             .filter(|(of, named, _)| *of == pg && named.epoch() < membership.epoch());
         let members = earlier.flat_map(|(_, named, _)| named.members()).map(|member| member.segment);
         members
             .filter(|segment| membership.member(*segment).is_none())
-            .for_each(|segment| self.truth.mark_retired(segment));
+            .for_each(|segment| self.ground_truth.mark_retired(segment));
     }
 }

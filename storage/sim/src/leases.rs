@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 use redoubt_protocol::{
-    Announcement, Election, ElectionRecord, ElectionRequest, Member, Membership, NodeId, ReadLease, Renewal,
-    RoleChange, SegmentId, Takeover, Zone, heartbeat_interval_ms, usable_lease_ms,
+    Announcement, Election, ElectionRecord, ElectionRequest, LeaseRenewal, Member, Membership, NodeId,
+    ReadLease, RoleChange, SegmentId, Takeover, Zone, heartbeat_interval_ms, usable_lease_ms,
 };
 
 use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
@@ -16,19 +16,19 @@ use crate::readers::ensure;
 use crate::rng::Rng;
 use crate::run::SimBugs;
 
-const KEY: &str = "election";
+const ELECTION_KEY: &str = "election";
 const LEASE_MS: u64 = 160;
 const READ_LEASE_MS: u64 = 112;
-const SEGMENTS: usize = 6;
+const SEGMENT_COUNT: usize = 6;
 const WRITE_QUORUM: usize = 4;
 /// The end of the first of a run's four phases, in which anything may fail.
 const FAULTS_END_MS: u64 = 6000;
 /// The end of the second phase, which has no faults. From then on, one writer must serve without interruption.
-const HEALED_MS: u64 = 8000;
+const HEALING_END_MS: u64 = 8000;
 /// The end of the metadata store's faults in the run's third phase. There are then no faults until
 /// `PARTITION_START_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
-const PARTITION_MS: u64 = 10_000;
+const PARTITION_START_MS: u64 = 10_000;
 /// The end of the fourth phase, in which the routers are cut off from each other.
 const END_MS: u64 = 11_000;
 
@@ -42,7 +42,7 @@ enum Stage {
 }
 
 enum RouterMessage {
-    Renewed(Renewal),
+    Renewed(LeaseRenewal),
     Role(RoleChange),
 }
 
@@ -54,8 +54,8 @@ struct Instance {
     epoch: VolumeEpoch,
     paused_until_ms: u64,
     /// Set if the instance has failed and is still closing its sessions: the time at which it exits.
-    ends_at_ms: Option<u64>,
-    renewal: Option<Renewal>,
+    exits_at_ms: Option<u64>,
+    renewal: Option<LeaseRenewal>,
     read_lease: ReadLease,
     /// The heartbeats in flight, each with its send time and the epoch that it reports.
     heartbeats: VecDeque<(u64, u64)>,
@@ -69,11 +69,11 @@ struct Machine {
     election: Election,
     /// Identifies this run of the router, so that the store's responses to an earlier run are ignored.
     run_id: u64,
-    rate_percent: u64,
+    clock_rate_percent: u64,
     paused_until_ms: u64,
-    no_peers_until_ms: u64,
-    no_store_until_ms: u64,
-    no_segment_until_ms: [u64; SEGMENTS],
+    peers_unreachable_until_ms: u64,
+    store_unreachable_until_ms: u64,
+    segment_unreachable_until_ms: [u64; SEGMENT_COUNT],
     announcements: Vec<(u16, Announcement)>,
     store_response: Option<(ElectionRequest, StoreResponse<ElectionRecord>)>,
 }
@@ -88,7 +88,7 @@ struct World {
     instances: [Instance; 3],
     last_run_id: u64,
     membership: Membership,
-    sealed: [VolumeEpoch; SEGMENTS],
+    sealed_epochs: [VolumeEpoch; SEGMENT_COUNT],
     /// The newest epoch in which a commit may have happened.
     last_write_epoch: VolumeEpoch,
     leaders_by_term: BTreeMap<u64, u64>,
@@ -104,9 +104,9 @@ impl World {
             segment: segment_id(index),
             node: NodeId::new(index as u16),
             zone: Zone::new(index as u8 / 2),
-            join_point: Lsn::ZERO,
+            join_lsn: Lsn::ZERO,
         };
-        let members = (0..SEGMENTS).map(member).collect();
+        let members = (0..SEGMENT_COUNT).map(member).collect();
         let machines = if seed.is_multiple_of(3) { 1 } else { 3 };
         let mut world = Self {
             bugs,
@@ -114,13 +114,13 @@ impl World {
             now_ms: 0,
             store: SimulatedStore::new(
                 seed,
-                StoreFaults { rollback: seed % 2 * 10, ..StoreFaults::UNRELIABLE },
+                StoreFaults { rollback_permille: seed % 2 * 10, ..StoreFaults::UNRELIABLE },
             ),
             machines: (0..machines).map(|_| Machine::default()).collect(),
             instances: std::array::from_fn(|id| Instance { machine: id % machines, ..Instance::default() }),
             last_run_id: 0,
             membership: Membership::uniform(MembershipEpoch::new(1), members).expect("two in each zone"),
-            sealed: Default::default(),
+            sealed_epochs: Default::default(),
             last_write_epoch: VolumeEpoch::default(),
             leaders_by_term: BTreeMap::new(),
         };
@@ -129,7 +129,7 @@ impl World {
     }
 
     fn clock_ms(&self, machine: usize) -> u64 {
-        self.now_ms * self.machines[machine].rate_percent / 100
+        self.now_ms * self.machines[machine].clock_rate_percent / 100
     }
 
     fn is_heartbeat_due(&self) -> bool {
@@ -138,9 +138,10 @@ impl World {
 
     fn restart_machine(&mut self, at: usize) {
         self.last_run_id += 1;
-        let (election, rate_percent) = (Election::new(at as u16, LEASE_MS), self.rng.between(98, 102));
+        let (election, clock_rate_percent) =
+            (Election::new(at as u16, LEASE_MS), self.rng.next_between(98, 102));
         self.machines[at] =
-            Machine { election, run_id: self.last_run_id, rate_percent, ..Machine::default() };
+            Machine { election, run_id: self.last_run_id, clock_rate_percent, ..Machine::default() };
         #[cfg(feature = "injected-bugs")]
         self.machines[at].election.inject_bug(self.bugs.protocol);
         for id in (at..self.instances.len()).step_by(self.machines.len()) {
@@ -151,27 +152,31 @@ impl World {
     fn restart_instance(&mut self, id: usize) {
         let Instance { machine, run_id: before, .. } = self.instances[id];
         let (own_ms, run_id) = (self.clock_ms(machine), self.rng.next());
-        self.machines[machine].election.on_ended(before);
-        self.machines[machine].election.on_joined(run_id, id as u16, own_ms);
+        self.machines[machine].election.on_instance_stopped(before);
+        self.machines[machine].election.on_instance_started(run_id, id as u16, own_ms);
         self.instances[id] = Instance { machine, run_id, ..Instance::default() };
         #[cfg(feature = "injected-bugs")]
         self.instances[id].read_lease.inject_bug(self.bugs.protocol);
     }
 
     fn inject_fault(&mut self) {
-        let id = self.rng.below(self.instances.len());
-        let (at, until_ms) = (self.instances[id].machine, self.now_ms + self.rng.between(1, 5 * LEASE_MS));
+        let id = self.rng.next_below(self.instances.len());
+        let (at, until_ms) =
+            (self.instances[id].machine, self.now_ms + self.rng.next_between(1, 5 * LEASE_MS));
         let machine = &mut self.machines[at];
-        match self.rng.below(2000) {
+        match self.rng.next_below(2000) {
             0 => self.restart_machine(at),
             1..4 => self.restart_instance(id),
-            4..9 => self.instances[id].paused_until_ms = self.now_ms + self.rng.between(1, 2 * LEASE_MS),
+            4..9 => self.instances[id].paused_until_ms = self.now_ms + self.rng.next_between(1, 2 * LEASE_MS),
             9 => machine.paused_until_ms = until_ms,
-            10 => machine.no_peers_until_ms = until_ms,
-            11 => machine.no_store_until_ms = until_ms,
-            12..16 => (machine.no_peers_until_ms, machine.no_store_until_ms) = (until_ms, until_ms),
-            16..24 => machine.no_segment_until_ms[self.rng.below(SEGMENTS)] = until_ms,
-            24 => machine.election.prefer(self.instances[self.rng.below(3)].run_id),
+            10 => machine.peers_unreachable_until_ms = until_ms,
+            11 => machine.store_unreachable_until_ms = until_ms,
+            12..16 => {
+                (machine.peers_unreachable_until_ms, machine.store_unreachable_until_ms) =
+                    (until_ms, until_ms)
+            }
+            16..24 => machine.segment_unreachable_until_ms[self.rng.next_below(SEGMENT_COUNT)] = until_ms,
+            24 => machine.election.prefer_successor(self.instances[self.rng.next_below(3)].run_id),
             _ => {}
         }
     }
@@ -179,21 +184,27 @@ impl World {
     fn step_store(&mut self, at: usize) {
         let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
         match machine.store_response.take() {
-            Some((_, StoreResponse::Read(stored))) => machine.election.on_stored(stored, own_ms),
+            Some((_, StoreResponse::Read(stored))) => machine.election.on_stored_record(stored, own_ms),
             Some((ElectionRequest::Write(_, record), StoreResponse::Written(revision))) => {
-                machine.election.on_stored(Some((revision, record)), own_ms);
+                machine.election.on_stored_record(Some((revision, record)), own_ms);
             }
             Some(_) => machine.election.on_store_failed(own_ms),
             None => {}
         }
         let Some(request) = machine.election.poll_request(own_ms) else { return };
         match request {
-            _ if self.now_ms < machine.no_store_until_ms => {
+            _ if self.now_ms < machine.store_unreachable_until_ms => {
                 machine.store_response = Some((request, StoreResponse::TimedOut))
             }
-            ElectionRequest::Read => self.store.read(self.now_ms, (machine.run_id, request), KEY),
+            ElectionRequest::Read => self.store.read(self.now_ms, (machine.run_id, request), ELECTION_KEY),
             ElectionRequest::Write(expected, record) => {
-                self.store.compare_and_set(self.now_ms, (machine.run_id, request), KEY, expected, record);
+                self.store.compare_and_set(
+                    self.now_ms,
+                    (machine.run_id, request),
+                    ELECTION_KEY,
+                    expected,
+                    record,
+                );
             }
         }
     }
@@ -201,18 +212,20 @@ impl World {
     fn step_router(&mut self, at: usize) -> Result<(), String> {
         self.step_store(at);
         let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
-        for (from, said) in machine.announcements.extract_if(.., |_| self.rng.permille(400)) {
+        for (from, said) in machine.announcements.extract_if(.., |_| self.rng.chance_permille(400)) {
             machine.election.on_announcement(from, &said, own_ms);
         }
         for instance in self.instances.iter_mut().filter(|instance| instance.machine == at) {
-            if let Some((sent_ms, epoch)) = instance.heartbeats.pop_front_if(|_| self.rng.permille(400)) {
+            if let Some((sent_ms, epoch)) =
+                instance.heartbeats.pop_front_if(|_| self.rng.chance_permille(400))
+            {
                 let renewal = machine.election.on_heartbeat(instance.run_id, sent_ms, 0, epoch, own_ms);
                 instance.router_messages.extend(renewal.map(RouterMessage::Renewed));
             }
         }
-        for change in machine.election.poll_roles(own_ms) {
-            let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
-            if change == RoleChange::Lead(run) && self.store.rollbacks() == 0 {
+        for change in machine.election.poll_role_changes(own_ms) {
+            let (RoleChange::BecomeWriter(run) | RoleChange::StepDown(run)) = change;
+            if change == RoleChange::BecomeWriter(run) && self.store.rollback_count() == 0 {
                 let before = self.leaders_by_term.insert(machine.election.appointment().term, run);
                 ensure(before.is_none(), "two instances lead in one term")?;
             }
@@ -222,10 +235,10 @@ impl World {
                 .router_messages
                 .push_back(RouterMessage::Role(change));
         }
-        if self.now_ms >= machine.no_peers_until_ms && self.is_heartbeat_due() {
+        if self.now_ms >= machine.peers_unreachable_until_ms && self.is_heartbeat_due() {
             let said = self.machines[at].election.announcement(own_ms);
             for (to, other) in self.machines.iter_mut().enumerate() {
-                if to != at && self.now_ms >= other.no_peers_until_ms {
+                if to != at && self.now_ms >= other.peers_unreachable_until_ms {
                     other.announcements.push((at as u16, said.clone()));
                 }
             }
@@ -235,14 +248,16 @@ impl World {
 
     fn reachable_segments(&self, id: usize) -> Vec<usize> {
         let machine = &self.machines[self.instances[id].machine];
-        (0..SEGMENTS).filter(|segment| self.now_ms >= machine.no_segment_until_ms[*segment]).collect()
+        (0..SEGMENT_COUNT)
+            .filter(|segment| self.now_ms >= machine.segment_unreachable_until_ms[*segment])
+            .collect()
     }
 
     /// Seals the segments that the instance can reach, and starts the takeover if they are a write quorum.
     fn try_open_volume(&mut self, id: usize, own_ms: u64) {
-        let epoch = self.sealed.iter().max().copied().unwrap_or_default().next();
+        let epoch = self.sealed_epochs.iter().max().copied().unwrap_or_default().next();
         let reached = self.reachable_segments(id);
-        reached.iter().for_each(|segment| self.sealed[*segment] = epoch);
+        reached.iter().for_each(|segment| self.sealed_epochs[*segment] = epoch);
         if reached.len() >= WRITE_QUORUM {
             let read_lease_ms = if self.machines.len() > 1 { READ_LEASE_MS } else { 0 };
             #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "bug only"))]
@@ -263,11 +278,11 @@ impl World {
             if matches!(instance.stage, Stage::TakingOver(_) | Stage::Writing) {
                 instance
                     .segment_responses
-                    .extend(asked.into_iter().map(|segment| (segment, own_ms, self.sealed[segment])));
+                    .extend(asked.into_iter().map(|segment| (segment, own_ms, self.sealed_epochs[segment])));
             }
         }
         if let Some((segment, asked_ms, epoch)) =
-            instance.segment_responses.pop_front_if(|_| self.rng.permille(800))
+            instance.segment_responses.pop_front_if(|_| self.rng.chance_permille(800))
         {
             instance.read_lease.on_response(
                 segment_id(segment),
@@ -277,23 +292,23 @@ impl World {
                 &self.membership,
             );
             has_failed = epoch > instance.epoch;
-            if instance.ends_at_ms.is_none() && self.rng.permille(50) {
+            if instance.exits_at_ms.is_none() && self.rng.chance_permille(50) {
                 // A segment that missed the recovery learns the new epoch later.
-                self.sealed[segment] = self.sealed[segment].max(instance.epoch);
+                self.sealed_epochs[segment] = self.sealed_epochs[segment].max(instance.epoch);
             }
         }
-        match instance.router_messages.pop_front_if(|_| self.rng.permille(400)) {
+        match instance.router_messages.pop_front_if(|_| self.rng.chance_permille(400)) {
             Some(RouterMessage::Renewed(renewal)) => instance.renewal = Some(renewal),
-            Some(RouterMessage::Role(RoleChange::Lead(_))) => instance.stage = Stage::Appointed,
-            Some(RouterMessage::Role(RoleChange::Depose(_))) => has_failed = true,
+            Some(RouterMessage::Role(RoleChange::BecomeWriter(_))) => instance.stage = Stage::Appointed,
+            Some(RouterMessage::Role(RoleChange::StepDown(_))) => has_failed = true,
             None => {}
         }
         if has_failed {
-            instance.ends_at_ms.get_or_insert(self.now_ms + self.rng.between(0, 2 * LEASE_MS));
+            instance.exits_at_ms.get_or_insert(self.now_ms + self.rng.next_between(0, 2 * LEASE_MS));
         }
         match instance.stage {
-            _ if instance.ends_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.restart_instance(id),
-            Stage::Appointed if self.rng.permille(200) => self.try_open_volume(id, own_ms),
+            _ if instance.exits_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.restart_instance(id),
+            Stage::Appointed if self.rng.chance_permille(200) => self.try_open_volume(id, own_ms),
             Stage::TakingOver(takeover)
                 if instance.renewal.is_some_and(|renewal| takeover.is_complete(renewal)) =>
             {
@@ -305,13 +320,13 @@ impl World {
     }
 
     /// Whether the instance would respond to a client now, even if it is currently paused.
-    fn would_serve(&self, instance: &Instance) -> bool {
+    fn would_serve_clients(&self, instance: &Instance) -> bool {
         let own_ms = self.clock_ms(instance.machine);
         let runs = |since_ms: Option<u64>, lease_ms| {
             since_ms.is_some_and(|ms| own_ms < ms + usable_lease_ms(lease_ms))
         };
         matches!(instance.stage, Stage::Writing)
-            && runs(instance.renewal.map(|renewal| renewal.sent_ms), LEASE_MS)
+            && runs(instance.renewal.map(|renewal| renewal.heartbeat_sent_ms), LEASE_MS)
             && (self.machines.len() == 1 || runs(instance.read_lease.confirmed_ms(), READ_LEASE_MS))
     }
 
@@ -331,8 +346,9 @@ impl World {
                 self.step_instance(id);
             }
         }
-        let is_stale =
-            |instance: &Instance| instance.epoch < self.last_write_epoch && self.would_serve(instance);
+        let is_stale = |instance: &Instance| {
+            instance.epoch < self.last_write_epoch && self.would_serve_clients(instance)
+        };
         ensure(!self.instances.iter().any(is_stale), "an instance answers that is not the writer")
     }
 }
@@ -344,33 +360,35 @@ impl World {
 /// writer is deposed.
 pub fn run_leases(seed: u64, bugs: SimBugs) -> Result<(), String> {
     let (mut world, mut backup, mut settled) = (World::new(seed, bugs), StoreBackup::default(), None);
-    let backup_ms = world.rng.between(0, FAULTS_END_MS - 1);
+    let backup_ms = world.rng.next_between(0, FAULTS_END_MS - 1);
     for now_ms in 0..END_MS {
         world.now_ms = now_ms;
         match now_ms {
             _ if now_ms == backup_ms => backup = world.store.backup(),
             0..FAULTS_END_MS => world.inject_fault(),
             FAULTS_END_MS | STORE_FAULTS_END_MS => world.store.faults = StoreFaults::default(),
-            HEALED_MS => {
+            HEALING_END_MS => {
                 // A backup from a history that was itself rolled back may contain a term that no router has retained.
-                let is_one_history = world.store.rollbacks() == 0;
+                let is_one_history = world.store.rollback_count() == 0;
                 world.store.restore(if is_one_history { backup.clone() } else { StoreBackup::default() });
                 world.store.faults = StoreFaults::UNRELIABLE;
             }
-            PARTITION_MS => world.machines.iter_mut().for_each(|machine| machine.no_peers_until_ms = END_MS),
+            PARTITION_START_MS => {
+                world.machines.iter_mut().for_each(|machine| machine.peers_unreachable_until_ms = END_MS)
+            }
             _ => {}
         }
         world.step()?;
-        if now_ms >= HEALED_MS {
+        if now_ms >= HEALING_END_MS {
             let writer = world
                 .instances
                 .iter()
-                .find(|instance| world.would_serve(instance))
+                .find(|instance| world.would_serve_clients(instance))
                 .map(|writer| writer.run_id);
             ensure(*settled.get_or_insert(writer) == writer, "a sound writer is deposed")?;
             ensure(writer.is_some(), "there is no writer in the end")?;
         }
     }
-    let stored = world.store.peek(KEY).map(|record| record.appointment.writer);
+    let stored = world.store.peek(ELECTION_KEY).map(|record| record.appointment.writer_run_id);
     ensure(stored == settled, "the store does not name the writer")
 }

@@ -38,7 +38,7 @@ pub use leases::run_leases;
 pub use metadata_store::{STORE_TIMEOUT_MS, SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
 pub use read_balancing::run_read_balancing;
 pub use readers::run_readers;
-pub use run::{Options, Outcome, SimBugs, run, shrink};
+pub use run::{Options, Outcome, SimBugs, find_unneeded_faults, run};
 pub use scripts::Script;
 pub use stores::run_store;
 pub use throttling::run_throttling;

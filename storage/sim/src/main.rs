@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use redoubt_sim::{Coverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, run, shrink};
+use redoubt_sim::{Coverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
 
 const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--shared-log] [--shared-work] [--pipelined]";
 
@@ -30,7 +30,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
     let (mut wanted, mut options) = (None, Options::default());
     while let Some(name) = arguments.next() {
         let switch = match name.as_str() {
-            "--tails" => Some(&mut options.has_tails),
+            "--tails" => Some(&mut options.has_tail_segments),
             "--cold-pages" => Some(&mut options.has_cold_pages),
             "--discards" => Some(&mut options.has_discards),
             "--shared-log" => Some(&mut options.shares_log),
@@ -52,7 +52,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
             }
             "--copies" => {
                 options.copies =
-                    redoubt_protocol::Copies::new(number(&value)? as usize).ok_or("1, 3 or 6 copies")?;
+                    redoubt_protocol::CopyCount::new(number(&value)? as usize).ok_or("1, 3 or 6 copies")?;
             }
             "--without" => {
                 for word in value.split(',') {
@@ -81,7 +81,7 @@ fn run_one_seed(seed: u64, options: &Options) -> ExitCode {
         }
     };
     let outcome = run(seed, options, trace);
-    println!("\nseed {seed}: {}; {} events", outcome.plan, outcome.events);
+    println!("\nseed {seed}: {}; {} events", outcome.plan, outcome.event_count);
     print_coverage(&outcome.coverage);
     println!("every event, a line each: {}", path.display());
     let Some(failure) = outcome.failure else {
@@ -92,7 +92,7 @@ fn run_one_seed(seed: u64, options: &Options) -> ExitCode {
     if options.script.is_some() {
         return ExitCode::FAILURE;
     }
-    let without = shrink(seed, options);
+    let without = find_unneeded_faults(seed, options);
     let words: Vec<&str> = without.iter().map(|fault| fault.word()).collect();
     let needed: Vec<String> =
         outcome.plan.enabled_faults().filter(|f| !without.contains(f)).map(|f| f.to_string()).collect();
@@ -116,7 +116,7 @@ fn run_seed_range(seeds: Range<u64>, options: &Options) -> ExitCode {
                     let outcome = run(seed, options, Trace::Off);
                     let mut total = total.lock().expect("nobody panics with it");
                     total.0.merge(&outcome.coverage);
-                    total.1 += outcome.events;
+                    total.1 += outcome.event_count;
                     if let Some(failure) = outcome.failure {
                         println!("seed {seed} FAILED: {failure}");
                         total.2.push(seed);

@@ -14,22 +14,27 @@ const RNG_STREAM: u64 = 0xe7cd;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreFaults {
     /// The probability that a request is lost and has no effect.
-    pub lost_request: u64,
+    pub lost_request_permille: u64,
     /// The probability that a request takes effect, but the response is lost and the caller times out.
-    pub lost_response: u64,
+    pub lost_response_permille: u64,
     /// The probability that a request takes effect after its caller has timed out, possibly after that caller's later
     /// requests.
-    pub late_request: u64,
+    pub late_request_permille: u64,
     /// The probability that the store serves no requests for up to ten timeouts, and then applies the queued ones.
-    pub hang: u64,
+    pub hang_permille: u64,
     /// The probability that the store reverts to an earlier state, including its revisions.
-    pub rollback: u64,
+    pub rollback_permille: u64,
 }
 
 impl StoreFaults {
     /// Enables every fault under which the store remains linearizable.
-    pub const UNRELIABLE: Self =
-        Self { lost_request: 30, lost_response: 50, late_request: 20, hang: 5, rollback: 0 };
+    pub const UNRELIABLE: Self = Self {
+        lost_request_permille: 30,
+        lost_response_permille: 50,
+        late_request_permille: 20,
+        hang_permille: 5,
+        rollback_permille: 0,
+    };
 }
 
 /// The response to a store request. Every request gets exactly one.
@@ -78,11 +83,11 @@ pub struct SimulatedStore<T, V> {
     rng: Rng,
     contents: StoreBackup<V>,
     rollback_target: StoreBackup<V>,
-    rollbacks: u64,
+    rollback_count: u64,
     hangs_until_ms: u64,
     /// The scheduled events, ordered by time and then by order of scheduling.
     events: BTreeMap<(u64, u64), Event<T, V>>,
-    scheduled: u64,
+    scheduled_event_count: u64,
 }
 
 impl<T, V: Clone> SimulatedStore<T, V> {
@@ -93,10 +98,10 @@ impl<T, V: Clone> SimulatedStore<T, V> {
             rng: Rng::new(seed, RNG_STREAM),
             contents: StoreBackup::default(),
             rollback_target: StoreBackup::default(),
-            rollbacks: 0,
+            rollback_count: 0,
             hangs_until_ms: 0,
             events: BTreeMap::new(),
-            scheduled: 0,
+            scheduled_event_count: 0,
         }
     }
 
@@ -118,7 +123,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
                 Event::Apply(request, tag) => {
                     let answer = self.apply(request);
                     if let Some(tag) = tag {
-                        let at_ms = now_ms + self.rng.between(0, MAX_DELAY_MS);
+                        let at_ms = now_ms + self.rng.next_between(0, MAX_DELAY_MS);
                         self.schedule(at_ms, Event::Respond(tag, answer));
                     }
                 }
@@ -151,7 +156,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     /// Restores a backup. Revisions after the backup will be reused for different values.
     pub fn restore(&mut self, backup: StoreBackup<V>) {
         self.contents = backup;
-        self.rollbacks += 1;
+        self.rollback_count += 1;
     }
 
     /// Simulates a restart of the store. Requests in flight are not applied, and their callers time out.
@@ -164,26 +169,29 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     }
 
     /// Returns how many times the store has been rolled back.
-    pub fn rollbacks(&self) -> u64 {
-        self.rollbacks
+    pub fn rollback_count(&self) -> u64 {
+        self.rollback_count
     }
 
     fn submit(&mut self, now_ms: u64, tag: T, request: Request<V>) {
-        if self.rng.permille(self.faults.rollback) {
+        if self.rng.chance_permille(self.faults.rollback_permille) {
             self.restore(self.rollback_target.clone());
-        } else if self.rng.permille(2 * self.faults.rollback) {
+        } else if self.rng.chance_permille(2 * self.faults.rollback_permille) {
             self.rollback_target = self.backup();
         }
-        if now_ms >= self.hangs_until_ms && self.rng.permille(self.faults.hang) {
-            self.hangs_until_ms = now_ms + self.rng.between(1, 10 * STORE_TIMEOUT_MS);
+        if now_ms >= self.hangs_until_ms && self.rng.chance_permille(self.faults.hang_permille) {
+            self.hangs_until_ms = now_ms + self.rng.next_between(1, 10 * STORE_TIMEOUT_MS);
         }
         let deadline_ms = now_ms + STORE_TIMEOUT_MS;
-        let mut at_ms = now_ms.max(self.hangs_until_ms) + self.rng.between(1, MAX_DELAY_MS);
-        if self.rng.permille(self.faults.late_request) {
-            at_ms += self.rng.between(STORE_TIMEOUT_MS, 4 * STORE_TIMEOUT_MS);
+        let mut at_ms = now_ms.max(self.hangs_until_ms) + self.rng.next_between(1, MAX_DELAY_MS);
+        if self.rng.chance_permille(self.faults.late_request_permille) {
+            at_ms += self.rng.next_between(STORE_TIMEOUT_MS, 4 * STORE_TIMEOUT_MS);
         }
-        let is_lost = self.rng.permille(self.faults.lost_request);
-        if !is_lost && at_ms + MAX_DELAY_MS < deadline_ms && !self.rng.permille(self.faults.lost_response) {
+        let is_lost = self.rng.chance_permille(self.faults.lost_request_permille);
+        if !is_lost
+            && at_ms + MAX_DELAY_MS < deadline_ms
+            && !self.rng.chance_permille(self.faults.lost_response_permille)
+        {
             self.schedule(at_ms, Event::Apply(request, Some(tag)));
             return;
         }
@@ -205,7 +213,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     }
 
     fn schedule(&mut self, at_ms: u64, event: Event<T, V>) {
-        self.scheduled += 1;
-        self.events.insert((at_ms, self.scheduled), event);
+        self.scheduled_event_count += 1;
+        self.events.insert((at_ms, self.scheduled_event_count), event);
     }
 }

@@ -6,7 +6,7 @@ use redoubt_page::PgId;
 use redoubt_protocol::{Message, SegmentId};
 
 use crate::faults::{Coverage, Fault, FaultPlan};
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::rng::Rng;
 
 /// The bandwidth of a link, before any slowdown.
@@ -17,8 +17,8 @@ const BYTES_PER_US: u64 = 1000;
 pub struct BlockRule {
     /// The ID shared by rules that are removed together.
     pub id: u64,
-    from: Party,
-    to: Party,
+    from: Endpoint,
+    to: Endpoint,
     /// If set, only messages for this protection group are blocked.
     pg: Option<PgId>,
     is_one_way: bool,
@@ -35,49 +35,49 @@ pub struct Network {
     latency_us: u64,
     slowdown: u64,
     /// For each direction of a slow link, the time until which it is busy with queued transfers of records or pages.
-    busy_until_us: BTreeMap<(Party, Party), u64>,
-    blocks: Vec<BlockRule>,
-    next_block: u64,
+    busy_until_us: BTreeMap<(Endpoint, Endpoint), u64>,
+    block_rules: Vec<BlockRule>,
+    next_block_id: u64,
     /// Whether to drop `Append` messages that carry only positions such as the VDL, and no records.
     pub drops_position_updates: bool,
     /// A segment to which the writer's records are not delivered.
-    pub drops_records_to: Option<SegmentId>,
+    pub segment_denied_records: Option<SegmentId>,
     /// If set, collects the sender and the segment of every message other than page reads.
-    pub traffic_log: Option<Vec<(Party, redoubt_protocol::Address)>>,
+    pub traffic_log: Option<Vec<(Endpoint, redoubt_protocol::Address)>>,
     /// The sequence number of the newest message delivered in each direction.
-    delivered: BTreeMap<(Party, Party), u64>,
+    last_delivered_numbers: BTreeMap<(Endpoint, Endpoint), u64>,
 }
 
 impl Network {
     /// Creates a network with the message faults of a seed's plan.
     pub fn new(seed: u64, plan: &FaultPlan) -> Network {
         let mut rng = Rng::new(seed, 2);
-        let latency_us = [60, 150, 400][rng.below(3)] * plan.slowdown;
+        let latency_us = [60, 150, 400][rng.next_below(3)] * plan.slowdown_factor;
         Network {
             rng,
             loss_permille: [0, 5, 30, 120][plan.strength(Fault::Loss) as usize],
             duplicate_permille: [0, 5, 30, 100][plan.strength(Fault::Duplicate) as usize],
             delay_permille: [0, 5, 20, 60][plan.strength(Fault::Delay) as usize],
             latency_us,
-            slowdown: plan.slowdown,
+            slowdown: plan.slowdown_factor,
             busy_until_us: BTreeMap::new(),
-            blocks: Vec::new(),
-            next_block: 1,
+            block_rules: Vec::new(),
+            next_block_id: 1,
             drops_position_updates: false,
-            drops_records_to: None,
+            segment_denied_records: None,
             traffic_log: None,
-            delivered: BTreeMap::new(),
+            last_delivered_numbers: BTreeMap::new(),
         }
     }
 
     /// Decides what happens to one message. Returns its delay, or `None` if it is lost, and the delay of its duplicate,
     /// if any.
-    pub fn send(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
-        if self.rng.permille(self.loss_permille) {
+    pub fn choose_delays(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
+        if self.rng.chance_permille(self.loss_permille) {
             coverage.hit("message lost");
             return (None, None);
         }
-        let again = self.rng.permille(self.duplicate_permille);
+        let again = self.rng.chance_permille(self.duplicate_permille);
         let first = self.latency();
         if again {
             coverage.hit("message duplicated");
@@ -87,7 +87,7 @@ impl Network {
 
     /// Returns how long a copy of records or pages takes to cross a slow link, including the wait behind earlier
     /// copies. A writer's batches are exempt, because they have their own limit.
-    pub fn queue_us(&mut self, from: Party, to: Party, message: &Message, now_us: u64) -> u64 {
+    pub fn transfer_delay_us(&mut self, from: Endpoint, to: Endpoint, message: &Message, now_us: u64) -> u64 {
         if self.slowdown == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
             return 0;
         }
@@ -97,15 +97,19 @@ impl Network {
     }
 
     fn latency(&mut self) -> u64 {
-        let usual = self.rng.between(self.latency_us / 2, self.latency_us * 2);
-        if self.rng.permille(self.delay_permille) { usual * self.rng.between(10, 400) } else { usual }
+        let usual = self.rng.next_between(self.latency_us / 2, self.latency_us * 2);
+        if self.rng.chance_permille(self.delay_permille) {
+            usual * self.rng.next_between(10, 400)
+        } else {
+            usual
+        }
     }
 
     /// Whether a message can be delivered now.
     pub fn can_deliver(
         &mut self,
-        from: Party,
-        to: Party,
+        from: Endpoint,
+        to: Endpoint,
         message: &Message,
         coverage: &mut Coverage,
     ) -> bool {
@@ -120,7 +124,7 @@ impl Network {
         }
         if let Message::Append(append) = message
             && append.batch.is_some()
-            && self.drops_records_to == Some(append.to.segment)
+            && self.segment_denied_records == Some(append.to.segment)
         {
             return false;
         }
@@ -129,7 +133,7 @@ impl Network {
             let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.is_bulk_only);
             b.from == from && b.to == to && is_meant
         };
-        match self.blocks.iter().find(is_blocked) {
+        match self.block_rules.iter().find(is_blocked) {
             None => true,
             Some(block) => {
                 coverage.hit(if block.is_one_way {
@@ -143,13 +147,13 @@ impl Network {
     }
 
     /// Whether all messages from `from` to `to` are blocked, so that a connection would break.
-    pub fn is_cut(&self, from: Party, to: Party) -> bool {
-        self.blocks.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_bulk_only)
+    pub fn is_fully_blocked(&self, from: Endpoint, to: Endpoint) -> bool {
+        self.block_rules.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_bulk_only)
     }
 
     /// Records a message's arrival, to count reordering. `number` increases in the order of sending.
-    pub fn record_arrival(&mut self, from: Party, to: Party, number: u64, coverage: &mut Coverage) {
-        let newest = self.delivered.entry((from, to)).or_default();
+    pub fn record_arrival(&mut self, from: Endpoint, to: Endpoint, number: u64, coverage: &mut Coverage) {
+        let newest = self.last_delivered_numbers.entry((from, to)).or_default();
         if number < *newest {
             coverage.hit("message overtaken");
         }
@@ -158,38 +162,45 @@ impl Network {
 
     /// Returns a new ID for a set of block rules that are removed together.
     pub fn new_block_id(&mut self) -> u64 {
-        self.next_block += 1;
-        self.next_block
+        self.next_block_id += 1;
+        self.next_block_id
     }
 
     /// Blocks messages from `from` to `to`.
-    pub fn block_one_way(&mut self, id: u64, from: Party, to: Party, pg: Option<PgId>) {
-        self.blocks.push(BlockRule { id, from, to, pg, is_one_way: true, is_bulk_only: false });
+    pub fn block_one_way(&mut self, id: u64, from: Endpoint, to: Endpoint, pg: Option<PgId>) {
+        self.block_rules.push(BlockRule { id, from, to, pg, is_one_way: true, is_bulk_only: false });
     }
 
     /// Blocks a protection group's records and pages between two endpoints, in both directions. Other messages still
     /// pass.
-    pub fn block_bulk(&mut self, id: u64, a: Party, b: Party, pg: PgId) {
+    pub fn block_bulk(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: PgId) {
         for (from, to) in [(a, b), (b, a)] {
-            self.blocks.push(BlockRule { id, from, to, pg: Some(pg), is_one_way: false, is_bulk_only: true });
+            self.block_rules.push(BlockRule {
+                id,
+                from,
+                to,
+                pg: Some(pg),
+                is_one_way: false,
+                is_bulk_only: true,
+            });
         }
     }
 
     /// Blocks messages between two endpoints, in both directions.
-    pub fn block(&mut self, id: u64, a: Party, b: Party, pg: Option<PgId>) {
+    pub fn block(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: Option<PgId>) {
         for (from, to) in [(a, b), (b, a)] {
-            self.blocks.push(BlockRule { id, from, to, pg, is_one_way: false, is_bulk_only: false });
+            self.block_rules.push(BlockRule { id, from, to, pg, is_one_way: false, is_bulk_only: false });
         }
     }
 
     /// Removes the block rules with the given ID.
     pub fn unblock(&mut self, id: u64) {
-        self.blocks.retain(|block| block.id != id);
+        self.block_rules.retain(|block| block.id != id);
     }
 
     /// Removes all block rules and stops losing, duplicating and delaying messages.
     pub fn heal(&mut self) {
-        self.blocks.clear();
+        self.block_rules.clear();
         (self.loss_permille, self.duplicate_permille, self.delay_permille) = (0, 0, 0);
     }
 }
@@ -197,7 +208,7 @@ impl Network {
 fn is_bulk(message: &Message) -> bool {
     match message {
         Message::Append(append) => append.batch.is_some(),
-        Message::Fill(_) | Message::Records(_) | Message::Images(_) => true,
+        Message::GapFill(_) | Message::Records(_) | Message::Images(_) => true,
         _ => false,
     }
 }

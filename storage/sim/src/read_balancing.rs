@@ -8,17 +8,17 @@ use redoubt_protocol::{NodeId, ReadBalancer, RequestId};
 use crate::rng::Rng;
 use crate::run::SimBugs;
 
-const NEAR_US: u64 = 200;
-const FAR_US: u64 = 1000;
-const UNRESPONSIVE_US: u64 = 1 << 40;
-const PAGE_US: u64 = 20;
-const READS: u64 = 20_000;
+const NEAR_ROUND_TRIP_US: u64 = 200;
+const FAR_ROUND_TRIP_US: u64 = 1000;
+const UNRESPONSIVE_ROUND_TRIP_US: u64 = 1 << 40;
+const SERVICE_US_PER_PAGE: u64 = 20;
+const READS_PER_PHASE: u64 = 20_000;
 
 struct ReadModel {
     rng: Rng,
     balancer: ReadBalancer,
     now_us: u64,
-    requests: u64,
+    request_count: u64,
     busy_until_us: [u64; 3],
     /// The arrival time of each pending response.
     responses: BTreeSet<(u64, RequestId)>,
@@ -27,10 +27,10 @@ struct ReadModel {
 impl ReadModel {
     /// Issues a read of `pages` pages every 100 us on average. Returns the percentage of reads that went to each node,
     /// including probes.
-    fn read(&mut self, round_trips_us: [u64; 3], pages: u64) -> [u64; 3] {
+    fn run_reads(&mut self, round_trips_us: [u64; 3], pages: u64) -> [u64; 3] {
         let mut asked = [0; 3];
-        for _ in 0..READS {
-            self.now_us += self.rng.interval(100);
+        for _ in 0..READS_PER_PHASE {
+            self.now_us += self.rng.next_interval(100);
             while let Some(&(at_us, request)) =
                 self.responses.first().filter(|answer| answer.0 <= self.now_us)
             {
@@ -38,18 +38,21 @@ impl ReadModel {
                 self.balancer.on_response(request, at_us);
             }
             let (mut nodes, id) = ([0, 1, 2], |node: &usize| NodeId::new(*node as u16));
-            nodes.rotate_left(self.rng.below(3));
-            self.balancer.order(&mut nodes, id, self.now_us);
-            for node in [0].into_iter().chain(self.balancer.probe(&nodes, id)).map(|at| nodes[at]) {
-                (self.requests, asked[node]) = (self.requests + 1, asked[node] + 1);
-                let request = RequestId::new(self.requests);
+            nodes.rotate_left(self.rng.next_below(3));
+            self.balancer.sort_candidates(&mut nodes, id, self.now_us);
+            for node in
+                [0].into_iter().chain(self.balancer.choose_probe_target(&nodes, id)).map(|at| nodes[at])
+            {
+                (self.request_count, asked[node]) = (self.request_count + 1, asked[node] + 1);
+                let request = RequestId::new(self.request_count);
                 self.balancer.on_request(request, id(&node), pages, self.now_us);
-                self.busy_until_us[node] = self.busy_until_us[node].max(self.now_us) + pages * PAGE_US;
-                let jitter_us = if self.rng.permille(10) { 3000 } else { self.rng.interval(30) };
+                self.busy_until_us[node] =
+                    self.busy_until_us[node].max(self.now_us) + pages * SERVICE_US_PER_PAGE;
+                let jitter_us = if self.rng.chance_permille(10) { 3000 } else { self.rng.next_interval(30) };
                 self.responses.insert((self.busy_until_us[node] + round_trips_us[node] + jitter_us, request));
             }
         }
-        asked.map(|count| count * 100 / READS)
+        asked.map(|count| count * 100 / READS_PER_PHASE)
     }
 }
 
@@ -63,22 +66,22 @@ pub fn run_read_balancing(seed: u64, bugs: SimBugs) -> Result<(), String> {
         rng: Rng::new(seed, 0),
         balancer: ReadBalancer::default(),
         now_us: 0,
-        requests: 0,
+        request_count: 0,
         busy_until_us: [0; 3],
         responses: BTreeSet::new(),
     };
     #[cfg(feature = "injected-bugs")]
     zones.balancer.inject_bug(bugs.protocol);
     for (phase, trip_us, pages, percent) in [
-        ("as far as the others", FAR_US, 1, 28..40),
-        ("in the own zone", NEAR_US, 1, 95..101),
-        ("five times slower", 5 * FAR_US, 1, 0..2),
-        ("recovered", NEAR_US, 1, 95..101),
-        ("asked for twice what it can serve", NEAR_US, 10, 30..52),
-        ("relieved", NEAR_US, 1, 95..101),
-        ("silent", UNRESPONSIVE_US, 1, 0..2),
+        ("as far as the others", FAR_ROUND_TRIP_US, 1, 28..40),
+        ("in the own zone", NEAR_ROUND_TRIP_US, 1, 95..101),
+        ("five times slower", 5 * FAR_ROUND_TRIP_US, 1, 0..2),
+        ("recovered", NEAR_ROUND_TRIP_US, 1, 95..101),
+        ("asked for twice what it can serve", NEAR_ROUND_TRIP_US, 10, 30..52),
+        ("relieved", NEAR_ROUND_TRIP_US, 1, 95..101),
+        ("silent", UNRESPONSIVE_ROUND_TRIP_US, 1, 0..2),
     ] {
-        let shares = zones.read([trip_us, FAR_US, FAR_US], pages);
+        let shares = zones.run_reads([trip_us, FAR_ROUND_TRIP_US, FAR_ROUND_TRIP_US], pages);
         if !percent.contains(&shares[0]) {
             return Err(format!("the first node is {phase}, and the shares are {shares:?} %"));
         }

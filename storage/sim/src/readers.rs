@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader};
 use redoubt_page::{apply, decode_record, encode_record};
-use redoubt_protocol::{Floors, ReaderCore, ReaderRoster};
+use redoubt_protocol::{ReaderCore, ReaderRegistry, RetentionHorizons};
 
 use crate::rng::Rng;
 use crate::run::SimBugs;
 
-const PAGES: u64 = 6;
-const STEPS: u64 = 3000;
+const PAGE_COUNT: u64 = 6;
+const STEP_COUNT: u64 = 3000;
 const TIMEOUT_MS: u64 = 400;
 const MAX_LAG_BYTES: u64 = 8000;
 
@@ -25,26 +25,26 @@ struct Reader {
     pages: BTreeMap<PageId, Page>,
     fetches: BTreeMap<PageId, Lsn>,
     frames: VecDeque<Frame>,
-    reports: VecDeque<Floors>,
+    reports: VecDeque<RetentionHorizons>,
     paused_until_ms: u64,
     /// The LSN of the reader's oldest snapshot.
-    snapshot: Lsn,
+    oldest_snapshot_lsn: Lsn,
 }
 
 /// The model log, which contains the records that were not truncated.
 #[derive(Default)]
 struct Log {
     records: BTreeMap<Lsn, (RecordHeader, Vec<u8>)>,
-    allocated: Lsn,
+    allocated_lsn: Lsn,
     vdl: Lsn,
     read_floor: Lsn,
     barriers: BTreeSet<Lsn>,
     /// The LSN of each vacuum record, with the oldest snapshot whose rows it preserves.
-    cleanups: BTreeMap<Lsn, Lsn>,
+    vacuum_records: BTreeMap<Lsn, Lsn>,
 }
 
 impl Log {
-    fn last(&self) -> Lsn {
+    fn last_lsn(&self) -> Lsn {
         self.records.keys().next_back().copied().unwrap_or_default()
     }
 
@@ -57,8 +57,9 @@ impl Log {
     }
 
     fn append(&mut self, page_id: PageId, flags: RecordFlags) {
-        self.allocated = self.allocated.next();
-        let (lsn, last, mut ops, mut bytes) = (self.allocated, self.last(), OpsBuf::new(), Vec::new());
+        self.allocated_lsn = self.allocated_lsn.next();
+        let (lsn, last, mut ops, mut bytes) =
+            (self.allocated_lsn, self.last_lsn(), OpsBuf::new(), Vec::new());
         let (pg, prev_page_lsn) = (PgId::new(0), self.page_lsn(page_id, lsn));
         let header =
             RecordHeader { lsn, page_id, pg, prev_pg_lsn: last, prev_page_lsn, prev_volume_lsn: last, flags };
@@ -67,14 +68,14 @@ impl Log {
         self.records.insert(lsn, (header, bytes));
     }
 
-    fn between(&self, after: Lsn, upto: Lsn) -> Vec<u8> {
+    fn records_between(&self, after: Lsn, upto: Lsn) -> Vec<u8> {
         let records = self.records.range(after.next()..upto.next());
         records.flat_map(|(_, (_, bytes))| bytes).copied().collect()
     }
 
     fn read(&self, id: PageId, at: Lsn) -> Result<Page, String> {
         ensure(at >= self.read_floor, "a reader reads below the floor")?;
-        let mut page = Page::absent(id);
+        let mut page = Page::never_written(id);
         for (_, (_, bytes)) in self.records.range(..=at).filter(|(_, (header, _))| header.page_id == id) {
             apply(&mut page, &decode_record(bytes).expect("a record")).expect("the page's chain is whole");
         }
@@ -86,8 +87,8 @@ pub(crate) fn ensure(condition: bool, message: &str) -> Result<(), String> {
     if condition { Ok(()) } else { Err(message.to_owned()) }
 }
 
-fn floors_at(lsn: Lsn) -> Floors {
-    Floors { read_point: lsn, snapshot: lsn, xmin: 0 }
+fn floors_at_lsn(lsn: Lsn) -> RetentionHorizons {
+    RetentionHorizons { read_point: lsn, snapshot_lsn: lsn, xmin: 0 }
 }
 
 impl Reader {
@@ -95,7 +96,7 @@ impl Reader {
     fn check(&self, log: &Log, at: Lsn) -> Result<(), String> {
         ensure(at <= log.vdl, "a reader shows what is not durable")?;
         ensure(
-            log.cleanups.range(..=at).all(|(_, spared)| *spared <= self.snapshot),
+            log.vacuum_records.range(..=at).all(|(_, spared)| *spared <= self.oldest_snapshot_lsn),
             "a reader's snapshot has lost rows",
         )?;
         ensure(
@@ -119,7 +120,7 @@ impl Reader {
             self.check(log, mtr[mtr.len() - 1].lsn())?;
         }
         let read_point = self.fetches.values().copied().fold(*vdl, Lsn::min);
-        self.reports.push_back(Floors { read_point, ..floors_at(self.snapshot) });
+        self.reports.push_back(RetentionHorizons { read_point, ..floors_at_lsn(self.oldest_snapshot_lsn) });
         Ok(true)
     }
 
@@ -131,9 +132,9 @@ impl Reader {
             self.pages.insert(id, page);
         } else if self.pages.remove(&id).is_none() {
             self.core.begin_fetch(id);
-            self.fetches.insert(id, self.core.applied());
+            self.fetches.insert(id, self.core.applied_lsn());
         }
-        self.check(log, self.core.applied())
+        self.check(log, self.core.applied_lsn())
     }
 }
 
@@ -142,8 +143,8 @@ struct World {
     bugs: SimBugs,
     rng: Rng,
     log: Log,
-    roster: ReaderRoster,
-    streamed: Lsn,
+    roster: ReaderRegistry,
+    streamed_lsn: Lsn,
     readers: BTreeMap<u64, Reader>,
     /// Readers that the writer no longer tracks, and that are waiting for the next writer.
     untracked_readers: BTreeMap<u64, Reader>,
@@ -156,68 +157,70 @@ impl World {
         let log = &mut self.log;
         log.records.retain(|lsn, _| *lsn <= log.vdl);
         log.barriers.retain(|lsn| *lsn <= log.vdl);
-        log.cleanups.retain(|lsn, _| *lsn <= log.vdl);
-        (self.roster, self.streamed) =
-            (ReaderRoster::new(floors_at(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
+        log.vacuum_records.retain(|lsn, _| *lsn <= log.vdl);
+        (self.roster, self.streamed_lsn) =
+            (ReaderRegistry::new(floors_at_lsn(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
         #[cfg(feature = "injected-bugs")]
         self.roster.inject_bug(self.bugs.protocol);
-        let is_kept = |reader: &Reader| reader.core.applied() >= log.read_floor;
+        let is_kept = |reader: &Reader| reader.core.applied_lsn() >= log.read_floor;
         ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
         // Nodes may still have the records below the read floor, although they serve no pages there.
         self.untracked_readers.values_mut().for_each(|reader| reader.fetches.clear());
         let returning = std::mem::take(&mut self.untracked_readers).into_iter();
-        let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied());
+        let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied_lsn());
         for (id, mut reader) in returning.filter(|(_, reader)| may_bridge(reader)) {
-            reader.core = ReaderCore::new(reader.core.applied());
-            reader.apply_frame(&(log.between(reader.core.applied(), log.vdl), log.vdl), log)?;
+            reader.core = ReaderCore::new(reader.core.applied_lsn());
+            reader.apply_frame(&(log.records_between(reader.core.applied_lsn(), log.vdl), log.vdl), log)?;
             self.readers.insert(id, reader);
         }
         self.readers.retain(|_, reader| may_bridge(reader));
-        self.untracked_readers.extend(self.readers.extract_if(.., |_, _| self.rng.permille(200)));
+        self.untracked_readers.extend(self.readers.extract_if(.., |_, _| self.rng.chance_permille(200)));
         for (id, reader) in &mut self.readers {
-            self.roster.inherit(*id, now_ms);
-            reader.frames = [(log.between(reader.core.applied(), log.vdl), log.vdl)].into();
+            self.roster.add_existing_reader(*id, now_ms);
+            reader.frames = [(log.records_between(reader.core.applied_lsn(), log.vdl), log.vdl)].into();
             reader.reports.clear();
         }
         Ok(())
     }
 
     fn stream_records(&mut self, now_ms: u64) {
-        let frame = (self.log.between(self.streamed, self.log.vdl), self.log.vdl);
+        let frame = (self.log.records_between(self.streamed_lsn, self.log.vdl), self.log.vdl);
         self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
-        self.streamed = frame.1;
-        self.roster.on_streamed(floors_at(frame.1), frame.0.len() as u64);
-        for id in self.roster.overdue(now_ms) {
+        self.streamed_lsn = frame.1;
+        self.roster.on_streamed(floors_at_lsn(frame.1), frame.0.len() as u64);
+        for id in self.roster.readers_to_evict(now_ms) {
             self.roster.remove(id);
             self.untracked_readers.extend(self.readers.remove_entry(&id));
         }
-        self.log.read_floor = self.log.read_floor.max(self.roster.floors().read_point);
+        self.log.read_floor = self.log.read_floor.max(self.roster.horizons().read_point);
     }
 
     fn step_reader(&mut self, id: u64, now_ms: u64) -> Result<(), String> {
         let reader = self.readers.entry(id).or_insert_with(|| {
-            self.roster.attach(id, now_ms);
+            self.roster.add_new_reader(id, now_ms);
             let (pages, fetches, frames, reports, paused_until_ms) = Default::default();
             Reader {
-                core: ReaderCore::new(self.streamed),
+                core: ReaderCore::new(self.streamed_lsn),
                 pages,
                 fetches,
                 frames,
                 reports,
                 paused_until_ms,
-                snapshot: self.streamed,
+                oldest_snapshot_lsn: self.streamed_lsn,
             }
         });
         #[cfg(feature = "injected-bugs")]
         reader.core.inject_bug(self.bugs.protocol);
         let log = &self.log;
-        match self.rng.below(200) {
+        match self.rng.next_below(200) {
             _ if now_ms < reader.paused_until_ms => {}
-            0 => reader.paused_until_ms = now_ms + self.rng.between(1, 2 * TIMEOUT_MS),
+            0 => reader.paused_until_ms = now_ms + self.rng.next_between(1, 2 * TIMEOUT_MS),
             // Simulate a faulty writer, which sends records that are not durable or omits records.
-            1..5 if log.last() > log.vdl => {
-                let after = reader.core.applied();
-                for frame in [(log.between(after, log.last()), log.vdl), (Vec::new(), log.last())] {
+            1..5 if log.last_lsn() > log.vdl => {
+                let after = reader.core.applied_lsn();
+                for frame in
+                    [(log.records_between(after, log.last_lsn()), log.vdl), (Vec::new(), log.last_lsn())]
+                {
                     ensure(!reader.apply_frame(&frame, log)?, "a wrong frame was accepted")?;
                 }
             }
@@ -231,8 +234,8 @@ impl World {
                 .pop_front()
                 .into_iter()
                 .for_each(|floors| self.roster.on_report(id, floors, now_ms)),
-            130..140 => reader.snapshot = reader.core.applied(),
-            _ => reader.cycle_page(PageId::new(self.rng.next() % PAGES), log)?,
+            130..140 => reader.oldest_snapshot_lsn = reader.core.applied_lsn(),
+            _ => reader.cycle_page(PageId::new(self.rng.next() % PAGE_COUNT), log)?,
         }
         Ok(())
     }
@@ -243,38 +246,42 @@ impl World {
 /// # Errors
 /// Describes the first violated invariant.
 pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
-    let (rng, roster) = (Rng::new(seed, 0), ReaderRoster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
+    let (rng, roster) =
+        (Rng::new(seed, 0), ReaderRegistry::new(RetentionHorizons::default(), TIMEOUT_MS, MAX_LAG_BYTES));
     let mut world = World {
         bugs,
         rng,
         roster,
         log: Log::default(),
-        streamed: Lsn::ZERO,
+        streamed_lsn: Lsn::ZERO,
         readers: BTreeMap::new(),
         untracked_readers: BTreeMap::new(),
     };
-    for now_ms in 0..STEPS {
+    for now_ms in 0..STEP_COUNT {
         match world.rng.next() % 400 {
             0 => world.change_writer(now_ms)?,
             1..40 => {
-                let first = world.rng.next() % PAGES;
-                for left in (0..world.rng.between(1, 3)).rev() {
+                let first = world.rng.next() % PAGE_COUNT;
+                for left in (0..world.rng.next_between(1, 3)).rev() {
                     world.log.append(
-                        PageId::new((first + left) % PAGES),
+                        PageId::new((first + left) % PAGE_COUNT),
                         if left == 0 { RecordFlags::CPL } else { RecordFlags::NONE },
                     );
                 }
             }
-            40..60 => world.log.vdl = world.log.last(),
+            40..60 => world.log.vdl = world.log.last_lsn(),
             60..80 => world.stream_records(now_ms),
-            80..82 if world.roster.poll_barrier() => {
+            80..82 if world.roster.take_barrier_request() => {
                 world.log.append(PageId::new(0), RecordFlags::CPL);
-                world.log.barriers.insert(world.log.last());
+                world.log.barriers.insert(world.log.last_lsn());
                 world.roster.on_barrier_logged();
             }
             82..90 => {
                 world.log.append(PageId::new(0), RecordFlags::CPL);
-                world.log.cleanups.insert(world.log.last(), world.roster.vacuum_floors().snapshot);
+                world
+                    .log
+                    .vacuum_records
+                    .insert(world.log.last_lsn(), world.roster.vacuum_horizons().snapshot_lsn);
             }
             other => world.step_reader(other % 3, now_ms)?,
         }

@@ -23,29 +23,29 @@ impl Rng {
     }
 
     /// Returns a random number below `limit`, which must not be zero.
-    pub fn below(&mut self, limit: usize) -> usize {
+    pub fn next_below(&mut self, limit: usize) -> usize {
         (self.next() % limit as u64) as usize
     }
 
     /// Returns a random number from `low` to `high` inclusive.
-    pub fn between(&mut self, low: u64, high: u64) -> u64 {
+    pub fn next_between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
 
     /// Returns true with a probability of `permille` in a thousand.
-    pub fn permille(&mut self, permille: u64) -> bool {
+    pub fn chance_permille(&mut self, permille: u64) -> bool {
         self.next() % 1000 < permille
     }
 
     /// Returns a random interval with the given mean. Most are shorter than the mean, and a few are much longer.
-    pub fn interval(&mut self, mean: u64) -> u64 {
+    pub fn next_interval(&mut self, mean: u64) -> u64 {
         // The product of two uniform numbers needs no logarithm, so the result is the same on every machine.
-        let (a, b) = (self.between(1, 2 * mean), self.between(1, 2 * mean));
+        let (a, b) = (self.next_between(1, 2 * mean), self.next_between(1, 2 * mean));
         (a * b / mean.max(1)).max(1)
     }
 
     /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
-        if from.is_empty() { None } else { Some(&from[self.below(from.len())]) }
+        if from.is_empty() { None } else { Some(&from[self.next_below(from.len())]) }
     }
 }

@@ -37,7 +37,7 @@ pub struct Options {
     /// The script to run in place of random faults, if any.
     pub script: Option<Script>,
     /// Whether three of the six segments are tail (log-only) segments.
-    pub has_tails: bool,
+    pub has_tail_segments: bool,
     /// Whether all nodes share one small log, as in an embedded cluster, on a disk that also suffers corruption.
     pub shares_log: bool,
     /// Whether the nodes' page jobs are delayed, as if another thread ran them.
@@ -47,7 +47,7 @@ pub struct Options {
     /// Whether the run ends by checking that idle protection groups stop receiving messages.
     pub checks_idle_groups: bool,
     /// The number of segments in each group. Scripts and tail segments require six.
-    pub copies: redoubt_protocol::Copies,
+    pub copies: redoubt_protocol::CopyCount,
 }
 
 /// The outcome of a run.
@@ -60,7 +60,7 @@ pub struct Outcome {
     /// How often each event occurred.
     pub coverage: Coverage,
     /// The number of simulation events handled.
-    pub events: u64,
+    pub event_count: u64,
     /// The last lines of the trace, if it was kept in memory.
     pub trace: Vec<String>,
     /// The violation that was found, if any.
@@ -96,24 +96,24 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         None if options.shares_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
         None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
-    if options.has_tails || options.script == Some(Script::FullSegmentsAway) {
-        (plan.has_tails, plan.shares_log) = (true, false);
+    if options.has_tail_segments || options.script == Some(Script::FullSegmentsDown) {
+        (plan.has_tail_segments, plan.shares_log) = (true, false);
     }
-    if options.script.is_some_and(|script| Script::WITH_SPARES.contains(&script)) {
-        (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
+    if options.script.is_some_and(|script| Script::SCRIPTS_WITH_SPARES.contains(&script)) {
+        (plan.has_spares, plan.has_tail_segments) = (true, plan.has_tail_segments || !seed.is_multiple_of(3));
     }
     if options.script == Some(Script::SlowLinksAndDisks) {
-        plan.slowdown = 100;
+        plan.slowdown_factor = 100;
     }
     plan.has_discards = options.has_discards;
     plan.has_cold_pages = options.has_cold_pages;
-    if options.script == Some(Script::AwayForARound) {
+    if options.script == Some(Script::DownWhileLogsWrap) {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
-    if options.script.is_some_and(|script| Script::EMBEDDED.contains(&script)) {
+    if options.script.is_some_and(|script| Script::EMBEDDED_SCRIPTS.contains(&script)) {
         // Use a large log, because wrapping around would by itself give the lagging segment its neighbours' page
         // images.
-        (plan.shares_log, plan.has_small_logs, plan.has_tails) = (true, false, false);
+        (plan.shares_log, plan.has_small_logs, plan.has_tail_segments) = (true, false, false);
     }
     plan.is_pipelined = options.is_pipelined;
     plan.offloads_page_work = options.offloads_page_work;
@@ -140,7 +140,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         seed,
         plan,
         coverage: world.coverage.clone(),
-        events: world.events_handled,
+        event_count: world.events_handled,
         trace: world.trace.retained_lines(),
         failure: result.err().map(|_| panic.unwrap_or_default()),
     }
@@ -148,7 +148,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
 
 /// Disables one kind of fault after another, as long as the seed still fails. Returns the faults that can all be
 /// disabled together.
-pub fn shrink(seed: u64, options: &Options) -> Vec<Fault> {
+pub fn find_unneeded_faults(seed: u64, options: &Options) -> Vec<Fault> {
     let mut without = options.disabled_faults.clone();
     let plan = run(seed, options, Trace::Off).plan;
     for fault in plan.enabled_faults().collect::<Vec<_>>() {

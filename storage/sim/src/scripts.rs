@@ -7,7 +7,7 @@ mod stalls;
 use redoubt_page::{PgId, VolumeEpoch};
 use redoubt_protocol::FillSource;
 
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::world::World;
 
 /// A scripted fault scenario.
@@ -17,7 +17,7 @@ pub enum Script {
     /// Then the new segments are filled, while both sending and receiving hosts are killed.
     WipedWhileTwoLag,
     /// A writer reaches three nodes of a group, and the next recovery reaches the other three.
-    ThreeAndThree,
+    ThreeThreePartition,
     /// A writer's quorum in one group depends on a node with a slow disk. The next recovery seals that node while
     /// records are still being flushed there, along with two nodes that have none of those records. The writer is not
     /// notified.
@@ -27,19 +27,19 @@ pub enum Script {
     ReplacedWhileOnePauses,
     /// Two of the three full segments are down while logs wrap around and writers change. Then the third loses its
     /// disk.
-    FullSegmentsAway,
+    FullSegmentsDown,
     /// A writer sends its batches only to the fastest write quorum of segments, peers cannot gossip, and one node after
     /// another becomes unresponsive.
-    LeadersFallSilent,
+    FastestSegmentsUnresponsive,
     /// Another process takes a new epoch while the writer is creating a segment, and no segment learns of that epoch.
     DeposedWhileReplacing,
     /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
     ZonePlusOneLost,
     /// Three nodes are abandoned and then return, possibly with the old writer, after the metadata store was rolled
     /// back to before the repair.
-    GivenUpComeBack,
+    ThreeAbandonedNodesReturn,
     /// Four nodes are abandoned and then return.
-    TooManyGivenUp,
+    FourAbandonedNodesReturn,
     /// Up to three nodes stay down and spares replace them. Then they return and segments are rebalanced onto them.
     SparesTakeOver,
     /// Links and disks are a hundred times slower. A recovery must copy records to two nodes that were down, and then a
@@ -47,7 +47,7 @@ pub enum Script {
     SlowLinksAndDisks,
     /// Two nodes are down while logs wrap around, and most pages stay unchanged. Peers or a recovery must send them the
     /// changed pages.
-    AwayForARound,
+    DownWhileLogsWrap,
     /// In an idle embedded cluster a segment lags, and its request for a neighbour's next pages is lost.
     EmbeddedRequestLost,
     /// In an idle embedded cluster a segment lags, and the recovery that relays a neighbour's pages to it dies during
@@ -59,45 +59,49 @@ impl Script {
     /// All scripts.
     pub const ALL: &'static [Script] = &[
         Script::WipedWhileTwoLag,
-        Script::ThreeAndThree,
+        Script::ThreeThreePartition,
         Script::SealedWhileSlow,
         Script::ReplacedWhileOnePauses,
-        Script::FullSegmentsAway,
-        Script::LeadersFallSilent,
+        Script::FullSegmentsDown,
+        Script::FastestSegmentsUnresponsive,
         Script::DeposedWhileReplacing,
         Script::ZonePlusOneLost,
-        Script::GivenUpComeBack,
-        Script::TooManyGivenUp,
+        Script::ThreeAbandonedNodesReturn,
+        Script::FourAbandonedNodesReturn,
         Script::SparesTakeOver,
         Script::SlowLinksAndDisks,
-        Script::AwayForARound,
+        Script::DownWhileLogsWrap,
         Script::EmbeddedRequestLost,
         Script::EmbeddedDonorGone,
     ];
 
     /// The scripts in which all nodes share one log.
-    pub const EMBEDDED: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
+    pub const EMBEDDED_SCRIPTS: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
 
     /// The scripts with twelve hosts. Two thirds of their seeds have tail segments.
-    pub const WITH_SPARES: [Script; 4] =
-        [Script::ZonePlusOneLost, Script::GivenUpComeBack, Script::TooManyGivenUp, Script::SparesTakeOver];
+    pub const SCRIPTS_WITH_SPARES: [Script; 4] = [
+        Script::ZonePlusOneLost,
+        Script::ThreeAbandonedNodesReturn,
+        Script::FourAbandonedNodesReturn,
+        Script::SparesTakeOver,
+    ];
 
     /// Returns the script's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Script::WipedWhileTwoLag => "wiped-while-two-lag",
-            Script::ThreeAndThree => "three-and-three",
+            Script::ThreeThreePartition => "three-and-three",
             Script::SealedWhileSlow => "sealed-while-slow",
             Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
-            Script::FullSegmentsAway => "full-segments-away",
-            Script::LeadersFallSilent => "leaders-fall-silent",
+            Script::FullSegmentsDown => "full-segments-away",
+            Script::FastestSegmentsUnresponsive => "leaders-fall-silent",
             Script::DeposedWhileReplacing => "deposed-while-replacing",
             Script::ZonePlusOneLost => "zone-plus-one-lost",
-            Script::GivenUpComeBack => "given-up-come-back",
-            Script::TooManyGivenUp => "too-many-given-up",
+            Script::ThreeAbandonedNodesReturn => "given-up-come-back",
+            Script::FourAbandonedNodesReturn => "too-many-given-up",
             Script::SparesTakeOver => "spares-take-over",
             Script::SlowLinksAndDisks => "slow-links-and-disks",
-            Script::AwayForARound => "away-for-a-round",
+            Script::DownWhileLogsWrap => "away-for-a-round",
             Script::EmbeddedRequestLost => "embedded-request-lost",
             Script::EmbeddedDonorGone => "embedded-donor-gone",
         }
@@ -116,35 +120,35 @@ const WIPED_HOST: usize = 5;
 impl World {
     /// Runs a script.
     pub(crate) fn run_script(&mut self, script: Script) {
-        if script == Script::LeadersFallSilent {
+        if script == Script::FastestSegmentsUnresponsive {
             // Only the writer can bring a lagging segment up to date, so it must retain all records.
-            self.config.straggler_bytes = u64::MAX;
+            self.config.slow_segment_buffer_bytes = u64::MAX;
         }
         self.run_until(100_000);
-        while self.writer_epoch().is_none() && self.now_us < 100_000 * self.plan.slowdown {
-            self.run_for(100_000);
+        while self.writer_epoch().is_none() && self.now_us < 100_000 * self.plan.slowdown_factor {
+            self.run_for_duration(100_000);
         }
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
             Script::WipedWhileTwoLag => self.wiped_while_two_lag(),
-            Script::ThreeAndThree => self.three_and_three(),
+            Script::ThreeThreePartition => self.three_three_partition(),
             Script::SealedWhileSlow => self.sealed_while_slow(),
             Script::ReplacedWhileOnePauses => self.replaced_while_one_pauses(),
-            Script::FullSegmentsAway => self.full_segments_away(),
-            Script::LeadersFallSilent => self.leaders_fall_silent(),
+            Script::FullSegmentsDown => self.full_segments_down(),
+            Script::FastestSegmentsUnresponsive => self.fastest_segments_unresponsive(),
             Script::DeposedWhileReplacing => self.deposed_while_replacing(),
             Script::ZonePlusOneLost => self.zone_plus_one_lost(),
-            Script::GivenUpComeBack => self.given_up_come_back(),
-            Script::TooManyGivenUp => self.too_many_given_up(),
+            Script::ThreeAbandonedNodesReturn => self.three_abandoned_nodes_return(),
+            Script::FourAbandonedNodesReturn => self.four_abandoned_nodes_return(),
             Script::SparesTakeOver => self.spares_take_over(),
             Script::SlowLinksAndDisks => self.slow_links_and_disks(),
-            Script::AwayForARound => self.away_for_a_round(),
+            Script::DownWhileLogsWrap => self.down_while_logs_wrap(),
             Script::EmbeddedRequestLost => self.stall_transfer(FillSource::Peer),
             Script::EmbeddedDonorGone => self.stall_transfer(FillSource::Recovery),
         }
     }
 
-    fn run_for(&mut self, for_us: u64) {
+    fn run_for_duration(&mut self, for_us: u64) {
         self.run_until(self.now_us + for_us);
     }
 
@@ -155,119 +159,123 @@ impl World {
     }
 
     /// Blocks the target group's messages between `hosts` and `others`.
-    fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Party]) {
+    fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Endpoint]) {
         for host in hosts {
-            let apart = others.iter().filter(|other| **other != Party::Host(*host));
-            apart.for_each(|other| self.network.block(id, Party::Host(*host), *other, Some(TARGET_GROUP)));
+            let apart = others.iter().filter(|other| **other != Endpoint::Host(*host));
+            apart.for_each(|other| self.network.block(id, Endpoint::Host(*host), *other, Some(TARGET_GROUP)));
         }
     }
 
     fn wiped_while_two_lag(&mut self) {
-        let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
-        let all: Vec<Party> = (0..self.host_states.len()).map(Party::Host).collect();
+        let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
+        let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
         let lag = self.network.new_block_id();
         self.partition_group(lag, &LAGGING_HOSTS, &all);
         self.partition_group(lag, &LAGGING_HOSTS, &[writer]);
-        self.run_for(150_000);
+        self.run_for_duration(150_000);
         let empty = self.network.new_block_id();
         self.partition_group(empty, &[WIPED_HOST], &all);
-        self.wipe(WIPED_HOST);
-        let is_named = |world: &World| world.metadata.memberships.iter().all(|m| m.alternatives().len() > 1);
+        self.wipe_disk_if_tolerable(WIPED_HOST);
+        let is_named =
+            |world: &World| world.metadata.memberships.iter().all(|m| m.quorum_alternatives().len() > 1);
         for _ in 0..100 {
             if is_named(self) {
                 break;
             }
-            self.run_for(10_000);
+            self.run_for_duration(10_000);
         }
         assert!(is_named(self), "the lost segments are not replaced");
         // The next recovery can reach the up-to-date hosts only in the other groups.
-        let next = Party::Compute(self.metadata.epoch.next());
+        let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_id();
         self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
         [lag, empty, hidden].into_iter().for_each(|id| self.network.unblock(id));
         for _ in 0..6 {
-            let delay_us = self.fault_rng.between(3_000, 60_000);
-            self.run_for(delay_us);
-            let host =
-                [WIPED_HOST, WIPED_HOST, UP_TO_DATE_HOSTS[0], UP_TO_DATE_HOSTS[1]][self.fault_rng.below(4)];
-            self.kill_for(host, 5_000, "host killed");
+            let delay_us = self.fault_rng.next_between(3_000, 60_000);
+            self.run_for_duration(delay_us);
+            let host = [WIPED_HOST, WIPED_HOST, UP_TO_DATE_HOSTS[0], UP_TO_DATE_HOSTS[1]]
+                [self.fault_rng.next_below(4)];
+            self.kill_host_temporarily(host, 5_000, "host killed");
         }
-        self.run_for(100_000);
+        self.run_for_duration(100_000);
     }
 
     fn sealed_while_slow(&mut self) {
-        let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
+        let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [slow, without @ ..] = UP_TO_DATE_HOSTS;
-        let all: Vec<Party> = (0..self.host_states.len()).map(Party::Host).collect();
+        let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
         let apart = self.network.new_block_id();
         self.partition_group(apart, &without, &all);
         self.partition_group(apart, &without, &[writer]);
-        self.host_states[slow].slowness = self.fault_rng.between(50, 300);
-        self.run_for(200_000);
+        self.host_states[slow].flush_slowdown_factor = self.fault_rng.next_between(50, 300);
+        self.run_for_duration(200_000);
         // From now on, the writer sends nothing and receives only the responses for the target group, such as the slow
         // host's.
         for host in &all {
             self.network.block_one_way(apart, writer, *host, None);
-            for pg in (0..self.config.groups).map(PgId::new).filter(|pg| *pg != TARGET_GROUP) {
+            for pg in (0..self.config.group_count).map(PgId::new).filter(|pg| *pg != TARGET_GROUP) {
                 self.network.block_one_way(apart, *host, writer, Some(pg));
             }
         }
-        let next = Party::Compute(self.metadata.epoch.next());
+        let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_id();
         self.partition_group(hidden, &LAGGING_HOSTS, &[next]);
         self.partition_group(hidden, &[WIPED_HOST], &[next]);
         self.start_compute();
-        self.run_for(400_000);
-        self.host_states[slow].slowness = 1;
+        self.run_for_duration(400_000);
+        self.host_states[slow].flush_slowdown_factor = 1;
         self.network.unblock(hidden);
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
         self.network.unblock(apart);
     }
 
     fn replaced_while_one_pauses(&mut self) {
-        let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
+        let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [.., paused] = UP_TO_DATE_HOSTS;
-        let ahead: Vec<Party> = UP_TO_DATE_HOSTS.into_iter().map(Party::Host).chain([writer]).collect();
+        let ahead: Vec<Endpoint> = UP_TO_DATE_HOSTS.into_iter().map(Endpoint::Host).chain([writer]).collect();
         let thin = self.network.new_block_id();
         for host in LAGGING_HOSTS {
             ahead
                 .iter()
-                .for_each(|other| self.network.block_bulk(thin, Party::Host(host), *other, TARGET_GROUP));
-            self.network.block_bulk(thin, Party::Host(host), Party::Host(WIPED_HOST), TARGET_GROUP);
+                .for_each(|other| self.network.block_bulk(thin, Endpoint::Host(host), *other, TARGET_GROUP));
+            self.network.block_bulk(thin, Endpoint::Host(host), Endpoint::Host(WIPED_HOST), TARGET_GROUP);
         }
         self.host_states[paused].is_paused = true;
-        self.run_for(20_000);
-        self.wipe(WIPED_HOST);
+        self.run_for_duration(20_000);
+        self.wipe_disk_if_tolerable(WIPED_HOST);
         self.network.unblock(thin);
         for host in LAGGING_HOSTS.into_iter().chain([WIPED_HOST]) {
             ahead
                 .iter()
-                .for_each(|other| self.network.block_bulk(thin, Party::Host(host), *other, TARGET_GROUP));
+                .for_each(|other| self.network.block_bulk(thin, Endpoint::Host(host), *other, TARGET_GROUP));
         }
         let has_begun = |world: &World| {
-            world.computes.last().is_some_and(|compute| compute.members.change_status(TARGET_GROUP).is_some())
+            world
+                .computes
+                .last()
+                .is_some_and(|compute| compute.membership_core.change_status(TARGET_GROUP).is_some())
         };
         for _ in 0..500 {
             if has_begun(self) {
                 break;
             }
-            self.run_for(1_000);
+            self.run_for_duration(1_000);
         }
         assert!(has_begun(self), "the lost segment is not replaced");
         self.host_states[paused].is_paused = false;
         self.run_host(paused);
         // The VDL is stalled. The other groups must not fill the small logs, or the recovery would have no space for
         // its copies.
-        self.run_for(300_000);
-        let next = Party::Compute(self.metadata.epoch.next());
+        self.run_for_duration(300_000);
+        let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_id();
         self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
         [thin, hidden].into_iter().for_each(|id| self.network.unblock(id));
-        self.run_for(100_000);
+        self.run_for_duration(100_000);
     }
 
     /// Runs until a record that has not been appended yet is acknowledged. Panics if that takes longer than
@@ -280,93 +288,93 @@ impl World {
                 return;
             }
             assert!(self.now_us < end_us, "four nodes are there, and commits wait");
-            self.run_for(5_000);
+            self.run_for_duration(5_000);
         }
     }
 
-    fn full_segments_away(&mut self) {
+    fn full_segments_down(&mut self) {
         let [away @ .., last] = UP_TO_DATE_HOSTS;
-        self.run_for(150_000);
+        self.run_for_duration(150_000);
         away.into_iter().for_each(|host| self.kill_host(host));
         for _ in 0..4 {
-            let delay_us = self.fault_rng.between(50_000, 250_000);
-            self.run_for(delay_us);
-            match self.fault_rng.below(6) {
+            let delay_us = self.fault_rng.next_between(50_000, 250_000);
+            self.run_for_duration(delay_us);
+            match self.fault_rng.next_below(6) {
                 0..3 => self.start_compute(),
-                tail => self.kill_for(tail, 5_000, "host killed"),
+                tail => self.kill_host_temporarily(tail, 5_000, "host killed"),
             }
             self.expect_commit(3_000_000);
         }
-        self.wipe(last);
+        self.wipe_disk_if_tolerable(last);
     }
 
-    fn away_for_a_round(&mut self) {
+    fn down_while_logs_wrap(&mut self) {
         let [away @ .., _] = UP_TO_DATE_HOSTS;
         for host in away {
-            let delay_us = self.fault_rng.between(50_000, 300_000);
-            self.run_for(delay_us);
+            let delay_us = self.fault_rng.next_between(50_000, 300_000);
+            self.run_for_duration(delay_us);
             self.kill_host(host);
         }
-        self.run_for(800_000);
-        if self.fault_rng.permille(500) {
+        self.run_for_duration(800_000);
+        if self.fault_rng.chance_permille(500) {
             self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
             LAGGING_HOSTS.into_iter().for_each(|host| self.kill_host(host));
             self.start_compute();
         }
         away.into_iter().for_each(|host| self.start_host(host));
-        let delay_us = self.fault_rng.between(5_000, 100_000);
-        self.run_for(delay_us);
-        self.kill_for(away[0], 5_000, "host killed");
+        let delay_us = self.fault_rng.next_between(5_000, 100_000);
+        self.run_for_duration(delay_us);
+        self.kill_host_temporarily(away[0], 5_000, "host killed");
         self.expect_commit(3_000_000);
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
     }
 
     fn slow_links_and_disks(&mut self) {
-        const WITHIN_US: u64 = 60_000_000;
+        const DEADLINE_US: u64 = 60_000_000;
         self.config.mtr_interval_us *= 4;
-        self.expect_commit(WITHIN_US);
+        self.expect_commit(DEADLINE_US);
         LAGGING_HOSTS.into_iter().for_each(|host| self.kill_host(host));
-        for _ in 0..self.fault_rng.between(2, 12) {
-            self.expect_commit(WITHIN_US);
+        for _ in 0..self.fault_rng.next_between(2, 12) {
+            self.expect_commit(DEADLINE_US);
         }
         self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
         let [lost @ .., _] = UP_TO_DATE_HOSTS;
         lost.into_iter().for_each(|host| self.kill_host(host));
         LAGGING_HOSTS.into_iter().for_each(|host| self.start_host(host));
         self.start_compute();
-        self.expect_commit(WITHIN_US);
-        self.wipe(WIPED_HOST);
+        self.expect_commit(DEADLINE_US);
+        self.wipe_disk_if_tolerable(WIPED_HOST);
         // Slow down the workload, because the final check waits for a time without pending reads.
         self.config.mtr_interval_us = 200_000;
     }
 
-    fn leaders_fall_silent(&mut self) {
-        self.computes.iter_mut().for_each(|compute| compute.is_paced = true);
+    fn fastest_segments_unresponsive(&mut self) {
+        self.computes.iter_mut().for_each(|compute| compute.sends_to_quorum_first = true);
         let hosts: Vec<usize> = (0..self.host_states.len()).collect();
         let apart = self.network.new_block_id();
-        self.partition_group(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Party::Host)));
+        self.partition_group(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Endpoint::Host)));
         for host in hosts {
             self.host_states[host].is_paused = true;
             self.expect_commit(200_000);
             self.host_states[host].is_paused = false;
             self.run_host(host);
-            self.run_for(20_000);
+            self.run_for_duration(20_000);
         }
     }
 
-    fn three_and_three(&mut self) {
-        let writer = Party::Compute(self.writer_epoch().expect("it was looked at"));
+    fn three_three_partition(&mut self) {
+        let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let far: Vec<usize> = LAGGING_HOSTS.into_iter().chain([WIPED_HOST]).collect();
-        let others: Vec<Party> = far.iter().copied().map(Party::Host).collect();
+        let others: Vec<Endpoint> = far.iter().copied().map(Endpoint::Host).collect();
         let apart = self.network.new_block_id();
         self.partition_group(apart, &UP_TO_DATE_HOSTS, &others);
         self.partition_group(apart, &UP_TO_DATE_HOSTS, &[writer]);
-        self.run_for(100_000);
-        let next = Party::Compute(self.metadata.epoch.next());
+        self.run_for_duration(100_000);
+        let next = Endpoint::Compute(self.metadata.epoch.next());
         self.partition_group(apart, &far, &[next]);
         self.start_compute();
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
         self.network.unblock(apart);
-        self.run_for(100_000);
+        self.run_for_duration(100_000);
     }
 }

@@ -11,8 +11,8 @@ use redoubt_protocol::{
 use crate::compute::Compute;
 use crate::faults::Fault;
 use crate::layout::MEMBERSHIP_TIMEOUT_MS;
-use crate::party::Party;
-use crate::world::{Event, NODES, World, ZONES};
+use crate::party::Endpoint;
+use crate::world::{Event, NODE_COUNT, World, ZONE_COUNT};
 
 /// The number of frequently changed pages in each protection group, in runs where the other pages rarely change.
 const HOT_PAGES: u64 = 4;
@@ -24,19 +24,23 @@ impl World {
     pub(crate) fn create_cluster(&mut self) {
         (0..self.host_states.len()).for_each(|host| self.start_host(host));
         let history = Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
-        for pg in (0..self.config.groups).map(PgId::new) {
-            let first = self.metadata.next_segment;
-            self.metadata.next_segment += u64::from(NODES);
-            let members = (0..NODES).zip(first..).map(|(node, segment)| Member {
+        for pg in (0..self.config.group_count).map(PgId::new) {
+            let first = self.metadata.next_segment_id;
+            self.metadata.next_segment_id += u64::from(NODE_COUNT);
+            let members = (0..NODE_COUNT).zip(first..).map(|(node, segment)| Member {
                 segment: SegmentId::new(segment),
                 node: NodeId::new(node),
-                zone: Zone::new((node % ZONES) as u8),
-                join_point: Lsn::ZERO,
+                zone: Zone::new((node % ZONE_COUNT) as u8),
+                join_lsn: Lsn::ZERO,
             });
-            let make = if self.plan.has_tails { Membership::full_and_tail } else { Membership::uniform };
+            let make = if self.plan.has_tail_segments {
+                Membership::with_tail_segments
+            } else {
+                Membership::uniform
+            };
             let mut members = Vec::from_iter(members.take(self.plan.copies.count()));
             // Alternate which node of a zone has the full segment, except in scripts, which rely on fixed nodes.
-            if self.plan.has_tails && !self.plan.is_scripted && pg.get() % 2 == 1 {
+            if self.plan.has_tail_segments && !self.plan.is_scripted && pg.get() % 2 == 1 {
                 members.reverse();
             }
             let membership = make(MembershipEpoch::new(1), members);
@@ -51,8 +55,8 @@ impl World {
                     history: Arc::clone(&history),
                     membership: Arc::clone(&membership),
                 };
-                let host = self.host_of(member.node);
-                let from = Party::Probe(host).origin();
+                let host = self.host_of_node(member.node);
+                let from = Endpoint::RecordChecker(host).to_origin();
                 self.host_states[host].host.deliver(from, Message::CreateSegment(Box::new(create)));
                 self.run_host(host);
             }
@@ -60,21 +64,21 @@ impl World {
         }
         for host in 0..self.host_states.len() {
             // From now on, flushes take simulated time.
-            self.host_states[host].host.storage.hold_flushes();
+            self.host_states[host].host.storage.pause_flushes();
         }
     }
 
     /// Schedules the first occurrence of all recurring events.
     pub(crate) fn schedule_initial_events(&mut self) {
         for host in 0..self.host_states.len() {
-            let delay_us = self.rng.between(1_000, 15_000);
-            self.schedule(delay_us, Event::Clock { host });
+            let delay_us = self.rng.next_between(1_000, 15_000);
+            self.schedule(delay_us, Event::ClockStep { host });
         }
         self.schedule(0, Event::EnsureWriter);
         self.schedule(10_000, Event::Probe);
         for fault in Fault::ALL {
-            if let Some(mean_us) = self.plan.mean_us(*fault) {
-                let delay_us = self.fault_rng.interval(mean_us);
+            if let Some(mean_us) = self.plan.mean_interval_us(*fault) {
+                let delay_us = self.fault_rng.next_interval(mean_us);
                 self.schedule(delay_us, Event::InjectFault(*fault));
             }
         }
@@ -88,7 +92,7 @@ impl World {
         if !is_busy {
             self.start_compute();
         }
-        let delay_us = self.rng.between(10_000, 40_000);
+        let delay_us = self.rng.next_between(10_000, 40_000);
         self.schedule(delay_us, Event::EnsureWriter);
     }
 
@@ -96,7 +100,7 @@ impl World {
     pub(crate) fn start_compute(&mut self) {
         self.metadata.epoch = self.metadata.epoch.next();
         let epoch = self.metadata.epoch;
-        let tick_us = self.rng.between(3_000, 12_000);
+        let tick_us = self.rng.next_between(3_000, 12_000);
         let memberships = self.metadata.memberships.clone();
         let limit = self.config.allocation_limit;
         (0_u32..)
@@ -112,10 +116,10 @@ impl World {
         let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships, members);
         compute.has_discards = self.plan.has_discards;
         (compute.started_us, compute.may_have_stale_metadata) =
-            (self.now_us, self.metadata.store.rollbacks() > 0);
+            (self.now_us, self.metadata.store.rollback_count() > 0);
         #[cfg(feature = "injected-bugs")]
         compute.inject_bug(self.injected_bug);
-        self.trace_major(&Party::Compute(epoch), format_args!("begins to open the volume"));
+        self.trace_major(&Endpoint::Compute(epoch), format_args!("begins to open the volume"));
         self.computes.push(compute);
         self.partition_recovery(epoch);
         self.schedule(tick_us, Event::Tick { epoch });
@@ -125,20 +129,20 @@ impl World {
     /// Connects the writer of a newly opened volume to all running hosts and starts its workload.
     pub(crate) fn on_volume_opened(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
-        self.trace_major(&Party::Compute(epoch), format_args!("has opened the volume"));
+        self.trace_major(&Endpoint::Compute(epoch), format_args!("has opened the volume"));
         #[cfg(feature = "injected-bugs")]
         if let Some(writer) = &mut self.computes[at].writer {
             writer.inject_bug(self.injected_bug);
         }
         let running: Vec<bool> = self.host_states.iter().map(|place| place.host.is_running()).collect();
         self.connect_writer(at, |host| running[host]);
-        self.schedule(100, Event::Work { epoch });
+        self.schedule(100, Event::WorkloadStep { epoch });
     }
 
     /// Connects a writer to its segments on the hosts for which `is_up` is true.
     pub(crate) fn connect_writer(&mut self, at: usize, is_up: impl Fn(usize) -> bool) {
         let Some(mut writer) = self.computes[at].writer.take() else { return };
-        for pg in (0..self.config.groups).map(PgId::new) {
+        for pg in (0..self.config.group_count).map(PgId::new) {
             let all: Vec<Address> =
                 writer.segments(pg).map(|view| Address { pg, segment: view.segment }).collect();
             let up = all.into_iter().filter(|to| self.host_of_segment(*to).is_some_and(&is_up));
@@ -152,14 +156,14 @@ impl World {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         self.computes[at].tick();
         self.tick_members(at);
-        if let RecoveryState::Stuck(why @ DecisionError::Contradiction(_)) =
+        if let RecoveryState::Undecidable(why @ DecisionError::Contradiction(_)) =
             self.computes[at].recovery_state()
         {
             panic!("the recovery of epoch {epoch} is stuck: {why}");
         }
         let keep = self.config.retained_read_points;
         self.computes[at].advance_read_floor(keep);
-        if self.rng.permille(300) {
+        if self.rng.chance_permille(300) {
             self.computes[at].writer.iter_mut().for_each(|w| w.announce_positions());
         }
         self.poll_compute(at);
@@ -171,8 +175,8 @@ impl World {
     pub(crate) fn run_workload_step(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let pages = self.pages_to_change();
-        let padding = self.rng.below(self.config.padding + 1);
-        if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.truth) {
+        let padding = self.rng.next_below(self.config.max_padding_bytes + 1);
+        if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.ground_truth) {
             self.coverage.hit("mini-transaction appended");
             let newest = self.computes.iter().filter(|c| c.writer.is_some()).map(|c| c.epoch).max();
             if newest > Some(epoch) {
@@ -181,23 +185,23 @@ impl World {
             if self.trace.is_on() {
                 let next = self.computes[at].writer.as_ref().map(|w| w.next_lsn());
                 self.trace_minor(
-                    &Party::Compute(epoch),
+                    &Endpoint::Compute(epoch),
                     format_args!("appends to {pages:?}, next LSN {next:?}"),
                 );
             }
         }
-        if self.rng.permille(300) {
+        if self.rng.chance_permille(300) {
             self.read_random_page(at);
         }
         self.send_writer_messages(epoch);
-        let delay_us = self.rng.interval(self.config.mtr_interval_us);
-        self.schedule(delay_us, Event::Work { epoch });
+        let delay_us = self.rng.next_interval(self.config.mtr_interval_us);
+        self.schedule(delay_us, Event::WorkloadStep { epoch });
     }
 
     fn pages_to_change(&mut self) -> Vec<PageId> {
         let mut pages = self.random_pages();
         if self.plan.has_cold_pages {
-            for page in pages.iter_mut().filter(|_| !self.rng.permille(COLD_PERMILLE)) {
+            for page in pages.iter_mut().filter(|_| !self.rng.chance_permille(COLD_PERMILLE)) {
                 let within = page.get() % self.config.segment_pages;
                 *page = PageId::new(page.get() - within + within % HOT_PAGES);
             }
@@ -212,16 +216,16 @@ impl World {
         let pg = self.geometry.pg_of(page);
         let epoch = self.computes[at].epoch;
         let Some(writer) = &self.computes[at].writer else { return };
-        let all: Vec<SegmentId> = if self.rng.permille(500) {
+        let all: Vec<SegmentId> = if self.rng.chance_permille(500) {
             writer.segments(pg).map(|s| s.segment).collect()
         } else {
-            writer.complete_segments(pg, writer.vdl()).collect()
+            writer.up_to_date_segments(pg, writer.vdl()).collect()
         };
         let Some(segment) = self.rng.pick(&all).copied() else { return };
         let to = Address { pg, segment };
         let Some(host) = self.host_of_segment(to) else { return };
         if let Some(message) = self.computes[at].read(to, page, &mut self.rng) {
-            self.send(Party::Compute(epoch), Party::Host(host), message);
+            self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
         }
     }
 }

@@ -18,7 +18,8 @@ use redoubt_node::pages::injected_bugs::StoreBug;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::{
-    Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
+    Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record,
+    finish_record,
 };
 use redoubt_protocol::SegmentId;
 
@@ -26,10 +27,10 @@ use crate::faults::Coverage;
 use crate::rng::Rng;
 use device::{Device, Machine};
 
-const FILE: &str = "pages";
+const STORE_FILE_NAME: &str = "pages";
 const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
-const STEPS: usize = 120;
+const STEP_COUNT: usize = 120;
 /// The most space that a store without page images may use. It covers the 64 KiB extents that the store keeps in
 /// reserve, is filling, or has allocated in advance.
 const MAX_EMPTY_STORE_BYTES: u64 = 28 << 16;
@@ -46,7 +47,7 @@ type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
 pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
     let run = async {
         let mut run = StoreSimulation::new(seed, bug).await?;
-        for step in 0..STEPS {
+        for step in 0..STEP_COUNT {
             run.step(step).await.map_err(|error| format!("step {step}: {error}"))?;
         }
         run.finish().await
@@ -59,26 +60,30 @@ pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
 struct Model {
     pages: BTreeMap<PageId, Rc<Page>>,
     /// The pages that have a corrupted blob.
-    corrupted: BTreeSet<PageId>,
-    applied: Lsn,
+    corrupted_pages: BTreeSet<PageId>,
+    applied_lsn: Lsn,
 }
 
 impl Model {
     /// Changes a page and returns the log record for the change.
-    fn change(&mut self, id: PageId, rng: &mut Rng) -> Vec<u8> {
-        let page = Rc::make_mut(self.pages.entry(id).or_insert_with(|| Page::absent(id).into()));
+    fn change_page(&mut self, id: PageId, rng: &mut Rng) -> Vec<u8> {
+        let page = Rc::make_mut(self.pages.entry(id).or_insert_with(|| Page::never_written(id).into()));
         let is_new = !page.is_initialised() || page.is_blank() || !page.fits(400);
-        let (len, mask) = (1 + rng.below(if is_new { 8000 } else { 400 }), [0, 15, 255, 255][rng.below(4)]);
+        let (len, mask) =
+            (1 + rng.next_below(if is_new { 8000 } else { 400 }), [0, 15, 255, 255][rng.next_below(4)]);
         let bytes: Vec<u8> = (0..len).map(|_| rng.next() as u8 & mask).collect();
         let (mut ops, mut record) = (OpsBuf::new(), Vec::new());
-        let (prev_page_lsn, before, lsn) = (page.lsn(), self.applied, Lsn::new(self.applied.get() + 1));
+        let (prev_page_lsn, before, lsn) =
+            (page.lsn(), self.applied_lsn, Lsn::new(self.applied_lsn.get() + 1));
         let initialise = is_new.then_some(Op::Initialise { kind: PageKind::new(7), special: &[] });
-        for op in initialise.into_iter().chain([Op::InsertItem { slot: 0, bytes: &bytes, shift: true }]) {
+        for op in
+            initialise.into_iter().chain([Op::InsertItem { slot: 0, bytes: &bytes, shifts_slots: true }])
+        {
             apply_op(page, &op).expect("the operation fits");
             ops.push(&op);
         }
-        finish(page, lsn);
-        self.applied = lsn;
+        finish_record(page, lsn);
+        self.applied_lsn = lsn;
         let (pg, flags) = (PgId::new(0), RecordFlags::CPL);
         let header = RecordHeader {
             lsn,
@@ -94,16 +99,16 @@ impl Model {
     }
 
     fn discard(&mut self, id: PageId) -> PageUpdate {
-        self.applied = Lsn::new(self.applied.get() + 1);
-        self.pages.insert(id, Page::blank(id, self.applied).into());
-        self.corrupted.remove(&id);
-        PageUpdate::image(&sealed(&self.pages[&id]))
+        self.applied_lsn = Lsn::new(self.applied_lsn.get() + 1);
+        self.pages.insert(id, Page::blank(id, self.applied_lsn).into());
+        self.corrupted_pages.remove(&id);
+        PageUpdate::image(&sealed_copy(&self.pages[&id]))
     }
 
-    fn allows(&self, id: PageId, read: &ReadResult) -> bool {
+    fn allows_read_result(&self, id: PageId, read: &ReadResult) -> bool {
         match read {
             Ok(page) => page.as_ref() == self.pages.get(&id).map(Rc::as_ref),
-            Err(error) => matches!(error, StoreError::Corrupt(_)) && self.corrupted.contains(&id),
+            Err(error) => matches!(error, StoreError::Corrupt(_)) && self.corrupted_pages.contains(&id),
         }
     }
 }
@@ -125,14 +130,15 @@ struct StoreSimulation {
 impl StoreSimulation {
     async fn new(seed: u64, bug: Option<StoreBug>) -> CheckResult<Self> {
         let (mut rng, machine, mut model) = (Rng::new(seed, 0), Rc::<Machine>::default(), Model::default());
-        let cipher = rng.permille(300).then(Cipher::random);
-        let options = StoreOptions { cached_nodes: [0, 8, 1000][rng.below(3)], extent_bytes: 0, cipher };
-        let device = Device(Rc::clone(&machine), machine.storage.open_pages(FILE).await?);
+        let cipher = rng.chance_permille(300).then(Cipher::random);
+        let options =
+            StoreOptions { cached_index_nodes: [0, 8, 1000][rng.next_below(3)], extent_bytes: 0, cipher };
+        let device = Device(Rc::clone(&machine), machine.storage.open_pages(STORE_FILE_NAME).await?);
         let store = if seed.is_multiple_of(2) {
             PageStore::create(device, STORE_ID, options).await?
         } else {
-            for _ in 0..1 + rng.below(600) {
-                model.change(random_page(&mut rng), &mut rng);
+            for _ in 0..1 + rng.next_below(600) {
+                model.change_page(random_page(&mut rng), &mut rng);
             }
             let bytes = version_1::build_file(&model, cipher, &mut rng);
             device.grow(bytes.len() as u64).await?;
@@ -156,7 +162,8 @@ impl StoreSimulation {
     }
 
     async fn open(&self) -> Result<PageStore<Device>, StoreError> {
-        let device = Device(Rc::clone(&self.machine), self.machine.storage.open_pages(FILE).await?);
+        let device =
+            Device(Rc::clone(&self.machine), self.machine.storage.open_pages(STORE_FILE_NAME).await?);
         #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "there is nothing to plant"))]
         let mut store = PageStore::open(device, STORE_ID, self.options).await?;
         #[cfg(feature = "injected-bugs")]
@@ -169,19 +176,21 @@ impl StoreSimulation {
         // Inject more faults in the first steps, because the migration happens then and is short.
         self.inject_faults(if step < 4 { 400 } else { 50 }).await?;
         let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
-        let (done, killed) = match self.rng.below(10) {
+        let (done, killed) = match self.rng.next_below(10) {
             0 | 1 => (self.store.sweep_step(u64::MAX).await.map(drop), "killed while cleaning"),
             2 => (self.store.punch_holes().await, "killed while punching"),
-            _ => match self.rng.below(12) {
-                kind @ (0 | 1) => (self.change(&mut next, kind).await, "killed while discarding"),
-                kind => (self.change(&mut next, kind).await, "killed while merging"),
+            _ => match self.rng.next_below(12) {
+                kind @ (0 | 1) => {
+                    (self.commit_random_changes(&mut next, kind).await, "killed while discarding")
+                }
+                kind => (self.commit_random_changes(&mut next, kind).await, "killed while merging"),
             },
         };
         match done {
             _ if self.machine.is_killed.take() => {
                 self.coverage.hit(if was_migrating { "killed while migrating" } else { killed });
                 (self.slow_read, self.store) = (None, self.open().await?.into());
-                if self.store.applied_lsn(SEGMENT) == next.applied {
+                if self.store.applied_lsn(SEGMENT) == next.applied_lsn {
                     self.model = next;
                 }
                 self.check_pages().await?;
@@ -198,40 +207,41 @@ impl StoreSimulation {
 
     async fn inject_faults(&mut self, permille: u64) -> CheckResult {
         let (machine, id) = (Rc::clone(&self.machine), random_page(&mut self.rng));
-        if self.rng.permille(permille) {
-            machine.kill_after.set(Some((self.rng.below(16), self.rng.next())));
+        if self.rng.chance_permille(permille) {
+            machine.kill_countdown_and_seed.set(Some((self.rng.next_below(16), self.rng.next())));
         }
-        if self.rng.permille(permille) {
+        if self.rng.chance_permille(permille) {
             machine
                 .storage
-                .set_capacity_bytes(Some(machine.storage.used_bytes() + self.rng.between(0, 100_000)));
-        } else if self.rng.permille(100) {
+                .set_capacity_bytes(Some(machine.storage.used_bytes() + self.rng.next_between(0, 100_000)));
+        } else if self.rng.chance_permille(100) {
             machine.storage.set_capacity_bytes(None);
         }
-        if self.rng.permille(50) {
+        if self.rng.chance_permille(50) {
             self.end_slow_read().await?;
         }
-        if self.slow_read.is_none() && self.rng.permille(150) {
+        if self.slow_read.is_none() && self.rng.chance_permille(150) {
             let blobs: Vec<_> = self.store.entry(id).await?.unwrap_or_default().blobs().collect();
             if let Some(blob) = self.rng.pick(&blobs) {
                 let durable_bytes =
-                    machine.storage.durable_contents(FILE).map_or(0, |bytes| bytes.len() as u64);
+                    machine.storage.durable_contents(STORE_FILE_NAME).map_or(0, |bytes| bytes.len() as u64);
                 ensure(blob.offset < durable_bytes, "a current blob lies beyond the flushed file")?;
                 machine.storage.damage(
-                    FILE,
-                    blob.offset + self.rng.below(usize::from(blob.len) - 7) as u64,
+                    STORE_FILE_NAME,
+                    blob.offset + self.rng.next_below(usize::from(blob.len) - 7) as u64,
                     b"it rots!",
                 );
-                self.model.corrupted.insert(id);
+                self.model.corrupted_pages.insert(id);
                 self.coverage.hit(if self.store.is_migrating() {
                     "rot while migrating"
                 } else {
                     "sector rotted"
                 });
             }
-        } else if self.slow_read.is_none() && self.rng.permille(50) {
+        } else if self.slow_read.is_none() && self.rng.chance_permille(50) {
             let (store, model) = (Rc::clone(&self.store), self.model.clone());
-            let mut read: SlowRead = Box::pin(async move { model.allows(id, &store.read(id).await) });
+            let mut read: SlowRead =
+                Box::pin(async move { model.allows_read_result(id, &store.read(id).await) });
             machine.blocks_reads.set(true);
             self.slow_read =
                 read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(read);
@@ -245,8 +255,9 @@ impl StoreSimulation {
         ensure(read.await, "a slow read is not as of its beginning")
     }
 
-    async fn change(&mut self, next: &mut Model, kind: usize) -> Result<(), StoreError> {
-        let ids: BTreeSet<PageId> = (0..1 + self.rng.below(60)).map(|_| random_page(&mut self.rng)).collect();
+    async fn commit_random_changes(&mut self, next: &mut Model, kind: usize) -> Result<(), StoreError> {
+        let ids: BTreeSet<PageId> =
+            (0..1 + self.rng.next_below(60)).map(|_| random_page(&mut self.rng)).collect();
         let mut updates = Vec::new();
         for id in ids {
             updates.push(match kind {
@@ -256,15 +267,15 @@ impl StoreSimulation {
                     next.pages.remove(&id);
                     PageUpdate::remove(id)
                 }
-                _ => self.merge(next, id).await?,
+                _ => self.merge_page_change(next, id).await?,
             });
         }
-        self.commit_updates(&updates, next.applied).await
+        self.commit_updates(&updates, next.applied_lsn).await
     }
 
-    async fn merge(&mut self, next: &mut Model, id: PageId) -> Result<PageUpdate, StoreError> {
+    async fn merge_page_change(&mut self, next: &mut Model, id: PageId) -> Result<PageUpdate, StoreError> {
         let records: Vec<u8> =
-            (0..1 + self.rng.below(2)).flat_map(|_| next.change(id, &mut self.rng)).collect();
+            (0..1 + self.rng.next_below(2)).flat_map(|_| next.change_page(id, &mut self.rng)).collect();
         let entry = self.store.entry(id).await?.unwrap_or_default();
         match self.store.merge_delta(id, entry, &records).await {
             Ok(Some(update)) => {
@@ -272,11 +283,11 @@ impl StoreSimulation {
                 return Ok(update);
             }
             Ok(None) => {}
-            Err(StoreError::Corrupt(_)) if next.corrupted.contains(&id) => {}
+            Err(StoreError::Corrupt(_)) if next.corrupted_pages.contains(&id) => {}
             Err(error) => return Err(error),
         }
-        next.corrupted.remove(&id);
-        Ok(PageUpdate::image(&sealed(&next.pages[&id])))
+        next.corrupted_pages.remove(&id);
+        Ok(PageUpdate::image(&sealed_copy(&next.pages[&id])))
     }
 
     async fn commit_updates(&self, updates: &[PageUpdate], applied: Lsn) -> Result<(), StoreError> {
@@ -286,17 +297,20 @@ impl StoreSimulation {
     }
 
     async fn check_pages(&self) -> CheckResult {
-        ensure(self.store.applied_lsn(SEGMENT) == self.model.applied, "the applied LSN is wrong")?;
+        ensure(self.store.applied_lsn(SEGMENT) == self.model.applied_lsn, "the applied LSN is wrong")?;
         ensure(self.store.page_ids().await?.iter().eq(self.model.pages.keys()), "other pages are stored")?;
         for id in self.model.pages.keys() {
-            ensure(self.model.allows(*id, &self.store.read(*id).await), "a page is not what was written")?;
+            ensure(
+                self.model.allows_read_result(*id, &self.store.read(*id).await),
+                "a page is not what was written",
+            )?;
         }
         Ok(())
     }
 
     /// Checks that the store's incrementally maintained space counts equal those from a walk of its index.
     async fn check_space(&self) -> CheckResult {
-        let space = |store: &PageStore<Device>| (store.live_bytes(), store.counts());
+        let space = |store: &PageStore<Device>| (store.live_bytes(), store.page_counts());
         ensure(
             self.slow_read.is_some() || space(&self.store) == space(&self.open().await?),
             "space is miscounted",
@@ -306,20 +320,20 @@ impl StoreSimulation {
     /// Ends the run by discarding all pages on a full disk, or by corrupting random parts of the file.
     async fn finish(mut self) -> CheckResult<Coverage> {
         let storage = self.machine.storage.clone();
-        self.machine.kill_after.set(None);
+        self.machine.kill_countdown_and_seed.set(None);
         storage.set_capacity_bytes(None);
         self.end_slow_read().await?;
         self.store.sweep_step(u64::MAX).await?;
         self.check_space().await?;
         self.check_pages().await?;
         let ids: Vec<PageId> = self.model.pages.keys().copied().collect();
-        if self.rng.permille(300) {
+        if self.rng.chance_permille(300) {
             return self.corrupt_randomly(&ids).await;
         }
-        self.commit_updates(&[], self.model.applied).await?;
+        self.commit_updates(&[], self.model.applied_lsn).await?;
         storage.set_capacity_bytes(Some(storage.used_bytes()));
         let updates: Vec<_> = ids.into_iter().map(|id| self.model.discard(id)).collect();
-        self.commit_updates(&updates, self.model.applied)
+        self.commit_updates(&updates, self.model.applied_lsn)
             .await
             .map_err(|error| format!("discarding: {error}"))?;
         for _ in 0..8 {
@@ -337,11 +351,11 @@ impl StoreSimulation {
     }
 
     async fn corrupt_randomly(mut self, ids: &[PageId]) -> CheckResult<Coverage> {
-        let len = self.machine.storage.open_pages(FILE).await?.len_bytes();
+        let len = self.machine.storage.open_pages(STORE_FILE_NAME).await?.len_bytes();
         for _ in 0..200 {
-            self.machine.storage.damage(FILE, self.rng.between(20_000, len - 8), b"it rots!");
+            self.machine.storage.damage(STORE_FILE_NAME, self.rng.next_between(20_000, len - 8), b"it rots!");
         }
-        self.model.corrupted.extend(ids);
+        self.model.corrupted_pages.extend(ids);
         match self.open().await {
             Err(StoreError::Lost(_)) => self.coverage.hit("index rotted"),
             store => {
@@ -357,14 +371,14 @@ impl StoreSimulation {
 /// Returns a random page ID. Most are close together, some span a leaf boundary of the version 1 index, and some are so
 /// high that the index gains levels.
 fn random_page(rng: &mut Rng) -> PageId {
-    PageId::new(match rng.below(100) {
-        0 => 1 << rng.below(36),
-        1..40 => rng.between(900, 1200),
-        _ => rng.between(0, 100),
+    PageId::new(match rng.next_below(100) {
+        0 => 1 << rng.next_below(36),
+        1..40 => rng.next_between(900, 1200),
+        _ => rng.next_between(0, 100),
     })
 }
 
-fn sealed(page: &Page) -> Page {
+fn sealed_copy(page: &Page) -> Page {
     let mut sealed = page.clone();
     sealed.set_checksum(page.page_id());
     sealed

@@ -21,10 +21,10 @@ const MAX_UNACKED_BYTES: u64 = 32 * MB;
 const MAX_WRITE_BYTES: u64 = 4 * MB;
 /// The bytes that a bulk writer appends in one step, which allows up to 320 MB per second.
 const BULK_STEP_BYTES: u64 = 16 << 10;
-const SMALL_BYTES: u64 = 600;
-const SMALL_INTERVAL_US: u64 = 2_000;
+const SMALL_COMMIT_BYTES: u64 = 600;
+const SMALL_COMMIT_INTERVAL_US: u64 = 2_000;
 /// How long the CPUs stay busy after a bulk writer has appended.
-const BUSY_US: u64 = 10_000;
+const CPU_BUSY_US: u64 = 10_000;
 const ARCHIVE_BUFFER_BYTES: u64 = 64 * MB;
 const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not zero");
 
@@ -43,14 +43,14 @@ struct Phase {
     transaction_bytes: u64,
     archive_mb_per_s: u64,
     bulk_writers: usize,
-    has_commits: bool,
+    has_small_commits: bool,
     /// The total bytes that additional sessions with few writes append in each step.
     light_session_bytes: u64,
     /// The maximum allowed 99th percentile of the latency of small commits.
-    p99_us: u64,
+    max_p99_us: u64,
     /// The minimum throughput of the bulk writers, as a percentage of the disk's or the archive's bandwidth, whichever
     /// is lower.
-    bulk_percent: u64,
+    min_bulk_percent: u64,
 }
 
 const BASE_PHASE: Phase = Phase {
@@ -63,58 +63,64 @@ const BASE_PHASE: Phase = Phase {
     transaction_bytes: u64::MAX,
     archive_mb_per_s: 1000,
     bulk_writers: 1,
-    has_commits: true,
+    has_small_commits: true,
     light_session_bytes: 0,
-    p99_us: 15_000,
-    bulk_percent: 80,
+    max_p99_us: 15_000,
+    min_bulk_percent: 80,
 };
 
 const PHASES: [Phase; 11] = [
     BASE_PHASE,
     Phase {
         name: "no commits",
-        has_commits: false,
+        has_small_commits: false,
         round_trip_us: 1_000,
         flush_us: 3_000,
-        bulk_percent: 90,
+        min_bulk_percent: 90,
         ..BASE_PHASE
     },
     Phase {
         name: "only the job commits",
-        has_commits: false,
+        has_small_commits: false,
         transaction_bytes: 8 * MB,
         round_trip_us: 1_000,
         flush_us: 3_000,
-        bulk_percent: 90,
+        min_bulk_percent: 90,
         ..BASE_PHASE
     },
-    Phase { name: "busy processors", contention_us: 3_000, p99_us: 12_000, bulk_percent: 10, ..BASE_PHASE },
+    Phase {
+        name: "busy processors",
+        contention_us: 3_000,
+        max_p99_us: 12_000,
+        min_bulk_percent: 10,
+        ..BASE_PHASE
+    },
     Phase { name: "many bulk writers", bulk_writers: 32, ..BASE_PHASE },
     Phase {
         name: "slow disk",
         flush_us: 10_000,
         disk_mb_per_s: 20,
-        p99_us: 90_000,
-        bulk_percent: 50,
+        max_p99_us: 90_000,
+        min_bulk_percent: 50,
         ..BASE_PHASE
     },
     Phase { name: "disk recovered", ..BASE_PHASE },
-    Phase { name: "lost zone", round_trip_us: 2_000, p99_us: 25_000, bulk_percent: 75, ..BASE_PHASE },
-    Phase { name: "repair", disk_mb_per_s: 40, pause_us: 5_000, p99_us: 25_000, ..BASE_PHASE },
+    Phase { name: "lost zone", round_trip_us: 2_000, max_p99_us: 25_000, min_bulk_percent: 75, ..BASE_PHASE },
+    Phase { name: "repair", disk_mb_per_s: 40, pause_us: 5_000, max_p99_us: 25_000, ..BASE_PHASE },
     Phase {
         name: "slow archive",
         archive_mb_per_s: 10,
         bulk_writers: 2,
-        p99_us: 5_000,
-        bulk_percent: 90,
+        max_p99_us: 5_000,
+        min_bulk_percent: 90,
         ..BASE_PHASE
     },
     Phase {
         name: "light sessions fill the window",
         flush_us: 20_000,
         light_session_bytes: 1 << 10,
-        p99_us: 350_000,
-        bulk_percent: 20,
+        max_p99_us: 350_000,
+        min_bulk_percent: 20,
         ..BASE_PHASE
     },
 ];
@@ -130,15 +136,15 @@ struct Model {
     rng: Rng,
     throttle: Throttle,
     now_us: u64,
-    appended: u64,
+    appended_lsn: u64,
     /// The LSN up to which the log has been sent to the storage nodes.
-    sent: u64,
-    written: u64,
+    sent_lsn: u64,
+    written_lsn: u64,
     vdl: u64,
-    archived: u64,
-    awaited: u64,
-    disk_free_us: u64,
-    busy_until_us: u64,
+    archived_lsn: u64,
+    last_commit_lsn: u64,
+    disk_busy_until_us: u64,
+    cpu_busy_until_us: u64,
     /// The arrival time of each write's acknowledgement, and the write's end LSN.
     acknowledgements: VecDeque<(u64, u64)>,
     /// The start time of each small transaction, and the end LSN of its commit.
@@ -149,12 +155,12 @@ struct Model {
 
 impl Model {
     fn backlog(&self) -> Backlog {
-        Backlog { last: Lsn::new(self.appended), bytes: self.appended - self.vdl }
+        Backlog { last_lsn: Lsn::new(self.appended_lsn), bytes: self.appended_lsn - self.vdl }
     }
 
     fn pressure(&self) -> Option<Pressure> {
         Pressure::from_archive_lag(
-            self.appended - self.archived,
+            self.appended_lsn - self.archived_lsn,
             ARCHIVE_BUFFER_BYTES,
             ARCHIVE_MIN_BYTES_PER_S,
         )
@@ -163,15 +169,15 @@ impl Model {
     /// Requests admission from the throttle if `is_due` is set. Returns whether the session may append.
     fn try_admit(&mut self, session: &mut Session, is_due: bool) -> bool {
         if is_due && session.ticket.is_none() {
-            let portion = session.writes.portion(self.now_us);
-            session.ticket = Some(self.throttle.request(
+            let portion = session.writes.unadmitted_writes(self.now_us);
+            session.ticket = Some(self.throttle.request_admission(
                 self.now_us,
                 self.backlog(),
-                Lsn::new(self.awaited),
+                Lsn::new(self.last_commit_lsn),
                 portion,
                 self.pressure(),
             ));
-            self.sent = self.appended;
+            self.sent_lsn = self.appended_lsn;
         }
         if let Some(ticket) = &session.ticket {
             if self.throttle.poll(self.now_us, self.backlog().bytes, ticket, self.pressure())
@@ -187,61 +193,65 @@ impl Model {
     fn append(&mut self, session: &mut Session, bytes: u64) {
         session.writes = session.writes.after_append(bytes as u32);
         session.appended_bytes += bytes;
-        self.appended += bytes;
+        self.appended_lsn += bytes;
     }
 
     fn step(&mut self, phase: &Phase, bulk: &mut [Session], small: &mut Session) {
         self.now_us += STEP_US;
         for session in bulk {
-            if self.try_admit(session, session.writes.is_due()) {
+            if self.try_admit(session, session.writes.needs_admission()) {
                 self.append(session, BULK_STEP_BYTES);
-                self.busy_until_us = self.now_us + BUSY_US;
+                self.cpu_busy_until_us = self.now_us + CPU_BUSY_US;
                 if session.appended_bytes % phase.transaction_bytes == 0 {
-                    (self.sent, self.awaited) = (self.appended, self.appended);
+                    (self.sent_lsn, self.last_commit_lsn) = (self.appended_lsn, self.appended_lsn);
                     session.writes = session.writes.after_transaction();
                 }
             }
         }
-        self.appended += phase.light_session_bytes;
-        if !phase.has_commits {
+        self.appended_lsn += phase.light_session_bytes;
+        if !phase.has_small_commits {
             self.next_commit_us = self.now_us;
         }
-        if self.try_admit(small, small.writes.is_due_between_transactions())
+        if self.try_admit(small, small.writes.needs_admission_between_transactions())
             && self.next_commit_us < self.now_us
         {
             small.writes = small.writes.after_transaction();
-            self.append(small, SMALL_BYTES);
-            (self.sent, self.awaited) = (self.appended, self.appended);
+            self.append(small, SMALL_COMMIT_BYTES);
+            (self.sent_lsn, self.last_commit_lsn) = (self.appended_lsn, self.appended_lsn);
             if self.throttle.is_active() {
                 self.throttle.on_send(self.now_us, self.backlog());
             }
-            self.commits.push_back((self.next_commit_us, self.appended));
-            self.next_commit_us += self.rng.between(SMALL_INTERVAL_US / 2, SMALL_INTERVAL_US * 3 / 2);
+            self.commits.push_back((self.next_commit_us, self.appended_lsn));
+            self.next_commit_us +=
+                self.rng.next_between(SMALL_COMMIT_INTERVAL_US / 2, SMALL_COMMIT_INTERVAL_US * 3 / 2);
         }
         self.step_storage(phase);
     }
 
     fn step_storage(&mut self, phase: &Phase) {
-        if self.disk_free_us <= self.now_us && self.written < self.sent {
-            let bytes = (self.sent - self.written).min(MAX_WRITE_BYTES);
-            let pause_us = if self.rng.permille(20) { phase.pause_us } else { 0 };
-            let pause_us = pause_us + if self.now_us < self.busy_until_us { phase.contention_us } else { 0 };
-            let flush_us = self.rng.between(phase.flush_us * 9 / 10, phase.flush_us * 11 / 10);
-            self.written += bytes;
-            self.disk_free_us =
+        if self.disk_busy_until_us <= self.now_us && self.written_lsn < self.sent_lsn {
+            let bytes = (self.sent_lsn - self.written_lsn).min(MAX_WRITE_BYTES);
+            let pause_us = if self.rng.chance_permille(20) { phase.pause_us } else { 0 };
+            let pause_us =
+                pause_us + if self.now_us < self.cpu_busy_until_us { phase.contention_us } else { 0 };
+            let flush_us = self.rng.next_between(phase.flush_us * 9 / 10, phase.flush_us * 11 / 10);
+            self.written_lsn += bytes;
+            self.disk_busy_until_us =
                 self.now_us + pause_us + flush_us + bytes * 1_000_000 / (phase.disk_mb_per_s * MB);
-            self.acknowledgements.push_back((self.disk_free_us + phase.round_trip_us, self.written));
+            self.acknowledgements
+                .push_back((self.disk_busy_until_us + phase.round_trip_us, self.written_lsn));
         }
         while let Some((_, vdl)) = self.acknowledgements.pop_front_if(|(at_us, _)| *at_us <= self.now_us) {
             self.vdl = vdl;
             if self.throttle.is_active() {
-                self.throttle.on_durable(self.now_us, Lsn::new(vdl), Lsn::new(self.awaited));
+                self.throttle.on_durable(self.now_us, Lsn::new(vdl), Lsn::new(self.last_commit_lsn));
             }
         }
         while let Some((begun_us, _)) = self.commits.pop_front_if(|(_, end)| *end <= self.vdl) {
             self.latencies_us.push(self.now_us - begun_us);
         }
-        self.archived = self.vdl.min(self.archived + phase.archive_mb_per_s * MB * STEP_US / 1_000_000);
+        self.archived_lsn =
+            self.vdl.min(self.archived_lsn + phase.archive_mb_per_s * MB * STEP_US / 1_000_000);
     }
 
     fn run_phase(&mut self, phase: &Phase, small: &mut Session) -> Result<(), String> {
@@ -253,19 +263,19 @@ impl Model {
         let mut shares: Vec<_> = bulk.iter().map(|session| session.appended_bytes).collect();
         bulk.into_iter()
             .filter_map(|session| session.ticket)
-            .for_each(|ticket| self.throttle.withdraw(ticket));
+            .for_each(|ticket| self.throttle.cancel_ticket(ticket));
         shares.sort_unstable();
         self.latencies_us.sort_unstable();
         let p99_us = self.latencies_us.get(self.latencies_us.len() * 99 / 100);
         let possible_bytes = phase.disk_mb_per_s.min(phase.archive_mb_per_s) * MB * MEASURED_US / 1_000_000;
         let percent = shares.iter().sum::<u64>() * 100 / possible_bytes;
-        if phase.has_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.p99_us) {
+        if phase.has_small_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.max_p99_us) {
             Err(format!("small commits take {p99_us:?} us"))
-        } else if percent < phase.bulk_percent {
+        } else if percent < phase.min_bulk_percent {
             Err(format!("bulk writers get {percent} % of the bandwidth"))
         } else if shares[0] * 10 < shares[shares.len() - 1] * 9 {
             Err(format!("bulk writers get unequal shares: {shares:?}"))
-        } else if self.appended - self.archived > ARCHIVE_BUFFER_BYTES {
+        } else if self.appended_lsn - self.archived_lsn > ARCHIVE_BUFFER_BYTES {
             Err("the archive has lost records".into())
         } else {
             Ok(())
@@ -283,14 +293,14 @@ pub fn run_throttling(seed: u64, bugs: SimBugs) -> Result<(), String> {
         rng: Rng::new(seed, 0),
         throttle: Throttle::new(MAX_UNACKED_BYTES),
         now_us: 0,
-        appended: 0,
-        sent: 0,
-        written: 0,
+        appended_lsn: 0,
+        sent_lsn: 0,
+        written_lsn: 0,
         vdl: 0,
-        archived: 0,
-        awaited: 0,
-        disk_free_us: 0,
-        busy_until_us: 0,
+        archived_lsn: 0,
+        last_commit_lsn: 0,
+        disk_busy_until_us: 0,
+        cpu_busy_until_us: 0,
         acknowledgements: VecDeque::new(),
         commits: VecDeque::new(),
         next_commit_us: 0,

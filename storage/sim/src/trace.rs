@@ -91,9 +91,11 @@ impl fmt::Display for MessageSummary<'_> {
             Message::Rejected(m) => write!(f, "Rejected {:?}", m.reason),
             Message::ReadPage(m) => write!(f, "ReadPage {} at {} tail {}", m.page, m.read_point, m.pg_tail),
             Message::PageReply(_) => f.write_str("PageReply"),
-            Message::ReadRange(m) => write!(f, "ReadRange {} at {}", m.first.page, m.first.read_point),
+            Message::ReadRange(m) => {
+                write!(f, "ReadRange {} at {}", m.first_read.page, m.first_read.read_point)
+            }
             Message::RangeReply(_) => f.write_str("RangeReply"),
-            Message::PackedAppend(_) => f.write_str("PackedAppend"),
+            Message::CompressedAppend(_) => f.write_str("PackedAppend"),
             Message::Seal(m) => write!(f, "Seal e{}", m.volume_epoch),
             Message::SealReport(m) => write!(
                 f,
@@ -102,8 +104,8 @@ impl fmt::Display for MessageSummary<'_> {
                 m.scl,
                 m.persisted_vdl,
                 m.history.epoch(),
-                if m.clean { "" } else { " damaged" },
-                if m.joined { "" } else { " joining" }
+                if m.is_undamaged { "" } else { " damaged" },
+                if m.has_joined { "" } else { " joining" }
             ),
             Message::WriteHistory(m) => {
                 write!(f, "WriteHistory e{} of e{}", m.history.epoch(), m.volume_epoch)
@@ -114,12 +116,12 @@ impl fmt::Display for MessageSummary<'_> {
             Message::WriteMembership(m) => write!(f, "WriteMembership m{}", m.membership.epoch()),
             Message::MembershipWritten(m) => write!(f, "MembershipWritten m{}", m.membership_epoch),
             Message::CreateSegment(m) => write!(f, "CreateSegment e{}", m.volume_epoch),
-            Message::FetchRecords(m) => write!(f, "FetchRecords {}..{}", m.after, m.upto),
+            Message::FetchRecords(m) => write!(f, "FetchRecords {}..{}", m.after_lsn, m.upto_lsn),
             Message::Records(m) => match &m.batch {
                 Some(b) => write!(f, "Records {}..{}", b.summary().first(), b.summary().last()),
                 None => f.write_str("Records none"),
             },
-            Message::Fill(m) => {
+            Message::GapFill(m) => {
                 let b = m.batch.summary();
                 write!(f, "Fill e{} {:?} records {}..{}", m.epochs.volume, m.source, b.first(), b.last())
             }
@@ -130,9 +132,11 @@ impl fmt::Display for MessageSummary<'_> {
             Message::SegmentLookup(_) => f.write_str("SegmentLookup"),
             Message::SegmentLookupReply(_) => f.write_str("SegmentLookupReply"),
             Message::Status(m) => write!(f, "Status e{} h{} scl {}", m.volume_epoch, m.history_epoch, m.scl),
-            Message::ImageRequest(m) => write!(f, "ImageRequest at {} from page {}", m.at, m.first_page),
+            Message::ImageRequest(m) => {
+                write!(f, "ImageRequest at {} from page {}", m.read_point, m.first_page)
+            }
             Message::Images(m) => {
-                write!(f, "Images at {} tail {} from page {}", m.at, m.pg_tail, m.first_page)
+                write!(f, "Images at {} tail {} from page {}", m.read_point, m.pg_tail, m.first_page)
             }
         }
     }

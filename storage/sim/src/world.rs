@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use redoubt_node::ShardOptions;
 use redoubt_page::{PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Message, NodeId, Origin, Pace, SegmentId, VolumeGeometry, VolumeId};
+use redoubt_protocol::{Address, Message, NodeId, Origin, SegmentId, SendPacing, VolumeGeometry, VolumeId};
 
 use crate::compute::{Compute, MessageOutcome};
 use crate::disk::{FlushBug, SimDisk};
@@ -21,28 +21,28 @@ use crate::invariants::GroundTruth;
 use crate::layout::Metadata;
 use crate::metadata_store::StoreFaults;
 use crate::network::Network;
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::rng::Rng;
 use crate::trace::{MessageSummary, Trace};
 
 /// The number of storage nodes, two in each zone.
-pub(crate) const NODES: u16 = 6;
+pub(crate) const NODE_COUNT: u16 = 6;
 /// The number of availability zones.
-pub(crate) const ZONES: u16 = 3;
+pub(crate) const ZONE_COUNT: u16 = 3;
 
 /// An event in the simulation's queue.
 #[derive(Debug)]
 pub(crate) enum Event {
     Deliver {
-        from: Party,
-        to: Party,
-        number: u64,
+        from: Endpoint,
+        to: Endpoint,
+        sequence_number: u64,
         message: Box<Message>,
     },
     /// A host's pending flushes complete, unless it has been killed in the meantime.
     Flushed {
         host: usize,
-        boot: u64,
+        boot_number: u64,
     },
     StartHost {
         host: usize,
@@ -53,10 +53,10 @@ pub(crate) enum Event {
     Tick {
         epoch: VolumeEpoch,
     },
-    Work {
+    WorkloadStep {
         epoch: VolumeEpoch,
     },
-    Clock {
+    ClockStep {
         host: usize,
     },
     Probe,
@@ -75,18 +75,18 @@ pub(crate) enum Event {
 /// A host, with the state of the faults injected into it.
 pub(crate) struct HostState {
     pub(crate) host: Host,
-    pub(crate) boot: u64,
-    pub(crate) flush_scheduled: bool,
-    pub(crate) slowness: u64,
+    pub(crate) boot_number: u64,
+    pub(crate) is_flush_scheduled: bool,
+    pub(crate) flush_slowdown_factor: u64,
     pub(crate) is_paused: bool,
     /// Whether part of the host's disk was corrupted, so that the host may never serve again.
     pub(crate) is_damaged: bool,
     /// The next segment ID at the time when the host's disk was wiped. Its segments with lower IDs are lost.
-    pub(crate) wiped_before: u64,
-    pub(crate) is_full: bool,
+    pub(crate) next_segment_id_at_wipe: u64,
+    pub(crate) is_disk_full: bool,
     /// Whether the host can no longer be started.
     pub(crate) is_dead: bool,
-    pub(crate) starts: u64,
+    pub(crate) start_count: u64,
 }
 
 /// The complete state of one simulation run.
@@ -94,7 +94,7 @@ pub struct World {
     pub(crate) now_us: u64,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
     events: BTreeMap<u64, Event>,
-    next_number: u64,
+    next_sequence: u64,
     pub(crate) rng: Rng,
     pub(crate) fault_rng: Rng,
     pub(crate) plan: FaultPlan,
@@ -105,8 +105,8 @@ pub struct World {
     pub(crate) host_states: Vec<HostState>,
     pub(crate) computes: Vec<Compute>,
     pub(crate) metadata: Metadata,
-    pub(crate) store_served_ms: u64,
-    pub(crate) truth: GroundTruth,
+    pub(crate) store_last_served_ms: u64,
+    pub(crate) ground_truth: GroundTruth,
     /// How often each event has occurred.
     pub coverage: Coverage,
     pub(crate) trace: Trace,
@@ -126,7 +126,7 @@ impl World {
         let config = WorldConfig::from_seed(seed, &plan);
         let chunk_bytes = 1 << 20;
         let options = ShardOptions {
-            log_bytes: config.chunks * chunk_bytes as u64,
+            log_bytes: config.log_chunk_count * chunk_bytes as u64,
             chunk_bytes,
             coalesce_threshold_chunks: if plan.has_small_logs { 1 } else { LARGE_LOG_CHUNKS as usize },
             cached_pages: 16,
@@ -138,26 +138,26 @@ impl World {
             scrub_period_ticks: 0,
             cipher: (seed % 4 == 3).then_some(redoubt_crypto::Cipher::new([3; 32])),
         };
-        let hosts = Rc::new(config.hosts.clone());
+        let hosts = Rc::new(config.nodes_by_host.clone());
         let place = move |at: usize| HostState {
             host: Host::new(SimDisk::new(flush_bug), at, Rc::clone(&hosts), options),
-            boot: 0,
-            flush_scheduled: false,
-            slowness: 1,
+            boot_number: 0,
+            is_flush_scheduled: false,
+            flush_slowdown_factor: 1,
             is_paused: false,
             is_damaged: false,
-            wiped_before: 0,
-            is_full: false,
+            next_segment_id_at_wipe: 0,
+            is_disk_full: false,
             is_dead: false,
-            starts: 0,
+            start_count: 0,
         };
-        let host_states = (0..config.hosts.len()).map(place).collect();
+        let host_states = (0..config.nodes_by_host.len()).map(place).collect();
         let store_faults = if plan.is_scripted { StoreFaults::default() } else { StoreFaults::UNRELIABLE };
         World {
             now_us: 0,
             queue: BinaryHeap::new(),
             events: BTreeMap::new(),
-            next_number: 1,
+            next_sequence: 1,
             rng: Rng::new(seed, 4),
             fault_rng: Rng::new(seed, 5),
             geometry: VolumeGeometry::new(config.segment_pages).expect("segments have pages"),
@@ -165,9 +165,13 @@ impl World {
             network: Network::new(seed, &plan),
             host_states,
             computes: Vec::new(),
-            metadata: Metadata::new(seed, store_faults, config.hosts.concat().len().min(NODES.into())),
-            store_served_ms: 0,
-            truth: GroundTruth::default(),
+            metadata: Metadata::new(
+                seed,
+                store_faults,
+                config.nodes_by_host.concat().len().min(NODE_COUNT.into()),
+            ),
+            store_last_served_ms: 0,
+            ground_truth: GroundTruth::default(),
             coverage: Coverage::default(),
             trace,
             events_handled: 0,
@@ -194,8 +198,8 @@ impl World {
             self.coverage.add("flush failed", failures.flushes);
             self.coverage.add("write failed", failures.writes);
             self.coverage.add("read failed", failures.reads);
-            self.coverage.add("disk full", failures.full);
-            self.coverage.add("image read for a peer", place.host.disk().shipped_pages());
+            self.coverage.add("disk full", failures.disk_full_errors);
+            self.coverage.add("image read for a peer", place.host.disk().pages_read_for_peers());
             let counters = place.host.counters();
             self.coverage.add("delta written", counters.deltas_written);
             self.coverage.add("retired page removed", counters.pages_removed);
@@ -211,8 +215,8 @@ impl World {
     }
 
     fn next_sequence_number(&mut self) -> u64 {
-        self.next_number += 1;
-        self.next_number
+        self.next_sequence += 1;
+        self.next_sequence
     }
 
     /// Handles events until the given time.
@@ -233,21 +237,23 @@ impl World {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Deliver { from, to, number, message } => self.deliver(from, to, number, *message),
-            Event::Flushed { host, boot } => self.finish_flushes(host, boot),
+            Event::Deliver { from, to, sequence_number, message } => {
+                self.deliver(from, to, sequence_number, *message)
+            }
+            Event::Flushed { host, boot_number } => self.finish_flushes(host, boot_number),
             Event::StartHost { host } => self.start_host(host),
             Event::Resume { host } => {
                 self.host_states[host].is_paused = false;
                 self.run_host(host);
             }
             Event::Tick { epoch } => self.tick(epoch),
-            Event::Work { epoch } => self.run_workload_step(epoch),
-            Event::Clock { host } => self.step_clock(host),
+            Event::WorkloadStep { epoch } => self.run_workload_step(epoch),
+            Event::ClockStep { host } => self.step_clock(host),
             Event::Probe => self.probe(),
             Event::EnsureWriter => self.ensure_writer(),
             Event::InjectFault(fault) => self.inject_fault(fault),
             Event::Unblock(id) => self.network.unblock(id),
-            Event::EndSlowdown { host } => self.host_states[host].slowness = 1,
+            Event::EndSlowdown { host } => self.host_states[host].flush_slowdown_factor = 1,
             Event::FreeDiskSpace { host } => self.free_disk_space(host),
         }
     }
@@ -272,9 +278,9 @@ impl World {
         }
         #[cfg(feature = "injected-bugs")]
         place.host.inject_bug(self.injected_bug);
-        place.starts += 1;
+        place.start_count += 1;
         place.host.start(log_id, self.plan.offloads_page_work);
-        self.trace_major(&Party::Host(host), format_args!("starts"));
+        self.trace_major(&Endpoint::Host(host), format_args!("starts"));
         self.run_host(host);
     }
 
@@ -288,47 +294,47 @@ impl World {
         if let Err(ended) = result {
             self.on_host_exited(host, &ended);
         } else if !was_running && self.host_states[host].host.is_running() {
-            self.trace_major(&Party::Host(host), format_args!("serves"));
+            self.trace_major(&Endpoint::Host(host), format_args!("serves"));
             self.connect_host(host);
         }
-        self.truth.check_segment_messages(messages.iter().map(|(_, message)| message));
+        self.ground_truth.check_segment_messages(messages.iter().map(|(_, message)| message));
         for (to, message) in messages {
             self.route_host_message(host, to, message);
         }
         let place = &mut self.host_states[host];
-        if place.host.has_pending_work() && !place.flush_scheduled {
-            place.flush_scheduled = true;
-            let (boot, slowness) = (place.boot, place.slowness);
-            let usual = self.rng.between(self.config.flush_us / 2, self.config.flush_us * 2);
+        if place.host.has_pending_work() && !place.is_flush_scheduled {
+            place.is_flush_scheduled = true;
+            let (boot_number, slowness) = (place.boot_number, place.flush_slowdown_factor);
+            let usual = self.rng.next_between(self.config.flush_us / 2, self.config.flush_us * 2);
             if slowness > 1 {
                 self.coverage.hit("slow host flushed");
             }
-            self.schedule(usual * slowness, Event::Flushed { host, boot });
+            self.schedule(usual * slowness, Event::Flushed { host, boot_number });
         }
     }
 
-    fn finish_flushes(&mut self, host: usize, boot: u64) {
+    fn finish_flushes(&mut self, host: usize, boot_number: u64) {
         let place = &mut self.host_states[host];
-        if place.boot != boot {
+        if place.boot_number != boot_number {
             return;
         }
-        place.flush_scheduled = false;
+        place.is_flush_scheduled = false;
         if place.is_paused {
             // The device has finished, but the paused process will only notice later.
-            place.flush_scheduled = true;
-            return self.schedule(2_000, Event::Flushed { host, boot });
+            place.is_flush_scheduled = true;
+            return self.schedule(2_000, Event::Flushed { host, boot_number });
         }
         let count = place.host.pending_flushes();
         place.host.complete_pending_work();
-        self.trace_minor(&Party::Host(host), format_args!("has {count} flushes done"));
+        self.trace_minor(&Endpoint::Host(host), format_args!("has {count} flushes done"));
         self.run_host(host);
     }
 
     /// Handles a process that exited on its own. Its machine restarts, losing all unflushed state.
     fn on_host_exited(&mut self, host: usize, ended: &ExitReason) {
-        self.trace_major(&Party::Host(host), format_args!("ended: {ended:?}"));
+        self.trace_major(&Endpoint::Host(host), format_args!("ended: {ended:?}"));
         let place = &self.host_states[host];
-        let has_failed_often = place.starts > 400;
+        let has_failed_often = place.start_count > 400;
         let is_unusable = matches!(ended, ExitReason::Failed(redoubt_node::ShardError::Unusable(_)));
         assert!(place.is_damaged || !is_unusable, "host {host} cannot be opened: {ended:?}");
         self.coverage.hit("host process ended by a failure");
@@ -337,7 +343,7 @@ impl World {
             self.coverage.hit("host lost for good by rot");
             self.host_states[host].is_dead = true;
         } else {
-            let delay_us = self.rng.between(5_000, 50_000);
+            let delay_us = self.rng.next_between(5_000, 50_000);
             self.schedule(delay_us, Event::StartHost { host });
         }
     }
@@ -350,11 +356,11 @@ impl World {
         }
         let place = &mut self.host_states[host];
         place.host.kill(seed);
-        place.boot += 1;
-        place.flush_scheduled = false;
+        place.boot_number += 1;
+        place.is_flush_scheduled = false;
         place.is_paused = false;
-        let is_noticed = self.rng.permille(500);
-        let addresses = self.addresses_on(host);
+        let is_noticed = self.rng.chance_permille(500);
+        let addresses = self.segments_on_host(host);
         for compute in self.computes.iter_mut().filter(|c| c.is_alive && is_noticed) {
             let Some(writer) = &mut compute.writer else { continue };
             addresses.iter().for_each(|to| writer.on_disconnected(*to));
@@ -368,7 +374,7 @@ impl World {
     }
 
     /// Returns the segments that the metadata places on a host.
-    pub(crate) fn addresses_on(&self, host: usize) -> Vec<Address> {
+    pub(crate) fn segments_on_host(&self, host: usize) -> Vec<Address> {
         let nodes = &self.host_states[host].host.nodes;
         let mut found = Vec::new();
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&self.metadata.memberships) {
@@ -379,7 +385,7 @@ impl World {
     }
 
     /// Returns the index of a node's host.
-    pub(crate) fn host_of(&self, node: NodeId) -> usize {
+    pub(crate) fn host_of_node(&self, node: NodeId) -> usize {
         let found = self.host_states.iter().position(|p| p.host.nodes.contains(&node));
         found.expect("every node has a host")
     }
@@ -389,37 +395,37 @@ impl World {
     /// Routes a message that one of a host's nodes has sent.
     fn route_host_message(&mut self, host: usize, to: Origin, message: Message) {
         let is_damage = match &message {
-            Message::SealReport(report) => !report.clean,
+            Message::SealReport(report) => !report.is_undamaged,
             Message::Rejected(refused) => refused.reason == redoubt_protocol::RejectReason::Damaged,
-            Message::Status(status) => !status.clean,
+            Message::Status(status) => !status.is_undamaged,
             _ => false,
         };
         if is_damage {
             assert!(self.host_states[host].is_damaged, "host {host} has a sound disk, and says {message:?}");
             self.coverage.hit("segment found damaged");
         }
-        let to = Party::from_origin(to);
+        let to = Endpoint::from_origin(to);
         match to {
-            Party::Status(_) => self.on_status(&message),
-            Party::Probe(_) => self.on_probe_response(host, &message),
-            Party::Host(_) | Party::Compute(_) => self.send(Party::Host(host), to, message),
+            Endpoint::StatusPoller(_) => self.on_status(&message),
+            Endpoint::RecordChecker(_) => self.on_probe_response(host, &message),
+            Endpoint::Host(_) | Endpoint::Compute(_) => self.send(Endpoint::Host(host), to, message),
         }
     }
 
-    pub(crate) fn send(&mut self, from: Party, to: Party, message: Message) {
-        let (first, again) = self.network.send(&mut self.coverage);
+    pub(crate) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
+        let (first, again) = self.network.choose_delays(&mut self.coverage);
         if first.is_none() && self.trace.is_on() {
             self.trace_minor(&from, format_args!("-> {to}: {} LOST", MessageSummary(&message)));
         }
-        let queue_us = self.network.queue_us(from, to, &message, self.now_us);
+        let queue_us = self.network.transfer_delay_us(from, to, &message, self.now_us);
         for delay_us in [first, again].into_iter().flatten() {
-            let number = self.next_sequence_number();
+            let sequence_number = self.next_sequence_number();
             let message = Box::new(message.clone());
-            self.schedule(queue_us + delay_us, Event::Deliver { from, to, number, message });
+            self.schedule(queue_us + delay_us, Event::Deliver { from, to, sequence_number, message });
         }
     }
 
-    fn deliver(&mut self, from: Party, to: Party, number: u64, message: Message) {
+    fn deliver(&mut self, from: Endpoint, to: Endpoint, number: u64, message: Message) {
         if !self.network.can_deliver(from, to, &message, &mut self.coverage) {
             return;
         }
@@ -428,41 +434,41 @@ impl World {
             self.trace_minor(&to, format_args!("<- {from}: {}", MessageSummary(&message)));
         }
         match to {
-            Party::Host(host) => {
+            Endpoint::Host(host) => {
                 if self.host_states[host].host.is_up() {
-                    if matches!(message, Message::Fill(_)) && matches!(from, Party::Host(_)) {
+                    if matches!(message, Message::GapFill(_)) && matches!(from, Endpoint::Host(_)) {
                         self.coverage.hit("gap filled by a peer");
                     }
                     if matches!(message, Message::Images(_)) {
                         self.coverage.hit("pages given in the place of records");
                     }
-                    self.host_states[host].host.deliver(from.origin(), message);
+                    self.host_states[host].host.deliver(from.to_origin(), message);
                     self.run_host(host);
                 }
             }
-            Party::Compute(epoch) => self.deliver_to_compute(epoch, &message),
-            Party::Status(_) | Party::Probe(_) => {}
+            Endpoint::Compute(epoch) => self.deliver_to_compute(epoch, &message),
+            Endpoint::StatusPoller(_) | Endpoint::RecordChecker(_) => {}
         }
     }
 
     fn deliver_to_compute(&mut self, epoch: VolumeEpoch, message: &Message) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let before = self.computes[at].writer.as_ref().map(|w| w.vdl());
-        match self.computes[at].on_message(message, &mut self.truth) {
+        match self.computes[at].on_message(message, &mut self.ground_truth) {
             MessageOutcome::Nothing => {}
             MessageOutcome::VdlAdvanced(over_groups) => {
                 self.coverage.add("mini-transaction over several groups acknowledged", over_groups);
                 if let (true, Some(writer)) = (self.trace.is_on(), &self.computes[at].writer) {
                     let (vdl, vcl) = (writer.vdl(), writer.vcl());
                     self.trace_minor(
-                        &Party::Compute(epoch),
+                        &Endpoint::Compute(epoch),
                         format_args!("VDL {before:?} -> {vdl}, VCL {vcl}"),
                     );
                 }
             }
             MessageOutcome::Fenced => {
                 self.coverage.hit("writer fenced");
-                self.trace_major(&Party::Compute(epoch), format_args!("is fenced, and ends"));
+                self.trace_major(&Endpoint::Compute(epoch), format_args!("is fenced, and ends"));
                 self.computes[at].is_alive = false;
             }
             MessageOutcome::ReadVerified => self.coverage.hit("page read and compared"),
@@ -476,11 +482,12 @@ impl World {
         let epoch = self.computes[at].epoch;
         while let Some((to, message)) = self.computes[at].poll_recovery() {
             if let Some(host) = self.host_of_segment(to) {
-                self.send(Party::Compute(epoch), Party::Host(host), message);
+                self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
             }
         }
         if self.computes[at].is_alive
-            && self.computes[at].check_recovery_progress(&mut self.truth, self.config.straggler_bytes)
+            && self.computes[at]
+                .check_recovery_progress(&mut self.ground_truth, self.config.slow_segment_buffer_bytes)
         {
             self.coverage.hit("volume opened");
             self.on_volume_opened(at);
@@ -492,17 +499,21 @@ impl World {
     pub(crate) fn send_writer_messages(&mut self, epoch: VolumeEpoch) {
         let now_us = self.now_us;
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let Compute { writer, send_windows, is_paced, has_ticked, .. } = &mut self.computes[at];
+        let Compute { writer, send_windows, sends_to_quorum_first, has_ticked, .. } = &mut self.computes[at];
         let Some(writer) = writer else { return };
-        let pace = if *is_paced && !std::mem::take(has_ticked) { Pace::Leading } else { Pace::All };
-        let pace = if self.plan.is_pipelined { Pace::Pipelined(3) } else { pace };
+        let pace = if *sends_to_quorum_first && !std::mem::take(has_ticked) {
+            SendPacing::FastestQuorum
+        } else {
+            SendPacing::All
+        };
+        let pace = if self.plan.is_pipelined { SendPacing::Pipelined(3) } else { pace };
         let mut out = Vec::new();
         for pg in (0..writer.group_count() as u32).map(PgId::new) {
             let segments: Vec<SegmentId> = writer.segments(pg).map(|s| s.segment).collect();
             for segment in segments {
                 let to = Address { pg, segment };
                 let room = send_windows.entry(to).or_default();
-                while writer.is_due(to, pace) && room.try_reserve(now_us) {
+                while writer.is_send_due(to, pace) && room.try_reserve(now_us) {
                     let Some(message) = writer.poll_send(to) else { break };
                     out.push((to, message));
                 }
@@ -510,20 +521,20 @@ impl World {
         }
         for (to, message) in out {
             if let Some(host) = self.host_of_segment(to) {
-                self.send(Party::Compute(epoch), Party::Host(host), message);
+                self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
             }
         }
     }
 
     /// Returns the host of a segment that has been in any published membership.
     pub(crate) fn host_of_segment(&self, address: Address) -> Option<usize> {
-        self.metadata.nodes.get(&address.segment).map(|node| self.host_of(*node))
+        self.metadata.node_by_segment.get(&address.segment).map(|node| self.host_of_node(*node))
     }
 
     /// Chooses random pages for an MTR.
     pub(crate) fn random_pages(&mut self) -> Vec<PageId> {
-        let all = u64::from(self.config.groups) * self.config.segment_pages;
-        let count = 1 + self.rng.below(4);
+        let all = u64::from(self.config.group_count) * self.config.segment_pages;
+        let count = 1 + self.rng.next_below(4);
         let mut pages: Vec<PageId> = Vec::new();
         for _ in 0..count {
             let page = PageId::new(self.rng.next() % all);

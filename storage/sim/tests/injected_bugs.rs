@@ -35,7 +35,7 @@ fn page_store_bugs_are_caught() {
 
 #[test]
 fn discard_bugs_are_caught() {
-    for bug in [InjectedBug::DiscardedEarly, InjectedBug::TruncatedDiscardStored] {
+    for bug in [InjectedBug::PageDiscardedEarly, InjectedBug::TruncatedDiscardStored] {
         let bugs = SimBugs { protocol: bug, flush: FlushBug::None };
         let options = Options { bugs, has_discards: true, ..Options::default() };
         let found = SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
@@ -46,7 +46,7 @@ fn discard_bugs_are_caught() {
 
 #[test]
 fn a_pipelining_bug_is_caught() {
-    let bugs = SimBugs { protocol: InjectedBug::FirstBatchCoversAll, flush: FlushBug::None };
+    let bugs = SimBugs { protocol: InjectedBug::FirstAckCoversAllBatches, flush: FlushBug::None };
     let options = Options { bugs, is_pipelined: true, ..Options::default() };
     assert!(SEEDS.into_iter().any(|seed| run(seed, &options, Trace::Off).failure.is_some()));
 }
@@ -62,9 +62,9 @@ fn read_balancing_bugs_are_caught() {
 #[test]
 fn throttling_bugs_are_caught() {
     for bug in [
-        InjectedBug::WindowInBytes,
-        InjectedBug::BaseDelayNeverRenewed,
-        InjectedBug::LightSessionsThrottled,
+        InjectedBug::FixedThrottleWindow,
+        InjectedBug::BaseDelayNeverRemeasured,
+        InjectedBug::NonBulkSessionsThrottled,
         InjectedBug::PressureIgnored,
     ] {
         let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
@@ -77,26 +77,26 @@ fn state_machine_bugs_are_caught() {
     let by_chance = [
         InjectedBug::SclOverGaps,
         InjectedBug::AckBeforeFlush,
-        InjectedBug::VolatileEpoch,
-        InjectedBug::RecoverMinimum,
+        InjectedBug::EpochNotPersisted,
+        InjectedBug::RecoveryUsesLowestScl,
         InjectedBug::HistoryMerged,
         InjectedBug::HistoryDropped,
         InjectedBug::StaleGossipAccepted,
         InjectedBug::TruncateOnlySeenLsns,
-        InjectedBug::ReadsBehind,
+        InjectedBug::LaggingSegmentServesReads,
         InjectedBug::VdlIgnoresCpl,
     ];
     // These bugs need several faults to coincide.
     let by_scripts = [
-        (InjectedBug::AckAtReadQuorum, Script::ThreeAndThree),
+        (InjectedBug::AckAtReadQuorum, Script::ThreeThreePartition),
         (InjectedBug::ReportBeforeSeal, Script::SealedWhileSlow),
         (InjectedBug::EpochCheckedOnlyAtReceipt, Script::SealedWhileSlow),
-        (InjectedBug::JoinerCountsEarly, Script::WipedWhileTwoLag),
+        (InjectedBug::JoiningSegmentCountsEarly, Script::WipedWhileTwoLag),
         (InjectedBug::TransferCommittedEarly, Script::WipedWhileTwoLag),
-        (InjectedBug::JoinPointPassed, Script::ReplacedWhileOnePauses),
-        (InjectedBug::TrailingSegmentsSkipped, Script::LeadersFallSilent),
-        (InjectedBug::TrimAfterOneFullSegment, Script::FullSegmentsAway),
-        (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsAway),
+        (InjectedBug::PgclPassesJoinLsn, Script::ReplacedWhileOnePauses),
+        (InjectedBug::TrailingSegmentsSkipped, Script::FastestSegmentsUnresponsive),
+        (InjectedBug::TrimAfterOneFullSegment, Script::FullSegmentsDown),
+        (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsDown),
     ];
     let by_scripts = by_scripts.map(|(bug, script)| (bug, Some(script)));
     let mut missed = Vec::new();
@@ -122,8 +122,8 @@ fn a_bug_in_transfers_from_several_peers_is_caught() {
 
 #[test]
 fn a_transfer_that_omits_pages_in_the_receivers_log_is_caught() {
-    let wrong = SimBugs { protocol: InjectedBug::PagesAboveSclSuffice, flush: FlushBug::None };
-    assert!(first_failing_seed(wrong, Some(Script::AwayForARound), SCRIPT_SEEDS).is_some());
+    let wrong = SimBugs { protocol: InjectedBug::TransferOmitsUncoalescedPages, flush: FlushBug::None };
+    assert!(first_failing_seed(wrong, Some(Script::DownWhileLogsWrap), SCRIPT_SEEDS).is_some());
 }
 
 #[test]
@@ -145,9 +145,9 @@ fn repair_bugs_are_caught() {
         (InjectedBug::RepairedSegmentsVoteEarly, Script::ZonePlusOneLost),
         (InjectedBug::TimeoutTreatedAsPublished, Script::ZonePlusOneLost),
         (InjectedBug::DeposedWriterPublishes, Script::DeposedWhileReplacing),
-        (InjectedBug::RepairWithoutReadQuorum, Script::TooManyGivenUp),
-        (InjectedBug::UnresponsiveTreatedAsLost, Script::GivenUpComeBack),
-        (InjectedBug::StaleMembershipTrusted, Script::GivenUpComeBack),
+        (InjectedBug::RepairWithoutReadQuorum, Script::FourAbandonedNodesReturn),
+        (InjectedBug::UnresponsiveTreatedAsLost, Script::ThreeAbandonedNodesReturn),
+        (InjectedBug::StaleMembershipTrusted, Script::ThreeAbandonedNodesReturn),
     ] {
         let options = Options {
             bugs: SimBugs { protocol: bug, flush: FlushBug::None },
@@ -167,9 +167,9 @@ fn archive_ownership_bugs_are_caught() {
         (InjectedBug::ArchiveTakenByCopy, "a copy owns its original's folder"),
         (InjectedBug::ArchiveListedBeforeSeal, "a confirmed object is void"),
         (InjectedBug::ArchiveSealIgnored, "a confirmed object is void"),
-        (InjectedBug::ArchiveUnfenced, "a folder mixes two histories"),
+        (InjectedBug::ArchiveFenceOmitted, "a folder mixes two histories"),
         (InjectedBug::ArchiveLsnTrusted, "a folder mixes two histories"),
-        (InjectedBug::ArchiveLeftSilently, "a folder is left without a note"),
+        (InjectedBug::ArchiveSwitchNotRecorded, "a folder is left without a note"),
         (InjectedBug::ArchiveRollbackIgnored, "a cluster's log is not in its folder"),
     ] {
         let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
@@ -184,8 +184,8 @@ fn growth_and_survey_bugs_are_caught() {
     let mut missed = Vec::new();
     for bug in [
         InjectedBug::LostResponseTreatedAsFailure,
-        InjectedBug::DeposedWriterGrows,
-        InjectedBug::GrowthTrustsStaleStore,
+        InjectedBug::DeposedWriterAddsGroup,
+        InjectedBug::AddGroupTrustsStaleStore,
         InjectedBug::GroupCountedWithoutQuorum,
         InjectedBug::SurveyStopsAtStoredCount,
         InjectedBug::SurveyKeepsStoredEpoch,
@@ -193,10 +193,10 @@ fn growth_and_survey_bugs_are_caught() {
         InjectedBug::AbandonedHistoryTrusted,
         InjectedBug::AbandonedGroupKept,
         InjectedBug::NoSurveyAfterSealing,
-        InjectedBug::GrowthUnconfirmed,
-        InjectedBug::GrowthHiddenOnSpares,
-        InjectedBug::EpochShared,
-        InjectedBug::ReadBeforeCopied,
+        InjectedBug::AddGroupSkipsEpochCheck,
+        InjectedBug::AddGroupCountsSpareNodes,
+        InjectedBug::RecoveriesShareEpoch,
+        InjectedBug::ReadBeforeRecordsCopied,
         InjectedBug::RepairReusesSegmentIds,
     ] {
         let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
@@ -219,12 +219,14 @@ fn idle_groups_get_no_messages_and_idling_bugs_are_caught() {
     };
     assert_eq!(failure(InjectedBug::None), "");
     assert!(failure(InjectedBug::IdleGroupsNotified).contains("an idle segment is sent messages"));
-    assert!(failure(InjectedBug::QuiescentUnconfirmed).contains("an idle segment cannot free its log"));
+    assert!(
+        failure(InjectedBug::QuiescentBeforeConfirmation).contains("an idle segment cannot free its log")
+    );
 }
 
 #[test]
 fn flush_bugs_are_caught() {
-    for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
+    for flush in [FlushBug::NeverFlushed, FlushBug::ErrorIgnored] {
         let wrong = SimBugs { protocol: InjectedBug::None, flush };
         assert!(
             first_failing_seed(wrong, None, SEEDS).is_some(),
@@ -243,15 +245,15 @@ fn reader_and_lease_bugs_are_caught() {
     check(InjectedBug::PartialMtrVisible, "a reader shows half a mini-transaction");
     check(InjectedBug::AppliedAboveVdl, "a reader shows what is not durable");
     check(InjectedBug::RecordsDroppedDuringFetch, "a reader's page is of another time");
-    check(InjectedBug::ReaderFloorsIgnored, "a reader reads below the floor");
+    check(InjectedBug::ReaderHorizonsIgnored, "a reader reads below the floor");
     check(InjectedBug::VacuumBeforeBarrier, "a reader's snapshot has lost rows");
     check(InjectedBug::NoBarrierAtStart, "a reader's snapshot has lost rows");
     check(InjectedBug::OldAppointmentObeyed, "a sound writer is deposed");
-    check(InjectedBug::AppointedWithoutResponse, "two instances lead in one term");
+    check(InjectedBug::FailedAppointmentAdopted, "two instances lead in one term");
     check(InjectedBug::DeposedWithoutChallenge, "a sound writer is deposed");
     check(InjectedBug::ReadLeaseNotAwaited, "an instance answers that is not the writer");
-    check(InjectedBug::ConfirmedUnderAnyEpoch, "an instance answers that is not the writer");
-    check(InjectedBug::ConfirmedByOldResponses, "an instance answers that is not the writer");
+    check(InjectedBug::LeaseConfirmedUnderAnyEpoch, "an instance answers that is not the writer");
+    check(InjectedBug::LeaseConfirmedByOldResponses, "an instance answers that is not the writer");
     check(InjectedBug::LeaseCutShort, "an instance answers that is not the writer");
     check(InjectedBug::DeposedLeaseRenewed, "an instance answers that is not the writer");
 }

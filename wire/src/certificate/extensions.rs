@@ -30,7 +30,7 @@ pub(crate) fn extensions(certificate: &[u8]) -> Vec<(String, String, bool)> {
         let (number, bytes) = (extn_id.to_string(), extn_value.as_bytes());
         match describe_extension(&number, bytes) {
             Some((name, parts)) => (name.into(), parts.join(", ").replace('\0', "\\0"), *critical),
-            None => (number, hexadecimal(bytes), *critical),
+            None => (number, format_hex(bytes), *critical),
         }
     };
     parsed.tbs_certificate().extensions().into_iter().flatten().map(row).collect()
@@ -40,7 +40,7 @@ fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<S
     Some(match number.strip_prefix("2.5.29.")? {
         "14" => (
             "subjectKeyIdentifier",
-            vec![hexadecimal(SubjectKeyIdentifier::from_der(bytes).ok()?.0.as_bytes())],
+            vec![format_hex(SubjectKeyIdentifier::from_der(bytes).ok()?.0.as_bytes())],
         ),
         "15" => {
             let bits = KeyUsage::from_der(bytes).ok()?.0.bits();
@@ -59,7 +59,7 @@ fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<S
         }
         "35" => (
             "authorityKeyIdentifier",
-            vec![hexadecimal(AuthorityKeyIdentifier::from_der(bytes).ok()?.key_identifier?.as_bytes())],
+            vec![format_hex(AuthorityKeyIdentifier::from_der(bytes).ok()?.key_identifier?.as_bytes())],
         ),
         "37" => (
             "extendedKeyUsage",
@@ -67,7 +67,7 @@ fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<S
                 .ok()?
                 .0
                 .iter()
-                .map(|oid| purpose(&oid.to_string()).into())
+                .map(|oid| key_purpose_name(&oid.to_string()).into())
                 .collect(),
         ),
         _ => return None,
@@ -90,7 +90,7 @@ fn alternative_name(name: &GeneralName) -> Option<String> {
     })
 }
 
-fn purpose(number: &str) -> &str {
+fn key_purpose_name(number: &str) -> &str {
     match number.strip_prefix("1.3.6.1.5.5.7.3.") {
         Some("1") => "TLS Web Server Authentication",
         Some("2") => "TLS Web Client Authentication",
@@ -100,6 +100,6 @@ fn purpose(number: &str) -> &str {
     }
 }
 
-fn hexadecimal(bytes: &[u8]) -> String {
+fn format_hex(bytes: &[u8]) -> String {
     Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02X}"))).join(":")
 }

@@ -8,11 +8,11 @@ use tokio::io::AsyncWriteExt;
 
 /// How long a drained connection keeps reading input. Closing it with unread input would reset it, and routers would
 /// drop its last responses.
-const LINGER: Duration = Duration::from_secs(5);
+const LINGER_TIME: Duration = Duration::from_secs(5);
 
 impl<S: Transport> Connection<S> {
     /// Closes a drained connection, telling the client that nothing after its last transaction was executed.
-    async fn end_drained(mut self) {
+    async fn close_drained_connection(mut self) {
         let error = PgError::new(code::ADMIN_SHUTDOWN, "terminating connection because a server is stopping")
             .detail("The session was between transactions.");
         self.send_fatal_error(&error).await;
@@ -21,28 +21,28 @@ impl<S: Transport> Connection<S> {
         drop(self.handover);
         let (mut outgoing, mut incoming) = self.output.into_parts();
         let closed = async {
-            outgoing.half.shutdown().await?;
-            tokio::io::copy(&mut incoming.half, &mut tokio::io::sink()).await
+            outgoing.write_half.shutdown().await?;
+            tokio::io::copy(&mut incoming.read_half, &mut tokio::io::sink()).await
         };
-        let _closed_here = tokio::time::timeout(LINGER, closed).await;
+        let _closed_here = tokio::time::timeout(LINGER_TIME, closed).await;
     }
 
     /// Hands the connection over to the next instance, or tells the client why that is not possible.
     pub(super) async fn hand_over(mut self) {
         if self.handover.is_drained() {
-            return self.end_drained().await;
+            return self.close_drained_connection().await;
         }
-        let mut moved = match self.movable.and_then(|()| self.session.export_for_move()) {
+        let mut moved = match self.handover_support.and_then(|()| self.session.export_for_move()) {
             Ok(moved) => moved,
             Err(reason) => return drop(self.end_unmovable_session(reason).await),
         };
-        self.handover.record_reason(&self.session, "connection lost or stalled");
+        self.handover.record_failure_reason(&self.session, "connection lost or stalled");
         let position = self.session.required_lsn_for_move();
-        let stopped = self.handover.stop(&self.instance, &moved, position).await;
+        let stopped = self.handover.stop_and_wait(&self.instance, &moved, position).await;
         if let Err(reason) = stopped {
-            return self.end_unmovable_session(reason).await.finish(None);
+            return self.end_unmovable_session(reason).await.submit_connection(None);
         }
-        let notified = match self.session.pending_notifications() {
+        let notified = match self.session.pending_notifications_end() {
             Some(end) => self.send_notifications(end).await,
             None => Ok(()),
         };
@@ -56,9 +56,9 @@ impl<S: Transport> Connection<S> {
             handover,
             instance: _,
             // This was checked above.
-            movable: _,
+            handover_support: _,
             // A connection that is skipping to a Sync does not stop for a handover.
-            skip_to_sync: _,
+            is_skipping_to_sync: _,
             // This only delays responses, and all of them have been written.
             is_mid_pipeline: _,
         } = self;
@@ -66,16 +66,17 @@ impl<S: Transport> Connection<S> {
         drop(session);
         // The stream is consumed here, so this process cannot encrypt another record.
         let (outgoing, incoming) = output.into_parts();
-        let detached = if is_ready { incoming.half.unsplit(outgoing.half).detach().ok() } else { None };
+        let detached =
+            if is_ready { incoming.read_half.unsplit(outgoing.write_half).detach().ok() } else { None };
         let (input, routers) = (incoming.bytes.into(), handover.routers());
-        handover.finish(detached.map(|(socket, tls)| {
+        handover.submit_connection(detached.map(|(socket, tls)| {
             (socket, MovedConnection { session: moved, tls, manifest: None, routers, input })
         }));
     }
 
     /// Tells the client why its session cannot move, and ends it.
     async fn end_unmovable_session(mut self, reason: &'static str) -> HandoverHandle {
-        self.handover.record_reason(&self.session, reason);
+        self.handover.record_failure_reason(&self.session, reason);
         self.send_fatal_error(&switchover_error(reason)).await;
         self.session.log_disconnection();
         drop(self.session);
@@ -85,7 +86,7 @@ impl<S: Transport> Connection<S> {
     /// Prepares a connection that was handed over to this instance, and wakes it. Notifications may have been queued
     /// for it before it could be woken.
     pub(crate) fn resume(&mut self) {
-        self.connect_notices();
+        self.install_notice_callback();
         self.output.input().wakeup.raise();
     }
 }

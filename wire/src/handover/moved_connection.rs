@@ -11,7 +11,7 @@ use std::io;
 /// The prefix of a serialized connection that has TLS or advisory locks. Release 0.4.0 ignores unknown fields, and
 /// would continue without encryption or without the locks. This byte is not valid JSON, so that release closes the
 /// connection instead.
-const NEEDS_ALL_FIELDS: &[u8] = b"!";
+const INCOMPATIBLE_FORMAT_PREFIX: &[u8] = b"!";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MovedConnection {
@@ -31,7 +31,8 @@ pub(crate) struct MovedConnection {
 impl MovedConnection {
     /// Encodes the connection as a line of JSON, followed by the unprocessed input.
     pub(super) fn encode(self) -> SecretBytes {
-        let mark = if self.tls.is_some() || self.session.holds_locks() { NEEDS_ALL_FIELDS } else { b"" };
+        let mark =
+            if self.tls.is_some() || self.session.holds_locks() { INCOMPATIBLE_FORMAT_PREFIX } else { b"" };
         let mut bytes = SecretBytes::from(mark.to_vec());
         serde_json::to_writer(&mut bytes, &self).expect("a session is JSON");
         bytes.append(b"\n");
@@ -40,7 +41,7 @@ impl MovedConnection {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let bytes = bytes.strip_prefix(NEEDS_ALL_FIELDS).unwrap_or(bytes);
+        let bytes = bytes.strip_prefix(INCOMPATIBLE_FORMAT_PREFIX).unwrap_or(bytes);
         let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(io::ErrorKind::UnexpectedEof)?;
         // Discard the parser's error, because it may quote secret values.
         let line = serde_json::from_slice(&bytes[..end]).map_err(|_| io::ErrorKind::InvalidData)?;

@@ -13,7 +13,7 @@ const NAMES_PER_REASON: usize = 10;
 
 /// The outcomes of the sessions of an instance that has stepped down.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct MoveReport {
+pub struct HandoverReport {
     /// The number of sessions that the next instance resumed.
     pub moved: usize,
     /// The sessions that ended instead, by reason.
@@ -31,7 +31,7 @@ pub struct EndedSessions {
 
 /// The information about a handover that the next instance needs before it runs any statement. It contains no secrets.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Manifest {
+pub struct HandoverManifest {
     /// A random ID of the handover.
     pub(super) number: u64,
     /// The number of sessions that are being handed over.
@@ -39,10 +39,10 @@ pub struct Manifest {
     pub(super) lock_holders: usize,
     /// How many of the sessions LISTEN on a channel. Release 0.5.0 does not send this.
     pub(super) listeners: Option<usize>,
-    pub(super) report: MoveReport,
+    pub(super) report: HandoverReport,
 }
 
-impl Manifest {
+impl HandoverManifest {
     fn awaits_listeners(&self) -> bool {
         self.listeners.unwrap_or(self.sessions) > 0
     }
@@ -52,11 +52,11 @@ impl Manifest {
 /// arrived, and notifications are retained until all listening sessions have arrived.
 #[derive(Default)]
 pub(crate) struct HandoverReceiver {
-    expected: Mutex<Option<Manifest>>,
+    expected_manifest: Mutex<Option<HandoverManifest>>,
     changed: Condvar,
 }
 
-impl MoveReport {
+impl HandoverReport {
     pub(super) fn record_ended(&mut self, session: String, reason: &str) {
         tracing::info!(%session, reason, "a session could not move");
         let ended = self.ended.entry(reason.into()).or_default();
@@ -68,10 +68,10 @@ impl MoveReport {
 impl HandoverReceiver {
     /// Sets which handover this instance expects. If sessions of the previous handover arrive later, those that hold
     /// advisory locks or LISTEN are rejected.
-    pub(crate) fn set_expected(&self, instance: &Instance, manifest: Option<Manifest>) {
-        let mut expected = self.expected.lock();
+    pub(crate) fn set_expected_manifest(&self, instance: &Instance, manifest: Option<HandoverManifest>) {
+        let mut expected = self.expected_manifest.lock();
         match &manifest {
-            Some(Manifest { lock_holders: 0, .. }) => instance.thaw_advisory_locks(),
+            Some(HandoverManifest { lock_holders: 0, .. }) => instance.thaw_advisory_locks(),
             // Without a manifest, this instance's own sessions are about to leave.
             _ => instance.freeze_advisory_locks(),
         }
@@ -80,7 +80,7 @@ impl HandoverReceiver {
             _ => instance.release_notifications(),
         }
         // Without this, a server that has no router would number its process IDs from 1 again.
-        if let Some(Manifest { number, sessions: 1.., .. }) = &manifest {
+        if let Some(HandoverManifest { number, sessions: 1.., .. }) = &manifest {
             instance.seed_process_ids(*number);
         }
         *expected = manifest;
@@ -100,9 +100,9 @@ impl HandoverReceiver {
         // Resume outside the mutex, because a login can wait for a transaction that is waiting for advisory locks to be
         // unfrozen.
         let session = Session::resume(instance, moved);
-        let mut expected = self.expected.lock();
+        let mut expected = self.expected_manifest.lock();
         let manifest = expected.as_mut().filter(|manifest| Some(manifest.number) == number);
-        let is_in_time = |manifest: &Manifest| {
+        let is_in_time = |manifest: &HandoverManifest| {
             (!holds_locks || manifest.lock_holders > 0) && (!listens || manifest.awaits_listeners())
         };
         let Some(manifest) = manifest.filter(|manifest| is_in_time(manifest)) else {
@@ -139,17 +139,18 @@ impl HandoverReceiver {
 
     /// Waits until all sessions of a handover have arrived, or none has arrived for `timeout`. Returns `None` if
     /// another handover has begun meanwhile.
-    pub(crate) fn finish(
+    pub(crate) fn wait_for_sessions(
         &self,
         instance: &Instance,
-        manifest: &Manifest,
+        manifest: &HandoverManifest,
         timeout: Duration,
-    ) -> Option<MoveReport> {
-        let mut expected = self.expected.lock();
+    ) -> Option<HandoverReport> {
+        let mut expected = self.expected_manifest.lock();
         while expected.as_ref().is_some_and(|now| now.number == manifest.number && now.sessions > 0)
             && !self.changed.wait_for(&mut expected, timeout).timed_out()
         {}
-        let Manifest { sessions, mut report, .. } = expected.take_if(|now| now.number == manifest.number)?;
+        let HandoverManifest { sessions, mut report, .. } =
+            expected.take_if(|now| now.number == manifest.number)?;
         instance.thaw_advisory_locks();
         instance.release_notifications();
         if sessions > 0 {

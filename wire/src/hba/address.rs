@@ -80,7 +80,8 @@ impl AddressMatch {
             }),
             Self::Network { address, mask } => is_in_network(client, *address, *mask),
             Self::Name(pattern) => {
-                let name = client_name.get_or_init(|| redoubt_session::blocking(|| confirmed_name(client)));
+                let name =
+                    client_name.get_or_init(|| redoubt_session::blocking(|| verified_host_name(client)));
                 let pattern = pattern.to_ascii_lowercase();
                 name.as_ref().is_some_and(|name| {
                     *name == pattern || pattern.starts_with('.') && name.ends_with(&pattern)
@@ -107,7 +108,7 @@ fn is_in_network(client: IpAddr, network: IpAddr, mask: IpAddr) -> bool {
 
 /// Returns the client's host name. The owner of an address controls its reverse DNS record, so the name is accepted
 /// only if it resolves back to the address.
-fn confirmed_name(client: IpAddr) -> Option<String> {
+fn verified_host_name(client: IpAddr) -> Option<String> {
     let name = dns_lookup::lookup_addr(&client).ok().filter(|name| name.parse::<IpAddr>().is_err())?;
     let mut addresses = (name.as_str(), 0).to_socket_addrs().ok()?;
     addresses.any(|address| address.ip() == client).then(|| name.to_ascii_lowercase())

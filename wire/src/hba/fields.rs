@@ -18,19 +18,19 @@ pub(crate) type Field = Vec<Token>;
 
 impl Token {
     /// Compiles the token as a regular expression if it begins with a slash.
-    pub(crate) fn pattern(&self) -> Result<Option<Regex>, String> {
+    pub(crate) fn compile_regex(&self) -> Result<Option<Regex>, String> {
         let compile =
             |pattern| Regex::new(pattern).map_err(|_| format!("invalid regular expression \"{pattern}\""));
         self.text.strip_prefix('/').map(compile).transpose()
     }
 
-    pub(crate) fn unquoted(&self) -> Option<&str> {
+    pub(crate) fn as_keyword(&self) -> Option<&str> {
         (!self.is_quoted).then_some(&self.text)
     }
 }
 
 /// Splits a file's text into records (logical lines). Returns each record's first line number and its fields.
-pub(super) fn records(text: &str) -> Vec<(i32, Vec<Field>)> {
+pub(super) fn tokenize_records(text: &str) -> Vec<(i32, Vec<Field>)> {
     let (mut records, mut lines) = (Vec::new(), (1..).zip(text.lines()));
     while let Some((number, first)) = lines.next() {
         let mut line = first.to_owned();
@@ -38,17 +38,21 @@ pub(super) fn records(text: &str) -> Vec<(i32, Vec<Field>)> {
             line.pop();
             line.extend(lines.next().map(|(_, next)| next));
         }
-        records.push((number, split(without_comment(&line))));
+        records.push((number, split_fields(without_comment(&line))));
     }
     records.retain(|(_, fields)| !fields.is_empty());
     records
 }
 
 /// Replaces each `@file` by the tokens in that file.
-pub(super) fn expand(tokens: Vec<Token>, directory: &Path, depth: u32) -> Result<Vec<Token>, String> {
+pub(super) fn expand_file_references(
+    tokens: Vec<Token>,
+    directory: &Path,
+    depth: u32,
+) -> Result<Vec<Token>, String> {
     let mut expanded = Vec::new();
     for token in tokens {
-        let Some(name) = token.unquoted().and_then(|text| text.strip_prefix('@')) else {
+        let Some(name) = token.as_keyword().and_then(|text| text.strip_prefix('@')) else {
             expanded.push(token);
             continue;
         };
@@ -58,8 +62,8 @@ pub(super) fn expand(tokens: Vec<Token>, directory: &Path, depth: u32) -> Result
         let path = directory.join(name);
         let text = std::fs::read_to_string(&path)
             .map_err(|error| format!("could not open secondary authentication file \"@{name}\": {error}"))?;
-        let inner = records(&text).into_iter().flat_map(|(_, fields)| fields.concat()).collect();
-        expanded.extend(expand(inner, path.parent().unwrap_or(directory), depth + 1)?);
+        let inner = tokenize_records(&text).into_iter().flat_map(|(_, fields)| fields.concat()).collect();
+        expanded.extend(expand_file_references(inner, path.parent().unwrap_or(directory), depth + 1)?);
     }
     Ok(expanded)
 }
@@ -73,7 +77,7 @@ fn without_comment(line: &str) -> &str {
     &line[..start.unwrap_or(line.len())]
 }
 
-fn split(line: &str) -> Vec<Field> {
+fn split_fields(line: &str) -> Vec<Field> {
     let is_separator = |c: &char| c.is_whitespace() || *c == ',';
     let (mut fields, mut field, mut rest) = (Vec::new(), Field::new(), line.chars().peekable());
     while let Some(&first) = rest.peek() {

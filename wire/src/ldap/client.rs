@@ -15,18 +15,18 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::codec::FramedRead;
 
-const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
-const NO_ATTRIBUTES: &str = "1.1";
+const START_TLS_OID: &str = "1.3.6.1.4.1.1466.20037";
+const NO_ATTRIBUTES_OID: &str = "1.1";
 /// The environment variable that names the trusted CA certificates. It is OpenLDAP's, and so also applies to
 /// PostgreSQL.
-const AUTHORITIES_VARIABLE: &str = "LDAPTLS_CACERT";
+const CA_CERT_ENV_VAR: &str = "LDAPTLS_CACERT";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 pub(super) struct Client {
     stream: FramedRead<Box<dyn Stream>, LdapCodec>,
-    last_id: i32,
+    last_message_id: i32,
 }
 
 impl Client {
@@ -41,17 +41,17 @@ impl Client {
             Encryption::StartTls => {
                 plain
                     .send(LdapOp::ExtendedRequest(LdapExtendedRequest {
-                        name: START_TLS.into(),
+                        name: START_TLS_OID.into(),
                         value: None,
                     }))
                     .await?;
                 let LdapOp::ExtendedResponse(response) = plain.receive().await? else {
-                    return Err(unexpected());
+                    return Err(unexpected_response_error());
                 };
                 check_result(&response.res, "could not start TLS").map_err(Error::other)?;
             }
         }
-        let connector = tokio::task::spawn_blocking(connector).await??;
+        let connector = tokio::task::spawn_blocking(tls_connector).await??;
         let name = ServerName::try_from(host.to_owned()).map_err(Error::other)?;
         // Any data received before the TLS handshake is dropped with the buffer.
         connector.connect(name, plain.stream.into_inner()).await.map(Client::from_stream)
@@ -60,11 +60,13 @@ impl Client {
     pub(super) async fn bind(&mut self, name: &str, password: &[u8]) -> Result<()> {
         let request =
             LdapBindRequest { version: 3, dn: name.into(), cred: LdapBindCred::Simple(String::new()) };
-        let mut message = self.next_message(LdapOp::BindRequest(request));
+        let mut message = self.build_message(LdapOp::BindRequest(request));
         // A password is bytes in any encoding (RFC 4511, section 4.2), but `ldap3_proto` takes only UTF-8.
         set_last_value(&mut message, password);
         self.write(message).await?;
-        let LdapOp::BindResponse(response) = self.receive().await? else { return Err(unexpected()) };
+        let LdapOp::BindResponse(response) = self.receive().await? else {
+            return Err(unexpected_response_error());
+        };
         check_result(&response.res, &format!("could not bind as \"{name}\""))
     }
 
@@ -83,22 +85,24 @@ impl Client {
             timelimit: 0,
             typesonly: false,
             filter,
-            attrs: vec![NO_ATTRIBUTES.into()],
+            attrs: vec![NO_ATTRIBUTES_OID.into()],
         };
         self.send(LdapOp::SearchRequest(request)).await?;
         let mut found = None;
         loop {
             match self.receive().await? {
                 LdapOp::SearchResultEntry(entry) if found.is_none() => found = Some(entry.dn),
-                LdapOp::SearchResultEntry(_) => return Err(denied("the user is not unique")),
+                LdapOp::SearchResultEntry(_) => {
+                    return Err(permission_denied_error("the user is not unique"));
+                }
                 LdapOp::SearchResultReference(_) => {}
                 LdapOp::SearchResultDone(result) => {
                     check_result(&result, "could not search")?;
                     return found
                         .filter(|name| !name.is_empty())
-                        .ok_or_else(|| denied("the user does not exist"));
+                        .ok_or_else(|| permission_denied_error("the user does not exist"));
                 }
-                _ => return Err(unexpected()),
+                _ => return Err(unexpected_response_error()),
             }
         }
     }
@@ -111,17 +115,17 @@ impl Client {
     }
 
     fn from_stream(stream: impl Stream + 'static) -> Client {
-        Client { stream: FramedRead::new(Box::new(stream), LdapCodec::default()), last_id: 0 }
+        Client { stream: FramedRead::new(Box::new(stream), LdapCodec::default()), last_message_id: 0 }
     }
 
     async fn send(&mut self, op: LdapOp) -> Result<()> {
-        let message = self.next_message(op);
+        let message = self.build_message(op);
         self.write(message).await
     }
 
-    fn next_message(&mut self, op: LdapOp) -> StructureTag {
-        self.last_id += 1;
-        LdapMsg { msgid: self.last_id, op, ctrl: Vec::new() }.into()
+    fn build_message(&mut self, op: LdapOp) -> StructureTag {
+        self.last_message_id += 1;
+        LdapMsg { msgid: self.last_message_id, op, ctrl: Vec::new() }.into()
     }
 
     async fn write(&mut self, message: StructureTag) -> Result<()> {
@@ -133,7 +137,7 @@ impl Client {
 
     async fn receive(&mut self) -> Result<LdapOp> {
         let message = self.stream.next().await.ok_or(ErrorKind::UnexpectedEof)??;
-        if message.msgid == self.last_id { Ok(message.op) } else { Err(unexpected()) }
+        if message.msgid == self.last_message_id { Ok(message.op) } else { Err(unexpected_response_error()) }
     }
 }
 
@@ -146,11 +150,11 @@ fn set_last_value(element: &mut StructureTag, value: &[u8]) {
 
 /// Builds the TLS connector. The CA certificates are read for each connection, so that renewed ones take effect
 /// immediately.
-fn connector() -> Result<tokio_rustls::TlsConnector> {
-    let authorities: Vec<_> = match std::env::var_os(AUTHORITIES_VARIABLE) {
+fn tls_connector() -> Result<tokio_rustls::TlsConnector> {
+    let authorities: Vec<_> = match std::env::var_os(CA_CERT_ENV_VAR) {
         Some(path) => CertificateDer::pem_file_iter(path)
             .and_then(Iterator::collect)
-            .map_err(|error| Error::other(format!("{AUTHORITIES_VARIABLE}: {error}")))?,
+            .map_err(|error| Error::other(format!("{CA_CERT_ENV_VAR}: {error}")))?,
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut roots = rustls::RootCertStore::empty();
@@ -166,14 +170,14 @@ fn check_result(result: &LdapResult, failure: &str) -> Result<()> {
     match result.code {
         LdapResultCode::Success => Ok(()),
         LdapResultCode::Busy | LdapResultCode::Unavailable => Err(Error::other(reason())),
-        _ => Err(denied(&reason())),
+        _ => Err(permission_denied_error(&reason())),
     }
 }
 
-fn denied(reason: &str) -> Error {
+fn permission_denied_error(reason: &str) -> Error {
     Error::new(ErrorKind::PermissionDenied, reason)
 }
 
-fn unexpected() -> Error {
+fn unexpected_response_error() -> Error {
     Error::other("the server has sent an unexpected message")
 }

@@ -5,7 +5,7 @@
 
 use ldap3_proto::proto::{LdapFilter, LdapMatchingRuleAssertion, LdapSubstringFilter};
 
-pub(super) const PLACEHOLDER: &str = "$username";
+pub(super) const USERNAME_PLACEHOLDER: &str = "$username";
 const MAX_DEPTH: usize = 32;
 
 /// Parses a filter, or returns `None` if it is invalid. The outer parentheses are optional.
@@ -15,20 +15,20 @@ pub(super) fn parse(text: &str, user: &str) -> Option<LdapFilter> {
     let text = older_escapes.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
     let text = if text.trim_start().starts_with('(') { text } else { format!("({text})") };
     let mut rest = text.trim();
-    filter(&mut rest, user, MAX_DEPTH).filter(|_| rest.is_empty())
+    parse_filter(&mut rest, user, MAX_DEPTH).filter(|_| rest.is_empty())
 }
 
-fn filter(rest: &mut &str, user: &str, depth: usize) -> Option<LdapFilter> {
+fn parse_filter(rest: &mut &str, user: &str, depth: usize) -> Option<LdapFilter> {
     let inner = rest.strip_prefix('(')?;
     let Some(operands) = inner.strip_prefix(['&', '|', '!']) else {
         let (text, after) = inner.split_once(')').filter(|(text, _)| !text.contains('('))?;
         *rest = after.trim_start();
-        return comparison(text, user);
+        return parse_comparison(text, user);
     };
     *rest = operands.trim_start();
     let mut parts = Vec::new();
     while !rest.starts_with(')') {
-        parts.push(filter(rest, user, depth.checked_sub(1)?)?);
+        parts.push(parse_filter(rest, user, depth.checked_sub(1)?)?);
     }
     *rest = rest[1..].trim_start();
     match (&inner[..1], parts.len()) {
@@ -39,7 +39,7 @@ fn filter(rest: &mut &str, user: &str, depth: usize) -> Option<LdapFilter> {
     }
 }
 
-fn comparison(text: &str, user: &str) -> Option<LdapFilter> {
+fn parse_comparison(text: &str, user: &str) -> Option<LdapFilter> {
     let (left, right) = text.split_once('=')?;
     let name = left.strip_suffix(['<', '>', '~', ':']).unwrap_or(left);
     let operator = &left[name.len()..];
@@ -47,7 +47,7 @@ fn comparison(text: &str, user: &str) -> Option<LdapFilter> {
     if name.is_empty() || !name.chars().all(is_allowed) {
         return None;
     }
-    let pieces = right.split('*').map(|piece| value(piece, user)).collect::<Option<Vec<_>>>()?;
+    let pieces = right.split('*').map(|piece| parse_value(piece, user)).collect::<Option<Vec<_>>>()?;
     let given = |piece: &str| (!piece.is_empty()).then(|| piece.to_owned());
     Some(match (operator, &pieces[..]) {
         ("", _) if right == "*" => LdapFilter::Present(name.into()),
@@ -73,8 +73,8 @@ fn comparison(text: &str, user: &str) -> Option<LdapFilter> {
     })
 }
 
-fn value(text: &str, user: &str) -> Option<String> {
-    Some(text.split(PLACEHOLDER).map(unescape).collect::<Option<Vec<_>>>()?.join(user))
+fn parse_value(text: &str, user: &str) -> Option<String> {
+    Some(text.split(USERNAME_PLACEHOLDER).map(unescape).collect::<Option<Vec<_>>>()?.join(user))
 }
 
 /// Decodes escapes, where a backslash and two hexadecimal digits represent a byte.

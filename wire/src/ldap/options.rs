@@ -1,6 +1,6 @@
 //! The options of an `ldap` rule.
 
-use super::{Encryption, LdapConfig, Mode, filter};
+use super::{BindMode, Encryption, LdapConfig, filter};
 use ldap3_proto::proto::LdapSearchScope;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -61,19 +61,19 @@ impl LdapConfig {
         Ok(LdapConfig {
             servers,
             encryption,
-            mode: mode(&options)?,
-            digest: Sha256::digest(words.join("\n")).into(),
+            mode: parse_bind_mode(&options)?,
+            options_digest: Sha256::digest(words.join("\n")).into(),
         })
     }
 }
 
-fn mode(options: &Options<'_>) -> Result<Mode, String> {
+fn parse_bind_mode(options: &Options<'_>) -> Result<BindMode, String> {
     let has_any = |names: &[&str]| names.iter().any(|name| options.contains_key(name));
     let text = |name| options.get(name).cloned().unwrap_or_default();
     if has_any(&SIMPLE_BIND_OPTIONS) {
         return match has_any(&SEARCH_OPTIONS) {
             true => Err("cannot mix options for simple bind and search+bind modes".into()),
-            false => Ok(Mode::SimpleBind { prefix: text("ldapprefix"), suffix: text("ldapsuffix") }),
+            false => Ok(BindMode::SimpleBind { prefix: text("ldapprefix"), suffix: text("ldapsuffix") }),
         };
     }
     let base = options.get("ldapbasedn").cloned().ok_or(
@@ -84,7 +84,9 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
             return Err("cannot use ldapsearchattribute together with ldapsearchfilter".into());
         }
         (None, Some(filter)) => filter.clone(),
-        (attribute, None) => format!("({}={})", attribute.map_or("uid", String::as_str), filter::PLACEHOLDER),
+        (attribute, None) => {
+            format!("({}={})", attribute.map_or("uid", String::as_str), filter::USERNAME_PLACEHOLDER)
+        }
     };
     filter::parse(&filter, "user").ok_or_else(|| format!("invalid LDAP search filter \"{filter}\""))?;
     let scope = match options.get("ldapscope").map(|scope| scope.to_ascii_lowercase()).as_deref() {
@@ -94,7 +96,7 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
         Some("base") => LdapSearchScope::Base,
         Some(other) => return Err(format!("invalid scope \"{other}\" in LDAP URL")),
     };
-    Ok(Mode::Search {
+    Ok(BindMode::Search {
         base,
         scope,
         filter,

@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CipherSuite, ContentType, SupportedCipherSuite};
 /// The size of a record header: type, version and length.
 pub(super) const HEADER_BYTES: usize = 5;
 /// The version in a record header: TLS 1.2, which TLS 1.3 records also use.
-const VERSION: [u8; 2] = [3, 3];
+const RECORD_VERSION: [u8; 2] = [3, 3];
 const MAX_PLAINTEXT_BYTES: usize = 1 << 14;
 const TAG_BYTES: usize = 16;
 const SEQUENCE_BYTES: usize = size_of::<u64>();
@@ -29,7 +29,7 @@ pub(super) fn record_bytes(header: &[u8; HEADER_BYTES]) -> usize {
 impl Cipher {
     /// Creates a cipher. Returns `None` for an unknown suite, or a key of the wrong length.
     pub(super) fn new(suite: SupportedCipherSuite, key: &[u8], iv: [u8; NONCE_LEN]) -> Option<Self> {
-        let (algorithm, explicit_nonce_bytes) = algorithm_of(suite.suite())?;
+        let (algorithm, explicit_nonce_bytes) = aead_algorithm(suite.suite())?;
         let key = LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?);
         Some(Self { key, iv, is_tls13: suite.tls13().is_some(), explicit_nonce_bytes })
     }
@@ -41,7 +41,7 @@ impl Cipher {
         let length = explicit_nonce.len() + payload.len() + usize::from(self.is_tls13) + TAG_BYTES;
         let [high, low] = u16::try_from(length).expect("data is cut into records").to_be_bytes();
         let outer_type = if self.is_tls13 { ContentType::ApplicationData } else { typ };
-        let header = [outer_type.into(), VERSION[0], VERSION[1], high, low];
+        let header = [outer_type.into(), RECORD_VERSION[0], RECORD_VERSION[1], high, low];
         output.reserve(HEADER_BYTES + length);
         output.extend_from_slice(&header);
         output.extend_from_slice(explicit_nonce);
@@ -62,7 +62,7 @@ impl Cipher {
         let max_expansion_bytes = if self.is_tls13 { 256 } else { 2048 };
         if self.is_tls13 && ContentType::from(header[0]) != ContentType::ApplicationData {
             Err(AlertDescription::UnexpectedMessage)
-        } else if !self.is_tls13 && header[1..3] != VERSION {
+        } else if !self.is_tls13 && header[1..3] != RECORD_VERSION {
             // TLS 1.3 ignores the version, but authenticates it with the rest of the header.
             Err(AlertDescription::ProtocolVersion)
         } else if record_bytes(header) > HEADER_BYTES + MAX_PLAINTEXT_BYTES + max_expansion_bytes {
@@ -131,7 +131,7 @@ impl Cipher {
 }
 
 /// Returns the suite's AEAD algorithm and the length of its explicit nonce.
-fn algorithm_of(suite: CipherSuite) -> Option<(&'static Algorithm, usize)> {
+fn aead_algorithm(suite: CipherSuite) -> Option<(&'static Algorithm, usize)> {
     use CipherSuite as C;
     Some(match suite {
         C::TLS13_AES_128_GCM_SHA256 => (&aead::AES_128_GCM, 0),
@@ -159,10 +159,10 @@ mod tests {
     /// A newer rustls must not negotiate a suite that is missing here. Release 0.5.0 encrypted with rustls, so a
     /// session handed over from it must continue with the same nonces.
     #[test]
-    fn every_suite_of_rustls_is_known_and_makes_the_same_records() {
+    fn every_rustls_suite_is_supported_and_produces_the_same_records() {
         let (key, iv, sequence) = ([7; 32], *b"twelve bytes", 0x0102_0304_0506);
         for &suite in ALL_CIPHER_SUITES {
-            let (algorithm, explicit_bytes) = algorithm_of(suite.suite()).expect("a known suite");
+            let (algorithm, explicit_bytes) = aead_algorithm(suite.suite()).expect("a known suite");
             let cipher = Cipher::new(suite, &key[..algorithm.key_len()], iv).expect("the key fits");
             let mut record = Vec::new();
             cipher.seal(sequence, ContentType::Alert, b"ab", &mut record);

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// The most data that is encrypted before it is written to the socket.
-const WRITE_BYTES: usize = 64 * 1024;
+const MAX_WRITE_BYTES: usize = 64 * 1024;
 /// After this many reads without application data, the task yields so that timers and interrupts can run.
 const READS_PER_POLL: usize = 8;
 
@@ -26,7 +26,7 @@ pub(super) struct Handshake {
 
 pub(super) struct MovableSocket {
     pub(super) socket: Socket,
-    pub(super) records: MovableRecordLayer,
+    pub(super) record_layer: MovableRecordLayer,
 }
 
 impl Handshake {
@@ -84,11 +84,11 @@ impl Handshake {
 
 impl MovableSocket {
     pub(super) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
-        Ok(Self { socket, records: MovableRecordLayer::resume(moved)? })
+        Ok(Self { socket, record_layer: MovableRecordLayer::resume(moved)? })
     }
 
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let unsent = &mut self.records.unsent;
+        let unsent = &mut self.record_layer.unsent_ciphertext;
         while !unsent.is_empty() {
             let sent = ready!(Pin::new(&mut self.socket).poll_write(context, unsent))?;
             *unsent = unsent.split_off(sent);
@@ -105,10 +105,10 @@ impl AsyncRead for MovableSocket {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         for _ in 0..READS_PER_POLL {
-            if this.records.read(output)? {
+            if this.record_layer.read(output)? {
                 return Poll::Ready(Ok(()));
             }
-            if ready!(pin!(this.socket.read_buf(this.records.receive_buffer())).poll(context))? == 0 {
+            if ready!(pin!(this.socket.read_buf(this.record_layer.receive_buffer())).poll(context))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
         }
@@ -125,8 +125,8 @@ impl AsyncWrite for MovableSocket {
     ) -> Poll<io::Result<usize>> {
         let mut taken = 0;
         while self.poll_send(context)?.is_ready() && taken < bytes.len() {
-            let piece = &bytes[taken..bytes.len().min(taken + WRITE_BYTES)];
-            self.records.write(piece)?;
+            let piece = &bytes[taken..bytes.len().min(taken + MAX_WRITE_BYTES)];
+            self.record_layer.write(piece)?;
             taken += piece.len();
         }
         if taken == 0 && !bytes.is_empty() { Poll::Pending } else { Poll::Ready(Ok(taken)) }
@@ -137,7 +137,7 @@ impl AsyncWrite for MovableSocket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.records.end(AlertDescription::CloseNotify);
+        self.record_layer.close_with_alert(AlertDescription::CloseNotify);
         ready!(self.poll_send(context))?;
         Pin::new(&mut self.socket).poll_shutdown(context)
     }

@@ -22,8 +22,8 @@ const KEY_UPDATE: u8 = 24;
 /// The size of a handshake message's header: type and length.
 const HANDSHAKE_HEADER_BYTES: usize = 4;
 /// The level of a warning alert.
-const WARNING: u8 = 1;
-const FATAL: u8 = 2;
+const ALERT_LEVEL_WARNING: u8 = 1;
+const ALERT_LEVEL_FATAL: u8 = 2;
 
 /// The cryptographic state of a TLS connection, for both directions.
 #[derive(Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(crate) struct MovedTls {
 /// The state of TLS 1.2 messages that span records. Release 0.5.0 cannot resume them, so a connection is not handed
 /// over in the middle of one.
 #[derive(Default, PartialEq)]
-struct Fragments {
+struct PartialMessages {
     /// The level (first byte) of an alert whose second byte has not arrived yet.
     alert_level: Option<u8>,
     /// The number of bytes of a renegotiation ClientHello received so far.
@@ -64,15 +64,15 @@ pub(super) struct MovableRecordLayer {
     decrypter: Cipher,
     encrypter: Cipher,
     /// Records that are not decrypted yet; the last may be incomplete.
-    received: BytesMut,
+    received_ciphertext: BytesMut,
     /// The decrypted rest of a record that did not fit in the reader's buffer.
     plaintext: BytesMut,
     /// Encrypted records waiting to be written to the socket.
-    pub(super) unsent: Vec<u8>,
-    fragments: Fragments,
+    pub(super) unsent_ciphertext: Vec<u8>,
+    partial_messages: PartialMessages,
     is_read_closed: bool,
     /// The alert, from either end, that ended the connection. Nothing is encrypted or decrypted after it.
-    ended_by: Option<AlertDescription>,
+    final_alert: Option<AlertDescription>,
 }
 
 impl MovedTls {
@@ -93,35 +93,36 @@ impl MovableRecordLayer {
             decrypter: state.receiving.cipher(suite).ok_or_else(unsupported)?,
             encrypter: state.sending.cipher(suite).ok_or_else(unsupported)?,
             state,
-            received: received[..].into(),
+            received_ciphertext: received[..].into(),
             plaintext: plaintext[..].into(),
-            unsent: Vec::new(),
-            fragments: Fragments::default(),
+            unsent_ciphertext: Vec::new(),
+            partial_messages: PartialMessages::default(),
             is_read_closed: false,
-            ended_by: None,
+            final_alert: None,
         })
     }
 
     /// Whether the record layer can be suspended for a handover: the connection is open, and all encrypted data has
     /// been sent.
     pub(super) fn can_suspend(&self) -> bool {
-        self.ended_by.is_none()
+        self.final_alert.is_none()
             && !self.is_read_closed
-            && self.unsent.is_empty()
-            && self.fragments == Fragments::default()
+            && self.unsent_ciphertext.is_empty()
+            && self.partial_messages == PartialMessages::default()
     }
 
     /// Consumes the record layer, and returns its state and keys for another process.
     pub(super) fn suspend(self) -> MovedTls {
         assert!(self.can_suspend(), "the next process could not continue");
-        let (received, plaintext) = (self.received.into(), self.plaintext.into());
+        let (received, plaintext) = (self.received_ciphertext.into(), self.plaintext.into());
         MovedTls { suite: self.suite.suite().into(), state: self.state, received, plaintext }
     }
 
     /// Returns the buffer for bytes from the socket, with enough capacity for the current record.
     pub(super) fn receive_buffer(&mut self) -> &mut BytesMut {
-        self.received.reserve(self.received.first_chunk().map_or(0, record_bytes).max(MIN_READ_BYTES));
-        &mut self.received
+        self.received_ciphertext
+            .reserve(self.received_ciphertext.first_chunk().map_or(0, record_bytes).max(MIN_READ_BYTES));
+        &mut self.received_ciphertext
     }
 
     /// Decrypts received data into `output`. Returns false if more bytes are needed. At the end of the stream, returns
@@ -130,15 +131,15 @@ impl MovableRecordLayer {
         let (room, kept) = (output.remaining(), self.plaintext.len().min(output.remaining()));
         output.put_slice(&self.plaintext[..kept]);
         self.plaintext.advance(kept);
-        while output.remaining() > 0 && !self.is_read_closed && self.ended_by.is_none() {
+        while output.remaining() > 0 && !self.is_read_closed && self.final_alert.is_none() {
             match self.open_record(output) {
                 Ok(true) => {}
                 Ok(false) => return Ok(output.remaining() < room),
-                Err(alert) => self.end(alert),
+                Err(alert) => self.close_with_alert(alert),
             }
         }
         // Data received before an error is delivered first.
-        if output.remaining() < room { Ok(true) } else { self.check().map(|()| true) }
+        if output.remaining() < room { Ok(true) } else { self.check_not_closed().map(|()| true) }
     }
 
     /// Encrypts data, and queues the records for sending.
@@ -153,21 +154,22 @@ impl MovableRecordLayer {
     }
 
     /// Ends the connection by encrypting a final alert, unless it has already ended.
-    pub(super) fn end(&mut self, alert: AlertDescription) {
-        let level = if alert == AlertDescription::CloseNotify { WARNING } else { FATAL };
+    pub(super) fn close_with_alert(&mut self, alert: AlertDescription) {
+        let level =
+            if alert == AlertDescription::CloseNotify { ALERT_LEVEL_WARNING } else { ALERT_LEVEL_FATAL };
         let _has_ended_before = self.seal(ContentType::Alert, &[level, alert.into()]);
-        self.ended_by.get_or_insert(alert);
+        self.final_alert.get_or_insert(alert);
     }
 
-    fn check(&self) -> io::Result<()> {
-        let Some(alert) = self.ended_by else { return Ok(()) };
+    fn check_not_closed(&self) -> io::Result<()> {
+        let Some(alert) = self.final_alert else { return Ok(()) };
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("TLS has ended with alert {alert:?}")))
     }
 
     fn seal(&mut self, typ: ContentType, payload: &[u8]) -> io::Result<()> {
-        self.check()?;
+        self.check_not_closed()?;
         let sequence = self.state.sending.next_sequence().ok_or(io::ErrorKind::InvalidData)?;
-        self.encrypter.seal(sequence, typ, payload, &mut self.unsent);
+        self.encrypter.seal(sequence, typ, payload, &mut self.unsent_ciphertext);
         Ok(())
     }
 
@@ -175,8 +177,8 @@ impl MovableRecordLayer {
     /// instead.
     fn update_sending_key(&mut self) -> io::Result<()> {
         let Some(suite) = self.suite.tls13() else {
-            self.end(AlertDescription::CloseNotify);
-            return self.check();
+            self.close_with_alert(AlertDescription::CloseNotify);
+            return self.check_not_closed();
         };
         self.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
         (self.encrypter, self.state.owes_key_update) = (self.state.sending.update(suite), false);
@@ -186,13 +188,13 @@ impl MovableRecordLayer {
     /// Decrypts the next record, and returns whether a complete one was available. Any number of records may carry no
     /// data: the RFCs set no limit, and Java requests a key update after every record until the response arrives.
     fn open_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
-        let Some(&header) = self.received.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
+        let Some(&header) = self.received_ciphertext.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
         self.decrypter.check_header(&header)?;
         let length = record_bytes(&header);
-        if length > self.received.len() {
+        if length > self.received_ciphertext.len() {
             return Ok(false);
         }
-        let mut record = self.received.split_to(length);
+        let mut record = self.received_ciphertext.split_to(length);
         let sequence = self.state.receiving.next_sequence().ok_or(AlertDescription::UnexpectedMessage)?;
         let (typ, content) = self.decrypter.open(sequence, header, &mut record[HEADER_BYTES..])?;
         match (typ, content, self.suite.tls13()) {
@@ -240,8 +242,8 @@ impl MovableRecordLayer {
     /// and the client decides whether to continue.
     fn on_renegotiation(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
         for &byte in fragment {
-            let Fragments { hello_received_bytes: received, hello_body_bytes: body, .. } =
-                &mut self.fragments;
+            let PartialMessages { hello_received_bytes: received, hello_body_bytes: body, .. } =
+                &mut self.partial_messages;
             match *received {
                 0 if byte != CLIENT_HELLO => return Err(AlertDescription::UnexpectedMessage),
                 1..HANDSHAKE_HEADER_BYTES => *body = (*body << 8) | usize::from(byte),
@@ -255,9 +257,12 @@ impl MovableRecordLayer {
             if self.state.sending.is_exhausted(self.suite) {
                 return Err(AlertDescription::CloseNotify);
             }
-            if self.unsent.len() < MAX_UNSENT_BYTES {
-                self.seal(ContentType::Alert, &[WARNING, AlertDescription::NoRenegotiation.into()])
-                    .map_err(|_| AlertDescription::InternalError)?;
+            if self.unsent_ciphertext.len() < MAX_UNSENT_BYTES {
+                self.seal(
+                    ContentType::Alert,
+                    &[ALERT_LEVEL_WARNING, AlertDescription::NoRenegotiation.into()],
+                )
+                .map_err(|_| AlertDescription::InternalError)?;
             }
         }
         Ok(())
@@ -266,10 +271,10 @@ impl MovableRecordLayer {
     /// Handles an alert fragment in TLS 1.2, where alerts may span records or share one.
     fn on_tls12_alerts(&mut self, fragment: &[u8]) {
         for &byte in fragment {
-            match self.fragments.alert_level.take() {
-                _ if self.is_read_closed || self.ended_by.is_some() => return,
-                None => self.fragments.alert_level = Some(byte),
-                Some(level) => self.on_alert(byte.into(), level != WARNING),
+            match self.partial_messages.alert_level.take() {
+                _ if self.is_read_closed || self.final_alert.is_some() => return,
+                None => self.partial_messages.alert_level = Some(byte),
+                Some(level) => self.on_alert(byte.into(), level != ALERT_LEVEL_WARNING),
             }
         }
     }
@@ -278,7 +283,7 @@ impl MovableRecordLayer {
         if alert == AlertDescription::CloseNotify {
             self.is_read_closed = true;
         } else if is_fatal {
-            self.ended_by = Some(alert);
+            self.final_alert = Some(alert);
         }
     }
 }

@@ -28,7 +28,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
 impl TlsSocket {
-    pub(super) fn movable(socket: MovableSocket) -> Self {
+    pub(super) fn from_movable(socket: MovableSocket) -> Self {
         Self { layer: Some(RecordLayer::Movable(socket.into())), has_logged_error: false }
     }
 
@@ -38,7 +38,7 @@ impl TlsSocket {
 
     /// Resumes a connection handed over by another process, regardless of this process's `redoubt.movable_tls`.
     pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
-        MovableSocket::resume(socket, moved).map(Self::movable)
+        MovableSocket::resume(socket, moved).map(Self::from_movable)
     }
 
     fn stream(&mut self) -> Pin<&mut dyn Stream> {
@@ -71,9 +71,9 @@ impl Transport for TlsSocket {
 
     fn detach(mut self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
         match self.layer.take() {
-            Some(RecordLayer::Movable(movable)) if movable.records.can_suspend() => {
+            Some(RecordLayer::Movable(movable)) if movable.record_layer.can_suspend() => {
                 match movable.socket.duplicate() {
-                    Ok(socket) => Ok((socket, Some(movable.records.suspend()))),
+                    Ok(socket) => Ok((socket, Some(movable.record_layer.suspend()))),
                     Err(error) => {
                         self.layer = Some(RecordLayer::Movable(movable));
                         Err(error)

@@ -23,7 +23,7 @@ struct Queue {
     /// Whether the queue has tasks. Changed under the queue's lock, together with [`Queues::nonempty_count`].
     has_tasks: AtomicBool,
     /// The number of times that a task started to run while other tasks were waiting.
-    queued_runs: AtomicU64,
+    contended_run_count: AtomicU64,
     /// The number of task executions since the sockets were last polled. Only the thread that holds this queue's worker
     /// slot updates it.
     runs_since_poll: AtomicU64,
@@ -42,14 +42,14 @@ impl Queues {
     }
 
     pub(super) fn push(&self, slot: usize, runnable: Runnable) {
-        self.change(slot, |tasks| tasks.push_back(runnable));
+        self.modify_queue(slot, |tasks| tasks.push_back(runnable));
     }
 
     /// Takes the first task from the slot's own queue, or else steals one from another queue.
     #[inline]
     pub(super) fn pop(&self, slot: usize) -> Option<Runnable> {
         if self.by_slot[slot].has_tasks.load(Relaxed)
-            && let Some(runnable) = self.change(slot, VecDeque::pop_front)
+            && let Some(runnable) = self.modify_queue(slot, VecDeque::pop_front)
         {
             return Some(runnable);
         }
@@ -58,15 +58,15 @@ impl Queues {
 
     pub(super) fn move_all(&self, from: usize, to: usize) {
         if self.by_slot[from].has_tasks.load(Relaxed) {
-            let moved = self.change(from, std::mem::take);
-            self.change(to, |tasks| tasks.extend(moved));
+            let moved = self.modify_queue(from, std::mem::take);
+            self.modify_queue(to, |tasks| tasks.extend(moved));
         }
     }
 
     pub(super) fn count_run(&self, slot: usize, others_wait: bool) {
         self.by_slot[slot].runs_since_poll.store(self.runs_since_poll(slot) + 1, Relaxed);
         if others_wait {
-            self.by_slot[slot].queued_runs.fetch_add(1, Relaxed);
+            self.by_slot[slot].contended_run_count.fetch_add(1, Relaxed);
         }
     }
 
@@ -78,8 +78,8 @@ impl Queues {
         self.by_slot[slot].runs_since_poll.store(0, Relaxed);
     }
 
-    pub(super) fn take_queued_runs(&self) -> u64 {
-        self.by_slot.iter().map(|queue| queue.queued_runs.swap(0, Relaxed)).sum()
+    pub(super) fn take_contended_run_count(&self) -> u64 {
+        self.by_slot.iter().map(|queue| queue.contended_run_count.swap(0, Relaxed)).sum()
     }
 
     /// Steals the older half of the next non-empty queue, and returns the first of the stolen tasks.
@@ -91,15 +91,15 @@ impl Queues {
         };
         let (first, rest) = others
             .filter(|other| self.by_slot[*other].has_tasks.load(Relaxed))
-            .find_map(|other| self.change(other, take_half))?;
+            .find_map(|other| self.modify_queue(other, take_half))?;
         if !rest.is_empty() {
-            self.change(slot, |tasks| tasks.extend(rest));
+            self.modify_queue(slot, |tasks| tasks.extend(rest));
         }
         Some(first)
     }
 
     #[inline]
-    fn change<T>(&self, slot: usize, change: impl FnOnce(&mut VecDeque<Runnable>) -> T) -> T {
+    fn modify_queue<T>(&self, slot: usize, change: impl FnOnce(&mut VecDeque<Runnable>) -> T) -> T {
         let queue = &self.by_slot[slot];
         let mut tasks = queue.tasks.lock();
         let (was_empty, result) = (tasks.is_empty(), change(&mut tasks));

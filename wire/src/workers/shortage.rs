@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How long the run queue must be stalled for lack of threads before a waiting statement is failed to free its thread.
-const FAIL_WAITING_AFTER: Duration = Duration::from_millis(50);
+const WAITING_STATEMENT_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long the run queue must be stalled for lack of threads before a running statement is failed to free its thread.
-const FAIL_RUNNING_AFTER: Duration = Duration::from_secs(5);
+const RUNNING_STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct ThreadShortage {
     has_spawn_failed: bool,
     logged_at: Option<Instant>,
     /// The last time at which the run queue was empty, or a statement was failed to free its thread.
-    relieved_us: u64,
+    last_progress_us: u64,
 }
 
 impl ThreadShortage {
@@ -39,8 +39,8 @@ impl ThreadShortage {
 impl Pool {
     /// Frees a thread by failing a statement, if no new thread can be started and queued connections are stalled. The
     /// monitoring thread calls this after each check.
-    pub(super) fn relieve_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
-        if !std::mem::take(&mut state.shortage.has_spawn_failed) || state.occupied_slots() > 0 {
+    pub(super) fn handle_thread_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
+        if !std::mem::take(&mut state.thread_shortage.has_spawn_failed) || state.occupied_slots() > 0 {
             return;
         }
         MutexGuard::unlocked(state, || {
@@ -48,23 +48,24 @@ impl Pool {
             self.wake_worker_if_needed(false);
         });
         if !self.queues.has_work() {
-            state.shortage.relieved_us = now_us();
+            state.thread_shortage.last_progress_us = now_us();
         }
-        let moved_us = state.shortage.relieved_us.max(self.activity.last_run_us.load(Ordering::Relaxed));
+        let moved_us =
+            state.thread_shortage.last_progress_us.max(self.activity.last_run_us.load(Ordering::Relaxed));
         let stalled = Duration::from_micros(now_us().saturating_sub(moved_us));
-        if stalled < FAIL_WAITING_AFTER {
+        if stalled < WAITING_STATEMENT_TIMEOUT {
             return;
         }
         let mut turns: Vec<_> = state.current_runs().collect();
         let is_relieved = MutexGuard::unlocked(state, || {
-            turns.sort_unstable_by_key(|turn| Reverse(turn.since_us));
+            turns.sort_unstable_by_key(|turn| Reverse(turn.started_us));
             let sessions: Vec<_> = turns.iter().filter_map(|turn| turn.task.monitor.session()).collect();
             sessions.iter().any(SessionHandle::reclaim_waiting_thread)
-                || stalled >= FAIL_RUNNING_AFTER
+                || stalled >= RUNNING_STATEMENT_TIMEOUT
                     && sessions.first().map(SessionHandle::reclaim_thread).is_some()
         });
         if is_relieved {
-            state.shortage.relieved_us = now_us();
+            state.thread_shortage.last_progress_us = now_us();
         }
     }
 }

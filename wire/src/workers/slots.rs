@@ -20,7 +20,7 @@ impl Worker {
 
 impl State {
     pub(super) fn occupied_slots(&self) -> usize {
-        self.holders.len() - self.free_slots.len()
+        self.slot_holders.len() - self.free_slots.len()
     }
 }
 
@@ -41,7 +41,7 @@ impl Pool {
     pub(super) fn release_slot(&self, state: &mut State, worker: &Worker) {
         if let Some(slot) = worker.slot() {
             worker.slot.store(NO_SLOT, Relaxed);
-            state.holders[slot] = None;
+            state.slot_holders[slot] = None;
             state.free_slots.push(slot);
             self.publish_available_slots(state);
         }
@@ -73,13 +73,13 @@ impl Pool {
         worker: &Arc<Worker>,
     ) -> bool {
         self.release_slot(&mut state, worker);
-        state.idle.push((worker.clone(), std::thread::current()));
+        state.idle_workers.push((worker.clone(), std::thread::current()));
         self.worker_idle.notify_all();
         let (was_last, since) = (state.occupied_slots() == 0, Instant::now());
         MutexGuard::unlocked(&mut state, || self.wake_worker_if_needed(was_last));
         while worker.slot().is_none() {
             if self.is_stopped.load(SeqCst) || since.elapsed() >= IDLE_TIMEOUT {
-                state.idle.retain(|(other, _)| !Arc::ptr_eq(other, worker));
+                state.idle_workers.retain(|(other, _)| !Arc::ptr_eq(other, worker));
                 state.workers.retain(|other| !Arc::ptr_eq(other, worker));
                 return false;
             }
@@ -98,7 +98,7 @@ impl Pool {
     fn assign_slot(&self, state: &mut State, worker: &Arc<Worker>) {
         let slot = state.free_slots.pop().expect("the limit is at most the number of seats");
         worker.slot.store(slot, Relaxed);
-        state.holders[slot] = Some(worker.clone());
+        state.slot_holders[slot] = Some(worker.clone());
         self.publish_available_slots(state);
     }
 
@@ -110,7 +110,7 @@ impl Pool {
             return;
         }
         self.is_thread_starting.store(true, SeqCst);
-        if let Some((worker, thread)) = state.idle.pop() {
+        if let Some((worker, thread)) = state.idle_workers.pop() {
             self.assign_slot(&mut state, &worker);
             drop(state);
             return thread.unpark();
@@ -119,24 +119,24 @@ impl Pool {
         self.assign_slot(&mut state, &worker);
         state.workers.push(worker.clone());
         // One thread per slot, plus one to handle a cancel request, may be started even if memory is nearly exhausted.
-        let is_essential = state.workers.len() <= state.holders.len() + 1;
+        let is_essential = state.workers.len() <= state.slot_holders.len() + 1;
         drop(state);
         let (pool, started) = (self.clone(), worker.clone());
         let thread = std::thread::Builder::new().name("redoubt-session".into()).stack_size(STACK_BYTES);
         let spawned = match is_essential || redoubt_functions::memory::can_map_stack(STACK_BYTES) {
-            true => thread.spawn(move || pool.work(&started)),
+            true => thread.spawn(move || pool.run_worker_loop(&started)),
             false => Err(std::io::ErrorKind::OutOfMemory.into()),
         };
         if let Err(error) = spawned {
             let mut state = self.state.lock();
-            state.shortage.record_spawn_failure(&error);
+            state.thread_shortage.record_spawn_failure(&error);
             self.release_slot(&mut state, &worker);
             state.workers.retain(|other| !Arc::ptr_eq(other, &worker));
             self.is_thread_starting.store(false, SeqCst);
             self.worker_idle.notify_all();
             drop(state);
             // The watcher tries again.
-            self.raise_check_rate(CheckRate::EveryRound);
+            self.raise_check_rate(CheckRate::EveryMonitorInterval);
         }
     }
 }

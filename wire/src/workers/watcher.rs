@@ -8,18 +8,18 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 /// The time slice: how long a task may run before its thread loses its worker slot to another thread.
-const SLICE_US: u64 = 1_000;
+const TIME_SLICE_US: u64 = 1_000;
 /// The interval at which the monitoring thread checks the running tasks while none has recently exceeded its time
 /// slice. It is longer than a time slice, because each check interrupts a running statement.
-const RELAXED_INTERVAL_US: u64 = 4_000;
+const SLOW_CHECK_INTERVAL_US: u64 = 4_000;
 /// How long the monitoring thread keeps checking every [`TIME_SLICE_US`] after a task has exceeded its time slice.
 const FREQUENT_CHECK_PERIOD_US: u64 = 1_000_000;
 /// The interval at which long-running tasks are monitored, for example for a disconnected client. It is also how long
 /// the server counts as busy after a task has started to run.
-const ROUND_US: u64 = 20_000;
+const MONITOR_INTERVAL_US: u64 = 20_000;
 /// The maximum number of threads whose tasks are monitored in one pass, so that thousands of waiting threads add no
 /// cost.
-const THREADS_PER_ROUND: usize = 128;
+const MAX_THREADS_PER_PASS: usize = 128;
 
 /// How often the pool's monitoring thread checks the running tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,10 +29,10 @@ pub(super) enum CheckRate {
     Never,
     /// One check per [`MONITOR_INTERVAL_US`]. That is enough when no task can delay another: there is only one
     /// connection, or the running tasks hold no worker slot.
-    EveryRound,
+    EveryMonitorInterval,
     /// One check per [`SLOW_CHECK_INTERVAL_US`], because no task has recently exceeded its time slice.
-    Relaxed,
-    EverySlice,
+    EverySlowInterval,
+    EveryTimeSlice,
 }
 
 /// The pool's recent activity. It is read whenever a task runs, so its timestamps are updated at most once per
@@ -45,7 +45,7 @@ pub(super) struct Activity {
     pub(super) last_run_us: AtomicU64,
     /// When the pool last switched from running one connection's task to running another's.
     last_task_switch_us: AtomicU64,
-    last_task: AtomicU64,
+    last_task_id: AtomicU64,
     /// When a task last finished running after it had exceeded its time slice.
     last_long_run_us: AtomicU64,
     /// A copy of [`State::check_rate`] that can be read without the mutex.
@@ -54,38 +54,42 @@ pub(super) struct Activity {
 
 impl Activity {
     pub(super) fn record_run_start(&self, task: u64, now_us: u64) {
-        if !is_within(&self.last_run_us, SLICE_US, now_us) {
+        if !is_recent(&self.last_run_us, TIME_SLICE_US, now_us) {
             self.last_run_us.fetch_max(now_us, SeqCst);
         }
-        if self.last_task.load(Relaxed) != task && !is_within(&self.last_task_switch_us, SLICE_US, now_us) {
-            self.last_task.store(task, Relaxed);
+        if self.last_task_id.load(Relaxed) != task
+            && !is_recent(&self.last_task_switch_us, TIME_SLICE_US, now_us)
+        {
+            self.last_task_id.store(task, Relaxed);
             self.last_task_switch_us.store(now_us, Relaxed);
         }
     }
 
     pub(super) fn record_run_end(&self, took_us: u64, now_us: u64) {
-        if took_us >= SLICE_US && !is_within(&self.last_long_run_us, SLICE_US, now_us) {
+        if took_us >= TIME_SLICE_US && !is_recent(&self.last_long_run_us, TIME_SLICE_US, now_us) {
             self.last_long_run_us.store(now_us, Relaxed);
         }
     }
 
     /// Whether several connections have run recently.
     pub(super) fn has_concurrent_connections(&self, now_us: u64) -> bool {
-        self.task_count.load(Relaxed) > 1 && is_within(&self.last_task_switch_us, ROUND_US, now_us)
+        self.task_count.load(Relaxed) > 1 && is_recent(&self.last_task_switch_us, MONITOR_INTERVAL_US, now_us)
     }
 
     pub(super) fn needed_check_rate(&self, now_us: u64) -> CheckRate {
         match self.task_count.load(Relaxed) {
-            0 | 1 => CheckRate::EveryRound,
-            _ if is_within(&self.last_long_run_us, FREQUENT_CHECK_PERIOD_US, now_us) => CheckRate::EverySlice,
-            _ => CheckRate::Relaxed,
+            0 | 1 => CheckRate::EveryMonitorInterval,
+            _ if is_recent(&self.last_long_run_us, FREQUENT_CHECK_PERIOD_US, now_us) => {
+                CheckRate::EveryTimeSlice
+            }
+            _ => CheckRate::EverySlowInterval,
         }
     }
 }
 
 impl TaskRun {
     fn is_long(&self, now_us: u64) -> bool {
-        now_us >= self.since_us + SLICE_US
+        now_us >= self.started_us + TIME_SLICE_US
     }
 }
 
@@ -102,26 +106,26 @@ impl Pool {
         }
     }
 
-    pub(super) fn watch(self: &Arc<Self>) {
+    pub(super) fn run_watcher_loop(self: &Arc<Self>) {
         let mut state = self.state.lock();
         let (mut long, mut last_round_us, mut first) = (Vec::new(), now_us(), 0);
         while !self.is_stopped.load(SeqCst) {
             self.wait_for_next_check(&mut state);
             let (now_us, before) = (now_us(), state.occupied_slots());
-            for slot in 0..state.holders.len() {
-                let Some(worker) = state.holders[slot].clone() else { continue };
+            for slot in 0..state.slot_holders.len() {
+                let Some(worker) = state.slot_holders[slot].clone() else { continue };
                 // While this lock is held the run cannot end, so a thread never loses its slot between runs.
                 let run = worker.current_run.lock();
                 if run.as_ref().is_some_and(|turn| turn.is_long(now_us)) {
                     self.release_slot(&mut state, &worker);
                 }
             }
-            if now_us >= last_round_us + ROUND_US {
+            if now_us >= last_round_us + MONITOR_INTERVAL_US {
                 last_round_us = now_us;
                 // Idle threads do not count.
                 let mut workers = state.workers.get(first..).unwrap_or_default().iter();
                 let runs = workers.by_ref().filter_map(|worker| worker.current_run.lock().clone());
-                long.extend(runs.take(THREADS_PER_ROUND).filter(|turn| turn.is_long(now_us)));
+                long.extend(runs.take(MAX_THREADS_PER_PASS).filter(|turn| turn.is_long(now_us)));
                 first = if workers.as_slice().is_empty() { 0 } else { state.workers.len() - workers.len() };
             }
             self.choose_check_rate(&mut state, now_us);
@@ -129,25 +133,25 @@ impl Pool {
             MutexGuard::unlocked(&mut state, || {
                 self.wake_worker_if_needed(for_sockets);
                 for turn in long.drain(..) {
-                    turn.task.monitor.on_long_run(Duration::from_micros(now_us - turn.since_us));
+                    turn.task.monitor.on_long_run(Duration::from_micros(now_us - turn.started_us));
                 }
             });
-            self.relieve_shortage(&mut state);
+            self.handle_thread_shortage(&mut state);
         }
     }
 
     fn wait_for_next_check(&self, state: &mut MutexGuard<'_, State>) {
         let pause_us = match state.check_rate {
             CheckRate::Never => return self.check_rate_changed.wait(state),
-            CheckRate::EveryRound => ROUND_US,
-            CheckRate::Relaxed => RELAXED_INTERVAL_US,
-            CheckRate::EverySlice => SLICE_US,
+            CheckRate::EveryMonitorInterval => MONITOR_INTERVAL_US,
+            CheckRate::EverySlowInterval => SLOW_CHECK_INTERVAL_US,
+            CheckRate::EveryTimeSlice => TIME_SLICE_US,
         };
         self.check_rate_changed.wait_for(state, Duration::from_micros(pause_us));
     }
 
     fn choose_check_rate(&self, state: &mut State, now_us: u64) {
-        let is_busy = || is_within(&self.activity.last_run_us, ROUND_US, now_us);
+        let is_busy = || is_recent(&self.activity.last_run_us, MONITOR_INTERVAL_US, now_us);
         if !is_busy() {
             // A run that begins now is either seen below, or sees this value and raises the rate.
             self.set_check_rate(state, CheckRate::Never);
@@ -155,7 +159,7 @@ impl Pool {
         if is_busy() {
             self.set_check_rate(state, self.activity.needed_check_rate(now_us));
         } else if state.current_runs().next().is_some() {
-            self.set_check_rate(state, CheckRate::EveryRound);
+            self.set_check_rate(state, CheckRate::EveryMonitorInterval);
         }
     }
 
@@ -165,6 +169,6 @@ impl Pool {
     }
 }
 
-fn is_within(time_us: &AtomicU64, span_us: u64, now_us: u64) -> bool {
+fn is_recent(time_us: &AtomicU64, span_us: u64, now_us: u64) -> bool {
     now_us < time_us.load(SeqCst) + span_us
 }

@@ -4,57 +4,57 @@
 mod memory;
 mod unrelated_objects;
 
-use redoubt_conformance::raw_client::{RawClient, startup};
-use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
+use redoubt_conformance::{Suite, TestServer, readable_copy, redoubt_binary, scratch_dir, unused_port};
 use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-const JOBS: &str = include_str!("../../../growth/jobs.sql");
-const INTROSPECTION: &str = include_str!("../../../growth/introspection.sql");
+const JOBS_SQL: &str = include_str!("../../../growth/jobs.sql");
+const INTROSPECTION_SQL: &str = include_str!("../../../growth/introspection.sql");
 
 /// The maximum ratio of Redoubt's run time to PostgreSQL's, for a job at ten times its usual size.
-const MAX_JOB_RATIO: f64 = 3.0;
-const MAX_INTROSPECTION_RATIO: f64 = 2.0;
+const MAX_JOB_TIME_RATIO: f64 = 3.0;
+const MAX_INTROSPECTION_TIME_RATIO: f64 = 2.0;
 /// The number of runs of a catalog query, of which the fastest counts. A job is repeated in the same way if its first
 /// run is too slow.
-const TRIES: usize = 3;
+const MAX_TIMING_RUNS: usize = 3;
 
 struct Options {
-    only: String,
+    name_filter: String,
     scale: f64,
-    limit_s: f64,
+    time_limit_s: f64,
     /// If set, only the jobs whose size is a row count are run, with this many rows and under a memory limit.
-    rows: Option<u64>,
+    row_count: Option<u64>,
     /// The ports of PostgreSQL and Redoubt, in that order, if the servers are already running.
     ports: Option<[u16; 2]>,
 }
 
 impl Options {
     fn is_selected(&self, job: &Job) -> bool {
-        self.only.split(',').any(|word| job.name.contains(word))
+        self.name_filter.split(',').any(|word| job.name.contains(word))
     }
 
     fn size_of(&self, job: &Job) -> u64 {
-        (job.n * self.scale).ceil() as u64
+        (job.base_size * self.scale).ceil() as u64
     }
 }
 
 #[derive(Default)]
 struct Job {
     name: &'static str,
-    n: f64,
+    base_size: f64,
     set_up: Vec<String>,
     /// The statements that run after the set-up and are timed. For the entries of `others.sql`, they are the clean-up
     /// instead.
-    timed: Vec<String>,
+    timed_statements: Vec<String>,
 }
 
 /// The elapsed seconds and the sorted result rows, or an error message.
-type Outcome = Result<(f64, Vec<String>), String>;
+type TimedResult = Result<(f64, Vec<String>), String>;
 
 fn main() -> ExitCode {
-    match options().and_then(|options| run(&options)) {
+    match parse_options().and_then(|options| run(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -64,17 +64,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn options() -> Result<Options, String> {
-    let mut options = Options { only: String::new(), scale: 1.0, limit_s: 30.0, rows: None, ports: None };
+fn parse_options() -> Result<Options, String> {
+    let mut options =
+        Options { name_filter: String::new(), scale: 1.0, time_limit_s: 30.0, row_count: None, ports: None };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{option} wants a value"))?;
         let wrong = || format!("{value} is not a value of {option}");
         match option.as_str() {
-            "--only" => options.only = value,
+            "--only" => options.name_filter = value,
             "--scale" => options.scale = value.parse().map_err(|_| wrong())?,
-            "--limit-s" => options.limit_s = value.parse().map_err(|_| wrong())?,
-            "--rows" => options.rows = Some(value.parse().map_err(|_| wrong())?),
+            "--limit-s" => options.time_limit_s = value.parse().map_err(|_| wrong())?,
+            "--rows" => options.row_count = Some(value.parse().map_err(|_| wrong())?),
             "--ports" => {
                 let ports = value.split_once(',').and_then(|(a, b)| Some([a.parse().ok()?, b.parse().ok()?]));
                 options.ports = Some(ports.ok_or_else(wrong)?);
@@ -85,19 +86,19 @@ fn options() -> Result<Options, String> {
     Ok(options)
 }
 
-fn parse(text: &'static str) -> Vec<Job> {
+fn parse_jobs(text: &'static str) -> Vec<Job> {
     let job = |text: &'static str| {
         let mut lines = text.lines().filter(|line| !line.is_empty());
         let head = lines.next().unwrap_or_default();
         let (name, n) = head.split_once(", n = ").unwrap_or((head, "0"));
-        let mut job = Job { name, n: n.parse().expect("n is a number"), ..Job::default() };
+        let mut job = Job { name, base_size: n.parse().expect("n is a number"), ..Job::default() };
         for line in lines {
-            match job.timed.last_mut() {
+            match job.timed_statements.last_mut() {
                 _ if matches!(line, "-- timed" | "-- clean up") => {
-                    job.set_up = std::mem::take(&mut job.timed)
+                    job.set_up = std::mem::take(&mut job.timed_statements)
                 }
                 Some(statement) if line.starts_with(' ') => statement.push_str(line),
-                _ => job.timed.push(line.into()),
+                _ => job.timed_statements.push(line.into()),
             }
         }
         job
@@ -107,26 +108,26 @@ fn parse(text: &'static str) -> Vec<Job> {
 
 fn run(options: &Options) -> Result<bool, String> {
     if let Some(ports) = options.ports {
-        return compare(options, ports);
+        return compare_with_postgres(options, ports);
     }
     let suite = Suite::fetch()?;
     let home = scratch_dir("growth");
     let mut theirs =
-        Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
-    let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+        TestServer::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
+    let mut ours = TestServer::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.fsync = true;
-    ours.settings = match options.rows {
-        Some(_) => memory::LIMITED_SERVER,
+    ours.settings = match options.row_count {
+        Some(_) => memory::LOW_MEMORY_SETTINGS,
         None => &["redoubt.verify_plans=off", "max_connections=300"],
     };
     theirs.start_fresh()?;
     ours.start_fresh()?;
-    compare(options, [theirs.port, ours.port])
+    compare_with_postgres(options, [theirs.port, ours.port])
 }
 
-fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
-    if let Some(rows) = options.rows {
-        return Ok(summarize(&memory::run_beyond_limit(options, ports[1], rows)));
+fn compare_with_postgres(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
+    if let Some(rows) = options.row_count {
+        return Ok(print_summary(&memory::run_jobs_exceeding_memory(options, ports[1], rows)));
     }
     let is_chosen = |job: &&Job| options.is_selected(job);
     let size = |job: &Job| options.size_of(job);
@@ -135,61 +136,61 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
         "{:48}{:>7}{:>20}{:>20}{:>16}  ratio",
         "times in ms, at n and 10 n", "n", "PostgreSQL", "Redoubt", "its peak in MB"
     );
-    for job in parse(JOBS).iter().filter(is_chosen) {
-        let time = |port, n| Database::new(port, job, n, options)?.time(&job.timed);
+    for job in parse_jobs(JOBS_SQL).iter().filter(is_chosen) {
+        let time = |port, n| JobSession::new(port, job, n, options)?.time_statements(&job.timed_statements);
         let (sizes, mut peaks_mb) = ([size(job), 10 * size(job)], Vec::new());
         let mut outcomes = [
             sizes.map(|n| time(ports[0], n)),
-            sizes.map(|n| memory::measure(ports[1], job, n, options, &mut peaks_mb)),
+            sizes.map(|n| memory::measure_peak_memory(ports[1], job, n, options, &mut peaks_mb)),
         ];
         if let [[_, Ok((theirs, _))], [_, Ok((ours, _))]] = &mut outcomes
-            && *ours > *theirs * MAX_JOB_RATIO
+            && *ours > *theirs * MAX_JOB_TIME_RATIO
         {
             println!(
                 "{}: {:.1} the first time; both servers are timed twice more",
                 job.name,
                 *ours / *theirs
             );
-            for _ in 1..TRIES {
+            for _ in 1..MAX_TIMING_RUNS {
                 *theirs = theirs.min(time(ports[0], 10 * size(job))?.0);
                 *ours = ours.min(time(ports[1], 10 * size(job))?.0);
             }
         }
-        verdicts.push(report(job, size(job), &outcomes, &peaks_mb, MAX_JOB_RATIO));
+        verdicts.push(report_job(job, size(job), &outcomes, &peaks_mb, MAX_JOB_TIME_RATIO));
     }
-    let questions = parse(INTROSPECTION);
+    let questions = parse_jobs(INTROSPECTION_SQL);
     let (schema, questions) = questions.split_first().expect("the first job makes the tables");
     if questions.iter().any(|job| is_chosen(&job)) {
-        let [theirs, ours] = ports.map(|port| Database::new(port, schema, size(schema), options));
+        let [theirs, ours] = ports.map(|port| JobSession::new(port, schema, size(schema), options));
         let mut databases = [theirs?, ours?];
         for job in questions.iter().filter(is_chosen) {
-            let outcomes = databases.each_mut().map(|database| [database.best_time(&job.timed)]);
-            verdicts.push(report(job, size(schema), &outcomes, &[], MAX_INTROSPECTION_RATIO));
+            let outcomes = databases.each_mut().map(|database| [database.best_time(&job.timed_statements)]);
+            verdicts.push(report_job(job, size(schema), &outcomes, &[], MAX_INTROSPECTION_TIME_RATIO));
         }
     }
-    verdicts.extend(unrelated_objects::compare(options, ports[1])?);
-    Ok(summarize(&verdicts))
+    verdicts.extend(unrelated_objects::check_slowdowns(options, ports[1])?);
+    Ok(print_summary(&verdicts))
 }
 
-fn summarize(verdicts: &[bool]) -> bool {
+fn print_summary(verdicts: &[bool]) -> bool {
     let passed = verdicts.iter().filter(|passed| **passed).count();
     println!("{passed} of {} are within their bar", verdicts.len());
     passed == verdicts.len() && passed > 0
 }
 
 /// Prints a job's result line and returns whether the job passes.
-fn report<const SIZES: usize>(
+fn report_job<const SIZES: usize>(
     job: &Job,
     n: u64,
-    [theirs, ours]: &[[Outcome; SIZES]; 2],
+    [theirs, ours]: &[[TimedResult; SIZES]; 2],
     peaks_mb: &[f64],
     bar: f64,
 ) -> bool {
-    let time = |outcome: &Outcome| match outcome {
+    let time = |outcome: &TimedResult| match outcome {
         Ok((seconds, _)) => format!("{:10.1}", seconds * 1e3),
         Err(_) => format!("{:>10}", "-"),
     };
-    let times = |outcomes: &[Outcome]| outcomes.iter().map(time).collect::<String>();
+    let times = |outcomes: &[TimedResult]| outcomes.iter().map(time).collect::<String>();
     let verdict = theirs.iter().zip(ours).try_fold(0.0, |_, pair| match pair {
         (Err(error), _) => Err(format!("PostgreSQL: {error}")),
         (_, Err(error)) => Err(format!("Redoubt: {error}")),
@@ -211,31 +212,37 @@ fn report<const SIZES: usize>(
 }
 
 /// A session that runs one job in a newly created database.
-struct Database {
+struct JobSession {
     client: RawClient,
     port: u16,
     /// The idle sessions opened by `\open`.
-    idle: Vec<RawClient>,
-    n: u64,
-    limit_s: f64,
+    idle_sessions: Vec<RawClient>,
+    job_size: u64,
+    time_limit_s: f64,
 }
 
-impl Database {
-    fn new(port: u16, job: &Job, n: u64, options: &Options) -> Result<Database, String> {
-        let mut administrator = RawClient::session(port);
+impl JobSession {
+    fn new(port: u16, job: &Job, job_size: u64, options: &Options) -> Result<JobSession, String> {
+        let mut administrator = RawClient::open_session(port);
         query_summary(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth WITH (FORCE)")?;
         query_summary(&mut administrator, "CREATE DATABASE redoubt_growth")?;
-        let mut client = connect(port, options.limit_s)?;
-        query_summary(&mut client, &format!("SET statement_timeout = '{}s'", options.limit_s))?;
-        let mut database = Database { client, port, idle: Vec::new(), n, limit_s: options.limit_s };
-        database.time(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
+        let mut client = connect(port, options.time_limit_s)?;
+        query_summary(&mut client, &format!("SET statement_timeout = '{}s'", options.time_limit_s))?;
+        let mut database = JobSession {
+            client,
+            port,
+            idle_sessions: Vec::new(),
+            job_size,
+            time_limit_s: options.time_limit_s,
+        };
+        database.time_statements(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
         Ok(database)
     }
 
-    fn time(&mut self, statements: &[String]) -> Outcome {
+    fn time_statements(&mut self, statements: &[String]) -> TimedResult {
         let (mut seconds, mut rows) = (0.0, Vec::new());
         for statement in statements {
-            let statement = statement.replace("{n}", &self.n.to_string());
+            let statement = statement.replace("{n}", &self.job_size.to_string());
             let texts = match statement.strip_suffix("\\gexec") {
                 Some(generator) => query_summary(&mut self.client, generator)?,
                 None => vec![statement],
@@ -243,13 +250,13 @@ impl Database {
             for text in texts {
                 let started = Instant::now();
                 match text.as_str() {
-                    "\\open" => self.idle.push(connect(self.port, self.limit_s)?),
-                    "\\connect" => drop(connect(self.port, self.limit_s)?),
+                    "\\open" => self.idle_sessions.push(connect(self.port, self.time_limit_s)?),
+                    "\\connect" => drop(connect(self.port, self.time_limit_s)?),
                     _ => rows.extend(query_summary(&mut self.client, &text)?),
                 }
                 seconds += started.elapsed().as_secs_f64();
-                if seconds > self.limit_s {
-                    return Err(format!("over {} s", self.limit_s));
+                if seconds > self.time_limit_s {
+                    return Err(format!("over {} s", self.time_limit_s));
                 }
             }
         }
@@ -257,10 +264,10 @@ impl Database {
         Ok((seconds, rows))
     }
 
-    fn best_time(&mut self, statements: &[String]) -> Outcome {
-        let (mut best, rows) = self.time(statements)?;
-        for _ in 1..TRIES {
-            best = best.min(self.time(statements)?.0);
+    fn best_time(&mut self, statements: &[String]) -> TimedResult {
+        let (mut best, rows) = self.time_statements(statements)?;
+        for _ in 1..MAX_TIMING_RUNS {
+            best = best.min(self.time_statements(statements)?.0);
         }
         Ok((best, rows))
     }
@@ -274,20 +281,20 @@ fn connect(port: u16, limit_s: f64) -> Result<RawClient, String> {
         stream.set_read_timeout(Duration::try_from_secs_f64(2.0 * limit_s + 120.0).ok()).map(|()| client)
     };
     let mut client = open().map_err(|error: std::io::Error| format!("port {port}: {error}"))?;
-    client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
+    client.send_bytes(&encode_startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
     let refusal = client.read_until_ready().into_iter().find(|message| message.kind == b'E');
-    refusal.map_or(Ok(client), |message| Err(message.error()))
+    refusal.map_or(Ok(client), |message| Err(message.error_text()))
 }
 
 fn query_summary(client: &mut RawClient, text: &str) -> Result<Vec<String>, String> {
     let mut rows = Vec::new();
     for message in client.query(text) {
         match message.kind {
-            b'E' => return Err(message.error()),
+            b'E' => return Err(message.error_text()),
             b'Z' => return Ok(rows),
             b'D' => {
                 let values: Vec<&[u8]> =
-                    message.values().into_iter().map(|value| value.unwrap_or(b"NULL")).collect();
+                    message.row_values().into_iter().map(|value| value.unwrap_or(b"NULL")).collect();
                 rows.push(String::from_utf8_lossy(&values.join(&b'|')).into_owned());
             }
             _ => {}

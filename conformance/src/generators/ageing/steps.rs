@@ -27,9 +27,9 @@ pub(in crate::generators) enum Effect {
 }
 
 /// The kinds of steps that preserve every row, and the values of the table's original integer columns.
-pub(in crate::generators) const HARMLESS: &[StepKind] = &[
-    LONG_VALUES,
-    UPDATES,
+pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
+    TOASTED_VALUE_STEPS,
+    UPDATE_STEPS,
     StepKind {
         name: "added column",
         weight: 7,
@@ -123,17 +123,17 @@ pub(in crate::generators) const HARMLESS: &[StepKind] = &[
             "ALTER TABLE <table> SET (toast_tuple_target = 128)",
         ],
     },
-    MAINTENANCE,
+    MAINTENANCE_STEPS,
 ];
 
-pub(in crate::generators) const LONG_VALUES: StepKind = StepKind {
+pub(in crate::generators) const TOASTED_VALUE_STEPS: StepKind = StepKind {
     name: "long values",
     weight: 9,
     effect: Effect::Rows,
     templates: &["UPDATE <table> x SET <extensible> = <long> WHERE <some>"],
 };
 
-pub(in crate::generators) const UPDATES: StepKind = StepKind {
+pub(in crate::generators) const UPDATE_STEPS: StepKind = StepKind {
     name: "update",
     weight: 3,
     effect: Effect::Rows,
@@ -146,7 +146,7 @@ pub(in crate::generators) const UPDATES: StepKind = StepKind {
     ],
 };
 
-pub(in crate::generators) const MAINTENANCE: StepKind = StepKind {
+pub(in crate::generators) const MAINTENANCE_STEPS: StepKind = StepKind {
     name: "upkeep",
     weight: 1,
     effect: Effect::Other,
@@ -154,7 +154,7 @@ pub(in crate::generators) const MAINTENANCE: StepKind = StepKind {
 };
 
 /// Widens an integer column, which rewrites the table. For generators whose statements accept any integer type.
-pub(in crate::generators) const WIDER_INTEGERS: StepKind = StepKind {
+pub(in crate::generators) const INTEGER_WIDENING_STEPS: StepKind = StepKind {
     name: "wider integer",
     weight: 1,
     effect: Effect::Other,
@@ -162,7 +162,7 @@ pub(in crate::generators) const WIDER_INTEGERS: StepKind = StepKind {
 };
 
 /// Policies that reject some rows. For generators whose statements may fail at any row.
-pub(in crate::generators) const STRICT_POLICIES: StepKind = StepKind {
+pub(in crate::generators) const STRICT_POLICY_STEPS: StepKind = StepKind {
     name: "strict policy",
     weight: 1,
     effect: Effect::Other,
@@ -172,7 +172,7 @@ pub(in crate::generators) const STRICT_POLICIES: StepKind = StepKind {
 };
 
 /// Steps that lock, insert, change and delete rows. For tables whose contents no generator depends on.
-pub(in crate::generators) const OTHER_WRITES: StepKind = StepKind {
+pub(in crate::generators) const OTHER_WRITE_STEPS: StepKind = StepKind {
     name: "other write",
     weight: 8,
     effect: Effect::Rows,
@@ -195,7 +195,7 @@ pub(in crate::generators) const OTHER_WRITES: StepKind = StepKind {
 };
 
 /// Steps that rebuild a table or its indexes, so that none of the old pages remain.
-pub(in crate::generators) const REBUILDS: StepKind = StepKind {
+pub(in crate::generators) const REBUILD_STEPS: StepKind = StepKind {
     name: "rebuild",
     weight: 1,
     effect: Effect::Other,

@@ -6,10 +6,10 @@
 use super::table::{Column, Table};
 use super::values::is_integer;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{Comparison, SideBySide, compare, query_rows, sorted_rows};
+use crate::side_by_side::{Comparison, SessionPair, compare_responses, query_rows, sorted_rows};
 use std::time::{Duration, Instant};
 
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum size of an added column's default value, which must fit into the column's row of `pg_attribute`.
 const MAX_DEFAULT_BYTES: usize = 7000;
@@ -17,13 +17,13 @@ const MAX_DEFAULT_BYTES: usize = 7000;
 pub(super) struct Subscriber {
     pub table: String,
     /// The published table or its partitions, with the columns that the subscriber's copy has.
-    leaves: Vec<Table>,
-    copy: RawClient,
+    leaf_tables: Vec<Table>,
+    client: RawClient,
 }
 
 impl Subscriber {
-    pub(super) fn start(both: &mut SideBySide, table: &str) -> Result<Subscriber, String> {
-        let SideBySide { redoubt, postgres } = both;
+    pub(super) fn start(both: &mut SessionPair, table: &str) -> Result<Subscriber, String> {
+        let SessionPair { redoubt, postgres } = both;
         if query_rows(redoubt, "SELECT FROM pg_database WHERE datname = 'subscriber'")?.is_empty() {
             query_rows(redoubt, "CREATE DATABASE subscriber")?;
         }
@@ -31,12 +31,16 @@ impl Subscriber {
             .concat()
             .parse()
             .map_err(|error| format!("the port: {error}"))?;
-        let (mut copy, leaves) = (RawClient::session_in(port, "subscriber"), leaves(postgres, table)?);
-        query_rows(&mut copy, "CREATE SCHEMA IF NOT EXISTS ageing; CREATE TABLE ageing.marks (number int)")?;
+        let (mut client, leaf_tables) =
+            (RawClient::open_session_in_database(port, "subscriber"), read_leaf_tables(postgres, table)?);
+        query_rows(
+            &mut client,
+            "CREATE SCHEMA IF NOT EXISTS ageing; CREATE TABLE ageing.marks (number int)",
+        )?;
         query_rows(redoubt, "CREATE PUBLICATION aged FOR TABLE ageing.marks")?;
-        for leaf in &leaves {
+        for leaf in &leaf_tables {
             let (name, mut parts) =
-                (full_name(leaf), Vec::from_iter(leaf.writable_columns().map(definition)));
+                (full_name(leaf), Vec::from_iter(leaf.writable_columns().map(column_definition)));
             let key =
                 Vec::from_iter(leaf.writable_columns().filter(|it| it.is_primary).map(|it| it.name.as_str()));
             if key.is_empty() {
@@ -47,7 +51,7 @@ impl Subscriber {
             query_rows(redoubt, &format!("ALTER PUBLICATION aged ADD TABLE ONLY {name}"))?;
             let (schema, parts) = (&leaf.schema, parts.join(", "));
             query_rows(
-                &mut copy,
+                &mut client,
                 &format!("CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {name} ({parts})"),
             )?;
         }
@@ -55,29 +59,29 @@ impl Subscriber {
         query_rows(redoubt, "SELECT pg_create_logical_replication_slot('aged', 'pgoutput')")?;
         let source = format!("host=127.0.0.1 port={port} user=postgres dbname=postgres");
         query_rows(
-            &mut copy,
+            &mut client,
             &format!(
                 "CREATE SUBSCRIPTION aged CONNECTION '{source}' PUBLICATION aged WITH (create_slot = false)"
             ),
         )?;
-        let mut subscriber = Subscriber { table: table.into(), leaves, copy };
+        let mut subscriber = Subscriber { table: table.into(), leaf_tables, client };
         subscriber.wait_for("SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel")?;
         Ok(subscriber)
     }
 
     /// Adds and drops the same columns in the subscriber's copy as the publisher just did. This gives the copy a
     /// history of schema changes too.
-    pub(super) fn follow_columns(&mut self, both: &mut SideBySide) -> Result<(), String> {
+    pub(super) fn mirror_column_changes(&mut self, both: &mut SessionPair) -> Result<(), String> {
         let lacks =
             |table: &Table, column: &Column| table.writable_columns().all(|other| other.name != column.name);
         let mut changes = String::new();
-        for before in &mut self.leaves {
+        for before in &mut self.leaf_tables {
             let (now, table) = (Table::read(&mut both.postgres, &before.name)?, full_name(before));
             for column in before.writable_columns().filter(|column| lacks(&now, column)) {
                 changes += &format!("ALTER TABLE {table} DROP {}; ", column.name);
             }
             for column in now.writable_columns().filter(|column| lacks(before, column)) {
-                let (name, definition) = (&column.name, definition(column));
+                let (name, definition) = (&column.name, column_definition(column));
                 let query = format!("SELECT quote_nullable((SELECT {name} FROM ONLY {table} LIMIT 1))");
                 let value = query_rows(&mut both.redoubt, &query)?.concat();
                 changes += &match value.len() {
@@ -91,8 +95,8 @@ impl Subscriber {
             *before = now;
         }
         if !changes.is_empty() {
-            self.catch_up(&mut both.redoubt)?;
-            query_rows(&mut self.copy, &changes)?;
+            self.wait_for_catch_up(&mut both.redoubt)?;
+            query_rows(&mut self.client, &changes)?;
         }
         Ok(())
     }
@@ -100,24 +104,24 @@ impl Subscriber {
     /// Ends the subscription, and fails unless the copy has the same rows as the publisher. Returns the number of
     /// tables compared.
     pub(super) fn finish(mut self, ours: &mut RawClient) -> Result<usize, String> {
-        self.catch_up(ours)?;
-        query_rows(&mut self.copy, "DROP SUBSCRIPTION aged")?;
-        for leaf in &self.leaves {
+        self.wait_for_catch_up(ours)?;
+        query_rows(&mut self.client, "DROP SUBSCRIPTION aged")?;
+        for leaf in &self.leaf_tables {
             let query = format!("SELECT ROW({}) FROM ONLY {}", leaf.column_list(), full_name(leaf));
-            let answers = compare(&ours.query(&query), &self.copy.query(&query), sorted_rows);
+            let answers = compare_responses(&ours.query(&query), &self.client.query(&query), sorted_rows);
             if answers != Comparison::Same {
                 return Err(format!(
                     "the publisher, in PostgreSQL's place, and its subscriber: {query}: {answers:?}"
                 ));
             }
-            query_rows(&mut self.copy, &format!("DROP TABLE {}", full_name(leaf)))?;
+            query_rows(&mut self.client, &format!("DROP TABLE {}", full_name(leaf)))?;
         }
-        query_rows(&mut self.copy, "DROP TABLE ageing.marks")?;
+        query_rows(&mut self.client, "DROP TABLE ageing.marks")?;
         query_rows(ours, "DROP PUBLICATION aged")?;
-        Ok(self.leaves.len())
+        Ok(self.leaf_tables.len())
     }
 
-    fn catch_up(&mut self, ours: &mut RawClient) -> Result<(), String> {
+    fn wait_for_catch_up(&mut self, ours: &mut RawClient) -> Result<(), String> {
         let mark = "SET LOCAL synchronous_commit = on; INSERT INTO ageing.marks SELECT count(*) FROM ageing.marks RETURNING *";
         let number = query_rows(ours, mark)?.concat();
         self.wait_for(&format!("SELECT max(number) = {number} FROM ageing.marks"))
@@ -125,9 +129,9 @@ impl Subscriber {
 
     fn wait_for(&mut self, condition: &str) -> Result<(), String> {
         let started = Instant::now();
-        while query_rows(&mut self.copy, condition)? != ["t"] {
-            let errors = query_rows(&mut self.copy, "SELECT * FROM redoubt_subscription_errors()")?;
-            if !errors.is_empty() || started.elapsed() > CATCH_UP_LIMIT {
+        while query_rows(&mut self.client, condition)? != ["t"] {
+            let errors = query_rows(&mut self.client, "SELECT * FROM redoubt_subscription_errors()")?;
+            if !errors.is_empty() || started.elapsed() > CATCH_UP_TIMEOUT {
                 return Err(format!("the subscriber of {} does not catch up: {errors:?}", self.table));
             }
             std::thread::park_timeout(POLL_INTERVAL);
@@ -136,7 +140,7 @@ impl Subscriber {
     }
 }
 
-fn leaves(theirs: &mut RawClient, table: &str) -> Result<Vec<Table>, String> {
+fn read_leaf_tables(theirs: &mut RawClient, table: &str) -> Result<Vec<Table>, String> {
     let query = format!(
         "SELECT oid::regclass FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' \
          AND (oid = '{table}'::regclass OR oid IN (SELECT relid FROM pg_partition_tree('{table}')))"
@@ -155,6 +159,6 @@ fn full_name(table: &Table) -> String {
     format!("{}.{}", table.schema, table.bare_name)
 }
 
-fn definition(column: &Column) -> String {
+fn column_definition(column: &Column) -> String {
     format!("{} {}", column.name, if is_integer(&column.base) { "bigint" } else { "text" })
 }

@@ -8,9 +8,9 @@ use serde::Deserialize;
 
 const MAX_ADDED_COLUMNS: usize = 4;
 /// The number of distinct names for indexes and policies. A new one replaces the existing one with the same name.
-const NAME_COUNT: usize = 2;
+const OBJECT_NAME_COUNT: usize = 2;
 
-const DESCRIPTION: &str = "
+const DESCRIBE_TABLE_SQL: &str = "
     SELECT json_build_object('name', c.oid::regclass, 'schema', relnamespace::regnamespace, 'bare_name', relname,
         'has_row_security', relrowsecurity, 'primary_key', k.conname, 'columns', (
         SELECT json_agg(json_build_object(
@@ -30,12 +30,12 @@ type ColumnFilter = fn(&Table, &Column) -> bool;
 
 /// The column placeholders, each with a filter for the columns that it may stand for. `<new>` stands for a column that
 /// the table does not have yet.
-const CLASSES: &[(&str, ColumnFilter)] = &[
+const COLUMN_PLACEHOLDERS: &[(&str, ColumnFilter)] = &[
     ("<any>", |_, _| true),
     ("<written>", |_, column| !column.is_generated),
     ("<added>", |_, column| column.is_added()),
     ("<integer>", |_, column| values::is_integer(&column.declared)),
-    ("<extensible>", |_, column| !column.is_generated && values::large_value(&column.base).is_some()),
+    ("<extensible>", |_, column| !column.is_generated && values::large_value_expr(&column.base).is_some()),
     ("<narrow>", |_, column| !column.wider_types().is_empty()),
     ("<last>", |table, column| !column.has_dependents && table.columns.last() == Some(column)),
 ];
@@ -66,7 +66,7 @@ pub(super) struct Column {
 
 impl Table {
     pub(super) fn read(theirs: &mut RawClient, name: &str) -> Result<Table, String> {
-        let description = query_rows(theirs, &format!("{DESCRIPTION}'{name}'::regclass"))?.concat();
+        let description = query_rows(theirs, &format!("{DESCRIBE_TABLE_SQL}'{name}'::regclass"))?.concat();
         serde_json::from_str(&description).map_err(|error| format!("the description of {name}: {error}"))
     }
 
@@ -80,21 +80,21 @@ impl Table {
     }
 
     /// Fills in a template. Returns `None` if the table has no value for one of its placeholders.
-    pub(super) fn fill(
+    pub(super) fn fill_template(
         &self,
         template: &str,
-        dice: &mut SeededRng,
+        rng: &mut SeededRng,
         theirs: &mut RawClient,
     ) -> Result<Option<String>, String> {
-        let Some((class, column)) = self.random_column(template, dice) else { return Ok(None) };
-        let index = format!("{}_aged_{}", self.bare_name, dice.below(NAME_COUNT));
+        let Some((class, column)) = self.random_column(template, rng) else { return Ok(None) };
+        let index = format!("{}_aged_{}", self.bare_name, rng.below(OBJECT_NAME_COUNT));
         let template = template.replace(class, &column.name).replace("<index>", &index);
         let mut parts = template.split('<');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             match part.split_once('>').filter(|_| part.starts_with(char::is_alphabetic)) {
                 Some((hole, rest)) => {
-                    let Some(filling) = self.placeholder_value(hole, &column, dice, theirs)? else {
+                    let Some(filling) = self.placeholder_value(hole, &column, rng, theirs)? else {
                         return Ok(None);
                     };
                     text += &(filling + rest);
@@ -105,25 +105,27 @@ impl Table {
         Ok(Some(text))
     }
 
-    fn random_column(&self, template: &str, dice: &mut SeededRng) -> Option<(&'static str, Column)> {
+    fn random_column(&self, template: &str, rng: &mut SeededRng) -> Option<(&'static str, Column)> {
         if template.contains("<new>") {
             let (name, declared) =
-                (format!("aged_{}", dice.below(1_000_000)), dice.pick(values::ADDED_TYPES).0.to_owned());
+                (format!("aged_{}", rng.below(1_000_000)), rng.pick(values::ADDED_COLUMN_TYPES).0.to_owned());
             let has_room = self.columns.iter().filter(|column| column.is_added()).count() < MAX_ADDED_COLUMNS;
             return has_room
                 .then(|| ("<new>", Column { name, base: declared.clone(), declared, ..Column::default() }));
         }
-        let (class, admits) =
-            CLASSES.iter().find(|(class, _)| template.contains(class)).unwrap_or(&CLASSES[0]);
+        let (class, admits) = COLUMN_PLACEHOLDERS
+            .iter()
+            .find(|(class, _)| template.contains(class))
+            .unwrap_or(&COLUMN_PLACEHOLDERS[0]);
         let columns = Vec::from_iter(self.columns.iter().filter(|column| admits(self, column)));
-        (!columns.is_empty()).then(|| (*class, columns[dice.below(columns.len())].clone()))
+        (!columns.is_empty()).then(|| (*class, columns[rng.below(columns.len())].clone()))
     }
 
     fn placeholder_value(
         &self,
         placeholder: &str,
         column: &Column,
-        dice: &mut SeededRng,
+        rng: &mut SeededRng,
         theirs: &mut RawClient,
     ) -> Result<Option<String>, String> {
         let (table, name) = (&self.name, &column.name);
@@ -132,20 +134,20 @@ impl Table {
             "schema" => self.schema.clone(),
             "constraint" => return Ok(self.primary_key.clone()),
             "columns" => self.column_list(),
-            "key" => self.key(),
-            "policy" => self.policy(dice),
+            "key" => self.key_expression(),
+            "policy" => self.random_policy_prefix(rng),
             "type" => format!("{}{}", column.declared, column.collation),
-            "wider" => format!("{}{}", dice.pick(column.wider_types()), column.collation),
+            "wider" => format!("{}{}", rng.pick(column.wider_types()), column.collation),
             "short" => {
-                let known = values::ADDED_TYPES.iter().find(|(of, _)| *of == column.declared);
-                known.map_or_else(|| "NULL".into(), |(_, values)| format!("'{}'", dice.pick(values)))
+                let known = values::ADDED_COLUMN_TYPES.iter().find(|(of, _)| *of == column.declared);
+                known.map_or_else(|| "NULL".into(), |(_, values)| format!("'{}'", rng.pick(values)))
             }
             "long" => {
-                let Some(long) = values::large_value(&column.base) else { return Ok(None) };
+                let Some(long) = values::large_value_expr(&column.base) else { return Ok(None) };
                 let so_far = if self.columns.contains(column) { name } else { "NULL" };
                 format!(
                     "({})::{}",
-                    long.replace('@', so_far).replace('?', &dice.below(6).to_string()),
+                    long.replace('@', so_far).replace('?', &rng.below(6).to_string()),
                     column.base
                 )
             }
@@ -157,12 +159,14 @@ impl Table {
                 )?
                 .concat()
             }
-            "some" if dice.chance(50) => format!("{} IN ({})", self.key(), self.key_query(dice, theirs)?),
-            "some" => self.some_rows(dice, theirs)?,
-            "keys" => self.key_query(dice, theirs)?,
-            "fresh" => self.fresh_row(dice),
+            "some" if rng.chance(50) => {
+                format!("{} IN ({})", self.key_expression(), self.random_keys_query(rng, theirs)?)
+            }
+            "some" => self.random_row_filter(rng, theirs)?,
+            "keys" => self.random_keys_query(rng, theirs)?,
+            "fresh" => self.copied_row_select_list(rng),
             "data" => {
-                let (row, some) = (self.fresh_row(dice), self.some_rows(dice, theirs)?);
+                let (row, some) = (self.copied_row_select_list(rng), self.random_row_filter(rng, theirs)?);
                 let answer =
                     theirs.query(&format!("COPY (SELECT {row} FROM {table} WHERE {some}) TO STDOUT"));
                 let lines = answer.iter().filter(|message| message.kind == b'd');
@@ -175,7 +179,7 @@ impl Table {
 
     /// Returns the expression by which rows are selected. It need not be unique. An integer column is preferred,
     /// because it avoids reading TOASTed values.
-    fn key(&self) -> String {
+    fn key_expression(&self) -> String {
         let integer =
             self.columns.iter().find(|column| values::is_integer(&column.base) && !column.is_added());
         integer.map_or_else(|| format!("md5({}::text)", self.columns[0].name), |column| column.name.clone())
@@ -183,9 +187,9 @@ impl Table {
 
     /// Returns a condition that selects a few rows. They are usually among the first rows of the table, so that
     /// different statements touch the same rows.
-    fn some_rows(&self, dice: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
+    fn random_row_filter(&self, rng: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         let (key, table, among, salt) =
-            (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.below(1000));
+            (self.key_expression(), &self.name, *rng.pick(&["5", "5", "ALL"]), rng.below(1000));
         let keys = format!("SELECT DISTINCT {key} AS k FROM {table} ORDER BY 1 LIMIT {among}");
         let query =
             format!("SELECT quote_nullable(k) FROM ({keys}) s ORDER BY md5(concat(k, {salt})) LIMIT 3");
@@ -193,18 +197,18 @@ impl Table {
         Ok(if keys.is_empty() { "true".into() } else { format!("{key} IN ({})", keys.join(", ")) })
     }
 
-    fn key_query(&self, dice: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
+    fn random_keys_query(&self, rng: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         Ok(format!(
             "SELECT DISTINCT {} AS wanted FROM {} WHERE {}",
-            self.key(),
+            self.key_expression(),
             self.name,
-            self.some_rows(dice, theirs)?
+            self.random_row_filter(rng, theirs)?
         ))
     }
 
     /// Returns a select list that copies a row, with new values in its unique columns.
-    fn fresh_row(&self, dice: &mut SeededRng) -> String {
-        let shift = 100_000 + dice.below(10_000_000);
+    fn copied_row_select_list(&self, rng: &mut SeededRng) -> String {
+        let shift = 100_000 + rng.below(10_000_000);
         let value = |Column { name, base, is_unique, .. }: &Column| match base.split('(').next() {
             _ if !is_unique => name.clone(),
             Some("integer" | "bigint" | "numeric") => format!("{name} + {shift}"),
@@ -218,8 +222,8 @@ impl Table {
 
     /// Returns a CREATE POLICY statement without its conditions. The policy restricts only the test role `bound`; other
     /// roles can still access the same rows as before.
-    fn policy(&self, dice: &mut SeededRng) -> String {
-        let (table, name) = (&self.name, format!("aged_{}", dice.below(NAME_COUNT)));
+    fn random_policy_prefix(&self, rng: &mut SeededRng) -> String {
+        let (table, name) = (&self.name, format!("aged_{}", rng.below(OBJECT_NAME_COUNT)));
         let first = match self.has_row_security {
             true => format!("DROP POLICY IF EXISTS {name} ON {table}"),
             false => format!("CREATE POLICY everybody ON {table} USING (true)"),
@@ -227,7 +231,7 @@ impl Table {
         format!(
             "{first}; ALTER TABLE {table} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; \
              CREATE POLICY {name} ON {table} AS RESTRICTIVE FOR {} TO bound",
-            dice.pick(&["ALL", "ALL", "UPDATE"])
+            rng.pick(&["ALL", "ALL", "UPDATE"])
         )
     }
 }

@@ -1,7 +1,7 @@
 //! Sample values and conversions for column types. Types are named as `format_type` prints them.
 
 /// The types of added columns, each with sample values, most of which are equal but not identical.
-pub(super) const ADDED_TYPES: &[(&str, &[&str])] = &[
+pub(super) const ADDED_COLUMN_TYPES: &[(&str, &[&str])] = &[
     ("text", &["ann", "Ann", ""]),
     ("character varying(9)", &["ann", "ann ", "bob"]),
     ("citext", &["ann", "Ann", "ANN", "bob"]),
@@ -20,7 +20,7 @@ pub(super) fn is_integer(of: &str) -> bool {
 
 /// Returns an expression that casts to a value of this type that is large enough for TOAST. `@` stands for the current
 /// value, and `?` for the argument of `ageing.long`.
-pub(super) fn large_value(of: &str) -> Option<&'static str> {
+pub(super) fn large_value_expr(of: &str) -> Option<&'static str> {
     Some(match of {
         // Values that were equal stay equal.
         "text" | "character varying" | "bpchar" | "citext" => "concat(left(@::text, 12), ageing.long(?))",

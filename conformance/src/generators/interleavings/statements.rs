@@ -5,8 +5,8 @@
 
 use crate::rng::SeededRng;
 
-const TARGETS: &[&str] = &["plain", "shown", "parted", "inherited", "watched"];
-const KEYS: &[(&str, &str)] = &[
+const TARGET_TABLES: &[&str] = &["plain", "shown", "parted", "inherited", "watched"];
+const FOREIGN_KEY_TABLE_PAIRS: &[(&str, &str)] = &[
     ("parent", "cascaded"),
     ("parent", "nulled"),
     ("parent", "defaulted"),
@@ -77,7 +77,7 @@ const CONDITIONS: &[&str] = &[
 ];
 
 /// FROM items to join with. Each has the columns `id`, which is unique, and `k`.
-const SOURCES: &[&str] = &[
+const JOIN_SOURCES: &[&str] = &[
     "rate",
     "rate_0",
     "doubled",
@@ -106,16 +106,16 @@ pub(super) struct CaseTables {
 }
 
 impl CaseTables {
-    pub(super) fn choose(dice: &mut SeededRng) -> CaseTables {
-        if dice.chance(70) {
-            return CaseTables { table: TARGETS[dice.below(TARGETS.len())], parent: None };
+    pub(super) fn choose(rng: &mut SeededRng) -> CaseTables {
+        if rng.chance(70) {
+            return CaseTables { table: TARGET_TABLES[rng.below(TARGET_TABLES.len())], parent: None };
         }
-        let (parent, table) = *dice.pick(KEYS);
+        let (parent, table) = *rng.pick(FOREIGN_KEY_TABLE_PAIRS);
         CaseTables { table, parent: Some(parent) }
     }
 
     /// Returns the statements that restore the initial rows of a case.
-    pub(super) fn reset(&self) -> String {
+    pub(super) fn reset_sql(&self) -> String {
         let table = self.base_table();
         let Some(parent) = self.parent else {
             let first = if table == "inherited" { "heir" } else { table };
@@ -124,7 +124,8 @@ impl CaseTables {
                  INSERT INTO {table} VALUES (2, 2, 2), (3, 1, 0), (4, 3, 3)"
             );
         };
-        let emptied: String = KEYS.iter().map(|(_, child)| format!("DELETE FROM {child}; ")).collect();
+        let emptied: String =
+            FOREIGN_KEY_TABLE_PAIRS.iter().map(|(_, child)| format!("DELETE FROM {child}; ")).collect();
         format!(
             "{emptied}DELETE FROM {parent}; INSERT INTO {parent} VALUES (0, 0), (1, 0), (2, 0); \
              INSERT INTO {table} VALUES (0, 0, 0), (1, 1, 0), (2, 1, 0)"
@@ -135,7 +136,7 @@ impl CaseTables {
         self.parent.into_iter().chain([self.base_table()]).collect()
     }
 
-    pub(super) fn contents(&self) -> String {
+    pub(super) fn contents_query(&self) -> String {
         let other = self.parent.unwrap_or("journal");
         format!(
             "SELECT t::text FROM {} t WHERE id < 100 UNION ALL SELECT o::text FROM {other} o",
@@ -143,37 +144,37 @@ impl CaseTables {
         )
     }
 
-    pub(super) fn statement(&self, dice: &mut SeededRng) -> String {
-        let pattern = *dice.pick(if self.parent.is_some() { FOREIGN_KEY_STATEMENTS } else { ROW_STATEMENTS });
-        self.expand(pattern, dice)
+    pub(super) fn random_statement(&self, rng: &mut SeededRng) -> String {
+        let pattern = *rng.pick(if self.parent.is_some() { FOREIGN_KEY_STATEMENTS } else { ROW_STATEMENTS });
+        self.expand(pattern, rng)
     }
 
     fn base_table(&self) -> &'static str {
         if self.table == "shown" { "plain" } else { self.table }
     }
 
-    fn expand(&self, pattern: &str, dice: &mut SeededRng) -> String {
+    fn expand(&self, pattern: &str, rng: &mut SeededRng) -> String {
         let mut text = String::new();
         for (at, part) in pattern.split(['{', '}']).enumerate() {
             if at % 2 == 1 {
-                let word = self.word(part, dice);
-                text += &self.expand(word, dice);
+                let word = self.random_list_entry(part, rng);
+                text += &self.expand(word, rng);
             } else {
                 text.extend(
-                    part.chars().map(|c| if c == '#' { *dice.pick(&['0', '1', '2', '3']) } else { c }),
+                    part.chars().map(|c| if c == '#' { *rng.pick(&['0', '1', '2', '3']) } else { c }),
                 );
             }
         }
         text
     }
 
-    fn word(&self, list: &str, dice: &mut SeededRng) -> &'static str {
+    fn random_list_entry(&self, list: &str, rng: &mut SeededRng) -> &'static str {
         let words: &[&'static str] = match list {
             "table" => &[self.table],
             "base" => &[self.base_table()],
             "parent" => self.parent.as_slice(),
             "where" => CONDITIONS,
-            "source" => SOURCES,
+            "source" => JOIN_SOURCES,
             "set" => ASSIGNMENTS,
             "column" => &["id", "id", "team", "n"],
             "lock" => &["FOR UPDATE", "FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"],
@@ -189,6 +190,6 @@ impl CaseTables {
             "next" => &["SELECT id FROM {table} WHERE n < 3 ORDER BY id LIMIT 1 FOR UPDATE {wait}"],
             _ => unreachable!("no list is called {list}"),
         };
-        words[dice.below(words.len())]
+        words[rng.below(words.len())]
     }
 }

@@ -6,9 +6,11 @@
 //! statement pauses at `<row>`. [`CaseBuilder::fill_template`] defines the other placeholders.
 
 use super::commands::{COMMAND_GROUPS, CommandGroup};
-use super::schema::{self, COLUMNS, Column, OBJECTS, ROWS, TABLES};
-use super::script::{Role, Step};
-use super::statements::{Access, OBJECT_USES, READ_BACK, SHORT_CHANGES, WIDE_CHANGE};
+use super::schema::{self, COLUMNS, Column, OPTIONAL_OBJECTS, ROWS_PER_TABLE, TABLE_NAMES};
+use super::script::{SessionRole, Step};
+use super::statements::{
+    AccessKind, FEW_ROW_CHANGES, MANY_ROW_UPDATE, READ_BACK_QUERIES, STATEMENTS_BY_OBJECT,
+};
 use crate::rng::SeededRng;
 
 /// The point at which the application session is paused while another session starts a DDL or maintenance command.
@@ -31,7 +33,7 @@ pub(super) enum PausePoint {
 }
 
 impl PausePoint {
-    fn random(dice: &mut SeededRng, access: Access) -> PausePoint {
+    fn random(rng: &mut SeededRng, access: AccessKind) -> PausePoint {
         use PausePoint::*;
         let of_all = [
             AfterSnapshot,
@@ -45,162 +47,167 @@ impl PausePoint {
             AfterUncommittedCommand,
         ];
         let own: &[PausePoint] = match access {
-            Access::Query | Access::Function => &[InCursor, InCursor, InCursor],
-            Access::Update | Access::OtherChange => &[AtRowLock, AtRowLock, InTrigger, InTrigger],
-            Access::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
+            AccessKind::Query | AccessKind::Function => &[InCursor, InCursor, InCursor],
+            AccessKind::Update | AccessKind::OtherChange => &[AtRowLock, AtRowLock, InTrigger, InTrigger],
+            AccessKind::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
         };
-        *dice.pick(&[&of_all, own].concat())
+        *rng.pick(&[&of_all, own].concat())
     }
 }
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL <level>";
-const END: &str = "{COMMIT|COMMIT|COMMIT|COMMIT|COMMIT|ROLLBACK}";
-const SCANS: &str = "{SET enable_seqscan = off; SET enable_bitmapscan = off|SET enable_seqscan = off; SET enable_bitmapscan = off\
+const BEGIN_TEMPLATE: &str = "BEGIN ISOLATION LEVEL <level>";
+const END_TRANSACTION_TEMPLATE: &str = "{COMMIT|COMMIT|COMMIT|COMMIT|COMMIT|ROLLBACK}";
+const SCAN_SETTINGS_TEMPLATE: &str = "{SET enable_seqscan = off; SET enable_bitmapscan = off|SET enable_seqscan = off; SET enable_bitmapscan = off\
     |SET enable_seqscan = off; SET enable_indexscan = off|SET enable_indexscan = off; SET enable_bitmapscan = off}";
-const STOP_TRIGGER: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|TRIGGER stop <timing> <events>\
+const STOP_TRIGGER_TEMPLATE: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|TRIGGER stop <timing> <events>\
     |CONSTRAINT TRIGGER stop AFTER <events> INITIALLY DEFERRED FOR EACH ROW} EXECUTE FUNCTION stop_trigger(<row>)";
 
-struct Case<'a> {
-    dice: &'a mut SeededRng,
+struct CaseBuilder<'a> {
+    rng: &'a mut SeededRng,
     /// The index in [`TABLE_NAMES`] of the table that the paused statement uses.
-    table: usize,
-    target: usize,
+    worker_table_index: usize,
+    command_table_index: usize,
     is_partitioned: [bool; 3],
     column: &'static Column,
-    row: i32,
-    level: &'static str,
+    pause_row_id: i32,
+    isolation_level: &'static str,
     /// The steps of the DDL or maintenance command under test.
-    command: Vec<Step>,
+    command_steps: Vec<Step>,
     steps: Vec<Step>,
 }
 
 pub(super) struct GeneratedCase {
-    pub point: PausePoint,
+    pub pause_point: PausePoint,
     /// The table that the DDL or maintenance command works on.
-    pub target: &'static str,
+    pub command_table: &'static str,
     /// The steps that create and fill the tables.
     pub table_steps: Vec<Step>,
     pub other_steps: Vec<Step>,
 }
 
-pub(super) fn generate(dice: &mut SeededRng) -> GeneratedCase {
+pub(super) fn generate(rng: &mut SeededRng) -> GeneratedCase {
     let families: Vec<&CommandGroup> =
         COMMAND_GROUPS.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
-    let family = *dice.pick(&families);
-    let access = if dice.chance(50) { family.least_blocked } else { *dice.pick(Access::ALL) };
-    let (mut point, any) = (PausePoint::random(dice, access), dice.below(3));
-    let (table, target) = match access {
-        Access::Cascade => *dice.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
-        Access::Function => (dice.below(3), any),
-        _ => (if dice.chance(75) { any } else { dice.below(3) }, any),
+    let family = *rng.pick(&families);
+    let access = if rng.chance(50) { family.least_blocked_access } else { *rng.pick(AccessKind::ALL) };
+    let (mut point, any) = (PausePoint::random(rng, access), rng.below(3));
+    let (worker_table_index, command_table_index) = match access {
+        AccessKind::Cascade => *rng.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
+        AccessKind::Function => (rng.below(3), any),
+        _ => (if rng.chance(75) { any } else { rng.below(3) }, any),
     };
-    let mut is_partitioned = [(); 3].map(|()| dice.chance(12));
-    is_partitioned[target] = family.partitioned.unwrap_or(is_partitioned[target]);
+    let mut is_partitioned = [(); 3].map(|()| rng.chance(12));
+    is_partitioned[command_table_index] =
+        family.requires_partitioned.unwrap_or(is_partitioned[command_table_index]);
     let levels = ["REPEATABLE READ", "SERIALIZABLE", "READ COMMITTED", "READ COMMITTED", "READ COMMITTED"];
-    let level = *dice.pick(if point == PausePoint::AfterSnapshot { &levels[..2] } else { &levels });
-    let (column, row) = (dice.pick(COLUMNS), dice.between(1, 4));
-    let mut case = Case {
-        dice,
-        table,
-        target,
+    let isolation_level = *rng.pick(if point == PausePoint::AfterSnapshot { &levels[..2] } else { &levels });
+    let (column, pause_row_id) = (rng.pick(COLUMNS), rng.between(1, 4));
+    let mut case = CaseBuilder {
+        rng,
+        worker_table_index,
+        command_table_index,
         is_partitioned,
         column,
-        row,
-        level,
-        command: Vec::new(),
+        pause_row_id,
+        isolation_level,
+        command_steps: Vec::new(),
         steps: Vec::new(),
     };
-    let template = *case.dice.pick(family.commands);
-    case.command = case.fill(template).split(" THEN ").map(|text| Step::new(family.role, text)).collect();
+    let template = *case.rng.pick(family.commands);
+    case.command_steps =
+        case.fill_template(template).split(" THEN ").map(|text| Step::new(family.role, text)).collect();
     if point == PausePoint::AfterUncommittedCommand
-        && ["CONCURRENTLY", "VACUUM"].iter().any(|word| mentions(&case.command, word))
+        && ["CONCURRENTLY", "VACUUM"].iter().any(|word| any_step_mentions(&case.command_steps, word))
     {
         point = PausePoint::InsideCommand;
     }
     case.generate_sessions(access, point);
-    case.with_schema(point)
+    case.finish_with_schema(point)
 }
 
-impl Case<'_> {
-    fn generate_sessions(&mut self, access: Access, point: PausePoint) {
-        self.add(Role::Worker, SCANS);
-        self.add(Role::Third, SCANS);
+impl CaseBuilder<'_> {
+    fn generate_sessions(&mut self, access: AccessKind, point: PausePoint) {
+        self.add_step(SessionRole::Worker, SCAN_SETTINGS_TEMPLATE);
+        self.add_step(SessionRole::Third, SCAN_SETTINGS_TEMPLATE);
         let statement = self.paused_statement(access, point);
         self.add_third_session_steps(0, 1);
         if matches!(point, PausePoint::AfterUncommittedCommand | PausePoint::InsideCommand) {
-            self.move_command_first(point, &statement);
+            self.add_steps_command_first(point, &statement);
         } else {
-            self.worker_first(point, &statement);
+            self.add_steps_worker_first(point, &statement);
         }
-        self.add(Role::Worker, READ_BACK);
-        if self.dice.chance(40) {
-            let next = self.any_statement();
-            self.add(Role::Worker, next);
+        self.add_step(SessionRole::Worker, READ_BACK_QUERIES);
+        if self.rng.chance(40) {
+            let next = self.random_statement_of_any_kind();
+            self.add_step(SessionRole::Worker, next);
         }
         self.add_third_session_steps(0, 1);
-        self.add(Role::Worker, END);
-        self.add(Role::Third, "COMMIT");
-        if point != PausePoint::InCursor && self.dice.chance(20) {
-            self.add(Role::Worker, &statement);
+        self.add_step(SessionRole::Worker, END_TRANSACTION_TEMPLATE);
+        self.add_step(SessionRole::Third, "COMMIT");
+        if point != PausePoint::InCursor && self.rng.chance(20) {
+            self.add_step(SessionRole::Worker, &statement);
         }
     }
 
     /// Returns the statement to pause. It may be prepared, and may have run before, so that its plans are cached.
-    fn paused_statement(&mut self, access: Access, point: PausePoint) -> String {
-        let template = self.statement(access);
+    fn paused_statement(&mut self, access: AccessKind, point: PausePoint) -> String {
+        let template = self.random_statement(access);
         let stop = match point {
             PausePoint::BeforeFirstRow => "AND (SELECT stop_if(true))",
             PausePoint::BetweenRows => "AND stop_if(id = <row>)",
             _ => "",
         };
-        let mut statement = self.fill(&template.replace("<stop>", stop));
-        if point != PausePoint::InCursor && !statement.starts_with("DO") && self.dice.chance(20) {
-            self.add(Role::Worker, &format!("PREPARE work AS {statement}"));
+        let mut statement = self.fill_template(&template.replace("<stop>", stop));
+        if point != PausePoint::InCursor && !statement.starts_with("DO") && self.rng.chance(20) {
+            self.add_step(SessionRole::Worker, &format!("PREPARE work AS {statement}"));
             statement = "EXECUTE work".into();
         }
-        if self.dice.chance(25) {
-            self.add(Role::Worker, &format!("BEGIN; {statement}"));
-            self.add(Role::Worker, "ROLLBACK");
+        if self.rng.chance(25) {
+            self.add_step(SessionRole::Worker, &format!("BEGIN; {statement}"));
+            self.add_step(SessionRole::Worker, "ROLLBACK");
         }
         statement
     }
 
-    fn worker_first(&mut self, point: PausePoint, statement: &str) {
+    fn add_steps_worker_first(&mut self, point: PausePoint, statement: &str) {
         match point {
-            PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.block_session(Role::Worker),
+            PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.block_session(SessionRole::Worker),
             PausePoint::InTrigger => {
-                self.add(Role::Setup, STOP_TRIGGER);
-                self.block_session(Role::Worker);
+                self.add_step(SessionRole::Setup, STOP_TRIGGER_TEMPLATE);
+                self.block_session(SessionRole::Worker);
             }
             PausePoint::AtTableLock => {
-                self.add(Role::Holder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
+                self.add_step(SessionRole::Holder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
             }
-            PausePoint::AtRowLock => self.add(
-                Role::Holder,
+            PausePoint::AtRowLock => self.add_step(
+                SessionRole::Holder,
                 "BEGIN; {SELECT FROM <table> WHERE id = <row> FOR UPDATE|UPDATE <table> SET <change> WHERE id = <row>}",
             ),
-            PausePoint::InCascade => self.add(Role::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
+            PausePoint::InCascade => self.add_step(SessionRole::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
             _ => {}
         }
-        self.add(Role::Worker, BEGIN);
+        self.add_step(SessionRole::Worker, BEGIN_TEMPLATE);
         match point {
-            PausePoint::AfterSnapshot => self.add(Role::Worker, "SELECT 1"),
+            PausePoint::AfterSnapshot => self.add_step(SessionRole::Worker, "SELECT 1"),
             PausePoint::InCursor => {
-                self.add(Role::Worker, &format!("DECLARE work CURSOR FOR {statement}{{|; FETCH 2 work}}"));
+                self.add_step(
+                    SessionRole::Worker,
+                    &format!("DECLARE work CURSOR FOR {statement}{{|; FETCH 2 work}}"),
+                );
             }
-            _ => self.add(Role::Worker, statement),
+            _ => self.add_step(SessionRole::Worker, statement),
         }
         // A session that queues for the same lock as the worker races with it afterwards, and then the results cannot
         // be compared.
-        let has_third = point != PausePoint::AtTableLock || self.dice.chance(20);
+        let has_third = point != PausePoint::AtTableLock || self.rng.chance(20);
         if matches!(point, PausePoint::AfterSnapshot | PausePoint::BeforeFirstRow | PausePoint::InCursor)
-            && self.dice.chance(60)
+            && self.rng.chance(60)
         {
-            self.add(Role::Third, WIDE_CHANGE);
+            self.add_step(SessionRole::Third, MANY_ROW_UPDATE);
         } else if has_third {
             self.add_third_session_steps(0, 2);
         }
-        for step in self.command.clone() {
+        for step in self.command_steps.clone() {
             self.steps.push(step);
             if has_third {
                 self.add_third_session_steps(1, 2);
@@ -208,129 +215,147 @@ impl Case<'_> {
         }
         match point {
             PausePoint::AfterSnapshot | PausePoint::BetweenStatements => {
-                if self.dice.chance(75) {
-                    self.add(Role::Worker, READ_BACK);
+                if self.rng.chance(75) {
+                    self.add_step(SessionRole::Worker, READ_BACK_QUERIES);
                 }
-                self.add(Role::Worker, statement);
+                self.add_step(SessionRole::Worker, statement);
             }
-            PausePoint::InCursor => self.add(Role::Worker, "FETCH ALL work; CLOSE work"),
-            _ => self.add(Role::Holder, END),
+            PausePoint::InCursor => self.add_step(SessionRole::Worker, "FETCH ALL work; CLOSE work"),
+            _ => self.add_step(SessionRole::Holder, END_TRANSACTION_TEMPLATE),
         }
     }
 
-    fn move_command_first(&mut self, point: PausePoint, statement: &str) {
-        let role = self.command[0].role;
+    fn add_steps_command_first(&mut self, point: PausePoint, statement: &str) {
+        let role = self.command_steps[0].role;
         if point == PausePoint::InsideCommand {
-            self.add(Role::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");
+            self.add_step(SessionRole::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");
             self.block_session(role);
         } else {
-            self.add(role, "BEGIN");
+            self.add_step(role, "BEGIN");
         }
-        self.steps.push(self.command[0].clone());
-        self.add(Role::Worker, BEGIN);
-        self.add(Role::Worker, statement);
+        self.steps.push(self.command_steps[0].clone());
+        self.add_step(SessionRole::Worker, BEGIN_TEMPLATE);
+        self.add_step(SessionRole::Worker, statement);
         if point == PausePoint::InsideCommand {
             self.add_third_session_steps(1, 3);
-            self.add(Role::Holder, "COMMIT");
+            self.add_step(SessionRole::Holder, "COMMIT");
         } else {
-            self.add(role, END);
+            self.add_step(role, END_TRANSACTION_TEMPLATE);
         }
-        self.steps.extend_from_slice(&self.command[1..]);
+        self.steps.extend_from_slice(&self.command_steps[1..]);
     }
 
     /// Adds steps that make a session block in the SQL function `stop_if`, until the session that holds the lock ends
     /// its transaction.
-    fn block_session(&mut self, role: Role) {
-        self.add(Role::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
-        self.add(role, "SET application_name = stopped");
+    fn block_session(&mut self, role: SessionRole) {
+        self.add_step(SessionRole::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
+        self.add_step(role, "SET application_name = stopped");
     }
 
     fn add_third_session_steps(&mut self, at_least: i32, at_most: i32) {
-        for _ in 0..self.dice.between(at_least, at_most) {
-            let has_begun =
-                self.steps.iter().any(|step| step.role == Role::Third && step.sql.starts_with("BEGIN"));
-            if !has_begun && self.dice.chance(4) {
-                self.add(Role::Third, BEGIN);
+        for _ in 0..self.rng.between(at_least, at_most) {
+            let has_begun = self
+                .steps
+                .iter()
+                .any(|step| step.role == SessionRole::Third && step.sql.starts_with("BEGIN"));
+            if !has_begun && self.rng.chance(4) {
+                self.add_step(SessionRole::Third, BEGIN_TEMPLATE);
             }
-            let template =
-                if self.dice.chance(80) { *self.dice.pick(SHORT_CHANGES) } else { self.any_statement() };
-            self.add(Role::Third, template);
+            let template = if self.rng.chance(80) {
+                *self.rng.pick(FEW_ROW_CHANGES)
+            } else {
+                self.random_statement_of_any_kind()
+            };
+            self.add_step(SessionRole::Third, template);
         }
     }
 
-    fn statement(&mut self, access: Access) -> &'static str {
-        let uses: Vec<_> = OBJECT_USES.iter().filter(|(object, _)| mentions(&self.command, object)).collect();
-        if !uses.is_empty() && self.dice.chance(60) {
-            return self.dice.pick(&uses).1;
+    fn random_statement(&mut self, access: AccessKind) -> &'static str {
+        let uses: Vec<_> = STATEMENTS_BY_OBJECT
+            .iter()
+            .filter(|(object, _)| any_step_mentions(&self.command_steps, object))
+            .collect();
+        if !uses.is_empty() && self.rng.chance(60) {
+            return self.rng.pick(&uses).1;
         }
-        access.statements()[self.dice.below(access.statements().len())]
+        access.statements()[self.rng.below(access.statements().len())]
     }
 
-    fn any_statement(&mut self) -> &'static str {
-        let access = *self.dice.pick(Access::ALL);
-        self.statement(access)
+    fn random_statement_of_any_kind(&mut self) -> &'static str {
+        let access = *self.rng.pick(AccessKind::ALL);
+        self.random_statement(access)
     }
 
     /// Returns the complete case: its steps, preceded by those that create the tables and any other objects that they
     /// use.
-    fn with_schema(mut self, point: PausePoint) -> GeneratedCase {
+    fn finish_with_schema(mut self, pause_point: PausePoint) -> GeneratedCase {
         // With an index on `shelf`, some updates are heap-only and others are not.
         for (chances, template) in [(80, "CREATE INDEX ON <target> (shelf)"), (15, "ANALYZE <target>")] {
-            if self.dice.chance(chances) {
-                self.add(Role::Setup, template);
+            if self.rng.chance(chances) {
+                self.add_step(SessionRole::Setup, template);
             }
         }
-        for (name, template) in OBJECTS {
-            if mentions(&self.steps, name) || ["audited", "old_index"].contains(name) && self.dice.chance(15)
+        for (name, template) in OPTIONAL_OBJECTS {
+            if any_step_mentions(&self.steps, name)
+                || ["audited", "old_index"].contains(name) && self.rng.chance(15)
             {
-                self.add(Role::Setup, template);
+                self.add_step(SessionRole::Setup, template);
                 self.steps.rotate_right(1);
             }
         }
         let mut other_steps = std::mem::take(&mut self.steps);
-        for template in schema::tables(self.dice, self.is_partitioned) {
-            self.add(Role::Setup, &template);
+        for template in schema::create_table_statements(self.rng, self.is_partitioned) {
+            self.add_step(SessionRole::Setup, &template);
         }
-        other_steps.sort_by_key(|step| step.role != Role::Setup);
-        GeneratedCase { point, target: TABLES[self.target], table_steps: self.steps, other_steps }
+        other_steps.sort_by_key(|step| step.role != SessionRole::Setup);
+        GeneratedCase {
+            pause_point,
+            command_table: TABLE_NAMES[self.command_table_index],
+            table_steps: self.steps,
+            other_steps,
+        }
     }
 
-    fn add(&mut self, role: Role, template: &str) {
-        let text = self.fill(template);
+    fn add_step(&mut self, role: SessionRole, template: &str) {
+        let text = self.fill_template(template);
         self.steps.push(Step::new(role, &text));
     }
 
-    fn fill(&mut self, template: &str) -> String {
-        let (id, late_id) = (self.dice.between(1, ROWS), self.dice.between(self.row + 1, ROWS));
+    fn fill_template(&mut self, template: &str) -> String {
+        let (id, late_id) =
+            (self.rng.between(1, ROWS_PER_TABLE), self.rng.between(self.pause_row_id + 1, ROWS_PER_TABLE));
         // A value may use the names after it.
         let values = [
             ("<stop>", ""),
             ("<rows>", "{id = <row>|id <= 6|id >= <row>|true}"),
             ("<function>", "{matches|value_of|value_of|summary_of}"),
-            ("<timing>", *self.dice.pick(&["BEFORE", "AFTER"])),
+            ("<timing>", *self.rng.pick(&["BEFORE", "AFTER"])),
             ("<events>", "INSERT OR UPDATE OR DELETE ON <table or child>"),
-            ("<table or child>", *self.dice.pick(&["<table>", "<table>", "<child>"])),
+            ("<table or child>", *self.rng.pick(&["<table>", "<table>", "<child>"])),
             ("<change>", "<column> = <changed>"),
             ("<changed>", self.column.new_value),
             ("<column>", self.column.name),
             ("<condition>", self.column.condition),
-            ("<index>", *self.dice.pick(self.column.indexes)),
-            ("<leaf>", if self.is_partitioned[self.target] { "<target>_low" } else { "<target>" }),
-            ("<table>", TABLES[self.table]),
-            ("<child>", TABLES[(self.table + 1).min(TABLES.len() - 1)]),
-            ("<target>", TABLES[self.target]),
-            ("<any table>", *self.dice.pick(&TABLES)),
-            ("<level>", self.level),
-            ("<row>", &self.row.to_string()),
+            ("<index>", *self.rng.pick(self.column.indexes)),
+            (
+                "<leaf>",
+                if self.is_partitioned[self.command_table_index] { "<target>_low" } else { "<target>" },
+            ),
+            ("<table>", TABLE_NAMES[self.worker_table_index]),
+            ("<child>", TABLE_NAMES[(self.worker_table_index + 1).min(TABLE_NAMES.len() - 1)]),
+            ("<target>", TABLE_NAMES[self.command_table_index]),
+            ("<any table>", *self.rng.pick(&TABLE_NAMES)),
+            ("<level>", self.isolation_level),
+            ("<row>", &self.pause_row_id.to_string()),
             ("<id>", &id.to_string()),
             ("<late id>", &late_id.to_string()),
         ];
         let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
-        self.dice.expand(&text)
+        self.rng.expand_alternatives(&text)
     }
 }
 
-fn mentions(steps: &[Step], name: &str) -> bool {
+fn any_step_mentions(steps: &[Step], name: &str) -> bool {
     let mut words = steps.iter().flat_map(|step| step.sql.split(|c: char| !c.is_alphanumeric() && c != '_'));
     words.any(|word| word == name)
 }

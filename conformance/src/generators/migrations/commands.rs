@@ -1,89 +1,89 @@
 //! Templates of DDL and maintenance commands. `case.rs` explains the syntax; ` THEN ` separates the steps of a
 //! multi-step migration.
 
-use super::script::Role;
-use super::statements::Access;
+use super::script::SessionRole;
+use super::statements::AccessKind;
 
 /// A group of commands of the same kind.
 pub(super) struct CommandGroup {
     /// How often this group is chosen, relative to the others.
     pub weight: usize,
-    pub role: Role,
+    pub role: SessionRole,
     /// Whether the commands' table must be partitioned (true) or must not be (false). `None` allows both.
-    pub partitioned: Option<bool>,
+    pub requires_partitioned: Option<bool>,
     /// The kind of application statement that is least likely to be blocked by these commands' locks. Half of the
     /// group's cases use it.
-    pub least_blocked: Access,
+    pub least_blocked_access: AccessKind,
     pub commands: &'static [&'static str],
 }
 
 pub(super) const COMMAND_GROUPS: &[CommandGroup] = &[
     CommandGroup {
         weight: 7,
-        role: Role::Maintenance,
-        partitioned: None,
-        least_blocked: Access::Update,
-        commands: CONCURRENT,
+        role: SessionRole::Maintenance,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::Update,
+        commands: CONCURRENT_COMMANDS,
     },
     CommandGroup {
         weight: 2,
-        role: Role::Maintenance,
-        partitioned: None,
-        least_blocked: Access::Cascade,
-        commands: COMPACTIONS,
+        role: SessionRole::Maintenance,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::Cascade,
+        commands: COMPACTION_COMMANDS,
     },
     CommandGroup {
         weight: 2,
-        role: Role::Maintenance,
-        partitioned: None,
-        least_blocked: Access::Function,
-        commands: MAINTENANCE,
+        role: SessionRole::Maintenance,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::Function,
+        commands: MAINTENANCE_COMMANDS,
     },
     CommandGroup {
         weight: 2,
-        role: Role::Migration,
-        partitioned: None,
-        least_blocked: Access::Cascade,
-        commands: REWRITES,
+        role: SessionRole::Migration,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::Cascade,
+        commands: REWRITE_COMMANDS,
     },
     CommandGroup {
         weight: 3,
-        role: Role::Migration,
-        partitioned: None,
-        least_blocked: Access::Function,
-        commands: COLUMNS,
+        role: SessionRole::Migration,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::Function,
+        commands: COLUMN_COMMANDS,
     },
     CommandGroup {
         weight: 3,
-        role: Role::Migration,
-        partitioned: Some(false),
-        least_blocked: Access::OtherChange,
-        commands: CONSTRAINTS,
+        role: SessionRole::Migration,
+        requires_partitioned: Some(false),
+        least_blocked_access: AccessKind::OtherChange,
+        commands: CONSTRAINT_COMMANDS,
     },
     CommandGroup {
         weight: 2,
-        role: Role::Migration,
-        partitioned: Some(true),
-        least_blocked: Access::Cascade,
-        commands: PARTITIONS,
+        role: SessionRole::Migration,
+        requires_partitioned: Some(true),
+        least_blocked_access: AccessKind::Cascade,
+        commands: PARTITION_COMMANDS,
     },
     CommandGroup {
         weight: 1,
-        role: Role::Migration,
-        partitioned: Some(false),
-        least_blocked: Access::Function,
-        commands: TABLES,
+        role: SessionRole::Migration,
+        requires_partitioned: Some(false),
+        least_blocked_access: AccessKind::Function,
+        commands: TABLE_COMMANDS,
     },
     CommandGroup {
         weight: 3,
-        role: Role::Migration,
-        partitioned: None,
-        least_blocked: Access::OtherChange,
-        commands: OTHER_OBJECTS,
+        role: SessionRole::Migration,
+        requires_partitioned: None,
+        least_blocked_access: AccessKind::OtherChange,
+        commands: OTHER_OBJECT_COMMANDS,
     },
 ];
 
-const CONCURRENT: &[&str] = &[
+const CONCURRENT_COMMANDS: &[&str] = &[
     "CREATE INDEX CONCURRENTLY ON <leaf> <index>",
     "CREATE INDEX CONCURRENTLY ON <leaf> <index> THEN {VACUUM|ANALYZE|REINDEX TABLE CONCURRENTLY} <target>",
     "REINDEX TABLE CONCURRENTLY <target>",
@@ -91,11 +91,11 @@ const CONCURRENT: &[&str] = &[
     "{CREATE INDEX CONCURRENTLY ON <leaf> <index> THEN |}DROP INDEX CONCURRENTLY old_index",
 ];
 
-const COMPACTIONS: &[&str] = &["VACUUM FULL {<target>|<leaf>}", "CLUSTER <leaf> USING <leaf>_pkey"];
+const COMPACTION_COMMANDS: &[&str] = &["VACUUM FULL {<target>|<leaf>}", "CLUSTER <leaf> USING <leaf>_pkey"];
 
 /// Routine maintenance commands. VACUUM FREEZE is omitted: in PostgreSQL it waits for the page that a paused scan has
 /// pinned, without reporting a blocker.
-const MAINTENANCE: &[&str] = &[
+const MAINTENANCE_COMMANDS: &[&str] = &[
     "{VACUUM|VACUUM ANALYZE|VACUUM (INDEX_CLEANUP off)|ANALYZE} <target>",
     "CREATE INDEX ON <target> <index>",
     "REINDEX {TABLE <leaf>|INDEX <leaf>_pkey|INDEX old_index}",
@@ -103,7 +103,7 @@ const MAINTENANCE: &[&str] = &[
     "ALTER TABLE <leaf> {SET (fillfactor = 50)|ALTER note SET STORAGE EXTERNAL|ALTER code SET STATISTICS 5|REPLICA IDENTITY FULL}",
 ];
 
-const REWRITES: &[&str] = &[
+const REWRITE_COMMANDS: &[&str] = &[
     "ALTER TABLE <target> ALTER {spare|shelf|parent} TYPE int8 -- or: DO 'BEGIN LOCK <target>; END'",
     "ALTER TABLE <target> ALTER shelf TYPE numeric USING shelf + 0 -- or: DO 'BEGIN LOCK <target>; END'",
     "ALTER TABLE <target> ADD added int {DEFAULT 5 + 0 * random()|GENERATED ALWAYS AS (5) STORED}
@@ -112,7 +112,7 @@ const REWRITES: &[&str] = &[
     "ALTER TABLE audit SET UNLOGGED -- or: DO 'BEGIN LOCK audit; END'",
 ];
 
-const COLUMNS: &[&str] = &[
+const COLUMN_COMMANDS: &[&str] = &[
     "ALTER TABLE <target> ADD added {int|text DEFAULT 'a'|int NOT NULL DEFAULT 5|state DEFAULT 'open'|int REFERENCES customer}",
     "ALTER TABLE <target> ADD added int THEN UPDATE <target> SET added = id THEN ALTER TABLE <target> ALTER added SET NOT NULL",
     "ALTER TABLE <target> DROP {spare|spare|shelf|<column> CASCADE}",
@@ -122,7 +122,7 @@ const COLUMNS: &[&str] = &[
     "ALTER TABLE <target> ALTER {shelf SET DEFAULT 9|state DROP DEFAULT|amount SET NOT NULL|<column> SET NOT NULL}",
 ];
 
-const CONSTRAINTS: &[&str] = &[
+const CONSTRAINT_COMMANDS: &[&str] = &[
     "ALTER TABLE <target> ADD {UNIQUE (code)|UNIQUE (code) DEFERRABLE|EXCLUDE USING gist (span WITH &&)|token text UNIQUE}",
     "CREATE UNIQUE INDEX CONCURRENTLY new_key ON <target> (code){| THEN ALTER TABLE <target> ADD UNIQUE USING INDEX new_key}",
     "ALTER TABLE <target> ADD CONSTRAINT new_check CHECK ({id < 20|amount % 10 = 0|shelf = 0})
@@ -135,7 +135,7 @@ const CONSTRAINTS: &[&str] = &[
     "ALTER TABLE entry ALTER CONSTRAINT entry_parent_fkey {NOT DEFERRABLE|DEFERRABLE INITIALLY DEFERRED}",
 ];
 
-const PARTITIONS: &[&str] = &[
+const PARTITION_COMMANDS: &[&str] = &[
     "CREATE TABLE new_part PARTITION OF <target> {FOR VALUES FROM (200) TO (300)|DEFAULT}",
     "ALTER TABLE <target> ATTACH PARTITION incoming {FOR VALUES FROM (200) TO (300)|DEFAULT}",
     "ALTER TABLE <target> DETACH PARTITION <target>_high {|CONCURRENTLY}
@@ -143,7 +143,7 @@ const PARTITIONS: &[&str] = &[
     "{ALTER TABLE <target> DETACH PARTITION <leaf>|DROP TABLE <target>_high CASCADE}",
 ];
 
-const TABLES: &[&str] = &[
+const TABLE_COMMANDS: &[&str] = &[
     "ALTER TABLE <target> RENAME TO former{|; CREATE VIEW <target> AS TABLE former}",
     "ALTER TABLE <target> RENAME TO former; CREATE TABLE <target> (LIKE former INCLUDING ALL); INSERT INTO <target> TABLE former",
     "DROP TABLE <target> CASCADE",
@@ -152,7 +152,7 @@ const TABLES: &[&str] = &[
     "CREATE RULE noted AS ON UPDATE TO <target> DO ALSO NOTIFY changed",
 ];
 
-const OTHER_OBJECTS: &[&str] = &[
+const OTHER_OBJECT_COMMANDS: &[&str] = &[
     "REFRESH MATERIALIZED VIEW summary -- or: REFRESH MATERIALIZED VIEW summary; REFRESH MATERIALIZED VIEW summary",
     "REFRESH MATERIALIZED VIEW CONCURRENTLY summary",
     "ALTER TYPE state ADD VALUE 'late' {|BEFORE 'open'} THEN UPDATE <target> SET state = 'late' WHERE id = <late id>",

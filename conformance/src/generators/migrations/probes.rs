@@ -4,14 +4,14 @@
 use crate::raw_client::RawClient;
 use crate::side_by_side::query_rows;
 
-const TABLES: &str = "SELECT format('app.%I', relname) FROM pg_class
+const LIST_TABLES_SQL: &str = "SELECT format('app.%I', relname) FROM pg_class
     WHERE relnamespace = 'app'::regnamespace AND relkind IN ('r', 'p', 'm') ORDER BY 1";
 
-const RELATIONS: &str = "SELECT relname, relkind, relispartition, (SELECT indisvalid FROM pg_index WHERE indexrelid = c.oid) \
+const LIST_RELATIONS_SQL: &str = "SELECT relname, relkind, relispartition, (SELECT indisvalid FROM pg_index WHERE indexrelid = c.oid) \
     FROM pg_class c WHERE relnamespace = 'app'::regnamespace";
 
 /// Generates, for each index, a query that scans the whole index and looks up each row's key.
-const INDEX_QUERIES: &str = "
+const GENERATE_INDEX_QUERIES_SQL: &str = "
     SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
                   'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
                   indrelid::regclass, pg_get_indexdef(indexrelid, 1, false), CASE amname WHEN 'gin' THEN '@>' ELSE '=' END,
@@ -20,7 +20,7 @@ const INDEX_QUERIES: &str = "
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'i' AND indisvalid";
 
 /// Generates, for each validated foreign key, a query for the rows that violate it.
-const ORPHAN_QUERIES: &str = "
+const GENERATE_ORPHAN_QUERIES_SQL: &str = "
     SELECT format('SELECT id FROM %s %s WHERE %I NOT IN (SELECT id FROM %s UNION ALL SELECT -1)',
                   (SELECT 'ONLY' FROM pg_class WHERE oid = conrelid AND relkind = 'r'), conrelid::regclass,
                   (SELECT attname FROM pg_attribute WHERE attrelid = conrelid AND attnum = conkey[1]), confrelid::regclass)
@@ -32,16 +32,16 @@ const FORCE_INDEX_SCAN: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable
 /// Returns queries that list the relations and all their rows.
 pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
     let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
-    Ok([RELATIONS.to_owned()].into_iter().chain(rows).collect())
+    Ok([LIST_RELATIONS_SQL.to_owned()].into_iter().chain(rows).collect())
 }
 
 pub(in crate::generators) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
-    query_rows(client, TABLES)
+    query_rows(client, LIST_TABLES_SQL)
 }
 
 /// Fails if an index scan returns different rows than a table scan, or if a row's referenced row is missing.
 pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String> {
-    for query in query_rows(client, INDEX_QUERIES)? {
+    for query in query_rows(client, GENERATE_INDEX_QUERIES_SQL)? {
         let by_table = query_rows(client, &format!("{FORCE_SEQ_SCAN}; {query}"))?;
         let by_index = query_rows(client, &format!("{FORCE_INDEX_SCAN}; {query}"))?;
         if by_table != by_index {
@@ -50,7 +50,7 @@ pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String>
             ));
         }
     }
-    for query in query_rows(client, ORPHAN_QUERIES)? {
+    for query in query_rows(client, GENERATE_ORPHAN_QUERIES_SQL)? {
         let orphans = query_rows(client, &query)?;
         if !orphans.is_empty() {
             return Err(format!("orphans: {query}: {orphans:?}"));

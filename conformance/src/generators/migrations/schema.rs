@@ -2,9 +2,9 @@
 
 use crate::rng::SeededRng;
 
-pub(super) const TABLES: [&str; 3] = ["customer", "invoice", "entry"];
+pub(super) const TABLE_NAMES: [&str; 3] = ["customer", "invoice", "entry"];
 /// The number of rows in each table. Their IDs start at 1.
-pub(super) const ROWS: i32 = 10;
+pub(super) const ROWS_PER_TABLE: i32 = 10;
 
 /// A test column, which the application statements update and the DDL commands create indexes on.
 pub(super) struct Column {
@@ -56,7 +56,7 @@ pub(super) const COLUMNS: &[Column] = &[
     },
 ];
 
-const ACTIONS: &[&str] = &[
+const FOREIGN_KEY_ACTIONS: &[&str] = &[
     "ON DELETE CASCADE ON UPDATE CASCADE",
     "ON DELETE CASCADE ON UPDATE CASCADE",
     "ON DELETE CASCADE ON UPDATE CASCADE",
@@ -66,7 +66,7 @@ const ACTIONS: &[&str] = &[
 ];
 
 /// Objects that are created if a case mentions them. Each may refer to the objects after it.
-pub(super) const OBJECTS: &[(&str, &str)] = &[
+pub(super) const OPTIONAL_OBJECTS: &[(&str, &str)] = &[
     ("summary_of", "CREATE FUNCTION summary_of(int) RETURNS int8 STABLE LANGUAGE sql AS 'SELECT sum(id) FROM summary WHERE id >= $1'"),
     ("summary", "CREATE MATERIALIZED VIEW summary AS SELECT id, <column> FROM <target>; CREATE UNIQUE INDEX ON summary (id)"),
     ("listing", "CREATE VIEW listing AS SELECT id, <column> FROM <target> WHERE id > 1"),
@@ -104,9 +104,9 @@ pub(super) const OBJECTS: &[(&str, &str)] = &[
 ];
 
 /// Returns the statements that create and fill the tables.
-pub(super) fn tables(dice: &mut SeededRng, is_partitioned: [bool; 3]) -> Vec<String> {
+pub(super) fn create_table_statements(rng: &mut SeededRng, is_partitioned: [bool; 3]) -> Vec<String> {
     let mut statements = vec!["CREATE TYPE state AS ENUM ('new', 'open', 'paid')".to_owned()];
-    for (at, table) in TABLES.into_iter().enumerate() {
+    for (at, table) in TABLE_NAMES.into_iter().enumerate() {
         let columns = "id int PRIMARY KEY, spare int, parent int, amount int, code int, shelf int DEFAULT 0,
                        note varchar(40), state state DEFAULT 'new', tags int[], span int4range";
         statements.push(if is_partitioned[at] {
@@ -120,13 +120,13 @@ pub(super) fn tables(dice: &mut SeededRng, is_partitioned: [bool; 3]) -> Vec<Str
         });
         statements.push(format!(
             "INSERT INTO {table} SELECT i, -i, (i - 1) % 8 + 1, i * 10, i, 0, 'n' || i, 'new', ARRAY[i], int4range(i, i + 1)
-             FROM generate_series(1, {ROWS}) i"
+             FROM generate_series(1, {ROWS_PER_TABLE}) i"
         ));
-        if let Some(parent) = TABLES[..at].last() {
-            let actions = dice.pick(ACTIONS);
+        if let Some(parent) = TABLE_NAMES[..at].last() {
+            let actions = rng.pick(FOREIGN_KEY_ACTIONS);
             statements
                 .push(format!("ALTER TABLE {table} ADD FOREIGN KEY (parent) REFERENCES {parent} {actions}"));
-            statements.extend(dice.chance(30).then(|| format!("CREATE INDEX ON {table} (parent)")));
+            statements.extend(rng.chance(30).then(|| format!("CREATE INDEX ON {table} (parent)")));
         }
     }
     statements

@@ -3,11 +3,11 @@
 use std::fmt;
 
 /// The separator that precedes [`Step::alternative_sql`] in a script.
-const ALTERNATIVE: &str = " -- or: ";
+const ALTERNATIVE_SEPARATOR: &str = " -- or: ";
 
 /// The role that a session plays in a test case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(super) enum SessionRole {
     /// The session that creates the schema. Its steps must succeed.
     Setup,
     /// The session that holds the lock on which another session blocks.
@@ -23,9 +23,15 @@ pub(super) enum Role {
     Maintenance,
 }
 
-impl Role {
-    pub(super) const ALL: [Role; 6] =
-        [Role::Setup, Role::Holder, Role::Worker, Role::Third, Role::Migration, Role::Maintenance];
+impl SessionRole {
+    pub(super) const ALL: [SessionRole; 6] = [
+        SessionRole::Setup,
+        SessionRole::Holder,
+        SessionRole::Worker,
+        SessionRole::Third,
+        SessionRole::Migration,
+        SessionRole::Maintenance,
+    ];
 
     pub(super) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
@@ -34,33 +40,33 @@ impl Role {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
-    pub role: Role,
+    pub role: SessionRole,
     pub sql: String,
     /// Equivalent SQL that avoids an anomaly of PostgreSQL: some of its commands hide rows from older snapshots, or let
     /// a statement rely on state that it read before a lock wait. Redoubt may match PostgreSQL's results for either
     /// form.
-    pub alternative: Option<String>,
+    pub alternative_sql: Option<String>,
 }
 
 impl Step {
-    pub(super) fn new(role: Role, text: &str) -> Step {
+    pub(super) fn new(role: SessionRole, text: &str) -> Step {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let mut forms = text.split(ALTERNATIVE).map(|form| form.trim_end_matches(';').to_owned());
-        Step { role, sql: forms.next().unwrap_or_default(), alternative: forms.next() }
+        let mut forms = text.split(ALTERNATIVE_SEPARATOR).map(|form| form.trim_end_matches(';').to_owned());
+        Step { role, sql: forms.next().unwrap_or_default(), alternative_sql: forms.next() }
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}: {};", self.role.name(), self.sql)?;
-        self.alternative.iter().try_for_each(|sql| write!(out, "{ALTERNATIVE}{sql};"))
+        self.alternative_sql.iter().try_for_each(|sql| write!(out, "{ALTERNATIVE_SEPARATOR}{sql};"))
     }
 }
 
 pub(super) fn parse(text: &str) -> Result<Vec<Step>, String> {
     let step = |line: &str| {
         let (name, sql) = line.split_once(": ")?;
-        Some(Step::new(Role::ALL.into_iter().find(|role| role.name() == name)?, sql))
+        Some(Step::new(SessionRole::ALL.into_iter().find(|role| role.name() == name)?, sql))
     };
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("--"));
     lines.map(|line| step(line).ok_or_else(|| format!("this line names no session: {line}"))).collect()

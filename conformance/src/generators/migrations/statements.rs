@@ -2,7 +2,7 @@
 
 /// How an application statement accesses the table that the concurrent DDL or maintenance command works on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Access {
+pub(super) enum AccessKind {
     Query,
     /// The statement updates the test column in many rows.
     Update,
@@ -13,29 +13,29 @@ pub(super) enum Access {
     Function,
 }
 
-impl Access {
-    pub(super) const ALL: &[Access] = &[
-        Access::Query,
-        Access::Update,
-        Access::OtherChange,
-        Access::OtherChange,
-        Access::Cascade,
-        Access::Function,
+impl AccessKind {
+    pub(super) const ALL: &[AccessKind] = &[
+        AccessKind::Query,
+        AccessKind::Update,
+        AccessKind::OtherChange,
+        AccessKind::OtherChange,
+        AccessKind::Cascade,
+        AccessKind::Function,
     ];
 
     pub(super) fn statements(self) -> &'static [&'static str] {
         match self {
-            Access::Query => QUERIES,
-            Access::Update => UPDATES,
-            Access::OtherChange => OTHER_CHANGES,
-            Access::Cascade => CASCADES,
-            Access::Function => FUNCTION_CALLS,
+            AccessKind::Query => QUERIES,
+            AccessKind::Update => UPDATES,
+            AccessKind::OtherChange => OTHER_CHANGES,
+            AccessKind::Cascade => CASCADES,
+            AccessKind::Function => FUNCTION_CALLS,
         }
     }
 }
 
 /// Reads the table by each column that may have an index.
-pub(super) const READ_BACK: &str =
+pub(super) const READ_BACK_QUERIES: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL {enable_indexscan|enable_bitmapscan} = on;
     SELECT * FROM <target> WHERE id > 0; SELECT id FROM <target> WHERE shelf >= 0;
     SELECT <column> FROM <target> WHERE <condition>";
@@ -82,11 +82,11 @@ const OTHER_CHANGES: &[&str] = &[
 ];
 
 /// An update of many rows, after which an older snapshot sees row versions that no newer snapshot does.
-pub(super) const WIDE_CHANGE: &str =
+pub(super) const MANY_ROW_UPDATE: &str =
     "UPDATE <target> SET {shelf = shelf + 1|shelf = shelf + 1, <change>|<change>} WHERE id >= <late id>";
 
 /// Changes of a few rows, which are usually not blocked by a paused statement.
-pub(super) const SHORT_CHANGES: &[&str] = &[
+pub(super) const FEW_ROW_CHANGES: &[&str] = &[
     "UPDATE <target> SET <change> WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id >= <late id>",
@@ -97,7 +97,7 @@ pub(super) const SHORT_CHANGES: &[&str] = &[
 ];
 
 /// Statements that use a particular object, for cases whose commands mention that object.
-pub(super) const OBJECT_USES: &[(&str, &str)] = &[
+pub(super) const STATEMENTS_BY_OBJECT: &[(&str, &str)] = &[
     ("summary", "SELECT id, summary_of(id) FROM generate_series(1, 10) id WHERE id >= <row> <stop>"),
     ("summary", "SELECT * FROM summary WHERE <rows> <stop> ORDER BY id"),
     ("listing", "SELECT * FROM listing WHERE <rows> <stop> ORDER BY id"),

@@ -2,21 +2,23 @@
 //! unchanged, except for the effects of its triggers and foreign keys.
 
 use crate::rng::SeededRng;
-use crate::side_by_side::{SideBySide, rows};
+use crate::side_by_side::{SessionPair, rows_as_text};
 
 /// The statements that end a transaction, each with a description of the resulting state.
-pub(super) type Ending = &'static [(&'static str, &'static str)];
+pub(super) type TransactionEnding = &'static [(&'static str, &'static str)];
 
-pub(super) const ASYNCHRONOUS: &str = "after an asynchronous commit";
-const PREPARE: (&str, &str) = ("PREPARE TRANSACTION 'replicas'", "beside a prepared transaction");
+pub(super) const ASYNC_COMMIT_STATE: &str = "after an asynchronous commit";
+const PREPARE_STEP: (&str, &str) = ("PREPARE TRANSACTION 'replicas'", "beside a prepared transaction");
 
-pub(super) const COMMITS: &[Ending] = &[
+pub(super) const COMMIT_ENDINGS: &[TransactionEnding] = &[
     &[("COMMIT", "after a commit")],
-    &[("SET LOCAL synchronous_commit = off; COMMIT", ASYNCHRONOUS)],
-    &[PREPARE, ("COMMIT PREPARED 'replicas'", "after a commit")],
+    &[("SET LOCAL synchronous_commit = off; COMMIT", ASYNC_COMMIT_STATE)],
+    &[PREPARE_STEP, ("COMMIT PREPARED 'replicas'", "after a commit")],
 ];
-pub(super) const ROLLBACKS: &[Ending] =
-    &[&[("ROLLBACK", "after a rollback")], &[PREPARE, ("ROLLBACK PREPARED 'replicas'", "after a rollback")]];
+pub(super) const ROLLBACK_ENDINGS: &[TransactionEnding] = &[
+    &[("ROLLBACK", "after a rollback")],
+    &[PREPARE_STEP, ("ROLLBACK PREPARED 'replicas'", "after a rollback")],
+];
 
 const MAX_ROWS: usize = 8;
 
@@ -25,7 +27,7 @@ pub(super) struct Table {
     name: String,
     /// A reference to the table that excludes its inheritance children, whose rows would be reinserted into the wrong
     /// table.
-    own_rows: String,
+    name_without_children: String,
     /// The columns that can be written.
     columns: Vec<String>,
     /// The condition that selects the copied rows.
@@ -34,32 +36,35 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn copy_some_rows(
-        both: &mut SideBySide,
+        both: &mut SessionPair,
         name: &str,
-        dice: &mut SeededRng,
+        rng: &mut SeededRng,
     ) -> Result<Table, String> {
-        let mut ask = |query: String| rows(&both.postgres.query(&query));
+        let mut ask = |query: String| rows_as_text(&both.postgres.query(&query));
         let columns = ask(format!(
             "SELECT quote_ident(attname) FROM pg_attribute \
              WHERE attrelid = '{name}'::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum"
         ));
         let is_partitioned =
             ask(format!("SELECT relkind FROM pg_class WHERE oid = '{name}'::regclass")) == ["p"];
-        let (own_rows, list) =
+        let (name_without_children, list) =
             (format!("{}{name}", if is_partitioned { "" } else { "ONLY " }), columns.join(", "));
-        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", dice.below(1000));
-        let last =
-            ask(format!("SELECT {hash} FROM {own_rows} ORDER BY 1 LIMIT {}", 1 + dice.below(MAX_ROWS))).pop();
+        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", rng.below(1000));
+        let last = ask(format!(
+            "SELECT {hash} FROM {name_without_children} ORDER BY 1 LIMIT {}",
+            1 + rng.below(MAX_ROWS)
+        ))
+        .pop();
         let condition = format!("{hash} <= '{}'", last.unwrap_or_default());
         both.execute(&format!(
-            "CREATE TABLE replicas.{name} AS SELECT {list} FROM {own_rows} WHERE {condition}"
+            "CREATE TABLE replicas.{name} AS SELECT {list} FROM {name_without_children} WHERE {condition}"
         ))?;
-        Ok(Table { name: name.into(), own_rows, columns, condition })
+        Ok(Table { name: name.into(), name_without_children, columns, condition })
     }
 
     /// Returns two scans of the table. DataFusion can run the first regardless of the other columns' types. The second
     /// uses an index, if there is one.
-    pub(super) fn scans(&self) -> [String; 2] {
+    pub(super) fn scan_queries(&self) -> [String; 2] {
         let (name, first) = (&self.name, &self.columns[0]);
         [
             format!("SELECT {first} FROM {name}"),
@@ -67,24 +72,25 @@ impl Table {
         ]
     }
 
-    pub(super) fn removal(&self, dice: &mut SeededRng) -> String {
-        let Table { own_rows, condition, columns, .. } = self;
-        let (delete, column) = (format!("DELETE FROM {own_rows} WHERE {condition}; "), dice.pick(columns));
-        let update = format!("UPDATE {own_rows} SET {column} = {column} WHERE {condition}; ");
-        match dice.below(5) {
+    pub(super) fn delete_rows_sql(&self, rng: &mut SeededRng) -> String {
+        let Table { name_without_children, condition, columns, .. } = self;
+        let (delete, column) =
+            (format!("DELETE FROM {name_without_children} WHERE {condition}; "), rng.pick(columns));
+        let update = format!("UPDATE {name_without_children} SET {column} = {column} WHERE {condition}; ");
+        match rng.below(5) {
             0 => update + &delete,
             1 => format!("SAVEPOINT s; {delete}RELEASE s; "),
-            2 => format!("{delete}SAVEPOINT s; {}ROLLBACK TO s; ", self.insertion()),
+            2 => format!("{delete}SAVEPOINT s; {}ROLLBACK TO s; ", self.reinsert_rows_sql()),
             _ => delete,
         }
     }
 
-    pub(super) fn insertion(&self) -> String {
+    pub(super) fn reinsert_rows_sql(&self) -> String {
         let (name, list) = (&self.name, self.columns.join(", "));
         format!("INSERT INTO {name} ({list}) OVERRIDING SYSTEM VALUE TABLE replicas.{name}; ")
     }
 
-    pub(super) fn clean_up(&self) -> String {
+    pub(super) fn drop_copy_sql(&self) -> String {
         format!("DROP TABLE replicas.{}; ", self.name)
     }
 }

@@ -6,7 +6,7 @@ use crate::rng::SeededRng;
 use std::collections::HashMap;
 
 /// The start rule of every grammar.
-const START: &str = "case";
+const START_RULE: &str = "case";
 /// The marker that ends a step in the text of an alternative.
 const END_OF_STEP: &str = ";;";
 /// The maximum nesting of rules. A deeper expansion would probably never end.
@@ -27,7 +27,7 @@ struct Alternative {
 /// The state of generating one script.
 struct Expansion<'a> {
     grammar: &'a Grammar,
-    dice: &'a mut SeededRng,
+    rng: &'a mut SeededRng,
     /// The bound variables. A later one shadows an earlier one with the same name.
     variables: Vec<(String, String)>,
     /// The last value of `@next`.
@@ -46,15 +46,15 @@ pub(super) fn read_lines(name: &str) -> Result<Vec<String>, String> {
 impl Grammar {
     pub(super) fn read(name: &str) -> Result<Grammar, String> {
         let mut grammar = Grammar::default();
-        grammar.add(&read_lines(name)?).map(|()| grammar)
+        grammar.add_rules(&read_lines(name)?).map(|()| grammar)
     }
 
-    fn add(&mut self, lines: &[String]) -> Result<(), String> {
+    fn add_rules(&mut self, lines: &[String]) -> Result<(), String> {
         let mut rule = "";
         for line in lines {
             let misplaced = || format!("this line of a grammar belongs to no rule: {line}");
             if let Some(name) = line.strip_prefix("include ") {
-                self.add(&read_lines(name)?)?;
+                self.add_rules(&read_lines(name)?)?;
             } else if line.starts_with("        ") {
                 let last = self.rules.get_mut(rule).and_then(|all| all.last_mut()).ok_or_else(misplaced)?;
                 last.text = format!("{} {}", last.text, line.trim());
@@ -69,14 +69,10 @@ impl Grammar {
     }
 
     /// Generates a random script, with one step per line.
-    pub(super) fn generate(
-        &self,
-        dice: &mut SeededRng,
-        variables: &[(&str, &str)],
-    ) -> Result<String, String> {
+    pub(super) fn generate(&self, rng: &mut SeededRng, variables: &[(&str, &str)]) -> Result<String, String> {
         let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let mut drawing = Expansion { grammar: self, dice, variables, counter: 0, depth: 0 };
-        Ok(drawing.expand_name(START)?.replace(END_OF_STEP, "\n"))
+        let mut drawing = Expansion { grammar: self, rng, variables, counter: 0, depth: 0 };
+        Ok(drawing.expand_name(START_RULE)?.replace(END_OF_STEP, "\n"))
     }
 }
 
@@ -124,7 +120,7 @@ impl Expansion<'_> {
         if self.depth == MAX_DEPTH {
             return Err(format!("the rule {name} is nested too deeply"));
         }
-        let (chosen, outer_variables) = (*self.dice.pick(&weighted), self.variables.len());
+        let (chosen, outer_variables) = (*self.rng.pick(&weighted), self.variables.len());
         self.depth += 1;
         let text = self.expand(&chosen.text);
         self.depth -= 1;
@@ -137,10 +133,10 @@ impl Expansion<'_> {
         while let Some(at) = text.find(['@', '{']) {
             expanded += &text[..at];
             let (piece, rest) = match text[at..].strip_prefix('@') {
-                Some(reference) => self.reference(reference)?,
+                Some(reference) => self.expand_reference(reference)?,
                 None => {
-                    let (choices, rest) = enclosed(&text[at..], '{', '}')?;
-                    let chosen = *self.dice.pick(&split_choices(choices));
+                    let (choices, rest) = split_enclosed(&text[at..], '{', '}')?;
+                    let chosen = *self.rng.pick(&split_choices(choices));
                     (self.expand(chosen)?, rest)
                 }
             };
@@ -151,30 +147,31 @@ impl Expansion<'_> {
     }
 
     /// Expands the reference that follows an `@`. Returns the expansion and the remaining text.
-    fn reference<'t>(&mut self, text: &'t str) -> Result<(String, &'t str), String> {
+    fn expand_reference<'t>(&mut self, text: &'t str) -> Result<(String, &'t str), String> {
         if text.starts_with('(') {
-            let (binding, rest) = enclosed(text, '(', ')')?;
+            let (binding, rest) = split_enclosed(text, '(', ')')?;
             let (name, value) =
                 binding.split_once('=').ok_or_else(|| format!("@({binding}) has no value"))?;
             let value = self.expand(value)?;
             self.variables.push((name.into(), value));
             return Ok((String::new(), rest));
         }
-        if let Some((number, rest)) = self.number(text) {
+        if let Some((number, rest)) = self.pick_from_range(text) {
             return Ok((number.to_string(), rest));
         }
         let (name, rest) = split_while(text, |letter| letter.is_ascii_alphanumeric() || letter == '_');
-        let (count, rest) = rest.strip_prefix('*').and_then(|range| self.number(range)).unwrap_or((1, rest));
+        let (count, rest) =
+            rest.strip_prefix('*').and_then(|range| self.pick_from_range(range)).unwrap_or((1, rest));
         let pieces = (0..count).map(|_| self.expand_name(name)).collect::<Result<Vec<_>, _>>()?;
         Ok((pieces.join(" "), rest))
     }
 
     /// Picks a random number from the range, such as `1..5`, at the start of the text. Returns the number and the
     /// remaining text.
-    fn number<'t>(&mut self, text: &'t str) -> Option<(i32, &'t str)> {
+    fn pick_from_range<'t>(&mut self, text: &'t str) -> Option<(i32, &'t str)> {
         let (low, rest) = split_while(text, |letter| letter.is_ascii_digit());
         let (high, rest) = split_while(rest.strip_prefix("..")?, |letter| letter.is_ascii_digit());
-        Some((self.dice.between(low.parse().ok()?, high.parse().ok()?), rest))
+        Some((self.rng.between(low.parse().ok()?, high.parse().ok()?), rest))
     }
 }
 
@@ -183,7 +180,7 @@ fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
 }
 
 /// For a text that starts with `open`, returns the text up to the matching `close` and the text after it.
-fn enclosed(text: &str, open: char, close: char) -> Result<(&str, &str), String> {
+fn split_enclosed(text: &str, open: char, close: char) -> Result<(&str, &str), String> {
     let mut depth = 0;
     for (at, letter) in text.char_indices() {
         depth += i32::from(letter == open) - i32::from(letter == close);
@@ -209,30 +206,30 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    fn sentences(text: &str) -> Result<Vec<String>, String> {
+    fn generate_samples(text: &str) -> Result<Vec<String>, String> {
         let mut grammar = Grammar::default();
-        grammar.add(&Vec::from_iter(text.lines().map(str::to_owned)))?;
+        grammar.add_rules(&Vec::from_iter(text.lines().map(str::to_owned)))?;
         let drawn = (0..100).map(|seed| grammar.generate(&mut SeededRng::new(seed), &[]));
         drawn.collect::<Result<BTreeSet<_>, _>>().map(Vec::from_iter)
     }
 
     #[test]
     fn choices_numbers_and_repetitions_are_expanded() {
-        assert_eq!(sentences("case:\n 1 {a|b{c|}}").unwrap(), ["a", "b", "bc"]);
-        assert_eq!(sentences("case:\n 1 @1..2.\n        x").unwrap(), ["1. x", "2. x"]);
-        assert_eq!(sentences("case:\n 1 @next*1..2;;").unwrap(), ["1\n", "1 2\n"]);
+        assert_eq!(generate_samples("case:\n 1 {a|b{c|}}").unwrap(), ["a", "b", "bc"]);
+        assert_eq!(generate_samples("case:\n 1 @1..2.\n        x").unwrap(), ["1. x", "2. x"]);
+        assert_eq!(generate_samples("case:\n 1 @next*1..2;;").unwrap(), ["1\n", "1 2\n"]);
     }
 
     #[test]
     fn a_variable_is_in_scope_until_its_alternative_ends() {
         let text = "case:\n 1 @outer @inner\nouter:\n 1 @(x={a|b})@x@inner\ninner:\n 1 [x=a] A\n 1 [!x=a] -";
-        assert_eq!(sentences(text).unwrap(), ["aA -", "b- -"]);
+        assert_eq!(generate_samples(text).unwrap(), ["aA -", "b- -"]);
     }
 
     #[test]
     fn mistakes_in_a_grammar_are_reported() {
         for text in ["case:\n 1 @other", "case:\n 1 {a", "case:\n 1 @case", "case:\n 1 [x] a", "case:\n a"] {
-            assert!(sentences(text).is_err(), "{text}");
+            assert!(generate_samples(text).is_err(), "{text}");
         }
     }
 

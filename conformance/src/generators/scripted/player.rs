@@ -5,44 +5,44 @@
 //! to be chosen.
 
 use super::grammar::read_lines;
-use super::responses::{self, Failure, error_in};
-use super::script::{Action, MAINTENANCE, SCHEMA, Step};
+use super::responses::{self, Failure, find_error};
+use super::script::{Action, MAINTENANCE_SESSION, SCHEMA_SESSION, Step};
 use super::server::{Blockers, Server};
 use crate::generators::Servers;
 use crate::generators::migrations::{NEW_SCHEMA, probes};
-use crate::raw_client::{Message, message};
-use crate::side_by_side::{Comparison, compare, query_rows, sorted_rows};
+use crate::raw_client::{Message, encode_message};
+use crate::side_by_side::{Comparison, compare_responses, query_rows, sorted_rows};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The extra time allowed for a request that appears blocked on only one server, before that counts as a difference.
-const GRACE: Duration = Duration::from_secs(2);
+const BLOCKED_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The class of SQLSTATEs for internal errors and corruption.
-const INTERNAL_ERRORS: &str = "XX";
-const REDOUBT: usize = 0;
-const POSTGRES: usize = 1;
+const INTERNAL_ERROR_CLASS: &str = "XX";
+const REDOUBT_INDEX: usize = 0;
+const POSTGRES_INDEX: usize = 1;
 
-pub(super) struct Player {
+pub(super) struct ScriptRunner {
     servers: [Server; 2],
     /// Fragments of error messages that indicate a bug in PostgreSQL itself.
-    postgres_bugs: Vec<String>,
+    postgres_bug_messages: Vec<String>,
 }
 
 /// The result of running a script.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct ScriptOutcome {
     /// The steps in the order in which they ran.
-    pub played: Vec<Step>,
+    pub executed_steps: Vec<Step>,
     /// The executed steps as text, with waits and errors as comments.
     trace: Vec<String>,
     pub failure: Option<Failure>,
     /// Whether the comparison stopped early because of a PostgreSQL bug.
-    is_cut_short: bool,
+    hit_postgres_bug: bool,
     /// An entry for each request, wait, cancel, and SQLSTATE of an error or notice.
     pub events: Vec<String>,
 }
 
-impl Outcome {
+impl ScriptOutcome {
     pub(super) fn script(&self) -> String {
         self.trace.join("\n  ")
     }
@@ -50,7 +50,7 @@ impl Outcome {
     pub(super) fn verdict(&self) -> Comparison {
         match &self.failure {
             Some(failure) => Comparison::Different(failure.report.clone()),
-            None if self.is_cut_short => Comparison::BothFailed,
+            None if self.hit_postgres_bug => Comparison::BothFailed,
             None => Comparison::Same,
         }
     }
@@ -60,7 +60,7 @@ impl Outcome {
 enum StopReason {
     Failed(Failure),
     /// A server has hung or closed a connection, so no further script can run.
-    Broken(String),
+    ServerUnusable(String),
 }
 
 impl From<Failure> for StopReason {
@@ -71,7 +71,7 @@ impl From<Failure> for StopReason {
 
 impl From<String> for StopReason {
     fn from(error: String) -> StopReason {
-        StopReason::Broken(error)
+        StopReason::ServerUnusable(error)
     }
 }
 
@@ -79,42 +79,42 @@ impl From<String> for StopReason {
 struct ScriptRun<'a> {
     /// The servers that the script runs on: Redoubt, and PostgreSQL for as long as results are being compared.
     servers: &'a mut [Server],
-    postgres_bugs: &'a [String],
+    postgres_bug_messages: &'a [String],
     /// For each session, the messages that will be sent with the next Sync.
-    unsent: BTreeMap<&'static str, Vec<u8>>,
+    unsent_messages: BTreeMap<&'static str, Vec<u8>>,
     /// For each session, the transaction status in its last ReadyForQuery.
-    statuses: BTreeMap<&'static str, u8>,
+    transaction_statuses: BTreeMap<&'static str, u8>,
     /// The step that is waiting for a lock, if any.
-    waiter: Option<Step>,
-    outcome: Outcome,
+    blocked_step: Option<Step>,
+    outcome: ScriptOutcome,
 }
 
-impl Player {
-    pub(super) fn new(servers: &Servers) -> Result<Player, String> {
+impl ScriptRunner {
+    pub(super) fn new(servers: &Servers) -> Result<ScriptRunner, String> {
         let servers =
             [Server::new("Redoubt", servers.redoubt_port), Server::new("PostgreSQL", servers.postgres_port)];
-        Ok(Player { servers, postgres_bugs: read_lines("postgresql_faults")? })
+        Ok(ScriptRunner { servers, postgres_bug_messages: read_lines("postgresql_faults")? })
     }
 
     /// Runs the steps in a new schema, with new sessions.
-    pub(super) fn play(&mut self, steps: &[Step]) -> Result<Outcome, String> {
+    pub(super) fn run_script(&mut self, steps: &[Step]) -> Result<ScriptOutcome, String> {
         for server in &mut self.servers {
             server.is_strict = true;
             query_rows(&mut server.observer, NEW_SCHEMA)?;
         }
         let mut play = ScriptRun {
             servers: &mut self.servers,
-            postgres_bugs: &self.postgres_bugs,
-            unsent: BTreeMap::new(),
-            statuses: BTreeMap::new(),
-            waiter: None,
-            outcome: Outcome::default(),
+            postgres_bug_messages: &self.postgres_bug_messages,
+            unsent_messages: BTreeMap::new(),
+            transaction_statuses: BTreeMap::new(),
+            blocked_step: None,
+            outcome: ScriptOutcome::default(),
         };
         let (result, mut outcome) = (play.run_steps(steps), play.outcome);
         match result {
             Ok(()) => {}
             Err(StopReason::Failed(failure)) => outcome.failure = Some(failure),
-            Err(StopReason::Broken(error)) => return Err(format!("{error}\n  {}", outcome.script())),
+            Err(StopReason::ServerUnusable(error)) => return Err(format!("{error}\n  {}", outcome.script())),
         }
         self.servers.iter_mut().try_for_each(Server::close_sessions)?;
         Ok(outcome)
@@ -124,52 +124,57 @@ impl Player {
 impl ScriptRun<'_> {
     fn run_steps(&mut self, steps: &[Step]) -> Result<(), StopReason> {
         let mut remaining = Vec::from_iter(steps);
-        while !remaining.is_empty() || self.waiter.is_some() {
-            let waiting = self.waiter.as_ref().map(|step| step.session);
+        while !remaining.is_empty() || self.blocked_step.is_some() {
+            let waiting = self.blocked_step.as_ref().map(|step| step.session);
             match remaining.iter().position(|step| Some(step.session) != waiting) {
-                Some(at) => self.step(remaining.remove(at))?,
-                None => self.waiter.take().into_iter().try_for_each(|step| self.cancel(&step))?,
+                Some(at) => self.run_step(remaining.remove(at))?,
+                None => self.blocked_step.take().into_iter().try_for_each(|step| self.cancel(&step))?,
             }
         }
         self.check_tables()
     }
 
-    fn step(&mut self, step: &Step) -> Result<(), StopReason> {
+    fn run_step(&mut self, step: &Step) -> Result<(), StopReason> {
         let session = step.session;
-        if step.action == Action::Query && self.unsent.contains_key(session) {
+        if step.action == Action::Query && self.unsent_messages.contains_key(session) {
             // After an error, a server would skip the query while it looks for a Sync.
-            self.step(&Step::new(session, "\\sync")?)?;
-            if self.waiter.as_ref().is_some_and(|waiter| waiter.session == session) {
+            self.run_step(&Step::new(session, "\\sync")?)?;
+            if self.blocked_step.as_ref().is_some_and(|waiter| waiter.session == session) {
                 return Ok(());
             }
         }
-        if step.condition.is_some_and(|status| status != *self.statuses.get(session).unwrap_or(&b'I')) {
+        if step
+            .required_status
+            .is_some_and(|status| status != *self.transaction_statuses.get(session).unwrap_or(&b'I'))
+        {
             return Ok(());
         }
         self.outcome.trace.push(step.to_string());
-        self.outcome.played.push(Step { condition: None, ..step.clone() });
+        self.outcome.executed_steps.push(Step { required_status: None, ..step.clone() });
         match &step.action {
-            Action::Query => self.request(step, &query(&step.text)),
+            Action::Query => self.send_request(step, &encode_query(&step.text)),
             Action::Message(bytes) => {
-                self.unsent.entry(session).or_default().extend(bytes);
+                self.unsent_messages.entry(session).or_default().extend(bytes);
                 Ok(())
             }
             Action::Sync => {
-                let messages = [self.unsent.remove(session).unwrap_or_default(), message(b'S', &[])].concat();
-                self.request(step, &messages)
+                let messages =
+                    [self.unsent_messages.remove(session).unwrap_or_default(), encode_message(b'S', &[])]
+                        .concat();
+                self.send_request(step, &messages)
             }
-            Action::Age(_) => Ok(()),
-            Action::Lenient => {
+            Action::AgeTable(_) => Ok(()),
+            Action::DisableStrictMode => {
                 self.check_tables()?;
                 self.stop_comparing();
-                self.servers[REDOUBT].is_strict = false;
+                self.servers[REDOUBT_INDEX].is_strict = false;
                 Ok(())
             }
         }
     }
 
     fn stop_comparing(&mut self) {
-        self.servers = &mut std::mem::take(&mut self.servers)[..=REDOUBT];
+        self.servers = &mut std::mem::take(&mut self.servers)[..=REDOUBT_INDEX];
     }
 
     fn add_comment(&mut self, remark: &str) {
@@ -177,34 +182,34 @@ impl ScriptRun<'_> {
     }
 
     /// Returns the servers on which a session runs.
-    fn servers_of(&mut self, session: &str) -> &mut [Server] {
-        if session == MAINTENANCE { &mut self.servers[..=REDOUBT] } else { self.servers }
+    fn servers_for_session(&mut self, session: &str) -> &mut [Server] {
+        if session == MAINTENANCE_SESSION { &mut self.servers[..=REDOUBT_INDEX] } else { self.servers }
     }
 
     /// Sends a request and waits until it has finished or blocked. Then waits in the same way for any earlier request
     /// that was blocked, which this one may have released.
-    fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), StopReason> {
+    fn send_request(&mut self, step: &Step, messages: &[u8]) -> Result<(), StopReason> {
         self.outcome.events.push("requests".into());
-        for server in self.servers_of(step.session) {
+        for server in self.servers_for_session(step.session) {
             server.send(step.session, messages)?;
         }
-        let blockers = self.settle(step)?;
+        let blockers = self.wait_until_done_or_blocked(step)?;
         if blockers.is_empty() {
             self.collect_responses(step)?;
-        } else if self.waiter.is_some() || step.has_any_order() {
+        } else if self.blocked_step.is_some() || step.has_any_order() {
             self.cancel(step)?;
         } else {
-            self.add_comment(&format!("{} waits for {:?}", step.session, blockers[REDOUBT]));
+            self.add_comment(&format!("{} waits for {:?}", step.session, blockers[REDOUBT_INDEX]));
             self.outcome.events.push("waits".into());
-            self.waiter = Some(step.clone());
+            self.blocked_step = Some(step.clone());
             return self.check_blockers(&blockers);
         }
-        if let Some(waiter) = self.waiter.take() {
-            if self.settle(&waiter)?.is_empty() {
+        if let Some(waiter) = self.blocked_step.take() {
+            if self.wait_until_done_or_blocked(&waiter)?.is_empty() {
                 self.add_comment(&format!("{} goes on", waiter.session));
                 self.collect_responses(&waiter)?;
             } else {
-                self.waiter = Some(waiter);
+                self.blocked_step = Some(waiter);
             }
         }
         Ok(())
@@ -212,14 +217,14 @@ impl ScriptRun<'_> {
 
     /// Waits until the step has finished or blocked. Returns its blockers on each server, or an empty list if it has
     /// finished.
-    fn settle(&mut self, step: &Step) -> Result<Vec<Blockers>, StopReason> {
-        let servers = self.servers_of(step.session);
-        let waits = servers.iter_mut().map(|server| server.settle(step.session));
+    fn wait_until_done_or_blocked(&mut self, step: &Step) -> Result<Vec<Blockers>, StopReason> {
+        let servers = self.servers_for_session(step.session);
+        let waits = servers.iter_mut().map(|server| server.wait_until_done_or_blocked(step.session));
         let waits = waits.collect::<Result<Vec<_>, _>>()?;
         // A statement that visits rows in any order may fail at one of them before it would wait for another.
         if waits.iter().any(Option::is_none) && !step.has_any_order() {
             for (server, blockers) in servers.iter_mut().zip(waits) {
-                if !server.ends_within(step.session, GRACE)? {
+                if !server.ends_within(step.session, BLOCKED_GRACE_PERIOD)? {
                     let detail = format!("{step}, for {:?}", blockers.unwrap_or_default());
                     return Err(Failure::new(&format!("only {} waits", server.name), &detail).into());
                 }
@@ -237,8 +242,8 @@ impl ScriptRun<'_> {
             return Ok(());
         };
         self.add_comment(&format!("PostgreSQL names {named} instead, so the player rolls that session back"));
-        self.request(&Step::new(named, "ROLLBACK")?, &query("ROLLBACK"))?;
-        if self.waiter.is_none() {
+        self.send_request(&Step::new(named, "ROLLBACK")?, &encode_query("ROLLBACK"))?;
+        if self.blocked_step.is_none() {
             return Err(
                 Failure::new("Redoubt names a wrong blocker", &format!("{ours:?} for {named}")).into()
             );
@@ -249,23 +254,31 @@ impl ScriptRun<'_> {
     fn cancel(&mut self, step: &Step) -> Result<(), StopReason> {
         self.add_comment(&format!("{} waits and is cancelled", step.session));
         self.outcome.events.push("cancels".into());
-        self.servers_of(step.session).iter_mut().try_for_each(|server| server.cancel(step.session))?;
+        self.servers_for_session(step.session)
+            .iter_mut()
+            .try_for_each(|server| server.cancel(step.session))?;
         self.collect_responses(step)
     }
 
     fn collect_responses(&mut self, step: &Step) -> Result<(), StopReason> {
-        let answers = self.servers_of(step.session).iter_mut().map(|server| server.response(step.session));
+        let answers = self
+            .servers_for_session(step.session)
+            .iter_mut()
+            .map(|server| server.wait_for_response(step.session));
         let answers = answers.collect::<Result<Vec<_>, _>>()?;
-        self.record(step.session, &answers[REDOUBT]);
-        let errors = Vec::from_iter(answers.iter().map(|answer| error_in(answer).map(Message::error)));
+        self.record_response(step.session, &answers[REDOUBT_INDEX]);
+        let errors = Vec::from_iter(answers.iter().map(|answer| find_error(answer).map(Message::error_text)));
         // A routine's handler reports the error that it has caught as a notice.
-        if let Some(error) =
-            errors_and_notices(&answers[REDOUBT]).find(|report| report.starts_with(INTERNAL_ERRORS))
+        if let Some(error) = errors_and_notices(&answers[REDOUBT_INDEX])
+            .find(|report| report.starts_with(INTERNAL_ERROR_CLASS))
         {
             return Err(Failure::new("Redoubt has an internal error", &error).into());
         }
-        if let Some(error) =
-            errors.iter().flatten().next().filter(|_| [SCHEMA, MAINTENANCE].contains(&step.session))
+        if let Some(error) = errors
+            .iter()
+            .flatten()
+            .next()
+            .filter(|_| [SCHEMA_SESSION, MAINTENANCE_SESSION].contains(&step.session))
         {
             return Err(Failure::new(&format!("a step of {} fails", step.session), error).into());
         }
@@ -276,25 +289,25 @@ impl ScriptRun<'_> {
         }
         let Err(failure) = responses::compare(theirs, ours) else { return Ok(()) };
         if !errors_and_notices(theirs)
-            .any(|report| self.postgres_bugs.iter().any(|fault| report.contains(fault)))
+            .any(|report| self.postgres_bug_messages.iter().any(|fault| report.contains(fault)))
         {
             return Err(failure.into());
         }
         self.add_comment("PostgreSQL has a fault here, so Redoubt goes on alone");
-        self.outcome.is_cut_short = true;
+        self.outcome.hit_postgres_bug = true;
         self.stop_comparing();
         Ok(())
     }
 
     /// Records the transaction status, the error and the SQLSTATEs of Redoubt's response.
-    fn record(&mut self, session: &'static str, answer: &[Message]) {
-        self.statuses
+    fn record_response(&mut self, session: &'static str, answer: &[Message]) {
+        self.transaction_statuses
             .extend(answer.last().and_then(|ready| ready.body.first()).map(|status| (session, *status)));
         self.outcome.events.extend(
             errors_and_notices(answer).filter_map(|report| report.split(' ').next().map(str::to_owned)),
         );
-        if let Some(error) = error_in(answer) {
-            self.add_comment(&format!("{session}: {}", error.error()));
+        if let Some(error) = find_error(answer) {
+            self.add_comment(&format!("{session}: {}", error.error_text()));
         }
     }
 
@@ -302,25 +315,26 @@ impl ScriptRun<'_> {
     /// and foreign keys.
     fn check_tables(&mut self) -> Result<(), StopReason> {
         self.servers.iter_mut().try_for_each(Server::close_sessions)?;
-        (self.unsent, self.statuses, self.waiter) = Default::default();
-        if self.servers.len() > POSTGRES {
-            for question in probes::contents(&mut self.servers[POSTGRES].observer)? {
-                let [theirs, ours] = [POSTGRES, REDOUBT].map(|at| self.servers[at].observer.query(&question));
-                if let Comparison::Different(what) = compare(&theirs, &ours, sorted_rows) {
+        (self.unsent_messages, self.transaction_statuses, self.blocked_step) = Default::default();
+        if self.servers.len() > POSTGRES_INDEX {
+            for question in probes::contents(&mut self.servers[POSTGRES_INDEX].observer)? {
+                let [theirs, ours] =
+                    [POSTGRES_INDEX, REDOUBT_INDEX].map(|at| self.servers[at].observer.query(&question));
+                if let Comparison::Different(what) = compare_responses(&theirs, &ours, sorted_rows) {
                     return Err(Failure::new("the tables differ", &format!("{question}: {what}")).into());
                 }
             }
         }
-        probes::check(&mut self.servers[REDOUBT].observer)
+        probes::check(&mut self.servers[REDOUBT_INDEX].observer)
             .map_err(|report| Failure::new("a table of Redoubt is damaged", &report).into())
     }
 }
 
-fn query(text: &str) -> Vec<u8> {
-    message(b'Q', &[text.as_bytes(), b"\0"].concat())
+fn encode_query(text: &str) -> Vec<u8> {
+    encode_message(b'Q', &[text.as_bytes(), b"\0"].concat())
 }
 
 /// Returns the SQLSTATE and message of each error and notice.
 fn errors_and_notices(answer: &[Message]) -> impl Iterator<Item = String> {
-    answer.iter().filter(|message| matches!(message.kind, b'E' | b'N')).map(Message::error)
+    answer.iter().filter(|message| matches!(message.kind, b'E' | b'N')).map(Message::error_text)
 }

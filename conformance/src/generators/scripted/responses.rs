@@ -3,7 +3,7 @@
 use crate::raw_client::Message;
 
 /// The maximum length of a line in a report.
-const SHOWN_BYTES: usize = 200;
+const MAX_SHOWN_BYTES: usize = 200;
 
 /// The reason why a case failed.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ impl Failure {
 }
 
 /// One protocol message as text.
-struct Line {
+struct MessageLine {
     /// The message's type, with the SQLSTATE of an error.
     kind: String,
     contents: String,
@@ -28,17 +28,18 @@ struct Line {
     error_text: String,
 }
 
-pub(super) fn error_in(answer: &[Message]) -> Option<&Message> {
+pub(super) fn find_error(answer: &[Message]) -> Option<&Message> {
     answer.iter().find(|message| message.kind == b'E')
 }
 
 /// Fails with the first difference between PostgreSQL's and Redoubt's responses.
 pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failure> {
-    let (theirs, ours) = (lines(theirs), lines(ours));
-    let differ = |(a, b): (&Line, &Line)| (&a.kind, &a.contents) != (&b.kind, &b.contents);
+    let (theirs, ours) = (comparable_lines(theirs), comparable_lines(ours));
+    let differ = |(a, b): (&MessageLine, &MessageLine)| (&a.kind, &a.contents) != (&b.kind, &b.contents);
     // Each response ends with its only ReadyForQuery, so neither is a prefix of the other.
     let Some(at) = theirs.iter().zip(&ours).position(differ) else { return Ok(()) };
-    let shown = |line: &Line| format!("{} {:.SHOWN_BYTES$}{}", line.kind, line.contents, line.error_text);
+    let shown =
+        |line: &MessageLine| format!("{} {:.MAX_SHOWN_BYTES$}{}", line.kind, line.contents, line.error_text);
     let (theirs, ours) = (&theirs[at], &ours[at]);
     Err(Failure {
         kind: format!("{} against {}", theirs.kind, ours.kind),
@@ -53,40 +54,41 @@ pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failur
 
 /// Converts a response to comparable lines. A server may compute rows before it sends them, so a result's notices are
 /// moved before its rows. If a result ends in an error, its rows and their description are omitted.
-fn lines(answer: &[Message]) -> Vec<Line> {
+fn comparable_lines(answer: &[Message]) -> Vec<MessageLine> {
     let (mut lines, mut result) = (Vec::new(), Vec::new());
     for message in answer {
         match message.kind {
             b'S' => {}
-            b'T' | b'D' => result.push(line(message)),
-            b'N' => lines.push(line(message)),
+            b'T' | b'D' => result.push(message_to_line(message)),
+            b'N' => lines.push(message_to_line(message)),
             b'E' => {
                 result.clear();
-                lines.push(line(message));
+                lines.push(message_to_line(message));
             }
-            _ => lines.extend(result.drain(..).chain([line(message)])),
+            _ => lines.extend(result.drain(..).chain([message_to_line(message)])),
         }
     }
     lines
 }
 
-fn line(message: &Message) -> Line {
+fn message_to_line(message: &Message) -> MessageLine {
     let field = |name| message.field(name).unwrap_or_default();
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let (kind, contents) = match message.kind {
         b'E' => {
-            return Line {
+            return MessageLine {
                 kind: format!("error {}", field(b'C')),
                 contents: String::new(),
                 error_text: field(b'M'),
             };
         }
-        b'N' => ("notice", message.error()),
+        b'N' => ("notice", message.error_text()),
         b'D' => {
-            let values = message.values().into_iter().map(|value| value.map_or_else(|| "NULL".into(), text));
+            let values =
+                message.row_values().into_iter().map(|value| value.map_or_else(|| "NULL".into(), text));
             ("row", Vec::from_iter(values).join("|"))
         }
-        b'T' => ("RowDescription", columns(&message.body)),
+        b'T' => ("RowDescription", format_columns(&message.body)),
         b'C' => ("CommandComplete", text(message.body.strip_suffix(b"\0").unwrap_or(&message.body))),
         b'1' => ("ParseComplete", String::new()),
         b'2' => ("BindComplete", String::new()),
@@ -95,12 +97,12 @@ fn line(message: &Message) -> Line {
         b'Z' => ("ReadyForQuery", text(&message.body)),
         other => ("message", format!("{} {}", other as char, text(&message.body))),
     };
-    Line { kind: kind.into(), contents, error_text: String::new() }
+    MessageLine { kind: kind.into(), contents, error_text: String::new() }
 }
 
 /// Formats the name, type and format of each column in a RowDescription. OIDs of tables and user-defined types are
 /// ignored, because they differ between servers.
-fn columns(body: &[u8]) -> String {
+fn format_columns(body: &[u8]) -> String {
     const FIRST_USER_OID: u32 = 16384;
     let (mut rest, mut columns) = (&body[2..], Vec::new());
     while let Some(end) = rest.iter().position(|byte| *byte == 0) {

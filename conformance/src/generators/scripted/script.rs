@@ -1,25 +1,25 @@
 //! The text format of a script. Each line is a step: a session name, a colon, and either SQL or one protocol message.
 
-use crate::raw_client::message;
+use crate::raw_client::encode_message;
 use std::fmt;
 
 /// The session that creates the tables. Its steps must succeed.
-pub(super) const SCHEMA: &str = "schema";
+pub(super) const SCHEMA_SESSION: &str = "schema";
 /// The session whose steps must not change any result. Only Redoubt runs them, and they must succeed.
-pub(super) const MAINTENANCE: &str = "maintenance";
-const SESSIONS: [&str; 7] = [SCHEMA, MAINTENANCE, "a", "b", "c", "d", "e"];
+pub(super) const MAINTENANCE_SESSION: &str = "maintenance";
+const SESSION_NAMES: [&str; 7] = [SCHEMA_SESSION, MAINTENANCE_SESSION, "a", "b", "c", "d", "e"];
 /// The conditions that a step can have, each with the matching transaction status of ReadyForQuery.
-const CONDITIONS: [(&str, u8); 3] = [("idle", b'I'), ("open", b'T'), ("failed", b'E')];
+const STATUS_CONDITIONS: [(&str, u8); 3] = [("idle", b'I'), ("open", b'T'), ("failed", b'E')];
 /// The suffix that marks a statement which visits several rows in an unspecified order.
-const ANY_ORDER: &str = "/* any order */";
+const ANY_ORDER_MARKER: &str = "/* any order */";
 /// The name that denotes the unnamed statement or portal in a script.
-const UNNAMED: &str = "-";
+const UNNAMED_MARKER: &str = "-";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub session: &'static str,
     /// If set, the step is skipped unless the session's transaction has this status.
-    pub condition: Option<u8>,
+    pub required_status: Option<u8>,
     pub text: String,
     pub action: Action,
 }
@@ -32,20 +32,20 @@ pub(super) enum Action {
     Message(Vec<u8>),
     Sync,
     /// Marks the point at which random schema changes and maintenance are applied to this table.
-    Age(String),
+    AgeTable(String),
     /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
-    Lenient,
+    DisableStrictMode,
 }
 
 impl Step {
     pub(super) fn new(session: &'static str, text: &str) -> Result<Step, String> {
         let words = Vec::from_iter(text.split_whitespace());
-        let action = action(&words).ok_or_else(|| format!("this step is malformed: {text}"))?;
-        Ok(Step { session, condition: None, text: words.join(" "), action })
+        let action = parse_action(&words).ok_or_else(|| format!("this step is malformed: {text}"))?;
+        Ok(Step { session, required_status: None, text: words.join(" "), action })
     }
 
     pub(super) fn has_any_order(&self) -> bool {
-        self.text.ends_with(ANY_ORDER)
+        self.text.ends_with(ANY_ORDER_MARKER)
     }
 }
 
@@ -64,18 +64,18 @@ pub(super) fn parse(text: &str) -> Result<Vec<Step>, String> {
 fn parse_line(line: &str) -> Result<Step, String> {
     let malformed = || format!("this line does not begin with a session: {line}");
     let (head, text) = line.split_once(':').ok_or_else(malformed)?;
-    let (session, condition) = match head.split_once(" if ") {
+    let (session, required_status) = match head.split_once(" if ") {
         Some((session, word)) => {
-            (session, Some(CONDITIONS.iter().find(|(name, _)| *name == word).ok_or_else(malformed)?.1))
+            (session, Some(STATUS_CONDITIONS.iter().find(|(name, _)| *name == word).ok_or_else(malformed)?.1))
         }
         None => (head, None),
     };
-    let session = SESSIONS.into_iter().find(|name| *name == session).ok_or_else(malformed)?;
-    Ok(Step { condition, ..Step::new(session, text)? })
+    let session = SESSION_NAMES.into_iter().find(|name| *name == session).ok_or_else(malformed)?;
+    Ok(Step { required_status, ..Step::new(session, text)? })
 }
 
-fn action(words: &[&str]) -> Option<Action> {
-    let string = |text: &str| [if text == UNNAMED { "" } else { text }.as_bytes(), b"\0"].concat();
+fn parse_action(words: &[&str]) -> Option<Action> {
+    let string = |text: &str| [if text == UNNAMED_MARKER { "" } else { text }.as_bytes(), b"\0"].concat();
     let target = |kind: &str, name: &str| match kind {
         "portal" => Some([b"P".to_vec(), string(name)].concat()),
         "statement" => Some([b"S".to_vec(), string(name)].concat()),
@@ -83,11 +83,11 @@ fn action(words: &[&str]) -> Option<Action> {
     };
     let (kind, body) = match words {
         ["\\sync"] => return Some(Action::Sync),
-        ["\\lenient"] => return Some(Action::Lenient),
-        ["\\age", table] => return Some(Action::Age(table.to_string())),
+        ["\\lenient"] => return Some(Action::DisableStrictMode),
+        ["\\age", table] => return Some(Action::AgeTable(table.to_string())),
         ["\\parse", name, sql @ ..] => (b'P', [string(name), string(&sql.join(" ")), vec![0; 2]].concat()),
         ["\\bind", portal, statement, rest @ ..] => {
-            (b'B', [string(portal), string(statement), values_and_format(rest)].concat())
+            (b'B', [string(portal), string(statement), encode_values_and_format(rest)].concat())
         }
         ["\\execute", portal, rows] => {
             (b'E', [string(portal), rows.parse::<u32>().ok()?.to_be_bytes().to_vec()].concat())
@@ -98,12 +98,12 @@ fn action(words: &[&str]) -> Option<Action> {
         [first, ..] if first.starts_with('\\') => return None,
         _ => return Some(Action::Query),
     };
-    Some(Action::Message(message(kind, &body)))
+    Some(Action::Message(encode_message(kind, &body)))
 }
 
 /// Encodes the end of a Bind message. `words` are the parameter values, followed by `binary` to request rows in binary
 /// format.
-fn values_and_format(words: &[&str]) -> Vec<u8> {
+fn encode_values_and_format(words: &[&str]) -> Vec<u8> {
     let (values, format) = words.strip_suffix(&["binary"]).map_or((words, 0), |values| (values, 1));
     let mut bytes = [[0; 2], (values.len() as u16).to_be_bytes()].concat();
     for value in values {

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// A statement that neither finishes nor blocks on a lock within this time is considered hung.
-const HANG_LIMIT: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// SQL that configures every session. Deadlock detection is effectively off: the test cancels a statement that would
 /// deadlock, so that no server has to choose a victim.
-const SETTINGS: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
+const SESSION_SETTINGS_SQL: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
 
 /// The sessions that block a statement. Prepared transactions are not included.
 pub(super) type Blockers = BTreeSet<&'static str>;
@@ -24,15 +24,15 @@ pub(super) struct Server {
     /// The script's sessions by name. Each is opened by its first step.
     sessions: BTreeMap<&'static str, Session>,
     /// The sessions whose responses have not been consumed.
-    running: BTreeSet<&'static str>,
+    busy_sessions: BTreeSet<&'static str>,
     /// The value of `redoubt.strict` for new sessions.
     pub is_strict: bool,
 }
 
 impl Server {
     pub(super) fn new(name: &'static str, port: u16) -> Server {
-        let (observer, sessions) = (RawClient::session(port), BTreeMap::new());
-        Server { name, port, observer, sessions, running: BTreeSet::new(), is_strict: true }
+        let (observer, sessions) = (RawClient::open_session(port), BTreeMap::new());
+        Server { name, port, observer, sessions, busy_sessions: BTreeSet::new(), is_strict: true }
     }
 
     fn session(&mut self, name: &str) -> &mut Session {
@@ -42,21 +42,21 @@ impl Server {
     pub(super) fn send(&mut self, name: &'static str, messages: &[u8]) -> Result<(), String> {
         if !self.sessions.contains_key(name) {
             let mut session = Session::open(self.port);
-            session.send(&format!("{SETTINGS}; SET redoubt.strict = {}", self.is_strict))?;
-            if let Some(error) = first_error(&session.response()?) {
+            session.send(&format!("{SESSION_SETTINGS_SQL}; SET redoubt.strict = {}", self.is_strict))?;
+            if let Some(error) = first_error(&session.wait_for_response()?) {
                 return Err(format!("{} refuses the settings of a session: {error}", self.name));
             }
             self.sessions.insert(name, session);
         }
-        self.running.insert(name);
+        self.busy_sessions.insert(name);
         self.session(name).send_messages(messages.to_vec())
     }
 
     /// Waits until the session's request has finished or blocked. Returns its blockers, or `None` if it has finished.
-    pub(super) fn settle(&mut self, name: &str) -> Result<Option<Blockers>, String> {
+    pub(super) fn wait_until_done_or_blocked(&mut self, name: &str) -> Result<Option<Blockers>, String> {
         let question = format!("SELECT unnest(pg_blocking_pids({}))", self.session(name).pid);
         let (started, mut earlier) = (Instant::now(), Vec::new());
-        while started.elapsed() < HANG_LIMIT {
+        while started.elapsed() < HANG_TIMEOUT {
             // Polling costs the server time, so a long statement is polled less often.
             let patience =
                 if earlier.is_empty() { POLL_INTERVAL + started.elapsed() / 2 } else { Duration::ZERO };
@@ -70,17 +70,17 @@ impl Server {
             }
             earlier = pids;
         }
-        Err(format!("in {}, session {name} has neither ended nor waited for {HANG_LIMIT:?}", self.name))
+        Err(format!("in {}, session {name} has neither ended nor waited for {HANG_TIMEOUT:?}", self.name))
     }
 
     pub(super) fn ends_within(&mut self, name: &str, limit: Duration) -> Result<bool, String> {
         self.session(name).ends_within(limit)
     }
 
-    pub(super) fn response(&mut self, name: &str) -> Result<Vec<Message>, String> {
-        self.running.remove(name);
+    pub(super) fn wait_for_response(&mut self, name: &str) -> Result<Vec<Message>, String> {
+        self.busy_sessions.remove(name);
         self.session(name)
-            .response()
+            .wait_for_response()
             .map_err(|_| format!("{} has closed the connection of {name}", self.name))
     }
 
@@ -90,7 +90,7 @@ impl Server {
             let request = format!("SELECT pg_cancel_backend({})", self.session(name).pid);
             query_rows(&mut self.observer, &request)?;
         }
-        if self.ends_within(name, HANG_LIMIT)? {
+        if self.ends_within(name, HANG_TIMEOUT)? {
             Ok(())
         } else {
             Err(format!("in {}, session {name} ignores a cancel", self.name))
@@ -99,7 +99,7 @@ impl Server {
 
     /// Closes the sessions, and rolls back their open and prepared transactions.
     pub(super) fn close_sessions(&mut self) -> Result<(), String> {
-        for name in std::mem::take(&mut self.running) {
+        for name in std::mem::take(&mut self.busy_sessions) {
             self.cancel(name)?;
         }
         self.sessions.clear();

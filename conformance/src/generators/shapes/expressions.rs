@@ -14,7 +14,7 @@ pub enum Tolerance {
 
 pub type ExpressionGroups = &'static [(Tolerance, &'static [&'static str])];
 
-pub const SET_UP: &str = "
+pub const SET_UP_SQL: &str = "
     CREATE EXTENSION postgis;
     CREATE TABLE plane (id serial, a geometry);
     CREATE TABLE globe (id serial, a geography);
@@ -43,7 +43,7 @@ pub const SET_UP: &str = "
 /// - A union of members distorts their edges, so members are intersected in pairs.
 /// - Whether it detects that a touching ring disconnects the interior depends on the ring's direction.
 /// - Its rounding can turn a point into a line.
-pub const SET_UP_POSTGIS: &str = "
+pub const POSTGIS_HELPERS_SQL: &str = "
     CREATE OR REPLACE FUNCTION filled(a geometry) RETURNS geometry LANGUAGE sql AS $$
         SELECT CASE WHEN ST_IsEmpty(a) OR ST_AsText(a) NOT LIKE '%EMPTY%' THEN a
             WHEN GeometryType(a) LIKE 'MULTI%' THEN ST_CollectionExtract(a)
@@ -74,25 +74,25 @@ pub const SET_UP_POSTGIS: &str = "
            AND lies_near(theirs, ours, reach) AND lies_near(ours, theirs, reach)
            AND abs(ST_Area(theirs) - ST_Area(ours)) <= reach * (1 + ST_Perimeter(theirs)) $$";
 
-pub const VALIDITY: ExpressionGroups = &[
+pub const VALIDITY_EXPRESSIONS: ExpressionGroups = &[
     (Exact, &["ST_IsValid(a), is_valid_inverted(a), ST_IsSimple(filled(a))"]),
     (Exact, &["ST_IsValid(ST_MakeValid(filled(a)))"]),
 ];
 
 /// Expressions that repair an invalid shape. They are skipped for shapes for which [`HAS_SLIVERS_SQL`] is true.
-pub const REPAIR: ExpressionGroups = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
+pub const REPAIR_EXPRESSIONS: ExpressionGroups = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
 
 /// An SQL condition that is true if PostGIS rounds one self-intersection of an invalid shape to two distinct points.
 /// The tiny polygon between them makes its repair swap the inside and outside of adjacent faces.
-pub const HAS_SLIVERS: &str = "NOT ST_IsValid(a) AND EXISTS (
+pub const HAS_SLIVERS_SQL: &str = "NOT ST_IsValid(a) AND EXISTS (
     SELECT FROM ST_Dump(ST_Polygonize(ARRAY[ST_UnaryUnion(ST_Boundary(ST_CollectionExtract(filled(a), 3)))]))
     WHERE ST_Area(geom) < 1e-13)";
 
 /// Repairs a shape by the `structure` method. Compared only if PostGIS returns a result: for some invalid shapes it
 /// fails or returns NULL.
-pub const STRUCTURED_REPAIR: &str = "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')";
+pub const STRUCTURED_REPAIR_SQL: &str = "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')";
 
-pub const STRUCTURE: ExpressionGroups = &[
+pub const STRUCTURE_EXPRESSIONS: ExpressionGroups = &[
     (
         Exact,
         &[
@@ -118,7 +118,7 @@ pub const STRUCTURE: ExpressionGroups = &[
     ),
 ];
 
-pub const COLLECTIONS: ExpressionGroups = &[
+pub const COLLECTION_EXPRESSIONS: ExpressionGroups = &[
     (Exact, &["ST_Intersects(united(a), united(b))", "ST_DWithin(filled(a), filled(b), 1.2345)"]),
     (Number(1e-9), &["ST_Distance(filled(a), filled(b))", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"]),
     (
@@ -137,7 +137,7 @@ pub const COLLECTIONS: ExpressionGroups = &[
     (PointSet(0.02), &["ST_Buffer(a, 0.77)"]),
 ];
 
-pub const PLANAR: ExpressionGroups = &[
+pub const PLANAR_EXPRESSIONS: ExpressionGroups = &[
     (
         Exact,
         &[
@@ -186,7 +186,7 @@ pub const PLANAR: ExpressionGroups = &[
 ];
 
 /// Functions that may choose any of several equal candidates, so they are compared only on shapes without ties.
-pub const WITHOUT_TIES: ExpressionGroups = &[(
+pub const TIE_SENSITIVE_EXPRESSIONS: ExpressionGroups = &[(
     PointSet(1e-9),
     &[
         "ST_LongestLine(a, ST_Translate(b, 20, 3))",
@@ -203,7 +203,7 @@ pub const WITHOUT_TIES: ExpressionGroups = &[(
     ],
 )];
 
-pub const GEODETIC: ExpressionGroups = &[
+pub const GEODETIC_EXPRESSIONS: ExpressionGroups = &[
     (
         Exact,
         &[

@@ -6,46 +6,53 @@ use super::templates::{
 };
 use crate::rng::SeededRng;
 
-pub struct Round<'a> {
+pub struct FamilyGenerator<'a> {
     family: &'a TypeFamily,
-    pub dice: &'a mut SeededRng,
+    pub rng: &'a mut SeededRng,
 }
 
-impl<'a> Round<'a> {
-    pub fn new(family: &'a TypeFamily, dice: &'a mut SeededRng) -> Round<'a> {
-        Round { family, dice }
+impl<'a> FamilyGenerator<'a> {
+    pub fn new(family: &'a TypeFamily, rng: &'a mut SeededRng) -> FamilyGenerator<'a> {
+        FamilyGenerator { family, rng }
     }
 
     /// Returns the statements that create the tables. Each has a row number `id` and two value columns, `k` and `j`.
-    pub fn tables(&mut self) -> String {
-        ["a", "b", "c"].map(|name| self.table(name)).concat()
+    pub fn create_tables_sql(&mut self) -> String {
+        ["a", "b", "c"].map(|name| self.create_table_sql(name)).concat()
     }
 
-    pub fn statement(&mut self) -> String {
-        let templates = match self.dice.below(12) {
+    pub fn random_statement(&mut self) -> String {
+        let templates = match self.rng.below(12) {
             // PostgreSQL fails on foreign keys of arrays with a type modifier.
-            0 if self.family.is_key && !self.family.types.contains(")[]") && self.dice.chance(50) => {
+            0 if self.family.is_tested_in_keys
+                && !self.family.types.contains(")[]")
+                && self.rng.chance(50) =>
+            {
                 FOREIGN_KEY_STATEMENTS
             }
-            0 if self.family.is_key => KEY_STATEMENTS,
+            0 if self.family.is_tested_in_keys => KEY_STATEMENTS,
             1 if self.family.is_array() => ARRAY_STATEMENTS,
             1 => SCALAR_STATEMENTS,
             2..=6 => JOINS,
             _ => QUERIES,
         };
-        let template = *self.dice.pick(templates);
+        let template = *self.rng.pick(templates);
         // Every `{key}` is replaced with the same expression, as GROUP BY requires.
-        let key = self.operand("a");
+        let key = self.random_operand("a");
         self.expand(&template.replace("{key}", &key))
     }
 
-    fn table(&mut self, name: &str) -> String {
-        let key_type = self.fill("column");
+    fn create_table_sql(&mut self, name: &str) -> String {
+        let key_type = self.fill_placeholder("column");
         let mut text = self.expand(&format!("CREATE TABLE {name} (id int, k {key_type}, j {{column}})"));
-        text += &if self.family.is_key && self.dice.chance(30) { self.partitions(name) } else { "; ".into() };
-        let method = self.dice.pick(self.family.methods);
-        text += &match self.dice.below(7) {
-            0 | 1 if self.family.is_key => format!("CREATE UNIQUE INDEX ON {name} (k); "),
+        text += &if self.family.is_tested_in_keys && self.rng.chance(30) {
+            self.partitions_sql(name)
+        } else {
+            "; ".into()
+        };
+        let method = self.rng.pick(self.family.index_methods);
+        text += &match self.rng.below(7) {
+            0 | 1 if self.family.is_tested_in_keys => format!("CREATE UNIQUE INDEX ON {name} (k); "),
             2 => format!("CREATE INDEX ON {name} (k DESC, j DESC); "),
             3 => self.expand(&format!("CREATE INDEX ON {name} (j) WHERE k {{op}} {{literal}}::{key_type}; ")),
             4 => String::new(),
@@ -54,15 +61,15 @@ impl<'a> Round<'a> {
         let rows: Vec<String> =
             (1..=12).map(|id| self.expand(&format!("({id}, {{stored}}, {{stored}})"))).collect();
         text += &format!("INSERT INTO {name} VALUES {} ON CONFLICT DO NOTHING; ", rows.join(", "));
-        if self.dice.chance(50) { format!("{text}ANALYZE {name}; ") } else { text }
+        if self.rng.chance(50) { format!("{text}ANALYZE {name}; ") } else { text }
     }
 
-    fn partitions(&mut self, name: &str) -> String {
+    fn partitions_sql(&mut self, name: &str) -> String {
         let first_spelling = |value: &str| format!("'{}'", value.split('~').next().unwrap_or(value));
         let values: Vec<String> = self.family.values.split('|').map(first_spelling).collect();
         let (low, middle, high) = (&values[1], &values[2], &values[3]);
-        let (strategy, bounds) = match self.dice.below(3) {
-            0 if self.family.methods.contains(&"hash") => {
+        let (strategy, bounds) = match self.rng.below(3) {
+            0 if self.family.index_methods.contains(&"hash") => {
                 ("HASH", [0, 1, 2].map(|at| format!("FOR VALUES WITH (MODULUS 3, REMAINDER {at})")))
             }
             1 => (
@@ -92,54 +99,59 @@ impl<'a> Round<'a> {
         while let Some((before, rest)) = template.split_once('{') {
             let (hole, rest) = rest.split_once('}').expect("holes are closed");
             text += before;
-            text += &self.fill(hole);
+            text += &self.fill_placeholder(hole);
             template = rest;
         }
         text + template
     }
 
-    fn fill(&mut self, placeholder: &str) -> String {
+    fn fill_placeholder(&mut self, placeholder: &str) -> String {
         let source = self.family.types.split('|').next().unwrap_or_default();
         match placeholder {
-            "a" | "b" | "c" => self.operand(placeholder),
-            "column" => self.one_of(self.family.types, '|').into(),
+            "a" | "b" | "c" => self.random_operand(placeholder),
+            "column" => self.pick_from_list(self.family.types, '|').into(),
             // PostgreSQL's referential actions affect the rows of other keys if only the referencing column ignores
             // case.
             "referenced" if self.family.types.contains("caseless") => self.expand("{type} COLLATE caseless"),
-            "referenced" => self.fill("column"),
-            "type" => self.one_of(self.family.types, '|').split(' ').next().unwrap_or_default().into(),
+            "referenced" => self.fill_placeholder("column"),
+            "type" => {
+                self.pick_from_list(self.family.types, '|').split(' ').next().unwrap_or_default().into()
+            }
             // Only the first variant of a value is valid in every type.
             "literal" => {
-                format!("'{}'", self.one_of(self.family.values, '|').split('~').next().unwrap_or_default())
+                format!(
+                    "'{}'",
+                    self.pick_from_list(self.family.values, '|').split('~').next().unwrap_or_default()
+                )
             }
-            "stored" if self.dice.chance(8) => format!("NULL::{source}"),
+            "stored" if self.rng.chance(8) => format!("NULL::{source}"),
             "stored" => {
-                let value = self.one_of(self.family.values, '|');
-                format!("'{}'::{source}", self.one_of(value, '~'))
+                let value = self.pick_from_list(self.family.values, '|');
+                format!("'{}'::{source}", self.pick_from_list(value, '~'))
             }
-            "value" if self.dice.chance(20) => self.expand("(SELECT {stored}::{type})"),
+            "value" if self.rng.chance(20) => self.expand("(SELECT {stored}::{type})"),
             "value" => self.expand("{stored}::{type}"),
             "list" => {
-                let count = *self.dice.pick(&[2, 3, 14]);
+                let count = *self.rng.pick(&[2, 3, 14]);
                 let values = [self.expand("{stored}::{type}"), self.expand("{stored}::{type}")];
                 values.iter().map(String::as_str).cycle().take(count).collect::<Vec<_>>().join(", ")
             }
-            "op" => self.fill("=|=|<|<=|>|>=|<>"),
+            "op" => self.fill_placeholder("=|=|<|<=|>|>=|<>"),
             "condition" => {
-                let template = *self.dice.pick(CONDITIONS);
+                let template = *self.rng.pick(CONDITIONS);
                 self.expand(template)
             }
-            choices => self.one_of(choices, '|').into(),
+            choices => self.pick_from_list(choices, '|').into(),
         }
     }
 
-    fn operand(&mut self, table: &str) -> String {
-        let cast = if self.dice.chance(15) { "::{column}" } else { "" };
+    fn random_operand(&mut self, table: &str) -> String {
+        let cast = if self.rng.chance(15) { "::{column}" } else { "" };
         self.expand(&format!("{table}.{{k|k|j}}{cast}"))
     }
 
-    fn one_of<'t>(&mut self, all: &'t str, separator: char) -> &'t str {
+    fn pick_from_list<'t>(&mut self, all: &'t str, separator: char) -> &'t str {
         let all: Vec<&str> = all.split(separator).collect();
-        all[self.dice.below(all.len())]
+        all[self.rng.below(all.len())]
     }
 }

@@ -1,18 +1,18 @@
 //! Tests commands whose bucket rejects requests or is slow.
 
-use super::ROWS;
+use super::ROW_COUNT_QUERY;
 use crate::paused::PausedCommand;
-use crate::{DataDir, location_setting, redoubt, restore, start, wait_until};
-use redoubt_conformance::members::{Member, status};
+use crate::{DataDir, location_setting, restore, run_redoubt, start, wait_until};
+use redoubt_conformance::members::{MemberProcess, cluster_status};
 use redoubt_conformance::s3::{ProxyMode, S3Server};
-use redoubt_conformance::{Daemon, Server, etcd, redoubt_binary, unused_ports};
+use redoubt_conformance::{Daemon, Server, etcd_path, redoubt_binary, unused_ports};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const BACKTRACK: &[&str] = &["backtrack", "--name", "p"];
+const BACKTRACK_ARGS: &[&str] = &["backtrack", "--name", "p"];
 
 /// Creates a stopped cluster whose table is empty, but had a hundred rows at its restore point.
-fn stopped_cluster(url: &Path) -> DataDir {
+fn create_stopped_cluster(url: &Path) -> DataDir {
     let home = DataDir::new("stopped");
     let server = start(&home.0, &["--copies=1", &location_setting(url)]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100)");
@@ -24,40 +24,40 @@ fn stopped_cluster(url: &Path) -> DataDir {
 #[test]
 fn a_backtrack_that_is_denied_ends_and_can_be_repeated() {
     let Some(store) = &S3Server::start() else { return };
-    let (url, link) = store.location("denied");
-    let home = stopped_cluster(&url);
-    let backtrack = PausedCommand::start_until("backtrack-marked", BACKTRACK, &home.0);
+    let (url, link) = store.proxied_url("denied");
+    let home = create_stopped_cluster(&url);
+    let backtrack = PausedCommand::start_and_pause_at("backtrack-marked", BACKTRACK_ARGS, &home.0);
     link(ProxyMode::RejectUploads("403 Access Denied"));
     let log = backtrack.finish().expect_err("it is denied");
     assert!(log.contains("403") && log.contains("run it again, or undo it"), "{log}");
     link(ProxyMode::Healthy);
-    redoubt(BACKTRACK, &home.0).expect("finished");
-    assert_eq!(start(&home.0, &[&location_setting(&url)]).psql(ROWS), "100");
+    run_redoubt(BACKTRACK_ARGS, &home.0).expect("finished");
+    assert_eq!(start(&home.0, &[&location_setting(&url)]).psql(ROW_COUNT_QUERY), "100");
 }
 
 #[test]
 fn a_promotion_sees_the_end_of_a_backtrack_through_a_slow_store() {
     let Some(store) = &S3Server::start() else { return };
-    let (url, link) = store.location("delayed");
-    let (home, there) = (stopped_cluster(&url), DataDir::new("standby"));
-    let backtrack = PausedCommand::start_until("backtrack-written", BACKTRACK, &home.0);
-    link(ProxyMode::Delaying("PUT", 6));
+    let (url, link) = store.proxied_url("delayed");
+    let (home, there) = (create_stopped_cluster(&url), DataDir::new("standby"));
+    let backtrack = PausedCommand::start_and_pause_at("backtrack-written", BACKTRACK_ARGS, &home.0);
+    link(ProxyMode::DelayMatching("PUT", 6));
     backtrack.finish().expect("backtracked");
     link(ProxyMode::Healthy);
     restore(&url, &["--standby", "--copies=1"], &there.0).expect("a standby");
-    link(ProxyMode::Delaying("list-type", 3));
+    link(ProxyMode::DelayMatching("list-type", 3));
     let standby = start(&there.0, &["archive_mode=off"]);
-    wait_until("it has read the archive", || status(&there.0)["standby"]["complete_at"].is_string());
-    let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
+    wait_until("it has read the archive", || cluster_status(&there.0)["standby"]["complete_at"].is_string());
+    let said = run_redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
     assert!(said.contains("up to the primary's clean stop"), "{said}");
-    assert_eq!(standby.psql(ROWS), "100");
+    assert_eq!(standby.psql(ROW_COUNT_QUERY), "100");
 }
 
 /// Starts an etcd with a new single-copy cluster. Returns it and the option that joins the cluster.
 fn start_etcd_cluster(dir: &Path) -> (Daemon, String) {
     let port = unused_ports(2);
     let [url, peer] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
-    let mut command = Command::new(etcd());
+    let mut command = Command::new(etcd_path());
     command.args([
         "--listen-client-urls",
         &url,
@@ -79,24 +79,24 @@ fn start_etcd_cluster(dir: &Path) -> (Daemon, String) {
 #[test]
 fn machines_wait_for_a_backtrack_that_was_denied() {
     let Some(store) = &S3Server::start() else { return };
-    let ((url, link), home) = (store.location("machines"), DataDir::new("machines"));
+    let ((url, link), home) = (store.proxied_url("machines"), DataDir::new("machines"));
     let (_etcd, join) = start_etcd_cluster(&home.0.with_file_name("etcd"));
-    let _node = Member::run(&home.0.with_file_name("node"), &["node", "--zone=a", &join]);
+    let _node = MemberProcess::run(&home.0.with_file_name("node"), &["node", "--zone=a", &join]);
     let server = start(&home.0, &[&join, "redoubt.writer_lease_ms=10s", &location_setting(&url)]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100)");
     server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
     // The second attempt fails before it has written anything itself.
     for step in ["backtrack-marked", "volume-opened"] {
-        let backtrack = PausedCommand::start_until(step, BACKTRACK, &home.0);
+        let backtrack = PausedCommand::start_and_pause_at(step, BACKTRACK_ARGS, &home.0);
         link(ProxyMode::RejectUploads("403 Access Denied"));
         let log = backtrack.finish().expect_err("it is denied");
         assert!(log.contains("403") && log.contains("all instances stay stopped"), "{log}");
         link(ProxyMode::Healthy);
     }
-    let said = redoubt(&["upgrade-postgres", "--to=18"], &home.0).expect_err("half of a backtrack");
+    let said = run_redoubt(&["upgrade-postgres", "--to=18"], &home.0).expect_err("half of a backtrack");
     assert!(said.contains("finish or undo it first"), "{said}");
-    redoubt(BACKTRACK, &home.0).expect("finished");
-    assert_eq!(server.psql(ROWS), "100");
-    assert!(!Server::log(&home.0).contains("a backtrack was interrupted"), "{}", server.log_tail());
+    run_redoubt(BACKTRACK_ARGS, &home.0).expect("finished");
+    assert_eq!(server.psql(ROW_COUNT_QUERY), "100");
+    assert!(!Server::read_log(&home.0).contains("a backtrack was interrupted"), "{}", server.log_tail());
     assert_eq!(server.stop(), Some(0));
 }

@@ -1,17 +1,17 @@
 //! Tests that restores and servers survive bucket failures and the rotation of their credentials.
 
-use super::{ROWS, set_credentials};
+use super::{ROW_COUNT_QUERY, set_credentials};
 use crate::{
-    DataDir, location_setting, query_restored, restore, start, start_and_query, start_with_env, verify,
-    wait_until,
+    DataDir, location_setting, query_restored, restore, start, start_and_query, start_with_env,
+    verify_archive, wait_until,
 };
 use redoubt_conformance::redoubt_binary;
-use redoubt_conformance::s3::{KEY_ID, ProxyMode, S3Server, SECRET};
+use redoubt_conformance::s3::{ACCESS_KEY_ID, ProxyMode, S3Server, SECRET_ACCESS_KEY};
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};
 
-const THROTTLING_LOG: ProxyMode = ProxyMode::RejectMatching("/log/", "503 Slow Down");
+const THROTTLE_LOG_REQUESTS: ProxyMode = ProxyMode::RejectMatching("/log/", "503 Slow Down");
 
 #[test]
 fn long_jobs_survive_failures_of_seaweedfs() {
@@ -32,7 +32,7 @@ fn long_jobs_survive_failures_of_seaweedfs() {
 }
 
 /// Fills an archive with a base backup and, in the log after it, a hundred rows.
-fn fill(url: &Path) {
+fn fill_archive(url: &Path) {
     let home = DataDir::new("filled");
     let server = start(&home.0, &["--copies=1", &location_setting(url)]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100); COMMIT; SELECT pg_switch_wal()");
@@ -52,53 +52,53 @@ fn begin_restore(url: &Path, home: &DataDir) -> Child {
 }
 
 fn a_restore_waits_for_a_store_that_throttles(store: &S3Server) {
-    let (url, link) = store.location("waiting");
-    fill(&url);
-    for fault in [THROTTLING_LOG, ProxyMode::RejectMatching("list-type", "503 Slow Down")] {
+    let (url, link) = store.proxied_url("waiting");
+    fill_archive(&url);
+    for fault in [THROTTLE_LOG_REQUESTS, ProxyMode::RejectMatching("list-type", "503 Slow Down")] {
         link(fault);
         let home = DataDir::new("waiting");
         let mut restore = begin_restore(&url, &home);
         link(ProxyMode::Healthy);
         assert!(restore.wait().expect("it ends").success());
-        assert_eq!(start_and_query(&home, &[], ROWS), "100");
+        assert_eq!(start_and_query(&home, &[], ROW_COUNT_QUERY), "100");
     }
 }
 
 fn a_download_may_take_longer_than_a_request(store: &S3Server) {
-    let (url, link) = store.location("slow");
-    fill(&url);
+    let (url, link) = store.proxied_url("slow");
+    fill_archive(&url);
     link(ProxyMode::StallImageDownloads);
-    assert_eq!(query_restored(&url, &["--copies=1"], ROWS), "100");
+    assert_eq!(query_restored(&url, &["--copies=1"], ROW_COUNT_QUERY), "100");
 }
 
 fn a_restore_resumes_with_the_objects_it_has_fetched(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("resumed"), store.location("resumed"));
-    fill(&url);
-    link(THROTTLING_LOG);
+    let (home, (url, link)) = (DataDir::new("resumed"), store.proxied_url("resumed"));
+    fill_archive(&url);
+    link(THROTTLE_LOG_REQUESTS);
     let mut killed = begin_restore(&url, &home);
     assert!(restore(&url, &[], &home.0).expect_err("in use").contains("another command"));
     killed.kill().and_then(|()| killed.wait()).expect("it ends");
     link(ProxyMode::RejectMatching("/log/", "403 Access Denied"));
     assert!(restore(&url, &[], &home.0).expect_err("no log").contains("repeat the command"));
-    assert!(verify(&url).expect_err("no log").contains("could not verify"));
+    assert!(verify_archive(&url).expect_err("no log").contains("could not verify"));
     link(ProxyMode::RejectMatching("/bases/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect_err("the manifest is read anew");
     link(ProxyMode::RejectMatching("/images/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect("it has the images");
     assert!(!home.0.join("restore-downloads").exists());
-    assert_eq!(start_and_query(&home, &[], ROWS), "100");
+    assert_eq!(start_and_query(&home, &[], ROW_COUNT_QUERY), "100");
 }
 
 fn an_upload_may_take_longer_than_a_request(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("crawling"), store.location("crawling"));
+    let (home, (url, link)) = (DataDir::new("crawling"), store.proxied_url("crawling"));
     link(ProxyMode::SlowFirstPart);
     let server = start(&home.0, &["--copies=1", &location_setting(&url)]);
     wait_until("it has a base backup", || server.try_psql("SELECT pg_switch_wal()").is_ok());
-    verify(&url).expect("a sound archive");
+    verify_archive(&url).expect("a sound archive");
 }
 
 fn uploads_have_checksums_if_the_store_requires_them(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("locked"), store.location("locked"));
+    let (home, (url, link)) = (DataDir::new("locked"), store.proxied_url("locked"));
     link(ProxyMode::RejectChecksums("501 Not Implemented"));
     let server = start(&home.0, &["--copies=1", &location_setting(&url)]);
     server.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
@@ -106,15 +106,15 @@ fn uploads_have_checksums_if_the_store_requires_them(store: &S3Server) {
         link(rule);
         server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
     }
-    assert_eq!(query_restored(&url, &["--copies=1"], ROWS), "2");
+    assert_eq!(query_restored(&url, &["--copies=1"], ROW_COUNT_QUERY), "2");
 }
 
 fn rotated_credentials_are_reloaded(store: &S3Server) {
-    let (home, (url, _link)) = (DataDir::new("renewed"), store.location("renewed"));
+    let (home, (url, _link)) = (DataDir::new("renewed"), store.proxied_url("renewed"));
     let file = home.0.with_extension("credentials");
     let renew = |secret| {
         let profile = |name, secret| {
-            format!("[{name}]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n")
+            format!("[{name}]\naws_access_key_id = {ACCESS_KEY_ID}\naws_secret_access_key = {secret}\n")
         };
         fs::write(&file, profile("default", "another") + &profile("backup", secret)).expect("written");
     };
@@ -125,14 +125,14 @@ fn rotated_credentials_are_reloaded(store: &S3Server) {
         |command| command.env("AWS_SHARED_CREDENTIALS_FILE", &file).env("AWS_PROFILE", "backup"),
     );
     assert!(server.try_psql("SELECT pg_switch_wal()").expect_err("old keys").contains("403"));
-    renew(SECRET);
+    renew(SECRET_ACCESS_KEY);
     wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
 }
 
 /// Checks that an endpoint in the S3 URL overrides those in the environment. The command has credentials, and every
 /// endpoint that its environment could name is a proxy of this test that rejects all requests.
 fn the_endpoint_in_the_url_takes_precedence(store: &S3Server) {
-    let ((url, _link), (other, link)) = (store.location("role"), store.location("role"));
+    let ((url, _link), (other, link)) = (store.proxied_url("role"), store.proxied_url("role"));
     link(ProxyMode::RejectMatching("", "403 Access Denied"));
     let (_, other) = other.to_str().and_then(|url| url.split_once("endpoint=")).expect("an endpoint");
     let endpoints = [

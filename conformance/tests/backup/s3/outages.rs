@@ -1,31 +1,31 @@
 //! Tests a store that throttles, rejects some requests, or applies a write late.
 
-use super::{ROWS, listener};
-use crate::ownership::run;
+use super::{ROW_COUNT_QUERY, bind_listener};
+use crate::ownership::run_sql_and_stop;
 use crate::{
-    DataDir, archive_folder, copy, count, list, location_setting, query_restored, redoubt, start, verify,
-    wait_until,
+    DataDir, archive_folder, copy_dir, count_backup_entries, list_backups, location_setting, query_restored,
+    run_redoubt, start, verify_archive, wait_until,
 };
 use redoubt_conformance::Server;
-use redoubt_conformance::members::status;
+use redoubt_conformance::members::cluster_status;
 use redoubt_conformance::s3::{ProxyMode, S3Server};
 use std::fs;
 
 pub(super) fn rejected_deletes_do_not_stop_log_archiving(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("undeletable"), store.location("undeletable"));
+    let (home, (url, link)) = (DataDir::new("undeletable"), store.proxied_url("undeletable"));
     link(ProxyMode::RejectMatching("?delete", "403 Access Denied"));
     let server = start(&home.0, &[&location_setting(&url), "redoubt.archive_retention=2s", "autovacuum=off"]);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t ()");
-    let is_failing = || status(&home.0)["writer"]["archiver"]["error"].is_string();
+    let is_failing = || cluster_status(&home.0)["writer"]["archiver"]["error"].is_string();
     wait_until("something should expire", is_failing);
     server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
-    assert_eq!(query_restored(&url, &[], ROWS), "1");
+    assert_eq!(query_restored(&url, &[], ROW_COUNT_QUERY), "1");
     link(ProxyMode::Healthy);
-    wait_until("it expires", || !is_failing() && count(&url, "base_backups") == 1);
+    wait_until("it expires", || !is_failing() && count_backup_entries(&url, "base_backups") == 1);
 }
 
 pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("outrun"), store.location("outrun"));
+    let (home, (url, link)) = (DataDir::new("outrun"), store.proxied_url("outrun"));
     let settings = [
         &location_setting(&url),
         "redoubt.archive_buffers=8MB",
@@ -46,8 +46,8 @@ pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &S3Server) {
     link(ProxyMode::SlowLogUploads);
     server.psql(&format!("{load}; COMMIT; SELECT pg_switch_wal()"));
     link(ProxyMode::Healthy);
-    assert_eq!(count(&url, "windows"), 1, "{}", Server::log(&home.0));
-    assert_eq!(query_restored(&url, &[], ROWS), "30000");
+    assert_eq!(count_backup_entries(&url, "windows"), 1, "{}", Server::read_log(&home.0));
+    assert_eq!(query_restored(&url, &[], ROW_COUNT_QUERY), "30000");
     // If it were still throttled, this load would time out.
     link(ProxyMode::Unresponsive);
     server.psql(load);
@@ -55,25 +55,25 @@ pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &S3Server) {
 }
 
 pub(super) fn a_store_without_conditional_writes_works(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("unconditional"), store.location("unconditional"));
+    let (home, (url, link)) = (DataDir::new("unconditional"), store.proxied_url("unconditional"));
     link(ProxyMode::NoConditionalWrites);
     for statement in ["CREATE TABLE t ()", "INSERT INTO t DEFAULT VALUES"] {
         let server = start(&home.0, &[&location_setting(&url)]);
         server.psql(&format!("{statement}; COMMIT; SELECT pg_switch_wal()"));
-        assert!(Server::log(&home.0).contains("the store does not support conditional writes"));
+        assert!(Server::read_log(&home.0).contains("the store does not support conditional writes"));
         server.kill();
     }
-    assert_eq!(query_restored(&url, &[], ROWS), "1");
+    assert_eq!(query_restored(&url, &[], ROW_COUNT_QUERY), "1");
 }
 
 pub(super) fn a_base_backup_resumes(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("throttled"), store.location("throttled"));
+    let (home, (url, link)) = (DataDir::new("throttled"), store.proxied_url("throttled"));
     let server = start(&home.0, &["archive_mode=off"]);
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 6000) n");
     let throttle_part = |ending| link(ProxyMode::RejectMatching(ending, "503 Slow Down"));
     let resumes_at = |part| {
         let line = format!("resuming a base backup parts_done={part}");
-        wait_until(&line, || Server::log(&home.0).contains(&line));
+        wait_until(&line, || Server::read_log(&home.0).contains(&line));
     };
     throttle_part("-2-0 ");
     let server = start(&server.kill(), &[&location_setting(&url)]);
@@ -83,36 +83,39 @@ pub(super) fn a_base_backup_resumes(store: &S3Server) {
     // If the next writer restarted the backup from the first part, it would never finish.
     throttle_part("-0-0 ");
     let server = start(&home.0, &[&location_setting(&url)]);
-    wait_until("it is done", || count(&url, "windows") == 1);
-    assert_eq!(server.psql(ROWS), "3000");
+    wait_until("it is done", || count_backup_entries(&url, "windows") == 1);
+    assert_eq!(server.psql(ROW_COUNT_QUERY), "3000");
     throttle_part("-1-0 ");
     std::thread::scope(|scope| {
-        scope.spawn(|| redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that"));
+        scope.spawn(|| {
+            run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that")
+        });
         resumes_at(1);
         link(ProxyMode::Healthy);
     });
-    verify(&url).expect("a sound archive");
-    let first = list(&url)["windows"][0]["from"]["lsn"].clone();
-    assert_eq!(query_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
+    verify_archive(&url).expect("a sound archive");
+    let first = list_backups(&url)["windows"][0]["from"]["lsn"].clone();
+    assert_eq!(query_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROW_COUNT_QUERY), "3000");
 }
 
 /// Checks that a conditional write fails if the object has changed since it was read. A copy of the server reads the
 /// owner object, and writes it after the original has been restarted.
 pub(super) fn a_late_conditional_write_fails(store: &S3Server) {
-    let (home, (url, link)) = (DataDir::new("late"), store.watched_location(listener(), "late"));
+    let (home, (url, link)) =
+        (DataDir::new("late"), store.proxied_url_with_shared_mode(bind_listener(), "late"));
     let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));
-    run(&home.0, &url, "CREATE TABLE t ()");
+    run_sql_and_stop(&home.0, &url, "CREATE TABLE t ()");
     let volume = archive_folder(&home.0).display().to_string();
     let key = format!("{}/owner", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
     let owner = || {
-        let object = store.read(&key).expect("an object");
+        let object = store.read_object(&key).expect("an object");
         serde_json::from_slice::<serde_json::Value>(&object[9..]).expect("JSON")["owner"].clone()
     };
-    copy(&home.0, &other);
+    copy_dir(&home.0, &other);
     *state() = ProxyMode::BlockOwnerUpload;
     let copied = start(&other, &[&location_setting(&url)]);
     wait_until("its write is under way", || *state() == ProxyMode::Blocked);
-    run(&home.0, &url, "INSERT INTO t DEFAULT VALUES");
+    run_sql_and_stop(&home.0, &url, "INSERT INTO t DEFAULT VALUES");
     let before = owner();
     *state() = ProxyMode::Healthy;
     wait_until("the copy archives", || copied.try_psql("SELECT pg_switch_wal()").is_ok());

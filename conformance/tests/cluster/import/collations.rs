@@ -2,9 +2,9 @@
 
 use super::{Servers, uri};
 use crate::replication::Postgres;
-use crate::{Client, local};
+use crate::{Client, loopback_address};
 
-const PEOPLE: &str = "
+const CREATE_PEOPLE_SQL: &str = "
     CREATE TABLE pairs (a text, b text, CHECK (a < b)); INSERT INTO pairs VALUES ('joan', 'jo_z');
     CREATE TABLE people (w text PRIMARY KEY);
     INSERT INTO people SELECT DISTINCT format(form, first, last, n)
@@ -13,21 +13,23 @@ const PEOPLE: &str = "
 
 #[test]
 fn the_sort_order_is_selected_and_verified() {
-    let (mut servers, mut admin, _) = Servers::start_with(Postgres::with_english(), "--postgres-version=15");
+    let (mut servers, mut admin, _) =
+        Servers::start_with(Postgres::start_with_en_us_locale(), "--postgres-version=15");
     admin.run("CREATE DATABASE english TEMPLATE template0 LOCALE 'en_US.UTF-8'");
-    let mut old = Client::connect_at(local(servers.postgres.target.port), "english").expect("a session");
-    old.run(PEOPLE);
-    servers.source = uri(servers.postgres.target.port, "english");
-    servers.target = uri(servers.redoubt.port, "english");
-    servers.succeeds(&["--check"], &["No problems found"]);
+    let mut old =
+        Client::connect_at(loopback_address(servers.postgres.target.port), "english").expect("a session");
+    old.run(CREATE_PEOPLE_SQL);
+    servers.source_uri = uri(servers.postgres.target.port, "english");
+    servers.target_uri = uri(servers.redoubt.port, "english");
+    servers.assert_succeeds(&["--check"], &["No problems found"]);
 
     // Set the collation version that RDS would report. The library still sorts as before.
     admin.run("UPDATE pg_database SET datcollversion = '2.26-59.amzn2' WHERE datname = 'english'");
-    servers.succeeds(&["--check"], &["warning: the target sorts text differently"]);
+    servers.assert_succeeds(&["--check"], &["warning: the target sorts text differently"]);
 
     admin.run("UPDATE pg_database SET datcollversion = NULL WHERE datname = 'english'");
-    servers.succeeds(&[], &[]);
-    let mut new = Client::connect_at(local(servers.redoubt.port), "english").expect("a session");
+    servers.assert_succeeds(&[], &[]);
+    let mut new = Client::connect_at(loopback_address(servers.redoubt.port), "english").expect("a session");
     new.check("SELECT datcollversion FROM pg_database WHERE datname = 'english'", "glibc-2.28");
     for query in [
         "SELECT string_agg(w, '|' ORDER BY w) FROM people",

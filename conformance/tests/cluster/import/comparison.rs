@@ -4,9 +4,9 @@ use super::*;
 
 #[test]
 fn reformatted_definitions_are_equal_across_versions_and_changed_ones_are_not() {
-    let Some(suite) = Suite::or_skip(18, "an import from 15 into 18") else { return };
+    let Some(suite) = Suite::for_major_or_skip(18, "an import from 15 into 18") else { return };
     let (servers, mut old, mut new) = Servers::start_with(Postgres::start(), "--postgres-version=18");
-    let program = format!("--pg-dump={}", suite.bin().join("pg_dump").display());
+    let program = format!("--pg-dump={}", suite.bin_dir().join("pg_dump").display());
     old.run(
         "CREATE DOMAIN state AS varchar(5) CHECK (VALUE NOT IN ('a', 'b'));
          CREATE TABLE t (n int PRIMARY KEY CHECK (n BETWEEN 1 AND 5 AND n <> 3), s varchar CHECK (s IN ('a', '),''')), d date);
@@ -27,10 +27,10 @@ fn reformatted_definitions_are_equal_across_versions_and_changed_ones_are_not() 
         }
     };
     create_views(&mut old, 0);
-    servers.succeeds(&[&program], &[]);
+    servers.assert_succeeds(&[&program], &[]);
     create_views(&mut new, 1);
     for arguments in [&[&program, "--cutover", "--way-back"][..], &[&program, "--go-back"]] {
-        let report = servers.succeeds(arguments, &[]);
+        let report = servers.assert_succeeds(arguments, &[]);
         let differing =
             report.lines().filter(|line| line.starts_with("Differs") && line.contains(" public "));
         assert!(differing.eq((0..3).map(|at| format!("Differs: VIEW public changed_{at}"))), "{report}");
@@ -41,17 +41,18 @@ fn reformatted_definitions_are_equal_across_versions_and_changed_ones_are_not() 
 fn only_padding_is_ignored_for_an_sql_ascii_source() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run("CREATE DATABASE shop TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'");
-    servers.source = uri(servers.postgres.target.port, "shop");
-    let mut old = Client::connect_at(local(servers.postgres.target.port), "shop").expect("a session");
+    servers.source_uri = uri(servers.postgres.target.port, "shop");
+    let mut old =
+        Client::connect_at(loopback_address(servers.postgres.target.port), "shop").expect("a session");
     old.run(
         r#"CREATE DOMAIN code AS char(6); CREATE TYPE place AS (codes code[], note text);
            CREATE TABLE a (id int PRIMARY KEY, v code); INSERT INTO a VALUES (1, 'ö b');
            CREATE TABLE b (id int PRIMARY KEY, v place[]); INSERT INTO b VALUES (1, ARRAY[('{ö,NULL}', 'a"b')::place, NULL]), (2, NULL)"#,
     );
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     new.run("UPDATE a SET v = 'öb'; UPDATE b SET v[1].note = 'ab' WHERE id = 1");
-    servers.fails(&["--cutover"], &["public.a (1 rows", "public.b (2 rows"]);
-    servers.succeeds(
+    servers.assert_fails(&["--cutover"], &["public.a (1 rows", "public.b (2 rows"]);
+    servers.assert_succeeds(
         &["--cutover", "--recopy", "--way-back"],
         &["stops following at the first text with more bytes"],
     );
@@ -67,8 +68,8 @@ fn owner_settings_apply_and_objects_missing_from_dumps_are_reported() {
          CREATE MATERIALIZED VIEW days AS SELECT at::date FROM sale; CREATE TABLE packed () USING other;
          RESET ROLE; ALTER TABLE sale DISABLE TRIGGER ALL",
     );
-    servers.source = servers.source.replace("postgres@", "app@");
-    servers.succeeds(
+    servers.source_uri = servers.source_uri.replace("postgres@", "app@");
+    servers.assert_succeeds(
         &["--cutover", "--assume=ACCESS METHOD other"],
         &[
             "Not compared: the server's SETTING timezone",
@@ -83,9 +84,9 @@ fn owner_settings_apply_and_objects_missing_from_dumps_are_reported() {
 #[test]
 fn a_modules_own_settings_are_not_shown_on_the_target() {
     let (servers, old, mut new) = Servers::start();
-    old.with_sql("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
+    old.after_running("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
         .run("ALTER SYSTEM SET auth_delay.milliseconds = 1");
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     new.check("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'auth_delay'", "0");
 }
 
@@ -93,23 +94,23 @@ fn a_modules_own_settings_are_not_shown_on_the_target() {
 fn a_write_while_reverse_replication_starts_is_detected() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(r#"CREATE SCHEMA " odd"; CREATE TABLE " odd".t (n int PRIMARY KEY)"#);
-    servers.succeeds(&["--cutover"], &[]);
+    servers.assert_succeeds(&["--cutover"], &[]);
     new.run(
         r#"CREATE FUNCTION write() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO " odd".t VALUES (1) ON CONFLICT DO NOTHING; END';
            CREATE EVENT TRIGGER write ON ddl_command_end WHEN TAG IN ('CREATE PUBLICATION') EXECUTE FUNCTION write();
            ALTER EVENT TRIGGER write ENABLE ALWAYS"#,
     );
-    servers.fails(&["--cutover", "--way-back"], &["may lack rows"]);
-    servers.succeeds(&["--go-back", "--recopy"], &[]);
+    servers.assert_fails(&["--cutover", "--way-back"], &["may lack rows"]);
+    servers.assert_succeeds(&["--go-back", "--recopy"], &[]);
     old.check(r#"TABLE " odd".t"#, "1");
 }
 
 #[test]
 fn reverse_replication_skips_tables_that_its_role_cannot_write() {
-    let Some(suite) = Suite::or_skip(18, "a way back without a superuser") else { return };
+    let Some(suite) = Suite::for_major_or_skip(18, "a way back without a superuser") else { return };
     let (mut servers, mut old, mut new) =
         Servers::start_with(Postgres::from_suite(&suite), "--postgres-version=18");
-    let program = format!("--pg-dump={}", suite.bin().join("pg_dump").display());
+    let program = format!("--pg-dump={}", suite.bin_dir().join("pg_dump").display());
     old.run(
         "CREATE USER app REPLICATION IN ROLE pg_create_subscription, pg_read_all_data; ALTER DATABASE postgres OWNER TO app;
          GRANT SET ON PARAMETER session_replication_role TO app;
@@ -121,23 +122,23 @@ fn reverse_replication_skips_tables_that_its_role_cannot_write() {
     )
     .expect("written");
     new.run("CREATE USER mover SUPERUSER PASSWORD 'sesame'; SELECT pg_reload_conf()");
-    servers.source = servers.source.replace("postgres@", "app@");
-    servers.target = servers.target.replace("postgres@", "mover:sesame@");
-    servers.succeeds(
+    servers.source_uri = servers.source_uri.replace("postgres@", "app@");
+    servers.target_uri = servers.target_uri.replace("postgres@", "mover:sesame@");
+    servers.assert_succeeds(
         &[&program, "--cutover", "--way-back"],
         &["In reverse replication, public.theirs is not replicated"],
     );
     new.run("INSERT INTO theirs VALUES (1); INSERT INTO own VALUES (1)");
     wait("PostgreSQL follows", || old.run("TABLE own") == "1");
     old.run("ALTER TABLE theirs OWNER TO app");
-    servers.succeeds(&[&program, "--go-back"], &["2 tables with 2 rows"]);
+    servers.assert_succeeds(&[&program, "--go-back"], &["2 tables with 2 rows"]);
 }
 
 #[test]
 fn reverse_replication_finds_a_database_whose_name_is_in_another_encoding() {
     let (mut servers, mut old, _) = Servers::start();
     old.run("CREATE DATABASE köln TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'");
-    servers.source = uri(servers.postgres.target.port, "k%C3%B6ln");
-    servers.succeeds(&["--cutover", "--way-back"], &["character that LATIN1 lacks"]);
-    servers.succeeds(&["--go-back"], &[]);
+    servers.source_uri = uri(servers.postgres.target.port, "k%C3%B6ln");
+    servers.assert_succeeds(&["--cutover", "--way-back"], &["character that LATIN1 lacks"]);
+    servers.assert_succeeds(&["--go-back"], &[]);
 }

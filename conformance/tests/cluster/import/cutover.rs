@@ -4,7 +4,7 @@ use super::*;
 
 /// A function whose body finds `day_of` only through the database's search path, and which returns a different day in
 /// UTC.
-const LOCAL_DAY: &str =
+const CREATE_LOCAL_DAY_SQL: &str =
     "CREATE SCHEMA lib; CREATE FUNCTION lib.day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
     SET search_path = public, lib;
     CREATE FUNCTION public.local_day(timestamptz) RETURNS date LANGUAGE sql IMMUTABLE AS 'SELECT day_of($1)';
@@ -23,8 +23,8 @@ fn a_cutover_reports_every_difference() {
          CREATE USER shared; CREATE USER app PASSWORD 'first'; GRANT SET ON PARAMETER log_statement TO app",
     );
     let queue = "Not moved: table public.mail_queue, which belongs to extension hstore";
-    servers.succeeds(&["--check"], &[queue]);
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&["--check"], &[queue]);
+    servers.assert_succeeds(&[], &[]);
     old.run(
         "ALTER TABLE stock ADD n int NOT NULL DEFAULT 5; ALTER ROLE app PASSWORD 'second'; GRANT pg_monitor TO shared;
          ALTER ROLE app SET work_mem = '7MB'; ALTER DATABASE postgres SET app.key = 'sesame'",
@@ -33,7 +33,7 @@ fn a_cutover_reports_every_difference() {
         "ALTER TABLE stock ADD n bigint DEFAULT 5; DROP INDEX by_id; CREATE VIEW extra AS SELECT 1;
          CREATE TABLE jobs (id int); ALTER EXTENSION hstore ADD TABLE jobs; ALTER DATABASE postgres SET app.key = 'other'",
     );
-    let report = servers.succeeds(
+    let report = servers.assert_succeeds(
         &["--cutover", "--assume", "TABLE public stock"],
         &[
             "Differs: TABLE public stock\n  source: n integer DEFAULT 5 NOT NULL\n  target: n bigint DEFAULT 5\n",
@@ -60,21 +60,24 @@ fn a_cutover_reports_every_difference() {
 #[test]
 fn users_code_runs_under_the_databases_settings() {
     let (servers, old, mut new) = Servers::start();
-    let mut old =
-        old.with_sql("ALTER SYSTEM SET timezone = 'America/Los_Angeles'").with_sql("SELECT pg_reload_conf()");
+    let mut old = old
+        .after_running("ALTER SYSTEM SET timezone = 'America/Los_Angeles'")
+        .after_running("SELECT pg_reload_conf()");
     wait("the zone is set", || old.run("SHOW timezone") == "America/Los_Angeles");
     old.run(&format!(
-        "{LOCAL_DAY}; ALTER DATABASE postgres SET app.rate = 3; SET app.rate = 3; ALTER DATABASE postgres SET array_nulls = off;
+        "{CREATE_LOCAL_DAY_SQL}; ALTER DATABASE postgres SET app.rate = 3; SET app.rate = 3; ALTER DATABASE postgres SET array_nulls = off;
          CREATE TABLE sale (at timestamptz PRIMARY KEY CHECK (local_day(at) < '2024-02-01'), tags text[] DEFAULT ARRAY[NULL],
                             origin regclass DEFAULT 'sale', day date GENERATED ALWAYS AS (local_day(at)) STORED);
          CREATE INDEX ON sale (local_day(at)); INSERT INTO sale VALUES ('2024-01-31 20:00');
          CREATE MATERIALIZED VIEW daily AS SELECT at::date, sum(current_setting('app.rate')::int) FROM sale GROUP BY 1"
     ));
-    servers.succeeds(&["--check"], &[]);
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&["--check"], &[]);
+    servers.assert_succeeds(&[], &[]);
     old.run("INSERT INTO sale VALUES ('2024-01-31 21:00')");
-    servers
-        .succeeds(&["--cutover"], &["Differs: the server's SETTING timezone\n  source: America/Los_Angeles"]);
+    servers.assert_succeeds(
+        &["--cutover"],
+        &["Differs: the server's SETTING timezone\n  source: America/Los_Angeles"],
+    );
     new.check("TABLE daily", "2024-01-31|6");
     new.check("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'redoubt'", "0");
 }
@@ -85,7 +88,7 @@ fn money_keeps_its_units_under_the_targets_locale() {
     // In this locale, "$2.50" means 250 pesos.
     new.run("ALTER DATABASE postgres SET lc_monetary = 'es_AR.UTF-8'");
     old.run("CREATE TABLE price (id int PRIMARY KEY, amount money); INSERT INTO price VALUES (1, '1.50')");
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     old.run("INSERT INTO price VALUES (2, '2.50')");
     wait("the change arrives", || new.run("SELECT count(*) FROM price") == "2");
     new.check("SELECT sum(amount) FROM price", "$4.00");
@@ -99,7 +102,7 @@ fn definitions_keep_their_operators_and_functions() {
          CREATE VIEW v AS SELECT nullif('a'::citext, 'A'), ('a'::citext, 'b'::citext) < ('A', 'C') AS less, to_json(1);
          CREATE FUNCTION to_json(int) RETURNS json RETURN json '2'",
     );
-    servers.succeeds(&["--cutover"], &[]);
+    servers.assert_succeeds(&["--cutover"], &[]);
     new.check("TABLE v", "|t|1");
     new.check("SELECT pg_get_viewdef('v') LIKE '%OPERATOR(ext.<) ROW%'", "t");
 }
@@ -113,13 +116,13 @@ fn the_sources_event_triggers_find_their_tables() {
          CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO ddl_log (tag) VALUES (tg_tag); END';
          CREATE EVENT TRIGGER note ON ddl_command_end EXECUTE FUNCTION note()",
     );
-    servers.fails(&["--check"], &["could not create and drop a publication", "frozen"]);
+    servers.assert_fails(&["--check"], &["could not create and drop a publication", "frozen"]);
     old.run("ALTER TABLE ddl_log DROP CONSTRAINT frozen");
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     for server in [&mut old, &mut new] {
         server.run("ALTER TABLE t DROP CONSTRAINT t_pkey");
     }
-    servers.succeeds(&["--cutover", "--assume", "CONSTRAINT public t t_pkey"], &[]);
+    servers.assert_succeeds(&["--cutover", "--assume", "CONSTRAINT public t t_pkey"], &[]);
     servers.assert_equal_dumps("postgres");
 }
 
@@ -131,15 +134,15 @@ fn new_partitions_are_imported_regardless_of_their_references() {
          CREATE TABLE items (id int PRIMARY KEY REFERENCES orders) PARTITION BY LIST (id);
          COMMENT ON CONSTRAINT items_id_fkey ON items IS 'kept'",
     );
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     for id in 1..=3 {
         for table in ["orders", "items"] {
             old.run(&format!("CREATE TABLE {table}_{id} PARTITION OF {table} FOR VALUES IN ({id})"));
         }
     }
     old.run("INSERT INTO orders VALUES (1, NULL), (2, 3), (3, 2); INSERT INTO items VALUES (1), (2)");
-    servers.succeeds(&["--check"], &[]);
-    servers.succeeds(&["--cutover"], &["6 tables with 5 rows"]);
+    servers.assert_succeeds(&["--check"], &[]);
+    servers.assert_succeeds(&["--cutover"], &["6 tables with 5 rows"]);
     servers.assert_equal_dumps("postgres");
 }
 
@@ -147,20 +150,21 @@ fn new_partitions_are_imported_regardless_of_their_references() {
 fn an_sql_ascii_source_is_imported_or_rejected_by_the_check() {
     let (mut servers, mut old, _) = Servers::start();
     old.run("CREATE DATABASE shop TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'");
-    servers.source = uri(servers.postgres.target.port, "shop");
-    let mut old = Client::connect_at(local(servers.postgres.target.port), "shop").expect("a session");
+    servers.source_uri = uri(servers.postgres.target.port, "shop");
+    let mut old =
+        Client::connect_at(loopback_address(servers.postgres.target.port), "shop").expect("a session");
     old.run(
         "CREATE DOMAIN code AS char(5); CREATE TABLE town (name char(8) PRIMARY KEY, short code, others code[]);
          INSERT INTO town VALUES ('Köln', 'Köln', '{Köln}');
          CREATE TABLE sized (t text, n int GENERATED ALWAYS AS (length(t)) STORED); INSERT INTO sized VALUES ('ö');
          CREATE TABLE latin AS SELECT E'\\xf6' AS t",
     );
-    servers.fails(
+    servers.assert_fails(
         &["--check"],
         &["problem: public.sized: the target computes", "could not copy public.latin", "found: 2"],
     );
     old.run("DROP TABLE sized, latin");
-    servers.succeeds(&["--cutover"], &["more trailing spaces", "1 tables with 1 rows"]);
+    servers.assert_succeeds(&["--cutover"], &["more trailing spaces", "1 tables with 1 rows"]);
 }
 
 #[test]
@@ -171,13 +175,16 @@ fn the_check_dry_runs_the_cutover_before_and_during_the_import() {
          INSERT INTO t VALUES (0)",
     );
     let refresh = "problem: could not refresh public.shares: target: division by zero";
-    servers.fails(&["--check"], &[refresh]);
-    servers.succeeds(&[], &[]);
+    servers.assert_fails(&["--check"], &[refresh]);
+    servers.assert_succeeds(&[], &[]);
     old.run("CREATE EXTENSION seg");
-    servers.fails(&["--check"], &[refresh, "problem: EXTENSION seg", "found: 2"]);
+    servers.assert_fails(&["--check"], &[refresh, "problem: EXTENSION seg", "found: 2"]);
     old.run("DROP EXTENSION seg; DELETE FROM t WHERE n = 0");
     new.run("INSERT INTO t VALUES (5)");
-    servers.fails(&["--check"], &["public.t differs (1 rows on the source, 2 on the target)", "found: 1"]);
+    servers.assert_fails(
+        &["--check"],
+        &["public.t differs (1 rows on the source, 2 on the target)", "found: 1"],
+    );
     new.check("SELECT subenabled, ispopulated FROM pg_subscription, pg_matviews", "t|f");
 }
 
@@ -189,39 +196,39 @@ fn a_stuck_table_shows_its_error_and_is_copied_again() {
          CREATE TABLE slot (id int PRIMARY KEY, hours int4range, EXCLUDE USING gist (hours WITH &&) DEFERRABLE);
          INSERT INTO slot VALUES (1, '[1,2)'), (2, '[2,3)')",
     );
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     new.run("INSERT INTO t VALUES (1)");
     old.run("INSERT INTO t VALUES (1)");
-    servers.fails(&[], &["stuck at table public.t: duplicate key", "(n)=(1)", "--recopy"]);
+    servers.assert_fails(&[], &["stuck at table public.t: duplicate key", "(n)=(1)", "--recopy"]);
     new.check("SELECT remote_relname, sqlstate FROM redoubt_subscription_errors()", "public.t|23505");
     new.check(
         "SET LOCAL ROLE pg_monitor; SELECT redoubt_subscription_errors()",
         "42501 permission denied for function redoubt_subscription_errors",
     );
     old.run("ALTER TABLE t ADD passing int; INSERT INTO t VALUES (2); ALTER TABLE t DROP passing");
-    assert!(!servers.succeeds(&["--recopy"], &["copying 1 tables"]).contains("creating slot"));
+    assert!(!servers.assert_succeeds(&["--recopy"], &["copying 1 tables"]).contains("creating slot"));
     // Recopying one table cannot get past a table name that never existed on the target.
     old.run("ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (3); ALTER TABLE u RENAME TO t");
-    servers.succeeds(&["--recopy"], &["stuck at table public.u", "copying 2 tables"]);
+    servers.assert_succeeds(&["--recopy"], &["stuck at table public.u", "copying 2 tables"]);
     let slot = new.run("SELECT subname FROM pg_subscription");
     new.run(&format!("ALTER SUBSCRIPTION {slot} DISABLE"));
     wait("the slot is free", || old.try_run(&format!("SELECT pg_drop_replication_slot('{slot}')")).is_ok());
-    servers.fails(&[], &["slot is lost; --recopy"]);
-    servers.succeeds(&["--recopy"], &["copying 2 tables"]);
+    servers.assert_fails(&[], &["slot is lost; --recopy"]);
+    servers.assert_succeeds(&["--recopy"], &["copying 2 tables"]);
     old.run("UPDATE slot SET hours = int4range(3 - id, 4 - id)");
-    servers.succeeds(&["--cutover", "--recopy"], &[]);
+    servers.assert_succeeds(&["--cutover", "--recopy"], &[]);
     servers.assert_equal_dumps("postgres");
 }
 
 #[test]
 fn reverse_replication_handles_tables_without_keys() {
-    let Some(suite) = Suite::or_skip(18, "the way back") else { return };
+    let Some(suite) = Suite::for_major_or_skip(18, "the way back") else { return };
     let (servers, mut old, mut new) =
         Servers::start_with(Postgres::from_suite(&suite), "--postgres-version=18");
-    let program = suite.bin().join("pg_dump").display().to_string();
+    let program = suite.bin_dir().join("pg_dump").display().to_string();
     let with = |arguments: &[&'static str]| [arguments, &["--pg-dump", &program]].concat();
     old.run(&format!(
-        "{LOCAL_DAY}; CREATE TABLE dated (at timestamptz PRIMARY KEY CHECK (local_day(at) > '2000-01-01'));
+        "{CREATE_LOCAL_DAY_SQL}; CREATE TABLE dated (at timestamptz PRIMARY KEY CHECK (local_day(at) > '2000-01-01'));
          CREATE TABLE g (a int, b int GENERATED ALWAYS AS (a * 2) STORED); INSERT INTO g VALUES (1), (-1);
          ALTER TABLE g ADD CHECK (a > 0) NOT VALID; CREATE TABLE event AS SELECT json '{{}}' AS j, 1 AS n;
          CREATE TABLE whole AS TABLE event; ALTER TABLE whole REPLICA IDENTITY FULL;
@@ -232,13 +239,13 @@ fn reverse_replication_handles_tables_without_keys() {
          CREATE FUNCTION read_total() RETURNS int8 LANGUAGE sql AS 'TABLE public.total';
          CREATE MATERIALIZED VIEW above AS SELECT read_total()"
     ));
-    servers.fails(
+    servers.assert_fails(
         &with(&["--check", "--way-back", "--way-back-connection=user=nobody"]),
         &["reverse replication cannot be started"],
     );
-    servers.succeeds(&with(&[]), &[]);
+    servers.assert_succeeds(&with(&[]), &[]);
     old.run("ALTER DATABASE postgres SET default_transaction_read_only = on");
-    servers.succeeds(
+    servers.assert_succeeds(
         &with(&["--cutover", "--way-back"]),
         &["In reverse replication, public.whole is not replicated"],
     );
@@ -248,13 +255,13 @@ fn reverse_replication_handles_tables_without_keys() {
     );
     wait("PostgreSQL follows", || old.run("TABLE k") == "1");
     new.run("CREATE TABLE later AS SELECT 1 AS n; UPDATE later SET n = 2");
-    servers.fails(&with(&["--go-back"]), &["the source lacks these", "TABLE public later"]);
+    servers.assert_fails(&with(&["--go-back"]), &["the source lacks these", "TABLE public later"]);
     old.run("CREATE TABLE later (n int)");
-    servers.succeeds(&with(&["--go-back"]), &["Compared and equal: 7 tables"]);
-    assert_eq!(dump(&program, &servers.source), dump(&program, &servers.target));
+    servers.assert_succeeds(&with(&["--go-back"]), &["Compared and equal: 7 tables"]);
+    assert_eq!(dump(&program, &servers.source_uri), dump(&program, &servers.target_uri));
     old.check("TABLE above", "1");
     for server in [&mut old, &mut new] {
-        server.check(LEFT_ON_SOURCE, "");
+        server.check(SOURCE_LEFTOVERS_QUERY, "");
     }
 }
 
@@ -262,17 +269,17 @@ fn reverse_replication_handles_tables_without_keys() {
 fn reverse_replication_can_be_aborted_started_later_and_cut_over_while_stuck() {
     let (servers, mut old, mut new) = Servers::start();
     old.run("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE kept (n int PRIMARY KEY)");
-    servers.succeeds(&["--cutover", "--way-back"], &[]);
-    servers.succeeds(&["--abort"], &["Reverse replication is stopped"]);
-    new.check(LEFT_ON_SOURCE, "");
-    servers.fails(&["--go-back"], &["no reverse replication"]);
+    servers.assert_succeeds(&["--cutover", "--way-back"], &[]);
+    servers.assert_succeeds(&["--abort"], &["Reverse replication is stopped"]);
+    new.check(SOURCE_LEFTOVERS_QUERY, "");
+    servers.assert_fails(&["--go-back"], &["no reverse replication"]);
     old.run("INSERT INTO kept VALUES (7)");
-    servers.fails(&["--cutover", "--way-back"], &["public.kept has changed"]);
-    servers.succeeds(&["--cutover", "--way-back", "--exclude", "TABLE public kept"], &[]);
+    servers.assert_fails(&["--cutover", "--way-back"], &["public.kept has changed"]);
+    servers.assert_succeeds(&["--cutover", "--way-back", "--exclude", "TABLE public kept"], &[]);
     old.run("INSERT INTO t VALUES (1)");
     new.run("INSERT INTO t VALUES (1), (2); ALTER TABLE t DROP CONSTRAINT t_pkey; UPDATE t SET n = n * 2");
-    servers.fails(&["--go-back"], &["is stuck", "--recopy"]);
-    servers.succeeds(&["--go-back", "--recopy"], &["Only on the source: CONSTRAINT public t t_pkey"]);
+    servers.assert_fails(&["--go-back"], &["is stuck", "--recopy"]);
+    servers.assert_succeeds(&["--go-back", "--recopy"], &["Only on the source: CONSTRAINT public t t_pkey"]);
     old.check("SELECT sum(n) FROM t; TABLE kept", "6\n7");
 }
 
@@ -283,21 +290,22 @@ fn a_database_that_sets_a_role_is_imported() {
         "CREATE ROLE keeper; ALTER DATABASE postgres SET role = keeper; ALTER ROLE postgres SET role = 'none';
          CREATE TABLE stock (id int PRIMARY KEY); INSERT INTO stock VALUES (1)",
     );
-    servers.succeeds(&[], &[]);
-    servers.succeeds(&["--cutover"], &[]);
+    servers.assert_succeeds(&[], &[]);
+    servers.assert_succeeds(&["--cutover"], &[]);
     new.check("TABLE stock", "1");
 }
 
 #[test]
 fn a_second_attempt_recreates_the_roles_of_the_first() {
-    const ROLES: &str = "
+    const ROLES_QUERY: &str = "
         SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolpassword, shobj_description(a.oid, 'pg_authid'),
             (SELECT rolconfig FROM pg_roles WHERE oid = a.oid),
             ARRAY(SELECT roleid::regrole::text FROM pg_auth_members WHERE member = a.oid ORDER BY 1)
         FROM pg_authid a WHERE rolname IN ('clerk', 'day', 'night') ORDER BY 1";
     for version in ["--postgres-version=15", "--postgres-version=18"] {
         let (mut servers, mut old, mut new) = Servers::start_with(Postgres::start(), version);
-        let target = |servers: &mut Servers, database| servers.target = uri(servers.redoubt.port, database);
+        let target =
+            |servers: &mut Servers, database| servers.target_uri = uri(servers.redoubt.port, database);
         new.run("CREATE ROLE shared");
         old.run(
             "CREATE ROLE shared; CREATE ROLE day; CREATE ROLE night; CREATE USER clerk CREATEDB PASSWORD 'first' IN ROLE day;
@@ -306,30 +314,33 @@ fn a_second_attempt_recreates_the_roles_of_the_first() {
         );
         // The first attempt ends before the roles' settings are copied, and the second after that.
         target(&mut servers, "shop");
-        servers.fails(&[], &["violates check constraint"]);
-        servers.succeeds(&["--abort"], &[]);
+        servers.assert_fails(&[], &["violates check constraint"]);
+        servers.assert_succeeds(&["--abort"], &[]);
         new.run("DROP DATABASE shop");
         old.run("UPDATE t SET n = -1");
-        servers.succeeds(&[], &[]);
+        servers.assert_succeeds(&[], &[]);
         new.check("SELECT 'search_path=sales' = ANY (rolconfig) FROM pg_roles WHERE rolname = 'clerk'", "t");
-        assert!(!servers.succeeds(&["--check"], &[]).contains("unfinished"));
+        assert!(!servers.assert_succeeds(&["--check"], &[]).contains("unfinished"));
         // While an import is replicating, the roles belong to it.
         target(&mut servers, "other");
-        servers.succeeds(&["--check"], &["ROLE clerk is on the target already"]);
+        servers.assert_succeeds(&["--check"], &["ROLE clerk is on the target already"]);
         target(&mut servers, "shop");
-        servers.succeeds(&["--abort"], &[]);
+        servers.assert_succeeds(&["--abort"], &[]);
 
         old.run(
             "ALTER ROLE clerk NOCREATEDB CONNECTION LIMIT 9 PASSWORD NULL; ALTER ROLE clerk RESET work_mem; ALTER ROLE day PASSWORD 'new';
              REVOKE day FROM clerk; GRANT night TO clerk; COMMENT ON ROLE night IS 'late'",
         );
         target(&mut servers, "other");
-        servers.succeeds(&["--check"], &["ROLE shared is on the target already", "ROLE clerk is taken over"]);
-        servers.succeeds(
+        servers.assert_succeeds(
+            &["--check"],
+            &["ROLE shared is on the target already", "ROLE clerk is taken over"],
+        );
+        servers.assert_succeeds(
             &["--cutover"],
             &["ROLE clerk is taken over", "Not moved: ROLE SETTING shared work_mem"],
         );
-        new.check(ROLES, &old.run(ROLES));
+        new.check(ROLES_QUERY, &old.run(ROLES_QUERY));
     }
 }
 
@@ -343,9 +354,9 @@ fn no_import_takes_over_a_role_that_is_in_use() {
         &format!("SET LOCAL ROLE shared; {}", mark("shared")),
         "42501 permission denied to set parameter \"redoubt_import.unfinished\"",
     );
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     // Mark the roles as another import would have.
     new.run(&["shared", "stranger"].map(mark).join("; "));
-    servers.succeeds(&["--cutover"], &[]);
+    servers.assert_succeeds(&["--cutover"], &[]);
     new.check("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");
 }

@@ -2,7 +2,7 @@
 
 use super::{Servers, check_output};
 use crate::replication::Postgres;
-use redoubt_conformance::{Target, copy_with_postgis, scratch_dir, start_postgis, unused_port};
+use redoubt_conformance::{TestServer, copy_with_postgis, scratch_dir, start_postgis, unused_port};
 
 #[test]
 fn a_live_postgis_database_is_imported() {
@@ -22,15 +22,15 @@ fn a_live_postgis_database_is_imported() {
          CREATE VIEW scenes AS SELECT ST_AsX3D(shape) FROM places;
          CREATE FUNCTION scene(g geometry) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN ST_AsX3D(g); END'",
     );
-    let said =
-        servers.succeeds(&["--check"], &["view public.scenes calls public.st_asx3d", "mentions st_asx3d"]);
+    let said = servers
+        .assert_succeeds(&["--check"], &["view public.scenes calls public.st_asx3d", "mentions st_asx3d"]);
     assert!(said.lines().count() < 30, "{said}");
-    servers.succeeds(&[], &[]);
+    servers.assert_succeeds(&[], &[]);
     old.run(
         "INSERT INTO places (shape) VALUES ('POINT EMPTY'), ('SRID=3857;CIRCULARSTRING ZM (0 0 1 2, 1 1 1 2, 2 0 1 2)');
          UPDATE places SET at = 'POINT(-179.9 60)' WHERE id = 1",
     );
-    servers.succeeds(&["--cutover", "--way-back"], &[]);
+    servers.assert_succeeds(&["--cutover", "--way-back"], &[]);
     for sql in [
         "SELECT md5(string_agg(p::text, '' ORDER BY id)) FROM places p",
         "SELECT id FROM places WHERE ST_DWithin(at, 'POINT(180 60)', 100000) ORDER BY 1",
@@ -39,7 +39,7 @@ fn a_live_postgis_database_is_imported() {
         new.check(sql, &old.run(sql));
     }
     new.run("UPDATE places SET shape = 'POINT(7 8)' WHERE id = 2");
-    servers.succeeds(&["--go-back"], &[]);
+    servers.assert_succeeds(&["--go-back"], &[]);
     old.check("SELECT ST_AsText(shape) FROM places WHERE id = 2", "POINT(7 8)");
 }
 
@@ -52,7 +52,7 @@ fn unused_postgis_add_on_extensions_are_skipped() {
         let file = |end| suite.root.join(format!("usr/share/postgresql/15/extension/{name}{end}.control"));
         std::fs::copy(file("-3"), file("")).expect("copied");
     }
-    let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
+    let mut target = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
     target.settings = &["wal_level=logical"];
     target.start_fresh().expect("PostgreSQL starts");
     let (servers, mut old, mut new) = Servers::start_with(Postgres { target, home }, "--postgres-version=15");
@@ -88,8 +88,8 @@ fn unused_postgis_add_on_extensions_are_skipped() {
         );
         old.run(undoing);
     }
-    servers.succeeds(&[], &[&left_out(topology), &left_out(geocoder)]);
-    let said = servers.succeeds(&["--cutover"], &["Left out: EXTENSION postgis_topology, since"]);
+    servers.assert_succeeds(&[], &[&left_out(topology), &left_out(geocoder)]);
+    let said = servers.assert_succeeds(&["--cutover"], &["Left out: EXTENSION postgis_topology, since"]);
     assert!(!said.contains("belongs to extension postgis_t"), "{said}");
     new.check("SELECT ST_AsText(at), near(at) FROM places", "POINT(1 2)|t");
 }

@@ -3,22 +3,22 @@
 
 use super::*;
 use redoubt_conformance::SeededRng;
-use redoubt_conformance::generators::SchemaHistory;
+use redoubt_conformance::generators::DdlGenerator;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of steps of the DDL history after which the import starts.
-const IMPORTED_AFTER: usize = 16;
-const SESSION: &str = "SET search_path = app, lib, public";
+const STEPS_BEFORE_IMPORT: usize = 16;
+const SET_SEARCH_PATH_SQL: &str = "SET search_path = app, lib, public";
 /// Lists each table with its first integer column.
-const TABLES: &str = "SELECT DISTINCT ON (relname) relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+const LIST_TABLES_QUERY: &str = "SELECT DISTINCT ON (relname) relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'r' AND atttypid IN (20, 23) ORDER BY relname, attnum";
-const IDENTITIES: &[&str] = &[
+const REPLICA_IDENTITY_TEMPLATES: &[&str] = &[
     "ALTER TABLE $t ADD id serial PRIMARY KEY",
     "ALTER TABLE $t ADD id serial UNIQUE",
     "ALTER TABLE $t REPLICA IDENTITY FULL",
     "ALTER TABLE $t SET UNLOGGED",
 ];
-const WRITES: &[&str] = &[
+const WRITE_TEMPLATES: &[&str] = &[
     "INSERT INTO $t ($c) VALUES ($n)",
     "INSERT INTO $t ($c) VALUES ($n + 1), (NULL)",
     "UPDATE $t SET $c = $c + 1 WHERE $c < $n",
@@ -32,30 +32,34 @@ const WRITES: &[&str] = &[
 fn a_random_database_is_imported_exactly_or_the_difference_is_reported() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..3".into());
     let (first, end) = seeds.split_once("..").expect("a range");
-    (first.parse().expect("a seed")..end.parse().expect("a seed")).for_each(import);
+    (first.parse().expect("a seed")..end.parse().expect("a seed")).for_each(check_random_import);
 }
 
-fn import(seed: u64) {
+fn check_random_import(seed: u64) {
     println!("seed {seed}");
     let (servers, mut old, mut new) = Servers::start();
-    let (mut history, dice) = (SchemaHistory::new(seed), &mut SeededRng::new(seed));
+    let (mut history, dice) = (DdlGenerator::new(seed), &mut SeededRng::new(seed));
     old.run("CREATE EXTENSION citext; ALTER DATABASE postgres SET search_path = app, lib, public");
-    old.run(&history.begin());
-    for step in 1..=IMPORTED_AFTER {
-        history.step(step, |sql| Ok(old.try_run(sql).is_ok())).expect("no error");
-        run_on_random_table(&mut old, dice, if step % 2 == 0 { IDENTITIES } else { WRITES });
+    old.run(&history.begin_case());
+    for step in 1..=STEPS_BEFORE_IMPORT {
+        history.run_step(step, |sql| Ok(old.try_run(sql).is_ok())).expect("no error");
+        run_on_random_table(
+            &mut old,
+            dice,
+            if step % 2 == 0 { REPLICA_IDENTITY_TEMPLATES } else { WRITE_TEMPLATES },
+        );
     }
     std::thread::scope(|scope| {
         let import = scope.spawn(|| retry_with_advice(&servers, &[]));
         while !import.is_finished() {
-            run_on_random_table(&mut old, dice, WRITES);
+            run_on_random_table(&mut old, dice, WRITE_TEMPLATES);
             old.run("SELECT pg_sleep(0.05)");
         }
     });
-    new.run(SESSION);
-    for step in IMPORTED_AFTER + 1..=SchemaHistory::STEPS {
+    new.run(SET_SEARCH_PATH_SQL);
+    for step in STEPS_BEFORE_IMPORT + 1..=DdlGenerator::STEPS_PER_CASE {
         let mut done = None;
-        let is_change = history.step(step, |sql| {
+        let is_change = history.run_step(step, |sql| {
             done = old.try_run(sql).ok().map(|_| sql.to_owned());
             Ok(done.is_some())
         });
@@ -65,11 +69,11 @@ fn import(seed: u64) {
         {
             println!("{sql}: {:?}", new.try_run(&sql));
         }
-        (0..3).for_each(|_| run_on_random_table(&mut old, dice, WRITES));
+        (0..3).for_each(|_| run_on_random_table(&mut old, dice, WRITE_TEMPLATES));
     }
     let report = retry_with_advice(&servers, &["--cutover", "--recopy"]);
     println!("{report}");
-    let [old, new] = [&servers.source, &servers.target].map(|uri| objects(uri));
+    let [old, new] = [&servers.source_uri, &servers.target_uri].map(|uri| dumped_objects(uri));
     let named = |starts: &[&str]| -> BTreeSet<&str> {
         report.lines().filter_map(|line| starts.iter().find_map(|start| line.strip_prefix(start))).collect()
     };
@@ -86,14 +90,14 @@ fn import(seed: u64) {
 
 /// Runs a random template on a random table. The schema's constraints may reject it, but the import's publications must
 /// not.
-fn run_on_random_table(server: &mut Client, dice: &mut SeededRng, templates: &[&str]) {
-    let tables = server.run(TABLES);
-    let (table, column) = dice.pick(&Vec::from_iter(tables.lines())).split_once('|').expect("two columns");
-    let sql = dice
+fn run_on_random_table(server: &mut Client, rng: &mut SeededRng, templates: &[&str]) {
+    let tables = server.run(LIST_TABLES_QUERY);
+    let (table, column) = rng.pick(&Vec::from_iter(tables.lines())).split_once('|').expect("two columns");
+    let sql = rng
         .pick(templates)
         .replace("$t", table)
         .replace("$c", column)
-        .replace("$n", &dice.below(50).to_string());
+        .replace("$n", &rng.below(50).to_string());
     assert!(!server.try_run(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
 }
 
@@ -133,7 +137,7 @@ fn retry_with_advice(servers: &Servers, arguments: &[&str]) -> String {
 }
 
 /// Returns the words or the sorted rows of each object in a plain dump, keyed by the name that the import uses for it.
-fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
+fn dumped_objects(uri: &str) -> BTreeMap<String, Vec<String>> {
     let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
     for line in check_output(Command::new("pg_dump").arg(uri), true, &[]).lines() {
         if line.starts_with("-- ") && line.contains("; Type: ") {

@@ -3,35 +3,36 @@
 
 use super::joining::make_certificates;
 use super::loopback::{LoopbackCluster, assert_fails_with};
-use crate::{local, wait};
-use redoubt_conformance::{ShiftedClock, metrics, unused_port};
+use crate::{loopback_address, wait};
+use redoubt_conformance::{ShiftedClock, read_metrics, unused_port};
 
 /// Starts etcd, a node and a writer. Returns a function that waits until the writer's metric shows whether etcd accepts
 /// writes.
 fn start(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
     site.zones = "a";
     site.start("etcd");
-    let url = format!("{}://{}", if site.has_tls { "etcds" } else { "etcd" }, local(site.etcd_port()));
+    let url =
+        format!("{}://{}", if site.has_tls { "etcds" } else { "etcd" }, loopback_address(site.etcd_port()));
     let token = site.run(&format!("cluster init --copies 1 --segment-pages 1024 --metadata {url}"));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     let port = unused_port();
-    site.arguments = format!("-credoubt.metrics_address={}", local(port));
+    site.arguments = format!("-credoubt.metrics_address={}", loopback_address(port));
     site.start("n1 i1");
     site.arguments.clear();
-    site.sql("CREATE TABLE IF NOT EXISTS t ()");
+    site.run_sql("CREATE TABLE IF NOT EXISTS t ()");
     move |is_writable| {
-        wait("the metric", || metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
+        wait("the metric", || read_metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
     }
 }
 
 fn add_reader(site: &mut LoopbackCluster) {
     site.start("i2");
-    wait("it follows", || site.sql("SELECT count(*) FROM pg_stat_replication") == "1");
+    wait("it follows", || site.run_sql("SELECT count(*) FROM pg_stat_replication") == "1");
 }
 
 fn switch_over(site: &LoopbackCluster) {
     wait("a switchover", || site.run("ctl failover -D i1").is_ok());
-    site.sql("INSERT INTO t DEFAULT VALUES");
+    site.run_sql("INSERT INTO t DEFAULT VALUES");
 }
 
 #[test]
@@ -108,12 +109,12 @@ fn members_restart_at_other_addresses() {
     ] {
         site.stop("i1 n1");
         // Pretend that the members last ran at an address that this machine does not have.
-        site.shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
+        site.run_shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
             .expect("edited");
         site.arguments = arguments.into();
         site.start("n1 i1");
-        site.sql("INSERT INTO t DEFAULT VALUES");
-        assert!(site.log("n1").rsplit("listen=").next().is_some_and(|last| last.starts_with(address)));
+        site.run_sql("INSERT INTO t DEFAULT VALUES");
+        assert!(site.read_log("n1").rsplit("listen=").next().is_some_and(|last| last.starts_with(address)));
     }
     site.stop("i1 n1");
     assert_fails_with(site.run("node -D n1 --advertise 192.0.2.77"), "does not have the address");
@@ -126,19 +127,19 @@ fn a_stopped_spare_does_not_block_a_volume_with_one_copy() {
     site.start("n2");
     site.stop("n2 i1");
     site.start("i1");
-    site.sql("CREATE TABLE IF NOT EXISTS grown WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 1100)");
+    site.run_sql("CREATE TABLE IF NOT EXISTS grown WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 1100)");
     site.start("n2");
     for command in ["add 2", "drain 1", "remove 1"] {
         site.run(&format!("ctl node {command} -D i1")).expect(command);
     }
     site.stop("i1");
     site.start("i1");
-    assert_eq!(site.sql("SELECT count(*) FROM grown"), "1100");
+    assert_eq!(site.run_sql("SELECT count(*) FROM grown"), "1100");
 }
 
 #[test]
 fn a_member_whose_clock_is_ahead_revokes_no_join_token() {
-    let mut site = LoopbackCluster::initialised();
+    let mut site = LoopbackCluster::new_initialised();
     site.start("n1");
     site.stop("n1");
     site.clock.insert(ShiftedClock::unshifted()).shift(30 * 86_400);

@@ -1,27 +1,27 @@
 //! Tests who can join a multi-machine cluster: join tokens, removed members, access to etcd, and members from an
 //! earlier release.
 
-use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
-use crate::{local, wait};
+use super::loopback::{LoopbackCluster, NODE_NAMES, assert_fails_with};
+use crate::{loopback_address, wait};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
 
-const JOIN: &str = "node -D new --zone a";
+const JOIN_COMMAND: &str = "node -D new --zone a";
 
 #[test]
 fn expired_tokens_and_removed_members_are_rejected() {
-    let mut site = LoopbackCluster::initialised();
-    let decoded = site.shell("echo $REDOUBT_JOIN== | basenc -d --base64url; true").expect("decoded");
+    let mut site = LoopbackCluster::new_initialised();
+    let decoded = site.run_shell("echo $REDOUBT_JOIN== | basenc -d --base64url; true").expect("decoded");
     assert!(decoded.contains("expires_s") && !decoded.contains("PRIVATE KEY"), "{decoded}");
     site.start("n1");
     let now_s = || UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     let (short, issued_s) = (site.run("cluster token --lifetime-s 1 -D n1").expect("a token"), now_s());
     wait("it expires", || now_s() > issued_s + 1);
-    assert_fails_with(site.run(&format!("{JOIN} --join {short}")), "the token has expired");
+    assert_fails_with(site.run(&format!("{JOIN_COMMAND} --join {short}")), "the token has expired");
     site.run("cluster token --revoke-all -D n1").expect("revoked");
-    assert_fails_with(site.run(JOIN), "the token was revoked");
+    assert_fails_with(site.run(JOIN_COMMAND), "the token was revoked");
     assert!(!site.home.join("new").exists());
 
     site.environment.insert("REDOUBT_JOIN", site.run("cluster token -D n1").expect("a token"));
@@ -30,7 +30,7 @@ fn expired_tokens_and_removed_members_are_rejected() {
     site.run("ctl node remove 2 -D n1").and(site.run("cluster remove-instance 1 -D n1")).expect("removed");
     for (name, message) in [("n2", "node 2 was removed"), ("i1", "instance 1 was removed")] {
         site.wait_for_exit(name);
-        assert!(site.log(name).contains(message), "{}", site.log(name));
+        assert!(site.read_log(name).contains(message), "{}", site.read_log(name));
         assert_fails_with(site.run(&format!("cluster token -D {name}")), message);
     }
     assert_fails_with(
@@ -73,7 +73,7 @@ fn a_cluster_works_with_etcd_tls_and_passwords() {
     ] {
         site.etcd_request(&format!("auth/{method}"), request).expect(method);
     }
-    let init = format!("cluster init --metadata etcds://{}", local(site.etcd_port()));
+    let init = format!("cluster init --metadata etcds://{}", loopback_address(site.etcd_port()));
     for (reason, variable, next) in [
         ("needs REDOUBT_ETCD_CACERT", "REDOUBT_ETCD_CACERT", "client.pem"),
         ("UnknownIssuer", "REDOUBT_ETCD_CACERT", "ca.pem"),
@@ -106,9 +106,10 @@ fn three_machines_with_format_3_directories_start() {
         File::open(redoubt_conformance::project_path("conformance/upgrade/format-3-machines.tar.zst"));
     let unpacked = File::create(site.home.join("all.tar")).expect("a file");
     zstd::stream::copy_decode(packed.expect("it is committed"), unpacked).expect("it unpacks");
-    let here = format!("sed -i s/ETCD_ADDRESS/{}/ */machine.json token.json", local(site.etcd_port()));
+    let here =
+        format!("sed -i s/ETCD_ADDRESS/{}/ */machine.json token.json", loopback_address(site.etcd_port()));
     let token =
-        site.shell(&format!("tar -xf all.tar && {here} && basenc -w0 --base64url token.json | tr -d ="));
+        site.run_shell(&format!("tar -xf all.tar && {here} && basenc -w0 --base64url token.json | tr -d ="));
     site.start("etcd");
     let keys: Value =
         serde_json::from_slice(&fs::read(site.home.join("etcd.json")).expect("read")).expect("JSON");
@@ -116,10 +117,10 @@ fn three_machines_with_format_3_directories_start() {
         site.etcd_request("kv/put", &json!({ "key": entry["key"], "value": entry["value"] }).to_string())
             .expect("put");
     }
-    site.start(&format!("{NODES} i1 i2 i3"));
-    assert_eq!(site.sql("SELECT count(*), sum(id) FROM kept"), "1100|605550");
-    site.sql("CREATE TABLE IF NOT EXISTS more WITH (fillfactor = 10) AS TABLE kept");
-    wait("both readers follow", || site.sql("SELECT count(*) FROM pg_stat_replication") == "2");
+    site.start(&format!("{NODE_NAMES} i1 i2 i3"));
+    assert_eq!(site.run_sql("SELECT count(*), sum(id) FROM kept"), "1100|605550");
+    site.run_sql("CREATE TABLE IF NOT EXISTS more WITH (fillfactor = 10) AS TABLE kept");
+    wait("both readers follow", || site.run_sql("SELECT count(*) FROM pg_stat_replication") == "2");
     wait("every machine answers", || {
         (1..=3).all(|id| site.try_sql(id, "SELECT count(*) FROM more") == Ok("1100".into()))
     });
@@ -129,7 +130,7 @@ fn three_machines_with_format_3_directories_start() {
     site.environment.insert("REDOUBT_JOIN", token.expect("the release's token"));
     site.start("n7");
     site.run("cluster token --revoke-all -D i1").expect("revoked");
-    assert_fails_with(site.run(JOIN), "the token was revoked");
+    assert_fails_with(site.run(JOIN_COMMAND), "the token was revoked");
     site.environment.insert("REDOUBT_JOIN", site.run("cluster token -D i1").expect("a token"));
     site.start("n8");
     site.run("ctl node add 8 -D i1").and(site.run("ctl node drain 1 -D i1")).expect("its certificate serves");

@@ -1,8 +1,8 @@
 //! A test cluster of joined members and its etcd, all on the loopback interface. Members are named after their
 //! directories: `n1` is node 1, and `i2` is instance 2.
 
-use crate::{Client, MACHINE_LOCK, local, reserve_ports, wait};
-use redoubt_conformance::{ShiftedClock, etcd, redoubt_binary, scratch_dir};
+use crate::{Client, MACHINE_LOCK, loopback_address, reserve_ports, wait};
+use redoubt_conformance::{ShiftedClock, etcd_path, redoubt_binary, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::RwLockReadGuard;
 
-pub const NODES: &str = "n1 n2 n3 n4 n5 n6";
+pub const NODE_NAMES: &str = "n1 n2 n3 n4 n5 n6";
 const INSTANCE_SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=8MB -credoubt.file_cache_size=0";
 
 pub struct LoopbackCluster {
@@ -25,17 +25,17 @@ pub struct LoopbackCluster {
     /// Extra arguments for the members that are started next.
     pub arguments: String,
     pub clock: Option<ShiftedClock>,
-    running: BTreeMap<String, Child>,
+    processes: BTreeMap<String, Child>,
     first_port: u16,
-    _reserved: TcpListener,
+    _port_reservation: TcpListener,
     _machine_lock: RwLockReadGuard<'static, ()>,
 }
 
 impl LoopbackCluster {
     pub fn new() -> Self {
-        let (_machine_lock, (first_port, _reserved)) =
+        let (_machine_lock, (first_port, _port_reservation)) =
             (MACHINE_LOCK.read().expect("no panic"), reserve_ports());
-        let (environment, running) = Default::default();
+        let (environment, processes) = Default::default();
         Self {
             home: scratch_dir("site"),
             environment,
@@ -43,15 +43,15 @@ impl LoopbackCluster {
             zones: "aabbcc",
             arguments: String::new(),
             clock: None,
-            running,
+            processes,
             first_port,
-            _reserved,
+            _port_reservation,
             _machine_lock,
         }
     }
 
     /// Starts etcd and initializes the cluster, without starting any member.
-    pub fn initialised() -> Self {
+    pub fn new_initialised() -> Self {
         let mut site = Self::new();
         site.start("etcd");
         site.init(site.etcd_port());
@@ -59,7 +59,8 @@ impl LoopbackCluster {
     }
 
     pub fn init(&mut self, port: u16) {
-        let token = self.run(&format!("cluster init --segment-pages 1024 --metadata etcd://{}", local(port)));
+        let token = self
+            .run(&format!("cluster init --segment-pages 1024 --metadata etcd://{}", loopback_address(port)));
         self.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     }
 
@@ -73,7 +74,7 @@ impl LoopbackCluster {
     }
 
     fn etcd_url(&self) -> String {
-        format!("{}://{}", if self.has_tls { "https" } else { "http" }, local(self.etcd_port()))
+        format!("{}://{}", if self.has_tls { "https" } else { "http" }, loopback_address(self.etcd_port()))
     }
 
     /// Starts the named members. Waits until each one serves or, for an instance, until it has joined.
@@ -97,20 +98,21 @@ impl LoopbackCluster {
                 }
                 _ => {
                     let tls = "--cert-file etcd.pem --key-file etcd.key --trusted-ca-file ca.pem --client-cert-auth";
-                    let (tls, peer) = (if self.has_tls { tls } else { "" }, local(self.first_port + 1));
+                    let (tls, peer) =
+                        (if self.has_tls { tls } else { "" }, loopback_address(self.first_port + 1));
                     let words = format!(
                         "--data-dir etcd --listen-client-urls {url} --advertise-client-urls {url} {tls} --bcrypt-cost 4
                          --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer}
                          --initial-cluster default=http://{peer} --heartbeat-interval 20 --election-timeout 200"
                     );
-                    (etcd(), words)
+                    (etcd_path(), words)
                 }
             };
-            let starts = |site: &Self| site.log(name).matches("storage node is ready").count();
+            let starts = |site: &Self| site.read_log(name).matches("storage node is ready").count();
             let before = starts(self);
             let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
             let child = self.command(program, &words).stderr(log.expect("a log")).process_group(0).spawn();
-            self.running.insert(name.into(), child.expect("it starts"));
+            self.processes.insert(name.into(), child.expect("it starts"));
             wait(name, || match name {
                 "etcd" => self.etcd_request("cluster/member/list", "{}").is_ok(),
                 _ if name.starts_with('n') => starts(self) > before,
@@ -127,19 +129,19 @@ impl LoopbackCluster {
     }
 
     pub fn begin_stop(&self, name: &str) {
-        self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
+        self.run_shell(&format!("kill {}", self.processes[name].id())).expect("signalled");
     }
 
     /// Kills a member with all its processes.
     pub fn kill(&mut self, name: &str) {
-        self.shell(&format!("kill -9 -- -{}", self.running[name].id())).expect("signalled");
+        self.run_shell(&format!("kill -9 -- -{}", self.processes[name].id())).expect("signalled");
         self.wait_for_exit(name);
     }
 
     pub fn wait_for_exit(&mut self, name: &str) {
-        let child = self.running.get_mut(name).expect("it was started");
+        let child = self.processes.get_mut(name).expect("it was started");
         wait("a member ends", || child.try_wait().expect("it is a child").is_some());
-        self.running.remove(name);
+        self.processes.remove(name);
     }
 
     pub fn command(&self, program: PathBuf, words: &str) -> Command {
@@ -153,50 +155,57 @@ impl LoopbackCluster {
 
     /// Runs a `redoubt` command, and returns its output or its error message.
     pub fn run(&self, words: &str) -> Result<String, String> {
-        output(&mut self.command(redoubt_binary(), words))
+        command_output(&mut self.command(redoubt_binary(), words))
     }
 
-    pub fn shell(&self, line: &str) -> Result<String, String> {
-        output(self.command("bash".into(), "-c").arg(line))
+    pub fn run_shell(&self, line: &str) -> Result<String, String> {
+        command_output(self.command("bash".into(), "-c").arg(line))
     }
 
     pub fn etcd_request(&self, method: &str, request: &str) -> Result<String, String> {
         let tls = if self.has_tls { "--cacert ca.pem --cert client.pem --key client.key" } else { "" };
-        self.shell(&format!("curl -sSf --noproxy '*' {tls} {}/v3/{method} -d '{request}'", self.etcd_url()))
+        self.run_shell(&format!(
+            "curl -sSf --noproxy '*' {tls} {}/v3/{method} -d '{request}'",
+            self.etcd_url()
+        ))
     }
 
     pub fn try_sql(&self, instance: u16, sql: &str) -> Result<String, String> {
-        Client::connect_at(local(self.port(instance)), "postgres")?.try_run(sql)
+        Client::connect_at(loopback_address(self.port(instance)), "postgres")?.try_run(sql)
     }
 
     /// Runs SQL through instance 1, retrying until it succeeds.
     #[track_caller]
-    pub fn sql(&self, sql: &str) -> String {
+    pub fn run_sql(&self, sql: &str) -> String {
         let mut rows = String::new();
         wait(sql, || self.try_sql(1, sql).map(|found| rows = found).is_ok());
         rows
     }
 
-    pub fn log(&self, name: &str) -> String {
+    pub fn read_log(&self, name: &str) -> String {
         fs::read_to_string(self.home.join(format!("{name}.log"))).unwrap_or_default()
     }
 }
 
 impl Drop for LoopbackCluster {
     fn drop(&mut self) {
-        for (name, mut child) in std::mem::take(&mut self.running) {
-            let _ended = (self.shell(&format!("kill -9 -- -{}", child.id())), child.wait());
-            assert!(std::thread::panicking() || !self.log(&name).contains("panicked"), "{}", self.log(&name));
+        for (name, mut child) in std::mem::take(&mut self.processes) {
+            let _ended = (self.run_shell(&format!("kill -9 -- -{}", child.id())), child.wait());
+            assert!(
+                std::thread::panicking() || !self.read_log(&name).contains("panicked"),
+                "{}",
+                self.read_log(&name)
+            );
         }
         if std::thread::panicking() {
-            eprintln!("{}", self.log("i1"));
+            eprintln!("{}", self.read_log("i1"));
         } else {
             let _still_written = fs::remove_dir_all(&self.home);
         }
     }
 }
 
-fn output(command: &mut Command) -> Result<String, String> {
+fn command_output(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("it starts");
     let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }

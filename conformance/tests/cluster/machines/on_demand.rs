@@ -1,31 +1,33 @@
 //! Tests multi-machine clones and restores that read their pages on demand from the parent's archive.
 
 use super::loopback::{LoopbackCluster, assert_fails_with};
-use crate::{Client, local, wait};
-use redoubt_conformance::s3::{KEY_ID, ProxyMode, S3Server, SECRET, Traffic, set_credentials};
+use crate::{Client, loopback_address, wait};
+use redoubt_conformance::s3::{
+    ACCESS_KEY_ID, ProxyMode, S3Server, SECRET_ACCESS_KEY, TrafficCounts, set_credentials,
+};
 use redoubt_conformance::{Server, redoubt_binary, report_skipped, unused_port};
 use std::fs;
 use std::net::TcpListener;
 
-const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
+const DIGEST_QUERY: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
 
 /// Starts three nodes without a volume, and the parent cluster `old`. Each of its rows has its own page, and its last
 /// change is only in the log.
-fn site_with_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
+fn start_nodes_and_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
     let mut site = LoopbackCluster::new();
     site.zones = "abc";
     site.start("etcd");
     let init = format!(
         "cluster init --copies 3 --segment-pages 16384 --metadata etcd://{}",
-        local(site.etcd_port())
+        loopback_address(site.etcd_port())
     );
     let token = site.run(&init).expect("a token");
     let steps = site.home.display().to_string();
     let environment = [
         ("REDOUBT_JOIN", &*token),
         ("REDOUBT_TEST_STEPS", &*steps),
-        ("AWS_ACCESS_KEY_ID", KEY_ID),
-        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
         ("NO_PROXY", "127.0.0.1"),
     ];
     site.environment.extend(environment.map(|(name, value)| (name, value.to_owned())));
@@ -36,7 +38,7 @@ fn site_with_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
     let mut command =
         Server::command(&dir, port, &["--copies=1", "-carchive_mode=on", "-cautovacuum=off", &location]);
     set_credentials(&mut command);
-    let old = Server::start_command(command, &dir, port);
+    let old = Server::start_from_command(command, &dir, port);
     old.psql(&format!(
         "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10);
          INSERT INTO t SELECT n, string_agg(sha512(random()::text::bytea), '')
@@ -67,20 +69,20 @@ fn run_until_step<T>(
 
 /// Runs SQL directly on one instance, regardless of its role.
 fn query_instance(site: &LoopbackCluster, instance: u16, sql: &str) -> Result<String, String> {
-    Client::connect_at(local(site.port(instance) + 2), "postgres")?.try_run(sql)
+    Client::connect_at(loopback_address(site.port(instance) + 2), "postgres")?.try_run(sql)
 }
 
-fn expect_same(site: &LoopbackCluster, instance: u16, old: &Server) {
-    let expected = Ok(old.psql(DIGEST));
-    wait("an instance has the parent's rows", || query_instance(site, instance, DIGEST) == expected);
+fn wait_for_same_rows(site: &LoopbackCluster, instance: u16, old: &Server) {
+    let expected = Ok(old.psql(DIGEST_QUERY));
+    wait("an instance has the parent's rows", || query_instance(site, instance, DIGEST_QUERY) == expected);
 }
 
-fn change_both(site: &LoopbackCluster, instance: u16, old: &Server, sql: &str) {
+fn run_on_parent_and_clone(site: &LoopbackCluster, instance: u16, old: &Server, sql: &str) {
     old.psql(sql);
     wait(sql, || site.try_sql(instance, sql).is_ok());
 }
 
-fn hold_count(site: &LoopbackCluster) -> usize {
+fn retention_hold_count(site: &LoopbackCluster) -> usize {
     site.run("ctl backup list -D old")
         .expect("a list")
         .lines()
@@ -88,7 +90,7 @@ fn hold_count(site: &LoopbackCluster) -> usize {
         .count()
 }
 
-fn set(old: &Server, assignment: &str) {
+fn set_and_reload(old: &Server, assignment: &str) {
     old.psql(&format!("ALTER SYSTEM SET {assignment}"));
     old.psql("SELECT pg_reload_conf()");
 }
@@ -98,9 +100,10 @@ fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
     let Some(store) = S3Server::start() else { return };
     let [small, large] = [3000, 30_000].map(|rows: u32| {
         let prefix = format!("{rows}-rows");
-        let (mut site, _old) = site_with_parent(&store.location(&prefix).0.to_string_lossy(), rows);
-        let (url, link) = store.watched_location(TcpListener::bind(local(0)).expect("a port"), &prefix);
-        *link.lock().expect("no panic") = ProxyMode::Counting(Traffic::default());
+        let (mut site, _old) = start_nodes_and_parent(&store.proxied_url(&prefix).0.to_string_lossy(), rows);
+        let (url, link) = store
+            .proxied_url_with_shared_mode(TcpListener::bind(loopback_address(0)).expect("a port"), &prefix);
+        *link.lock().expect("no panic") = ProxyMode::CountTraffic(TrafficCounts::default());
         site.run(&clone_command(&site, &url.to_string_lossy())).expect("cloned");
         for id in [1, 2] {
             site.start(&format!("i{id}"));
@@ -108,7 +111,7 @@ fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
                 query_instance(&site, id, "SELECT noise = 'later' FROM t WHERE n = 7").as_deref() == Ok("t")
             });
         }
-        let ProxyMode::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
+        let ProxyMode::CountTraffic(traffic) = *link.lock().expect("no panic") else { unreachable!() };
         traffic
     });
     println!("{small:?}\n{large:?}");
@@ -118,13 +121,13 @@ fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
 
 #[test]
 fn a_clone_survives_kills_and_its_parents_retention_time() {
-    let (mut site, old) = site_with_parent("archive", 3000);
-    let exists = |site: &LoopbackCluster, pattern: &str| site.shell(&format!("ls -d {pattern}")).is_ok();
-    let base = site.shell("ls old/archive/*/bases/* | tail -1").expect("a base backup");
-    set(&old, "redoubt.archive_head_lag = '64kB'");
+    let (mut site, old) = start_nodes_and_parent("archive", 3000);
+    let exists = |site: &LoopbackCluster, pattern: &str| site.run_shell(&format!("ls -d {pattern}")).is_ok();
+    let base = site.run_shell("ls old/archive/*/bases/* | tail -1").expect("a base backup");
+    set_and_reload(&old, "redoubt.archive_head_lag = '64kB'");
     old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
     wait("there is a head", || exists(&site, "old/archive/*/head/*/index/*"));
-    let checkpoint = site.shell("ls old/archive/*/head/*/index/* | tail -1").expect("a checkpoint");
+    let checkpoint = site.run_shell("ls old/archive/*/head/*/index/* | tail -1").expect("a checkpoint");
     old.psql("DELETE FROM t WHERE n = 8");
     let clone = clone_command(&site, "old");
     for step in ["origin-made", "origin-shared", "directory-finished"] {
@@ -134,66 +137,66 @@ fn a_clone_survives_kills_and_its_parents_retention_time() {
         killed.kill().and_then(|()| killed.wait()).expect("it ends");
     }
     site.run(&clone).expect("cloned");
-    assert_eq!(hold_count(&site), 1);
+    assert_eq!(retention_hold_count(&site), 1);
     site.run("ctl backup create --full -D old").expect("a base backup");
-    set(&old, "redoubt.archive_retention = '1s'");
+    set_and_reload(&old, "redoubt.archive_retention = '1s'");
     wait("its moment expires", || !exists(&site, &base) && !exists(&site, &checkpoint));
     assert_fails_with(site.run("ctl backup destroy -D old/archive"), "a clone still reads");
 
     site.start("i1");
-    change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
+    run_on_parent_and_clone(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
-    expect_same(&site, 2, &old);
+    wait_for_same_rows(&site, 2, &old);
     site.kill("i1");
-    change_both(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
-    site.shell("rm i1/origin/index/*").expect("an instance loses its index");
+    run_on_parent_and_clone(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
+    site.run_shell("rm i1/origin/index/*").expect("an instance loses its index");
     site.start("i1");
-    expect_same(&site, 1, &old);
+    wait_for_same_rows(&site, 1, &old);
     assert!(!exists(&site, "i?/origin/images") && !exists(&site, "old/archive/*/snapshots/*"));
 
-    let held = site.shell("ls old/archive/*/images/*-19-0 | head -1").expect("images");
+    let held = site.run_shell("ls old/archive/*/images/*-19-0 | head -1").expect("images");
     site.run("ctl detach -D n1").expect("detached");
     for pattern in ["i?/origin", "old/archive/*/origins/*", "old/archive/*/holds/*", &held] {
         wait(pattern, || !exists(&site, pattern));
     }
     site.start("i3");
-    (1..=3).for_each(|instance| expect_same(&site, instance, &old));
+    (1..=3).for_each(|instance| wait_for_same_rows(&site, instance, &old));
 }
 
 /// Checks that a clone's retention hold on its parent's archive can be released by the clone's name. The Kubernetes
 /// operator does this when such a clone is deleted.
 #[test]
 fn a_retention_hold_is_released_by_the_clones_name() {
-    let (site, _old) = site_with_parent("archive", 10);
+    let (site, _old) = start_nodes_and_parent("archive", 10);
     site.run(&clone_command(&site, "old")).expect("cloned");
     let list = site.run("ctl backup list -D old").expect("a list");
     let name = &list[list.find("clone-").expect("the clone's name")..][.."clone-".len() + 16];
     let release = |name: &str| site.run(&format!("ctl backup release {name} -D old/archive"));
     assert_fails_with(release("clone-x"), "expected a hold's number");
     assert!(release("clone-0123456789abcdef").expect("no error").contains("has no hold"));
-    assert_eq!(hold_count(&site), 1);
+    assert_eq!(retention_hold_count(&site), 1);
     assert!(release(name).expect("released").contains("has released"));
-    assert_eq!(hold_count(&site), 0);
+    assert_eq!(retention_hold_count(&site), 0);
 }
 
 #[test]
 fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
-    let (site, old) = site_with_parent("archive", 3000);
-    let checkpoint = || site.shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
+    let (site, old) = start_nodes_and_parent("archive", 3000);
+    let checkpoint = || site.run_shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
     // Each scrub pass reports an object once.
     let passes = || {
-        let log = Server::log(&site.home.join("old"));
+        let log = Server::read_log(&site.home.join("old"));
         let findings = log.lines().filter_map(|line| line.split_once("the scrub has found damage"));
         findings.map(|(_, object)| log.matches(object).count()).max().unwrap_or(0)
     };
-    set(&old, "redoubt.archive_head_lag = '64kB'");
+    set_and_reload(&old, "redoubt.archive_head_lag = '64kB'");
     old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
     wait("there is a head", || !checkpoint().is_empty());
     site.run(&clone_command(&site, "old")).expect("cloned");
-    let damaged = site.shell("ls old/archive/*/head/*/index/*").expect("checkpoints");
-    site.shell("truncate -c -s 1 old/archive/*/head/*/{changes,images}/*").expect("damaged");
-    set(&old, "redoubt.archive_scrub_rate = '1GB'");
-    set(&old, "redoubt.archive_retention = '5min'");
+    let damaged = site.run_shell("ls old/archive/*/head/*/index/*").expect("checkpoints");
+    site.run_shell("truncate -c -s 1 old/archive/*/head/*/{changes,images}/*").expect("damaged");
+    set_and_reload(&old, "redoubt.archive_scrub_rate = '1GB'");
+    set_and_reload(&old, "redoubt.archive_retention = '5min'");
     let mut sound = String::new();
     wait("it is made again", || {
         sound = checkpoint();
@@ -206,7 +209,7 @@ fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
 
 #[test]
 fn a_full_restore_does_not_resume_an_on_demand_restore() {
-    let (mut site, old) = site_with_parent("archive", 100);
+    let (mut site, old) = start_nodes_and_parent("archive", 100);
     let whole = "restore --if-missing -D i1 --from old";
     let on_demand = format!("{whole} --on-demand");
     let mut killed = run_until_step(&mut site, "volume-filled", |site| {
@@ -216,78 +219,78 @@ fn a_full_restore_does_not_resume_an_on_demand_restore() {
     assert_fails_with(site.run(whole), "--on-demand has begun");
     site.run(&on_demand).expect("restored");
     site.start("i1");
-    expect_same(&site, 1, &old);
+    wait_for_same_rows(&site, 1, &old);
 }
 
 #[test]
 fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
-    let (site, old) = site_with_parent("archive", 100);
+    let (site, old) = start_nodes_and_parent("archive", 100);
     old.kill();
-    if site.shell("chown -R 65534 old/archive").is_err() {
+    if site.run_shell("chown -R 65534 old/archive").is_err() {
         return report_skipped("a clone of root's", "it needs root");
     }
     site.run(&clone_command(&site, "old/archive")).expect("cloned");
-    assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
+    assert_eq!(site.run_shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
 /// Checks that a complete local copy of a clone's base data is kept. Instances of release 0.4.0 create such copies.
 #[test]
 fn a_complete_origin_is_kept() {
-    let (mut site, old) = site_with_parent("archive", 100);
-    let expected = old.psql(DIGEST);
+    let (mut site, old) = start_nodes_and_parent("archive", 100);
+    let expected = old.psql(DIGEST_QUERY);
     old.kill();
     site.run(&clone_command(&site, "old/archive")).expect("cloned");
     site.run("ctl clone whole --copies 1 -D old/archive").expect("cloned");
-    site.shell("rm -r i1/origin && mv whole/origin i1").expect("moved");
+    site.run_shell("rm -r i1/origin && mv whole/origin i1").expect("moved");
     site.start("i1");
-    assert_eq!(site.sql(DIGEST), expected);
+    assert_eq!(site.run_sql(DIGEST_QUERY), expected);
     assert!(site.home.join("i1/origin/images").exists());
 }
 
 #[test]
 fn a_lost_object_is_reported_by_name() {
-    let (mut site, old) = site_with_parent("archive", 3000);
+    let (mut site, old) = start_nodes_and_parent("archive", 3000);
     site.run(&clone_command(&site, "old")).expect("cloned");
     // The catalogs occupy the first 16 parts.
-    let path = site.shell("ls old/archive/*/images/*-19-0 | tail -1").expect("images");
+    let path = site.run_shell("ls old/archive/*/images/*-19-0 | tail -1").expect("images");
     let name = &path[path.find("images/").expect("a folder")..];
-    let expected = Ok(old.psql(DIGEST));
+    let expected = Ok(old.psql(DIGEST_QUERY));
     // Kill the parent, because its scrub would repair the object.
     old.kill();
-    site.shell(&format!("mv {path} lost")).expect("moved");
+    site.run_shell(&format!("mv {path} lost")).expect("moved");
     site.start("i1");
-    site.sql("SELECT");
-    let error = site.try_sql(1, DIGEST).expect_err("no pages");
+    site.run_sql("SELECT");
+    let error = site.try_sql(1, DIGEST_QUERY).expect_err("no pages");
     assert!(error.starts_with("XX001") && error.contains(name), "{error}");
     let status = || site.run("ctl status -D i1").expect("a status");
     wait("the status names it", || status().contains(name));
     let verify = format!("{} ctl backup verify -D old | grep 'for hold'", redoubt_binary().display());
-    assert!(site.shell(&verify).expect("a finding").contains(name));
+    assert!(site.run_shell(&verify).expect("a finding").contains(name));
     assert_fails_with(site.run("ctl detach -D i1"), name);
-    site.shell(&format!("mv lost {path}")).expect("moved");
-    wait("it is read again", || site.try_sql(1, DIGEST) == expected);
+    site.run_shell(&format!("mv lost {path}")).expect("moved");
+    wait("it is read again", || site.try_sql(1, DIGEST_QUERY) == expected);
     wait("the clone is detached", || !status().contains("origin"));
 }
 
 #[test]
 fn a_restore_continues_filling_its_nodes_after_a_failover() {
     let Some(store) = S3Server::start() else { return };
-    let (mut site, old) = site_with_parent(&store.location("restored").0.to_string_lossy(), 3000);
-    let (url, link) = store.location("restored");
+    let (mut site, old) = start_nodes_and_parent(&store.proxied_url("restored").0.to_string_lossy(), 3000);
+    let (url, link) = store.proxied_url("restored");
     site.run(&format!("restore --on-demand -D i1 --from {}", url.display())).expect("restored");
     run_until_step(&mut site, "clone-partly-detached", |site| site.start("i1"));
-    change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
+    run_on_parent_and_clone(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
-    expect_same(&site, 2, &old);
+    wait_for_same_rows(&site, 2, &old);
     fs::write(site.home.join("clone-detached"), "").expect("written");
     site.kill("i1");
-    change_both(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
+    run_on_parent_and_clone(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
     wait("the second writer has filled the nodes", || !site.home.join("clone-detached").exists());
     site.kill("i2");
-    assert_eq!(hold_count(&site), 1);
+    assert_eq!(retention_hold_count(&site), 1);
     site.start("i1");
-    wait("the third releases the hold", || hold_count(&site) == 0);
+    wait("the third releases the hold", || retention_hold_count(&site) == 0);
     link(ProxyMode::Down);
     site.start("i2");
-    (1..=2).for_each(|instance| expect_same(&site, instance, &old));
+    (1..=2).for_each(|instance| wait_for_same_rows(&site, instance, &old));
 }

@@ -1,33 +1,34 @@
 //! Tests storage nodes that are permanently lost: repair from three segments, spares, added nodes, and salvage from
 //! fewer segments.
 
-use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
+use super::loopback::{LoopbackCluster, NODE_NAMES, assert_fails_with};
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, members};
 use serde_json::Value;
 use std::path::Path;
 
 /// Creates rows in several protection groups of 1,024 pages.
-const FILL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
+const FILL_GROUPS_SQL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
     INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
-const SUM: &str = "SELECT sum(i) FROM t";
+const SUM_QUERY: &str = "SELECT sum(i) FROM t";
 const EXPECTED_SUM: &str = "1125750";
 /// The arguments for a cluster of processes. The first one is valid only for a new directory.
-const PROCESSES: [&str; 4] =
+const PROCESS_MODE_ARGS: [&str; 4] =
     ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
 
-fn filled_site() -> LoopbackCluster {
-    let mut site = LoopbackCluster::initialised();
-    site.start(NODES);
+fn start_filled_cluster() -> LoopbackCluster {
+    let mut site = LoopbackCluster::new_initialised();
+    site.start(NODE_NAMES);
     site.start("i1");
-    site.sql(FILL);
+    site.run_sql(FILL_GROUPS_SQL);
     site
 }
 
 fn wait_for_six_copies(dir: &Path) {
     wait("six copies", || {
-        let status = members::status(dir);
-        members::groups(&status).len() > 1 && (1..=6).all(|node| members::is_caught_up(&status, node))
+        let status = members::cluster_status(dir);
+        members::protection_groups(&status).len() > 1
+            && (1..=6).all(|node| members::is_caught_up(&status, node))
     });
 }
 
@@ -35,13 +36,13 @@ fn wait_for_six_copies(dir: &Path) {
 /// `condition`.
 fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) -> bool) {
     wait("the layout", || {
-        let (status, mut layout) = (members::status(&site.home.join("i1")), Vec::new());
-        for group in members::groups(&status).iter().filter(|group| group["change"].is_null()) {
+        let (status, mut layout) = (members::cluster_status(&site.home.join("i1")), Vec::new());
+        for group in members::protection_groups(&status).iter().filter(|group| group["change"].is_null()) {
             let is_complete = |s: &&Value| s["ready"] == true && s["scl"].as_u64() >= group["tail"].as_u64();
             let complete = group["segments"].as_array().into_iter().flatten().filter(is_complete);
             layout.extend(complete.map(|s| (s["node"].as_u64().expect("a number"), s["full"] == true)));
         }
-        layout.len() == 6 * members::groups(&status).len().max(1) && condition(&layout)
+        layout.len() == 6 * members::protection_groups(&status).len().max(1) && condition(&layout)
     });
 }
 
@@ -49,37 +50,37 @@ fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) ->
 fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
     let site = LoopbackCluster::new();
     let dir = site.home.join("data");
-    let server = Server::start_with(&dir, site.port(1), &PROCESSES);
-    server.psql(FILL);
+    let server = Server::start_with(&dir, site.port(1), &PROCESS_MODE_ARGS);
+    server.psql(FILL_GROUPS_SQL);
     server.stop();
-    site.shell("rm -r data/node-{1,2,3}").expect("removed");
-    let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
-    assert_eq!(server.psql(SUM), EXPECTED_SUM);
+    site.run_shell("rm -r data/node-{1,2,3}").expect("removed");
+    let server = Server::start_with(&dir, site.port(1), &PROCESS_MODE_ARGS[1..]);
+    assert_eq!(server.psql(SUM_QUERY), EXPECTED_SUM);
     wait_for_six_copies(&dir);
 
     // Remove the other three nodes, so that only the new segments remain.
     let mut client = Client::connect(server.port);
     (4..=6).for_each(|node| members::kill_9(&dir, &format!("node-{node}")));
-    site.shell("rm -r data/node-{4,5,6}").expect("removed");
+    site.run_shell("rm -r data/node-{4,5,6}").expect("removed");
     client.send("INSERT INTO t VALUES (1)");
-    let nodes = ["4", "5", "6"].map(|node| members::Member::start(&dir, &["--node", node]));
+    let nodes = ["4", "5", "6"].map(|node| members::MemberProcess::start(&dir, &["--node", node]));
     client.read_result().expect("the commit that waited");
     wait_for_six_copies(&dir);
     drop((client, server.stop(), nodes));
-    let server = Server::start_with(&dir, site.port(1), &PROCESSES[1..]);
-    assert_eq!(server.psql(SUM), "1125751");
+    let server = Server::start_with(&dir, site.port(1), &PROCESS_MODE_ARGS[1..]);
+    assert_eq!(server.psql(SUM_QUERY), "1125751");
     server.stop();
 }
 
 #[test]
 fn recovery_replaces_three_drained_nodes_which_then_rejoin() {
-    let mut site = filled_site();
+    let mut site = start_filled_cluster();
     // The temporary table is left over, and dropping it at the next start needs a commit.
-    let temporary = Client::connect(site.port(1)).with_sql("CREATE TEMP TABLE left_over ()");
+    let temporary = Client::connect(site.port(1)).after_running("CREATE TEMP TABLE left_over ()");
     site.stop("n1 n2 n3 i1");
     drop(temporary);
     site.start("i1 n7 n8 n9");
-    assert_eq!(site.sql(SUM), EXPECTED_SUM);
+    assert_eq!(site.run_sql(SUM_QUERY), EXPECTED_SUM);
     let mut client = Client::connect(site.port(1));
     client.send("INSERT INTO t VALUES (1)");
     for step in ["add 7", "add 8", "add 9", "drain 1", "drain 2", "drain 3"] {
@@ -90,9 +91,9 @@ fn recovery_replaces_three_drained_nodes_which_then_rejoin() {
     wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
     site.stop("i1 n5 n6");
     site.start("n1 n2 n3 i1");
-    assert_eq!(site.sql(SUM), "1125751");
+    assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     wait("a node that was given up learns of it", || {
-        let status = members::status(&site.home.join("n1"));
+        let status = members::cluster_status(&site.home.join("n1"));
         let own = status["nodes"].as_array().into_iter().flatten().find(|node| node["node"] == 1);
         own.is_some_and(|node| node["segments"][0]["membership_epoch"].as_u64() > Some(1))
     });
@@ -100,14 +101,14 @@ fn recovery_replaces_three_drained_nodes_which_then_rejoin() {
 
 #[test]
 fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
-    let mut site = filled_site();
-    site.sql("ALTER SYSTEM SET redoubt.replace_after_s = 3");
+    let mut site = start_filled_cluster();
+    site.run_sql("ALTER SYSTEM SET redoubt.replace_after_s = 3");
     site.stop("i1");
     site.start("i1");
     wait_for_layout(&site, |_| true);
     let mut client = Client::connect(site.port(1));
     site.stop("n1 n2 n3");
-    client.check(SUM, EXPECTED_SUM);
+    client.check(SUM_QUERY, EXPECTED_SUM);
     site.start("n7 n8 n9");
     client.run("INSERT INTO t VALUES (1)");
     wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
@@ -121,54 +122,54 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
     });
     site.stop("i1 n5 n9");
     site.start("i1");
-    assert_eq!(site.sql(SUM), "1125751");
+    assert_eq!(site.run_sql(SUM_QUERY), "1125751");
 }
 
 #[test]
 fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
-    let mut site = filled_site();
+    let mut site = start_filled_cluster();
     site.start("n7 n8");
     site.stop("i1 n7 n8 n3 n4");
     site.start("i1");
-    site.sql("INSERT INTO t VALUES (1)");
+    site.run_sql("INSERT INTO t VALUES (1)");
 
     // With only two nodes the volume cannot be recovered, and a stop does not wait for the recovery.
     site.stop("i1 n1 n2");
-    let appointments = |site: &LoopbackCluster| site.log("i1").matches("is appointed writer").count();
+    let appointments = |site: &LoopbackCluster| site.read_log("i1").matches("is appointed writer").count();
     let before = appointments(&site);
     site.start("i1");
     wait("an opening", || appointments(&site) > before);
     site.stop("i1");
-    assert!(site.log("i1").contains("opening the volume was cancelled"));
+    assert!(site.read_log("i1").contains("opening the volume was cancelled"));
 
     // Node 3 has missed the last commit.
     site.start("n3 i1");
-    assert_eq!(site.sql(SUM), "1125751");
+    assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     let mut client = Client::connect(site.port(1));
     client.send("INSERT INTO t VALUES (1)");
     wait("the commit waits", || {
-        site.sql("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'")
+        site.run_sql("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'")
             == "1"
     });
     site.start("i2");
     wait("a reader", || site.run("ctl status -D i1").is_ok_and(|status| status.contains("reader")));
-    assert_eq!(site.sql(SUM), "1125751");
+    assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     site.start("n4");
     client.read_result().expect("the commit that waited");
-    client.check(SUM, "1125752");
+    client.check(SUM_QUERY, "1125752");
 }
 
 #[test]
 fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
-        .writer()
-        .with_sql(FILL)
-        .with_sql("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
+        .connect_writer()
+        .after_running(FILL_GROUPS_SQL)
+        .after_running("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
     client.run("DELETE FROM emptied");
     let paused = ["node-4", "node-5", "node-6"].map(|node| cluster.pause(node));
     let waiting = ["VACUUM emptied", "ANALYZE t", "CREATE INDEX ON indexed (i)"].map(|sql| {
-        let mut other = cluster.writer();
+        let mut other = cluster.connect_writer();
         other.send(sql);
         let waits = format!(
             "SELECT wait_event = 'QuorumCommit' OR state = 'idle' FROM pg_stat_activity WHERE query = '{sql}'"
@@ -176,7 +177,7 @@ fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
         wait(sql, || client.run(&waits) == "t");
         other
     });
-    cluster.writer().check(SUM, EXPECTED_SUM);
+    cluster.connect_writer().check(SUM_QUERY, EXPECTED_SUM);
     client.check("SELECT (SELECT count(*) FROM emptied), count(*) FROM indexed", "0|1500");
     drop(paused);
     for mut other in waiting {
@@ -188,13 +189,13 @@ fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
 fn lose_two_zones(site: &LoopbackCluster, words: &[&str]) {
     let dir = site.home.join("data");
     let server = Server::start_with(&dir, site.port(1), words);
-    server.psql(FILL);
-    wait("six copies", || (1..=6).all(|node| members::is_caught_up(&members::status(&dir), node)));
+    server.psql(FILL_GROUPS_SQL);
+    wait("six copies", || (1..=6).all(|node| members::is_caught_up(&members::cluster_status(&dir), node)));
     assert_fails_with(site.run("salvage --from data -D new"), "stop the storage nodes first");
     ["node-1", "node-4"].into_iter().for_each(|node| members::kill_9(&dir, node));
     server.psql("UPDATE t SET i = 0 WHERE i IN (1, 1500)");
     server.stop();
-    site.shell("rm -r data/node-{3,4,5,6}").expect("removed");
+    site.run_shell("rm -r data/node-{3,4,5,6}").expect("removed");
 }
 
 fn check_salvaged(site: &LoopbackCluster, new: &str, expect: &str) {
@@ -204,25 +205,25 @@ fn check_salvaged(site: &LoopbackCluster, new: &str, expect: &str) {
     }
     let server = Server::start(&site.home.join(new));
     server.psql("INSERT INTO t VALUES (0)");
-    assert_eq!(server.psql(SUM), expect);
+    assert_eq!(server.psql(SUM_QUERY), expect);
     server.stop();
 }
 
 #[test]
 fn the_two_nodes_of_a_zone_are_salvaged() {
     let site = LoopbackCluster::new();
-    lose_two_zones(&site, &PROCESSES);
+    lose_two_zones(&site, &PROCESS_MODE_ARGS);
     check_salvaged(&site, "two", "1124249");
 }
 
 #[test]
 fn the_full_segment_of_a_single_group_is_salvaged() {
     let site = LoopbackCluster::new();
-    lose_two_zones(&site, &PROCESSES[1..]);
-    site.shell("rm -r data/node-2").expect("removed");
+    lose_two_zones(&site, &PROCESS_MODE_ARGS[1..]);
+    site.run_shell("rm -r data/node-2").expect("removed");
     check_salvaged(&site, "one", EXPECTED_SUM);
     assert_fails_with(site.run("salvage --from data -D one"), "is not empty");
     assert_fails_with(site.run("salvage --from data one -D new"), "different volumes");
-    site.shell("rm -r data/node-1").expect("removed");
+    site.run_shell("rm -r data/node-1").expect("removed");
     assert_fails_with(site.run("salvage --from data -D new"), "hold no segment");
 }

@@ -1,11 +1,11 @@
 //! Tests restores, standbys, snapshots, clones and backtracks of a multi-machine cluster.
 
-use super::loopback::{LoopbackCluster, NODES, assert_fails_with};
+use super::loopback::{LoopbackCluster, NODE_NAMES, assert_fails_with};
 use crate::wait;
 use redoubt_conformance::{Server, redoubt_binary};
 use std::fs;
 
-const ROWS: &str = "SELECT count(*) FROM t";
+const ROW_COUNT_QUERY: &str = "SELECT count(*) FROM t";
 
 /// Starts a single-machine server whose configuration files enable archiving, with a table that spans several
 /// protection groups.
@@ -25,7 +25,7 @@ fn wait_for_reader_dir(site: &LoopbackCluster) -> &'static str {
     let sql = "SELECT aurora_db_instance_identifier() FROM pg_stat_replication WHERE state = 'streaming'";
     let mut writer = String::new();
     wait("a reader follows", || {
-        writer = site.sql(sql);
+        writer = site.run_sql(sql);
         !writer.is_empty()
     });
     if site.home.join("i1").join(writer).exists() { "i2" } else { "i1" }
@@ -33,11 +33,11 @@ fn wait_for_reader_dir(site: &LoopbackCluster) -> &'static str {
 
 #[test]
 fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
-    let mut site = LoopbackCluster::initialised();
+    let mut site = LoopbackCluster::new_initialised();
     let old = start_single_machine(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
-    site.start(NODES);
+    site.start(NODE_NAMES);
     // The restore is killed once the volume has grown, unless it finishes first.
     let mut killed = std::process::Command::new(redoubt_binary());
     killed.args(["restore", "--from", "old", "-D", "lost"]).envs(&site.environment).current_dir(&site.home);
@@ -46,35 +46,35 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     wait("a second group is made", || {
         let keys = site.etcd_request("kv/range", all_keys).expect("etcd answers");
         let decode = format!("echo '{keys}' | grep -o 'key\":\"[^\"]*' | cut -c7- | base64 -d");
-        site.shell(&decode).is_ok_and(|keys| keys.contains("group-00000001"))
+        site.run_shell(&decode).is_ok_and(|keys| keys.contains("group-00000001"))
     });
     killed.kill().and_then(|()| killed.wait()).expect("it ends");
     site.start("i2");
     let other = site.run("restore --from old -D i1 --name p");
     if !other.as_ref().is_err_and(|error| error.contains("has a volume already")) {
         assert_fails_with(other, "restore that, or make a new cluster");
-        wait("the instance waits", || site.log("i2").contains("waiting for redoubt restore"));
+        wait("the instance waits", || site.read_log("i2").contains("waiting for redoubt restore"));
         site.run("restore --from old -D i1").expect("restored");
     }
     site.start("i1");
-    assert_eq!(site.sql(ROWS), "4000");
+    assert_eq!(site.run_sql(ROW_COUNT_QUERY), "4000");
     assert_fails_with(site.run("restore --from old -D again"), "has a volume already");
 
     let far = wait_for_reader_dir(&site);
     let run = |words: &str| site.run(&words.replace("FAR", far)).expect(words);
     run("ctl backup create -D FAR");
     run("ctl snapshot create s -D n1");
-    site.sql("DELETE FROM t WHERE n > 10");
+    site.run_sql("DELETE FROM t WHERE n > 10");
     run("ctl clone clone -D n2");
     assert_fails_with(site.run("backtrack -D n1 --snapshot s"), "specify the directory of an instance");
     run("restore --from FAR -D local --snapshot s");
     for (name, rows) in [("clone", "10"), ("local", "4000")] {
-        assert_eq!(Server::start(&site.home.join(name)).psql(ROWS), rows);
+        assert_eq!(Server::start(&site.home.join(name)).psql(ROW_COUNT_QUERY), rows);
     }
     run("backtrack -D FAR --snapshot s");
     wait_for_reader_dir(&site);
     for instance in [1, 2] {
-        crate::Client::connect(site.port(instance) + 2).check(ROWS, "4000");
+        crate::Client::connect(site.port(instance) + 2).check(ROW_COUNT_QUERY, "4000");
     }
     run("ctl backup verify -D FAR");
     run("ctl backup drill -D n1");
@@ -82,18 +82,18 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
 
 #[test]
 fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
-    let mut site = LoopbackCluster::initialised();
+    let mut site = LoopbackCluster::new_initialised();
     let old = start_single_machine(&site);
     site.run("restore --standby --from old -D i1").expect("a standby");
-    site.start(&format!("i1 i2 {NODES}"));
-    assert_eq!(site.sql(ROWS), "5000");
+    site.start(&format!("i1 i2 {NODE_NAMES}"));
+    assert_eq!(site.run_sql(ROW_COUNT_QUERY), "5000");
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
     assert!(site.run("ctl promote -D i1").expect("promoted").contains("nothing is lost"));
     assert!(!fs::exists(site.home.join("i1/origin")).expect("a directory"));
-    assert_eq!(site.sql(ROWS), "4000");
+    assert_eq!(site.run_sql(ROW_COUNT_QUERY), "4000");
 
-    let (far, _) = (wait_for_reader_dir(&site), site.sql("SELECT pg_switch_wal()"));
+    let (far, _) = (wait_for_reader_dir(&site), site.run_sql("SELECT pg_switch_wal()"));
     site.run(&format!("restore --standby --from {far} -D back")).expect("a standby");
     let back = Server::start(&site.home.join("back"));
     site.stop(if far == "i1" { "i2" } else { "i1" });
@@ -105,34 +105,37 @@ fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
     });
     site.stop(far);
     assert!(site.run("ctl promote -D back").expect("promoted").contains("nothing is lost"));
-    assert_eq!(back.psql(ROWS), "10");
+    assert_eq!(back.psql(ROW_COUNT_QUERY), "10");
 }
 
 #[test]
 fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
-    let mut site = LoopbackCluster::initialised();
+    let mut site = LoopbackCluster::new_initialised();
     let old = start_single_machine(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     // This LSN is in the middle of an archived object.
     let lsn = old.psql("SELECT pg_current_wal_lsn()");
     old.psql("DELETE FROM t");
     assert_eq!(old.stop(), Some(0));
-    site.start(NODES);
+    site.start(NODE_NAMES);
     site.run(&format!("ctl clone i1 -D old --lsn {lsn} --join {}", site.environment["REDOUBT_JOIN"]))
         .expect("cloned");
-    site.shell("rm -r archive/*/log").expect("the parent's log expires");
+    site.run_shell("rm -r archive/*/log").expect("the parent's log expires");
     site.start("i2");
     wait("the second machine writes", || site.try_sql(2, "DELETE FROM t WHERE n <= 10").is_ok());
     site.start("i1");
-    assert_eq!(site.sql(&format!("SELECT current_setting('archive_mode'), ({ROWS})")), "off|3990");
+    assert_eq!(
+        site.run_sql(&format!("SELECT current_setting('archive_mode'), ({ROW_COUNT_QUERY})")),
+        "off|3990"
+    );
     let has_rows = |site: &LoopbackCluster, id| {
         wait("an instance has the rows", || {
-            let own = crate::Client::connect_at(crate::local(site.port(id) + 2), "postgres");
-            own.and_then(|mut own| own.try_run(ROWS)).as_deref() == Ok("3990")
+            let own = crate::Client::connect_at(crate::loopback_address(site.port(id) + 2), "postgres");
+            own.and_then(|mut own| own.try_run(ROW_COUNT_QUERY)).as_deref() == Ok("3990")
         });
     };
     has_rows(&site, 1);
-    let shared = || site.shell("ls -d i?/origin archive/*/snapshots/* | wc -l").expect("listed");
+    let shared = || site.run_shell("ls -d i?/origin archive/*/snapshots/* | wc -l").expect("listed");
     assert_eq!(shared(), "3");
     wait("it is detached", || site.run("ctl detach -D n3").is_ok());
     wait("origins and snapshot are freed", || shared() == "0");
@@ -142,23 +145,23 @@ fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
 
 #[test]
 fn instances_that_do_not_share_their_archive_warn_and_keep_running() {
-    let mut site = LoopbackCluster::initialised();
-    site.start(&format!("{NODES} i1"));
-    site.sql("ALTER SYSTEM SET archive_mode = on");
+    let mut site = LoopbackCluster::new_initialised();
+    site.start(&format!("{NODE_NAMES} i1"));
+    site.run_sql("ALTER SYSTEM SET archive_mode = on");
     site.stop("i1");
     site.start("i1");
-    site.sql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
+    site.run_sql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
     site.run("ctl backup drill -D i1").expect("one instance sees its own");
     site.start("i2");
     let is_told = |text: &str| site.run("ctl status -D n1").is_ok_and(|said| said.contains(text));
     wait("the status tells", || is_told("on instance-2, "));
-    assert!(site.log("i2").contains("does not see the writer's archive"));
+    assert!(site.read_log("i2").contains("does not see the writer's archive"));
     assert_fails_with(site.run("ctl backup drill -D i1"), "is stale");
 
     wait("the other takes over", || {
         wait_for_reader_dir(&site) == "i1" || site.run("ctl failover -D i1").is_ok()
     });
-    site.sql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    site.run_sql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
     assert_fails_with(site.run("ctl backup drill -D i1"), "is stale");
     assert_fails_with(site.run("ctl snapshot create s -D i1"), "is stale");
     assert_fails_with(site.run("restore --from i1 -D new"), "is stale");

@@ -1,6 +1,6 @@
 //! Typical multi-step schema migrations. Each can be restarted from its first step after a fault at any step.
 
-pub const RECIPES: &[&[&str]] = &[
+pub const MIGRATION_SCRIPTS: &[&[&str]] = &[
     &["DROP INDEX CONCURRENTLY IF EXISTS account_balance", "CREATE INDEX CONCURRENTLY account_balance ON account (balance)"],
     &["REINDEX TABLE CONCURRENTLY account", "REINDEX INDEX CONCURRENTLY invoice_pkey", "REINDEX TABLE CONCURRENTLY line"],
     &["VACUUM FULL line", "CLUSTER invoice USING invoice_pkey", "VACUUM FULL account"],

@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// The load programs. Each opens four connections.
-const PROGRAMS: [&str; 2] = ["go/load_pgx.go", "java/load_pgjdbc.java"];
+const LOAD_PROGRAMS: [&str; 2] = ["go/load_pgx.go", "java/load_pgjdbc.java"];
 /// The schema for the load. A client's step is counted only over TLS, and only in the session that made its first step.
-const SCHEMA: &str = "CREATE TABLE counts (client text PRIMARY KEY, pid int, n int, is_fresh bool);
+const SCHEMA_SQL: &str = "CREATE TABLE counts (client text PRIMARY KEY, pid int, n int, is_fresh bool);
     CREATE FUNCTION step(text) RETURNS int LANGUAGE sql AS $$
         INSERT INTO counts SELECT $1, pid, 1, true FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl
         ON CONFLICT (client) DO UPDATE SET n = counts.n + 1, is_fresh = true WHERE counts.pid = excluded.pid RETURNING n $$";
@@ -22,9 +22,9 @@ fn jdbc_and_pgx_survive_twenty_switchovers_and_an_upgrade() {
     let certificates = Certificates::new();
     let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
     cluster.server.psql("CREATE DATABASE redoubt_clients");
-    let watcher = crate::Client::connect_at(crate::local(cluster.server.port), "redoubt_clients");
-    let mut watcher = watcher.expect("connected").with_sql(SCHEMA);
-    let mut drivers = PROGRAMS.map(|program| {
+    let watcher = crate::Client::connect_at(crate::loopback_address(cluster.server.port), "redoubt_clients");
+    let mut watcher = watcher.expect("connected").after_running(SCHEMA_SQL);
+    let mut drivers = LOAD_PROGRAMS.map(|program| {
         let mut run = Command::new(project_path("conformance/clients/run"));
         run.arg(program).env_remove("REDOUBT_BIN").env("PGPORT", cluster.server.port.to_string());
         run.env("PGSSLROOTCERT", certificates.0.join("localhost.crt"));
@@ -34,7 +34,7 @@ fn jdbc_and_pgx_survive_twenty_switchovers_and_an_upgrade() {
     let mut wait_for_commits = || {
         watcher.run("UPDATE counts SET is_fresh = false");
         while watcher.run("SELECT count(*) FROM counts WHERE is_fresh") != "8" {
-            for (driver, program) in drivers.iter_mut().zip(PROGRAMS) {
+            for (driver, program) in drivers.iter_mut().zip(LOAD_PROGRAMS) {
                 assert_eq!(driver.try_wait().expect("a child"), None, "{program} has ended");
             }
             std::thread::park_timeout(Duration::from_millis(50));

@@ -1,8 +1,8 @@
 //! A session through `openssl s_client`, which can update its TLS keys, and through a relay that can delay half of a
 //! TLS record.
 
-use redoubt_conformance::openssl;
-use redoubt_conformance::raw_client::{message, startup};
+use redoubt_conformance::openssl_path;
+use redoubt_conformance::raw_client::{encode_message, encode_startup};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -17,9 +17,9 @@ pub struct OpensslClient {
 
 impl OpensslClient {
     pub fn connect(port: u16, options: &str) -> Self {
-        let listener = TcpListener::bind(crate::local(0)).expect("a port");
+        let listener = TcpListener::bind(crate::loopback_address(0)).expect("a port");
         let address = listener.local_addr().expect("bound");
-        let child = Command::new(openssl())
+        let child = Command::new(openssl_path())
             .args(
                 format!("s_client -quiet -no_ign_eof -msg -starttls postgres -connect {address} {options}")
                     .split(' '),
@@ -32,18 +32,18 @@ impl OpensslClient {
         let ((pause_relay, holds), barrier) = (mpsc::channel(), Arc::new(Barrier::new(2)));
         let mut client = Self { child: child.expect("it starts"), pause_relay, barrier: barrier.clone() };
         std::thread::spawn(move || relay(listener.accept()?.0, port, &holds, &barrier));
-        client.send(&startup(b"user\0postgres\0\0"));
-        client.expect("Z\0\0\0\x05I");
+        client.send(&encode_startup(b"user\0postgres\0\0"));
+        client.expect_output("Z\0\0\0\x05I");
         client
     }
 
     /// Updates the TLS keys of both directions, and runs a query with them.
     pub fn update_keys(&mut self) {
         self.send(b"K\n");
-        read_past(self.child.stderr.as_mut().expect("piped"), "KEYUPDATE");
+        read_until_text(self.child.stderr.as_mut().expect("piped"), "KEYUPDATE");
         self.send_query();
-        self.expect("<<< TLS 1.3, Handshake [length 0005], KeyUpdate");
-        self.expect("ANSWERED");
+        self.expect_output("<<< TLS 1.3, Handshake [length 0005], KeyUpdate");
+        self.expect_output("ANSWERED");
     }
 
     /// Starts a query, and returns once half of its TLS record has been sent to the server.
@@ -55,20 +55,20 @@ impl OpensslClient {
 
     pub fn finish_query(&mut self) {
         self.barrier.wait();
-        self.expect("ANSWERED");
+        self.expect_output("ANSWERED");
     }
 
     /// Sends a query after a Flush message, because `s_client` treats input that begins with Q as a command.
     fn send_query(&mut self) {
-        self.send(&[message(b'H', b""), message(b'Q', b"SELECT upper('answered')\0")].concat());
+        self.send(&[encode_message(b'H', b""), encode_message(b'Q', b"SELECT upper('answered')\0")].concat());
     }
 
     fn send(&mut self, bytes: &[u8]) {
         self.child.stdin.as_mut().expect("piped").write_all(bytes).expect("written");
     }
 
-    pub fn expect(&mut self, text: &str) {
-        read_past(self.child.stdout.as_mut().expect("piped"), text);
+    pub fn expect_output(&mut self, text: &str) {
+        read_until_text(self.child.stdout.as_mut().expect("piped"), text);
     }
 }
 
@@ -78,7 +78,7 @@ impl Drop for OpensslClient {
     }
 }
 
-fn read_past(output: &mut impl Read, text: &str) {
+fn read_until_text(output: &mut impl Read, text: &str) {
     let (mut seen, mut byte) = (Vec::new(), [0]);
     while !seen.ends_with(text.as_bytes()) {
         assert!(output.read_exact(&mut byte).is_ok(), "no {text:?} in {}", String::from_utf8_lossy(&seen));
@@ -87,7 +87,7 @@ fn read_past(output: &mut impl Read, text: &str) {
 }
 
 fn relay(mut client: TcpStream, port: u16, holds: &mpsc::Receiver<()>, barrier: &Barrier) -> io::Result<()> {
-    let (mut server, mut bytes) = (TcpStream::connect(crate::local(port))?, [0; 4096]);
+    let (mut server, mut bytes) = (TcpStream::connect(crate::loopback_address(port))?, [0; 4096]);
     server.set_nodelay(true)?;
     // If a response never arrives, the timeout ends the client, which fails the test.
     server.set_read_timeout(Some(std::time::Duration::from_secs(120)))?;

@@ -2,7 +2,7 @@
 
 use super::Fault;
 use crate::Disk;
-use crate::network::{CLIENTS, address, host};
+use crate::network::{CLIENT_MACHINE, address, host_address};
 use redoubt_conformance::s3::{self, ProxyMode};
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,18 +11,18 @@ use std::process::Command;
 
 pub struct Archive {
     pub location: String,
-    store: Store,
+    store: ArchiveStore,
     /// The path and content of the object that will be damaged.
-    victim: Option<(String, Vec<u8>)>,
+    object_to_damage: Option<(String, Vec<u8>)>,
 }
 
-enum Store {
+enum ArchiveStore {
     S3 { server: s3::S3Server, set_link: Box<dyn Fn(ProxyMode)> },
     Directory { disk: Disk, filling: Option<File> },
 }
 
 pub fn set_credentials(command: &mut Command) {
-    s3::set_credentials(command).env("NO_PROXY", host(CLIENTS));
+    s3::set_credentials(command).env("NO_PROXY", host_address(CLIENT_MACHINE));
 }
 
 impl Archive {
@@ -30,75 +30,79 @@ impl Archive {
     pub fn start(disk: Disk) -> Self {
         let wants_s3 = !std::env::var("FAULT_STORE").is_ok_and(|kind| kind == "directory");
         if let Some(server) = wants_s3.then(s3::S3Server::start).flatten() {
-            let (url, link) =
-                server.location_at(TcpListener::bind(address(CLIENTS, 0)).expect("a port"), "pairs");
-            let store = Store::S3 { server, set_link: Box::new(link) };
-            return Self { location: url.display().to_string(), store, victim: None };
+            let (url, link) = server.proxied_url_on_listener(
+                TcpListener::bind(address(CLIENT_MACHINE, 0)).expect("a port"),
+                "pairs",
+            );
+            let store = ArchiveStore::S3 { server, set_link: Box::new(link) };
+            return Self { location: url.display().to_string(), store, object_to_damage: None };
         }
         fs::create_dir(disk.0.join("store")).expect("a folder");
         let location = disk.0.join("store/archive").display().to_string();
-        Self { location, store: Store::Directory { disk, filling: None }, victim: None }
+        Self { location, store: ArchiveStore::Directory { disk, filling: None }, object_to_damage: None }
     }
 
     /// Injects a store fault. A directory cannot hang, throttle or lose a response, so it becomes unavailable instead.
     pub fn inject(&mut self, accident: Fault) {
         match &mut self.store {
-            Store::S3 { set_link, .. } => set_link(match accident {
+            ArchiveStore::S3 { set_link, .. } => set_link(match accident {
                 Fault::StoreFull => ProxyMode::RejectUploads("507 Insufficient Storage"),
                 Fault::StoreThrottles => ProxyMode::RejectMatching("", "503 Slow Down"),
                 Fault::StoreHangs => ProxyMode::Unresponsive,
                 Fault::StoreLosesResponses => ProxyMode::DropUploadResponses,
                 _ => ProxyMode::Down,
             }),
-            Store::Directory { disk, filling } if accident == Fault::StoreFull => {
+            ArchiveStore::Directory { disk, filling } if accident == Fault::StoreFull => {
                 *filling = Some(disk.fill(0))
             }
-            Store::Directory { disk, .. } => rename(disk, "store", "away"),
+            ArchiveStore::Directory { disk, .. } => rename(disk, "store", "away"),
         }
     }
 
     /// Selects the object to damage, by its path within the archive.
-    pub fn choose_victim(&mut self, path: String) {
-        let sound = self.read(&path).expect(&path);
-        self.victim = Some((path, sound));
+    pub fn choose_object_to_damage(&mut self, path: String) {
+        let sound = self.read_object(&path).expect(&path);
+        self.object_to_damage = Some((path, sound));
     }
 
     /// Damages the selected object by truncating it, which also works on a full disk.
-    pub fn damage(&self) {
-        self.replace(&self.victim.as_ref().expect("one is chosen").0, b"");
+    pub fn damage_object(&self) {
+        self.replace_object(&self.object_to_damage.as_ref().expect("one is chosen").0, b"");
     }
 
     /// Restores the damaged object if the cluster could not replace it, so that it does not hide other damage from the
     /// final `verify`.
     pub fn undo_damage(&mut self) {
-        if let Some((path, sound)) = self.victim.take()
-            && self.read(&path).is_some_and(|content| content.is_empty())
+        if let Some((path, sound)) = self.object_to_damage.take()
+            && self.read_object(&path).is_some_and(|content| content.is_empty())
         {
-            self.replace(&path, &sound);
+            self.replace_object(&path, &sound);
         }
     }
 
-    fn read(&self, path: &str) -> Option<Vec<u8>> {
+    fn read_object(&self, path: &str) -> Option<Vec<u8>> {
         match &self.store {
-            Store::S3 { server, .. } => server.read(&format!("pairs/{path}")),
-            Store::Directory { disk, .. } => fs::read(file(disk, path)).ok(),
+            ArchiveStore::S3 { server, .. } => server.read_object(&format!("pairs/{path}")),
+            ArchiveStore::Directory { disk, .. } => fs::read(object_path(disk, path)).ok(),
         }
     }
 
     /// Replaces an object's content without affecting a snapshot's hard link to it.
-    fn replace(&self, path: &str, content: &[u8]) {
+    fn replace_object(&self, path: &str, content: &[u8]) {
         match &self.store {
-            Store::S3 { server, .. } => assert!(server.overwrite(&format!("pairs/{path}"), content)),
-            Store::Directory { disk, .. } => fs::remove_file(file(disk, path))
-                .and_then(|()| fs::write(file(disk, path), content))
+            ArchiveStore::S3 { server, .. } => {
+                assert!(server.overwrite_object(&format!("pairs/{path}"), content))
+            }
+            ArchiveStore::Directory { disk, .. } => fs::remove_file(object_path(disk, path))
+                .and_then(|()| fs::write(object_path(disk, path), content))
                 .expect(path),
         }
     }
 
     pub fn clear_faults(&mut self) {
         match &mut self.store {
-            Store::S3 { set_link, .. } => set_link(ProxyMode::Healthy),
-            Store::Directory { disk, filling } => {
+            ArchiveStore::S3 { set_link, .. } => set_link(ProxyMode::Healthy),
+            ArchiveStore::Directory { disk, filling } => {
                 *filling = None;
                 rename(disk, "away", "store");
             }
@@ -106,7 +110,7 @@ impl Archive {
     }
 }
 
-fn file(disk: &Disk, path: &str) -> PathBuf {
+fn object_path(disk: &Disk, path: &str) -> PathBuf {
     disk.0.join(if disk.0.join("away").exists() { "away" } else { "store" }).join("archive").join(path)
 }
 

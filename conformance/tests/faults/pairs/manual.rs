@@ -1,18 +1,18 @@
 //! Extracts the operator's commands from the manual.
 
-const PAGES: [&str; 2] = ["cluster.md", "backup.md"];
+const MANUAL_PAGES: [&str; 2] = ["cluster.md", "backup.md"];
 
 /// Returns the manual's command line for a command, with `values` substituted for its example values. The line must
 /// begin with `name` and have exactly the options in `values`, apart from optional ones in brackets. The option `N`
 /// stands for a number.
-pub fn command(name: &str, values: &[(&str, &str)]) -> String {
-    let found = command_lines(&text()).find_map(|line| fill(line, name, values));
+pub fn documented_command(name: &str, values: &[(&str, &str)]) -> String {
+    let found = command_lines(&manual_text()).find_map(|line| fill_command_line(line, name, values));
     found.unwrap_or_else(|| panic!("the manual has no line for redoubt {name} with {values:?}"))
 }
 
 /// Returns the steps under a heading, in order: each command's name, and the kind of object for which it must be run.
-pub fn steps(heading: &str) -> Vec<(String, String)> {
-    let text = text();
+pub fn documented_steps(heading: &str) -> Vec<(String, String)> {
+    let text = manual_text();
     let (_, section) = text.split_once(&format!("# {heading}\n")).expect(heading);
     let (mut steps, mut subject) = (Vec::new(), "");
     for line in section.split("```").nth(1).expect("a block of commands").lines() {
@@ -25,9 +25,9 @@ pub fn steps(heading: &str) -> Vec<(String, String)> {
     steps
 }
 
-fn text() -> String {
+fn manual_text() -> String {
     let docs = redoubt_conformance::project_path("docs");
-    PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
+    MANUAL_PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
 }
 
 /// Returns the text after each `redoubt` in code blocks and inline code, without any trailing remark.
@@ -35,7 +35,7 @@ fn command_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
 }
 
-fn fill(line: &str, name: &str, values: &[(&str, &str)]) -> Option<String> {
+fn fill_command_line(line: &str, name: &str, values: &[(&str, &str)]) -> Option<String> {
     let required: String = line.strip_prefix(name)?.split(['[', ']']).step_by(2).collect();
     let value = |option: &str| values.iter().find(|(known, _)| *known == option).map(|(_, value)| *value);
     let (mut words, mut filled) = (required.split_whitespace(), vec![name.to_owned()]);

@@ -11,26 +11,27 @@ use std::time::Duration;
 
 const SETTINGS: &str = "-cshared_buffers=16MB -credoubt.file_cache_size=0 -credoubt.shards=1 -cautovacuum=off \
     -cwal_consistency_checking= -credoubt.archive_interval_ms=100";
-const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
+const STEPS_ENV_VAR: &str = "REDOUBT_TEST_STEPS";
 /// Creates an incompressible table with more pages than a backtrack writes at once.
-const TABLE: &str = "CREATE TABLE t AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
+const CREATE_TABLE_SQL: &str =
+    "CREATE TABLE t AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
     FROM generate_series(1, 5000) n, generate_series(1, 28) m GROUP BY n; CREATE UNIQUE INDEX ON t (n)";
 
 /// The state that all cases share.
-pub struct Setup {
+pub struct SharedSetup {
     pub disk: Disk,
     layout: &'static str,
     /// The directory of an archived cluster that was stopped cleanly.
-    source: PathBuf,
+    source_dir: PathBuf,
 }
 
-impl Setup {
+impl SharedSetup {
     pub fn new(disk: Disk, layout: &'static str) -> Self {
-        let source = scratch_dir("source").join("data");
-        let server = start(&source, &format!("{layout} --init-archive"), None);
+        let source_dir = scratch_dir("source").join("data");
+        let server = start(&source_dir, &format!("{layout} --init-archive"), None);
         for sql in [
             "SELECT pg_switch_wal()",
-            TABLE,
+            CREATE_TABLE_SQL,
             "SELECT pg_create_restore_point('p')",
             "DELETE FROM t WHERE n % 2 = 0",
         ] {
@@ -38,27 +39,29 @@ impl Setup {
         }
         let backup = Command::new(redoubt_binary())
             .args(["ctl", "backup", "create", "--full", "-D"])
-            .arg(&source)
+            .arg(&source_dir)
             .output();
         assert!(backup.expect("the binary starts").status.success());
         assert_eq!(server.stop(), Some(0));
-        Self { disk, layout, source }
+        Self { disk, layout, source_dir }
     }
 
     pub fn fixture(&self, prepare: fn(&mut Fixture)) -> Fixture {
         let (home, on_disk) = (scratch_dir("case"), self.disk.0.join("data"));
-        let (target, steps) = (home.join("data"), home.join("steps"));
+        let (target_dir, steps_dir) = (home.join("data"), home.join("steps"));
         let _of_the_last_case = fs::remove_dir_all(&on_disk);
         // The target is a symbolic link to the small disk, so that the logs next to it have enough space.
-        fs::create_dir(&on_disk).and_then(|()| std::os::unix::fs::symlink(&on_disk, &target)).expect("made");
-        fs::create_dir(&steps).expect("made");
+        fs::create_dir(&on_disk)
+            .and_then(|()| std::os::unix::fs::symlink(&on_disk, &target_dir))
+            .expect("made");
+        fs::create_dir(&steps_dir).expect("made");
         let mut stage = Fixture {
-            source: self.source.clone(),
+            source_dir: self.source_dir.clone(),
             layout: self.layout,
             port: unused_ports(5),
             home,
-            target,
-            steps,
+            target_dir,
+            steps_dir,
             server: None,
             standby: None,
             lsn_before: String::new(),
@@ -68,7 +71,7 @@ impl Setup {
     }
 
     /// Fills the disk, leaving `spare_mb` beyond the reserve, which is 1/16 of the disk.
-    pub fn fill_leaving(&self, spare_mb: i64) -> File {
+    pub fn fill_disk(&self, spare_mb: i64) -> File {
         let space = rustix::fs::statvfs(&self.disk.0).expect("a file system");
         self.disk.fill((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
     }
@@ -76,10 +79,10 @@ impl Setup {
 
 pub struct Fixture {
     home: PathBuf,
-    source: PathBuf,
-    pub target: PathBuf,
+    source_dir: PathBuf,
+    pub target_dir: PathBuf,
     /// The directory in which the steps are reported.
-    steps: PathBuf,
+    steps_dir: PathBuf,
     layout: &'static str,
     /// The port for a command that starts a server.
     port: u16,
@@ -92,8 +95,8 @@ pub struct Fixture {
 fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
     let (port, arguments) = (unused_ports(5), format!("{arguments} {SETTINGS}"));
     let mut command = Server::command(dir, port, &Vec::from_iter(arguments.split_whitespace()));
-    command.envs(steps.map(|steps| (STEPS_VARIABLE, steps)));
-    Server::start_command(command, dir, port)
+    command.envs(steps.map(|steps| (STEPS_ENV_VAR, steps)));
+    Server::start_from_command(command, dir, port)
 }
 
 /// Waits until `condition` holds, sleeping between checks to leave CPU time for the servers.
@@ -109,8 +112,10 @@ fn poll_until(what: &str, mut condition: impl FnMut() -> bool) {
 
 impl Fixture {
     pub fn start_primary_and_standby(&mut self) {
-        let copied =
-            Command::new("cp").arg("-a").args([self.source.join("."), self.target.join(".")]).status();
+        let copied = Command::new("cp")
+            .arg("-a")
+            .args([self.source_dir.join("."), self.target_dir.join(".")])
+            .status();
         assert!(copied.expect("cp runs").success());
         self.lsn_before = self.server().psql("SELECT pg_switch_wal()");
         let there = self.home.join("standby");
@@ -120,7 +125,7 @@ impl Fixture {
 
     pub fn start_standby_in_target(&mut self) {
         self.run("restore --standby --from SOURCE -D TARGET LAYOUT").expect("a standby");
-        self.server = Some(start(&self.target, self.layout, Some(&self.steps)));
+        self.server = Some(start(&self.target_dir, self.layout, Some(&self.steps_dir)));
     }
 
     /// Waits until the target's server accepts queries and returns it, or returns `None` if it has exited.
@@ -139,7 +144,7 @@ impl Fixture {
     /// Returns the target's server, starting it if necessary.
     pub fn server(&mut self) -> &Server {
         self.server_if_alive();
-        self.server.get_or_insert_with(|| start(&self.target, self.layout, None))
+        self.server.get_or_insert_with(|| start(&self.target_dir, self.layout, None))
     }
 
     /// Runs SQL on the standby, with retries: the standby ends its sessions when it replays a backtrack or an upgrade.
@@ -173,8 +178,8 @@ impl Fixture {
         let words = words.replace("LAYOUT", self.layout).replace("SERVING", &serving);
         let mut command = Command::new(redoubt_binary());
         command.args(words.split_whitespace().map(|word| match word {
-            "SOURCE" => &*self.source,
-            "TARGET" => &self.target,
+            "SOURCE" => &*self.source_dir,
+            "TARGET" => &self.target_dir,
             word => Path::new(word),
         }));
         command
@@ -191,7 +196,7 @@ impl Fixture {
         let log = File::create(self.home.join("command.log")).expect("a log");
         let mut command = self.command(words);
         command
-            .env(STEPS_VARIABLE, &self.steps)
+            .env(STEPS_ENV_VAR, &self.steps_dir)
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
@@ -216,8 +221,8 @@ impl Fixture {
     }
 
     /// Runs a command without faults, and returns the steps that it passed.
-    pub fn run_undisturbed(&self, words: &str) -> Vec<String> {
-        let _of_a_refusal = fs::remove_file(self.steps.join("passed"));
+    pub fn run_without_faults(&self, words: &str) -> Vec<String> {
+        let _of_a_refusal = fs::remove_file(self.steps_dir.join("passed"));
         let mut running = self.spawn(words);
         self.wait_for_end(&mut running);
         assert!(
@@ -225,7 +230,7 @@ impl Fixture {
             "{}",
             self.command_log()
         );
-        let passed = fs::read_to_string(self.steps.join("passed")).expect("some steps");
+        let passed = fs::read_to_string(self.steps_dir.join("passed")).expect("some steps");
         // A promoted standby detaches itself in the background.
         let mut passed: Vec<_> =
             passed.lines().filter(|step| !step.starts_with("clone-")).map(String::from).collect();
@@ -235,18 +240,18 @@ impl Fixture {
 
     /// Starts a command, and returns once it has paused at `step`.
     pub fn run_until_step(&self, words: &str, step: &str) -> Child {
-        fs::write(self.steps.join(step), "").expect("written");
+        fs::write(self.steps_dir.join(step), "").expect("written");
         let mut running = self.spawn(words);
         poll_until(step, || {
             assert!(!self.has_ended(&mut running), "it never came to {step}: {}", self.command_log());
-            self.steps.join("waiting").exists()
+            self.steps_dir.join("waiting").exists()
         });
         running
     }
 
     /// Resumes the operation until it ends or reports that it is waiting.
     pub fn resume_until_blocked(&self, running: &mut Child) {
-        fs::remove_file(self.steps.join("waiting")).expect("removed");
+        fs::remove_file(self.steps_dir.join("waiting")).expect("removed");
         poll_until("it ends or waits", || {
             self.has_ended(running) || self.command_log().contains("the backtrack is waiting")
         });
@@ -254,7 +259,7 @@ impl Fixture {
 
     /// Kills the servers, members and commands that were started for the target.
     pub fn kill_all_in_target(&self) {
-        let target = self.target.to_str().expect("UTF-8");
+        let target = self.target_dir.to_str().expect("UTF-8");
         let is_meant = |pid: &u32| {
             fs::read_to_string(format!("/proc/{pid}/cmdline"))
                 .is_ok_and(|line| line.split('\0').any(|word| word == target))

@@ -25,7 +25,7 @@ impl Console {
             .unwrap_or_else(|error| json!({ "error": error }))
     }
 
-    pub(super) fn load(&self, role: &str, by: &str) -> Value {
+    pub(super) fn request_load(&self, role: &str, by: &str) -> Value {
         self.request_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
     }
 
@@ -34,7 +34,7 @@ impl Console {
     pub(super) fn wait_for_statement(&self, query: &str, calls: u64) -> Value {
         let mut found = None;
         wait(|| {
-            let load = self.load("postgres", "wait");
+            let load = self.request_load("postgres", "wait");
             let mut rows = load["statements"].as_array().into_iter().flatten();
             found = rows.find(|row| row["query"] == query && row["calls"] == calls).cloned();
             found.is_some()
@@ -42,7 +42,7 @@ impl Console {
         found.unwrap()
     }
 
-    fn plan(&self, role: &str, statement: &Value) -> Value {
+    fn request_plan(&self, role: &str, statement: &Value) -> Value {
         let plan = statement["plans"].as_object().unwrap().keys().next().expect("a plan");
         let mut question = statement.clone();
         (question["ask"], question["plan"]) = ("plan".into(), plan.parse::<u32>().unwrap().into());
@@ -65,14 +65,19 @@ fn statements_and_plans_survive_a_restart() {
     let console = Console::start_in(&dir, &[], 1);
     let after = console.wait_for_statement(query, 5);
     assert_eq!((&after, &after["rows"]), (&before, &json!(15)));
-    let hidden = console.load("ann", "statement");
+    let hidden = console.request_load("ann", "statement");
     assert_eq!(
-        json!([hidden["statements"], hidden["layers"], hidden["charts"], console.plan("ann", &after)]),
+        json!([
+            hidden["statements"],
+            hidden["layers"],
+            hidden["charts"],
+            console.request_plan("ann", &after)
+        ]),
         json!([[], [], null, null])
     );
     console.server.psql("GRANT pg_read_all_stats TO ann; DROP TABLE t");
-    assert_contains(&console.load("ann", "wait").to_string(), query);
-    assert_contains(&console.plan("ann", &after).to_string(), "Seq Scan on t");
+    assert_contains(&console.request_load("ann", "wait").to_string(), query);
+    assert_contains(&console.request_plan("ann", &after).to_string(), "Seq Scan on t");
     for (window_s, to_s) in [(0, 0), (u64::MAX, u64::MAX), (u64::MAX, 1)] {
         let load = console.request_as("ann", json!({ "ask": "load", "window_s": window_s, "to_s": to_s }));
         assert!(load["bars"].as_u64().is_some_and(|bars| (1..=121).contains(&bars)), "{load}");
@@ -115,7 +120,7 @@ fn the_next_writer_saves_the_history_of_a_killed_one() {
     let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);
     console.server.psql("SELECT pg_sleep(2)");
     console.wait_for_statement("SELECT pg_sleep($1)", 1);
-    members::signal(&dir, "instance-1", "-KILL");
+    members::send_signal(&dir, "instance-1", "-KILL");
     wait(|| console.server.try_psql("SHOW redoubt.instance").is_ok_and(|name| name == "instance-2"));
     console.server.psql("SELECT pg_sleep(2)");
     let before = console.wait_for_statement("SELECT pg_sleep($1)", 2);
@@ -123,7 +128,7 @@ fn the_next_writer_saves_the_history_of_a_killed_one() {
 
     let console = Console::start_in(&dir, &["--processes", "--readers=1"], 2);
     assert_eq!(console.wait_for_statement("SELECT pg_sleep($1)", 2), before);
-    let layers = console.load("postgres", "instance")["layers"].to_string();
+    let layers = console.request_load("postgres", "instance")["layers"].to_string();
     ["instance-1", "instance-2"].into_iter().for_each(|name| assert_contains(&layers, name));
     console.server.stop();
 }
@@ -137,7 +142,7 @@ fn a_cluster_pauses_and_keeps_its_history() {
         1,
     );
     console.server.psql("SELECT 1 AS before_pause");
-    wait(|| members::status(&dir)["instances"] == json!([]));
+    wait(|| members::cluster_status(&dir)["instances"] == json!([]));
     let mut awake = PsqlSession::start(&console.server);
     awake.run("SELECT;");
     console.wait_for_statement("SELECT $1 AS before_pause", 1);

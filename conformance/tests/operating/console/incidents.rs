@@ -5,7 +5,7 @@ use super::*;
 use redoubt_conformance::{PsqlSession, members, unused_ports};
 use std::path::Path;
 
-const UNCLEAN: &str = "the previous writer ended without a clean stop";
+const UNCLEAN_STOP_MESSAGE: &str = "the previous writer ended without a clean stop";
 
 impl Console {
     /// Starts a cluster, and returns the console at the address that follows the writer.
@@ -43,7 +43,7 @@ fn events_survive_a_stop_and_a_crash() {
     let start = || Console::start_at_writer(&dir, &["--copies=1", "-carchive_mode=on"]);
     let console = start();
     console.wait_for_event("backup, writer: a base backup is done");
-    ctl(&console.server, "snapshot create first");
+    run_ctl(&console.server, "snapshot create first");
     console.server.psql("CREATE ROLE ann LOGIN");
     assert_contains(
         &console.request_as("ann", json!({ "ask": "events" })).to_string(),
@@ -64,7 +64,7 @@ fn events_survive_a_stop_and_a_crash() {
     console.server.psql("DROP ROLE ann");
     console.server.kill();
 
-    start().wait_for_event(&format!("restart, writer: {UNCLEAN}"));
+    start().wait_for_event(&format!("restart, writer: {UNCLEAN_STOP_MESSAGE}"));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_clone_of_a_running_server_lists_no_crash() {
     let original = Console::start_at_writer(&home.join("data"), &["--copies=1", "-carchive_mode=on"]);
     original.wait_for_event("backup, writer: a base backup is done");
     let dir = home.join("clone");
-    assert_contains(&ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
+    assert_contains(&run_ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
 
     let clone = Console::start_at_writer(&dir, &[]);
     // Once a statement appears, the history thread has run at least once.
@@ -82,7 +82,7 @@ fn a_clone_of_a_running_server_lists_no_crash() {
     let events = clone.events().join("\n");
     assert_contains(&events, "backup, writer: first start after a clone");
     assert_eq!(events.matches("started as the writer").count(), 2, "{events}");
-    assert!(!events.contains(UNCLEAN), "{events}");
+    assert!(!events.contains(UNCLEAN_STOP_MESSAGE), "{events}");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
     };
     wait_for_writer("instance-1");
     console.wait_for_event("restart, instance-2: started as a reader");
-    assert_contains(&ctl(&console.server, "failover"), "instance-2 is the writer");
+    assert_contains(&run_ctl(&console.server, "failover"), "instance-2 is the writer");
     wait_for_writer("instance-2");
     console.wait_for_event("restart, instance-1: started as a reader");
     let mut events = console.events();
@@ -105,9 +105,9 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
     assert_eq!(events, ["failover, instance-2: promoted", "failover, instance-1: stepping down"]);
 
     console.server.psql("CREATE TABLE durable ()");
-    members::signal(&dir, "instance-2", "-KILL");
+    members::send_signal(&dir, "instance-2", "-KILL");
     wait_for_writer("instance-1");
-    console.wait_for_event(&format!("failover, instance-1: {UNCLEAN}"));
+    console.wait_for_event(&format!("failover, instance-1: {UNCLEAN_STOP_MESSAGE}"));
     console.wait_for_event("failover, instance-1: promoted");
     console.wait_for_event("failover, instance-2: promoted");
     console.server.stop();
@@ -117,7 +117,7 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
 fn a_server_without_a_router_or_metrics_lists_a_dead_node() {
     let dir = scratch_dir("events").join("data");
     let console = Console::start_at_writer(&dir, &["--processes", "-crestart_after_crash=off"]);
-    members::signal(&dir, "node-3", "-KILL");
+    members::send_signal(&dir, "node-3", "-KILL");
     console.wait_for_event("repair, writer: storage node 3 is down");
     console.server.stop();
 }
@@ -127,7 +127,7 @@ fn the_writers_port_is_checked() {
     let (dir, port) = (scratch_dir("events").join("data"), unused_ports(20));
     let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
     let writers = format!("-credoubt.writer_console_port={}", port + 18);
-    let refusal = |arguments: &[&str]| Server::start_that_fails(&dir, port, arguments).stderr;
+    let refusal = |arguments: &[&str]| Server::start_expecting_failure(&dir, port, arguments).stderr;
     assert_contains(&refusal(&[&writers]), "redoubt.writer_console_port needs redoubt.console_address");
     assert_contains(&refusal(&[&writers, &own]), "redoubt.writer_console_port needs a port of its own");
     let readers = format!("-credoubt.writer_console_port={}", port + 19);
@@ -158,7 +158,7 @@ fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
     assert!(chart("connections").iter().any(|count| *count >= 2.0), "{answer}");
     assert!(values(&answer["percentiles_ms"]["p99"]).iter().any(|ms| *ms > 400.0), "{answer}");
     console.server.psql("CREATE ROLE ann LOGIN");
-    assert_eq!(console.load("ann", "wait").get("percentiles_ms"), Some(&Value::Null));
+    assert_eq!(console.request_load("ann", "wait").get("percentiles_ms"), Some(&Value::Null));
 
     let first = |sort, search| load(sort, search)["statements"][0]["query"].clone();
     assert_eq!(first("calls", "AS"), "SELECT $1 AS often");

@@ -1,13 +1,13 @@
 //! Tests the roles `rds_superuser`, `rds_replication`, `rds_password` and `rds_iam`.
 
-use super::{VERSIONS, check, start};
+use super::{MAJOR_VERSIONS, check, start};
 use redoubt_conformance::{Server, redoubt_binary, unused_port};
 use std::process::Command;
 
-const DENIED: &str = "42501";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 #[rustfmt::skip]
-const ADMINISTRATION: &[(&str, &str)] = &[
+const ADMINISTRATION_CASES: &[(&str, &str)] = &[
     ("CREATE DATABASE shop", ""),
     ("CREATE TABLESPACE fast LOCATION '/fast'", ""),
     ("CREATE USER app PASSWORD 'a'; CREATE USER deputy CREATEROLE CREATEDB BYPASSRLS IN ROLE pg_read_all_data, pg_write_all_data", ""),
@@ -67,11 +67,12 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "DROP EXTENSION pg_cron",
 ];
 
-const CREATE_SLOT: &str = "SELECT slot_name FROM pg_create_logical_replication_slot('s', 'pgoutput', true)";
+const CREATE_SLOT_QUERY: &str =
+    "SELECT slot_name FROM pg_create_logical_replication_slot('s', 'pgoutput', true)";
 
 #[test]
 fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
-    for version in VERSIONS {
+    for version in MAJOR_VERSIONS {
         let server = start(
             version,
             &[
@@ -88,11 +89,15 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
              CREATE ROLE packager; GRANT SET ON PARAMETER redoubt.extension_path TO packager;
              CREATE ROLE tuner; GRANT ALTER SYSTEM ON PARAMETER ssl_key_file TO tuner",
         );
-        check(&server, "admin", ADMINISTRATION);
+        check(&server, "admin", ADMINISTRATION_CASES);
         let fired = "CREATE TABLE a (); SET ROLE admin; CREATE TABLE b (); TABLE fired";
         check(&server, "postgres", &[(fired, "admin/admin")]);
         for user in ["admin", "deputy"] {
-            check(&server, user, &Vec::from_iter(FORBIDDEN_STATEMENTS.iter().map(|sql| (*sql, DENIED))));
+            check(
+                &server,
+                user,
+                &Vec::from_iter(FORBIDDEN_STATEMENTS.iter().map(|sql| (*sql, INSUFFICIENT_PRIVILEGE))),
+            );
         }
         let without_password =
             "CREATE SUBSCRIPTION t CONNECTION 'user=postgres' PUBLICATION p WITH (connect = false)";
@@ -100,17 +105,17 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
             "CREATE SUBSCRIPTION t CONNECTION 'host=127.0.0.1 port={} password=p sslkey=k' PUBLICATION p",
             server.port
         );
-        check(&server, "admin", &[(without_password, "2F003"), (&with_key, DENIED)]);
+        check(&server, "admin", &[(without_password, "2F003"), (&with_key, INSUFFICIENT_PRIVILEGE)]);
         let password = "ALTER ROLE CURRENT_USER PASSWORD 'new'";
         let refused = [
-            CREATE_SLOT,
+            CREATE_SLOT_QUERY,
             password,
             "GRANT admin TO deputy",
             "GRANT rds_password TO deputy",
             "ALTER ROLE admin NOLOGIN",
         ];
-        check(&server, "deputy", &refused.map(|sql| (sql, DENIED)));
-        check(&server, "second", &[(CREATE_SLOT, "s"), (password, "")]);
+        check(&server, "deputy", &refused.map(|sql| (sql, INSUFFICIENT_PRIVILEGE)));
+        check(&server, "second", &[(CREATE_SLOT_QUERY, "s"), (password, "")]);
         let endings = [
             "DROP ROLE rds_superuser",
             "ALTER ROLE rds_superuser RENAME TO other",
@@ -123,7 +128,7 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
 
 #[test]
 fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
-    let [server, copy] = VERSIONS.map(|version| start(version, &["-cwal_level=logical"]));
+    let [server, copy] = MAJOR_VERSIONS.map(|version| start(version, &["-cwal_level=logical"]));
     server.psql("CREATE USER app; CREATE USER maker CREATEROLE");
     check(
         &server,
@@ -137,7 +142,7 @@ fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
                 "",
             ),
             ("GRANT pg_read_all_data TO maker; SELECT count(*) > 0 FROM pg_authid", "t"),
-            ("SET log_statement = ddl", DENIED),
+            ("SET log_statement = ddl", INSUFFICIENT_PRIVILEGE),
         ],
     );
     server.psql("CREATE ROLE rds_superuser; GRANT rds_superuser, rds_replication TO app");
@@ -150,7 +155,11 @@ fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
         check(
             &server,
             "app",
-            &[("CREATE ROLE other", DENIED), ("SET log_statement = ddl", DENIED), (CREATE_SLOT, "s")],
+            &[
+                ("CREATE ROLE other", INSUFFICIENT_PRIVILEGE),
+                ("SET log_statement = ddl", INSUFFICIENT_PRIVILEGE),
+                (CREATE_SLOT_QUERY, "s"),
+            ],
         );
         server.psql("ALTER ROLE rds_superuser SET redoubt_rds_role = on");
         check(&server, "app", &[("CREATE ROLE other", "")]);
@@ -166,7 +175,7 @@ fn an_administrator_cannot_inject_code_into_an_extension_script() {
         ("SET check_function_bodies = off", ""),
         ("CREATE FUNCTION strpos(text, unknown) RETURNS int LANGUAGE sql AS 'SELECT 1'", "42P13"),
         ("CREATE FUNCTION strpos(text, unknown) RETURNS int LANGUAGE plpgsql AS ''", "0A000"),
-        ("CREATE EXTENSION sslinfo SCHEMA \"$user\"", DENIED),
+        ("CREATE EXTENSION sslinfo SCHEMA \"$user\"", INSUFFICIENT_PRIVILEGE),
         ("BEGIN; CREATE EXTENSION sslinfo SCHEMA own; PREPARE TRANSACTION 'installing'", ""),
         ("SET lock_timeout = 30; ALTER SCHEMA own RENAME TO other", "55P03"),
     ];
@@ -200,10 +209,10 @@ fn extension_scripts_do_not_call_objects_that_shadow_built_in_functions() {
 
 #[test]
 fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
-    const SWAP_SCHEMAS: &str = "DO $$ BEGIN WHILE to_regclass('other.done') IS NULL LOOP
+    const SWAP_SCHEMAS_SQL: &str = "DO $$ BEGIN WHILE to_regclass('other.done') IS NULL LOOP
         ALTER SCHEMA public RENAME TO between_names; ALTER SCHEMA own RENAME TO public; ALTER SCHEMA between_names RENAME TO own;
         COMMIT; END LOOP; END $$";
-    const ATTEMPTS: &str = "DO $$ BEGIN FOR n IN 1..2000 LOOP BEGIN
+    const REPEATED_ATTEMPTS_SQL: &str = "DO $$ BEGIN FOR n IN 1..2000 LOOP BEGIN
         CREATE FOREIGN TABLE IF NOT EXISTS other.file (line text) SERVER files OPTIONS (filename 'postgresql.conf');
         EXCEPTION WHEN insufficient_privilege THEN END; COMMIT; END LOOP; END $$";
     let server = start(15, &["-csynchronous_commit=off"]);
@@ -213,9 +222,12 @@ fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
          CREATE FUNCTION own.file_fdw_validator(text[], oid) RETURNS int RETURN 0",
     );
     std::thread::scope(|threads| {
-        threads.spawn(|| check(&server, "admin", &[(SWAP_SCHEMAS, "")]));
-        let cases =
-            [(ATTEMPTS, ""), ("CREATE TABLE other.done ()", ""), ("SELECT to_regclass('other.file')", "")];
+        threads.spawn(|| check(&server, "admin", &[(SWAP_SCHEMAS_SQL, "")]));
+        let cases = [
+            (REPEATED_ATTEMPTS_SQL, ""),
+            ("CREATE TABLE other.done ()", ""),
+            ("SELECT to_regclass('other.file')", ""),
+        ];
         check(&server, "admin", &cases);
     });
 }

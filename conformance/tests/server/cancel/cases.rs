@@ -5,13 +5,13 @@ use redoubt_conformance::project_path;
 pub struct Case {
     pub name: String,
     /// The `NodeKind` variant that the case tests.
-    pub node: Option<String>,
+    pub plan_node_kind: Option<String>,
     /// Text that the EXPLAIN output must contain.
     pub expected_plan_text: Option<String>,
     /// The SET statements to run before the case.
     pub settings: String,
-    pub with: String,
-    pub work: CaseSql,
+    pub with_clause: String,
+    pub sql: CaseSql,
     pub expected_result: Option<String>,
 }
 
@@ -24,15 +24,15 @@ pub enum CaseSql {
     GeneratedBy(String),
 }
 
-pub fn read(file: &str) -> Vec<Case> {
+pub fn read_cases(file: &str) -> Vec<Case> {
     let text =
         std::fs::read_to_string(project_path("conformance/cancel").join(file)).expect("the cases are there");
     let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('#')));
     let text = lines.join("\n").replace("\n    ", " ");
-    text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()).map(parse).collect()
+    text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()).map(parse_case).collect()
 }
 
-fn parse(block: &str) -> Case {
+fn parse_case(block: &str) -> Case {
     let field = |key: &str| {
         block.lines().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix(": ")?.to_owned()))
     };
@@ -44,11 +44,11 @@ fn parse(block: &str) -> Case {
         .or(field("made by").map(CaseSql::GeneratedBy));
     Case {
         name: field("name").or(field("node")).unwrap_or_else(|| panic!("a case has no name: {block}")),
-        node: field("node"),
+        plan_node_kind: field("node"),
         expected_plan_text: field("shown"),
         settings: Vec::from_iter(settings).join("; "),
-        with: field("with").unwrap_or_default(),
-        work: work.unwrap_or_else(|| panic!("a case has nothing to run: {block}")),
+        with_clause: field("with").unwrap_or_default(),
+        sql: work.unwrap_or_else(|| panic!("a case has nothing to run: {block}")),
         expected_result: field("answer"),
     }
 }

@@ -2,7 +2,7 @@
 //! load.
 
 use crate::sweep::test_server::{SETTINGS, first_error, processor_time};
-use redoubt_conformance::raw_client::{Message, RawClient, message, startup};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message, encode_startup};
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::io::{BufReader, Read};
 use std::net::TcpStream;
@@ -41,9 +41,9 @@ impl StopMethod {
 pub struct CancelServer {
     server: Server,
     /// The session that cancels or terminates the other sessions.
-    control: RawClient,
+    control_session: RawClient,
     name: String,
-    starts: u32,
+    start_count: u32,
 }
 
 /// A running statement. A thread reads its response, so that the server never blocks on the client.
@@ -59,32 +59,32 @@ impl CancelServer {
         CancelServer::start_in(scratch_dir(name).join("data"), name.to_owned(), 0)
     }
 
-    fn start_in(dir: PathBuf, name: String, starts: u32) -> CancelServer {
+    fn start_in(dir: PathBuf, name: String, start_count: u32) -> CancelServer {
         let own = ["-cautovacuum=off", "-credoubt.memory_limit=1GB", "-credoubt.executor=row"];
         let server = Server::start_with(&dir, unused_port(), &[&SETTINGS[..], &own].concat());
-        let mut control = RawClient::session(server.port);
+        let mut control_session = RawClient::open_session(server.port);
         let tables = std::fs::read_to_string(project_path("conformance/cancel/tables.sql"));
-        assert_eq!(first_error(&control.query(&tables.expect("the tables are there"))), None);
-        CancelServer { server, control, name, starts }
+        assert_eq!(first_error(&control_session.query(&tables.expect("the tables are there"))), None);
+        CancelServer { server, control_session, name, start_count }
     }
 
     /// Replaces the server with a new one, because its statement may still be running.
     fn restart(&mut self) {
-        let (name, starts) = (self.name.clone(), self.starts + 1);
+        let (name, starts) = (self.name.clone(), self.start_count + 1);
         *self = CancelServer::start_in(scratch_dir(&format!("{name}-{starts}")).join("data"), name, starts);
     }
 
     /// Returns the first column of a query's result, with one line per row.
     pub fn query_column(&self, query: &str) -> String {
-        let answer = RawClient::session(self.server.port).query(query);
+        let answer = RawClient::open_session(self.server.port).query(query);
         assert_eq!(first_error(&answer), None, "{query}");
         first_column(&answer)
     }
 
     /// Runs a statement to completion, and returns the first value of its last row.
     pub fn run_to_completion(&mut self, before: &str, statement: &str) -> Result<String, String> {
-        let running = self.send(before, statement)?;
-        let Some(answer) = self.wait(&running, RESULT_CPU_LIMIT, WAIT_LIMIT) else {
+        let running = self.start_statement(before, statement)?;
+        let Some(answer) = self.wait_for_result(&running, RESULT_CPU_LIMIT, WAIT_LIMIT) else {
             self.restart();
             return Err("does not end".into());
         };
@@ -93,7 +93,7 @@ impl CancelServer {
 
     /// Runs a statement for `delay` and then stops it. Returns the CPU time that the server uses after the stop
     /// request.
-    pub fn stop(
+    pub fn run_and_stop(
         &mut self,
         before: &str,
         statement: &str,
@@ -101,20 +101,23 @@ impl CancelServer {
         delay: Duration,
     ) -> Result<Duration, String> {
         let timeout_ms = if stop == StopMethod::Timeout { delay.as_millis() } else { 0 };
-        let mut running =
-            self.send(&format!("{before}; SET LOCAL statement_timeout = {timeout_ms}"), statement)?;
-        let mut answer =
-            self.wait(&running, delay, if stop == StopMethod::Timeout { delay } else { WAIT_LIMIT });
+        let mut running = self
+            .start_statement(&format!("{before}; SET LOCAL statement_timeout = {timeout_ms}"), statement)?;
+        let mut answer = self.wait_for_result(
+            &running,
+            delay,
+            if stop == StopMethod::Timeout { delay } else { WAIT_LIMIT },
+        );
         if answer.is_none() && stop != StopMethod::Timeout {
             let function =
                 if stop == StopMethod::Cancel { "pg_cancel_backend" } else { "pg_terminate_backend" };
             assert_eq!(
-                first_column(&self.control.query(&format!("SELECT {function}({})", running.pid))),
+                first_column(&self.control_session.query(&format!("SELECT {function}({})", running.pid))),
                 "t"
             );
         }
         let stopped_at = self.cpu_time();
-        answer = answer.or_else(|| self.wait(&running, STOP_CPU_LIMIT, WAIT_LIMIT));
+        answer = answer.or_else(|| self.wait_for_result(&running, STOP_CPU_LIMIT, WAIT_LIMIT));
         let time = self.cpu_time().saturating_sub(stopped_at);
         let Some(answer) = answer else {
             self.restart();
@@ -134,23 +137,28 @@ impl CancelServer {
     }
 
     /// Starts a statement in a transaction of a new session.
-    fn send(&self, before: &str, statement: &str) -> Result<RunningQuery, String> {
+    fn start_statement(&self, before: &str, statement: &str) -> Result<RunningQuery, String> {
         let socket = TcpStream::connect(("127.0.0.1", self.server.port)).expect("the server listens");
         let mut client = RawClient::from_stream(socket.try_clone().expect("a second handle"));
-        client.send_bytes(&startup(b"user\0postgres\0database\0postgres\0\0"));
+        client.send_bytes(&encode_startup(b"user\0postgres\0database\0postgres\0\0"));
         assert_eq!(first_error(&client.read_until_ready()), None);
         let pid = first_column(&client.query("SELECT pg_backend_pid()"));
         if let Some(error) = first_error(&client.query(&format!("BEGIN; {before}"))) {
             return Err(format!("cannot start: {error}"));
         }
-        client.send_bytes(&message(b'Q', format!("{statement}\0").as_bytes()));
+        client.send_bytes(&encode_message(b'Q', format!("{statement}\0").as_bytes()));
         let (sender, result) = mpsc::channel();
         std::thread::spawn(move || sender.send(read_to_end(socket)).is_ok());
         Ok(RunningQuery { client, pid, result })
     }
 
     /// Waits for a statement to finish, for at most `time` of CPU time and `by_clock` of wall-clock time.
-    fn wait(&self, running: &RunningQuery, time: Duration, by_clock: Duration) -> Option<Vec<Message>> {
+    fn wait_for_result(
+        &self,
+        running: &RunningQuery,
+        time: Duration,
+        by_clock: Duration,
+    ) -> Option<Vec<Message>> {
         let (started, time_before) = (Instant::now(), self.cpu_time());
         loop {
             match running.result.recv_timeout(POLL_INTERVAL) {
@@ -188,6 +196,7 @@ fn read_to_end(socket: TcpStream) -> Vec<Message> {
 
 fn first_column(answer: &[Message]) -> String {
     let rows = answer.iter().filter(|message| message.kind == b'D');
-    let values = rows.filter_map(|row| Some(String::from_utf8_lossy((*row.values().first()?)?).into_owned()));
+    let values =
+        rows.filter_map(|row| Some(String::from_utf8_lossy((*row.row_values().first()?)?).into_owned()));
     Vec::from_iter(values).join("\n")
 }

@@ -1,8 +1,8 @@
 //! Tests that `redoubt status` correctly reports damage, hung processes, options and settings.
 
 use super::Shell;
-use redoubt_conformance::members::{self, Member};
-use redoubt_conformance::{Server, metrics, unused_port};
+use redoubt_conformance::members::{self, MemberProcess};
+use redoubt_conformance::{Server, read_metrics, unused_port};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -43,16 +43,16 @@ fn a_lost_page_is_reported_until_it_is_resolved() {
     // The error is reported even if a function catches it.
     server.psql("DO $$BEGIN PERFORM sum(length(t::text)) FROM t; EXCEPTION WHEN data_corrupted THEN END$$");
     assert!(shell.wait_for("redoubt status", "data are damaged: every copy of page").starts_with("degraded"));
-    assert!(metrics(port, ["redoubt_unresolved_damage"]).expect("metrics")[0] > 0.0);
+    assert!(read_metrics(port, ["redoubt_unresolved_damage"]).expect("metrics")[0] > 0.0);
     assert_eq!(server.stop(), Some(0));
 
     let server = shell.start("data", &options);
     shell.check("redoubt status", 0, "data are damaged");
     shell.check("redoubt ctl check", 1, "DAMAGED: table public.t");
-    assert!(members::status(&server.dir)["damage"][0]["page"].is_u64());
+    assert!(members::cluster_status(&server.dir)["damage"][0]["page"].is_u64());
     server.psql("DROP TABLE t");
     shell.check("redoubt ctl check && redoubt status", 0, "\nhealthy");
-    assert_eq!(metrics(port, ["redoubt_unresolved_damage"]), Ok([0.0]));
+    assert_eq!(read_metrics(port, ["redoubt_unresolved_damage"]), Ok([0.0]));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn check_findings_are_shown_safely_and_persist_until_repaired() {
          CREATE TABLE {name} (a int CHECK (f(a))); INSERT INTO {name} VALUES (1);
          CREATE OR REPLACE FUNCTION f(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT false'"
     ));
-    assert_eq!(members::status(&server.dir)["verdict"], "healthy");
+    assert_eq!(members::cluster_status(&server.dir)["verdict"], "healthy");
     let report = shell.check("redoubt ctl check -d postgres", 1, &format!("DELETE FROM ONLY public.{name}"));
     let status = shell.check("redoubt status -s", 0, "data are damaged in database postgres");
     let document = shell.check("redoubt status --json", 0, "DROP TABLE orders");
@@ -77,7 +77,7 @@ fn check_findings_are_shown_safely_and_persist_until_repaired() {
 
     let repair = &report[report.find("BEGIN;").expect("a repair")..report.find("COMMIT;").expect("its end")];
     server.psql(&format!("{repair} COMMIT"));
-    assert_eq!(members::status(&server.dir)["verdict"], "degraded");
+    assert_eq!(members::cluster_status(&server.dir)["verdict"], "degraded");
     shell.check("redoubt ctl check -d postgres && redoubt status", 0, "\nhealthy");
 }
 
@@ -97,7 +97,7 @@ fn a_start_that_drops_options_is_reported() {
     let server = shell.start("data", "");
     let lacks = "options that an earlier start had: -c archive_mode=on -c app.key=<hidden>\n";
     assert!(shell.check("redoubt status", 0, lacks).starts_with("degraded"));
-    assert!(Server::log(&server.dir).contains(lacks));
+    assert!(Server::read_log(&server.dir).contains(lacks));
     shell.check("grep -c hunter2 data/last_start.json", 1, "0");
     assert_eq!(server.stop(), Some(0));
 
@@ -131,9 +131,9 @@ fn commands_return_when_the_router_hangs() {
     shell.wait_for("redoubt status", "healthy");
 
     // Even a request without a time limit returns when the writer hangs.
-    members::signal(&server.dir, "writer", "-STOP");
+    members::send_signal(&server.dir, "writer", "-STOP");
     let (code, said) = shell.run("redoubt backup");
-    members::signal(&server.dir, "writer", "-CONT");
+    members::send_signal(&server.dir, "writer", "-CONT");
     assert!(code == Some(1) && said.contains("does not answer"), "{said}");
 }
 
@@ -143,7 +143,7 @@ fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.check("redoubt backup && redoubt restore --from data -D far --standby --copies 1", 0, "");
-    let (_standby, _added) = (shell.start("far", ""), Member::run(&server.dir, &["reader", "--id=3"]));
+    let (_standby, _added) = (shell.start("far", ""), MemberProcess::run(&server.dir, &["reader", "--id=3"]));
     for (turn, id) in writers.iter().enumerate() {
         shell.wait_for(&format!("redoubt ctl failover --to {id}"), &format!("instance-{id} is the writer"));
         shell.wait_for("redoubt status | grep -c '^instance-.  *reader'", "2");
@@ -169,7 +169,7 @@ fn commands_work_with_each_instance_as_the_writer() {
 fn maintenance_works_with_each_instance_as_the_writer() {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);
-    let _added = Member::run(&server.dir, &["reader", "--id=3"]);
+    let _added = MemberProcess::run(&server.dir, &["reader", "--id=3"]);
     shell.check("redoubt backup", 0, "");
     for id in [2, 1, 3] {
         shell.wait_for(&format!("redoubt ctl failover --to {id}"), &format!("instance-{id} is the writer"));

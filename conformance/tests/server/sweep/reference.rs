@@ -1,9 +1,9 @@
 //! A reference PostgreSQL server with PostGIS, used to distinguish a slow implementation from inherently large work.
 
 use super::test_server::{SweepServer, first_error, has_response, log_in, processor_time};
-use super::{CANCEL_DELAYS, SIZES};
+use super::{ARGUMENT_SIZES, CANCEL_DELAYS};
 use redoubt_conformance::raw_client::RawClient;
-use redoubt_conformance::{Target, copy_with_postgis, project_path, scratch_dir, unused_port};
+use redoubt_conformance::{TestServer, copy_with_postgis, project_path, scratch_dir, unused_port};
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpStream;
@@ -11,37 +11,37 @@ use std::process::Command;
 use std::time::Duration;
 
 pub struct Reference {
-    server: Target,
+    server: TestServer,
     /// The numbers of the argument tables that this server already has.
-    tables: BTreeSet<String>,
+    loaded_tables: BTreeSet<String>,
 }
 
 impl Reference {
     pub fn start() -> Reference {
         let home = scratch_dir("sweep-reference");
         let suite = copy_with_postgis(&home).expect("PostGIS is fetched");
-        let mut server = Target::postgres(&suite, &[], home.join("server"), unused_port());
+        let mut server = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
         server.settings = &["shared_preload_libraries=postgis-3", "client_min_messages=error"];
         server.start_fresh().expect("PostgreSQL starts");
         let objects =
             fs::read_to_string(project_path("conformance/sweep/objects.sql")).expect("the script is there");
-        server.sql("postgres", &objects).expect("PostgreSQL makes the objects");
-        Reference { server, tables: BTreeSet::new() }
+        server.run_sql("postgres", &objects).expect("PostgreSQL makes the objects");
+        Reference { server, loaded_tables: BTreeSet::new() }
     }
 
     /// Returns the CPU time of a statement, if it succeeds before the first cancel delay.
     pub fn cpu_time(&mut self, statement: &str, subject: &SweepServer) -> Option<Duration> {
         for number in statement.split("FROM sweep.t").skip(1).filter_map(|rest| rest.split(' ').next()) {
-            if self.tables.insert(number.into()) {
+            if self.loaded_tables.insert(number.into()) {
                 let value = subject
                     .server
                     .psql(&format!("SELECT definition FROM sweep.stored WHERE place = {number}"));
                 let table = format!(
                     "CREATE TABLE sweep.t{number} AS SELECT n, {value} AS v FROM abs({}) n",
-                    SIZES[1]
+                    ARGUMENT_SIZES[1]
                 );
                 // PostgreSQL lacks some of the types, and rejects some of the values.
-                self.server.sql("postgres", &table).ok()?;
+                self.server.run_sql("postgres", &table).ok()?;
             }
         }
         let socket = TcpStream::connect(("127.0.0.1", self.server.port)).expect("PostgreSQL listens");
@@ -74,7 +74,7 @@ impl Reference {
     }
 
     fn wait_for_recovery(&mut self) {
-        while self.server.sql("postgres", "CHECKPOINT").is_err() {
+        while self.server.run_sql("postgres", "CHECKPOINT").is_err() {
             assert!(self.server.is_alive(), "{}", self.server.log_tail(20));
         }
     }
@@ -83,5 +83,5 @@ impl Reference {
 fn backend_pid(client: &mut RawClient) -> u32 {
     let answer = client.query("SELECT pg_backend_pid()");
     let row = answer.iter().find(|message| message.kind == b'D').expect("a row");
-    String::from_utf8_lossy(row.values()[0].unwrap_or_default()).parse().expect("a number")
+    String::from_utf8_lossy(row.row_values()[0].unwrap_or_default()).parse().expect("a number")
 }

@@ -1,6 +1,6 @@
 //! The server under test in the function sweep, and the measurement of each statement's resource use.
 
-use redoubt_conformance::raw_client::{Message, RawClient, message, startup};
+use redoubt_conformance::raw_client::{Message, RawClient, encode_message, encode_startup};
 use redoubt_conformance::{Server, unused_port};
 use std::fs;
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const AVAILABLE_KB: u64 = 32 << 10;
 /// How far a call may exceed the memory limit. At the largest argument size, this much is allowed for each large
 /// argument.
-const OVERSHOOT_KB: u64 = 32 << 10;
+const ALLOWED_OVERSHOOT_KB: u64 = 32 << 10;
 /// The amount beyond the memory limit at which the server's allocations fail.
 const HARD_CAP_KB: u64 = 2 << 20;
 /// The wall-clock time, as a multiple of its allowed CPU time, after which a waiting statement is cancelled.
@@ -25,8 +25,8 @@ pub const SETTINGS: [&str; 4] =
 /// The measurements of a statement that passed all checks.
 pub struct RunStats {
     /// The CPU time used.
-    pub time: Duration,
-    pub growth_kb: u64,
+    pub cpu_time: Duration,
+    pub memory_growth_kb: u64,
     pub is_cancelled: bool,
     pub is_out_of_memory: bool,
 }
@@ -54,11 +54,11 @@ impl SweepServer {
         let mut command = Server::command(&dir, port, &[&SETTINGS[..], &[&limit]].concat());
         // Return freed memory immediately. Otherwise memory freed by one statement would hide the growth of the next.
         command.env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0");
-        let server = Server::start_command(command, &dir, port);
+        let server = Server::start_from_command(command, &dir, port);
         let socket = TcpStream::connect(("127.0.0.1", server.port)).expect("the server listens");
         let client = log_in(&socket);
         let subject =
-            SweepServer { canceller: RawClient::session(server.port), server, limit_kb, socket, client };
+            SweepServer { canceller: RawClient::open_session(server.port), server, limit_kb, socket, client };
         let cap = format!("--data={}", (subject.status_kb("VmData") + HARD_CAP_KB) << 10);
         let capped =
             Command::new("prlimit").args(["--pid", &subject.server.pid().to_string(), &cap]).status();
@@ -73,21 +73,27 @@ impl SweepServer {
     }
 
     /// Builds the protocol messages for a statement. `statement USING value` binds the value in binary format.
-    fn request(&mut self, statement: &str) -> Vec<u8> {
+    fn encode_request(&mut self, statement: &str) -> Vec<u8> {
         let Some((statement, value)) = statement.split_once(" USING ") else {
-            return message(b'Q', format!("BEGIN; {statement}\0").as_bytes());
+            return encode_message(b'Q', format!("BEGIN; {statement}\0").as_bytes());
         };
         let fetched = self.client.query(&format!("DECLARE c BINARY CURSOR FOR SELECT {value}; FETCH c"));
         let row = fetched.iter().find(|message| message.kind == b'D');
-        let bytes = row.and_then(|row| row.values()[0]).unwrap_or_default();
+        let bytes = row.and_then(|row| row.row_values()[0]).unwrap_or_default();
         let bind = [b"\0\0\0\x01\0\x01\0\x01", &(bytes.len() as u32).to_be_bytes()[..], bytes, b"\0\0"];
-        let parse = message(b'P', format!("\0{statement}\0\0\0").as_bytes());
-        [parse, message(b'B', &bind.concat()), message(b'E', &[0; 5]), message(b'S', b"")].concat()
+        let parse = encode_message(b'P', format!("\0{statement}\0\0\0").as_bytes());
+        [
+            parse,
+            encode_message(b'B', &bind.concat()),
+            encode_message(b'E', &[0; 5]),
+            encode_message(b'S', b""),
+        ]
+        .concat()
     }
 
     /// Runs a statement and measures it. An error means that the server failed a check.
     pub fn run(&mut self, statement: &str, cancel_after: Duration) -> Result<RunStats, String> {
-        let request = self.request(statement);
+        let request = self.encode_request(statement);
         let (resident_kb, held) = (self.status_kb("RssAnon"), self.held_resources());
         fs::write(self.process_file("clear_refs"), "5").expect("the peak can be reset");
         let (started, time_before) = (Instant::now(), processor_time(self.server.pid()));
@@ -111,28 +117,29 @@ impl SweepServer {
             }
         }
         let answer = self.client.read_until_ready();
-        let time = processor_time(self.server.pid()).saturating_sub(time_before);
+        let cpu_time = processor_time(self.server.pid()).saturating_sub(time_before);
         if answer.last().is_none_or(|last| last.kind != b'Z') {
             let what = if self.server.is_ready() { "its session" } else { "the server" };
             return Err(format!("ends {what}: {}", first_error(&answer).unwrap_or_default()));
         }
-        if let Some(error) = first_error(&answer).filter(|error| is_fault(error)) {
+        if let Some(error) = first_error(&answer).filter(|error| is_unexpected_error(error)) {
             return Err(error.chars().take(200).collect());
         }
         // A late cancel may hit the first ROLLBACK.
         while first_error(&self.client.query("ROLLBACK")).is_some() {}
         let peak_kb =
             self.status_kb("VmHWM").saturating_sub(self.status_kb("RssFile") + self.status_kb("RssShmem"));
-        let largest_arguments = statement.matches(&format!("n = {})", super::SIZES[2])).count().max(1) as u64;
-        if peak_kb > resident_kb.max(self.limit_kb) + largest_arguments * OVERSHOOT_KB {
+        let largest_arguments =
+            statement.matches(&format!("n = {})", super::ARGUMENT_SIZES[2])).count().max(1) as u64;
+        if peak_kb > resident_kb.max(self.limit_kb) + largest_arguments * ALLOWED_OVERSHOOT_KB {
             return Err(format!("takes {} MB beyond the limit", (peak_kb - self.limit_kb) >> 10));
         }
         self.wait_for_release(held)?;
         let failed_with = |code| first_error(&answer).is_some_and(|error| error.starts_with(code));
-        let growth_kb = peak_kb.saturating_sub(resident_kb);
+        let memory_growth_kb = peak_kb.saturating_sub(resident_kb);
         Ok(RunStats {
-            time,
-            growth_kb,
+            cpu_time,
+            memory_growth_kb,
             is_cancelled: failed_with("57014"),
             is_out_of_memory: failed_with("53200"),
         })
@@ -181,7 +188,7 @@ impl SweepServer {
 /// Logs in as the unprivileged role.
 pub fn log_in(socket: &TcpStream) -> RawClient {
     let mut client = RawClient::from_stream(socket.try_clone().expect("a second handle"));
-    client.send_bytes(&startup(b"user\0sweeper\0database\0postgres\0\0"));
+    client.send_bytes(&encode_startup(b"user\0sweeper\0database\0postgres\0\0"));
     assert_eq!(first_error(&client.read_until_ready()), None);
     client
 }
@@ -206,11 +213,11 @@ pub fn processor_time(pid: u32) -> Duration {
 }
 
 pub fn first_error(answer: &[Message]) -> Option<String> {
-    answer.iter().find(|message| message.kind == b'E').map(Message::error)
+    answer.iter().find(|message| message.kind == b'E').map(Message::error_text)
 }
 
 /// Whether an error indicates a panic, or a statement that failed before calling its function.
-fn is_fault(error: &str) -> bool {
+fn is_unexpected_error(error: &str) -> bool {
     error.contains("panic")
         || error.starts_with("42725")
         || error.contains("\"sweep.t")

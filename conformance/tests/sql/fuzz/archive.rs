@@ -10,7 +10,7 @@ use std::process::Command;
 const MAGIC: &[u8] = b"RdArch\x01\x00";
 const HEADER_BYTES: usize = 12;
 /// The folder of each kind of object, and whether its content is binary.
-const KINDS: [(&str, bool); 5] =
+const OBJECT_KINDS: [(&str, bool); 5] =
     [("log", true), ("images", true), ("bases", false), ("files", false), ("points", false)];
 
 #[test]
@@ -19,16 +19,16 @@ fn restore_handles_corrupted_archive_objects() {
     let folder = create_archive(&home.join("data"));
     assert_eq!(restore(&folder, &home.join("restored")), Ok(true));
     Fuzzer::run("fuzz-restore", |fuzzer| {
-        for (kind, is_binary) in KINDS {
+        for (kind, is_binary) in OBJECT_KINDS {
             let files = fs::read_dir(folder.join(kind)).expect(kind).flatten();
             let mut names =
                 Vec::from_iter(files.map(|file| format!("{kind}/{}", file.file_name().display())));
             names.sort();
-            let name = &names[fuzzer.below(names.len())];
+            let name = &names[fuzzer.random_below(names.len())];
             let object = fs::read(folder.join(name)).expect("an object");
             let content = zstd::decode_all(&object[HEADER_BYTES..]).expect("one frame");
             assert!(object.starts_with(MAGIC), "{name}");
-            let (new_name, new_content) = match fuzzer.below(3) {
+            let (new_name, new_content) = match fuzzer.random_below(3) {
                 0 => (mutate_name(fuzzer, name), content),
                 _ if is_binary => (name.clone(), fuzzer.mutate_bytes(&content)),
                 _ => (name.clone(), fuzzer.mutate_text(&content)),
@@ -37,7 +37,7 @@ fn restore_handles_corrupted_archive_objects() {
             fs::write(folder.join(&new_name), encode_object(&new_name, &new_content)).expect("written");
             if let Err(failure) = restore(&folder, &home.join("restored")) {
                 let start = &new_content[..new_content.len().min(500)];
-                fuzzer.findings.insert(failure, format!("{new_name}: {}", start.escape_ascii()));
+                fuzzer.failures.insert(failure, format!("{new_name}: {}", start.escape_ascii()));
             }
             fs::remove_file(folder.join(new_name))
                 .and_then(|()| fs::write(folder.join(name), object))
@@ -68,8 +68,10 @@ fn create_archive(dir: &Path) -> PathBuf {
 fn mutate_name(fuzzer: &mut Fuzzer, name: &str) -> String {
     let (kind, rest) = name.split_once('/').expect("a folder");
     let mut fields = Vec::from_iter(rest.split('-').map(String::from));
-    let (at, number) =
-        (fuzzer.below(fields.len()), [0, 1, 2, 1 << 32, i64::MAX as u64, u64::MAX][fuzzer.below(6)]);
+    let (at, number) = (
+        fuzzer.random_below(fields.len()),
+        [0, 1, 2, 1 << 32, i64::MAX as u64, u64::MAX][fuzzer.random_below(6)],
+    );
     fields[at] = if at < 2 { format!("{number:016X}") } else { number.to_string() };
     format!("{kind}/{}", fields.join("-"))
 }

@@ -1,7 +1,7 @@
 //! Fuzzes the responses of an LDAP server. The login must either succeed or be rejected.
 
-use super::{Fuzzer, ROUNDS};
-use redoubt_conformance::raw_client::{RawClient, startup};
+use super::{Fuzzer, MUTATIONS_PER_SAMPLE};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use std::io::Write;
 use std::net::{Shutdown, TcpListener};
 
@@ -16,29 +16,29 @@ fn login_handles_malformed_ldap_responses() {
         std::fs::write(fuzzer.server.dir.join("pg_hba.conf"), &rules).expect("written");
         fuzzer.server.psql("DROP USER IF EXISTS ann; CREATE USER ann; SELECT pg_reload_conf()");
         let port = fuzzer.server.port;
-        assert_eq!(log_in(port, &directory, &responses(&mut |content| content)), Ok(()));
-        for _ in 0..5 * ROUNDS {
+        assert_eq!(log_in(port, &directory, &encode_responses(&mut |content| content)), Ok(()));
+        for _ in 0..5 * MUTATIONS_PER_SAMPLE {
             // Corrupt one element, while the enclosing elements keep correct lengths.
-            let (chosen, mut numbers) = (fuzzer.below(ELEMENTS), 0..);
-            let bytes = responses(&mut |element| match numbers.next() == Some(chosen) {
+            let (chosen, mut numbers) = (fuzzer.random_below(RESPONSE_ELEMENT_COUNT), 0..);
+            let bytes = encode_responses(&mut |element| match numbers.next() == Some(chosen) {
                 true => fuzzer.mutate_bytes(&element),
                 false => element,
             });
             if let Some(error) =
                 log_in(port, &directory, &bytes).err().filter(|error| !error.starts_with("28"))
             {
-                fuzzer.findings.insert(error, bytes.escape_ascii().to_string());
+                fuzzer.failures.insert(error, bytes.escape_ascii().to_string());
             }
         }
     });
 }
 
 /// The number of elements in the output of [`encode_responses`].
-const ELEMENTS: usize = 37;
+const RESPONSE_ELEMENT_COUNT: usize = 37;
 
 /// Encodes the responses to an anonymous bind, a search and the user's bind (RFC 4511). Each element is passed through
 /// `change`.
-fn responses(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
+fn encode_responses(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
     let mut count = 0;
     let mut element = |tag: u8, content: &[u8]| {
         count += 1;
@@ -71,20 +71,20 @@ fn responses(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
             let id = element(2, &[id]);
             element(0x30, &[id, operation].concat())
         });
-    assert_eq!(count, ELEMENTS);
+    assert_eq!(count, RESPONSE_ELEMENT_COUNT);
     messages.concat()
 }
 
 fn log_in(port: u16, directory: &TcpListener, answers: &[u8]) -> Result<(), String> {
     let mut client = RawClient::connect(port);
-    client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
+    client.send_bytes(&encode_startup(b"user\0ann\0database\0postgres\0\0"));
     assert_eq!(client.receive().map(|request| request.kind), Some(b'R'));
     client.send(b'p', b"sesame\0");
     let (mut socket, _) = directory.accept().expect("the server asks");
     let _may_have_left = socket.write_all(answers).and_then(|()| socket.shutdown(Shutdown::Write));
     match client.read_until_ready().last() {
         Some(last) if last.kind == b'Z' => Ok(()),
-        Some(last) if last.kind == b'E' => Err(last.error()),
+        Some(last) if last.kind == b'E' => Err(last.error_text()),
         _ => Err("the login has ended without a word".into()),
     }
 }

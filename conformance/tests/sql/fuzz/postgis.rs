@@ -1,8 +1,8 @@
 //! Fuzzes the PostGIS input functions. Each accepted value is passed to every output function.
 
-use super::{Fuzzer, with_parameter};
+use super::{Fuzzer, encode_query_with_parameter};
 
-const SET_UP: &str = "
+const SET_UP_SQL: &str = "
     CREATE EXTENSION IF NOT EXISTS postgis;
     CREATE OR REPLACE FUNCTION written(g geometry) RETURNS int LANGUAGE plpgsql AS $$
     DECLARE
@@ -38,21 +38,23 @@ const BINARY_FORMS: [(&str, &str); 4] = [
 #[test]
 fn geometry_parsers_handle_malformed_input() {
     Fuzzer::run("fuzz-postgis", |fuzzer| {
-        fuzzer.server.psql(SET_UP);
+        fuzzer.server.psql(SET_UP_SQL);
         // PostGIS rejects input with SQLSTATE XX000, so a panic is detected from the log instead.
-        fuzzer.is_internal = |error| error.starts_with("XX") && !error.starts_with("XX000");
+        fuzzer.is_internal_error = |error| error.starts_with("XX") && !error.starts_with("XX000");
         for line in include_str!("../../../fuzz/postgis.txt").lines() {
             let (reader, sample) = line.split_once(' ').expect("a function or a type, and its input");
             let call = if reader.contains('_') { format!("{reader}($1)") } else { format!("$1::{reader}") };
             let sql = format!("SELECT written(({call})::geometry)").replace("JSON($1", "JSON($1::text");
-            fuzzer.fuzz_sample(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
+            fuzzer
+                .fuzz_sample(sample.as_bytes(), false, |text| encode_query_with_parameter(&sql, text, false));
             for (writer, reader) in BINARY_FORMS.iter().filter(|_| reader == "geometry") {
                 let sql = format!("SELECT {writer} FROM (SELECT $1::geometry) shapes (g)");
-                let answer = fuzzer.exchange(&with_parameter(&sql, sample.as_bytes(), false));
+                let answer =
+                    fuzzer.send_request(&encode_query_with_parameter(&sql, sample.as_bytes(), false));
                 let row = answer.iter().find(|message| message.kind == b'D').expect(&sql);
                 let sql = format!("SELECT written({reader})");
-                fuzzer.fuzz_sample(row.values()[0].expect("not NULL"), true, |bytes| {
-                    with_parameter(&sql, bytes, true)
+                fuzzer.fuzz_sample(row.row_values()[0].expect("not NULL"), true, |bytes| {
+                    encode_query_with_parameter(&sql, bytes, true)
                 });
             }
         }

@@ -18,7 +18,7 @@ pub(super) struct Session {
     output: Receiver<String>,
     pid: i32,
     /// The output of the current step so far.
-    lines: Vec<String>,
+    output_lines: Vec<String>,
 }
 
 impl Session {
@@ -26,7 +26,7 @@ impl Session {
         let mut command = server.psql_command();
         // Errors are printed to the same stream as rows, with their SQLSTATE.
         command.args(["-Atq", "-v", "VERBOSITY=verbose"]);
-        let shell = format!("exec {} 2>&1", shell_words(&command));
+        let shell = format!("exec {} 2>&1", quote_for_shell(&command));
         let mut child = std::process::Command::new("sh")
             .args(["-c", &shell])
             .env("PGCONNECT_TIMEOUT", "10")
@@ -44,7 +44,7 @@ impl Session {
                 }
             }
         });
-        let mut session = Session { child, input, output, pid: 0, lines: Vec::new() };
+        let mut session = Session { child, input, output, pid: 0, output_lines: Vec::new() };
         session.send("SELECT pg_backend_pid()");
         let answer = session.wait();
         session.pid = answer.parse().unwrap_or_else(|_| panic!("no process id: {answer}"));
@@ -52,7 +52,7 @@ impl Session {
     }
 
     pub(super) fn send(&mut self, sql: &str) {
-        self.lines.clear();
+        self.output_lines.clear();
         writeln!(self.input, "{sql};\n\\echo {END_MARKER}").expect("psql reads its input");
     }
 
@@ -60,10 +60,10 @@ impl Session {
     fn poll(&mut self) -> Option<String> {
         loop {
             match self.output.try_recv() {
-                Ok(line) if line == END_MARKER => return Some(outcome(&self.lines)),
-                Ok(line) => self.lines.push(line),
+                Ok(line) if line == END_MARKER => return Some(format_outcome(&self.output_lines)),
+                Ok(line) => self.output_lines.push(line),
                 Err(TryRecvError::Empty) => return None,
-                Err(TryRecvError::Disconnected) => panic!("psql ended: {:?}", self.lines),
+                Err(TryRecvError::Disconnected) => panic!("psql ended: {:?}", self.output_lines),
             }
         }
     }
@@ -73,9 +73,9 @@ impl Session {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.output.recv_timeout(left) {
-                Ok(line) if line == END_MARKER => return outcome(&self.lines),
-                Ok(line) => self.lines.push(line),
-                Err(_) => panic!("a step does not end; so far: {:?}", self.lines),
+                Ok(line) if line == END_MARKER => return format_outcome(&self.output_lines),
+                Ok(line) => self.output_lines.push(line),
+                Err(_) => panic!("a step does not end; so far: {:?}", self.output_lines),
             }
         }
     }
@@ -89,13 +89,13 @@ impl Drop for Session {
 }
 
 /// Quotes a command for the shell.
-fn shell_words(command: &std::process::Command) -> String {
+fn quote_for_shell(command: &std::process::Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(|word| format!("'{}'", word.to_string_lossy())).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a step's output as its rows separated by spaces, or as the first line of its error.
-fn outcome(lines: &[String]) -> String {
+fn format_outcome(lines: &[String]) -> String {
     let error = lines.iter().find(|line| line.contains("ERROR:"));
     match error {
         Some(line) => line[line.find("ERROR:").expect("just found")..].replace("ERROR:  ", ""),
@@ -104,19 +104,19 @@ fn outcome(lines: &[String]) -> String {
 }
 
 /// The expected outcome of a step.
-pub(crate) enum Expect {
+pub(crate) enum ExpectedOutcome {
     /// The step finishes with this output.
     Ends(&'static str),
     /// The step blocks.
     Blocks,
 }
-use Expect::{Blocks, Ends};
+use ExpectedOutcome::{Blocks, Ends};
 
 /// One step: the session, the statement, the expected outcome, and optionally a blocked session that the step releases,
 /// with that session's output.
-type Step = (usize, &'static str, Expect, Option<(usize, &'static str)>);
+type Step = (usize, &'static str, ExpectedOutcome, Option<(usize, &'static str)>);
 
-pub(crate) fn check(name: &str, server: &Server, setup: &str, steps: &[Step]) {
+pub(crate) fn run_scenario(name: &str, server: &Server, setup: &str, steps: &[Step]) {
     server.psql(setup);
     let count = steps.iter().map(|step| step.0).max().expect("there are steps") + 1;
     let mut sessions: Vec<Session> = (0..count).map(|_| Session::open(server)).collect();

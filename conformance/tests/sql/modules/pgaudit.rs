@@ -1,6 +1,6 @@
 //! Tests the log entries of `pgaudit`.
 
-use super::{assert_same_lines, postgres, redoubt, script_output};
+use super::{assert_same_lines, script_output, start_postgres, start_redoubt};
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
@@ -14,7 +14,7 @@ const CONFIGURATIONS: &[&[&str]] = &[
 
 #[test]
 fn entries_equal_those_of_debians_extension() {
-    let Some(postgres) = postgres() else { return };
+    let Some(postgres) = start_postgres() else { return };
     let mut script = String::from("CREATE EXTENSION pgaudit; CREATE ROLE auditor;\n");
     for settings in CONFIGURATIONS {
         let all = ["log_client = on", "log_level = notice"].iter().chain(*settings);
@@ -23,12 +23,12 @@ fn entries_equal_those_of_debians_extension() {
     }
     let theirs = script_output(postgres.port, &script);
     assert!(theirs.contains("AUDIT: OBJECT") && theirs.contains("AUDIT: SESSION"), "{theirs}");
-    assert_same_lines(&script_output(redoubt(15).port, &script), &theirs);
+    assert_same_lines(&script_output(start_redoubt(15).port, &script), &theirs);
 }
 
 #[test]
 fn a_user_can_neither_see_nor_avoid_the_log() {
-    let server = redoubt(18);
+    let server = start_redoubt(18);
     server.psql("CREATE EXTENSION pgaudit; CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 0 n; GRANT ALL ON t TO app;
          ALTER ROLE app SET pgaudit.log = 'read, role'; ALTER ROLE app SET pgaudit.log_rows = on");
     let script = r"\connect - app
@@ -38,7 +38,7 @@ fn a_user_can_neither_see_nor_avoid_the_log() {
         TABLE t \; ALTER ROLE app PASSWORD 'hidden'; SELECT 1 / n FROM t; COPY t TO stdout;";
     let seen = script_output(server.port, script);
     assert!(seen.matches("permission denied").count() == 2 && !seen.contains("AUDIT"), "{seen}");
-    let log = Server::log(&server.dir);
+    let log = Server::read_log(&server.dir);
     assert_eq!(
         Vec::from_iter(log.lines().filter_map(|line| Some(line.split_once("LOG:  AUDIT: ")?.1))),
         [
@@ -53,8 +53,8 @@ fn a_user_can_neither_see_nor_avoid_the_log() {
 
 #[test]
 fn a_portal_is_logged_once_however_it_is_fetched() {
-    let server = redoubt(15);
-    let mut client = RawClient::session(server.port);
+    let server = start_redoubt(15);
+    let mut client = RawClient::open_session(server.port);
     client.query("SET pgaudit.log = 'read'");
     client.send(b'P', b"\0VALUES (1), (2), (3)\0\0\0");
     for portal in ["", "named"] {
@@ -65,19 +65,19 @@ fn a_portal_is_logged_once_however_it_is_fetched() {
     }
     client.send(b'S', b"");
     assert_eq!(client.read_until_ready().iter().filter(|message| message.kind == b'D').count(), 4);
-    assert_eq!(Server::log(&server.dir).matches("READ,SELECT,,,\"VALUES").count(), 2);
+    assert_eq!(Server::read_log(&server.dir).matches("READ,SELECT,,,\"VALUES").count(), 2);
 }
 
 #[test]
 fn the_actions_of_foreign_keys_are_logged() {
-    let server = redoubt(15);
+    let server = start_redoubt(15);
     server.psql(
         "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1), (2);
          CREATE TABLE child (id int REFERENCES parent ON DELETE CASCADE ON UPDATE SET NULL); INSERT INTO child TABLE parent;
          CREATE ROLE auditor; GRANT UPDATE, DELETE ON child TO auditor; SET pgaudit.role = auditor;
          DELETE FROM parent WHERE id = 1; UPDATE parent SET id = 3",
     );
-    let log = Server::log(&server.dir);
+    let log = Server::read_log(&server.dir);
     for entry in
         ["OBJECT,1,1,WRITE,DELETE,TABLE,public.child,", "OBJECT,2,1,WRITE,UPDATE,TABLE,public.child,"]
     {

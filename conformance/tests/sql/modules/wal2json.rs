@@ -1,10 +1,10 @@
 //! Tests `wal2json` by decoding random changes with random options.
 
-use super::{assert_same_lines, postgres, redoubt, script_output};
-use redoubt_conformance::raw_client::{RawClient, startup};
+use super::{assert_same_lines, script_output, start_postgres, start_redoubt};
+use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use redoubt_conformance::{SeededRng, Server};
 
-const SET_UP: &str = r#"CREATE SCHEMA "o s"; CREATE TYPE "Mood" AS ENUM ('low', 'high'); CREATE SCHEMA lib; CREATE TYPE lib.pair AS (a int, b text);
+const SET_UP_SQL: &str = r#"CREATE SCHEMA "o s"; CREATE TYPE "Mood" AS ENUM ('low', 'high'); CREATE SCHEMA lib; CREATE TYPE lib.pair AS (a int, b text);
     CREATE DOMAIN price AS numeric(6, 2); CREATE DOMAIN fee AS price; CREATE DOMAIN flag AS bool; CREATE DOMAIN key AS int;
     CREATE TABLE keyed (id serial PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
     CREATE TABLE "o s"."a.b,*" (k varchar(5) DEFAULT 'k', id key, PRIMARY KEY (id, k));
@@ -18,7 +18,8 @@ const SET_UP: &str = r#"CREATE SCHEMA "o s"; CREATE TYPE "Mood" AS ENUM ('low', 
     SELECT FROM pg_create_logical_replication_slot('s', 'wal2json');
     SELECT FROM pg_logical_emit_message(false, 'p', 'at once');
 "#;
-const TABLES: [&str; 7] = ["keyed", r#""o s"."a.b,*""#, "whole", "indexed", "silent", "keyless", "parted"];
+const TABLE_NAMES: [&str; 7] =
+    ["keyed", r#""o s"."a.b,*""#, "whole", "indexed", "silent", "keyless", "parted"];
 const TYPES: &[(&str, &[&str])] = &[
     ("int8", &["-9223372036854775808", "0"]),
     ("float8", &["1e300", "NaN", "-Infinity"]),
@@ -68,76 +69,75 @@ const INVALID_OPTIONS: &[&str] = &[
 ];
 /// A pattern for the values that differ between servers: transaction IDs, commit times, LSNs and the OIDs of
 /// user-defined types.
-const VARYING_VALUES: &str =
+const VARYING_VALUES_PATTERN: &str =
     r#"(?<="xid": ?)\d+|(?<="timestamp": ?")[-\d :.+]+|(?<=lsn": ?")[\dA-F]+/[\dA-F]+|\m\d{5}\M"#;
 
 #[test]
 fn random_changes_decode_the_same_as_with_debians_plugin() {
-    let Some(postgres) = postgres() else { return };
-    let mut dice = SeededRng::new(std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
-    let mut script = SET_UP.to_owned() + &random_changes(&mut dice);
+    let Some(postgres) = start_postgres() else { return };
+    let mut rng = SeededRng::new(std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let mut script = SET_UP_SQL.to_owned() + &random_changes(&mut rng);
     for options in
-        (0..40).map(|_| random_options(&mut dice)).chain(INVALID_OPTIONS.iter().map(ToString::to_string))
+        (0..40).map(|_| random_options(&mut rng)).chain(INVALID_OPTIONS.iter().map(ToString::to_string))
     {
         script += &format!(
-            "SELECT regexp_replace(data, '{VARYING_VALUES}', '_', 'g') FROM pg_logical_slot_peek_changes('s', NULL, NULL, {options});\n"
+            "SELECT regexp_replace(data, '{VARYING_VALUES_PATTERN}', '_', 'g') FROM pg_logical_slot_peek_changes('s', NULL, NULL, {options});\n"
         );
     }
     let theirs = script_output(postgres.port, &script);
     assert_eq!(theirs.matches("ERROR").count(), INVALID_OPTIONS.len(), "{theirs:.2000}");
     for major in [15, 18] {
-        assert_same_lines(&script_output(redoubt(major).port, &script), &theirs);
+        assert_same_lines(&script_output(start_redoubt(major).port, &script), &theirs);
     }
 }
 
 /// Generates a script of random changes. Every transaction inserts a row, because Redoubt does not send empty
 /// transactions.
-fn random_changes(dice: &mut SeededRng) -> String {
+fn random_changes(rng: &mut SeededRng) -> String {
     let mut script = String::new();
     for (id, (type_name, values)) in TYPES.iter().cycle().take(TYPES.len() * 2).enumerate() {
-        let (table, origin) = (dice.pick(&TABLES), dice.below(8));
+        let (table, origin) = (rng.pick(&TABLE_NAMES), rng.below(8));
         let has_origin = matches!(origin, 1 | 2);
         script
             .extend(has_origin.then(|| format!("SELECT pg_replication_origin_session_setup('o{origin}');")));
         script += &format!(
             "BEGIN; ALTER TABLE {table} ADD c{id} {type_name}; INSERT INTO {table} (id, c{id}) VALUES ({id}, '{}');",
-            dice.pick(values)
+            rng.pick(values)
         );
         let row = format!("WHERE id = (SELECT max(id) FROM {table})");
-        for _ in 0..dice.below(4) {
-            script += &match dice.below(8) {
-                0 | 1 => format!("UPDATE {table} SET c{id} = '{}' {row};", dice.pick(values)),
+        for _ in 0..rng.below(4) {
+            script += &match rng.below(8) {
+                0 | 1 => format!("UPDATE {table} SET c{id} = '{}' {row};", rng.pick(values)),
                 2 | 3 => format!("UPDATE {table} SET id = -id {row};"),
                 4 => format!("DELETE FROM {table} {row};"),
                 5 => format!("SAVEPOINT p; DELETE FROM {table}; ROLLBACK TO p;"),
                 6 => format!("TRUNCATE {table}, keyless;"),
-                _ => format!(
-                    "SELECT FROM pg_logical_emit_message(true, '{}', 'a\"b');",
-                    dice.pick(&["p", "q"])
-                ),
+                _ => {
+                    format!("SELECT FROM pg_logical_emit_message(true, '{}', 'a\"b');", rng.pick(&["p", "q"]))
+                }
             };
         }
-        script.extend(dice.chance(50).then(|| format!("ALTER TABLE {table} DROP c{id};")));
-        script += if dice.chance(10) { "ROLLBACK;\n" } else { "COMMIT;\n" };
+        script.extend(rng.chance(50).then(|| format!("ALTER TABLE {table} DROP c{id};")));
+        script += if rng.chance(10) { "ROLLBACK;\n" } else { "COMMIT;\n" };
         script.extend(has_origin.then_some("SELECT pg_replication_origin_session_reset();\n"));
     }
     script
 }
 
-fn random_options(dice: &mut SeededRng) -> String {
-    let mut options = format!("'format-version', '{}'", 1 + dice.below(2));
+fn random_options(rng: &mut SeededRng) -> String {
+    let mut options = format!("'format-version', '{}'", 1 + rng.below(2));
     for name in BOOLEAN_OPTIONS.split(' ') {
-        options.extend(dice.chance(70).then(|| format!(", '{name}', '{}'", dice.chance(65))));
+        options.extend(rng.chance(70).then(|| format!(", '{name}', '{}'", rng.chance(65))));
     }
     for (name, values) in LIST_OPTIONS {
-        options.extend(dice.chance(20).then(|| format!(", '{name}', '{}'", dice.pick(values))));
+        options.extend(rng.chance(20).then(|| format!(", '{name}', '{}'", rng.pick(values))));
     }
     options
 }
 
 #[test]
 fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
-    let server = redoubt(15);
+    let server = start_redoubt(15);
     // The session has already decoded this table for another plugin.
     let script = r#"CREATE TABLE t (n float8 PRIMARY KEY, v text DEFAULT '"');
         SELECT FROM pg_create_logical_replication_slot('other', 'test_decoding'); INSERT INTO t VALUES (1);
@@ -146,7 +146,7 @@ fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
     let server =
         Server::start_with(&server.kill(), redoubt_conformance::unused_port(), &["-cwal_level=logical"]);
     let mut client = RawClient::connect(server.port);
-    client.send_bytes(&startup(b"user\0postgres\0replication\0database\0\0"));
+    client.send_bytes(&encode_startup(b"user\0postgres\0replication\0database\0\0"));
     client.read_until_ready();
     client.send(b'Q', b"START_REPLICATION SLOT s LOGICAL 0/0 (\"include-default\", \"numeric-data-types-as-string\" 'on')\0");
     let mut messages = std::iter::from_fn(|| client.receive()).take_while(|message| message.kind != b'E');
@@ -163,7 +163,7 @@ fn the_time_of_a_commit_is_in_iso_style_under_any_datestyle() {
         INSERT INTO t VALUES ('2020-02-03'); SET datestyle = german; SET timezone = 'Asia/Tokyo';
         SELECT bool_or(data ~ '\d{4}-\d\d-\d\d [\d:.]+\+09'), bool_or(data LIKE '%03.02.2020%')
         FROM pg_replication_slots, pg_logical_slot_get_changes(slot_name, NULL, NULL, 'include-timestamp', 'on') GROUP BY plugin;";
-    assert_eq!(script_output(redoubt(15).port, script).trim(), "t|t\nt|t");
+    assert_eq!(script_output(start_redoubt(15).port, script).trim(), "t|t\nt|t");
 }
 
 #[test]
@@ -195,9 +195,12 @@ INSERT: id[integer]:2 v[text]:'dd
 DELETE: id[integer]:2 v[text]:'dd
 INSERT: id[integer]:2 v[text]:'e'
 UUU"#;
-    assert_same_lines(script_output(redoubt(15).port, script).trim(), expected);
+    assert_same_lines(script_output(start_redoubt(15).port, script).trim(), expected);
     // From version 17 on, the initial rows of a materialized view are not decoded.
     let refreshed =
         expected.lines().filter(|line| !["\"a\"", "\"b\"", "'a'", "'b'"].iter().any(|v| line.contains(v)));
-    assert_same_lines(script_output(redoubt(18).port, script).trim(), &Vec::from_iter(refreshed).join("\n"));
+    assert_same_lines(
+        script_output(start_redoubt(18).port, script).trim(),
+        &Vec::from_iter(refreshed).join("\n"),
+    );
 }

@@ -32,7 +32,7 @@ impl BTree {
             return Ok(0);
         };
         self.pool().throttle()?;
-        let found = self.find(&floor, 0)?;
+        let found = self.find_node(&floor, 0)?;
         let mut mtr = self.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(&found.pin);
         let mut count = 0;
@@ -40,7 +40,7 @@ impl BTree {
             let Ok(node) = Node::new(mtr.page(page)) else { break };
             if mtr.ops_bytes() + entry.mtr_bytes() > 2 * PAGE_BYTES
                 || entry.full_key() < &floor[..]
-                || node.is_left_of(entry.full_key())
+                || node.is_left_of_key(entry.full_key())
                 || unique && may_contain_key(node, key)
             {
                 break;
@@ -60,5 +60,5 @@ impl BTree {
 /// Whether the leaf `node` has an entry with `key`, or its right sibling might have one.
 fn may_contain_key(node: Node<'_>, key: &[u8]) -> bool {
     let slot = node.lower_bound(key);
-    slot < node.end() && node.leaf_key(slot).starts_with(key) || key_may_continue_right(node, key)
+    slot < node.end_slot() && node.leaf_key(slot).starts_with(key) || key_may_continue_right(node, key)
 }

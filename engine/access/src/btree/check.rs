@@ -11,17 +11,17 @@ use redoubt_page::{Page, PageId};
 
 use crate::Direction;
 use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node};
-use crate::btree::{BTree, KeyRange, TID_BYTES, corrupted};
+use crate::btree::{BTree, KeyRange, TID_BYTES, corruption_error};
 use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::Tid;
 
 /// The optional checks to run, in addition to checking each node on its own and against its left sibling.
 #[derive(Clone, Copy, Debug)]
-pub struct TreeCheck {
+pub struct TreeCheckOptions {
     /// Check that each inner node points to exactly its children, with the correct bounds.
-    pub parents: bool,
+    pub check_parents: bool,
     /// Check that a search from the root finds each item.
-    pub descents: bool,
+    pub check_root_descent: bool,
 }
 
 struct NodeCopy {
@@ -36,7 +36,7 @@ impl BTree {
     /// Same as [`BTree::verify`].
     pub fn check(&self) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
-        self.verify(TreeCheck { parents: true, descents: false }, &mut |key, tid| {
+        self.verify(TreeCheckOptions { check_parents: true, check_root_descent: false }, &mut |key, tid| {
             entries.push((key.to_vec(), tid))
         })?;
         Ok(entries)
@@ -46,7 +46,7 @@ impl BTree {
     ///
     /// # Errors
     /// `XX002` for the first inconsistency found, or an error from the volume.
-    pub fn verify(&self, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
+    pub fn verify(&self, check: TreeCheckOptions, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
         let (mut first, top) = self.reload_root()?;
         let mut ahead = ReadAhead::default();
         for level in (0..=top).rev() {
@@ -59,15 +59,15 @@ impl BTree {
                     self.ignore_error_if_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
                 }
                 if level == 0 {
-                    self.read_leaves_ahead(node, &mut ahead);
+                    self.prefetch_following_leaves(node, &mut ahead);
                     self.check_leaf(&copied, check, visit)?;
-                } else if check.parents {
+                } else if check.check_parents {
                     self.check_children(&copied, &mut ahead)?;
                 }
                 if steps == 0 {
                     first = node.child(FIRST_SLOT);
                 }
-                block = node.right();
+                block = node.right_link();
                 if block == NO_SIBLING {
                     break;
                 }
@@ -87,15 +87,16 @@ impl BTree {
             root: self.reload_root()?,
             ..RelationPageStats::default()
         };
-        visit_blocks(&self.space, &self.main, 1..census.blocks, Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, 1..census.blocks, Access::Once, |block, page| {
             match Node::new(page)? {
                 node if node.is_deleted() || node.is_free() => census.deleted_pages += 1,
                 node if node.level() > 0 => census.inner_pages += 1,
                 node => {
-                    census.add_leaf(page, (FIRST_SLOT..node.end()).map(|slot| node.item(slot)));
-                    census.entries += node.leaf_items(FIRST_SLOT).flat_map(|item| item.tids()).count() as u64;
+                    census.add_leaf(page, (FIRST_SLOT..node.end_slot()).map(|slot| node.item(slot)));
+                    census.entry_count +=
+                        node.leaf_items(FIRST_SLOT).flat_map(|item| item.tids()).count() as u64;
                     census.leaves_out_of_order +=
-                        u64::from(node.right() != NO_SIBLING && node.right() < block);
+                        u64::from(node.right_link() != NO_SIBLING && node.right_link() < block);
                 }
             }
             Ok(())
@@ -106,42 +107,42 @@ impl BTree {
     /// Copies and validates a node. `steps` is the number of right links followed so far, used to detect cycles.
     fn copy_node(&self, block: BlockNo, steps: BlockNo) -> PgResult<NodeCopy> {
         interrupts::check()?;
-        let mut page = Page::absent(PageId::new(0));
+        let mut page = Page::never_written(PageId::new(0));
         page.copy_from(&self.pin(block)?.read());
         if page.validate().is_err() {
-            return Err(corrupted(&page, "its slots are malformed"));
+            return Err(corruption_error(&page, "its slots are malformed"));
         }
         if steps > self.nblocks() {
-            return Err(corrupted(&page, "right links form a cycle"));
+            return Err(corruption_error(&page, "right links form a cycle"));
         }
         Ok(NodeCopy { block, page })
     }
 
-    fn read_leaves_ahead(&self, leaf: Node<'_>, ahead: &mut ReadAhead) {
-        if let (window @ 1.., Some(high)) = (ahead.step(self.pool()), leaf.high_key()) {
-            let leaves = self.leaves_from(high, &KeyRange::all(), Direction::Forward);
-            ahead.end_window_after(leaves.len());
-            self.space.read_ahead(&self.main, leaves.into_iter().take(window), Access::Normal);
+    fn prefetch_following_leaves(&self, leaf: Node<'_>, ahead: &mut ReadAhead) {
+        if let (window @ 1.., Some(high)) = (ahead.next_prefetch_count(self.pool()), leaf.high_key()) {
+            let leaves = self.upcoming_leaves(high, &KeyRange::all(), Direction::Forward);
+            ahead.shorten_window(leaves.len());
+            self.space.read_ahead(&self.main_fork, leaves.into_iter().take(window), Access::Normal);
         }
     }
 
-    fn ignore_error_if_changed(&self, witnesses: &[&NodeCopy], verdict: PgResult<()>) -> PgResult<()> {
-        for witness in witnesses.iter().filter(|_| verdict.is_err()) {
+    fn ignore_error_if_changed(&self, copies: &[&NodeCopy], result: PgResult<()>) -> PgResult<()> {
+        for witness in copies.iter().filter(|_| result.is_err()) {
             if self.pin(witness.block)?.read().lsn() != witness.page.lsn() {
                 return Ok(());
             }
         }
-        verdict
+        result
     }
 
     fn check_sibling(&self, left: &Page, page: &Page) -> PgResult<()> {
         let (low, node) = (Node::new(left)?.high_key().unwrap_or_default(), Node::new(page)?);
         // Replay may have applied only part of the deletion.
         if node.is_deleted() && !self.pool().is_replaying() {
-            return Err(corrupted(page, "it is deleted, and its left sibling leads to it"));
+            return Err(corruption_error(page, "it is deleted, and its left sibling leads to it"));
         }
         if node.high_key().is_some_and(|high| high <= low) {
-            return Err(corrupted(page, "its high key is not above its left sibling's"));
+            return Err(corruption_error(page, "its high key is not above its left sibling's"));
         }
         check_order(page, node, low)
     }
@@ -149,20 +150,20 @@ impl BTree {
     fn check_leaf(
         &self,
         leaf: &NodeCopy,
-        check: TreeCheck,
+        check: TreeCheckOptions,
         visit: &mut dyn FnMut(&[u8], Tid),
     ) -> PgResult<()> {
         let node = Node::new(&leaf.page)?;
-        for slot in FIRST_SLOT..node.end() {
+        for slot in FIRST_SLOT..node.end_slot() {
             let item = node.leaf_item(slot);
             let tids: Vec<Tid> = item.tids().collect();
             if item.with_tids(&tids).as_deref() != Some(node.item(slot)) {
-                return Err(corrupted(&leaf.page, "a posting list is malformed"));
+                return Err(corruption_error(&leaf.page, "a posting list is malformed"));
             }
-            if check.descents && self.find(node.leaf_key(slot), 0)?.block != leaf.block {
+            if check.check_root_descent && self.find_node(node.leaf_key(slot), 0)?.block != leaf.block {
                 self.ignore_error_if_changed(
                     &[leaf],
-                    Err(corrupted(&leaf.page, "a search from the root misses an entry")),
+                    Err(corruption_error(&leaf.page, "a search from the root misses an entry")),
                 )?;
             }
             tids.into_iter().for_each(|tid| visit(item.key, tid));
@@ -174,29 +175,30 @@ impl BTree {
     /// are not in the parent yet count as part of that child.
     fn check_children(&self, parent: &NodeCopy, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
-        let sibling = (node.right() != NO_SIBLING).then(|| self.copy_node(node.right(), 0)).transpose()?;
+        let sibling =
+            (node.right_link() != NO_SIBLING).then(|| self.copy_node(node.right_link(), 0)).transpose()?;
         let witnesses = [parent, sibling.as_ref().unwrap_or(parent)];
-        for slot in FIRST_SLOT..node.end() {
-            if let window @ 1.. = ahead.step(self.pool()) {
-                ahead.end_window_after(usize::from(node.end() - slot));
-                let children = (slot..node.end()).take(window).map(|slot| node.child(slot));
-                self.space.read_ahead(&self.main, children, Access::Normal);
+        for slot in FIRST_SLOT..node.end_slot() {
+            if let window @ 1.. = ahead.next_prefetch_count(self.pool()) {
+                ahead.shorten_window(usize::from(node.end_slot() - slot));
+                let children = (slot..node.end_slot()).take(window).map(|slot| node.child(slot));
+                self.space.read_ahead(&self.main_fork, children, Access::Normal);
             }
             let expected = match &sibling {
-                _ if slot + 1 < node.end() => (Some(node.bound(slot + 1)), node.child(slot + 1)),
+                _ if slot + 1 < node.end_slot() => (Some(node.child_bound(slot + 1)), node.child(slot + 1)),
                 Some(sibling) => (node.high_key(), Node::new(&sibling.page)?.child(FIRST_SLOT)),
                 None => (None, NO_SIBLING),
             };
             let (mut child, mut steps) = (self.copy_node(node.child(slot), 0)?, 0);
             while Node::new(&child.page)?.has_incomplete_split() {
                 steps += 1;
-                child = self.copy_node(Node::new(&child.page)?.right(), steps)?;
+                child = self.copy_node(Node::new(&child.page)?.right_link(), steps)?;
             }
             let last = Node::new(&child.page)?;
-            if last.is_deleted() || (last.high_key(), last.right()) != expected {
+            if last.is_deleted() || (last.high_key(), last.right_link()) != expected {
                 self.ignore_error_if_changed(
                     &witnesses,
-                    Err(corrupted(&child.page, "its parent level lists different children")),
+                    Err(corruption_error(&child.page, "its parent level lists different children")),
                 )?;
             }
         }
@@ -206,10 +208,10 @@ impl BTree {
 
 fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
     if node.level() != level || node.is_free() || node.is_deleted() && node.len() > 0 {
-        return Err(corrupted(page, "it does not belong to its level"));
+        return Err(corruption_error(page, "it does not belong to its level"));
     }
-    if node.high_key().is_none() != (node.right() == NO_SIBLING) {
-        return Err(corrupted(page, "it has only one of a high key and a right sibling"));
+    if node.high_key().is_none() != (node.right_link() == NO_SIBLING) {
+        return Err(corruption_error(page, "it has only one of a high key and a right sibling"));
     }
     check_order(page, node, &[])
 }
@@ -217,23 +219,23 @@ fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
 /// Checks that the keys ascend, and are at or above `low` and below the high key.
 fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
     let mut last: Option<Vec<u8>> = None;
-    for slot in FIRST_SLOT..node.end() {
-        let key = if node.level() == 0 { node.leaf_key(slot) } else { node.bound(slot) };
+    for slot in FIRST_SLOT..node.end_slot() {
+        let key = if node.level() == 0 { node.leaf_key(slot) } else { node.child_bound(slot) };
         let is_first_bound = node.level() > 0 && slot == FIRST_SLOT;
         if node.level() == 0 && key.len() < TID_BYTES {
-            return Err(corrupted(page, "an entry without a TID"));
+            return Err(corruption_error(page, "an entry without a TID"));
         }
         if last.is_some_and(|last| &last[..] >= key) {
-            return Err(corrupted(page, "entries are out of order"));
+            return Err(corruption_error(page, "entries are out of order"));
         }
         let end = if node.level() == 0 { node.leaf_item(slot).last_full_key() } else { key.to_vec() };
         if key < low && !is_first_bound || node.high_key().is_some_and(|high| &end[..] >= high) {
-            return Err(corrupted(page, "an entry lies outside the node's bounds"));
+            return Err(corruption_error(page, "an entry lies outside the node's bounds"));
         }
         last = Some(end);
     }
     if node.level() > 0 && node.len() == 0 {
-        return Err(corrupted(page, "an inner node without children"));
+        return Err(corruption_error(page, "an inner node without children"));
     }
     Ok(())
 }

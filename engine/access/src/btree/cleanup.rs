@@ -8,21 +8,21 @@ use redoubt_page::{Op, PAGE_BYTES};
 
 use crate::btree::BTree;
 use crate::btree::descend::FoundNode;
-use crate::btree::item::{LeafItem, ListBuilder};
+use crate::btree::item::{LeafItem, PostingListBuilder};
 use crate::btree::node::{FIRST_SLOT, Node};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
 /// The MTR space needed to replace or delete every item of a leaf.
-pub(super) const EDIT_BYTES: usize = 2 * PAGE_BYTES;
+pub(super) const LEAF_EDIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 /// The minimum number of possibly dead index entries for which it is worth checking their heap rows and modifying their
 /// leaf.
 pub(super) const MIN_DEAD_CANDIDATES: usize = 8;
 /// The free space that cleanup must leave on a full leaf, beyond the space for the new entry. With less, the leaf is
 /// split, since it would soon be full again.
-const SPARE_BYTES: usize = 256;
+const MIN_EXTRA_FREE_BYTES: usize = 256;
 /// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
-const SAMPLES: usize = 8;
+const SAMPLE_ROWS_PER_CLASS: usize = 8;
 
 /// The classes of leaf items. The rows of each class are sampled and checked for liveness separately.
 #[derive(Clone, Copy, PartialEq)]
@@ -53,13 +53,13 @@ impl ItemClass {
 pub(super) struct VacuumCycle(u64);
 
 /// Changes to a leaf's items, in ascending slot order: the new bytes of each item, or `None` to delete it.
-pub(super) type Edits = Vec<(u16, Option<Vec<u8>>)>;
+pub(super) type LeafEdits = Vec<(u16, Option<Vec<u8>>)>;
 
 impl BTree {
     /// Sets whether new posting lists are created (the index's `deduplicate_items` option).
     pub fn set_deduplication(&self, is_on: bool) {
-        if self.deduplicates.load(Ordering::Relaxed) != is_on {
-            self.deduplicates.store(is_on, Ordering::Relaxed);
+        if self.is_deduplication_on.load(Ordering::Relaxed) != is_on {
+            self.is_deduplication_on.store(is_on, Ordering::Relaxed);
         }
     }
 
@@ -80,7 +80,7 @@ impl BTree {
         key: &[u8],
         bytes: usize,
     ) -> PgResult<()> {
-        let wanted = bytes + SPARE_BYTES;
+        let wanted = bytes + MIN_EXTRA_FREE_BYTES;
         let has_room = || leaf.pin.read().fits(wanted);
         let mut samples = sample_rows(leaf)?;
         let has_duplicates = ItemClass::ALL
@@ -96,7 +96,7 @@ impl BTree {
                 samples = sample_rows(leaf)?;
             }
         }
-        if has_duplicates && !has_room() && self.deduplicates.load(Ordering::Relaxed) {
+        if has_duplicates && !has_room() && self.is_deduplication_on.load(Ordering::Relaxed) {
             self.edit_leaf(leaf, deduplication_edits)?;
         }
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
@@ -126,7 +126,7 @@ impl BTree {
 
     /// Checks which of `rows` are dead, and deletes their entries from the leaf that `key` belongs to. Deletes the leaf
     /// if it becomes empty. Returns false, without deleting, if too few rows are dead or redo cannot be written now.
-    pub(super) fn delete_dead(
+    pub(super) fn delete_dead_entries(
         &self,
         heap: &Heap,
         key: &[u8],
@@ -141,12 +141,12 @@ impl BTree {
         // Read-only queries also get here, and must not block when the log is full.
         if rows.len() < enough
             || self.pool().is_throttled()
-            || !matches!(self.pool().volume().try_reserve(4, 2 * EDIT_BYTES as u32), Ok(Some(_)))
+            || !matches!(self.pool().volume().try_reserve(4, 2 * LEAF_EDIT_MTR_BYTES as u32), Ok(Some(_)))
         {
             return Ok(false);
         }
         let _deferred = redoubt_buffer::DeferredThrottle::begin();
-        let leaf = self.find(key, 0)?;
+        let leaf = self.find_node(key, 0)?;
         self.delete_rows(&leaf, &rows, cycle, |_| true)?;
         let is_empty = Node::new(&leaf.pin.read())?.len() == 0;
         if is_empty && let Some(alone) = self.leaf_deletion.try_lock() {
@@ -161,24 +161,28 @@ impl BTree {
         leaf: &FoundNode,
         dead: &[Tid],
         cycle: VacuumCycle,
-        is_concerned: impl Fn(LeafItem<'_>) -> bool,
+        item_filter: impl Fn(LeafItem<'_>) -> bool,
     ) -> PgResult<()> {
         let Some(first) = dead.first() else { return Ok(()) };
         self.edit_leaf(leaf, |node| match self.vacuum_cycle() == cycle {
-            true => removal_edits(node, is_concerned, &mut |tid| {
-                tid >= *first && dead.binary_search(&tid).is_ok()
-            }),
-            false => Edits::new(),
+            true => {
+                removal_edits(node, item_filter, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok())
+            }
+            false => LeafEdits::new(),
         })
     }
 
     /// Latches a leaf, calls `plan` to compute edits to its items, and applies them under the same latch. In total, the
     /// new items must not be larger than the old ones.
-    pub(super) fn edit_leaf(&self, leaf: &FoundNode, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
-        let mut mtr = self.pool().begin_mtr(1, EDIT_BYTES)?;
+    pub(super) fn edit_leaf(
+        &self,
+        leaf: &FoundNode,
+        plan: impl FnOnce(Node<'_>) -> LeafEdits,
+    ) -> PgResult<()> {
+        let mut mtr = self.pool().begin_mtr(1, LEAF_EDIT_MTR_BYTES)?;
         let page = mtr.latch(&leaf.pin);
         let edits = plan(Node::new(mtr.page(page))?);
-        apply(&mut mtr, page, &edits);
+        apply_edits(&mut mtr, page, &edits);
         mtr.commit();
         Ok(())
     }
@@ -188,15 +192,14 @@ impl BTree {
 /// once for each entry of those items.
 pub(super) fn removal_edits(
     node: Node<'_>,
-    is_concerned: impl Fn(LeafItem<'_>) -> bool,
+    item_filter: impl Fn(LeafItem<'_>) -> bool,
     is_dead: &mut dyn FnMut(Tid) -> bool,
-) -> Edits {
-    let (mut edits, mut tids) = (Edits::new(), Vec::new());
-    for (slot, item) in
-        (FIRST_SLOT..).zip(node.leaf_items(FIRST_SLOT)).filter(|(_, item)| is_concerned(*item))
+) -> LeafEdits {
+    let (mut edits, mut tids) = (LeafEdits::new(), Vec::new());
+    for (slot, item) in (FIRST_SLOT..).zip(node.leaf_items(FIRST_SLOT)).filter(|(_, item)| item_filter(*item))
     {
         if !item.is_list() {
-            if is_dead(item.first) {
+            if is_dead(item.first_tid) {
                 edits.push((slot, None));
             }
             continue;
@@ -213,13 +216,13 @@ pub(super) fn removal_edits(
 }
 
 /// Returns the edits that merge adjacent items into posting lists.
-fn deduplication_edits(node: Node<'_>) -> Edits {
-    let (mut edits, mut slot) = (Edits::new(), FIRST_SLOT);
-    while slot + 1 < node.end() {
+fn deduplication_edits(node: Node<'_>) -> LeafEdits {
+    let (mut edits, mut slot) = (LeafEdits::new(), FIRST_SLOT);
+    while slot + 1 < node.end_slot() {
         let (item, mut end) = (node.leaf_item(slot), slot + 1);
         if item.can_merge(node.leaf_item(end)) {
-            let mut list = ListBuilder::new(item);
-            while end < node.end() && list.try_merge(node.leaf_item(end)) {
+            let mut list = PostingListBuilder::new(item);
+            while end < node.end_slot() && list.try_merge(node.leaf_item(end)) {
                 end += 1;
             }
             edits.push((slot, Some(list.bytes)));
@@ -231,9 +234,9 @@ fn deduplication_edits(node: Node<'_>) -> Edits {
 }
 
 /// Applies edits to a leaf. Deletions come first, to free space for the items that grow.
-fn apply(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &Edits) {
+fn apply_edits(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &LeafEdits) {
     for (slot, _) in edits.iter().rev().filter(|(_, bytes)| bytes.is_none()) {
-        mtr.change(page, &Op::DeleteItem { slot: *slot, shift: true });
+        mtr.change(page, &Op::DeleteItem { slot: *slot, shifts_slots: true });
     }
     let mut deleted = 0;
     for (slot, bytes) in edits {
@@ -249,7 +252,7 @@ fn apply(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &Edits) {
 fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;
-    let mut slots = ItemClass::ALL.map(|_| Vec::with_capacity(usize::from(node.end())));
+    let mut slots = ItemClass::ALL.map(|_| Vec::with_capacity(usize::from(node.end_slot())));
     (FIRST_SLOT..).zip(classify_items(node)).for_each(|(slot, (class, _))| slots[class as usize].push(slot));
     Ok(slots.map(|slots| {
         let mut random = page.lsn().get();
@@ -261,7 +264,7 @@ fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
             let item = node.leaf_item(part[below(part.len())]);
             item.tids().nth(below(item.tids().count()))
         };
-        slots.chunks(slots.len().div_ceil(SAMPLES).max(1)).filter_map(pick).collect()
+        slots.chunks(slots.len().div_ceil(SAMPLE_ROWS_PER_CLASS).max(1)).filter_map(pick).collect()
     }))
 }
 

@@ -6,9 +6,9 @@ use redoubt_page::{Op, SLOT_BYTES};
 
 use crate::btree::descend::right_sibling;
 use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
-use crate::btree::long_keys::{HEAD_BYTES, LongKey, equality_key};
+use crate::btree::long_keys::{KEY_HEAD_BYTES, LongKey, equality_key};
 use crate::btree::node::Node;
-use crate::btree::{BTree, LeafHint, MAX_ENTRY_BYTES, corrupted, full_key};
+use crate::btree::{BTree, LeafHint, MAX_ENTRY_BYTES, corruption_error, write_full_key};
 use crate::cycle_detector::CycleDetector;
 use crate::heap::Heap;
 use crate::tuple::Tid;
@@ -35,14 +35,14 @@ pub struct NewEntry<'a> {
     pub payload: &'a [u8],
     /// The TID of the old row version that the caller has just replaced with the new one, or [`Tid::INVALID`]. A
     /// uniqueness check can skip the old version.
-    pub replaced: Tid,
+    pub replaced_tid: Tid,
 }
 
 impl<'a> NewEntry<'a> {
     /// Creates an index entry for a row version that does not replace an older version.
     #[inline]
     pub fn new(key: &'a [u8], tid: Tid, payload: &'a [u8]) -> Self {
-        Self { key, tid, payload, replaced: Tid::INVALID }
+        Self { key, tid, payload, replaced_tid: Tid::INVALID }
     }
 }
 
@@ -59,13 +59,13 @@ impl Entry {
     /// `54000` if it is longer than [`MAX_ENTRY_BYTES`].
     pub(super) fn new(key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<Self> {
         Self::check_size(key, payload)?;
-        Ok(Self { item: LeafItem::entry(key, tid, payload).to_bytes() })
+        Ok(Self { item: LeafItem::single_entry(key, tid, payload).to_bytes() })
     }
 
     pub(super) fn check_size(key: &[u8], payload: &[u8]) -> PgResult<()> {
         let bytes = key.len() + crate::btree::TID_BYTES + payload.len();
         // The head of a long key exceeds the limit by one byte. Two entries and a high key still fit on a node.
-        if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (HEAD_BYTES, 0) {
+        if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (KEY_HEAD_BYTES, 0) {
             let message = format!("index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -87,7 +87,7 @@ impl Entry {
 pub(super) enum LeafInsertResult {
     Done,
     /// The node has an incomplete split, which must be finished first.
-    FinishSplit,
+    IncompleteSplit,
     /// The leaf is full. The value is the number of free bytes that the insertion needs.
     Full(usize),
 }
@@ -124,7 +124,7 @@ impl BTree {
         hint: &mut LeafHint,
     ) -> PgResult<()> {
         match LongKey::new(new.key) {
-            Some(long) => self.insert_long(heap, long, new.tid),
+            Some(long) => self.insert_long_key(heap, long, new.tid),
             None => self.insert_entry(heap, new, hint),
         }
     }
@@ -143,7 +143,7 @@ impl BTree {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
             let page = mtr.latch(&found.pin);
             let node = Node::new(mtr.page(page))?;
-            if node.is_left_of(entry.full_key()) {
+            if node.is_left_of_key(entry.full_key()) {
                 let right = right_sibling(node, mtr.page(page))?;
                 drop(mtr);
                 found = self.step_right(right, &mut steps)?;
@@ -154,7 +154,7 @@ impl BTree {
                     mtr.commit();
                     return Ok(());
                 }
-                LeafInsertResult::FinishSplit => {
+                LeafInsertResult::IncompleteSplit => {
                     drop(mtr);
                     self.finish_split(found.block)?;
                 }
@@ -173,14 +173,14 @@ impl BTree {
     pub fn contains(&self, key: &[u8], tid: Tid) -> PgResult<bool> {
         let key = &*equality_key(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
-        full_key(key, tid, &mut full);
+        write_full_key(key, tid, &mut full);
         let mut steps = CycleDetector::default();
-        let mut pin = self.find(&full, 0)?.pin;
+        let mut pin = self.find_node(&full, 0)?.pin;
         loop {
             let right = {
                 let page = pin.read();
                 let node = Node::new(&page)?;
-                if !node.is_left_of(&full) {
+                if !node.is_left_of_key(&full) {
                     let item = node.leaf_items(node.seek(&full)).next();
                     return Ok(
                         item.is_some_and(|item| item.key == key && item.tids().any(|other| other == tid))
@@ -200,11 +200,11 @@ impl BTree {
         entry: &Entry,
     ) -> PgResult<LeafInsertResult> {
         let slot = Node::new(mtr.page(page))?.seek(entry.full_key());
-        self.try_insert_at(mtr, page, slot, entry)
+        self.try_insert_at_slot(mtr, page, slot, entry)
     }
 
     /// Like [`BTree::try_insert`], where `slot` is the result of [`Node::seek`] for the entry.
-    pub(super) fn try_insert_at(
+    pub(super) fn try_insert_at_slot(
         &self,
         mtr: &mut Mtr<'_>,
         page: LatchHandle,
@@ -213,15 +213,15 @@ impl BTree {
     ) -> PgResult<LeafInsertResult> {
         let node = Node::new(mtr.page(page))?;
         if node.has_incomplete_split() {
-            return Ok(LeafInsertResult::FinishSplit);
+            return Ok(LeafInsertResult::IncompleteSplit);
         }
-        if slot < node.end() && node.leaf_key(slot) <= entry.full_key() {
+        if slot < node.end_slot() && node.leaf_key(slot) <= entry.full_key() {
             return insert_into_list(mtr, page, slot, entry);
         }
         if !mtr.page(page).fits(entry.item.len()) {
             return Ok(LeafInsertResult::Full(entry.item.len()));
         }
-        mtr.change(page, &Op::InsertItem { slot, bytes: &entry.item, shift: true });
+        mtr.change(page, &Op::InsertItem { slot, bytes: &entry.item, shifts_slots: true });
         Ok(LeafInsertResult::Done)
     }
 }
@@ -236,14 +236,14 @@ fn insert_into_list(
     let old = Node::new(mtr.page(page))?.item(slot);
     let (list, new) = (LeafItem::new(old), LeafItem::new(&entry.item));
     let mut tids: Vec<Tid> = list.tids().collect();
-    let Err(at) = tids.binary_search(&new.first) else {
-        return Err(corrupted(mtr.page(page), "it has an entry for that row already"));
+    let Err(at) = tids.binary_search(&new.first_tid) else {
+        return Err(corruption_error(mtr.page(page), "it has an entry for that row already"));
     };
     if list.key != new.key || old.len() > MAX_LIST_BYTES {
-        return Err(corrupted(mtr.page(page), "a posting list is malformed"));
+        return Err(corruption_error(mtr.page(page), "a posting list is malformed"));
     }
     let items = if list.can_merge(new) {
-        tids.insert(at, new.first);
+        tids.insert(at, new.first_tid);
         [list.with_tids(&tids), None, None]
     } else {
         [list.with_tids(&tids[..at]), Some(entry.item.clone()), list.with_tids(&tids[at..])]
@@ -254,9 +254,9 @@ fn insert_into_list(
     if !mtr.page(page).fits(growth) {
         return Ok(LeafInsertResult::Full(growth));
     }
-    mtr.change(page, &Op::DeleteItem { slot, shift: true });
+    mtr.change(page, &Op::DeleteItem { slot, shifts_slots: true });
     for (slot, bytes) in (slot..).zip(items.iter().flatten()) {
-        mtr.change(page, &Op::InsertItem { slot, bytes, shift: true });
+        mtr.change(page, &Op::InsertItem { slot, bytes, shifts_slots: true });
     }
     Ok(LeafInsertResult::Done)
 }

@@ -18,71 +18,72 @@ use crate::tuple::Tid;
 pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
 /// The size limit for the delta-encoded TIDs of a posting list with a short key. An insertion into a list logs the
 /// whole list, so lists are kept short.
-const DELTAS_BYTES: usize = 256;
+const MAX_DELTAS_BYTES: usize = 256;
 /// The maximum number of bytes by which an item grows when a TID is appended: one delta-encoded TID, plus the encoded
 /// payload length if the item becomes a posting list.
-const GROWTH_BYTES: usize = 8 + 2;
-const IS_LIST: u16 = 0x8000;
+const MAX_BYTES_PER_ADDED_TID: usize = 8 + 2;
+const POSTING_LIST_FLAG: u16 = 0x8000;
 
 /// A parsed leaf item.
 #[derive(Clone, Copy)]
 pub(super) struct LeafItem<'a> {
     pub(super) key: &'a [u8],
-    pub(super) first: Tid,
+    pub(super) first_tid: Tid,
     pub(super) payload: &'a [u8],
-    deltas: &'a [u8],
+    tid_deltas: &'a [u8],
 }
 
 impl<'a> LeafItem<'a> {
-    pub(super) fn entry(key: &'a [u8], first: Tid, payload: &'a [u8]) -> Self {
-        Self { key, first, payload, deltas: &[] }
+    pub(super) fn single_entry(key: &'a [u8], first_tid: Tid, payload: &'a [u8]) -> Self {
+        Self { key, first_tid, payload, tid_deltas: &[] }
     }
 
     /// Parses an item. Corrupt bytes yield an item with an invalid TID.
     #[inline]
     pub(super) fn new(item: &'a [u8]) -> Self {
-        Self::parse(item).unwrap_or(Self::entry(&[], Tid::INVALID, &[]))
+        Self::parse(item).unwrap_or(Self::single_entry(&[], Tid::INVALID, &[]))
     }
 
     #[inline]
     pub(super) fn parse(item: &'a [u8]) -> Option<Self> {
         let (header, rest) = item.split_first_chunk()?;
         let header = u16::from_le_bytes(*header);
-        let (full, mut rest) = rest.split_at_checked(usize::from(header & !IS_LIST))?;
+        let (full, mut rest) = rest.split_at_checked(usize::from(header & !POSTING_LIST_FLAG))?;
         let key = &full[..full.len().checked_sub(TID_BYTES)?];
-        let payload_bytes = if header & IS_LIST == 0 { rest.len() } else { take_varint(&mut rest)? as usize };
-        let (payload, deltas) = rest.split_at_checked(payload_bytes)?;
-        Some(Self { key, first: tid_from_full_key(full), payload, deltas })
+        let payload_bytes =
+            if header & POSTING_LIST_FLAG == 0 { rest.len() } else { take_varint(&mut rest)? as usize };
+        let (payload, tid_deltas) = rest.split_at_checked(payload_bytes)?;
+        Some(Self { key, first_tid: tid_from_full_key(full), payload, tid_deltas })
     }
 
     pub(super) fn is_list(self) -> bool {
-        !self.deltas.is_empty()
+        !self.tid_deltas.is_empty()
     }
 
     /// Whether the item has more than about a dozen TIDs, estimated without decoding them.
     pub(super) fn is_long_list(self) -> bool {
         const SHORT_LIST_BYTES: usize = 24;
-        self.deltas.len() > SHORT_LIST_BYTES
+        self.tid_deltas.len() > SHORT_LIST_BYTES
     }
 
     /// Returns the item's TIDs in ascending order.
     #[inline]
     pub(super) fn tids(self) -> impl Iterator<Item = Tid> {
-        let mut deltas = self.deltas;
-        std::iter::successors(Some(self.first), move |last| take_delta(&mut deltas, *last))
+        let mut deltas = self.tid_deltas;
+        std::iter::successors(Some(self.first_tid), move |last| take_delta(&mut deltas, *last))
     }
 
-    pub(super) fn last(self) -> Tid {
-        self.tids().last().unwrap_or(self.first)
+    pub(super) fn last_tid(self) -> Tid {
+        self.tids().last().unwrap_or(self.first_tid)
     }
 
     /// Returns the key and TID of the item's last entry.
     pub(super) fn last_full_key(self) -> Vec<u8> {
-        [self.key, &tid_bytes(self.last())].concat()
+        [self.key, &tid_bytes(self.last_tid())].concat()
     }
 
     /// Returns how many of the item's entries are below `bound`. May return [`usize::MAX`] if all are.
-    pub(super) fn count_below(self, bound: &[u8]) -> usize {
+    pub(super) fn count_entries_below(self, bound: &[u8]) -> usize {
         match (bound.strip_prefix(self.key), self.key.cmp(bound)) {
             (Some(place), _) => self.tids().take_while(|tid| &tid_bytes(*tid)[..] < place).count(),
             (None, Ordering::Less) => usize::MAX,
@@ -92,46 +93,47 @@ impl<'a> LeafItem<'a> {
 
     /// Whether this item and `next` can be merged into one posting list.
     pub(super) fn can_merge(self, next: LeafItem<'_>) -> bool {
-        let (shared, deltas) = (self.key.len() + self.payload.len(), self.deltas.len() + next.deltas.len());
+        let (shared, deltas) =
+            (self.key.len() + self.payload.len(), self.tid_deltas.len() + next.tid_deltas.len());
         self.key == next.key
             && self.payload == next.payload
-            && deltas < DELTAS_BYTES + 2 * shared
-            && 2 + shared + TID_BYTES + deltas + GROWTH_BYTES <= MAX_LIST_BYTES
+            && deltas < MAX_DELTAS_BYTES + 2 * shared
+            && 2 + shared + TID_BYTES + deltas + MAX_BYTES_PER_ADDED_TID <= MAX_LIST_BYTES
     }
 
     /// Encodes an item with the same key and payload but the given ascending TIDs. Returns `None` if `tids` is empty.
     pub(super) fn with_tids(self, tids: &[Tid]) -> Option<Vec<u8>> {
         let (first, rest) = tids.split_first()?;
-        let mut list = ListBuilder::new(Self::entry(self.key, *first, self.payload));
+        let mut list = PostingListBuilder::new(Self::single_entry(self.key, *first, self.payload));
         rest.iter().for_each(|tid| list.push(*tid));
         Some(list.bytes)
     }
 
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let mut bytes =
-            Vec::with_capacity(4 + self.key.len() + TID_BYTES + self.payload.len() + self.deltas.len());
+            Vec::with_capacity(4 + self.key.len() + TID_BYTES + self.payload.len() + self.tid_deltas.len());
         let length = u16::try_from(self.key.len() + TID_BYTES).expect("the length was checked");
-        bytes.extend((length | if self.is_list() { IS_LIST } else { 0 }).to_le_bytes());
+        bytes.extend((length | if self.is_list() { POSTING_LIST_FLAG } else { 0 }).to_le_bytes());
         bytes.extend_from_slice(self.key);
-        bytes.extend(tid_bytes(self.first));
+        bytes.extend(tid_bytes(self.first_tid));
         if self.is_list() {
             put_varint(&mut bytes, self.payload.len() as u64);
         }
         bytes.extend_from_slice(self.payload);
-        bytes.extend_from_slice(self.deltas);
+        bytes.extend_from_slice(self.tid_deltas);
         bytes
     }
 }
 
 /// Builds a posting list by appending TIDs to an item.
-pub(super) struct ListBuilder {
+pub(super) struct PostingListBuilder {
     pub(super) bytes: Vec<u8>,
-    pub(super) last: Tid,
+    pub(super) last_tid: Tid,
 }
 
-impl ListBuilder {
+impl PostingListBuilder {
     pub(super) fn new(item: LeafItem<'_>) -> Self {
-        Self { bytes: item.to_bytes(), last: item.last() }
+        Self { bytes: item.to_bytes(), last_tid: item.last_tid() }
     }
 
     pub(super) fn item(&self) -> LeafItem<'_> {
@@ -140,7 +142,7 @@ impl ListBuilder {
 
     /// Appends the entries of `next` if they can be merged into this list, and returns whether it did.
     pub(super) fn try_merge(&mut self, next: LeafItem<'_>) -> bool {
-        let takes = self.last < next.first && self.item().can_merge(next);
+        let takes = self.last_tid < next.first_tid && self.item().can_merge(next);
         if takes {
             next.tids().for_each(|tid| self.push(tid));
         }
@@ -148,14 +150,14 @@ impl ListBuilder {
     }
 
     fn push(&mut self, tid: Tid) {
-        if u16::from_le_bytes([self.bytes[0], self.bytes[1]]) & IS_LIST == 0 {
+        if u16::from_le_bytes([self.bytes[0], self.bytes[1]]) & POSTING_LIST_FLAG == 0 {
             let mut deltas = Vec::new();
-            put_delta(&mut deltas, self.last, tid);
-            self.bytes = LeafItem { deltas: &deltas, ..self.item() }.to_bytes();
+            put_delta(&mut deltas, self.last_tid, tid);
+            self.bytes = LeafItem { tid_deltas: &deltas, ..self.item() }.to_bytes();
         } else {
-            put_delta(&mut self.bytes, self.last, tid);
+            put_delta(&mut self.bytes, self.last_tid, tid);
         }
-        self.last = tid;
+        self.last_tid = tid;
     }
 }
 
@@ -163,7 +165,7 @@ impl ListBuilder {
 #[inline]
 pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
     let Some((header, rest)) = item.split_first_chunk() else { return &[] };
-    rest.get(..usize::from(u16::from_le_bytes(*header) & !IS_LIST)).unwrap_or(rest)
+    rest.get(..usize::from(u16::from_le_bytes(*header) & !POSTING_LIST_FLAG)).unwrap_or(rest)
 }
 
 /// Returns the item's TID, or `None` if the item is a posting list or holds the first part of a long key (see
@@ -222,14 +224,14 @@ fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn extremes() -> Vec<Tid> {
+    fn extreme_tids() -> Vec<Tid> {
         let slots = |block| [0, 63, 127, 128, 8192, u16::MAX].map(|slot| Tid::new(block, slot));
         [0, 1, 64, 128, 1 << 20, u32::MAX].into_iter().flat_map(slots).collect()
     }
 
     #[test]
     fn removing_tids_never_lengthens_a_list() {
-        let (all, entry) = (extremes(), LeafItem::entry(b"key", Tid::INVALID, b"payload"));
+        let (all, entry) = (extreme_tids(), LeafItem::single_entry(b"key", Tid::INVALID, b"payload"));
         let whole = entry.with_tids(&all).unwrap();
         for (from, to) in (0..all.len()).flat_map(|to| (0..=to).map(move |from| (from, to))) {
             let left = [&all[..from], &all[to..]].concat();
@@ -245,7 +247,7 @@ mod tests {
 
     #[test]
     fn corrupt_lists_still_decode_to_ascending_tids() {
-        let whole = LeafItem::entry(b"key", Tid::INVALID, b"p").with_tids(&extremes()).unwrap();
+        let whole = LeafItem::single_entry(b"key", Tid::INVALID, b"p").with_tids(&extreme_tids()).unwrap();
         for (at, byte) in (0..whole.len()).flat_map(|at| [0, 1, 0x7f, 0x80, 0xff].map(|byte| (at, byte))) {
             let mut bytes = whole.clone();
             bytes[at] = byte;

@@ -26,10 +26,10 @@ use crate::tuple::Tid;
 
 /// The length of a long key's head, the prefix that determines its position in the tree. Keys of at least this length
 /// are stored as long keys, in several entries.
-pub(super) const HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
+pub(super) const KEY_HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
 /// The key prefix of the auxiliary entries that store the digest and the chunks of a long key. It sorts above every key
 /// of every index method.
-pub(super) const AUXILIARY: &[u8] = &[0xff; 12];
+pub(super) const AUXILIARY_KEY_PREFIX: &[u8] = &[0xff; 12];
 const CHUNK_BYTES: usize = 2000;
 const DIGEST_BYTES: usize = 32;
 
@@ -41,25 +41,25 @@ impl<'a> LongKey<'a> {
     /// Wraps `key` as a long key, or returns `None` if it fits in one entry.
     #[inline]
     pub fn new(key: &'a [u8]) -> Option<Self> {
-        (key.len() >= HEAD_BYTES).then_some(Self(key))
+        (key.len() >= KEY_HEAD_BYTES).then_some(Self(key))
     }
 
     /// Whether an entry with this key stores the digest or a chunk of a long key. Such an entry does not count as a row
     /// of the index.
     #[inline]
     pub fn is_auxiliary(key: &[u8]) -> bool {
-        key.starts_with(AUXILIARY)
+        key.starts_with(AUXILIARY_KEY_PREFIX)
     }
 
     /// Returns the key of the entry that stores this long key's SHA-256 digest. Two long keys have the same digest only
     /// if they are equal.
-    pub fn digest(self) -> Vec<u8> {
-        [AUXILIARY, b"d", &Sha256::digest(self.0)].concat()
+    pub fn digest_key(self) -> Vec<u8> {
+        [AUXILIARY_KEY_PREFIX, b"d", &Sha256::digest(self.0)].concat()
     }
 
     /// Returns the keys and payloads of the entries that store a long key: its chunks, and then its head (the prefix
     /// that scans find). The head comes last, so that a scan finds it only once all chunks are stored.
-    pub fn parts(self, tid: Tid) -> Vec<(Vec<u8>, Vec<u8>)> {
+    pub fn chunk_and_head_entries(self, tid: Tid) -> Vec<(Vec<u8>, Vec<u8>)> {
         // The leading zero prevents an uncompressed key from being mistaken for a compressed one.
         let plain = [&[0], self.0].concat();
         let stored = [&Sha256::digest(self.0), &compress(&plain, 'l').unwrap_or(plain)[..]].concat();
@@ -76,28 +76,28 @@ impl<'a> LongKey<'a> {
 /// Returns the key to use for equality lookups: the digest of a long key, otherwise the key itself.
 #[inline]
 pub(super) fn equality_key(key: &[u8]) -> Cow<'_, [u8]> {
-    LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest()))
+    LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest_key()))
 }
 
 /// Returns a short key unchanged, or the first [`KEY_HEAD_BYTES`] bytes of a long key.
 #[inline]
 pub(super) fn key_head(key: &[u8]) -> &[u8] {
-    &key[..key.len().min(HEAD_BYTES)]
+    &key[..key.len().min(KEY_HEAD_BYTES)]
 }
 
 fn chunk_key_prefix(tid: Tid) -> Vec<u8> {
-    [AUXILIARY, b"k", &tid_bytes(tid)].concat()
+    [AUXILIARY_KEY_PREFIX, b"k", &tid_bytes(tid)].concat()
 }
 
 impl BTree {
     #[cold]
-    pub(super) fn insert_long(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
-        self.insert_entry(heap, NewEntry::new(&key.digest(), tid, &[]), &mut LeafHint::default())?;
-        self.insert_parts(heap, key, tid)
+    pub(super) fn insert_long_key(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
+        self.insert_entry(heap, NewEntry::new(&key.digest_key(), tid, &[]), &mut LeafHint::default())?;
+        self.insert_chunks_and_head(heap, key, tid)
     }
 
     #[cold]
-    pub(super) fn insert_long_unique(
+    pub(super) fn insert_long_key_unique(
         &self,
         txn: &Txn,
         heap: &Heap,
@@ -105,32 +105,32 @@ impl BTree {
         tid: Tid,
         unique: UniqueCheckMode,
     ) -> PgResult<IndexInsertResult> {
-        let inserted = self.insert_unique(txn, heap, &key.digest(), tid, &[], unique)?;
+        let inserted = self.insert_unique(txn, heap, &key.digest_key(), tid, &[], unique)?;
         if !matches!(inserted, IndexInsertResult::Conflict(_)) {
-            self.insert_parts(Some(heap), key, tid)?;
+            self.insert_chunks_and_head(Some(heap), key, tid)?;
         }
         Ok(inserted)
     }
 
-    fn insert_parts(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
+    fn insert_chunks_and_head(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
         let hint = &mut LeafHint::default();
-        key.parts(tid)
+        key.chunk_and_head_entries(tid)
             .iter()
             .try_for_each(|(key, payload)| self.insert_entry(heap, NewEntry::new(key, tid, payload), hint))
     }
 
     /// Returns the long keys that start with `head` in ascending order, each with those of its TIDs that pass `filter`.
-    pub(super) fn long_keys(
+    pub(super) fn long_keys_with_head(
         &self,
         head: &[u8],
-        wanted: impl Fn(&[u8], Tid) -> bool,
+        filter: impl Fn(&[u8], Tid) -> bool,
     ) -> PgResult<BTreeMap<Vec<u8>, Vec<Tid>>> {
         let mut keys = BTreeMap::<_, Vec<Tid>>::new();
         for tid in self.tids_for_key(head)? {
             interrupts::check()?;
             // The TID may have been reused for another row by now.
             if let Some(key) =
-                self.read_long_key(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
+                self.read_long_key(tid)?.filter(|key| key.starts_with(head) && filter(key, tid))
             {
                 memory::check()?;
                 keys.entry(key).or_default().push(tid);
@@ -142,7 +142,7 @@ impl BTree {
     /// Reassembles the long key of a row. Returns `None` if chunks are missing, which happens only for a dead row.
     fn read_long_key(&self, tid: Tid) -> PgResult<Option<Vec<u8>>> {
         let mut stored = Vec::new();
-        self.visit_prefix(&chunk_key_prefix(tid), |item| stored.extend_from_slice(item.payload))?;
+        self.visit_items_with_prefix(&chunk_key_prefix(tid), |item| stored.extend_from_slice(item.payload))?;
         let Some((digest, rest)) = stored.split_at_checked(DIGEST_BYTES) else { return Ok(None) };
         let plain =
             redoubt_error::propagate_transient(decompress_if_needed(rest.into()))?.unwrap_or_default();

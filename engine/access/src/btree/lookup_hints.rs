@@ -22,8 +22,8 @@ const HINTS_PER_BLOCK: usize = 32;
 const MAX_HINTS: usize = 1 << 21;
 /// The associativity of the hint table: the number of cells that a key may use. With only one, a quarter of the keys
 /// would evict each other.
-const WAYS: usize = 8;
-const TAG_MASK: u64 = 0xffff << 48;
+const CELLS_PER_KEY: usize = 8;
+const HASH_TAG_MASK: u64 = 0xffff << 48;
 
 /// A table of position hints, indexed by key hash. Each cell holds 16 more bits of the hash, a block number and a slot.
 /// Zero marks an empty cell.
@@ -33,10 +33,10 @@ pub(crate) struct LookupHints(Arc<[AtomicU64]>);
 impl LookupHints {
     /// Returns the hint table cell to use for a key's hash: the cell that already holds the key's hint, otherwise an
     /// empty cell, otherwise a cell to overwrite.
-    fn cell(&self, hash: u64) -> &AtomicU64 {
+    fn cell_for_hash(&self, hash: u64) -> &AtomicU64 {
         let at = hash as usize & (self.0.len() - 1);
-        let is_usable = |hint: u64| hint == 0 || hint & TAG_MASK == hash & TAG_MASK;
-        let mut cells = (0..WAYS).map(|way| &self.0[at ^ way]);
+        let is_usable = |hint: u64| hint == 0 || hint & HASH_TAG_MASK == hash & HASH_TAG_MASK;
+        let mut cells = (0..CELLS_PER_KEY).map(|way| &self.0[at ^ way]);
         cells.find(|cell| is_usable(cell.load(Ordering::Relaxed))).unwrap_or(&self.0[at])
     }
 }
@@ -44,9 +44,10 @@ impl LookupHints {
 impl BTree {
     /// Returns the tree's shared hint table. It is replaced by an empty, larger one whenever the tree has doubled in
     /// size.
-    pub(crate) fn hints(&self) -> LookupHints {
-        let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().clamp(WAYS, MAX_HINTS);
-        let mut hints = self.hints.lock();
+    pub(crate) fn lookup_hints(&self) -> LookupHints {
+        let wanted =
+            (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().clamp(CELLS_PER_KEY, MAX_HINTS);
+        let mut hints = self.lookup_hints.lock();
         if hints.0.len() < wanted {
             *hints = LookupHints((0..wanted).map(|_| AtomicU64::new(0)).collect());
         }
@@ -61,30 +62,33 @@ impl BTree {
         read: impl FnOnce(&[u8], &[u8]) -> T,
     ) -> PgResult<Option<T>> {
         let hash = FxBuildHasher.hash_one(prefix);
-        let cell = hints.cell(hash);
+        let cell = hints.cell_for_hash(hash);
         let hint = cell.load(Ordering::Relaxed);
         let (block, slot) = ((hint >> 16) as BlockNo, hint as u16);
-        if hint & TAG_MASK == hash & TAG_MASK && slot >= FIRST_SLOT && block < self.nblocks() {
+        if hint & HASH_TAG_MASK == hash & HASH_TAG_MASK && slot >= FIRST_SLOT && block < self.nblocks() {
             let pin = self.pin(block)?;
             let page = pin.read();
-            if let Some(item) = Node::new(&page).ok().and_then(|node| entry_at(node, slot, prefix)) {
+            if let Some(item) =
+                Node::new(&page).ok().and_then(|node| matching_entry_at_slot(node, slot, prefix))
+            {
                 return Ok(Some(read(item.key, item.payload)));
             }
         }
         let mut steps = CycleDetector::default();
-        let mut found = self.find(prefix, 0)?;
+        let mut found = self.find_node(prefix, 0)?;
         loop {
             let page = found.pin.read();
             let node = Node::new(&page)?;
             let slot = node.lower_bound(prefix);
-            if let Some(item) = entry_at(node, slot, prefix) {
+            if let Some(item) = matching_entry_at_slot(node, slot, prefix) {
                 cell.store(
-                    hash & TAG_MASK | u64::from(found.block) << 16 | u64::from(slot),
+                    hash & HASH_TAG_MASK | u64::from(found.block) << 16 | u64::from(slot),
                     Ordering::Relaxed,
                 );
                 return Ok(Some(read(item.key, item.payload)));
             }
-            if !(node.is_left_of(prefix) || node.high_key().is_some_and(|high| high.starts_with(prefix))) {
+            if !(node.is_left_of_key(prefix) || node.high_key().is_some_and(|high| high.starts_with(prefix)))
+            {
                 return Ok(None);
             }
             let block = right_sibling(node, &page)?;
@@ -94,8 +98,8 @@ impl BTree {
     }
 }
 
-fn entry_at<'a>(node: Node<'a>, slot: u16, prefix: &[u8]) -> Option<LeafItem<'a>> {
-    if node.level() > 0 || node.is_deleted() || node.is_free() || slot >= node.end() {
+fn matching_entry_at_slot<'a>(node: Node<'a>, slot: u16, prefix: &[u8]) -> Option<LeafItem<'a>> {
+    if node.level() > 0 || node.is_deleted() || node.is_free() || slot >= node.end_slot() {
         return None;
     }
     LeafItem::parse(node.item(slot)).filter(|item| item.key.starts_with(prefix))
@@ -110,8 +114,8 @@ mod tests {
         let hints = LookupHints((0..64).map(|_| AtomicU64::new(0)).collect());
         let hashes = [1, 2, 3, 4].map(|tag| tag << 48 | 63);
         for hash in hashes {
-            hints.cell(hash).store(hash, Ordering::Relaxed);
+            hints.cell_for_hash(hash).store(hash, Ordering::Relaxed);
         }
-        assert_eq!(hashes.map(|hash| hints.cell(hash).load(Ordering::Relaxed)), hashes);
+        assert_eq!(hashes.map(|hash| hints.cell_for_hash(hash).load(Ordering::Relaxed)), hashes);
     }
 }

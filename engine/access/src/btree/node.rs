@@ -17,7 +17,7 @@ use redoubt_functions::key::leading_word;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
 
-use crate::btree::corrupted;
+use crate::btree::corruption_error;
 use crate::btree::item::{LeafItem, first_full_key, single_tid};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
@@ -33,11 +33,11 @@ pub(super) const CHILD_BYTES: usize = 4;
 pub(super) const NO_SIBLING: BlockNo = 0;
 
 /// The node was unlinked from the tree. A search that reaches it must move right.
-pub(super) const DELETED: u16 = 1;
+pub(super) const FLAG_DELETED: u16 = 1;
 /// The node was split, and its new right sibling is not in the parent yet.
-pub(super) const INCOMPLETE_SPLIT: u16 = 2;
+pub(super) const FLAG_INCOMPLETE_SPLIT: u16 = 2;
 /// The block is not in use as a node.
-pub(super) const FREE: u16 = 4;
+pub(super) const FLAG_FREE: u16 = 4;
 
 /// The slot of the first item, after the high key.
 pub(super) const FIRST_SLOT: u16 = 1;
@@ -65,17 +65,17 @@ pub(super) fn write_node(
     let special =
         &encode_special(right, level, 0)[..if level == 0 { SPECIAL_BYTES } else { INNER_SPECIAL_BYTES }];
     mtr.change(page, &Op::Initialise { kind: kinds::BTREE_NODE, special });
-    mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shift: false });
+    mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shifts_slots: false });
     for (slot, item) in (FIRST_SLOT..).zip(items) {
         let bytes = item.get(..CHILD_BYTES).filter(|_| level > 0 && slot == FIRST_SLOT).unwrap_or(item);
-        mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
+        mtr.change(page, &Op::InsertItem { slot, bytes, shifts_slots: false });
     }
 }
 
 /// Encodes the special area of an unused block. `next_xid` is the next transaction ID to be assigned.
-pub(super) fn encode_free_special(since: Xid) -> [u8; SPECIAL_BYTES] {
-    let mut special = encode_special(NO_SIBLING, 0, FREE);
-    special[8..].copy_from_slice(&since.get().to_le_bytes());
+pub(super) fn encode_free_special(next_xid: Xid) -> [u8; SPECIAL_BYTES] {
+    let mut special = encode_special(NO_SIBLING, 0, FLAG_FREE);
+    special[8..].copy_from_slice(&next_xid.get().to_le_bytes());
     special
 }
 
@@ -84,53 +84,54 @@ pub(super) fn encode_free_special(since: Xid) -> [u8; SPECIAL_BYTES] {
 pub(super) struct Node<'a> {
     page: &'a Page,
     /// The first eight bytes of the special area, which hold the node's right sibling, level and flags.
-    links: u64,
+    header_word: u64,
 }
 
 impl<'a> Node<'a> {
     #[inline]
     pub(super) fn new(page: &'a Page) -> PgResult<Self> {
-        let links = page.special().first_chunk().map_or(0, |links| u64::from_le_bytes(*links));
-        let (node, bytes) = (Self { page, links }, page.special().len());
-        let is_inner =
-            || bytes == INNER_SPECIAL_BYTES && node.level() > 0 && node.flags() & (DELETED | FREE) == 0;
+        let header_word = page.special().first_chunk().map_or(0, |links| u64::from_le_bytes(*links));
+        let (node, bytes) = (Self { page, header_word }, page.special().len());
+        let is_inner = || {
+            bytes == INNER_SPECIAL_BYTES && node.level() > 0 && node.flags() & (FLAG_DELETED | FLAG_FREE) == 0
+        };
         if page.kind() != kinds::BTREE_NODE || bytes != SPECIAL_BYTES && !is_inner() {
-            return Err(corrupted(page, "it is not a B-tree node"));
+            return Err(corruption_error(page, "it is not a B-tree node"));
         }
         Ok(node)
     }
 
     /// Returns the right sibling, or [`NO_SIBLING`].
-    pub(super) fn right(self) -> BlockNo {
-        self.links as BlockNo
+    pub(super) fn right_link(self) -> BlockNo {
+        self.header_word as BlockNo
     }
 
     /// Returns the node's level, which is 0 for leaves.
     #[inline]
     pub(super) fn level(self) -> u16 {
-        (self.links >> 32) as u16
+        (self.header_word >> 32) as u16
     }
 
     fn flags(self) -> u16 {
-        (self.links >> 48) as u16
+        (self.header_word >> 48) as u16
     }
 
     #[inline]
     pub(super) fn is_deleted(self) -> bool {
-        self.flags() & DELETED != 0
+        self.flags() & FLAG_DELETED != 0
     }
 
     pub(super) fn is_free(self) -> bool {
-        self.flags() & FREE != 0
+        self.flags() & FLAG_FREE != 0
     }
 
     pub(super) fn has_incomplete_split(self) -> bool {
-        self.flags() & INCOMPLETE_SPLIT != 0
+        self.flags() & FLAG_INCOMPLETE_SPLIT != 0
     }
 
     /// Returns the next transaction ID at the time of the node's deletion. Transactions with this ID or a higher one
     /// cannot have seen the node in the tree.
-    pub(super) fn deleted_by(self) -> Xid {
+    pub(super) fn deletion_xid(self) -> Xid {
         Xid::new(u64_at(self.page.special(), 8))
     }
 
@@ -142,24 +143,24 @@ impl<'a> Node<'a> {
 
     /// Whether `key` belongs to a node further right.
     #[inline]
-    pub(super) fn is_left_of(self, key: &[u8]) -> bool {
+    pub(super) fn is_left_of_key(self, key: &[u8]) -> bool {
         self.is_deleted() || self.high_key().is_some_and(|high| !is_below(key, high))
     }
 
     /// Whether the last entry below `key` (or the last entry of all, if `key` is `None`) is on a node further right.
-    pub(super) fn is_left_of_predecessor(self, key: Option<&[u8]>) -> bool {
+    pub(super) fn must_move_right_for_previous(self, key: Option<&[u8]>) -> bool {
         self.is_deleted() || self.high_key().is_some_and(|high| key.is_none_or(|key| high < key))
     }
 
     /// Returns the slot number one past the last item.
     #[inline]
-    pub(super) fn end(self) -> u16 {
+    pub(super) fn end_slot(self) -> u16 {
         self.page.slot_count()
     }
 
     /// Returns the number of items, not counting the high key.
     pub(super) fn len(self) -> u16 {
-        self.end().saturating_sub(FIRST_SLOT)
+        self.end_slot().saturating_sub(FIRST_SLOT)
     }
 
     #[inline]
@@ -180,7 +181,7 @@ impl<'a> Node<'a> {
 
     /// Iterates over a leaf's items, starting at slot `from`.
     pub(super) fn leaf_items(self, from: u16) -> impl Iterator<Item = LeafItem<'a>> {
-        (from..self.end()).map(move |slot| self.leaf_item(slot))
+        (from..self.end_slot()).map(move |slot| self.leaf_item(slot))
     }
 
     /// Returns the first slot of a leaf that has an entry at or above `key`. A posting list in that slot may start
@@ -190,7 +191,9 @@ impl<'a> Node<'a> {
         let slot = self.lower_bound(key);
         let reaches = |item: LeafItem<'_>| {
             item.is_list()
-                && key.strip_prefix(item.key).is_some_and(|place| place <= &super::tid_bytes(item.last())[..])
+                && key
+                    .strip_prefix(item.key)
+                    .is_some_and(|place| place <= &super::tid_bytes(item.last_tid())[..])
         };
         slot - u16::from(
             slot > FIRST_SLOT
@@ -206,7 +209,7 @@ impl<'a> Node<'a> {
 
     /// Returns the lower bound of the keys in the child that the inner item in `slot` points to.
     #[inline]
-    pub(super) fn bound(self, slot: u16) -> &'a [u8] {
+    pub(super) fn child_bound(self, slot: u16) -> &'a [u8] {
         self.item(slot).get(4..).unwrap_or(&[])
     }
 
@@ -216,21 +219,21 @@ impl<'a> Node<'a> {
         if self.level() == 0 {
             self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(key))
         } else {
-            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.bound(slot)).is_below(key))
+            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.child_bound(slot)).is_below(key))
         }
     }
 
     /// Like [`Node::lower_bound`] on a leaf, but searches only from slot `from` onwards. Tries `from` and the next slot
     /// first, since the result is often one of the two.
-    pub(super) fn lower_bound_from(self, from: u16, key: &[u8]) -> u16 {
-        let is_before = |slot| slot < self.end() && is_below(self.leaf_key(slot), key);
+    pub(super) fn lower_bound_from_slot(self, from: u16, key: &[u8]) -> u16 {
+        let is_before = |slot| slot < self.end_slot() && is_below(self.leaf_key(slot), key);
         let near = from..from.saturating_add(2);
         near.clone().find(|slot| !is_before(*slot)).unwrap_or_else(|| self.lower_bound(key).max(near.end))
     }
 
     #[inline(always)]
     fn partition_point(self, from: u16, is_before: impl Fn(u16) -> bool) -> u16 {
-        let (mut low, mut high) = (from, self.end());
+        let (mut low, mut high) = (from, self.end_slot());
         while low < high {
             let middle = ((u32::from(low) + u32::from(high)) / 2) as u16;
             if is_before(middle) {
@@ -245,11 +248,13 @@ impl<'a> Node<'a> {
     /// Returns the slot of the child whose range contains `key`: the last child whose bound is at or below `key`.
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
         let key = AbbreviatedKey::new(key);
-        self.partition_point(FIRST_SLOT + 1, |slot| !key.is_below(AbbreviatedKey::new(self.bound(slot)))) - 1
+        self.partition_point(FIRST_SLOT + 1, |slot| {
+            !key.is_below(AbbreviatedKey::new(self.child_bound(slot)))
+        }) - 1
     }
 
     /// Returns the slot of the child that holds the last key below `key`, if there is such a key.
-    pub(super) fn child_slot_before(self, key: &[u8]) -> u16 {
+    pub(super) fn child_slot_before_key(self, key: &[u8]) -> u16 {
         self.lower_bound(key).saturating_sub(1).max(FIRST_SLOT)
     }
 }

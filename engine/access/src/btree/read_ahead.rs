@@ -61,10 +61,10 @@ impl IndexPrefetcher {
     pub fn start(self) {
         let mut lookups = self.0;
         let Some(pool) = lookups.first().map(|first| first.tree.pool().clone()) else { return };
-        let max_rows = (4 * ReadAhead::max_window(&pool) / lookups.len()).clamp(1, MAX_ROWS);
+        let max_rows = (4 * ReadAhead::max_window(&pool) / lookups.len()).clamp(1, MAX_PREFETCH_ROWS);
         let mut pages = Vec::new();
         while !lookups.is_empty() || !pages.is_empty() {
-            pages.extend(lookups.iter().filter_map(PrefetchSearch::page));
+            pages.extend(lookups.iter().filter_map(PrefetchSearch::current_page_id));
             pool.start_fetch(&std::mem::take(&mut pages), Access::Normal);
             lookups.retain_mut(|lookup| lookup.descend(max_rows, &mut pages).is_some());
         }
@@ -72,23 +72,25 @@ impl IndexPrefetcher {
 }
 
 /// The maximum number of rows to prefetch for one search. A longer scan does its own read-ahead.
-const MAX_ROWS: usize = 8;
+const MAX_PREFETCH_ROWS: usize = 8;
 
 impl PrefetchSearch {
-    fn page(&self) -> Option<PageId> {
-        self.tree.space.pages_of(&self.tree.main, [self.block]).next()
+    fn current_page_id(&self) -> Option<PageId> {
+        self.tree.space.block_page_ids(&self.tree.main_fork, [self.block]).next()
     }
 
     /// Descends one level. At a leaf, adds the heap pages of the first rows to `pages` and returns `None`.
     fn descend(&mut self, max_rows: usize, pages: &mut Vec<PageId>) -> Option<()> {
-        let pin = self.tree.pool().peek(self.page().filter(|_| self.level > 0 || self.heap.is_some())?)?;
+        let pin = self.tree.pool().pin_without_counting(
+            self.current_page_id().filter(|_| self.level > 0 || self.heap.is_some())?,
+        )?;
         let page = pin.read();
         let node = live_node(&page, self.level)?;
         let (start, end) = (self.range.start(), self.range.end());
         if self.level > 0 {
             let is_forward = self.direction == Direction::Forward;
             self.block =
-                node.child(if is_forward { node.child_slot(start) } else { node.child_slot_before(end) });
+                node.child(if is_forward { node.child_slot(start) } else { node.child_slot_before_key(end) });
             self.level -= 1;
             return Some(());
         }
@@ -99,7 +101,7 @@ impl PrefetchSearch {
             Direction::Backward => slots.rev().flat_map(blocks_of).take(max_rows).collect(),
         };
         drop(page);
-        pages.extend(self.heap.as_ref()?.pages_of(blocks));
+        pages.extend(self.heap.as_ref()?.page_ids(blocks));
         None
     }
 }
@@ -113,13 +115,13 @@ fn live_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
 impl BTree {
     /// Returns the leaves that a scan of `range` will visit, starting with the leaf for `key` and limited to the
     /// children of that leaf's parent.
-    pub(super) fn leaves_from(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
-        let Ok(parent) = self.find(key, 1) else { return Vec::new() };
+    pub(super) fn upcoming_leaves(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
+        let Ok(parent) = self.find_node(key, 1) else { return Vec::new() };
         let page = parent.pin.read();
         let Some(node) = live_node(&page, 1) else { return Vec::new() };
         let (at, child) = (node.child_slot(key), |slot| node.child(slot));
         match direction {
-            Direction::Forward => (at..=node.child_slot_before(range.end())).map(child).collect(),
+            Direction::Forward => (at..=node.child_slot_before_key(range.end())).map(child).collect(),
             Direction::Backward => {
                 (node.child_slot(range.start()).max(FIRST_SLOT)..=at).rev().map(child).collect()
             }

@@ -19,9 +19,9 @@ use redoubt_txn::IndexKeySet;
 
 use crate::btree::cleanup::MIN_DEAD_CANDIDATES;
 use crate::btree::descend::{FoundNode, right_sibling};
-use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, key_head};
+use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, KEY_HEAD_BYTES, key_head};
 use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node, is_below};
-use crate::btree::{BTree, MAX_ENTRY_BYTES, full_key, tid_bytes};
+use crate::btree::{BTree, MAX_ENTRY_BYTES, tid_bytes, write_full_key};
 use crate::cycle_detector::CycleDetector;
 use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
@@ -29,7 +29,7 @@ use batch::Batch;
 
 /// The number of entries at which a scan stops copying items from a leaf into its batch. Only a leaf with posting lists
 /// can have more entries than this.
-const BATCH_ENTRIES: usize = 640;
+const BATCH_ENTRY_LIMIT: usize = 640;
 
 /// A range of keys, from `low` (inclusive) to `high` (exclusive). `None` means unbounded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct KeyRange {
     high: Option<Vec<u8>>,
     is_empty: bool,
     /// The range originally requested, if this one was widened because its bounds were long keys.
-    exact: Option<Box<KeyRange>>,
+    original_range: Option<Box<KeyRange>>,
 }
 
 impl KeyRange {
@@ -77,28 +77,31 @@ impl KeyRange {
             (Some(_), None) => false,
             (None, _) => matches!(low, Bound::Excluded(_)),
         };
-        self.exact = None;
-        if self.start().len() > HEAD_BYTES || self.end().len() > HEAD_BYTES {
-            *self = std::mem::take(self).widened();
+        self.original_range = None;
+        if self.start().len() > KEY_HEAD_BYTES || self.end().len() > KEY_HEAD_BYTES {
+            *self = std::mem::take(self).widen_long_bounds();
         }
     }
 
     /// Whether a bound is so long that the range was widened, so that a scan may find more than was requested.
     #[inline]
     pub fn is_widened(&self) -> bool {
-        self.exact.is_some()
+        self.original_range.is_some()
     }
 
     /// Returns the memory allocated for the bounds, in bytes.
     #[inline]
     pub fn allocated_bytes(&self) -> usize {
-        let KeyRange { low, high, .. } = self.exact();
+        let KeyRange { low, high, .. } = self.original_range();
         low.as_ref().map_or(0, Vec::capacity) + high.as_ref().map_or(0, Vec::capacity)
     }
 
     /// Returns the range in the form used by predicate locks.
-    pub fn keys(&self) -> IndexKeySet<'_> {
-        IndexKeySet::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
+    pub fn to_key_set(&self) -> IndexKeySet<'_> {
+        IndexKeySet::Range(
+            self.original_range().low.as_deref().unwrap_or_default(),
+            self.original_range().high.as_deref(),
+        )
     }
 
     /// Returns the inclusive lower bound, which is empty if the range has none.
@@ -156,21 +159,21 @@ pub struct BTreeScan {
     batch: Batch,
     /// The index in `batch` of the next entry to return.
     position: usize,
-    state: State,
-    /// Overrides [`BATCH_ENTRIES`] for the next batch only.
+    state: ScanState,
+    /// Overrides [`BATCH_ENTRY_LIMIT`] for the next batch only.
     next_batch_entries: usize,
     /// The number of further entries without a visible row that the scan skips before it checks for dead rows again.
     dead_check_backoff: usize,
     /// The number of consecutive checks for dead rows that found too few to delete their index entries.
     failed_dead_checks: u32,
     /// The head (stored prefix) of the long keys that the scan read most recently since it started moving forward.
-    last_head: Vec<u8>,
+    last_long_key_head: Vec<u8>,
     /// Counts the right links followed since the scan started moving forward.
-    steps: CycleDetector,
-    ahead: ReadAhead,
+    cycle_detector: CycleDetector,
+    read_ahead: ReadAhead,
 }
 
-enum State {
+enum ScanState {
     /// Nothing has been returned yet. The scan can start at either end of the range.
     NotStarted,
     /// The scan is returning the entries copied from one leaf. The value gives the direction and where to continue
@@ -211,13 +214,13 @@ impl BTreeScan {
             range,
             batch: Batch::default(),
             position: 0,
-            state: State::NotStarted,
-            next_batch_entries: BATCH_ENTRIES,
+            state: ScanState::NotStarted,
+            next_batch_entries: BATCH_ENTRY_LIMIT,
             dead_check_backoff: 0,
             failed_dead_checks: 0,
-            last_head: Vec::new(),
-            steps: CycleDetector::default(),
-            ahead: ReadAhead::default(),
+            last_long_key_head: Vec::new(),
+            cycle_detector: CycleDetector::default(),
+            read_ahead: ReadAhead::default(),
         }
     }
 
@@ -228,36 +231,36 @@ impl BTreeScan {
 
     /// Restarts the scan with another range, reusing its allocations. Used for the inner side of a join.
     pub fn rescan(&mut self, mut range: KeyRange) {
-        self.rescan_swapping(&mut range);
+        self.rescan_with_swapped_range(&mut range);
     }
 
     /// Like [`BTreeScan::rescan`], but leaves the old range in `range` so that the caller can reuse its memory.
     #[inline]
-    pub fn rescan_swapping(&mut self, range: &mut KeyRange) {
+    pub fn rescan_with_swapped_range(&mut self, range: &mut KeyRange) {
         std::mem::swap(&mut self.range, range);
         self.batch.clear();
-        (self.state, self.ahead) = (State::NotStarted, ReadAhead::default());
+        (self.state, self.read_ahead) = (ScanState::NotStarted, ReadAhead::default());
     }
 
     /// Sets whether to skip copying keys; call this before the first entry of a range. A scan that omits keys provides
     /// only [`BTreeScan::tids`], and cannot skip, mark or change direction.
     #[inline]
-    pub fn omit_keys(&mut self, omits: bool) {
+    pub fn set_omit_keys(&mut self, omits: bool) {
         self.batch.omits_keys = omits;
     }
 
     /// Limits the next batch to about `entries` entries. Reading more than that costs another descent.
     #[inline]
     pub fn limit_next_batch(&mut self, entries: usize) {
-        self.next_batch_entries = entries.clamp(1, BATCH_ENTRIES);
+        self.next_batch_entries = entries.clamp(1, BATCH_ENTRY_LIMIT);
     }
 
     /// Prepares the scan for reuse: resets the backoff between checks for dead rows, and frees the buffers if they
     /// exceed `max_retained_bytes`. The caller must rescan afterwards.
     #[inline]
-    pub fn reset(&mut self, kept_bytes: usize) {
+    pub fn reset(&mut self, max_retained_bytes: usize) {
         (self.dead_check_backoff, self.failed_dead_checks) = (0, 0);
-        if self.batch.allocated_bytes() + self.range.allocated_bytes() > kept_bytes {
+        if self.batch.allocated_bytes() + self.range.allocated_bytes() > max_retained_bytes {
             *self = Self::new(self.tree.clone(), KeyRange::all());
         }
     }
@@ -277,9 +280,9 @@ impl BTreeScan {
     /// Same as [`BTreeScan::next`].
     #[inline]
     pub fn advance(&mut self, direction: Direction) -> PgResult<bool> {
-        let goes_on = matches!(&self.state, State::InBatch(next) if next.direction() == direction);
+        let goes_on = matches!(&self.state, ScanState::InBatch(next) if next.direction() == direction);
         let in_batch = goes_on && self.position < self.batch.tids.len();
-        if !in_batch && !self.load(direction)? {
+        if !in_batch && !self.load_batch(direction)? {
             return Ok(false);
         }
         self.position += 1;
@@ -290,11 +293,10 @@ impl BTreeScan {
     /// current leaf, searches from the root so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
         let last = self.batch.tids.last().copied();
-        let goes_on =
-            matches!(&self.state, State::InBatch(next) if !matches!(next, Continuation::Forward(NO_SIBLING)));
+        let goes_on = matches!(&self.state, ScanState::InBatch(next) if !matches!(next, Continuation::Forward(NO_SIBLING)));
         if goes_on && last.is_some_and(|last| last < from) {
-            full_key(key, from, self.range.low.get_or_insert_default());
-            self.state = State::NotStarted;
+            write_full_key(key, from, self.range.low.get_or_insert_default());
+            self.state = ScanState::NotStarted;
         }
         while let Some(entry) = self.next(Direction::Forward)? {
             if entry.tid >= from {
@@ -327,9 +329,9 @@ impl BTreeScan {
 
     /// Returns the heap blocks that the remaining entries of the current leaf point to, stopping at the first entry
     /// that fails `filter`.
-    pub fn next_blocks(&self, filter: &[ColumnFilter]) -> impl Iterator<Item = BlockNo> {
+    pub fn upcoming_heap_blocks(&self, filter: &[ColumnFilter]) -> impl Iterator<Item = BlockNo> {
         let passes = move |at: &usize| {
-            filter.is_empty() || skip::mismatch(filter, self.batch.entry(*at).key, true).is_none()
+            filter.is_empty() || skip::find_failing_column(filter, self.batch.entry(*at).key, true).is_none()
         };
         (self.position..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
     }
@@ -340,8 +342,8 @@ impl BTreeScan {
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].
-    pub fn report_missing_row(&mut self, heap: &Heap) -> PgResult<()> {
-        self.report_earlier_missing_row(heap, 0)
+    pub fn report_invisible_row(&mut self, heap: &Heap) -> PgResult<()> {
+        self.report_earlier_invisible_row(heap, 0)
     }
 
     /// Like [`BTreeScan::report_invisible_row`], for the entry that is `before` positions before the current one and
@@ -349,26 +351,27 @@ impl BTreeScan {
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].
-    pub fn report_earlier_missing_row(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
+    pub fn report_earlier_invisible_row(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
         if self.dead_check_backoff > 0 {
             self.dead_check_backoff -= 1;
             return Ok(());
         }
         let (batch, at) = (&mut self.batch, self.position - 1 - before);
-        batch.missing.push(batch.tids[at]);
+        batch.invisible_tids.push(batch.tids[at]);
         let is_last = matches!(
             self.state,
-            State::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+            ScanState::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
         );
-        let is_whole_leaf = batch.checked_count + batch.missing.len() == batch.tids.len() && !is_last;
+        let is_whole_leaf =
+            batch.dead_check_count + batch.invisible_tids.len() == batch.tids.len() && !is_last;
         // The caller may stop at any entry, so this cannot wait until the end of the leaf. Doubling the threshold keeps
         // the number of redo records low.
-        if batch.missing.len() >= batch.checked_count.max(MIN_DEAD_CANDIDATES) || is_whole_leaf {
-            let rows = std::mem::take(&mut batch.missing);
-            batch.checked_count += rows.len();
+        if batch.invisible_tids.len() >= batch.dead_check_count.max(MIN_DEAD_CANDIDATES) || is_whole_leaf {
+            let rows = std::mem::take(&mut batch.invisible_tids);
+            batch.dead_check_count += rows.len();
             let entry = batch.entry(at.min(batch.spans.len() - 1));
             let stored = [key_head(entry.key), &tid_bytes(entry.tid)].concat();
-            if self.tree.delete_dead(heap, &stored, rows, batch.cycle)? {
+            if self.tree.delete_dead_entries(heap, &stored, rows, batch.vacuum_cycle)? {
                 self.failed_dead_checks = 0;
             } else {
                 self.failed_dead_checks = (self.failed_dead_checks + 1).min(8);
@@ -381,29 +384,29 @@ impl BTreeScan {
     /// Saves the current position, for [`BTreeScan::restore`].
     pub fn mark(&self) -> ScanMark {
         ScanMark(match &self.state {
-            State::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
-            State::AtKey(key) => Some(key.clone()),
+            ScanState::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            ScanState::AtKey(key) => Some(key.clone()),
             _ => None,
         })
     }
 
     /// Returns to a marked position. The next entry forward is the one after the marked entry.
     pub fn restore(&mut self, mark: &ScanMark) {
-        self.state = mark.0.clone().map_or(State::NotStarted, State::AtKey);
+        self.state = mark.0.clone().map_or(ScanState::NotStarted, ScanState::AtKey);
         self.batch.clear();
     }
 
     /// Fills the batch with the next entries in `direction`. Returns false if there are none.
-    fn load(&mut self, direction: Direction) -> PgResult<bool> {
+    fn load_batch(&mut self, direction: Direction) -> PgResult<bool> {
         if self.range.is_empty {
             return Ok(false);
         }
         match (&self.state, direction) {
-            (State::End(ended), _) if *ended == direction => return Ok(false),
-            (State::InBatch(Continuation::Forward(NO_SIBLING)), Direction::Forward)
-            | (State::InBatch(Continuation::Backward(None)), Direction::Backward) => {
+            (ScanState::End(ended), _) if *ended == direction => return Ok(false),
+            (ScanState::InBatch(Continuation::Forward(NO_SIBLING)), Direction::Forward)
+            | (ScanState::InBatch(Continuation::Backward(None)), Direction::Backward) => {
                 self.batch.clear();
-                (self.state, self.position) = (State::End(direction), 0);
+                (self.state, self.position) = (ScanState::End(direction), 0);
                 return Ok(false);
             }
             _ => {}
@@ -412,31 +415,31 @@ impl BTreeScan {
         loop {
             self.position = 0;
             if !self.batch.tids.is_empty() {
-                self.state = State::InBatch(next);
+                self.state = ScanState::InBatch(next);
                 return Ok(true);
             }
             next = match next {
                 Continuation::Forward(block) if block != NO_SIBLING => {
-                    let found = self.tree.step_right(block, &mut self.steps)?;
-                    if let window @ 1.. = self.ahead.step(self.tree.pool()) {
+                    let found = self.tree.step_right(block, &mut self.cycle_detector)?;
+                    if let window @ 1.. = self.read_ahead.next_prefetch_count(self.tree.pool()) {
                         let high = Node::new(&found.pin.read())?.high_key().map(<[u8]>::to_vec);
-                        high.inspect(|high| self.read_ahead(high, direction, window));
+                        high.inspect(|high| self.prefetch_leaves(high, direction, window));
                     }
-                    self.load_forward(found, None)?
+                    self.load_batch_forward(found, None)?
                 }
                 Continuation::ForwardFrom(from) => {
-                    self.load_forward(self.tree.find(&from, 0)?, Some(&from))?
+                    self.load_batch_forward(self.tree.find_node(&from, 0)?, Some(&from))?
                 }
                 Continuation::Backward(Some(bound)) => {
-                    if let window @ 1.. = self.ahead.step(self.tree.pool()) {
+                    if let window @ 1.. = self.read_ahead.next_prefetch_count(self.tree.pool()) {
                         // The window includes the leaf that was just read, so extend it by one.
-                        self.read_ahead(&bound, direction, window + 1);
+                        self.prefetch_leaves(&bound, direction, window + 1);
                     }
-                    self.load_backward(Some(&bound))?
+                    self.load_batch_backward(Some(&bound))?
                 }
-                Continuation::LongKeys(head, _) => self.load_long(&head, direction, None)?,
+                Continuation::LongKeys(head, _) => self.load_long_keys(&head, direction, None)?,
                 Continuation::Forward(_) | Continuation::Backward(None) => {
-                    self.state = State::End(direction);
+                    self.state = ScanState::End(direction);
                     return Ok(false);
                 }
             };
@@ -444,59 +447,59 @@ impl BTreeScan {
     }
 
     #[cold]
-    fn read_ahead(&mut self, key: &[u8], direction: Direction, window: usize) {
-        let leaves = self.tree.leaves_from(key, &self.range, direction);
-        self.ahead.end_window_after(
+    fn prefetch_leaves(&mut self, key: &[u8], direction: Direction, window: usize) {
+        let leaves = self.tree.upcoming_leaves(key, &self.range, direction);
+        self.read_ahead.shorten_window(
             leaves.len() - usize::from(direction == Direction::Backward && !leaves.is_empty()),
         );
-        self.tree.space.read_ahead(&self.tree.main, leaves.into_iter().take(window), Access::Normal);
+        self.tree.space.read_ahead(&self.tree.main_fork, leaves.into_iter().take(window), Access::Normal);
     }
 
     /// Starts or resumes the scan from its current position, and returns where to continue.
     fn start(&mut self, direction: Direction) -> PgResult<Continuation> {
-        let state = std::mem::replace(&mut self.state, State::NotStarted);
+        let state = std::mem::replace(&mut self.state, ScanState::NotStarted);
         let position = match state {
-            State::InBatch(next) if next.direction() == direction => {
+            ScanState::InBatch(next) if next.direction() == direction => {
                 self.batch.clear();
                 return Ok(next);
             }
-            State::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
-            State::AtKey(key) => Some(key),
-            State::InBatch(_) | State::NotStarted | State::End(_) => None,
+            ScanState::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            ScanState::AtKey(key) => Some(key),
+            ScanState::InBatch(_) | ScanState::NotStarted | ScanState::End(_) => None,
         };
-        self.last_head.clear();
-        self.steps = CycleDetector::default();
+        self.last_long_key_head.clear();
+        self.cycle_detector = CycleDetector::default();
         match (direction, position) {
             (_, Some(long)) if long.len() > MAX_ENTRY_BYTES => {
-                self.load_long(key_head(&long), direction, Some(&long))
+                self.load_long_keys(key_head(&long), direction, Some(&long))
             }
             (Direction::Forward, Some(mut after)) => {
                 // Appending a zero gives the smallest byte string above the entry.
                 after.push(0);
-                self.load_forward(self.tree.find(&after, 0)?, Some(&after))
+                self.load_batch_forward(self.tree.find_node(&after, 0)?, Some(&after))
             }
             (Direction::Forward, None) => {
-                let found = self.tree.find(self.range.low.as_deref().unwrap_or(&[]), 0)?;
-                self.load_forward(found, None)
+                let found = self.tree.find_node(self.range.low.as_deref().unwrap_or(&[]), 0)?;
+                self.load_batch_forward(found, None)
             }
-            (Direction::Backward, Some(before)) => self.load_backward(Some(&before)),
+            (Direction::Backward, Some(before)) => self.load_batch_backward(Some(&before)),
             (Direction::Backward, None) => {
                 let high = self.range.high.clone();
-                self.load_backward(high.as_deref().or(Some(AUXILIARY)))
+                self.load_batch_backward(high.as_deref().or(Some(AUXILIARY_KEY_PREFIX)))
             }
         }
     }
 
     /// Copies a leaf's entries that are in the range and, if `from` is given, at or above it.
-    fn load_forward(&mut self, mut found: FoundNode, from: Option<&[u8]>) -> PgResult<Continuation> {
+    fn load_batch_forward(&mut self, mut found: FoundNode, from: Option<&[u8]>) -> PgResult<Continuation> {
         self.batch.clear();
-        self.batch.cycle = self.tree.vacuum_cycle();
+        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
         let mut page = found.pin.read();
         // The leaf may have been split since it was found, and entries below `from` moved right.
-        while Node::new(&page)?.is_left_of(from.unwrap_or(&[])) {
+        while Node::new(&page)?.is_left_of_key(from.unwrap_or(&[])) {
             let block = right_sibling(Node::new(&page)?, &page)?;
             drop(page);
-            found = self.tree.step_right(block, &mut self.steps)?;
+            found = self.tree.step_right(block, &mut self.cycle_detector)?;
             page = found.pin.read();
         }
         let node = Node::new(&page)?;
@@ -505,46 +508,46 @@ impl BTreeScan {
         let high =
             Some(self.range.end()).filter(|end| node.high_key().is_none_or(|bound| !is_below(bound, end)));
         let first = node.seek(low);
-        let end = high.map_or(node.end(), |high| node.lower_bound_from(first, high));
-        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
+        let end = high.map_or(node.end_slot(), |high| node.lower_bound_from_slot(first, high));
+        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRY_LIMIT);
         let stop = self.batch.fill(node, first..end, (low, high), Direction::Forward, max_entries);
         Ok(match stop.map(|slot| node.leaf_key(slot)) {
             Some(full) if full.len() > MAX_ENTRY_BYTES => {
-                Continuation::LongKeys(full[..HEAD_BYTES].to_vec(), Direction::Forward)
+                Continuation::LongKeys(full[..KEY_HEAD_BYTES].to_vec(), Direction::Forward)
             }
             Some(full) => Continuation::ForwardFrom(full.to_vec()),
-            None => Continuation::Forward(if high.is_some() { NO_SIBLING } else { node.right() }),
+            None => Continuation::Forward(if high.is_some() { NO_SIBLING } else { node.right_link() }),
         })
     }
 
     /// Finds the leaf with the last entry below `before`, and copies its entries in the range in descending order.
-    fn load_backward(&mut self, before: Option<&[u8]>) -> PgResult<Continuation> {
+    fn load_batch_backward(&mut self, before: Option<&[u8]>) -> PgResult<Continuation> {
         self.batch.clear();
-        self.batch.cycle = self.tree.vacuum_cycle();
-        let (mut found, mut bound) = self.tree.find_before(before)?;
+        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
+        let (mut found, mut bound) = self.tree.find_leaf_before(before)?;
         let mut page = found.pin.read();
         // Between finding the leaf and latching it again, it may have been deleted, or split so that the requested
         // entries moved right. In that case, search again.
-        while Node::new(&page)?.is_left_of_predecessor(before) {
+        while Node::new(&page)?.must_move_right_for_previous(before) {
             drop(page);
-            (found, bound) = self.tree.find_before(before)?;
+            (found, bound) = self.tree.find_leaf_before(before)?;
             page = found.pin.read();
         }
         let node = Node::new(&page)?;
         let low = self.range.low.as_deref();
         let end = match before {
             Some(before) => node.lower_bound(before),
-            None => node.end(),
+            None => node.end_slot(),
         };
         let first = low.map_or(FIRST_SLOT, |low| node.seek(low));
-        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
+        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRY_LIMIT);
         let bounds = (low.unwrap_or(&[]), before);
         if let Some(slot) =
             self.batch.fill(node, (first..end).rev(), bounds, Direction::Backward, max_entries)
         {
             return Ok(match node.leaf_key(slot) {
                 full if full.len() > MAX_ENTRY_BYTES => {
-                    Continuation::LongKeys(full[..HEAD_BYTES].to_vec(), Direction::Backward)
+                    Continuation::LongKeys(full[..KEY_HEAD_BYTES].to_vec(), Direction::Backward)
                 }
                 _ => Continuation::Backward(Some(node.leaf_key(slot + 1).to_vec())),
             });

@@ -8,30 +8,30 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::node::{
-    FIRST_SLOT, INCOMPLETE_SPLIT, NO_SIBLING, Node, inner_item, patch_flags, patch_links, separator,
+    FIRST_SLOT, FLAG_INCOMPLETE_SPLIT, NO_SIBLING, Node, inner_item, patch_flags, patch_links, separator,
     write_node,
 };
 use crate::btree::unique::key_may_continue_right;
 use crate::btree::{BTree, META_ROOT_OFFSET, decode_root, encode_root};
 
 /// The MTR space needed for a split: the complete right half, plus a little.
-const SPLIT_BYTES: usize = 2 * PAGE_BYTES;
+const SPLIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 
 /// The fill factor of the left node after a split, in percent, when entries arrive in ascending order.
-const ASCENDING_FILL: usize = 90;
+const ASCENDING_FILL_PERCENT: usize = 90;
 
 impl BTree {
     /// Splits a node so that an item of `item_len` bytes for `key` will fit. Does nothing if the split is no longer
     /// appropriate. The caller must retry in either case.
     pub(super) fn split(&self, block: BlockNo, key: &[u8], item_len: usize) -> PgResult<()> {
         let pin = self.pin(block)?;
-        let (new_block, new_pin) = self.allocate()?;
-        let mut mtr = self.pool().begin_mtr(2, SPLIT_BYTES)?;
+        let (new_block, new_pin) = self.allocate_block()?;
+        let mut mtr = self.pool().begin_mtr(2, SPLIT_MTR_BYTES)?;
         let left = mtr.latch(&pin);
         let node = Node::new(mtr.page(left))?;
         // An entry is at most a third of a page, so it always fits on a node that has only one other.
         if node.len() < 2
-            || node.is_left_of(key)
+            || node.is_left_of_key(key)
             || node.has_incomplete_split()
             || mtr.page(left).fits(item_len)
         {
@@ -42,17 +42,17 @@ impl BTree {
         let at = split_point(node, key, item_len);
         let bound = match node.level() {
             0 => separator(&node.leaf_item(at - 1).last_full_key(), node.leaf_key(at)).to_vec(),
-            _ => node.bound(at).to_vec(),
+            _ => node.child_bound(at).to_vec(),
         };
-        let (right, level) = (node.right(), node.level());
+        let (right, level) = (node.right_link(), node.level());
         let high = node.high_key().unwrap_or_default().to_vec();
-        let moved: Vec<Vec<u8>> = (at..node.end()).map(|slot| node.item(slot).to_vec()).collect();
+        let moved: Vec<Vec<u8>> = (at..node.end_slot()).map(|slot| node.item(slot).to_vec()).collect();
 
         let new = mtr.latch(&new_pin);
         write_node(&mut mtr, new, right, level, &high, &moved);
         mtr.change(left, &Op::TruncateItems { from_slot: at });
         mtr.change(left, &Op::ReplaceItem { slot: 0, bytes: &bound });
-        patch_links(new_block, level, INCOMPLETE_SPLIT, |op| mtr.change(left, op));
+        patch_links(new_block, level, FLAG_INCOMPLETE_SPLIT, |op| mtr.change(left, op));
         mtr.commit();
         self.mark_block_used(new_block);
         self.finish_split(block)
@@ -68,12 +68,12 @@ impl BTree {
                 if !node.has_incomplete_split() {
                     return Ok(());
                 }
-                (node.high_key().unwrap_or_default().to_vec(), node.right(), node.level())
+                (node.high_key().unwrap_or_default().to_vec(), node.right_link(), node.level())
             };
             let (root, root_level) = self.reload_root()?;
             if root_level <= level {
                 if root == block {
-                    self.grow_root(block)?;
+                    self.create_new_root(block)?;
                 } else {
                     // The node is a right sibling of the root, so the root's own split must be finished first.
                     self.finish_split(root)?;
@@ -89,7 +89,7 @@ impl BTree {
     /// Inserts the right sibling of `block` into the parent. Returns false if the caller must retry, because the parent
     /// has changed or had to be split first.
     fn add_to_parent(&self, block: BlockNo, bound: &[u8], right: BlockNo, level: u16) -> PgResult<bool> {
-        let parent = self.find(bound, level + 1)?;
+        let parent = self.find_node(bound, level + 1)?;
         let pin = self.pin(block)?;
         let item = inner_item(right, bound);
         let mut mtr = self.pool().begin_mtr(2, item.len() + 64)?;
@@ -100,7 +100,7 @@ impl BTree {
         }
         let page = mtr.latch(&parent.pin);
         let node = Node::new(mtr.page(page))?;
-        if node.is_left_of(bound) {
+        if node.is_left_of_key(bound) {
             return Ok(false);
         }
         if node.has_incomplete_split() {
@@ -114,16 +114,16 @@ impl BTree {
             return Ok(false);
         }
         let slot = node.lower_bound(bound);
-        mtr.change(page, &Op::InsertItem { slot, bytes: &item, shift: true });
-        clear_flag(&mut mtr, left_page);
+        mtr.change(page, &Op::InsertItem { slot, bytes: &item, shifts_slots: true });
+        clear_incomplete_split_flag(&mut mtr, left_page);
         mtr.commit();
         Ok(true)
     }
 
     /// Creates a new root above a root that was split.
-    fn grow_root(&self, old: BlockNo) -> PgResult<()> {
+    fn create_new_root(&self, old: BlockNo) -> PgResult<()> {
         let (pin, meta_pin) = (self.pin(old)?, self.pin_meta()?);
-        let (new_block, new_pin) = self.allocate()?;
+        let (new_block, new_pin) = self.allocate_block()?;
         let mut mtr = self.pool().begin_mtr(3, PAGE_BYTES)?;
         let left = mtr.latch(&pin);
         let new = mtr.latch(&new_pin);
@@ -135,12 +135,13 @@ impl BTree {
             return Ok(());
         }
         let level = node.level() + 1;
-        let items = [inner_item(old, &[]), inner_item(node.right(), node.high_key().unwrap_or_default())];
+        let items =
+            [inner_item(old, &[]), inner_item(node.right_link(), node.high_key().unwrap_or_default())];
         write_node(&mut mtr, new, NO_SIBLING, level, &[], &items);
         let bytes = encode_root(new_block, level);
         let target = PatchTarget::Special;
         mtr.change(meta, &Op::PatchBytes { target, offset: META_ROOT_OFFSET as u16, bytes: &bytes });
-        clear_flag(&mut mtr, left);
+        clear_incomplete_split_flag(&mut mtr, left);
         mtr.commit();
         self.mark_block_used(new_block);
         self.reload_root()?;
@@ -148,7 +149,7 @@ impl BTree {
     }
 }
 
-fn clear_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::LatchHandle) {
+fn clear_incomplete_split_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::LatchHandle) {
     patch_flags(0, |op| mtr.change(page, op));
 }
 
@@ -161,31 +162,32 @@ fn split_point(node: Node<'_>, key: &[u8], item_len: usize) -> u16 {
         return new_at.clamp(FIRST_SLOT + 1, FIRST_SLOT + 2);
     }
     let size = |slot| node.item(slot).len() + SLOT_BYTES;
-    let total: usize = (FIRST_SLOT..node.end()).map(size).sum();
+    let total: usize = (FIRST_SLOT..node.end_slot()).map(size).sum();
     let new = item_len + SLOT_BYTES;
     // New rows usually have the highest TIDs, so the entries for one key also arrive in ascending order.
-    let has_key = |slot| node.level() == 0 && slot < node.end() && key.starts_with(node.leaf_item(slot).key);
+    let has_key =
+        |slot| node.level() == 0 && slot < node.end_slot() && key.starts_with(node.leaf_item(slot).key);
     let run: usize = (FIRST_SLOT..new_at).rev().take_while(|slot| has_key(*slot)).map(size).sum();
     let ends_long_run =
         run > total / 2 && !has_key(new_at) && !key_may_continue_right(node, node.leaf_item(new_at - 1).key);
-    if ends_long_run && new_at < node.end() {
+    if ends_long_run && new_at < node.end_slot() {
         return new_at;
     }
-    let ascending = ends_long_run || node.high_key().is_none() && new_at == node.end();
+    let ascending = ends_long_run || node.high_key().is_none() && new_at == node.end_slot();
     if ascending {
-        let limit = PAGE_BYTES * ASCENDING_FILL / 100;
+        let limit = PAGE_BYTES * ASCENDING_FILL_PERCENT / 100;
         let mut left = 0;
-        for at in FIRST_SLOT..node.end() {
+        for at in FIRST_SLOT..node.end_slot() {
             left += size(at);
             if left > limit {
                 return at.max(FIRST_SLOT + 1);
             }
         }
-        return node.end() - 1;
+        return node.end_slot() - 1;
     }
     let mut left = 0;
     let (mut best, mut best_fullest) = (FIRST_SLOT + 1, usize::MAX);
-    for at in FIRST_SLOT + 1..node.end() {
+    for at in FIRST_SLOT + 1..node.end_slot() {
         left += size(at - 1);
         let (left, right) = if new_at < at { (left + new, total - left) } else { (left, total - left + new) };
         if left.max(right) < best_fullest {

@@ -32,7 +32,7 @@ pub enum UniqueCheckMode {
 }
 
 /// A sequence of adjacent latched leaves that hold all entries with one key.
-struct LeafRun<'p> {
+struct LatchedLeaves<'p> {
     mtr: Mtr<'p>,
     pages: Vec<LatchHandle>,
 }
@@ -43,9 +43,9 @@ struct EqualEntries {
     /// The TIDs of the entries, in ascending order.
     tids: Vec<Tid>,
     /// The slot that follows the last entry with the key, on the last of the leaves.
-    end: u16,
+    end_slot: u16,
     /// The page ID and LSN of the leaf that was searched, if only one leaf can hold the key.
-    leaf: Option<(PageId, Lsn)>,
+    single_leaf: Option<(PageId, Lsn)>,
 }
 
 /// The rows that one uniqueness check has found to be dead.
@@ -62,14 +62,13 @@ impl KnownDeadRows {
     /// Returns those of `tids` whose rows must still be checked for liveness, because they are neither known to be dead
     /// nor in `except`. Returns `None` if a vacuum pass has completed meanwhile: the TID of a dead row may have been
     /// reused, so the uniqueness check must start over.
-    fn unchecked_tids(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
+    fn unchecked_tids(&mut self, tree: &BTree, tids: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
             return None;
         }
         Some(
-            places
-                .iter()
+            tids.iter()
                 .copied()
                 .filter(|found| !except.contains(found) && !self.dead.contains(found))
                 .collect(),
@@ -109,33 +108,33 @@ impl BTree {
         &self,
         txn: &Txn,
         heap: &Heap,
-        NewEntry { key, tid, payload, replaced }: NewEntry<'_>,
+        NewEntry { key, tid, payload, replaced_tid }: NewEntry<'_>,
         unique: UniqueCheckMode,
         hint: &mut LeafHint,
     ) -> PgResult<IndexInsertResult> {
         if let Some(long) = LongKey::new(key) {
-            return self.insert_long_unique(txn, heap, long, tid, unique);
+            return self.insert_long_key_unique(txn, heap, long, tid, unique);
         }
         let entry = Entry::new(key, tid, payload)?;
         let mut judged = KnownDeadRows::new(self);
         let mut found = vec![self.find_with_hint(key, hint)?];
         let mut equal = EqualEntries::default();
         loop {
-            let mut run = self.latch_run(key, &mut found, entry.mtr_bytes())?;
+            let mut run = self.latch_leaves_for_key(key, &mut found, entry.mtr_bytes())?;
             run.search(key, &mut equal)?;
             let is_last = run.pages.len() == 1 && equal.tids.last().is_none_or(|last| *last < tid);
-            let Some(new) = judged.unchecked_tids(self, &equal.tids, [tid, replaced]) else { continue };
+            let Some(new) = judged.unchecked_tids(self, &equal.tids, [tid, replaced_tid]) else { continue };
             if new.is_empty() || unique == UniqueCheckMode::Deferred {
                 let (at, slot) =
-                    if is_last { (0, equal.end) } else { run.insert_position(entry.full_key())? };
-                match self.try_insert_at(&mut run.mtr, run.pages[at], slot, &entry)? {
+                    if is_last { (0, equal.end_slot) } else { run.insert_position(entry.full_key())? };
+                match self.try_insert_at_slot(&mut run.mtr, run.pages[at], slot, &entry)? {
                     LeafInsertResult::Done => {
                         run.mtr.commit();
                         let duplicate = unique == UniqueCheckMode::Deferred
                             && self.any_may_be_live(txn, heap, &new, &mut judged.dead)?;
                         if judged.dead.len() >= MIN_DEAD_CANDIDATES {
                             let rows = judged.dead.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
-                            self.delete_dead(heap, key, rows, judged.cycle)?;
+                            self.delete_dead_entries(heap, key, rows, judged.cycle)?;
                         }
                         return Ok(if duplicate {
                             IndexInsertResult::PossibleDuplicate
@@ -143,7 +142,7 @@ impl BTree {
                             IndexInsertResult::Done
                         });
                     }
-                    LeafInsertResult::FinishSplit => {
+                    LeafInsertResult::IncompleteSplit => {
                         drop(run);
                         self.finish_split(found[at].block)?;
                     }
@@ -218,18 +217,18 @@ impl BTree {
         txn: &Txn,
         heap: &Heap,
         key: &[u8],
-        own: Tid,
+        inserted_tid: Tid,
         rows: &[Tid],
-        judged: &mut KnownDeadRows,
+        known_dead: &mut KnownDeadRows,
     ) -> PgResult<Option<Tid>> {
         for &tid in rows {
             match heap.liveness(txn, tid)? {
-                Liveness::Dead => drop(judged.dead.insert(tid)),
-                Liveness::Live(at) if self.is_same_row(key, tid, judged.cycle)? => return Ok(Some(at)),
+                Liveness::Dead => drop(known_dead.dead.insert(tid)),
+                Liveness::Live(at) if self.is_same_row(key, tid, known_dead.cycle)? => return Ok(Some(at)),
                 Liveness::Live(_) => return Ok(None),
                 Liveness::InProgress(xid, _) => {
-                    let action = RowAction::Insert { index_file: Some(self.node().0) };
-                    txn.with_row_wait(heap.row_wait(own, action), || txn.wait_for(xid))?;
+                    let action = RowAction::Insert { index_file: Some(self.rel_node().0) };
+                    txn.with_row_wait(heap.row_wait_info(inserted_tid, action), || txn.wait_for_xid(xid))?;
                     return Ok(None);
                 }
             }
@@ -263,18 +262,22 @@ impl BTree {
     /// Returns the TIDs of all entries with this key.
     pub(super) fn tids_for_key(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
-        self.visit_prefix(key, |item| append_tids(item, &mut places))?;
+        self.visit_items_with_prefix(key, |item| append_tids(item, &mut places))?;
         Ok(places)
     }
 
     /// Calls `visit` for each item whose key starts with `key`, while holding its leaf's latch.
-    pub(super) fn visit_prefix(&self, key: &[u8], mut visit: impl FnMut(LeafItem<'_>)) -> PgResult<()> {
+    pub(super) fn visit_items_with_prefix(
+        &self,
+        key: &[u8],
+        mut visit: impl FnMut(LeafItem<'_>),
+    ) -> PgResult<()> {
         let mut steps = CycleDetector::default();
-        let mut found = self.find(key, 0)?;
+        let mut found = self.find_node(key, 0)?;
         loop {
             let page = found.pin.read();
             let node = Node::new(&page)?;
-            if !node.is_left_of(key) {
+            if !node.is_left_of_key(key) {
                 items_with_prefix(node, key).for_each(&mut visit);
                 if !key_may_continue_right(node, key) {
                     return Ok(());
@@ -288,32 +291,37 @@ impl BTree {
 
     /// Latches all leaves that can hold entries with this key. `found` holds the leaves from the previous attempt, and
     /// is updated if they have changed.
-    fn latch_run(&self, key: &[u8], found: &mut Vec<FoundNode>, mtr_bytes: usize) -> PgResult<LeafRun<'_>> {
+    fn latch_leaves_for_key(
+        &self,
+        key: &[u8],
+        found: &mut Vec<FoundNode>,
+        mtr_bytes: usize,
+    ) -> PgResult<LatchedLeaves<'_>> {
         self.pool().throttle()?;
         let mut steps = CycleDetector::default();
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;
             let pages: Vec<LatchHandle> = found.iter().map(|leaf| mtr.latch(&leaf.pin)).collect();
-            if is_whole_run(&mtr, found, &pages, key)? {
-                return Ok(LeafRun { mtr, pages });
+            if are_all_leaves_for_key(&mtr, found, &pages, key)? {
+                return Ok(LatchedLeaves { mtr, pages });
             }
             // Count the attempts, because a corrupt link to a leaf outside the tree would make every one fail.
-            steps.count(&self.main, mtr.page(pages[0]))?;
+            steps.count_step(&self.main_fork, mtr.page(pages[0]))?;
             drop(mtr);
-            *found = self.find_run(key)?;
+            *found = self.find_leaves_for_key(key)?;
         }
     }
 
     /// Finds all leaves that can hold entries with this key, without leaving them latched.
-    fn find_run(&self, key: &[u8]) -> PgResult<Vec<FoundNode>> {
+    fn find_leaves_for_key(&self, key: &[u8]) -> PgResult<Vec<FoundNode>> {
         let mut run = Vec::new();
         let mut steps = CycleDetector::default();
-        let mut next = self.find(key, 0)?;
+        let mut next = self.find_node(key, 0)?;
         loop {
             let (belongs, right) = {
                 let page = next.pin.read();
                 let node = Node::new(&page)?;
-                let belongs = !node.is_left_of(key);
+                let belongs = !node.is_left_of_key(key);
                 if belongs && !key_may_continue_right(node, key) {
                     drop(page);
                     run.push(next);
@@ -330,48 +338,53 @@ impl BTree {
 }
 
 /// Whether these leaves are consecutive siblings, and are exactly those that can hold entries with this key.
-fn is_whole_run(mtr: &Mtr<'_>, found: &[FoundNode], pages: &[LatchHandle], key: &[u8]) -> PgResult<bool> {
+fn are_all_leaves_for_key(
+    mtr: &Mtr<'_>,
+    found: &[FoundNode],
+    pages: &[LatchHandle],
+    key: &[u8],
+) -> PgResult<bool> {
     for (at, &page) in pages.iter().enumerate() {
         let node = Node::new(mtr.page(page))?;
         let follows = match found.get(at + 1) {
-            Some(next) => key_may_continue_right(node, key) && node.right() == next.block,
+            Some(next) => key_may_continue_right(node, key) && node.right_link() == next.block,
             None => !key_may_continue_right(node, key),
         };
-        if node.is_left_of(key) || !follows {
+        if node.is_left_of_key(key) || !follows {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-impl LeafRun<'_> {
+impl LatchedLeaves<'_> {
     /// Updates `equal` with the entries for `key`. A leaf that has not changed since the last search is not searched
     /// again.
     fn search(&self, key: &[u8], equal: &mut EqualEntries) -> PgResult<()> {
         let first = self.mtr.page(self.pages[0]);
         let leaf = (self.pages.len() == 1).then(|| (first.page_id(), first.lsn()));
-        if leaf.is_some() && leaf == equal.leaf {
+        if leaf.is_some() && leaf == equal.single_leaf {
             return Ok(());
         }
         equal.tids.clear();
         for &page in &self.pages {
             let node = Node::new(self.mtr.page(page))?;
-            equal.end = node.lower_bound(key);
-            for item in node.leaf_items(equal.end).take_while(|item| item.key.starts_with(key)) {
+            equal.end_slot = node.lower_bound(key);
+            for item in node.leaf_items(equal.end_slot).take_while(|item| item.key.starts_with(key)) {
                 append_tids(item, &mut equal.tids);
-                equal.end += 1;
+                equal.end_slot += 1;
             }
         }
-        equal.leaf = leaf;
+        equal.single_leaf = leaf;
         Ok(())
     }
 
     /// Returns the index of the leaf that an entry belongs on, and its slot on that leaf.
-    fn insert_position(&self, full: &[u8]) -> PgResult<(usize, u16)> {
+    fn insert_position(&self, full_key: &[u8]) -> PgResult<(usize, u16)> {
         for (at, &page) in self.pages.iter().enumerate() {
             let node = Node::new(self.mtr.page(page))?;
-            if !node.is_left_of(full) {
-                return Ok((at, node.seek(full)));
+            if !node.is_left_of_key(full_key) {
+                return Ok((at, node.seek(full_key)));
             }
         }
         unreachable!("the last leaf of a run takes every place of its key")
@@ -379,8 +392,8 @@ impl LeafRun<'_> {
 }
 
 #[inline]
-fn append_tids(item: LeafItem<'_>, places: &mut Vec<Tid>) {
-    if item.is_list() { places.extend(item.tids()) } else { places.push(item.first) }
+fn append_tids(item: LeafItem<'_>, tids: &mut Vec<Tid>) {
+    if item.is_list() { tids.extend(item.tids()) } else { tids.push(item.first_tid) }
 }
 
 /// Returns the items whose keys start with `key`. Keys are prefix-free, so a complete key matches only its own items.

@@ -12,11 +12,11 @@ use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::Horizon;
 
 use crate::btree::BTree;
-use crate::btree::cleanup::{Edits, removal_edits};
+use crate::btree::cleanup::{LeafEdits, removal_edits};
 use crate::btree::descend::FoundNode;
 use crate::btree::item::LeafItem;
-use crate::btree::long_keys::AUXILIARY;
-use crate::btree::node::{DELETED, FIRST_SLOT, NO_SIBLING, Node, encode_special, patch_links};
+use crate::btree::long_keys::AUXILIARY_KEY_PREFIX;
+use crate::btree::node::{FIRST_SLOT, FLAG_DELETED, NO_SIBLING, Node, encode_special, patch_links};
 use crate::cycle_detector::CycleDetector;
 use crate::tuple::Tid;
 
@@ -46,7 +46,7 @@ impl BTree {
     ) -> PgResult<IndexVacuumStats> {
         let mut stats = IndexVacuumStats::default();
         let mut steps = CycleDetector::default();
-        let mut at = self.find(&[], 0)?;
+        let mut at = self.find_node(&[], 0)?;
         let (mut visited, mut fetched) = (vec![false; self.nblocks() as usize], Vec::new());
         // Splits move entries only to the right, and deleted leaves also pass their range to the right. So following
         // right links from the first leaf visits every entry that existed at the start.
@@ -72,7 +72,7 @@ impl BTree {
             interrupts::check()?;
             self.find_free_blocks(blocks, horizon)?;
         }
-        stats.pages_free = self.free.len();
+        stats.pages_free = self.free_blocks.len();
         Ok(stats)
     }
 
@@ -86,9 +86,9 @@ impl BTree {
         let Some(high) = self.read_high_key(&leaf.pin)?.filter(|_| self.height() > 0) else {
             return Ok(Vec::new());
         };
-        let mut blocks = self.leaves_from(&high, &super::KeyRange::all(), crate::Direction::Forward);
+        let mut blocks = self.upcoming_leaves(&high, &super::KeyRange::all(), crate::Direction::Forward);
         blocks.truncate(ReadAhead::max_window(self.pool()));
-        self.space.read_ahead(&self.main, blocks.iter().copied(), Access::Normal);
+        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), Access::Normal);
         Ok(blocks)
     }
 
@@ -96,16 +96,16 @@ impl BTree {
     pub(crate) fn remove(&self, key: &[u8], tid: Tid) -> PgResult<()> {
         self.pool().throttle()?;
         let (mut full, mut has_moved) = (Vec::new(), true);
-        super::full_key(key, tid, &mut full);
+        super::write_full_key(key, tid, &mut full);
         while has_moved {
-            self.edit_leaf(&self.find(&full, 0)?, |node| {
-                has_moved = node.is_left_of(&full);
+            self.edit_leaf(&self.find_node(&full, 0)?, |node| {
+                has_moved = node.is_left_of_key(&full);
                 let slot = node.seek(&full);
                 let item = node.leaf_items(slot).next().filter(|item| item.key == key);
                 let rest = |item: LeafItem<'_>| {
                     item.with_tids(&Vec::from_iter(item.tids().filter(|other| *other != tid)))
                 };
-                Edits::from_iter(item.map(|item| (slot, rest(item))))
+                LeafEdits::from_iter(item.map(|item| (slot, rest(item))))
             })?;
         }
         Ok(())
@@ -122,19 +122,19 @@ impl BTree {
             let page = leaf.pin.read();
             let node = Node::new(&page)?;
             if node.is_deleted() {
-                return Ok(node.right());
+                return Ok(node.right_link());
             }
             let mut tids = node.leaf_items(FIRST_SLOT).flat_map(LeafItem::tids);
             (
                 tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)),
-                node.right(),
+                node.right_link(),
                 auxiliary_tids(node).count() as u64,
             )
         };
         let mut left = clean_entries.unwrap_or(0);
         if clean_entries.is_none() {
             self.edit_leaf(leaf, |node| {
-                right = node.right();
+                right = node.right_link();
                 // The callback sees the entries in order, so the auxiliary ones come last.
                 let mut keys = node.leaf_items(FIRST_SLOT).flat_map(LeafItem::tids).count()
                     - auxiliary_tids(node).count();
@@ -157,41 +157,45 @@ impl BTree {
     }
 
     /// Unlinks an empty leaf, if it is still empty and is not the last child of its parent.
-    pub(super) fn delete_leaf(&self, leaf: &FoundNode, _alone: &MutexGuard<'_, ()>) -> PgResult<bool> {
+    pub(super) fn delete_leaf(
+        &self,
+        leaf: &FoundNode,
+        _deletion_guard: &MutexGuard<'_, ()>,
+    ) -> PgResult<bool> {
         let Some(high) = self.read_high_key(&leaf.pin)? else { return Ok(false) };
-        let (found, low) = self.find_before(Some(&high))?;
+        let (found, low) = self.find_leaf_before(Some(&high))?;
         if found.block != leaf.block || self.height() == 0 {
             return Ok(false);
         }
         let left = match &low {
-            Some(low) => Some(self.find_before(Some(low))?.0),
+            Some(low) => Some(self.find_leaf_before(Some(low))?.0),
             None => None,
         };
         let low = low.unwrap_or_default();
-        let parent = self.find(&low, 1)?;
+        let parent = self.find_node(&low, 1)?;
 
         let mut mtr = self.pool().begin_mtr(3, 256 + high.len())?;
         let left_page = left.as_ref().map(|left| mtr.latch(&left.pin));
         let page = mtr.latch(&leaf.pin);
         let parent_page = mtr.latch(&parent.pin);
         let node = Node::new(mtr.page(page))?;
-        let right = node.right();
+        let right = node.right_link();
         if node.len() > 0 || node.is_deleted() || node.has_incomplete_split() || right == NO_SIBLING {
             return Ok(false);
         }
         if let Some(left_page) = left_page {
             let left_node = Node::new(mtr.page(left_page))?;
-            let is_left = left_node.right() == leaf.block && left_node.high_key() == Some(&low[..]);
+            let is_left = left_node.right_link() == leaf.block && left_node.high_key() == Some(&low[..]);
             if !is_left || left_node.is_deleted() || left_node.has_incomplete_split() {
                 return Ok(false);
             }
         }
         let parent_node = Node::new(mtr.page(parent_page))?;
         let slot = parent_node.child_slot(&low);
-        let has_both = slot + 1 < parent_node.end()
+        let has_both = slot + 1 < parent_node.end_slot()
             && parent_node.child(slot) == leaf.block
             && parent_node.child(slot + 1) == right;
-        if parent_node.is_left_of(&low) || !has_both {
+        if parent_node.is_left_of_key(&low) || !has_both {
             return Ok(false);
         }
 
@@ -199,11 +203,11 @@ impl BTree {
         // downlink.
         let target = PatchTarget::Slot(slot);
         mtr.change(parent_page, &Op::PatchBytes { target, offset: 0, bytes: &right.to_le_bytes() });
-        mtr.change(parent_page, &Op::DeleteItem { slot: slot + 1, shift: true });
+        mtr.change(parent_page, &Op::DeleteItem { slot: slot + 1, shifts_slots: true });
         if let Some(left_page) = left_page {
             patch_links(right, 0, 0, |op| mtr.change(left_page, op));
         }
-        let mut special = encode_special(right, 0, DELETED);
+        let mut special = encode_special(right, 0, FLAG_DELETED);
         special[8..].copy_from_slice(&self.txns.next_xid().get().to_le_bytes());
         let target = PatchTarget::Special;
         mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &special });
@@ -218,15 +222,17 @@ impl BTree {
 
     /// Adds to the free list those of `blocks` that are outside the tree and that no search can still reach.
     fn find_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
-        self.space.read_ahead(&self.main, blocks.iter().copied(), Access::Normal);
+        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), Access::Normal);
         for &block in blocks {
             let pin = self.pin(block)?;
             // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
             // and a block that was just used does not look free.
-            let mut free = self.free.lock();
+            let mut free = self.free_blocks.lock();
             let page = pin.read();
             let node = Node::new(&page)?;
-            if (node.is_deleted() || node.is_free()) && horizon.may_recycle(node.deleted_by(), page.lsn()) {
+            if (node.is_deleted() || node.is_free())
+                && horizon.may_recycle_index_page(node.deletion_xid(), page.lsn())
+            {
                 free.add_reusable(block);
             }
         }
@@ -236,5 +242,5 @@ impl BTree {
 
 /// Returns the TIDs of a leaf's auxiliary entries (the digests and chunks of long keys).
 fn auxiliary_tids(node: Node<'_>) -> impl Iterator<Item = Tid> {
-    node.leaf_items(node.lower_bound(AUXILIARY)).flat_map(LeafItem::tids)
+    node.leaf_items(node.lower_bound(AUXILIARY_KEY_PREFIX)).flat_map(LeafItem::tids)
 }

@@ -10,9 +10,9 @@ use std::marker::PhantomData;
 use redoubt_error::PgResult;
 use rustc_hash::FxBuildHasher;
 
-const MAX_FORMS: usize = 64;
+const MAX_CACHED_VALUES: usize = 64;
 /// The size limit of the cache, not counting the most recent entry.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_CACHE_BYTES: usize = 1 << 20;
 /// The size of the largest value whose compressed form is cached. Before a cached form is reused, it is decompressed to
 /// compare it with the value, which for a larger value could exceed the memory limit.
 const MAX_VALUE_BYTES: usize = 1 << 20;
@@ -21,7 +21,7 @@ thread_local! {
     /// The total size in bytes of [`COMPRESSED_CACHE`], or `None` if no [`CompressionReuseGuard`] is active.
     static CACHED_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     /// The cached compressed forms, each with the hash of its value, most recent first.
-    static FORMS: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
+    static COMPRESSED_CACHE: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 /// A guard that enables the thread's cache of compressed values. While it exists, a value that is read and then stored
@@ -48,7 +48,7 @@ impl Drop for CompressionReuseGuard {
     #[inline]
     fn drop(&mut self) {
         if self.is_outermost && CACHED_BYTES.take() != Some(0) {
-            FORMS.take();
+            COMPRESSED_CACHE.take();
         }
     }
 }
@@ -63,8 +63,8 @@ pub(crate) fn without_caching<T>(read: impl FnOnce() -> T) -> T {
 
 pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
     let Some(mut bytes) = CACHED_BYTES.get().filter(|_| value.len() <= MAX_VALUE_BYTES) else { return };
-    FORMS.with_borrow_mut(|forms| {
-        while (bytes > MAX_BYTES || forms.len() == MAX_FORMS)
+    COMPRESSED_CACHE.with_borrow_mut(|forms| {
+        while (bytes > MAX_CACHE_BYTES || forms.len() == MAX_CACHED_VALUES)
             && let Some((_, oldest)) = forms.pop_back()
         {
             bytes = bytes.saturating_sub(oldest.len());
@@ -76,14 +76,14 @@ pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
 
 /// Returns a cached compressed form of `value`. If there are several, chooses the one equal to `preferred`, then one
 /// compressed with `method`, then the most recent.
-pub(crate) fn find_cached(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
+pub(crate) fn find_cached(value: &[u8], preferred: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
     if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
         return Ok(None);
     }
     let hash = FxBuildHasher.hash_one(value);
-    let found = FORMS.with_borrow(|forms| {
+    let found = COMPRESSED_CACHE.with_borrow(|forms| {
         let matching = forms.iter().filter(|(known, _)| *known == hash).map(|(_, form)| form);
-        matching.min_by_key(|form| (own != Some(&form[..]), form[1] != method as u8)).cloned()
+        matching.min_by_key(|form| (preferred != Some(&form[..]), form[1] != method as u8)).cloned()
     });
     found.map_or(Ok(None), |form| Ok(super::stored_equals(&form, value)?.then_some(form)))
 }

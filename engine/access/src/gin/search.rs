@@ -1,7 +1,7 @@
 //! Searches an inverted index by merging the TID lists of the keys in TID order. A short list lets the search skip over
 //! parts of a long one.
 
-use super::{KEY_END, write_prefix};
+use super::{KEY_TERMINATOR, write_prefix};
 use crate::btree::{BTree, BTreeScan, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 /// The maximum number of keys in one search that are read incrementally, since each holds a copy of a leaf. The TID
 /// lists of further keys are read into memory.
-const MAX_SCANS: usize = 256;
+const MAX_OPEN_SCANS: usize = 256;
 
 /// A search that returns, in TID order, the rows that may satisfy a set of queries. The caller must hold a snapshot.
 pub struct GinSearch {
     rows: TidStream,
-    from: Tid,
+    resume_tid: Tid,
     /// Whether no part of the queries was omitted and no key was truncated.
-    pub is_complete: bool,
+    pub covers_whole_query: bool,
 }
 
 impl GinSearch {
@@ -38,13 +38,19 @@ impl GinSearch {
     ) -> PgResult<Option<Self>> {
         let mut opener = StreamBuilder {
             tree,
-            scans_left: MAX_SCANS,
+            scans_left: MAX_OPEN_SCANS,
             tids_left: memory_bytes / size_of::<Tid>(),
             is_complete: true,
         };
-        let rows = opener
-            .open_at_least(queries.len(), &mut queries.iter().map(|(column, query)| (*column, query)))?;
-        Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0), is_complete: opener.is_complete }))
+        let rows = opener.open_threshold_merge(
+            queries.len(),
+            &mut queries.iter().map(|(column, query)| (*column, query)),
+        )?;
+        Ok(rows.map(|rows| GinSearch {
+            rows,
+            resume_tid: Tid::new(0, 0),
+            covers_whole_query: opener.is_complete,
+        }))
     }
 
     /// Returns the TID of the next candidate row.
@@ -52,20 +58,22 @@ impl GinSearch {
     /// # Errors
     /// Same as [`GinSearch::new`].
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
-        let found = self.rows.seek(self.from)?;
+        let found = self.rows.seek(self.resume_tid)?;
         if let Some(tid) = found {
             let (slot, carry) = tid.slot.overflowing_add(1);
-            self.from = Tid::new(tid.block.saturating_add(carry.into()), slot);
+            self.resume_tid = Tid::new(tid.block.saturating_add(carry.into()), slot);
         }
         Ok(found)
     }
 }
 
 /// Calls `visit` for each range of B-tree keys that a query reads.
-pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRange)) {
+pub fn visit_gin_key_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRange)) {
     match query {
         GinQuery::All => (),
-        GinQuery::AtLeast(_, parts) => parts.iter().for_each(|part| gin_ranges(column, part, visit)),
+        GinQuery::AtLeast(_, parts) => {
+            parts.iter().for_each(|part| visit_gin_key_ranges(column, part, visit))
+        }
         _ => visit(query_key_range(column, query)),
     }
 }
@@ -73,11 +81,11 @@ pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRang
 /// Returns one range that contains all B-tree keys that a query reads.
 fn query_key_range(column: usize, query: &GinQuery) -> KeyRange {
     match query {
-        GinQuery::Key(key) => KeyRange::prefix(&encode_key(column, key, &KEY_END)),
+        GinQuery::Key(key) => KeyRange::prefix(&encode_key(column, key, &KEY_TERMINATOR)),
         GinQuery::Prefix(prefix) => KeyRange::prefix(&encode_key(column, prefix, &[])),
         GinQuery::Between(low, high) => {
             let [low, high] = [low, high].map(|bound| match bound {
-                Some(key) => encode_key(column, key, &KEY_END),
+                Some(key) => encode_key(column, key, &KEY_TERMINATOR),
                 None => encode_key(column, &[], &[]),
             });
             KeyRange::new(Bound::Included(&low), Bound::Included(&high))
@@ -99,7 +107,7 @@ enum TidStream {
     Scan(Box<BTreeScan>, Vec<u8>),
     /// The TIDs of a range of keys, read into memory and sorted.
     Collected(Vec<Tid>),
-    Merged(Merge),
+    Merged(TidMerge),
 }
 
 impl TidStream {
@@ -116,35 +124,35 @@ impl TidStream {
 }
 
 /// A merge of TID streams, which yields the TIDs that occur in at least `required_matches` of them.
-struct Merge {
-    needed: usize,
-    parts: Vec<TidStream>,
+struct TidMerge {
+    required_matches: usize,
+    inputs: Vec<TidStream>,
     /// The current TID of each input stream that is not exhausted, with the stream's index.
     positions: BinaryHeap<Reverse<(Tid, usize)>>,
 }
 
-impl Merge {
-    fn new(needed: usize, mut parts: Vec<TidStream>) -> PgResult<Merge> {
-        let mut positions = BinaryHeap::with_capacity(parts.len());
-        for (at, part) in parts.iter_mut().enumerate() {
+impl TidMerge {
+    fn new(required_matches: usize, mut inputs: Vec<TidStream>) -> PgResult<TidMerge> {
+        let mut positions = BinaryHeap::with_capacity(inputs.len());
+        for (at, part) in inputs.iter_mut().enumerate() {
             positions.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
         }
-        Ok(Merge { needed, parts, positions })
+        Ok(TidMerge { required_matches, inputs, positions })
     }
 
     fn seek(&mut self, mut from: Tid) -> PgResult<Option<Tid>> {
-        let mut lowest = Vec::with_capacity(self.needed.min(self.positions.len()));
+        let mut lowest = Vec::with_capacity(self.required_matches.min(self.positions.len()));
         loop {
             interrupts::check()?;
-            while lowest.len() < self.needed {
+            while lowest.len() < self.required_matches {
                 let Some(Reverse((tid, at))) = self.positions.pop() else { return Ok(None) };
                 match tid < from {
-                    true => self.positions.extend(self.parts[at].seek(from)?.map(|tid| Reverse((tid, at)))),
+                    true => self.positions.extend(self.inputs[at].seek(from)?.map(|tid| Reverse((tid, at)))),
                     false => lowest.push((tid, at)),
                 }
             }
             // No TID below the highest of these can occur in enough parts.
-            from = lowest[self.needed - 1].0;
+            from = lowest[self.required_matches - 1].0;
             let agree = lowest[0].0 == from;
             self.positions.extend(lowest.drain(..).map(Reverse));
             if agree {
@@ -173,22 +181,22 @@ impl StreamBuilder {
             GinQuery::All => Ok(None),
             GinQuery::Key(key) if self.scans_left > 0 => {
                 self.scans_left -= 1;
-                let key = encode_key(column, key, &KEY_END);
+                let key = encode_key(column, key, &KEY_TERMINATOR);
                 Ok(Some(TidStream::Scan(
                     Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))),
                     key,
                 )))
             }
             GinQuery::Key(_) | GinQuery::Prefix(_) | GinQuery::Between(..) => {
-                self.collect(query_key_range(column, query))
+                self.collect_range(query_key_range(column, query))
             }
             GinQuery::AtLeast(needed, parts) => {
-                self.open_at_least(*needed, &mut parts.iter().map(|part| (column, part)))
+                self.open_threshold_merge(*needed, &mut parts.iter().map(|part| (column, part)))
             }
         }
     }
 
-    fn open_at_least(
+    fn open_threshold_merge(
         &mut self,
         mut needed: usize,
         queries: &mut dyn Iterator<Item = (usize, &GinQuery)>,
@@ -206,11 +214,11 @@ impl StreamBuilder {
         Ok(match (needed, parts.len()) {
             (0, _) => None,
             (1, 1) => parts.pop(),
-            _ => Some(TidStream::Merged(Merge::new(needed, parts)?)),
+            _ => Some(TidStream::Merged(TidMerge::new(needed, parts)?)),
         })
     }
 
-    fn collect(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
+    fn collect_range(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
         let mut scan = BTreeScan::new(self.tree.clone(), range);
         let mut places = Vec::new();
         while let Some(entry) = scan.next(Direction::Forward)? {

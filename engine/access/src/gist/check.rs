@@ -7,9 +7,9 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
-use crate::gist::keys::{GistColumns, payload, union_pair};
+use crate::gist::keys::{GistColumns, payload, union_of_two_keys};
 use crate::gist::node::Node;
-use crate::gist::{Gist, ROOT, corrupted};
+use crate::gist::{Gist, ROOT_BLOCK, corruption_error};
 use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::Tid;
 
@@ -20,7 +20,7 @@ impl Gist {
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
         let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
-        visit_blocks(&self.space, &self.main, ROOT..census.blocks, Access::Once, |_, page| {
+        visit_blocks(&self.space, &self.main_fork, ROOT_BLOCK..census.blocks, Access::Once, |_, page| {
             match Node::new(page)? {
                 node if node.is_deleted() => census.deleted_pages += 1,
                 node if node.is_leaf() => census.add_leaf(page, node.items()),
@@ -55,19 +55,21 @@ impl Gist {
         columns: &GistColumns,
         visit: &mut impl FnMut(&[u8], &[u8], Tid) -> PgResult<()>,
     ) -> PgResult<()> {
-        let (mut seen, mut page) = (BTreeSet::new(), Page::absent(PageId::new(0)));
-        let mut nodes = vec![(ROOT, None::<Downlink>)];
+        let (mut seen, mut page) = (BTreeSet::new(), Page::never_written(PageId::new(0)));
+        let mut nodes = vec![(ROOT_BLOCK, None::<Downlink>)];
         let mut ahead = ReadAhead::default();
         while let Some((block, downlink)) = nodes.pop() {
             interrupts::check()?;
             let following = nodes.iter().rev().map(|(block, _)| *block);
-            page.copy_from(&self.space.pin_and_read_ahead(&self.main, block, &mut ahead, following)?.read());
+            page.copy_from(
+                &self.space.pin_and_read_ahead(&self.main_fork, block, &mut ahead, following)?.read(),
+            );
             if page.validate().is_err() {
-                return Err(corrupted(&page, "its slots are malformed"));
+                return Err(corruption_error(&page, "its slots are malformed"));
             }
             let node = Node::new(&page)?;
             if !seen.insert(block) {
-                return Err(corrupted(&page, "two entries lead to it"));
+                return Err(corruption_error(&page, "two entries lead to it"));
             }
             if let Some(downlink) = downlink {
                 // The downlink is valid only while the parent is unchanged. Replay may have updated only one of the two
@@ -76,9 +78,11 @@ impl Gist {
                     && !self.pool().is_replaying()
                     && self.pin(downlink.parent)?.read().lsn().get() == downlink.parent_lsn
                 {
-                    return Err(corrupted(&page, fault));
+                    return Err(corruption_error(&page, fault));
                 }
-                nodes.extend(node.split_since(downlink.parent_lsn).map(|right| (right, Some(downlink))));
+                nodes.extend(
+                    node.sibling_split_after_lsn(downlink.parent_lsn).map(|right| (right, Some(downlink))),
+                );
             }
             for slot in (0..node.len()).filter(|_| !node.is_deleted()) {
                 let key = node.key(slot);
@@ -113,8 +117,10 @@ impl Downlink {
             return Some("it is not on the level below its parent's");
         }
         // A union may be encoded differently from a single value's key, and may use either of two equal bounds.
-        let own = union_pair(columns, &self.key, &self.key);
-        let covers = |key| union_pair(columns, &own, key) == own || union_pair(columns, key, &own) == own;
+        let own = union_of_two_keys(columns, &self.key, &self.key);
+        let covers = |key| {
+            union_of_two_keys(columns, &own, key) == own || union_of_two_keys(columns, key, &own) == own
+        };
         (0..child.len())
             .any(|slot| !covers(child.key(slot)))
             .then_some("its parent's key does not cover all of its keys")

@@ -8,9 +8,9 @@ use redoubt_buffer::{BlockNo, PinnedPage, blocking};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::Op;
 
-use crate::gist::keys::{GistColumns, has_lower_penalty, union_pair};
+use crate::gist::keys::{GistColumns, has_lower_penalty, union_of_two_keys};
 use crate::gist::node::{Node, leaf_item};
-use crate::gist::{Gist, MAX_GIST_ENTRY_BYTES, ROOT, corrupted};
+use crate::gist::{Gist, MAX_GIST_ENTRY_BYTES, ROOT_BLOCK, corruption_error};
 use crate::tuple::Tid;
 
 /// A node on the path from the root to a leaf.
@@ -22,17 +22,17 @@ pub(super) struct PathStep {
     /// The slot of the downlink that the path follows. Unused on the leaf.
     pub(super) slot: u16,
     /// Whether the key of the downlink in `slot` already covers the key being inserted.
-    pub(super) covers: bool,
+    pub(super) covers_new_key: bool,
 }
 
 impl Gist {
-    /// Inserts an entry with the given key ([`crate::gist_key`]) and TID. A leaf is split if it would have less than
-    /// `spare_bytes` free, so that an index build can leave space for later insertions.
+    /// Inserts an entry with the given key ([`crate::build_gist_key`]) and TID. A leaf is split if it would have less
+    /// than `spare_bytes` free, so that an index build can leave space for later insertions.
     ///
     /// # Errors
     /// `54000` if the entry is too long, `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
-        let item = checked_leaf_item(tid, key)?;
+        let item = try_encode_leaf_item(tid, key)?;
         self.pool().throttle()?;
         if self.insert_into_leaf(columns, key, &item, spare_bytes)? {
             return Ok(());
@@ -55,19 +55,20 @@ impl Gist {
     ) -> PgResult<bool> {
         let Some(path) = self.descend(columns, key)? else { return Ok(false) };
         let (leaf, inner) = path.split_last().expect("the way ends on a leaf");
-        if !inner.iter().all(|step| step.covers) {
+        if !inner.iter().all(|step| step.covers_new_key) {
             return Ok(false);
         }
         let mut mtr = self.pool().begin_mtr(1, item.len() + 16)?;
         let page = mtr.latch(&leaf.pin);
         let node = Node::new(mtr.page(page))?;
         // A leaf that was split in the meantime may have a narrower key now. The root may have become an inner node.
-        let is_same = !node.is_deleted() && node.is_leaf() && node.split_since(leaf.parent_lsn).is_none();
+        let is_same =
+            !node.is_deleted() && node.is_leaf() && node.sibling_split_after_lsn(leaf.parent_lsn).is_none();
         if !is_same || !mtr.page(page).fits(item.len() + spare_bytes) {
             return Ok(false);
         }
         let slot = node.len();
-        mtr.change(page, &Op::InsertItem { slot, bytes: item, shift: true });
+        mtr.change(page, &Op::InsertItem { slot, bytes: item, shifts_slots: true });
         mtr.commit();
         Ok(true)
     }
@@ -75,38 +76,38 @@ impl Gist {
     /// Returns the path from the root to the best leaf for `key`, or `None` if a node on it was concurrently split or
     /// deleted.
     pub(super) fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<PathStep>>> {
-        let (mut block, mut parent_lsn, mut level) = (ROOT, u64::MAX, None);
+        let (mut block, mut parent_lsn, mut level) = (ROOT_BLOCK, u64::MAX, None);
         let mut path = Vec::new();
         loop {
             let pin = self.pin(block)?;
             let page = pin.read();
             let node = Node::new(&page)?;
-            if node.is_deleted() || node.split_since(parent_lsn).is_some() {
+            if node.is_deleted() || node.sibling_split_after_lsn(parent_lsn).is_some() {
                 return Ok(None);
             }
             let links = node.header();
             if level.is_some_and(|above: u16| links.level + 1 != above) {
-                return Err(corrupted(&page, "it is not on the level below its parent's"));
+                return Err(corruption_error(&page, "it is not on the level below its parent's"));
             }
             let lsn = page.lsn().get();
             if links.level == 0 {
                 drop(page);
-                path.push(PathStep { block, pin, parent_lsn, slot: 0, covers: true });
+                path.push(PathStep { block, pin, parent_lsn, slot: 0, covers_new_key: true });
                 return Ok(Some(path));
             }
-            let slot =
-                best_child(columns, node, key).ok_or_else(|| corrupted(&page, "it has no children"))?;
-            let covers = union_pair(columns, node.key(slot), key) == node.key(slot);
+            let slot = best_child(columns, node, key)
+                .ok_or_else(|| corruption_error(&page, "it has no children"))?;
+            let covers_new_key = union_of_two_keys(columns, node.key(slot), key) == node.key(slot);
             let child = node.child(slot);
             drop(page);
-            path.push(PathStep { block, pin, parent_lsn, slot, covers });
+            path.push(PathStep { block, pin, parent_lsn, slot, covers_new_key });
             (block, parent_lsn, level) = (child, lsn, Some(links.level));
         }
     }
 }
 
 /// Encodes a leaf item, or fails if it is too long.
-pub(super) fn checked_leaf_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
+pub(super) fn try_encode_leaf_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
     let item = leaf_item(tid, key);
     if item.len() > MAX_GIST_ENTRY_BYTES {
         let bytes = item.len();

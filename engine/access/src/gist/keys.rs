@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, GistClass, Penalty};
 pub type GistColumns = [&'static dyn GistClass];
 
 /// The length value that marks a NULL column.
-const NULL_LENGTH: u16 = u16::MAX;
+const NULL_LENGTH_MARKER: u16 = u16::MAX;
 
 /// A search condition on one index column.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub enum GistTest {
 ///
 /// # Errors
 /// `XX000` if a value's type does not match its operator class.
-pub fn gist_key<'v>(
+pub fn build_gist_key<'v>(
     columns: &GistColumns,
     values: impl Iterator<Item = &'v Datum>,
     out: &mut Vec<u8>,
@@ -63,13 +63,14 @@ pub fn gist_key<'v>(
 
 /// Returns a key's position on the space-filling curve of the first column's operator class, if it has one. NULL sorts
 /// last.
-pub fn gist_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
-    Some(key_columns(key).next().flatten().map_or(u64::MAX, columns.first()?.curve()?))
+pub fn gist_curve_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
+    Some(key_columns(key).next().flatten().map_or(u64::MAX, columns.first()?.space_filling_curve()?))
 }
 
 fn push_column(part: Option<&[u8]>, out: &mut Vec<u8>) {
     // Keys are shorter than a page. A longer one from an operator class is rejected by the entry size limit.
-    let len = part.map_or(NULL_LENGTH, |part| u16::try_from(part.len()).unwrap_or(NULL_LENGTH - 1));
+    let len =
+        part.map_or(NULL_LENGTH_MARKER, |part| u16::try_from(part.len()).unwrap_or(NULL_LENGTH_MARKER - 1));
     out.extend_from_slice(&len.to_le_bytes());
     out.extend_from_slice(part.unwrap_or(&[]));
 }
@@ -79,7 +80,7 @@ pub(super) fn key_columns(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>>
     std::iter::from_fn(move || {
         let (len, rest) = key.split_first_chunk::<2>()?;
         let len = u16::from_le_bytes(*len);
-        if len == NULL_LENGTH {
+        if len == NULL_LENGTH_MARKER {
             key = rest;
             return Some(None);
         }
@@ -90,7 +91,7 @@ pub(super) fn key_columns(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>>
 }
 
 /// Returns the union of two keys, which covers everything that either covers.
-pub(super) fn union_pair(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
+pub(super) fn union_of_two_keys(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(a.len().max(b.len()));
     let mut both = Vec::new();
     for (class, (a, b)) in columns.iter().zip(key_columns(a).zip(key_columns(b))) {
@@ -123,7 +124,7 @@ pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> 
 }
 
 /// Returns the union of all `keys`.
-pub(super) fn union_all<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
+pub(super) fn union_of_keys<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
     let mut unions: Vec<Option<Vec<u8>>> = vec![None; columns.len()];
     for key in keys {
         for ((class, union), part) in columns.iter().zip(&mut unions).zip(key_columns(key)) {

@@ -17,16 +17,16 @@ use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::Xid;
 
-use crate::gist::corrupted;
+use crate::gist::corruption_error;
 use crate::tuple::Tid;
 
 pub(super) const SPECIAL_BYTES: usize = 24;
 /// The right link of a node without a right sibling. Block 0 is the root, so it is never a sibling.
 pub(super) const NO_SIBLING: BlockNo = 0;
 /// The node was unlinked from the tree.
-pub(super) const DELETED: u16 = 1;
+pub(super) const FLAG_DELETED: u16 = 1;
 /// The block is not in use as a node.
-pub(super) const FREE: u16 = 4;
+pub(super) const FLAG_FREE: u16 = 4;
 /// The size of the TID or child pointer that precedes an item's key.
 pub(super) const POINTER_BYTES: usize = 6;
 
@@ -38,15 +38,15 @@ pub(super) struct NodeHeader {
     pub(super) flags: u16,
     /// An LSN greater than the one that the parent's page had before this node's last split (PostgreSQL's NSN). It lets
     /// a search detect a concurrent split.
-    pub(super) split_mark: u64,
+    pub(super) split_lsn: u64,
     /// The next transaction ID at the time of the node's deletion.
-    pub(super) deleted_by: Xid,
+    pub(super) deletion_xid: Xid,
 }
 
 impl NodeHeader {
     /// Returns the header of a node on `level` that has never been split.
-    pub(super) fn at_level(level: u16) -> NodeHeader {
-        NodeHeader { right: NO_SIBLING, level, flags: 0, split_mark: 0, deleted_by: Xid::INVALID }
+    pub(super) fn for_level(level: u16) -> NodeHeader {
+        NodeHeader { right: NO_SIBLING, level, flags: 0, split_lsn: 0, deletion_xid: Xid::INVALID }
     }
 
     pub(super) fn encode(self) -> [u8; SPECIAL_BYTES] {
@@ -54,8 +54,8 @@ impl NodeHeader {
         special[..4].copy_from_slice(&self.right.to_le_bytes());
         special[4..6].copy_from_slice(&self.level.to_le_bytes());
         special[6..8].copy_from_slice(&self.flags.to_le_bytes());
-        special[8..16].copy_from_slice(&self.split_mark.to_le_bytes());
-        special[16..].copy_from_slice(&self.deleted_by.get().to_le_bytes());
+        special[8..16].copy_from_slice(&self.split_lsn.to_le_bytes());
+        special[16..].copy_from_slice(&self.deletion_xid.get().to_le_bytes());
         special
     }
 }
@@ -69,7 +69,7 @@ pub(super) struct Node<'a> {
 impl<'a> Node<'a> {
     pub(super) fn new(page: &'a Page) -> PgResult<Self> {
         if page.kind() != kinds::GIST_NODE || page.special().len() != SPECIAL_BYTES {
-            return Err(corrupted(page, "it is not a node of a generalized search tree"));
+            return Err(corruption_error(page, "it is not a node of a generalized search tree"));
         }
         Ok(Self { page })
     }
@@ -80,8 +80,8 @@ impl<'a> Node<'a> {
             right: u32_at(special, 0),
             level: u16_at(special, 4),
             flags: u16_at(special, 6),
-            split_mark: u64_at(special, 8),
-            deleted_by: Xid::new(u64_at(special, 16)),
+            split_lsn: u64_at(special, 8),
+            deletion_xid: Xid::new(u64_at(special, 16)),
         }
     }
 
@@ -90,13 +90,13 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn is_deleted(self) -> bool {
-        self.header().flags & (DELETED | FREE) != 0
+        self.header().flags & (FLAG_DELETED | FLAG_FREE) != 0
     }
 
     /// Returns the right sibling if it was split off after the parent was read, given the parent's LSN at that time.
-    pub(super) fn split_since(self, parent_lsn: u64) -> Option<BlockNo> {
+    pub(super) fn sibling_split_after_lsn(self, parent_lsn: u64) -> Option<BlockNo> {
         let links = self.header();
-        (links.split_mark > parent_lsn && links.right != NO_SIBLING).then_some(links.right)
+        (links.split_lsn > parent_lsn && links.right != NO_SIBLING).then_some(links.right)
     }
 
     pub(super) fn len(self) -> u16 {

@@ -11,11 +11,11 @@ use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::gist::Gist;
 use crate::gist::insert::PathStep;
-use crate::gist::keys::{GistColumns, pick_split, union_all, union_pair};
+use crate::gist::keys::{GistColumns, pick_split, union_of_keys, union_of_two_keys};
 use crate::gist::node::{Node, NodeHeader, SPECIAL_BYTES, inner_item, item_key};
 
 /// The space on a node that is available for items and their slots.
-pub(super) const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
+pub(super) const NODE_CAPACITY_BYTES: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
 
 /// An upper bound on the height of any valid index.
 const MAX_LEVELS: usize = 24;
@@ -23,7 +23,7 @@ const MAX_LEVELS: usize = 24;
 pub(super) type Items = Vec<Vec<u8>>;
 
 /// The entry being inserted: its key, its leaf item, and the number of bytes to leave free on the leaf.
-type Entry<'e> = (&'e [u8], &'e [u8], usize);
+type NewEntry<'e> = (&'e [u8], &'e [u8], usize);
 
 /// The planned change to one node on the path.
 enum NodeChange {
@@ -36,7 +36,7 @@ enum NodeChange {
 }
 
 impl NodeChange {
-    fn new_blocks(&self) -> usize {
+    fn new_block_count(&self) -> usize {
         match self {
             NodeChange::Edit { .. } => 0,
             NodeChange::Split { .. } => 1,
@@ -58,7 +58,7 @@ impl Gist {
         let done = self.insert_allocating_blocks(columns, (key, item, spare_bytes), &mut blocks);
         let used = *done.as_ref().unwrap_or(&0);
         for (at, (block, _)) in blocks.iter().enumerate() {
-            if at < used { self.free.mark_used(*block) } else { self.free.release(*block) }
+            if at < used { self.free_blocks.mark_used(*block) } else { self.free_blocks.release(*block) }
         }
         done.map(|_| ())
     }
@@ -67,7 +67,7 @@ impl Gist {
     fn insert_allocating_blocks(
         &self,
         columns: &GistColumns,
-        entry: Entry<'_>,
+        entry: NewEntry<'_>,
         blocks: &mut Vec<(BlockNo, PinnedPage)>,
     ) -> PgResult<usize> {
         loop {
@@ -76,7 +76,7 @@ impl Gist {
                 return Ok(needed);
             }
             while blocks.len() < needed {
-                blocks.push(self.allocate()?);
+                blocks.push(self.allocate_block()?);
             }
         }
     }
@@ -85,7 +85,7 @@ impl Gist {
     fn try_insert(
         &self,
         columns: &GistColumns,
-        entry: Entry<'_>,
+        entry: NewEntry<'_>,
         blocks: &[(BlockNo, PinnedPage)],
     ) -> PgResult<usize> {
         let damaged = |what: &str| PgError::index_corrupted(format!("an index {what}"));
@@ -100,8 +100,8 @@ impl Gist {
         // Latch children before parents, as everywhere else.
         let latched: Vec<LatchHandle> = path.iter().rev().map(|step| mtr.latch(&step.pin)).collect();
         let numbers: Vec<BlockNo> = blocks.iter().map(|(block, _)| *block).collect();
-        let changes = plan(columns, &mtr, &latched, &path, entry, &numbers)?;
-        let needed = changes.iter().map(NodeChange::new_blocks).sum();
+        let changes = plan_changes(columns, &mtr, &latched, &path, entry, &numbers)?;
+        let needed = changes.iter().map(NodeChange::new_block_count).sum();
         if needed > blocks.len() {
             return Ok(needed);
         }
@@ -111,16 +111,16 @@ impl Gist {
             let mut next = || &blocks.next().expect("as many as were counted").1;
             match change {
                 NodeChange::Edit { replace, append } => {
-                    edit(&mut mtr, page, replace.as_ref(), append.as_deref())?
+                    edit_node(&mut mtr, page, replace.as_ref(), append.as_deref())?
                 }
                 NodeChange::Split { left, right } => {
-                    let new = (next(), numbers[blocks_before(&changes, height)]);
+                    let new = (next(), numbers[new_block_count_below_level(&changes, height)]);
                     // The mark is above the parent's current LSN, and at most the LSN that it gets from this change.
                     let mark = mtr.page(latched[height + 1]).lsn().get() + 1;
-                    split(&mut mtr, page, new, mark, (left, right))?;
+                    split_node(&mut mtr, page, new, mark, (left, right))?;
                 }
                 NodeChange::SplitRoot { left, right } => {
-                    let at = blocks_before(&changes, height);
+                    let at = new_block_count_below_level(&changes, height);
                     let halves = [(next(), numbers[at], left), (next(), numbers[at + 1], right)];
                     split_root(columns, &mut mtr, page, halves)?;
                 }
@@ -132,19 +132,19 @@ impl Gist {
 }
 
 /// Returns the number of new blocks that the changes below `height` use.
-fn blocks_before(changes: &[NodeChange], height: usize) -> usize {
-    changes[..height].iter().map(NodeChange::new_blocks).sum()
+fn new_block_count_below_level(changes: &[NodeChange], height: usize) -> usize {
+    changes[..height].iter().map(NodeChange::new_block_count).sum()
 }
 
 /// Plans the changes needed to insert an item: one per node on the path, from the leaf up to the highest node that
 /// changes. If `numbers` has too few block numbers, placeholders are used, and the plan is good only for counting
 /// blocks.
-fn plan(
+fn plan_changes(
     columns: &GistColumns,
     mtr: &Mtr<'_>,
     latched: &[LatchHandle],
     path: &[PathStep],
-    (key, item, spare_bytes): Entry<'_>,
+    (key, item, spare_bytes): NewEntry<'_>,
     numbers: &[BlockNo],
 ) -> PgResult<Vec<NodeChange>> {
     let mut changes: Vec<NodeChange> = Vec::with_capacity(path.len());
@@ -162,9 +162,9 @@ fn plan(
         let parent = path.len().checked_sub(height + 2).map(|at| &path[at]);
         if fits {
             changes.push(NodeChange::Edit { replace: replace.take(), append: append.take() });
-            let Some(parent) = parent.filter(|parent| !parent.covers) else { break };
+            let Some(parent) = parent.filter(|parent| !parent.covers_new_key) else { break };
             let above = Node::new(mtr.page(latched[height + 1]))?;
-            let wider = union_pair(columns, above.key(parent.slot), key);
+            let wider = union_of_two_keys(columns, above.key(parent.slot), key);
             replace = Some((parent.slot, inner_item(step.block, &wider)));
             continue;
         }
@@ -182,7 +182,7 @@ fn plan(
             break;
         }
         let parent = parent.expect("all but the root have one");
-        let new = numbers.get(blocks_before(&changes, height)).copied().unwrap_or_default();
+        let new = numbers.get(new_block_count_below_level(&changes, height)).copied().unwrap_or_default();
         replace = Some((parent.slot, inner_item(step.block, &covering_key(columns, &left))));
         append = Some(inner_item(new, &covering_key(columns, &right)));
         changes.push(NodeChange::Split { left, right });
@@ -190,14 +190,14 @@ fn plan(
     Ok(changes)
 }
 
-fn size(items: &[Vec<u8>]) -> usize {
+fn total_item_bytes(items: &[Vec<u8>]) -> usize {
     items.iter().map(|item| item.len() + SLOT_BYTES).sum()
 }
 
 /// Fails if `items` do not fit on a node. The entry size limit does not bound inner keys, because each of their columns
 /// is as long as the longest in the subtree.
 pub(super) fn check_items_fit(items: &[Vec<u8>]) -> PgResult<()> {
-    if size(items) > CAPACITY {
+    if total_item_bytes(items) > NODE_CAPACITY_BYTES {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
             "keys are too large for a page of a GiST index",
@@ -207,7 +207,7 @@ pub(super) fn check_items_fit(items: &[Vec<u8>]) -> PgResult<()> {
 }
 
 pub(super) fn covering_key(columns: &GistColumns, items: &Items) -> Vec<u8> {
-    union_all(columns, items.iter().map(|item| item_key(item)))
+    union_of_keys(columns, items.iter().map(|item| item_key(item)))
 }
 
 /// Splits a node's items as the operator classes propose, provided that both halves fit on a node. Otherwise splits
@@ -220,10 +220,13 @@ fn split_items(columns: &GistColumns, items: Items) -> (Items, Items) {
         of_side.map(|(item, _)| item.clone()).collect::<Items>()
     };
     let (left, right) = (part(false), part(true));
-    if !left.is_empty() && !right.is_empty() && size(&left).max(size(&right)) <= CAPACITY {
+    if !left.is_empty()
+        && !right.is_empty()
+        && total_item_bytes(&left).max(total_item_bytes(&right)) <= NODE_CAPACITY_BYTES
+    {
         return (left, right);
     }
-    let (all, mut left, mut bytes) = (size(&items), items, 0);
+    let (all, mut left, mut bytes) = (total_item_bytes(&items), items, 0);
     let middle = left.iter().position(|item| {
         bytes += item.len() + SLOT_BYTES;
         2 * bytes > all
@@ -232,7 +235,7 @@ fn split_items(columns: &GistColumns, items: Items) -> (Items, Items) {
     (left, right)
 }
 
-fn edit(
+fn edit_node(
     mtr: &mut Mtr<'_>,
     page: LatchHandle,
     replace: Option<&(u16, Vec<u8>)>,
@@ -243,26 +246,26 @@ fn edit(
     }
     if let Some(item) = append {
         let slot = Node::new(mtr.page(page))?.len();
-        mtr.change(page, &Op::InsertItem { slot, bytes: item, shift: true });
+        mtr.change(page, &Op::InsertItem { slot, bytes: item, shifts_slots: true });
     }
     Ok(())
 }
 
 /// Moves the right half of a node to a new node.
-fn split(
+fn split_node(
     mtr: &mut Mtr<'_>,
     page: LatchHandle,
     (new_pin, new_block): (&PinnedPage, BlockNo),
-    split_mark: u64,
+    split_lsn: u64,
     (left, right): (&Items, &Items),
 ) -> PgResult<()> {
     let links = Node::new(mtr.page(page))?.header();
     let new = mtr.latch(new_pin);
     // The new node inherits the right link and split mark, so a search that had to move right from the old node
     // continues past the new one.
-    write(mtr, new, links, right);
+    init_node(mtr, new, links, right);
     replace_items(mtr, page, left);
-    let special = NodeHeader { right: new_block, split_mark, ..links }.encode();
+    let special = NodeHeader { right: new_block, split_lsn, ..links }.encode();
     mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special });
     Ok(())
 }
@@ -279,14 +282,14 @@ fn split_root(
     for (pin, block, items) in halves {
         let page = mtr.latch(pin);
         // No search can have seen a link to the new nodes, so they need no right link.
-        write(mtr, page, NodeHeader::at_level(level), items);
+        init_node(mtr, page, NodeHeader::for_level(level), items);
         entries.push(inner_item(block, &covering_key(columns, items)));
     }
-    write(mtr, root, NodeHeader::at_level(level + 1), &entries);
+    init_node(mtr, root, NodeHeader::for_level(level + 1), &entries);
     Ok(())
 }
 
-pub(super) fn write(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, items: &Items) {
+pub(super) fn init_node(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, items: &Items) {
     mtr.change(page, &Op::Initialise { kind: kinds::GIST_NODE, special: &links.encode() });
     replace_items(mtr, page, items);
 }
@@ -294,6 +297,6 @@ pub(super) fn write(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, ite
 fn replace_items(mtr: &mut Mtr<'_>, page: LatchHandle, items: &Items) {
     mtr.change(page, &Op::TruncateItems { from_slot: 0 });
     for (slot, item) in (0..).zip(items) {
-        mtr.change(page, &Op::InsertItem { slot, bytes: item, shift: false });
+        mtr.change(page, &Op::InsertItem { slot, bytes: item, shifts_slots: false });
     }
 }

@@ -13,9 +13,9 @@ use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
 use redoubt_txn::Horizon;
 
 use crate::btree::IndexVacuumStats;
-use crate::gist::node::{DELETED, Node, NodeHeader};
+use crate::gist::node::{FLAG_DELETED, Node, NodeHeader};
 use crate::gist::search::{Traversal, VisitedNode};
-use crate::gist::{Gist, ROOT};
+use crate::gist::{Gist, ROOT_BLOCK};
 use crate::tuple::Tid;
 
 impl Gist {
@@ -39,7 +39,7 @@ impl Gist {
                 NodeInspection::HasDeadEntries => self.vacuum_leaf(&mut walk, &visit, is_dead, &mut stats)?,
             };
             stats.entries_left += left;
-            if left == 0 && visit.block != ROOT {
+            if left == 0 && visit.block != ROOT_BLOCK {
                 empty.insert(visit.block);
             }
         }
@@ -63,7 +63,7 @@ impl Gist {
         if node.is_leaf() && (0..node.len()).any(|slot| is_dead(node.tid(slot))) {
             return Ok(NodeInspection::HasDeadEntries);
         }
-        let leaf = walk.enter(visit, &page, &mut |_| true)?;
+        let leaf = walk.enter_node(visit, &page, &mut |_| true)?;
         Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::Clean(u64::from(leaf.len()))))
     }
 
@@ -80,11 +80,11 @@ impl Gist {
         let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
         let page = mtr.latch(&visit.pin);
         // The root may have become an inner node, in which case its children are queued instead.
-        let Some(leaf) = walk.enter(visit, mtr.page(page), &mut |_| true)? else { return Ok(1) };
+        let Some(leaf) = walk.enter_node(visit, mtr.page(page), &mut |_| true)? else { return Ok(1) };
         let dead: Vec<u16> = (0..leaf.len()).filter(|&slot| is_dead(leaf.tid(slot))).collect();
         let left = usize::from(leaf.len()) - dead.len();
         for &slot in dead.iter().rev() {
-            mtr.change(page, &Op::DeleteItem { slot, shift: true });
+            mtr.change(page, &Op::DeleteItem { slot, shifts_slots: true });
         }
         mtr.commit();
         stats.entries_removed += dead.len() as u64;
@@ -95,9 +95,9 @@ impl Gist {
     /// the visits to two parents; leaves that move to a new parent remain until the next vacuum.
     fn delete_leaves(&self, empty: &HashSet<BlockNo>) -> PgResult<u32> {
         let mut deleted = 0;
-        let mut inner = vec![ROOT];
+        let mut inner = vec![ROOT_BLOCK];
         while let Some(block) = inner.pop() {
-            let _deferred = self.pool().defer_throttle()?;
+            let _deferred = self.pool().throttle_then_defer()?;
             let _structure = match self.structure_lock.try_lock() {
                 Some(guard) => guard,
                 None => blocking(|| self.structure_lock.lock()),
@@ -126,7 +126,7 @@ impl Gist {
     /// structure lock.
     fn delete_leaf(&self, parent: BlockNo, leaf: BlockNo) -> PgResult<bool> {
         let (leaf_pin, parent_pin) = (self.pin(leaf)?, self.pin(parent)?);
-        let deleted_by = self.txns.next_xid();
+        let deletion_xid = self.txns.next_xid();
         let mut mtr = self.pool().begin_mtr(2, 256)?;
         let leaf_page = mtr.latch(&leaf_pin);
         let parent_page = mtr.latch(&parent_pin);
@@ -136,9 +136,9 @@ impl Gist {
         let Some(slot) = slot.filter(|_| above.len() > 1 && node.len() == 0 && !node.is_deleted()) else {
             return Ok(false);
         };
-        let special = NodeHeader { flags: DELETED, deleted_by, ..node.header() }.encode();
+        let special = NodeHeader { flags: FLAG_DELETED, deletion_xid, ..node.header() }.encode();
         mtr.change(leaf_page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special });
-        mtr.change(parent_page, &Op::DeleteItem { slot, shift: true });
+        mtr.change(parent_page, &Op::DeleteItem { slot, shifts_slots: true });
         mtr.commit();
         Ok(true)
     }
@@ -146,18 +146,18 @@ impl Gist {
     /// Scans all blocks and adds deleted nodes that no search can still reach to the free list. Returns the length of
     /// the list.
     fn find_free_blocks(&self, horizon: &Horizon) -> PgResult<u32> {
-        for block in ROOT + 1..self.nblocks() {
+        for block in ROOT_BLOCK + 1..self.nblocks() {
             let pin = self.pin(block)?;
             // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
             // and a block that was just used does not look free.
-            let mut free = self.free.lock();
+            let mut free = self.free_blocks.lock();
             let page = pin.read();
             let node = Node::new(&page)?;
-            if node.is_deleted() && horizon.may_recycle(node.header().deleted_by, page.lsn()) {
+            if node.is_deleted() && horizon.may_recycle_index_page(node.header().deletion_xid, page.lsn()) {
                 free.add_reusable(block);
             }
         }
-        Ok(self.free.len())
+        Ok(self.free_blocks.len())
     }
 }
 

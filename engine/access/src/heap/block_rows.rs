@@ -2,10 +2,10 @@
 
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Snapshot, StatusMissing, VisibilityCache};
+use redoubt_txn::{Snapshot, StatusPageMissing, VisibilityCache};
 
 use crate::heap::Heap;
-use crate::heap::fetch::{FetchBuf, HotChain, visible_in_chain};
+use crate::heap::fetch::{FetchBuf, HotChain, find_in_hot_chain};
 use crate::heap::partial::{MaybeToasted, PartialTuple};
 use crate::tuple::{Tid, TupleRef};
 
@@ -19,7 +19,7 @@ pub struct BlockRows {
     /// For each index entry: the TID of its row, and the row's start and end in `bytes`. The range is empty if no
     /// version is visible.
     rows: Vec<(Tid, u32, u32)>,
-    consumed: usize,
+    consumed_count: usize,
 }
 
 impl BlockRows {
@@ -38,13 +38,13 @@ impl BlockRows {
         self.clear();
         let Some(first) = roots.first() else { return Ok(0) };
         let roots = &roots[..roots.iter().take_while(|root| root.block == first.block).count()];
-        let Some(pin) = heap.pin_block_from_index(first.block, buf)? else {
+        let Some(pin) = heap.pin_indexed_block(first.block, buf)? else {
             self.rows.resize(roots.len(), (Tid::INVALID, 0, 0));
             return Ok(roots.len());
         };
-        heap.retry_loading_status(|| {
+        heap.retry_with_status_pages(|| {
             let page = pin.read();
-            self.copy(&page, roots, snapshot, &mut buf.cache)?;
+            self.copy_visible_rows(&page, roots, snapshot, &mut buf.visibility_cache)?;
             if snapshot.serializable_reader(heap.table).is_none() {
                 return Ok(Ok(()));
             }
@@ -56,25 +56,25 @@ impl BlockRows {
                 )
             }))
         })??;
-        buf.pin = Some(pin);
+        buf.last_page = Some(pin);
         Ok(roots.len())
     }
 
     /// Copies the visible version of each HOT chain in `roots`. If it is called again after it reported a missing
     /// transaction status page, it resumes where it stopped.
     #[inline(never)]
-    fn copy(
+    fn copy_visible_rows(
         &mut self,
         page: &Page,
         roots: &[Tid],
         snapshot: &Snapshot,
         cache: &mut VisibilityCache,
-    ) -> Result<(), StatusMissing> {
+    ) -> Result<(), StatusPageMissing> {
         self.rows.reserve(roots.len());
         for root in &roots[self.rows.len()..] {
             let (mut tid, start) = (Tid::INVALID, self.bytes.len());
             if let Some((slot, row)) =
-                visible_in_chain(page, root.slot, |row| snapshot.is_visible(&row.mvcc_header(), cache))?
+                find_in_hot_chain(page, root.slot, |row| snapshot.is_visible(&row.mvcc_header(), cache))?
             {
                 if self.bytes.capacity() - start < row.bytes().len() {
                     self.grow(roots.len(), row.bytes().len());
@@ -96,22 +96,22 @@ impl BlockRows {
 
     /// Returns the number of entries not yet consumed.
     #[inline]
-    pub fn remaining(&self) -> usize {
-        self.rows.len().saturating_sub(self.consumed)
+    pub fn remaining_count(&self) -> usize {
+        self.rows.len().saturating_sub(self.consumed_count)
     }
 
     /// Consumes the next entry, and returns its row if it has a visible one.
     #[inline]
     pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
-        let &(tid, start, end) = self.rows.get(self.consumed)?;
-        self.consumed += 1;
+        let &(tid, start, end) = self.rows.get(self.consumed_count)?;
+        self.consumed_count += 1;
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
     /// Returns the row of the most recently consumed entry.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
-        let &(_, start, end) = self.rows[..self.consumed].last()?;
+        let &(_, start, end) = self.rows[..self.consumed_count].last()?;
         TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
     }
 
@@ -132,6 +132,6 @@ impl BlockRows {
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.rows.clear();
-        self.consumed = 0;
+        self.consumed_count = 0;
     }
 }

@@ -5,23 +5,23 @@ use std::ops::Range;
 use redoubt_buffer::{Access, BlockNo, ReservedLimit, kinds};
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_page::Page;
-use redoubt_txn::{Snapshot, StatusMissing, VisibilityCache, XidState};
+use redoubt_txn::{Snapshot, StatusPageMissing, VisibilityCache, XidState};
 
 use crate::heap::Heap;
-use crate::heap::fetch::visible_in_chain;
+use crate::heap::fetch::find_in_hot_chain;
 use crate::heap::page::{Item, SPECIAL_BYTES, item, tuple};
 use crate::heap::visibility_map::is_all_visible;
 use crate::page_stats::{RelationPageStats, visit_blocks};
 use crate::tuple::{Tid, TupleRef, mask};
-use crate::value::{COMPRESSED, EXTERNAL, ValueReader};
+use crate::value::{TAG_COMPRESSED, TAG_EXTERNAL, ValueReader};
 
 /// Options for verifying a table.
-pub struct HeapCheck<'a> {
+pub struct HeapCheckOptions<'a> {
     /// Column values are checked only in rows visible to this snapshot. In other rows they may have been removed, or
     /// belong to columns whose creation was rolled back.
     pub snapshot: &'a Snapshot,
     /// The number of columns in the table.
-    pub columns: usize,
+    pub column_count: usize,
     /// Whether to read out-of-line TOAST values.
     pub check_toast: bool,
 }
@@ -47,9 +47,13 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn verify(&self, blocks: Range<BlockNo>, check: &HeapCheck<'_>) -> PgResult<Vec<HeapCorruption>> {
+    pub fn verify(
+        &self,
+        blocks: Range<BlockNo>,
+        check: &HeapCheckOptions<'_>,
+    ) -> PgResult<Vec<HeapCorruption>> {
         let mut found = Vec::new();
-        visit_blocks(&self.space, &self.main, blocks, Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, blocks, Access::Once, |block, page| {
             if let Some(message) = self.check_page(block, page)? {
                 found.push(HeapCorruption { block, slot: None, column: None, message: message.into() });
                 return Ok(());
@@ -73,16 +77,16 @@ impl Heap {
     ///
     /// # Errors
     /// An error from the volume or from `visit`.
-    pub fn visit_roots(
+    pub fn visit_rows_with_root_tids(
         &self,
         snapshot: &Snapshot,
         visit: &mut dyn FnMut(Tid, TupleRef<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let (mut bytes, mut cache) = (Vec::new(), VisibilityCache::default());
-        visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), Access::Once, |block, page| {
             for root in (1..=page.slot_count()).map(|slot| Tid::new(block, slot)) {
-                let seen = self.retry_loading_status(|| {
-                    visible_in_chain(page, root.slot, |row| {
+                let seen = self.retry_with_status_pages(|| {
+                    find_in_hot_chain(page, root.slot, |row| {
                         snapshot.is_visible(&row.mvcc_header(), &mut cache)
                     })
                 })?;
@@ -101,13 +105,13 @@ impl Heap {
     /// Returns any error from the volume.
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
         let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
-        visit_blocks(&self.space, &self.main, 0..census.blocks, Access::Once, |_, page| {
+        visit_blocks(&self.space, &self.main_fork, 0..census.blocks, Access::Once, |_, page| {
             census.free_bytes += page.reclaimable_free_bytes() as u64;
             for row in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
-                let items = if self.retry_loading_status(|| self.is_aborted_or_deleted(row))? {
-                    &mut census.dead
+                let items = if self.retry_with_status_pages(|| self.is_aborted_or_deleted(row))? {
+                    &mut census.dead_items
                 } else {
-                    &mut census.live
+                    &mut census.live_items
                 };
                 items.add(row.bytes());
             }
@@ -116,9 +120,9 @@ impl Heap {
         Ok(census)
     }
 
-    fn is_aborted_or_deleted(&self, row: TupleRef<'_>) -> Result<bool, StatusMissing> {
-        Ok(self.txns.state(row.xmin())? == XidState::Aborted
-            || matches!(self.txns.state(row.xmax())?, XidState::Committed(_)))
+    fn is_aborted_or_deleted(&self, row: TupleRef<'_>) -> Result<bool, StatusPageMissing> {
+        Ok(self.txns.xid_state(row.xmin())? == XidState::Aborted
+            || matches!(self.txns.xid_state(row.xmax())?, XidState::Committed(_)))
     }
 
     fn check_page(&self, block: BlockNo, page: &Page) -> PgResult<Option<&'static str>> {
@@ -138,7 +142,7 @@ impl Heap {
         block: BlockNo,
         page: &Page,
         slot: u16,
-        check: &HeapCheck<'_>,
+        check: &HeapCheckOptions<'_>,
     ) -> PgResult<SlotProblem> {
         let of_row = |message: String| Ok(Some((None, message)));
         let row = match item(page, slot) {
@@ -167,26 +171,26 @@ impl Heap {
         if row.has_flag(mask::HOT_UPDATED) && (!row.xmax().is_valid() || row.ctid().block != block) {
             return of_row("tuple has been HOT updated, but has no successor on its page".into());
         }
-        if is_all_visible(page) && self.retry_loading_status(|| self.is_aborted_or_deleted(row))? {
+        if is_all_visible(page) && self.retry_with_status_pages(|| self.is_aborted_or_deleted(row))? {
             return of_row("tuple is dead, but its page is marked all-visible".into());
         }
         if self.is_overflow
-            || !self.retry_loading_status(|| {
+            || !self.retry_with_status_pages(|| {
                 check.snapshot.is_visible(&row.mvcc_header(), &mut VisibilityCache::default())
             })?
         {
             return Ok(None);
         }
-        if row.natts() > check.columns {
+        if row.natts() > check.column_count {
             return of_row(format!(
                 "number of attributes {} exceeds maximum expected for table {}",
                 row.natts(),
-                check.columns
+                check.column_count
             ));
         }
         let mut values = row.values();
         for column in 0..row.natts() {
-            match values.raw().and_then(|value| self.check_value(row, value, check)) {
+            match values.next_stored_bytes().and_then(|value| self.check_value(row, value, check)) {
                 Err(error) if error.class() == ErrorClass::InternalError => {
                     return Ok(Some((Some(column), error.message().into())));
                 }
@@ -196,13 +200,15 @@ impl Heap {
         if values.is_empty() { Ok(None) } else { of_row("tuple has bytes beyond its last attribute".into()) }
     }
 
-    fn check_value(&self, row: TupleRef<'_>, value: &[u8], check: &HeapCheck<'_>) -> PgResult<()> {
+    fn check_value(&self, row: TupleRef<'_>, value: &[u8], check: &HeapCheckOptions<'_>) -> PgResult<()> {
         match value.first() {
-            Some(&(EXTERNAL | COMPRESSED)) if !row.has_flag(mask::EXTERNAL) => {
+            Some(&(TAG_EXTERNAL | TAG_COMPRESSED)) if !row.has_flag(mask::HAS_EXTERNAL) => {
                 Err(PgError::internal("value is external, but the tuple header says that none is"))
             }
-            Some(&EXTERNAL) if !check.check_toast => Ok(()),
-            Some(&(EXTERNAL | COMPRESSED)) => ValueReader::new(&self.detoast_value(value)?).read().map(drop),
+            Some(&TAG_EXTERNAL) if !check.check_toast => Ok(()),
+            Some(&(TAG_EXTERNAL | TAG_COMPRESSED)) => {
+                ValueReader::new(&self.detoast_value(value)?).read().map(drop)
+            }
             _ => ValueReader::new(value).read().map(drop),
         }
     }

@@ -11,29 +11,29 @@ const ROWS_PER_RANGE: usize = 16;
 pub(super) struct DeadRows<'a> {
     rows: &'a [Tid],
     first_block: u32,
-    range_blocks: u32,
+    blocks_per_range: u32,
     /// The index in `rows` at which each range starts, followed by the end of the last range.
-    starts: Vec<usize>,
+    range_starts: Vec<usize>,
 }
 
 impl<'a> DeadRows<'a> {
     pub(super) fn new(rows: &'a [Tid]) -> Self {
         let [first_block, last_block] = [rows.first(), rows.last()].map(|row| row.map_or(0, |row| row.block));
         let ranges = u32::try_from(rows.len() / ROWS_PER_RANGE + 2).unwrap_or(u32::MAX);
-        let range_blocks = (last_block - first_block) / ranges + 1;
-        let (mut starts, mut at) = (Vec::new(), 0);
+        let blocks_per_range = (last_block - first_block) / ranges + 1;
+        let (mut range_starts, mut at) = (Vec::new(), 0);
         for on_block in rows.chunk_by(|a, b| a.block == b.block) {
-            starts.resize(((on_block[0].block - first_block) / range_blocks) as usize + 1, at);
+            range_starts.resize(((on_block[0].block - first_block) / blocks_per_range) as usize + 1, at);
             at += on_block.len();
         }
-        starts.push(at);
-        Self { rows, first_block, range_blocks, starts }
+        range_starts.push(at);
+        Self { rows, first_block, blocks_per_range, range_starts }
     }
 
     pub(super) fn contains(&self, tid: Tid) -> bool {
         let Some(offset) = tid.block.checked_sub(self.first_block) else { return false };
-        let range = (offset / self.range_blocks) as usize;
-        let Some(&[start, end, ..]) = self.starts.get(range..) else { return false };
+        let range = (offset / self.blocks_per_range) as usize;
+        let Some(&[start, end, ..]) = self.range_starts.get(range..) else { return false };
         let word = |tid: &Tid| u64::from(tid.block) << 16 | u64::from(tid.slot);
         self.rows[start..end].binary_search_by_key(&word(&tid), word).is_ok()
     }

@@ -5,7 +5,7 @@ use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, WriteTarget, Xid};
 
 use crate::heap::Heap;
-use crate::heap::modify::{AttemptFailure, RowQueue, TmResult, no_such_row, satisfies_update};
+use crate::heap::modify::{AttemptFailure, RowQueueEntry, TmResult, no_such_row_error, satisfies_update};
 use crate::heap::overflow::{StoredToastPointer, toast_pointers};
 use crate::heap::page::{mark_prunable, tuple};
 use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, mask};
@@ -17,7 +17,10 @@ impl Heap {
     /// # Errors
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn delete(&self, txn: &Txn, tid: Tid, wait: LockWait) -> PgResult<TmResult> {
-        self.delete_in_queue(&mut RowQueue::for_version(self, txn, tid, RowLockMode::Update), wait)
+        self.delete_with_queue_entry(
+            &mut RowQueueEntry::for_version(self, txn, tid, RowLockMode::Update),
+            wait,
+        )
     }
 
     /// Like [`Heap::delete`], but uses the caller's position in the row's wait queue, whose lock mode must be
@@ -25,7 +28,11 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`Heap::delete`].
-    pub fn delete_in_queue(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
+    pub fn delete_with_queue_entry(
+        &self,
+        queue: &mut RowQueueEntry<'_>,
+        wait: LockWait,
+    ) -> PgResult<TmResult> {
         self.delete_version(queue, Tid::INVALID, wait)
     }
 
@@ -34,12 +41,21 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`Heap::delete`].
-    pub fn delete_for_partition_move(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
-        self.delete_version(queue, Tid::MOVED, wait)
+    pub fn delete_for_partition_move(
+        &self,
+        queue: &mut RowQueueEntry<'_>,
+        wait: LockWait,
+    ) -> PgResult<TmResult> {
+        self.delete_version(queue, Tid::MOVED_PARTITIONS, wait)
     }
 
-    fn delete_version(&self, queue: &mut RowQueue<'_>, successor: Tid, wait: LockWait) -> PgResult<TmResult> {
-        let RowQueue { txn, tid, .. } = *queue;
+    fn delete_version(
+        &self,
+        queue: &mut RowQueueEntry<'_>,
+        successor: Tid,
+        wait: LockWait,
+    ) -> PgResult<TmResult> {
+        let RowQueueEntry { txn, tid, .. } = *queue;
         let xid = self.xid_for_write(txn)?;
         match self
             .retry_with_waits(queue, wait, RowAction::Delete, || self.try_delete(txn, tid, successor, xid))?
@@ -65,7 +81,7 @@ impl Heap {
         let target = self.pin_for_change(tid.block)?;
         let mut mtr = self.pool().begin_mtr(2, 128)?;
         let page = target.latch(&mut mtr)?;
-        let old = tuple(mtr.page(page), tid.slot).ok_or_else(|| no_such_row(tid))?;
+        let old = tuple(mtr.page(page), tid.slot).ok_or_else(|| no_such_row_error(tid))?;
         satisfies_update(txn, old, txn.command(), |_| false)?;
         let busy = self.txns.row_locks().conflicting_lockers(txn, self.row_key(tid), RowLockMode::Update);
         if !busy.is_empty() {
@@ -92,7 +108,7 @@ impl Heap {
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, 64)?;
         let page = mtr.latch(&pin);
-        let own = tuple(mtr.page(page), tid.slot).filter(|tuple| txn.is_own(tuple.xmin()));
+        let own = tuple(mtr.page(page), tid.slot).filter(|tuple| txn.is_current_xid(tuple.xmin()));
         let own = own.expect("only an own insertion is taken back");
         let references = toast_pointers(own)?;
         let op = Op::PatchBytes { target: PatchTarget::Slot(tid.slot - 1), offset: 0, bytes: &[0; 8] };

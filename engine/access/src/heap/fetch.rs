@@ -5,7 +5,9 @@ use std::marker::PhantomData;
 use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Horizon, ReadTarget, RowVersion, Snapshot, StatusMissing, VisibilityCache, Xid, XidState};
+use redoubt_txn::{
+    Horizon, ReadTarget, RowVersion, Snapshot, StatusPageMissing, VisibilityCache, Xid, XidState,
+};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
@@ -16,14 +18,14 @@ use crate::tuple::{Tid, TupleRef, mask};
 #[derive(Clone, Debug)]
 pub struct FetchBuf<Row = Detoasted> {
     bytes: Vec<u8>,
-    pub(super) cache: VisibilityCache,
+    pub(super) visibility_cache: VisibilityCache,
     /// Whether the last row's page was not in the buffer pool.
     had_cache_miss: bool,
-    ahead: ReadAhead,
-    row: PhantomData<Row>,
+    read_ahead: ReadAhead,
+    row_kind: PhantomData<Row>,
     /// The heap page of the last row fetched through an index. It stays pinned because the next row is often on the
     /// same page.
-    pub(super) pin: Option<PinnedPage>,
+    pub(super) last_page: Option<PinnedPage>,
 }
 
 impl Default for FetchBuf {
@@ -49,7 +51,7 @@ impl FetchBuf {
 
 impl FetchBuf<MaybeToasted> {
     /// Creates a buffer for rows that are fetched without reading all of their TOASTed values.
-    pub fn partial() -> Self {
+    pub fn without_detoasting() -> Self {
         Self::empty()
     }
 
@@ -64,19 +66,26 @@ impl FetchBuf<MaybeToasted> {
 
 impl<Row> FetchBuf<Row> {
     fn empty() -> Self {
-        let (bytes, cache, ahead) = Default::default();
-        Self { bytes, cache, had_cache_miss: false, ahead, row: PhantomData, pin: None }
+        let (bytes, visibility_cache, read_ahead) = Default::default();
+        Self {
+            bytes,
+            visibility_cache,
+            had_cache_miss: false,
+            read_ahead,
+            row_kind: PhantomData,
+            last_page: None,
+        }
     }
 
     /// Resets read-ahead for a new scan, which may need only one row.
     pub fn restart_read_ahead(&mut self) {
-        self.ahead = ReadAhead::default();
+        self.read_ahead = ReadAhead::default();
     }
 
     /// Unpins the page and clears the cached visibility results, since the next fetch may use another snapshot.
     #[inline]
     pub fn reset(&mut self) {
-        (self.pin, self.had_cache_miss, self.cache, self.ahead) = Default::default();
+        (self.last_page, self.had_cache_miss, self.visibility_cache, self.read_ahead) = Default::default();
         if self.bytes.capacity() > redoubt_page::PAGE_BYTES {
             self.bytes = Vec::new();
         }
@@ -85,7 +94,7 @@ impl<Row> FetchBuf<Row> {
     /// Unpins the cached page.
     #[inline]
     pub fn unpin(&mut self) {
-        self.pin = None;
+        self.last_page = None;
     }
 
     /// Returns the row's bytes, for detoasting in place.
@@ -109,10 +118,10 @@ impl Heap {
             return Ok(false);
         }
         let pin = self.pin(tid.block)?;
-        let found = self.retry_loading_status(|| {
+        let found = self.retry_with_status_pages(|| {
             let page = pin.read();
             let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(Ok(false)) };
-            let sees = snapshot.is_visible(&tuple.mvcc_header(), &mut buf.cache)?;
+            let sees = snapshot.is_visible(&tuple.mvcc_header(), &mut buf.visibility_cache)?;
             if sees {
                 buf.fill(tuple);
             }
@@ -137,7 +146,7 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf,
     ) -> PgResult<Option<Tid>> {
-        let found = self.copy_from_index(root, snapshot, buf)?;
+        let found = self.copy_visible_version(root, snapshot, buf)?;
         if found.is_some() {
             self.detoast_row(&mut buf.bytes)?;
         }
@@ -154,22 +163,23 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf<MaybeToasted>,
     ) -> PgResult<Option<Tid>> {
-        self.copy_from_index(root, snapshot, buf)
+        self.copy_visible_version(root, snapshot, buf)
     }
 
     #[inline]
-    fn copy_from_index<Row>(
+    fn copy_visible_version<Row>(
         &self,
         root: Tid,
         snapshot: &Snapshot,
         buf: &mut FetchBuf<Row>,
     ) -> PgResult<Option<Tid>> {
-        let Some(pin) = self.pin_block_from_index(root.block, buf)? else { return Ok(None) };
-        let found = self.retry_loading_status(|| {
+        let Some(pin) = self.pin_indexed_block(root.block, buf)? else { return Ok(None) };
+        let found = self.retry_with_status_pages(|| {
             let page = pin.read();
-            let cache = &mut buf.cache;
-            let found =
-                visible_in_chain(&page, root.slot, |tuple| snapshot.is_visible(&tuple.mvcc_header(), cache))?;
+            let cache = &mut buf.visibility_cache;
+            let found = find_in_hot_chain(&page, root.slot, |tuple| {
+                snapshot.is_visible(&tuple.mvcc_header(), cache)
+            })?;
             let found = found.map(|(slot, tuple)| {
                 buf.fill(tuple);
                 Tid::new(root.block, slot)
@@ -178,14 +188,14 @@ impl Heap {
                 .record_serializable_read(snapshot, HotChain::new(&page, root.slot), found)
                 .map(|()| found))
         })??;
-        buf.pin = Some(pin);
+        buf.last_page = Some(pin);
         Ok(found)
     }
 
     /// Pins the block that an index entry points to, if the table still has it, and records a cache miss for
     /// [`Heap::prefetch_after_miss`].
     #[inline]
-    pub(super) fn pin_block_from_index<Row>(
+    pub(super) fn pin_indexed_block<Row>(
         &self,
         block: BlockNo,
         buf: &mut FetchBuf<Row>,
@@ -193,10 +203,11 @@ impl Heap {
         if block >= self.nblocks() {
             return Ok(None);
         }
-        let id = self.space.page_of(&self.main, block)?;
-        let kept = buf.pin.take().filter(|pin| pin.id() == id);
-        let cached = kept
-            .or_else(|| self.reads().count_pin(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok());
+        let id = self.space.block_page_id(&self.main_fork, block)?;
+        let kept = buf.last_page.take().filter(|pin| pin.id() == id);
+        let cached = kept.or_else(|| {
+            self.read_stats().count_pin(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok()
+        });
         buf.had_cache_miss = cached.is_none();
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
     }
@@ -232,7 +243,7 @@ impl Heap {
         }
         let mut buf = FetchBuf::default();
         while !self.fetch(tid, snapshot, &mut buf)? {
-            let Some(next) = self.successor(tid)? else { return Ok(None) };
+            let Some(next) = self.successor_tid(tid)? else { return Ok(None) };
             tid = next;
         }
         Ok(Some(tid))
@@ -242,10 +253,10 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn successor(&self, tid: Tid) -> PgResult<Option<Tid>> {
+    pub fn successor_tid(&self, tid: Tid) -> PgResult<Option<Tid>> {
         let Some(RowVersion { xmax, next: Some(next), .. }) = self.version_at(tid)? else { return Ok(None) };
         let next = Tid::new(next.block, next.slot);
-        let is_successor = self.txns.state_blocking(xmax)? != XidState::Aborted
+        let is_successor = self.txns.xid_state_blocking(xmax)? != XidState::Aborted
             && self.version_at(next)?.is_some_and(|version| version.xmin == xmax);
         Ok(is_successor.then_some(next))
     }
@@ -268,9 +279,13 @@ impl Heap {
     pub fn prefetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
         if std::mem::take(&mut buf.had_cache_miss) {
             let mut last = None;
-            let blocks =
-                next.filter(|block| last.replace(*block) != Some(*block)).take(buf.ahead.grow(self.pool()));
-            self.pool().fetch_ahead(&Vec::from_iter(self.space.pages_of(&self.main, blocks)), Access::Normal);
+            let blocks = next
+                .filter(|block| last.replace(*block) != Some(*block))
+                .take(buf.read_ahead.grow_window(self.pool()));
+            self.pool().fetch_ahead(
+                &Vec::from_iter(self.space.block_page_ids(&self.main_fork, blocks)),
+                Access::Normal,
+            );
         }
     }
 
@@ -280,7 +295,7 @@ impl Heap {
         let mut all = std::mem::take(roots);
         all.sort_unstable();
         for rows in all.chunk_by(|a, b| a.block == b.block).filter(|rows| rows[0].block < self.nblocks()) {
-            let Some(pin) = self.space.pin_cached(&self.main, rows[0].block) else { continue };
+            let Some(pin) = self.space.pin_cached(&self.main_fork, rows[0].block) else { continue };
             let page = pin.read();
             if super::visibility_map::is_all_visible(&page) {
                 continue;
@@ -295,8 +310,8 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn fetch_any(&self, tid: Tid, buf: &mut FetchBuf) -> PgResult<bool> {
-        let found = self.fetch_raw(tid, buf)?;
+    pub fn fetch_ignoring_visibility(&self, tid: Tid, buf: &mut FetchBuf) -> PgResult<bool> {
+        let found = self.fetch_without_detoasting(tid, buf)?;
         if found {
             self.detoast_row(&mut buf.bytes)?;
         }
@@ -304,7 +319,7 @@ impl Heap {
     }
 
     /// Like [`Heap::fetch_ignoring_visibility`], but does not detoast the row.
-    pub(super) fn fetch_raw<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
+    pub(super) fn fetch_without_detoasting<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
         }
@@ -319,19 +334,19 @@ impl Heap {
 /// Walks the HOT chain that starts at the one-based slot `root`, and returns the first version for which `predicate`
 /// returns true.
 #[inline]
-pub(super) fn visible_in_chain<'a>(
+pub(super) fn find_in_hot_chain<'a>(
     page: &'a Page,
     root: u16,
-    mut wanted: impl FnMut(TupleRef<'a>) -> Result<bool, StatusMissing>,
-) -> Result<Option<(u16, TupleRef<'a>)>, StatusMissing> {
+    mut predicate: impl FnMut(TupleRef<'a>) -> Result<bool, StatusPageMissing>,
+) -> Result<Option<(u16, TupleRef<'a>)>, StatusPageMissing> {
     // Most rows have one version.
     if let Item::Tuple(tuple) = item(page, root)
         && !tuple.has_flag(mask::HEAP_ONLY | mask::HOT_UPDATED)
     {
-        return Ok(wanted(tuple)?.then_some((root, tuple)));
+        return Ok(predicate(tuple)?.then_some((root, tuple)));
     }
     for (slot, tuple) in HotChain::new(page, root) {
-        if wanted(tuple)? {
+        if predicate(tuple)? {
             return Ok(Some((slot, tuple)));
         }
     }
@@ -341,7 +356,7 @@ pub(super) fn visible_in_chain<'a>(
 /// Iterates over the versions of one row on one page, oldest first.
 pub(super) struct HotChain<'a> {
     page: &'a Page,
-    next: Option<u16>,
+    next_slot: Option<u16>,
     /// The `xmax` of the previous version in the chain. If the `xmin` of the next version differs from it, the update
     /// was rolled back and the slot has been reused, so the chain ends.
     prior_xmax: Option<Xid>,
@@ -351,7 +366,7 @@ pub(super) struct HotChain<'a> {
 
 impl<'a> HotChain<'a> {
     pub(super) fn new(page: &'a Page, root: u16) -> Self {
-        Self { page, next: Some(root), prior_xmax: None, steps_left: page.slot_count() }
+        Self { page, next_slot: Some(root), prior_xmax: None, steps_left: page.slot_count() }
     }
 }
 
@@ -360,7 +375,7 @@ impl<'a> Iterator for HotChain<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let mut slot = self.next.take()?;
+        let mut slot = self.next_slot.take()?;
         self.steps_left = self.steps_left.checked_sub(1)?;
         let mut found = item(self.page, slot);
         if let (Item::Redirect(first), None) = (found, self.prior_xmax) {
@@ -378,7 +393,7 @@ impl<'a> Iterator for HotChain<'a> {
                     _ => (),
                 }
                 if tuple.has_flag(mask::HOT_UPDATED) {
-                    self.next = Some(tuple.ctid().slot);
+                    self.next_slot = Some(tuple.ctid().slot);
                     self.prior_xmax = Some(tuple.xmax());
                 }
                 Some((slot, tuple))

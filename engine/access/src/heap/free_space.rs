@@ -12,27 +12,27 @@ use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
 use crate::heap::Heap;
 
 /// The number of bytes per free-space category.
-pub(super) const STEP_BYTES: usize = PAGE_BYTES / 256;
+pub(super) const BYTES_PER_CATEGORY: usize = PAGE_BYTES / 256;
 /// The number of consecutive blocks that form one group of the free-space map. The map stores the maximum free space of
 /// each group, to speed up searches.
-const GROUP_BLOCKS: usize = 4000;
+const BLOCKS_PER_GROUP: usize = 4000;
 /// The number of blocks that a search tests at once.
-const SEARCH_BLOCKS: usize = 64;
+const SEARCH_CHUNK_BLOCKS: usize = 64;
 
 /// The free-space map of one table.
 #[derive(Default)]
 pub(super) struct FreeSpaceMap {
-    state: Mutex<State>,
+    state: Mutex<FreeSpaceState>,
 }
 
 #[derive(Default)]
-struct State {
+struct FreeSpaceState {
     /// Whether the free-space map that an earlier writer instance saved has been loaded.
-    loaded: bool,
+    is_loaded: bool,
     /// The free-space category of each block, rounded down. Zero if unknown.
-    blocks: Vec<u8>,
+    block_categories: Vec<u8>,
     /// The highest free-space category in each group of blocks, as of the last [`FreeSpaceMap::update_group_maximums`].
-    published: Vec<u8>,
+    group_maximums: Vec<u8>,
     /// The group of blocks at which the next search over all groups starts, which is where the last one ended.
     next_group: usize,
 }
@@ -40,18 +40,33 @@ struct State {
 impl FreeSpaceMap {
     /// Records the free space of a block, and returns a block of the same group with `needed_bytes` free, if one is
     /// known.
-    pub(super) fn record_and_find(&self, block: BlockNo, free: usize, wanted: usize) -> Option<BlockNo> {
+    pub(super) fn record_and_find(
+        &self,
+        block: BlockNo,
+        free: usize,
+        needed_bytes: usize,
+    ) -> Option<BlockNo> {
         let mut state = self.state.lock();
         state.record(block, free);
-        let group = block as usize / GROUP_BLOCKS;
-        state.find_in(group, required_category(wanted)?)
+        let group = block as usize / BLOCKS_PER_GROUP;
+        state.find_in_group(group, required_category(needed_bytes)?)
     }
 
     /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `needed_bytes` free.
-    pub(super) fn find_several_in_group(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
-        let (state, Some(wanted)) = (self.state.lock(), required_category(wanted)) else { return Vec::new() };
-        let rest_of_group =
-            state.blocks.iter().skip(first as usize).take(GROUP_BLOCKS - first as usize % GROUP_BLOCKS);
+    pub(super) fn find_several_in_group(
+        &self,
+        first: BlockNo,
+        needed_bytes: usize,
+        count: usize,
+    ) -> Vec<BlockNo> {
+        let (state, Some(wanted)) = (self.state.lock(), required_category(needed_bytes)) else {
+            return Vec::new();
+        };
+        let rest_of_group = state
+            .block_categories
+            .iter()
+            .skip(first as usize)
+            .take(BLOCKS_PER_GROUP - first as usize % BLOCKS_PER_GROUP);
         rest_of_group
             .zip(first..)
             .filter(|(free, _)| **free >= wanted)
@@ -62,21 +77,21 @@ impl FreeSpaceMap {
 
     /// Returns a block with `needed_bytes` free, looking only in the groups of blocks whose stored maximum is high
     /// enough.
-    pub(super) fn find(&self, wanted: usize) -> Option<BlockNo> {
-        let wanted = required_category(wanted)?;
+    pub(super) fn find(&self, needed_bytes: usize) -> Option<BlockNo> {
+        let wanted = required_category(needed_bytes)?;
         let mut state = self.state.lock();
-        let groups = state.published.len();
+        let groups = state.group_maximums.len();
         for step in 0..groups {
             let group = (state.next_group + step) % groups;
-            if state.published[group] < wanted {
+            if state.group_maximums[group] < wanted {
                 continue;
             }
-            if let Some(found) = state.find_in(group, wanted) {
+            if let Some(found) = state.find_in_group(group, wanted) {
                 state.next_group = group;
                 return Some(found);
             }
             // The group's free space has been used up since it was published.
-            state.published[group] = state.highest_in(group);
+            state.group_maximums[group] = state.max_category_in_group(group);
         }
         None
     }
@@ -88,42 +103,42 @@ impl FreeSpaceMap {
 
     /// Recomputes the maximum free space of each group of blocks, which makes the recorded free space visible to all
     /// searches.
-    pub(super) fn publish(&self) {
+    pub(super) fn update_group_maximums(&self) {
         let mut state = self.state.lock();
-        let groups = state.blocks.len().div_ceil(GROUP_BLOCKS);
-        state.published = (0..groups).map(|group| state.highest_in(group)).collect();
+        let groups = state.block_categories.len().div_ceil(BLOCKS_PER_GROUP);
+        state.group_maximums = (0..groups).map(|group| state.max_category_in_group(group)).collect();
         state.next_group = 0;
     }
 
     /// Removes the entries of truncated blocks.
     pub(super) fn truncate(&self, nblocks: BlockNo) {
-        self.state.lock().blocks.truncate(nblocks as usize);
-        self.publish();
+        self.state.lock().block_categories.truncate(nblocks as usize);
+        self.update_group_maximums();
     }
 
     fn is_loaded(&self) -> bool {
-        self.state.lock().loaded
+        self.state.lock().is_loaded
     }
 
     /// Merges in the free-space map that an earlier writer instance saved, for the blocks that have no newer value.
-    fn load(&self, mut steps: Vec<u8>) {
+    fn merge_saved_map(&self, mut categories: Vec<u8>) {
         let mut state = self.state.lock();
-        if !state.loaded {
-            let known = steps.len().max(state.blocks.len());
-            steps.resize(known, 0);
-            for (old, &new) in steps.iter_mut().zip(&state.blocks) {
+        if !state.is_loaded {
+            let known = categories.len().max(state.block_categories.len());
+            categories.resize(known, 0);
+            for (old, &new) in categories.iter_mut().zip(&state.block_categories) {
                 *old = if new > 0 { new } else { *old };
             }
-            state.blocks = steps;
-            state.loaded = true;
+            state.block_categories = categories;
+            state.is_loaded = true;
         }
         drop(state);
-        self.publish();
+        self.update_group_maximums();
     }
 }
 
 /// The number of map bytes on one page of the fork.
-const MAP_BYTES: usize = 8000;
+const MAP_BYTES_PER_PAGE: usize = 8000;
 
 impl Heap {
     /// Loads the free-space map that an earlier writer instance saved, unless it is already loaded.
@@ -132,13 +147,13 @@ impl Heap {
             return Ok(());
         }
         let mut steps = Vec::new();
-        if let Some(fork) = self.space.relation(RelKey { node: self.node(), fork: Fork::FreeSpace })? {
+        if let Some(fork) = self.space.relation(RelKey { node: self.rel_node(), fork: Fork::FreeSpace })? {
             for block in 0..fork.nblocks() {
                 steps.extend_from_slice(self.space.pin(&fork, block)?.read().special());
             }
         }
         steps.truncate(self.nblocks() as usize);
-        self.free_space.load(steps);
+        self.free_space.merge_saved_map(steps);
         Ok(())
     }
 
@@ -149,22 +164,22 @@ impl Heap {
     /// Returns any error from the volume.
     pub fn save_free_space(&self) -> PgResult<()> {
         self.load_free_space()?;
-        let steps = self.free_space.state.lock().blocks.clone();
+        let steps = self.free_space.state.lock().block_categories.clone();
         if steps.is_empty() {
             return Ok(());
         }
-        let key = RelKey { node: self.node(), fork: Fork::FreeSpace };
+        let key = RelKey { node: self.rel_node(), fork: Fork::FreeSpace };
         let fork = match self.space.relation(key)? {
             Some(fork) => fork,
             None => self.space.create_relation(key, 0)?,
         };
-        for (block, steps) in (0..).zip(steps.chunks(MAP_BYTES)) {
+        for (block, steps) in (0..).zip(steps.chunks(MAP_BYTES_PER_PAGE)) {
             self.pool().throttle()?;
             while fork.nblocks() <= block {
-                self.space.extend(&fork, kinds::FREE_SPACE_MAP, &[0; MAP_BYTES])?;
+                self.space.extend(&fork, kinds::FREE_SPACE_MAP, &[0; MAP_BYTES_PER_PAGE])?;
             }
             let pin = self.space.pin(&fork, block)?;
-            let mut mtr = self.pool().begin_mtr(1, MAP_BYTES + 64)?;
+            let mut mtr = self.pool().begin_mtr(1, MAP_BYTES_PER_PAGE + 64)?;
             let page = mtr.latch(&pin);
             let old = mtr.page(page).special();
             let differs = |at: &usize| old.get(*at) != Some(&steps[*at]);
@@ -181,37 +196,38 @@ impl Heap {
     }
 }
 
-impl State {
+impl FreeSpaceState {
     fn record(&mut self, block: BlockNo, free: usize) {
         let block = block as usize;
-        if block >= self.blocks.len() {
-            self.blocks.resize(block + 1, 0);
+        if block >= self.block_categories.len() {
+            self.block_categories.resize(block + 1, 0);
         }
-        self.blocks[block] = (free / STEP_BYTES).min(255) as u8;
+        self.block_categories[block] = (free / BYTES_PER_CATEGORY).min(255) as u8;
     }
 
-    fn find_in(&self, group: usize, wanted: u8) -> Option<BlockNo> {
-        let first = group * GROUP_BLOCKS;
-        let end = (first + GROUP_BLOCKS).min(self.blocks.len());
-        let blocks = self.blocks.get(first..end)?;
+    fn find_in_group(&self, group: usize, min_category: u8) -> Option<BlockNo> {
+        let first = group * BLOCKS_PER_GROUP;
+        let end = (first + BLOCKS_PER_GROUP).min(self.block_categories.len());
+        let blocks = self.block_categories.get(first..end)?;
         // Nearly all blocks are full, and the maximum of a chunk can be computed without branches.
-        let are_full =
-            |part: &&[u8; SEARCH_BLOCKS]| part.iter().fold(0, |most, &free| free.max(most)) < wanted;
-        let full = SEARCH_BLOCKS * blocks.as_chunks().0.iter().take_while(are_full).count();
-        let place = full + blocks[full..].iter().position(|&free| free >= wanted)?;
+        let are_full = |part: &&[u8; SEARCH_CHUNK_BLOCKS]| {
+            part.iter().fold(0, |most, &free| free.max(most)) < min_category
+        };
+        let full = SEARCH_CHUNK_BLOCKS * blocks.as_chunks().0.iter().take_while(are_full).count();
+        let place = full + blocks[full..].iter().position(|&free| free >= min_category)?;
         BlockNo::try_from(first + place).ok()
     }
 
-    fn highest_in(&self, group: usize) -> u8 {
-        let first = group * GROUP_BLOCKS;
-        let end = (first + GROUP_BLOCKS).min(self.blocks.len());
-        self.blocks[first..end].iter().copied().max().unwrap_or(0)
+    fn max_category_in_group(&self, group: usize) -> u8 {
+        let first = group * BLOCKS_PER_GROUP;
+        let end = (first + BLOCKS_PER_GROUP).min(self.block_categories.len());
+        self.block_categories[first..end].iter().copied().max().unwrap_or(0)
     }
 }
 
 /// Returns the lowest free-space category that guarantees `needed_bytes`, or `None` if no page can have that many free.
-fn required_category(wanted: usize) -> Option<u8> {
-    u8::try_from(wanted.div_ceil(STEP_BYTES).max(1)).ok()
+fn required_category(needed_bytes: usize) -> Option<u8> {
+    u8::try_from(needed_bytes.div_ceil(BYTES_PER_CATEGORY).max(1)).ok()
 }
 
 #[cfg(test)]
@@ -226,7 +242,7 @@ mod tests {
         assert_eq!(free.find(64), None);
         assert_eq!(free.record_and_find(4, 10, 96), Some(3));
         assert_eq!(free.record_and_find(4, 10, 97), None);
-        free.publish();
+        free.update_group_maximums();
         assert_eq!(free.find(96), Some(3));
         assert_eq!(free.find(97), Some(9000));
         assert_eq!(free.find(500), None, "steps are rounded down");
@@ -235,7 +251,7 @@ mod tests {
         assert_eq!(free.find(9000), None);
         free.truncate(3);
         assert_eq!(free.find(1), None);
-        free.load(vec![7; 10]);
+        free.merge_saved_map(vec![7; 10]);
         assert_eq!(free.find(200), Some(0));
     }
 }

@@ -5,8 +5,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
 use redoubt_txn::{CommandId, Txn, WriteTarget, Xid};
 
-use crate::heap::page::{SPECIAL_BYTES, free_slot, has_free_space};
-use crate::heap::visibility_map::ChangeTarget;
+use crate::heap::page::{SPECIAL_BYTES, first_free_slot, has_free_space};
+use crate::heap::visibility_map::BlockToModify;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
 use crate::tuple::{Tid, init_header};
 
@@ -31,11 +31,11 @@ impl Default for InsertOptions<'_> {
 impl InsertOptions<'_> {
     /// Returns these options in append-only mode, for new storage whose rows must stay in order.
     #[must_use]
-    pub fn appending(self) -> Self {
+    pub fn with_append_only(self) -> Self {
         Self { append_only: true, ..self }
     }
 
-    fn reserve_bytes(self, row_bytes: usize) -> usize {
+    fn fillfactor_reserve_bytes(self, row_bytes: usize) -> usize {
         // A row that is larger than the fill factor allows may use a nearly empty page.
         const NEARLY_EMPTY_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
         let reserve = PAGE_BYTES * (100 - usize::from(self.fillfactor.clamp(10, 100))) / 100;
@@ -44,7 +44,7 @@ impl InsertOptions<'_> {
 }
 
 /// The size of a redo operation, excluding the tuple that it carries.
-pub(super) const OP_BYTES: usize = 16;
+pub(super) const REDO_OP_OVERHEAD_BYTES: usize = 16;
 
 /// The kind of rows that a multi-row insertion stores.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,14 +62,14 @@ pub(super) enum MultiInsertKind {
 struct InsertionPage<'p> {
     mtr: Mtr<'p>,
     page: LatchHandle,
-    target: ChangeTarget,
+    target: BlockToModify,
     block: BlockNo,
 }
 
 impl InsertionPage<'_> {
-    fn put(&mut self, row: &[u8]) -> Tid {
-        let slot = free_slot(self.mtr.page(self.page));
-        self.mtr.change(self.page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
+    fn add_row(&mut self, row: &[u8]) -> Tid {
+        let slot = first_free_slot(self.mtr.page(self.page));
+        self.mtr.change(self.page, &Op::InsertItem { slot: slot - 1, bytes: row, shifts_slots: false });
         Tid::new(self.block, slot)
     }
 
@@ -111,7 +111,7 @@ impl Heap {
         let stored = shortened.row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
         let mut roomy = self.latch_page_for_insert(txn, stored.len(), options, 1, false)?;
-        let tid = roomy.put(stored);
+        let tid = roomy.add_row(stored);
         roomy.commit();
         Ok(tid)
     }
@@ -127,7 +127,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        self.insert_all(txn, self.xid_for_write(txn)?, tuples, options, tids)
+        self.multi_insert_with_xmin(txn, self.xid_for_write(txn)?, tuples, options, tids)
     }
 
     /// Like [`Heap::multi_insert`], for COPY FREEZE: the rows are visible to every snapshot, and vacuum need not visit
@@ -144,11 +144,11 @@ impl Heap {
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
         let xid = self.xid_for_write(txn)?;
-        let is_new = self.space.creator(self.main.key()) == xid.get();
-        self.insert_all(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
+        let is_new = self.space.creating_xid(self.main_fork.key()) == xid.get();
+        self.multi_insert_with_xmin(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
     }
 
-    fn insert_all(
+    fn multi_insert_with_xmin(
         &self,
         txn: &Txn,
         xid: Xid,
@@ -183,20 +183,20 @@ impl Heap {
         while let Some(first) = rest.first() {
             let mut roomy = self.latch_page_for_insert(txn, first.len(), options, rest.len(), is_frozen)?;
             let was_empty = roomy.mtr.page(roomy.page).slot_count() == 0;
-            let mut bytes_left = MULTI_INSERT_BYTES;
+            let mut bytes_left = MULTI_INSERT_MTR_BYTES;
             while let Some((tuple, behind)) = rest.split_first() {
                 let page = roomy.mtr.page(roomy.page);
-                if !has_free_space(page, tuple.len(), options.reserve_bytes(tuple.len()))
-                    || bytes_left < tuple.len() + OP_BYTES
+                if !has_free_space(page, tuple.len(), options.fillfactor_reserve_bytes(tuple.len()))
+                    || bytes_left < tuple.len() + REDO_OP_OVERHEAD_BYTES
                 {
                     break;
                 }
-                bytes_left -= tuple.len() + OP_BYTES;
-                tids.push(roomy.put(tuple));
+                bytes_left -= tuple.len() + REDO_OP_OVERHEAD_BYTES;
+                tids.push(roomy.add_row(tuple));
                 rest = behind;
             }
             if is_frozen {
-                if let Some(map) = roomy.target.map.as_ref().filter(|_| was_empty) {
+                if let Some(map) = roomy.target.visibility_map_page.as_ref().filter(|_| was_empty) {
                     self.mark_all_visible(&mut roomy.mtr, roomy.page, map, roomy.block);
                 }
                 roomy.mtr.commit();
@@ -219,18 +219,18 @@ impl Heap {
         len: usize,
         options: InsertOptions,
         rows: usize,
-        needs_map: bool,
+        needs_visibility_map: bool,
     ) -> PgResult<InsertionPage<'_>> {
         self.pool().throttle()?;
-        let reserve = options.reserve_bytes(len);
+        let reserve = options.fillfactor_reserve_bytes(len);
         let mut tried = None;
         loop {
             let block = self.next_candidate_block(txn, len, options, tried)?;
             let mut target = self.pin_for_change(block)?;
-            if needs_map {
-                target.map = Some(self.pin_map(block)?);
+            if needs_visibility_map {
+                target.visibility_map_page = Some(self.pin_visibility_map(block)?);
             }
-            let mut mtr = self.pool().begin_mtr(2, budget_bytes(len, rows))?;
+            let mut mtr = self.pool().begin_mtr(2, insert_mtr_bytes(len, rows))?;
             let page = match target.latch(&mut mtr) {
                 Ok(page) => page,
                 Err(_) => continue,
@@ -249,13 +249,16 @@ impl Heap {
         len: usize,
         options: InsertOptions,
         except: BlockNo,
-    ) -> PgResult<ChangeTarget> {
+    ) -> PgResult<BlockToModify> {
         let mut tried = None;
         loop {
             let block = self.next_candidate_block(txn, len, options, tried)?;
-            let mut target = ChangeTarget { pin: self.pin(block)?, block, map: None };
+            let mut target = BlockToModify { pin: self.pin(block)?, block, visibility_map_page: None };
             let (fits, free) = self.inspect_before_change(&mut target, |page| {
-                (has_free_space(page, len, options.reserve_bytes(len)), page.reclaimable_free_bytes())
+                (
+                    has_free_space(page, len, options.fillfactor_reserve_bytes(len)),
+                    page.reclaimable_free_bytes(),
+                )
             })?;
             if block != except && fits {
                 return Ok(target);
@@ -277,7 +280,7 @@ impl Heap {
         tried: Option<(BlockNo, usize)>,
     ) -> PgResult<BlockNo> {
         let backend = txn.backend().id().get();
-        let wanted = len + SLOT_BYTES + options.reserve_bytes(len);
+        let wanted = len + SLOT_BYTES + options.fillfactor_reserve_bytes(len);
         let known = match tried {
             None => {
                 let target = match self.insert_target(backend) {
@@ -295,9 +298,13 @@ impl Heap {
                 neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
                     // The next insertions, from any connection, will use the following blocks with free space, so
                     // prefetch them.
-                    if self.space.must_fetch(&self.main, other) {
+                    if self.space.must_fetch(&self.main_fork, other) {
                         self.read_ahead(
-                            self.free_space.find_several_in_group(other, wanted, self.max_read_ahead() / 2),
+                            self.free_space.find_several_in_group(
+                                other,
+                                wanted,
+                                self.max_read_ahead_blocks() / 2,
+                            ),
                             Access::Normal,
                         );
                     }
@@ -314,12 +321,16 @@ impl Heap {
 }
 
 /// The MTR space needed to clear a block's all-visible flag and its visibility map bit.
-const FLAG_BYTES: usize = 32;
+const CLEAR_VISIBLE_MTR_BYTES: usize = 32;
 /// The MTR space for a page full of small rows, whose redo operations are larger than the rows alone.
-const MULTI_INSERT_BYTES: usize = 2 * PAGE_BYTES;
+const MULTI_INSERT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 
-fn budget_bytes(len: usize, rows: usize) -> usize {
-    if rows == 1 { len + OP_BYTES + FLAG_BYTES } else { MULTI_INSERT_BYTES + FLAG_BYTES }
+fn insert_mtr_bytes(len: usize, rows: usize) -> usize {
+    if rows == 1 {
+        len + REDO_OP_OVERHEAD_BYTES + CLEAR_VISIBLE_MTR_BYTES
+    } else {
+        MULTI_INSERT_MTR_BYTES + CLEAR_VISIBLE_MTR_BYTES
+    }
 }
 
 /// Fails with `54000` if the row does not fit on a page.

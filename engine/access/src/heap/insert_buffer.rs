@@ -12,8 +12,8 @@ use crate::tuple::{Tid, form_tuple, init_header};
 
 /// The maximum number of buffered rows. This also bounds the memory kept for reuse, because a row's buffer is freed if
 /// the row was larger than [`TOAST_THRESHOLD_BYTES`].
-const MAX_ROWS: usize = 256;
-const MAX_BYTES: usize = 8 * PAGE_BYTES;
+const MAX_BUFFERED_ROWS: usize = 256;
+const MAX_BUFFERED_BYTES: usize = 8 * PAGE_BYTES;
 
 /// How the headers of the rows are filled in.
 #[derive(Clone, Copy)]
@@ -28,39 +28,39 @@ pub struct InsertBuffer<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
-    stamps: HeaderMode,
+    header_mode: HeaderMode,
     /// One buffer per row. The first `pending_rows` of them hold rows that have not been inserted yet.
     tuples: Vec<Vec<u8>>,
-    rows: usize,
-    bytes: usize,
+    pending_rows: usize,
+    pending_bytes: usize,
     tids: Vec<Tid>,
 }
 
 impl<'a> InsertBuffer<'a> {
     /// Creates an empty buffer.
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
-        let tuples = vec![Vec::new(); MAX_ROWS];
+        let tuples = vec![Vec::new(); MAX_BUFFERED_ROWS];
         Self {
             heap,
             txn,
             options,
-            stamps: HeaderMode::CurrentTxn,
+            header_mode: HeaderMode::CurrentTxn,
             tuples,
-            rows: 0,
-            bytes: 0,
+            pending_rows: 0,
+            pending_bytes: 0,
             tids: Vec::new(),
         }
     }
 
     /// Makes the rows visible to every snapshot, as [`Heap::insert_frozen`] does.
     #[must_use]
-    pub fn frozen(self) -> Self {
-        Self { stamps: HeaderMode::Frozen, ..self }
+    pub fn with_frozen_rows(self) -> Self {
+        Self { header_mode: HeaderMode::Frozen, ..self }
     }
 
     /// Makes the buffer store the rows with their existing MVCC headers, instead of filling in new ones.
-    pub(super) fn preserving_headers(self) -> Self {
-        Self { stamps: HeaderMode::Preserved, ..self }
+    pub(super) fn with_preserved_headers(self) -> Self {
+        Self { header_mode: HeaderMode::Preserved, ..self }
     }
 
     /// Adds a row. A large row is stored immediately, so that its errors are reported before those of later rows.
@@ -68,8 +68,8 @@ impl<'a> InsertBuffer<'a> {
     /// # Errors
     /// Same as [`form_tuple`] and [`Heap::multi_insert`].
     pub fn push(&mut self, desc: &TupleDesc, values: &[Datum]) -> PgResult<()> {
-        form_tuple(desc, values, &mut self.tuples[self.rows])?;
-        self.count_row()
+        form_tuple(desc, values, &mut self.tuples[self.pending_rows])?;
+        self.finish_push()
     }
 
     /// Adds a row built by [`form_tuple`], swapping `tuple` with a previously used vector.
@@ -77,18 +77,18 @@ impl<'a> InsertBuffer<'a> {
     /// # Errors
     /// Same as [`Heap::multi_insert`].
     pub fn push_tuple(&mut self, tuple: &mut Vec<u8>) -> PgResult<()> {
-        std::mem::swap(tuple, &mut self.tuples[self.rows]);
-        self.count_row()
+        std::mem::swap(tuple, &mut self.tuples[self.pending_rows]);
+        self.finish_push()
     }
 
-    fn count_row(&mut self) -> PgResult<()> {
-        let at = self.rows;
+    fn finish_push(&mut self) -> PgResult<()> {
+        let at = self.pending_rows;
         let bytes = self.tuples[at].len();
-        (self.rows, self.bytes) = (at + 1, self.bytes + bytes);
+        (self.pending_rows, self.pending_bytes) = (at + 1, self.pending_bytes + bytes);
         if bytes > TOAST_THRESHOLD_BYTES {
             self.flush()?;
             self.tuples[at] = Vec::new();
-        } else if self.rows == MAX_ROWS || self.bytes >= MAX_BYTES {
+        } else if self.pending_rows == MAX_BUFFERED_ROWS || self.pending_bytes >= MAX_BUFFERED_BYTES {
             self.flush()?;
         }
         Ok(())
@@ -99,11 +99,11 @@ impl<'a> InsertBuffer<'a> {
     /// # Errors
     /// Same as [`Heap::multi_insert`].
     pub fn flush(&mut self) -> PgResult<()> {
-        let rows = std::mem::take(&mut self.rows);
-        self.bytes = 0;
+        let rows = std::mem::take(&mut self.pending_rows);
+        self.pending_bytes = 0;
         self.tids.clear();
         let tuples = &mut self.tuples[..rows];
-        match self.stamps {
+        match self.header_mode {
             _ if tuples.is_empty() => return Ok(()),
             HeaderMode::CurrentTxn => {
                 return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids);

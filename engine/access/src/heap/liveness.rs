@@ -2,7 +2,7 @@
 //! dirty snapshot.
 
 use redoubt_error::PgResult;
-use redoubt_txn::{StatusMissing, Txn, Xid, XidState};
+use redoubt_txn::{StatusPageMissing, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::HotChain;
@@ -31,7 +31,7 @@ impl Heap {
             return Ok(Liveness::Dead);
         }
         let pin = self.pin(root.block)?;
-        self.retry_loading_status(|| {
+        self.retry_with_status_pages(|| {
             let page = pin.read();
             let mut undecided = Liveness::Dead;
             for (slot, tuple) in HotChain::new(&page, root.slot) {
@@ -48,7 +48,7 @@ impl Heap {
     }
 }
 
-fn version_liveness(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusMissing> {
+fn version_liveness(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusPageMissing> {
     let own = txn.backend().id();
     let (xmin, xmax) = (tuple.xmin(), tuple.xmax());
     match txn.xid_state(xmin)? {

@@ -6,13 +6,15 @@ use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
-use crate::heap::modify::{AttemptFailure, RowQueue, TmResult, check_xmax, no_such_row, satisfies_update};
+use crate::heap::modify::{
+    AttemptFailure, RowQueueEntry, TmResult, check_xmax, no_such_row_error, satisfies_update,
+};
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// The result of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LockedRow {
+pub struct RowLockResult {
     /// [`TmResult::Ok`], or the reason why the row was not locked.
     pub result: TmResult,
     /// The TID of the row version that was locked, or that could not be locked.
@@ -23,7 +25,7 @@ pub struct LockedRow {
 
 impl Heap {
     /// Returns a transaction that holds a lock on the row version, if any.
-    pub fn any_locker(&self, tid: Tid) -> Option<Xid> {
+    pub fn find_lock_holder(&self, tid: Tid) -> Option<Xid> {
         self.txns.row_locks().last_holder(self.row_key(tid))
     }
 
@@ -40,21 +42,21 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        self.lock_in_queue(&mut RowQueue::for_version(self, txn, tid, mode), wait, buf)
+        self.lock_with_queue_entry(&mut RowQueueEntry::for_version(self, txn, tid, mode), wait, buf)
     }
 
     /// Like [`Heap::lock_tuple`], but uses the caller's position in the row's wait queue.
     ///
     /// # Errors
     /// Same as [`Heap::lock_tuple`].
-    pub fn lock_in_queue(
+    pub fn lock_with_queue_entry(
         &self,
-        queue: &mut RowQueue<'_>,
+        queue: &mut RowQueueEntry<'_>,
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
         redoubt_functions::memory::check()?;
-        let RowQueue { txn, tid, mode, .. } = *queue;
+        let RowQueueEntry { txn, tid, mode, .. } = *queue;
         let xid = txn.xid_for_row_locks(self.is_temporary())?;
         let outcome = self.retry_with_waits(queue, wait, RowAction::Lock, || {
             // If the row was updated without a change of its key, FOR KEY SHARE locks the later versions first. So this
@@ -87,28 +89,28 @@ impl Heap {
         mode: RowLockMode,
         wait: LockWait,
         buf: &mut FetchBuf,
-    ) -> PgResult<LockedRow> {
-        self.lock_latest_in_queue(RowQueue::for_row(self, txn, tid, mode), wait, buf)
+    ) -> PgResult<RowLockResult> {
+        self.lock_latest_with_queue_entry(RowQueueEntry::following_updates(self, txn, tid, mode), wait, buf)
     }
 
     /// Like [`Heap::lock_latest`], but uses the caller's position in the row's wait queue.
     ///
     /// # Errors
     /// Same as [`Heap::lock_latest`].
-    pub fn lock_latest_in_queue(
+    pub fn lock_latest_with_queue_entry(
         &self,
-        mut queue: RowQueue<'_>,
+        mut queue: RowQueueEntry<'_>,
         wait: LockWait,
         buf: &mut FetchBuf,
-    ) -> PgResult<LockedRow> {
-        let RowQueue { txn, tid, mode, .. } = queue;
+    ) -> PgResult<RowLockResult> {
+        let RowQueueEntry { txn, tid, mode, .. } = queue;
         loop {
             // Any versions skipped here were replaced by committed transactions.
-            queue.tid = queue.moved_to.take().unwrap_or(queue.tid);
+            queue.tid = queue.moved_to_version.take().unwrap_or(queue.tid);
             let at = queue.tid;
-            let mut result = self.lock_in_queue(&mut queue, wait, buf)?;
+            let mut result = self.lock_with_queue_entry(&mut queue, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
-                result = self.follow_own_updates(txn, at, buf)?;
+                result = self.follow_current_txn_updates(txn, at, buf)?;
             }
             // FOR KEY SHARE can lock a replaced version, but an intermediate version may never have been visible.
             if at != tid && result == TmResult::Ok && mode == RowLockMode::KeyShare {
@@ -116,22 +118,22 @@ impl Heap {
                 let has_committed =
                     || Ok(xmax.is_valid() && matches!(txn.xid_state(xmax)?, XidState::Committed(_)));
                 if self.retry_with_waits(&mut queue, wait, RowAction::Recheck, has_committed)? == Ok(true) {
-                    txn.depend_on(xmax);
+                    txn.depend_on_xid(xmax);
                     result = TmResult::Updated { ctid, xmax };
                 }
             }
             let TmResult::Updated { ctid, xmax } = result else {
-                return Ok(LockedRow { result, tid: at, is_later_version: at != tid });
+                return Ok(RowLockResult { result, tid: at, is_later_version: at != tid });
             };
-            if ctid == Tid::MOVED {
+            if ctid == Tid::MOVED_PARTITIONS {
                 let message =
                     "tuple to be locked was already moved to another partition due to concurrent update";
                 return Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message));
             }
             // The successor may have been pruned and its slot reused, in which case the row was deleted long ago.
-            if !self.fetch_raw(ctid, buf)? || buf.tuple().xmin() != xmax {
+            if !self.fetch_without_detoasting(ctid, buf)? || buf.tuple().xmin() != xmax {
                 let result = TmResult::Deleted { xmax };
-                return Ok(LockedRow { result, tid: at, is_later_version: at != tid });
+                return Ok(RowLockResult { result, tid: at, is_later_version: at != tid });
             }
             queue.tid = ctid;
         }
@@ -140,13 +142,15 @@ impl Heap {
     /// Follows the update chain from a row version that the current transaction has itself updated or deleted. Returns
     /// [`TmResult::SelfModified`] with the command that created the newest version, which may be later than the command
     /// that replaced the first one, or [`TmResult::Deleted`] if the chain ends in a deletion.
-    fn follow_own_updates(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
-        while self.fetch_raw(at, buf)? {
+    fn follow_current_txn_updates(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
+        while self.fetch_without_detoasting(at, buf)? {
             let stamps = buf.tuple().mvcc_header();
-            if !stamps.xmax.is_valid() || !txn.is_own(stamps.xmax) {
+            if !stamps.xmax.is_valid() || !txn.is_current_xid(stamps.xmax) {
                 return Ok(TmResult::SelfModified { cmax: txn.resolve_cmin(stamps.command) });
             }
-            let Some(next) = self.successor(at)? else { return Ok(TmResult::Deleted { xmax: stamps.xmax }) };
+            let Some(next) = self.successor_tid(at)? else {
+                return Ok(TmResult::Deleted { xmax: stamps.xmax });
+            };
             at = next;
         }
         Err(PgError::internal(format!("a row of this transaction has no version at {at:?}")))
@@ -163,12 +167,12 @@ impl Heap {
         tid: Tid,
         mode: RowLockMode,
         wait: LockWait,
-        followed: Xid,
+        followed_updater: Xid,
         buf: &mut FetchBuf,
     ) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
         let pin = self.pin(tid.block)?;
         let page = pin.read();
-        let row = tuple(&page, tid.slot).ok_or_else(|| no_such_row(tid))?;
+        let row = tuple(&page, tid.slot).ok_or_else(|| no_such_row_error(tid))?;
         let keys_only = mode == RowLockMode::KeyShare;
         let compatible = |keys_updated: bool| keys_only && !keys_updated;
         // A caller that does not wait for locks must not wait for a log flush either. In PostgreSQL the row would still
@@ -181,7 +185,7 @@ impl Heap {
         }
         satisfies_update(txn, row, txn.command(), compatible)?;
         if keys_only
-            && row.xmax() != followed
+            && row.xmax() != followed_updater
             && let Some(update) = non_aborted_update(txn, row)?
         {
             return Ok(Some(update));
@@ -200,19 +204,19 @@ impl Heap {
         &self,
         txn: &Txn,
         mut tid: Tid,
-        mut maker: Xid,
+        mut creator: Xid,
         xid: Xid,
     ) -> Result<(), AttemptFailure> {
         loop {
             let pin = self.pin(tid.block)?;
             let page = pin.read();
             // The update may have been rolled back since the last check, and its version pruned.
-            if txn.xid_state(maker)? == XidState::Aborted {
+            if txn.xid_state(creator)? == XidState::Aborted {
                 return Ok(());
             }
-            let Some(row) = tuple(&page, tid.slot).filter(|row| row.xmin() == maker) else {
+            let Some(row) = tuple(&page, tid.slot).filter(|row| row.xmin() == creator) else {
                 // A version is removed only once it is dead to every snapshot.
-                return Err(AttemptFailure::Permanent(TmResult::Deleted { xmax: maker }));
+                return Err(AttemptFailure::Permanent(TmResult::Deleted { xmax: creator }));
             };
             check_xmax(txn, row, |keys_updated| !keys_updated)?;
             let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), RowLockMode::KeyShare);
@@ -220,7 +224,7 @@ impl Heap {
                 return Err(AttemptFailure::Busy(busy));
             }
             let Some(update) = non_aborted_update(txn, row)? else { return Ok(()) };
-            (tid, maker) = update;
+            (tid, creator) = update;
         }
     }
 }

@@ -30,7 +30,7 @@ impl Heap {
         mut visit: impl FnMut(Tid, &[Locker]) -> PgResult<()>,
     ) -> PgResult<()> {
         let mut cache = VisibilityCache::default();
-        visit_blocks(&self.space, &self.main, 0..self.nblocks(), Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), Access::Once, |block, page| {
             for (slot, row) in (1..=page.slot_count()).filter_map(|slot| Some((slot, tuple(page, slot)?))) {
                 let (tid, mut lockers) = (Tid::new(block, slot), Vec::<Locker>::new());
                 let mut locks = self.txns.row_locks().holders(self.row_key(tid));
@@ -41,14 +41,14 @@ impl Heap {
                 };
                 locks.extend(row.xmax().is_valid().then_some((row.xmax(), mode)));
                 for (xid, mode) in locks {
-                    let XidState::Running(backend) = self.txns.state_blocking(xid)? else { continue };
+                    let XidState::Running(backend) = self.txns.xid_state_blocking(xid)? else { continue };
                     match lockers.iter_mut().find(|known| known.xid == xid) {
                         Some(known) => known.mode = known.mode.max(mode),
                         None => lockers.push(Locker { xid, backend, mode, has_changed: xid == row.xmax() }),
                     }
                 }
                 if !lockers.is_empty()
-                    && self.retry_loading_status(|| snapshot.is_visible(&row.mvcc_header(), &mut cache))?
+                    && self.retry_with_status_pages(|| snapshot.is_visible(&row.mvcc_header(), &mut cache))?
                 {
                     visit(tid, &lockers)?;
                 }

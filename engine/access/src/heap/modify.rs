@@ -4,7 +4,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_txn::{
     CommandId, Isolation, LockMode, LockTag, LockWait, RowAction, RowKey, RowLockMode, RowWait,
-    StatusMissing, TupleLock, Txn, WriteTarget, Xid, XidState,
+    StatusPageMissing, TupleLock, Txn, WriteTarget, Xid, XidState,
 };
 
 use crate::heap::Heap;
@@ -52,13 +52,13 @@ pub(super) enum AttemptFailure {
     /// The page changed after it was first inspected, so the attempt must be retried.
     Retry,
     /// A transaction status page must be loaded first.
-    NeedsStatusPage(StatusMissing),
+    NeedsStatusPage(StatusPageMissing),
     /// An error to return to the caller.
     Failed(PgError),
 }
 
-impl From<StatusMissing> for AttemptFailure {
-    fn from(missing: StatusMissing) -> Self {
+impl From<StatusPageMissing> for AttemptFailure {
+    fn from(missing: StatusPageMissing) -> Self {
         Self::NeedsStatusPage(missing)
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn satisfies_update(
         XidState::Committed(lsn) => depend_on_commit(txn, stamps.xmin, lsn),
         XidState::Running(backend) if backend == own && txn.resolve_cmin(stamps.command) < command => {
             // The row's values may have been computed from a commit that this transaction depends on.
-            txn.backend().depend_on_row_commit(txn.backend().observed_lsn());
+            txn.backend().depend_on_row_commit(txn.backend().observed_commit_lsn());
         }
         XidState::Running(_) | XidState::Aborted => {
             return Err(AttemptFailure::Permanent(TmResult::Invisible));
@@ -107,7 +107,7 @@ pub(super) fn satisfies_update(
 #[inline]
 pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     if lsn > txn.manager().space().pool().vdl() {
-        txn.depend_on(xid);
+        txn.depend_on_xid(xid);
     }
 }
 
@@ -123,7 +123,7 @@ pub(super) fn check_xmax(
     }
     let state = txn.xid_state(xmax)?;
     if matches!(state, XidState::Committed(_)) {
-        txn.depend_on(xmax);
+        txn.depend_on_xid(xmax);
     }
     match state {
         XidState::Aborted => Ok(()),
@@ -133,7 +133,7 @@ pub(super) fn check_xmax(
         }
         XidState::Running(_) => Err(AttemptFailure::Busy(vec![xmax])),
         XidState::Committed(_) => Err(AttemptFailure::Permanent(match tuple.ctid() {
-            ctid if ctid.is_valid() || ctid == Tid::MOVED => TmResult::Updated { ctid, xmax },
+            ctid if ctid.is_valid() || ctid == Tid::MOVED_PARTITIONS => TmResult::Updated { ctid, xmax },
             _ => TmResult::Deleted { xmax },
         })),
     }
@@ -141,23 +141,23 @@ pub(super) fn check_xmax(
 
 /// A transaction's position in the wait queue for one row. Waiters get the row in arrival order, because each takes the
 /// row's heavyweight tuple lock before it waits for other transactions (see PostgreSQL's `README.tuplock`).
-pub struct RowQueue<'a> {
+pub struct RowQueueEntry<'a> {
     pub(super) heap: &'a Heap,
     pub(super) txn: &'a Txn,
     pub(super) tid: Tid,
     pub(super) mode: RowLockMode,
     /// The TID of a later version of the row, if this waiter was transferred to that version's wait queue while it
     /// slept.
-    pub(super) moved_to: Option<Tid>,
+    pub(super) moved_to_version: Option<Tid>,
     lock: TupleLock<'a>,
 }
 
-impl<'a> RowQueue<'a> {
+impl<'a> RowQueueEntry<'a> {
     /// Creates a queue entry that moves to the row's new version if the row is updated. Under READ COMMITTED, the
     /// caller can then handle [`TmResult::Updated`] by calling [`Heap::lock_latest_with_queue_entry`], without losing
     /// its position in the queue.
     #[inline]
-    pub fn for_row(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
+    pub fn following_updates(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         // FOR KEY SHARE may be able to lock a version that was replaced.
         let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
         Self {
@@ -165,7 +165,7 @@ impl<'a> RowQueue<'a> {
             txn,
             tid,
             mode,
-            moved_to: None,
+            moved_to_version: None,
             lock: TupleLock::new(txn, tuple_lock_mode(mode), follows_updates),
         }
     }
@@ -174,17 +174,24 @@ impl<'a> RowQueue<'a> {
     /// updated.
     #[inline]
     pub(super) fn for_version(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
-        Self { heap, txn, tid, mode, moved_to: None, lock: TupleLock::new(txn, tuple_lock_mode(mode), false) }
+        Self {
+            heap,
+            txn,
+            tid,
+            mode,
+            moved_to_version: None,
+            lock: TupleLock::new(txn, tuple_lock_mode(mode), false),
+        }
     }
 
     /// Returns the TID of the row version whose tuple lock this waiter holds, if any. The holder is first in that
     /// version's wait queue.
-    fn locked_version(&self) -> Option<Tid> {
-        let LockTag::Tuple { block, slot, .. } = self.lock.held()? else { return None };
+    fn tuple_locked_tid(&self) -> Option<Tid> {
+        let LockTag::Tuple { block, slot, .. } = self.lock.held_tag()? else { return None };
         Some(Tid::new(block, slot))
     }
 
-    fn tag(&self) -> LockTag {
+    fn lock_tag(&self) -> LockTag {
         let (database, relation) = (self.heap.table.database, self.heap.table.relation);
         LockTag::Tuple { database, relation, block: self.tid.block, slot: self.tid.slot }
     }
@@ -197,21 +204,22 @@ impl<'a> RowQueue<'a> {
         }
         // A transaction that already holds a lock on the row and is upgrading it must not queue behind a transaction
         // that is waiting for it.
-        if self.heap.txns.row_locks().held_by(self.txn, self.heap.row_key(self.tid)).is_none() {
-            self.lock.acquire(self.tag())?;
-            if self.lock.held() != Some(self.tag()) {
-                self.moved_to = self.locked_version();
+        if self.heap.txns.row_locks().strongest_mode_held_by(self.txn, self.heap.row_key(self.tid)).is_none()
+        {
+            self.lock.acquire(self.lock_tag())?;
+            if self.lock.held_tag() != Some(self.lock_tag()) {
+                self.moved_to_version = self.tuple_locked_tid();
                 return Ok(true);
             }
-        } else if self.lock.held() != Some(self.tag()) {
+        } else if self.lock.held_tag() != Some(self.lock_tag()) {
             self.lock.release();
         }
         self.wait_for_all(busy, action).map(|()| true)
     }
 
     fn wait_for_all(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
-        let row = self.heap.row_wait(self.tid, action);
-        self.txn.with_row_wait(row, || busy.iter().try_for_each(|xid| self.txn.wait_for(*xid)))
+        let row = self.heap.row_wait_info(self.tid, action);
+        self.txn.with_row_wait(row, || busy.iter().try_for_each(|xid| self.txn.wait_for_xid(*xid)))
     }
 }
 
@@ -230,7 +238,7 @@ impl Heap {
     #[inline]
     pub(super) fn retry_with_waits<T>(
         &self,
-        queue: &mut RowQueue<'_>,
+        queue: &mut RowQueueEntry<'_>,
         wait: LockWait,
         action: RowAction,
         mut attempt: impl FnMut() -> Result<T, AttemptFailure>,
@@ -238,7 +246,7 @@ impl Heap {
         loop {
             match attempt() {
                 Ok(value) => {
-                    queue.lock.release_and_move_waiters(queue.tag());
+                    queue.lock.release_and_move_waiters(queue.lock_tag());
                     return Ok(Ok(value));
                 }
                 Err(AttemptFailure::Permanent(result)) => return Ok(Err(result)),
@@ -259,7 +267,7 @@ impl Heap {
     }
 
     /// Describes a wait for a row of this table; see [`Txn::with_row_wait`].
-    pub fn row_wait(&self, tid: Tid, action: RowAction) -> RowWait {
+    pub fn row_wait_info(&self, tid: Tid, action: RowAction) -> RowWait {
         RowWait { action, table: self.table.relation, block: tid.block, slot: tid.slot }
     }
 
@@ -272,11 +280,11 @@ impl Heap {
 
     #[inline]
     pub(super) fn row_key(&self, tid: Tid) -> RowKey {
-        RowKey { node: self.node(), block: tid.block, slot: tid.slot }
+        RowKey { node: self.rel_node(), block: tid.block, slot: tid.slot }
     }
 }
 
 /// Returns the `XX001` error for a TID that points to no row.
-pub(super) fn no_such_row(tid: Tid) -> AttemptFailure {
+pub(super) fn no_such_row_error(tid: Tid) -> AttemptFailure {
     AttemptFailure::Failed(PgError::data_corrupted(format!("there is no row at {tid}")))
 }

@@ -24,40 +24,40 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, Page, PageId, PatchTarget};
 use redoubt_txn::{Snapshot, Txn, VisibilityCache, Xid, XidState};
 
-use crate::heap::free_space::STEP_BYTES;
+use crate::heap::free_space::BYTES_PER_CATEGORY;
 use crate::heap::page::{mark_prunable, tuple};
 use crate::heap::{Heap, InsertOptions, MAX_TUPLE_BYTES};
-use crate::tuple::{HEADER_BYTES, Tid, TupleRef, XMAX_OFFSET, encode_xmax_fields, mask, set_external};
-use crate::value::{COMPRESSED, EXTERNAL, compressed};
+use crate::tuple::{HEADER_BYTES, Tid, TupleRef, XMAX_OFFSET, encode_xmax_fields, mask, set_external_flag};
+use crate::value::{TAG_COMPRESSED, TAG_EXTERNAL, compressed};
 
 pub(super) const TOAST_POINTER_BYTES: usize = 11;
 const NEXT_CHUNK_TID_BYTES: usize = 6;
 /// The number of data bytes in a TOAST chunk. A chunk is smaller than a page by one free-space category (32 bytes). The
 /// free-space map rounds down, so it would otherwise never report even an empty page as having enough space for a
 /// chunk.
-const TOAST_CHUNK_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_CHUNK_TID_BYTES - STEP_BYTES;
+const TOAST_CHUNK_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_CHUNK_TID_BYTES - BYTES_PER_CATEGORY;
 
 /// A pointer to an out-of-line value: its stored length and its first chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StoredToastPointer {
     pub(super) len: usize,
-    pub(super) first: Tid,
+    pub(super) first_chunk: Tid,
 }
 
 impl StoredToastPointer {
     pub(super) fn encode(self) -> [u8; TOAST_POINTER_BYTES] {
-        let mut bytes = [EXTERNAL; TOAST_POINTER_BYTES];
+        let mut bytes = [TAG_EXTERNAL; TOAST_POINTER_BYTES];
         // A value is shorter than 2^30 bytes in PostgreSQL; the length was checked.
         bytes[1..5].copy_from_slice(&(self.len as u32).to_le_bytes());
-        bytes[5..9].copy_from_slice(&self.first.block.to_le_bytes());
-        bytes[9..].copy_from_slice(&self.first.slot.to_le_bytes());
+        bytes[5..9].copy_from_slice(&self.first_chunk.block.to_le_bytes());
+        bytes[9..].copy_from_slice(&self.first_chunk.slot.to_le_bytes());
         bytes
     }
 
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
-        (value.len() == TOAST_POINTER_BYTES && value[0] == EXTERNAL).then(|| Self {
+        (value.len() == TOAST_POINTER_BYTES && value[0] == TAG_EXTERNAL).then(|| Self {
             len: u32_at(value, 1) as usize,
-            first: Tid::new(u32_at(value, 5), u16_at(value, 9)),
+            first_chunk: Tid::new(u32_at(value, 5), u16_at(value, 9)),
         })
     }
 }
@@ -69,11 +69,11 @@ impl Heap {
     /// Fails if a page cannot be read.
     pub fn column_compression(&self, tid: Tid, column: usize) -> PgResult<Option<&'static str>> {
         let mut row = FetchBuf::default();
-        if !self.fetch_raw(tid, &mut row)? {
+        if !self.fetch_without_detoasting(tid, &mut row)? {
             return Ok(None);
         }
         let Some(value) = raw_values(row.bytes())?.get(column).copied() else { return Ok(None) };
-        Ok(self.stored_form(value)?.and_then(|stored| compression::method_name(&stored)))
+        Ok(self.fetch_without_decompressing(value)?.and_then(|stored| compression::method_name(&stored)))
     }
 
     /// Returns the number of blocks in the overflow fork, which stores the table's TOAST values.
@@ -81,7 +81,7 @@ impl Heap {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn overflow_blocks(&self) -> PgResult<u32> {
-        Ok(self.overflow()?.map_or(0, |overflow| overflow.nblocks()))
+        Ok(self.overflow_fork()?.map_or(0, |overflow| overflow.nblocks()))
     }
 
     /// Checks that each TOAST chunk links to the next. With `wait_for_writers`, waits for the transactions that have
@@ -89,33 +89,35 @@ impl Heap {
     ///
     /// # Errors
     /// `XX001` for a broken link. Also fails if waiting fails or a page cannot be read.
-    pub fn verify_toast_chunks(&self, txn: &Txn, waits: bool) -> PgResult<()> {
-        let Some(overflow) = self.overflow()? else { return Ok(()) };
-        visit_blocks(&self.space, &overflow.main, 0..overflow.nblocks(), Access::Once, |block, page| {
+    pub fn verify_toast_chunks(&self, txn: &Txn, wait_for_writers: bool) -> PgResult<()> {
+        let Some(overflow) = self.overflow_fork()? else { return Ok(()) };
+        visit_blocks(&self.space, &overflow.main_fork, 0..overflow.nblocks(), Access::Once, |block, page| {
             for piece in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
-                for xid in [piece.xmin(), piece.xmax()].into_iter().filter(|xid| waits && xid.is_valid()) {
-                    if matches!(self.retry_loading_status(|| txn.xid_state(xid))?, XidState::Running(_))
-                        && !txn.is_own(xid)
+                for xid in
+                    [piece.xmin(), piece.xmax()].into_iter().filter(|xid| wait_for_writers && xid.is_valid())
+                {
+                    if matches!(self.retry_with_status_pages(|| txn.xid_state(xid))?, XidState::Running(_))
+                        && !txn.is_current_xid(xid)
                     {
-                        txn.wait_for(xid)?;
+                        txn.wait_for_xid(xid)?;
                     }
                 }
             }
-            overflow.verify_links(block, &txn.latest_snapshot()?)
+            overflow.verify_chunk_links(block, &txn.latest_snapshot()?)
         })
     }
 
     /// Checks the links of the visible chunks in one block. The block is read after the snapshot was taken, so the
     /// successors of those chunks cannot have been removed.
-    fn verify_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
-        let (mut page, mut cache) = (Page::absent(PageId::new(0)), VisibilityCache::default());
-        page.copy_from(&self.pin_for(block, Access::Once)?.read());
+    fn verify_chunk_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
+        let (mut page, mut cache) = (Page::never_written(PageId::new(0)), VisibilityCache::default());
+        page.copy_from(&self.pin_with_access(block, Access::Once)?.read());
         for piece in (1..=page.slot_count()).filter_map(|slot| tuple(&page, slot)) {
             let next = next_chunk_tid(piece)?;
             if next.is_valid()
-                && self.retry_loading_status(|| snapshot.is_visible(&piece.mvcc_header(), &mut cache))?
+                && self.retry_with_status_pages(|| snapshot.is_visible(&piece.mvcc_header(), &mut cache))?
             {
-                let pin = self.pin_for(next.block, Access::Once)?;
+                let pin = self.pin_with_access(next.block, Access::Once)?;
                 let maker = tuple(&pin.read(), next.slot).map(TupleRef::xmin);
                 if maker != Some(piece.xmin()) {
                     return Err(missing_chunk_error());
@@ -127,7 +129,7 @@ impl Heap {
 
     /// Replaces the TOAST pointers and compressed values in a row with plain values. Must not be called under a latch.
     pub(super) fn detoast_row(&self, row: &mut Vec<u8>) -> PgResult<()> {
-        let is_short = TupleRef::new(row).is_none_or(|row| !row.has_flag(mask::EXTERNAL));
+        let is_short = TupleRef::new(row).is_none_or(|row| !row.has_flag(mask::HAS_EXTERNAL));
         if is_short {
             return Ok(());
         }
@@ -145,7 +147,7 @@ impl Heap {
                 whole.extend_from_slice(value);
             }
         }
-        set_external(&mut whole, has_references);
+        set_external_flag(&mut whole, has_references);
         Ok(whole)
     }
 
@@ -156,9 +158,9 @@ impl Heap {
             return Ok(());
         }
         let xid = self.xid_for_write(txn)?;
-        let overflow = self.overflow()?.ok_or_else(missing_chunk_error)?;
+        let overflow = self.overflow_fork()?.ok_or_else(missing_chunk_error)?;
         for reference in references {
-            let (mut at, mut more_pieces) = (reference.first, reference.len / TOAST_CHUNK_BYTES);
+            let (mut at, mut more_pieces) = (reference.first_chunk, reference.len / TOAST_CHUNK_BYTES);
             while at.is_valid() {
                 at = overflow.delete_chunk(txn, xid, at, more_pieces)?;
                 more_pieces = more_pieces.saturating_sub(1);
@@ -168,9 +170,9 @@ impl Heap {
     }
 
     /// Marks one chunk as deleted, and returns the TID of the next.
-    fn delete_chunk(&self, txn: &Txn, xid: Xid, at: Tid, more_pieces: usize) -> PgResult<Tid> {
+    fn delete_chunk(&self, txn: &Txn, xid: Xid, at: Tid, remaining_chunks: usize) -> PgResult<Tid> {
         self.pool().throttle()?;
-        let pin = self.pin_chunk(at.block, more_pieces)?;
+        let pin = self.pin_chunk(at.block, remaining_chunks)?;
         let mut mtr = self.pool().begin_mtr(1, 128)?;
         let page = mtr.latch(&pin);
         let piece = tuple(mtr.page(page), at.slot).ok_or_else(missing_chunk_error)?;
@@ -185,7 +187,7 @@ impl Heap {
 
     /// Stores a value out of line. The last chunk is written first, so that each chunk can point to the next.
     pub(super) fn store_toast_value(&self, txn: &Txn, value: &[u8]) -> PgResult<StoredToastPointer> {
-        let overflow = self.overflow_or_create()?;
+        let overflow = self.ensure_overflow_fork()?;
         if u32::try_from(value.len()).is_err() {
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "value is too long to be stored"));
         }
@@ -199,16 +201,18 @@ impl Heap {
             row.extend_from_slice(piece);
             next = overflow.insert(txn, &mut row, InsertOptions::default())?;
         }
-        Ok(StoredToastPointer { len: value.len(), first: next })
+        Ok(StoredToastPointer { len: value.len(), first_chunk: next })
     }
 
     /// Returns the plain value for a TOAST pointer or an inline compressed value.
     pub(super) fn detoast_value(&self, value: &[u8]) -> PgResult<Vec<u8>> {
-        compression::decompress_if_needed(self.stored_form(value)?.ok_or_else(missing_chunk_error)?)
+        compression::decompress_if_needed(
+            self.fetch_without_decompressing(value)?.ok_or_else(missing_chunk_error)?,
+        )
     }
 
     /// Like [`Heap::detoast_value`], but does not decompress. Returns `None` for a plain value.
-    pub(super) fn stored_form<'a>(&self, value: &'a [u8]) -> PgResult<Option<Cow<'a, [u8]>>> {
+    pub(super) fn fetch_without_decompressing<'a>(&self, value: &'a [u8]) -> PgResult<Option<Cow<'a, [u8]>>> {
         match StoredToastPointer::decode(value) {
             Some(reference) => Ok(Some(self.load_toast_value(reference)?.into())),
             None => Ok(compressed::decode(value).map(Cow::Borrowed)),
@@ -217,10 +221,10 @@ impl Heap {
 
     /// Reassembles an out-of-line value from its chunks.
     pub(super) fn load_toast_value(&self, reference: StoredToastPointer) -> PgResult<Vec<u8>> {
-        let overflow = self.overflow()?.ok_or_else(missing_chunk_error)?;
+        let overflow = self.overflow_fork()?.ok_or_else(missing_chunk_error)?;
         compression::reserve_value_memory(reference.len)?;
         let mut value = Vec::with_capacity(reference.len.min(1 << 20));
-        let mut at = reference.first;
+        let mut at = reference.first_chunk;
         while at.is_valid() {
             let pin = overflow.pin_chunk(at.block, (reference.len - value.len()) / TOAST_CHUNK_BYTES)?;
             let page = pin.read();
@@ -239,47 +243,49 @@ impl Heap {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn overflow(&self) -> PgResult<Option<Arc<Heap>>> {
+    pub fn overflow_fork(&self) -> PgResult<Option<Arc<Heap>>> {
         if self.is_overflow {
             return Ok(None);
         }
-        let mut overflow = self.overflow.lock();
+        let mut overflow = self.overflow_fork.lock();
         if overflow.is_none() && self.space.relation(self.overflow_key())?.is_some() {
-            *overflow = Some(Arc::new(self.open_overflow()?));
+            *overflow = Some(Arc::new(self.open_overflow_fork()?));
         }
         Ok(overflow.clone())
     }
 
-    fn overflow_or_create(&self) -> PgResult<Arc<Heap>> {
-        if let Some(overflow) = self.overflow()? {
+    fn ensure_overflow_fork(&self) -> PgResult<Arc<Heap>> {
+        if let Some(overflow) = self.overflow_fork()? {
             return Ok(overflow);
         }
-        let mut overflow = self.overflow.lock();
+        let mut overflow = self.overflow_fork.lock();
         if overflow.is_none() {
             // The fork has no creating transaction of its own. It is removed together with the table.
             self.space.create_relation(self.overflow_key(), 0)?;
-            *overflow = Some(Arc::new(self.open_overflow()?));
+            *overflow = Some(Arc::new(self.open_overflow_fork()?));
         }
         Ok(overflow.clone().expect("it was just made"))
     }
 
-    fn open_overflow(&self) -> PgResult<Heap> {
+    fn open_overflow_fork(&self) -> PgResult<Heap> {
         Heap::open_fork(self.space.clone(), self.txns.clone(), self.overflow_key(), self.table)
     }
 
     fn overflow_key(&self) -> RelKey {
-        RelKey { node: self.node(), fork: Fork::Overflow }
+        RelKey { node: self.rel_node(), fork: Fork::Overflow }
     }
 }
 
 /// Returns the TOAST pointers in a row, with their column numbers.
 pub(super) fn toast_pointers_by_column(row: &[u8]) -> PgResult<Vec<(usize, StoredToastPointer)>> {
-    let Some(row) = TupleRef::new(row).filter(|row| row.has_flag(mask::EXTERNAL)) else {
+    let Some(row) = TupleRef::new(row).filter(|row| row.has_flag(mask::HAS_EXTERNAL)) else {
         return Ok(Vec::new());
     };
     let (mut values, mut found) = (row.values(), Vec::new());
     for column in 0..row.natts() {
-        found.extend(StoredToastPointer::decode(values.raw()?).map(|reference| (column, reference)));
+        found.extend(
+            StoredToastPointer::decode(values.next_stored_bytes()?).map(|reference| (column, reference)),
+        );
     }
     Ok(found)
 }
@@ -292,16 +298,16 @@ pub(super) fn toast_pointers(row: TupleRef<'_>) -> PgResult<Vec<StoredToastPoint
 pub(super) fn raw_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
     let tuple = TupleRef::new(row).ok_or_else(missing_chunk_error)?;
     let mut values = tuple.values();
-    (0..tuple.natts()).map(|_| values.raw()).collect()
+    (0..tuple.natts()).map(|_| values.next_stored_bytes()).collect()
 }
 
 /// Whether a stored value is a TOAST pointer or is compressed.
 pub(super) fn is_toasted(value: &[u8]) -> bool {
-    matches!(value, [EXTERNAL | COMPRESSED, ..])
+    matches!(value, [TAG_EXTERNAL | TAG_COMPRESSED, ..])
 }
 
-fn next_chunk_tid(piece: TupleRef<'_>) -> PgResult<Tid> {
-    let bytes = &piece.bytes()[HEADER_BYTES..];
+fn next_chunk_tid(chunk: TupleRef<'_>) -> PgResult<Tid> {
+    let bytes = &chunk.bytes()[HEADER_BYTES..];
     if bytes.len() < NEXT_CHUNK_TID_BYTES {
         return Err(missing_chunk_error());
     }

@@ -15,16 +15,16 @@ use crate::tuple::TupleRef;
 pub(super) const SPECIAL_BYTES: usize = 8;
 const PRUNE_HINT_OFFSET: u16 = 1;
 
-const REDIRECT: u8 = 1;
-const DEAD: u8 = 2;
+const REDIRECT_TAG: u8 = 1;
+const DEAD_TAG: u8 = 2;
 
 /// The item that replaces a dead row until its index entries are removed (PostgreSQL's `LP_DEAD`).
-pub(super) const DEAD_ITEM: &[u8] = &[DEAD];
+pub(super) const DEAD_ITEM: &[u8] = &[DEAD_TAG];
 
 /// Encodes a redirect to a one-based slot.
 pub(super) fn redirect_item(slot: u16) -> [u8; 3] {
     let [low, high] = slot.to_le_bytes();
-    [REDIRECT, low, high]
+    [REDIRECT_TAG, low, high]
 }
 
 /// The content of a slot.
@@ -43,21 +43,21 @@ pub(super) enum Item<'a> {
 /// Returns the content of a one-based slot.
 #[inline]
 pub(super) fn item(page: &Page, slot: u16) -> Item<'_> {
-    page.item(slot.wrapping_sub(1)).map_or(Item::Unused, classify)
+    page.item(slot.wrapping_sub(1)).map_or(Item::Unused, parse_item)
 }
 
 /// Iterates over the used slots, with their one-based numbers and contents.
 #[inline]
 pub(super) fn items(page: &Page) -> impl Iterator<Item = (u16, Item<'_>)> {
-    page.items().map(|(index, bytes)| (index.wrapping_add(1), classify(bytes)))
+    page.items().map(|(index, bytes)| (index.wrapping_add(1), parse_item(bytes)))
 }
 
 #[inline]
-fn classify(bytes: &[u8]) -> Item<'_> {
+fn parse_item(bytes: &[u8]) -> Item<'_> {
     match (TupleRef::new(bytes), bytes) {
         (Some(tuple), _) => Item::Tuple(tuple),
-        (None, [REDIRECT, low, high]) => Item::Redirect(u16::from_le_bytes([*low, *high])),
-        (None, [DEAD]) => Item::Dead,
+        (None, [REDIRECT_TAG, low, high]) => Item::Redirect(u16::from_le_bytes([*low, *high])),
+        (None, [DEAD_TAG]) => Item::Dead,
         _ => Item::Unused,
     }
 }
@@ -100,7 +100,7 @@ pub(super) fn set_prune_hint(mtr: &mut Mtr<'_>, page: LatchHandle, hint: Option<
 }
 
 /// Returns the lowest one-based slot that is available for a new item.
-pub(super) fn free_slot(page: &Page) -> u16 {
+pub(super) fn first_free_slot(page: &Page) -> u16 {
     page.first_unused_slot().unwrap_or(page.slot_count()) + 1
 }
 

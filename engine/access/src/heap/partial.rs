@@ -12,7 +12,7 @@ use redoubt_txn::{MvccHeader, Xid};
 use crate::compression;
 use crate::heap::overflow::StoredToastPointer;
 use crate::heap::{FetchBuf, Heap};
-use crate::tuple::{Tid, TupleRef, append_value, begin_tuple, mask, set_external};
+use crate::tuple::{Tid, TupleRef, append_value, begin_tuple, mask, set_external_flag};
 use crate::value::{self, ValueReader, compressed};
 
 /// A row version in which some values may still be TOAST pointers or compressed.
@@ -27,7 +27,7 @@ pub enum StoredValue<'a> {
     /// An inline compressed value.
     Compressed(&'a [u8]),
     /// A pointer to an out-of-line value that has not been read.
-    Unread(ToastPointer),
+    OutOfLine(ToastPointer),
 }
 
 impl<'a> From<TupleRef<'a>> for PartialTuple<'a> {
@@ -41,7 +41,7 @@ impl<'a> PartialTuple<'a> {
     /// Returns the row as a plain tuple if it has no TOASTed values.
     #[inline]
     pub fn as_plain(self) -> Option<TupleRef<'a>> {
-        (!self.0.has_flag(mask::EXTERNAL)).then_some(self.0)
+        (!self.0.has_flag(mask::HAS_EXTERNAL)).then_some(self.0)
     }
 
     /// Returns the header fields that determine visibility.
@@ -61,11 +61,18 @@ impl<'a> PartialTuple<'a> {
     ///
     /// # Errors
     /// `XX001` if the data is corrupt.
-    pub fn same_columns(self, new: PartialTuple<'_>, desc: &TupleDesc, columns: &[bool]) -> PgResult<bool> {
+    pub fn has_same_column_values(
+        self,
+        new: PartialTuple<'_>,
+        desc: &TupleDesc,
+        columns: &[bool],
+    ) -> PgResult<bool> {
         let (mut old_values, mut new_values) = (self.0.values(), new.0.values());
         for (at, (attr, &is_marked)) in desc.attrs.iter().zip(columns).enumerate() {
-            let (stored, bytes) =
-                ((at < self.0.natts()).then(|| old_values.raw()).transpose()?, new_values.raw()?);
+            let (stored, bytes) = (
+                (at < self.0.natts()).then(|| old_values.next_stored_bytes()).transpose()?,
+                new_values.next_stored_bytes()?,
+            );
             if !is_marked || stored == Some(bytes) {
                 continue;
             }
@@ -76,10 +83,10 @@ impl<'a> PartialTuple<'a> {
                 continue;
             }
             let old = match stored {
-                None => attr.missing.clone().unwrap_or(Datum::Null),
+                None => attr.missing_value.clone().unwrap_or(Datum::Null),
                 // A value stored before the column's type was changed has a different tag.
                 Some(stored)
-                    if attr.read_as.is_some()
+                    if attr.conversion_on_read.is_some()
                         && stored.first() != bytes.first()
                         && StoredToastPointer::decode(stored).is_none() =>
                 {
@@ -105,14 +112,14 @@ impl Heap {
     /// # Errors
     /// `XX001` if the row is corrupt.
     pub fn stored_values<'a>(&self, row: PartialTuple<'a>) -> PgResult<Vec<StoredValue<'a>>> {
-        let (mut values, storage) = (row.0.values(), self.node().0);
+        let (mut values, storage_number) = (row.0.values(), self.rel_node().0);
         let classify = |bytes| match StoredToastPointer::decode(bytes) {
-            Some(StoredToastPointer { len, first: Tid { block, slot } }) => {
-                StoredValue::Unread(ToastPointer { storage, stored_bytes: len as u32, block, slot })
+            Some(StoredToastPointer { len, first_chunk: Tid { block, slot } }) => {
+                StoredValue::OutOfLine(ToastPointer { storage_number, stored_bytes: len as u32, block, slot })
             }
             None => compressed::decode(bytes).map_or(StoredValue::Inline(bytes), StoredValue::Compressed),
         };
-        (0..row.0.natts()).map(|_| values.raw().map(classify)).collect()
+        (0..row.0.natts()).map(|_| values.next_stored_bytes().map(classify)).collect()
     }
 
     /// Detoasts a value into bytes that [`ValueReader`] can decode. The snapshot that found its row must still be held.
@@ -123,18 +130,21 @@ impl Heap {
         match value {
             StoredValue::Inline(bytes) => Ok(bytes.into()),
             StoredValue::Compressed(form) => Ok(compression::decompress_if_needed(form.into())?.into()),
-            StoredValue::Unread(unread) => Ok(compression::decompress_if_needed(
-                self.load_toast_value(self.toast_pointer_for(unread)?)?.into(),
+            StoredValue::OutOfLine(unread) => Ok(compression::decompress_if_needed(
+                self.load_toast_value(self.stored_toast_pointer(unread)?)?.into(),
             )?
             .into()),
         }
     }
 
-    fn toast_pointer_for(&self, value: ToastPointer) -> PgResult<StoredToastPointer> {
-        if value.storage != self.node().0 {
+    fn stored_toast_pointer(&self, value: ToastPointer) -> PgResult<StoredToastPointer> {
+        if value.storage_number != self.rel_node().0 {
             return Err(PgError::internal("a TOASTed value is in another table's storage"));
         }
-        Ok(StoredToastPointer { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
+        Ok(StoredToastPointer {
+            len: value.stored_bytes as usize,
+            first_chunk: Tid::new(value.block, value.slot),
+        })
     }
 
     /// Like [`Heap::fetch_ignoring_visibility`], but detoasts only the zero-based columns for which `is_wanted` returns
@@ -142,13 +152,13 @@ impl Heap {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn fetch_partial(
+    pub fn fetch_partially_detoasted(
         &self,
         tid: Tid,
         is_wanted: impl Fn(usize) -> bool,
         buf: &mut FetchBuf<MaybeToasted>,
     ) -> PgResult<bool> {
-        let found = self.fetch_raw(tid, buf)?;
+        let found = self.fetch_without_detoasting(tid, buf)?;
         if found && buf.tuple().as_plain().is_none() {
             let row = buf.bytes_mut();
             *row = compression::without_caching(|| self.detoast_columns(row, &is_wanted))?;
@@ -170,8 +180,8 @@ impl Heap {
         begin_tuple(desc.len(), out)?;
         for (attr, value) in desc.attrs.iter().zip(values) {
             if let Datum::Toasted(unread) = value {
-                out.extend(self.toast_pointer_for(*unread)?.encode());
-                set_external(out, true);
+                out.extend(self.stored_toast_pointer(*unread)?.encode());
+                set_external_flag(out, true);
             } else {
                 append_value(attr, value, out)?;
             }

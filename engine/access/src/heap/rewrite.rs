@@ -20,8 +20,8 @@ const MAX_UNRESOLVED_LINKS: usize = 400_000;
 /// The old or the new row version of an update, which has been copied while the other has not yet. Holds its TID in the
 /// new storage.
 enum UnpairedVersion {
-    Replaced { tid: Tid, changes_key: bool },
-    Successor(Tid),
+    OldVersion { tid: Tid, changes_key: bool },
+    NewVersion(Tid),
 }
 
 /// An in-progress rewrite of a table. All other transactions that inserted, updated or deleted its rows have ended.
@@ -40,7 +40,7 @@ pub struct HeapRewrite<'a> {
 impl<'a> HeapRewrite<'a> {
     /// Starts a rewrite into the new table `heap`. It is complete only after [`HeapRewrite::finish`].
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
-        let buffer = InsertBuffer::new(heap, txn, options).preserving_headers();
+        let buffer = InsertBuffer::new(heap, txn, options).with_preserved_headers();
         Self {
             heap,
             txn,
@@ -63,19 +63,23 @@ impl<'a> HeapRewrite<'a> {
         let (xmin, xmax) = (version.xmin(), version.xmax());
         // If its `xmin` is visible to every snapshot, the previous version is dead and is not copied.
         let has_predecessor = version.has_flag(mask::UPDATED)
-            && !heap.retry_loading_status(|| self.horizon.is_visible_to_all(xmin))?;
-        let has_successor = version.ctid().is_valid() && heap.txns.state_blocking(xmax)? != XidState::Aborted;
+            && !heap.retry_with_status_pages(|| self.horizon.is_visible_to_all(xmin))?;
+        let has_successor =
+            version.ctid().is_valid() && heap.txns.xid_state_blocking(xmax)? != XidState::Aborted;
         if !has_predecessor && !has_successor {
             return self.buffer.push_tuple(row);
         }
         self.buffer.flush()?;
         let tid = heap.insert_with_header(self.txn, row, self.options)?;
         if has_predecessor {
-            self.pair((from, xmin), UnpairedVersion::Successor(tid))?;
+            self.link_or_record_version((from, xmin), UnpairedVersion::NewVersion(tid))?;
         }
         if has_successor {
             let changes_key = version.has_flag(mask::KEYS_UPDATED);
-            self.pair((version.ctid(), xmax), UnpairedVersion::Replaced { tid, changes_key })?;
+            self.link_or_record_version(
+                (version.ctid(), xmax),
+                UnpairedVersion::OldVersion { tid, changes_key },
+            )?;
         }
         Ok(())
     }
@@ -90,11 +94,11 @@ impl<'a> HeapRewrite<'a> {
 
     /// Records that one of an update's two row versions has been copied. If the other was copied earlier, links the old
     /// version to the new one.
-    fn pair(&mut self, update: (Tid, Xid), half: UnpairedVersion) -> PgResult<()> {
-        match (self.unresolved_links.remove(&update), half) {
-            (Some(UnpairedVersion::Replaced { tid, changes_key }), UnpairedVersion::Successor(next))
-            | (Some(UnpairedVersion::Successor(next)), UnpairedVersion::Replaced { tid, changes_key }) => {
-                self.link(tid, next, changes_key)
+    fn link_or_record_version(&mut self, update: (Tid, Xid), version: UnpairedVersion) -> PgResult<()> {
+        match (self.unresolved_links.remove(&update), version) {
+            (Some(UnpairedVersion::OldVersion { tid, changes_key }), UnpairedVersion::NewVersion(next))
+            | (Some(UnpairedVersion::NewVersion(next)), UnpairedVersion::OldVersion { tid, changes_key }) => {
+                self.link_versions(tid, next, changes_key)
             }
             (_, half) => {
                 if self.unresolved_links.len() < MAX_UNRESOLVED_LINKS {
@@ -105,7 +109,7 @@ impl<'a> HeapRewrite<'a> {
         }
     }
 
-    fn link(&self, place: Tid, next: Tid, changes_key: bool) -> PgResult<()> {
+    fn link_versions(&self, place: Tid, next: Tid, changes_key: bool) -> PgResult<()> {
         let pin = self.heap.pin(place.block)?;
         let mut mtr = self.heap.pool().begin_mtr(1, 64)?;
         let page = mtr.latch(&pin);

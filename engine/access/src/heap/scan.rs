@@ -23,7 +23,7 @@ const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
 
 thread_local! {
     /// A page buffer for the next scan on this thread to reuse.
-    static SPARE_PAGE: Cell<Option<Page>> = const { Cell::new(None) };
+    static REUSABLE_PAGE_BUFFER: Cell<Option<Page>> = const { Cell::new(None) };
 }
 
 /// The direction of a scan.
@@ -40,38 +40,39 @@ pub struct HeapScan {
     heap: Arc<Heap>,
     snapshot: Snapshot,
     access: Access,
-    first: BlockNo,
+    first_block: BlockNo,
     /// The block after the last one to scan.
-    end: BlockNo,
+    end_block: BlockNo,
     /// The block whose copy is in `page`.
     block: Option<BlockNo>,
     page: Page,
     /// The detoasted copy of the last returned row, if it had TOASTed values.
-    detoasted: Vec<u8>,
+    detoasted_row: Vec<u8>,
     /// The one-based slots of the current block that are visible to the snapshot.
-    visible: Vec<u16>,
+    visible_slots: Vec<u16>,
     /// The index in `visible_slots` of the last returned row. It is out of range when the block is finished.
     position: isize,
-    ahead: ScanReadAhead,
-    filtered: Option<FilteredPageWindow>,
+    read_ahead: ScanReadAhead,
+    filtered_pages: Option<FilteredPageWindow>,
     /// The rows that replace those of the current block if a storage node has pre-aggregated it, one for each element
     /// of `visible_slots`.
     synthetic_rows: SyntheticRows,
     /// The direction in which all rows have been returned, if any.
-    done: Option<Direction>,
-    cache: VisibilityCache,
+    exhausted_direction: Option<Direction>,
+    visibility_cache: VisibilityCache,
     /// Counts pages, to check for interrupts periodically.
     pages_read: u32,
 }
 
 impl Heap {
-    /// Returns, for each block, an LSN that changes whenever the block is modified ([`redoubt_buffer::LastChanges`]).
+    /// Returns, for each block, an LSN that changes whenever the block is modified
+    /// ([`redoubt_buffer::LastChangeLsns`]).
     ///
     /// # Errors
     /// Fails if the relation's block map cannot be read from the volume.
-    pub fn last_changes(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
+    pub fn last_change_lsns(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
         let changes = self.pool().last_changes();
-        blocks.map(|block| Ok(changes.get(self.space.page_of(&self.main, block)?))).collect()
+        blocks.map(|block| Ok(changes.get(self.space.block_page_id(&self.main_fork, block)?))).collect()
     }
 
     /// Returns the number of blocks that a full scan must read. Under SERIALIZABLE the table is predicate-locked first,
@@ -84,7 +85,7 @@ impl Heap {
     /// Whether a scan of this many blocks is too large to cache. As in PostgreSQL, a scan of more than a quarter of the
     /// buffer pool must not evict everything else. A caller that splits a scan should test its total size, and then
     /// call [`HeapScan::with_bulk_read`] on each part.
-    pub fn is_large(&self, blocks: BlockNo) -> bool {
+    pub fn is_large_scan(&self, blocks: BlockNo) -> bool {
         blocks as usize > self.pool().capacity_pages() / 4
     }
 }
@@ -98,26 +99,26 @@ impl HeapScan {
 
     /// Creates a scan over the blocks `first..end`.
     pub fn for_blocks(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
-        let end = end.min(heap.nblocks());
-        let is_large = heap.is_large(end.saturating_sub(first));
+        let end_block = end.min(heap.nblocks());
+        let is_large = heap.is_large_scan(end_block.saturating_sub(first));
         let access = if is_large { Access::Once } else { Access::Normal };
-        let ahead = ScanReadAhead::default();
+        let read_ahead = ScanReadAhead::default();
         Self {
             heap,
             snapshot,
             access,
-            first: first.min(end),
-            end,
+            first_block: first.min(end_block),
+            end_block,
             block: None,
-            page: SPARE_PAGE.take().unwrap_or_else(|| Page::absent(PageId::new(0))),
-            detoasted: Vec::new(),
-            visible: Vec::new(),
+            page: REUSABLE_PAGE_BUFFER.take().unwrap_or_else(|| Page::never_written(PageId::new(0))),
+            detoasted_row: Vec::new(),
+            visible_slots: Vec::new(),
             position: 0,
-            ahead,
-            filtered: None,
+            read_ahead,
+            filtered_pages: None,
             synthetic_rows: SyntheticRows::default(),
-            done: None,
-            cache: VisibilityCache::default(),
+            exhausted_direction: None,
+            visibility_cache: VisibilityCache::default(),
             pages_read: 0,
         }
     }
@@ -130,31 +131,31 @@ impl HeapScan {
 
     /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller must still check every
     /// row. Does nothing under SERIALIZABLE, where the scan must examine every version.
-    pub fn push_down(&mut self, pushdown: &Pushdown) {
+    pub fn enable_pushdown(&mut self, pushdown: &Pushdown) {
         if self.snapshot.serializable_reader(self.heap.table).is_none() {
-            self.ahead.stop();
-            self.filtered = Some(FilteredPageWindow::new(pushdown.clone()));
+            self.read_ahead.stop();
+            self.filtered_pages = Some(FilteredPageWindow::new(pushdown.clone()));
         }
     }
 
     /// Starts fetching blocks that will certainly be read, unless storage will filter them.
     pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>) {
-        if self.filtered.is_none() {
-            self.heap.read_ahead(blocks.into_iter().take(self.heap.max_read_ahead()), self.access);
+        if self.filtered_pages.is_none() {
+            self.heap.read_ahead(blocks.into_iter().take(self.heap.max_read_ahead_blocks()), self.access);
         }
     }
 
     /// Ends the scan, and saves its page buffer for the next scan on this thread.
     pub fn finish(self) {
-        SPARE_PAGE.set(Some(self.page));
+        REUSABLE_PAGE_BUFFER.set(Some(self.page));
     }
 
     /// Restarts the scan, which can then begin at either end.
     pub fn rewind(&mut self) {
-        self.ahead = ScanReadAhead::default();
-        self.filtered = None;
+        self.read_ahead = ScanReadAhead::default();
+        self.filtered_pages = None;
         self.block = None;
-        self.done = None;
+        self.exhausted_direction = None;
     }
 
     /// Returns the next row visible to the snapshot, or `None` at the end. Reversing direction then starts from that
@@ -166,11 +167,11 @@ impl HeapScan {
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
         let mut tuple = row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize));
-        if tuple.has_flag(mask::EXTERNAL) {
-            self.detoasted.clear();
-            self.detoasted.extend_from_slice(tuple.bytes());
-            self.heap.detoast_row(&mut self.detoasted)?;
-            tuple = TupleRef::new(&self.detoasted).expect("completing leaves the header");
+        if tuple.has_flag(mask::HAS_EXTERNAL) {
+            self.detoasted_row.clear();
+            self.detoasted_row.extend_from_slice(tuple.bytes());
+            self.heap.detoast_row(&mut self.detoasted_row)?;
+            tuple = TupleRef::new(&self.detoasted_row).expect("completing leaves the header");
         }
         Ok(Some((tid, tuple)))
     }
@@ -180,7 +181,10 @@ impl HeapScan {
     /// # Errors
     /// Returns any error from the volume.
     #[inline]
-    pub fn next_partial(&mut self, direction: Direction) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
+    pub fn next_without_detoasting(
+        &mut self,
+        direction: Direction,
+    ) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
         Ok(Some((tid, row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())))
     }
@@ -196,13 +200,13 @@ impl HeapScan {
     fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
         self.position += step;
-        match self.block.zip(self.visible.get(self.position as usize)) {
+        match self.block.zip(self.visible_slots.get(self.position as usize)) {
             Some((block, slot)) => Ok(Some(Tid::new(block, *slot))),
-            None => self.first_of_next_page(direction),
+            None => self.advance_to_next_page_row(direction),
         }
     }
 
-    fn first_of_next_page(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
+    fn advance_to_next_page_row(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         while self.current_slot().is_none() {
             // Check for interrupts here, because the caller may discard every row, or no row may be visible.
             self.pages_read = self.pages_read.wrapping_add(1);
@@ -220,17 +224,17 @@ impl HeapScan {
 
     /// Skips the following rows of the current block as long as their stored bytes fail the conditions. Returns the
     /// number skipped.
-    pub fn skip_failing(&mut self, conditions: &Pushdown) -> usize {
+    pub fn skip_nonmatching_rows(&mut self, conditions: &Pushdown) -> usize {
         if self.current_slot().is_none() || self.synthetic_rows.get(0).is_some() {
             return 0;
         }
-        let rows = self.visible[self.position as usize + 1..].iter().map_while(|slot| {
+        let rows = self.visible_slots[self.position as usize + 1..].iter().map_while(|slot| {
             match item(&self.page, *slot) {
                 Item::Tuple(tuple) => Some(tuple.bytes()),
                 _ => None,
             }
         });
-        let count = conditions.filtering().filter().count_failing(rows);
+        let count = conditions.filtered_scan().filter().count_failing_rows(rows);
         self.position += count as isize;
         count
     }
@@ -241,7 +245,7 @@ impl HeapScan {
     /// # Errors
     /// Returns any error from the volume.
     pub fn seek_to_block(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
-        self.load(block)?;
+        self.load_block(block)?;
         self.position = -1;
         let snapshot = &self.snapshot;
         let mut is_settled = !(self.heap.is_temporary() && snapshot.has_temporary_commits());
@@ -249,18 +253,18 @@ impl HeapScan {
             if let Item::Tuple(tuple) = item(&self.page, slot) {
                 let stamps = tuple.mvcc_header();
                 for xid in [stamps.xmin, stamps.xmax].into_iter().filter(|xid| *xid >= snapshot.xmin()) {
-                    is_settled &= self.heap.retry_loading_status(|| snapshot.xid_visibility(xid))?
+                    is_settled &= self.heap.retry_with_status_pages(|| snapshot.xid_visibility(xid))?
                         == XidVisibility::Committed;
                 }
             }
         }
-        Ok((self.visible.len(), is_settled))
+        Ok((self.visible_slots.len(), is_settled))
     }
 
     #[inline]
     fn current_slot(&self) -> Option<u16> {
         self.block?;
-        usize::try_from(self.position).ok().and_then(|at| self.visible.get(at)).copied()
+        usize::try_from(self.position).ok().and_then(|at| self.visible_slots.get(at)).copied()
     }
 
     /// Loads the next block in `direction`. Returns false if there is none.
@@ -269,44 +273,52 @@ impl HeapScan {
             (Some(block), Direction::Forward) => Some(block + 1),
             (Some(block), Direction::Backward) => block.checked_sub(1),
             // The scan is at one of its ends, and is either starting or reversing direction.
-            (None, Direction::Forward) if self.done != Some(Direction::Forward) => Some(self.first),
-            (None, Direction::Backward) if self.done != Some(Direction::Backward) => self.end.checked_sub(1),
+            (None, Direction::Forward) if self.exhausted_direction != Some(Direction::Forward) => {
+                Some(self.first_block)
+            }
+            (None, Direction::Backward) if self.exhausted_direction != Some(Direction::Backward) => {
+                self.end_block.checked_sub(1)
+            }
             (None, _) => None,
         };
-        match next.filter(|block| (self.first..self.end).contains(block)) {
+        match next.filter(|block| (self.first_block..self.end_block).contains(block)) {
             Some(block) => {
                 if direction == Direction::Forward {
-                    self.ahead.before_read(&self.heap, block, self.end, self.access);
+                    self.read_ahead.prefetch_before_read(&self.heap, block, self.end_block, self.access);
                 }
-                self.load(block)?;
+                self.load_block(block)?;
                 self.position =
-                    if direction == Direction::Forward { 0 } else { self.visible.len() as isize - 1 };
+                    if direction == Direction::Forward { 0 } else { self.visible_slots.len() as isize - 1 };
                 Ok(true)
             }
             None => {
                 self.block = None;
-                self.done = Some(direction);
+                self.exhausted_direction = Some(direction);
                 Ok(false)
             }
         }
     }
 
-    fn load(&mut self, block: BlockNo) -> PgResult<()> {
+    fn load_block(&mut self, block: BlockNo) -> PgResult<()> {
         let reader = self.snapshot.serializable_reader(self.heap.table);
-        reader.iter().for_each(|reader| reader.lock(ReadTarget::Page(self.heap.node(), block)));
-        match self.filtered.as_mut().map_or(Ok(None), |window| window.take(&self.heap, block, self.end))? {
+        reader.iter().for_each(|reader| reader.lock(ReadTarget::Page(self.heap.rel_node(), block)));
+        match self
+            .filtered_pages
+            .as_mut()
+            .map_or(Ok(None), |window| window.take_page(&self.heap, block, self.end_block))?
+        {
             Some(page) => self.page = page,
-            None => self.page.copy_from(&self.heap.pin_for(block, self.access)?.read()),
+            None => self.page.copy_from(&self.heap.pin_with_access(block, self.access)?.read()),
         }
         self.block = Some(block);
-        self.visible.clear();
-        self.visible.reserve(self.page.slot_count().into());
+        self.visible_slots.clear();
+        self.visible_slots.reserve(self.page.slot_count().into());
         let (page, snapshot, cache, visible) =
-            (&self.page, &self.snapshot, &mut self.cache, &mut self.visible);
+            (&self.page, &self.snapshot, &mut self.visibility_cache, &mut self.visible_slots);
         for (slot, item) in items(page) {
             if let Item::Tuple(tuple) = item {
                 let stamps = tuple.mvcc_header();
-                let is_visible = self.heap.retry_loading_status(|| snapshot.is_visible(&stamps, cache))?;
+                let is_visible = self.heap.retry_with_status_pages(|| snapshot.is_visible(&stamps, cache))?;
                 if let Some(reader) = reader {
                     reader.check_conflict_out(&stamps, is_visible)?;
                 }
@@ -320,7 +332,7 @@ impl HeapScan {
 }
 
 #[inline]
-fn row_at<'a>(page: &'a Page, tid: Tid, stand_in: Option<&'a [u8]>) -> TupleRef<'a> {
+fn row_at<'a>(page: &'a Page, tid: Tid, substitute: Option<&'a [u8]>) -> TupleRef<'a> {
     let Item::Tuple(tuple) = item(page, tid.slot) else { unreachable!("only rows are visible") };
-    stand_in.and_then(TupleRef::new).unwrap_or(tuple)
+    substitute.and_then(TupleRef::new).unwrap_or(tuple)
 }

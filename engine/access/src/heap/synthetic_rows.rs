@@ -32,7 +32,7 @@ impl SyntheticRows {
             let group =
                 page.item(slot - 1).and_then(Group::decode).filter(|group| group.row.len() >= HEADER_BYTES);
             let group = group.ok_or_else(|| value::corrupt_value_error("a group of rows"))?;
-            self.add(&group)?;
+            self.add_group_rows(&group)?;
             slots.resize(self.rows.len(), slot);
         }
         Ok(())
@@ -43,29 +43,29 @@ impl SyntheticRows {
         self.rows.get(at).map(|row| &self.bytes[row.clone()])
     }
 
-    fn add(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
+    fn add_group_rows(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
         // For each total, collect its field and the bytes between that field and the previous total's.
         let (mut parts, mut copied) = (Vec::new(), 0);
         let (mut values, mut field, mut end) =
             (ValueReader::new(&group.row[HEADER_BYTES..]), 0, HEADER_BYTES);
         for total in &group.totals {
-            for _ in field..u32::from(total.field) {
-                end += values.raw()?.len();
+            for _ in field..u32::from(total.field_index) {
+                end += values.next_stored_bytes()?.len();
             }
-            let first = values.raw()?;
+            let first = values.next_stored_bytes()?;
             parts.push((&group.row[copied..end], first, total));
-            (field, end) = (u32::from(total.field) + 1, end + first.len());
+            (field, end) = (u32::from(total.field_index) + 1, end + first.len());
             copied = end;
         }
         let mut row = 0..0;
-        for at in 0..group.count {
+        for at in 0..group.row_count {
             if at == 0 || !parts.is_empty() {
                 let start = self.bytes.len();
                 for (before, first, total) in &parts {
                     self.bytes.extend_from_slice(before);
                     value::filter::put_with_same_type(
                         first,
-                        total.synthetic_value(at, group.count),
+                        total.synthetic_value(at, group.row_count),
                         total.scale(),
                         &mut self.bytes,
                     )?;

@@ -12,7 +12,7 @@ use crate::heap::overflow::{
     StoredToastPointer, TOAST_POINTER_BYTES, is_toasted, raw_values, toast_pointers_by_column,
 };
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
-use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external};
+use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external_flag};
 use crate::value::compressed;
 
 /// The row length above which values are compressed or moved out of line. Four rows of this length fit on a page, as in
@@ -20,10 +20,10 @@ use crate::value::compressed;
 pub(super) const TOAST_THRESHOLD_BYTES: usize = 2032;
 /// The target row size when there are no [`ToastOptions`]. Catalog rows may be overwritten in place, so they are
 /// toasted only at a larger size.
-const CATALOG_TARGET_BYTES: usize = 4000;
+const CATALOG_TOAST_TARGET_BYTES: usize = 4000;
 /// The minimum size of a value that is compressed or moved out of line, since that saves little on a smaller one.
 /// Smaller values are moved only if the row would otherwise not fit on a page.
-const MIN_VALUE_BYTES: usize = 64;
+const MIN_TOASTABLE_BYTES: usize = 64;
 /// The largest uncompressed size of a value that may stay inline. A larger value is moved out of line however well it
 /// compresses, so that scans and updates need not read it.
 const MAX_INLINE_UNCOMPRESSED_BYTES: usize = 4000;
@@ -56,9 +56,9 @@ pub(super) struct ToastResult {
     /// The row with TOAST pointers and compressed values, or `None` if it is stored unchanged.
     pub(super) row: Option<Vec<u8>>,
     /// The out-of-line values that were stored for the row.
-    pub(super) created: Vec<StoredToastPointer>,
+    pub(super) created_values: Vec<StoredToastPointer>,
     /// The out-of-line values of the replaced version that the new row does not point to.
-    pub(super) unreferenced: Vec<StoredToastPointer>,
+    pub(super) unreferenced_values: Vec<StoredToastPointer>,
 }
 
 impl Heap {
@@ -70,15 +70,15 @@ impl Heap {
         txn: &Txn,
         row: &[u8],
         old: Option<&[u8]>,
-        wanted: Option<&ToastOptions>,
+        options: Option<&ToastOptions>,
     ) -> PgResult<ToastResult> {
         let is_plain = old.is_none()
             && row.len() <= TOAST_THRESHOLD_BYTES
-            && TupleRef::new(row).is_some_and(|row| !row.has_flag(mask::EXTERNAL));
+            && TupleRef::new(row).is_some_and(|row| !row.has_flag(mask::HAS_EXTERNAL));
         if is_plain || self.is_overflow {
             return Ok(ToastResult::default());
         }
-        self.toast_row_slow(txn, row, old, wanted)
+        self.toast_row_slow(txn, row, old, options)
     }
 
     #[inline(never)]
@@ -87,7 +87,7 @@ impl Heap {
         txn: &Txn,
         row: &[u8],
         old: Option<&[u8]>,
-        wanted: Option<&ToastOptions>,
+        options: Option<&ToastOptions>,
     ) -> PgResult<ToastResult> {
         let old_references = old.map(toast_pointers_by_column).transpose()?.unwrap_or_default();
         let is_passed_on =
@@ -96,15 +96,21 @@ impl Heap {
         let mut result = ToastResult::default();
         if row.len() > TOAST_THRESHOLD_BYTES {
             let values = raw_values(row)?.into_iter().map(Cow::Borrowed).collect();
-            let old = old.map(raw_values).transpose()?.unwrap_or_default();
-            let mut draft =
-                RowToaster { heap: self, txn, values, old, bytes: row.len(), created: Vec::new() };
-            draft.shrink_to_target(wanted)?;
-            result.row = (draft.bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
-            result.created = draft.created;
+            let old_values = old.map(raw_values).transpose()?.unwrap_or_default();
+            let mut draft = RowToaster {
+                heap: self,
+                txn,
+                values,
+                old_values,
+                row_bytes: row.len(),
+                created_values: Vec::new(),
+            };
+            draft.shrink_to_target(options)?;
+            result.row = (draft.row_bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
+            result.created_values = draft.created_values;
         }
         let kept = toast_pointers_by_column(result.row.as_deref().unwrap_or(row))?;
-        result.unreferenced =
+        result.unreferenced_values =
             old_references.into_iter().filter(|old| !kept.contains(old)).map(|(_, old)| old).collect();
         Ok(result)
     }
@@ -116,23 +122,24 @@ struct RowToaster<'a> {
     txn: &'a Txn,
     values: Vec<Cow<'a, [u8]>>,
     /// The stored values of the version that the row replaces.
-    old: Vec<&'a [u8]>,
-    bytes: usize,
-    created: Vec<StoredToastPointer>,
+    old_values: Vec<&'a [u8]>,
+    row_bytes: usize,
+    created_values: Vec<StoredToastPointer>,
 }
 
 impl<'a> RowToaster<'a> {
-    fn shrink_to_target(&mut self, wanted: Option<&ToastOptions>) -> PgResult<()> {
-        let rule = |at: usize| wanted.map_or((false, None), |wanted| wanted.column_strategy(at));
-        let target = wanted
-            .map_or(CATALOG_TARGET_BYTES, |wanted| wanted.target_bytes.unwrap_or(TOAST_THRESHOLD_BYTES));
+    fn shrink_to_target(&mut self, options: Option<&ToastOptions>) -> PgResult<()> {
+        let rule = |at: usize| options.map_or((false, None), |wanted| wanted.column_strategy(at));
+        let target = options.map_or(CATALOG_TOAST_TARGET_BYTES, |wanted| {
+            wanted.target_bytes.unwrap_or(TOAST_THRESHOLD_BYTES)
+        });
         let target = target.min(MAX_TUPLE_BYTES);
         for (stays, limit) in [(false, target), (true, MAX_TUPLE_BYTES)] {
             let mut columns = Vec::from_iter(0..self.values.len());
-            columns.retain(|&at| self.values[at].len() >= MIN_VALUE_BYTES && rule(at).0 == stays);
+            columns.retain(|&at| self.values[at].len() >= MIN_TOASTABLE_BYTES && rule(at).0 == stays);
             columns.sort_by_key(|&at| Reverse(self.values[at].len()));
             for &at in &columns {
-                if self.bytes <= target {
+                if self.row_bytes <= target {
                     return Ok(());
                 }
                 let is_huge = !stays && self.values[at].len() > MAX_INLINE_UNCOMPRESSED_BYTES;
@@ -144,22 +151,26 @@ impl<'a> RowToaster<'a> {
             }
             columns.sort_by_key(|&at| Reverse(self.values[at].len()));
             for at in columns {
-                if self.bytes > limit {
+                if self.row_bytes > limit {
                     self.move_out_of_line(at)?;
                 }
             }
         }
-        if self.bytes > MAX_TUPLE_BYTES { self.move_out_short_values(&|at| rule(at).0) } else { Ok(()) }
+        if self.row_bytes > MAX_TUPLE_BYTES {
+            self.move_short_values_out_of_line(&|at| rule(at).0)
+        } else {
+            Ok(())
+        }
     }
 
     /// Moves small values out of line until the row fits on a page. The columns that prefer inline storage are moved
     /// last.
-    fn move_out_short_values(&mut self, stays: &dyn Fn(usize) -> bool) -> PgResult<()> {
+    fn move_short_values_out_of_line(&mut self, prefers_inline: &dyn Fn(usize) -> bool) -> PgResult<()> {
         let mut columns = Vec::from_iter(0..self.values.len());
         columns.retain(|&at| self.values[at].len() > TOAST_POINTER_BYTES);
-        columns.sort_by_key(|&at| (stays(at), Reverse(self.values[at].len())));
+        columns.sort_by_key(|&at| (prefers_inline(at), Reverse(self.values[at].len())));
         for at in columns {
-            if self.bytes > MAX_TUPLE_BYTES {
+            if self.row_bytes > MAX_TUPLE_BYTES {
                 // An update keeps the stored value of a column that it has not changed.
                 self.compress(at, None)?;
                 self.move_out_of_line(at)?;
@@ -171,9 +182,9 @@ impl<'a> RowToaster<'a> {
     /// Compresses the value at index `at`, reusing earlier work where possible: the replaced row version's stored form
     /// if the value is unchanged, or else the cached compressed form in which the value was read.
     fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
-        let (value, old) = (&*self.values[at], self.old.get(at).copied().unwrap_or_default());
+        let (value, old) = (&*self.values[at], self.old_values.get(at).copied().unwrap_or_default());
         let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());
-        let own = if is_longer { None } else { self.heap.stored_form(old)? };
+        let own = if is_longer { None } else { self.heap.fetch_without_decompressing(old)? };
         let read =
             method.map_or(Ok(None), |method| compression::find_cached(value, own.as_deref(), method))?;
         let is_unchanged = match (own.as_deref(), read.as_deref()) {
@@ -194,22 +205,22 @@ impl<'a> RowToaster<'a> {
         if value.len() > TOAST_POINTER_BYTES {
             let reference =
                 self.heap.store_toast_value(self.txn, compressed::decode(value).unwrap_or(value))?;
-            self.created.push(reference);
+            self.created_values.push(reference);
             self.replace(at, reference.encode().to_vec().into());
         }
         Ok(())
     }
 
     fn replace(&mut self, at: usize, value: Cow<'a, [u8]>) {
-        self.bytes = self.bytes - self.values[at].len() + value.len();
+        self.row_bytes = self.row_bytes - self.values[at].len() + value.len();
         self.values[at] = value;
     }
 
     fn to_row(&self, header: &[u8]) -> Vec<u8> {
-        let mut row = Vec::with_capacity(self.bytes);
+        let mut row = Vec::with_capacity(self.row_bytes);
         row.extend_from_slice(header);
         self.values.iter().for_each(|value| row.extend_from_slice(value));
-        set_external(&mut row, self.values.iter().any(|value| is_toasted(value)));
+        set_external_flag(&mut row, self.values.iter().any(|value| is_toasted(value)));
         row
     }
 }

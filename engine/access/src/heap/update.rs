@@ -11,12 +11,14 @@ use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, WriteTarget, Xid, XidSt
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
-use crate::heap::insert::{InsertOptions, OP_BYTES, check_size};
-use crate::heap::modify::{AttemptFailure, RowQueue, TmResult, no_such_row, satisfies_update};
-use crate::heap::page::{Item, free_slot, has_free_space, items, mark_prunable, prune_hint, tuple};
-use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, PrunePlan, is_worth_pruning, spare_bytes};
+use crate::heap::insert::{InsertOptions, REDO_OP_OVERHEAD_BYTES, check_size};
+use crate::heap::modify::{AttemptFailure, RowQueueEntry, TmResult, no_such_row_error, satisfies_update};
+use crate::heap::page::{Item, first_free_slot, has_free_space, items, mark_prunable, prune_hint, tuple};
+use crate::heap::prune::{
+    MAX_HOT_RESERVE_PERCENT, PRUNING_MTR_BYTES, PrunePlan, hot_reserve_bytes, is_worth_pruning,
+};
 use crate::heap::toast::TOAST_THRESHOLD_BYTES;
-use crate::heap::visibility_map::ChangeTarget;
+use crate::heap::visibility_map::BlockToModify;
 use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, init_header, mask};
 
 /// Information about an update that the caller provides.
@@ -26,9 +28,9 @@ pub struct UpdateOptions<'a> {
     /// is neither partial nor on expressions. Such an update conflicts with FOR KEY SHARE.
     pub key_changed: bool,
     /// Whether a column used by any index changes, so that the new version needs index entries.
-    pub indexed_changed: bool,
+    pub indexed_column_changed: bool,
     /// The options for storing the new version on another page.
-    pub insert: InsertOptions<'a>,
+    pub insert_options: InsertOptions<'a>,
 }
 
 /// The result of a heap update.
@@ -39,29 +41,29 @@ pub struct HeapUpdateResult {
     /// The TID of the new version.
     pub tid: Tid,
     /// Whether this was a HOT update. If not, the caller must insert entries for `tid` into all indexes.
-    pub hot: bool,
+    pub is_hot: bool,
 }
 
 /// The state of the old version's page, read before log space is reserved and the page is latched for the update.
 #[derive(Clone, Copy)]
 struct PagePrecheck {
     /// Whether the new version fits without pruning.
-    fits: bool,
+    new_version_fits: bool,
     prune_hint: Option<Xid>,
     /// Whether the old version has TOASTed values.
     has_external: bool,
     /// Whether the old version has no `xmax`.
-    is_current: bool,
+    has_no_xmax: bool,
 }
 
 impl PagePrecheck {
     fn read(page: &Page, slot: u16, new_bytes: usize) -> Self {
         let old = tuple(page, slot);
         PagePrecheck {
-            fits: has_free_space(page, new_bytes, 0),
+            new_version_fits: has_free_space(page, new_bytes, 0),
             prune_hint: prune_hint(page),
-            has_external: old.is_some_and(|old| old.has_flag(mask::EXTERNAL)),
-            is_current: old.is_some_and(|old| !old.xmax().is_valid()),
+            has_external: old.is_some_and(|old| old.has_flag(mask::HAS_EXTERNAL)),
+            has_no_xmax: old.is_some_and(|old| !old.xmax().is_valid()),
         }
     }
 }
@@ -88,8 +90,8 @@ impl Heap {
         options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<HeapUpdateResult> {
-        self.update_in_queue(
-            &mut RowQueue::for_version(self, txn, tid, options.lock_mode()),
+        self.update_with_queue_entry(
+            &mut RowQueueEntry::for_version(self, txn, tid, options.lock_mode()),
             row,
             options,
             wait,
@@ -101,41 +103,42 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`Heap::update`].
-    pub fn update_in_queue(
+    pub fn update_with_queue_entry(
         &self,
-        queue: &mut RowQueue<'_>,
+        queue: &mut RowQueueEntry<'_>,
         row: &mut [u8],
         mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<HeapUpdateResult> {
         self.pool().throttle()?;
-        let RowQueue { txn, tid, .. } = *queue;
+        let RowQueueEntry { txn, tid, .. } = *queue;
         let xid = self.xid_for_write(txn)?;
-        let held = self.txns.row_locks().held_by(txn, self.row_key(tid));
+        let held = self.txns.row_locks().strongest_mode_held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
         options.key_changed |= held == Some(RowLockMode::Update);
         let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_UPDATER } else { 0 };
         // Fill in the header of the caller's row too, since a toasted copy may be stored instead.
         init_header(row, xid, txn.command_for_write(), infomask);
-        let mut target = ChangeTarget { pin: self.pin(tid.block)?, block: tid.block, map: None };
-        let look = |target: &mut ChangeTarget, len| {
+        let mut target =
+            BlockToModify { pin: self.pin(tid.block)?, block: tid.block, visibility_map_page: None };
+        let look = |target: &mut BlockToModify, len| {
             self.inspect_before_change(target, |page| PagePrecheck::read(page, tid.slot, len))
         };
         let preview = look(&mut target, row.len())?;
         let shortened = if row.len() > TOAST_THRESHOLD_BYTES || preview.has_external {
             // A version's values never change, so the old values can be read before the row is locked.
             let mut old = FetchBuf::default();
-            let has_old = self.fetch_raw(tid, &mut old)?;
-            self.toast_row(txn, row, has_old.then(|| old.bytes()), options.insert.toast)?
+            let has_old = self.fetch_without_detoasting(tid, &mut old)?;
+            self.toast_row(txn, row, has_old.then(|| old.bytes()), options.insert_options.toast)?
         } else {
-            self.toast_row(txn, row, None, options.insert.toast)?
+            self.toast_row(txn, row, None, options.insert_options.toast)?
         };
         let mut preview = shortened.row.is_none().then_some(preview);
         let mut short = shortened.row;
         let row = short.as_deref_mut().unwrap_or(row);
         check_size(row)?;
         let mode = options.lock_mode();
-        let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
+        let mut update = UpdateState { heap: self, txn, tid, xid, mode, options, infomask };
         let mut leaves_page = false;
         let outcome = self.retry_with_waits(queue, wait, RowAction::Update, || {
             let preview = preview.take().map_or_else(|| look(&mut target, row.len()), Ok)?;
@@ -148,19 +151,19 @@ impl Heap {
         match outcome {
             Ok(updated) => {
                 self.record_serializable_write(txn, WriteTarget::Row(self.row_key(tid)))?;
-                self.delete_toast_values(txn, &shortened.unreferenced)?;
+                self.delete_toast_values(txn, &shortened.unreferenced_values)?;
                 Ok(updated)
             }
             Err(result) => {
-                self.delete_toast_values(txn, &shortened.created)?;
-                Ok(HeapUpdateResult { result, tid: Tid::INVALID, hot: false })
+                self.delete_toast_values(txn, &shortened.created_values)?;
+                Ok(HeapUpdateResult { result, tid: Tid::INVALID, is_hot: false })
             }
         }
     }
 }
 
 /// The state of one in-progress update.
-struct Update<'a> {
+struct UpdateState<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     tid: Tid,
@@ -170,18 +173,18 @@ struct Update<'a> {
     infomask: u16,
 }
 
-impl Update<'_> {
+impl UpdateState<'_> {
     /// Tries to store the new version on the old version's page. Returns `None` if it does not fit.
     fn try_on_same_page(
         &mut self,
-        target: &ChangeTarget,
-        preview: PagePrecheck,
+        target: &BlockToModify,
+        precheck: PagePrecheck,
         row: &mut [u8],
     ) -> Result<Option<HeapUpdateResult>, AttemptFailure> {
-        let (heap, fits) = (self.heap, preview.fits);
+        let (heap, fits) = (self.heap, precheck.new_version_fits);
         let has_ended = |xid| xid != self.xid && !matches!(self.txn.xid_state(xid), Ok(XidState::Running(_)));
-        let may_prune = !fits && preview.prune_hint.is_some_and(has_ended);
-        if !fits && !may_prune && preview.is_current {
+        let may_prune = !fits && precheck.prune_hint.is_some_and(has_ended);
+        if !fits && !may_prune && precheck.has_no_xmax {
             return Ok(None);
         }
         // Reserve log space for pruning only if the page is full. It is not worth reserving every time.
@@ -189,10 +192,10 @@ impl Update<'_> {
             true => heap.txns.temporary_table_horizon(self.txn.backend()),
             false => heap.txns.horizon(),
         });
-        let pruning_bytes = if horizon.is_some() { PRUNING_BYTES } else { 0 };
+        let pruning_bytes = if horizon.is_some() { PRUNING_MTR_BYTES } else { 0 };
         let mut mtr = heap.pool().begin_mtr(2, row.len() + pruning_bytes + 256)?;
         let page = target.latch(&mut mtr)?;
-        self.check(&mtr, page)?;
+        self.check_can_update(&mtr, page)?;
         if !has_free_space(mtr.page(page), row.len(), 0) {
             let Some(horizon) = horizon else {
                 // The page was full at the precheck, or has been filled since.
@@ -201,16 +204,16 @@ impl Update<'_> {
             if !is_worth_pruning(mtr.page(page), &horizon)? || self.is_being_loaded_by_copy(mtr.page(page)) {
                 return Ok(None);
             }
-            let pruning = PrunePlan::plan(mtr.page(page), &horizon)?;
-            heap.pruned_count
-                .fetch_add(pruning.reclaimed_count(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
+            let pruning = PrunePlan::for_page(mtr.page(page), &horizon)?;
+            heap.pruned_version_count
+                .fetch_add(pruning.fully_removed_count(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
             pruning.apply(heap, self.tid.block, &mut mtr, page);
-            if !has_free_space(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
+            if !has_free_space(mtr.page(page), row.len(), hot_reserve_bytes(mtr.page(page), row.len())) {
                 if has_free_space(mtr.page(page), row.len(), 0) {
                     // The row moves in order to leave spare space on this page, so it must not use up another page's
                     // spare space.
-                    let fillfactor = &mut self.options.insert.fillfactor;
-                    *fillfactor = (100 - MAX_SPARE_PERCENT).min(*fillfactor);
+                    let fillfactor = &mut self.options.insert_options.fillfactor;
+                    *fillfactor = (100 - MAX_HOT_RESERVE_PERCENT).min(*fillfactor);
                 }
                 if mtr.is_changed() {
                     target.clear_all_visible(&mut mtr, page);
@@ -219,37 +222,38 @@ impl Update<'_> {
                 return Ok(None);
             }
         }
-        let hot = !self.options.indexed_changed;
-        let infomask = self.infomask | if hot { mask::HEAP_ONLY } else { 0 };
+        let is_hot = !self.options.indexed_column_changed;
+        let infomask = self.infomask | if is_hot { mask::HEAP_ONLY } else { 0 };
         init_header(row, self.xid, self.txn.command_for_write(), infomask);
-        let slot = free_slot(mtr.page(page));
+        let slot = first_free_slot(mtr.page(page));
         mtr.insert_with_delta(page, slot - 1, self.tid.slot - 1, row);
         let tid = Tid::new(self.tid.block, slot);
-        self.mark_old_version_updated(&mut mtr, page, tid, hot);
+        self.mark_old_version_updated(&mut mtr, page, tid, is_hot);
         target.clear_all_visible(&mut mtr, page);
         mtr.commit();
-        Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, hot }))
+        Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, is_hot }))
     }
 
     /// Whether a COPY that is running in this backend has inserted rows on this page, which means that the update comes
     /// from one of its triggers. If slots were freed on such a page, COPY would reuse them and store later input lines
     /// before earlier ones.
     fn is_being_loaded_by_copy(&self, page: &Page) -> bool {
-        let copy = self.txn.backend().progress.for_command(Command::Copy);
-        copy.is_some_and(|(table, _)| table == self.heap.table().relation)
+        let copy = self.txn.backend().progress.read_if_running(Command::Copy);
+        copy.is_some_and(|(table, _)| table == self.heap.table_id().relation)
             && items(page).any(|(_, item)| matches!(item, Item::Tuple(tuple) if tuple.xmin() == self.xid))
     }
 
     /// Tries to store the new version on another page.
     fn try_on_other_page(
         &self,
-        old: &ChangeTarget,
+        old: &BlockToModify,
         row: &mut [u8],
     ) -> Result<HeapUpdateResult, AttemptFailure> {
         let heap = self.heap;
-        let new = heap.pin_block_with_free_space(self.txn, row.len(), self.options.insert, old.block)?;
+        let new =
+            heap.pin_block_with_free_space(self.txn, row.len(), self.options.insert_options, old.block)?;
         let block = new.block;
-        let mut mtr = heap.pool().begin_mtr(4, row.len() + OP_BYTES + 256)?;
+        let mut mtr = heap.pool().begin_mtr(4, row.len() + REDO_OP_OVERHEAD_BYTES + 256)?;
         // Latch in ascending block order, so that two updates in opposite directions cannot deadlock.
         let (old_page, new_page) = if self.tid.block < block {
             let old_page = old.latch(&mut mtr)?;
@@ -258,13 +262,13 @@ impl Update<'_> {
             let new_page = new.latch(&mut mtr)?;
             (old.latch(&mut mtr)?, new_page)
         };
-        self.check(&mtr, old_page)?;
+        self.check_can_update(&mtr, old_page)?;
         if !has_free_space(mtr.page(new_page), row.len(), 0) {
             return Err(AttemptFailure::Retry);
         }
         init_header(row, self.xid, self.txn.command_for_write(), self.infomask);
-        let slot = free_slot(mtr.page(new_page));
-        mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
+        let slot = first_free_slot(mtr.page(new_page));
+        mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shifts_slots: false });
         let tid = Tid::new(block, slot);
         self.mark_old_version_updated(&mut mtr, old_page, tid, false);
         // The visibility map pages are latched in ascending order too.
@@ -276,12 +280,12 @@ impl Update<'_> {
             old.clear_all_visible(&mut mtr, old_page);
         }
         mtr.commit();
-        Ok(HeapUpdateResult { result: TmResult::Ok, tid, hot: false })
+        Ok(HeapUpdateResult { result: TmResult::Ok, tid, is_hot: false })
     }
 
     /// Checks that no other transaction prevents replacing the old version.
-    fn check(&self, mtr: &Mtr<'_>, page: LatchHandle) -> Result<(), AttemptFailure> {
-        let old = tuple(mtr.page(page), self.tid.slot).ok_or_else(|| no_such_row(self.tid))?;
+    fn check_can_update(&self, mtr: &Mtr<'_>, page: LatchHandle) -> Result<(), AttemptFailure> {
+        let old = tuple(mtr.page(page), self.tid.slot).ok_or_else(|| no_such_row_error(self.tid))?;
         satisfies_update(self.txn, old, self.txn.command(), |_| false)?;
         let key = self.heap.row_key(self.tid);
         let busy = self.heap.txns.row_locks().conflicting_lockers(self.txn, key, self.mode);

@@ -10,28 +10,28 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo, LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
-use redoubt_txn::progress::Param;
-use redoubt_txn::{Backend, Horizon, StatusMissing};
+use redoubt_txn::progress::ProgressParam;
+use redoubt_txn::{Backend, Horizon, StatusPageMissing};
 
 use crate::access_method::AccessMethod;
 use crate::heap::Heap;
 use crate::heap::dead_rows::DeadRows;
 use crate::heap::page::{Item, item, items};
-use crate::heap::prune::{PRUNING_BYTES, PrunePlan, advertised_free_bytes};
+use crate::heap::prune::{PRUNING_MTR_BYTES, PrunePlan, free_bytes_for_map};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
-use crate::workers::Workers;
+use crate::workers::WorkerCount;
 
 /// The number of the "scanning heap" phase in `pg_stat_progress_vacuum`.
-const SCANNING_HEAP: usize = 1;
-const VACUUMING_INDEXES: usize = 2;
-const VACUUMING_HEAP: usize = 3;
-const FINAL_CLEANUP: usize = 6;
+const PHASE_SCANNING_HEAP: usize = 1;
+const PHASE_VACUUMING_INDEXES: usize = 2;
+const PHASE_VACUUMING_HEAP: usize = 3;
+const PHASE_FINAL_CLEANUP: usize = 6;
 
 /// Index vacuuming is skipped if fewer than one page in this many has dead rows, as in PostgreSQL.
-const BYPASS_PAGES: usize = 50;
+const INDEX_BYPASS_PAGE_DIVISOR: usize = 50;
 /// Index vacuuming is skipped only if there are fewer dead rows than this.
-const BYPASS_ROWS: usize = 4 << 20;
+const INDEX_BYPASS_MAX_DEAD_ROWS: usize = 4 << 20;
 /// The minimum size of an index that justifies a parallel worker.
 const MIN_PARALLEL_INDEX_BLOCKS: BlockNo = 64;
 
@@ -39,33 +39,33 @@ const MIN_PARALLEL_INDEX_BLOCKS: BlockNo = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct VacuumOptions {
     /// Whether to also scan the pages that the visibility map marks as all-visible.
-    pub all_pages: bool,
+    pub scan_all_pages: bool,
     /// The maximum number of dead TIDs to collect before vacuuming the indexes. Each takes 8 bytes.
     pub max_dead_rows: usize,
     /// Whether to remove the index entries of dead rows. If not, the rows' dead line pointers remain too. With `None`,
     /// the entries are removed unless there are only a few.
     pub index_cleanup: Option<bool>,
     /// The parallel workers, each of which vacuums one index at a time.
-    pub workers: Workers,
+    pub workers: WorkerCount,
     /// Whether to vacuum the overflow (TOAST) fork too.
     pub process_toast: bool,
     /// The table size, in pages, above which vacuum avoids evicting other pages from the buffer pool. If `None`, the
     /// limit depends on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
     /// The number of pages after which to pause, and the length of the pause.
-    pub pause: Option<(u32, std::time::Duration)>,
+    pub throttling: Option<(u32, std::time::Duration)>,
 }
 
 impl Default for VacuumOptions {
     fn default() -> Self {
         Self {
-            all_pages: false,
+            scan_all_pages: false,
             max_dead_rows: 8 << 20,
             index_cleanup: None,
-            workers: Workers(0),
+            workers: WorkerCount(0),
             process_toast: true,
             buffer_limit_pages: None,
-            pause: None,
+            throttling: None,
         }
     }
 }
@@ -74,7 +74,7 @@ impl Default for VacuumOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VacuumStats {
     /// The number of blocks in the table.
-    pub pages: u32,
+    pub total_pages: u32,
     /// The number of blocks scanned. The others were known to need no work.
     pub pages_scanned: u32,
     /// The number of remaining rows on the scanned blocks, which are or may be visible to some snapshot.
@@ -100,16 +100,16 @@ struct Vacuum<'a> {
     /// The buffer access strategy, which keeps a large table from evicting all other pages.
     access: Access,
     /// The sorted TIDs of the dead rows that index entries still point to.
-    dead: Vec<Tid>,
+    dead_tids: Vec<Tid>,
     stats: VacuumStats,
 }
 
 /// A summary of a page's contents after pruning.
 #[derive(Default)]
 struct PageSummary {
-    rows: u64,
-    recently_dead: u64,
-    stubs: Vec<u16>,
+    row_count: u64,
+    recently_dead_count: u64,
+    dead_slots: Vec<u16>,
     /// Whether all remaining rows are visible to every snapshot.
     all_visible: bool,
 }
@@ -127,48 +127,51 @@ impl Heap {
         options: VacuumOptions,
     ) -> PgResult<VacuumStats> {
         let horizon = self.txns.horizon();
-        let stats = VacuumStats { pages: self.nblocks(), ..VacuumStats::default() };
-        let is_large =
-            options.buffer_limit_pages.map_or(self.is_large(stats.pages), |limit| stats.pages > limit);
+        let stats = VacuumStats { total_pages: self.nblocks(), ..VacuumStats::default() };
+        let is_large = options
+            .buffer_limit_pages
+            .map_or(self.is_large_scan(stats.total_pages), |limit| stats.total_pages > limit);
         let access = if is_large { Access::Once } else { Access::Normal };
-        let mut vacuum = Vacuum { heap: self, backend, indexes, horizon, access, dead: Vec::new(), stats };
+        let mut vacuum =
+            Vacuum { heap: self, backend, indexes, horizon, access, dead_tids: Vec::new(), stats };
         let mut fetched_to = 0;
-        vacuum.report(Param::VACUUM_HEAP_BLKS_TOTAL, stats.pages as usize);
-        vacuum.report(Param::VACUUM_MAX_DEAD_TUPLES, options.max_dead_rows);
-        for block in 0..vacuum.stats.pages {
+        vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_TOTAL, stats.total_pages as usize);
+        vacuum.report_progress(ProgressParam::VACUUM_MAX_DEAD_TUPLES, options.max_dead_rows);
+        for block in 0..vacuum.stats.total_pages {
             backend.check_for_interrupts()?;
-            vacuum.report(Param::VACUUM_PHASE, SCANNING_HEAP);
-            if options.all_pages || !self.is_all_visible(block)? {
+            vacuum.report_progress(ProgressParam::VACUUM_PHASE, PHASE_SCANNING_HEAP);
+            if options.scan_all_pages || !self.is_all_visible(block)? {
                 if block >= fetched_to {
-                    fetched_to = vacuum.prefetch_from(block, options.all_pages)?;
+                    fetched_to = vacuum.prefetch_blocks(block, options.scan_all_pages)?;
                 }
-                vacuum.prune(block)?;
-                if let Some((pages, time)) = options.pause
+                vacuum.prune_block(block)?;
+                if let Some((pages, time)) = options.throttling
                     && vacuum.stats.pages_scanned.is_multiple_of(pages)
                 {
                     backend.interrupts().wait(Some(std::time::Instant::now() + time), || false);
                 }
             }
             if options.index_cleanup == Some(false) && !indexes.is_empty() {
-                vacuum.dead.clear();
+                vacuum.dead_tids.clear();
             }
-            vacuum.report(Param::VACUUM_HEAP_BLKS_SCANNED, block as usize + 1);
-            vacuum.report(Param::VACUUM_NUM_DEAD_TUPLES, vacuum.dead.len());
-            if vacuum.dead.len() >= options.max_dead_rows {
-                vacuum.remove_dead(options.workers)?;
+            vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_SCANNED, block as usize + 1);
+            vacuum.report_progress(ProgressParam::VACUUM_NUM_DEAD_TUPLES, vacuum.dead_tids.len());
+            if vacuum.dead_tids.len() >= options.max_dead_rows {
+                vacuum.remove_dead_rows(options.workers)?;
             }
         }
         if options.index_cleanup.is_some() || !vacuum.may_bypass_indexes() {
-            vacuum.remove_dead(options.workers)?;
+            vacuum.remove_dead_rows(options.workers)?;
         }
-        vacuum.report(Param::VACUUM_HEAP_BLKS_VACUUMED, stats.pages as usize);
-        vacuum.report(Param::VACUUM_PHASE, FINAL_CLEANUP);
-        self.free_space.publish();
+        vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_VACUUMED, stats.total_pages as usize);
+        vacuum.report_progress(ProgressParam::VACUUM_PHASE, PHASE_FINAL_CLEANUP);
+        self.free_space.update_group_maximums();
         if !self.is_overflow {
             self.save_free_space()?;
         }
         self.vacuum_toast(backend, options)?;
-        vacuum.stats.empty_tail_pages = self.scan_empty_tail(u32::MAX, || backend.check_for_interrupts())?;
+        vacuum.stats.empty_tail_pages =
+            self.count_empty_tail_with_check(u32::MAX, || backend.check_for_interrupts())?;
         Ok(vacuum.stats)
     }
 
@@ -177,7 +180,7 @@ impl Heap {
     /// # Errors
     /// Same as [`Heap::vacuum`].
     pub fn vacuum_toast(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
-        let overflow = self.overflow()?.filter(|_| options.process_toast);
+        let overflow = self.overflow_fork()?.filter(|_| options.process_toast);
         // TOAST chunks are rows that no index entry points to.
         overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
@@ -186,13 +189,17 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn count_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
-        self.scan_empty_tail(max_blocks, || Ok(()))
+    pub fn count_empty_tail_blocks(&self, max_blocks: u32) -> PgResult<u32> {
+        self.count_empty_tail_with_check(max_blocks, || Ok(()))
     }
 
     /// Like [`Heap::count_empty_tail_blocks`], but calls `check` before each block and stops at its first error.
-    fn scan_empty_tail(&self, max_blocks: u32, check: impl Fn() -> PgResult<()>) -> PgResult<u32> {
-        let (end, window) = (self.nblocks(), self.max_read_ahead().max(1));
+    fn count_empty_tail_with_check(
+        &self,
+        max_blocks: u32,
+        check: impl Fn() -> PgResult<()>,
+    ) -> PgResult<u32> {
+        let (end, window) = (self.nblocks(), self.max_read_ahead_blocks().max(1));
         let first = end.saturating_sub(max_blocks);
         for (count, block) in (0..).zip((first..end).rev()) {
             check()?;
@@ -213,12 +220,12 @@ impl Heap {
     /// Returns any error from the volume.
     pub fn truncate_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
         let before = self.nblocks();
-        let end = before - self.count_empty_tail(max_blocks)?;
+        let end = before - self.count_empty_tail_blocks(max_blocks)?;
         if end < before {
             self.load_free_space()?;
             // Clear the bits first, so that a block that is added later does not inherit a set bit.
             self.clear_visibility_bits(end, before)?;
-            let truncated = self.space.truncate(&self.main, end);
+            let truncated = self.space.truncate(&self.main_fork, end);
             self.free_space.truncate(self.nblocks());
             truncated?;
         }
@@ -227,22 +234,22 @@ impl Heap {
 }
 
 impl Vacuum<'_> {
-    fn report(&self, param: Param, value: usize) {
+    fn report_progress(&self, param: ProgressParam, value: usize) {
         if !self.heap.is_overflow {
             self.backend.progress.set(param, value);
         }
     }
 
     /// Removes dead row versions from a page, and records the TIDs of the dead line pointers that remain.
-    fn prune(&mut self, block: BlockNo) -> PgResult<()> {
+    fn prune_block(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
-        let pin = heap.pin_for(block, self.access)?;
-        let map = if heap.is_overflow { None } else { Some(heap.pin_map(block)?) };
+        let pin = heap.pin_with_access(block, self.access)?;
+        let map = if heap.is_overflow { None } else { Some(heap.pin_visibility_map(block)?) };
         let (mut mtr, page, plan, mut content) = loop {
-            let mut mtr = heap.pool().begin_mtr(2, PRUNING_BYTES + 64)?;
+            let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES + 64)?;
             let page = mtr.latch(&pin);
-            match self.plan(mtr.page(page)) {
+            match self.plan_pruning(mtr.page(page)) {
                 Ok((plan, content)) => break (mtr, page, plan, content),
                 Err(missing) => {
                     drop(mtr);
@@ -250,40 +257,40 @@ impl Vacuum<'_> {
                 }
             }
         };
-        self.stats.rows_removed += plan.removed_count(mtr.page(page)) as u64;
+        self.stats.rows_removed += plan.removed_version_count(mtr.page(page)) as u64;
         plan.apply(heap, block, &mut mtr, page);
-        content.stubs = dead_stub_slots(mtr.page(page));
+        content.dead_slots = find_dead_slots(mtr.page(page));
         if self.indexes.is_empty() {
-            remove_stubs(&mut mtr, page, &std::mem::take(&mut content.stubs));
+            free_dead_slots(&mut mtr, page, &std::mem::take(&mut content.dead_slots));
         }
         if let Some(map) = map
             && content.all_visible
-            && content.stubs.is_empty()
+            && content.dead_slots.is_empty()
             && !is_all_visible(mtr.page(page))
         {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free_space.record(block, advertised_free_bytes(mtr.page(page)));
+        heap.free_space.record(block, free_bytes_for_map(mtr.page(page)));
         mtr.commit();
         self.stats.pages_scanned += 1;
-        self.stats.rows_left += content.rows;
-        self.stats.rows_recently_dead += content.recently_dead;
-        self.dead.extend(content.stubs.iter().map(|&slot| Tid::new(block, slot)));
+        self.stats.rows_left += content.row_count;
+        self.stats.rows_recently_dead += content.recently_dead_count;
+        self.dead_tids.extend(content.dead_slots.iter().map(|&slot| Tid::new(block, slot)));
         Ok(())
     }
 
     /// Returns the prune plan for a page, and a summary of the page after pruning.
-    fn plan(&self, page: &Page) -> Result<(PrunePlan, PageSummary), StatusMissing> {
-        let plan = PrunePlan::plan(page, &self.horizon)?;
+    fn plan_pruning(&self, page: &Page) -> Result<(PrunePlan, PageSummary), StatusPageMissing> {
+        let plan = PrunePlan::for_page(page, &self.horizon)?;
         let content = summarize_page(page, &self.horizon, &plan)?;
         Ok((plan, content))
     }
 
     /// Starts prefetching the blocks that vacuum will scan from `first` on, up to twice the read-ahead distance.
     /// Returns the block halfway through them, at which the caller should prefetch again.
-    fn prefetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
-        let (heap, most, mut blocks) = (self.heap, self.heap.max_read_ahead(), Vec::new());
-        for block in first..self.stats.pages {
+    fn prefetch_blocks(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
+        let (heap, most, mut blocks) = (self.heap, self.heap.max_read_ahead_blocks(), Vec::new());
+        for block in first..self.stats.total_pages {
             if blocks.len() == 2 * most {
                 break;
             }
@@ -292,60 +299,60 @@ impl Vacuum<'_> {
             }
         }
         heap.read_ahead(blocks.iter().copied(), self.access);
-        Ok(blocks.get(most).copied().unwrap_or(self.stats.pages))
+        Ok(blocks.get(most).copied().unwrap_or(self.stats.total_pages))
     }
 
     /// Whether there are too few dead rows to justify reading every index. Their dead line pointers are then left for a
     /// later vacuum.
     fn may_bypass_indexes(&self) -> bool {
-        let pages = self.dead.chunk_by(|a, b| a.block == b.block).count();
+        let pages = self.dead_tids.chunk_by(|a, b| a.block == b.block).count();
         self.stats.index_passes == 0
-            && self.dead.len() < BYPASS_ROWS
-            && pages < self.stats.pages as usize / BYPASS_PAGES
+            && self.dead_tids.len() < INDEX_BYPASS_MAX_DEAD_ROWS
+            && pages < self.stats.total_pages as usize / INDEX_BYPASS_PAGE_DIVISOR
     }
 
     /// Removes the index entries of the dead rows, and then frees their line pointers.
-    fn remove_dead(&mut self, workers: Workers) -> PgResult<()> {
-        if self.dead.is_empty() {
+    fn remove_dead_rows(&mut self, workers: WorkerCount) -> PgResult<()> {
+        if self.dead_tids.is_empty() {
             return Ok(());
         }
-        let dead = std::mem::take(&mut self.dead);
-        self.report(Param::VACUUM_PHASE, VACUUMING_INDEXES);
+        let dead = std::mem::take(&mut self.dead_tids);
+        self.report_progress(ProgressParam::VACUUM_PHASE, PHASE_VACUUMING_INDEXES);
         let large = self.indexes.iter().filter(|index| index.nblocks() >= MIN_PARALLEL_INDEX_BLOCKS).count();
-        self.report(Param::VACUUM_INDEXES_TOTAL, self.indexes.len());
+        self.report_progress(ProgressParam::VACUUM_INDEXES_TOTAL, self.indexes.len());
         let (horizon, progress) = (&self.horizon, &self.backend.progress);
         let lookup = DeadRows::new(&dead);
-        let done = Workers(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
+        let done = WorkerCount(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
             index
                 .vacuum(horizon, &mut |tid| lookup.contains(tid))
-                .inspect(|_| progress.add(Param::VACUUM_INDEXES_PROCESSED, 1))
+                .inspect(|_| progress.add(ProgressParam::VACUUM_INDEXES_PROCESSED, 1))
         })?;
-        self.report(Param::VACUUM_INDEXES_TOTAL, 0);
-        self.report(Param::VACUUM_INDEXES_PROCESSED, 0);
+        self.report_progress(ProgressParam::VACUUM_INDEXES_TOTAL, 0);
+        self.report_progress(ProgressParam::VACUUM_INDEXES_PROCESSED, 0);
         self.stats.index_entries_removed += done.iter().map(|done| done.entries_removed).sum::<u64>();
         self.stats.index_passes += 1;
-        self.report(Param::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);
-        self.report(Param::VACUUM_PHASE, VACUUMING_HEAP);
+        self.report_progress(ProgressParam::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);
+        self.report_progress(ProgressParam::VACUUM_PHASE, PHASE_VACUUMING_HEAP);
         let by_block = || dead.chunk_by(|a, b| a.block == b.block);
-        let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.max_read_ahead());
+        let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.max_read_ahead_blocks());
         for (at, on_block) in by_block().enumerate() {
             if at.is_multiple_of(most) {
                 self.heap.read_ahead(ahead.by_ref().take(most), self.access);
             }
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();
-            self.remove_stubs_from_block(on_block[0].block, &slots)?;
-            self.report(Param::VACUUM_HEAP_BLKS_VACUUMED, on_block[0].block as usize + 1);
+            self.free_dead_slots_in_block(on_block[0].block, &slots)?;
+            self.report_progress(ProgressParam::VACUUM_HEAP_BLKS_VACUUMED, on_block[0].block as usize + 1);
         }
         Ok(())
     }
 
-    fn remove_stubs_from_block(&mut self, block: BlockNo, slots: &[u16]) -> PgResult<()> {
+    fn free_dead_slots_in_block(&mut self, block: BlockNo, slots: &[u16]) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
-        let (pin, map) = (heap.pin(block)?, heap.pin_map(block)?);
+        let (pin, map) = (heap.pin(block)?, heap.pin_visibility_map(block)?);
         let (mut mtr, page, content) = loop {
-            let mut mtr = heap.pool().begin_mtr(2, PRUNING_BYTES)?;
+            let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES)?;
             let page = mtr.latch(&pin);
             match summarize_page(mtr.page(page), &self.horizon, &PrunePlan::default()) {
                 Ok(content) => break (mtr, page, content),
@@ -355,49 +362,53 @@ impl Vacuum<'_> {
                 }
             }
         };
-        remove_stubs(&mut mtr, page, slots);
-        let no_stubs = content.stubs.iter().all(|slot| slots.binary_search(slot).is_ok());
+        free_dead_slots(&mut mtr, page, slots);
+        let no_stubs = content.dead_slots.iter().all(|slot| slots.binary_search(slot).is_ok());
         if content.all_visible && no_stubs && !is_all_visible(mtr.page(page)) {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free_space.record(block, advertised_free_bytes(mtr.page(page)));
+        heap.free_space.record(block, free_bytes_for_map(mtr.page(page)));
         mtr.commit();
         Ok(())
     }
 }
 
 impl PageSummary {
-    fn count(&mut self, tuple: TupleRef<'_>, horizon: &Horizon) -> Result<(), StatusMissing> {
-        self.rows += 1;
+    fn count_tuple(&mut self, tuple: TupleRef<'_>, horizon: &Horizon) -> Result<(), StatusPageMissing> {
+        self.row_count += 1;
         let deleted = tuple.xmax().is_valid() && !horizon.has_aborted(tuple.xmax())?;
-        self.recently_dead += u64::from(deleted && horizon.has_committed(tuple.xmax())?);
+        self.recently_dead_count += u64::from(deleted && horizon.has_committed(tuple.xmax())?);
         self.all_visible &= !deleted && horizon.is_visible_to_all(tuple.xmin())?;
         Ok(())
     }
 }
 
 /// Summarizes what a page will contain after `plan` is applied.
-fn summarize_page(page: &Page, horizon: &Horizon, plan: &PrunePlan) -> Result<PageSummary, StatusMissing> {
+fn summarize_page(
+    page: &Page,
+    horizon: &Horizon,
+    plan: &PrunePlan,
+) -> Result<PageSummary, StatusPageMissing> {
     let mut content = PageSummary { all_visible: true, ..PageSummary::default() };
     for (slot, item) in items(page) {
         match item {
-            Item::Tuple(tuple) if !plan.removes(slot) => content.count(tuple, horizon)?,
-            Item::Dead => content.stubs.push(slot),
+            Item::Tuple(tuple) if !plan.removes_slot(slot) => content.count_tuple(tuple, horizon)?,
+            Item::Dead => content.dead_slots.push(slot),
             _ => (),
         }
     }
     Ok(content)
 }
 
-fn dead_stub_slots(page: &Page) -> Vec<u16> {
+fn find_dead_slots(page: &Page) -> Vec<u16> {
     items(page).filter_map(|(slot, item)| matches!(item, Item::Dead).then_some(slot)).collect()
 }
 
 /// Frees those of `slots` that hold dead line pointers.
-fn remove_stubs(mtr: &mut Mtr<'_>, page: LatchHandle, slots: &[u16]) {
+fn free_dead_slots(mtr: &mut Mtr<'_>, page: LatchHandle, slots: &[u16]) {
     for &slot in slots {
         if matches!(item(mtr.page(page), slot), Item::Dead) {
-            mtr.change(page, &Op::DeleteItem { slot: slot - 1, shift: false });
+            mtr.change(page, &Op::DeleteItem { slot: slot - 1, shifts_slots: false });
         }
     }
 }

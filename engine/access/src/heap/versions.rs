@@ -8,7 +8,7 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
-use redoubt_txn::{Horizon, Snapshot, StatusMissing, Txn, VisibilityCache, XidState, XidVisibility};
+use redoubt_txn::{Horizon, Snapshot, StatusPageMissing, Txn, VisibilityCache, XidState, XidVisibility};
 
 use crate::heap::Heap;
 use crate::heap::fetch::HotChain;
@@ -22,22 +22,22 @@ use crate::tuple::{Tid, TupleRef, mask};
 struct Version {
     slot: u16,
     /// Whether the version has been neither deleted nor updated.
-    live: bool,
+    is_live: bool,
 }
 
 /// One row and its versions, as returned by [`RowVersionScan::next_row`].
 #[derive(Debug)]
-pub struct RowChain<'a> {
+pub struct RowWithVersions<'a> {
     /// The root of the row's HOT chain, which index entries point to.
     pub root: Tid,
     /// The versions that some snapshot may see, oldest first. Never empty.
     pub versions: &'a [Vec<u8>],
     /// Whether the newest version is live, and therefore subject to uniqueness checks.
-    pub live: bool,
+    pub is_live: bool,
     slots: &'a [Version],
 }
 
-impl RowChain<'_> {
+impl RowWithVersions<'_> {
     /// Returns the TID of the version at this index in `versions`.
     pub fn version_tid(&self, version: usize) -> Tid {
         Tid::new(self.root.block, self.slots[version].slot)
@@ -46,16 +46,16 @@ impl RowChain<'_> {
 
 /// A scan over all rows of a table that any snapshot may see. The caller must hold a lock that excludes writers, or use
 /// [`RowVersionScan::visible_to_snapshot`]. Changes by the caller's own transaction count as committed.
-pub struct RowVersions<'a> {
+pub struct RowVersionScan<'a> {
     heap: Arc<Heap>,
     txn: &'a Txn,
     horizon: Horizon,
-    block: BlockNo,
-    end: BlockNo,
-    ahead: ScanReadAhead,
+    current_block: BlockNo,
+    end_block: BlockNo,
+    read_ahead: ScanReadAhead,
     page: Page,
     /// The next one-based slot of the page to examine.
-    slot: u16,
+    next_slot: u16,
     versions: Vec<Vec<u8>>,
     slots: Vec<Version>,
     filter: VersionFilter,
@@ -68,23 +68,23 @@ enum VersionFilter {
     CreatedBefore(Snapshot),
 }
 
-impl<'a> RowVersions<'a> {
+impl<'a> RowVersionScan<'a> {
     /// Creates a scan over all blocks that the table currently has.
     pub fn new(heap: Arc<Heap>, txn: &'a Txn) -> Self {
-        let end = heap.nblocks();
+        let end_block = heap.nblocks();
         let horizon = heap.txns.horizon();
-        let page = Page::absent(PageId::new(0));
-        let ahead = ScanReadAhead::default();
-        let (slot, versions, filter) = (u16::MAX, Vec::new(), VersionFilter::All);
-        RowVersions {
+        let page = Page::never_written(PageId::new(0));
+        let read_ahead = ScanReadAhead::default();
+        let (next_slot, versions, filter) = (u16::MAX, Vec::new(), VersionFilter::All);
+        RowVersionScan {
             heap,
             txn,
             horizon,
-            block: 0,
-            end,
-            ahead,
+            current_block: 0,
+            end_block,
+            read_ahead,
             page,
-            slot,
+            next_slot,
             versions,
             slots: Vec::new(),
             filter,
@@ -92,39 +92,53 @@ impl<'a> RowVersions<'a> {
     }
 
     /// Creates a scan that returns only the versions visible to `snapshot`, all as live. Writers may run concurrently.
-    pub fn visible_to(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
-        RowVersions { filter: VersionFilter::VisibleTo(snapshot), ..Self::new(heap, txn) }
+    pub fn visible_to_snapshot(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
+        RowVersionScan { filter: VersionFilter::VisibleTo(snapshot), ..Self::new(heap, txn) }
     }
 
     /// Like [`RowVersionScan::visible_to_snapshot`], but also returns the versions that only older snapshots see.
-    pub fn created_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
-        RowVersions { filter: VersionFilter::CreatedBefore(snapshot), ..Self::new(heap, txn) }
+    pub fn created_before_snapshot(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
+        RowVersionScan { filter: VersionFilter::CreatedBefore(snapshot), ..Self::new(heap, txn) }
     }
 
     /// Restricts the scan to a range of blocks.
-    pub fn within(self, blocks: &std::ops::Range<BlockNo>) -> Self {
-        RowVersions { block: blocks.start.min(self.end), end: blocks.end.min(self.end), ..self }
+    pub fn with_block_range(self, blocks: &std::ops::Range<BlockNo>) -> Self {
+        RowVersionScan {
+            current_block: blocks.start.min(self.end_block),
+            end_block: blocks.end.min(self.end_block),
+            ..self
+        }
     }
 
     /// Returns the next row, in the physical order of the roots.
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn next_row(&mut self) -> PgResult<Option<RowChain<'_>>> {
+    pub fn next_row(&mut self) -> PgResult<Option<RowWithVersions<'_>>> {
         loop {
-            if self.slot == u16::MAX || self.slot > self.page.slot_count() {
-                if self.block == self.end {
+            if self.next_slot == u16::MAX || self.next_slot > self.page.slot_count() {
+                if self.current_block == self.end_block {
                     return Ok(None);
                 }
-                self.ahead.before_read(&self.heap, self.block, self.end, Access::Once);
-                self.load(self.block, Access::Once)?;
+                self.read_ahead.prefetch_before_read(
+                    &self.heap,
+                    self.current_block,
+                    self.end_block,
+                    Access::Once,
+                );
+                self.load_block(self.current_block, Access::Once)?;
                 continue;
             }
-            let root = self.slot;
-            self.slot += 1;
-            if let Some(live) = self.read_row(root)? {
-                let root = Tid::new(self.block - 1, root);
-                return Ok(Some(RowChain { root, versions: &self.versions, live, slots: &self.slots }));
+            let root = self.next_slot;
+            self.next_slot += 1;
+            if let Some(is_live) = self.read_row(root)? {
+                let root = Tid::new(self.current_block - 1, root);
+                return Ok(Some(RowWithVersions {
+                    root,
+                    versions: &self.versions,
+                    is_live,
+                    slots: &self.slots,
+                }));
             }
         }
     }
@@ -134,18 +148,23 @@ impl<'a> RowVersions<'a> {
     ///
     /// # Errors
     /// Same as [`RowVersionScan::next_row`].
-    pub fn row_at(&mut self, root: Tid) -> PgResult<Option<RowChain<'_>>> {
-        if self.slot == u16::MAX || self.block != root.block + 1 {
-            self.load(root.block, Access::Normal)?;
+    pub fn row_at_root(&mut self, root: Tid) -> PgResult<Option<RowWithVersions<'_>>> {
+        if self.next_slot == u16::MAX || self.current_block != root.block + 1 {
+            self.load_block(root.block, Access::Normal)?;
         }
         let live = self.read_row(root.slot)?;
-        Ok(live.map(|live| RowChain { root, versions: &self.versions, live, slots: &self.slots }))
+        Ok(live.map(|is_live| RowWithVersions {
+            root,
+            versions: &self.versions,
+            is_live,
+            slots: &self.slots,
+        }))
     }
 
-    fn load(&mut self, block: BlockNo, access: Access) -> PgResult<()> {
-        let pin = self.heap.pin_for(block, access)?;
+    fn load_block(&mut self, block: BlockNo, access: Access) -> PgResult<()> {
+        let pin = self.heap.pin_with_access(block, access)?;
         self.page.copy_from(&pin.read());
-        (self.block, self.slot) = (block + 1, 1);
+        (self.current_block, self.next_slot) = (block + 1, 1);
         Ok(())
     }
 
@@ -160,11 +179,11 @@ impl<'a> RowVersions<'a> {
         if !is_root {
             return Ok(None);
         }
-        let found = self.heap.retry_loading_status(|| match &self.filter {
-            VersionFilter::All => visible_versions(&self.page, root, self.txn, &self.horizon),
-            VersionFilter::VisibleTo(snapshot) => versions_up_to(&self.page, root, snapshot, None),
+        let found = self.heap.retry_with_status_pages(|| match &self.filter {
+            VersionFilter::All => possibly_visible_versions(&self.page, root, self.txn, &self.horizon),
+            VersionFilter::VisibleTo(snapshot) => versions_up_to_snapshot(&self.page, root, snapshot, None),
             VersionFilter::CreatedBefore(snapshot) => {
-                versions_up_to(&self.page, root, snapshot, Some(&self.horizon))
+                versions_up_to_snapshot(&self.page, root, snapshot, Some(&self.horizon))
             }
         })?;
         self.versions.resize_with(found.len(), Vec::new);
@@ -174,57 +193,57 @@ impl<'a> RowVersions<'a> {
             self.heap.detoast_row(bytes)?;
         }
         self.slots = found;
-        Ok(self.slots.last().map(|newest| newest.live))
+        Ok(self.slots.last().map(|newest| newest.is_live))
     }
 }
 
 /// Returns the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
 /// versions that some snapshot may still see.
-fn versions_up_to(
+fn versions_up_to_snapshot(
     page: &Page,
     root: u16,
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
-) -> Result<Vec<Version>, StatusMissing> {
+) -> Result<Vec<Version>, StatusPageMissing> {
     let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
     for (slot, tuple) in HotChain::new(page, root) {
         if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
-            found.push(Version { slot, live: true });
+            found.push(Version { slot, is_live: true });
             break;
         }
         if let Some(horizon) = horizon
             && snapshot.xid_visibility(tuple.xmin())? == XidVisibility::Committed
             && !is_dead(tuple, horizon)?
         {
-            found.push(Version { slot, live: false });
+            found.push(Version { slot, is_live: false });
         }
     }
     Ok(found)
 }
 
 /// Returns the versions of a HOT chain that some snapshot may see.
-fn visible_versions(
+fn possibly_visible_versions(
     page: &Page,
     root: u16,
     txn: &Txn,
     horizon: &Horizon,
-) -> Result<Vec<Version>, StatusMissing> {
+) -> Result<Vec<Version>, StatusPageMissing> {
     let mut found = Vec::with_capacity(1);
     for (slot, tuple) in HotChain::new(page, root) {
         if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
-            found.push(Version { slot, live: is_live(tuple, txn)? });
+            found.push(Version { slot, is_live: is_live(tuple, txn)? });
         }
     }
     Ok(found)
 }
 
 /// Whether the transaction that inserted the version has aborted.
-fn is_xmin_aborted(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
+fn is_xmin_aborted(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusPageMissing> {
     Ok(txn.xid_state(tuple.xmin())? == XidState::Aborted)
 }
 
 /// Whether the version has no `xmax`, or its `xmax` has aborted.
-fn is_live(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
+fn is_live(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusPageMissing> {
     let xmax = tuple.xmax();
     Ok(!xmax.is_valid() || txn.xid_state(xmax)? == XidState::Aborted)
 }

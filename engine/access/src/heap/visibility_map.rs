@@ -15,10 +15,10 @@ use redoubt_page::{Op, Page, PatchTarget};
 use crate::heap::Heap;
 use crate::heap::modify::AttemptFailure;
 
-const MAP_BYTES: usize = 8000;
-const BLOCKS_PER_MAP_PAGE: u32 = MAP_BYTES as u32 * 8;
+const MAP_BYTES_PER_PAGE: usize = 8000;
+const BLOCKS_PER_MAP_PAGE: u32 = MAP_BYTES_PER_PAGE as u32 * 8;
 
-pub(super) const ALL_VISIBLE: u8 = 1;
+pub(super) const ALL_VISIBLE_FLAG: u8 = 1;
 
 /// Caches a pin on the visibility map page that a scan read last.
 #[derive(Default)]
@@ -29,13 +29,13 @@ pub struct VisibilityMapPin(Option<(u32, PinnedPage)>);
 pub(super) struct VisibilityMap {
     relation: RwLock<Option<Arc<Relation>>>,
     /// The number of times that a bit has been set.
-    set_count: AtomicU64,
+    bits_set_count: AtomicU64,
 }
 
 impl VisibilityMap {
     pub(super) fn open(space: &Space, node: RelNode) -> PgResult<Self> {
         let relation = space.relation(RelKey { node, fork: Fork::Visibility })?;
-        Ok(Self { relation: RwLock::new(relation), set_count: AtomicU64::new(0) })
+        Ok(Self { relation: RwLock::new(relation), bits_set_count: AtomicU64::new(0) })
     }
 
     /// Pins the map page that holds the bit for `block`, if that page exists.
@@ -67,7 +67,7 @@ impl VisibilityMap {
             }
         };
         while relation.nblocks() <= block / BLOCKS_PER_MAP_PAGE {
-            space.extend(&relation, kinds::VISIBILITY_MAP, &[0; MAP_BYTES])?;
+            space.extend(&relation, kinds::VISIBILITY_MAP, &[0; MAP_BYTES_PER_PAGE])?;
         }
         space.pin(&relation, block / BLOCKS_PER_MAP_PAGE)
     }
@@ -81,24 +81,24 @@ fn bit_position(block: BlockNo) -> (usize, u8) {
 /// Whether the page's all-visible flag is set.
 #[inline]
 pub(super) fn is_all_visible(page: &Page) -> bool {
-    page.special().first().is_some_and(|flags| flags & ALL_VISIBLE != 0)
+    page.special().first().is_some_and(|flags| flags & ALL_VISIBLE_FLAG != 0)
 }
 
 /// A pinned block that is about to be modified, with the visibility map page that may have to be modified too.
-pub(super) struct ChangeTarget {
+pub(super) struct BlockToModify {
     pub(super) pin: PinnedPage,
     pub(super) block: BlockNo,
-    pub(super) map: Option<PinnedPage>,
+    pub(super) visibility_map_page: Option<PinnedPage>,
 }
 
-impl ChangeTarget {
+impl BlockToModify {
     /// Latches the block. Fails with [`AttemptFailure::Retry`] if the block has become all-visible since it was pinned,
     /// because its visibility map page must then be pinned first. The MTR needs space for two records. Several blocks
     /// must be latched in ascending order.
     #[inline]
     pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<LatchHandle, AttemptFailure> {
         let page = mtr.latch(&self.pin);
-        if is_all_visible(mtr.page(page)) && self.map.is_none() {
+        if is_all_visible(mtr.page(page)) && self.visibility_map_page.is_none() {
             return Err(AttemptFailure::Retry);
         }
         Ok(page)
@@ -110,19 +110,20 @@ impl ChangeTarget {
         if !is_all_visible(mtr.page(page)) {
             return;
         }
-        set_flag(mtr, page, false);
+        set_all_visible_flag(mtr, page, false);
         // Two blocks may share the map page.
-        let map = mtr.latch_once(self.map.as_ref().expect("looked for when the block was latched"));
-        set_bit(mtr, map, self.block, false);
+        let map = mtr
+            .get_or_latch(self.visibility_map_page.as_ref().expect("looked for when the block was latched"));
+        set_map_bit(mtr, map, self.block, false);
     }
 }
 
-fn set_flag(mtr: &mut Mtr<'_>, page: LatchHandle, set: bool) {
-    let flags = mtr.page(page).special()[0] & !ALL_VISIBLE | u8::from(set);
+fn set_all_visible_flag(mtr: &mut Mtr<'_>, page: LatchHandle, set: bool) {
+    let flags = mtr.page(page).special()[0] & !ALL_VISIBLE_FLAG | u8::from(set);
     mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &[flags] });
 }
 
-fn set_bit(mtr: &mut Mtr<'_>, map: LatchHandle, block: BlockNo, set: bool) {
+fn set_map_bit(mtr: &mut Mtr<'_>, map: LatchHandle, block: BlockNo, set: bool) {
     let (byte, bit) = bit_position(block);
     let old = mtr.page(map).special()[byte];
     let new = if set { old | bit } else { old & !bit };
@@ -131,9 +132,9 @@ fn set_bit(mtr: &mut Mtr<'_>, map: LatchHandle, block: BlockNo, set: bool) {
 }
 
 impl Heap {
-    pub(super) fn pin_for_change(&self, block: BlockNo) -> PgResult<ChangeTarget> {
+    pub(super) fn pin_for_change(&self, block: BlockNo) -> PgResult<BlockToModify> {
         let pin = self.pin(block)?;
-        let mut target = ChangeTarget { pin, block, map: None };
+        let mut target = BlockToModify { pin, block, visibility_map_page: None };
         self.inspect_before_change(&mut target, |_| ())?;
         Ok(target)
     }
@@ -142,14 +143,14 @@ impl Heap {
     /// modified too.
     pub(super) fn inspect_before_change<T>(
         &self,
-        target: &mut ChangeTarget,
-        look: impl FnOnce(&Page) -> T,
+        target: &mut BlockToModify,
+        inspect: impl FnOnce(&Page) -> T,
     ) -> PgResult<T> {
         let page = target.pin.read();
-        let (is_flagged, seen) = (is_all_visible(&page), look(&page));
+        let (is_flagged, seen) = (is_all_visible(&page), inspect(&page));
         drop(page);
-        if is_flagged && target.map.is_none() {
-            target.map = Some(self.pin_map(target.block)?);
+        if is_flagged && target.visibility_map_page.is_none() {
+            target.visibility_map_page = Some(self.pin_visibility_map(target.block)?);
         }
         Ok(seen)
     }
@@ -168,12 +169,12 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn is_all_visible_cached(&self, block: BlockNo, kept: &mut VisibilityMapPin) -> PgResult<bool> {
+    pub fn is_all_visible_cached(&self, block: BlockNo, map_pin: &mut VisibilityMapPin) -> PgResult<bool> {
         let number = block / BLOCKS_PER_MAP_PAGE;
-        if kept.0.as_ref().is_none_or(|(pinned, _)| *pinned != number) {
-            kept.0 = self.visibility_map.pin(&self.space, block)?.map(|map| (number, map));
+        if map_pin.0.as_ref().is_none_or(|(pinned, _)| *pinned != number) {
+            map_pin.0 = self.visibility_map.pin(&self.space, block)?.map(|map| (number, map));
         }
-        let Some((_, map)) = &kept.0 else { return Ok(false) };
+        let Some((_, map)) = &map_pin.0 else { return Ok(false) };
         let (byte, bit) = bit_position(block);
         let is_set = map.read().special().get(byte).is_some_and(|bits| bits & bit != 0);
         Ok(is_set)
@@ -185,7 +186,7 @@ impl Heap {
     /// counter did not change in between. Otherwise vacuum may have removed the entry and its row, and marked the
     /// block, after the entry was read.
     pub fn visibility_map_generation(&self) -> u64 {
-        self.visibility_map.set_count.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
+        self.visibility_map.bits_set_count.load(Ordering::SeqCst) + self.pool().visibility_map_change_count()
     }
 
     pub(crate) fn has_visibility_map(&self) -> bool {
@@ -195,13 +196,13 @@ impl Heap {
     /// Reopens the map on a read replica, since the writer may have created its fork.
     pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
         *self.visibility_map.relation.write() =
-            self.space.relation(RelKey { node: self.node(), fork: Fork::Visibility })?;
+            self.space.relation(RelKey { node: self.rel_node(), fork: Fork::Visibility })?;
         Ok(())
     }
 
     /// Pins the map page for `block`, creating it if necessary, so that its bit can be changed.
-    pub(super) fn pin_map(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.visibility_map.pin_or_extend(&self.space, self.node(), block)
+    pub(super) fn pin_visibility_map(&self, block: BlockNo) -> PgResult<PinnedPage> {
+        self.visibility_map.pin_or_extend(&self.space, self.rel_node(), block)
     }
 
     /// Marks a latched block as all-visible, both on its page and in the map.
@@ -213,10 +214,10 @@ impl Heap {
         block: BlockNo,
     ) {
         // This must happen before the bit can be seen; see `visibility_map_generation`.
-        self.visibility_map.set_count.fetch_add(1, Ordering::SeqCst);
-        set_flag(mtr, page, true);
+        self.visibility_map.bits_set_count.fetch_add(1, Ordering::SeqCst);
+        set_all_visible_flag(mtr, page, true);
         let map = mtr.latch(map);
-        set_bit(mtr, map, block, true);
+        set_map_bit(mtr, map, block, true);
     }
 
     /// Clears the bits of the blocks `first..end`, which are about to be truncated.
@@ -225,7 +226,7 @@ impl Heap {
             (first / BLOCKS_PER_MAP_PAGE * BLOCKS_PER_MAP_PAGE..end).step_by(BLOCKS_PER_MAP_PAGE as usize)
         {
             let Some(pin) = self.visibility_map.pin(&self.space, block)? else { continue };
-            let mut mtr = self.pool().begin_mtr(1, MAP_BYTES + 64)?;
+            let mut mtr = self.pool().begin_mtr(1, MAP_BYTES_PER_PAGE + 64)?;
             let map = mtr.latch(&pin);
             // Blocks before `first` keep their bits. There are no blocks after `end`.
             let start = first.max(block);

@@ -19,15 +19,15 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 // The first byte of a key, which gives the kind of entry.
-const ENTRY_POINT: u8 = b'E';
-const FULLY_LINKED: u8 = b'F';
-const LINKS: u8 = b'N';
-const ROW: u8 = b'R';
-const VECTOR: u8 = b'V';
+const ENTRY_POINT_KEY_TAG: u8 = b'E';
+const FULLY_LINKED_KEY_TAG: u8 = b'F';
+const LINKS_KEY_TAG: u8 = b'N';
+const ROW_KEY_TAG: u8 = b'R';
+const VECTOR_KEY_TAG: u8 = b'V';
 
 /// The maximum number of candidates that an HNSW graph search tracks. A search that needs more scans all vectors
 /// instead.
-const MAX_WIDTH: usize = 20_000;
+const MAX_SEARCH_WIDTH: usize = 20_000;
 /// The memory overhead of a cached vector, in addition to its coordinates.
 const CACHE_ENTRY_OVERHEAD_BYTES: usize = 64;
 
@@ -40,57 +40,60 @@ pub(super) type RemovalSet = FxHashSet<u64>;
 pub(crate) struct GraphLocks {
     /// The nodes that vacuum is removing. Insertions hold this lock in shared mode. It is held exclusively to add an
     /// entry point or to change the set.
-    being_removed: RwLock<Arc<RemovalSet>>,
+    nodes_being_removed: RwLock<Arc<RemovalSet>>,
     /// Held while a node is created or a row is added to it.
-    nodes: [Mutex<()>; 32],
+    node_locks: [Mutex<()>; 32],
     /// Held while a node's links are replaced.
-    links: [Mutex<()>; 32],
+    link_locks: [Mutex<()>; 32],
 }
 
 impl GraphLocks {
-    fn exclusive(&self) -> RwLockWriteGuard<'_, Arc<RemovalSet>> {
-        self.being_removed.try_write().unwrap_or_else(|| blocking(|| self.being_removed.write()))
+    fn lock_exclusive(&self) -> RwLockWriteGuard<'_, Arc<RemovalSet>> {
+        self.nodes_being_removed.try_write().unwrap_or_else(|| blocking(|| self.nodes_being_removed.write()))
     }
 }
 
 impl VectorIndex {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
         let (tree, mut node) = (self.tree.clone(), hash_vector(bytes));
-        let _deferred = tree.pool().defer_throttle()?;
+        let _deferred = tree.pool().throttle_then_defer()?;
         let locks = &tree.graph_locks;
         let (shared, exclusive);
-        self.being_removed = if self.entry_point()?.is_some_and(|(_, level)| level >= node_level(node, m)) {
-            shared =
-                locks.being_removed.try_read().unwrap_or_else(|| blocking(|| locks.being_removed.read()));
-            shared.clone()
-        } else {
-            exclusive = locks.exclusive();
-            exclusive.clone()
-        };
+        self.nodes_being_removed =
+            if self.entry_point()?.is_some_and(|(_, level)| level >= node_level(node, m)) {
+                shared = locks
+                    .nodes_being_removed
+                    .try_read()
+                    .unwrap_or_else(|| blocking(|| locks.nodes_being_removed.read()));
+                shared.clone()
+            } else {
+                exclusive = locks.lock_exclusive();
+                exclusive.clone()
+            };
         let _making = loop {
-            let held = lock_for(&locks.nodes, node);
+            let held = lock_node_stripe(&locks.node_locks, node);
             if !self.is_being_removed(node) {
-                if !self.has_entry(VECTOR, node)? {
+                if !self.has_entry(VECTOR_KEY_TAG, node)? {
                     break held;
                 }
                 // Rows with equal vectors share a node, unless a crash or cancellation has left that node partly
                 // linked.
                 self.vector_cache.remove(&node);
-                if self.has_entry(FULLY_LINKED, node)?
+                if self.has_entry(FULLY_LINKED_KEY_TAG, node)?
                     && self.vector(node)?.is_some_and(|other| *other == *bytes)
                 {
-                    return self.insert_if_absent(&key(ROW, node, &[]), row, &[]);
+                    return self.insert_if_absent(&node_key(ROW_KEY_TAG, node, &[]), row, &[]);
                 }
             }
             node = node.wrapping_add(1);
         };
-        self.write_vector(&key(VECTOR, node, &[]), DUMMY_TID, bytes)?;
+        self.write_vector(&node_key(VECTOR_KEY_TAG, node, &[]), DUMMY_TID, bytes)?;
         let top = node_level(node, m);
-        if self.link(node, bytes, m, width)? <= usize::from(top) {
+        if self.link_node(node, bytes, m, width)? <= usize::from(top) {
             tree.insert(&entry_point_key(node, top), DUMMY_TID, &[])?;
         }
-        tree.insert(&key(FULLY_LINKED, node, &[]), DUMMY_TID, &[])?;
-        tree.insert(&key(ROW, node, &[]), row, &[])
+        tree.insert(&node_key(FULLY_LINKED_KEY_TAG, node, &[]), DUMMY_TID, &[])?;
+        tree.insert(&node_key(ROW_KEY_TAG, node, &[]), row, &[])
     }
 
     /// Searches the HNSW graph and adds the rows of the `width` nearest nodes to `round`. If it finds fewer nodes than
@@ -101,9 +104,10 @@ impl VectorIndex {
         width: usize,
         round: &mut SearchRound,
     ) -> PgResult<bool> {
-        let found = if width > MAX_WIDTH { None } else { self.descend(query, 0, width)?.pop() };
+        let found =
+            if width > MAX_SEARCH_WIDTH { None } else { self.search_all_levels(query, 0, width)?.pop() };
         let mut offer = |(distance, node): Candidate| {
-            let mut scan = self.scan(&key(ROW, node, &[]));
+            let mut scan = self.scan_prefix(&node_key(ROW_KEY_TAG, node, &[]));
             while let Some(entry) = scan.next(Direction::Forward)? {
                 round.add_candidate(distance, entry.tid);
             }
@@ -112,7 +116,7 @@ impl VectorIndex {
         if let Some(found) = found.filter(|found| found.len() == width) {
             return found.into_iter().try_for_each(offer).map(|()| false);
         }
-        self.read_vectors(&[VECTOR], |name, _, vector| {
+        self.read_vectors(&[VECTOR_KEY_TAG], |name, _, vector| {
             offer((Distance::between(self.class, vector, query)?, trailing_u64(name)?))
         })?;
         Ok(true)
@@ -123,7 +127,7 @@ impl VectorIndex {
         &mut self,
         visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>,
     ) -> PgResult<()> {
-        let mut scan = self.scan(&[ROW]);
+        let mut scan = self.scan_prefix(&[ROW_KEY_TAG]);
         while let Some(entry) = scan.next(Direction::Forward)? {
             if let Some(vector) = self.read_node_vector(trailing_u64(entry.key)?)? {
                 visit(vector, entry.tid)?;
@@ -133,9 +137,11 @@ impl VectorIndex {
     }
 
     /// Links a node to its neighbours, and then links them back to it. Returns the number of levels linked.
-    fn link(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
+    fn link_node(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
-        for (level, mut candidates) in (0..).zip(self.descend(vector, node_level(node, m), width)?) {
+        for (level, mut candidates) in
+            (0..).zip(self.search_all_levels(vector, node_level(node, m), width)?)
+        {
             candidates.retain(|candidate| candidate.1 != node);
             let neighbours = self.select_neighbours(candidates, level, m)?;
             self.add_links(node, level, &neighbours, m, false)?;
@@ -147,12 +153,19 @@ impl VectorIndex {
         Ok(levels.len())
     }
 
-    fn add_links(&mut self, from: u64, level: u8, to: &[u64], m: usize, drops_doomed: bool) -> PgResult<()> {
+    fn add_links(
+        &mut self,
+        from: u64,
+        level: u8,
+        to: &[u64],
+        m: usize,
+        drop_removed_links: bool,
+    ) -> PgResult<()> {
         let tree = self.tree.clone();
-        let _deferred = tree.pool().defer_throttle()?;
-        let _alone = lock_for(&tree.graph_locks.links, from);
+        let _deferred = tree.pool().throttle_then_defer()?;
+        let _alone = lock_node_stripe(&tree.graph_locks.link_locks, from);
         let (version, old) = self.newest_links(from, level)?;
-        let kept = old.iter().filter(|link| !(drops_doomed && self.is_being_removed(**link)));
+        let kept = old.iter().filter(|link| !(drop_removed_links && self.is_being_removed(**link)));
         let links = kept.chain(to.iter().filter(|link| !old.contains(link))).copied().collect();
         let links = self.prune_links(from, level, links, m)?;
         if links == old {
@@ -169,7 +182,8 @@ impl VectorIndex {
 
     /// Returns the newest version number of a node's links on a level, and those links.
     fn newest_links(&self, node: u64, level: u8) -> PgResult<(Option<u64>, Vec<u64>)> {
-        let (mut scan, mut newest) = (self.scan(&key(LINKS, node, &[level])), (None, Vec::new()));
+        let (mut scan, mut newest) =
+            (self.scan_prefix(&node_key(LINKS_KEY_TAG, node, &[level])), (None, Vec::new()));
         while let Some(entry) = scan.next(Direction::Forward)? {
             newest = (Some(trailing_u64(entry.key)?), decode_links(entry.payload).collect());
         }
@@ -178,8 +192,9 @@ impl VectorIndex {
 
     /// Reads a node's vector. Returns `None` if a chunk is missing, because the vector is being written or vacuumed.
     fn read_node_vector(&mut self, node: u64) -> PgResult<Option<&[u8]>> {
-        let Self { tree, hints, buffer, .. } = self;
-        let (hints, mut prefix) = (&*hints.get_or_insert_with(|| tree.hints()), [VECTOR; 10]);
+        let Self { tree, lookup_hints, buffer, .. } = self;
+        let (hints, mut prefix) =
+            (&*lookup_hints.get_or_insert_with(|| tree.lookup_hints()), [VECTOR_KEY_TAG; 10]);
         prefix[1..9].copy_from_slice(&node.to_be_bytes());
         buffer.clear();
         for piece in 1..=u8::MAX {
@@ -198,7 +213,7 @@ impl VectorIndex {
     }
 
     fn has_entry(&self, kind: u8, node: u64) -> PgResult<bool> {
-        self.scan(&key(kind, node, &[])).advance(Direction::Forward)
+        self.scan_prefix(&node_key(kind, node, &[])).advance(Direction::Forward)
     }
 }
 
@@ -225,16 +240,17 @@ impl Graph for VectorIndex {
     fn read_ahead(&self, vectors: impl Iterator<Item = u64>, links: impl Iterator<Item = u64>, level: u8) {
         let mut lookups = crate::IndexPrefetcher::default();
         // The first and last chunk of a large vector may be on different leaves.
-        let vectors = vectors.flat_map(|node| [key(VECTOR, node, &[1]), key(VECTOR, node, &[])]);
+        let vectors = vectors
+            .flat_map(|node| [node_key(VECTOR_KEY_TAG, node, &[1]), node_key(VECTOR_KEY_TAG, node, &[])]);
         vectors
-            .chain(links.map(|node| key(LINKS, node, &[level])))
+            .chain(links.map(|node| node_key(LINKS_KEY_TAG, node, &[level])))
             .for_each(|key| lookups.add_key(&self.tree, &key, None));
         lookups.start();
     }
 
     /// Returns a node with its distance from `query`. Most candidates are examined only once, so their vectors are not
     /// added to the cache.
-    fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
+    fn make_candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         let class = self.class;
         let measure =
             |vector: &[u8]| Distance::between(class, vector, query).map(|distance| (distance, node));
@@ -249,16 +265,16 @@ impl Graph for VectorIndex {
     }
 
     fn entry_point(&self) -> PgResult<Option<(u64, u8)>> {
-        let mut scan = self.scan(&[ENTRY_POINT]);
+        let mut scan = self.scan_prefix(&[ENTRY_POINT_KEY_TAG]);
         scan.next(Direction::Forward)?.map(|entry| Ok((trailing_u64(entry.key)?, !entry.key[1]))).transpose()
     }
 
     fn is_being_removed(&self, node: u64) -> bool {
-        self.being_removed.contains(&node)
+        self.nodes_being_removed.contains(&node)
     }
 }
 
-fn lock_for(locks: &[Mutex<()>], node: u64) -> MutexGuard<'_, ()> {
+fn lock_node_stripe(locks: &[Mutex<()>], node: u64) -> MutexGuard<'_, ()> {
     let lock = &locks[node as usize % locks.len()];
     lock.try_lock().unwrap_or_else(|| blocking(|| lock.lock()))
 }
@@ -280,14 +296,14 @@ fn decode_links(payload: &[u8]) -> impl Iterator<Item = u64> {
 }
 
 fn entry_point_key(node: u64, level: u8) -> Vec<u8> {
-    [&[ENTRY_POINT, !level][..], &node.to_be_bytes()].concat()
+    [&[ENTRY_POINT_KEY_TAG, !level][..], &node.to_be_bytes()].concat()
 }
 
 fn links_key(node: u64, level: u8, version: u64) -> Vec<u8> {
-    [&key(LINKS, node, &[level])[..], &version.to_be_bytes()].concat()
+    [&node_key(LINKS_KEY_TAG, node, &[level])[..], &version.to_be_bytes()].concat()
 }
 
-fn key(kind: u8, node: u64, rest: &[u8]) -> Vec<u8> {
+fn node_key(kind: u8, node: u64, rest: &[u8]) -> Vec<u8> {
     [&[kind][..], &node.to_be_bytes(), rest].concat()
 }
 

@@ -3,19 +3,19 @@
 use super::{DUMMY_TID, Distance, SearchRound, VectorIndex};
 use crate::tuple::Tid;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{Coordinates, VectorClass};
+use redoubt_functions::extension::{CoordinateCodec, VectorClass};
 use redoubt_functions::interrupts;
 use redoubt_functions::random::Prng;
 
 // The first byte of a key, which gives the kind of entry.
-const CENTRE: u8 = b'C';
-pub(super) const MEMBER: u8 = b'L';
+const CENTRE_KEY_TAG: u8 = b'C';
+pub(super) const LIST_MEMBER_KEY_TAG: u8 = b'L';
 
 /// The number of the IVFFlat list that holds the rows inserted while the index had no centres. Every search reads this
 /// list.
-const UNASSIGNED: usize = 0xffff;
+const UNASSIGNED_LIST: usize = 0xffff;
 const SAMPLES_PER_LIST: usize = 50;
-const ITERATIONS: usize = 10;
+const KMEANS_ITERATIONS: usize = 10;
 
 impl VectorIndex {
     /// Computes and stores up to `lists` centres for a new index, from a sample of the keys that it will hold.
@@ -23,7 +23,7 @@ impl VectorIndex {
     /// # Errors
     /// Same as [`VectorIndex::insert`], or an error from `keys`.
     pub fn train(&mut self, lists: usize, keys: impl Iterator<Item = PgResult<Vec<u8>>>) -> PgResult<()> {
-        let Some(Coordinates { decode, encode }) = self.class.format.coordinates else { return Ok(()) };
+        let Some(CoordinateCodec { decode, encode }) = self.class.format.coordinates else { return Ok(()) };
         let (mut sample, mut random) = (Vec::new(), Prng::from_seed(0));
         for (seen, key) in (1..).zip(keys) {
             // Shuffle all keys incrementally, keeping only the start of the result.
@@ -33,7 +33,7 @@ impl VectorIndex {
             sample.truncate((self.cache_bytes / key.len()).clamp(lists, lists * SAMPLES_PER_LIST));
         }
         let mut centres = sample[..lists.min(sample.len())].to_vec();
-        for _ in 0..ITERATIONS {
+        for _ in 0..KMEANS_ITERATIONS {
             let mut members = vec![Vec::new(); centres.len()];
             for vector in &sample {
                 members[nearest_centres(self.class, &centres, vector, 1)?[0]].push(vector);
@@ -50,16 +50,16 @@ impl VectorIndex {
                 *centre = encode(&normalize_if_needed(self.class, mean));
             }
         }
-        centres
-            .iter()
-            .enumerate()
-            .try_for_each(|(list, centre)| self.write_vector(&key(CENTRE, list), DUMMY_TID, centre))
+        centres.iter().enumerate().try_for_each(|(list, centre)| {
+            self.write_vector(&list_key(CENTRE_KEY_TAG, list), DUMMY_TID, centre)
+        })
     }
 
     pub(super) fn add_to_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
-        let list = self.nearest_lists(bytes, 1)?.pop().unwrap_or(UNASSIGNED);
+        let list = self.nearest_lists(bytes, 1)?.pop().unwrap_or(UNASSIGNED_LIST);
         self.write_vector(
-            &[&key(MEMBER, list)[..], &row.block.to_be_bytes(), &row.slot.to_be_bytes()].concat(),
+            &[&list_key(LIST_MEMBER_KEY_TAG, list)[..], &row.block.to_be_bytes(), &row.slot.to_be_bytes()]
+                .concat(),
             row,
             bytes,
         )
@@ -73,8 +73,8 @@ impl VectorIndex {
         round: &mut SearchRound,
     ) -> PgResult<bool> {
         let lists = self.nearest_lists(query, probes)?;
-        for list in lists.iter().chain(&[UNASSIGNED]) {
-            self.read_vectors(&key(MEMBER, *list), |_, row, vector| {
+        for list in lists.iter().chain(&[UNASSIGNED_LIST]) {
+            self.read_vectors(&list_key(LIST_MEMBER_KEY_TAG, *list), |_, row, vector| {
                 Distance::between(self.class, vector, query)
                     .map(|distance| round.add_candidate(distance, row))
             })?;
@@ -83,19 +83,19 @@ impl VectorIndex {
     }
 
     fn nearest_lists(&mut self, vector: &[u8], count: usize) -> PgResult<Vec<usize>> {
-        if self.centres.is_none() {
+        if self.list_centres.is_none() {
             let mut centres = Vec::new();
-            self.read_vectors(&[CENTRE], |_, _, centre| {
+            self.read_vectors(&[CENTRE_KEY_TAG], |_, _, centre| {
                 centres.push(centre.to_vec());
                 Ok(())
             })?;
-            self.centres = Some(centres);
+            self.list_centres = Some(centres);
         }
-        nearest_centres(self.class, self.centres.as_deref().unwrap_or_default(), vector, count)
+        nearest_centres(self.class, self.list_centres.as_deref().unwrap_or_default(), vector, count)
     }
 }
 
-fn key(kind: u8, list: usize) -> [u8; 3] {
+fn list_key(kind: u8, list: usize) -> [u8; 3] {
     let [high, low] = (list as u16).to_be_bytes();
     [kind, high, low]
 }
@@ -120,7 +120,7 @@ fn nearest_centres(
 /// Normalizes a vector to unit length if the operator class clusters vectors by direction.
 fn normalize_if_needed(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
     let length = vector.iter().map(|number| number * number).sum::<f32>().sqrt();
-    if class.by_direction && length.is_normal() {
+    if class.clusters_by_direction && length.is_normal() {
         vector.iter_mut().for_each(|number| *number /= length);
     }
     vector

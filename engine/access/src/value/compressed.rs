@@ -1,14 +1,14 @@
 //! Wraps the output of [`crate::compression`] as an inline value of a row.
 
-use super::{COMPRESSED, ValueReader, put_length_prefixed};
+use super::{TAG_COMPRESSED, ValueReader, put_length_prefixed};
 
 pub(crate) fn encode(compressed: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(compressed.len() + 4);
-    put_length_prefixed(&mut value, COMPRESSED, compressed);
+    put_length_prefixed(&mut value, TAG_COMPRESSED, compressed);
     value
 }
 
 /// Returns the compressed bytes, or `None` if `value` is not an inline compressed value.
 pub(crate) fn decode(value: &[u8]) -> Option<&[u8]> {
-    ValueReader::new(value.strip_prefix(&[COMPRESSED])?).length_prefixed().ok()
+    ValueReader::new(value.strip_prefix(&[TAG_COMPRESSED])?).read_length_prefixed().ok()
 }

@@ -14,7 +14,7 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
 /// Returns the stored form of a value, or `None` if it cannot be stored or is longer than `max_bytes`. Running out of
 /// memory also gives `None`, so `max_bytes` should be only a few thousand: a value that runs out of memory is then too
 /// long anyway.
-pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
+pub fn encode_if_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     redoubt_functions::interrupts::hold_interrupts(|| encode(datum, &mut bytes)).ok()?;
     (bytes.len() <= max_bytes).then_some(bytes)
@@ -22,53 +22,54 @@ pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
 
 pub(super) fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
     match datum {
-        Datum::Null => out.push(NULL),
-        Datum::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
-        Datum::Char(value) => out.extend([CHAR, *value]),
-        Datum::Int2(value) => put_signed(out, INT2, i64::from(*value)),
-        Datum::Int4(value) => put_signed(out, INT4, i64::from(*value)),
-        Datum::Int8(value) => put_signed(out, INT8, *value),
-        Datum::Oid(value) => put_unsigned(out, OID, *value),
-        Datum::Date(value) => put_signed(out, DATE, i64::from(*value)),
-        Datum::Float4(value) => put(out, FLOAT4, &value.to_le_bytes()),
-        Datum::Float8(value) => put(out, FLOAT8, &value.to_le_bytes()),
-        Datum::Xid8(value) => put(out, XID8, &value.to_le_bytes()),
-        Datum::Lsn(value) => put(out, LSN, &value.to_le_bytes()),
-        Datum::Time(value) => put(out, TIME, &value.to_le_bytes()),
-        Datum::Timestamp(value) => put(out, TIMESTAMP, &value.to_le_bytes()),
-        Datum::TimestampTz(value) => put(out, TIMESTAMPTZ, &value.to_le_bytes()),
-        Datum::Uuid(value) => put(out, UUID, value),
-        Datum::Macaddr(value) => put(out, MACADDR, value),
-        Datum::Macaddr8(value) => put(out, MACADDR8, value),
+        Datum::Null => out.push(TAG_NULL),
+        Datum::Bool(value) => out.push(if *value { TAG_TRUE } else { TAG_FALSE }),
+        Datum::Char(value) => out.extend([TAG_CHAR, *value]),
+        Datum::Int2(value) => put_signed(out, TAG_INT2, i64::from(*value)),
+        Datum::Int4(value) => put_signed(out, TAG_INT4, i64::from(*value)),
+        Datum::Int8(value) => put_signed(out, TAG_INT8, *value),
+        Datum::Oid(value) => put_unsigned(out, TAG_OID, *value),
+        Datum::Date(value) => put_signed(out, TAG_DATE, i64::from(*value)),
+        Datum::Float4(value) => put_tagged(out, TAG_FLOAT4, &value.to_le_bytes()),
+        Datum::Float8(value) => put_tagged(out, TAG_FLOAT8, &value.to_le_bytes()),
+        Datum::Xid8(value) => put_tagged(out, TAG_XID8, &value.to_le_bytes()),
+        Datum::Lsn(value) => put_tagged(out, TAG_LSN, &value.to_le_bytes()),
+        Datum::Time(value) => put_tagged(out, TAG_TIME, &value.to_le_bytes()),
+        Datum::Timestamp(value) => put_tagged(out, TAG_TIMESTAMP, &value.to_le_bytes()),
+        Datum::TimestampTz(value) => put_tagged(out, TAG_TIMESTAMPTZ, &value.to_le_bytes()),
+        Datum::Uuid(value) => put_tagged(out, TAG_UUID, value),
+        Datum::Macaddr(value) => put_tagged(out, TAG_MACADDR, value),
+        Datum::Macaddr8(value) => put_tagged(out, TAG_MACADDR8, value),
         Datum::Inet(value) => {
-            put(out, INET, &[u8::from(value.is_v6), value.bits]);
+            put_tagged(out, TAG_INET, &[u8::from(value.is_v6), value.mask_bits]);
             out.extend(value.address);
         }
         Datum::Tid(value) => {
-            put(out, TID, &value.block.to_le_bytes());
+            put_tagged(out, TAG_TID, &value.block.to_le_bytes());
             out.extend(value.slot.to_le_bytes());
         }
         Datum::TimeTz(value) => {
-            put(out, TIMETZ, &value.time_us.to_le_bytes());
-            out.extend(value.zone_s.to_le_bytes());
+            put_tagged(out, TAG_TIMETZ, &value.time_us.to_le_bytes());
+            out.extend(value.offset_west_s.to_le_bytes());
         }
         Datum::Interval(value) => {
-            put(out, INTERVAL, &value.months.to_le_bytes());
+            put_tagged(out, TAG_INTERVAL, &value.months.to_le_bytes());
             out.extend(value.days.to_le_bytes());
             out.extend(value.usecs.to_le_bytes());
         }
         Datum::Enum(value) => {
-            put(out, ENUM, &value.oid.to_le_bytes());
-            out.extend(value.sort.to_le_bytes());
+            put_tagged(out, TAG_ENUM, &value.oid.to_le_bytes());
+            out.extend(value.sort_order.to_le_bytes());
         }
         Datum::Text(value) => reserve_output(out, value.len()).map(|()| put_text(value, 0, out))?,
         Datum::Bytea(value) => {
-            reserve_output(out, value.len()).map(|()| put_length_prefixed(out, BYTEA, value))?
+            reserve_output(out, value.len()).map(|()| put_length_prefixed(out, TAG_BYTEA, value))?
         }
         Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
         other => {
-            if depth == MAX_NESTING {
-                let message = format!("values nested more than {MAX_NESTING} levels deep cannot be stored");
+            if depth == MAX_NESTING_DEPTH {
+                let message =
+                    format!("values nested more than {MAX_NESTING_DEPTH} levels deep cannot be stored");
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
             }
             let mut body = Vec::new();
@@ -85,17 +86,17 @@ pub(super) fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgR
 #[inline]
 pub(super) fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
     #[cold]
-    pub(super) fn grow(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
+    pub(super) fn grow_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
         redoubt_functions::memory::reserve_for_growth(out, out.capacity(), more_bytes)?;
         out.reserve(more_bytes);
         Ok(())
     }
     /// The maximum size of a tag and a length.
-    pub(super) const HEADER_BYTES: usize = 16;
-    if out.len() + more_bytes < redoubt_functions::memory::STEP_BYTES {
+    pub(super) const MAX_VALUE_HEADER_BYTES: usize = 16;
+    if out.len() + more_bytes < redoubt_functions::memory::MEASUREMENT_STEP_BYTES {
         Ok(())
     } else {
-        grow(out, more_bytes + HEADER_BYTES)
+        grow_output(out, more_bytes + MAX_VALUE_HEADER_BYTES)
     }
 }
 
@@ -105,44 +106,44 @@ pub(super) fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgRe
         Datum::Bit(value) => {
             put_varint(body, u64::from(value.len_bits));
             body.extend_from_slice(&value.bytes);
-            Ok(BIT)
+            Ok(TAG_BIT)
         }
         Datum::Extension { key_bytes, bytes } => {
             put_varint(body, u64::from(*key_bytes));
             body.extend_from_slice(bytes);
-            Ok(EXTENSION)
+            Ok(TAG_EXTENSION)
         }
         Datum::Jsonb(value) => {
             body.extend_from_slice(&value.stored_form()?);
-            Ok(JSONB)
+            Ok(TAG_JSONB)
         }
         Datum::TsVector(value) => {
             body.extend(value.to_bytes());
-            Ok(TSVECTOR)
+            Ok(TAG_TSVECTOR)
         }
         Datum::TsQuery(value) => {
             body.extend(value.to_bytes());
-            Ok(TSQUERY)
+            Ok(TAG_TSQUERY)
         }
         Datum::JsonPath(path) => {
             body.extend(path.to_string().into_bytes());
-            Ok(JSONPATH)
+            Ok(TAG_JSONPATH)
         }
         Datum::Geometry(value) => {
-            let (kind, numbers) = value.numbers();
+            let (kind, numbers) = value.to_kind_and_coordinates();
             body.push(kind);
             numbers.iter().for_each(|number| body.extend(number.to_le_bytes()));
-            Ok(GEOMETRY)
+            Ok(TAG_GEOMETRY)
         }
         Datum::Array(array) => {
             put_varint(body, u64::from(array.elem_type));
             put_varint(body, array.dims.len() as u64);
             for dim in &array.dims {
                 body.extend(dim.len.to_le_bytes());
-                body.extend(dim.lower.to_le_bytes());
+                body.extend(dim.lower_bound.to_le_bytes());
             }
             array.elems.iter().try_for_each(|elem| encode_nested(elem, body, depth + 1))?;
-            Ok(ARRAY)
+            Ok(TAG_ARRAY)
         }
         Datum::Record(record) => {
             put_varint(body, u64::from(record.type_oid));
@@ -152,21 +153,21 @@ pub(super) fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgRe
                 body.extend(attr.typmod.to_le_bytes());
                 encode_nested(field, body, depth + 1)?;
             }
-            Ok(RECORD)
+            Ok(TAG_RECORD)
         }
         Datum::Range(value) => {
             range::encode(value, body, depth)?;
-            Ok(RANGE)
+            Ok(TAG_RANGE)
         }
         Datum::Multirange(value) => {
             range::encode(value, body, depth)?;
-            Ok(MULTIRANGE)
+            Ok(TAG_MULTIRANGE)
         }
-        other => Err(PgError::internal(format!("a value of kind {} cannot be stored", other.kind()))),
+        other => Err(PgError::internal(format!("a value of kind {} cannot be stored", other.variant_name()))),
     }
 }
 
-pub(super) fn put(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+pub(super) fn put_tagged(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag);
     out.extend_from_slice(bytes);
 }

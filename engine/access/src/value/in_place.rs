@@ -6,25 +6,26 @@ use super::*;
 
 /// The size of a value, including its tag, for each tag; 0 if the tag does not determine it. This is a table because
 /// branching on the varying tags of adjacent columns would be mispredicted.
-static STORED_BYTES: [u8; 256] = {
+static STORED_SIZE_BY_TAG: [u8; 256] = {
     let (mut table, mut at) = ([0; 256], 0);
     while at < table.len() {
         table[at] = match at as u8 {
-            tag @ SHORT_TEXT.. => 1 + (tag - SHORT_TEXT),
-            NULL | FALSE | TRUE => 1,
-            tag @ INT2..=0x06 => 1 + tag - INT2,
-            tag @ INT4..=0x0c => 1 + tag - INT4,
-            tag @ INT8..=0x18 => 1 + tag - INT8,
-            tag @ OID..=0x24 => 1 + tag - OID,
-            tag @ DATE..=0x2c => 1 + tag - DATE,
-            CHAR => 2,
-            FLOAT4 => 5,
-            TID | MACADDR => 7,
-            FLOAT8 | XID8 | LSN | TIME | TIMESTAMP | TIMESTAMPTZ | ENUM | MACADDR8 => 9,
-            EXTERNAL => 11,
-            TIMETZ => 13,
-            UUID | INTERVAL => 17,
-            INET => 1 + INET_BYTES as u8,
+            tag @ TAG_SHORT_TEXT.. => 1 + (tag - TAG_SHORT_TEXT),
+            TAG_NULL | TAG_FALSE | TAG_TRUE => 1,
+            tag @ TAG_INT2..=0x06 => 1 + tag - TAG_INT2,
+            tag @ TAG_INT4..=0x0c => 1 + tag - TAG_INT4,
+            tag @ TAG_INT8..=0x18 => 1 + tag - TAG_INT8,
+            tag @ TAG_OID..=0x24 => 1 + tag - TAG_OID,
+            tag @ TAG_DATE..=0x2c => 1 + tag - TAG_DATE,
+            TAG_CHAR => 2,
+            TAG_FLOAT4 => 5,
+            TAG_TID | TAG_MACADDR => 7,
+            TAG_FLOAT8 | TAG_XID8 | TAG_LSN | TAG_TIME | TAG_TIMESTAMP | TAG_TIMESTAMPTZ | TAG_ENUM
+            | TAG_MACADDR8 => 9,
+            TAG_EXTERNAL => 11,
+            TAG_TIMETZ => 13,
+            TAG_UUID | TAG_INTERVAL => 17,
+            TAG_INET => 1 + INET_BYTES as u8,
             _ => 0,
         };
         at += 1;
@@ -45,7 +46,7 @@ macro_rules! overwrite {
 
 /// An aligned buffer for UTF-8 validation, which processes aligned bytes 16 at a time and all others one by one.
 #[repr(align(16))]
-struct PaddedText([u8; 128]);
+struct AlignedTextBuffer([u8; 128]);
 
 #[inline(never)]
 fn decode_short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
@@ -53,7 +54,7 @@ fn decode_short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
     if matches!(to, Datum::Text(old) if is_same(old.as_bytes())) {
         return Ok(());
     }
-    let mut padded = PaddedText([0; 128]);
+    let mut padded = AlignedTextBuffer([0; 128]);
     padded.0[..bytes.len()].copy_from_slice(bytes);
     let checked = str::from_utf8(&padded.0[..(bytes.len() + 15) & !15]).ok();
     let text = checked
@@ -74,13 +75,13 @@ impl<'a> ValueReader<'a> {
     #[inline(always)]
     pub fn take_text_bytes(&mut self) -> PgResult<Option<&'a [u8]>> {
         match self.rest {
-            [tag @ SHORT_TEXT..=u8::MAX, rest @ ..] => {
+            [tag @ TAG_SHORT_TEXT..=u8::MAX, rest @ ..] => {
                 self.rest = rest;
-                self.take(usize::from(tag - SHORT_TEXT)).map(Some)
+                self.take(usize::from(tag - TAG_SHORT_TEXT)).map(Some)
             }
-            [TEXT, rest @ ..] => {
+            [TAG_TEXT, rest @ ..] => {
                 let mut copy = ValueReader::new(rest);
-                let text = copy.length_prefixed()?;
+                let text = copy.read_length_prefixed()?;
                 self.rest = copy.rest;
                 Ok(Some(text))
             }
@@ -92,44 +93,44 @@ impl<'a> ValueReader<'a> {
     /// longer than decoding an integer.
     #[inline(always)]
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
-        let tag = self.byte()?;
-        if tag >= SHORT_TEXT {
-            return decode_short_text_into(self.take(usize::from(tag - SHORT_TEXT))?, to);
+        let tag = self.read_byte()?;
+        if tag >= TAG_SHORT_TEXT {
+            return decode_short_text_into(self.take(usize::from(tag - TAG_SHORT_TEXT))?, to);
         }
-        if let len @ ..=4 = tag.wrapping_sub(INT4) {
-            overwrite!(to, Int4, self.signed(len)? as i32);
-        } else if let len @ ..=8 = tag.wrapping_sub(INT8) {
-            overwrite!(to, Int8, self.signed(len)?);
-        } else if tag == NULL {
+        if let len @ ..=4 = tag.wrapping_sub(TAG_INT4) {
+            overwrite!(to, Int4, self.read_signed(len)? as i32);
+        } else if let len @ ..=8 = tag.wrapping_sub(TAG_INT8) {
+            overwrite!(to, Int8, self.read_signed(len)?);
+        } else if tag == TAG_NULL {
             if !to.is_null() {
                 to.set(Datum::Null);
             }
         } else {
             let mut copy = ValueReader { rest: self.rest, depth: self.depth };
-            copy.read_other_into(tag, to)?;
+            copy.read_uncommon_type_into(tag, to)?;
             self.rest = copy.rest;
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn read_other_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
+    fn read_uncommon_type_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
         match tag {
-            FALSE | TRUE => overwrite!(to, Bool, tag == TRUE),
-            DATE..=0x2c => overwrite!(to, Date, self.signed(tag - DATE)? as i32),
-            FLOAT8 => overwrite!(to, Float8, f64::from_le_bytes(self.array()?)),
-            TIMESTAMP => overwrite!(to, Timestamp, i64::from_le_bytes(self.array()?)),
-            TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.array()?)),
-            UUID => overwrite!(to, Uuid, self.array()?),
-            NUMERIC => self.read_numeric_into(to)?,
-            _ => to.set(self.read_other(tag)?),
+            TAG_FALSE | TAG_TRUE => overwrite!(to, Bool, tag == TAG_TRUE),
+            TAG_DATE..=0x2c => overwrite!(to, Date, self.read_signed(tag - TAG_DATE)? as i32),
+            TAG_FLOAT8 => overwrite!(to, Float8, f64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_TIMESTAMP => overwrite!(to, Timestamp, i64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.read_fixed_bytes()?)),
+            TAG_UUID => overwrite!(to, Uuid, self.read_fixed_bytes()?),
+            TAG_NUMERIC => self.read_numeric_into(to)?,
+            _ => to.set(self.read_uncommon_type(tag)?),
         }
         Ok(())
     }
 
     #[inline]
     fn read_numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
-        let bytes = self.length_prefixed()?;
+        let bytes = self.read_length_prefixed()?;
         if let Datum::Numeric(old) = to
             && let Some(unshared) = Arc::get_mut(old)
         {
@@ -148,12 +149,12 @@ impl<'a> ValueReader<'a> {
     #[inline(always)]
     pub fn skip_many(&mut self, count: usize) -> PgResult<()> {
         for _ in 0..count {
-            let bytes = match (self.rest.first().map_or(0, |tag| STORED_BYTES[usize::from(*tag)]), self.rest)
-            {
-                (0, [NUMERIC..=COMPRESSED, length @ ..0x80, ..]) => 2 + usize::from(*length),
-                (0, rest) => length_prefixed_size(rest)?,
-                (bytes, _) => usize::from(bytes),
-            };
+            let bytes =
+                match (self.rest.first().map_or(0, |tag| STORED_SIZE_BY_TAG[usize::from(*tag)]), self.rest) {
+                    (0, [TAG_NUMERIC..=TAG_COMPRESSED, length @ ..0x80, ..]) => 2 + usize::from(*length),
+                    (0, rest) => length_prefixed_size(rest)?,
+                    (bytes, _) => usize::from(bytes),
+                };
             self.take(bytes)?;
         }
         Ok(())
@@ -164,8 +165,10 @@ impl<'a> ValueReader<'a> {
 #[inline(never)]
 fn length_prefixed_size(stored: &[u8]) -> PgResult<usize> {
     let mut values = ValueReader::new(stored);
-    let NUMERIC..=COMPRESSED = values.byte()? else { return Err(corrupt_value_error("unknown tag")) };
-    values.length_prefixed().map(|_| stored.len() - values.rest.len())
+    let TAG_NUMERIC..=TAG_COMPRESSED = values.read_byte()? else {
+        return Err(corrupt_value_error("unknown tag"));
+    };
+    values.read_length_prefixed().map(|_| stored.len() - values.rest.len())
 }
 
 #[cfg(test)]

@@ -14,15 +14,17 @@ use crate::value::corrupt_value_error;
 
 /// The values of the sign field in PostgreSQL's binary `numeric` format, indexed by the code that represents them in
 /// the stored format.
-const SIGNS: [u16; 5] = [0x0000, 0x4000, 0xC000, 0xD000, 0xF000];
-const LONG_SCALE: u8 = 31;
-const LONG_WEIGHT: i8 = i8::MIN;
+const SIGN_FIELD_VALUES: [u16; 5] = [0x0000, 0x4000, 0xC000, 0xD000, 0xF000];
+const LONG_SCALE_MARKER: u8 = 31;
+const LONG_WEIGHT_MARKER: i8 = i8::MIN;
 
 /// Appends the stored form of a `numeric`.
 pub(super) fn encode(value: &Numeric, out: &mut Vec<u8>) -> PgResult<()> {
-    let (weight, sign, scale) = value.header();
-    let sign =
-        SIGNS.iter().position(|&known| known == sign).ok_or_else(|| corrupt_value_error("a sign"))? as u8;
+    let (weight, sign, scale) = value.binary_header();
+    let sign = SIGN_FIELD_VALUES
+        .iter()
+        .position(|&known| known == sign)
+        .ok_or_else(|| corrupt_value_error("a sign"))? as u8;
     put_header(weight, sign, scale, out);
     value.write_digits(out);
     Ok(())
@@ -30,16 +32,16 @@ pub(super) fn encode(value: &Numeric, out: &mut Vec<u8>) -> PgResult<()> {
 
 fn put_header(weight: i16, sign: u8, scale: u16, out: &mut Vec<u8>) {
     match u8::try_from(scale) {
-        Ok(scale) if scale < LONG_SCALE => out.push(scale << 3 | sign),
+        Ok(scale) if scale < LONG_SCALE_MARKER => out.push(scale << 3 | sign),
         _ => {
-            out.push(LONG_SCALE << 3 | sign);
+            out.push(LONG_SCALE_MARKER << 3 | sign);
             out.extend(scale.to_be_bytes());
         }
     }
     match i8::try_from(weight) {
-        Ok(weight) if weight != LONG_WEIGHT => out.push(weight.cast_unsigned()),
+        Ok(weight) if weight != LONG_WEIGHT_MARKER => out.push(weight.cast_unsigned()),
         _ => {
-            out.push(LONG_WEIGHT.cast_unsigned());
+            out.push(LONG_WEIGHT_MARKER.cast_unsigned());
             out.extend(weight.to_be_bytes());
         }
     }
@@ -48,44 +50,44 @@ fn put_header(weight: i16, sign: u8, scale: u16, out: &mut Vec<u8>) {
 /// Reads a stored `numeric`.
 pub(super) fn decode(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
     let mut rest = bytes;
-    let first = byte(&mut rest)?;
-    let sign = *SIGNS.get(usize::from(first & 7)).ok_or_else(|| corrupt_value_error("a sign"))?;
+    let first = read_byte(&mut rest)?;
+    let sign = *SIGN_FIELD_VALUES.get(usize::from(first & 7)).ok_or_else(|| corrupt_value_error("a sign"))?;
     let scale = match first >> 3 {
-        LONG_SCALE => word(&mut rest)?,
+        LONG_SCALE_MARKER => read_u16(&mut rest)?,
         scale => u16::from(scale),
     };
-    let weight = match byte(&mut rest)?.cast_signed() {
-        LONG_WEIGHT => word(&mut rest)?.cast_signed(),
+    let weight = match read_byte(&mut rest)?.cast_signed() {
+        LONG_WEIGHT_MARKER => read_u16(&mut rest)?.cast_signed(),
         weight => i16::from(weight),
     };
     if !rest.len().is_multiple_of(2) {
         return Err(corrupt_value_error("half a digit"));
     }
-    to.set_fields(weight, sign, scale, rest).map_err(|_| corrupt_value_error("a number"))
+    to.set_from_binary_fields(weight, sign, scale, rest).map_err(|_| corrupt_value_error("a number"))
 }
 
-fn byte(rest: &mut &[u8]) -> PgResult<u8> {
+fn read_byte(rest: &mut &[u8]) -> PgResult<u8> {
     let (&first, behind) = rest.split_first().ok_or_else(|| corrupt_value_error("it ends too early"))?;
     *rest = behind;
     Ok(first)
 }
 
-fn word(rest: &mut &[u8]) -> PgResult<u16> {
-    Ok(u16::from_be_bytes([byte(rest)?, byte(rest)?]))
+fn read_u16(rest: &mut &[u8]) -> PgResult<u16> {
+    Ok(u16::from_be_bytes([read_byte(rest)?, read_byte(rest)?]))
 }
 
 /// Decodes a stored `numeric` as an integer multiple of `10^-scale`, and that scale. Returns `None` unless it is finite
 /// and small enough for long sums to stay exact in 128 bits: at most 18 decimals, and below `10^20`.
-pub(super) fn decode_units(bytes: &[u8]) -> Option<(i128, u32)> {
+pub(super) fn decode_scaled(bytes: &[u8]) -> Option<(i128, u32)> {
     let mut rest = bytes;
-    let first = byte(&mut rest).ok()?;
-    let negative = match SIGNS.get(usize::from(first & 7))? {
+    let first = read_byte(&mut rest).ok()?;
+    let negative = match SIGN_FIELD_VALUES.get(usize::from(first & 7))? {
         0x0000 => false,
         0x4000 => true,
         _ => return None,
     };
     let scale = u32::from(first >> 3);
-    let weight = i32::from(byte(&mut rest).ok()?.cast_signed());
+    let weight = i32::from(read_byte(&mut rest).ok()?.cast_signed());
     if scale > 18 || !(-5..=4).contains(&weight) || rest.len() > 2 * 10 {
         return None;
     }
@@ -106,7 +108,7 @@ pub(super) fn decode_units(bytes: &[u8]) -> Option<(i128, u32)> {
 }
 
 /// Appends the stored form of `units * 10^-scale`, with display scale `scale`.
-pub(super) fn encode_units(units: i128, scale: u32, out: &mut Vec<u8>) {
+pub(super) fn encode_scaled(units: i128, scale: u32, out: &mut Vec<u8>) {
     // Base-10000 digits are aligned to the decimal point, so the last one may need trailing zeros.
     let (decimals, missing) = (scale.div_ceil(4), (4 - scale % 4) % 4);
     let mut digits = [0u16; 11];
@@ -146,7 +148,7 @@ mod tests {
     use super::*;
     use redoubt_functions::{PlainEnv, io, types};
 
-    fn number(text: &str) -> Numeric {
+    fn parse_numeric(text: &str) -> Numeric {
         let datum = io::input(types::NUMERIC, -1, text, &PlainEnv::default()).unwrap();
         datum.as_numeric().unwrap().clone()
     }
@@ -155,8 +157,8 @@ mod tests {
     fn decoded_units_equal_the_number() {
         let check = |text: &str, expect: Option<(i128, u32)>| {
             let mut bytes = Vec::new();
-            encode(&number(text), &mut bytes).unwrap();
-            assert_eq!(decode_units(&bytes), expect, "{text}");
+            encode(&parse_numeric(text), &mut bytes).unwrap();
+            assert_eq!(decode_scaled(&bytes), expect, "{text}");
         };
         check("0", Some((0, 0)));
         check("0.000", Some((0, 3)));
@@ -178,8 +180,8 @@ mod tests {
     fn encoded_units_match_the_stored_number() {
         let check = |units: i128, scale: u32, text: &str| {
             let (mut expect, mut got) = (Vec::new(), Vec::new());
-            encode(&number(text), &mut expect).unwrap();
-            encode_units(units, scale, &mut got);
+            encode(&parse_numeric(text), &mut expect).unwrap();
+            encode_scaled(units, scale, &mut got);
             assert_eq!(got, expect, "{units} with {scale} decimals");
         };
         check(0, 0, "0");

@@ -13,16 +13,16 @@ use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange,
 use redoubt_buffer::{MemVolume, PageVolume, RelNode};
 use redoubt_txn::Xid;
 
-const NODE: RelNode = RelNode(30_000);
+const INDEX_NODE: RelNode = RelNode(30_000);
 
-pub(crate) fn index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
+pub(crate) fn create_index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
     let (engine, volume) = Engine::in_memory().unwrap();
-    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
     (engine, volume, tree)
 }
 
 /// Returns a prefix-free key: `len` bytes, then a terminator that occurs nowhere else in it.
-fn key(number: u64, len: usize) -> Vec<u8> {
+fn make_key(number: u64, len: usize) -> Vec<u8> {
     let mut key = format!("{number:06}").into_bytes();
     key.resize(len.max(6), b'~');
     key.push(0);
@@ -33,7 +33,7 @@ pub(crate) fn tid(number: u64) -> Tid {
     Tid::new((number / 100) as u32, (number % 100) as u16 + 1)
 }
 
-pub(crate) fn entries(tree: &Arc<BTree>, range: KeyRange, direction: Direction) -> Vec<(Vec<u8>, Tid)> {
+pub(crate) fn scan_entries(tree: &Arc<BTree>, range: KeyRange, direction: Direction) -> Vec<(Vec<u8>, Tid)> {
     let mut scan = BTreeScan::new(tree.clone(), range);
     let mut found = Vec::new();
     while let Some(entry) = scan.next(direction).unwrap() {
@@ -42,11 +42,11 @@ pub(crate) fn entries(tree: &Arc<BTree>, range: KeyRange, direction: Direction) 
     found
 }
 
-fn check_against(tree: &Arc<BTree>, model: &BTreeSet<(Vec<u8>, Tid)>) {
+fn check_against_model(tree: &Arc<BTree>, model: &BTreeSet<(Vec<u8>, Tid)>) {
     let model: Vec<_> = model.iter().cloned().collect();
     assert_eq!(tree.check().unwrap(), model);
-    assert_eq!(entries(tree, KeyRange::all(), Direction::Forward), model);
-    let mut backward = entries(tree, KeyRange::all(), Direction::Backward);
+    assert_eq!(scan_entries(tree, KeyRange::all(), Direction::Forward), model);
+    let mut backward = scan_entries(tree, KeyRange::all(), Direction::Backward);
     backward.reverse();
     assert_eq!(backward, model);
 }
@@ -62,7 +62,7 @@ pub(crate) fn vacuum(
 #[test]
 fn entries_of_all_sizes_in_all_orders() {
     for (seed, max_len) in [(1u64, 8usize), (2, 40), (3, 700), (4, MAX_ENTRY_BYTES - 7)] {
-        let (engine, volume, tree) = index();
+        let (engine, volume, tree) = create_index();
         let mut dice = TestRng(seed);
         let mut model = BTreeSet::new();
         let count = if max_len > 500 { 600 } else { 4000 };
@@ -73,24 +73,24 @@ fn entries_of_all_sizes_in_all_orders() {
                 _ => dice.next_below(5000),
             };
             let len = 6 + dice.next_below(max_len as u64 - 6) as usize;
-            let entry = (key(number, len), tid(dice.next_below(100_000)));
+            let entry = (make_key(number, len), tid(dice.next_below(100_000)));
             if model.insert(entry.clone()) {
                 tree.insert(&entry.0, entry.1, b"").unwrap();
             } else {
                 assert_eq!(tree.insert(&entry.0, entry.1, b"").unwrap_err().code().as_str(), "XX002");
             }
         }
-        check_against(&tree, &model);
+        check_against_model(&tree, &model);
         assert!(tree.height() > 0);
         volume.assert_pool_matches(engine.pool());
-        let reopened = Engine::open(Arc::new(volume.crashed_at(volume.vdl())), 64, 0).unwrap();
-        check_against(&reopened.btree(NODE).unwrap(), &model);
+        let reopened = Engine::open(Arc::new(volume.simulate_crash(volume.vdl())), 64, 0).unwrap();
+        check_against_model(&reopened.btree(INDEX_NODE).unwrap(), &model);
     }
 }
 
 #[test]
 fn oversized_entries_are_rejected() {
-    let (_, _, tree) = index();
+    let (_, _, tree) = create_index();
     tree.insert(&vec![b'k'; MAX_ENTRY_BYTES - 16], tid(1), &[7; 10]).unwrap();
     let error = tree.insert(&vec![b'l'; MAX_ENTRY_BYTES - 15], tid(1), &[7; 10]).unwrap_err();
     assert_eq!(error.code().as_str(), "54000");
@@ -102,17 +102,17 @@ fn oversized_entries_are_rejected() {
 
 #[test]
 fn ranges_in_both_directions() {
-    let (_, _, tree) = index();
+    let (_, _, tree) = create_index();
     let mut model = BTreeSet::new();
     let mut dice = TestRng(77);
     for _ in 0..3000 {
-        let entry = (key(dice.next_below(400) * 2, 6), tid(dice.next_below(10_000)));
+        let entry = (make_key(dice.next_below(400) * 2, 6), tid(dice.next_below(10_000)));
         if model.insert(entry.clone()) {
             tree.insert(&entry.0, entry.1, b"").unwrap();
         }
     }
     for round in 0..500 {
-        let (a, b) = (key(dice.next_below(820), 6), key(dice.next_below(820), 6));
+        let (a, b) = (make_key(dice.next_below(820), 6), make_key(dice.next_below(820), 6));
         let bound = |kind: u64, key: &[u8]| match kind {
             0 => Bound::Unbounded,
             1 => Bound::Included(key.to_vec()),
@@ -141,7 +141,7 @@ fn ranges_in_both_directions() {
         let range =
             KeyRange::new(low_key.as_ref().map(|key| &key[..]), high_key.as_ref().map(|key| &key[..]));
         let mut expect: Vec<_> = model.iter().filter(|(key, _)| within(key)).cloned().collect();
-        assert_eq!(entries(&tree, range.clone(), Direction::Forward), expect, "{range:?}");
+        assert_eq!(scan_entries(&tree, range.clone(), Direction::Forward), expect, "{range:?}");
         // Step back and forth, past both ends.
         let mut scan = BTreeScan::new(tree.clone(), range.clone());
         let mut at = -1i64;
@@ -167,17 +167,17 @@ fn ranges_in_both_directions() {
             }
         }
         expect.reverse();
-        assert_eq!(entries(&tree, range, Direction::Backward), expect);
+        assert_eq!(scan_entries(&tree, range, Direction::Backward), expect);
     }
 }
 
 #[test]
 fn restore_returns_to_the_marked_position() {
-    let (_, _, tree) = index();
+    let (_, _, tree) = create_index();
     for n in 0..1000 {
-        tree.insert(&key(n, 6), tid(n), b"p").unwrap();
+        tree.insert(&make_key(n, 6), tid(n), b"p").unwrap();
     }
-    let mut scan = BTreeScan::new(tree, KeyRange::new(Bound::Included(&key(100, 6)), Bound::Unbounded));
+    let mut scan = BTreeScan::new(tree, KeyRange::new(Bound::Included(&make_key(100, 6)), Bound::Unbounded));
     let next = |scan: &mut BTreeScan| scan.next(Direction::Forward).unwrap().map(|entry| entry.tid);
     assert_eq!(next(&mut scan), Some(tid(100)));
     let mark = scan.mark();
@@ -194,35 +194,35 @@ fn bulk_built_trees_behave_like_incrementally_built_ones() {
         [(0u64, 8usize, None), (1, 8, None), (20_000, 8, None), (3000, 600, Some(50)), (300, 2690, Some(100))]
     {
         let (engine, volume) = Engine::in_memory().unwrap();
-        let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+        let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
         let mut dice = TestRng(count + 5);
         let mut model = BTreeSet::new();
         for n in 0..count {
-            model.insert((key(n / 3, 6 + dice.next_below(max_len as u64 - 6) as usize), tid(n)));
+            model.insert((make_key(n / 3, 6 + dice.next_below(max_len as u64 - 6) as usize), tid(n)));
         }
         let mut builder = BulkBuilder::new(tree.clone(), fillfactor).unwrap();
         for (key, tid) in &model {
             builder.add(key, *tid, b"").unwrap();
         }
         builder.finish().unwrap();
-        check_against(&tree, &model);
+        check_against_model(&tree, &model);
         for n in 0..500 {
-            let entry = (key(dice.next_below(count + 10), 9), tid(1_000_000 + n));
+            let entry = (make_key(dice.next_below(count + 10), 9), tid(1_000_000 + n));
             tree.insert(&entry.0, entry.1, b"").unwrap();
             model.insert(entry);
         }
-        check_against(&tree, &model);
+        check_against_model(&tree, &model);
         volume.assert_pool_matches(engine.pool());
     }
 }
 
 #[test]
 fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
-    let (engine, volume, tree) = index();
+    let (engine, volume, tree) = create_index();
     let mut model = BTreeSet::new();
     for n in 0..20_000 {
-        tree.insert(&key(n, 20), tid(n), b"").unwrap();
-        model.insert((key(n, 20), tid(n)));
+        tree.insert(&make_key(n, 20), tid(n), b"").unwrap();
+        model.insert((make_key(n, 20), tid(n)));
     }
     let blocks = tree.nblocks();
     let holder = begin(&engine);
@@ -241,7 +241,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
         (before - model.len() as u64, model.len() as u64)
     );
     assert!(stats.pages_deleted > 50, "{stats:?}");
-    check_against(&tree, &model);
+    check_against_model(&tree, &model);
     consume();
     assert_eq!(vacuum(&engine, &tree, |_| false).pages_free, 0, "somebody may be on his way to them");
     drop(held);
@@ -250,21 +250,21 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
     let freed = vacuum(&engine, &tree, |_| false).pages_free;
     assert_eq!(freed, stats.pages_deleted);
     for n in 20_000..30_000 {
-        tree.insert(&key(n, 20), tid(n), b"").unwrap();
-        model.insert((key(n, 20), tid(n)));
+        tree.insert(&make_key(n, 20), tid(n), b"").unwrap();
+        model.insert((make_key(n, 20), tid(n)));
     }
-    check_against(&tree, &model);
+    check_against_model(&tree, &model);
     assert!(tree.nblocks() <= blocks + 2, "{} after {blocks}", tree.nblocks());
     volume.assert_pool_matches(engine.pool());
     let all_gone = vacuum(&engine, &tree, |_| true);
     assert_eq!(all_gone.entries_left, 0);
-    check_against(&tree, &BTreeSet::new());
+    check_against_model(&tree, &BTreeSet::new());
 }
 
 #[test]
 fn threads_insert_remove_and_scan() {
     const THREADS: u64 = 4;
-    let (engine, volume, tree) = index();
+    let (engine, volume, tree) = create_index();
     // Entries that are known to be present, which every scan must find.
     let sure: Mutex<BTreeSet<(Vec<u8>, Tid)>> = Mutex::default();
     let dead: Mutex<BTreeSet<Tid>> = Mutex::default();
@@ -284,7 +284,7 @@ fn threads_insert_remove_and_scan() {
                             _ => dice.next_below(10_000),
                         };
                         let len = if thread == 3 { 300 } else { 6 };
-                        let entry = (key(number, len), tid(n * THREADS + thread));
+                        let entry = (make_key(number, len), tid(n * THREADS + thread));
                         // A running transaction prevents the blocks on its search path from being reused.
                         let txn = begin(engine);
                         txn.xid().unwrap();
@@ -320,14 +320,14 @@ fn threads_insert_remove_and_scan() {
                 while running.load(Ordering::SeqCst) {
                     let snapshot = holder.statement_snapshot().unwrap();
                     let before = sure.lock().clone();
-                    let low = key(dice.next_below(10_000), 6);
+                    let low = make_key(dice.next_below(10_000), 6);
                     let range = KeyRange::new(Bound::Included(&low), Bound::Unbounded);
                     let (direction, reverse) = if dice.next_below(2) == 0 {
                         (Direction::Forward, false)
                     } else {
                         (Direction::Backward, true)
                     };
-                    let mut found = entries(tree, range, direction);
+                    let mut found = scan_entries(tree, range, direction);
                     if reverse {
                         found.reverse();
                     }
@@ -348,19 +348,19 @@ fn threads_insert_remove_and_scan() {
     let gone = std::mem::take(&mut *dead.lock());
     vacuum(&engine, &tree, |tid| gone.contains(&tid));
     let model = sure.into_inner();
-    check_against(&tree, &model);
+    check_against_model(&tree, &model);
     volume.assert_pool_matches(engine.pool());
 }
 
 #[test]
 fn a_crash_anywhere_leaves_a_valid_tree() {
-    let (engine, volume, tree) = index();
+    let (engine, volume, tree) = create_index();
     let mut dice = TestRng(4242);
     // Each inserted entry, with the end of the log at that time.
     let mut history: Vec<(u64, Vec<u8>, Tid)> = Vec::new();
     let start = volume.last_lsn();
     for n in 0..1500 {
-        let entry = (key(dice.next_below(2000), 60), tid(n));
+        let entry = (make_key(dice.next_below(2000), 60), tid(n));
         tree.insert(&entry.0, entry.1, b"").unwrap();
         history.push((volume.last_lsn().get(), entry.0, entry.1));
     }
@@ -368,8 +368,8 @@ fn a_crash_anywhere_leaves_a_valid_tree() {
     let is_dead = |tid: Tid| tid.block < 12;
     vacuum(&engine, &tree, is_dead);
     for cpl in volume.cpls().into_iter().filter(|&cpl| cpl >= start).step_by(7) {
-        let crashed = Engine::open(Arc::new(volume.crashed_at(cpl)), 64, 0).unwrap();
-        let tree = crashed.btree(NODE).unwrap();
+        let crashed = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
+        let tree = crashed.btree(INDEX_NODE).unwrap();
         let found: BTreeSet<_> = tree.check().unwrap().into_iter().collect();
         for (lsn, key, tid) in &history {
             let entry = (key.clone(), *tid);
@@ -382,10 +382,10 @@ fn a_crash_anywhere_leaves_a_valid_tree() {
         // Later insertions finish any incomplete splits that they encounter.
         let mut model = found;
         for n in 0..60 {
-            let entry = (key(dice.next_below(2000), 60), tid(500_000 + n));
+            let entry = (make_key(dice.next_below(2000), 60), tid(500_000 + n));
             tree.insert(&entry.0, entry.1, b"").unwrap();
             model.insert(entry);
         }
-        check_against(&tree, &model);
+        check_against_model(&tree, &model);
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that index entries of dead rows are removed without vacuum, and that those of live rows never are.
 
-use crate::common::{KEY_UPDATE, begin, fetch_via_index, insert, row, table};
+use crate::common::{KEY_UPDATE, begin, create_table, fetch_via_index, form_row, insert};
 use redoubt_access::{
     AccessMethod, BTree, BTreeScan, Direction, Engine, Heap, IndexInsertResult, KeyRange, Tid,
     UniqueCheckMode, VacuumOptions, VacuumStats,
@@ -18,7 +18,7 @@ struct IndexedTable {
 
 impl IndexedTable {
     fn new() -> Self {
-        let (engine, _, heap) = table();
+        let (engine, _, heap) = create_table();
         Self { tree: engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap(), engine, heap }
     }
 
@@ -36,7 +36,7 @@ impl IndexedTable {
         tid
     }
 
-    fn add(&self, ids: Range<i64>) -> Vec<Tid> {
+    fn insert_rows(&self, ids: Range<i64>) -> Vec<Tid> {
         self.run_and_commit(|txn| {
             ids.map(|id| self.insert_index_entry(txn, id, insert(&self.heap, txn, id, id))).collect()
         })
@@ -46,8 +46,10 @@ impl IndexedTable {
     fn update(&self, rows: &mut [Tid], first: i64) {
         self.run_and_commit(|txn| {
             for (id, tid) in (first..).zip(rows) {
-                let updated =
-                    self.heap.update(txn, *tid, &mut row(id, id, ""), KEY_UPDATE, LockWait::Block).unwrap();
+                let updated = self
+                    .heap
+                    .update(txn, *tid, &mut form_row(id, id, ""), KEY_UPDATE, LockWait::Block)
+                    .unwrap();
                 *tid = self.insert_index_entry(txn, id, updated.tid);
             }
         });
@@ -71,7 +73,7 @@ impl IndexedTable {
         BTreeScan::new(self.tree.clone(), KeyRange::all())
     }
 
-    fn count(&self, scan: &mut BTreeScan, snapshot: &Snapshot, direction: Direction) -> usize {
+    fn count_visible_rows(&self, scan: &mut BTreeScan, snapshot: &Snapshot, direction: Direction) -> usize {
         let mut count = 0;
         while let Some(entry) = scan.next(direction).unwrap() {
             match fetch_via_index(&self.heap, entry.tid, snapshot) {
@@ -79,14 +81,16 @@ impl IndexedTable {
                     assert_eq!(entry.key, id.to_be_bytes());
                     count += 1;
                 }
-                None => scan.report_missing_row(&self.heap).unwrap(),
+                None => scan.report_invisible_row(&self.heap).unwrap(),
             }
         }
         count
     }
 
-    fn count_now(&self, direction: Direction) -> usize {
-        self.run_and_commit(|txn| self.count(&mut self.scan(), &txn.statement_snapshot().unwrap(), direction))
+    fn count_with_new_snapshot(&self, direction: Direction) -> usize {
+        self.run_and_commit(|txn| {
+            self.count_visible_rows(&mut self.scan(), &txn.statement_snapshot().unwrap(), direction)
+        })
     }
 }
 
@@ -94,7 +98,7 @@ impl IndexedTable {
 fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
     let t = IndexedTable::new();
     t.tree.set_deduplication(false);
-    let mut rows = t.add(0..1000);
+    let mut rows = t.insert_rows(0..1000);
     (0..2).for_each(|_| t.update(&mut rows, 0));
     let blocks = t.tree.nblocks();
     (0..12).for_each(|_| t.update(&mut rows, 0));
@@ -103,7 +107,10 @@ fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
     let old = reader.statement_snapshot().unwrap();
     (0..4).for_each(|_| t.update(&mut rows, 0));
     assert_eq!(
-        (t.count_now(Direction::Forward), t.count(&mut t.scan(), &old, Direction::Forward)),
+        (
+            t.count_with_new_snapshot(Direction::Forward),
+            t.count_visible_rows(&mut t.scan(), &old, Direction::Forward)
+        ),
         (1000, 1000)
     );
 }
@@ -111,10 +118,10 @@ fn updates_do_not_grow_an_index_unless_a_snapshot_needs_the_versions() {
 #[test]
 fn scans_remove_scattered_entries_and_emptied_leaves() {
     let t = IndexedTable::new();
-    let rows = t.add(0..5000);
+    let rows = t.insert_rows(0..5000);
     t.delete(&rows[..4500]);
     t.delete(&Vec::from_iter(rows[4500..].iter().copied().step_by(2)));
-    (0..5).for_each(|_| assert_eq!(t.count_now(Direction::Forward), 250));
+    (0..5).for_each(|_| assert_eq!(t.count_with_new_snapshot(Direction::Forward), 250));
     assert!(t.tree.check().unwrap().len() < 250 + 24);
     let mut scan = t.scan();
     assert!(scan.advance(Direction::Forward).unwrap());
@@ -124,7 +131,7 @@ fn scans_remove_scattered_entries_and_emptied_leaves() {
 #[test]
 fn a_scan_from_before_a_vacuum_removes_nothing() {
     let t = IndexedTable::new();
-    let rows = t.add(0..40);
+    let rows = t.insert_rows(0..40);
     t.delete(&rows);
     let (reader, mut scan) = (begin(&t.engine), t.scan());
     let snapshot = reader.statement_snapshot().unwrap();
@@ -132,7 +139,7 @@ fn a_scan_from_before_a_vacuum_removes_nothing() {
     t.vacuum(None);
     // Recreate the state of the leaf when new rows reuse the TIDs just after the scan has found them unused.
     (0_i64..).zip(&rows).for_each(|(id, tid)| t.tree.insert(&id.to_be_bytes(), *tid, b"").unwrap());
-    t.count(&mut scan, &snapshot, Direction::Forward);
+    t.count_visible_rows(&mut scan, &snapshot, Direction::Forward);
     assert_eq!(t.tree.check().unwrap().len(), 40);
 }
 
@@ -140,21 +147,23 @@ fn a_scan_from_before_a_vacuum_removes_nothing() {
 fn queues_stay_complete_during_concurrent_scans_and_vacuum() {
     let t = &IndexedTable::new();
     let queues = [(0, 0), (1 << 20, 400), (2 << 20, 150)]
-        .map(|(first, step)| (first, step, t.add(first..first + 400)));
+        .map(|(first, step)| (first, step, t.insert_rows(first..first + 400)));
     std::thread::scope(|scope| {
         let workers = queues.map(|(first, step, mut rows)| {
             scope.spawn(move || {
                 for round in 1..30 {
                     t.update(&mut rows, first - round * step);
                     assert_eq!(
-                        t.count_now([Direction::Forward, Direction::Backward][round as usize % 2]),
+                        t.count_with_new_snapshot(
+                            [Direction::Forward, Direction::Backward][round as usize % 2]
+                        ),
                         1200
                     );
                 }
             })
         });
         while !workers.iter().all(|worker| worker.is_finished()) {
-            (0..5).for_each(|_| assert_eq!(t.count_now(Direction::Forward), 1200));
+            (0..5).for_each(|_| assert_eq!(t.count_with_new_snapshot(Direction::Forward), 1200));
             t.vacuum(None);
         }
     });
@@ -165,7 +174,7 @@ fn queues_stay_complete_during_concurrent_scans_and_vacuum() {
 #[test]
 fn vacuum_bypasses_indexes_for_few_dead_rows() {
     let t = IndexedTable::new();
-    let rows = t.add(0..22_000);
+    let rows = t.insert_rows(0..22_000);
     t.delete(&rows[..1]);
     assert_eq!(t.vacuum(None).index_passes, 0);
     assert!(!t.heap.is_all_visible(0).unwrap());

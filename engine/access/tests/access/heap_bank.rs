@@ -7,19 +7,20 @@ use std::thread;
 use std::time::Duration;
 
 use crate::common::{
-    HOT, KEY_UPDATE, NODE, TABLE, TestRng, begin, fetch_via_index, read, row, scan_all, table,
+    HEAP_NODE, HOT_UPDATE, KEY_UPDATE, TABLE_ID, TestRng, begin, create_table, fetch_via_index, form_row,
+    read_id_and_amount, scan_all,
 };
 use redoubt_access::{Engine, FetchBuf, Heap, InsertOptions, Tid, TmResult};
 use redoubt_error::PgResult;
 use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot, Txn};
 
-const ACCOUNTS: usize = 40;
+const ACCOUNT_COUNT: usize = 40;
 const INITIAL_BALANCE: i64 = 1000;
 
 struct Bank {
     engine: Arc<Engine>,
     heap: Arc<Heap>,
-    roots: Vec<Tid>,
+    root_tids: Vec<Tid>,
 }
 
 enum Outcome {
@@ -34,15 +35,15 @@ impl Bank {
         txn: &Txn,
         snapshot: &Snapshot,
         account: usize,
-        sum: i64,
-        long: bool,
+        delta: i64,
+        with_long_note: bool,
     ) -> PgResult<Outcome> {
         let mut buf = FetchBuf::default();
-        let at = self.heap.fetch_from_index(self.roots[account], snapshot, &mut buf)?;
+        let at = self.heap.fetch_from_index(self.root_tids[account], snapshot, &mut buf)?;
         let Some(tid) = at else { return Ok(Outcome::Conflict) };
         let locked = self.heap.lock_latest(txn, tid, RowLockMode::NoKeyUpdate, LockWait::Block, &mut buf)?;
         assert_eq!(locked.result, TmResult::Ok, "nobody deletes accounts");
-        self.write(txn, locked.tid, read(buf.tuple()), sum, long)
+        self.update_balance(txn, locked.tid, read_id_and_amount(buf.tuple()), delta, with_long_note)
     }
 
     /// Adds to a balance under REPEATABLE READ: fails if another transaction has updated the row.
@@ -51,46 +52,52 @@ impl Bank {
         txn: &Txn,
         snapshot: &Snapshot,
         account: usize,
-        sum: i64,
-        long: bool,
+        delta: i64,
+        with_long_note: bool,
     ) -> PgResult<Outcome> {
         let mut buf = FetchBuf::default();
-        let at = self.heap.fetch_from_index(self.roots[account], snapshot, &mut buf)?;
+        let at = self.heap.fetch_from_index(self.root_tids[account], snapshot, &mut buf)?;
         let Some(tid) = at else { return Ok(Outcome::Conflict) };
-        self.write(txn, tid, read(buf.tuple()), sum, long)
+        self.update_balance(txn, tid, read_id_and_amount(buf.tuple()), delta, with_long_note)
     }
 
-    fn write(
+    fn update_balance(
         &self,
         txn: &Txn,
         tid: Tid,
         (id, amount): (i64, i64),
-        sum: i64,
-        long: bool,
+        delta: i64,
+        with_long_note: bool,
     ) -> PgResult<Outcome> {
-        let note = if long { "n".repeat(120) } else { String::new() };
-        let updated = self.heap.update(txn, tid, &mut row(id, amount + sum, &note), HOT, LockWait::Block)?;
+        let note = if with_long_note { "n".repeat(120) } else { String::new() };
+        let updated = self.heap.update(
+            txn,
+            tid,
+            &mut form_row(id, amount + delta, &note),
+            HOT_UPDATE,
+            LockWait::Block,
+        )?;
         match updated.result {
             // A version on another page would need a new index entry. This test has no indexes, so the chain must stay
             // on one page to be found from its root.
-            TmResult::Ok if updated.hot => Ok(Outcome::Done),
+            TmResult::Ok if updated.is_hot => Ok(Outcome::Done),
             TmResult::Ok | TmResult::Updated { .. } => Ok(Outcome::Conflict),
             other => panic!("{other:?}"),
         }
     }
 
-    fn transfer(&self, txn: &Txn, dice: &mut TestRng) -> PgResult<Outcome> {
+    fn transfer(&self, txn: &Txn, rng: &mut TestRng) -> PgResult<Outcome> {
         let isolated = txn.isolation() == Isolation::RepeatableRead;
         let (from, to) =
-            (dice.next_below(ACCOUNTS as u64) as usize, dice.next_below(ACCOUNTS as u64) as usize);
-        let sum = dice.next_below(50) as i64;
+            (rng.next_below(ACCOUNT_COUNT as u64) as usize, rng.next_below(ACCOUNT_COUNT as u64) as usize);
+        let sum = rng.next_below(50) as i64;
         for (account, sum) in [(from, -sum), (to, sum)] {
-            let savepoint = dice.next_below(4) == 0;
+            let savepoint = rng.next_below(4) == 0;
             if savepoint {
                 txn.begin_sub()?;
             }
             let snapshot = txn.statement_snapshot()?;
-            let long = dice.next_below(3) == 0;
+            let long = rng.next_below(3) == 0;
             let outcome = if isolated {
                 self.add_repeatable_read(txn, &snapshot, account, sum, long)?
             } else {
@@ -107,15 +114,15 @@ impl Bank {
         Ok(Outcome::Done)
     }
 
-    fn check(&self, snapshot: &Snapshot) {
+    fn check_balances(&self, snapshot: &Snapshot) {
         let mut scanned: Vec<i64> =
             scan_all(&self.heap, snapshot.clone()).iter().map(|&(_, id, _)| id).collect();
         let total: i64 = scan_all(&self.heap, snapshot.clone()).iter().map(|&(_, _, amount)| amount).sum();
         scanned.sort_unstable();
-        assert_eq!(scanned, (0..ACCOUNTS as i64).collect::<Vec<_>>(), "{snapshot:?}");
-        assert_eq!(total, INITIAL_BALANCE * ACCOUNTS as i64, "{snapshot:?}");
+        assert_eq!(scanned, (0..ACCOUNT_COUNT as i64).collect::<Vec<_>>(), "{snapshot:?}");
+        assert_eq!(total, INITIAL_BALANCE * ACCOUNT_COUNT as i64, "{snapshot:?}");
         let by_chain: i64 = self
-            .roots
+            .root_tids
             .iter()
             .map(|&root| fetch_via_index(&self.heap, root, snapshot).expect("each account is there").1)
             .sum();
@@ -125,16 +132,16 @@ impl Bank {
 
 #[test]
 fn the_total_never_changes() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     // Leave the pages mostly empty, so that the versions retained for open snapshots fit.
     let sparse = InsertOptions { toast: None, fillfactor: 10, append_only: false };
     let new = |id: usize| {
-        heap.insert(&txn, &mut row(id as i64, INITIAL_BALANCE, &"n".repeat(120)), sparse).unwrap()
+        heap.insert(&txn, &mut form_row(id as i64, INITIAL_BALANCE, &"n".repeat(120)), sparse).unwrap()
     };
-    let roots = (0..ACCOUNTS).map(new).collect();
+    let root_tids = (0..ACCOUNT_COUNT).map(new).collect();
     let opened = txn.commit().unwrap();
-    let bank = Bank { engine: engine.clone(), heap, roots };
+    let bank = Bank { engine: engine.clone(), heap, root_tids };
     let (running, done, lost) = (AtomicBool::new(true), AtomicU64::new(0), AtomicU64::new(0));
     thread::scope(|scope| {
         let workers: Vec<_> = (1..=4u64)
@@ -175,10 +182,10 @@ fn the_total_never_changes() {
                 let mut dice = TestRng(seed as u64 + 99);
                 while running.load(Ordering::SeqCst) {
                     let snapshot = txn.statement_snapshot().unwrap();
-                    bank.check(&snapshot);
+                    bank.check_balances(&snapshot);
                     old.push(snapshot);
                     // Old snapshots must stay correct too.
-                    bank.check(&old[dice.next_below(old.len() as u64) as usize]);
+                    bank.check_balances(&old[dice.next_below(old.len() as u64) as usize]);
                     if old.len() > 4 {
                         old.swap_remove(dice.next_below(5) as usize);
                     }
@@ -193,23 +200,25 @@ fn the_total_never_changes() {
     // meaningful.
     assert!(done.into_inner() > 100, "{lost:?} lost");
     volume.assert_pool_matches(engine.pool());
-    assert!(engine.locks().list().is_empty() && engine.txns().row_locks().is_empty());
+    assert!(engine.locks().list_locks().is_empty() && engine.txns().row_locks().is_empty());
 
     let cpls = volume.cpls();
     let after = cpls.partition_point(|&cpl| cpl < opened);
     for &cpl in cpls[after..].iter().step_by(307).chain(cpls.last()) {
-        let engine = Engine::open(Arc::new(volume.crashed_at(cpl)), 64, 0).unwrap();
-        let heap = engine.heap(NODE, TABLE).unwrap();
-        let bank = Bank { engine: engine.clone(), heap, roots: bank.roots.clone() };
-        bank.check(&begin(&engine).statement_snapshot().unwrap());
+        let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
+        let heap = engine.heap(HEAP_NODE, TABLE_ID).unwrap();
+        let bank = Bank { engine: engine.clone(), heap, root_tids: bank.root_tids.clone() };
+        bank.check_balances(&begin(&engine).statement_snapshot().unwrap());
         // No transaction from before the crash may block an update.
         let txn = begin(&engine);
         let snapshot = txn.statement_snapshot().unwrap();
-        for &root in &bank.roots {
+        for &root in &bank.root_tids {
             let (tid, amount) = fetch_via_index(&bank.heap, root, &snapshot).unwrap();
             let id = scan_all(&bank.heap, snapshot.clone()).iter().find(|row| row.0 == tid).unwrap().1;
-            let changed =
-                bank.heap.update(&txn, tid, &mut row(id, amount, ""), KEY_UPDATE, LockWait::NoWait).unwrap();
+            let changed = bank
+                .heap
+                .update(&txn, tid, &mut form_row(id, amount, ""), KEY_UPDATE, LockWait::NoWait)
+                .unwrap();
             assert_eq!(changed.result, TmResult::Ok);
         }
         txn.commit().unwrap();

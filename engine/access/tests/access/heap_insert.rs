@@ -10,21 +10,21 @@ use redoubt_buffer::{MemVolume, PageVolume, RelNode};
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};
 use redoubt_txn::{Isolation, Snapshot, Txn, Xid};
 
-const TABLE: TableId = TableId { database: 5, relation: 16_384 };
+const TABLE_ID: TableId = TableId { database: 5, relation: 16_384 };
 
-fn desc() -> TupleDesc {
+fn tuple_desc() -> TupleDesc {
     TupleDesc::new(vec![Attribute::new("id", types::INT8), Attribute::new("name", types::TEXT)])
 }
 
-fn row(id: i64, name: &str) -> Vec<u8> {
+fn form_row(id: i64, name: &str) -> Vec<u8> {
     let mut out = Vec::new();
-    form_tuple(&desc(), &[Datum::Int8(id), Datum::text(name)], &mut out).unwrap();
+    form_tuple(&tuple_desc(), &[Datum::Int8(id), Datum::text(name)], &mut out).unwrap();
     out
 }
 
-fn id(tuple: TupleRef<'_>) -> i64 {
+fn read_id(tuple: TupleRef<'_>) -> i64 {
     let mut values = Vec::new();
-    deform(tuple, &desc(), 1, &mut values).unwrap();
+    deform(tuple, &tuple_desc(), 1, &mut values).unwrap();
     values[0].as_int8().unwrap()
 }
 
@@ -36,26 +36,26 @@ fn scan_ids(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<i64> {
     let mut scan = HeapScan::new(heap.clone(), snapshot);
     let mut ids = Vec::new();
     while let Some((_, tuple)) = scan.next(Direction::Forward).unwrap() {
-        ids.push(id(tuple));
+        ids.push(read_id(tuple));
     }
     ids
 }
 
-fn table() -> (Arc<Engine>, MemVolume, Arc<Heap>) {
+fn create_table() -> (Arc<Engine>, MemVolume, Arc<Heap>) {
     let (engine, volume) = Engine::in_memory().unwrap();
-    let heap = engine.create_heap(RelNode(20_000), TABLE, Xid::INVALID).unwrap();
+    let heap = engine.create_heap(RelNode(20_000), TABLE_ID, Xid::INVALID).unwrap();
     (engine, volume, heap)
 }
 
 #[test]
 fn rows_come_back_in_the_order_they_went_in() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let mut tids = Vec::new();
     for n in 0..1000 {
-        tids.push(heap.insert(&txn, &mut row(n, &"x".repeat(50)), InsertOptions::default()).unwrap());
+        tids.push(heap.insert(&txn, &mut form_row(n, &"x".repeat(50)), InsertOptions::default()).unwrap());
     }
-    let mut rows: Vec<_> = (1000..5000).map(|n| row(n, &"y".repeat(50))).collect();
+    let mut rows: Vec<_> = (1000..5000).map(|n| form_row(n, &"y".repeat(50))).collect();
     heap.multi_insert(&txn, &mut rows, InsertOptions::default(), &mut tids).unwrap();
     assert!(tids.is_sorted() && tids[0] == Tid::new(0, 1));
     assert!(scan_ids(&heap, txn.statement_snapshot().unwrap()).is_empty(), "a command does not see itself");
@@ -69,7 +69,7 @@ fn rows_come_back_in_the_order_they_went_in() {
     let mut buf = FetchBuf::default();
     for (n, &tid) in tids.iter().enumerate() {
         assert!(heap.fetch(tid, &snapshot, &mut buf).unwrap());
-        assert_eq!(id(buf.tuple()), n as i64);
+        assert_eq!(read_id(buf.tuple()), n as i64);
         assert_eq!(heap.fetch_from_index(tid, &snapshot, &mut buf).unwrap(), Some(tid));
     }
     for nowhere in [Tid::INVALID, Tid::new(0, 999), Tid::new(9999, 1)] {
@@ -81,15 +81,15 @@ fn rows_come_back_in_the_order_they_went_in() {
 
 #[test]
 fn a_scan_can_reverse_direction_anywhere() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     for n in 0..500 {
-        heap.insert(&txn, &mut row(n, &"z".repeat(100)), InsertOptions::default()).unwrap();
+        heap.insert(&txn, &mut form_row(n, &"z".repeat(100)), InsertOptions::default()).unwrap();
     }
     txn.advance_command().unwrap();
     let mut scan = HeapScan::new(heap, txn.statement_snapshot().unwrap()).with_bulk_read();
     let mut at = -1i64;
-    let mut next = |direction| scan.next(direction).unwrap().map(|(_, tuple)| id(tuple));
+    let mut next = |direction| scan.next(direction).unwrap().map(|(_, tuple)| read_id(tuple));
     // Take steps of varying length, past both ends.
     for step in [3i64, -2, 200, -150, 600, -1, -700, 5, 1000, -3, 2] {
         for _ in 0..step.abs() {
@@ -103,11 +103,11 @@ fn a_scan_can_reverse_direction_anywhere() {
 
 #[test]
 fn fill_factor_and_size_limits() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let half = InsertOptions { toast: None, fillfactor: 50, append_only: false };
     for n in 0..100 {
-        heap.insert(&txn, &mut row(n, &"f".repeat(200)), half).unwrap();
+        heap.insert(&txn, &mut form_row(n, &"f".repeat(200)), half).unwrap();
     }
     assert!((5..=7).contains(&heap.nblocks()), "{}", heap.nblocks());
     // Many values, each no longer than a TOAST pointer.
@@ -121,7 +121,7 @@ fn fill_factor_and_size_limits() {
 
 #[test]
 fn threads_insert_and_a_crash_keeps_what_was_committed() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let committed = parking_lot::Mutex::new(Vec::new());
     thread::scope(|scope| {
         for thread in 0..4 {
@@ -135,7 +135,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
                     for &id in &ids {
                         heap.insert(
                             &txn,
-                            &mut row(id, &"t".repeat(id as usize % 200)),
+                            &mut form_row(id, &"t".repeat(id as usize % 200)),
                             InsertOptions::default(),
                         )
                         .unwrap();
@@ -154,8 +154,8 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
     let committed = committed.into_inner();
     let cpls = volume.cpls();
     for &cpl in cpls[10..].iter().step_by(211).chain(cpls.last()) {
-        let engine = Engine::open(Arc::new(volume.crashed_at(cpl)), 256, 0).unwrap();
-        let heap = engine.heap(RelNode(20_000), TABLE).unwrap();
+        let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 256, 0).unwrap();
+        let heap = engine.heap(RelNode(20_000), TABLE_ID).unwrap();
         let mut found = scan_ids(&heap, begin(&engine).statement_snapshot().unwrap());
         found.sort_unstable();
         let mut expect: Vec<i64> =
@@ -164,7 +164,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
         assert_eq!(found, expect, "after a crash at {cpl}");
         // The table is still writable after the crash.
         let txn = begin(&engine);
-        heap.insert(&txn, &mut row(1, "after"), InsertOptions::default()).unwrap();
+        heap.insert(&txn, &mut form_row(1, "after"), InsertOptions::default()).unwrap();
         txn.commit().unwrap();
     }
     assert!(volume.vdl() == volume.last_lsn());
@@ -172,9 +172,9 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
 
 #[test]
 fn a_table_is_removed_when_its_creating_transaction_aborts() {
-    let (engine, _, _) = table();
+    let (engine, _, _) = create_table();
     let txn = begin(&engine);
-    let other = TableId { relation: 16_385, ..TABLE };
+    let other = TableId { relation: 16_385, ..TABLE_ID };
     engine.create_heap(RelNode(20_001), other, txn.xid().unwrap()).unwrap();
     txn.abort();
     assert_eq!(engine.sweep_storage().unwrap(), 1);

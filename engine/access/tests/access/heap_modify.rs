@@ -2,18 +2,20 @@
 
 use std::thread;
 
-use crate::common::{HOT, KEY_UPDATE, begin, fetch_via_index, insert, row, scan_all, table};
+use crate::common::{
+    HOT_UPDATE, KEY_UPDATE, begin, create_table, fetch_via_index, form_row, insert, scan_all,
+};
 use redoubt_access::{FetchBuf, Heap, HeapUpdateResult, Tid, TmResult};
 use redoubt_buffer::PageVolume;
 use redoubt_txn::{LockWait, RowLockMode, Txn};
 
 fn update(heap: &Heap, txn: &Txn, tid: Tid, amount: i64) -> HeapUpdateResult {
-    heap.update(txn, tid, &mut row(1, amount, ""), HOT, LockWait::NoWait).unwrap()
+    heap.update(txn, tid, &mut form_row(1, amount, ""), HOT_UPDATE, LockWait::NoWait).unwrap()
 }
 
 #[test]
 fn an_update_makes_a_chain_that_index_entries_find() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let root = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
@@ -23,7 +25,7 @@ fn an_update_makes_a_chain_that_index_entries_find() {
     for amount in 1..=3 {
         let txn = begin(&engine);
         let updated = update(&heap, &txn, tid, amount);
-        assert_eq!((updated.result, updated.hot), (TmResult::Ok, true));
+        assert_eq!((updated.result, updated.is_hot), (TmResult::Ok, true));
         assert_eq!(update(&heap, &txn, tid, 9).result, TmResult::SelfModified { cmax: txn.command() });
         txn.commit().unwrap();
         let gone = begin(&engine);
@@ -49,7 +51,7 @@ fn an_update_makes_a_chain_that_index_entries_find() {
 
 #[test]
 fn deletion_by_command_and_by_transaction() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
     assert_eq!(heap.delete(&txn, tid, LockWait::NoWait).unwrap(), TmResult::Invisible, "by the same command");
@@ -78,7 +80,7 @@ fn deletion_by_command_and_by_transaction() {
 
 #[test]
 fn an_aborted_subtransaction_leaves_rows_unchanged() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 10);
     txn.advance_command().unwrap();
@@ -98,15 +100,16 @@ fn an_aborted_subtransaction_leaves_rows_unchanged() {
 
 #[test]
 fn rows_that_do_not_fit_move() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tids: Vec<Tid> = (0..40).map(|id| insert(&heap, &txn, id, 0)).collect();
     txn.commit().unwrap();
     let txn = begin(&engine);
     for (id, &tid) in tids.iter().enumerate() {
         let long = "m".repeat(1500);
-        let moved = heap.update(&txn, tid, &mut row(id as i64, 1, &long), HOT, LockWait::NoWait).unwrap();
-        assert_eq!((moved.result, moved.hot), (TmResult::Ok, moved.tid.block == 0));
+        let moved =
+            heap.update(&txn, tid, &mut form_row(id as i64, 1, &long), HOT_UPDATE, LockWait::NoWait).unwrap();
+        assert_eq!((moved.result, moved.is_hot), (TmResult::Ok, moved.tid.block == 0));
     }
     txn.commit().unwrap();
     assert!(heap.nblocks() >= 8);
@@ -119,7 +122,7 @@ fn rows_that_do_not_fit_move() {
 
 #[test]
 fn an_often_updated_row_stays_on_its_page() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let root = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
@@ -127,7 +130,7 @@ fn an_often_updated_row_stays_on_its_page() {
     for amount in 1..5000 {
         let txn = begin(&engine);
         let updated = update(&heap, &txn, tid, amount);
-        assert!(updated.hot && updated.tid.block == 0, "update {amount}");
+        assert!(updated.is_hot && updated.tid.block == 0, "update {amount}");
         tid = updated.tid;
         if amount % 3 == 0 {
             txn.commit().unwrap();
@@ -145,7 +148,7 @@ fn an_often_updated_row_stays_on_its_page() {
 
 #[test]
 fn a_few_rows_move_off_a_full_page_which_is_then_rarely_pruned() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let mut tids: Vec<Tid> =
         (0..).map(|_| insert(&heap, &txn, 1, 1)).take_while(|tid| tid.block == 0).collect();
@@ -168,7 +171,7 @@ fn a_few_rows_move_off_a_full_page_which_is_then_rarely_pruned() {
 
 #[test]
 fn a_held_snapshot_keeps_its_version_from_being_pruned() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let root = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
@@ -202,7 +205,7 @@ fn locks_and_updates_exclude_each_other_by_mode() {
     let modes = [KeyShare, Share, NoKeyUpdate, Update];
     for held in modes {
         for wanted in modes {
-            let (engine, _, heap) = table();
+            let (engine, _, heap) = create_table();
             let txn = begin(&engine);
             let tid = insert(&heap, &txn, 1, 0);
             txn.commit().unwrap();
@@ -216,11 +219,11 @@ fn locks_and_updates_exclude_each_other_by_mode() {
             b.abort();
             // Updates and deletions conflict like locks.
             let b = begin(&engine);
-            for (mode, options) in [(NoKeyUpdate, HOT), (Update, KEY_UPDATE)] {
+            for (mode, options) in [(NoKeyUpdate, HOT_UPDATE), (Update, KEY_UPDATE)] {
                 b.begin_sub().unwrap();
                 let expect = if held.conflicts_with(mode) { TmResult::WouldBlock } else { TmResult::Ok };
                 let found =
-                    heap.update(&b, tid, &mut row(1, 1, ""), options, LockWait::NoWait).unwrap().result;
+                    heap.update(&b, tid, &mut form_row(1, 1, ""), options, LockWait::NoWait).unwrap().result;
                 assert_eq!(found, expect, "{held:?} {mode:?}");
                 b.abort_sub();
             }
@@ -235,7 +238,7 @@ fn locks_and_updates_exclude_each_other_by_mode() {
 
 #[test]
 fn a_key_share_lock_survives_updates_that_leave_the_key_alone() {
-    let (engine, _, heap) = table();
+    let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
@@ -257,7 +260,7 @@ fn a_key_share_lock_survives_updates_that_leave_the_key_alone() {
 
 #[test]
 fn a_waiter_continues_with_the_latest_version() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
     txn.commit().unwrap();
@@ -269,7 +272,7 @@ fn a_waiter_continues_with_the_latest_version() {
             let mut buf = FetchBuf::default();
             let locked =
                 heap.lock_latest(&second, tid, RowLockMode::Update, LockWait::Block, &mut buf).unwrap();
-            (locked, crate::common::read(buf.tuple()))
+            (locked, crate::common::read_id_and_amount(buf.tuple()))
         });
         while engine.locks().blockers(second.backend()).is_empty() {
             thread::yield_now();
@@ -294,7 +297,7 @@ fn a_waiter_continues_with_the_latest_version() {
 
 #[test]
 fn an_aborted_speculative_insertion_is_dead_immediately() {
-    let (engine, volume, heap) = table();
+    let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
     heap.abort_speculative(&txn, tid).unwrap();
@@ -302,7 +305,7 @@ fn an_aborted_speculative_insertion_is_dead_immediately() {
     assert!(scan_all(&heap, txn.statement_snapshot().unwrap()).is_empty());
     let keep = insert(&heap, &txn, 2, 0);
     txn.commit().unwrap();
-    assert!(heap.update_in_place(keep, None, &row(2, 77, "changed where it lies")).unwrap());
+    assert!(heap.update_in_place(keep, None, &form_row(2, 77, "changed where it lies")).unwrap());
     let snapshot = begin(&engine).statement_snapshot().unwrap();
     assert_eq!(scan_all(&heap, snapshot), [(keep, 2, 77)]);
     volume.assert_pool_matches(engine.pool());

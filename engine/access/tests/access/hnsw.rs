@@ -1,18 +1,18 @@
 //! Tests HNSW graphs: building in memory, concurrent changes, and the removal of unused nodes.
 
 use crate::common::{TestRng, begin};
-use redoubt_access::{BTree, Engine, GraphBuilder, NearestSearch, Tid, VectorIndex, Workers};
+use redoubt_access::{BTree, Engine, GraphBuilder, NearestSearch, Tid, VectorIndex, WorkerCount};
 use redoubt_buffer::RelNode;
 use redoubt_functions::Datum;
-use redoubt_functions::extension::{NearestMethod, VectorClass, VectorFormat};
+use redoubt_functions::extension::{VectorClass, VectorFormat, VectorIndexMethod};
 use redoubt_txn::Xid;
 use std::ops::Range;
 use std::sync::Arc;
 
-const NODE: RelNode = RelNode(30_000);
+const INDEX_NODE: RelNode = RelNode(30_000);
 
 /// An operator class that maps each integer to a pseudo-random point.
-static CLASS: VectorClass = VectorClass {
+static TEST_OPCLASS: VectorClass = VectorClass {
     format: &VectorFormat {
         encode: |value| {
             let mut dice = TestRng((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -26,31 +26,36 @@ static CLASS: VectorClass = VectorClass {
         let pairs = a.as_chunks().0.iter().zip(b.as_chunks().0);
         Ok(pairs.map(|(a, b)| f64::from(f32::from_le_bytes(*a) - f32::from_le_bytes(*b)).powi(2)).sum())
     },
-    by_direction: false,
+    clusters_by_direction: false,
 };
 
 fn open(tree: &Arc<BTree>) -> VectorIndex {
-    VectorIndex::new(tree.clone(), NearestMethod::Hnsw { m: 8, ef_construction: 24 }, &CLASS, 1 << 20)
+    VectorIndex::new(
+        tree.clone(),
+        VectorIndexMethod::Hnsw { m: 8, ef_construction: 24 },
+        &TEST_OPCLASS,
+        1 << 20,
+    )
 }
 
-fn key(point: u32) -> Vec<u8> {
+fn key_for_point(point: u32) -> Vec<u8> {
     let mut key = Vec::new();
-    VectorIndex::key(&CLASS, &Datum::Int8(point.into()), &mut key).unwrap();
+    VectorIndex::encode_key(&TEST_OPCLASS, &Datum::Int8(point.into()), &mut key).unwrap();
     key
 }
 
 fn build(engine: &Engine, points: u32, workers: usize) -> Arc<BTree> {
-    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
     let index = open(&tree);
     let mut builder = GraphBuilder::new(&index, 8, 24);
-    (0..points).for_each(|point| builder.add(&key(point), Tid::new(point, 1)));
-    builder.finish(Workers(workers)).unwrap();
+    (0..points).for_each(|point| builder.add(&key_for_point(point), Tid::new(point, 1)));
+    builder.finish(WorkerCount(workers)).unwrap();
     tree
 }
 
 fn insert(tree: &Arc<BTree>, points: Range<u32>, slot: u16) {
     let mut index = open(tree);
-    points.for_each(|point| index.insert(&key(point), Tid::new(point, slot)).unwrap());
+    points.for_each(|point| index.insert(&key_for_point(point), Tid::new(point, slot)).unwrap());
 }
 
 fn search(tree: &Arc<BTree>, point: u32, width: usize) -> impl Iterator<Item = Tid> {
@@ -118,8 +123,8 @@ fn a_crash_during_vacuum_leaves_a_usable_graph() {
     let built = volume.last_lsn();
     vacuum(&engine, &tree, 50);
     for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > built).step_by(37) {
-        let engine = Engine::open(Arc::new(volume.crashed_at(cpl)), 64, 0).unwrap();
-        let tree = engine.btree(NODE).unwrap();
+        let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
+        let tree = engine.btree(INDEX_NODE).unwrap();
         insert(&tree, 30..50, 2);
         vacuum(&engine, &tree, 50);
         assert_eq!((count_missed(&tree, 30..80), search(&tree, 0, 1000).count()), (0, 50), "at {cpl}");

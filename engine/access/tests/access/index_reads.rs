@@ -1,17 +1,17 @@
 //! Tests the side effects of index scans: removing dead entries and prefetching pages.
 
-use crate::common::{begin, fetch_via_index, insert, table};
+use crate::common::{begin, create_table, fetch_via_index, insert};
 use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, UniqueCheckMode};
 use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Xid};
 use std::sync::Arc;
 
-const ROWS: usize = 2000;
+const ROW_COUNT: usize = 2000;
 
 fn populate_table_and_index(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
     let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
     let txn = begin(engine);
-    let rows: Vec<Tid> = (0..ROWS).map(|id| insert(heap, &txn, id as i64, 0)).collect();
+    let rows: Vec<Tid> = (0..ROW_COUNT).map(|id| insert(heap, &txn, id as i64, 0)).collect();
     for (id, tid) in rows.iter().enumerate() {
         index.insert_unique(&txn, heap, &id.to_be_bytes(), *tid, b"", UniqueCheckMode::Immediate).unwrap();
     }
@@ -20,7 +20,7 @@ fn populate_table_and_index(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Ti
 }
 
 /// Returns the number of entries with a visible row, and the number without.
-fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) {
+fn count_entries_by_visibility(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) {
     let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
     let (mut found, mut missing) = (0, 0);
     while let Some(entry) = scan.next(Direction::Forward).unwrap() {
@@ -28,7 +28,7 @@ fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) 
             found += 1;
         } else {
             missing += 1;
-            scan.report_missing_row(heap).unwrap();
+            scan.report_invisible_row(heap).unwrap();
         }
     }
     (found, missing)
@@ -36,21 +36,21 @@ fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) 
 
 #[test]
 fn entries_are_removed_once_their_rows_are_dead() {
-    let (engine, _volume, heap) = table();
+    let (engine, _volume, heap) = create_table();
     let (index, rows) = populate_table_and_index(&engine, &heap);
     let fresh = || {
         let txn = begin(&engine);
-        scan(&index, &heap, &txn.statement_snapshot().unwrap())
+        count_entries_by_visibility(&index, &heap, &txn.statement_snapshot().unwrap())
     };
     let reader = begin(&engine);
     let old = reader.statement_snapshot().unwrap();
     let txn = begin(&engine);
-    for tid in &rows[..ROWS - 10] {
+    for tid in &rows[..ROW_COUNT - 10] {
         heap.delete(&txn, *tid, LockWait::Block).unwrap();
     }
     txn.commit().unwrap();
-    assert_eq!(fresh(), (10, ROWS - 10));
-    assert_eq!(scan(&index, &heap, &old), (ROWS, 0));
+    assert_eq!(fresh(), (10, ROW_COUNT - 10));
+    assert_eq!(count_entries_by_visibility(&index, &heap, &old), (ROW_COUNT, 0));
     drop((old, reader));
     // The second scan cleans up the leaves in which the first left a few entries.
     fresh();
@@ -60,8 +60,8 @@ fn entries_are_removed_once_their_rows_are_dead() {
 }
 
 #[test]
-fn pages_are_fetched_ahead_from_the_second_miss_on() {
-    let (engine, _volume, heap) = table();
+fn prefetching_starts_at_the_second_cache_miss() {
+    let (engine, _volume, heap) = create_table();
     let txn = begin(&engine);
     for id in 0..5000 {
         insert(&heap, &txn, id, 0);

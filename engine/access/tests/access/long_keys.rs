@@ -3,41 +3,41 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::btree::{entries, index, tid, vacuum};
+use crate::btree::{create_index, scan_entries, tid, vacuum};
 use crate::common::TestRng;
 use redoubt_access::{BTreeScan, Direction, KeyRange, MAX_ENTRY_BYTES};
 
 /// Returns a random key. Many of the keys share a long prefix, are close to the length limit of ordinary keys, or are
 /// stored in several chunks.
-fn key(dice: &mut TestRng) -> Vec<u8> {
-    let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.next_below(14) as usize, 4000];
-    let mut key = vec![b'a' + dice.next_below(3) as u8; lengths[dice.next_below(3) as usize]];
-    let (more, letters) = if dice.next_below(8) == 0 { (5000, 150) } else { (2, 3) };
-    key.extend((0..more).map(|_| b'a' + dice.next_below(letters) as u8));
+fn random_key(rng: &mut TestRng) -> Vec<u8> {
+    let lengths = [1, MAX_ENTRY_BYTES - 11 + rng.next_below(14) as usize, 4000];
+    let mut key = vec![b'a' + rng.next_below(3) as u8; lengths[rng.next_below(3) as usize]];
+    let (more, letters) = if rng.next_below(8) == 0 { (5000, 150) } else { (2, 3) };
+    key.extend((0..more).map(|_| b'a' + rng.next_below(letters) as u8));
     key.push(0);
     key
 }
 
 #[test]
 fn scans_agree_with_a_model() {
-    let ((engine, volume, tree), mut dice, mut model) = (index(), TestRng(5), BTreeSet::new());
+    let ((engine, volume, tree), mut dice, mut model) = (create_index(), TestRng(5), BTreeSet::new());
     for round in 0..3 {
         // Later rounds reuse the TIDs that vacuum has freed.
         for place in (0..240).map(|n| tid(n * 7 % 240)).filter(|place| round == 0 || place.slot % 2 == 0) {
-            let key = key(&mut dice);
+            let key = random_key(&mut dice);
             tree.insert(&key, place, &[]).unwrap();
             assert!(tree.contains(&key, place).unwrap());
             model.insert((key, place));
         }
         for _ in 0..20 {
-            let (low, high) = (key(&mut dice), key(&mut dice));
+            let (low, high) = (random_key(&mut dice), random_key(&mut dice));
             let between = KeyRange::new(Bound::Excluded(&low), Bound::Included(&high));
             for (range, is_point) in [(between, false), (KeyRange::prefix(&low), true)] {
                 let mut expect = Vec::from_iter(model.clone());
                 expect.retain(|(key, _)| if is_point { *key == low } else { low < *key && *key <= high });
-                assert!(entries(&tree, range.clone(), Direction::Forward) == expect);
+                assert!(scan_entries(&tree, range.clone(), Direction::Forward) == expect);
                 expect.reverse();
-                assert!(entries(&tree, range, Direction::Backward) == expect);
+                assert!(scan_entries(&tree, range, Direction::Backward) == expect);
             }
         }
         let all = Vec::from_iter(&model);
@@ -68,7 +68,7 @@ fn the_longest_bounds_leave_the_height_logarithmic() {
     for (length, step) in
         [MAX_ENTRY_BYTES - 6, 5000].into_iter().flat_map(|length| [1, 255, 77].map(|step| (length, step)))
     {
-        let (_engine, _volume, tree) = index();
+        let (_engine, _volume, tree) = create_index();
         for n in 1..256 {
             tree.insert(&vec![b'k'; length], tid(n * step % 256), &[]).unwrap();
             assert!(tree.height() <= 12, "{n} keys of {length} bytes in steps of {step}");

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-const NODE: RelNode = RelNode(30_000);
+const INDEX_NODE: RelNode = RelNode(30_000);
 
 type Entry = ((Vec<u8>, Tid), Vec<u8>);
 
-fn step(scan: &mut BTreeScan, direction: Direction) -> Option<Entry> {
+fn next_entry(scan: &mut BTreeScan, direction: Direction) -> Option<Entry> {
     scan.next(direction).unwrap().map(|entry| ((entry.key.to_vec(), entry.tid), entry.payload.to_vec()))
 }
 
-fn read(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry> {
+fn read_range(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry> {
     let mut scan = BTreeScan::new(tree.clone(), range.clone());
-    let mut found: Vec<Entry> = std::iter::from_fn(|| step(&mut scan, direction)).collect();
+    let mut found: Vec<Entry> = std::iter::from_fn(|| next_entry(&mut scan, direction)).collect();
     if direction == Direction::Backward {
         found.reverse();
     }
@@ -26,19 +26,20 @@ fn read(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry>
 }
 
 /// Reads a range in both directions, then steps back and forth in it.
-fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut TestRng) {
+fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], rng: &mut TestRng) {
     assert!(
-        read(tree, &range, Direction::Forward) == expect && read(tree, &range, Direction::Backward) == expect
+        read_range(tree, &range, Direction::Forward) == expect
+            && read_range(tree, &range, Direction::Backward) == expect
     );
     let mut scan = BTreeScan::new(tree.clone(), range);
-    let Some(_) = step(&mut scan, Direction::Forward) else { return };
+    let Some(_) = next_entry(&mut scan, Direction::Forward) else { return };
     let mut at = 0;
     for _ in 0..6 {
-        let goal = dice.next_below(expect.len() as u64) as usize;
+        let goal = rng.next_below(expect.len() as u64) as usize;
         while at != goal {
             let direction = if at < goal { Direction::Forward } else { Direction::Backward };
             at = if at < goal { at + 1 } else { at - 1 };
-            assert_eq!(step(&mut scan, direction).as_ref(), Some(&expect[at]));
+            assert_eq!(next_entry(&mut scan, direction).as_ref(), Some(&expect[at]));
         }
         scan.restore(&scan.mark());
     }
@@ -65,7 +66,7 @@ fn lists_agree_with_a_model() {
             )
         };
         let (engine, volume) = Engine::in_memory().unwrap();
-        let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+        let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
         let mut model: BTreeMap<_, _> = (0..count).map(|_| entry(&mut dice)).collect();
         // Without deduplication, the leaves look like those of older formats.
         tree.set_deduplication(dice.next_below(2) == 0);
@@ -103,15 +104,15 @@ fn lists_agree_with_a_model() {
             );
             assert!(tree.check().unwrap().iter().eq(model.keys()), "seed {seed}");
         }
-        let reopened = Engine::open(Arc::new(volume.crashed_at(volume.vdl())), 64, 0).unwrap();
-        check_range(&reopened.btree(NODE).unwrap(), KeyRange::all(), &Vec::from_iter(model), &mut dice);
+        let reopened = Engine::open(Arc::new(volume.simulate_crash(volume.vdl())), 64, 0).unwrap();
+        check_range(&reopened.btree(INDEX_NODE).unwrap(), KeyRange::all(), &Vec::from_iter(model), &mut dice);
     }
 }
 
 #[test]
-fn few_keys_take_a_few_bytes_a_row() {
+fn duplicate_keys_take_only_a_few_bytes_per_row() {
     let (engine, _volume) = Engine::in_memory().unwrap();
-    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
     for n in 0..40_000_u32 {
         tree.insert(&(n % 3).to_be_bytes(), Tid::new(n / 50, (n % 50) as u16 + 1), b"").unwrap();
     }
@@ -121,7 +122,7 @@ fn few_keys_take_a_few_bytes_a_row() {
 #[test]
 fn scans_miss_and_repeat_nothing_while_lists_change() {
     let (engine, volume) = Engine::in_memory().unwrap();
-    let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
+    let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
     let fill = |slot| {
         (0..3000).for_each(|n| tree.insert(&[n as u8 % 2], Tid::new(n * 7919 % 3000, slot), b"").unwrap())
     };
@@ -132,7 +133,7 @@ fn scans_miss_and_repeat_nothing_while_lists_change() {
         let writers = [[1, 300], [2, 301]].map(|slots| scope.spawn(move || slots.map(fill)));
         while !writers.iter().all(|writer| writer.is_finished()) {
             for direction in [Direction::Forward, Direction::Backward] {
-                let found = read(&tree, &KeyRange::all(), direction);
+                let found = read_range(&tree, &KeyRange::all(), direction);
                 assert!(found.is_sorted_by(|a, b| a < b));
                 assert_eq!(found.iter().filter(|((_, tid), _)| tid.slot == 200).count(), 3000);
             }

@@ -6,67 +6,75 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{HOT, KEY_UPDATE, TestRng, begin, insert, row, scan_all, table};
+use crate::common::{HOT_UPDATE, KEY_UPDATE, TestRng, begin, create_table, form_row, insert, scan_all};
 use redoubt_access::{BTree, Engine, Heap, IndexInsertResult, Tid, TmResult, UniqueCheckMode};
 use redoubt_buffer::{MemVolume, RelNode};
 use redoubt_error::PgResult;
 use redoubt_txn::{Isolation, LockWait, Txn, Xid};
 
-fn unique_table() -> (Arc<Engine>, MemVolume, Arc<Heap>, Arc<BTree>) {
-    let (engine, volume, heap) = table();
+fn create_table_with_unique_index() -> (Arc<Engine>, MemVolume, Arc<Heap>, Arc<BTree>) {
+    let (engine, volume, heap) = create_table();
     let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
     (engine, volume, heap, index)
 }
 
-fn key(id: i64) -> Vec<u8> {
+fn key_for_id(id: i64) -> Vec<u8> {
     (id as u64 ^ 1 << 63).to_be_bytes().to_vec()
 }
 
-fn put(heap: &Heap, index: &BTree, txn: &Txn, id: i64) -> PgResult<(Tid, IndexInsertResult)> {
+fn insert_row_and_entry(
+    heap: &Heap,
+    index: &BTree,
+    txn: &Txn,
+    id: i64,
+) -> PgResult<(Tid, IndexInsertResult)> {
     let tid = insert(heap, txn, id, 0);
-    let inserted = index.insert_unique(txn, heap, &key(id), tid, b"", UniqueCheckMode::Immediate)?;
+    let inserted = index.insert_unique(txn, heap, &key_for_id(id), tid, b"", UniqueCheckMode::Immediate)?;
     Ok((tid, inserted))
 }
 
 #[test]
 fn a_key_is_free_again_when_its_row_is_dead() {
-    let (engine, _, heap, index) = unique_table();
+    let (engine, _, heap, index) = create_table_with_unique_index();
     let txn = begin(&engine);
-    let (first, inserted) = put(&heap, &index, &txn, 7).unwrap();
+    let (first, inserted) = insert_row_and_entry(&heap, &index, &txn, 7).unwrap();
     assert_eq!(inserted, IndexInsertResult::Done);
-    let (second, inserted) = put(&heap, &index, &txn, 7).unwrap();
+    let (second, inserted) = insert_row_and_entry(&heap, &index, &txn, 7).unwrap();
     assert_eq!(inserted, IndexInsertResult::Conflict(first), "own rows count");
     heap.abort_speculative(&txn, second).unwrap();
     txn.advance_command().unwrap();
     // The key may be reused after the same transaction has deleted its row.
     assert_eq!(heap.delete(&txn, first, LockWait::NoWait).unwrap(), TmResult::Ok);
-    let (third, inserted) = put(&heap, &index, &txn, 7).unwrap();
+    let (third, inserted) = insert_row_and_entry(&heap, &index, &txn, 7).unwrap();
     assert_eq!(inserted, IndexInsertResult::Done);
     txn.commit().unwrap();
 
     let other = begin(&engine);
-    assert_eq!(put(&heap, &index, &other, 7).unwrap().1, IndexInsertResult::Conflict(third));
-    assert_eq!(index.find_conflict(&other, &heap, &key(7), Tid::INVALID).unwrap(), Some(third));
-    assert_eq!(index.find_conflict(&other, &heap, &key(7), third).unwrap(), None);
-    assert_eq!(index.find_conflict(&other, &heap, &key(8), Tid::INVALID).unwrap(), None);
+    assert_eq!(insert_row_and_entry(&heap, &index, &other, 7).unwrap().1, IndexInsertResult::Conflict(third));
+    assert_eq!(index.find_conflict(&other, &heap, &key_for_id(7), Tid::INVALID).unwrap(), Some(third));
+    assert_eq!(index.find_conflict(&other, &heap, &key_for_id(7), third).unwrap(), None);
+    assert_eq!(index.find_conflict(&other, &heap, &key_for_id(8), Tid::INVALID).unwrap(), None);
     other.abort();
 
     // A HOT update creates a new live version, which the entry for the root still finds.
     let txn = begin(&engine);
-    let updated = heap.update(&txn, third, &mut row(7, 1, ""), HOT, LockWait::NoWait).unwrap();
-    assert!(updated.hot);
-    assert_eq!(put(&heap, &index, &txn, 7).unwrap().1, IndexInsertResult::Conflict(updated.tid));
+    let updated = heap.update(&txn, third, &mut form_row(7, 1, ""), HOT_UPDATE, LockWait::NoWait).unwrap();
+    assert!(updated.is_hot);
+    assert_eq!(
+        insert_row_and_entry(&heap, &index, &txn, 7).unwrap().1,
+        IndexInsertResult::Conflict(updated.tid)
+    );
     txn.commit().unwrap();
 }
 
 #[test]
 fn a_second_inserter_of_a_key_waits_for_the_first() {
     for commits in [true, false] {
-        let (engine, _, heap, index) = unique_table();
+        let (engine, _, heap, index) = create_table_with_unique_index();
         let (first, second) = (begin(&engine), begin(&engine));
-        let (tid, _) = put(&heap, &index, &first, 1).unwrap();
+        let (tid, _) = insert_row_and_entry(&heap, &index, &first, 1).unwrap();
         thread::scope(|scope| {
-            let waiter = scope.spawn(|| put(&heap, &index, &second, 1).unwrap().1);
+            let waiter = scope.spawn(|| insert_row_and_entry(&heap, &index, &second, 1).unwrap().1);
             while engine.locks().blockers(second.backend()).is_empty() {
                 thread::yield_now();
             }
@@ -83,27 +91,29 @@ fn a_second_inserter_of_a_key_waits_for_the_first() {
 
 #[test]
 fn deferred_checks_allow_duplicate_entries() {
-    let (engine, _, heap, index) = unique_table();
+    let (engine, _, heap, index) = create_table_with_unique_index();
     let txn = begin(&engine);
-    let (first, _) = put(&heap, &index, &txn, 1).unwrap();
+    let (first, _) = insert_row_and_entry(&heap, &index, &txn, 1).unwrap();
     let second = insert(&heap, &txn, 1, 0);
-    let inserted = index.insert_unique(&txn, &heap, &key(1), second, b"", UniqueCheckMode::Deferred).unwrap();
+    let inserted =
+        index.insert_unique(&txn, &heap, &key_for_id(1), second, b"", UniqueCheckMode::Deferred).unwrap();
     assert_eq!(inserted, IndexInsertResult::PossibleDuplicate);
     txn.advance_command().unwrap();
-    assert_eq!(index.find_conflict(&txn, &heap, &key(1), second).unwrap(), Some(first));
+    assert_eq!(index.find_conflict(&txn, &heap, &key_for_id(1), second).unwrap(), Some(first));
     assert_eq!(heap.delete(&txn, first, LockWait::NoWait).unwrap(), TmResult::Ok);
-    assert_eq!(index.find_conflict(&txn, &heap, &key(1), second).unwrap(), None);
+    assert_eq!(index.find_conflict(&txn, &heap, &key_for_id(1), second).unwrap(), None);
     let third = insert(&heap, &txn, 2, 0);
-    let inserted = index.insert_unique(&txn, &heap, &key(2), third, b"", UniqueCheckMode::Deferred).unwrap();
+    let inserted =
+        index.insert_unique(&txn, &heap, &key_for_id(2), third, b"", UniqueCheckMode::Deferred).unwrap();
     assert_eq!(inserted, IndexInsertResult::Done);
 }
 
 #[test]
 fn many_dead_versions_of_one_key() {
-    let (engine, volume, heap, index) = unique_table();
+    let (engine, volume, heap, index) = create_table_with_unique_index();
     for id in 0..40 {
         let txn = begin(&engine);
-        put(&heap, &index, &txn, id).unwrap();
+        insert_row_and_entry(&heap, &index, &txn, id).unwrap();
         txn.commit().unwrap();
     }
     // Create more entries with one key than a leaf holds, retained by an old snapshot.
@@ -112,10 +122,10 @@ fn many_dead_versions_of_one_key() {
     let _old = holder.statement_snapshot().unwrap();
     for round in 0..1200 {
         let txn = begin(&engine);
-        let (tid, inserted) = put(&heap, &index, &txn, 1000).unwrap();
+        let (tid, inserted) = insert_row_and_entry(&heap, &index, &txn, 1000).unwrap();
         assert_eq!(inserted, IndexInsertResult::Done, "{round}");
         if round % 50 == 49 {
-            let (_, again) = put(&heap, &index, &txn, 1000).unwrap();
+            let (_, again) = insert_row_and_entry(&heap, &index, &txn, 1000).unwrap();
             assert!(matches!(again, IndexInsertResult::Conflict(_)));
         }
         txn.commit().unwrap();
@@ -130,8 +140,8 @@ fn many_dead_versions_of_one_key() {
 
 #[test]
 fn races_leave_one_row_per_key() {
-    const KEYS: u64 = 30;
-    let (engine, volume, heap, index) = unique_table();
+    const KEY_COUNT: u64 = 30;
+    let (engine, volume, heap, index) = create_table_with_unique_index();
     let running = AtomicBool::new(true);
     thread::scope(|scope| {
         let workers: Vec<_> = (1..=4u64)
@@ -144,7 +154,7 @@ fn races_leave_one_row_per_key() {
                     let mut wins = 0;
                     for _ in 0..500 {
                         let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
-                        let done = work(&txn, heap, index, &mut dice);
+                        let done = modify_random_rows(&txn, heap, index, &mut dice);
                         match done {
                             Ok(true) if dice.next_below(5) > 0 => {
                                 txn.commit().unwrap();
@@ -178,37 +188,37 @@ fn races_leave_one_row_per_key() {
     volume.assert_pool_matches(engine.pool());
 
     /// Inserts, updates or deletes a few rows. Returns false if it lost a race for a key.
-    fn work(txn: &Txn, heap: &Arc<Heap>, index: &BTree, dice: &mut TestRng) -> PgResult<bool> {
-        for _ in 0..=dice.next_below(3) {
-            let id = dice.next_below(KEYS) as i64;
+    fn modify_random_rows(txn: &Txn, heap: &Arc<Heap>, index: &BTree, rng: &mut TestRng) -> PgResult<bool> {
+        for _ in 0..=rng.next_below(3) {
+            let id = rng.next_below(KEY_COUNT) as i64;
             // Hold the snapshot while working on its rows, as a statement does.
             let snapshot = txn.statement_snapshot()?;
             let rows = scan_all(heap, snapshot.clone());
             match rows.iter().find(|row| row.1 == id) {
                 None => {
-                    let (tid, inserted) = put(heap, index, txn, id)?;
+                    let (tid, inserted) = insert_row_and_entry(heap, index, txn, id)?;
                     if inserted != IndexInsertResult::Done {
                         // As in ON CONFLICT, abort the insertion and let the transaction continue.
                         heap.abort_speculative(txn, tid)?;
                     }
                 }
-                Some(&(tid, _, _)) if dice.next_below(2) == 0 => {
+                Some(&(tid, _, _)) if rng.next_below(2) == 0 => {
                     let result = heap.delete(txn, tid, LockWait::Block)?;
                     if result != TmResult::Ok {
                         return Ok(false);
                     }
                 }
                 Some(&(tid, _, _)) => {
-                    let moved_to = dice.next_below(KEYS) as i64;
+                    let moved_to = rng.next_below(KEY_COUNT) as i64;
                     let updated =
-                        heap.update(txn, tid, &mut row(moved_to, 0, ""), KEY_UPDATE, LockWait::Block)?;
+                        heap.update(txn, tid, &mut form_row(moved_to, 0, ""), KEY_UPDATE, LockWait::Block)?;
                     if updated.result != TmResult::Ok {
                         return Ok(false);
                     }
                     let inserted = index.insert_unique(
                         txn,
                         heap,
-                        &key(moved_to),
+                        &key_for_id(moved_to),
                         updated.tid,
                         b"",
                         UniqueCheckMode::Immediate,

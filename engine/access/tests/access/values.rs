@@ -9,13 +9,13 @@ use redoubt_functions::{
     TimeTz, TupleDesc, io, types,
 };
 
-fn stored(datum: &Datum) -> Vec<u8> {
+fn encode_to_vec(datum: &Datum) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(datum, &mut bytes).unwrap();
     bytes
 }
 
-fn samples() -> Vec<Datum> {
+fn sample_values() -> Vec<Datum> {
     let mut samples = vec![
         Datum::Null,
         Datum::Bool(true),
@@ -27,12 +27,12 @@ fn samples() -> Vec<Datum> {
         Datum::Lsn(77),
         Datum::Tid(TidValue { block: u32::MAX, slot: 7 }),
         Datum::Time(86_400_000_000),
-        Datum::TimeTz(TimeTz { time_us: 1, zone_s: -3600 }),
+        Datum::TimeTz(TimeTz { time_us: 1, offset_west_s: -3600 }),
         Datum::Timestamp(i64::MIN),
         Datum::TimestampTz(i64::MAX),
         Datum::Interval(Interval { months: -1, days: 2, usecs: i64::MAX }),
         Datum::Uuid([9; 16]),
-        Datum::Enum(EnumValue { oid: 16_400, sort: 1.5 }),
+        Datum::Enum(EnumValue { oid: 16_400, sort_order: 1.5 }),
         Datum::text(""),
         Datum::text("x".repeat(127)),
         Datum::text("ä".repeat(64)),
@@ -58,7 +58,7 @@ fn samples() -> Vec<Datum> {
         Datum::Array(Arc::new(
             ArrayValue::with_dims(
                 types::TEXT,
-                &[Dimension { len: 2, lower: -1 }, Dimension { len: 1, lower: 5 }],
+                &[Dimension { len: 2, lower_bound: -1 }, Dimension { len: 1, lower_bound: 5 }],
                 vec![Datum::text("a"), Datum::Null],
             )
             .unwrap(),
@@ -78,15 +78,15 @@ fn samples() -> Vec<Datum> {
 
 #[test]
 fn values_round_trip() {
-    for datum in samples() {
-        let bytes = stored(&datum);
+    for datum in sample_values() {
+        let bytes = encode_to_vec(&datum);
         let mut values = ValueReader::new(&bytes);
         let back = values.read().unwrap();
         assert!(values.is_empty());
         assert_eq!(format!("{back:?}"), format!("{datum:?}"));
-        assert_eq!(stored(&back), bytes, "{datum:?} has one form");
+        assert_eq!(encode_to_vec(&back), bytes, "{datum:?} has one form");
         let mut values = ValueReader::new(&bytes);
-        assert_eq!(values.raw().unwrap(), bytes);
+        assert_eq!(values.next_stored_bytes().unwrap(), bytes);
         assert!(values.is_empty());
     }
 }
@@ -109,7 +109,7 @@ fn numbers_round_trip() {
         ("-Infinity", 6),
     ] {
         let number = io::input(types::NUMERIC, -1, text, &env).unwrap();
-        let stored = stored(&number);
+        let stored = encode_to_vec(&number);
         let back = ValueReader::new(&stored).read().unwrap();
         let show = |number| io::output_string(number, types::NUMERIC, &env).unwrap();
         assert_eq!(show(&back), show(&number));
@@ -141,14 +141,14 @@ fn small_values_are_stored_compactly() {
         (Datum::text("x".repeat(128)), 131),
         (Datum::Null, 1),
     ] {
-        assert_eq!(stored(&datum).len(), bytes, "{datum:?}");
+        assert_eq!(encode_to_vec(&datum).len(), bytes, "{datum:?}");
     }
 }
 
 #[test]
 fn damaged_values_are_errors() {
-    for datum in samples() {
-        let bytes = stored(&datum);
+    for datum in sample_values() {
+        let bytes = encode_to_vec(&datum);
         for end in 0..bytes.len() {
             assert!(
                 ValueReader::new(&bytes[..end]).read().is_err() || end == 0 && bytes.is_empty(),
@@ -170,7 +170,7 @@ fn damaged_values_are_errors() {
     for _ in 0..64 {
         nested = Datum::Array(Arc::new(ArrayValue::from_elems(types::INT4, vec![nested])));
     }
-    let bytes = stored(&nested);
+    let bytes = encode_to_vec(&nested);
     assert!(ValueReader::new(&bytes).read().is_ok());
     let too_deep = Datum::Array(Arc::new(ArrayValue::from_elems(types::INT4, vec![nested])));
     assert_eq!(encode(&too_deep, &mut Vec::new()).unwrap_err().code().as_str(), "54000");
@@ -182,7 +182,7 @@ fn records_keep_their_types() {
     let desc = TupleDesc::new(vec![Attribute::new("a", types::INT4), Attribute::new("b", types::TEXT)]);
     let fields = vec![Datum::Int4(5), Datum::text("x")].into();
     let record = Datum::Record(Arc::new(RecordValue { type_oid: 16_500, desc, fields }));
-    let back = ValueReader::new(&stored(&record)).read().unwrap().as_record().unwrap();
+    let back = ValueReader::new(&encode_to_vec(&record)).read().unwrap().as_record().unwrap();
     assert_eq!(back.type_oid, 16_500);
     assert_eq!(
         back.desc.attrs.iter().map(|attr| attr.type_oid).collect::<Vec<_>>(),
@@ -200,7 +200,7 @@ fn rows_are_decoded_according_to_their_descriptor() {
     let mut dropped = column("a");
     dropped.dropped = true;
     let mut added = column("d");
-    added.missing = Some(Datum::Int4(42));
+    added.missing_value = Some(Datum::Int4(42));
     let new = TupleDesc::new(vec![dropped, column("b"), column("c"), added, column("e")]);
     let tuple = TupleRef::new(&row).unwrap();
     let read = |needed: Option<&[bool]>| {
@@ -218,7 +218,9 @@ fn rows_are_decoded_according_to_their_descriptor() {
     let mut other = Vec::new();
     form_tuple(&new, &[1, 2, 3, 42, 5].map(Datum::Int4), &mut other).unwrap();
     let same = |columns: &[bool]| {
-        PartialTuple::from(tuple).same_columns(TupleRef::new(&other).unwrap().into(), &new, columns).unwrap()
+        PartialTuple::from(tuple)
+            .has_same_column_values(TupleRef::new(&other).unwrap().into(), &new, columns)
+            .unwrap()
     };
     assert!(same(&[false, false, true]));
     assert!(!same(&[false, true]));

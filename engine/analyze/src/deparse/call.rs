@@ -8,59 +8,63 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_version::is_built_in;
 
 impl Printer<'_> {
-    pub(super) fn call(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn print_call(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<()> {
         match &call.form {
             CallForm::Operator { oid, .. } => {
                 let name = self.operator_name(*oid)?;
-                self.open_paren();
+                self.print_open_paren();
                 match call.args.as_slice() {
                     [left, right] => {
-                        self.operand(left, true, whole)?;
-                        self.text(&format!(" {name} "));
-                        self.operand(right, true, whole)?;
+                        self.print_operand(left, true, whole)?;
+                        self.print_text(&format!(" {name} "));
+                        self.print_operand(right, true, whole)?;
                     }
                     [arg] => {
-                        self.text(&format!("{name} "));
-                        self.operand(arg, true, whole)?;
+                        self.print_text(&format!("{name} "));
+                        self.print_operand(arg, true, whole)?;
                     }
                     _ => return Err(PgError::internal("an operator has one or two operands")),
                 }
-                self.close_paren();
+                self.print_close_paren();
                 Ok(())
             }
-            CallForm::ImplicitCast => self.coercion(&call.args[0], call.ty, false, whole, show_implicit),
-            CallForm::ExplicitCast => self.coercion(&call.args[0], call.ty, true, whole, show_implicit),
-            CallForm::SqlSyntax if self.json_construct(call, whole, show_implicit)? => Ok(()),
-            CallForm::SqlSyntax if self.sql_syntax_call(call, whole)? => Ok(()),
-            CallForm::SqlSyntax | CallForm::Function | CallForm::Named(_) => self.plain_call(call),
+            CallForm::ImplicitCast => {
+                self.print_coercion(&call.args[0], call.ty, false, whole, show_implicit)
+            }
+            CallForm::ExplicitCast => self.print_coercion(&call.args[0], call.ty, true, whole, show_implicit),
+            CallForm::SqlSyntax if self.try_print_json_construct(call, whole, show_implicit)? => Ok(()),
+            CallForm::SqlSyntax if self.try_print_sql_syntax_call(call, whole)? => Ok(()),
+            CallForm::SqlSyntax | CallForm::Function | CallForm::Named(_) => self.print_plain_call(call),
         }
     }
 
-    fn plain_call(&mut self, call: &Call) -> PgResult<()> {
+    fn print_plain_call(&mut self, call: &Call) -> PgResult<()> {
         if call.is_cursor_row() {
             return Err(redoubt_error::PgError::unsupported("WHERE CURRENT OF in a stored definition"));
         }
-        let proc = self.proc(call.proc_oid)?;
+        let proc = self.require_proc(call.proc_oid)?;
         let name = match self.resolves_to_other_overload(call)? {
             true => self.context.catalog.quote_in_schema(Some(proc.pronamespace), &proc.proname)?,
             false => self.proc_name(&proc)?,
         };
-        self.text(&name);
-        self.text("(");
+        self.print_text(&name);
+        self.print_text("(");
         match &call.form {
-            CallForm::Named(written) => self.list(&written[..], |p, (index, name)| {
+            CallForm::Named(written) => self.print_list(&written[..], |p, (index, name)| {
                 if let Some(name) = name {
                     if call.variadic && index + 1 == call.args.len() {
-                        p.text("VARIADIC ");
+                        p.print_text("VARIADIC ");
                     }
-                    p.ident(name);
-                    p.text(" => ");
+                    p.print_ident(name);
+                    p.print_text(" => ");
                 }
-                p.expr(&call.args[*index], true)
+                p.print_expr(&call.args[*index], true)
             })?,
-            _ => self.arguments(call.explicit_args(), if call.variadic { proc.provariadic } else { 0 })?,
+            _ => {
+                self.print_arguments(call.explicit_args(), if call.variadic { proc.provariadic } else { 0 })?
+            }
         }
-        self.text(")");
+        self.print_text(")");
         Ok(())
     }
 
@@ -75,20 +79,23 @@ impl Printer<'_> {
         };
         let types: Vec<_> = call.args.iter().take(count).map(|arg| arg.ty().type_oid).collect();
         let name = ObjectName { parts: vec![Ident { name: call.name.clone(), pos: 0 }] };
-        let found =
-            self.context.analyze_context(self.context.path).analyzer().resolve_function(&name, &types);
+        let found = self
+            .context
+            .analyze_context(self.context.search_path)
+            .into_analyzer()
+            .resolve_function(&name, &types);
         Ok(matches!(found, Ok(Some(found)) if found.proc.oid != call.proc_oid))
     }
 
     /// Prints an argument list. A VARIADIC array is printed as an array, because its expanded elements could resolve to
     /// another function.
-    fn arguments(&mut self, args: &[Expr], variadic: u32) -> PgResult<()> {
+    fn print_arguments(&mut self, args: &[Expr], variadic: u32) -> PgResult<()> {
         let Some((last, leading)) = args.split_last().filter(|_| variadic != 0) else {
-            return self.list(args, |p, arg| p.expr(arg, true));
+            return self.print_list(args, |p, arg| p.print_expr(arg, true));
         };
-        self.list(leading, |p, arg| p.expr(arg, true))?;
-        self.text(if leading.is_empty() { "VARIADIC " } else { ", VARIADIC " });
-        self.expr(last, true)
+        self.print_list(leading, |p, arg| p.print_expr(arg, true))?;
+        self.print_text(if leading.is_empty() { "VARIADIC " } else { ", VARIADIC " });
+        self.print_expr(last, true)
     }
 
     /// The operator name of a comparison generated by the analyzer.
@@ -99,54 +106,56 @@ impl Printer<'_> {
         }
     }
 
-    pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> PgResult<()> {
-        let proc = self.proc(aggregate.proc_oid)?;
+    pub(super) fn print_aggregate(&mut self, aggregate: &Aggregate) -> PgResult<()> {
+        let proc = self.require_proc(aggregate.proc_oid)?;
         let name = self.proc_name(&proc)?;
         let kind = self.context.catalog.aggregate(aggregate.proc_oid)?.map_or('n', |row| row.aggkind);
-        self.text(&name);
-        self.text("(");
+        self.print_text(&name);
+        self.print_text("(");
         if aggregate.distinct {
-            self.text("DISTINCT ");
+            self.print_text("DISTINCT ");
         }
         if kind == 'n' {
             if aggregate.star {
-                self.text("*");
+                self.print_text("*");
             } else {
-                self.arguments(&aggregate.args, proc.provariadic)?;
+                self.print_arguments(&aggregate.args, proc.provariadic)?;
             }
             if !aggregate.order_by.is_empty() {
-                self.text(" ORDER BY ");
-                self.list(&aggregate.order_by, |p, key| p.order_key(key))?;
+                self.print_text(" ORDER BY ");
+                self.print_list(&aggregate.order_by, |p, key| p.print_order_key(key))?;
             }
         } else {
-            self.list(&aggregate.args[..aggregate.direct_args], |p, arg| p.expr(arg, true))?;
-            self.text(") WITHIN GROUP (ORDER BY ");
-            self.list(&aggregate.order_by, |p, key| p.order_key(key))?;
+            self.print_list(&aggregate.args[..aggregate.direct_args], |p, arg| p.print_expr(arg, true))?;
+            self.print_text(") WITHIN GROUP (ORDER BY ");
+            self.print_list(&aggregate.order_by, |p, key| p.print_order_key(key))?;
         }
-        self.filter(aggregate.filter.as_ref())?;
-        self.text(")");
+        self.print_filter(aggregate.filter.as_ref())?;
+        self.print_text(")");
         Ok(())
     }
 
-    pub(super) fn filter(&mut self, filter: Option<&Expr>) -> PgResult<()> {
+    pub(super) fn print_filter(&mut self, filter: Option<&Expr>) -> PgResult<()> {
         if let Some(filter) = filter {
-            self.text(") FILTER (WHERE ");
-            self.expr(filter, false)?;
+            self.print_text(") FILTER (WHERE ");
+            self.print_expr(filter, false)?;
         }
         Ok(())
     }
 
-    pub(super) fn order_key(&mut self, key: &OrderKey) -> PgResult<()> {
-        self.sort_key_expr(&key.expr)?;
-        self.sort_direction(key.expr.ty().type_oid, key.sort_operator, key.nulls_first)
+    pub(super) fn print_order_key(&mut self, key: &OrderKey) -> PgResult<()> {
+        self.print_sort_key_expr(&key.expr)?;
+        self.print_sort_direction(key.expr.ty().type_oid, key.sort_operator, key.nulls_first)
     }
 
     /// Prints a sort or grouping key as an expression. A bare constant would be read as a column number, and a call
     /// could be mistaken for ROLLUP or CUBE.
-    pub(super) fn sort_key_expr(&mut self, expr: &Expr) -> PgResult<()> {
+    pub(super) fn print_sort_key_expr(&mut self, expr: &Expr) -> PgResult<()> {
         match expr {
-            Expr::Const { value, ty } => self.constant(value, *ty, TypeLabel::Always),
-            _ if matches!(expr, Expr::Var(_)) || self.join_column(expr).is_some() => self.expr(expr, true),
+            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabel::Always),
+            _ if matches!(expr, Expr::Var(_)) || self.find_join_column(expr).is_some() => {
+                self.print_expr(expr, true)
+            }
             _ => {
                 let call = match expr {
                     Expr::Call(call) => !matches!(call.form, CallForm::Operator { .. }),
@@ -154,11 +163,11 @@ impl Printer<'_> {
                 };
                 let parens = self.context.pretty || call;
                 if parens {
-                    self.text("(");
+                    self.print_text("(");
                 }
-                self.expr(expr, true)?;
+                self.print_expr(expr, true)?;
                 if parens {
-                    self.text(")");
+                    self.print_text(")");
                 }
                 Ok(())
             }
@@ -166,100 +175,105 @@ impl Printer<'_> {
     }
 
     /// Prints DESC, USING and NULLS where they differ from the defaults.
-    pub(super) fn sort_direction(&mut self, type_oid: u32, operator: u32, nulls_first: bool) -> PgResult<()> {
+    pub(super) fn print_sort_direction(
+        &mut self,
+        type_oid: u32,
+        operator: u32,
+        nulls_first: bool,
+    ) -> PgResult<()> {
         let known = self.context.catalog.sort_operators(type_oid)?;
         if operator == known.less {
-            self.text(if nulls_first { " NULLS FIRST" } else { "" });
+            self.print_text(if nulls_first { " NULLS FIRST" } else { "" });
         } else if operator == known.greater {
-            self.text(if nulls_first { " DESC" } else { " DESC NULLS LAST" });
+            self.print_text(if nulls_first { " DESC" } else { " DESC NULLS LAST" });
         } else {
             let name = self.operator_name(operator)?;
-            self.text(&format!(" USING {name}"));
-            self.text(if nulls_first { " NULLS FIRST" } else { " NULLS LAST" });
+            self.print_text(&format!(" USING {name}"));
+            self.print_text(if nulls_first { " NULLS FIRST" } else { " NULLS LAST" });
         }
         Ok(())
     }
 
-    pub(super) fn window_func(&mut self, func: &WindowFunc) -> PgResult<()> {
-        let proc = self.proc(func.proc_oid)?;
+    pub(super) fn print_window_func(&mut self, func: &WindowFunc) -> PgResult<()> {
+        let proc = self.require_proc(func.proc_oid)?;
         let name = self.proc_name(&proc)?;
-        self.text(&name);
-        self.text("(");
+        self.print_text(&name);
+        self.print_text("(");
         if func.star {
-            self.text("*");
+            self.print_text("*");
         } else {
-            self.arguments(&func.args, proc.provariadic)?;
+            self.print_arguments(&func.args, proc.provariadic)?;
         }
-        self.filter_and_over(func)
+        self.print_filter_and_over(func)
     }
 
     /// Prints the FILTER and OVER clauses of a window function.
-    pub(super) fn filter_and_over(&mut self, func: &WindowFunc) -> PgResult<()> {
-        self.filter(func.filter.as_ref())?;
-        self.text(") OVER ");
+    pub(super) fn print_filter_and_over(&mut self, func: &WindowFunc) -> PgResult<()> {
+        self.print_filter(func.filter.as_ref())?;
+        self.print_text(") OVER ");
         // A plan's expressions are printed without their query. PostgreSQL prints the same in that case.
         if self.scopes.last().is_none_or(|scope| scope.windows.is_empty()) {
-            self.text("(?)");
+            self.print_text("(?)");
             return Ok(());
         }
         let window = self.scopes.last().and_then(|scope| scope.windows.get(func.window)).cloned();
         let window = window.ok_or_else(|| PgError::internal("window function without a window"))?;
         match &window.name {
             Some(name) => {
-                self.ident(name);
+                self.print_ident(name);
                 Ok(())
             }
-            None => self.window_specification(&window),
+            None => self.print_window_specification(&window),
         }
     }
 
-    pub(super) fn window_specification(&mut self, window: &WindowClause) -> PgResult<()> {
+    pub(super) fn print_window_specification(&mut self, window: &WindowClause) -> PgResult<()> {
         let targets = self.scopes.last().map(|scope| scope.targets.clone()).unwrap_or_default();
-        self.text("(");
+        self.print_text("(");
         let mut separator = "";
         if let Some(base) = &window.base {
-            self.ident(base);
+            self.print_ident(base);
             separator = " ";
         } else if !window.partition_by.is_empty() {
-            self.text("PARTITION BY ");
-            self.list(&window.partition_by, |p, key| p.sort_key_expr(&targets[key.target].expr))?;
+            self.print_text("PARTITION BY ");
+            self.print_list(&window.partition_by, |p, key| p.print_sort_key_expr(&targets[key.target].expr))?;
             separator = " ";
         }
         if !window.order_by.is_empty() && !window.copies_order {
-            self.text(separator);
-            self.text("ORDER BY ");
-            self.list(&window.order_by, |p, key| {
+            self.print_text(separator);
+            self.print_text("ORDER BY ");
+            self.print_list(&window.order_by, |p, key| {
                 let expr = &targets[key.target].expr;
-                p.sort_key_expr(expr)?;
-                p.sort_direction(expr.ty().type_oid, key.sort_operator, key.nulls_first)
+                p.print_sort_key_expr(expr)?;
+                p.print_sort_direction(expr.ty().type_oid, key.sort_operator, key.nulls_first)
             })?;
             separator = " ";
         }
-        self.frame(&window.frame, separator)?;
-        self.text(")");
+        self.print_frame(&window.frame, separator)?;
+        self.print_text(")");
         Ok(())
     }
 
     /// Prints the frame clause as it was written.
-    fn frame(&mut self, frame: &WindowFrame, separator: &str) -> PgResult<()> {
+    fn print_frame(&mut self, frame: &WindowFrame, separator: &str) -> PgResult<()> {
         if frame.is_default() && !frame.repeats_default {
             return Ok(());
         }
-        self.text(separator);
-        self.text(match frame.mode {
+        self.print_text(separator);
+        self.print_text(match frame.mode {
             FrameMode::Rows => "ROWS ",
             FrameMode::Range => "RANGE ",
             FrameMode::Groups => "GROUPS ",
         });
         if !frame.omits_end {
-            self.text("BETWEEN ");
+            self.print_text("BETWEEN ");
         }
-        self.frame_bound(&frame.start)?;
+        self.print_frame_bound(&frame.start)?;
         if !frame.omits_end {
-            self.text(" AND ");
-            self.frame_bound(&frame.end)?;
+            self.print_text(" AND ");
+            self.print_frame_bound(&frame.end)?;
         }
-        self.text(match frame.exclude {
+        self.print_text(match frame.exclude {
             FrameExclude::NoOthers => "",
             FrameExclude::CurrentRow => " EXCLUDE CURRENT ROW",
             FrameExclude::Group => " EXCLUDE GROUP",
@@ -268,25 +282,25 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn frame_bound(&mut self, bound: &FrameBound) -> PgResult<()> {
+    fn print_frame_bound(&mut self, bound: &FrameBound) -> PgResult<()> {
         match bound {
-            FrameBound::UnboundedPreceding => self.text("UNBOUNDED PRECEDING"),
-            FrameBound::CurrentRow => self.text("CURRENT ROW"),
-            FrameBound::UnboundedFollowing => self.text("UNBOUNDED FOLLOWING"),
+            FrameBound::UnboundedPreceding => self.print_text("UNBOUNDED PRECEDING"),
+            FrameBound::CurrentRow => self.print_text("CURRENT ROW"),
+            FrameBound::UnboundedFollowing => self.print_text("UNBOUNDED FOLLOWING"),
             FrameBound::Preceding(offset) => {
-                self.expr(offset, false)?;
-                self.text(" PRECEDING");
+                self.print_expr(offset, false)?;
+                self.print_text(" PRECEDING");
             }
             FrameBound::Following(offset) => {
-                self.expr(offset, false)?;
-                self.text(" FOLLOWING");
+                self.print_expr(offset, false)?;
+                self.print_text(" FOLLOWING");
             }
         }
         Ok(())
     }
 
     /// Prints GROUPING with the expressions of its grouping keys as arguments.
-    pub(super) fn grouping(&mut self, keys: &[usize], levels_up: usize) -> PgResult<()> {
+    pub(super) fn print_grouping(&mut self, keys: &[usize], levels_up: usize) -> PgResult<()> {
         // A plan's expressions are printed without the keys of their query.
         let missing = || PgError::unsupported("GROUPING in the output of EXPLAIN");
         let scope = self.scopes.len().checked_sub(1 + levels_up).ok_or_else(missing)?;
@@ -307,9 +321,9 @@ impl Printer<'_> {
                 true
             });
         }
-        self.text("GROUPING(");
-        self.list(&args, |p, arg| p.expr(arg, true))?;
-        self.text(")");
+        self.print_text("GROUPING(");
+        self.print_list(&args, |p, arg| p.print_expr(arg, true))?;
+        self.print_text(")");
         Ok(())
     }
 }

@@ -18,57 +18,57 @@ pub(super) enum TypeLabel {
 }
 
 impl Printer<'_> {
-    pub(super) fn constant(&mut self, value: &Datum, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
+    pub(super) fn print_constant(&mut self, value: &Datum, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
         if value.is_null() {
-            self.text("NULL");
+            self.print_text("NULL");
             if label != TypeLabel::Never {
-                self.text("::");
-                self.type_name(ty.type_oid, ty.typmod)?;
+                self.print_text("::");
+                self.print_type_name(ty.type_oid, ty.typmod)?;
             }
-            return self.constant_collation(ty, label);
+            return self.print_constant_collation(ty, label);
         }
         let text = io::output_string(value, ty.type_oid, self.context.env)?;
         let mut needs_label = true;
         match ty.type_oid {
             // A minus sign would be parsed as a separate operator.
             types::INT4 if !text.starts_with('-') => {
-                self.text(&text);
+                self.print_text(&text);
                 needs_label = false;
             }
             types::NUMERIC
                 if text.starts_with(|c: char| c.is_ascii_digit()) && text.contains(['e', 'E', '.']) =>
             {
-                self.text(&text);
+                self.print_text(&text);
                 needs_label = ty.typmod >= 0;
             }
             types::BOOL => {
-                self.text(if text == "t" { "true" } else { "false" });
+                self.print_text(if text == "t" { "true" } else { "false" });
                 needs_label = false;
             }
             types::INT4 | types::NUMERIC => {
-                self.text(&format!("'{text}'"));
+                self.print_text(&format!("'{text}'"));
             }
             _ => {
-                self.string_literal(&text);
+                self.print_string_literal(&text);
                 needs_label = ty.type_oid != types::UNKNOWN;
             }
         }
         if label == TypeLabel::Always || (needs_label && label != TypeLabel::Never) {
-            self.text("::");
-            self.type_name(ty.type_oid, ty.typmod)?;
+            self.print_text("::");
+            self.print_type_name(ty.type_oid, ty.typmod)?;
         }
-        self.constant_collation(ty, label)
+        self.print_constant_collation(ty, label)
     }
 
-    pub(super) fn partition_bound(&mut self, bound: &StoredBound) -> PgResult<()> {
+    pub(super) fn print_partition_bound(&mut self, bound: &StoredBound) -> PgResult<()> {
         let value = |p: &mut Self, value: &Expr| match value {
-            Expr::Const { value, ty } => p.constant(value, *ty, TypeLabel::Never),
-            other => p.expr(other, false),
+            Expr::Const { value, ty } => p.print_constant(value, *ty, TypeLabel::Never),
+            other => p.print_expr(other, false),
         };
         let end = |p: &mut Self, end: &RangeBoundValue| {
             match end {
-                RangeBoundValue::Min => p.text("MINVALUE"),
-                RangeBoundValue::Max => p.text("MAXVALUE"),
+                RangeBoundValue::Min => p.print_text("MINVALUE"),
+                RangeBoundValue::Max => p.print_text("MAXVALUE"),
                 RangeBoundValue::Value(expr) => value(p, expr)?,
             }
             Ok(())
@@ -79,32 +79,35 @@ impl Printer<'_> {
                 format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})")
             }
             StoredBound::List(values) => {
-                format!("FOR VALUES IN ({})", self.capture(|p| p.list(values, value))?)
+                format!("FOR VALUES IN ({})", self.capture_output(|p| p.print_list(values, value))?)
             }
             StoredBound::Range(from, to) => {
-                let (from, to) = (self.capture(|p| p.list(from, end))?, self.capture(|p| p.list(to, end))?);
+                let (from, to) = (
+                    self.capture_output(|p| p.print_list(from, end))?,
+                    self.capture_output(|p| p.print_list(to, end))?,
+                );
                 format!("FOR VALUES FROM ({from}) TO ({to})")
             }
         };
-        self.text(&text);
+        self.print_text(&text);
         Ok(())
     }
 
     /// Prints COLLATE if the constant's collation differs from its type's.
-    fn constant_collation(&mut self, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
+    fn print_constant_collation(&mut self, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
         if ty.collation == 0 || label == TypeLabel::Never {
             return Ok(());
         }
         let own = self.context.catalog.require_type_info(ty.type_oid)?.collation;
         if ty.collation != own {
             let name = self.collation_name(ty.collation)?;
-            self.text(&format!(" COLLATE {name}"));
+            self.print_text(&format!(" COLLATE {name}"));
         }
         Ok(())
     }
 
     /// Prints a string literal, escaped according to the session's settings.
-    pub(super) fn string_literal(&mut self, text: &str) {
+    pub(super) fn print_string_literal(&mut self, text: &str) {
         self.out.push('\'');
         let backslash = if self.context.env.settings().standard_strings { r"\" } else { r"\\" };
         self.out.push_str(&text.replace('\'', "''").replace('\\', backslash));

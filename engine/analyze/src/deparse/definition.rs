@@ -7,9 +7,9 @@ use crate::ddl_expr::{TableShape, analyze_expression};
 use crate::domain::{domain_value_table, uppercase_value_keyword};
 use crate::params::Params;
 use crate::query::{CallForm, Expr, Query};
-use crate::statement::{AnalyzeContext, analyze_for_names};
+use crate::statement::{AnalyzeContext, analyze_to_resolve_names};
 use crate::stored::StoredBound;
-use crate::view::PG_CATALOG;
+use crate::view::PG_CATALOG_NAMESPACE;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, IndexColumn, Relation};
@@ -20,15 +20,25 @@ use std::sync::Arc;
 
 impl<'a> DeparseContext<'a> {
     pub(super) fn reborrow(&self) -> DeparseContext<'a> {
-        DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: self.pretty }
+        DeparseContext {
+            catalog: self.catalog,
+            env: self.env,
+            search_path: self.search_path,
+            pretty: self.pretty,
+        }
     }
 
     /// The context for analyzing a stored definition with the given search path.
-    pub(super) fn analyze_context<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
+    pub(super) fn analyze_context<'b>(&self, search_path: &'b [Oid]) -> AnalyzeContext<'b>
     where
         'a: 'b,
     {
-        AnalyzeContext { catalog: self.catalog, env: self.env, path, params: Params::fixed(Vec::new()) }
+        AnalyzeContext {
+            catalog: self.catalog,
+            env: self.env,
+            search_path,
+            params: Params::with_fixed_types(Vec::new()),
+        }
     }
 
     /// Prints a view's query as SQL (`pg_get_viewdef`).
@@ -37,8 +47,8 @@ impl<'a> DeparseContext<'a> {
     /// Fails if a catalog lookup fails; `XX000` if the relation has no query.
     pub fn view_definition(&self, view: &Relation) -> PgResult<String> {
         let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
-        let path = [PG_CATALOG, view.namespace];
-        let query: Query = analyze_for_names(&raw, self.analyze_context(&path))?;
+        let path = [PG_CATALOG_NAMESPACE, view.namespace];
+        let query: Query = analyze_to_resolve_names(&raw, self.analyze_context(&path))?;
         let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
         Ok(deparse_query(&query, Some(&names), self.reborrow())? + ";")
@@ -49,11 +59,11 @@ impl<'a> DeparseContext<'a> {
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<String> {
+    pub fn deparse_stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<String> {
         if let Some(bound) = StoredBound::read(text, self.analyze_context(&[]))? {
-            return Printer::new(self.reborrow()).capture(|p| p.partition_bound(&bound));
+            return Printer::new(self.reborrow()).capture_output(|p| p.print_partition_bound(&bound));
         }
-        let error = match self.read_expression(text, table) {
+        let error = match self.analyze_stored_expression(text, table) {
             Ok(expr) => return self.print_expression(&expr, table),
             Err(error) => error,
         };
@@ -62,18 +72,23 @@ impl<'a> DeparseContext<'a> {
             .catalog
             .probe(redoubt_catalog::index_oids::CONSTRAINT_CONRELID, &[redoubt_functions::Datum::Oid(0)])?;
         let constraint = of_domains.iter().find(|row| row.conbin.as_deref() == Some(text)).ok_or(error)?;
-        self.domain_condition(text, constraint.contypid)
+        self.deparse_domain_condition(text, constraint.contypid)
     }
 
-    fn read_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<Expr> {
+    fn analyze_stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
         let shape = table.map(table_shape);
         match table {
             Some(table) => {
-                let path = [PG_CATALOG, table.namespace];
+                let path = [PG_CATALOG_NAMESPACE, table.namespace];
                 analyze_expression(&raw, ParseExprKind::Other, shape.as_ref(), self.analyze_context(&path))
             }
-            None => analyze_expression(&raw, ParseExprKind::Other, None, self.analyze_context(&[PG_CATALOG])),
+            None => analyze_expression(
+                &raw,
+                ParseExprKind::Other,
+                None,
+                self.analyze_context(&[PG_CATALOG_NAMESPACE]),
+            ),
         }
     }
 
@@ -81,7 +96,7 @@ impl<'a> DeparseContext<'a> {
         deparse_expr(expr, table.map(table_shape).as_ref(), self.reborrow())
     }
 
-    fn relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+    fn require_relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
         self.catalog
             .relation_by_oid(oid)?
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
@@ -98,8 +113,10 @@ impl<'a> DeparseContext<'a> {
             'p' | 'u' => self.key_definition(constraint)?,
             'n' if constraint.conrelid == 0 => "NOT NULL".to_string(),
             'n' => {
-                let column =
-                    column_name_list(&*self.relation(constraint.conrelid)?, constraint.conkey.as_deref());
+                let column = column_name_list(
+                    &*self.require_relation(constraint.conrelid)?,
+                    constraint.conkey.as_deref(),
+                );
                 format!("NOT NULL {column}{}", if constraint.connoinherit { " NO INHERIT" } else { "" })
             }
             't' => "TRIGGER".to_string(),
@@ -122,30 +139,31 @@ impl<'a> DeparseContext<'a> {
     fn check_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let table = match constraint.conrelid {
             0 => None,
-            oid => Some(self.relation(oid)?),
+            oid => Some(self.require_relation(oid)?),
         };
         let text = constraint.conbin.as_deref().unwrap_or_default();
         let printed = match constraint.contypid {
-            0 => self.stored_expression(text, table.as_deref())?,
-            domain => self.domain_condition(text, domain)?,
+            0 => self.deparse_stored_expression(text, table.as_deref())?,
+            domain => self.deparse_domain_condition(text, domain)?,
         };
         Ok(format!("CHECK ({printed}){}", if constraint.connoinherit { " NO INHERIT" } else { "" }))
     }
 
-    fn domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
+    fn deparse_domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
         let shape = domain_value_table(&self.catalog.require_type(domain)?.row, &self.catalog)?;
         let raw = redoubt_sql::parse_expression(text)?;
         let expr = analyze_expression(
             &raw,
             ParseExprKind::Other,
             Some(&shape),
-            self.analyze_context(&[PG_CATALOG]),
+            self.analyze_context(&[PG_CATALOG_NAMESPACE]),
         )?;
         Ok(uppercase_value_keyword(&deparse_expr(&expr, Some(&shape), self.reborrow())?))
     }
 
     fn foreign_key_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
-        let (table, target) = (self.relation(constraint.conrelid)?, self.relation(constraint.confrelid)?);
+        let (table, target) =
+            (self.require_relation(constraint.conrelid)?, self.require_relation(constraint.confrelid)?);
         let list = |table: &Relation, key: Option<&[i16]>| match key {
             Some([rest @ .., last]) if constraint.conperiod => {
                 format!(
@@ -157,7 +175,7 @@ impl<'a> DeparseContext<'a> {
             _ => column_name_list(table, key),
         };
         let own = list(&table, constraint.conkey.as_deref());
-        let name = self.catalog.relation_name(&target, self.path)?;
+        let name = self.catalog.relation_name(&target, self.search_path)?;
         let keys = list(&target, constraint.confkey.as_deref());
         let mut out = format!("FOREIGN KEY ({own}) REFERENCES {name}({keys})");
         out += match constraint.confmatchtype {
@@ -182,7 +200,7 @@ impl<'a> DeparseContext<'a> {
     }
 
     fn key_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
-        let table = self.relation(constraint.conrelid)?;
+        let table = self.require_relation(constraint.conrelid)?;
         let index = self.catalog.index_by_oid(constraint.conindid)?;
         let mut out = if constraint.contype == 'p' { "PRIMARY KEY" } else { "UNIQUE" }.to_string();
         if index.as_ref().is_some_and(|index| index.row.indnullsnotdistinct) {
@@ -191,8 +209,9 @@ impl<'a> DeparseContext<'a> {
         let period = if constraint.conperiod { " WITHOUT OVERLAPS" } else { "" };
         write!(out, " ({}{period})", column_name_list(&table, constraint.conkey.as_deref()))
             .expect("a String takes all writes");
-        if let Some(index) = index.filter(|index| index.columns.len() > index.key_columns) {
-            let included: Vec<i16> = index.columns[index.key_columns..].iter().map(|c| c.attnum).collect();
+        if let Some(index) = index.filter(|index| index.columns.len() > index.key_column_count) {
+            let included: Vec<i16> =
+                index.columns[index.key_column_count..].iter().map(|c| c.attnum).collect();
             write!(out, " INCLUDE ({})", column_name_list(&table, Some(&included)))
                 .expect("a String takes all writes");
         }
@@ -203,7 +222,7 @@ impl<'a> DeparseContext<'a> {
         let index = self.catalog.index_by_oid(constraint.conindid)?;
         let index =
             index.ok_or_else(|| PgError::internal(format!("constraint {} has no index", constraint.oid)))?;
-        let body = self.index_body(&index, constraint.conexclop.as_deref().unwrap_or_default())?;
+        let body = self.deparse_index_body(&index, constraint.conexclop.as_deref().unwrap_or_default())?;
         Ok(format!("EXCLUDE {body}"))
     }
 
@@ -212,10 +231,10 @@ impl<'a> DeparseContext<'a> {
     /// # Errors
     /// Fails if a catalog lookup fails.
     pub fn index_definition(&self, index: &Index) -> PgResult<String> {
-        let table = self.relation(index.table)?;
-        let class = self.relation(index.oid)?;
+        let table = self.require_relation(index.table)?;
+        let class = self.require_relation(index.oid)?;
         let table_name = match self.pretty {
-            true => self.catalog.relation_name(&table, self.path)?,
+            true => self.catalog.relation_name(&table, self.search_path)?,
             false => self.catalog.quote_in_schema(Some(table.namespace), &table.name)?,
         };
         Ok(format!(
@@ -223,28 +242,28 @@ impl<'a> DeparseContext<'a> {
             if index.row.indisunique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
             if class.kind == 'I' { "ONLY " } else { "" },
-            self.index_body(index, &[])?
+            self.deparse_index_body(index, &[])?
         ))
     }
 
     /// Prints an index definition from the USING clause onward. `operators` are the operators of an exclusion
     /// constraint.
-    fn index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
-        let table = self.relation(index.table)?;
+    fn deparse_index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
+        let table = self.require_relation(index.table)?;
         let method = self.catalog.access_method_by_oid(
             self.catalog.relation_by_oid(index.oid)?.map_or(index.method, |own| own.class.relam),
         )?;
         let method = method.map_or_else(|| "???".into(), |method| quote_identifier(&method.amname));
         let mut out = format!("USING {method} (");
         for (at, column) in index.columns.iter().enumerate() {
-            if at == index.key_columns {
+            if at == index.key_column_count {
                 out += ") INCLUDE (";
             } else if at > 0 {
                 out += ", ";
             }
-            out += &self.index_column(&table, column)?;
-            if at < index.key_columns {
-                out += &self.index_order(&table, column)?;
+            out += &self.deparse_index_column(&table, column)?;
+            if at < index.key_column_count {
+                out += &self.deparse_index_column_options(&table, column)?;
             }
             if let Some(operator) = operators.get(at) {
                 out += &format!(" WITH {}", self.operator_name(*operator)?);
@@ -259,7 +278,7 @@ impl<'a> DeparseContext<'a> {
             write!(out, " WITH ({})", options.join(", ")).expect("a String takes all writes");
         }
         if let Some(predicate) = &index.predicate {
-            let condition = self.stored_expression(predicate, Some(&table))?;
+            let condition = self.deparse_stored_expression(predicate, Some(&table))?;
             // The grammar requires the parentheses in a constraint.
             out += &match operators {
                 [] => format!(" WHERE {condition}"),
@@ -275,9 +294,9 @@ impl<'a> DeparseContext<'a> {
     /// # Errors
     /// Fails if a catalog lookup fails.
     pub fn index_column_definition(&self, index: &Index, number: usize) -> PgResult<Option<String>> {
-        let table = self.relation(index.table)?;
+        let table = self.require_relation(index.table)?;
         let column = number.checked_sub(1).and_then(|at| index.columns.get(at));
-        column.map(|column| self.index_column(&table, column)).transpose()
+        column.map(|column| self.deparse_index_column(&table, column)).transpose()
     }
 
     /// Prints one partition key column (`pg_get_partkeydef`): its column or expression, then any non-default collation
@@ -285,29 +304,29 @@ impl<'a> DeparseContext<'a> {
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn partition_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
-        Ok(self.index_column(table, column)? + &self.index_order(table, column)?)
+    pub fn deparse_partition_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
+        Ok(self.deparse_index_column(table, column)? + &self.deparse_index_column_options(table, column)?)
     }
 
-    fn index_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
+    fn deparse_index_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
         let Some(text) = &column.expression else {
             return Ok(column_name_list(table, Some(&[column.attnum])));
         };
-        self.key_expression(text, table)
+        self.deparse_key_expression(text, table)
     }
 
     /// Prints an expression that is a key of an index or of a statistics object.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn key_expression(&self, text: &str, table: &Relation) -> PgResult<String> {
-        let expr = self.read_expression(text, Some(table))?;
+    pub fn deparse_key_expression(&self, text: &str, table: &Relation) -> PgResult<String> {
+        let expr = self.analyze_stored_expression(text, Some(table))?;
         let printed = self.print_expression(&expr, Some(table))?;
         Ok(if looks_like_a_call(&expr) { printed } else { format!("({printed})") })
     }
 
     /// Prints an index column's collation, operator class and sort order, where they differ from the defaults.
-    fn index_order(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
+    fn deparse_index_column_options(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
         let mut out = String::new();
         // The index may store a different type than the indexed value, such as a hash code or a key built by the
         // operator class.
@@ -317,7 +336,7 @@ impl<'a> DeparseContext<'a> {
                 .and_then(|at| table.desc.attrs.get(at))
                 .map_or((0, 0), |attribute| (attribute.type_oid, attribute.collation)),
             Some(text) => {
-                let ty = self.read_expression(text, Some(table))?.ty();
+                let ty = self.analyze_stored_expression(text, Some(table))?.ty();
                 (ty.type_oid, ty.collation)
             }
         };

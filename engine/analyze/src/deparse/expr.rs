@@ -8,126 +8,144 @@ use redoubt_functions::types;
 
 impl Printer<'_> {
     /// Prints an expression, including its implicit casts if `show_implicit` is set.
-    pub(super) fn expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn print_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
-        if let Some(column) = self.join_column(expr) {
+        if let Some(column) = self.find_join_column(expr) {
             self.print_join_column(&column);
             return Ok(());
         }
-        self.expanded_expr(expr, show_implicit || self.is_merged_cast(expr))
+        self.print_expanded_expr(expr, show_implicit || self.is_merged_column_cast(expr))
     }
 
     /// Prints an expression in full, even if it is a column merged by JOIN ... USING that could be printed by name.
-    pub(super) fn expanded_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn print_expanded_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
-            Expr::Const { value, ty } => self.constant(value, *ty, TypeLabel::IfNeeded),
-            Expr::Var(var) => self.variable(var, false).map(|_| ()),
+            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabel::IfNeeded),
+            Expr::Var(var) => self.print_variable(var, false).map(|_| ()),
             Expr::Param { number, .. } => {
                 match self.row_param_names.get(number - 1) {
-                    Some(row) => self.text(&format!("{row}.*")),
-                    None => self.parameter(*number),
+                    Some(row) => self.print_text(&format!("{row}.*")),
+                    None => self.print_parameter(*number),
                 }
                 Ok(())
             }
-            Expr::Call(call) => self.call(call, expr, show_implicit),
-            Expr::Relabel { arg, ty, explicit } => self.coercion(arg, *ty, *explicit, expr, show_implicit),
+            Expr::Call(call) => self.print_call(call, expr, show_implicit),
+            Expr::Relabel { arg, ty, explicit } => {
+                self.print_coercion(arg, *ty, *explicit, expr, show_implicit)
+            }
             Expr::CoerceViaIo { arg, ty, explicit } => {
-                self.coercion(arg, *ty, *explicit, expr, show_implicit)
+                self.print_coercion(arg, *ty, *explicit, expr, show_implicit)
             }
-            Expr::ArrayCoerce { arg, element, ty } => {
-                self.coercion(arg, *ty, !crate::ddl_expr::is_implicit(element), expr, show_implicit)
-            }
-            Expr::And(args) => self.bool_expr(args, " AND ", expr),
-            Expr::Or(args) => self.bool_expr(args, " OR ", expr),
+            Expr::ArrayCoerce { arg, element, ty } => self.print_coercion(
+                arg,
+                *ty,
+                !crate::ddl_expr::is_implicit_element_cast(element),
+                expr,
+                show_implicit,
+            ),
+            Expr::And(args) => self.print_bool_expr(args, " AND ", expr),
+            Expr::Or(args) => self.print_bool_expr(args, " OR ", expr),
             Expr::Not(arg) => {
-                self.open_paren();
-                self.text("NOT ");
-                self.operand(arg, false, expr)?;
-                self.close_paren();
+                self.print_open_paren();
+                self.print_text("NOT ");
+                self.print_operand(arg, false, expr)?;
+                self.print_close_paren();
                 Ok(())
             }
-            Expr::IsNull { arg, negated, row } => self.null_test(arg, *negated, *row, expr),
-            Expr::BooleanTest { arg, value, negated } => self.boolean_test(arg, *value, *negated, expr),
-            Expr::Distinct { equality, negated } => self.distinct(equality, *negated, expr),
+            Expr::IsNull { arg, negated, row } => self.print_null_test(arg, *negated, *row, expr),
+            Expr::BooleanTest { arg, value, negated } => self.print_boolean_test(arg, *value, *negated, expr),
+            Expr::Distinct { equality, negated } => self.print_distinct(equality, *negated, expr),
             Expr::NullIf { equality, .. } => {
-                self.text("NULLIF(");
-                self.list(&equality.args, |p, arg| p.expr(arg, true))?;
-                self.text(")");
+                self.print_text("NULLIF(");
+                self.print_list(&equality.args, |p, arg| p.print_expr(arg, true))?;
+                self.print_text(")");
                 Ok(())
             }
             Expr::Case { arg, whens, otherwise, .. } => {
                 match crate::parent_row::parent_conversion_input(expr) {
-                    Some(row) => self.coercion(row, expr.ty(), true, expr, true),
-                    None => self.case(arg.as_deref(), whens, otherwise),
+                    Some(row) => self.print_coercion(row, expr.ty(), true, expr, true),
+                    None => self.print_case(arg.as_deref(), whens, otherwise),
                 }
             }
-            Expr::Placeholder { value, .. } => self.expr(value, true),
+            Expr::Placeholder { value, .. } => self.print_expr(value, true),
             Expr::CaseTest(_) => {
-                self.text("CASE_TEST_EXPR");
+                self.print_text("CASE_TEST_EXPR");
                 Ok(())
             }
-            Expr::Coalesce { args, .. } => self.function_like("COALESCE", args),
+            Expr::Coalesce { args, .. } => self.print_function_like("COALESCE", args),
             Expr::MinMax { greatest, args, .. } => {
-                self.function_like(if *greatest { "GREATEST" } else { "LEAST" }, args)
+                self.print_function_like(if *greatest { "GREATEST" } else { "LEAST" }, args)
             }
-            Expr::ScalarArrayOp { call, any } => self.scalar_array_op(call, *any, expr),
-            Expr::Array { elements, ty, .. } => self.array(elements, *ty),
+            Expr::ScalarArrayOp { call, any } => self.print_scalar_array_op(call, *any, expr),
+            Expr::Array { elements, ty, .. } => self.print_array(elements, *ty),
             Expr::Row { .. } if self.print_whole_join_row(expr, ".*") => Ok(()),
-            Expr::Row { fields, ty, .. } => self.row(fields, *ty),
-            Expr::RowCompare { calls, .. } => self.row_compare(calls),
-            Expr::FieldSelect { arg, field, name, .. } => self.field_select(arg, *field, name),
-            Expr::Subscript { arg, indexes, slice, .. } => self.subscript(arg, indexes, *slice),
-            Expr::Store(store) => self.partial_assignment(store),
-            Expr::Aggregate(aggregate) => self.aggregate(aggregate),
-            Expr::Grouping { keys, levels_up } => self.grouping(keys, *levels_up),
-            Expr::WindowFunc(call) => self.window_func(call),
-            Expr::SubLink(link) => self.sublink(link),
+            Expr::Row { fields, ty, .. } => self.print_row(fields, *ty),
+            Expr::RowCompare { calls, .. } => self.print_row_compare(calls),
+            Expr::FieldSelect { arg, field, name, .. } => self.print_field_select(arg, *field, name),
+            Expr::Subscript { arg, indexes, slice, .. } => self.print_subscript(arg, indexes, *slice),
+            Expr::Store(store) => self.print_partial_assignment(store),
+            Expr::Aggregate(aggregate) => self.print_aggregate(aggregate),
+            Expr::Grouping { keys, levels_up } => self.print_grouping(keys, *levels_up),
+            Expr::WindowFunc(call) => self.print_window_func(call),
+            Expr::SubLink(link) => self.print_sublink(link),
             Expr::SqlValue { function, ty } => {
-                self.sql_value(*function, ty.typmod);
+                self.print_sql_value(*function, ty.typmod);
                 Ok(())
             }
             Expr::SetToDefault(_) => {
-                self.text("DEFAULT");
+                self.print_text("DEFAULT");
                 Ok(())
             }
-            Expr::Collate { arg, collation, .. } => self.collate(arg, *collation, expr, show_implicit),
+            Expr::Collate { arg, collation, .. } => self.print_collate(arg, *collation, expr, show_implicit),
         }
     }
 
-    fn collate(
+    fn print_collate(
         &mut self,
         arg: &Expr,
         collation: redoubt_functions::Oid,
         expr: &Expr,
         show_implicit: bool,
     ) -> PgResult<()> {
-        self.open_paren();
-        self.operand(arg, show_implicit, expr)?;
+        self.print_open_paren();
+        self.print_operand(arg, show_implicit, expr)?;
         let name = self.collation_name(collation)?;
-        self.text(&format!(" COLLATE {name}"));
-        self.close_paren();
+        self.print_text(&format!(" COLLATE {name}"));
+        self.print_close_paren();
         Ok(())
     }
 
-    fn null_test(&mut self, arg: &Expr, negated: bool, tests_fields: bool, test: &Expr) -> PgResult<()> {
-        self.open_paren();
-        self.operand(arg, true, test)?;
+    fn print_null_test(
+        &mut self,
+        arg: &Expr,
+        negated: bool,
+        tests_fields: bool,
+        test: &Expr,
+    ) -> PgResult<()> {
+        self.print_open_paren();
+        self.print_operand(arg, true, test)?;
         // IS NULL on a composite value would test its fields, not the value as a whole.
         let whole = !tests_fields && self.is_composite(arg.ty().type_oid)?;
-        self.text(match (whole, negated) {
+        self.print_text(match (whole, negated) {
             (false, false) => " IS NULL",
             (false, true) => " IS NOT NULL",
             (true, false) => " IS NOT DISTINCT FROM NULL",
             (true, true) => " IS DISTINCT FROM NULL",
         });
-        self.close_paren();
+        self.print_close_paren();
         Ok(())
     }
 
-    fn boolean_test(&mut self, arg: &Expr, value: Option<bool>, negated: bool, test: &Expr) -> PgResult<()> {
-        self.open_paren();
-        self.operand(arg, false, test)?;
-        self.text(match (value, negated) {
+    fn print_boolean_test(
+        &mut self,
+        arg: &Expr,
+        value: Option<bool>,
+        negated: bool,
+        test: &Expr,
+    ) -> PgResult<()> {
+        self.print_open_paren();
+        self.print_operand(arg, false, test)?;
+        self.print_text(match (value, negated) {
             (Some(true), false) => " IS TRUE",
             (Some(true), true) => " IS NOT TRUE",
             (Some(false), false) => " IS FALSE",
@@ -135,7 +153,7 @@ impl Printer<'_> {
             (None, false) => " IS UNKNOWN",
             (None, true) => " IS NOT UNKNOWN",
         });
-        self.close_paren();
+        self.print_close_paren();
         Ok(())
     }
 
@@ -145,15 +163,15 @@ impl Printer<'_> {
 
     /// Prints a column reference. Returns the column name, which is the default name of an output column with this
     /// value, or `None` for a whole-row reference.
-    pub(super) fn variable(&mut self, var: &Var, top_level: bool) -> PgResult<Option<String>> {
-        if let Some(column) = self.join_column(&Expr::Var(*var)) {
+    pub(super) fn print_variable(&mut self, var: &Var, top_level: bool) -> PgResult<Option<String>> {
+        if let Some(column) = self.find_join_column(&Expr::Var(*var)) {
             self.print_join_column(&column);
             return Ok(Some(column.name.to_string()));
         }
         let unknown = || PgError::internal("variable refers to no relation in scope");
         let scope = self.scopes.len().checked_sub(1 + var.levels_up).ok_or_else(unknown)?;
         if self.scopes[scope].merge_action == Some(var.rt) {
-            self.text("MERGE_ACTION()");
+            self.print_text("MERGE_ACTION()");
             return Ok(None);
         }
         let (relation, columns) = self.scopes[scope].entries.get(var.rt).ok_or_else(unknown)?;
@@ -172,17 +190,17 @@ impl Printer<'_> {
         };
         let need_prefix = self.qualify_columns || column.is_none();
         if let (true, Some(relation)) = (need_prefix, relation.clone()) {
-            self.ident(&relation);
-            self.text(".");
+            self.print_ident(&relation);
+            self.print_text(".");
         }
         match &column {
-            Some(column) => self.ident(&column.clone()),
+            Some(column) => self.print_ident(&column.clone()),
             None => {
-                self.text("*");
+                self.print_text("*");
                 // In a target list, a bare star would expand to all columns instead of one row value.
                 if top_level {
-                    self.text("::");
-                    self.type_name(var.type_oid, var.typmod)?;
+                    self.print_text("::");
+                    self.print_type_name(var.type_oid, var.typmod)?;
                 }
             }
         }
@@ -190,19 +208,19 @@ impl Printer<'_> {
     }
 
     /// Prints an operand, in parentheses if pretty mode needs them.
-    pub(super) fn operand(&mut self, expr: &Expr, show_implicit: bool, parent: &Expr) -> PgResult<()> {
-        let needed = self.context.pretty && !self.is_simple(expr, parent);
+    pub(super) fn print_operand(&mut self, expr: &Expr, show_implicit: bool, parent: &Expr) -> PgResult<()> {
+        let needed = self.context.pretty && !self.can_omit_parens(expr, parent);
         if needed {
-            self.text("(");
+            self.print_text("(");
         }
-        self.expr(expr, show_implicit)?;
+        self.print_expr(expr, show_implicit)?;
         if needed {
-            self.text(")");
+            self.print_text(")");
         }
         Ok(())
     }
 
-    pub(super) fn coercion(
+    pub(super) fn print_coercion(
         &mut self,
         arg: &Expr,
         ty: ColumnType,
@@ -211,7 +229,7 @@ impl Printer<'_> {
         show_implicit: bool,
     ) -> PgResult<()> {
         if !explicit && !show_implicit {
-            return self.operand(arg, false, parent);
+            return self.print_operand(arg, false, parent);
         }
         // A cast with a length implies a preceding cast from another type, but not one that only drops a length.
         let inner = match arg {
@@ -225,183 +243,185 @@ impl Printer<'_> {
             ty.typmod != -1
                 && (arg.ty().type_oid, arg.ty().typmod) == (ty.type_oid, -1)
                 && inner.ty().type_oid != ty.type_oid
-                && !self.is_merged_cast(arg)
+                && !self.is_merged_column_cast(arg)
         };
         let arg = inner.filter(is_implied).unwrap_or(arg);
         match arg {
             // The cast gives the type, so the constant needs no label.
             Expr::Const { value, ty: from } if from.type_oid == ty.type_oid && from.typmod == -1 => {
-                self.constant(value, *from, TypeLabel::Never)?;
+                self.print_constant(value, *from, TypeLabel::Never)?;
             }
             _ => {
-                self.open_paren();
-                self.operand(arg, false, parent)?;
-                self.close_paren();
+                self.print_open_paren();
+                self.print_operand(arg, false, parent)?;
+                self.print_close_paren();
             }
         }
-        self.text("::");
-        self.type_name(ty.type_oid, ty.typmod)
+        self.print_text("::");
+        self.print_type_name(ty.type_oid, ty.typmod)
     }
 
-    fn bool_expr(&mut self, args: &[Expr], word: &str, parent: &Expr) -> PgResult<()> {
-        self.open_paren();
+    fn print_bool_expr(&mut self, args: &[Expr], word: &str, parent: &Expr) -> PgResult<()> {
+        self.print_open_paren();
         for (index, arg) in args.iter().enumerate() {
             if index > 0 {
-                self.text(word);
+                self.print_text(word);
             }
-            self.operand(arg, false, parent)?;
+            self.print_operand(arg, false, parent)?;
         }
-        self.close_paren();
+        self.print_close_paren();
         Ok(())
     }
 
-    fn distinct(&mut self, equality: &Call, negated: bool, parent: &Expr) -> PgResult<()> {
+    fn print_distinct(&mut self, equality: &Call, negated: bool, parent: &Expr) -> PgResult<()> {
         // IS NOT DISTINCT FROM is printed as NOT applied to IS DISTINCT FROM.
         if negated {
-            self.open_paren();
-            self.text("NOT ");
+            self.print_open_paren();
+            self.print_text("NOT ");
         }
-        self.open_paren();
-        self.operand(&equality.args[0], true, parent)?;
-        self.text(" IS DISTINCT FROM ");
-        self.operand(&equality.args[1], true, parent)?;
-        self.close_paren();
+        self.print_open_paren();
+        self.print_operand(&equality.args[0], true, parent)?;
+        self.print_text(" IS DISTINCT FROM ");
+        self.print_operand(&equality.args[1], true, parent)?;
+        self.print_close_paren();
         if negated {
-            self.close_paren();
+            self.print_close_paren();
         }
         Ok(())
     }
 
-    fn case(&mut self, arg: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> PgResult<()> {
-        self.case_keyword("CASE");
+    fn print_case(&mut self, arg: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> PgResult<()> {
+        self.print_case_keyword("CASE");
         if let Some(arg) = arg {
-            self.text(" ");
-            self.expr(arg, true)?;
+            self.print_text(" ");
+            self.print_expr(arg, true)?;
         }
         for (condition, result) in whens {
-            self.space_if_one_line();
-            self.keyword("WHEN ", 0, 0, 0);
+            self.print_space_if_one_line();
+            self.print_keyword("WHEN ", 0, 0, 0);
             match (arg, condition) {
                 // Omit the comparison with the CASE argument, which the analyzer generated.
-                (Some(_), Expr::Call(call)) if call.args.len() == 2 => self.expr(&call.args[1], false)?,
-                _ => self.expr(condition, false)?,
+                (Some(_), Expr::Call(call)) if call.args.len() == 2 => {
+                    self.print_expr(&call.args[1], false)?
+                }
+                _ => self.print_expr(condition, false)?,
             }
-            self.text(" THEN ");
-            self.expr(result, true)?;
+            self.print_text(" THEN ");
+            self.print_expr(result, true)?;
         }
-        self.space_if_one_line();
-        self.keyword("ELSE ", 0, 0, 0);
-        self.expr(otherwise, true)?;
-        self.space_if_one_line();
-        self.keyword("END", -INDENT_CASE, 0, 0);
+        self.print_space_if_one_line();
+        self.print_keyword("ELSE ", 0, 0, 0);
+        self.print_expr(otherwise, true)?;
+        self.print_space_if_one_line();
+        self.print_keyword("END", -INDENT_CASE, 0, 0);
         Ok(())
     }
 
     /// Starts a new line with the CASE keyword, and indents the clauses that follow.
-    fn case_keyword(&mut self, word: &str) {
-        self.keyword(word, 0, INDENT_CASE, 0);
+    fn print_case_keyword(&mut self, word: &str) {
+        self.print_keyword(word, 0, INDENT_CASE, 0);
     }
 
-    fn function_like(&mut self, name: &str, args: &[Expr]) -> PgResult<()> {
-        self.text(name);
-        self.text("(");
-        self.list(args, |p, arg| p.expr(arg, true))?;
-        self.text(")");
+    fn print_function_like(&mut self, name: &str, args: &[Expr]) -> PgResult<()> {
+        self.print_text(name);
+        self.print_text("(");
+        self.print_list(args, |p, arg| p.print_expr(arg, true))?;
+        self.print_text(")");
         Ok(())
     }
 
-    fn scalar_array_op(&mut self, call: &Call, any: bool, parent: &Expr) -> PgResult<()> {
+    fn print_scalar_array_op(&mut self, call: &Call, any: bool, parent: &Expr) -> PgResult<()> {
         let name = self.call_operator_name(call)?;
-        self.open_paren();
-        self.operand(&call.args[0], true, parent)?;
-        self.text(&format!(" {name} {} (", if any { "ANY" } else { "ALL" }));
-        self.operand(&call.args[1], true, parent)?;
+        self.print_open_paren();
+        self.print_operand(&call.args[0], true, parent)?;
+        self.print_text(&format!(" {name} {} (", if any { "ANY" } else { "ALL" }));
+        self.print_operand(&call.args[1], true, parent)?;
         // Without a cast, the subquery would be parsed as a set of rows instead of an array.
         if let Expr::SubLink(link) = &call.args[1]
             && link.kind == SubLinkKind::Expr
         {
-            self.text("::");
-            self.type_name(link.ty.type_oid, link.ty.typmod)?;
+            self.print_text("::");
+            self.print_type_name(link.ty.type_oid, link.ty.typmod)?;
         }
-        self.text(")");
-        self.close_paren();
+        self.print_text(")");
+        self.print_close_paren();
         Ok(())
     }
 
-    fn array(&mut self, elements: &[Expr], ty: ColumnType) -> PgResult<()> {
-        self.text("ARRAY[");
-        self.list(elements, |p, element| p.expr(element, true))?;
-        self.text("]");
+    fn print_array(&mut self, elements: &[Expr], ty: ColumnType) -> PgResult<()> {
+        self.print_text("ARRAY[");
+        self.print_list(elements, |p, element| p.print_expr(element, true))?;
+        self.print_text("]");
         // Only an empty array needs a cast; otherwise the elements determine the type.
         if elements.is_empty() {
-            self.text("::");
-            self.type_name(ty.type_oid, -1)?;
+            self.print_text("::");
+            self.print_type_name(ty.type_oid, -1)?;
         }
         Ok(())
     }
 
-    fn row(&mut self, fields: &[Expr], ty: ColumnType) -> PgResult<()> {
-        self.text("ROW(");
+    fn print_row(&mut self, fields: &[Expr], ty: ColumnType) -> PgResult<()> {
+        self.print_text("ROW(");
         let mut fields: Vec<&Expr> = fields.iter().collect();
         if ty.type_oid != types::RECORD {
             let desc = self.context.catalog.composite_desc(ty.type_oid)?;
             let mut columns = desc.attrs.iter();
             fields.retain(|_| columns.next().is_none_or(|column| !column.dropped));
         }
-        self.list(&fields, |p, field| p.list_item(field, true))?;
-        self.text(")");
+        self.print_list(&fields, |p, field| p.print_list_item(field, true))?;
+        self.print_text(")");
         if ty.type_oid != types::RECORD {
-            self.text("::");
-            self.type_name(ty.type_oid, -1)?;
+            self.print_text("::");
+            self.print_type_name(ty.type_oid, -1)?;
         }
         Ok(())
     }
 
     /// Prints a list item so that a whole-row reference is not expanded to its columns when parsed again.
-    pub(super) fn list_item(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+    pub(super) fn print_list_item(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
-            Expr::Var(var) => self.variable(var, true).map(|_| ()),
+            Expr::Var(var) => self.print_variable(var, true).map(|_| ()),
             _ if self.print_whole_join_row(expr, ".*::record") => Ok(()),
-            expr => self.expr(expr, show_implicit),
+            expr => self.print_expr(expr, show_implicit),
         }
     }
 
-    fn row_compare(&mut self, calls: &[Call]) -> PgResult<()> {
-        self.text("(ROW(");
-        self.list(calls, |p, call| p.list_item(&call.args[0], true))?;
+    fn print_row_compare(&mut self, calls: &[Call]) -> PgResult<()> {
+        self.print_text("(ROW(");
+        self.print_list(calls, |p, call| p.print_list_item(&call.args[0], true))?;
         // Each column has an operator of its own, so the name has a schema only if they all share it.
         let CallForm::Operator { symbol, .. } = &calls[0].form else {
             return Err(redoubt_error::PgError::internal("rows are compared by operators"));
         };
         let names = calls.iter().map(|call| self.call_operator_name(call)).collect::<PgResult<Vec<_>>>()?;
         let name: &str = if names.iter().all(|name| *name == names[0]) { &names[0] } else { symbol };
-        self.text(&format!(") {name} ROW("));
-        self.list(calls, |p, call| p.list_item(&call.args[1], true))?;
-        self.text("))");
+        self.print_text(&format!(") {name} ROW("));
+        self.print_list(calls, |p, call| p.print_list_item(&call.args[1], true))?;
+        self.print_text("))");
         Ok(())
     }
 
-    fn field_select(&mut self, arg: &Expr, field: i16, name: &str) -> PgResult<()> {
+    fn print_field_select(&mut self, arg: &Expr, field: i16, name: &str) -> PgResult<()> {
         if let Expr::Param { number, .. } = arg
             && let Some(row) = self.row_param_names.get(number - 1)
         {
-            self.text(row);
-            self.text(".");
+            self.print_text(row);
+            self.print_text(".");
             let name = self.field_name(arg, field, name)?;
-            self.ident(&name);
+            self.print_ident(&name);
             return Ok(());
         }
         let parens = !matches!(arg, Expr::Subscript { .. } | Expr::FieldSelect { .. });
         if parens {
-            self.text("(");
+            self.print_text("(");
         }
-        self.expr(arg, true)?;
+        self.print_expr(arg, true)?;
         if parens {
-            self.text(")");
+            self.print_text(")");
         }
-        self.text(".");
+        self.print_text(".");
         let name = self.field_name(arg, field, name)?;
-        self.ident(&name);
+        self.print_ident(&name);
         Ok(())
     }
 
@@ -421,7 +441,7 @@ impl Printer<'_> {
         Ok(written.to_owned())
     }
 
-    fn subscript(
+    fn print_subscript(
         &mut self,
         arg: &Expr,
         indexes: &[(Option<Expr>, Option<Expr>)],
@@ -429,39 +449,39 @@ impl Printer<'_> {
     ) -> PgResult<()> {
         let parens = !matches!(arg, Expr::Var(_) | Expr::FieldSelect { .. });
         if parens {
-            self.text("(");
+            self.print_text("(");
         }
-        self.expr(arg, true)?;
+        self.print_expr(arg, true)?;
         if parens {
-            self.text(")");
+            self.print_text(")");
         }
-        self.subscripts(indexes, slice)
+        self.print_subscripts(indexes, slice)
     }
 
     /// Prints an assignment to a field or element as EXPLAIN shows it. SQL has no expression syntax for this.
-    fn partial_assignment(&mut self, mut store: &PartialAssignment) -> PgResult<()> {
+    fn print_partial_assignment(&mut self, mut store: &PartialAssignment) -> PgResult<()> {
         if let AssignedPart::Field(_) = store.part {
             let mut values = vec![&store.new];
             while let Expr::Store(earlier) = &store.old {
                 store = earlier;
                 values.insert(0, &store.new);
             }
-            self.text("ROW(");
-            self.list(&values, |p, value| p.expr(value, false))?;
-            self.text(")");
+            self.print_text("ROW(");
+            self.print_list(&values, |p, value| p.print_expr(value, false))?;
+            self.print_text(")");
             return Ok(());
         }
         let (open, close) = if matches!(store.old, Expr::Var(_)) { ("", "") } else { ("(", ")") };
-        self.text(open);
-        self.expr(&store.old, true)?;
-        self.text(close);
+        self.print_text(open);
+        self.print_expr(&store.old, true)?;
+        self.print_text(close);
         loop {
             match &store.part {
-                AssignedPart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                AssignedPart::Subscript { indexes, slice } => self.print_subscripts(indexes, *slice)?,
                 AssignedPart::Field(field) => {
-                    self.text(".");
+                    self.print_text(".");
                     let name = self.field_name(&store.old, *field, "?")?;
-                    self.ident(&name);
+                    self.print_ident(&name);
                 }
             }
             let value = match &store.new {
@@ -471,42 +491,42 @@ impl Printer<'_> {
             let Expr::Store(inner) = value else { break };
             store = inner;
         }
-        self.text(" := ");
-        self.expr(&store.new, false)
+        self.print_text(" := ");
+        self.print_expr(&store.new, false)
     }
 
-    pub(super) fn subscripts(
+    pub(super) fn print_subscripts(
         &mut self,
         indexes: &[(Option<Expr>, Option<Expr>)],
         slice: bool,
     ) -> PgResult<()> {
         for (lower, upper) in indexes {
-            self.text("[");
+            self.print_text("[");
             if slice {
                 if let Some(lower) = lower {
-                    self.expr(lower, false)?;
+                    self.print_expr(lower, false)?;
                 }
-                self.text(":");
+                self.print_text(":");
             }
             if let Some(upper) = upper {
-                self.expr(upper, false)?;
+                self.print_expr(upper, false)?;
             }
-            self.text("]");
+            self.print_text("]");
         }
         Ok(())
     }
 
-    fn sublink(&mut self, link: &SubLink) -> PgResult<()> {
-        self.text(if link.kind == SubLinkKind::Array { "ARRAY(" } else { "(" });
+    fn print_sublink(&mut self, link: &SubLink) -> PgResult<()> {
+        self.print_text(if link.kind == SubLinkKind::Array { "ARRAY(" } else { "(" });
         let mut operator = String::new();
         if let Some(first) = link.tests.first() {
             operator = self.call_operator_name(&first.call)?;
             if link.tests.len() == 1 {
-                self.expr(&first.left, true)?;
+                self.print_expr(&first.left, true)?;
             } else {
-                self.text("(");
-                self.list(&link.tests, |p, test| p.expr(&test.left, true))?;
-                self.text(")");
+                self.print_text("(");
+                self.print_list(&link.tests, |p, test| p.print_expr(&test.left, true))?;
+                self.print_text(")");
             }
         }
         let word = match link.kind {
@@ -518,16 +538,16 @@ impl Printer<'_> {
             SubLinkKind::Expr | SubLinkKind::Array => String::new(),
         };
         let parens = !word.is_empty();
-        self.text(&word);
+        self.print_text(&word);
         if parens {
-            self.text("(");
+            self.print_text("(");
         }
-        self.query(&link.query, None, false)?;
-        self.text(if parens { "))" } else { ")" });
+        self.print_query(&link.query, None, false)?;
+        self.print_text(if parens { "))" } else { ")" });
         Ok(())
     }
 
-    fn sql_value(&mut self, function: SqlValueFunction, typmod: i32) {
+    fn print_sql_value(&mut self, function: SqlValueFunction, typmod: i32) {
         use SqlValueFunction as F;
         let (name, has_precision) = match function {
             F::CurrentDate => ("CURRENT_DATE", false),
@@ -542,9 +562,9 @@ impl Printer<'_> {
             F::CurrentCatalog => ("CURRENT_CATALOG", false),
             F::CurrentSchema => ("CURRENT_SCHEMA", false),
         };
-        self.text(name);
+        self.print_text(name);
         if has_precision && typmod >= 0 {
-            self.text(&format!("({typmod})"));
+            self.print_text(&format!("({typmod})"));
         }
     }
 }

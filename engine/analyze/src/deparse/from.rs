@@ -20,45 +20,45 @@ impl Printer<'_> {
         {
             // A LATERAL item sees the items before it.
             let print = |p: &mut Self| {
-                p.with_only_visible(&items[..item_index], query, |p| p.print_item(item, query))
+                p.with_only_items_visible(&items[..item_index], query, |p| p.print_from_item(item, query))
             };
             if index == 0 {
-                self.keyword(word, -INDENT, INDENT, 2);
+                self.print_keyword(word, -INDENT, INDENT, 2);
                 print(self)?;
                 continue;
             }
-            self.text(", ");
-            let printed = self.capture(print)?;
+            self.print_text(", ");
+            let printed = self.capture_output(print)?;
             if printed.starts_with('\n') {
                 self.out.truncate(self.out.trim_end_matches(' ').len());
             } else {
-                self.keyword("", -INDENT, INDENT, INDENT_LIST);
+                self.print_keyword("", -INDENT, INDENT, INDENT_LIST);
             }
-            self.text(&printed);
+            self.print_text(&printed);
         }
         Ok(())
     }
 
-    pub(super) fn print_item(&mut self, item: &FromItem, query: &Query) -> PgResult<()> {
+    pub(super) fn print_from_item(&mut self, item: &FromItem, query: &Query) -> PgResult<()> {
         match item {
-            FromItem::Rte(rt) => self.print_entry(*rt, query),
+            FromItem::Rte(rt) => self.print_range_table_entry(*rt, query),
             FromItem::Join { rt, .. } => {
                 let entry = &query.rtable[*rt];
                 let alias = self.scopes.last().and_then(|scope| scope.entries[*rt].0.clone());
                 let outer = !self.context.pretty || alias.is_some();
                 if outer {
-                    self.text("(");
+                    self.print_text("(");
                 }
-                self.inside_join(item, query, |p| p.print_join(item, query))?;
+                self.with_join_inputs_visible(item, query, |p| p.print_join(item, query))?;
                 if outer {
-                    self.text(")");
+                    self.print_text(")");
                 }
                 if let Some(alias) = alias {
-                    self.text(" ");
-                    self.ident(&alias);
+                    self.print_text(" ");
+                    self.print_ident(&alias);
                     let own: Vec<Arc<str>> =
                         join_columns(item, query).into_iter().map(|(name, _)| name).collect();
-                    self.column_aliases(&entry.column_names, &own)?;
+                    self.print_column_aliases(&entry.column_names, &own)?;
                 }
                 Ok(())
             }
@@ -70,7 +70,7 @@ impl Printer<'_> {
         let FromItem::Join { kind, left, right, quals, using, .. } = join else {
             return Err(PgError::internal("not a join"));
         };
-        self.print_item(left, query)?;
+        self.print_from_item(left, query)?;
         let word = match (kind, quals) {
             (JoinKind::Inner, None) => " CROSS JOIN ",
             (JoinKind::Inner, Some(_)) => " JOIN ",
@@ -78,16 +78,18 @@ impl Printer<'_> {
             (JoinKind::Right, _) => " RIGHT JOIN ",
             (JoinKind::Full, _) => " FULL JOIN ",
         };
-        self.keyword(word, -INDENT, INDENT, INDENT_JOIN);
+        self.print_keyword(word, -INDENT, INDENT, INDENT_JOIN);
         let parens = self.context.pretty && self.needs_parens(right);
         if parens {
-            self.text("(");
+            self.print_text("(");
         }
-        self.with_also_visible(&[left], query, |p| p.print_item(right, query))?;
+        self.with_extra_items_visible(&[left], query, |p| p.print_from_item(right, query))?;
         if parens {
-            self.text(")");
+            self.print_text(")");
         }
-        self.with_only_visible(&[left, right], query, |p| p.join_condition(*kind, using, quals.as_ref()))
+        self.with_only_items_visible(&[left, right], query, |p| {
+            p.print_join_condition(*kind, using, quals.as_ref())
+        })
     }
 
     /// Whether the right side of a join needs parentheses: it does if it is a join without an alias, since an alias
@@ -101,42 +103,47 @@ impl Printer<'_> {
         }
     }
 
-    fn join_condition(&mut self, kind: JoinKind, using: &[Arc<str>], quals: Option<&Expr>) -> PgResult<()> {
+    fn print_join_condition(
+        &mut self,
+        kind: JoinKind,
+        using: &[Arc<str>],
+        quals: Option<&Expr>,
+    ) -> PgResult<()> {
         if !using.is_empty() {
-            self.text(" USING (");
-            self.list(using, |p, name| {
-                p.ident(name);
+            self.print_text(" USING (");
+            self.print_list(using, |p, name| {
+                p.print_ident(name);
                 Ok(())
             })?;
-            self.text(")");
+            self.print_text(")");
             return Ok(());
         }
         match quals {
             Some(quals) => {
-                self.text(" ON ");
-                self.open_paren();
-                self.expr(quals, false)?;
-                self.close_paren();
+                self.print_text(" ON ");
+                self.print_open_paren();
+                self.print_expr(quals, false)?;
+                self.print_close_paren();
             }
-            None if kind != JoinKind::Inner => self.text(" ON TRUE"),
+            None if kind != JoinKind::Inner => self.print_text(" ON TRUE"),
             None => {}
         }
         Ok(())
     }
 
-    fn print_entry(&mut self, rt: usize, query: &Query) -> PgResult<()> {
+    fn print_range_table_entry(&mut self, rt: usize, query: &Query) -> PgResult<()> {
         let entry = &query.rtable[rt];
         let scope = self.scopes.last().ok_or_else(|| PgError::internal("FROM outside of a query"))?;
         let (name, columns) = scope.entries[rt].clone();
         let name = name.unwrap_or_default();
         if entry.lateral {
-            self.text("LATERAL ");
+            self.print_text("LATERAL ");
         }
         match &entry.kind {
             RteKind::Relation { relid, desc, .. } => {
                 let names = desc.attrs.iter().map(|attribute| attribute.name.clone()).collect();
                 if entry.only {
-                    self.text("ONLY ");
+                    self.print_text("ONLY ");
                 }
                 self.print_relation(entry, *relid, &name, &columns, names)?;
                 entry.sample.as_ref().map_or(Ok(()), |sample| self.print_sample(sample))
@@ -151,9 +158,9 @@ impl Printer<'_> {
             }
             // This is how the output of the next match arm is analyzed when parsed again.
             RteKind::Subquery(inner) if name == "*VALUES*" => {
-                let printed = self.capture(|p| p.query(inner, None, true))?;
-                self.text(&format!("({}) \"{name}\"", printed.trim_start()));
-                self.entry_column_aliases(entry, &columns, &output_names(inner))
+                let printed = self.capture_output(|p| p.print_query(inner, None, true))?;
+                self.print_text(&format!("({}) \"{name}\"", printed.trim_start()));
+                self.print_entry_column_aliases(entry, &columns, &output_names(inner))
             }
             RteKind::Subquery(inner) => {
                 let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
@@ -161,23 +168,23 @@ impl Printer<'_> {
                     remove_row_marks(&mut inner, *mark);
                     inner
                 });
-                self.text("(");
-                self.query(unmarked.as_ref().unwrap_or(inner), None, true)?;
-                self.text(") ");
-                self.ident(&name);
-                self.entry_column_aliases(entry, &columns, &output_names(inner))
+                self.print_text("(");
+                self.print_query(unmarked.as_ref().unwrap_or(inner), None, true)?;
+                self.print_text(") ");
+                self.print_ident(&name);
+                self.print_entry_column_aliases(entry, &columns, &output_names(inner))
             }
             RteKind::Function { functions, with_ordinality } => {
-                self.range_functions(functions, *with_ordinality, &columns, &name)
+                self.print_range_functions(functions, *with_ordinality, &columns, &name)
             }
             RteKind::Values(rows) => {
-                self.text("(");
-                self.values(rows)?;
-                self.text(") ");
-                self.ident(&name);
+                self.print_text("(");
+                self.print_values(rows)?;
+                self.print_text(") ");
+                self.print_ident(&name);
                 let own: Vec<Arc<str>> =
                     (1..=entry.column_names.len()).map(|number| format!("column{number}").into()).collect();
-                self.entry_column_aliases(entry, &columns, &own)
+                self.print_entry_column_aliases(entry, &columns, &own)
             }
             RteKind::Cte { name: cte, levels_up, index, self_reference, .. } => {
                 let level = self.scopes.len().checked_sub(1 + levels_up);
@@ -186,12 +193,12 @@ impl Printer<'_> {
                 // A recursive reference ends with the columns of SEARCH and CYCLE, which take no aliases.
                 let columns =
                     columns.get(..own.len()).filter(|_| *self_reference).unwrap_or(&columns).to_vec();
-                self.ident(cte);
+                self.print_ident(cte);
                 if name != **cte || columns != own || entry.repeats_name {
-                    self.text(" ");
-                    self.ident(&name);
+                    self.print_text(" ");
+                    self.print_ident(&name);
                 }
-                self.entry_column_aliases(entry, &columns, &own)
+                self.print_entry_column_aliases(entry, &columns, &own)
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 Err(PgError::internal("not an item of FROM"))
@@ -209,58 +216,58 @@ impl Printer<'_> {
         own_names: Vec<Arc<str>>,
     ) -> PgResult<()> {
         let (printed, own) = self.relation_name(relid)?;
-        self.text(&printed);
+        self.print_text(&printed);
         let renamed = names.len() != own_names.len()
             || names.iter().zip(&own_names).any(|(name, own)| !name.is_empty() && name != own);
         if *alias != *own || renamed || entry.repeats_name {
-            self.text(" ");
-            self.ident(alias);
+            self.print_text(" ");
+            self.print_ident(alias);
         }
-        self.column_aliases(names, &own_names)
+        self.print_column_aliases(names, &own_names)
     }
 
     /// Prints the column aliases of a subquery, VALUES or CTE, if they were written or differ from the column names.
-    fn entry_column_aliases(
+    fn print_entry_column_aliases(
         &mut self,
         entry: &RangeTblEntry,
         names: &[Arc<str>],
         own: &[Arc<str>],
     ) -> PgResult<()> {
-        self.column_aliases(names, if entry.repeats_columns { &[] } else { own })
+        self.print_column_aliases(names, if entry.repeats_columns { &[] } else { own })
     }
 
     fn print_sample(&mut self, sample: &TableSample) -> PgResult<()> {
-        self.text(" TABLESAMPLE ");
+        self.print_text(" TABLESAMPLE ");
         let name = match sample.method {
-            SampleMethod::SystemRows(handler) => self.proc_name(&*self.proc(handler)?)?,
+            SampleMethod::SystemRows(handler) => self.proc_name(&*self.require_proc(handler)?)?,
             built_in => built_in.name().into(),
         };
-        self.text(&name);
+        self.print_text(&name);
         for (word, arg) in [" (", " REPEATABLE ("].into_iter().zip(&sample.args) {
-            self.text(word);
-            self.expr(arg, false)?;
-            self.text(")");
+            self.print_text(word);
+            self.print_expr(arg, false)?;
+            self.print_text(")");
         }
         Ok(())
     }
 
     /// Prints the column list after an alias, if it differs from the column names. Dropped columns are omitted.
-    fn column_aliases(&mut self, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
+    fn print_column_aliases(&mut self, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
         if own.len() == names.len() && names.iter().zip(own).all(|(name, own)| name.is_empty() || name == own)
         {
             return Ok(());
         }
-        self.text("(");
+        self.print_text("(");
         let live: Vec<&Arc<str>> = names.iter().filter(|name| !name.is_empty()).collect();
-        self.list(&live, |p, name| {
-            p.ident(name);
+        self.print_list(&live, |p, name| {
+            p.print_ident(name);
             Ok(())
         })?;
-        self.text(")");
+        self.print_text(")");
         Ok(())
     }
 
-    fn range_functions(
+    fn print_range_functions(
         &mut self,
         functions: &[RangeFunction],
         with_ordinality: bool,
@@ -270,17 +277,17 @@ impl Printer<'_> {
         if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions
             && table.is_table_func()
         {
-            self.expr(table, true)?;
-            let own = if call.is_construct("xmltable") {
-                super::xml::column_names(call)?
+            self.print_expr(table, true)?;
+            let own = if call.is_sql_construct_named("xmltable") {
+                super::xml::xmltable_column_names(call)?
             } else {
-                super::json::column_names(call)?
+                super::json::json_table_column_names(call)?
             };
             if *name != *call.name || own != columns {
-                self.text(" ");
-                self.ident(name);
+                self.print_text(" ");
+                self.print_ident(name);
             }
-            return self.column_aliases(columns, &own);
+            return self.print_column_aliases(columns, &own);
         }
         let defined: Vec<bool> = functions
             .iter()
@@ -288,43 +295,43 @@ impl Printer<'_> {
             .collect::<PgResult<_>>()?;
         let single = functions.len() == 1 && !(defined[0] && with_ordinality);
         if single {
-            self.function_in_from(&functions[0].call)?;
+            self.print_function_in_from(&functions[0].call)?;
         } else if !defined.contains(&true)
             && let Some(arrays) = functions.iter().map(unnest_argument).collect::<Option<Vec<_>>>()
         {
-            self.text("UNNEST(");
-            self.list(&arrays, |p, array| p.expr(array, true))?;
-            self.text(")");
+            self.print_text("UNNEST(");
+            self.print_list(&arrays, |p, array| p.print_expr(array, true))?;
+            self.print_text(")");
         } else {
-            self.text("ROWS FROM(");
+            self.print_text("ROWS FROM(");
             let mut first = 0;
             for (index, (function, defined)) in functions.iter().zip(&defined).enumerate() {
                 if index > 0 {
-                    self.text(", ");
+                    self.print_text(", ");
                 }
-                self.function_in_from(&function.call)?;
+                self.print_function_in_from(&function.call)?;
                 let last = first + function.columns.len();
                 if *defined {
-                    self.text(" AS ");
-                    self.column_definitions(&columns[first..last], &function.columns)?;
+                    self.print_text(" AS ");
+                    self.print_column_definitions(&columns[first..last], &function.columns)?;
                 }
                 first = last;
             }
-            self.text(")");
+            self.print_text(")");
         }
         if with_ordinality {
-            self.text(" WITH ORDINALITY");
+            self.print_text(" WITH ORDINALITY");
         }
-        self.text(" ");
-        self.ident(name);
+        self.print_text(" ");
+        self.print_ident(name);
         if single && defined[0] {
-            return self.column_definitions(columns, &functions[0].columns);
+            return self.print_column_definitions(columns, &functions[0].columns);
         }
         // Always print the column names, because they may change if the function is redefined.
-        self.column_aliases(columns, &[])
+        self.print_column_aliases(columns, &[])
     }
 
-    fn function_in_from(&mut self, call: &Expr) -> PgResult<()> {
+    fn print_function_in_from(&mut self, call: &Expr) -> PgResult<()> {
         let is_call = match call {
             Expr::Call(call) => {
                 matches!(call.form, CallForm::Function | CallForm::Named(_) | CallForm::SqlSyntax)
@@ -335,13 +342,13 @@ impl Printer<'_> {
             ),
         };
         if is_call {
-            return self.expr(call, true);
+            return self.print_expr(call, true);
         }
-        self.text("CAST(");
-        self.expr(call, false)?;
-        self.text(" AS ");
-        self.type_name(call.ty().type_oid, call.ty().typmod)?;
-        self.text(")");
+        self.print_text("CAST(");
+        self.print_expr(call, false)?;
+        self.print_text(" AS ");
+        self.print_type_name(call.ty().type_oid, call.ty().typmod)?;
+        self.print_text(")");
         Ok(())
     }
 
@@ -351,24 +358,24 @@ impl Printer<'_> {
         if call.ty.type_oid != types::RECORD {
             return Ok(false);
         }
-        Ok(self.proc(call.proc_oid)?.proallargtypes.is_none())
+        Ok(self.require_proc(call.proc_oid)?.proallargtypes.is_none())
     }
 
-    fn column_definitions(&mut self, names: &[Arc<str>], columns: &[ColumnType]) -> PgResult<()> {
-        self.text("(");
+    fn print_column_definitions(&mut self, names: &[Arc<str>], columns: &[ColumnType]) -> PgResult<()> {
+        self.print_text("(");
         for (index, (name, ty)) in names.iter().zip(columns).enumerate() {
             if index > 0 {
-                self.text(", ");
+                self.print_text(", ");
             }
-            self.ident(name);
-            self.text(" ");
-            self.type_name(ty.type_oid, ty.typmod)?;
+            self.print_ident(name);
+            self.print_text(" ");
+            self.print_type_name(ty.type_oid, ty.typmod)?;
             if ![0, self.context.catalog.require_type(ty.type_oid)?.row.typcollation].contains(&ty.collation)
             {
-                self.text(&format!(" COLLATE {}", self.collation_name(ty.collation)?));
+                self.print_text(&format!(" COLLATE {}", self.collation_name(ty.collation)?));
             }
         }
-        self.text(")");
+        self.print_text(")");
         Ok(())
     }
 }
@@ -385,9 +392,9 @@ fn remove_row_marks(query: &mut Query, outer: RowMark) {
 
 /// The argument of a call of `unnest(anyarray)`.
 fn unnest_argument(function: &RangeFunction) -> Option<&Expr> {
-    const ARRAY_UNNEST: redoubt_functions::Oid = 2331;
+    const ARRAY_UNNEST_OID: redoubt_functions::Oid = 2331;
     match &function.call {
-        Expr::Call(call) if call.proc_oid == ARRAY_UNNEST => call.args.first(),
+        Expr::Call(call) if call.proc_oid == ARRAY_UNNEST_OID => call.args.first(),
         _ => None,
     }
 }

@@ -22,11 +22,11 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct JoinNames {
     /// The columns of each aliased join that does not enclose the current position.
-    aliased: Vec<AliasedJoin>,
+    aliased_joins: Vec<AliasedJoin>,
     /// The columns that an unqualified name can refer to. Empty if the query has no columns merged by JOIN ... USING.
-    unqualified: JoinColumns,
+    unqualified_columns: JoinColumns,
     /// The merged columns of each join with USING.
-    merged: Vec<Vec<JoinValue>>,
+    merged_columns: Vec<Vec<JoinValue>>,
 }
 
 #[derive(Clone)]
@@ -39,7 +39,7 @@ struct AliasedJoin {
 /// A join's output column, whose name is printed in place of the expression that defines it.
 pub(super) struct JoinColumn {
     /// The join's alias.
-    pub relation: Option<String>,
+    pub join_alias: Option<String>,
     pub name: Arc<str>,
     /// How many query levels further out the join is.
     pub levels_up: usize,
@@ -53,88 +53,88 @@ impl JoinNames {
     pub(super) fn for_query(query: &Query, entries: &EntryNames) -> JoinNames {
         let mut names = JoinNames::default();
         for item in &query.jointree.items {
-            names.add_aliased(item, query, entries);
-            names.add_merged(item, query);
+            names.add_aliased_joins(item, query, entries);
+            names.add_merged_columns(item, query);
         }
-        query.jointree.items.iter().for_each(|item| names.add_unqualified(item, query));
+        query.jointree.items.iter().for_each(|item| names.add_unqualified_columns(item, query));
         names
     }
 
     /// Finds the outermost joins in `item` that have an alias, and adds their columns.
-    fn add_aliased(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
+    fn add_aliased_joins(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
         let FromItem::Join { left, right, rt, .. } = item else { return };
         match entries[*rt].0.clone() {
             Some(alias) => {
-                self.aliased.push(AliasedJoin { rt: *rt, alias, columns: aliased_columns(item, query) })
+                self.aliased_joins.push(AliasedJoin { rt: *rt, alias, columns: aliased_columns(item, query) })
             }
-            None => [left, right].into_iter().for_each(|side| self.add_aliased(side, query, entries)),
+            None => [left, right].into_iter().for_each(|side| self.add_aliased_joins(side, query, entries)),
         }
     }
 
-    fn add_merged(&mut self, item: &FromItem, query: &Query) {
+    fn add_merged_columns(&mut self, item: &FromItem, query: &Query) {
         let FromItem::Join { left, right, using, .. } = item else { return };
-        self.add_merged(left, query);
-        self.add_merged(right, query);
+        self.add_merged_columns(left, query);
+        self.add_merged_columns(right, query);
         if !using.is_empty() {
             let merged = join_columns(item, query).into_iter().take(using.len());
-            self.merged.push(merged.map(|(_, value)| value).collect());
+            self.merged_columns.push(merged.map(|(_, value)| value).collect());
         }
     }
 
-    fn add_unqualified(&mut self, item: &FromItem, query: &Query) {
-        if !self.merged.is_empty() {
-            self.unqualified.extend(aliased_columns(item, query));
+    fn add_unqualified_columns(&mut self, item: &FromItem, query: &Query) {
+        if !self.merged_columns.is_empty() {
+            self.unqualified_columns.extend(aliased_columns(item, query));
         }
     }
 
-    fn aliased_column(&self, expr: &Expr, levels_up: usize) -> Option<JoinColumn> {
-        self.aliased.iter().find_map(|join| {
+    fn find_aliased_column(&self, expr: &Expr, levels_up: usize) -> Option<JoinColumn> {
+        self.aliased_joins.iter().find_map(|join| {
             let (name, _) = join
                 .columns
                 .iter()
                 .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Loose))?;
-            Some(JoinColumn { relation: Some(join.alias.clone()), name: name.clone(), levels_up })
+            Some(JoinColumn { join_alias: Some(join.alias.clone()), name: name.clone(), levels_up })
         })
     }
 
     /// Returns the name of the join column that `expr` represents, if no other column of this query level has that
     /// name.
-    fn unique_name(&self, expr: &Expr, levels_up: usize) -> Option<&Arc<str>> {
+    fn unambiguous_column_name(&self, expr: &Expr, levels_up: usize) -> Option<&Arc<str>> {
         let (name, _) = self
-            .unqualified
+            .unqualified_columns
             .iter()
             .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Exact))?;
-        let namesakes = self.unqualified.iter().filter(|(other, _)| other == name).count();
+        let namesakes = self.unqualified_columns.iter().filter(|(other, _)| other == name).count();
         (namesakes == 1 && crate::scope::system_attno(name).is_none()).then_some(name)
     }
 }
 
 impl Printer<'_> {
     /// Returns the join column whose name should be printed in place of `expr`, if any.
-    pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
+    pub(super) fn find_join_column(&self, expr: &Expr) -> Option<JoinColumn> {
         let is_computed = matches!(expr, Expr::Coalesce { .. }) || implicit_cast_operand(expr).is_some();
         if !is_computed && !matches!(expr, Expr::Var(_)) {
             return None;
         }
         self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
-            scope.joins.aliased_column(expr, levels_up).or_else(|| {
-                let name = is_computed.then(|| scope.joins.unique_name(expr, levels_up))??;
+            scope.joins.find_aliased_column(expr, levels_up).or_else(|| {
+                let name = is_computed.then(|| scope.joins.unambiguous_column_name(expr, levels_up))??;
                 let hides =
                     |inner: &DeparseScope| inner.entries.iter().any(|(_, columns)| columns.contains(name));
                 let is_hidden = self.scopes.iter().rev().take(levels_up).any(hides);
-                (!is_hidden).then(|| JoinColumn { relation: None, name: name.clone(), levels_up })
+                (!is_hidden).then(|| JoinColumn { join_alias: None, name: name.clone(), levels_up })
             })
         })
     }
 
     /// Whether `expr` is the cast to the common type of a column merged by JOIN ... USING. Nothing in the SQL text
     /// would imply that cast, so it must be printed.
-    pub(super) fn is_merged_cast(&self, expr: &Expr) -> bool {
+    pub(super) fn is_merged_column_cast(&self, expr: &Expr) -> bool {
         implicit_cast_operand(expr).is_some()
             && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {
                 scope
                     .joins
-                    .merged
+                    .merged_columns
                     .iter()
                     .flatten()
                     .any(|value| value.matches(expr, levels_up, MatchStrictness::Loose))
@@ -143,7 +143,7 @@ impl Printer<'_> {
 
     /// Returns the operand of `expr` if it is an implicit cast that need not be printed.
     pub(super) fn omittable_cast_operand<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
-        implicit_cast_operand(expr).filter(|_| !self.is_merged_cast(expr))
+        implicit_cast_operand(expr).filter(|_| !self.is_merged_column_cast(expr))
     }
 
     /// Prints the expression as the whole row of an aliased join, if it is one. Returns whether it did.
@@ -152,7 +152,7 @@ impl Printer<'_> {
         let alias = self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
             let is_value =
                 |value: &JoinValue, field: &Expr| value.matches(field, levels_up, MatchStrictness::Loose);
-            let join = scope.joins.aliased.iter().find(|join| {
+            let join = scope.joins.aliased_joins.iter().find(|join| {
                 let is_column = |field| join.columns.iter().any(|(_, value)| is_value(value, field));
                 !names.is_empty() && fields.iter().all(is_column)
             })?;
@@ -163,25 +163,25 @@ impl Printer<'_> {
                     && merged.iter().zip(fields).all(|(value, field)| is_value(value, field))
             };
             let is_whole =
-                fields.len() == join.columns.len() || !scope.joins.merged.iter().any(is_row_of_using);
+                fields.len() == join.columns.len() || !scope.joins.merged_columns.iter().any(is_row_of_using);
             is_whole.then(|| join.alias.clone())
         });
         let Some(alias) = alias else { return false };
-        self.ident(&alias);
-        self.text(suffix);
+        self.print_ident(&alias);
+        self.print_text(suffix);
         true
     }
 
     pub(super) fn print_join_column(&mut self, column: &JoinColumn) {
-        if let Some(relation) = &column.relation {
-            self.ident(relation);
-            self.text(".");
+        if let Some(relation) = &column.join_alias {
+            self.print_ident(relation);
+            self.print_text(".");
         }
-        self.ident(&column.name);
+        self.print_ident(&column.name);
     }
 
     /// Calls `print` with the join's inputs in scope, which the join's alias otherwise hides.
-    pub(super) fn inside_join(
+    pub(super) fn with_join_inputs_visible(
         &mut self,
         item: &FromItem,
         query: &Query,
@@ -193,45 +193,45 @@ impl Printer<'_> {
         if scope.entries[*rt].0.is_none() {
             return print(self);
         }
-        let outside = scope.joins.aliased.clone();
-        scope.joins.aliased.retain(|join| join.rt != *rt);
-        scope.joins.add_aliased(left, query, &scope.entries);
-        scope.joins.add_aliased(right, query, &scope.entries);
+        let outside = scope.joins.aliased_joins.clone();
+        scope.joins.aliased_joins.retain(|join| join.rt != *rt);
+        scope.joins.add_aliased_joins(left, query, &scope.entries);
+        scope.joins.add_aliased_joins(right, query, &scope.entries);
         let result = print(self);
         if let Some(scope) = self.scopes.last_mut() {
-            scope.joins.aliased = outside;
+            scope.joins.aliased_joins = outside;
         }
         result
     }
 
     /// Runs `print` with only the columns of `items` visible to unqualified names.
-    pub(super) fn with_only_visible(
+    pub(super) fn with_only_items_visible(
         &mut self,
         items: &[&FromItem],
         query: &Query,
         print: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
-        let before = self.scopes.last_mut().map(|scope| std::mem::take(&mut scope.joins.unqualified));
-        let result = self.with_also_visible(items, query, print);
+        let before = self.scopes.last_mut().map(|scope| std::mem::take(&mut scope.joins.unqualified_columns));
+        let result = self.with_extra_items_visible(items, query, print);
         if let (Some(before), Some(scope)) = (before, self.scopes.last_mut()) {
-            scope.joins.unqualified = before;
+            scope.joins.unqualified_columns = before;
         }
         result
     }
 
     /// Calls `print` with the columns of `items` added to those that unqualified names can refer to.
-    pub(super) fn with_also_visible(
+    pub(super) fn with_extra_items_visible(
         &mut self,
         items: &[&FromItem],
         query: &Query,
         print: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
         let Some(scope) = self.scopes.last_mut() else { return print(self) };
-        let before = scope.joins.unqualified.len();
-        items.iter().for_each(|item| scope.joins.add_unqualified(item, query));
+        let before = scope.joins.unqualified_columns.len();
+        items.iter().for_each(|item| scope.joins.add_unqualified_columns(item, query));
         let result = print(self);
         if let Some(scope) = self.scopes.last_mut() {
-            scope.joins.unqualified.truncate(before);
+            scope.joins.unqualified_columns.truncate(before);
         }
         result
     }

@@ -66,12 +66,15 @@ impl Printer<'_> {
             let name = named.then(|| unique_name(&entry.alias, &taken));
             taken.extend(name.clone());
             let name = name.or_else(|| entry.is_old_or_new().then(|| entry.alias.to_string()));
-            entries.push((name, column_names(query, rt)));
+            entries.push((name, entry_column_names(query, rt)));
         }
         let joins = JoinNames::for_query(query, &entries);
         let needs_targets = !query.windows.is_empty() || !query.group_by.is_empty();
         let has_record = |query: &Query| {
-            query.outputs().iter().any(|target| target.expr.ty().type_oid == redoubt_functions::types::RECORD)
+            query
+                .output_columns()
+                .iter()
+                .any(|target| target.expr.ty().type_oid == redoubt_functions::types::RECORD)
         };
         let record_ctes: Vec<_> = query
             .ctes
@@ -113,12 +116,12 @@ impl Printer<'_> {
     pub(super) fn record_field_name(&mut self, record: &Expr, index: usize) -> Option<Arc<str>> {
         match record {
             Expr::Call(call) => {
-                let proc = self.proc(call.proc_oid).ok()?;
+                let proc = self.require_proc(call.proc_oid).ok()?;
                 let outputs = self
                     .context
                     .analyze_context(&[])
-                    .analyzer()
-                    .output_columns(&proc, &call.arg_types)
+                    .into_analyzer()
+                    .output_parameter_columns(&proc, &call.arg_types)
                     .ok()??;
                 outputs.0.get(index).cloned()
             }
@@ -129,7 +132,7 @@ impl Printer<'_> {
                 }
                 let (_, query) =
                     self.scopes[level].record_subqueries.iter().find(|(rt, _)| *rt == var.rt)?.clone();
-                let target = query.outputs().get(usize::try_from(var.attno - 1).ok()?)?;
+                let target = query.output_columns().get(usize::try_from(var.attno - 1).ok()?)?;
                 let inner = self.scopes.split_off(level + 1);
                 self.scopes.push(self.build_scope(&query));
                 let name = self.record_field_name(&target.expr, index);
@@ -140,7 +143,7 @@ impl Printer<'_> {
         }
     }
 
-    pub(super) fn ident(&mut self, name: &str) {
+    pub(super) fn print_ident(&mut self, name: &str) {
         self.out.push_str(&quote_identifier(name));
     }
 
@@ -156,18 +159,18 @@ impl Printer<'_> {
             self.scopes.iter().any(|scope| scope.ctes.iter().any(|(name, _)| *name == relation.name));
         let printed = match hidden {
             true => self.context.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
-            false => self.context.catalog.relation_name(&relation, self.context.path)?,
+            false => self.context.catalog.relation_name(&relation, self.context.search_path)?,
         };
         Ok((printed, relation.name.clone()))
     }
 
-    pub(super) fn type_name(&mut self, oid: Oid, typmod: i32) -> PgResult<()> {
-        let name = self.context.catalog.format_type(oid, Some(typmod), self.context.path)?;
-        self.text(&name);
+    pub(super) fn print_type_name(&mut self, oid: Oid, typmod: i32) -> PgResult<()> {
+        let name = self.context.catalog.format_type(oid, Some(typmod), self.context.search_path)?;
+        self.print_text(&name);
         Ok(())
     }
 
-    pub(super) fn proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
+    pub(super) fn require_proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
         self.context
             .catalog
             .proc_by_oid(oid)?
@@ -177,8 +180,8 @@ impl Printer<'_> {
     /// Returns a function's name, schema-qualified if the search path would resolve its name and argument types to
     /// another function or to none.
     pub(super) fn proc_name(&self, proc: &PgProc) -> PgResult<String> {
-        let same_name = self.context.catalog.procs_for_path(&proc.proname, self.context.path)?;
-        let first = self.context.path.iter().find_map(|schema| {
+        let same_name = self.context.catalog.procs_for_path(&proc.proname, self.context.search_path)?;
+        let first = self.context.search_path.iter().find_map(|schema| {
             same_name.iter().find(|p| p.pronamespace == *schema && p.proargtypes == proc.proargtypes)
         });
         let visible = first.is_some_and(|found| found.oid == proc.oid);
@@ -199,7 +202,7 @@ impl Printer<'_> {
 
 /// Returns the column names of a range-table entry. Duplicate names get numeric suffixes if the query references one of
 /// those columns, which is possible through `*`.
-fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
+fn entry_column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     let names = &query.rtable[rt].column_names;
     let mut seen = HashSet::new();
     let repeated: HashSet<&Arc<str>> =
@@ -254,21 +257,21 @@ impl DeparseContext<'_> {
     pub(super) fn collation_name(&self, oid: Oid) -> PgResult<String> {
         let Some(own) = self.catalog.collation_by_oid(oid)? else { return Ok("???".into()) };
         let namesakes = self.catalog.collations_by_name(&own.collname)?;
-        self.name_in_path(own.collnamespace, &own.collname, |schema| {
+        self.qualify_if_needed(own.collnamespace, &own.collname, |schema| {
             namesakes.iter().any(|other| other.collnamespace == schema)
         })
     }
 
     pub(super) fn opclass_name(&self, own: &redoubt_catalog::rows::PgOpclass) -> PgResult<String> {
-        let classes = self.catalog.opclasses_of(own.opcmethod)?;
-        self.name_in_path(own.opcnamespace, &own.opcname, |schema| {
+        let classes = self.catalog.opclasses_of_method(own.opcmethod)?;
+        self.qualify_if_needed(own.opcnamespace, &own.opcname, |schema| {
             classes.iter().any(|other| other.opcnamespace == schema && other.opcname == own.opcname)
         })
     }
 
     /// Quotes a name, and qualifies it unless `schema` is the first in the search path to contain that name.
-    fn name_in_path(&self, schema: Oid, name: &str, has_name: impl Fn(Oid) -> bool) -> PgResult<String> {
-        let first = self.path.iter().copied().find(|schema| has_name(*schema));
+    fn qualify_if_needed(&self, schema: Oid, name: &str, has_name: impl Fn(Oid) -> bool) -> PgResult<String> {
+        let first = self.search_path.iter().copied().find(|schema| has_name(*schema));
         self.catalog.quote_in_schema((first != Some(schema)).then_some(schema), name)
     }
 
@@ -279,7 +282,7 @@ impl DeparseContext<'_> {
         let operator =
             operator.ok_or_else(|| PgError::internal(format!("cache lookup failed for operator {oid}")))?;
         let same_name = self.catalog.operators_by_name(&operator.oprname)?;
-        let first = self.path.iter().find_map(|schema| {
+        let first = self.search_path.iter().find_map(|schema| {
             same_name.iter().find(|o| {
                 o.oprnamespace == *schema && (o.oprleft, o.oprright) == (operator.oprleft, operator.oprright)
             })

@@ -44,7 +44,7 @@ fn parent_kind(expr: &Expr) -> ParentKind {
 }
 
 /// Returns the operator's symbol if `expr` is a binary operator with a one-character name.
-fn simple_operator(expr: &Expr) -> Option<char> {
+fn single_char_operator(expr: &Expr) -> Option<char> {
     let Expr::Call(call) = expr else { return None };
     let CallForm::Operator { symbol, .. } = &call.form else { return None };
     let mut chars = symbol.chars();
@@ -56,7 +56,7 @@ fn simple_operator(expr: &Expr) -> Option<char> {
 
 impl Printer<'_> {
     /// Whether `expr` needs no parentheses as an operand of `parent`.
-    pub(super) fn is_simple(&self, expr: &Expr, parent: &Expr) -> bool {
+    pub(super) fn can_omit_parens(&self, expr: &Expr, parent: &Expr) -> bool {
         match expr {
             Expr::Const { .. }
             | Expr::Var(_)
@@ -76,16 +76,18 @@ impl Printer<'_> {
             | Expr::Placeholder { .. }
             | Expr::Case { .. } => true,
             Expr::Call(call) => match call.form {
-                CallForm::Operator { .. } => operator_is_simple(expr, parent),
-                _ if call.is_construct(redoubt_functions::sql_json::PREDICATE) => predicate_is_simple(parent),
+                CallForm::Operator { .. } => can_omit_operator_parens(expr, parent),
+                _ if call.is_sql_construct_named(redoubt_functions::sql_json::IS_JSON_FN_NAME) => {
+                    can_omit_predicate_parens(parent)
+                }
                 _ => true,
             },
             Expr::FieldSelect { .. } => parent_kind(parent) != ParentKind::Field,
             Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
-                self.is_simple(arg, expr)
+                self.can_omit_parens(arg, expr)
             }
             Expr::SubLink(_) | Expr::IsNull { .. } | Expr::BooleanTest { .. } | Expr::Distinct { .. } => {
-                predicate_is_simple(parent)
+                can_omit_predicate_parens(parent)
             }
             Expr::And(_) | Expr::Not(_) => match parent_kind(parent) {
                 ParentKind::Boolean => matches!(parent, Expr::And(_) | Expr::Or(_)),
@@ -102,17 +104,19 @@ impl Printer<'_> {
     }
 }
 
-fn predicate_is_simple(parent: &Expr) -> bool {
+fn can_omit_predicate_parens(parent: &Expr) -> bool {
     matches!(parent_kind(parent), ParentKind::Boolean | ParentKind::Delimited)
 }
 
 /// Whether an operator expression needs no parentheses. Only the precedence of the arithmetic operators is relied on.
-fn operator_is_simple(expr: &Expr, parent: &Expr) -> bool {
+fn can_omit_operator_parens(expr: &Expr, parent: &Expr) -> bool {
     if parent_kind(parent) != ParentKind::Operator {
-        return predicate_is_simple(parent);
+        return can_omit_predicate_parens(parent);
     }
     let (low, high) = (['+', '-'], ['*', '/', '%']);
-    let (Some(own), Some(outer)) = (simple_operator(expr), simple_operator(parent)) else { return false };
+    let (Some(own), Some(outer)) = (single_char_operator(expr), single_char_operator(parent)) else {
+        return false;
+    };
     let known = |op: char| low.contains(&op) || high.contains(&op);
     if !known(own) || !known(outer) {
         return false;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 impl Printer<'_> {
     /// Prints a query. `columns` overrides the names of its output columns. `names_matter` says whether the output
     /// columns can be referenced by name.
-    pub(super) fn query(
+    pub(super) fn print_query(
         &mut self,
         query: &Query,
         columns: Option<&[Arc<str>]>,
@@ -26,66 +26,71 @@ impl Printer<'_> {
         self.in_group_by = false;
         self.scopes.push(scope);
         let result = match query.result_relation {
-            None => self.select(query, columns, names_matter),
-            Some(rt) => self.modifying_statement(query, rt, names_matter),
+            None => self.print_select(query, columns, names_matter),
+            Some(rt) => self.print_modifying_statement(query, rt, names_matter),
         };
         self.scopes.pop();
         (self.indent, self.qualify_columns, self.in_group_by) = (indent, prefix, in_group_by);
         result
     }
 
-    fn select(&mut self, query: &Query, columns: Option<&[Arc<str>]>, names_matter: bool) -> PgResult<()> {
-        self.with_clause(query)?;
+    fn print_select(
+        &mut self,
+        query: &Query,
+        columns: Option<&[Arc<str>]>,
+        names_matter: bool,
+    ) -> PgResult<()> {
+        self.print_with_clause(query)?;
         let by_number = match &query.set_operation {
             Some(operation) => {
-                self.set_operation(operation, query, columns, names_matter)?;
+                self.print_set_operation(operation, query, columns, names_matter)?;
                 true
             }
             None => {
-                self.basic_select(query, columns, names_matter)?;
+                self.print_basic_select(query, columns, names_matter)?;
                 false
             }
         };
         if !query.sort.is_empty() {
-            self.keyword(" ORDER BY ", -INDENT, INDENT, 1);
-            self.list(&query.sort, |p, key| {
+            self.print_keyword(" ORDER BY ", -INDENT, INDENT, 1);
+            self.print_list(&query.sort, |p, key| {
                 let expr = &query.target_list[key.target].expr;
                 match by_number {
-                    true => p.text(&(key.target + 1).to_string()),
-                    false => p.output_key(query, key, columns)?,
+                    true => p.print_text(&(key.target + 1).to_string()),
+                    false => p.print_output_key(query, key, columns)?,
                 }
-                p.sort_direction(expr.ty().type_oid, key.sort_operator, key.nulls_first)
+                p.print_sort_direction(expr.ty().type_oid, key.sort_operator, key.nulls_first)
             })?;
         }
-        self.limits(query)?;
-        self.row_marks(query);
+        self.print_limit_and_offset(query)?;
+        self.print_row_marks(query);
         Ok(())
     }
 
-    fn limits(&mut self, query: &Query) -> PgResult<()> {
+    fn print_limit_and_offset(&mut self, query: &Query) -> PgResult<()> {
         if let Some(offset) = &query.limit_offset {
-            self.keyword(" OFFSET ", -INDENT, INDENT, 0);
-            self.expr(offset, false)?;
+            self.print_keyword(" OFFSET ", -INDENT, INDENT, 0);
+            self.print_expr(offset, false)?;
         }
         let Some(count) = &query.limit_count else { return Ok(()) };
         if query.with_ties {
-            self.keyword(" FETCH FIRST ", -INDENT, INDENT, 0);
-            self.text("(");
-            self.expr(count, false)?;
-            self.text(") ROWS WITH TIES");
+            self.print_keyword(" FETCH FIRST ", -INDENT, INDENT, 0);
+            self.print_text("(");
+            self.print_expr(count, false)?;
+            self.print_text(") ROWS WITH TIES");
             return Ok(());
         }
-        self.keyword(" LIMIT ", -INDENT, INDENT, 0);
+        self.print_keyword(" LIMIT ", -INDENT, INDENT, 0);
         match count {
             Expr::Const { value, .. } if value.is_null() => {
-                self.text("ALL");
+                self.print_text("ALL");
                 Ok(())
             }
-            count => self.expr(count, false),
+            count => self.print_expr(count, false),
         }
     }
 
-    fn row_marks(&mut self, query: &Query) {
+    fn print_row_marks(&mut self, query: &Query) {
         let names: Vec<Option<String>> = match self.scopes.last() {
             Some(scope) => scope.entries.iter().map(|(name, _)| name.clone()).collect(),
             None => return,
@@ -97,12 +102,12 @@ impl Printer<'_> {
                 LockStrength::NoKeyUpdate => " FOR NO KEY UPDATE",
                 LockStrength::Update => " FOR UPDATE",
             };
-            self.keyword(word, -INDENT, INDENT, 0);
+            self.print_keyword(word, -INDENT, INDENT, 0);
             if let Some(Some(name)) = names.get(mark.rt) {
-                self.text(" OF ");
-                self.ident(name);
+                self.print_text(" OF ");
+                self.print_ident(name);
             }
-            self.text(match mark.wait {
+            self.print_text(match mark.wait {
                 LockWait::Block => "",
                 LockWait::Error => " NOWAIT",
                 LockWait::Skip => " SKIP LOCKED",
@@ -110,7 +115,7 @@ impl Printer<'_> {
         }
     }
 
-    fn basic_select(
+    fn print_basic_select(
         &mut self,
         query: &Query,
         columns: Option<&[Arc<str>]>,
@@ -118,140 +123,150 @@ impl Printer<'_> {
     ) -> PgResult<()> {
         self.begin_statement();
         if let Some(rows) = simple_values_rows(query, columns) {
-            return self.values(rows);
+            return self.print_values(rows);
         }
-        self.text("SELECT");
+        self.print_text("SELECT");
         match &query.distinct {
             None => {}
-            Some(Distinct::All(_)) => self.text(" DISTINCT"),
+            Some(Distinct::All(_)) => self.print_text(" DISTINCT"),
             Some(Distinct::On(keys)) => {
-                self.text(" DISTINCT ON (");
-                self.list(keys, |p, key| p.output_key(query, key, columns))?;
-                self.text(")");
+                self.print_text(" DISTINCT ON (");
+                self.print_list(keys, |p, key| p.print_output_key(query, key, columns))?;
+                self.print_text(")");
             }
         }
-        self.target_list(&query.target_list, columns, names_matter)?;
+        self.print_target_list(&query.target_list, columns, names_matter)?;
         self.print_from(query, " FROM ")?;
         if let Some(condition) = &query.jointree.quals {
-            self.keyword(" WHERE ", -INDENT, INDENT, 1);
-            self.expr(condition, false)?;
+            self.print_keyword(" WHERE ", -INDENT, INDENT, 1);
+            self.print_expr(condition, false)?;
         }
-        self.group_by(query)?;
+        self.print_group_by(query)?;
         if let Some(having) = &query.having {
-            self.keyword(" HAVING ", -INDENT, INDENT, 0);
-            self.expr(having, false)?;
+            self.print_keyword(" HAVING ", -INDENT, INDENT, 0);
+            self.print_expr(having, false)?;
         }
         let mut separator = None;
         for window in &query.windows {
             let Some(name) = &window.name else { continue };
             match separator {
-                None => self.keyword(" WINDOW ", -INDENT, INDENT, 1),
-                Some(separator) => self.text(separator),
+                None => self.print_keyword(" WINDOW ", -INDENT, INDENT, 1),
+                Some(separator) => self.print_text(separator),
             }
             separator = Some(", ");
-            self.ident(name);
-            self.text(" AS ");
-            self.window_specification(window)?;
+            self.print_ident(name);
+            self.print_text(" AS ");
+            self.print_window_specification(window)?;
         }
         Ok(())
     }
 
-    fn group_by(&mut self, query: &Query) -> PgResult<()> {
+    fn print_group_by(&mut self, query: &Query) -> PgResult<()> {
         if query.group_by.is_empty() && query.grouping_sets.is_none() {
             return Ok(());
         }
-        self.keyword(" GROUP BY ", -INDENT, INDENT, 1);
+        self.print_keyword(" GROUP BY ", -INDENT, INDENT, 1);
         self.in_group_by = true;
         match (&query.written_groups, &query.grouping_sets) {
             (Some(written), _) => {
-                self.text(if written.is_distinct { "DISTINCT " } else { "" });
+                self.print_text(if written.is_distinct { "DISTINCT " } else { "" });
                 // An empty set adds nothing to other items.
                 let mut items = written.items.clone();
                 items.retain(|item| *item != GroupingItem::Keys(Vec::new()));
-                self.text(if items.is_empty() { "()" } else { "" });
-                self.list(&items, |p, item| match item {
-                    GroupingItem::Keys(keys) => p.group_keys(query, keys, false),
-                    _ => p.grouping_item(query, item),
+                self.print_text(if items.is_empty() { "()" } else { "" });
+                self.print_list(&items, |p, item| match item {
+                    GroupingItem::Keys(keys) => p.print_group_keys(query, keys, false),
+                    _ => p.print_grouping_item(query, item),
                 })?;
             }
             (None, Some(sets)) => {
                 let sets = sets.iter().cloned().map(GroupingItem::Keys);
-                self.grouping_item(query, &GroupingItem::Sets(sets.collect()))?;
+                self.print_grouping_item(query, &GroupingItem::Sets(sets.collect()))?;
             }
-            (None, None) => self.list(&query.group_by, |p, key| p.group_key(query, key))?,
+            (None, None) => self.print_list(&query.group_by, |p, key| p.print_group_key(query, key))?,
         }
         self.in_group_by = false;
         Ok(())
     }
 
-    fn grouping_item(&mut self, query: &Query, item: &GroupingItem) -> PgResult<()> {
+    fn print_grouping_item(&mut self, query: &Query, item: &GroupingItem) -> PgResult<()> {
         match item {
-            GroupingItem::Keys(keys) => return self.group_keys(query, keys, true),
+            GroupingItem::Keys(keys) => return self.print_group_keys(query, keys, true),
             GroupingItem::Rollup(parts) | GroupingItem::Cube(parts) => {
-                self.text(if matches!(item, GroupingItem::Cube(_)) { "CUBE(" } else { "ROLLUP(" });
-                self.list(parts, |p, keys| p.group_keys(query, keys, keys.len() != 1))?;
+                self.print_text(if matches!(item, GroupingItem::Cube(_)) { "CUBE(" } else { "ROLLUP(" });
+                self.print_list(parts, |p, keys| p.print_group_keys(query, keys, keys.len() != 1))?;
             }
             GroupingItem::Sets(items) => {
-                self.text("GROUPING SETS (");
-                self.list(items, |p, item| p.grouping_item(query, item))?;
+                self.print_text("GROUPING SETS (");
+                self.print_list(items, |p, item| p.print_grouping_item(query, item))?;
             }
         }
-        self.text(")");
+        self.print_text(")");
         Ok(())
     }
 
-    fn group_keys(&mut self, query: &Query, keys: &[usize], in_parens: bool) -> PgResult<()> {
-        self.text(if in_parens { "(" } else { "" });
-        self.list(keys, |p, key| p.group_key(query, &query.group_by[*key]))?;
-        self.text(if in_parens { ")" } else { "" });
+    fn print_group_keys(&mut self, query: &Query, keys: &[usize], in_parens: bool) -> PgResult<()> {
+        self.print_text(if in_parens { "(" } else { "" });
+        self.print_list(keys, |p, key| p.print_group_key(query, &query.group_by[*key]))?;
+        self.print_text(if in_parens { ")" } else { "" });
         Ok(())
     }
 
     /// Prints a key of ORDER BY or DISTINCT ON, where an unqualified name resolves to an output column first.
-    fn output_key(&mut self, query: &Query, key: &SortGroup, columns: Option<&[Arc<str>]>) -> PgResult<()> {
+    fn print_output_key(
+        &mut self,
+        query: &Query,
+        key: &SortGroup,
+        columns: Option<&[Arc<str>]>,
+    ) -> PgResult<()> {
         let (prefix, expr) = (self.qualify_columns, &query.target_list[key.target].expr);
         let is_taken = |own: &str| {
-            query.outputs().iter().enumerate().any(|(index, target)| {
+            query.output_columns().iter().enumerate().any(|(index, target)| {
                 let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
                 own == &**name && !target.junk && target.expr != *expr
             })
         };
         if let (false, Expr::Var(var)) = (prefix, expr) {
             let start = self.out.len();
-            self.qualify_columns = self.variable(var, false)?.is_some_and(|own| is_taken(&own));
+            self.qualify_columns = self.print_variable(var, false)?.is_some_and(|own| is_taken(&own));
             self.out.truncate(start);
         }
-        let is_captured =
-            self.join_column(expr).is_some_and(|column| column.relation.is_none() && is_taken(&column.name));
-        let printed = if is_captured { self.key_without_name(query, key) } else { self.sort_key_expr(expr) };
+        let is_captured = self
+            .find_join_column(expr)
+            .is_some_and(|column| column.join_alias.is_none() && is_taken(&column.name));
+        let printed = if is_captured {
+            self.print_key_without_name(query, key)
+        } else {
+            self.print_sort_key_expr(expr)
+        };
         self.qualify_columns = prefix;
         printed
     }
 
     /// Prints a key of GROUP BY, where an unqualified name resolves to an output column rather than a column of an
     /// outer query.
-    fn group_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
+    fn print_group_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let expr = &query.target_list[key.target].expr;
-        match self.join_column(expr) {
-            Some(column) if column.relation.is_none() && column.levels_up > 0 => {
-                self.key_without_name(query, key)
+        match self.find_join_column(expr) {
+            Some(column) if column.join_alias.is_none() && column.levels_up > 0 => {
+                self.print_key_without_name(query, key)
             }
-            _ => self.sort_key_expr(expr),
+            _ => self.print_sort_key_expr(expr),
         }
     }
 
     /// Prints a sort or grouping key as a column number or an expression. Used for a column merged by JOIN ... USING,
     /// whose name cannot be qualified, when that name would resolve to something else.
-    fn key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
+    fn print_key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {
-            return self.expanded_expr(&target.expr, true);
+            return self.print_expanded_expr(&target.expr, true);
         }
-        self.text(&(key.target + 1).to_string());
+        self.print_text(&(key.target + 1).to_string());
         Ok(())
     }
 
-    pub(super) fn target_list(
+    pub(super) fn print_target_list(
         &mut self,
         targets: &[TargetEntry],
         columns: Option<&[Arc<str>]>,
@@ -259,22 +274,22 @@ impl Printer<'_> {
     ) -> PgResult<()> {
         let mut separator = " ";
         for (index, target) in targets.iter().filter(|target| !target.junk).enumerate() {
-            self.text(separator);
+            self.print_text(separator);
             separator = ", ";
             let name = columns.and_then(|columns| columns.get(index)).unwrap_or(&target.name);
-            let printed = self.capture(|p| {
+            let printed = self.capture_output(|p| {
                 let own = match &target.expr {
-                    Expr::Var(var) => p.variable(var, true)?,
+                    Expr::Var(var) => p.print_variable(var, true)?,
                     expr => {
-                        p.list_item(expr, true)?;
-                        let merged = p.join_column(expr).map(|column| column.name.to_string());
+                        p.print_list_item(expr, true)?;
+                        let merged = p.find_join_column(expr).map(|column| column.name.to_string());
                         // The default name "?column?" is omitted where names do not matter.
                         merged.or_else(|| (!names_matter).then(|| "?column?".to_string()))
                     }
                 };
                 if own.as_deref() != Some(&**name) {
-                    p.text(" AS ");
-                    p.ident(name);
+                    p.print_text(" AS ");
+                    p.print_ident(name);
                 }
                 Ok(())
             })?;
@@ -282,29 +297,29 @@ impl Printer<'_> {
             if own_line {
                 self.out.truncate(self.out.trim_end_matches(' ').len());
             } else if index > 0 {
-                self.keyword("", -INDENT, INDENT, INDENT_LIST);
+                self.print_keyword("", -INDENT, INDENT, INDENT_LIST);
             }
-            self.text(&printed);
+            self.print_text(&printed);
         }
         Ok(())
     }
 
-    pub(super) fn values(&mut self, rows: &[Vec<Expr>]) -> PgResult<()> {
-        self.text("VALUES ");
-        self.list(rows, |p, row| {
-            p.text("(");
+    pub(super) fn print_values(&mut self, rows: &[Vec<Expr>]) -> PgResult<()> {
+        self.print_text("VALUES ");
+        self.print_list(rows, |p, row| {
+            p.print_text("(");
             for (index, value) in row.iter().enumerate() {
                 if index > 0 {
-                    p.text(",");
+                    p.print_text(",");
                 }
-                p.list_item(value, false)?;
+                p.print_list_item(value, false)?;
             }
-            p.text(")");
+            p.print_text(")");
             Ok(())
         })
     }
 
-    fn set_operation(
+    fn print_set_operation(
         &mut self,
         operation: &SetOperation,
         query: &Query,
@@ -312,7 +327,7 @@ impl Printer<'_> {
         names_matter: bool,
     ) -> PgResult<()> {
         let SetOperation::Node { op, all, left, right, .. } = operation else {
-            return self.set_operand(operation, query, columns, names_matter);
+            return self.print_set_operand(operation, query, columns, names_matter);
         };
         // Parentheses show where the operation changes.
         let left_parens = match &**left {
@@ -321,40 +336,40 @@ impl Printer<'_> {
         };
         let mut inner_indent = 0;
         if left_parens {
-            self.text("(");
+            self.print_text("(");
             inner_indent = INDENT;
-            self.keyword("", inner_indent, 0, 0);
+            self.print_keyword("", inner_indent, 0, 0);
         }
-        self.set_operation(left, query, columns, names_matter)?;
+        self.print_set_operation(left, query, columns, names_matter)?;
         if left_parens {
-            self.keyword(") ", -inner_indent, 0, 0);
+            self.print_keyword(") ", -inner_indent, 0, 0);
         } else {
-            self.space_if_one_line();
-            self.keyword("", -inner_indent, 0, 0);
+            self.print_space_if_one_line();
+            self.print_keyword("", -inner_indent, 0, 0);
         }
-        self.text(match op {
+        self.print_text(match op {
             SetOp::Union => "UNION ",
             SetOp::Intersect => "INTERSECT ",
             SetOp::Except => "EXCEPT ",
         });
         if *all {
-            self.text("ALL ");
+            self.print_text("ALL ");
         }
         let right_parens = matches!(**right, SetOperation::Node { .. });
         let inner_indent = if right_parens { INDENT } else { 0 };
         if right_parens {
-            self.text("(");
+            self.print_text("(");
         }
-        self.keyword("", inner_indent, 0, 0);
-        self.set_operation(right, query, columns, false)?;
+        self.print_keyword("", inner_indent, 0, 0);
+        self.print_set_operation(right, query, columns, false)?;
         self.indent -= inner_indent;
         if right_parens {
-            self.keyword(")", 0, 0, 0);
+            self.print_keyword(")", 0, 0, 0);
         }
         Ok(())
     }
 
-    fn set_operand(
+    fn print_set_operand(
         &mut self,
         leaf: &SetOperation,
         query: &Query,
@@ -373,12 +388,12 @@ impl Printer<'_> {
             || inner.limit_count.is_some()
             || inner.set_operation.is_some();
         if parens {
-            self.text("(");
+            self.print_text("(");
         }
         let arm = self.without_common_casts(inner);
-        self.query(&arm, columns, names_matter)?;
+        self.print_query(&arm, columns, names_matter)?;
         if parens {
-            self.text(")");
+            self.print_text(")");
         }
         Ok(())
     }
@@ -396,7 +411,7 @@ impl Printer<'_> {
         arm
     }
 
-    pub(super) fn with_clause(&mut self, query: &Query) -> PgResult<()> {
+    pub(super) fn print_with_clause(&mut self, query: &Query) -> PgResult<()> {
         if query.ctes.is_empty() {
             return Ok(());
         }
@@ -406,42 +421,42 @@ impl Printer<'_> {
         for cte in &query.ctes {
             let written = cte.written.as_deref();
             let cte = written.map_or(cte, |written| &written.plain);
-            self.text(separator);
+            self.print_text(separator);
             separator = ", ";
-            self.ident(&cte.name);
+            self.print_ident(&cte.name);
             if cte.has_column_list || output_names(&cte.query) != cte.column_names {
-                self.text("(");
-                self.list(&cte.column_names, |p, name| {
-                    p.ident(name);
+                self.print_text("(");
+                self.print_list(&cte.column_names, |p, name| {
+                    p.print_ident(name);
                     Ok(())
                 })?;
-                self.text(")");
+                self.print_text(")");
             }
-            self.text(match cte.materialized {
+            self.print_text(match cte.materialized {
                 None => " AS (",
                 Some(true) => " AS MATERIALIZED (",
                 Some(false) => " AS NOT MATERIALIZED (",
             });
-            self.keyword("", 0, 0, 0);
-            self.query(&cte.query, None, true)?;
-            self.keyword("", 0, 0, 0);
-            self.text(")");
+            self.print_keyword("", 0, 0, 0);
+            self.print_query(&cte.query, None, true)?;
+            self.print_keyword("", 0, 0, 0);
+            self.print_text(")");
             let Some(written) = written else { continue };
-            self.text(&written.clauses);
+            self.print_text(&written.clauses);
             if let Some((mark, default)) = &written.marks {
-                self.text(" TO ");
-                self.expr(mark, false)?;
-                self.text(" DEFAULT ");
-                self.expr(default, false)?;
+                self.print_text(" TO ");
+                self.print_expr(mark, false)?;
+                self.print_text(" DEFAULT ");
+                self.print_expr(default, false)?;
             }
             if let Some(path) = &written.path {
-                self.text(" USING ");
-                self.ident(path);
+                self.print_text(" USING ");
+                self.print_ident(path);
             }
         }
         self.indent -= INDENT;
-        self.space_if_one_line();
-        self.keyword("", 0, 0, 0);
+        self.print_space_if_one_line();
+        self.print_keyword("", 0, 0, 0);
         Ok(())
     }
 }

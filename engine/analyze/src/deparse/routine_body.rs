@@ -9,35 +9,39 @@ impl DeparseContext<'_> {
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn routine_body(&self, body: &RoutineBody, parameters: Option<&VariableNames>) -> PgResult<String> {
+    pub fn deparse_routine_body(
+        &self,
+        body: &RoutineBody,
+        routine_param_names: Option<&VariableNames>,
+    ) -> PgResult<String> {
         let mut printer = Printer {
-            parameters,
+            routine_param_names,
             qualify_columns: true,
             is_one_line: !body.is_atomic,
             ..Printer::new(self.reborrow())
         };
         let [begin, before_return, after_each, end] =
             if body.is_atomic { ["BEGIN ATOMIC\n", " ", ";\n", "END"] } else { [""; 4] };
-        printer.text(begin);
+        printer.print_text(begin);
         printer.indent = body.is_atomic.into();
         for (query, is_return) in &body.statements {
             match query.target_list.as_slice() {
                 [value] if *is_return => {
-                    printer.text(&format!("{before_return}RETURN "));
+                    printer.print_text(&format!("{before_return}RETURN "));
                     printer.scopes.push(printer.build_scope(query));
-                    printer.expr(&value.expr, true)?;
+                    printer.print_expr(&value.expr, true)?;
                     printer.scopes.pop();
                 }
-                _ => printer.query(query, None, false)?,
+                _ => printer.print_query(query, None, false)?,
             }
-            printer.text(after_each);
+            printer.print_text(after_each);
         }
         Ok(printer.out + end)
     }
 }
 
 impl Printer<'_> {
-    pub(super) fn parameter(&mut self, number: usize) {
+    pub(super) fn print_parameter(&mut self, number: usize) {
         let is_hidden = |routine: &str| {
             self.scopes
                 .iter()
@@ -45,14 +49,14 @@ impl Printer<'_> {
                 .any(|(name, _)| name.as_deref() == Some(routine))
         };
         let named = self
-            .parameters
+            .routine_param_names
             .and_then(|all| all.names.get(number - 1))
             .filter(|named| !named.name.is_empty() && !is_hidden(&named.qualifier));
-        let Some(named) = named else { return self.text(&format!("${number}")) };
+        let Some(named) = named else { return self.print_text(&format!("${number}")) };
         if self.scopes.iter().any(|scope| !scope.entries.is_empty()) {
-            self.ident(&named.qualifier);
-            self.text(".");
+            self.print_ident(&named.qualifier);
+            self.print_text(".");
         }
-        self.ident(&named.name);
+        self.print_ident(&named.name);
     }
 }

@@ -5,9 +5,9 @@ use super::{DeparseContext, INDENT, Printer};
 use crate::conflict::ConflictTarget;
 use crate::query::*;
 use crate::rewrite::event_keyword;
-use crate::rule::{NO_CONDITION, Rule, RuleAction};
+use crate::rule::{EMPTY_EV_QUAL, Rule, RuleAction};
 use crate::stored::{self, TreeKind};
-use crate::update::multi_assign_subquery;
+use crate::update::as_multi_assign_subquery;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgRewrite;
@@ -22,7 +22,7 @@ impl DeparseContext<'_> {
     /// Fails if a catalog lookup fails.
     pub fn rule_definition(&self, row: &PgRewrite, relation: &Relation) -> PgResult<String> {
         let table = match self.pretty {
-            true => self.catalog.relation_name(relation, self.path)?,
+            true => self.catalog.relation_name(relation, self.search_path)?,
             false => self.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
         };
         let (name, event) = (quote_identifier(&row.rulename), event_keyword(row.ev_type));
@@ -30,8 +30,8 @@ impl DeparseContext<'_> {
         if event == "SELECT" {
             return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));
         }
-        let (condition, actions) = self.rule_parts(
-            &Rule::read(row, relation, self.analyze_context(&[crate::view::PG_CATALOG]))?,
+        let (condition, actions) = self.deparse_condition_and_actions(
+            &Rule::read(row, relation, self.analyze_context(&[crate::view::PG_CATALOG_NAMESPACE]))?,
             relation,
         )?;
         let condition = condition.map_or_else(String::new, |text| format!("\n   WHERE {text}"));
@@ -51,24 +51,28 @@ impl DeparseContext<'_> {
     /// Fails if a catalog lookup fails.
     pub fn serialize_rule(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
         // Reject a rule that cannot be printed, because it could not be dumped.
-        self.rule_parts(rule, relation)?;
+        self.deparse_condition_and_actions(rule, relation)?;
         let condition = rule
             .condition
             .as_ref()
             .map(|expr| stored::serialize_expression(expr, self.catalog))
             .transpose()?;
         let actions = stored::wrap_in_envelope(
-            &stored::write(TreeKind::RuleActions, &rule.actions, self.catalog)?,
+            &stored::serialize_tree(TreeKind::RuleActions, &rule.actions, self.catalog)?,
             &[],
         );
-        Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
+        Ok((condition.unwrap_or_else(|| EMPTY_EV_QUAL.into()), actions))
     }
 
     /// Prints a rule's condition and actions as SQL.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
-    pub fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
+    pub fn deparse_condition_and_actions(
+        &self,
+        rule: &Rule,
+        relation: &Relation,
+    ) -> PgResult<(Option<String>, Vec<String>)> {
         let mut rows = DeparseScope::for_table(&super::definition::table_shape(relation));
         rows.entries = ["old", "new"].map(|name| (Some(name.to_string()), rows.entries[0].1.clone())).into();
         let mut printer =
@@ -76,7 +80,7 @@ impl DeparseContext<'_> {
         let mut actions = Vec::new();
         for action in &rule.actions {
             actions.push(match action {
-                RuleAction::Query(query) => printer.capture(|p| p.query(query, None, true))?,
+                RuleAction::Query(query) => printer.capture_output(|p| p.print_query(query, None, true))?,
                 RuleAction::Notify { channel, payload } => {
                     let payload = payload
                         .as_ref()
@@ -86,55 +90,56 @@ impl DeparseContext<'_> {
             });
         }
         printer.indent = INDENT;
-        let condition = rule.condition.as_ref().map(|expr| printer.capture(|p| p.expr(expr, false)));
+        let condition =
+            rule.condition.as_ref().map(|expr| printer.capture_output(|p| p.print_expr(expr, false)));
         Ok((condition.transpose()?, actions))
     }
 }
 
 impl Printer<'_> {
-    pub(super) fn modifying_statement(
+    pub(super) fn print_modifying_statement(
         &mut self,
         query: &Query,
         rt: usize,
         names_matter: bool,
     ) -> PgResult<()> {
-        self.with_clause(query)?;
+        self.print_with_clause(query)?;
         self.indent += INDENT;
         let (entry, inserts) = (&query.rtable[rt], query.command == CommandType::Insert);
-        self.text(match query.command {
+        self.print_text(match query.command {
             CommandType::Insert => " INSERT INTO ",
             CommandType::Update => " UPDATE ",
             CommandType::Delete => " DELETE FROM ",
             _ => " MERGE INTO ",
         });
         if entry.only && !inserts {
-            self.text("ONLY ");
+            self.print_text("ONLY ");
         }
         let (printed, own) = self.relation_name(entry.perms_relid)?;
-        self.text(&printed);
+        self.print_text(&printed);
         if let Some(alias) = self
             .scopes
             .last()
             .and_then(|scope| scope.entries[rt].0.clone())
             .filter(|alias| **alias != *own || entry.repeats_name)
         {
-            self.text(if inserts { " AS " } else { " " });
-            self.ident(&alias);
+            self.print_text(if inserts { " AS " } else { " " });
+            self.print_ident(&alias);
         }
         match query.command {
-            CommandType::Insert => self.insert(query, rt)?,
+            CommandType::Insert => self.print_insert(query, rt)?,
             CommandType::Update => {
-                self.assignments(&query.target_list, entry)?;
+                self.print_assignments(&query.target_list, entry)?;
                 self.print_from(query, " FROM ")?;
             }
-            CommandType::Merge => self.merge(query, entry)?,
+            CommandType::Merge => self.print_merge(query, entry)?,
             _ => self.print_from(query, " USING ")?,
         }
-        self.where_clause(query.jointree.quals.as_ref())?;
+        self.print_where_clause(query.jointree.quals.as_ref())?;
         if query.returning.is_empty() {
             return Ok(());
         }
-        self.keyword(" RETURNING", -INDENT, INDENT, 1);
+        self.print_keyword(" RETURNING", -INDENT, INDENT, 1);
         let aliases =
             Vec::from_iter([ReturningRelation::Old, ReturningRelation::New].into_iter().filter_map(|row| {
                 let alias = &query.rtable[crate::returning::find_returning_entry(&query.rtable, row)?].alias;
@@ -142,66 +147,68 @@ impl Printer<'_> {
                     .then(|| format!("{} AS {}", row.name().to_uppercase(), quote_identifier(alias)))
             }));
         if !aliases.is_empty() {
-            self.text(&format!(" WITH ({})", aliases.join(", ")));
+            self.print_text(&format!(" WITH ({})", aliases.join(", ")));
         }
-        self.target_list(&query.returning, None, names_matter)
+        self.print_target_list(&query.returning, None, names_matter)
     }
 
-    fn merge(&mut self, query: &Query, table: &RangeTblEntry) -> PgResult<()> {
+    fn print_merge(&mut self, query: &Query, table: &RangeTblEntry) -> PgResult<()> {
         let [FromItem::Join { left, quals: Some(on), .. }] = &query.jointree.items[..] else {
             return Err(PgError::internal("MERGE joins its source and its target"));
         };
-        self.keyword(" USING ", -INDENT, INDENT, 2);
-        self.with_only_visible(&[], query, |p| p.print_item(left, query))?;
-        self.keyword(" ON ", -INDENT, INDENT, 2);
-        self.expr(on, false)?;
+        self.print_keyword(" USING ", -INDENT, INDENT, 2);
+        self.with_only_items_visible(&[], query, |p| p.print_from_item(left, query))?;
+        self.print_keyword(" ON ", -INDENT, INDENT, 2);
+        self.print_expr(on, false)?;
         let has_by_source = query.merge.iter().any(|step| step.kind == MatchKind::NotMatchedBySource);
         for step in &query.merge {
-            self.keyword(" WHEN ", -INDENT, INDENT, 2);
-            self.text(match step.kind {
+            self.print_keyword(" WHEN ", -INDENT, INDENT, 2);
+            self.print_text(match step.kind {
                 MatchKind::Matched => "MATCHED",
                 MatchKind::NotMatchedBySource => "NOT MATCHED BY SOURCE",
                 MatchKind::NotMatchedByTarget if has_by_source => "NOT MATCHED BY TARGET",
                 MatchKind::NotMatchedByTarget => "NOT MATCHED",
             });
             if let Some(condition) = &step.condition {
-                self.keyword(" AND ", -INDENT, INDENT, 3);
-                self.expr(condition, false)?;
+                self.print_keyword(" AND ", -INDENT, INDENT, 3);
+                self.print_expr(condition, false)?;
             }
-            self.keyword(" THEN ", -INDENT, INDENT, 3);
+            self.print_keyword(" THEN ", -INDENT, INDENT, 3);
             match step.command {
-                MergeCommand::Nothing => self.text("DO NOTHING"),
-                MergeCommand::Delete => self.text("DELETE"),
+                MergeCommand::Nothing => self.print_text("DO NOTHING"),
+                MergeCommand::Delete => self.print_text("DELETE"),
                 MergeCommand::Update => {
-                    self.text("UPDATE");
-                    self.assignments(&step.assigned, table)?;
+                    self.print_text("UPDATE");
+                    self.print_assignments(&step.assigned, table)?;
                 }
-                MergeCommand::Insert if step.assigned.is_empty() => self.text("INSERT DEFAULT VALUES"),
+                MergeCommand::Insert if step.assigned.is_empty() => self.print_text("INSERT DEFAULT VALUES"),
                 MergeCommand::Insert => {
-                    self.text("INSERT");
-                    self.inserted_columns(&step.assigned, step.overriding_system, table)?;
-                    self.keyword(" VALUES (", -INDENT, INDENT, 4);
-                    self.list(&step.assigned, |p, target| p.list_item(assigned_value(&target.expr), false))?;
-                    self.text(")");
+                    self.print_text("INSERT");
+                    self.print_inserted_columns(&step.assigned, step.overriding_system, table)?;
+                    self.print_keyword(" VALUES (", -INDENT, INDENT, 4);
+                    self.print_list(&step.assigned, |p, target| {
+                        p.print_list_item(assigned_value(&target.expr), false)
+                    })?;
+                    self.print_text(")");
                 }
             }
         }
         Ok(())
     }
 
-    fn inserted_columns(
+    fn print_inserted_columns(
         &mut self,
         targets: &[TargetEntry],
         overriding_system: Option<bool>,
         table: &RangeTblEntry,
     ) -> PgResult<()> {
-        self.text(" ");
+        self.print_text(" ");
         if !targets.is_empty() {
-            self.text("(");
-            self.list(targets, |p, target| p.assigned_column(target, table))?;
-            self.text(") ");
+            self.print_text("(");
+            self.print_list(targets, |p, target| p.print_assigned_column(target, table))?;
+            self.print_text(") ");
         }
-        self.text(match overriding_system {
+        self.print_text(match overriding_system {
             None => "",
             Some(true) => "OVERRIDING SYSTEM VALUE ",
             Some(false) => "OVERRIDING USER VALUE ",
@@ -209,100 +216,100 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn insert(&mut self, query: &Query, rt: usize) -> PgResult<()> {
+    fn print_insert(&mut self, query: &Query, rt: usize) -> PgResult<()> {
         let (table, targets) = (&query.rtable[rt], &query.target_list);
-        self.inserted_columns(targets, query.overriding_system, table)?;
+        self.print_inserted_columns(targets, query.overriding_system, table)?;
         match query.rtable.get(rt + 1).map(|source| &source.kind) {
-            Some(RteKind::Subquery(select)) => self.query(select, None, false)?,
-            Some(RteKind::Values(rows)) => self.values(rows)?,
-            _ if targets.is_empty() => self.text("DEFAULT VALUES"),
+            Some(RteKind::Subquery(select)) => self.print_query(select, None, false)?,
+            Some(RteKind::Values(rows)) => self.print_values(rows)?,
+            _ if targets.is_empty() => self.print_text("DEFAULT VALUES"),
             _ => {
-                self.keyword("VALUES (", -INDENT, INDENT, 2);
-                self.list(targets, |p, target| p.list_item(assigned_value(&target.expr), false))?;
-                self.text(")");
+                self.print_keyword("VALUES (", -INDENT, INDENT, 2);
+                self.print_list(targets, |p, target| p.print_list_item(assigned_value(&target.expr), false))?;
+                self.print_text(")");
             }
         }
         let Some(conflict) = &query.on_conflict else { return Ok(()) };
-        self.text(" ON CONFLICT");
+        self.print_text(" ON CONFLICT");
         self.qualify_columns = false;
-        conflict.target.iter().try_for_each(|target| self.conflict_target(target))?;
+        conflict.target.iter().try_for_each(|target| self.print_conflict_target(target))?;
         self.qualify_columns = true;
         if !conflict.do_update {
-            self.text(" DO NOTHING");
+            self.print_text(" DO NOTHING");
             return Ok(());
         }
-        self.text(" DO UPDATE");
-        self.assignments(&conflict.set, table)?;
-        self.where_clause(conflict.where_clause.as_ref())
+        self.print_text(" DO UPDATE");
+        self.print_assignments(&conflict.set, table)?;
+        self.print_where_clause(conflict.where_clause.as_ref())
     }
 
-    fn conflict_target(&mut self, target: &ConflictTarget) -> PgResult<()> {
+    fn print_conflict_target(&mut self, target: &ConflictTarget) -> PgResult<()> {
         if let Some(constraint) = self.context.catalog.constraint_by_oid(target.constraint)? {
-            self.text(" ON CONSTRAINT ");
-            self.ident(&constraint.conname);
+            self.print_text(" ON CONSTRAINT ");
+            self.print_ident(&constraint.conname);
             return Ok(());
         }
-        self.text("(");
-        self.list(&target.elements, |p, element| {
-            let printed = p.capture(|p| p.expr(&element.expr, false))?;
+        self.print_text("(");
+        self.print_list(&target.elements, |p, element| {
+            let printed = p.capture_output(|p| p.print_expr(&element.expr, false))?;
             let is_bare =
                 matches!(element.expr, Expr::Var(_)) || super::definition::looks_like_a_call(&element.expr);
-            p.text(&if is_bare { printed } else { format!("({printed})") });
+            p.print_text(&if is_bare { printed } else { format!("({printed})") });
             if let Some(collation) = element.collation {
-                p.text(&format!(" COLLATE {}", p.collation_name(collation)?));
+                p.print_text(&format!(" COLLATE {}", p.collation_name(collation)?));
             }
             if let Some(class) = p.context.catalog.opclass_by_oid(element.opclass.unwrap_or(0))? {
-                p.text(&format!(" {}", p.context.opclass_name(&class)?));
+                p.print_text(&format!(" {}", p.context.opclass_name(&class)?));
             }
             Ok(())
         })?;
-        self.text(")");
-        self.where_clause(target.condition.as_ref())
+        self.print_text(")");
+        self.print_where_clause(target.condition.as_ref())
     }
 
-    fn where_clause(&mut self, condition: Option<&Expr>) -> PgResult<()> {
+    fn print_where_clause(&mut self, condition: Option<&Expr>) -> PgResult<()> {
         let Some(condition) = condition else { return Ok(()) };
-        self.keyword(" WHERE ", -INDENT, INDENT, 1);
-        self.expr(condition, false)
+        self.print_keyword(" WHERE ", -INDENT, INDENT, 1);
+        self.print_expr(condition, false)
     }
 
-    fn assignments(&mut self, mut targets: &[TargetEntry], table: &RangeTblEntry) -> PgResult<()> {
+    fn print_assignments(&mut self, mut targets: &[TargetEntry], table: &RangeTblEntry) -> PgResult<()> {
         let mut separator = " SET ";
         while let Some(first) = targets.first() {
-            self.text(std::mem::replace(&mut separator, ", "));
+            self.print_text(std::mem::replace(&mut separator, ", "));
             let value = assigned_value(&first.expr);
-            let Some((select, count)) = multi_assign_subquery(value) else {
-                self.assigned_column(first, table)?;
-                self.text(" = ");
-                self.expr(value, false)?;
+            let Some((select, count)) = as_multi_assign_subquery(value) else {
+                self.print_assigned_column(first, table)?;
+                self.print_text(" = ");
+                self.print_expr(value, false)?;
                 targets = &targets[1..];
                 continue;
             };
             let (together, rest) = targets.split_at(count.min(targets.len()));
-            self.text("(");
-            self.list(together, |p, target| p.assigned_column(target, table))?;
-            self.text(") = (");
+            self.print_text("(");
+            self.print_list(together, |p, target| p.print_assigned_column(target, table))?;
+            self.print_text(") = (");
             // The query level that wraps the subquery's columns into one value is not printed.
             self.scopes.push(self.build_scope(&crate::setop::empty_query()));
-            self.query(select, None, false)?;
+            self.print_query(select, None, false)?;
             self.scopes.pop();
-            self.text(")");
+            self.print_text(")");
             targets = rest;
         }
         Ok(())
     }
 
     /// Prints an assignment's target column, with the fields and subscripts of the part that is assigned to.
-    fn assigned_column(&mut self, target: &TargetEntry, table: &RangeTblEntry) -> PgResult<()> {
-        self.ident(&table.column_names[target.target_attno as usize - 1]);
+    fn print_assigned_column(&mut self, target: &TargetEntry, table: &RangeTblEntry) -> PgResult<()> {
+        self.print_ident(&table.column_names[target.target_attno as usize - 1]);
         let mut value = &target.expr;
         while let Some(store) = as_partial_assignment(value) {
             match &store.part {
-                AssignedPart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                AssignedPart::Subscript { indexes, slice } => self.print_subscripts(indexes, *slice)?,
                 AssignedPart::Field(attno) => {
                     let desc = self.context.catalog.composite_desc(store.ty.type_oid)?;
-                    self.text(".");
-                    self.ident(&desc.attrs[*attno as usize - 1].name);
+                    self.print_text(".");
+                    self.print_ident(&desc.attrs[*attno as usize - 1].name);
                 }
             }
             value = &store.new;

@@ -4,7 +4,7 @@
 //! side, possibly cast to the common type, or the COALESCE of both. This module reconstructs those values, so that the
 //! deparser can recognize them.
 
-use crate::ddl_expr::is_implicit;
+use crate::ddl_expr::is_implicit_element_cast;
 use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub(crate) fn implicit_cast_operand(expr: &Expr) -> Option<&Expr> {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
             Some(arg)
         }
-        Expr::ArrayCoerce { arg, element, .. } if is_implicit(element) => Some(arg),
+        Expr::ArrayCoerce { arg, element, .. } if is_implicit_element_cast(element) => Some(arg),
         Expr::Call(call) if call.form == CallForm::ImplicitCast => call.args.first(),
         _ => None,
     }
@@ -79,10 +79,12 @@ impl JoinValue {
     }
 
     /// Whether this value is the given column, or a USING column that is merged from it.
-    pub(crate) fn includes(&self, column: (usize, i16)) -> bool {
+    pub(crate) fn includes_column(&self, column: (usize, i16)) -> bool {
         match self {
             JoinValue::Column { rt, attno, .. } => (*rt, *attno) == column,
-            JoinValue::Merged(merged) => merged.left.includes(column) || merged.right.includes(column),
+            JoinValue::Merged(merged) => {
+                merged.left.includes_column(column) || merged.right.includes_column(column)
+            }
         }
     }
 

@@ -22,10 +22,10 @@ pub(crate) enum UsingRules {
     Idle,
     /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given the same
     /// result so far.
-    Current,
+    Postgres,
     /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given a different
     /// result.
-    CurrentDiverged,
+    PostgresDiffersFromLegacy,
     /// The legacy rules of releases up to 0.5.0 apply.
     Legacy,
 }
@@ -42,11 +42,11 @@ impl Analyzer<'_> {
             return analyze(self);
         }
         let unsettled = self.params.can_infer_types().then(|| self.params.clone());
-        self.using_rules = UsingRules::Current;
+        self.using_rules = UsingRules::Postgres;
         let mut result = analyze(self);
-        if self.using_rules == UsingRules::CurrentDiverged
+        if self.using_rules == UsingRules::PostgresDiffersFromLegacy
             && result.as_ref().is_err_and(is_syntax_or_access_error)
-            && !self.env.rejects(Leniency::SideForMergedColumn)
+            && !self.env.rejects_leniency(Leniency::SideForMergedColumn)
         {
             if let Some(params) = unsettled {
                 self.params = params;
@@ -66,7 +66,9 @@ impl Analyzer<'_> {
     pub(crate) fn choose_by_using_rules<T: PartialEq>(&mut self, current: T, legacy: T) -> T {
         match self.using_rules {
             UsingRules::Legacy => return legacy,
-            UsingRules::Current if current != legacy => self.using_rules = UsingRules::CurrentDiverged,
+            UsingRules::Postgres if current != legacy => {
+                self.using_rules = UsingRules::PostgresDiffersFromLegacy
+            }
             _ => {}
         }
         current

@@ -2,13 +2,13 @@
 
 use super::{JsonValueRole, bool_const, error_at, make_json_call, text_const};
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::coerce::{CoercionContext, constant};
+use crate::coerce::{CoercionContext, make_const};
 use crate::properties::is_volatile;
 use crate::query::{ColumnType, Expr};
 use crate::scope::NamespaceItem;
-use crate::sort_group::contains;
+use crate::sort_group::contains_node;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::sql_json::{self, Arguments, Clause, kind};
+use redoubt_functions::sql_json::{self, JsonQueryArgs, PathClause, kind};
 use redoubt_functions::types::{BOOL, BYTEA, INT4, JSON, JSONB, JSONPATH, RECORD, TEXT};
 use redoubt_functions::{Datum, JsonPath};
 use redoubt_sql::tree::{self as ast, JsonPathQueryKind};
@@ -20,12 +20,12 @@ const MAX_COLUMNS: usize = 1664;
 /// The state of a JSON_TABLE call while it is being analyzed.
 #[derive(Default)]
 struct JsonTableState {
-    clauses: Vec<Clause<Expr>>,
+    clauses: Vec<PathClause<Expr>>,
     names: Vec<Arc<str>>,
     columns: Vec<ColumnType>,
     /// The names of all columns and paths.
     used_names: HashSet<Arc<str>>,
-    unnamed_paths: usize,
+    unnamed_path_count: usize,
 }
 
 impl JsonTableState {
@@ -40,8 +40,8 @@ impl JsonTableState {
 
     fn new_path_name(&mut self) -> String {
         loop {
-            let name = format!("json_table_path_{}", self.unnamed_paths);
-            self.unnamed_paths += 1;
+            let name = format!("json_table_path_{}", self.unnamed_path_count);
+            self.unnamed_path_count += 1;
             if !self.used_names.contains(name.as_str()) {
                 return name;
             }
@@ -50,14 +50,14 @@ impl JsonTableState {
 }
 
 impl Analyzer<'_> {
-    pub(super) fn json_query(&mut self, raw: &ast::JsonQuery) -> PgResult<Expr> {
-        let document = self.json_value(&raw.document, JsonValueRole::Document(JSONB))?;
-        let clause = self.json_clause(&raw.path_query, 0)?;
-        let ty = clause.typed.ty();
-        self.json_path_query_call(sql_json::QUERY, raw, document, vec![clause], ty)
+    pub(super) fn transform_json_query(&mut self, raw: &ast::JsonQuery) -> PgResult<Expr> {
+        let document = self.transform_json_value(&raw.document, JsonValueRole::Document(JSONB))?;
+        let clause = self.transform_json_clause(&raw.path_query, 0)?;
+        let ty = clause.result_type_null.ty();
+        self.make_json_path_query_call(sql_json::QUERY_FN_NAME, raw, document, vec![clause], ty)
     }
 
-    pub(crate) fn json_table(
+    pub(crate) fn transform_json_table(
         &mut self,
         item: &ast::TableFunction,
         raw: &ast::JsonQuery,
@@ -65,40 +65,40 @@ impl Analyzer<'_> {
         let mut table = JsonTableState::default();
         table.register_names(&raw.path_query)?;
         let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
-            let document = a.json_value(&raw.document, JsonValueRole::Document(JSONB))?;
-            a.json_rows(&raw.path_query, 0, &mut table)?;
-            let (clauses, ty) = (std::mem::take(&mut table.clauses), a.plain_type(RECORD)?);
-            a.json_path_query_call(sql_json::TABLE, raw, document, clauses, ty)
+            let document = a.transform_json_value(&raw.document, JsonValueRole::Document(JSONB))?;
+            a.transform_json_row_path(&raw.path_query, 0, &mut table)?;
+            let (clauses, ty) = (std::mem::take(&mut table.clauses), a.default_column_type(RECORD)?);
+            a.make_json_path_query_call(sql_json::TABLE_FN_NAME, raw, document, clauses, ty)
         })?;
         if table.names.len() > MAX_COLUMNS {
             let message = format!("functions in FROM can return at most {MAX_COLUMNS} columns");
             return error_at(code::TOO_MANY_COLUMNS, message, raw.path_query.pos);
         }
-        self.add_table_func(item, sql_json::TABLE, value, table.names, table.columns)
+        self.add_table_func(item, sql_json::TABLE_FN_NAME, value, table.names, table.columns)
     }
 
-    fn json_path_query_call(
+    fn make_json_path_query_call(
         &mut self,
         name: &str,
         raw: &ast::JsonQuery,
         document: Expr,
-        clauses: Vec<Clause<Expr>>,
+        clauses: Vec<PathClause<Expr>>,
         ty: ColumnType,
     ) -> PgResult<Expr> {
-        let (mut passing, mut variables) = (Vec::new(), Vec::new());
+        let (mut passing_variables, mut variables) = (Vec::new(), Vec::new());
         for (value, name) in &raw.passing {
-            let value = self.json_value(value, JsonValueRole::Variable)?;
+            let value = self.transform_json_value(value, JsonValueRole::PassingVariable)?;
             variables.push((name.as_str(), value.ty().type_oid));
-            passing.push([text_const(name.as_str()), value]);
+            passing_variables.push([text_const(name.as_str()), value]);
         }
         let is_immutable = redoubt_functions::interrupts::all(&clauses, |clause| match &clause.path {
             Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
             path => Ok(matches!(path, Expr::Const { .. })),
         })?;
-        let count = constant(Datum::Int4(clauses.len() as i32), INT4);
+        let count = make_const(Datum::Int4(clauses.len() as i32), INT4);
         make_json_call(
             name,
-            Arguments { document, clauses, passing }.into_list(count),
+            JsonQueryArgs { document, clauses, passing_variables }.into_list(count),
             ty,
             is_immutable,
             raw.path_query.pos,
@@ -107,14 +107,14 @@ impl Analyzer<'_> {
 
     /// Analyzes a row path of JSON_TABLE. The path's direct columns come before those of its nested paths, regardless
     /// of the written order.
-    fn json_rows(
+    fn transform_json_row_path(
         &mut self,
         raw: &ast::JsonPathQuery,
         depth: i32,
         table: &mut JsonTableState,
     ) -> PgResult<()> {
         let JsonPathQueryKind::Rows(columns) = &raw.kind else { return Ok(()) };
-        let mut clause = self.json_clause(raw, depth)?;
+        let mut clause = self.transform_json_clause(raw, depth)?;
         if raw.name.is_none() {
             clause.name = text_const(&table.new_path_name());
         }
@@ -125,37 +125,37 @@ impl Analyzer<'_> {
             return error_at(code::SYNTAX_ERROR, "only one FOR ORDINALITY column is allowed", second.pos);
         }
         for column in columns.iter().filter(|column| !matches!(column.kind, JsonPathQueryKind::Rows(_))) {
-            let clause = self.json_clause(column, depth + 1)?;
+            let clause = self.transform_json_clause(column, depth + 1)?;
             // A DEFAULT is computed once for each document.
             if is_volatile(&clause.on_empty[1]) || is_volatile(&clause.on_error[1]) {
                 return Err(PgError::unsupported("a volatile DEFAULT in JSON_TABLE").at(Some(column.pos)));
             }
             table.names.extend(column.name.iter().map(|name| name.name.clone()));
-            table.columns.push(clause.typed.ty());
+            table.columns.push(clause.result_type_null.ty());
             table.clauses.push(clause);
         }
-        columns.iter().try_for_each(|nested| self.json_rows(nested, depth + 1, table))
+        columns.iter().try_for_each(|nested| self.transform_json_row_path(nested, depth + 1, table))
     }
 
-    fn json_clause(&mut self, raw: &ast::JsonPathQuery, depth: i32) -> PgResult<Clause<Expr>> {
+    fn transform_json_clause(&mut self, raw: &ast::JsonPathQuery, depth: i32) -> PgResult<PathClause<Expr>> {
         let (mut kind, default_type, default) = match raw.kind {
-            JsonPathQueryKind::Exists => (kind::EXISTS, BOOL, "FALSE"),
-            JsonPathQueryKind::Query => (kind::QUERY, JSONB, "NULL"),
-            JsonPathQueryKind::Value => (kind::VALUE, TEXT, "NULL"),
-            JsonPathQueryKind::Ordinality => (kind::ORDINALITY, INT4, "NULL"),
-            JsonPathQueryKind::Rows(_) => (kind::ROWS, JSONB, "EMPTY ARRAY"),
+            JsonPathQueryKind::Exists => (kind::JSON_EXISTS, BOOL, "FALSE"),
+            JsonPathQueryKind::Query => (kind::JSON_QUERY, JSONB, "NULL"),
+            JsonPathQueryKind::Value => (kind::JSON_VALUE, TEXT, "NULL"),
+            JsonPathQueryKind::Ordinality => (kind::FOR_ORDINALITY, INT4, "NULL"),
+            JsonPathQueryKind::Rows(_) => (kind::ROW_PATH, JSONB, "EMPTY ARRAY"),
         };
-        let ty = self.json_returning(raw.returning.as_ref(), default_type)?;
+        let ty = self.transform_json_returning(raw.returning.as_ref(), default_type)?;
         let base = self.type_info(self.catalog.base_type(ty.type_oid, -1)?.0)?;
         let is_json = matches!(base.oid, JSON | JSONB);
-        if kind == kind::VALUE
+        if kind == kind::JSON_VALUE
             && raw.name.is_some()
             && (is_json || base.typtype == 'c' || base.category == 'A')
         {
-            kind = kind::QUERY;
+            kind = kind::JSON_QUERY;
         }
         match raw.returning.as_ref().and_then(|returning| returning.format) {
-            Some(format) if kind != kind::QUERY => {
+            Some(format) if kind != kind::JSON_QUERY => {
                 return error_at(
                     code::SYNTAX_ERROR,
                     format!("cannot specify FORMAT JSON in RETURNING clause of {kind}()"),
@@ -183,26 +183,26 @@ impl Analyzer<'_> {
                 .iter()
                 .try_for_each(|behavior| check_behavior(behavior, event, kind, raw.name.as_ref()))?;
         }
-        Ok(Clause {
+        Ok(PathClause {
             kind: text_const(kind),
-            name: constant(raw.name.as_ref().map_or(Datum::Null, |name| Datum::text(name.as_str())), TEXT),
-            depth: constant(Datum::Int4(depth), INT4),
-            path: self.json_path(raw)?,
-            typed: Expr::Const { value: Datum::Null, ty },
-            typmod: constant(Datum::Int4(ty.typmod), INT4),
-            wrapper: constant(raw.wrapper.map_or(Datum::Null, Datum::Bool), BOOL),
-            omits_quotes: bool_const(raw.omits_quotes || kind == kind::VALUE),
-            on_empty: self.json_behavior(raw.on_empty.as_ref(), default, ty)?,
-            on_error: self.json_behavior(raw.on_error.as_ref(), default, ty)?,
+            name: make_const(raw.name.as_ref().map_or(Datum::Null, |name| Datum::text(name.as_str())), TEXT),
+            nesting_depth: make_const(Datum::Int4(depth), INT4),
+            path: self.transform_json_path(raw)?,
+            result_type_null: Expr::Const { value: Datum::Null, ty },
+            typmod: make_const(Datum::Int4(ty.typmod), INT4),
+            is_wrapper_unconditional: make_const(raw.wrapper.map_or(Datum::Null, Datum::Bool), BOOL),
+            omits_quotes: bool_const(raw.omits_quotes || kind == kind::JSON_VALUE),
+            on_empty: self.transform_json_behavior(raw.on_empty.as_ref(), default, ty)?,
+            on_error: self.transform_json_behavior(raw.on_error.as_ref(), default, ty)?,
         })
     }
 
-    fn json_path(&mut self, raw: &ast::JsonPathQuery) -> PgResult<Expr> {
+    fn transform_json_path(&mut self, raw: &ast::JsonPathQuery) -> PgResult<Expr> {
         let Some(path) = &raw.path else {
             let path = JsonPath::for_member(raw.name.as_ref().map_or("", ast::Ident::as_str));
-            return Ok(constant(Datum::JsonPath(path.into()), JSONPATH));
+            return Ok(make_const(Datum::JsonPath(path.into()), JSONPATH));
         };
-        let (value, pos) = (self.expr(path, self.expr_kind())?, path.location());
+        let (value, pos) = (self.transform_expr(path, self.expr_kind())?, path.location());
         let from = value.ty().type_oid;
         match self.coerce_to_target(value, JSONPATH, -1, CoercionContext::Explicit, false, Some(pos))? {
             Some(path) => Ok(path),
@@ -216,23 +216,23 @@ impl Analyzer<'_> {
         }
     }
 
-    fn json_behavior(
+    fn transform_json_behavior(
         &mut self,
         raw: Option<&ast::JsonBehavior>,
         assumed: &str,
         ty: ColumnType,
     ) -> PgResult<[Expr; 2]> {
         let default = match raw.and_then(|raw| raw.default.as_ref()) {
-            Some(default) => self.json_default(default, ty)?,
-            None => constant(Datum::Null, BOOL),
+            Some(default) => self.transform_json_default(default, ty)?,
+            None => make_const(Datum::Null, BOOL),
         };
         Ok([text_const(raw.map_or(assumed, |raw| raw.keywords)), default])
     }
 
     /// Analyzes a DEFAULT expression. Conversion from `jsonb` and domain checks are deferred until the value is needed.
-    fn json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
-        let (value, pos) = (self.expr(raw, self.expr_kind())?, raw.location());
-        if let Some(flaw) = default_violation(&value) {
+    fn transform_json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
+        let (value, pos) = (self.transform_expr(raw, self.expr_kind())?, raw.location());
+        if let Some(flaw) = default_expr_error(&value) {
             return error_at(code::DATATYPE_MISMATCH, flaw, pos);
         }
         let from = value.ty();
@@ -273,7 +273,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn default_violation(value: &Expr) -> Option<&'static str> {
+fn default_expr_error(value: &Expr) -> Option<&'static str> {
     let mut top = value;
     while let Expr::Relabel { arg, .. }
     | Expr::CoerceViaIo { arg, .. }
@@ -284,9 +284,9 @@ fn default_violation(value: &Expr) -> Option<&'static str> {
     }
     if !matches!(top, Expr::Const { .. } | Expr::Call(_)) {
         Some("can only specify a constant, non-aggregate function, or operator expression for DEFAULT")
-    } else if contains(value, &|node, depth| matches!(node, Expr::Var(var) if var.levels_up == depth)) {
+    } else if contains_node(value, &|node, depth| matches!(node, Expr::Var(var) if var.levels_up == depth)) {
         Some("DEFAULT expression must not contain column references")
-    } else if contains(value, &|node, depth| {
+    } else if contains_node(value, &|node, depth| {
         depth == 0 && matches!(node, Expr::Call(call) if call.returns_set)
     }) {
         Some("DEFAULT expression must not return a set")
@@ -302,9 +302,9 @@ fn check_behavior(
     column: Option<&ast::Ident>,
 ) -> PgResult<()> {
     let (allowed, last, columns): (&[&str], _, _) = match kind {
-        kind::EXISTS => (&["ERROR", "TRUE", "FALSE"], "UNKNOWN", "EXISTS"),
-        kind::QUERY => (&["ERROR", "NULL", "EMPTY ARRAY", "EMPTY OBJECT"], "DEFAULT", "formatted"),
-        kind::VALUE => (&["ERROR", "NULL"], "DEFAULT", "scalar"),
+        kind::JSON_EXISTS => (&["ERROR", "TRUE", "FALSE"], "UNKNOWN", "EXISTS"),
+        kind::JSON_QUERY => (&["ERROR", "NULL", "EMPTY ARRAY", "EMPTY OBJECT"], "DEFAULT", "formatted"),
+        kind::JSON_VALUE => (&["ERROR", "NULL"], "DEFAULT", "scalar"),
         _ => (&["ERROR"], "EMPTY ARRAY", ""),
     };
     if raw.keywords == last || allowed.contains(&raw.keywords) {
@@ -313,7 +313,7 @@ fn check_behavior(
     let last = last.replace("DEFAULT", "DEFAULT expression");
     let only = format!("Only {}, or {last} is allowed in {event} for", allowed.join(", "));
     let (for_column, detail) = match column {
-        _ if kind == kind::ROWS => (
+        _ if kind == kind::ROW_PATH => (
             String::new(),
             "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.".into(),
         ),

@@ -1,7 +1,7 @@
 //! Volatility of casts through text I/O. They call no function with a declared volatility, so it is derived from the
 //! types.
 
-use super::is_immutable_with;
+use super::is_immutable_with_io_check;
 use crate::query::{Call, Expr};
 use crate::visit;
 use redoubt_error::PgResult;
@@ -24,7 +24,7 @@ pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
 /// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, Redoubt
 /// accepts some expressions with mutable casts through text; see [`has_mutable_text_cast`].
 pub fn is_valid_stored_expr(expr: &Expr) -> bool {
-    is_immutable_with(expr, &|type_oid, half| !is_forbidden_step(type_oid, half))
+    is_immutable_with_io_check(expr, &|type_oid, half| !is_forbidden_io_step(type_oid, half))
 }
 
 /// Whether the expression is allowed in a newly defined index, partition key or generated column.
@@ -32,9 +32,9 @@ pub fn is_valid_stored_expr(expr: &Expr) -> bool {
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn is_valid_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    if env.rejects(Leniency::MutableTextCasts) {
+    if env.rejects_leniency(Leniency::MutableTextCasts) {
         // The signature of a user-defined function does not prove that its body casts those types.
-        for (type_oid, half) in io_steps(expr, |call| is_built_in(call.proc_oid)) {
+        for (type_oid, half) in collect_io_steps(expr, |call| is_built_in(call.proc_oid)) {
             if !is_declared_immutable(type_oid, half, env)? {
                 return Ok(false);
             }
@@ -48,28 +48,28 @@ pub fn is_valid_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> 
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn is_reproducible(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    Ok(is_valid_stored_expr(expr) && !has_varying_cast(expr, env)?)
+    Ok(is_valid_stored_expr(expr) && !has_mutable_text_cast(expr, env)?)
 }
 
 /// Whether a stored expression converts a value to or from text in a way that a setting or DDL can change.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    io_steps(expr, |_| true)
+pub fn has_mutable_text_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    collect_io_steps(expr, |_| true)
         .into_iter()
-        .try_fold(false, |found, (type_oid, half)| Ok(found || can_vary(type_oid, half, env)?))
+        .try_fold(false, |found, (type_oid, half)| Ok(found || io_result_can_vary(type_oid, half, env)?))
 }
 
 /// The types whose values a stored expression may turn into text.
 pub fn types_cast_to_text(expr: &Expr) -> impl Iterator<Item = Oid> {
-    io_steps(expr, |_| true)
+    collect_io_steps(expr, |_| true)
         .into_iter()
         .filter(|(_, half)| *half == IoStep::Output)
         .map(|(type_oid, _)| type_oid)
 }
 
-fn io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoStep)> {
+fn collect_io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoStep)> {
     let mut halves = Vec::new();
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::CoerceViaIo { arg, ty, .. } = node {
@@ -88,13 +88,13 @@ fn io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoStep)> {
 fn io_steps_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoStep)> {
     let args = call.args.iter().map(|arg| (arg.ty().type_oid, IoStep::Output));
     args.chain([(call.ty.type_oid, IoStep::Input)])
-        .filter(|&(type_oid, half)| !is_forbidden_step(type_oid, half))
+        .filter(|&(type_oid, half)| !is_forbidden_io_step(type_oid, half))
 }
 
 /// Whether the type is a built-in scalar type whose I/O function in this direction is declared immutable.
 pub(super) fn has_immutable_io(type_oid: Oid, half: IoStep) -> bool {
     match type_oid {
-        _ if is_forbidden_step(type_oid, half) => false,
+        _ if is_forbidden_io_step(type_oid, half) => false,
         ACLITEM | REGPROCEDURE | REGOPER | REGOPERATOR | REGCOLLATION | REGROLE | REGNAMESPACE
         | REGCONFIG | REGDICTIONARY => false,
         XML => half == IoStep::Output,
@@ -116,7 +116,7 @@ fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult
 
 /// Whether a type's text input or output is mutable and forbidden in stored expressions. No types can be added to this
 /// list, because existing dumps must still load.
-fn is_forbidden_step(type_oid: Oid, half: IoStep) -> bool {
+fn is_forbidden_io_step(type_oid: Oid, half: IoStep) -> bool {
     match type_oid {
         DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,
         // Time input accepts `now`, but time output does not depend on any setting.
@@ -125,7 +125,7 @@ fn is_forbidden_step(type_oid: Oid, half: IoStep) -> bool {
     }
 }
 
-fn can_vary(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
+fn io_result_can_vary(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
     // `xmloption` only decides whether input is rejected.
     if has_immutable_io(type_oid, half) || type_oid == XML {
         return Ok(false);
@@ -143,11 +143,11 @@ fn can_vary(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
             }
             info.elem
         }
-        'b' if info.representation != 0 => info.representation,
+        'b' if info.representation_type != 0 => info.representation_type,
         // Extension types do not depend on any setting.
         'b' => return Ok(redoubt_functions::builtin_type(type_oid).is_some()),
         // Enum labels can be renamed, and composite fields added or dropped.
         _ => return Ok(true),
     };
-    can_vary(part, half, env)
+    io_result_can_vary(part, half, env)
 }

@@ -4,13 +4,13 @@
 use super::{add_qual, not_supported_error};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
-use crate::coerce::constant;
+use crate::coerce::make_const;
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, TargetEntry,
 };
 use crate::returning::ReturningColumnMap;
-use crate::rule::{NEW, references_old_and_new};
-use crate::scope::{TABLEOID, var};
+use crate::rule::{NEW_RT_INDEX, references_old_and_new};
+use crate::scope::{TABLEOID_ATTNO, make_var};
 use crate::updatable_view::{row_type, substitute_view_column};
 use crate::visit;
 use redoubt_catalog::Relation;
@@ -19,46 +19,50 @@ use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::Behavior;
 
 /// The expressions that replace a rule's references to OLD and NEW when it fires for one statement.
-pub(super) struct OldAndNew {
+pub(super) struct OldNewReplacements {
     /// Range-table index of the statement's target, which supplies OLD.
-    target: usize,
-    new: Vec<Expr>,
+    target_rt: usize,
+    new_values: Vec<Expr>,
     row_type: ColumnType,
 }
 
-impl OldAndNew {
+impl OldNewReplacements {
     /// Returns a rule's condition with OLD and NEW replaced by expressions over the triggering statement's tables.
     pub(super) fn substitute_in_condition(&self, condition: &Expr) -> Expr {
         let mut condition = condition.clone();
-        visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace(node, depth, 0));
+        visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace_reference(node, depth, 0));
         condition
     }
 
     /// Replaces `node` if it is a reference to OLD or NEW. `above` is the number of query levels from the query being
     /// walked, which holds the statement's tables, up to the level of OLD and NEW.
-    fn replace(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
+    fn replace_reference(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
         let Expr::Var(var) = node else { return true };
         if var.levels_up != depth + above {
             return true;
         }
         (var.levels_up, var.position) = (depth, Position::default());
-        if var.rt == NEW && var.attno >= 0 {
-            return substitute_view_column(node, depth, NEW, &self.new, self.row_type);
+        if var.rt == NEW_RT_INDEX && var.attno >= 0 {
+            return substitute_view_column(node, depth, NEW_RT_INDEX, &self.new_values, self.row_type);
         }
-        var.rt = self.target;
+        var.rt = self.target_rt;
         false
     }
 }
 
 impl Analyzer<'_> {
-    pub(super) fn old_and_new(&mut self, statement: &Query, relation: &Relation) -> PgResult<OldAndNew> {
-        let target = statement.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
-        let mut new = Vec::with_capacity(relation.desc.len());
+    pub(super) fn make_old_new_replacements(
+        &mut self,
+        statement: &Query,
+        relation: &Relation,
+    ) -> PgResult<OldNewReplacements> {
+        let target_rt = statement.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
+        let mut new_values = Vec::with_capacity(relation.desc.len());
         for (attribute, attno) in relation.desc.attrs.iter().zip(1..) {
             let assigned = statement.target_list.iter().find(|entry| entry.target_attno == attno);
-            new.push(match assigned.map(|entry| &entry.expr) {
+            new_values.push(match assigned.map(|entry| &entry.expr) {
                 None if statement.command == CommandType::Update && !attribute.dropped => {
-                    Expr::Var(var(target, attno, column_type(attribute), 0, Position::default()))
+                    Expr::Var(make_var(target_rt, attno, column_type(attribute), 0, Position::default()))
                 }
                 None | Some(Expr::SetToDefault(_)) => Self::null_for_column(attribute),
                 Some(value) => value.clone(),
@@ -69,18 +73,18 @@ impl Analyzer<'_> {
             if relation.desc.attrs[at].generated == 0 {
                 continue;
             }
-            let value = self.index_expression(&default.expression, relation)?;
+            let value = self.analyze_stored_index_expr(&default.expression, relation)?;
             let mut value = self.cast_default(value, &relation.desc.attrs[at], 0)?;
             visit::rewrite(&mut value, 0, &mut |node, depth| match node {
                 Expr::Var(var) if var.attno < 0 => {
-                    *node = constant(Datum::Oid(relation.oid), types::OID);
+                    *node = make_const(Datum::Oid(relation.oid), types::OID);
                     false
                 }
-                _ => substitute_view_column(node, depth, 0, &new, row_type(relation)),
+                _ => substitute_view_column(node, depth, 0, &new_values, row_type(relation)),
             });
-            new[at] = value;
+            new_values[at] = value;
         }
-        Ok(OldAndNew { target, new, row_type: row_type(relation) })
+        Ok(OldNewReplacements { target_rt, new_values, row_type: row_type(relation) })
     }
 
     pub(super) fn rewrite_rule_action(
@@ -105,11 +109,17 @@ impl Analyzer<'_> {
         offset_range_table(&mut statement, host);
         let returning = std::mem::take(&mut statement.returning);
         visit::shift_outer_levels(&mut statement, depth);
-        let rows = self.old_and_new(&statement, relation)?;
-        self.keep_target_if_referenced(&mut statement, rows.target, host.rtable.len(), reads_rows, relation)?;
+        let rows = self.make_old_new_replacements(&statement, relation)?;
+        self.keep_target_if_referenced(
+            &mut statement,
+            rows.target_rt,
+            host.rtable.len(),
+            reads_rows,
+            relation,
+        )?;
         check_action_joinable(host, &statement, depth)?;
         check_multiple_assignments(host, &rows, depth + 1)?;
-        visit::rewrite_query(host, 0, &mut |node, inner| rows.replace(node, inner, depth + 1));
+        visit::rewrite_query(host, 0, &mut |node, inner| rows.replace_reference(node, inner, depth + 1));
         mark_lateral(host);
         let entries = (host.rtable.len()..).zip(&statement.rtable);
         let versions = entries
@@ -138,7 +148,7 @@ impl Analyzer<'_> {
         let is_target =
             |node: &Expr, depth| matches!(node, Expr::Var(var) if var.rt == target && var.levels_up == depth);
         let filters =
-            statement.jointree.quals.as_ref().is_some_and(|quals| visit::any(quals, &mut { is_target }));
+            statement.jointree.quals.as_ref().is_some_and(|quals| visit::any_node(quals, &mut { is_target }));
         let entry = &mut statement.rtable[target - offset];
         if statement.command == CommandType::Insert || !(reads_rows || filters) {
             entry.security_quals.clear();
@@ -154,11 +164,11 @@ impl Analyzer<'_> {
     }
 
     /// Builds a query that performs NOTIFY.
-    pub(super) fn notify_query(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
-        const PG_NOTIFY: Oid = 3036;
+    pub(super) fn make_notify_query(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
+        const PG_NOTIFY_OID: Oid = 3036;
         let args = [channel, payload.as_deref().unwrap_or_default()]
-            .map(|text| constant(Datum::text(text), types::TEXT));
-        let expr = Expr::Call(Box::new(self.make_call(&*self.require_proc(PG_NOTIFY)?, args.into())));
+            .map(|text| make_const(Datum::text(text), types::TEXT));
+        let expr = Expr::Call(Box::new(self.make_call(&*self.require_proc(PG_NOTIFY_OID)?, args.into())));
         let mut query = crate::setop::empty_query();
         query.target_list.push(TargetEntry {
             expr,
@@ -187,18 +197,18 @@ pub(crate) fn insert_select_index(query: &Query) -> Option<usize> {
 /// Renumbers the statement's tables and CTEs so that they follow those of `host`. Also replaces any unresolved DEFAULT
 /// with NULL, because a view's rules do not see the defaults of its base table.
 fn offset_range_table(statement: &mut Query, host: &Query) {
-    fn shift(item: &mut FromItem, by: usize) {
+    fn offset_from_item(item: &mut FromItem, by: usize) {
         match item {
             FromItem::Rte(rt) => *rt += by,
             FromItem::Join { left, right, rt, .. } => {
                 *rt += by;
-                shift(left, by);
-                shift(right, by);
+                offset_from_item(left, by);
+                offset_from_item(right, by);
             }
         }
     }
     let by = host.rtable.len();
-    statement.jointree.items.iter_mut().for_each(|item| shift(item, by));
+    statement.jointree.items.iter_mut().for_each(|item| offset_from_item(item, by));
     statement.result_relation = statement.result_relation.map(|rt| rt + by);
     visit::rewrite_query(statement, 0, &mut |node, depth| {
         match node {
@@ -208,7 +218,7 @@ fn offset_range_table(statement: &mut Query, host: &Query) {
         }
         true
     });
-    visit::each_query(statement, 0, &mut |query, depth| {
+    visit::for_each_query(statement, 0, &mut |query, depth| {
         for entry in &mut query.rtable {
             if let RteKind::Cte { levels_up, index, .. } = &mut entry.kind
                 && *levels_up == depth
@@ -242,10 +252,10 @@ fn check_action_joinable(host: &Query, statement: &Query, depth: usize) -> PgRes
     Ok(())
 }
 
-fn check_multiple_assignments(host: &Query, rows: &OldAndNew, above: usize) -> PgResult<()> {
-    let reads_part = visit::any_in_query(host, &mut |node, depth| match node {
-        Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW && var.attno > 0 => {
-            crate::update::multi_assign_subquery(&rows.new[var.attno as usize - 1]).is_some()
+fn check_multiple_assignments(host: &Query, rows: &OldNewReplacements, above: usize) -> PgResult<()> {
+    let reads_part = visit::any_node_in_query(host, &mut |node, depth| match node {
+        Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW_RT_INDEX && var.attno > 0 => {
+            crate::update::as_multi_assign_subquery(&rows.new_values[var.attno as usize - 1]).is_some()
         }
         _ => false,
     });
@@ -259,11 +269,13 @@ fn mark_lateral(host: &mut Query) {
     let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
     for entry in &mut host.rtable {
         entry.lateral |= match &entry.kind {
-            RteKind::Subquery(inner) => visit::any_in_query(inner, &mut beside(1)),
+            RteKind::Subquery(inner) => visit::any_node_in_query(inner, &mut beside(1)),
             RteKind::Function { functions, .. } => {
-                functions.iter().any(|function| visit::any(&function.call, &mut beside(0)))
+                functions.iter().any(|function| visit::any_node(&function.call, &mut beside(0)))
             }
-            RteKind::Values(rows) => rows.iter().flatten().any(|value| visit::any(value, &mut beside(0))),
+            RteKind::Values(rows) => {
+                rows.iter().flatten().any(|value| visit::any_node(value, &mut beside(0)))
+            }
             _ => false,
         };
     }
@@ -276,31 +288,31 @@ fn rewrite_returning(
     mut returning: Vec<TargetEntry>,
     versions: Vec<(usize, RangeTblEntry)>,
     action: &mut Query,
-    rows: &OldAndNew,
+    rows: &OldNewReplacements,
     depth: usize,
 ) -> PgResult<Vec<TargetEntry>> {
-    let Some(target) = action.result_relation.filter(|_| !action.returning.is_empty()) else {
+    let Some(target_rt) = action.result_relation.filter(|_| !action.returning.is_empty()) else {
         return Ok(Vec::new());
     };
     let columns: Vec<Expr> = action.returning.iter().map(|entry| entry.expr.clone()).collect();
-    let redirection = ReturningColumnMap { columns: &columns, row_type: rows.row_type, target };
+    let redirection = ReturningColumnMap { columns: &columns, row_type: rows.row_type, target_rt };
     let first = action.rtable.len();
     action.rtable.extend(versions.iter().map(|(_, entry)| entry.clone()));
     let moved = |rt| versions.iter().position(|(of, _)| *of == rt).map(|at| first + at);
     let mut is_lost = |node: &Expr, inner: usize| match node {
         Expr::Var(var) if var.levels_up == inner && moved(var.rt).is_some() && var.attno < 0 => {
-            var.attno != TABLEOID
+            var.attno != TABLEOID_ATTNO
         }
-        Expr::Var(var) if var.levels_up == inner && (var.rt == rows.target || moved(var.rt).is_some()) => {
+        Expr::Var(var) if var.levels_up == inner && (var.rt == rows.target_rt || moved(var.rt).is_some()) => {
             var.attno < 0
                 || var.attno as usize > columns.len()
-                || var.attno == 0 && columns.len() < rows.new.len()
+                || var.attno == 0 && columns.len() < rows.new_values.len()
         }
         Expr::Var(var) => var.levels_up == inner && depth > 0,
         _ => false,
     };
     for entry in &mut returning {
-        if visit::any(&entry.expr, &mut is_lost) {
+        if visit::any_node(&entry.expr, &mut is_lost) {
             return Err(PgError::unsupported("RETURNING a column that the rule does not return"));
         }
         visit::rewrite(&mut entry.expr, 0, &mut |node, inner| {
@@ -310,7 +322,7 @@ fn rewrite_returning(
                 redirection.substitute(node, inner, row);
                 return false;
             }
-            substitute_view_column(node, inner, rows.target, &columns, rows.row_type)
+            substitute_view_column(node, inner, rows.target_rt, &columns, rows.row_type)
         });
     }
     Ok(returning)

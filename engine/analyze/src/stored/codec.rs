@@ -48,7 +48,11 @@ impl TreeKind {
     }
 }
 
-pub(crate) fn write(kind: TreeKind, node: &impl Node, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+pub(crate) fn serialize_tree(
+    kind: TreeKind,
+    node: &impl Node,
+    catalog: CatalogView<'_>,
+) -> PgResult<Arc<str>> {
     let mut writer = Writer { catalog, out: format!("{{{VERSION_PREFIX}{} ", kind.keyword()) };
     node.write(&mut writer)?;
     Ok((writer.out + "}").into())
@@ -56,13 +60,13 @@ pub(crate) fn write(kind: TreeKind, node: &impl Node, catalog: CatalogView<'_>) 
 
 impl Analyzer<'_> {
     pub(crate) fn read_stored<T: Node>(&mut self, kind: TreeKind, text: &str) -> PgResult<T> {
-        let Some(rest) = kind.strip_header(text) else {
+        let Some(remaining_text) = kind.strip_header(text) else {
             let message = format!("input is not a stored {} of version 1", kind.keyword());
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         };
-        let mut reader = Reader { analyzer: self, rest };
+        let mut reader = Reader { analyzer: self, remaining_text };
         let node = T::read(&mut reader)?;
-        if reader.rest.is_empty() { Ok(node) } else { Err(reader.corruption_error()) }
+        if reader.remaining_text.is_empty() { Ok(node) } else { Err(reader.corruption_error()) }
     }
 }
 
@@ -88,7 +92,7 @@ pub(crate) trait Node: Sized {
 
 /// Reads and writes the fields of a [`Node`] as they are stored. Implemented for nodes that need extra processing when
 /// they are read or written.
-pub(super) trait Fields: Sized {
+pub(super) trait StoredFields: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self>;
@@ -110,7 +114,7 @@ impl Writer<'_> {
         }
     }
 
-    pub(super) fn field(&mut self, name: &str, value: &impl Node) -> PgResult<()> {
+    pub(super) fn write_field(&mut self, name: &str, value: &impl Node) -> PgResult<()> {
         if value.is_omitted() {
             return Ok(());
         }
@@ -122,42 +126,46 @@ impl Writer<'_> {
 
 pub(crate) struct Reader<'r, 'a> {
     pub(super) analyzer: &'r mut Analyzer<'a>,
-    pub(super) rest: &'r str,
+    pub(super) remaining_text: &'r str,
 }
 
 impl<'r> Reader<'r, '_> {
     pub(super) fn corruption_error(&self) -> PgError {
-        let excerpt: String = self.rest.chars().take(40).collect();
+        let excerpt: String = self.remaining_text.chars().take(40).collect();
         PgError::data_corrupted(format!("a stored definition cannot be read at \"{excerpt}\""))
     }
 
     fn eat(&mut self, sign: char) -> bool {
-        self.rest.strip_prefix(sign).map(|rest| self.rest = rest).is_some()
+        self.remaining_text.strip_prefix(sign).map(|rest| self.remaining_text = rest).is_some()
     }
 
     pub(super) fn expect(&mut self, sign: char) -> PgResult<()> {
         if self.eat(sign) { Ok(()) } else { Err(self.corruption_error()) }
     }
 
-    pub(super) fn word(&mut self) -> &'r str {
-        let len = self.rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'-').count();
-        let (word, rest) = self.rest.split_at(len);
-        self.rest = rest;
+    pub(super) fn read_word(&mut self) -> &'r str {
+        let len = self
+            .remaining_text
+            .bytes()
+            .take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'-')
+            .count();
+        let (word, rest) = self.remaining_text.split_at(len);
+        self.remaining_text = rest;
         word
     }
 
-    pub(super) fn field<T: Node>(&mut self, name: &str) -> PgResult<T> {
+    pub(super) fn read_field<T: Node>(&mut self, name: &str) -> PgResult<T> {
         self.eat(' ');
-        match self.rest.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')) {
+        match self.remaining_text.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')) {
             Some(rest) => {
-                self.rest = rest;
+                self.remaining_text = rest;
                 T::read(self)
             }
             None => T::default_if_omitted().ok_or_else(|| self.corruption_error()),
         }
     }
 
-    fn hex_byte(&self, digits: Option<&str>) -> PgResult<u8> {
+    fn parse_hex_byte(&self, digits: Option<&str>) -> PgResult<u8> {
         digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).ok_or_else(|| self.corruption_error())
     }
 }
@@ -186,7 +194,7 @@ macro_rules! words {
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-                reader.word().parse().map_err(|_| reader.corruption_error())
+                reader.read_word().parse().map_err(|_| reader.corruption_error())
             }
 
             omit_default!();
@@ -210,14 +218,15 @@ impl Node for String {
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         reader.expect('"')?;
-        let (escaped, rest) = reader.rest.split_once('"').ok_or_else(|| reader.corruption_error())?;
+        let (escaped, rest) =
+            reader.remaining_text.split_once('"').ok_or_else(|| reader.corruption_error())?;
         let mut parts = escaped.split('\\');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            text.push(reader.hex_byte(part.get(..2))?.into());
+            text.push(reader.parse_hex_byte(part.get(..2))?.into());
             text.push_str(&part[2..]);
         }
-        reader.rest = rest;
+        reader.remaining_text = rest;
         Ok(text)
     }
 
@@ -248,11 +257,11 @@ impl Node for Datum {
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        let digits = reader.word();
+        let digits = reader.read_word();
         if digits == "void" {
             return Ok(Datum::Void);
         }
-        let bytes = (0..digits.len()).step_by(2).map(|at| reader.hex_byte(digits.get(at..at + 2)));
+        let bytes = (0..digits.len()).step_by(2).map(|at| reader.parse_hex_byte(digits.get(at..at + 2)));
         stored_value::ValueReader::new(&bytes.collect::<PgResult<Vec<u8>>>()?).read()
     }
 }

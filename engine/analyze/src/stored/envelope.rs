@@ -11,9 +11,9 @@
 use crate::query::TargetEntry;
 use std::sync::Arc;
 
-const PREFIX: &str = "({QUERY :targetList ";
+const ENVELOPE_PREFIX: &str = "({QUERY :targetList ";
 const TREE_LABEL: &str = " :tree ";
-const SUFFIX: &str = "})";
+const ENVELOPE_SUFFIX: &str = "})";
 
 /// Wraps a stored tree in the PostgreSQL-style node text used in `pg_rewrite.ev_action`, unless it is already wrapped.
 /// `targets` is a view's target list, and empty for other rules.
@@ -25,7 +25,7 @@ pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
             format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {column} :resjunk false}}")
         }));
     let list = if entries.is_empty() { "<>".into() } else { format!("({})", entries.join(" ")) };
-    let (mut out, mut in_string) = (format!("{PREFIX}{list}{TREE_LABEL}"), false);
+    let (mut out, mut in_string) = (format!("{ENVELOPE_PREFIX}{list}{TREE_LABEL}"), false);
     for letter in tree.chars() {
         in_string ^= letter == '"';
         match letter {
@@ -33,14 +33,15 @@ pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
             _ => out.push(letter),
         }
     }
-    (out + SUFFIX).into()
+    (out + ENVELOPE_SUFFIX).into()
 }
 
 /// Extracts the serialized tree (version, kind and value) from a stored text, removing the `pg_rewrite.ev_action`
 /// wrapper if there is one.
 pub(super) fn extract_tree(stored: &str) -> Option<&str> {
-    strip_braces(stored)
-        .or_else(|| stored.strip_prefix(PREFIX)?.split_once(TREE_LABEL)?.1.strip_suffix(SUFFIX))
+    strip_braces(stored).or_else(|| {
+        stored.strip_prefix(ENVELOPE_PREFIX)?.split_once(TREE_LABEL)?.1.strip_suffix(ENVELOPE_SUFFIX)
+    })
 }
 
 fn strip_braces(stored: &str) -> Option<&str> {

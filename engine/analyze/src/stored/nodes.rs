@@ -4,7 +4,7 @@
 //! Fields after a semicolon are not stored. They are positions, or are filled in by the reader, the rewriter or the
 //! planner.
 
-use super::codec::{Fields, Node, Reader, Writer};
+use super::codec::{Node, Reader, StoredFields, Writer};
 use super::range_table::{StoredEntry, StoredRteKind};
 use super::{RangeBoundValue, StoredBound};
 use crate::conflict::InferenceElement;
@@ -18,14 +18,14 @@ macro_rules! structs {
         impl $as for $name {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
                 writer.append('(')?;
-                $(writer.field([$(stringify!($label),)? stringify!($field)][0], &self.$field)?;)*
+                $(writer.write_field([$(stringify!($label),)? stringify!($field)][0], &self.$field)?;)*
                 writer.append(')')
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
                 reader.expect('(')?;
                 let node = Self {
-                    $($field: reader.field([$(stringify!($label),)? stringify!($field)][0])?,)*
+                    $($field: reader.read_field([$(stringify!($label),)? stringify!($field)][0])?,)*
                     $($($unstored: Default::default(),)*)?
                 };
                 reader.expect(')').map(|()| node)
@@ -43,8 +43,8 @@ macro_rules! enums {
                 match self {$(
                     Self::$variant $(($($item),*))? $({ $($field,)* .. })? => {
                         writer.append(concat!(stringify!($variant), "("))?;
-                        $($(writer.field(stringify!($item), $item)?;)*)?
-                        $($(writer.field(stringify!($field), $field)?;)*)?
+                        $($(writer.write_field(stringify!($item), $item)?;)*)?
+                        $($(writer.write_field(stringify!($field), $field)?;)*)?
                     }
                 )*}
                 writer.append(')')
@@ -52,12 +52,12 @@ macro_rules! enums {
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
                 // A separate function per variant keeps stack frames small when reading a deep tree.
-                let read: fn(&mut Reader<'_, '_>) -> PgResult<Self> = match reader.word() {
+                let read: fn(&mut Reader<'_, '_>) -> PgResult<Self> = match reader.read_word() {
                     $(stringify!($variant) => |reader| {
                         reader.expect('(')?;
                         Ok(Self::$variant
-                            $(($(reader.field(stringify!($item))?),*))?
-                            $({ $($field: reader.field(stringify!($field))?,)* $($unstored: Default::default())? })?)
+                            $(($(reader.read_field(stringify!($item))?),*))?
+                            $({ $($field: reader.read_field(stringify!($field))?,)* $($unstored: Default::default())? })?)
                     },)*
                     _ => return Err(reader.corruption_error()),
                 };
@@ -68,7 +68,7 @@ macro_rules! enums {
     )*};
 }
 
-structs! { Fields for
+structs! { StoredFields for
     Query {
         command, jointree, target_list, result_relation, on_conflict, returning, merge, group_by, grouping_sets,
         having, has_aggs, windows, has_target_srfs, distinct, sort, limit_offset, limit_count, with_ties, row_marks,
@@ -114,7 +114,7 @@ structs! { Node for
     SubLinkTest { left, call }
 }
 
-enums! { Fields for
+enums! { StoredFields for
     Expr {
         Const { value, ty },
         Var(var),

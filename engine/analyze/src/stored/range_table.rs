@@ -4,7 +4,7 @@
 //! A name that equals the relation's or column's catalog name is stored empty, so that it follows a rename. An alias is
 //! preserved. So is a name used in USING, which the deparser then prints as a column alias, as PostgreSQL does.
 
-use super::codec::{Fields, Node, Reader, Writer};
+use super::codec::{Node, Reader, StoredFields, Writer};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::join::columns::join_columns;
@@ -16,7 +16,7 @@ use redoubt_functions::{Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-const UNNAMED_JOIN: &str = "unnamed_join";
+const UNNAMED_JOIN_ALIAS: &str = "unnamed_join";
 
 /// The stored form of a [`RangeTblEntry`].
 pub(super) struct StoredEntry {
@@ -64,15 +64,15 @@ type SourceColumn = (usize, i16);
 
 impl Node for Query {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        let joins = Joins::collect(&self.jointree);
+        let joins = QueryJoins::collect(&self.jointree);
         let entries =
             (0..self.rtable.len()).map(|rt| StoredEntry::from_rte(self, rt, &joins, writer.catalog));
         let entries = entries.collect::<PgResult<Vec<_>>>()?;
         writer.append('(')?;
-        writer.field("ctes", &self.ctes)?;
-        writer.field("rtable", &entries)?;
+        writer.write_field("ctes", &self.ctes)?;
+        writer.write_field("rtable", &entries)?;
         writer.append(')')?;
-        Fields::write(self, writer)
+        StoredFields::write(self, writer)
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
@@ -81,40 +81,40 @@ impl Node for Query {
 
     /// Reads a query into a box. Nested views recurse through here, so no `Query` is kept on the stack.
     fn read_boxed(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
-        let mut rest = reader.rest;
+        let mut remaining_text = reader.remaining_text;
         let query = reader.analyzer.in_new_level(|analyzer| {
             analyzer.env.check_interrupts()?;
-            let mut inner = Reader { analyzer, rest };
+            let mut inner = Reader { analyzer, remaining_text };
             inner.expect('(')?;
-            let (ctes, entries) = (inner.field("ctes")?, inner.field("rtable")?);
+            let (ctes, entries) = (inner.read_field("ctes")?, inner.read_field("rtable")?);
             inner.expect(')')?;
             let mut query = read_clauses(&mut inner)?;
             query.ctes = ctes;
-            rest = &rest[rest.len() - inner.rest.len()..];
+            remaining_text = &remaining_text[remaining_text.len() - inner.remaining_text.len()..];
             analyzer.restore_range_table(&mut query, entries).map(|()| query)
         });
-        reader.rest = rest;
+        reader.remaining_text = remaining_text;
         query
     }
 }
 
 #[inline(never)]
 fn read_clauses(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
-    <Query as Fields>::read(reader).map(Box::new)
+    <Query as StoredFields>::read(reader).map(Box::new)
 }
 
 impl Node for Cte {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        Fields::write(self, writer)
+        StoredFields::write(self, writer)
     }
 
     /// Reads a CTE and records its query nesting depth, which is added to the current depth at every reference to it.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_depths.len());
+        let (before, index) = (reader.analyzer.depth, reader.analyzer.current_level().cte_depths.len());
         reader.analyzer.depth.deepest = before.current;
-        let cte = Fields::read(reader)?;
+        let cte = StoredFields::read(reader)?;
         let deepest = reader.analyzer.depth.deepest;
-        reader.analyzer.level().cte_depths.splice(index.., [deepest - before.current]);
+        reader.analyzer.current_level().cte_depths.splice(index.., [deepest - before.current]);
         reader.analyzer.depth.deepest = deepest.max(before.deepest);
         Ok(cte)
     }
@@ -122,16 +122,16 @@ impl Node for Cte {
 
 /// The joins of one query level.
 #[derive(Default)]
-struct Joins<'a> {
+struct QueryJoins<'a> {
     /// Each join with its range-table index and number of merged columns, innermost first.
     items: Vec<(&'a FromItem, usize, usize)>,
     /// The names of all columns that the joins merge with USING.
-    using: Vec<Arc<str>>,
+    using_column_names: Vec<Arc<str>>,
 }
 
-impl<'a> Joins<'a> {
+impl<'a> QueryJoins<'a> {
     fn collect(from: &'a FromExpr) -> Self {
-        let mut joins = Joins::default();
+        let mut joins = QueryJoins::default();
         from.items.iter().for_each(|item| joins.add(item));
         joins
     }
@@ -141,20 +141,25 @@ impl<'a> Joins<'a> {
         self.add(left);
         self.add(right);
         self.items.push((item, *rt, using.len()));
-        self.using.extend(using.iter().cloned());
+        self.using_column_names.extend(using.iter().cloned());
     }
 
     fn clear_unaliased_names(&self, names: &mut [Arc<str>], desc: &TupleDesc) {
         for (name, own) in names.iter_mut().zip(desc.attrs.iter()) {
-            if *name == own.name && !self.using.contains(name) {
+            if *name == own.name && !self.using_column_names.contains(name) {
                 *name = Arc::default();
             }
         }
     }
 
     /// Restores the names that `clear_unaliased_names` cleared. `others` are the entry's other column names.
-    fn current_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
-        let all = stored.iter().chain(others).chain(&self.using);
+    fn restore_column_names(
+        &self,
+        stored: &[Arc<str>],
+        others: &[Arc<str>],
+        desc: &TupleDesc,
+    ) -> Vec<Arc<str>> {
+        let all = stored.iter().chain(others).chain(&self.using_column_names);
         let mut taken: Vec<Arc<str>> = all.filter(|name| !name.is_empty()).cloned().collect();
         let names = desc.attrs.iter().enumerate().map(|(at, column)| match stored.get(at) {
             _ if column.dropped => Arc::default(),
@@ -175,7 +180,7 @@ impl StoredEntry {
     fn from_rte(
         query: &Query,
         rt: usize,
-        joins: &Joins<'_>,
+        joins: &QueryJoins<'_>,
         catalog: CatalogView<'_>,
     ) -> PgResult<StoredEntry> {
         let entry = &query.rtable[rt];
@@ -197,7 +202,7 @@ impl StoredEntry {
                 let mut origins = Vec::new();
                 if let Some((item, _, merged)) = joins.items.iter().find(|(_, of, _)| *of == rt) {
                     columns.truncate(*merged);
-                    if &*alias != UNNAMED_JOIN {
+                    if &*alias != UNNAMED_JOIN_ALIAS {
                         origins
                             .extend(join_columns(item, query).iter().map(|(_, value)| value.source_column()));
                     }
@@ -251,7 +256,10 @@ impl Analyzer<'_> {
 
     fn restore_range_table(&mut self, query: &mut Query, mut entries: Vec<StoredEntry>) -> PgResult<()> {
         let mut origins = Vec::new();
-        let joins = Joins { using: Joins::collect(&query.jointree).using, items: Vec::new() };
+        let joins = QueryJoins {
+            using_column_names: QueryJoins::collect(&query.jointree).using_column_names,
+            items: Vec::new(),
+        };
         for (rt, entry) in entries.iter_mut().enumerate() {
             if let StoredRteKind::Join(own) = &mut entry.source
                 && !own.is_empty()
@@ -262,7 +270,7 @@ impl Analyzer<'_> {
         for entry in entries {
             self.restore_entry(entry, query.result_relation, &joins)?;
         }
-        query.rtable = std::mem::take(&mut self.level().rtable);
+        query.rtable = std::mem::take(&mut self.current_level().rtable);
         for rt in 0..query.rtable.len() {
             let grown = self.restore_function_columns(&mut query.rtable[rt], &joins)?;
             for &(last, added) in &grown {
@@ -298,7 +306,7 @@ impl Analyzer<'_> {
             let entry = &query.rtable[rt];
             if entry.perms_relid != 0 && matches!(entry.kind, RteKind::Subquery(_)) {
                 let clause = make_locking_clause(&entry.alias, strength, wait);
-                let locked = self.locking_clause(query, &clause);
+                let locked = self.transform_locking_clause(query, &clause);
                 // Like a cyclic view, a view that can no longer be locked must still be printable and dumpable.
                 if !self.allows_view_cycles {
                     locked?;
@@ -313,22 +321,22 @@ impl Analyzer<'_> {
         &mut self,
         stored: StoredEntry,
         target: Option<usize>,
-        joins: &Joins<'_>,
+        joins: &QueryJoins<'_>,
     ) -> PgResult<()> {
         let StoredEntry { alias, mut column_names, mut columns, .. } = stored;
-        let rt = self.level().rtable.len();
+        let rt = self.current_level().rtable.len();
         let kind = match stored.source {
             StoredRteKind::Relation(relid) => {
                 let relation = self.require_relation(relid)?;
                 if relation.kind == 'v' && target != Some(rt) {
-                    self.range_view(&relation, None)?;
+                    self.expand_view_in_from(&relation, None)?;
                 } else {
                     self.add_relation(&relation, None, Perms::default())?;
                 }
                 // The columns of a target cannot have aliases.
                 if target != Some(rt) {
-                    self.level().rtable[rt].column_names =
-                        joins.current_names(&column_names, &[], &relation.desc);
+                    self.current_level().rtable[rt].column_names =
+                        joins.restore_column_names(&column_names, &[], &relation.desc);
                 }
                 None
             }
@@ -341,12 +349,12 @@ impl Analyzer<'_> {
             StoredRteKind::Cte { name, levels_up, index, self_reference } => {
                 let levels =
                     self.levels.iter().rev().nth(levels_up).and_then(|level| level.cte_depths.get(index));
-                self.depth.check_additional(levels.copied().unwrap_or(0))?;
+                self.depth.check_additional_levels(levels.copied().unwrap_or(0))?;
                 Some(RteKind::Cte { name, levels_up, index, self_reference, outer: Vec::new() })
             }
             StoredRteKind::Returned(row) => Some(RteKind::Returned(row)),
             StoredRteKind::Excluded => {
-                let rtable = &self.level().rtable;
+                let rtable = &self.current_level().rtable;
                 if let Some(table) = target.and_then(|rt| rtable.get(rt)) {
                     (column_names, columns) = (table.column_names.clone(), table.columns.clone());
                 }
@@ -354,9 +362,9 @@ impl Analyzer<'_> {
             }
         };
         if let Some(kind) = kind {
-            self.add_entry(kind, &alias, column_names, columns, None)?;
+            self.add_range_table_entry(kind, &alias, column_names, columns, None)?;
         }
-        let entry = &mut self.level().rtable[rt];
+        let entry = &mut self.current_level().rtable[rt];
         entry.repeats_name = stored.repeats_name || entry.perms_relid != 0 && alias == entry.alias;
         entry.repeats_columns = stored.repeats_columns;
         if !alias.is_empty() {
@@ -375,15 +383,18 @@ impl Analyzer<'_> {
     fn restore_function_columns(
         &self,
         entry: &mut RangeTblEntry,
-        joins: &Joins<'_>,
+        joins: &QueryJoins<'_>,
     ) -> PgResult<Vec<(i16, i16)>> {
         let (mut first, mut grown) = (0, Vec::new());
         let RteKind::Function { functions, .. } = &mut entry.kind else { return Ok(grown) };
         for function in functions {
             if let Some(desc) = result_desc(function, self.catalog)? {
                 let places = first..first + function.columns.len();
-                let names =
-                    joins.current_names(&entry.column_names[places.clone()], &entry.column_names, &desc);
+                let names = joins.restore_column_names(
+                    &entry.column_names[places.clone()],
+                    &entry.column_names,
+                    &desc,
+                );
                 function.columns = desc.attrs.iter().map(column_type).collect();
                 if desc.len() > places.len() {
                     grown.push((places.end as i16, (desc.len() - places.len()) as i16));
@@ -414,7 +425,7 @@ fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<O
 /// their names and all names are made unique.
 fn restore_joins(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
     let from = std::mem::take(&mut query.jointree);
-    let joins = Joins::collect(&from);
+    let joins = QueryJoins::collect(&from);
     for &(item, rt, merged) in &joins.items {
         let columns = join_columns(item, query);
         let entry = &mut query.rtable[rt];
@@ -425,11 +436,14 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
             continue;
         };
         for (own, value) in columns {
-            let kept =
-                origins.iter().zip(&old).find(|(from, _)| value.includes(**from)).map(|(_, name)| name);
+            let kept = origins
+                .iter()
+                .zip(&old)
+                .find(|(from, _)| value.includes_column(**from))
+                .map(|(_, name)| name);
             let name = unused_name(kept.unwrap_or(&own), |name| {
                 entry.column_names.contains(name)
-                    || kept != Some(name) && (old.contains(name) || joins.using.contains(name))
+                    || kept != Some(name) && (old.contains(name) || joins.using_column_names.contains(name))
             });
             entry.column_names.push(name);
         }
@@ -447,7 +461,7 @@ fn unused_name(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str
 fn make_locking_clause(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::Locking {
     ast::Locking {
         pos: 0,
-        of: vec![ast::ObjectName { parts: vec![ast::Ident { name: alias.clone(), pos: 0 }] }],
+        locked_relations: vec![ast::ObjectName { parts: vec![ast::Ident { name: alias.clone(), pos: 0 }] }],
         strength: match strength {
             LockStrength::KeyShare => ast::LockStrength::KeyShare,
             LockStrength::Share => ast::LockStrength::Share,

@@ -1,17 +1,17 @@
 //! Updates deserialized expressions to match the current definitions of their functions and composite types.
 
-use super::codec::{Fields, Node, Reader, Writer};
+use super::codec::{Node, Reader, StoredFields, Writer};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
-use crate::coerce::{CoercionContext, constant};
-use crate::properties::{Properties, Volatility};
+use crate::coerce::{CoercionContext, make_const};
+use crate::properties::{FunctionProperties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, types};
 
 impl Call {
     /// The indexes of the arguments that were supplied by defaults.
-    fn defaulted_args(&self) -> Vec<usize> {
+    fn defaulted_arg_indexes(&self) -> Vec<usize> {
         let CallForm::Named(written) = &self.form else { return Vec::new() };
         (0..self.args.len()).filter(|at| written.iter().all(|(index, _)| index != at)).collect()
     }
@@ -19,7 +19,7 @@ impl Call {
     /// Replaces the arguments that were supplied by defaults with typed NULLs. The default values are part of the
     /// function's definition, which may be replaced later.
     pub(crate) fn clear_defaults(&mut self) {
-        for at in self.defaulted_args() {
+        for at in self.defaulted_arg_indexes() {
             self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };
         }
     }
@@ -27,38 +27,38 @@ impl Call {
 
 impl Node for Call {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        if self.defaulted_args().is_empty() {
-            return Fields::write(self, writer);
+        if self.defaulted_arg_indexes().is_empty() {
+            return StoredFields::write(self, writer);
         }
         let mut call = self.clone();
         call.clear_defaults();
-        Fields::write(&call, writer)
+        StoredFields::write(&call, writer)
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        let mut call = Fields::read(reader)?;
+        let mut call = StoredFields::read(reader)?;
         reader.analyzer.refresh_call(&mut call).map(|()| call)
     }
 }
 
 /// Only the volatility is stored, for calls that have no row in `pg_proc`.
-impl Node for Properties {
+impl Node for FunctionProperties {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         self.volatility.letter().write(writer)
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        char::read(reader).map(|letter| Properties::native(Volatility::from_letter(letter)))
+        char::read(reader).map(|letter| FunctionProperties::native(Volatility::from_letter(letter)))
     }
 }
 
 impl Node for Expr {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        Fields::write(self, writer)
+        StoredFields::write(self, writer)
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        let mut expr = Fields::read(reader)?;
+        let mut expr = StoredFields::read(reader)?;
         reader.analyzer.refresh_node(&mut expr).map(|()| expr)
     }
 }
@@ -74,7 +74,7 @@ impl Analyzer<'_> {
         let now = self.make_call(&proc, Vec::new());
         (call.function, call.name, call.strict, call.properties) =
             (now.function, now.name, now.strict, now.properties);
-        let defaulted = call.defaulted_args();
+        let defaulted = call.defaulted_arg_indexes();
         if defaulted.is_empty() {
             return Ok(());
         }
@@ -90,9 +90,9 @@ impl Analyzer<'_> {
 
     fn refresh_node(&mut self, expr: &mut Expr) -> PgResult<()> {
         if let Some(row) = crate::parent_row::parent_conversion_input(expr)
-            && self.row_descends_from(row.ty().type_oid, expr.ty().type_oid)?
+            && self.row_type_descends_from(row.ty().type_oid, expr.ty().type_oid)?
         {
-            *expr = self.as_parent_row(row.clone(), expr.ty().type_oid)?;
+            *expr = self.convert_to_parent_row(row.clone(), expr.ty().type_oid)?;
         }
         match expr {
             Expr::Const { value, .. } => value.upgrade_composites(self.env)?,
@@ -105,10 +105,10 @@ impl Analyzer<'_> {
                 let mut stored = std::mem::take(fields).into_iter();
                 for column in self.catalog.composite_desc(ty.type_oid)?.attrs.iter() {
                     fields.push(match stored.next() {
-                        _ if column.dropped => constant(Datum::Null, types::INT4),
+                        _ if column.dropped => make_const(Datum::Null, types::INT4),
                         Some(field) if field.ty().type_oid == column.type_oid => field,
                         Some(field) => {
-                            self.retyped_field = Some([field.ty().type_oid, column.type_oid]);
+                            self.field_type_change = Some([field.ty().type_oid, column.type_oid]);
                             self.cast_if_type_changed(field, column_type(column))?
                         }
                         None => Expr::Const { value: Datum::Null, ty: column_type(column) },

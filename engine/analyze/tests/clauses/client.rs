@@ -16,28 +16,28 @@ pub struct ServerError {
 
 /// A prepared statement's description: parameter types, and column names with type and modifier.
 #[derive(Clone, Debug, Default)]
-pub struct Description {
+pub struct StatementDescription {
     pub params: Vec<u32>,
     pub columns: Vec<(String, u32, i32)>,
 }
 
 /// A connection to a PostgreSQL server.
 pub struct Client {
-    write: TcpStream,
-    read: BufReader<TcpStream>,
+    writer: TcpStream,
+    reader: BufReader<TcpStream>,
 }
 
 impl Client {
     /// Connects to `host:port` as user `postgres`, with trust authentication.
     pub fn connect(address: &str, database: &str) -> Self {
-        let write = TcpStream::connect(address).expect("the reference server answers");
-        let read = BufReader::new(write.try_clone().expect("a socket can be cloned"));
-        let mut client = Client { write, read };
+        let writer = TcpStream::connect(address).expect("the reference server answers");
+        let reader = BufReader::new(writer.try_clone().expect("a socket can be cloned"));
+        let mut client = Client { writer, reader };
         let mut body = 196_608i32.to_be_bytes().to_vec();
         body.extend_from_slice(format!("user\0postgres\0database\0{database}\0\0").as_bytes());
         let mut packet = ((body.len() + 4) as i32).to_be_bytes().to_vec();
         packet.extend(body);
-        client.write.write_all(&packet).expect("the reference server listens");
+        client.writer.write_all(&packet).expect("the reference server listens");
         client.read_until_ready().expect("the reference server accepts the connection");
         client
     }
@@ -46,20 +46,20 @@ impl Client {
     pub fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>, ServerError> {
         let mut packet = Vec::new();
         append_message(&mut packet, b'Q', &[sql.as_bytes(), b"\0"]);
-        self.write.write_all(&packet).expect("the reference server listens");
+        self.writer.write_all(&packet).expect("the reference server listens");
         self.read_until_ready().map(|messages| {
             messages.iter().filter(|(kind, _)| *kind == b'D').map(|(_, body)| parse_data_row(body)).collect()
         })
     }
 
     /// Prepares a statement and describes it.
-    pub fn describe(&mut self, sql: &str) -> Result<Description, ServerError> {
+    pub fn describe(&mut self, sql: &str) -> Result<StatementDescription, ServerError> {
         let mut packet = Vec::new();
         append_message(&mut packet, b'P', &[b"\0", sql.as_bytes(), b"\0", &0i16.to_be_bytes()]);
         append_message(&mut packet, b'D', &[b"S\0"]);
         append_message(&mut packet, b'S', &[]);
-        self.write.write_all(&packet).expect("the reference server listens");
-        let mut shape = Description::default();
+        self.writer.write_all(&packet).expect("the reference server listens");
+        let mut shape = StatementDescription::default();
         for (kind, body) in self.read_until_ready()? {
             match kind {
                 b't' => shape.params = body[2..].chunks(4).map(|c| read_int(c, 4) as u32).collect(),
@@ -74,9 +74,9 @@ impl Client {
         let (mut messages, mut error) = (Vec::new(), None);
         loop {
             let mut head = [0u8; 5];
-            self.read.read_exact(&mut head).expect("the reference server stays");
+            self.reader.read_exact(&mut head).expect("the reference server stays");
             let mut body = vec![0; read_int(&head[1..], 4) as usize - 4];
-            self.read.read_exact(&mut body).expect("the reference server stays");
+            self.reader.read_exact(&mut body).expect("the reference server stays");
             match head[0] {
                 b'E' => error = Some(parse_error_fields(&body)),
                 b'Z' => return error.map_or(Ok(messages), Err),

@@ -9,24 +9,24 @@ use redoubt_catalog::{BTREE, MemoryCatalog, Relation};
 use redoubt_functions::{Oid, PlainEnv, Settings, types};
 use std::sync::Arc;
 
-const PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
+const SEARCH_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
 /// `pg_collation.oid` of "C".
 const C_COLLATION: Oid = 950;
 
 fn with_context<T>(catalog: &MemoryCatalog, pretty: bool, ask: impl Fn(DeparseContext<'_>) -> T) -> T {
-    let env = CatalogEnv { catalog, path: &PATH, plain: PlainEnv::new(Settings::default(), 0) };
-    ask(DeparseContext { catalog: catalog.view(), env: &env, path: &PATH, pretty })
+    let env = CatalogEnv { catalog, path: &SEARCH_PATH, base_env: PlainEnv::new(Settings::default(), 0) };
+    ask(DeparseContext { catalog: catalog.view(), env: &env, search_path: &SEARCH_PATH, pretty })
 }
 
-fn table(catalog: &MemoryCatalog, name: &str) -> Arc<Relation> {
+fn lookup_table(catalog: &MemoryCatalog, name: &str) -> Arc<Relation> {
     catalog.view().relation_by_name(schema::PUBLIC, name).unwrap().expect("a table")
 }
 
-fn opclass(catalog: &MemoryCatalog, type_oid: Oid, name: Option<&str>) -> Oid {
+fn lookup_opclass(catalog: &MemoryCatalog, type_oid: Oid, name: Option<&str>) -> Oid {
     match name {
         None => catalog.view().default_opclass(BTREE, type_oid).unwrap().unwrap().oid,
         Some(name) => {
-            let classes = catalog.view().opclasses_of(BTREE).unwrap();
+            let classes = catalog.view().opclasses_of_method(BTREE).unwrap();
             classes.iter().find(|class| &*class.opcname == name).unwrap().oid
         }
     }
@@ -34,13 +34,13 @@ fn opclass(catalog: &MemoryCatalog, type_oid: Oid, name: Option<&str>) -> Oid {
 
 #[test]
 fn index_definitions_match_postgresql() {
-    let catalog = schema::catalog();
-    let t = table(&catalog, "t");
+    let catalog = schema::build_catalog();
+    let t = lookup_table(&catalog, "t");
     let column = |attnum: i16, expression: Option<&str>, type_oid: Oid, class: Option<&str>| NewIndexColumn {
         name: "c".into(),
         attnum,
         expression: expression.map(|text| (Arc::from(text), type_oid, -1)),
-        opclass: opclass(&catalog, type_oid, class),
+        opclass: lookup_opclass(&catalog, type_oid, class),
         collation: catalog.view().type_info(type_oid).unwrap().unwrap().collation,
         descending: false,
         nulls_first: false,
@@ -62,10 +62,10 @@ fn index_definitions_match_postgresql() {
         column.name = format!("c{number}").into();
     }
     let mut index = NewIndex::btree("di", t.oid, columns);
-    index.key_columns = 5;
+    index.key_column_count = 5;
     index.predicate = Some("a > 0 AND b IS NOT NULL".into());
     index.options = Some(vec!["fillfactor=70".into()]);
-    let oid = Ddl::new(&catalog, &PATH).create_index(&index, None).unwrap();
+    let oid = Ddl::new(&catalog, &SEARCH_PATH).create_index(&index, None).unwrap();
     let index = catalog.view().index_by_oid(oid).unwrap().unwrap();
     let definition =
         |pretty| with_context(&catalog, pretty, |context| context.index_definition(&index).unwrap());
@@ -90,14 +90,14 @@ fn index_definitions_match_postgresql() {
 
 #[test]
 fn constraint_definitions_match_postgresql() {
-    let catalog = schema::catalog();
-    let (u, uniq) = (table(&catalog, "u"), table(&catalog, "uniq"));
-    let ddl = Ddl::new(&catalog, &PATH);
+    let catalog = schema::build_catalog();
+    let (u, uniq) = (lookup_table(&catalog, "u"), lookup_table(&catalog, "uniq"));
+    let ddl = Ddl::new(&catalog, &SEARCH_PATH);
     let mut foreign = NewConstraint::new('f', schema::PUBLIC, u.oid, "f1");
     foreign.columns = vec![1, 3];
-    (foreign.deferrable, foreign.deferred) = (true, true);
+    (foreign.deferrable, foreign.initially_deferred) = (true, true);
     foreign.index = uniq.constraints.iter().find(|c| &*c.conname == "un").unwrap().conindid;
-    foreign.foreign = Some(NewForeignKey {
+    foreign.foreign_key = Some(NewForeignKey {
         table: uniq.oid,
         columns: vec![2, 3],
         match_type: 'f',
@@ -116,7 +116,7 @@ fn constraint_definitions_match_postgresql() {
     (check.expression, check.validated) = (Some("a > e OR b IS NULL".into()), false);
     ddl.create_constraint(&check).unwrap();
     let definition = |relation: &str, name: &str, pretty| {
-        let relation = table(&catalog, relation);
+        let relation = lookup_table(&catalog, relation);
         let constraint = relation.constraints.iter().find(|c| &*c.conname == name).unwrap().clone();
         with_context(&catalog, pretty, |context| context.constraint_definition(&constraint).unwrap())
     };
@@ -145,8 +145,8 @@ fn constraint_definitions_match_postgresql() {
 
 #[test]
 fn view_definitions_match_postgresql() {
-    let catalog = schema::catalog();
-    let view = table(&catalog, "vw");
+    let catalog = schema::build_catalog();
+    let view = lookup_table(&catalog, "vw");
     let definition =
         |pretty| with_context(&catalog, pretty, |context| context.view_definition(&view).unwrap());
     assert_eq!(definition(false), " SELECT t.a,\n    t.b\n   FROM t\n  WHERE (t.a > 0);");

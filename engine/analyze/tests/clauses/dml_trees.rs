@@ -3,10 +3,10 @@
 use crate::{analyze, print, schema};
 use expect_test::{Expect, expect};
 
-fn check(sql: &str, expected: Expect) {
-    let catalog = schema::catalog();
+fn check_tree(sql: &str, expected: Expect) {
+    let catalog = schema::build_catalog();
     let shown = match analyze(&catalog, sql) {
-        Ok((query, _)) => print::query(&query),
+        Ok((query, _)) => print::format_query(&query),
         Err(error) => format!("{error}\n"),
     };
     expected.assert_eq(&shown);
@@ -14,7 +14,7 @@ fn check(sql: &str, expected: Expect) {
 
 #[test]
 fn insert_trees() {
-    check(
+    check_tree(
         "insert into t (b, a) values ('x', $1) returning a + 1",
         expect![[r#"
         Insert
@@ -24,7 +24,7 @@ fn insert_trees() {
         returning target ?column? = int4pl(0.1, Int4(1))
     "#]],
     );
-    check(
+    check_tree(
         "insert into t (a) values (1), (2)",
         expect![[r#"
         Insert
@@ -36,7 +36,7 @@ fn insert_trees() {
         target a = 1.1 -> 1
     "#]],
     );
-    check(
+    check_tree(
         "insert into t select a, b from u",
         expect![[r#"
         Insert
@@ -52,7 +52,7 @@ fn insert_trees() {
         target b = 1.2::25 -> 2
     "#]],
     );
-    check(
+    check_tree(
         "insert into onecol select '1'",
         expect![[r#"
         Insert
@@ -64,7 +64,7 @@ fn insert_trees() {
         target v = Int4(1) -> 1
     "#]],
     );
-    check(
+    check_tree(
         "insert into ident (n) values ('a')",
         expect![[r#"
         Insert
@@ -74,7 +74,7 @@ fn insert_trees() {
         target n = 'a':25 -> 4
     "#]],
     );
-    check(
+    check_tree(
         "insert into ident (n, x, id) values ('a', default, default), ('b', 3, default)",
         expect![[r#"
         Insert
@@ -88,7 +88,7 @@ fn insert_trees() {
         target n = 1.1 -> 4
     "#]],
     );
-    check(
+    check_tree(
         "insert into identd values (default, default), (5, 6)",
         expect![[r#"
         Insert
@@ -101,14 +101,14 @@ fn insert_trees() {
         target x = 1.2 -> 2
     "#]],
     );
-    check(
+    check_tree(
         "insert into t default values",
         expect![[r#"
         Insert
         0: t perms 1
     "#]],
     );
-    check(
+    check_tree(
         "insert into u (a, b) values (1, 'x') on conflict do nothing",
         expect![[r#"
         Insert
@@ -118,7 +118,7 @@ fn insert_trees() {
         on conflict of 0 update false
     "#]],
     );
-    check(
+    check_tree(
         "insert into t (a, b) values (1, 'x') on conflict (a) do update set b = excluded.b || t.b where excluded.c is null returning b",
         expect![[r#"
         Insert
@@ -132,7 +132,7 @@ fn insert_trees() {
         returning target b = 0.2
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict (n, m) do nothing",
         expect![[r#"
         Insert
@@ -141,7 +141,7 @@ fn insert_trees() {
         on conflict of 1 update false
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict (lower(n)) do nothing",
         expect![[r#"
         Insert
@@ -150,7 +150,7 @@ fn insert_trees() {
         on conflict of 1 update false
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict (m) where m > 0 do nothing",
         expect![[r#"
         Insert
@@ -159,19 +159,19 @@ fn insert_trees() {
         on conflict of 1 update false
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict (m) do nothing",
         expect![[r#"
         ERROR:  there is no unique or exclusion constraint matching the ON CONFLICT specification (42P10)
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict (n) do nothing",
         expect![[r#"
         ERROR:  there is no unique or exclusion constraint matching the ON CONFLICT specification (42P10)
     "#]],
     );
-    check(
+    check_tree(
         "insert into uniq (k) values (1) on conflict on constraint un do update set m = 1",
         expect![[r#"
         Insert
@@ -186,7 +186,7 @@ fn insert_trees() {
 
 #[test]
 fn update_and_delete_trees() {
-    check(
+    check_tree(
         "update t set c = a, b = default where a = 1",
         expect![[r#"
         Update
@@ -197,7 +197,7 @@ fn update_and_delete_trees() {
         target c = int8(0.1) -> 3
     "#]],
     );
-    check(
+    check_tree(
         "update t set (a, b) = (u.a, u.b) from u where t.a = u.a returning u.e",
         expect![[r#"
         Update
@@ -210,7 +210,7 @@ fn update_and_delete_trees() {
         returning target e = 1.3
     "#]],
     );
-    check(
+    check_tree(
         "update ident set g = default, x = default, id = default",
         expect![[r#"
         Update
@@ -220,7 +220,7 @@ fn update_and_delete_trees() {
         target x = Int4(7) -> 2
     "#]],
     );
-    check(
+    check_tree(
         "delete from t using u where t.a = u.a returning t.*",
         expect![[r#"
         Delete
@@ -238,7 +238,7 @@ fn update_and_delete_trees() {
 
 #[test]
 fn row_locking_trees() {
-    check(
+    check_tree(
         "select * from t, u for update of u nowait for share",
         expect![[r#"
         Select
@@ -256,7 +256,7 @@ fn row_locking_trees() {
         lock 0 Share Block
     "#]],
     );
-    check(
+    check_tree(
         "select * from (select a from t) q, vw for key share skip locked",
         expect![[r#"
         Select
@@ -286,19 +286,19 @@ fn row_locking_trees() {
 
 #[test]
 fn errors_without_positions() {
-    check(
+    check_tree(
         "insert into sq values (1)",
         expect![[r#"
         ERROR:  cannot change sequence "sq" (42809)
     "#]],
     );
-    check(
+    check_tree(
         "update sq set last_value = 1",
         expect![[r#"
         ERROR:  cannot change sequence "sq" (42809)
     "#]],
     );
-    check(
+    check_tree(
         "delete from sq",
         expect![[r#"
         ERROR:  cannot change sequence "sq" (42809)

@@ -10,12 +10,12 @@ use std::sync::Arc;
 pub struct CatalogEnv<'a> {
     pub catalog: &'a MemoryCatalog,
     pub path: &'a [Oid],
-    pub plain: PlainEnv,
+    pub base_env: PlainEnv,
 }
 
 impl Env for CatalogEnv<'_> {
     fn settings(&self) -> Arc<Settings> {
-        self.plain.settings()
+        self.base_env.settings()
     }
     fn transaction_timestamp_us(&self) -> i64 {
         0
@@ -42,21 +42,21 @@ impl Env for CatalogEnv<'_> {
         Ok(())
     }
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>> {
-        self.catalog.view().reg_lookup(kind, text, self.path)
+        self.catalog.view().resolve_reg_name(kind, text, self.path)
     }
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.catalog.view().reg_name(kind, oid, self.path)
+        self.catalog.view().format_reg_name(kind, oid, self.path)
     }
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
         self.catalog.view().format_type(oid, (typmod >= 0).then_some(typmod), self.path)
     }
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
-        self.plain.with_random(draw);
+        self.base_env.with_random(draw);
     }
-    fn notice(&self, report: PgError) {
-        self.plain.notice(report);
+    fn send_notice(&self, report: PgError) {
+        self.base_env.send_notice(report);
     }
     fn as_any(&self) -> &dyn Any {
-        &self.plain
+        &self.base_env
     }
 }

@@ -26,14 +26,18 @@ use redoubt_functions::{Oid, PlainEnv, Settings};
 
 /// Parses and analyzes one statement.
 pub fn analyze(catalog: &MemoryCatalog, sql: &str) -> PgResult<(Query, Params)> {
-    analyze_in(catalog, sql, &[schema::PG_CATALOG, schema::PUBLIC])
+    analyze_with_search_path(catalog, sql, &[schema::PG_CATALOG, schema::PUBLIC])
 }
 
 /// Parses and analyzes one statement with the given search path.
-pub fn analyze_in(catalog: &MemoryCatalog, sql: &str, path: &[Oid]) -> PgResult<(Query, Params)> {
-    let env = CatalogEnv { catalog, path, plain: PlainEnv::new(Settings::default(), 0) };
+pub fn analyze_with_search_path(
+    catalog: &MemoryCatalog,
+    sql: &str,
+    search_path: &[Oid],
+) -> PgResult<(Query, Params)> {
+    let env = CatalogEnv { catalog, path: search_path, base_env: PlainEnv::new(Settings::default(), 0) };
     let statements = redoubt_sql::parse(sql)?;
     let statement = statements[0].kind.as_dml().expect("a statement that is planned");
-    let params = Params::variable(Vec::new());
-    analyze_statement(&statement, AnalyzeContext { catalog: catalog.view(), env: &env, path, params })
+    let params = Params::with_inferred_types(Vec::new());
+    analyze_statement(&statement, AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params })
 }

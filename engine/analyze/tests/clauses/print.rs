@@ -4,99 +4,108 @@ use redoubt_analyze::query::*;
 use std::fmt::Write;
 
 /// Formats a query tree with one clause per line.
-pub fn query(query: &Query) -> String {
+pub fn format_query(query: &Query) -> String {
     let mut out = String::new();
     write_query(&mut out, query, 0);
     out
 }
 
-fn line(out: &mut String, depth: usize, text: &str) {
+fn write_line(out: &mut String, depth: usize, text: &str) {
     writeln!(out, "{:1$}{text}", "", depth * 2).unwrap();
 }
 
 fn write_query(out: &mut String, query: &Query, depth: usize) {
-    line(out, depth, &format!("{:?}", query.command));
+    write_line(out, depth, &format!("{:?}", query.command));
     for cte in &query.ctes {
         let marks = if cte.recursive { " recursive" } else { "" };
-        line(out, depth, &format!("with {}{marks} x{}", cte.name, cte.references));
+        write_line(out, depth, &format!("with {}{marks} x{}", cte.name, cte.references));
         write_query(out, &cte.query, depth + 1);
     }
     for (index, entry) in query.rtable.iter().enumerate() {
         write_entry(out, index, entry, depth);
     }
     if !query.jointree.items.is_empty() {
-        let items: Vec<String> = query.jointree.items.iter().map(from_item).collect();
-        line(out, depth, &format!("from {}", items.join(", ")));
+        let items: Vec<String> = query.jointree.items.iter().map(format_from_item).collect();
+        write_line(out, depth, &format!("from {}", items.join(", ")));
     }
     if let Some(quals) = &query.jointree.quals {
-        line(out, depth, &format!("where {}", expr(quals)));
+        write_line(out, depth, &format!("where {}", format_expr(quals)));
     }
     for entry in &query.target_list {
-        line(out, depth, &target(entry));
+        write_line(out, depth, &format_target(entry));
     }
     write_clauses(out, query, depth);
 }
 
-fn target(entry: &TargetEntry) -> String {
+fn format_target(entry: &TargetEntry) -> String {
     let junk = if entry.junk { " junk" } else { "" };
     let assigned =
         if entry.target_attno != 0 { format!(" -> {}", entry.target_attno) } else { String::new() };
-    format!("target {} = {}{assigned}{junk}", entry.name, expr(&entry.expr))
+    format!("target {} = {}{assigned}{junk}", entry.name, format_expr(&entry.expr))
 }
 
 fn write_clauses(out: &mut String, query: &Query, depth: usize) {
     if !query.group_by.is_empty() {
-        line(out, depth, &format!("group by {}", keys(&query.group_by)));
+        write_line(out, depth, &format!("group by {}", format_sort_keys(&query.group_by)));
     }
     if let Some(sets) = &query.grouping_sets {
-        line(out, depth, &format!("sets {sets:?}"));
+        write_line(out, depth, &format!("sets {sets:?}"));
     }
     if let Some(having) = &query.having {
-        line(out, depth, &format!("having {}", expr(having)));
+        write_line(out, depth, &format!("having {}", format_expr(having)));
     }
     for window in &query.windows {
-        let (partition, order) = (keys(&window.partition_by), keys(&window.order_by));
-        line(out, depth, &format!("window partition [{partition}] order [{order}] {:?}", window.frame.mode));
+        let (partition, order) = (format_sort_keys(&window.partition_by), format_sort_keys(&window.order_by));
+        write_line(
+            out,
+            depth,
+            &format!("window partition [{partition}] order [{order}] {:?}", window.frame.mode),
+        );
     }
     match &query.distinct {
-        Some(Distinct::All(all)) => line(out, depth, &format!("distinct {}", keys(all))),
-        Some(Distinct::On(on)) => line(out, depth, &format!("distinct on {}", keys(on))),
+        Some(Distinct::All(all)) => write_line(out, depth, &format!("distinct {}", format_sort_keys(all))),
+        Some(Distinct::On(on)) => write_line(out, depth, &format!("distinct on {}", format_sort_keys(on))),
         None => {}
     }
     if !query.sort.is_empty() {
-        line(out, depth, &format!("sort {}", keys(&query.sort)));
+        write_line(out, depth, &format!("sort {}", format_sort_keys(&query.sort)));
     }
     if let Some(offset) = &query.limit_offset {
-        line(out, depth, &format!("offset {}", expr(offset)));
+        write_line(out, depth, &format!("offset {}", format_expr(offset)));
     }
     if let Some(count) = &query.limit_count {
-        line(out, depth, &format!("limit {}", expr(count)));
+        write_line(out, depth, &format!("limit {}", format_expr(count)));
     }
     for mark in &query.row_marks {
-        line(out, depth, &format!("lock {} {:?} {:?}", mark.rt, mark.strength, mark.wait));
+        write_line(out, depth, &format!("lock {} {:?} {:?}", mark.rt, mark.strength, mark.wait));
     }
     if let Some(conflict) = &query.on_conflict {
         let arbiters = conflict.arbiter_indexes.len();
-        line(out, depth, &format!("on conflict of {arbiters} update {}", conflict.do_update));
-        conflict.set.iter().for_each(|entry| line(out, depth + 1, &target(entry)));
+        write_line(out, depth, &format!("on conflict of {arbiters} update {}", conflict.do_update));
+        conflict.set.iter().for_each(|entry| write_line(out, depth + 1, &format_target(entry)));
         if let Some(condition) = &conflict.where_clause {
-            line(out, depth + 1, &format!("where {}", expr(condition)));
+            write_line(out, depth + 1, &format!("where {}", format_expr(condition)));
         }
     }
     if let Some(tree) = &query.set_operation {
-        line(out, depth, &set_operation(tree));
+        write_line(out, depth, &format_set_operation(tree));
     }
     for entry in &query.returning {
-        line(out, depth, &format!("returning {}", target(entry)));
+        write_line(out, depth, &format!("returning {}", format_target(entry)));
     }
 }
 
-fn set_operation(tree: &SetOperation) -> String {
+fn format_set_operation(tree: &SetOperation) -> String {
     match tree {
         SetOperation::Leaf(rt) => rt.to_string(),
         SetOperation::Node { op, all, left, right, keys: k, .. } => {
             let all = if *all { " all" } else { "" };
-            format!("({} {op:?}{all} {} by [{}])", set_operation(left), set_operation(right), keys(k))
+            format!(
+                "({} {op:?}{all} {} by [{}])",
+                format_set_operation(left),
+                format_set_operation(right),
+                format_sort_keys(k)
+            )
         }
     }
 }
@@ -118,41 +127,41 @@ fn write_entry(out: &mut String, index: usize, entry: &RangeTblEntry, depth: usi
         text.push_str(" lateral");
     }
     match &entry.kind {
-        RteKind::Relation { .. } => line(out, depth, &text),
+        RteKind::Relation { .. } => write_line(out, depth, &text),
         RteKind::Subquery(inner) => {
-            line(out, depth, &text);
+            write_line(out, depth, &text);
             write_query(out, inner, depth + 1);
         }
-        RteKind::Join => line(out, depth, &format!("{text} join")),
+        RteKind::Join => write_line(out, depth, &format!("{text} join")),
         RteKind::Function { functions, with_ordinality } => {
-            let calls: Vec<String> = functions.iter().map(|function| expr(&function.call)).collect();
+            let calls: Vec<String> = functions.iter().map(|function| format_expr(&function.call)).collect();
             let ordinality = if *with_ordinality { " with ordinality" } else { "" };
-            line(out, depth, &format!("{text} function {}{ordinality}", calls.join(", ")));
+            write_line(out, depth, &format!("{text} function {}{ordinality}", calls.join(", ")));
         }
         RteKind::Values(rows) => {
-            line(out, depth, &format!("{text} values"));
-            rows.iter().for_each(|row| line(out, depth + 1, &list(row)));
+            write_line(out, depth, &format!("{text} values"));
+            rows.iter().for_each(|row| write_line(out, depth + 1, &format_expr_list(row)));
         }
         RteKind::Cte { levels_up, index, self_reference, .. } => {
             let own = if *self_reference { " itself" } else { "" };
-            line(out, depth, &format!("{text} cte {index} up {levels_up}{own}"));
+            write_line(out, depth, &format!("{text} cte {index} up {levels_up}{own}"));
         }
-        RteKind::Returned(row) => line(out, depth, &format!("{text} {row:?}")),
-        RteKind::Excluded => line(out, depth, &format!("{text} excluded")),
+        RteKind::Returned(row) => write_line(out, depth, &format!("{text} {row:?}")),
+        RteKind::Excluded => write_line(out, depth, &format!("{text} excluded")),
     }
 }
 
-fn from_item(item: &FromItem) -> String {
+fn format_from_item(item: &FromItem) -> String {
     match item {
         FromItem::Rte(rt) => rt.to_string(),
         FromItem::Join { kind, left, right, quals, rt, .. } => {
-            let on = quals.as_ref().map_or(String::new(), |quals| format!(" on {}", expr(quals)));
-            format!("({} {kind:?} {}{on} as {rt})", from_item(left), from_item(right))
+            let on = quals.as_ref().map_or(String::new(), |quals| format!(" on {}", format_expr(quals)));
+            format!("({} {kind:?} {}{on} as {rt})", format_from_item(left), format_from_item(right))
         }
     }
 }
 
-fn keys(keys: &[SortGroup]) -> String {
+fn format_sort_keys(keys: &[SortGroup]) -> String {
     let shown = |key: &SortGroup| {
         let direction = if key.descending { " desc" } else { "" };
         let nulls = if key.nulls_first != key.descending { " nulls-other" } else { "" };
@@ -161,12 +170,12 @@ fn keys(keys: &[SortGroup]) -> String {
     keys.iter().map(shown).collect::<Vec<_>>().join(", ")
 }
 
-fn list(exprs: &[Expr]) -> String {
-    exprs.iter().map(expr).collect::<Vec<_>>().join(", ")
+fn format_expr_list(exprs: &[Expr]) -> String {
+    exprs.iter().map(format_expr).collect::<Vec<_>>().join(", ")
 }
 
 /// Prints an expression in SQL-like form.
-pub fn expr(e: &Expr) -> String {
+pub fn format_expr(e: &Expr) -> String {
     match e {
         Expr::Const { value, ty } => match value {
             redoubt_functions::Datum::Null => format!("null:{}", ty.type_oid),
@@ -176,28 +185,28 @@ pub fn expr(e: &Expr) -> String {
         Expr::Var(v) if v.levels_up > 0 => format!("^{}.{}.{}", v.levels_up, v.rt, v.attno),
         Expr::Var(v) => format!("{}.{}", v.rt, v.attno),
         Expr::Param { number, .. } => format!("${number}"),
-        Expr::Call(call) => format!("{}({})", call.name, list(&call.args)),
-        Expr::Relabel { arg, ty, .. } => format!("{}::{}", expr(arg), ty.type_oid),
-        Expr::CoerceViaIo { arg, ty, .. } => format!("{}::io {}", expr(arg), ty.type_oid),
-        Expr::And(args) => format!("and({})", list(args)),
-        Expr::Or(args) => format!("or({})", list(args)),
-        Expr::Not(arg) => format!("not({})", expr(arg)),
-        Expr::Coalesce { args, .. } => format!("coalesce({})", list(args)),
-        Expr::Row { fields, .. } => format!("row({})", list(fields)),
+        Expr::Call(call) => format!("{}({})", call.name, format_expr_list(&call.args)),
+        Expr::Relabel { arg, ty, .. } => format!("{}::{}", format_expr(arg), ty.type_oid),
+        Expr::CoerceViaIo { arg, ty, .. } => format!("{}::io {}", format_expr(arg), ty.type_oid),
+        Expr::And(args) => format!("and({})", format_expr_list(args)),
+        Expr::Or(args) => format!("or({})", format_expr_list(args)),
+        Expr::Not(arg) => format!("not({})", format_expr(arg)),
+        Expr::Coalesce { args, .. } => format!("coalesce({})", format_expr_list(args)),
+        Expr::Row { fields, .. } => format!("row({})", format_expr_list(fields)),
         Expr::Aggregate(a) => {
             let up = if a.levels_up > 0 { format!("^{}", a.levels_up) } else { String::new() };
-            let args = if a.star { "*".to_owned() } else { list(&a.args) };
+            let args = if a.star { "*".to_owned() } else { format_expr_list(&a.args) };
             format!("agg{up} {}({args})", a.name)
         }
-        Expr::WindowFunc(w) => format!("{}({}) over {}", w.name, list(&w.args), w.window),
+        Expr::WindowFunc(w) => format!("{}({}) over {}", w.name, format_expr_list(&w.args), w.window),
         Expr::Grouping { keys, .. } => format!("grouping{keys:?}"),
         Expr::SubLink(link) => {
-            let inner = query(&link.query).replace('\n', "; ");
+            let inner = format_query(&link.query).replace('\n', "; ");
             format!("{:?}[{inner}]", link.kind)
         }
         Expr::Placeholder { .. } => unreachable!("only the planner makes it"),
         Expr::SetToDefault(_) => "default".into(),
-        Expr::FieldSelect { arg, field, .. } => format!("({}).{field}", expr(arg)),
+        Expr::FieldSelect { arg, field, .. } => format!("({}).{field}", format_expr(arg)),
         other => format!("{other:?}"),
     }
 }

@@ -14,11 +14,11 @@ use redoubt_functions::{Oid, PlainEnv, Settings};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-const USER_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
-const SYSTEM_PATH: [Oid; 1] = [schema::PG_CATALOG];
+const USER_SEARCH_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
+const SYSTEM_SEARCH_PATH: [Oid; 1] = [schema::PG_CATALOG];
 
 /// Checks a file's cases. If a reference server is configured, its results are recorded again first.
-fn compare(
+fn check_recorded_cases(
     file: &str,
     query_reference: impl Fn(&mut Client, &str) -> [String; 2],
     ours: impl Fn(&str) -> [String; 2],
@@ -59,62 +59,62 @@ fn connect_reference(address: &str, name: &str) -> Client {
     admin.query(&format!("drop database if exists {database}")).unwrap();
     admin.query(&format!("create database {database}")).unwrap();
     let mut client = Client::connect(address, &database);
-    client.query(schema::STATEMENTS).unwrap();
+    client.query(schema::SCHEMA_SQL).unwrap();
     client
 }
 
-fn env<'a>(catalog: &'a MemoryCatalog, path: &'a [Oid]) -> CatalogEnv<'a> {
-    CatalogEnv { catalog, path, plain: PlainEnv::new(Settings::default(), 0) }
+fn make_env<'a>(catalog: &'a MemoryCatalog, path: &'a [Oid]) -> CatalogEnv<'a> {
+    CatalogEnv { catalog, path, base_env: PlainEnv::new(Settings::default(), 0) }
 }
 
-fn analyze(catalog: &MemoryCatalog, sql: &str, path: &[Oid]) -> Query {
+fn analyze(catalog: &MemoryCatalog, sql: &str, search_path: &[Oid]) -> Query {
     let statements = redoubt_sql::parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
     let statement = statements[0].kind.as_dml().expect("a query");
-    let (env, params) = (env(catalog, path), Params::variable(Vec::new()));
-    let context = AnalyzeContext { catalog: catalog.view(), env: &env, path, params };
+    let (env, params) = (make_env(catalog, search_path), Params::with_inferred_types(Vec::new()));
+    let context = AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params };
     analyze_statement(&statement, context).unwrap_or_else(|error| panic!("{sql}: {error}")).0
 }
 
-fn print(catalog: &MemoryCatalog, query: &Query, path: &[Oid], pretty: bool) -> String {
-    let env = env(catalog, path);
+fn deparse_view(catalog: &MemoryCatalog, query: &Query, search_path: &[Oid], pretty: bool) -> String {
+    let env = make_env(catalog, search_path);
     let names: Vec<Arc<str>> =
         query.target_list.iter().filter(|target| !target.junk).map(|target| target.name.clone()).collect();
-    let context = DeparseContext { catalog: catalog.view(), env: &env, path, pretty };
+    let context = DeparseContext { catalog: catalog.view(), env: &env, search_path, pretty };
     deparse_query(query, Some(&names), context).unwrap() + ";"
 }
 
 #[test]
 fn views_are_printed_as_postgresql_prints_them() {
-    let catalog = schema::catalog();
+    let catalog = schema::build_catalog();
     let ask = |client: &mut Client, sql: &str| {
         client.query(&format!("create view _v as {sql}")).unwrap_or_else(|error| panic!("{sql}: {error:?}"));
         let rows = client.query("select pg_get_viewdef('_v'), pg_get_viewdef('_v', true)").unwrap();
         client.query("drop view _v").unwrap();
         [rows[0][0].clone(), rows[0][1].clone()]
     };
-    compare("views.txt", ask, |sql| {
-        let query = analyze(&catalog, sql, &USER_PATH);
-        [false, true].map(|pretty| print(&catalog, &query, &USER_PATH, pretty))
+    check_recorded_cases("views.txt", ask, |sql| {
+        let query = analyze(&catalog, sql, &USER_SEARCH_PATH);
+        [false, true].map(|pretty| deparse_view(&catalog, &query, &USER_SEARCH_PATH, pretty))
     });
 }
 
 /// A view's deparsed text must mean the same when parsed with only `pg_catalog` in the search path.
 #[test]
 fn deparsed_views_round_trip() {
-    let catalog = schema::catalog();
+    let catalog = schema::build_catalog();
     let path = PathBuf::from("tests/clauses/printed/views.txt");
     let text = std::fs::read_to_string(path).unwrap();
     for sql in text.lines().filter(|line| !line.is_empty() && !line.starts_with(['|', '~', '#'])) {
-        let query = analyze(&catalog, sql, &USER_PATH);
+        let query = analyze(&catalog, sql, &USER_SEARCH_PATH);
         for pretty in [false, true] {
-            let kept = print(&catalog, &query, &SYSTEM_PATH, pretty);
-            let again = analyze(&catalog, &kept, &SYSTEM_PATH);
-            assert_eq!(print(&catalog, &again, &SYSTEM_PATH, pretty), kept, "{sql}");
+            let kept = deparse_view(&catalog, &query, &SYSTEM_SEARCH_PATH, pretty);
+            let again = analyze(&catalog, &kept, &SYSTEM_SEARCH_PATH);
+            assert_eq!(deparse_view(&catalog, &again, &SYSTEM_SEARCH_PATH, pretty), kept, "{sql}");
         }
     }
 }
 
-fn table(catalog: &MemoryCatalog, name: &str) -> TableShape {
+fn lookup_table_shape(catalog: &MemoryCatalog, name: &str) -> TableShape {
     let relation = catalog.view().relation_by_name(schema::PUBLIC, name).unwrap().expect("a table");
     TableShape {
         name: relation.name.clone(),
@@ -124,10 +124,10 @@ fn table(catalog: &MemoryCatalog, name: &str) -> TableShape {
     }
 }
 
-fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, path: &[Oid]) -> Expr {
+fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, search_path: &[Oid]) -> Expr {
     let raw = redoubt_sql::parse_expression(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
-    let (env, params) = (env(catalog, path), Params::fixed(Vec::new()));
-    let context = AnalyzeContext { catalog: catalog.view(), env: &env, path, params };
+    let (env, params) = (make_env(catalog, search_path), Params::with_fixed_types(Vec::new()));
+    let context = AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params };
     analyze_expression(&raw, ParseExprKind::Other, Some(shape), context)
         .unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
@@ -136,7 +136,7 @@ fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, path
 /// expression`.
 #[test]
 fn expressions_are_printed_as_postgresql_prints_them() {
-    let catalog = schema::catalog();
+    let catalog = schema::build_catalog();
     let ask = |client: &mut Client, line: &str| {
         let (table, expr) = line.split_once(": ").expect("table: expression");
         // The COALESCE test turns any value into a boolean condition.
@@ -149,21 +149,21 @@ fn expressions_are_printed_as_postgresql_prints_them() {
         client.query(&format!("alter table {table} drop constraint _c")).unwrap();
         [rows[0][0].clone(), rows[0][1].clone()]
     };
-    compare("expressions.txt", ask, |line| {
+    check_recorded_cases("expressions.txt", ask, |line| {
         let (name, expr) = line.split_once(": ").expect("table: expression");
-        let shape = table(&catalog, name);
+        let shape = lookup_table_shape(&catalog, name);
         let condition = format!("coalesce({expr}, null) is null");
-        let tree = analyze_in_table(&catalog, &condition, &shape, &USER_PATH);
-        let print = |path: &[Oid], pretty, tree: &Expr| {
-            let env = env(&catalog, path);
-            let context = DeparseContext { catalog: catalog.view(), env: &env, path, pretty };
+        let tree = analyze_in_table(&catalog, &condition, &shape, &USER_SEARCH_PATH);
+        let print = |search_path: &[Oid], pretty, tree: &Expr| {
+            let env = make_env(&catalog, search_path);
+            let context = DeparseContext { catalog: catalog.view(), env: &env, search_path, pretty };
             deparse_expr(tree, Some(&shape), context).unwrap()
         };
         for pretty in [false, true] {
-            let kept = print(&SYSTEM_PATH, pretty, &tree);
-            let again = analyze_in_table(&catalog, &kept, &shape, &SYSTEM_PATH);
-            assert_eq!(print(&SYSTEM_PATH, pretty, &again), kept, "{line}");
+            let kept = print(&SYSTEM_SEARCH_PATH, pretty, &tree);
+            let again = analyze_in_table(&catalog, &kept, &shape, &SYSTEM_SEARCH_PATH);
+            assert_eq!(print(&SYSTEM_SEARCH_PATH, pretty, &again), kept, "{line}");
         }
-        [print(&USER_PATH, false, &tree), print(&USER_PATH, true, &tree)]
+        [print(&USER_SEARCH_PATH, false, &tree), print(&USER_SEARCH_PATH, true, &tree)]
     });
 }

@@ -1,6 +1,6 @@
 //! Test cases with results recorded from PostgreSQL.
 
-use crate::client::{Client, Description, ServerError};
+use crate::client::{Client, ServerError, StatementDescription};
 use crate::{analyze, schema};
 use redoubt_analyze::Params;
 use redoubt_analyze::query::{CommandType, Query};
@@ -20,7 +20,7 @@ fn results_match_postgresql() {
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     let mut reference = std::env::var("REDOUBT_REFERENCE").ok().map(|address| ReferenceServer::new(&address));
-    let catalog = schema::catalog();
+    let catalog = schema::build_catalog();
     let (mut compared, mut not_built, mut differences) = (0, 0, String::new());
     for file in files {
         let mut text = std::fs::read_to_string(&file).unwrap();
@@ -31,15 +31,15 @@ fn results_match_postgresql() {
         for (sql, expected) in parse_cases(&text) {
             compared += 1;
             match run_analyzer(&catalog, &sql) {
-                Outcome::Unimplemented(what) => {
+                AnalysisOutcome::Unimplemented(what) => {
                     not_built += 1;
                     println!("NOT BUILT: {what}: {sql}");
                 }
-                Outcome::Analyzed(answer) if answer != expected => {
+                AnalysisOutcome::Analyzed(answer) if answer != expected => {
                     let name = file.file_name().unwrap().to_string_lossy().into_owned();
                     write!(differences, "{name}: {sql}\n  PostgreSQL:\n{expected}  ours:\n{answer}").unwrap();
                 }
-                Outcome::Analyzed(_) => {}
+                AnalysisOutcome::Analyzed(_) => {}
             }
         }
     }
@@ -61,19 +61,19 @@ fn parse_cases(text: &str) -> Vec<(String, String)> {
     cases
 }
 
-enum Outcome {
+enum AnalysisOutcome {
     Analyzed(String),
     Unimplemented(String),
 }
 
-fn run_analyzer(catalog: &MemoryCatalog, sql: &str) -> Outcome {
-    Outcome::Analyzed(match analyze(catalog, sql) {
+fn run_analyzer(catalog: &MemoryCatalog, sql: &str) -> AnalysisOutcome {
+    AnalysisOutcome::Analyzed(match analyze(catalog, sql) {
         Ok((query, params)) => describe_query(catalog, &query, &params),
         Err(error)
             if error.code() == code::FEATURE_NOT_SUPPORTED
                 && error.message().ends_with("not supported yet") =>
         {
-            return Outcome::Unimplemented(error.message().to_owned());
+            return AnalysisOutcome::Unimplemented(error.message().to_owned());
         }
         Err(error) => format_pg_error(sql, &error),
     })
@@ -139,7 +139,7 @@ impl ReferenceServer {
         admin.query("drop database if exists redoubt_analyze").unwrap();
         admin.query("create database redoubt_analyze").unwrap();
         let mut client = Client::connect(address, "redoubt_analyze");
-        client.query(schema::STATEMENTS).unwrap();
+        client.query(schema::SCHEMA_SQL).unwrap();
         ReferenceServer { client, type_names: BTreeMap::new() }
     }
 
@@ -158,7 +158,7 @@ impl ReferenceServer {
         out
     }
 
-    fn format_result(&mut self, shape: &Description) -> String {
+    fn format_result(&mut self, shape: &StatementDescription) -> String {
         let params: Vec<String> = shape.params.iter().map(|oid| self.type_name(*oid, -1)).collect();
         let mut columns = Vec::new();
         for (name, oid, typmod) in &shape.columns {

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 pub const PUBLIC: Oid = 2200;
 pub const PG_CATALOG: Oid = 11;
-const OWNER: Oid = 10;
+const OWNER_ROLE_OID: Oid = 10;
 
 /// The statements that create the test schema on the reference server.
-pub const STATEMENTS: &str = "
+pub const SCHEMA_SQL: &str = "
 create schema s;
 create table t (a int primary key, b text, c bigint, d numeric(10,2), gone int);
 alter table t drop column gone;
@@ -37,44 +37,44 @@ create table wide (a1 int, a2 int, a3 int, abc int, abd int);
 ";
 
 /// Builds an in-memory catalog with the test schema.
-pub fn catalog() -> MemoryCatalog {
+pub fn build_catalog() -> MemoryCatalog {
     let catalog = MemoryCatalog::new();
     let path = [PG_CATALOG, PUBLIC];
     let ddl = Ddl::new(&catalog, &path);
-    let s = ddl.create_schema("s", OWNER, false).unwrap();
-    let t = table(&ddl, PUBLIC, "t", &["a int4!", "b text", "c int8", "d numeric(10,2)", "gone int4"]);
+    let s = ddl.create_schema("s", OWNER_ROLE_OID, false).unwrap();
+    let t = create_table(&ddl, PUBLIC, "t", &["a int4!", "b text", "c int8", "d numeric(10,2)", "gone int4"]);
     drop_column(&ddl, t, 5);
-    unique(&ddl, t, "t_pkey", 'p', &[1]);
-    table(&ddl, PUBLIC, "u", &["a int4", "b varchar(10)", "e int4"]);
-    table(&ddl, s, "x", &["x int4", "y text"]);
-    let ident = table(&ddl, PUBLIC, "ident", &["id int4!a", "x int4", "g int4=s", "n text!"]);
-    default(&ddl, ident, 2, "7");
-    default(&ddl, ident, 3, "x * 2");
-    identity_sequence(&ddl, ident, "ident_id_seq");
-    let identd = table(&ddl, PUBLIC, "identd", &["id int4!d", "x int4"]);
-    default(&ddl, identd, 2, "7");
-    identity_sequence(&ddl, identd, "identd_id_seq");
-    table(&ddl, PUBLIC, "arr", &["i int4[]", "j text[]", "r t"]);
-    let uniq = table(&ddl, PUBLIC, "uniq", &["k int4!", "n text", "m int4"]);
-    unique(&ddl, uniq, "uniq_pkey", 'p', &[1]);
-    unique(&ddl, uniq, "un", 'u', &[2, 3]);
-    expression_index(&ddl, uniq);
-    partial_index(&ddl, uniq);
-    table(&ddl, PUBLIC, "times", &["d date", "ts timestamp", "tz timestamptz", "iv interval"]);
-    view(&ddl, "vw", &["a int4", "b text"], "SELECT a, b FROM t WHERE a > 0");
-    view(&ddl, "vagg", &["n int8"], "SELECT count(*) AS n FROM t");
-    view(&ddl, "vexpr", &["a int4", "s int4"], "SELECT a, a + 1 AS s FROM u");
-    view(&ddl, "vover", &["aa int4", "b text"], "SELECT a AS aa, b FROM vw WHERE b IS NOT NULL");
-    view(&ddl, "vjoin", &["a int4"], "SELECT t.a FROM t JOIN u ON t.a = u.a");
-    sequence(&ddl, "sq");
-    table(&ddl, PUBLIC, "onecol", &["v int4"]);
-    table(&ddl, PUBLIC, "wide", &["a1 int4", "a2 int4", "a3 int4", "abc int4", "abd int4"]);
+    add_unique_constraint(&ddl, t, "t_pkey", 'p', &[1]);
+    create_table(&ddl, PUBLIC, "u", &["a int4", "b varchar(10)", "e int4"]);
+    create_table(&ddl, s, "x", &["x int4", "y text"]);
+    let ident = create_table(&ddl, PUBLIC, "ident", &["id int4!a", "x int4", "g int4=s", "n text!"]);
+    set_column_default(&ddl, ident, 2, "7");
+    set_column_default(&ddl, ident, 3, "x * 2");
+    create_identity_sequence(&ddl, ident, "ident_id_seq");
+    let identd = create_table(&ddl, PUBLIC, "identd", &["id int4!d", "x int4"]);
+    set_column_default(&ddl, identd, 2, "7");
+    create_identity_sequence(&ddl, identd, "identd_id_seq");
+    create_table(&ddl, PUBLIC, "arr", &["i int4[]", "j text[]", "r t"]);
+    let uniq = create_table(&ddl, PUBLIC, "uniq", &["k int4!", "n text", "m int4"]);
+    add_unique_constraint(&ddl, uniq, "uniq_pkey", 'p', &[1]);
+    add_unique_constraint(&ddl, uniq, "un", 'u', &[2, 3]);
+    create_expression_index(&ddl, uniq);
+    create_partial_index(&ddl, uniq);
+    create_table(&ddl, PUBLIC, "times", &["d date", "ts timestamp", "tz timestamptz", "iv interval"]);
+    create_view(&ddl, "vw", &["a int4", "b text"], "SELECT a, b FROM t WHERE a > 0");
+    create_view(&ddl, "vagg", &["n int8"], "SELECT count(*) AS n FROM t");
+    create_view(&ddl, "vexpr", &["a int4", "s int4"], "SELECT a, a + 1 AS s FROM u");
+    create_view(&ddl, "vover", &["aa int4", "b text"], "SELECT a AS aa, b FROM vw WHERE b IS NOT NULL");
+    create_view(&ddl, "vjoin", &["a int4"], "SELECT t.a FROM t JOIN u ON t.a = u.a");
+    create_sequence(&ddl, "sq");
+    create_table(&ddl, PUBLIC, "onecol", &["v int4"]);
+    create_table(&ddl, PUBLIC, "wide", &["a1 int4", "a2 int4", "a3 int4", "abc int4", "abd int4"]);
     catalog
 }
 
 /// Parses a column specification of the form `name type`. A suffix `!` means NOT NULL and may be followed by an
 /// `attidentity` code. A suffix `=s` means a stored generated column.
-fn column(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
+fn parse_column_spec(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
     let (name, rest) = spec.split_once(' ').unwrap();
     let (type_name, marks) = rest.find(['!', '=']).map_or((rest, ""), |at| rest.split_at(at));
     let (oid, typmod) = match type_name {
@@ -83,10 +83,10 @@ fn column(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
         name => {
             let path = [PG_CATALOG, PUBLIC];
             let kind = redoubt_functions::RegKind::Type;
-            (ddl.view().reg_lookup(kind, name, &path).unwrap().unwrap(), -1)
+            (ddl.catalog_view().resolve_reg_name(kind, name, &path).unwrap().unwrap(), -1)
         }
     };
-    let collation = ddl.view().type_info(oid).unwrap().unwrap().collation;
+    let collation = ddl.catalog_view().type_info(oid).unwrap().unwrap().collation;
     let mut column = NewColumn::new(name, oid, typmod, collation);
     column.not_null = marks.starts_with('!');
     column.identity = marks.strip_prefix('!').and_then(|m| m.chars().next()).unwrap_or('\0');
@@ -94,24 +94,24 @@ fn column(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
     column
 }
 
-fn table(ddl: &Ddl<'_>, namespace: Oid, name: &str, columns: &[&str]) -> Oid {
-    let mut new = NewRelation::new('r', namespace, name, OWNER);
-    new.columns = columns.iter().map(|spec| column(ddl, spec)).collect();
+fn create_table(ddl: &Ddl<'_>, namespace: Oid, name: &str, columns: &[&str]) -> Oid {
+    let mut new = NewRelation::new('r', namespace, name, OWNER_ROLE_OID);
+    new.columns = columns.iter().map(|spec| parse_column_spec(ddl, spec)).collect();
     ddl.create_relation(&new).unwrap()
 }
 
-fn view(ddl: &Ddl<'_>, name: &str, columns: &[&str], query: &str) {
-    let mut new = NewRelation::new('v', PUBLIC, name, OWNER);
-    new.columns = columns.iter().map(|spec| column(ddl, spec)).collect();
+fn create_view(ddl: &Ddl<'_>, name: &str, columns: &[&str], query: &str) {
+    let mut new = NewRelation::new('v', PUBLIC, name, OWNER_ROLE_OID);
+    new.columns = columns.iter().map(|spec| parse_column_spec(ddl, spec)).collect();
     let oid = ddl.create_relation(&new).unwrap();
     ddl.set_view_query(oid, query, &[]).unwrap();
 }
 
-fn default(ddl: &Ddl<'_>, table: Oid, attnum: i16, expression: &str) {
+fn set_column_default(ddl: &Ddl<'_>, table: Oid, attnum: i16, expression: &str) {
     ddl.add_default(table, attnum, expression, &[]).unwrap();
 }
 
-fn sequence(ddl: &Ddl<'_>, name: &str) -> Oid {
+fn create_sequence(ddl: &Ddl<'_>, name: &str) -> Oid {
     let parameters = PgSequence {
         seqrelid: 0,
         seqtypid: types::INT8,
@@ -122,18 +122,18 @@ fn sequence(ddl: &Ddl<'_>, name: &str) -> Oid {
         seqcache: 1,
         seqcycle: false,
     };
-    let relation = NewRelation::new('S', PUBLIC, name, OWNER);
+    let relation = NewRelation::new('S', PUBLIC, name, OWNER_ROLE_OID);
     ddl.create_sequence(&NewSequence { relation, parameters }).unwrap()
 }
 
-fn identity_sequence(ddl: &Ddl<'_>, table: Oid, name: &str) {
-    let oid = sequence(ddl, name);
+fn create_identity_sequence(ddl: &Ddl<'_>, table: Oid, name: &str) {
+    let oid = create_sequence(ddl, name);
     ddl.set_sequence_owner_column(oid, Some((table, 1)), true).unwrap();
 }
 
-fn key(ddl: &Ddl<'_>, name: &str, attnum: i16, type_oid: Oid) -> NewIndexColumn {
-    let class = ddl.view().default_opclass(BTREE, type_oid).unwrap().unwrap();
-    let collation = ddl.view().type_info(type_oid).unwrap().unwrap().collation;
+fn make_index_column(ddl: &Ddl<'_>, name: &str, attnum: i16, type_oid: Oid) -> NewIndexColumn {
+    let class = ddl.catalog_view().default_opclass(BTREE, type_oid).unwrap().unwrap();
+    let collation = ddl.catalog_view().type_info(type_oid).unwrap().unwrap().collation;
     NewIndexColumn {
         name: name.into(),
         attnum,
@@ -146,13 +146,13 @@ fn key(ddl: &Ddl<'_>, name: &str, attnum: i16, type_oid: Oid) -> NewIndexColumn 
     }
 }
 
-fn unique(ddl: &Ddl<'_>, table: Oid, name: &str, kind: char, columns: &[i16]) {
-    let relation = ddl.view().relation_by_oid(table).unwrap().unwrap();
+fn add_unique_constraint(ddl: &Ddl<'_>, table: Oid, name: &str, kind: char, columns: &[i16]) {
+    let relation = ddl.catalog_view().relation_by_oid(table).unwrap().unwrap();
     let keys = columns
         .iter()
         .map(|attnum| {
             let attribute = &relation.desc.attrs[*attnum as usize - 1];
-            key(ddl, &attribute.name, *attnum, attribute.type_oid)
+            make_index_column(ddl, &attribute.name, *attnum, attribute.type_oid)
         })
         .collect();
     let mut index = NewIndex::btree(name, table, keys);
@@ -164,16 +164,16 @@ fn unique(ddl: &Ddl<'_>, table: Oid, name: &str, kind: char, columns: &[i16]) {
     ddl.create_constraint(&constraint).unwrap();
 }
 
-fn expression_index(ddl: &Ddl<'_>, table: Oid) {
-    let mut column = key(ddl, "lower", 0, types::TEXT);
+fn create_expression_index(ddl: &Ddl<'_>, table: Oid) {
+    let mut column = make_index_column(ddl, "lower", 0, types::TEXT);
     column.expression = Some((Arc::from("lower(n)"), types::TEXT, -1));
     let mut index = NewIndex::btree("uniq_lower_idx", table, vec![column]);
     index.unique = true;
     ddl.create_index(&index, None).unwrap();
 }
 
-fn partial_index(ddl: &Ddl<'_>, table: Oid) {
-    let mut index = NewIndex::btree("uniq_m_idx", table, vec![key(ddl, "m", 3, types::INT4)]);
+fn create_partial_index(ddl: &Ddl<'_>, table: Oid) {
+    let mut index = NewIndex::btree("uniq_m_idx", table, vec![make_index_column(ddl, "m", 3, types::INT4)]);
     index.unique = true;
     index.predicate = Some("m > 0".into());
     ddl.create_index(&index, None).unwrap();
@@ -181,6 +181,6 @@ fn partial_index(ddl: &Ddl<'_>, table: Oid) {
 
 fn drop_column(ddl: &Ddl<'_>, table: Oid, attnum: i32) {
     let mut column = redoubt_catalog::ddl::ObjectAddress::relation(table);
-    column.sub = attnum;
+    column.sub_id = attnum;
     ddl.drop_objects(&[column], DeletionBehavior::Restrict).unwrap();
 }

@@ -11,7 +11,7 @@
 mod import;
 mod script;
 
-use crate::client::{Client, Description, ServerError};
+use crate::client::{Client, ServerError, StatementDescription};
 use crate::env::CatalogEnv;
 use redoubt_analyze::query::{CommandType, Query, TargetEntry};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
@@ -25,7 +25,7 @@ use std::path::Path;
 const DATABASE: &str = "redoubt_suite";
 
 #[derive(Default)]
-struct Report {
+struct ComparisonCounts {
     same: usize,
     unimplemented: BTreeMap<String, usize>,
     different: usize,
@@ -44,7 +44,7 @@ fn script_analysis_matches_postgresql() {
     };
     let mut session = Session::new(&address);
     for file in list("REDOUBT_SUITE_FIRST") {
-        session.run(Path::new(&suite), &file, false);
+        session.run_script(Path::new(&suite), &file, false);
     }
     let mut files = list("REDOUBT_SUITE_ONLY");
     if files.is_empty() {
@@ -53,7 +53,7 @@ fn script_analysis_matches_postgresql() {
         files.sort();
     }
     for file in &files {
-        session.run(Path::new(&suite), file, true);
+        session.run_script(Path::new(&suite), file, true);
     }
     let report = &session.report;
     let not_built: usize = report.unimplemented.values().sum();
@@ -77,7 +77,7 @@ struct Session {
     client: Client,
     /// The cached server state, cleared whenever it may have changed.
     server_state: Option<ServerState>,
-    report: Report,
+    report: ComparisonCounts,
 }
 
 impl Session {
@@ -89,32 +89,32 @@ impl Session {
             .unwrap();
         let mut client = Client::connect(address, DATABASE);
         client.query("set statement_timeout = '5s'; set lock_timeout = '2s'").unwrap();
-        Session { client, server_state: None, report: Report::default() }
+        Session { client, server_state: None, report: ComparisonCounts::default() }
     }
 
-    fn run(&mut self, suite: &Path, file: &str, compare: bool) {
+    fn run_script(&mut self, suite: &Path, file: &str, compare: bool) {
         let text = std::fs::read(suite.join(file).with_extension("sql")).expect("the script exists");
         let text = String::from_utf8_lossy(&text).into_owned();
         let (same, different) = (self.report.same, self.report.different);
-        for statement in script::statements(&text) {
-            self.statement(file, &statement, compare);
+        for statement in script::split_statements(&text) {
+            self.run_statement(file, &statement, compare);
         }
         let report = &self.report;
         println!("{file}: {} the same, {} different", report.same - same, report.different - different);
     }
 
-    fn statement(&mut self, file: &str, sql: &str, compare: bool) {
+    fn run_statement(&mut self, file: &str, sql: &str, compare: bool) {
         let parsed = redoubt_sql::parse(sql);
         let dml = parsed.as_ref().ok().and_then(|list| list.first()).and_then(|first| first.kind.as_dml());
         match dml {
-            Some(dml) if compare => self.compare(file, sql, &dml),
+            Some(dml) if compare => self.compare_statement(file, sql, &dml),
             Some(_) => {}
             None => self.server_state = None,
         }
         let _ = self.client.query(sql);
     }
 
-    fn compare(&mut self, file: &str, sql: &str, dml: &DmlStatement) {
+    fn compare_statement(&mut self, file: &str, sql: &str, dml: &DmlStatement) {
         let theirs = match self.client.describe(sql) {
             Ok(shape) => Ok(shape),
             Err(error) if matches!(error.code.as_str(), "25P02" | "57014") => return,
@@ -141,7 +141,7 @@ impl Session {
         &mut self,
         sql: &str,
         dml: &DmlStatement,
-        theirs: &Result<Description, ServerError>,
+        theirs: &Result<StatementDescription, ServerError>,
     ) -> Option<Comparison> {
         if self.server_state.is_none() {
             self.server_state = import::read_server_state(&mut self.client);
@@ -183,10 +183,11 @@ fn is_unimplemented(error: &PgError) -> bool {
 
 impl ServerState {
     fn analyze(&self, dml: &DmlStatement) -> PgResult<(Query, Params)> {
-        let (catalog, path) = (&self.catalog, &self.path[..]);
-        let env = CatalogEnv { catalog, path, plain: PlainEnv::new(self.settings.clone(), 0) };
-        let params = Params::variable(Vec::new());
-        analyze_statement(dml, AnalyzeContext { catalog: catalog.view(), env: &env, path, params })
+        let (catalog, search_path) = (&self.catalog, &self.path[..]);
+        let env =
+            CatalogEnv { catalog, path: search_path, base_env: PlainEnv::new(self.settings.clone(), 0) };
+        let params = Params::with_inferred_types(Vec::new());
+        analyze_statement(dml, AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params })
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> String {

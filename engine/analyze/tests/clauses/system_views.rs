@@ -1,13 +1,13 @@
 //! Checks that each system view's query yields the columns declared for the view in the catalogs.
 
-use crate::analyze_in;
+use crate::analyze_with_search_path;
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{CatalogView, MemoryCatalog, Relation};
 
 /// Describes the mismatch in a view, if any.
 fn column_mismatch(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation) -> Option<String> {
     let text = relation.view_definition().expect("a view has a query");
-    let query = match analyze_in(catalog, text, &[11, relation.namespace]) {
+    let query = match analyze_with_search_path(catalog, text, &[11, relation.namespace]) {
         Ok((query, _)) => query,
         Err(error) => return Some(format!("{}: {}", relation.name, error.message())),
     };

@@ -3,10 +3,10 @@
 use crate::{analyze, print, schema};
 use expect_test::{Expect, expect};
 
-fn check(sql: &str, expected: Expect) {
-    let catalog = schema::catalog();
+fn check_tree(sql: &str, expected: Expect) {
+    let catalog = schema::build_catalog();
     let shown = match analyze(&catalog, sql) {
-        Ok((query, _)) => print::query(&query),
+        Ok((query, _)) => print::format_query(&query),
         Err(error) => format!("{error}\n"),
     };
     expected.assert_eq(&shown);
@@ -14,7 +14,7 @@ fn check(sql: &str, expected: Expect) {
 
 #[test]
 fn plain_selects() {
-    check(
+    check_tree(
         "select a, b as x from t where a = 1 order by c",
         expect![[r#"
         Select
@@ -27,7 +27,7 @@ fn plain_selects() {
         sort 2
     "#]],
     );
-    check(
+    check_tree(
         "select distinct a from t order by a desc",
         expect![[r#"
         Select
@@ -38,7 +38,7 @@ fn plain_selects() {
         sort 0 desc
     "#]],
     );
-    check(
+    check_tree(
         "select distinct on (b) a from t order by b, c limit 2 offset $1",
         expect![[r#"
         Select
@@ -53,7 +53,7 @@ fn plain_selects() {
         limit int8(Int4(2))
     "#]],
     );
-    check(
+    check_tree(
         "select * from vw",
         expect![[r#"
         Select
@@ -73,7 +73,7 @@ fn plain_selects() {
 
 #[test]
 fn joins() {
-    check(
+    check_tree(
         "select * from t join u using (a)",
         expect![[r#"
         Select
@@ -89,7 +89,7 @@ fn joins() {
         target e = 1.3
     "#]],
     );
-    check(
+    check_tree(
         "select a, t.b from t left join u using (a) where u.e is null",
         expect![[r#"
         Select
@@ -102,7 +102,7 @@ fn joins() {
         target b = 0.2
     "#]],
     );
-    check(
+    check_tree(
         "select a from t full join u using (a)",
         expect![[r#"
         Select
@@ -113,7 +113,7 @@ fn joins() {
         target a = coalesce(0.1, 1.1)
     "#]],
     );
-    check(
+    check_tree(
         "select v from onecol join (select 1::bigint as v) q using (v)",
         expect![[r#"
         Select
@@ -126,7 +126,7 @@ fn joins() {
         target v = 1.1
     "#]],
     );
-    check(
+    check_tree(
         "select * from t, lateral (select t.a + 1 as z) q",
         expect![[r#"
         Select
@@ -142,7 +142,7 @@ fn joins() {
         target z = 1.1
     "#]],
     );
-    check(
+    check_tree(
         "select x.* from t x, generate_series(1, x.a) with ordinality as g(n, o)",
         expect![[r#"
         Select
@@ -159,7 +159,7 @@ fn joins() {
 
 #[test]
 fn aggregates() {
-    check(
+    check_tree(
         "select b, sum(a) as s from u group by b having count(*) > 1 order by s",
         expect![[r#"
         Select
@@ -172,7 +172,7 @@ fn aggregates() {
         sort 1
     "#]],
     );
-    check(
+    check_tree(
         "select (select sum(u.a) from t) from u",
         expect![[r#"
         Select
@@ -181,7 +181,7 @@ fn aggregates() {
         target sum = Expr[Select; 0: t perms 2; from 0; target sum = agg^1 sum(^1.0.1); ]
     "#]],
     );
-    check(
+    check_tree(
         "select a, b, grouping(a, b) from u group by rollup (a, b)",
         expect![[r#"
         Select
@@ -194,7 +194,7 @@ fn aggregates() {
         sets [[], [0], [0, 1]]
     "#]],
     );
-    check(
+    check_tree(
         "select a, e from u group by a, grouping sets ((b), (e, b)), ()",
         expect![[r#"
         Select
@@ -207,7 +207,7 @@ fn aggregates() {
         sets [[0, 1], [0, 2, 1]]
     "#]],
     );
-    check(
+    check_tree(
         "select t.b from t group by t.a",
         expect![[r#"
         Select
@@ -222,7 +222,7 @@ fn aggregates() {
 
 #[test]
 fn windows() {
-    check(
+    check_tree(
         "select sum(a) over w, rank() over (w order by c), count(*) over (partition by b), row_number() over (partition by b) from t window w as (partition by b)",
         expect![[r#"
         Select
@@ -238,7 +238,7 @@ fn windows() {
         window partition [4] order [5] Range
     "#]],
     );
-    check(
+    check_tree(
         "select sum(sum(a)) over (order by b) from u group by b",
         expect![[r#"
         Select
@@ -254,13 +254,13 @@ fn windows() {
 
 #[test]
 fn set_operations() {
-    check(
+    check_tree(
         "select a as x from t union select 'x'::text || 'y' from t where false",
         expect![[r#"
         ERROR:  UNION types integer and text cannot be matched (42804)
     "#]],
     );
-    check(
+    check_tree(
         "select a from t union all select c from t order by a",
         expect![[r#"
         Select
@@ -279,7 +279,7 @@ fn set_operations() {
         (0 Union all 1 by [])
     "#]],
     );
-    check(
+    check_tree(
         "select a from t union all (select d from t order by c limit 1) union select 1",
         expect![[r#"
         Select
@@ -303,7 +303,7 @@ fn set_operations() {
         ((0 Union all 1 by []) Union 2 by [0])
     "#]],
     );
-    check(
+    check_tree(
         "(select a from t intersect select c from t) union all select 1.5",
         expect![[r#"
         Select
@@ -342,7 +342,7 @@ fn set_operations() {
         (3 Union all 2 by [])
     "#]],
     );
-    check(
+    check_tree(
         "select 1 union select '2' union all select null",
         expect![[r#"
         Select
@@ -359,7 +359,7 @@ fn set_operations() {
         ((0 Union 1 by [0]) Union all 2 by [])
     "#]],
     );
-    check(
+    check_tree(
         "values (1, 'a'), (2.5, null) order by 2 limit 1",
         expect![[r#"
         Select
@@ -377,7 +377,7 @@ fn set_operations() {
 
 #[test]
 fn with_queries() {
-    check(
+    check_tree(
         "with w as (select a from t) select x.a, (select count(*) from w) from w x",
         expect![[r#"
         Select
@@ -392,7 +392,7 @@ fn with_queries() {
         target count = Expr[Select; 0: w cte 0 up 1; from 0; target count = agg count(*); ]
     "#]],
     );
-    check(
+    check_tree(
         "with recursive r(n) as (select 1 union all select n + 1 from r where n < 5) select * from r",
         expect![[r#"
         Select
@@ -414,7 +414,7 @@ fn with_queries() {
         target n = 0.1
     "#]],
     );
-    check(
+    check_tree(
         "with d as (delete from t where a = 1 returning b) insert into onecol select length(b) from d",
         expect![[r#"
         Insert
@@ -438,7 +438,7 @@ fn with_queries() {
 
 #[test]
 fn updatable_views() {
-    check(
+    check_tree(
         "insert into vw (b) values ('x') returning a, b",
         expect![[r#"
         Insert
@@ -449,7 +449,7 @@ fn updatable_views() {
         returning target b = 1.2
     "#]],
     );
-    check(
+    check_tree(
         "update vover set b = aa::text where aa = 1 returning vover",
         expect![[r#"
         Update
@@ -462,7 +462,7 @@ fn updatable_views() {
         returning target vover = row(2.1, 2.2)
     "#]],
     );
-    check(
+    check_tree(
         "delete from vexpr using t where vexpr.s = t.a",
         expect![[r#"
         Delete
@@ -477,7 +477,7 @@ fn updatable_views() {
 
 #[test]
 fn rows_assigned_from_subqueries() {
-    check(
+    check_tree(
         "update t set (b, c) = (select u.b, u.e from u where u.a = t.a)",
         expect![[r#"
         Update
@@ -491,7 +491,7 @@ fn rows_assigned_from_subqueries() {
 
 #[test]
 fn forward_references() {
-    check(
+    check_tree(
         "with recursive a as (select c.x from c), c(x) as (select 1 union all select x + 1 from c) select * from a",
         expect![[r#"
             Select

@@ -23,7 +23,7 @@ use crate::blocking::blocking;
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BYTES: usize = 1024;
 /// The maximum number of slots in one prefetch request. The kernel may truncate a request at 128 KiB.
-const PREFETCH_SLOTS: usize = 15;
+const MAX_PREFETCH_SLOTS: usize = 15;
 const LENGTH_BYTES: usize = size_of::<u16>();
 
 type ReadFn = fn(&File, &mut [u8], u64) -> io::Result<()>;
@@ -63,13 +63,13 @@ impl CacheSlot {
 }
 
 /// A checksummed page with its compressed form, ready to be written to a slot.
-pub(super) struct PackedPage<'a> {
+pub(super) struct CompressedPage<'a> {
     page: &'a Page,
     codec: Codec,
     compressed: Vec<u8>,
 }
 
-impl<'a> PackedPage<'a> {
+impl<'a> CompressedPage<'a> {
     pub(super) fn new(page: &'a Page, codec: Codec) -> Self {
         Self {
             page,
@@ -97,7 +97,7 @@ impl SlotFile {
         (0..=MAX_SLOTS_PER_BLOCK.ilog2()).map(view).collect::<io::Result<_>>().map(Self)
     }
 
-    fn blocks(&self) -> &ScratchFile {
+    fn whole_block_view(&self) -> &ScratchFile {
         &self.0[0].0
     }
 
@@ -121,7 +121,7 @@ impl SlotFile {
 
     fn read_compressed(&self, slot: CacheSlot, read: ReadFn, dictionary: Option<&Page>) -> Option<Page> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
-        view.read_with(number, &mut bytes[..slot_bytes], read).ok()?;
+        view.read_with_reader(number, &mut bytes[..slot_bytes], read).ok()?;
         let (header, rest) = bytes.split_first_chunk()?;
         let (codec, length) = Codec::from_header(u16::from_le_bytes(*header));
         let (compressed, mut page) = (rest.get(..length)?, Box::new([0; PAGE_BYTES]));
@@ -163,7 +163,7 @@ impl CacheFiles {
     /// Reads exactly the given page version, and verifies its checksum. Also returns whether a patch had to be applied
     /// to an older version.
     pub(super) fn read(&self, CachedPage { slot, id, lsn }: CachedPage) -> Option<(Page, bool)> {
-        let stored = self.read_stored(slot, id, read_blocking)?;
+        let stored = self.read_base_page(slot, id, read_blocking)?;
         let is_patched = stored.lsn() != lsn;
         let mut page = if is_patched {
             self.patches.read_compressed(slot, read_blocking, Some(&stored))?
@@ -173,9 +173,9 @@ impl CacheFiles {
         (page.verify_and_clear_checksum(id).is_ok() && page.lsn() == lsn).then_some((page, is_patched))
     }
 
-    pub(super) fn write(&self, slot: CacheSlot, packed: PackedPage<'_>) -> io::Result<()> {
+    pub(super) fn write(&self, slot: CacheSlot, packed: CompressedPage<'_>) -> io::Result<()> {
         match slot.slots_per_block() {
-            1 => self.pages.blocks().write(slot.block(), packed.page.bytes()),
+            1 => self.pages.whole_block_view().write(slot.block(), packed.page.bytes()),
             _ => self
                 .pages
                 .write_compressed(slot, packed.codec, &packed.compressed)
@@ -186,7 +186,7 @@ impl CacheFiles {
     /// Writes a checksummed page as a patch against the older version in `slot`. Returns `None` if the patch does not
     /// fit, or if the older version would have to be read from disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
-        let stored = self.read_stored(slot, page.page_id(), read_cached)?;
+        let stored = self.read_base_page(slot, page.page_id(), read_from_os_cache)?;
         self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))
     }
 
@@ -205,7 +205,8 @@ impl CacheFiles {
         };
         let mut ranges = Vec::from_iter(slots.map(range));
         ranges.sort_unstable();
-        for run in ranges.chunk_by(|one, next| one.1 == next.0).flat_map(|run| run.chunks(PREFETCH_SLOTS)) {
+        for run in ranges.chunk_by(|one, next| one.1 == next.0).flat_map(|run| run.chunks(MAX_PREFETCH_SLOTS))
+        {
             let (start, end) = (run[0].0, run[run.len() - 1].1);
             let _only_advice =
                 fadvise(&self.fadvise_handle, start, NonZeroU64::new(end - start), Advice::WillNeed);
@@ -213,15 +214,15 @@ impl CacheFiles {
     }
 
     pub(super) fn clear(&self) -> io::Result<()> {
-        self.pages.blocks().clear().and(self.patches.blocks().clear())
+        self.pages.whole_block_view().clear().and(self.patches.whole_block_view().clear())
     }
 
-    fn read_stored(&self, slot: CacheSlot, id: PageId, read: ReadFn) -> Option<Page> {
+    fn read_base_page(&self, slot: CacheSlot, id: PageId, read: ReadFn) -> Option<Page> {
         if slot.slots_per_block() > 1 {
             return self.pages.read_compressed(slot, read, None);
         }
-        let mut bytes = Page::absent(id).into_box();
-        self.pages.blocks().read_with(slot.block(), &mut *bytes, read).ok()?;
+        let mut bytes = Page::never_written(id).into_box();
+        self.pages.whole_block_view().read_with_reader(slot.block(), &mut *bytes, read).ok()?;
         Some(Page::from_box(bytes))
     }
 }
@@ -235,7 +236,7 @@ fn read_blocking(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
 
 /// Reads from the kernel's page cache only. Fails instead of waiting for the disk, if the file system supports
 /// non-blocking reads.
-fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+fn read_from_os_cache(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     match preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) {
         Ok(count) if count == bytes.len() => Ok(()),
         Err(Errno::OPNOTSUPP) => file.read_exact_at(bytes, offset),

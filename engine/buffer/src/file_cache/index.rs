@@ -18,10 +18,10 @@ pub(super) struct Index {
     pub(super) entries: FxHashMap<PageId, Entry>,
     blocks: Vec<Block>,
     /// Blocks without a page.
-    free: Vec<usize>,
+    free_blocks: Vec<usize>,
     /// Partly filled blocks, as (number of slots in the block, block index).
-    partly_filled: BTreeSet<(u8, usize)>,
-    hand: usize,
+    partly_filled_blocks: BTreeSet<(u8, usize)>,
+    clock_hand: usize,
 }
 
 #[derive(Default)]
@@ -39,8 +39,8 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Default)]
 struct Block {
     /// A bitmap of the occupied slots.
-    occupied: u8,
-    slots: u8,
+    occupied_mask: u8,
+    slot_count: u8,
     pages: [u64; MAX_SLOTS_PER_BLOCK as usize],
     was_read: bool,
     /// Whether the block is free but may still use disk space.
@@ -52,7 +52,7 @@ impl Index {
         Self { first_block, stride, capacity_blocks, ..Self::default() }
     }
 
-    pub(super) fn clear_and_halve(&mut self) {
+    pub(super) fn clear_and_halve_capacity(&mut self) {
         if !self.blocks.is_empty() {
             *self = Self::new(self.first_block, self.stride, self.blocks.len() / 2);
         }
@@ -69,19 +69,21 @@ impl Index {
         }
         self.blocks
             .resize(self.blocks.len().max(at + 1), Block { needs_hole_punch: true, ..Block::default() });
-        let Block { occupied, slots, .. } = self.blocks[at];
-        if occupied == 0 || slots == slot.slots_per_block() && occupied & 1 << slot.index_in_block() == 0 {
-            self.occupy(slot, id);
+        let Block { occupied_mask, slot_count, .. } = self.blocks[at];
+        if occupied_mask == 0
+            || slot_count == slot.slots_per_block() && occupied_mask & 1 << slot.index_in_block() == 0
+        {
+            self.occupy_slot(slot, id);
             self.entries.insert(id, Entry { lsn, slot: Some(slot), is_unverified: true, ..Entry::default() });
         }
     }
 
     /// Builds the free list. Call it after the last [`Index::restore_entry`].
     pub(super) fn build_free_list(&mut self) {
-        self.free = (0..self.blocks.len()).filter(|at| self.blocks[*at].occupied == 0).collect();
+        self.free_blocks = (0..self.blocks.len()).filter(|at| self.blocks[*at].occupied_mask == 0).collect();
     }
 
-    pub(super) fn verify(&mut self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
+    pub(super) fn verify_saved_entries(&mut self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         let unverified = self
             .entries
             .iter_mut()
@@ -96,7 +98,7 @@ impl Index {
         Some(CachedPage { slot: entry.slot?, id, lsn: entry.lsn })
     }
 
-    pub(super) fn find_to_read(&mut self, id: PageId) -> Option<CachedPage> {
+    pub(super) fn find_and_mark_read(&mut self, id: PageId) -> Option<CachedPage> {
         let cached = self.find(id)?;
         let at = self.block_index(cached.slot);
         self.blocks[at].was_read = true;
@@ -104,7 +106,7 @@ impl Index {
         Some(cached)
     }
 
-    pub(super) fn find_to_prefetch(&mut self, id: PageId) -> Option<CacheSlot> {
+    pub(super) fn find_and_mark_prefetched(&mut self, id: PageId) -> Option<CacheSlot> {
         let entry = self.entries.get_mut(&id).filter(|entry| !entry.is_unverified)?;
         entry.is_prefetched = true;
         entry.slot
@@ -119,7 +121,7 @@ impl Index {
         }
         self.remove(id);
         let open = self
-            .partly_filled
+            .partly_filled_blocks
             .range((slots_per_block, 0)..(slots_per_block + 1, 0))
             .next()
             .map(|(_, at)| *at);
@@ -127,9 +129,9 @@ impl Index {
         let slot = CacheSlot::new(
             self.file_block_number(at),
             slots_per_block,
-            self.blocks[at].occupied.trailing_ones() as u8,
+            self.blocks[at].occupied_mask.trailing_ones() as u8,
         );
-        self.occupy(slot, id);
+        self.occupy_slot(slot, id);
         self.entries.insert(id, Entry { lsn, slot: Some(slot), ..Entry::default() });
         Some(slot)
     }
@@ -138,62 +140,63 @@ impl Index {
         let Some(slot) = self.entries.remove(&id).and_then(|entry| entry.slot) else { return };
         let at = self.block_index(slot);
         let block = &mut self.blocks[at];
-        block.occupied &= !(1 << slot.index_in_block());
-        if block.occupied == 0 {
-            self.partly_filled.remove(&(block.slots, at));
+        block.occupied_mask &= !(1 << slot.index_in_block());
+        if block.occupied_mask == 0 {
+            self.partly_filled_blocks.remove(&(block.slot_count, at));
             *block = Block { needs_hole_punch: true, ..Block::default() };
-            self.free.push(at);
+            self.free_blocks.push(at);
         } else {
-            self.partly_filled.insert((block.slots, at));
+            self.partly_filled_blocks.insert((block.slot_count, at));
         }
     }
 
     /// Whether any free block may still use disk space. The free list is a stack, so only its top, the block freed
     /// last, needs checking.
     pub(super) fn has_newly_freed_blocks(&self) -> bool {
-        self.free.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
+        self.free_blocks.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
     }
 
     /// Returns the file's free blocks, each with whether it was freed since the last call.
     pub(super) fn take_freed_blocks(&mut self) -> Vec<(u64, bool)> {
         let free = self
-            .free
+            .free_blocks
             .iter()
             .map(|at| (self.file_block_number(*at), self.blocks[*at].needs_hole_punch))
             .collect();
-        self.free.iter().for_each(|at| self.blocks[*at].needs_hole_punch = false);
+        self.free_blocks.iter().for_each(|at| self.blocks[*at].needs_hole_punch = false);
         free
     }
 
-    fn occupy(&mut self, slot: CacheSlot, id: PageId) {
+    fn occupy_slot(&mut self, slot: CacheSlot, id: PageId) {
         let at = self.block_index(slot);
         let block = &mut self.blocks[at];
-        block.occupied |= 1 << slot.index_in_block();
-        (block.slots, block.pages[usize::from(slot.index_in_block())]) = (slot.slots_per_block(), id.get());
-        if block.occupied.count_ones() < block.slots.into() {
-            self.partly_filled.insert((block.slots, at));
+        block.occupied_mask |= 1 << slot.index_in_block();
+        (block.slot_count, block.pages[usize::from(slot.index_in_block())]) =
+            (slot.slots_per_block(), id.get());
+        if block.occupied_mask.count_ones() < block.slot_count.into() {
+            self.partly_filled_blocks.insert((block.slot_count, at));
         } else {
-            self.partly_filled.remove(&(block.slots, at));
+            self.partly_filled_blocks.remove(&(block.slot_count, at));
         }
     }
 
     /// Allocates a block. It takes a free one, else a new one, else it evicts one that was not read since the clock
     /// hand last passed it.
     fn take_free_block(&mut self) -> Option<usize> {
-        if self.free.is_empty() && self.blocks.len() < self.capacity_blocks {
-            self.hand = self.blocks.len();
-            self.free.push(self.hand);
+        if self.free_blocks.is_empty() && self.blocks.len() < self.capacity_blocks {
+            self.clock_hand = self.blocks.len();
+            self.free_blocks.push(self.clock_hand);
             self.blocks.push(Block::default());
         }
-        while self.free.is_empty() {
-            self.hand = (self.hand + 1).checked_rem(self.blocks.len())?;
-            if !std::mem::take(&mut self.blocks[self.hand].was_read) {
-                let Block { occupied, pages, .. } = self.blocks[self.hand];
-                let held = (0..).zip(pages).filter(|(slot, _)| occupied & 1 << slot != 0);
+        while self.free_blocks.is_empty() {
+            self.clock_hand = (self.clock_hand + 1).checked_rem(self.blocks.len())?;
+            if !std::mem::take(&mut self.blocks[self.clock_hand].was_read) {
+                let Block { occupied_mask, pages, .. } = self.blocks[self.clock_hand];
+                let held = (0..).zip(pages).filter(|(slot, _)| occupied_mask & 1 << slot != 0);
                 held.for_each(|(_, page)| self.remove(PageId::new(page)));
             }
         }
-        self.free.pop()
+        self.free_blocks.pop()
     }
 
     fn block_index(&self, slot: CacheSlot) -> usize {

@@ -6,9 +6,9 @@ use redoubt_page::{Lsn, Op, PAGE_BYTES, PageId};
 
 use super::Mtr;
 use crate::pool::{Access, BufferPool};
-use crate::volume::Budget;
+use crate::volume::LogReservation;
 
-impl Budget {
+impl LogReservation {
     #[inline]
     fn is_inherited(&self, page_lsn: Lsn) -> bool {
         self.reservation.as_ref().is_some_and(|reservation| reservation.is_inherited(page_lsn))
@@ -17,8 +17,9 @@ impl Budget {
 
 impl Mtr<'_> {
     #[inline]
-    pub(super) fn log_inherited_as_full_images(&mut self, budget: &Budget) {
-        for (change, latch) in self.pages.iter().filter_map(|page| page.change.zip(page.latch.as_ref())) {
+    pub(super) fn log_inherited_as_full_images(&mut self, budget: &LogReservation) {
+        for (change, latch) in self.pages.iter().filter_map(|page| page.change_index.zip(page.latch.as_ref()))
+        {
             let change = &mut self.changes[change];
             if budget.is_inherited(change.prev_page_lsn) {
                 change.ops.clear();
@@ -38,7 +39,7 @@ impl BufferPool {
         self.fetch_ahead(ids, Access::Once);
         ids.iter().try_fold(Lsn::ZERO, |highest, id| {
             self.throttle()?;
-            let pin = self.pin_for(*id, Access::Once)?;
+            let pin = self.pin_with_hint(*id, Access::Once)?;
             let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
             let latched = mtr.latch(&pin);
             let page = mtr.page(latched).clone();

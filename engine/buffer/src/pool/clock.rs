@@ -1,6 +1,6 @@
 //! Clock-sweep eviction, and resizing of the pool.
 
-use super::{Access, BufferPool, MAX_USAGE, PageTable, Slot};
+use super::{Access, BufferPool, MAX_USAGE_COUNT, PageTable, Slot};
 use redoubt_page::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,14 +8,14 @@ use std::sync::atomic::Ordering;
 impl BufferPool {
     /// Returns the number of pages accessed since the last call. The other pages become the first candidates for
     /// eviction.
-    pub fn take_used_pages(&self) -> usize {
+    pub fn take_accessed_page_count(&self) -> usize {
         let mut used = 0;
         for shard in &self.inner.shards {
             for slot in &shard.table.read().slots {
-                slot.count_use_of_copy();
-                match slot.is_used.swap(false, Ordering::Relaxed) {
+                slot.count_unlatched_reads();
+                match slot.was_accessed.swap(false, Ordering::Relaxed) {
                     true => used += 1,
-                    false => slot.usage.store(0, Ordering::Relaxed),
+                    false => slot.usage_count.store(0, Ordering::Relaxed),
                 }
             }
         }
@@ -39,7 +39,7 @@ impl BufferPool {
                     leaving.extend(self.finish_eviction(table.remove(place)));
                     dropped += 1;
                 }
-                self.write_to_file(table, leaving);
+                self.write_to_file_cache(table, leaving);
             }
         }
     }
@@ -49,19 +49,19 @@ impl PageTable {
     /// Advances the clock hand to an evictable frame. Returns `None` if all frames are pinned, in use, or not yet
     /// durable.
     pub(super) fn find_victim(&mut self, vdl: Lsn) -> Option<usize> {
-        for _ in 0..self.slots.len() * (usize::from(MAX_USAGE) + 1) {
-            let place = self.hand % self.slots.len();
-            self.hand = place + 1;
+        for _ in 0..self.slots.len() * (usize::from(MAX_USAGE_COUNT) + 1) {
+            let place = self.clock_hand % self.slots.len();
+            self.clock_hand = place + 1;
             let slot = &self.slots[place];
             if Arc::strong_count(&slot.frame) > 1 {
                 continue;
             }
-            if slot.usage.load(Ordering::Relaxed) == 0 {
-                slot.count_use_of_copy();
+            if slot.usage_count.load(Ordering::Relaxed) == 0 {
+                slot.count_unlatched_reads();
             }
-            let usage = slot.usage.load(Ordering::Relaxed);
+            let usage = slot.usage_count.load(Ordering::Relaxed);
             if usage > 0 {
-                slot.usage.store(usage - 1, Ordering::Relaxed);
+                slot.usage_count.store(usage - 1, Ordering::Relaxed);
             } else if slot.is_evictable(vdl) {
                 return Some(place);
             }
@@ -78,7 +78,7 @@ impl PageTable {
         let place = *self.slot_by_page.get(&self.scan_ring.pop_front()?)?;
         let slot = &self.slots[place];
         let has_passed =
-            slot.usage.load(Ordering::Relaxed) == 0 && !slot.is_prefetched.load(Ordering::Relaxed);
+            slot.usage_count.load(Ordering::Relaxed) == 0 && !slot.is_prefetched.load(Ordering::Relaxed);
         (has_passed && slot.is_evictable(vdl)).then_some(place)
     }
 
@@ -95,21 +95,21 @@ impl PageTable {
 impl Slot {
     #[inline]
     pub(super) fn touch(&self, access: Access) {
-        if !self.is_used.load(Ordering::Relaxed) {
-            self.is_used.store(true, Ordering::Relaxed);
+        if !self.was_accessed.load(Ordering::Relaxed) {
+            self.was_accessed.store(true, Ordering::Relaxed);
         }
-        let usage = self.usage.load(Ordering::Relaxed);
-        if access == Access::Normal && usage < MAX_USAGE {
-            self.usage.store(usage + 1, Ordering::Relaxed);
+        let usage = self.usage_count.load(Ordering::Relaxed);
+        if access == Access::Normal && usage < MAX_USAGE_COUNT {
+            self.usage_count.store(usage + 1, Ordering::Relaxed);
         }
     }
 
     /// Updates the usage count if the page was read through its unlatched copy, since such reads bypass the slot. Only
     /// frequently read pages have such a copy.
-    pub(super) fn count_use_of_copy(&self) {
-        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_used_flag()) {
-            self.is_used.store(true, Ordering::Relaxed);
-            self.usage.store(MAX_USAGE, Ordering::Relaxed);
+    pub(super) fn count_unlatched_reads(&self) {
+        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_read_flag()) {
+            self.was_accessed.store(true, Ordering::Relaxed);
+            self.usage_count.store(MAX_USAGE_COUNT, Ordering::Relaxed);
         }
     }
 

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use redoubt_error::PgResult;
-use redoubt_interrupts::memory::uncharged;
+use redoubt_interrupts::memory::without_charging;
 use redoubt_page::{Page, PageId};
 
-use super::{BufferPool, HITS, hash_page_id};
-use crate::{BlockNo, Count, Relation, Space};
+use super::{BufferPool, HITS_COUNTER, hash_page_id};
+use crate::{BlockNo, Relation, Space, UsageCounter};
 
 /// The number of reads without a change after which a page gets an immutable copy for unlatched reads. For a page that
 /// changes more often, the copy would cost more than it saves.
@@ -22,14 +22,14 @@ const READS_BEFORE_COPY: u8 = 32;
 const COPY_TABLE_SIZE: usize = 1024;
 
 thread_local! {
-    static PAGE_COPIES: RefCell<CopyTable> = const { RefCell::new(CopyTable { copies: Vec::new(), hand: 0 }) };
+    static PAGE_COPIES: RefCell<CopyTable> = const { RefCell::new(CopyTable { copies: Vec::new(), clock_hand: 0 }) };
 }
 
 struct CopyTable {
     /// The table's entries. Empty until the first copy is added.
     copies: Vec<Option<Arc<PageCopy>>>,
     /// A clock hand that sweeps the table and frees invalidated copies.
-    hand: usize,
+    clock_hand: usize,
 }
 
 /// An immutable copy of a page. It is aligned so that it does not share a cache line with its reference count.
@@ -40,7 +40,7 @@ struct PageCopy {
     page: Page,
     is_current: AtomicBool,
     /// Whether the copy was read since the clock sweep last checked.
-    is_used: AtomicBool,
+    was_read: AtomicBool,
 }
 
 /// The immutable copy of a frame's page that threads read without a latch, if there is one. Dropping this invalidates
@@ -48,25 +48,25 @@ struct PageCopy {
 #[derive(Default)]
 pub(crate) struct CopySlot {
     copy: OnceLock<Arc<PageCopy>>,
-    reads: AtomicU8,
+    read_count: AtomicU8,
 }
 
 impl CopySlot {
     /// Whether the copy was read since the last call.
-    pub(super) fn take_used_flag(&self) -> bool {
-        self.copy.get().is_some_and(|copy| copy.is_used.swap(false, Ordering::Relaxed))
+    pub(super) fn take_read_flag(&self) -> bool {
+        self.copy.get().is_some_and(|copy| copy.was_read.swap(false, Ordering::Relaxed))
     }
 
     /// Counts a read of the latched `page`. Returns its copy for unlatched reads, once it has been read often enough to
     /// have one.
-    fn after_read(&self, key: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
-        let reads = self.reads.load(Ordering::Relaxed);
+    fn record_read(&self, key: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
+        let reads = self.read_count.load(Ordering::Relaxed);
         if reads < READS_BEFORE_COPY {
-            self.reads.store(reads + 1, Ordering::Relaxed);
+            self.read_count.store(reads + 1, Ordering::Relaxed);
             return None;
         }
-        let copy = || PageCopy { key, page: page.clone(), is_current: true.into(), is_used: false.into() };
-        Some(self.copy.get_or_init(|| uncharged(|| Arc::new(copy()))))
+        let copy = || PageCopy { key, page: page.clone(), is_current: true.into(), was_read: false.into() };
+        Some(self.copy.get_or_init(|| without_charging(|| Arc::new(copy()))))
     }
 }
 
@@ -86,8 +86,8 @@ impl CopyTable {
         if copy.key != key || !copy.is_current.load(Ordering::SeqCst) {
             return None;
         }
-        if !copy.is_used.load(Ordering::Relaxed) {
-            copy.is_used.store(true, Ordering::Relaxed);
+        if !copy.was_read.load(Ordering::Relaxed) {
+            copy.was_read.store(true, Ordering::Relaxed);
         }
         Some(&copy.page)
     }
@@ -95,8 +95,8 @@ impl CopyTable {
     fn add(&mut self, copy: &Arc<PageCopy>) {
         self.copies.resize(COPY_TABLE_SIZE, None);
         self.copies[hash_page_id(copy.key.1) % COPY_TABLE_SIZE] = Some(copy.clone());
-        self.hand = (self.hand + 1) % COPY_TABLE_SIZE;
-        self.copies[self.hand].take_if(|other| !other.is_current.load(Ordering::Relaxed));
+        self.clock_hand = (self.clock_hand + 1) % COPY_TABLE_SIZE;
+        self.copies[self.clock_hand].take_if(|other| !other.is_current.load(Ordering::Relaxed));
     }
 }
 
@@ -114,14 +114,14 @@ impl Space {
         block: BlockNo,
         mut read: impl FnMut(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
-        let (pool, id) = (self.pool(), self.page_of(relation, block)?);
+        let (pool, id) = (self.pool(), self.block_page_id(relation, block)?);
         let Some(result) =
-            PAGE_COPIES.with_borrow(|known| known.find((pool.inner.number, id)).map(&mut read))
+            PAGE_COPIES.with_borrow(|known| known.find((pool.inner.pool_id, id)).map(&mut read))
         else {
             return pool.read_and_copy(relation, id, read);
         };
-        relation.reads.record(Count::BlocksHit, 1);
-        pool.inner.counters.add(HITS, 1);
+        relation.read_stats.record(UsageCounter::BlocksHit, 1);
+        pool.inner.counters.add(HITS_COUNTER, 1);
         result
     }
 }
@@ -134,10 +134,10 @@ impl BufferPool {
         id: PageId,
         read: impl FnOnce(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
-        let pin = relation.reads.count_pin(|| self.pin(id))?;
+        let pin = relation.read_stats.count_pin(|| self.pin(id))?;
         let page = pin.read();
-        if let Some(copy) = page.copy_slot().after_read((self.inner.number, id), &page) {
-            uncharged(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
+        if let Some(copy) = page.copy_slot().record_read((self.inner.pool_id, id), &page) {
+            without_charging(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
         }
         read(&page)
     }

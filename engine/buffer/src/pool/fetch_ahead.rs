@@ -7,15 +7,15 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use redoubt_interrupts::memory::uncharged;
+use redoubt_interrupts::memory::without_charging;
 use redoubt_page::PageId;
 
-use super::{Access, BufferPool, InFlightFetch, LoadingEntryGuard, ReadPoint};
+use super::{Access, BufferPool, FetchRegistrationGuard, InFlightFetch, ReadPoint};
 use crate::latch::PinnedPage;
 use crate::{PendingPages, WaitEvent};
 
 /// The maximum number of pages in a batch. A thread that needs one page waits for its whole batch.
-const BATCH_PAGES: usize = 64;
+const MAX_BATCH_PAGES: usize = 64;
 
 /// The channel to the background thread that completes prefetches, started on first use. `None` if the thread could not
 /// be spawned.
@@ -25,7 +25,7 @@ pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 pub(super) struct Batch {
     /// The pages' IDs, each with whether a reader's log replay buffers the page's records during the fetch.
     ids: Vec<(PageId, bool)>,
-    point: ReadPoint,
+    read_point: ReadPoint,
     access: Access,
     pages: PendingPages,
 }
@@ -34,16 +34,18 @@ impl BufferPool {
     /// Fetches pages in batches, skipping those that are cached or already being fetched. Errors are ignored here, and
     /// reported when the page is pinned. May block.
     pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
-        uncharged(|| self.start_batches(ids, access).iter().for_each(|loading| self.await_loading(loading)));
+        without_charging(|| {
+            self.start_batches(ids, access).iter().for_each(|loading| self.wait_for_fetch(loading))
+        });
     }
 
     /// Like [`BufferPool::fetch_ahead`], but returns once the requests are sent. No latch may be held.
     pub fn start_fetch(&self, ids: &[PageId], access: Access) {
-        uncharged(|| {
+        without_charging(|| {
             for loading in self.start_batches(ids, access) {
-                let finisher = self.inner.finisher.get_or_init(|| self.start_completion_thread());
+                let finisher = self.inner.completion_thread.get_or_init(|| self.start_completion_thread());
                 if finisher.as_ref().is_none_or(|finisher| finisher.send(loading.clone()).is_err()) {
-                    self.await_loading(&loading);
+                    self.wait_for_fetch(&loading);
                 }
             }
         });
@@ -51,64 +53,71 @@ impl BufferPool {
 
     /// Pins a page that is cached or being fetched, in order to decide what to prefetch next. This does not count as a
     /// use of the page. May block.
-    pub fn peek(&self, id: PageId) -> Option<PinnedPage> {
-        let loading = self.shard(id).table.read().loading.get(&id).cloned();
-        loading.inspect(|loading| self.await_loading(loading));
+    pub fn pin_without_counting(&self, id: PageId) -> Option<PinnedPage> {
+        let loading = self.shard(id).table.read().fetches_in_flight.get(&id).cloned();
+        loading.inspect(|loading| self.wait_for_fetch(loading));
         let table = self.shard(id).table.read();
         let found =
             table.slot_by_page.get(&id).map(|place| PinnedPage::new(id, table.slots[*place].frame.clone()));
         drop(table);
-        found.or_else(|| self.is_local(id).then(|| self.pin(id).ok())?)
+        found.or_else(|| self.is_cached_locally(id).then(|| self.pin(id).ok())?)
     }
 
     /// Waits until a fetch has finished.
-    pub(super) fn await_loading(&self, loading: &InFlightFetch) {
-        if !uncharged(|| self.finish(loading)) {
-            loading.event.blocking(|| loading.wait());
+    pub(super) fn wait_for_fetch(&self, loading: &InFlightFetch) {
+        if !without_charging(|| self.finish_batch(loading)) {
+            loading.wait_event.report_while_blocking(|| loading.wait());
         }
     }
 
     fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<InFlightFetch>> {
         self.prefetch_from_file(ids);
-        let mut missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
+        let mut missing: Vec<PageId> =
+            ids.iter().copied().filter(|id| !self.is_cached_locally(*id)).collect();
         // Sort the pages so that adjacent ones share a request.
         missing.sort_unstable();
         missing.dedup();
-        let round_trip = self.next_round_trip();
+        let round_trip_number = self.next_round_trip();
         let start = |ids: &[PageId]| {
             let loading = InFlightFetch::new(WaitEvent::PageFetch);
             let claimed: Vec<PageId> =
-                ids.iter().copied().filter(|id| self.try_mark_loading(*id, &loading)).collect();
+                ids.iter().copied().filter(|id| self.try_register_fetch(*id, &loading)).collect();
             claimed.first()?;
             let ids = claimed.iter().map(|id| (*id, self.start_buffering_records(*id))).collect();
-            let point = ReadPoint { round_trip, ..self.begin_read() };
-            let pages = self.inner.volume.clone().start_read(&claimed, point.at);
-            *loading.batch.lock() = Some(Batch { ids, point, access, pages });
+            let read_point = ReadPoint { round_trip_number, ..self.begin_read() };
+            let pages = self.inner.volume.clone().start_read(&claimed, read_point.lsn);
+            *loading.batch.lock() = Some(Batch { ids, read_point, access, pages });
             Some(loading)
         };
-        missing.chunks(BATCH_PAGES).filter_map(start).collect()
+        missing.chunks(MAX_BATCH_PAGES).filter_map(start).collect()
     }
 
     /// Registers a fetch of a page, unless the page is in the pool or already being fetched. Returns whether it did.
-    fn try_mark_loading(&self, id: PageId, loading: &Arc<InFlightFetch>) -> bool {
+    fn try_register_fetch(&self, id: PageId, loading: &Arc<InFlightFetch>) -> bool {
         let mut table = self.shard(id).table.write();
-        let is_new = !table.slot_by_page.contains_key(&id) && !table.loading.contains_key(&id);
-        table.loading.extend(is_new.then(|| (id, loading.clone())));
+        let is_new = !table.slot_by_page.contains_key(&id) && !table.fetches_in_flight.contains_key(&id);
+        table.fetches_in_flight.extend(is_new.then(|| (id, loading.clone())));
         is_new
     }
 
     /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is responsible
     /// for that.
-    fn finish(&self, loading: &InFlightFetch) -> bool {
-        let Some(Batch { ids, point, access, pages }) = loading.batch.lock().take() else { return false };
+    fn finish_batch(&self, loading: &InFlightFetch) -> bool {
+        let Some(Batch { ids, read_point, access, pages }) = loading.batch.lock().take() else {
+            return false;
+        };
         let _ending = loading.completion_guard();
-        let resume =
-            |(id, buffers_records)| LoadingEntryGuard { pool: self, id, buffers_records, is_prefetch: true };
+        let resume = |(id, buffers_records)| FetchRegistrationGuard {
+            pool: self,
+            id,
+            buffers_records,
+            is_prefetch: true,
+        };
         let fetching: Vec<_> = ids.into_iter().map(resume).collect();
-        let pages = WaitEvent::PageFetch.blocking(pages);
-        self.end_read(point, pages.iter().flatten().count());
+        let pages = WaitEvent::PageFetch.report_while_blocking(pages);
+        self.end_read(read_point, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {
-            let _ = page.and_then(|page| self.install_fetched(fetching, page, access));
+            let _ = page.and_then(|page| self.install_fetched_page(fetching, page, access));
         }
         true
     }
@@ -119,7 +128,7 @@ impl BufferPool {
             while let Ok(loading) = started.recv()
                 && let Some(inner) = pool.upgrade()
             {
-                BufferPool { inner }.finish(&loading);
+                BufferPool { inner }.finish_batch(&loading);
             }
         };
         thread::Builder::new().name("redoubt-ahead".into()).spawn(run).is_ok().then_some(sender)

@@ -22,32 +22,32 @@ impl BufferPool {
     /// Records whether the file cache is too large for the kernel to keep in memory.
     pub fn set_file_cache_exceeds_memory(&self, exceeds_memory: bool) {
         if let Some(cache) = self.inner.file_cache.get() {
-            cache.set_exceeds_memory(exceeds_memory);
+            cache.set_exceeds_ram(exceeds_memory);
         }
     }
 
     /// Whether a page is neither in memory nor being loaded into memory. Never blocks.
     pub(crate) fn must_fetch(&self, id: PageId) -> bool {
         !self.is_cached_or_loading(id)
-            && self.inner.file_cache.get().is_none_or(|cache| !cache.has_in_memory(id))
+            && self.inner.file_cache.get().is_none_or(|cache| !cache.is_in_os_cache(id))
     }
 
     pub(super) fn prefetch_from_file(&self, ids: &[PageId]) {
-        if let Some(cache) = self.inner.file_cache.get().filter(|cache| cache.exceeds_memory()) {
+        if let Some(cache) = self.inner.file_cache.get().filter(|cache| cache.exceeds_ram()) {
             cache.prefetch(ids.iter().copied().filter(|id| !self.is_cached_or_loading(*id)));
         }
     }
 
     fn is_cached_or_loading(&self, id: PageId) -> bool {
         let table = self.shard(id).table.read();
-        table.slot_by_page.contains_key(&id) || table.loading.contains_key(&id)
+        table.slot_by_page.contains_key(&id) || table.fetches_in_flight.contains_key(&id)
     }
 
     /// Keeps the saved file cache entries that are current, removes the others, and returns the number kept.
     /// `is_current` must account for all records appended before the file cache was set. A page with a later record is
     /// either in memory, or replaced its entry when it was evicted.
     pub fn verify_file_cache(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
-        self.inner.file_cache.get().map_or(0, |cache| cache.verify(is_current))
+        self.inner.file_cache.get().map_or(0, |cache| cache.verify_saved_entries(is_current))
     }
 
     /// Returns a durable LSN, and the pages in the file cache that include all their records up to that LSN.

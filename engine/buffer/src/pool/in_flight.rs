@@ -11,14 +11,19 @@ pub(super) struct InFlightFetch {
     /// The batch of pages, if this is a prefetch. The thread that completes the prefetch takes it.
     pub(super) batch: Mutex<Option<fetch_ahead::Batch>>,
     /// The wait event that waiting sessions report.
-    pub(super) event: WaitEvent,
-    done: Mutex<bool>,
+    pub(super) wait_event: WaitEvent,
+    is_done: Mutex<bool>,
     finished: Condvar,
 }
 
 impl InFlightFetch {
-    pub(super) fn new(event: WaitEvent) -> Arc<Self> {
-        Arc::new(Self { batch: Mutex::default(), event, done: Mutex::default(), finished: Condvar::new() })
+    pub(super) fn new(wait_event: WaitEvent) -> Arc<Self> {
+        Arc::new(Self {
+            batch: Mutex::default(),
+            wait_event,
+            is_done: Mutex::default(),
+            finished: Condvar::new(),
+        })
     }
 
     pub(super) fn completion_guard(&self) -> FetchCompletionGuard<'_> {
@@ -26,7 +31,7 @@ impl InFlightFetch {
     }
 
     pub(super) fn wait(&self) {
-        let mut done = self.done.lock();
+        let mut done = self.is_done.lock();
         while !*done {
             self.finished.wait(&mut done);
         }
@@ -38,13 +43,13 @@ pub(super) struct FetchCompletionGuard<'a>(&'a InFlightFetch);
 
 impl Drop for FetchCompletionGuard<'_> {
     fn drop(&mut self) {
-        *self.0.done.lock() = true;
+        *self.0.is_done.lock() = true;
         self.0.finished.notify_all();
     }
 }
 
 /// A guard that removes a page from the fetches in flight, whether its fetch succeeds or fails.
-pub(super) struct LoadingEntryGuard<'a> {
+pub(super) struct FetchRegistrationGuard<'a> {
     pub(super) pool: &'a BufferPool,
     pub(super) id: PageId,
     /// Whether replay is buffering the page's records during the fetch.
@@ -52,11 +57,11 @@ pub(super) struct LoadingEntryGuard<'a> {
     pub(super) is_prefetch: bool,
 }
 
-impl Drop for LoadingEntryGuard<'_> {
+impl Drop for FetchRegistrationGuard<'_> {
     fn drop(&mut self) {
         if self.buffers_records {
             self.pool.inner.replay.core.lock().abandon_fetch(self.id);
         }
-        self.pool.shard(self.id).table.write().loading.remove(&self.id);
+        self.pool.shard(self.id).table.write().fetches_in_flight.remove(&self.id);
     }
 }

@@ -13,9 +13,9 @@ pub struct BufferState {
     /// The page's ID.
     pub id: PageId,
     /// The page's usage count: the number of clock sweeps that it will survive unused.
-    pub usage: u8,
+    pub usage_count: u8,
     /// The number of pins on the page.
-    pub pins: usize,
+    pub pin_count: usize,
     /// Whether the page is being changed, or its last change is not yet durable.
     pub is_dirty: bool,
 }
@@ -26,11 +26,11 @@ impl BufferPool {
         let (vdl, mut all) = (self.vdl(), Vec::new());
         for shard in &self.inner.shards {
             let table = shard.table.read();
-            table.slots.iter().for_each(Slot::count_use_of_copy);
+            table.slots.iter().for_each(Slot::count_unlatched_reads);
             all.extend(table.slots.iter().map(|slot| BufferState {
                 id: slot.id,
-                usage: slot.usage.load(Ordering::Relaxed),
-                pins: Arc::strong_count(&slot.frame) - 1,
+                usage_count: slot.usage_count.load(Ordering::Relaxed),
+                pin_count: Arc::strong_count(&slot.frame) - 1,
                 is_dirty: slot.frame.try_read().is_none_or(|page| page.lsn() > vdl),
             }));
         }
@@ -46,7 +46,7 @@ impl BufferPool {
             return false;
         };
         let leaving = Vec::from_iter(self.finish_eviction(table.remove(place)));
-        self.write_to_file(table, leaving);
+        self.write_to_file_cache(table, leaving);
         true
     }
 }

@@ -13,23 +13,23 @@ use crate::latch::{PinnedPage, WriteLatch};
 
 #[derive(Default)]
 pub(super) struct Replay {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     /// The replay state machine. It is locked while records are applied and while a page is added to the pool (README,
     /// rule 7).
     pub(super) core: Mutex<ReaderCore>,
     /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
-    applied: AtomicU64,
-    map_changes: AtomicU64,
+    applied_lsn: AtomicU64,
+    visibility_map_changes: AtomicU64,
 }
 
 impl Replay {
     /// Locks the reader's replay state. Returns `None` on the writer.
     pub(super) fn lock(&self) -> Option<MutexGuard<'_, ReaderCore>> {
-        self.is_on.load(Ordering::Acquire).then(|| self.core.lock())
+        self.is_enabled.load(Ordering::Acquire).then(|| self.core.lock())
     }
 
-    pub(super) fn applied(&self) -> Lsn {
-        Lsn::new(self.applied.load(Ordering::Acquire))
+    pub(super) fn applied_lsn(&self) -> Lsn {
+        Lsn::new(self.applied_lsn.load(Ordering::Acquire))
     }
 }
 
@@ -37,27 +37,27 @@ impl BufferPool {
     /// Puts a new pool into replay mode, starting at its volume's VDL.
     pub fn begin_replay(&self) {
         *self.inner.replay.core.lock() = ReaderCore::new(self.vdl());
-        self.inner.replay.is_on.store(true, Ordering::Release);
+        self.inner.replay.is_enabled.store(true, Ordering::Release);
     }
 
     /// Ends replay mode when the reader is promoted to writer.
     pub fn end_replay(&self) {
-        self.inner.replay.is_on.store(false, Ordering::Release);
+        self.inner.replay.is_enabled.store(false, Ordering::Release);
     }
 
     /// Whether this is a reader's pool.
     #[inline]
     pub fn is_replaying(&self) -> bool {
-        self.inner.replay.is_on.load(Ordering::Acquire)
+        self.inner.replay.is_enabled.load(Ordering::Acquire)
     }
 
     pub(crate) fn has_replayed(&self) -> bool {
-        self.inner.replay.applied() > Lsn::ZERO
+        self.inner.replay.applied_lsn() > Lsn::ZERO
     }
 
     /// Returns a counter that is increased before replay changes any visibility map.
-    pub fn replayed_map_changes(&self) -> u64 {
-        self.inner.replay.map_changes.load(Ordering::SeqCst)
+    pub fn visibility_map_change_count(&self) -> u64 {
+        self.inner.replay.visibility_map_changes.load(Ordering::SeqCst)
     }
 
     /// Applies the writer's records up to `vdl`. `observe` is called with them before any page is read as of `vdl`.
@@ -69,7 +69,7 @@ impl BufferPool {
         let accepted = core.accept(records, vdl).map_err(replay_error)?;
         observe(accepted.records());
         accepted.mtrs().try_for_each(|mtr| self.replay_mtr(mtr)).map_err(replay_error)?;
-        self.inner.replay.applied.store(vdl.get(), Ordering::Release);
+        self.inner.replay.applied_lsn.store(vdl.get(), Ordering::Release);
         Ok(())
     }
 
@@ -88,7 +88,7 @@ impl BufferPool {
         // The kind of an uncached page is unknown, so it may be a visibility map page.
         if latches.len() < mtr.len() || latches.iter().any(|page| page.guard.kind() == kinds::VISIBILITY_MAP)
         {
-            self.inner.replay.map_changes.fetch_add(1, Ordering::SeqCst);
+            self.inner.replay.visibility_map_changes.fetch_add(1, Ordering::SeqCst);
         }
         for record in mtr {
             self.last_changes().record(record.header().page_id, record.header().lsn);

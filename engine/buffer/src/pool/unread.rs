@@ -1,6 +1,6 @@
 //! Pages whose contents are about to be discarded, and so need not be fetched.
 
-use redoubt_interrupts::memory::uncharged;
+use redoubt_interrupts::memory::without_charging;
 use redoubt_page::PageId;
 
 use super::{Access, BufferPool};
@@ -17,25 +17,25 @@ impl BufferPool {
             if let Some(&place) = table.slot_by_page.get(&id) {
                 return table.slots[place].pin();
             }
-            let Some(loading) = table.loading.get(&id).cloned() else {
-                return self.install_absent(table, id, access);
+            let Some(loading) = table.fetches_in_flight.get(&id).cloned() else {
+                return self.install_empty_page(table, id, access);
             };
             drop(table);
-            self.await_loading(&loading);
+            self.wait_for_fetch(&loading);
         }
     }
 
     /// Evicts those of the given pages whose contents were discarded, if they are evictable.
-    pub(crate) fn evict_blank(&self, ids: &[PageId]) {
+    pub(crate) fn evict_discarded(&self, ids: &[PageId]) {
         let vdl = self.vdl();
         for id in ids {
             let mut table = self.shard(*id).table.write();
             let Some(&place) = table.slot_by_page.get(id) else { continue };
             let slot = &table.slots[place];
             if slot.is_evictable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
-                uncharged(|| {
+                without_charging(|| {
                     let leaving = self.finish_eviction(table.remove(place));
-                    self.write_to_file(table, leaving.into_iter().collect());
+                    self.write_to_file_cache(table, leaving.into_iter().collect());
                 });
             }
         }

@@ -5,7 +5,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page, apply_op};
 
 use crate::fields::u64_at;
-use crate::space::control::{BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, TOUCHED_PAGES_OFFSET, patch_u64};
+use crate::space::control::{
+    BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, WRITTEN_PAGE_LIMIT_OFFSET, patch_u64,
+};
 
 /// If this control page shows that the volume is being rewound in place (a backtrack), returns the last LSN at which
 /// the volume was consistent.
@@ -13,7 +15,7 @@ use crate::space::control::{BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, TOUCHED_P
 /// # Errors
 /// Fails if the page is not a control page.
 pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
-    if control.special().len() < TOUCHED_PAGES_OFFSET + 8 {
+    if control.special().len() < WRITTEN_PAGE_LIMIT_OFFSET + 8 {
         return Err(super::corrupt_page_error(control.page_id(), "it is not a control page"));
     }
     Ok(Some(Lsn::new(u64_at(control.special(), BACKTRACK_START_OFFSET))).filter(|lsn| *lsn > Lsn::ZERO))
@@ -30,7 +32,7 @@ pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
 pub fn record_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
     for (at, value) in [
         (BACKTRACK_START_OFFSET, origin.map_or(0, Lsn::get)),
-        (TOUCHED_PAGES_OFFSET, touched_pages),
+        (WRITTEN_PAGE_LIMIT_OFFSET, touched_pages),
         (NEW_BRANCH_OFFSET, 1),
     ] {
         apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for them");

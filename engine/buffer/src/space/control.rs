@@ -27,15 +27,15 @@ const TIME_MARK_OFFSET: usize = 48;
 pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
-const REGISTERS: usize = 8;
+const REGISTER_COUNT: usize = 8;
 /// The offset of the count of commits for which reader instances must take locks. It uses the space of register 1.
-const EXCLUSIVE_COMMITS_OFFSET: usize = REGISTERS_OFFSET + 8;
+const COMMITS_WITH_LOCKS_OFFSET: usize = REGISTERS_OFFSET + 8;
 pub(super) const NEW_BRANCH_OFFSET: usize = REGISTERS_OFFSET + ControlRegister::NewBranch as usize * 8;
 /// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. It and the next field use the
 /// space of registers 6 and 7.
 pub(super) const BACKTRACK_START_OFFSET: usize = REGISTERS_OFFSET + 6 * 8;
-pub(super) const TOUCHED_PAGES_OFFSET: usize = REGISTERS_OFFSET + 7 * 8;
-const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTERS * 8;
+pub(super) const WRITTEN_PAGE_LIMIT_OFFSET: usize = REGISTERS_OFFSET + 7 * 8;
+const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTER_COUNT * 8;
 
 /// A kind of ID with a durable reserved limit. Such IDs are assigned in order and must never be assigned twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,11 +76,11 @@ pub(super) struct Control {
 #[derive(Default)]
 struct ControlValues {
     reserved_limits: [u64; 3],
-    registers: [u64; REGISTERS],
+    registers: [u64; REGISTER_COUNT],
 }
 
 /// Writes the first pages of an empty volume.
-pub(super) fn format(pool: &BufferPool, system_identifier: u64) -> PgResult<()> {
+pub(super) fn format_volume(pool: &BufferPool, system_identifier: u64) -> PgResult<()> {
     pool.volume().reserve_pages(PageId::new(super::EXTENT_PAGES - 1))?;
     let (control, first) = (pool.pin(CONTROL_PAGE)?, pool.pin(directory::FIRST_DIRECTORY_PAGE)?);
     let mut special = [0; SPECIAL_BYTES];
@@ -117,7 +117,7 @@ impl Control {
             return Err(corrupt_page_error(CONTROL_PAGE, "unknown volume format"));
         }
         super::backtrack::check_no_interrupted_backtrack(&guard)?;
-        pool.set_touched_pages(u64_at(special, TOUCHED_PAGES_OFFSET));
+        pool.set_written_page_limit(u64_at(special, WRITTEN_PAGE_LIMIT_OFFSET));
         let system_identifier = u64_at(special, SYSTEM_IDENTIFIER_OFFSET);
         drop(guard);
         let control =
@@ -134,15 +134,15 @@ impl Control {
         numbers.registers = std::array::from_fn(|which| u64_at(page.special(), REGISTERS_OFFSET + which * 8));
     }
 
-    pub(super) fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
+    pub(super) fn count_commit_with_locks(&self, mtr: &mut Mtr<'_>) {
         let page = mtr.latch(&self.page);
-        let count = u64_at(mtr.page(page).special(), EXCLUSIVE_COMMITS_OFFSET) + 1;
-        mtr.change(page, &patch_u64(EXCLUSIVE_COMMITS_OFFSET, &count.to_le_bytes()));
+        let count = u64_at(mtr.page(page).special(), COMMITS_WITH_LOCKS_OFFSET) + 1;
+        mtr.change(page, &patch_u64(COMMITS_WITH_LOCKS_OFFSET, &count.to_le_bytes()));
     }
 
-    pub(super) fn has_exclusive_commit(&self, records: &[u8]) -> PgResult<bool> {
+    pub(super) fn has_commit_with_locks(&self, records: &[u8]) -> PgResult<bool> {
         let mut page = redoubt_page::Page::clone(&self.page.read());
-        let before = u64_at(page.special(), EXCLUSIVE_COMMITS_OFFSET);
+        let before = u64_at(page.special(), COMMITS_WITH_LOCKS_OFFSET);
         for record in redoubt_page::records(records) {
             let record = record.map_err(|error| corrupt_page_error(CONTROL_PAGE, &error.to_string()))?;
             if record.page_id() == CONTROL_PAGE {
@@ -150,7 +150,7 @@ impl Control {
                     .map_err(|error| corrupt_page_error(CONTROL_PAGE, &error.to_string()))?;
             }
         }
-        Ok(u64_at(page.special(), EXCLUSIVE_COMMITS_OFFSET) != before)
+        Ok(u64_at(page.special(), COMMITS_WITH_LOCKS_OFFSET) != before)
     }
 
     pub(super) fn page(&self) -> &PinnedPage {
@@ -173,25 +173,25 @@ impl Control {
     ) -> PgResult<u64> {
         let mut numbers = self.values.lock();
         if numbers.reserved_limits[which as usize] < to {
-            self.put(pool, RESERVED_LIMITS_OFFSET + which as usize * 8, to)?;
+            self.write_u64(pool, RESERVED_LIMITS_OFFSET + which as usize * 8, to)?;
             numbers.reserved_limits[which as usize] = to;
         }
         Ok(numbers.reserved_limits[which as usize])
     }
 
-    pub(super) fn register(&self, which: ControlRegister) -> u64 {
+    pub(super) fn register_value(&self, which: ControlRegister) -> u64 {
         self.values.lock().registers[which as usize]
     }
 
     pub(super) fn set_register(&self, pool: &BufferPool, which: ControlRegister, value: u64) -> PgResult<()> {
         let mut numbers = self.values.lock();
-        self.put(pool, REGISTERS_OFFSET + which as usize * 8, value)?;
+        self.write_u64(pool, REGISTERS_OFFSET + which as usize * 8, value)?;
         numbers.registers[which as usize] = value;
         Ok(())
     }
 
-    pub(super) fn mark_time(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
-        self.put(pool, TIME_MARK_OFFSET, time_us.cast_unsigned())?;
+    pub(super) fn log_time_mark(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
+        self.write_u64(pool, TIME_MARK_OFFSET, time_us.cast_unsigned())?;
         // Publish the mark only after appending it, so that a thread that relies on it appends its own records later.
         self.time_mark_us.store(time_us, Ordering::Release);
         Ok(())
@@ -201,7 +201,7 @@ impl Control {
         self.time_mark_us.load(Ordering::Acquire)
     }
 
-    fn put(&self, pool: &BufferPool, at: usize, value: u64) -> PgResult<()> {
+    fn write_u64(&self, pool: &BufferPool, at: usize, value: u64) -> PgResult<()> {
         let mut mtr = pool.begin_mtr(1, 32)?;
         let page = mtr.latch(&self.page);
         mtr.change(page, &patch_u64(at, &value.to_le_bytes()));
@@ -213,7 +213,7 @@ impl Control {
 /// Returns how many pages a volume has ever used, according to its control page.
 pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
     (u64_at(control.special(), FIRST_UNUSED_EXTENT_OFFSET) * super::EXTENT_PAGES)
-        .max(u64_at(control.special(), TOUCHED_PAGES_OFFSET))
+        .max(u64_at(control.special(), WRITTEN_PAGE_LIMIT_OFFSET))
 }
 
 /// Returns the time in a record written by [`super::Space::log_time_mark`], or `None` for other records. A full image

@@ -17,7 +17,7 @@ use crate::kinds;
 use crate::pool::{Access, BufferPool};
 use crate::space::control::patch_u64;
 use crate::space::extents::{ALLOCATION_BYTES, ALLOCATION_RECORDS, ExtentAllocation};
-use crate::space::relation::{FRESH, ROOT_SPECIAL_BYTES, Relation};
+use crate::space::relation::{NEVER_WRITTEN_FLAG, ROOT_SPECIAL_BYTES, Relation};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space, TransactionOutcome, corrupt_page_error};
 
 /// The first page of the directory's chain. It is in the same extent as the control page.
@@ -37,23 +37,23 @@ const LAST_KEY: RelKey = RelKey { node: RelNode(u32::MAX), fork: Fork::ALL[Fork:
 pub(super) struct Entry {
     pub(super) root: PageId,
     /// The transaction whose abort would undo the creation, or 0 if the creation is final.
-    creator: u64,
+    creating_xid: u64,
     /// The last transaction that dropped the fork, or 0 if there is none or it aborted.
-    dropper: u64,
+    dropping_xid: u64,
     pub(super) page: PageId,
     pub(super) slot: u16,
     pub(super) relation: Option<Arc<Relation>>,
 }
 
 impl Entry {
-    pub(super) fn creator(&self) -> u64 {
-        self.creator
+    pub(super) fn creating_xid(&self) -> u64 {
+        self.creating_xid
     }
 
     /// Returns the transactions that created or dropped this fork and whose outcome is not applied yet, each paired
     /// with `key`.
-    fn unsettled(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
-        [self.creator, self.dropper].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
+    fn pending_transactions(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
+        [self.creating_xid, self.dropping_xid].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
     }
 }
 
@@ -62,18 +62,18 @@ impl Entry {
 pub(super) struct Directory {
     entries: FxHashMap<RelKey, Entry>,
     /// The relation fork that each root page belongs to.
-    roots: FxHashMap<PageId, RelKey>,
+    keys_by_root: FxHashMap<PageId, RelKey>,
     /// The directory's pages, in chain order.
     pages: Vec<DirectoryPage>,
     /// The index of each directory page in `pages`.
-    positions: FxHashMap<PageId, usize>,
+    page_positions: FxHashMap<PageId, usize>,
     /// The indexes of the directory pages that may have free space for an entry.
-    with_free_space: BTreeSet<usize>,
+    pages_with_free_space: BTreeSet<usize>,
     /// The transactions that created or dropped a fork and whose outcome is not applied yet, each paired with the
     /// fork's key.
-    unsettled: BTreeSet<(u64, RelKey)>,
+    pending_transactions: BTreeSet<(u64, RelKey)>,
     /// The relations whose main forks were removed since the last call of [`Directory::take_removed_relations`].
-    removed: Vec<RelNode>,
+    removed_relations: Vec<RelNode>,
 }
 
 struct DirectoryPage {
@@ -146,7 +146,7 @@ impl Directory {
     pub(super) fn update(&mut self, pages: Vec<PageContent>) -> PgResult<Vec<RelKey>> {
         // All removals come first: a key or a root may have been used again on another page.
         for page in &pages {
-            let Some(&at) = self.positions.get(&page.id) else { continue };
+            let Some(&at) = self.page_positions.get(&page.id) else { continue };
             for key in std::mem::take(&mut self.pages[at].keys) {
                 if !page.contains_entry(key, &self.entries[&key]) {
                     self.remove(key);
@@ -155,15 +155,15 @@ impl Directory {
         }
         let mut added = Vec::new();
         for page in pages {
-            let at = self.positions.get(&page.id).copied().unwrap_or_else(|| self.push_page(page.id));
+            let at = self.page_positions.get(&page.id).copied().unwrap_or_else(|| self.push_page(page.id));
             if !page.has_free_space {
-                self.with_free_space.remove(&at);
+                self.pages_with_free_space.remove(&at);
             }
             self.pages[at].keys = page.entries.iter().map(|(key, _)| *key).collect();
             for (key, entry) in page.entries {
                 match self.entries.get(&key) {
                     Some(known) if (known.page, known.slot) == (entry.page, entry.slot) => {
-                        self.set_transactions(key, entry.creator, entry.dropper);
+                        self.set_transactions(key, entry.creating_xid, entry.dropping_xid);
                     }
                     Some(_) => return Err(corrupt_page_error(page.id, "a relation has two entries")),
                     None => {
@@ -179,8 +179,8 @@ impl Directory {
     fn push_page(&mut self, id: PageId) -> usize {
         let at = self.pages.len();
         self.pages.push(DirectoryPage { id, keys: Vec::new() });
-        self.positions.insert(id, at);
-        self.with_free_space.insert(at);
+        self.page_positions.insert(id, at);
+        self.pages_with_free_space.insert(at);
         at
     }
 
@@ -189,7 +189,7 @@ impl Directory {
     }
 
     pub(super) fn open_relations_by_root(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
-        pages.iter().filter_map(|page| self.find(*self.roots.get(page)?)?.relation.clone()).collect()
+        pages.iter().filter_map(|page| self.find(*self.keys_by_root.get(page)?)?.relation.clone()).collect()
     }
 
     pub(super) fn find(&self, key: RelKey) -> Option<&Entry> {
@@ -205,23 +205,24 @@ impl Directory {
     }
 
     /// Returns the first transaction above `xid` whose creations or drops are not final yet.
-    pub(super) fn next_unsettled(&self, xid: u64) -> Option<u64> {
+    pub(super) fn next_pending_xid(&self, xid: u64) -> Option<u64> {
         let above = (Bound::Excluded((xid, LAST_KEY)), Bound::Unbounded);
-        self.unsettled.range(above).next().map(|(xid, _)| *xid)
+        self.pending_transactions.range(above).next().map(|(xid, _)| *xid)
     }
 
     /// Returns the forks whose creation or drop by this transaction is not final yet.
-    pub(super) fn unsettled_forks(&self, xid: u64) -> Vec<RelKey> {
-        self.unsettled.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
+    pub(super) fn pending_forks(&self, xid: u64) -> Vec<RelKey> {
+        self.pending_transactions.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
 
     /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
     /// transaction is cleared from the fork's entry.
-    pub(super) fn settle(&mut self, key: RelKey, xid: u64, outcome: TransactionOutcome) -> bool {
-        let Some(&Entry { creator, dropper, .. }) = self.find(key) else { return false };
-        let is_unowned = xid == if outcome == TransactionOutcome::Aborted { creator } else { dropper };
+    pub(super) fn apply_outcome(&mut self, key: RelKey, xid: u64, outcome: TransactionOutcome) -> bool {
+        let Some(&Entry { creating_xid, dropping_xid, .. }) = self.find(key) else { return false };
+        let is_unowned =
+            xid == if outcome == TransactionOutcome::Aborted { creating_xid } else { dropping_xid };
         if !is_unowned {
-            let [creator, dropper] = [creator, dropper].map(|own| if own == xid { 0 } else { own });
+            let [creator, dropper] = [creating_xid, dropping_xid].map(|own| if own == xid { 0 } else { own });
             self.set_transactions(key, creator, dropper);
         }
         is_unowned
@@ -229,47 +230,47 @@ impl Directory {
 
     fn set_transactions(&mut self, key: RelKey, creator: u64, dropper: u64) {
         let entry = self.entries.get_mut(&key).expect("the caller has found the entry");
-        if (entry.creator, entry.dropper) != (creator, dropper) {
-            for item in entry.unsettled(key) {
-                self.unsettled.remove(&item);
+        if (entry.creating_xid, entry.dropping_xid) != (creator, dropper) {
+            for item in entry.pending_transactions(key) {
+                self.pending_transactions.remove(&item);
             }
-            (entry.creator, entry.dropper) = (creator, dropper);
-            self.unsettled.extend(entry.unsettled(key));
+            (entry.creating_xid, entry.dropping_xid) = (creator, dropper);
+            self.pending_transactions.extend(entry.pending_transactions(key));
         }
     }
 
     fn insert(&mut self, key: RelKey, entry: Entry) {
-        self.unsettled.extend(entry.unsettled(key));
-        self.roots.insert(entry.root, key);
+        self.pending_transactions.extend(entry.pending_transactions(key));
+        self.keys_by_root.insert(entry.root, key);
         self.entries.insert(key, entry);
     }
 
     pub(super) fn remove(&mut self, key: RelKey) {
         let entry = self.entries.remove(&key).expect("a relation is removed once");
-        for item in entry.unsettled(key) {
-            self.unsettled.remove(&item);
+        for item in entry.pending_transactions(key) {
+            self.pending_transactions.remove(&item);
         }
-        self.roots.remove(&entry.root);
-        self.with_free_space.insert(self.positions[&entry.page]);
-        self.removed.extend((key.fork == Fork::Main).then_some(key.node));
+        self.keys_by_root.remove(&entry.root);
+        self.pages_with_free_space.insert(self.page_positions[&entry.page]);
+        self.removed_relations.extend((key.fork == Fork::Main).then_some(key.node));
     }
 
-    pub(super) fn take_removed(&mut self) -> Vec<RelNode> {
-        std::mem::take(&mut self.removed)
+    pub(super) fn take_removed_relations(&mut self) -> Vec<RelNode> {
+        std::mem::take(&mut self.removed_relations)
     }
 }
 
 /// On a reader, reads the directory pages among `changed`, and any pages appended to the chain.
-pub(super) fn read_changed(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
+pub(super) fn read_changed_pages(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
     let (own, last) = {
         let directory = space.directory.read();
-        let own = changed.iter().copied().filter(|id| directory.positions.contains_key(id));
+        let own = changed.iter().copied().filter(|id| directory.page_positions.contains_key(id));
         (Vec::from_iter(own), directory.last_page())
     };
     let mut pages =
         own.into_iter().map(|id| PageContent::read(&space.pool, id)).collect::<PgResult<Vec<_>>>()?;
     let next = pages.iter().find(|page| page.id == last).and_then(|page| page.next);
-    let is_known = |id| space.directory.read().positions.contains_key(&id);
+    let is_known = |id| space.directory.read().page_positions.contains_key(&id);
     pages.extend(PageContent::read_chain(&space.pool, next, is_known)?);
     Ok(pages)
 }
@@ -282,8 +283,8 @@ fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, Entry)> {
     let fork = *Fork::ALL.get(usize::from(item[FORK_OFFSET])).ok_or_else(broken)?;
     let key = RelKey { node: RelNode(u32_at(item, NODE_OFFSET)), fork };
     let root = PageId::try_new(u64_at(item, ROOT_OFFSET)).ok_or_else(broken)?;
-    let (creator, dropper) = (u64_at(item, CREATOR_OFFSET), u64_at(item, DROPPER_OFFSET));
-    Ok((key, Entry { root, creator, dropper, page: page.page_id(), slot, relation: None }))
+    let (creating_xid, dropping_xid) = (u64_at(item, CREATOR_OFFSET), u64_at(item, DROPPER_OFFSET));
+    Ok((key, Entry { root, creating_xid, dropping_xid, page: page.page_id(), slot, relation: None }))
 }
 
 fn encode(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
@@ -295,7 +296,7 @@ fn encode(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
     item
 }
 
-pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgResult<Arc<Relation>> {
+pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> PgResult<Arc<Relation>> {
     let pool = &space.pool;
     // The allocator's lock comes before the directory's, and covers the directory's pages too.
     let mut allocator = space.allocator.lock();
@@ -310,7 +311,7 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
     };
     let taking = ExtentAllocation::plan(pool, &allocator, 1)?;
     let extent = taking.entries[0];
-    let root = Space::first_page(extent & !FRESH);
+    let root = Space::first_page(extent & !NEVER_WRITTEN_FLAG);
     let entry_pin = pool.pin(directory_page)?;
     let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 256)?;
     let root_pin = pool.pin_without_fetch(&mtr, root, Access::Normal);
@@ -321,14 +322,23 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
     special[..4].copy_from_slice(&key.node.0.to_le_bytes());
     special[4] = key.fork as u8;
     mtr.change(root_page, &Op::Initialise { kind: kinds::RELATION_ROOT, special: &special });
-    mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &extent.to_le_bytes(), shift: false });
-    mtr.change(entry_page, &Op::InsertItem { slot, bytes: &encode(key, root, creator), shift: false });
+    mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &extent.to_le_bytes(), shifts_slots: false });
+    mtr.change(
+        entry_page,
+        &Op::InsertItem { slot, bytes: &encode(key, root, creating_xid), shifts_slots: false },
+    );
     mtr.commit();
     taking.finish(&mut allocator);
     let relation = Arc::new(Relation::new(key, root));
     relation.set_extent(0, extent);
-    let entry =
-        Entry { root, creator, dropper: 0, page: directory_page, slot, relation: Some(relation.clone()) };
+    let entry = Entry {
+        root,
+        creating_xid,
+        dropping_xid: 0,
+        page: directory_page,
+        slot,
+        relation: Some(relation.clone()),
+    };
     space.directory.write().insert(key, entry);
     Ok(relation)
 }
@@ -339,7 +349,7 @@ fn page_with_free_space(space: &Space) -> PgResult<Option<PageId>> {
     loop {
         let (at, id) = {
             let directory = space.directory.read();
-            match directory.with_free_space.first() {
+            match directory.pages_with_free_space.first() {
                 Some(&at) => (at, directory.pages[at].id),
                 None => return Ok(None),
             }
@@ -347,7 +357,7 @@ fn page_with_free_space(space: &Space) -> PgResult<Option<PageId>> {
         if space.pool.pin(id)?.read().fits(ENTRY_BYTES) {
             return Ok(Some(id));
         }
-        space.directory.write().with_free_space.remove(&at);
+        space.directory.write().pages_with_free_space.remove(&at);
     }
 }
 
@@ -361,7 +371,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
         _ => None,
     };
     let id = match &taking {
-        Some(taking) => Space::first_page(taking.entries[0] & !FRESH),
+        Some(taking) => Space::first_page(taking.entries[0] & !NEVER_WRITTEN_FLAG),
         None => PageId::new(beside),
     };
     let (last_pin, pin) = (pool.pin(last)?, pool.pin(id)?);
@@ -396,7 +406,7 @@ pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult
     );
     mtr.commit();
     let mut directory = space.directory.write();
-    let creator = directory.find(key).expect("entries go under the allocator's lock").creator;
+    let creator = directory.find(key).expect("entries go under the allocator's lock").creating_xid;
     directory.set_transactions(key, creator, dropper);
     Ok(())
 }

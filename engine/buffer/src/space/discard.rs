@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, Page, PageId, PatchTarget};
 
-use super::extents::{Allocator, DISCARDED};
+use super::extents::{Allocator, DISCARDED_FLAG};
 use super::relation::{FIRST_BLOCK_OFFSET, NBLOCKS_OFFSET, extent_entry};
 use super::{BlockNo, EXTENT_PAGES, Relation, Space, corrupt_page_error};
 use crate::fields::u64_at;
@@ -20,8 +20,8 @@ use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::Access;
 
 /// The number of pages that one mini-transaction discards, not counting the page that records the progress.
-const MTR_PAGES: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
-const MTR_BYTES: usize = 256;
+const PAGES_PER_MTR: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
+const BYTES_PER_MTR: usize = 256;
 /// The number of mini-transactions that discard pages between two waits for durability. Their pages stay in the pool
 /// until they are durable.
 const MTRS_PER_WAIT: usize = 32;
@@ -35,13 +35,13 @@ impl Space {
     pub fn discard_free_extents(&self) -> PgResult<bool> {
         let (mut discarded, mut end) = (Vec::new(), Lsn::ZERO);
         for _ in 0..MTRS_PER_WAIT {
-            if self.find_undiscarded(&mut self.allocator.lock())?.is_some() {
-                end = end.max(self.discard_some(&mut discarded)?);
+            if self.find_extents_to_discard(&mut self.allocator.lock())?.is_some() {
+                end = end.max(self.discard_extent_batch(&mut discarded)?);
             }
         }
         self.pool.wait_durable(end)?;
-        self.pool.evict_blank(&discarded);
-        Ok(self.allocator.lock().next_to_search().is_some())
+        self.pool.evict_discarded(&discarded);
+        Ok(self.allocator.lock().next_page_to_search().is_some())
     }
 
     /// Truncates a relation to `nblocks` blocks. The removed blocks are discarded, but the relation keeps its extents.
@@ -53,7 +53,7 @@ impl Space {
         let _tail = relation.extension_lock.lock();
         let mut mtrs = 0_usize;
         while relation.nblocks() > nblocks {
-            let first = relation.nblocks().saturating_sub(MTR_PAGES).max(nblocks);
+            let first = relation.nblocks().saturating_sub(PAGES_PER_MTR).max(nblocks);
             let length = relation.encode_length(first);
             let end =
                 self.discard_blocks(relation, first..relation.nblocks(), NBLOCKS_OFFSET, &length)?.commit();
@@ -76,11 +76,14 @@ impl Space {
         while relation.first_block() < end {
             let _tail = relation.extension_lock.lock();
             let start = relation.first_block();
-            let first = end.clamp(start, start.saturating_add(MTR_PAGES));
+            let first = end.clamp(start, start.saturating_add(PAGES_PER_MTR));
             // The blocks may be read until the truncation commits, so pin them to keep them from being installed as
             // absent earlier.
             let _pins = (start..first)
-                .map(|block| self.pool.pin_for(relation.page_of_unchecked(&self.pool, block)?, Access::Once))
+                .map(|block| {
+                    self.pool
+                        .pin_with_hint(relation.block_page_id_unchecked(&self.pool, block)?, Access::Once)
+                })
                 .collect::<PgResult<Vec<_>>>()?;
             self.discard_blocks(relation, start..first, FIRST_BLOCK_OFFSET, &first.to_le_bytes())?
                 .commit_with_callback(|_| relation.first_block.store(first, Ordering::Release));
@@ -97,10 +100,10 @@ impl Space {
         bytes: &[u8],
     ) -> PgResult<Mtr<'_>> {
         let pages = blocks
-            .map(|block| relation.page_of_unchecked(&self.pool, block))
+            .map(|block| relation.block_page_id_unchecked(&self.pool, block))
             .collect::<PgResult<Vec<_>>>()?;
         let root = self.pool.pin(relation.root())?;
-        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, MTR_BYTES)?;
+        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, BYTES_PER_MTR)?;
         let root = self.latch_owner_and_discard(&mut mtr, &root, &pages);
         mtr.change(root, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes });
         Ok(mtr)
@@ -123,13 +126,15 @@ impl Space {
     }
 
     /// Discards as many free extents as fit in one mini-transaction.
-    fn discard_some(&self, discarded: &mut Vec<PageId>) -> PgResult<Lsn> {
+    fn discard_extent_batch(&self, discarded: &mut Vec<PageId>) -> PgResult<Lsn> {
         self.pool.throttle()?;
         // Begin the MTR before taking the allocator's lock, because sessions that wait for that lock cannot be
         // cancelled.
-        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, MTR_BYTES)?;
+        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, BYTES_PER_MTR)?;
         let mut allocator = self.allocator.lock();
-        let Some((list, extents)) = self.find_undiscarded(&mut allocator)? else { return Ok(Lsn::ZERO) };
+        let Some((list, extents)) = self.find_extents_to_discard(&mut allocator)? else {
+            return Ok(Lsn::ZERO);
+        };
         let start = discarded.len();
         discarded.extend(extents.iter().flat_map(|extent| extent.pages.clone()).map(PageId::new));
         let list = self.latch_owner_and_discard(&mut mtr, &list, &discarded[start..]);
@@ -138,7 +143,7 @@ impl Space {
             // area for a commit.
             mtr.change(
                 list,
-                &Op::PatchBytes { target, offset: 7, bytes: &(entry | DISCARDED).to_le_bytes()[7..] },
+                &Op::PatchBytes { target, offset: 7, bytes: &(entry | DISCARDED_FLAG).to_le_bytes()[7..] },
             );
         }
         Ok(mtr.commit())
@@ -146,17 +151,20 @@ impl Space {
 
     /// Searches one page of the free list for extents to discard. If there are none, the next call searches another
     /// page.
-    fn find_undiscarded(&self, allocator: &mut Allocator) -> PgResult<Option<(PinnedPage, Vec<FreeExtent>)>> {
-        let Some(number) = allocator.next_to_search() else { return Ok(None) };
+    fn find_extents_to_discard(
+        &self,
+        allocator: &mut Allocator,
+    ) -> PgResult<Option<(PinnedPage, Vec<FreeExtent>)>> {
+        let Some(number) = allocator.next_page_to_search() else { return Ok(None) };
         let id = PageId::try_new(number).ok_or_else(|| corrupt_page_error(PageId::new(0), "free list"))?;
         let list = self.pool.pin(id)?;
         let extents = undiscarded_extents(&list.read())?;
         if !extents.is_empty() {
             return Ok(Some((list, extents)));
         }
-        allocator.undiscarded.remove(&number);
+        allocator.list_pages_to_search.remove(&number);
         if allocator.first_unsearched_page == number {
-            allocator.first_unsearched_page = u64_at(list.read().special(), 0) & !DISCARDED;
+            allocator.first_unsearched_page = u64_at(list.read().special(), 0) & !DISCARDED_FLAG;
         }
         Ok(None)
     }
@@ -164,13 +172,16 @@ impl Space {
 
 impl Allocator {
     /// Records that extents were added to the free list, which now begins at `head`.
-    pub(super) fn record_freed(&mut self, head: u64) {
-        self.undiscarded.extend([self.free_head, head].into_iter().filter(|page| *page != 0));
-        self.free_head = head;
+    pub(super) fn record_freed_extents(&mut self, head: u64) {
+        self.list_pages_to_search.extend([self.free_list_head, head].into_iter().filter(|page| *page != 0));
+        self.free_list_head = head;
     }
 
-    fn next_to_search(&self) -> Option<u64> {
-        self.undiscarded.first().copied().or(Some(self.first_unsearched_page).filter(|page| *page != 0))
+    fn next_page_to_search(&self) -> Option<u64> {
+        self.list_pages_to_search
+            .first()
+            .copied()
+            .or(Some(self.first_unsearched_page).filter(|page| *page != 0))
     }
 }
 
@@ -190,11 +201,11 @@ fn undiscarded_extents(list: &Page) -> PgResult<Vec<FreeExtent>> {
     let own = FreeExtent { pages: own + 1..own + EXTENT_PAGES, target: PatchTarget::Special, entry };
     let listed = (0..list.slot_count()).map(|slot| {
         let entry = extent_entry(list, slot)?;
-        let first = (entry & !DISCARDED) * EXTENT_PAGES;
+        let first = (entry & !DISCARDED_FLAG) * EXTENT_PAGES;
         Ok(FreeExtent { pages: first..first + EXTENT_PAGES, target: PatchTarget::Slot(slot), entry })
     });
     let left = listed
         .chain([Ok(own)])
-        .filter(|extent| !matches!(extent, Ok(extent) if extent.entry & DISCARDED != 0));
-    left.take((u64::from(MTR_PAGES) / EXTENT_PAGES) as usize).collect()
+        .filter(|extent| !matches!(extent, Ok(extent) if extent.entry & DISCARDED_FLAG != 0));
+    left.take((u64::from(PAGES_PER_MTR) / EXTENT_PAGES) as usize).collect()
 }

@@ -13,27 +13,29 @@ use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::BufferPool;
 use crate::space::control::{self, Control, patch_u64};
-use crate::space::relation::{ExtentMapLocation, FANOUT, FRESH, RECYCLED_OFFSET, Relation, extent_entry};
+use crate::space::relation::{
+    ExtentMapLocation, FANOUT, NEVER_WRITTEN_FLAG, RECYCLED_COUNT_OFFSET, Relation, extent_entry,
+};
 use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 
 /// Extent numbers that one page of the free list holds.
-pub(super) const FREE_PAGE_EXTENTS: u16 = FANOUT as u16;
+pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = FANOUT as u16;
 
 /// A flag in a free list entry, set if the extent's pages have been discarded. The same flag in a list page's next
 /// pointer refers to the rest of the extent that contains the list page.
-pub(super) const DISCARDED: u64 = FRESH;
+pub(super) const DISCARDED_FLAG: u64 = NEVER_WRITTEN_FLAG;
 
 /// The control page's state of free extents, cached in memory under the allocator's lock.
 pub(super) struct Allocator {
     /// The first extent that was never used.
     pub(super) first_unused_extent: u64,
     /// The first page of the free list; 0 when there is none.
-    pub(super) free_head: u64,
+    pub(super) free_list_head: u64,
     /// The first free list page that has not been searched for extents to discard since startup, or 0 if the whole list
     /// has been searched.
     pub(super) first_unsearched_page: u64,
     /// The free list pages that have gained extents since startup and may have some to discard.
-    pub(super) undiscarded: BTreeSet<u64>,
+    pub(super) list_pages_to_search: BTreeSet<u64>,
 }
 
 impl Allocator {
@@ -41,9 +43,9 @@ impl Allocator {
         let page = control.page().read();
         Self {
             first_unused_extent: u64_at(page.special(), control::FIRST_UNUSED_EXTENT_OFFSET),
-            free_head: u64_at(page.special(), control::FREE_HEAD_OFFSET),
+            free_list_head: u64_at(page.special(), control::FREE_HEAD_OFFSET),
             first_unsearched_page: u64_at(page.special(), control::FREE_HEAD_OFFSET),
-            undiscarded: BTreeSet::new(),
+            list_pages_to_search: BTreeSet::new(),
         }
     }
 }
@@ -53,7 +55,7 @@ pub(super) struct ExtentAllocation {
     /// The allocated extents, as entries for the relation's extent map. They include the `NEVER_WRITTEN_FLAG` bit.
     pub(super) entries: Vec<u64>,
     first_unused_extent: u64,
-    free_head: u64,
+    free_list_head: u64,
     /// The free list page from whose end the extents are taken, and how many entries it keeps.
     truncated_list_page: Option<(PinnedPage, u16)>,
 }
@@ -69,14 +71,14 @@ impl ExtentAllocation {
         let mut taking = Self {
             entries: Vec::with_capacity(count),
             first_unused_extent: allocator.first_unused_extent,
-            free_head: allocator.free_head,
+            free_list_head: allocator.free_list_head,
             truncated_list_page: None,
         };
-        if taking.free_head != 0 && count > 0 {
+        if taking.free_list_head != 0 && count > 0 {
             taking.plan_from_free_list(pool, count)?;
         }
         while taking.entries.len() < count {
-            taking.entries.push(taking.first_unused_extent | FRESH);
+            taking.entries.push(taking.first_unused_extent | NEVER_WRITTEN_FLAG);
             taking.first_unused_extent += 1;
         }
         if taking.first_unused_extent > allocator.first_unused_extent {
@@ -89,7 +91,7 @@ impl ExtentAllocation {
     }
 
     fn plan_from_free_list(&mut self, pool: &BufferPool, count: usize) -> PgResult<()> {
-        let head = PageId::try_new(self.free_head)
+        let head = PageId::try_new(self.free_list_head)
             .ok_or_else(|| corrupt_page_error(PageId::new(0), "free list head"))?;
         let pin = pool.pin(head)?;
         let page = pin.read();
@@ -99,13 +101,13 @@ impl ExtentAllocation {
         if page.slot_count() == 0 {
             // The list's page itself is the first page of a free extent.
             self.entries.push(head.get() / EXTENT_PAGES);
-            self.free_head = u64_at(page.special(), 0) & !DISCARDED;
+            self.free_list_head = u64_at(page.special(), 0) & !DISCARDED_FLAG;
             return Ok(());
         }
         let mut left = page.slot_count();
         while self.entries.len() < count && left > 0 {
             left -= 1;
-            self.entries.push(extent_entry(&page, left)? & !DISCARDED);
+            self.entries.push(extent_entry(&page, left)? & !DISCARDED_FLAG);
         }
         drop(page);
         self.truncated_list_page = Some((pin, left));
@@ -118,7 +120,7 @@ impl ExtentAllocation {
         let page = mtr.latch(control.page());
         let special = mtr.page(page).special();
         let frontier_moved = u64_at(special, control::FIRST_UNUSED_EXTENT_OFFSET) != self.first_unused_extent;
-        let head_moved = u64_at(special, control::FREE_HEAD_OFFSET) != self.free_head;
+        let head_moved = u64_at(special, control::FREE_HEAD_OFFSET) != self.free_list_head;
         if frontier_moved {
             mtr.change(
                 page,
@@ -126,7 +128,7 @@ impl ExtentAllocation {
             );
         }
         if head_moved {
-            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &self.free_head.to_le_bytes()));
+            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &self.free_list_head.to_le_bytes()));
         }
         if let Some((pin, left)) = &self.truncated_list_page {
             let list = mtr.latch(pin);
@@ -136,14 +138,14 @@ impl ExtentAllocation {
 
     /// Updates the in-memory allocator state after the allocation has committed.
     pub(super) fn finish(&self, allocator: &mut Allocator) {
-        if allocator.free_head != self.free_head {
-            allocator.undiscarded.remove(&allocator.free_head);
-            if allocator.first_unsearched_page == allocator.free_head {
-                allocator.first_unsearched_page = self.free_head;
+        if allocator.free_list_head != self.free_list_head {
+            allocator.list_pages_to_search.remove(&allocator.free_list_head);
+            if allocator.first_unsearched_page == allocator.free_list_head {
+                allocator.first_unsearched_page = self.free_list_head;
             }
         }
         allocator.first_unused_extent = self.first_unused_extent;
-        allocator.free_head = self.free_head;
+        allocator.free_list_head = self.free_list_head;
     }
 }
 
@@ -152,9 +154,9 @@ impl ExtentAllocation {
 pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) -> PgResult<bool> {
     let index = (u64::from(block) + 1) / EXTENT_PAGES;
     if let Some(entry) = relation.extent(&space.pool, index)? {
-        return Ok(entry & FRESH != 0);
+        return Ok(entry & NEVER_WRITTEN_FLAG != 0);
     }
-    let place = match ExtentMapLocation::for_index(index) {
+    let place = match ExtentMapLocation::from_extent_index(index) {
         Some(place) if block < BlockNo::MAX => place,
         _ => {
             let message = format!("cannot extend relation beyond {block} blocks");
@@ -163,7 +165,7 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
     };
     let entry = attach_extent(space, relation, place)?;
     relation.set_extent(index, entry);
-    Ok(entry & FRESH != 0)
+    Ok(entry & NEVER_WRITTEN_FLAG != 0)
 }
 
 /// Adds an extent to a relation in one MTR. It also allocates an extent for each extent map page that is missing on the
@@ -178,8 +180,12 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     taking.entries.extend(recycling.map(|(_, extent)| extent));
     let mut new_maps = Vec::with_capacity(missing);
     for entry in &taking.entries[..missing] {
-        let first = Space::first_page(entry & !FRESH);
-        new_maps.push(if entry & FRESH != 0 { pool.pin_untouched(first)? } else { pool.pin(first)? });
+        let first = Space::first_page(entry & !NEVER_WRITTEN_FLAG);
+        new_maps.push(if entry & NEVER_WRITTEN_FLAG != 0 {
+            pool.pin_never_written(first)?
+        } else {
+            pool.pin(first)?
+        });
     }
     let mut mtr =
         pool.begin_mtr(ALLOCATION_RECORDS + path.len() + missing, ALLOCATION_BYTES + 64 * (1 + missing))?;
@@ -194,14 +200,14 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
         let target = PatchTarget::Special;
         mtr.change(
             holders[0],
-            &Op::PatchBytes { target, offset: RECYCLED_OFFSET, bytes: &index.to_le_bytes() },
+            &Op::PatchBytes { target, offset: RECYCLED_COUNT_OFFSET, bytes: &index.to_le_bytes() },
         );
     }
     // Starting with the deepest existing page, each page on the path gets one entry. It points to the next map page's
     // extent or, in the last page, to the new extent.
     let slots = path_slots(location);
     for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.entries) {
-        let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shift: false };
+        let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shifts_slots: false };
         mtr.change(holders[position], &op);
     }
     mtr.commit();
@@ -216,19 +222,21 @@ fn next_recyclable_extent(
     relation: &Relation,
     root: &PinnedPage,
 ) -> PgResult<Option<(u32, u64)>> {
-    let index = u32_at(root.read().special(), usize::from(RECYCLED_OFFSET)) + 1;
+    let index = u32_at(root.read().special(), usize::from(RECYCLED_COUNT_OFFSET)) + 1;
     if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
         return Ok(None);
     }
-    Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !FRESH)))
+    Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !NEVER_WRITTEN_FLAG)))
 }
 
 /// Returns the slots on the path through the extent map, from the relation's root page to the entry at `location`.
 fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
     match location {
         ExtentMapLocation::Direct { slot } => vec![slot],
-        ExtentMapLocation::Single { root_slot, slot } => vec![root_slot, slot],
-        ExtentMapLocation::Double { root_slot, middle_slot, slot } => vec![root_slot, middle_slot, slot],
+        ExtentMapLocation::SingleIndirect { root_slot, slot } => vec![root_slot, slot],
+        ExtentMapLocation::DoubleIndirect { root_slot, middle_slot, slot } => {
+            vec![root_slot, middle_slot, slot]
+        }
     }
 }
 
@@ -245,7 +253,7 @@ fn existing_path(
         if slot >= page.slot_count() {
             break;
         }
-        let child = Space::first_page(extent_entry(&page, slot)? & !FRESH);
+        let child = Space::first_page(extent_entry(&page, slot)? & !NEVER_WRITTEN_FLAG);
         drop(page);
         path.push(pool.pin(child)?);
     }

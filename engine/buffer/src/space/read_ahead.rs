@@ -10,17 +10,17 @@ use crate::{Access, PinnedPage, ReadAhead};
 impl Space {
     /// Starts prefetching blocks that will be needed soon. No latch may be held.
     pub fn read_ahead(&self, relation: &Relation, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
-        self.pool.start_fetch(&Vec::from_iter(self.pages_of(relation, blocks)), access);
+        self.pool.start_fetch(&Vec::from_iter(self.block_page_ids(relation, blocks)), access);
     }
 
     /// Whether a block is neither cached nor being fetched. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
-        relation.cached_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
+        relation.cached_block_page_id(block).is_none_or(|id| self.pool.must_fetch(id))
     }
 
     /// Returns the page IDs of the given blocks. It skips blocks that do not exist, or whose extent map page cannot be
     /// read.
-    pub fn pages_of(
+    pub fn block_page_ids(
         &self,
         relation: &Relation,
         blocks: impl IntoIterator<Item = BlockNo>,
@@ -29,7 +29,7 @@ impl Space {
         blocks
             .into_iter()
             .filter(move |block| existing.contains(block))
-            .map_while(|block| self.page_of(relation, block).ok())
+            .map_while(|block| self.block_page_id(relation, block).ok())
     }
 
     /// Pins a block. If it must be fetched from storage, a window of the `following` blocks is fetched with it.
@@ -44,22 +44,23 @@ impl Space {
         ahead: &mut ReadAhead,
         following: impl Iterator<Item = BlockNo>,
     ) -> PgResult<PinnedPage> {
-        let id = self.page_of(relation, block)?;
-        if let Ok(pin) = relation.reads.count_pin(|| self.pool.pin_cached(id, Access::Normal).ok_or(())) {
+        let id = self.block_page_id(relation, block)?;
+        if let Ok(pin) = relation.read_stats.count_pin(|| self.pool.pin_cached(id, Access::Normal).ok_or(()))
+        {
             return Ok(pin);
         }
         if self.must_fetch(relation, block)
-            && let window @ 1.. = ahead.grow(&self.pool)
+            && let window @ 1.. = ahead.grow_window(&self.pool)
         {
             let blocks = following.take(window).chain([block]);
-            self.pool.fetch_ahead(&Vec::from_iter(self.pages_of(relation, blocks)), Access::Normal);
+            self.pool.fetch_ahead(&Vec::from_iter(self.block_page_ids(relation, blocks)), Access::Normal);
         }
         self.pin(relation, block)
     }
 
     /// Opens those of the given tables and indexes that are not open yet, in one round trip. Then starts prefetching
     /// the first `first_blocks` blocks of each, up to a sixteenth of the pool.
-    pub fn open_ahead(&self, nodes: impl IntoIterator<Item = RelNode>, first_blocks: BlockNo) {
+    pub fn prefetch_relations(&self, nodes: impl IntoIterator<Item = RelNode>, first_blocks: BlockNo) {
         let max_pages = self.pool.capacity_pages() / 16;
         let keys = nodes
             .into_iter()
@@ -73,7 +74,7 @@ impl Space {
         let mut pages = Vec::new();
         for relation in keys.into_iter().map_while(|key| self.relation(key).ok()).flatten() {
             pages.extend(
-                self.pages_of(&relation, 0..first_blocks.min(relation.nblocks()))
+                self.block_page_ids(&relation, 0..first_blocks.min(relation.nblocks()))
                     .take(max_pages - pages.len()),
             );
         }

@@ -30,7 +30,7 @@ pub(super) const FANOUT: u64 = 672;
 
 /// A flag in an extent map entry. It is set if none of the extent's pages had ever been written when it was added to
 /// the relation.
-pub(super) const FRESH: u64 = 1 << 63;
+pub(super) const NEVER_WRITTEN_FLAG: u64 = 1 << 63;
 
 const NODE_OFFSET: usize = 0;
 const FORK_OFFSET: usize = 4;
@@ -39,18 +39,18 @@ const HIGH_WATER_OFFSET: usize = 12;
 pub(super) const FIRST_BLOCK_OFFSET: u16 = 16;
 /// The offset in the root page of the count of recycled extents. Those are extents that were truncated from the front
 /// of the relation and reattached at its end. The root's own extent is never recycled.
-pub(super) const RECYCLED_OFFSET: u16 = 20;
+pub(super) const RECYCLED_COUNT_OFFSET: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
 pub struct Relation {
     /// The fork's read statistics.
-    pub reads: crate::RelationReadStats,
+    pub read_stats: crate::RelationReadStats,
     key: RelKey,
     root: PageId,
     nblocks: AtomicU32,
     /// The high-water mark: blocks with this number or a higher one were never written in this relation.
-    high_water: AtomicU32,
+    high_water_mark: AtomicU32,
     pub(super) first_block: AtomicU32,
     extents: ExtentTable,
     /// Held while the relation is extended or truncated (README, rule 5).
@@ -63,29 +63,29 @@ pub(super) enum ExtentMapLocation {
     /// The extent's entry is in the relation's root page.
     Direct { slot: u16 },
     /// The extent's entry is in a map page that the root page points to.
-    Single { root_slot: u16, slot: u16 },
+    SingleIndirect { root_slot: u16, slot: u16 },
     /// The extent's entry is in a second-level map page, which is reached through another map page.
-    Double { root_slot: u16, middle_slot: u16, slot: u16 },
+    DoubleIndirect { root_slot: u16, middle_slot: u16, slot: u16 },
 }
 
 impl ExtentMapLocation {
     /// Returns the location of the entry for a relation's `index`th extent, or `None` if that exceeds the map's
     /// capacity.
-    pub(super) fn for_index(index: u64) -> Option<Self> {
+    pub(super) fn from_extent_index(index: u64) -> Option<Self> {
         // Each quotient is bounded by the constants above; the casts are exact.
         if index < DIRECT_SLOTS {
             return Some(ExtentMapLocation::Direct { slot: index as u16 });
         }
         let index = index - DIRECT_SLOTS;
         if index < SINGLE_INDIRECT_SLOTS * FANOUT {
-            return Some(ExtentMapLocation::Single {
+            return Some(ExtentMapLocation::SingleIndirect {
                 root_slot: (DIRECT_SLOTS + index / FANOUT) as u16,
                 slot: (index % FANOUT) as u16,
             });
         }
         let index = index - SINGLE_INDIRECT_SLOTS * FANOUT;
         let (map, slot) = (index / FANOUT, (index % FANOUT) as u16);
-        (map < DOUBLE_INDIRECT_SLOTS * FANOUT).then_some(ExtentMapLocation::Double {
+        (map < DOUBLE_INDIRECT_SLOTS * FANOUT).then_some(ExtentMapLocation::DoubleIndirect {
             root_slot: (DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS + map / FANOUT) as u16,
             middle_slot: (map % FANOUT) as u16,
             slot,
@@ -99,11 +99,11 @@ impl Relation {
             key,
             root,
             nblocks: AtomicU32::new(0),
-            high_water: AtomicU32::new(0),
+            high_water_mark: AtomicU32::new(0),
             first_block: AtomicU32::new(0),
             extents: ExtentTable::default(),
             extension_lock: Mutex::new(()),
-            reads: crate::RelationReadStats::default(),
+            read_stats: crate::RelationReadStats::default(),
         }
     }
 
@@ -125,7 +125,7 @@ impl Relation {
             self.extents.set(u64::from(slot), extent_entry(page, slot)?);
         }
         self.first_block.store(u32_at(special, usize::from(FIRST_BLOCK_OFFSET)), Ordering::Release);
-        self.high_water.store(u32_at(special, HIGH_WATER_OFFSET), Ordering::Release);
+        self.high_water_mark.store(u32_at(special, HIGH_WATER_OFFSET), Ordering::Release);
         self.nblocks.store(u32_at(special, usize::from(NBLOCKS_OFFSET)), Ordering::Release);
         Ok(())
     }
@@ -152,53 +152,57 @@ impl Relation {
         self.root
     }
 
-    pub(super) fn high_water(&self) -> BlockNo {
-        self.high_water.load(Ordering::Acquire)
+    pub(super) fn high_water_mark(&self) -> BlockNo {
+        self.high_water_mark.load(Ordering::Acquire)
     }
 
     /// Encodes a length of `nblocks` as the bytes to store at [`NBLOCKS_OFFSET`] in the special area.
     pub(super) fn encode_length(&self, nblocks: BlockNo) -> [u8; 8] {
         let mut bytes = [0; 8];
         bytes[..4].copy_from_slice(&nblocks.to_le_bytes());
-        bytes[4..].copy_from_slice(&self.high_water().max(nblocks).to_le_bytes());
+        bytes[4..].copy_from_slice(&self.high_water_mark().max(nblocks).to_le_bytes());
         bytes
     }
 
     /// Publishes a new length. The caller must hold `extension_lock`.
     pub(super) fn set_length(&self, nblocks: BlockNo) {
-        self.high_water.store(self.high_water().max(nblocks), Ordering::Release);
+        self.high_water_mark.store(self.high_water_mark().max(nblocks), Ordering::Release);
         self.nblocks.store(nblocks, Ordering::Release);
     }
 
     #[inline]
-    pub(super) fn page_of(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
+    pub(super) fn block_page_id(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
         if block >= self.nblocks() {
-            self.check_beyond_length(pool, block)?;
+            self.check_block_beyond_length(pool, block)?;
         }
-        self.page_of_unchecked(pool, block)
+        self.block_page_id_unchecked(pool, block)
     }
 
     /// Checks whether a block beyond the cached length of the relation may be read. That can be legitimate on a reader
     /// instance in two cases. Other pages can point to a new block before the length has been reloaded. And vacuum can
     /// truncate empty blocks that a running scan may still read, even after the reader has been promoted.
     #[cold]
-    fn check_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
+    fn check_block_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
         let _tail = self.extension_lock.lock();
         if pool.is_replaying() {
             self.reload(pool)?;
         }
-        let end = if pool.has_replayed() { self.high_water() } else { self.nblocks() };
+        let end = if pool.has_replayed() { self.high_water_mark() } else { self.nblocks() };
         if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
     }
 
     /// Returns the relation's blocks among the sorted `pages`, each with its index in `pages`. The cost is linear in
     /// the number of extents.
-    pub fn blocks_among(&self, pool: &BufferPool, pages: &[PageId]) -> PgResult<Vec<(usize, BlockNo)>> {
+    pub fn find_blocks_for_pages(
+        &self,
+        pool: &BufferPool,
+        pages: &[PageId],
+    ) -> PgResult<Vec<(usize, BlockNo)>> {
         let (blocks, mut found) = (u64::from(self.first_block())..u64::from(self.nblocks()), Vec::new());
         for index in (blocks.start + 1) / EXTENT_PAGES..=blocks.end / EXTENT_PAGES {
             let Some(extent) = self.extent(pool, index)? else { continue };
-            let first = (extent & !FRESH) * EXTENT_PAGES;
+            let first = (extent & !NEVER_WRITTEN_FLAG) * EXTENT_PAGES;
             let [start, end] =
                 [first, first + EXTENT_PAGES].map(|bound| pages.partition_point(|page| page.get() < bound));
             found.extend((start..end).filter_map(|at| {
@@ -209,17 +213,17 @@ impl Relation {
         Ok(found)
     }
 
-    pub(super) fn cached_page_of(&self, block: BlockNo) -> Option<PageId> {
+    pub(super) fn cached_block_page_id(&self, block: BlockNo) -> Option<PageId> {
         let position = u64::from(block) + 1;
-        let extent = self.extents.get(position / EXTENT_PAGES) & !FRESH;
+        let extent = self.extents.get(position / EXTENT_PAGES) & !NEVER_WRITTEN_FLAG;
         (extent != 0).then(|| PageId::new(extent * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
     #[inline]
-    pub(super) fn page_of_unchecked(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
+    pub(super) fn block_page_id_unchecked(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
         let position = u64::from(block) + 1;
         let extent = self.extent(pool, position / EXTENT_PAGES)?.ok_or_else(|| self.no_such_block(block))?;
-        Ok(PageId::new((extent & !FRESH) * EXTENT_PAGES + position % EXTENT_PAGES))
+        Ok(PageId::new((extent & !NEVER_WRITTEN_FLAG) * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
     /// Returns the map entry of the relation's `index`th extent, including the `NEVER_WRITTEN_FLAG` bit, or `None` if
@@ -239,8 +243,8 @@ impl Relation {
     /// Reads the extent map page that has the entry of the `index`th extent, and caches all of that page's entries.
     #[cold]
     fn load_extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
-        let Some(place) = ExtentMapLocation::for_index(index) else { return Ok(None) };
-        let Some((map, slot)) = self.map_page(pool, place)? else { return Ok(None) };
+        let Some(place) = ExtentMapLocation::from_extent_index(index) else { return Ok(None) };
+        let Some((map, slot)) = self.locate_map_page(pool, place)? else { return Ok(None) };
         let pin = pool.pin(map)?;
         let page = pin.read();
         if map != self.root && page.kind() != kinds::EXTENT_MAP {
@@ -257,7 +261,7 @@ impl Relation {
 
     /// Returns the page and slot that hold, or will hold, the entry at `location`. Returns `None` if that map page does
     /// not exist yet.
-    pub(super) fn map_page(
+    pub(super) fn locate_map_page(
         &self,
         pool: &BufferPool,
         location: ExtentMapLocation,
@@ -268,14 +272,14 @@ impl Relation {
             if slot >= guard.slot_count() {
                 return Ok(None);
             }
-            Ok(Some(Space::first_page(extent_entry(&guard, slot)? & !FRESH)))
+            Ok(Some(Space::first_page(extent_entry(&guard, slot)? & !NEVER_WRITTEN_FLAG)))
         };
         Ok(match location {
             ExtentMapLocation::Direct { slot } => Some((self.root, slot)),
-            ExtentMapLocation::Single { root_slot, slot } => {
+            ExtentMapLocation::SingleIndirect { root_slot, slot } => {
                 child(self.root, root_slot)?.map(|map| (map, slot))
             }
-            ExtentMapLocation::Double { root_slot, middle_slot, slot } => {
+            ExtentMapLocation::DoubleIndirect { root_slot, middle_slot, slot } => {
                 match child(self.root, root_slot)? {
                     Some(middle) => child(middle, middle_slot)?.map(|map| (map, slot)),
                     None => None,
@@ -302,7 +306,10 @@ impl std::fmt::Debug for Relation {
 /// Returns the extent number in `slot`, including the `NEVER_WRITTEN_FLAG` bit.
 pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
     match page.item(slot) {
-        Some(bytes) if bytes.len() == 8 && u64_at(bytes, 0) & !FRESH <= PageId::MAX.get() / EXTENT_PAGES => {
+        Some(bytes)
+            if bytes.len() == 8
+                && u64_at(bytes, 0) & !NEVER_WRITTEN_FLAG <= PageId::MAX.get() / EXTENT_PAGES =>
+        {
             Ok(u64_at(bytes, 0))
         }
         _ => Err(corrupt_page_error(page.page_id(), "an extent number is missing")),
@@ -320,7 +327,7 @@ const FIRST_PART_LEN: u64 = 16;
 
 /// Returns which part of an `ExtentTable` contains `index`, and the position within that part.
 #[inline]
-fn part_of(index: u64) -> (usize, usize) {
+fn part_and_offset(index: u64) -> (usize, usize) {
     let part = (index / FIRST_PART_LEN + 1).ilog2();
     (part as usize, (index - FIRST_PART_LEN * ((1 << part) - 1)) as usize)
 }
@@ -328,7 +335,7 @@ fn part_of(index: u64) -> (usize, usize) {
 impl ExtentTable {
     #[inline]
     fn get(&self, index: u64) -> u64 {
-        let (part, at) = part_of(index);
+        let (part, at) = part_and_offset(index);
         match self.parts.get(part).and_then(OnceLock::get) {
             Some(entries) => entries[at].load(Ordering::Acquire),
             None => 0,
@@ -336,7 +343,7 @@ impl ExtentTable {
     }
 
     fn set(&self, index: u64, entry: u64) {
-        let (part, at) = part_of(index);
+        let (part, at) = part_and_offset(index);
         let entries =
             self.parts[part].get_or_init(|| (0..FIRST_PART_LEN << part).map(|_| AtomicU64::new(0)).collect());
         entries[at].store(entry, Ordering::Release);
@@ -352,17 +359,20 @@ mod tests {
         for (index, expect) in [
             (0, Some(ExtentMapLocation::Direct { slot: 0 })),
             (47, Some(ExtentMapLocation::Direct { slot: 47 })),
-            (48, Some(ExtentMapLocation::Single { root_slot: 48, slot: 0 })),
-            (48 + 672, Some(ExtentMapLocation::Single { root_slot: 49, slot: 0 })),
-            (48 + 32 * 672 - 1, Some(ExtentMapLocation::Single { root_slot: 79, slot: 671 })),
-            (48 + 32 * 672, Some(ExtentMapLocation::Double { root_slot: 80, middle_slot: 0, slot: 0 })),
+            (48, Some(ExtentMapLocation::SingleIndirect { root_slot: 48, slot: 0 })),
+            (48 + 672, Some(ExtentMapLocation::SingleIndirect { root_slot: 49, slot: 0 })),
+            (48 + 32 * 672 - 1, Some(ExtentMapLocation::SingleIndirect { root_slot: 79, slot: 671 })),
+            (
+                48 + 32 * 672,
+                Some(ExtentMapLocation::DoubleIndirect { root_slot: 80, middle_slot: 0, slot: 0 }),
+            ),
             (
                 48 + 32 * 672 + 672 * 672,
-                Some(ExtentMapLocation::Double { root_slot: 81, middle_slot: 0, slot: 0 }),
+                Some(ExtentMapLocation::DoubleIndirect { root_slot: 81, middle_slot: 0, slot: 0 }),
             ),
             (48 + 32 * 672 + 576 * 672 * 672, None),
         ] {
-            assert_eq!(ExtentMapLocation::for_index(index), expect, "{index}");
+            assert_eq!(ExtentMapLocation::from_extent_index(index), expect, "{index}");
         }
     }
 
@@ -370,7 +380,7 @@ mod tests {
     fn extent_table_parts_are_contiguous() {
         let (mut part, mut at) = (0, 0);
         for index in 0..10_000 {
-            assert_eq!(part_of(index), (part, at));
+            assert_eq!(part_and_offset(index), (part, at));
             at += 1;
             if at == (FIRST_PART_LEN as usize) << part {
                 (part, at) = (part + 1, 0);
@@ -378,9 +388,10 @@ mod tests {
         }
         // The table has enough parts for the last extent that a root can address.
         assert!(
-            part_of(DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS * FANOUT + DOUBLE_INDIRECT_SLOTS * FANOUT * FANOUT)
-                .0
-                < 26
+            part_and_offset(
+                DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS * FANOUT + DOUBLE_INDIRECT_SLOTS * FANOUT * FANOUT
+            )
+            .0 < 26
         );
     }
 }

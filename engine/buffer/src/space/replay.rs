@@ -29,7 +29,7 @@ impl Space {
             self.control.reload();
             *self.allocator.lock() = Allocator::open(&self.control);
         }
-        let pages = directory::read_changed(self, changed)?;
+        let pages = directory::read_changed_pages(self, changed)?;
         let added = if pages.is_empty() { Vec::new() } else { self.directory.write().update(pages)? };
         let resized = self.directory.read().open_relations_by_root(changed);
         resized.iter().try_for_each(|relation| relation.reload(&self.pool))?;

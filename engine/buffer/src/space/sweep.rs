@@ -13,19 +13,19 @@ use crate::kinds;
 use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
 use crate::space::control::{self, patch_u64};
-use crate::space::extents::{Allocator, FREE_PAGE_EXTENTS};
-use crate::space::relation::{DIRECT_SLOTS, FRESH, SINGLE_INDIRECT_SLOTS, extent_entry};
+use crate::space::extents::{Allocator, EXTENTS_PER_FREE_LIST_PAGE};
+use crate::space::relation::{DIRECT_SLOTS, NEVER_WRITTEN_FLAG, SINGLE_INDIRECT_SLOTS, extent_entry};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
 
 /// The outcome of a transaction, as it affects the relations that it created or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionOutcome {
     /// The transaction is running, or has committed but is not yet visible to all snapshots.
-    Unsettled,
+    Pending,
     /// The transaction aborted: the relations that it created are freed, and those that it dropped are kept.
     Aborted,
     /// The transaction committed and is visible to all snapshots: the relations that it dropped are freed.
-    Settled,
+    VisibleToAll,
 }
 
 /// The number of extents that one MTR moves to the free list. Each costs two small operations.
@@ -33,23 +33,23 @@ const EXTENTS_PER_MTR: usize = 128;
 
 /// Frees the relations whose creation aborted or whose drop is visible to all. It goes through their transactions
 /// oldest first, and stops after finding `max_unsettled` whose outcome is still pending.
-pub(super) fn sweep(
+pub(super) fn free_dead_relations(
     space: &Space,
     max_unsettled: usize,
     fate: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
 ) -> PgResult<usize> {
     let (mut xid, mut unsettled, mut freed) = (0, 0, 0);
     while unsettled < max_unsettled {
-        let Some(next) = space.directory.read().next_unsettled(xid) else { break };
+        let Some(next) = space.directory.read().next_pending_xid(xid) else { break };
         xid = next;
         let fate = fate(xid)?;
-        if fate == TransactionOutcome::Unsettled {
+        if fate == TransactionOutcome::Pending {
             unsettled += 1;
             continue;
         }
-        let keys = space.directory.read().unsettled_forks(xid);
+        let keys = space.directory.read().pending_forks(xid);
         for key in keys {
-            let is_unowned = space.directory.write().settle(key, xid, fate);
+            let is_unowned = space.directory.write().apply_outcome(key, xid, fate);
             if is_unowned {
                 freed += free_with_forks(space, key)?;
             }
@@ -77,7 +77,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let mut allocator = space.allocator.lock();
     let relation = loop {
         let Some(relation) = space.relation(key)? else { return Ok(false) };
-        if !shorten(space, &mut allocator, relation.root())? {
+        if !free_last_extents(space, &mut allocator, relation.root())? {
             break relation;
         }
         // Let threads that are waiting to allocate an extent run first.
@@ -91,39 +91,39 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let entry_pin = space.pool.pin(page)?;
     let first_extent = relation.root().get() / EXTENT_PAGES;
     let freeing = ExtentRelease::plan(space, &allocator, vec![first_extent])?;
-    let mut mtr = space.pool.begin_mtr(FREEING_RECORDS + 1, 256)?;
+    let mut mtr = space.pool.begin_mtr(RELEASE_RECORDS + 1, 256)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&entry_pin);
-    mtr.change(page, &Op::DeleteItem { slot, shift: false });
+    mtr.change(page, &Op::DeleteItem { slot, shifts_slots: false });
     mtr.commit();
-    allocator.record_freed(head);
+    allocator.record_freed_extents(head);
     space.directory.write().remove(key);
     Ok(true)
 }
 
 /// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation to the free list. Returns false if only the
 /// extent with the root page was left.
-fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
+fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
     let root_pin = space.pool.pin(root)?;
     let Some((holder, empty_map)) = last_map_page(space, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
         // The root's first entry is the extent that contains the root. It is freed last, with the directory entry.
-        let keep = u16::from(holder.is_same(&root_pin));
+        let keep = u16::from(holder.is_same_page(&root_pin));
         let first = page.slot_count().saturating_sub(EXTENTS_PER_MTR as u16).max(keep);
         // A map page is emptied completely before its parent's pointer to it is removed, so a batch has only the root's
         // direct extents or one map page's own entries.
         let first = if empty_map { page.slot_count() - 1 } else { first };
         let entries = (first..page.slot_count()).map(|slot| extent_entry(&page, slot));
-        (entries.map(|entry| Ok(entry? & !FRESH)).collect::<PgResult<Vec<_>>>()?, first)
+        (entries.map(|entry| Ok(entry? & !NEVER_WRITTEN_FLAG)).collect::<PgResult<Vec<_>>>()?, first)
     };
     let freeing = ExtentRelease::plan(space, allocator, extents)?;
-    let mut mtr = space.pool.begin_mtr(FREEING_RECORDS + 1, 256 + EXTENTS_PER_MTR * 32)?;
+    let mut mtr = space.pool.begin_mtr(RELEASE_RECORDS + 1, 256 + EXTENTS_PER_MTR * 32)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&holder);
     mtr.change(page, &Op::TruncateItems { from_slot: left });
     mtr.commit();
-    allocator.record_freed(head);
+    allocator.record_freed_extents(head);
     Ok(true)
 }
 
@@ -144,7 +144,7 @@ fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPag
     loop {
         let child = {
             let page = holder.read();
-            extent_entry(&page, page.slot_count() - 1)? & !FRESH
+            extent_entry(&page, page.slot_count() - 1)? & !NEVER_WRITTEN_FLAG
         };
         let child = space.pool.pin(Space::first_page(child))?;
         if child.read().slot_count() == 0 {
@@ -161,7 +161,7 @@ fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPag
 /// A planned addition of extents to the free list.
 struct ExtentRelease {
     /// The current head page of the free list, which receives as many extents as fit.
-    head: Option<PinnedPage>,
+    head_page: Option<PinnedPage>,
     /// The extents added to the current head page.
     head_extents: Vec<u64>,
     /// The page that becomes the free list's new head, and the extents added to it. It is the first page of a freed
@@ -171,22 +171,22 @@ struct ExtentRelease {
 }
 
 /// The number of records needed to free extents: for the control page, the old head and the new head.
-const FREEING_RECORDS: usize = 3;
+const RELEASE_RECORDS: usize = 3;
 
 impl ExtentRelease {
     fn plan(space: &Space, allocator: &Allocator, mut extents: Vec<u64>) -> PgResult<Self> {
-        let old_head = allocator.free_head;
-        let head = match old_head {
+        let old_head = allocator.free_list_head;
+        let head_page = match old_head {
             0 => None,
             id => Some(space.pool.pin(PageId::new(id))?),
         };
-        let room = head.as_ref().map_or(0, |pin| FREE_PAGE_EXTENTS - pin.read().slot_count());
+        let room = head_page.as_ref().map_or(0, |pin| EXTENTS_PER_FREE_LIST_PAGE - pin.read().slot_count());
         let rest = extents.split_off(extents.len().min(usize::from(room)));
         let new_head = match rest.split_first() {
             Some((first, rest)) => Some((space.pool.pin(Space::first_page(*first))?, rest.to_vec())),
             None => None,
         };
-        Ok(Self { head, head_extents: extents, new_head, old_head })
+        Ok(Self { head_page, head_extents: extents, new_head, old_head })
     }
 
     /// Applies the change to the free list, and returns the list's new head.
@@ -194,7 +194,7 @@ impl ExtentRelease {
         let put = |mtr: &mut Mtr<'_>, page: LatchHandle, extents: &[u64]| {
             for extent in extents {
                 let slot = mtr.page(page).slot_count();
-                mtr.change(page, &Op::InsertItem { slot, bytes: &extent.to_le_bytes(), shift: false });
+                mtr.change(page, &Op::InsertItem { slot, bytes: &extent.to_le_bytes(), shifts_slots: false });
             }
         };
         let mut head_number = self.old_head;
@@ -204,7 +204,7 @@ impl ExtentRelease {
             assert_eq!(u64_at(mtr.page(page).special(), control::FREE_HEAD_OFFSET), self.old_head);
             mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &head_number.to_le_bytes()));
         }
-        if let (Some(pin), false) = (&self.head, self.head_extents.is_empty()) {
+        if let (Some(pin), false) = (&self.head_page, self.head_extents.is_empty()) {
             let page = mtr.latch(pin);
             put(mtr, page, &self.head_extents);
         }

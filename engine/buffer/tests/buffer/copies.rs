@@ -8,7 +8,7 @@ use redoubt_buffer::{BufferPool, MemVolume, RelKey, RelNode, Relation, Space, ki
 use redoubt_page::Op;
 
 /// A number of reads that is enough for a page to get a copy for unlatched reads.
-const READS: u64 = 100;
+const READS_TO_FORCE_COPY: u64 = 100;
 
 /// Two blocks, each with the same number in its special area.
 struct BlockPair {
@@ -43,7 +43,7 @@ impl BlockPair {
     }
 
     fn check(&self, expect: u64) {
-        (0..READS).for_each(|_| assert_eq!(self.get(0), expect));
+        (0..READS_TO_FORCE_COPY).for_each(|_| assert_eq!(self.get(0), expect));
     }
 }
 
@@ -55,7 +55,7 @@ fn copy_is_invalidated_by_a_change_and_by_eviction() {
     pair.check(1);
     pair.set(2);
     pair.check(2);
-    assert!(pair.space.pool().evict(pair.space.page_of(&pair.relation, 0).unwrap()));
+    assert!(pair.space.pool().evict(pair.space.block_page_id(&pair.relation, 0).unwrap()));
     pair.set(3);
     pair.check(3);
 }
@@ -65,22 +65,25 @@ fn reads_of_a_copy_count_as_hits_and_as_use() {
     let pair = BlockPair::new(1);
     let pool = pair.space.pool();
     pair.check(1);
-    pool.take_used_pages();
+    pool.take_accessed_page_count();
     let hits = pool.stats().hits;
     pair.check(1);
-    assert_eq!((pool.stats().hits - hits, pool.take_used_pages(), pool.take_used_pages()), (READS, 1, 0));
+    assert_eq!(
+        (pool.stats().hits - hits, pool.take_accessed_page_count(), pool.take_accessed_page_count()),
+        (READS_TO_FORCE_COPY, 1, 0)
+    );
 }
 
 #[test]
 fn mini_transaction_is_visible_atomically_and_immediately() {
-    const LAST: u64 = 1000;
+    const LAST_VALUE: u64 = 1000;
     let (pair, committed) = (BlockPair::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            for number in 1..=LAST {
+            for number in 1..=LAST_VALUE {
                 pair.set(number);
                 committed.store(number, Ordering::SeqCst);
-                (0..READS).for_each(|_| assert_eq!([pair.get(0), pair.get(1)], [number; 2]));
+                (0..READS_TO_FORCE_COPY).for_each(|_| assert_eq!([pair.get(0), pair.get(1)], [number; 2]));
             }
         });
         while !writer.is_finished() {

@@ -8,7 +8,7 @@ use redoubt_buffer::{
 };
 
 /// Enough relations to fill a dozen directory pages.
-const RELATIONS: u32 = 3000;
+const RELATION_COUNT: u32 = 3000;
 
 fn key(node: u32) -> RelKey {
     RelKey::main(RelNode(node))
@@ -17,7 +17,7 @@ fn key(node: u32) -> RelKey {
 /// Creates a volume with `RELATION_COUNT` relations, where relation n was created by transaction n.
 fn space_with_many_relations(volume: &MemVolume) -> Space {
     let space = Space::create(&BufferPool::new(Arc::new(volume.clone()), 8192), 42).unwrap();
-    for node in 1..=RELATIONS {
+    for node in 1..=RELATION_COUNT {
         space.create_relation(key(node), node.into()).unwrap();
     }
     space
@@ -34,7 +34,7 @@ fn directory_pages_used(space: &Space, work: impl FnOnce()) -> usize {
         .count()
 }
 
-fn changed_since(volume: &MemVolume, space: &Space, lsn: Lsn) -> Vec<PageId> {
+fn pages_changed_since(volume: &MemVolume, space: &Space, lsn: Lsn) -> Vec<PageId> {
     let mut pages = volume.page_ids();
     pages.retain(|id| space.pool().pin(*id).unwrap().read().lsn() > lsn);
     pages
@@ -49,29 +49,34 @@ fn sweep_looks_up_each_unsettled_transaction_once() {
             asked += 1;
             Ok(fate)
         };
-        let freed = if is_whole { space.sweep(&mut answer) } else { space.sweep_oldest(&mut answer) };
+        let freed = if is_whole {
+            space.free_dead_relations(&mut answer)
+        } else {
+            space.free_oldest_dead_relations(&mut answer)
+        };
         (asked, freed.unwrap())
     };
-    assert_eq!(questions(false, TransactionOutcome::Unsettled), (8, 0));
-    assert_eq!(questions(true, TransactionOutcome::Unsettled), (RELATIONS, 0));
-    assert_eq!(questions(false, TransactionOutcome::Settled), (RELATIONS, 0));
-    assert_eq!(questions(true, TransactionOutcome::Settled), (0, 0));
+    assert_eq!(questions(false, TransactionOutcome::Pending), (8, 0));
+    assert_eq!(questions(true, TransactionOutcome::Pending), (RELATION_COUNT, 0));
+    assert_eq!(questions(false, TransactionOutcome::VisibleToAll), (RELATION_COUNT, 0));
+    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (0, 0));
 
     (1..=3).for_each(|node| space.drop_relation(key(node), 5000).unwrap());
     assert_eq!(questions(true, TransactionOutcome::Aborted), (1, 0));
     // The later drop replaces the earlier one.
     (5001..=5002).for_each(|xid| space.drop_relation(key(2), xid).unwrap());
-    assert_eq!(questions(true, TransactionOutcome::Settled), (1, 1));
-    assert_eq!(space.take_removed(), [RelNode(2)]);
-    assert_eq!(questions(true, TransactionOutcome::Settled), (0, 0));
+    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (1, 1));
+    assert_eq!(space.take_removed_relations(), [RelNode(2)]);
+    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (0, 0));
 }
 
 #[test]
 fn creating_an_entry_does_not_read_full_pages() {
     let space = space_with_many_relations(&MemVolume::new());
     space.drop_relation(key(1), 5000).unwrap();
-    assert_eq!(space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap(), 1);
-    let create_two = || (1..=2).for_each(|n| drop(space.create_relation(key(RELATIONS + n), 0).unwrap()));
+    assert_eq!(space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap(), 1);
+    let create_two =
+        || (1..=2).for_each(|n| drop(space.create_relation(key(RELATION_COUNT + n), 0).unwrap()));
     assert_eq!(directory_pages_used(&space, create_two), 2);
 }
 
@@ -85,15 +90,15 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     let follow = |work: &dyn Fn()| {
         let (before, mut added) = (volume.last_lsn(), Vec::new());
         work();
-        let changed = changed_since(&volume, &writer, before);
+        let changed = pages_changed_since(&volume, &writer, before);
         let used = directory_pages_used(&reader, || added = reader.after_replay(&changed).unwrap());
         let keys = |space: &Space| BTreeSet::from_iter(space.relation_keys());
         assert_eq!(keys(&reader), keys(&writer));
-        (used, added, reader.take_removed())
+        (used, added, reader.take_removed_relations())
     };
     let free = |node| {
         writer.drop_relation(key(node), 5000).unwrap();
-        writer.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
+        writer.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
     };
 
     // The new fork takes the slot of the freed relation.
@@ -108,15 +113,17 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
 
     // A storage number is reused, with its entry on an earlier page.
     let reuse = || {
-        [3, RELATIONS].into_iter().for_each(free);
-        writer.create_relation(key(RELATIONS), 0).unwrap();
+        [3, RELATION_COUNT].into_iter().for_each(free);
+        writer.create_relation(key(RELATION_COUNT), 0).unwrap();
     };
-    assert_eq!(follow(&reuse), (2, vec![key(RELATIONS)], vec![RelNode(3), RelNode(RELATIONS)]));
+    assert_eq!(follow(&reuse), (2, vec![key(RELATION_COUNT)], vec![RelNode(3), RelNode(RELATION_COUNT)]));
 
-    let grow = || (1..=1000).for_each(|n| drop(writer.create_relation(key(RELATIONS + n), 6000).unwrap()));
+    let grow =
+        || (1..=1000).for_each(|n| drop(writer.create_relation(key(RELATION_COUNT + n), 6000).unwrap()));
     assert_eq!(follow(&grow).1.len(), 1000);
 
     // After promotion, the reader sweeps the transactions that the writer left unsettled.
-    let fate = |xid| Ok(if xid == 6000 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
-    assert_eq!(reader.sweep(&mut { fate }).unwrap(), 1000);
+    let fate =
+        |xid| Ok(if xid == 6000 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll });
+    assert_eq!(reader.free_dead_relations(&mut { fate }).unwrap(), 1000);
 }

@@ -22,11 +22,11 @@ fn make_counter(pool: &BufferPool, id: PageId) {
     let mut mtr = pool.begin_mtr(1, 64).unwrap();
     let page = mtr.latch(&pin);
     mtr.change(page, &Op::Initialise { kind: kinds::HEAP, special: &[] });
-    mtr.change(page, &Op::InsertItem { slot: 0, bytes: &[0; 8], shift: false });
+    mtr.change(page, &Op::InsertItem { slot: 0, bytes: &[0; 8], shifts_slots: false });
     mtr.commit();
 }
 
-fn counter(pool: &BufferPool, id: PageId) -> u64 {
+fn read_counter(pool: &BufferPool, id: PageId) -> u64 {
     u64_at(pool.pin(id).unwrap().read().item(0).unwrap(), 0)
 }
 
@@ -34,7 +34,7 @@ fn counter(pool: &BufferPool, id: PageId) -> u64 {
 struct TestRng(u64);
 
 impl TestRng {
-    fn below(&mut self, bound: u64) -> u64 {
+    fn random_below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -48,13 +48,13 @@ fn prefetched_pages_are_cached_when_needed() {
     let pool = new_pool(&volume, 64);
     (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
     pool.evict_unpinned();
-    assert_eq!(counter(&pool, PageId::new(3)), 0);
+    assert_eq!(read_counter(&pool, PageId::new(3)), 0);
     let before = pool.stats().pages_fetched;
     // One page is cached, one does not exist yet, and fifteen have to be fetched.
     let ahead: Vec<PageId> = (0..17).map(PageId::new).collect();
     pool.fetch_ahead(&ahead, Access::Once);
     assert_eq!(pool.stats().pages_fetched, before + 16);
-    (0..16).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
+    (0..16).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert_eq!(pool.stats().pages_fetched, before + 16);
 }
 
@@ -71,25 +71,25 @@ fn prefetch_completes_in_the_background() {
         assert!(Instant::now() < deadline, "nobody has fetched them");
         thread::yield_now();
     }
-    (0..16).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
+    (0..16).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert_eq!(pool.stats().pages_fetched, before + 16, "none is fetched twice");
 }
 
 #[test]
 fn large_scan_does_not_evict_other_pages() {
-    const WORKING: u64 = 40;
+    const WORKING_SET_PAGES: u64 = 40;
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
-    (0..WORKING).for_each(|id| make_counter(&pool, PageId::new(id)));
-    let scanned: Vec<PageId> = (WORKING..2000).map(PageId::new).collect();
+    (0..WORKING_SET_PAGES).for_each(|id| make_counter(&pool, PageId::new(id)));
+    let scanned: Vec<PageId> = (WORKING_SET_PAGES..2000).map(PageId::new).collect();
     for pages in scanned.chunks(4) {
         pool.fetch_ahead(pages, Access::Once);
         let before = pool.stats().pages_fetched;
-        pages.iter().for_each(|id| drop(pool.pin_for(*id, Access::Once).unwrap()));
+        pages.iter().for_each(|id| drop(pool.pin_with_hint(*id, Access::Once).unwrap()));
         assert_eq!(pool.stats().pages_fetched, before, "what was fetched ahead stays until it is used");
     }
     let before = pool.stats().pages_fetched;
-    (0..WORKING).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
+    (0..WORKING_SET_PAGES).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert_eq!(pool.stats().pages_fetched, before);
 }
 
@@ -107,8 +107,8 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
                 let mut dice = TestRng(seed * 7919);
                 for _ in 0..2000 {
                     // Two different pages, latched in the order of their numbers.
-                    let (a, b) = (dice.below(PAGES), dice.below(PAGES));
-                    if a == b || dice.below(16) == 0 {
+                    let (a, b) = (dice.random_below(PAGES), dice.random_below(PAGES));
+                    if a == b || dice.random_below(16) == 0 {
                         // Occasionally prefetch like a scan.
                         let ahead: Vec<PageId> = (a..PAGES.min(a + 16)).map(PageId::new).collect();
                         pool.start_fetch(&ahead, Access::Once);
@@ -128,7 +128,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
             });
         }
     });
-    let sum: u64 = (0..PAGES).map(|id| counter(&pool, PageId::new(id))).sum();
+    let sum: u64 = (0..PAGES).map(|id| read_counter(&pool, PageId::new(id))).sum();
     assert_eq!(sum, total.into_inner());
     assert!(pool.stats().pages_evicted > 100, "the pool is smaller than the pages: {:?}", pool.stats());
     volume.assert_pool_matches(&pool);
@@ -136,8 +136,8 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
     // A crash at any consistency point leaves only complete transfers.
     let cpls = volume.cpls();
     for cpl in cpls[PAGES as usize..].iter().step_by(977) {
-        let crashed = new_pool(&volume.crashed_at(*cpl), 1000);
-        let sum: u64 = (0..PAGES).map(|id| counter(&crashed, PageId::new(id))).sum();
+        let crashed = new_pool(&volume.simulate_crash(*cpl), 1000);
+        let sum: u64 = (0..PAGES).map(|id| read_counter(&crashed, PageId::new(id))).sum();
         assert_eq!(sum % 2, 0, "half a transfer at {cpl}");
     }
 }
@@ -158,7 +158,7 @@ fn page_above_the_vdl_is_not_evicted() {
     pool.evict_unpinned();
     assert_eq!(pool.stats().pages, 30);
     volume.resume_durability(None);
-    (0..50).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
+    (0..50).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert!(pool.stats().pages <= 5, "{:?}", pool.stats());
 }
 
@@ -169,10 +169,10 @@ fn pinned_page_is_not_evicted() {
     (0..20).for_each(|id| make_counter(&pool, PageId::new(id)));
     let pin = pool.pin(PageId::new(3)).unwrap();
     let fetched = pool.stats().pages_fetched;
-    (4..20).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0));
+    (4..20).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert!(pool.stats().pages_fetched > fetched);
     let before = pool.stats().pages_fetched;
-    assert!(pool.pin(PageId::new(3)).unwrap().is_same(&pin));
+    assert!(pool.pin(PageId::new(3)).unwrap().is_same_page(&pin));
     assert_eq!(pool.stats().pages_fetched, before);
 }
 
@@ -186,7 +186,7 @@ fn concurrent_misses_on_a_page_share_one_fetch() {
         let before = pool.stats().pages_fetched;
         thread::scope(|scope| {
             for _ in 0..4 {
-                scope.spawn(|| (0..8).for_each(|id| assert_eq!(counter(&pool, PageId::new(id)), 0)));
+                scope.spawn(|| (0..8).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0)));
             }
         });
         assert_eq!(pool.stats().pages_fetched - before, 8, "each page is fetched once");
@@ -229,7 +229,7 @@ fn mtr_budget_is_enforced() {
     }
 }
 
-fn add_one(pool: &BufferPool, id: PageId) {
+fn increment_counter(pool: &BufferPool, id: PageId) {
     let pin = pool.pin(id).expect("readable");
     let mut mtr = pool.begin_mtr(1, 64).expect("room");
     let page = mtr.latch(&pin);
@@ -239,7 +239,7 @@ fn add_one(pool: &BufferPool, id: PageId) {
 }
 
 /// Creates a small pool of counter pages with a file cache.
-fn pool_with_file(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
+fn pool_with_file_cache(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = new_pool(&MemVolume::new(), 8);
     pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
@@ -251,17 +251,17 @@ fn pool_with_file(files: [&File; 2], file_blocks: usize, counters: u64) -> (Buff
 #[test]
 fn file_cache_avoids_storage_reads_and_is_always_validated() {
     let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
-    let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
+    let (pool, ids) = pool_with_file_cache([&file, &patches], 13, 50);
     let check = |value: u64, fetched: u64, why: &str| {
         let before = pool.stats().pages_fetched;
-        ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
+        ids.iter().for_each(|id| assert_eq!(read_counter(&pool, *id), value, "{why}"));
         assert_eq!(pool.stats().pages_fetched - before, fetched, "{why}");
         pool.evict_unpinned();
     };
     check(0, 0, "as they were dropped");
     let mut old = vec![0; 50 * 2048];
     file.read_exact_at(&mut old, 0).expect("all are there");
-    ids.iter().for_each(|id| add_one(&pool, *id));
+    ids.iter().for_each(|id| increment_counter(&pool, *id));
     pool.evict_unpinned();
     check(1, 0, "changed since");
     let mut now = old.clone();
@@ -282,7 +282,7 @@ fn file_cache_avoids_storage_reads_and_is_always_validated() {
     let mut older = vec![0; 13 * 1024];
     for _ in 0..2 {
         patches.read_at(&mut older, 0).expect("read");
-        ids.iter().for_each(|id| add_one(&pool, *id));
+        ids.iter().for_each(|id| increment_counter(&pool, *id));
         pool.evict_unpinned();
     }
     patches.write_all_at(&older, 0).expect("written");
@@ -293,14 +293,16 @@ fn file_cache_avoids_storage_reads_and_is_always_validated() {
 fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
     for file in [tempfile::tempfile(), File::open("/dev/null")] {
         let file = file.expect("a file");
-        let (pool, ids) = pool_with_file([&file, &tempfile::tempfile().expect("a file")], 6, 40);
+        let (pool, ids) = pool_with_file_cache([&file, &tempfile::tempfile().expect("a file")], 6, 40);
         thread::scope(|scope| {
             for seed in 1..=4 {
                 let (pool, ids, mut dice) = (&pool, &ids, TestRng(seed));
-                scope.spawn(move || (0..3000).for_each(|_| add_one(pool, ids[dice.below(40) as usize])));
+                scope.spawn(move || {
+                    (0..3000).for_each(|_| increment_counter(pool, ids[dice.random_below(40) as usize]))
+                });
             }
         });
-        assert_eq!(ids.iter().map(|id| counter(&pool, *id)).sum::<u64>(), 12_000);
+        assert_eq!(ids.iter().map(|id| read_counter(&pool, *id)).sum::<u64>(), 12_000);
         assert!(file.metadata().expect("a file").len() <= 6 * 8192);
     }
 }
@@ -308,15 +310,15 @@ fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
 #[test]
 fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
     let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
-    let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
+    let (pool, ids) = pool_with_file_cache([&file, &patches], 13, 50);
     let change_all = || {
-        ids.iter().for_each(|id| add_one(&pool, *id));
+        ids.iter().for_each(|id| increment_counter(&pool, *id));
         pool.evict_unpinned();
     };
     let check = |value: u64, why: &str| {
-        let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReads::now());
+        let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReadCount::now());
         pool.fetch_ahead(&ids, redoubt_buffer::Access::Normal);
-        ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
+        ids.iter().for_each(|id| assert_eq!(read_counter(&pool, *id), value, "{why}"));
         assert_eq!(pool.stats().pages_fetched, fetched, "{why}");
         pool.evict_unpinned();
         cold_reads.has_increased()

@@ -25,12 +25,12 @@ fn key(node: u32) -> RelKey {
 }
 
 /// Maps the page of every block to its relation and block number. Fails if two blocks share a page.
-fn blocks(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
+fn blocks_by_page(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
     let mut owners = BTreeMap::new();
     for key in space.relation_keys() {
         let relation = space.existing_relation(key).unwrap();
         for block in 0..relation.nblocks() {
-            let page = space.page_of(&relation, block).unwrap();
+            let page = space.block_page_id(&relation, block).unwrap();
             let other = owners.insert(page, (key.node.0, block));
             assert_eq!(other, None, "{page} belongs to {key:?} block {block} as well");
         }
@@ -46,12 +46,12 @@ fn extend(space: &Space, node: u32) {
     let page = mtr.latch(&pin);
     assert_eq!(mtr.page(page).slot_count(), 0, "a new block is empty");
     let label = [node.to_le_bytes(), block.to_le_bytes()].concat();
-    mtr.change(page, &Op::InsertItem { slot: 0, bytes: &label, shift: false });
+    mtr.change(page, &Op::InsertItem { slot: 0, bytes: &label, shifts_slots: false });
     mtr.commit();
 }
 
 fn check_labels(space: &Space) {
-    for (page, (node, block)) in blocks(space) {
+    for (page, (node, block)) in blocks_by_page(space) {
         let pin = space.pool().pin(page).unwrap();
         assert_eq!(pin.read().kind(), kinds::HEAP, "{page}");
         // The label is written by a separate mini-transaction, so a crash may have happened before it.
@@ -77,10 +77,10 @@ fn relations_grow_through_every_level_of_the_map() {
             extend(&space, 2);
         }
     }
-    let before = blocks(&space);
+    let before = blocks_by_page(&space);
     assert_eq!(before.len() as u32, target + target.div_ceil(100));
     volume.assert_pool_matches(space.pool());
-    assert_eq!(before, blocks(&open(&volume)));
+    assert_eq!(before, blocks_by_page(&open(&volume)));
 }
 
 #[test]
@@ -94,19 +94,20 @@ fn only_freed_extents_are_reused() {
             space.extend(&space.existing_relation(key(node)).unwrap(), kinds::HEAP, &[]).unwrap();
         }
     }
-    let highest = *blocks(&space).keys().last().unwrap();
+    let highest = *blocks_by_page(&space).keys().last().unwrap();
     space.drop_relation(key(1), 8).unwrap();
     space.drop_relation(key(3), 9).unwrap();
-    let fate = |xid| Ok(if xid == 9 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
-    assert_eq!(space.sweep(&mut |_| Ok(TransactionOutcome::Unsettled)).unwrap(), 0);
-    assert_eq!(space.sweep(&mut { fate }).unwrap(), 1);
+    let fate =
+        |xid| Ok(if xid == 9 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll });
+    assert_eq!(space.free_dead_relations(&mut |_| Ok(TransactionOutcome::Pending)).unwrap(), 0);
+    assert_eq!(space.free_dead_relations(&mut { fate }).unwrap(), 1);
     assert!(space.relation(key(1)).unwrap().is_none());
     assert_eq!(space.drop_relation(key(1), 1).unwrap_err().code().as_str(), "58P01");
     for node in [3, 2] {
         space.drop_relation(key(node), 10).unwrap();
     }
-    assert_eq!(space.sweep(&mut { fate }).unwrap(), 2);
-    assert!(blocks(&space).is_empty());
+    assert_eq!(space.free_dead_relations(&mut { fate }).unwrap(), 2);
+    assert!(blocks_by_page(&space).is_empty());
 
     space.create_relation(key(4), 0).unwrap();
     assert_eq!(space.create_relation(key(4), 0).unwrap_err().code().as_str(), "58P02");
@@ -116,7 +117,10 @@ fn only_freed_extents_are_reused() {
     check_labels(&space);
     // A mini-transaction allocates from only one page of the free list, so a map page may get a new extent.
     let slack = PageId::new(highest.get() + 2 * EXTENT_PAGES);
-    assert!(*blocks(&space).keys().last().unwrap() <= slack, "freed extents are used before new ones");
+    assert!(
+        *blocks_by_page(&space).keys().last().unwrap() <= slack,
+        "freed extents are used before new ones"
+    );
     volume.assert_pool_matches(space.pool());
     check_labels(&open(&volume));
 }
@@ -142,8 +146,9 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     let space = open(&volume);
     let xid_of = |node: u32| u64::from(node) + 1000;
     // Odd transactions abort.
-    let mut fate =
-        |xid: u64| Ok(if xid % 2 == 1 { TransactionOutcome::Aborted } else { TransactionOutcome::Settled });
+    let mut fate = |xid: u64| {
+        Ok(if xid % 2 == 1 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll })
+    };
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
         (0..node * 4).for_each(|_| extend(&space, node));
@@ -152,17 +157,17 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
             let _ = space.drop_relation(key(node / 2 + 1), xid_of(node));
         }
         if node % 5 == 0 {
-            space.sweep(&mut fate).unwrap();
-            discard(&space);
+            space.free_dead_relations(&mut fate).unwrap();
+            discard_all_free_extents(&space);
         }
     }
     let cpls = volume.cpls();
     for cpl in cpls[2..].iter().step_by(41) {
-        let left = volume.crashed_at(*cpl);
+        let left = volume.simulate_crash(*cpl);
         let space = open(&left);
         check_labels(&space);
-        space.sweep(&mut fate).unwrap();
-        discard(&space);
+        space.free_dead_relations(&mut fate).unwrap();
+        discard_all_free_extents(&space);
         assert_only_blocks_have_rows(&space);
         space.create_relation(key(99), 0).unwrap();
         (0..100).for_each(|_| extend(&space, 99));
@@ -189,8 +194,8 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     }
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
-                        space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
-                        discard(space);
+                        space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
+                        discard_all_free_extents(space);
                     }
                 }
             });
@@ -199,7 +204,7 @@ fn threads_extend_and_create_without_sharing_a_page() {
     assert_eq!(space.existing_relation(key(1)).unwrap().nblocks(), 4 * 50 * 20);
     check_labels(&space);
     volume.assert_pool_matches(space.pool());
-    assert_eq!(blocks(&space), blocks(&open(&volume)));
+    assert_eq!(blocks_by_page(&space), blocks_by_page(&open(&volume)));
 }
 
 #[test]
@@ -213,7 +218,7 @@ fn concurrent_sweeps_free_a_relation_once() {
         let start = Barrier::new(2);
         let sweep = || {
             start.wait();
-            space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap()
+            space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap()
         };
         let freed: usize = thread::scope(|scope| {
             let sweeps = [scope.spawn(sweep), scope.spawn(sweep)];
@@ -251,24 +256,24 @@ fn reserved_limits_are_logged_before_their_use() {
     let before = volume.vdl();
     space.raise_reserved_limit(ReservedLimit::Xid, 200).unwrap();
     for (cpl, xid) in [(before, 100), (volume.vdl(), 200), (Lsn::new(2), 3)] {
-        assert_eq!(open(&volume.crashed_at(cpl)).reserved_limit(ReservedLimit::Xid), xid);
+        assert_eq!(open(&volume.simulate_crash(cpl)).reserved_limit(ReservedLimit::Xid), xid);
     }
     let space = open(&volume);
     assert_eq!(
-        (space.reserved_limit(ReservedLimit::Oid), space.register(ControlRegister::CatalogVersion)),
+        (space.reserved_limit(ReservedLimit::Oid), space.register_value(ControlRegister::CatalogVersion)),
         (99_999, 5)
     );
     assert_eq!(space.system_identifier(), 42);
 }
 
-fn discard(space: &Space) {
+fn discard_all_free_extents(space: &Space) {
     while space.discard_free_extents().unwrap() {}
 }
 
 fn assert_only_blocks_have_rows(space: &Space) {
     let end = redoubt_buffer::pages_in_use(&space.pool().pin(PageId::new(0)).unwrap().read());
     let has_rows = |id: &PageId| space.pool().pin(*id).unwrap().read().kind() == kinds::HEAP;
-    assert!((0..end).map(PageId::new).filter(has_rows).eq(blocks(space).into_keys()));
+    assert!((0..end).map(PageId::new).filter(has_rows).eq(blocks_by_page(space).into_keys()));
 }
 
 #[test]
@@ -277,22 +282,22 @@ fn free_extents_are_discarded_once_and_never_read() {
     let space = open(&volume);
     space.create_relation(key(1), 7).unwrap();
     (0..800 * 16).for_each(|_| extend(&space, 1));
-    space.sweep(&mut |_| Ok(TransactionOutcome::Aborted)).unwrap();
+    space.free_dead_relations(&mut |_| Ok(TransactionOutcome::Aborted)).unwrap();
     // This is a two-page free list in the form that earlier releases left. Its first page is used up before anything is
     // discarded.
     let space = open(&volume);
     space.create_relation(key(2), 0).unwrap();
     (0..200 * 16).for_each(|_| extend(&space, 2));
-    discard(&space);
+    discard_all_free_extents(&space);
     (0..20 * 16 - 1).for_each(|_| extend(&space, 2));
     assert!(space.pool().stats().pages_fetched < 50, "{:?}", space.pool().stats());
     check_labels(&space);
     let end = volume.vdl();
-    discard(&open(&volume));
+    discard_all_free_extents(&open(&volume));
     assert_eq!(volume.vdl(), end);
     space.drop_relation(key(2), 8).unwrap();
-    space.sweep(&mut |_| Ok(TransactionOutcome::Settled)).unwrap();
-    discard(&space);
+    space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
+    discard_all_free_extents(&space);
     assert_only_blocks_have_rows(&space);
     volume.assert_pool_matches(space.pool());
 }

@@ -10,18 +10,18 @@ pub struct ObjectAddress {
     /// OID of the object.
     pub object: Oid,
     /// Attribute number of a column, 0 for the whole object.
-    pub sub: i32,
+    pub sub_id: i32,
 }
 
 impl ObjectAddress {
     /// Returns the address of a whole object.
     pub const fn new(class: Oid, object: Oid) -> Self {
-        ObjectAddress { class, object, sub: 0 }
+        ObjectAddress { class, object, sub_id: 0 }
     }
 
     /// Returns the address of a column.
     pub const fn column(relation: Oid, attnum: i16) -> Self {
-        ObjectAddress { class: super::class::RELATION, object: relation, sub: attnum as i32 }
+        ObjectAddress { class: super::class::RELATION, object: relation, sub_id: attnum as i32 }
     }
 
     /// Returns the address of a relation.

@@ -6,7 +6,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 
 /// `pg_proc.oid` of `shell_in` and `shell_out`.
-const SHELL_IO: [Oid; 4] = [2398, 2399, 0, 0];
+const SHELL_IO_FUNCTIONS: [Oid; 4] = [2398, 2399, 0, 0];
 
 impl Ddl<'_> {
     /// Creates a shell type (a placeholder that has only a name) and returns its OID.
@@ -24,7 +24,7 @@ impl Ddl<'_> {
             typisdefined: false,
             typalign: 'i',
             typstorage: 'p',
-            ..super::types::default_type_row(oid, name, namespace, owner, SHELL_IO)
+            ..super::types::default_type_row(oid, name, namespace, owner, SHELL_IO_FUNCTIONS)
         })?;
         Ok(oid)
     }
@@ -58,8 +58,8 @@ impl Ddl<'_> {
         self.change_type(row.typarray, |array| {
             (array.typmodin, array.typmodout) = (row.typmodin, row.typmodout)
         })?;
-        for domain in self.view().scan::<PgType>()? {
-            if domain.typtype == 'd' && self.view().base_type(domain.oid, -1)?.0 == row.oid {
+        for domain in self.catalog_view().scan::<PgType>()? {
+            if domain.typtype == 'd' && self.catalog_view().base_type(domain.oid, -1)?.0 == row.oid {
                 self.change_type(domain.oid, |own| {
                     (own.typsend, own.typanalyze, own.typstorage) =
                         (row.typsend, row.typanalyze, row.typstorage)

@@ -60,7 +60,7 @@ pub struct NewColumn {
     /// The column's options (`attoptions`), as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,
     /// The value for rows that predate the column (`attmissingval`). Without one, they read as NULL.
-    pub missing: Option<Datum>,
+    pub missing_value: Option<Datum>,
 }
 
 impl NewColumn {
@@ -81,7 +81,7 @@ impl NewColumn {
             inherited_count: 0,
             statistics_target: -1,
             options: None,
-            missing: None,
+            missing_value: None,
         }
     }
 
@@ -117,25 +117,26 @@ impl Ddl<'_> {
     }
 
     fn check_column_type(&self, column: &NewColumn) -> PgResult<()> {
-        let info = self.view().require_type_info(column.type_oid)?;
+        let info = self.catalog_view().require_type_info(column.type_oid)?;
         if info.typtype == 'p' {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
                 format!(
                     "column \"{}\" has pseudo-type {}",
                     column.name,
-                    self.view().format_type(column.type_oid, None, self.path)?
+                    self.catalog_view().format_type(column.type_oid, None, self.search_path)?
                 ),
             ));
         }
-        if info.collation != 0 && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE)
+        if info.collation != 0
+            && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE_OID)
         {
             return Err(PgError::new(
                 code::INDETERMINATE_COLLATION,
                 format!(
                     "no collation was derived for column \"{}\" with collatable type {}",
                     column.name,
-                    self.view().format_type(column.type_oid, None, self.path)?
+                    self.catalog_view().format_type(column.type_oid, None, self.search_path)?
                 ),
             )
             .hint("Use the COLLATE clause to set the collation explicitly."));
@@ -180,7 +181,7 @@ impl Ddl<'_> {
         attnum: i16,
         column: &NewColumn,
     ) -> PgResult<PgAttribute> {
-        let info = self.view().require_type_info(column.type_oid)?;
+        let info = self.catalog_view().require_type_info(column.type_oid)?;
         Ok(PgAttribute {
             attrelid: relation,
             attname: column.name.clone(),
@@ -197,7 +198,7 @@ impl Ddl<'_> {
             attcompression: column.compression,
             attnotnull: column.not_null,
             atthasdef: false,
-            atthasmissing: column.missing.is_some(),
+            atthasmissing: column.missing_value.is_some(),
             attidentity: column.identity,
             attgenerated: column.generated,
             attisdropped: false,
@@ -207,7 +208,7 @@ impl Ddl<'_> {
             attacl: None,
             attoptions: column.options.clone(),
             attfdwoptions: None,
-            attmissingval: match &column.missing {
+            attmissingval: match &column.missing_value {
                 Some(value) => missing_value(column.type_oid, value.clone()),
                 None => Datum::Null,
             },
@@ -220,7 +221,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42701` if a column with that name exists, `54011` for too many columns, `42P16` for a pseudo-type.
     pub fn add_column(&self, relation: Oid, column: &NewColumn) -> PgResult<i16> {
-        let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
+        let (_, class) = self.find_by_oid::<PgClass>(index::CLASS_OID, relation)?;
         self.check_new_column_name(relation, &class, &column.name)?;
         self.check_column_type(column)?;
         let attnum = class.relnatts + 1;
@@ -236,7 +237,7 @@ impl Ddl<'_> {
         if !matches!(class.relkind, 'v' | 'c') && system_column(name).is_some() {
             return Err(system_column_conflict(name));
         }
-        let known = self.view().relation_by_oid(relation)?;
+        let known = self.catalog_view().relation_by_oid(relation)?;
         if known.is_some_and(|known| known.desc.position(name).is_some()) {
             return Err(PgError::new(
                 code::DUPLICATE_COLUMN,
@@ -270,7 +271,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42701` if a column with the new name exists.
     pub fn rename_column(&self, relation: Oid, attnum: i16, name: &str) -> PgResult<()> {
-        let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
+        let (_, class) = self.find_by_oid::<PgClass>(index::CLASS_OID, relation)?;
         self.check_new_column_name(relation, &class, name)?;
         self.change_column(relation, attnum, |row| row.attname = name.into())
     }
@@ -309,7 +310,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such column. Also fails if a catalog page cannot be written.
     pub fn set_column_acl(&self, relation: Oid, attnum: i16, acl: Option<Acl>) -> PgResult<()> {
-        let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
+        let (_, class) = self.find_by_oid::<PgClass>(index::CLASS_OID, relation)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         self.change_column(relation, attnum, |row| row.attacl = acl)?;
         self.record_acl_roles(ObjectAddress::column(relation, attnum), class.relowner, &roles)
@@ -362,7 +363,7 @@ impl Ddl<'_> {
 
     /// Removes a `pg_attrdef` row and clears the column's `atthasdef`.
     pub(super) fn remove_default_row(&self, oid: Oid) -> PgResult<()> {
-        let (id, row) = self.find_oid::<PgAttrdef>(index::ATTRDEF_OID, oid)?;
+        let (id, row) = self.find_by_oid::<PgAttrdef>(index::ATTRDEF_OID, oid)?;
         self.remove(id, &row)?;
         self.change_column(row.adrelid, row.adnum, |column| column.atthasdef = false)
     }

@@ -18,7 +18,7 @@ impl Ddl<'_> {
         if shared {
             self.remove_all::<PgShdescription>(index::SHDESCRIPTION_OBJECT, &key)?;
         } else {
-            key.push(Datum::Int4(object.sub));
+            key.push(Datum::Int4(object.sub_id));
             self.remove_all::<PgDescription>(index::DESCRIPTION_OBJECT, &key)?;
         }
         let Some(text) = comment.filter(|text| !text.is_empty()) else { return Ok(()) };
@@ -32,7 +32,7 @@ impl Ddl<'_> {
             self.insert(&PgDescription {
                 objoid: object.object,
                 classoid: object.class,
-                objsubid: object.sub,
+                objsubid: object.sub_id,
                 description: text.into(),
             })?;
         }
@@ -42,8 +42,8 @@ impl Ddl<'_> {
     /// Removes the comments on a dropped object and on its columns.
     pub(super) fn remove_comments(&self, object: ObjectAddress) -> PgResult<()> {
         let mut key = vec![Datum::Oid(object.object), Datum::Oid(object.class)];
-        if object.sub != 0 {
-            key.push(Datum::Int4(object.sub));
+        if object.sub_id != 0 {
+            key.push(Datum::Int4(object.sub_id));
         }
         self.remove_all::<PgDescription>(index::DESCRIPTION_OBJECT, &key)
     }

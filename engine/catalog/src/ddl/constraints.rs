@@ -28,13 +28,13 @@ pub struct NewConstraint {
     /// Whether the constraint is DEFERRABLE.
     pub deferrable: bool,
     /// Whether the constraint is INITIALLY DEFERRED.
-    pub deferred: bool,
+    pub initially_deferred: bool,
     /// Whether existing rows are known to satisfy the constraint. False for NOT VALID.
     pub validated: bool,
     /// Whether the constraint is enforced. False for NOT ENFORCED.
     pub enforced: bool,
     /// Whether the last column is marked WITHOUT OVERLAPS or PERIOD.
-    pub period: bool,
+    pub has_period: bool,
     /// Whether the constraint is defined locally, rather than only inherited.
     pub is_local: bool,
     /// The number of parents from which the constraint is inherited.
@@ -48,9 +48,9 @@ pub struct NewConstraint {
     /// An exclusion constraint's operators.
     pub exclusion_operators: Option<Vec<Oid>>,
     /// The foreign key details, if this is a foreign key.
-    pub foreign: Option<NewForeignKey>,
+    pub foreign_key: Option<NewForeignKey>,
     /// The objects that the CHECK condition refers to. Columns of the table itself are listed in `columns` instead.
-    pub referenced: Vec<ObjectAddress>,
+    pub referenced_objects: Vec<ObjectAddress>,
 }
 
 impl NewConstraint {
@@ -65,18 +65,18 @@ impl NewConstraint {
             index: 0,
             columns: Vec::new(),
             deferrable: false,
-            deferred: false,
+            initially_deferred: false,
             validated: true,
             enforced: true,
-            period: false,
+            has_period: false,
             is_local: true,
             inherited_count: 0,
             no_inherit: !matches!(kind, 'c' | 'n'),
             parent: 0,
             expression: None,
             exclusion_operators: None,
-            foreign: None,
-            referenced: Vec::new(),
+            foreign_key: None,
+            referenced_objects: Vec::new(),
         }
     }
 }
@@ -112,7 +112,7 @@ impl Ddl<'_> {
     }
 
     fn record_constraint_dependencies(&self, new: &NewConstraint, address: ObjectAddress) -> PgResult<()> {
-        let mut referenced = new.referenced.clone();
+        let mut referenced = new.referenced_objects.clone();
         if new.kind == 'c' {
             let read = new.columns.iter().filter(|attnum| **attnum != 0);
             referenced.extend(read.map(|attnum| ObjectAddress::column(new.relation, *attnum)));
@@ -120,7 +120,7 @@ impl Ddl<'_> {
         if let Some(operators) = &new.exclusion_operators {
             referenced.extend(operators.iter().map(|oid| ObjectAddress::new(class::OPERATOR, *oid)));
         }
-        if let Some(foreign) = &new.foreign {
+        if let Some(foreign) = &new.foreign_key {
             referenced
                 .extend(foreign.columns.iter().map(|attnum| ObjectAddress::column(foreign.table, *attnum)));
             referenced.push(ObjectAddress::relation(new.index));
@@ -140,10 +140,10 @@ impl Ddl<'_> {
             return Ok(());
         }
         let of = if relation != 0 {
-            let (_, row) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
+            let (_, row) = self.find_by_oid::<PgClass>(index::CLASS_OID, relation)?;
             format!("relation \"{}\"", row.relname)
         } else {
-            format!("domain {}", self.view().format_type(domain, None, self.path)?)
+            format!("domain {}", self.catalog_view().format_type(domain, None, self.search_path)?)
         };
         Err(PgError::new(code::DUPLICATE_OBJECT, format!("constraint \"{name}\" for {of} already exists")))
     }
@@ -163,7 +163,7 @@ impl Ddl<'_> {
     /// `XX000` if there is no such constraint. Also fails if a catalog page cannot be written.
     pub fn set_constraint_index(&self, constraint: Oid, index: Oid) -> PgResult<()> {
         self.change_constraint(constraint, |row| row.conindid = index)?;
-        self.add_recheck_trigger(&self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?.1)
+        self.add_recheck_trigger(&self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?.1)
     }
 
     /// Updates a constraint's row.
@@ -171,7 +171,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such constraint. Also fails if a catalog page cannot be written.
     pub fn change_constraint(&self, oid: Oid, edit: impl FnOnce(&mut PgConstraint)) -> PgResult<()> {
-        self.change(index::CONSTRAINT_OID, oid, edit)
+        self.update_by_oid(index::CONSTRAINT_OID, oid, edit)
     }
 
     /// Renames a constraint and the index that enforces it.
@@ -180,7 +180,7 @@ impl Ddl<'_> {
     /// `42710` if a constraint with the new name exists, `42P07` if the new name conflicts with an existing relation
     /// when the index is renamed.
     pub fn rename_constraint(&self, oid: Oid, name: &str) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
+        let (_, row) = self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
         if matches!(row.contype, 'p' | 'u' | 'x') && row.conindid != 0 {
             return self.rename_relation(row.conindid, name);
         }
@@ -188,14 +188,14 @@ impl Ddl<'_> {
     }
 
     pub(super) fn rename_constraint_row(&self, oid: Oid, name: &str) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
+        let (_, row) = self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
         self.check_constraint_name(row.conrelid, row.contypid, name)?;
         self.change_constraint(oid, |row| row.conname = name.into())
     }
 
     /// Removes a constraint's row and, for a CHECK, decrements the table's `relchecks`.
     pub(super) fn remove_constraint_row(&self, oid: Oid) -> PgResult<()> {
-        let (id, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
+        let (id, row) = self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
         if row.conrelid != 0 && row.contype == 'c' {
             self.change_relation(row.conrelid, |class| class.relchecks -= 1)?;
         }
@@ -204,7 +204,7 @@ impl Ddl<'_> {
 }
 
 fn constraint_row(new: &NewConstraint, oid: Oid) -> PgConstraint {
-    let foreign = new.foreign.as_ref();
+    let foreign = new.foreign_key.as_ref();
     let letter = |get: fn(&NewForeignKey) -> char| foreign.map_or(' ', get);
     let operators = |get: fn(&NewForeignKey) -> &Vec<Oid>| foreign.map(|foreign| get(foreign).clone());
     PgConstraint {
@@ -213,7 +213,7 @@ fn constraint_row(new: &NewConstraint, oid: Oid) -> PgConstraint {
         connamespace: new.namespace,
         contype: new.kind,
         condeferrable: new.deferrable,
-        condeferred: new.deferred,
+        condeferred: new.initially_deferred,
         convalidated: new.validated,
         conrelid: new.relation,
         contypid: new.domain,
@@ -227,7 +227,7 @@ fn constraint_row(new: &NewConstraint, oid: Oid) -> PgConstraint {
         coninhcount: new.inherited_count,
         connoinherit: new.no_inherit,
         conenforced: new.enforced,
-        conperiod: new.period,
+        conperiod: new.has_period,
         conkey: (!new.columns.is_empty()).then(|| new.columns.clone()),
         confkey: foreign.map(|foreign| foreign.columns.clone()),
         conpfeqop: operators(|foreign| &foreign.pk_fk_operators),

@@ -33,7 +33,7 @@ impl Ddl<'_> {
     /// `42P04` if a database with that name exists.
     pub fn create_database(&self, new: &NewDatabase) -> PgResult<Oid> {
         self.check_database_name(&new.name)?;
-        let (_, template) = self.find_oid::<PgDatabase>(index::DATABASE_OID, new.template)?;
+        let (_, template) = self.find_by_oid::<PgDatabase>(index::DATABASE_OID, new.template)?;
         let oid = self.store.allocate_database_oid()?;
         self.insert(&PgDatabase {
             oid,
@@ -53,7 +53,7 @@ impl Ddl<'_> {
     }
 
     fn check_database_name(&self, name: &str) -> PgResult<()> {
-        if self.view().database_by_name(name)?.is_some() {
+        if self.catalog_view().database_by_name(name)?.is_some() {
             return Err(PgError::new(
                 code::DUPLICATE_DATABASE,
                 format!("database \"{name}\" already exists"),
@@ -67,7 +67,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such database. Also fails if a catalog page cannot be written.
     pub fn change_database(&self, oid: Oid, edit: impl FnOnce(&mut PgDatabase)) -> PgResult<()> {
-        self.change(index::DATABASE_OID, oid, edit)
+        self.update_by_oid(index::DATABASE_OID, oid, edit)
     }
 
     /// Renames a database.
@@ -96,7 +96,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such database. Also fails if a catalog page cannot be written.
     pub fn set_database_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         self.change_database(oid, |row| row.datacl = acl)?;
         self.record_acl_roles(ObjectAddress::new(class::DATABASE, oid), old.datdba, &roles)
@@ -107,8 +107,8 @@ impl Ddl<'_> {
     /// # Errors
     /// `42809` for a template database, `55006` for the session's current database.
     pub fn drop_database(&self, oid: Oid) -> PgResult<()> {
-        let (id, row) = self.find_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
-        if oid == self.view().database() {
+        let (id, row) = self.find_by_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
+        if oid == self.catalog_view().database() {
             return Err(PgError::new(code::OBJECT_IN_USE, "cannot drop the currently open database"));
         }
         if row.datistemplate {

@@ -1,7 +1,7 @@
 //! Default privileges for newly created objects: ALTER DEFAULT PRIVILEGES (`pg_default_acl`).
 
 use super::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
-use crate::acl::{Acl, AclItem, AclObject};
+use crate::acl::{Acl, AclItem, AclObjectKind};
 use crate::rows::PgDefaultAcl;
 use crate::store::RowId;
 use redoubt_error::PgResult;
@@ -12,7 +12,7 @@ const DEFAULT_ACL_ROLE_INDEX: Oid = 827;
 
 impl Ddl<'_> {
     pub(super) fn apply_default_type_acl(&self, row: &crate::rows::PgType) -> PgResult<()> {
-        match self.initial_acl('T', AclObject::Type, row.typowner, row.typnamespace)? {
+        match self.initial_acl('T', AclObjectKind::Type, row.typowner, row.typnamespace)? {
             None => Ok(()),
             acl => self.set_type_acl(row.oid, acl),
         }
@@ -82,7 +82,7 @@ impl Ddl<'_> {
     pub fn initial_acl(
         &self,
         letter: char,
-        kind: AclObject,
+        kind: AclObjectKind,
         owner: Oid,
         schema: Oid,
     ) -> PgResult<Option<Acl>> {
@@ -94,7 +94,7 @@ impl Ddl<'_> {
         if everywhere.is_none() && here.is_none() {
             return Ok(None);
         }
-        let default = Acl::default_for(kind, owner);
+        let default = Acl::default_for_kind(kind, owner);
         let base = everywhere.map_or_else(|| default.clone(), |(_, row)| row.defaclacl);
         let mut items: Vec<AclItem> = base.0.to_vec();
         for item in here.iter().flat_map(|(_, row)| row.defaclacl.0.iter()) {
@@ -110,11 +110,11 @@ impl Ddl<'_> {
             }
         }
         items.sort_by_key(|item| (item.grantee, item.grantor));
-        Ok(Some(Acl(items.into())).filter(|acl| !same_items(acl, &default)))
+        Ok(Some(Acl(items.into())).filter(|acl| !have_same_items(acl, &default)))
     }
 }
 
 /// Whether two ACLs contain the same items, in any order.
-pub fn same_items(a: &Acl, b: &Acl) -> bool {
+pub fn have_same_items(a: &Acl, b: &Acl) -> bool {
     a.0.len() == b.0.len() && a.0.iter().all(|item| b.0.contains(item))
 }

@@ -31,22 +31,22 @@ pub struct DropResult {
 }
 
 /// The maximum number of dependent objects that one error or notice lists.
-const MAX_REPORTED: usize = 100;
+const MAX_REPORTED_DEPENDENTS: usize = 100;
 
 /// Flags that describe why an object is in the set to drop.
 #[derive(Clone, Copy, Debug, Default)]
 struct DropFlags {
     /// The object was named in the drop request.
-    original: bool,
+    is_requested: bool,
     /// The object is dropped automatically with another object in the set, so it is not reported and RESTRICT does not
     /// apply.
-    automatic: bool,
+    is_automatic: bool,
     /// The object is a column whose whole relation is also being dropped.
     is_subobject: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Target {
+struct DropTarget {
     object: ObjectAddress,
     flags: DropFlags,
     /// The object whose drop caused this one to be added to the set.
@@ -54,12 +54,12 @@ struct Target {
 }
 
 struct DependencySearch<'s> {
-    targets: Vec<Target>,
+    targets: Vec<DropTarget>,
     /// Indexes into `targets`, by class and OID. A relation's entry also lists its columns.
-    positions: FxHashMap<(Oid, Oid), Vec<usize>>,
+    target_indexes: FxHashMap<(Oid, Oid), Vec<usize>>,
     /// The path of the depth-first search, from an object named in the drop request to the current one.
     stack: Vec<(ObjectAddress, DropFlags)>,
-    originals: &'s [ObjectAddress],
+    requested_objects: &'s [ObjectAddress],
     take_locks: bool,
 }
 
@@ -73,7 +73,7 @@ impl Ddl<'_> {
         objects: &[ObjectAddress],
         behavior: DeletionBehavior,
     ) -> PgResult<DropResult> {
-        self.drop_set(objects, behavior, None, &FxHashSet::default())
+        self.drop_with_dependents(objects, behavior, None, &FxHashSet::default())
     }
 
     /// Drops an object's dependents, but not the object itself.
@@ -81,15 +81,15 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`Ddl::drop_objects`].
     pub fn drop_dependents(&self, object: ObjectAddress, behavior: DeletionBehavior) -> PgResult<DropResult> {
-        self.drop_set(&[object], behavior, Some(object), &FxHashSet::default())
+        self.drop_with_dependents(&[object], behavior, Some(object), &FxHashSet::default())
     }
 
-    /// Checks that [`Ddl::drop_unlocked`] would succeed, without dropping anything.
+    /// Checks that [`Ddl::drop_without_locks`] would succeed, without dropping anything.
     ///
     /// # Errors
     /// Same as [`Ddl::drop_objects`].
     pub fn check_droppable(&self, object: ObjectAddress) -> PgResult<()> {
-        self.search_unlocked(&[object]).map(drop)
+        self.find_dependents_without_locks(&[object]).map(drop)
     }
 
     /// Drops an object that belongs to a table, without taking locks. The caller must exclude concurrent use of the
@@ -97,24 +97,32 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::drop_objects`].
-    pub fn drop_unlocked(&self, object: ObjectAddress) -> PgResult<()> {
+    pub fn drop_without_locks(&self, object: ObjectAddress) -> PgResult<()> {
         let originals = [object];
-        let search = self.search_unlocked(&originals)?;
+        let search = self.find_dependents_without_locks(&originals)?;
         self.record_dropped_objects(&search, &search.targets.iter().map(|target| target.object).collect())?;
-        search.targets.iter().try_for_each(|target| self.drop_one(target.object))
+        search.targets.iter().try_for_each(|target| self.drop_one_object(target.object))
     }
 
-    fn search_unlocked<'s>(&self, originals: &'s [ObjectAddress; 1]) -> PgResult<DependencySearch<'s>> {
+    fn find_dependents_without_locks<'s>(
+        &self,
+        originals: &'s [ObjectAddress; 1],
+    ) -> PgResult<DependencySearch<'s>> {
         let mut search = DependencySearch::new(originals, false);
-        self.collect(originals[0], DropFlags { original: true, ..DropFlags::default() }, None, &mut search)?;
-        self.report(&search, DeletionBehavior::Restrict, originals, &mut DropResult::default())?;
+        self.collect_drop_targets(
+            originals[0],
+            DropFlags { is_requested: true, ..DropFlags::default() },
+            None,
+            &mut search,
+        )?;
+        self.report_dependents(&search, DeletionBehavior::Restrict, originals, &mut DropResult::default())?;
         Ok(search)
     }
 
     /// Finds, locks and drops the objects and their dependents, except `kept`. While this waits for a lock, the lock's
     /// holder may add or remove dependents. The search therefore repeats until every object that it finds was already
     /// in `locked` when the catalogs were read.
-    fn drop_set(
+    fn drop_with_dependents(
         &self,
         objects: &[ObjectAddress],
         behavior: DeletionBehavior,
@@ -123,15 +131,15 @@ impl Ddl<'_> {
     ) -> PgResult<DropResult> {
         // One search must see one state of the catalogs.
         if let Some(fixed) = self.store.at_fixed_snapshot(crate::store::StoreSnapshot::Current) {
-            return Ddl::new(&*fixed, self.path).drop_set(objects, behavior, kept, locked);
+            return Ddl::new(&*fixed, self.search_path).drop_with_dependents(objects, behavior, kept, locked);
         }
         let mut search = DependencySearch::new(objects, true);
         for object in objects {
             self.store.lock_for_drop(*object)?;
             if locked.is_empty() || object_row(self.store, *object)?.is_some() {
-                self.collect(
+                self.collect_drop_targets(
                     *object,
-                    DropFlags { original: true, ..DropFlags::default() },
+                    DropFlags { is_requested: true, ..DropFlags::default() },
                     None,
                     &mut search,
                 )?;
@@ -141,14 +149,14 @@ impl Ddl<'_> {
         if !found.is_subset(locked)
             && let Some(newer) = self.store.at_newer_snapshot()?
         {
-            return Ddl::new(&*newer, self.path).drop_set(objects, behavior, kept, &found);
+            return Ddl::new(&*newer, self.search_path).drop_with_dependents(objects, behavior, kept, &found);
         }
         let mut dropped = DropResult::default();
-        self.report(&search, behavior, objects, &mut dropped)?;
+        self.report_dependents(&search, behavior, objects, &mut dropped)?;
         self.record_dropped_objects(&search, &found)?;
         for target in search.targets.iter().filter(|target| Some(target.object) != kept) {
             if !target.flags.is_subobject {
-                self.drop_one(target.object)?;
+                self.drop_one_object(target.object)?;
             }
             dropped.objects.push(target.object);
         }
@@ -165,26 +173,29 @@ impl Ddl<'_> {
         let Some(journal) = self.store.journal().filter(|journal| journal.lock().is_some()) else {
             return Ok(());
         };
-        for &Target { object: address, flags, .. } in search.targets.iter().rev() {
-            let Some(identity) = self.view().identify(address)? else { continue };
+        for &DropTarget { object: address, flags, .. } in search.targets.iter().rev() {
+            let Some(identity) = self.catalog_view().identify_object(address)? else { continue };
             // PostgreSQL records a normal dependency of a CHECK constraint on its columns, in addition to the automatic
             // one.
             let is_check = address.class == class::CONSTRAINT
-                && self.view().constraint_by_oid(address.object)?.is_some_and(|row| row.contype == 'c');
+                && self
+                    .catalog_view()
+                    .constraint_by_oid(address.object)?
+                    .is_some_and(|row| row.contype == 'c');
             let is_reason = |row: &PgDepend| {
                 (row.deptype == 'n' || is_check && row.refobjsubid > 0)
-                    && row.objsubid == address.sub
-                    && [0, row.refobjsubid].into_iter().any(|sub| {
-                        set.contains(&ObjectAddress { class: row.refclassid, object: row.refobjid, sub })
+                    && row.objsubid == address.sub_id
+                    && [0, row.refobjsubid].into_iter().any(|sub_id| {
+                        set.contains(&ObjectAddress { class: row.refclassid, object: row.refobjid, sub_id })
                     })
             };
-            let normal =
-                !flags.original && !flags.automatic || self.dependencies_of(address)?.iter().any(is_reason);
+            let normal = !flags.is_requested && !flags.is_automatic
+                || self.find_dependencies(address)?.iter().any(is_reason);
             if let Some(journal) = &mut *journal.lock() {
-                journal.dropped.push(super::DroppedObject {
+                journal.dropped_objects.push(super::DroppedObject {
                     address,
                     identity,
-                    original: flags.original,
+                    original: flags.is_requested,
                     normal,
                 });
             }
@@ -193,7 +204,7 @@ impl Ddl<'_> {
     }
 
     /// Adds an object to the set of objects to drop, after recursively adding everything that depends on it.
-    fn collect(
+    fn collect_drop_targets(
         &self,
         object: ObjectAddress,
         reached: DropFlags,
@@ -214,23 +225,23 @@ impl Ddl<'_> {
         }
         if let Some(owner) = self.owner_to_drop_instead(object, dependee, search)? {
             // Drop the owning object instead. The search then reaches this object again as its dependent.
-            let through = DropFlags { original: false, ..reached };
+            let through = DropFlags { is_requested: false, ..reached };
             if search.take_locks {
                 self.store.lock_for_drop(owner)?;
             }
-            return self.collect(owner, through, dependee, search);
+            return self.collect_drop_targets(owner, through, dependee, search);
         }
         search.stack.push((object, reached));
-        for (dependent, automatic) in self.direct_dependents(object)? {
+        for (dependent, is_automatic) in self.direct_dependents(object)? {
             if search.take_locks {
                 self.store.lock_for_drop(dependent)?;
             }
-            let how = DropFlags { automatic, ..DropFlags::default() };
-            self.collect(dependent, how, Some(object), search)?;
+            let how = DropFlags { is_automatic, ..DropFlags::default() };
+            self.collect_drop_targets(dependent, how, Some(object), search)?;
         }
         let (_, flags) = search.stack.pop().expect("it was pushed above");
-        search.positions.entry((object.class, object.object)).or_default().push(search.targets.len());
-        search.targets.push(Target { object, flags, dependee });
+        search.target_indexes.entry((object.class, object.object)).or_default().push(search.targets.len());
+        search.targets.push(DropTarget { object, flags, dependee });
         Ok(())
     }
 
@@ -243,12 +254,13 @@ impl Ddl<'_> {
         search: &DependencySearch<'_>,
     ) -> PgResult<Option<ObjectAddress>> {
         let (mut partition_owner, mut whole) = (None, None);
-        for row in self.dependencies_of(object)? {
-            if row.objsubid != object.sub && object.sub == 0 {
+        for row in self.find_dependencies(object)? {
+            if row.objsubid != object.sub_id && object.sub_id == 0 {
                 continue;
             }
-            let owner = ObjectAddress { class: row.refclassid, object: row.refobjid, sub: row.refobjsubid };
-            let is_whole = |other: ObjectAddress| covers(other, owner);
+            let owner =
+                ObjectAddress { class: row.refclassid, object: row.refobjid, sub_id: row.refobjsubid };
+            let is_whole = |other: ObjectAddress| is_same_or_contains(other, owner);
             match DependencyKind::from_letter(row.deptype) {
                 // A script may drop its own extension's members.
                 Some(DependencyKind::Extension) if self.creating_extension() == Some(owner.object) => {}
@@ -257,7 +269,7 @@ impl Ddl<'_> {
                         continue;
                     }
                     if because_of.is_none() {
-                        if search.originals.iter().copied().any(is_whole) {
+                        if search.requested_objects.iter().copied().any(is_whole) {
                             return Ok(Some(owner));
                         }
                         // Prefer to name the partitioned parent in the error, if there is one.
@@ -296,15 +308,15 @@ impl Ddl<'_> {
     /// being reported.
     fn direct_dependents(&self, object: ObjectAddress) -> PgResult<Vec<(ObjectAddress, bool)>> {
         let mut found: Vec<(ObjectAddress, bool)> = Vec::new();
-        for row in self.dependents_of(object)? {
-            let dependent = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
-            if covers(object, dependent) {
+        for row in self.find_dependents(object)? {
+            let dependent = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
+            if is_same_or_contains(object, dependent) {
                 // Skip dependencies between columns of the same table.
                 continue;
             }
             found.push((dependent, row.deptype != DependencyKind::Normal.letter()));
         }
-        found.sort_by(|(a, _), (b, _)| (b.object, b.class, a.sub).cmp(&(a.object, a.class, b.sub)));
+        found.sort_by(|(a, _), (b, _)| (b.object, b.class, a.sub_id).cmp(&(a.object, a.class, b.sub_id)));
         found.dedup_by(|(next, silently), (first, known)| {
             *known |= next == first && *silently;
             next == first
@@ -313,25 +325,25 @@ impl Ddl<'_> {
     }
 
     /// Fails if RESTRICT forbids the drop. Otherwise adds a notice that lists the objects the drop cascades to.
-    fn report(
+    fn report_dependents(
         &self,
         search: &DependencySearch<'_>,
         behavior: DeletionBehavior,
         asked: &[ObjectAddress],
         dropped: &mut DropResult,
     ) -> PgResult<()> {
-        let mentioned: Vec<&Target> = search
+        let mentioned: Vec<&DropTarget> = search
             .targets
             .iter()
             .rev()
             .filter(|target| {
-                let DropFlags { original, automatic, is_subobject } = target.flags;
-                !original && !automatic && !is_subobject
+                let DropFlags { is_requested, is_automatic, is_subobject } = target.flags;
+                !is_requested && !is_automatic && !is_subobject
             })
             .collect();
         let Some(first) = mentioned.first() else { return Ok(()) };
         let mut lines = Vec::new();
-        for target in mentioned.iter().take(MAX_REPORTED) {
+        for target in mentioned.iter().take(MAX_REPORTED_DEPENDENTS) {
             let object = self.describe(target.object)?;
             lines.push(match (behavior, target.dependee) {
                 (DeletionBehavior::Restrict, Some(needed)) => {
@@ -340,8 +352,8 @@ impl Ddl<'_> {
                 _ => format!("drop cascades to {object}"),
             });
         }
-        if mentioned.len() > MAX_REPORTED {
-            let more = mentioned.len() - MAX_REPORTED;
+        if mentioned.len() > MAX_REPORTED_DEPENDENTS {
+            let more = mentioned.len() - MAX_REPORTED_DEPENDENTS;
             let objects = if more == 1 { "object" } else { "objects" };
             lines.push(format!("and {more} other {objects} (see server log for list)"));
         }
@@ -366,9 +378,11 @@ impl Ddl<'_> {
     }
 
     /// Removes one object's catalog rows and the metadata attached to it.
-    fn drop_one(&self, object: ObjectAddress) -> PgResult<()> {
+    fn drop_one_object(&self, object: ObjectAddress) -> PgResult<()> {
         match object.class {
-            class::RELATION if object.sub != 0 => self.remove_column(object.object, object.sub as i16)?,
+            class::RELATION if object.sub_id != 0 => {
+                self.remove_column(object.object, object.sub_id as i16)?
+            }
             class::RELATION => self.remove_relation(object.object)?,
             class::TYPE => self.remove_type(object.object)?,
             class::CONSTRAINT => self.remove_constraint_row(object.object)?,
@@ -405,14 +419,14 @@ impl Ddl<'_> {
             _ => self.remove_object_row(object)?,
         }
         self.delete_dependencies(object, None, None)?;
-        if object.sub == 0 {
+        if object.sub_id == 0 {
             self.delete_shared_dependencies(object, None)?;
         } else {
             self.record_acl_roles(object, 0, &[])?;
         }
         self.remove_comments(object)?;
         let key = [Datum::Oid(object.object), Datum::Oid(object.class)];
-        if object.sub == 0 {
+        if object.sub_id == 0 {
             self.remove_all::<PgInitPrivs>(index::INIT_PRIVS_OBJECT, &key)?;
             self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?;
         }
@@ -430,7 +444,7 @@ impl Ddl<'_> {
 
     fn remove_relation(&self, oid: Oid) -> PgResult<()> {
         let key = [Datum::Oid(oid)];
-        let relation = self.view().relation_by_oid(oid)?;
+        let relation = self.catalog_view().relation_by_oid(oid)?;
         let relation =
             relation.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))?;
         if relation.has_storage() {
@@ -444,10 +458,10 @@ impl Ddl<'_> {
             _ => {}
         }
         if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
-            && let Some(parent) = self.view().relation_by_oid(*parent)?
+            && let Some(parent) = self.catalog_view().relation_by_oid(*parent)?
             && parent.partitioned.as_ref().is_some_and(|row| row.partdefid == oid)
         {
-            self.change::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, parent.oid, |row| {
+            self.update_by_oid::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, parent.oid, |row| {
                 row.partdefid = 0
             })?;
         }
@@ -460,10 +474,13 @@ impl Ddl<'_> {
 
     fn remove_type(&self, oid: Oid) -> PgResult<()> {
         let key = [Datum::Oid(oid)];
-        let kind = self.view().type_by_oid(oid)?.map(|row| row.typtype);
+        let kind = self.catalog_view().type_by_oid(oid)?.map(|row| row.typtype);
         match kind {
             Some('e') => {
-                self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &crate::enum_positions::key(oid))?;
+                self.remove_all::<PgSeclabel>(
+                    index::SECLABEL_OBJECT,
+                    &crate::enum_positions::positions_row_key(oid),
+                )?;
                 self.remove_all::<PgEnum>(index::ENUM_TYPE, &key)?;
             }
             Some('r') => self.remove_all::<PgRange>(index::RANGE_TYPE, &key)?,
@@ -475,18 +492,18 @@ impl Ddl<'_> {
 
 /// Whether dropping `whole` directly drops `object`: they are the same object, or `whole` is the relation of the column
 /// `object`.
-fn covers(whole: ObjectAddress, object: ObjectAddress) -> bool {
+fn is_same_or_contains(whole: ObjectAddress, object: ObjectAddress) -> bool {
     (whole.class, whole.object) == (object.class, object.object)
-        && (whole.sub == 0 || whole.sub == object.sub)
+        && (whole.sub_id == 0 || whole.sub_id == object.sub_id)
 }
 
 impl<'s> DependencySearch<'s> {
-    fn new(originals: &'s [ObjectAddress], take_locks: bool) -> Self {
+    fn new(requested_objects: &'s [ObjectAddress], take_locks: bool) -> Self {
         DependencySearch {
             targets: Vec::new(),
-            positions: FxHashMap::default(),
+            target_indexes: FxHashMap::default(),
             stack: Vec::new(),
-            originals,
+            requested_objects,
             take_locks,
         }
     }
@@ -494,31 +511,32 @@ impl<'s> DependencySearch<'s> {
     /// Whether the object (or, for a column, its relation) is already on the search stack. If so, merges `reached` into
     /// its flags.
     fn is_on_stack(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
-        let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| covers(*other, object)) else {
+        let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| is_same_or_contains(*other, object))
+        else {
             return false;
         };
-        known.original |= reached.original;
-        known.automatic |= reached.automatic;
+        known.is_requested |= reached.is_requested;
+        known.is_automatic |= reached.is_automatic;
         true
     }
 
     fn is_being_visited(&self, object: ObjectAddress) -> bool {
-        self.stack.iter().any(|(other, _)| covers(*other, object))
+        self.stack.iter().any(|(other, _)| is_same_or_contains(*other, object))
     }
 
     /// Whether the object is already in the set of objects to drop. A column counts as present if its relation is. If
     /// the object is a relation, any of its columns in the set are marked as subobjects.
     fn is_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let mut known = false;
-        for at in self.positions.get(&(object.class, object.object)).into_iter().flatten() {
+        for at in self.target_indexes.get(&(object.class, object.object)).into_iter().flatten() {
             let target = &mut self.targets[*at];
             if target.object == object {
-                target.flags.original |= reached.original;
-                target.flags.automatic |= reached.automatic;
+                target.flags.is_requested |= reached.is_requested;
+                target.flags.is_automatic |= reached.is_automatic;
                 known = true;
-            } else if covers(target.object, object) {
+            } else if is_same_or_contains(target.object, object) {
                 known = true;
-            } else if covers(object, target.object) {
+            } else if is_same_or_contains(object, target.object) {
                 target.flags.is_subobject = true;
             }
         }

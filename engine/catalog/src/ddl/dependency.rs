@@ -10,9 +10,9 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_txn::LockMode;
 
 /// `pg_shdepend.deptype` for the owner.
-const OWNER: char = 'o';
+const DEPTYPE_OWNER: char = 'o';
 /// `pg_shdepend.deptype` for a role that appears in the object's ACL.
-const ACL: char = 'a';
+const DEPTYPE_ACL: char = 'a';
 
 impl Ddl<'_> {
     /// Records that `dependent` depends on `referenced`. Dependencies on pinned system objects are not recorded.
@@ -29,11 +29,14 @@ impl Ddl<'_> {
             return Ok(());
         }
         // A field of a type is a column of the type's relation.
-        if referenced.class == class::TYPE && referenced.sub != 0 {
-            let base = self.view().base_type(referenced.object, -1)?.0;
+        if referenced.class == class::TYPE && referenced.sub_id != 0 {
+            let base = self.catalog_view().base_type(referenced.object, -1)?.0;
             return self.record_dependency(
                 dependent,
-                ObjectAddress::column(self.view().require_type(base)?.typrelid, referenced.sub as i16),
+                ObjectAddress::column(
+                    self.catalog_view().require_type(base)?.typrelid,
+                    referenced.sub_id as i16,
+                ),
                 kind,
             );
         }
@@ -47,10 +50,10 @@ impl Ddl<'_> {
         self.insert(&PgDepend {
             classid: dependent.class,
             objid: dependent.object,
-            objsubid: dependent.sub,
+            objsubid: dependent.sub_id,
             refclassid: referenced.class,
             refobjid: referenced.object,
-            refobjsubid: referenced.sub,
+            refobjsubid: referenced.sub_id,
             deptype: kind.letter(),
         })?;
         Ok(())
@@ -70,9 +73,9 @@ impl Ddl<'_> {
                     let described = match object.class {
                         class::PROC if by_kind => "referenced function".to_owned(),
                         other if by_kind && other != class::ROLE => {
-                            format!("referenced {}", super::Identity::kind_of(other)?)
+                            format!("referenced {}", super::ObjectIdentity::generic_type_name(other)?)
                         }
-                        _ => Ddl::new(store, self.path).describe(object)?,
+                        _ => Ddl::new(store, self.search_path).describe(object)?,
                     };
                     return Err(PgError::new(
                         code::UNDEFINED_OBJECT,
@@ -113,7 +116,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn dependencies_of(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
+    pub fn find_dependencies(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
         let rows = self.find(index::DEPEND_DEPENDER, &object_key(object))?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
@@ -122,7 +125,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn dependents_of(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
+    pub fn find_dependents(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
         let rows = self.find(index::DEPEND_REFERENCE, &object_key(object))?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
@@ -154,8 +157,8 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn delete_dependency(&self, dependent: ObjectAddress, referenced: ObjectAddress) -> PgResult<()> {
         for (id, row) in self.find::<PgDepend>(index::DEPEND_DEPENDER, &object_key(dependent))? {
-            let to = ObjectAddress { class: row.refclassid, object: row.refobjid, sub: row.refobjsubid };
-            if to == referenced && row.objsubid == dependent.sub {
+            let to = ObjectAddress { class: row.refclassid, object: row.refobjid, sub_id: row.refobjsubid };
+            if to == referenced && row.objsubid == dependent.sub_id {
                 self.remove(id, &row)?;
             }
         }
@@ -176,7 +179,7 @@ impl Ddl<'_> {
             return self.record_dependency(dependent, to, DependencyKind::Normal);
         }
         for (id, row) in self.find::<PgDepend>(index::DEPEND_DEPENDER, &object_key(dependent))? {
-            if (row.refclassid, row.refobjid, row.refobjsubid) != (from.class, from.object, from.sub) {
+            if (row.refclassid, row.refobjid, row.refobjsubid) != (from.class, from.object, from.sub_id) {
                 continue;
             }
             if to.is_pinned() {
@@ -185,7 +188,7 @@ impl Ddl<'_> {
                 if to.class != class::RELATION {
                     self.lock_referenced_object(to)?;
                 }
-                let new = PgDepend { refobjid: to.object, refobjsubid: to.sub, ..row.clone() };
+                let new = PgDepend { refobjid: to.object, refobjsubid: to.sub_id, ..row.clone() };
                 self.update(id, &row, &new)?;
             }
         }
@@ -197,7 +200,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn record_owner(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
-        self.record_role(object, owner, OWNER)
+        self.record_role_dependency(object, owner, DEPTYPE_OWNER)
     }
 
     /// Replaces an object's dependency on its old owner with one on `owner`.
@@ -205,7 +208,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn change_owner_dependency(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
-        self.delete_shared_dependencies(object, Some(OWNER))?;
+        self.delete_shared_dependencies(object, Some(DEPTYPE_OWNER))?;
         self.record_owner(object, owner)
     }
 
@@ -214,11 +217,11 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn record_acl_roles(&self, object: ObjectAddress, owner: Oid, roles: &[Oid]) -> PgResult<()> {
-        self.delete_shared_dependencies(object, Some(ACL))?;
+        self.delete_shared_dependencies(object, Some(DEPTYPE_ACL))?;
         let mut roles: Vec<Oid> = roles.iter().copied().filter(|role| *role != 0 && *role != owner).collect();
         roles.sort_unstable();
         roles.dedup();
-        roles.iter().try_for_each(|role| self.record_role(object, *role, ACL))
+        roles.iter().try_for_each(|role| self.record_role_dependency(object, *role, DEPTYPE_ACL))
     }
 
     /// Records a policy's dependencies on the roles it applies to, replacing the previous ones.
@@ -229,7 +232,7 @@ impl Ddl<'_> {
         self.delete_shared_dependencies(policy, None)?;
         let roles: std::collections::BTreeSet<Oid> =
             roles.iter().copied().filter(|role| *role != 0).collect();
-        roles.into_iter().try_for_each(|role| self.record_role(policy, role, 'r'))
+        roles.into_iter().try_for_each(|role| self.record_role_dependency(policy, role, 'r'))
     }
 
     /// Sets a relation's tablespace; 0 means the database's default. Only the catalogs change; no data is moved.
@@ -238,7 +241,7 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn set_tablespace(&self, relation: Oid, tablespace: Oid) -> PgResult<()> {
         self.change_relation(relation, |row| row.reltablespace = tablespace)?;
-        self.record_tablespace(ObjectAddress::relation(relation), tablespace)
+        self.record_tablespace_dependency(ObjectAddress::relation(relation), tablespace)
     }
 
     /// Sets a database's default tablespace. Only the catalogs change; no data is moved.
@@ -247,30 +250,35 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn set_database_tablespace(&self, database: Oid, tablespace: Oid) -> PgResult<()> {
         self.change_database(database, |row| row.dattablespace = tablespace)?;
-        self.record_tablespace(ObjectAddress::new(class::DATABASE, database), tablespace)
+        self.record_tablespace_dependency(ObjectAddress::new(class::DATABASE, database), tablespace)
     }
 
-    fn record_tablespace(&self, object: ObjectAddress, tablespace: Oid) -> PgResult<()> {
-        const TABLESPACE: char = 't';
+    fn record_tablespace_dependency(&self, object: ObjectAddress, tablespace: Oid) -> PgResult<()> {
+        const DEPTYPE_TABLESPACE: char = 't';
         let place = ObjectAddress::new(class::TABLESPACE, tablespace);
-        self.delete_shared_dependencies(object, Some(TABLESPACE))?;
-        self.record_shared(object, place, TABLESPACE)
+        self.delete_shared_dependencies(object, Some(DEPTYPE_TABLESPACE))?;
+        self.record_shared_dependency(object, place, DEPTYPE_TABLESPACE)
     }
 
-    fn record_role(&self, object: ObjectAddress, role: Oid, deptype: char) -> PgResult<()> {
-        self.record_shared(object, ObjectAddress::new(class::ROLE, role), deptype)
+    fn record_role_dependency(&self, object: ObjectAddress, role: Oid, deptype: char) -> PgResult<()> {
+        self.record_shared_dependency(object, ObjectAddress::new(class::ROLE, role), deptype)
     }
 
-    fn record_shared(&self, object: ObjectAddress, shared: ObjectAddress, deptype: char) -> PgResult<()> {
+    fn record_shared_dependency(
+        &self,
+        object: ObjectAddress,
+        shared: ObjectAddress,
+        deptype: char,
+    ) -> PgResult<()> {
         if shared.is_pinned() {
             return Ok(());
         }
         self.lock_referenced_object(shared)?;
         self.insert(&PgShdepend {
-            dbid: self.database_of(object),
+            dbid: self.object_database(object),
             classid: object.class,
             objid: object.object,
-            objsubid: object.sub,
+            objsubid: object.sub_id,
             refclassid: shared.class,
             refobjid: shared.object,
             deptype,
@@ -288,10 +296,10 @@ impl Ddl<'_> {
         object: ObjectAddress,
         deptype: Option<char>,
     ) -> PgResult<()> {
-        let mut key = vec![Datum::Oid(self.database_of(object))];
+        let mut key = vec![Datum::Oid(self.object_database(object))];
         key.extend(object_key(object));
         for (id, row) in self.find::<PgShdepend>(index::SHDEPEND_DEPENDER, &key)? {
-            if deptype.is_none_or(|deptype| (deptype, object.sub) == (row.deptype, row.objsubid)) {
+            if deptype.is_none_or(|deptype| (deptype, object.sub_id) == (row.deptype, row.objsubid)) {
                 self.remove(id, &row)?;
             }
         }
@@ -299,9 +307,9 @@ impl Ddl<'_> {
     }
 
     /// Returns the `pg_shdepend.dbid` for an object: the current database, or 0 for a shared object.
-    fn database_of(&self, object: ObjectAddress) -> Oid {
+    fn object_database(&self, object: ObjectAddress) -> Oid {
         let shared = crate::system::system_catalog(object.class).is_some_and(|catalog| catalog.shared);
-        if shared { 0 } else { self.view().database() }
+        if shared { 0 } else { self.catalog_view().database() }
     }
 }
 
@@ -309,8 +317,8 @@ impl Ddl<'_> {
 /// columns.
 fn object_key(object: ObjectAddress) -> Vec<Datum> {
     let mut key = vec![Datum::Oid(object.class), Datum::Oid(object.object)];
-    if object.sub != 0 {
-        key.push(Datum::Int4(object.sub));
+    if object.sub_id != 0 {
+        key.push(Datum::Int4(object.sub_id));
     }
     key
 }

@@ -72,7 +72,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`CatalogView::describe_object`].
     pub fn describe(&self, object: ObjectAddress) -> PgResult<String> {
-        self.view().describe_object(object, self.path)
+        self.catalog_view().describe_object(object, self.search_path)
     }
 }
 
@@ -85,16 +85,16 @@ impl CatalogView<'_> {
     pub fn describe_object(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let oid = object.object;
         Ok(match object.class {
-            class::RELATION if object.sub != 0 => {
-                let relation = self.relation_to_describe(oid)?;
-                let column = relation.attributes.get(object.sub as usize - 1);
-                let column = column.ok_or_else(|| lookup_failed("attribute", oid))?;
+            class::RELATION if object.sub_id != 0 => {
+                let relation = self.required_relation(oid)?;
+                let column = relation.attributes.get(object.sub_id as usize - 1);
+                let column = column.ok_or_else(|| lookup_failed_error("attribute", oid))?;
                 format!("column {} of {}", column.attname, self.describe_relation(oid, path)?)
             }
             class::RELATION => self.describe_relation(oid, path)?,
             class::TYPE => format!("type {}", self.format_type(oid, None, path)?),
             class::PROC => {
-                let row = self.proc_by_oid(oid)?.ok_or_else(|| lookup_failed("function", oid))?;
+                let row = self.proc_by_oid(oid)?.ok_or_else(|| lookup_failed_error("function", oid))?;
                 format!("function {}", self.function_signature(&row, path)?)
             }
             class::CONSTRAINT => self.describe_constraint(oid, path)?,
@@ -140,16 +140,16 @@ impl CatalogView<'_> {
             }
             class::AMOP | class::AMPROC => self.describe_family_member(object, path)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.describe_association(object, path)?
+                self.describe_mapping_or_member(object, path)?
             }
             class::LARGE_OBJECT => format!("large object {oid}"),
-            _ => self.describe_named(object, path)?,
+            _ => self.describe_named_object(object, path)?,
         })
     }
 
     fn describe_default_acl(&self, oid: Oid) -> PgResult<String> {
-        const DEFAULT_ACL_OID: Oid = 828;
-        let row: crate::rows::PgDefaultAcl = self.required_row(DEFAULT_ACL_OID, oid)?;
+        const DEFAULT_ACL_OID_INDEX: Oid = 828;
+        let row: crate::rows::PgDefaultAcl = self.required_row(DEFAULT_ACL_OID_INDEX, oid)?;
         let objects = match row.defaclobjtype {
             'r' => "relations",
             'S' => "sequences",
@@ -169,15 +169,15 @@ impl CatalogView<'_> {
 
     fn required_row<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<R> {
         let found = self.probe(index, &[Datum::Oid(oid)])?.pop();
-        found.ok_or_else(|| lookup_failed(R::CATALOG.name, oid))
+        found.ok_or_else(|| lookup_failed_error(R::CATALOG.name, oid))
     }
 
-    fn relation_to_describe(&self, oid: Oid) -> PgResult<std::sync::Arc<crate::Relation>> {
-        self.relation_by_oid(oid)?.ok_or_else(|| lookup_failed("relation", oid))
+    fn required_relation(&self, oid: Oid) -> PgResult<std::sync::Arc<crate::Relation>> {
+        self.relation_by_oid(oid)?.ok_or_else(|| lookup_failed_error("relation", oid))
     }
 
     fn describe_relation(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let relation = self.relation_to_describe(oid)?;
+        let relation = self.required_relation(oid)?;
         let name = self.relation_name(&relation, path)?;
         Ok(format!("{} {name}", relkind_name(relation.kind)))
     }
@@ -189,7 +189,7 @@ impl CatalogView<'_> {
     }
 
     fn describe_constraint(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
-        let row = self.constraint_by_oid(oid)?.ok_or_else(|| lookup_failed("constraint", oid))?;
+        let row = self.constraint_by_oid(oid)?.ok_or_else(|| lookup_failed_error("constraint", oid))?;
         Ok(if row.conrelid != 0 {
             format!("constraint {} on {}", row.conname, self.describe_relation(row.conrelid, path)?)
         } else {
@@ -207,13 +207,13 @@ impl CatalogView<'_> {
             (&other.oprname, other.oprleft, other.oprright) == (&row.oprname, row.oprleft, row.oprright)
         };
         let rows = self.operators_by_name(&row.oprname)?;
-        let seen = self.routine_path(path).iter().find_map(|schema| {
+        let seen = self.path_without_temp_schema(path).iter().find_map(|schema| {
             rows.iter().find(|other| other.oprnamespace == *schema && same(other)).map(|other| other.oid)
         });
         let mut text = String::new();
         if seen != Some(oid) {
             let schema = self.namespace_by_oid(row.oprnamespace)?;
-            let schema = schema.ok_or_else(|| lookup_failed("schema", row.oprnamespace))?;
+            let schema = schema.ok_or_else(|| lookup_failed_error("schema", row.oprnamespace))?;
             text = format!("{}.", quote_identifier(&schema.nspname));
         }
         let argument = |oid| -> PgResult<String> {
@@ -223,8 +223,8 @@ impl CatalogView<'_> {
     }
 
     fn describe_family_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
-        let (_, row) =
-            object_row(self.store(), object)?.ok_or_else(|| lookup_failed("family member", object.object))?;
+        let (_, row) = object_row(self.store(), object)?
+            .ok_or_else(|| lookup_failed_error("family member", object.object))?;
         let (number, types, family, member) = if object.class == class::AMOP {
             let row = crate::rows::PgAmop::from_datums(&row)?;
             let member = ObjectAddress::new(class::OPERATOR, row.amopopr);
@@ -252,22 +252,23 @@ impl CatalogView<'_> {
         let visible = path.contains(&schema) || schema == super::PG_CATALOG;
         let name = self.quote_in_schema((!visible).then_some(schema), name)?;
         let method =
-            self.access_method_by_oid(method)?.ok_or_else(|| lookup_failed("access method", method))?;
+            self.access_method_by_oid(method)?.ok_or_else(|| lookup_failed_error("access method", method))?;
         Ok(format!("operator {word} {name} for access method {}", method.amname))
     }
 
-    fn describe_named(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+    fn describe_named_object(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let unknown = || PgError::internal(format!("unrecognized object class: {}", object.class));
         let named = named_class(object.class).ok_or_else(unknown)?;
         let catalog = system_catalog(object.class).ok_or_else(unknown)?;
-        let row =
-            object_row(self.store(), object)?.ok_or_else(|| lookup_failed(named.kind_name, object.object))?.1;
-        let name = row[catalog.column(named.name)].as_str()?;
+        let row = object_row(self.store(), object)?
+            .ok_or_else(|| lookup_failed_error(named.kind_name, object.object))?
+            .1;
+        let name = row[catalog.column_position(named.name)].as_str()?;
         let schema = match named.schema {
-            Some(column) => Some(row[catalog.column(column)].as_oid()?),
+            Some(column) => Some(row[catalog.column_position(column)].as_oid()?),
             None => None,
         };
-        let hidden = schema.filter(|schema| !self.routine_path(path).contains(schema));
+        let hidden = schema.filter(|schema| !self.path_without_temp_schema(path).contains(schema));
         Ok(match (schema, hidden) {
             (None, _) => format!("{} {name}", named.kind_name),
             (Some(_), hidden) => format!("{} {}", named.kind_name, self.quote_in_schema(hidden, name)?),
@@ -305,6 +306,6 @@ pub(super) fn relkind_name(kind: char) -> &'static str {
     }
 }
 
-fn lookup_failed(what: &str, oid: Oid) -> PgError {
+fn lookup_failed_error(what: &str, oid: Oid) -> PgError {
     PgError::internal(format!("cache lookup failed for {what} {oid}"))
 }

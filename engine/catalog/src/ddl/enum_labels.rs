@@ -1,7 +1,7 @@
 //! Adds and renames the labels of enum types.
 
 use super::{Ddl, EnumLabelPosition};
-use crate::enum_positions::{self, number_between, pairs_between};
+use crate::enum_positions::{self, candidate_values_between, sort_position_between};
 use crate::index_oids as index;
 use crate::rows::{PgEnum, PgSeclabel};
 use redoubt_error::{PgError, PgResult, code};
@@ -24,7 +24,7 @@ impl Ddl<'_> {
     /// `42710` if the label exists, `22023` if the BEFORE or AFTER label does not, `54000` if no sort position is left
     /// at that point.
     pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: EnumLabelPosition<'_>) -> PgResult<()> {
-        let members = self.view().enum_members(type_oid)?;
+        let members = self.catalog_view().enum_members(type_oid)?;
         if members.iter().any(|member| &*member.enumlabel == label) {
             return Err(PgError::new(
                 code::DUPLICATE_OBJECT,
@@ -46,26 +46,33 @@ impl Ddl<'_> {
             EnumLabelPosition::Before(neighbour) => find(neighbour)?,
             EnumLabelPosition::After(neighbour) => find(neighbour)? + 1,
         };
-        let values = members.iter().map(|row| EnumValue { oid: row.oid, sort: row.enumsortorder });
-        self.insert_label_at(type_oid, label, &Vec::from_iter(values), at)
+        let values = members.iter().map(|row| EnumValue { oid: row.oid, sort_order: row.enumsortorder });
+        self.insert_label_at_index(type_oid, label, &Vec::from_iter(values), at)
     }
 
-    fn insert_label_at(&self, type_oid: Oid, label: &str, values: &[EnumValue], at: usize) -> PgResult<()> {
-        let (view, key) = (self.view(), enum_positions::key(type_oid));
+    fn insert_label_at_index(
+        &self,
+        type_oid: Oid,
+        label: &str,
+        values: &[EnumValue],
+        at: usize,
+    ) -> PgResult<()> {
+        let (view, key) = (self.catalog_view(), enum_positions::positions_row_key(type_oid));
         let mut rows: Vec<PgEnum> = view.probe(index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
         rows.sort_by(|a, b| a.enumsortorder.total_cmp(&b.enumsortorder));
-        let number = number_between(neighbours(&rows, at).map(|row| Some(row?.enumsortorder)));
-        let mut kept = enum_positions::from_rows(&view.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?)?;
+        let number = sort_position_between(neighbours(&rows, at).map(|row| Some(row?.enumsortorder)));
+        let mut kept =
+            enum_positions::positions_from_rows(&view.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?)?;
         if number.is_none() && kept.is_empty() {
             kept = values.to_vec();
             kept.sort_by_key(|member| member.oid);
         }
-        let value = self.value_between(neighbours(values, at).map(|member| member.copied()), &kept)?;
+        let value = self.choose_enum_value(neighbours(values, at).map(|member| member.copied()), &kept)?;
         if !kept.is_empty() {
             // The `pg_enum` change below also invalidates the cached copy of this row.
             kept.push(value);
             self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?;
-            self.insert(&enum_positions::to_row(type_oid, &kept))?;
+            self.insert(&enum_positions::positions_to_row(type_oid, &kept))?;
         }
         if number.is_none() {
             self.renumber_labels(&rows)?;
@@ -108,17 +115,17 @@ impl Ddl<'_> {
 
     /// Chooses the value of a new label that sorts between `neighbours`. `earlier` lists the values of the existing
     /// labels, oldest first.
-    fn value_between(
+    fn choose_enum_value(
         &self,
         neighbours: [Option<EnumValue>; 2],
         earlier: &[EnumValue],
     ) -> PgResult<EnumValue> {
-        if let Some(sort) = number_between(neighbours.map(|member| Some(member?.sort))) {
-            return Ok(EnumValue { oid: self.allocate_label_oid()?, sort });
+        if let Some(sort_order) = sort_position_between(neighbours.map(|member| Some(member?.sort_order))) {
+            return Ok(EnumValue { oid: self.allocate_label_oid()?, sort_order });
         }
         let turn = |oid: Oid| earlier.iter().position(|member| member.oid == oid);
         if let [Some(low), Some(high)] = neighbours {
-            for pair in pairs_between(low, high, turn(low.oid) > turn(high.oid)) {
+            for pair in candidate_values_between(low, high, turn(low.oid) > turn(high.oid)) {
                 if !is_built_in(pair.oid) && turn(pair.oid).is_none() && self.is_free_label_oid(pair.oid)? {
                     return Ok(pair);
                 }
@@ -135,7 +142,7 @@ impl Ddl<'_> {
         let falling = numbered().filter(|(row, number)| *number < row.enumsortorder);
         let rising = numbered().rev().filter(|(row, number)| *number > row.enumsortorder);
         falling.chain(rising).try_for_each(|(row, number)| {
-            self.change::<PgEnum>(index::ENUM_OID, row.oid, |row| row.enumsortorder = number)
+            self.update_by_oid::<PgEnum>(index::ENUM_OID, row.oid, |row| row.enumsortorder = number)
         })
     }
 }

@@ -38,25 +38,25 @@ const MEMBER_CLASSES: &[Oid] = &[
 pub struct ExtensionScript {
     extension: Oid,
     /// The objects that the statement has created. Some may have been dropped or rolled back since.
-    created: Vec<ObjectAddress>,
+    created_objects: Vec<ObjectAddress>,
 }
 
 impl ExtensionScript {
     /// Creates the state for a statement that has not created any objects yet.
     pub fn new(extension: Oid) -> Self {
-        ExtensionScript { extension, created: Vec::new() }
+        ExtensionScript { extension, created_objects: Vec::new() }
     }
 
-    pub(crate) fn record_inserted(&mut self, class: Oid, row: &[Datum]) {
+    pub(crate) fn record_inserted_row(&mut self, class: Oid, row: &[Datum]) {
         if let (true, Some(Datum::Oid(oid))) = (MEMBER_CLASSES.contains(&class), row.first()) {
-            self.created.push(ObjectAddress::new(class, *oid));
+            self.created_objects.push(ObjectAddress::new(class, *oid));
         }
     }
 }
 
 impl Ddl<'_> {
     /// Returns the OID of the named extension if it is preinstalled in every new database.
-    pub fn initial_extension(name: &str) -> Option<Oid> {
+    pub fn preinstalled_extension_oid(name: &str) -> Option<Oid> {
         initial_data::typed_rows::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
     }
 
@@ -65,7 +65,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `23505` if one of them already exists. Also fails if a catalog page cannot be written.
     pub fn restore_initial_members(&self, extension: Oid) -> PgResult<()> {
-        let members = initial_data::members_of(extension);
+        let members = initial_data::extension_member_oids(extension);
         for row in initial_data::typed_rows::<PgProc>().iter().filter(|row| members.contains(&row.oid)) {
             self.insert(row)?;
         }
@@ -92,20 +92,20 @@ impl Ddl<'_> {
             return Ok(());
         };
         let extension = ObjectAddress::new(class::EXTENSION, script.extension);
-        for object in script.created {
-            if object_row(self.store, object)?.is_some() && self.becomes_member(object)? {
+        for object in script.created_objects {
+            if object_row(self.store, object)?.is_some() && self.should_become_member(object)? {
                 self.record_dependency(object, extension, DependencyKind::Extension)?;
             }
         }
         Ok(())
     }
 
-    fn becomes_member(&self, object: ObjectAddress) -> PgResult<bool> {
-        let dependencies = self.dependencies_of(object)?;
+    fn should_become_member(&self, object: ObjectAddress) -> PgResult<bool> {
+        let dependencies = self.find_dependencies(object)?;
         let has = |kind: DependencyKind| dependencies.iter().any(|row| row.deptype == kind.letter());
         let is_part = match object.class {
             class::RELATION => {
-                let row = self.view().row_by_oid::<PgClass>(object.object)?;
+                let row = self.catalog_view().row_by_oid::<PgClass>(object.object)?;
                 if row.relnamespace == PG_CATALOG {
                     let message = format!("permission denied to create \"pg_catalog.{}\"", row.relname);
                     return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -113,14 +113,15 @@ impl Ddl<'_> {
                 matches!(row.relkind, 'i' | 'I' | 't' | 'c')
             }
             class::TYPE => {
-                has(DependencyKind::Internal) && self.view().require_type(object.object)?.typtype != 'm'
+                has(DependencyKind::Internal)
+                    && self.catalog_view().require_type(object.object)?.typtype != 'm'
             }
             _ => false,
         };
         // A temporary object must not be a member: dropping it at session end would drop the extension too.
         let schema =
-            if object.class == class::NAMESPACE { Some(object.object) } else { self.schema_of(object)? };
-        let schema = schema.map(|oid| self.view().row_by_oid::<PgNamespace>(oid)).transpose()?;
+            if object.class == class::NAMESPACE { Some(object.object) } else { self.object_schema(object)? };
+        let schema = schema.map(|oid| self.catalog_view().row_by_oid::<PgNamespace>(oid)).transpose()?;
         let is_temporary =
             schema.is_some_and(|row| row.nspname.starts_with("pg_") && row.nspname.contains("_temp_"));
         Ok(!is_part && !is_temporary && !has(DependencyKind::Extension))
@@ -130,14 +131,16 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn schema_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
+    pub fn object_schema(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         Ok(match object.class {
-            class::RELATION => Some(self.view().row_by_oid::<PgClass>(object.object)?.relnamespace),
-            class::TYPE => Some(self.view().row_by_oid::<PgType>(object.object)?.typnamespace),
-            class::PROC => Some(self.view().row_by_oid::<PgProc>(object.object)?.pronamespace),
+            class::RELATION => Some(self.catalog_view().row_by_oid::<PgClass>(object.object)?.relnamespace),
+            class::TYPE => Some(self.catalog_view().row_by_oid::<PgType>(object.object)?.typnamespace),
+            class::PROC => Some(self.catalog_view().row_by_oid::<PgProc>(object.object)?.pronamespace),
             other => {
                 match named_class(other).and_then(|named| named.schema).zip(object_row(self.store, object)?) {
-                    Some((column, (_, row))) => Some(row[object.catalog()?.column(column)].as_oid()?),
+                    Some((column, (_, row))) => {
+                        Some(row[object.catalog()?.column_position(column)].as_oid()?)
+                    }
                     None => None,
                 }
             }
@@ -148,9 +151,9 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::record_new_members`].
-    pub fn extension_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
+    pub fn owning_extension(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         self.record_new_members()?;
-        let rows = self.dependencies_of(object)?;
+        let rows = self.find_dependencies(object)?;
         Ok(rows.iter().find(|row| row.deptype == DependencyKind::Extension.letter()).map(|row| row.refobjid))
     }
 
@@ -160,25 +163,28 @@ impl Ddl<'_> {
     /// # Errors
     /// `55000` in an extension's script, if the object is not a member of that extension.
     pub fn check_may_replace(&self, object: ObjectAddress) -> PgResult<()> {
-        self.check_member(object, "An extension is not allowed to replace an object that it does not own.")
+        self.check_extension_member(
+            object,
+            "An extension is not allowed to replace an object that it does not own.",
+        )
     }
 
     /// Like [`Ddl::check_may_replace`], for an existing object found by IF NOT EXISTS.
     ///
     /// # Errors
     /// Same as [`Ddl::check_may_replace`].
-    pub fn check_may_skip(&self, object: ObjectAddress) -> PgResult<()> {
+    pub fn check_if_not_exists_member(&self, object: ObjectAddress) -> PgResult<()> {
         let detail = "An extension may only use CREATE ... IF NOT EXISTS to skip object creation if the conflicting \
                       object is one that it already owns.";
-        self.check_member(object, detail)
+        self.check_extension_member(object, detail)
     }
 
-    fn check_member(&self, object: ObjectAddress, detail: &str) -> PgResult<()> {
+    fn check_extension_member(&self, object: ObjectAddress, detail: &str) -> PgResult<()> {
         let Some(extension) = self.creating_extension() else { return Ok(()) };
-        if !MEMBER_CLASSES.contains(&object.class) || self.extension_of(object)? == Some(extension) {
+        if !MEMBER_CLASSES.contains(&object.class) || self.owning_extension(object)? == Some(extension) {
             return Ok(());
         }
-        let name = self.view().row_by_oid::<PgExtension>(extension)?.extname;
+        let name = self.catalog_view().row_by_oid::<PgExtension>(extension)?.extname;
         let message = format!("{} is not a member of extension \"{name}\"", self.describe(object)?);
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail))
     }
@@ -195,11 +201,11 @@ impl Ddl<'_> {
             DependencyKind::Extension,
         )?;
         let columns = match member.class {
-            class::RELATION => self.view().row_by_oid::<PgClass>(member.object)?.relnatts,
+            class::RELATION => self.catalog_view().row_by_oid::<PgClass>(member.object)?.relnatts,
             _ => 0,
         };
         (0..=i32::from(columns))
-            .try_for_each(|sub| self.record_initial_privileges(ObjectAddress { sub, ..member }))
+            .try_for_each(|sub_id| self.record_initial_privileges(ObjectAddress { sub_id, ..member }))
     }
 
     /// Implements ALTER EXTENSION DROP.
@@ -208,7 +214,10 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn remove_from_extension(&self, extension: Oid, member: ObjectAddress) -> PgResult<()> {
         if let Some(script) = self.store.extension_script() {
-            script.lock().iter_mut().for_each(|script| script.created.retain(|object| *object != member));
+            script
+                .lock()
+                .iter_mut()
+                .for_each(|script| script.created_objects.retain(|object| *object != member));
         }
         if member.class == class::RELATION {
             self.set_dump_condition(extension, member.object, None)?;
@@ -226,7 +235,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn set_dump_condition(&self, extension: Oid, table: Oid, condition: Option<&str>) -> PgResult<()> {
-        self.change::<PgExtension>(index::EXTENSION_OID, extension, |row| {
+        self.update_by_oid::<PgExtension>(index::EXTENSION_OID, extension, |row| {
             let (tables, conditions) = (row.extconfig.take(), row.extcondition.take());
             let mut all: Vec<_> =
                 tables.into_iter().flatten().zip(conditions.into_iter().flatten()).collect();
@@ -252,10 +261,10 @@ impl Ddl<'_> {
     }
 
     fn record_initial_privileges(&self, object: ObjectAddress) -> PgResult<()> {
-        let ObjectAddress { class: classoid, object: objoid, sub: objsubid } = object;
+        let ObjectAddress { class: classoid, object: objoid, sub_id: objsubid } = object;
         let acl = match objsubid {
-            0 => self.view().object_acl(object)?,
-            _ => self.view().relation_by_oid(objoid)?.and_then(|table| {
+            0 => self.catalog_view().object_acl(object)?,
+            _ => self.catalog_view().relation_by_oid(objoid)?.and_then(|table| {
                 table.attributes.iter().find(|column| i32::from(column.attnum) == objsubid)?.attacl.clone()
             }),
         };

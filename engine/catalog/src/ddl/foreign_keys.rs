@@ -3,7 +3,7 @@
 use super::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgConstraint, PgTrigger};
-use crate::trigger::{CHECK_INSERT, CHECK_UPDATE, RECHECK_KEY};
+use crate::trigger::{FK_CHECK_INSERT_FUNCTION, FK_CHECK_UPDATE_FUNCTION, UNIQUE_KEY_RECHECK_FUNCTION};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -32,10 +32,10 @@ pub struct NewForeignKey {
 }
 
 /// The bit of `pg_trigger.tgtype` for a row-level trigger (PostgreSQL's catalog/pg_trigger.h).
-const ROW: i16 = 1;
-const INSERT: i16 = 4;
-const DELETE: i16 = 8;
-const UPDATE: i16 = 16;
+const TRIGGER_TYPE_ROW: i16 = 1;
+const TRIGGER_TYPE_INSERT: i16 = 4;
+const TRIGGER_TYPE_DELETE: i16 = 8;
+const TRIGGER_TYPE_UPDATE: i16 = 16;
 
 /// Returns the OID of the trigger function for an ON DELETE action. The function for the same ON UPDATE action has the
 /// next OID.
@@ -56,14 +56,14 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn create_action_triggers(&self, constraint: Oid) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
+        let (_, row) = self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
         if !row.conenforced {
             return Ok(());
         }
         let on_delete = action_function(row.confdeltype)?;
         let on_update = action_function(row.confupdtype)? + 1;
-        self.add_action_trigger(&row, on_delete, DELETE, row.confdeltype)?;
-        self.add_action_trigger(&row, on_update, UPDATE, row.confupdtype)?;
+        self.add_action_trigger(&row, on_delete, TRIGGER_TYPE_DELETE, row.confdeltype)?;
+        self.add_action_trigger(&row, on_update, TRIGGER_TYPE_UPDATE, row.confupdtype)?;
         self.change_relation(row.confrelid, |class| class.relhastriggers = true)
     }
 
@@ -72,12 +72,12 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn create_check_triggers(&self, constraint: Oid) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
+        let (_, row) = self.find_by_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
         if !row.conenforced {
             return Ok(());
         }
-        self.add_check_trigger(&row, CHECK_INSERT, INSERT)?;
-        self.add_check_trigger(&row, CHECK_UPDATE, UPDATE)?;
+        self.add_check_trigger(&row, FK_CHECK_INSERT_FUNCTION, TRIGGER_TYPE_INSERT)?;
+        self.add_check_trigger(&row, FK_CHECK_UPDATE_FUNCTION, TRIGGER_TYPE_UPDATE)?;
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
@@ -87,9 +87,9 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn foreign_keys_to(&self, table: Oid) -> PgResult<Vec<Arc<PgConstraint>>> {
-        let (view, mut keys) = (self.view(), Vec::new());
-        for row in self.dependents_of(ObjectAddress::relation(table))? {
+    pub fn referencing_foreign_keys(&self, table: Oid) -> PgResult<Vec<Arc<PgConstraint>>> {
+        let (view, mut keys) = (self.catalog_view(), Vec::new());
+        for row in self.find_dependents(ObjectAddress::relation(table))? {
             if (row.classid, row.deptype) == (class::CONSTRAINT, 'n')
                 && let Some(key) = view.constraint_by_oid(row.objid)?.filter(|key| key.confrelid == table)
                 && view
@@ -108,8 +108,8 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn drop_key_triggers(&self, constraint: Oid, which: fn(&PgTrigger) -> bool) -> PgResult<()> {
-        for trigger in self.triggers_of(constraint)?.into_iter().filter(which) {
+    pub fn drop_foreign_key_triggers(&self, constraint: Oid, which: fn(&PgTrigger) -> bool) -> PgResult<()> {
+        for trigger in self.constraint_triggers(constraint)?.into_iter().filter(which) {
             let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
             self.delete_dependencies(address, Some(DependencyKind::Internal), None)?;
             self.drop_objects(&[address], DeletionBehavior::Restrict)?;
@@ -123,8 +123,8 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn set_parent_triggers(&self, constraint: Oid, parent: Oid) -> PgResult<()> {
-        let others = if parent == 0 { Vec::new() } else { self.triggers_of(parent)? };
-        for trigger in self.triggers_of(constraint)? {
+        let others = if parent == 0 { Vec::new() } else { self.constraint_triggers(parent)? };
+        for trigger in self.constraint_triggers(constraint)? {
             let other = others.iter().find(|other| other.tgfoid == trigger.tgfoid);
             self.change_trigger(trigger.oid, |row| row.tgparentid = other.map_or(0, |other| other.oid))?;
         }
@@ -140,8 +140,8 @@ impl Ddl<'_> {
             (row.condeferrable, row.condeferred) = (deferrable, deferred)
         })?;
         let no_action = action_function('a')?;
-        for trigger in self.triggers_of(constraint)? {
-            if trigger.checks_foreign_key() || [no_action, no_action + 1].contains(&trigger.tgfoid) {
+        for trigger in self.constraint_triggers(constraint)? {
+            if trigger.is_foreign_key_check() || [no_action, no_action + 1].contains(&trigger.tgfoid) {
                 self.change_trigger(trigger.oid, |row| {
                     (row.tgdeferrable, row.tginitdeferred) = (deferrable, deferred)
                 })?;
@@ -151,8 +151,8 @@ impl Ddl<'_> {
     }
 
     /// Returns the triggers that belong to a constraint.
-    fn triggers_of(&self, constraint: Oid) -> PgResult<Vec<PgTrigger>> {
-        self.view().probe(index::TRIGGER_CONSTRAINT, &[Datum::Oid(constraint)])
+    fn constraint_triggers(&self, constraint: Oid) -> PgResult<Vec<PgTrigger>> {
+        self.catalog_view().probe(index::TRIGGER_CONSTRAINT, &[Datum::Oid(constraint)])
     }
 
     fn add_action_trigger(
@@ -181,8 +181,10 @@ impl Ddl<'_> {
         if !row.condeferrable || row.conindid == 0 || !matches!(row.contype, 'p' | 'u' | 'x') {
             return Ok(());
         }
-        let trigger =
-            PgTrigger { tgrelid: row.conrelid, ..trigger_row(row, RECHECK_KEY, INSERT | UPDATE, true) };
+        let trigger = PgTrigger {
+            tgrelid: row.conrelid,
+            ..trigger_row(row, UNIQUE_KEY_RECHECK_FUNCTION, TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE, true)
+        };
         let prefix = if row.contype == 'p' { "PK_ConstraintTrigger" } else { "Unique_ConstraintTrigger" };
         self.add_constraint_trigger(row.oid, trigger, prefix)?;
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
@@ -230,7 +232,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn change_trigger(&self, oid: Oid, edit: impl FnOnce(&mut PgTrigger)) -> PgResult<()> {
-        self.change(index::TRIGGER_OID, oid, edit)
+        self.update_by_oid(index::TRIGGER_OID, oid, edit)
     }
 }
 
@@ -241,7 +243,7 @@ fn trigger_row(row: &PgConstraint, function: Oid, event: i16, deferrable: bool) 
         tgparentid: 0,
         tgname: "".into(),
         tgfoid: function,
-        tgtype: ROW | event,
+        tgtype: TRIGGER_TYPE_ROW | event,
         tgenabled: 'O',
         tgisinternal: true,
         tgconstrrelid: 0,

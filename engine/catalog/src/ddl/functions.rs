@@ -1,7 +1,7 @@
 //! Functions, procedures and aggregates.
 
 use super::{Ddl, DependencyKind, ObjectAddress, class};
-use crate::acl::AclObject;
+use crate::acl::AclObjectKind;
 use crate::index_oids as index;
 use crate::rows::{PgAggregate, PgProc};
 use redoubt_error::PgResult;
@@ -15,7 +15,7 @@ pub struct NewFunction {
     /// The `pg_aggregate` row, if this is an aggregate. Its `aggfnoid` is assigned on creation.
     pub aggregate: Option<PgAggregate>,
     /// The objects that the function's body or argument defaults refer to.
-    pub referenced: Vec<ObjectAddress>,
+    pub referenced_objects: Vec<ObjectAddress>,
 }
 
 impl Ddl<'_> {
@@ -25,9 +25,9 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn find_function(&self, schema: Oid, name: &str, arguments: &[Oid]) -> PgResult<Option<Oid>> {
-        let procs = self.view().procs_by_name(name)?;
+        let procs = self.catalog_view().procs_by_name(name)?;
         let found = procs.iter().find(|row| row.pronamespace == schema && row.proargtypes == arguments);
-        Ok(found.map(|row| row.oid).filter(|oid| !PgProc::is_displaceable(*oid)))
+        Ok(found.map(|row| row.oid).filter(|oid| !PgProc::is_overridable_built_in(*oid)))
     }
 
     /// Makes a name available for a new function. Some built-in functions give way to user functions: any of those that
@@ -36,12 +36,12 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     fn free_function_name(&self, schema: Oid, name: &str) -> PgResult<()> {
-        let procs = self.view().procs_by_name(name)?;
+        let procs = self.catalog_view().procs_by_name(name)?;
         procs
             .iter()
-            .filter(|row| row.pronamespace == schema && PgProc::is_displaceable(row.oid))
+            .filter(|row| row.pronamespace == schema && PgProc::is_overridable_built_in(row.oid))
             .try_for_each(|row| {
-                self.change::<PgProc>(index::PROC_OID, row.oid, |row| {
+                self.update_by_oid::<PgProc>(index::PROC_OID, row.oid, |row| {
                     row.proname = format!("redoubt_{name}").into()
                 })
             })
@@ -57,7 +57,7 @@ impl Ddl<'_> {
         let oid = match replaces {
             Some(oid) => {
                 self.check_may_replace(ObjectAddress::new(class::PROC, oid))?;
-                self.change::<PgProc>(index::PROC_OID, oid, |row| {
+                self.update_by_oid::<PgProc>(index::PROC_OID, oid, |row| {
                     *row =
                         PgProc { oid, proowner: row.proowner, proacl: row.proacl.clone(), ..new.row.clone() }
                 })?;
@@ -75,7 +75,7 @@ impl Ddl<'_> {
                     Some(acl) => Some(acl.clone()),
                     None => {
                         let row = &new.row;
-                        self.initial_acl('f', AclObject::Function, row.proowner, row.pronamespace)?
+                        self.initial_acl('f', AclObjectKind::Function, row.proowner, row.pronamespace)?
                     }
                 };
                 let address = ObjectAddress::new(class::PROC, oid);
@@ -95,7 +95,7 @@ impl Ddl<'_> {
 
     fn record_function_dependencies(&self, new: &NewFunction, oid: Oid) -> PgResult<()> {
         let row = &new.row;
-        let mut referenced = new.referenced.clone();
+        let mut referenced = new.referenced_objects.clone();
         referenced.push(ObjectAddress::new(class::NAMESPACE, row.pronamespace));
         referenced.push(ObjectAddress::new(class::LANGUAGE, row.prolang));
         referenced.push(ObjectAddress::type_(row.prorettype));
@@ -124,6 +124,6 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such function. Also fails if a catalog page cannot be written.
     pub fn change_function(&self, oid: Oid, edit: impl FnOnce(&mut PgProc)) -> PgResult<()> {
-        self.change(index::PROC_OID, oid, edit)
+        self.update_by_oid(index::PROC_OID, oid, edit)
     }
 }

@@ -12,7 +12,7 @@ use redoubt_functions::{Datum, Oid, types};
 
 /// The machine-readable identity of an object.
 #[derive(Debug, Default)]
-pub struct Identity {
+pub struct ObjectIdentity {
     /// The object type, such as `table`, `view column` or `aggregate`.
     pub kind: String,
     /// The object's schema, if it has one. Every temporary schema is shown as `pg_temp`.
@@ -28,12 +28,12 @@ pub struct Identity {
     pub args: Vec<String>,
 }
 
-impl Identity {
+impl ObjectIdentity {
     /// Returns the generic object type name for a catalog, used when the specific object is unknown.
     ///
     /// # Errors
     /// `22023` if the OID is not that of an object catalog.
-    pub fn kind_of(catalog: Oid) -> PgResult<&'static str> {
+    pub fn generic_type_name(catalog: Oid) -> PgResult<&'static str> {
         let unknown =
             || PgError::new(code::INVALID_PARAMETER_VALUE, format!("unrecognized object class: {catalog}"));
         Ok(match catalog {
@@ -57,13 +57,17 @@ impl Identity {
         })
     }
 
-    fn from_parts(text: String, names: Vec<String>, args: Vec<String>) -> Identity {
-        Identity { text, names, args, ..Identity::default() }
+    fn from_parts(text: String, names: Vec<String>, args: Vec<String>) -> ObjectIdentity {
+        ObjectIdentity { text, names, args, ..ObjectIdentity::default() }
     }
 
-    fn into_subobject(mut self, name: &str) -> Identity {
+    fn into_subobject(mut self, name: &str) -> ObjectIdentity {
         self.names.push(name.into());
-        Identity::from_parts(format!("{} on {}", quote_identifier(name), self.text), self.names, Vec::new())
+        ObjectIdentity::from_parts(
+            format!("{} on {}", quote_identifier(name), self.text),
+            self.names,
+            Vec::new(),
+        )
     }
 }
 
@@ -72,29 +76,31 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Same as [`ObjectIdentity::generic_type_name`]. Also fails if a catalog page cannot be read.
-    pub fn identify(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
-        let kind = Identity::kind_of(object.class)?;
+    pub fn identify_object(&self, object: ObjectAddress) -> PgResult<Option<ObjectIdentity>> {
+        let kind = ObjectIdentity::generic_type_name(object.class)?;
         let Some((_, row)) = object_row(self.store(), object)? else { return Ok(None) };
         let mut identity = match object.class {
             class::RELATION => return self.identify_relation(object),
             class::TYPE => {
                 let (row, text) = (PgType::from_datums(&row)?, self.full_type_name(object.object)?);
-                Identity {
+                ObjectIdentity {
                     names: vec![text.clone()],
                     text,
                     ..self.identity_in_schema(row.typnamespace, &row.typname)?
                 }
             }
-            class::PROC | class::OPERATOR | class::CAST => self.identify_by_types(object, &row)?,
+            class::PROC | class::OPERATOR | class::CAST => self.identify_by_signature(object, &row)?,
             class::CONSTRAINT | class::ATTRDEF | class::REWRITE | class::TRIGGER | class::POLICY => {
                 self.identify_subobject(object, &row)?
             }
             class::AMOP | class::AMPROC => self.identify_opfamily_member(object, &row)?,
-            class::LARGE_OBJECT => {
-                Identity::from_parts(object.object.to_string(), vec![object.object.to_string()], Vec::new())
-            }
+            class::LARGE_OBJECT => ObjectIdentity::from_parts(
+                object.object.to_string(),
+                vec![object.object.to_string()],
+                Vec::new(),
+            ),
             class::MEMBERSHIP => {
-                Identity::from_parts(self.describe_membership(object.object)?, Vec::new(), Vec::new())
+                ObjectIdentity::from_parts(self.describe_membership(object.object)?, Vec::new(), Vec::new())
             }
             class::TRANSFORM => {
                 let row = PgTransform::from_datums(&row)?;
@@ -103,13 +109,17 @@ impl CatalogView<'_> {
                     self.identify_existing(class::LANGUAGE, row.trflang)?.names,
                 );
                 let on = redoubt_version::Behavior::ShortTransformIdentity.choose("", " on");
-                Identity::from_parts(format!("for {name}{on} language {}", language[0]), vec![name], language)
+                ObjectIdentity::from_parts(
+                    format!("for {name}{on} language {}", language[0]),
+                    vec![name],
+                    language,
+                )
             }
             class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.identify_association(object, &row)?
+                self.identify_mapping_or_member(object, &row)?
             }
-            _ => self.identify_named(object, &row)?,
+            _ => self.identify_named_object(object, &row)?,
         };
         if identity.kind.is_empty() {
             identity.kind = kind.into();
@@ -118,8 +128,8 @@ impl CatalogView<'_> {
     }
 
     /// Describes a user mapping or a publication member.
-    pub(super) fn describe_association(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
-        let Identity { names, args, .. } = self.identify_existing(object.class, object.object)?;
+    pub(super) fn describe_mapping_or_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+        let ObjectIdentity { names, args, .. } = self.identify_existing(object.class, object.object)?;
         let member = match object.class {
             class::USER_MAPPING => return Ok(format!("user mapping for {} on server {}", names[0], args[0])),
             class::PUBLICATION_NAMESPACE => format!("schema {}", names[0]),
@@ -137,21 +147,25 @@ impl CatalogView<'_> {
         Ok(format!("membership of role {} in role {}", member?.names[0], role?.names[0]))
     }
 
-    fn identify_existing(&self, class: Oid, oid: Oid) -> PgResult<Identity> {
-        let found = self.identify(ObjectAddress::new(class, oid))?;
+    fn identify_existing(&self, class: Oid, oid: Oid) -> PgResult<ObjectIdentity> {
+        let found = self.identify_object(ObjectAddress::new(class, oid))?;
         found.ok_or_else(|| {
             PgError::internal(format!("cache lookup failed for object {oid} of class {class}"))
         })
     }
 
-    fn identity_in_schema(&self, schema: Oid, name: &str) -> PgResult<Identity> {
+    fn identity_in_schema(&self, schema: Oid, name: &str) -> PgResult<ObjectIdentity> {
         let schema = self.namespace_by_oid(schema)?.map(|row| match row.nspname.starts_with("pg_temp_") {
             true => "pg_temp".to_string(),
             false => row.nspname.to_string(),
         });
         let names = schema.iter().cloned().chain([name.to_string()]).collect();
         let text = quote_qualified(schema.as_deref(), name);
-        Ok(Identity { schema, name: Some(name.into()), ..Identity::from_parts(text, names, Vec::new()) })
+        Ok(ObjectIdentity {
+            schema,
+            name: Some(name.into()),
+            ..ObjectIdentity::from_parts(text, names, Vec::new())
+        })
     }
 
     /// Returns a type's schema-qualified name. Only types that are keywords in the SQL grammar are left unqualified.
@@ -177,12 +191,13 @@ impl CatalogView<'_> {
             .collect()
     }
 
-    fn identify_relation(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
+    fn identify_relation(&self, object: ObjectAddress) -> PgResult<Option<ObjectIdentity>> {
         let Some(relation) = self.relation_by_oid(object.object)? else { return Ok(None) };
         let kind = super::describe::relkind_name(relation.kind).to_string();
-        let mut identity = Identity { kind, ..self.identity_in_schema(relation.namespace, &relation.name)? };
-        if object.sub != 0 {
-            let column = relation.attributes.iter().find(|row| i32::from(row.attnum) == object.sub);
+        let mut identity =
+            ObjectIdentity { kind, ..self.identity_in_schema(relation.namespace, &relation.name)? };
+        if object.sub_id != 0 {
+            let column = relation.attributes.iter().find(|row| i32::from(row.attnum) == object.sub_id);
             let Some(column) = column else { return Ok(None) };
             identity.kind += " column";
             identity.text += &format!(".{}", quote_identifier(&column.attname));
@@ -191,7 +206,7 @@ impl CatalogView<'_> {
         Ok(Some(identity))
     }
 
-    fn identify_by_types(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_by_signature(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let (mut identity, types) = match object.class {
             class::PROC => {
                 let row = PgProc::from_datums(row)?;
@@ -201,7 +216,7 @@ impl CatalogView<'_> {
                     _ => "function",
                 };
                 (
-                    Identity {
+                    ObjectIdentity {
                         kind: kind.into(),
                         ..self.identity_in_schema(row.pronamespace, &row.proname)?
                     },
@@ -212,13 +227,13 @@ impl CatalogView<'_> {
                 let row = PgOperator::from_datums(row)?;
                 let named = self.identity_in_schema(row.oprnamespace, &row.oprname)?;
                 let text = format!("{}.{}", quote_identifier(&named.names[0]), row.oprname);
-                (Identity { text, ..named }, vec![row.oprleft, row.oprright])
+                (ObjectIdentity { text, ..named }, vec![row.oprleft, row.oprright])
             }
             _ => {
                 let row = PgCast::from_datums(row)?;
                 let (source, target) =
                     (self.full_type_name(row.castsource)?, self.full_type_name(row.casttarget)?);
-                return Ok(Identity::from_parts(
+                return Ok(ObjectIdentity::from_parts(
                     format!("({source} AS {target})"),
                     vec![source],
                     vec![target],
@@ -231,7 +246,7 @@ impl CatalogView<'_> {
         Ok(identity)
     }
 
-    fn identify_subobject(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_subobject(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let (table, name) = match object.class {
             class::REWRITE => PgRewrite::from_datums(row).map(|row| (row.ev_class, row.rulename))?,
             class::TRIGGER => PgTrigger::from_datums(row).map(|row| (row.tgrelid, row.tgname))?,
@@ -239,8 +254,12 @@ impl CatalogView<'_> {
             class::ATTRDEF => {
                 let row = PgAttrdef::from_datums(row)?;
                 let column =
-                    self.identify(ObjectAddress::column(row.adrelid, row.adnum))?.unwrap_or_default();
-                return Ok(Identity::from_parts(format!("for {}", column.text), column.names, Vec::new()));
+                    self.identify_object(ObjectAddress::column(row.adrelid, row.adnum))?.unwrap_or_default();
+                return Ok(ObjectIdentity::from_parts(
+                    format!("for {}", column.text),
+                    column.names,
+                    Vec::new(),
+                ));
             }
             _ => {
                 let row = PgConstraint::from_datums(row)?;
@@ -249,7 +268,7 @@ impl CatalogView<'_> {
                     table => ("table", self.identify_existing(class::RELATION, table)?),
                 };
                 let (kind, schema) = (format!("{word} constraint"), whole.schema.clone());
-                let mut identity = Identity { kind, schema, ..whole.into_subobject(&row.conname) };
+                let mut identity = ObjectIdentity { kind, schema, ..whole.into_subobject(&row.conname) };
                 if row.conrelid == 0 {
                     identity.args.extend(identity.names.pop());
                 }
@@ -261,22 +280,25 @@ impl CatalogView<'_> {
 
     /// Identifies a `pg_amop` or `pg_amproc` row. Both start with the same columns: OID, family, left and right type,
     /// and a number.
-    fn identify_opfamily_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_opfamily_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let word = if object.class == class::AMOP { "operator" } else { "function" };
         let (mut family, number) =
             (self.identify_existing(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
         let types = self.full_type_names(&[row[2].as_oid()?, row[3].as_oid()?])?;
         family.names.push(number.to_string());
-        Ok(Identity::from_parts(
+        Ok(ObjectIdentity::from_parts(
             format!("{word} {number} ({}) of {}", types.join(", "), family.text),
             family.names,
             types,
         ))
     }
 
-    fn identify_default_acl(&self, row: &PgDefaultAcl) -> PgResult<Identity> {
-        let Identity { mut text, mut names, .. } = self.identify_existing(class::ROLE, row.defaclrole)?;
-        if let Some(schema) = self.identify(ObjectAddress::new(class::NAMESPACE, row.defaclnamespace))? {
+    fn identify_default_acl(&self, row: &PgDefaultAcl) -> PgResult<ObjectIdentity> {
+        let ObjectIdentity { mut text, mut names, .. } =
+            self.identify_existing(class::ROLE, row.defaclrole)?;
+        if let Some(schema) =
+            self.identify_object(ObjectAddress::new(class::NAMESPACE, row.defaclnamespace))?
+        {
             text += &format!(" in schema {}", schema.text);
             names.extend(schema.names);
         }
@@ -288,7 +310,7 @@ impl CatalogView<'_> {
             'L' => "large objects",
             _ => "schemas",
         };
-        Ok(Identity::from_parts(
+        Ok(ObjectIdentity::from_parts(
             format!("for role {text} on {objects}"),
             names,
             vec![row.defaclobjtype.into()],
@@ -296,7 +318,7 @@ impl CatalogView<'_> {
     }
 
     /// Identifies a user mapping or a publication member, whose row links two objects in its second and third columns.
-    fn identify_association(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_mapping_or_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
         let (member, link, whole) = if object.class == class::USER_MAPPING {
             let user = if first == 0 {
@@ -313,19 +335,23 @@ impl CatalogView<'_> {
                 self.identify_existing(class::PUBLICATION, first)?,
             )
         };
-        Ok(Identity::from_parts(
+        Ok(ObjectIdentity::from_parts(
             format!("{} {link} {}", member.text, whole.names[0]),
             member.names,
             whole.names,
         ))
     }
 
-    fn identify_named(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+    fn identify_named_object(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let Some((catalog, named)) = system_catalog(object.class).zip(named_class(object.class)) else {
-            return Err(PgError::unsupported(format!("identifying a {}", Identity::kind_of(object.class)?)));
+            return Err(PgError::unsupported(format!(
+                "identifying a {}",
+                ObjectIdentity::generic_type_name(object.class)?
+            )));
         };
-        let schema = named.schema.map_or(Ok(0), |column| row[catalog.column(column)].as_oid())?;
-        let mut identity = self.identity_in_schema(schema, row[catalog.column(named.name)].as_str()?)?;
+        let schema = named.schema.map_or(Ok(0), |column| row[catalog.column_position(column)].as_oid())?;
+        let mut identity =
+            self.identity_in_schema(schema, row[catalog.column_position(named.name)].as_str()?)?;
         if matches!(object.class, class::OPCLASS | class::OPFAMILY) {
             let method = self.identify_existing(class::ACCESS_METHOD, row[1].as_oid()?)?;
             identity.text += &format!(" USING {}", method.text);

@@ -28,7 +28,7 @@ pub struct NewIndex {
     /// The index columns: key columns first, then INCLUDE columns.
     pub columns: Vec<NewIndexColumn>,
     /// The number of key columns.
-    pub key_columns: usize,
+    pub key_column_count: usize,
     /// Whether the index is UNIQUE.
     pub unique: bool,
     /// Whether a unique index treats NULLs as equal (NULLS NOT DISTINCT).
@@ -50,7 +50,7 @@ pub struct NewIndex {
     /// The table columns that the index expressions and predicate refer to.
     pub expression_columns: Vec<i16>,
     /// The objects, other than the table's columns, that the index expressions and predicate refer to.
-    pub referenced: Vec<ObjectAddress>,
+    pub referenced_objects: Vec<ObjectAddress>,
 }
 
 /// The definition of one column of an index to create.
@@ -82,7 +82,7 @@ impl Ddl<'_> {
     /// `42P07` if the table's schema has a relation with that name, `0A000` for an unsupported access method. Also
     /// fails if a catalog page cannot be written.
     pub fn create_index(&self, new: &NewIndex, constraint: Option<Oid>) -> PgResult<Oid> {
-        let table = self.view().relation_by_oid(new.table)?.ok_or_else(|| {
+        let table = self.catalog_view().relation_by_oid(new.table)?.ok_or_else(|| {
             PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {} does not exist", new.table))
         })?;
         self.check_relation_name(table.namespace, &new.name)?;
@@ -128,7 +128,7 @@ impl Ddl<'_> {
         }
         // A constraint lists only its key columns, but must be dropped with any column that its index reads.
         if let Some(constraint) = constraint {
-            let others = new.columns[new.key_columns..]
+            let others = new.columns[new.key_column_count..]
                 .iter()
                 .map(|column| column.attnum)
                 .chain(new.expression_columns.iter().copied());
@@ -148,7 +148,7 @@ impl Ddl<'_> {
         if let Some(kind) = IndexMethod::by_oid(method).and_then(IndexMethod::kind) {
             return Ok(kind);
         }
-        let row = self.view().access_method_by_oid(method)?;
+        let row = self.catalog_view().access_method_by_oid(method)?;
         let name = row.map_or_else(|| method.to_string(), |row| row.amname.to_string());
         Err(PgError::unsupported(format!("index access method \"{name}\"")))
     }
@@ -156,10 +156,10 @@ impl Ddl<'_> {
     /// Returns the columns that an index stores. An operator class may store a type other than the column's, and a hash
     /// index stores hash codes.
     fn index_columns(&self, new: &NewIndex, table: &Relation) -> PgResult<Vec<NewColumn>> {
-        let view = self.view();
+        let view = self.catalog_view();
         let mut columns = Vec::with_capacity(new.columns.len());
         for (at, column) in new.columns.iter().enumerate() {
-            let is_key = at < new.key_columns;
+            let is_key = at < new.key_column_count;
             let mut made = match &column.expression {
                 Some((_, type_oid, typmod)) => NewColumn::new(column.name.clone(), *type_oid, *typmod, 0),
                 None => {
@@ -206,16 +206,18 @@ impl Ddl<'_> {
     }
 
     fn record_index_dependencies(&self, new: &NewIndex, oid: Oid) -> PgResult<()> {
-        let mut referenced = new.referenced.clone();
+        let mut referenced = new.referenced_objects.clone();
         for column in &new.columns {
             referenced.push(ObjectAddress::new(class::COLLATION, column.collation));
             referenced.push(ObjectAddress::new(class::OPCLASS, column.opclass));
             // The key order is derived from these family members, so the index depends on them.
             if new.method == BTREE
-                && let Some(row) = self.view().opclass_by_oid(column.opclass)?
-                && let Some(order) = self.view().derived_order(row.opcfamily, row.opcintype)?
+                && let Some(row) = self.catalog_view().opclass_by_oid(column.opclass)?
+                && let Some(order) = self.catalog_view().derived_order(row.opcfamily, row.opcintype)?
             {
-                referenced.extend(order.members.map(|member| ObjectAddress::new(class::AMOP, member.oid)));
+                referenced.extend(
+                    order.less_and_equal_operators.map(|member| ObjectAddress::new(class::AMOP, member.oid)),
+                );
             }
         }
         self.record_dependencies(ObjectAddress::relation(oid), &referenced, DependencyKind::Normal)
@@ -226,7 +228,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such index. Also fails if a catalog page cannot be written.
     pub fn change_index(&self, oid: Oid, edit: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
-        self.change(index::INDEX_INDEXRELID, oid, edit)
+        self.update_by_oid(index::INDEX_INDEXRELID, oid, edit)
     }
 
     /// Attaches an existing index to a constraint. The index then depends on the constraint instead of on the table's
@@ -268,21 +270,21 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn constraint_of_index(&self, oid: Oid) -> PgResult<Option<Oid>> {
-        let rows = self.dependencies_of(ObjectAddress::relation(oid))?;
+        let rows = self.find_dependencies(ObjectAddress::relation(oid))?;
         let found = rows.iter().find(|row| row.refclassid == class::CONSTRAINT && row.deptype == 'i');
         Ok(found.map(|row| row.refobjid))
     }
 }
 
 fn index_row(new: &NewIndex, oid: Oid) -> PgIndex {
-    let key = || new.columns[..new.key_columns].iter();
+    let key = || new.columns[..new.key_column_count].iter();
     let expressions: Vec<&Arc<str>> =
         new.columns.iter().filter_map(|column| Some(&column.expression.as_ref()?.0)).collect();
     PgIndex {
         indexrelid: oid,
         indrelid: new.table,
         indnatts: new.columns.len() as i16,
-        indnkeyatts: new.key_columns as i16,
+        indnkeyatts: new.key_column_count as i16,
         indisunique: new.unique,
         indnullsnotdistinct: new.nulls_not_distinct,
         indisprimary: new.primary,
@@ -314,7 +316,7 @@ impl NewIndex {
             table,
             method: BTREE,
             tablespace: 0,
-            key_columns: columns.len(),
+            key_column_count: columns.len(),
             columns,
             unique: false,
             nulls_not_distinct: false,
@@ -326,7 +328,7 @@ impl NewIndex {
             predicate: None,
             options: None,
             expression_columns: Vec::new(),
-            referenced: Vec::new(),
+            referenced_objects: Vec::new(),
         }
     }
 }

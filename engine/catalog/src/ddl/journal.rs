@@ -1,20 +1,20 @@
 //! A record of a statement's catalog changes, kept for event triggers.
 
-use super::{Identity, ObjectAddress};
+use super::{ObjectAddress, ObjectIdentity};
 
 /// The objects that one statement has created, altered and dropped.
 #[derive(Debug, Default)]
-pub struct Journal {
+pub struct DdlJournal {
     /// The statement's command tag.
-    pub tag: String,
+    pub command_tag: String,
     /// The objects whose catalog rows were written, in order, each with whether it was newly created.
-    pub written: Vec<(ObjectAddress, bool)>,
+    pub written_objects: Vec<(ObjectAddress, bool)>,
     /// The dropped objects, each listed before its dependents.
-    pub dropped: Vec<DroppedObject>,
+    pub dropped_objects: Vec<DroppedObject>,
     /// The indexes that REINDEX has rebuilt.
-    pub reindexed: Vec<ObjectAddress>,
+    pub rebuilt_indexes: Vec<ObjectAddress>,
     /// The objects affected by the subcommands of CREATE SCHEMA, each with its command tag.
-    pub elements: Vec<(String, ObjectAddress)>,
+    pub schema_elements: Vec<(String, ObjectAddress)>,
 }
 
 /// A dropped object, as reported to event triggers.
@@ -23,7 +23,7 @@ pub struct DroppedObject {
     /// The object's address.
     pub address: ObjectAddress,
     /// The object's identity, captured before the drop.
-    pub identity: Identity,
+    pub identity: ObjectIdentity,
     /// Whether the statement named the object directly.
     pub original: bool,
     /// Whether the object was reached through a normal dependency.

@@ -4,7 +4,7 @@
 use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgLargeobject, PgLargeobjectMetadata};
-use crate::store::catalog_of;
+use crate::store::catalog_for_row_type;
 use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
@@ -32,7 +32,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn large_object_bytes(&self, oid: Oid) -> PgResult<u64> {
+    pub fn large_object_size(&self, oid: Oid) -> PgResult<u64> {
         let Some(last) = self.chunk_numbers(oid)?.into_iter().max() else { return Ok(0) };
         Ok(last * CHUNK_BYTES + self.read_chunk(oid, last)?.len() as u64)
     }
@@ -54,7 +54,7 @@ impl CatalogView<'_> {
             let first = at - at % CHUNK_BYTES;
             let mut piece = self.read_chunk(oid, at / CHUNK_BYTES)?;
             if first + (piece.len() as u64) < end.min(first + CHUNK_BYTES) && *known_size < end {
-                *known_size = self.large_object_bytes(oid)?;
+                *known_size = self.large_object_size(oid)?;
                 end = end.min(*known_size).max(at);
             }
             let stop = end.min(first + CHUNK_BYTES);
@@ -73,7 +73,7 @@ impl CatalogView<'_> {
     fn chunk_numbers(&self, oid: Oid) -> PgResult<Vec<u64>> {
         let mut numbers = Vec::new();
         self.store().probe(
-            &catalog_of::<PgLargeobject>().indexes[0],
+            &catalog_for_row_type::<PgLargeobject>().indexes[0],
             &[Datum::Oid(oid)],
             &mut |_, row| {
                 numbers.push(u64::from(row[1].as_int4()?.unsigned_abs()));
@@ -103,7 +103,7 @@ impl Ddl<'_> {
         self.insert(&PgLargeobjectMetadata { oid, lomowner: owner, lomacl: None })?;
         let object = ObjectAddress::new(class::LARGE_OBJECT, oid);
         self.record_owner(object, owner)?;
-        match self.initial_acl('L', crate::acl::AclObject::LargeObject, owner, 0)? {
+        match self.initial_acl('L', crate::acl::AclObjectKind::LargeObject, owner, 0)? {
             None => Ok(oid),
             acl => self.set_object_acl(object, acl).map(|()| oid),
         }
@@ -140,7 +140,8 @@ impl Ddl<'_> {
     }
 
     pub(super) fn remove_chunks(&self, oid: Oid, first: u64) -> PgResult<()> {
-        let mut numbers = self.view().chunk_numbers(oid)?.into_iter().filter(|number| *number >= first);
+        let mut numbers =
+            self.catalog_view().chunk_numbers(oid)?.into_iter().filter(|number| *number >= first);
         numbers.try_for_each(|number| {
             self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number))
         })

@@ -24,7 +24,7 @@ impl Ddl<'_> {
         let name = match name {
             Some(name) => name,
             None => self
-                .view()
+                .catalog_view()
                 .choose_constraint_name(&table.name, Some(&column.attname), "not_null", table.namespace, &[])?
                 .into(),
         };
@@ -38,10 +38,10 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn inherited_not_nulls(&self, table: &Relation, column: &str) -> PgResult<Vec<Arc<str>>> {
+    pub fn inherited_not_null_names(&self, table: &Relation, column: &str) -> PgResult<Vec<Arc<str>>> {
         let mut names = Vec::new();
         for parent in &table.parents {
-            let parent = self.existing_table(*parent)?;
+            let parent = self.require_table(*parent)?;
             names.extend(
                 parent
                     .not_null_constraint(column)
@@ -58,7 +58,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn implied_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<NewConstraint> {
-        let inherited = self.inherited_not_nulls(table, &column.attname)?;
+        let inherited = self.inherited_not_null_names(table, &column.attname)?;
         let name = match inherited.first() {
             Some(name) if self.find_constraint(table.oid, 0, name)?.is_none() => Some(name.clone()),
             _ => None,
@@ -78,7 +78,7 @@ impl Ddl<'_> {
         let name = match name {
             Some(name) => name,
             None => self
-                .view()
+                .catalog_view()
                 .choose_constraint_name(&domain.typname, None, "not_null", domain.typnamespace, &[])?
                 .into(),
         };
@@ -95,12 +95,12 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn create_missing_not_null_constraints(&self) -> PgResult<()> {
-        let mut classes = self.view().scan::<PgClass>()?;
+        let mut classes = self.catalog_view().scan::<PgClass>()?;
         classes.retain(|row| !is_built_in(row.oid) && matches!(row.relkind, 'r' | 'p' | 'f'));
         let (mut stack, mut done) = (Vec::from_iter(classes.iter().map(|row| row.oid)), HashSet::new());
         stack.sort_unstable_by(|a, b| b.cmp(a));
         while let Some(oid) = stack.pop() {
-            let table = self.existing_table(oid)?;
+            let table = self.require_table(oid)?;
             if let Some(parent) = table.parents.iter().find(|parent| !done.contains(*parent)) {
                 stack.extend([oid, *parent]);
             } else if done.insert(oid) {
@@ -109,13 +109,13 @@ impl Ddl<'_> {
                         self.create_missing_not_null(&table, column)?;
                     }
                 }
-                self.inherit_identities(oid)?;
+                self.inherit_identity_columns(oid)?;
             }
         }
         for domain in
-            self.view().scan::<PgType>()?.iter().filter(|row| !is_built_in(row.oid) && row.typnotnull)
+            self.catalog_view().scan::<PgType>()?.iter().filter(|row| !is_built_in(row.oid) && row.typnotnull)
         {
-            if self.view().domain_constraints(domain.oid)?.iter().all(|row| row.contype != 'n') {
+            if self.catalog_view().domain_constraints(domain.oid)?.iter().all(|row| row.contype != 'n') {
                 self.create_domain_not_null(domain, None)?;
             }
         }
@@ -133,10 +133,10 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn inherit_identities(&self, table: Oid) -> PgResult<()> {
-        let table = self.existing_table(table)?;
+    pub fn inherit_identity_columns(&self, table: Oid) -> PgResult<()> {
+        let table = self.require_table(table)?;
         let parent = table.parents.first().filter(|_| table.class.relispartition);
-        let parent = parent.map(|oid| self.existing_table(*oid)).transpose()?;
+        let parent = parent.map(|oid| self.require_table(*oid)).transpose()?;
         for column in table.attributes.iter().filter(|column| !column.attisdropped) {
             let above =
                 parent.iter().flat_map(|parent| &parent.attributes).find(|row| row.attname == column.attname);
@@ -153,8 +153,8 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    fn existing_table(&self, oid: Oid) -> PgResult<Arc<Relation>> {
-        self.view()
+    fn require_table(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+        self.catalog_view()
             .relation_by_oid(oid)?
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
     }

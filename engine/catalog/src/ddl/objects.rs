@@ -3,7 +3,7 @@
 
 use super::describe::{NamedClass, named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
-use crate::acl::{Acl, AclObject, PARAMETER_OWNER};
+use crate::acl::{Acl, AclObjectKind, PARAMETER_OWNER};
 use crate::rows::{CatalogRow, Field};
 use crate::system::{SystemCatalog, system_catalog};
 use crate::view::CatalogView;
@@ -22,7 +22,7 @@ pub struct ObjectDependencies<'a> {
     /// Automatic dependencies: dropping one of these objects also drops the new object.
     pub automatic: &'a [ObjectAddress],
     /// An internal dependency: the object that the new object is a part of.
-    pub part_of: Option<ObjectAddress>,
+    pub internal_owner: Option<ObjectAddress>,
 }
 
 impl Ddl<'_> {
@@ -42,7 +42,7 @@ impl Ddl<'_> {
         self.record_dependency(address, schema, DependencyKind::Normal)?;
         self.record_dependencies(address, dependencies.normal, DependencyKind::Normal)?;
         self.record_dependencies(address, dependencies.automatic, DependencyKind::Auto)?;
-        if let Some(whole) = dependencies.part_of {
+        if let Some(whole) = dependencies.internal_owner {
             self.record_dependency(address, whole, DependencyKind::Internal)?;
         }
         if dependencies.owner == 0 { Ok(()) } else { self.record_owner(address, dependencies.owner) }
@@ -54,9 +54,9 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` (`42723` for a function) if the new name is in use, `XX000` if there is no such object.
     pub fn rename_object(&self, object: ObjectAddress, name: &str) -> PgResult<()> {
-        let (catalog, named) = self.catalog_and_naming(object)?;
-        let row = self.row_of(object)?;
-        let schema = named.schema.map(|column| row[catalog.column(column)].as_oid()).transpose()?;
+        let (catalog, named) = self.catalog_and_name_columns(object)?;
+        let row = self.required_object_row(object)?;
+        let schema = named.schema.map(|column| row[catalog.column_position(column)].as_oid()).transpose()?;
         self.check_object_name(catalog, named, &row, name, schema)?;
         self.set_object_column(object, named.name, Datum::text(name))
     }
@@ -66,14 +66,14 @@ impl Ddl<'_> {
     /// # Errors
     /// Same as [`Ddl::rename_object`].
     pub fn move_object(&self, object: ObjectAddress, namespace: Oid) -> PgResult<()> {
-        let (catalog, named) = self.catalog_and_naming(object)?;
-        let row = self.row_of(object)?;
+        let (catalog, named) = self.catalog_and_name_columns(object)?;
+        let row = self.required_object_row(object)?;
         let Some(column) = named.schema else {
             return Err(PgError::internal(format!("{} objects have no schema", named.kind_name)));
         };
-        let name = row[catalog.column(named.name)].as_str()?.to_string();
+        let name = row[catalog.column_position(named.name)].as_str()?.to_string();
         self.check_object_name(catalog, named, &row, &name, Some(namespace))?;
-        let old = row[catalog.column(column)].as_oid()?;
+        let old = row[catalog.column_position(column)].as_oid()?;
         self.set_object_column(object, column, Datum::Oid(namespace))?;
         let schema = |oid| ObjectAddress::new(class::NAMESPACE, oid);
         self.move_dependency(object, schema(old), schema(namespace))
@@ -85,19 +85,19 @@ impl Ddl<'_> {
     /// `XX000` if there is no such object, or if objects of its kind have no owner.
     pub fn change_object_owner(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
         let catalog = object.catalog()?;
-        let row = self.row_of(object)?;
+        let row = self.required_object_row(object)?;
         let find = |suffix: &str| {
             catalog.columns.columns.iter().map(|(name, _)| *name).find(|name| name.ends_with(suffix))
         };
         let Some(column) = find("owner") else {
             return Err(PgError::internal(format!("objects of {} have no owner", catalog.name)));
         };
-        let old = row[catalog.column(column)].as_oid()?;
+        let old = row[catalog.column_position(column)].as_oid()?;
         if let Some(acl_column) = find("acl")
-            && let Some(acl) = Option::<Acl>::from_datum(&row[catalog.column(acl_column)])?
+            && let Some(acl) = Option::<Acl>::from_datum(&row[catalog.column_position(acl_column)])?
         {
             let acl = acl.with_owner(old, owner);
-            let type_oid = catalog.columns.columns[catalog.column(acl_column)].1;
+            let type_oid = catalog.columns.columns[catalog.column_position(acl_column)].1;
             self.set_object_column(object, acl_column, acl.to_datum(type_oid))?;
             self.record_acl_roles(object, owner, &super::relations::acl_roles(&acl))?;
         }
@@ -116,12 +116,12 @@ impl Ddl<'_> {
             return Err(PgError::internal(format!("objects of {} have no privileges", catalog.name)));
         };
         let owner = catalog.columns.columns.iter().position(|(name, _)| name.ends_with("owner"));
-        let row = self.row_of(object)?;
+        let row = self.required_object_row(object)?;
         let owner = owner.map(|at| row[at].as_oid()).transpose()?.unwrap_or(0);
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         // A parameter has a row only while something is granted on it.
         if object.class == super::class::PARAMETER_ACL
-            && acl == Some(Acl::default_for(AclObject::Parameter, PARAMETER_OWNER))
+            && acl == Some(Acl::default_for_kind(AclObjectKind::Parameter, PARAMETER_OWNER))
         {
             self.remove_object_row(object)?;
             return self.record_acl_roles(object, owner, &[]);
@@ -139,14 +139,14 @@ impl Ddl<'_> {
     /// If the object's catalog has no column with that name.
     pub fn set_object_column(&self, object: ObjectAddress, column: &str, value: Datum) -> PgResult<()> {
         let catalog = object.catalog()?;
-        let (id, old) = object_row(self.store, object)?.ok_or_else(|| lookup_failed(object))?;
+        let (id, old) = object_row(self.store, object)?.ok_or_else(|| lookup_failed_error(object))?;
         let mut new = old.clone();
-        new[catalog.column(column)] = value;
+        new[catalog.column_position(column)] = value;
         self.store.update(catalog, id, &old, &new)?;
         Ok(())
     }
 
-    fn catalog_and_naming(
+    fn catalog_and_name_columns(
         &self,
         object: ObjectAddress,
     ) -> PgResult<(&'static SystemCatalog, &'static NamedClass)> {
@@ -156,8 +156,8 @@ impl Ddl<'_> {
             .ok_or_else(|| PgError::internal(format!("unrecognized object class: {}", object.class)))
     }
 
-    fn row_of(&self, object: ObjectAddress) -> PgResult<Vec<Datum>> {
-        Ok(object_row(self.store, object)?.ok_or_else(|| lookup_failed(object))?.1)
+    fn required_object_row(&self, object: ObjectAddress) -> PgResult<Vec<Datum>> {
+        Ok(object_row(self.store, object)?.ok_or_else(|| lookup_failed_error(object))?.1)
     }
 
     /// Fails if another object of the same kind has this name in the schema.
@@ -175,7 +175,7 @@ impl Ddl<'_> {
         let mut taken = false;
         self.store.scan(catalog, &mut |_, other| {
             let same_schema = match (named.schema, schema) {
-                (Some(column), Some(schema)) => other[catalog.column(column)].as_oid()? == schema,
+                (Some(column), Some(schema)) => other[catalog.column_position(column)].as_oid()? == schema,
                 _ => true,
             };
             // Operator classes of different access methods may share a name, as may operators of different types.
@@ -185,13 +185,14 @@ impl Ddl<'_> {
                 }
                 class::OPERATOR => {
                     let operands = |row: &[Datum]| {
-                        ["oprleft", "oprright"].map(|side| row[catalog.column(side)].as_oid().ok())
+                        ["oprleft", "oprright"].map(|side| row[catalog.column_position(side)].as_oid().ok())
                     };
                     operands(other) == operands(row)
                 }
                 _ => true,
             };
-            taken |= same_schema && same_method && other[catalog.column(named.name)].as_str()? == name;
+            taken |=
+                same_schema && same_method && other[catalog.column_position(named.name)].as_str()? == name;
             Ok(())
         })?;
         if !taken {
@@ -199,13 +200,13 @@ impl Ddl<'_> {
         }
         let place = match schema {
             Some(oid) => {
-                let schema = self.view().namespace_by_oid(oid)?;
+                let schema = self.catalog_view().namespace_by_oid(oid)?;
                 schema.map_or_else(String::new, |row| format!(" in schema \"{}\"", row.nspname))
             }
             None => String::new(),
         };
         let method = match named.class {
-            class::OPCLASS | class::OPFAMILY => self.view().access_method_by_oid(row[1].as_oid()?)?,
+            class::OPCLASS | class::OPFAMILY => self.catalog_view().access_method_by_oid(row[1].as_oid()?)?,
             _ => None,
         };
         let method = method.map_or_else(String::new, |row| format!(" for access method \"{}\"", row.amname));
@@ -220,8 +221,8 @@ impl Ddl<'_> {
         if self.find_function(schema, name, &row.proargtypes)?.is_none() {
             return Ok(());
         }
-        let view = self.view();
-        let types = view.type_list(&row.proargtypes, self.path)?.replace(',', ", ");
+        let view = self.catalog_view();
+        let types = view.format_type_list(&row.proargtypes, self.search_path)?.replace(',', ", ");
         let schema = view.namespace_by_oid(schema)?;
         let schema = schema.map_or_else(String::new, |row| row.nspname.to_string());
         Err(PgError::new(
@@ -238,7 +239,7 @@ impl CatalogView<'_> {
     /// `XX000` if it does not.
     pub fn row_by_oid<R: CatalogRow>(&self, oid: Oid) -> PgResult<R> {
         let object = ObjectAddress::new(R::CATALOG.oid, oid);
-        R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lookup_failed(object))?.1)
+        R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lookup_failed_error(object))?.1)
     }
 
     /// Returns an object's ACL, or `None` if it has the default privileges.
@@ -256,7 +257,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `XX000` if objects of the class have no names. Also fails if a catalog page cannot be read.
-    pub fn object_named(
+    pub fn find_object_by_name(
         &self,
         class: Oid,
         schema: Option<Oid>,
@@ -268,16 +269,16 @@ impl CatalogView<'_> {
         };
         let mut found: Option<(usize, Oid)> = None;
         self.store().scan(catalog, &mut |_, row| {
-            if row[catalog.column(named.name)].as_str()? != name {
+            if row[catalog.column_position(named.name)].as_str()? != name {
                 return Ok(());
             }
             let place = match named.schema {
                 None if class == class::SUBSCRIPTION => {
-                    (row[catalog.column("subdbid")].as_oid()? == self.database()).then_some(0)
+                    (row[catalog.column_position("subdbid")].as_oid()? == self.database()).then_some(0)
                 }
                 None => Some(0),
                 Some(column) => {
-                    let own = row[catalog.column(column)].as_oid()?;
+                    let own = row[catalog.column_position(column)].as_oid()?;
                     match schema {
                         Some(wanted) => (own == wanted).then_some(0),
                         None => path.iter().position(|oid| *oid == own),
@@ -287,7 +288,7 @@ impl CatalogView<'_> {
             if let Some(place) = place
                 && found.is_none_or(|(before, _)| place < before)
             {
-                found = Some((place, row[catalog.column("oid")].as_oid()?));
+                found = Some((place, row[catalog.column_position("oid")].as_oid()?));
             }
             Ok(())
         })?;
@@ -306,6 +307,6 @@ impl CatalogView<'_> {
     }
 }
 
-fn lookup_failed(object: ObjectAddress) -> PgError {
+fn lookup_failed_error(object: ObjectAddress) -> PgError {
     PgError::internal(format!("cache lookup failed for object {} of class {}", object.object, object.class))
 }

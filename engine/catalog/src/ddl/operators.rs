@@ -16,9 +16,9 @@ pub struct OperatorKey {
     /// The operator's symbol.
     pub name: Arc<str>,
     /// Type of the left operand, 0 for a prefix operator.
-    pub left: Oid,
+    pub left_type: Oid,
     /// Type of the right operand.
-    pub right: Oid,
+    pub right_type: Oid,
 }
 
 /// The definition of an operator to create.
@@ -40,8 +40,8 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn find_operator(&self, key: &OperatorKey) -> PgResult<Option<Arc<PgOperator>>> {
-        let found = self.view().operators_by_name(&key.name)?;
-        Ok(found.iter().find(|row| &key_of(row) == key).cloned())
+        let found = self.catalog_view().operators_by_name(&key.name)?;
+        Ok(found.iter().find(|row| &operator_key(row) == key).cloned())
     }
 
     /// Creates an operator, or completes the shell that another operator's definition created for it.
@@ -62,7 +62,7 @@ impl Ddl<'_> {
         let other = |key: &Option<OperatorKey>| match key {
             None => Ok(0),
             Some(key) if *key == new.key => Ok(oid),
-            Some(key) => self.operator_or_shell(key, new.row.oprowner),
+            Some(key) => self.find_or_create_shell_operator(key, new.row.oprowner),
         };
         if new.negator.as_ref() == Some(&new.key) {
             let message = "operator cannot be its own negator";
@@ -72,7 +72,7 @@ impl Ddl<'_> {
             oid,
             oprcom: other(&new.commutator)?,
             oprnegate: other(&new.negator)?,
-            ..row_of(&new.key, &new.row)
+            ..row_with_key(&new.key, &new.row)
         };
         let address = ObjectAddress::new(class::OPERATOR, oid);
         let needs = [
@@ -86,7 +86,7 @@ impl Ddl<'_> {
         match shell {
             Some(_) => {
                 self.check_may_replace(address)?;
-                self.change::<PgOperator>(index::OPERATOR_OID, oid, |old| *old = row.clone())?;
+                self.update_by_oid::<PgOperator>(index::OPERATOR_OID, oid, |old| *old = row.clone())?;
                 self.record_dependencies(address, &needs, DependencyKind::Normal)?;
             }
             None => {
@@ -104,7 +104,7 @@ impl Ddl<'_> {
     }
 
     /// Returns the OID of the operator, creating a shell for it if it does not exist yet.
-    fn operator_or_shell(&self, key: &OperatorKey, owner: Oid) -> PgResult<Oid> {
+    fn find_or_create_shell_operator(&self, key: &OperatorKey, owner: Oid) -> PgResult<Oid> {
         if let Some(found) = self.find_operator(key)? {
             return Ok(found.oid);
         }
@@ -126,7 +126,7 @@ impl Ddl<'_> {
             oprrest: 0,
             oprjoin: 0,
         };
-        let row = row_of(key, &blank);
+        let row = row_with_key(key, &blank);
         let needs = [ObjectAddress::type_(row.oprleft), ObjectAddress::type_(row.oprright)];
         let ties = ObjectDependencies {
             namespace: row.oprnamespace,
@@ -155,16 +155,18 @@ impl Ddl<'_> {
         if other == 0 || other == oid {
             return Ok(());
         }
-        let (_, mut row) = self.find_oid::<PgOperator>(index::OPERATOR_OID, other)?;
+        let (_, mut row) = self.find_by_oid::<PgOperator>(index::OPERATOR_OID, other)?;
         let third = *side(&mut row);
         if ![0, oid].contains(&third) && redoubt_version::Behavior::ExclusiveOperatorLinks.is_on() {
-            let third =
-                self.view().operator_by_oid(third)?.map_or(third.to_string(), |row| row.oprname.to_string());
+            let third = self
+                .catalog_view()
+                .operator_by_oid(third)?
+                .map_or(third.to_string(), |row| row.oprname.to_string());
             let message =
                 format!("{what} operator {} is already the {what} of operator {third}", row.oprname);
             return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
         }
-        self.change::<PgOperator>(index::OPERATOR_OID, other, |row| {
+        self.update_by_oid::<PgOperator>(index::OPERATOR_OID, other, |row| {
             let link = side(row);
             if *link == 0 {
                 *link = oid;
@@ -180,8 +182,8 @@ impl Ddl<'_> {
         let (oid, restrict, join) = (new.oid, new.oprrest, new.oprjoin);
         let address = ObjectAddress::new(class::OPERATOR, oid);
         let function = |oid| ObjectAddress::new(class::PROC, oid);
-        let (_, old) = self.find_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
-        self.change::<PgOperator>(index::OPERATOR_OID, oid, |row| *row = new.clone())?;
+        let (_, old) = self.find_by_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
+        self.update_by_oid::<PgOperator>(index::OPERATOR_OID, oid, |row| *row = new.clone())?;
         if (old.oprcom, old.oprnegate) != (new.oprcom, new.oprnegate) {
             self.link_commutator_and_negator(new)?;
         }
@@ -192,7 +194,7 @@ impl Ddl<'_> {
 
     /// Clears the commutator and negator links to an operator that is being dropped.
     pub(super) fn unlink_operator(&self, oid: Oid) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
+        let (_, row) = self.find_by_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
         for other in [row.oprcom, row.oprnegate] {
             if other == 0 || other == oid {
                 continue;
@@ -203,7 +205,7 @@ impl Ddl<'_> {
             {
                 continue;
             }
-            self.change::<PgOperator>(index::OPERATOR_OID, other, |row| {
+            self.update_by_oid::<PgOperator>(index::OPERATOR_OID, other, |row| {
                 for link in [&mut row.oprcom, &mut row.oprnegate] {
                     if *link == oid {
                         *link = 0;
@@ -215,22 +217,22 @@ impl Ddl<'_> {
     }
 }
 
-fn key_of(row: &PgOperator) -> OperatorKey {
+fn operator_key(row: &PgOperator) -> OperatorKey {
     OperatorKey {
         namespace: row.oprnamespace,
         name: row.oprname.clone(),
-        left: row.oprleft,
-        right: row.oprright,
+        left_type: row.oprleft,
+        right_type: row.oprright,
     }
 }
 
-fn row_of(key: &OperatorKey, row: &PgOperator) -> PgOperator {
+fn row_with_key(key: &OperatorKey, row: &PgOperator) -> PgOperator {
     PgOperator {
         oprname: key.name.clone(),
         oprnamespace: key.namespace,
-        oprkind: if key.left == 0 { 'l' } else { 'b' },
-        oprleft: key.left,
-        oprright: key.right,
+        oprkind: if key.left_type == 0 { 'l' } else { 'b' },
+        oprleft: key.left_type,
+        oprright: key.right_type,
         ..row.clone()
     }
 }

@@ -10,8 +10,8 @@ use redoubt_functions::{Oid, types};
 use std::sync::Arc;
 
 /// OIDs of the functions that all range types share: input, output, receive, send.
-const RANGE_IO: [Oid; 4] = [3834, 3835, 3836, 3837];
-const MULTIRANGE_IO: [Oid; 4] = [4231, 4232, 4233, 4234];
+const RANGE_IO_FUNCTIONS: [Oid; 4] = [3834, 3835, 3836, 3837];
+const MULTIRANGE_IO_FUNCTIONS: [Oid; 4] = [4231, 4232, 4233, 4234];
 const RANGE_TYPANALYZE: Oid = 3916;
 const MULTIRANGE_TYPANALYZE: Oid = 4242;
 
@@ -39,12 +39,12 @@ fn multirange_name(range: &str) -> String {
     let name = match range.find("range") {
         Some(at) => format!("{}multirange{}", &range[..at], &range[at + "range".len()..]),
         None => {
-            const SUFFIX: &str = "_multirange";
-            let mut end = range.len().min(super::MAX_NAME_BYTES - SUFFIX.len());
+            const MULTIRANGE_SUFFIX: &str = "_multirange";
+            let mut end = range.len().min(super::MAX_NAME_BYTES - MULTIRANGE_SUFFIX.len());
             while !range.is_char_boundary(end) {
                 end -= 1;
             }
-            format!("{}{SUFFIX}", &range[..end])
+            format!("{}{MULTIRANGE_SUFFIX}", &range[..end])
         }
     };
     super::truncate_name(&name).to_owned()
@@ -57,7 +57,7 @@ impl Ddl<'_> {
     /// `42710` if one of the type names is in use. Also fails if a catalog page cannot be written.
     pub fn create_range(&self, new: &NewRange) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
-        let subtype = self.view().require_type(new.range.rngsubtype)?;
+        let subtype = self.catalog_view().require_type(new.range.rngsubtype)?;
         let align = if subtype.typalign == 'd' { 'd' } else { 'i' };
         let (array, multirange) = (self.allocate_oid()?, self.allocate_oid()?);
         let (multirange_array, oid) = (self.allocate_oid()?, self.allocate_oid()?);
@@ -67,7 +67,7 @@ impl Ddl<'_> {
             typalign: align,
             typanalyze: RANGE_TYPANALYZE,
             typarray: array,
-            ..default_type_row(oid, &new.name, new.namespace, new.owner, RANGE_IO)
+            ..default_type_row(oid, &new.name, new.namespace, new.owner, RANGE_IO_FUNCTIONS)
         };
         self.insert_type(&row)?;
         let (multirange_schema, multirange_name) = self.multirange_schema_and_name(new)?;
@@ -77,7 +77,13 @@ impl Ddl<'_> {
             typalign: align,
             typanalyze: MULTIRANGE_TYPANALYZE,
             typarray: multirange_array,
-            ..default_type_row(multirange, &multirange_name, multirange_schema, new.owner, MULTIRANGE_IO)
+            ..default_type_row(
+                multirange,
+                &multirange_name,
+                multirange_schema,
+                new.owner,
+                MULTIRANGE_IO_FUNCTIONS,
+            )
         };
         self.insert_type(&multirange_row)?;
         let range = PgRange { rngtypid: oid, rngmultitypid: multirange, ..new.range.clone() };
@@ -189,8 +195,8 @@ impl Ddl<'_> {
             proconfig: None,
             proacl: None,
         };
-        let oid =
-            self.create_function(&NewFunction { row, aggregate: None, referenced: Vec::new() }, None)?;
+        let oid = self
+            .create_function(&NewFunction { row, aggregate: None, referenced_objects: Vec::new() }, None)?;
         let function = ObjectAddress::new(class::PROC, oid);
         self.record_dependency(function, ObjectAddress::type_(result_type.oid), DependencyKind::Internal)?;
         Ok(oid)

@@ -2,7 +2,7 @@
 
 use super::columns::NewColumn;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
-use crate::acl::{Acl, AclObject};
+use crate::acl::{Acl, AclObjectKind};
 use crate::index_oids as index;
 use crate::relation::{Relation, has_storage};
 use crate::rows::{PgClass, PgInherits, PgType};
@@ -12,7 +12,7 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 /// The OID of the `heap` table access method.
-const HEAP: Oid = 2;
+const HEAP_METHOD_OID: Oid = 2;
 
 /// The definition of a relation to create. Its indexes, constraints and defaults are added separately.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ impl NewRelation {
             kind,
             owner,
             persistence: 'p',
-            method: if matches!(kind, 'r' | 'm' | 't') { HEAP } else { 0 },
+            method: if matches!(kind, 'r' | 'm' | 't') { HEAP_METHOD_OID } else { 0 },
             tablespace: 0,
             columns: Vec::new(),
             options: None,
@@ -112,8 +112,10 @@ impl Ddl<'_> {
     fn initial_relation_acl(&self, new: &NewRelation) -> PgResult<Option<Acl>> {
         match new.kind {
             _ if new.acl.is_some() => Ok(None),
-            'S' => self.initial_acl('S', AclObject::Sequence, new.owner, new.namespace),
-            'r' | 'v' | 'm' | 'p' | 'f' => self.initial_acl('r', AclObject::Table, new.owner, new.namespace),
+            'S' => self.initial_acl('S', AclObjectKind::Sequence, new.owner, new.namespace),
+            'r' | 'v' | 'm' | 'p' | 'f' => {
+                self.initial_acl('r', AclObjectKind::Table, new.owner, new.namespace)
+            }
             _ => Ok(None),
         }
     }
@@ -123,7 +125,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42P07` if it has one.
     pub fn check_relation_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
-        match self.view().relation_oid(namespace, name)? {
+        match self.catalog_view().relation_oid(namespace, name)? {
             Some(_) => {
                 Err(PgError::new(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")))
             }
@@ -132,7 +134,7 @@ impl Ddl<'_> {
     }
 
     fn check_row_type_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
-        let Some(found) = self.view().type_by_name(namespace, name)? else { return Ok(()) };
+        let Some(found) = self.catalog_view().type_by_name(namespace, name)? else { return Ok(()) };
         if self.rename_conflicting_array_type(&found.row)? {
             return Ok(());
         }
@@ -191,7 +193,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn change_relation(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
-        self.change(index::CLASS_OID, oid, edit)
+        self.update_by_oid(index::CLASS_OID, oid, edit)
     }
 
     /// Updates hints and statistics in a relation's `pg_class` row in place. The change is visible to all transactions
@@ -200,7 +202,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn update_relation_in_place(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
-        self.overwrite(index::CLASS_OID, oid, edit)
+        self.update_in_place(index::CLASS_OID, oid, edit)
     }
 
     /// Renames a relation and its row type. For an index, also renames the constraint that owns it.
@@ -208,7 +210,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42P07` if the schema has a relation with the new name, `42710` if it has a type with that name.
     pub fn rename_relation(&self, oid: Oid, name: &str) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgClass>(index::CLASS_OID, oid)?;
         self.check_relation_name(old.relnamespace, name)?;
         self.change_relation(oid, |row| row.relname = name.into())?;
         if old.reltype != 0 {
@@ -228,9 +230,9 @@ impl Ddl<'_> {
     /// # Errors
     /// `42P07` if the target schema has a relation with the same name.
     pub fn move_relation(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
-        if self.view().relation_oid(namespace, &old.relname)?.is_some() {
-            let schema = self.view().namespace_by_oid(namespace)?;
+        let (_, old) = self.find_by_oid::<PgClass>(index::CLASS_OID, oid)?;
+        if self.catalog_view().relation_oid(namespace, &old.relname)?.is_some() {
+            let schema = self.catalog_view().namespace_by_oid(namespace)?;
             return Err(PgError::new(
                 code::DUPLICATE_TABLE,
                 format!(
@@ -256,7 +258,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn change_relation_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgClass>(index::CLASS_OID, oid)?;
         let acl = old.relacl.as_ref().map(|acl| acl.with_owner(old.relowner, owner));
         self.change_relation(oid, |row| {
             row.relowner = owner;
@@ -297,8 +299,8 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn replace_storage(&self, oid: Oid) -> PgResult<RelNode> {
-        let node = self.new_storage(oid)?;
-        self.adopt_storage(oid, node)?;
+        let node = self.create_new_storage(oid)?;
+        self.switch_to_storage(oid, node)?;
         Ok(node)
     }
 
@@ -307,7 +309,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::replace_storage`].
-    pub fn new_storage(&self, oid: Oid) -> PgResult<RelNode> {
+    pub fn create_new_storage(&self, oid: Oid) -> PgResult<RelNode> {
         let relation = self.require_relation(oid)?;
         let node = RelNode(self.allocate_oid()?);
         let kind = match relation.kind {
@@ -322,7 +324,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::replace_storage`].
-    pub fn adopt_storage(&self, oid: Oid, node: RelNode) -> PgResult<()> {
+    pub fn switch_to_storage(&self, oid: Oid, node: RelNode) -> PgResult<()> {
         let relation = self.require_relation(oid)?;
         self.store.transfer_statistics(relation.node, node)?;
         self.store.drop_storage(relation.node)?;
@@ -335,7 +337,7 @@ impl Ddl<'_> {
     }
 
     fn require_relation(&self, oid: Oid) -> PgResult<Arc<Relation>> {
-        let relation = self.view().relation_by_oid(oid)?;
+        let relation = self.catalog_view().relation_by_oid(oid)?;
         relation.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
     }
 
@@ -359,7 +361,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn parents_of(&self, child: Oid) -> PgResult<Vec<PgInherits>> {
+    pub fn find_parents(&self, child: Oid) -> PgResult<Vec<PgInherits>> {
         let rows = self.find::<PgInherits>(index::INHERITS_RELID, &[Datum::Oid(child)])?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }

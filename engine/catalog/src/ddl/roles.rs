@@ -20,7 +20,7 @@ pub enum MembershipOption {
 
 impl MembershipOption {
     /// Returns the `pg_shseclabel.provider` under which this option is stored for a membership in `role`.
-    pub(crate) fn key(self, role: Oid) -> Arc<str> {
+    pub(crate) fn label_provider(self, role: Oid) -> Arc<str> {
         format!("{} {role}", if self == MembershipOption::Inherit { "inherit" } else { "set" }).into()
     }
 }
@@ -74,7 +74,7 @@ impl Ddl<'_> {
         if matches!(name, "public" | "none") {
             return Err(PgError::new(code::RESERVED_NAME, format!("role name \"{name}\" is reserved")));
         }
-        if self.view().role_by_name(name)?.is_some() {
+        if self.catalog_view().role_by_name(name)?.is_some() {
             return Err(PgError::new(code::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
         }
         Ok(())
@@ -85,7 +85,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such role. Also fails if a catalog page cannot be written.
     pub fn change_role(&self, oid: Oid, edit: impl FnOnce(&mut PgAuthid)) -> PgResult<()> {
-        self.change(index::AUTHID_OID, oid, edit)
+        self.update_by_oid(index::AUTHID_OID, oid, edit)
     }
 
     /// Renames a role.
@@ -121,9 +121,9 @@ impl Ddl<'_> {
 
     fn check_no_cycle(&self, role: Oid, member: Oid) -> PgResult<()> {
         let name = |oid| -> PgResult<String> {
-            Ok(self.view().role_by_oid(oid)?.map_or_else(String::new, |row| row.rolname.to_string()))
+            Ok(self.catalog_view().role_by_oid(oid)?.map_or_else(String::new, |row| row.rolname.to_string()))
         };
-        if self.view().roles_of(role, false)?.contains(&member) {
+        if self.catalog_view().role_and_memberships(role, false)?.contains(&member) {
             return Err(PgError::new(
                 code::INVALID_GRANT_OPERATION,
                 format!("role \"{}\" is a member of role \"{}\"", name(role)?, name(member)?),
@@ -138,7 +138,7 @@ impl Ddl<'_> {
     /// Same as [`Ddl::grant_role`].
     pub fn store_role_grant(&self, mut row: PgAuthMembers) -> PgResult<()> {
         if row.oid != 0 {
-            return self.change(index::AUTH_MEMBERS_OID, row.oid, |old| *old = row);
+            return self.update_by_oid(index::AUTH_MEMBERS_OID, row.oid, |old| *old = row);
         }
         self.check_no_cycle(row.roleid, row.member)?;
         row.oid = self.allocate_oid()?;
@@ -203,7 +203,7 @@ impl Ddl<'_> {
         option: MembershipOption,
         value: Option<bool>,
     ) -> PgResult<()> {
-        let (classoid, provider) = (class::MEMBERSHIP, option.key(role));
+        let (classoid, provider) = (class::MEMBERSHIP, option.label_provider(role));
         let key = [Datum::Oid(member), Datum::Oid(classoid), Datum::Text(provider.clone())];
         self.remove_all::<PgShseclabel>(index::SHSECLABEL_OBJECT, &key)?;
         let Some(value) = value else { return Ok(()) };
@@ -216,14 +216,14 @@ impl Ddl<'_> {
     /// # Errors
     /// `2BP01` if the role owns an object or appears in an ACL.
     pub fn drop_role(&self, oid: Oid) -> PgResult<()> {
-        let (id, row) = self.find_oid::<PgAuthid>(index::AUTHID_OID, oid)?;
+        let (id, row) = self.find_by_oid::<PgAuthid>(index::AUTHID_OID, oid)?;
         if ObjectAddress::new(class::ROLE, oid).is_pinned() {
             return Err(PgError::new(
                 code::DEPENDENT_OBJECTS_STILL_EXIST,
                 format!("cannot drop role {} because it is required by the database system", row.rolname),
             ));
         }
-        let details = self.role_dependents(oid)?;
+        let details = self.describe_role_dependents(oid)?;
         if !details.is_empty() {
             return Err(PgError::new(
                 code::DEPENDENT_OBJECTS_STILL_EXIST,
@@ -243,12 +243,12 @@ impl Ddl<'_> {
 
     /// Describes the objects that depend on a role: one line per object, in OID order, and one summary line per other
     /// database.
-    fn role_dependents(&self, role: Oid) -> PgResult<Vec<String>> {
+    fn describe_role_dependents(&self, role: Oid) -> PgResult<Vec<String>> {
         let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
         let mut rows: Vec<PgShdepend> =
             self.find(index::SHDEPEND_REFERENCE, &key)?.into_iter().map(|(_, row)| row).collect();
         rows.sort_by_key(|row| (row.dbid, row.objid, row.classid, row.objsubid));
-        let here = self.view().database();
+        let here = self.catalog_view().database();
         let (own, elsewhere): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| row.dbid == here || row.dbid == 0);
         let mut lines = Vec::new();
@@ -260,14 +260,14 @@ impl Ddl<'_> {
             .filter(|row| is_own_type(row) && redoubt_version::Behavior::MultirangesFollowRanges.is_on())
         {
             implied.extend(
-                self.view()
+                self.catalog_view()
                     .range_type(row.objid)?
-                    .map(|range| range.multirange)
+                    .map(|range| range.multirange_oid)
                     .filter(|oid| *oid != row.objid),
             );
         }
         for row in own.iter().filter(|row| !(is_own_type(row) && implied.contains(&row.objid))) {
-            let object = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
+            let object = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
             let object = self.describe(object)?;
             lines.push(match row.deptype {
                 'o' => format!("owner of {object}"),
@@ -277,7 +277,7 @@ impl Ddl<'_> {
             });
         }
         for database in elsewhere.chunk_by(|a, b| a.dbid == b.dbid) {
-            let name = self.view().database_by_oid(database[0].dbid)?;
+            let name = self.catalog_view().database_by_oid(database[0].dbid)?;
             let name = name.map_or_else(String::new, |row| row.datname.to_string());
             let objects = if database.len() == 1 { "object" } else { "objects" };
             lines.push(format!("{} {objects} in database {name}", database.len()));

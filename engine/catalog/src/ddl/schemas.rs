@@ -1,7 +1,7 @@
 //! Creates and alters schemas.
 
 use super::{Ddl, ObjectAddress, class};
-use crate::acl::{Acl, AclObject};
+use crate::acl::{Acl, AclObjectKind};
 use crate::index_oids as index;
 use crate::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
@@ -17,7 +17,7 @@ impl Ddl<'_> {
         let oid = self.allocate_oid()?;
         let acl = match is_temporary {
             true => None,
-            false => self.initial_acl('n', AclObject::Schema, owner, 0)?,
+            false => self.initial_acl('n', AclObjectKind::Schema, owner, 0)?,
         };
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         self.insert(&PgNamespace { oid, nspname: name.into(), nspowner: owner, nspacl: acl })?;
@@ -32,7 +32,7 @@ impl Ddl<'_> {
             return Err(PgError::new(code::RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
                 .detail("The prefix \"pg_\" is reserved for system schemas."));
         }
-        if self.view().namespace_by_name(name)?.is_some() {
+        if self.catalog_view().namespace_by_name(name)?.is_some() {
             return Err(PgError::new(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists")));
         }
         Ok(())
@@ -44,7 +44,7 @@ impl Ddl<'_> {
     /// Same as [`Ddl::create_schema`].
     pub fn rename_schema(&self, oid: Oid, name: &str) -> PgResult<()> {
         self.check_schema_name(name, false)?;
-        self.change::<PgNamespace>(index::NAMESPACE_OID, oid, |row| row.nspname = name.into())
+        self.update_by_oid::<PgNamespace>(index::NAMESPACE_OID, oid, |row| row.nspname = name.into())
     }
 
     /// Changes a schema's owner.
@@ -52,7 +52,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such schema. Also fails if a catalog page cannot be written.
     pub fn change_schema_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
-        self.change::<PgNamespace>(index::NAMESPACE_OID, oid, |row| {
+        self.update_by_oid::<PgNamespace>(index::NAMESPACE_OID, oid, |row| {
             row.nspacl = row.nspacl.as_ref().map(|acl| acl.with_owner(row.nspowner, owner));
             row.nspowner = owner;
         })?;
@@ -64,9 +64,9 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such schema. Also fails if a catalog page cannot be written.
     pub fn set_schema_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgNamespace>(index::NAMESPACE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgNamespace>(index::NAMESPACE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
-        self.change::<PgNamespace>(index::NAMESPACE_OID, oid, |row| row.nspacl = acl)?;
+        self.update_by_oid::<PgNamespace>(index::NAMESPACE_OID, oid, |row| row.nspacl = acl)?;
         self.record_acl_roles(ObjectAddress::new(class::NAMESPACE, oid), old.nspowner, &roles)
     }
 }

@@ -34,7 +34,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such sequence. Also fails if a catalog page cannot be written.
     pub fn change_sequence(&self, oid: Oid, edit: impl FnOnce(&mut PgSequence)) -> PgResult<()> {
-        self.change(index::SEQUENCE_SEQRELID, oid, edit)
+        self.update_by_oid(index::SEQUENCE_SEQRELID, oid, edit)
     }
 
     /// Sets or clears the column that owns a sequence (OWNED BY). For an identity column the dependency is internal.
@@ -62,10 +62,10 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn sequences_of_column(&self, relation: Oid, attnum: i16) -> PgResult<Vec<(Oid, bool)>> {
         let mut sequences = Vec::new();
-        for row in self.dependents_of(ObjectAddress::column(relation, attnum))? {
+        for row in self.find_dependents(ObjectAddress::column(relation, attnum))? {
             let owned =
                 row.classid == class::RELATION && row.objsubid == 0 && matches!(row.deptype, 'a' | 'i');
-            let relation = if owned { self.view().relation_by_oid(row.objid)? } else { None };
+            let relation = if owned { self.catalog_view().relation_by_oid(row.objid)? } else { None };
             if relation.is_some_and(|relation| relation.kind == 'S') {
                 sequences.push((row.objid, row.deptype == 'i'));
             }

@@ -5,7 +5,7 @@ use crate::index_oids as index;
 use crate::page_store::PageStore;
 use crate::rows::PgStatisticExtData;
 use crate::rows::{CatalogRow, PgClass, PgStatistic};
-use crate::store::{WriteStore, catalog_of, probe_rows};
+use crate::store::{WriteStore, catalog_for_row_type, probe_rows};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
@@ -17,9 +17,10 @@ impl Ddl<'_> {
     pub fn remove_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
         self.remove_all::<PgStatistic>(
             index::STATISTIC_RELID,
-            &[Datum::Oid(column.object), Datum::Int2(column.sub as i16)],
+            &[Datum::Oid(column.object), Datum::Int2(column.sub_id as i16)],
         )?;
-        for row in self.dependents_of(column)?.iter().filter(|row| row.classid == super::class::STATISTIC_EXT)
+        for row in
+            self.find_dependents(column)?.iter().filter(|row| row.classid == super::class::STATISTIC_EXT)
         {
             self.remove_all::<PgStatisticExtData>(index::STATISTIC_EXT_DATA, &[Datum::Oid(row.objid)])?;
         }
@@ -60,7 +61,13 @@ impl PageStore<'_> {
             }
             let new =
                 PgClass { relpages: pages, reltuples: rows, relallvisible: all_visible_pages, ..old.clone() };
-            WriteStore::overwrite(self, catalog_of::<PgClass>(), id, &old.to_datums(), &new.to_datums())?;
+            WriteStore::overwrite(
+                self,
+                catalog_for_row_type::<PgClass>(),
+                id,
+                &old.to_datums(),
+                &new.to_datums(),
+            )?;
         }
         Ok(())
     }

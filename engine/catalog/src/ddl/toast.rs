@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 const OID_OPS: Oid = 1981;
 const INT4_OPS: Oid = 1978;
-const COLUMNS: [(&str, Oid); 3] =
+const TOAST_COLUMNS: [(&str, Oid); 3] =
     [("chunk_id", types::OID), ("chunk_seq", types::INT4), ("chunk_data", types::BYTEA)];
 
 impl Ddl<'_> {
@@ -26,7 +26,7 @@ impl Ddl<'_> {
         let new = NewRelation {
             persistence: table.persistence,
             method: table.class.relam,
-            columns: columns().into(),
+            columns: toast_columns().into(),
             options,
             ..NewRelation::new('t', PG_TOAST, format!("pg_toast_{}", table.oid), table.owner)
         };
@@ -56,13 +56,13 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn complete_toast_tables(&self) -> PgResult<()> {
-        let classes = self.view().scan::<PgClass>()?;
+    pub fn upgrade_old_toast_tables(&self) -> PgResult<()> {
+        let classes = self.catalog_view().scan::<PgClass>()?;
         for toast in classes.iter().filter(|class| class.relkind == 't' && !class.relhasindex) {
             // Unlike for a new index, set `relhasindex` transactionally, so that a failure rolls it back.
             self.change_relation(toast.oid, |row| row.relhasindex = true)?;
             if toast.relnatts == 0 {
-                columns().iter().try_for_each(|column| self.add_column(toast.oid, column).map(drop))?;
+                toast_columns().iter().try_for_each(|column| self.add_column(toast.oid, column).map(drop))?;
                 self.create_toast_index(toast.oid, &toast.relname)?;
             }
         }
@@ -71,7 +71,7 @@ impl Ddl<'_> {
 
     fn create_toast_index(&self, toast: Oid, table_name: &str) -> PgResult<()> {
         let key = [(1_i16, OID_OPS), (2, INT4_OPS)].map(|(attnum, opclass)| NewIndexColumn {
-            name: COLUMNS[attnum as usize - 1].0.into(),
+            name: TOAST_COLUMNS[attnum as usize - 1].0.into(),
             attnum,
             expression: None,
             opclass,
@@ -109,6 +109,7 @@ impl CatalogView<'_> {
     }
 }
 
-fn columns() -> [NewColumn; 3] {
-    COLUMNS.map(|(name, type_oid)| NewColumn { storage: Some('p'), ..NewColumn::new(name, type_oid, -1, 0) })
+fn toast_columns() -> [NewColumn; 3] {
+    TOAST_COLUMNS
+        .map(|(name, type_oid)| NewColumn { storage: Some('p'), ..NewColumn::new(name, type_oid, -1, 0) })
 }

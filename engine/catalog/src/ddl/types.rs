@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 /// OIDs of the I/O functions shared by all arrays, composite types, enums and domains.
 mod io {
-    pub(super) const ARRAY: [u32; 4] = [750, 751, 2400, 2401];
-    pub(super) const RECORD: [u32; 4] = [2290, 2291, 2402, 2403];
-    pub(super) const ENUM: [u32; 4] = [3506, 3507, 3532, 3533];
+    pub(super) const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
+    pub(super) const RECORD_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
+    pub(super) const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
     pub(super) const DOMAIN_IN: u32 = 2597;
     pub(super) const DOMAIN_RECV: u32 = 2598;
     pub(super) const ARRAY_TYPANALYZE: u32 = 3816;
@@ -55,7 +55,11 @@ pub enum EnumLabelPosition<'a> {
 
 /// Returns the `pg_type` row of a composite type, with `typrelid` and `typarray` not yet set.
 pub(super) fn composite_row(oid: Oid, name: &str, namespace: Oid, owner: Oid) -> PgType {
-    PgType { typcategory: 'C', typtype: 'c', ..default_type_row(oid, name, namespace, owner, io::RECORD) }
+    PgType {
+        typcategory: 'C',
+        typtype: 'c',
+        ..default_type_row(oid, name, namespace, owner, io::RECORD_FUNCTIONS)
+    }
 }
 
 /// Returns a template `pg_type` row, for a variable-length type aligned to eight bytes. The caller overrides fields as
@@ -100,7 +104,7 @@ pub(super) fn default_type_row(oid: Oid, name: &str, namespace: Oid, owner: Oid,
 impl Ddl<'_> {
     /// Checks that a type name is available. A conflicting auto-generated array type is renamed to free the name.
     pub(super) fn check_type_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
-        let Some(found) = self.view().type_by_name(namespace, name)? else { return Ok(()) };
+        let Some(found) = self.catalog_view().type_by_name(namespace, name)? else { return Ok(()) };
         if self.rename_conflicting_array_type(&found.row)? {
             return Ok(());
         }
@@ -131,7 +135,7 @@ impl Ddl<'_> {
             typcollation: element.typcollation,
             typmodin: element.typmodin,
             typmodout: element.typmodout,
-            ..default_type_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY)
+            ..default_type_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY_FUNCTIONS)
         })?;
         self.record_dependency(
             ObjectAddress::type_(oid),
@@ -146,7 +150,7 @@ impl Ddl<'_> {
         for underscores in 1..super::MAX_NAME_BYTES {
             let long = format!("{}{element}", "_".repeat(underscores));
             let name = super::truncate_name(&long);
-            if self.view().type_by_name(namespace, name)?.is_none() {
+            if self.catalog_view().type_by_name(namespace, name)?.is_none() {
                 return Ok(name.to_string());
             }
         }
@@ -159,14 +163,14 @@ impl Ddl<'_> {
     /// If `row` is an auto-generated array type, renames it to free its name and returns true. Returns false for any
     /// other type.
     pub(super) fn rename_conflicting_array_type(&self, row: &PgType) -> PgResult<bool> {
-        let view = self.view();
+        let view = self.catalog_view();
         let is_made = row.typelem != 0
             && view.type_by_oid(row.typelem)?.is_some_and(|element| element.typarray == row.oid);
         if !is_made {
             return Ok(false);
         }
         let name = self.array_type_name(row.typnamespace, &row.typname)?;
-        self.change::<PgType>(index::TYPE_OID, row.oid, |row| row.typname = name.into())?;
+        self.update_by_oid::<PgType>(index::TYPE_OID, row.oid, |row| row.typname = name.into())?;
         Ok(true)
     }
 
@@ -191,7 +195,7 @@ impl Ddl<'_> {
             typarray: array,
             typalign: 'i',
             typstorage: 'p',
-            ..default_type_row(oid, name, namespace, owner, io::ENUM)
+            ..default_type_row(oid, name, namespace, owner, io::ENUM_FUNCTIONS)
         };
         self.insert_type(&row)?;
         self.create_array_type(array, &row)?;
@@ -207,7 +211,7 @@ impl Ddl<'_> {
     /// `42710` if a type with that name exists.
     pub fn create_domain(&self, new: &NewDomain, referenced: &[ObjectAddress]) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
-        let base = self.view().require_type(new.base)?;
+        let base = self.catalog_view().require_type(new.base)?;
         let (array, oid) = (self.allocate_oid()?, self.allocate_oid()?);
         let io = [io::DOMAIN_IN, base.typoutput, io::DOMAIN_RECV, base.typsend];
         let row = PgType {
@@ -266,7 +270,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn change_type(&self, oid: Oid, edit: impl FnOnce(&mut PgType)) -> PgResult<()> {
-        self.change(index::TYPE_OID, oid, edit)
+        self.update_by_oid(index::TYPE_OID, oid, edit)
     }
 
     /// Renames a type, its array type and, for a composite type, its relation.
@@ -274,11 +278,11 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` if a type with the new name exists.
     pub fn rename_type(&self, oid: Oid, name: &str) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
         // A type may take the name of its own array type. The name check then renames the array type.
         let mut array_moved = false;
         if *old.typname != *name {
-            let taken = self.view().type_by_name(old.typnamespace, name)?.map(|found| found.row.oid);
+            let taken = self.catalog_view().type_by_name(old.typnamespace, name)?.map(|found| found.row.oid);
             array_moved = old.typarray != 0 && taken == Some(old.typarray);
             self.check_type_name(old.typnamespace, name)?;
         }
@@ -288,9 +292,11 @@ impl Ddl<'_> {
             self.change_type(old.typarray, |row| row.typname = array.into())?;
         }
         if old.typrelid != 0 {
-            let relation = self.view().relation_by_oid(old.typrelid)?;
+            let relation = self.catalog_view().relation_by_oid(old.typrelid)?;
             if relation.is_some_and(|relation| *relation.name != *name) {
-                self.change::<PgClass>(index::CLASS_OID, old.typrelid, |row| row.relname = name.into())?;
+                self.update_by_oid::<PgClass>(index::CLASS_OID, old.typrelid, |row| {
+                    row.relname = name.into()
+                })?;
             }
         }
         Ok(())
@@ -301,7 +307,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `42710` if the target schema has a type with the same name.
     pub fn move_type(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
         self.move_type_rows(oid, namespace)?;
         if old.typrelid != 0 {
             self.change_relation(old.typrelid, |row| row.relnamespace = namespace)?;
@@ -312,9 +318,9 @@ impl Ddl<'_> {
 
     /// Moves the `pg_type` rows of a type and of its array type to another schema.
     pub(super) fn move_type_rows(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
-        if self.view().type_by_name(namespace, &old.typname)?.is_some() {
-            let schema = self.view().namespace_by_oid(namespace)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
+        if self.catalog_view().type_by_name(namespace, &old.typname)?.is_some() {
+            let schema = self.catalog_view().namespace_by_oid(namespace)?;
             let schema = schema.map_or_else(String::new, |schema| schema.nspname.to_string());
             return Err(PgError::new(
                 code::DUPLICATE_OBJECT,
@@ -333,7 +339,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn change_type_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
         self.change_type_owner_rows(oid, owner)?;
         if old.typrelid != 0 {
             self.change_relation(old.typrelid, |row| row.relowner = owner)?;
@@ -342,7 +348,7 @@ impl Ddl<'_> {
     }
 
     pub(super) fn change_type_owner_rows(&self, oid: Oid, owner: Oid) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
         let acl = old.typacl.as_ref().map(|acl| acl.with_owner(old.typowner, owner));
         self.change_type(oid, |row| {
             row.typowner = owner;
@@ -359,7 +365,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn set_type_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
+        let (_, old) = self.find_by_oid::<PgType>(index::TYPE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         self.change_type(oid, |row| row.typacl = acl)?;
         self.record_acl_roles(ObjectAddress::type_(oid), old.typowner, &roles)

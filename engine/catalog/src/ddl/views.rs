@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
 /// The name of the ON SELECT rule that holds a view's query.
-const RETURN_RULE: &str = "_RETURN";
+const VIEW_RULE_NAME: &str = "_RETURN";
 
 impl Ddl<'_> {
     /// Sets the stored query of a view or materialized view, and records its dependencies on `referenced`.
@@ -15,7 +15,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn set_view_query(&self, view: Oid, query: &str, referenced: &[ObjectAddress]) -> PgResult<()> {
-        let key = [Datum::Oid(view), Datum::text(RETURN_RULE)];
+        let key = [Datum::Oid(view), Datum::text(VIEW_RULE_NAME)];
         if let Some((id, old)) = self.find::<PgRewrite>(index::REWRITE_EV_CLASS, &key)?.pop() {
             let rule = ObjectAddress::new(class::REWRITE, old.oid);
             self.update(id, &old, &PgRewrite { ev_action: query.into(), ..old.clone() })?;
@@ -25,7 +25,7 @@ impl Ddl<'_> {
         self.create_rule(
             &PgRewrite {
                 oid: 0,
-                rulename: RETURN_RULE.into(),
+                rulename: VIEW_RULE_NAME.into(),
                 ev_class: view,
                 ev_type: '1',
                 ev_enabled: 'O',
@@ -69,7 +69,7 @@ impl Ddl<'_> {
         self.insert(&PgRewrite { oid, ..rule.clone() })?;
         let address = ObjectAddress::new(class::REWRITE, oid);
         let kind =
-            if &*rule.rulename == RETURN_RULE { DependencyKind::Internal } else { DependencyKind::Auto };
+            if &*rule.rulename == VIEW_RULE_NAME { DependencyKind::Internal } else { DependencyKind::Auto };
         self.record_dependency(address, ObjectAddress::relation(rule.ev_class), kind)?;
         self.record_dependencies(address, referenced, DependencyKind::Normal)?;
         self.change_relation(rule.ev_class, |row| row.relhasrules = true)?;

@@ -5,7 +5,7 @@ use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashSet;
 
 /// Pairs of a catalog name and the text of its data file.
-type Files = &'static [(&'static str, &'static str)];
+type DataFiles = &'static [(&'static str, &'static str)];
 
 macro_rules! files {
     ($folder:literal: $($name:ident)*) => {
@@ -13,7 +13,7 @@ macro_rules! files {
     };
 }
 
-static FILES: &[(PostgresVersion, Files)] = &[
+static FILES_BY_VERSION: &[(PostgresVersion, DataFiles)] = &[
     (
         PostgresVersion::V15,
         files!("":
@@ -35,19 +35,24 @@ static FILES: &[(PostgresVersion, Files)] = &[
 ];
 
 /// The prefix of a line, in a later version's data file, that deletes the earlier version's row with the given key.
-const REMOVED: &str = "-\t";
+const REMOVED_ROW_PREFIX: &str = "-\t";
 
 /// Returns the files that apply to the current version, oldest first.
-pub(super) fn in_use() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
-    FILES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).flat_map(|(_, files)| *files)
+pub(super) fn current_version_files() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    FILES_BY_VERSION
+        .iter()
+        .filter(|(since, _)| *since <= PostgresVersion::current())
+        .flat_map(|(_, files)| *files)
 }
 
 /// Returns the header line and the row lines of a catalog's initial data in the current version. Both are empty if the
 /// catalog has no data file.
-pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
+pub(crate) fn header_and_rows(catalog: &str) -> (&'static str, Vec<&'static str>) {
     let (mut header, mut rows) = ("", Vec::new());
-    let key = |line: &'static str| line.trim_start_matches(REMOVED).split('\t').take(key_columns(catalog));
-    for (_, text) in in_use().filter(|(name, _)| *name == catalog) {
+    let key = |line: &'static str| {
+        line.trim_start_matches(REMOVED_ROW_PREFIX).split('\t').take(key_column_count(catalog))
+    };
+    for (_, text) in current_version_files().filter(|(name, _)| *name == catalog) {
         let mut lines = text.lines();
         let columns = lines.next().unwrap_or_default();
         if columns != header {
@@ -56,7 +61,7 @@ pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
         }
         let replaced: FxHashSet<Vec<&str>> = lines.clone().map(|line| key(line).collect()).collect();
         rows.retain(|line| !replaced.contains(&key(line).collect::<Vec<_>>()));
-        rows.extend(lines.filter(|line| !line.starts_with(REMOVED)));
+        rows.extend(lines.filter(|line| !line.starts_with(REMOVED_ROW_PREFIX)));
         rows.sort_by_cached_key(|line| {
             key(line).map(|part| (part.parse::<i64>().ok(), part)).collect::<Vec<_>>()
         });
@@ -65,7 +70,7 @@ pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
 }
 
 /// Returns the number of leading columns that uniquely identify a row in a catalog's data file.
-pub(crate) fn key_columns(catalog: &str) -> usize {
+pub(crate) fn key_column_count(catalog: &str) -> usize {
     match catalog {
         "pg_attribute" => 2,
         "pg_init_privs" | "pg_ts_config_map" | "sql_features" => 3,

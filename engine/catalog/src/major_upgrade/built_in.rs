@@ -2,14 +2,14 @@
 //! made by users.
 
 use super::conversion::{catalog_in_version, convert_row};
-use super::{rows_where, with_version};
+use super::{matching_rows, with_version};
 use crate::acl::Acl;
 use crate::ddl::{Ddl, FIRST_UNPINNED_OID, ObjectAddress, PG_CATALOG, class};
 use crate::feature_tables::feature_tables;
-use crate::initial_data::{self, files::key_columns};
+use crate::initial_data::{self, files::key_column_count};
 use crate::page_store::PageStore;
 use crate::rows::{Field, PgDescription};
-use crate::storage_numbers::has_system_node;
+use crate::storage_numbers::has_bootstrap_storage;
 use crate::store::{Store, WriteStore};
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_error::PgResult;
@@ -24,59 +24,61 @@ type Key = Vec<u8>;
 pub(super) struct CatalogDiff {
     catalog: &'static SystemCatalog,
     /// The old version's rows that are changed or removed.
-    old: FxHashMap<Key, Row>,
+    old_rows: FxHashMap<Key, Row>,
     /// The new version's rows that are changed or added, in order.
-    new: Vec<(Key, Row)>,
+    new_rows: Vec<(Key, Row)>,
     /// The OIDs of the old version's built-in objects that a user can drop.
-    unpinned: Vec<Oid>,
+    droppable_oids: Vec<Oid>,
 }
 
-pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<CatalogDiff>> {
+pub(super) fn diff_initial_data(from: PostgresVersion) -> PgResult<Vec<CatalogDiff>> {
     let mut all = Vec::new();
     // Skip memberships: they get their initial-data OIDs during row conversion.
     for catalog in system_catalogs().iter().filter(|catalog| catalog.oid != class::MEMBERSHIP) {
-        let (mut old, mut new, mut unpinned) = (FxHashMap::default(), Vec::new(), Vec::new());
-        for row in with_version(from, || initial_data::rows(&catalog_in_version(from, catalog).columns)) {
+        let (mut old_rows, mut new_rows, mut droppable_oids) = (FxHashMap::default(), Vec::new(), Vec::new());
+        for row in
+            with_version(from, || initial_data::initial_rows(&catalog_in_version(from, catalog).columns))
+        {
             let row = convert_row(from, catalog, &row)?;
-            unpinned.extend(own_oid(catalog, &row).filter(|oid| *oid >= FIRST_UNPINNED_OID));
-            old.insert(key_of(catalog, &row)?, row);
+            droppable_oids.extend(row_oid(catalog, &row).filter(|oid| *oid >= FIRST_UNPINNED_OID));
+            old_rows.insert(identifying_key(catalog, &row)?, row);
         }
-        for row in initial_data::rows(&catalog.columns) {
-            let key = key_of(catalog, &row)?;
-            if old
+        for row in initial_data::initial_rows(&catalog.columns) {
+            let key = identifying_key(catalog, &row)?;
+            if old_rows
                 .get(&key)
                 .is_some_and(|old| (0..row.len()).all(|at| is_same_column_value(catalog, at, old, &row)))
             {
-                old.remove(&key);
+                old_rows.remove(&key);
             } else {
-                new.push((key, row));
+                new_rows.push((key, row));
             }
         }
-        all.push(CatalogDiff { catalog, old, new, unpinned });
+        all.push(CatalogDiff { catalog, old_rows, new_rows, droppable_oids });
     }
     Ok(all)
 }
 
 /// Applies the differences to a database's catalogs or to the shared ones. Returns descriptions of the user objects
 /// that conflict with new built-in objects.
-pub(super) fn apply(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) -> PgResult<Vec<String>> {
+pub(super) fn apply_diffs(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) -> PgResult<Vec<String>> {
     let all: Vec<&CatalogDiff> = all.iter().filter(|one| one.catalog.shared == shared).collect();
     let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
-    for CatalogDiff { catalog, old, new, .. } in
-        all.into_iter().filter(|one| one.old.len() + one.new.len() > 0)
+    for CatalogDiff { catalog, old_rows, new_rows, .. } in
+        all.into_iter().filter(|one| one.old_rows.len() + one.new_rows.len() > 0)
     {
         // Delete all old rows first, because a column may take over another column's number.
         let mut present = FxHashMap::default();
-        for (id, row) in
-            rows_where(store, catalog, |row| key_of(catalog, row).is_ok_and(|key| old.contains_key(&key)))?
-        {
+        for (id, row) in matching_rows(store, catalog, |row| {
+            identifying_key(catalog, row).is_ok_and(|key| old_rows.contains_key(&key))
+        })? {
             store.delete(catalog, id, &row)?;
-            present.insert(key_of(catalog, &row)?, row);
+            present.insert(identifying_key(catalog, &row)?, row);
         }
-        for (key, fact) in new {
-            let row = match (old.get(key), present.remove(key)) {
+        for (key, fact) in new_rows {
+            let row = match (old_rows.get(key), present.remove(key)) {
                 (Some(old), Some(present)) => merge_row(catalog, present, old, fact)?,
-                (None, _) if !refers_to(fact, &absent) => fact.clone(),
+                (None, _) if !refers_to_any_object(fact, &absent) => fact.clone(),
                 _ => continue,
             };
             match conflicting_user_object(store, catalog, &row)? {
@@ -84,7 +86,7 @@ pub(super) fn apply(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) ->
                 None => store.insert(catalog, &row).map(drop)?,
             }
         }
-        for oid in present.values().filter_map(|removed| own_oid(catalog, removed)) {
+        for oid in present.values().filter_map(|removed| row_oid(catalog, removed)) {
             let (ddl, key) = (Ddl::new(store, &[]), [oid, catalog.oid].map(Datum::Oid));
             ddl.delete_shared_dependencies(ObjectAddress::new(catalog.oid, oid), None)?;
             ddl.remove_all::<PgDescription>(crate::index_oids::DESCRIPTION_OBJECT, &key)?;
@@ -102,11 +104,14 @@ pub(super) fn apply(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) ->
 pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
     for table in feature_tables() {
         let Some(found) = store.view().relation_by_oid(table.oid)? else { continue };
-        if has_system_node(&found.class) && !found.class.relhasindex && found.desc.len() == table.desc.len() {
-            rows_where(store, table, |_| true)?
+        if has_bootstrap_storage(&found.class)
+            && !found.class.relhasindex
+            && found.desc.len() == table.desc.len()
+        {
+            matching_rows(store, table, |_| true)?
                 .iter()
                 .try_for_each(|(id, row)| store.delete(table, *id, row))?;
-            initial_data::rows(&table.columns)
+            initial_data::initial_rows(&table.columns)
                 .iter()
                 .try_for_each(|row| store.insert(table, row).map(drop))?;
         }
@@ -117,34 +122,37 @@ pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
 /// Returns the built-in objects that users have dropped, and the new built-in objects that would depend on them.
 fn absent_objects(store: &PageStore<'_>, all: &[&CatalogDiff]) -> PgResult<FxHashSet<Oid>> {
     let mut absent = FxHashSet::default();
-    for CatalogDiff { catalog, unpinned, .. } in all.iter().filter(|one| !one.unpinned.is_empty()) {
-        absent.extend(unpinned);
+    for CatalogDiff { catalog, droppable_oids, .. } in all.iter().filter(|one| !one.droppable_oids.is_empty())
+    {
+        absent.extend(droppable_oids);
         store.scan(catalog, &mut |_, row| row[0].as_oid().map(|oid| _ = absent.remove(&oid)))?;
     }
     let added = || {
-        let rows = all.iter().flat_map(|one| one.new.iter().map(move |(key, row)| (one, key, row)));
-        rows.filter(|(one, key, _)| !one.old.contains_key(*key))
-            .filter_map(|(one, _, row)| Some((own_oid(one.catalog, row)?, row)))
+        let rows = all.iter().flat_map(|one| one.new_rows.iter().map(move |(key, row)| (one, key, row)));
+        rows.filter(|(one, key, _)| !one.old_rows.contains_key(*key))
+            .filter_map(|(one, _, row)| Some((row_oid(one.catalog, row)?, row)))
     };
-    while let Some((oid, _)) = added().find(|(oid, row)| !absent.contains(oid) && refers_to(row, &absent)) {
+    while let Some((oid, _)) =
+        added().find(|(oid, row)| !absent.contains(oid) && refers_to_any_object(row, &absent))
+    {
         absent.insert(oid);
     }
     Ok(absent)
 }
 
-fn refers_to(row: &[Datum], objects: &FxHashSet<Oid>) -> bool {
+fn refers_to_any_object(row: &[Datum], objects: &FxHashSet<Oid>) -> bool {
     row.iter().any(|value| matches!(value, Datum::Oid(oid) if objects.contains(oid)))
 }
 
-fn own_oid(catalog: &SystemCatalog, row: &[Datum]) -> Option<Oid> {
+fn row_oid(catalog: &SystemCatalog, row: &[Datum]) -> Option<Oid> {
     catalog.oid_index().and_then(|_| row[0].as_oid().ok())
 }
 
 /// Returns the key that identifies an initial row across versions. For a function it includes the name, because
 /// PostgreSQL reuses the OIDs of removed functions.
-fn key_of(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
+fn identifying_key(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
     let (columns, mut key) =
-        (if catalog.oid == class::PROC { 2 } else { key_columns(catalog.name) }, Key::new());
+        (if catalog.oid == class::PROC { 2 } else { key_column_count(catalog.name) }, Key::new());
     row[..columns].iter().try_for_each(|value| redoubt_access::value::encode(value, &mut key)).map(|()| key)
 }
 
@@ -180,7 +188,7 @@ fn conflicting_user_object(
 ) -> PgResult<Option<Oid>> {
     let mut found = None;
     for index in catalog.indexes.iter().filter(|index| index.unique && catalog.oid_index().is_some()) {
-        let key: Row = index.key.iter().map(|at| row[*at].clone()).collect();
+        let key: Row = index.key_columns.iter().map(|at| row[*at].clone()).collect();
         store.probe(index, &key, &mut |_, other| other[0].as_oid().map(|oid| found = Some(oid)))?;
     }
     Ok(found.filter(|oid| !is_built_in(*oid)))

@@ -1,11 +1,11 @@
 //! Finds the built-in relations and functions whose changes between two versions affect user objects.
 
-use super::{MajorUpgrade, rows_where, with_version};
+use super::{MajorUpgrade, matching_rows, with_version};
 use crate::ddl::{Ddl, ObjectAddress, PG_CATALOG, class};
 use crate::page_store::PageStore;
 use crate::rows::{PgAttribute, PgProc, PgStatistic, PgType};
 use crate::store::WriteStore;
-use crate::system::catalog_named;
+use crate::system::catalog_by_name;
 use crate::{index_oids, initial_data};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -14,7 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 /// The catalogs that refer to columns by number, each with the names of its class, relation and attribute number
 /// columns.
-const COLUMN_ADDRESSES: &[(&str, [&str; 3])] = &[
+const COLUMN_REFERENCING_CATALOGS: &[(&str, [&str; 3])] = &[
     ("pg_depend", ["refclassid", "refobjid", "refobjsubid"]),
     ("pg_description", ["classoid", "objoid", "objsubid"]),
     ("pg_shdepend", ["classid", "objid", "objsubid"]),
@@ -40,9 +40,9 @@ const BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
 pub(super) struct BuiltInChanges {
     /// The changed objects: relations whose columns differ, their row types, and functions whose name, arguments or
     /// results differ.
-    objects: FxHashSet<ObjectAddress>,
+    changed_objects: FxHashSet<ObjectAddress>,
     /// The changed functions whose result columns were reordered.
-    reordered: FxHashSet<Oid>,
+    reordered_functions: FxHashSet<Oid>,
     /// Maps a relation and old attribute number to the column's new number, or to `None` if the column is removed.
     new_attnums: FxHashMap<(Oid, i32), Option<i32>>,
 }
@@ -50,21 +50,21 @@ pub(super) struct BuiltInChanges {
 impl MajorUpgrade {
     /// Whether a definition that refers to this relation, type or function must be analyzed again.
     pub fn changes_object(&self, object: ObjectAddress) -> bool {
-        self.changes.objects.contains(&object)
+        self.built_in_changes.changed_objects.contains(&object)
     }
 
     /// Whether a function's result columns were reordered. Deparsed SQL aliases them by position, so it would read the
     /// wrong columns.
     pub fn reorders_results(&self, function: Oid) -> bool {
-        self.changes.reordered.contains(&function)
+        self.built_in_changes.reordered_functions.contains(&function)
     }
 }
 
 impl BuiltInChanges {
-    pub(super) fn since(from: PostgresVersion) -> Self {
+    pub(super) fn since_version(from: PostgresVersion) -> Self {
         let mut changes = Self {
-            objects: Default::default(),
-            reordered: Default::default(),
+            changed_objects: Default::default(),
+            reordered_functions: Default::default(),
             new_attnums: Default::default(),
         };
         let columns = initial_data::typed_rows::<PgAttribute>().into_iter();
@@ -73,16 +73,18 @@ impl BuiltInChanges {
         for old in with_version(from, initial_data::typed_rows::<PgAttribute>) {
             let new = columns.remove(&(old.attrelid, old.attname));
             if new != Some((old.attnum, old.atttypid)) {
-                changes.objects.insert(ObjectAddress::relation(old.attrelid));
+                changes.changed_objects.insert(ObjectAddress::relation(old.attrelid));
                 changes
                     .new_attnums
                     .insert((old.attrelid, old.attnum.into()), new.map(|(number, _)| number.into()));
             }
         }
-        changes.objects.extend(columns.keys().map(|(relation, _)| ObjectAddress::relation(*relation)));
+        changes
+            .changed_objects
+            .extend(columns.keys().map(|(relation, _)| ObjectAddress::relation(*relation)));
         for row in initial_data::typed_rows::<PgType>() {
-            if changes.objects.contains(&ObjectAddress::relation(row.typrelid)) {
-                changes.objects.extend([row.oid, row.typarray].map(ObjectAddress::type_));
+            if changes.changed_objects.contains(&ObjectAddress::relation(row.typrelid)) {
+                changes.changed_objects.extend([row.oid, row.typarray].map(ObjectAddress::type_));
             }
         }
         let functions: FxHashMap<_, _> =
@@ -91,8 +93,8 @@ impl BuiltInChanges {
         for old in with_version(from, initial_data::typed_rows::<PgProc>) {
             let new = functions.get(&old.oid).filter(|new| new.proname == old.proname);
             if new.map(signature) != Some(signature(&old)) {
-                changes.objects.insert(ObjectAddress::new(class::PROC, old.oid));
-                changes.reordered.extend(
+                changes.changed_objects.insert(ObjectAddress::new(class::PROC, old.oid));
+                changes.reordered_functions.extend(
                     new.filter(|new| !out_parameter_names(new).starts_with(&out_parameter_names(&old)))
                         .map(|new| new.oid),
                 );
@@ -103,17 +105,18 @@ impl BuiltInChanges {
 
     /// Describes the user objects in a database that block the upgrade because they depend on a built-in object that
     /// changes.
-    pub(super) fn blockers(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
+    pub(super) fn describe_blocking_objects(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         let (mut blockers, describe) =
             (Vec::new(), |object| store.view().describe_object(object, &[PG_CATALOG]));
         for (name, own_class, used_class, columns) in BLOCKING_REFERENCES {
-            let catalog = catalog_named(name);
-            let columns: Vec<usize> = columns.split(' ').map(|name| catalog.column(name)).collect();
+            let catalog = catalog_by_name(name);
+            let columns: Vec<usize> = columns.split(' ').map(|name| catalog.column_position(name)).collect();
             let changed = |row: &[Datum]| {
                 let used = columns.iter().flat_map(|at| row[*at].as_oid());
-                used.map(|oid| ObjectAddress::new(*used_class, oid)).find(|used| self.objects.contains(used))
+                used.map(|oid| ObjectAddress::new(*used_class, oid))
+                    .find(|used| self.changed_objects.contains(used))
             };
-            for (_, row) in rows_where(store, catalog, |row| changed(row).is_some())? {
+            for (_, row) in matching_rows(store, catalog, |row| changed(row).is_some())? {
                 let own = ObjectAddress::new(*own_class, row[0].as_oid()?);
                 let is_view = own.class == class::RELATION
                     && store.view().relation_by_oid(own.object)?.is_some_and(|found| found.kind == 'v');
@@ -128,17 +131,17 @@ impl BuiltInChanges {
     /// Updates dependencies and comments for renumbered columns, and drops the statistics of those columns.
     pub(super) fn renumber_columns(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
         for (name, columns) in
-            COLUMN_ADDRESSES.iter().filter(|(name, _)| catalog_named(name).shared == shared)
+            COLUMN_REFERENCING_CATALOGS.iter().filter(|(name, _)| catalog_by_name(name).shared == shared)
         {
-            let catalog = catalog_named(name);
-            let [kind, relation, number] = columns.map(|name| catalog.column(name));
+            let catalog = catalog_by_name(name);
+            let [kind, relation, number] = columns.map(|name| catalog.column_position(name));
             let moved = |row: &[Datum]| match (&row[kind], &row[relation], &row[number]) {
                 (Datum::Oid(class::RELATION), Datum::Oid(oid), Datum::Int4(old)) => {
                     self.new_attnums.get(&(*oid, *old)).copied()
                 }
                 _ => None,
             };
-            let rows = rows_where(store, catalog, |row| moved(row).is_some())?;
+            let rows = matching_rows(store, catalog, |row| moved(row).is_some())?;
             rows.iter().try_for_each(|(id, row)| store.delete(catalog, *id, row))?;
             for (_, mut row) in rows {
                 if let Some(new) = moved(&row).flatten() {

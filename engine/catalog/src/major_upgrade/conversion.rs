@@ -1,11 +1,11 @@
 //! Converts catalog rows to the new version's column layout, preserving their meaning.
 
-use super::{MajorUpgrade, rows_where, with_version};
+use super::{MajorUpgrade, matching_rows, with_version};
 use crate::acl::{Acl, AclItem, PARAMETER_OWNER, Privileges};
 use crate::ddl::{Ddl, MembershipOption, class};
 use crate::page_store::PageStore;
 use crate::rows::*;
-use crate::storage_numbers::system_node;
+use crate::storage_numbers::system_rel_node;
 use crate::store::{WriteStore, scan_rows};
 use crate::system::{SystemCatalog, system_catalog, system_catalogs};
 use crate::{index_oids, initial_data};
@@ -15,25 +15,31 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_version::{Behavior, PostgresVersion};
 
 /// The table privileges that ALL granted before MAINTAIN was added.
-const FORMER_ALL: Privileges = Privileges(0x7f);
+const ALL_WITHOUT_MAINTAIN: Privileges = Privileges(0x7f);
 
 impl MajorUpgrade {
     /// Rewrites every row of the catalogs whose column layout differs.
-    pub(super) fn convert(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
+    pub(super) fn convert_catalogs(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
         let database = if shared { 0 } else { store.session().database() };
         for catalog in system_catalogs().iter().filter(|catalog| catalog.shared == shared) {
-            let old = catalog_in_version(self.from, catalog);
+            let old = catalog_in_version(self.old_version, catalog);
             if old.columns.columns == catalog.columns.columns {
                 continue;
             }
             for index in catalog.indexes.iter().filter(|new| old.indexes.iter().all(|old| old.oid != new.oid))
             {
-                store.create_storage(system_node(database, index.oid), index.oid, Some(IndexKind::BTree))?;
+                store.create_storage(
+                    system_rel_node(database, index.oid),
+                    index.oid,
+                    Some(IndexKind::BTree),
+                )?;
             }
-            for (id, row) in rows_where(store, old, |_| true)? {
-                with_version(self.from, || store.delete(old, id, &row))?;
-                let mut row = convert_row(self.from, catalog, &row)?;
-                if catalog.oid == class::MEMBERSHIP && self.introduces(Behavior::MembershipsByGrantor) {
+            for (id, row) in matching_rows(store, old, |_| true)? {
+                with_version(self.old_version, || store.delete(old, id, &row))?;
+                let mut row = convert_row(self.old_version, catalog, &row)?;
+                if catalog.oid == class::MEMBERSHIP
+                    && self.introduces_behavior(Behavior::MembershipsByGrantor)
+                {
                     row = convert_membership(store, PgAuthMembers::from_datums(&row)?)?.to_datums();
                 }
                 store.insert(catalog, &row)?;
@@ -57,7 +63,7 @@ pub(super) fn convert_row(
     catalog: &SystemCatalog,
     row: &[Datum],
 ) -> PgResult<Vec<Datum>> {
-    fn convert_as<R: CatalogRow>(from: PostgresVersion, row: &[Datum]) -> PgResult<Vec<Datum>> {
+    fn convert_typed_row<R: CatalogRow>(from: PostgresVersion, row: &[Datum]) -> PgResult<Vec<Datum>> {
         with_version(from, || R::from_datums(row)).map(|row| row.to_datums())
     }
     match catalog.oid {
@@ -68,14 +74,14 @@ pub(super) fn convert_row(
             }
             Ok(column.to_datums())
         }
-        class::COLLATION => convert_as::<PgCollation>(from, row),
-        class::CONSTRAINT => convert_as::<PgConstraint>(from, row),
-        class::DATABASE => convert_as::<PgDatabase>(from, row),
-        class::MEMBERSHIP => convert_as::<PgAuthMembers>(from, row),
-        class::PUBLICATION => convert_as::<PgPublication>(from, row),
-        class::RELATION => convert_as::<PgClass>(from, row),
-        class::STATISTIC_EXT => convert_as::<PgStatisticExt>(from, row),
-        class::SUBSCRIPTION => convert_as::<PgSubscription>(from, row),
+        class::COLLATION => convert_typed_row::<PgCollation>(from, row),
+        class::CONSTRAINT => convert_typed_row::<PgConstraint>(from, row),
+        class::DATABASE => convert_typed_row::<PgDatabase>(from, row),
+        class::MEMBERSHIP => convert_typed_row::<PgAuthMembers>(from, row),
+        class::PUBLICATION => convert_typed_row::<PgPublication>(from, row),
+        class::RELATION => convert_typed_row::<PgClass>(from, row),
+        class::STATISTIC_EXT => convert_typed_row::<PgStatisticExt>(from, row),
+        class::SUBSCRIPTION => convert_typed_row::<PgSubscription>(from, row),
         _ if catalog_in_version(from, catalog).columns.columns == catalog.columns.columns => Ok(row.to_vec()),
         _ => Err(PgError::internal(format!("rows of {} cannot be converted", catalog.name))),
     }
@@ -87,8 +93,11 @@ pub(super) fn convert_row(
 fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
     let ddl = Ddl::new(store, &[]);
     let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {
-        let key =
-            [Datum::Oid(row.member), Datum::Oid(class::MEMBERSHIP), Datum::Text(option.key(row.roleid))];
+        let key = [
+            Datum::Oid(row.member),
+            Datum::Oid(class::MEMBERSHIP),
+            Datum::Text(option.label_provider(row.roleid)),
+        ];
         let found = ddl.find::<PgShseclabel>(index_oids::SHSECLABEL_OBJECT, &key)?.pop();
         found.map(|(id, label)| ddl.remove(id, &label).map(|()| &*label.label == "true")).transpose()
     };
@@ -105,32 +114,37 @@ fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgA
 }
 
 /// Grants MAINTAIN to table owners, who had it implicitly, and to roles that had ALL.
-pub(super) fn add_maintain(store: &PageStore<'_>) -> PgResult<()> {
+pub(super) fn grant_maintain_privilege(store: &PageStore<'_>) -> PgResult<()> {
     let ddl = Ddl::new(store, &[]);
     for (id, row) in scan_rows::<PgClass>(store)? {
         if let Some(acl) = row.relacl.as_ref().filter(|_| row.relkind != 'S') {
             ddl.update(
                 id,
                 &row,
-                &PgClass { relacl: Some(with_maintain(acl, Some(row.relowner))), ..row.clone() },
+                &PgClass { relacl: Some(acl_with_maintain(acl, Some(row.relowner))), ..row.clone() },
             )?;
         }
     }
     for (id, row) in scan_rows::<PgDefaultAcl>(store)?.into_iter().filter(|(_, row)| row.defaclobjtype == 'r')
     {
-        let defaclacl = with_maintain(&row.defaclacl, (row.defaclnamespace == 0).then_some(row.defaclrole));
+        let defaclacl =
+            acl_with_maintain(&row.defaclacl, (row.defaclnamespace == 0).then_some(row.defaclrole));
         ddl.update(id, &row, &PgDefaultAcl { defaclacl, ..row.clone() })?;
     }
     for (id, row) in
         scan_rows::<PgInitPrivs>(store)?.into_iter().filter(|(_, row)| row.classoid == class::RELATION)
     {
-        ddl.update(id, &row, &PgInitPrivs { initprivs: with_maintain(&row.initprivs, None), ..row.clone() })?;
+        ddl.update(
+            id,
+            &row,
+            &PgInitPrivs { initprivs: acl_with_maintain(&row.initprivs, None), ..row.clone() },
+        )?;
     }
     Ok(())
 }
 
-fn with_maintain(acl: &Acl, owner: Option<Oid>) -> Acl {
-    let extended = |held: Privileges, is_due: bool| match is_due || held.contains(FORMER_ALL) {
+fn acl_with_maintain(acl: &Acl, owner: Option<Oid>) -> Acl {
+    let extended = |held: Privileges, is_due: bool| match is_due || held.contains(ALL_WITHOUT_MAINTAIN) {
         true => held.union(Privileges::MAINTAIN),
         false => held,
     };

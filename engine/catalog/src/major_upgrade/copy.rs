@@ -3,8 +3,8 @@
 //! The export is a sequence of values in row encoding: a header, then for each catalog its database, its OID, its row
 //! count and the rows' values. It is only read by the binary that wrote it.
 
-use super::rows_where;
-use crate::bootstrap::{CATALOG_VERSION, in_transaction, write_catalog};
+use super::matching_rows;
+use crate::bootstrap::{CATALOG_VERSION, run_in_transaction, write_catalog};
 use crate::feature_tables::feature_tables;
 use crate::page_store::PageStore;
 use crate::rows::PgDatabase;
@@ -29,24 +29,24 @@ const DATA_TABLE_PREFIXES: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data
 pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut put = |values: &[Datum]| values.iter().try_for_each(|value| encode(value, &mut bytes));
-    in_transaction(engine, |txn| {
+    run_in_transaction(engine, |txn| {
         let (caches, snapshot, space) = (Catalog::new(), txn.latest_snapshot()?, engine.space());
         let header = [
             PostgresVersion::current().major().into(),
-            space.register(ControlRegister::BootstrapChecksum),
+            space.register_value(ControlRegister::BootstrapChecksum),
             space.reserved_limit(ReservedLimit::Oid),
         ];
         put(&header.map(|number: u64| Datum::Int8(number.cast_signed())))?;
-        let shared = caches.session(TEMPLATE1);
+        let shared = caches.new_session(TEMPLATE1);
         let databases =
             PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
         for database in databases.iter().map(|row| row.oid).chain([0]) {
-            let session = caches.session(database);
+            let session = caches.new_session(database);
             let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
-            for table in tables().filter(|table| table.shared == (database == 0)) {
+            for table in exported_tables().filter(|table| table.shared == (database == 0)) {
                 let is_data = table.name == "pg_statistic"
                     || DATA_TABLE_PREFIXES.iter().any(|start| table.name.starts_with(start));
-                let rows = if is_data { Vec::new() } else { rows_where(&store, table, |_| true)? };
+                let rows = if is_data { Vec::new() } else { matching_rows(&store, table, |_| true)? };
                 put(&[Datum::Oid(database), Datum::Oid(table.oid), Datum::Int8(rows.len() as i64)])?;
                 rows.iter().try_for_each(|(_, row)| put(row))?;
             }
@@ -68,12 +68,12 @@ pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
     space.set_register(ControlRegister::BootstrapChecksum, number()?)?;
     space.raise_reserved_limit(ReservedLimit::Oid, number()?)?;
     space.set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
-    crate::version::sync_version(engine)?;
-    in_transaction(engine, |txn| {
+    crate::version::sync_postgres_version(engine)?;
+    run_in_transaction(engine, |txn| {
         while !values.is_empty() {
             let (database, oid, count) =
                 (values.read()?.as_oid()?, values.read()?.as_oid()?, values.read()?.as_int8()?);
-            let table = tables()
+            let table = exported_tables()
                 .find(|table| table.oid == oid)
                 .ok_or_else(|| PgError::internal("unknown catalog"))?;
             let rows = (0..count).map(|_| (0..table.desc.len()).map(|_| values.read()).collect());
@@ -83,6 +83,6 @@ pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
     })
 }
 
-fn tables() -> impl Iterator<Item = &'static SystemCatalog> {
+fn exported_tables() -> impl Iterator<Item = &'static SystemCatalog> {
     system_catalogs().iter().chain(feature_tables())
 }

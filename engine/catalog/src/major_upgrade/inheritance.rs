@@ -10,15 +10,15 @@ use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 
 impl MajorUpgrade {
-    pub(super) fn inheritance_blockers(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
+    pub(super) fn describe_inheritance_conflicts(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         let (view, mut blockers) = (store.view(), Vec::new());
         for link in view.scan::<PgInherits>()? {
             let Some(child) = view.relation_by_oid(link.inhrelid)? else { continue };
             let Some(parent) = view.relation_by_oid(link.inhparent)? else { continue };
             for own in child.attributes.iter().filter(|own| !own.attisdropped) {
                 let above = parent.attributes.iter().find(|above| above.attname == own.attname);
-                if let Some(reason) =
-                    above.and_then(|above| self.conflict(own, above, child.class.relispartition))
+                if let Some(reason) = above
+                    .and_then(|above| self.column_conflict_reason(own, above, child.class.relispartition))
                 {
                     let column =
                         view.describe_object(ObjectAddress::column(child.oid, own.attnum), &[PG_CATALOG])?;
@@ -29,12 +29,21 @@ impl MajorUpgrade {
         Ok(blockers)
     }
 
-    fn conflict(&self, own: &PgAttribute, above: &PgAttribute, is_partition: bool) -> Option<&'static str> {
-        if above.attnotnull && !own.attnotnull && self.introduces(Behavior::NamedNotNull) {
+    fn column_conflict_reason(
+        &self,
+        own: &PgAttribute,
+        above: &PgAttribute,
+        is_partition: bool,
+    ) -> Option<&'static str> {
+        if above.attnotnull && !own.attnotnull && self.introduces_behavior(Behavior::NamedNotNull) {
             Some("it must be NOT NULL, as in its parent")
-        } else if above.attgenerated != own.attgenerated && self.introduces(Behavior::VirtualColumns) {
+        } else if above.attgenerated != own.attgenerated && self.introduces_behavior(Behavior::VirtualColumns)
+        {
             Some("it must be generated in both this table and its parent, or in neither")
-        } else if is_partition && own.attidentity != '\0' && self.introduces(Behavior::ExtendedPartitioning) {
+        } else if is_partition
+            && own.attidentity != '\0'
+            && self.introduces_behavior(Behavior::ExtendedPartitioning)
+        {
             Some("a partition cannot have an identity of its own")
         } else {
             None

@@ -8,7 +8,7 @@ use redoubt_version::PerVersion;
 use rustc_hash::FxHashMap;
 
 /// Renamed columns: the field name, and the column's name in earlier versions.
-const RENAMED: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale", "daticulocale")];
+const RENAMED_COLUMNS: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale", "daticulocale")];
 
 /// The columns of a catalog in one version.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Layout {
     /// The names and type OIDs of the catalog's columns, in order.
     pub(crate) columns: Vec<(&'static str, Oid)>,
     /// For each field of the row struct, the position of its column, or `None` if this version lacks the column.
-    positions: Vec<Option<usize>>,
+    field_positions: Vec<Option<usize>>,
 }
 
 static LAYOUTS: PerVersion<FxHashMap<Oid, Layout>> = PerVersion::new(build_layouts);
@@ -29,7 +29,7 @@ impl Layout {
 
     /// Reads a field from a row. `default` is used for NULL, and for a column that this version lacks.
     pub(crate) fn read<T: Field>(&self, row: &[Datum], field: usize, default: Option<T>) -> PgResult<T> {
-        let position = self.positions[field];
+        let position = self.field_positions[field];
         match (position.and_then(|at| row.get(at)).unwrap_or(&Datum::Null), default) {
             (Datum::Null, Some(default)) => Ok(default),
             (datum, _) => T::from_datum(datum).map_err(|error| {
@@ -41,7 +41,7 @@ impl Layout {
 
     /// Writes a field into its column of a row. Does nothing if this PostgreSQL version lacks the column.
     pub(crate) fn write<T: Field>(&self, row: &mut [Datum], field: usize, value: &T) {
-        let Some(at) = self.positions[field] else { return };
+        let Some(at) = self.field_positions[field] else { return };
         let (name, type_oid) = self.columns[at];
         row[at] = match value.to_datum(type_oid) {
             // In versions where statistics targets are `smallint`, the default target is stored as NULL instead of -1.
@@ -54,7 +54,7 @@ impl Layout {
 /// Builds the layouts from the raw text of the `pg_attribute` data file, since its rows cannot be decoded without a
 /// layout.
 fn build_layouts() -> FxHashMap<Oid, Layout> {
-    let (header, lines) = files::lines("pg_attribute");
+    let (header, lines) = files::header_and_rows("pg_attribute");
     let attnum = header.split('\t').position(|name| name == "attnum").expect("columns have numbers");
     let mut columns: FxHashMap<Oid, Vec<(i16, &'static str, Oid)>> = FxHashMap::default();
     for line in lines {
@@ -69,11 +69,12 @@ fn build_layouts() -> FxHashMap<Oid, Layout> {
         let mut numbered = columns.remove(&catalog.oid).unwrap_or_default();
         numbered.sort_unstable();
         let columns: Vec<_> = numbered.into_iter().map(|(_, name, type_oid)| (name, type_oid)).collect();
-        let position =
-            |field| columns.iter().position(|(name, _)| *name == field || RENAMED.contains(&(field, *name)));
-        let positions: Vec<_> = catalog.columns.iter().map(|(field, _)| position(*field)).collect();
-        assert_eq!(positions.iter().flatten().count(), columns.len(), "{} lacks a field", catalog.name);
-        (catalog.oid, Layout { name: catalog.name, columns, positions })
+        let position = |field| {
+            columns.iter().position(|(name, _)| *name == field || RENAMED_COLUMNS.contains(&(field, *name)))
+        };
+        let field_positions: Vec<_> = catalog.columns.iter().map(|(field, _)| position(*field)).collect();
+        assert_eq!(field_positions.iter().flatten().count(), columns.len(), "{} lacks a field", catalog.name);
+        (catalog.oid, Layout { name: catalog.name, columns, field_positions })
     };
     CATALOGS.iter().map(layout).collect()
 }

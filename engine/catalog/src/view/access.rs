@@ -1,7 +1,7 @@
 //! Access methods, operator classes and families: how values of a type are ordered, hashed and indexed.
 
 use super::CatalogView;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::index_oids as index;
 use crate::rows::{PgAm, PgAmop, PgAmproc, PgOpclass, PgOpfamily};
 use crate::store::probe_one;
@@ -19,10 +19,10 @@ pub const GIST: Oid = 783;
 pub const SPGIST: Oid = 4000;
 
 /// The strategy number of the btree `<` operator.
-const LESS: i16 = 1;
-const EQUAL: i16 = 3;
-const GREATER: i16 = 5;
-const HASH_EQUAL: i16 = 1;
+const LESS_STRATEGY: i16 = 1;
+const EQUAL_STRATEGY: i16 = 3;
+const GREATER_STRATEGY: i16 = 5;
+const HASH_EQUAL_STRATEGY: i16 = 1;
 
 /// The operators used to sort and group values of a type. Each is 0 if the type has no such operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn access_method_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAm>>> {
-        self.cached_row(KeyRef::oid(Lookup::MethodByOid, oid), index::AM_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::by_oid(LookupKind::MethodByOid, oid), index::AM_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the access method with this name.
@@ -55,7 +55,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn access_method_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAm>>> {
-        let oid = self.cached_oid(KeyRef::name(Lookup::MethodByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::by_name(LookupKind::MethodByName, 0, name), |store| {
             let row: Option<PgAm> = probe_one(store, index::AM_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -67,15 +67,15 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn opclass_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpclass>>> {
-        self.cached_row(KeyRef::oid(Lookup::OpclassByOid, oid), index::OPCLASS_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::by_oid(LookupKind::OpclassByOid, oid), index::OPCLASS_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns all operator classes of an access method.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn opclasses_of(&self, method: Oid) -> PgResult<Arc<Vec<Arc<PgOpclass>>>> {
-        let key = KeyRef::oid(Lookup::OpclassesByMethod, method);
+    pub fn opclasses_of_method(&self, method: Oid) -> PgResult<Arc<Vec<Arc<PgOpclass>>>> {
+        let key = KeyRef::by_oid(LookupKind::OpclassesByMethod, method);
         self.cached_list(key, index::OPCLASS_METHOD, &[Datum::Oid(method)])
     }
 
@@ -84,7 +84,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn opfamily_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpfamily>>> {
-        self.cached_row(KeyRef::oid(Lookup::OpfamilyByOid, oid), index::OPFAMILY_OID, &[Datum::Oid(oid)])
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::OpfamilyByOid, oid),
+            index::OPFAMILY_OID,
+            &[Datum::Oid(oid)],
+        )
     }
 
     /// Returns the operators of an operator family.
@@ -93,7 +97,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn operators_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
         self.cached_list(
-            KeyRef::oid(Lookup::AmopsByFamily, family),
+            KeyRef::by_oid(LookupKind::AmopsByFamily, family),
             index::AMOP_FAMILY,
             &[Datum::Oid(family)],
         )
@@ -104,7 +108,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn families_of_operator(&self, operator: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
-        let key = KeyRef::oid(Lookup::AmopsByOperator, operator);
+        let key = KeyRef::by_oid(LookupKind::AmopsByOperator, operator);
         self.cached_list(key, index::AMOP_OPERATOR, &[Datum::Oid(operator)])
     }
 
@@ -113,7 +117,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn procs_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmproc>>>> {
-        let key = KeyRef::oid(Lookup::AmprocsByFamily, family);
+        let key = KeyRef::by_oid(LookupKind::AmprocsByFamily, family);
         self.cached_list(key, index::AMPROC_FAMILY, &[Datum::Oid(family)])
     }
 
@@ -164,7 +168,7 @@ impl CatalogView<'_> {
         let category = self.require_type_info(type_oid)?.category;
         let mut preferred: Vec<&Arc<PgOpclass>> = Vec::new();
         let mut compatible: Vec<&Arc<PgOpclass>> = Vec::new();
-        let classes = self.opclasses_of(method)?;
+        let classes = self.opclasses_of_method(method)?;
         let defaults = || classes.iter().filter(|class| class.opcdefault);
         if let Some(exact) = defaults().find(|class| class.opcintype == type_oid) {
             return Ok(Some(exact.clone()));
@@ -189,15 +193,15 @@ impl CatalogView<'_> {
         let mut operators = SortOperators::default();
         if let Some(class) = self.default_opclass(BTREE, type_oid)? {
             let (family, input) = (class.opcfamily, class.opcintype);
-            operators.less = self.family_operator(family, input, input, LESS)?;
-            operators.equal = self.family_operator(family, input, input, EQUAL)?;
-            operators.greater = self.family_operator(family, input, input, GREATER)?;
+            operators.less = self.family_operator(family, input, input, LESS_STRATEGY)?;
+            operators.equal = self.family_operator(family, input, input, EQUAL_STRATEGY)?;
+            operators.greater = self.family_operator(family, input, input, GREATER_STRATEGY)?;
             operators.btree_family = family;
             operators.input_type = input;
         }
         if let Some(class) = self.default_opclass(HASH, type_oid)? {
             let (family, input) = (class.opcfamily, class.opcintype);
-            let equal = self.family_operator(family, input, input, HASH_EQUAL)?;
+            let equal = self.family_operator(family, input, input, HASH_EQUAL_STRATEGY)?;
             if operators.equal == 0 {
                 operators.equal = equal;
                 operators.input_type = input;
@@ -230,7 +234,7 @@ impl CatalogView<'_> {
                 let desc = self.composite_desc(base)?;
                 desc.attrs.iter().filter(|a| !a.dropped).map(|a| a.type_oid).collect()
             }
-            'r' => self.range(base)?.map(|range| range.rngsubtype).into_iter().collect(),
+            'r' => self.range_row(base)?.map(|range| range.rngsubtype).into_iter().collect(),
             'm' => self.range_of_multirange(base)?.map(|range| range.rngsubtype).into_iter().collect(),
             _ => Vec::new(),
         })

@@ -7,9 +7,9 @@ use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-const LESS: i16 = 1;
-const EQUAL: i16 = 3;
-const GREATER: i16 = 5;
+const LESS_STRATEGY: i16 = 1;
+const EQUAL_STRATEGY: i16 = 3;
+const GREATER_STRATEGY: i16 = 5;
 
 /// The order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's comparison
 /// function must be consistent with those operators.
@@ -20,7 +20,7 @@ pub struct DerivedOrder {
     /// Whether the order is reversed: the class's "less than" is the built-in family's "greater than".
     pub is_reversed: bool,
     /// The `pg_amop` rows of the class's "less than" and "equal" operators.
-    pub members: [Arc<PgAmop>; 2],
+    pub less_and_equal_operators: [Arc<PgAmop>; 2],
 }
 
 impl CatalogView<'_> {
@@ -39,9 +39,10 @@ impl CatalogView<'_> {
                 own.is_some_and(|symbol| redoubt_functions::extension::lookup_symbol(&symbol).is_some())
             );
         }
-        match self
-            .default_opclass(method, if info.representation == 0 { info.oid } else { info.representation })?
-        {
+        match self.default_opclass(
+            method,
+            if info.representation_type == 0 { info.oid } else { info.representation_type },
+        )? {
             Some(class) if is_built_in(class.oid) => Ok(symbol(class.opcfamily, class.opcintype)? == own),
             _ => Ok(false),
         }
@@ -51,7 +52,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn user_comparison(&self, family: Oid, type_oid: Oid) -> PgResult<Option<Oid>> {
+    pub fn user_comparison_function(&self, family: Oid, type_oid: Oid) -> PgResult<Option<Oid>> {
         if is_built_in(family) && is_built_in(type_oid) {
             return Ok(None);
         }
@@ -73,13 +74,14 @@ impl CatalogView<'_> {
             let operator = self.family_operator(default.opcfamily, type_oid, type_oid, built_in)?;
             Ok(self.strategy_in_family(operator, family)?.filter(|row| row.amopstrategy == own))
         };
-        let reversed = member(GREATER, LESS)?;
+        let reversed = member(GREATER_STRATEGY, LESS_STRATEGY)?;
         let is_reversed = reversed.is_some();
-        let found = member(LESS, LESS)?.or(reversed).zip(member(EQUAL, EQUAL)?);
+        let found =
+            member(LESS_STRATEGY, LESS_STRATEGY)?.or(reversed).zip(member(EQUAL_STRATEGY, EQUAL_STRATEGY)?);
         Ok(found.map(|(less, equal)| DerivedOrder {
             family: default.opcfamily,
             is_reversed,
-            members: [less, equal],
+            less_and_equal_operators: [less, equal],
         }))
     }
 }

@@ -1,7 +1,7 @@
 //! Lookups in the shared catalogs: roles, databases and tablespaces.
 
 use super::CatalogView;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::ddl::{MembershipOption, class};
 use crate::index_oids as index;
 use crate::rows::{PgAuthMembers, PgAuthid, PgDatabase, PgShseclabel, PgTablespace};
@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// `pg_authid.oid` of `pg_database_owner`, whose one member is the owner of the session's database.
-const DATABASE_OWNER: Oid = 6171;
+const DATABASE_OWNER_ROLE: Oid = 6171;
 
 impl CatalogView<'_> {
     /// Returns the role with this OID.
@@ -20,7 +20,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAuthid>>> {
-        self.cached_row(KeyRef::oid(Lookup::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::by_oid(LookupKind::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the role with this name.
@@ -28,7 +28,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAuthid>>> {
-        let oid = self.cached_oid(KeyRef::name(Lookup::RoleByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::by_name(LookupKind::RoleByName, 0, name), |store| {
             let row: Option<PgAuthid> = probe_one(store, index::AUTHID_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -39,8 +39,8 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn memberships_of(&self, member: Oid) -> PgResult<Arc<Vec<Arc<PgAuthMembers>>>> {
-        let key = KeyRef::oid(Lookup::MembershipsByMember, member);
+    pub fn direct_memberships(&self, member: Oid) -> PgResult<Arc<Vec<Arc<PgAuthMembers>>>> {
+        let key = KeyRef::by_oid(LookupKind::MembershipsByMember, member);
         self.cached_list(key, index::AUTH_MEMBERS_MEMBER, &[Datum::Oid(member)])
     }
 
@@ -49,7 +49,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn roles_of(&self, role: Oid, only_inherited: bool) -> PgResult<Vec<Oid>> {
+    pub fn role_and_memberships(&self, role: Oid, only_inherited: bool) -> PgResult<Vec<Oid>> {
         self.reachable_roles(role, only_inherited.then_some(MembershipOption::Inherit))
     }
 
@@ -68,19 +68,19 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn is_admin_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
+    pub fn is_admin_of_role(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(self.is_superuser(role)?
-            || self.is_administrator(role)? && !self.would_grant_server_access(of, role)?
-            || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
+            || self.is_rds_administrator(role)? && !self.would_grant_server_access(of, role)?
+            || self.first_role_with_admin_option(&self.role_and_memberships(role, false)?, of)?.is_some())
     }
 
     /// Returns the first of `roles` that was directly granted the admin option on `of`.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn first_admin(&self, roles: &[Oid], of: Oid) -> PgResult<Option<Oid>> {
+    pub fn first_role_with_admin_option(&self, roles: &[Oid], of: Oid) -> PgResult<Option<Oid>> {
         for role in roles {
-            if self.memberships_of(*role)?.iter().any(|row| row.roleid == of && row.admin_option) {
+            if self.direct_memberships(*role)?.iter().any(|row| row.roleid == of && row.admin_option) {
                 return Ok(Some(*role));
             }
         }
@@ -97,10 +97,15 @@ impl CatalogView<'_> {
         member: Oid,
         option: MembershipOption,
     ) -> PgResult<Option<bool>> {
-        let (key, columns) =
-            (KeyRef::oid(Lookup::MembershipOptions, member), [member, class::MEMBERSHIP].map(Datum::Oid));
+        let (key, columns) = (
+            KeyRef::by_oid(LookupKind::MembershipOptions, member),
+            [member, class::MEMBERSHIP].map(Datum::Oid),
+        );
         let rows = self.cached_list::<PgShseclabel>(key, index::SHSECLABEL_OBJECT, &columns)?;
-        Ok(rows.iter().find(|row| row.provider == option.key(role)).map(|row| &*row.label == "true"))
+        Ok(rows
+            .iter()
+            .find(|row| row.provider == option.label_provider(role))
+            .map(|row| &*row.label == "true"))
     }
 
     /// Returns the role and all roles reachable from it through memberships that have this option.
@@ -113,7 +118,7 @@ impl CatalogView<'_> {
             let by_default = has_columns
                 || option != Some(MembershipOption::Inherit)
                 || self.role_by_oid(member)?.is_some_and(|row| row.rolinherit);
-            for membership in self.memberships_of(member)?.iter() {
+            for membership in self.direct_memberships(member)?.iter() {
                 let named = match option {
                     None => None,
                     Some(MembershipOption::Inherit) if has_columns => Some(membership.inherit_option),
@@ -124,8 +129,8 @@ impl CatalogView<'_> {
                     roles.push(membership.roleid);
                 }
             }
-            if by_default && member == owner && !roles.contains(&DATABASE_OWNER) {
-                roles.push(DATABASE_OWNER);
+            if by_default && member == owner && !roles.contains(&DATABASE_OWNER_ROLE) {
+                roles.push(DATABASE_OWNER_ROLE);
             }
         }
         Ok(roles)
@@ -136,7 +141,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn database_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgDatabase>>> {
-        self.cached_row(KeyRef::oid(Lookup::DatabaseByOid, oid), index::DATABASE_OID, &[Datum::Oid(oid)])
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::DatabaseByOid, oid),
+            index::DATABASE_OID,
+            &[Datum::Oid(oid)],
+        )
     }
 
     /// Returns the database with this name.
@@ -144,7 +153,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn database_by_name(&self, name: &str) -> PgResult<Option<Arc<PgDatabase>>> {
-        let oid = self.cached_oid(KeyRef::name(Lookup::DatabaseByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::by_name(LookupKind::DatabaseByName, 0, name), |store| {
             let row: Option<PgDatabase> = probe_one(store, index::DATABASE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;
@@ -156,7 +165,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTablespace>>> {
-        self.cached_row(KeyRef::oid(Lookup::TablespaceByOid, oid), index::TABLESPACE_OID, &[Datum::Oid(oid)])
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::TablespaceByOid, oid),
+            index::TABLESPACE_OID,
+            &[Datum::Oid(oid)],
+        )
     }
 
     /// Returns the tablespace with this name.
@@ -164,7 +177,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgTablespace>>> {
-        let oid = self.cached_oid(KeyRef::name(Lookup::TablespaceByName, 0, name), |store| {
+        let oid = self.cached_oid(KeyRef::by_name(LookupKind::TablespaceByName, 0, name), |store| {
             let row: Option<PgTablespace> = probe_one(store, index::TABLESPACE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
         })?;

@@ -15,7 +15,7 @@ enum ScalarComponent {
     Citext(Oid),
     Jsonb,
     /// A value of an extension type other than `citext`.
-    Opaque,
+    OtherExtensionType,
 }
 
 impl PgCollation {
@@ -57,11 +57,12 @@ impl CatalogView<'_> {
     /// `42704` if there is no such collation. Also fails if a catalog page cannot be read.
     pub fn collation(&self, oid: Oid) -> PgResult<Collation> {
         match oid {
-            collation::DEFAULT => {
-                self.database_by_oid(self.database())?.ok_or_else(|| undefined_collation(oid))?.collation()
-            }
-            _ if collation::is_basic(oid) => Ok(Collation::C),
-            _ => self.collation_by_oid(oid)?.ok_or_else(|| undefined_collation(oid))?.collation(),
+            collation::DEFAULT_OID => self
+                .database_by_oid(self.database())?
+                .ok_or_else(|| undefined_collation_error(oid))?
+                .collation(),
+            _ if collation::is_known_without_catalog(oid) => Ok(Collation::C),
+            _ => self.collation_by_oid(oid)?.ok_or_else(|| undefined_collation_error(oid))?.collation(),
         }
     }
 
@@ -104,7 +105,9 @@ impl CatalogView<'_> {
             _ if self.is_pattern_family(family)? => Ok(None),
             // Up to format 6, a database could inherit such a type from its template and compared it by code point, so
             // keep that order.
-            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.all_types_collator().is_none() => {
+            0 | collation::DEFAULT_OID
+                if self.collation(collation::DEFAULT_OID)?.citext_and_jsonb_collator().is_none() =>
+            {
                 Ok(None)
             }
             0 => Ok(self.value_collator(range.rngsubtype, 0)?.filter(|collator| collator.deterministic)),
@@ -130,18 +133,18 @@ impl CatalogView<'_> {
                 ScalarComponent::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
                 ScalarComponent::Citext(oid) => {
                     agree(&mut of_text, self.collation(oid)?.collator);
-                    agree(&mut of_others, self.collation(oid)?.all_types_collator());
+                    agree(&mut of_others, self.collation(oid)?.citext_and_jsonb_collator());
                 }
                 ScalarComponent::Jsonb => {
-                    agree(&mut of_others, self.collation(collation::DEFAULT)?.all_types_collator())
+                    agree(&mut of_others, self.collation(collation::DEFAULT_OID)?.citext_and_jsonb_collator())
                 }
-                ScalarComponent::Opaque => agree(&mut of_others, None),
+                ScalarComponent::OtherExtensionType => agree(&mut of_others, None),
             }
             Ok(())
         })?;
         let common = match of_others {
             None => of_text.flatten(),
-            Some(None) => of_text.flatten().map(Collator::for_text_only).transpose()?,
+            Some(None) => of_text.flatten().map(Collator::text_only_variant).transpose()?,
             Some(collator) => {
                 agree(&mut of_text, collator);
                 collator
@@ -169,13 +172,13 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn version_mismatch(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
+    pub fn check_collation_version(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
         self.visit_components(type_oid, collation, &mut |part| {
             let (ScalarComponent::Text(oid) | ScalarComponent::Citext(oid)) = part else { return Ok(()) };
             // Keys under the `builtin` provider are the strings themselves, so they do not depend on a version.
             let stored = match oid {
-                collation::DEFAULT => self
+                collation::DEFAULT_OID => self
                     .database_by_oid(self.database())?
                     .filter(|row| row.datlocprovider != 'b')
                     .map(|row| (row.datname.clone(), row.datcollversion.clone())),
@@ -188,7 +191,8 @@ impl CatalogView<'_> {
                 && let Some(actual) = self.collation(oid)?.version()
                 && version != actual
             {
-                warning = Some(version_mismatch_warning(oid == collation::DEFAULT, &name, &version, &actual));
+                warning =
+                    Some(version_mismatch_warning(oid == collation::DEFAULT_OID, &name, &version, &actual));
             }
             Ok(())
         })?;
@@ -204,9 +208,9 @@ impl CatalogView<'_> {
         if referencing == referenced || referencing == 0 || referenced == 0 {
             return Ok(String::new());
         }
-        let row = self.collation_by_oid(referenced)?.ok_or_else(|| undefined_collation(referenced))?;
+        let row = self.collation_by_oid(referenced)?.ok_or_else(|| undefined_collation_error(referenced))?;
         let schema =
-            self.namespace_by_oid(row.collnamespace)?.ok_or_else(|| undefined_collation(referenced))?;
+            self.namespace_by_oid(row.collnamespace)?.ok_or_else(|| undefined_collation_error(referenced))?;
         Ok(format!(" COLLATE {}.{}", quote_identifier(&schema.nspname), quote_identifier(&row.collname)))
     }
 
@@ -233,7 +237,7 @@ impl CatalogView<'_> {
                 live.try_for_each(|attr| self.visit_components(attr.type_oid, attr.collation, visit))
             }
             'b' if info.elem == 0 => visit(if collation == 0 {
-                ScalarComponent::Opaque
+                ScalarComponent::OtherExtensionType
             } else {
                 ScalarComponent::Citext(collation)
             }),
@@ -259,6 +263,6 @@ fn version_mismatch_warning(is_database: bool, name: &str, version: &str, actual
         .hint(format!("REINDEX them, then run ALTER {command} VERSION."))
 }
 
-fn undefined_collation(oid: Oid) -> PgError {
+fn undefined_collation_error(oid: Oid) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("collation with OID {oid} does not exist"))
 }

@@ -6,11 +6,11 @@
 //! on with [`CatalogView::reuse_if_valid`].
 
 use super::{CatalogState, CatalogView, SessionCatalog};
-use crate::cache::{Key, KeyRef, Lookup};
+use crate::cache::{Key, KeyRef, LookupKind};
 use crate::ddl::DependencyKind;
 use crate::index_oids::DEPEND_DEPENDER;
 use crate::rows::{CatalogRow, PgAmop, PgDepend};
-use crate::store::probe_list;
+use crate::store::probe_rows_without_ids;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
@@ -25,75 +25,79 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 /// unchanged. Only meaningful within one session.
 #[derive(Debug)]
 pub struct Dependencies {
-    recorded_in: CatalogState,
+    recorded_state: CatalogState,
     /// The keys that were looked up. `None` means a dependency on all of the catalogs.
     keys: Option<Arc<[Key]>>,
     /// The latest [`CatalogState`] in which the lookups were verified to give the same results, stored as its two
     /// fields.
-    last_verified: [AtomicU64; 2],
+    last_verified_state: [AtomicU64; 2],
 }
 
 impl Dependencies {
-    fn new(recorded_in: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
-        Dependencies { recorded_in, keys, last_verified: state_fields(recorded_in).map(AtomicU64::new) }
+    fn new(recorded_state: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
+        Dependencies {
+            recorded_state,
+            keys,
+            last_verified_state: state_fields(recorded_state).map(AtomicU64::new),
+        }
     }
 
     /// Creates a dependency on all of the catalogs in this state.
-    pub fn on_all(state: CatalogState) -> Dependencies {
+    pub fn on_all_catalogs(state: CatalogState) -> Dependencies {
         Dependencies::new(state, None)
     }
 
     /// Whether the dependencies may include the current transaction's own changes, and so become invalid when it ends.
-    pub fn include_own_changes(&self) -> bool {
-        self.keys.is_none() && self.recorded_in.own_changes != 0
+    pub fn may_include_uncommitted_changes(&self) -> bool {
+        self.keys.is_none() && self.recorded_state.local_change_generation != 0
     }
 
     /// Interns the key list, so that sessions with the same list share one copy.
     pub fn intern(&mut self) {
-        static KEYS: Interner<[Key]> = Interner::empty();
-        self.keys.iter_mut().for_each(|keys| KEYS.intern(keys));
+        static INTERNED_KEY_LISTS: Interner<[Key]> = Interner::empty();
+        self.keys.iter_mut().for_each(|keys| INTERNED_KEY_LISTS.intern(keys));
     }
 
     /// Returns the LSN of the last catalog change before the dependencies were recorded.
     pub fn version(&self) -> Lsn {
-        self.recorded_in.version
+        self.recorded_state.version
     }
 }
 
 impl Clone for Dependencies {
     fn clone(&self) -> Self {
-        Dependencies::new(self.recorded_in, self.keys.clone())
+        Dependencies::new(self.recorded_state, self.keys.clone())
     }
 }
 
 #[inline]
 fn state_fields(state: CatalogState) -> [u64; 2] {
-    [state.version.get(), state.own_changes]
+    [state.version.get(), state.local_change_generation]
 }
 
 /// A session's active dependency recordings. They can nest, because planning may call functions that plan their own
 /// queries.
 #[derive(Debug, Default)]
-pub(super) struct Recorder {
-    is_on: AtomicBool,
+pub(super) struct DependencyRecorder {
+    is_recording: AtomicBool,
     /// The keys of each active recording, innermost last. `None` means a dependency on all of the catalogs.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
     /// The relations collected by [`SessionCatalog::collect_named_relations`], while it runs.
     pub(super) named_relations: Mutex<Option<Vec<Oid>>>,
 }
 
-impl Recorder {
+impl DependencyRecorder {
     #[inline]
-    pub(super) fn add(&self, key: KeyRef<'_>) {
-        if self.is_on.load(Relaxed) && key.lookup.is_tracked() {
+    pub(super) fn add_key(&self, key: KeyRef<'_>) {
+        if self.is_recording.load(Relaxed) && key.lookup.is_tracked_by_plans() {
             for keys in self.recordings.lock().iter_mut().flatten() {
                 keys.get_or_insert_with(&key, |key| key.to_key());
             }
         }
     }
 
-    pub(super) fn add_all(&self) {
-        if self.is_on.load(Relaxed) {
+    pub(super) fn add_all_catalogs(&self) {
+        if self.is_recording.load(Relaxed) {
             self.recordings.lock().fill(None);
         }
     }
@@ -101,49 +105,56 @@ impl Recorder {
 
 /// Records a session's lookups until it is finished or dropped.
 #[must_use]
-pub struct Recording<'a> {
+pub struct DependencyRecording<'a> {
     session: &'a SessionCatalog,
-    began_in: Option<CatalogState>,
+    initial_state: Option<CatalogState>,
 }
 
-impl Recording<'_> {
+impl DependencyRecording<'_> {
     /// Returns the recorded dependencies, or `None` if another transaction was committing catalog changes when the
     /// recording began.
     pub fn finish(self) -> Option<Dependencies> {
-        let keys = self.session.recorder.recordings.lock().last_mut()?.take();
-        let others =
-            [Lookup::OtherObjects, Lookup::OtherSharedObjects].map(|all| KeyRef::oid(all, 0).to_key());
+        let keys = self.session.dependency_recorder.recordings.lock().last_mut()?.take();
+        let others = [LookupKind::OtherObjects, LookupKind::OtherSharedObjects]
+            .map(|all| KeyRef::by_oid(all, 0).to_key());
         let keys = keys.map(|keys| keys.into_iter().chain(others).collect::<Arc<[Key]>>());
-        Some(Dependencies::new(self.began_in?, keys.filter(|keys| !self.session.has_changed_any(keys))))
+        Some(Dependencies::new(
+            self.initial_state?,
+            keys.filter(|keys| !self.session.has_changed_any_key(keys)),
+        ))
     }
 }
 
-impl Drop for Recording<'_> {
+impl Drop for DependencyRecording<'_> {
     fn drop(&mut self) {
-        let mut recordings = self.session.recorder.recordings.lock();
+        let mut recordings = self.session.dependency_recorder.recordings.lock();
         recordings.pop();
-        self.session.recorder.is_on.store(!recordings.is_empty(), Relaxed);
+        self.session.dependency_recorder.is_recording.store(!recordings.is_empty(), Relaxed);
     }
 }
 
 impl SessionCatalog {
     /// Starts recording lookups. `state` is the [`CatalogView::state`] of the oldest view that will be used.
-    pub fn record(&self, state: Option<CatalogState>) -> Recording<'_> {
-        self.recorder.recordings.lock().push(Some(HashSet::default()));
-        self.recorder.is_on.store(true, Relaxed);
-        Recording { session: self, began_in: state }
+    pub fn start_recording(&self, state: Option<CatalogState>) -> DependencyRecording<'_> {
+        self.dependency_recorder.recordings.lock().push(Some(HashSet::default()));
+        self.dependency_recorder.is_recording.store(true, Relaxed);
+        DependencyRecording { session: self, initial_state: state }
     }
 
     /// Calls `run`, and also returns the relations that it looked up by name or by row type, in lookup order.
     pub fn collect_named_relations<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
-        let outer = self.recorder.named_relations.lock().replace(Vec::new());
+        let outer = self.dependency_recorder.named_relations.lock().replace(Vec::new());
         let result = run();
-        (result, std::mem::replace(&mut *self.recorder.named_relations.lock(), outer).unwrap_or_default())
+        (
+            result,
+            std::mem::replace(&mut *self.dependency_recorder.named_relations.lock(), outer)
+                .unwrap_or_default(),
+        )
     }
 
-    fn has_changed_any(&self, keys: &[Key]) -> bool {
+    fn has_changed_any_key(&self, keys: &[Key]) -> bool {
         self.local.is_modified() && {
-            let changed = &self.local.state.lock().keys;
+            let changed = &self.local.state.lock().changed_keys;
             keys.iter().any(|key| changed.contains(key))
         }
     }
@@ -151,26 +162,29 @@ impl SessionCatalog {
 
 impl<'a> CatalogView<'a> {
     /// Starts recording the lookups made through this view and later ones.
-    pub fn record(&self) -> Recording<'a> {
-        self.session.record(self.state())
+    pub fn start_recording(&self) -> DependencyRecording<'a> {
+        self.session.start_recording(self.state())
     }
 
     /// Whether the recorded lookups still have the same results in this view.
     #[inline]
-    pub fn satisfies(&self, dependencies: &Dependencies) -> bool {
+    pub fn satisfies_dependencies(&self, dependencies: &Dependencies) -> bool {
         let state = self.state().map(state_fields);
-        state == Some(dependencies.last_verified.each_ref().map(|part| part.load(Relaxed)))
-            || self.check_keys(dependencies, state)
+        state == Some(dependencies.last_verified_state.each_ref().map(|part| part.load(Relaxed)))
+            || self.are_keys_unchanged(dependencies, state)
     }
 
-    fn check_keys(&self, dependencies: &Dependencies, state: Option<[u64; 2]>) -> bool {
+    fn are_keys_unchanged(&self, dependencies: &Dependencies, state: Option<[u64; 2]>) -> bool {
         let (Some(keys), version) = (&dependencies.keys, dependencies.version()) else { return false };
         let is_unchanged =
-            |key: &Key| self.session.cache_of(key.lookup()).is_unchanged(&key.as_ref(), version);
-        if self.snapshot < version || self.session.has_changed_any(keys) || !keys.iter().all(is_unchanged) {
+            |key: &Key| self.session.cache_for_lookup(key.lookup()).is_unchanged(&key.as_ref(), version);
+        if self.snapshot_lsn < version
+            || self.session.has_changed_any_key(keys)
+            || !keys.iter().all(is_unchanged)
+        {
             return false;
         }
-        for (checked, part) in dependencies.last_verified.iter().zip(state.into_iter().flatten()) {
+        for (checked, part) in dependencies.last_verified_state.iter().zip(state.into_iter().flatten()) {
             checked.store(part, Relaxed);
         }
         true
@@ -179,11 +193,12 @@ impl<'a> CatalogView<'a> {
     /// Whether the recorded lookups still have the same results in this view. If they do, also adds them to the
     /// dependencies that are currently being recorded.
     pub fn reuse_if_valid(&self, dependencies: &Dependencies) -> bool {
-        let (recorder, is_good) = (&self.session.recorder, self.satisfies(dependencies));
-        if is_good && recorder.is_on.load(Relaxed) {
+        let (recorder, is_good) =
+            (&self.session.dependency_recorder, self.satisfies_dependencies(dependencies));
+        if is_good && recorder.is_recording.load(Relaxed) {
             match &dependencies.keys {
-                Some(keys) => keys.iter().for_each(|key| recorder.add(key.as_ref())),
-                None => recorder.add_all(),
+                Some(keys) => keys.iter().for_each(|key| recorder.add_key(key.as_ref())),
+                None => recorder.add_all_catalogs(),
             }
         }
         is_good
@@ -191,8 +206,8 @@ impl<'a> CatalogView<'a> {
 
     /// Makes the plans whose dependencies are being recorded depend on all of the catalogs, so that any catalog change
     /// invalidates them.
-    pub fn depend_on_all(&self) {
-        self.session.recorder.add_all();
+    pub fn depend_on_all_catalogs(&self) {
+        self.session.dependency_recorder.add_all_catalogs();
     }
 
     /// Returns the extension that owns the operator class of a `pg_amop` row. No plan dependency is recorded, because
@@ -200,10 +215,10 @@ impl<'a> CatalogView<'a> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn extension_of_member(&self, member: Oid) -> PgResult<Option<Oid>> {
+    pub fn extension_of_amop(&self, member: Oid) -> PgResult<Option<Oid>> {
         let owner = |catalog: Oid, object: Oid, kind: DependencyKind| {
             let rows: Vec<PgDepend> =
-                probe_list(self.store, DEPEND_DEPENDER, &[catalog, object].map(Datum::Oid))?;
+                probe_rows_without_ids(self.store, DEPEND_DEPENDER, &[catalog, object].map(Datum::Oid))?;
             PgResult::Ok(rows.into_iter().find(|row| row.deptype == kind.letter()))
         };
         let Some(class) = owner(PgAmop::CATALOG.oid, member, DependencyKind::Internal)? else {
@@ -223,7 +238,7 @@ impl<'a> CatalogView<'a> {
         index: Oid,
         key: &[Datum],
     ) -> PgResult<Vec<R>> {
-        self.session.recorder.add(KeyRef::oid(Lookup::RelationByOid, relation));
-        probe_list(self.store, index, key)
+        self.session.dependency_recorder.add_key(KeyRef::by_oid(LookupKind::RelationByOid, relation));
+        probe_rows_without_ids(self.store, index, key)
     }
 }

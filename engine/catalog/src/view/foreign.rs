@@ -20,7 +20,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn wrapper_of(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
+    pub fn wrapper_of_server(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
         self.row_by_oid(self.row_by_oid::<PgForeignServer>(server)?.srvfdw)
     }
 
@@ -29,7 +29,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// `55000` if the wrapper has no handler.
     pub fn usable_wrapper(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
-        let wrapper = self.wrapper_of(server)?;
+        let wrapper = self.wrapper_of_server(server)?;
         if wrapper.fdwhandler != 0 {
             return Ok(wrapper);
         }
@@ -41,7 +41,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Same as [`CatalogView::usable_wrapper`].
-    pub fn is_postgres_server(&self, server: Oid) -> PgResult<bool> {
+    pub fn is_postgres_fdw_server(&self, server: Oid) -> PgResult<bool> {
         let handler: PgProc = self.row_by_oid(self.usable_wrapper(server)?.fdwhandler)?;
         Ok(&*handler.prosrc == "postgres_fdw:postgres_fdw_handler()")
     }
@@ -51,7 +51,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// `0A000` for any other wrapper. Otherwise the same as [`CatalogView::usable_wrapper`].
     pub fn check_foreign_table_writable(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
-        if self.is_postgres_server(self.foreign_table(table.oid)?.ftserver)? {
+        if self.is_postgres_fdw_server(self.foreign_table(table.oid)?.ftserver)? {
             return Ok(());
         }
         Err(PgError::new(

@@ -10,27 +10,27 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn key_comparison(
+    pub fn key_comparison_sql(
         &self,
         operator: Oid,
         referenced: (&str, &Attribute),
         referencing: (&str, &Attribute),
     ) -> PgResult<String> {
-        let row = self.operator_by_oid(operator)?.ok_or_else(|| lookup_failed("operator", operator))?;
+        let row = self.operator_by_oid(operator)?.ok_or_else(|| lookup_failed_error("operator", operator))?;
         Ok(format!(
             "{} OPERATOR({}.{}) {}{}",
-            self.key_operand(referenced, row.oprleft)?,
-            self.quoted_schema(row.oprnamespace)?,
+            self.key_operand_sql(referenced, row.oprleft)?,
+            self.quoted_schema_name(row.oprnamespace)?,
             row.oprname,
-            self.key_operand(referencing, row.oprright)?,
+            self.key_operand_sql(referencing, row.oprright)?,
             self.collate_clause(referencing.1.collation, referenced.1.collation)?,
         ))
     }
 
     /// Returns the operand's SQL text, cast to the operator's declared type if needed. Without the cast, another
     /// operator with the same name might be chosen.
-    fn key_operand(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
-        let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| lookup_failed("type", oid));
+    fn key_operand_sql(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
+        let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| lookup_failed_error("type", oid));
         let wanted = match declared {
             types::ANYENUM => self.base_type(column.type_oid, -1)?.0,
             // Other polymorphic operators accept domains. Naming the base type would need USAGE on its schema.
@@ -41,15 +41,19 @@ impl CatalogView<'_> {
             return Ok(text.to_owned());
         }
         let row = &type_of(wanted)?.row;
-        Ok(format!("{text}::{}.{}", self.quoted_schema(row.typnamespace)?, quote_identifier(&row.typname)))
+        Ok(format!(
+            "{text}::{}.{}",
+            self.quoted_schema_name(row.typnamespace)?,
+            quote_identifier(&row.typname)
+        ))
     }
 
-    fn quoted_schema(&self, oid: Oid) -> PgResult<String> {
-        let schema = self.namespace_by_oid(oid)?.ok_or_else(|| lookup_failed("namespace", oid))?;
+    fn quoted_schema_name(&self, oid: Oid) -> PgResult<String> {
+        let schema = self.namespace_by_oid(oid)?.ok_or_else(|| lookup_failed_error("namespace", oid))?;
         Ok(quote_identifier(&schema.nspname).to_string())
     }
 }
 
-fn lookup_failed(kind: &str, oid: Oid) -> PgError {
+fn lookup_failed_error(kind: &str, oid: Oid) -> PgError {
     PgError::internal(format!("cache lookup failed for {kind} {oid}"))
 }

@@ -1,7 +1,7 @@
 //! Privilege checks: the privileges that a role has on an object, including inherited ones.
 
 use super::CatalogView;
-use crate::acl::{Acl, AclObject, Privileges};
+use crate::acl::{Acl, AclObjectKind, Privileges};
 use crate::relation::Relation;
 use crate::rows::{PgClass, PgParameterAcl};
 use redoubt_error::PgResult;
@@ -9,10 +9,10 @@ use redoubt_functions::Oid;
 use redoubt_version::{Behavior, is_built_in};
 
 /// The OID of the predefined role `pg_read_all_data`.
-const READ_ALL_DATA: Oid = 6181;
-const WRITE_ALL_DATA: Oid = 6182;
+const READ_ALL_DATA_ROLE: Oid = 6181;
+const WRITE_ALL_DATA_ROLE: Oid = 6182;
 /// The OID of the predefined role `pg_maintain`.
-const MAINTAIN: Oid = 6337;
+const MAINTAIN_ROLE: Oid = 6337;
 
 impl CatalogView<'_> {
     /// Returns the `pg_attribute` rows of a relation's system columns.
@@ -39,7 +39,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn has_privileges_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
-        Ok(role == of || self.is_superuser(role)? || self.roles_of(role, true)?.contains(&of))
+        Ok(role == of || self.is_superuser(role)? || self.role_and_memberships(role, true)?.contains(&of))
     }
 
     /// Whether a role may VACUUM, ANALYZE, REINDEX, CLUSTER and REFRESH a relation.
@@ -47,10 +47,10 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn may_maintain(&self, role: Oid, class: &PgClass) -> PgResult<bool> {
-        let without_entry = Behavior::MaintainPrivilege.choose(MAINTAIN, class.relowner);
+        let without_entry = Behavior::MaintainPrivilege.choose(MAINTAIN_ROLE, class.relowner);
         Ok(self.has_privileges_of(role, without_entry)?
             || self
-                .privileges(role, AclObject::Table, class.relowner, class.relacl.as_ref())?
+                .privileges_on_object(role, AclObjectKind::Table, class.relowner, class.relacl.as_ref())?
                 .contains(Privileges::MAINTAIN))
     }
 
@@ -59,7 +59,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn has_pg_maintain(&self, role: Oid) -> PgResult<bool> {
-        Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN)?)
+        Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN_ROLE)?)
     }
 
     /// Returns the `pg_parameter_acl` row of a configuration parameter, if it has one.
@@ -76,7 +76,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn is_member_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
-        Ok(role == of || self.is_superuser(role)? || self.roles_of(role, false)?.contains(&of))
+        Ok(role == of || self.is_superuser(role)? || self.role_and_memberships(role, false)?.contains(&of))
     }
 
     /// Returns a role's privileges on an object. Superusers have all privileges. Other roles have those that the ACL
@@ -84,37 +84,37 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn privileges(
+    pub fn privileges_on_object(
         &self,
         role: Oid,
-        kind: AclObject,
+        kind: AclObjectKind,
         owner: Oid,
         acl: Option<&Acl>,
     ) -> PgResult<Privileges> {
         if self.is_superuser(role)? {
-            return Ok(kind.all());
+            return Ok(kind.all_privileges());
         }
         let default;
         let acl = match acl {
             Some(acl) => acl,
-            None if role == owner => return Ok(kind.all()),
+            None if role == owner => return Ok(kind.all_privileges()),
             None => {
-                default = Acl::default_for(kind, owner);
+                default = Acl::default_for_kind(kind, owner);
                 &default
             }
         };
-        let roles = self.roles_of(role, true)?;
-        let held = acl.privileges(|grantee| roles.contains(&grantee));
+        let roles = self.role_and_memberships(role, true)?;
+        let held = acl.effective_privileges(|grantee| roles.contains(&grantee));
         let of_administrators = match kind {
-            AclObject::Database => Privileges::CONNECT,
-            AclObject::ForeignDataWrapper => Privileges::USAGE,
+            AclObjectKind::Database => Privileges::CONNECT,
+            AclObjectKind::ForeignDataWrapper => Privileges::USAGE,
             _ => Privileges::NONE,
         };
-        if !held.contains(of_administrators) && self.is_administrator(role)? {
+        if !held.contains(of_administrators) && self.is_rds_administrator(role)? {
             return Ok(held.union(of_administrators));
         }
-        let reaches_all = matches!(kind, AclObject::Schema)
-            && [READ_ALL_DATA, WRITE_ALL_DATA].iter().any(|all| roles.contains(all));
+        let reaches_all = matches!(kind, AclObjectKind::Schema)
+            && [READ_ALL_DATA_ROLE, WRITE_ALL_DATA_ROLE].iter().any(|all| roles.contains(all));
         Ok(if reaches_all { held.union(Privileges::USAGE) } else { held })
     }
 
@@ -124,19 +124,19 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn privileges_on_relation(&self, role: Oid, relation: &Relation) -> PgResult<Privileges> {
-        let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
+        let kind = if relation.kind == 'S' { AclObjectKind::Sequence } else { AclObjectKind::Table };
         let acl = relation.class.relacl.as_ref();
-        let mut held = self.privileges(role, kind, relation.owner, acl)?;
+        let mut held = self.privileges_on_object(role, kind, relation.owner, acl)?;
         let read = Privileges::SELECT;
         let write = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
         if !held.contains(read)
-            && self.has_privileges_of(role, READ_ALL_DATA)?
+            && self.has_privileges_of(role, READ_ALL_DATA_ROLE)?
             && !self.is_excluded_from_read_all_data(relation)?
         {
             held = held.union(read);
         }
         if !held.contains(write)
-            && self.has_privileges_of(role, WRITE_ALL_DATA)?
+            && self.has_privileges_of(role, WRITE_ALL_DATA_ROLE)?
             && !self.is_excluded_from_write_all_data(relation)?
         {
             held = held.union(write);
@@ -163,6 +163,6 @@ impl CatalogView<'_> {
         let Some(acl) = column.and_then(|column| column.attacl.as_ref()) else {
             return Ok(Privileges::NONE);
         };
-        self.privileges(role, AclObject::Column, relation.owner, Some(acl))
+        self.privileges_on_object(role, AclObjectKind::Column, relation.owner, Some(acl))
     }
 }

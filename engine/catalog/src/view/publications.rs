@@ -2,7 +2,7 @@
 
 use super::CatalogView;
 use crate::Relation;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::index_oids as index;
 use crate::rows::{PgClass, PgPublication, PgPublicationNamespace, PgPublicationRel};
 use crate::store::scan_rows;
@@ -20,7 +20,7 @@ impl PgClass {
 
 impl PgPublication {
     /// Returns the attribute numbers of the columns that this publication sends for a table without a column list.
-    pub fn default_columns(&self, table: &Relation) -> Vec<i16> {
+    pub fn default_published_columns(&self, table: &Relation) -> Vec<i16> {
         let is_sent = |generated| generated == 0 || char::from(generated) == self.pubgencols;
         let columns = (1..)
             .zip(table.desc.attrs.iter())
@@ -35,7 +35,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn publications(&self) -> PgResult<Arc<Vec<PgPublication>>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::Publications, 0), |store| {
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::Publications, 0), |store| {
             Ok(Some(scan_rows::<PgPublication>(store)?.into_iter().map(|(_, row)| row).collect::<Vec<_>>()))
         })?;
         Ok(found.unwrap_or_default())
@@ -47,7 +47,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn published_as(
+    pub fn published_target_table(
         &self,
         publication: &PgPublication,
         table: &Arc<Relation>,
@@ -57,8 +57,8 @@ impl CatalogView<'_> {
             let parent = level.parents.first().filter(|_| level.class.relispartition);
             next = parent.map_or(Ok(None), |oid| self.relation_by_oid(*oid))?;
             if publication.puballtables
-                || self.published_table(publication.oid, level.oid)?.is_some()
-                || self.published_schema(publication.oid, level.namespace)?.is_some()
+                || self.publication_rel_row(publication.oid, level.oid)?.is_some()
+                || self.publication_namespace_row(publication.oid, level.namespace)?.is_some()
             {
                 topmost = Some(level);
             }
@@ -70,7 +70,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn published_table(&self, publication: Oid, table: Oid) -> PgResult<Option<PgPublicationRel>> {
+    pub fn publication_rel_row(&self, publication: Oid, table: Oid) -> PgResult<Option<PgPublicationRel>> {
         Ok(self.probe(index::PUBLICATION_REL_PRRELID, &[table, publication].map(Datum::Oid))?.pop())
     }
 
@@ -78,7 +78,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn published_schema(
+    pub fn publication_namespace_row(
         &self,
         publication: Oid,
         schema: Oid,

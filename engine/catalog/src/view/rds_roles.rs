@@ -18,15 +18,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The OIDs of the roles `pg_read_server_files`, `pg_write_server_files` and `pg_execute_server_program`.
-const FILE_ROLES: [Oid; 3] = [4569, 4570, 4571];
-const FILE_FUNCTIONS: [&str; 6] =
+const SERVER_FILE_ACCESS_ROLES: [Oid; 3] = [4569, 4570, 4571];
+const SERVER_FILE_FUNCTIONS: [&str; 6] =
     ["lo_export", "lo_import", "pg_ls_dir", "pg_read_binary_file", "pg_read_file", "pg_stat_file"];
-const PATH_PARAMETERS: [&str; 4] =
+const FILE_PATH_PARAMETERS: [&str; 4] =
     ["extension_control_path", "extension_destdir", "redoubt.extension_path", "redoubt.tsearch_data"];
 const PASSWORD_CATALOGS: [&str; 5] =
     ["pg_authid", "pg_shadow", "pg_statistic", "pg_subscription", "pg_user_mapping"];
 /// The symbol prefixes of the built-in functions that members of `rds_superuser` may execute but PUBLIC may not.
-const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
+const ADMIN_FUNCTION_SYMBOL_PREFIXES: [&str; 10] = [
     "amcheck:",
     "aws_s3:",
     "pg_create_restore_point",
@@ -58,7 +58,7 @@ impl RdsRole {
     /// The name of the role setting that distinguishes an RDS role from a user's role with the same name. The name
     /// deliberately has no dot. A server without this feature would accept a dotted name from any role as a custom
     /// setting, and an upgrade, dump or import would then turn that role into an RDS role.
-    pub const SETTING: &str = "redoubt_rds_role";
+    pub const MARKER_SETTING: &str = "redoubt_rds_role";
 
     /// Returns the role's SQL name.
     pub fn name(self) -> &'static str {
@@ -71,9 +71,9 @@ impl RdsRole {
     }
 
     /// Whether a list of `name=value` settings turns on [`Self::MARKER_SETTING`], which marks a role as an RDS role.
-    pub fn is_set_in(list: &[Arc<str>]) -> bool {
+    pub fn has_marker_setting(list: &[Arc<str>]) -> bool {
         let mut settings = list.iter().filter_map(|one| one.split_once('='));
-        settings.any(|(name, value)| name == Self::SETTING && parse_bool(value) == Some(true))
+        settings.any(|(name, value)| name == Self::MARKER_SETTING && parse_bool(value) == Some(true))
     }
 
     /// Returns the RDS role with this name.
@@ -92,23 +92,23 @@ impl CatalogView<'_> {
     /// Whether [`RdsRole::MARKER_SETTING`], which marks a role as an RDS role, is on for a role in all databases.
     pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
         let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
-        Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::is_set_in(list)))
+        Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::has_marker_setting(list)))
     }
 
     /// Whether the cluster has `rds_superuser`.
-    pub fn has_administrators(&self) -> PgResult<bool> {
+    pub fn has_rds_superuser_role(&self) -> PgResult<bool> {
         Ok(self.rds_role(RdsRole::Superuser)?.is_some())
     }
 
     /// Whether a role is a superuser or has the privileges of `rds_superuser`.
-    pub fn is_administrator(&self, role: Oid) -> PgResult<bool> {
+    pub fn is_rds_administrator(&self, role: Oid) -> PgResult<bool> {
         Ok(self.is_superuser(role)? || self.inherits_rds_role(role, RdsRole::Superuser)?)
     }
 
     /// Whether a role may use replication slots and connections.
     pub fn may_replicate(&self, role: Oid) -> PgResult<bool> {
         Ok(self.role_by_oid(role)?.is_some_and(|row| row.rolreplication)
-            || self.is_administrator(role)?
+            || self.is_rds_administrator(role)?
             || self.inherits_rds_role(role, RdsRole::Replication)?)
     }
 
@@ -119,13 +119,13 @@ impl CatalogView<'_> {
 
     /// Whether `role` inherits from the role `of` or may SET ROLE to it. The ADMIN option alone, which a role's creator
     /// receives, is not enough.
-    pub fn may_act_as(&self, role: Oid, of: Oid) -> PgResult<bool> {
+    pub fn may_act_as_role(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(self.has_privileges_of(role, of)? || self.may_set_role(role, of)?)
     }
 
     /// Whether acting as `role` would give `user` new access to superuser privileges or to the server's files.
     pub fn would_grant_server_access(&self, role: Oid, user: Oid) -> PgResult<bool> {
-        for reached in self.roles_of(role, false)? {
+        for reached in self.role_and_memberships(role, false)? {
             if self.has_server_access(reached)? && !self.may_set_role(user, reached)? {
                 return Ok(true);
             }
@@ -136,7 +136,7 @@ impl CatalogView<'_> {
     /// Returns a function's ACL, extended with the EXECUTE privilege that members of `rds_superuser` have implicitly.
     pub fn function_acl<'p>(&self, function: &'p PgProc) -> PgResult<Option<Cow<'p, Acl>>> {
         let Some(mut acl) = function.proacl.as_ref().map(Cow::Borrowed) else { return Ok(None) };
-        if function.is_administrative()
+        if function.is_rds_admin_function()
             && let Some(grantee) = self.rds_role(RdsRole::Superuser)?
         {
             let (grantor, privileges) = (function.proowner, Privileges::EXECUTE);
@@ -149,7 +149,7 @@ impl CatalogView<'_> {
     /// Whether `pg_read_all_data` does not apply to a relation. The catalogs that PUBLIC cannot read contain
     /// superusers' passwords.
     pub(super) fn is_excluded_from_read_all_data(&self, relation: &Relation) -> PgResult<bool> {
-        Ok(is_built_in(relation.oid) && self.has_administrators()?)
+        Ok(is_built_in(relation.oid) && self.has_rds_superuser_role()?)
     }
 
     /// Whether `pg_write_all_data` does not apply to a relation. This includes `cron.job`, whose rows name the role
@@ -157,13 +157,13 @@ impl CatalogView<'_> {
     pub(super) fn is_excluded_from_write_all_data(&self, relation: &Relation) -> PgResult<bool> {
         let has_jobs = &*relation.name == "job"
             && self.namespace_by_oid(relation.namespace)?.is_some_and(|schema| &*schema.nspname == "cron");
-        Ok((has_jobs || is_built_in(relation.oid)) && self.has_administrators()?)
+        Ok((has_jobs || is_built_in(relation.oid)) && self.has_rds_superuser_role()?)
     }
 
     /// Whether a role's own attributes or grants, in any database, give it access to superuser privileges or to the
     /// server's files.
     fn has_server_access(&self, role: Oid) -> PgResult<bool> {
-        if FILE_ROLES.contains(&role) || self.is_superuser(role)? {
+        if SERVER_FILE_ACCESS_ROLES.contains(&role) || self.is_superuser(role)? {
             return Ok(true);
         }
         for row in
@@ -173,7 +173,7 @@ impl CatalogView<'_> {
                 _ if !is_built_in(row.objid) => false,
                 class::PROC => self
                     .proc_by_oid(row.objid)?
-                    .is_some_and(|function| FILE_FUNCTIONS.contains(&&*function.proname)),
+                    .is_some_and(|function| SERVER_FILE_FUNCTIONS.contains(&&*function.proname)),
                 class::RELATION => self
                     .relation_by_oid(row.objid)?
                     .is_some_and(|catalog| PASSWORD_CATALOGS.contains(&&*catalog.name)),
@@ -186,7 +186,8 @@ impl CatalogView<'_> {
         Ok(self.scan::<PgParameterAcl>()?.iter().any(|row| {
             let mut own = row.paracl.iter().flat_map(|acl| acl.0.iter()).filter(|item| item.grantee == role);
             own.any(|item| {
-                item.privileges.contains(Privileges::ALTER_SYSTEM) || PATH_PARAMETERS.contains(&&*row.parname)
+                item.privileges.contains(Privileges::ALTER_SYSTEM)
+                    || FILE_PATH_PARAMETERS.contains(&&*row.parname)
             })
         }))
     }
@@ -194,9 +195,9 @@ impl CatalogView<'_> {
 
 impl PgProc {
     /// Whether members of `rds_superuser` may execute this function and grant that privilege to others.
-    pub fn is_administrative(&self) -> bool {
-        const INTERNAL_AND_C: [Oid; 2] = [12, 13];
-        INTERNAL_AND_C.contains(&self.prolang)
-            && ADMINISTRATIVE_SYMBOLS.iter().any(|start| self.prosrc.starts_with(start))
+    pub fn is_rds_admin_function(&self) -> bool {
+        const INTERNAL_AND_C_LANGUAGES: [Oid; 2] = [12, 13];
+        INTERNAL_AND_C_LANGUAGES.contains(&self.prolang)
+            && ADMIN_FUNCTION_SYMBOL_PREFIXES.iter().any(|start| self.prosrc.starts_with(start))
     }
 }

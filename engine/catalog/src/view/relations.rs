@@ -1,11 +1,11 @@
 //! Schemas, relations, indexes and constraints by OID and by name.
 
 use super::CatalogView;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::index_oids as index;
 use crate::relation::{Index, Relation};
 use crate::rows::{PgClass, PgConstraint, PgInherits, PgNamespace};
-use crate::store::{probe_list, probe_one};
+use crate::store::{probe_one, probe_rows_without_ids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use rustc_hash::FxHashMap;
@@ -17,7 +17,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn namespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgNamespace>>> {
-        let key = KeyRef::oid(Lookup::NamespaceByOid, oid);
+        let key = KeyRef::by_oid(LookupKind::NamespaceByOid, oid);
         self.cached_row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])
     }
 
@@ -26,7 +26,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn namespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgNamespace>>> {
-        let key = KeyRef::name(Lookup::NamespaceByName, 0, name);
+        let key = KeyRef::by_name(LookupKind::NamespaceByName, 0, name);
         let oid = self.cached_oid(key, |store| {
             let row: Option<PgNamespace> = probe_one(store, index::NAMESPACE_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
@@ -39,7 +39,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
-        let key = KeyRef::oid(Lookup::RelationByOid, oid);
+        let key = KeyRef::by_oid(LookupKind::RelationByOid, oid);
         self.cached_object(key, |store| Relation::load(store, self.database(), oid))
     }
 
@@ -57,12 +57,12 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_oid(&self, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
-        let found = self.cached_oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
+        let found = self.cached_oid(KeyRef::by_name(LookupKind::RelationByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgClass> = probe_one(store, index::CLASS_NAME, &key)?;
             Ok(row.map(|row| row.oid))
         })?;
-        if let Some(named) = &mut *self.session.recorder.named_relations.lock() {
+        if let Some(named) = &mut *self.session.dependency_recorder.named_relations.lock() {
             named.extend(found);
         }
         Ok(found)
@@ -98,7 +98,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn is_current(&self, known: &Arc<Relation>) -> PgResult<bool> {
+    pub fn is_descriptor_current(&self, known: &Arc<Relation>) -> PgResult<bool> {
         Ok(self.relation_by_oid(known.oid)?.is_some_and(|now| Arc::ptr_eq(&now, known)))
     }
 
@@ -107,7 +107,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn index_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Index>>> {
-        let key = KeyRef::oid(Lookup::IndexByOid, oid);
+        let key = KeyRef::by_oid(LookupKind::IndexByOid, oid);
         self.cached_object(key, |store| Index::load(store, self.database(), oid))
     }
 
@@ -116,7 +116,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// `XX000` if an index no longer exists, which the table's lock should prevent. Also fails if a catalog page cannot
     /// be read.
-    pub fn indexes_of(&self, relation: &Relation) -> PgResult<Vec<Arc<Index>>> {
+    pub fn relation_indexes(&self, relation: &Relation) -> PgResult<Vec<Arc<Index>>> {
         let find = |oid: &Oid| {
             let missing = || PgError::internal(format!("cache lookup failed for index {oid}"));
             self.index_by_oid(*oid)?.ok_or_else(missing)
@@ -129,7 +129,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn constraint_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgConstraint>>> {
-        let key = KeyRef::oid(Lookup::ConstraintByOid, oid);
+        let key = KeyRef::by_oid(LookupKind::ConstraintByOid, oid);
         self.cached_row(key, index::CONSTRAINT_OID, &[Datum::Oid(oid)])
     }
 
@@ -152,8 +152,8 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
-        let mut children = self.all_children_of(parent)?;
+    pub fn direct_children(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
+        let mut children = self.children_including_detaching(parent)?;
         if children.iter().any(|row| row.inhdetachpending) {
             Arc::make_mut(&mut children).retain(|row| !row.inhdetachpending);
         }
@@ -166,7 +166,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn is_detach_pending(&self, table: &Relation) -> PgResult<bool> {
         let Some(parent) = table.parents.first() else { return Ok(false) };
-        let children = self.all_children_of(*parent)?;
+        let children = self.children_including_detaching(*parent)?;
         Ok(children
             .binary_search_by_key(&table.oid, |row| row.inhrelid)
             .is_ok_and(|at| children[at].inhdetachpending))
@@ -176,9 +176,10 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn all_children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::ChildrenByParent, parent), |store| {
-            let mut rows: Vec<PgInherits> = probe_list(store, index::INHERITS_PARENT, &[Datum::Oid(parent)])?;
+    pub fn children_including_detaching(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::ChildrenByParent, parent), |store| {
+            let mut rows: Vec<PgInherits> =
+                probe_rows_without_ids(store, index::INHERITS_PARENT, &[Datum::Oid(parent)])?;
             rows.sort_unstable_by_key(|row| row.inhrelid);
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
         })?;
@@ -198,7 +199,7 @@ impl CatalogView<'_> {
             if !self.relation_by_oid(parent)?.is_some_and(|parent| parent.class.relhassubclass) {
                 continue;
             }
-            for row in self.children_of(parent)?.iter() {
+            for row in self.direct_children(parent)?.iter() {
                 let at = *positions.entry(row.inhrelid).or_insert(found.len());
                 if at == found.len() {
                     found.push((row.inhrelid, 0));

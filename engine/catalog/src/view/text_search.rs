@@ -1,10 +1,10 @@
 //! Builds runtime text search configurations and dictionaries from the catalogs.
 
 use super::CatalogView;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::index_oids as index;
 use crate::rows::{PgNamespace, PgProc, PgTsConfig, PgTsConfigMap, PgTsDict, PgTsTemplate};
-use crate::store::{Store, probe_list, probe_one};
+use crate::store::{Store, probe_one, probe_rows_without_ids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::text_search::{TsDictionary, TsMapping, TsOption};
 use redoubt_functions::{Datum, Oid};
@@ -16,14 +16,14 @@ impl CatalogView<'_> {
     /// # Errors
     /// `42704` if there is no such configuration. Also fails if a catalog page cannot be read.
     pub fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::TsMapping, config), |store| {
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::TsMapping, config), |store| {
             let key = [Datum::Oid(config)];
             let row: Option<PgTsConfig> = probe_one(store, index::TS_CONFIG_OID, &key)?;
-            let mut rows: Vec<PgTsConfigMap> = probe_list(store, index::TS_CONFIG_MAP, &key)?;
+            let mut rows: Vec<PgTsConfigMap> = probe_rows_without_ids(store, index::TS_CONFIG_MAP, &key)?;
             rows.sort_by_key(|row| (row.maptokentype, row.mapseqno));
             Ok(row.map(|_| rows.iter().map(|row| (row.maptokentype, row.mapdict)).collect()))
         })?;
-        found.ok_or_else(|| undefined_object("configuration", config))
+        found.ok_or_else(|| undefined_object_error("configuration", config))
     }
 
     /// Returns the text search dictionary with this OID, initialized from its options.
@@ -32,18 +32,20 @@ impl CatalogView<'_> {
     /// `42704` if there is no such dictionary, or an error for invalid options. Also fails if a catalog page cannot be
     /// read.
     pub fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::TsDictionary, oid), |store| {
             let row: Option<PgTsDict> = probe_one(store, index::TS_DICT_OID, &[Datum::Oid(oid)])?;
-            row.map(|row| dictionary(store, &row, &|name| subdictionary(store, name, row.dictnamespace)))
-                .transpose()
+            row.map(|row| {
+                build_dictionary(store, &row, &|name| resolve_subdictionary(store, name, row.dictnamespace))
+            })
+            .transpose()
         })?;
-        found.ok_or_else(|| undefined_object("dictionary", oid))
+        found.ok_or_else(|| undefined_object_error("dictionary", oid))
     }
 }
 
 /// Resolves a thesaurus's subdictionary. Sessions share the thesaurus, so an unqualified name is looked up in
 /// `pg_catalog` and the thesaurus's own schema, not in a search path.
-fn subdictionary(store: &dyn Store, name: &str, own_schema: Oid) -> PgResult<TsDictionary> {
+fn resolve_subdictionary(store: &dyn Store, name: &str, own_schema: Oid) -> PgResult<TsDictionary> {
     let mut parts = crate::regnames::split_name(name)?;
     let last = Datum::text(parts.pop().unwrap_or_default());
     let schemas = match parts.pop() {
@@ -55,18 +57,20 @@ fn subdictionary(store: &dyn Store, name: &str, own_schema: Oid) -> PgResult<TsD
     };
     for schema in schemas {
         if let Some(row) = probe_one(store, index::TS_DICT_NAME, &[last.clone(), Datum::Oid(schema)])? {
-            return dictionary(store, &row, &|_| Err(PgError::unsupported("a thesaurus over a thesaurus")));
+            return build_dictionary(store, &row, &|_| {
+                Err(PgError::unsupported("a thesaurus over a thesaurus"))
+            });
         }
     }
     Err(PgError::new(code::UNDEFINED_OBJECT, format!("text search dictionary \"{name}\" does not exist")))
 }
 
-fn dictionary(
+fn build_dictionary(
     store: &dyn Store,
     row: &PgTsDict,
     other: &dyn Fn(&str) -> PgResult<TsDictionary>,
 ) -> PgResult<TsDictionary> {
-    let lost = || undefined_object("template", row.dicttemplate);
+    let lost = || undefined_object_error("template", row.dicttemplate);
     let template: PgTsTemplate =
         probe_one(store, index::TS_TEMPLATE_OID, &[Datum::Oid(row.dicttemplate)])?.ok_or_else(lost)?;
     let lexize: PgProc =
@@ -78,6 +82,6 @@ fn dictionary(
     )
 }
 
-fn undefined_object(what: &str, oid: Oid) -> PgError {
+fn undefined_object_error(what: &str, oid: Oid) -> PgError {
     PgError::new(code::UNDEFINED_OBJECT, format!("text search {what} with OID {oid} does not exist"))
 }

@@ -1,13 +1,13 @@
 //! Types, domains, enums, ranges and collations.
 
 use super::CatalogView;
-use crate::cache::{KeyRef, Lookup};
+use crate::cache::{KeyRef, LookupKind};
 use crate::enum_positions;
 use crate::index_oids as index;
 use crate::rows::{
     PgCollation, PgConstraint, PgEnum, PgProc, PgRange, PgSeclabel, PgTsConfig, PgTsDict, PgType,
 };
-use crate::store::{Store, probe_list, probe_one};
+use crate::store::{Store, probe_one, probe_rows_without_ids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{
@@ -52,10 +52,10 @@ impl Type {
             align: row.typalign,
             storage: row.typstorage,
             elem: row.typelem,
-            array: row.typarray,
+            array_type: row.typarray,
             basetype: row.typbasetype,
             typmod: row.typtypmod,
-            relation: row.typrelid,
+            relation_oid: row.typrelid,
             input: row.typinput,
             output: row.typoutput,
             receive: row.typreceive,
@@ -63,7 +63,7 @@ impl Type {
             modin: row.typmodin,
             modout: row.typmodout,
             collation: row.typcollation,
-            representation: input.and_then(type_read_or_written_by).unwrap_or(0),
+            representation_type: input.and_then(type_read_or_written_by).unwrap_or(0),
             extension: match input.and_then(extension::lookup_symbol) {
                 Some(ExtensionSymbol::Input(_, code)) => Some(code),
                 _ => None,
@@ -88,7 +88,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn type_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Type>>> {
-        self.cached_object(KeyRef::oid(Lookup::TypeByOid, oid), |store| {
+        self.cached_object(KeyRef::by_oid(LookupKind::TypeByOid, oid), |store| {
             let row: Option<PgType> = probe_one(store, index::TYPE_OID, &[Datum::Oid(oid)])?;
             let Some(row) = row else { return Ok(None) };
             let input = input_symbol(store, &row)?;
@@ -109,7 +109,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn type_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<Type>>> {
-        let oid = self.cached_oid(KeyRef::name(Lookup::TypeByName, schema, name), |store| {
+        let oid = self.cached_oid(KeyRef::by_name(LookupKind::TypeByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgType> = probe_one(store, index::TYPE_NAME, &key)?;
             Ok(row.map(|row| row.oid))
@@ -182,7 +182,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Same as [`CatalogView::require_type_info`].
     pub fn array_type(&self, element: Oid) -> PgResult<Option<Oid>> {
-        let array = self.require_type_info(element)?.array;
+        let array = self.require_type_info(element)?.array_type;
         Ok((array != 0).then_some(array))
     }
 
@@ -192,13 +192,13 @@ impl CatalogView<'_> {
     /// `42809` if the type is not composite. Also fails if a catalog page cannot be read.
     pub fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
-        if let Some(named) = &mut *self.session.recorder.named_relations.lock()
-            && info.relation != 0
-            && !named.contains(&info.relation)
+        if let Some(named) = &mut *self.session.dependency_recorder.named_relations.lock()
+            && info.relation_oid != 0
+            && !named.contains(&info.relation_oid)
         {
-            named.push(info.relation);
+            named.push(info.relation_oid);
         }
-        let relation = if info.relation == 0 { None } else { self.relation_by_oid(info.relation)? };
+        let relation = if info.relation_oid == 0 { None } else { self.relation_by_oid(info.relation_oid)? };
         relation.map(|relation| relation.desc.clone()).ok_or_else(|| {
             PgError::new(code::WRONG_OBJECT_TYPE, format!("type {} is not composite", info.name))
         })
@@ -224,8 +224,8 @@ impl CatalogView<'_> {
             t::ANYENUM => info.typtype == 'e',
             t::ANYRANGE | t::ANYCOMPATIBLERANGE => info.typtype == 'r',
             t::ANYMULTIRANGE | t::ANYCOMPATIBLEMULTIRANGE => info.typtype == 'm',
-            t::RECORD => info.relation != 0,
-            t::RECORD_ARRAY => info.is_array() && self.require_type_info(info.elem)?.relation != 0,
+            t::RECORD => info.relation_oid != 0,
+            t::RECORD_ARRAY => info.is_array() && self.require_type_info(info.elem)?.relation_oid != 0,
             _ => false,
         };
         let cast = if fits { None } else { self.cast(source, target)? };
@@ -237,9 +237,10 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn domain_constraints(&self, domain: Oid) -> PgResult<Arc<Vec<Arc<PgConstraint>>>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::DomainConstraints, domain), |store| {
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::DomainConstraints, domain), |store| {
             let key = [Datum::Oid(domain)];
-            let mut rows: Vec<PgConstraint> = probe_list(store, index::CONSTRAINT_CONTYPID, &key)?;
+            let mut rows: Vec<PgConstraint> =
+                probe_rows_without_ids(store, index::CONSTRAINT_CONTYPID, &key)?;
             rows.sort_by(|a, b| a.conname.cmp(&b.conname));
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
         })?;
@@ -252,14 +253,18 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn enum_members(&self, type_oid: Oid) -> PgResult<Arc<Vec<Arc<PgEnum>>>> {
-        let found = self.cached_object(KeyRef::oid(Lookup::EnumByType, type_oid), |store| {
-            let mut rows: Vec<PgEnum> = probe_list(store, index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
+        let found = self.cached_object(KeyRef::by_oid(LookupKind::EnumByType, type_oid), |store| {
+            let mut rows: Vec<PgEnum> =
+                probe_rows_without_ids(store, index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
             rows.sort_by(|a, b| a.enumsortorder.total_cmp(&b.enumsortorder));
-            let kept =
-                probe_list::<PgSeclabel>(store, index::SECLABEL_OBJECT, &enum_positions::key(type_oid))?;
-            for member in enum_positions::from_rows(&kept)? {
+            let kept = probe_rows_without_ids::<PgSeclabel>(
+                store,
+                index::SECLABEL_OBJECT,
+                &enum_positions::positions_row_key(type_oid),
+            )?;
+            for member in enum_positions::positions_from_rows(&kept)? {
                 if let Some(row) = rows.iter_mut().find(|row| row.oid == member.oid) {
-                    row.enumsortorder = member.sort;
+                    row.enumsortorder = member.sort_order;
                 }
             }
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
@@ -274,7 +279,7 @@ impl CatalogView<'_> {
     pub fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
         let members = self.enum_members(type_oid)?;
         let found = members.iter().find(|member| &*member.enumlabel == label);
-        Ok(found.map(|member| EnumValue { oid: member.oid, sort: member.enumsortorder }))
+        Ok(found.map(|member| EnumValue { oid: member.oid, sort_order: member.enumsortorder }))
     }
 
     /// Returns the label of an enum member.
@@ -282,7 +287,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
-        let key = KeyRef::oid(Lookup::EnumByOid, member);
+        let key = KeyRef::by_oid(LookupKind::EnumByOid, member);
         let row: Option<Arc<PgEnum>> = self.cached_row(key, index::ENUM_OID, &[Datum::Oid(member)])?;
         Ok(row.map(|row| row.enumlabel.clone()))
     }
@@ -307,7 +312,7 @@ impl CatalogView<'_> {
         if let Some(range) = redoubt_functions::builtin_range(oid) {
             return Ok(Some(range));
         }
-        let row = match self.range(oid)? {
+        let row = match self.range_row(oid)? {
             Some(row) => Some(row),
             None => self.range_of_multirange(oid)?,
         };
@@ -315,9 +320,9 @@ impl CatalogView<'_> {
         Ok(Some(RangeType {
             collator: self.range_collator(&row)?,
             oid: row.rngtypid,
-            multirange: row.rngmultitypid,
+            multirange_oid: row.rngmultitypid,
             subtype: row.rngsubtype,
-            canonical: row.rngcanonical,
+            canonical_function: row.rngcanonical,
         }))
     }
 
@@ -325,8 +330,12 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn range(&self, range: Oid) -> PgResult<Option<Arc<PgRange>>> {
-        self.cached_row(KeyRef::oid(Lookup::RangeByType, range), index::RANGE_TYPE, &[Datum::Oid(range)])
+    pub fn range_row(&self, range: Oid) -> PgResult<Option<Arc<PgRange>>> {
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::RangeByType, range),
+            index::RANGE_TYPE,
+            &[Datum::Oid(range)],
+        )
     }
 
     /// Returns the `pg_range` row of a multirange type's range type.
@@ -334,7 +343,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn range_of_multirange(&self, multirange: Oid) -> PgResult<Option<Arc<PgRange>>> {
-        let key = KeyRef::oid(Lookup::RangeByMultirange, multirange);
+        let key = KeyRef::by_oid(LookupKind::RangeByMultirange, multirange);
         self.cached_row(key, index::RANGE_MULTIRANGE, &[Datum::Oid(multirange)])
     }
 
@@ -343,7 +352,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn collation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgCollation>>> {
-        self.cached_row(KeyRef::oid(Lookup::CollationByOid, oid), index::COLLATION_OID, &[Datum::Oid(oid)])
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::CollationByOid, oid),
+            index::COLLATION_OID,
+            &[Datum::Oid(oid)],
+        )
     }
 
     /// Returns all collations with this name, in all schemas, that are usable with UTF8.
@@ -351,10 +364,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn collations_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgCollation>>>> {
-        const UTF8: i32 = 6;
-        let found = self.cached_object(KeyRef::name(Lookup::CollationsByName, 0, name), |store| {
-            let mut rows: Vec<PgCollation> = probe_list(store, index::COLLATION_NAME, &[Datum::text(name)])?;
-            rows.retain(|row| matches!(row.collencoding, -1 | UTF8));
+        const UTF8_ENCODING_ID: i32 = 6;
+        let found = self.cached_object(KeyRef::by_name(LookupKind::CollationsByName, 0, name), |store| {
+            let mut rows: Vec<PgCollation> =
+                probe_rows_without_ids(store, index::COLLATION_NAME, &[Datum::text(name)])?;
+            rows.retain(|row| matches!(row.collencoding, -1 | UTF8_ENCODING_ID));
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
         })?;
         Ok(found.expect("a list is never absent"))
@@ -365,7 +379,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsConfig>>> {
-        self.cached_row(KeyRef::oid(Lookup::TsConfigByOid, oid), index::TS_CONFIG_OID, &[Datum::Oid(oid)])
+        self.cached_row(
+            KeyRef::by_oid(LookupKind::TsConfigByOid, oid),
+            index::TS_CONFIG_OID,
+            &[Datum::Oid(oid)],
+        )
     }
 
     /// Returns the text search configuration with this name in this schema.
@@ -373,7 +391,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsConfig>>> {
-        let key = KeyRef::name(Lookup::TsConfigByName, schema, name);
+        let key = KeyRef::by_name(LookupKind::TsConfigByName, schema, name);
         self.cached_row(key, index::TS_CONFIG_NAME, &[Datum::text(name), Datum::Oid(schema)])
     }
 
@@ -382,7 +400,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsDict>>> {
-        self.cached_row(KeyRef::oid(Lookup::TsDictByOid, oid), index::TS_DICT_OID, &[Datum::Oid(oid)])
+        self.cached_row(KeyRef::by_oid(LookupKind::TsDictByOid, oid), index::TS_DICT_OID, &[Datum::Oid(oid)])
     }
 
     /// Returns the text search dictionary with this name in this schema.
@@ -390,7 +408,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsDict>>> {
-        let key = KeyRef::name(Lookup::TsDictByName, schema, name);
+        let key = KeyRef::by_name(LookupKind::TsDictByName, schema, name);
         self.cached_row(key, index::TS_DICT_NAME, &[Datum::text(name), Datum::Oid(schema)])
     }
 }

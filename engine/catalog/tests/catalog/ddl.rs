@@ -11,16 +11,16 @@ use redoubt_error::code;
 use redoubt_functions::{Oid, types as t};
 use std::sync::Arc;
 
-const POSTGRES: Oid = 10;
-const PUBLIC: Oid = 2200;
-const PATH: &[Oid] = &[PUBLIC];
-const NUMERIC_10_2: i32 = 655_366;
+const POSTGRES_ROLE: Oid = 10;
+const PUBLIC_SCHEMA: Oid = 2200;
+const SEARCH_PATH: &[Oid] = &[PUBLIC_SCHEMA];
+const NUMERIC_10_2_TYPMOD: i32 = 655_366;
 
 fn column(name: &str, type_oid: Oid, typmod: i32, collation: Oid) -> NewColumn {
     NewColumn::new(name, type_oid, typmod, collation)
 }
 
-fn int(name: &str) -> NewColumn {
+fn int_column(name: &str) -> NewColumn {
     column(name, t::INT4, -1, 0)
 }
 
@@ -43,7 +43,13 @@ const NUMERIC_OPS: Oid = 3125;
 const TEXT_PATTERN_OPS: Oid = 4217;
 
 /// Adds a primary key or unique constraint with its index.
-fn add_key(ddl: &Ddl<'_>, kind: char, table: &Relation, name: &str, columns: Vec<NewIndexColumn>) -> Oid {
+fn add_key_constraint(
+    ddl: &Ddl<'_>,
+    kind: char,
+    table: &Relation,
+    name: &str,
+    columns: Vec<NewIndexColumn>,
+) -> Oid {
     let constraint = NewConstraint {
         columns: columns.iter().map(|c| c.attnum).collect(),
         ..NewConstraint::new(kind, table.namespace, table.oid, name)
@@ -58,16 +64,16 @@ fn add_key(ddl: &Ddl<'_>, kind: char, table: &Relation, name: &str, columns: Vec
 struct SampleSchema {
     catalog: MemoryCatalog,
     schema: Oid,
-    t: Oid,
-    u: Oid,
-    v: Oid,
-    e: Oid,
-    dom: Oid,
+    table_t: Oid,
+    table_u: Oid,
+    view_v: Oid,
+    enum_e: Oid,
+    domain: Oid,
 }
 
 impl SampleSchema {
     fn ddl(&self) -> Ddl<'_> {
-        Ddl::new(&self.catalog, PATH)
+        Ddl::new(&self.catalog, SEARCH_PATH)
     }
 
     fn relation(&self, oid: Oid) -> Arc<Relation> {
@@ -92,11 +98,11 @@ impl SampleSchema {
 /// ```
 fn create_sample_schema() -> SampleSchema {
     let catalog = MemoryCatalog::new();
-    let ddl = Ddl::new(&catalog, PATH);
-    let schema = ddl.create_schema("s", POSTGRES, false).unwrap();
-    let t = create_table_t(&ddl, schema);
+    let ddl = Ddl::new(&catalog, SEARCH_PATH);
+    let schema = ddl.create_schema("s", POSTGRES_ROLE, false).unwrap();
+    let table_t = create_table_t(&ddl, schema);
     let sequence = |name: &str, type_oid| NewSequence {
-        relation: NewRelation::new('S', schema, name, POSTGRES),
+        relation: NewRelation::new('S', schema, name, POSTGRES_ROLE),
         parameters: PgSequence {
             seqrelid: 0,
             seqtypid: type_oid,
@@ -111,43 +117,44 @@ fn create_sample_schema() -> SampleSchema {
     ddl.create_sequence(&sequence("q", t::INT8)).unwrap();
     let id_seq = ddl.create_sequence(&sequence("u_id_seq", t::INT4)).unwrap();
     let i_seq = ddl.create_sequence(&sequence("u_i_seq", t::INT4)).unwrap();
-    let u = create_table_u(&ddl, schema, t, id_seq, i_seq);
-    let columns = vec![int("a"), column("b", t::VARCHAR, 14, 100)];
-    let v = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('v', schema, "v", POSTGRES) })
+    let table_u = create_table_u(&ddl, schema, table_t, id_seq, i_seq);
+    let columns = vec![int_column("a"), column("b", t::VARCHAR, 14, 100)];
+    let view_v = ddl
+        .create_relation(&NewRelation { columns, ..NewRelation::new('v', schema, "v", POSTGRES_ROLE) })
         .unwrap();
-    let mut referenced: Vec<_> = (1..=3).map(|attnum| ObjectAddress::column(t, attnum)).collect();
-    referenced.push(ObjectAddress::relation(v));
-    ddl.set_view_query(v, "SELECT a, b FROM s.t WHERE c > 1", &referenced).unwrap();
-    let e = ddl.create_enum(schema, "e", POSTGRES, &["x", "y"]).unwrap();
-    let dom = create_sample_domain(&ddl, schema);
-    let columns = vec![int("x"), column("y", t::TEXT, -1, 100)];
-    ddl.create_relation(&NewRelation { columns, ..NewRelation::new('c', schema, "comp", POSTGRES) }).unwrap();
-    SampleSchema { schema, t, u, v, e, dom, catalog }
+    let mut referenced: Vec<_> = (1..=3).map(|attnum| ObjectAddress::column(table_t, attnum)).collect();
+    referenced.push(ObjectAddress::relation(view_v));
+    ddl.set_view_query(view_v, "SELECT a, b FROM s.t WHERE c > 1", &referenced).unwrap();
+    let enum_e = ddl.create_enum(schema, "e", POSTGRES_ROLE, &["x", "y"]).unwrap();
+    let domain = create_sample_domain(&ddl, schema);
+    let columns = vec![int_column("x"), column("y", t::TEXT, -1, 100)];
+    ddl.create_relation(&NewRelation { columns, ..NewRelation::new('c', schema, "comp", POSTGRES_ROLE) })
+        .unwrap();
+    SampleSchema { schema, table_t, table_u, view_v, enum_e, domain, catalog }
 }
 
 fn create_table_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     let columns = vec![
-        int("a").not_null(),
+        int_column("a").not_null(),
         column("b", t::VARCHAR, 14, 100).not_null(),
-        column("c", t::NUMERIC, NUMERIC_10_2, 0),
+        column("c", t::NUMERIC, NUMERIC_10_2_TYPMOD, 0),
         column("d", t::TEXT, -1, 950),
     ];
     let t = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "t", POSTGRES) })
+        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "t", POSTGRES_ROLE) })
         .unwrap();
     ddl.add_default(t, 2, "'x'::character varying", &[]).unwrap();
     let check = NewConstraint {
         columns: vec![3],
         expression: Some("c > 0".into()),
-        referenced: vec![ObjectAddress::column(t, 3)],
+        referenced_objects: vec![ObjectAddress::column(t, 3)],
         ..NewConstraint::new('c', schema, t, "t_c_check")
     };
     ddl.create_constraint(&check).unwrap();
-    let table = ddl.view().relation_by_oid(t).unwrap().unwrap();
-    add_key(ddl, 'p', &table, "t_pkey", vec![key_column("a", 1, INT4_OPS, 0)]);
+    let table = ddl.catalog_view().relation_by_oid(t).unwrap().unwrap();
+    add_key_constraint(ddl, 'p', &table, "t_pkey", vec![key_column("a", 1, INT4_OPS, 0)]);
     let columns = vec![key_column("b", 2, TEXT_OPS, 100), key_column("c", 3, NUMERIC_OPS, 0)];
-    add_key(ddl, 'u', &table, "t_b_c_key", columns);
+    add_key_constraint(ddl, 'u', &table, "t_b_c_key", columns);
     let columns = vec![
         NewIndexColumn {
             expression: Some(("lower(d)".into(), t::TEXT, -1)),
@@ -159,7 +166,7 @@ fn create_table_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
         key_column("c", 3, 0, 0),
     ];
     let ti = NewIndex {
-        key_columns: 2,
+        key_column_count: 2,
         predicate: Some("a > 5".into()),
         expression_columns: vec![4, 1],
         ..NewIndex::btree("ti", t, columns)
@@ -170,20 +177,20 @@ fn create_table_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
 
 fn create_table_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -> Oid {
     let columns = vec![
-        int("id").not_null(),
-        NewColumn { identity: 'a', ..int("i").not_null() },
-        NewColumn { generated: 's', ..int("g") },
-        int("r"),
+        int_column("id").not_null(),
+        NewColumn { identity: 'a', ..int_column("i").not_null() },
+        NewColumn { generated: 's', ..int_column("g") },
+        int_column("r"),
     ];
     let u = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "u", POSTGRES) })
+        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "u", POSTGRES_ROLE) })
         .unwrap();
     ddl.set_sequence_owner_column(id_seq, Some((u, 1)), false).unwrap();
     ddl.set_sequence_owner_column(i_seq, Some((u, 2)), true).unwrap();
     let next = "nextval('s.u_id_seq'::regclass)";
     ddl.add_default(u, 1, next, &[ObjectAddress::relation(id_seq)]).unwrap();
     ddl.add_default(u, 3, "id + 1", &[ObjectAddress::column(u, 1)]).unwrap();
-    let table = ddl.view().relation_by_oid(t).unwrap().unwrap();
+    let table = ddl.catalog_view().relation_by_oid(t).unwrap().unwrap();
     let foreign = NewForeignKey {
         table: t,
         columns: vec![1],
@@ -198,7 +205,7 @@ fn create_table_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -
     let constraint = NewConstraint {
         columns: vec![4],
         index: table.primary_key.unwrap(),
-        foreign: Some(foreign),
+        foreign_key: Some(foreign),
         ..NewConstraint::new('f', schema, u, "u_r_fkey")
     };
     let constraint = ddl.create_constraint(&constraint).unwrap();
@@ -211,7 +218,7 @@ fn create_sample_domain(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     let domain = NewDomain {
         name: "dom".into(),
         namespace: schema,
-        owner: POSTGRES,
+        owner: POSTGRES_ROLE,
         base: t::INT4,
         typmod: -1,
         dimensions: 0,
@@ -231,7 +238,7 @@ fn create_sample_domain(ddl: &Ddl<'_>, schema: Oid) -> Oid {
 }
 
 /// Describes every dependency as `pg_describe_object` does, with OID-dependent numbers removed.
-fn dependencies(made: &SampleSchema) -> Vec<String> {
+fn describe_dependencies(made: &SampleSchema) -> Vec<String> {
     let view = made.catalog.view();
     let mut lines: Vec<String> = view
         .scan::<PgDepend>()
@@ -239,8 +246,8 @@ fn dependencies(made: &SampleSchema) -> Vec<String> {
         .iter()
         .filter(|row| row.objid >= 16384)
         .map(|row| {
-            let say = |class, object, sub| {
-                let text = made.ddl().describe(ObjectAddress { class, object, sub }).unwrap();
+            let say = |class, object, sub_id| {
+                let text = made.ddl().describe(ObjectAddress { class, object, sub_id }).unwrap();
                 let words = text.split(' ').map(|word| match word.rsplit_once('_') {
                     Some((rest, number)) if number.parse::<u32>().is_ok() => format!("{rest}_N"),
                     _ => word.to_string(),

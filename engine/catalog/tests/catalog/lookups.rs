@@ -5,7 +5,7 @@ use redoubt_catalog::{BTREE, CatalogView, HASH, MemoryCatalog, SortOperators};
 use redoubt_functions::types as t;
 
 const PG_CATALOG: u32 = 11;
-const PUBLIC: u32 = 2200;
+const PUBLIC_SCHEMA: u32 = 2200;
 
 fn with_view(ask: impl Fn(&CatalogView<'_>)) {
     let catalog = MemoryCatalog::new();
@@ -17,7 +17,7 @@ fn with_view(ask: impl Fn(&CatalogView<'_>)) {
 #[test]
 fn schemas_and_relations() {
     with_view(|view| {
-        assert_eq!(view.namespace_by_name("public").unwrap().unwrap().oid, PUBLIC);
+        assert_eq!(view.namespace_by_name("public").unwrap().unwrap().oid, PUBLIC_SCHEMA);
         assert!(view.namespace_by_name("nowhere").unwrap().is_none());
         let class = view.relation_by_name(PG_CATALOG, "pg_class").unwrap().unwrap();
         assert_eq!((class.oid, class.kind, class.desc.len()), (1259, 'r', 33));
@@ -29,21 +29,21 @@ fn schemas_and_relations() {
         let names: Vec<_> = class.constraints.iter().map(|c| (&*c.conname, c.contype)).collect();
         assert_eq!(names, [("pg_class_oid_index", 'p'), ("pg_class_relname_nsp_index", 'u')]);
 
-        let roles = view.relation_in_path(&[PUBLIC, PG_CATALOG], "pg_authid").unwrap().unwrap();
+        let roles = view.relation_in_path(&[PUBLIC_SCHEMA, PG_CATALOG], "pg_authid").unwrap().unwrap();
         assert_eq!((roles.database, roles.node.0), (0, 1260));
         assert!(view.relation_is_visible(&[PG_CATALOG], &roles).unwrap());
-        assert!(!view.relation_is_visible(&[PUBLIC], &roles).unwrap());
-        assert!(view.relation_in_path(&[PUBLIC], "pg_authid").unwrap().is_none());
+        assert!(!view.relation_is_visible(&[PUBLIC_SCHEMA], &roles).unwrap());
+        assert!(view.relation_in_path(&[PUBLIC_SCHEMA], "pg_authid").unwrap().is_none());
         assert!(view.relation_by_oid(1).unwrap().is_none());
-        assert!(view.is_current(&roles).unwrap());
+        assert!(view.is_descriptor_current(&roles).unwrap());
     });
 }
 
 #[test]
-fn indexes() {
+fn index_lookups() {
     with_view(|view| {
         let class = view.relation_by_oid(1259).unwrap().unwrap();
-        let indexes = view.indexes_of(&class).unwrap();
+        let indexes = view.relation_indexes(&class).unwrap();
         let by_name = &indexes[1];
         assert_eq!(
             (&*by_name.name, by_name.table, by_name.method),
@@ -95,17 +95,17 @@ fn sum_int4_aggregate(view: &CatalogView<'_>) -> std::sync::Arc<PgAggregate> {
 }
 
 #[test]
-fn types() {
+fn type_lookups() {
     with_view(|view| {
         let int4 = view.type_by_name(PG_CATALOG, "int4").unwrap().unwrap();
-        assert_eq!((int4.oid, int4.typlen, int4.info.array), (t::INT4, 4, t::INT4_ARRAY));
+        assert_eq!((int4.oid, int4.typlen, int4.info.array_type), (t::INT4, 4, t::INT4_ARRAY));
         assert_eq!(view.array_element(t::INT4_ARRAY).unwrap(), Some(t::INT4));
         assert_eq!(view.array_element(t::NAME).unwrap(), None);
         assert_eq!(view.base_type(t::INT4, 7).unwrap(), (t::INT4, 7));
         let row_type = view.relation_by_oid(1259).unwrap().unwrap().class.reltype;
         assert_eq!(view.composite_desc(row_type).unwrap().len(), 33);
         assert_eq!(view.composite_desc(t::INT4).unwrap_err().message(), "type int4 is not composite");
-        assert_eq!(view.range(3904).unwrap().unwrap().rngsubtype, t::INT4);
+        assert_eq!(view.range_row(3904).unwrap().unwrap().rngsubtype, t::INT4);
         assert_eq!(view.range_of_multirange(4451).unwrap().unwrap().rngtypid, 3904);
         assert_eq!(view.collations_by_name("C").unwrap()[0].oid, 950);
         assert_eq!(view.ts_config_by_name(PG_CATALOG, "simple").unwrap().unwrap().oid, 3748);
@@ -167,9 +167,9 @@ fn operator_classes() {
 fn roles_and_databases() {
     with_view(|view| {
         assert_eq!(view.role_by_name("postgres").unwrap().unwrap().oid, 10);
-        assert_eq!(view.roles_of(3373, true).unwrap(), [3373, 3374, 3375, 3377]);
+        assert_eq!(view.role_and_memberships(3373, true).unwrap(), [3373, 3374, 3375, 3377]);
         // The database owner is a member of pg_database_owner.
-        assert_eq!(view.roles_of(10, true).unwrap(), [10, 6171]);
+        assert_eq!(view.role_and_memberships(10, true).unwrap(), [10, 6171]);
         assert_eq!(view.database_by_name("template1").unwrap().unwrap().oid, 1);
         assert_eq!(view.tablespace_by_name("pg_default").unwrap().unwrap().oid, 1663);
         assert!(view.role_by_name("nobody").unwrap().is_none());
@@ -179,7 +179,7 @@ fn roles_and_databases() {
 #[test]
 fn reg_type_names_are_parsed_and_printed() {
     use redoubt_functions::RegKind::*;
-    let path = &[PUBLIC];
+    let path = &[PUBLIC_SCHEMA];
     with_view(|view| {
         for (kind, text, expect) in [
             (Class, "pg_class", Ok(Some(1259))),
@@ -229,7 +229,7 @@ fn reg_type_names_are_parsed_and_printed() {
             (Type, "int4(3)", Err("type modifier is not allowed for type \"int4\"")),
             (Type, "nosuch.t", Ok(None)),
         ] {
-            let found = view.reg_lookup(kind, text, path);
+            let found = view.resolve_reg_name(kind, text, path);
             let found = found.as_ref().map(|oid| *oid).map_err(|error| error.message());
             assert_eq!(found, expect, "{kind:?} {text}");
         }
@@ -248,7 +248,7 @@ fn reg_type_names_are_parsed_and_printed() {
             (Type, 1043, Some("character varying")),
             (Role, 10, Some("postgres")),
         ] {
-            assert_eq!(view.reg_name(kind, oid, path).unwrap().as_deref(), expect, "{kind:?} {oid}");
+            assert_eq!(view.format_reg_name(kind, oid, path).unwrap().as_deref(), expect, "{kind:?} {oid}");
         }
         for (kind, text, expect) in [
             (Class, "x", "relation \"x\" does not exist"),

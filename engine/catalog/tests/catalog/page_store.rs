@@ -15,8 +15,8 @@ use redoubt_txn::{Backend, Isolation, Snapshot, Txn};
 use std::sync::Arc;
 
 const SUPERUSER: Oid = 10;
-const PUBLIC: Oid = 2200;
-const PATH: &[Oid] = &[PUBLIC];
+const PUBLIC_SCHEMA: Oid = 2200;
+const SEARCH_PATH: &[Oid] = &[PUBLIC_SCHEMA];
 
 /// A test instance: an engine and its catalog caches.
 struct Server {
@@ -34,9 +34,9 @@ impl Server {
     }
 
     /// Simulates a crash, and starts a new server on the resulting volume.
-    fn crash(&self) -> Server {
+    fn crash_and_restart(&self) -> Server {
         let last = *self.volume.cpls().last().unwrap();
-        Server::open(self.volume.crashed_at(last))
+        Server::open(self.volume.simulate_crash(last))
     }
 
     fn open(volume: MemVolume) -> Server {
@@ -47,7 +47,7 @@ impl Server {
 
     fn connect(&self, database: Oid) -> Session<'_> {
         let backend = self.engine.txns().connect(0);
-        Session { server: self, backend, catalog: self.catalog.session(database), txn: None }
+        Session { server: self, backend, catalog: self.catalog.new_session(database), txn: None }
     }
 }
 
@@ -73,15 +73,15 @@ impl Session<'_> {
     }
 
     /// Runs a statement that reads.
-    fn read<R>(&self, statement: impl FnOnce(&PageStore<'_>) -> R) -> R {
+    fn run_read<R>(&self, statement: impl FnOnce(&PageStore<'_>) -> R) -> R {
         let snapshot = self.txn().statement_snapshot().unwrap();
         statement(&self.store(&snapshot))
     }
 
     /// Runs a statement that changes the catalogs.
-    fn change<R>(&self, statement: impl FnOnce(&Ddl<'_>) -> R) -> R {
+    fn run_ddl<R>(&self, statement: impl FnOnce(&Ddl<'_>) -> R) -> R {
         let snapshot = self.txn().latest_snapshot().unwrap();
-        statement(&Ddl::new(&self.store(&snapshot), PATH))
+        statement(&Ddl::new(&self.store(&snapshot), SEARCH_PATH))
     }
 
     fn commit(&mut self) {
@@ -89,20 +89,20 @@ impl Session<'_> {
         let pending = self.catalog.begin_commit();
         let lsn = txn.commit().unwrap();
         if let Some(pending) = pending {
-            pending.committed(lsn);
+            pending.mark_committed(lsn);
         }
-        self.catalog.transaction_ended();
+        self.catalog.on_transaction_end();
     }
 
     fn abort(&mut self) {
         self.txn.take().unwrap().abort();
-        self.catalog.transaction_ended();
+        self.catalog.on_transaction_end();
     }
 
     /// Runs one statement in its own transaction and commits.
-    fn run<R>(&mut self, statement: impl FnOnce(&Ddl<'_>) -> R) -> R {
+    fn run_and_commit<R>(&mut self, statement: impl FnOnce(&Ddl<'_>) -> R) -> R {
         self.begin(Isolation::ReadCommitted);
-        let result = self.change(statement);
+        let result = self.run_ddl(statement);
         self.commit();
         result
     }
@@ -110,7 +110,7 @@ impl Session<'_> {
     /// Runs one statement, which must fail, in its own transaction and aborts.
     fn run_failing<R>(&mut self, statement: impl FnOnce(&Ddl<'_>) -> PgResult<R>) -> PgError {
         self.begin(Isolation::ReadCommitted);
-        let result = self.change(statement);
+        let result = self.run_ddl(statement);
         self.abort();
         match result {
             Ok(_) => panic!("the statement should have failed"),
@@ -119,14 +119,14 @@ impl Session<'_> {
     }
 
     /// Looks up a table in `public`, in the open transaction or else in a new one.
-    fn table(&mut self, name: &str) -> Option<Arc<Relation>> {
+    fn find_table(&mut self, name: &str) -> Option<Arc<Relation>> {
         let own = self.txn.is_none();
         if own {
             self.begin(Isolation::ReadCommitted);
         }
-        let found = self.read(|store| {
+        let found = self.run_read(|store| {
             use redoubt_catalog::WriteStore;
-            store.view().relation_by_name(PUBLIC, name).unwrap()
+            store.view().relation_by_name(PUBLIC_SCHEMA, name).unwrap()
         });
         if own {
             self.abort();
@@ -136,9 +136,9 @@ impl Session<'_> {
 }
 
 /// Returns the definition of a table, as for `CREATE TABLE name (a int, b text)`.
-fn table(name: &str) -> NewRelation {
+fn table_definition(name: &str) -> NewRelation {
     let columns = vec![NewColumn::new("a", t::INT4, -1, 0), NewColumn::new("b", t::TEXT, -1, 100)];
-    NewRelation { columns, ..NewRelation::new('r', PUBLIC, name, SUPERUSER) }
+    NewRelation { columns, ..NewRelation::new('r', PUBLIC_SCHEMA, name, SUPERUSER) }
 }
 
 /// Asserts that every index of every catalog finds exactly the rows that a scan of the catalog returns.
@@ -161,8 +161,8 @@ fn assert_indexes_agree(store: &PageStore<'_>) {
     }
 }
 
-fn create(ddl: &Ddl<'_>, name: &str) -> Oid {
-    ddl.create_relation(&table(name)).unwrap()
+fn create_table(ddl: &Ddl<'_>, name: &str) -> Oid {
+    ddl.create_relation(&table_definition(name)).unwrap()
 }
 
 fn drop_table(ddl: &Ddl<'_>, oid: Oid) {

@@ -11,7 +11,7 @@ use crate::evaluate::{EvalContext, ProgramMetadata};
 use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotGuard, TaskShare};
 use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
-use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, schema_of};
+use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
 use crate::repeat::RepeatExec;
 use crate::repr::Repr;
 use crate::rerun::RerunExec;
@@ -44,8 +44,8 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-type Exec = Arc<dyn ExecutionPlan>;
-type Columns = Vec<Option<(Slot, Repr)>>;
+type ExecPlanRef = Arc<dyn ExecutionPlan>;
+type ColumnSlots = Vec<Option<(Slot, Repr)>>;
 
 #[derive(Serialize, Deserialize)]
 struct TaskHeader<'a> {
@@ -64,7 +64,7 @@ struct SerializedDatum(#[serde(with = "stored")] Datum);
 enum SerializedNode {
     Scan(SerializedScan),
     Program {
-        columns: Columns,
+        columns: ColumnSlots,
         work: Vec<BatchOp>,
         outputs: Vec<OutputColumn>,
     },
@@ -125,7 +125,7 @@ pub(super) enum TaskCodec {
 impl PhysicalExtensionCodec for TaskCodec {
     fn try_encode(
         &self,
-        node: Exec,
+        node: ExecPlanRef,
         out: &mut Vec<u8>,
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
@@ -137,7 +137,7 @@ impl PhysicalExtensionCodec for TaskCodec {
         });
         let head = TaskHeader {
             snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
-            code: Cow::Borrowed(&eval_context.code),
+            code: Cow::Borrowed(&eval_context.program_metadata),
             frame: Vec::from_iter(eval_context.frame.iter().map(|value| match value {
                 // Only the session's own executor reads a transition table.
                 Datum::Table(_) => SerializedDatum(Datum::Null),
@@ -156,10 +156,10 @@ impl PhysicalExtensionCodec for TaskCodec {
     fn try_decode(
         &self,
         bytes: &[u8],
-        _: &[Exec],
+        _: &[ExecPlanRef],
         context: &TaskContext,
         _: &dyn PhysicalProtoConverterExtension,
-    ) -> Result<Exec> {
+    ) -> Result<ExecPlanRef> {
         let (TaskCodec::Receiving(peers), Some(end)) = (self, memchr::memchr(b'\n', bytes)) else {
             return internal_err!("no task has been received");
         };
@@ -169,7 +169,8 @@ impl PhysicalExtensionCodec for TaskCodec {
             let codec = NodeCodec(Some(receiver.clone()));
             let plan = physical_plan_from_bytes_with_extension_codec(&bytes[end + 1..], context, &codec)?;
             metrics::counter!("redoubt_datafusion_tasks_total").increment(1);
-            Ok(Arc::new(TaskExec::new(plan, receiver.snapshot.clone(), receiver.metrics.clone())) as Exec)
+            Ok(Arc::new(TaskExec::new(plan, receiver.snapshot.clone(), receiver.metrics.clone()))
+                as ExecPlanRef)
         })
     }
 }
@@ -188,7 +189,7 @@ struct ReceivedTaskState {
 impl ReceivedTaskState {
     fn new(peers: &Arc<Peers>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
-        peers.readers.catch_up(lsn);
+        peers.readers.wait_for_lsn(lsn);
         let snapshot = peers.engine.txns().borrow_snapshot(lsn, xmin).map_err(to_datafusion)?;
         let frame = head.frame.into_iter().map(|value| value.0).collect();
         let around = EvalContext::without_plan(
@@ -214,7 +215,7 @@ impl ReceivedTaskState {
     fn link_key_filters(&self, mut work: Vec<BatchOp>) -> Vec<BatchOp> {
         for work in &mut work {
             if let BatchOp::Probe(_, filter) | BatchOp::Collect(_, filter) = work {
-                *filter = self.key_filters.lock().entry(filter.number).or_insert(filter.clone()).clone();
+                *filter = self.key_filters.lock().entry(filter.id).or_insert(filter.clone()).clone();
             }
         }
         work
@@ -225,7 +226,7 @@ impl ReceivedTaskState {
         let share = match task {
             _ if scan.tasks == 1 => TaskShare::ALL,
             Some(task) if task.task_count == scan.tasks => {
-                TaskShare { task: task.task_index, tasks: scan.tasks }
+                TaskShare { task_index: task.task_index, task_count: scan.tasks }
             }
             _ => return internal_err!("a scan is divided among other tasks than its stage"),
         };
@@ -237,17 +238,17 @@ impl ReceivedTaskState {
             guard: SnapshotGuard::new(&Arc::default()),
         };
         let (ops, outputs) = (self.link_key_filters(scan.work), scan.outputs);
-        let schema = schema_of(&outputs, &ops);
+        let schema = output_schema(&outputs, &ops);
         let runner =
             BatchProcessor { eval_context: self.eval_context.clone(), backend: None, ops, outputs, schema };
         let column = |(attribute, repr, missing): (_, _, Vec<u8>)| ColumnId {
             attribute,
             repr,
-            missing: missing.into(),
+            missing_value: missing.into(),
         };
         let columns = scan.columns.into_iter().map(column).collect();
         let mut exec = HeapScanExec::new(Some(source), columns, scan.slots, runner, scan.partitions, false);
-        (exec.blocks, exec.share) = (scan.blocks, share);
+        (exec.table_blocks, exec.share) = (scan.blocks, share);
         Ok(exec)
     }
 }
@@ -264,29 +265,33 @@ impl NodeCodec {
 fn serialize_scan(scan: &HeapScanExec) -> Result<SerializedScan> {
     let Some(ScanSource { heap, .. }) = &scan.source else { return internal_err!("a scan has no table") };
     Ok(SerializedScan {
-        storage: heap.node().0,
-        table: heap.table(),
-        blocks: scan.blocks,
-        tasks: scan.share.tasks,
-        partitions: scan.partitions,
-        columns: scan.columns.iter().map(|id| (id.attribute, id.repr, id.missing.to_vec())).collect(),
+        storage: heap.rel_node().0,
+        table: heap.table_id(),
+        blocks: scan.table_blocks,
+        tasks: scan.share.task_count,
+        partitions: scan.partition_count,
+        columns: scan.columns.iter().map(|id| (id.attribute, id.repr, id.missing_value.to_vec())).collect(),
         slots: scan.slots.clone(),
-        work: scan.runner.ops.clone(),
-        outputs: scan.runner.outputs.clone(),
+        work: scan.processor.ops.clone(),
+        outputs: scan.processor.outputs.clone(),
     })
 }
 
 impl PhysicalExtensionCodec for NodeCodec {
     fn try_encode(
         &self,
-        node: Exec,
+        node: ExecPlanRef,
         out: &mut Vec<u8>,
         converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
         let described = if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
             SerializedNode::Scan(serialize_scan(scan)?)
-        } else if let Some(ProgramExec { columns, ops, outputs, .. }) = node.downcast_ref() {
-            SerializedNode::Program { columns: columns.clone(), work: ops.clone(), outputs: outputs.clone() }
+        } else if let Some(ProgramExec { input_slots, ops, outputs, .. }) = node.downcast_ref() {
+            SerializedNode::Program {
+                columns: input_slots.clone(),
+                work: ops.clone(),
+                outputs: outputs.clone(),
+            }
         } else if let Some(meter) = node.downcast_ref::<MeterExec>() {
             SerializedNode::Meter(meter.node.0)
         } else if node.is::<RerunExec>() {
@@ -306,10 +311,10 @@ impl PhysicalExtensionCodec for NodeCodec {
     fn try_decode(
         &self,
         bytes: &[u8],
-        inputs: &[Exec],
+        inputs: &[ExecPlanRef],
         context: &TaskContext,
         converter: &dyn PhysicalProtoConverterExtension,
-    ) -> Result<Exec> {
+    ) -> Result<ExecPlanRef> {
         let receiver = self.task_state()?;
         Ok(match (read_json(bytes)?, inputs) {
             (SerializedNode::Scan(scan), []) => Arc::new(receiver.build_scan(scan, context)?),
@@ -343,7 +348,7 @@ impl PhysicalExtensionCodec for NodeCodec {
         let Some(predicate) = node.downcast_ref::<Predicate>() else {
             return internal_err!("{node} is not ours");
         };
-        write_json(&(&predicate.program, &predicate.columns), out)
+        write_json(&(&predicate.program, &predicate.column_slots), out)
     }
 
     fn try_decode_expr(
@@ -352,12 +357,12 @@ impl PhysicalExtensionCodec for NodeCodec {
         _: &[Arc<dyn PhysicalExpr>],
         _: &PhysicalExprDecodeCtx<'_>,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        let (program, columns): (Program, Columns) = read_json(bytes)?;
+        let (program, column_slots): (Program, ColumnSlots) = read_json(bytes)?;
         Ok(Arc::new(Predicate {
             eval_context: self.task_state()?.eval_context.clone(),
             backend: None,
             program,
-            columns,
+            column_slots,
         }))
     }
 
@@ -365,7 +370,7 @@ impl PhysicalExtensionCodec for NodeCodec {
         let Some(ours) = function.inner().downcast_ref::<PgAggregate>() else {
             return internal_err!("{} is not ours", function.name());
         };
-        write_json(&(ours.kind, &ours.args, ours.result), out)
+        write_json(&(ours.kind, &ours.arg_reprs, ours.result_repr), out)
     }
 
     fn try_decode_udaf(&self, _: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {

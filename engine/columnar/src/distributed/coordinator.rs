@@ -2,13 +2,13 @@
 //! runs the top stage itself.
 
 use super::codec::TaskCodec;
-use super::peers::{Peers, TASK_OPTIONS_HEADER, TaskOptions, url_of};
+use super::peers::{Peers, TASK_OPTIONS_HEADER, TaskOptions, reader_url};
 use super::stages::StagePlanner;
 use super::task::TaskExec;
 use super::{DistributionOptions, meter};
 use crate::evaluate::EvalContext;
 use crate::heap_scan::SnapshotGuard;
-use crate::run::DataFusion;
+use crate::run::DataFusionExecutor;
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
@@ -35,7 +35,7 @@ use std::sync::Arc;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 use url::Url;
 
-type Exec = Arc<dyn ExecutionPlan>;
+type ExecPlanRef = Arc<dyn ExecutionPlan>;
 
 /// The size of the buffer for rows that have been received from one task and not yet consumed.
 const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
@@ -44,8 +44,8 @@ const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 #[derive(Clone)]
 pub(crate) struct ReaderSet {
     peers: Arc<Peers>,
-    pub readers: Vec<u64>,
-    pub min_blocks: u32,
+    pub reader_ids: Vec<u64>,
+    pub min_split_blocks: u32,
     /// The metrics from the coordinator and from finished tasks.
     pub metrics: ExecutionPlanMetricsSet,
 }
@@ -55,47 +55,50 @@ impl ReaderSet {
     /// the statement. A reader cannot see state that is private to the statement's transaction.
     pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ReaderSet> {
         let txn = ctx.storage.txn;
-        let is_private =
-            txn.top_xid().is_some() || txn.has_used_temporary() || txn.isolation() == Isolation::Serializable;
+        let is_private = txn.top_xid().is_some()
+            || txn.has_used_temp_objects()
+            || txn.isolation() == Isolation::Serializable;
         if distribution.max_readers < 2 || is_private {
             return None;
         }
-        let (peers, mut readers) = (distribution.peers.clone(), distribution.peers.readers.available());
-        readers.truncate(distribution.max_readers);
-        (readers.len() > 1).then(|| ReaderSet {
+        let (peers, mut reader_ids) =
+            (distribution.peers.clone(), distribution.peers.readers.available_readers());
+        reader_ids.truncate(distribution.max_readers);
+        (reader_ids.len() > 1).then(|| ReaderSet {
             peers,
-            readers,
-            min_blocks: distribution.min_blocks,
+            reader_ids,
+            min_split_blocks: distribution.min_blocks,
             metrics: Default::default(),
         })
     }
 
     pub(crate) fn all_alive(&self) -> bool {
-        self.readers.iter().all(|reader| self.peers.readers.is_alive(*reader))
+        self.reader_ids.iter().all(|reader| self.peers.readers.is_alive(*reader))
     }
 
-    pub(crate) fn split_into_stages(&self, plan: &Exec) -> Result<Option<Exec>> {
-        StagePlanner { tasks: self.readers.len(), min_blocks: self.min_blocks }.split(plan)
+    pub(crate) fn split_into_stages(&self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
+        StagePlanner { task_count: self.reader_ids.len(), min_split_blocks: self.min_split_blocks }
+            .split(plan)
     }
 
-    pub(crate) fn stats(&self, node: NodeId) -> NodeStats {
-        meter::stats(&self.metrics.clone_inner(), node)
+    pub(crate) fn node_stats(&self, node: NodeId) -> NodeStats {
+        meter::sum_node_stats(&self.metrics.clone_inner(), node)
     }
 
     /// Prepares a plan that has been split into stages for execution, by having `datafusion-distributed` number the
     /// stages. Returns the executable plan and its task context.
     pub(crate) fn prepare(
         &self,
-        (plan, context): (Exec, &TaskContext),
-        executor: &DataFusion,
+        (plan, context): (ExecPlanRef, &TaskContext),
+        executor: &DataFusionExecutor,
         eval_context: &Arc<EvalContext>,
         snapshot: (Snapshot, SnapshotGuard),
-    ) -> impl Future<Output = Result<(Exec, Arc<TaskContext>)>> + use<> {
+    ) -> impl Future<Output = Result<(ExecPlanRef, Arc<TaskContext>)>> + use<> {
         let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.spill_space.file_bytes);
-        let options = TaskOptions { build: self.peers.build.clone(), memory_bytes, file_bytes };
+        let options = TaskOptions { build: self.peers.build_id.clone(), memory_bytes, file_bytes };
         let query = Arc::new(DistributedQuery { reader_set: self.clone(), options, snapshot });
         // A reader gets the same part of a table every time, so it finds the data in its caches.
-        let urls: Vec<Url> = self.readers.iter().copied().map(url_of).collect();
+        let urls: Vec<Url> = self.reader_ids.iter().copied().map(reader_url).collect();
         let route = move |stage: RouteTasksEvent<'_>| {
             Some(Ok(RouteTasksEventResponse::new(urls.iter().take(stage.task_count).cloned().collect())))
         };
@@ -105,7 +108,8 @@ impl ReaderSet {
             .with_distributed_route_tasks_handler(route);
         let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(context.runtime_env());
         async move {
-            let builder = builder.with_query_planner(Arc::new(FixedPlanner(plan))).with_distributed_planner();
+            let builder =
+                builder.with_query_planner(Arc::new(PrebuiltPlanPlanner(plan))).with_distributed_planner();
             let builder =
                 builder.with_distributed_worker_connection_buffer_budget_bytes(CONNECTION_BUFFER_BYTES)?;
             let state = builder.with_distributed_compression(None)?.build();
@@ -117,11 +121,11 @@ impl ReaderSet {
 
 /// A planner that returns a ready-made plan. `datafusion-distributed` accepts plans only from a planner.
 #[derive(Debug)]
-struct FixedPlanner(Exec);
+struct PrebuiltPlanPlanner(ExecPlanRef);
 
 #[async_trait]
-impl QueryPlanner for FixedPlanner {
-    async fn create_physical_plan(&self, _: &LogicalPlan, _: &dyn Session) -> Result<Exec> {
+impl QueryPlanner for PrebuiltPlanPlanner {
+    async fn create_physical_plan(&self, _: &LogicalPlan, _: &dyn Session) -> Result<ExecPlanRef> {
         Ok(self.0.clone())
     }
 }

@@ -28,7 +28,7 @@ fn metric_names(node: NodeId) -> [String; 3] {
 }
 
 /// Returns a node's summed statistics. Each task that ran the node counts as one loop.
-pub(super) fn stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
+pub(super) fn sum_node_stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
     let [loops, rows, nanoseconds] =
         metric_names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));
     NodeStats { loops, rows, total_ms: nanoseconds as f64 / 1e6, ..NodeStats::default() }

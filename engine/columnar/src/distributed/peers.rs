@@ -3,7 +3,7 @@
 use super::ReaderDirectory;
 use super::codec::TaskCodec;
 use crate::error::to_datafusion;
-use crate::run::{configure, new_runtime_env, runtime};
+use crate::run::{configure_session, new_runtime_env, runtime};
 use async_trait::async_trait;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion_common::{DataFusionError, Result, exec_datafusion_err};
@@ -45,7 +45,7 @@ pub(super) struct TaskOptions {
 pub struct Peers {
     pub(super) readers: Arc<dyn ReaderDirectory>,
     /// Identifies the build. Plan encodings and partitioning hashes are compatible only within one build.
-    pub(super) build: String,
+    pub(super) build_id: String,
     pub(super) engine: Arc<Engine>,
     pub(super) cache_bytes: usize,
     temporary_directory: PathBuf,
@@ -53,10 +53,10 @@ pub struct Peers {
     next_task_id: AtomicI32,
     channels: Mutex<HashMap<u64, Channel>>,
     /// Passes accepted sockets to the gRPC server, which starts on the first connection.
-    incoming: OnceLock<mpsc::UnboundedSender<UnixStream>>,
+    incoming_sockets: OnceLock<mpsc::UnboundedSender<UnixStream>>,
 }
 
-pub(super) fn url_of(reader: u64) -> Url {
+pub(super) fn reader_url(reader: u64) -> Url {
     Url::parse(&format!("reader:{reader}")).expect("a scheme and digits")
 }
 
@@ -76,25 +76,26 @@ impl Peers {
     ) -> Arc<Peers> {
         Arc::new(Peers {
             readers,
-            build: format!("{version} on {}", std::env::consts::ARCH),
+            build_id: format!("{version} on {}", std::env::consts::ARCH),
             engine,
             cache_bytes,
             temporary_directory,
             next_task_id: AtomicI32::new(-1),
             channels: Mutex::default(),
-            incoming: OnceLock::new(),
+            incoming_sockets: OnceLock::new(),
         })
     }
 
     /// Runs the tasks received over a socket. The cluster has already verified that the peer is an instance.
     pub fn serve(self: &Arc<Self>, socket: UnixStream) {
         let Ok(runtime) = runtime() else { return };
-        let incoming = self.incoming.get_or_init(|| {
+        let incoming = self.incoming_sockets.get_or_init(|| {
             let ((incoming, mut sockets), peers) = (mpsc::unbounded_channel(), self.clone());
             let sockets = stream::poll_fn(move |context| {
                 sockets.poll_recv(context).map(|next| next.map(into_async_socket))
             });
-            let worker = Worker::from_session_builder(move |context| ready(peers.task_session(context)));
+            let worker =
+                Worker::from_session_builder(move |context| ready(peers.build_task_session(context)));
             let server = Server::builder()
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -106,22 +107,23 @@ impl Peers {
     }
 
     /// Builds the DataFusion session in which one task runs.
-    fn task_session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
+    fn build_task_session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
         let terms = context
             .headers
             .get(TASK_OPTIONS_HEADER)
             .and_then(|terms| serde_json::from_slice(terms.as_bytes()).ok());
-        let terms = terms.filter(|terms: &TaskOptions| terms.build == self.build);
+        let terms = terms.filter(|terms: &TaskOptions| terms.build == self.build_id);
         let terms =
-            terms.ok_or_else(|| exec_datafusion_err!("a reader runs another build: {}", self.build))?;
+            terms.ok_or_else(|| exec_datafusion_err!("a reader runs another build: {}", self.build_id))?;
         let space = WorkSpace::new(
             self.temporary_directory.clone(),
             self.next_task_id.fetch_sub(1, Ordering::Relaxed),
         );
         let work = WorkLimits { file_bytes: terms.file_bytes, ..WorkLimits::with_defaults(&space) };
-        let config = configure(context.builder.config().take().unwrap_or_default(), terms.memory_bytes)
-            .with_distributed_user_codec(TaskCodec::Receiving(self.clone()))
-            .with_distributed_channel_resolver(PeerChannelResolver(self.clone()));
+        let config =
+            configure_session(context.builder.config().take().unwrap_or_default(), terms.memory_bytes)
+                .with_distributed_user_codec(TaskCodec::Receiving(self.clone()))
+                .with_distributed_channel_resolver(PeerChannelResolver(self.clone()));
         let environment = new_runtime_env(terms.memory_bytes, work).map_err(to_datafusion)?;
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(environment).build())
     }

@@ -22,7 +22,7 @@ use datafusion_physical_plan::union::UnionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use std::sync::Arc;
 
-type Exec = Arc<dyn ExecutionPlan>;
+type ExecPlanRef = Arc<dyn ExecutionPlan>;
 
 /// Where a plan node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,23 +38,24 @@ enum Placement {
 
 #[derive(Clone, Copy)]
 pub(super) struct StagePlanner {
-    pub tasks: usize,
-    pub min_blocks: u32,
+    pub task_count: usize,
+    pub min_split_blocks: u32,
 }
 
 impl StagePlanner {
     /// Inserts network boundaries into a single-partition plan. Returns `None` if no scan is large enough to
     /// distribute.
-    pub(super) fn split(self, plan: &Exec) -> Result<Option<Exec>> {
+    pub(super) fn split(self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
         let (plan, placement) = self.place_node(plan)?;
         assert!(placement != Placement::Distributed, "the top has one partition");
         Ok((placement == Placement::Gathered).then_some(plan))
     }
 
-    fn place_node(self, node: &Exec) -> Result<(Exec, Placement)> {
+    fn place_node(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, Placement)> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            let is_large = scan.blocks >= self.min_blocks && has_multiple_partitions(node);
-            let divided = || (Arc::new(scan.split_among(self.tasks)) as Exec, Placement::Distributed);
+            let is_large = scan.table_blocks >= self.min_split_blocks && has_multiple_partitions(node);
+            let divided =
+                || (Arc::new(scan.split_among_tasks(self.task_count)) as ExecPlanRef, Placement::Distributed);
             return Ok(if is_large { divided() } else { (node.clone(), Placement::Anywhere) });
         }
         if node.is::<StreamingTableExec>() {
@@ -84,25 +85,26 @@ impl StagePlanner {
             Placement::Distributed if node.is::<SortPreservingMergeExec>() => {
                 (with_children(node, [self.gather(with_children(node, [input])?)?])?, Placement::Gathered)
             }
-            Placement::Distributed if node.is::<RepartitionExec>() => {
-                (Arc::new(NetworkShuffleExec::try_new(with_children(node, [input])?, self.tasks)?), placement)
-            }
+            Placement::Distributed if node.is::<RepartitionExec>() => (
+                Arc::new(NetworkShuffleExec::try_new(with_children(node, [input])?, self.task_count)?),
+                placement,
+            ),
             Placement::Distributed => (with_children(node, [input])?, placement),
         })
     }
 
-    fn gather(self, divided: Exec) -> Result<Exec> {
-        Ok(Arc::new(NetworkCoalesceExec::try_new(divided, self.tasks, 1)?))
+    fn gather(self, distributed: ExecPlanRef) -> Result<ExecPlanRef> {
+        Ok(Arc::new(NetworkCoalesceExec::try_new(distributed, self.task_count, 1)?))
     }
 
     /// Decides where a join runs. An outer, semi or anti join can be distributed only by splitting the side whose rows
     /// it preserves. An inner join can be distributed by splitting its probe side.
-    fn place_join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Placement)> {
+    fn place_join(self, node: &ExecPlanRef, kind: JoinType) -> Result<(ExecPlanRef, Placement)> {
         let (table, probe) = (node.children()[0], node.children()[1]);
         let (placed_probe, probe_place) = self.place_node(probe)?;
         let by_probe =
             matches!(kind, JoinType::Inner | JoinType::Right | JoinType::RightSemi | JoinType::RightAnti);
-        if by_probe && probe_place == Placement::Distributed && is_portable(table) {
+        if by_probe && probe_place == Placement::Distributed && can_run_remotely(table) {
             return Ok((
                 with_children(node, [self.broadcast(table)?, placed_probe])?,
                 Placement::Distributed,
@@ -112,7 +114,7 @@ impl StagePlanner {
         if by_table
             && has_multiple_partitions(node)
             && is_repeatable(probe)
-            && let (rows, Placement::Distributed) = self.place_node(build_input(table))?
+            && let (rows, Placement::Distributed) = self.place_node(unwrap_build_input(table))?
         {
             return Ok((
                 with_children(node, [replace_build_input(table, rows)?, probe.clone()])?,
@@ -132,19 +134,19 @@ impl StagePlanner {
     }
 
     /// Makes a join's build side available in full to every task.
-    fn broadcast(self, table: &Exec) -> Result<Exec> {
-        let (rows, place) = self.place_node(build_input(table))?;
-        if place == Placement::Anywhere && is_repeatable(table) {
-            return Ok(table.clone());
+    fn broadcast(self, build_side: &ExecPlanRef) -> Result<ExecPlanRef> {
+        let (rows, place) = self.place_node(unwrap_build_input(build_side))?;
+        if place == Placement::Anywhere && is_repeatable(build_side) {
+            return Ok(build_side.clone());
         }
-        let producers = if place == Placement::Distributed { self.tasks } else { 1 };
+        let producers = if place == Placement::Distributed { self.task_count } else { 1 };
         // `datafusion-distributed` multiplies this count by the number of consuming tasks.
         let rows = Arc::new(BroadcastExec::new(rows, 1));
-        replace_build_input(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
+        replace_build_input(build_side, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
     }
 
     /// Decides where a union runs. Either all of its inputs are distributed across tasks, or none is.
-    fn place_union(self, node: &Exec) -> Result<(Exec, Placement)> {
+    fn place_union(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, Placement)> {
         let placed =
             node.children().into_iter().map(|input| self.place_node(input)).collect::<Result<Vec<_>>>()?;
         if placed.iter().all(|(_, place)| *place == Placement::Anywhere) {
@@ -171,9 +173,9 @@ impl StagePlanner {
 
     /// Distributes a subtree that only scans, filters and projects a table, however small. Returns `None` for other
     /// subtrees.
-    fn distribute_scan(self, node: &Exec) -> Result<Option<Exec>> {
+    fn distribute_scan(self, node: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            return Ok(Some(Arc::new(scan.split_among(self.tasks))));
+            return Ok(Some(Arc::new(scan.split_among_tasks(self.task_count))));
         }
         if !node.is::<ProgramExec>() && !node.is::<MeterExec>() {
             return Ok(None);
@@ -182,47 +184,47 @@ impl StagePlanner {
     }
 }
 
-fn with_children(node: &Exec, inputs: impl IntoIterator<Item = Exec>) -> Result<Exec> {
+fn with_children(node: &ExecPlanRef, inputs: impl IntoIterator<Item = ExecPlanRef>) -> Result<ExecPlanRef> {
     let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
     node.clone().replace_children(inputs.into_iter().collect(), options)
 }
 
-fn has_multiple_partitions(node: &Exec) -> bool {
+fn has_multiple_partitions(node: &ExecPlanRef) -> bool {
     node.output_partitioning().partition_count() > 1
 }
 
-fn repartitions_partial_aggregate(node: &Exec) -> bool {
+fn repartitions_partial_aggregate(node: &ExecPlanRef) -> bool {
     let groups = node.children()[0].downcast_ref::<AggregateExec>();
     node.is::<RepartitionExec>() && groups.is_some_and(|groups| *groups.mode() == AggregateMode::Partial)
 }
 
-fn is_wrapped(table: &Exec) -> bool {
-    table.is::<ProgramExec>() || table.is::<RerunExec>()
+fn has_build_side_wrapper(build_side: &ExecPlanRef) -> bool {
+    build_side.is::<ProgramExec>() || build_side.is::<RerunExec>()
 }
 
 /// Returns a join's build input, below the nodes that merge its partitions and compute its keys.
-fn build_input(table: &Exec) -> &Exec {
-    let merged = if is_wrapped(table) { table.children()[0] } else { table };
+fn unwrap_build_input(build_side: &ExecPlanRef) -> &ExecPlanRef {
+    let merged = if has_build_side_wrapper(build_side) { build_side.children()[0] } else { build_side };
     if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
 }
 
 /// Rebuilds a join's build side with `rows` as its input. The node that collects the join keys stays in the join's
 /// task, so that the scans in that task can filter by them.
-fn replace_build_input(table: &Exec, rows: Exec) -> Result<Exec> {
-    let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
-    if is_wrapped(table) { with_children(table, [merged]) } else { Ok(merged) }
+fn replace_build_input(build_side: &ExecPlanRef, rows: ExecPlanRef) -> Result<ExecPlanRef> {
+    let merged: ExecPlanRef = Arc::new(CoalescePartitionsExec::new(rows));
+    if has_build_side_wrapper(build_side) { with_children(build_side, [merged]) } else { Ok(merged) }
 }
 
-fn any_node(node: &Exec, predicate: fn(&Exec) -> bool) -> bool {
+fn any_node(node: &ExecPlanRef, predicate: fn(&ExecPlanRef) -> bool) -> bool {
     predicate(node) || node.children().into_iter().any(|input| any_node(input, predicate))
 }
 
 /// Whether a subtree can be sent to another instance.
-fn is_portable(node: &Exec) -> bool {
+fn can_run_remotely(node: &ExecPlanRef) -> bool {
     !any_node(node, |node| node.is::<WindowExec>() || node.is::<StreamingTableExec>())
 }
 
 /// Whether a subtree returns the same rows on every instance. One with a limit might not.
-fn is_repeatable(node: &Exec) -> bool {
-    is_portable(node) && !any_node(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
+fn is_repeatable(node: &ExecPlanRef) -> bool {
+    can_run_remotely(node) && !any_node(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
 }

@@ -25,7 +25,7 @@ pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch>>;
 
 /// The hash seed for bucketing. It differs from those of hash tables and of repartitioning, so that rows which collide
 /// in one hash do not collide in the next.
-const SEED: u64 = 0x6275_636b_6574_7300;
+const HASH_SEED: u64 = 0x6275_636b_6574_7300;
 
 /// Describes the rows to partition into buckets, and their keys.
 #[derive(Clone)]
@@ -34,14 +34,14 @@ pub(super) struct BucketSpec {
     pub schema: SchemaRef,
     pub keys: Vec<PhysicalExprRef>,
     /// Whether rows with a NULL key may go to any bucket.
-    pub spreads_nulls: bool,
-    pub time: Time,
+    pub nulls_go_to_any_bucket: bool,
+    pub compute_time: Time,
 }
 
 /// A set of buckets that any number of threads can write to.
 pub(crate) struct BucketWriter {
-    division: BucketSpec,
-    state: RandomState,
+    spec: BucketSpec,
+    hash_state: RandomState,
     files: Vec<Mutex<Option<OpenBucketFile>>>,
 }
 
@@ -70,14 +70,18 @@ pub(super) fn non_null_keys_mask(keys: &[ArrayRef]) -> Option<NullBuffer> {
 
 impl BucketWriter {
     /// Creates `count` buckets. `level` is the number of times that the rows have already been partitioned.
-    pub(super) fn new(division: BucketSpec, level: u64, count: usize) -> BucketWriter {
+    pub(super) fn new(spec: BucketSpec, level: u64, count: usize) -> BucketWriter {
         let files = (0..count).map(|_| Mutex::default()).collect();
-        BucketWriter { division, state: RandomState::with_seed(SEED + level), files }
+        BucketWriter { spec, hash_state: RandomState::with_seed(HASH_SEED + level), files }
     }
 
     /// Creates a single bucket, which preserves the order of its rows.
-    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, time: Time) -> BucketWriter {
-        BucketWriter::new(BucketSpec { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1)
+    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, compute_time: Time) -> BucketWriter {
+        BucketWriter::new(
+            BucketSpec { env, schema, keys: Vec::new(), nulls_go_to_any_bucket: false, compute_time },
+            0,
+            1,
+        )
     }
 
     /// Writes a whole input, buffering `buffer_bytes` at a time.
@@ -86,34 +90,34 @@ impl BucketWriter {
         mut input: impl Stream<Item = Result<RecordBatch>> + Unpin,
         buffer_bytes: usize,
     ) -> Result<()> {
-        let memory = MemoryConsumer::new("rows to spill").register(&self.division.env.memory_pool);
+        let memory = MemoryConsumer::new("rows to spill").register(&self.spec.env.memory_pool);
         memory.grow(buffer_bytes);
         let (mut batches, mut bytes) = (Vec::new(), 0);
         while let Some(batch) = input.try_next().await? {
             bytes += get_record_batch_memory_size(&batch);
             batches.push(batch);
             if bytes >= buffer_bytes {
-                self.write(&concat_batches(&self.division.schema, &std::mem::take(&mut batches))?)?;
+                self.write(&concat_batches(&self.spec.schema, &std::mem::take(&mut batches))?)?;
                 bytes = 0;
                 yield_now().await;
             }
         }
-        self.write(&concat_batches(&self.division.schema, &batches)?)
+        self.write(&concat_batches(&self.spec.schema, &batches)?)
     }
 
     pub(super) fn write(&self, all: &RecordBatch) -> Result<()> {
-        let _timer = self.division.time.timer();
+        let _timer = self.spec.compute_time.timer();
         for (rows, file) in
             self.partition_rows(all)?.into_iter().zip(&self.files).filter(|(rows, _)| !rows.is_empty())
         {
             let rows = UInt32Array::from(rows);
             let columns =
                 all.columns().iter().map(|column| Ok(copy_view_buffers(take(column, &rows, None)?)));
-            let batch = RecordBatch::try_new(self.division.schema.clone(), columns.collect::<Result<_>>()?)?;
+            let batch = RecordBatch::try_new(self.spec.schema.clone(), columns.collect::<Result<_>>()?)?;
             let mut file = file.lock();
             let writing = match &mut *file {
                 Some(writing) => writing,
-                none => none.insert(self.create()?),
+                none => none.insert(self.create_bucket_file()?),
             };
             writing.writer.write(&batch)?;
             writing.rows += rows.len();
@@ -123,10 +127,12 @@ impl BucketWriter {
 
     /// Returns the row indices that belong to each bucket.
     fn partition_rows(&self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>> {
-        let (keys, count) = (evaluate(&self.division.keys, batch)?, self.files.len());
-        let (mut hashes, hashed) =
-            (vec![0; batch.num_rows()], non_null_keys_mask(&keys).filter(|_| self.division.spreads_nulls));
-        create_hashes(&keys, &self.state, &mut hashes)?;
+        let (keys, count) = (evaluate(&self.spec.keys, batch)?, self.files.len());
+        let (mut hashes, hashed) = (
+            vec![0; batch.num_rows()],
+            non_null_keys_mask(&keys).filter(|_| self.spec.nulls_go_to_any_bucket),
+        );
+        create_hashes(&keys, &self.hash_state, &mut hashes)?;
         let mut buckets: Vec<_> =
             (0..count).map(|_| Vec::with_capacity(hashes.len() * 5 / 4 / count)).collect();
         for (row, hash) in hashes.into_iter().enumerate() {
@@ -137,10 +143,10 @@ impl BucketWriter {
         Ok(buckets)
     }
 
-    fn create(&self) -> Result<OpenBucketFile> {
-        let file = self.division.env.disk_manager.create_tmp_file("a bucket")?;
+    fn create_bucket_file(&self) -> Result<OpenBucketFile> {
+        let file = self.spec.env.disk_manager.create_tmp_file("a bucket")?;
         Ok(OpenBucketFile {
-            writer: StreamWriter::try_new(file.open_writer()?, &self.division.schema)?,
+            writer: StreamWriter::try_new(file.open_writer()?, &self.spec.schema)?,
             file,
             rows: 0,
         })
@@ -148,7 +154,7 @@ impl BucketWriter {
 
     /// Finishes writing and returns the buckets.
     pub(super) fn finish(&self) -> Result<Vec<Bucket>> {
-        let BucketSpec { env, schema, .. } = &self.division;
+        let BucketSpec { env, schema, .. } = &self.spec;
         let unread = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
         let manager = Arc::new(SpillManager::new(env.clone(), unread, schema.clone()));
         let finish = |file: &Mutex<Option<OpenBucketFile>>| {

@@ -6,7 +6,7 @@ mod keys;
 mod without_partial;
 
 use super::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
-use super::{Exec, OperatorContext};
+use super::{ExecPlanRef, OperatorContext};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
@@ -27,20 +27,24 @@ use std::sync::Arc;
 /// The number of groups that fit in the CPU cache.
 const CPU_CACHE_GROUPS: usize = 1 << 15;
 /// A table with at most this many groups is never spilled, since even an empty table takes memory.
-const MIN_GROUPS: usize = 256;
-const BUCKETS: usize = 32;
+const MIN_GROUPS_TO_SPILL: usize = 256;
+const SPILL_BUCKET_COUNT: usize = 32;
 
-pub(super) fn execute(input: BatchStream, run: OperatorContext) -> Result<BatchStream> {
+pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> Result<BatchStream> {
     let has_parts = |function: &Arc<AggregateFunctionExpr>| {
-        function.fun().inner().downcast_ref::<PgAggregate>().is_some_and(|ours| ours.kind.supports_partial())
+        function
+            .fun()
+            .inner()
+            .downcast_ref::<PgAggregate>()
+            .is_some_and(|ours| ours.kind.supports_partial_aggregation())
     };
-    Ok(match as_aggregate(&run.node).aggr_expr().iter().all(has_parts) {
-        true => SpillingAggregator::new(run)?.results(vec![(input, 0)]),
-        false => without_partial::execute(input, run),
+    Ok(match as_aggregate(&operator.node).aggr_expr().iter().all(has_parts) {
+        true => SpillingAggregator::new(operator)?.into_result_stream(vec![(input, 0)]),
+        false => without_partial::execute(input, operator),
     })
 }
 
-fn as_aggregate(groups: &Exec) -> &AggregateExec {
+fn as_aggregate(groups: &ExecPlanRef) -> &AggregateExec {
     groups.downcast_ref().expect("an aggregate")
 }
 
@@ -48,27 +52,27 @@ fn as_aggregate(groups: &Exec) -> &AggregateExec {
 struct GroupTable {
     keys: Box<dyn GroupValues>,
     /// The accumulator of each aggregate call, with the number of columns in its state.
-    calls: Vec<(Box<dyn GroupsAccumulator>, usize)>,
+    accumulators: Vec<(Box<dyn GroupsAccumulator>, usize)>,
     /// The group index of each row of the last batch.
     group_indices: Vec<usize>,
 }
 
 impl GroupTable {
-    fn new(groups: &Exec) -> Result<GroupTable> {
+    fn new(groups: &ExecPlanRef) -> Result<GroupTable> {
         let (count, schema) = (as_aggregate(groups).group_expr().expr().len(), groups.schema());
         let keys = schema_of_types(schema.fields()[..count].iter().map(|key| key.data_type().clone()));
         let call = |function: &Arc<AggregateFunctionExpr>| {
             Ok((function.create_groups_accumulator()?, function.state_fields()?.len()))
         };
-        let calls = as_aggregate(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
-        Ok(GroupTable { keys: new_key_table(keys)?, calls, group_indices: Vec::new() })
+        let accumulators = as_aggregate(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
+        Ok(GroupTable { keys: new_key_table(keys)?, accumulators, group_indices: Vec::new() })
     }
 
     fn add_rows(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         self.group_indices.resize(batch.num_rows(), 0);
         self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.group_indices)?;
         for (((call, _), function), filter) in
-            self.calls.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
+            self.accumulators.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
         {
             let (args, filter) =
                 (evaluate(&function.expressions(), batch)?, evaluate(filter.as_slice(), batch)?);
@@ -82,7 +86,7 @@ impl GroupTable {
     fn add_states(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         let (keys, mut states) = batch.columns().split_at(groups.group_expr().expr().len());
         self.keys.intern(keys, &mut self.group_indices)?;
-        for (call, width) in &mut self.calls {
+        for (call, width) in &mut self.accumulators {
             let own = states.split_off(..*width).expect("every call has its columns");
             call.merge_batch(own, &self.group_indices, self.keys.len())?;
         }
@@ -90,7 +94,7 @@ impl GroupTable {
     }
 
     fn bytes(&self) -> usize {
-        self.keys.size() + self.calls.iter().map(|(call, _)| call.size()).sum::<usize>()
+        self.keys.size() + self.accumulators.iter().map(|(call, _)| call.size()).sum::<usize>()
     }
 
     /// Whether most rows of the last batch belong to recently created groups, as when keys are unique or clustered.
@@ -107,13 +111,13 @@ impl GroupTable {
     ) -> Result<RecordBatch> {
         let mut columns = self.keys.emit(EmitTo::All)?;
         self.keys.clear_shrink(0);
-        for (call, _) in &mut self.calls {
+        for (call, _) in &mut self.accumulators {
             columns.extend(emit(call.as_mut())?);
         }
         Ok(RecordBatch::try_new(schema.clone(), columns)?)
     }
 
-    fn take_results(&mut self, groups: &Exec) -> Result<RecordBatch> {
+    fn take_results(&mut self, groups: &ExecPlanRef) -> Result<RecordBatch> {
         self.drain(&groups.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))
     }
 }
@@ -124,7 +128,7 @@ struct SpillingAggregator {
     state_spec: BucketSpec,
     memory: MemoryReservation,
     /// The inputs still to be aggregated, each with the number of times it has been partitioned.
-    inputs: Vec<(BatchStream, u64)>,
+    pending_inputs: Vec<(BatchStream, u64)>,
 }
 
 impl SpillingAggregator {
@@ -139,20 +143,20 @@ impl SpillingAggregator {
             env: context.runtime_env(),
             schema: schema_of_types(types),
             keys: (0..count).map(|at| Arc::new(Column::new(&format!("c{at}"), at)) as _).collect(),
-            spreads_nulls: false,
-            time: operator.compute_time(),
+            nulls_go_to_any_bucket: false,
+            compute_time: operator.compute_time(),
         };
         Ok(SpillingAggregator {
             table: GroupTable::new(groups)?,
             state_spec,
             memory: MemoryConsumer::new("groups").with_can_spill(true).register(context.memory_pool()),
-            inputs: Vec::new(),
+            pending_inputs: Vec::new(),
             operator,
         })
     }
 
-    fn results(self, inputs: Vec<(BatchStream, u64)>) -> BatchStream {
-        stream::try_unfold(SpillingAggregator { inputs, ..self }, SpillingAggregator::next)
+    fn into_result_stream(self, pending_inputs: Vec<(BatchStream, u64)>) -> BatchStream {
+        stream::try_unfold(SpillingAggregator { pending_inputs, ..self }, SpillingAggregator::next)
             .try_flatten()
             .boxed()
     }
@@ -160,12 +164,12 @@ impl SpillingAggregator {
     /// Returns the next part of the results, or `None` at the end.
     async fn next(mut self) -> Result<Option<(BatchStream, SpillingAggregator)>> {
         self.memory.free();
-        while let Some((input, level)) = self.inputs.pop() {
+        while let Some((input, level)) = self.pending_inputs.pop() {
             let buckets =
                 self.aggregate_input(input, level).await?.into_iter().filter(|bucket| bucket.rows > 0);
-            self.inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
+            self.pending_inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
             if !self.table.keys.is_empty() {
-                let timer = self.state_spec.time.timer();
+                let timer = self.state_spec.compute_time.timer();
                 let all = self.table.take_results(&self.operator.node)?;
                 timer.done();
                 self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
@@ -182,7 +186,7 @@ impl SpillingAggregator {
         let add = if has_states { GroupTable::add_states } else { GroupTable::add_rows };
         let (mut buckets, mut max_groups) = (None, usize::MAX);
         while let Some(batch) = input.try_next().await? {
-            let timer = self.state_spec.time.timer();
+            let timer = self.state_spec.compute_time.timer();
             add(&mut self.table, as_aggregate(&self.operator.node), &batch)?;
             timer.done();
             if self.table.keys.len() <= max_groups && self.try_reserve_table() {
@@ -191,9 +195,9 @@ impl SpillingAggregator {
             if buckets.is_none() && self.table.mostly_hits_recent_groups() {
                 max_groups = CPU_CACHE_GROUPS;
             }
-            self.spill(
-                buckets.get_or_insert_with(|| BucketWriter::new(self.state_spec.clone(), level, BUCKETS)),
-            )
+            self.spill(buckets.get_or_insert_with(|| {
+                BucketWriter::new(self.state_spec.clone(), level, SPILL_BUCKET_COUNT)
+            }))
             .await?;
         }
         let Some(buckets) = buckets else { return Ok(Vec::new()) };
@@ -203,7 +207,7 @@ impl SpillingAggregator {
 
     fn try_reserve_table(&self) -> bool {
         let bytes = self.table.bytes();
-        if self.table.keys.len() <= MIN_GROUPS {
+        if self.table.keys.len() <= MIN_GROUPS_TO_SPILL {
             self.memory.resize(bytes);
         }
         self.operator.try_reserve(&self.memory, bytes)
@@ -213,7 +217,7 @@ impl SpillingAggregator {
         if self.table.keys.is_empty() {
             return Ok(());
         }
-        let timer = self.state_spec.time.timer();
+        let timer = self.state_spec.compute_time.timer();
         let all = self.table.drain(&self.state_spec.schema, |call| call.state(EmitTo::All))?;
         timer.done();
         let parts = all.num_rows().div_ceil(2 * CPU_CACHE_GROUPS);

@@ -8,7 +8,7 @@ mod spilled;
 mod table;
 
 use super::buckets::{BatchStream, BucketSpec, BucketWriter};
-use super::{Exec, OperatorContext, with_reservation};
+use super::{ExecPlanRef, OperatorContext, with_reservation};
 use datafusion::common::runtime::JoinSet;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -17,7 +17,7 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
-use table::{BuildBuffer, BuildSize, keys_of};
+use table::{BuildBuffer, BuildSideSize, join_side_keys};
 
 /// The number of buckets for an input of unknown size.
 const INITIAL_BUCKETS: usize = 32;
@@ -26,8 +26,8 @@ const INITIAL_BUCKETS: usize = 32;
 struct PerPartition<T>(Mutex<Vec<Option<T>>>);
 
 impl<T> PerPartition<T> {
-    fn new(things: impl IntoIterator<Item = T>) -> Self {
-        PerPartition(Mutex::new(things.into_iter().map(Some).collect()))
+    fn new(values: impl IntoIterator<Item = T>) -> Self {
+        PerPartition(Mutex::new(values.into_iter().map(Some).collect()))
     }
 
     fn take(&self, partition: usize) -> Result<T> {
@@ -43,10 +43,10 @@ type BuildFuture = Shared<BoxFuture<'static, Result<Arc<PerPartition<BatchStream
 pub(super) struct SharedBuild(OnceLock<PerPartition<BuildFuture>>);
 
 impl SharedBuild {
-    pub(super) fn execute(&self, run: OperatorContext, partition: usize) -> Result<BatchStream> {
+    pub(super) fn execute(&self, operator: OperatorContext, partition: usize) -> Result<BatchStream> {
         let starts = self.0.get_or_init(|| {
-            let partitions = run.partitions();
-            let start = Arc::new(run)
+            let partitions = operator.partition_count();
+            let start = Arc::new(operator)
                 .build()
                 .map(|started| started.map(PerPartition::new).map(Arc::new).map_err(Arc::new));
             PerPartition::new(std::iter::repeat_n(start.boxed().shared(), partitions))
@@ -57,36 +57,40 @@ impl SharedBuild {
     }
 }
 
-fn as_join(join: &Exec) -> &HashJoinExec {
+fn as_join(join: &ExecPlanRef) -> &HashJoinExec {
     join.downcast_ref().expect("a hash join")
 }
 
 impl OperatorContext {
-    fn reservation(&self) -> MemoryReservation {
+    fn new_reservation(&self) -> MemoryReservation {
         MemoryConsumer::new("a hash join").register(self.context.memory_pool())
     }
 
     /// Creates buckets for the build side (`side` 0) or the probe side (`side` 1).
     fn new_buckets(&self, side: usize, level: u64, count: usize) -> BucketWriter {
-        let (schema, keys) = (self.node.children()[side].schema(), keys_of(as_join(&self.node), side));
-        let (env, time) = (self.context.runtime_env(), self.compute_time());
-        BucketWriter::new(BucketSpec { env, schema, keys, spreads_nulls: true, time }, level, count)
+        let (schema, keys) = (self.node.children()[side].schema(), join_side_keys(as_join(&self.node), side));
+        let (env, compute_time) = (self.context.runtime_env(), self.compute_time());
+        BucketWriter::new(
+            BucketSpec { env, schema, keys, nulls_go_to_any_bucket: true, compute_time },
+            level,
+            count,
+        )
     }
 
     fn start_probe_inputs(&self) -> Result<Vec<BatchStream>> {
         let probe =
             |partition| Ok(as_join(&self.node).right().execute(partition, self.context.clone())?.boxed());
-        (0..self.partitions()).map(probe).collect()
+        (0..self.partition_count()).map(probe).collect()
     }
 
     /// Reads the build side and, if that spills, the probe side too. Returns the output stream of each partition.
     async fn build(self: Arc<Self>) -> Result<Vec<BatchStream>> {
-        let (join, memory) = (as_join(&self.node), self.reservation());
+        let (join, memory) = (as_join(&self.node), self.new_reservation());
         let (mut input, mut table) =
             (join.left().execute(0, self.context.clone())?.boxed(), BuildBuffer::new(join));
         while let Some(batch) = input.try_next().await? {
             table.push(batch)?;
-            if !self.try_reserve_table(&memory, table.size.table_bytes()) {
+            if !self.try_reserve_hash_table(&memory, table.size.table_bytes()) {
                 return self.spill(table, input, memory).await;
             }
         }
@@ -105,17 +109,17 @@ impl OperatorContext {
 
     async fn spill(
         self: &Arc<Self>,
-        begun: BuildBuffer,
+        buffered: BuildBuffer,
         rest: BatchStream,
         memory: MemoryReservation,
     ) -> Result<Vec<BatchStream>> {
         let (tables, buffer_bytes) = (self.new_buckets(0, 0, INITIAL_BUCKETS), self.buffer_bytes());
-        tables.add(begun.into_batches(), buffer_bytes).await?;
+        tables.add(buffered.into_batches(), buffer_bytes).await?;
         memory.free();
         tables.add(rest, buffer_bytes).await?;
         let tables = tables.finish()?;
         // The build side's own input may have been holding the memory, so try again now that it has ended.
-        if self.try_reserve_table(&memory, BuildSize::from_buckets(&tables).table_bytes()) {
+        if self.try_reserve_hash_table(&memory, BuildSideSize::from_buckets(&tables).table_bytes()) {
             let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
             return self.join_in_memory(batches, memory).await;
         }

@@ -18,10 +18,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 
 /// The number of runs merged at once.
-const FAN_IN: usize = 32;
+const MERGE_FAN_IN: usize = 32;
 const MIN_BATCH_ROWS: usize = 64;
 /// Sorting and merging need this multiple of the memory that the rows themselves take.
-const MEMORY_FACTOR: usize = 2;
+const SORT_MEMORY_FACTOR: usize = 2;
 
 /// A run of sorted rows in a file.
 struct SortedRun {
@@ -30,11 +30,11 @@ struct SortedRun {
     /// sorting this run did.
     batch_rows: usize,
     /// The number of times that the run's rows have been merged.
-    level: usize,
+    merge_level: usize,
 }
 
-pub(super) fn execute(input: BatchStream, run: OperatorContext) -> BatchStream {
-    stream::once(run.sort(input)).try_flatten().boxed()
+pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> BatchStream {
+    stream::once(operator.sort(input)).try_flatten().boxed()
 }
 
 /// Sorts an input for another plan node, and adds the time taken to that node's metrics.
@@ -55,7 +55,7 @@ impl OperatorContext {
         while let Some(batch) = input.try_next().await? {
             counter.count_batch(&batch);
             batches.push(batch);
-            if !self.try_reserve(&memory, MEMORY_FACTOR * counter.memory_usage()) {
+            if !self.try_reserve(&memory, SORT_MEMORY_FACTOR * counter.memory_usage()) {
                 self.add_run(&mut runs, std::mem::take(&mut batches)).await?;
                 counter = RecordBatchMemoryCounter::new();
                 memory.free();
@@ -66,11 +66,11 @@ impl OperatorContext {
             return Ok(with_reservation(self.sort_in_memory(batches)?, Arc::new(memory)));
         }
         self.add_run(&mut runs, batches).await?;
-        while runs.len() > FAN_IN {
-            self.merge_last(&mut runs).await?;
+        while runs.len() > MERGE_FAN_IN {
+            self.merge_last_runs(&mut runs).await?;
         }
         let batch_bytes = |run: &SortedRun| run.rows.bytes() / run.rows.rows.div_ceil(run.batch_rows);
-        memory.resize(MEMORY_FACTOR * runs.iter().map(batch_bytes).sum::<usize>());
+        memory.resize(SORT_MEMORY_FACTOR * runs.iter().map(batch_bytes).sum::<usize>());
         Ok(with_reservation(self.merge_runs(runs)?, Arc::new(memory)))
     }
 
@@ -79,22 +79,29 @@ impl OperatorContext {
         if count == 0 {
             return Ok(());
         }
-        let batch_rows = (count / 2 / FAN_IN).clamp(MIN_BATCH_ROWS, BATCH_ROWS);
+        let batch_rows = (count / 2 / MERGE_FAN_IN).clamp(MIN_BATCH_ROWS, BATCH_ROWS);
         runs.push(self.write_run(self.sort_in_memory(batches)?, batch_rows, 0).await?);
-        while runs.len() >= FAN_IN && runs[runs.len() - FAN_IN].level == runs[runs.len() - 1].level {
-            self.merge_last(runs).await?;
+        while runs.len() >= MERGE_FAN_IN
+            && runs[runs.len() - MERGE_FAN_IN].merge_level == runs[runs.len() - 1].merge_level
+        {
+            self.merge_last_runs(runs).await?;
         }
         Ok(())
     }
 
-    async fn merge_last(&self, runs: &mut Vec<SortedRun>) -> Result<()> {
-        let last = runs.split_off(runs.len() - FAN_IN);
-        let (batch_rows, level) = (last[0].batch_rows, last[0].level + 1);
+    async fn merge_last_runs(&self, runs: &mut Vec<SortedRun>) -> Result<()> {
+        let last = runs.split_off(runs.len() - MERGE_FAN_IN);
+        let (batch_rows, level) = (last[0].batch_rows, last[0].merge_level + 1);
         runs.push(self.write_run(self.merge_runs(last)?, batch_rows, level).await?);
         Ok(())
     }
 
-    async fn write_run(&self, mut sorted: BatchStream, batch_rows: usize, level: usize) -> Result<SortedRun> {
+    async fn write_run(
+        &self,
+        mut sorted: BatchStream,
+        batch_rows: usize,
+        merge_level: usize,
+    ) -> Result<SortedRun> {
         let file = BucketWriter::single(self.context.runtime_env(), self.node.schema(), self.compute_time());
         while let Some(batch) = sorted.try_next().await? {
             for start in (0..batch.num_rows()).step_by(batch_rows) {
@@ -102,20 +109,22 @@ impl OperatorContext {
             }
             tokio::task::yield_now().await;
         }
-        Ok(SortedRun { rows: file.finish()?.swap_remove(0), batch_rows, level })
+        Ok(SortedRun { rows: file.finish()?.swap_remove(0), batch_rows, merge_level })
     }
 
-    fn order(&self) -> LexOrdering {
+    fn sort_order(&self) -> LexOrdering {
         self.node.downcast_ref::<SortExec>().expect("a sort").expr().clone()
     }
 
     fn sort_in_memory(&self, batches: Vec<RecordBatch>) -> Result<BatchStream> {
         let input = stream_source(self.node.schema(), vec![stream::iter(batches).map(Ok).boxed()])?;
-        Ok(self.execute_in_datafusion(&SortExec::new(self.order(), input))?.swap_remove(0))
+        Ok(self.execute_in_datafusion(&SortExec::new(self.sort_order(), input))?.swap_remove(0))
     }
 
     fn merge_runs(&self, runs: Vec<SortedRun>) -> Result<BatchStream> {
         let input = stream_source(self.node.schema(), runs.into_iter().map(|run| run.rows.read()).collect())?;
-        Ok(self.execute_in_datafusion(&SortPreservingMergeExec::new(self.order(), input))?.swap_remove(0))
+        Ok(self
+            .execute_in_datafusion(&SortPreservingMergeExec::new(self.sort_order(), input))?
+            .swap_remove(0))
     }
 }

@@ -2,7 +2,7 @@
 //! whose result is still undecided.
 
 use super::{HashSet, SubqueryReader};
-use crate::choose::unsupported;
+use crate::choose::unsupported_error;
 use crate::evaluate::{Batch, Column, EvalContext};
 use crate::flow::Selection;
 use crate::packed::PackedColumn;
@@ -12,13 +12,13 @@ use arrow::buffer::NullBuffer;
 use redoubt_access::value::{ValueReader, encode};
 use redoubt_error::PgResult;
 use redoubt_plan::Slot;
-use redoubt_plan::program::Value;
+use redoubt_plan::program::CompiledValue;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The maximum number of distinct rows that the subquery of an ANY or ALL comparison may return. It is limited because
 /// a batch is compared with all of those rows without checking for interrupts.
-const MAX_ROWS: usize = 1000;
+const MAX_SUBQUERY_ROWS: usize = 1000;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct QuantifiedComparison {
@@ -26,20 +26,26 @@ pub(crate) struct QuantifiedComparison {
     deciding: bool,
     left_slots: Vec<Slot>,
     columns: Vec<Slot>,
-    test: Value,
+    test: CompiledValue,
     /// The subquery's rows, in the heap encoding.
     rows: Vec<Vec<u8>>,
 }
 
 impl QuantifiedComparison {
     pub(super) fn new(
-        deciding: bool,
+        short_circuit_value: bool,
         left_slots: &[Slot],
         columns: &[Slot],
-        test: &Value,
+        test: &CompiledValue,
     ) -> QuantifiedComparison {
         let (left_slots, columns) = (left_slots.to_vec(), columns.to_vec());
-        QuantifiedComparison { deciding, left_slots, columns, test: test.clone(), rows: Vec::new() }
+        QuantifiedComparison {
+            deciding: short_circuit_value,
+            left_slots,
+            columns,
+            test: test.clone(),
+            rows: Vec::new(),
+        }
     }
 
     fn encode_row(&self, row: &SubqueryReader<'_>) -> PgResult<Vec<u8>> {
@@ -47,7 +53,7 @@ impl QuantifiedComparison {
         self.columns.iter().try_for_each(|column| encode(row.get(*column), &mut bytes)).map(|()| bytes)
     }
 
-    pub(super) fn add(&mut self, row: &SubqueryReader<'_>) -> PgResult<()> {
+    pub(super) fn add_row(&mut self, row: &SubqueryReader<'_>) -> PgResult<()> {
         self.rows.push(self.encode_row(row)?);
         Ok(())
     }
@@ -62,8 +68,10 @@ impl QuantifiedComparison {
             if known.contains(&row) {
                 continue;
             }
-            if known.len() == MAX_ROWS {
-                return Err(unsupported(&format!("ANY or ALL over more than {MAX_ROWS} different rows")));
+            if known.len() == MAX_SUBQUERY_ROWS {
+                return Err(unsupported_error(&format!(
+                    "ANY or ALL over more than {MAX_SUBQUERY_ROWS} different rows"
+                )));
             }
             rows.charge_memory(2 * row.len())?;
             known.insert(row.clone());
@@ -72,10 +80,10 @@ impl QuantifiedComparison {
         Ok(self)
     }
 
-    pub(super) fn apply(
+    pub(super) fn evaluate(
         &self,
         eval_context: &EvalContext,
-        lefts: &[Column],
+        left_operands: &[Column],
         count: usize,
     ) -> PgResult<Column> {
         let (mut open, mut is_known) = (Selection::All, vec![true; count]);
@@ -83,7 +91,7 @@ impl QuantifiedComparison {
             if open.is_empty(count) {
                 break;
             }
-            let mut batch = self.pair_with_row(eval_context, row, lefts, count)?;
+            let mut batch = self.pair_with_row(eval_context, row, left_operands, count)?;
             batch.run(&self.test.program, open.clone())?;
             let decided = batch.equals_mask(self.test.slot, &open, self.deciding)?;
             let unknown = !&(&decided | &batch.equals_mask(self.test.slot, &open, !self.deciding)?);
@@ -101,11 +109,11 @@ impl QuantifiedComparison {
         &self,
         eval_context: &'s EvalContext,
         row: &[u8],
-        lefts: &[Column],
+        left_operands: &[Column],
         count: usize,
     ) -> PgResult<Batch<'s>> {
         let (mut batch, mut values) = (Batch::new(eval_context, count), ValueReader::new(row));
-        for (slot, left) in self.left_slots.iter().zip(lefts) {
+        for (slot, left) in self.left_slots.iter().zip(left_operands) {
             match left {
                 Column::Constant(value) => batch.set_constant(*slot, value.clone()),
                 Column::PerRow(repr, array) => batch.set(*slot, PackedColumn::plain(*repr, array.clone())),

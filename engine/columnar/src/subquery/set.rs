@@ -12,11 +12,11 @@ use std::sync::OnceLock;
 
 /// The maximum number of columns in a hashed IN subquery. It is small because each combination of NULL columns may need
 /// its own hash set.
-pub(crate) const MAX_KEYS: usize = 4;
+pub(crate) const MAX_KEY_COLUMNS: usize = 4;
 /// The memory overhead per member, in addition to its bytes.
-const MEMBER_BYTES: usize = 32;
+const MEMBER_OVERHEAD_BYTES: usize = 32;
 /// The size of the length prefix before each column of a member. A NULL has length zero.
-const LENGTH_BYTES: usize = size_of::<u32>();
+const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 
 /// A bitmask of the columns that are NULL.
 type NullMask = usize;
@@ -34,7 +34,7 @@ pub(crate) struct InSet {
     /// Copies of the members with further columns set to NULL, indexed by NULL mask. Each is built on the first lookup
     /// of a row with that mask.
     #[serde(skip)]
-    blanked: Box<[OnceLock<Members>; 1 << MAX_KEYS]>,
+    blanked: Box<[OnceLock<Members>; 1 << MAX_KEY_COLUMNS]>,
 }
 
 impl InSet {
@@ -57,7 +57,7 @@ impl InSet {
                 set.encode(&values, 0, &mut bytes)?;
                 !set.others.contains(&*bytes) && set.others.insert(bytes.as_slice().into())
             };
-            rows.charge_memory(usize::from(is_new) * copies * (MEMBER_BYTES + bytes.len()))?;
+            rows.charge_memory(usize::from(is_new) * copies * (MEMBER_OVERHEAD_BYTES + bytes.len()))?;
         }
         Ok((!set.nulls.is_empty()).then_some(set))
     }
@@ -87,7 +87,7 @@ impl InSet {
     fn encode(&self, values: &[Datum], nulls: NullMask, bytes: &mut Vec<u8>) -> PgResult<()> {
         bytes.clear();
         for (at, (value, type_oid)) in values.iter().zip(&self.types).enumerate() {
-            let start = bytes.len() + LENGTH_BYTES;
+            let start = bytes.len() + LENGTH_PREFIX_BYTES;
             bytes.resize(start, 0);
             match as_integer(value) {
                 _ if value.is_null() || nulls >> at & 1 == 1 => {}
@@ -95,7 +95,7 @@ impl InSet {
                 None => key::encode(*type_oid, value, false, false, bytes)?,
             }
             let length = (bytes.len() - start) as u32;
-            bytes[start - LENGTH_BYTES..start].copy_from_slice(&length.to_le_bytes());
+            bytes[start - LENGTH_PREFIX_BYTES..start].copy_from_slice(&length.to_le_bytes());
         }
         Ok(())
     }
@@ -105,8 +105,8 @@ impl InSet {
             let mut bytes = Vec::new();
             for at in 0..self.types.len() {
                 let length = rest.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
-                let column = rest.split_off(..LENGTH_BYTES + length).unwrap_or_default();
-                bytes.extend(if nulls >> at & 1 == 1 { &[0; LENGTH_BYTES] } else { column });
+                let column = rest.split_off(..LENGTH_PREFIX_BYTES + length).unwrap_or_default();
+                bytes.extend(if nulls >> at & 1 == 1 { &[0; LENGTH_PREFIX_BYTES] } else { column });
             }
             bytes.into()
         };

@@ -2,7 +2,7 @@
 //! state as in the row executor, so float sums round identically. Without an inverse transition function, the state is
 //! rebuilt whenever a row leaves the frame.
 
-use super::{GroupState, advance_state, apply, direct_arguments, finalize, find_call};
+use super::{GroupState, advance_state, call_transition_function, direct_arguments, finalize, find_call};
 use crate::accumulate::passes_filter;
 use crate::aggregate::PgAggregate;
 use crate::repr::{ColumnBuilder, ColumnReader};
@@ -37,9 +37,12 @@ impl<'a> MovingAggregate<'a> {
         filter: Option<&'a BooleanArray>,
     ) -> PgResult<Self> {
         let call = find_call(&aggregate.eval_context, node, at)?;
-        let readers =
-            values.iter().zip(&aggregate.args).map(|(array, repr)| ColumnReader::new(*repr, array)).collect();
-        let args = vec![Datum::Null; usize::from(call.count) + 1];
+        let readers = values
+            .iter()
+            .zip(&aggregate.arg_reprs)
+            .map(|(array, repr)| ColumnReader::new(*repr, array))
+            .collect();
+        let args = vec![Datum::Null; usize::from(call.arg_count) + 1];
         Ok(MovingAggregate {
             aggregate,
             call,
@@ -53,19 +56,19 @@ impl<'a> MovingAggregate<'a> {
     }
 
     /// Returns one result per frame.
-    pub(crate) fn results(
+    pub(crate) fn evaluate_frames(
         mut self,
         frames: impl Iterator<Item = FrameRanges>,
-        check_pending: impl Fn() -> PgResult<()>,
+        check_interrupts: impl Fn() -> PgResult<()>,
     ) -> PgResult<ArrayRef> {
         let eval_context = &*self.aggregate.eval_context;
         let direct = direct_arguments(eval_context, self.call)?;
         let (mut results, mut last, mut value) =
-            (ColumnBuilder::new(self.aggregate.result, 0), None, Datum::Null);
+            (ColumnBuilder::new(self.aggregate.result_repr, 0), None, Datum::Null);
         for runs in frames {
             if last.as_ref() != Some(&runs) {
-                check_pending()?;
-                self.move_to(runs.clone())?;
+                check_interrupts()?;
+                self.move_to_frame(runs.clone())?;
                 (value, last) =
                     (finalize(eval_context, self.call, &mut self.state.state, &direct)?, Some(runs));
             }
@@ -74,7 +77,7 @@ impl<'a> MovingAggregate<'a> {
         Ok(results.finish())
     }
 
-    fn move_to(&mut self, [first, own, behind]: FrameRanges) -> PgResult<()> {
+    fn move_to_frame(&mut self, [first, own, behind]: FrameRanges) -> PgResult<()> {
         let next = match self.aggregated_range.take() {
             Some(taken) if first.start < taken.end && self.remove_rows(taken.start..first.start)? => {
                 taken.end
@@ -109,7 +112,7 @@ impl<'a> MovingAggregate<'a> {
                 continue;
             }
             self.aggregated_count -= 1;
-            apply(inverse, &context, &mut self.state, &mut self.args)?;
+            call_transition_function(inverse, &context, &mut self.state, &mut self.args)?;
             if self.state.state.is_null() {
                 return Ok(false);
             }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 /// The largest expected number of groups for which each thread aggregates its rows partially first. With more groups,
 /// the rows are repartitioned among the threads directly.
-const MANY_GROUPS: f64 = 30_000.0;
+const MAX_GROUPS_FOR_PARTIAL_AGG: f64 = 30_000.0;
 /// The maximum number of grouping sets in a subtree.
 const MAX_GROUPING_SETS: usize = 16;
 
@@ -49,7 +49,7 @@ fn arg_type(call: &AggCall) -> Option<Oid> {
     }
 }
 
-pub(super) fn kind_of(plan: &Plan, node: NodeId, at: usize, call: &AggCall) -> AggregateKind {
+pub(super) fn aggregate_kind(plan: &Plan, node: NodeId, at: usize, call: &AggCall) -> AggregateKind {
     let arg = arg_type(call)
         .map(|type_oid| Repr::for_type(base_type(&plan.base_types, type_oid)).unwrap_or(Repr::Encoded));
     AggregateKind::for_call(call, proc_oid(call), arg, node, at)
@@ -62,7 +62,7 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
             .calls
             .iter()
             .enumerate()
-            .any(|(at, call)| matches!(kind_of(plan, node, at, call), AggregateKind::Call(..)))
+            .any(|(at, call)| matches!(aggregate_kind(plan, node, at, call), AggregateKind::Call(..)))
 }
 
 /// Whether an aggregate call's result is independent of input order, except for which of several equal values it
@@ -91,7 +91,7 @@ pub(super) fn has_bytewise_equality(plan: &Plan, key: &GroupKey) -> bool {
 
 /// Whether an expression is an `extract` of a field that has no fractional part.
 fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
-    const EXTRACT: std::ops::RangeInclusive<Oid> = 6199..=6204;
+    const EXTRACT_OIDS: std::ops::RangeInclusive<Oid> = 6199..=6204;
     const INTEGER_FIELDS: &str =
         "millennium century decade year isoyear quarter month week day dow isodow doy hour minute";
     if let Expr::Var(var) = expr
@@ -101,7 +101,7 @@ fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
     }
     let Expr::Call(call) = expr else { return false };
     let Some(Expr::Const { value: Datum::Text(field), .. }) = call.args.first() else { return false };
-    EXTRACT.contains(&call.proc_oid)
+    EXTRACT_OIDS.contains(&call.proc_oid)
         && INTEGER_FIELDS.split(' ').any(|whole| field.eq_ignore_ascii_case(whole))
 }
 
@@ -109,9 +109,9 @@ fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
 struct AggregateCallSpec {
     kind: AggregateKind,
     args: Vec<(usize, Repr)>,
-    filter: Option<usize>,
-    result: Repr,
-    out: Option<Slot>,
+    filter_column: Option<usize>,
+    result_repr: Repr,
+    out_slot: Option<Slot>,
 }
 
 /// The keys, calls and input columns collected while building an `AggregateExec`.
@@ -124,7 +124,7 @@ struct AggregateBuilder {
     keys: Vec<(usize, Option<(Slot, Repr)>)>,
     calls: Vec<AggregateCallSpec>,
     /// The number of input columns so far.
-    width: usize,
+    column_count: usize,
     /// Whether more than [`MAX_GROUPS_FOR_PARTIAL_AGG`] groups are expected.
     has_many_groups: bool,
 }
@@ -132,8 +132,8 @@ struct AggregateBuilder {
 impl AggregateBuilder {
     fn push(&mut self, output: OutputColumn) -> usize {
         self.outputs.push(output);
-        self.width += 1;
-        self.width - 1
+        self.column_count += 1;
+        self.column_count - 1
     }
 
     /// Adds a grouping key. `out` receives its value from the group's first row.
@@ -160,51 +160,52 @@ impl AggregateBuilder {
         self.calls.push(AggregateCallSpec {
             kind: AggregateKind::First,
             args: vec![(at, repr)],
-            filter: None,
-            result: repr,
-            out: Some(out),
+            filter_column: None,
+            result_repr: repr,
+            out_slot: Some(out),
         });
     }
 }
 
 impl Translator<'_> {
-    pub(super) fn aggregate(
+    pub(super) fn translate_aggregate(
         &mut self,
         id: NodeId,
         aggregation: &Aggregation,
     ) -> TranslateResult<TranslatedNode> {
         if let Some(sets) = &aggregation.sets {
-            let grouped = self.grouping_sets(id, aggregation, sets)?;
+            let grouped = self.translate_grouping_sets(id, aggregation, sets)?;
             // With a single sorted pass, the planner relies on the output being ordered by all of its keys. The sort
             // below may omit some.
-            let ([round], []) = (&sets.sorted[..], &sets.hashed[..]) else { return Ok(grouped) };
+            let ([round], []) = (&sets.sorted_passes[..], &sets.hashed_sets[..]) else { return Ok(grouped) };
             let mut order = Vec::new();
             for (key, number) in round.sort.iter().zip(&round.keys) {
                 order.push(SortColumn {
-                    slot: aggregation.key_outs[*number],
+                    slot: aggregation.key_output_slots[*number],
                     ..SortColumn::from_sort_key(key)?
                 });
             }
             return self.sort_groups(grouped, &order);
         }
         let is_sorted = aggregation.strategy == AggStrategy::Sorted;
-        let order = if is_sorted { self.sort_below(aggregation.child)?.1 } else { &[] };
+        let order = if is_sorted { self.sort_input_and_keys(aggregation.child)?.1 } else { &[] };
         let mut order = order.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<Vec<_>>>()?;
         // The groups are sorted afterwards. The sort key may be a different column that equals the grouping key.
         let mut others = Vec::new();
         for key in &mut order {
             match aggregation.keys.iter().position(|group| group.slot == key.slot) {
-                Some(at) => key.slot = aggregation.key_outs[at],
+                Some(at) => key.slot = aggregation.key_output_slots[at],
                 None => others.push(key.slot),
             }
         }
-        let grouped = self.group_by(id, aggregation, &others, &vec![true; aggregation.keys.len()])?;
+        let grouped =
+            self.translate_group_by(id, aggregation, &others, &vec![true; aggregation.keys.len()])?;
         self.sort_groups(grouped, &order)
     }
 
     /// Groups by the keys that are in `set`, and also returns the values of `other_sort_keys` from each group's first
     /// row.
-    fn group_by(
+    fn translate_group_by(
         &mut self,
         id: NodeId,
         aggregation: &Aggregation,
@@ -213,29 +214,29 @@ impl Translator<'_> {
     ) -> TranslateResult<TranslatedNode> {
         let is_over_sort = match &aggregation.sets {
             Some(sets) => {
-                sets.sorted.first().is_some_and(|round| !round.keys.is_empty())
-                    && self.sort_below(aggregation.child).is_ok()
+                sets.sorted_passes.first().is_some_and(|round| !round.keys.is_empty())
+                    && self.sort_input_and_keys(aggregation.child).is_ok()
             }
             None => aggregation.strategy == AggStrategy::Sorted,
         };
         let built = if is_over_sort {
             let sees_order =
                 !other_sort_keys.is_empty() && !aggregation.calls.iter().all(is_order_insensitive);
-            self.grouping_input(aggregation.child, sees_order)?
+            self.translate_grouping_input(aggregation.child, sees_order)?
         } else {
             self.translate_node(aggregation.child)?
         };
         let mut grouping = AggregateBuilder {
-            has_many_groups: aggregation.groups > MANY_GROUPS,
+            has_many_groups: aggregation.estimated_groups > MAX_GROUPS_FOR_PARTIAL_AGG,
             ..AggregateBuilder::default()
         };
-        for ((key, out), is_in_set) in aggregation.keys.iter().zip(&aggregation.key_outs).zip(set) {
+        for ((key, out), is_in_set) in aggregation.keys.iter().zip(&aggregation.key_output_slots).zip(set) {
             let repr = self.copy_layout(key.slot, *out)?;
             if *is_in_set {
                 grouping.add_key(self.plan, key, repr, *out)?;
             }
         }
-        for (from, to) in &aggregation.carried {
+        for (from, to) in &aggregation.dependent_columns {
             let repr = self.copy_layout(*from, *to)?;
             grouping.add_first_value(*from, repr, *to);
         }
@@ -250,16 +251,16 @@ impl Translator<'_> {
             grouping.calls.push(AggregateCallSpec {
                 kind: AggregateKind::CountRows,
                 args: Vec::new(),
-                filter: None,
-                result: Repr::Int8,
-                out: None,
+                filter_column: None,
+                result_repr: Repr::Int8,
+                out_slot: None,
             });
         }
         self.build_aggregate(built, grouping, set.contains(&true))
     }
 
     /// Translates grouping sets. Each set reads the input separately.
-    fn grouping_sets(
+    fn translate_grouping_sets(
         &mut self,
         id: NodeId,
         aggregation: &Aggregation,
@@ -271,38 +272,38 @@ impl Translator<'_> {
         {
             return reject("GROUPING SETS that are many, or depend on the order of rows,");
         }
-        let mut slots = aggregation.key_outs.clone();
+        let mut slots = aggregation.key_output_slots.clone();
         slots.extend(
             aggregation
-                .carried
+                .dependent_columns
                 .iter()
                 .map(|(_, to)| *to)
                 .chain(aggregation.calls.iter().map(|call| call.out)),
         );
-        for (_, slot) in &sets.groupings {
+        for (_, slot) in &sets.grouping_calls {
             self.set_layout(*slot, Repr::Int4)?;
             slots.push(*slot);
         }
         let mut inputs = Vec::new();
         for set in &sets.sets {
-            let groups = self.group_by(id, aggregation, &[], set)?;
-            let absent = aggregation.key_outs.iter().zip(set).filter(|(_, is_in_set)| !**is_in_set);
+            let groups = self.translate_group_by(id, aggregation, &[], set)?;
+            let absent = aggregation.key_output_slots.iter().zip(set).filter(|(_, is_in_set)| !**is_in_set);
             let mask = |keys: &[usize]| keys.iter().fold(0, |mask, key| mask << 1 | i32::from(!set[*key]));
             let masks =
-                sets.groupings.iter().map(|(keys, slot)| BatchOp::Set(*slot, Datum::Int4(mask(keys))));
+                sets.grouping_calls.iter().map(|(keys, slot)| BatchOp::Set(*slot, Datum::Int4(mask(keys))));
             let work = absent.map(|(slot, _)| BatchOp::Set(*slot, Datum::Null)).chain(masks).collect();
             let outputs =
                 slots.iter().map(|slot| OutputColumn::Slot(*slot, self.layout_or_encoded(*slot))).collect();
             inputs.push(self.program_exec(groups, work, outputs));
         }
         let columns = slots.iter().map(|slot| Some((*slot, self.layout_or_encoded(*slot)))).collect();
-        Ok(TranslatedNode { exec: self.union(inputs)?, columns })
+        Ok(TranslatedNode { exec: self.build_union(inputs)?, columns })
     }
 
     /// Translates INTERSECT and EXCEPT as an aggregation. Each input row has a flag for the side that it came from, so
     /// the minimum and maximum flag of a group show which sides contain its row. With ALL, the count and sum of the
     /// flags show how many times.
-    pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> TranslateResult<TranslatedNode> {
+    pub(super) fn translate_set_op(&mut self, node: &SetOperationNode) -> TranslateResult<TranslatedNode> {
         if !node.hashed || node.keys.is_empty() {
             return reject("this form of INTERSECT and EXCEPT");
         }
@@ -311,15 +312,15 @@ impl Translator<'_> {
             grouping.add_key(self.plan, key, self.layout_or_encoded(key.slot), key.slot)?;
         }
         if node.all {
-            return self.set_operation_all(node, built, grouping);
+            return self.translate_set_op_all(node, built, grouping);
         }
-        let flag = grouping.push(OutputColumn::Wide(node.flag));
+        let flag = grouping.push(OutputColumn::Wide(node.side_flag));
         let extreme = |kind| AggregateCallSpec {
             kind,
             args: vec![(flag, Repr::Int8)],
-            filter: None,
-            result: Repr::Int8,
-            out: None,
+            filter_column: None,
+            result_repr: Repr::Int8,
+            out_slot: None,
         };
         grouping.calls.extend([AggregateKind::Min, AggregateKind::Max].map(extreme));
         let TranslatedNode { exec, columns } = self.build_aggregate(built, grouping, true)?;
@@ -332,15 +333,20 @@ impl Translator<'_> {
         Ok(TranslatedNode { exec: Arc::new(FilterExec::try_new(Arc::new(test), exec)?), columns })
     }
 
-    fn set_operation_all(
+    fn translate_set_op_all(
         &mut self,
         node: &SetOperationNode,
         built: TranslatedNode,
         mut grouping: AggregateBuilder,
     ) -> TranslateResult<TranslatedNode> {
-        let flag = (grouping.push(OutputColumn::Slot(node.flag, Repr::Int4)), Repr::Int4);
-        let count =
-            |kind| AggregateCallSpec { kind, args: vec![flag], filter: None, result: Repr::Int8, out: None };
+        let flag = (grouping.push(OutputColumn::Slot(node.side_flag, Repr::Int4)), Repr::Int4);
+        let count = |kind| AggregateCallSpec {
+            kind,
+            args: vec![flag],
+            filter_column: None,
+            result_repr: Repr::Int8,
+            out_slot: None,
+        };
         grouping.calls.extend([AggregateKind::CountValues, AggregateKind::SumInt8].map(count));
         let TranslatedNode { exec, columns } = self.build_aggregate(built, grouping, true)?;
         let exec = RepeatExec { input: exec, is_intersect: matches!(node.op, SetOp::Intersect) };
@@ -348,7 +354,7 @@ impl Translator<'_> {
     }
 
     /// Checks that an aggregate call can be translated, and returns its arguments.
-    pub(super) fn arguments(&mut self, call: &AggCall) -> TranslateResult<Vec<(Slot, Repr)>> {
+    pub(super) fn check_aggregate_arguments(&mut self, call: &AggCall) -> TranslateResult<Vec<(Slot, Repr)>> {
         let Expr::Aggregate(aggregate) = &call.expr else { return reject("an aggregate without a name") };
         if !is_built_in(aggregate.proc_oid) {
             return reject(format!("aggregate {}", aggregate.name));
@@ -360,27 +366,30 @@ impl Translator<'_> {
         }
         let only_counts =
             &*aggregate.name == "count" && call.distinct.iter().flatten().all(|key| key.collator.is_none());
-        if call.collated && !only_counts && !collation::is_basic(aggregate.input_collation) {
+        if call.uses_collation
+            && !only_counts
+            && !collation::is_known_without_catalog(aggregate.input_collation)
+        {
             return reject(format!(
                 "aggregate {} under another collation than the database's",
                 aggregate.name
             ));
         }
         let is_constant = |arg: &Expr| matches!(arg, Expr::Const { .. } | Expr::Param { .. });
-        if call.hypothetical || !aggregate.args[..aggregate.direct_args].iter().all(is_constant) {
+        if call.is_hypothetical || !aggregate.args[..aggregate.direct_args].iter().all(is_constant) {
             return reject(format!("ordered-set aggregate {} with these direct arguments", aggregate.name));
         }
         self.check_program(&call.program)?;
         if let Some(filter) = &call.filter {
             self.check_program(&filter.program)?;
         }
-        let mut args = Vec::with_capacity(usize::from(call.count));
+        let mut args = Vec::with_capacity(usize::from(call.arg_count));
         let arg_types = aggregate.arg_types.iter().skip(aggregate.direct_args);
-        for (arg, type_oid) in (1..=usize::from(call.count)).zip(arg_types) {
-            let slot = call.args.plus(arg);
-            let repr = match self.layout(slot) {
+        for (arg, type_oid) in (1..=usize::from(call.arg_count)).zip(arg_types) {
+            let slot = call.state_slot.plus(arg);
+            let repr = match self.slot_layout(slot) {
                 Some(repr) => repr,
-                None => self.base_repr(*type_oid)?,
+                None => self.base_type_layout(*type_oid)?,
             };
             args.push((slot, repr));
         }
@@ -396,47 +405,52 @@ impl Translator<'_> {
         grouping: &mut AggregateBuilder,
     ) -> TranslateResult<()> {
         let Expr::Aggregate(aggregate) = &call.expr else { return reject("an aggregate without a name") };
-        let (kind, mut args) = (kind_of(self.plan, id, at, call), self.arguments(call)?);
+        let (kind, mut args) =
+            (aggregate_kind(self.plan, id, at, call), self.check_aggregate_arguments(call)?);
         for key in sort_keys(call).iter().filter(|_| matches!(kind, AggregateKind::Call(..))) {
             let SortColumn { slot, order, .. } = SortColumn::from_sort_key(key)?;
-            self.base_repr(order.type_oid)?;
+            self.base_type_layout(order.type_oid)?;
             args.push((slot, self.layout_or_encoded(slot)));
         }
-        let Ok(result) = self.base_repr(call.result_type) else {
+        let Ok(result_repr) = self.base_type_layout(call.result_type) else {
             return reject(format!("aggregate {} of {}", aggregate.name, type_name(call.result_type)));
         };
-        self.set_layout(call.out, result)?;
+        self.set_layout(call.out, result_repr)?;
         let number = grouping.ops.len();
-        let first = grouping.width;
+        let first = grouping.column_count;
         grouping.ops.push(BatchOp::Arguments {
             filter: call.filter.clone(),
             program: call.program.clone(),
             args: args.clone(),
         });
         grouping.outputs.push(OutputColumn::Arguments(number));
-        grouping.width += args.len() + usize::from(call.filter.is_some());
+        grouping.column_count += args.len() + usize::from(call.filter.is_some());
         grouping.calls.push(AggregateCallSpec {
             kind,
-            filter: call.filter.as_ref().map(|_| first + args.len()),
+            filter_column: call.filter.as_ref().map(|_| first + args.len()),
             args: args.into_iter().enumerate().map(|(index, (_, repr))| (first + index, repr)).collect(),
-            result,
-            out: Some(call.out),
+            result_repr,
+            out_slot: Some(call.out),
         });
         Ok(())
     }
 
     /// Translates duplicate removal on sorted rows: groups by the keys, and takes the other columns from each group's
     /// first row.
-    pub(super) fn unique(&mut self, sort: NodeId, keys: &[GroupKey]) -> TranslateResult<TranslatedNode> {
+    pub(super) fn translate_unique(
+        &mut self,
+        sort: NodeId,
+        keys: &[GroupKey],
+    ) -> TranslateResult<TranslatedNode> {
         let order = self
-            .sort_below(sort)?
+            .sort_input_and_keys(sort)?
             .1
             .iter()
             .map(SortColumn::from_sort_key)
             .collect::<TranslateResult<Vec<_>>>()?;
         let is_key = |slot: Slot| keys.iter().any(|key| key.slot == slot);
         // DISTINCT ON takes the first row according to the remaining sort keys.
-        let built = self.grouping_input(sort, !order.iter().all(|key| is_key(key.slot)))?;
+        let built = self.translate_grouping_input(sort, !order.iter().all(|key| is_key(key.slot)))?;
         let mut grouping = AggregateBuilder::default();
         for key in keys {
             grouping.add_key(self.plan, key, self.layout_or_encoded(key.slot), key.slot)?;
@@ -474,7 +488,7 @@ impl Translator<'_> {
         let mut filters: Vec<Option<Arc<dyn PhysicalExpr>>> = Vec::with_capacity(calls.len());
         for (number, call) in calls.iter().enumerate() {
             let reprs = call.args.iter().map(|(_, repr)| *repr).collect();
-            let function = PgAggregate::new(call.kind, reprs, call.result, self.eval_context.clone());
+            let function = PgAggregate::new(call.kind, reprs, call.result_repr, self.eval_context.clone());
             let mut args: Vec<Arc<dyn PhysicalExpr>> = call.args.iter().map(|(at, _)| column(*at)).collect();
             if args.is_empty() {
                 // `count(*)` is computed over an argument that is never NULL.
@@ -485,16 +499,16 @@ impl Translator<'_> {
                 .alias(format!("a{number}"))
                 .build()?;
             functions.push(Arc::new(function));
-            filters.push(call.filter.map(column));
+            filters.push(call.filter_column.map(column));
         }
         let mut columns: Vec<Option<(Slot, Repr)>> = keys.iter().map(|(_, out)| *out).collect();
-        columns.extend(calls.iter().map(|call| Some((call.out?, call.result))));
+        columns.extend(calls.iter().map(|call| Some((call.out_slot?, call.result_repr))));
         let by = keys.iter().enumerate().map(|(number, (at, _))| (column(*at), format!("g{number}")));
         let by = PhysicalGroupBy::new_single(by.collect());
         let make = |mode, by: PhysicalGroupBy, filters, input: Arc<dyn ExecutionPlan>| {
             AggregateExec::try_new(mode, by, functions.clone(), filters, input, schema.clone())
         };
-        let in_parts = calls.iter().all(|call| call.kind.supports_partial());
+        let in_parts = calls.iter().all(|call| call.kind.supports_partial_aggregation());
         let spilling = |groups: AggregateExec| match by_keys || !in_parts {
             true => SpillingExec::wrap(Arc::new(groups)),
             false => Arc::new(groups),

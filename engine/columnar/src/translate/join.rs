@@ -19,34 +19,39 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, Partitio
 use redoubt_functions::types;
 use redoubt_plan::join::{HashJoin, HashKey, JoinType, NestedLoop};
 use redoubt_plan::node::Filter;
-use redoubt_plan::program::{Step, Value};
+use redoubt_plan::program::{CompiledValue, Step};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// The number of inner rows from which a nested loop's outer batches are split into slices. Joining a whole batch would
 /// otherwise occupy the thread for too long.
-const MANY_INNER_ROWS: f64 = 256.0;
+const MIN_INNER_ROWS_FOR_SLICING: f64 = 256.0;
 
 /// One input of a join, with its key columns after its other columns.
 struct JoinInput {
     node: TranslatedNode,
     /// The index of the first key column.
-    first_key: usize,
+    first_key_column: usize,
 }
 
 impl Translator<'_> {
-    pub(super) fn hash_join(&mut self, id: NodeId, join: &HashJoin) -> TranslateResult<TranslatedNode> {
+    pub(super) fn translate_hash_join(
+        &mut self,
+        id: NodeId,
+        join: &HashJoin,
+    ) -> TranslateResult<TranslatedNode> {
         let rows = |id| self.plan_node(id).estimate.rows;
-        let is_turned = !self.in_order && join.join.hashes_outer(rows(join.outer), rows(join.inner));
+        let is_turned =
+            !self.preserves_order && join.join_type.hashes_outer_side(rows(join.outer), rows(join.inner));
         let mut collecting = self.push_down_key_filters(join, is_turned);
         let (mut outer, mut inner) = (self.translate_node(join.outer)?, self.translate_node(join.inner)?);
         let (mut outer_keys, mut inner_keys) = (Vec::new(), Vec::new());
         let (mut outer_work, mut inner_work) = (Vec::new(), Vec::new());
         for key in &join.keys {
-            let outer_repr = self.key_value(&key.outer, &mut outer_work)?;
-            let inner_repr = self.key_value(&key.inner, &mut inner_work)?;
-            outer_keys.push(key_output(key, &key.outer, outer_repr, inner_repr)?);
-            inner_keys.push(key_output(key, &key.inner, inner_repr, outer_repr)?);
+            let outer_repr = self.add_key_computation(&key.outer, &mut outer_work)?;
+            let inner_repr = self.add_key_computation(&key.inner, &mut inner_work)?;
+            outer_keys.push(join_key_column(key, &key.outer, outer_repr, inner_repr)?);
+            inner_keys.push(join_key_column(key, &key.inner, inner_repr, outer_repr)?);
         }
         if is_turned {
             outer = coalesce_partitions(outer);
@@ -55,27 +60,27 @@ impl Translator<'_> {
             inner = coalesce_partitions(inner);
             inner_work.append(&mut collecting);
         }
-        let mut outer = self.with_keys(join.outer, outer, outer_work, outer_keys);
-        let inner = self.with_keys(join.inner, inner, inner_work, inner_keys);
+        let mut outer = self.append_key_columns(join.outer, outer, outer_work, outer_keys);
+        let inner = self.append_key_columns(join.inner, inner, inner_work, inner_keys);
         let (kind, table, probing) = match is_turned {
-            true => (join_type(join.join).swap(), &outer, &inner),
-            false => (join_type(join.join), &inner, &outer),
+            true => (join_type(join.join_type).swap(), &outer, &inner),
+            false => (join_type(join.join_type), &inner, &outer),
         };
         let column = |at: usize| Arc::new(Column::new(&format!("c{at}"), at)) as Arc<dyn PhysicalExpr>;
         let on = (0..join.keys.len())
-            .map(|key| (column(table.first_key + key), column(probing.first_key + key)))
+            .map(|key| (column(table.first_key_column + key), column(probing.first_key_column + key)))
             .collect();
         let filter = self.join_filter(join.condition.as_ref(), &table.node, &probing.node)?;
         let (table, probing) = (table.node.exec.clone(), probing.node.exec.clone());
         // The inner keys of a semi join's matching row are known, since they equal the outer keys.
-        for (at, key) in join.keys.iter().enumerate().filter(|_| join.join == JoinType::Semi) {
+        for (at, key) in join.keys.iter().enumerate().filter(|_| join.join_type == JoinType::Semi) {
             let repr = self.layout_or_encoded(key.inner.slot);
             if repr.is_integer() && repr == self.layout_or_encoded(key.outer.slot) {
-                outer.node.columns[outer.first_key + at] = Some((key.inner.slot, repr));
+                outer.node.columns[outer.first_key_column + at] = Some((key.inner.slot, repr));
             }
         }
         let (wanted, all) =
-            (self.needed_slots(id), self.joined_columns(id, join.join, &inner.node, &outer.node)?);
+            (self.needed_slots(id), self.joined_columns(id, join.join_type, &inner.node, &outer.node)?);
         let (projection, columns) = all
             .into_iter()
             .enumerate()
@@ -89,22 +94,22 @@ impl Translator<'_> {
 
     /// Makes the probe side's scans filter rows by the build side's keys. Returns the operations that collect those
     /// keys.
-    fn push_down_key_filters(&mut self, join: &HashJoin, is_turned: bool) -> Vec<BatchOp> {
+    fn push_down_key_filters(&mut self, join: &HashJoin, builds_on_outer: bool) -> Vec<BatchOp> {
         let drops_unmatched =
-            is_turned || matches!(join.join, JoinType::Inner | JoinType::Semi | JoinType::Right);
+            builds_on_outer || matches!(join.join_type, JoinType::Inner | JoinType::Semi | JoinType::Right);
         let is_integer = |type_oid| Repr::for_type(type_oid).is_some_and(Repr::is_integer);
         let keys = join
             .keys
             .iter()
             .filter(|key| drops_unmatched && is_integer(key.outer_type) && is_integer(key.inner_type));
         let ask = |key: &HashKey| {
-            let (side, probing, table) = if is_turned {
+            let (side, probing, table) = if builds_on_outer {
                 (join.inner, &key.inner, &key.outer)
             } else {
                 (join.outer, &key.outer, &key.inner)
             };
             let ((scan, slot), filter) = (
-                find_source_scan(self.plan, &self.eval_context.code, side, probing.slot)?,
+                find_source_scan(self.plan, &self.eval_context.program_metadata, side, probing.slot)?,
                 Arc::new(KeyFilter::new()),
             );
             self.pending_key_filters.entry(scan).or_default().push(BatchOp::Probe(slot, Arc::clone(&filter)));
@@ -116,28 +121,32 @@ impl Translator<'_> {
     /// Returns the slots that a node's own filter and projection read, and those that its parents need.
     fn needed_slots(&self, id: NodeId) -> SlotSet {
         let node = self.plan_node(id);
-        let mut reads = node.live.iter().copied().collect();
-        for program in node.filter.iter().map(|filter| &filter.program).chain([&node.project]) {
-            steps::add_reads(&self.eval_context.code, program, &mut reads);
+        let mut reads = node.live_slots.iter().copied().collect();
+        for program in node.filter.iter().map(|filter| &filter.program).chain([&node.projection_program]) {
+            steps::collect_read_slots(&self.eval_context.program_metadata, program, &mut reads);
         }
         reads
     }
 
-    pub(super) fn nested_loop(&mut self, id: NodeId, join: &NestedLoop) -> TranslateResult<TranslatedNode> {
+    pub(super) fn translate_nested_loop(
+        &mut self,
+        id: NodeId,
+        join: &NestedLoop,
+    ) -> TranslateResult<TranslatedNode> {
         if !join.params.is_empty() {
             return reject("a nested loop whose inner side depends on the outer row");
         }
-        if self.in_order && is_sorted(self.plan, join.outer) {
+        if self.preserves_order && is_sorted(self.plan, join.outer) {
             return reject("a nested loop that has to keep its rows sorted");
         }
         let mut outer = self.translate_node(join.outer)?;
-        if self.plan_node(join.inner).estimate.rows >= MANY_INNER_ROWS {
-            outer = self.with_keys(join.outer, outer, vec![BatchOp::Slice], Vec::new()).node;
+        if self.plan_node(join.inner).estimate.rows >= MIN_INNER_ROWS_FOR_SLICING {
+            outer = self.append_key_columns(join.outer, outer, vec![BatchOp::Slice], Vec::new()).node;
         }
         let inner = coalesce_partitions(self.translate_node(join.inner)?);
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
-        let kind = join_type(join.join);
-        let columns = self.joined_columns(id, join.join, &inner, &outer)?;
+        let kind = join_type(join.join_type);
+        let columns = self.joined_columns(id, join.join_type, &inner, &outer)?;
         let exec = NestedLoopJoinExec::try_new(RerunExec::wrap(inner.exec), outer.exec, filter, &kind, None)?;
         Ok(TranslatedNode { exec: Arc::new(exec), columns })
     }
@@ -157,13 +166,17 @@ impl Translator<'_> {
         let has = |side: &TranslatedNode, slot: Slot| {
             side.columns.iter().flatten().any(|(known, _)| *known == slot)
         };
-        if self.plan_node(id).live.iter().any(|slot| has(inner, *slot) && !has(outer, *slot)) {
+        if self.plan_node(id).live_slots.iter().any(|slot| has(inner, *slot) && !has(outer, *slot)) {
             return reject("a column of the row that a semi join has found");
         }
         Ok(outer.columns.clone())
     }
 
-    fn key_value(&mut self, value: &Value, work: &mut Vec<BatchOp>) -> TranslateResult<Repr> {
+    fn add_key_computation(
+        &mut self,
+        value: &CompiledValue,
+        work: &mut Vec<BatchOp>,
+    ) -> TranslateResult<Repr> {
         let repr = self.check_value(value)?;
         if !value.program.steps.is_empty() {
             work.push(BatchOp::Compute(value.program.clone()));
@@ -172,7 +185,7 @@ impl Translator<'_> {
     }
 
     /// Appends key columns to the columns that are needed from a join input.
-    fn with_keys(
+    fn append_key_columns(
         &mut self,
         id: NodeId,
         built: TranslatedNode,
@@ -180,14 +193,14 @@ impl Translator<'_> {
         keys: Vec<OutputColumn>,
     ) -> JoinInput {
         let wanted = self.live_columns(self.plan_node(id));
-        let first_key = wanted.len();
+        let first_key_column = wanted.len();
         let mut columns: Vec<Option<(Slot, Repr)>> = wanted.iter().copied().map(Some).collect();
         columns.extend(keys.iter().map(|_| None));
         let mut outputs: Vec<OutputColumn> =
             wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         outputs.extend(keys);
         let exec = self.program_exec(built, work, outputs);
-        JoinInput { node: TranslatedNode { exec, columns }, first_key }
+        JoinInput { node: TranslatedNode { exec, columns }, first_key_column }
     }
 
     fn join_filter(
@@ -199,19 +212,19 @@ impl Translator<'_> {
         let Some(condition) = condition else { return Ok(None) };
         self.check_program(&condition.program)?;
         let mut reads = SlotSet::new();
-        steps::add_reads(&self.eval_context.code, &condition.program, &mut reads);
-        let (mut columns, mut indices) = (Vec::new(), Vec::new());
+        steps::collect_read_slots(&self.eval_context.program_metadata, &condition.program, &mut reads);
+        let (mut column_slots, mut indices) = (Vec::new(), Vec::new());
         for (side, built) in [(JoinSide::Left, left), (JoinSide::Right, right)] {
             for (index, column) in built.columns.iter().enumerate() {
                 if column.is_some_and(|(slot, _)| reads.contains(slot)) {
-                    columns.push(*column);
+                    column_slots.push(*column);
                     indices.push(ColumnIndex { index, side });
                 }
             }
         }
-        let schema = schema_of_types(columns.iter().flatten().map(|(_, repr)| repr.data_type()));
+        let schema = schema_of_types(column_slots.iter().flatten().map(|(_, repr)| repr.data_type()));
         let (eval_context, backend) = (self.eval_context.clone(), self.backend.clone());
-        let predicate = Predicate { eval_context, backend, program: condition.program.clone(), columns };
+        let predicate = Predicate { eval_context, backend, program: condition.program.clone(), column_slots };
         Ok(Some(JoinFilter::new(Arc::new(predicate), indices, schema)))
     }
 }
@@ -226,8 +239,11 @@ fn find_source_scan(
     mut slot: Slot,
 ) -> Option<(NodeId, Slot)> {
     let node = &plan.nodes[id.index()];
-    let mut writers =
-        node.project.steps.iter().filter(move |step| steps::input_output_slots(code, step).1 == Some(slot));
+    let mut writers = node
+        .projection_program
+        .steps
+        .iter()
+        .filter(move |step| steps::input_output_slots(code, step).1 == Some(slot));
     match (writers.next(), writers.next()) {
         (None, _) => {}
         (Some(Step::Copy { from, .. }), None) => slot = *from,
@@ -240,7 +256,7 @@ fn find_source_scan(
         NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => {
             find_source_scan(plan, code, *child, slot)
         }
-        NodeKind::HashJoin(join) => match join.join {
+        NodeKind::HashJoin(join) => match join.join_type {
             JoinType::Inner => find_source_scan(plan, code, join.outer, slot)
                 .or_else(|| find_source_scan(plan, code, join.inner, slot)),
             JoinType::Left | JoinType::Semi | JoinType::Anti => {
@@ -253,32 +269,41 @@ fn find_source_scan(
             plan,
             code,
             groups.child,
-            groups.keys[groups.key_outs.iter().position(|out| *out == slot)?].slot,
+            groups.keys[groups.key_output_slots.iter().position(|out| *out == slot)?].slot,
         ),
         _ => None,
     }
 }
 
 /// Chooses how a join key is compared: in its own layout, widened to 64 bits, or as a normalised key.
-fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> TranslateResult<OutputColumn> {
+fn join_key_column(
+    key: &HashKey,
+    value: &CompiledValue,
+    this_side: Repr,
+    other_side: Repr,
+) -> TranslateResult<OutputColumn> {
     let slot = value.slot;
     let is_float = |repr| matches!(repr, Repr::Float4 | Repr::Float8);
     let padded = [key.outer_type, key.inner_type, key.equality.type_oid].contains(&types::BPCHAR);
-    if mine.is_integer() && other.is_integer() {
-        return Ok(if mine == other { OutputColumn::Slot(slot, mine) } else { OutputColumn::Wide(slot) });
+    if this_side.is_integer() && other_side.is_integer() {
+        return Ok(if this_side == other_side {
+            OutputColumn::Slot(slot, this_side)
+        } else {
+            OutputColumn::Wide(slot)
+        });
     }
     // Integers of different widths, and floats, have their own equality functions, which mean ordinary equality.
     if key.equality.collator.is_some() {
         return reject("a join under a nondeterministic collation");
     }
-    if key.equality.function.is_some() && !(is_float(mine) && is_float(other)) {
+    if key.equality.function.is_some() && !(is_float(this_side) && is_float(other_side)) {
         return reject("a join by a custom operator");
     }
-    if mine == other && mine.is_natively_comparable() && !padded {
-        return Ok(OutputColumn::Slot(slot, mine));
+    if this_side == other_side && this_side.is_natively_comparable() && !padded {
+        return Ok(OutputColumn::Slot(slot, this_side));
     }
     // Floats of both widths have the same key bytes. For other types, both sides must have the same type.
-    if key.outer_type != key.inner_type && !(is_float(mine) && is_float(other)) {
+    if key.outer_type != key.inner_type && !(is_float(this_side) && is_float(other_side)) {
         return reject("a join of columns of different types");
     }
     let type_oid = key.outer_type;

@@ -4,9 +4,9 @@ use super::{TranslateResult, Translator, Untranslatable, reject};
 use crate::repr::Repr;
 use crate::steps;
 use crate::user_types::base_type;
-use crate::verified::{ENUM_COMPARISONS, SESSION_EVALUATED, is_verified};
+use crate::verified::{ENUM_COMPARISON_OIDS, SESSION_EVALUATED_OIDS, can_run_without_session};
 use redoubt_functions::{Oid, builtin_type_name, types};
-use redoubt_plan::program::{CallSite, FastOp, Program, SiteId, Step, Value};
+use redoubt_plan::program::{CallSite, CallSiteId, CompiledValue, FastOp, Program, Step};
 use redoubt_plan::{Slot, can_relabel};
 
 /// Returns a type's name for an error message.
@@ -20,7 +20,7 @@ pub(crate) fn type_name(type_oid: Oid) -> String {
 impl Translator<'_> {
     /// Records a slot's layout, which must be the same throughout the subtree.
     pub(super) fn set_layout(&mut self, slot: Slot, repr: Repr) -> TranslateResult<()> {
-        match self.layouts.insert(slot, repr) {
+        match self.slot_layouts.insert(slot, repr) {
             Some(known) if known != repr => reject("a value that has one type here and another there"),
             _ => Ok(()),
         }
@@ -28,18 +28,21 @@ impl Translator<'_> {
 
     /// Returns a slot's Arrow layout: the one recorded when a program or scan wrote the slot, or else that of its
     /// initial value.
-    pub(super) fn layout(&self, slot: Slot) -> Option<Repr> {
-        self.layouts.get(&slot).copied().or_else(|| Repr::for_datum(&self.eval_context.frame[slot.index()]))
+    pub(super) fn slot_layout(&self, slot: Slot) -> Option<Repr> {
+        self.slot_layouts
+            .get(&slot)
+            .copied()
+            .or_else(|| Repr::for_datum(&self.eval_context.frame[slot.index()]))
     }
 
     /// Like [`Translator::slot_layout`], but returns the heap-encoded layout for a slot that is always NULL.
     pub(super) fn layout_or_encoded(&self, slot: Slot) -> Repr {
-        self.layout(slot).unwrap_or(Repr::Encoded)
+        self.slot_layout(slot).unwrap_or(Repr::Encoded)
     }
 
     /// Copies one slot's layout to another. A slot that is always NULL gets none; its consumers choose one by its type.
     pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> TranslateResult<Repr> {
-        if let Some(repr) = self.layout(from) {
+        if let Some(repr) = self.slot_layout(from) {
             self.set_layout(to, repr)?;
         }
         Ok(self.layout_or_encoded(to))
@@ -47,21 +50,21 @@ impl Translator<'_> {
 
     /// Like [`type_layout`], but also accepts domain and enum types. Used for values that are only compared and passed
     /// on.
-    pub(super) fn base_repr(&self, type_oid: Oid) -> TranslateResult<Repr> {
-        repr_of(base_type(&self.plan.base_types, type_oid))
+    pub(super) fn base_type_layout(&self, type_oid: Oid) -> TranslateResult<Repr> {
+        type_layout(base_type(&self.plan.base_types, type_oid))
     }
 
     /// Returns the layout of an array constructed in the subtree. Arrays of a domain over `character` are rejected:
     /// without the catalog, their keys would include trailing spaces.
-    pub(super) fn array_repr(&self, element: Oid) -> TranslateResult<Repr> {
+    pub(super) fn array_layout(&self, element: Oid) -> TranslateResult<Repr> {
         if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
             return reject("arrays of a domain over character");
         }
-        self.base_repr(element).map(|_| Repr::Encoded)
+        self.base_type_layout(element).map(|_| Repr::Encoded)
     }
 
     /// Checks a value's program and returns its layout.
-    pub(super) fn check_value(&mut self, value: &Value) -> TranslateResult<Repr> {
+    pub(super) fn check_value(&mut self, value: &CompiledValue) -> TranslateResult<Repr> {
         self.check_program(&value.program)?;
         Ok(self.layout_or_encoded(value.slot))
     }
@@ -74,15 +77,15 @@ impl Translator<'_> {
     fn check_step(&mut self, step: &Step, program: &Program) -> TranslateResult<()> {
         let boolean = |out: &Slot| Some((*out, Repr::Bool));
         let written = match step {
-            Step::Copy { from, to } => self.layout(*from).map(|repr| (*to, repr)),
-            Step::Fast { op, out, .. } => Some((*out, fast_repr(*op))),
+            Step::Copy { from, to } => self.slot_layout(*from).map(|repr| (*to, repr)),
+            Step::Fast { op, out, .. } => Some((*out, fast_op_result_layout(*op))),
             Step::Call { function, out, site, .. }
-                if SESSION_EVALUATED.contains(&self.plan.call_sites[site.0 as usize].proc_oid) =>
+                if SESSION_EVALUATED_OIDS.contains(&self.plan.call_sites[site.0 as usize].proc_oid) =>
             {
-                let (args, _) = steps::input_output_slots(&self.eval_context.code, step);
+                let (args, _) = steps::input_output_slots(&self.eval_context.program_metadata, step);
                 Some((*out, self.request_session_call((*function, *site), args, program)?))
             }
-            Step::Call { out, site, .. } => Some((*out, self.call_repr(*site)?)),
+            Step::Call { out, site, .. } => Some((*out, self.call_result_layout(*site)?)),
             Step::And { out, .. } | Step::Or { out, .. } | Step::Not { out, .. } => boolean(out),
             Step::IsNull { out, .. } | Step::BooleanTest { out, .. } => boolean(out),
             Step::Distinct { site, out, .. } => {
@@ -91,26 +94,28 @@ impl Translator<'_> {
             }
             Step::NullIf { args, site, out, .. } => {
                 self.check_call(*site)?;
-                self.layout(*args).map(|repr| (*out, repr))
+                self.slot_layout(*args).map(|repr| (*out, repr))
             }
-            Step::MinMax { type_oid, out, .. } => Some((*out, repr_of(*type_oid)?)),
+            Step::MinMax { type_oid, out, .. } => Some((*out, type_layout(*type_oid)?)),
             Step::ViaText { from, to, out, .. } => {
                 self.check_text_cast(*from)?;
                 Some((*out, self.check_text_cast(*to)?))
             }
             Step::ArrayOp(op) => {
                 let site = &self.plan.call_sites[op.site.0 as usize];
-                if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
+                if !can_run_without_session(site.proc_oid)
+                    || !redoubt_functions::collation::is_known_without_catalog(site.collation)
+                {
                     return reject(format!("function {}", site.name));
                 }
                 boolean(&op.out)
             }
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
             Step::SubPlan { id, out } => self.check_subquery(*id)?.map(|repr| (*out, repr)),
-            Step::MakeArray { element_type, out, .. } => Some((*out, self.array_repr(*element_type)?)),
+            Step::MakeArray { element_type, out, .. } => Some((*out, self.array_layout(*element_type)?)),
             Step::Subscript(op) => {
-                repr_of(op.container_type)?;
-                Some((op.out, repr_of(op.result_type)?))
+                type_layout(op.container_type)?;
+                Some((op.out, type_layout(op.result_type)?))
             }
             Step::ArrayCast(_) | Step::Store(_) => {
                 return reject("casts of arrays and assignments to their parts");
@@ -125,9 +130,11 @@ impl Translator<'_> {
         }
     }
 
-    fn check_call(&self, site: SiteId) -> TranslateResult<()> {
-        let site = &self.eval_context.code.call_sites[site.0 as usize];
-        if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
+    fn check_call(&self, site: CallSiteId) -> TranslateResult<()> {
+        let site = &self.eval_context.program_metadata.call_sites[site.0 as usize];
+        if !can_run_without_session(site.proc_oid)
+            || !redoubt_functions::collation::is_known_without_catalog(site.collation)
+        {
             return reject(match &*site.name {
                 "" => format!("a cast to {}", type_name(site.result_type)),
                 name => format!("function {name}"),
@@ -136,33 +143,33 @@ impl Translator<'_> {
         // A literal passed for "any" has type unknown, and is stored as text.
         site.arg_types
             .iter()
-            .filter(|type_oid| **type_oid != types::UNKNOWN && !ENUM_COMPARISONS.contains(&site.proc_oid))
-            .try_for_each(|type_oid| repr_of(*type_oid).map(drop))
+            .filter(|type_oid| **type_oid != types::UNKNOWN && !ENUM_COMPARISON_OIDS.contains(&site.proc_oid))
+            .try_for_each(|type_oid| type_layout(*type_oid).map(drop))
     }
 
-    fn call_repr(&mut self, site: SiteId) -> TranslateResult<Repr> {
-        if let Some(repr) = relabel_repr(&self.plan.call_sites[site.0 as usize]) {
+    fn call_result_layout(&mut self, site: CallSiteId) -> TranslateResult<Repr> {
+        if let Some(repr) = binary_cast_layout(&self.plan.call_sites[site.0 as usize]) {
             // The function has no name by which readers could look it up, so the query cannot be distributed.
             self.reader_set = None;
             return Ok(repr);
         }
         self.check_call(site)?;
-        repr_of(self.plan.call_sites[site.0 as usize].result_type)
+        type_layout(self.plan.call_sites[site.0 as usize].result_type)
     }
 }
 
 /// Returns the result layout if a call is a binary-compatible cast, such as from `integer` to `oid`.
-fn relabel_repr(site: &CallSite) -> Option<Repr> {
+fn binary_cast_layout(site: &CallSite) -> Option<Repr> {
     let (0, "", &[from]) = (site.proc_oid, &*site.name, &*site.arg_types) else { return None };
     Repr::for_type(from).and(Repr::for_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))
 }
 
 /// Returns the Arrow layout of a type's values, or fails if the type has none.
-pub(super) fn repr_of(type_oid: Oid) -> TranslateResult<Repr> {
+pub(super) fn type_layout(type_oid: Oid) -> TranslateResult<Repr> {
     Repr::for_type(type_oid).ok_or_else(|| Untranslatable(format!("values of {}", type_name(type_oid))))
 }
 
-fn fast_repr(op: FastOp) -> Repr {
+fn fast_op_result_layout(op: FastOp) -> Repr {
     match op {
         FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => Repr::Int4,
         FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => Repr::Int8,

@@ -9,11 +9,13 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Whether a subtree must run in a single partition, in the row executor's order.
 pub(super) fn must_run_in_order(plan: &Plan, root: NodeId) -> bool {
-    needs_order(plan, root) || !reorders(plan, root) || is_sorted(plan, root) && !keeps_order(plan, root)
+    needs_order(plan, root)
+        || !has_reordering_node(plan, root)
+        || is_sorted(plan, root) && !preserves_order(plan, root)
 }
 
 /// Whether a node's translation preserves any order that the planner relies on, even with several partitions.
-pub(super) fn keeps_order(plan: &Plan, id: NodeId) -> bool {
+pub(super) fn preserves_order(plan: &Plan, id: NodeId) -> bool {
     !matches!(order_source(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
 }
 
@@ -51,9 +53,9 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
         NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::has_bytewise_equality(plan, key)),
         // Rows written as literals in the query must get the same row numbers in every run.
-        NodeKind::Window(_) if !has_tables(plan, root) => true,
+        NodeKind::Window(_) if !has_table_or_cte_scan(plan, root) => true,
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
-            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).supports_partial())
+            matches!(&call.function, WindowFunction::Aggregate(call) if !group::aggregate_kind(plan, root, at, call).supports_partial_aggregation())
         }),
         _ => false,
     };
@@ -61,16 +63,16 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
 }
 
 /// Whether a subtree contains a node that reorders rows, so that table order is not expected of its output.
-fn reorders(plan: &Plan, root: NodeId) -> bool {
+fn has_reordering_node(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
     matches!(
         kind,
         NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::SetOp(_) | NodeKind::Sort { .. }
-    ) || redoubt_plan::children(kind).into_iter().any(|child| reorders(plan, child))
+    ) || redoubt_plan::children(kind).into_iter().any(|child| has_reordering_node(plan, child))
 }
 
-fn has_tables(plan: &Plan, root: NodeId) -> bool {
+fn has_table_or_cte_scan(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
     matches!(kind, NodeKind::SeqScan(_) | NodeKind::CteScan(_))
-        || redoubt_plan::children(kind).into_iter().any(|child| has_tables(plan, child))
+        || redoubt_plan::children(kind).into_iter().any(|child| has_table_or_cte_scan(plan, child))
 }

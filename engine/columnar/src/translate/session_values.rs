@@ -1,22 +1,22 @@
 //! Finds the steps whose values the session can provide in advance (`crate::session_values`). These values are not sent
 //! to readers, so such queries are not distributed.
 
-use super::layout::repr_of;
+use super::layout::type_layout;
 use super::{TranslateResult, Translator, reject};
 use crate::repr::Repr;
 use crate::steps;
 use redoubt_functions::{Oid, ScalarFn, types};
 use redoubt_plan::Slot;
-use redoubt_plan::program::{Program, SiteId, Step};
+use redoubt_plan::program::{CallSiteId, Program, Step};
 
 /// The OID of `set_config`, which could change a setting or the role between two rows.
-const SET_CONFIG: Oid = 2078;
+const SET_CONFIG_OID: Oid = 2078;
 
 impl Translator<'_> {
     /// Checks and registers a call that the session must evaluate, and returns the layout of its result.
     pub(super) fn request_session_call(
         &mut self,
-        (function, id): (ScalarFn, SiteId),
+        (function, id): (ScalarFn, CallSiteId),
         args: Vec<Slot>,
         program: &Program,
     ) -> TranslateResult<Repr> {
@@ -24,34 +24,35 @@ impl Translator<'_> {
         let Some(args) = args.into_iter().map(|arg| self.constant_slot(arg, program)).collect() else {
             return reject(format!("function {} with computed arguments", site.name));
         };
-        if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG) {
+        if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG_OID) {
             return reject(format!("function {} together with set_config", site.name));
         }
         self.reader_set = None;
         self.session_requests.calls.push((function, id, args));
-        repr_of(site.result_type)
+        type_layout(site.result_type)
     }
 
     /// Checks a type that is cast to or from text, and returns its layout. For an enum, requests its labels from the
     /// session.
     pub(super) fn check_text_cast(&mut self, type_oid: Oid) -> TranslateResult<Repr> {
         if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
-            return repr_of(type_oid);
+            return type_layout(type_oid);
         }
         self.reader_set = None;
-        self.session_requests.enums.insert(type_oid);
+        self.session_requests.enum_types.insert(type_oid);
         Ok(Repr::Enum)
     }
 
     /// Returns the slot of the constant or parameter that an argument refers to, or `None` if the argument is computed.
     fn constant_slot(&self, arg: Slot, program: &Program) -> Option<Slot> {
-        let mut writers = program
-            .steps
-            .iter()
-            .filter(|step| steps::input_output_slots(&self.eval_context.code, step).1 == Some(arg));
+        let mut writers = program.steps.iter().filter(|step| {
+            steps::input_output_slots(&self.eval_context.program_metadata, step).1 == Some(arg)
+        });
         match (writers.next(), writers.next()) {
             (None, _) => Some(arg),
-            (Some(&Step::Copy { from, .. }), None) => self.plan.params.contains(&Some(from)).then_some(from),
+            (Some(&Step::Copy { from, .. }), None) => {
+                self.plan.param_slots.contains(&Some(from)).then_some(from)
+            }
             _ => None,
         }
     }

@@ -18,7 +18,7 @@ use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::node::{Limit, SortBound, SortKey};
-use redoubt_plan::program::{Program, Step, Value};
+use redoubt_plan::program::{CompiledValue, Program, Step};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) struct SortColumn {
 
 impl SortColumn {
     pub(super) fn from_sort_key(key: &SortKey) -> TranslateResult<SortColumn> {
-        if key.less.is_some() {
+        if key.less_function.is_some() {
             return reject("ORDER BY ... USING an operator of its own");
         }
         let SortKey { slot, type_oid, collator, descending, nulls_first, .. } = *key;
@@ -45,7 +45,7 @@ impl SortColumn {
 
 impl<'a> Translator<'a> {
     /// Returns the input and keys of the Sort node below a sort-based grouping.
-    pub(super) fn sort_below(&self, sort: NodeId) -> TranslateResult<(NodeId, &'a [SortKey])> {
+    pub(super) fn sort_input_and_keys(&self, sort: NodeId) -> TranslateResult<(NodeId, &'a [SortKey])> {
         match &self.plan_node(sort).kind {
             NodeKind::Sort { child, keys, bound: None } => Ok((*child, keys)),
             _ => reject("grouping of rows that come sorted"),
@@ -54,23 +54,25 @@ impl<'a> Translator<'a> {
 
     /// Translates the Sort node below a grouping, keeping its key columns. Grouping is done by hashing, so the sort
     /// itself runs only if the result depends on row order (`needs_order`).
-    pub(super) fn grouping_input(
+    pub(super) fn translate_grouping_input(
         &mut self,
         sort: NodeId,
-        sees_order: bool,
+        needs_order: bool,
     ) -> TranslateResult<TranslatedNode> {
-        let ((child, keys), node) = (self.sort_below(sort)?, self.plan_node(sort));
-        let built = if sees_order { self.sort(child, keys, None)? } else { self.translate_node(child)? };
+        let ((child, keys), node) = (self.sort_input_and_keys(sort)?, self.plan_node(sort));
+        let built =
+            if needs_order { self.translate_sort(child, keys, None)? } else { self.translate_node(child)? };
         let work = self.node_ops(node, Vec::new())?;
-        let wanted: SlotSet = node.live.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
+        let wanted: SlotSet =
+            node.live_slots.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
         let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_encoded(slot)))).collect();
         let outputs = columns.iter().flatten().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let exec = self.program_exec(built, work, outputs);
-        self.translated.extend(sees_order.then(|| (sort, exec.clone())));
+        self.translated_nodes.extend(needs_order.then(|| (sort, exec.clone())));
         Ok(TranslatedNode { exec, columns })
     }
 
-    pub(super) fn sort(
+    pub(super) fn translate_sort(
         &mut self,
         child: NodeId,
         keys: &[SortKey],
@@ -78,7 +80,7 @@ impl<'a> Translator<'a> {
     ) -> TranslateResult<TranslatedNode> {
         let built = self.translate_node(child)?;
         // The sort's own projection reads the child's output columns.
-        let live = self.plan_node(child).live.clone();
+        let live = self.plan_node(child).live_slots.clone();
         let keys: Vec<SortColumn> =
             keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<_>>()?;
         let fetch = match bound {
@@ -86,10 +88,10 @@ impl<'a> Translator<'a> {
             Some(bound) => {
                 let offset = match &bound.offset {
                     None => Some(0),
-                    Some(offset) => Some(self.row_count(offset)?.unwrap_or(0)),
+                    Some(offset) => Some(self.constant_row_count(offset)?.unwrap_or(0)),
                 };
                 // The Limit node reports a negative count.
-                match (self.row_count(&bound.count)?, offset) {
+                match (self.constant_row_count(&bound.count)?, offset) {
                     (Some(count), Some(offset)) => usize::try_from(count)
                         .ok()
                         .zip(usize::try_from(offset).ok())
@@ -125,7 +127,7 @@ impl<'a> Translator<'a> {
         }
         // If the order of ties is unspecified anyway, each thread sorts its own rows.
         let exec = self.program_exec(
-            if self.in_order { coalesce_partitions(built) } else { built },
+            if self.preserves_order { coalesce_partitions(built) } else { built },
             Vec::new(),
             outputs,
         );
@@ -159,8 +161,8 @@ impl<'a> Translator<'a> {
         (key, SortOptions { descending: false, nulls_first: false })
     }
 
-    pub(super) fn limit(&mut self, limit: &Limit) -> TranslateResult<TranslatedNode> {
-        if limit.ties.is_some() {
+    pub(super) fn translate_limit(&mut self, limit: &Limit) -> TranslateResult<TranslatedNode> {
+        if limit.with_ties_keys.is_some() {
             return reject("FETCH FIRST ... WITH TIES");
         }
         // Batches are computed in full, so rows beyond the limit, which the row executor never computes, might raise
@@ -185,17 +187,17 @@ impl<'a> Translator<'a> {
 
     fn limit_value(
         &mut self,
-        value: Option<&Value>,
+        value: Option<&CompiledValue>,
         name: &str,
         code: SqlState,
     ) -> TranslateResult<Option<usize>> {
         let Some(value) = value else { return Ok(None) };
-        match self.row_count(value)? {
+        match self.constant_row_count(value)? {
             None => Ok(None),
             Some(count) => match usize::try_from(count) {
                 Ok(count) => Ok(Some(count)),
                 Err(_) => {
-                    self.error = Some(PgError::new(code, format!("{name} must not be negative")));
+                    self.open_error = Some(PgError::new(code, format!("{name} must not be negative")));
                     reject("a negative row count")
                 }
             },
@@ -203,14 +205,14 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns the value of a LIMIT or OFFSET, which must be known when the subtree starts.
-    fn row_count(&self, value: &Value) -> TranslateResult<Option<i64>> {
+    fn constant_row_count(&self, value: &CompiledValue) -> TranslateResult<Option<i64>> {
         if !value.program.steps.is_empty() {
             return reject("a computed LIMIT or OFFSET");
         }
         match &self.eval_context.frame[value.slot.index()] {
             Datum::Int8(count) => Ok(Some(*count)),
             Datum::Null => Ok(None),
-            other => reject(format!("a LIMIT of kind {}", other.kind())),
+            other => reject(format!("a LIMIT of kind {}", other.variant_name())),
         }
     }
 }
@@ -228,5 +230,5 @@ pub(crate) fn cannot_fail_after_first_row(plan: &Plan, id: NodeId) -> bool {
         NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
         kind => matches!(kind, NodeKind::SeqScan(_) | NodeKind::Sort { .. }),
     };
-    has_rows && node.filter.is_none() && copies(&node.project)
+    has_rows && node.filter.is_none() && copies(&node.projection_program)
 }

@@ -2,14 +2,14 @@
 
 use super::{TranslateResult, Translator, reject};
 use crate::repr::Repr;
-use crate::subquery::MAX_KEYS;
+use crate::subquery::MAX_KEY_COLUMNS;
 use redoubt_plan::node::KeyEquality;
 use redoubt_plan::subplan::{HashedKey, SubPlanId, SubPlanKind};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Whether a subtree reads no outer values other than the statement's parameters.
 pub(crate) fn is_uncorrelated(plan: &Plan, root: NodeId) -> bool {
-    plan.nodes[root.index()].external.iter().all(|slot| plan.params.contains(&Some(slot)))
+    plan.nodes[root.index()].external_slots.iter().all(|slot| plan.param_slots.contains(&Some(slot)))
 }
 
 impl Translator<'_> {
@@ -26,31 +26,32 @@ impl Translator<'_> {
         let is_bare = |id: &u32| {
             matches!(self.plan_node(NodeId(*id)).kind, NodeKind::Result { one_time_filter: None, .. })
         };
-        if !inner.supplied.keys().all(is_bare) {
+        if !inner.row_executor_inputs.keys().all(is_bare) {
             return reject("subqueries in expressions that read rows not from tables");
         }
         self.subqueries.push(id);
         match &subplan.kind {
             SubPlanKind::Exists => Ok(Some(Repr::Bool)),
-            SubPlanKind::Scalar => Ok(inner.layout(subplan.columns[0])),
-            SubPlanKind::Array { element_type, .. } => self.array_repr(*element_type).map(Some),
-            SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEYS => {
-                reject(format!("IN over a subquery of more than {MAX_KEYS} columns"))
+            SubPlanKind::Scalar => Ok(inner.slot_layout(subplan.columns[0])),
+            SubPlanKind::Array { element_type, .. } => self.array_layout(*element_type).map(Some),
+            SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEY_COLUMNS => {
+                reject(format!("IN over a subquery of more than {MAX_KEY_COLUMNS} columns"))
             }
-            SubPlanKind::HashedAny { left, keys, .. } => {
-                self.check_program(left)?;
+            SubPlanKind::HashedAny { left_program, keys, .. } => {
+                self.check_program(left_program)?;
                 if keys.iter().all(|key| {
-                    self.has_encodable_equality(key, self.layout(key.left), inner.layout(key.right))
+                    self.has_encodable_equality(key, self.slot_layout(key.left), inner.slot_layout(key.right))
                 }) {
                     Ok(Some(Repr::Bool))
                 } else {
                     reject("IN over a subquery of this type")
                 }
             }
-            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
+            SubPlanKind::Quantified { left_program: left, test, .. }
+            | SubPlanKind::RowCompare { left_program: left, test, .. } => {
                 self.check_program(left)?;
                 for &column in &subplan.columns {
-                    inner.layout(column).map_or(Ok(()), |repr| self.set_layout(column, repr))?;
+                    inner.slot_layout(column).map_or(Ok(()), |repr| self.set_layout(column, repr))?;
                 }
                 self.check_program(&test.program).map(|()| Some(Repr::Bool))
             }
@@ -61,6 +62,6 @@ impl Translator<'_> {
     fn has_encodable_equality(&self, key: &HashedKey, left: Option<Repr>, right: Option<Repr>) -> bool {
         let KeyEquality { type_oid, function, collator } = &key.equality;
         let are_integers = [left, right].into_iter().all(|repr| repr.is_some_and(Repr::is_integer));
-        are_integers || function.is_none() && collator.is_none() && self.base_repr(*type_oid).is_ok()
+        are_integers || function.is_none() && collator.is_none() && self.base_type_layout(*type_oid).is_ok()
     }
 }

@@ -1,9 +1,9 @@
-//! Determines which nodes the row executor may run before their subtree starts (`crate::supplied`). It may have to run
-//! them again, so they must have no side effects.
+//! Determines which nodes the row executor may run before their subtree starts (`crate::row_executor_inputs`). It may
+//! have to run them again, so they must have no side effects.
 
 use super::{TranslateResult, TranslatedNode, Translator, reject};
 use crate::program_exec::OutputColumn;
-use crate::supplied::SuppliedRows;
+use crate::supplied::RowExecutorInput;
 use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use redoubt_analyze::query::CommandType;
 use redoubt_plan::program::Program;
@@ -23,19 +23,19 @@ pub(crate) fn is_supplied_by_row_executor(kind: &NodeKind) -> bool {
 }
 
 impl Translator<'_> {
-    pub(super) fn translate_supplied(&mut self, id: NodeId) -> TranslateResult<TranslatedNode> {
-        let (range, wanted) = self.supplied_columns(&self.plan_node(id).kind)?;
+    pub(super) fn translate_row_executor_input(&mut self, id: NodeId) -> TranslateResult<TranslatedNode> {
+        let (range, wanted) = self.row_executor_columns(&self.plan_node(id).kind)?;
         let mut columns = Vec::with_capacity(wanted.len());
         for (at, slot) in wanted {
-            let repr = self.base_repr(self.plan.ranges[range].columns[at].type_oid)?;
+            let repr = self.base_type_layout(self.plan.ranges[range].column_types[at].type_oid)?;
             self.set_layout(slot, repr)?;
             columns.push((slot, repr));
         }
         // A node is translated once per grouping set, and the copies share its rows.
         let rows = self
-            .supplied
+            .row_executor_inputs
             .entry(id.0)
-            .or_insert_with(|| Arc::new(SuppliedRows::new(id, columns.clone())))
+            .or_insert_with(|| Arc::new(RowExecutorInput::new(id, columns.clone())))
             .clone();
         let exec = StreamingTableExec::try_new(rows.schema().clone(), vec![rows], None, [], false, None)?;
         let outputs = columns.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
@@ -50,16 +50,16 @@ impl Translator<'_> {
     }
 
     /// Returns the node's range table index, and the position and slot of each column that is read.
-    fn supplied_columns(&self, kind: &NodeKind) -> TranslateResult<(usize, Vec<(usize, Slot)>)> {
+    fn row_executor_columns(&self, kind: &NodeKind) -> TranslateResult<(usize, Vec<(usize, Slot)>)> {
         let verify =
             |program: &Program| Translator::new(&self.eval_context, None, None, 1).check_program(program);
         match kind {
-            NodeKind::FunctionScan(scan) if scan.functions.iter().any(|function| function.volatile) => {
+            NodeKind::FunctionScan(scan) if scan.functions.iter().any(|function| function.is_volatile) => {
                 reject("volatile functions in FROM")
             }
             NodeKind::FunctionScan(scan) => {
                 let slots = scan.functions.iter().flat_map(|function| &function.columns);
-                let slots = slots.chain([&scan.ordinality]).enumerate();
+                let slots = slots.chain([&scan.ordinality_slot]).enumerate();
                 Ok((scan.range, slots.filter_map(|(at, slot)| Some((at, (*slot)?))).collect()))
             }
             NodeKind::TuplestoreScan(scan) => Ok((scan.range, scan.columns.to_vec())),

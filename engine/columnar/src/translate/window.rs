@@ -1,7 +1,7 @@
 //! Translation of window functions.
 
-use super::group::{has_bytewise_equality, kind_of};
-use super::order::keeps_order;
+use super::group::{aggregate_kind, has_bytewise_equality};
+use super::order::preserves_order;
 use super::sort::SortColumn;
 use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
 use crate::aggregate::PgAggregate;
@@ -13,8 +13,8 @@ use redoubt_analyze::query::FrameMode;
 use redoubt_error::{PgError, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
-use redoubt_plan::program::{Program, Step, Value};
-use redoubt_plan::window::{Bound, BuiltinWindow, WindowAgg, WindowFunction};
+use redoubt_plan::program::{CompiledValue, Program, Step};
+use redoubt_plan::window::{BuiltinWindow, CompiledFrameBound, WindowAgg, WindowFunction};
 use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
@@ -25,19 +25,23 @@ struct WindowInput {
     outputs: Vec<OutputColumn>,
     /// The number of input columns so far. It can exceed the number of `outputs`, because the output for a call's
     /// arguments has one column per argument.
-    width: usize,
+    column_count: usize,
 }
 
 impl WindowInput {
     fn push(&mut self, output: OutputColumn) -> usize {
         self.outputs.push(output);
-        self.width += 1;
-        self.width - 1
+        self.column_count += 1;
+        self.column_count - 1
     }
 }
 
 impl Translator<'_> {
-    pub(super) fn window(&mut self, id: NodeId, node: &WindowAgg) -> TranslateResult<TranslatedNode> {
+    pub(super) fn translate_window(
+        &mut self,
+        id: NodeId,
+        node: &WindowAgg,
+    ) -> TranslateResult<TranslatedNode> {
         let (child, mut input) = (self.plan_node(node.child), WindowInput::default());
         let (built, order) = match &child.kind {
             NodeKind::Sort { child: unsorted, keys, bound: None } if child.filter.is_none() => {
@@ -45,35 +49,35 @@ impl Translator<'_> {
                 input.ops = self.node_ops(child, Vec::new())?;
                 (built, keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<Vec<_>>>()?)
             }
-            _ if keeps_order(self.plan, node.child) => (self.translate_node(node.child)?, Vec::new()),
+            _ if preserves_order(self.plan, node.child) => (self.translate_node(node.child)?, Vec::new()),
             _ => return reject("a window over rows that come sorted"),
         };
         let mut columns: Vec<_> = self.live_columns(child).into_iter().map(Some).collect();
         for &(slot, repr) in columns.iter().flatten() {
             input.push(OutputColumn::Slot(slot, repr));
         }
-        let sort =
+        let sort_columns =
             order.iter().map(|key| self.sort_column(key)).map(|(key, how)| (input.push(key), how)).collect();
-        let (passthrough_columns, first_key) = (columns.len(), input.width);
-        for key in node.partition.iter().chain(&node.order) {
+        let (passthrough_columns, first_key) = (columns.len(), input.column_count);
+        for key in node.partition_keys.iter().chain(&node.peer_keys) {
             input.push(self.equality_column(key)?);
         }
-        let (keys, frame) = (first_key..input.width, self.frame(node, &mut input)?);
+        let (key_columns, frame) = (first_key..input.column_count, self.translate_frame(node, &mut input)?);
         let mut functions = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
-            let function = self.window_function((id, at), node, &frame, &mut input)?;
-            self.set_layout(call.out, function.result)?;
-            columns.push(Some((call.out, function.result)));
+            let function = self.translate_window_function((id, at), node, &frame, &mut input)?;
+            self.set_layout(call.out, function.result_repr)?;
+            columns.push(Some((call.out, function.result_repr)));
             functions.push(function);
         }
         let exec = self.program_exec(built, input.ops, input.outputs);
-        self.translated.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
-        let (partition_keys, backend) = (node.partition.len(), self.backend.clone());
+        self.translated_nodes.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
+        let (partition_key_count, backend) = (node.partition_keys.len(), self.backend.clone());
         let window = Arc::new(WindowSpec {
             passthrough_columns,
-            sort,
-            keys,
-            partition_keys,
+            sort_columns,
+            key_columns,
+            partition_key_count,
             frame,
             functions,
             backend,
@@ -104,12 +108,13 @@ impl Translator<'_> {
         })
     }
 
-    fn frame(&mut self, node: &WindowAgg, input: &mut WindowInput) -> TranslateResult<FrameSpec> {
-        let (start, end) = (self.frame_edge(node, true, input)?, self.frame_edge(node, false, input)?);
+    fn translate_frame(&mut self, node: &WindowAgg, input: &mut WindowInput) -> TranslateResult<FrameSpec> {
+        let (start, end) =
+            (self.translate_frame_edge(node, true, input)?, self.translate_frame_edge(node, false, input)?);
         Ok(FrameSpec { start, end, exclude: node.frame.exclude })
     }
 
-    fn frame_edge(
+    fn translate_frame_edge(
         &mut self,
         node: &WindowAgg,
         is_start: bool,
@@ -118,58 +123,60 @@ impl Translator<'_> {
         let frame = &node.frame;
         let (bound, which) = if is_start { (&frame.start, "starting") } else { (&frame.end, "ending") };
         let counted = if frame.mode == FrameMode::Rows { FrameEdge::Rows } else { FrameEdge::Groups };
-        let (offset, precedes) = match bound {
-            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(FrameEdge::Unbounded),
-            Bound::CurrentRow => return Ok(counted(0)),
-            Bound::Preceding(value) => (self.frame_offset(value, which)?, true),
-            Bound::Following(value) => (self.frame_offset(value, which)?, false),
+        let (offset, is_preceding) = match bound {
+            CompiledFrameBound::UnboundedPreceding | CompiledFrameBound::UnboundedFollowing => {
+                return Ok(FrameEdge::Unbounded);
+            }
+            CompiledFrameBound::CurrentRow => return Ok(counted(0)),
+            CompiledFrameBound::Preceding(value) => (self.frame_offset(value, which)?, true),
+            CompiledFrameBound::Following(value) => (self.frame_offset(value, which)?, false),
         };
         let in_range = frame.in_range.as_ref().and_then(|both| if is_start { both.start } else { both.end });
         let Some(in_range) = in_range else {
             let Datum::Int8(count) = offset else { unreachable!("rows and groups are counted by a bigint") };
-            return Ok(counted(if precedes { -count } else { count }));
+            return Ok(counted(if is_preceding { -count } else { count }));
         };
         // Adding the offset might fail for a row that the row executor never reaches.
         if node.run_condition.is_some() {
             return reject("RANGE with an offset in a window that ends early");
         }
         let key = &node.order_keys[0];
-        let (repr, descending) = (self.base_repr(key.type_oid)?, key.descending);
-        let (column, eval_context) =
+        let (repr, descending) = (self.base_type_layout(key.type_oid)?, key.descending);
+        let (key_column, eval_context) =
             (input.push(OutputColumn::Slot(key.slot, repr)), self.eval_context.clone());
         Ok(FrameEdge::Range(RangeOffset {
             eval_context,
             in_range,
             offset,
-            precedes,
-            column,
+            is_preceding,
+            key_column,
             repr,
             descending,
         }))
     }
 
-    fn frame_offset(&mut self, value: &Value, which: &str) -> TranslateResult<Datum> {
+    fn frame_offset(&mut self, value: &CompiledValue, which: &str) -> TranslateResult<Datum> {
         let (code, what) = match &self.eval_context.frame[value.slot.index()] {
             _ if !value.program.steps.is_empty() => return reject("a frame whose offset is not a constant"),
             // A parameter has no value until the plan runs.
-            Datum::Null if self.open.is_none() => return Ok(Datum::Int8(0)),
+            Datum::Null if self.open_source.is_none() => return Ok(Datum::Int8(0)),
             Datum::Null => (code::NULL_VALUE_NOT_ALLOWED, "null"),
             Datum::Int8(..0) => (code::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "negative"),
             offset => return Ok(offset.clone()),
         };
-        self.error = Some(PgError::new(code, format!("frame {which} offset must not be {what}")));
+        self.open_error = Some(PgError::new(code, format!("frame {which} offset must not be {what}")));
         reject(format!("a {what} offset"))
     }
 
-    fn window_function(
+    fn translate_window_function(
         &mut self,
         (id, at): (NodeId, usize),
         node: &WindowAgg,
         frame: &FrameSpec,
         input: &mut WindowInput,
     ) -> TranslateResult<WindowFunctionCall> {
-        let (call, first) = (&node.calls[at], input.width);
-        let result = self.base_repr(call.result_type)?;
+        let (call, first) = (&node.calls[at], input.column_count);
+        let result = self.base_type_layout(call.result_type)?;
         let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
         // Arguments are computed for all rows, so they must not fail for rows that the row executor would skip.
         let require = |program: &Program, is_run_for_all: bool| {
@@ -182,24 +189,25 @@ impl Translator<'_> {
         let aggregate = match &call.function {
             WindowFunction::Aggregate(aggregate) => aggregate,
             WindowFunction::Extension { .. } => return reject("a window function of an extension"),
-            WindowFunction::Builtin { kind, program, args, count, .. } => {
+            WindowFunction::Builtin { kind, program, first_arg, arg_count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
                 self.evaluates_eagerly |= !copies(program);
                 self.check_program(program)?;
                 input.ops.push(BatchOp::Compute(program.clone()));
-                for at in 0..usize::from(*count) {
+                for at in 0..usize::from(*arg_count) {
                     let repr = if at == 1 || *kind == BuiltinWindow::Ntile { Repr::Int4 } else { result };
-                    self.push_argument(args.plus(at), repr, input)?;
+                    self.push_argument(first_arg.plus(at), repr, input)?;
                 }
-                return Ok(WindowFunctionCall::builtin(*kind, first..input.width, result));
+                return Ok(WindowFunctionCall::builtin(*kind, first..input.column_count, result));
             }
         };
         for program in aggregate.filter.iter().map(|filter| &filter.program).chain([&aggregate.program]) {
-            require(program, frame.has_current_row())?;
+            require(program, frame.includes_current_row())?;
         }
-        let (kind, args) = (kind_of(self.plan, id, at, aggregate), self.arguments(aggregate)?);
+        let (kind, args) =
+            (aggregate_kind(self.plan, id, at, aggregate), self.check_aggregate_arguments(aggregate)?);
         // Each row would store its own copy of a result of unbounded size.
-        if !kind.supports_partial()
+        if !kind.supports_partial_aggregation()
             && !frame.is_whole_partition()
             && (has_growing_state(aggregate) || result == Repr::Text)
         {
@@ -208,7 +216,7 @@ impl Translator<'_> {
         let is_filtered = aggregate.filter.is_some();
         let calls_before = input.ops.iter().filter(|work| matches!(work, BatchOp::Arguments { .. })).count();
         input.outputs.push(OutputColumn::Arguments(calls_before));
-        input.width += args.len() + usize::from(is_filtered);
+        input.column_count += args.len() + usize::from(is_filtered);
         let function =
             PgAggregate::new(kind, args.iter().map(|arg| arg.1).collect(), result, self.eval_context.clone());
         input.ops.push(BatchOp::Arguments {
@@ -216,11 +224,11 @@ impl Translator<'_> {
             program: aggregate.program.clone(),
             args,
         });
-        Ok(WindowFunctionCall::aggregate(function, is_filtered, first..input.width, result))
+        Ok(WindowFunctionCall::aggregate(function, is_filtered, first..input.column_count, result))
     }
 
     fn push_argument(&self, slot: Slot, repr: Repr, input: &mut WindowInput) -> TranslateResult<()> {
-        if self.layout(slot).is_some_and(|own| own != repr) {
+        if self.slot_layout(slot).is_some_and(|own| own != repr) {
             return reject("a value that has one type here and another there");
         }
         input.push(OutputColumn::Slot(slot, repr));

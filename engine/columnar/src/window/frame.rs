@@ -38,17 +38,17 @@ impl FrameSpec {
         )
     }
 
-    pub(crate) fn has_current_row(&self) -> bool {
+    pub(crate) fn includes_current_row(&self) -> bool {
         !matches!(
             self.start,
             FrameEdge::Rows(1..)
                 | FrameEdge::Groups(1..)
-                | FrameEdge::Range(RangeOffset { precedes: false, .. })
+                | FrameEdge::Range(RangeOffset { is_preceding: false, .. })
         ) && !matches!(
             self.end,
             FrameEdge::Rows(..0)
                 | FrameEdge::Groups(..0)
-                | FrameEdge::Range(RangeOffset { precedes: true, .. })
+                | FrameEdge::Range(RangeOffset { is_preceding: true, .. })
         ) && matches!(self.exclude, FrameExclude::NoOthers | FrameExclude::Ties)
     }
 }
@@ -68,11 +68,11 @@ pub(super) struct Frames<'a> {
 
 impl Frames<'_> {
     /// Returns the frames of all rows, in order.
-    pub(super) fn all(&self) -> impl Iterator<Item = FrameRanges> {
-        self.peers.positions().map(|position| self.frame_for(&position))
+    pub(super) fn all_frames(&self) -> impl Iterator<Item = FrameRanges> {
+        self.peers.positions().map(|position| self.frame_for_row(&position))
     }
 
-    fn frame_for(&self, position: &RowPosition<'_>) -> FrameRanges {
+    fn frame_for_row(&self, position: &RowPosition<'_>) -> FrameRanges {
         let start = self.edge_row(position, &self.frame.start, 0);
         let end = self.edge_row(position, &self.frame.end, 1).max(start);
         let within = |rows: Range<usize>| rows.start.clamp(start, end)..rows.end.clamp(start, end);
@@ -80,22 +80,23 @@ impl Frames<'_> {
         let (excluded, kept) = match self.frame.exclude {
             FrameExclude::NoOthers => return [start..end, 0..0, 0..0],
             FrameExclude::CurrentRow => (within(own), 0..0),
-            FrameExclude::Group => (within(position.peers()), 0..0),
-            FrameExclude::Ties => (within(position.peers()), within(own)),
+            FrameExclude::Group => (within(position.peer_rows()), 0..0),
+            FrameExclude::Ties => (within(position.peer_rows()), within(own)),
         };
         [start..excluded.start, kept, excluded.end..end]
     }
 
     /// Returns the row at the frame's start (`side` 0) or its exclusive end (`side` 1).
     fn edge_row(&self, position: &RowPosition<'_>, edge: &FrameEdge, side: usize) -> usize {
-        let (all, starts) = (position.partition_rows(), position.starts);
+        let (all, starts) = (position.partition_rows(), position.group_starts);
         let moved = |from: usize, by: i64| (from + side).saturating_add_signed(by as isize);
         match *edge {
             FrameEdge::Unbounded => [all.start, all.end][side],
             FrameEdge::Rows(by) => moved(position.row, by).clamp(all.start, all.end),
-            FrameEdge::Groups(by) => starts[moved(position.group, by).min(starts.len() - 1)],
+            FrameEdge::Groups(by) => starts[moved(position.group_index, by).min(starts.len() - 1)],
             FrameEdge::Range(_) => {
-                self.range_bounds[side][self.peers.partitions[position.partition].start + position.group]
+                self.range_bounds[side]
+                    [self.peers.partitions[position.partition_index].start + position.group_index]
                     as usize
             }
         }
@@ -114,10 +115,10 @@ pub(super) struct PeerGroups {
 pub(super) struct RowPosition<'a> {
     pub row: usize,
     /// The index of the row's partition.
-    pub partition: usize,
-    pub group: usize,
+    pub partition_index: usize,
+    pub group_index: usize,
     /// The part of [`PeerGroups::group_starts`] for the row's partition.
-    starts: &'a [usize],
+    group_starts: &'a [usize],
 }
 
 impl PeerGroups {
@@ -125,7 +126,7 @@ impl PeerGroups {
     /// are the PARTITION BY keys.
     pub(super) fn new(
         keys: &[ArrayRef],
-        partition_keys: usize,
+        partition_key_count: usize,
         rows: usize,
     ) -> Result<PeerGroups, ArrowError> {
         let runs = |keys: &[ArrayRef]| match (keys, rows) {
@@ -140,7 +141,7 @@ impl PeerGroups {
             next += group_starts[first..].iter().take_while(|start| **start < rows.end).count();
             first..next
         };
-        let partitions = runs(&keys[..partition_keys])?.into_iter().map(groups_of).collect();
+        let partitions = runs(&keys[..partition_key_count])?.into_iter().map(groups_of).collect();
         Ok(PeerGroups { group_starts, partitions })
     }
 
@@ -153,15 +154,20 @@ impl PeerGroups {
     }
 
     /// Returns, for each partition, the first row of each of its peer groups, followed by the partition's end.
-    pub(super) fn starts(&self) -> impl Iterator<Item = &[usize]> {
+    pub(super) fn group_starts_by_partition(&self) -> impl Iterator<Item = &[usize]> {
         self.partitions.iter().map(|groups| &self.group_starts[groups.start..=groups.end])
     }
 
     /// Returns the positions of all rows, in order.
     pub(super) fn positions(&self) -> impl Iterator<Item = RowPosition<'_>> {
-        self.starts().enumerate().flat_map(|(partition, starts)| {
-            starts.windows(2).enumerate().flat_map(move |(group, ends)| {
-                (ends[0]..ends[1]).map(move |row| RowPosition { row, partition, group, starts })
+        self.group_starts_by_partition().enumerate().flat_map(|(partition_index, group_starts)| {
+            group_starts.windows(2).enumerate().flat_map(move |(group_index, ends)| {
+                (ends[0]..ends[1]).map(move |row| RowPosition {
+                    row,
+                    partition_index,
+                    group_index,
+                    group_starts,
+                })
             })
         })
     }
@@ -169,10 +175,10 @@ impl PeerGroups {
 
 impl RowPosition<'_> {
     pub(super) fn partition_rows(&self) -> Range<usize> {
-        self.starts[0]..self.starts[self.starts.len() - 1]
+        self.group_starts[0]..self.group_starts[self.group_starts.len() - 1]
     }
 
-    pub(super) fn peers(&self) -> Range<usize> {
-        self.starts[self.group]..self.starts[self.group + 1]
+    pub(super) fn peer_rows(&self) -> Range<usize> {
+        self.group_starts[self.group_index]..self.group_starts[self.group_index + 1]
     }
 }

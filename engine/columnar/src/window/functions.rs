@@ -1,12 +1,12 @@
 //! Computes one window function for all rows, from its argument columns in sort order.
 
 use super::frame::{FrameRanges, Frames, PeerGroups, RowPosition};
-use super::sliding::slide;
+use super::sliding::aggregate_sliding_frames;
 use crate::accumulate::passes_filter;
 use crate::accumulate_numeric::NumericSum;
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::error::to_datafusion;
-use crate::repr::{ColumnBuilder, Repr, widen};
+use crate::repr::{ColumnBuilder, Repr, widen_to_int64};
 use crate::transition::MovingAggregate;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, UInt32Array,
@@ -27,8 +27,8 @@ pub(crate) struct WindowFunctionCall {
     kind: WindowFunctionKind,
     /// The input columns that hold the call's arguments. With a FILTER, the last column says whether each row passes
     /// it.
-    pub columns: Range<usize>,
-    pub result: Repr,
+    pub arg_columns: Range<usize>,
+    pub result_repr: Repr,
 }
 
 enum WindowFunctionKind {
@@ -37,17 +37,25 @@ enum WindowFunctionKind {
 }
 
 impl WindowFunctionCall {
-    pub(crate) fn builtin(kind: BuiltinWindow, columns: Range<usize>, result: Repr) -> WindowFunctionCall {
-        WindowFunctionCall { kind: WindowFunctionKind::Builtin(kind), columns, result }
+    pub(crate) fn builtin(
+        kind: BuiltinWindow,
+        arg_columns: Range<usize>,
+        result_repr: Repr,
+    ) -> WindowFunctionCall {
+        WindowFunctionCall { kind: WindowFunctionKind::Builtin(kind), arg_columns, result_repr }
     }
 
     pub(crate) fn aggregate(
         aggregate: PgAggregate,
         is_filtered: bool,
-        columns: Range<usize>,
-        result: Repr,
+        arg_columns: Range<usize>,
+        result_repr: Repr,
     ) -> WindowFunctionCall {
-        WindowFunctionCall { kind: WindowFunctionKind::Aggregate { aggregate, is_filtered }, columns, result }
+        WindowFunctionCall {
+            kind: WindowFunctionKind::Aggregate { aggregate, is_filtered },
+            arg_columns,
+            result_repr,
+        }
     }
 
     pub(super) fn uses_frame(&self) -> bool {
@@ -63,7 +71,7 @@ impl WindowFunctionCall {
         &self,
         args: &[ArrayRef],
         frames: &Frames<'_>,
-        check_pending: impl Fn() -> PgResult<()>,
+        check_interrupts: impl Fn() -> PgResult<()>,
     ) -> Result<ArrayRef> {
         let Frames { frame, peers, .. } = frames;
         let (aggregate, is_filtered) = match &self.kind {
@@ -73,21 +81,21 @@ impl WindowFunctionCall {
         let (args, filter) = args.split_at(args.len() - usize::from(is_filtered));
         let filter = filter.first().map(|filter| filter.as_boolean());
         if frame.is_whole_partition() {
-            let groups: Vec<usize> = peers.positions().map(|place| place.partition).collect();
+            let groups: Vec<usize> = peers.positions().map(|place| place.partition_index).collect();
             let mut accumulator = aggregate.new_accumulator()?;
             accumulator.update_batch(args, &groups, filter, peers.partition_count())?;
             let groups = UInt32Array::from_iter_values(groups.iter().map(|group| *group as u32));
             return Ok(take(&accumulator.evaluate(EmitTo::All)?, &groups, None)?);
         }
-        let frames = frames.all();
+        let frames = frames.all_frames();
         match aggregate.kind {
             AggregateKind::Call(node, at) => MovingAggregate::new(aggregate, (node, at), args, filter)
-                .and_then(|moving| moving.results(frames, check_pending))
+                .and_then(|moving| moving.evaluate_frames(frames, check_interrupts))
                 .map_err(to_datafusion),
             kind @ (AggregateKind::Min | AggregateKind::Max) => {
                 sliding_min_max(kind == AggregateKind::Max, &args[0], filter, frames)
             }
-            kind => sliding_sums(kind, args.first(), filter, frames, self.result).map_err(to_datafusion),
+            kind => sliding_sums(kind, args.first(), filter, frames, self.result_repr).map_err(to_datafusion),
         }
     }
 }
@@ -99,17 +107,17 @@ fn compute_builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) 
     };
     let shares = |of: fn(Range<usize>, Range<usize>) -> f64| -> ArrayRef {
         Arc::new(Float64Array::from_iter_values(
-            peers.positions().map(|place| of(place.peers(), place.partition_rows())),
+            peers.positions().map(|place| of(place.peer_rows(), place.partition_rows())),
         ))
     };
     let values = |of: fn(FrameRanges) -> Option<usize>| {
-        let rows: UInt32Array = frames.all().map(|runs| of(runs).map(|row| row as u32)).collect();
+        let rows: UInt32Array = frames.all_frames().map(|runs| of(runs).map(|row| row as u32)).collect();
         take(&args[0], &rows, None)
     };
     Ok(match kind {
         BuiltinWindow::RowNumber => numbers(|place| place.row - place.partition_rows().start),
-        BuiltinWindow::Rank => numbers(|place| place.peers().start - place.partition_rows().start),
-        BuiltinWindow::DenseRank => numbers(|place| place.group),
+        BuiltinWindow::Rank => numbers(|place| place.peer_rows().start - place.partition_rows().start),
+        BuiltinWindow::DenseRank => numbers(|place| place.group_index),
         BuiltinWindow::PercentRank => {
             shares(|peers, all| (peers.start - all.start) as f64 / (all.len() - 1).max(1) as f64)
         }
@@ -130,7 +138,8 @@ fn compute_builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) 
         BuiltinWindow::FirstValue => values(|runs| runs.into_iter().flatten().next())?,
         BuiltinWindow::LastValue => values(|runs| runs.into_iter().flatten().next_back())?,
         BuiltinWindow::NthValue => {
-            let rows = frames.all().enumerate().map(|(row, runs)| nth_row(runs, int4_at(&args[1], row)));
+            let rows =
+                frames.all_frames().enumerate().map(|(row, runs)| nth_row(runs, int4_at(&args[1], row)));
             take(&args[0], &rows.collect::<PgResult<UInt32Array>>().map_err(to_datafusion)?, None)?
         }
     })
@@ -140,7 +149,7 @@ fn int4_at(array: &ArrayRef, row: usize) -> Option<isize> {
     array.is_valid(row).then(|| array.as_primitive::<Int32Type>().value(row) as isize)
 }
 
-fn ntile_bucket(place: &RowPosition<'_>, first: usize, buckets: Option<isize>) -> PgResult<Option<i32>> {
+fn ntile_bucket(position: &RowPosition<'_>, first: usize, buckets: Option<isize>) -> PgResult<Option<i32>> {
     let buckets = match buckets {
         None => return Ok(None),
         Some(buckets @ 1..) => buckets as usize,
@@ -151,9 +160,9 @@ fn ntile_bucket(place: &RowPosition<'_>, first: usize, buckets: Option<isize>) -
             ));
         }
     };
-    let all = place.partition_rows();
+    let all = position.partition_rows();
     // The first buckets get one extra row each.
-    let (row, size, larger) = (place.row - first, all.len() / buckets, all.len() % buckets);
+    let (row, size, larger) = (position.row - first, all.len() / buckets, all.len() % buckets);
     let bucket = if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
     Ok(Some(bucket as i32 + 1))
 }
@@ -173,12 +182,12 @@ fn nth_row([before, own, behind]: FrameRanges, number: Option<isize>) -> PgResul
 
 /// Computes `lag` or `lead`.
 fn lag_or_lead(args: &[ArrayRef], peers: &PeerGroups, direction: isize) -> Result<ArrayRef> {
-    const NULL: (usize, usize) = (0, 0);
+    const NULL_SOURCE_INDEX: (usize, usize) = (0, 0);
     let null = new_null_array(args[0].data_type(), 1);
     let mut picks = Vec::with_capacity(peers.row_count());
     picks.extend(peers.positions().map(|position| {
         let Some(offset) = args.get(1).map_or(Some(1), |offsets| int4_at(offsets, position.row)) else {
-            return NULL;
+            return NULL_SOURCE_INDEX;
         };
         match position
             .row
@@ -187,7 +196,7 @@ fn lag_or_lead(args: &[ArrayRef], peers: &PeerGroups, direction: isize) -> Resul
         {
             Some(row) => (1, row),
             None if args.len() > 2 => (2, position.row),
-            None => NULL,
+            None => NULL_SOURCE_INDEX,
         }
     }));
     Ok(interleave(&[&*null, &*args[0], &**args.get(2).unwrap_or(&null)], &picks)?)
@@ -201,7 +210,7 @@ fn sliding_min_max(
 ) -> Result<ArrayRef> {
     let compare = make_comparator(values, values, SortOptions { descending: is_max, nulls_first: false })?;
     let mut rows = Vec::with_capacity(values.len());
-    slide(
+    aggregate_sliding_frames(
         frames,
         |row| Ok((values.is_valid(row) && passes_filter(filter, row)).then_some(row)),
         |best: &mut Option<usize>, other| {
@@ -227,7 +236,7 @@ fn sliding_sums(
 ) -> PgResult<ArrayRef> {
     let summed = values.filter(|_| !matches!(kind, AggregateKind::CountRows | AggregateKind::CountValues));
     let numerics = summed.and_then(|values| values.as_binary_view_opt());
-    let integers = summed.filter(|_| numerics.is_none()).map(widen);
+    let integers = summed.filter(|_| numerics.is_none()).map(widen_to_int64);
     let of_row = |row| match (numerics, &integers) {
         _ if !passes_filter(filter, row) || values.is_some_and(|values| values.is_null(row)) => {
             Ok(NumericSum::default())
@@ -238,7 +247,7 @@ fn sliding_sums(
         }
     };
     let mut builder = ColumnBuilder::new(result, values.map_or(0, |values| values.len()));
-    slide(frames, of_row, NumericSum::merge, |sum| match kind {
+    aggregate_sliding_frames(frames, of_row, NumericSum::merge, |sum| match kind {
         AggregateKind::CountRows | AggregateKind::CountValues => builder.push(&Datum::Int8(sum.count)),
         AggregateKind::SumInt8 => builder.push(&sum.as_bigint()?),
         _ => sum

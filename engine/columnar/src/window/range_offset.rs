@@ -6,17 +6,17 @@ use crate::repr::{ColumnReader, Repr};
 use arrow::array::{Array, ArrayRef};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, ScalarFn};
-use redoubt_plan::program::SiteId;
+use redoubt_plan::program::CallSiteId;
 use std::sync::Arc;
 
 /// The distance of one frame bound from the current row's key.
 pub(crate) struct RangeOffset {
     pub eval_context: Arc<EvalContext>,
-    pub in_range: (ScalarFn, SiteId),
+    pub in_range: (ScalarFn, CallSiteId),
     pub offset: Datum,
-    pub precedes: bool,
+    pub is_preceding: bool,
     /// The input column of the ORDER BY key.
-    pub column: usize,
+    pub key_column: usize,
     pub repr: Repr,
     pub descending: bool,
 }
@@ -30,11 +30,11 @@ impl RangeOffset {
         is_start: bool,
     ) -> PgResult<Vec<u32>> {
         let (reader, (in_range, site)) = (ColumnReader::new(self.repr, keys), self.in_range);
-        let (subtracts, is_less) = (self.precedes != self.descending, is_start == self.descending);
+        let (subtracts, is_less) = (self.is_preceding != self.descending, is_start == self.descending);
         let mut args =
             [Datum::Null, Datum::Null, self.offset.clone(), Datum::Bool(subtracts), Datum::Bool(is_less)];
         let (context, mut rows) = (self.eval_context.call_context(site), Vec::new());
-        for starts in peers.starts() {
+        for starts in peers.group_starts_by_partition() {
             // NULLs form the first or last peer group, and are in range only of each other.
             let (groups, mut edge) = (starts.len() - 1, usize::from(keys.is_null(starts[0])));
             for group in starts.windows(2) {

@@ -5,17 +5,17 @@ use redoubt_error::PgResult;
 use std::ops::Range;
 
 /// Calls `emit` with the combined state of each frame's rows. `combine` adds later rows to earlier ones.
-pub(super) fn slide<S: Clone + Default>(
+pub(super) fn aggregate_sliding_frames<S: Clone + Default>(
     frames: impl Iterator<Item = FrameRanges>,
-    of_row: impl Fn(usize) -> PgResult<S>,
+    row_state: impl Fn(usize) -> PgResult<S>,
     combine: impl Fn(&mut S, &S) -> PgResult<()>,
     mut emit: impl FnMut(&S) -> PgResult<()>,
 ) -> PgResult<()> {
-    let mut stacks: [Stacks<S>; 3] = Default::default();
+    let mut stacks: [TwoStackQueue<S>; 3] = Default::default();
     for runs in frames {
         let mut all = None;
         for (stacks, run) in stacks.iter_mut().zip(runs).filter(|(_, run)| !run.is_empty()) {
-            let state = stacks.aggregate_range(run, &of_row, &combine)?;
+            let state = stacks.aggregate_range(run, &row_state, &combine)?;
             match &mut all {
                 None => all = Some(state),
                 Some(earlier) => combine(earlier, &state)?,
@@ -29,31 +29,31 @@ pub(super) fn slide<S: Clone + Default>(
 /// The two stacks of partial aggregates for a sliding range of rows. `front[n]` combines the n + 1 rows before
 /// `middle`, and `back` combines the rows from `middle` to `end`.
 #[derive(Default)]
-struct Stacks<S> {
+struct TwoStackQueue<S> {
     front: Vec<S>,
     back: S,
     middle: usize,
     end: usize,
 }
 
-impl<S: Clone + Default> Stacks<S> {
+impl<S: Clone + Default> TwoStackQueue<S> {
     fn aggregate_range(
         &mut self,
         run: Range<usize>,
-        of_row: impl Fn(usize) -> PgResult<S>,
+        row_state: impl Fn(usize) -> PgResult<S>,
         combine: impl Fn(&mut S, &S) -> PgResult<()>,
     ) -> PgResult<S> {
         if run.start >= self.end {
             (self.back, self.middle, self.end) = (S::default(), run.start, run.start);
         }
         for row in self.end..run.end {
-            combine(&mut self.back, &of_row(row)?)?;
+            combine(&mut self.back, &row_state(row)?)?;
         }
         self.end = run.end;
         if run.start > self.middle {
             self.front.clear();
             for row in run.clone().rev() {
-                let mut state = of_row(row)?;
+                let mut state = row_state(row)?;
                 self.front.last().map_or(Ok(()), |later| combine(&mut state, later))?;
                 self.front.push(state);
             }
@@ -85,8 +85,13 @@ mod tests {
                 got.push(rows.clone());
                 Ok(())
             };
-            slide(frames.clone().map(|run| [run, 0..0, 0..0]), |row| Ok(vec![row]), join, keep)
-                .expect("nothing fails");
+            aggregate_sliding_frames(
+                frames.clone().map(|run| [run, 0..0, 0..0]),
+                |row| Ok(vec![row]),
+                join,
+                keep,
+            )
+            .expect("nothing fails");
             assert_eq!(got, frames.map(Vec::from_iter).collect::<Vec<_>>(), "{before} {after}");
         }
     }

@@ -2,9 +2,9 @@
 //! partitions at a time. Each single partition must fit in memory.
 
 use super::{WindowExecution, needed_bytes};
-use crate::memory::limit_of;
+use crate::memory::pool_limit_bytes;
 use crate::spilling::{BatchStream, BucketWriter, sort_stream};
-use crate::views::compact;
+use crate::views::compact_if_wasteful;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat, partition};
 use datafusion_common::Result;
@@ -18,7 +18,7 @@ impl WindowExecution {
     /// may not fit, and falling back to the row executor is possible only before the first row.
     pub(super) async fn compute_spilled(self, input: BatchStream) -> Result<BatchStream> {
         // Reserve memory before the sort takes all of it.
-        let room_bytes = limit_of(&**self.context.memory_pool()) / 4;
+        let room_bytes = pool_limit_bytes(&**self.context.memory_pool()) / 4;
         self.memory.resize(room_bytes);
         let file = BucketWriter::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
         let (mut input, mut begun, mut bytes) = (self.sort_input(input), Vec::new(), 0);
@@ -27,7 +27,7 @@ impl WindowExecution {
             if count == 0 {
                 continue;
             }
-            let batch = RecordBatch::try_new(schema, columns.into_iter().map(compact).collect())?;
+            let batch = RecordBatch::try_new(schema, columns.into_iter().map(compact_if_wasteful).collect())?;
             let Some(start) = self.last_partition_start(begun.last(), &batch)? else {
                 bytes += needed_bytes(&batch);
                 self.memory.try_resize(bytes.max(room_bytes))?;
@@ -35,16 +35,21 @@ impl WindowExecution {
                 continue;
             };
             begun.push(batch.slice(0, start));
-            self.write(std::mem::replace(&mut begun, vec![batch.slice(start, count - start)]), &file).await?;
+            self.compute_and_write(
+                std::mem::replace(&mut begun, vec![batch.slice(start, count - start)]),
+                &file,
+            )
+            .await?;
             bytes = 0;
         }
-        self.write(begun, &file).await?;
+        self.compute_and_write(begun, &file).await?;
         file.into_batches()
     }
 
     fn sort_input(&self, input: BatchStream) -> BatchStream {
         let column = |at: usize| Arc::new(Column::new(self.input_schema.field(at).name(), at));
-        let keys = self.window.sort.iter().map(|&(at, options)| PhysicalSortExpr::new(column(at), options));
+        let keys =
+            self.window.sort_columns.iter().map(|&(at, options)| PhysicalSortExpr::new(column(at), options));
         let Some(order) = LexOrdering::new(keys) else { return input };
         sort_stream((input, self.input_schema.clone()), order, self.context.clone(), self.metrics.clone())
     }
@@ -56,13 +61,13 @@ impl WindowExecution {
         batch: &RecordBatch,
     ) -> Result<Option<usize>> {
         let previous = before.map_or_else(|| batch.slice(0, 1), |rows| rows.slice(rows.num_rows() - 1, 1));
-        let keys = self.window.keys.clone().take(self.window.partition_keys);
+        let keys = self.window.key_columns.clone().take(self.window.partition_key_count);
         let keys = keys.map(|at| concat(&[previous.column(at), batch.column(at)]));
         let runs = partition(&keys.collect::<Result<Vec<_>, _>>()?)?.ranges();
         Ok(runs.last().and_then(|run| run.start.checked_sub(1)))
     }
 
-    async fn write(&self, partitions: Vec<RecordBatch>, file: &BucketWriter) -> Result<()> {
+    async fn compute_and_write(&self, partitions: Vec<RecordBatch>, file: &BucketWriter) -> Result<()> {
         file.add(self.compute_partitions(partitions, |_, all| Ok((0..all.num_rows() as u32).collect()))?, 0)
             .await
     }

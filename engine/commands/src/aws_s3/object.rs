@@ -4,7 +4,7 @@
 //! come from the function's arguments or from a user mapping.
 
 use super::{invalid_value_error, require_argument};
-use crate::options::check_foreign_names;
+use crate::options::check_fdw_option_names;
 use crate::postgres_fdw::connections::find_user_mapping;
 use object_store::aws::AwsCredential;
 use object_store::path::Path;
@@ -30,18 +30,18 @@ const MAX_NAME_BYTES: usize = 63;
 const MAX_HEADER_BYTES: usize = 8192;
 
 #[derive(Clone)]
-pub(super) struct Object {
+pub(super) struct S3Object {
     pub client: Client,
     pub path: Path,
 }
 
-impl Object {
-    pub(super) fn locate(
+impl S3Object {
+    pub(super) fn from_arguments(
         scope: &StatementScope<'_>,
         [bucket, path, region]: [Option<&str>; 3],
         keys: [Option<&str>; 3],
         kms_key: Option<&str>,
-    ) -> PgResult<Object> {
+    ) -> PgResult<S3Object> {
         let bucket = validate_url_part(require_argument(bucket, "bucket")?, "bucket", b"-._")?;
         // Parsing would drop a trailing slash, and the path would then name a different object.
         let path = Some(require_argument(path, "file_path")?)
@@ -80,15 +80,15 @@ impl Object {
         })
         .map_err(|error| super::transfer::request_error(&error.to_string()))?;
         // Failures are not logged, because the store's error messages may contain the credentials.
-        Ok(Object { client: client.with_retry_timeout(RETRY_TIMEOUT, |_| ()), path })
+        Ok(S3Object { client: client.with_retry_timeout(RETRY_TIMEOUT, |_| ()), path })
     }
 }
 
 /// The validator of the foreign data wrapper `aws_s3`.
 pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
-    let check_names = |known: &str| check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME);
+    let check_names = |known: &str| check_fdw_option_names(options, known, code::FDW_INVALID_OPTION_NAME);
     match catalog {
-        class::FOREIGN_SERVER if !tx.session_info.superuser() => {
+        class::FOREIGN_SERVER if !tx.session_info.is_superuser() => {
             Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "must be superuser to set an S3 endpoint"))
         }
         class::FOREIGN_SERVER => {

@@ -1,12 +1,12 @@
 //! Streaming download and upload of S3 objects. Requests run on a separate thread while the session waits and checks
 //! for interrupts.
 
-use super::object::Object;
+use super::object::S3Object;
 use bytes::{Buf, Bytes};
 use object_store::{Error, PutMode, PutPayload};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{interrupts, memory};
-use redoubt_s3::Multipart;
+use redoubt_s3::MultipartUploader;
 use std::io::{self, Read};
 use std::sync::LazyLock;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -16,25 +16,25 @@ use tokio::runtime::{Builder, Runtime};
 const PART_BYTES: usize = 16 << 20;
 /// The maximum number of parts that S3 allows in a multipart upload.
 const MAX_PARTS: usize = 10_000;
-const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A reader of an object's contents. Its I/O errors wrap a [`PgError`].
 pub(super) struct Download {
     pub size_bytes: u64,
     chunk: Bytes,
-    rest: Option<redoubt_s3::Download>,
+    remaining_stream: Option<redoubt_s3::Download>,
 }
 
 impl Download {
-    pub(super) fn start(Object { client, path }: Object) -> PgResult<Download> {
+    pub(super) fn start(S3Object { client, path }: S3Object) -> PgResult<Download> {
         let all = run_request(async move { redoubt_s3::Download::start(&client, &path).await })?;
-        Ok(Download { size_bytes: all.size_bytes(), chunk: Bytes::new(), rest: Some(all) })
+        Ok(Download { size_bytes: all.size_bytes(), chunk: Bytes::new(), remaining_stream: Some(all) })
     }
 
-    fn fill(&mut self) -> PgResult<()> {
-        while let Some(mut rest) = self.rest.take_if(|_| self.chunk.is_empty()) {
+    fn fetch_chunk_if_empty(&mut self) -> PgResult<()> {
+        while let Some(mut rest) = self.remaining_stream.take_if(|_| self.chunk.is_empty()) {
             if let (Some(piece), rest) = run_request(async move { Ok((rest.next_chunk().await?, rest)) })? {
-                (self.chunk, self.rest) = (piece, Some(rest));
+                (self.chunk, self.remaining_stream) = (piece, Some(rest));
             }
         }
         Ok(())
@@ -43,21 +43,21 @@ impl Download {
 
 impl Read for Download {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.fill().map_err(io::Error::other)?;
+        self.fetch_chunk_if_empty().map_err(io::Error::other)?;
         (&mut self.chunk).reader().read(into)
     }
 }
 
 /// An upload in progress. The object becomes visible on `finish`; dropping this earlier aborts the upload.
 pub(super) struct Upload {
-    object: Object,
+    object: S3Object,
     buffer: Vec<u8>,
-    multipart: Option<Multipart>,
+    multipart: Option<MultipartUploader>,
     sent_parts: usize,
 }
 
 impl Upload {
-    pub(super) fn new(object: Object) -> Upload {
+    pub(super) fn new(object: S3Object) -> Upload {
         Upload { object, buffer: Vec::new(), multipart: None, sent_parts: 0 }
     }
 
@@ -80,23 +80,23 @@ impl Upload {
         if self.sent_parts > 0 {
             run_request(self.send_part()?.complete())?;
         } else {
-            let (Object { client, path }, whole) = (self.object.clone(), self.take_buffer());
+            let (S3Object { client, path }, whole) = (self.object.clone(), self.take_buffer());
             let mode = PutMode::Overwrite;
-            run_request(async move { client.retrying(|| client.put(&path, &whole, &mode)).await })?;
+            run_request(async move { client.with_retries(|| client.put(&path, &whole, &mode)).await })?;
         }
         Ok(bytes)
     }
 
-    fn send_part(&mut self) -> PgResult<Multipart> {
+    fn send_part(&mut self) -> PgResult<MultipartUploader> {
         if self.sent_parts == MAX_PARTS {
             let message = format!("an export to S3 can have at most {} bytes", MAX_PARTS * PART_BYTES);
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         self.sent_parts += 1;
-        let (Object { client, path }, part) = (self.object.clone(), self.take_buffer());
+        let (S3Object { client, path }, part) = (self.object.clone(), self.take_buffer());
         match self.multipart.take() {
             Some(mut begun) => run_request(async move { begun.append(&part).await.map(|()| begun) }),
-            None => run_request(async move { Multipart::start(&client, &path, &part).await }),
+            None => run_request(async move { MultipartUploader::start(&client, &path, &part).await }),
         }
     }
 
@@ -137,7 +137,7 @@ fn run_request<T: Send + 'static>(
     let (sender, receiver) = mpsc::channel();
     let task = runtime()?.spawn(async move { sender.send(request.await).is_ok() });
     loop {
-        match redoubt_buffer::blocking(|| receiver.recv_timeout(INTERRUPT_INTERVAL)) {
+        match redoubt_buffer::blocking(|| receiver.recv_timeout(INTERRUPT_CHECK_INTERVAL)) {
             Ok(answer) => return answer.map_err(to_pg_error),
             Err(RecvTimeoutError::Timeout) => interrupts::check().inspect_err(|_| task.abort())?,
             Err(RecvTimeoutError::Disconnected) => {

@@ -15,7 +15,7 @@ pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 
 /// Checks the uniqueness or exclusion constraint of an index. `unindexed` is the sorted list of all rows that an index
 /// search may miss, if that is known.
-pub(super) fn check(
+pub(super) fn check_conflicts(
     rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
@@ -24,7 +24,7 @@ pub(super) fn check(
 ) -> PgResult<()> {
     let (what, found) = if index.unique {
         ("rows that repeat a unique key", find_duplicates(rows, ctx, index, maker)?)
-    } else if index.exclusion.is_empty() {
+    } else if index.exclusion_operators.is_empty() {
         return Ok(());
     } else if let Some(unindexed) = unindexed {
         (
@@ -36,8 +36,9 @@ pub(super) fn check(
         findings.push(Finding::Unchecked(reason.into()));
         return Ok(());
     };
-    if let Some(problem) = rows.describe(what, &found)? {
-        findings.push(Finding::Damaged { problem, repair: repair::delete_conflicts(rows, index, &found)? });
+    if let Some(problem) = rows.describe_fault(what, &found)? {
+        findings
+            .push(Finding::Damaged { problem, repair: repair::delete_conflicts_sql(rows, index, &found)? });
     }
     Ok(())
 }
@@ -50,16 +51,16 @@ fn find_duplicates(
     maker: &mut IndexKeyBuilder,
 ) -> PgResult<FaultyRows> {
     let (tx, mut key) = (rows.scope.tx, Vec::new());
-    let mut keys = ExternalSort::new(&ctx.storage.work, maintenance_memory_bytes(tx));
-    rows.for_each_row(|root, tuple| match maker.key(ctx, tuple, &mut key)? {
+    let mut keys = ExternalSort::new(&ctx.storage.work_limits, maintenance_memory_bytes(tx));
+    rows.for_each_row(|root, tuple| match maker.encode_key(ctx, tuple, &mut key)? {
         Some(has_null) => {
-            keys.push(BuildEntry::new(&key, &[], root, (true, has_null)), &mut BuildEntry::order)
+            keys.push(BuildEntry::new(&key, &[], root, (true, has_null)), &mut BuildEntry::try_compare)
         }
         None => Ok(()),
     })?;
-    keys.finish(&mut BuildEntry::order)?;
+    keys.finish(&mut BuildEntry::try_compare)?;
     let (mut seen, mut found) = (DuplicateDetector::new(index.nulls_not_distinct), FaultyRows::default());
-    while let Some(pair) = keys.next(&mut BuildEntry::order)? {
+    while let Some(pair) = keys.next(&mut BuildEntry::try_compare)? {
         tx.session_info.backend.check_for_interrupts()?;
         if seen.is_duplicate(pair) {
             found.add(pair.tid);
@@ -78,10 +79,10 @@ fn find_exclusion_violations(
     unindexed: &[Tid],
 ) -> PgResult<FaultyRows> {
     let (mut found, mut buf) = (FaultyRows::default(), FetchBuf::default());
-    let has_no_null = |values: &Vec<Datum>| !values[..index.key_columns].iter().any(Datum::is_null);
+    let has_no_null = |values: &Vec<Datum>| !values[..index.key_column_count].iter().any(Datum::is_null);
     rows.for_each_row(|root, tuple| {
         let Some(values) = maker.values(ctx, tuple)?.filter(has_no_null) else { return Ok(()) };
-        let mut search = ConflictSearch::new(ctx, index, &values[..index.key_columns])?;
+        let mut search = ConflictSearch::new(ctx, index, &values[..index.key_column_count])?;
         let mut further = unindexed[..unindexed.binary_search(&root).unwrap_or(0)].iter().copied();
         while let Some(other) = further.next().map_or_else(|| search.next_tid(), |tid| Ok(Some(tid)))? {
             rows.scope.tx.session_info.backend.check_for_interrupts()?;

@@ -3,7 +3,7 @@
 use super::VisibleRows;
 use crate::ddl::index_builds::build_entry::BuildEntry;
 use crate::maintenance::maintenance_memory_bytes;
-use redoubt_access::{BTree, BTreeScan, Direction, KeyRange, Tid, TreeCheck, VectorIndex};
+use redoubt_access::{BTree, BTreeScan, Direction, KeyRange, Tid, TreeCheckOptions, VectorIndex};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_exec::ExternalSort;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub(super) struct SortedEntries {
     sorted: ExternalSort<BuildEntry>,
-    next: Option<BuildEntry>,
+    next_entry: Option<BuildEntry>,
 }
 
 impl SortedEntries {
@@ -28,37 +28,40 @@ impl SortedEntries {
         };
         match &index.form {
             IndexForm::Gist(columns) => {
-                rows.scope.engine().gist(RelNode(index.storage))?.verify(columns, &mut add)?;
+                rows.scope.engine().gist(RelNode(index.file_number))?.verify(columns, &mut add)?;
             }
             &IndexForm::Vector { method, class, .. } => {
-                let mut index = VectorIndex::new(verified_tree(rows, index)?, method, class, 0);
+                let mut index = VectorIndex::new(open_verified_btree(rows, index)?, method, class, 0);
                 index.visit_rows(&mut |vector, tid| add(vector, &[], tid))?;
             }
             _ => {
-                let mut scan = BTreeScan::new(verified_tree(rows, index)?, KeyRange::all());
+                let mut scan = BTreeScan::new(open_verified_btree(rows, index)?, KeyRange::all());
                 while let Some(entry) = scan.next(Direction::Forward)? {
                     add(entry.key, entry.payload, entry.tid)?;
                 }
             }
         }
         sorted.finish(&mut compare_by_tid)?;
-        Ok(Self { next: sorted.next(&mut compare_by_tid)?.cloned(), sorted })
+        Ok(Self { next_entry: sorted.next(&mut compare_by_tid)?.cloned(), sorted })
     }
 
     /// Returns the next entry if its TID satisfies the predicate.
     pub(super) fn next_if(&mut self, is_wanted: impl Fn(Tid) -> bool) -> PgResult<Option<BuildEntry>> {
-        let Some(entry) = self.next.take_if(|entry| is_wanted(entry.tid)) else { return Ok(None) };
-        self.next = self.sorted.next(&mut compare_by_tid)?.cloned();
+        let Some(entry) = self.next_entry.take_if(|entry| is_wanted(entry.tid)) else { return Ok(None) };
+        self.next_entry = self.sorted.next(&mut compare_by_tid)?.cloned();
         Ok(Some(entry))
     }
 }
 
 /// Returns the B-tree that stores an index, after verifying that searches find the same entries as a scan of its
 /// leaves.
-pub(super) fn verified_tree(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Arc<BTree>> {
+pub(super) fn open_verified_btree(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Arc<BTree>> {
     let engine = rows.scope.engine();
-    let tree = engine.btree(RelNode(index.storage))?;
-    tree.verify(TreeCheck { parents: !engine.pool().is_replaying(), descents: false }, &mut |_, _| ())?;
+    let tree = engine.btree(RelNode(index.file_number))?;
+    tree.verify(
+        TreeCheckOptions { check_parents: !engine.pool().is_replaying(), check_root_descent: false },
+        &mut |_, _| (),
+    )?;
     Ok(tree)
 }
 

@@ -26,7 +26,7 @@ pub(super) fn joined_tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Ve
     Ok(all)
 }
 
-pub(super) fn check(
+pub(super) fn check_foreign_key(
     scope: &StatementScope<'_>,
     table: &Relation,
     key: Oid,
@@ -45,9 +45,9 @@ pub(super) fn check(
     let query = format!(
         "SELECT {}, {} FROM {from} fk WHERE {is_orphan}",
         format_column_list(&own, ""),
-        repair::ROW_IDENTITY
+        repair::ROW_IDENTITY_SQL
     );
-    let Orphans { count, examples, identities } = find_orphans(scope, table, &query, &own)?;
+    let OrphanRows { count, examples, row_identities } = find_orphans(scope, table, &query, &own)?;
     if count == 0 {
         return Ok(());
     }
@@ -63,19 +63,19 @@ pub(super) fn check(
     };
     let repair = Some(repair::wrap_in_transaction(&format!(
         "{action} WHERE {is_orphan} AND {}",
-        repair::identity_condition(&identities)
+        repair::identity_condition(&row_identities)
     )));
     findings.push(Finding::Damaged { problem, repair });
     Ok(())
 }
 
 #[derive(Default)]
-struct Orphans {
+struct OrphanRows {
     count: u64,
     /// The keys of the first few rows that have no referenced row, as text.
     examples: Vec<String>,
     /// The values of `repair::ROW_IDENTITY_SQL` for the first rows that have no referenced row.
-    identities: Vec<String>,
+    row_identities: Vec<String>,
 }
 
 /// Runs a query for the rows that have no referenced row. The query must return their `columns` and their row identity.
@@ -84,7 +84,7 @@ fn find_orphans(
     table: &Relation,
     query: &str,
     columns: &[&Attribute],
-) -> PgResult<Orphans> {
+) -> PgResult<OrphanRows> {
     // Analyze as the current user, because the owner may no longer have the privileges to look up the names. Analysis
     // runs no user code, but casts and operators do, so the query runs as the owner.
     let statement = parse_internal_query(query)?;
@@ -99,13 +99,13 @@ fn find_orphans(
         work_mem_kb: scope.tx.planner_settings().work_mem_kb,
         ..PlannerSettings::default()
     };
-    scope.tx.as_owner_of(table.oid, || {
+    scope.tx.run_as_table_owner(table.oid, || {
         let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        let (env, mut found) = (scope.env(), Orphans::default());
-        scope.run(&plan.into(), &[], StatementOwner::Nested, ALL_ROWS, &mut |row| {
+        let (env, mut found) = (scope.env(), OrphanRows::default());
+        scope.run_plan_with_callback(&plan.into(), &[], StatementOwner::Nested, ALL_ROWS, &mut |row| {
             found.count += 1;
-            if found.identities.len() < MAX_REPAIRED_ROWS {
-                found.identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
+            if found.row_identities.len() < MAX_REPAIRED_ROWS {
+                found.row_identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
             }
             if found.examples.len() < MAX_EXAMPLES {
                 let texts = row.iter().zip(columns).map(|(value, column)| match value {
@@ -143,7 +143,7 @@ fn orphan_condition(
             );
             tests.push(format!("{right} <@ {left} AND {right} && {left}"));
         } else {
-            tests.push(scope.catalog().key_comparison(*operator, (&left, pk), (&right, fk))?);
+            tests.push(scope.catalog().key_comparison_sql(*operator, (&left, pk), (&right, fk))?);
         }
     }
     // Unlike IS NULL, this does not look into a composite value.

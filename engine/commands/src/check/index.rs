@@ -1,12 +1,12 @@
 //! Compares an index with its table in both directions: each row must have exactly the entries that inserting it now
 //! would create.
 
-use super::entries::{SortedEntries, verified_tree};
+use super::entries::{SortedEntries, open_verified_btree};
 use super::{FaultyRows, Finding, REASON_DROPPED, REASON_NOT_VALID, VisibleRows, conflicts, repair};
 use crate::ddl::index_builds::build_entry::BuildEntry;
 use crate::ddl::index_builds::index_build::IndexKeyBuilder;
 use redoubt_access::value::ValueReader;
-use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries, is_coarser_gist_key};
+use redoubt_access::{Brin, LongKey, Tid, TupleRef, is_coarser_gist_key, split_gin_keys};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, bloom_key_matches, value_type};
@@ -17,17 +17,17 @@ use redoubt_statement::privileges::index_expressions;
 /// The faults found by comparing an index with its table.
 #[derive(Default)]
 struct IndexFaults {
-    missing: FaultyRows,
+    missing_entries: FaultyRows,
     wrong_key: FaultyRows,
-    repeated: FaultyRows,
+    repeated_entries: FaultyRows,
     wrong_values: FaultyRows,
-    dangling: FaultyRows,
+    dangling_entries: FaultyRows,
     /// The TIDs of the first rows that are missing from the index.
-    unindexed: Vec<Tid>,
+    unindexed_tids: Vec<Tid>,
 }
 
 /// Checks an index, and the constraint that it enforces.
-pub(super) fn check(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> PgResult<()> {
+pub(super) fn check_index(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> PgResult<()> {
     let scope = rows.scope;
     let is_valid = scope.catalog().index_by_oid(oid)?.map(|index| index.row.indisvalid);
     if is_valid != Some(true) {
@@ -41,18 +41,20 @@ pub(super) fn check(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding
         Ok((index.clone(), IndexKeyBuilder::new(index, rows.table, planner)?))
     })?;
     scope.with_executor(|ctx| {
-        let (problems, faults) = match compare(rows, ctx, &index, &mut maker) {
+        let (problems, faults) = match compare_index_with_table(rows, ctx, &index, &mut maker) {
             Ok(faults) => (faults.describe(rows)?, Some(faults)),
             Err(error) if error.code() == code::INDEX_CORRUPTED => (vec![error.message().to_owned()], None),
             Err(error) => return Err(error),
         };
-        let unindexed =
-            faults.as_ref().filter(|faults| faults.unindexed.len() as u64 == faults.missing.count);
+        let unindexed = faults
+            .as_ref()
+            .filter(|faults| faults.unindexed_tids.len() as u64 == faults.missing_entries.count);
         // Report conflicts first, because REINDEX fails until they are repaired.
-        let unindexed = unindexed.map(|faults| &faults.unindexed[..]);
-        let conflicts = conflicts::check(rows, ctx, (&index, &mut maker), unindexed, findings);
-        let is_sound =
-            faults.as_ref().is_some_and(|faults| faults.repeated.count + faults.dangling.count == 0);
+        let unindexed = unindexed.map(|faults| &faults.unindexed_tids[..]);
+        let conflicts = conflicts::check_conflicts(rows, ctx, (&index, &mut maker), unindexed, findings);
+        let is_sound = faults
+            .as_ref()
+            .is_some_and(|faults| faults.repeated_entries.count + faults.dangling_entries.count == 0);
         let has_varying_cast = index.has_varying_cast(ctx.env)?;
         if has_varying_cast {
             findings.push(Finding::Unused(
@@ -64,8 +66,8 @@ pub(super) fn check(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding
         } else if !problems.is_empty() {
             // REINDEX of a system catalog only adds missing entries.
             let can_mend = !redoubt_catalog::is_system_relation(rows.table.oid)
-                || problems.len() == 1 && faults.is_some_and(|faults| faults.missing.count > 0);
-            let repair = can_mend.then(|| repair::reindex(rows, &index)).transpose()?;
+                || problems.len() == 1 && faults.is_some_and(|faults| faults.missing_entries.count > 0);
+            let repair = can_mend.then(|| repair::reindex_sql(rows, &index)).transpose()?;
             findings.push(Finding::Damaged { problem: problems.join("; "), repair });
         }
         conflicts
@@ -75,26 +77,27 @@ pub(super) fn check(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<Finding
 impl IndexFaults {
     fn describe(&self, rows: &VisibleRows<'_>) -> PgResult<Vec<String>> {
         let all = [
-            ("rows missing from the index", &self.missing),
+            ("rows missing from the index", &self.missing_entries),
             ("rows indexed under a wrong key", &self.wrong_key),
-            ("rows indexed twice", &self.repeated),
+            ("rows indexed twice", &self.repeated_entries),
             ("rows whose entry holds other values", &self.wrong_values),
-            ("entries that point to no row", &self.dangling),
+            ("entries that point to no row", &self.dangling_entries),
         ];
-        all.into_iter().filter_map(|(what, tally)| rows.describe(what, tally).transpose()).collect()
+        all.into_iter().filter_map(|(what, tally)| rows.describe_fault(what, tally).transpose()).collect()
     }
 
     /// Compares the keys that a row should have with the keys of its index entries. Both lists are sorted.
     fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[BuildEntry]) {
         if expected.iter().any(|key| found.binary_search_by(|entry| entry.key().cmp(key)).is_err()) {
-            self.missing.add(root);
-            self.unindexed.extend((self.unindexed.len() < conflicts::MAX_UNINDEXED_ROWS).then_some(root));
+            self.missing_entries.add(root);
+            self.unindexed_tids
+                .extend((self.unindexed_tids.len() < conflicts::MAX_UNINDEXED_ROWS).then_some(root));
         }
         if found.iter().any(|entry| expected.binary_search(&entry.key()).is_err()) {
             self.wrong_key.add(root);
         }
         if found.windows(2).any(|pair| pair[0].key() == pair[1].key()) {
-            self.repeated.add(root);
+            self.repeated_entries.add(root);
         }
     }
 
@@ -108,13 +111,13 @@ impl IndexFaults {
     ) -> PgResult<()> {
         rows.scope.tx.session_info.backend.check_for_interrupts()?;
         if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_map_generation() == visibility_marks {
-            self.dangling.add(tid);
+            self.dangling_entries.add(tid);
         }
         Ok(())
     }
 }
 
-fn compare(
+fn compare_index_with_table(
     rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
     index: &IndexInfo,
@@ -122,10 +125,11 @@ fn compare(
 ) -> PgResult<IndexFaults> {
     let (mut faults, mut key, mut payload) = (IndexFaults::default(), Vec::new(), Vec::new());
     if let IndexForm::Brin(layout) = &index.form {
-        let mut summaries = Brin { tree: verified_tree(rows, index)?, layout: layout.clone() }.summaries();
+        let mut summaries =
+            Brin { tree: open_verified_btree(rows, index)?, layout: layout.clone() }.summaries();
         rows.for_each_row(|root, tuple| {
-            if maker.key(ctx, tuple, &mut key)?.is_some() && !summaries.covers_row(root.block, &key)? {
-                faults.missing.add(root);
+            if maker.encode_key(ctx, tuple, &mut key)?.is_some() && !summaries.covers_row(root.block, &key)? {
+                faults.missing_entries.add(root);
             }
             Ok(())
         })?;
@@ -141,17 +145,17 @@ fn compare(
         while let Some(entry) = entries.next_if(|tid| tid == root)? {
             found.push(entry);
         }
-        if maker.key(ctx, tuple, &mut key)?.is_none() {
+        if maker.encode_key(ctx, tuple, &mut key)?.is_none() {
             faults.compare_keys(root, &[], &found);
         } else if matches!(index.form, IndexForm::Gin(_)) {
-            faults.compare_keys(root, &Vec::from_iter(gin_entries(&key)), &found);
+            faults.compare_keys(root, &Vec::from_iter(split_gin_keys(&key)), &found);
         } else {
             normalize_entries(ctx, (index, maker), tuple, &key, &mut found)?;
             faults.compare_keys(root, &[&key], &found);
             // An entry without stored values is valid: scans then read the table.
             if let Some(entry) = found.iter().find(|entry| entry.key() == key && !entry.payload().is_empty())
             {
-                maker.payload(&key, &mut payload)?;
+                maker.encode_payload(&key, &mut payload)?;
                 if entry.payload() != payload && !payloads_match(rows, index, entry.payload(), &payload)? {
                     faults.wrong_values.add(root);
                 }
@@ -191,7 +195,8 @@ fn normalize_entries(
         }
         // Unique checks look up a long key's digest entry, which scans skip.
         (IndexForm::Btree, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {
-            let has_digest = ctx.storage.engine.btree(RelNode(index.storage))?.contains(key, entry.tid)?;
+            let has_digest =
+                ctx.storage.engine.btree(RelNode(index.file_number))?.contains(key, entry.tid)?;
             found.truncate(usize::from(has_digest));
         }
         _ => {}

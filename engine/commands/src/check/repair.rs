@@ -12,18 +12,18 @@ use redoubt_error::{ErrorClass, PgResult};
 use redoubt_functions::{Attribute, Oid};
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_sql, read_standalone_expression, shape_of};
+use redoubt_statement::stored_text::{canonical_sql, read_standalone_expression, table_shape};
 
 /// SET commands that prevent a damaged index, a constraint or a policy from affecting which rows a repair changes.
-const FULL_SCAN_SETTINGS: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
+const FULL_SCAN_SETTINGS_SQL: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
 /// A SET command that prevents a DELETE from cascading to referencing rows.
-const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
+const DISABLE_CASCADES_SQL: &str = "SET LOCAL session_replication_role = replica;";
 /// SET commands for the settings that the names and constants in a deparsed expression depend on.
-const DEPARSE_SETTINGS: &str =
+const DEPARSE_SETTINGS_SQL: &str =
     "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
 /// The settings that casts depend on. A repair runs with the same values as the check that found the rows.
-const CAST_SETTINGS: [&str; 7] = [
+const CAST_SETTING_NAMES: [&str; 7] = [
     "TimeZone",
     "DateStyle",
     "IntervalStyle",
@@ -34,23 +34,23 @@ const CAST_SETTINGS: [&str; 7] = [
 ];
 /// An SQL expression that identifies one version of one row. The ctid alone is not enough: it can be reused, and a
 /// table rewrite puts other rows at the same ctids.
-pub(super) const ROW_IDENTITY: &str =
+pub(super) const ROW_IDENTITY_SQL: &str =
     "pg_catalog.concat(pg_catalog.pg_relation_filenode(tableoid), ctid, xmin)";
 /// The B-tree strategy number for equality.
 const BT_EQUAL_STRATEGY: i16 = 3;
 
 pub(super) fn wrap_in_transaction(statement: &str) -> String {
-    format!("BEGIN; {FULL_SCAN_SETTINGS}\n{};\nCOMMIT;", escape_literals(statement))
+    format!("BEGIN; {FULL_SCAN_SETTINGS_SQL}\n{};\nCOMMIT;", escape_literals(statement))
 }
 
 /// Wraps a statement that contains a table's expressions in a transaction with the settings that they depend on.
 fn wrap_with_expression_settings(rows: &VisibleRows<'_>, statement: &str) -> PgResult<String> {
     let mut settings = Vec::new();
-    for name in CAST_SETTINGS {
+    for name in CAST_SETTING_NAMES {
         let value = rows.scope.tx.settings.show(name)?;
         settings.push(format!("SET LOCAL {name} = '{}';", value.replace('\'', "''")));
     }
-    Ok(wrap_in_transaction(&format!("{DEPARSE_SETTINGS}\n{}\n{statement}", settings.join(" "))))
+    Ok(wrap_in_transaction(&format!("{DEPARSE_SETTINGS_SQL}\n{}\n{statement}", settings.join(" "))))
 }
 
 /// Returns a FROM item that selects the table's own rows, without those of inheritance children.
@@ -62,7 +62,7 @@ pub(super) fn table_from_item(scope: &StatementScope<'_>, table: &Relation) -> P
 /// Returns the SQL condition that a row's [`ROW_IDENTITY_SQL`] is one of these values.
 pub(super) fn identity_condition(identities: &[String]) -> String {
     let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
-    format!("{ROW_IDENTITY} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
+    format!("{ROW_IDENTITY_SQL} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
 }
 
 fn found_rows_condition(rows: &VisibleRows<'_>, found: &FaultyRows) -> PgResult<String> {
@@ -79,7 +79,7 @@ fn found_rows_condition(rows: &VisibleRows<'_>, found: &FaultyRows) -> PgResult<
 
 fn violation_condition(rows: &VisibleRows<'_>, condition: &Expr, found: &FaultyRows) -> PgResult<String> {
     let was_found = found_rows_condition(rows, found)?;
-    Ok(match round_trips(rows, condition)? {
+    Ok(match survives_deparsing(rows, condition)? {
         true => format!("({}) IS FALSE AND {was_found}", deparse(rows, condition)?),
         false => was_found,
     })
@@ -87,8 +87,8 @@ fn violation_condition(rows: &VisibleRows<'_>, condition: &Expr, found: &FaultyR
 
 /// Whether deparsing and reparsing the expression gives the same expression. It may not, because IS DISTINCT FROM,
 /// NULLIF and a simple CASE cannot name their operator.
-fn round_trips(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
-    match read_standalone_expression(rows.scope, &deparse(rows, expr)?, Some(&shape_of(rows.table))) {
+fn survives_deparsing(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
+    match read_standalone_expression(rows.scope, &deparse(rows, expr)?, Some(&table_shape(rows.table))) {
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
             Ok(false)
         }
@@ -109,13 +109,13 @@ pub(super) fn disable_cascades_sql(scope: &StatementScope<'_>, table: &Relation)
     let cascades =
         |key: &PgConstraint| key.contype == 'f' && key.confdeltype == 'c' && family.contains(&key.confrelid);
     Ok(if scope.catalog().scan::<PgConstraint>()?.iter().any(cascades) {
-        format!("{NO_CASCADES}\n")
+        format!("{DISABLE_CASCADES_SQL}\n")
     } else {
         String::new()
     })
 }
 
-pub(super) fn delete_nulls(
+pub(super) fn delete_nulls_sql(
     rows: &VisibleRows<'_>,
     column: &str,
     found: &FaultyRows,
@@ -124,21 +124,21 @@ pub(super) fn delete_nulls(
         "pg_catalog.num_nulls({column}) OPERATOR(pg_catalog.=) 1 AND {}",
         found_rows_condition(rows, found)?
     );
-    Ok(delete(rows, &condition)?.as_deref().map(wrap_in_transaction))
+    Ok(delete_sql(rows, &condition)?.as_deref().map(wrap_in_transaction))
 }
 
-pub(super) fn delete_violations(
+pub(super) fn delete_violations_sql(
     rows: &VisibleRows<'_>,
     condition: &Expr,
     found: &FaultyRows,
 ) -> PgResult<Option<String>> {
-    delete(rows, &violation_condition(rows, condition, found)?)?
+    delete_sql(rows, &violation_condition(rows, condition, found)?)?
         .map(|statement| wrap_with_expression_settings(rows, &statement))
         .transpose()
 }
 
 /// Returns a DELETE statement, or `None` for a system catalog, where deleting is never suggested.
-fn delete(rows: &VisibleRows<'_>, condition: &str) -> PgResult<Option<String>> {
+fn delete_sql(rows: &VisibleRows<'_>, condition: &str) -> PgResult<Option<String>> {
     let (first, table) =
         (disable_cascades_sql(rows.scope, rows.table)?, table_from_item(rows.scope, rows.table)?);
     let statement = format!("{first}DELETE FROM {table} WHERE {condition}");
@@ -147,7 +147,7 @@ fn delete(rows: &VisibleRows<'_>, condition: &str) -> PgResult<Option<String>> {
 
 /// Returns SQL that deletes the rows outside a partition's bounds and reinserts them through the root partitioned
 /// table.
-pub(super) fn move_rows(rows: &VisibleRows<'_>, bounds: &Expr, found: &FaultyRows) -> PgResult<String> {
+pub(super) fn move_rows_sql(rows: &VisibleRows<'_>, bounds: &Expr, found: &FaultyRows) -> PgResult<String> {
     let (scope, mut root) = (rows.scope, rows.scope.relation(rows.table.oid)?);
     while let Some(parent) = root.parents.first() {
         root = scope.relation(*parent)?;
@@ -157,7 +157,7 @@ pub(super) fn move_rows(rows: &VisibleRows<'_>, bounds: &Expr, found: &FaultyRow
     wrap_with_expression_settings(
         rows,
         &format!(
-            "{NO_CASCADES}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
+            "{DISABLE_CASCADES_SQL}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
          INSERT INTO {} ({columns}) OVERRIDING SYSTEM VALUE SELECT * FROM moved",
             table_from_item(scope, rows.table)?,
             violation_condition(rows, bounds, found)?,
@@ -166,15 +166,16 @@ pub(super) fn move_rows(rows: &VisibleRows<'_>, bounds: &Expr, found: &FaultyRow
     )
 }
 
-pub(super) fn reindex(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<String> {
-    let how = if rows.table.is_built_in() || !index.exclusion.is_empty() { "" } else { "CONCURRENTLY " };
+pub(super) fn reindex_sql(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<String> {
+    let how =
+        if rows.table.is_built_in() || !index.exclusion_operators.is_empty() { "" } else { "CONCURRENTLY " };
     let name = rows.scope.catalog().quote_in_schema(Some(rows.table.namespace), &index.name)?;
     Ok(format!("REINDEX INDEX {how}{name};"))
 }
 
 /// Returns SQL that deletes the rows in `found` that violate a unique index or an exclusion constraint. A row is
 /// deleted if it conflicts with an earlier row, or with a row that is not in `found`.
-pub(super) fn delete_conflicts(
+pub(super) fn delete_conflicts_sql(
     rows: &VisibleRows<'_>,
     index: &IndexInfo,
     found: &FaultyRows,
@@ -184,16 +185,20 @@ pub(super) fn delete_conflicts(
         return Ok((rows.table.kind == 'm').then(|| format!("REFRESH MATERIALIZED VIEW {table};")));
     }
     let was_found = found_rows_condition(rows, found)?;
-    let mut exprs =
-        index.columns[..index.key_columns].iter().flat_map(|column| &column.expr).chain(&index.predicate);
+    let mut exprs = index.columns[..index.key_column_count]
+        .iter()
+        .flat_map(|column| &column.expr)
+        .chain(&index.predicate);
     // For each duplicated key, `found` has all rows but one.
-    if index.unique && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && round_trips(rows, expr)?))? {
+    if index.unique
+        && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && survives_deparsing(rows, expr)?))?
+    {
         return Ok(Some(wrap_in_transaction(&format!(
-            "{NO_CASCADES}\nDELETE FROM {table} WHERE {was_found}"
+            "{DISABLE_CASCADES_SQL}\nDELETE FROM {table} WHERE {was_found}"
         ))));
     }
     let (mut keys, mut tests) = (Vec::new(), Vec::new());
-    for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+    for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
         let (value, collation): (String, Oid) = match &column.expr {
             Some(expr) => (format!("({})", deparse(rows, expr)?), expr.ty().collation),
             None => {
@@ -206,14 +211,14 @@ pub(super) fn delete_conflicts(
             Some(operator) => *operator,
             None => catalog.family_operator(
                 column.family,
-                column.class_type,
-                column.class_type,
+                column.opclass_input_type,
+                column.opclass_input_type,
                 BT_EQUAL_STRATEGY,
             )?,
         };
         let key = Attribute::new("", redoubt_exec::value_type(column, &rows.table.desc));
         let (earlier, later) = (format!("earlier.key{at}"), format!("later.key{at}"));
-        let test = catalog.key_comparison(operator, (&earlier, &key), (&later, &key))?;
+        let test = catalog.key_comparison_sql(operator, (&earlier, &key), (&later, &key))?;
         tests.push(match index.nulls_not_distinct {
             true => format!("({test} OR pg_catalog.num_nulls({earlier}, {later}) = 2)"),
             false => test,
@@ -223,7 +228,7 @@ pub(super) fn delete_conflicts(
     wrap_with_expression_settings(
         rows,
         &format!(
-            "{NO_CASCADES}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {was_found} AS was_found, {} FROM {table}{})\n\
+            "{DISABLE_CASCADES_SQL}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {was_found} AS was_found, {} FROM {table}{})\n\
          DELETE FROM {table} WHERE ctid IN (SELECT later.place FROM keys earlier, keys later \
          WHERE later.was_found AND (earlier.place < later.place OR NOT earlier.was_found) AND {})",
             keys.join(", "),
@@ -235,7 +240,7 @@ pub(super) fn delete_conflicts(
 }
 
 fn deparse(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<std::sync::Arc<str>> {
-    canonical_sql(rows.scope, expr, Some(&shape_of(rows.table)))
+    canonical_sql(rows.scope, expr, Some(&table_shape(rows.table)))
 }
 
 /// Rewrites the string literals of deparsed SQL in printable ASCII, as `E'...'` where they need escapes. They then mean

@@ -2,7 +2,7 @@
 //! the constraints hold.
 
 use super::{FaultyRows, Finding, MAX_EXAMPLES, REASON_DROPPED, VisibleRows, format_with_examples, repair};
-use redoubt_access::{HeapCheck, deform};
+use redoubt_access::{HeapCheckOptions, deform};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Var};
 use redoubt_analyze::visit;
@@ -11,15 +11,20 @@ use redoubt_error::PgResult;
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogReader;
-use redoubt_statement::stored_text::{read_generated, read_standalone_expression, shape_of, virtual_columns};
+use redoubt_statement::stored_text::{
+    read_generation_expression, read_standalone_expression, table_shape, virtual_columns,
+};
 
 /// The attribute number of `tableoid`, the only system column that a constraint may read.
 const TABLEOID: i16 = -6;
 
 pub(super) fn check_pages(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
-    let check =
-        HeapCheck { snapshot: &rows.scope.snapshot, columns: rows.table.desc.len(), check_toast: true };
-    let (blocks, together) = (rows.heap.nblocks(), rows.heap.max_read_ahead());
+    let check = HeapCheckOptions {
+        snapshot: &rows.scope.snapshot,
+        column_count: rows.table.desc.len(),
+        check_toast: true,
+    };
+    let (blocks, together) = (rows.heap.nblocks(), rows.heap.max_read_ahead_blocks());
     let (mut count, mut examples) = (0, Vec::new());
     for first in (0..blocks).step_by(together) {
         (rows.progress)(f64::from(first) / f64::from(blocks));
@@ -42,8 +47,11 @@ pub(super) fn check_not_null(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>
     for (at, column) in table.desc.attrs.iter().enumerate() {
         let attnum = at as i16 + 1;
         if table.is_never_null(attnum) && !column.dropped {
-            let computed = table.default_of(attnum).filter(|_| column.is_virtual()).map(|default| {
-                compile(rows, read_generated(rows.scope, &default.expression, column, table)?)
+            let computed = table.column_default(attnum).filter(|_| column.is_virtual()).map(|default| {
+                compile_row_expression(
+                    rows,
+                    read_generation_expression(rows.scope, &default.expression, column, table)?,
+                )
             });
             columns.push((at, computed.transpose()?, FaultyRows::default()));
         }
@@ -67,8 +75,8 @@ pub(super) fn check_not_null(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>
     })?;
     for (at, _, nulls) in columns {
         let column = quote_identifier(&table.desc.attrs[at].name);
-        if let Some(problem) = rows.describe(&format!("rows with NULL in column {column}"), &nulls)? {
-            let repair = repair::delete_nulls(rows, &column, &nulls)?;
+        if let Some(problem) = rows.describe_fault(&format!("rows with NULL in column {column}"), &nulls)? {
+            let repair = repair::delete_nulls_sql(rows, &column, &nulls)?;
             findings.push(Finding::Damaged { problem, repair });
         }
     }
@@ -80,22 +88,22 @@ pub(super) fn check_constraint(
     constraint: Oid,
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
-    let Some(row) = rows.table.checks().find(|row| row.oid == constraint) else {
+    let Some(row) = rows.table.check_constraints().find(|row| row.oid == constraint) else {
         findings.push(Finding::Skipped(REASON_DROPPED));
         return Ok(());
     };
     let condition = read_standalone_expression(
         rows.scope,
         row.conbin.as_deref().unwrap_or_default(),
-        Some(&shape_of(rows.table)),
+        Some(&table_shape(rows.table)),
     )?;
     let found = find_violations(rows, &condition)?;
-    if let Some(problem) = rows.describe("rows that violate it", &found)? {
+    if let Some(problem) = rows.describe_fault("rows that violate it", &found)? {
         if !properties::is_reproducible(&condition, &rows.scope.env())? {
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }
-        let repair = repair::delete_violations(rows, &condition, &found)?;
+        let repair = repair::delete_violations_sql(rows, &condition, &found)?;
         findings.push(Finding::Damaged { problem, repair });
     }
     Ok(())
@@ -103,23 +111,27 @@ pub(super) fn check_constraint(
 
 pub(super) fn check_partition(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {
     let (scope, env) = (rows.scope, rows.scope.env());
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
     let bounds = facts.partition_conditions(rows.table)?.into_iter();
     let Some(condition) = bounds.reduce(|outer, inner| Expr::And(vec![outer, inner])) else { return Ok(()) };
     let found = find_violations(rows, &condition)?;
-    if let Some(problem) = rows.describe("rows outside its bounds", &found)? {
-        if properties::has_varying_cast(&condition, &env)? {
+    if let Some(problem) = rows.describe_fault("rows outside its bounds", &found)? {
+        if properties::has_mutable_text_cast(&condition, &env)? {
             findings.push(Finding::Skipped("rows are outside its bounds now, but its key is not immutable"));
             return Ok(());
         }
-        findings
-            .push(Finding::Damaged { problem, repair: Some(repair::move_rows(rows, &condition, &found)?) });
+        findings.push(Finding::Damaged {
+            problem,
+            repair: Some(repair::move_rows_sql(rows, &condition, &found)?),
+        });
     }
     Ok(())
 }
 
 fn find_violations(rows: &VisibleRows<'_>, condition: &Expr) -> PgResult<FaultyRows> {
-    let mut condition = compile(rows, virtual_columns(rows.scope, rows.table)?.expand(condition.clone()))?;
+    let mut condition =
+        compile_row_expression(rows, virtual_columns(rows.scope, rows.table)?.expand(condition.clone()))?;
     let (mut values, mut found) = (Vec::new(), FaultyRows::default());
     rows.scope.with_executor(|ctx| {
         rows.for_each_row(|root, tuple| {
@@ -136,7 +148,7 @@ fn find_violations(rows: &VisibleRows<'_>, condition: &Expr) -> PgResult<FaultyR
     Ok(found)
 }
 
-fn compile(rows: &VisibleRows<'_>, mut expr: Expr) -> PgResult<RowEvaluator> {
+fn compile_row_expression(rows: &VisibleRows<'_>, mut expr: Expr) -> PgResult<RowEvaluator> {
     visit::rewrite(&mut expr, 0, &mut |node, _| {
         if matches!(node, Expr::Var(Var { attno: TABLEOID, .. })) {
             *node = Expr::Const { value: Datum::Oid(rows.table.oid), ty: node.ty() };

@@ -1,7 +1,7 @@
 //! COPY's binary format (PostgreSQL documentation, "COPY", "Binary Format").
 
 use super::input::Input;
-use super::lines::bad_format;
+use super::lines::bad_format_error;
 use redoubt_error::{PgError, PgResult, code};
 
 /// The signature at the start of a binary COPY file.
@@ -9,18 +9,18 @@ pub(super) const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
 /// The header flag bits that a reader must reject if it does not recognize them.
 const CRITICAL_FLAGS: u32 = 0xffff_0000;
 /// The obsolete header flag for rows that include OIDs.
-const HAS_OIDS: u32 = 1 << 16;
+const FLAG_HAS_OIDS: u32 = 1 << 16;
 
 /// A reader of rows in binary COPY format.
-pub(super) struct BinaryRows<'a> {
+pub(super) struct BinaryRowReader<'a> {
     input: Input<'a>,
     /// The number of the current row, starting at 1.
-    pub number: u64,
+    pub row_number: u64,
 }
 
-impl<'a> BinaryRows<'a> {
-    pub(super) fn new(input: Input<'a>) -> BinaryRows<'a> {
-        BinaryRows { input, number: 0 }
+impl<'a> BinaryRowReader<'a> {
+    pub(super) fn new(input: Input<'a>) -> BinaryRowReader<'a> {
+        BinaryRowReader { input, row_number: 0 }
     }
 
     /// Reads the file header.
@@ -30,23 +30,25 @@ impl<'a> BinaryRows<'a> {
     pub(super) fn read_header(&mut self) -> PgResult<()> {
         match self.read_bytes(SIGNATURE.len())? {
             Some(bytes) if bytes == SIGNATURE => {}
-            _ => return Err(bad_format("COPY file signature not recognized")),
+            _ => return Err(bad_format_error("COPY file signature not recognized")),
         }
-        let flags = self.read_u32()?.ok_or_else(|| bad_format("invalid COPY file header (missing flags)"))?;
-        if flags & HAS_OIDS != 0 {
-            return Err(bad_format("invalid COPY file header (WITH OIDS)"));
+        let flags =
+            self.read_u32()?.ok_or_else(|| bad_format_error("invalid COPY file header (missing flags)"))?;
+        if flags & FLAG_HAS_OIDS != 0 {
+            return Err(bad_format_error("invalid COPY file header (WITH OIDS)"));
         }
         if flags & CRITICAL_FLAGS != 0 {
-            return Err(bad_format("unrecognized critical flags in COPY file header"));
+            return Err(bad_format_error("unrecognized critical flags in COPY file header"));
         }
         let extension = self.read_u32()?.filter(|length| *length <= i32::MAX as u32);
-        let extension = extension.ok_or_else(|| bad_format("invalid COPY file header (missing length)"))?;
+        let extension =
+            extension.ok_or_else(|| bad_format_error("invalid COPY file header (missing length)"))?;
         // Skip the extension in chunks, so that a large length alone cannot make the server allocate memory.
         let mut left = extension as usize;
         while left > 0 {
             let step = left.min(64 * 1024);
             if self.read_bytes(step)?.is_none() {
-                return Err(bad_format("invalid COPY file header (wrong length)"));
+                return Err(bad_format_error("invalid COPY file header (wrong length)"));
             }
             left -= step;
         }
@@ -58,21 +60,21 @@ impl<'a> BinaryRows<'a> {
     /// # Errors
     /// `22P04` if the data is malformed.
     pub(super) fn advance(&mut self, columns: usize) -> PgResult<bool> {
-        self.number += 1;
+        self.row_number += 1;
         let Some(count) = self.read_bytes(2)?.map(|bytes| i16::from_be_bytes([bytes[0], bytes[1]])) else {
             // No trailer: the file predates it, or the client did not send one.
             return Ok(false);
         };
         if count == -1 {
             if self.read_bytes(1)?.is_some() {
-                return Err(bad_format("received copy data after EOF marker"));
+                return Err(bad_format_error("received copy data after EOF marker"));
             }
             self.input.finish()?;
             return Ok(false);
         }
         if count as isize != columns as isize {
             let message = format!("row field count is {count}, expected {columns}");
-            return Err(bad_format(&message));
+            return Err(bad_format_error(&message));
         }
         Ok(true)
     }
@@ -83,12 +85,12 @@ impl<'a> BinaryRows<'a> {
     /// `22P04` if the data is malformed.
     pub(super) fn read_field(&mut self, bytes: &mut Vec<u8>) -> PgResult<bool> {
         bytes.clear();
-        let unexpected = || bad_format("unexpected EOF in COPY data");
+        let unexpected = || bad_format_error("unexpected EOF in COPY data");
         let length = self.read_u32()?.ok_or_else(unexpected)? as i32;
         if length == -1 {
             return Ok(false);
         }
-        let mut left = usize::try_from(length).map_err(|_| bad_format("invalid field size"))?;
+        let mut left = usize::try_from(length).map_err(|_| bad_format_error("invalid field size"))?;
         const MAX_FIELD_BYTES: usize = 0x3fff_ffff;
         if left > MAX_FIELD_BYTES {
             let message = format!("out of memory: a field of {left} bytes is too long");
@@ -96,7 +98,7 @@ impl<'a> BinaryRows<'a> {
         }
         redoubt_functions::memory::check_allocation(2 * left)?;
         while left > 0 {
-            let window = self.input.window();
+            let window = self.input.unconsumed();
             let step = left.min(window.len());
             bytes.extend_from_slice(&window[..step]);
             self.input.consume(step);
@@ -114,12 +116,12 @@ impl<'a> BinaryRows<'a> {
 
     /// Reads the next `count` bytes, or returns `None` if the input ends first.
     fn read_bytes(&mut self, count: usize) -> PgResult<Option<Vec<u8>>> {
-        while self.input.window().len() < count {
+        while self.input.unconsumed().len() < count {
             if !self.input.fill()? {
                 return Ok(None);
             }
         }
-        let bytes = self.input.window()[..count].to_vec();
+        let bytes = self.input.unconsumed()[..count].to_vec();
         self.input.consume(count);
         Ok(Some(bytes))
     }

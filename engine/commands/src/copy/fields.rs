@@ -1,6 +1,6 @@
 //! Splits a line of COPY's text or CSV format into fields.
 
-use super::lines::{bad_format, invalid_utf8};
+use super::lines::{bad_format_error, invalid_utf8_error};
 use super::options::{CopyFormat, CopyOptions};
 use redoubt_error::PgResult;
 use std::ops::Range;
@@ -58,11 +58,11 @@ impl Fields {
 
     /// Splits a line in text or CSV format.
     pub(super) fn split(&mut self, line: &str, options: &CopyOptions) -> PgResult<()> {
-        let CopyOptions { delimiter, null, quote, escape, .. } = options;
-        self.default_marker.clone_from(&options.default);
+        let CopyOptions { delimiter, null_marker, quote, escape, .. } = options;
+        self.default_marker.clone_from(&options.default_marker);
         match options.format {
-            CopyFormat::Csv => self.split_csv(line, *delimiter, null, *quote, *escape),
-            _ => self.split_text(line, *delimiter, null),
+            CopyFormat::Csv => self.split_csv(line, *delimiter, null_marker, *quote, *escape),
+            _ => self.split_text(line, *delimiter, null_marker),
         }
     }
 
@@ -139,9 +139,9 @@ impl Fields {
             });
         }
         let text = match std::str::from_utf8(&out) {
-            Ok(text) if text.contains('\0') => return Err(invalid_utf8(&[0])),
+            Ok(text) if text.contains('\0') => return Err(invalid_utf8_error(&[0])),
             Ok(text) => text,
-            Err(error) => return Err(invalid_utf8(&out[error.valid_up_to()..])),
+            Err(error) => return Err(invalid_utf8_error(&out[error.valid_up_to()..])),
         };
         let start = self.unescaped.len();
         self.unescaped.push_str(text);
@@ -206,7 +206,7 @@ impl Fields {
             };
             let Some(stop) = stop.map(|stop| from + stop) else {
                 if quoted {
-                    return Err(bad_format("unterminated CSV quoted field"));
+                    return Err(bad_format_error("unterminated CSV quoted field"));
                 }
                 self.unescaped.push_str(&line[from..]);
                 *at = bytes.len();
@@ -249,7 +249,7 @@ fn parse_numeric_escape(bytes: &[u8], at: &mut usize, radix: u32, max_digits: us
 mod tests {
     use super::*;
 
-    fn show(fields: &Fields, line: &str) -> Vec<String> {
+    fn format_fields(fields: &Fields, line: &str) -> Vec<String> {
         (0..fields.len())
             .map(|index| fields.get(index, line).map_or("NULL".into(), |text| format!("[{text}]")))
             .collect()
@@ -260,7 +260,7 @@ mod tests {
         let check = |line: &str, expect: &[&str]| {
             let mut fields = Fields::default();
             let got = match fields.split_text(line, b'|', "\\N") {
-                Ok(()) => show(&fields, line),
+                Ok(()) => format_fields(&fields, line),
                 Err(error) => vec![error.message().to_string()],
             };
             assert_eq!(got, expect, "{line}");
@@ -283,7 +283,7 @@ mod tests {
                 let line = if escape == b'"' { line.replace('\\', "\"") } else { line.to_string() };
                 let mut fields = Fields::default();
                 let got = match fields.split_csv(&line, b',', "", b'"', escape) {
-                    Ok(()) => show(&fields, &line),
+                    Ok(()) => format_fields(&fields, &line),
                     Err(error) => vec![error.message().to_string()],
                 };
                 assert_eq!(got, expect, "{line}");

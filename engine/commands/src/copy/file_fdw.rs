@@ -1,10 +1,10 @@
 //! `file_fdw`: foreign tables backed by server files, which are parsed as in COPY FROM.
 
-use super::defaults::Defaults;
+use super::defaults::ColumnDefaults;
 use super::from::{CopyInputColumn, CopyRows};
 use super::input::{Input, Source};
 use super::options::{CopyFormat, CopyOptions, requires_csv_error};
-use crate::options::{check_foreign_names, option_boolean};
+use crate::options::{check_fdw_option_names, option_boolean};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::PgProc;
@@ -16,7 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-const HANDLER: &str = "file_fdw:file_fdw_handler()";
+const HANDLER_SYMBOL: &str = "file_fdw:file_fdw_handler()";
 
 /// Validates the options of an object in `catalog`. Setting a file name requires the privilege to read any server file.
 pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
@@ -33,7 +33,7 @@ pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid
         class::ATTRIBUTE => "force_not_null, force_null",
         _ => "",
     };
-    check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
+    check_fdw_option_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
     if catalog != class::FOREIGN_TABLE {
         return options.iter().try_for_each(|option| option_boolean(&to_def_elem(option)).map(drop));
     }
@@ -58,30 +58,31 @@ pub fn read_foreign_table(
     let (catalog, table) = (scope.catalog(), scope.relation(table)?);
     let foreign = catalog.foreign_table(table.oid)?;
     let wrapper = catalog.usable_wrapper(foreign.ftserver)?;
-    if &*catalog.row_by_oid::<PgProc>(wrapper.fdwhandler)?.prosrc != HANDLER {
+    if &*catalog.row_by_oid::<PgProc>(wrapper.fdwhandler)?.prosrc != HANDLER_SYMBOL {
         return Err(PgError::unsupported(format!(
             "reading through foreign-data wrapper \"{}\"",
             wrapper.fdwname
         )));
     }
     let (name, options) = table_options(&foreign.ftoptions.unwrap_or_default())?;
-    for (_, column) in columns_of(&table).filter(|_| options.format != CopyFormat::Csv) {
+    for (_, column) in input_columns(&table).filter(|_| options.format != CopyFormat::Csv) {
         if column.force_not_null || column.force_null {
             let what = if column.force_not_null { "force not null" } else { "force null" };
             return Err(requires_csv_error(what));
         }
     }
-    let file =
-        std::fs::File::open(&name).map_err(|error| super::files::could_not_open(&name, "reading", &error))?;
+    let file = std::fs::File::open(&name)
+        .map_err(|error| super::files::could_not_open_error(&name, "reading", &error))?;
     let mut input = Input::new(Source::File(file));
     if options.format != CopyFormat::Binary {
         input.set_source_encoding(options.encoding.unwrap_or(scope.tx.client_encoding()));
     }
-    let (places, columns): (Vec<_>, _) = columns_of(&table).unzip();
+    let (places, columns): (Vec<_>, _) = input_columns(&table).unzip();
     let env = scope.env();
     let storage = scope.storage();
     let context = ExecContext { env: &env, storage: &storage };
-    let defaults = options.default.as_ref().map(|_| Defaults::new(scope, &context, &table, &places));
+    let defaults =
+        options.default_marker.as_ref().map(|_| ColumnDefaults::new(scope, &context, &table, &places));
     let mut rows = CopyRows::new(input, options, columns, table.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let (mut values, mut row) = (Vec::new(), vec![Datum::Null; table.desc.len()]);
@@ -95,7 +96,7 @@ pub fn read_foreign_table(
     })
 }
 
-fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, CopyInputColumn)> {
+fn input_columns(table: &Relation) -> impl Iterator<Item = (usize, CopyInputColumn)> {
     let stored =
         table.desc.attrs.iter().enumerate().filter(|(_, column)| !column.dropped && column.generated == 0);
     stored.map(|(at, attribute)| {
@@ -126,7 +127,7 @@ fn table_options(options: &[impl AsRef<str>]) -> PgResult<(String, CopyOptions)>
     let message = "either filename or program is required for file_fdw foreign tables";
     let name = file
         .first()
-        .and_then(DefElem::string)
+        .and_then(DefElem::value_text)
         .ok_or_else(|| PgError::new(code::FDW_DYNAMIC_PARAMETER_VALUE_NEEDED, message))?;
     Ok((name, options))
 }

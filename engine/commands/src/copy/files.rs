@@ -13,7 +13,7 @@ pub(super) fn open_to_read(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option<
     let Some(name) = &copy.filename else { return Ok(None) };
     check_permission(tx, copy)?;
     let file = File::open(name).map_err(|error| {
-        could_not_open(name, "reading", &error).hint(
+        could_not_open_error(name, "reading", &error).hint(
             "COPY FROM instructs the PostgreSQL server process to read a file. You may want a client-side \
              facility such as psql's \\copy.",
         )
@@ -30,9 +30,9 @@ pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option
         let message = "relative path not allowed for COPY to file";
         return Err(PgError::new(code::INVALID_NAME, message));
     }
-    tx.txn().wait_for_observed()?;
-    create_export(name).map(Some).map_err(|error| {
-        could_not_open(name, "writing", &error).hint(
+    tx.txn().wait_for_observed_commits()?;
+    create_export_file(name).map(Some).map_err(|error| {
+        could_not_open_error(name, "writing", &error).hint(
             "COPY TO instructs the PostgreSQL server process to write a file. You may want a client-side \
              facility such as psql's \\copy.",
         )
@@ -44,7 +44,7 @@ pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option
 ///
 /// # Errors
 /// Returns the operating system's error.
-pub fn create_export(name: &str) -> io::Result<File> {
+pub fn create_export_file(name: &str) -> io::Result<File> {
     let Ok(file) = File::create_new(name) else { return File::create(name) };
     let _file_system_has_no_modes = file.set_permissions(Permissions::from_mode(0o644));
     Ok(file)
@@ -55,7 +55,7 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
         let direction = if copy.is_from { "FROM" } else { "TO" };
         return Err(PgError::unsupported(format!("COPY {direction} PROGRAM")));
     }
-    if tx.session_info.superuser() {
+    if tx.session_info.is_superuser() {
         return Ok(());
     }
     let (role, direction) =
@@ -78,7 +78,7 @@ fn reject_directory(name: &str) -> PgResult<()> {
     Ok(())
 }
 
-pub(super) fn could_not_open(name: &str, purpose: &str, error: &io::Error) -> PgError {
+pub(super) fn could_not_open_error(name: &str, purpose: &str, error: &io::Error) -> PgError {
     file_error(&format!("open file \"{name}\" for {purpose}"), error)
 }
 
@@ -92,6 +92,6 @@ pub fn file_error(what: &str, error: &io::Error) -> PgError {
         io::ErrorKind::StorageFull => code::DISK_FULL,
         _ => code::IO_ERROR,
     };
-    let reason = super::os_error(error);
+    let reason = super::os_error_message(error);
     PgError::new(code, format!("could not {what}: {reason}"))
 }

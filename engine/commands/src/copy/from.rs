@@ -3,14 +3,14 @@
 //! The rows go through an ordinarily planned parameterized INSERT, and the executor receives one set of parameters per
 //! row. Where possible, a long COPY passes it ready-made tuples instead (see `read_ahead`).
 
-use super::Target;
-use super::binary::BinaryRows;
-use super::defaults::Defaults;
+use super::CopyTarget;
+use super::binary::BinaryRowReader;
+use super::defaults::ColumnDefaults;
 use super::fields::Fields;
 use super::input::{Input, Source};
 use super::insert_plan::plan_copy_from;
-use super::lines::{Lines, bad_format};
-use super::options::{Columns, CopyFormat, CopyOptions, Header};
+use super::lines::{LineReader, bad_format_error};
+use super::options::{ColumnSelection, CopyFormat, CopyOptions, HeaderOption};
 use super::read_ahead::CopyReadAhead;
 use super::tuple_builder::CopyTupleBuilder;
 use redoubt_buffer::RelKey;
@@ -24,7 +24,7 @@ use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::{Param, Progress};
+use redoubt_txn::progress::{Progress, ProgressParam};
 use redoubt_txn::{LockMode, Xid};
 use redoubt_version::Leniency;
 use std::borrow::Cow;
@@ -45,9 +45,9 @@ pub(super) fn copy_from(
     client: &mut dyn Client,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
-    let target = Target::find(&scope, name, columns, LockMode::RowExclusive)?;
+    let target = CopyTarget::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
-        'f' if options.freeze && tx.rejects(Leniency::IneffectiveCopyFreeze) => {
+        'f' if options.freeze && tx.rejects_leniency(Leniency::IneffectiveCopyFreeze) => {
             may_freeze(&scope, &target).map(drop)
         }
         'f' => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
@@ -76,7 +76,7 @@ pub(super) fn copy_from(
     let file = super::files::open_to_read(tx, copy)?;
     let _shown = super::start_copy_progress(tx, target.relation.oid, true, file.is_some());
     let size = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len());
-    tx.session_info.backend.progress.set(Param::COPY_BYTES_TOTAL, size);
+    tx.session_info.backend.progress.set(ProgressParam::COPY_BYTES_TOTAL, size);
     let mut input = match file {
         Some(file) => Input::new(Source::File(file)),
         None => {
@@ -85,7 +85,7 @@ pub(super) fn copy_from(
                 CopyFormat::Text | CopyFormat::Csv => Format::Text,
             };
             client.copy_in(format, columns.len())?;
-            Input::new(Source::Client { client, facts: tx.session_info })
+            Input::new(Source::Client { client, session_info: tx.session_info })
         }
     };
     input.progress = Some(&tx.session_info.backend.progress);
@@ -95,18 +95,21 @@ pub(super) fn copy_from(
     let env = scope.env();
     let storage = scope.storage();
     let context = ExecContext { env: &env, storage: &storage };
-    let defaults =
-        options.default.as_ref().map(|_| Defaults::new(&scope, &context, &target.relation, &target.columns));
+    let defaults = options
+        .default_marker
+        .as_ref()
+        .map(|_| ColumnDefaults::new(&scope, &context, &target.relation, &target.columns));
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, BoundParams::default())?;
     let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
     let feed = BulkInsert::new(plan.clone(), target.columns.clone())?.with_freeze(freezes);
-    if feed.accepts_formed_rows() {
-        rows.tuple_builder = CopyTupleBuilder::new(&target.relation.desc, &rows.columns, &rows.options, &env);
-        rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
+    if feed.accepts_heap_tuples() {
+        rows.tuple_builder =
+            CopyTupleBuilder::new(&target.relation.desc, &rows.input_columns, &rows.options, &env);
+        rows.worker_count = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    let mut statement = tx.start_new(&plan, &[], StatementOwner::Nested);
+    let mut statement = tx.start_with_new_execution(&plan, &[], StatementOwner::Nested);
     let count = statement.with_execution(|execution| feed.run(execution, &context, &mut rows));
     let count = count.map_err(|error| rows.add_error_context(error))?;
     statement.finish(&scope)?;
@@ -116,10 +119,10 @@ pub(super) fn copy_from(
 
 /// Whether COPY FREEZE is safe, meaning that no query of this session would see the frozen rows too early. The heap
 /// itself freezes rows only in newly created storage.
-fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
+fn may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
-    let is_read = tx.host.has_cursors() || tx.is_reading(table.oid);
-    if !tx.rejects(Leniency::IneffectiveCopyFreeze) {
+    let is_read = tx.host.has_cursors() || tx.is_reading_table(table.oid);
+    if !tx.rejects_leniency(Leniency::IneffectiveCopyFreeze) {
         return Ok(!is_read);
     }
     let (code, reason) = match table.kind {
@@ -138,9 +141,9 @@ fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
 /// Whether the table's storage was created in the current subtransaction or in one released into it. Those have higher
 /// transaction IDs.
 fn is_new_in_subtransaction(scope: &StatementScope<'_>, table: Oid) -> PgResult<bool> {
-    let storage = RelKey::main(scope.open(table)?.heap.node());
-    let (txn, creator) = (scope.tx.txn(), Xid::new(scope.engine().space().creator(storage)));
-    Ok(txn.is_own(creator) && txn.xid_if_assigned().is_some_and(|current| creator >= current))
+    let storage = RelKey::main(scope.open(table)?.heap.rel_node());
+    let (txn, creator) = (scope.tx.txn(), Xid::new(scope.engine().space().creating_xid(storage)));
+    Ok(txn.is_current_xid(creator) && txn.xid_if_assigned().is_some_and(|current| creator >= current))
 }
 
 /// A column that is present in the input.
@@ -151,7 +154,7 @@ pub(super) struct CopyInputColumn {
     pub force_null: bool,
 }
 
-impl Target {
+impl CopyTarget {
     /// Returns the input columns with their FORCE_NULL and FORCE_NOT_NULL flags.
     fn input_columns(&self, options: &CopyOptions) -> PgResult<Vec<CopyInputColumn>> {
         let not_null = self.option_flags(&options.force_not_null, "FORCE_NOT_NULL")?;
@@ -167,15 +170,15 @@ impl Target {
     }
 
     /// Returns, for each copied column, whether the option lists it.
-    pub(super) fn option_flags(&self, named: &Columns, option: &str) -> PgResult<Vec<bool>> {
+    pub(super) fn option_flags(&self, named: &ColumnSelection, option: &str) -> PgResult<Vec<bool>> {
         let names = match named {
-            Columns::None => return Ok(vec![false; self.columns.len()]),
-            Columns::All => return Ok(vec![true; self.columns.len()]),
-            Columns::Named(names) => names,
+            ColumnSelection::None => return Ok(vec![false; self.columns.len()]),
+            ColumnSelection::All => return Ok(vec![true; self.columns.len()]),
+            ColumnSelection::Named(names) => names,
         };
         let mut flags = vec![false; self.columns.len()];
         for name in names {
-            let at = self.column(name)?;
+            let at = self.column_position(name)?;
             match self.columns.iter().position(|column| *column == at) {
                 Some(position) => flags[position] = true,
                 None => {
@@ -190,14 +193,14 @@ impl Target {
 
 /// The reader for the input's format.
 enum FormatReader<'a> {
-    Lines { lines: Lines<'a>, fields: Fields },
-    Binary { rows: BinaryRows<'a>, bytes: Vec<u8> },
+    Lines { lines: LineReader<'a>, fields: Fields },
+    Binary { rows: BinaryRowReader<'a>, bytes: Vec<u8> },
 }
 
 /// The part of the input that an error's context should point to.
 enum CopyErrorLocation {
     /// No row in particular.
-    Nothing,
+    NoRow,
     /// The line with this number, whose text is not available.
     Line(u64),
     /// The current line.
@@ -210,16 +213,16 @@ enum CopyErrorLocation {
 pub(super) struct CopyRows<'a> {
     reader: FormatReader<'a>,
     options: CopyOptions,
-    columns: Vec<CopyInputColumn>,
-    table: Arc<str>,
+    input_columns: Vec<CopyInputColumn>,
+    table_name: Arc<str>,
     env: &'a dyn Env,
     error_location: CopyErrorLocation,
-    started: bool,
+    has_read_header: bool,
     /// The tuple builder that is used once read-ahead starts.
     tuple_builder: Option<CopyTupleBuilder>,
-    workers: usize,
+    worker_count: usize,
     read_ahead: Option<CopyReadAhead>,
-    pub defaults: Option<Defaults<'a>>,
+    pub defaults: Option<ColumnDefaults<'a>>,
     progress: Option<&'a Progress>,
 }
 
@@ -227,27 +230,29 @@ impl<'a> CopyRows<'a> {
     pub(super) fn new(
         input: Input<'a>,
         options: CopyOptions,
-        columns: Vec<CopyInputColumn>,
-        table: Arc<str>,
+        input_columns: Vec<CopyInputColumn>,
+        table_name: Arc<str>,
         env: &'a dyn Env,
     ) -> CopyRows<'a> {
         let progress = input.progress;
         let reader = match options.format {
-            CopyFormat::Binary => FormatReader::Binary { rows: BinaryRows::new(input), bytes: Vec::new() },
+            CopyFormat::Binary => {
+                FormatReader::Binary { rows: BinaryRowReader::new(input), bytes: Vec::new() }
+            }
             CopyFormat::Text | CopyFormat::Csv => {
-                FormatReader::Lines { lines: Lines::new(input, &options), fields: Fields::default() }
+                FormatReader::Lines { lines: LineReader::new(input, &options), fields: Fields::default() }
             }
         };
         CopyRows {
             reader,
             options,
-            columns,
-            table,
+            input_columns,
+            table_name,
             env,
-            error_location: CopyErrorLocation::Nothing,
-            started: false,
+            error_location: CopyErrorLocation::NoRow,
+            has_read_header: false,
             tuple_builder: None,
-            workers: 0,
+            worker_count: 0,
             read_ahead: None,
             defaults: None,
             progress,
@@ -259,16 +264,16 @@ impl<'a> CopyRows<'a> {
         match (self.read_ahead.as_ref().and_then(CopyReadAhead::line), &self.reader) {
             (Some(line), _) => (line.number, line.text.into()),
             (None, FormatReader::Lines { lines, .. }) => {
-                (lines.number, String::from_utf8_lossy(lines.line()))
+                (lines.line_number, String::from_utf8_lossy(lines.line()))
             }
-            (None, FormatReader::Binary { rows, .. }) => (rows.number, "".into()),
+            (None, FormatReader::Binary { rows, .. }) => (rows.row_number, "".into()),
         }
     }
 
     /// Formats a field of the current line for a message.
     fn format_field(&self, fields: &Fields, at: usize) -> String {
         let line = self.current_line().1;
-        let value = field_value(fields, at, &line, &self.columns[at], &self.options);
+        let value = field_value(fields, at, &line, &self.input_columns[at], &self.options);
         value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", truncate_for_context(value)))
     }
 
@@ -280,23 +285,24 @@ impl<'a> CopyRows<'a> {
         else {
             return Err(error);
         };
-        let (line, column) = (self.current_line().0, &self.columns[at].attribute.name);
+        let (line, column) = (self.current_line().0, &self.input_columns[at].attribute.name);
         let place = format!("line {line} for column \"{column}\": {}", self.format_field(fields, at));
-        let Some(skipping) = self.options.on_error.as_mut().filter(|_| io::is_soft(&error)) else {
+        let Some(skipping) = self.options.on_error.as_mut().filter(|_| io::is_soft_error(&error)) else {
             return Err(error);
         };
-        self.progress.inspect(|progress| progress.add(Param::COPY_TUPLES_SKIPPED, 1));
-        skipping.skip(&self.table, &place, self.env)
+        self.progress.inspect(|progress| progress.add(ProgressParam::COPY_TUPLES_SKIPPED, 1));
+        skipping.record_skipped_row(&self.table_name, &place, self.env)
     }
 
     /// Adds a CONTEXT line with the error's position in the input.
     pub(super) fn add_error_context(&self, error: PgError) -> PgError {
         let (number, text) = self.current_line();
-        let table = &self.table;
+        let table = &self.table_name;
         let line = |number: u64| format!("COPY {table}, line {number}");
-        let column = |at: usize| format!("{}, column {}", line(number), self.columns[at].attribute.name);
+        let column =
+            |at: usize| format!("{}, column {}", line(number), self.input_columns[at].attribute.name);
         let context = match (&self.error_location, &self.reader) {
-            (CopyErrorLocation::Nothing, _) => return error,
+            (CopyErrorLocation::NoRow, _) => return error,
             (CopyErrorLocation::Line(number), _) => line(*number),
             (CopyErrorLocation::CurrentLine, FormatReader::Binary { .. }) => line(number),
             (CopyErrorLocation::CurrentLine, FormatReader::Lines { .. }) => {
@@ -314,26 +320,27 @@ impl<'a> CopyRows<'a> {
         let CopyRows {
             reader,
             options,
-            columns,
+            input_columns,
             env,
             error_location,
             tuple_builder,
-            workers,
+            worker_count,
             read_ahead,
             defaults,
             ..
         } = self;
-        let (env, options, columns) = (*env, &*options, &*columns);
+        let (env, options, columns) = (*env, &*options, &*input_columns);
         match reader {
             FormatReader::Lines { lines, fields } => {
-                if let Some(former) = tuple_builder.take_if(|_| lines.number >= LINES_BEFORE_READ_AHEAD) {
-                    *read_ahead = Some(CopyReadAhead::new(former, *workers));
+                if let Some(former) = tuple_builder.take_if(|_| lines.line_number >= LINES_BEFORE_READ_AHEAD)
+                {
+                    *read_ahead = Some(CopyReadAhead::new(former, *worker_count));
                 }
                 let advanced = match read_ahead {
                     Some(ahead) => ahead.advance(lines),
                     None => lines.advance(),
                 };
-                *error_location = CopyErrorLocation::Line(lines.number);
+                *error_location = CopyErrorLocation::Line(lines.line_number);
                 if !advanced? {
                     return Ok(None);
                 }
@@ -341,7 +348,7 @@ impl<'a> CopyRows<'a> {
                 let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::line) {
                     Some(line) if line.tuple.is_some() => return Ok(Some(line.number)),
                     Some(line) => (line.number, line.text),
-                    None => (lines.number, lines.text()?),
+                    None => (lines.line_number, lines.text()?),
                 };
                 fields.split(line, options)?;
                 if columns.is_empty() {
@@ -355,11 +362,11 @@ impl<'a> CopyRows<'a> {
                     if at >= fields.len() {
                         *error_location = CopyErrorLocation::CurrentLine;
                         let name = &column.attribute.name;
-                        return Err(bad_format(&format!("missing data for column \"{name}\"")));
+                        return Err(bad_format_error(&format!("missing data for column \"{name}\"")));
                     }
                     if let Some(defaults) = defaults.as_mut().filter(|_| fields.is_default(at)) {
                         *error_location = CopyErrorLocation::CurrentLine;
-                        params.push(defaults.value(at, &column.attribute.name)?);
+                        params.push(defaults.evaluate(at, &column.attribute.name)?);
                         continue;
                     }
                     *error_location = CopyErrorLocation::Column(at);
@@ -373,7 +380,7 @@ impl<'a> CopyRows<'a> {
                 Ok(Some(number))
             }
             FormatReader::Binary { rows, bytes } => {
-                *error_location = CopyErrorLocation::Line(rows.number + 1);
+                *error_location = CopyErrorLocation::Line(rows.row_number + 1);
                 if !rows.advance(columns.len())? {
                     return Ok(None);
                 }
@@ -386,26 +393,26 @@ impl<'a> CopyRows<'a> {
                     });
                 }
                 *error_location = CopyErrorLocation::CurrentLine;
-                Ok(Some(rows.number))
+                Ok(Some(rows.row_number))
             }
         }
     }
 
     /// Reads the header, if there is one.
-    fn start(&mut self) -> PgResult<()> {
+    fn read_header(&mut self) -> PgResult<()> {
         match &mut self.reader {
             FormatReader::Binary { rows, .. } => {
-                self.error_location = CopyErrorLocation::Nothing;
+                self.error_location = CopyErrorLocation::NoRow;
                 rows.read_header()
             }
-            FormatReader::Lines { lines, fields } if self.options.header != Header::No => {
+            FormatReader::Lines { lines, fields } if self.options.header != HeaderOption::No => {
                 self.error_location = CopyErrorLocation::Line(1);
-                if !lines.advance()? || self.options.header == Header::Yes {
+                if !lines.advance()? || self.options.header == HeaderOption::Yes {
                     return Ok(());
                 }
                 self.error_location = CopyErrorLocation::CurrentLine;
                 fields.split(lines.text()?, &self.options)?;
-                match_header(fields, lines.text()?, &self.columns, &self.options.null)
+                match_header(fields, lines.text()?, &self.input_columns, &self.options.null_marker)
             }
             FormatReader::Lines { .. } => Ok(()),
         }
@@ -414,8 +421,8 @@ impl<'a> CopyRows<'a> {
 
 impl RowSource for CopyRows<'_> {
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        if !std::mem::replace(&mut self.started, true) {
-            self.start()?;
+        if !std::mem::replace(&mut self.has_read_header, true) {
+            self.read_header()?;
         }
         loop {
             match self.read_row(params) {
@@ -428,10 +435,10 @@ impl RowSource for CopyRows<'_> {
     }
 
     fn reads_earlier_rows(&self) -> bool {
-        self.defaults.as_ref().is_some_and(|defaults| defaults.reads_earlier_rows)
+        self.defaults.as_ref().is_some_and(|defaults| defaults.may_read_copied_rows)
     }
 
-    fn formed_row(&self) -> Option<&[u8]> {
+    fn row_as_heap_tuple(&self) -> Option<&[u8]> {
         self.read_ahead.as_ref()?.line()?.tuple
     }
 
@@ -440,13 +447,13 @@ impl RowSource for CopyRows<'_> {
     }
 
     fn on_all_rows_stored(&mut self) {
-        self.options.on_error.iter().for_each(|skipping| skipping.report(self.env));
-        self.error_location = CopyErrorLocation::Nothing;
+        self.options.on_error.iter().for_each(|skipping| skipping.report_total(self.env));
+        self.error_location = CopyErrorLocation::NoRow;
     }
 }
 
 fn extra_data_error() -> PgError {
-    bad_format("extra data after last expected column")
+    bad_format_error("extra data after last expected column")
 }
 
 /// Returns a field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
@@ -458,8 +465,8 @@ pub(super) fn field_value<'f>(
     options: &'f CopyOptions,
 ) -> Option<&'f str> {
     match fields.get(at, line) {
-        None if column.force_not_null => Some(&options.null),
-        Some(text) if column.force_null && text == options.null => None,
+        None if column.force_not_null => Some(&options.null_marker),
+        Some(text) if column.force_null && text == options.null_marker => None,
         other => other,
     }
 }
@@ -472,7 +479,7 @@ fn match_header(fields: &Fields, line: &str, columns: &[CopyInputColumn], null: 
             fields.len(),
             columns.len()
         );
-        return Err(bad_format(&message));
+        return Err(bad_format_error(&message));
     }
     for (at, column) in columns.iter().enumerate() {
         let expected = &column.attribute.name;
@@ -483,7 +490,7 @@ fn match_header(fields: &Fields, line: &str, columns: &[CopyInputColumn], null: 
         };
         let message =
             format!("column name mismatch in header line field {}: {got}, expected \"{expected}\"", at + 1);
-        return Err(bad_format(&message));
+        return Err(bad_format_error(&message));
     }
     Ok(())
 }

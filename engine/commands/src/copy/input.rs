@@ -2,16 +2,16 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Encoding, interrupts, memory};
-use redoubt_statement::client::{Client, CopyData};
+use redoubt_statement::client::{Client, CopyReadResult};
 use redoubt_statement::session_info::SessionInfo;
-use redoubt_txn::progress::{Param, Progress};
+use redoubt_txn::progress::{Progress, ProgressParam};
 use std::fs::File;
 use std::io::Read;
 
 /// The number of bytes read from a file at a time.
 const FILE_CHUNK_BYTES: u64 = 64 * 1024;
 /// The number of consumed bytes at which the input buffer is compacted.
-const COMPACT_BYTES: usize = 64 * 1024;
+const COMPACT_THRESHOLD_BYTES: usize = 64 * 1024;
 /// The maximum line length, as in PostgreSQL.
 const MAX_LINE_BYTES: usize = (1 << 30) - 1;
 
@@ -19,7 +19,7 @@ const MAX_LINE_BYTES: usize = (1 << 30) - 1;
 pub(super) enum Source<'a> {
     Client {
         client: &'a mut dyn Client,
-        facts: &'a SessionInfo,
+        session_info: &'a SessionInfo,
     },
     File(File),
     #[cfg(test)]
@@ -30,13 +30,13 @@ pub(super) enum Source<'a> {
 pub(super) struct Input<'a> {
     source: Source<'a>,
     bytes: Vec<u8>,
-    at: usize,
-    ended: bool,
+    consumed_bytes: usize,
+    is_at_end: bool,
     encoding: Encoding,
     /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
-    unconverted: Vec<u8>,
+    unconverted_bytes: Vec<u8>,
     /// The length of the unconsumed input when the memory limit was last checked, in units of `memory::STEP_BYTES`.
-    reserved_steps: usize,
+    checked_memory_steps: usize,
     /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,
 }
@@ -46,11 +46,11 @@ impl<'a> Input<'a> {
         Input {
             source,
             bytes: Vec::new(),
-            at: 0,
-            ended: false,
+            consumed_bytes: 0,
+            is_at_end: false,
             encoding: Encoding::UTF8,
-            unconverted: Vec::new(),
-            reserved_steps: 0,
+            unconverted_bytes: Vec::new(),
+            checked_memory_steps: 0,
             progress: None,
         }
     }
@@ -61,13 +61,13 @@ impl<'a> Input<'a> {
     }
 
     /// Returns the bytes that have been read but not consumed.
-    pub(super) fn window(&self) -> &[u8] {
-        &self.bytes[self.at..]
+    pub(super) fn unconsumed(&self) -> &[u8] {
+        &self.bytes[self.consumed_bytes..]
     }
 
     /// Discards the first `count` unconsumed bytes.
     pub(super) fn consume(&mut self, count: usize) {
-        self.at += count;
+        self.consumed_bytes += count;
     }
 
     /// Reads more input into the buffer. Returns false at the end of input.
@@ -78,12 +78,12 @@ impl<'a> Input<'a> {
     pub(super) fn fill(&mut self) -> PgResult<bool> {
         self.check_long_line()?;
         if !self.encoding.needs_conversion() {
-            return self.read();
+            return self.read_from_source();
         }
         loop {
-            let (mut rest, mut text) = (&self.unconverted[..], String::new());
-            let converted = self.encoding.decode_part(&mut rest, self.ended, &mut text);
-            self.unconverted = rest.to_vec();
+            let (mut rest, mut text) = (&self.unconverted_bytes[..], String::new());
+            let converted = self.encoding.decode_prefix(&mut rest, self.is_at_end, &mut text);
+            self.unconverted_bytes = rest.to_vec();
             // Return the valid text first. A conversion error recurs after the preceding lines are processed, so it is
             // reported with the right line number.
             if !text.is_empty() {
@@ -91,56 +91,57 @@ impl<'a> Input<'a> {
                 return Ok(true);
             }
             converted?;
-            if self.ended {
+            if self.is_at_end {
                 return Ok(false);
             }
-            let known = self.window().len();
-            self.read()?;
-            self.unconverted.extend(self.bytes.drain(self.at + known..));
+            let known = self.unconsumed().len();
+            self.read_from_source()?;
+            self.unconverted_bytes.extend(self.bytes.drain(self.consumed_bytes + known..));
         }
     }
 
     /// Enforces the line length limit and the memory limit. A line is copied into fields and then into values, so
     /// memory for those copies is reserved as the line grows.
     fn check_long_line(&mut self) -> PgResult<()> {
-        let line_bytes = self.window().len();
+        let line_bytes = self.unconsumed().len();
         if line_bytes > MAX_LINE_BYTES {
             let message = format!("a line of COPY data is longer than {MAX_LINE_BYTES} bytes");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let steps = line_bytes / memory::STEP_BYTES;
-        if steps > std::mem::replace(&mut self.reserved_steps, steps) {
+        let steps = line_bytes / memory::MEASUREMENT_STEP_BYTES;
+        if steps > std::mem::replace(&mut self.checked_memory_steps, steps) {
             memory::check_allocation(2 * line_bytes)?;
         }
         interrupts::check()
     }
 
     /// Appends the source's next bytes without converting them.
-    fn read(&mut self) -> PgResult<bool> {
-        if self.ended {
+    fn read_from_source(&mut self) -> PgResult<bool> {
+        if self.is_at_end {
             return Ok(false);
         }
-        if self.at >= COMPACT_BYTES || self.at == self.bytes.len() {
-            self.bytes.drain(..self.at);
-            self.at = 0;
+        if self.consumed_bytes >= COMPACT_THRESHOLD_BYTES || self.consumed_bytes == self.bytes.len() {
+            self.bytes.drain(..self.consumed_bytes);
+            self.consumed_bytes = 0;
         }
         let before = self.bytes.len();
-        self.ended = loop {
+        self.is_at_end = loop {
             match &mut self.source {
-                Source::Client { client, facts } => match client.read_copy(&mut self.bytes)? {
-                    CopyData::Some if self.bytes.len() == before => {}
-                    CopyData::Some => break false,
-                    CopyData::Done => break true,
-                    CopyData::Failed(reason) => {
+                Source::Client { client, session_info } => match client.read_copy(&mut self.bytes)? {
+                    CopyReadResult::Received if self.bytes.len() == before => {}
+                    CopyReadResult::Received => break false,
+                    CopyReadResult::Done => break true,
+                    CopyReadResult::Failed(reason) => {
                         let message = format!("COPY from stdin failed: {reason}");
                         return Err(PgError::new(code::QUERY_CANCELED, message));
                     }
-                    CopyData::Interrupted => facts.backend.check_for_interrupts()?,
+                    CopyReadResult::Interrupted => session_info.backend.check_for_interrupts()?,
                 },
                 Source::File(file) => {
                     let read = file.take(FILE_CHUNK_BYTES).read_to_end(&mut self.bytes);
                     let read = read.map_err(|error| {
-                        let message = format!("could not read from COPY file: {}", super::os_error(&error));
+                        let message =
+                            format!("could not read from COPY file: {}", super::os_error_message(&error));
                         PgError::new(code::IO_ERROR, message)
                     })?;
                     break read == 0;
@@ -158,21 +159,21 @@ impl<'a> Input<'a> {
             }
         };
         self.progress
-            .inspect(|progress| progress.add(Param::COPY_BYTES_PROCESSED, self.bytes.len() - before));
-        Ok(!self.ended)
+            .inspect(|progress| progress.add(ProgressParam::COPY_BYTES_PROCESSED, self.bytes.len() - before));
+        Ok(!self.is_at_end)
     }
 
     /// Replaces all remaining input with `bytes`.
-    pub(super) fn replace(&mut self, bytes: Vec<u8>) {
-        (self.bytes, self.at, self.ended) = (bytes, 0, true);
+    pub(super) fn replace_remaining(&mut self, bytes: Vec<u8>) {
+        (self.bytes, self.consumed_bytes, self.is_at_end) = (bytes, 0, true);
     }
 
     /// Reads and discards the remaining input, so that all of the client's COPY messages are consumed.
     pub(super) fn finish(&mut self) -> PgResult<()> {
-        self.unconverted.clear();
-        while self.read()? {
+        self.unconverted_bytes.clear();
+        while self.read_from_source()? {
             interrupts::check()?;
-            self.at = self.bytes.len();
+            self.consumed_bytes = self.bytes.len();
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Plans the parameterized INSERT that COPY FROM runs for its rows.
 
-use super::{Target, synthetic_ident};
+use super::{CopyTarget, synthetic_ident};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
     AnalyzeContext, Params, ParseExprKind, TableShape, analyze_condition, analyze_copy_insert,
@@ -17,11 +17,15 @@ use std::sync::Arc;
 pub(super) fn plan_copy_from(
     scope: &StatementScope<'_>,
     copy: &Copy,
-    target: &Target,
+    target: &CopyTarget,
 ) -> PgResult<Arc<Plan>> {
     let env = scope.env();
-    let analysis =
-        |params: Params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    let analysis = |params: Params| AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: &scope.search_path,
+        params,
+    };
     let condition = match &copy.where_clause {
         None => None,
         Some(raw) => {
@@ -31,17 +35,17 @@ pub(super) fn plan_copy_from(
                 desc: target.relation.desc.clone(),
                 row_type: target.relation.class.reltype,
             };
-            let context = analysis(Params::fixed(Vec::new()));
+            let context = analysis(Params::with_fixed_types(Vec::new()));
             let expr = analyze_condition(raw, ParseExprKind::CopyWhere, "WHERE", &shape, context)?;
-            check_condition(scope.tx, &expr, target)?;
+            check_where_condition(scope.tx, &expr, target)?;
             Some(expr)
         }
     };
     let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = build_parameterized_insert(target);
-    let mut query = analyze_copy_insert(&insert, analysis(Params::fixed(types)))?;
+    let mut query = analyze_copy_insert(&insert, analysis(Params::with_fixed_types(types)))?;
     query.target_list.iter_mut().for_each(|entry| skip_length_coercion(&mut entry.expr));
-    if env.apply_policies(&mut query)?.applied {
+    if env.apply_policies(&mut query)?.has_applied_policies {
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
     }
@@ -50,7 +54,7 @@ pub(super) fn plan_copy_from(
     let plan = scope
         .tx
         .with_planner(scope, &settings, |context| redoubt_plan::plan_copy(query, condition, context))?;
-    scope.tx.check_permissions(scope, &plan)?;
+    scope.tx.check_relation_privileges(scope, &plan)?;
     scope.tx.check_read_only(&plan)?;
     Ok(Arc::new(plan))
 }
@@ -68,7 +72,7 @@ fn skip_length_coercion(value: &mut Expr) {
 }
 
 /// Builds `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
-fn build_parameterized_insert(target: &Target) -> ast::Insert {
+fn build_parameterized_insert(target: &CopyTarget) -> ast::Insert {
     let columns: Vec<ast::AssignTarget> = target
         .columns
         .iter()
@@ -103,14 +107,14 @@ fn build_parameterized_insert(target: &Target) -> ast::Insert {
 
 /// Rejects system and generated columns in the WHERE condition, which is evaluated before generated columns are
 /// computed and the row is stored.
-fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> PgResult<()> {
+fn check_where_condition(tx: Transaction<'_>, condition: &Expr, target: &CopyTarget) -> PgResult<()> {
     let mut result = Ok(());
     redoubt_analyze::visit::visit(condition, 0, &mut |node, _| {
         let Expr::Var(var) = node else { return true };
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
         } else {
-            let is_whole = var.attno == 0 && tx.rejects(Leniency::EarlyGeneratedColumns);
+            let is_whole = var.attno == 0 && tx.rejects_leniency(Leniency::EarlyGeneratedColumns);
             let mut read = target
                 .relation
                 .desc

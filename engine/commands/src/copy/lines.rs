@@ -17,18 +17,18 @@ enum LineEnd {
 }
 
 /// A reader that returns the input one line at a time.
-pub(super) struct Lines<'a> {
+pub(super) struct LineReader<'a> {
     input: Input<'a>,
     /// The CSV quote and escape characters; `None` for text format.
-    csv: Option<(u8, u8)>,
+    csv_quote_and_escape: Option<(u8, u8)>,
     line_end: Option<LineEnd>,
     /// The length of the current line, without its terminator.
-    length: usize,
+    line_length: usize,
     /// The offset in the unconsumed input at which the next line starts.
     next_line_offset: usize,
-    ended: bool,
+    is_at_end: bool,
     /// The number of the current line, starting at 1.
-    pub number: u64,
+    pub line_number: u64,
 }
 
 /// The meaning of a special byte found while scanning a line.
@@ -36,20 +36,29 @@ enum LineScanStep {
     /// Ordinary data: skip this many bytes and continue.
     Skip(usize),
     /// The line ends here, with a terminator of this many bytes.
-    End(usize),
+    EndOfLine(usize),
     /// The end-of-data marker.
-    Marker,
+    EndOfDataMarker,
 }
 
-impl<'a> Lines<'a> {
-    pub(super) fn new(input: Input<'a>, options: &CopyOptions) -> Lines<'a> {
-        let csv = (options.format == CopyFormat::Csv).then_some((options.quote, options.escape));
-        Lines { input, csv, line_end: None, length: 0, next_line_offset: 0, ended: false, number: 0 }
+impl<'a> LineReader<'a> {
+    pub(super) fn new(input: Input<'a>, options: &CopyOptions) -> LineReader<'a> {
+        let csv_quote_and_escape =
+            (options.format == CopyFormat::Csv).then_some((options.quote, options.escape));
+        LineReader {
+            input,
+            csv_quote_and_escape,
+            line_end: None,
+            line_length: 0,
+            next_line_offset: 0,
+            is_at_end: false,
+            line_number: 0,
+        }
     }
 
     /// Returns the current line.
     pub(super) fn line(&self) -> &[u8] {
-        &self.input.window()[..self.length]
+        &self.input.unconsumed()[..self.line_length]
     }
 
     /// Returns the current line as a string.
@@ -63,42 +72,42 @@ impl<'a> Lines<'a> {
     /// `22P04` for inconsistent newline styles, `22021` for invalid UTF-8, or an error from reading the input.
     pub(super) fn advance(&mut self) -> PgResult<bool> {
         self.input.consume(self.next_line_offset);
-        (self.length, self.next_line_offset) = (0, 0);
-        if self.ended {
+        (self.line_length, self.next_line_offset) = (0, 0);
+        if self.is_at_end {
             return Ok(false);
         }
-        self.number += 1;
-        match self.csv {
+        self.line_number += 1;
+        match self.csv_quote_and_escape {
             None => self.scan_text()?,
             Some((quote, escape)) => self.scan_csv(quote, escape)?,
         }
-        if self.ended && self.length == 0 {
+        if self.is_at_end && self.line_length == 0 {
             return Ok(false);
         }
         match std::str::from_utf8(self.line()) {
-            Ok(_) if memchr::memchr(0, self.line()).is_some() => Err(invalid_utf8(&[0])),
+            Ok(_) if memchr::memchr(0, self.line()).is_some() => Err(invalid_utf8_error(&[0])),
             Ok(_) => Ok(true),
-            Err(error) => Err(invalid_utf8(&self.line()[error.valid_up_to()..])),
+            Err(error) => Err(invalid_utf8_error(&self.line()[error.valid_up_to()..])),
         }
     }
 
     fn scan_text(&mut self) -> PgResult<()> {
         let mut at = 0;
         loop {
-            let window = self.input.window();
+            let window = self.input.unconsumed();
             match memchr::memchr3(b'\n', b'\r', b'\\', &window[at..]) {
                 None => {
                     at = window.len();
                     if !self.input.fill()? {
-                        return self.end_of_data(at, at);
+                        return self.set_data_end(at, at);
                     }
                 }
                 Some(found) => {
                     at += found;
                     match self.classify_special_byte(at)? {
                         LineScanStep::Skip(count) => at += count,
-                        LineScanStep::End(count) => return self.end_of_line(at, count),
-                        LineScanStep::Marker => return self.handle_end_marker(at),
+                        LineScanStep::EndOfLine(count) => return self.set_line_end(at, count),
+                        LineScanStep::EndOfDataMarker => return self.handle_end_marker(at),
                     }
                 }
             }
@@ -112,12 +121,12 @@ impl<'a> Lines<'a> {
         loop {
             // The first byte may start the end-of-data marker. After that, only quotes and newlines matter.
             if at > 0 && (escape.is_none() || !quoted) {
-                let rest = &self.input.window()[at..];
+                let rest = &self.input.unconsumed()[at..];
                 at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
             }
-            let Some(&byte) = self.input.window().get(at) else {
+            let Some(&byte) = self.input.unconsumed().get(at) else {
                 if !self.input.fill()? {
-                    return self.end_of_data(at, at);
+                    return self.set_data_end(at, at);
                 }
                 continue;
             };
@@ -134,7 +143,7 @@ impl<'a> Lines<'a> {
                 b'\n' | b'\r' if quoted => {
                     // A quoted newline does not end the row, but still counts toward the line number.
                     let end = if self.line_end == Some(LineEnd::Newline) { b'\n' } else { b'\r' };
-                    self.number += u64::from(byte == end);
+                    self.line_number += u64::from(byte == end);
                     LineScanStep::Skip(1)
                 }
                 b'\n' | b'\r' => self.classify_special_byte(at)?,
@@ -143,40 +152,40 @@ impl<'a> Lines<'a> {
             };
             match step {
                 LineScanStep::Skip(count) => at += count,
-                LineScanStep::End(count) => return self.end_of_line(at, count),
-                LineScanStep::Marker => return self.handle_end_marker(at),
+                LineScanStep::EndOfLine(count) => return self.set_line_end(at, count),
+                LineScanStep::EndOfDataMarker => return self.handle_end_marker(at),
             }
         }
     }
 
     /// Returns the byte at offset `at` in the unconsumed input, or `None` if the input ends before it.
     fn peek(&mut self, at: usize) -> PgResult<Option<u8>> {
-        while self.input.window().len() <= at {
+        while self.input.unconsumed().len() <= at {
             if !self.input.fill()? {
                 return Ok(None);
             }
         }
-        Ok(Some(self.input.window()[at]))
+        Ok(Some(self.input.unconsumed()[at]))
     }
 
     /// Classifies the newline, carriage return or backslash at offset `at`.
     fn classify_special_byte(&mut self, at: usize) -> PgResult<LineScanStep> {
-        match self.input.window()[at] {
+        match self.input.unconsumed()[at] {
             b'\n' => match self.line_end {
                 None | Some(LineEnd::Newline) => {
                     self.line_end = Some(LineEnd::Newline);
-                    Ok(LineScanStep::End(1))
+                    Ok(LineScanStep::EndOfLine(1))
                 }
                 _ => Err(self.unescaped_newline_error("newline", "\\n")),
             },
             b'\r' => match (self.line_end, self.peek(at + 1)?) {
                 (None | Some(LineEnd::CrLf), Some(b'\n')) => {
                     self.line_end = Some(LineEnd::CrLf);
-                    Ok(LineScanStep::End(2))
+                    Ok(LineScanStep::EndOfLine(2))
                 }
                 (None | Some(LineEnd::CarriageReturn), _) => {
                     self.line_end = Some(LineEnd::CarriageReturn);
-                    Ok(LineScanStep::End(1))
+                    Ok(LineScanStep::EndOfLine(1))
                 }
                 _ => Err(self.unescaped_newline_error("carriage return", "\\r")),
             },
@@ -189,7 +198,11 @@ impl<'a> Lines<'a> {
     fn classify_backslash(&mut self, at: usize) -> PgResult<LineScanStep> {
         let next = self.peek(at + 1)?;
         if next != Some(b'.') {
-            return Ok(LineScanStep::Skip(if self.csv.is_some() || next.is_none() { 1 } else { 2 }));
+            return Ok(LineScanStep::Skip(if self.csv_quote_and_escape.is_some() || next.is_none() {
+                1
+            } else {
+                2
+            }));
         }
         let mut behind = self.peek(at + 2)?;
         let wrong_style = self.line_end == Some(LineEnd::CrLf) && behind == Some(b'\n');
@@ -202,56 +215,58 @@ impl<'a> Lines<'a> {
             _ if is_strict && (at > 0 || !matches!(behind, Some(b'\n' | b'\r'))) => {
                 "end-of-copy marker is not alone on its line"
             }
-            (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::CrLf)) => return Ok(LineScanStep::Marker),
-            (Some(b'\r'), None | Some(LineEnd::CarriageReturn)) => return Ok(LineScanStep::Marker),
+            (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::CrLf)) => {
+                return Ok(LineScanStep::EndOfDataMarker);
+            }
+            (Some(b'\r'), None | Some(LineEnd::CarriageReturn)) => return Ok(LineScanStep::EndOfDataMarker),
             (Some(b'\n' | b'\r'), _) => "end-of-copy marker does not match previous newline style",
             // The marker may be at the very end of the input.
-            (None, _) => return Ok(LineScanStep::Marker),
+            (None, _) => return Ok(LineScanStep::EndOfDataMarker),
             _ => "end-of-copy marker corrupt",
         };
-        match self.csv {
+        match self.csv_quote_and_escape {
             Some(_) => Ok(LineScanStep::Skip(2)),
-            None => Err(bad_format(fault)),
+            None => Err(bad_format_error(fault)),
         }
     }
 
     fn unescaped_newline_error(&self, what: &str, sequence: &str) -> PgError {
-        match self.csv {
-            None => bad_format(&format!("literal {what} found in data"))
+        match self.csv_quote_and_escape {
+            None => bad_format_error(&format!("literal {what} found in data"))
                 .hint(format!("Use \"{sequence}\" to represent {what}.")),
-            Some(_) => bad_format(&format!("unquoted {what} found in data"))
+            Some(_) => bad_format_error(&format!("unquoted {what} found in data"))
                 .hint(format!("Use quoted CSV field to represent {what}.")),
         }
     }
 
-    fn end_of_line(&mut self, length: usize, end: usize) -> PgResult<()> {
-        (self.length, self.next_line_offset) = (length, length + end);
+    fn set_line_end(&mut self, length: usize, end: usize) -> PgResult<()> {
+        (self.line_length, self.next_line_offset) = (length, length + end);
         Ok(())
     }
 
-    fn end_of_data(&mut self, length: usize, taken: usize) -> PgResult<()> {
-        self.ended = true;
-        (self.length, self.next_line_offset) = (length, taken);
+    fn set_data_end(&mut self, length: usize, taken: usize) -> PgResult<()> {
+        self.is_at_end = true;
+        (self.line_length, self.next_line_offset) = (length, taken);
         Ok(())
     }
 
     /// Handles the end-of-data marker. Text before it on the same line is the last line; everything after it is
     /// ignored.
     fn handle_end_marker(&mut self, at: usize) -> PgResult<()> {
-        let line = self.input.window()[..at].to_vec();
+        let line = self.input.unconsumed()[..at].to_vec();
         self.input.finish()?;
-        self.input.replace(line);
-        self.end_of_data(at, at)
+        self.input.replace_remaining(line);
+        self.set_data_end(at, at)
     }
 }
 
 /// Builds a `22P04` (bad COPY file format) error.
-pub(super) fn bad_format(message: &str) -> PgError {
+pub(super) fn bad_format_error(message: &str) -> PgError {
     PgError::new(code::BAD_COPY_FILE_FORMAT, message)
 }
 
 /// Builds the `22021` error for invalid UTF-8. It shows as many bytes as the invalid sequence should have.
-pub(super) fn invalid_utf8(bytes: &[u8]) -> PgError {
+pub(super) fn invalid_utf8_error(bytes: &[u8]) -> PgError {
     let expected = match bytes.first() {
         Some(0xC0..=0xDF) => 2,
         Some(0xE0..=0xEF) => 3,
@@ -267,39 +282,39 @@ pub(super) fn invalid_utf8(bytes: &[u8]) -> PgError {
 mod tests {
     use super::super::input::Source;
     use super::*;
-    use crate::copy::options::{Columns, Header};
+    use crate::copy::options::{ColumnSelection, HeaderOption};
 
     fn options(format: CopyFormat) -> CopyOptions {
         CopyOptions {
             freeze: false,
             format,
             delimiter: b',',
-            null: String::new(),
-            header: Header::No,
+            null_marker: String::new(),
+            header: HeaderOption::No,
             quote: b'"',
             escape: b'"',
-            force_quote: Columns::None,
-            force_not_null: Columns::None,
-            force_null: Columns::None,
+            force_quote: ColumnSelection::None,
+            force_not_null: ColumnSelection::None,
+            force_null: ColumnSelection::None,
             encoding: None,
-            default: None,
+            default_marker: None,
             on_error: None,
         }
     }
 
     /// Reads `data` in chunks of every possible size, and compares the resulting lines and error with `expect`.
-    fn check(format: CopyFormat, data: &str, expect: &[&str]) {
+    fn assert_reads_lines(format: CopyFormat, data: &str, expect: &[&str]) {
         for size in 1..=data.len().max(1) {
             let mut pieces: Vec<Vec<u8>> = data.as_bytes().chunks(size).map(<[u8]>::to_vec).collect();
             pieces.reverse();
-            let mut lines = Lines::new(Input::new(Source::Chunks(pieces)), &options(format));
+            let mut lines = LineReader::new(Input::new(Source::Chunks(pieces)), &options(format));
             let mut got = Vec::new();
             loop {
                 match lines.advance() {
                     Ok(true) => got.push(String::from_utf8_lossy(lines.line()).into_owned()),
                     Ok(false) => break,
                     Err(error) => {
-                        got.push(format!("{}: {}", lines.number, error.message()));
+                        got.push(format!("{}: {}", lines.line_number, error.message()));
                         break;
                     }
                 }
@@ -310,7 +325,7 @@ mod tests {
 
     #[test]
     fn reads_text_lines() {
-        let text = |data: &str, expect: &[&str]| check(CopyFormat::Text, data, expect);
+        let text = |data: &str, expect: &[&str]| assert_reads_lines(CopyFormat::Text, data, expect);
         text("", &[]);
         text("a\nb\n", &["a", "b"]);
         text("a\n\nb", &["a", "", "b"]);
@@ -328,7 +343,7 @@ mod tests {
 
     #[test]
     fn reads_csv_lines() {
-        let csv = |data: &str, expect: &[&str]| check(CopyFormat::Csv, data, expect);
+        let csv = |data: &str, expect: &[&str]| assert_reads_lines(CopyFormat::Csv, data, expect);
         csv("a,b\nc\n", &["a,b", "c"]);
         csv("\"a\nb\",c\nd\n", &["\"a\nb\",c", "d"]);
         csv("\"a\"\"\nb\"\nc", &["\"a\"\"\nb\"", "c"]);

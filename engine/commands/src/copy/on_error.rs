@@ -3,7 +3,7 @@
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Env;
 
-const REASON: &str = "due to data type incompatibility";
+const SKIP_REASON_TEXT: &str = "due to data type incompatibility";
 
 /// The value of the LOG_VERBOSITY option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,39 +25,45 @@ impl Verbosity {
 #[derive(Clone, Debug)]
 pub(super) struct SkippedRows {
     /// The value of the REJECT_LIMIT option.
-    limit: Option<u64>,
+    reject_limit: Option<u64>,
     verbosity: Verbosity,
-    skipped: u64,
+    skipped_count: u64,
 }
 
 impl SkippedRows {
-    pub(super) fn new(limit: Option<u64>, verbosity: Verbosity) -> SkippedRows {
-        SkippedRows { limit, verbosity, skipped: 0 }
+    pub(super) fn new(reject_limit: Option<u64>, verbosity: Verbosity) -> SkippedRows {
+        SkippedRows { reject_limit, verbosity, skipped_count: 0 }
     }
 
     /// Counts a skipped row. `location` describes its line, column and value.
-    pub(super) fn skip(&mut self, table: &str, location: &str, env: &dyn Env) -> PgResult<()> {
-        self.skipped += 1;
+    pub(super) fn record_skipped_row(&mut self, table: &str, location: &str, env: &dyn Env) -> PgResult<()> {
+        self.skipped_count += 1;
         if self.verbosity == Verbosity::Verbose {
-            env.notice(
-                notice(format!("skipping row {REASON} at {location}")).context(format!("COPY {table}")),
+            env.send_notice(
+                build_notice(format!("skipping row {SKIP_REASON_TEXT} at {location}"))
+                    .context(format!("COPY {table}")),
             );
         }
-        let Some(limit) = self.limit.filter(|limit| self.skipped > *limit) else { return Ok(()) };
+        let Some(limit) = self.reject_limit.filter(|limit| self.skipped_count > *limit) else {
+            return Ok(());
+        };
         Err(PgError::new(
             code::INVALID_TEXT_REPRESENTATION,
-            format!("skipped more than REJECT_LIMIT ({limit}) rows {REASON}"),
+            format!("skipped more than REJECT_LIMIT ({limit}) rows {SKIP_REASON_TEXT}"),
         ))
     }
 
-    pub(super) fn report(&self, env: &dyn Env) {
-        if self.skipped > 0 && self.verbosity != Verbosity::Silent {
-            let rows = if self.skipped == 1 { "row was" } else { "rows were" };
-            env.notice(notice(format!("{} {rows} skipped {REASON}", self.skipped)));
+    pub(super) fn report_total(&self, env: &dyn Env) {
+        if self.skipped_count > 0 && self.verbosity != Verbosity::Silent {
+            let rows = if self.skipped_count == 1 { "row was" } else { "rows were" };
+            env.send_notice(build_notice(format!(
+                "{} {rows} skipped {SKIP_REASON_TEXT}",
+                self.skipped_count
+            )));
         }
     }
 }
 
-fn notice(message: String) -> PgError {
+fn build_notice(message: String) -> PgError {
     PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
 }

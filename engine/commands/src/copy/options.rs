@@ -16,7 +16,7 @@ pub(super) enum CopyFormat {
 
 /// Whether the first line contains the column names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Header {
+pub(super) enum HeaderOption {
     No,
     Yes,
     /// The header's names must match the column names.
@@ -25,7 +25,7 @@ pub(super) enum Header {
 
 /// The columns that an option applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Columns {
+pub(super) enum ColumnSelection {
     None,
     All,
     Named(Vec<String>),
@@ -36,18 +36,18 @@ pub(super) enum Columns {
 pub(super) struct CopyOptions {
     pub format: CopyFormat,
     pub delimiter: u8,
-    pub null: String,
-    pub header: Header,
+    pub null_marker: String,
+    pub header: HeaderOption,
     pub quote: u8,
     pub escape: u8,
     pub freeze: bool,
-    pub force_quote: Columns,
-    pub force_not_null: Columns,
-    pub force_null: Columns,
+    pub force_quote: ColumnSelection,
+    pub force_not_null: ColumnSelection,
+    pub force_null: ColumnSelection,
     /// The encoding of text and CSV data; `None` means the client encoding.
     pub encoding: Option<Encoding>,
     /// The string that represents a column's default value.
-    pub default: Option<String>,
+    pub default_marker: Option<String>,
     /// The state for `ON_ERROR ignore`, if that was specified.
     pub on_error: Option<SkippedRows>,
 }
@@ -58,15 +58,15 @@ struct RawCopyOptions {
     format: Option<CopyFormat>,
     freeze: Option<bool>,
     delimiter: Option<String>,
-    null: Option<String>,
-    header: Option<Header>,
+    null_marker: Option<String>,
+    header: Option<HeaderOption>,
     quote: Option<String>,
     escape: Option<String>,
-    force_quote: Option<Columns>,
-    force_not_null: Option<Columns>,
-    force_null: Option<Columns>,
+    force_quote: Option<ColumnSelection>,
+    force_not_null: Option<ColumnSelection>,
+    force_null: Option<ColumnSelection>,
     encoding: Option<Encoding>,
-    default: Option<String>,
+    default_marker: Option<String>,
     ignores_errors: Option<bool>,
     reject_limit: Option<u64>,
     verbosity: Option<Verbosity>,
@@ -111,40 +111,44 @@ impl RawCopyOptions {
                         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)));
                     }
                 };
-                set(&mut self.format, option, format)
+                set_once(&mut self.format, option, format)
             }
-            "freeze" => set(&mut self.freeze, option, boolean_option(option)?),
-            "delimiter" => set(&mut self.delimiter, option, string_option(option)?),
-            "null" => set(&mut self.null, option, string_option(option)?),
+            "freeze" => set_once(&mut self.freeze, option, boolean_option(option)?),
+            "delimiter" => set_once(&mut self.delimiter, option, string_option(option)?),
+            "null" => set_once(&mut self.null_marker, option, string_option(option)?),
             "header" => {
                 if self.header.is_some() {
                     return Err(redundant_option_error(option));
                 }
-                set(&mut self.header, option, header(option, is_from)?)
+                set_once(&mut self.header, option, parse_header_option(option, is_from)?)
             }
-            "quote" => set(&mut self.quote, option, string_option(option)?),
-            "escape" => set(&mut self.escape, option, string_option(option)?),
-            "force_quote" => set(&mut self.force_quote, option, columns(option, true)?),
-            "force_not_null" => set(&mut self.force_not_null, option, columns(option, takes_star)?),
-            "force_null" => set(&mut self.force_null, option, columns(option, takes_star)?),
-            "encoding" => set(&mut self.encoding, option, encoding(option)?),
+            "quote" => set_once(&mut self.quote, option, string_option(option)?),
+            "escape" => set_once(&mut self.escape, option, string_option(option)?),
+            "force_quote" => set_once(&mut self.force_quote, option, parse_column_selection(option, true)?),
+            "force_not_null" => {
+                set_once(&mut self.force_not_null, option, parse_column_selection(option, takes_star)?)
+            }
+            "force_null" => {
+                set_once(&mut self.force_null, option, parse_column_selection(option, takes_star)?)
+            }
+            "encoding" => set_once(&mut self.encoding, option, parse_encoding(option)?),
             "default" if Behavior::CopyDefault.is_on() => {
-                set(&mut self.default, option, string_option(option)?)
+                set_once(&mut self.default_marker, option, string_option(option)?)
             }
             "on_error" if Behavior::CopyOnError.is_on() && !is_from => {
                 let message = "COPY ON_ERROR cannot be used with COPY TO";
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
             }
-            "on_error" if Behavior::CopyOnError.is_on() => set(
+            "on_error" if Behavior::CopyOnError.is_on() => set_once(
                 &mut self.ignores_errors,
                 option,
                 parse_enum_option(option, &[("stop", false), ("ignore", true)])?,
             ),
             "reject_limit" if Behavior::CopyRejectLimit.is_on() => {
-                set(&mut self.reject_limit, option, reject_limit(option)?)
+                set_once(&mut self.reject_limit, option, parse_reject_limit(option)?)
             }
             "log_verbosity" if Behavior::CopyLogVerbosity.is_on() => {
-                set(&mut self.verbosity, option, parse_enum_option(option, Verbosity::keywords())?)
+                set_once(&mut self.verbosity, option, parse_enum_option(option, Verbosity::keywords())?)
             }
             other => {
                 let message = format!("option \"{other}\" not recognized");
@@ -157,9 +161,11 @@ impl RawCopyOptions {
         let format = self.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         if format == CopyFormat::Binary {
-            for (said, name) in
-                [(&self.delimiter, "DELIMITER"), (&self.null, "NULL"), (&self.default, "DEFAULT")]
-            {
+            for (said, name) in [
+                (&self.delimiter, "DELIMITER"),
+                (&self.null_marker, "NULL"),
+                (&self.default_marker, "DEFAULT"),
+            ] {
                 if said.is_some() {
                     let message = format!("cannot specify {name} in BINARY mode");
                     return Err(PgError::new(code::SYNTAX_ERROR, message));
@@ -167,7 +173,7 @@ impl RawCopyOptions {
             }
         }
         let delimiter = self.delimiter.clone().unwrap_or_else(|| if csv { "," } else { "\t" }.into());
-        let null = self.null.clone().unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
+        let null_marker = self.null_marker.clone().unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
         let quote = self.quote.clone().unwrap_or_else(|| "\"".into());
         let escape = self.escape.clone().unwrap_or_else(|| quote.clone());
         let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -178,14 +184,14 @@ impl RawCopyOptions {
         if matches!(delimiter, b'\r' | b'\n') {
             return invalid("COPY delimiter cannot be newline or carriage return");
         }
-        if null.contains(['\r', '\n']) {
+        if null_marker.contains(['\r', '\n']) {
             return invalid("COPY null representation cannot use newline or carriage return");
         }
         if !csv && b"\\.abcdefghijklmnopqrstuvwxyz0123456789".contains(&delimiter) {
             return invalid(&format!("COPY delimiter cannot be \"{}\"", delimiter as char));
         }
-        let header = self.header.unwrap_or(Header::No);
-        if format == CopyFormat::Binary && header != Header::No {
+        let header = self.header.unwrap_or(HeaderOption::No);
+        if format == CopyFormat::Binary && header != HeaderOption::No {
             return refuse("cannot specify HEADER in BINARY mode");
         }
         if !csv && self.quote.is_some() {
@@ -206,7 +212,7 @@ impl RawCopyOptions {
         self.check_force_options(csv, is_from)?;
         let special = (delimiter, csv.then_some(quote));
         check_marker(
-            &null,
+            &null_marker,
             "NULL",
             special,
             Behavior::UniformCopyOptionErrors
@@ -215,21 +221,21 @@ impl RawCopyOptions {
         if self.freeze == Some(true) && !is_from && Behavior::NoFreezeInCopyTo.is_on() {
             return invalid("COPY FREEZE cannot be used with COPY TO");
         }
-        self.check_default(&null, special, is_from)?;
-        let on_error = self.on_error(format)?;
+        self.check_default_marker(&null_marker, special, is_from)?;
+        let on_error = self.resolve_on_error(format)?;
         Ok(CopyOptions {
             format,
             delimiter,
-            null,
+            null_marker,
             header,
             quote,
             escape,
             freeze: self.freeze == Some(true),
-            force_quote: self.force_quote.unwrap_or(Columns::None),
-            force_not_null: self.force_not_null.unwrap_or(Columns::None),
-            force_null: self.force_null.unwrap_or(Columns::None),
+            force_quote: self.force_quote.unwrap_or(ColumnSelection::None),
+            force_not_null: self.force_not_null.unwrap_or(ColumnSelection::None),
+            force_null: self.force_null.unwrap_or(ColumnSelection::None),
             encoding: self.encoding,
-            default: self.default,
+            default_marker: self.default_marker,
             on_error,
         })
     }
@@ -249,7 +255,7 @@ impl RawCopyOptions {
             requires_csv_error(name)
         } else if Behavior::UniformCopyOptionErrors.is_on() {
             let code = if is_from { code::FEATURE_NOT_SUPPORTED } else { code::INVALID_PARAMETER_VALUE };
-            PgError::new(code, format!("COPY {} cannot be used with COPY {this}", keyword(name)))
+            PgError::new(code, format!("COPY {} cannot be used with COPY {this}", to_option_keyword(name)))
         } else {
             PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -258,8 +264,8 @@ impl RawCopyOptions {
         })
     }
 
-    fn check_default(&self, null: &str, special: (u8, Option<u8>), is_from: bool) -> PgResult<()> {
-        let (code, message) = match &self.default {
+    fn check_default_marker(&self, null: &str, special: (u8, Option<u8>), is_from: bool) -> PgResult<()> {
+        let (code, message) = match &self.default_marker {
             None => return Ok(()),
             Some(marker) if marker.contains(['\r', '\n']) => (
                 code::INVALID_PARAMETER_VALUE,
@@ -275,7 +281,7 @@ impl RawCopyOptions {
         Err(PgError::new(code, message))
     }
 
-    fn on_error(&self, format: CopyFormat) -> PgResult<Option<SkippedRows>> {
+    fn resolve_on_error(&self, format: CopyFormat) -> PgResult<Option<SkippedRows>> {
         match (self.ignores_errors, self.reject_limit) {
             (Some(true), _) if format == CopyFormat::Binary => {
                 Err(PgError::new(code::SYNTAX_ERROR, "only ON_ERROR STOP is allowed in BINARY mode"))
@@ -296,13 +302,13 @@ impl RawCopyOptions {
 /// quote`.
 pub(super) fn requires_csv_error(name: &str) -> PgError {
     let message = match Behavior::UniformCopyOptionErrors.is_on() {
-        true => format!("COPY {} requires CSV mode", keyword(name)),
+        true => format!("COPY {} requires CSV mode", to_option_keyword(name)),
         false => format!("COPY {name} available only in CSV mode"),
     };
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-fn keyword(name: &str) -> String {
+fn to_option_keyword(name: &str) -> String {
     name.to_uppercase().replace(' ', "_")
 }
 
@@ -327,15 +333,17 @@ fn parse_enum_option<T: Copy>(option: &DefElem, words: &[(&str, T)]) -> PgResult
     let given = string_option(option)?;
     words.iter().find(|(word, _)| given.eq_ignore_ascii_case(word)).map(|(_, value)| *value).ok_or_else(
         || {
-            let message = format!("COPY {} \"{given}\" not recognized", keyword(option.name.as_str()));
+            let message =
+                format!("COPY {} \"{given}\" not recognized", to_option_keyword(option.name.as_str()));
             PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos))
         },
     )
 }
 
-fn reject_limit(option: &DefElem) -> PgResult<u64> {
-    let given =
-        option.string().ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a numeric value"))?;
+fn parse_reject_limit(option: &DefElem) -> PgResult<u64> {
+    let given = option
+        .value_text()
+        .ok_or_else(|| invalid_option_error(code::SYNTAX_ERROR, option, "requires a numeric value"))?;
     let limit = io::input(types::INT8, -1, &given, &PlainEnv::new(Settings::default(), 0))?.as_int8()?;
     if limit <= 0 {
         return Err(PgError::new(
@@ -346,7 +354,7 @@ fn reject_limit(option: &DefElem) -> PgResult<u64> {
     Ok(limit as u64)
 }
 
-fn set<T>(slot: &mut Option<T>, option: &DefElem, value: T) -> PgResult<()> {
+fn set_once<T>(slot: &mut Option<T>, option: &DefElem, value: T) -> PgResult<()> {
     match slot.replace(value) {
         None => Ok(()),
         Some(_) => Err(redundant_option_error(option)),
@@ -357,16 +365,19 @@ fn redundant_option_error(option: &DefElem) -> PgError {
     PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options").at(Some(option.pos))
 }
 
-fn invalid_use(code: SqlState, option: &DefElem, rest: &str) -> PgError {
+fn invalid_option_error(code: SqlState, option: &DefElem, rest: &str) -> PgError {
     PgError::new(code, format!("{} {rest}", option.name.as_str()))
 }
 
 fn string_option(option: &DefElem) -> PgResult<String> {
-    option.string().ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a parameter"))
+    option
+        .value_text()
+        .ok_or_else(|| invalid_option_error(code::SYNTAX_ERROR, option, "requires a parameter"))
 }
 
 fn boolean_option(option: &DefElem) -> PgResult<bool> {
-    read_boolean(option).ok_or_else(|| invalid_use(code::SYNTAX_ERROR, option, "requires a Boolean value"))
+    read_boolean(option)
+        .ok_or_else(|| invalid_option_error(code::SYNTAX_ERROR, option, "requires a Boolean value"))
 }
 
 fn read_boolean(option: &DefElem) -> Option<bool> {
@@ -383,24 +394,28 @@ fn read_boolean(option: &DefElem) -> Option<bool> {
     }
 }
 
-fn header(option: &DefElem, is_from: bool) -> PgResult<Header> {
+fn parse_header_option(option: &DefElem, is_from: bool) -> PgResult<HeaderOption> {
     if let Some(on) = read_boolean(option) {
-        return Ok(if on { Header::Yes } else { Header::No });
+        return Ok(if on { HeaderOption::Yes } else { HeaderOption::No });
     }
     if !string_option(option)?.eq_ignore_ascii_case("match") {
-        return Err(invalid_use(code::SYNTAX_ERROR, option, "requires a Boolean value or \"match\""));
+        return Err(invalid_option_error(
+            code::SYNTAX_ERROR,
+            option,
+            "requires a Boolean value or \"match\"",
+        ));
     }
     if !is_from {
         let message = "cannot use \"match\" with HEADER in COPY TO";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    Ok(Header::Match)
+    Ok(HeaderOption::Match)
 }
 
-fn columns(option: &DefElem, may_be_all: bool) -> PgResult<Columns> {
+fn parse_column_selection(option: &DefElem, may_be_all: bool) -> PgResult<ColumnSelection> {
     match &option.value {
-        Some(DefValue::Star) if may_be_all => Ok(Columns::All),
-        Some(DefValue::List(items)) => Ok(Columns::Named(items.iter().map(DefValue::text).collect())),
+        Some(DefValue::Star) if may_be_all => Ok(ColumnSelection::All),
+        Some(DefValue::List(items)) => Ok(ColumnSelection::Named(items.iter().map(DefValue::text).collect())),
         _ => {
             let message =
                 format!("argument to option \"{}\" must be a list of column names", option.name.as_str());
@@ -409,9 +424,9 @@ fn columns(option: &DefElem, may_be_all: bool) -> PgResult<Columns> {
     }
 }
 
-fn encoding(option: &DefElem) -> PgResult<Encoding> {
+fn parse_encoding(option: &DefElem) -> PgResult<Encoding> {
     let given = string_option(option)?;
-    match Encoding::named(&given) {
+    match Encoding::from_name(&given) {
         Some(encoding) => encoding.check_supported(),
         None => {
             let message = "argument to option \"encoding\" must be a valid encoding name";

@@ -3,7 +3,7 @@
 //! stopped the reading.
 
 use super::fields::Fields;
-use super::lines::Lines;
+use super::lines::LineReader;
 use super::tuple_builder::CopyTupleBuilder;
 use redoubt_error::{PgError, PgResult, Severity};
 use std::collections::VecDeque;
@@ -20,19 +20,19 @@ const CHUNK_LINES: usize = 4096;
 /// than their lines, as with `char(n)`.
 const MAX_CHUNK_TUPLE_BYTES: usize = 16 * CHUNK_BYTES;
 /// The number of chunks queued per worker.
-const QUEUED_CHUNKS: usize = 3;
+const QUEUED_CHUNKS_PER_WORKER: usize = 3;
 /// A worker's stack size. It equals a session's, because `json` is parsed recursively.
 const STACK_BYTES: usize = 16 << 20;
 
 /// The number of workers that may still be started, across all sessions. The limit is one per core.
-static FREE_WORKERS: LazyLock<AtomicUsize> =
+static AVAILABLE_WORKERS: LazyLock<AtomicUsize> =
     LazyLock::new(|| AtomicUsize::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
 pub(super) struct CopyReadAhead {
     builder: Arc<CopyTupleBuilder>,
     workers: Vec<Worker>,
     /// For each chunk in progress, oldest first, the index of its worker.
-    in_progress: VecDeque<usize>,
+    workers_of_pending_chunks: VecDeque<usize>,
     chunk: Chunk,
     /// The number of lines of `chunk` returned so far.
     lines_returned: usize,
@@ -56,7 +56,7 @@ impl CopyReadAhead {
         CopyReadAhead {
             builder,
             workers,
-            in_progress: VecDeque::new(),
+            workers_of_pending_chunks: VecDeque::new(),
             chunk: Chunk::default(),
             lines_returned: 0,
             final_result: None,
@@ -65,17 +65,17 @@ impl CopyReadAhead {
 
     /// Returns the current line, or `None` if it was not read ahead and must be taken from the [`LineReader`].
     pub(super) fn line(&self) -> Option<Line<'_>> {
-        let entry = &self.chunk.entries[self.lines_returned.checked_sub(1)?];
+        let entry = &self.chunk.lines[self.lines_returned.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
         Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
     }
 
     /// Moves to the next line, like [`LineReader::advance`].
-    pub(super) fn advance(&mut self, lines: &mut Lines<'_>) -> PgResult<bool> {
-        while self.lines_returned == self.chunk.entries.len() {
+    pub(super) fn advance(&mut self, lines: &mut LineReader<'_>) -> PgResult<bool> {
+        while self.lines_returned == self.chunk.lines.len() {
             self.lines_returned = 0;
-            self.chunk.entries.clear();
-            if let Some(stop) = self.final_result.take_if(|_| self.in_progress.is_empty()) {
+            self.chunk.lines.clear();
+            if let Some(stop) = self.final_result.take_if(|_| self.workers_of_pending_chunks.is_empty()) {
                 return stop;
             }
             self.chunk = self.next_chunk(lines)?;
@@ -84,39 +84,40 @@ impl CopyReadAhead {
         Ok(true)
     }
 
-    fn next_chunk(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+    fn next_chunk(&mut self, lines: &mut LineReader<'_>) -> PgResult<Chunk> {
         let failed = || PgError::internal("a worker of COPY has failed");
-        while self.final_result.is_none() && self.in_progress.len() < QUEUED_CHUNKS * self.workers.len() {
-            let worker = self.in_progress.back().map_or(0, |last| (last + 1) % self.workers.len());
-            let chunk = self.read(lines)?;
-            self.workers[worker].chunks.send(chunk).map_err(|_| failed())?;
-            self.in_progress.push_back(worker);
+        while self.final_result.is_none()
+            && self.workers_of_pending_chunks.len() < QUEUED_CHUNKS_PER_WORKER * self.workers.len()
+        {
+            let worker =
+                self.workers_of_pending_chunks.back().map_or(0, |last| (last + 1) % self.workers.len());
+            let chunk = self.read_chunk(lines)?;
+            self.workers[worker].chunk_sender.send(chunk).map_err(|_| failed())?;
+            self.workers_of_pending_chunks.push_back(worker);
         }
-        match self.in_progress.pop_front() {
+        match self.workers_of_pending_chunks.pop_front() {
             Some(worker) => {
-                redoubt_buffer::blocking(|| self.workers[worker].results.recv()).map_err(|_| failed())
+                redoubt_buffer::blocking(|| self.workers[worker].result_receiver.recv()).map_err(|_| failed())
             }
             None => {
-                let chunk = self.read(lines)?;
+                let chunk = self.read_chunk(lines)?;
                 Ok(redoubt_functions::interrupts::hold_interrupts(|| chunk.build_tuples(&self.builder)))
             }
         }
     }
 
     /// Reads a chunk, reusing the buffers of the last consumed one.
-    fn read(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+    fn read_chunk(&mut self, lines: &mut LineReader<'_>) -> PgResult<Chunk> {
         let mut chunk = std::mem::take(&mut self.chunk);
         chunk.text.clear();
-        while self.final_result.is_none()
-            && chunk.text.len() < CHUNK_BYTES
-            && chunk.entries.len() < CHUNK_LINES
+        while self.final_result.is_none() && chunk.text.len() < CHUNK_BYTES && chunk.lines.len() < CHUNK_LINES
         {
             match lines.advance() {
                 Ok(true) if lines.line().len() <= CHUNK_BYTES => {
                     let start = chunk.text.len();
                     chunk.text.push_str(lines.text()?);
-                    chunk.entries.push(Entry {
-                        number: lines.number,
+                    chunk.lines.push(ChunkLine {
+                        number: lines.line_number,
                         text: start..chunk.text.len(),
                         tuple: None,
                     });
@@ -139,12 +140,12 @@ impl CopyReadAhead {
 
 #[derive(Default)]
 struct Chunk {
-    entries: Vec<Entry>,
+    lines: Vec<ChunkLine>,
     text: String,
     tuples: Vec<u8>,
 }
 
-struct Entry {
+struct ChunkLine {
     number: u64,
     text: Range<usize>,
     tuple: Option<Range<usize>>,
@@ -154,7 +155,7 @@ impl Chunk {
     fn build_tuples(mut self, former: &CopyTupleBuilder) -> Chunk {
         let (env, mut fields, mut tuple) = (former.env(), Fields::default(), Vec::new());
         self.tuples.clear();
-        for entry in &mut self.entries {
+        for entry in &mut self.lines {
             let (start, line) = (self.tuples.len(), &self.text[entry.text.clone()]);
             if start < MAX_CHUNK_TUPLE_BYTES && former.build(line, &mut fields, &env, &mut tuple).is_some() {
                 self.tuples.extend_from_slice(&tuple);
@@ -167,8 +168,8 @@ impl Chunk {
 
 /// A thread that converts chunks to tuples. Dropping this stops the thread after its current chunk.
 struct Worker {
-    chunks: Sender<Chunk>,
-    results: Receiver<Chunk>,
+    chunk_sender: Sender<Chunk>,
+    result_receiver: Receiver<Chunk>,
 }
 
 impl Worker {
@@ -176,9 +177,11 @@ impl Worker {
         if !redoubt_functions::memory::can_map_stack(STACK_BYTES) {
             return None;
         }
-        FREE_WORKERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).ok()?;
-        let ((chunks, given), (done, results)) = (channel::<Chunk>(), channel());
-        let worker = Worker { chunks, results };
+        AVAILABLE_WORKERS
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1))
+            .ok()?;
+        let ((chunk_sender, given), (done, result_receiver)) = (channel::<Chunk>(), channel());
+        let worker = Worker { chunk_sender, result_receiver };
         let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(STACK_BYTES);
         let delegation = redoubt_functions::interrupts::WorkerContext::without_interrupts();
         let form = move |chunk: Chunk| delegation.run(|| chunk.build_tuples(&former));
@@ -189,6 +192,6 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        FREE_WORKERS.fetch_add(1, Ordering::Relaxed);
+        AVAILABLE_WORKERS.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -1,8 +1,8 @@
 //! COPY TO: writes the rows of a table or a query in a COPY format.
 
 use super::binary::SIGNATURE;
-use super::options::{Columns, CopyFormat, CopyOptions, Header};
-use super::{Target, synthetic_ident};
+use super::options::{ColumnSelection, CopyFormat, CopyOptions, HeaderOption};
+use super::{CopyTarget, synthetic_ident};
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Encoding, Env, io};
@@ -14,7 +14,7 @@ use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 use redoubt_version::Behavior;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -29,14 +29,18 @@ pub(super) fn copy_to(
     let scope = StatementScope::current(tx)?;
     let (planned, force_quote, relation) = match &copy.source {
         CopySource::Relation { name, columns } => {
-            let target = Target::find(&scope, name, columns, LockMode::AccessShare)?;
+            let target = CopyTarget::find(&scope, name, columns, LockMode::AccessShare)?;
             target.check_relkind_for_copy_to()?;
             let force_quote = target.option_flags(&options.force_quote, "FORCE_QUOTE")?;
-            (tx.plan(&build_select(&target), &Params::fixed(Vec::new()))?, force_quote, target.relation.oid)
+            (
+                tx.plan(&build_select(&target), &Params::with_fixed_types(Vec::new()))?,
+                force_quote,
+                target.relation.oid,
+            )
         }
         CopySource::Query { statement } => {
-            let planned = tx.plan(&extract_query(statement)?, &Params::fixed(Vec::new()))?;
-            check_has_rows(&planned.plan)?;
+            let planned = tx.plan(&extract_query(statement)?, &Params::with_fixed_types(Vec::new()))?;
+            check_returns_rows(&planned.plan)?;
             let force_quote = force_quote_flags(&options.force_quote, &planned.columns)?;
             (planned, force_quote, 0)
         }
@@ -47,8 +51,8 @@ pub(super) fn copy_to(
         CopyFormat::Binary => Encoding::UTF8,
         _ => options.encoding.unwrap_or(tx.client_encoding()),
     };
-    let aliases = encoding.ascii_aliases();
-    let encoder = Encoder { options, columns: &planned.columns, force_quote, encoding, aliases };
+    let ascii_aliases = encoding.ascii_aliases();
+    let encoder = Encoder { options, columns: &planned.columns, force_quote, encoding, ascii_aliases };
     match file {
         Some(file) => {
             let mut sink = Sink::File(BufWriter::new(file), tx);
@@ -78,23 +82,23 @@ fn copy_rows(
     let mut audit = tx.audit_plan(&planned.plan, None, BoundParams::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = encoder.encoding;
-    encoder.header(&mut out);
+    encoder.write_header(&mut out);
     encoding.encode_tail(&mut out, 0)?;
     // A binary header is sent together with the first row.
     if encoder.options.format != CopyFormat::Binary && !out.is_empty() {
         sink.put(&out)?;
         out.clear();
     }
-    let (mut statement, mut rows) = (scope.start(&planned.plan, &[], StatementOwner::Nested), 0);
-    statement.will_fetch_all();
+    let (mut statement, mut rows) = (scope.start_plan(&planned.plan, &[], StatementOwner::Nested), 0);
+    statement.declare_fetch_all();
     statement.begin_auto_explain(tx);
     statement.fetch(&scope, ALL_ROWS, &mut |row| {
-        encoder.row(row, &env, &mut scratch, &mut out)?;
+        encoder.write_row(row, &env, &mut scratch, &mut out)?;
         encoding.encode_tail(&mut out, 0)?;
         sink.put(&out)?;
         rows += 1;
-        tx.session_info.backend.progress.set(Param::COPY_TUPLES_PROCESSED, rows);
-        tx.session_info.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
+        tx.session_info.backend.progress.set(ProgressParam::COPY_TUPLES_PROCESSED, rows);
+        tx.session_info.backend.progress.add(ProgressParam::COPY_BYTES_PROCESSED, out.len());
         out.clear();
         Ok(())
     })?;
@@ -120,8 +124,8 @@ impl Sink<'_, '_> {
             Sink::File(file, tx) => {
                 // The query may have seen a commit that is not durable yet. Wait before buffering, because the buffer
                 // is flushed even after an error.
-                tx.txn().wait_for_observed()?;
-                file.write_all(data).map_err(|error| could_not_write(&error))
+                tx.txn().wait_for_observed_commits()?;
+                file.write_all(data).map_err(|error| could_not_write_error(&error))
             }
         }
     }
@@ -129,18 +133,18 @@ impl Sink<'_, '_> {
     fn flush(&mut self) -> PgResult<()> {
         match self {
             Sink::Client(_) => Ok(()),
-            Sink::File(file, _) => file.flush().map_err(|error| could_not_write(&error)),
+            Sink::File(file, _) => file.flush().map_err(|error| could_not_write_error(&error)),
         }
     }
 }
 
-fn could_not_write(error: &std::io::Error) -> PgError {
+fn could_not_write_error(error: &std::io::Error) -> PgError {
     let code = if error.kind() == std::io::ErrorKind::StorageFull { code::DISK_FULL } else { code::IO_ERROR };
-    PgError::new(code, format!("could not write to COPY file: {}", super::os_error(error)))
+    PgError::new(code, format!("could not write to COPY file: {}", super::os_error_message(error)))
 }
 
 /// Builds `SELECT columns FROM ONLY table`.
-fn build_select(target: &Target) -> DmlStatement {
+fn build_select(target: &CopyTarget) -> DmlStatement {
     let targets = target
         .columns
         .iter()
@@ -196,8 +200,8 @@ fn extract_query(statement: &ast::Statement) -> PgResult<DmlStatement> {
 }
 
 /// Checks that the query is still a single statement after rule rewriting, and that it returns rows.
-fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
-    let message = match (&plan.rewritten, plan.rule_plans()) {
+fn check_returns_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
+    let message = match (&plan.rule_products, plan.rule_plans()) {
         (Some(rules), [only]) if rules.main_index.is_none() && only.ranges.is_empty() => {
             "COPY query must not be a utility command".into()
         }
@@ -213,11 +217,11 @@ fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
 }
 
 /// Returns, for each result column, whether FORCE_QUOTE lists it.
-fn force_quote_flags(named: &Columns, columns: &[OutputColumn]) -> PgResult<Vec<bool>> {
+fn force_quote_flags(named: &ColumnSelection, columns: &[OutputColumn]) -> PgResult<Vec<bool>> {
     let names = match named {
-        Columns::None => return Ok(vec![false; columns.len()]),
-        Columns::All => return Ok(vec![true; columns.len()]),
-        Columns::Named(names) => names,
+        ColumnSelection::None => return Ok(vec![false; columns.len()]),
+        ColumnSelection::All => return Ok(vec![true; columns.len()]),
+        ColumnSelection::Named(names) => names,
     };
     let mut flags = vec![false; columns.len()];
     for name in names {
@@ -240,27 +244,27 @@ struct Encoder<'a> {
     encoding: Encoding,
     /// The non-ASCII characters that `encoding` converts to ASCII, each with its replacement. See
     /// [`Encoding::ascii_aliases`].
-    aliases: Vec<(char, char)>,
+    ascii_aliases: Vec<(char, char)>,
 }
 
 impl Encoder<'_> {
-    fn header(&self, out: &mut Vec<u8>) {
+    fn write_header(&self, out: &mut Vec<u8>) {
         match self.options.format {
             CopyFormat::Binary => {
                 out.extend_from_slice(SIGNATURE);
                 // No flags, and no extension.
                 out.extend_from_slice(&[0; 8]);
             }
-            _ if self.options.header == Header::No => {}
+            _ if self.options.header == HeaderOption::No => {}
             format => {
                 for (at, column) in self.columns.iter().enumerate() {
                     if at > 0 {
                         out.push(self.options.delimiter);
                     }
-                    let name = self.replace_aliases(column.name.as_bytes());
+                    let name = self.replace_ascii_aliases(column.name.as_bytes());
                     match format {
-                        CopyFormat::Csv => self.put_csv(&name, false, out),
-                        _ => self.put_text(&name, out),
+                        CopyFormat::Csv => self.write_csv_field(&name, false, out),
+                        _ => self.write_text_field(&name, out),
                     }
                 }
                 out.push(b'\n');
@@ -268,34 +272,40 @@ impl Encoder<'_> {
         }
     }
 
-    fn row(&self, values: &[Datum], env: &dyn Env, scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> PgResult<()> {
+    fn write_row(
+        &self,
+        values: &[Datum],
+        env: &dyn Env,
+        scratch: &mut Vec<u8>,
+        out: &mut Vec<u8>,
+    ) -> PgResult<()> {
         if self.options.format == CopyFormat::Binary {
-            return self.binary_row(values, env, scratch, out);
+            return self.write_binary_row(values, env, scratch, out);
         }
         for (at, (value, column)) in values.iter().zip(self.columns).enumerate() {
             if at > 0 {
                 out.push(self.options.delimiter);
             }
             if value.is_null() {
-                out.extend_from_slice(self.options.null.as_bytes());
+                out.extend_from_slice(self.options.null_marker.as_bytes());
                 continue;
             }
             scratch.clear();
             io::output(value, column.type_oid, env, scratch)?;
             redoubt_functions::memory::reserve_for_growth(out, out.capacity(), scratch.len())?;
-            if !self.aliases.is_empty() && !scratch.is_ascii() {
-                *scratch = self.replace_aliases(scratch);
+            if !self.ascii_aliases.is_empty() && !scratch.is_ascii() {
+                *scratch = self.replace_ascii_aliases(scratch);
             }
             match self.options.format {
-                CopyFormat::Csv => self.put_csv(scratch, self.force_quote[at], out),
-                _ => self.put_text(scratch, out),
+                CopyFormat::Csv => self.write_csv_field(scratch, self.force_quote[at], out),
+                _ => self.write_text_field(scratch, out),
             }
         }
         out.push(b'\n');
         Ok(())
     }
 
-    fn binary_row(
+    fn write_binary_row(
         &self,
         values: &[Datum],
         env: &dyn Env,
@@ -319,13 +329,13 @@ impl Encoder<'_> {
 
     /// Replaces the non-ASCII characters that the output encoding converts to ASCII characters. This must happen before
     /// escaping, because the resulting characters may need to be escaped and a line is converted only afterwards.
-    fn replace_aliases(&self, text: &[u8]) -> Vec<u8> {
+    fn replace_ascii_aliases(&self, text: &[u8]) -> Vec<u8> {
         let written =
-            |c: char| self.aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
+            |c: char| self.ascii_aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
         String::from_utf8_lossy(text).chars().map(written).collect::<String>().into_bytes()
     }
 
-    fn put_text(&self, text: &[u8], out: &mut Vec<u8>) {
+    fn write_text_field(&self, text: &[u8], out: &mut Vec<u8>) {
         for &byte in text {
             let escaped = match byte {
                 8 => b'b',
@@ -345,11 +355,11 @@ impl Encoder<'_> {
         }
     }
 
-    fn put_csv(&self, text: &[u8], force: bool, out: &mut Vec<u8>) {
-        let CopyOptions { delimiter, quote, escape, null, .. } = &self.options;
+    fn write_csv_field(&self, text: &[u8], force: bool, out: &mut Vec<u8>) {
+        let CopyOptions { delimiter, quote, escape, null_marker, .. } = &self.options;
         let special = |byte: &u8| *byte == *delimiter || *byte == *quote || matches!(*byte, b'\n' | b'\r');
         let quoted = force
-            || text == null.as_bytes()
+            || text == null_marker.as_bytes()
             // Unquoted and alone on its line, this value would be the end-of-data marker.
             || (self.columns.len() == 1 && text == b"\\.")
             || text.iter().any(special);

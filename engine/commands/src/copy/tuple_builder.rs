@@ -10,9 +10,9 @@ use redoubt_access::{begin_tuple, value};
 use redoubt_functions::{Attribute, Datum, Env, Oid, PlainEnv, Settings, TupleDesc, builtin_type, io, types};
 
 /// The offset that a type modifier adds to the declared length (PostgreSQL's `VARHDRSZ`).
-const TYPMOD_HEADER: i32 = 4;
+const VARHDRSZ: i32 = 4;
 /// The number of decimal digits that always fit in 64 bits.
-const MAX_DIGITS: u32 = 18;
+const MAX_I64_DIGITS: u32 = 18;
 
 pub(super) struct CopyTupleBuilder {
     options: CopyOptions,
@@ -35,12 +35,14 @@ impl CopyTupleBuilder {
         let place = |attribute: &Attribute| {
             columns.iter().position(|read| !attribute.dropped && read.attribute.name == attribute.name)
         };
-        columns.iter().all(|read| is_self_contained(read.attribute.type_oid)).then(|| CopyTupleBuilder {
-            field_indexes: desc.attrs.iter().map(place).collect(),
-            options: options.clone(),
-            columns: columns.to_vec(),
-            settings: Settings::clone(&env.settings()),
-            now_us: env.transaction_timestamp_us(),
+        columns.iter().all(|read| can_parse_without_session(read.attribute.type_oid)).then(|| {
+            CopyTupleBuilder {
+                field_indexes: desc.attrs.iter().map(place).collect(),
+                options: options.clone(),
+                columns: columns.to_vec(),
+                settings: Settings::clone(&env.settings()),
+                now_us: env.transaction_timestamp_us(),
+            }
         })
     }
 
@@ -59,7 +61,7 @@ impl CopyTupleBuilder {
         tuple: &mut Vec<u8>,
     ) -> Option<()> {
         fields.split(line, &self.options).ok().filter(|()| fields.len() == self.columns.len())?;
-        if self.options.default.is_some() && (0..fields.len()).any(|at| fields.is_default(at)) {
+        if self.options.default_marker.is_some() && (0..fields.len()).any(|at| fields.is_default(at)) {
             return None;
         }
         begin_tuple(self.field_indexes.len(), tuple).ok()?;
@@ -79,7 +81,7 @@ impl CopyTupleBuilder {
 }
 
 /// Whether the type's input function needs only the settings in [`CopyTupleBuilder::env`], and not the session.
-fn is_self_contained(type_oid: Oid) -> bool {
+fn can_parse_without_session(type_oid: Oid) -> bool {
     use types::*;
     let known = [
         BOOL,
@@ -119,7 +121,7 @@ fn is_self_contained(type_oid: Oid) -> bool {
 /// allocating.
 fn append_value(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec<u8>) -> Option<()> {
     let Attribute { type_oid, typmod, .. } = *attribute;
-    let declared = usize::try_from(typmod - TYPMOD_HEADER).ok();
+    let declared = usize::try_from(typmod - VARHDRSZ).ok();
     let fits = declared.is_none_or(|length| text.len() <= length);
     match type_oid {
         types::TEXT | types::VARCHAR if fits => value::put_text(text, 0, out),
@@ -127,7 +129,7 @@ fn append_value(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec
             value::put_text(text, declared.map_or(0, |length| length - text.len()), out);
         }
         types::NUMERIC if let Some((units, scale)) = parse_scaled_decimal(text, declared) => {
-            value::put_numeric_units(units.into(), scale, out);
+            value::put_scaled_numeric(units.into(), scale, out);
         }
         _ => value::encode(&io::input(type_oid, typmod, text, env).ok()?, out).ok()?,
     }
@@ -139,7 +141,7 @@ fn append_value(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec
 /// negative scale appears there as a large number.
 fn parse_scaled_decimal(text: &str, declared: Option<usize>) -> Option<(i64, u32)> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
-    if digits.is_empty() || digits.len() > MAX_DIGITS as usize {
+    if digits.is_empty() || digits.len() > MAX_I64_DIGITS as usize {
         return None;
     }
     let (mut units, mut decimals) = (0i64, None);
@@ -152,7 +154,8 @@ fn parse_scaled_decimal(text: &str, declared: Option<usize>) -> Option<(i64, u32
     }
     let decimals = decimals.unwrap_or(0);
     let (precision, scale) =
-        declared.map_or((MAX_DIGITS, decimals), |both| (both as u32 >> 16, both as u32 & 0xFFFF));
+        declared.map_or((MAX_I64_DIGITS, decimals), |both| (both as u32 >> 16, both as u32 & 0xFFFF));
     let units = units.checked_mul(10i64.checked_pow(scale.checked_sub(decimals)?)?)?;
-    (scale <= MAX_DIGITS && units < 10i64.pow(precision.min(MAX_DIGITS))).then_some((sign * units, scale))
+    (scale <= MAX_I64_DIGITS && units < 10i64.pow(precision.min(MAX_I64_DIGITS)))
+        .then_some((sign * units, scale))
 }

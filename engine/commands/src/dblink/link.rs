@@ -1,9 +1,9 @@
 //! A `dblink` connection, and the permission checks for opening one.
 
-use crate::ddl::foreign::usable_server;
-use crate::options::check_foreign_names;
+use crate::ddl::foreign::find_usable_server;
+use crate::options::check_fdw_option_names;
 use crate::postgres_fdw::connections::{build_connection_info, find_user_mapping};
-use crate::remote::{ConnectionInfo, KEYWORDS, Outcome, RemoteConnection};
+use crate::remote::{ConnectionInfo, RemoteConnection, SERVER_KEYWORDS, StatementOutcome};
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
@@ -13,20 +13,24 @@ use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
-pub(super) struct Link {
+pub(super) struct DblinkConnection {
     pub remote: RemoteConnection,
     /// A description of the connection, for error contexts.
     pub description: String,
     /// The number of open cursors, if `dblink_open` started the current remote transaction.
-    pub cursors: Option<usize>,
+    pub open_cursor_count: Option<usize>,
     /// The last query's error, formatted as libpq would print it.
     pub last_error: Option<String>,
 }
 
-impl Link {
+impl DblinkConnection {
     /// Opens a connection. `target` is the name of a foreign server or a connection string.
-    pub(super) fn open(scope: &StatementScope<'_>, name: Option<&str>, target: &str) -> PgResult<Link> {
-        let (info, is_superuser) = (connection_info(scope, target)?, scope.session_info().superuser());
+    pub(super) fn open(
+        scope: &StatementScope<'_>,
+        name: Option<&str>,
+        target: &str,
+    ) -> PgResult<DblinkConnection> {
+        let (info, is_superuser) = (connection_info(scope, target)?, scope.session_info().is_superuser());
         // Without a password, the other server would authenticate the user as the account that this server runs as.
         let revised = Behavior::RevisedDblinkErrors;
         let message =
@@ -52,12 +56,12 @@ impl Link {
         }
         let description = name
             .map_or("unnamed dblink connection".into(), |name| format!("dblink connection named \"{name}\""));
-        Ok(Link { remote, description, cursors: None, last_error: None })
+        Ok(DblinkConnection { remote, description, open_cursor_count: None, last_error: None })
     }
 
     /// Runs statements and returns the result of the last. Discards any unread results of an earlier query.
-    pub(super) fn run(&mut self, sql: &str, work: &WorkLimits) -> PgResult<Outcome> {
-        let outcome = self.attempt(|remote| {
+    pub(super) fn run(&mut self, sql: &str, work: &WorkLimits) -> PgResult<StatementOutcome> {
+        let outcome = self.run_recording_error(|remote| {
             while remote.next_outcome(work)?.is_some() {}
             remote.send_query(sql)?;
             let mut last = None;
@@ -65,7 +69,9 @@ impl Link {
                 match remote.next_outcome(work) {
                     Ok(None) => return Ok(last),
                     // The server sent an error before closing the connection, so report that error.
-                    Err(lost) if is_connection_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {
+                    Err(lost)
+                        if is_connection_lost(&lost) && matches!(last, Some(StatementOutcome::Failed(_))) =>
+                    {
                         return Ok(last);
                     }
                     next => last = next?,
@@ -73,7 +79,7 @@ impl Link {
             }
         })?;
         Ok(outcome.unwrap_or_else(|| {
-            Outcome::Failed(PgError::new(
+            StatementOutcome::Failed(PgError::new(
                 code::CONNECTION_FAILURE,
                 "could not obtain message string for remote error",
             ))
@@ -82,19 +88,19 @@ impl Link {
 
     /// Runs `work` on the connection and records any remote error. A lost connection counts as a failure of the remote
     /// statement. A local error cancels the remote statement.
-    pub(super) fn attempt(
+    pub(super) fn run_recording_error(
         &mut self,
-        work: impl FnOnce(&mut RemoteConnection) -> PgResult<Option<Outcome>>,
-    ) -> PgResult<Option<Outcome>> {
+        work: impl FnOnce(&mut RemoteConnection) -> PgResult<Option<StatementOutcome>>,
+    ) -> PgResult<Option<StatementOutcome>> {
         let outcome = match work(&mut self.remote) {
             Err(lost) if is_connection_lost(&lost) => {
                 self.last_error = Some(lost.message().into());
-                return Ok(Some(Outcome::Failed(lost)));
+                return Ok(Some(StatementOutcome::Failed(lost)));
             }
             other => other.inspect_err(|_| self.remote.cancel())?,
         };
         match &outcome {
-            Some(Outcome::Failed(error)) => {
+            Some(StatementOutcome::Failed(error)) => {
                 let fields = error.fields();
                 let parts =
                     [("DETAIL", &fields.detail), ("HINT", &fields.hint), ("CONTEXT", &fields.context)];
@@ -112,11 +118,11 @@ impl Link {
 /// Implements `dblink_fdw_validator`.
 pub fn validate_options(options: &[&str], catalog: Oid) -> PgResult<()> {
     let known = match catalog {
-        class::FOREIGN_SERVER => KEYWORDS,
+        class::FOREIGN_SERVER => SERVER_KEYWORDS,
         class::USER_MAPPING => "user, password, sslpassword",
         _ => "",
     };
-    check_foreign_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND)
+    check_fdw_option_names(options, known, code::FDW_OPTION_NAME_NOT_FOUND)
 }
 
 pub(super) fn is_connection_lost(error: &PgError) -> bool {
@@ -127,7 +133,7 @@ fn connection_info(scope: &StatementScope<'_>, target: &str) -> PgResult<Connect
     let servers = scope.catalog().scan::<PgForeignServer>()?;
     if let Some(server) = servers.iter().find(|row| *row.srvname == *target) {
         let mapping = find_user_mapping(scope, server.oid, scope.session_info().user_oid())?;
-        usable_server(scope, &Ident { name: target.into(), pos: 0 })?;
+        find_usable_server(scope, &Ident { name: target.into(), pos: 0 })?;
         return Ok(build_connection_info(server, &mapping));
     }
     ConnectionInfo::parse(target).map_err(|error| {

@@ -12,13 +12,13 @@ use std::sync::Arc;
 pub fn primary_key(env: &StatementEnv<'_>, table: &Datum) -> PgResult<Vec<Vec<Datum>>> {
     let table = find_readable_table(env, table)?;
     let index = table.primary_key.map(|oid| env.catalog.index_by_oid(oid)).transpose()?.flatten();
-    let key = index.iter().flat_map(|index| &index.columns[..index.key_columns]);
+    let key = index.iter().flat_map(|index| &index.columns[..index.key_column_count]);
     let names = key.map(|column| table.desc.attrs[column.attnum as usize - 1].name.clone());
     Ok((1..).zip(names).map(|(position, name)| vec![Datum::Int4(position), Datum::Text(name)]).collect())
 }
 
 /// Implements `dblink_build_sql_insert`.
-pub fn insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn build_sql_insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
     let values = table.target_row(env, call, args)?;
     Ok(Datum::text(format!(
@@ -30,21 +30,21 @@ pub fn insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) ->
 }
 
 /// Implements `dblink_build_sql_update`.
-pub fn update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn build_sql_update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
     let pairs = table.columns.iter().zip(table.target_row(env, call, args)?);
     let list = Vec::from_iter(pairs.map(|(column, value)| format!("{column} = {value}"))).join(", ");
     Ok(Datum::text(format!(
         "UPDATE {} SET {list} WHERE {}",
         table.name,
-        table.condition(&args[4], "target")?
+        table.key_condition(&args[4], "target")?
     )))
 }
 
 /// Implements `dblink_build_sql_delete`.
-pub fn delete(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn build_sql_delete(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
-    Ok(Datum::text(format!("DELETE FROM {} WHERE {}", table.name, table.condition(&args[3], "target")?)))
+    Ok(Datum::text(format!("DELETE FROM {} WHERE {}", table.name, table.key_condition(&args[3], "target")?)))
 }
 
 /// A table with the key columns chosen by the caller. All names are already quoted.
@@ -52,7 +52,7 @@ struct KeyedTable {
     name: String,
     columns: Vec<String>,
     /// The key columns, as indexes into `columns`.
-    key: Vec<usize>,
+    key_columns: Vec<usize>,
 }
 
 impl KeyedTable {
@@ -65,34 +65,36 @@ impl KeyedTable {
             number @ 1.. if number as usize <= columns.len() => Ok(number as usize - 1),
             number => Err(invalid(&format!("invalid attribute number {number}"))),
         };
-        let key: Vec<_> = elements(&args[1])
+        let key_columns: Vec<_> = array_elements(&args[1])
             .iter()
             .take(args[2].as_int4()?.max(0) as usize)
             .map(place)
             .collect::<PgResult<_>>()?;
-        if key.is_empty() {
+        if key_columns.is_empty() {
             return Err(invalid("number of key attributes must be > 0"));
         }
         Ok(KeyedTable {
             name: io::output_string(&Datum::Oid(table.oid), types::REGCLASS, env)?,
             columns,
-            key,
+            key_columns,
         })
     }
 
     /// Returns the index of each key column, paired with its value as a literal.
     fn key_values(&self, array: &Datum, which: &str) -> PgResult<Vec<(usize, String)>> {
-        if elements(array).len() != self.key.len() {
+        if array_elements(array).len() != self.key_columns.len() {
             let message = format!("{which} key array length must match number of key attributes");
             return Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message));
         }
-        let literals = elements(array).iter().map(|value| value.as_str().map_or(NULL.into(), quote_literal));
-        Ok(self.key.iter().copied().zip(literals).collect())
+        let literals = array_elements(array)
+            .iter()
+            .map(|value| value.as_str().map_or(NULL_LITERAL.into(), quote_literal));
+        Ok(self.key_columns.iter().copied().zip(literals).collect())
     }
 
-    fn condition(&self, array: &Datum, which: &str) -> PgResult<String> {
+    fn key_condition(&self, array: &Datum, which: &str) -> PgResult<String> {
         let term = |(at, value): (usize, String)| {
-            format!("{} {} {value}", self.columns[at], if value == NULL { "IS" } else { "=" })
+            format!("{} {} {value}", self.columns[at], if value == NULL_LITERAL { "IS" } else { "=" })
         };
         Ok(Vec::from_iter(self.key_values(array, which)?.into_iter().map(term)).join(" AND "))
     }
@@ -105,10 +107,11 @@ impl KeyedTable {
         call: &CallContext<'_>,
         args: &[Datum],
     ) -> PgResult<Vec<String>> {
-        let (condition, target) = (self.condition(&args[3], "source")?, self.key_values(&args[4], "target")?);
+        let (condition, target) =
+            (self.key_condition(&args[3], "source")?, self.key_values(&args[4], "target")?);
         let query =
             format!("SELECT {} FROM {} WHERE {condition} LIMIT 2", self.columns.join(", "), self.name);
-        let (types, rows) = env.tx.host.select(env, call, &query)?;
+        let (types, rows) = env.tx.host.run_query_text(env, call, &query)?;
         let [row] = &rows[..] else {
             let message = if rows.is_empty() {
                 "source row not found"
@@ -118,7 +121,7 @@ impl KeyedTable {
             return Err(PgError::new(code::CARDINALITY_VIOLATION, message));
         };
         let literal = |(value, type_oid): (&Datum, _)| match value {
-            Datum::Null => Ok(NULL.into()),
+            Datum::Null => Ok(NULL_LITERAL.into()),
             value => io::output_string(value, type_oid, env).map(|text| quote_literal(&text)),
         };
         let mut values: Vec<_> = row.iter().zip(types).map(literal).collect::<PgResult<_>>()?;
@@ -127,9 +130,9 @@ impl KeyedTable {
     }
 }
 
-const NULL: &str = "NULL";
+const NULL_LITERAL: &str = "NULL";
 
-fn elements(array: &Datum) -> &[Datum] {
+fn array_elements(array: &Datum) -> &[Datum] {
     if let Datum::Array(array) = array { &array.elems } else { &[] }
 }
 

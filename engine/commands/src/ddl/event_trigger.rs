@@ -5,10 +5,10 @@ use super::text_search::lock_owned_object;
 use crate::ddl::columns::identity::identity_sequence;
 use crate::ddl::objects::comment::resolve_comment_target;
 use crate::ddl::objects::named_object::{check_administrator, check_name_available, unqualified_ref};
-use crate::ddl::tables::alter_actions::{Pass, pass_of};
+use crate::ddl::tables::alter_actions::{AlterTablePass, pass_for_command};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
-use redoubt_catalog::ddl::{DroppedObject, Journal};
+use redoubt_catalog::ddl::{DdlJournal, DroppedObject};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgEventTrigger;
 use redoubt_error::{PgError, PgResult, code};
@@ -75,7 +75,7 @@ const SUPPORTED_OBJECTS: &[(Oid, &[&str])] = &[
     (class::TS_TEMPLATE, &["TEXT SEARCH TEMPLATE"]),
     (class::USER_MAPPING, &["USER MAPPING"]),
 ];
-const OTHER_TAGS: &[&str] = &[
+const OTHER_SUPPORTED_TAGS: &[&str] = &[
     "ALTER DEFAULT PRIVILEGES",
     "COMMENT",
     "DROP OWNED",
@@ -95,11 +95,12 @@ fn object_type_of_tag(tag: &str) -> Option<&str> {
 fn catalog_of_tag(tag: &str) -> Option<Oid> {
     let found = object_type_of_tag(tag)
         .and_then(|object| SUPPORTED_OBJECTS.iter().find(|(_, words)| words.contains(&object)));
-    let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
+    let is_other =
+        OTHER_SUPPORTED_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
     found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))
 }
 
-pub(super) fn create(
+pub(super) fn create_event_trigger(
     tx: Transaction<'_>,
     name: &Ident,
     event: &Ident,
@@ -134,7 +135,7 @@ pub(super) fn create(
     let scope = StatementScope::current(tx)?;
     check_name_available(&scope, class::EVENT_TRIGGER, None, name, false)?;
     let evtfoid = crate::ddl::tables::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.search_path), tx.session_info.user_oid());
     if is_login {
         ddl.change_database(tx.session_info.database, |row| row.dathasloginevt = true)?;
     }
@@ -180,17 +181,17 @@ fn validate_filter_tag(written: &str, event: &str) -> PgResult<Arc<str>> {
     )
 }
 
-pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> PgResult<()> {
+pub(super) fn set_enabled_state(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> PgResult<()> {
     let (scope, address) = lock_owned_object(tx, ObjectType::EventTrigger, &unqualified_ref(name))?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.change::<PgEventTrigger>(index::EVENT_TRIGGER_OID, address.object, |row| {
-        row.evtenabled = state.letter()
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    ddl.update_by_oid::<PgEventTrigger>(index::EVENT_TRIGGER_OID, address.object, |row| {
+        row.evtenabled = state.catalog_code()
     })
 }
 
 /// The event trigger state of a running statement. It saves the enclosing statement's journal of catalog changes, which
 /// is restored at the end.
-pub struct EventTriggerScope(Option<Journal>);
+pub struct EventTriggerScope(Option<DdlJournal>);
 
 impl EventTriggerScope {
     /// Fires the `ddl_command_start` triggers, and starts recording the statement's catalog changes. Returns `None` if
@@ -202,8 +203,8 @@ impl EventTriggerScope {
             UtilityStatement::Comment { object, .. } | UtilityStatement::Grant(redoubt_sql::tree::Grant { object, .. })
                 if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger | O::Parameter)
         );
-        let tag = statement.tag();
-        if is_global || catalog_of_tag(&tag).is_none() {
+        let command_tag = statement.command_tag();
+        if is_global || catalog_of_tag(&command_tag).is_none() {
             return Ok(None);
         }
         tx.ensure_transaction()?;
@@ -212,10 +213,10 @@ impl EventTriggerScope {
         }
         // Statements embedded in CREATE SCHEMA count as part of it, and do not fire the event themselves.
         if tx.state.schema_being_created.get().is_none() {
-            fire(tx, EVENT_COMMAND_START, &tag, || Ok(Vec::new()))?;
+            fire_event_triggers(tx, EVENT_COMMAND_START, &command_tag, || Ok(Vec::new()))?;
         }
         Ok(Some(EventTriggerScope(
-            tx.catalog.journal().lock().replace(Journal { tag, ..Journal::default() }),
+            tx.catalog.journal().lock().replace(DdlJournal { command_tag, ..DdlJournal::default() }),
         )))
     }
 
@@ -233,23 +234,25 @@ impl EventTriggerScope {
         if tx.state.schema_being_created.get().is_some() {
             let done = reported_commands(&StatementScope::current(tx)?, statement, &journal)?;
             if let Some(outer) = &mut *tx.catalog.journal().lock() {
-                outer.elements.extend(done);
+                outer.schema_elements.extend(done);
             }
             return result;
         }
-        journal.dropped.retain(|object| object.address.class != class::EVENT_TRIGGER);
+        journal.dropped_objects.retain(|object| object.address.class != class::EVENT_TRIGGER);
         // Do not report objects that were dropped only to be recreated.
         let means_to_drop = match statement {
             UtilityStatement::AlterTable(alter) => {
-                alter.commands.iter().any(|command| pass_of(command) == Pass::Drop)
+                alter.commands.iter().any(|command| pass_for_command(command) == AlterTablePass::Drop)
             }
             UtilityStatement::Reindex { .. } => false,
-            _ => !journal.tag.starts_with("CREATE"),
+            _ => !journal.command_tag.starts_with("CREATE"),
         };
-        if means_to_drop && !journal.dropped.is_empty() {
-            fire(tx, EVENT_SQL_DROP, &journal.tag, || Ok(journal.dropped.iter().map(dropped_row).collect()))?;
+        if means_to_drop && !journal.dropped_objects.is_empty() {
+            fire_event_triggers(tx, EVENT_SQL_DROP, &journal.command_tag, || {
+                Ok(journal.dropped_objects.iter().map(dropped_object_row).collect())
+            })?;
         }
-        fire(tx, EVENT_COMMAND_END, &journal.tag, || {
+        fire_event_triggers(tx, EVENT_COMMAND_END, &journal.command_tag, || {
             ddl_command_rows(&StatementScope::current(tx)?, statement, &journal)
         })?;
         result
@@ -260,19 +263,25 @@ impl EventTriggerScope {
 ///
 /// # Errors
 /// Returns any error raised by a trigger function.
-pub fn on_login(tx: Transaction<'_>) -> PgResult<()> {
+pub fn fire_login_triggers(tx: Transaction<'_>) -> PgResult<()> {
     tx.ensure_transaction()?;
-    fire(tx, EVENT_LOGIN, "LOGIN", || Ok(Vec::new()))
+    fire_event_triggers(tx, EVENT_LOGIN, "LOGIN", || Ok(Vec::new()))
 }
 
 /// Fires the `table_rewrite` event triggers before a table is rewritten.
-pub(super) fn before_rewrite(tx: Transaction<'_>, table: &Relation, reason: RewriteReason) -> PgResult<()> {
-    let tag = tx.catalog.journal().lock().as_ref().map(|journal| journal.tag.clone());
+pub(super) fn fire_table_rewrite_triggers(
+    tx: Transaction<'_>,
+    table: &Relation,
+    reason: RewriteReason,
+) -> PgResult<()> {
+    let tag = tx.catalog.journal().lock().as_ref().map(|journal| journal.command_tag.clone());
     let Some(tag) = tag.filter(|_| table.has_storage()) else { return Ok(()) };
-    fire(tx, EVENT_TABLE_REWRITE, &tag, || Ok(vec![vec![Datum::Oid(table.oid), Datum::Int4(reason as i32)]]))
+    fire_event_triggers(tx, EVENT_TABLE_REWRITE, &tag, || {
+        Ok(vec![vec![Datum::Oid(table.oid), Datum::Int4(reason as i32)]])
+    })
 }
 
-fn fire(
+fn fire_event_triggers(
     tx: Transaction<'_>,
     event: &'static str,
     tag: &str,
@@ -291,7 +300,7 @@ fn fire(
         return Ok(());
     }
     triggers.sort_by(|a, b| a.evtname.cmp(&b.evtname));
-    let outer = tx.state.triggers.event.replace(Some((event, rows()?)));
+    let outer = tx.state.triggers.current_ddl_event.replace(Some((event, rows()?)));
     let result = triggers.iter().try_for_each(|row| {
         if would_escalate_privileges(tx, row.evtowner)? {
             return Ok(());
@@ -299,7 +308,7 @@ fn fire(
         tx.host.call_event_trigger(row.evtfoid, event, tag)?;
         tx.txn().advance_command()
     });
-    tx.state.triggers.event.replace(outer);
+    tx.state.triggers.current_ddl_event.replace(outer);
     result
 }
 
@@ -309,7 +318,7 @@ fn fire(
 fn would_escalate_privileges(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
-    if catalog.is_superuser(owner)? || !catalog.has_administrators()? {
+    if catalog.is_superuser(owner)? || !catalog.has_rds_superuser_role()? {
         return Ok(false);
     }
     let roles = BTreeSet::from([
@@ -317,7 +326,7 @@ fn would_escalate_privileges(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> 
         tx.session_info.session_user_oid(),
         tx.session_info.login_oid,
     ]);
-    roles.into_iter().try_fold(tx.session_info.login_superuser, |found, role| {
+    roles.into_iter().try_fold(tx.session_info.is_login_superuser, |found, role| {
         Ok(found || catalog.would_grant_server_access(role, owner)?)
     })
 }
@@ -331,7 +340,7 @@ pub fn text_array(texts: &[String]) -> Datum {
 }
 
 fn address_row(address: ObjectAddress, rest: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
-    [Datum::Oid(address.class), Datum::Oid(address.object), Datum::Int4(address.sub)]
+    [Datum::Oid(address.class), Datum::Oid(address.object), Datum::Int4(address.sub_id)]
         .into_iter()
         .chain(rest)
         .collect()
@@ -341,11 +350,11 @@ fn text_or_null(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(&**text))
 }
 
-fn dropped_row(DroppedObject { address, identity, original, normal }: &DroppedObject) -> Vec<Datum> {
+fn dropped_object_row(DroppedObject { address, identity, original, normal }: &DroppedObject) -> Vec<Datum> {
     let is_part = matches!(address.class, class::ATTRDEF | class::TRIGGER | class::POLICY);
     let schema = if is_part { identity.names.first() } else { identity.schema.as_ref() };
     let flags = [*original, *normal, schema.is_some_and(|name| name == "pg_temp")].map(Datum::Bool);
-    let name = identity.name.as_ref().filter(|_| address.sub == 0);
+    let name = identity.name.as_ref().filter(|_| address.sub_id == 0);
     let texts = [Some(&identity.kind), schema, name, Some(&identity.text)].map(text_or_null);
     address_row(
         *address,
@@ -357,7 +366,7 @@ fn dropped_row(DroppedObject { address, identity, original, normal }: &DroppedOb
 fn ddl_command_rows(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
-    journal: &Journal,
+    journal: &DdlJournal,
 ) -> PgResult<Vec<Vec<Datum>>> {
     let privileges_on = match statement {
         UtilityStatement::Grant(grant) => Some(grant.object.tag_name().to_string()),
@@ -367,14 +376,14 @@ fn ddl_command_rows(
         _ => None,
     };
     if let Some(kind) = &privileges_on {
-        let texts = [None, None, None, Some(&journal.tag), Some(kind), None, None].map(text_or_null);
+        let texts = [None, None, None, Some(&journal.command_tag), Some(kind), None, None].map(text_or_null);
         return Ok(vec![texts.into_iter().chain([Datum::Bool(false), Datum::Null]).collect()]);
     }
     let mut rows = Vec::new();
     let in_extension = matches!(statement, UtilityStatement::CreateExtension { .. })
         || scope.tx.catalog.extension_script().lock().is_some();
     for (tag, address) in reported_commands(scope, statement, journal)? {
-        let Some(identity) = scope.catalog().identify(address)? else { continue };
+        let Some(identity) = scope.catalog().identify_object(address)? else { continue };
         let texts = [Some(&tag), Some(&identity.kind), identity.schema.as_ref(), Some(&identity.text)]
             .map(text_or_null);
         let is_member = Datum::Bool(in_extension && address.class != class::EXTENSION);
@@ -388,16 +397,22 @@ fn ddl_command_rows(
 fn reported_commands(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
-    journal: &Journal,
+    journal: &DdlJournal,
 ) -> PgResult<Vec<(String, ObjectAddress)>> {
     if matches!(statement, UtilityStatement::Reindex { .. }) {
-        return Ok(journal.reindexed.iter().map(|index| (journal.tag.clone(), *index)).collect());
+        return Ok(journal
+            .rebuilt_indexes
+            .iter()
+            .map(|index| (journal.command_tag.clone(), *index))
+            .collect());
     }
     let Some(subject) = target_object(scope, statement, journal)? else { return Ok(Vec::new()) };
     let (mut before, mut after, mut last) = (Vec::new(), Vec::new(), Vec::new());
-    let creates = journal.tag.starts_with("CREATE") && journal.tag != "CREATE INDEX";
-    for &(address, _) in journal.written.iter().filter(|(address, is_new)| *is_new && *address != subject) {
-        let Some(identity) = scope.catalog().identify(address)? else { continue };
+    let creates = journal.command_tag.starts_with("CREATE") && journal.command_tag != "CREATE INDEX";
+    for &(address, _) in
+        journal.written_objects.iter().filter(|(address, is_new)| *is_new && *address != subject)
+    {
+        let Some(identity) = scope.catalog().identify_object(address)? else { continue };
         let step = (format!("CREATE {}", identity.kind.to_uppercase()), address);
         match &*identity.kind {
             "function" | "aggregate" | "operator" if subject.class == class::EXTENSION => before.push(step),
@@ -420,7 +435,7 @@ fn reported_commands(
             );
         }
     }
-    if journal.tag == "CREATE TABLE"
+    if journal.command_tag == "CREATE TABLE"
         && scope
             .catalog()
             .relation_by_oid(subject.object)?
@@ -428,7 +443,8 @@ fn reported_commands(
     {
         after.push(("ALTER TABLE".into(), subject));
     }
-    Ok([before, vec![(journal.tag.clone(), subject)], after, last, journal.elements.clone()].concat())
+    Ok([before, vec![(journal.command_tag.clone(), subject)], after, last, journal.schema_elements.clone()]
+        .concat())
 }
 
 /// Returns the sequence of the identity column that an ALTER TABLE subcommand changes, if any.
@@ -450,14 +466,14 @@ fn altered_sequence(
 fn target_object(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
-    journal: &Journal,
+    journal: &DdlJournal,
 ) -> PgResult<Option<ObjectAddress>> {
     use UtilityStatement as U;
     use redoubt_sql::tree::AlterEnum as E;
     let relation = |name| Ok(scope.find_relation(name)?.map(|found| ObjectAddress::relation(found.oid)));
-    let mut written = journal.written.iter().map(|(address, _)| *address);
+    let mut written = journal.written_objects.iter().map(|(address, _)| *address);
     match statement {
-        _ if journal.tag.starts_with("DROP") => Ok(None),
+        _ if journal.command_tag.starts_with("DROP") => Ok(None),
         U::Comment { object, target, .. } => resolve_comment_target(scope, *object, target).map(Some),
         U::AlterTable(alter) => relation(&alter.relation.name),
         U::AlterSequence(alter) => relation(&alter.name),
@@ -479,7 +495,9 @@ fn target_object(
         }
         U::Object(inner) if matches!(**inner, ObjectStatement::AlterPublication { .. }) => Ok(written.next()),
         _ => {
-            for address in written.filter(|address| Some(address.class) == catalog_of_tag(&journal.tag)) {
+            for address in
+                written.filter(|address| Some(address.class) == catalog_of_tag(&journal.command_tag))
+            {
                 if address.class != class::TYPE
                     || scope
                         .catalog()

@@ -7,8 +7,8 @@ mod script;
 mod version_aliases;
 mod versions;
 
-pub use control::Control;
-pub use package::Package;
+pub use control::ControlParameters;
+pub use package::ExtensionPackage;
 pub use script::RunUtility;
 pub use versions::Versions;
 
@@ -35,12 +35,12 @@ pub fn create_extension(
     run_utility: RunUtility<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    if find_installed(&StatementScope::current(tx)?, name)?.is_none() {
+    if find_installed_extension(&StatementScope::current(tx)?, name)?.is_none() {
         // Serialize concurrent installations, so that the second of two migrations sees what the first installed.
-        lock(tx, 0)?;
+        lock_extension(tx, 0)?;
     }
     let scope = StatementScope::current(tx)?;
-    if find_installed(&scope, name)?.is_some() {
+    if find_installed_extension(&scope, name)?.is_some() {
         let message = format!("extension \"{name}\" already exists");
         if !if_not_exists {
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
@@ -50,17 +50,20 @@ pub fn create_extension(
     }
     check_not_nested(tx, "CREATE")?;
     drop(scope);
-    let (schema, version, _) =
-        (option(options, "schema")?, option(options, "version")?, option(options, "cascade")?);
+    let (schema, version, _) = (
+        find_option_value(options, "schema")?,
+        find_option_value(options, "version")?,
+        find_option_value(options, "cascade")?,
+    );
     let cascade = options.iter().any(|option| option.name.as_str() == "cascade");
-    Installation { tx, run_utility, schema: schema.as_deref(), cascade, creating: &[] }
+    Installation { tx, run_utility, schema: schema.as_deref(), cascade, extensions_being_created: &[] }
         .create(name, version.as_deref())
 }
 
 /// Implements `pg_extension_config_dump`.
 pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let Some(extension) = ddl.creating_extension() else {
         let message =
             "pg_extension_config_dump() can only be called from an SQL script executed by CREATE EXTENSION";
@@ -68,7 +71,7 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
     };
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("OID {table} does not refer to a table"));
     let relation = scope.catalog().relation_by_oid(table)?.ok_or_else(missing)?;
-    if ddl.extension_of(ObjectAddress::relation(table))? != Some(extension) {
+    if ddl.owning_extension(ObjectAddress::relation(table))? != Some(extension) {
         let message = format!("table \"{}\" is not a member of the extension being created", relation.name);
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
@@ -77,7 +80,7 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
 
 /// Checks that IF NOT EXISTS may skip an existing object; see [`Ddl::check_may_skip`].
 pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
-    Ddl::new(scope.store(), &scope.path).check_may_skip(ObjectAddress::new(class, found))
+    Ddl::new(scope.store(), &scope.search_path).check_if_not_exists_member(ObjectAddress::new(class, found))
 }
 
 pub(super) fn check_may_skip_relation(
@@ -95,49 +98,49 @@ fn check_not_nested(tx: Transaction<'_>, verb: &str) -> PgResult<()> {
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("nested {verb} EXTENSION is not supported")))
 }
 
-fn install_declared(
+fn install_declared_objects(
     scope: &StatementScope<'_>,
     extension: &Extension,
     version: &str,
     placement: InstallTarget,
 ) -> PgResult<()> {
-    with_bound_texts(scope, |ddl| extension.install(ddl, version, placement))?;
+    create_and_bind_definitions(scope, |ddl| extension.install(ddl, version, placement))?;
     let name = extension.name;
     if !name.ends_with("_fdw") {
         return Ok(());
     }
-    scope.tx.as_owner(placement.objects_owner, || {
-        add_wrapper(&StatementScope::current(scope.tx)?, name, placement.schema)
+    scope.tx.run_as_owner(placement.objects_owner, || {
+        create_fdw_for_extension(&StatementScope::current(scope.tx)?, name, placement.schema)
     })
 }
 
 /// Runs `create`, and then converts the views and defaults that it created from SQL text to analyzed trees. A built-in
 /// extension declares them as SQL text.
-fn with_bound_texts(
+fn create_and_bind_definitions(
     scope: &StatementScope<'_>,
     create: impl FnOnce(Ddl<'_>) -> PgResult<()>,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let first = ddl.allocate_oid()?;
     create(ddl)?;
     let has_wrapped = ddl.allocate_oid()? < first;
-    super::bind_texts(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
+    super::bind_sql_definitions(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
 }
 
 /// Creates the foreign data wrapper of an extension `x_fdw`. It has the extension's name and uses its functions
 /// `x_fdw_handler` and `x_fdw_validator`.
-fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
+fn create_fdw_for_extension(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
     let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
     let [handler, validator] = ["handler", "validator"].map(|part| {
         Some(Some(crate::ddl::columns::recreate::synthetic_name(&schema, &format!("{name}_{part}"))))
     });
-    let extension = find_owned(scope, name)?;
+    let extension = find_owned_extension(scope, name)?;
     let name = redoubt_sql::tree::Ident { name: name.into(), pos: 0 };
     let wrapper = super::foreign::create_wrapper(
         scope.tx,
         &redoubt_sql::tree::ForeignDataWrapper { name, handler, validator, options: Vec::new() },
     )?;
-    change_member(Ddl::new(scope.store(), &scope.path), &extension, wrapper, true)
+    add_or_drop_member(Ddl::new(scope.store(), &scope.search_path), &extension, wrapper, true)
 }
 
 /// Implements ALTER EXTENSION.
@@ -148,49 +151,49 @@ pub fn alter_extension(
     run_utility: RunUtility<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    lock(tx, find_owned(&StatementScope::current(tx)?, name)?.oid)?;
+    lock_extension(tx, find_owned_extension(&StatementScope::current(tx)?, name)?.oid)?;
     let scope = StatementScope::current(tx)?;
-    let extension = find_owned(&scope, name)?;
+    let extension = find_owned_extension(&scope, name)?;
     match action {
         AlterExtension::Update(version) => {
             check_not_nested(tx, "ALTER")?;
-            Installation { tx, run_utility, schema: None, cascade: false, creating: &[] }
+            Installation { tx, run_utility, schema: None, cascade: false, extensions_being_created: &[] }
                 .update(&extension, version.as_deref())
         }
         AlterExtension::SetSchema(schema) => {
-            relocate(&scope, &extension, scope.schema_named(schema.as_str())?)
+            relocate(&scope, &extension, scope.require_schema_by_name(schema.as_str())?)
         }
         AlterExtension::Member { add, object, target } => {
             let member = resolve_comment_target(&scope, *object, target)?;
             check_may_comment(&scope, member)?;
-            change_member(Ddl::new(scope.store(), &scope.path), &extension, member, *add)
+            add_or_drop_member(Ddl::new(scope.store(), &scope.search_path), &extension, member, *add)
         }
     }
 }
 
 /// Finds the extension named in a DROP.
 pub(super) fn find_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<ObjectAddress> {
-    find_owned(scope, name).map(|extension| address(&extension))
+    find_owned_extension(scope, name).map(|extension| extension_address(&extension))
 }
 
-fn address(extension: &PgExtension) -> ObjectAddress {
+fn extension_address(extension: &PgExtension) -> ObjectAddress {
     ObjectAddress::new(class::EXTENSION, extension.oid)
 }
 
-fn lock(tx: Transaction<'_>, object: Oid) -> PgResult<()> {
+fn lock_extension(tx: Transaction<'_>, object: Oid) -> PgResult<()> {
     let tag = LockTag::Object { database: tx.session_info.database, class: class::EXTENSION, object, sub: 0 };
     tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block).map(drop)
 }
 
-fn find_installed(scope: &StatementScope<'_>, name: &str) -> PgResult<Option<PgExtension>> {
+fn find_installed_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<Option<PgExtension>> {
     Ok(scope.catalog().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == name))
 }
 
 /// Finds an installed extension and checks that the current role owns it.
-fn find_owned(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
+fn find_owned_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
     let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"));
-    let extension = find_installed(scope, name)?.ok_or_else(missing)?;
-    if !scope.session_info().superuser()
+    let extension = find_installed_extension(scope, name)?.ok_or_else(missing)?;
+    if !scope.session_info().is_superuser()
         && !scope.catalog().has_privileges_of(scope.session_info().user_oid(), extension.extowner)?
     {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be owner of extension {name}")));
@@ -198,7 +201,7 @@ fn find_owned(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
     Ok(extension)
 }
 
-fn option(options: &[DefElem], name: &str) -> PgResult<Option<String>> {
+fn find_option_value(options: &[DefElem], name: &str) -> PgResult<Option<String>> {
     let mut given = options.iter().filter(|option| option.name.as_str() == name);
     match (given.next(), given.next()) {
         (_, Some(again)) => {
@@ -220,10 +223,10 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     if schema == extension.extnamespace {
         return Ok(());
     }
-    let (ddl, name) = (Ddl::new(scope.store(), &scope.path), &extension.extname);
+    let (ddl, name) = (Ddl::new(scope.store(), &scope.search_path), &extension.extname);
     let schema_name =
         |oid| scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(oid).map(|row| row.nspname);
-    if ddl.extension_of(ObjectAddress::new(class::NAMESPACE, schema))? == Some(extension.oid) {
+    if ddl.owning_extension(ObjectAddress::new(class::NAMESPACE, schema))? == Some(extension.oid) {
         let message = format!(
             "cannot move extension \"{name}\" into schema \"{}\" because the extension contains the schema",
             schema_name(schema)?
@@ -237,12 +240,13 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     if !extension.extrelocatable {
         return Err(fixed);
     }
-    let rows = ddl.dependents_of(address(extension))?;
+    let rows = ddl.find_dependents(extension_address(extension))?;
     for row in rows.iter().filter(|row| {
         row.classid == class::EXTENSION && redoubt_version::Behavior::RequiredExtensionSchemas.is_on()
     }) {
         let other = scope.catalog().row_by_oid::<PgExtension>(row.objid)?.extname;
-        if Package::find(scope.tx, &other)?.control.no_relocate.iter().any(|fixed| **fixed == **name) {
+        if ExtensionPackage::find(scope.tx, &other)?.control.no_relocate.iter().any(|fixed| **fixed == **name)
+        {
             let message =
                 format!("cannot SET SCHEMA of extension \"{name}\" because other extensions prevent it");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
@@ -253,7 +257,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     let members = Vec::from_iter(rows.map(|row| ObjectAddress::new(row.classid, row.objid)));
     for &member in &members {
         check_object_owner(scope, member, false)?;
-        if ddl.schema_of(member)?.is_some_and(|own| own != extension.extnamespace) {
+        if ddl.object_schema(member)?.is_some_and(|own| own != extension.extnamespace) {
             let (member, home) = (ddl.describe(member)?, schema_name(extension.extnamespace)?);
             return Err(fixed.detail(format!("{member} is not in the extension's schema \"{home}\"")));
         }
@@ -265,7 +269,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     let (sequences, others): (Vec<_>, Vec<_>) = members.into_iter().partition(is_sequence);
     for member in others.into_iter().chain(sequences) {
         match member.class {
-            _ if ddl.schema_of(member)? != Some(extension.extnamespace) => {}
+            _ if ddl.object_schema(member)? != Some(extension.extnamespace) => {}
             class::TYPE => ddl.move_type(member.object, schema)?,
             class::RELATION => crate::ddl::objects::move_object::move_relation(
                 scope,
@@ -276,13 +280,18 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
         }
     }
     let [from, to] = [extension.extnamespace, schema].map(|oid| ObjectAddress::new(class::NAMESPACE, oid));
-    ddl.set_object_column(address(extension), "extnamespace", Datum::Oid(schema))?;
-    ddl.move_dependency(address(extension), from, to)
+    ddl.set_object_column(extension_address(extension), "extnamespace", Datum::Oid(schema))?;
+    ddl.move_dependency(extension_address(extension), from, to)
 }
 
-fn change_member(ddl: Ddl<'_>, extension: &PgExtension, member: ObjectAddress, add: bool) -> PgResult<()> {
-    let holder = ddl.extension_of(member)?;
-    let holder = ddl.view().scan::<PgExtension>()?.into_iter().find(|row| Some(row.oid) == holder);
+fn add_or_drop_member(
+    ddl: Ddl<'_>,
+    extension: &PgExtension,
+    member: ObjectAddress,
+    add: bool,
+) -> PgResult<()> {
+    let holder = ddl.owning_extension(member)?;
+    let holder = ddl.catalog_view().scan::<PgExtension>()?.into_iter().find(|row| Some(row.oid) == holder);
     let (described, name) = (ddl.describe(member)?, &extension.extname);
     let message = match (add, holder) {
         (true, None) if member == ObjectAddress::new(class::NAMESPACE, extension.extnamespace) => {

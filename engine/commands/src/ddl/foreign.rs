@@ -24,7 +24,7 @@ pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &ForeignDataWrapper) 
     check_superuser(tx, "create", "a foreign-data wrapper", &wrapper.name)?;
     let scope = StatementScope::current(tx)?;
     check_name_available(&scope, class::FOREIGN_DATA_WRAPPER, None, &wrapper.name, false)?;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.search_path), tx.session_info.user_oid());
     let mut row = PgForeignDataWrapper {
         oid: ddl.allocate_oid()?,
         fdwname: wrapper.name.name.clone(),
@@ -58,10 +58,10 @@ pub(super) fn alter_wrapper(tx: Transaction<'_>, wrapper: &ForeignDataWrapper) -
         row.fdwoptions =
             apply_option_changes(&scope, row.fdwvalidator, address.class, row.fdwoptions, &wrapper.options)?;
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.delete_dependencies(address, Some(DependencyKind::Normal), None)?;
     ddl.record_dependencies(address, &needs, DependencyKind::Normal)?;
-    ddl.change(index::FOREIGN_DATA_WRAPPER_OID, row.oid, |old| *old = row)
+    ddl.update_by_oid(index::FOREIGN_DATA_WRAPPER_OID, row.oid, |old| *old = row)
 }
 
 fn set_wrapper_functions(
@@ -76,23 +76,23 @@ fn set_wrapper_functions(
         row.fdwhandler = found.transpose()?.map_or(0, |function| function.oid);
     }
     if let Some(name) = &wrapper.validator {
-        row.fdwvalidator = name.as_ref().map_or(Ok(0), |name| validator_named(scope, name))?;
+        row.fdwvalidator = name.as_ref().map_or(Ok(0), |name| find_validator(scope, name))?;
     }
     Ok([row.fdwhandler, row.fdwvalidator].map(|oid| ObjectAddress::new(class::PROC, oid)))
 }
 
-fn validator_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Oid> {
-    const ARGUMENTS: [Oid; 2] = [types::TEXT_ARRAY, types::OID];
+fn find_validator(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Oid> {
+    const VALIDATOR_ARG_TYPES: [Oid; 2] = [types::TEXT_ARRAY, types::OID];
     let found = redoubt_statement::stored_text::with_analyze_context(scope, |context| {
-        redoubt_analyze::resolve_function(name, &ARGUMENTS, context)
+        redoubt_analyze::resolve_function(name, &VALIDATOR_ARG_TYPES, context)
     })?;
     let missing = || {
         PgError::new(
             code::UNDEFINED_FUNCTION,
-            format!("function {}(text[], oid) does not exist", name.dotted()),
+            format!("function {}(text[], oid) does not exist", name.to_dotted_string()),
         )
     };
-    Ok(found.filter(|found| found.proc.proargtypes == ARGUMENTS).ok_or_else(missing)?.proc.oid)
+    Ok(found.filter(|found| found.proc.proargtypes == VALIDATOR_ARG_TYPES).ok_or_else(missing)?.proc.oid)
 }
 
 pub(super) fn create_server(
@@ -106,7 +106,7 @@ pub(super) fn create_server(
     if !check_name_available(&scope, class::FOREIGN_SERVER, None, &server.name, if_not_exists)? {
         return Ok(());
     }
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.search_path), tx.session_info.user_oid());
     let wrapper: PgForeignDataWrapper = find_row_by_name(&scope, wrapper)?;
     check_may_use(&scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper.oid)?;
     let row = PgForeignServer {
@@ -139,15 +139,16 @@ pub(super) fn alter_server(tx: Transaction<'_>, server: &ForeignServer) -> PgRes
         row.srvoptions =
             apply_server_option_changes(&scope, row.oid, address.class, row.srvoptions, &server.options)?;
     }
-    Ddl::new(scope.store(), &scope.path).change(index::FOREIGN_SERVER_OID, row.oid, |old| *old = row)
+    Ddl::new(scope.store(), &scope.search_path)
+        .update_by_oid(index::FOREIGN_SERVER_OID, row.oid, |old| *old = row)
 }
 
-pub(super) fn user_mapping(tx: Transaction<'_>, mapping: &UserMapping) -> PgResult<()> {
-    let result = change_mapping(&StatementScope::current(tx)?, mapping);
+pub(super) fn execute_user_mapping_statement(tx: Transaction<'_>, mapping: &UserMapping) -> PgResult<()> {
+    let result = change_user_mapping(&StatementScope::current(tx)?, mapping);
     skip_with_notice(tx, mapping.has_existence_clause && mapping.action == ListAction::Drop, result)
 }
 
-fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult<()> {
+fn change_user_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult<()> {
     let user = if matches!(mapping.user, RoleSpec::Public) {
         0
     } else {
@@ -157,7 +158,7 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
         class::FOREIGN_SERVER,
         find_row_by_name::<PgForeignServer>(scope, &mapping.server)?.oid,
     );
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let found =
         ddl.find::<PgUserMapping>(index::USER_MAPPING_USER, &[user, server.object].map(Datum::Oid))?.pop();
     let name = scope.catalog().role_by_oid(user)?.map_or("public".into(), |role| role.rolname.clone());
@@ -210,13 +211,13 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
 
 pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let server = usable_server(&scope, &import.server)?;
-    scope.check_may_create_in(scope.schema_named(import.into.as_str())?)?;
-    if scope.catalog().is_postgres_server(server)? {
+    let server = find_usable_server(&scope, &import.server)?;
+    scope.check_may_create_in(scope.require_schema_by_name(import.into.as_str())?)?;
+    if scope.catalog().is_postgres_fdw_server(server)? {
         for (name, sql) in
             crate::postgres_fdw::table_definitions(&scope, &scope.catalog().row_by_oid(server)?, import)?
         {
-            create_imported(tx, &sql, import).map_err(|error| {
+            create_imported_table(tx, &sql, import).map_err(|error| {
                 error.in_internal_query(sql).context(format!("importing foreign table \"{name}\""))
             })?;
         }
@@ -231,18 +232,18 @@ pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -
 
 /// Creates one imported foreign table. Parts of `sql` come from the other server, so it must parse as a single CREATE
 /// FOREIGN TABLE.
-fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema) -> PgResult<()> {
+fn create_imported_table(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema) -> PgResult<()> {
     if let [Statement { kind: StatementKind::Utility(utility), .. }] = &redoubt_sql::parse(sql)?[..]
         && let UtilityStatement::Object(statement) = &**utility
         && let ObjectStatement::CreateForeignTable { table, options, .. } = &**statement
     {
-        crate::ddl::tables::foreign_table::create(tx, table, &import.server, options)?;
+        crate::ddl::tables::foreign_table::create_foreign_table(tx, table, &import.server, options)?;
         return tx.txn().advance_command();
     }
-    Err(crate::remote::protocol_violation())
+    Err(crate::remote::protocol_violation_error())
 }
 
-pub(crate) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
+pub(crate) fn find_usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
     let oid = find_row_by_name::<PgForeignServer>(scope, name)?.oid;
     check_may_use(scope, scope.session_info().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
 }
@@ -255,7 +256,13 @@ pub(super) fn apply_server_option_changes(
     before: Options,
     changes: &[ForeignOption],
 ) -> PgResult<Options> {
-    apply_option_changes(scope, scope.catalog().wrapper_of(server)?.fdwvalidator, catalog, before, changes)
+    apply_option_changes(
+        scope,
+        scope.catalog().wrapper_of_server(server)?.fdwvalidator,
+        catalog,
+        before,
+        changes,
+    )
 }
 
 fn apply_option_changes(

@@ -1,11 +1,11 @@
 //! CREATE and ALTER PUBLICATION.
 
 use super::text_search::lock_owned_object;
-use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::lookup::lock_existing_relation;
 use crate::ddl::objects::named_object::{check_name_available, unqualified_ref};
 use crate::options::option_boolean;
 use redoubt_analyze::query::{CallForm, Expr};
-use redoubt_analyze::{ParseExprKind, analyze_condition, references_of_policy, visit};
+use redoubt_analyze::{ParseExprKind, analyze_condition, policy_references, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
@@ -14,14 +14,14 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, PublicationObject};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 const OPTION_GENERATED_COLUMNS: &str = "publish_generated_columns";
-const VIA_ROOT: &str = "publish_via_partition_root";
+const OPTION_VIA_ROOT: &str = "publish_via_partition_root";
 
 /// A table listed in a publication statement, or one that inherits from a listed table.
 struct ListedTable<'a> {
@@ -30,7 +30,7 @@ struct ListedTable<'a> {
     filter: Option<&'a ast::Expr>,
 }
 
-pub(super) fn create(
+pub(super) fn create_publication(
     tx: Transaction<'_>,
     name: &Ident,
     all_tables: bool,
@@ -41,7 +41,7 @@ pub(super) fn create(
     crate::ddl::databases::schema::check_may_create_in_database(&scope)?;
     check_administrator(tx, all_tables, "create FOR ALL TABLES publication")?;
     check_name_available(&scope, class::PUBLICATION, None, name, false)?;
-    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.session_info.user_oid());
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.search_path), tx.session_info.user_oid());
     let mut row = PgPublication {
         oid: ddl.allocate_oid()?,
         pubname: name.name.clone(),
@@ -72,24 +72,27 @@ pub(super) fn set_options(tx: Transaction<'_>, name: &Ident, options: &[DefElem]
     let (scope, address) = lock_owned_object(tx, ObjectType::Publication, &unqualified_ref(name))?;
     let mut row: PgPublication = scope.catalog().row_by_oid(address.object)?;
     apply_options(&mut row, options)?;
-    for member in tables_of(&scope, row.oid)?.iter().filter(|_| !row.pubviaroot) {
+    for member in publication_tables(&scope, row.oid)?.iter().filter(|_| !row.pubviaroot) {
         let table = scope.relation(member.prrelid)?;
         let part =
             member.prqual.as_ref().map(|_| "WHERE clause").or(member.prattrs.as_ref().map(|_| "column list"));
         if let Some(part) = part.filter(|_| table.kind == 'p') {
-            let message =
-                format!("cannot set parameter \"{VIA_ROOT}\" to false for publication \"{}\"", name.name);
-            return Err(invalid_parameter(message).detail(format!(
+            let message = format!(
+                "cannot set parameter \"{OPTION_VIA_ROOT}\" to false for publication \"{}\"",
+                name.name
+            );
+            return Err(invalid_parameter_error(message).detail(format!(
                 "The publication contains a {part} for partitioned table \"{}\", which is not allowed when \
-                 \"{VIA_ROOT}\" is false.",
+                 \"{OPTION_VIA_ROOT}\" is false.",
                 table.name
             )));
         }
     }
-    Ddl::new(scope.store(), &scope.path).change(index::PUBLICATION_OID, row.oid, |old| *old = row)
+    Ddl::new(scope.store(), &scope.search_path)
+        .update_by_oid(index::PUBLICATION_OID, row.oid, |old| *old = row)
 }
 
-pub(super) fn alter(
+pub(super) fn alter_publication_members(
     tx: Transaction<'_>,
     name: &Ident,
     action: ListAction,
@@ -108,7 +111,7 @@ pub(super) fn alter(
     change_members(tx, &row, action, members, &schemas)
 }
 
-pub(super) fn schemas_of(
+pub(super) fn publication_schemas(
     scope: &StatementScope<'_>,
     publication: Oid,
 ) -> PgResult<Vec<PgPublicationNamespace>> {
@@ -121,7 +124,7 @@ pub(super) fn schemas_of(
 }
 
 /// Fails if a table is in a publication. Used by SET UNLOGGED.
-pub(super) fn check_unpublished(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+pub(super) fn check_not_published(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     if scope
         .catalog()
         .probe::<PgPublicationRel>(index::PUBLICATION_REL_PRRELID, &[Datum::Oid(table.oid)])?
@@ -135,7 +138,7 @@ pub(super) fn check_unpublished(scope: &StatementScope<'_>, table: &Relation) ->
         .detail("Unlogged relations cannot be replicated."))
 }
 
-fn tables_of(scope: &StatementScope<'_>, publication: Oid) -> PgResult<Vec<PgPublicationRel>> {
+fn publication_tables(scope: &StatementScope<'_>, publication: Oid) -> PgResult<Vec<PgPublicationRel>> {
     scope.catalog().probe(index::PUBLICATION_REL_PRPUBID, &[Datum::Oid(publication)])
 }
 
@@ -146,9 +149,9 @@ fn apply_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
             return Err(wrong("conflicting or redundant options".into()).at(Some(option.pos)));
         }
         match option.name.as_str() {
-            VIA_ROOT => row.pubviaroot = option_boolean(option)?,
+            OPTION_VIA_ROOT => row.pubviaroot = option_boolean(option)?,
             OPTION_GENERATED_COLUMNS if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {
-                let value = option.string().unwrap_or_default();
+                let value = option.value_text().unwrap_or_default();
                 row.pubgencols = match &*value.to_ascii_lowercase() {
                     "none" => 'n',
                     "stored" => 's',
@@ -162,7 +165,7 @@ fn apply_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
             }
             "publish" => {
                 let list = option
-                    .string()
+                    .value_text()
                     .ok_or_else(|| wrong("publish requires a parameter".into()))?
                     .to_lowercase();
                 let mut chosen = [false; 4];
@@ -187,7 +190,7 @@ fn listed_schemas(scope: &StatementScope<'_>, members: &[PublicationObject]) -> 
     for member in members {
         let oid = match member {
             PublicationObject::Table { .. } => continue,
-            PublicationObject::Schema(Some(name)) => scope.schema_named(name.as_str())?,
+            PublicationObject::Schema(Some(name)) => scope.require_schema_by_name(name.as_str())?,
             PublicationObject::Schema(None) => {
                 scope.creation_namespace().ok().flatten().ok_or_else(|| {
                     PgError::new(code::UNDEFINED_SCHEMA, "no schema has been selected for CURRENT_SCHEMA")
@@ -215,7 +218,7 @@ fn listed_tables<'a>(
     let mut listed = std::collections::BTreeMap::<Oid, ListedTable<'a>>::new();
     for member in members {
         let PublicationObject::Table { name, columns, filter } = member else { continue };
-        let mut tree = vec![lock_existing(tx, &name.name, LockMode::ShareUpdateExclusive)?.oid];
+        let mut tree = vec![lock_existing_relation(tx, &name.name, LockMode::ShareUpdateExclusive)?.oid];
         let mut seen = std::collections::HashSet::new();
         while let Some(oid) = tree.pop() {
             tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::ShareUpdateExclusive)?;
@@ -224,7 +227,7 @@ fn listed_tables<'a>(
                 continue;
             };
             if name.inherit && table.kind != 'p' {
-                tree.extend(scope.catalog().children_of(oid)?.iter().map(|row| row.inhrelid));
+                tree.extend(scope.catalog().direct_children(oid)?.iter().map(|row| row.inhrelid));
             }
             let Some(other) = listed.insert(oid, ListedTable { table, columns, filter: filter.as_deref() })
             else {
@@ -251,7 +254,7 @@ fn change_members(
 ) -> PgResult<()> {
     let tables = listed_tables(tx, members)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if action == ListAction::Drop {
         return ddl
             .drop_objects(
@@ -260,17 +263,17 @@ fn change_members(
             )
             .map(drop);
     }
-    let old_schemas = schemas_of(&scope, publication.oid)?;
+    let old_schemas = publication_schemas(&scope, publication.oid)?;
     let has_schemas = !schemas.is_empty() || action == ListAction::Add && !old_schemas.is_empty();
     let mut rows = tables
         .iter()
-        .map(|listed| table_row(&scope, publication, listed, has_schemas))
+        .map(|listed| publication_rel_row(&scope, publication, listed, has_schemas))
         .collect::<PgResult<Vec<_>>>()?;
     let mut schemas = schemas.to_vec();
     if action == ListAction::Set {
         // Unchanged members keep their catalog rows.
         let mut gone = Vec::new();
-        for old in tables_of(&scope, publication.oid)? {
+        for old in publication_tables(&scope, publication.oid)? {
             match rows.iter().position(|(new, _)| {
                 (new.prrelid, &new.prqual, &new.prattrs) == (old.prrelid, &old.prqual, &old.prattrs)
             }) {
@@ -284,8 +287,8 @@ fn change_members(
         ddl.drop_objects(&gone, DeletionBehavior::Cascade)?;
     }
     for (row, needs) in rows {
-        if scope.catalog().published_table(publication.oid, row.prrelid)?.is_some() {
-            return Err(already_member("relation", &scope.relation(row.prrelid)?.name, publication));
+        if scope.catalog().publication_rel_row(publication.oid, row.prrelid)?.is_some() {
+            return Err(already_member_error("relation", &scope.relation(row.prrelid)?.name, publication));
         }
         let automatic =
             &[ObjectAddress::new(class::PUBLICATION, publication.oid), ObjectAddress::relation(row.prrelid)];
@@ -315,7 +318,7 @@ fn members_to_drop(
                 "column list must not be specified in ALTER PUBLICATION ... DROP",
             ));
         }
-        let row = scope.catalog().published_table(publication, table.oid)?;
+        let row = scope.catalog().publication_rel_row(publication, table.oid)?;
         let row = row.ok_or_else(|| missing(format!("relation \"{}\" is", table.name)))?;
         if filter.is_some() {
             return Err(PgError::new(
@@ -327,7 +330,7 @@ fn members_to_drop(
     }
     for schema in schemas {
         let (row, name) =
-            (scope.catalog().published_schema(publication, *schema)?, schema_name(scope, *schema)?);
+            (scope.catalog().publication_namespace_row(publication, *schema)?, schema_name(scope, *schema)?);
         let row = row.ok_or_else(|| missing(format!("tables from schema \"{name}\" are")))?;
         found.push(ObjectAddress::new(class::PUBLICATION_NAMESPACE, row.oid));
     }
@@ -336,26 +339,26 @@ fn members_to_drop(
 
 fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: Oid) -> PgResult<()> {
     let name = schema_name(scope, schema)?;
-    if tables_of(scope, publication.oid)?.iter().any(|row| row.prattrs.is_some()) {
+    if publication_tables(scope, publication.oid)?.iter().any(|row| row.prattrs.is_some()) {
         let detail = "Schemas cannot be added if any tables that specify a column list are already part of the publication.";
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "cannot add schema to publication \"{}\"",
             publication.pubname
         ))
         .detail(detail));
     }
-    if scope.catalog().published_schema(publication.oid, schema)?.is_some() {
-        return Err(already_member("schema", &name, publication));
+    if scope.catalog().publication_namespace_row(publication.oid, schema)?.is_some() {
+        return Err(already_member_error("schema", &name, publication));
     }
     if name.starts_with("pg_") {
-        return Err(invalid_parameter(format!("cannot add schema \"{name}\" to publication")).detail(
+        return Err(invalid_parameter_error(format!("cannot add schema \"{name}\" to publication")).detail(
             match scope.is_temporary_schema(schema)? {
                 true => "Temporary schemas cannot be replicated.",
                 false => "This operation is not supported for system schemas.",
             },
         ));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let row = PgPublicationNamespace { oid: ddl.allocate_oid()?, pnpubid: publication.oid, pnnspid: schema };
     let automatic = &[
         ObjectAddress::new(class::PUBLICATION, publication.oid),
@@ -365,7 +368,7 @@ fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: O
 }
 
 /// Returns a table's `pg_publication_rel` row, without its OID, and the columns that it depends on.
-fn table_row(
+fn publication_rel_row(
     scope: &StatementScope<'_>,
     publication: &PgPublication,
     listed: &ListedTable<'_>,
@@ -384,22 +387,22 @@ fn table_row(
     let mut needs = Vec::new();
     if let Some(raw) = listed.filter {
         if is_split {
-            return Err(invalid_parameter(format!(
+            return Err(invalid_parameter_error(format!(
                 "cannot use publication WHERE clause for relation \"{}\"",
                 table.name
             ))
             .detail(format!(
-                "WHERE clause cannot be used for a partitioned table when {VIA_ROOT} is false."
+                "WHERE clause cannot be used for a partitioned table when {OPTION_VIA_ROOT} is false."
             )));
         }
-        let shape = shape_of(table);
+        let shape = table_shape(table);
         let filter = with_analyze_context(scope, |context| {
             analyze_condition(raw, ParseExprKind::Where, "PUBLICATION WHERE", &shape, context)
         })?;
         let filter = redoubt_statement::stored_text::virtual_columns(scope, table)?.expand(filter);
-        check_filter(&filter, raw)?;
+        check_row_filter(&filter, raw)?;
         (row.prqual, needs) =
-            (Some(store_expression(scope, &filter)?), references_of_policy(&filter, table.oid));
+            (Some(expression_to_stored(scope, &filter)?), policy_references(&filter, table.oid));
     }
     if listed.columns.is_empty() {
         return Ok((row, needs));
@@ -408,9 +411,9 @@ fn table_row(
         let (schema, name) = (schema_name(scope, table.namespace)?, &publication.pubname);
         let place = match has_schemas {
             true => "in publications containing FOR TABLES IN SCHEMA elements".to_string(),
-            false => format!("for partitioned tables when {VIA_ROOT} is false"),
+            false => format!("for partitioned tables when {OPTION_VIA_ROOT} is false"),
         };
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "cannot use column list for relation \"{schema}.{}\" in publication \"{name}\"",
             table.name
         ))
@@ -433,7 +436,8 @@ fn check_publishable(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
         'u' => not_for("unlogged"),
         _ => not_for("system"),
     };
-    Err(invalid_parameter(format!("cannot add relation \"{}\" to publication", table.name)).detail(detail))
+    Err(invalid_parameter_error(format!("cannot add relation \"{}\" to publication", table.name))
+        .detail(detail))
 }
 
 fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
@@ -461,10 +465,10 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
 
 /// Checks that a row filter uses nothing that can be dropped or redefined, since it must mean the same whenever a
 /// change is decoded.
-fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
+fn check_row_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
     let mut fault = None;
-    visit::any(filter, &mut |node, _| {
-        fault = filter_error_detail(node).map(|detail| (detail, position_of(node, filter, raw)));
+    visit::any_node(filter, &mut |node, _| {
+        fault = filter_error_detail(node).map(|detail| (detail, find_node_position(node, filter, raw)));
         fault.is_some()
     });
     let Some((detail, position)) = fault else { return Ok(()) };
@@ -475,7 +479,7 @@ fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
 
 /// Finds the position of `node` in the statement's text. Analyzed trees record positions only for columns, so this
 /// walks the raw tree in parallel for as long as the shapes match.
-fn position_of(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
+fn find_node_position(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
     let (parts, written): (&[Expr], Vec<_>) = match (within, raw) {
         (Expr::Call(call), ast::Expr::Op(op)) => (&call.args, op.left.iter().chain([&op.right]).collect()),
         (Expr::And(parts) | Expr::Or(parts), ast::Expr::And { args, .. } | ast::Expr::Or { args, .. }) => {
@@ -486,8 +490,8 @@ fn position_of(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
     let inner = parts
         .iter()
         .zip(written)
-        .find(|(part, _)| visit::any(part, &mut |other, _| std::ptr::eq(other, node)));
-    inner.map_or(raw.location(), |(part, raw)| position_of(node, part, raw))
+        .find(|(part, _)| visit::any_node(part, &mut |other, _| std::ptr::eq(other, node)));
+    inner.map_or(raw.location(), |(part, raw)| find_node_position(node, part, raw))
 }
 
 fn filter_error_detail(node: &Expr) -> Option<&'static str> {
@@ -525,17 +529,17 @@ fn schema_name(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Arc<str>> {
 }
 
 fn check_administrator(tx: Transaction<'_>, is_needed: bool, what: &str) -> PgResult<()> {
-    if is_needed && !tx.is_administrator()? {
+    if is_needed && !tx.is_rds_administrator()? {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")));
     }
     Ok(())
 }
 
-fn already_member(word: &str, name: &str, publication: &PgPublication) -> PgError {
+fn already_member_error(word: &str, name: &str, publication: &PgPublication) -> PgError {
     let message = format!("{word} \"{name}\" is already member of publication \"{}\"", publication.pubname);
     PgError::new(code::DUPLICATE_OBJECT, message)
 }
 
-fn invalid_parameter(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

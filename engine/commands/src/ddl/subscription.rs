@@ -9,11 +9,11 @@ use crate::ddl::objects::named_object::{
     check_name_available, find_row_by_name, skip_with_notice, unqualified_ref,
 };
 use crate::ddl::roles::owner::check_object_owner;
-use crate::remote::quoted;
-use options::Options;
+use crate::remote::quote_remote_name;
+use options::SubscriptionOptions;
 pub(super) use privileges::check_may_redefine;
 use publisher::connect_in_statement;
-pub use publisher::{connect, local_table, name_list};
+pub use publisher::{connect, lock_local_table, publication_names_sql};
 use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
@@ -39,7 +39,7 @@ const VERSIONED_ALTERABLE_OPTIONS: &[(Behavior, &str)] = &[
 ];
 
 /// Locks a subscription. A worker holds this lock in shared mode in each of its transactions.
-pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
+pub fn lock_subscription(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
     tx.txn()
         .lock(
             LockTag::Object { database: 0, class: class::SUBSCRIPTION, object, sub: 0 },
@@ -50,7 +50,10 @@ pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
 }
 
 /// Returns the tables of a subscription.
-pub fn tables_of(scope: &StatementScope<'_>, subscription: Oid) -> PgResult<Vec<PgSubscriptionRel>> {
+pub fn subscription_tables(
+    scope: &StatementScope<'_>,
+    subscription: Oid,
+) -> PgResult<Vec<PgSubscriptionRel>> {
     Ok(scope
         .catalog()
         .scan::<PgSubscriptionRel>()?
@@ -82,12 +85,12 @@ pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) 
         })
     };
     let oid = find()?.oid;
-    lock(tx, oid, LockMode::AccessShare)?;
+    lock_subscription(tx, oid, LockMode::AccessShare)?;
     if find()?.subenabled {
         return Err(prerequisite_error("cannot mark a table as copied while its subscription is enabled"));
     }
     let scope = StatementScope::latest(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let key = [table, oid].map(Datum::Oid);
     let Some((id, old)) = ddl.find::<PgSubscriptionRel>(index::SUBSCRIPTION_REL_SRRELID, &key)?.pop() else {
         return Ok(false);
@@ -103,7 +106,7 @@ pub(super) fn execute_statement(
     options: &[DefElem],
 ) -> PgResult<()> {
     if let Action::Create { connection, publications } = action {
-        return create(tx, name, connection, publications, options);
+        return create_subscription(tx, name, connection, publications, options);
     }
     let scope = StatementScope::current(tx)?;
     let oid = match find_row_by_name::<PgSubscription>(&scope, name) {
@@ -115,7 +118,7 @@ pub(super) fn execute_statement(
     check_object_owner(&scope, ObjectAddress::new(class::SUBSCRIPTION, oid), false)?;
     // DROP and DISABLE do not wait for an initial table copy to finish.
     tx.host.before_subscription_change(oid, matches!(action, Action::Drop { .. } | Action::Enable(false)));
-    lock(tx, oid, LockMode::AccessExclusive)?;
+    lock_subscription(tx, oid, LockMode::AccessExclusive)?;
     let (scope, address) = lock_owned_object(tx, ObjectType::Subscription, &unqualified_ref(name))?;
     let mut row: PgSubscription = scope.catalog().row_by_oid(address.object)?;
     if !matches!(action, Action::Drop { .. }) {
@@ -123,7 +126,7 @@ pub(super) fn execute_statement(
     }
     match action {
         Action::Create { .. } => unreachable!("it has been carried out"),
-        Action::Drop { .. } => return remove(&scope, &row),
+        Action::Drop { .. } => return drop_subscription(&scope, &row),
         Action::Connection(text) => {
             row.subconninfo = text.as_str().into();
             privileges::connection_info(&row, scope.catalog().is_superuser(row.subowner)?)?;
@@ -132,20 +135,28 @@ pub(super) fn execute_statement(
             return Err(prerequisite_error("cannot enable subscription that does not have a slot name"));
         }
         Action::Enable(is_on) => row.subenabled = *is_on,
-        Action::Set => set(&scope, &mut row, &Options::read(options, &alterable_options())?)?,
-        Action::Skip => row.subskiplsn = skip_lsn(&scope, &row, options)?,
-        Action::Refresh => {
-            refresh(&scope, &row, "ALTER SUBSCRIPTION ... REFRESH", &Options::read(options, &["copy_data"])?)?
-        }
+        Action::Set => set_subscription_options(
+            &scope,
+            &mut row,
+            &SubscriptionOptions::read(options, &alterable_options())?,
+        )?,
+        Action::Skip => row.subskiplsn = parse_skip_lsn(&scope, &row, options)?,
+        Action::Refresh => refresh_subscription(
+            &scope,
+            &row,
+            "ALTER SUBSCRIPTION ... REFRESH",
+            &SubscriptionOptions::read(options, &["copy_data"])?,
+        )?,
         Action::Publications(action, names) => {
-            let options = Options::read(options, &["copy_data", "refresh"])?;
+            let options = SubscriptionOptions::read(options, &["copy_data", "refresh"])?;
             change_publications(&mut row, *action, names)?;
             if options.flag("refresh")? != Some(false) {
-                refresh(&scope, &row, "ALTER SUBSCRIPTION with refresh", &options)?;
+                refresh_subscription(&scope, &row, "ALTER SUBSCRIPTION with refresh", &options)?;
             }
         }
     }
-    Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, row.oid, |old| *old = row)
+    Ddl::new(scope.store(), &scope.search_path)
+        .update_by_oid(index::SUBSCRIPTION_OID, row.oid, |old| *old = row)
 }
 
 fn alterable_options() -> Vec<&'static str> {
@@ -154,8 +165,12 @@ fn alterable_options() -> Vec<&'static str> {
     ALTERABLE_OPTIONS.iter().copied().chain(later).collect()
 }
 
-fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'_>) -> PgResult<()> {
-    options.store(scope.tx, row)?;
+fn set_subscription_options(
+    scope: &StatementScope<'_>,
+    row: &mut PgSubscription,
+    options: &SubscriptionOptions<'_>,
+) -> PgResult<()> {
+    options.apply_to_row(scope.tx, row)?;
     privileges::check_may_change(scope.tx, row)?;
     for name in ["two_phase", "failover"] {
         if options.flag(name)?.is_some() && row.subenabled {
@@ -172,7 +187,7 @@ fn set(scope: &StatementScope<'_>, row: &mut PgSubscription, options: &Options<'
     };
     scope.tx.check_outside_block("ALTER SUBSCRIPTION ... SET (failover)")?;
     connect_in_statement(scope, row)?
-        .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", quoted(slot)))
+        .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", quote_remote_name(slot)))
         .map(drop)
 }
 
@@ -189,20 +204,20 @@ fn not_connected_warning() -> PgError {
     }
 }
 
-fn create(
+fn create_subscription(
     tx: Transaction<'_>,
     name: &Ident,
     connection: &str,
     publications: &[Ident],
     options: &[DefElem],
 ) -> PgResult<()> {
-    let options = Options::read(
+    let options = SubscriptionOptions::read(
         options,
         &[&alterable_options()[..], &["connect", "enabled", "create_slot", "copy_data", "two_phase"]]
             .concat(),
     )?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let mut row = PgSubscription {
         oid: 0,
         subdbid: tx.session_info.database,
@@ -223,7 +238,7 @@ fn create(
         subsynccommit: "off".into(),
         subpublications: Vec::new(),
     };
-    options.store(tx, &mut row)?;
+    options.apply_to_row(tx, &mut row)?;
     row.subenabled = options.is_action_enabled("enabled", row.subslotname.is_none())?;
     let (creates_slot, copies) = (
         options.is_action_enabled("create_slot", row.subslotname.is_none())?,
@@ -235,7 +250,7 @@ fn create(
     privileges::check_may_create(&scope)?;
     privileges::check_may_change(tx, &row)?;
     check_name_available(&scope, class::SUBSCRIPTION, None, name, false)?;
-    privileges::connection_info(&row, tx.session_info.superuser())?;
+    privileges::connection_info(&row, tx.session_info.is_superuser())?;
     change_publications(&mut row, ListAction::Set, publications)?;
     row.oid = ddl.allocate_oid()?;
     ddl.create_object(&row, row.oid, &ObjectDependencies { owner: row.subowner, ..Default::default() })?;
@@ -249,8 +264,8 @@ fn create(
     publisher::check_collation_version(&scope, &mut remote)?;
     if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
         let how = if row.subfailover { "(SNAPSHOT 'nothing', FAILOVER)" } else { "NOEXPORT_SNAPSHOT" };
-        let created =
-            remote.query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {how}", quoted(&slot)));
+        let created = remote
+            .query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {how}", quote_remote_name(&slot)));
         created.map_err(|error| {
             // The publisher may still be waiting for transactions to end. Cancel the command so that the slot is not
             // created later.
@@ -265,15 +280,16 @@ fn create(
     Ok(())
 }
 
-fn remove(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
-    let (tx, ddl) = (scope.tx, Ddl::new(scope.store(), &scope.path));
-    tables_of(scope, row.oid)?.iter().try_for_each(|table| remove_table(&ddl, table))?;
+fn drop_subscription(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
+    let (tx, ddl) = (scope.tx, Ddl::new(scope.store(), &scope.search_path));
+    subscription_tables(scope, row.oid)?.iter().try_for_each(|table| remove_table(&ddl, table))?;
     ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], ddl::DeletionBehavior::Restrict)?;
     let Some(slot) = &row.subslotname else { return Ok(()) };
     tx.check_outside_block("DROP SUBSCRIPTION")?;
     tx.host.before_subscription_change(row.oid, true);
-    let dropped = connect_in_statement(scope, row)
-        .and_then(|mut remote| remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quoted(slot))));
+    let dropped = connect_in_statement(scope, row).and_then(|mut remote| {
+        remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quote_remote_name(slot)))
+    });
     dropped.map_err(|error| {
         error
             .hint("To leave the slot alone, use ALTER SUBSCRIPTION ... DISABLE, then SET (slot_name = NONE).")
@@ -282,11 +298,11 @@ fn remove(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
     Ok(())
 }
 
-fn refresh(
+fn refresh_subscription(
     scope: &StatementScope<'_>,
     row: &PgSubscription,
     what: &str,
-    options: &Options<'_>,
+    options: &SubscriptionOptions<'_>,
 ) -> PgResult<()> {
     if !row.subenabled {
         return Err(prerequisite_error(&format!("{what} is not allowed for disabled subscriptions")));
@@ -334,12 +350,13 @@ fn change_publications(row: &mut PgSubscription, action: ListAction, names: &[Id
     Ok(())
 }
 
-fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
+fn parse_skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
     let invalid = |message| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     if !Behavior::UnprivilegedSubscriptions.is_on() {
         check_administrator(scope.tx, "skip transaction")?;
     }
-    let Some(text) = Options::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none") else {
+    let Some(text) = SubscriptionOptions::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none")
+    else {
         return Ok(0);
     };
     let Some(lsn @ 1..) = redoubt_sql::replication::parse_lsn(&text) else {
@@ -355,7 +372,7 @@ fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem
 }
 
 fn check_administrator(tx: Transaction<'_>, what: &str) -> PgResult<()> {
-    if tx.is_administrator()? {
+    if tx.is_rds_administrator()? {
         Ok(())
     } else {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")))

@@ -6,13 +6,13 @@ use crate::ddl::objects::comment::resolve_object_by_name;
 use crate::ddl::objects::definition::{function_name, requires_value_error};
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::objects::move_object::check_can_set_role;
-use crate::ddl::roles::owner::{check_object_owner, owner_of};
+use crate::ddl::roles::owner::{check_object_owner, object_owner_info};
 use crate::ddl::roles::role::role_oid;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgTsConfig, PgTsConfigMap, PgTsDict};
 use redoubt_catalog::{WriteStore, index_oids};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::text_search::{DEFAULT_PARSER, TOKEN_TYPES, TsOption};
+use redoubt_functions::text_search::{DEFAULT_PARSER_OID, TOKEN_TYPES, TsOption};
 use redoubt_functions::{Datum, Oid, quote_identifier, quote_literal};
 use redoubt_sql::tree::{
     DefElem, DefValue, Ident, MappingChange, ObjectName, ObjectRef, ObjectType, Persistence, RoleSpec,
@@ -22,9 +22,12 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// Executes a text search DDL statement.
-pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearch) -> PgResult<()> {
+pub fn execute_text_search_ddl(
+    tx: Transaction<'_>,
+    TextSearch { name, command }: &TextSearch,
+) -> PgResult<()> {
     tx.ensure_transaction()?;
-    let target = ObjectRef::named(name.clone());
+    let target = ObjectRef::from_name(name.clone());
     match command {
         TextSearchCommand::CreateConfiguration(options) => {
             create_configuration(&StatementScope::current(tx)?, name, options)
@@ -45,7 +48,7 @@ pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearc
         TextSearchCommand::Mapping { token_types, change } => {
             let (scope, address) = lock_owned_object(tx, ObjectType::TextSearchConfiguration, &target)?;
             alter_mapping(&scope, address.object, token_types, change)?;
-            record_dictionaries(&scope, address.object)
+            record_dictionary_dependencies(&scope, address.object)
         }
     }
 }
@@ -61,7 +64,7 @@ pub(super) fn rename(
     if object == ObjectType::Subscription {
         super::subscription::check_may_redefine(&scope, address.object)?;
     }
-    Ddl::new(scope.store(), &scope.path).rename_object(address, name)
+    Ddl::new(scope.store(), &scope.search_path).rename_object(address, name)
 }
 
 pub(super) fn set_schema(
@@ -71,7 +74,7 @@ pub(super) fn set_schema(
     schema: &str,
 ) -> PgResult<()> {
     let (scope, address) = lock_owned_object(tx, object, target)?;
-    let (old, new) = (owner_and_schema(&scope, address)?.1, scope.schema_named(schema)?);
+    let (old, new) = (owner_and_schema(&scope, address)?.1, scope.require_schema_by_name(schema)?);
     scope.check_may_create_in(new)?;
     if old == new {
         return Ok(());
@@ -82,7 +85,7 @@ pub(super) fn set_schema(
             "cannot move objects into or out of temporary schemas",
         ));
     }
-    Ddl::new(scope.store(), &scope.path).move_object(address, new)
+    Ddl::new(scope.store(), &scope.search_path).move_object(address, new)
 }
 
 pub(super) fn set_owner(
@@ -98,7 +101,7 @@ pub(super) fn set_owner(
     }
     check_can_set_role(&scope, new)?;
     check_owner_may_create(&scope, new, schema)?;
-    Ddl::new(scope.store(), &scope.path).change_object_owner(address, new)
+    Ddl::new(scope.store(), &scope.search_path).change_object_owner(address, new)
 }
 
 /// Finds and locks an object that the current role owns. Returns it with a `StatementScope` that was created after the
@@ -122,7 +125,7 @@ pub(super) fn lock_owned_object<'s>(
 
 fn owner_and_schema(scope: &StatementScope<'_>, address: ObjectAddress) -> PgResult<(Oid, Oid)> {
     let (owner, schema, _) =
-        owner_of(scope, address)?.ok_or_else(|| PgError::internal("a locked object is gone"))?;
+        object_owner_info(scope, address)?.ok_or_else(|| PgError::internal("a locked object is gone"))?;
     Ok((owner, schema))
 }
 
@@ -155,11 +158,11 @@ fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: 
             scope.catalog().probe(index_oids::TS_CONFIG_MAP, &[Datum::Oid(source.object)])?
         }
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.session_info().user_oid());
     let cfgparser = match source {
         Some(source) => scope.catalog().row_by_oid::<PgTsConfig>(source.object)?.cfgparser,
-        None => parser.map_or(DEFAULT_PARSER, |parser| parser.object),
+        None => parser.map_or(DEFAULT_PARSER_OID, |parser| parser.object),
     };
     let normal = &[ObjectAddress::new(class::TS_PARSER, cfgparser)];
     let cfgname = place.name.as_str().into();
@@ -172,11 +175,12 @@ fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: 
     for row in mapping {
         ddl.insert(&PgTsConfigMap { mapcfg: oid, ..row })?;
     }
-    record_dictionaries(scope, oid)
+    record_dictionary_dependencies(scope, oid)
 }
 
-fn record_dictionaries(scope: &StatementScope<'_>, config: Oid) -> PgResult<()> {
-    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::TS_CONFIG, config));
+fn record_dictionary_dependencies(scope: &StatementScope<'_>, config: Oid) -> PgResult<()> {
+    let (ddl, address) =
+        (Ddl::new(scope.store(), &scope.search_path), ObjectAddress::new(class::TS_CONFIG, config));
     let mapping = scope.catalog().ts_mapping(config)?;
     let used: Vec<_> = mapping.iter().map(|(_, oid)| ObjectAddress::new(class::TS_DICT, *oid)).collect();
     ddl.delete_dependencies(address, None, Some(class::TS_DICT))?;
@@ -207,7 +211,7 @@ fn alter_mapping(
     names: &[Ident],
     change: &MappingChange,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let dictionary = |name| resolve_object_by_name(scope, class::TS_DICT, name).map(|found| found.object);
     for (maptokentype, alias) in token_types(names)? {
         let rows = ddl.find::<PgTsConfigMap>(
@@ -257,8 +261,8 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
     let template = resolve_object_by_name(scope, class::TS_TEMPLATE, &function_name(template)?)?;
     let options = options
         .into_iter()
-        .map(|option| option_of(option).ok_or_else(|| requires_value_error(option, "a parameter")));
-    let ddl = Ddl::new(scope.store(), &scope.path);
+        .map(|option| to_ts_option(option).ok_or_else(|| requires_value_error(option, "a parameter")));
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.session_info().user_oid());
     let row = PgTsDict {
         oid,
@@ -266,7 +270,7 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
         dictnamespace: namespace,
         dictowner: owner,
         dicttemplate: template.object,
-        dictinitoption: options_text(&options.collect::<PgResult<Vec<_>>>()?),
+        dictinitoption: format_options(&options.collect::<PgResult<Vec<_>>>()?),
     };
     ddl.create_object(
         &row,
@@ -279,24 +283,24 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
 
 /// Applies option changes to a dictionary. An option without a value is removed.
 fn alter_dictionary(scope: &StatementScope<'_>, oid: Oid, changes: &[DefElem]) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let (id, old) = ddl.find_oid::<PgTsDict>(index_oids::TS_DICT_OID, oid)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let (id, old) = ddl.find_by_oid::<PgTsDict>(index_oids::TS_DICT_OID, oid)?;
     let mut options = TsOption::parse_list(old.dictinitoption.as_deref().unwrap_or(""))?;
     for change in changes {
         options.retain(|option| option.name != change.name.as_str());
-        options.extend(option_of(change));
+        options.extend(to_ts_option(change));
     }
-    ddl.update(id, &old, &PgTsDict { dictinitoption: options_text(&options), ..old.clone() })?;
+    ddl.update(id, &old, &PgTsDict { dictinitoption: format_options(&options), ..old.clone() })?;
     scope.catalog().ts_dictionary(oid).map(drop)
 }
 
-fn option_of(option: &DefElem) -> Option<TsOption> {
+fn to_ts_option(option: &DefElem) -> Option<TsOption> {
     let quoted = !matches!(option.value, Some(DefValue::Integer(_) | DefValue::Number(_)));
-    Some(TsOption { name: option.name.as_str().into(), value: option.string()?, quoted })
+    Some(TsOption { name: option.name.as_str().into(), value: option.value_text()?, quoted })
 }
 
 /// Formats options for `dictinitoption`. `pg_dump` copies this text verbatim into CREATE TEXT SEARCH DICTIONARY.
-fn options_text(options: &[TsOption]) -> Option<std::sync::Arc<str>> {
+fn format_options(options: &[TsOption]) -> Option<std::sync::Arc<str>> {
     let item = |TsOption { name, value, quoted }: &TsOption| {
         format!("{} = {}", quote_identifier(name), if *quoted { quote_literal(value) } else { value.clone() })
     };

@@ -1,8 +1,8 @@
 //! The functions of the `amcheck` extension.
 
-use super::{Target, block_range, check_not_null, invalid_parameter, with_target};
+use super::{InspectedRelation, block_range, check_not_null, invalid_parameter_error, with_locked_relation};
 use crate::ddl::index_builds::index_build::with_sorted_keys;
-use redoubt_access::{BTree, HeapCheck, HeapCorruption, RowVersions, TreeCheck};
+use redoubt_access::{BTree, HeapCheckOptions, HeapCorruption, RowVersionScan, TreeCheckOptions};
 use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
@@ -12,12 +12,12 @@ use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 /// Implements `bt_index_check` and `bt_index_parent_check`. Neither blocks writers.
-pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResult<Datum> {
+pub fn check_index(tx: Transaction<'_>, args: &[Datum], check_parents: bool) -> PgResult<Datum> {
     let is_set = |at: usize| matches!(args.get(at), Some(Datum::Bool(true)));
-    with_target(tx, args[0].as_oid()?, |target| {
+    with_locked_relation(tx, args[0].as_oid()?, |target| {
         let name = &target.relation.name;
-        let index = valid_index(target, BTREE, "B-Tree")?;
-        if parents && target.scope.engine().pool().is_replaying() {
+        let index = require_valid_index(target, BTREE, "B-Tree")?;
+        if check_parents && target.scope.engine().pool().is_replaying() {
             let message = "cannot execute bt_index_parent_check() during recovery";
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
@@ -28,13 +28,16 @@ pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResu
                 .map(|()| Datum::Void);
         }
         let tree = target.scope.engine().btree(index.node)?;
-        tree.verify(TreeCheck { parents, descents: parents && is_set(2) }, &mut |_, _| ())
-            .map_err(|error| error.context(format!("while checking index \"{name}\"")))?;
+        tree.verify(
+            TreeCheckOptions { check_parents, check_root_descent: check_parents && is_set(2) },
+            &mut |_, _| (),
+        )
+        .map_err(|error| error.context(format!("while checking index \"{name}\"")))?;
         if is_set(1) {
-            tx.as_owner_of(index.table, || check_all_indexed(target, &tree))?;
+            tx.run_as_table_owner(index.table, || check_all_rows_indexed(target, &tree))?;
         }
-        if is_set(if parents { 3 } else { 2 }) && index.row.indisunique {
-            tx.as_owner_of(index.table, || check_unique(target, index.row.indnullsnotdistinct))?;
+        if is_set(if check_parents { 3 } else { 2 }) && index.row.indisunique {
+            tx.run_as_table_owner(index.table, || check_unique(target, index.row.indnullsnotdistinct))?;
         }
         Ok(Datum::Void)
     })
@@ -42,9 +45,10 @@ pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResu
 
 /// Implements `gin_index_check`. A GIN index is stored as a B-tree of its keys.
 pub fn check_gin_index(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
-    with_target(tx, oid, |target| {
-        let (index, engine) = (valid_index(target, GIN, "GIN")?, target.scope.engine());
-        let check = TreeCheck { parents: !engine.pool().is_replaying(), descents: false };
+    with_locked_relation(tx, oid, |target| {
+        let (index, engine) = (require_valid_index(target, GIN, "GIN")?, target.scope.engine());
+        let check =
+            TreeCheckOptions { check_parents: !engine.pool().is_replaying(), check_root_descent: false };
         let checked = engine.btree(index.node)?.verify(check, &mut |_, _| ());
         checked
             .map(|()| Datum::Void)
@@ -52,7 +56,7 @@ pub fn check_gin_index(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     })
 }
 
-fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Index>> {
+fn require_valid_index(target: &InspectedRelation<'_>, method: Oid, kind: &str) -> PgResult<Arc<Index>> {
     let name = &target.relation.name;
     if !matches!(target.relation.kind, 'i' | 'I') {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
@@ -71,9 +75,16 @@ fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Ind
 }
 
 /// Checks that the rows visible to a new snapshot have no duplicate keys. The keys are recomputed from the rows.
-fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distinct: bool) -> PgResult<()> {
+fn check_unique(
+    InspectedRelation { scope, relation, table }: &InspectedRelation<'_>,
+    nulls_not_distinct: bool,
+) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
-    let rows = RowVersions::visible_to(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
+    let rows = RowVersionScan::visible_to_snapshot(
+        scope.open(table.oid)?.heap,
+        scope.tx.txn(),
+        scope.snapshot.clone(),
+    );
     let found = with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| {
         keys.first_duplicate(nulls_not_distinct)
     })?;
@@ -84,11 +95,19 @@ fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distin
 }
 
 /// Checks that every row visible to a new snapshot has an index entry under its recomputed key.
-fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTree) -> PgResult<()> {
+fn check_all_rows_indexed(
+    InspectedRelation { scope, relation, table }: &InspectedRelation<'_>,
+    tree: &BTree,
+) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
-    let rows = RowVersions::visible_to(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
-    let missing =
-        with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| keys.first_missing_in(tree))?;
+    let rows = RowVersionScan::visible_to_snapshot(
+        scope.open(table.oid)?.heap,
+        scope.tx.txn(),
+        scope.snapshot.clone(),
+    );
+    let missing = with_sorted_keys(&scope, table, relation.oid, rows, None, |_, keys| {
+        keys.first_missing_from_tree(tree)
+    })?;
     missing.map_or(Ok(()), |tid| {
         let (table, index) = (&table.name, &relation.name);
         let message = format!(
@@ -107,20 +126,23 @@ pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<HeapCorr
         "all-visible" | "all-frozen" => true,
         "none" => false,
         _ => {
-            return Err(invalid_parameter("invalid skip option")
+            return Err(invalid_parameter_error("invalid skip option")
                 .hint("Valid skip options are \"all-visible\", \"all-frozen\", and \"none\"."));
         }
     };
-    with_target(tx, args[0].as_oid()?, |target| {
+    with_locked_relation(tx, args[0].as_oid()?, |target| {
         target.check_kind("rmtS", code::WRONG_OBJECT_TYPE, |name| {
             format!("cannot check relation \"{name}\"")
         })?;
         let mut found: Vec<HeapCorruption> = Vec::new();
         let Some(heap) = target.heap()?.filter(|heap| heap.nblocks() > 0) else { return Ok(found) };
-        let check =
-            HeapCheck { snapshot: &target.scope.snapshot, columns: target.table.desc.len(), check_toast };
+        let check = HeapCheckOptions {
+            snapshot: &target.scope.snapshot,
+            column_count: target.table.desc.len(),
+            check_toast,
+        };
         let blocks = block_range(&args[4], &args[5], heap.nblocks())?;
-        let together = if skips { 1 } else { heap.max_read_ahead() };
+        let together = if skips { 1 } else { heap.max_read_ahead_blocks() };
         for first in blocks.clone().step_by(together) {
             if !skips || !heap.is_all_visible(first)? {
                 found.extend(

@@ -1,7 +1,7 @@
 //! The `pg_buffercache` extension. The buffer pool has no fixed slots, so a `bufferid` is a page's position in the
 //! session's last listing.
 
-use super::{invalid_parameter, with_target};
+use super::{invalid_parameter_error, with_locked_relation};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
 use redoubt_catalog::database_relations;
 use redoubt_catalog::rows::{PgClass, PgDatabase};
@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 
 const DEFAULT_TABLESPACE: Oid = 1663;
 /// PostgreSQL's highest usage count.
-const MAX_USAGE: u8 = 5;
+const MAX_USAGE_COUNT: u8 = 5;
 
 /// Identifies the page in a buffer. All fields are 0 if the page belongs to no visible relation.
 #[derive(Clone, Copy, Default)]
@@ -27,17 +27,17 @@ struct BufferTag {
 }
 
 /// Returns the rows of the `pg_buffercache` view, with unused buffers last.
-pub fn pages(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
+pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
     let buffers = pool(scope.tx).buffers();
     let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
-    let tags = redoubt_buffer::blocking(|| tags(scope, &ids))?;
+    let tags = redoubt_buffer::blocking(|| buffer_tags(scope, &ids))?;
     scope.tx.state.listed_buffers.replace(ids);
-    Ok((0..capacity(scope.tx).max(buffers.len())).map(move |at| {
-        let mut row = vec![count(at + 1)];
+    Ok((0..capacity_pages(scope.tx).max(buffers.len())).map(move |at| {
+        let mut row = vec![count_datum(at + 1)];
         if let Some((buffer, tag)) = buffers.get(at).zip(tags.get(at)) {
             row.extend([tag.filenode, tag.tablespace, tag.database].map(Datum::Oid));
             row.extend([Datum::Int2(tag.fork), Datum::Int8(tag.block.into()), Datum::Bool(buffer.is_dirty)]);
-            row.extend([Datum::Int2(buffer.usage.into()), count(buffer.pins)]);
+            row.extend([Datum::Int2(buffer.usage_count.into()), count_datum(buffer.pin_count)]);
         }
         row.resize(9, Datum::Null);
         row
@@ -47,9 +47,9 @@ pub fn pages(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Da
 /// Implements `pg_buffercache_summary`.
 pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
     let buffers = pool(tx).buffers();
-    let [used, dirty, pinned] = totals(buffers.iter());
-    let usage: f64 = buffers.iter().map(|buffer| f64::from(buffer.usage)).sum();
-    let mut row = Vec::from([used, capacity(tx).saturating_sub(used), dirty, pinned].map(count));
+    let [used, dirty, pinned] = buffer_counts(buffers.iter());
+    let usage: f64 = buffers.iter().map(|buffer| f64::from(buffer.usage_count)).sum();
+    let mut row = Vec::from([used, capacity_pages(tx).saturating_sub(used), dirty, pinned].map(count_datum));
     row.push(if used == 0 { Datum::Null } else { Datum::Float8(usage / used as f64) });
     row
 }
@@ -58,11 +58,12 @@ pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
 pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
     let buffers = pool(tx).buffers();
     let row = |usage: u8| {
-        let [used, dirty, pinned] = totals(buffers.iter().filter(|buffer| buffer.usage == usage));
-        let unused = if usage == 0 { capacity(tx).saturating_sub(buffers.len()) } else { 0 };
-        [usage.into(), used + unused, dirty, pinned].map(count).into()
+        let [used, dirty, pinned] =
+            buffer_counts(buffers.iter().filter(|buffer| buffer.usage_count == usage));
+        let unused = if usage == 0 { capacity_pages(tx).saturating_sub(buffers.len()) } else { 0 };
+        [usage.into(), used + unused, dirty, pinned].map(count_datum).into()
     };
-    (0..=MAX_USAGE).map(row).collect()
+    (0..=MAX_USAGE_COUNT).map(row).collect()
 }
 
 /// Implements `pg_buffercache_evict`. It never flushes a page.
@@ -72,7 +73,7 @@ pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
     if listed.is_empty() {
         *listed = cached_pages(tx);
     }
-    if number < 1 || number as usize > capacity(tx).max(listed.len()) {
+    if number < 1 || number as usize > capacity_pages(tx).max(listed.len()) {
         return Err(PgError::internal(format!("bad buffer ID: {number}")));
     }
     let is_evicted = listed.get(number as usize - 1).is_some_and(|id| pool(tx).evict(*id));
@@ -87,9 +88,9 @@ pub fn evict_all(tx: Transaction<'_>) -> PgResult<Vec<Datum>> {
 /// Implements `pg_buffercache_evict_relation`.
 pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict_relation")?;
-    with_target(tx, oid, |target| {
+    with_locked_relation(tx, oid, |target| {
         if target.relation.persistence == 't' {
-            return Err(invalid_parameter(
+            return Err(invalid_parameter_error(
                 "relation uses local buffers, pg_buffercache_evict_relation() is intended to be used for shared buffers only",
             ));
         }
@@ -100,14 +101,16 @@ pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
             Fork::ALL.into_iter().filter(|fork| owner.has_storage() && (*fork == Fork::Overflow) == is_toast)
         {
             own.extend(
-                blocks(tx, RelKey { node: owner.node, fork }, &cached)?.iter().map(|(at, _)| cached[*at]),
+                relation_blocks_among_pages(tx, RelKey { node: owner.node, fork }, &cached)?
+                    .iter()
+                    .map(|(at, _)| cached[*at]),
             );
         }
         Ok(evict_pages(tx, &own))
     })
 }
 
-fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>> {
+fn buffer_tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>> {
     let mut tags = vec![BufferTag::default(); pages.len()];
     let filenode = |class: &PgClass| if class.relfilenode == 0 { class.oid } else { class.relfilenode };
     for database in scope.catalog().scan::<PgDatabase>()? {
@@ -122,7 +125,7 @@ fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>
                     Some(toast) if key.fork == Fork::Overflow => (*toast, 0),
                     _ => (filenode(class), key.fork as i16),
                 };
-                for (at, block) in blocks(scope.tx, key, pages)? {
+                for (at, block) in relation_blocks_among_pages(scope.tx, key, pages)? {
                     tags[at] = BufferTag { filenode, tablespace, database, fork, block };
                 }
             }
@@ -131,27 +134,31 @@ fn tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>
     Ok(tags)
 }
 
-fn blocks(tx: Transaction<'_>, key: RelKey, pages: &[PageId]) -> PgResult<Vec<(usize, u32)>> {
+fn relation_blocks_among_pages(
+    tx: Transaction<'_>,
+    key: RelKey,
+    pages: &[PageId],
+) -> PgResult<Vec<(usize, u32)>> {
     let relation = tx.session_info.shared.engine.space().relation(key)?;
-    relation.map_or(Ok(Vec::new()), |relation| relation.blocks_among(pool(tx), pages))
+    relation.map_or(Ok(Vec::new()), |relation| relation.find_blocks_for_pages(pool(tx), pages))
 }
 
 fn evict_pages(tx: Transaction<'_>, pages: &[PageId]) -> Vec<Datum> {
     let evicted = pages.iter().filter(|id| pool(tx).evict(**id)).count();
-    [evicted, 0, pages.len() - evicted].map(count).into()
+    [evicted, 0, pages.len() - evicted].map(count_datum).into()
 }
 
 /// Returns the numbers of all, dirty and pinned buffers.
-fn totals<'a>(buffers: impl Iterator<Item = &'a BufferState>) -> [usize; 3] {
+fn buffer_counts<'a>(buffers: impl Iterator<Item = &'a BufferState>) -> [usize; 3] {
     buffers.fold([0; 3], |[all, dirty, pinned], buffer| {
-        [all + 1, dirty + usize::from(buffer.is_dirty), pinned + usize::from(buffer.pins > 0)]
+        [all + 1, dirty + usize::from(buffer.is_dirty), pinned + usize::from(buffer.pin_count > 0)]
     })
 }
 
 fn check_superuser(tx: Transaction<'_>, function: &str) -> PgResult<()> {
     let refusal =
         || PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to use {function}()"));
-    tx.session_info.superuser().then_some(()).ok_or_else(refusal)
+    tx.session_info.is_superuser().then_some(()).ok_or_else(refusal)
 }
 
 fn cached_pages(tx: Transaction<'_>) -> Vec<PageId> {
@@ -162,10 +169,10 @@ fn pool(tx: Transaction<'_>) -> &BufferPool {
     tx.session_info.shared.engine.pool()
 }
 
-fn capacity(tx: Transaction<'_>) -> usize {
+fn capacity_pages(tx: Transaction<'_>) -> usize {
     tx.settings.int(Parameter::SharedBuffers) as usize
 }
 
-fn count(number: usize) -> Datum {
+fn count_datum(number: usize) -> Datum {
     Datum::Int4(number as i32)
 }

@@ -12,7 +12,7 @@ use redoubt_statement::transaction::Transaction;
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn describe(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
+pub fn describe_pages(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
     let (scope, engine) = (StatementScope::latest(tx)?, &tx.session_info.shared.engine);
     let mut owners = vec![None; pages.len()];
     for database in scope.catalog().scan::<PgDatabase>()? {
@@ -26,7 +26,7 @@ pub fn describe(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<St
                     Fork::Visibility => "the visibility map of ",
                     Fork::Overflow => "the TOASTed values of ",
                 };
-                for (index, block) in relation.blocks_among(engine.pool(), pages)? {
+                for (index, block) in relation.find_blocks_for_pages(engine.pool(), pages)? {
                     let name = &*class.relname;
                     owners[index] = Some(match class.relisshared {
                         true => format!("block {block} of {part}{name}"),

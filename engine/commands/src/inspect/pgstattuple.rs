@@ -1,6 +1,6 @@
 //! The `pgstattuple` extension. Each function returns the values of its output parameters.
 
-use super::{Target, with_target};
+use super::{InspectedRelation, with_locked_relation};
 use redoubt_access::{IndexKind, RelationPageStats};
 use redoubt_catalog::{BTREE, GIN, HASH, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
@@ -11,12 +11,12 @@ use std::sync::Arc;
 const PAGE_BYTES: u64 = redoubt_page::PAGE_BYTES as u64;
 /// The format version that PostgreSQL 15 reports for B-tree and hash indexes. Tools read it to conclude that an index
 /// needs no rebuild.
-const TREE_VERSION: Datum = Datum::Int4(4);
+const BTREE_AND_HASH_VERSION: Datum = Datum::Int4(4);
 const GIN_VERSION: Datum = Datum::Int4(2);
 
 /// Implements `pgstattuple`.
 pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
-    with_target(tx, oid, |target| {
+    with_locked_relation(tx, oid, |target| {
         let refusal = |name: &str| format!("cannot get tuple-level statistics for relation \"{name}\"");
         target.check_kind("rmtSi", code::FEATURE_NOT_SUPPORTED, refusal)?;
         collect_page_stats(target).map(|census| space_usage(&census))
@@ -25,7 +25,7 @@ pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 
 /// Implements `pgstattuple_approx`. Unlike in PostgreSQL, it reads every page.
 pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
-    with_target(tx, oid, |target| {
+    with_locked_relation(tx, oid, |target| {
         target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {
             format!("relation \"{name}\" is of wrong relation kind")
         })?;
@@ -37,8 +37,8 @@ pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Da
 }
 
 /// Implements `pgstatindex`. `empty_pages` is always 0, because it counts half-dead leaves and those never occur.
-pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
-    with_target(tx, oid, |target| {
+pub fn btree_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_locked_relation(tx, oid, |target| {
         check_method(target, BTREE, "btree")?;
         let found @ RelationPageStats { root: (root, level), leaf_pages, .. } = collect_page_stats(target)?;
         let counts = [
@@ -51,32 +51,38 @@ pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
         ];
         let room = leaf_pages * PAGE_BYTES;
         let shares = [percent(room - found.free_bytes, room), percent(found.leaves_out_of_order, leaf_pages)];
-        Ok([&[TREE_VERSION, Datum::Int4(level.into())][..], &counts.map(count), &shares].concat())
+        Ok([&[BTREE_AND_HASH_VERSION, Datum::Int4(level.into())][..], &counts.map(count_datum), &shares]
+            .concat())
     })
 }
 
 /// Implements `pgstathashindex`. A hash index is a B-tree of hash codes, whose leaves are reported as buckets.
-pub fn hash(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
-    with_target(tx, oid, |target| {
+pub fn hash_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_locked_relation(tx, oid, |target| {
         check_method(target, HASH, "hash")?;
-        let RelationPageStats { leaf_pages, deleted_pages, entries, free_bytes, .. } =
+        let RelationPageStats { leaf_pages, deleted_pages, entry_count, free_bytes, .. } =
             collect_page_stats(target)?;
         let free =
             percent(free_bytes + deleted_pages * PAGE_BYTES, (leaf_pages + deleted_pages) * PAGE_BYTES);
-        Ok([&[TREE_VERSION][..], &[leaf_pages, 0, 0, deleted_pages, entries, 0].map(count), &[free]].concat())
+        Ok([
+            &[BTREE_AND_HASH_VERSION][..],
+            &[leaf_pages, 0, 0, deleted_pages, entry_count, 0].map(count_datum),
+            &[free],
+        ]
+        .concat())
     })
 }
 
 /// Implements `pgstatginindex`. Entries go directly into the tree, so none is ever pending.
-pub fn gin(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
-    with_target(tx, oid, |target| {
-        check_method(target, GIN, "GIN").map(|()| vec![GIN_VERSION, Datum::Int4(0), count(0)])
+pub fn gin_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
+    with_locked_relation(tx, oid, |target| {
+        check_method(target, GIN, "GIN").map(|()| vec![GIN_VERSION, Datum::Int4(0), count_datum(0)])
     })
 }
 
 /// Implements `pg_relpages`.
-pub fn pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
-    with_target(tx, oid, |target| {
+pub fn relation_pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
+    with_locked_relation(tx, oid, |target| {
         target.check_kind("rmtSi", code::WRONG_OBJECT_TYPE, |name| {
             format!("cannot get page count of relation \"{name}\"")
         })?;
@@ -85,11 +91,11 @@ pub fn pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
             Some(index) => index.open(target.scope.engine())?.nblocks(),
             None => target.heap()?.map_or(0, |heap| heap.nblocks()),
         };
-        Ok(count(blocks.into()))
+        Ok(count_datum(blocks.into()))
     })
 }
 
-fn valid_index(target: &Target<'_>) -> PgResult<Option<Arc<Index>>> {
+fn valid_index(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
     match target.index()? {
         Some(index) if !index.row.indisvalid => Err(PgError::new(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -99,7 +105,7 @@ fn valid_index(target: &Target<'_>) -> PgResult<Option<Arc<Index>>> {
     }
 }
 
-fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
+fn check_method(target: &InspectedRelation<'_>, method: Oid, word: &str) -> PgResult<()> {
     if valid_index(target)?.is_some_and(|index| IndexMethod::implementation_oid(index.method) == method) {
         return Ok(());
     }
@@ -109,7 +115,7 @@ fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
     ))
 }
 
-fn collect_page_stats(target: &Target<'_>) -> PgResult<RelationPageStats> {
+fn collect_page_stats(target: &InspectedRelation<'_>) -> PgResult<RelationPageStats> {
     let engine = target.scope.engine();
     match valid_index(target)? {
         Some(_) if !target.relation.has_storage() => Ok(RelationPageStats::default()),
@@ -129,12 +135,12 @@ fn collect_page_stats(target: &Target<'_>) -> PgResult<RelationPageStats> {
 fn space_usage(census: &RelationPageStats) -> Vec<Datum> {
     let (all, free) =
         (u64::from(census.blocks) * PAGE_BYTES, census.free_bytes + census.deleted_pages * PAGE_BYTES);
-    let [live, dead] = [census.live, census.dead]
-        .map(|items| [count(items.count), count(items.bytes), percent(items.bytes, all)]);
-    [&[count(all)][..], &live, &dead, &[count(free), percent(free, all)]].concat()
+    let [live, dead] = [census.live_items, census.dead_items]
+        .map(|items| [count_datum(items.count), count_datum(items.bytes), percent(items.bytes, all)]);
+    [&[count_datum(all)][..], &live, &dead, &[count_datum(free), percent(free, all)]].concat()
 }
 
-fn count(number: u64) -> Datum {
+fn count_datum(number: u64) -> Datum {
     Datum::Int8(number.cast_signed())
 }
 

@@ -1,6 +1,6 @@
 //! The `pg_prewarm` extension.
 
-use super::{block_range, check_not_null, invalid_parameter, with_target};
+use super::{block_range, check_not_null, invalid_parameter_error, with_locked_relation};
 use redoubt_access::visit_blocks;
 use redoubt_buffer::{Access, Fork, RelKey};
 use redoubt_catalog::acl::Privileges;
@@ -14,11 +14,11 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
     // All modes load the buffer pool. In PostgreSQL, `read` and `prefetch` fill the kernel's cache, which holds no
     // pages here.
     if !matches!(args[1].as_str()?, "buffer" | "read" | "prefetch") {
-        return Err(invalid_parameter("invalid prewarm type")
+        return Err(invalid_parameter_error("invalid prewarm type")
             .hint("Valid prewarm types are \"prefetch\", \"read\", and \"buffer\"."));
     }
     let name = args[2].as_str()?;
-    with_target(tx, args[0].as_oid()?, |target| {
+    with_locked_relation(tx, args[0].as_oid()?, |target| {
         let (relation, space) = (&target.relation, target.scope.engine().space());
         if !target
             .scope
@@ -32,7 +32,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
                 format!("permission denied for {kind} {}", relation.name),
             ));
         }
-        let missing = || invalid_parameter(format!("fork \"{name}\" does not exist for this relation"));
+        let missing = || invalid_parameter_error(format!("fork \"{name}\" does not exist for this relation"));
         let (node, fork) = match name {
             "main" if relation.kind == 't' => (target.table.node, Fork::Overflow),
             "main" => (relation.node, Fork::Main),
@@ -40,7 +40,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
             "vm" => (relation.node, Fork::Visibility),
             "init" => return Err(missing()),
             _ => {
-                return Err(invalid_parameter("invalid fork name")
+                return Err(invalid_parameter_error("invalid fork name")
                     .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\"."));
             }
         };

@@ -1,6 +1,6 @@
 //! The `pgrowlocks` extension. There are no multixacts, so `locker` is the last of a row's lockers.
 
-use super::with_target;
+use super::with_locked_relation;
 use redoubt_access::Locker;
 use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
@@ -21,7 +21,7 @@ pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Dat
             PgError::unsupported("pgrowlocks on a reader").hint("Row locks are visible only on the writer.")
         );
     }
-    with_target(tx, oid, |target| {
+    with_locked_relation(tx, oid, |target| {
         let (catalog, name) = (target.scope.catalog(), &target.relation.name);
         let wrong_kind = |what| PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is {what}"));
         match target.relation.kind {
@@ -50,7 +50,7 @@ pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Dat
             let array = |element, of: &dyn Fn(&Locker) -> Datum| {
                 Datum::Array(ArrayValue::from_elems(element, lockers.iter().map(of).collect()).into())
             };
-            let (xid, is_multi) = (|locker: &Locker| Datum::Oid(locker.xid.low_bits()), lockers.len() > 1);
+            let (xid, is_multi) = (|locker: &Locker| Datum::Oid(locker.xid.low_32_bits()), lockers.len() > 1);
             let row = [
                 Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
                 lockers.last().map_or(Datum::Null, xid),

@@ -1,7 +1,7 @@
 //! A session's `postgres_fdw` connections, one per user mapping. Their remote transactions and savepoints mirror the
 //! local ones.
 
-use super::is_on;
+use super::is_option_on;
 use crate::remote::{ConnectionInfo, RemoteConnection, RemoteResult, RowCallback};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignServer, PgUserMapping};
@@ -16,16 +16,16 @@ use std::sync::Arc;
 /// One session's connections to other servers, for `postgres_fdw` and `dblink`.
 #[derive(Default)]
 pub struct Connections {
-    all: RefCell<Vec<Connection>>,
-    cursors: Cell<u64>,
+    fdw_connections: RefCell<Vec<Connection>>,
+    cursor_counter: Cell<u64>,
     /// The number of the first cursor opened since the last remote rollback.
     first_cursor_since_rollback: Cell<u64>,
     /// The `dblink` connections, which are independent of local transactions.
-    pub links: crate::dblink::Links,
+    pub dblink_connections: crate::dblink::DblinkConnections,
 }
 
 struct Connection {
-    mapping: Oid,
+    user_mapping: Oid,
     server: Oid,
     server_name: Arc<str>,
     info: ConnectionInfo,
@@ -33,7 +33,7 @@ struct Connection {
     /// the local transaction then cannot commit.
     remote: Option<RemoteConnection>,
     /// The remote nesting depth: 0 outside a transaction, 1 inside one, plus one for each savepoint.
-    depth: usize,
+    transaction_depth: usize,
 }
 
 impl Connections {
@@ -47,46 +47,51 @@ impl Connections {
     ///
     /// # Errors
     /// Returns the reason why the session cannot move.
-    pub fn check_may_move(&self) -> Result<(), &'static str> {
-        let Connections { links, all: _, cursors: _, first_cursor_since_rollback: _ } = self;
-        if links.is_empty() { Ok(()) } else { Err("dblink connection") }
+    pub fn check_session_may_move(&self) -> Result<(), &'static str> {
+        let Connections {
+            dblink_connections,
+            fdw_connections: _,
+            cursor_counter: _,
+            first_cursor_since_rollback: _,
+        } = self;
+        if dblink_connections.is_empty() { Ok(()) } else { Err("dblink connection") }
     }
 
     /// Commits the remote transactions on all servers. Called just before the local commit.
     pub fn commit(&self) -> PgResult<()> {
-        let mut all = self.all.borrow_mut();
+        let mut all = self.fdw_connections.borrow_mut();
         all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
-        for connection in all.iter_mut().filter(|connection| connection.depth > 0) {
+        for connection in all.iter_mut().filter(|connection| connection.transaction_depth > 0) {
             if connection.query("COMMIT", None)?.tag != "COMMIT" {
                 return Err(connection.connection_lost_error());
             }
-            connection.depth = 0;
+            connection.transaction_depth = 0;
         }
         all.retain(Connection::should_keep_open);
         Ok(())
     }
 
     /// Commits or rolls back the remote subtransactions at `level`. Level 0 rolls back the whole transaction.
-    pub fn end_level(&self, level: usize, commits: bool) {
-        let mut all = self.all.borrow_mut();
-        for connection in all.iter_mut().filter(|connection| connection.depth > level) {
+    pub fn end_subtransaction_level(&self, level: usize, commits: bool) {
+        let mut all = self.fdw_connections.borrow_mut();
+        for connection in all.iter_mut().filter(|connection| connection.transaction_depth > level) {
             let sql = match (level, commits) {
                 (0, _) => "ROLLBACK".into(),
                 (_, true) => format!("RELEASE s{level}"),
                 (_, false) => format!("ROLLBACK TO s{level}; RELEASE s{level}"),
             };
             connection.remote.take_if(|remote| remote.cancel_and_run(&sql).is_err());
-            connection.depth = level;
+            connection.transaction_depth = level;
             if !commits {
-                self.first_cursor_since_rollback.set(self.cursors.get());
+                self.first_cursor_since_rollback.set(self.cursor_counter.get());
             }
         }
         all.retain(Connection::should_keep_open);
     }
 
     /// Whether the transaction has used another server.
-    pub fn are_in_use(&self) -> bool {
-        self.all.borrow().iter().any(|connection| connection.depth > 0)
+    pub fn has_remote_transaction(&self) -> bool {
+        self.fdw_connections.borrow().iter().any(|connection| connection.transaction_depth > 0)
     }
 
     /// Returns the rows of `postgres_fdw_get_connections` (version 1.2). A connection is valid as long as its options
@@ -96,7 +101,7 @@ impl Connections {
             (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);
         let row = |connection: &mut Connection| {
             let server = servers.iter().find(|row| row.oid == connection.server);
-            let mapping = mappings.iter().find(|row| row.oid == connection.mapping);
+            let mapping = mappings.iter().find(|row| row.oid == connection.user_mapping);
             let user = match mapping.map(|row| row.umuser) {
                 None => Datum::Null,
                 Some(0) => Datum::text("public"),
@@ -112,7 +117,7 @@ impl Connections {
                 server.map_or(Datum::Null, |row| Datum::Text(row.srvname.clone())),
                 user,
                 Datum::Bool(is_valid),
-                Datum::Bool(connection.depth > 0),
+                Datum::Bool(connection.transaction_depth > 0),
                 is_closed.map_or(Datum::Null, Datum::Bool),
                 connection
                     .remote
@@ -121,7 +126,7 @@ impl Connections {
                     .map_or(Datum::Null, Datum::Int4),
             ])
         };
-        self.all.borrow_mut().iter_mut().map(row).collect()
+        self.fdw_connections.borrow_mut().iter_mut().map(row).collect()
     }
 
     /// Implements `postgres_fdw_disconnect`, for one server or for all. Returns whether any connection was closed.
@@ -133,9 +138,11 @@ impl Connections {
                 PgError::new(code::UNDEFINED_OBJECT, format!("server \"{name}\" does not exist"))
             })
         };
-        let (server, mut all) = (server.map(oid).transpose()?, self.all.borrow_mut());
+        let (server, mut all) = (server.map(oid).transpose()?, self.fdw_connections.borrow_mut());
         let is_meant = |connection: &Connection| server.is_none_or(|oid| oid == connection.server);
-        let closed = all.extract_if(.., |connection| is_meant(connection) && connection.depth == 0).count();
+        let closed = all
+            .extract_if(.., |connection| is_meant(connection) && connection.transaction_depth == 0)
+            .count();
         for Connection { server_name, .. } in all.iter().filter(|connection| is_meant(connection)) {
             scope.tx.warn(
                 code::WARNING,
@@ -146,12 +153,12 @@ impl Connections {
     }
 
     /// Whether an unfinished cursor is known to be open. Returns false if a rollback to a savepoint may have closed it.
-    pub(super) fn is_known_open(&self, cursor: u64) -> bool {
+    pub(super) fn is_cursor_known_open(&self, cursor: u64) -> bool {
         cursor >= self.first_cursor_since_rollback.get()
     }
 
-    pub(super) fn next_cursor(&self) -> u64 {
-        self.cursors.replace(self.cursors.get() + 1)
+    pub(super) fn next_cursor_number(&self) -> u64 {
+        self.cursor_counter.replace(self.cursor_counter.get() + 1)
     }
 
     /// Runs a remote statement under the user mapping of `user`, where 0 means the current user. `each` must not run
@@ -165,33 +172,34 @@ impl Connections {
         each: Option<RowCallback<'_>>,
     ) -> PgResult<RemoteResult> {
         let (tx, user) = (scope.tx, if user == 0 { scope.session_info().user_oid() } else { user });
-        tx.txn().wait_for_observed()?;
+        tx.txn().wait_for_observed_commits()?;
         let mapping = find_user_mapping(scope, server.oid, user)?;
         let info = build_connection_info(server, &mapping);
         // Without a password, the other server would authenticate the user as the account that this server runs as.
-        let needs_password = is_on(&info, "password_required") && !scope.catalog().is_superuser(user)?;
+        let needs_password =
+            is_option_on(&info, "password_required") && !scope.catalog().is_superuser(user)?;
         let refusal = || PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required");
         if needs_password && info.get("password").is_none() {
             return Err(refusal().detail("Non-superusers must provide a password in the user mapping."));
         }
-        let mut all = self.all.borrow_mut();
-        let known = all.iter().position(|known| known.mapping == mapping.oid).map(|at| all.remove(at));
+        let mut all = self.fdw_connections.borrow_mut();
+        let known = all.iter().position(|known| known.user_mapping == mapping.oid).map(|at| all.remove(at));
         let connection = match known {
-            Some(known) if known.depth > 0 => known,
+            Some(known) if known.transaction_depth > 0 => known,
             idle => {
-                let remote = Some(begin(
+                let remote = Some(begin_remote_transaction(
                     tx,
                     idle.filter(|idle| idle.info == info).and_then(|idle| idle.remote),
                     server,
                     &info,
                 )?);
                 Connection {
-                    mapping: mapping.oid,
+                    user_mapping: mapping.oid,
                     server: server.oid,
                     server_name: server.srvname.clone(),
                     info,
                     remote,
-                    depth: 1,
+                    transaction_depth: 1,
                 }
             }
         };
@@ -202,8 +210,8 @@ impl Connections {
                 "Target server's authentication method must be changed or password_required=false set in the user mapping attributes.",
             ));
         }
-        for level in connection.depth..=tx.subtransactions() {
-            connection.depth += 1;
+        for level in connection.transaction_depth..=tx.subtransaction_depth() {
+            connection.transaction_depth += 1;
             connection.query(&format!("SAVEPOINT s{level}"), None)?;
         }
         connection.query(sql, each)
@@ -214,7 +222,7 @@ impl Connection {
     fn query(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         // Report only the first word. The rest may contain values that a view or a policy hides from the user.
         let verb = sql.split(' ').next().unwrap_or_default();
-        self.remote()?.query_into(sql, each).map_err(|error| {
+        self.remote()?.query_with_callback(sql, each).map_err(|error| {
             error.context(format!("remote SQL command {verb} on server \"{}\"", self.server_name))
         })
     }
@@ -234,13 +242,13 @@ impl Connection {
     }
 
     fn should_keep_open(&self) -> bool {
-        self.depth > 0 || self.remote.is_some() && is_on(&self.info, "keep_connections")
+        self.transaction_depth > 0 || self.remote.is_some() && is_option_on(&self.info, "keep_connections")
     }
 }
 
 /// Starts a remote transaction in which all scans use one snapshot. Reuses the idle connection if it still works,
 /// otherwise opens a new one.
-fn begin(
+fn begin_remote_transaction(
     tx: Transaction<'_>,
     idle: Option<RemoteConnection>,
     server: &PgForeignServer,

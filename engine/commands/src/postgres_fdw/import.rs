@@ -1,8 +1,8 @@
 //! IMPORT FOREIGN SCHEMA.
 
 use super::Connections;
-use super::options::boolean;
-use crate::remote::quoted;
+use super::options::parse_boolean_option;
+use crate::remote::quote_remote_name;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::quote_literal;
@@ -29,14 +29,14 @@ pub(crate) fn table_definitions(
                 ));
             }
         };
-        *choice = boolean(option.name.as_str(), &option.value)?;
+        *choice = parse_boolean_option(option.name.as_str(), &option.value)?;
     }
     let (query, schema) = (
         |sql: String| Connections::for_transaction(scope.tx).query(scope, server, 0, &sql, None),
         quote_literal(import.schema.as_str()),
     );
     let Some([namespace]) =
-        query(format!("SELECT oid FROM pg_namespace WHERE nspname = {schema}"))?.texts()?.pop()
+        query(format!("SELECT oid FROM pg_namespace WHERE nspname = {schema}"))?.into_text_rows()?.pop()
     else {
         let message = format!(
             "schema \"{}\" is not present on foreign server \"{}\"",
@@ -62,18 +62,22 @@ pub(crate) fn table_definitions(
     ))?;
     let definition = |columns: &[[String; 4]]| {
         let column = |[_, name, type_name, rest]: &[String; 4]| {
-            format!("{} {type_name} OPTIONS (column_name {}){rest}", quoted(name), quote_literal(name))
+            format!(
+                "{} {type_name} OPTIONS (column_name {}){rest}",
+                quote_remote_name(name),
+                quote_literal(name)
+            )
         };
         let (table, columns) = (
             &columns[0][0],
             columns.iter().filter(|row| !row[1].is_empty()).map(column).collect::<Vec<_>>().join(", "),
         );
-        let [into, name, server] = [import.into.as_str(), table, &server.srvname].map(quoted);
+        let [into, name, server] = [import.into.as_str(), table, &server.srvname].map(quote_remote_name);
         let options = format!("schema_name {schema}, table_name {}", quote_literal(table));
         (
             table.clone(),
             format!("CREATE FOREIGN TABLE {into}.{name} ({columns}) SERVER {server} OPTIONS ({options})"),
         )
     };
-    Ok(columns.texts::<4>()?.chunk_by(|a, b| a[0] == b[0]).map(definition).collect())
+    Ok(columns.into_text_rows::<4>()?.chunk_by(|a, b| a[0] == b[0]).map(definition).collect())
 }

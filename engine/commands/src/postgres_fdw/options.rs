@@ -1,7 +1,7 @@
 //! The option validator of `postgres_fdw`.
 
-use crate::options::check_foreign_names;
-use crate::remote::KEYWORDS;
+use crate::options::check_fdw_option_names;
+use crate::remote::SERVER_KEYWORDS;
 use redoubt_catalog::ddl::class;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
@@ -12,7 +12,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
     const SERVER_AND_TABLE_OPTIONS: &str = "updatable, truncatable, fetch_size, batch_size, async_capable";
     let known = match catalog {
         class::FOREIGN_SERVER => &format!(
-            "{KEYWORDS}, use_remote_estimate, fdw_startup_cost, fdw_tuple_cost, extensions, {SERVER_AND_TABLE_OPTIONS}, parallel_commit, keep_connections"
+            "{SERVER_KEYWORDS}, use_remote_estimate, fdw_startup_cost, fdw_tuple_cost, extensions, {SERVER_AND_TABLE_OPTIONS}, parallel_commit, keep_connections"
         ),
         class::FOREIGN_TABLE => {
             &format!("schema_name, table_name, use_remote_estimate, {SERVER_AND_TABLE_OPTIONS}")
@@ -21,12 +21,12 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
         class::ATTRIBUTE => "column_name",
         _ => "",
     };
-    check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
+    check_fdw_option_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
     for (name, value) in options.iter().filter_map(|option| option.split_once('=')) {
         let invalid =
             |what| Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("\"{name}\" must be {what}")));
         let reserved = |message| {
-            if tx.session_info.superuser() {
+            if tx.session_info.is_superuser() {
                 Ok(())
             } else {
                 Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
@@ -38,7 +38,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
             | "truncatable"
             | "async_capable"
             | "parallel_commit"
-            | "keep_connections" => boolean(name, value).map(drop),
+            | "keep_connections" => parse_boolean_option(name, value).map(drop),
             "fetch_size" | "batch_size" if !value.trim().parse().is_ok_and(|size: i32| size > 0) => {
                 invalid("an integer value greater than zero")
             }
@@ -47,7 +47,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
             {
                 invalid("a floating point value greater than or equal to zero")
             }
-            "password_required" if !boolean(name, value)? => {
+            "password_required" if !parse_boolean_option(name, value)? => {
                 reserved("password_required=false is superuser-only")
             }
             "sslcert" | "sslkey" => reserved("sslcert and sslkey are superuser-only"),
@@ -57,7 +57,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
     Ok(())
 }
 
-pub(super) fn boolean(name: &str, value: &str) -> PgResult<bool> {
+pub(super) fn parse_boolean_option(name: &str, value: &str) -> PgResult<bool> {
     parse_bool(value)
         .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, format!("{name} requires a Boolean value")))
 }

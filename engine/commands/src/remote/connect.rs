@@ -2,7 +2,7 @@
 //! long.
 
 use super::transport::{Address, INTERRUPT_CHECK_INTERVAL, retry_io};
-use super::{check_deadline, connection_failure};
+use super::{check_deadline, connection_failure_error};
 use redoubt_error::PgResult;
 use socket2::{SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};
@@ -13,33 +13,35 @@ use std::time::Instant;
 
 /// The maximum number of concurrent host name lookups. The C library's resolver cannot be interrupted, so each lookup
 /// occupies a thread until it finishes.
-const MAX_RESOLVERS: usize = 8;
+const MAX_CONCURRENT_LOOKUPS: usize = 8;
 /// Linux's error code for the first `connect` call that does not complete within the socket's timeout. Later calls fail
 /// with `EALREADY`.
 const EINPROGRESS: i32 = 115;
 const EALREADY: i32 = 114;
 
-static RESOLVERS: AtomicUsize = AtomicUsize::new(0);
+static ACTIVE_LOOKUPS: AtomicUsize = AtomicUsize::new(0);
 
 /// Connects to the first of the server's addresses that accepts the connection.
 pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<Socket> {
     let candidates = match address {
-        Address::Unix(path) => vec![SockAddr::unix(path).map_err(connection_failure)?],
-        Address::Tcp(host, port) => resolve(host, *port, deadline)?.into_iter().map(SockAddr::from).collect(),
+        Address::Unix(path) => vec![SockAddr::unix(path).map_err(connection_failure_error)?],
+        Address::Tcp(host, port) => {
+            resolve_host(host, *port, deadline)?.into_iter().map(SockAddr::from).collect()
+        }
     };
     let mut last_error = io::Error::other("the host has no address");
     for candidate in &candidates {
-        match connect_to(candidate, deadline)? {
+        match connect_to_address(candidate, deadline)? {
             Ok(socket) => return Ok(socket),
             Err(error) => last_error = error,
         }
     }
-    Err(connection_failure(last_error))
+    Err(connection_failure_error(last_error))
 }
 
 /// Connects to one address. The outer error is an interrupt or an expired deadline, after which no other address should
 /// be tried.
-fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
+fn connect_to_address(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
     let opened = Socket::new(server.domain(), Type::STREAM, None);
     // The write timeout also applies to connecting.
     let socket = match opened
@@ -60,7 +62,7 @@ fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Resu
     }
 }
 
-fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<SocketAddr>> {
+fn resolve_host(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
@@ -76,7 +78,7 @@ fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<Soc
         let _resolver = resolver;
         sender.send(name.to_socket_addrs().map(Vec::from_iter)).is_ok()
     };
-    std::thread::Builder::new().name("resolve".into()).spawn(look_up).map_err(connection_failure)?;
+    std::thread::Builder::new().name("resolve".into()).spawn(look_up).map_err(connection_failure_error)?;
     retry_io(deadline, || {
         resolved.recv_timeout(INTERRUPT_CHECK_INTERVAL).unwrap_or(Err(ErrorKind::WouldBlock.into()))
     })
@@ -87,13 +89,16 @@ struct ResolverPermit;
 
 impl ResolverPermit {
     fn try_acquire() -> Option<ResolverPermit> {
-        let one_more = |taken| (taken < MAX_RESOLVERS).then_some(taken + 1);
-        RESOLVERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| ResolverPermit)
+        let one_more = |taken| (taken < MAX_CONCURRENT_LOOKUPS).then_some(taken + 1);
+        ACTIVE_LOOKUPS
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more)
+            .ok()
+            .map(|_| ResolverPermit)
     }
 }
 
 impl Drop for ResolverPermit {
     fn drop(&mut self) {
-        RESOLVERS.fetch_sub(1, Ordering::Relaxed);
+        ACTIVE_LOOKUPS.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -1,17 +1,17 @@
 //! Parses connection strings in libpq's key/value and URI formats. Missing values are not filled in from the
 //! environment or from files.
 
-use super::connection_failure;
+use super::connection_failure_error;
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The connection keywords that identify the server and how to connect to it.
-pub(crate) const KEYWORDS: &str = "service, passfile, channel_binding, connect_timeout, dbname, host, hostaddr, port, options, \
+pub(crate) const SERVER_KEYWORDS: &str = "service, passfile, channel_binding, connect_timeout, dbname, host, hostaddr, port, options, \
     application_name, keepalives, keepalives_idle, keepalives_interval, keepalives_count, tcp_user_timeout, sslmode, \
     sslcompression, sslcert, sslkey, sslrootcert, sslcrl, sslcrldir, sslsni, requirepeer, ssl_min_protocol_version, \
     ssl_max_protocol_version, gssencmode, krbsrvname, gsslib, target_session_attrs";
-const OTHER_KEYWORDS: &str =
+const USER_AND_SESSION_KEYWORDS: &str =
     "user, password, sslpassword, fallback_application_name, client_encoding, replication";
 
 /// Keywords that are only partly supported, each with the values allowed when connecting.
@@ -39,7 +39,7 @@ impl ConnectionInfo {
     pub fn parse(text: &str) -> PgResult<ConnectionInfo> {
         let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
         let pairs = uri.map_or_else(|| parse_key_value_pairs(text), parse_uri_pairs)?;
-        let known = || KEYWORDS.split(", ").chain(OTHER_KEYWORDS.split(", "));
+        let known = || SERVER_KEYWORDS.split(", ").chain(USER_AND_SESSION_KEYWORDS.split(", "));
         match pairs.iter().find(|(key, _)| known().all(|known| known != key)) {
             Some((key, _)) => Err(syntax_error(&format!("invalid connection option \"{key}\""))),
             None => Ok(ConnectionInfo(pairs.into_iter().collect())),
@@ -82,16 +82,18 @@ impl ConnectionInfo {
     }
 
     /// Returns a keyword's integer value, or `None` if it is missing, zero or negative.
-    pub(super) fn number(&self, key: &str) -> PgResult<Option<u32>> {
+    pub(super) fn positive_integer(&self, key: &str) -> PgResult<Option<u32>> {
         let value = self.get(key).unwrap_or("0");
         let number = value.trim().parse::<i32>().map_err(|_| {
-            connection_failure(format!("invalid integer value \"{value}\" for connection option \"{key}\""))
+            connection_failure_error(format!(
+                "invalid integer value \"{value}\" for connection option \"{key}\""
+            ))
         })?;
         Ok((number > 0).then_some(number.cast_unsigned()))
     }
 
-    pub(super) fn duration_s(&self, key: &str) -> PgResult<Option<Duration>> {
-        Ok(self.number(key)?.map(|seconds| Duration::from_secs(seconds.into())))
+    pub(super) fn duration_from_seconds(&self, key: &str) -> PgResult<Option<Duration>> {
+        Ok(self.positive_integer(key)?.map(|seconds| Duration::from_secs(seconds.into())))
     }
 
     pub(super) fn check_supported(&self) -> PgResult<()> {

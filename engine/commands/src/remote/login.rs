@@ -1,16 +1,16 @@
 //! Client-side authentication: trust, password, MD5 and SCRAM-SHA-256.
 
 use super::{
-    ConnectionInfo, MessageReader, RemoteConnection, connection_failure, parse_error_response,
-    protocol_violation, text,
+    ConnectionInfo, MessageReader, RemoteConnection, connection_failure_error, parse_error_response,
+    protocol_violation_error, validate_text,
 };
-use crate::scram::md5;
+use crate::scram::md5_password_hash;
 use pgwire::api::auth::sasl::scram::ScramClientAuth;
 use pgwire::messages::startup::{Password, SASLInitialResponse, SASLResponse, Startup};
 use redoubt_error::PgResult;
 
 /// The highest SCRAM iteration count accepted from a server, because key derivation cannot be interrupted.
-const MAX_ITERATIONS: u32 = 1_000_000;
+const MAX_SCRAM_ITERATIONS: u32 = 1_000_000;
 
 impl RemoteConnection {
     pub(super) fn log_in(&mut self, info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<()> {
@@ -22,18 +22,22 @@ impl RemoteConnection {
         let all = parameters.iter().copied().chain(fixed).chain(given);
         startup.parameters.extend(all.map(|(key, value)| (key.into(), value.into())));
         self.send(startup)?;
-        let password =
-            || info.get("password").ok_or_else(|| connection_failure("fe_sendauth: no password supplied"));
+        let password = || {
+            info.get("password").ok_or_else(|| connection_failure_error("fe_sendauth: no password supplied"))
+        };
         loop {
             match self.read_auth_request()? {
                 (0, _) => return self.read_result().map(drop),
                 (3, _) => self.send(Password::new(password()?.into()))?,
-                (5, salt) => {
-                    self.send(Password::new(md5(&md5(password()?, user.as_bytes())["md5".len()..], &salt)))?
-                }
+                (5, salt) => self.send(Password::new(md5_password_hash(
+                    &md5_password_hash(password()?, user.as_bytes())["md5".len()..],
+                    &salt,
+                )))?,
                 (10, _) => self.authenticate_scram(password()?)?,
                 (method, _) => {
-                    return Err(connection_failure(format!("authentication method {method} not supported")));
+                    return Err(connection_failure_error(format!(
+                        "authentication method {method} not supported"
+                    )));
                 }
             }
             self.used_password = true;
@@ -44,26 +48,27 @@ impl RemoteConnection {
         match self.receive()? {
             (b'R', body) => Ok((MessageReader(&body).u32()?, body[4..].to_vec())),
             (b'E', report) => {
-                Err(connection_failure(format!("FATAL:  {}", parse_error_response(&report)?.message())))
+                Err(connection_failure_error(format!("FATAL:  {}", parse_error_response(&report)?.message())))
             }
-            _ => Err(protocol_violation()),
+            _ => Err(protocol_violation_error()),
         }
     }
 
     /// Performs the SCRAM exchange (RFC 5802), without channel binding.
     fn authenticate_scram(&mut self, password: &str) -> PgResult<()> {
         let client = ScramClientAuth::new(String::new(), password.into());
-        let (first, exchange) = client.build_client_first().map_err(connection_failure)?;
+        let (first, exchange) = client.build_client_first().map_err(connection_failure_error)?;
         self.send(SASLInitialResponse::new("SCRAM-SHA-256".into(), Some(first.clone().into())))?;
-        let (11, challenge) = self.read_auth_request()? else { return Err(protocol_violation()) };
-        if !is_valid_challenge(&first, text(&challenge)?) {
-            return Err(protocol_violation());
+        let (11, challenge) = self.read_auth_request()? else { return Err(protocol_violation_error()) };
+        if !is_valid_challenge(&first, validate_text(&challenge)?) {
+            return Err(protocol_violation_error());
         }
-        let (last, exchange) = exchange.build_client_final(&challenge).map_err(|_| protocol_violation())?;
+        let (last, exchange) =
+            exchange.build_client_final(&challenge).map_err(|_| protocol_violation_error())?;
         self.send(SASLResponse::new(last.into()))?;
         match self.read_auth_request()? {
             (12, signature) if exchange.verify_server_final(&signature).is_ok() => Ok(()),
-            _ => Err(connection_failure("incorrect server signature")),
+            _ => Err(connection_failure_error("incorrect server signature")),
         }
     }
 }
@@ -76,7 +81,7 @@ fn is_valid_challenge(client_first: &str, challenge: &str) -> bool {
     }
     let nonces = attribute(challenge, "r=").zip(attribute(client_first, "r="));
     nonces.is_some_and(|(theirs, ours)| theirs.starts_with(ours))
-        && matches!(attribute(challenge, "i=").map(str::parse), Some(Ok(1..=MAX_ITERATIONS)))
+        && matches!(attribute(challenge, "i=").map(str::parse), Some(Ok(1..=MAX_SCRAM_ITERATIONS)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Sockets to other servers, with optional TLS.
 
 use super::connect::connect;
-use super::{CLEANUP_TIMEOUT, ConnectionInfo, connection_failure, protocol_violation, try_io};
+use super::{CLEANUP_TIMEOUT, ConnectionInfo, connection_failure_error, protocol_violation_error, try_io};
 use redoubt_error::PgResult;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 /// The socket timeout, which is how long an interrupt may go unnoticed.
 pub(super) const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-const TLS_REQUEST: u32 = 80_877_103;
-const CANCEL_REQUEST: u32 = 80_877_102;
+const SSL_REQUEST_CODE: u32 = 80_877_103;
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 
 pub(super) trait Stream: Read + Write + Send {
     fn socket(&self) -> &Socket;
@@ -46,7 +46,8 @@ impl Address {
     pub(super) fn from_info(info: &ConnectionInfo) -> PgResult<Address> {
         let port = info.get("port").unwrap_or("5432");
         let number = port.trim().parse().ok().filter(|port| *port > 0);
-        let port = number.ok_or_else(|| connection_failure(format!("invalid port number: \"{port}\"")))?;
+        let port =
+            number.ok_or_else(|| connection_failure_error(format!("invalid port number: \"{port}\"")))?;
         Ok(match info.get("hostaddr").or(info.get("host")) {
             Some(directory) if directory.starts_with('/') => {
                 Address::Unix(format!("{directory}/.s.PGSQL.{port}"))
@@ -65,45 +66,47 @@ impl std::fmt::Display for Address {
     }
 }
 
-pub(super) fn open(
+pub(super) fn open_stream(
     address: &Address,
     info: &ConnectionInfo,
     deadline: Option<Instant>,
 ) -> PgResult<Box<dyn Stream>> {
     let mode = info.get("sslmode").unwrap_or("prefer");
     if !["disable", "allow", "prefer", "require", "verify-ca", "verify-full"].contains(&mode) {
-        return Err(connection_failure(format!("invalid sslmode value: \"{mode}\"")));
+        return Err(connection_failure_error(format!("invalid sslmode value: \"{mode}\"")));
     }
     let mut socket = connect(address, deadline)?;
     socket
         .set_read_timeout(Some(INTERRUPT_CHECK_INTERVAL))
         .and(socket.set_write_timeout(Some(INTERRUPT_CHECK_INTERVAL)))
-        .map_err(connection_failure)?;
+        .map_err(connection_failure_error)?;
     let Address::Tcp(host, _) = address else { return Ok(Box::new(socket)) };
     set_socket_options(&socket, info)?;
     if mode == "disable" {
         return Ok(Box::new(socket));
     }
     let mut answer = [0];
-    socket.write_all([8, TLS_REQUEST].map(u32::to_be_bytes).as_flattened()).map_err(connection_failure)?;
+    socket
+        .write_all([8, SSL_REQUEST_CODE].map(u32::to_be_bytes).as_flattened())
+        .map_err(connection_failure_error)?;
     retry_io(deadline, || socket.read_exact(&mut answer))?;
     match (answer[0], mode) {
         (b'N', "allow" | "prefer") => Ok(Box::new(socket)),
-        (b'N', _) => Err(connection_failure("server does not support SSL, but SSL was required")),
+        (b'N', _) => Err(connection_failure_error("server does not support SSL, but SSL was required")),
         (b'S', _) => {
             let name = ServerName::try_from(info.get("host").unwrap_or(host).to_owned())
-                .map_err(connection_failure)?;
-            let tls =
-                ClientConnection::new(Arc::new(tls_config(info, mode)?), name).map_err(connection_failure)?;
+                .map_err(connection_failure_error)?;
+            let tls = ClientConnection::new(Arc::new(tls_config(info, mode)?), name)
+                .map_err(connection_failure_error)?;
             Ok(Box::new(StreamOwned::new(tls, socket)))
         }
-        _ => Err(protocol_violation()),
+        _ => Err(protocol_violation_error()),
     }
 }
 
 /// Sends a request to cancel a session's statement, and waits until the server has received it.
-pub(super) fn cancel(server: &SockAddr, key: &[u8]) {
-    let request = [[16, CANCEL_REQUEST].map(u32::to_be_bytes).as_flattened(), key].concat();
+pub(super) fn send_cancel_request(server: &SockAddr, key: &[u8]) {
+    let request = [[16, CANCEL_REQUEST_CODE].map(u32::to_be_bytes).as_flattened(), key].concat();
     let send = || {
         let mut socket = Socket::new(server.domain(), Type::STREAM, None)?;
         // The write timeout also applies to connecting.
@@ -126,32 +129,37 @@ pub(super) fn retry_io<T>(deadline: Option<Instant>, mut call: impl FnMut() -> i
 }
 
 fn set_socket_options(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
+    let probes = info
+        .duration_from_seconds("keepalives_idle")?
+        .into_iter()
+        .fold(TcpKeepalive::new(), TcpKeepalive::with_time);
+    let probes = info
+        .duration_from_seconds("keepalives_interval")?
+        .into_iter()
+        .fold(probes, TcpKeepalive::with_interval);
     let probes =
-        info.duration_s("keepalives_idle")?.into_iter().fold(TcpKeepalive::new(), TcpKeepalive::with_time);
-    let probes =
-        info.duration_s("keepalives_interval")?.into_iter().fold(probes, TcpKeepalive::with_interval);
-    let probes = info.number("keepalives_count")?.into_iter().fold(probes, TcpKeepalive::with_retries);
+        info.positive_integer("keepalives_count")?.into_iter().fold(probes, TcpKeepalive::with_retries);
     if info.get("keepalives") != Some("0") {
-        socket.set_tcp_keepalive(&probes).map_err(connection_failure)?;
+        socket.set_tcp_keepalive(&probes).map_err(connection_failure_error)?;
     }
-    let timeout = info.number("tcp_user_timeout")?.map(|ms| Duration::from_millis(ms.into()));
-    socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(connection_failure)
+    let timeout = info.positive_integer("tcp_user_timeout")?.map(|ms| Duration::from_millis(ms.into()));
+    socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(connection_failure_error)
 }
 
 fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
     let provider = Arc::new(crypto::ring::default_provider());
-    let trusted = info.get("sslrootcert").map(certificates).transpose()?;
-    if trusted.is_none() && mode.starts_with("verify") {
-        return Err(connection_failure(format!("sslmode {mode} needs sslrootcert")));
+    let trusted_certificates = info.get("sslrootcert").map(read_certificates).transpose()?;
+    if trusted_certificates.is_none() && mode.starts_with("verify") {
+        return Err(connection_failure_error(format!("sslmode {mode} needs sslrootcert")));
     }
-    let verifier = Verifier {
-        trusted,
-        checks_name: mode == "verify-full",
+    let verifier = CertificateVerifier {
+        trusted_certificates,
+        checks_host_name: mode == "verify-full",
         algorithms: provider.signature_verification_algorithms,
     };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(connection_failure)?;
+        .map_err(connection_failure_error)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match info.get("sslcert") {
         None => builder.with_no_client_auth(),
@@ -159,36 +167,37 @@ fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
             let key = read_pem_file(info.get("sslkey").unwrap_or(path), |bytes| {
                 PrivateKeyDer::from_pem_slice(bytes).ok()
             })?;
-            builder.with_client_auth_cert(certificates(path)?, key).map_err(connection_failure)?
+            builder.with_client_auth_cert(read_certificates(path)?, key).map_err(connection_failure_error)?
         }
     };
     config.enable_sni = info.get("sslsni") != Some("0");
     Ok(config)
 }
 
-fn certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
+fn read_certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
     read_pem_file(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
 }
 
 /// Reads and parses a PEM file. The error reveals nothing about the file's contents, because any foreign server's owner
 /// can choose the path.
 fn read_pem_file<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
-    const MAX_BYTES: u64 = 4 << 20;
-    let file =
-        std::fs::metadata(path).ok().filter(|file| file.is_file() && (1..MAX_BYTES).contains(&file.len()));
+    const MAX_PEM_FILE_BYTES: u64 = 4 << 20;
+    let file = std::fs::metadata(path)
+        .ok()
+        .filter(|file| file.is_file() && (1..MAX_PEM_FILE_BYTES).contains(&file.len()));
     file.and_then(|_| parse(&std::fs::read(path).ok()?))
-        .ok_or_else(|| connection_failure(format!("could not read PEM file \"{path}\"")))
+        .ok_or_else(|| connection_failure_error(format!("could not read PEM file \"{path}\"")))
 }
 
 /// Verifies the server's certificate to the extent that `sslmode` requires.
 #[derive(Debug)]
-struct Verifier {
-    trusted: Option<Vec<CertificateDer<'static>>>,
-    checks_name: bool,
+struct CertificateVerifier {
+    trusted_certificates: Option<Vec<CertificateDer<'static>>>,
+    checks_host_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for CertificateVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -197,7 +206,7 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(trusted) = &self.trusted {
+        if let Some(trusted) = &self.trusted_certificates {
             let (parsed, mut roots) =
                 (rustls::server::ParsedCertificate::try_from(own)?, RootCertStore::empty());
             roots.add_parsable_certificates(trusted.iter().cloned());
@@ -208,7 +217,7 @@ impl ServerCertVerifier for Verifier {
                 now,
                 self.algorithms.all,
             )?;
-            if self.checks_name {
+            if self.checks_host_name {
                 rustls::client::verify_server_name(&parsed, name)?;
             }
         }

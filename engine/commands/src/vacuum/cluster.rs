@@ -1,9 +1,9 @@
 //! CLUSTER: rewrites a table in the order of an index, and records that index for later runs (PostgreSQL's
 //! `cluster.c`).
 
-use super::full::move_table;
+use super::full::copy_table_to_new_storage;
 use super::report_info;
-use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing};
+use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing_relation};
 use crate::ddl::tables::truncate::check_storage_not_in_use;
 use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::Ddl;
@@ -27,9 +27,9 @@ pub fn cluster_table(
     index: Option<&Ident>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    let named = StatementScope::current(tx)?.relation_named(name)?;
-    crate::ddl::tables::toast::lock_owner(tx, name, lock_for_owner(named.oid))?;
-    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let named = StatementScope::current(tx)?.require_relation_by_name(name)?;
+    crate::ddl::tables::toast::lock_owning_table(tx, name, owning_table_lock_mode(named.oid))?;
+    let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     if !matches!(table.kind, 'r' | 'm' | 'p' | 't') {
         let message = format!("\"{}\" is not a table or materialized view", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -40,7 +40,7 @@ pub fn cluster_table(
         check_not_system(&table)?;
     }
     let index = match index {
-        Some(index) => named_index(&scope, &table, index)?,
+        Some(index) => find_named_index(&scope, &table, index)?,
         None => previously_clustered_index(&scope, &table)?,
     };
     drop(scope);
@@ -89,7 +89,11 @@ pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<
         steps.commit()?;
         steps.tx().ensure_transaction()?;
         if let Some(owner) = owner {
-            steps.tx().lock_relation(&StatementScope::current(steps.tx())?, owner, lock_for_owner(table))?;
+            steps.tx().lock_relation(
+                &StatementScope::current(steps.tx())?,
+                owner,
+                owning_table_lock_mode(table),
+            )?;
         }
         steps.tx().lock_relation(&StatementScope::current(steps.tx())?, table, LockMode::AccessExclusive)?;
         let scope = StatementScope::current(steps.tx())?;
@@ -114,12 +118,12 @@ fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
 }
 
 /// Sets or clears the index that a table is clustered by (`ALTER TABLE ... CLUSTER ON`).
-pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Ident>) -> PgResult<()> {
+pub(crate) fn set_cluster_index(tx: Transaction<'_>, table: Oid, index: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let index = match index {
         Some(name) => {
-            let index = named_index(&scope, &relation, name)?;
+            let index = find_named_index(&scope, &relation, name)?;
             check_clusterable(&index)?;
             tx.lock_relation(&scope, index.oid, LockMode::ShareUpdateExclusive)?;
             Some(index.oid)
@@ -136,8 +140,8 @@ pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Iden
 
 fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    for index in scope.catalog().indexes_of(table)? {
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    for index in scope.catalog().relation_indexes(table)? {
         let is_chosen = chosen == Some(index.oid);
         if index.row.indisclustered != is_chosen {
             ddl.change_index(index.oid, |row| row.indisclustered = is_chosen)?;
@@ -163,7 +167,7 @@ fn cluster_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index:
         report_info(tx, format!("clustering \"{schema}.{}\" using sequential scan and sort", table.name));
     }
     mark_clustered(tx, table, Some(index.oid))?;
-    move_table(tx, table.oid, Some(index.oid)).map(drop)
+    copy_table_to_new_storage(tx, table.oid, Some(index.oid)).map(drop)
 }
 
 /// Compacts a TOAST table by rewriting its owning table, since rows point directly to their TOASTed values. A system
@@ -175,16 +179,16 @@ fn compact_toast_table(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
         return redoubt_buffer::blocking(|| heap.vacuum_toast(&tx.session_info.backend, Default::default()));
     }
     check_storage_not_in_use(tx, &owner, "CLUSTER")?;
-    move_table(tx, owner.oid, None).map(drop)
+    copy_table_to_new_storage(tx, owner.oid, None).map(drop)
 }
 
 /// Returns the lock mode that [`compact_toast_table`] needs on a TOAST table's owning table.
-fn lock_for_owner(toast: Oid) -> LockMode {
+fn owning_table_lock_mode(toast: Oid) -> LockMode {
     if is_built_in(toast) { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive }
 }
 
 /// Finds the table's index with this name.
-fn named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Arc<Index>> {
+fn find_named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Arc<Index>> {
     let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
         let message = format!("index \"{}\" for table \"{}\" does not exist", name.name, table.name);
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
@@ -197,7 +201,7 @@ fn named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> Pg
 }
 
 fn previously_clustered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Arc<Index>> {
-    let mut indexes = scope.catalog().indexes_of(table)?.into_iter();
+    let mut indexes = scope.catalog().relation_indexes(table)?.into_iter();
     indexes.find(|index| index.row.indisclustered).ok_or_else(|| {
         let message = format!("there is no previously clustered index for table \"{}\"", table.name);
         PgError::new(code::UNDEFINED_OBJECT, message)

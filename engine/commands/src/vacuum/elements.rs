@@ -1,19 +1,19 @@
 //! ANALYZE statistics on the contents of values: array elements, `tsvector` lexemes, and range bounds and lengths.
 
-use super::sample::Slot;
+use super::sample::StatisticsSlot;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, compare, types};
 use redoubt_statement::scope::StatementScope;
 
 /// The `pg_statistic.stakind` code of a list of most common elements.
-const KIND_ELEMENTS: i16 = 4;
-const KIND_ELEMENT_COUNTS: i16 = 5;
-const KIND_LENGTHS: i16 = 6;
-const KIND_BOUNDS: i16 = 7;
-const TEXT_EQUAL: Oid = 98;
-const FLOAT8_LESS: Oid = 672;
-const ELEMENTS_PER_TARGET: usize = 10;
+const STAKIND_MCELEM: i16 = 4;
+const STAKIND_DECHIST: i16 = 5;
+const STAKIND_RANGE_LENGTH_HISTOGRAM: i16 = 6;
+const STAKIND_BOUNDS_HISTOGRAM: i16 = 7;
+const TEXT_EQ_OPERATOR: Oid = 98;
+const FLOAT8_LT_OPERATOR: Oid = 672;
+const ELEMENTS_PER_TARGET_UNIT: usize = 10;
 /// The maximum number of elements to sort. A larger sample is downsampled, to bound the time spent.
 const MAX_SORTED_ELEMENTS: usize = 1 << 20;
 
@@ -22,7 +22,7 @@ pub(super) fn type_specific_slots(
     scope: &StatementScope<'_>,
     values: &[&Datum],
     target: usize,
-) -> PgResult<Vec<Slot>> {
+) -> PgResult<Vec<StatisticsSlot>> {
     Ok(match values.first() {
         Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
             operators if operators.less == 0 => Vec::new(),
@@ -31,13 +31,13 @@ pub(super) fn type_specific_slots(
         Some(Datum::TsVector(_)) => Vec::from_iter(lexeme_slot(values, target)),
         Some(Datum::Range(first) | Datum::Multirange(first)) => {
             let range = scope.catalog().range_type(first.type_oid)?;
-            range.map_or(Vec::new(), |range| range_slots(values, range.oid, first.order(), target))
+            range.map_or(Vec::new(), |range| range_slots(values, range.oid, first.bound_order(), target))
         }
         _ => Vec::new(),
     })
 }
 
-fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<Slot> {
+fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
     let arrays = values.iter().filter_map(|value| match value {
         Datum::Array(array) => Some(&array.elems[..]),
         _ => None,
@@ -54,22 +54,23 @@ fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Ve
     all.sort_by(|a, b| compare::cmp(element, a, b));
     counts.sort_unstable();
     let rows = arrays.len() as f64;
-    let runs =
-        all.chunk_by(|a, b| compare::eq(element, a, b)).filter(|run| super::extended::is_narrow(run[0]));
-    let common = most_common(runs.collect(), rows, target).map(|(elements, mut shares)| {
+    let runs = all
+        .chunk_by(|a, b| compare::eq(element, a, b))
+        .filter(|run| super::extended::fits_size_limit(run[0]));
+    let common = most_common_elements(runs.collect(), rows, target).map(|(elements, mut shares)| {
         shares.push(arrays.iter().filter(|array| array.iter().any(Datum::is_null)).count() as f64 / rows);
         let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
-        Slot::new(KIND_ELEMENTS, equal, Some(shares), Some(elements))
+        StatisticsSlot::new(STAKIND_MCELEM, equal, Some(shares), Some(elements))
     });
     let histogram =
         quantiles(&counts, target.max(2)).map(|count| *count as f64).chain([all.len() as f64 / rows]);
     common
         .into_iter()
-        .chain([Slot::new(KIND_ELEMENT_COUNTS, equal, Some(histogram.collect()), None)])
+        .chain([StatisticsSlot::new(STAKIND_DECHIST, equal, Some(histogram.collect()), None)])
         .collect()
 }
 
-fn lexeme_slot(values: &[&Datum], target: usize) -> Option<Slot> {
+fn lexeme_slot(values: &[&Datum], target: usize) -> Option<StatisticsSlot> {
     let vectors = values.iter().filter_map(|value| match value {
         Datum::TsVector(vector) => Some(&vector.lexemes[..]),
         _ => None,
@@ -77,9 +78,10 @@ fn lexeme_slot(values: &[&Datum], target: usize) -> Option<Slot> {
     let vectors = downsample(vectors.collect());
     let mut all = Vec::from_iter(vectors.iter().copied().flatten().map(|lexeme| &*lexeme.text));
     all.sort_unstable_by_key(|text| (text.len(), *text));
-    let (lexemes, shares) = most_common(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
+    let (lexemes, shares) =
+        most_common_elements(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
     let lexemes = ArrayValue::from_elems(types::TEXT, lexemes.into_iter().map(Datum::text).collect());
-    Some(Slot::new(KIND_ELEMENTS, TEXT_EQUAL, Some(shares), Some(lexemes)))
+    Some(StatisticsSlot::new(STAKIND_MCELEM, TEXT_EQ_OPERATOR, Some(shares), Some(lexemes)))
 }
 
 fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
@@ -89,10 +91,10 @@ fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
 
 /// Returns the most common elements in sort order, given runs of equal elements. Also returns their frequencies,
 /// followed by the minimum and maximum frequency.
-fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
+fn most_common_elements<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
     let mut runs = Vec::from_iter(runs.into_iter().enumerate());
     runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.len()));
-    runs.truncate(target * ELEMENTS_PER_TARGET);
+    runs.truncate(target * ELEMENTS_PER_TARGET_UNIT);
     let extremes = [runs.last()?.1.len(), runs.first()?.1.len()];
     runs.sort_by_key(|(place, _)| *place);
     let shares = runs.iter().map(|(_, run)| run.len()).chain(extremes).map(|count| count as f64 / rows);
@@ -100,7 +102,7 @@ fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Ve
 }
 
 /// Computes the bounds and length histograms of a range column. A multirange is treated as the range that covers it.
-fn range_slots(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<Slot> {
+fn range_slots(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<StatisticsSlot> {
     let joined = |from: &Span, to: &Span| Span { lower: from.lower.clone(), upper: to.upper.clone() };
     let mut by_lower = Vec::from_iter(values.iter().filter_map(|value| match value {
         Datum::Range(range) | Datum::Multirange(range) => {
@@ -108,7 +110,7 @@ fn range_slots(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usiz
         }
         _ => None,
     }));
-    let (mut by_upper, mut lengths) = (by_lower.clone(), Vec::from_iter(by_lower.iter().map(length)));
+    let (mut by_upper, mut lengths) = (by_lower.clone(), Vec::from_iter(by_lower.iter().map(range_length)));
     by_lower.sort_by(|a, b| a.cmp_lower(b, order));
     by_upper.sort_by(|a, b| a.cmp_upper(b, order));
     lengths.sort_by(f64::total_cmp);
@@ -116,18 +118,28 @@ fn range_slots(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usiz
     let bounds = quantiles(&by_lower, count)
         .zip(quantiles(&by_upper, count))
         .map(|(from, to)| Datum::Range(RangeValue::new(type_oid, order, [joined(from, to)].into()).into()));
-    let bounds = Slot::new(KIND_BOUNDS, 0, None, Some(ArrayValue::from_elems(type_oid, bounds.collect())));
+    let bounds = StatisticsSlot::new(
+        STAKIND_BOUNDS_HISTOGRAM,
+        0,
+        None,
+        Some(ArrayValue::from_elems(type_oid, bounds.collect())),
+    );
     let empty = 1.0 - lengths.len() as f64 / values.len() as f64;
     let lengths = ArrayValue::from_elems(
         types::FLOAT8,
         quantiles(&lengths, count).copied().map(Datum::Float8).collect(),
     );
-    let lengths = Slot::new(KIND_LENGTHS, FLOAT8_LESS, Some(vec![empty]), Some(lengths));
+    let lengths = StatisticsSlot::new(
+        STAKIND_RANGE_LENGTH_HISTOGRAM,
+        FLOAT8_LT_OPERATOR,
+        Some(vec![empty]),
+        Some(lengths),
+    );
     if count == 0 { vec![lengths] } else { vec![bounds, lengths] }
 }
 
 /// Returns a range's length: infinity if it is unbounded, and 1 if its bounds cannot be subtracted.
-fn length(span: &Span) -> f64 {
+fn range_length(span: &Span) -> f64 {
     let Some(bounds) = span.lower.value().zip(span.upper.value()) else { return f64::INFINITY };
     match bounds {
         (Datum::Int4(from), Datum::Int4(to)) | (Datum::Date(from), Datum::Date(to)) => {

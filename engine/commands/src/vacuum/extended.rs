@@ -1,7 +1,7 @@
 //! ANALYZE for extended statistics objects: distinct counts, most common value combinations, and functional
 //! dependencies. A key is identified by its column's attribute number or, for expressions, by -1, -2 and so on.
 
-use crate::ddl::tables::statistics::objects_on;
+use crate::ddl::tables::statistics::table_statistics_objects;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids as index;
@@ -14,7 +14,7 @@ use redoubt_error::code;
 use redoubt_functions::{ArrayValue, Attribute, Datum, RecordValue, TupleDesc, compare};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::statistics::sampling::{Column, RowSample};
+use redoubt_statement::statistics::sampling::{AnalyzedColumn, RowSample};
 use redoubt_statement::stored_text::read_expression;
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -23,35 +23,37 @@ use std::hash::Hash;
 const MAX_VALUE_BYTES: usize = 1024;
 
 /// Returns the highest statistics target of the columns and statistics objects, which determines the sample size.
-pub(super) fn highest_target(
+pub(super) fn highest_statistics_target(
     scope: &StatementScope<'_>,
     table: &Relation,
-    columns: &[Column],
+    columns: &[AnalyzedColumn],
 ) -> PgResult<usize> {
-    let targets = objects_on(scope, table.oid)?
+    let targets = table_statistics_objects(scope, table.oid)?
         .into_iter()
         .filter_map(|object| usize::try_from(object.stxstattarget).ok());
-    Ok(columns.iter().map(|column| column.target).chain(targets).fold(100, usize::max))
+    Ok(columns.iter().map(|column| column.statistics_target).chain(targets).fold(100, usize::max))
 }
 
 /// Computes and stores the `pg_statistic_ext_data` rows for a table's own rows or, if `inherited`, for its whole
 /// inheritance tree.
-pub(super) fn analyze_objects(
+pub(super) fn analyze_statistics_objects(
     scope: &StatementScope<'_>,
     table: &Relation,
-    columns: &[Column],
+    columns: &[AnalyzedColumn],
     sample: &RowSample,
     inherited: bool,
 ) -> PgResult<()> {
-    for object in objects_on(scope, table.oid)?.iter().filter(|_| !sample.rows.is_empty()) {
-        let targets =
-            object.stxkeys.iter().map(|key| Some(columns.iter().find(|column| column.attno == *key)?.target));
+    for object in table_statistics_objects(scope, table.oid)?.iter().filter(|_| !sample.rows.is_empty()) {
+        let targets = object
+            .stxkeys
+            .iter()
+            .map(|key| Some(columns.iter().find(|column| column.attno == *key)?.statistics_target));
         let Some(targets) = targets.collect::<Option<Vec<_>>>() else {
             let schema = scope
                 .catalog()
                 .row_by_oid::<redoubt_catalog::rows::PgNamespace>(object.stxnamespace)?
                 .nspname;
-            let place = format!("{}.{}", super::tree::schema_of(scope, table)?, table.name);
+            let place = format!("{}.{}", super::tree::schema_name(scope, table)?, table.name);
             let message = format!(
                 "statistics object \"{schema}.{}\" could not be computed for relation \"{place}\"",
                 object.stxname
@@ -65,10 +67,13 @@ pub(super) fn analyze_objects(
         if target == 0 {
             continue;
         }
-        let (desc, keys) = scope.tx.as_owner_of(table.oid, || project_keys(scope, table, object, sample))?;
-        let data =
-            PgStatisticExtData { stxdinherit: inherited, ..compute(scope, object, &desc, &keys, target)? };
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let (desc, keys) =
+            scope.tx.run_as_table_owner(table.oid, || project_keys(scope, table, object, sample))?;
+        let data = PgStatisticExtData {
+            stxdinherit: inherited,
+            ..compute_extended_statistics(scope, object, &desc, &keys, target)?
+        };
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         ddl.remove_all::<PgStatisticExtData>(
             index::STATISTIC_EXT_DATA,
             &[Datum::Oid(object.oid), Datum::Bool(inherited)],
@@ -87,7 +92,7 @@ fn project_keys(
 ) -> PgResult<(TupleDesc, RowSample)> {
     let texts = split_expressions(object.stxexprs.as_deref().unwrap_or_default());
     let exprs = texts.iter().map(|text| read_expression(scope, text, table)).collect::<PgResult<Vec<_>>>()?;
-    let mut evaluator = crate::ddl::tables::rewrite::evaluator(scope, &exprs, &table.desc)?;
+    let mut evaluator = crate::ddl::tables::rewrite::build_row_evaluator(scope, &exprs, &table.desc)?;
     let places = || object.stxkeys.iter().map(|attno| *attno as usize - 1);
     let mut rows = Vec::with_capacity(sample.rows.len());
     for row in &sample.rows {
@@ -106,7 +111,7 @@ fn project_keys(
     Ok((TupleDesc::new(attrs), RowSample { rows, ..*sample }))
 }
 
-fn compute(
+fn compute_extended_statistics(
     scope: &StatementScope<'_>,
     object: &PgStatisticExt,
     desc: &TupleDesc,
@@ -129,7 +134,7 @@ fn compute(
         scope,
         columns: &columns,
         table_rows: sample.table_rows,
-        distinct: Vec::new(),
+        distinct_counts: Vec::new(),
         dependencies: Vec::new(),
     };
     survey.analyze_supersets(&[], &Groups::from_keys(sample.rows.iter().map(|_| ())))?;
@@ -142,10 +147,10 @@ fn compute(
     Ok(PgStatisticExtData {
         stxoid: object.oid,
         stxdinherit: false,
-        stxdndistinct: kept('d', survey.distinct),
+        stxdndistinct: kept('d', survey.distinct_counts),
         stxddependencies: kept('f', survey.dependencies),
         stxdmcv: if object.stxkind.contains(&'m') {
-            most_common(desc, sample, &columns, target).to_datum()?
+            most_common_combinations(desc, sample, &columns, target).to_datum()?
         } else {
             Datum::Null
         },
@@ -159,12 +164,18 @@ fn expression_statistics(
     desc: &TupleDesc,
     sample: &RowSample,
     first: usize,
-    target: usize,
+    statistics_target: usize,
 ) -> PgResult<Datum> {
     let catalog = scope.relation(PgStatistic::CATALOG.oid)?;
     let (type_oid, mut rows) = (catalog.class.reltype, Vec::new());
     for attno in (1..).take(desc.len()).skip(first) {
-        let row = super::sample::statistics_row(scope, (0, 0), desc, &Column { attno, target }, sample)?;
+        let row = super::sample::statistics_row(
+            scope,
+            (0, 0),
+            desc,
+            &AnalyzedColumn { attno, statistics_target },
+            sample,
+        )?;
         let fields = row.to_datums().into();
         rows.push(Datum::Record(RecordValue { type_oid, desc: catalog.desc.clone(), fields }.into()));
     }
@@ -175,7 +186,12 @@ fn expression_statistics(
     })
 }
 
-fn most_common(desc: &TupleDesc, sample: &RowSample, columns: &[(i16, Groups)], target: usize) -> McvList {
+fn most_common_combinations(
+    desc: &TupleDesc,
+    sample: &RowSample,
+    columns: &[(i16, Groups)],
+    target: usize,
+) -> McvList {
     let types: Vec<_> = desc.attrs.iter().map(|key| key.type_oid).collect();
     let mut groups = Groups::from_keys(
         (0..sample.rows.len())
@@ -188,7 +204,7 @@ fn most_common(desc: &TupleDesc, sample: &RowSample, columns: &[(i16, Groups)], 
     let mut items = Vec::new();
     for (row, values) in sample.rows.iter().enumerate() {
         let count = std::mem::take(&mut groups.sizes[groups.group_of_row[row]]) as f64;
-        if count >= enough.max(1.0) && values.iter().all(is_narrow) {
+        if count >= enough.max(1.0) && values.iter().all(fits_size_limit) {
             let base_frequency =
                 columns.iter().map(|(_, key)| key.sizes[key.group_of_row[row]] as f64 / seen).product();
             items.push(McvItem { frequency: count / seen, base_frequency, values: values.clone() });
@@ -207,8 +223,8 @@ fn most_common(desc: &TupleDesc, sample: &RowSample, columns: &[(i16, Groups)], 
     McvList { types, items }
 }
 
-pub(super) fn is_narrow(value: &Datum) -> bool {
-    redoubt_access::value::encode_short(value, MAX_VALUE_BYTES).is_some()
+pub(super) fn fits_size_limit(value: &Datum) -> bool {
+    redoubt_access::value::encode_if_short(value, MAX_VALUE_BYTES).is_some()
 }
 
 /// A set of columns, with the text of its statistic.
@@ -218,7 +234,7 @@ struct CombinationAnalyzer<'a> {
     scope: &'a StatementScope<'a>,
     columns: &'a [(i16, Groups)],
     table_rows: f64,
-    distinct: Vec<ColumnSetStatistic>,
+    distinct_counts: Vec<ColumnSetStatistic>,
     dependencies: Vec<ColumnSetStatistic>,
 }
 
@@ -236,7 +252,7 @@ impl CombinationAnalyzer<'_> {
             );
             let list = set.iter().map(i16::to_string).collect::<Vec<_>>().join(", ");
             if set.len() > 1 {
-                self.distinct.push((
+                self.distinct_counts.push((
                     set.clone(),
                     format!("\"{list}\": {:.0}", groups.estimate_distinct(self.table_rows)),
                 ));

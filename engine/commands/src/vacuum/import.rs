@@ -7,7 +7,7 @@
 mod arguments;
 
 use crate::ddl::objects::lookup::check_may_maintain;
-use arguments::{Arguments, invalid_parameter};
+use arguments::{Arguments, invalid_parameter_error};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{CatalogRow, PgAttribute, PgStatistic};
 use redoubt_catalog::{Relation, index_oids};
@@ -53,7 +53,7 @@ const ATTRIBUTE_ARGUMENTS: &[(&str, Oid)] = &[
 
 /// Each `stakind` with the names of the arguments for its values and its numbers, in the order in which ANALYZE fills
 /// slots.
-const KINDS: [(i16, Option<&str>, Option<&str>); 7] = [
+const SLOT_KIND_ARGUMENTS: [(i16, Option<&str>, Option<&str>); 7] = [
     (1, Some("most_common_vals"), Some("most_common_freqs")),
     (2, Some("histogram_bounds"), None),
     (3, None, Some("correlation")),
@@ -64,25 +64,25 @@ const KINDS: [(i16, Option<&str>, Option<&str>); 7] = [
 ];
 /// The index of the first slot column in `pg_statistic`. The slots' kinds, operators, collations, numbers and values
 /// follow in that order.
-const FIRST_SLOT: usize = 6;
-const SLOTS: usize = 5;
+const FIRST_SLOT_COLUMN: usize = 6;
+const SLOT_COUNT: usize = 5;
 
 /// Implements `pg_restore_relation_stats`.
-pub fn restore_relation(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    set_sizes(env, &Arguments::from_pairs(env, context, RELATION_ARGUMENTS, args)?)
+pub fn restore_relation_stats(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    set_relation_sizes(env, &Arguments::from_pairs(env, context, RELATION_ARGUMENTS, args)?)
 }
 
 /// Implements `pg_clear_relation_stats`.
-pub fn clear_relation(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn clear_relation_stats(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let unknown = [Datum::Int4(0), Datum::Float4(-1.0), Datum::Int4(0), Datum::Int4(0)];
-    set_sizes(env, &Arguments::from_positional(env, RELATION_ARGUMENTS, &[args, &unknown].concat()))
+    set_relation_sizes(env, &Arguments::from_positional(env, RELATION_ARGUMENTS, &[args, &unknown].concat()))
         .map(|_| Datum::Void)
 }
 
 /// Implements `pg_restore_attribute_stats`.
-pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn restore_attribute_stats(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let given = Arguments::from_pairs(env, context, ATTRIBUTE_ARGUMENTS, args)?;
-    let relation = lock_named(env, &given)?;
+    let relation = lock_named_relation(env, &given)?;
     let scope = StatementScope::current(env.tx)?;
     let (mut column, key) = find_column(&scope, &relation, &given, "modify")?;
     // For an index expression, statistics have the expression's type, not the type that the index stores.
@@ -94,54 +94,58 @@ pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum
             redoubt_statement::stored_text::read_expression(&scope, text, &table)?.ty().type_oid;
     }
     let known = scope.catalog().probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?.pop();
-    let mut row = known.map_or_else(|| empty_row(&key), |row| row.to_datums());
+    let mut row = known.map_or_else(|| empty_statistics_row(&key), |row| row.to_datums());
     for (field, name) in row[key.len()..].iter_mut().zip(["null_frac", "avg_width", "n_distinct"]) {
         if let Some(value) = given.get(name) {
             *field = value.clone();
         }
     }
-    for (kind, values, numbers) in KINDS {
-        if !given.has_all(values, numbers) {
+    for (kind, values, numbers) in SLOT_KIND_ARGUMENTS {
+        if !given.has_related_arguments(values, numbers) {
             continue;
         }
         let Some(slot) = read_slot(&scope, &given, &column, (kind, values, numbers))? else { continue };
         let place = |wanted| {
-            (FIRST_SLOT..FIRST_SLOT + SLOTS).find(|at| matches!(row[*at], Datum::Int2(own) if own == wanted))
+            (FIRST_SLOT_COLUMN..FIRST_SLOT_COLUMN + SLOT_COUNT)
+                .find(|at| matches!(row[*at], Datum::Int2(own) if own == wanted))
         };
         let at = place(kind).or_else(|| place(0)).ok_or_else(|| {
-            invalid_parameter(format!("maximum number of statistics slots exceeded: {}", SLOTS + 1))
+            invalid_parameter_error(format!(
+                "maximum number of statistics slots exceeded: {}",
+                SLOT_COUNT + 1
+            ))
         })?;
-        row[at..].iter_mut().step_by(SLOTS).zip(slot).for_each(|(field, value)| *field = value);
+        row[at..].iter_mut().step_by(SLOT_COUNT).zip(slot).for_each(|(field, value)| *field = value);
     }
-    Ddl::new(scope.store(), &scope.path).replace_statistics(&PgStatistic::from_datums(&row)?)?;
-    env.tx.txn().advance_command().map(|()| given.all_accepted())
+    Ddl::new(scope.store(), &scope.search_path).replace_statistics(&PgStatistic::from_datums(&row)?)?;
+    env.tx.txn().advance_command().map(|()| given.all_accepted_datum())
 }
 
 /// Implements `pg_clear_attribute_stats`.
-pub fn clear_attribute(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn clear_attribute_stats(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let given = Arguments::from_positional(env, ATTRIBUTE_ARGUMENTS, args);
-    let relation = lock_named(env, &given)?;
+    let relation = lock_named_relation(env, &given)?;
     given.required("attname")?;
     let scope = StatementScope::current(env.tx)?;
     let (_, key) = find_column(&scope, &relation, &given, "clear")?;
-    Ddl::new(scope.store(), &scope.path).remove_all::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
+    Ddl::new(scope.store(), &scope.search_path)
+        .remove_all::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
     env.tx.txn().advance_command().map(|()| Datum::Void)
 }
 
-fn set_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
-    let relation = lock_named(env, given)?;
+fn set_relation_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
+    let relation = lock_named_relation(env, given)?;
     let rows = match given.get("reltuples") {
-        Some(Datum::Float4(rows)) if !rows.is_finite() => {
-            given.skip(invalid_parameter("argument \"reltuples\" must be a finite value"))
-        }
-        Some(Datum::Float4(rows)) if *rows < -1.0 => {
-            given.skip(invalid_parameter("argument \"reltuples\" must not be less than -1.0"))
-        }
+        Some(Datum::Float4(rows)) if !rows.is_finite() => given
+            .ignore_with_warning(invalid_parameter_error("argument \"reltuples\" must be a finite value")),
+        Some(Datum::Float4(rows)) if *rows < -1.0 => given.ignore_with_warning(invalid_parameter_error(
+            "argument \"reltuples\" must not be less than -1.0",
+        )),
         Some(Datum::Float4(rows)) => Some(*rows),
         _ => None,
     };
     let scope = StatementScope::current(env.tx)?;
-    Ddl::new(scope.store(), &scope.path).change_relation(relation.oid, |row| {
+    Ddl::new(scope.store(), &scope.search_path).change_relation(relation.oid, |row| {
         row.reltuples = rows.unwrap_or(row.reltuples);
         for (name, field) in [
             ("relpages", &mut row.relpages),
@@ -153,11 +157,11 @@ fn set_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
             }
         }
     })?;
-    env.tx.txn().advance_command().map(|()| given.all_accepted())
+    env.tx.txn().advance_command().map(|()| given.all_accepted_datum())
 }
 
 /// Locks the named relation in the same mode as ANALYZE. For an index, locks its table first.
-fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
+fn lock_named_relation(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
     let part = |name| given.required(name)?.as_str().map(|name| Ident { name: name.into(), pos: 0 });
     let name = ObjectName { parts: vec![part("schemaname")?, part("relname")?] };
     if env.tx.settings.bool(Parameter::InHotStandby) {
@@ -166,8 +170,10 @@ fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
     let mut locked = 0;
     loop {
         let scope = StatementScope::current(env.tx)?;
-        let (catalog, found) =
-            (scope.catalog(), scope.relation_named(&name).map_err(redoubt_analyze::without_position)?);
+        let (catalog, found) = (
+            scope.catalog(),
+            scope.require_relation_by_name(&name).map_err(redoubt_analyze::without_position)?,
+        );
         let table =
             scope.relation(catalog.index_by_oid(found.oid)?.map_or(found.oid, |index| index.table))?;
         if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
@@ -211,8 +217,8 @@ fn find_column(
         (None, Some(Datum::Int2(number))) => {
             columns.find(|row| row.attnum == *number).ok_or_else(|| number.to_string())
         }
-        (None, _) => return Err(invalid_parameter("must specify either \"attname\" or \"attnum\"")),
-        _ => return Err(invalid_parameter("cannot specify both \"attname\" and \"attnum\"")),
+        (None, _) => return Err(invalid_parameter_error("must specify either \"attname\" or \"attnum\"")),
+        _ => return Err(invalid_parameter_error("cannot specify both \"attname\" and \"attnum\"")),
     };
     let column = found.map_err(|name| {
         PgError::new(
@@ -230,10 +236,10 @@ fn find_column(
     ))
 }
 
-fn empty_row(key: &[Datum]) -> Vec<Datum> {
+fn empty_statistics_row(key: &[Datum]) -> Vec<Datum> {
     let mut row = [key, &[Datum::Float4(0.0), Datum::Int4(0), Datum::Float4(0.0)]].concat();
     for field in [Datum::Int2(0), Datum::Oid(0), Datum::Oid(0), Datum::Null, Datum::Null] {
-        row.extend(std::iter::repeat_n(field, SLOTS));
+        row.extend(std::iter::repeat_n(field, SLOT_COUNT));
     }
     row
 }
@@ -245,12 +251,12 @@ fn read_slot(
     column: &PgAttribute,
     (kind, values, numbers): (i16, Option<&str>, Option<&str>),
 ) -> PgResult<Option<[Datum; 5]>> {
-    const FLOAT8_LESS: Oid = 672;
+    const FLOAT8_LT_OPERATOR: Oid = 672;
     const DEFAULT_COLLATION: Oid = 100;
     let (catalog, name, own) = (scope.catalog(), &column.attname, column.atttypid);
     let unfit = |message: String, [one, other]: [&str; 2]| {
-        Ok(given.skip(
-            invalid_parameter(message)
+        Ok(given.ignore_with_warning(
+            invalid_parameter_error(message)
                 .detail(format!("Cannot set STATISTIC_KIND_{one} or STATISTIC_KIND_{other}.")),
         ))
     };
@@ -276,26 +282,29 @@ fn read_slot(
             }
             Some(element) => (element, catalog.sort_operators(element)?.equal, collation),
         },
-        _ => match catalog.range(base)?.or(catalog.range_of_multirange(base)?) {
+        _ => match catalog.range_row(base)?.or(catalog.range_of_multirange(base)?) {
             None => {
                 return unfit(
                     format!("column \"{name}\" is not a range type"),
                     ["RANGE_LENGTH_HISTOGRAM", "BOUNDS_HISTOGRAM"],
                 );
             }
-            Some(_) if kind == 6 => (types::FLOAT8, FLOAT8_LESS, 0),
+            Some(_) if kind == 6 => (types::FLOAT8, FLOAT8_LT_OPERATOR, 0),
             Some(range) => (range.rngtypid, 0, 0),
         },
     };
-    let Some(numbers) = numbers.map_or(Some(Datum::Null), |name| given.numbers(name)) else {
+    let Some(numbers) = numbers.map_or(Some(Datum::Null), |name| given.to_stanumbers(name)) else {
         return Ok(None);
     };
-    let values = values
-        .map_or(Ok(Some(Datum::Null)), |name| given.values(scope, name, value_type, column.atttypmod))?;
+    let values = values.map_or(Ok(Some(Datum::Null)), |name| {
+        given.to_stavalues(scope, name, value_type, column.atttypmod)
+    })?;
     let Some(values) = values else { return Ok(None) };
     if kind == 1 && values.as_array()?.elems.len() != numbers.as_array()?.elems.len() {
         let reason = "incorrect number of elements (same as \"most_common_freqs\" required)";
-        return Ok(given.skip(invalid_parameter(format!("could not parse \"most_common_vals\": {reason}"))));
+        return Ok(given.ignore_with_warning(invalid_parameter_error(format!(
+            "could not parse \"most_common_vals\": {reason}"
+        ))));
     }
     Ok(Some([Datum::Int2(kind), Datum::Oid(operator), Datum::Oid(collation), numbers, values]))
 }

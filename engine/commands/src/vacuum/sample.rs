@@ -1,40 +1,40 @@
 //! ANALYZE: takes a random sample of a table's rows, and writes the resulting statistics to `pg_statistic` and
 //! `pg_class`.
 
-use super::tree::{analyze_tree, schema_of};
-use super::{Options, Target, lock_target, report_info};
+use super::tree::{analyze_inheritance_tree, schema_name};
+use super::{Options, VacuumTarget, lock_target, report_info};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
-use redoubt_functions::extension::{self, ExtensionSymbol, SUMMARY_KIND};
+use redoubt_functions::extension::{self, ExtensionSymbol, SUMMARY_STAKIND};
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::statistics::column_statistics::ColumnStatistics;
-use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, RowSample};
+use redoubt_statement::statistics::sampling::{AnalyzedColumn, RowSample, SAMPLE_ROWS_PER_TARGET_UNIT};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::{Command, Param};
+use redoubt_txn::progress::{Command, ProgressParam};
 use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
 const PG_STATISTIC: Oid = 2619;
 /// The `pg_statistic.stakind` code of a list of most common values.
-const KIND_COMMON: i16 = 1;
-const KIND_HISTOGRAM: i16 = 2;
-const KIND_CORRELATION: i16 = 3;
+const STAKIND_MCV: i16 = 1;
+const STAKIND_HISTOGRAM: i16 = 2;
+const STAKIND_CORRELATION: i16 = 3;
 /// The `pg_stat_progress_analyze` phase code for acquiring sample rows.
-const SAMPLING: u32 = 1;
-const SAMPLING_INHERITED: u32 = 2;
-const COMPUTING: u32 = 3;
-const COMPUTING_EXTENDED: u32 = 4;
+const PHASE_SAMPLING: u32 = 1;
+const PHASE_SAMPLING_INHERITED: u32 = 2;
+const PHASE_COMPUTING_STATS: u32 = 3;
+const PHASE_COMPUTING_EXTENDED_STATS: u32 = 4;
 
-pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
-    if tx.session_info.backend.progress.for_command(Command::Analyze).is_some()
-        || super::full::is_in_vacuum_full(tx) && tx.rejects(Leniency::AnalyzeInVacuumFull)
+pub(super) fn analyze_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<()> {
+    if tx.session_info.backend.progress.read_if_running(Command::Analyze).is_some()
+        || super::full::is_in_vacuum_full(tx) && tx.rejects_leniency(Leniency::AnalyzeInVacuumFull)
     {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -49,17 +49,20 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         return Ok(());
     }
     let began = std::time::Instant::now();
-    let (backend, phase) =
-        (&tx.session_info.backend, if relation.kind == 'p' { SAMPLING_INHERITED } else { SAMPLING });
-    let _shown = backend.start_progress(Command::Analyze, relation.oid, &[(Param::ANALYZE_PHASE, phase)]);
+    let (backend, phase) = (
+        &tx.session_info.backend,
+        if relation.kind == 'p' { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING },
+    );
+    let _shown =
+        backend.start_progress(Command::Analyze, relation.oid, &[(ProgressParam::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
     let columns = columns_to_analyze(tx, &relation, &target.columns);
     if relation.kind == 'p' {
         if options.verbose {
-            let place = format!("{}.{}", schema_of(&scope, &relation)?, relation.name);
+            let place = format!("{}.{}", schema_name(&scope, &relation)?, relation.name);
             report_info(tx, format!("analyzing \"{place}\" inheritance tree"));
         }
-        let rows = analyze_tree(&scope, &relation, &columns, options)?;
+        let rows = analyze_inheritance_tree(&scope, &relation, &columns, options)?;
         // A partitioned table has no pages, which PostgreSQL records as -1.
         scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
         if Behavior::DetailedStatistics.is_on() {
@@ -67,8 +70,9 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         }
         return tx.txn().advance_command();
     }
-    let most = super::extended::highest_target(&scope, &relation, &columns)?;
-    let rows = redoubt_buffer::blocking(|| tx.sample(&scope, &relation, most * ROWS_PER_TARGET))?;
+    let most = super::extended::highest_statistics_target(&scope, &relation, &columns)?;
+    let rows =
+        redoubt_buffer::blocking(|| tx.sample_rows(&scope, &relation, most * SAMPLE_ROWS_PER_TARGET_UNIT))?;
     if options.verbose {
         let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
         report_info(tx, format!("analyzing \"{place}\""));
@@ -79,21 +83,21 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
                 relation.name,
                 rows.rows.len(),
                 rows.table_rows,
-                rows.pages
+                rows.table_pages
             ),
         );
     }
-    backend.progress.set(Param::ANALYZE_PHASE, COMPUTING);
+    backend.progress.set(ProgressParam::ANALYZE_PHASE, PHASE_COMPUTING_STATS);
     // An empty sample gives no column statistics.
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
         store_statistics(&scope, &relation, column, &rows, false)?;
     }
-    backend.progress.set(Param::ANALYZE_PHASE, COMPUTING_EXTENDED);
-    super::extended::analyze_objects(&scope, &relation, &columns, &rows, false)?;
+    backend.progress.set(ProgressParam::ANALYZE_PHASE, PHASE_COMPUTING_EXTENDED_STATS);
+    super::extended::analyze_statistics_objects(&scope, &relation, &columns, &rows, false)?;
     let visible = scope.open(relation.oid)?.heap.all_visible_blocks()?;
     let store = scope.store();
-    store.set_relation_size(relation.oid, rows.pages as i32, rows.table_rows as f32, visible as i32)?;
-    for index in scope.catalog().indexes_of(&relation)? {
+    store.set_relation_size(relation.oid, rows.table_pages as i32, rows.table_rows as f32, visible as i32)?;
+    for index in scope.catalog().relation_indexes(&relation)? {
         let pages = index.open(scope.engine())?.nblocks();
         let mut keys = columns_to_analyze(tx, &*scope.relation(index.oid)?, &[]);
         keys.retain(|_| target.columns.is_empty());
@@ -101,26 +105,26 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         store.set_relation_size(index.oid, pages as i32, entries as f32, 0)?;
     }
     if relation.class.relhassubclass {
-        backend.progress.set(Param::ANALYZE_PHASE, SAMPLING_INHERITED);
-        analyze_tree(&scope, &relation, &columns, options)?;
+        backend.progress.set(ProgressParam::ANALYZE_PHASE, PHASE_SAMPLING_INHERITED);
+        analyze_inheritance_tree(&scope, &relation, &columns, options)?;
     }
     tx.count_analyze((relation.database, relation.oid), rows.table_rows, began.elapsed());
     tx.txn().advance_command()
 }
 
-fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -> Vec<Column> {
+fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -> Vec<AnalyzedColumn> {
     let default = tx.settings.int(Parameter::DefaultStatisticsTarget);
     let column = |attno: i16| {
         let attribute = &relation.attributes[attno as usize - 1];
         let target = if attribute.attstattarget < 0 { default } else { attribute.attstattarget.into() };
-        Column { attno, target: target as usize }
+        AnalyzedColumn { attno, statistics_target: target as usize }
     };
     (1..=relation.desc.len() as i16)
         .filter(|attno| !relation.desc.attrs[*attno as usize - 1].dropped)
         .filter(|attno| !relation.desc.attrs[*attno as usize - 1].is_virtual())
         .filter(|attno| asked.is_empty() || asked.contains(attno))
         .map(column)
-        .filter(|column| column.target > 0)
+        .filter(|column| column.statistics_target > 0)
         .collect()
 }
 
@@ -128,7 +132,7 @@ fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -
 pub(super) fn store_statistics(
     scope: &StatementScope<'_>,
     relation: &Relation,
-    column: &Column,
+    column: &AnalyzedColumn,
     rows: &RowSample,
     inherited: bool,
 ) -> PgResult<()> {
@@ -140,45 +144,51 @@ pub(super) fn store_statistics(
     let mut options = relation.attributes[attno as usize - 1].attoptions.iter().flatten();
     let said = options.find_map(|text| text.strip_prefix(option)?.parse::<f32>().ok());
     row.stadistinct = said.filter(|said| *said != 0.0).unwrap_or(row.stadistinct);
-    Ddl::new(scope.store(), &scope.path).replace_statistics(&row)
+    Ddl::new(scope.store(), &scope.search_path).replace_statistics(&row)
 }
 
 /// One of the five general-purpose statistics slots of a `pg_statistic` row.
 #[derive(Default)]
-pub(super) struct Slot {
+pub(super) struct StatisticsSlot {
     kind: i16,
     operator: Oid,
     numbers: Option<Vec<f32>>,
     values: Option<ArrayValue>,
 }
 
-impl Slot {
+impl StatisticsSlot {
     pub(super) fn new(
         kind: i16,
         operator: Oid,
         numbers: Option<Vec<f64>>,
         values: Option<ArrayValue>,
-    ) -> Slot {
+    ) -> StatisticsSlot {
         let numbers = numbers.map(|numbers| numbers.into_iter().map(|number| number as f32).collect());
-        Slot { kind, operator, numbers, values }
+        StatisticsSlot { kind, operator, numbers, values }
     }
 }
 
 #[derive(Default)]
-struct Slots {
-    used: usize,
-    slots: [Slot; 5],
+struct StatisticsSlots {
+    used_count: usize,
+    slots: [StatisticsSlot; 5],
 }
 
-impl Slots {
-    fn add(&mut self, slot: Slot) {
-        self.slots[self.used] = slot;
-        self.used += 1;
+impl StatisticsSlots {
+    fn add(&mut self, slot: StatisticsSlot) {
+        self.slots[self.used_count] = slot;
+        self.used_count += 1;
     }
 
-    fn row(self, relid: Oid, attno: i16, statistics: &ColumnStatistics, collation: Oid) -> PgStatistic {
+    fn into_statistics_row(
+        self,
+        relid: Oid,
+        attno: i16,
+        statistics: &ColumnStatistics,
+        collation: Oid,
+    ) -> PgStatistic {
         let [one, two, three, four, five] = self.slots;
-        let collation_of = |slot: &Slot| if slot.kind == 0 { 0 } else { collation };
+        let collation_of = |slot: &StatisticsSlot| if slot.kind == 0 { 0 } else { collation };
         let values =
             |values: Option<ArrayValue>| values.map_or(Datum::Null, |values| Datum::Array(Arc::new(values)));
         PgStatistic {
@@ -187,7 +197,7 @@ impl Slots {
             stainherit: false,
             stanullfrac: statistics.null_fraction as f32,
             stawidth: statistics.width,
-            stadistinct: statistics.distinct as f32,
+            stadistinct: statistics.n_distinct as f32,
             stakind1: one.kind,
             stakind2: two.kind,
             stakind3: three.kind,
@@ -221,26 +231,32 @@ pub(super) fn statistics_row(
     scope: &StatementScope<'_>,
     (table, attno): (Oid, i16),
     desc: &TupleDesc,
-    column: &Column,
+    column: &AnalyzedColumn,
     rows: &RowSample,
 ) -> PgResult<PgStatistic> {
     let at = column.attno as usize - 1;
     let (attribute, statistics) = (&desc.attrs[at], &scope.tx.column_statistics(scope, desc, column, rows)?);
     let array = |values| Some(ArrayValue::from_elems(attribute.type_oid, values));
     let operators = scope.catalog().sort_operators(attribute.type_oid)?;
-    let mut slots = Slots::default();
-    if !statistics.common.is_empty() {
-        let (values, fractions) = statistics.common.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
-        slots.add(Slot::new(KIND_COMMON, operators.equal, Some(fractions), array(values)));
+    let mut slots = StatisticsSlots::default();
+    if !statistics.most_common_values.is_empty() {
+        let (values, fractions) =
+            statistics.most_common_values.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
+        slots.add(StatisticsSlot::new(STAKIND_MCV, operators.equal, Some(fractions), array(values)));
     }
     if !statistics.histogram.is_empty() {
-        slots.add(Slot::new(KIND_HISTOGRAM, operators.less, None, array(statistics.histogram.clone())));
+        slots.add(StatisticsSlot::new(
+            STAKIND_HISTOGRAM,
+            operators.less,
+            None,
+            array(statistics.histogram.clone()),
+        ));
     }
     if let Some(correlation) = statistics.correlation {
-        slots.add(Slot::new(KIND_CORRELATION, operators.less, Some(vec![correlation]), None));
+        slots.add(StatisticsSlot::new(STAKIND_CORRELATION, operators.less, Some(vec![correlation]), None));
     }
     let values = Vec::from_iter(rows.rows.iter().map(|row| &row[at]).filter(|value| !value.is_null()));
-    super::elements::type_specific_slots(scope, &values, column.target)?
+    super::elements::type_specific_slots(scope, &values, column.statistics_target)?
         .into_iter()
         .for_each(|slot| slots.add(slot));
     let catalog = scope.catalog();
@@ -248,11 +264,11 @@ pub(super) fn statistics_row(
     if let Some(ExtensionSymbol::Analyze(summarize)) =
         catalog.proc_by_oid(analyzer)?.and_then(|proc| extension::lookup_symbol(&proc.prosrc))
     {
-        slots.add(Slot {
-            kind: SUMMARY_KIND,
-            numbers: Some(summarize(&values, column.target)?),
-            ..Slot::default()
+        slots.add(StatisticsSlot {
+            kind: SUMMARY_STAKIND,
+            numbers: Some(summarize(&values, column.statistics_target)?),
+            ..StatisticsSlot::default()
         });
     }
-    Ok(slots.row(table, attno, statistics, attribute.collation))
+    Ok(slots.into_statistics_row(table, attno, statistics, attribute.collation))
 }

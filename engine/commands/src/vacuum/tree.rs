@@ -9,37 +9,37 @@ use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::Datum;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, RowSample};
+use redoubt_statement::statistics::sampling::{AnalyzedColumn, RowSample, SAMPLE_ROWS_PER_TARGET_UNIT};
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// Returns the name of a relation's schema.
-pub(super) fn schema_of(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<Arc<str>> {
+pub(super) fn schema_name(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<Arc<str>> {
     let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
     Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
 }
 
 /// Gathers statistics over an inheritance tree and returns its estimated number of rows. Clears `relhassubclass` if the
 /// table no longer has children.
-pub(super) fn analyze_tree(
+pub(super) fn analyze_inheritance_tree(
     scope: &StatementScope<'_>,
     root: &Arc<Relation>,
-    columns: &[Column],
+    columns: &[AnalyzedColumn],
     options: Options,
 ) -> PgResult<f64> {
     let mut tables = Vec::new();
     let list = || Ok(scope.catalog().all_inheritors(root.oid)?.iter().map(|(oid, _)| *oid).collect());
-    let tree = scope.lock_listed(LockMode::AccessShare, list)?;
+    let tree = scope.lock_listed_relations(LockMode::AccessShare, list)?;
     for oid in &tree {
         let table = scope.relation(*oid)?;
-        let others = table.persistence == 't' && scope.own_temporary_schema() != Some(table.namespace);
+        let others = table.persistence == 't' && scope.session_temp_schema() != Some(table.namespace);
         if table.has_storage() && !others {
             tables.push(table);
         }
     }
     if tree.len() == 1 {
         if options.verbose {
-            let schema = schema_of(scope, root)?;
+            let schema = schema_name(scope, root)?;
             report_info(
                 scope.tx,
                 format!(
@@ -49,35 +49,36 @@ pub(super) fn analyze_tree(
                 ),
             );
         }
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         ddl.change_relation(root.oid, |row| row.relhassubclass = false)?;
         return Ok(0.0);
     }
-    let rows = redoubt_buffer::blocking(|| sample_tree(scope, root, &tables, columns))?;
+    let rows = redoubt_buffer::blocking(|| sample_inheritance_tree(scope, root, &tables, columns))?;
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
         store_statistics(scope, root, column, &rows, true)?;
     }
-    super::extended::analyze_objects(scope, root, columns, &rows, true)?;
+    super::extended::analyze_statistics_objects(scope, root, columns, &rows, true)?;
     Ok(rows.table_rows)
 }
 
 /// Samples rows from each table in proportion to its size, and converts them to the root's row layout.
-fn sample_tree(
+fn sample_inheritance_tree(
     scope: &StatementScope<'_>,
     root: &Relation,
     tables: &[Arc<Relation>],
-    columns: &[Column],
+    columns: &[AnalyzedColumn],
 ) -> PgResult<RowSample> {
-    let most = super::extended::highest_target(scope, root, columns)? * ROWS_PER_TARGET;
+    let most =
+        super::extended::highest_statistics_target(scope, root, columns)? * SAMPLE_ROWS_PER_TARGET_UNIT;
     let mut sizes = Vec::with_capacity(tables.len());
     for table in tables {
         sizes.push(scope.open(table.oid)?.heap.nblocks());
     }
-    let pages: u32 = sizes.iter().sum();
-    let mut all = RowSample { rows: Vec::new(), table_rows: 0.0, pages };
+    let table_pages: u32 = sizes.iter().sum();
+    let mut all = RowSample { rows: Vec::new(), table_rows: 0.0, table_pages };
     for (table, size) in tables.iter().zip(sizes).filter(|(_, size)| *size > 0) {
-        let share = (most as f64 * f64::from(size) / f64::from(pages)).round() as usize;
-        let own = scope.tx.sample(scope, table, share.max(1))?;
+        let share = (most as f64 * f64::from(size) / f64::from(table_pages)).round() as usize;
+        let own = scope.tx.sample_rows(scope, table, share.max(1))?;
         let places: Vec<Option<usize>> =
             root.desc.attrs.iter().map(|column| table.desc.position(&column.name)).collect();
         let as_root = |row: Vec<Datum>| {

@@ -13,7 +13,7 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 /// The number of empty pages at a table's end from which truncation is always attempted (PostgreSQL's
 /// `REL_TRUNCATE_MINIMUM`). Fewer pages suffice if they make up `1 / TRUNCATE_FRACTION_DIVISOR` of the table.
 const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
-const TRUNCATE_FRACTION: u32 = 16;
+const TRUNCATE_FRACTION_DIVISOR: u32 = 16;
 /// The maximum number of pages truncated per lock acquisition.
 const BATCH_PAGES: u32 = 1024;
 /// How many times the lock is retried between batches, at `RETRY_INTERVAL`, as in PostgreSQL.
@@ -29,14 +29,14 @@ pub(super) fn truncate_tail(
     heap: &Heap,
 ) -> PgResult<u32> {
     let empty = stats.empty_tail_pages;
-    if empty < TRUNCATE_MINIMUM_PAGES && empty < stats.pages / TRUNCATE_FRACTION {
+    if empty < TRUNCATE_MINIMUM_PAGES && empty < stats.total_pages / TRUNCATE_FRACTION_DIVISOR {
         return Ok(0);
     }
     let (txn, mut removed) = (tx.txn(), 0);
     let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
     while removed < empty {
         // This also loads the pages into the buffer pool before the table is locked.
-        let batch = heap.count_empty_tail(BATCH_PAGES.min(empty - removed))?;
+        let batch = heap.count_empty_tail_blocks(BATCH_PAGES.min(empty - removed))?;
         let retries = if removed == 0 { 0 } else { LOCK_RETRIES };
         let outcome = if batch == 0 { LockOutcome::NotAvailable } else { try_lock(tx, tag, retries)? };
         if outcome == LockOutcome::NotAvailable {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// `2202E` for sub-arrays with different dimensions.
-pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
+pub fn make_array(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
     if !multidim {
         return Ok(Datum::Array(Arc::new(ArrayValue::from_elems(element_type, elements.to_vec()))));
     }
@@ -46,7 +46,7 @@ pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<D
     if inner.is_empty() {
         return Ok(Datum::Array(Arc::new(ArrayValue::empty(element_type))));
     }
-    let mut dims = vec![Dimension { len: count, lower: 1 }];
+    let mut dims = vec![Dimension { len: count, lower_bound: 1 }];
     dims.extend(inner);
     Ok(Datum::Array(Arc::new(ArrayValue::with_dims(element_type, &dims, elems)?)))
 }
@@ -55,7 +55,7 @@ pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<D
 ///
 /// # Errors
 /// `0A000` for a slice of a value that is not an array.
-pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> PgResult<Datum> {
+pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> PgResult<Datum> {
     let container = value_of(op.container);
     let array = match container {
         Datum::Null => return Ok(Datum::Null),
@@ -116,8 +116,8 @@ fn jsonb_subscript<'v>(
     let mut found = value;
     for (_, index) in &op.indexes {
         let part = match index.map(&value_of) {
-            Some(Datum::Int4(index)) => found.at_step(&index.to_string()),
-            Some(Datum::Text(key)) => found.at_step(key),
+            Some(Datum::Int4(index)) => found.follow_path_step(&index.to_string()),
+            Some(Datum::Text(key)) => found.follow_path_step(key),
             _ => None,
         };
         let Some(part) = part else { return Ok(Datum::Null) };
@@ -132,21 +132,21 @@ pub(super) fn fixed_slice_error() -> PgError {
 }
 
 /// Evaluates `scalar op ANY|ALL (array)`.
-pub(super) fn compare(
+pub(super) fn eval_any_all(
     op: &ArrayOp,
     context: &CallContext<'_>,
     frame: &[Datum],
     caches: &mut [Option<ArrayCache>],
 ) -> PgResult<Datum> {
     let (scalar, array) = (&frame[op.args.index()], &frame[op.array.index()]);
-    let set = op
-        .hashed
-        .and_then(|(type_oid, cache)| ArrayCache::set_for(&mut caches[cache as usize], type_oid, array));
+    let set = op.hashed.and_then(|(type_oid, cache)| {
+        ArrayCache::record_search(&mut caches[cache as usize], type_oid, array)
+    });
     compare_with_elements(op, context, scalar, array, set)
 }
 
 /// Casts every element of an array.
-pub(super) fn cast<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast) -> PgResult<Datum> {
+pub(super) fn cast_elements<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast) -> PgResult<Datum> {
     let array = match &interpreter.frame_and_caches().0[cast.arg.index()] {
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => array.clone(),
@@ -154,7 +154,7 @@ pub(super) fn cast<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast)
     };
     let mut elems = Vec::with_capacity(array.elems.len());
     for element in &array.elems {
-        interpreter.frame_and_caches().0[cast.element.index()] = element.clone();
+        interpreter.frame_and_caches().0[cast.element_slot.index()] = element.clone();
         interpreter.run_steps(&cast.cast.program.steps, 0)?;
         elems.push(interpreter.frame_and_caches().0[cast.cast.slot.index()].clone());
     }

@@ -8,9 +8,9 @@ use redoubt_plan::program::ArrayOp;
 use std::sync::Arc;
 
 /// Arrays with fewer elements than this are searched linearly.
-const MIN_ELEMENTS: usize = 9;
+const MIN_ELEMENTS_TO_HASH: usize = 9;
 /// The number of searches of the same array after which it is hashed.
-const MIN_SEARCHES: u32 = 8;
+const MIN_SEARCHES_TO_HASH: u32 = 8;
 
 /// An index of an array's elements by hash.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct ElementSet {
 impl ElementSet {
     /// Hashes the elements as values of this type. Returns `None` for a short array.
     pub fn new(type_oid: Oid, array: &ArrayValue) -> Option<ElementSet> {
-        if array.elems.len() < MIN_ELEMENTS {
+        if array.elems.len() < MIN_ELEMENTS_TO_HASH {
             return None;
         }
         let present = array.elems.iter().enumerate().filter(|(_, element)| !element.is_null());
@@ -48,25 +48,29 @@ fn hash(type_oid: Oid, value: &Datum) -> u64 {
 #[derive(Debug)]
 pub(crate) struct ArrayCache {
     array: Arc<ArrayValue>,
-    searches: u32,
-    set: Option<ElementSet>,
+    search_count: u32,
+    element_set: Option<ElementSet>,
 }
 
 impl ArrayCache {
     /// Records a search of `array`, and returns its hash set if it has been searched often enough in succession.
-    pub(super) fn set_for<'c>(
+    pub(super) fn record_search<'c>(
         cache: &'c mut Option<Self>,
         type_oid: Oid,
         array: &Datum,
     ) -> Option<&'c ElementSet> {
         let Datum::Array(array) = array else { return None };
         cache.take_if(|known| !Arc::ptr_eq(&known.array, array));
-        let known = cache.get_or_insert_with(|| ArrayCache { array: array.clone(), searches: 0, set: None });
-        known.searches = known.searches.saturating_add(1);
-        if known.searches == MIN_SEARCHES {
-            known.set = ElementSet::new(type_oid, array);
+        let known = cache.get_or_insert_with(|| ArrayCache {
+            array: array.clone(),
+            search_count: 0,
+            element_set: None,
+        });
+        known.search_count = known.search_count.saturating_add(1);
+        if known.search_count == MIN_SEARCHES_TO_HASH {
+            known.element_set = ElementSet::new(type_oid, array);
         }
-        known.set.as_ref()
+        known.element_set.as_ref()
     }
 }
 

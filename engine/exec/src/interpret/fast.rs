@@ -26,11 +26,11 @@ pub fn apply(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
         FastOp::Int8Add => int8_op(left, right, i64::checked_add),
         FastOp::Int8Sub => int8_op(left, right, i64::checked_sub),
         FastOp::Int8Mul => int8_op(left, right, i64::checked_mul),
-        _ => apply_other(op, left, right),
+        _ => apply_slow_path(op, left, right),
     }
 }
 
-fn apply_other(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
+fn apply_slow_path(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
     Ok(match (op, left, right) {
         (FastOp::Text(comparison), Datum::Text(left), Datum::Text(right)) => match comparison {
             Comparison::Eq => Datum::Bool(left == right),
@@ -133,16 +133,18 @@ fn int4_op(left: &Datum, right: &Datum, op: fn(i32, i32) -> Option<i32>) -> PgRe
     let (Datum::Int4(left), Datum::Int4(right)) = (left, right) else {
         return Err(left.mismatch("int4"));
     };
-    op(*left, *right).map(Datum::Int4).ok_or_else(|| out_of_range("integer"))
+    op(*left, *right).map(Datum::Int4).ok_or_else(|| out_of_range_error("integer"))
 }
 
 #[inline]
 fn int8_op(left: &Datum, right: &Datum, op: fn(i64, i64) -> Option<i64>) -> PgResult<Datum> {
-    op(expect_integer(left)?, expect_integer(right)?).map(Datum::Int8).ok_or_else(|| out_of_range("bigint"))
+    op(expect_integer(left)?, expect_integer(right)?)
+        .map(Datum::Int8)
+        .ok_or_else(|| out_of_range_error("bigint"))
 }
 
 #[cold]
-fn out_of_range(what: &str) -> PgError {
+fn out_of_range_error(what: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("{what} out of range"))
 }
 
@@ -189,7 +191,7 @@ mod tests {
         Bool,
     }
 
-    fn samples(kind: SampleKind) -> (u32, Vec<Datum>) {
+    fn sample_values(kind: SampleKind) -> (u32, Vec<Datum>) {
         match kind {
             SampleKind::Int2 => (types::INT2, [-5, 0, 7, i16::MAX].map(Datum::Int2).into()),
             SampleKind::Int4 => (types::INT4, [i32::MIN, -1, 0, 1, 7, i32::MAX].map(Datum::Int4).into()),
@@ -207,7 +209,8 @@ mod tests {
         for &(oid, symbol, left_kind, right_kind) in FAST_FUNCTIONS {
             let op = FastOp::from_function(oid).unwrap_or_else(|| panic!("{symbol} has a step"));
             let Some(function) = builtin(symbol) else { panic!("{symbol} is built in") };
-            let ((left_type, lefts), (right_type, rights)) = (samples(left_kind), samples(right_kind));
+            let ((left_type, lefts), (right_type, rights)) =
+                (sample_values(left_kind), sample_values(right_kind));
             let types = [left_type, right_type];
             let mut context = CallContext::new(&env).with_types(&types, types::BOOL);
             context.collation = 100;

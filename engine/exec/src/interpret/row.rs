@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// Evaluates IS NULL (all fields are NULL) or, if `negated`, IS NOT NULL (no field is). Nested rows are not examined
 /// field by field.
-pub(super) fn is_null(value: &Datum, negated: bool) -> bool {
+pub(super) fn eval_null_test(value: &Datum, negated: bool) -> bool {
     match value {
         Datum::Record(record) => record
             .fields
@@ -27,13 +27,15 @@ pub(super) fn copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i
         return false;
     };
     let at = field as usize - 1;
-    let Some(value) = row.field_of_type(at, ty).filter(|_| !row.desc.attrs[at].dropped) else { return false };
+    let Some(value) = row.field_if_type_matches(at, ty).filter(|_| !row.desc.attrs[at].dropped) else {
+        return false;
+    };
     out.set_copy(value);
     true
 }
 
 /// Returns a field by attribute number.
-pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
+pub(super) fn get_field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
     match value {
         Datum::Null => Ok(Datum::Null),
         Datum::Record(record) if record.type_oid == types::RECORD && field as usize > record.fields.len() => {
@@ -44,7 +46,7 @@ pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) ->
         }
         Datum::Record(record) => {
             check_not_dropped(record, field as usize - 1, env)?;
-            record.field_as(field as usize - 1, ty, env)
+            record.field_as_type(field as usize - 1, ty, env)
         }
         other => Err(other.mismatch("record")),
     }
@@ -70,7 +72,7 @@ pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> 
 
 /// Builds a row value from its fields' slots.
 pub(super) fn make_row(make: &MakeRow, frame: &[Datum]) -> Datum {
-    let fields = &frame[make.args.index()..make.args.index() + make.count as usize];
+    let fields = &frame[make.first_field.index()..make.first_field.index() + make.field_count as usize];
     let mut fields: Vec<Datum> = fields.to_vec();
     fields.resize(make.desc.len(), Datum::Null);
     Datum::Record(Arc::new(RecordValue {

@@ -6,7 +6,7 @@ use redoubt_functions::{
     assign_slice,
 };
 use redoubt_plan::Slot;
-use redoubt_plan::program::{AssignmentTarget, Container, StoreOp};
+use redoubt_plan::program::{AssignmentTarget, Container, PartialAssignOp};
 use std::sync::Arc;
 
 /// The subscripts of an assignment, as the slots of their lower and upper bounds.
@@ -14,8 +14,8 @@ type SubscriptSlots = [(Option<Slot>, Option<Slot>)];
 
 /// Returns a value with one element, slice or field replaced. If the value is NULL, it first becomes a row of NULLs, an
 /// empty array or an empty `jsonb`.
-pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
-    let (old, new) = (&frame[op.old.index()], &frame[op.new.index()]);
+pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
+    let (old, new) = (&frame[op.old_value.index()], &frame[op.new_part.index()]);
     match &op.part {
         AssignmentTarget::Field { field, type_oid, desc } => {
             let mut fields = match old {
@@ -39,11 +39,11 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Da
                     Datum::Array(array) => array,
                     other => return Err(other.mismatch("array")),
                 };
-                let changed = assign_element(array, &subscripts(indexes, frame)?, new.clone())?;
+                let changed = assign_element(array, &read_subscripts(indexes, frame)?, new.clone())?;
                 Ok(Datum::Array(Arc::new(changed)))
             }
-            Container::Fixed => {
-                let subscripts = subscripts(indexes, frame)?;
+            Container::FixedLength => {
+                let subscripts = read_subscripts(indexes, frame)?;
                 if *slice {
                     return Err(super::array::fixed_slice_error());
                 }
@@ -75,7 +75,7 @@ fn null_subscript_error(what: &str) -> PgError {
     PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
 }
 
-fn bound(slot: Option<Slot>, frame: &[Datum]) -> PgResult<Option<i32>> {
+fn read_subscript_bound(slot: Option<Slot>, frame: &[Datum]) -> PgResult<Option<i32>> {
     match slot.map(|slot| &frame[slot.index()]) {
         None => Ok(None),
         Some(Datum::Null) => Err(null_subscript_error("array")),
@@ -83,8 +83,9 @@ fn bound(slot: Option<Slot>, frame: &[Datum]) -> PgResult<Option<i32>> {
     }
 }
 
-fn subscripts(indexes: &SubscriptSlots, frame: &[Datum]) -> PgResult<Vec<i32>> {
-    let found: PgResult<Vec<Option<i32>>> = indexes.iter().map(|(_, upper)| bound(*upper, frame)).collect();
+fn read_subscripts(indexes: &SubscriptSlots, frame: &[Datum]) -> PgResult<Vec<i32>> {
+    let found: PgResult<Vec<Option<i32>>> =
+        indexes.iter().map(|(_, upper)| read_subscript_bound(*upper, frame)).collect();
     Ok(found?.into_iter().flatten().collect())
 }
 
@@ -95,8 +96,12 @@ fn store_in_slice(
     new: &Datum,
     frame: &[Datum],
 ) -> PgResult<Datum> {
-    let bounds: PgResult<Vec<_>> =
-        indexes.iter().map(|(lower, upper)| Ok((bound(*lower, frame)?, bound(*upper, frame)?))).collect();
+    let bounds: PgResult<Vec<_>> = indexes
+        .iter()
+        .map(|(lower, upper)| {
+            Ok((read_subscript_bound(*lower, frame)?, read_subscript_bound(*upper, frame)?))
+        })
+        .collect();
     let bounds = bounds?;
     let source = match new {
         // A NULL source has no elements to assign.

@@ -2,7 +2,7 @@
 
 use crate::context::Relations;
 use crate::exec::Exec;
-use redoubt_analyze::properties::Effect;
+use redoubt_analyze::properties::FunctionEffect;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
 use redoubt_plan::aggregate::AggStrategy;
@@ -27,13 +27,13 @@ pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         (0..).zip(&plan.nodes).any(|(at, node)| NodeId(at) != plan.root && is_writing(&node.kind));
     let is_foreign =
         plan.ranges.iter().any(|range| matches!(range.kind, RangeKind::Relation { relkind: 'f', .. }));
-    if writes_below || is_foreign || x.candidates.is_some() {
+    if writes_below || is_foreign || x.recheck_rows.is_some() {
         return Ok(false);
     }
     if let NodeKind::ModifyTable(node) = kind {
         let mut is_sole_caller = true;
-        for program in programs_of(node).chain([&plan.nodes[consumer.index()].project]) {
-            is_sole_caller &= has_no_subquery(program) && !calls_generator(x, program)?;
+        for program in per_row_programs(node).chain([&plan.nodes[consumer.index()].projection_program]) {
+            is_sole_caller &= has_no_subquery(program) && !calls_value_generator(x, program)?;
         }
         // Commands other than INSERT recompute a row after a concurrent update.
         let allows_generators = is_sole_caller && node.operation == CommandType::Insert;
@@ -63,7 +63,7 @@ pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn is_self_contained(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
+pub fn cannot_see_inserted_rows(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
     Ok(plan.read_only && are_calls_order_independent(plan, relations, true)?)
 }
 
@@ -74,7 +74,7 @@ fn are_calls_order_independent(
 ) -> PgResult<bool> {
     // A trigger may change a setting, or read a sequence's last value.
     let has_triggers = plan.nodes.iter().any(|node| match &node.kind {
-        NodeKind::ModifyTable(node) => tables_of(node).any(|table| {
+        NodeKind::ModifyTable(node) => target_tables(node).any(|table| {
             table
                 .write_info
                 .triggers
@@ -88,13 +88,15 @@ fn are_calls_order_independent(
             return Ok(false);
         };
         let is_free = match function.effect {
-            Effect::RunsQueries => false,
+            FunctionEffect::RunsQueries => false,
             _ if function.is_immutable() => true,
             // `json_populate_record` and similar functions check the domain constraints of their result.
             _ if returns_user_defined_type(site) => false,
-            Effect::Independent => true,
-            Effect::Generates => !has_triggers && allows_generators,
-            Effect::Unknown | Effect::ReadsSettings => !has_triggers && !function.is_volatile(),
+            FunctionEffect::Independent => true,
+            FunctionEffect::GeneratesNextValue => !has_triggers && allows_generators,
+            FunctionEffect::Unknown | FunctionEffect::ReadsSettings => {
+                !has_triggers && !function.is_volatile()
+            }
         };
         if !is_free {
             return Ok(false);
@@ -138,7 +140,7 @@ fn discards_no_rows(plan: &Plan, id: NodeId) -> bool {
             false
         }
         // Any other join drops the rows that have no match.
-        NodeKind::NestedLoop(join) => join.join == JoinType::Left && discards_no_rows(plan, join.outer),
+        NodeKind::NestedLoop(join) => join.join_type == JoinType::Left && discards_no_rows(plan, join.outer),
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
         | NodeKind::BitmapHeapScan(_)
@@ -162,7 +164,7 @@ pub(crate) fn has_no_subquery(program: &Program) -> bool {
     !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
 }
 
-fn calls_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
+fn calls_value_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
     for step in &program.steps {
         if let Step::Call { site, .. } = step
             && let function @ 1.. = x.plan.call_sites[site.0 as usize].proc_oid
@@ -170,7 +172,7 @@ fn calls_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
                 .storage
                 .relations
                 .function_properties(function)?
-                .is_some_and(|it| it.effect == Effect::Generates)
+                .is_some_and(|it| it.effect == FunctionEffect::GeneratesNextValue)
         {
             return Ok(true);
         }
@@ -179,22 +181,22 @@ fn calls_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
 }
 
 /// Returns the target table and its partitions or children.
-fn tables_of(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
+fn target_tables(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
     let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
-    leaves.chain(node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
+    leaves.chain(node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
 }
 
 /// Returns the programs that a ModifyTable runs for a row and that may be volatile.
-fn programs_of(node: &ModifyTable) -> impl Iterator<Item = &Program> {
-    tables_of(node).flat_map(|table| {
-        let update = table.conflict.iter().flat_map(|conflict| &conflict.update);
+fn per_row_programs(node: &ModifyTable) -> impl Iterator<Item = &Program> {
+    target_tables(node).flat_map(|table| {
+        let update = table.on_conflict.iter().flat_map(|conflict| &conflict.update);
         let conditions = (table.checks.iter().chain(&table.view_checks).map(|(_, check)| check))
             .chain(table.policy_checks.iter().map(|check| &check.condition))
-            .chain(table.merge.iter().flat_map(|when| &when.condition));
+            .chain(table.merge_clauses.iter().flat_map(|when| &when.condition));
         (conditions.map(|condition| &condition.program))
-            .chain(table.merge.iter().map(|when| &when.set))
+            .chain(table.merge_clauses.iter().map(|when| &when.assignment_program))
             .chain(update.flat_map(|update| {
-                update.condition.iter().map(|filter| &filter.program).chain([&update.set])
+                update.condition.iter().map(|filter| &filter.program).chain([&update.assignment_program])
             }))
     })
 }

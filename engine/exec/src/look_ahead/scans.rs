@@ -47,7 +47,7 @@ fn add_scan<'a>(
     lookups: &mut IndexPrefetcher,
 ) -> PgResult<()> {
     let mut values = conditions.iter().flat_map(|condition| {
-        condition.following_values.iter().chain(match &condition.test {
+        condition.later_column_values.iter().chain(match &condition.test {
             IndexTest::Compare { value, .. } | IndexTest::AnyOf { array: value, .. } => Some(value),
             IndexTest::IsNull | IndexTest::NotNull => None,
         })
@@ -56,7 +56,7 @@ fn add_scan<'a>(
     if !is_tree || lookups.is_full() || !values.all(|value| has_no_subquery(&value.program)) {
         return Ok(());
     }
-    let tree = x.ctx.storage.open_index(index.storage)?;
+    let tree = x.ctx.storage.open_btree(index.file_number)?;
     let heap = table.map(|relid| x.ctx.storage.relations.open(relid)).transpose()?.map(|table| table.heap);
     let mut ranges = KeyRanges::default();
     ranges.compute(x, index, conditions)?;

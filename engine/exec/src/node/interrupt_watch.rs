@@ -12,28 +12,29 @@ const ROWS_PER_CHECK: u32 = 64;
 pub(super) struct InterruptWatch {
     /// The value of [`Interrupts::global_raise_count`] at the last check. It is compared with the current value before
     /// every row, because a single row can take a long time.
-    raised: u32,
-    rows_left: u32,
+    last_raise_count: u32,
+    rows_until_check: u32,
 }
 
 impl InterruptWatch {
-    pub(super) const NEW: InterruptWatch = InterruptWatch { raised: 0, rows_left: ROWS_PER_CHECK };
+    pub(super) const INITIAL: InterruptWatch =
+        InterruptWatch { last_raise_count: 0, rows_until_check: ROWS_PER_CHECK };
 
     /// Counts a row, and returns whether a full check is due. If so, the caller must call [`InterruptWatch::check`].
     #[inline(always)]
-    pub(super) fn is_due(&mut self) -> bool {
-        self.rows_left = self.rows_left.wrapping_sub(1);
-        self.rows_left == 0 || self.raised != Interrupts::global_raise_count()
+    pub(super) fn is_check_due(&mut self) -> bool {
+        self.rows_until_check = self.rows_until_check.wrapping_sub(1);
+        self.rows_until_check == 0 || self.last_raise_count != Interrupts::global_raise_count()
     }
 
     /// Fails if the session has a pending interrupt, or if the statement uses too much memory.
     #[cold]
     pub(super) fn check(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let raised = Interrupts::global_raise_count();
-        self.rows_left = ROWS_PER_CHECK;
+        self.rows_until_check = ROWS_PER_CHECK;
         ctx.check_for_interrupts()?;
         // This is not updated after an error, since a second interrupt may be pending.
-        self.raised = raised;
+        self.last_raise_count = raised;
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Builds the state of an aggregate node for its strategy.
 pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
-    if node.sets.as_ref().is_some_and(|sets| !sets.sorted.is_empty()) {
+    if node.sets.as_ref().is_some_and(|sets| !sets.sorted_passes.is_empty()) {
         return Box::new(rollup::RollupState::new(id, child));
     }
     match node.strategy {
@@ -23,15 +23,15 @@ pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) 
 }
 
 /// Writes the results of GROUPING() for the grouping set whose keys are marked in `members`.
-fn write_groupings(x: &mut Exec<'_>, sets: &GroupingSets, members: &[bool]) {
-    for (keys, slot) in &sets.groupings {
+fn write_grouping_results(x: &mut Exec<'_>, sets: &GroupingSets, members: &[bool]) {
+    for (keys, slot) in &sets.grouping_calls {
         let mask = keys.iter().fold(0, |mask, &key| mask << 1 | i32::from(!members[key]));
         x.set(*slot, Datum::Int4(mask));
     }
 }
 
 /// Returns the plan of an aggregate node.
-fn aggregation<'a>(x: &Exec<'a>, id: NodeId) -> &'a Aggregation {
+fn aggregation_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a Aggregation {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Aggregate(node) => node,
         _ => unreachable!("the node is an aggregate"),

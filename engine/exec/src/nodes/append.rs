@@ -15,45 +15,45 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 pub(super) struct AppendChildren {
     pub states: Vec<PlanState>,
     /// The indices of the children that the current scan reads.
-    pub chosen: Vec<usize>,
+    pub unpruned_indices: Vec<usize>,
     /// With run-time pruning, all slots whose values have changed in any rescan so far. They accumulate because a child
     /// may have been pruned, and so not restarted, in several scans in a row.
-    changed: Option<SlotSet>,
-    ahead: ReadAhead,
+    changed_slots: Option<SlotSet>,
+    read_ahead: ReadAhead,
 }
 
 impl<'a> Exec<'a> {
     /// Returns the indices of the children that survive pruning for the current slot values.
     pub(crate) fn unpruned_children(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
         let env = self.ctx.env;
-        pruning.choose(|operand| self.value(operand).cloned(), env)
+        pruning.select_children(|operand| self.eval_value(operand).cloned(), env)
     }
 }
 
 impl AppendChildren {
     pub(super) fn new(states: Vec<PlanState>) -> Self {
         AppendChildren {
-            chosen: (0..states.len()).collect(),
+            unpruned_indices: (0..states.len()).collect(),
             states,
-            changed: None,
-            ahead: ReadAhead::default(),
+            changed_slots: None,
+            read_ahead: ReadAhead::default(),
         }
     }
 
     /// Applies run-time pruning and rescans the remaining children. Called before a scan's first row.
     pub(super) fn prune<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        self.chosen = x.unpruned_children(pruning)?;
-        let changed = self.changed.get_or_insert_default();
-        self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
+        self.unpruned_indices = x.unpruned_children(pruning)?;
+        let changed = self.changed_slots.get_or_insert_default();
+        self.unpruned_indices.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 
     /// Prefetches the first pages of the unpruned children from index `first` on. None of them may have started yet.
-    pub(super) fn read_ahead(&mut self, x: &mut Exec<'_>, place: usize) -> PgResult<()> {
-        let window = self.ahead.step(x.ctx.storage.engine.pool());
+    pub(super) fn prefetch_children(&mut self, x: &mut Exec<'_>, first: usize) -> PgResult<()> {
+        let window = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool());
         if window > 0 && is_order_independent(x)? {
             let mut lookups = IndexPrefetcher::default();
-            for &at in self.chosen.iter().skip(place).take(window) {
+            for &at in self.unpruned_indices.iter().skip(first).take(window) {
                 ignore_prefetch_error(add_first_scans(x, self.states[at].id(), &mut lookups))?;
             }
             lookups.start();
@@ -74,10 +74,10 @@ impl AppendChildren {
     }
 
     pub(super) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.ahead = ReadAhead::default();
-        self.changed.iter_mut().for_each(|all| all.union_with(changed));
+        self.read_ahead = ReadAhead::default();
+        self.changed_slots.iter_mut().for_each(|all| all.union_with(changed));
         // This is needed with pruning too, so that an unfinished scan releases its page.
-        self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
+        self.unpruned_indices.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 }
 
@@ -85,18 +85,18 @@ pub(crate) struct AppendState {
     id: NodeId,
     children: AppendChildren,
     /// The index of the current child among those that were not pruned. `None` before the first row.
-    current: Option<usize>,
+    current_child: Option<usize>,
 }
 
 impl AppendState {
     pub(crate) fn new(id: NodeId, children: Vec<PlanState>) -> Self {
-        AppendState { id, children: AppendChildren::new(children), current: None }
+        AppendState { id, children: AppendChildren::new(children), current_child: None }
     }
 }
 
 impl Node for AppendState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.current.is_none() {
+        if self.current_child.is_none() {
             let (NodeKind::Append { pruning, .. } | NodeKind::MergeAppend(MergeAppend { pruning, .. })) =
                 &x.plan.nodes[self.id.index()].kind
             else {
@@ -104,28 +104,28 @@ impl Node for AppendState {
             };
             self.children.prune(x, pruning.as_deref())?;
         }
-        let current = self.current.get_or_insert(0);
-        while let Some(&at) = self.children.chosen.get(*current) {
+        let current = self.current_child.get_or_insert(0);
+        while let Some(&at) = self.children.unpruned_indices.get(*current) {
             if self.children.states[at].next(x)? {
                 return Ok(true);
             }
             *current += 1;
-            self.children.read_ahead(x, *current)?;
+            self.children.prefetch_children(x, *current)?;
         }
         Ok(false)
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.children.states[*self.children.chosen.get(self.current?)?].scanned_row()
+        self.children.states[*self.children.unpruned_indices.get(self.current_child?)?].scanned_row()
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        self.current = None;
+        self.current_child = None;
         self.children.reset(plan)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.current = None;
+        self.current_child = None;
         self.children.rescan(x, changed)
     }
 }

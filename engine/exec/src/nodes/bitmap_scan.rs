@@ -3,7 +3,7 @@
 use super::index_scan::{
     self, CurrentElement, KeyRanges, MAX_RETAINED_BYTES, RecheckMode, comparison_operand,
 };
-use crate::bitmap::Bitmap;
+use crate::bitmap::TidBitmap;
 use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
@@ -26,18 +26,18 @@ pub(crate) struct BitmapScanState {
     id: NodeId,
     counters: NodeScanCounters,
     table: Option<TableReader>,
-    bitmap: Option<Bitmap>,
+    bitmap: Option<TidBitmap>,
     search: BitmapSearchState,
     /// Whether rows of exact pages need a recheck. Rows of lossy pages always do.
     recheck: RecheckMode,
     /// The bitmap's TIDs for the current page.
     tids: Vec<Tid>,
-    fetched_tids: usize,
+    fetched_tid_count: usize,
     rows: BlockRows,
     pages_read: usize,
     /// The scan of the current page, if it is lossy and so is read in full.
     lossy_scan: Option<Box<HeapScan>>,
-    lossy_ahead: ReadAhead,
+    lossy_read_ahead: ReadAhead,
     buf: FetchBuf<MaybeToasted>,
 }
 
@@ -61,12 +61,12 @@ impl BitmapScanState {
             search: BitmapSearchState::default(),
             recheck: RecheckMode::Needed,
             tids: Vec::new(),
-            fetched_tids: 0,
+            fetched_tid_count: 0,
             rows: BlockRows::default(),
             pages_read: 0,
             lossy_scan: None,
-            lossy_ahead: ReadAhead::default(),
-            buf: FetchBuf::partial(),
+            lossy_read_ahead: ReadAhead::default(),
+            buf: FetchBuf::without_detoasting(),
         }
     }
 
@@ -74,7 +74,7 @@ impl BitmapScanState {
     fn start(&mut self, x: &mut Exec<'_>, node: &BitmapHeapScan) -> PgResult<()> {
         if self.table.is_none() {
             let reader = self.table.insert(TableReader::for_scan(x, &node.scan)?);
-            self.counters = NodeScanCounters::new(x, reader.table.heap.node().0)?;
+            self.counters = NodeScanCounters::new(x, reader.table.heap.rel_node().0)?;
         }
         self.search.is_exact = false;
         self.bitmap = Some(build_bitmap(x, node.bitmap, &mut self.search)?);
@@ -84,7 +84,7 @@ impl BitmapScanState {
             {
                 RecheckMode::Skipped
             }
-            _ => RecheckMode::for_search(&node.exact, self.search.ranges.are_exact()),
+            _ => RecheckMode::for_search(&node.exact_search, self.search.ranges.are_exact()),
         };
         Ok(())
     }
@@ -100,12 +100,12 @@ impl BitmapScanState {
     fn fetch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (Some(bitmap), Some(table)) = (&mut self.bitmap, &self.table) else { return Ok(false) };
         let (heap, snapshot) = (&table.table.heap, &x.ctx.storage.snapshot);
-        if self.fetched_tids >= self.tids.len() {
-            let Some(block) = bitmap.pop(&mut self.tids) else { return Ok(false) };
-            (self.fetched_tids, self.pages_read) = (0, self.pages_read + 1);
+        if self.fetched_tid_count >= self.tids.len() {
+            let Some(block) = bitmap.pop_page(&mut self.tids) else { return Ok(false) };
+            (self.fetched_tid_count, self.pages_read) = (0, self.pages_read + 1);
             count_heap_block(x, self.id, self.tids.is_empty());
             if self.tids.is_empty() {
-                if let window @ 1.. = self.lossy_ahead.step(x.ctx.storage.engine.pool()) {
+                if let window @ 1.. = self.lossy_read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
                     heap.read_ahead(bitmap.blocks().take(window).chain([block]), Access::Normal);
                 }
                 self.lossy_scan =
@@ -113,12 +113,12 @@ impl BitmapScanState {
                 return Ok(true);
             }
             if self.pages_read.is_multiple_of(BufferPool::PREFETCH_PAGES) {
-                heap.prefetch_rows(bitmap.first_rows());
+                heap.prefetch_rows(bitmap.first_tid_per_page());
             }
         }
-        let tids = &self.tids[self.fetched_tids..];
+        let tids = &self.tids[self.fetched_tid_count..];
         let tids = &tids[..tids.len().min(x.plan.settings.batch_rows)];
-        self.fetched_tids += self.rows.fetch(heap, tids, snapshot, &mut self.buf)?;
+        self.fetched_tid_count += self.rows.fetch(heap, tids, snapshot, &mut self.buf)?;
         self.buf.unpin();
         heap.prefetch_after_miss(&mut self.buf, bitmap.blocks());
         Ok(true)
@@ -141,12 +141,12 @@ fn count_heap_block(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
 }
 
 /// Builds the bitmap of a node and normalises it.
-fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) -> PgResult<Bitmap> {
+fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) -> PgResult<TidBitmap> {
     let plan = x.plan;
     let started = x.instrumentation.as_ref().map(|instrumentation| instrumentation.start());
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
-            let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
+            let mut bitmap = TidBitmap::new(x.ctx.storage.work_limits.sort_bytes);
             let mut searches = 1;
             let found = match &node.index.form {
                 IndexForm::Btree | IndexForm::Hash(_) => {
@@ -155,30 +155,31 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
                 IndexForm::Vector { .. } => {
                     return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
                 }
-                IndexForm::Gist(columns) => {
-                    search_each(x, node, |x, element| search_gist(x, node, columns, element, &mut bitmap))?
-                }
-                IndexForm::Gin(classes) => search_each(x, node, |x, element| {
+                IndexForm::Gist(columns) => search_per_array_element(x, node, |x, element| {
+                    search_gist(x, node, columns, element, &mut bitmap)
+                })?,
+                IndexForm::Gin(classes) => search_per_array_element(x, node, |x, element| {
                     search_gin(x, node, classes, element, &mut bitmap, &mut search.is_exact)
                 })?,
                 IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
-                IndexForm::Brin(layout) => {
-                    search_each(x, node, |x, element| search_brin(x, node, layout, element, &mut bitmap))?
-                }
+                IndexForm::Brin(layout) => search_per_array_element(x, node, |x, element| {
+                    search_brin(x, node, layout, element, &mut bitmap)
+                })?,
             };
             bitmap.normalize();
             let tally = match &mut search.counters {
                 Some(tally) => tally,
-                none => none.insert(NodeScanCounters::new(x, node.index.storage)?),
+                none => none.insert(NodeScanCounters::new(x, node.index.file_number)?),
             };
-            (tally.scans, tally.returned) = (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
+            (tally.scans, tally.tuples_returned) =
+                (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
             tally.flush();
-            x.update_stats(id, |stats| stats.searches += searches);
+            x.update_stats(id, |stats| stats.index_searches += searches);
             x.record_bitmap_loop(id, found, started);
             return Ok(bitmap);
         }
         NodeKind::BitmapAnd(children) => {
-            let mut all: Option<Bitmap> = None;
+            let mut all: Option<TidBitmap> = None;
             for child in children {
                 match &mut all {
                     None => all = Some(build_bitmap(x, *child, &mut BitmapSearchState::default())?),
@@ -190,7 +191,7 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
             all.unwrap_or_default()
         }
         NodeKind::BitmapOr(children) => {
-            let mut all = Bitmap::new(x.ctx.storage.work.sort_bytes);
+            let mut all = TidBitmap::new(x.ctx.storage.work_limits.sort_bytes);
             for child in children {
                 all.union_with(build_bitmap(x, *child, &mut BitmapSearchState::default())?);
             }
@@ -205,14 +206,14 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
 }
 
 /// Searches once, or once per element of the first array condition. Returns the sum of the searches' row counts.
-fn search_each<'a>(
+fn search_per_array_element<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     mut search: impl FnMut(&mut Exec<'a>, CurrentElement<'_>) -> PgResult<u64>,
 ) -> PgResult<u64> {
     for list in &node.conditions {
         let IndexTest::AnyOf { array, .. } = &list.test else { continue };
-        let Datum::Array(array) = x.value(array)?.clone() else { return Ok(0) };
+        let Datum::Array(array) = x.eval_value(array)?.clone() else { return Ok(0) };
         return array
             .elems
             .iter()
@@ -231,7 +232,7 @@ fn search_btree<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     BitmapSearchState { ranges, scan, .. }: &mut BitmapSearchState,
-    bitmap: &mut Bitmap,
+    bitmap: &mut TidBitmap,
     searches: &mut u64,
 ) -> PgResult<u64> {
     let (mut filter, mut ahead, mut found) = (Vec::new(), ReadAhead::default(), 0);
@@ -240,21 +241,23 @@ fn search_btree<'a>(
     *searches = ranges.remaining().len() as u64;
     let scan = match scan {
         Some(scan) => scan,
-        none => none.insert(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, KeyRange::all())),
+        none => {
+            none.insert(BTreeScan::new(x.ctx.storage.open_btree(node.index.file_number)?, KeyRange::all()))
+        }
     };
-    scan.omit_keys(filter.is_empty());
+    scan.set_omit_keys(filter.is_empty());
     loop {
-        if let window @ 1.. = ahead.step(x.ctx.storage.engine.pool()) {
+        if let window @ 1.. = ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
             let (tree, mut lookups) =
-                (x.ctx.storage.open_index(node.index.storage)?, IndexPrefetcher::default());
+                (x.ctx.storage.open_btree(node.index.file_number)?, IndexPrefetcher::default());
             for range in ranges.remaining().iter().take(window) {
                 lookups.add_scan(&tree, range.clone(), Direction::Forward, None);
             }
             lookups.start();
         }
         let Some(range) = ranges.take_next() else { break };
-        x.ctx.storage.index_locks(node.relid, &node.index)?.lock_range(range);
-        scan.rescan_swapping(range);
+        x.ctx.storage.index_predicate_locker(node.relid, &node.index)?.lock_range(range);
+        scan.rescan_with_swapped_range(range);
         while scan.advance(Direction::Forward)? {
             match if filter.is_empty() { SkipAction::None } else { scan.skip(&filter, Direction::Forward) } {
                 SkipAction::None => {
@@ -264,7 +267,7 @@ fn search_btree<'a>(
                     found += passing as u64;
                 }
                 SkipAction::WithinBatch => {}
-                SkipAction::Search => *searches += 1,
+                SkipAction::SearchFromRoot => *searches += 1,
             }
             x.ctx.check_for_interrupts()?;
         }
@@ -278,14 +281,14 @@ fn search_gist<'a>(
     node: &'a BitmapIndexScan,
     columns: &Arc<GistColumns>,
     element: CurrentElement<'_>,
-    bitmap: &mut Bitmap,
+    bitmap: &mut TidBitmap,
 ) -> PgResult<u64> {
     let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions, element)? else {
         return Ok(0);
     };
-    x.ctx.storage.index_locks(node.relid, &node.index)?.lock_gist_search(columns, &conditions);
+    x.ctx.storage.index_predicate_locker(node.relid, &node.index)?.lock_gist_search(columns, &conditions);
     let mut search =
-        GistSearch::new(x.ctx.storage.open_gist(node.index.storage)?, columns.clone(), conditions);
+        GistSearch::new(x.ctx.storage.open_gist(node.index.file_number)?, columns.clone(), conditions);
     let mut found = 0;
     while let Some(tid) = search.next_tid()? {
         bitmap.insert(tid);
@@ -301,7 +304,7 @@ fn search_gin<'a>(
     node: &'a BitmapIndexScan,
     classes: &[&dyn GinClass],
     element: CurrentElement<'_>,
-    bitmap: &mut Bitmap,
+    bitmap: &mut TidBitmap,
     is_exact: &mut bool,
 ) -> PgResult<u64> {
     let (env, storage, mut exact_conditions) = (x.ctx.env, x.ctx.storage, 0);
@@ -312,17 +315,18 @@ fn search_gin<'a>(
             return Ok(0);
         }
         exact_conditions += usize::from(classes[condition.column].is_exact(&value));
-        queries.push((condition.column, classes[condition.column].query(&value, strategy.into(), env)?));
+        queries
+            .push((condition.column, classes[condition.column].extract_query(&value, strategy.into(), env)?));
     }
-    let locks = storage.index_locks(node.relid, &node.index)?;
+    let locks = storage.index_predicate_locker(node.relid, &node.index)?;
     locks.lock_gin_search(&queries);
-    let tree = storage.open_index(node.index.storage)?;
-    let Some(mut search) = GinSearch::new(tree, &queries, storage.work.sort_bytes)? else {
+    let tree = storage.open_btree(node.index.file_number)?;
+    let Some(mut search) = GinSearch::new(tree, &queries, storage.work_limits.sort_bytes)? else {
         locks.lock_table();
-        bitmap.insert_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
+        bitmap.insert_lossy_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
-    *is_exact = search.is_complete && element.is_none() && exact_conditions == node.conditions.len();
+    *is_exact = search.covers_whole_query && element.is_none() && exact_conditions == node.conditions.len();
     let mut found = 0;
     while let Some(tid) = search.next_tid()? {
         bitmap.insert(tid);
@@ -338,10 +342,10 @@ fn search_brin<'a>(
     node: &'a BitmapIndexScan,
     layout: &Arc<BrinLayout>,
     element: CurrentElement<'_>,
-    bitmap: &mut Bitmap,
+    bitmap: &mut TidBitmap,
 ) -> PgResult<u64> {
     /// The number of rows that EXPLAIN reports per page, as in PostgreSQL.
-    const ROWS_PER_PAGE: u64 = 10;
+    const EXPLAIN_ROWS_PER_PAGE: u64 = 10;
 
     let mut wanted = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
@@ -361,18 +365,18 @@ fn search_brin<'a>(
         wanted.push((condition.column, values));
     }
     let storage = x.ctx.storage;
-    storage.index_locks(node.relid, &node.index)?.lock_all();
+    storage.index_predicate_locker(node.relid, &node.index)?.lock_all_keys();
     let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
-    Brin { tree: storage.open_index(node.index.storage)?, layout: layout.clone() }.search(
+    Brin { tree: storage.open_btree(node.index.file_number)?, layout: layout.clone() }.search(
         &wanted,
         |blocks| {
             let blocks = blocks.start..blocks.end.min(end);
             pages += blocks.len() as u64;
-            bitmap.insert_pages(blocks);
+            bitmap.insert_lossy_pages(blocks);
             x.ctx.check_for_interrupts()
         },
     )?;
-    Ok(pages * ROWS_PER_PAGE)
+    Ok(pages * EXPLAIN_ROWS_PER_PAGE)
 }
 
 impl Node for BitmapScanState {
@@ -382,11 +386,11 @@ impl Node for BitmapScanState {
             self.start(x, node)?;
         }
         loop {
-            if self.rows.remaining() == 0 && self.lossy_scan.is_none() && !self.fetch(x)? {
+            if self.rows.remaining_count() == 0 && self.lossy_scan.is_none() && !self.fetch(x)? {
                 return Ok(false);
             }
             let (row, recheck) = match &mut self.lossy_scan {
-                Some(scan) => (scan.next_partial(Direction::Forward)?, RecheckMode::Needed),
+                Some(scan) => (scan.next_without_detoasting(Direction::Forward)?, RecheckMode::Needed),
                 None => (self.rows.pop(), self.recheck),
             };
             let (Some((tid, tuple)), Some(table)) = (row, &self.table) else {
@@ -394,9 +398,9 @@ impl Node for BitmapScanState {
                 x.ctx.check_for_interrupts()?;
                 continue;
             };
-            table.load_columns(&node.scan, recheck.columns(&node.scan, &node.exact), tid, tuple, x)?;
-            self.counters.fetched += 1;
-            if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))? {
+            table.load_columns(&node.scan, recheck.columns(&node.scan, &node.exact_search), tid, tuple, x)?;
+            self.counters.tuples_fetched += 1;
+            if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact_search))? {
                 return Ok(true);
             }
             x.ctx.check_for_interrupts()?;
@@ -410,7 +414,7 @@ impl Node for BitmapScanState {
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.table.as_ref()?.last.get()
+        self.table.as_ref()?.last_row.get()
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
@@ -418,10 +422,10 @@ impl Node for BitmapScanState {
         self.clear_rows();
         self.rows.reset();
         self.buf.reset();
-        self.lossy_ahead = ReadAhead::default();
+        self.lossy_read_ahead = ReadAhead::default();
         self.search.ranges.reset();
         self.search.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
-        self.table.iter().for_each(|table| table.last.set(None));
+        self.table.iter().for_each(|table| table.last_row.set(None));
         true
     }
 

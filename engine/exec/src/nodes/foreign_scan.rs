@@ -2,7 +2,7 @@
 //! store, unless the remote query's parameters may have changed.
 
 use crate::exec::Exec;
-use crate::foreign::{ForeignProgress, ForeignRead, permission_for};
+use crate::foreign::{ForeignRead, ForeignScanProgress, permission_for_range};
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::table::whole_row_value;
@@ -13,8 +13,8 @@ use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-const CTID: i16 = -1;
-const TABLEOID: i16 = -6;
+const CTID_ATTNO: i16 = -1;
+const TABLEOID_ATTNO: i16 = -6;
 /// The number of extra columns at the end of a row that will be modified: its remote `tableoid` and `ctid`.
 const ROW_ID_COLUMNS: usize = 2;
 
@@ -24,27 +24,32 @@ pub(crate) struct ForeignScanState {
     rows: Option<TupleStore>,
     /// The ID of the wrapper's open cursor.
     cursor: Option<u64>,
-    progress: ForeignProgress,
+    progress: ForeignScanProgress,
     next_row: usize,
 }
 
 impl ForeignScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        ForeignScanState { id, rows: None, cursor: None, progress: ForeignProgress::More, next_row: 0 }
+        ForeignScanState { id, rows: None, cursor: None, progress: ForeignScanProgress::More, next_row: 0 }
     }
 
     fn fetch<'a>(&mut self, x: &mut Exec<'a>, node: &'a ForeignScan) -> PgResult<()> {
-        let (ctx, range) = (x.ctx, node.source.tables()[0]);
-        let ((relid, desc), permission) = (table_of(x.plan, range), permission_for(x.plan, range));
-        if node.remote.is_some() && permission.is_some_and(|permission| permission.selected.contains(&CTID)) {
+        let (ctx, range) = (x.ctx, node.source.table_ranges()[0]);
+        let ((relid, desc), permission) =
+            (table_oid_and_desc(x.plan, range), permission_for_range(x.plan, range));
+        if node.remote_query.is_some()
+            && permission.is_some_and(|permission| permission.selected_columns.contains(&CTID_ATTNO))
+        {
             return Err(PgError::unsupported("the ctid of a foreign table"));
         }
-        let statement = match &node.remote {
-            Some(query) if self.rows.is_none() => Some(bind(x, query, node.direct_command().is_none())?),
+        let statement = match &node.remote_query {
+            Some(query) if self.rows.is_none() => {
+                Some(bind_parameters(x, query, node.direct_command().is_none())?)
+            }
             _ => None,
         };
-        let width = match &node.remote {
-            Some(query) if node.table.is_some() && node.modifying_command.is_some() => {
+        let width = match &node.remote_query {
+            Some(query) if node.table_columns.is_some() && node.modifying_command.is_some() => {
                 query.columns.len() + ROW_ID_COLUMNS
             }
             Some(query) => query.columns.len().max(1),
@@ -52,8 +57,8 @@ impl ForeignScanState {
         };
         let user = permission.map_or(0, |permission| permission.check_as_user);
         let read = ForeignRead { relid, user, statement, modifying_command: node.modifying_command };
-        let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work, width));
-        self.progress = ctx.storage.relations.read_foreign(&read, &mut self.cursor, &mut |row| {
+        let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work_limits, width));
+        self.progress = ctx.storage.relations.read_foreign_rows(&read, &mut self.cursor, &mut |row| {
             ctx.check_for_interrupts()?;
             if row.len() != width {
                 return Err(PgError::new(
@@ -61,7 +66,7 @@ impl ForeignScanState {
                     "a foreign row has the wrong number of columns",
                 ));
             }
-            rows.push_row(&ctx.storage.work, row.iter().cloned())
+            rows.push_row(&ctx.storage.work_limits, row.iter().cloned())
         })?;
         Ok(())
     }
@@ -70,13 +75,13 @@ impl ForeignScanState {
 impl Node for ForeignScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::ForeignScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let has_more = self.progress == ForeignProgress::More;
+        let has_more = self.progress == ForeignScanProgress::More;
         if self.rows.as_ref().is_none_or(|rows| has_more && self.next_row == rows.len()) {
             self.fetch(x, node)?;
         }
         let (rows, position) = (self.rows.as_mut().expect("the scan has started"), self.next_row);
-        let columns = node.remote.as_ref().map(|query| &query.columns[..]);
-        if let (ForeignProgress::Changed(count), Some([])) = (self.progress, columns) {
+        let columns = node.remote_query.as_ref().map(|query| &query.columns[..]);
+        if let (ForeignScanProgress::Changed(count), Some([])) = (self.progress, columns) {
             // Without RETURNING, the changed rows are only counted.
             self.next_row += 1;
             return Ok(position < count);
@@ -86,12 +91,12 @@ impl Node for ForeignScanState {
         }
         self.next_row += 1;
         let stored = rows.row(position)?;
-        match (&node.table, columns) {
+        match (&node.table_columns, columns) {
             (Some(table), None) => write_row_slots(x, table, stored)?,
             (Some(table), Some(columns)) => {
-                let mut row = vec![Datum::Null; x.plan.ranges[table.range].columns.len()];
+                let mut row = vec![Datum::Null; x.plan.ranges[table.range].column_types.len()];
                 for (column, text) in columns.iter().zip(stored) {
-                    row[column.index] = parse(x, column, text)?;
+                    row[column.index] = parse_remote_value(x, column, text)?;
                 }
                 if node.modifying_command.is_some() {
                     row.extend_from_slice(&stored[columns.len()..]);
@@ -101,7 +106,8 @@ impl Node for ForeignScanState {
             (None, _) => {
                 for (column, text) in columns.into_iter().flatten().zip(stored) {
                     // The NULL of an outer join is not subject to a domain's constraints.
-                    let value = if text.is_null() { Datum::Null } else { parse(x, column, text)? };
+                    let value =
+                        if text.is_null() { Datum::Null } else { parse_remote_value(x, column, text)? };
                     x.set(column.slot.expect("a column without a table has a slot"), value);
                 }
             }
@@ -112,7 +118,7 @@ impl Node for ForeignScanState {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         let node = &x.plan.nodes[self.id.index()];
         let NodeKind::ForeignScan(scan) = &node.kind else { unreachable!() };
-        if scan.remote.as_ref().is_some_and(|query| query.value_reads.intersects(changed)) {
+        if scan.remote_query.as_ref().is_some_and(|query| query.value_input_slots.intersects(changed)) {
             self.rows = None;
         }
         self.next_row = 0;
@@ -120,7 +126,7 @@ impl Node for ForeignScanState {
     }
 }
 
-fn table_of(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
+fn table_oid_and_desc(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
     let RangeKind::Relation { relid, desc, .. } = &plan.ranges[range].kind else {
         unreachable!("a foreign scan reads tables")
     };
@@ -128,19 +134,28 @@ fn table_of(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
 }
 
 /// Evaluates the parameters of a remote query.
-fn bind<'a>(x: &mut Exec<'a>, query: &'a RemoteQuery, uses_cursor: bool) -> PgResult<RemoteStatement<'a>> {
+fn bind_parameters<'a>(
+    x: &mut Exec<'a>,
+    query: &'a RemoteQuery,
+    uses_cursor: bool,
+) -> PgResult<RemoteStatement<'a>> {
     let mut values = Vec::with_capacity(query.values.len());
     for (value, expr) in query.values.iter().zip(&query.value_exprs) {
         x.run(&value.program)?;
         values.push((x.get(value.slot).clone(), expr.ty().type_oid));
     }
-    Ok(RemoteStatement { texts: &query.texts, values, uses_cursor, is_plain_scan: query.is_plain_scan })
+    Ok(RemoteStatement {
+        sql_fragments: &query.sql_fragments,
+        values,
+        uses_cursor,
+        is_plain_scan: query.is_plain_scan,
+    })
 }
 
 /// Converts the remote server's text to a value of the column's type.
-fn parse(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
+fn parse_remote_value(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
     let range = &x.plan.ranges[column.range];
-    let ty = range.columns[column.index];
+    let ty = range.column_types[column.index];
     let value = match text {
         Datum::Null => io::null_input(ty.type_oid, x.ctx.env),
         text => io::input(ty.type_oid, ty.typmod, text.as_str()?, x.ctx.env),
@@ -155,15 +170,15 @@ fn parse(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
 
 /// Writes a foreign table's row to the scan's slots.
 fn write_row_slots(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
-    let (_, desc) = table_of(x.plan, scan.range);
+    let (_, desc) = table_oid_and_desc(x.plan, scan.range);
     for &(attno, slot) in &scan.columns {
         x.set(slot, row[attno as usize - 1].clone());
     }
-    for &(attno, slot) in &scan.system {
+    for &(attno, slot) in &scan.system_columns {
         let value = match attno {
-            TABLEOID => Datum::Oid(scan.relid),
+            TABLEOID_ATTNO => Datum::Oid(scan.relid),
             // ModifyTable cannot refetch the row, so the whole row is encoded into the ctid column.
-            CTID if row.len() > desc.len() => {
+            CTID_ATTNO if row.len() > desc.len() => {
                 let mut bytes = Vec::new();
                 row.iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes))?;
                 Datum::Bytea(bytes.into())
@@ -172,7 +187,7 @@ fn write_row_slots(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgRes
         };
         x.set(slot, value);
     }
-    if let Some(slot) = scan.whole_row {
+    if let Some(slot) = scan.whole_row_slot {
         x.set(slot, whole_row_value(row[..desc.len()].to_vec(), desc, scan));
     }
     Ok(())

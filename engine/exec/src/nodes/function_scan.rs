@@ -12,14 +12,14 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 pub(crate) struct FunctionScanState {
     id: NodeId,
     calls: Vec<ScanFunctionState>,
-    row: usize,
+    row_index: usize,
     /// Whether the node may be scanned more than once. Computed lazily, and only for volatile functions.
     may_rescan: Option<bool>,
 }
 
 #[derive(Default)]
 struct ScanFunctionState {
-    started: bool,
+    is_started: bool,
     /// The source of the remaining rows. `None` when there are no more.
     source: Option<FunctionResult>,
     /// The rows returned so far by a volatile function, which runs only once however often it is scanned with the same
@@ -41,7 +41,7 @@ impl FunctionScanState {
         FunctionScanState {
             id,
             calls: (0..functions).map(|_| ScanFunctionState::default()).collect(),
-            row: 0,
+            row_index: 0,
             may_rescan: None,
         }
     }
@@ -52,15 +52,15 @@ impl Node for FunctionScanState {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         let mut any = false;
         for (call, function) in self.calls.iter_mut().zip(&node.functions) {
-            if function.volatile && !call.started {
+            if function.is_volatile && !call.is_started {
                 call.stores_rows = *self.may_rescan.get_or_insert_with(|| may_rescan(x.plan, self.id));
             }
-            any |= call.fetch(x, function, self.row)?;
+            any |= call.fetch(x, function, self.row_index)?;
         }
         if any {
-            self.row += 1;
-            if let Some(slot) = node.ordinality {
-                x.set(slot, Datum::Int8(self.row as i64));
+            self.row_index += 1;
+            if let Some(slot) = node.ordinality_slot {
+                x.set(slot, Datum::Int8(self.row_index as i64));
             }
         }
         Ok(any)
@@ -70,13 +70,13 @@ impl Node for FunctionScanState {
         let node = &x.plan.nodes[self.id.index()];
         let NodeKind::FunctionScan(scan) = &node.kind else { unreachable!() };
         for (call, function) in self.calls.iter_mut().zip(&scan.functions) {
-            if !function.volatile || function.correlated && node.external.intersects(changed) {
+            if !function.is_volatile || function.is_correlated && node.external_slots.intersects(changed) {
                 *call = ScanFunctionState::default();
-            } else if call.started && !call.stores_rows {
+            } else if call.is_started && !call.stores_rows {
                 return Err(PgError::internal("a function is scanned again, but its rows were not kept"));
             }
         }
-        self.row = 0;
+        self.row_index = 0;
         Ok(())
     }
 }
@@ -88,10 +88,10 @@ impl ScanFunctionState {
         if row < self.stored_rows.len() {
             return self.stored_rows.load(x, &self.slots, row).map(|()| true);
         }
-        if !std::mem::replace(&mut self.started, true) {
+        if !std::mem::replace(&mut self.is_started, true) {
             self.source = Some(match &function.call {
-                ScanCall::Set(call) => FunctionResult::Set(x.start_set(call)?),
-                ScanCall::Scalar(value) => FunctionResult::Value(x.value(value)?.clone()),
+                ScanCall::SetReturning(call) => FunctionResult::Set(x.start_set_returning_call(call)?),
+                ScanCall::Scalar(value) => FunctionResult::Value(x.eval_value(value)?.clone()),
             });
             if self.stores_rows {
                 self.slots = function.columns.iter().flatten().copied().collect();
@@ -133,14 +133,15 @@ fn may_rescan(plan: &Plan, id: NodeId) -> bool {
         _ => None,
     });
     let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
-    let correlated = plan.ctes.iter().flatten().filter(|cte| !cte.external.is_empty()).map(|cte| cte.root);
+    let correlated =
+        plan.ctes.iter().flatten().filter(|cte| !cte.external_slots.is_empty()).map(|cte| cte.root);
     let roots = Vec::from_iter(repeated.chain(subqueries).chain(correlated));
-    !roots.is_empty() && plan.subtrees(roots)[id.index()]
+    !roots.is_empty() && plan.mark_subtree_nodes(roots)[id.index()]
 }
 
 /// Writes a function's value into its output columns.
 fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) -> PgResult<()> {
-    if function.composite
+    if function.is_composite
         && function.expected_types.is_empty()
         && let Some(row) = &mut value
     {
@@ -151,8 +152,8 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
         row.upgrade_composites(x.ctx.env)?;
     }
     match value {
-        Some(Datum::Record(record)) if function.composite => {
-            check_row(x, function, &record)?;
+        Some(Datum::Record(record)) if function.is_composite => {
+            check_record_type(x, function, &record)?;
             // A named composite type keeps its column positions when a column is dropped. An anonymous record has only
             // its visible columns.
             let keeps_places = function.expected_types.is_empty();
@@ -164,7 +165,7 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
                 }
             }
         }
-        Some(value) if !function.composite => {
+        Some(value) if !function.is_composite => {
             if let Some(Some(slot)) = function.columns.first() {
                 x.set(*slot, value);
             }
@@ -176,7 +177,7 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
 }
 
 /// Checks that an anonymous record matches the row type that the query expects (`tupledesc_match`).
-fn check_row(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
+fn check_record_type(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
     if function.expected_types.is_empty() {
         return Ok(());
     }

@@ -28,9 +28,9 @@ pub(crate) struct HashJoinState {
     batches: Option<Box<JoinBatches>>,
     /// Whether the outer slots contain a row that is currently being matched against the hash table.
     has_outer_row: bool,
-    candidate: u32,
-    keys: Vec<Datum>,
-    matched: bool,
+    next_candidate_row: u32,
+    outer_keys: Vec<Datum>,
+    outer_has_match: bool,
     /// Once the outer input is exhausted, the index from which to return unmatched inner rows.
     next_unmatched_row: Option<usize>,
 }
@@ -44,31 +44,31 @@ impl HashJoinState {
             table: None,
             batches: None,
             has_outer_row: false,
-            candidate: NO_ROW,
-            keys: Vec::new(),
-            matched: false,
+            next_candidate_row: NO_ROW,
+            outer_keys: Vec::new(),
+            outer_has_match: false,
             next_unmatched_row: None,
         }
     }
 
     fn new_table(&self, x: &Exec<'_>) -> JoinHashTable {
-        let width = x.plan.nodes[self.inner.id().index()].live.len();
-        JoinHashTable::new(&x.ctx.storage.work, hash_join(x, self.id).keys.len(), width)
+        let width = x.plan.nodes[self.inner.id().index()].live_slots.len();
+        JoinHashTable::new(&x.ctx.storage.work_limits, hash_join_plan(x, self.id).keys.len(), width)
     }
 
     /// Reads the inner input into the hash table, spilling rows that do not fit to later batches.
     #[inline(never)]
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = hash_join(x, self.id);
-        let slots = &x.plan.nodes[self.inner.id().index()].live;
-        let keeps_unmatched = matches!(node.join, JoinType::Right | JoinType::Full);
+        let node = hash_join_plan(x, self.id);
+        let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
+        let keeps_unmatched = matches!(node.join_type, JoinType::Right | JoinType::Full);
         self.table = Some(self.new_table(x));
         let (mut row, mut last_keys) = (Vec::with_capacity(node.keys.len() + slots.len()), Vec::new());
         let mut rows = 0_u64;
         while self.inner.next(x)? {
             row.clear();
             for key in &node.keys {
-                row.push(x.value(&key.inner)?.clone());
+                row.push(x.eval_value(&key.inner)?.clone());
             }
             // The hash table also drops duplicate keys, but duplicates for a later batch would first be written to its
             // file.
@@ -105,23 +105,23 @@ impl HashJoinState {
     fn insert_inner(&mut self, x: &Exec<'_>, hash: u64, row: &mut Vec<Datum>) -> PgResult<()> {
         let table = self.table.as_mut().expect("being built");
         if let Some(batches) = &mut self.batches
-            && !batches.is_current(hash)
+            && !batches.is_in_current_batch(hash)
         {
             return batches.spill_row(Side::Inner, hash, row.iter());
         }
-        let node = hash_join(x, self.id);
+        let node = hash_join_plan(x, self.id);
         if needs_only_keys(node) && table.is_duplicate_key(hash, &row[..node.keys.len()]) {
             return Ok(());
         }
         table.insert(hash, row.drain(..))?;
-        if table.bytes() > x.ctx.storage.work.hash_bytes { self.increase_batches(x) } else { Ok(()) }
+        if table.bytes() > x.ctx.storage.work_limits.hash_bytes { self.increase_batches(x) } else { Ok(()) }
     }
 
     /// Doubles the number of batches because the table is too large, and spills the rows that now belong to later
     /// batches.
     #[cold]
     fn increase_batches(&mut self, x: &Exec<'_>) -> PgResult<()> {
-        let work = &x.ctx.storage.work;
+        let work = &x.ctx.storage.work_limits;
         let table = self.table.as_mut().expect("being built");
         let batches = match &mut self.batches {
             Some(batches) => batches,
@@ -130,11 +130,11 @@ impl HashJoinState {
         if !batches.can_grow || table.bytes() < batches.min_bytes_to_split() {
             return Ok(());
         }
-        batches.double()?;
+        batches.double_batch_count()?;
         let fresh = JoinHashTable::new(work, table.keys.width(), table.rows.width());
         let full = std::mem::replace(table, fresh);
         full.for_each_row(|hash, keys, values| {
-            if batches.is_current(hash) {
+            if batches.is_in_current_batch(hash) {
                 table.insert(hash, keys.iter().chain(values).cloned())
             } else {
                 batches.spill_row(Side::Inner, hash, keys.iter().chain(values))
@@ -148,12 +148,13 @@ impl HashJoinState {
     #[inline(never)]
     fn next_batch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let Some(batches) = &mut self.batches else { return Ok(false) };
-        if !batches.advance()? {
+        if !batches.advance_to_next_batch()? {
             return Ok(false);
         }
-        let mut rows = batches.take_inner();
+        let mut rows = batches.take_inner_rows();
         self.table = Some(self.new_table(x));
-        let width = hash_join(x, self.id).keys.len() + x.plan.nodes[self.inner.id().index()].live.len();
+        let width =
+            hash_join_plan(x, self.id).keys.len() + x.plan.nodes[self.inner.id().index()].live_slots.len();
         let mut row = Vec::with_capacity(width);
         while let Some(hash) =
             self.batches.as_mut().expect("just used").next_inner(&mut rows, width, &mut row)?
@@ -168,35 +169,37 @@ impl HashJoinState {
 
     fn record_table_stats(&self, x: &mut Exec<'_>) {
         let table = self.table.as_ref().expect("built");
-        let (buckets, kib) = (table.buckets() as u64, (table.bytes() as u64).div_ceil(1024));
-        let batches = self.batches.as_ref().map_or(1, |batches| batches.count() as u64);
+        let (buckets, kib) = (table.bucket_count() as u64, (table.bytes() as u64).div_ceil(1024));
+        let batches = self.batches.as_ref().map_or(1, |batches| batches.batch_count() as u64);
         x.update_stats(self.inner.id(), |stats| {
-            let (buckets, kib) = match stats.detail {
-                Some(NodeDetail::Hash { buckets: old, kib: most, .. }) => (old.max(buckets), most.max(kib)),
+            let (buckets, memory_kib) = match stats.detail {
+                Some(NodeDetail::Hash { buckets: old, memory_kib: most, .. }) => {
+                    (old.max(buckets), most.max(kib))
+                }
                 _ => (buckets, kib),
             };
-            stats.detail = Some(NodeDetail::Hash { buckets, batches, kib });
+            stats.detail = Some(NodeDetail::Hash { buckets, batches, memory_kib });
         });
     }
 
     /// Fetches an outer row of the current batch and looks up its hash chain. Returns false at the end.
     fn next_outer(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let hash = loop {
-            let first = self.batches.as_ref().is_none_or(|batches| batches.is_first());
+            let first = self.batches.as_ref().is_none_or(|batches| batches.is_first_batch());
             let fetched = if first { self.fetch_outer(x)? } else { self.fetch_spilled_outer(x)? };
             let Some(hash) = fetched else { return Ok(false) };
             let Some(batches) = &mut self.batches else { break hash };
             let Some(known) = hash else { break hash };
-            if batches.is_current(known) {
+            if batches.is_in_current_batch(known) {
                 break hash;
             }
-            let slots = &x.plan.nodes[self.outer.id().index()].live;
+            let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
             let values = slots.iter().map(|slot| &x.frame[slot.index()]);
-            batches.spill_row(Side::Outer, known, self.keys.iter().chain(values))?;
+            batches.spill_row(Side::Outer, known, self.outer_keys.iter().chain(values))?;
             x.ctx.check_for_interrupts()?;
         };
-        (self.has_outer_row, self.matched) = (true, false);
-        self.candidate = hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find(hash));
+        (self.has_outer_row, self.outer_has_match) = (true, false);
+        self.next_candidate_row = hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find(hash));
         Ok(true)
     }
 
@@ -206,26 +209,31 @@ impl HashJoinState {
         if !self.outer.next(x)? {
             return Ok(None);
         }
-        let node = hash_join(x, self.id);
-        if self.keys.len() != node.keys.len() {
-            self.keys.resize(node.keys.len(), Datum::Null);
+        let node = hash_join_plan(x, self.id);
+        if self.outer_keys.len() != node.keys.len() {
+            self.outer_keys.resize(node.keys.len(), Datum::Null);
         }
-        for (key, value) in node.keys.iter().zip(&mut self.keys) {
-            value.set_copy(x.value(&key.outer)?);
+        for (key, value) in node.keys.iter().zip(&mut self.outer_keys) {
+            value.set_copy(x.eval_value(&key.outer)?);
         }
-        if self.keys.iter().any(Datum::is_null) {
+        if self.outer_keys.iter().any(Datum::is_null) {
             return Ok(Some(None));
         }
-        Ok(Some(Some(hash_collated(x, node.keys.iter().map(|key| key.equality.order()).zip(&self.keys))?)))
+        Ok(Some(Some(hash_collated(
+            x,
+            node.keys.iter().map(|key| key.equality.order()).zip(&self.outer_keys),
+        )?)))
     }
 
     /// Like [`Self::fetch_outer`], but reads the spilled outer rows of the current batch.
     fn fetch_spilled_outer(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
-        let slots = &x.plan.nodes[self.outer.id().index()].live;
+        let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
         let batches = self.batches.as_mut().expect("rows were kept");
-        let keys = hash_join(x, self.id).keys.len();
-        let Some(hash) = batches.next_outer(keys + slots.len(), &mut self.keys)? else { return Ok(None) };
-        for (slot, value) in slots.iter().zip(self.keys.drain(keys..)) {
+        let keys = hash_join_plan(x, self.id).keys.len();
+        let Some(hash) = batches.next_outer(keys + slots.len(), &mut self.outer_keys)? else {
+            return Ok(None);
+        };
+        for (slot, value) in slots.iter().zip(self.outer_keys.drain(keys..)) {
             x.frame[slot.index()] = value;
         }
         Ok(Some(Some(hash)))
@@ -233,13 +241,14 @@ impl HashJoinState {
 
     /// Finds the next inner row that matches the outer row, and loads it into its slots.
     fn next_match(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = hash_join(x, self.id);
+        let node = hash_join_plan(x, self.id);
         let table = self.table.as_mut().expect("built");
-        let slots = &x.plan.nodes[self.inner.id().index()].live;
-        'candidates: while self.candidate != NO_ROW {
-            let row = self.candidate as usize;
-            self.candidate = table.next_in_chain(row);
-            for (key, (left, right)) in node.keys.iter().zip(self.keys.iter().zip(table.keys.row(row))) {
+        let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
+        'candidates: while self.next_candidate_row != NO_ROW {
+            let row = self.next_candidate_row as usize;
+            self.next_candidate_row = table.next_in_chain(row);
+            for (key, (left, right)) in node.keys.iter().zip(self.outer_keys.iter().zip(table.keys.row(row)))
+            {
                 if !equal_values(x, &key.equality, left, right)? {
                     x.ctx.check_for_interrupts()?;
                     continue 'candidates;
@@ -250,7 +259,7 @@ impl HashJoinState {
                 && !x.run(&condition.program)?
             {
                 x.ctx.check_for_interrupts()?;
-                x.update_stats(self.id, |stats| stats.join_filtered += 1);
+                x.update_stats(self.id, |stats| stats.removed_by_join_filter += 1);
                 continue;
             }
             table.matched[row] = true;
@@ -270,7 +279,7 @@ impl HashJoinState {
             return false;
         }
         null_extend(x, self.outer.id());
-        let slots = &x.plan.nodes[self.inner.id().index()].live;
+        let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
         table.rows.load(x, slots, row);
         true
     }
@@ -284,10 +293,10 @@ impl HashJoinState {
 
 /// Whether the join only tests for the existence of an inner row with given keys, so that one row per key is enough.
 fn needs_only_keys(node: &HashJoin) -> bool {
-    matches!(node.join, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
+    matches!(node.join_type, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
 }
 
-fn hash_join<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {
+fn hash_join_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::HashJoin(node) => node,
         _ => unreachable!("the node is a hash join"),
@@ -296,14 +305,14 @@ fn hash_join<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {
 
 impl Node for HashJoinState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = hash_join(x, self.id);
+        let node = hash_join_plan(x, self.id);
         if self.table.is_none() {
             self.build(x)?;
-            if self.has_empty_result(node.join) {
+            if self.has_empty_result(node.join_type) {
                 self.next_unmatched_row = Some(0);
             }
         }
-        let fills_inner = matches!(node.join, JoinType::Right | JoinType::Full);
+        let fills_inner = matches!(node.join_type, JoinType::Right | JoinType::Full);
         loop {
             if let Some(row) = self.next_unmatched_row {
                 if self.next_unmatched(x, row) {
@@ -320,18 +329,20 @@ impl Node for HashJoinState {
                 continue;
             }
             if self.next_match(x)? {
-                self.matched = true;
-                if node.join == JoinType::Anti {
+                self.outer_has_match = true;
+                if node.join_type == JoinType::Anti {
                     self.has_outer_row = false;
                     continue;
                 }
-                if node.single_match || node.join == JoinType::Semi {
+                if node.stops_at_first_match || node.join_type == JoinType::Semi {
                     self.has_outer_row = false;
                 }
                 return Ok(true);
             }
             self.has_outer_row = false;
-            if !self.matched && matches!(node.join, JoinType::Left | JoinType::Full | JoinType::Anti) {
+            if !self.outer_has_match
+                && matches!(node.join_type, JoinType::Left | JoinType::Full | JoinType::Anti)
+            {
                 null_extend(x, self.inner.id());
                 return Ok(true);
             }
@@ -340,22 +351,22 @@ impl Node for HashJoinState {
 
     fn reset(&mut self, plan: &Plan) -> bool {
         (self.table, self.batches) = (None, None);
-        (self.has_outer_row, self.candidate, self.next_unmatched_row) = (false, NO_ROW, None);
-        self.keys.clear();
+        (self.has_outer_row, self.next_candidate_row, self.next_unmatched_row) = (false, NO_ROW, None);
+        self.outer_keys.clear();
         self.outer.reset(plan);
         self.inner.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.has_outer_row, self.candidate, self.next_unmatched_row) = (false, NO_ROW, None);
-        let depends =
-            self.inner.depends_on(x, changed) || hash_join(x, self.id).inner_key_reads.intersects(changed);
+        (self.has_outer_row, self.next_candidate_row, self.next_unmatched_row) = (false, NO_ROW, None);
+        let depends = self.inner.depends_on_slots(x, changed)
+            || hash_join_plan(x, self.id).inner_key_input_slots.intersects(changed);
         match &mut self.table {
             // The table still contains all inner rows, so it can be reused.
             Some(table) if !depends && self.batches.is_none() => {
                 table.matched.iter_mut().for_each(|matched| *matched = false);
-                if self.has_empty_result(hash_join(x, self.id).join) {
+                if self.has_empty_result(hash_join_plan(x, self.id).join_type) {
                     self.next_unmatched_row = Some(0);
                 }
             }

@@ -36,10 +36,10 @@ use redoubt_txn::Isolation;
 
 /// The initial limit on the number of rows fetched from one heap page at once, which is small since only one row may be
 /// needed. Each time that the limit is reached, it is multiplied by this same number.
-const VISIT_GROWTH: usize = 6;
+const PAGE_FETCH_GROWTH_FACTOR: usize = 6;
 /// The number of index entries copied beyond those that a LIMIT is expected to need, to allow for dead rows and poor
 /// estimates.
-const SPARE_ENTRIES: usize = 12;
+const EXTRA_ENTRIES_FOR_LIMIT: usize = 12;
 /// The maximum buffer size, for copied entries and for ranges, that a scan retains between runs.
 pub(super) const MAX_RETAINED_BYTES: usize = 2048;
 
@@ -51,20 +51,20 @@ pub(crate) struct IndexScanState {
     /// Whether the scan is positioned in one of the ranges.
     is_in_range: bool,
     /// The GiST search, which is used instead of `scan` for a GiST index.
-    search: Option<Box<gist::GistScanState>>,
-    nearest: Option<Box<NearestSearch>>,
+    gist_scan: Option<Box<gist::GistScanState>>,
+    nearest_search: Option<Box<NearestSearch>>,
     ranges: KeyRanges,
-    ahead: ReadAhead,
-    filter: Vec<ColumnFilter>,
+    read_ahead: ReadAhead,
+    skip_filter: Vec<ColumnFilter>,
     recheck: RecheckMode,
     /// The columns decoded from each row before the filter, which depend on `recheck`.
     columns: Vec<(i16, Slot)>,
-    started: bool,
+    is_started: bool,
     /// The heap rows fetched for the entries up to the scan's current one.
     rows: BlockRows,
     /// The maximum number of rows to fetch at once from the next heap page.
-    visit_rows: usize,
-    max_visit_rows: usize,
+    page_fetch_limit: usize,
+    max_page_fetch_limit: usize,
     buf: FetchBuf<MaybeToasted>,
     index_only: Option<IndexOnlyState>,
 }
@@ -77,18 +77,18 @@ impl IndexScanState {
             table: None,
             scan: None,
             is_in_range: false,
-            search: None,
-            nearest: None,
+            gist_scan: None,
+            nearest_search: None,
             ranges: KeyRanges::default(),
-            ahead: ReadAhead::default(),
-            filter: Vec::new(),
+            read_ahead: ReadAhead::default(),
+            skip_filter: Vec::new(),
             recheck: RecheckMode::Needed,
             columns: Vec::new(),
-            started: false,
+            is_started: false,
             rows: BlockRows::default(),
-            visit_rows: 1,
-            max_visit_rows: 1,
-            buf: FetchBuf::partial(),
+            page_fetch_limit: 1,
+            max_page_fetch_limit: 1,
+            buf: FetchBuf::without_detoasting(),
             index_only: None,
         }
     }
@@ -98,12 +98,12 @@ impl IndexScanState {
         if self.table.is_none() {
             self.table = Some(TableReader::for_scan(x, &node.scan)?);
             self.index_only = IndexOnlyState::new(node);
-            self.columns = node.scan.before_filter().to_vec();
-            self.counters = NodeScanCounters::new(x, node.index.storage)?;
+            self.columns = node.scan.columns_before_filter().to_vec();
+            self.counters = NodeScanCounters::new(x, node.index.file_number)?;
         }
         self.counters.scans += 1;
         if !matches!(node.index.form, IndexForm::Btree | IndexForm::Hash(_)) {
-            x.update_stats(self.id, |stats| stats.searches += 1);
+            x.update_stats(self.id, |stats| stats.index_searches += 1);
         }
         Ok(())
     }
@@ -113,51 +113,50 @@ impl IndexScanState {
     fn start<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<()> {
         self.open_table(x, node)?;
         self.ranges.compute(x, &node.index, &node.conditions)?;
-        compute_skip_filter(x, &node.index, &node.conditions, &mut self.ranges, &mut self.filter)?;
-        let recheck = RecheckMode::for_search(&node.exact, self.ranges.are_exact());
+        compute_skip_filter(x, &node.index, &node.conditions, &mut self.ranges, &mut self.skip_filter)?;
+        let recheck = RecheckMode::for_search(&node.exact_search, self.ranges.are_exact());
         if std::mem::replace(&mut self.recheck, recheck) != recheck {
-            recheck.columns(&node.scan, &node.exact).clone_into(&mut self.columns);
+            recheck.columns(&node.scan, &node.exact_search).clone_into(&mut self.columns);
             self.index_only.iter_mut().for_each(|only| only.set_columns(node, &self.columns));
         }
         self.index_only.iter_mut().for_each(IndexOnlyState::restart);
         // A row fetched early would be predicate-locked although it is never read, or show outdated `xmax`, `cmin` or
         // `cmax` values.
-        let goes_singly = !self.filter.is_empty()
+        let goes_singly = !self.skip_filter.is_empty()
             || x.ctx.storage.txn.isolation() == Isolation::Serializable
-            || node.scan.system.iter().any(|(attno, _)| (-5..=-3).contains(attno));
-        self.max_visit_rows = if goes_singly { 1 } else { x.plan.settings.batch_rows };
-        self.visit_rows = VISIT_GROWTH.min(self.max_visit_rows);
+            || node.scan.system_columns.iter().any(|(attno, _)| (-5..=-3).contains(attno));
+        self.max_page_fetch_limit = if goes_singly { 1 } else { x.plan.settings.batch_rows };
+        self.page_fetch_limit = PAGE_FETCH_GROWTH_FACTOR.min(self.max_page_fetch_limit);
         self.counters.scans += self.ranges.remaining().len().saturating_sub(1) as u64;
         if node.backward {
             self.ranges.reverse();
         }
-        self.started = true;
+        self.is_started = true;
         self.next_range(x, node)
     }
 
     /// Starts the next key range, if there is one.
     fn next_range(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<()> {
         if self.ranges.remaining().len() > 1
-            && let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool())
+            && let window @ 1.. = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool())
         {
-            self.read_ahead(x, node, window)?;
+            self.prefetch_ranges(x, node, window)?;
         }
         self.is_in_range = false;
         let Some(range) = self.ranges.take_next() else { return Ok(()) };
-        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.lock_range(range);
-        x.update_stats(self.id, |stats| stats.searches += u64::from(!range.is_empty()));
+        x.ctx.storage.index_predicate_locker(node.scan.relid, &node.index)?.lock_range(range);
+        x.update_stats(self.id, |stats| stats.index_searches += u64::from(!range.is_empty()));
         let scan = match &mut self.scan {
             Some(scan) => scan,
-            none => {
-                none.insert(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, KeyRange::all()))
-            }
+            none => none
+                .insert(BTreeScan::new(x.ctx.storage.open_btree(node.index.file_number)?, KeyRange::all())),
         };
-        scan.rescan_swapping(range);
-        scan.omit_keys(
-            self.filter.is_empty() && !self.index_only.as_ref().is_some_and(IndexOnlyState::needs_keys),
+        scan.rescan_with_swapped_range(range);
+        scan.set_omit_keys(
+            self.skip_filter.is_empty() && !self.index_only.as_ref().is_some_and(IndexOnlyState::needs_keys),
         );
-        if self.filter.is_empty() {
-            let wanted = node.expected_entries.unwrap_or(usize::MAX).saturating_add(SPARE_ENTRIES);
+        if self.skip_filter.is_empty() {
+            let wanted = node.expected_entries.unwrap_or(usize::MAX).saturating_add(EXTRA_ENTRIES_FOR_LIMIT);
             scan.limit_next_batch(wanted.min(x.plan.settings.batch_rows));
         }
         self.is_in_range = true;
@@ -165,13 +164,14 @@ impl IndexScanState {
     }
 
     #[cold]
-    fn read_ahead(&mut self, x: &Exec<'_>, node: &IndexScan, window: usize) -> PgResult<()> {
+    fn prefetch_ranges(&mut self, x: &Exec<'_>, node: &IndexScan, window: usize) -> PgResult<()> {
         let heap = self.table.as_ref().filter(|_| self.index_only.is_none()).map(|table| &table.table.heap);
-        let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, IndexPrefetcher::default());
+        let (tree, mut lookups) =
+            (x.ctx.storage.open_btree(node.index.file_number)?, IndexPrefetcher::default());
         for range in self.ranges.remaining().iter().take(window) {
-            lookups.add_scan(&tree, range.clone(), direction_of(node), heap);
+            lookups.add_scan(&tree, range.clone(), scan_direction(node), heap);
         }
-        self.ahead.end_window_after(self.ranges.remaining().len() - 1);
+        self.read_ahead.shorten_window(self.ranges.remaining().len() - 1);
         lookups.start();
         Ok(())
     }
@@ -179,14 +179,14 @@ impl IndexScanState {
     /// Advances to the next index entries. Returns whether there is a row, as [`Node::next`] does, or `None` if it has
     /// only fetched heap rows into `rows` for the caller to return.
     #[inline(never)]
-    fn next_entries<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
+    fn advance_index<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
         match &node.index.form {
             IndexForm::Gist(columns) => return self.next_gist_row(x, node, columns).map(Some),
             IndexForm::Vector { method, .. } => return self.next_nearest(x, node, *method).map(Some),
-            _ if self.started => {}
+            _ if self.is_started => {}
             _ => self.start(x, node)?,
         }
-        let (direction, snapshot) = (direction_of(node), &x.ctx.storage.snapshot);
+        let (direction, snapshot) = (scan_direction(node), &x.ctx.storage.snapshot);
         while let (true, Some(scan), Some(table)) = (self.is_in_range, &mut self.scan, &self.table) {
             x.ctx.check_for_interrupts()?;
             let heap = &table.table.heap;
@@ -198,16 +198,16 @@ impl IndexScanState {
             if let Some(only) = &mut self.index_only {
                 only.record_entry_read(scan.batch_generation(), marks);
             }
-            if !self.filter.is_empty()
-                && let skip @ (SkipAction::WithinBatch | SkipAction::Search) =
-                    scan.skip(&self.filter, direction)
+            if !self.skip_filter.is_empty()
+                && let skip @ (SkipAction::WithinBatch | SkipAction::SearchFromRoot) =
+                    scan.skip(&self.skip_filter, direction)
             {
-                let searches = u64::from(skip == SkipAction::Search);
+                let searches = u64::from(skip == SkipAction::SearchFromRoot);
                 self.counters.scans += redoubt_version::Behavior::SkipScans.choose(searches, 0);
-                x.update_stats(self.id, |stats| stats.searches += searches);
+                x.update_stats(self.id, |stats| stats.index_searches += searches);
                 continue;
             }
-            let (tids, mut visit_rows) = (scan.tids(), self.visit_rows);
+            let (tids, mut visit_rows) = (scan.tids(), self.page_fetch_limit);
             if let Some(only) = &mut self.index_only {
                 let entry = if only.needs_keys() {
                     scan.entry()
@@ -215,8 +215,8 @@ impl IndexScanState {
                     IndexEntry { tid: tids[0], key: &[], payload: &[] }
                 };
                 if only.load_from_entry(heap, snapshot, &node.index, &entry, &mut x.frame)? {
-                    self.counters.returned += 1;
-                    table.last.set(Some((node.scan.relid, entry.tid)));
+                    self.counters.tuples_returned += 1;
+                    table.last_row.set(Some((node.scan.relid, entry.tid)));
                     if self.passes_recheck(x, node)? {
                         return Ok(Some(true));
                     }
@@ -229,12 +229,15 @@ impl IndexScanState {
             let fetched =
                 self.rows.fetch(heap, &tids[..visit_rows.min(tids.len())], snapshot, &mut self.buf)?;
             scan.advance_in_batch(fetched - 1);
-            if fetched == self.visit_rows {
-                self.visit_rows = (fetched * VISIT_GROWTH).min(self.max_visit_rows);
+            if fetched == self.page_fetch_limit {
+                self.page_fetch_limit = (fetched * PAGE_FETCH_GROWTH_FACTOR).min(self.max_page_fetch_limit);
             }
             let is_needed =
                 |block: &u32| self.index_only.is_none() || matches!(heap.is_all_visible(*block), Ok(false));
-            heap.prefetch_after_miss(&mut self.buf, scan.next_blocks(&self.filter).filter(is_needed));
+            heap.prefetch_after_miss(
+                &mut self.buf,
+                scan.upcoming_heap_blocks(&self.skip_filter).filter(is_needed),
+            );
             return Ok(None);
         }
         self.record_heap_fetches(x);
@@ -253,7 +256,7 @@ impl IndexScanState {
     #[inline(never)]
     fn record_stats_and_recheck<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
         self.record_heap_fetches(x);
-        self.recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))
+        self.recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact_search))
     }
 
     fn record_heap_fetches(&self, x: &mut Exec<'_>) {
@@ -264,7 +267,7 @@ impl IndexScanState {
     }
 }
 
-fn direction_of(node: &IndexScan) -> Direction {
+fn scan_direction(node: &IndexScan) -> Direction {
     if node.backward { Direction::Backward } else { Direction::Forward }
 }
 
@@ -272,22 +275,22 @@ impl Node for IndexScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            if self.rows.remaining() == 0
-                && let Some(found) = self.next_entries(x, node)?
+            if self.rows.remaining_count() == 0
+                && let Some(found) = self.advance_index(x, node)?
             {
                 return Ok(found);
             }
             let table = self.table.as_ref().expect("opened at the start");
-            self.counters.returned += 1;
+            self.counters.tuples_returned += 1;
             if let Some(only) = &mut self.index_only {
                 only.heap_fetches += 1;
             }
             let Some((tid, tuple)) = self.rows.pop() else {
                 let scan = self.scan.as_mut().expect("it has found the entry");
-                scan.report_earlier_missing_row(&table.table.heap, self.rows.remaining())?;
+                scan.report_earlier_invisible_row(&table.table.heap, self.rows.remaining_count())?;
                 continue;
             };
-            self.counters.fetched += 1;
+            self.counters.tuples_fetched += 1;
             table.load_columns(&node.scan, &self.columns, tid, tuple, x)?;
             if self.passes_recheck(x, node)? {
                 return Ok(true);
@@ -303,11 +306,11 @@ impl Node for IndexScanState {
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.table.as_ref()?.last.get()
+        self.table.as_ref()?.last_row.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.started = false;
+        self.is_started = false;
         self.rows.clear();
         self.buf.restart_read_ahead();
         Ok(())
@@ -315,14 +318,14 @@ impl Node for IndexScanState {
 
     fn reset(&mut self, _: &Plan) -> bool {
         self.counters.flush();
-        (self.started, self.ahead) = (false, ReadAhead::default());
+        (self.is_started, self.read_ahead) = (false, ReadAhead::default());
         self.rows.reset();
         self.buf.reset();
         self.ranges.reset();
-        self.filter.clear();
-        self.table.iter().for_each(|table| table.last.set(None));
+        self.skip_filter.clear();
+        self.table.iter().for_each(|table| table.last_row.set(None));
         self.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
         self.index_only.iter_mut().for_each(IndexOnlyState::reset);
-        self.search.is_none() && self.nearest.is_none()
+        self.gist_scan.is_none() && self.nearest_search.is_none()
     }
 }

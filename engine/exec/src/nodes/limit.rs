@@ -1,7 +1,7 @@
 //! The Limit node. OFFSET and LIMIT are evaluated when it starts, and it fetches only as many rows as needed.
 
 use crate::exec::Exec;
-use crate::keys::same_key;
+use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
 use redoubt_error::{PgError, PgResult, code};
@@ -14,7 +14,7 @@ pub(crate) struct LimitState {
     child: PlanState,
     phase: Phase,
     /// The number of rows still to return. `None` means no limit.
-    remaining: Option<u64>,
+    remaining_rows: Option<u64>,
     /// For WITH TIES, the keys of the last row.
     last_keys: Vec<Datum>,
 }
@@ -30,7 +30,7 @@ enum Phase {
 
 impl LimitState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        LimitState { id, child, phase: Phase::Start, remaining: None, last_keys: Vec::new() }
+        LimitState { id, child, phase: Phase::Start, remaining_rows: None, last_keys: Vec::new() }
     }
 
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
@@ -41,9 +41,9 @@ impl LimitState {
             "OFFSET",
             code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
         )?;
-        self.remaining =
+        self.remaining_rows =
             evaluate_row_count(x, node.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
-        if self.remaining == Some(0) {
+        if self.remaining_rows == Some(0) {
             self.phase = Phase::Done;
             return Ok(());
         }
@@ -68,12 +68,12 @@ fn limit_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
 
 fn evaluate_row_count<'a>(
     x: &mut Exec<'a>,
-    value: Option<&'a redoubt_plan::program::Value>,
+    value: Option<&'a redoubt_plan::program::CompiledValue>,
     name: &str,
     code: redoubt_error::SqlState,
 ) -> PgResult<Option<u64>> {
     let Some(value) = value else { return Ok(None) };
-    match x.value(value)? {
+    match x.eval_value(value)? {
         Datum::Null => Ok(None),
         Datum::Int8(count) => match u64::try_from(*count) {
             Ok(count) => Ok(Some(count)),
@@ -95,13 +95,13 @@ impl Node for LimitState {
                     self.phase = Phase::Done;
                     return Ok(false);
                 }
-                if let Some(left) = &mut self.remaining {
+                if let Some(left) = &mut self.remaining_rows {
                     *left -= 1;
                     if *left == 0 {
-                        self.phase = if node.ties.is_some() { Phase::Ties } else { Phase::Done };
+                        self.phase = if node.with_ties_keys.is_some() { Phase::Ties } else { Phase::Done };
                     }
                 }
-                if let Some(keys) = &node.ties {
+                if let Some(keys) = &node.with_ties_keys {
                     self.last_keys = keys.iter().map(|key| x.get(key.slot).clone()).collect();
                 }
                 Ok(true)
@@ -111,8 +111,8 @@ impl Node for LimitState {
                     self.phase = Phase::Done;
                     return Ok(false);
                 }
-                for (key, last) in node.ties.iter().flatten().zip(&self.last_keys) {
-                    if !same_key(x, &key.equality, x.get(key.slot), last)? {
+                for (key, last) in node.with_ties_keys.iter().flatten().zip(&self.last_keys) {
+                    if !is_same_group_key(x, &key.equality, x.get(key.slot), last)? {
                         self.phase = Phase::Done;
                         return Ok(false);
                     }

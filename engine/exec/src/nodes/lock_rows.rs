@@ -3,7 +3,7 @@
 use crate::context::OpenTable;
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
-use crate::recheck::Candidate;
+use crate::recheck::RecheckRow;
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::{LockStrength, LockWait as Wait};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,7 +16,7 @@ pub(crate) struct LockRowsState {
     id: NodeId,
     child: PlanState,
     /// The child's original row, saved while a newer version is in the slots.
-    original: Option<Vec<Datum>>,
+    original_row: Option<Vec<Datum>>,
     /// For each lock, the open table of the last row that it locked.
     tables: Vec<Option<(Oid, OpenTable)>>,
 }
@@ -24,16 +24,16 @@ pub(crate) struct LockRowsState {
 /// The outcome of locking the row of one table.
 enum LockOutcome {
     /// The version that was read is locked, or there is nothing to lock.
-    AsIs,
+    Unchanged,
     /// A newer version was locked.
-    Newer(Candidate),
+    NewerVersion(RecheckRow),
     /// The row must be skipped.
     Skip,
 }
 
 impl LockRowsState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        LockRowsState { id, child, original: None, tables: Vec::new() }
+        LockRowsState { id, child, original_row: None, tables: Vec::new() }
     }
 
     /// Locks the current row. Returns false if it must be skipped.
@@ -42,15 +42,15 @@ impl LockRowsState {
         self.tables.resize(node.locks.len(), None);
         for (lock, open) in node.locks.iter().zip(&mut self.tables) {
             match lock_table_row(x, lock, open)? {
-                LockOutcome::AsIs => {}
+                LockOutcome::Unchanged => {}
                 LockOutcome::Skip => return Ok(false),
-                LockOutcome::Newer(candidate) => newer.push(candidate),
+                LockOutcome::NewerVersion(candidate) => newer.push(candidate),
             }
         }
-        if newer.is_empty() && !node.recheck.is_forced {
+        if newer.is_empty() && !node.recheck.rechecks_all_rows {
             return Ok(true);
         }
-        x.recheck(node.child, &node.recheck, newer, &mut self.original)
+        x.recheck(node.child, &node.recheck, newer, &mut self.original_row)
     }
 }
 
@@ -60,9 +60,9 @@ fn lock_table_row(
     open: &mut Option<(Oid, OpenTable)>,
 ) -> PgResult<LockOutcome> {
     // The table's row was null-extended by an outer join.
-    let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(LockOutcome::AsIs) };
+    let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(LockOutcome::Unchanged) };
     let tid = Tid::new(place.block, place.slot);
-    let relid = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
+    let relid = lock.tree_members.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
     let txn = x.ctx.storage.txn;
     let (_, table) = match open {
         Some(last) if last.0 == relid => last,
@@ -84,8 +84,8 @@ fn lock_table_row(
         (locked.result, locked.tid)
     };
     match result {
-        TmResult::Ok if at == tid => Ok(LockOutcome::AsIs),
-        TmResult::Ok => Ok(LockOutcome::Newer(Candidate::from_version(lock.range, relid, at, &buf))),
+        TmResult::Ok if at == tid => Ok(LockOutcome::Unchanged),
+        TmResult::Ok => Ok(LockOutcome::NewerVersion(RecheckRow::from_version(lock.range, relid, at, &buf))),
         TmResult::WouldBlock if lock.wait == Wait::Skip => Ok(LockOutcome::Skip),
         TmResult::WouldBlock => Err(PgError::new(
             code::LOCK_NOT_AVAILABLE,
@@ -108,7 +108,7 @@ impl Node for LockRowsState {
         // Mark the command ID as used, as for a command that writes.
         x.ctx.storage.txn.command_for_write();
         loop {
-            if let Some(values) = self.original.take() {
+            if let Some(values) = self.original_row.take() {
                 x.restore_live_slots(self.child.id(), values);
             }
             if !self.child.next(x)? {
@@ -121,12 +121,12 @@ impl Node for LockRowsState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.original = None;
+        self.original_row = None;
         self.child.rescan(x, changed)
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        self.original = None;
+        self.original_row = None;
         self.child.reset(plan);
         true
     }

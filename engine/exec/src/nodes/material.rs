@@ -9,48 +9,48 @@ use redoubt_plan::{Plan, SlotSet};
 pub(crate) struct MaterialState {
     child: PlanState,
     store: TupleStore,
-    next: usize,
-    complete: bool,
+    next_row: usize,
+    is_complete: bool,
 }
 
 impl MaterialState {
     pub(crate) fn new(child: PlanState) -> Self {
-        MaterialState { child, store: TupleStore::default(), next: 0, complete: false }
+        MaterialState { child, store: TupleStore::default(), next_row: 0, is_complete: false }
     }
 }
 
 impl Node for MaterialState {
-    fn rewind_to(&mut self, row: usize) -> bool {
-        self.next = row;
+    fn rewind_to_row(&mut self, row: usize) -> bool {
+        self.next_row = row;
         true
     }
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let slots = &x.plan.nodes[self.child.id().index()].live;
-        if self.next < self.store.len() {
-            self.store.load(x, slots, self.next)?;
-            self.next += 1;
+        let slots = &x.plan.nodes[self.child.id().index()].live_slots;
+        if self.next_row < self.store.len() {
+            self.store.load(x, slots, self.next_row)?;
+            self.next_row += 1;
             return Ok(true);
         }
-        if self.complete || !self.child.next(x)? {
-            self.complete = true;
+        if self.is_complete || !self.child.next(x)? {
+            self.is_complete = true;
             return Ok(false);
         }
         self.store.push(x, slots)?;
-        self.next += 1;
+        self.next_row += 1;
         Ok(true)
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.store, self.next, self.complete) = Default::default();
+        (self.store, self.next_row, self.is_complete) = Default::default();
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.next = 0;
-        if self.child.depends_on(x, changed) {
+        self.next_row = 0;
+        if self.child.depends_on_slots(x, changed) {
             self.store.clear();
-            self.complete = false;
+            self.is_complete = false;
             return self.child.rescan(x, changed);
         }
         Ok(())

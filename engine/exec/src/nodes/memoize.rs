@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::keys::hash_keys;
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
-use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::equal::datums_identical;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::{CacheCounts, NodeDetail};
@@ -18,7 +18,7 @@ pub(crate) struct MemoizeState {
     /// The complete results, keyed by the hash of their cache key.
     cache: FxHashMap<u64, MemoizeEntry>,
     reservation: Option<Reservation>,
-    scan: MemoizePhase,
+    phase: MemoizePhase,
     /// Whether the child has run, and so must be rescanned before it is called again.
     child_has_run: bool,
     counts: CacheCounts,
@@ -33,7 +33,7 @@ enum MemoizePhase {
     NotStarted,
     Cached {
         hash: u64,
-        next: usize,
+        next_row: usize,
     },
     Filling {
         hash: u64,
@@ -50,7 +50,7 @@ impl MemoizeState {
             child,
             cache: FxHashMap::default(),
             reservation: None,
-            scan: MemoizePhase::NotStarted,
+            phase: MemoizePhase::NotStarted,
             child_has_run: false,
             counts: CacheCounts::default(),
         }
@@ -66,32 +66,32 @@ impl MemoizeState {
         let hash = hash_keys(values.clone());
         // The keys must be identical, not just equal: the subquery may distinguish 1.0 from 1.00.
         let is_same = |entry: &MemoizeEntry| {
-            values.clone().zip(&entry.key).all(|((type_oid, a), b)| same_datum(type_oid, a, b))
+            values.clone().zip(&entry.key).all(|((type_oid, a), b)| datums_identical(type_oid, a, b))
         };
         if self.cache.get(&hash).is_some_and(is_same) {
-            self.scan = MemoizePhase::Cached { hash, next: 0 };
+            self.phase = MemoizePhase::Cached { hash, next_row: 0 };
             self.counts.hits += 1;
             return Ok(());
         }
         self.counts.misses += 1;
         let key: Vec<Datum> = values.map(|(_, value)| value.clone()).collect();
         let bytes = size_of::<MemoizeEntry>() + row_bytes(&key);
-        self.scan = MemoizePhase::Filling { hash, entry: MemoizeEntry { key, rows: Vec::new() } };
+        self.phase = MemoizePhase::Filling { hash, entry: MemoizeEntry { key, rows: Vec::new() } };
         if std::mem::replace(&mut self.child_has_run, true) {
-            self.child.rescan(x, &x.plan.nodes[self.child.id().index()].external)?;
+            self.child.rescan(x, &x.plan.nodes[self.child.id().index()].external_slots)?;
         }
         self.reserve_or_overflow(x, bytes)
     }
 
     fn reserve_or_overflow(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
-        let work = &x.ctx.storage.work;
+        let work = &x.ctx.storage.work_limits;
         let held = self.reservation.get_or_insert_with(|| work.reserve());
         if held.bytes() + bytes <= work.sort_bytes {
             self.counts.peak_kib = self.counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);
         }
         self.counts.overflows += 1;
-        self.scan = MemoizePhase::Bypass;
+        self.phase = MemoizePhase::Bypass;
         self.clear();
         Ok(())
     }
@@ -103,8 +103,9 @@ impl MemoizeState {
     }
 
     /// Adds the current result to the cache, once it is complete.
-    fn finish(&mut self, x: &mut Exec<'_>) {
-        if let MemoizePhase::Filling { hash, entry } = std::mem::replace(&mut self.scan, MemoizePhase::Bypass)
+    fn cache_current_result(&mut self, x: &mut Exec<'_>) {
+        if let MemoizePhase::Filling { hash, entry } =
+            std::mem::replace(&mut self.phase, MemoizePhase::Bypass)
         {
             self.cache.insert(hash, entry);
         }
@@ -112,34 +113,34 @@ impl MemoizeState {
     }
 
     fn record_stats(&self, x: &mut Exec<'_>) {
-        x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::Cache(self.counts)));
+        x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::Memoize(self.counts)));
     }
 }
 
 impl Node for MemoizeState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if let MemoizePhase::NotStarted = self.scan {
+        if let MemoizePhase::NotStarted = self.phase {
             self.start(x)?;
             self.record_stats(x);
         }
-        let slots = &x.plan.nodes[self.child.id().index()].live;
-        if let MemoizePhase::Cached { hash, next } = &mut self.scan {
-            let Some(row) = self.cache[hash].rows.get(*next) else { return Ok(false) };
+        let slots = &x.plan.nodes[self.child.id().index()].live_slots;
+        if let MemoizePhase::Cached { hash, next_row } = &mut self.phase {
+            let Some(row) = self.cache[hash].rows.get(*next_row) else { return Ok(false) };
             slots.iter().zip(row).for_each(|(slot, value)| x.set(*slot, value.clone()));
-            *next += 1;
+            *next_row += 1;
             return Ok(true);
         }
         if !self.child.next(x)? {
-            self.finish(x);
+            self.cache_current_result(x);
             return Ok(false);
         }
-        if let MemoizePhase::Filling { entry, .. } = &mut self.scan {
+        if let MemoizePhase::Filling { entry, .. } = &mut self.phase {
             let row: Box<[Datum]> = slots.iter().map(|slot| x.get(*slot).clone()).collect();
             let bytes = size_of::<Box<[Datum]>>() + row_bytes(&row);
             entry.rows.push(row);
             self.reserve_or_overflow(x, bytes)?;
             if matches!(x.plan.nodes[self.id.index()].kind, NodeKind::Memoize { first_row_only: true, .. }) {
-                self.finish(x);
+                self.cache_current_result(x);
             }
         }
         Ok(true)
@@ -147,17 +148,17 @@ impl Node for MemoizeState {
 
     fn reset(&mut self, plan: &Plan) -> bool {
         (self.cache, self.reservation, self.child_has_run, self.counts) = Default::default();
-        self.scan = MemoizePhase::NotStarted;
+        self.phase = MemoizePhase::NotStarted;
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        let (keys, external) = (self.keys(x), &x.plan.nodes[self.child.id().index()].external);
+        let (keys, external) = (self.keys(x), &x.plan.nodes[self.child.id().index()].external_slots);
         if external.iter().any(|slot| changed.contains(slot) && keys.iter().all(|key| key.slot != slot)) {
             self.clear();
         }
-        self.scan = MemoizePhase::NotStarted;
+        self.phase = MemoizePhase::NotStarted;
         Ok(())
     }
 }

@@ -16,8 +16,8 @@ pub(crate) struct MergeAppendState {
     id: NodeId,
     children: AppendChildren,
     /// The next row of each chosen child, or `None` if it has no more.
-    rows: Vec<Option<HeadRow>>,
-    started: bool,
+    head_rows: Vec<Option<HeadRow>>,
+    is_started: bool,
     /// The child whose row was returned last, and whose next row must be fetched.
     last_child: Option<usize>,
 }
@@ -32,20 +32,20 @@ impl MergeAppendState {
         MergeAppendState {
             id,
             children: AppendChildren::new(children),
-            rows: Vec::new(),
-            started: false,
+            head_rows: Vec::new(),
+            is_started: false,
             last_child: None,
         }
     }
 
     /// Fetches a child's next row.
     fn fetch(&mut self, x: &mut Exec<'_>, node: &MergeAppend, at: usize) -> PgResult<Option<HeadRow>> {
-        let at = self.children.chosen[at];
+        let at = self.children.unpruned_indices[at];
         let child = &mut self.children.states[at];
         if !child.next(x)? {
             return Ok(None);
         }
-        let keys = node.slots[at].iter().map(|slot| x.get(*slot).clone()).collect();
+        let keys = node.key_slots[at].iter().map(|slot| x.get(*slot).clone()).collect();
         Ok(Some(HeadRow { keys, values: x.save_live_slots(child.id()) }))
     }
 }
@@ -54,23 +54,23 @@ impl Node for MergeAppendState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let plan = x.plan;
         let NodeKind::MergeAppend(node) = &plan.nodes[self.id.index()].kind else { unreachable!() };
-        if !self.started {
-            self.started = true;
-            self.rows.clear();
+        if !self.is_started {
+            self.is_started = true;
+            self.head_rows.clear();
             self.children.prune(x, node.pruning.as_deref())?;
-            for at in 0..self.children.chosen.len() {
-                self.children.read_ahead(x, at)?;
+            for at in 0..self.children.unpruned_indices.len() {
+                self.children.prefetch_children(x, at)?;
                 let row = self.fetch(x, node, at)?;
-                self.rows.push(row);
+                self.head_rows.push(row);
             }
         }
         if let Some(at) = self.last_child.take() {
-            self.rows[at] = self.fetch(x, node, at)?;
+            self.head_rows[at] = self.fetch(x, node, at)?;
         }
         let mut first: Option<usize> = None;
-        for (at, row) in self.rows.iter().enumerate() {
+        for (at, row) in self.head_rows.iter().enumerate() {
             let Some(row) = row else { continue };
-            let best = first.and_then(|first| self.rows[first].as_ref());
+            let best = first.and_then(|first| self.head_rows[first].as_ref());
             let before = match best {
                 Some(best) => compare(x, &node.keys, &row.keys, &best.keys)?.is_lt(),
                 None => true,
@@ -80,14 +80,14 @@ impl Node for MergeAppendState {
             }
         }
         let Some(at) = first else { return Ok(false) };
-        let row = self.rows[at].take().expect("the first row is there");
-        x.restore_live_slots(self.children.states[self.children.chosen[at]].id(), row.values);
+        let row = self.head_rows[at].take().expect("the first row is there");
+        x.restore_live_slots(self.children.states[self.children.unpruned_indices[at]].id(), row.values);
         self.last_child = Some(at);
         Ok(true)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.started, self.last_child) = (false, None);
+        (self.is_started, self.last_child) = (false, None);
         self.children.rescan(x, changed)
     }
 }

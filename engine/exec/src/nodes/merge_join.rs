@@ -27,12 +27,12 @@ pub(crate) struct MergeJoinState {
     outer_keys: Vec<Datum>,
     /// The outer row, saved while unmatched inner rows are returned.
     outer_row: RowStore,
-    matched: bool,
+    outer_has_match: bool,
     /// The next inner row, which has been read ahead.
     next_inner: Option<InnerRow>,
-    inner_done: bool,
+    is_inner_done: bool,
     /// The current group of inner rows that have equal join keys.
-    group: TupleStore,
+    inner_group: TupleStore,
     group_keys: Vec<Datum>,
     group_matched: Vec<bool>,
     /// The position in the group, while matching the outer row or returning unmatched rows.
@@ -49,13 +49,13 @@ enum Phase {
     /// Fetch an outer row.
     NextOuter,
     /// Match the outer row against the group, which has the same keys.
-    Group,
+    MatchGroup,
     /// Return the unmatched rows of the current group of inner rows, and then advance the inner side.
     FlushGroup,
     /// Advance the inner side to the outer row's keys.
-    Seek,
+    SeekInner,
     /// The outer side is exhausted: return the remaining inner rows.
-    Drain,
+    DrainInner,
 }
 
 impl MergeJoinState {
@@ -67,10 +67,10 @@ impl MergeJoinState {
             phase: Phase::NextOuter,
             outer_keys: Vec::new(),
             outer_row: RowStore::default(),
-            matched: false,
+            outer_has_match: false,
             next_inner: None,
-            inner_done: false,
-            group: TupleStore::default(),
+            is_inner_done: false,
+            inner_group: TupleStore::default(),
             group_keys: Vec::new(),
             group_matched: Vec::new(),
             group_position: 0,
@@ -79,19 +79,19 @@ impl MergeJoinState {
 
     /// Reads the next inner row ahead, unless one is already buffered.
     fn buffer_next_inner(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        if self.next_inner.is_some() || self.inner_done {
+        if self.next_inner.is_some() || self.is_inner_done {
             return Ok(());
         }
         if !self.inner.next(x)? {
-            self.inner_done = true;
+            self.is_inner_done = true;
             return Ok(());
         }
-        let node = merge_join(x, self.id);
+        let node = merge_join_plan(x, self.id);
         let mut keys = Vec::with_capacity(node.keys.len());
         for key in &node.keys {
-            keys.push(x.value(&key.inner)?.clone());
+            keys.push(x.eval_value(&key.inner)?.clone());
         }
-        let slots = &x.plan.nodes[self.inner.id().index()].live;
+        let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
         let values = slots.iter().map(|slot| x.get(*slot).clone()).collect();
         self.next_inner = Some(InnerRow { keys, values });
         Ok(())
@@ -102,34 +102,34 @@ impl MergeJoinState {
         if !self.outer.next(x)? {
             return Ok(false);
         }
-        let node = merge_join(x, self.id);
-        self.matched = false;
+        let node = merge_join_plan(x, self.id);
+        self.outer_has_match = false;
         self.outer_keys.clear();
         for key in &node.keys {
-            let value = x.value(&key.outer)?.clone();
+            let value = x.eval_value(&key.outer)?.clone();
             self.outer_keys.push(value);
         }
-        if returns_unmatched_inner(node.join) {
-            let slots = &x.plan.nodes[self.outer.id().index()].live;
+        if returns_unmatched_inner(node.join_type) {
+            let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
             self.outer_row = RowStore::new(slots.len());
             self.outer_row.push(x, slots);
         }
-        let same = !self.group.is_empty()
+        let same = !self.inner_group.is_empty()
             && !self.outer_keys.iter().any(Datum::is_null)
             && compare_keys(x, &node.keys, &self.outer_keys, &self.group_keys)?.is_eq();
         self.group_position = 0;
-        self.phase = if same { Phase::Group } else { Phase::FlushGroup };
+        self.phase = if same { Phase::MatchGroup } else { Phase::FlushGroup };
         Ok(true)
     }
 
     /// Loads the group's next row that matches the outer row. Returns false if there is none.
     fn next_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = merge_join(x, self.id);
-        while self.group_position < self.group.len() {
+        let node = merge_join_plan(x, self.id);
+        while self.group_position < self.inner_group.len() {
             let at = self.group_position;
             self.group_position += 1;
-            let slots = &x.plan.nodes[self.inner.id().index()].live;
-            self.group.load(x, slots, at)?;
+            let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
+            self.inner_group.load(x, slots, at)?;
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
@@ -145,25 +145,25 @@ impl MergeJoinState {
     /// Loads the finished group's next unmatched row, if the join returns such rows. Otherwise clears the group and
     /// returns false.
     fn next_unmatched_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = merge_join(x, self.id);
-        while returns_unmatched_inner(node.join) && self.group_position < self.group.len() {
+        let node = merge_join_plan(x, self.id);
+        while returns_unmatched_inner(node.join_type) && self.group_position < self.inner_group.len() {
             let at = self.group_position;
             self.group_position += 1;
             if !self.group_matched[at] {
                 null_extend(x, self.outer.id());
-                let slots = &x.plan.nodes[self.inner.id().index()].live;
-                self.group.load(x, slots, at)?;
+                let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
+                self.inner_group.load(x, slots, at)?;
                 return Ok(true);
             }
         }
-        self.group.clear();
+        self.inner_group.clear();
         self.group_matched.clear();
         Ok(false)
     }
 
     /// Searches for the group of inner rows whose keys equal the outer row's. Returns true if an unmatched row must be
     /// returned first.
-    fn seek(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn seek_inner_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         // A key that contains a NULL matches nothing.
         if !self.outer_keys.iter().any(Datum::is_null)
             && let Some(delivers) = self.advance_inner(x)?
@@ -172,7 +172,7 @@ impl MergeJoinState {
         }
         self.phase = Phase::NextOuter;
         self.restore_outer(x);
-        if returns_unmatched_outer(merge_join(x, self.id).join) {
+        if returns_unmatched_outer(merge_join_plan(x, self.id).join_type) {
             null_extend(x, self.inner.id());
             return Ok(true);
         }
@@ -182,7 +182,7 @@ impl MergeJoinState {
     /// Advances the inner side to the outer row's keys, and returns whether that produced an output row. Returns `None`
     /// if no inner row matches.
     fn advance_inner(&mut self, x: &mut Exec<'_>) -> PgResult<Option<bool>> {
-        let node = merge_join(x, self.id);
+        let node = merge_join_plan(x, self.id);
         loop {
             self.buffer_next_inner(x)?;
             let Some(ahead) = &self.next_inner else { return Ok(None) };
@@ -190,7 +190,7 @@ impl MergeJoinState {
             let order = compare_keys(x, &node.keys, &self.outer_keys, &ahead.keys)?;
             if !inner_null && order.is_eq() {
                 self.collect_group(x)?;
-                (self.phase, self.group_position) = (Phase::Group, 0);
+                (self.phase, self.group_position) = (Phase::MatchGroup, 0);
                 self.restore_outer(x);
                 return Ok(Some(false));
             }
@@ -199,7 +199,7 @@ impl MergeJoinState {
             }
             let row = self.next_inner.take().expect("read ahead");
             x.restore_live_slots(self.inner.id(), row.values);
-            if returns_unmatched_inner(node.join) {
+            if returns_unmatched_inner(node.join_type) {
                 null_extend(x, self.outer.id());
                 return Ok(Some(true));
             }
@@ -207,17 +207,17 @@ impl MergeJoinState {
     }
 
     fn collect_group(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = merge_join(x, self.id);
-        let work = &x.ctx.storage.work;
-        let width = x.plan.nodes[self.inner.id().index()].live.len();
-        self.group = TupleStore::new(work, width);
+        let node = merge_join_plan(x, self.id);
+        let work = &x.ctx.storage.work_limits;
+        let width = x.plan.nodes[self.inner.id().index()].live_slots.len();
+        self.inner_group = TupleStore::new(work, width);
         let mut first = true;
         while let Some(row) = self.next_inner.take() {
             if std::mem::take(&mut first) {
-                load(x, self.inner.id(), &row.values);
+                load_live_slots(x, self.inner.id(), &row.values);
                 self.group_keys = row.keys;
             }
-            self.group.push_row(work, row.values)?;
+            self.inner_group.push_row(work, row.values)?;
             self.group_matched.push(false);
             self.buffer_next_inner(x)?;
             let same = self.next_inner.as_ref().is_some_and(|ahead| {
@@ -238,17 +238,17 @@ impl MergeJoinState {
     /// Restores the outer row to its slots, after unmatched inner rows have been returned.
     fn restore_outer(&self, x: &mut Exec<'_>) {
         if self.outer_row.len() == 1 {
-            let slots = &x.plan.nodes[self.outer.id().index()].live;
+            let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
             self.outer_row.load(x, slots, 0);
         }
     }
 
-    fn drain(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn drain_inner(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         self.buffer_next_inner(x)?;
         match self.next_inner.take() {
             Some(row) => {
                 null_extend(x, self.outer.id());
-                load(x, self.inner.id(), &row.values);
+                load_live_slots(x, self.inner.id(), &row.values);
                 Ok(true)
             }
             None => Ok(false),
@@ -256,7 +256,7 @@ impl MergeJoinState {
     }
 }
 
-fn merge_join<'a>(x: &Exec<'a>, id: NodeId) -> &'a MergeJoin {
+fn merge_join_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a MergeJoin {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::MergeJoin(node) => node,
         _ => unreachable!("the node is a merge join"),
@@ -271,8 +271,8 @@ fn returns_unmatched_outer(join: JoinType) -> bool {
     matches!(join, JoinType::Left | JoinType::Full | JoinType::Anti)
 }
 
-fn load(x: &mut Exec<'_>, id: NodeId, values: &[Datum]) {
-    for (slot, value) in x.plan.nodes[id.index()].live.iter().zip(values) {
+fn load_live_slots(x: &mut Exec<'_>, id: NodeId, values: &[Datum]) {
+    for (slot, value) in x.plan.nodes[id.index()].live_slots.iter().zip(values) {
         x.frame[slot.index()] = value.clone();
     }
 }
@@ -310,37 +310,37 @@ fn compare_sides(x: &Exec<'_>, key: &MergeKey, outer: &Datum, inner: &Datum) -> 
     };
     match (int(outer), int(inner)) {
         (Some(outer), Some(inner)) => Ok(outer.cmp(&inner)),
-        _ => ValueOrder::plain(key.inner_type).compare_in(x.ctx.env, outer, inner),
+        _ => ValueOrder::code_point(key.inner_type).compare_with_env(x.ctx.env, outer, inner),
     }
 }
 
 impl Node for MergeJoinState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = merge_join(x, self.id);
+        let node = merge_join_plan(x, self.id);
         loop {
             match self.phase {
                 Phase::NextOuter => {
                     if !self.next_outer(x)? {
-                        if !returns_unmatched_inner(node.join) {
+                        if !returns_unmatched_inner(node.join_type) {
                             return Ok(false);
                         }
-                        (self.phase, self.group_position) = (Phase::Drain, 0);
+                        (self.phase, self.group_position) = (Phase::DrainInner, 0);
                     }
                 }
-                Phase::Group => {
+                Phase::MatchGroup => {
                     if self.next_in_group(x)? {
-                        self.matched = true;
-                        if node.join == JoinType::Anti {
+                        self.outer_has_match = true;
+                        if node.join_type == JoinType::Anti {
                             self.phase = Phase::NextOuter;
                             continue;
                         }
-                        if node.single_match || node.join == JoinType::Semi {
+                        if node.stops_at_first_match || node.join_type == JoinType::Semi {
                             self.phase = Phase::NextOuter;
                         }
                         return Ok(true);
                     }
                     self.phase = Phase::NextOuter;
-                    if !self.matched && returns_unmatched_outer(node.join) {
+                    if !self.outer_has_match && returns_unmatched_outer(node.join_type) {
                         null_extend(x, self.inner.id());
                         return Ok(true);
                     }
@@ -349,18 +349,18 @@ impl Node for MergeJoinState {
                     if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
-                    self.phase = Phase::Seek;
+                    self.phase = Phase::SeekInner;
                 }
-                Phase::Seek => {
-                    if self.seek(x)? {
+                Phase::SeekInner => {
+                    if self.seek_inner_group(x)? {
                         return Ok(true);
                     }
                 }
-                Phase::Drain => {
+                Phase::DrainInner => {
                     if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
-                    return self.drain(x);
+                    return self.drain_inner(x);
                 }
             }
         }
@@ -368,8 +368,8 @@ impl Node for MergeJoinState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.phase = Phase::NextOuter;
-        (self.next_inner, self.inner_done) = (None, false);
-        self.group.clear();
+        (self.next_inner, self.is_inner_done) = (None, false);
+        self.inner_group.clear();
         self.group_matched.clear();
         self.outer.rescan(x, changed)?;
         self.inner.rescan(x, changed)

@@ -41,16 +41,16 @@ pub(crate) struct ModifyTableState {
     child: LookAhead,
     target: Option<Box<TargetTable>>,
     /// The tables of an inheritance tree, each opened when its first row is reached.
-    tables: Vec<Option<Box<TargetTable>>>,
+    inheritance_tables: Vec<Option<Box<TargetTable>>>,
     /// The positions, among the tables of an inheritance tree, of the foreign tables in which the statement has reached
     /// a row.
-    foreign_tables: std::collections::BTreeSet<usize>,
+    reached_foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
-    done: bool,
+    is_done: bool,
     /// The partitions that rows have been routed to.
-    leaves: Vec<Option<Box<TargetTable>>>,
+    leaf_partitions: Vec<Option<Box<TargetTable>>>,
     /// The child's original row, saved while another version of it is in the slots.
-    original: Option<Vec<Datum>>,
+    original_row: Option<Vec<Datum>>,
     /// For MERGE, why the last row could not be changed.
     merge_failure: Option<merge::MergeFailure>,
     /// For MERGE, the kind of WHEN clauses that apply to the child's row.
@@ -72,15 +72,15 @@ pub(crate) struct TargetTable {
     /// [`update_delete::is_blind_write`].
     is_blind_write: bool,
     /// The buffer in which new tuples are formed.
-    tuple: Vec<u8>,
+    tuple_buf: Vec<u8>,
     /// The buffer into which old tuples are fetched.
-    old: FetchBuf<MaybeToasted>,
+    old_tuple_buf: FetchBuf<MaybeToasted>,
     /// The buffer into which old tuples are fetched when they are locked.
-    locked: FetchBuf,
+    locked_tuple_buf: FetchBuf,
     /// The buffer in which index keys are built.
-    key: Vec<u8>,
+    key_buf: Vec<u8>,
     /// The buffer in which index payloads are built.
-    payload: Vec<u8>,
+    payload_buf: Vec<u8>,
     /// The pending GIN entries, if batching them is allowed.
     gin_batch: Option<GinBatch>,
 }
@@ -92,18 +92,19 @@ impl TargetTable {
         for index in &node.indexes {
             indexes.push(x.ctx.storage.open_for_insert(&index.index)?);
         }
-        let columns = |old: RowSlots| (0..table.desc.len()).map(|at| (at as i16 + 1, old.plus(at))).collect();
+        let columns =
+            |old: RowSlots| (0..table.desc.len()).map(|at| (at as i16 + 1, old.column_slot(at))).collect();
         let target = Box::new(TargetTable {
             leaf_hints: vec![LeafHint::default(); indexes.len()],
             old_columns: node.old_row.map(columns).unwrap_or_default(),
             is_blind_write: update_delete::is_blind_write(node),
             table,
             indexes,
-            tuple: Vec::new(),
-            old: FetchBuf::partial(),
-            locked: FetchBuf::default(),
-            key: Vec::new(),
-            payload: Vec::new(),
+            tuple_buf: Vec::new(),
+            old_tuple_buf: FetchBuf::without_detoasting(),
+            locked_tuple_buf: FetchBuf::default(),
+            key_buf: Vec::new(),
+            payload_buf: Vec::new(),
             gin_batch: None,
         });
         target.begin_run(x, node);
@@ -112,17 +113,17 @@ impl TargetTable {
 
     fn begin_run(&self, x: &Exec<'_>, node: &ModifyTable) {
         let heap = &self.table.table.heap;
-        let storage = node.indexes.iter().map(|index| RelNode(index.index.storage));
-        x.ctx.storage.txn.declare_write_target(heap.table(), storage.chain([heap.node()]));
+        let storage = node.indexes.iter().map(|index| RelNode(index.index.file_number));
+        x.ctx.storage.txn.declare_write_target(heap.table_id(), storage.chain([heap.rel_node()]));
     }
 
     /// Ends a run, and returns whether the open table can be reused for the next. A table with a vector index cannot,
     /// because the open index retains this run's settings and graph nodes.
     fn reset(&mut self) -> bool {
-        self.old.reset();
-        self.locked.reset();
+        self.old_tuple_buf.reset();
+        self.locked_tuple_buf.reset();
         self.gin_batch = None;
-        [&self.tuple, &self.key, &self.payload]
+        [&self.tuple_buf, &self.key_buf, &self.payload_buf]
             .iter()
             .all(|buffer| buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES)
             && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Vector(_)))
@@ -137,14 +138,14 @@ impl ModifyTableState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
         ModifyTableState {
             id,
-            child: LookAhead::new(child, id, prefetch::add_for_row),
+            child: LookAhead::new(child, id, prefetch::add_lookups_for_row),
             target: None,
-            tables: Vec::new(),
-            leaves: Vec::new(),
-            foreign_tables: Default::default(),
+            inheritance_tables: Vec::new(),
+            leaf_partitions: Vec::new(),
+            reached_foreign_tables: Default::default(),
             has_begun: false,
-            done: false,
-            original: None,
+            is_done: false,
+            original_row: None,
             merge_failure: None,
             match_kind: MatchKind::Matched,
             has_unmatched_source: false,
@@ -153,19 +154,19 @@ impl ModifyTableState {
 
     /// Fetches the child's next row. Returns false at the end.
     fn next_source_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = modify_table(x, self.id);
+        let node = modify_table_plan(x, self.id);
         loop {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
             redoubt_functions::memory::check()?;
-            if let Some(values) = self.original.take() {
+            if let Some(values) = self.original_row.take() {
                 x.restore_live_slots(node.child, values);
             }
-            self.done = !self.child.next(x)?;
-            if self.done
-                || !node.recheck.is_forced
-                || x.recheck(node.child, &node.recheck, Vec::new(), &mut self.original)?
+            self.is_done = !self.child.next(x)?;
+            if self.is_done
+                || !node.recheck.rechecks_all_rows
+                || x.recheck(node.child, &node.recheck, Vec::new(), &mut self.original_row)?
             {
-                return Ok(!self.done);
+                return Ok(!self.is_done);
             }
         }
     }
@@ -196,7 +197,7 @@ impl ModifyTableState {
     }
 }
 
-fn modify_table<'a>(x: &Exec<'a>, id: NodeId) -> &'a ModifyTable {
+fn modify_table_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a ModifyTable {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::ModifyTable(node) => node,
         _ => unreachable!("the node is a ModifyTable"),
@@ -210,12 +211,12 @@ fn finish_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
 
 /// Like `finish_row`, for one of several actions that a statement can perform.
 fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
-    x.processed += u64::from(node.sets_tag);
+    x.rows_processed += u64::from(node.sets_command_tag);
     if action != CommandType::Delete {
-        x.check_views(node)?;
+        x.check_view_options(node)?;
     }
     returning::set_new_columns(x, node, action);
-    Ok(node.returning)
+    Ok(node.has_returning)
 }
 
 /// Fills in the system columns that RETURNING reads.
@@ -225,7 +226,7 @@ fn set_returning_system_columns(
     tid: Tid,
     tuple: &[u8],
 ) -> PgResult<()> {
-    if node.returning_system.is_empty() {
+    if node.returning_system_columns.is_empty() {
         return Ok(());
     }
     let tuple = TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))?;
@@ -234,7 +235,7 @@ fn set_returning_system_columns(
 }
 
 fn set_system_columns_from_tuple(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: PartialTuple<'_>) {
-    for &(attno, slot) in &node.returning_system {
+    for &(attno, slot) in &node.returning_system_columns {
         x.set(slot, system_column(attno, node.relid, tid, tuple));
     }
 }
@@ -250,10 +251,10 @@ fn target_tid(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Tid> {
 
 impl Node for ModifyTableState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.done {
+        if self.is_done {
             return Ok(false);
         }
-        let node = modify_table(x, self.id);
+        let node = modify_table_plan(x, self.id);
         if !self.has_begun {
             self.has_begun = true;
             // The command ID is consumed even if no row is found, which later rows' `cmin` reveals.
@@ -264,7 +265,7 @@ impl Node for ModifyTableState {
             }
         }
         let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
-        let found = self.next_changed(x, node)?;
+        let found = self.next_changed_row(x, node)?;
         if !found {
             x.end_statement_part(node)?;
         }
@@ -279,31 +280,31 @@ impl Node for ModifyTableState {
         // The pattern lists every field, so that a new one cannot be left out of the reset.
         #[rustfmt::skip]
         let Self {
-            id: _, child, target, tables, foreign_tables, has_begun, done, leaves, original, merge_failure, match_kind, has_unmatched_source,
+            id: _, child, target, inheritance_tables, reached_foreign_tables, has_begun, is_done, leaf_partitions, original_row, merge_failure, match_kind, has_unmatched_source,
         } = self;
         child.reset(plan);
         target.take_if(|target| !target.reset());
-        (*tables, *leaves) = (Vec::new(), Vec::new());
-        (*has_begun, *done, *has_unmatched_source) = (false, false, false);
-        (*original, *merge_failure, *match_kind) = (None, None, MatchKind::Matched);
-        foreign_tables.is_empty()
+        (*inheritance_tables, *leaf_partitions) = (Vec::new(), Vec::new());
+        (*has_begun, *is_done, *has_unmatched_source) = (false, false, false);
+        (*original_row, *merge_failure, *match_kind) = (None, None, MatchKind::Matched);
+        reached_foreign_tables.is_empty()
     }
 }
 
 impl ModifyTableState {
     /// Changes rows until one has to be returned. Returns false at the end.
-    fn next_changed<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+    fn next_changed_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         if node.operation == CommandType::Merge {
-            return self.next_merged(x, node);
+            return self.next_merged_row(x, node);
         }
         if node.write_info.relation.kind == 'v' {
-            return self.next_in_view(x, node);
+            return self.next_view_row(x, node);
         }
-        if let Some(tree) = &node.tree {
-            return self.next_in_tree(x, node, tree);
+        if let Some(tree) = &node.target_tree {
+            return self.next_inheritance_row(x, node, tree);
         }
         if let Some(routing) = &node.routing {
-            return self.next_routed(x, node, routing);
+            return self.next_routed_row(x, node, routing);
         }
         if node.write_info.relation.kind == 'f' {
             while self.next_source_row(x)? {
@@ -319,8 +320,8 @@ impl ModifyTableState {
         };
         // Without RETURNING, this one call processes all rows.
         if node.operation == CommandType::Insert
-            && !node.returning
-            && node.conflict.is_none()
+            && !node.has_returning
+            && node.on_conflict.is_none()
             && let Some(batch) = GinBatch::for_target(node, &target)
             && !matches!(x.plan.nodes[node.child.index()].kind, NodeKind::Result { child: None, .. })
             && runs_no_other_statement(x)?

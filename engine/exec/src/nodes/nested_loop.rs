@@ -15,11 +15,11 @@ pub(crate) struct NestedLoopState {
     inner: PlanState,
     /// Whether the outer slots contain a row whose inner rows are being read.
     has_outer_row: bool,
-    matched: bool,
+    outer_has_match: bool,
     /// Whether the inner input has been read before, and so must be rescanned.
     inner_has_run: bool,
     /// The outer slots that have changed since the inner input was last started.
-    changed: SlotSet,
+    changed_slots: SlotSet,
 }
 
 impl NestedLoopState {
@@ -29,9 +29,9 @@ impl NestedLoopState {
             outer: LookAhead::new(outer, id, add_lookups),
             inner,
             has_outer_row: false,
-            matched: false,
+            outer_has_match: false,
             inner_has_run: false,
-            changed: SlotSet::new(),
+            changed_slots: SlotSet::new(),
         }
     }
 }
@@ -57,20 +57,20 @@ impl Node for NestedLoopState {
                 if !self.outer.next(x)? {
                     return Ok(false);
                 }
-                (self.has_outer_row, self.matched) = (true, false);
-                x.reset_dependents(&x.plan.nodes[self.id.index()].dependents)?;
-                if self.inner_has_run && self.changed.is_empty() {
+                (self.has_outer_row, self.outer_has_match) = (true, false);
+                x.reset_dependents(&x.plan.nodes[self.id.index()].dependent_caches)?;
+                if self.inner_has_run && self.changed_slots.is_empty() {
                     self.inner.rescan(x, &node.params)?;
                 } else if self.inner_has_run {
-                    self.changed.union_with(&node.params);
-                    self.inner.rescan(x, &self.changed)?;
-                    self.changed = SlotSet::new();
+                    self.changed_slots.union_with(&node.params);
+                    self.inner.rescan(x, &self.changed_slots)?;
+                    self.changed_slots = SlotSet::new();
                 }
                 self.inner_has_run = true;
             }
             if !self.inner.next(x)? {
                 self.has_outer_row = false;
-                if !self.matched && matches!(node.join, JoinType::Left | JoinType::Anti) {
+                if !self.outer_has_match && matches!(node.join_type, JoinType::Left | JoinType::Anti) {
                     null_extend(x, self.inner.id());
                     return Ok(true);
                 }
@@ -82,15 +82,15 @@ impl Node for NestedLoopState {
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
-                x.update_stats(self.id, |stats| stats.join_filtered += 1);
+                x.update_stats(self.id, |stats| stats.removed_by_join_filter += 1);
                 continue;
             }
-            self.matched = true;
-            if node.join == JoinType::Anti {
+            self.outer_has_match = true;
+            if node.join_type == JoinType::Anti {
                 self.has_outer_row = false;
                 continue;
             }
-            if node.single_match || node.join == JoinType::Semi {
+            if node.stops_at_first_match || node.join_type == JoinType::Semi {
                 self.has_outer_row = false;
             }
             return Ok(true);
@@ -98,7 +98,8 @@ impl Node for NestedLoopState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.has_outer_row, self.matched, self.inner_has_run, self.changed) = Default::default();
+        (self.has_outer_row, self.outer_has_match, self.inner_has_run, self.changed_slots) =
+            Default::default();
         self.outer.reset(plan);
         self.inner.reset(plan);
         true
@@ -106,14 +107,14 @@ impl Node for NestedLoopState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.has_outer_row = false;
-        self.changed.union_with(changed);
+        self.changed_slots.union_with(changed);
         self.outer.rescan(x, changed)
     }
 }
 
 /// Sets all of a node's output columns to NULL, because its side of an outer join has no match.
 pub(crate) fn null_extend(x: &mut Exec<'_>, id: NodeId) {
-    for slot in &x.plan.nodes[id.index()].live {
+    for slot in &x.plan.nodes[id.index()].live_slots {
         x.frame[slot.index()].set(Datum::Null);
     }
 }

@@ -11,7 +11,7 @@ pub(crate) struct OffloadState {
     rows: Option<OffloadSource>,
     /// Whether falling back is no longer possible, because a row has been returned or a row executor node has failed.
     cannot_fall_back: bool,
-    done: bool,
+    is_done: bool,
 }
 
 /// The executor that is running the subtree.
@@ -24,7 +24,7 @@ enum OffloadSource {
 
 impl OffloadState {
     pub(crate) fn new(id: NodeId) -> Self {
-        OffloadState { id, rows: None, cannot_fall_back: false, done: false }
+        OffloadState { id, rows: None, cannot_fall_back: false, is_done: false }
     }
 
     fn child(&self, x: &Exec<'_>) -> NodeId {
@@ -57,7 +57,7 @@ impl OffloadState {
     }
 
     /// Fetches the next row, falling back to the row executor if necessary. Returns false at the end.
-    fn step(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn fetch_next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let child = self.child(x);
         let found = match &mut self.rows {
             None => self.start(x),
@@ -80,22 +80,22 @@ impl OffloadState {
 
 impl Node for OffloadState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.done {
+        if self.is_done {
             return Ok(false);
         }
-        let found = self.step(x)?;
+        let found = self.fetch_next_row(x)?;
         self.cannot_fall_back |= found;
-        self.done = !found;
+        self.is_done = !found;
         if let (false, Some(instrumentation), Some(OffloadSource::Offloaded(rows))) =
             (found, &mut x.instrumentation, &self.rows)
         {
-            rows.report_stats(&mut |node, stats| instrumentation.set(node, stats));
+            rows.report_stats(&mut |node, stats| instrumentation.set_node_stats(node, stats));
         }
         Ok(found)
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.rows, self.cannot_fall_back, self.done) = (None, false, false);
+        (self.rows, self.cannot_fall_back, self.is_done) = (None, false, false);
         Ok(())
     }
 }

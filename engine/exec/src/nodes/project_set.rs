@@ -11,15 +11,15 @@ pub(crate) struct ProjectSetState {
     id: NodeId,
     child: PlanState,
     /// The remaining rows of each call for the current input row. `None` once exhausted.
-    rows: Vec<Option<Rows>>,
-    active: bool,
+    remaining_rows: Vec<Option<Rows>>,
+    has_input_row: bool,
 }
 
 impl ProjectSetState {
     pub(crate) fn new(id: NodeId, child: PlanState, calls: usize) -> Self {
-        let mut rows = Vec::new();
-        rows.resize_with(calls, || None);
-        ProjectSetState { id, child, rows, active: false }
+        let mut remaining_rows = Vec::new();
+        remaining_rows.resize_with(calls, || None);
+        ProjectSetState { id, child, remaining_rows, has_input_row: false }
     }
 }
 
@@ -27,17 +27,17 @@ impl Node for ProjectSetState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::ProjectSet(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            if !self.active {
+            if !self.has_input_row {
                 if !self.child.next(x)? {
                     return Ok(false);
                 }
-                for (rows, call) in self.rows.iter_mut().zip(&node.calls) {
-                    *rows = Some(x.start_set(call)?);
+                for (rows, call) in self.remaining_rows.iter_mut().zip(&node.calls) {
+                    *rows = Some(x.start_set_returning_call(call)?);
                 }
-                self.active = true;
+                self.has_input_row = true;
             }
             let mut any = false;
-            for (rows, call) in self.rows.iter_mut().zip(&node.calls) {
+            for (rows, call) in self.remaining_rows.iter_mut().zip(&node.calls) {
                 let value = match rows.as_mut().and_then(next_value) {
                     Some(value) => {
                         any = true;
@@ -53,13 +53,13 @@ impl Node for ProjectSetState {
             if any {
                 return Ok(true);
             }
-            self.active = false;
+            self.has_input_row = false;
         }
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.rows.iter_mut().for_each(|rows| *rows = None);
-        self.active = false;
+        self.remaining_rows.iter_mut().for_each(|rows| *rows = None);
+        self.has_input_row = false;
         self.child.rescan(x, changed)
     }
 }

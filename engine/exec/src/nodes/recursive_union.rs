@@ -2,7 +2,7 @@
 //! iteration returns none.
 
 use crate::exec::Exec;
-use crate::keys::{hash_collated, same_key};
+use crate::keys::{hash_collated, is_same_group_key};
 use crate::node::{Node, PlanState};
 use crate::spill::row_set::RowSet;
 use crate::spill::tuple_store::TupleStore;
@@ -12,36 +12,36 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct RecursiveUnionState {
     id: NodeId,
-    start: PlanState,
-    step: PlanState,
-    recursing: bool,
+    non_recursive_term: PlanState,
+    recursive_term: PlanState,
+    is_recursing: bool,
     /// The rows of this iteration, which become the next one's working table.
-    next_table: TupleStore,
+    next_work_table: TupleStore,
     /// For UNION, all rows returned so far.
-    seen: Option<RowSet>,
+    seen_rows: Option<RowSet>,
 }
 
 impl RecursiveUnionState {
-    pub(crate) fn new(id: NodeId, start: PlanState, step: PlanState) -> Self {
+    pub(crate) fn new(id: NodeId, non_recursive_term: PlanState, recursive_term: PlanState) -> Self {
         RecursiveUnionState {
             id,
-            start,
-            step,
-            recursing: false,
-            next_table: TupleStore::default(),
-            seen: None,
+            non_recursive_term,
+            recursive_term,
+            is_recursing: false,
+            next_work_table: TupleStore::default(),
+            seen_rows: None,
         }
     }
 
     /// Whether the current row has not been seen before. Records it as seen.
-    fn is_new(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
-        let Some(keys) = &node.distinct else { return Ok(true) };
-        let work = &x.ctx.storage.work;
-        let seen = self.seen.get_or_insert_with(|| RowSet::new(work, keys.len()));
+    fn record_if_new(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
+        let Some(keys) = &node.distinct_keys else { return Ok(true) };
+        let work = &x.ctx.storage.work_limits;
+        let seen = self.seen_rows.get_or_insert_with(|| RowSet::new(work, keys.len()));
         let hash = hash_collated(x, keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
         let is_known = seen.contains(hash, |row| {
             for (key, value) in keys.iter().zip(row) {
-                if !same_key(x, &key.equality, x.get(key.slot), value)? {
+                if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
                     return Ok(false);
                 }
             }
@@ -57,45 +57,46 @@ impl RecursiveUnionState {
 impl Node for RecursiveUnionState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::RecursiveUnion(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if self.next_table.width() != node.columns.len() {
-            self.next_table = TupleStore::new(&x.ctx.storage.work, node.columns.len());
+        if self.next_work_table.width() != node.columns.len() {
+            self.next_work_table = TupleStore::new(&x.ctx.storage.work_limits, node.columns.len());
         }
         loop {
-            let source = if self.recursing { &mut self.step } else { &mut self.start };
+            let source =
+                if self.is_recursing { &mut self.recursive_term } else { &mut self.non_recursive_term };
             if source.next(x)? {
                 node.columns.iter().try_for_each(|slot| x.get(*slot).check_nesting())?;
-                if self.is_new(x, node)? {
-                    self.next_table.push(x, &node.columns)?;
+                if self.record_if_new(x, node)? {
+                    self.next_work_table.push(x, &node.columns)?;
                     return Ok(true);
                 }
                 continue;
             }
             // The recursive term runs at least once, since it may produce rows from an empty working table.
-            if self.recursing && self.next_table.is_empty() {
+            if self.is_recursing && self.next_work_table.is_empty() {
                 return Ok(false);
             }
-            let fresh = TupleStore::new(&x.ctx.storage.work, node.columns.len());
-            x.work_tables[node.cte] = std::mem::replace(&mut self.next_table, fresh);
-            x.reset_dependents(&x.plan.nodes[self.id.index()].dependents)?;
-            if self.recursing {
+            let fresh = TupleStore::new(&x.ctx.storage.work_limits, node.columns.len());
+            x.work_tables[node.cte] = std::mem::replace(&mut self.next_work_table, fresh);
+            x.reset_dependents(&x.plan.nodes[self.id.index()].dependent_caches)?;
+            if self.is_recursing {
                 let mut changed = SlotSet::new();
                 changed.insert(node.work_table_slot);
-                self.step.rescan(x, &changed)?;
+                self.recursive_term.rescan(x, &changed)?;
             }
-            self.recursing = true;
+            self.is_recursing = true;
         }
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         let NodeKind::RecursiveUnion(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if self.recursing {
+        if self.is_recursing {
             let mut changed = changed.clone();
             changed.insert(node.work_table_slot);
-            self.step.rescan(x, &changed)?;
+            self.recursive_term.rescan(x, &changed)?;
         }
-        self.recursing = false;
-        self.next_table.clear();
-        self.seen = None;
-        self.start.rescan(x, changed)
+        self.is_recursing = false;
+        self.next_work_table.clear();
+        self.seen_rows = None;
+        self.non_recursive_term.rescan(x, changed)
     }
 }

@@ -11,18 +11,18 @@ pub(crate) struct ResultState {
     child: Option<PlanState>,
     /// Whether the one-time filter has been evaluated and is true.
     filter_passed: bool,
-    done: bool,
+    is_done: bool,
 }
 
 impl ResultState {
     pub(crate) fn new(id: NodeId, child: Option<PlanState>) -> Self {
-        ResultState { id, child, filter_passed: false, done: false }
+        ResultState { id, child, filter_passed: false, is_done: false }
     }
 }
 
 impl Node for ResultState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.done {
+        if self.is_done {
             return Ok(false);
         }
         if !self.filter_passed {
@@ -32,7 +32,7 @@ impl Node for ResultState {
             if let Some(condition) = one_time_filter
                 && !x.run(&condition.program)?
             {
-                self.done = true;
+                self.is_done = true;
                 return Ok(false);
             }
             self.filter_passed = true;
@@ -40,7 +40,7 @@ impl Node for ResultState {
         match &mut self.child {
             Some(child) => child.next(x),
             None => {
-                self.done = true;
+                self.is_done = true;
                 Ok(true)
             }
         }
@@ -51,13 +51,13 @@ impl Node for ResultState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.filter_passed, self.done) = (false, false);
+        (self.filter_passed, self.is_done) = (false, false);
         self.child.iter_mut().for_each(|child| child.reset(plan));
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.filter_passed, self.done) = (false, false);
+        (self.filter_passed, self.is_done) = (false, false);
         self.child.as_mut().map_or(Ok(()), |child| child.rescan(x, changed))
     }
 }

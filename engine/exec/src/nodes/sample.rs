@@ -14,7 +14,7 @@ use redoubt_plan::scan::Sample;
 pub(crate) struct Sampler {
     method: SampleMethod,
     /// Rows whose 32-bit hash is below this value are selected.
-    cutoff: u64,
+    hash_cutoff: u64,
     seed: u32,
 }
 
@@ -27,10 +27,10 @@ impl Sampler {
     pub(crate) fn start<'a>(
         x: &mut Exec<'a>,
         sample: &'a Sample,
-        drawn: &mut Option<u32>,
+        random_seed: &mut Option<u32>,
     ) -> PgResult<Sampler> {
         let refuse = |message: &str| Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message));
-        let percent = match x.value(&sample.size)? {
+        let percent = match x.eval_value(&sample.size)? {
             Datum::Null => return refuse("TABLESAMPLE parameter cannot be null"),
             percent => f64::from(percent.as_float4()?),
         };
@@ -38,8 +38,8 @@ impl Sampler {
             return refuse("sample percentage must be between 0 and 100");
         }
         let seed = match &sample.seed {
-            None => *drawn.get_or_insert_with(|| Prng::from_entropy().next_u64() as u32),
-            Some(seed) => match x.value(seed)? {
+            None => *random_seed.get_or_insert_with(|| Prng::from_entropy().next_u64() as u32),
+            Some(seed) => match x.eval_value(seed)? {
                 Datum::Null => {
                     let message = "TABLESAMPLE REPEATABLE parameter cannot be null";
                     return Err(PgError::new(code::INVALID_TABLESAMPLE_REPEAT, message));
@@ -47,8 +47,8 @@ impl Sampler {
                 seed => hash_float(seed.as_float8()?),
             },
         };
-        let cutoff = ((2.0_f64.powi(32)) * percent / 100.0).round_ties_even() as u64;
-        Ok(Sampler { method: sample.method, cutoff, seed })
+        let hash_cutoff = ((2.0_f64.powi(32)) * percent / 100.0).round_ties_even() as u64;
+        Ok(Sampler { method: sample.method, hash_cutoff, seed })
     }
 
     /// Whether the row at this TID is in the sample.
@@ -57,7 +57,7 @@ impl Sampler {
             SampleMethod::Bernoulli => hash_words(&[tid.block, u32::from(tid.slot), self.seed]),
             SampleMethod::System | SampleMethod::SystemRows(_) => hash_words(&[tid.block, self.seed]),
         };
-        u64::from(hash) < self.cutoff
+        u64::from(hash) < self.hash_cutoff
     }
 }
 
@@ -70,14 +70,14 @@ mod tests {
         for (percent, least, most) in
             [(0.0, 0, 0), (10.0, 850, 1150), (50.0, 4800, 5200), (100.0, 10_000, 10_000)]
         {
-            let cutoff = (2.0_f64.powi(32) * percent / 100.0).round_ties_even() as u64;
-            let sampling = Sampler { method: SampleMethod::Bernoulli, cutoff, seed: 7 };
+            let hash_cutoff = (2.0_f64.powi(32) * percent / 100.0).round_ties_even() as u64;
+            let sampling = Sampler { method: SampleMethod::Bernoulli, hash_cutoff, seed: 7 };
             let chosen =
                 (0..10_000).filter(|at| sampling.includes(Tid::new(at / 100, (at % 100) as u16 + 1))).count();
             assert!((least..=most).contains(&chosen), "{percent}%: {chosen}");
         }
         // SYSTEM selects whole blocks.
-        let sampling = Sampler { method: SampleMethod::System, cutoff: 1 << 31, seed: 7 };
+        let sampling = Sampler { method: SampleMethod::System, hash_cutoff: 1 << 31, seed: 7 };
         for block in 0..100 {
             let first = sampling.includes(Tid::new(block, 1));
             assert!((2..50).all(|slot| sampling.includes(Tid::new(block, slot)) == first));

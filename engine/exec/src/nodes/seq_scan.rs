@@ -4,8 +4,8 @@ use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampler;
-use crate::nodes::sample_rows::RowsSample;
-use crate::pushdown::{pushdown_detail, pushdown_for_scan, stored_conditions};
+use crate::nodes::sample_rows::SystemRowsSample;
+use crate::pushdown::{prefilter_conditions, pushdown_detail, pushdown_for_scan};
 use crate::table::{TableReader, TableRow};
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
@@ -15,10 +15,10 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
 /// rows without decoding them. It continues to prefilter as long as that rejects more rows than it passes.
-const TRIAL_ROWS: u64 = 256;
+const PREFILTER_START_ROWS: u64 = 256;
 /// The interval, in decoded rows, at which a scan tries again to test conditions on the stored bytes of rows, after it
 /// has stopped because too few were rejected.
-const RETRIAL_ROWS: u64 = 8192;
+const PREFILTER_RETRY_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {
     id: NodeId,
@@ -28,11 +28,11 @@ pub(crate) struct SeqScanState {
     /// The TABLESAMPLE state, once its arguments have been evaluated.
     sampler: Option<Sampler>,
     sample_seed: Option<u32>,
-    rows_sample: Option<Box<RowsSample>>,
+    rows_sample: Option<Box<SystemRowsSample>>,
     pushdown: Option<Pushdown>,
     /// The conditions that are tested on the stored bytes of rows before decoding, and how many more rows may pass them
     /// before the scan stops testing. Each rejected row raises that number by one.
-    conditions: Option<(Pushdown, u64)>,
+    prefilter: Option<(Pushdown, u64)>,
     decoded_rows: u64,
 }
 
@@ -47,7 +47,7 @@ impl SeqScanState {
             sample_seed: None,
             rows_sample: None,
             pushdown: None,
-            conditions: None,
+            prefilter: None,
             decoded_rows: 0,
         }
     }
@@ -56,27 +56,28 @@ impl SeqScanState {
     fn start(&mut self, x: &Exec<'_>, columns: &ScanColumns) -> PgResult<()> {
         if self.table.is_none() {
             let reader = self.table.insert(TableReader::for_scan(x, columns)?);
-            self.counters = NodeScanCounters::new(x, reader.table.heap.node().0)?;
+            self.counters = NodeScanCounters::new(x, reader.table.heap.rel_node().0)?;
         }
         let heap = &self.table.as_ref().expect("just opened").table.heap;
         let scan = self.scan.insert(HeapScan::new(heap.clone(), x.ctx.storage.snapshot.clone()));
         self.pushdown = pushdown_for_scan(x.ctx, x.plan, self.id, &x.frame, heap);
-        self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
+        self.pushdown.iter().for_each(|pushdown| scan.enable_pushdown(pushdown));
         self.counters.scans += 1;
         Ok(())
     }
 
     #[inline]
-    fn skip_failing(&mut self, x: &mut Exec<'_>) {
+    fn skip_prefiltered_rows(&mut self, x: &mut Exec<'_>) {
         self.decoded_rows += 1;
-        if self.decoded_rows % RETRIAL_ROWS == TRIAL_ROWS {
-            self.conditions = stored_conditions(x, self.id).map(|conditions| (conditions, TRIAL_ROWS));
+        if self.decoded_rows % PREFILTER_RETRY_ROWS == PREFILTER_START_ROWS {
+            self.prefilter =
+                prefilter_conditions(x, self.id).map(|conditions| (conditions, PREFILTER_START_ROWS));
         }
-        if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.conditions, &mut self.scan) {
-            let skipped = scan.skip_failing(conditions) as u64;
+        if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.prefilter, &mut self.scan) {
+            let skipped = scan.skip_nonmatching_rows(conditions) as u64;
             *credit = *credit + skipped - 1;
-            self.counters.returned += skipped;
-            x.update_stats(self.id, |stats| stats.filtered += skipped);
+            self.counters.tuples_returned += skipped;
+            x.update_stats(self.id, |stats| stats.removed_by_filter += skipped);
         }
     }
 
@@ -92,7 +93,7 @@ impl Node for SeqScanState {
         if self.scan.is_none() {
             self.start(x, &node.scan)?;
         }
-        self.skip_failing(x);
+        self.skip_prefiltered_rows(x);
         let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
         if let Some(sample) = &node.sample
             && self.sampler.is_none()
@@ -100,17 +101,17 @@ impl Node for SeqScanState {
             if let SampleMethod::SystemRows(_) = sample.method {
                 let rows = self
                     .rows_sample
-                    .get_or_insert_with(|| RowsSample::new(reader.table.heap.nblocks()).into());
+                    .get_or_insert_with(|| SystemRowsSample::new(reader.table.heap.nblocks()).into());
                 let found = rows.next(x, &sample.size, reader, &node.scan)?;
-                self.counters.returned += u64::from(found);
+                self.counters.tuples_returned += u64::from(found);
                 return Ok(found);
             }
             self.sampler = Some(Sampler::start(x, sample, &mut self.sample_seed)?);
         }
-        while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
+        while let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? {
             if self.sampler.as_ref().is_none_or(|sampling| sampling.includes(tid)) {
-                self.counters.returned += 1;
-                reader.load_columns(&node.scan, node.scan.before_filter(), tid, tuple, x)?;
+                self.counters.tuples_returned += 1;
+                reader.load_columns(&node.scan, node.scan.columns_before_filter(), tid, tuple, x)?;
                 self.record_pushdown_stats(x);
                 return Ok(true);
             }
@@ -126,22 +127,22 @@ impl Node for SeqScanState {
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.table.as_ref()?.last.get()
+        self.table.as_ref()?.last_row.get()
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
         self.counters.flush();
         self.scan.take().into_iter().for_each(HeapScan::finish);
-        (self.pushdown, self.conditions, self.decoded_rows) = (None, None, 0);
+        (self.pushdown, self.prefilter, self.decoded_rows) = (None, None, 0);
         (self.sampler, self.sample_seed, self.rows_sample) = (None, None, None);
-        self.table.iter().for_each(|table| table.last.set(None));
+        self.table.iter().for_each(|table| table.last_row.set(None));
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         self.sampler = None;
         self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
-        (self.conditions, self.decoded_rows) = (None, 0);
+        (self.prefilter, self.decoded_rows) = (None, 0);
         if let Some(scan) = &mut self.scan {
             scan.rewind();
             self.counters.scans += 1;

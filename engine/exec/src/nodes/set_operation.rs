@@ -2,7 +2,7 @@
 //! input is sorted, and in a hash table otherwise.
 
 use crate::exec::Exec;
-use crate::keys::{hash_collated, same_key};
+use crate::keys::{hash_collated, is_same_group_key};
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
@@ -17,14 +17,14 @@ pub(crate) struct SetOperationState {
     child: PlanState,
     /// In hashed mode, all groups and their memory reservation.
     groups: Option<(Vec<SetOpGroup>, Reservation)>,
-    position: usize,
+    next_group_index: usize,
     /// The number of copies of the current group still to be returned.
-    copies: u64,
+    copies_left: u64,
     /// In sorted mode, the first row of the next group, with its side.
-    pending: Option<(Box<[Datum]>, usize)>,
-    done: bool,
+    next_group_row: Option<(Box<[Datum]>, usize)>,
+    is_done: bool,
     /// In sorted mode, the group being returned.
-    group: Option<SetOpGroup>,
+    current_group: Option<SetOpGroup>,
 }
 
 /// A distinct row and its number of occurrences on each side.
@@ -39,58 +39,58 @@ impl SetOperationState {
             id,
             child,
             groups: None,
-            position: 0,
-            copies: 0,
-            pending: None,
-            done: false,
-            group: None,
+            next_group_index: 0,
+            copies_left: 0,
+            next_group_row: None,
+            is_done: false,
+            current_group: None,
         }
     }
 
     /// Returns the current row's keys and its side.
-    fn row(&self, x: &Exec<'_>, node: &SetOperationNode) -> (Box<[Datum]>, usize) {
+    fn current_keys_and_side(&self, x: &Exec<'_>, node: &SetOperationNode) -> (Box<[Datum]>, usize) {
         let keys = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-        (keys, usize::from(matches!(x.get(node.flag), Datum::Int4(1))))
+        (keys, usize::from(matches!(x.get(node.side_flag), Datum::Int4(1))))
     }
 
     /// Counts the rows of the next group of sorted input. Returns `None` at the end.
     fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<Option<SetOpGroup>> {
-        let node = set_operation(x, self.id);
-        let (keys, side) = match self.pending.take() {
+        let node = set_operation_plan(x, self.id);
+        let (keys, side) = match self.next_group_row.take() {
             Some(row) => row,
             None => {
-                self.done = self.done || !self.child.next(x)?;
-                if self.done {
+                self.is_done = self.is_done || !self.child.next(x)?;
+                if self.is_done {
                     return Ok(None);
                 }
-                self.row(x, node)
+                self.current_keys_and_side(x, node)
             }
         };
         let mut group = SetOpGroup { keys, counts: [0, 0] };
         group.counts[side] = 1;
         while self.child.next(x)? {
             for (key, value) in node.keys.iter().zip(&group.keys) {
-                if !same_key(x, &key.equality, x.get(key.slot), value)? {
-                    self.pending = Some(self.row(x, node));
+                if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
+                    self.next_group_row = Some(self.current_keys_and_side(x, node));
                     return Ok(Some(group));
                 }
             }
-            group.counts[usize::from(matches!(x.get(node.flag), Datum::Int4(1)))] += 1;
+            group.counts[usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)))] += 1;
         }
-        self.done = true;
+        self.is_done = true;
         Ok(Some(group))
     }
 
     /// Returns the next row in sorted mode.
-    fn next_sorted(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = set_operation(x, self.id);
-        while self.copies == 0 {
-            self.group = self.next_group(x)?;
-            let Some(group) = &self.group else { return Ok(false) };
-            self.copies = output_copies(node, group.counts);
+    fn next_sorted_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let node = set_operation_plan(x, self.id);
+        while self.copies_left == 0 {
+            self.current_group = self.next_group(x)?;
+            let Some(group) = &self.current_group else { return Ok(false) };
+            self.copies_left = output_copies(node, group.counts);
         }
-        self.copies -= 1;
-        let group = self.group.as_ref().expect("it has copies");
+        self.copies_left -= 1;
+        let group = self.current_group.as_ref().expect("it has copies");
         for (key, value) in node.keys.iter().zip(&group.keys) {
             x.frame[key.slot.index()] = value.clone();
         }
@@ -100,18 +100,18 @@ impl SetOperationState {
     /// Counts all rows in a hash table. It cannot spill; the planner chooses hashing only if it expects the table to
     /// fit.
     fn build_hash_table(&mut self, x: &mut Exec<'_>) -> PgResult<(Vec<SetOpGroup>, Reservation)> {
-        let node = set_operation(x, self.id);
+        let node = set_operation_plan(x, self.id);
         let mut index: HashTable<(u64, u32)> = HashTable::new();
         let mut groups: Vec<SetOpGroup> = Vec::new();
-        let mut held = x.ctx.storage.work.reserve();
+        let mut held = x.ctx.storage.work_limits.reserve();
         while self.child.next(x)? {
-            let side = usize::from(matches!(x.get(node.flag), Datum::Int4(1)));
+            let side = usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)));
             let hash = hash_collated(x, node.keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
             let mut failure = None;
             let found = index.find(hash, |&(known, group)| {
                 known == hash
                     && node.keys.iter().zip(&groups[group as usize].keys).all(|(key, value)| {
-                        same_key(x, &key.equality, x.get(key.slot), value).unwrap_or_else(|error| {
+                        is_same_group_key(x, &key.equality, x.get(key.slot), value).unwrap_or_else(|error| {
                             failure.get_or_insert(error);
                             false
                         })
@@ -137,7 +137,7 @@ impl SetOperationState {
     }
 }
 
-fn set_operation<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
+fn set_operation_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::SetOp(node) => node,
         _ => unreachable!("the node is a set operation"),
@@ -156,24 +156,25 @@ fn output_copies(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
 
 impl Node for SetOperationState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = set_operation(x, self.id);
+        let node = set_operation_plan(x, self.id);
         if !node.hashed {
-            return self.next_sorted(x);
+            return self.next_sorted_row(x);
         }
         if self.groups.is_none() {
             let groups = self.build_hash_table(x)?;
-            self.copies = groups.0.first().map_or(0, |group| output_copies(node, group.counts));
-            (self.groups, self.position) = (Some(groups), 0);
+            self.copies_left = groups.0.first().map_or(0, |group| output_copies(node, group.counts));
+            (self.groups, self.next_group_index) = (Some(groups), 0);
         }
         let (groups, _) = self.groups.as_ref().expect("just counted");
-        while self.position < groups.len() {
-            if self.copies == 0 {
-                self.position += 1;
-                self.copies = groups.get(self.position).map_or(0, |group| output_copies(node, group.counts));
+        while self.next_group_index < groups.len() {
+            if self.copies_left == 0 {
+                self.next_group_index += 1;
+                self.copies_left =
+                    groups.get(self.next_group_index).map_or(0, |group| output_copies(node, group.counts));
                 continue;
             }
-            self.copies -= 1;
-            for (key, value) in node.keys.iter().zip(&groups[self.position].keys) {
+            self.copies_left -= 1;
+            for (key, value) in node.keys.iter().zip(&groups[self.next_group_index].keys) {
                 x.set(key.slot, value.clone());
             }
             return Ok(true);
@@ -182,8 +183,8 @@ impl Node for SetOperationState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.groups, self.pending, self.group) = (None, None, None);
-        (self.copies, self.done) = (0, false);
+        (self.groups, self.next_group_row, self.current_group) = (None, None, None);
+        (self.copies_left, self.is_done) = (0, false);
         self.child.rescan(x, changed)
     }
 }

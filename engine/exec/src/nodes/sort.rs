@@ -21,17 +21,17 @@ pub(crate) struct SortState {
     child: PlanState,
     /// The slots stored for each row, keys first.
     slots: Vec<Slot>,
-    sorted: Option<ExternalSort<SortedRow>>,
+    sorter: Option<ExternalSort<SortedRow>>,
     /// For an incremental sort, the first row of the next batch.
-    pending: Option<SortedRow>,
+    next_batch_row: Option<SortedRow>,
 }
 
 /// An incremental sort combines small groups until a batch has this many rows.
-const MIN_BATCH: usize = 32;
+const MIN_INCREMENTAL_BATCH_ROWS: usize = 32;
 
 impl SortState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        SortState { id, child, slots: Vec::new(), sorted: None, pending: None }
+        SortState { id, child, slots: Vec::new(), sorter: None, next_batch_row: None }
     }
 
     #[inline(never)]
@@ -42,13 +42,13 @@ impl SortState {
         let slots = &self.slots;
         let (keys, bound) = sort_plan(x, self.id);
         let wanted = bound.as_ref().map_or(Ok(None), |bound| row_bound(x, bound))?.filter(|rows| *rows > 0);
-        let work = &x.ctx.storage.work;
+        let work = &x.ctx.storage.work_limits;
         let mut sort = ExternalSort::new(work, work.sort_bytes);
         let mut top: Option<TopNHeap<SortedRow>> = None;
         let presorted = &keys[..keys.partition_point(|key| key.presorted)];
         let (mut taken, mut last_group) = (0, None);
         // The input expects its last row to be in the slots when it resumes.
-        while self.pending.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
+        while self.next_batch_row.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
             let prefix = sort_prefix(x, keys);
             if let (Some(top), []) = (&top, presorted)
                 && prefix.compare(&top.last().prefix).is_some_and(Ordering::is_ge)
@@ -58,10 +58,10 @@ impl SortState {
             let row = SortedRow::from_slots(x, prefix, slots);
             taken += 1;
             if !presorted.is_empty()
-                && taken >= MIN_BATCH
+                && taken >= MIN_INCREMENTAL_BATCH_ROWS
                 && compare_values(x, presorted, last_group.get_or_insert_with(|| row.clone()), &row)?.is_ne()
             {
-                self.pending = Some(row);
+                self.next_batch_row = Some(row);
                 break;
             }
             let mut compare = |a: &SortedRow, b: &SortedRow| compare_rows(x, keys, a, b);
@@ -84,10 +84,12 @@ impl SortState {
             None => sort.finish(&mut compare)?,
         }
         let detail = match sort.disk_kib() {
-            Some(kib) => NodeDetail::Sort { method: "external merge", kib, disk: true },
+            Some(space_kib) => {
+                NodeDetail::Sort { method: "external merge", space_kib, spilled_to_disk: true }
+            }
             None => {
                 let method = if in_heap { "top-N heapsort" } else { "quicksort" };
-                NodeDetail::Sort { method, kib: sort.memory_kib(), disk: false }
+                NodeDetail::Sort { method, space_kib: sort.memory_kib(), spilled_to_disk: false }
             }
         };
         x.update_stats(self.id, |stats| stats.detail = Some(detail));
@@ -107,13 +109,13 @@ fn is_volatile_key(x: &Exec<'_>, key: &SortKey) -> bool {
     let Expr::Var(var) = &key.expr else { return false };
     let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
     let value = &exprs[var.attno as usize - 1];
-    redoubt_analyze::visit::any(value, &mut |node, depth| depth == 0 && properties::calls_volatile(node))
+    redoubt_analyze::visit::any_node(value, &mut |node, depth| depth == 0 && properties::calls_volatile(node))
 }
 
 /// Returns the number of rows needed, if the sort is bounded.
 fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a SortBound) -> PgResult<Option<usize>> {
-    let mut number = |value: &'a redoubt_plan::program::Value| -> PgResult<Option<i64>> {
-        Ok(match x.value(value)? {
+    let mut number = |value: &'a redoubt_plan::program::CompiledValue| -> PgResult<Option<i64>> {
+        Ok(match x.eval_value(value)? {
             Datum::Int8(count) => Some(*count),
             _ => None,
         })
@@ -152,7 +154,7 @@ fn compare_values(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &Sort
 /// because its projection reads input slots that no parent needs.
 pub(super) fn stored_slots(x: &Exec<'_>, keys: &[SortKey], child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = keys.iter().map(|key| key.slot).collect();
-    for slot in &x.plan.nodes[child.index()].live {
+    for slot in &x.plan.nodes[child.index()].live_slots {
         if !slots.contains(slot) {
             slots.push(*slot);
         }
@@ -162,16 +164,16 @@ pub(super) fn stored_slots(x: &Exec<'_>, keys: &[SortKey], child: NodeId) -> Vec
 
 impl Node for SortState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.sorted.is_none() {
-            self.sorted = Some(self.sort(x)?);
+        if self.sorter.is_none() {
+            self.sorter = Some(self.sort(x)?);
         }
         let (keys, _) = sort_plan(x, self.id);
-        let sorted = self.sorted.as_mut().expect("just sorted");
+        let sorted = self.sorter.as_mut().expect("just sorted");
         let Some(row) = sorted.next(&mut |a, b| compare_rows(x, keys, a, b))? else {
-            if self.pending.is_none() {
+            if self.next_batch_row.is_none() {
                 return Ok(false);
             }
-            self.sorted = None;
+            self.sorter = None;
             return self.next(x);
         };
         row.load(x, &self.slots);
@@ -179,7 +181,7 @@ impl Node for SortState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.sorted, self.pending) = (None, None);
+        (self.sorter, self.next_batch_row) = (None, None);
         self.child.reset(plan);
         true
     }
@@ -190,11 +192,11 @@ impl Node for SortState {
         let is_passing = |key: &SortKey| {
             key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_volatile_key(x, key)
         };
-        if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
-            (self.sorted, self.pending) = (None, None);
+        if self.child.depends_on_slots(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
+            (self.sorter, self.next_batch_row) = (None, None);
             return self.child.rescan(x, changed);
         }
-        match &mut self.sorted {
+        match &mut self.sorter {
             Some(sorted) => sorted.rewind(&mut |a, b| compare_rows(x, keys, a, b)),
             None => Ok(()),
         }

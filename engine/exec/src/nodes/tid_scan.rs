@@ -14,7 +14,7 @@ pub(crate) struct TidScanState {
     id: NodeId,
     table: Option<TableReader>,
     tids: Option<Vec<Tid>>,
-    next: usize,
+    next_tid_index: usize,
     buf: FetchBuf,
     /// For a TID range scan: the range of TIDs, each packed into a `u64`, and the heap scan.
     range_scan: Option<(Range<u64>, HeapScan)>,
@@ -22,7 +22,14 @@ pub(crate) struct TidScanState {
 
 impl TidScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        TidScanState { id, table: None, tids: None, next: 0, buf: FetchBuf::default(), range_scan: None }
+        TidScanState {
+            id,
+            table: None,
+            tids: None,
+            next_tid_index: 0,
+            buf: FetchBuf::default(),
+            range_scan: None,
+        }
     }
 }
 
@@ -35,7 +42,7 @@ fn evaluate_tids<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> 
         }
     };
     for (value, _) in &node.tids {
-        match x.value(value)? {
+        match x.eval_value(value)? {
             Datum::Array(array) => array.elems.iter().for_each(&mut add),
             value => add(value),
         }
@@ -46,27 +53,27 @@ fn evaluate_tids<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> 
 }
 
 /// Whether the scan would read this TID.
-pub(crate) fn includes_tid<'a>(x: &mut Exec<'a>, node: &'a TidScan, place: Tid) -> PgResult<bool> {
-    Ok(if node.tids[0].1.is_bound() {
-        bounds(x, node)?.contains(&ordinal(place))
+pub(crate) fn includes_tid<'a>(x: &mut Exec<'a>, node: &'a TidScan, tid: Tid) -> PgResult<bool> {
+    Ok(if node.tids[0].1.is_range_bound() {
+        tid_range(x, node)?.contains(&tid_to_u64(tid))
     } else {
-        evaluate_tids(x, node)?.contains(&place)
+        evaluate_tids(x, node)?.contains(&tid)
     })
 }
 
-fn ordinal(place: Tid) -> u64 {
-    u64::from(place.block) << u16::BITS | u64::from(place.slot)
+fn tid_to_u64(tid: Tid) -> u64 {
+    u64::from(tid.block) << u16::BITS | u64::from(tid.slot)
 }
 
 /// Returns the range of TIDs, each packed into a `u64`, that satisfy all of the scan's bounds.
-fn bounds<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
+fn tid_range<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
     let mut range = 0..u64::MAX;
     for (value, test) in &node.tids {
-        let Datum::Tid(place) = x.value(value)? else { return Ok(0..0) };
-        let edge = ordinal(Tid::new(place.block, place.slot))
-            + u64::from(matches!(test, TidTest::AtMost | TidTest::Above));
+        let Datum::Tid(place) = x.eval_value(value)? else { return Ok(0..0) };
+        let edge = tid_to_u64(Tid::new(place.block, place.slot))
+            + u64::from(matches!(test, TidTest::LessOrEqual | TidTest::Greater));
         match test {
-            TidTest::Below | TidTest::AtMost => range.end = range.end.min(edge),
+            TidTest::Less | TidTest::LessOrEqual => range.end = range.end.min(edge),
             _ => range.start = range.start.max(edge),
         }
     }
@@ -78,15 +85,15 @@ impl TidScanState {
         let table = self.table.as_ref().expect("open");
         if self.range_scan.is_none() {
             let (range, heap, snapshot) =
-                (bounds(x, node)?, table.table.heap.clone(), x.ctx.storage.snapshot.clone());
+                (tid_range(x, node)?, table.table.heap.clone(), x.ctx.storage.snapshot.clone());
             let blocks = heap.blocks_to_scan(&snapshot);
             let [first, end] = [range.start >> u16::BITS, range.end.div_ceil(1 << u16::BITS)]
                 .map(|block| block.min(blocks.into()) as u32);
             self.range_scan = Some((range, HeapScan::for_blocks(heap, snapshot, first, end)));
         }
         let (range, scan) = self.range_scan.as_mut().expect("just started");
-        while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
-            if range.contains(&ordinal(tid)) {
+        while let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? {
+            if range.contains(&tid_to_u64(tid)) {
                 return table.load_row(&node.scan, tid, tuple, x).map(|()| true);
             }
         }
@@ -100,16 +107,16 @@ impl Node for TidScanState {
         if self.table.is_none() {
             self.table = Some(TableReader::open(x, node.scan.range)?);
         }
-        if node.tids[0].1.is_bound() {
+        if node.tids[0].1.is_range_bound() {
             return self.next_in_range(x, node);
         }
         if self.tids.is_none() {
             self.tids = Some(evaluate_tids(x, node)?);
-            self.next = 0;
+            self.next_tid_index = 0;
         }
         let (table, places) = (self.table.as_ref().expect("open"), self.tids.as_ref().expect("computed"));
-        while let Some(&tid) = places.get(self.next) {
-            self.next += 1;
+        while let Some(&tid) = places.get(self.next_tid_index) {
+            self.next_tid_index += 1;
             if tid.is_valid() && table.table.heap.fetch(tid, &x.ctx.storage.snapshot, &mut self.buf)? {
                 table.load_row(&node.scan, tid, self.buf.tuple().into(), x)?;
                 return Ok(true);
@@ -119,7 +126,7 @@ impl Node for TidScanState {
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.table.as_ref()?.last.get()
+        self.table.as_ref()?.last_row.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

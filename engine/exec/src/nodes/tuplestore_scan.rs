@@ -10,22 +10,22 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct TuplestoreScanState {
     id: NodeId,
-    next: usize,
+    next_row: usize,
 }
 
 impl TuplestoreScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        TuplestoreScanState { id, next: 0 }
+        TuplestoreScanState { id, next_row: 0 }
     }
 }
 
 impl Node for TuplestoreScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TuplestoreScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let Some(mut row) = TransitionTable::row_at(x.value(&node.rows)?, self.next)? else {
+        let Some(mut row) = TransitionTable::row_at(x.eval_value(&node.rows_param)?, self.next_row)? else {
             return Ok(false);
         };
-        self.next += 1;
+        self.next_row += 1;
         // The trigger may have altered a type in the row since it was saved.
         if let Datum::Record(saved) = &row {
             node.columns.iter().try_for_each(|&(at, _)| check_not_dropped(saved, at, x.ctx.env))?;
@@ -39,12 +39,12 @@ impl Node for TuplestoreScanState {
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
-        self.next = 0;
+        self.next_row = 0;
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.next = 0;
+        self.next_row = 0;
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The Unique and Group nodes, which return the first of each run of adjacent rows with equal keys.
 
 use crate::exec::Exec;
-use crate::keys::same_key;
+use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -32,7 +32,7 @@ impl Node for UniqueState {
                 return Ok(true);
             };
             for (key, value) in keys.iter().zip(last.iter()) {
-                if !same_key(x, &key.equality, x.get(key.slot), value)? {
+                if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
                     for (key, value) in keys.iter().zip(last.iter_mut()) {
                         value.set_copy(x.get(key.slot));
                     }

@@ -8,20 +8,20 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct ValuesScanState {
     id: NodeId,
-    next: usize,
+    next_row: usize,
 }
 
 impl ValuesScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        ValuesScanState { id, next: 0 }
+        ValuesScanState { id, next_row: 0 }
     }
 }
 
 impl Node for ValuesScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::ValuesScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let Some(row) = node.rows.get(self.next) else { return Ok(false) };
-        self.next += 1;
+        let Some(row) = node.rows.get(self.next_row) else { return Ok(false) };
+        self.next_row += 1;
         match row {
             ValuesRow::Constant(values) => {
                 for (value, &(_, slot)) in values.iter().zip(&node.columns) {
@@ -36,12 +36,12 @@ impl Node for ValuesScanState {
     }
 
     fn reset(&mut self, _: &Plan) -> bool {
-        self.next = 0;
+        self.next_row = 0;
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.next = 0;
+        self.next_row = 0;
         Ok(())
     }
 }

@@ -4,16 +4,16 @@
 mod frame;
 mod functions;
 
-use crate::aggregates::CallState;
+use crate::aggregates::AggCallState;
 use crate::exec::Exec;
-use crate::keys::same_key;
+use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
 use crate::spill::Reservation;
 use crate::spill::tuple_store::TupleStore;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
-use redoubt_plan::window::{Bound, WindowAgg, WindowFunction};
+use redoubt_plan::window::{CompiledFrameBound, WindowAgg, WindowFunction};
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 
 /// A partition is read in steps that double in size, starting with this many rows.
@@ -26,42 +26,42 @@ pub(crate) struct WindowState {
     slots: Vec<Slot>,
     partition: Option<Partition>,
     /// The first row of the next partition.
-    pending: Option<Vec<Datum>>,
-    input_done: bool,
+    next_partition_row: Option<Vec<Datum>>,
+    is_input_done: bool,
     /// The frame's offsets, computed once.
-    offsets: Option<(Datum, Datum)>,
+    frame_offsets: Option<(Datum, Datum)>,
 }
 
 /// The rows of one partition.
 pub(crate) struct Partition {
     rows: TupleStore,
     /// The last row read. `None` once the whole partition has been read.
-    last: Option<Vec<Datum>>,
+    last_row_read: Option<Vec<Datum>>,
     /// The peer group number of each row.
-    group_of: Vec<u32>,
+    peer_group_by_row: Vec<u32>,
     /// The first row of each peer group, followed by the number of rows.
     group_starts: Vec<usize>,
     /// The index of the next row to return.
-    next: usize,
+    next_row: usize,
     /// The previous row's frame. RANGE frames only move forward from it.
-    frame: (usize, usize),
+    previous_frame: (usize, usize),
     aggregates: Vec<Option<RunningAggregate>>,
     /// The memory reserved for the aggregates' states and the peer group numbers.
     reservation: Reservation,
     /// NTILE's argument, and the first row in which it is not NULL.
-    ntile: Vec<Option<(i64, usize)>>,
+    ntile_states: Vec<Option<(i64, usize)>>,
     /// For each call of an extension's window function, its results for all rows, once computed.
-    results: Vec<Vec<Datum>>,
+    extension_results: Vec<Vec<Datum>>,
     /// Whether the run condition has become false.
     run_condition_failed: bool,
 }
 
 /// The state of an aggregate that moves with the frame.
 struct RunningAggregate {
-    state: CallState,
+    state: AggCallState,
     /// The first row of the range that has been aggregated so far, `start_row..end_row`.
-    from: usize,
-    upto: usize,
+    start_row: usize,
+    end_row: usize,
 }
 
 impl Partition {
@@ -70,8 +70,8 @@ impl Partition {
     }
 
     /// Returns the start and exclusive end of a row's peer group.
-    fn peers(&self, row: usize) -> (usize, usize) {
-        let group = self.group_of[row] as usize;
+    fn peer_group_range(&self, row: usize) -> (usize, usize) {
+        let group = self.peer_group_by_row[row] as usize;
         (self.group_starts[group], self.group_starts[group + 1])
     }
 }
@@ -83,9 +83,9 @@ impl WindowState {
             child,
             slots: Vec::new(),
             partition: None,
-            pending: None,
-            input_done: false,
-            offsets: None,
+            next_partition_row: None,
+            is_input_done: false,
+            frame_offsets: None,
         }
     }
 
@@ -94,13 +94,13 @@ impl WindowState {
         if self.slots.is_empty() {
             self.slots = window_stored_slots(x, node, self.child.id());
         }
-        let work = &x.ctx.storage.work;
+        let work = &x.ctx.storage.work_limits;
         let mut rows = TupleStore::new(work, self.slots.len());
-        let first = match self.pending.take() {
+        let first = match self.next_partition_row.take() {
             Some(row) => row,
             None => {
-                if self.input_done || !self.child.next(x)? {
-                    self.input_done = true;
+                if self.is_input_done || !self.child.next(x)? {
+                    self.is_input_done = true;
                     return Ok(false);
                 }
                 self.slots.iter().map(|slot| x.get(*slot).clone()).collect()
@@ -109,47 +109,52 @@ impl WindowState {
         rows.push_row(work, first.iter().cloned())?;
         self.partition = Some(Partition {
             rows,
-            last: Some(first),
-            group_of: vec![0],
+            last_row_read: Some(first),
+            peer_group_by_row: vec![0],
             group_starts: vec![0, 1],
-            next: 0,
-            frame: (0, 0),
+            next_row: 0,
+            previous_frame: (0, 0),
             aggregates: node.calls.iter().map(|_| None).collect(),
             reservation: work.reserve(),
-            ntile: vec![None; node.calls.len()],
-            results: vec![Vec::new(); node.calls.len()],
+            ntile_states: vec![None; node.calls.len()],
+            extension_results: vec![Vec::new(); node.calls.len()],
             run_condition_failed: false,
         });
         Ok(true)
     }
 
     /// Reads more rows of a partition. Returns false if all had already been read.
-    fn read_more(&mut self, x: &mut Exec<'_>, node: &WindowAgg, partition: &mut Partition) -> PgResult<bool> {
-        let Some(mut last) = partition.last.take() else { return Ok(false) };
+    fn read_more_rows(
+        &mut self,
+        x: &mut Exec<'_>,
+        node: &WindowAgg,
+        partition: &mut Partition,
+    ) -> PgResult<bool> {
+        let Some(mut last) = partition.last_row_read.take() else { return Ok(false) };
         // The input expects its last row to be in the slots when it resumes.
         self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
-        let Partition { rows, group_of, group_starts, reservation, .. } = partition;
+        let Partition { rows, peer_group_by_row, group_starts, reservation, .. } = partition;
         for _ in 0..rows.len().max(INITIAL_READ_ROWS) {
             if !self.child.next(x)? {
-                self.input_done = true;
+                self.is_input_done = true;
                 return Ok(true);
             }
             let row: Vec<Datum> = self.slots.iter().map(|slot| x.get(*slot).clone()).collect();
-            if !self.keys_equal(x, &node.partition, &last, &row)? {
-                self.pending = Some(row);
+            if !self.keys_equal(x, &node.partition_keys, &last, &row)? {
+                self.next_partition_row = Some(row);
                 return Ok(true);
             }
             // Without ORDER BY all rows are peers.
-            if self.keys_equal(x, &node.order, &last, &row)? {
+            if self.keys_equal(x, &node.peer_keys, &last, &row)? {
                 group_starts.pop();
             }
-            group_of.push(group_starts.len() as u32 - 1);
+            peer_group_by_row.push(group_starts.len() as u32 - 1);
             reservation.add(size_of::<u32>() + size_of::<usize>())?;
-            rows.push_row(&x.ctx.storage.work, row.iter().cloned())?;
+            rows.push_row(&x.ctx.storage.work_limits, row.iter().cloned())?;
             group_starts.push(rows.len());
             last = row;
         }
-        partition.last = Some(last);
+        partition.last_row_read = Some(last);
         Ok(true)
     }
 
@@ -166,18 +171,20 @@ impl WindowState {
         let needs_frame = node.calls.iter().any(|call| functions::uses_frame(&call.function));
         loop {
             let cx = functions::WindowContext { node, slots: &self.slots, offsets };
-            let frame = if needs_frame { cx.frame(x, partition, row)? } else { (0, 0) };
-            if partition.last.is_none() || frame.1.max(cx.rows_needed(x, partition, row)?) < partition.len() {
+            let frame = if needs_frame { cx.frame_for_row(x, partition, row)? } else { (0, 0) };
+            if partition.last_row_read.is_none()
+                || frame.1.max(cx.end_of_needed_rows(x, partition, row)?) < partition.len()
+            {
                 return Ok(frame);
             }
-            self.read_more(x, node, partition)?;
+            self.read_more_rows(x, node, partition)?;
         }
     }
 
     fn keys_equal(&self, x: &Exec<'_>, keys: &[GroupKey], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
         for key in keys {
             let at = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
-            if !same_key(x, &key.equality, &left[at], &right[at])? {
+            if !is_same_group_key(x, &key.equality, &left[at], &right[at])? {
                 return Ok(false);
             }
         }
@@ -185,20 +192,22 @@ impl WindowState {
     }
 
     fn compute_offsets<'a>(&mut self, x: &mut Exec<'a>, node: &'a WindowAgg) -> PgResult<()> {
-        if self.offsets.is_some() {
+        if self.frame_offsets.is_some() {
             return Ok(());
         }
-        let start = offset(x, &node.frame.start, "starting")?;
-        let end = offset(x, &node.frame.end, "ending")?;
-        self.offsets = Some((start, end));
+        let start = eval_frame_offset(x, &node.frame.start, "starting")?;
+        let end = eval_frame_offset(x, &node.frame.end, "ending")?;
+        self.frame_offsets = Some((start, end));
         Ok(())
     }
 }
 
 /// Evaluates a frame bound's offset. Returns NULL if it has none.
-fn offset<'a>(x: &mut Exec<'a>, bound: &'a Bound, which: &str) -> PgResult<Datum> {
-    let (Bound::Preceding(value) | Bound::Following(value)) = bound else { return Ok(Datum::Null) };
-    let value = x.value(value)?.clone();
+fn eval_frame_offset<'a>(x: &mut Exec<'a>, bound: &'a CompiledFrameBound, which: &str) -> PgResult<Datum> {
+    let (CompiledFrameBound::Preceding(value) | CompiledFrameBound::Following(value)) = bound else {
+        return Ok(Datum::Null);
+    };
+    let value = x.eval_value(value)?.clone();
     let negative = match &value {
         Datum::Null => {
             let message = format!("frame {which} offset must not be null");
@@ -217,8 +226,8 @@ fn offset<'a>(x: &mut Exec<'a>, bound: &'a Bound, which: &str) -> PgResult<Datum
 
 /// Returns the slots to store: the child's live slots and those of the keys.
 fn window_stored_slots(x: &Exec<'_>, node: &WindowAgg, child: NodeId) -> Vec<Slot> {
-    let mut slots: Vec<Slot> = x.plan.nodes[child.index()].live.to_vec();
-    for key in node.partition.iter().chain(&node.order) {
+    let mut slots: Vec<Slot> = x.plan.nodes[child.index()].live_slots.to_vec();
+    for key in node.partition_keys.iter().chain(&node.peer_keys) {
         if !slots.contains(&key.slot) {
             slots.push(key.slot);
         }
@@ -237,16 +246,16 @@ impl WindowState {
     fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = window_plan(x, self.id);
         self.compute_offsets(x, node)?;
-        if self.partition.as_ref().is_none_or(|partition| partition.next >= partition.len())
+        if self.partition.as_ref().is_none_or(|partition| partition.next_row >= partition.len())
             && !self.read_partition(x, node)?
         {
             self.partition = None;
             return Ok(false);
         }
         let mut partition = self.partition.take().expect("a partition was read");
-        let offsets = self.offsets.clone().expect("computed");
-        let row = partition.next;
-        partition.next += 1;
+        let offsets = self.frame_offsets.clone().expect("computed");
+        let row = partition.next_row;
+        partition.next_row += 1;
         let frame = self.read_through_frame(x, &mut partition, &offsets, row)?;
         let cx = functions::WindowContext { node, slots: &self.slots, offsets: &offsets };
         let mut results = Vec::with_capacity(node.calls.len());
@@ -254,17 +263,22 @@ impl WindowState {
             results.push(match &call.function {
                 _ if partition.run_condition_failed => Datum::Null,
                 WindowFunction::Aggregate(aggregate) => {
-                    cx.aggregate(x, &mut partition, at, aggregate, row, frame)?
+                    cx.compute_aggregate(x, &mut partition, at, aggregate, row, frame)?
                 }
-                WindowFunction::Extension { code, program, args, count } => {
-                    if partition.results[at].is_empty() {
-                        partition.results[at] =
-                            code(&cx.all_arguments(x, &mut partition, program, *args, *count)?)?;
+                WindowFunction::Extension { implementation, program, first_arg, arg_count } => {
+                    if partition.extension_results[at].is_empty() {
+                        partition.extension_results[at] = implementation(&cx.arguments_for_all_rows(
+                            x,
+                            &mut partition,
+                            program,
+                            *first_arg,
+                            *arg_count,
+                        )?)?;
                     }
-                    partition.results[at][row].clone()
+                    partition.extension_results[at][row].clone()
                 }
                 WindowFunction::Builtin { .. } => {
-                    cx.builtin(x, &mut partition, at, &call.function, row, frame)?
+                    cx.compute_builtin(x, &mut partition, at, &call.function, row, frame)?
                 }
             });
         }
@@ -289,14 +303,15 @@ impl Node for WindowState {
                 return Ok(true);
             }
             let mut spent = self.partition.take().expect("it has just given a row");
-            self.input_done |= node.partition.is_empty();
-            while !self.input_done && self.read_more(x, node, &mut spent)? {}
+            self.is_input_done |= node.partition_keys.is_empty();
+            while !self.is_input_done && self.read_more_rows(x, node, &mut spent)? {}
         }
         Ok(false)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.partition, self.pending, self.input_done, self.offsets) = (None, None, false, None);
+        (self.partition, self.next_partition_row, self.is_input_done, self.frame_offsets) =
+            (None, None, false, None);
         self.child.rescan(x, changed)
     }
 }

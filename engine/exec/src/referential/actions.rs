@@ -24,7 +24,7 @@ impl EventProcessor<'_> {
         }
         // List these afterwards. A partition that the action skipped is still pending detach, since the referenced
         // table is locked.
-        let pending = self.ctx.storage.relations.keys_of_pending_partitions(key)?;
+        let pending = self.ctx.storage.relations.detaching_partition_fkeys(key)?;
         pending.iter().try_for_each(|key| self.apply_referential_action(key, old, new))
     }
 
@@ -52,16 +52,16 @@ impl EventProcessor<'_> {
                     let text = format!(
                         "UPDATE {} SET {} WHERE {}",
                         referencing_table_sql(key),
-                        assignments(key, &key.columns, |at| format!("${}", old.len() + at + 1)),
+                        assignments_sql(key, &key.columns, |at| format!("${}", old.len() + at + 1)),
                         key.referencing_condition
                     );
                     self.run_action(key, &text, &referenced_types(key).repeat(2), &[old, new].concat())
                         .map(drop)
                 }
             },
-            ForeignAction::SetNull => self.set_columns(key, old, new.is_none(), "NULL"),
+            ForeignAction::SetNull => self.set_referencing_columns(key, old, new.is_none(), "NULL"),
             ForeignAction::SetDefault => {
-                self.set_columns(key, old, new.is_none(), "DEFAULT")?;
+                self.set_referencing_columns(key, old, new.is_none(), "DEFAULT")?;
                 // The default may be the same key that was just removed.
                 if self.key_still_exists(key, old)? {
                     Ok(())
@@ -75,7 +75,7 @@ impl EventProcessor<'_> {
     fn fail_if_referenced(&mut self, key: &ForeignKey, old: &[Datum], action: ForeignAction) -> PgResult<()> {
         let mut text =
             format!("SELECT 1 FROM {} x WHERE {}", referencing_table_sql(key), key.referencing_condition);
-        if let Some(condition) = key.same_key_condition.as_ref().filter(|_| key.has_period) {
+        if let Some(condition) = key.condition_by_referenced_key.as_ref().filter(|_| key.has_period) {
             // Other rows may now cover the part of the period that a referencing row needs.
             let period = quoted_column(&key.definition.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
@@ -95,21 +95,31 @@ impl EventProcessor<'_> {
             "update or delete on table \"{}\" violates {setting}foreign key constraint \"{}\" on table \"{}\"",
             key.referenced_name, key.name, key.table_name
         );
-        let text =
-            self.key_text(key.referenced, &key.referenced_definition.desc, &key.referenced_columns, old)?;
+        let text = self.key_text(
+            key.referenced_table,
+            &key.referenced_definition.desc,
+            &key.referenced_columns,
+            old,
+        )?;
         Err(PgError::new(code, message)
             .detail(format!("Key {text}is {still}referenced from table \"{}\".", key.table_name))
             .table(&*key.table_schema, &*key.table_name)
             .constraint(&*key.name))
     }
 
-    fn set_columns(&mut self, key: &ForeignKey, old: &[Datum], deleted: bool, value: &str) -> PgResult<()> {
-        let named = deleted && !key.delete_set_columns.is_empty();
+    fn set_referencing_columns(
+        &mut self,
+        key: &ForeignKey,
+        old: &[Datum],
+        is_delete: bool,
+        value: &str,
+    ) -> PgResult<()> {
+        let named = is_delete && !key.delete_set_columns.is_empty();
         let columns = if named { &key.delete_set_columns } else { &key.columns };
         let text = format!(
             "UPDATE {} SET {} WHERE {}",
             referencing_table_sql(key),
-            assignments(key, columns, |_| value.to_owned()),
+            assignments_sql(key, columns, |_| value.to_owned()),
             key.referencing_condition
         );
         self.run_action(key, &text, &referenced_types(key), old).map(drop)
@@ -127,7 +137,7 @@ impl EventProcessor<'_> {
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values. Locks that row.
-    pub(super) fn find_by_query(
+    pub(super) fn find_referenced_by_query(
         &mut self,
         key: &ForeignKey,
         condition: &str,
@@ -146,7 +156,7 @@ impl EventProcessor<'_> {
             ),
             false => referenced_rows_sql(key, "1", condition),
         };
-        self.run_as_owner(key.referenced, snapshot, &text, types, values)
+        self.run_as_owner(key.referenced_table, snapshot, &text, types, values)
     }
 
     /// Runs a statement as the owner of a table, and returns whether it produces a row. The statement's snapshot is
@@ -162,7 +172,7 @@ impl EventProcessor<'_> {
         let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         let mut found = false;
         // A user who may delete a row needs no privileges on the tables that reference it.
-        relations.as_owner_of(table, &mut || {
+        relations.run_as_table_owner(table, &mut || {
             let plan = relations.plan_internal(text, types)?;
             relations.with_snapshot(take_snapshot(txn)?, &mut |ctx| {
                 found = self.run_plan(ctx, table, &plan, params)?;
@@ -185,19 +195,19 @@ impl EventProcessor<'_> {
             Isolation::ReadCommitted => None,
             _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
         };
-        if plan.rewritten.as_ref().is_some_and(|rewritten| rewritten.tag_index.is_none()) {
+        if plan.rule_products.as_ref().is_some_and(|rewritten| rewritten.command_tag_index.is_none()) {
             let name = ctx.storage.relations.open(table)?.name;
             let message = format!("referential integrity query on \"{name}\" gave unexpected result");
             let error = PgError::internal(message);
             return Err(error.hint("This is most likely due to a rule having rewritten the query."));
         }
         ctx.storage.relations.run_internal(plan, params, &mut |execution| {
-            execution.set_crosscheck(crosscheck.clone());
-            if plan.rewritten.is_some() {
+            execution.set_crosscheck_snapshot(crosscheck.clone());
+            if plan.rule_products.is_some() {
                 return execution.next(ctx).map(|_| false);
             }
             // The action's events are added to those of the statement that caused it.
-            execution.drive_to_end(ctx, |x, root| {
+            execution.with_nodes_then_finish(ctx, |x, root| {
                 (x.events, x.trigger_tables) =
                     (std::mem::take(&mut self.events), std::mem::take(&mut self.trigger_tables));
                 let found = root.next(x)?;
@@ -235,7 +245,7 @@ fn quoted_column(desc: &TupleDesc, attno: i16) -> String {
     quote_identifier(&desc.attrs[attno as usize - 1].name).to_string()
 }
 
-fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> String) -> String {
+fn assignments_sql(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> String) -> String {
     let parts: Vec<String> = columns
         .iter()
         .enumerate()

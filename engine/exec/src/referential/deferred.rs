@@ -21,14 +21,14 @@ pub struct DeferredEvents {
     /// The number of open subtransactions.
     depth: usize,
     /// The state before the first change in each subtransaction, with its depth, outermost first.
-    saved: Vec<(usize, QueuePosition, DeferredState)>,
+    savepoint_states: Vec<(usize, QueuePosition, DeferredState)>,
 }
 
 /// The state that a rollback to a savepoint restores, in addition to the end of the queue.
 #[derive(Clone, Default)]
 struct DeferredState {
     /// The triggers and indexes that have unprocessed events.
-    pending: FxHashMap<EventSource, PendingEvents>,
+    pending_by_source: FxHashMap<EventSource, PendingEvents>,
     modes: ConstraintModes,
 }
 
@@ -37,9 +37,9 @@ struct PendingEvents {
     constraint: DeferrableConstraint,
     /// The table's constraints and triggers. All events of this trigger or index share this one copy, so that they do
     /// not keep the plans of other statements alive.
-    rules: Arc<TableWriteInfo>,
+    write_info: Arc<TableWriteInfo>,
     /// The range of the queue that contains the events.
-    range: Range<QueuePosition>,
+    queue_range: Range<QueuePosition>,
 }
 
 #[derive(Clone, Copy)]
@@ -51,39 +51,48 @@ struct DeferrableConstraint {
 /// The modes set by SET CONSTRAINTS. True means DEFERRED.
 #[derive(Clone, Default)]
 struct ConstraintModes {
-    all: Option<bool>,
-    named: FxHashMap<Oid, bool>,
+    mode_for_all: Option<bool>,
+    mode_by_constraint: FxHashMap<Oid, bool>,
 }
 
 impl ConstraintModes {
     fn is_deferred(&self, constraint: DeferrableConstraint) -> bool {
-        self.named.get(&constraint.oid).copied().or(self.all).unwrap_or(constraint.initially_deferred)
+        self.mode_by_constraint
+            .get(&constraint.oid)
+            .copied()
+            .or(self.mode_for_all)
+            .unwrap_or(constraint.initially_deferred)
     }
 }
 
 impl DeferredEvents {
     /// Whether no event is pending.
     pub fn is_empty(&self) -> bool {
-        self.state.pending.is_empty()
+        self.state.pending_by_source.is_empty()
     }
 
     /// Whether this is still in its initial state, so that nothing needs to be done at the end of the transaction.
     #[inline]
     pub fn is_unused(&self) -> bool {
-        let DeferredEvents { queue, state: DeferredState { pending, modes }, is_restricted, depth, saved } =
-            self;
+        let DeferredEvents {
+            queue,
+            state: DeferredState { pending_by_source, modes },
+            is_restricted,
+            depth,
+            savepoint_states,
+        } = self;
         queue.is_unused()
-            && pending.is_empty()
-            && modes.all.is_none()
-            && modes.named.is_empty()
+            && pending_by_source.is_empty()
+            && modes.mode_for_all.is_none()
+            && modes.mode_by_constraint.is_empty()
             && !is_restricted
             && *depth == 0
-            && saved.is_empty()
+            && savepoint_states.is_empty()
     }
 
     /// Whether any pending event was caused by a change to this table.
     pub fn has_pending_for(&self, table: Oid) -> bool {
-        self.state.pending.values().any(|waiting| waiting.rules.relid == table)
+        self.state.pending_by_source.values().any(|waiting| waiting.write_info.relid == table)
     }
 
     /// Forbids or allows deferring events. Returns the previous setting.
@@ -93,10 +102,15 @@ impl DeferredEvents {
 
     /// Applies SET CONSTRAINTS to the given constraints, or to all if `None`.
     pub fn set_mode(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
-        self.save();
+        self.save_savepoint_state();
         match constraints {
-            Some(named) => self.state.modes.named.extend(named.iter().map(|oid| (*oid, deferred))),
-            None => self.state.modes = ConstraintModes { all: Some(deferred), named: FxHashMap::default() },
+            Some(named) => {
+                self.state.modes.mode_by_constraint.extend(named.iter().map(|oid| (*oid, deferred)))
+            }
+            None => {
+                self.state.modes =
+                    ConstraintModes { mode_for_all: Some(deferred), mode_by_constraint: FxHashMap::default() }
+            }
         }
     }
 
@@ -115,13 +129,14 @@ impl DeferredEvents {
             let message = "cannot fire deferred trigger within security-restricted operation";
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
-        self.save();
-        let start = self.queue.end();
-        let first = || PendingEvents { constraint, rules: event.rules.clone(), range: start..start };
-        let waiting = self.state.pending.entry(event.source).or_insert_with(first);
-        event.rules = waiting.rules.clone();
+        self.save_savepoint_state();
+        let start = self.queue.end_position();
+        let first =
+            || PendingEvents { constraint, write_info: event.write_info.clone(), queue_range: start..start };
+        let waiting = self.state.pending_by_source.entry(event.source).or_insert_with(first);
+        event.write_info = waiting.write_info.clone();
         self.queue.push(work, event)?;
-        waiting.range.end = self.queue.end();
+        waiting.queue_range.end = self.queue.end_position();
         Ok(None)
     }
 
@@ -130,20 +145,21 @@ impl DeferredEvents {
     ///
     /// # Errors
     /// Fails if the temporary file cannot be read.
-    pub fn next_due(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<RowEvent>> {
-        self.save();
-        let DeferredState { pending, modes } = &mut self.state;
+    pub fn next_due_event(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<RowEvent>> {
+        self.save_savepoint_state();
+        let DeferredState { pending_by_source, modes } = &mut self.state;
         let is_due = |waiting: &PendingEvents| committing || !modes.is_deferred(waiting.constraint);
         if *position == 0 {
-            let starts = pending.values().filter(|own| is_due(own)).map(|own| own.range.start);
-            *position = starts.min().unwrap_or(self.queue.end());
+            let starts =
+                pending_by_source.values().filter(|own| is_due(own)).map(|own| own.queue_range.start);
+            *position = starts.min().unwrap_or(self.queue.end_position());
         }
         while let Some(event) = self.queue.read(position)? {
-            let Some(own) = pending.get_mut(&event.source) else { continue };
-            if is_due(own) && own.range.start < *position {
-                own.range.start = *position;
-                if own.range.is_empty() {
-                    pending.remove(&event.source);
+            let Some(own) = pending_by_source.get_mut(&event.source) else { continue };
+            if is_due(own) && own.queue_range.start < *position {
+                own.queue_range.start = *position;
+                if own.queue_range.is_empty() {
+                    pending_by_source.remove(&event.source);
                 }
                 return Ok(Some(event));
             }
@@ -153,13 +169,15 @@ impl DeferredEvents {
 
     /// Returns the new row values of the next deferred events of a trigger or index, so that their pages can be
     /// prefetched; see [`EventQueue::values_to_prefetch`].
-    pub(super) fn upcoming(
+    pub(super) fn values_to_prefetch(
         &mut self,
         source: EventSource,
         pool: &redoubt_buffer::BufferPool,
     ) -> PgResult<Vec<Vec<redoubt_functions::Datum>>> {
-        let waiting = self.state.pending.get(&source);
-        waiting.map_or(Ok(Vec::new()), |waiting| self.queue.upcoming(source, waiting.range.start, pool))
+        let waiting = self.state.pending_by_source.get(&source);
+        waiting.map_or(Ok(Vec::new()), |waiting| {
+            self.queue.values_to_prefetch(source, waiting.queue_range.start, pool)
+        })
     }
 
     /// Records the start of a subtransaction.
@@ -170,24 +188,24 @@ impl DeferredEvents {
     /// Ends the innermost subtransaction. Unless it is `committed`, the events that it queued are discarded, and those
     /// that it processed become pending again.
     pub fn end_subtransaction(&mut self, committed: bool) {
-        let saved = if self.is_saved() { self.saved.pop() } else { None };
+        let saved = if self.is_savepoint_state_saved() { self.savepoint_states.pop() } else { None };
         self.depth -= 1;
         let Some((_, end, state)) = saved else { return };
         if !committed {
             self.queue.truncate(end);
             self.state = state;
-        } else if !self.is_saved() {
-            self.saved.push((self.depth, end, state));
+        } else if !self.is_savepoint_state_saved() {
+            self.savepoint_states.push((self.depth, end, state));
         }
     }
 
-    fn is_saved(&self) -> bool {
-        self.saved.last().map_or(0, |(depth, ..)| *depth) == self.depth
+    fn is_savepoint_state_saved(&self) -> bool {
+        self.savepoint_states.last().map_or(0, |(depth, ..)| *depth) == self.depth
     }
 
-    fn save(&mut self) {
-        if !self.is_saved() {
-            self.saved.push((self.depth, self.queue.end(), self.state.clone()));
+    fn save_savepoint_state(&mut self) {
+        if !self.is_savepoint_state_saved() {
+            self.savepoint_states.push((self.depth, self.queue.end_position(), self.state.clone()));
         }
     }
 }
@@ -196,12 +214,12 @@ impl DeferredEvents {
 fn deferrable_constraint(event: &RowEvent) -> Option<DeferrableConstraint> {
     match event.source {
         EventSource::Trigger(oid) => {
-            find_trigger(&event.rules, oid).filter(|trigger| trigger.tgdeferrable).map(|trigger| {
+            find_trigger(&event.write_info, oid).filter(|trigger| trigger.tgdeferrable).map(|trigger| {
                 DeferrableConstraint { oid: trigger.tgconstraint, initially_deferred: trigger.tginitdeferred }
             })
         }
         EventSource::Index(oid) => {
-            let mut constraints = event.rules.relation.constraints.iter();
+            let mut constraints = event.write_info.relation.constraints.iter();
             let row = constraints.find(|row| row.conindid == oid && row.contype != 'f')?;
             Some(DeferrableConstraint { oid: row.oid, initially_deferred: row.condeferred })
         }

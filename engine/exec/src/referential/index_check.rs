@@ -13,7 +13,7 @@ use redoubt_plan::metadata::{IndexInfo, TableWriteInfo};
 impl EventProcessor<'_> {
     /// Checks that the row at `tid`, with these index column values, no longer conflicts with another row, or is itself
     /// dead. Waits for in-progress transactions that affect the outcome.
-    pub(super) fn check_index(
+    pub(super) fn recheck_index_constraint(
         &self,
         rules: &TableWriteInfo,
         index: Oid,
@@ -31,12 +31,12 @@ impl EventProcessor<'_> {
         if heap.liveness(storage.txn, tid)? == Liveness::Dead {
             return Ok(());
         }
-        if !index.exclusion.is_empty() {
+        if !index.exclusion_operators.is_empty() {
             return self.check_exclusion(rules, index, &heap, tid, values);
         }
         let mut key = Vec::new();
         encode_key(index, self.ctx.env, values.iter(), &mut key)?;
-        match storage.open_index(index.storage)?.find_conflict(storage.txn, &heap, &key, tid)? {
+        match storage.open_btree(index.file_number)?.find_conflict(storage.txn, &heap, &key, tid)? {
             Some(_) => Err(unique_violation(self.ctx, rules, index, values)?),
             None => Ok(()),
         }
@@ -67,8 +67,8 @@ impl EventProcessor<'_> {
         while let Some(conflicting) = find_conflicting_row(ctx, index, heap, values, tid, read)? {
             match conflicting.in_progress_xid {
                 Some(xid) => {
-                    let row = heap.row_wait(conflicting.tid, redoubt_txn::RowAction::Exclude);
-                    ctx.storage.txn.with_row_wait(row, || ctx.storage.txn.wait_for(xid))?;
+                    let row = heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::Exclude);
+                    ctx.storage.txn.with_row_wait(row, || ctx.storage.txn.wait_for_xid(xid))?;
                 }
                 None => return Err(exclusion_violation(ctx, rules, index, values, &conflicting.values)?),
             }
@@ -122,7 +122,7 @@ fn key_text(
     index: &IndexInfo,
     values: &[Datum],
 ) -> PgResult<Option<String>> {
-    let keys = &index.columns[..index.key_columns];
+    let keys = &index.columns[..index.key_column_count];
     let columns: Vec<i16> = keys.iter().map(|column| column.attno).collect();
     if !ctx.storage.relations.may_read(rules.relid, &columns)? {
         return Ok(None);
@@ -137,8 +137,8 @@ fn key_text(
 
 /// Returns an index's key columns and expressions, as messages list them.
 fn column_names(index: &IndexInfo, desc: &TupleDesc) -> String {
-    let keys = index.columns[..index.key_columns].iter();
-    let names = keys.map(|column| match &column.text {
+    let keys = index.columns[..index.key_column_count].iter();
+    let names = keys.map(|column| match &column.expr_text {
         Some(text) => &**text,
         None => &*desc.attrs[column.attno as usize - 1].name,
     });

@@ -11,14 +11,19 @@ use redoubt_plan::metadata::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
 /// The initial capacity of a key buffer, enough for most keys.
-const USUAL_KEY_BYTES: usize = 64;
+const INITIAL_KEY_CAPACITY: usize = 64;
 
 impl EventProcessor<'_> {
     /// Checks that the referenced table contains the key of the referencing row at `tid`. Does nothing if that row
     /// version is no longer visible.
-    pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
+    pub(super) fn check_referencing_row(
+        &mut self,
+        key: &ForeignKey,
+        tid: Tid,
+        values: &[Datum],
+    ) -> PgResult<()> {
         let has_null = values.iter().any(Datum::is_null);
-        if !has_null && self.find_referenced(key, values)? {
+        if !has_null && self.find_referenced_row(key, values)? {
             return Ok(());
         }
         let heap = self.ctx.storage.relations.open(key.table)?.heap;
@@ -36,43 +41,46 @@ impl EventProcessor<'_> {
 
     /// Whether the referenced table has a row with these values, which have the referencing columns' types. Locks that
     /// row FOR KEY SHARE.
-    fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
+    fn find_referenced_row(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         match &key.referenced_condition {
-            Some(condition) => {
-                self.find_by_query(key, condition, &column_types(&key.definition.desc, &key.columns), values)
-            }
+            Some(condition) => self.find_referenced_by_query(
+                key,
+                condition,
+                &column_types(&key.definition.desc, &key.columns),
+                values,
+            ),
             None => self.find_in_index(key, values),
         }
     }
 
     /// Whether another row of the referenced table now has the key that was removed.
     pub(super) fn key_still_exists(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
-        match &key.same_key_condition {
-            Some(condition) => self.find_by_query(key, condition, &referenced_types(key), old),
+        match &key.condition_by_referenced_key {
+            Some(condition) => self.find_referenced_by_query(key, condition, &referenced_types(key), old),
             None => self.find_in_index(key, old),
         }
     }
 
     fn find_in_index(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
-        let Some(search) = self.search_key(key, values)? else { return Ok(false) };
+        let Some(search) = self.build_search_key(key, values)? else { return Ok(false) };
         let storage = self.ctx.storage;
-        let table = storage.relations.open(key.referenced)?;
+        let table = storage.relations.open(key.referenced_table)?;
         let snapshot = self.ctx.storage.txn.statement_snapshot()?;
-        let tree = storage.open_index(key.index.storage)?;
+        let tree = storage.open_btree(key.index.file_number)?;
         let range = KeyRange::prefix(&search);
-        storage.index_locks(key.referenced, &key.index)?.lock_range(&range);
+        storage.index_predicate_locker(key.referenced_table, &key.index)?.lock_range(&range);
         let mut scan = BTreeScan::new(tree, range);
         let mut buf = FetchBuf::default();
         while let Some(entry) = scan.next(Direction::Forward)? {
             let Some(tid) = table.heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else {
-                scan.report_missing_row(&table.heap)?;
+                scan.report_invisible_row(&table.heap)?;
                 continue;
             };
             // An index entry remains after its row's key has changed.
             if !self.has_key(key, &buf, &search)? {
                 continue;
             }
-            if self.lock_referenced(key, &table, tid, &search)? {
+            if self.lock_referenced_row(key, &table, tid, &search)? {
                 return Ok(true);
             }
         }
@@ -80,7 +88,7 @@ impl EventProcessor<'_> {
     }
 
     /// Locks the referenced row. Returns false if it has been deleted or its key has changed.
-    fn lock_referenced(
+    fn lock_referenced_row(
         &self,
         key: &ForeignKey,
         table: &OpenTable,
@@ -106,9 +114,9 @@ impl EventProcessor<'_> {
     }
 
     /// Returns the index key for these values, or `None` if no value of the referenced column's type can be equal.
-    pub(super) fn search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
-        let mut search = Vec::with_capacity(USUAL_KEY_BYTES);
-        for column in &key.index.columns[..key.index.key_columns] {
+    pub(super) fn build_search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
+        let mut search = Vec::with_capacity(INITIAL_KEY_CAPACITY);
+        for column in &key.index.columns[..key.index.key_column_count] {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);
             let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
             let Some(value) = convert_integer_width(key_type(column), &values[at]) else { return Ok(None) };

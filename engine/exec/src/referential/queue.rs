@@ -34,11 +34,11 @@ struct SpilledEvents {
     format: RowFormat,
     /// The distinct combinations of trigger or index, user, and table information that the events have. Records in the
     /// file refer to them by index.
-    subjects: Vec<((EventSource, Oid), Arc<TableWriteInfo>)>,
+    event_contexts: Vec<((EventSource, Oid), Arc<TableWriteInfo>)>,
     /// The byte ranges that were rolled back, as a map from start to end.
-    gaps: BTreeMap<u64, u64>,
+    rolled_back_ranges: BTreeMap<u64, u64>,
     /// The end of the last completely written record.
-    end: u64,
+    end_offset: u64,
     scratch: Vec<u8>,
 }
 
@@ -46,9 +46,9 @@ struct SpilledEvents {
 /// numbers of old and new values.
 const HEADER_BYTES: usize = 20;
 /// The size of the length prefix that a stream puts before each record.
-const LENGTH_BYTES: u64 = 4;
+const LENGTH_PREFIX_BYTES: u64 = 4;
 /// The value count that is stored for an event that has no old row, or no new row.
-const NO_VALUES: u16 = u16::MAX;
+const NO_VALUES_MARKER: u16 = u16::MAX;
 
 impl EventQueue {
     /// Whether no event was ever added.
@@ -58,8 +58,8 @@ impl EventQueue {
     }
 
     /// Returns the position of the next event to be added.
-    pub(crate) fn end(&self) -> QueuePosition {
-        self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)
+    pub(crate) fn end_position(&self) -> QueuePosition {
+        self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end_offset)
     }
 
     /// Appends an event.
@@ -68,7 +68,7 @@ impl EventQueue {
     /// `53200`, `53400`, `53100`, and other file system errors.
     pub(super) fn push(&mut self, work: &WorkLimits, event: RowEvent) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
-            return spilled.put(&event);
+            return spilled.write_event(&event);
         }
         let held = self.reservation.get_or_insert_with(|| work.reserve());
         let bytes = event.bytes();
@@ -80,9 +80,9 @@ impl EventQueue {
                 stream: RecordStream::default(),
                 cursor: (StreamCursor::default(), 0),
                 format: RowFormat::default(),
-                subjects: Vec::new(),
-                gaps: BTreeMap::new(),
-                end: 0,
+                event_contexts: Vec::new(),
+                rolled_back_ranges: BTreeMap::new(),
+                end_offset: 0,
                 scratch: Vec::new(),
             }));
         }
@@ -110,9 +110,9 @@ impl EventQueue {
         let Some(event) = self.events.get_mut(*position as usize) else { return self.read(position) };
         *position += 1;
         Ok(Some(RowEvent {
-            rules: event.rules.clone(),
-            old: event.old.take(),
-            new: event.new.take(),
+            write_info: event.write_info.clone(),
+            old_values: event.old_values.take(),
+            new_values: event.new_values.take(),
             ..*event
         }))
     }
@@ -122,8 +122,8 @@ impl EventQueue {
         self.read_ahead_windows = None;
         let first = self.events.len() as u64;
         if let Some(spilled) = self.spilled.as_mut().filter(|_| position > first) {
-            if position - first < spilled.end {
-                spilled.gaps.insert(position - first, spilled.end);
+            if position - first < spilled.end_offset {
+                spilled.rolled_back_ranges.insert(position - first, spilled.end_offset);
             }
             return;
         }
@@ -140,69 +140,78 @@ impl SpilledEvents {
     /// Fails if an earlier write failed. That leaves the stream unusable, although the transaction may continue from a
     /// savepoint.
     fn check_intact(&self) -> PgResult<()> {
-        if self.end == self.stream.bytes() {
+        if self.end_offset == self.stream.bytes() {
             return Ok(());
         }
         Err(PgError::new(code::IO_ERROR, "pending trigger events could not be written to a temporary file"))
     }
 
-    fn put(&mut self, event: &RowEvent) -> PgResult<()> {
+    fn write_event(&mut self, event: &RowEvent) -> PgResult<()> {
         self.check_intact()?;
-        let number =
-            self.subjects.iter().position(|(known, _)| *known == (event.source, event.user)).unwrap_or_else(
-                || {
-                    self.subjects.push(((event.source, event.user), event.rules.clone()));
-                    self.subjects.len() - 1
-                },
-            );
+        let number = self
+            .event_contexts
+            .iter()
+            .position(|(known, _)| *known == (event.source, event.user))
+            .unwrap_or_else(|| {
+                self.event_contexts.push(((event.source, event.user), event.write_info.clone()));
+                self.event_contexts.len() - 1
+            });
         self.scratch.clear();
         self.scratch.extend((number as u32).to_le_bytes());
         for tid in [event.tids.old, event.tids.new] {
             self.scratch.extend(tid.block.to_le_bytes());
             self.scratch.extend(tid.slot.to_le_bytes());
         }
-        for values in [&event.old, &event.new] {
+        for values in [&event.old_values, &event.new_values] {
             self.scratch
-                .extend(values.as_ref().map_or(NO_VALUES, |values| values.len() as u16).to_le_bytes());
+                .extend(values.as_ref().map_or(NO_VALUES_MARKER, |values| values.len() as u16).to_le_bytes());
         }
-        self.format.write(event.old.iter().chain(&event.new).flatten(), &mut self.scratch)?;
-        self.stream.put(&mut self.file, &self.scratch)?;
-        self.end = self.stream.bytes();
+        self.format.write(event.old_values.iter().chain(&event.new_values).flatten(), &mut self.scratch)?;
+        self.stream.append_record(&mut self.file, &self.scratch)?;
+        self.end_offset = self.stream.bytes();
         Ok(())
     }
 
     fn read(&mut self, mut at: u64) -> PgResult<Option<RowEvent>> {
         self.check_intact()?;
-        while let Some(behind) = self.gaps.get(&at) {
+        while let Some(behind) = self.rolled_back_ranges.get(&at) {
             at = *behind;
         }
         if self.cursor.1 != at {
             self.cursor = (StreamCursor::at_offset(at), at);
         }
         let Some(bytes) = self.cursor.0.next(&mut self.file, &self.stream, false)? else { return Ok(None) };
-        self.cursor.1 += LENGTH_BYTES + bytes.len() as u64;
+        self.cursor.1 += LENGTH_PREFIX_BYTES + bytes.len() as u64;
         let damaged = || PgError::new(code::DATA_CORRUPTED, "an event in a temporary file is damaged");
         let (header, values) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
         let [n0, n1, n2, n3, tids @ .., b0, b1, a0, a1] = *header;
-        let subject = self.subjects.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
-        let ((source, user), rules) = subject.ok_or_else(damaged)?.clone();
+        let subject = self.event_contexts.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
+        let ((source, user), write_info) = subject.ok_or_else(damaged)?.clone();
         let tid = |t: &[u8]| {
             Tid::new(u32::from_le_bytes([t[0], t[1], t[2], t[3]]), u16::from_le_bytes([t[4], t[5]]))
         };
         let places = RowTids { old: tid(&tids[..6]), new: tid(&tids[6..]) };
-        let count =
-            |bytes| Some(u16::from_le_bytes(bytes)).filter(|count| *count != NO_VALUES).map(usize::from);
+        let count = |bytes| {
+            Some(u16::from_le_bytes(bytes)).filter(|count| *count != NO_VALUES_MARKER).map(usize::from)
+        };
         let (before, after) = (count([b0, b1]), count([a0, a1]));
         let mut old: Vec<Datum> = Vec::new();
         self.format.read(values, before.unwrap_or(0) + after.unwrap_or(0), &mut old)?;
-        let new = after.map(|_| old.split_off(before.unwrap_or(0)));
-        Ok(Some(RowEvent { rules, source, user, tids: places, old: before.map(|_| old), new }))
+        let new_values = after.map(|_| old.split_off(before.unwrap_or(0)));
+        Ok(Some(RowEvent {
+            write_info,
+            source,
+            user,
+            tids: places,
+            old_values: before.map(|_| old),
+            new_values,
+        }))
     }
 }
 
 impl RowEvent {
     fn bytes(&self) -> usize {
         size_of::<RowEvent>()
-            + self.old.iter().chain(&self.new).map(|values| row_bytes(values)).sum::<usize>()
+            + self.old_values.iter().chain(&self.new_values).map(|values| row_bytes(values)).sum::<usize>()
     }
 }

@@ -5,14 +5,14 @@ use super::queue::QueuePosition;
 use super::{EventProcessor, EventQueue, EventSource, RowEvent, find_trigger, foreign_key_for_trigger};
 use crate::look_ahead::ignore_prefetch_error;
 use redoubt_access::IndexPrefetcher;
-use redoubt_buffer::{BufferPool, ColdReads, ReadAhead};
+use redoubt_buffer::{BufferPool, ColdReadCount, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_txn::LockMode;
 
 /// The maximum number of queued events that are examined in order to find each foreign key check whose pages are
 /// prefetched.
-const EVENTS_PER_CHECK: usize = 16;
+const MAX_EVENTS_SCANNED_PER_PREFETCH: usize = 16;
 
 /// For each trigger, its read-ahead window and the queue position at which that ends.
 pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead, QueuePosition)>;
@@ -20,7 +20,7 @@ pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead
 impl EventQueue {
     /// Returns the new row values of the next events of a trigger or index, starting at `position`, so that their pages
     /// can be prefetched. Events that an earlier call returned are not returned again.
-    pub(super) fn upcoming(
+    pub(super) fn values_to_prefetch(
         &mut self,
         source: EventSource,
         mut position: QueuePosition,
@@ -32,10 +32,10 @@ impl EventQueue {
         if position < end {
             return Ok(values);
         }
-        let window = ahead.grow(pool);
-        for _ in 0..window * EVENTS_PER_CHECK {
+        let window = ahead.grow_window(pool);
+        for _ in 0..window * MAX_EVENTS_SCANNED_PER_PREFETCH {
             let Some(event) = self.read(&mut position)? else { break };
-            values.extend(event.new.filter(|_| event.source == source));
+            values.extend(event.new_values.filter(|_| event.source == source));
             if values.len() == window {
                 break;
             }
@@ -54,15 +54,15 @@ impl EventProcessor<'_> {
         event: &RowEvent,
         position: Option<QueuePosition>,
     ) -> PgResult<()> {
-        let before = ColdReads::now();
+        let before = ColdReadCount::now();
         self.fire(event)?;
         if before.has_increased() { self.read_ahead(event, position) } else { Ok(()) }
     }
 
     #[cold]
     fn read_ahead(&mut self, event: &RowEvent, position: Option<QueuePosition>) -> PgResult<()> {
-        let (storage, rules) = (self.ctx.storage, &event.rules);
-        let (EventSource::Trigger(trigger), None) = (event.source, &event.old) else { return Ok(()) };
+        let (storage, rules) = (self.ctx.storage, &event.write_info);
+        let (EventSource::Trigger(trigger), None) = (event.source, &event.old_values) else { return Ok(()) };
         let Some(key) =
             find_trigger(rules, trigger).and_then(|trigger| foreign_key_for_trigger(rules, trigger))
         else {
@@ -74,18 +74,21 @@ impl EventProcessor<'_> {
             return Ok(());
         }
         let upcoming = match position {
-            Some(position) => self.events.upcoming(event.source, position, storage.engine.pool())?,
+            Some(position) => {
+                self.events.values_to_prefetch(event.source, position, storage.engine.pool())?
+            }
             None => storage
                 .relations
                 .deferred_events()
                 .borrow_mut()
-                .upcoming(event.source, storage.engine.pool())?,
+                .values_to_prefetch(event.source, storage.engine.pool())?,
         };
-        ignore_prefetch_error(storage.open_index(key.index.storage).and_then(|tree| {
+        ignore_prefetch_error(storage.open_btree(key.index.file_number).and_then(|tree| {
             let (heap, mut lookups) =
-                (storage.relations.open(key.referenced)?.heap, IndexPrefetcher::default());
+                (storage.relations.open(key.referenced_table)?.heap, IndexPrefetcher::default());
             for values in upcoming.iter().filter(|values| !values.iter().any(Datum::is_null)) {
-                self.search_key(key, values)?.inspect(|search| lookups.add_key(&tree, search, Some(&heap)));
+                self.build_search_key(key, values)?
+                    .inspect(|search| lookups.add_key(&tree, search, Some(&heap)));
             }
             lookups.start();
             Ok(())

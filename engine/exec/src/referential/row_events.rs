@@ -28,7 +28,7 @@ pub(crate) enum RowChangeKind {
 type EventValues = (Option<Vec<Datum>>, Option<Vec<Datum>>);
 
 /// Records a changed row, whose values are in the node's slots, and queues its events.
-pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: RowChangeKind) -> PgResult<()> {
+pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: RowChangeKind) -> PgResult<()> {
     let (event, places) = match change {
         RowChangeKind::Inserted(new) => (TriggerEvent::Insert, RowTids { new, ..RowTids::NONE }),
         RowChangeKind::Updated { tid, old_tid, .. } => {
@@ -47,25 +47,27 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: RowChang
         storage.relations.log_change(node.write_info.relid, old.as_deref(), new.as_deref())?;
     }
     for trigger in &node.write_info.relation.triggers {
-        if !trigger.fires_on(event) || trigger.rechecks_key() || !storage.relations.is_enabled(trigger) {
+        if !trigger.fires_on(event)
+            || trigger.is_unique_key_recheck()
+            || !storage.relations.is_trigger_enabled(trigger)
+        {
             continue;
         }
         let key = foreign_key_for_trigger(&node.write_info, trigger);
         if key.is_none() && !x.should_queue_after_row(node, trigger, event, places)? {
             continue;
         }
-        let columns =
-            key.map(|key| if trigger.checks_foreign_key() { &key.columns } else { &key.referenced_columns });
+        let columns = key
+            .map(|key| if trigger.is_foreign_key_check() { &key.columns } else { &key.referenced_columns });
         let (old, new) = x.partly_detoasted_event_rows(node, event, &|attno| {
             columns.is_none_or(|all| all.contains(&attno))
         })?;
         let (old, new) = (old.as_deref(), new.as_deref());
         let values = match (key, change) {
             (None, _) => Some((old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
-            (Some(key), _) if trigger.checks_foreign_key() => {
+            (Some(key), _) if trigger.is_foreign_key_check() => {
                 // The check of the previous version may still be pending, and will pass because that version is dead.
-                let unchecked =
-                    matches!(change, RowChangeKind::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
+                let unchecked = matches!(change, RowChangeKind::Updated { old_xmin, .. } if storage.txn.is_current_xid(old_xmin));
                 referencing_event_values(key, old.filter(|_| !unchecked), new)?
             }
             (Some(_), RowChangeKind::MovedAway(_)) if trigger.tgparentid != 0 => None,
@@ -79,25 +81,25 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: RowChang
 /// Queues the events for a row that has been moved out of the partition `from`. Foreign keys that reference `root`, the
 /// table named in the statement, treat the move as an update, or as a delete if a trigger prevented the insertion into
 /// the new partition.
-pub(crate) fn row_moved(
+pub(crate) fn record_row_move(
     x: &mut Exec<'_>,
     root: &ModifyTable,
     from: &ModifyTable,
-    arrived: bool,
+    was_inserted: bool,
 ) -> PgResult<()> {
     if from.write_info.referenced_by.is_empty() {
         return Ok(());
     }
     check_no_intermediate_reference(x, &root.write_info, &from.write_info)?;
-    let event = if arrived { TriggerEvent::Update } else { TriggerEvent::Delete };
+    let event = if was_inserted { TriggerEvent::Update } else { TriggerEvent::Delete };
     let old = x
         .event_rows(from, TriggerEvent::Delete)?
         .0
         .map(|old| convert_row_layout(&old, &from.write_info.desc, &root.write_info.desc));
     for trigger in root.write_info.relation.triggers.iter().filter(|trigger| trigger.is_foreign_key_action())
     {
-        if trigger.fires_on(event) && x.ctx.storage.relations.is_enabled(trigger) {
-            let new = x.event_rows(root, TriggerEvent::Insert)?.1.filter(|_| arrived);
+        if trigger.fires_on(event) && x.ctx.storage.relations.is_trigger_enabled(trigger) {
+            let new = x.event_rows(root, TriggerEvent::Insert)?.1.filter(|_| was_inserted);
             let Some(key) = foreign_key_for_trigger(&root.write_info, trigger) else { continue };
             let values = referenced_event_values(key, old.as_deref(), new.as_deref())?;
             queue_trigger_event(x, &root.write_info, trigger, RowTids::NONE, values)?;
@@ -115,7 +117,7 @@ fn check_no_intermediate_reference(
 ) -> PgResult<()> {
     let mut parent = leaf.relation.parents.first().copied();
     while let Some(oid) = parent.filter(|oid| *oid != root.relid) {
-        let Some(rules) = x.ctx.storage.relations.table_rules(oid)? else { break };
+        let Some(rules) = x.ctx.storage.relations.table_write_info(oid)? else { break };
         let between = &rules.relation;
         if between.triggers.iter().any(|trigger| trigger.is_foreign_key_action() && trigger.tgparentid == 0) {
             let (name, root) = (&between.name, &root.relation.name);
@@ -139,9 +141,9 @@ fn queue_trigger_event(
     tids: RowTids,
     values: Option<EventValues>,
 ) -> PgResult<()> {
-    let Some((old, new)) = values else { return Ok(()) };
-    let (source, user) = (EventSource::Trigger(trigger.oid), x.ctx.storage.relations.user());
-    x.queue_event(RowEvent { rules: rules.clone(), source, user, tids, old, new })
+    let Some((old_values, new_values)) = values else { return Ok(()) };
+    let (source, user) = (EventSource::Trigger(trigger.oid), x.ctx.storage.relations.current_user());
+    x.queue_event(RowEvent { write_info: rules.clone(), source, user, tids, old_values, new_values })
 }
 
 /// Returns the foreign key values of a changed referencing row, which must be checked against the referenced table.
@@ -159,7 +161,7 @@ fn referencing_event_values(
     }
     // Values that are equal in their own type may differ in the referenced one.
     if let Some(old) = old
-        && same_values(&key.definition.desc, columns, old, new)
+        && are_columns_equal(&key.definition.desc, columns, old, new)
         && (key.referenced_condition.is_none() || are_binary_equal(columns, old, new)?)
     {
         return Ok(None);
@@ -179,7 +181,7 @@ fn referenced_event_values(
         return Ok(None);
     };
     if let Some(new) = new
-        && same_values(&key.referenced_definition.desc, columns, old, new)
+        && are_columns_equal(&key.referenced_definition.desc, columns, old, new)
         && are_binary_equal(columns, old, new)?
     {
         return Ok(None);
@@ -193,7 +195,7 @@ fn select_columns<'r>(row: &'r [Datum], columns: &'r [i16]) -> impl Iterator<Ite
 }
 
 /// Whether two rows are equal in these columns, treating NULLs as equal.
-fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
+fn are_columns_equal(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
     columns.iter().map(|attno| *attno as usize - 1).all(|at| match (&old[at], &new[at]) {
         (Datum::Null, Datum::Null) => true,
         (Datum::Null, _) | (_, Datum::Null) => false,

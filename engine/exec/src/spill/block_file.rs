@@ -5,7 +5,7 @@
 //! space than its input, and an operator needs only one file however many streams it has.
 
 use super::work::{TempFile, WorkLimits};
-use redoubt_buffer::{Count, WaitEvent};
+use redoubt_buffer::{UsageCounter, WaitEvent};
 use redoubt_error::{PgError, PgResult};
 
 /// The size of a block.
@@ -15,14 +15,14 @@ pub(crate) const BLOCK_BYTES: usize = 8192;
 #[derive(Debug)]
 pub(crate) struct BlockFile {
     file: TempFile,
-    blocks: u32,
-    free: Vec<u32>,
+    block_count: u32,
+    free_blocks: Vec<u32>,
 }
 
 impl BlockFile {
     pub(crate) fn new(work: &WorkLimits) -> PgResult<BlockFile> {
-        Count::TempFiles.record(1);
-        Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
+        UsageCounter::TempFiles.record(1);
+        Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, block_count: 0, free_blocks: Vec::new() })
     }
 
     /// Creates a file for results that are stored for a later reader.
@@ -33,30 +33,30 @@ impl BlockFile {
     }
 
     /// Returns the disk space used, in KiB.
-    pub(crate) fn kib(&self) -> u64 {
+    pub(crate) fn disk_kib(&self) -> u64 {
         self.file.bytes() >> 10
     }
 
     fn write(&mut self, bytes: &[u8]) -> PgResult<u32> {
-        let block = match self.free.pop() {
+        let block = match self.free_blocks.pop() {
             Some(block) => block,
             None => {
-                self.file.extend(BLOCK_BYTES as u64)?;
-                self.blocks = self
-                    .blocks
+                self.file.account_for_growth(BLOCK_BYTES as u64)?;
+                self.block_count = self
+                    .block_count
                     .checked_add(1)
                     .ok_or_else(|| PgError::internal("a temporary file has too many blocks"))?;
-                self.blocks - 1
+                self.block_count - 1
             }
         };
-        Count::TempWrittenBytes.record(bytes.len() as u64);
-        WaitEvent::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
+        UsageCounter::TempWrittenBytes.record(bytes.len() as u64);
+        WaitEvent::BufFileWrite.report_during(|| self.file.write(block.into(), bytes))?;
         Ok(block)
     }
 
     fn read(&self, block: u32, bytes: &mut [u8]) -> PgResult<()> {
-        Count::TempReadBytes.record(bytes.len() as u64);
-        WaitEvent::BufFileRead.during(|| self.file.read(block.into(), bytes))
+        UsageCounter::TempReadBytes.record(bytes.len() as u64);
+        WaitEvent::BufFileRead.report_during(|| self.file.read(block.into(), bytes))
     }
 }
 
@@ -67,13 +67,13 @@ pub(crate) struct RecordStream {
     /// The bytes after the last full block.
     tail: Vec<u8>,
     bytes: u64,
-    records: u64,
+    record_count: u64,
 }
 
 impl RecordStream {
     /// Returns the number of records written.
-    pub(crate) fn records(&self) -> u64 {
-        self.records
+    pub(crate) fn record_count(&self) -> u64 {
+        self.record_count
     }
 
     /// Returns the number of bytes written.
@@ -86,16 +86,16 @@ impl RecordStream {
     ///
     /// # Errors
     /// `53400`, `53100`, and other file system errors.
-    pub(crate) fn put(&mut self, file: &mut BlockFile, record: &[u8]) -> PgResult<()> {
+    pub(crate) fn append_record(&mut self, file: &mut BlockFile, record: &[u8]) -> PgResult<()> {
         let length = u32::try_from(record.len())
             .map_err(|_| PgError::internal("a row of 4 GiB cannot be written to a temporary file"))?;
-        self.append(file, &length.to_le_bytes())?;
-        self.append(file, record)?;
-        self.records += 1;
+        self.append_bytes(file, &length.to_le_bytes())?;
+        self.append_bytes(file, record)?;
+        self.record_count += 1;
         Ok(())
     }
 
-    fn append(&mut self, file: &mut BlockFile, mut bytes: &[u8]) -> PgResult<()> {
+    fn append_bytes(&mut self, file: &mut BlockFile, mut bytes: &[u8]) -> PgResult<()> {
         while !bytes.is_empty() {
             let room = BLOCK_BYTES - self.tail.len();
             let (now, rest) = bytes.split_at(room.min(bytes.len()));
@@ -112,7 +112,7 @@ impl RecordStream {
 
     /// Frees the stream's blocks for reuse by the file's other streams.
     pub(super) fn release(mut self, file: &mut BlockFile) {
-        file.free.append(&mut self.blocks);
+        file.free_blocks.append(&mut self.blocks);
     }
 
     /// Writes the buffered tail to the file, so that the stream uses no memory. Called when nothing more will be
@@ -120,7 +120,7 @@ impl RecordStream {
     ///
     /// # Errors
     /// The same as [`RecordStream::append_record`].
-    pub(crate) fn seal(&mut self, file: &mut BlockFile) -> PgResult<()> {
+    pub(crate) fn flush_tail(&mut self, file: &mut BlockFile) -> PgResult<()> {
         if !self.tail.is_empty() {
             self.blocks.push(file.write(&self.tail)?);
         }
@@ -135,7 +135,7 @@ pub(crate) struct StreamCursor {
     /// The byte offset of the next record.
     offset: u64,
     /// The index, within the stream, of the block that is currently loaded in `block`.
-    loaded: Option<usize>,
+    loaded_block_index: Option<usize>,
     block: Vec<u8>,
     record: Vec<u8>,
 }
@@ -161,22 +161,24 @@ impl StreamCursor {
             return Ok(None);
         }
         let mut length = [0; 4];
-        self.copy(file, stream, consume, 4, |at, bytes| length[at..at + bytes.len()].copy_from_slice(bytes))?;
+        self.read_bytes(file, stream, consume, 4, |at, bytes| {
+            length[at..at + bytes.len()].copy_from_slice(bytes)
+        })?;
         let length = u32::from_le_bytes(length) as usize;
         let mut record = std::mem::take(&mut self.record);
         record.clear();
-        self.copy(file, stream, consume, length, |_, bytes| record.extend_from_slice(bytes))?;
+        self.read_bytes(file, stream, consume, length, |_, bytes| record.extend_from_slice(bytes))?;
         self.record = record;
         Ok(Some(&self.record))
     }
 
-    fn copy(
+    fn read_bytes(
         &mut self,
         file: &mut BlockFile,
         stream: &RecordStream,
         consume: bool,
         length: usize,
-        mut take: impl FnMut(usize, &[u8]),
+        mut on_chunk: impl FnMut(usize, &[u8]),
     ) -> PgResult<()> {
         let mut done = 0;
         while done < length {
@@ -186,20 +188,20 @@ impl StreamCursor {
                 // These bytes have not been written to the file yet.
                 None => &stream.tail,
                 Some(block) => {
-                    if self.loaded != Some(number) {
+                    if self.loaded_block_index != Some(number) {
                         let left = stream.bytes - (number * BLOCK_BYTES) as u64;
                         self.block.resize(left.min(BLOCK_BYTES as u64) as usize, 0);
                         file.read(*block, &mut self.block)?;
-                        self.loaded = Some(number);
+                        self.loaded_block_index = Some(number);
                         if consume {
-                            file.free.push(*block);
+                            file.free_blocks.push(*block);
                         }
                     }
                     &self.block
                 }
             };
             let count = (held.len() - offset).min(length - done);
-            take(done, &held[offset..offset + count]);
+            on_chunk(done, &held[offset..offset + count]);
             done += count;
             self.offset += count as u64;
         }

@@ -12,7 +12,7 @@ use redoubt_functions::interrupts;
 use std::cmp::Ordering;
 
 /// The minimum and maximum number of runs merged at a time.
-const MERGE_ORDER: (usize, usize) = (6, 500);
+const MERGE_FAN_IN_LIMITS: (usize, usize) = (6, 500);
 
 /// An item that can be sorted externally, which requires serialising it to a temporary file.
 pub trait Sortable: Sized {
@@ -32,14 +32,14 @@ pub trait Sortable: Sized {
     fn read(format: &Self::Format, bytes: &[u8]) -> PgResult<Self>;
 
     /// Returns the memory used, in bytes.
-    fn bytes(&self) -> usize;
+    fn memory_bytes(&self) -> usize;
 }
 
 /// An external sort. Add items with [`push`](ExternalSort::push), call [`finish`](ExternalSort::finish), then read them
 /// in order with [`next`](ExternalSort::next).
 pub struct ExternalSort<T: Sortable> {
-    work: WorkLimits,
-    limit: usize,
+    work_limits: WorkLimits,
+    limit_bytes: usize,
     reservation: Reservation,
     items: Vec<T>,
     format: T::Format,
@@ -47,8 +47,8 @@ pub struct ExternalSort<T: Sortable> {
     runs: Vec<RecordStream>,
     merge: Option<RunMerge<T>>,
     /// The index of the next in-memory item to return.
-    next: usize,
-    peak: usize,
+    next_item_index: usize,
+    peak_bytes: usize,
     scratch: Vec<u8>,
     run_sorter: Option<RunSorter<T>>,
 }
@@ -73,16 +73,16 @@ impl<T: Sortable> ExternalSort<T> {
     /// Creates an empty sort that may use `limit_bytes` of memory.
     pub fn new(work: &WorkLimits, limit_bytes: usize) -> Self {
         ExternalSort {
-            work: work.clone(),
-            limit: limit_bytes,
+            work_limits: work.clone(),
+            limit_bytes: limit_bytes,
             reservation: work.reserve(),
             items: Vec::new(),
             format: T::Format::default(),
             file: None,
             runs: Vec::new(),
             merge: None,
-            next: 0,
-            peak: 0,
+            next_item_index: 0,
+            peak_bytes: 0,
             scratch: Vec::new(),
             run_sorter: None,
         }
@@ -90,7 +90,7 @@ impl<T: Sortable> ExternalSort<T> {
 
     /// Sets a custom function for sorting runs in memory. It must agree with the comparison function, and no two items
     /// may be equal.
-    pub fn sort_runs_by(&mut self, sorter: RunSorter<T>) {
+    pub fn set_run_sorter(&mut self, sorter: RunSorter<T>) {
         self.run_sorter = Some(sorter);
     }
 
@@ -100,9 +100,9 @@ impl<T: Sortable> ExternalSort<T> {
     /// Any error from `compare`; `53400`, `53100` and other file system errors.
     #[inline]
     pub fn push(&mut self, item: T, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.reservation.add(item.bytes() + size_of::<T>())?;
+        self.reservation.add(item.memory_bytes() + size_of::<T>())?;
         self.items.push(item);
-        if self.reservation.bytes() > self.limit && self.items.len() > 1 {
+        if self.reservation.bytes() > self.limit_bytes && self.items.len() > 1 {
             self.write_run(compare)?;
         }
         Ok(())
@@ -113,7 +113,7 @@ impl<T: Sortable> ExternalSort<T> {
     /// # Errors
     /// The same as [`ExternalSort::push`].
     pub fn finish(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.peak = self.peak.max(self.reservation.bytes());
+        self.peak_bytes = self.peak_bytes.max(self.reservation.bytes());
         if self.runs.is_empty() {
             return self.sort_run(compare);
         }
@@ -121,7 +121,8 @@ impl<T: Sortable> ExternalSort<T> {
             self.write_run(compare)?;
         }
         self.items = Vec::new();
-        let order = (self.limit / (2 * BLOCK_BYTES)).clamp(MERGE_ORDER.0, MERGE_ORDER.1);
+        let order =
+            (self.limit_bytes / (2 * BLOCK_BYTES)).clamp(MERGE_FAN_IN_LIMITS.0, MERGE_FAN_IN_LIMITS.1);
         while self.runs.len() > order {
             self.merge_pass(order, compare)?;
         }
@@ -135,12 +136,12 @@ impl<T: Sortable> ExternalSort<T> {
     #[inline]
     pub fn next(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<Option<&T>> {
         let Some(merge) = &mut self.merge else {
-            self.next += 1;
-            return Ok(self.items.get(self.next - 1));
+            self.next_item_index += 1;
+            return Ok(self.items.get(self.next_item_index - 1));
         };
         let file = self.file.as_mut().expect("runs are in a file");
         if merge.needs_advance {
-            merge.step(&self.format, file, &self.runs, false, compare)?;
+            merge.advance_top_run(&self.format, file, &self.runs, false, compare)?;
         }
         merge.needs_advance = true;
         Ok(merge.heads.first().map(|head| &head.item))
@@ -151,7 +152,7 @@ impl<T: Sortable> ExternalSort<T> {
     /// # Errors
     /// The same as [`ExternalSort::next`].
     pub fn rewind(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.next = 0;
+        self.next_item_index = 0;
         if let Some(file) = &mut self.file {
             let merge = RunMerge::start(&self.format, file, &self.runs, false, compare)?;
             self.reservation.set(self.runs.len() * 2 * BLOCK_BYTES)?;
@@ -162,12 +163,12 @@ impl<T: Sortable> ExternalSort<T> {
 
     /// Returns the disk space used in KiB, if the sort has spilled.
     pub fn disk_kib(&self) -> Option<u64> {
-        self.file.as_ref().map(BlockFile::kib)
+        self.file.as_ref().map(BlockFile::disk_kib)
     }
 
     /// Returns the peak memory use, in KiB.
     pub fn memory_kib(&self) -> u64 {
-        (self.peak.max(self.reservation.bytes()) as u64).div_ceil(1024)
+        (self.peak_bytes.max(self.reservation.bytes()) as u64).div_ceil(1024)
     }
 
     fn sort_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
@@ -179,20 +180,20 @@ impl<T: Sortable> ExternalSort<T> {
 
     #[inline(never)]
     fn write_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
-        self.peak = self.peak.max(self.reservation.bytes());
+        self.peak_bytes = self.peak_bytes.max(self.reservation.bytes());
         self.sort_run(compare)?;
         let file = match &mut self.file {
             Some(file) => file,
-            None => self.file.insert(BlockFile::new(&self.work)?),
+            None => self.file.insert(BlockFile::new(&self.work_limits)?),
         };
         let mut run = RecordStream::default();
         for item in self.items.drain(..) {
             interrupts::check_periodically()?;
             self.scratch.clear();
             item.write(&mut self.format, &mut self.scratch)?;
-            run.put(file, &self.scratch)?;
+            run.append_record(file, &self.scratch)?;
         }
-        run.seal(file)?;
+        run.flush_tail(file)?;
         self.runs.push(run);
         self.reservation.set(0)
     }
@@ -200,24 +201,24 @@ impl<T: Sortable> ExternalSort<T> {
     /// Merges all runs, `fan_in` at a time.
     fn merge_pass(
         &mut self,
-        order: usize,
+        fan_in: usize,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<()> {
         let file = self.file.as_mut().expect("runs are in a file");
         let mut merged = Vec::new();
         let mut rest = std::mem::take(&mut self.runs);
         while !rest.is_empty() {
-            let after = rest.split_off(order.min(rest.len()));
+            let after = rest.split_off(fan_in.min(rest.len()));
             let mut out = RecordStream::default();
             let mut merge = RunMerge::start(&self.format, file, &rest, true, compare)?;
             while let Some(head) = merge.heads.first() {
                 interrupts::check_periodically()?;
                 self.scratch.clear();
                 head.item.write(&mut self.format, &mut self.scratch)?;
-                out.put(file, &self.scratch)?;
-                merge.step(&self.format, file, &rest, true, compare)?;
+                out.append_record(file, &self.scratch)?;
+                merge.advance_top_run(&self.format, file, &rest, true, compare)?;
             }
-            out.seal(file)?;
+            out.flush_tail(file)?;
             merged.push(out);
             rest = after;
         }
@@ -250,7 +251,7 @@ impl<T: Sortable> RunMerge<T> {
 
     /// Replaces the top item with the next item of its run.
     #[inline(never)]
-    fn step(
+    fn advance_top_run(
         &mut self,
         format: &T::Format,
         file: &mut BlockFile,
@@ -285,19 +286,19 @@ impl<T: Sortable> TopNHeap<T> {
     /// Builds a heap of the first `count` items from a sort, which must have at least that many in memory.
     pub(crate) fn from_sort(
         sort: &mut ExternalSort<T>,
-        wanted: usize,
+        count: usize,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<Self> {
-        let mut top = TopNHeap { heap: Vec::with_capacity(wanted) };
+        let mut top = TopNHeap { heap: Vec::with_capacity(count) };
         for item in std::mem::take(&mut sort.items) {
-            quicksort::check_for_interrupts(wanted)?;
-            if top.heap.len() < wanted {
+            quicksort::check_for_interrupts(count)?;
+            if top.heap.len() < count {
                 binary_heap::insert(&mut top.heap, item, &mut |a, b| Ok(compare(a, b)?.reverse()))?;
             } else {
                 top.push(sort, item, compare)?;
             }
         }
-        sort.reservation.set(top.heap.iter().map(|item| item.bytes() + size_of::<T>()).sum())?;
+        sort.reservation.set(top.heap.iter().map(|item| item.memory_bytes() + size_of::<T>()).sum())?;
         Ok(top)
     }
 
@@ -316,7 +317,8 @@ impl<T: Sortable> TopNHeap<T> {
         if compare(&item, &self.heap[0])?.is_ge() {
             return Ok(());
         }
-        let grown = (sort.reservation.bytes() + item.bytes()).saturating_sub(self.heap[0].bytes());
+        let grown =
+            (sort.reservation.bytes() + item.memory_bytes()).saturating_sub(self.heap[0].memory_bytes());
         sort.reservation.set(grown)?;
         self.heap[0] = item;
         binary_heap::sift_down(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
@@ -335,7 +337,7 @@ impl<T: Sortable> TopNHeap<T> {
         }
         backwards.reverse();
         sort.items = backwards;
-        sort.peak = sort.peak.max(sort.reservation.bytes());
+        sort.peak_bytes = sort.peak_bytes.max(sort.reservation.bytes());
         Ok(())
     }
 }
@@ -348,7 +350,7 @@ impl<T: Sortable> ExternalSort<T> {
 
     /// Whether the sort is close to its memory limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.reservation.bytes() >= self.limit - self.limit / 16
+        self.reservation.bytes() >= self.limit_bytes - self.limit_bytes / 16
     }
 }
 
@@ -372,7 +374,7 @@ mod tests {
             Ok(u64::from_le_bytes(bytes[..8].try_into().expect("eight bytes")))
         }
 
-        fn bytes(&self) -> usize {
+        fn memory_bytes(&self) -> usize {
             24
         }
     }

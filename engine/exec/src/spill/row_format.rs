@@ -18,10 +18,10 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{ArrayValue, Attribute, Datum, Dimension, RecordValue, ToastPointer, TupleDesc};
 use std::sync::Arc;
 
-const VOID: u8 = 0x70;
-const RECORD: u8 = 0x71;
-const ARRAY: u8 = 0x72;
-const UNREAD: u8 = 0x73;
+const TAG_VOID: u8 = 0x70;
+const TAG_RECORD: u8 = 0x71;
+const TAG_ARRAY: u8 = 0x72;
+const TAG_TOAST_POINTER: u8 = 0x73;
 
 /// Serialises and deserialises the spilled rows of one operator.
 #[derive(Debug, Default)]
@@ -45,26 +45,28 @@ impl RowFormat {
 
     fn write_value(&mut self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         match value {
-            Datum::Void => out.push(VOID),
-            Datum::Toasted(ToastPointer { storage, stored_bytes, block, slot }) => {
-                out.push(UNREAD);
-                out.extend([storage, stored_bytes, block].into_iter().flat_map(|field| field.to_le_bytes()));
+            Datum::Void => out.push(TAG_VOID),
+            Datum::Toasted(ToastPointer { storage_number, stored_bytes, block, slot }) => {
+                out.push(TAG_TOAST_POINTER);
+                out.extend(
+                    [storage_number, stored_bytes, block].into_iter().flat_map(|field| field.to_le_bytes()),
+                );
                 out.extend(slot.to_le_bytes());
             }
             Datum::Record(record) => {
                 let desc = self.intern_descriptor(&record.desc);
-                out.push(RECORD);
+                out.push(TAG_RECORD);
                 out.extend(record.type_oid.to_le_bytes());
                 out.extend(desc.to_le_bytes());
                 self.write(&record.fields[..], out)?;
             }
-            Datum::Array(array) if array.elems.iter().any(needs_own_format) => {
-                out.push(ARRAY);
+            Datum::Array(array) if array.elems.iter().any(needs_spill_encoding) => {
+                out.push(TAG_ARRAY);
                 out.extend(array.elem_type.to_le_bytes());
                 out.push(array.dims.len() as u8);
                 for dim in &array.dims {
                     out.extend(dim.len.to_le_bytes());
-                    out.extend(dim.lower.to_le_bytes());
+                    out.extend(dim.lower_bound.to_le_bytes());
                 }
                 self.write(&array.elems, out)?;
             }
@@ -77,7 +79,7 @@ impl RowFormat {
         let same = |known: &TupleDesc| {
             Arc::ptr_eq(&known.attrs, &desc.attrs)
                 || known.attrs.len() == desc.attrs.len()
-                    && known.attrs.iter().zip(desc.attrs.iter()).all(|(a, b)| same_column(a, b))
+                    && known.attrs.iter().zip(desc.attrs.iter()).all(|(a, b)| is_same_column(a, b))
         };
         let at = self.descs.iter().position(same).unwrap_or_else(|| {
             self.descs.push(desc.clone());
@@ -100,22 +102,22 @@ impl RowFormat {
 
     fn read_value(&self, bytes: &mut &[u8]) -> PgResult<Datum> {
         match bytes.first() {
-            Some(&VOID) => {
+            Some(&TAG_VOID) => {
                 *bytes = &bytes[1..];
                 Ok(Datum::Void)
             }
-            Some(&UNREAD) => {
+            Some(&TAG_TOAST_POINTER) => {
                 *bytes = &bytes[1..];
-                let [storage, stored_bytes, block] =
+                let [storage_number, stored_bytes, block] =
                     [take(bytes)?, take(bytes)?, take(bytes)?].map(u32::from_le_bytes);
                 Ok(Datum::Toasted(ToastPointer {
-                    storage,
+                    storage_number,
                     stored_bytes,
                     block,
                     slot: u16::from_le_bytes(take(bytes)?),
                 }))
             }
-            Some(&RECORD) => {
+            Some(&TAG_RECORD) => {
                 *bytes = &bytes[1..];
                 let type_oid = u32::from_le_bytes(take(bytes)?);
                 let desc = u32::from_le_bytes(take(bytes)?) as usize;
@@ -124,23 +126,23 @@ impl RowFormat {
                     (0..desc.len()).map(|_| self.read_value(bytes)).collect::<PgResult<Box<[Datum]>>>()?;
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid, desc, fields })))
             }
-            Some(&ARRAY) => {
+            Some(&TAG_ARRAY) => {
                 *bytes = &bytes[1..];
                 let mut array = ArrayValue::empty(u32::from_le_bytes(take(bytes)?));
                 let [dims] = take(bytes)?;
                 let mut count = 1;
                 for _ in 0..dims {
                     let len = i32::from_le_bytes(take(bytes)?);
-                    let lower = i32::from_le_bytes(take(bytes)?);
+                    let lower_bound = i32::from_le_bytes(take(bytes)?);
                     count *= len.max(0) as usize;
-                    array.dims.push(Dimension { len, lower });
+                    array.dims.push(Dimension { len, lower_bound });
                 }
                 array.elems = (0..count).map(|_| self.read_value(bytes)).collect::<PgResult<_>>()?;
                 Ok(Datum::Array(Arc::new(array)))
             }
             _ => {
                 let mut values = ValueReader::new(bytes);
-                let length = values.raw()?.len();
+                let length = values.next_stored_bytes()?.len();
                 let (value, rest) = bytes.split_at(length);
                 *bytes = rest;
                 ValueReader::new(value).read()
@@ -151,11 +153,11 @@ impl RowFormat {
 
 /// Whether an array element must be written in the spill file's own encoding, because the encoding used in tables could
 /// lose information about it.
-fn needs_own_format(element: &Datum) -> bool {
+fn needs_spill_encoding(element: &Datum) -> bool {
     matches!(element, Datum::Record(_) | Datum::Array(_) | Datum::Void)
 }
 
-fn same_column(a: &Attribute, b: &Attribute) -> bool {
+fn is_same_column(a: &Attribute, b: &Attribute) -> bool {
     a.name == b.name
         && (a.type_oid, a.typmod, a.collation, a.dropped) == (b.type_oid, b.typmod, b.collation, b.dropped)
 }
@@ -175,7 +177,7 @@ fn corrupt_row_error() -> PgError {
 mod tests {
     use super::*;
 
-    fn record(names: &[&str], fields: Vec<Datum>) -> Datum {
+    fn make_record(names: &[&str], fields: Vec<Datum>) -> Datum {
         let attrs: Vec<Attribute> = names.iter().map(|name| Attribute::new(*name, 23)).collect();
         let desc = TupleDesc::new(attrs);
         Datum::Record(Arc::new(RecordValue { type_oid: 2249, desc, fields: fields.into() }))
@@ -184,13 +186,13 @@ mod tests {
     #[test]
     fn rows_round_trip() {
         let mut format = RowFormat::default();
-        let inner = record(&["x"], vec![Datum::Int4(7)]);
+        let inner = make_record(&["x"], vec![Datum::Int4(7)]);
         let row = [
             Datum::Void,
             Datum::Null,
             Datum::text("a text"),
-            record(&["a", "b"], vec![Datum::Int4(1), inner.clone()]),
-            Datum::Array(Arc::new(ArrayValue::with_lower(2249, vec![inner.clone(), Datum::Null], -3))),
+            make_record(&["a", "b"], vec![Datum::Int4(1), inner.clone()]),
+            Datum::Array(Arc::new(ArrayValue::with_lower_bound(2249, vec![inner.clone(), Datum::Null], -3))),
             Datum::Array(Arc::new(ArrayValue::from_elems(23, vec![Datum::Int4(-1), Datum::Int4(1 << 20)]))),
         ];
         for _ in 0..3 {

@@ -53,7 +53,7 @@ impl RowSet {
             }
         }
         let Some((index, rows)) = self.spilled.as_deref_mut() else { return Ok(false) };
-        index.any(hash, &mut |number| test(rows.row(number as usize)?))
+        index.any_row_matches(hash, &mut |number| test(rows.row(number as usize)?))
     }
 
     pub(crate) fn insert(

@@ -6,7 +6,7 @@ use super::work::row_bytes;
 use crate::exec::Exec;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_functions::key::Prefix;
+use redoubt_functions::key::SortKeyPrefix;
 use redoubt_plan::Slot;
 
 /// A row being sorted. All rows of one sort have the same width.
@@ -14,7 +14,7 @@ use redoubt_plan::Slot;
 pub(crate) struct SortedRow {
     /// The prefix of the normalised sort key, which speeds up comparisons. It is not written to files. That is safe
     /// because rows read from files are compared only with each other.
-    pub prefix: Prefix,
+    pub prefix: SortKeyPrefix,
     pub values: Box<[Datum]>,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct SortedRowFormat {
 impl SortedRow {
     /// Creates a row from the current values of these slots.
     #[inline]
-    pub(crate) fn from_slots(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
+    pub(crate) fn from_slots(x: &Exec<'_>, prefix: SortKeyPrefix, slots: &[Slot]) -> Self {
         let mut values = Vec::with_capacity(slots.len());
         for slot in slots {
             values.push(x.get(*slot).clone());
@@ -56,12 +56,12 @@ impl Sortable for SortedRow {
     fn read(format: &SortedRowFormat, bytes: &[u8]) -> PgResult<Self> {
         let mut row = Vec::with_capacity(format.width);
         format.format.read(bytes, format.width, &mut row)?;
-        Ok(SortedRow { prefix: Prefix::UNKNOWN, values: row.into() })
+        Ok(SortedRow { prefix: SortKeyPrefix::UNKNOWN, values: row.into() })
     }
 
     /// Returns the size of the values. The allocator adds no header, and its rounding is not counted.
     #[inline]
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         row_bytes(&self.values)
     }
 }

@@ -15,7 +15,7 @@ const MAX_RESULT_FILES: usize = 8;
 pub(super) struct StoreFile {
     blocks: Mutex<BlockFile>,
     /// The size limits that the file was created under. It is shared only with stores that have the same limits.
-    limits: [Option<u64>; 2],
+    size_limits: [Option<u64>; 2],
 }
 
 /// The files that hold a session's results.
@@ -25,15 +25,16 @@ pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
 impl StoreFile {
     /// Finds or creates the file for a store that starts to spill.
     pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<StoreFile>> {
-        let limits = [work.file_bytes, work.result_file_bytes];
-        let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), limits });
+        let size_limits = [work.file_bytes, work.result_file_bytes];
+        let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), size_limits });
         if !is_result {
             return BlockFile::new(work).map(new);
         }
         let mut files = work.space.result_files().0.lock().unwrap_or_else(PoisonError::into_inner);
         files.retain(|file| file.strong_count() > 0);
         if files.len() >= MAX_RESULT_FILES
-            && let Some(shared) = files.iter().filter_map(Weak::upgrade).rfind(|file| file.limits == limits)
+            && let Some(shared) =
+                files.iter().filter_map(Weak::upgrade).rfind(|file| file.size_limits == size_limits)
         {
             return Ok(shared);
         }

@@ -28,12 +28,12 @@ const LARGE_RUN_BYTES: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct TupleStore {
     width: usize,
-    rows: usize,
+    row_count: usize,
     /// The values of the rows that are in memory, starting with row `first_row_in_memory`.
     values: Vec<Datum>,
-    first_in_memory: usize,
+    first_row_in_memory: usize,
     reservation: Option<Reservation>,
-    limit: usize,
+    limit_bytes: usize,
     /// Whether the store contains a result for a later reader, rather than a plan node's working rows.
     is_result: bool,
     spilled: Option<Box<SpilledRuns>>,
@@ -42,15 +42,15 @@ pub struct TupleStore {
 /// A tuple store that is filled from outside the executor, together with its limits.
 #[derive(Debug)]
 pub struct StoreWriter {
-    work: WorkLimits,
+    work_limits: WorkLimits,
     /// The rows added so far.
     pub store: TupleStore,
 }
 
 impl StoreWriter {
     /// Creates a writer with an empty store.
-    pub fn new(work: WorkLimits) -> Self {
-        StoreWriter { work, store: TupleStore::default() }
+    pub fn new(work_limits: WorkLimits) -> Self {
+        StoreWriter { work_limits, store: TupleStore::default() }
     }
 
     /// Appends a row.
@@ -59,7 +59,7 @@ impl StoreWriter {
     /// The same as [`TupleStore::push_row`].
     #[inline]
     pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
-        self.store.push_result(&self.work, row)
+        self.store.push_result(&self.work_limits, row)
     }
 }
 
@@ -72,13 +72,13 @@ struct SpilledRuns {
     /// For each run, its first row number and its offset in the stream.
     runs: Vec<(usize, u64)>,
     cached: Vec<CachedRun>,
-    clock: u64,
+    lru_clock: u64,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug)]
 struct CachedRun {
-    run: usize,
+    run_index: usize,
     last_used: u64,
     is_large: bool,
     values: Vec<Datum>,
@@ -90,19 +90,19 @@ impl TupleStore {
         TupleStore {
             width,
             reservation: Some(work.reserve()),
-            limit: work.sort_bytes,
+            limit_bytes: work.sort_bytes,
             ..TupleStore::default()
         }
     }
 
     /// Returns the number of rows.
     pub fn len(&self) -> usize {
-        self.rows
+        self.row_count
     }
 
     /// Whether the store has no rows.
     pub fn is_empty(&self) -> bool {
-        self.rows == 0
+        self.row_count == 0
     }
 
     /// Returns the number of values per row.
@@ -115,7 +115,7 @@ impl TupleStore {
     /// # Errors
     /// The same as [`TupleStore::push_row`].
     pub(crate) fn push(&mut self, x: &Exec<'_>, slots: &[Slot]) -> PgResult<()> {
-        self.push_row(&x.ctx.storage.work, slots.iter().map(|slot| x.frame[slot.index()].clone()))
+        self.push_row(&x.ctx.storage.work_limits, slots.iter().map(|slot| x.frame[slot.index()].clone()))
     }
 
     /// Appends a row.
@@ -127,15 +127,15 @@ impl TupleStore {
         let before = self.values.len();
         self.values.extend(row);
         let held = self.reservation.get_or_insert_with(|| {
-            (self.width, self.limit) = (self.values.len(), work.sort_bytes);
+            (self.width, self.limit_bytes) = (self.values.len(), work.sort_bytes);
             work.reserve()
         });
         assert_eq!(self.values.len() - before, self.width);
-        self.rows += 1;
-        let limit = if self.spilled.is_some() { RUN_BYTES } else { self.limit };
+        self.row_count += 1;
+        let limit = if self.spilled.is_some() { RUN_BYTES } else { self.limit_bytes };
         let result = match held.add_spillable(row_bytes(&self.values[before..])) {
             Ok(false) if held.bytes() <= limit => return Ok(()),
-            added => added.and_then(|_| self.write_out(work)),
+            added => added.and_then(|_| self.spill_to_file(work)),
         };
         result.inspect_err(|_| self.undo_last_push())
     }
@@ -156,22 +156,26 @@ impl TupleStore {
         let start = self.values.len() - self.width;
         self.reservation.as_mut().expect("rows were counted").release(row_bytes(&self.values[start..]));
         self.values.truncate(start);
-        self.rows -= 1;
+        self.row_count -= 1;
     }
 
     /// Writes the rows in memory to the file. If that fails, they all stay in memory.
-    fn write_out(&mut self, work: &WorkLimits) -> PgResult<()> {
+    fn spill_to_file(&mut self, work: &WorkLimits) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
             None => self.spilled.insert(Box::new(SpilledRuns::new(work, self.is_result)?)),
         };
         let runs = spilled.runs.len();
-        let written =
-            spilled.write(self.first_in_memory, self.rows - self.first_in_memory, self.width, &self.values);
+        let written = spilled.write(
+            self.first_row_in_memory,
+            self.row_count - self.first_row_in_memory,
+            self.width,
+            &self.values,
+        );
         written.inspect_err(|_| spilled.runs.truncate(runs))?;
         self.values.clear();
         self.values.shrink_to(2 * RUN_BYTES / size_of::<Datum>());
-        self.first_in_memory = self.rows;
+        self.first_row_in_memory = self.row_count;
         self.reservation.as_mut().expect("rows were counted").clear();
         Ok(())
     }
@@ -182,11 +186,11 @@ impl TupleStore {
     /// Fails if the temporary file cannot be read.
     #[inline]
     pub fn row(&mut self, row: usize) -> PgResult<&[Datum]> {
-        if row >= self.first_in_memory {
-            let at = (row - self.first_in_memory) * self.width;
+        if row >= self.first_row_in_memory {
+            let at = (row - self.first_row_in_memory) * self.width;
             return Ok(&self.values[at..at + self.width]);
         }
-        let (width, end) = (self.width, self.first_in_memory);
+        let (width, end) = (self.width, self.first_row_in_memory);
         self.spilled.as_mut().expect("rows before the held ones are in the file").row(row, width, end)
     }
 
@@ -206,42 +210,42 @@ impl TupleStore {
     /// # Errors
     /// The same as [`TupleStore::row`].
     pub fn truncate(&mut self, rows: usize) -> PgResult<()> {
-        if rows >= self.rows {
+        if rows >= self.row_count {
             return Ok(());
         }
-        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_in_memory) {
+        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_row_in_memory) {
             // Load the run that contains the truncation point back into memory.
-            let run = spilled.run_of(rows);
-            let at = spilled.load_run(run, self.width, self.first_in_memory)?;
-            (self.values, self.first_in_memory) =
+            let run = spilled.run_containing_row(rows);
+            let at = spilled.load_run(run, self.width, self.first_row_in_memory)?;
+            (self.values, self.first_row_in_memory) =
                 (spilled.cached.swap_remove(at).values, spilled.runs[run].0);
             spilled.runs.truncate(run);
             spilled.cached.clear();
         }
-        self.values.truncate((rows - self.first_in_memory) * self.width);
-        self.rows = rows;
+        self.values.truncate((rows - self.first_row_in_memory) * self.width);
+        self.row_count = rows;
         let held = self.reservation.as_mut().expect("rows were counted");
         held.clear();
         held.add_spillable(row_bytes(&self.values)).map(drop)
     }
 
     /// Converts the store into the result of a set-returning function. `value` turns each row into one value.
-    pub fn into_set(mut self, mut value: impl FnMut(&[Datum]) -> Datum + Send + 'static) -> Rows {
-        Box::new((0..self.rows).map(move |row| self.row(row).map(&mut value)))
+    pub fn into_result_set(mut self, mut value: impl FnMut(&[Datum]) -> Datum + Send + 'static) -> Rows {
+        Box::new((0..self.row_count).map(move |row| self.row(row).map(&mut value)))
     }
 
     /// Like `into_result_set`, for rows with a single value.
     pub fn into_values(self) -> Rows {
         match self.spilled {
             None => Box::new(self.values.into_iter().map(Ok)),
-            Some(_) => self.into_set(|row| row[0].clone()),
+            Some(_) => self.into_result_set(|row| row[0].clone()),
         }
     }
 
     /// Removes all rows.
     pub(crate) fn clear(&mut self) {
         self.values.clear();
-        (self.rows, self.first_in_memory, self.spilled) = (0, 0, None);
+        (self.row_count, self.first_row_in_memory, self.spilled) = (0, 0, None);
         if let Some(held) = &mut self.reservation {
             held.clear();
         }
@@ -256,7 +260,7 @@ impl SpilledRuns {
             format: RowFormat::default(),
             runs: Vec::new(),
             cached: Vec::new(),
-            clock: 0,
+            lru_clock: 0,
             scratch: Vec::new(),
         })
     }
@@ -278,35 +282,35 @@ impl SpilledRuns {
                 rows.next();
             }
             self.runs.push((first, self.stream.bytes()));
-            self.stream.put(&mut self.file.lock(), &self.scratch)?;
+            self.stream.append_record(&mut self.file.lock(), &self.scratch)?;
         }
         self.scratch.clear();
         self.scratch.shrink_to(2 * RUN_BYTES);
         Ok(())
     }
 
-    fn run_of(&self, row: usize) -> usize {
+    fn run_containing_row(&self, row: usize) -> usize {
         self.runs.partition_point(|(first, _)| *first <= row) - 1
     }
 
     fn row(&mut self, row: usize, width: usize, end: usize) -> PgResult<&[Datum]> {
-        let run = self.run_of(row);
+        let run = self.run_containing_row(row);
         let first = self.runs[run].0;
-        self.clock += 1;
-        let at = match self.cached.iter().position(|kept| kept.run == run) {
+        self.lru_clock += 1;
+        let at = match self.cached.iter().position(|kept| kept.run_index == run) {
             Some(at) => at,
             None => self.load_run(run, width, end)?,
         };
         let kept = &mut self.cached[at];
-        kept.last_used = self.clock;
+        kept.last_used = self.lru_clock;
         let start = (row - first) * width;
         Ok(&kept.values[start..start + width])
     }
 
     /// Loads a run into the cache, evicting the least recently used one if necessary.
-    fn load_run(&mut self, run: usize, width: usize, end: usize) -> PgResult<usize> {
-        let (first, start) = self.runs[run];
-        let after = self.runs.get(run + 1).map_or(end, |(first, _)| *first);
+    fn load_run(&mut self, run_index: usize, width: usize, end: usize) -> PgResult<usize> {
+        let (first, start) = self.runs[run_index];
+        let after = self.runs.get(run_index + 1).map_or(end, |(first, _)| *first);
         self.cached.retain(|kept| !kept.is_large);
         let oldest = self.cached.iter().enumerate().min_by_key(|(_, kept)| kept.last_used).map(|(at, _)| at);
         let replaced = oldest.filter(|_| self.cached.len() == MAX_CACHED_RUNS);
@@ -315,7 +319,12 @@ impl SpilledRuns {
         let mut cursor = StreamCursor::at_offset(start);
         let bytes = cursor.next(&mut self.file.lock(), &self.stream, false)?.unwrap_or_default();
         self.format.read(bytes, (after - first) * width, &mut values)?;
-        self.cached.push(CachedRun { run, last_used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
+        self.cached.push(CachedRun {
+            run_index,
+            last_used: 0,
+            is_large: bytes.len() > LARGE_RUN_BYTES,
+            values,
+        });
         Ok(self.cached.len() - 1)
     }
 }
@@ -332,21 +341,21 @@ mod tests {
     use crate::spill::WorkSpace;
     use redoubt_error::code;
 
-    fn work() -> WorkLimits {
+    fn test_limits() -> WorkLimits {
         let space = WorkSpace::new(std::env::temp_dir(), std::process::id().cast_signed());
         WorkLimits { sort_bytes: 64 << 10, ..WorkLimits::with_defaults(&space) }
     }
 
-    fn row(number: usize) -> [Datum; 2] {
+    fn make_row(number: usize) -> [Datum; 2] {
         let bytes = if number % 1000 == 700 { 2 * LARGE_RUN_BYTES } else { 100 };
         [Datum::Int8(number as i64), Datum::text("x".repeat(bytes))]
     }
 
     #[track_caller]
-    fn assert_has(store: &mut TupleStore, count: usize) {
+    fn assert_has_rows(store: &mut TupleStore, count: usize) {
         assert_eq!(store.len(), count);
         for number in (0..count).chain((0..count).rev()) {
-            let (found, wanted) = (store.row(number).unwrap(), row(number));
+            let (found, wanted) = (store.row(number).unwrap(), make_row(number));
             assert!(matches!(found[0], Datum::Int8(own) if own == number as i64));
             assert_eq!(found[1].as_str().unwrap(), wanted[1].as_str().unwrap());
         }
@@ -356,33 +365,33 @@ mod tests {
     /// parallel tests would collide.
     #[test]
     fn rows_survive_spilling_truncation_and_failed_writes() {
-        let (work, mut store) = (work(), TupleStore::default());
+        let (work, mut store) = (test_limits(), TupleStore::default());
         for (count, kept) in [(3000, 2999), (3000, 1701), (2500, 100), (900, 0), (800, 800)] {
-            (store.len()..count).for_each(|number| store.push_row(&work, row(number)).unwrap());
+            (store.len()..count).for_each(|number| store.push_row(&work, make_row(number)).unwrap());
             assert!(work.space.file_bytes() > 0);
-            assert_has(&mut store, count);
+            assert_has_rows(&mut store, count);
             store.truncate(kept).unwrap();
-            assert_has(&mut store, kept);
+            assert_has_rows(&mut store, kept);
         }
 
         // The first store has used up the session's temporary file limit.
         let limited = WorkLimits { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
         let mut second = TupleStore::default();
-        let error = (0..).find_map(|number| second.push_row(&limited, row(number)).err()).unwrap();
+        let error = (0..).find_map(|number| second.push_row(&limited, make_row(number)).err()).unwrap();
         assert_eq!(error.code(), code::CONFIGURATION_LIMIT_EXCEEDED);
         let count = second.len();
-        assert!(second.push_row(&limited, row(count)).is_err());
-        assert_has(&mut second, count);
+        assert!(second.push_row(&limited, make_row(count)).is_err());
+        assert_has_rows(&mut second, count);
         drop(store);
-        (count..690).for_each(|number| second.push_row(&limited, row(number)).unwrap());
-        assert_has(&mut second, 690);
+        (count..690).for_each(|number| second.push_row(&limited, make_row(number)).unwrap());
+        assert_has_rows(&mut second, 690);
         drop(second);
         assert_eq!((work.space.file_bytes(), work.space.account().used_bytes()), (0, 0));
 
         // If the session's memory limit is below `work_mem`, the store spills early instead of failing.
         let scarce = WorkLimits { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
         let mut third = TupleStore::default();
-        (0..2000).for_each(|number| third.push_row(&scarce, row(number)).unwrap());
-        assert_has(&mut third, 2000);
+        (0..2000).for_each(|number| third.push_row(&scarce, make_row(number)).unwrap());
+        assert_has_rows(&mut third, 2000);
     }
 }

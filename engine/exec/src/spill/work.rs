@@ -22,8 +22,8 @@ pub struct WorkSpace {
 
 impl WorkSpace {
     /// Creates an empty space. Temporary files are created in `directory`, with `owner_id` in their names.
-    pub fn new(directory: PathBuf, owner: i32) -> WorkSpace {
-        let files = SessionTempFiles { directory, owner, ..SessionTempFiles::default() };
+    pub fn new(directory: PathBuf, owner_id: i32) -> WorkSpace {
+        let files = SessionTempFiles { directory, owner_id, ..SessionTempFiles::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
     }
 
@@ -44,18 +44,18 @@ impl WorkSpace {
     }
 
     pub(super) fn result_files(&self) -> &ResultFiles {
-        &self.files.results
+        &self.files.result_files
     }
 
     /// Starts recording the removal of files of at least this size (`log_temp_files`). `None` turns recording off.
-    pub fn track_removed_files(&self, least_bytes: Option<u64>) {
-        self.files.removed().min_bytes = least_bytes;
+    pub fn track_removed_files(&self, min_bytes: Option<u64>) {
+        self.files.lock_removed_files().min_bytes = min_bytes;
     }
 
     /// Returns the names and sizes of the removed files recorded since the last call.
     pub fn take_removed_files(&self) -> Vec<(String, u64)> {
-        let noted = std::mem::take(&mut self.files.removed().unlogged);
-        noted.into_iter().map(|(number, bytes)| (self.files.name(number), bytes)).collect()
+        let noted = std::mem::take(&mut self.files.lock_removed_files().unlogged_files);
+        noted.into_iter().map(|(number, bytes)| (self.files.file_name(number), bytes)).collect()
     }
 
     /// Returns the current total size of the temporary files.
@@ -101,9 +101,9 @@ impl WorkLimits {
     pub(crate) fn reserve(&self) -> Reservation {
         Reservation {
             account: self.space.account.clone(),
-            limit: self.statement_bytes,
+            limit_bytes: self.statement_bytes,
             bytes: 0,
-            reported: 0,
+            reported_bytes: 0,
             is_spillable: false,
         }
     }
@@ -115,8 +115,8 @@ impl WorkLimits {
     /// Fails if the file cannot be created.
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
-        let number = files.next_number.fetch_add(1, Ordering::Relaxed);
-        let path = files.directory.join(files.name(number));
+        let number = files.next_file_number.fetch_add(1, Ordering::Relaxed);
+        let path = files.directory.join(files.file_name(number));
         let open = || OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path);
         let opened = match open() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -131,7 +131,7 @@ impl WorkLimits {
             file: ScratchFile::new(file, block_bytes),
             number,
             bytes: 0,
-            limit: self.file_bytes,
+            limit_bytes: self.file_bytes,
             uses_result_limit: false,
             files: files.clone(),
         })
@@ -141,22 +141,22 @@ impl WorkLimits {
 /// The memory used by a session's statements.
 #[derive(Debug, Default)]
 pub struct WorkMemoryAccount {
-    used: AtomicI64,
+    used_bytes: AtomicI64,
     /// The part of the used memory that belongs to tuple stores. They can spill, so it does not count against the
     /// limit.
-    spillable: AtomicI64,
-    peak: AtomicI64,
+    spillable_bytes: AtomicI64,
+    peak_bytes: AtomicI64,
 }
 
 impl WorkMemoryAccount {
     /// Returns the memory in use, apart from up to 64 KiB per reservation that has not been reported yet.
     pub fn used_bytes(&self) -> i64 {
-        self.used.load(Ordering::Relaxed)
+        self.used_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the peak memory use.
     pub fn peak_bytes(&self) -> i64 {
-        self.peak.load(Ordering::Relaxed)
+        self.peak_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -164,9 +164,9 @@ impl WorkMemoryAccount {
 #[derive(Debug)]
 pub(crate) struct Reservation {
     account: Arc<WorkMemoryAccount>,
-    limit: u64,
+    limit_bytes: u64,
     bytes: usize,
-    reported: usize,
+    reported_bytes: usize,
     is_spillable: bool,
 }
 
@@ -184,7 +184,11 @@ impl Reservation {
     #[inline]
     pub(crate) fn add(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes += bytes;
-        if self.bytes >= self.reported + REPORT_STEP_BYTES { self.report() } else { Ok(()) }
+        if self.bytes >= self.reported_bytes + REPORT_STEP_BYTES {
+            self.report_and_check_limit()
+        } else {
+            Ok(())
+        }
     }
 
     /// Reserves `bytes` more for an operator that can spill. Returns whether it should spill now, because the session
@@ -195,11 +199,11 @@ impl Reservation {
     #[inline]
     pub(crate) fn add_spillable(&mut self, bytes: usize) -> PgResult<bool> {
         self.bytes += bytes;
-        if self.bytes < self.reported + REPORT_STEP_BYTES {
+        if self.bytes < self.reported_bytes + REPORT_STEP_BYTES {
             return Ok(false);
         }
         self.is_spillable = true;
-        self.update_account().map(|held| held > self.limit / 2)
+        self.update_account().map(|held| held > self.limit_bytes / 2)
     }
 
     /// Releases `bytes`. The account is updated at the next report.
@@ -213,28 +217,32 @@ impl Reservation {
     /// The same as [`Reservation::add`].
     pub(crate) fn set(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes = bytes;
-        if self.bytes.abs_diff(self.reported) >= REPORT_STEP_BYTES { self.report() } else { Ok(()) }
+        if self.bytes.abs_diff(self.reported_bytes) >= REPORT_STEP_BYTES {
+            self.report_and_check_limit()
+        } else {
+            Ok(())
+        }
     }
 
     /// Releases all reserved memory.
     pub(crate) fn clear(&mut self) {
-        self.account.used.fetch_sub(self.reported as i64, Ordering::Relaxed);
+        self.account.used_bytes.fetch_sub(self.reported_bytes as i64, Ordering::Relaxed);
         if self.is_spillable {
-            self.account.spillable.fetch_sub(self.reported as i64, Ordering::Relaxed);
+            self.account.spillable_bytes.fetch_sub(self.reported_bytes as i64, Ordering::Relaxed);
         }
-        (self.bytes, self.reported) = (0, 0);
+        (self.bytes, self.reported_bytes) = (0, 0);
     }
 
     /// Reports the reservation's size to the account, and returns the session's total.
     #[cold]
     fn update_account(&mut self) -> PgResult<u64> {
-        let change = self.bytes as i64 - self.reported as i64;
-        let held = self.account.used.fetch_add(change, Ordering::Relaxed) + change;
+        let change = self.bytes as i64 - self.reported_bytes as i64;
+        let held = self.account.used_bytes.fetch_add(change, Ordering::Relaxed) + change;
         if self.is_spillable {
-            self.account.spillable.fetch_add(change, Ordering::Relaxed);
+            self.account.spillable_bytes.fetch_add(change, Ordering::Relaxed);
         }
-        self.account.peak.fetch_max(held, Ordering::Relaxed);
-        self.reported = self.bytes;
+        self.account.peak_bytes.fetch_max(held, Ordering::Relaxed);
+        self.reported_bytes = self.bytes;
         if change > 0 {
             redoubt_functions::memory::check()?;
         }
@@ -242,12 +250,14 @@ impl Reservation {
     }
 
     #[cold]
-    fn report(&mut self) -> PgResult<()> {
+    fn report_and_check_limit(&mut self) -> PgResult<()> {
         let held = self.update_account()?;
-        if held.saturating_sub(self.account.spillable.load(Ordering::Relaxed).max(0) as u64) > self.limit {
+        if held.saturating_sub(self.account.spillable_bytes.load(Ordering::Relaxed).max(0) as u64)
+            > self.limit_bytes
+        {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",
-                self.limit >> 10
+                self.limit_bytes >> 10
             );
             return Err(PgError::new(code::OUT_OF_MEMORY, "out of memory")
                 .detail(detail)
@@ -267,23 +277,23 @@ impl Drop for Reservation {
 #[derive(Debug, Default)]
 struct SessionTempFiles {
     directory: PathBuf,
-    owner: i32,
-    next_number: AtomicU64,
+    owner_id: i32,
+    next_file_number: AtomicU64,
     bytes: AtomicU64,
     /// The total size of the files of stored results, which count against [`WorkLimits::result_file_bytes`] instead of
     /// `temp_file_limit`.
     result_bytes: AtomicU64,
-    results: ResultFiles,
-    removed: Mutex<RemovedFiles>,
+    result_files: ResultFiles,
+    removed_files: Mutex<RemovedFiles>,
 }
 
 impl SessionTempFiles {
-    fn name(&self, number: u64) -> String {
-        format!("pgsql_tmp{}.{number}", self.owner)
+    fn file_name(&self, number: u64) -> String {
+        format!("pgsql_tmp{}.{number}", self.owner_id)
     }
 
-    fn removed(&self) -> MutexGuard<'_, RemovedFiles> {
-        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_removed_files(&self) -> MutexGuard<'_, RemovedFiles> {
+        self.removed_files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -292,7 +302,7 @@ impl SessionTempFiles {
 struct RemovedFiles {
     min_bytes: Option<u64>,
     /// The file number and size of each removed file that has not been logged yet.
-    unlogged: Vec<(u64, u64)>,
+    unlogged_files: Vec<(u64, u64)>,
 }
 
 /// An unlinked temporary file.
@@ -301,7 +311,7 @@ pub struct TempFile {
     file: ScratchFile,
     number: u64,
     bytes: u64,
-    limit: Option<u64>,
+    limit_bytes: Option<u64>,
     uses_result_limit: bool,
     files: Arc<SessionTempFiles>,
 }
@@ -326,10 +336,10 @@ impl TempFile {
     /// Makes an empty file count against the separate limit for result files.
     pub(super) fn use_result_limit(&mut self, limit: u64) {
         assert_eq!(self.bytes, 0);
-        (self.limit, self.uses_result_limit) = (Some(limit), true);
+        (self.limit_bytes, self.uses_result_limit) = (Some(limit), true);
     }
 
-    fn counter(&self) -> &AtomicU64 {
+    fn usage_counter(&self) -> &AtomicU64 {
         if self.uses_result_limit { &self.files.result_bytes } else { &self.files.bytes }
     }
 
@@ -342,10 +352,10 @@ impl TempFile {
     ///
     /// # Errors
     /// `53400` if the session's files would exceed their limit.
-    pub fn extend(&mut self, bytes: u64) -> PgResult<()> {
-        let all = self.counter().fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if let Some(limit) = self.limit.filter(|limit| all > *limit) {
-            self.counter().fetch_sub(bytes, Ordering::Relaxed);
+    pub fn account_for_growth(&mut self, bytes: u64) -> PgResult<()> {
+        let all = self.usage_counter().fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if let Some(limit) = self.limit_bytes.filter(|limit| all > *limit) {
+            self.usage_counter().fetch_sub(bytes, Ordering::Relaxed);
             let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
             return Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message));
         }
@@ -356,10 +366,10 @@ impl TempFile {
 
 impl Drop for TempFile {
     fn drop(&mut self) {
-        self.counter().fetch_sub(self.bytes, Ordering::Relaxed);
-        let mut removed = self.files.removed();
+        self.usage_counter().fetch_sub(self.bytes, Ordering::Relaxed);
+        let mut removed = self.files.lock_removed_files();
         if removed.min_bytes.is_some_and(|least| self.bytes >= least) {
-            removed.unlogged.push((self.number, self.bytes));
+            removed.unlogged_files.push((self.number, self.bytes));
         }
     }
 }

@@ -8,24 +8,24 @@ use redoubt_error::PgResult;
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Oid, Penalty};
 
-const OVERLAPS: i16 = 3;
-const EQUALS: i16 = 6;
-const CONTAINS: i16 = 7;
-const CONTAINED: i16 = 8;
-const BOUND: i16 = DISTANCE_STRATEGY;
-const TAXICAB: i16 = DISTANCE_STRATEGY + 1;
-const EUCLIDEAN: i16 = DISTANCE_STRATEGY + 2;
-const CHEBYSHEV: i16 = DISTANCE_STRATEGY + 3;
+const OVERLAPS_STRATEGY: i16 = 3;
+const EQUALS_STRATEGY: i16 = 6;
+const CONTAINS_STRATEGY: i16 = 7;
+const CONTAINED_BY_STRATEGY: i16 = 8;
+const COORDINATE_STRATEGY: i16 = DISTANCE_STRATEGY;
+const TAXICAB_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
+const EUCLIDEAN_STRATEGY: i16 = DISTANCE_STRATEGY + 2;
+const CHEBYSHEV_STRATEGY: i16 = DISTANCE_STRATEGY + 3;
 
 pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
-    (OVERLAPS, "&&", "cube"),
-    (EQUALS, "=", "cube"),
-    (CONTAINS, "@>", "cube"),
-    (CONTAINED, "<@", "cube"),
-    (BOUND, "~>", "int4"),
-    (TAXICAB, "<#>", "cube"),
-    (EUCLIDEAN, "<->", "cube"),
-    (CHEBYSHEV, "<=>", "cube"),
+    (OVERLAPS_STRATEGY, "&&", "cube"),
+    (EQUALS_STRATEGY, "=", "cube"),
+    (CONTAINS_STRATEGY, "@>", "cube"),
+    (CONTAINED_BY_STRATEGY, "<@", "cube"),
+    (COORDINATE_STRATEGY, "~>", "int4"),
+    (TAXICAB_STRATEGY, "<#>", "cube"),
+    (EUCLIDEAN_STRATEGY, "<->", "cube"),
+    (CHEBYSHEV_STRATEGY, "<=>", "cube"),
 ];
 
 #[derive(Debug)]
@@ -41,41 +41,43 @@ impl GistClass for CubeGistClass {
                 Side(side.low(), side.high())
             };
         }
-        write(cube.0.len() as u8, cube, out);
+        encode_key(cube.0.len() as u8, cube, out);
         Ok(())
     }
 
-    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-        let operand = if strategy == BOUND {
-            Cube::point(&[value.as_int4()?.into()])
+    fn encode_query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        let operand = if strategy == COORDINATE_STRATEGY {
+            Cube::from_point(&[value.as_int4()?.into()])
         } else {
             Cube::from_datum(value)?
         };
-        write(strategy as u8, operand, out);
+        encode_key(strategy as u8, operand, out);
         Ok(())
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], _: bool) -> bool {
-        let ((dimensions, key), (_, query)) = (read(key), read(query));
+        let ((dimensions, key), (_, query)) = (decode_key(key), decode_key(query));
         match strategy {
-            OVERLAPS => key.zip_sides(&query).all(|(a, b)| a.overlaps(b)),
-            EQUALS | CONTAINS => key.contains(&query),
+            OVERLAPS_STRATEGY => key.zip_sides(&query).all(|(a, b)| a.overlaps(b)),
+            EQUALS_STRATEGY | CONTAINS_STRATEGY => key.contains(&query),
             // Containment ignores the dimensions that the value does not have, whatever the query's bounds are there.
-            CONTAINED => key.zip_sides(&query).take(dimensions.into()).all(|(a, b)| a.overlaps(b)),
+            CONTAINED_BY_STRATEGY => {
+                key.zip_sides(&query).take(dimensions.into()).all(|(a, b)| a.overlaps(b))
+            }
             _ => true,
         }
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let (a, b) = (read(key), read(other));
+        let (a, b) = (decode_key(key), decode_key(other));
         key.clear();
-        write(a.0.min(b.0), a.1.union(&b.1), key);
+        encode_key(a.0.min(b.0), a.1.union(&b.1), key);
     }
 
     /// Computes the penalty from side lengths rather than volume, because a volume is 0 if one dimension is flat and
     /// overflows if there are many dimensions.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        let (key, added) = (read(key).1, read(added).1);
+        let (key, added) = (decode_key(key).1, decode_key(added).1);
         key.zip_sides(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {
             (
                 growth + (key.0 - added.0).max(0.0) + (added.1 - key.1).max(0.0),
@@ -86,7 +88,7 @@ impl GistClass for CubeGistClass {
 
     /// Splits at the median of the dimension in which the box centres are most widely spread.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        let cubes = Vec::from_iter(keys.iter().map(|key| read(key).1));
+        let cubes = Vec::from_iter(keys.iter().map(|key| decode_key(key).1));
         let centre = |cube: &Cube, at| cube.side(at).0.midpoint(cube.side(at).1);
         let spread = |at| {
             let centres = cubes.iter().map(|cube| centre(cube, at)).filter(|centre| centre.is_finite());
@@ -106,11 +108,11 @@ impl GistClass for CubeGistClass {
     }
 
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        let ((_, key), (strategy, query)) = (read(key), read(query));
+        let ((_, key), (strategy, query)) = (decode_key(key), decode_key(query));
         let metric = match i16::from(strategy) {
-            TAXICAB => Metric::Taxicab,
-            EUCLIDEAN => Metric::Euclidean,
-            CHEBYSHEV => Metric::Chebyshev,
+            TAXICAB_STRATEGY => Metric::Taxicab,
+            EUCLIDEAN_STRATEGY => Metric::Euclidean,
+            CHEBYSHEV_STRATEGY => Metric::Chebyshev,
             _ => {
                 let number = query.side(0).0;
                 let side = key.side((number.abs() - 1.0) as usize / 2);
@@ -125,12 +127,12 @@ impl GistClass for CubeGistClass {
     }
 }
 
-fn write(first: u8, cube: Cube, out: &mut Vec<u8>) {
+fn encode_key(first: u8, cube: Cube, out: &mut Vec<u8>) {
     out.push(first);
     out.extend(cube.0.into_iter().flat_map(Side::to_bytes));
 }
 
-fn read(bytes: &[u8]) -> (u8, Cube) {
+fn decode_key(bytes: &[u8]) -> (u8, Cube) {
     let (first, sides) = bytes.split_first().unwrap_or((&0, &[]));
     (*first, Cube::from_bytes(sides))
 }

@@ -9,10 +9,10 @@ pub(super) fn input(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
     let mut parser = Parser(text.trim_ascii_start());
     let is_bracketed = parser.accept('[');
     let is_bare = !is_bracketed && !parser.0.starts_with('(');
-    let first = if is_bare { parser.numbers()? } else { parser.corner()? };
-    let second = if parser.accept(',') { Some(parser.corner()?) } else { None };
+    let first = if is_bare { parser.parse_numbers()? } else { parser.parse_corner()? };
+    let second = if parser.accept(',') { Some(parser.parse_corner()?) } else { None };
     if is_bracketed && !(second.is_some() && parser.accept(']')) {
-        return Err(parser.unexpected());
+        return Err(parser.unexpected_token_error());
     }
     let second = second.as_ref().unwrap_or(&first);
     if first.len() != second.len() {
@@ -24,8 +24,8 @@ pub(super) fn input(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
     let numbers = |words: &[&str]| -> PgResult<Vec<f64>> {
         words.iter().map(|word| io::input(types::FLOAT8, -1, word, env)?.as_float8()).collect()
     };
-    let cube = Cube::between(&numbers(&first)?, &numbers(second)?);
-    if parser.0.is_empty() { cube.into_datum() } else { Err(parser.unexpected()) }
+    let cube = Cube::from_corners(&numbers(&first)?, &numbers(second)?);
+    if parser.0.is_empty() { cube.into_datum() } else { Err(parser.unexpected_token_error()) }
 }
 
 pub(super) fn output(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
@@ -58,29 +58,30 @@ impl<'a> Parser<'a> {
         true
     }
 
-    fn corner(&mut self) -> PgResult<Vec<&'a str>> {
+    fn parse_corner(&mut self) -> PgResult<Vec<&'a str>> {
         if !self.accept('(') {
-            return Err(self.unexpected());
+            return Err(self.unexpected_token_error());
         }
-        let numbers = if self.0.starts_with(')') { Vec::new() } else { self.numbers()? };
-        if self.accept(')') { Ok(numbers) } else { Err(self.unexpected()) }
+        let numbers = if self.0.starts_with(')') { Vec::new() } else { self.parse_numbers()? };
+        if self.accept(')') { Ok(numbers) } else { Err(self.unexpected_token_error()) }
     }
 
-    fn numbers(&mut self) -> PgResult<Vec<&'a str>> {
+    fn parse_numbers(&mut self) -> PgResult<Vec<&'a str>> {
         let mut numbers = Vec::new();
         while numbers.is_empty() || self.accept(',') {
             if numbers.len() == MAX_DIMENSIONS {
                 return Err(with_dimension_limit_detail(invalid_syntax_error()));
             }
-            let (number, rest) =
-                self.0.split_at(number_length(self.0.as_bytes()).ok_or_else(|| self.unexpected())?);
+            let (number, rest) = self
+                .0
+                .split_at(number_length(self.0.as_bytes()).ok_or_else(|| self.unexpected_token_error())?);
             numbers.push(number);
             self.0 = rest.trim_ascii_start();
         }
         Ok(numbers)
     }
 
-    fn unexpected(&self) -> PgError {
+    fn unexpected_token_error(&self) -> PgError {
         invalid_syntax_error().detail(
             match number_length(self.0.as_bytes()).or(self.0.chars().next().map(char::len_utf8)) {
                 Some(length) => format!("syntax error at or near \"{}\"", &self.0[..length]),

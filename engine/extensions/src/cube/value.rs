@@ -14,11 +14,11 @@ pub(super) const MAX_DIMENSIONS: usize = 100;
 /// The byte that terminates a list of bounds in a cube's sort key, which omits bounds that have a default value. An
 /// entry starts with its dimension number if its bound is below that default, and with the complement of the number if
 /// it is above. This byte sorts between those two cases.
-const END: u8 = 128;
+const BOUND_LIST_TERMINATOR: u8 = 128;
 /// The `sortable_bits` encoding of 0.
-const ZERO: u64 = 1 << 63;
+const SORTABLE_ZERO: u64 = 1 << 63;
 /// The flag in the binary format's header that marks a point.
-const IS_POINT: u32 = 1 << 31;
+const POINT_FLAG: u32 = 1 << 31;
 
 /// The coordinates of two opposite corners in one dimension, in either order.
 #[derive(Clone, Copy, Default)]
@@ -90,12 +90,12 @@ impl Side {
 }
 
 impl Cube {
-    pub(super) fn between(first: &[f64], second: &[f64]) -> Cube {
+    pub(super) fn from_corners(first: &[f64], second: &[f64]) -> Cube {
         Cube(first.iter().zip(second).map(|(a, b)| Side(*a, *b)).collect())
     }
 
-    pub(super) fn point(at: &[f64]) -> Cube {
-        Cube::between(at, at)
+    pub(super) fn from_point(at: &[f64]) -> Cube {
+        Cube::from_corners(at, at)
     }
 
     /// Decodes a cube from sides that were encoded by [`Side::to_bytes`].
@@ -140,12 +140,12 @@ impl Cube {
 /// Maps a number to an integer that has the same sort order as `float8`.
 fn sortable_bits(number: f64) -> u64 {
     let size = if number.is_nan() { f64::NAN } else { number }.abs().to_bits();
-    if number < 0.0 { ZERO - size } else { ZERO + size }
+    if number < 0.0 { SORTABLE_ZERO - size } else { SORTABLE_ZERO + size }
 }
 
 fn from_sortable_bits(rank: u64) -> f64 {
-    let size = f64::from_bits(rank.abs_diff(ZERO));
-    if rank < ZERO { -size } else { size }
+    let size = f64::from_bits(rank.abs_diff(SORTABLE_ZERO));
+    if rank < SORTABLE_ZERO { -size } else { size }
 }
 
 impl IntoDatum for Cube {
@@ -161,14 +161,20 @@ impl IntoDatum for Cube {
             );
             is_exact &= [from_sortable_bits(low), from_sortable_bits(high)].map(f64::to_bits)
                 == [side.0, side.1].map(f64::to_bits);
-            for (list, (bound, omitted)) in lists.iter_mut().zip([(low, ZERO), (high, low)]) {
+            for (list, (bound, omitted)) in lists.iter_mut().zip([(low, SORTABLE_ZERO), (high, low)]) {
                 if bound != omitted {
                     list.push(if bound < omitted { at } else { !at });
                     list.extend(bound.to_be_bytes());
                 }
             }
         }
-        let key = [&lists[0][..], &[END], &lists[1], &[END, self.0.len() as u8]].concat();
+        let key = [
+            &lists[0][..],
+            &[BOUND_LIST_TERMINATOR],
+            &lists[1],
+            &[BOUND_LIST_TERMINATOR, self.0.len() as u8],
+        ]
+        .concat();
         let corners =
             if is_exact { Vec::new() } else { self.0.into_iter().flat_map(Side::to_bytes).collect() };
         Datum::extension(&key, &corners)
@@ -187,7 +193,7 @@ impl FromDatum<'_> for Cube {
         }
         let (mut sides, mut is_upper) = (vec![Side::default(); dimensions.into()], false);
         while let Some((&marker, rest)) = lists.split_first() {
-            if marker == END {
+            if marker == BOUND_LIST_TERMINATOR {
                 (lists, is_upper) = (rest, true);
                 continue;
             }
@@ -214,7 +220,7 @@ pub(super) fn check_dimensions(count: usize, message: &str) -> PgResult<()> {
 pub(super) fn recv(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let header = reader.u32()?;
-    let count = (header & !IS_POINT) as usize;
+    let count = (header & !POINT_FLAG) as usize;
     check_dimensions(count, "cube dimension is too large")?;
     let mut corner = || -> PgResult<Vec<f64>> {
         Ok(reader
@@ -226,15 +232,18 @@ pub(super) fn recv(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
             .map(f64::from_be_bytes)
             .collect())
     };
-    let cube =
-        if header & IS_POINT == 0 { Cube::between(&corner()?, &corner()?) } else { Cube::point(&corner()?) };
+    let cube = if header & POINT_FLAG == 0 {
+        Cube::from_corners(&corner()?, &corner()?)
+    } else {
+        Cube::from_point(&corner()?)
+    };
     reader.finish()?;
     cube.into_datum()
 }
 
 pub(super) fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let cube = Cube::from_datum(value)?;
-    let (flag, corners) = if cube.is_point() { (IS_POINT, 1) } else { (0, 2) };
+    let (flag, corners) = if cube.is_point() { (POINT_FLAG, 1) } else { (0, 2) };
     out.extend((flag | cube.0.len() as u32).to_be_bytes());
     out.extend(cube.corners().into_iter().take(corners).flatten().flat_map(f64::to_be_bytes));
     Ok(())

@@ -1,7 +1,7 @@
 //! Lawrence Philips's Double Metaphone algorithm, in the variant that PostgreSQL implements. The `rphonetic` crate
 //! implements a different variant, which disagrees on names such as Javier.
 
-const CODE_LETTERS: usize = 4;
+const CODE_LENGTH: usize = 4;
 const VOWELS: &str = "A|E|I|O|U|Y";
 /// Spaces appended to the word, because rules may look past its end.
 const PADDING: &[u8] = b"     ";
@@ -10,19 +10,19 @@ const PADDING: &[u8] = b"     ";
 type Sound = (&'static str, &'static str, usize);
 
 /// Returns the primary and the alternate Double Metaphone code of `text`.
-pub(super) fn codes(text: &str) -> (String, String) {
+pub(super) fn double_metaphone_codes(text: &str) -> (String, String) {
     let word = [text.to_ascii_uppercase().as_bytes(), PADDING].concat();
     let is_slavic = text.contains(['W', 'w', 'K', 'k']) || word.windows(2).any(|pair| pair == b"CZ");
     let mut place = WordCursor { word: &word, at: 0, is_slavic };
     let (mut primary, mut alternate) = (String::new(), String::new());
-    while place.at < text.len() && primary.len().min(alternate.len()) < CODE_LETTERS {
-        let (first, second, letters) = place.sound();
+    while place.at < text.len() && primary.len().min(alternate.len()) < CODE_LENGTH {
+        let (first, second, letters) = place.encode_letter();
         primary += first;
         alternate += second;
         place.at += letters;
     }
-    primary.truncate(CODE_LETTERS);
-    alternate.truncate(CODE_LETTERS);
+    primary.truncate(CODE_LENGTH);
+    alternate.truncate(CODE_LENGTH);
     (primary, alternate)
 }
 
@@ -58,7 +58,7 @@ impl WordCursor<'_> {
     }
 
     /// Returns the number of letters left in the word, including the current one.
-    fn remaining(&self) -> usize {
+    fn remaining_letters(&self) -> usize {
         self.word.len() - PADDING.len() - self.at
     }
 
@@ -71,7 +71,7 @@ impl WordCursor<'_> {
         1 + usize::from(self.matches_at_offset(1, merged))
     }
 
-    fn sound(&self) -> Sound {
+    fn encode_letter(&self) -> Sound {
         match self.word[self.at] {
             _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_sound("", 1),
             _ if self.matches_at_word_start(VOWELS) => same_sound("A", 1),
@@ -94,7 +94,7 @@ impl WordCursor<'_> {
             b'L' if self.is_spanish_ll() => ("L", "", 2),
             b'L' => same_sound("L", self.letters_to_consume("L")),
             b'M' if self.matches_at_offset(-1, "UMBER")
-                || self.matches_at_offset(-1, "UMB") && self.remaining() == 2 =>
+                || self.matches_at_offset(-1, "UMB") && self.remaining_letters() == 2 =>
             {
                 same_sound("M", 2)
             }
@@ -110,7 +110,7 @@ impl WordCursor<'_> {
             b'V' => same_sound("F", self.letters_to_consume("V")),
             b'W' => self.encode_w(),
             b'X' if self.at == 0 => same_sound("S", 1),
-            b'X' if self.remaining() == 1 && self.matches_at_offset(-2, "AU|OU") => same_sound("", 1),
+            b'X' if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AU|OU") => same_sound("", 1),
             b'X' => same_sound("KS", self.letters_to_consume("C|X")),
             b'Z' => self.encode_z(),
             // PostgreSQL treats these bytes as the Latin-1 letters Ç and Ñ, regardless of the encoding.
@@ -124,14 +124,14 @@ impl WordCursor<'_> {
         let ends_in = |endings: &str| {
             endings
                 .split('|')
-                .any(|ending| self.word[..self.at + self.remaining()].ends_with(ending.as_bytes()))
+                .any(|ending| self.word[..self.at + self.remaining_letters()].ends_with(ending.as_bytes()))
         };
-        self.remaining() == 3 && self.matches_at_offset(-1, "ILLO|ILLA|ALLE")
+        self.remaining_letters() == 3 && self.matches_at_offset(-1, "ILLO|ILLA|ALLE")
             || self.matches_at_offset(-1, "ALLE") && ends_in("A|O|AS|OS")
     }
 
     fn is_french_r(&self) -> bool {
-        self.remaining() == 1
+        self.remaining_letters() == 1
             && !self.is_slavic
             && self.matches_at_offset(-2, "IE")
             && !self.matches_at_offset(-4, "MA|ME")
@@ -225,7 +225,7 @@ impl WordCursor<'_> {
             _ if self.matches_at_offset(-1, VOWELS) && !self.is_slavic && self.matches_here("JA|JO") => {
                 ("J", "H", 1)
             }
-            _ if self.remaining() == 1 => ("J", "", 1),
+            _ if self.remaining_letters() == 1 => ("J", "", 1),
             _ if self.matches_at_offset(1, "B|K|L|M|N|S|T|Z") || self.matches_at_offset(-1, "K|L|S") => {
                 same_sound("", letters)
             }
@@ -251,7 +251,7 @@ impl WordCursor<'_> {
             }
             b'C' if self.matches_here("SCH") => same_sound("X", 3),
             b'C' => same_sound(if self.matches_here("SCE|SCI|SCY") { "S" } else { "SK" }, 3),
-            _ if self.remaining() == 1 && self.matches_at_offset(-2, "AI|OI") => ("", "S", 1),
+            _ if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AI|OI") => ("", "S", 1),
             _ => same_sound("S", self.letters_to_consume("S")),
         }
     }
@@ -267,7 +267,7 @@ impl WordCursor<'_> {
     }
 
     fn encode_w(&self) -> Sound {
-        let may_be_f = self.remaining() == 1 && self.matches_at_offset(-1, VOWELS)
+        let may_be_f = self.remaining_letters() == 1 && self.matches_at_offset(-1, VOWELS)
             || self.matches_at_offset(-1, "EWSKI|EWSKY|OWSKI|OWSKY")
             || self.matches_at(Some(0), "SCH");
         match self.at {

@@ -1,6 +1,6 @@
 //! Lawrence Philips's Metaphone algorithm, in the variant that PostgreSQL implements.
 
-use crate::calls::invalid_parameter;
+use crate::calls::invalid_parameter_error;
 use redoubt_error::{PgError, PgResult, code};
 
 const MAX_BYTES: usize = 255;
@@ -12,7 +12,9 @@ pub(super) fn metaphone(text: &str, len: i32) -> PgResult<String> {
     }
     if text.len().max(len) > MAX_BYTES {
         let what = if text.len() > MAX_BYTES { "argument" } else { "output" };
-        return Err(invalid_parameter(format!("{what} exceeds the maximum length of {MAX_BYTES} bytes")));
+        return Err(invalid_parameter_error(format!(
+            "{what} exceeds the maximum length of {MAX_BYTES} bytes"
+        )));
     }
     if len == 0 {
         return Err(PgError::new(code::ZERO_LENGTH_CHARACTER_STRING, "output cannot be empty string"));
@@ -21,7 +23,7 @@ pub(super) fn metaphone(text: &str, len: i32) -> PgResult<String> {
     let (first, mut at) = initial_sound(&word);
     let mut sounds = String::from_iter(first.map(char::from));
     while at < word.len() && sounds.len() < len {
-        let (sound, letters) = sound(&word[..at], &word[at..]);
+        let (sound, letters) = next_sound(&word[..at], &word[at..]);
         sounds.push_str(sound);
         at += letters;
     }
@@ -47,7 +49,7 @@ fn initial_sound(word: &[u8]) -> (Option<u8>, usize) {
 }
 
 /// Returns the sound at the start of `rest`, and the number of letters that it consumes.
-fn sound<'a>(before: &[u8], rest: &'a [u8]) -> (&'a str, usize) {
+fn next_sound<'a>(before: &[u8], rest: &'a [u8]) -> (&'a str, usize) {
     let back = |count: usize| before.len().checked_sub(count).map_or(0, |at| before[at]);
     let ahead = |count: usize| rest.get(count).copied().unwrap_or(0);
     let itself = (std::str::from_utf8(&rest[..1]).unwrap_or(""), 1);

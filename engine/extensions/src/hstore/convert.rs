@@ -1,15 +1,15 @@
 //! Conversions between `hstore` and arrays, rows and JSON.
 
 use super::value::Hstore;
-use crate::calls::{array, record, scalar};
-use crate::definition::Definition;
+use crate::calls::{build_array, build_record, scalar};
+use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{IntoDatum, arg};
 use redoubt_functions::{
     ArrayValue, CallContext, Datum, Dimension, Env, Jsonb, RecordValue, ScalarFn, io, types,
 };
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     let of_pair: ScalarFn =
         scalar!(|key: Option<&str>, value: Option<&str>| key.map(|key| Hstore::new([(key, value)])));
     x.function("hstore(text, text) hstore", of_pair).called_on_null();
@@ -25,8 +25,11 @@ pub(super) fn define(x: &mut Definition) {
     x.function("populate_record(anyelement, hstore) anyelement", populate_record)
         .called_on_null()
         .operator("#=");
-    x.function("hstore_to_array(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.strings())))
-        .operator("%%");
+    x.function(
+        "hstore_to_array(hstore) text[]",
+        scalar!(|h: Hstore| build_array(types::TEXT, h.keys_and_values())),
+    )
+    .operator("%%");
     x.function("hstore_to_matrix(hstore) text[]", scalar!(|h: Hstore| to_matrix(&h))).operator("%#");
     x.function("hstore_to_json(hstore) json", scalar!(ctx, |h: Hstore| to_json(&h, false, ctx.env)))
         .explicit_cast();
@@ -36,16 +39,16 @@ pub(super) fn define(x: &mut Definition) {
     x.function("hstore_to_jsonb_loose(hstore) jsonb", scalar!(ctx, |h: Hstore| to_jsonb(&h, true, ctx.env)));
 }
 
-fn wrong_shape<T>(message: &str) -> PgResult<T> {
+fn array_shape_error<T>(message: &str) -> PgResult<T> {
     Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message))
 }
 
 fn from_arrays<'a>(keys: &'a ArrayValue, values: Option<&'a ArrayValue>) -> PgResult<Hstore<'a>> {
     match values {
         _ if keys.ndim().max(values.map_or(0, ArrayValue::ndim)) > 1 => {
-            wrong_shape("wrong number of array subscripts")
+            array_shape_error("wrong number of array subscripts")
         }
-        Some(values) if values.dims != keys.dims => wrong_shape("arrays must have same bounds"),
+        Some(values) if values.dims != keys.dims => array_shape_error("arrays must have same bounds"),
         Some(values) => Hstore::from_datum_pairs(keys.elems.iter().zip(&values.elems)),
         None => Hstore::from_datum_pairs(keys.elems.iter().map(|key| (key, &Datum::Null))),
     }
@@ -53,16 +56,16 @@ fn from_arrays<'a>(keys: &'a ArrayValue, values: Option<&'a ArrayValue>) -> PgRe
 
 fn from_array(list: &ArrayValue) -> PgResult<Hstore<'_>> {
     match list.dims[..] {
-        [only] if only.len % 2 != 0 => wrong_shape("array must have even number of elements"),
-        [_, columns] if columns.len != 2 => wrong_shape("array must have two columns"),
-        [_, _, _, ..] => wrong_shape("wrong number of array subscripts"),
+        [only] if only.len % 2 != 0 => array_shape_error("array must have even number of elements"),
+        [_, columns] if columns.len != 2 => array_shape_error("array must have two columns"),
+        [_, _, _, ..] => array_shape_error("wrong number of array subscripts"),
         _ => Hstore::from_datum_pairs(list.elems.as_chunks().0.iter().map(|[key, value]| (key, value))),
     }
 }
 
 fn to_matrix(hstore: &Hstore) -> PgResult<ArrayValue> {
-    let dims = [hstore.pairs().len() as i32, 2].map(|len| Dimension { len, lower: 1 });
-    ArrayValue::with_dims(types::TEXT, &dims, array(types::TEXT, hstore.strings())?.elems)
+    let dims = [hstore.pairs().len() as i32, 2].map(|len| Dimension { len, lower_bound: 1 });
+    ArrayValue::with_dims(types::TEXT, &dims, build_array(types::TEXT, hstore.keys_and_values())?.elems)
 }
 
 /// Returns the first argument as a row with its type's current columns. A NULL argument becomes a row of NULLs.
@@ -101,7 +104,7 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             _ => *field = io::null_input(column.type_oid, ctx.env)?,
         }
     }
-    let row = record(row.type_oid, &row.desc, row.fields.into());
+    let row = build_record(row.type_oid, &row.desc, row.fields.into());
     if ctx.env.type_info(ctx.result_type)?.is_some_and(|info| info.basetype != 0) {
         ctx.env.check_domain(ctx.result_type, &row)?;
     }

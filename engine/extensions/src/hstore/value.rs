@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, io, types};
 
-pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
+pub(super) const IO_FUNCTIONS: TypeIo = TypeIo { input, output, recv, send };
 
 pub(super) type Pair<'a> = (&'a str, Option<&'a str>);
 
@@ -43,7 +43,7 @@ impl<'a> Hstore<'a> {
     }
 
     /// Returns the keys and values, alternating.
-    pub(super) fn strings(&self) -> impl Iterator<Item = Option<&'a str>> {
+    pub(super) fn keys_and_values(&self) -> impl Iterator<Item = Option<&'a str>> {
         self.pairs().flat_map(|(key, value)| [Some(key), value])
     }
 
@@ -88,11 +88,11 @@ impl<'a> FromDatum<'a> for Hstore<'a> {
 impl IntoDatum for Hstore<'_> {
     fn into_datum(self) -> PgResult<Datum> {
         // Several values may borrow the same string, but each is stored in full.
-        let size = self.strings().map(|string| string.map_or(0, str::len) + 4).sum::<usize>() + 5;
+        let size = self.keys_and_values().map(|string| string.map_or(0, str::len) + 4).sum::<usize>() + 5;
         redoubt_functions::text::check_value_size(size)?;
         redoubt_functions::memory::check_allocation(2 * size)?;
         let (mut bytes, mut numbers) = (Vec::with_capacity(size), vec![self.0.len()]);
-        for string in self.strings() {
+        for string in self.keys_and_values() {
             bytes.extend(string.unwrap_or("").as_bytes());
             numbers.push(bytes.len() * 2 + usize::from(string.is_none()));
         }
@@ -104,25 +104,25 @@ impl IntoDatum for Hstore<'_> {
 
 struct Parser<'a> {
     text: &'a str,
-    at: usize,
+    position: usize,
 }
 
 impl Parser<'_> {
     fn peek(&self) -> Option<char> {
-        self.text[self.at..].chars().next()
+        self.text[self.position..].chars().next()
     }
 
     fn take_if(&mut self, test: impl Fn(char) -> bool) -> Option<char> {
-        self.peek().filter(|c| test(*c)).inspect(|c| self.at += c.len_utf8())
+        self.peek().filter(|c| test(*c)).inspect(|c| self.position += c.len_utf8())
     }
 
     fn expect(&mut self, test: impl Fn(char) -> bool) -> PgResult<char> {
-        self.take_if(test).ok_or_else(|| self.unexpected())
+        self.take_if(test).ok_or_else(|| self.unexpected_token_error())
     }
 
-    fn unexpected(&self) -> PgError {
+    fn unexpected_token_error(&self) -> PgError {
         match self.peek() {
-            Some(c) => syntax_error(format!("Syntax error near \"{c}\" at position {}", self.at)),
+            Some(c) => syntax_error(format!("Syntax error near \"{c}\" at position {}", self.position)),
             None => syntax_error("Unexpected end of string"),
         }
     }
@@ -134,7 +134,7 @@ impl Parser<'_> {
     }
 
     /// Parses a quoted string, or an unquoted one that ends at whitespace or at `stop`.
-    fn string(&mut self, stop: char) -> PgResult<String> {
+    fn parse_string(&mut self, stop: char) -> PgResult<String> {
         let quoted = self.take_if(|c| c == '"').is_some();
         let goes_on = |c: char| if quoted { c != '"' } else { c != stop && !is_space(c) };
         let mut next =
@@ -152,14 +152,14 @@ impl Parser<'_> {
 }
 
 fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
-    let (mut parser, mut pairs) = (Parser { text, at: 0 }, Vec::new());
+    let (mut parser, mut pairs) = (Parser { text, position: 0 }, Vec::new());
     while parser.skip_spaces().is_some() {
-        let key = parser.string('=')?;
+        let key = parser.parse_string('=')?;
         parser.skip_spaces();
         parser.expect(|c| c == '=')?;
         parser.expect(|c| c == '>')?;
         let quoted = parser.skip_spaces() == Some('"');
-        let value = parser.string(',')?;
+        let value = parser.parse_string(',')?;
         pairs.push((key, (quoted || !value.eq_ignore_ascii_case("null")).then_some(value)));
         if parser.skip_spaces().is_some() {
             parser.expect(|c| c == ',')?;
@@ -169,7 +169,7 @@ fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    for (at, string) in Hstore::from_datum(value)?.strings().enumerate() {
+    for (at, string) in Hstore::from_datum(value)?.keys_and_values().enumerate() {
         if at > 0 {
             out.extend(if at % 2 == 0 { b", " } else { b"=>" });
         }
@@ -204,7 +204,7 @@ fn recv(bytes: &[u8], _: i32, env: &dyn Env) -> PgResult<Datum> {
 fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let hstore = Hstore::from_datum(value)?;
     out.extend((hstore.0.len() as u32).to_be_bytes());
-    for string in hstore.strings() {
+    for string in hstore.keys_and_values() {
         let mut bytes = Vec::new();
         io::send(&Datum::text(string.unwrap_or("")), types::TEXT, env, &mut bytes)?;
         out.extend(string.map_or(-1, |_| bytes.len() as i32).to_be_bytes());

@@ -2,7 +2,7 @@
 
 use super::Installer;
 use crate::definition::{Aggregate, Argument, Function};
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
 use redoubt_error::{PgError, PgResult, code};
@@ -12,7 +12,7 @@ use redoubt_functions::extension::ExtensionSymbol;
 const C_LANGUAGE: Oid = 13;
 const SQL_LANGUAGE: Oid = 14;
 /// The grantee OID that represents all roles.
-const PUBLIC: Oid = 0;
+const PUBLIC_GRANTEE: Oid = 0;
 
 impl<'a> Installer<'a> {
     /// Creates a function, together with the operators and the cast that it implements.
@@ -24,15 +24,15 @@ impl<'a> Installer<'a> {
         }
         let aggregate =
             function.aggregate.as_ref().map(|aggregate| self.aggregate_row(aggregate)).transpose()?;
-        let new = NewFunction { row, aggregate, referenced: Vec::new() };
+        let new = NewFunction { row, aggregate, referenced_objects: Vec::new() };
         let row = PgProc { oid: self.ddl.create_function(&new, None)?, ..new.row };
         self.add_member(class::PROC, row.oid)?;
         self.functions.insert(&function.name, row.oid);
         function.operators.iter().try_for_each(|operator| self.create_operator(operator, &row))?;
-        if let Some(context) = function.cast {
+        if let Some(context) = function.cast_context {
             self.create_cast(row.proargtypes[0], row.prorettype, row.oid, context)?;
         }
-        if !function.is_public {
+        if !function.is_executable_by_public {
             let (address, acl) =
                 (ObjectAddress::new(class::PROC, row.oid), [(self.owner, Privileges::EXECUTE)]);
             self.ddl.set_object_acl(address, Some(self.record_initial_privileges(address, &acl)?))?;
@@ -46,13 +46,13 @@ impl<'a> Installer<'a> {
     fn create_view(&self, function: &Function, called: Oid, arguments: &str) -> PgResult<()> {
         let columns = function.arguments.iter().filter(|argument| argument.is_output);
         let view = self.ddl.create_relation(&self.relation_definition('v', &function.name, columns)?)?;
-        let name = self.ddl.view().quote_in_schema(Some(self.schema), &function.name)?;
+        let name = self.ddl.catalog_view().quote_in_schema(Some(self.schema), &function.name)?;
         self.ddl.set_view_query(
             view,
             &format!("SELECT * FROM {name}({arguments})"),
             &[ObjectAddress::new(class::PROC, called)],
         )?;
-        let acl = [(self.owner, AclObject::Table.all()), (PUBLIC, Privileges::SELECT)];
+        let acl = [(self.owner, AclObjectKind::Table.all_privileges()), (PUBLIC_GRANTEE, Privileges::SELECT)];
         self.ddl.set_relation_acl(
             view,
             Some(self.record_initial_privileges(ObjectAddress::relation(view), &acl)?),
@@ -85,7 +85,8 @@ impl<'a> Installer<'a> {
 
     pub(super) fn proc_row(&self, function: &Function) -> PgResult<PgProc> {
         let all = || function.arguments.iter();
-        let inputs: Vec<Oid> = function.inputs().map(|name| self.type_oid(name)).collect::<PgResult<_>>()?;
+        let inputs: Vec<Oid> =
+            function.input_types().map(|name| self.type_oid(name)).collect::<PgResult<_>>()?;
         let all_types: Vec<Oid> = all().map(|one| self.type_oid(&one.type_name)).collect::<PgResult<_>>()?;
         let has_outputs = all_types.len() > inputs.len();
         let mode = |one: &Argument| if one.is_output { 'o' } else { 'i' };
@@ -100,8 +101,11 @@ impl<'a> Installer<'a> {
             procost: function.cost.unwrap_or(if body.is_some() { 100.0 } else { 1.0 }),
             prorows: if function.returns_set { 1000.0 } else { 0.0 },
             provariadic: 0,
-            prosupport: function.support.and_then(|name| self.functions.get(name).copied()).unwrap_or(0),
-            prokind: match function.code {
+            prosupport: function
+                .support_function
+                .and_then(|name| self.functions.get(name).copied())
+                .unwrap_or(0),
+            prokind: match function.implementation {
                 Some(ExtensionSymbol::Window(_)) => 'w',
                 _ if function.aggregate.is_some() => 'a',
                 _ => 'f',
@@ -132,7 +136,7 @@ impl<'a> Installer<'a> {
     }
 
     fn aggregate_row(&self, aggregate: &Aggregate) -> PgResult<PgAggregate> {
-        let aggtransfn = self.functions[aggregate.transition];
+        let aggtransfn = self.functions[aggregate.transition_function];
         Ok(PgAggregate {
             aggfnoid: 0,
             aggkind: 'n',
@@ -150,11 +154,11 @@ impl<'a> Installer<'a> {
             aggfinalmodify: 'r',
             aggmfinalmodify: 'r',
             aggsortop: 0,
-            aggtranstype: self.ddl.view().proc_by_oid(aggtransfn)?.map_or(0, |row| row.prorettype),
+            aggtranstype: self.ddl.catalog_view().proc_by_oid(aggtransfn)?.map_or(0, |row| row.prorettype),
             aggtransspace: 0,
             aggmtranstype: 0,
             aggmtransspace: 0,
-            agginitval: aggregate.initial.map(Into::into),
+            agginitval: aggregate.initial_state.map(Into::into),
             aggminitval: None,
         })
     }
@@ -173,6 +177,6 @@ impl<'a> Installer<'a> {
             ObjectAddress::new(class::PROC, castfunc),
         ];
         let row = |oid| PgCast { oid, castsource, casttarget, castfunc, castcontext, castmethod };
-        self.create(&ObjectDependencies { normal, ..ObjectDependencies::default() }, row)
+        self.create_object(&ObjectDependencies { normal, ..ObjectDependencies::default() }, row)
     }
 }

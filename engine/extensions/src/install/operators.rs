@@ -20,10 +20,15 @@ impl Installer<'_> {
             [left, right] => (left, right),
             _ => unreachable!("an operator has one operand or two"),
         };
-        let key =
-            |name: &str, left, right| OperatorKey { namespace: self.schema, name: name.into(), left, right };
+        let key = |name: &str, left_type, right_type| OperatorKey {
+            namespace: self.schema,
+            name: name.into(),
+            left_type,
+            right_type,
+        };
         let is_equality_of = |method| {
-            operator.name == "=" && self.definition.classes.iter().any(|class| class.method == method)
+            operator.name == "="
+                && self.definition.operator_classes.iter().any(|class| class.method == method)
         };
         let row = PgOperator {
             oid: 0,
@@ -39,8 +44,8 @@ impl Installer<'_> {
             oprcom: 0,
             oprnegate: 0,
             oprcode: function.oid,
-            oprrest: self.estimator(operator, "sel")?,
-            oprjoin: self.estimator(operator, "joinsel")?,
+            oprrest: self.selectivity_estimator_oid(operator, "sel")?,
+            oprjoin: self.selectivity_estimator_oid(operator, "joinsel")?,
         };
         let oid = self.ddl.create_operator(&NewOperator {
             key: key(&operator.name, left, right),
@@ -51,14 +56,14 @@ impl Installer<'_> {
         self.add_member(class::OPERATOR, oid)
     }
 
-    fn estimator(&self, operator: &Operator, suffix: &str) -> PgResult<Oid> {
-        let name = format!("{}{suffix}", operator.estimator);
+    fn selectivity_estimator_oid(&self, operator: &Operator, suffix: &str) -> PgResult<Oid> {
+        let name = format!("{}{suffix}", operator.estimator_prefix);
         self.functions.get(&*name).map_or_else(|| self.built_in_function(&name), |own| Ok(*own))
     }
 
     /// Returns the OID of the built-in function with this name, or 0 if there is none.
     fn built_in_function(&self, name: &str) -> PgResult<Oid> {
-        let found = self.ddl.view().procs_by_name(name)?;
+        let found = self.ddl.catalog_view().procs_by_name(name)?;
         Ok(found.iter().map(|row| row.oid).find(|oid| *oid < FIRST_UNPINNED_OID).unwrap_or(0))
     }
 
@@ -66,16 +71,16 @@ impl Installer<'_> {
         if let Some(made) = self.families.get(&(method, name.into())) {
             return Ok(*made);
         }
-        let family =
-            self.create(&self.dependencies(&[ObjectAddress::new(class::ACCESS_METHOD, method)]), |oid| {
-                PgOpfamily {
-                    oid,
-                    opfmethod: method,
-                    opfname: name.into(),
-                    opfnamespace: self.schema,
-                    opfowner: self.owner,
-                }
-            })?;
+        let family = self.create_object(
+            &self.object_dependencies(&[ObjectAddress::new(class::ACCESS_METHOD, method)]),
+            |oid| PgOpfamily {
+                oid,
+                opfmethod: method,
+                opfname: name.into(),
+                opfnamespace: self.schema,
+                opfowner: self.owner,
+            },
+        )?;
         self.families.insert((method, name.into()), family);
         Ok(family)
     }
@@ -91,8 +96,9 @@ impl Installer<'_> {
         let opckeytype = class.key_type.filter(is_installed).map_or(Ok(0), |key| self.type_oid(key))?;
         let (needs, automatic) =
             (&[input, opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
-        let oid =
-            self.create(&ObjectDependencies { automatic, ..self.dependencies(needs) }, |oid| PgOpclass {
+        let oid = self.create_object(
+            &ObjectDependencies { automatic, ..self.object_dependencies(needs) },
+            |oid| PgOpclass {
                 oid,
                 opcmethod: method,
                 opcname: name.into(),
@@ -102,9 +108,10 @@ impl Installer<'_> {
                 opcintype: input,
                 opcdefault: class.is_default,
                 opckeytype,
-            })?;
+            },
+        )?;
         let part = ObjectDependencies {
-            part_of: Some(ObjectAddress::new(class::OPCLASS, oid)),
+            internal_owner: Some(ObjectAddress::new(class::OPCLASS, oid)),
             ..ObjectDependencies::default()
         };
         for &(amopstrategy, name, right) in &class.operators {
@@ -114,7 +121,7 @@ impl Installer<'_> {
             let (amoppurpose, amopsortfamily) =
                 if result == types::BOOL { ('s', 0) } else { ('o', FLOAT_OPS) };
             let normal = &[ObjectAddress::new(class::OPERATOR, amopopr)];
-            self.create(&ObjectDependencies { normal, ..part }, |oid| PgAmop {
+            self.create_object(&ObjectDependencies { normal, ..part }, |oid| PgAmop {
                 oid,
                 amopfamily: family,
                 amoplefttype,
@@ -128,7 +135,7 @@ impl Installer<'_> {
         }
         for (amprocnum, amprocrighttype, amproc) in self.support_functions(class, input)? {
             let needs = &[ObjectAddress::new(class::PROC, amproc)];
-            self.create(&ObjectDependencies { normal: needs, ..part }, |oid| PgAmproc {
+            self.create_object(&ObjectDependencies { normal: needs, ..part }, |oid| PgAmproc {
                 oid,
                 amprocfamily: family,
                 amproclefttype: input,
@@ -144,7 +151,7 @@ impl Installer<'_> {
     /// comparison function for each type that it has operators for.
     fn support_functions(&self, class: &OperatorClass, input: Oid) -> PgResult<Vec<(i16, Oid, Oid)>> {
         let mut found = Vec::new();
-        for (number, name) in &class.support {
+        for (number, name) in &class.support_functions {
             if class.method == BTREE {
                 for (_, _, right) in class.operators.iter().filter(|(strategy, ..)| *strategy == 1) {
                     let right = self.type_oid(right)?;
@@ -164,7 +171,7 @@ impl Installer<'_> {
 
     /// Looks up an operator, preferring a built-in one to the extension's own. Returns its OID and its result type.
     pub(super) fn find_operator(&self, name: &str, left: Oid, right: Oid) -> PgResult<(Oid, Oid)> {
-        let named = self.ddl.view().operators_by_name(name)?;
+        let named = self.ddl.catalog_view().operators_by_name(name)?;
         let fitting = named.iter().filter(|row| {
             (row.oprleft, row.oprright) == (left, right)
                 && (row.oid < FIRST_UNPINNED_OID || row.oprnamespace == self.schema)

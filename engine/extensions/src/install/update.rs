@@ -3,7 +3,7 @@
 
 use super::{Installer, io_function_names};
 use crate::Extension;
-use crate::definition::{Definition, Function};
+use crate::definition::{ExtensionDefinition, Function};
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::rows::{PgExtension, PgProc};
 use redoubt_catalog::{HASH, index_oids};
@@ -17,8 +17,8 @@ impl Extension {
     /// The same as for [`Extension::install`].
     pub fn add_missing_members(&self, ddl: Ddl<'_>, installed: &PgExtension) -> PgResult<bool> {
         let definition = self.definition_for_version(&installed.extversion);
-        Ok(definition.has_added_objects
-            && Installer::new(ddl, self, &definition, installed, installed.extowner).update()?)
+        Ok(definition.has_objects_added_later
+            && Installer::new(ddl, self, &definition, installed, installed.extowner).add_missing_objects()?)
     }
 
     /// Updates the extension's members from the installed version to a later one. New members are owned by `owner`.
@@ -26,7 +26,7 @@ impl Extension {
     /// # Errors
     /// `2BP01` if another object depends on a member that must be dropped. Otherwise the same as for
     /// [`Extension::install`].
-    pub fn update_to(
+    pub fn update_to_version(
         &self,
         ddl: Ddl<'_>,
         installed: &PgExtension,
@@ -35,7 +35,7 @@ impl Extension {
     ) -> PgResult<()> {
         Installer::new(ddl, self, &self.definition_for_version(version), installed, owner)
             .replace_members(&self.definition_for_version(&installed.extversion))?;
-        ddl.change::<PgExtension>(index_oids::EXTENSION_OID, installed.oid, |row| {
+        ddl.update_by_oid::<PgExtension>(index_oids::EXTENSION_OID, installed.oid, |row| {
             row.extversion = version.into()
         })
     }
@@ -43,7 +43,7 @@ impl Extension {
 
 /// Finds the function in another version's definition that is identical to `function` except possibly for argument
 /// names.
-fn find_matching_function<'d>(function: &Function, other: &'d Definition) -> Option<&'d Function> {
+fn find_matching_function<'d>(function: &Function, other: &'d ExtensionDefinition) -> Option<&'d Function> {
     let types =
         |function: &Function| Vec::from_iter(function.arguments.iter().map(|one| one.type_name.clone()));
     other.functions.iter().find(|other| {
@@ -54,7 +54,7 @@ fn find_matching_function<'d>(function: &Function, other: &'d Definition) -> Opt
 impl Installer<'_> {
     /// Replaces the members of the `old` version with those of the new one. Versions can differ in functions, their
     /// views, and operator classes.
-    fn replace_members(&mut self, old: &Definition) -> PgResult<()> {
+    fn replace_members(&mut self, old: &ExtensionDefinition) -> PgResult<()> {
         let new = self.definition;
         for gone in old.functions.iter().filter(|function| find_matching_function(function, new).is_none()) {
             self.drop_function(gone)?;
@@ -68,10 +68,14 @@ impl Installer<'_> {
                 && let Some(oid) = self.find_member_function(function)?
             {
                 let names = self.proc_row(function)?.proargnames;
-                self.ddl.change::<PgProc>(index_oids::PROC_OID, oid, |row| row.proargnames = names)?;
+                self.ddl.update_by_oid::<PgProc>(index_oids::PROC_OID, oid, |row| row.proargnames = names)?;
             }
         }
-        for added in new.classes.iter().filter(|class| old.classes.iter().all(|old| old.name != class.name)) {
+        for added in new
+            .operator_classes
+            .iter()
+            .filter(|class| old.operator_classes.iter().all(|old| old.name != class.name))
+        {
             self.create_operator_class(added)?;
             if added.method == HASH {
                 let operand = self.type_oid(added.type_name)?;
@@ -92,13 +96,13 @@ impl Installer<'_> {
     }
 
     fn is_member(&self, object: ObjectAddress) -> PgResult<bool> {
-        Ok(self.ddl.extension_of(object)? == Some(self.address.object))
+        Ok(self.ddl.owning_extension(object)? == Some(self.address.object))
     }
 
     fn drop_function(&self, function: &Function) -> PgResult<()> {
         let view = self
             .ddl
-            .view()
+            .catalog_view()
             .relation_by_name(self.schema, &function.name)?
             .filter(|_| function.view_arguments.is_some());
         let own = self.find_member_function(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
@@ -111,12 +115,13 @@ impl Installer<'_> {
         Ok(())
     }
 
-    fn update(&mut self) -> PgResult<bool> {
+    fn add_missing_objects(&mut self) -> PgResult<bool> {
         let (definition, mut added) = (self.definition, Vec::new());
-        let members = self.ddl.dependents_of(self.address)?;
+        let members = self.ddl.find_dependents(self.address)?;
         let functions = members.iter().filter(|member| member.classid == class::PROC);
-        let present: Vec<PgProc> =
-            functions.map(|member| self.ddl.view().row_by_oid(member.objid)).collect::<PgResult<_>>()?;
+        let present: Vec<PgProc> = functions
+            .map(|member| self.ddl.catalog_view().row_by_oid(member.objid))
+            .collect::<PgResult<_>>()?;
         for function in &definition.functions {
             let symbol = function.symbol(self.extension);
             let first_symbol = &symbol[..symbol.len() - function.symbol_suffix.len()];
@@ -137,8 +142,8 @@ impl Installer<'_> {
             }
         }
         // An operator class must be created if one of its support functions was just added.
-        for class in &definition.classes {
-            if class.support.iter().any(|(_, name)| added.contains(&name)) {
+        for class in &definition.operator_classes {
+            if class.support_functions.iter().any(|(_, name)| added.contains(&name)) {
                 self.create_operator_class(class)?;
             }
         }

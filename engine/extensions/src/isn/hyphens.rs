@@ -3,18 +3,18 @@
 use std::sync::LazyLock;
 
 /// A range of prefixes: the first and last prefix without hyphens, and the first prefix with hyphens.
-type Range = (String, String, &'static str);
+type PrefixRange = (String, String, &'static str);
 
 /// The publisher ranges, and the ranges of the first three digits. Both lists are sorted in ascending order.
-static RANGES: LazyLock<(Vec<Range>, Vec<Range>)> = LazyLock::new(|| {
+static PREFIX_RANGES: LazyLock<(Vec<PrefixRange>, Vec<PrefixRange>)> = LazyLock::new(|| {
     let lines = include_str!("ranges.tsv").lines().filter_map(|line| line.split_once('\t'));
     let ranges = lines.map(|(first, last)| (first.replace('-', ""), last.replace('-', ""), first));
     ranges.partition(|(_, _, pattern)| pattern.contains('-'))
 });
 
 /// Inserts hyphens into the twelve digits that precede the check digit.
-pub(super) fn hyphenated(digits: &str) -> String {
-    let pattern = [&RANGES.0, &RANGES.1].into_iter().find_map(|ranges| {
+pub(super) fn insert_hyphens(digits: &str) -> String {
+    let pattern = [&PREFIX_RANGES.0, &PREFIX_RANGES.1].into_iter().find_map(|ranges| {
         let (_, last, pattern) =
             ranges[..ranges.partition_point(|(first, ..)| first.as_str() <= digits)].last()?;
         (digits[..last.len()] <= **last).then_some(*pattern)

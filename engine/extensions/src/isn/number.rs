@@ -3,7 +3,7 @@
 //! A value's key is an eight-byte big-endian integer: the 13-digit number times two, plus one if it is marked as
 //! invalid.
 
-use super::hyphens::hyphenated;
+use super::hyphens::insert_hyphens;
 use crate::calls::corrupt_value_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{FromDatum, IntoDatum};
@@ -37,7 +37,7 @@ impl Kind {
 #[derive(Clone, Copy)]
 pub(super) struct Number {
     /// The twelve digits before the check digit.
-    pub body: i64,
+    pub leading_digits: i64,
     /// Whether the number is valid. False if it was entered with a wrong check digit or with a trailing `!`.
     pub is_valid: bool,
 }
@@ -52,10 +52,10 @@ impl Number {
             let message = format!("value \"{text}\" is out of range for {name} type");
             return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
-        let (form, body, given) = split_number(&symbols).ok_or_else(|| {
+        let (form, leading_digits, given) = split_number(&symbols).ok_or_else(|| {
             invalid_text_error(format!("invalid input syntax for {name} number: \"{text}\""))
         })?;
-        let number = Number { body, is_valid: given == '?' || unmarked == text };
+        let number = Number { leading_digits, is_valid: given == '?' || unmarked == text };
         let found = if form == Kind::Ean13 && wanted != form { number.kind() } else { form };
         if found != wanted {
             return Err(invalid_text_error(format!(
@@ -66,7 +66,7 @@ impl Number {
         let right = number.check_digit(form);
         if given == right || given == '?' || !number.is_valid {
             Ok(number)
-        } else if super::is_weak(env)? {
+        } else if super::is_weak_mode(env)? {
             Ok(Number { is_valid: false, ..number })
         } else {
             Err(invalid_text_error(format!(
@@ -84,33 +84,33 @@ impl Number {
         Err(invalid_text_error(format!(
             "cannot cast {found} to {} for number: \"{:013}\"",
             wanted.name(),
-            self.key() / 2
+            self.sort_key() / 2
         )))
     }
 
     pub(super) fn long_text(self) -> String {
-        self.append_check_digit(self.hyphenated() + "-", Kind::Ean13)
+        self.append_check_digit(self.hyphenated_text() + "-", Kind::Ean13)
     }
 
     /// Formats the number in its short form. ISBNs with the prefix 979 have none, and use the long form.
     pub(super) fn short_text(self) -> String {
-        let long = self.hyphenated();
+        let long = self.hyphenated_text();
         let start = match self.kind() {
             Kind::Isbn if long.starts_with("978") => format!("{}-", &long["978-".len()..]),
             Kind::Ismn => format!("M{}-", &long["979-0".len()..]),
             Kind::Issn => long["977-".len().."977-0000-000".len()].into(),
-            Kind::Upc => format!("{:011}", self.body),
+            Kind::Upc => format!("{:011}", self.leading_digits),
             Kind::Isbn | Kind::Ean13 => return self.long_text(),
         };
         self.append_check_digit(start, self.kind())
     }
 
-    pub(super) fn key(self) -> i64 {
-        (self.body * 10 + self.check_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
+    pub(super) fn sort_key(self) -> i64 {
+        (self.leading_digits * 10 + self.check_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
     }
 
-    fn hyphenated(self) -> String {
-        hyphenated(&format!("{:012}", self.body))
+    fn hyphenated_text(self) -> String {
+        insert_hyphens(&format!("{:012}", self.leading_digits))
     }
 
     fn append_check_digit(self, mut text: String, form: Kind) -> String {
@@ -121,7 +121,7 @@ impl Number {
 
     /// Determines the kind of number from its first four digits.
     fn kind(self) -> Kind {
-        match self.body / 100_000_000 {
+        match self.leading_digits / 100_000_000 {
             ..1000 => Kind::Upc,
             9770..9780 => Kind::Issn,
             9780..9790 | 9791..9800 => Kind::Isbn,
@@ -133,8 +133,9 @@ impl Number {
     /// Computes the check value, which brings a weighted sum of the digits shown in `form` to a multiple of 10 or 11.
     /// Digit positions count from the right.
     fn check_value(self, form: Kind) -> i64 {
-        let digits =
-            |places: std::ops::Range<u32>| places.map(move |place| self.body / 10_i64.pow(place) % 10);
+        let digits = |places: std::ops::Range<u32>| {
+            places.map(move |place| self.leading_digits / 10_i64.pow(place) % 10)
+        };
         let rising =
             |places| digits(places).zip(2..).map(|(digit, weight): (i64, i64)| digit * weight).sum::<i64>();
         let (sum, modulus) = match form {
@@ -176,14 +177,16 @@ fn invalid_text_error(message: String) -> PgError {
 
 impl IntoDatum for Number {
     fn into_datum(self) -> PgResult<Datum> {
-        Datum::extension(&self.key().to_be_bytes(), &[])
+        Datum::extension(&self.sort_key().to_be_bytes(), &[])
     }
 }
 
 impl FromDatum<'_> for Number {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match datum.as_extension()?.0.try_into().map(i64::from_be_bytes) {
-            Ok(key @ 0..20_000_000_000_000) => Ok(Number { body: key / 20, is_valid: key % 2 == 0 }),
+            Ok(key @ 0..20_000_000_000_000) => {
+                Ok(Number { leading_digits: key / 20, is_valid: key % 2 == 0 })
+            }
             _ => Err(corrupt_value_error()),
         }
     }

@@ -1,6 +1,6 @@
 //! Parsing, printing and matching of labels and of the pattern types `lquery` and `ltxtquery`.
 
-use super::{MAX_LEVELS, Path, check_levels, text_of};
+use super::{MAX_LEVELS, Path, check_level_count, value_text};
 use crate::boolean_query::BooleanQuery;
 use crate::calls::{push_checked, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
@@ -19,7 +19,7 @@ pub(super) struct Level<'a> {
     /// The alternative labels. Empty for `*`.
     words: Vec<Word<'a>>,
     /// The minimum and maximum number of labels to match, if the item has a quantifier.
-    repeat: Option<(usize, usize)>,
+    quantifier: Option<(usize, usize)>,
 }
 
 /// A label with modifiers: `@` ignores case, `*` matches a prefix, `%` matches parts between underscores.
@@ -32,26 +32,26 @@ pub(super) struct Scanner<'a> {
     type_name: &'static str,
     text: &'a str,
     rest: &'a str,
-    letters: CtypeRules,
+    ctype_rules: CtypeRules,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(type_name: &'static str, text: &'a str, letters: CtypeRules) -> Self {
-        Scanner { type_name, text, rest: text, letters }
+    pub(super) fn new(type_name: &'static str, text: &'a str, ctype_rules: CtypeRules) -> Self {
+        Scanner { type_name, text, rest: text, ctype_rules }
     }
 
     /// Parses the entire input as items separated by dots.
     pub(super) fn parse_dot_separated<T>(&mut self, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let items = self.parse_separated('.', item)?;
-        if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected()) }
+        if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected_token_error()) }
     }
 
-    pub(super) fn label(&mut self) -> PgResult<&'a str> {
-        let letters = self.letters;
+    pub(super) fn parse_label(&mut self) -> PgResult<&'a str> {
+        let letters = self.ctype_rules;
         let (marks, max_chars) = Behavior::WiderLtreeLabels.choose(("_-", 1000), ("_", 255));
         let label = self.take_while(|c| marks.contains(c) || letters.is_alphanumeric(c));
         match label.chars().count() {
-            0 => Err(self.unexpected()),
+            0 => Err(self.unexpected_token_error()),
             len if len <= max_chars => Ok(label),
             len => Err(PgError::new(code::NAME_TOO_LONG, "label string is too long").detail(format!(
                 "Label length is {len}, must be at most {max_chars}, at character {}.",
@@ -82,36 +82,40 @@ impl<'a> Scanner<'a> {
         self.text[..self.text.len() - self.rest.len()].chars().count() + 1
     }
 
-    fn unexpected(&self) -> PgError {
+    fn unexpected_token_error(&self) -> PgError {
         match self.rest {
             "" => syntax_error(format!("{} syntax error", self.type_name)).detail("Unexpected end of input."),
             _ => syntax_error(format!("{} syntax error at character {}", self.type_name, self.position())),
         }
     }
 
-    fn word(&mut self) -> PgResult<Word<'a>> {
-        Ok(Word { label: self.label()?, modifiers: self.take_while(|c| "%@*".contains(c)) })
+    fn parse_word(&mut self) -> PgResult<Word<'a>> {
+        Ok(Word { label: self.parse_label()?, modifiers: self.take_while(|c| "%@*".contains(c)) })
     }
 
-    fn level(&mut self) -> PgResult<Level<'a>> {
+    fn parse_level(&mut self) -> PgResult<Level<'a>> {
         let negated = self.eat('!');
         if negated && (self.rest.is_empty() || self.rest.starts_with('.')) {
             let message = format!("lquery syntax error at character {}", self.position());
             return Err(syntax_error(message).detail("Empty labels are not allowed."));
         }
         let words =
-            if !negated && self.eat('*') { Vec::new() } else { self.parse_separated('|', Self::word)? };
-        Ok(Level { negated, words, repeat: self.eat('{').then(|| self.repeat()).transpose()? })
+            if !negated && self.eat('*') { Vec::new() } else { self.parse_separated('|', Self::parse_word)? };
+        Ok(Level { negated, words, quantifier: self.eat('{').then(|| self.parse_quantifier()).transpose()? })
     }
 
-    fn repeat(&mut self) -> PgResult<(usize, usize)> {
-        let low = self.limit("Low", 0)?;
+    fn parse_quantifier(&mut self) -> PgResult<(usize, usize)> {
+        let low = self.parse_quantifier_limit("Low", 0)?;
         let least = low.unwrap_or(0);
-        let high = if self.eat(',') { self.limit("High", least)?.or(Some(MAX_LEVELS)) } else { low };
-        high.filter(|_| self.eat('}')).map(|most| (least, most)).ok_or_else(|| self.unexpected())
+        let high = if self.eat(',') {
+            self.parse_quantifier_limit("High", least)?.or(Some(MAX_LEVELS))
+        } else {
+            low
+        };
+        high.filter(|_| self.eat('}')).map(|most| (least, most)).ok_or_else(|| self.unexpected_token_error())
     }
 
-    fn limit(&mut self, which: &str, least: usize) -> PgResult<Option<usize>> {
+    fn parse_quantifier_limit(&mut self, which: &str, least: usize) -> PgResult<Option<usize>> {
         let digits = self.take_while(|c| c.is_ascii_digit());
         let (code, wrong) = match digits.parse() {
             _ if digits.is_empty() => return Ok(None),
@@ -129,29 +133,29 @@ impl<'a> Scanner<'a> {
     }
 }
 
-pub(super) fn text_query(text: &str, letters: CtypeRules) -> PgResult<TextQuery<'_>> {
+pub(super) fn parse_text_query(text: &str, letters: CtypeRules) -> PgResult<TextQuery<'_>> {
     BooleanQuery::parse(text, |rest| {
         let mut scanner = Scanner::new("ltxtquery", rest, letters);
-        Ok((scanner.word().map_err(|_| syntax_error("operand syntax error"))?, scanner.rest))
+        Ok((scanner.parse_word().map_err(|_| syntax_error("operand syntax error"))?, scanner.rest))
     })
 }
 
 impl<'a> FromDatum<'a> for TextQuery<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        text_query(text_of(datum)?, CtypeRules::Unicode)
+        parse_text_query(value_text(datum)?, CtypeRules::Unicode)
     }
 }
 
 impl<'a> FromDatum<'a> for Lquery<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        Lquery::parse(text_of(datum)?, CtypeRules::Unicode)
+        Lquery::parse(value_text(datum)?, CtypeRules::Unicode)
     }
 }
 
 impl<'a> Lquery<'a> {
     pub(super) fn parse(text: &'a str, letters: CtypeRules) -> PgResult<Self> {
-        check_levels("lquery items", text.split('.').count())?;
-        Scanner::new("lquery", text, letters).parse_dot_separated(Scanner::level).map(Lquery)
+        check_level_count("lquery items", text.split('.').count())?;
+        Scanner::new("lquery", text, letters).parse_dot_separated(Scanner::parse_level).map(Lquery)
     }
 
     /// Whether the pattern matches `path`. All possible matches are tracked at once, so the time is bounded by the
@@ -162,7 +166,7 @@ impl<'a> Lquery<'a> {
         for level in &self.0 {
             interrupts::check()?;
             let (least, most) =
-                level.repeat.unwrap_or(if level.words.is_empty() { (0, MAX_LEVELS) } else { (1, 1) });
+                level.quantifier.unwrap_or(if level.words.is_empty() { (0, MAX_LEVELS) } else { (1, 1) });
             let mut end = 0;
             for start in std::mem::take(&mut taken) {
                 end = end.max(start);
@@ -183,7 +187,7 @@ impl<'a> Level<'a> {
     /// Returns the label if this level matches exactly one literal label.
     pub(super) fn exact_label(&self) -> Option<&'a str> {
         match &self.words[..] {
-            [only] if !self.negated && self.repeat.is_none() => only.exact_label(),
+            [only] if !self.negated && self.quantifier.is_none() => only.exact_label(),
             _ => None,
         }
     }
@@ -224,7 +228,7 @@ impl Display for Level<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = Vec::from_iter(self.words.iter().map(Word::to_string)).join("|");
         write!(f, "{}{}", if self.negated { "!" } else { "" }, if words.is_empty() { "*" } else { &words })?;
-        match self.repeat {
+        match self.quantifier {
             None => Ok(()),
             Some((least, most)) if least == most => write!(f, "{{{least}}}"),
             Some((0, MAX_LEVELS)) => f.write_str(if words.is_empty() { "" } else { "{,}" }),

@@ -1,78 +1,109 @@
 //! The search operators on `ltree` and `ltree[]`, and their GiST operator classes.
 
 use super::pattern::{Level, Lquery, TextQuery};
-use super::{Path, sort_key, text_of};
-use crate::calls::{push_checked, scalar, without_nulls};
-use crate::definition::{COMPARISONS, Definition};
-use crate::index::bounds::{BoundsClass, Search};
+use super::{Path, sort_key, value_text};
+use crate::calls::{non_null_elements, push_checked, scalar};
+use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
+use crate::index::bounds::{BoundsClass, SearchKind};
 use crate::index::terms::{Term, TermCondition, TermsClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{Datum, Env, interrupts};
 
-const ANCESTOR: i16 = 10;
-const DESCENDANT: i16 = 11;
-const PATTERN: i16 = 12;
-const WORDS: i16 = 14;
-const ANY_PATTERN: i16 = 16;
+const ANCESTOR_STRATEGY: i16 = 10;
+const DESCENDANT_STRATEGY: i16 = 11;
+const LQUERY_STRATEGY: i16 = 12;
+const LTXTQUERY_STRATEGY: i16 = 14;
+const ANY_LQUERY_STRATEGY: i16 = 16;
 
-static PATHS: BoundsClass = BoundsClass {
-    encode: |path| text_of(path).map(sort_key),
-    search,
+static PATH_BOUNDS_CLASS: BoundsClass = BoundsClass {
+    encode: |path| value_text(path).map(sort_key),
+    search_for_strategy: index_search_key,
     stores_values: false,
     distance: None,
-    terms: Some(&LABELS),
+    signature_terms: Some(&LABEL_TERMS_CLASS),
 };
-static LABELS: TermsClass = TermsClass { extract_value: value_terms, extract_query: query_condition };
+static LABEL_TERMS_CLASS: TermsClass =
+    TermsClass { extract_value: value_terms, extract_query: query_condition };
 
-pub(super) fn define(x: &mut Definition) {
-    define_match_operators::<ANCESTOR>(
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
+    define_match_operators::<ANCESTOR_STRATEGY>(
         x,
         "ltree_isparent",
         "ltree_risparent",
         ["ltree", "ltree"],
         ["@>", "<@"],
     );
-    define_match_operators::<ANCESTOR>(
+    define_match_operators::<ANCESTOR_STRATEGY>(
         x,
         "_ltree_isparent",
         "_ltree_r_isparent",
         ["ltree[]", "ltree"],
         ["@>", "<@"],
     );
-    define_match_operators::<DESCENDANT>(
+    define_match_operators::<DESCENDANT_STRATEGY>(
         x,
         "_ltree_risparent",
         "_ltree_r_risparent",
         ["ltree[]", "ltree"],
         ["<@", "@>"],
     );
-    define_match_operators::<PATTERN>(x, "ltq_regex", "ltq_rregex", ["ltree", "lquery"], ["~", "~"]);
-    define_match_operators::<PATTERN>(x, "_ltq_regex", "_ltq_rregex", ["ltree[]", "lquery"], ["~", "~"]);
-    define_match_operators::<PATTERN>(x, "lt_q_regex", "lt_q_rregex", ["ltree", "lquery[]"], ["?", "?"]);
-    define_match_operators::<PATTERN>(x, "_lt_q_regex", "_lt_q_rregex", ["ltree[]", "lquery[]"], ["?", "?"]);
-    define_match_operators::<WORDS>(x, "ltxtq_exec", "ltxtq_rexec", ["ltree", "ltxtquery"], ["@", "@"]);
-    define_match_operators::<WORDS>(x, "_ltxtq_exec", "_ltxtq_rexec", ["ltree[]", "ltxtquery"], ["@", "@"]);
-    define_first_match_operator::<ANCESTOR>(x, "_ltree_extract_isparent", "ltree", "?@>");
-    define_first_match_operator::<DESCENDANT>(x, "_ltree_extract_risparent", "ltree", "?<@");
-    define_first_match_operator::<PATTERN>(x, "_ltq_extract_regex", "lquery", "?~");
-    define_first_match_operator::<WORDS>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
-    let both = [(DESCENDANT, "<@", "ltree"), (PATTERN, "~", "lquery")];
+    define_match_operators::<LQUERY_STRATEGY>(x, "ltq_regex", "ltq_rregex", ["ltree", "lquery"], ["~", "~"]);
+    define_match_operators::<LQUERY_STRATEGY>(
+        x,
+        "_ltq_regex",
+        "_ltq_rregex",
+        ["ltree[]", "lquery"],
+        ["~", "~"],
+    );
+    define_match_operators::<LQUERY_STRATEGY>(
+        x,
+        "lt_q_regex",
+        "lt_q_rregex",
+        ["ltree", "lquery[]"],
+        ["?", "?"],
+    );
+    define_match_operators::<LQUERY_STRATEGY>(
+        x,
+        "_lt_q_regex",
+        "_lt_q_rregex",
+        ["ltree[]", "lquery[]"],
+        ["?", "?"],
+    );
+    define_match_operators::<LTXTQUERY_STRATEGY>(
+        x,
+        "ltxtq_exec",
+        "ltxtq_rexec",
+        ["ltree", "ltxtquery"],
+        ["@", "@"],
+    );
+    define_match_operators::<LTXTQUERY_STRATEGY>(
+        x,
+        "_ltxtq_exec",
+        "_ltxtq_rexec",
+        ["ltree[]", "ltxtquery"],
+        ["@", "@"],
+    );
+    define_first_match_operator::<ANCESTOR_STRATEGY>(x, "_ltree_extract_isparent", "ltree", "?@>");
+    define_first_match_operator::<DESCENDANT_STRATEGY>(x, "_ltree_extract_risparent", "ltree", "?<@");
+    define_first_match_operator::<LQUERY_STRATEGY>(x, "_ltq_extract_regex", "lquery", "?~");
+    define_first_match_operator::<LTXTQUERY_STRATEGY>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
+    let both = [(DESCENDANT_STRATEGY, "<@", "ltree"), (LQUERY_STRATEGY, "~", "lquery")];
     x.key_type("ltree_gist");
-    x.gist_class("gist_ltree_ops", "ltree", &PATHS)
+    x.gist_class("gist_ltree_ops", "ltree", &PATH_BOUNDS_CLASS)
         .with_key_type("ltree_gist")
-        .with_numbered_operators(&COMPARISONS)
+        .with_numbered_operators(&COMPARISON_OPERATORS)
         .with_operators(&both)
-        .with_operators(&[(ANCESTOR, "@>", "ltree")]);
-    x.gist_class("gist__ltree_ops", "ltree[]", &LABELS)
+        .with_operators(&[(ANCESTOR_STRATEGY, "@>", "ltree")]);
+    x.gist_class("gist__ltree_ops", "ltree[]", &LABEL_TERMS_CLASS)
         .with_key_type("ltree_gist")
         .with_operators(&both)
-        .with_operators(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
+        .with_operators(&[(LTXTQUERY_STRATEGY, "@", "ltxtquery"), (ANY_LQUERY_STRATEGY, "?", "lquery[]")]);
 }
 
 /// Declares an operator and its commutator. Each also gets a variant with the prefix `^` that does not use an index.
 fn define_match_operators<const TEST: i16>(
-    x: &mut Definition,
+    x: &mut ExtensionDefinition,
     name: &str,
     reversed: &str,
     [left, right]: [&str; 2],
@@ -93,7 +124,12 @@ fn define_match_operators<const TEST: i16>(
     .operator_with_commutator(&twins[1], &twins[0]);
 }
 
-fn define_first_match_operator<const TEST: i16>(x: &mut Definition, name: &str, right: &str, operator: &str) {
+fn define_first_match_operator<const TEST: i16>(
+    x: &mut ExtensionDefinition,
+    name: &str,
+    right: &str,
+    operator: &str,
+) {
     x.function(
         &format!("{name}(ltree[], {right}) ltree"),
         scalar!(|paths: &Datum, query: &Datum| first_match(TEST, paths, query)?.cloned()),
@@ -102,12 +138,12 @@ fn define_first_match_operator<const TEST: i16>(x: &mut Definition, name: &str, 
 }
 
 /// Returns the elements of an array, or a scalar value as a slice of one element.
-pub(super) fn elements(value: &Datum) -> PgResult<&[Datum]> {
+pub(super) fn elements_or_scalar(value: &Datum) -> PgResult<&[Datum]> {
     match value {
         Datum::Array(array) if array.ndim() > 1 => {
             Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional"))
         }
-        Datum::Array(array) => without_nulls(array),
+        Datum::Array(array) => non_null_elements(array),
         single => Ok(std::slice::from_ref(single)),
     }
 }
@@ -123,9 +159,9 @@ enum Query<'a> {
 impl<'a> Query<'a> {
     fn parse(test: i16, query: &'a Datum) -> PgResult<Self> {
         match test {
-            ANCESTOR => Path::from_datum(query).map(Query::AncestorOf),
-            DESCENDANT => Path::from_datum(query).map(Query::DescendantOf),
-            WORDS => TextQuery::from_datum(query).map(Query::Words),
+            ANCESTOR_STRATEGY => Path::from_datum(query).map(Query::AncestorOf),
+            DESCENDANT_STRATEGY => Path::from_datum(query).map(Query::DescendantOf),
+            LTXTQUERY_STRATEGY => TextQuery::from_datum(query).map(Query::Words),
             _ => Lquery::from_datum(query).map(Query::Pattern),
         }
     }
@@ -145,7 +181,8 @@ impl<'a> Query<'a> {
 /// Returns the first of `paths` that matches any of `queries` under the strategy `test`. Each path and each query is
 /// parsed only once.
 fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
-    let (mut unread, paths, mut read) = (elements(queries)?.iter(), elements(paths)?, Vec::<Query>::new());
+    let (mut unread, paths, mut read) =
+        (elements_or_scalar(queries)?.iter(), elements_or_scalar(paths)?, Vec::<Query>::new());
     for value in paths {
         let path = Path::from_datum(value)?;
         if interrupts::any(&read, |query| query.matches(&path))? {
@@ -165,21 +202,21 @@ fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Opt
     Ok(None)
 }
 
-fn search(query: &Datum, strategy: i16) -> PgResult<(Search, Vec<u8>)> {
+fn index_search_key(query: &Datum, strategy: i16) -> PgResult<(SearchKind, Vec<u8>)> {
     Ok(match strategy {
-        ANCESTOR => (Search::PrefixOf, sort_key(text_of(query)?)),
-        DESCENDANT => (Search::StartingWith, sort_key(text_of(query)?)),
+        ANCESTOR_STRATEGY => (SearchKind::PrefixOf, sort_key(value_text(query)?)),
+        DESCENDANT_STRATEGY => (SearchKind::StartingWith, sort_key(value_text(query)?)),
         _ => {
             let leading: Vec<&str> =
                 Lquery::from_datum(query)?.0.iter().map_while(Level::exact_label).collect();
-            (Search::StartingWith, sort_key(&leading.join(".")))
+            (SearchKind::StartingWith, sort_key(&leading.join(".")))
         }
     })
 }
 
 fn value_terms(paths: &Datum) -> PgResult<Vec<Term>> {
     let mut labels = Vec::new();
-    for path in elements(paths)? {
+    for path in elements_or_scalar(paths)? {
         labels.extend(Path::from_datum(path)?.0.into_iter().map(Term::from));
     }
     Ok(labels)
@@ -192,9 +229,13 @@ fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCo
         ))
     };
     Ok(match strategy {
-        ..=ANCESTOR => TermCondition::all(Vec::new()),
-        DESCENDANT => TermCondition::all(value_terms(query)?),
-        WORDS => TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(Term::from)),
-        _ => TermCondition::any_of(elements(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?),
+        ..=ANCESTOR_STRATEGY => TermCondition::all(Vec::new()),
+        DESCENDANT_STRATEGY => TermCondition::all(value_terms(query)?),
+        LTXTQUERY_STRATEGY => {
+            TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(Term::from))
+        }
+        _ => {
+            TermCondition::any_of(elements_or_scalar(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?)
+        }
     })
 }

@@ -6,11 +6,11 @@ use redoubt_version::Behavior;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
 
-const PLANNABLE_STARTS: [&str; 10] =
+const PLANNABLE_START_KEYWORDS: [&str; 10] =
     ["return", "select", "insert", "update", "delete", "merge", "with", "values", "table", "("];
 
 pub(super) struct Fingerprint<'a> {
-    pub id: i64,
+    pub query_id: i64,
     pub is_utility: bool,
     text: &'a str,
     /// The byte range of the statement, including the comments that are displayed with it.
@@ -35,35 +35,35 @@ impl<'a> Fingerprint<'a> {
         };
         ranges.retain(is_word);
         let mut tokens = Tokens::new(text, ranges);
-        let is_utility = !tokens.is_any(0, &PLANNABLE_STARTS);
+        let is_utility = !tokens.is_any_word(0, &PLANNABLE_START_KEYWORDS);
         if is_utility {
             tokens.mark_utility();
         } else {
             tokens.mark_query(0);
         }
-        let id = i64::from_le_bytes(*Sha256::digest(hash_input(&tokens, text.len())).first_chunk()?);
-        Some(Fingerprint { id, is_utility, text, text_range: start..end, tokens })
+        let query_id = i64::from_le_bytes(*Sha256::digest(hash_input(&tokens, text.len())).first_chunk()?);
+        Some(Fingerprint { query_id, is_utility, text, text_range: start..end, tokens })
     }
 
     /// Returns the statement's text with its constants replaced by parameters.
     pub(super) fn normalized_text(mut self) -> String {
         self.tokens.keep_repeated_keys();
-        let all = &self.tokens.all;
+        let all = &self.tokens.tokens;
         // A collapsed list may have contained parameters, so the remaining parameters are renumbered.
-        let has_list = all.iter().any(|token| token.role == TokenRole::List);
+        let has_list = all.iter().any(|token| token.role == TokenRole::ConstantList);
         let own = all.iter().filter_map(|token| token.text.strip_prefix('$')?.parse::<u32>().ok());
         let mut number = u64::from(own.max().filter(|_| !has_list).unwrap_or(0));
         let (mut query, mut from) = (String::new(), self.text_range.start);
         for token in all {
             match token.role {
                 TokenRole::Parameter if !has_list => continue,
-                TokenRole::Constant | TokenRole::Parameter | TokenRole::List => {
+                TokenRole::Constant | TokenRole::Parameter | TokenRole::ConstantList => {
                     number += 1;
-                    let more = if token.role == TokenRole::List { " /*, ... */" } else { "" };
+                    let more = if token.role == TokenRole::ConstantList { " /*, ... */" } else { "" };
                     query += &format!("{}${number}{more}", &self.text[from..token.start]);
                 }
                 TokenRole::Continuation => {}
-                TokenRole::Plain | TokenRole::Fixed | TokenRole::Noise => continue,
+                TokenRole::Plain | TokenRole::RetainedLiteral | TokenRole::IgnoredInFingerprint => continue,
             }
             from = token.start + token.text.len();
         }
@@ -73,11 +73,11 @@ impl<'a> Fingerprint<'a> {
 
 fn hash_input(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(capacity);
-    for token in &tokens.all {
+    for token in &tokens.tokens {
         match token.role {
-            TokenRole::Noise | TokenRole::Continuation => continue,
+            TokenRole::IgnoredInFingerprint | TokenRole::Continuation => continue,
             TokenRole::Constant => {}
-            TokenRole::List => bytes.push(1),
+            TokenRole::ConstantList => bytes.push(1),
             _ if token.text.ends_with(['\'', '"', '$']) => bytes.extend(token.text.bytes()),
             _ => bytes.extend(token.text.bytes().map(|byte| byte.to_ascii_lowercase())),
         }

@@ -5,12 +5,12 @@
 use redoubt_version::Behavior;
 use std::ops::Range;
 
-const QUERY_STARTS: [&str; 9] =
+const QUERY_START_KEYWORDS: [&str; 9] =
     ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
 const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
 /// Reserved words that end a list of output columns or of sort or grouping keys. UNION, INTERSECT and EXCEPT, which are
 /// listed separately, have the same effect.
-const CLAUSES: [&str; 12] =
+const CLAUSE_KEYWORDS: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
 /// The type names after which numbers in parentheses are a length or a precision, not constants.
 const TYPES_WITH_MODIFIERS: [&str; 22] = [
@@ -72,14 +72,14 @@ pub(super) enum TokenRole {
     Plain,
     /// The token may look like a constant, but it is part of a type or is a column position. It is therefore displayed
     /// and is part of the fingerprint.
-    Fixed,
+    RetainedLiteral,
     /// The token is displayed but is not part of the fingerprint.
-    Noise,
+    IgnoredInFingerprint,
     /// A parameter reference, `$n`.
     Parameter,
     Constant,
     /// The first token of a list of constants. The length of the list does not affect the fingerprint.
-    List,
+    ConstantList,
     /// A token after the first one of a constant or a list.
     Continuation,
 }
@@ -90,90 +90,105 @@ pub(super) struct Token<'a> {
     pub role: TokenRole,
     /// The index of the next token at the same nesting level. For an opening bracket, this is the token after the
     /// closing bracket.
-    next: usize,
+    next_sibling_index: usize,
     /// The index of the enclosing opening bracket.
-    parent: Option<usize>,
+    enclosing_bracket: Option<usize>,
 }
 
 pub(super) struct Tokens<'a> {
-    pub all: Vec<Token<'a>>,
+    pub tokens: Vec<Token<'a>>,
 }
 
 impl<'a> Tokens<'a> {
     pub(super) fn new(text: &'a str, ranges: Vec<Range<usize>>) -> Self {
-        let (mut all, mut parent) = (Vec::<Token<'a>>::with_capacity(ranges.len()), None::<usize>);
+        let (mut tokens, mut enclosing_bracket) =
+            (Vec::<Token<'a>>::with_capacity(ranges.len()), None::<usize>);
         for (at, range) in ranges.into_iter().enumerate() {
             let (start, text) = (range.start, &text[range]);
-            all.push(Token { text, start, role: TokenRole::Plain, next: at + 1, parent });
-            match (text, parent) {
-                ("(" | "[", _) => parent = Some(at),
-                (")" | "]", Some(open)) => (all[open].next, parent) = (at + 1, all[open].parent),
+            tokens.push(Token {
+                text,
+                start,
+                role: TokenRole::Plain,
+                next_sibling_index: at + 1,
+                enclosing_bracket,
+            });
+            match (text, enclosing_bracket) {
+                ("(" | "[", _) => enclosing_bracket = Some(at),
+                (")" | "]", Some(open)) => {
+                    (tokens[open].next_sibling_index, enclosing_bracket) =
+                        (at + 1, tokens[open].enclosing_bracket)
+                }
                 _ => {}
             }
         }
-        Tokens { all }
+        Tokens { tokens }
     }
 
     /// Marks the constants of a query, starting at the token `from`.
     pub(super) fn mark_query(&mut self, from: usize) {
-        for at in from..self.all.len() {
-            if self.all[at].role != TokenRole::Plain {
+        for at in from..self.tokens.len() {
+            if self.tokens[at].role != TokenRole::Plain {
                 continue;
             }
             let text = self.text(at);
             if text.starts_with('$') && is_number(&text[1..]) {
-                self.all[at].role = TokenRole::Parameter;
+                self.tokens[at].role = TokenRole::Parameter;
             } else if self.is_constant(at) {
-                self.all[at].role = TokenRole::Constant;
+                self.tokens[at].role = TokenRole::Constant;
             } else if text == "-" && self.is_sign(at) {
-                self.mark_span(at..at + 2, TokenRole::Constant);
+                self.mark_as_one_parameter(at..at + 2, TokenRole::Constant);
             } else if text == "::" {
-                self.mark(at + 1..self.end_of_type(at + 1), TokenRole::Fixed);
-            } else if text == "(" && self.has_modifiers(at) {
-                self.mark(self.inside(at), TokenRole::Fixed);
-            } else if self.is(at, "as")
-                && let Some(open) = self.all[at].parent.filter(|open| self.is(open.wrapping_sub(1), "cast"))
+                self.set_role(at + 1..self.end_of_type(at + 1), TokenRole::RetainedLiteral);
+            } else if text == "(" && self.opens_type_modifiers(at) {
+                self.set_role(self.bracket_contents(at), TokenRole::RetainedLiteral);
+            } else if self.is_word(at, "as")
+                && let Some(open) = self.tokens[at]
+                    .enclosing_bracket
+                    .filter(|open| self.is_word(open.wrapping_sub(1), "cast"))
             {
-                self.mark(at + 1..self.inside(open).end, TokenRole::Fixed);
+                self.set_role(at + 1..self.bracket_contents(open).end, TokenRole::RetainedLiteral);
             } else {
-                for key in self.keys(at) {
+                for key in self.sort_or_group_keys(at) {
                     if key.len() == 1 && is_number(self.text(key.start)) {
-                        self.mark(key, TokenRole::Fixed);
+                        self.set_role(key, TokenRole::RetainedLiteral);
                     }
                 }
             }
         }
         if Behavior::GroupedStatements.is_on() {
-            (from..self.all.len()).for_each(|at| self.mark_list(at));
+            (from..self.tokens.len()).for_each(|at| self.mark_constant_list(at));
         }
     }
 
     /// Marks the constants of a utility statement, most of which stay in the text. Unlike in PostgreSQL, passwords are
     /// replaced.
     pub(super) fn mark_utility(&mut self) {
-        for at in 1..self.all.len() {
-            if self.is(at - 1, "password") && self.is_constant(at) {
-                self.all[at].role = TokenRole::Constant;
+        for at in 1..self.tokens.len() {
+            if self.is_word(at - 1, "password") && self.is_constant(at) {
+                self.tokens[at].role = TokenRole::Constant;
             }
         }
         if !Behavior::GroupedStatements.is_on() {
             return;
         }
-        let behind = |word| self.siblings(0..self.all.len()).find(|at| self.is(*at, word)).map(|at| at + 1);
+        let behind =
+            |word| self.siblings(0..self.tokens.len()).find(|at| self.is_word(*at, word)).map(|at| at + 1);
         let query = match &*self.text(0).to_ascii_lowercase() {
             "call" => Some(1),
             "declare" => behind("for"),
-            "explain" if self.is(1, "(") && !self.is_any(2, &QUERY_STARTS) => Some(self.all[1].next),
+            "explain" if self.is_word(1, "(") && !self.is_any_word(2, &QUERY_START_KEYWORDS) => {
+                Some(self.tokens[1].next_sibling_index)
+            }
             "explain" => Some(1),
-            "create" if (1..4).any(|at| self.is_any(at, &["table", "materialized"])) => behind("as"),
-            "set" => return self.mark_set(),
-            "prepare" if !self.is(1, "transaction") => None,
+            "create" if (1..4).any(|at| self.is_any_word(at, &["table", "materialized"])) => behind("as"),
+            "set" => return self.mark_set_value(),
+            "prepare" if !self.is_word(1, "transaction") => None,
             "begin" | "commit" | "rollback" | "release" | "savepoint" | "prepare" | "deallocate" => {
-                return self.mark_name();
+                return self.mark_object_name();
             }
             _ => None,
         };
-        if let Some(from) = query.filter(|from| !self.is(*from, "execute")) {
+        if let Some(from) = query.filter(|from| !self.is_word(*from, "execute")) {
             self.mark_query(from);
         }
     }
@@ -182,53 +197,53 @@ impl<'a> Tokens<'a> {
     /// reference to the other expression, so its constants stay in the text.
     pub(super) fn keep_repeated_keys(&mut self) {
         let mut repeated = Vec::new();
-        for select in (0..self.all.len()).filter(|at| self.is(*at, "select")) {
-            let first = match self.is_any(select + 1, &["distinct", "all"]) {
-                true if self.is(select + 2, "on") => self.next_sibling(select + 3),
+        for select in (0..self.tokens.len()).filter(|at| self.is_word(*at, "select")) {
+            let first = match self.is_any_word(select + 1, &["distinct", "all"]) {
+                true if self.is_word(select + 2, "on") => self.next_sibling(select + 3),
                 is_quantified => select + 1 + usize::from(is_quantified),
             };
             let mut known = self.split_at_commas(first..self.end_of_clause(first));
-            let own = self.siblings(select + 1..self.all.len());
+            let own = self.siblings(select + 1..self.tokens.len());
             let own = Vec::from_iter(own.take_while(|at| !self.ends_select(*at)));
             // ORDER BY is resolved first, then GROUP BY, then DISTINCT ON.
-            for key in own.into_iter().rev().flat_map(|at| self.keys(at)) {
-                if known.iter().any(|column| self.repeats(&key, column)) {
+            for key in own.into_iter().rev().flat_map(|at| self.sort_or_group_keys(at)) {
+                if known.iter().any(|column| self.repeats_output_column(&key, column)) {
                     repeated.push(key);
                 } else {
                     known.push(key);
                 }
             }
         }
-        repeated.into_iter().for_each(|key| self.mark(key, TokenRole::Fixed));
+        repeated.into_iter().for_each(|key| self.set_role(key, TokenRole::RetainedLiteral));
     }
 
-    pub(super) fn is_any(&self, at: usize, words: &[&str]) -> bool {
+    pub(super) fn is_any_word(&self, at: usize, words: &[&str]) -> bool {
         let text = self.text(at);
         words.iter().any(|word| text.eq_ignore_ascii_case(word))
     }
 
-    fn is(&self, at: usize, word: &str) -> bool {
+    fn is_word(&self, at: usize, word: &str) -> bool {
         self.text(at).eq_ignore_ascii_case(word)
     }
 
     /// Returns a token's text, or an empty string if `at` is out of range, so that callers can look back with
     /// `wrapping_sub`.
     fn text(&self, at: usize) -> &'a str {
-        self.all.get(at).map_or("", |token| token.text)
+        self.tokens.get(at).map_or("", |token| token.text)
     }
 
     fn next_sibling(&self, at: usize) -> usize {
-        self.all.get(at).map_or(self.all.len(), |token| token.next)
+        self.tokens.get(at).map_or(self.tokens.len(), |token| token.next_sibling_index)
     }
 
     /// Returns the range of tokens between an opening bracket and its closing bracket.
-    fn inside(&self, open: usize) -> Range<usize> {
+    fn bracket_contents(&self, open: usize) -> Range<usize> {
         open + 1..self.next_sibling(open).saturating_sub(1).max(open + 1)
     }
 
     /// Iterates over the top-level tokens of a range, skipping the contents of brackets and the closing brackets.
     fn siblings(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
-        let end = range.end.min(self.all.len());
+        let end = range.end.min(self.tokens.len());
         std::iter::successors(Some(range.start), |at| Some(self.next_sibling(*at)))
             .take_while(move |at| *at < end)
     }
@@ -240,14 +255,14 @@ impl<'a> Tokens<'a> {
         ends.map(|end| std::mem::replace(&mut start, end + 1)..end).filter(|item| !item.is_empty()).collect()
     }
 
-    fn mark(&mut self, range: Range<usize>, role: TokenRole) {
-        self.all.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
+    fn set_role(&mut self, range: Range<usize>, role: TokenRole) {
+        self.tokens.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
     }
 
     /// Marks a range of tokens that are replaced by a single parameter.
-    fn mark_span(&mut self, range: Range<usize>, role: TokenRole) {
-        self.mark(range.clone(), TokenRole::Continuation);
-        self.mark(range.start..range.start + 1, role);
+    fn mark_as_one_parameter(&mut self, range: Range<usize>, role: TokenRole) {
+        self.set_role(range.clone(), TokenRole::Continuation);
+        self.set_role(range.start..range.start + 1, role);
     }
 
     fn is_constant(&self, at: usize) -> bool {
@@ -255,14 +270,16 @@ impl<'a> Tokens<'a> {
         if is_number(text) || text.ends_with('\'') || (text.starts_with('$') && text.ends_with('$')) {
             return true;
         }
-        if self.is_any(at, &["null", "true", "false"]) {
-            let is_test = (self.is(back(1), "not") && self.is(back(2), "is"))
-                || (self.is(at, "null") && self.is(back(1), "from") && self.is(back(2), "distinct"));
-            return !is_test && !self.is_any(back(1), &["is", ".", "as"]);
+        if self.is_any_word(at, &["null", "true", "false"]) {
+            let is_test = (self.is_word(back(1), "not") && self.is_word(back(2), "is"))
+                || (self.is_word(at, "null")
+                    && self.is_word(back(1), "from")
+                    && self.is_word(back(2), "distinct"));
+            return !is_test && !self.is_any_word(back(1), &["is", ".", "as"]);
         }
         // The grammar turns the ALL of `LIMIT ALL` and the field name of `EXTRACT` into constants.
-        (self.is(back(1), "limit") && self.is(at, "all"))
-            || (self.text(back(1)) == "(" && self.is(back(2), "extract") && self.is(at + 1, "from"))
+        (self.is_word(back(1), "limit") && self.is_word(at, "all"))
+            || (self.text(back(1)) == "(" && self.is_word(back(2), "extract") && self.is_word(at + 1, "from"))
     }
 
     /// Whether the minus at `at` is the sign of a number. It is not if the number has a cast, which binds more tightly.
@@ -271,13 +288,13 @@ impl<'a> Tokens<'a> {
         is_number(self.text(at + 1))
             && self.text(at + 2) != "::"
             && (self.text(before).ends_with(|c| "([,:=<>+-*/%^&|#~@!?".contains(c))
-                || self.is_any(before, &KEYWORDS_BEFORE_OPERAND))
+                || self.is_any_word(before, &KEYWORDS_BEFORE_OPERAND))
     }
 
-    fn has_modifiers(&self, open: usize) -> bool {
-        self.is_any(open.wrapping_sub(1), &TYPES_WITH_MODIFIERS)
+    fn opens_type_modifiers(&self, open: usize) -> bool {
+        self.is_any_word(open.wrapping_sub(1), &TYPES_WITH_MODIFIERS)
             && self
-                .inside(open)
+                .bracket_contents(open)
                 .map(|at| self.text(at))
                 .all(|text| is_number(text) || text == "," || text == "-")
     }
@@ -288,50 +305,61 @@ impl<'a> Tokens<'a> {
             at = match self.text(at) {
                 "." => self.next_sibling(at + 1),
                 "(" | "[" => self.next_sibling(at),
-                _ if self.is_any(at, &TYPE_NAME_CONTINUATIONS) => at + 1,
+                _ if self.is_any_word(at, &TYPE_NAME_CONTINUATIONS) => at + 1,
                 _ => return at,
             };
         }
     }
 
     fn ends_select(&self, at: usize) -> bool {
-        self.is_any(at, &[")", "returning"]) || self.is_any(at, &SET_OPERATIONS)
+        self.is_any_word(at, &[")", "returning"]) || self.is_any_word(at, &SET_OPERATIONS)
     }
 
     fn end_of_clause(&self, from: usize) -> usize {
         // The words do not start a clause in `t.order`, `AS order`, `IS DISTINCT FROM` and `WITHIN GROUP`.
-        let is_keyword = |at: usize| !self.is_any(at.wrapping_sub(1), &[".", "as", "distinct", "within"]);
-        let is_end = |at: &usize| self.ends_select(*at) || (self.is_any(*at, &CLAUSES) && is_keyword(*at));
-        self.siblings(from..self.all.len()).find(is_end).unwrap_or(self.all.len())
+        let is_keyword =
+            |at: usize| !self.is_any_word(at.wrapping_sub(1), &[".", "as", "distinct", "within"]);
+        let is_end = |at: &usize| {
+            self.ends_select(*at) || (self.is_any_word(*at, &CLAUSE_KEYWORDS) && is_keyword(*at))
+        };
+        self.siblings(from..self.tokens.len()).find(is_end).unwrap_or(self.tokens.len())
     }
 
     /// Returns the key expressions of the GROUP BY, DISTINCT ON or query-level ORDER BY clause that starts at `at`, if
     /// there is one.
-    fn keys(&self, at: usize) -> Vec<Range<usize>> {
-        let is_of_query = || self.all[at].parent.is_none_or(|open| self.is_any(open + 1, &QUERY_STARTS));
-        let is_grouping = self.is(at + 1, "by") && self.is(at, "group");
-        let list = if is_grouping || (self.is(at + 1, "by") && self.is(at, "order") && is_of_query()) {
-            let first = at + 2 + usize::from(self.is_any(at + 2, &["distinct", "all"]));
-            first..self.end_of_clause(first)
-        } else if self.is(at + 1, "on") && self.is(at, "distinct") {
-            self.inside(at + 2)
-        } else {
-            return Vec::new();
+    fn sort_or_group_keys(&self, at: usize) -> Vec<Range<usize>> {
+        let is_of_query = || {
+            self.tokens[at]
+                .enclosing_bracket
+                .is_none_or(|open| self.is_any_word(open + 1, &QUERY_START_KEYWORDS))
         };
+        let is_grouping = self.is_word(at + 1, "by") && self.is_word(at, "group");
+        let list =
+            if is_grouping || (self.is_word(at + 1, "by") && self.is_word(at, "order") && is_of_query()) {
+                let first = at + 2 + usize::from(self.is_any_word(at + 2, &["distinct", "all"]));
+                first..self.end_of_clause(first)
+            } else if self.is_word(at + 1, "on") && self.is_word(at, "distinct") {
+                self.bracket_contents(at + 2)
+            } else {
+                return Vec::new();
+            };
         let (mut keys, mut open) = (Vec::new(), self.split_at_commas(list));
         open.reverse();
         while let Some(item) = open.pop() {
-            let is_direction = |at: &usize| self.is_any(*at, &["asc", "desc", "using", "nulls"]);
+            let is_direction = |at: &usize| self.is_any_word(*at, &["asc", "desc", "using", "nulls"]);
             let key = item.start..self.siblings(item.clone()).skip(1).find(is_direction).unwrap_or(item.end);
             let bracket = match is_grouping {
-                true if self.is_any(key.start, &["rollup", "cube"]) => key.start + 1,
-                true if self.is(key.start, "grouping") && self.is(key.start + 1, "sets") => key.start + 2,
+                true if self.is_any_word(key.start, &["rollup", "cube"]) => key.start + 1,
+                true if self.is_word(key.start, "grouping") && self.is_word(key.start + 1, "sets") => {
+                    key.start + 2
+                }
                 _ => key.start,
             };
             let is_bracketed = self.text(bracket) == "("
                 && self.next_sibling(bracket) == key.end
-                && !self.is_any(bracket + 1, &["select", "values", "table", "with"]);
-            let parts = if is_bracketed { self.split_at_commas(self.inside(bracket)) } else { Vec::new() };
+                && !self.is_any_word(bracket + 1, &["select", "values", "table", "with"]);
+            let parts =
+                if is_bracketed { self.split_at_commas(self.bracket_contents(bracket)) } else { Vec::new() };
             if parts.len() == 1 || (is_grouping && is_bracketed) {
                 open.extend(parts.into_iter().rev());
             } else {
@@ -342,83 +370,86 @@ impl<'a> Tokens<'a> {
     }
 
     /// Whether `key` is the same expression as the output column `column`, ignoring the column's alias.
-    fn repeats(&self, key: &Range<usize>, column: &Range<usize>) -> bool {
+    fn repeats_output_column(&self, key: &Range<usize>, column: &Range<usize>) -> bool {
         let is_same = |(a, b): (usize, usize)| match self.text(a) {
             quoted if quoted.ends_with(['\'', '"', '$']) => quoted == self.text(b),
-            word => self.is(b, word),
+            word => self.is_word(b, word),
         };
         let has_alias_at_most = match column.len().checked_sub(key.len()) {
             Some(0 | 1) => true,
-            Some(2) => self.is(column.end - 2, "as"),
+            Some(2) => self.is_word(column.end - 2, "as"),
             _ => false,
         };
         has_alias_at_most && key.clone().zip(column.clone()).all(is_same)
     }
 
     /// Marks the IN or ARRAY list that starts at the bracket `open`, if it contains only constants and parameters.
-    fn mark_list(&mut self, open: usize) {
+    fn mark_constant_list(&mut self, open: usize) {
         let back = |count| open.wrapping_sub(count);
-        let is_in = self.text(open) == "(" && self.is(back(1), "in");
-        if !(is_in || (self.text(open) == "[" && self.is(back(1), "array"))) {
+        let is_in = self.text(open) == "(" && self.is_word(back(1), "in");
+        if !(is_in || (self.text(open) == "[" && self.is_word(back(1), "array"))) {
             return;
         }
         let is_value = |at: usize| {
             let is_typed_string =
                 self.text(at + 1).ends_with('\'') && self.text(at).starts_with(char::is_alphabetic);
-            self.all[at].role != TokenRole::Plain
-                || self.is_any(at, &["(", ")", "::", "cast", "as"])
-                || (is_typed_string && self.is_any(at - 1, &["(", "[", ","]) && !self.is(at, "select"))
+            self.tokens[at].role != TokenRole::Plain
+                || self.is_any_word(at, &["(", ")", "::", "cast", "as"])
+                || (is_typed_string
+                    && self.is_any_word(at - 1, &["(", "[", ","])
+                    && !self.is_word(at, "select"))
         };
-        let list = self.inside(open);
+        let list = self.bracket_contents(open);
         let items = self.split_at_commas(list.clone());
         if items.len() < 2 || !items.into_iter().flatten().all(is_value) {
             return;
         }
         // `IN (...)` and `= ANY (ARRAY[...])` get the same fingerprint.
         if is_in {
-            self.mark(back(1)..list.end + 1, TokenRole::Noise);
-        } else if self.text(back(4)) == "=" && self.is(back(3), "any") && self.text(list.end + 1) == ")" {
-            self.mark(back(4)..list.end + 2, TokenRole::Noise);
+            self.set_role(back(1)..list.end + 1, TokenRole::IgnoredInFingerprint);
+        } else if self.text(back(4)) == "=" && self.is_word(back(3), "any") && self.text(list.end + 1) == ")"
+        {
+            self.set_role(back(4)..list.end + 2, TokenRole::IgnoredInFingerprint);
         }
-        self.mark_span(list, TokenRole::List);
+        self.mark_as_one_parameter(list, TokenRole::ConstantList);
     }
 
     /// Marks the value of a SET statement. If there are several values, only the first is replaced.
-    fn mark_set(&mut self) {
-        let has_scope = self.is_any(1, &["local", "session"]) && !self.is_any(2, &["=", "to", "."]);
+    fn mark_set_value(&mut self) {
+        let has_scope = self.is_any_word(1, &["local", "session"]) && !self.is_any_word(2, &["=", "to", "."]);
         let mut at = 2 + usize::from(has_scope);
         while self.text(at) == "." {
             at += 2;
         }
-        let value = match self.is_any(at, &["=", "to"]) {
+        let value = match self.is_any_word(at, &["=", "to"]) {
             true => at + 1,
-            false if self.is_any(at - 1, &["schema", "role", "names"]) => at,
+            false if self.is_any_word(at - 1, &["schema", "role", "names"]) => at,
             false => return,
         };
-        if self.is(1, "session") && has_scope {
-            self.mark(1..2, TokenRole::Noise);
+        if self.is_word(1, "session") && has_scope {
+            self.set_role(1..2, TokenRole::IgnoredInFingerprint);
         }
-        self.mark(at..value, TokenRole::Noise);
-        if !self.is_any(value, &["default", "from", ""]) {
-            self.mark(value..self.all.len(), TokenRole::Noise);
-            let length = 1 + usize::from(self.is_any(value, &["-", "+"]));
-            self.mark_span(value..value + length, TokenRole::Constant);
+        self.set_role(at..value, TokenRole::IgnoredInFingerprint);
+        if !self.is_any_word(value, &["default", "from", ""]) {
+            self.set_role(value..self.tokens.len(), TokenRole::IgnoredInFingerprint);
+            let length = 1 + usize::from(self.is_any_word(value, &["-", "+"]));
+            self.mark_as_one_parameter(value..value + length, TokenRole::Constant);
         }
     }
 
     /// Marks the name of a savepoint, prepared transaction or prepared statement as a constant, and excludes optional
     /// keywords from the fingerprint.
-    fn mark_name(&mut self) {
-        let last = self.all.len() - 1;
-        let has_name = match self.is_any(0, &["begin", "commit", "rollback"]) {
-            true => (1..last).any(|at| self.is_any(at, &["to", "prepared"])),
-            false => last > 0 && !self.is(last, "all"),
+    fn mark_object_name(&mut self) {
+        let last = self.tokens.len() - 1;
+        let has_name = match self.is_any_word(0, &["begin", "commit", "rollback"]) {
+            true => (1..last).any(|at| self.is_any_word(at, &["to", "prepared"])),
+            false => last > 0 && !self.is_word(last, "all"),
         };
         for at in 1..=last {
             if has_name && at == last {
-                self.all[at].role = TokenRole::Constant;
-            } else if self.is_any(at, &["work", "transaction", "savepoint", "prepare"]) {
-                self.all[at].role = TokenRole::Noise;
+                self.tokens[at].role = TokenRole::Constant;
+            } else if self.is_any_word(at, &["work", "transaction", "savepoint", "prepare"]) {
+                self.tokens[at].role = TokenRole::IgnoredInFingerprint;
             }
         }
     }

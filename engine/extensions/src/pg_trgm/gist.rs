@@ -6,7 +6,7 @@
 //!
 //! A query is the signature class's query, followed for `<->` by the query's number of trigrams.
 
-use super::search::TRIGRAMS;
+use super::search::TRIGRAM_TERMS_CLASS;
 use super::trigrams;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::CtypeRules;
@@ -15,12 +15,12 @@ use std::sync::LazyLock;
 
 /// The strategy number of `<->`, which compares whole texts. The other distances compare with part of a text and ignore
 /// the rest.
-const WHOLE_DISTANCE: i16 = DISTANCE_STRATEGY + 1;
+const WHOLE_TEXT_DISTANCE_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
 /// The longest signature after which an index key also stores a trigram count. A longer signature may already fill its
 /// index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
-pub(super) static CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };
+pub(super) static TRIGRAM_GIST_CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };
 
 #[derive(Debug)]
 pub(super) struct CountedSignatureClass {
@@ -28,7 +28,7 @@ pub(super) struct CountedSignatureClass {
 }
 
 impl CountedSignatureClass {
-    fn split<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
+    fn split_key<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
         match key.split_last() {
             Some((count, signature)) if signature.len() == self.signature_bytes => (signature, Some(*count)),
             _ => (key, None),
@@ -41,7 +41,7 @@ fn split_query(query: &[u8]) -> (&[u8], usize) {
 }
 
 impl GistClass for CountedSignatureClass {
-    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+    fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         static SIZES: LazyLock<Vec<CountedSignatureClass>> = LazyLock::new(|| {
             (1..=MAX_SIGNATURE_BYTES)
                 .map(|signature_bytes| CountedSignatureClass { signature_bytes })
@@ -49,13 +49,13 @@ impl GistClass for CountedSignatureClass {
         });
         match SIZES.get(bytes.saturating_sub(1)) {
             Some(class) => Some(class),
-            None => TRIGRAMS.with_signature(bytes),
+            None => TRIGRAM_TERMS_CLASS.with_signature_len(bytes),
         }
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        TRIGRAMS
-            .with_signature(self.signature_bytes)
+        TRIGRAM_TERMS_CLASS
+            .with_signature_len(self.signature_bytes)
             .expect("its keys are signatures")
             .compress(value, out)?;
         let text = value.as_str()?;
@@ -68,10 +68,10 @@ impl GistClass for CountedSignatureClass {
         Ok(())
     }
 
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-        TRIGRAMS.query(value, strategy, env, out)?;
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        TRIGRAM_TERMS_CLASS.encode_query(value, strategy, env, out)?;
         let count = match strategy {
-            WHOLE_DISTANCE => trigrams(value.as_str()?, CtypeRules::for_database(env))?.len(),
+            WHOLE_TEXT_DISTANCE_STRATEGY => trigrams(value.as_str()?, CtypeRules::for_database(env))?.len(),
             _ => 0,
         };
         out.extend(count.to_ne_bytes());
@@ -79,7 +79,7 @@ impl GistClass for CountedSignatureClass {
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
-        TRIGRAMS.consistent(self.split(key).0, strategy, split_query(query).0, is_leaf)
+        TRIGRAM_TERMS_CLASS.consistent(self.split_key(key).0, strategy, split_query(query).0, is_leaf)
     }
 
     fn has_distance(&self) -> bool {
@@ -90,28 +90,28 @@ impl GistClass for CountedSignatureClass {
     /// shares every trigram that the key's signature allows, and has as few other trigrams as the key's trigram count
     /// allows.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        let ((signature, count), (terms, sought)) = (self.split(key), split_query(query));
-        let missing_share = TRIGRAMS.min_distance(signature, terms);
+        let ((signature, count), (terms, sought)) = (self.split_key(key), split_query(query));
+        let missing_share = TRIGRAM_TERMS_CLASS.min_distance(signature, terms);
         let (Some(count), 1..) = (count, sought) else { return missing_share };
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
         // Round the same way as the operator does, so that a row can be returned before all rows with the same distance
         // have been found.
-        (1.0 - super::ratio(shared, sought + usize::from(count).saturating_sub(shared))).into()
+        (1.0 - super::shared_fraction(shared, sought + usize::from(count).saturating_sub(shared))).into()
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let (own, (signature, count)) = (self.split(key).1, self.split(other));
+        let (own, (signature, count)) = (self.split_key(key).1, self.split_key(other));
         key.truncate(key.len() - usize::from(own.is_some()));
-        TRIGRAMS.union_with(key, signature);
+        TRIGRAM_TERMS_CLASS.union_with(key, signature);
         key.extend(own.min(count));
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        TRIGRAMS.penalty(self.split(key).0, self.split(added).0)
+        TRIGRAM_TERMS_CLASS.penalty(self.split_key(key).0, self.split_key(added).0)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        TRIGRAMS.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split(key).0)))
+        TRIGRAM_TERMS_CLASS.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_key(key).0)))
     }
 }
 
@@ -119,7 +119,7 @@ impl GistClass for CountedSignatureClass {
 mod tests {
     use super::*;
 
-    fn key(class: &dyn GistClass, text: &str) -> Vec<u8> {
+    fn index_key(class: &dyn GistClass, text: &str) -> Vec<u8> {
         let mut key = Vec::new();
         class.compress(&Datum::text(text), &mut key).unwrap();
         key
@@ -127,10 +127,10 @@ mod tests {
 
     #[test]
     fn union_with_a_format_4_key_has_no_count() {
-        let (old, new) = (key(&TRIGRAMS, "ox"), key(&CLASS, "elephant"));
+        let (old, new) = (index_key(&TRIGRAM_TERMS_CLASS, "ox"), index_key(&TRIGRAM_GIST_CLASS, "elephant"));
         for (mut union, other) in [(old.clone(), &new), (new.clone(), &old)] {
-            CLASS.union_with(&mut union, other);
-            assert_eq!(union, key(&TRIGRAMS, "ox elephant"));
+            TRIGRAM_GIST_CLASS.union_with(&mut union, other);
+            assert_eq!(union, index_key(&TRIGRAM_TERMS_CLASS, "ox elephant"));
         }
     }
 }

@@ -1,23 +1,31 @@
 //! Block ciphers selected at run time, and the SQL functions `encrypt` and `decrypt` that use them.
 
 use super::pgcrypto_error;
-use crate::calls::{invalid_parameter, scalar};
-use crate::definition::Definition;
+use crate::calls::{invalid_parameter_error, scalar};
+use crate::definition::ExtensionDefinition;
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use redoubt_error::{PgError, PgResult};
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "encrypt(bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::parse(name, key)?.encrypt(data, &[], "encrypt")),
+        scalar!(|data: &[u8], key: &[u8], name: &str| CipherMode::parse(name, key)?.encrypt(
+            data,
+            &[],
+            "encrypt"
+        )),
     );
     x.function(
         "decrypt(bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::parse(name, key)?.decrypt(data, &[], "decrypt")),
+        scalar!(|data: &[u8], key: &[u8], name: &str| CipherMode::parse(name, key)?.decrypt(
+            data,
+            &[],
+            "decrypt"
+        )),
     );
     x.function(
         "encrypt_iv(bytea, bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::parse(name, key)?.encrypt(
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| CipherMode::parse(name, key)?.encrypt(
             data,
             iv,
             "encrypt_iv"
@@ -25,7 +33,7 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "decrypt_iv(bytea, bytea, bytea, text) bytea",
-        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::parse(name, key)?.decrypt(
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| CipherMode::parse(name, key)?.decrypt(
             data,
             iv,
             "decrypt_iv"
@@ -91,16 +99,16 @@ fn truncate_or_pad(bytes: &[u8], len: usize) -> Vec<u8> {
 }
 
 /// The cipher, block mode and padding specified by a string of the form `algorithm[-mode][/pad:padding]`.
-struct Mode {
+struct CipherMode {
     cipher: Box<dyn Cipher>,
     is_cbc: bool,
-    padded: bool,
+    is_padded: bool,
 }
 
-impl Mode {
-    fn parse(name: &str, key: &[u8]) -> PgResult<Mode> {
+impl CipherMode {
+    fn parse(name: &str, key: &[u8]) -> PgResult<CipherMode> {
         let name = name.to_ascii_lowercase();
-        let unknown = || invalid_parameter(format!("Cannot use \"{name}\": No such cipher algorithm"));
+        let unknown = || invalid_parameter_error(format!("Cannot use \"{name}\": No such cipher algorithm"));
         let (algorithm, padding) = name.split_once("/pad:").unwrap_or((&name, "pkcs"));
         let (algorithm, mode) = algorithm.split_once('-').unwrap_or((algorithm, "cbc"));
         let cipher = match (algorithm, mode, padding) {
@@ -114,13 +122,13 @@ impl Mode {
             }
             _ => return Err(unknown()),
         };
-        Ok(Mode { cipher, is_cbc: mode == "cbc", padded: padding == "pkcs" })
+        Ok(CipherMode { cipher, is_cbc: mode == "cbc", is_padded: padding == "pkcs" })
     }
 
     fn encrypt(&self, data: &[u8], iv: &[u8], function: &str) -> PgResult<Vec<u8>> {
         let (size, mut out) = (self.cipher.block_bytes(), data.to_vec());
         let missing = size - data.len() % size;
-        if self.padded {
+        if self.is_padded {
             out.resize(data.len() + missing, missing as u8);
         } else if missing != size {
             return Err(pgcrypto_error(&format!("{function} error: Encryption failed")));
@@ -148,7 +156,7 @@ impl Mode {
                 xor(block, before);
             }
         }
-        if self.padded {
+        if self.is_padded {
             let count = out.last().map_or(0, |last| usize::from(*last));
             if !(1..=size).contains(&count)
                 || out.drain(data.len() - count..).any(|byte| usize::from(byte) != count)

@@ -4,16 +4,17 @@
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 
-pub(super) const DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+pub(super) const BASE64_DIGITS: &[u8; 64] =
+    b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 const TRADITIONAL_ROUNDS: u32 = 25;
 
 #[rustfmt::skip]
-const KEY_CHOICE: [u8; 56] = [
+const PERMUTED_CHOICE_1: [u8; 56] = [
     57, 49, 41, 33, 25, 17, 9, 1, 58, 50, 42, 34, 26, 18, 10, 2, 59, 51, 43, 35, 27, 19, 11, 3, 60, 52, 44, 36,
     63, 55, 47, 39, 31, 23, 15, 7, 62, 54, 46, 38, 30, 22, 14, 6, 61, 53, 45, 37, 29, 21, 13, 5, 28, 20, 12, 4,
 ];
 #[rustfmt::skip]
-const SUBKEY_CHOICE: [u8; 48] = [
+const PERMUTED_CHOICE_2: [u8; 48] = [
     14, 17, 11, 24, 1, 5, 3, 28, 15, 6, 21, 10, 23, 19, 12, 4, 26, 8, 16, 7, 27, 20, 13, 2,
     41, 52, 31, 37, 47, 55, 30, 40, 51, 45, 33, 48, 44, 49, 39, 56, 34, 53, 46, 42, 50, 36, 29, 32,
 ];
@@ -35,12 +36,12 @@ const S_BOXES: [[u64; 4]; 8] = [
 ];
 
 /// Computes a traditional DES hash, which has a two-digit salt.
-pub(super) fn traditional(password: &[u8], salt: &[u8]) -> PgResult<String> {
+pub(super) fn traditional_crypt(password: &[u8], salt: &[u8]) -> PgResult<String> {
     Ok(encode_block(encrypt(password_to_key(password), 0, decode_number(salt), TRADITIONAL_ROUNDS)?))
 }
 
 /// Computes an extended DES hash, which uses the whole password and a four-digit salt.
-pub(super) fn extended(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<String> {
+pub(super) fn extended_crypt(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<String> {
     let fold = |key, part| encrypt(key, key, 0, 1).map(|block| block ^ password_to_key(part));
     let key = password.chunks(8).skip(1).try_fold(password_to_key(password), fold)?;
     Ok(encode_block(encrypt(key, 0, decode_number(salt), rounds)?))
@@ -48,7 +49,7 @@ pub(super) fn extended(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<St
 
 /// Decodes a base-64 number, least significant digit first. An invalid digit counts as 0.
 pub(super) fn decode_number(digits: &[u8]) -> u32 {
-    let value = |digit| DIGITS.iter().position(|known| known == digit).unwrap_or(0) as u32;
+    let value = |digit| BASE64_DIGITS.iter().position(|known| known == digit).unwrap_or(0) as u32;
     digits.iter().rfold(0, |number, digit| number << 6 | value(digit))
 }
 
@@ -57,7 +58,10 @@ fn password_to_key(password: &[u8]) -> u64 {
 }
 
 fn encode_block(block: u64) -> String {
-    (0..11).rev().map(|at| char::from(DIGITS[(u128::from(block) << 2 >> (6 * at)) as usize & 63])).collect()
+    (0..11)
+        .rev()
+        .map(|at| char::from(BASE64_DIGITS[(u128::from(block) << 2 >> (6 * at)) as usize & 63]))
+        .collect()
 }
 
 /// Selects and permutes bits by a DES table. Positions count from 1 at the most significant of `width` bits.
@@ -66,10 +70,11 @@ fn permute(bits: u64, width: u8, places: &[u8]) -> u64 {
 }
 
 fn encrypt(key: u64, block: u64, salt: u32, rounds: u32) -> PgResult<u64> {
-    let key = permute(key, 64, &KEY_CHOICE);
+    let key = permute(key, 64, &PERMUTED_CHOICE_1);
     let turned = |half: u64, by: u32| (half << by | half >> (28 - by)) & 0xfff_ffff;
-    let subkeys = [1, 2, 4, 6, 8, 10, 12, 14, 15, 17, 19, 21, 23, 25, 27, 28]
-        .map(|by| permute(turned(key >> 28, by) << 28 | turned(key & 0xfff_ffff, by), 56, &SUBKEY_CHOICE));
+    let subkeys = [1, 2, 4, 6, 8, 10, 12, 14, 15, 17, 19, 21, 23, 25, 27, 28].map(|by| {
+        permute(turned(key >> 28, by) << 28 | turned(key & 0xfff_ffff, by), 56, &PERMUTED_CHOICE_2)
+    });
     let initial: [u8; 64] =
         std::array::from_fn(|at| [58, 60, 62, 64, 57, 59, 61, 63][at / 8] - 8 * (at % 8) as u8);
     let (mut state, swapped) = (permute(block, 64, &initial), u64::from(salt.reverse_bits() >> 8));

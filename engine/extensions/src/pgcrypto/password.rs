@@ -1,9 +1,9 @@
 //! Password hashing with `crypt` and `gen_salt`: bcrypt, and the schemes based on MD5, SHA-2 and DES.
 
-use super::des_crypt::{self, DIGITS};
+use super::des_crypt::{self, BASE64_DIGITS};
 use super::{pgcrypto_error, sha_crypt};
-use crate::calls::{invalid_parameter, random_bytes, scalar};
-use crate::definition::Definition;
+use crate::calls::{invalid_parameter_error, random_bytes, scalar};
+use crate::definition::ExtensionDefinition;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use blowfish::Blowfish;
@@ -21,7 +21,7 @@ const DEFAULT_BCRYPT_COST: i32 = 6;
 const DEFAULT_XDES_ROUNDS: i32 = 725;
 const MD5_ROUNDS: i32 = 1000;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "crypt(text, text) text",
         scalar!(ctx, |password: &str, salt: &str| crypt(password.as_bytes(), salt, ctx.env)),
@@ -42,20 +42,20 @@ fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
         // The iteration count must be odd, because an even count would reveal weak DES keys.
         "xdes" if (1..1 << 24).contains(&cost) && cost % 2 == 1 => {
             let rounds: String =
-                (0..4).map(|at| char::from(DIGITS[(cost >> (6 * at)) as usize & 63])).collect();
+                (0..4).map(|at| char::from(BASE64_DIGITS[(cost >> (6 * at)) as usize & 63])).collect();
             Ok(format!("_{rounds}{}", CRYPT_BASE64.encode(random_bytes::<3>()?)))
         }
-        "bf" | "xdes" => Err(invalid_parameter("gen_salt: Incorrect number of rounds")),
+        "bf" | "xdes" => Err(invalid_parameter_error("gen_salt: Incorrect number of rounds")),
         "md5" => Ok(format!("$1${}", CRYPT_BASE64.encode(random_bytes::<6>()?))),
         name @ ("sha256crypt" | "sha512crypt") if Behavior::ShaCrypt.is_on() => {
             let rounds = if cost == 0 { sha_crypt::DEFAULT_ROUNDS } else { cost.into() };
-            if !sha_crypt::ROUNDS.contains(&rounds) {
-                return Err(invalid_parameter("gen_salt: Incorrect number of rounds"));
+            if !sha_crypt::ALLOWED_ROUNDS.contains(&rounds) {
+                return Err(invalid_parameter_error("gen_salt: Incorrect number of rounds"));
             }
             let id = if name == "sha256crypt" { 5 } else { 6 };
             Ok(format!("${id}$rounds={rounds}${}", CRYPT_BASE64.encode(random_bytes::<12>()?)))
         }
-        _ => Err(invalid_parameter("gen_salt: Unknown salt algorithm")),
+        _ => Err(invalid_parameter_error("gen_salt: Unknown salt algorithm")),
     }
 }
 
@@ -66,31 +66,32 @@ fn crypt(password: &[u8], salt: &str, env: &dyn Env) -> PgResult<String> {
         [b'$', b'1', b'$', ..] => md5_crypt(password, &salt[3..]),
         [b'$', b'5' | b'6', b'$', ..] if Behavior::ShaCrypt.is_on() => sha_crypt::crypt(password, salt, env),
         [b'_', ..] => {
-            let setting = salt.get(..9).ok_or_else(invalid_salt)?;
+            let setting = salt.get(..9).ok_or_else(invalid_salt_error)?;
             let (rounds, salt) = setting.as_bytes()[1..].split_at(4);
             match des_crypt::decode_number(rounds) {
                 0 => Err(pgcrypto_error("crypt(3) returned NULL")),
-                rounds => Ok(format!("{setting}{}", des_crypt::extended(password, salt, rounds)?)),
+                rounds => Ok(format!("{setting}{}", des_crypt::extended_crypt(password, salt, rounds)?)),
             }
         }
         _ => {
-            let salt = salt.get(..2).ok_or_else(invalid_salt)?;
-            Ok(format!("{salt}{}", des_crypt::traditional(password, salt.as_bytes())?))
+            let salt = salt.get(..2).ok_or_else(invalid_salt_error)?;
+            Ok(format!("{salt}{}", des_crypt::traditional_crypt(password, salt.as_bytes())?))
         }
     }
 }
 
-fn invalid_salt() -> PgError {
-    invalid_parameter("invalid salt")
+fn invalid_salt_error() -> PgError {
+    invalid_parameter_error("invalid salt")
 }
 
 /// Computes a bcrypt hash. The `bcrypt` crate runs the same `blowfish` rounds, but is not used because it cannot be
 /// cancelled, and a high cost takes days.
 fn bcrypt(password: &[u8], setting: &str) -> PgResult<String> {
     let (cost, salt) =
-        setting.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(invalid_salt)?;
-    let cost = cost.parse().ok().filter(|cost| BCRYPT_COSTS.contains(cost)).ok_or_else(invalid_salt)?;
-    let salt = salt.get(..22).and_then(|salt| BCRYPT_BASE64.decode(salt).ok()).ok_or_else(invalid_salt)?;
+        setting.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(invalid_salt_error)?;
+    let cost = cost.parse().ok().filter(|cost| BCRYPT_COSTS.contains(cost)).ok_or_else(invalid_salt_error)?;
+    let salt =
+        salt.get(..22).and_then(|salt| BCRYPT_BASE64.decode(salt).ok()).ok_or_else(invalid_salt_error)?;
     let key: Vec<u8> = password.iter().copied().chain([0]).take(72).collect();
     let mut state = Blowfish::bc_init_state();
     state.salted_expand_key(&salt, &key);
@@ -109,7 +110,7 @@ fn bcrypt(password: &[u8], setting: &str) -> PgResult<String> {
 
 fn md5_crypt(password: &[u8], setting: &str) -> PgResult<String> {
     let salt_text =
-        setting.get(..setting.find('$').unwrap_or(setting.len()).min(8)).ok_or_else(invalid_salt)?;
+        setting.get(..setting.find('$').unwrap_or(setting.len()).min(8)).ok_or_else(invalid_salt_error)?;
     let salt = salt_text.as_bytes();
     let digest = |parts: &[&[u8]]| parts.iter().fold(Md5::new(), Md5::chain_update).finalize();
     let mut filler: Vec<u8> =

@@ -5,31 +5,31 @@ mod options;
 mod public_key;
 
 use super::cipher::{Cipher, xor};
-use super::{bytes_of, hash_by_name, pgcrypto_error};
-use crate::calls::{call, random_bytes, scalar};
-use crate::definition::Definition;
+use super::{hash_by_name, pgcrypto_error, text_or_bytea_bytes};
+use crate::calls::{call_built_in, random_bytes, scalar};
+use crate::definition::ExtensionDefinition;
 use miniz_oxide::{deflate, inflate};
-use options::{Algorithm, DIGESTS, Options};
+use options::{CipherAlgorithm, DIGESTS, Options};
 use public_key::Key;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::extension::{IntoDatum, arg};
 use redoubt_functions::{CallContext, Datum};
 use sha1::{Digest, Sha1};
 
-const PUBLIC_SESSION_KEY: u8 = 1;
-const SESSION_KEY: u8 = 3;
-const MARKER: u8 = 10;
-const COMPRESSED: u8 = 8;
-const UNPROTECTED: u8 = 9;
-const LITERAL: u8 = 11;
-const PROTECTED: u8 = 18;
+const PUBLIC_SESSION_KEY_TAG: u8 = 1;
+const SYMMETRIC_SESSION_KEY_TAG: u8 = 3;
+const MARKER_TAG: u8 = 10;
+const COMPRESSED_DATA_TAG: u8 = 8;
+const UNPROTECTED_DATA_TAG: u8 = 9;
+const LITERAL_DATA_TAG: u8 = 11;
+const PROTECTED_DATA_TAG: u8 = 18;
 /// The header of the modification detection code packet, which ends integrity-protected data with its SHA-1.
 const MDC_HEADER: [u8; 2] = [0xd3, 20];
 const MAX_INFLATED_BYTES: usize = 1 << 30;
 /// The number of seconds from 1970-01-01 to 2000-01-01.
-const EPOCH_S: i64 = 946_684_800;
+const POSTGRES_EPOCH_UNIX_S: i64 = 946_684_800;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     for more in ["", ", text"] {
         for (suffix, data) in [("", "text"), ("_bytea", "bytea")] {
             x.function(&format!("pgp_sym_encrypt{suffix}({data}, text{more}) bytea"), encrypt).volatile();
@@ -64,23 +64,23 @@ fn encode_packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-fn take<'a>(input: &mut &'a [u8], count: usize) -> PgResult<&'a [u8]> {
+fn take_bytes<'a>(input: &mut &'a [u8], count: usize) -> PgResult<&'a [u8]> {
     input.split_off(..count).ok_or_else(corrupt_data_error)
 }
 
 fn take_number(input: &mut &[u8], bytes: usize) -> PgResult<usize> {
-    Ok(take(input, bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
+    Ok(take_bytes(input, bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
 }
 
 /// Reads the next packet, in either the old or the new format, and returns its tag and body.
 fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
-    let header = take(input, 1)?[0];
+    let header = take_bytes(input, 1)?[0];
     if header < 0x80 {
         return Err(corrupt_data_error());
     }
     if header < 0xc0 {
         let len = if header & 3 == 3 { input.len() } else { take_number(input, 1 << (header & 3))? };
-        return Ok(((header >> 2) & 0x0f, take(input, len)?.to_vec()));
+        return Ok(((header >> 2) & 0x0f, take_bytes(input, len)?.to_vec()));
     }
     let mut body = Vec::new();
     loop {
@@ -90,7 +90,7 @@ fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
             255 => (take_number(input, 4)?, true),
             power => (1 << (power & 0x1f), false),
         };
-        body.extend(take(input, len)?);
+        body.extend(take_bytes(input, len)?);
         if is_last {
             return Ok((header & 0x3f, body));
         }
@@ -98,7 +98,7 @@ fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
 }
 
 /// Encrypts or decrypts `input` in cipher feedback (CFB) mode. An empty `iv` means all zeros.
-fn cfb(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
+fn apply_cfb(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
     let size = cipher.block_bytes();
     let (mut out, mut register) = (input.to_vec(), vec![0; size]);
     xor(&mut register, iv);
@@ -116,12 +116,12 @@ fn decode_s2k_count(coded: u8) -> usize {
 
 /// Reads a string-to-key (S2K) specifier and uses it to derive a key from `password`.
 fn derive_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec<u8>> {
-    let &[mode @ (0 | 1 | 3), digest] = take(input, 2)? else { return Err(corrupt_data_error()) };
+    let &[mode @ (0 | 1 | 3), digest] = take_bytes(input, 2)? else { return Err(corrupt_data_error()) };
     let digest = DIGESTS.iter().find(|known| known.0 == digest);
     let hash = hash_by_name(digest.ok_or_else(|| pgcrypto_error("Unsupported digest algorithm"))?.1)?;
-    let mut hashed = [take(input, if mode == 0 { 0 } else { 8 })?, password.as_bytes()].concat();
+    let mut hashed = [take_bytes(input, if mode == 0 { 0 } else { 8 })?, password.as_bytes()].concat();
     if mode == 3 {
-        let count = decode_s2k_count(take(input, 1)?[0]).max(hashed.len());
+        let count = decode_s2k_count(take_bytes(input, 1)?[0]).max(hashed.len());
         hashed = hashed.repeat(count.div_ceil(hashed.len()));
         hashed.truncate(count);
     }
@@ -135,9 +135,9 @@ fn derive_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<V
 }
 
 /// Starts a password-encrypted message. Returns its session key packet and the cipher for its data.
-fn new_password_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
+fn start_password_message(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let outer = options.s2k_cipher.filter(|_| options.uses_session_key).unwrap_or(options.cipher);
-    let mut body = vec![4, outer.number, options.s2k_mode, options.s2k_digest];
+    let mut body = vec![4, outer.id, options.s2k_mode, options.s2k_digest];
     if options.s2k_mode != 0 {
         body.extend(random_bytes::<8>()?);
     }
@@ -146,64 +146,71 @@ fn new_password_session(password: &str, options: &Options) -> PgResult<(Vec<u8>,
             (0..u8::MAX).find(|coded| decode_s2k_count(*coded) >= options.s2k_count).unwrap_or(u8::MAX),
         );
     }
-    let mut cipher = (outer.with_key)(&derive_key(&mut &body[2..], password, outer.key_bytes)?);
+    let mut cipher = (outer.new_cipher)(&derive_key(&mut &body[2..], password, outer.key_bytes)?);
     if options.uses_session_key {
         let key = &random_bytes::<32>()?[..options.cipher.key_bytes];
-        body.extend(cfb(&*cipher, &[], &[&[options.cipher.number], key].concat(), true));
-        cipher = (options.cipher.with_key)(key);
+        body.extend(apply_cfb(&*cipher, &[], &[&[options.cipher.id], key].concat(), true));
+        cipher = (options.cipher.new_cipher)(key);
     }
-    Ok((encode_packet(SESSION_KEY, &[&body]), cipher))
+    Ok((encode_packet(SYMMETRIC_SESSION_KEY_TAG, &[&body]), cipher))
 }
 
 /// Starts a message encrypted to a public key. Returns its session key packet and the cipher for its data.
-fn new_public_session(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
+fn start_public_key_message(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let session_key = &random_bytes::<32>()?[..options.cipher.key_bytes];
     let body = Key::parse(key)?.encrypt_session_key(options.cipher, session_key)?;
-    Ok((encode_packet(PUBLIC_SESSION_KEY, &[&body]), (options.cipher.with_key)(session_key)))
+    Ok((encode_packet(PUBLIC_SESSION_KEY_TAG, &[&body]), (options.cipher.new_cipher)(session_key)))
 }
 
 /// Returns the cipher for a message's data, given the body of its session key packet and the password.
-fn open_session(mut body: &[u8], password: &str, found: &mut Options) -> PgResult<Box<dyn Cipher>> {
-    let &[4, number] = take(&mut body, 2)? else { return Err(corrupt_data_error()) };
-    let (outer, specifier) = (Algorithm::by_number(number)?, body);
-    let cipher = (outer.with_key)(&derive_key(&mut body, password, outer.key_bytes)?);
+fn cipher_from_session_key_packet(
+    mut body: &[u8],
+    password: &str,
+    found: &mut Options,
+) -> PgResult<Box<dyn Cipher>> {
+    let &[4, number] = take_bytes(&mut body, 2)? else { return Err(corrupt_data_error()) };
+    let (outer, specifier) = (CipherAlgorithm::by_id(number)?, body);
+    let cipher = (outer.new_cipher)(&derive_key(&mut body, password, outer.key_bytes)?);
     (found.cipher, found.s2k_mode, found.s2k_digest) = (outer, specifier[0], specifier[1]);
     found.s2k_count = if found.s2k_mode == 3 { decode_s2k_count(specifier[10]) } else { 0 };
-    let session = cfb(&*cipher, &[], body, false);
+    let session = apply_cfb(&*cipher, &[], body, false);
     let Some((number, key)) = session.split_first() else { return Ok(cipher) };
-    let inner = Algorithm::by_number(*number).ok().filter(|inner| inner.key_bytes == key.len());
+    let inner = CipherAlgorithm::by_id(*number).ok().filter(|inner| inner.key_bytes == key.len());
     (found.cipher, found.uses_session_key) = (inner.ok_or_else(corrupt_data_error)?, true);
-    Ok((found.cipher.with_key)(key))
+    Ok((found.cipher.new_cipher)(key))
 }
 
 fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let options = parse_options(args.get(2))?;
-    let text_format = if options.unicode { b'u' } else { b't' };
+    let text_format = if options.is_unicode_mode { b'u' } else { b't' };
     let (format, data) = match arg::<&Datum>(args, 0)? {
         Datum::Text(text) if options.convert_crlf => (text_format, &Datum::text(text.replace('\n', "\r\n"))),
         text @ Datum::Text(_) => (text_format, text),
         bytes => (b'b', bytes),
     };
-    let now_s = (ctx.env.clock_timestamp_us() / 1_000_000 + EPOCH_S) as u32;
-    let literal = encode_packet(LITERAL, &[&[format, 0], &now_s.to_be_bytes(), bytes_of(data)?]);
+    let now_s = (ctx.env.clock_timestamp_us() / 1_000_000 + POSTGRES_EPOCH_UNIX_S) as u32;
+    let literal =
+        encode_packet(LITERAL_DATA_TAG, &[&[format, 0], &now_s.to_be_bytes(), text_or_bytea_bytes(data)?]);
     let content = match (options.compression, options.compression_level) {
         (0, _) | (_, 0) => literal,
-        (1, level) => encode_packet(COMPRESSED, &[&[1], &deflate::compress_to_vec(&literal, level)]),
-        (_, level) => encode_packet(COMPRESSED, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)]),
+        (1, level) => encode_packet(COMPRESSED_DATA_TAG, &[&[1], &deflate::compress_to_vec(&literal, level)]),
+        (_, level) => {
+            encode_packet(COMPRESSED_DATA_TAG, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)])
+        }
     };
     let (session, cipher) = match arg::<&Datum>(args, 1)? {
-        Datum::Text(password) => new_password_session(password, &options)?,
-        key => new_public_session(key.as_bytes()?, &options)?,
+        Datum::Text(password) => start_password_message(password, &options)?,
+        key => start_public_key_message(key.as_bytes()?, &options)?,
     };
     let random = &random_bytes::<16>()?[..cipher.block_bytes()];
     let prefix = [random, &random[random.len() - 2..]].concat();
     let data = if options.is_unprotected {
-        let prefix = cfb(&*cipher, &[], &prefix, true);
-        encode_packet(UNPROTECTED, &[&prefix, &cfb(&*cipher, &prefix[2..], &content, true)])
+        let prefix = apply_cfb(&*cipher, &[], &prefix, true);
+        encode_packet(UNPROTECTED_DATA_TAG, &[&prefix, &apply_cfb(&*cipher, &prefix[2..], &content, true)])
     } else {
         let mut plain = [&prefix[..], &content, &MDC_HEADER].concat();
         plain.extend(Sha1::digest(&plain));
-        encode_packet(PROTECTED, &[&[1], &cfb(&*cipher, &[], &plain, true)])
+        encode_packet(PROTECTED_DATA_TAG, &[&[1], &apply_cfb(&*cipher, &[], &plain, true)])
     };
     [session, data].concat().into_datum()
 }
@@ -212,7 +219,7 @@ fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn take_packet_skipping_markers(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     loop {
         let packet = take_packet(message)?;
-        if packet.0 != MARKER {
+        if packet.0 != MARKER_TAG {
             return Ok(packet);
         }
     }
@@ -223,8 +230,8 @@ fn take_packet_skipping_markers(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> 
 fn decrypt_packet(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>> {
     let prefix_bytes = cipher.block_bytes() + 2;
     match (tag, &body[..]) {
-        (PROTECTED, [1, body @ ..]) => {
-            let plain = cfb(cipher, &[], body, false);
+        (PROTECTED_DATA_TAG, [1, body @ ..]) => {
+            let plain = apply_cfb(cipher, &[], body, false);
             let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt_data_error)?;
             if Sha1::digest(checked).iter().zip(check).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
                 return Err(corrupt_data_error());
@@ -232,9 +239,10 @@ fn decrypt_packet(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<V
             let content = checked.strip_suffix(&MDC_HEADER).and_then(|content| content.get(prefix_bytes..));
             content.map(Vec::from).ok_or_else(corrupt_data_error)
         }
-        (UNPROTECTED, mut body) => {
-            let prefix = take(&mut body, prefix_bytes)?;
-            let (random, content) = (cfb(cipher, &[], prefix, false), cfb(cipher, &prefix[2..], body, false));
+        (UNPROTECTED_DATA_TAG, mut body) => {
+            let prefix = take_bytes(&mut body, prefix_bytes)?;
+            let (random, content) =
+                (apply_cfb(cipher, &[], prefix, false), apply_cfb(cipher, &prefix[2..], body, false));
             if random.ends_with(&random[prefix_bytes - 4..prefix_bytes - 2]) {
                 Ok(content)
             } else {
@@ -252,29 +260,31 @@ fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<
     let options = parse_options(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;
     let mut found = Options::parse("")?;
     let cipher = match (take_packet_skipping_markers(&mut message)?, secret) {
-        ((SESSION_KEY, session), Datum::Text(password)) => open_session(&session, password, &mut found)?,
-        ((PUBLIC_SESSION_KEY, session), Datum::Bytea(key)) => {
+        ((SYMMETRIC_SESSION_KEY_TAG, session), Datum::Text(password)) => {
+            cipher_from_session_key_packet(&session, password, &mut found)?
+        }
+        ((PUBLIC_SESSION_KEY_TAG, session), Datum::Bytea(key)) => {
             let password = args.get(2).map(Datum::as_str).transpose()?;
             let (algorithm, key) = Key::parse(key)?.decrypt_session_key(&session, password)?;
             found.cipher = algorithm;
-            (algorithm.with_key)(&key)
+            (algorithm.new_cipher)(&key)
         }
         _ => return Err(corrupt_data_error()),
     };
     let data = take_packet(&mut message)
         .and_then(|data| message.is_empty().then_some(data).ok_or_else(corrupt_data_error))?;
-    found.is_unprotected = data.0 == UNPROTECTED;
+    found.is_unprotected = data.0 == UNPROTECTED_DATA_TAG;
     let mut inner = take_packet(&mut &decrypt_packet(&*cipher, data)?[..])?;
-    if inner.0 == COMPRESSED {
+    if inner.0 == COMPRESSED_DATA_TAG {
         found.compression = inner.1.first().copied().unwrap_or(0);
         inner = take_packet(&mut &decompress(&inner.1)?[..])?;
     }
-    let (LITERAL, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else {
+    let (LITERAL_DATA_TAG, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else {
         return Err(corrupt_data_error());
     };
-    found.unicode = *format == b'u';
-    options.mismatches(&found).for_each(|text| {
-        ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, text))
+    found.is_unicode_mode = *format == b'u';
+    options.mismatch_notices(&found).for_each(|text| {
+        ctx.env.send_notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, text))
     });
     Ok((options, *format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt_data_error)?.to_vec()))
 }
@@ -297,14 +307,14 @@ fn decrypt_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (options, b't' | b'u', bytes) = decrypt(ctx, args)? else {
         return Err(pgcrypto_error("Not text data"));
     };
-    let text = call(ctx, "pg_convert_from", &[bytes.into_datum()?, Datum::text("UTF8")])?;
+    let text = call_built_in(ctx, "pg_convert_from", &[bytes.into_datum()?, Datum::text("UTF8")])?;
     if options.convert_crlf { text.as_str()?.replace("\r\n", "\n").into_datum() } else { Ok(text) }
 }
 
 fn key_id(message: &[u8]) -> PgResult<String> {
     match take_packet_skipping_markers(&mut &*message)? {
-        (SESSION_KEY, _) => Ok("SYMKEY".into()),
-        (PUBLIC_SESSION_KEY, body) => match take_number(&mut body.get(1..).unwrap_or_default(), 8)? {
+        (SYMMETRIC_SESSION_KEY_TAG, _) => Ok("SYMKEY".into()),
+        (PUBLIC_SESSION_KEY_TAG, body) => match take_number(&mut body.get(1..).unwrap_or_default(), 8)? {
             0 => Ok("ANYKEY".into()),
             id => Ok(format!("{id:016X}")),
         },

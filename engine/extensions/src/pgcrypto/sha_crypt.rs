@@ -1,13 +1,13 @@
 //! The password schemes `$5$` and `$6$`, based on SHA-256 and SHA-512.
 
-use super::des_crypt::DIGITS;
-use crate::calls::invalid_parameter;
+use super::des_crypt::BASE64_DIGITS;
+use crate::calls::invalid_parameter_error;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Env, interrupts};
 use sha2::{Digest, Sha256, Sha512};
 
 pub(super) const DEFAULT_ROUNDS: i64 = 5000;
-pub(super) const ROUNDS: std::ops::RangeInclusive<i64> = 1000..=999_999_999;
+pub(super) const ALLOWED_ROUNDS: std::ops::RangeInclusive<i64> = 1000..=999_999_999;
 const MAX_SALT_CHARS: usize = 16;
 
 /// Hashes a password. `setting` is the salt string, starting with the scheme prefix.
@@ -19,18 +19,18 @@ pub(super) fn crypt(password: &[u8], setting: &str, env: &dyn Env) -> PgResult<S
             option.split_once('$').and_then(|(number, salt)| Some((number.parse::<i64>().ok()?, salt)));
         let (asked, salt) =
             parsed.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "could not parse salt options"))?;
-        (rounds, rest) = (asked.clamp(*ROUNDS.start(), *ROUNDS.end()), salt);
+        (rounds, rest) = (asked.clamp(*ALLOWED_ROUNDS.start(), *ALLOWED_ROUNDS.end()), salt);
         if asked != rounds {
             let how = if asked < rounds { "is below" } else { "exceeds maximum" };
             let message = format!("rounds={asked} {how} supported value ({rounds}), using {rounds} instead");
-            env.notice(PgError::report(Severity::Notice, code::NUMERIC_VALUE_OUT_OF_RANGE, message));
+            env.send_notice(PgError::report(Severity::Notice, code::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
         text += &format!("rounds={rounds}$");
     }
     let salt: String =
         rest.chars().take(MAX_SALT_CHARS).skip_while(|c| *c == '$').take_while(|c| *c != '$').collect();
     if let Some(wrong) = salt.chars().find(|c| !c.is_ascii_alphanumeric() && !"./".contains(*c)) {
-        return Err(invalid_parameter(format!("invalid character in salt string: \"{wrong}\"")));
+        return Err(invalid_parameter_error(format!("invalid character in salt string: \"{wrong}\"")));
     }
     let digits = match scheme {
         "$5$" => encode_hash(&hash::<Sha256>(password, salt.as_bytes(), rounds)?, 2),
@@ -73,7 +73,7 @@ fn encode_hash(hash: &[u8], turn: usize) -> String {
     let digits =
         groups.chain([hash[3 * third..].iter().rev().copied().collect()]).flat_map(|group: Vec<u8>| {
             let number = group.iter().fold(0, |number: usize, byte| number << 8 | usize::from(*byte));
-            (0..=group.len()).map(move |at| char::from(DIGITS[(number >> (6 * at)) & 63]))
+            (0..=group.len()).map(move |at| char::from(BASE64_DIGITS[(number >> (6 * at)) & 63]))
         });
     digits.collect()
 }

@@ -1,7 +1,7 @@
 //! `connectby`: a depth-first traversal of the descendants of a row in a self-referencing table.
 
-use super::{invalid_return_type_error, result_columns, result_row, select};
-use crate::calls::rows;
+use super::{invalid_return_type_error, query_as_text, result_columns, result_row};
+use crate::calls::build_rows;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, quote_literal, types};
@@ -32,8 +32,8 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
             let query = format!(
                 "SELECT {key}, {parent} FROM {table} WHERE {parent} = {own} AND {key} <> {parent} {order}"
             );
-            let (types, children) = select(ctx, &query)?;
-            check_keys(ctx, desc.attrs[0].type_oid, &types)?;
+            let (types, children) = query_as_text(ctx, &query)?;
+            check_key_types(ctx, desc.attrs[0].type_oid, &types)?;
             waiting.extend(children.into_iter().rev().map(|child| (depth + 1, child)));
         }
         path.push(own);
@@ -42,10 +42,10 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
         row.extend(is_ordered.then(|| Some((found.len() + 1).to_string())));
         found.push(result_row(ctx, &desc, &row)?);
     }
-    rows(found)
+    build_rows(found)
 }
 
-fn check_keys(ctx: &CallContext<'_>, declared: Oid, found: &[Oid]) -> PgResult<()> {
+fn check_key_types(ctx: &CallContext<'_>, declared: Oid, found: &[Oid]) -> PgResult<()> {
     if found.len() != 2 {
         return Err(invalid_return_type_error("Query must return at least two columns."));
     }

@@ -1,24 +1,30 @@
 //! Arithmetic and aggregates of `vector` and `halfvec`.
 
-use super::distance::{Components, check_same_dimensions};
+use super::distance::{VectorComponents, check_same_dimensions};
 use super::value::{Dense, check_typmod_dimensions, data_exception};
-use crate::calls::{array, scalar, without_nulls};
-use crate::definition::{Aggregate, Definition};
+use crate::calls::{build_array, non_null_elements, scalar};
+use crate::definition::{Aggregate, ExtensionDefinition};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, BitString, Datum, types};
 
-pub(super) fn define<const HALF: bool>(x: &mut Definition) {
-    let name = Dense::<HALF>::NAME;
+pub(super) fn define_objects<const HALF: bool>(x: &mut ExtensionDefinition) {
+    let name = Dense::<HALF>::TYPE_NAME;
     let [add, accum, avg, length] = if HALF {
         ["halfvec_add", "halfvec_accum", "halfvec_avg", "l2_norm"]
     } else {
         ["vector_add", "vector_accum", "vector_avg", "vector_norm"]
     };
     let binary = |operation| format!("{name}_{operation}({name}, {name}) {name}");
-    x.function(&binary("add"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.pairwise(&b, |a, b| a + b)))
-        .operator_with_commutator("+", "+");
-    x.function(&binary("sub"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.pairwise(&b, |a, b| a - b)))
-        .operator("-");
+    x.function(
+        &binary("add"),
+        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.combine_elementwise(&b, |a, b| a + b)),
+    )
+    .operator_with_commutator("+", "+");
+    x.function(
+        &binary("sub"),
+        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.combine_elementwise(&b, |a, b| a - b)),
+    )
+    .operator("-");
     x.function(&binary("mul"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.multiply(&b)))
         .operator_with_commutator("*", "*");
     x.function(
@@ -45,7 +51,7 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     );
     x.function(
         &format!("{name}_combine(float8[], float8[]) float8[]"),
-        scalar!(|a: &ArrayValue, b: &ArrayValue| combine(a, b)),
+        scalar!(|a: &ArrayValue, b: &ArrayValue| combine_avg_states(a, b)),
     );
     x.function(
         &format!("{avg}(float8[]) {name}"),
@@ -53,37 +59,37 @@ pub(super) fn define<const HALF: bool>(x: &mut Definition) {
     );
     x.aggregate(
         &format!("avg({name}) {name}"),
-        Aggregate { transition: accum, final_function: Some(avg), initial: Some("{0}") },
+        Aggregate { transition_function: accum, final_function: Some(avg), initial_state: Some("{0}") },
     );
     x.aggregate(
         &format!("sum({name}) {name}"),
-        Aggregate { transition: add, final_function: None, initial: None },
+        Aggregate { transition_function: add, final_function: None, initial_state: None },
     );
 }
 
-fn out_of_range(how: &str) -> PgError {
+fn out_of_range_error(how: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {how}"))
 }
 
 impl<const HALF: bool> Dense<HALF> {
-    fn pairwise(&self, other: &Self, operation: impl Fn(f32, f32) -> f32) -> PgResult<Self> {
-        check_same_dimensions(Self::NAME, self.0.len(), other.0.len())?;
+    fn combine_elementwise(&self, other: &Self, operation: impl Fn(f32, f32) -> f32) -> PgResult<Self> {
+        check_same_dimensions(Self::TYPE_NAME, self.0.len(), other.0.len())?;
         let result: Vec<f32> = self.0.iter().zip(&other.0).map(|(a, b)| operation(*a, *b)).collect();
-        if result.iter().all(|number| number.abs() < Self::OVERFLOW) {
+        if result.iter().all(|number| number.abs() < Self::OVERFLOW_THRESHOLD) {
             Ok(Dense(result))
         } else {
-            Err(out_of_range("overflow"))
+            Err(out_of_range_error("overflow"))
         }
     }
 
     fn multiply(&self, other: &Self) -> PgResult<Self> {
-        let result = self.pairwise(other, |a, b| a * b)?;
+        let result = self.combine_elementwise(other, |a, b| a * b)?;
         let vanishes = self
             .0
             .iter()
             .zip(&other.0)
-            .any(|(a, b)| Self::bits((a * b).abs()) == 0 && *a != 0.0 && *b != 0.0);
-        if vanishes { Err(out_of_range("underflow")) } else { Ok(result) }
+            .any(|(a, b)| Self::component_bits((a * b).abs()) == 0 && *a != 0.0 && *b != 0.0);
+        if vanishes { Err(out_of_range_error("underflow")) } else { Ok(result) }
     }
 
     fn norm(&self) -> f64 {
@@ -112,7 +118,7 @@ pub(super) fn quantize(numbers: &[f32]) -> BitString {
 /// Splits the transition state of `avg` into its parts: the number of vectors, and their component-wise sum.
 fn count_and_sums(state: &ArrayValue) -> PgResult<(f64, Vec<f64>)> {
     let (count, sums) =
-        without_nulls(state)?.split_first().ok_or_else(|| data_exception("expected state array"))?;
+        non_null_elements(state)?.split_first().ok_or_else(|| data_exception("expected state array"))?;
     Ok((count.as_float8()?, sums.iter().map(Datum::as_float8).collect::<PgResult<_>>()?))
 }
 
@@ -124,10 +130,10 @@ fn accumulate<T: Copy + Into<f64>>(state: &ArrayValue, more: f64, numbers: &[T])
     }
     check_typmod_dimensions(sums.len() as i32, numbers.len())?;
     let sums = sums.iter().zip(numbers).map(|(sum, number)| sum + T::into(*number));
-    array(types::FLOAT8, [count + more].into_iter().chain(sums))
+    build_array(types::FLOAT8, [count + more].into_iter().chain(sums))
 }
 
-fn combine(a: &ArrayValue, b: &ArrayValue) -> PgResult<ArrayValue> {
+fn combine_avg_states(a: &ArrayValue, b: &ArrayValue) -> PgResult<ArrayValue> {
     let (count, sums) = count_and_sums(b)?;
     if count == 0.0 { Ok(a.clone()) } else { accumulate(a, count, &sums) }
 }

@@ -3,41 +3,41 @@
 //! A `vector` or `halfvec` is stored as its components in little-endian order. A `sparsevec` is stored as its key. A
 //! bit string is stored as its length in four little-endian bytes, followed by its bits.
 
-use super::distance::{Bits, Components};
+use super::distance::{Bits, VectorComponents};
 use super::value::{HalfVector, Vector};
 use super::{half, sparse};
-use crate::definition::Definition;
+use crate::definition::ExtensionDefinition;
 use redoubt_catalog::{HNSW, IVFFLAT};
-use redoubt_functions::extension::{Coordinates, ExtensionSymbol, FromDatum, VectorClass, VectorFormat};
+use redoubt_functions::extension::{CoordinateCodec, ExtensionSymbol, FromDatum, VectorClass, VectorFormat};
 
 /// An operator class: the middle part of its name (such as `l2`), its operator, and its implementation.
-type Class = (&'static str, &'static str, VectorClass);
+type NamedOperatorClass = (&'static str, &'static str, VectorClass);
 
 static VECTOR_FORMAT: VectorFormat = VectorFormat {
-    encode: |value| Ok(encode_singles(&Vector::from_datum(value)?.0)),
+    encode: |value| Ok(encode_f32s(&Vector::from_datum(value)?.0)),
     max_dimensions: 2000,
     check_size: |_| Ok(()),
-    coordinates: Some(Coordinates {
+    coordinates: Some(CoordinateCodec {
         decode: |bytes| bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect(),
-        encode: encode_singles,
+        encode: encode_f32s,
     }),
 };
 
 static HALFVEC_FORMAT: VectorFormat = VectorFormat {
-    encode: |value| Ok(encode_halves(&HalfVector::from_datum(value)?.0)),
+    encode: |value| Ok(encode_f16s(&HalfVector::from_datum(value)?.0)),
     max_dimensions: 4000,
     check_size: |_| Ok(()),
-    coordinates: Some(Coordinates {
+    coordinates: Some(CoordinateCodec {
         decode: |bytes| {
             bytes.as_chunks().0.iter().copied().map(u16::from_le_bytes).map(half::to_f32).collect()
         },
-        encode: encode_halves,
+        encode: encode_f16s,
     }),
 };
 
 static SPARSEVEC_FORMAT: VectorFormat = VectorFormat {
     encode: |value| Ok(value.as_extension()?.0.to_vec()),
-    max_dimensions: sparse::LIMIT.dimensions as i32,
+    max_dimensions: sparse::DIMENSION_LIMIT.max_dimensions as i32,
     check_size: sparse::check_indexable,
     coordinates: None,
 };
@@ -48,7 +48,7 @@ static BIT_FORMAT: VectorFormat = VectorFormat {
     encode: |value| Bits::from_datum(value).map(encode_bits),
     max_dimensions: 64000,
     check_size: |_| Ok(()),
-    coordinates: Some(Coordinates {
+    coordinates: Some(CoordinateCodec {
         decode: |bytes| {
             let Bits(length, bytes) = decode_bits(bytes);
             let all = bytes.iter().flat_map(|byte| (0..8).map(move |at| byte & (0x80_u8 >> at) != 0));
@@ -58,17 +58,17 @@ static BIT_FORMAT: VectorFormat = VectorFormat {
     }),
 };
 
-static VECTOR_CLASSES: [Class; 4] = classes::<4>(&VECTOR_FORMAT);
-static HALFVEC_CLASSES: [Class; 4] = classes::<2>(&HALFVEC_FORMAT);
-static SPARSEVEC_CLASSES: [Class; 4] = classes::<8>(&SPARSEVEC_FORMAT);
-static BIT_CLASSES: [Class; 2] = [
+static VECTOR_CLASSES: [NamedOperatorClass; 4] = distance_classes::<4>(&VECTOR_FORMAT);
+static HALFVEC_CLASSES: [NamedOperatorClass; 4] = distance_classes::<2>(&HALFVEC_FORMAT);
+static SPARSEVEC_CLASSES: [NamedOperatorClass; 4] = distance_classes::<8>(&SPARSEVEC_FORMAT);
+static BIT_CLASSES: [NamedOperatorClass; 2] = [
     (
         "hamming",
         "<~>",
         VectorClass {
             format: &BIT_FORMAT,
             distance: |a, b| decode_bits(a).hamming(decode_bits(b)),
-            by_direction: false,
+            clusters_by_direction: false,
         },
     ),
     (
@@ -77,14 +77,14 @@ static BIT_CLASSES: [Class; 2] = [
         VectorClass {
             format: &BIT_FORMAT,
             distance: |a, b| decode_bits(a).jaccard(decode_bits(b)),
-            by_direction: false,
+            clusters_by_direction: false,
         },
     ),
 ];
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     // Each type, its HNSW operator classes, and how many of them (counting from the first) IVFFlat also supports.
-    let types: [(&str, &'static [Class], usize); 4] = [
+    let types: [(&str, &'static [NamedOperatorClass], usize); 4] = [
         ("vector", &VECTOR_CLASSES, 3),
         ("halfvec", &HALFVEC_CLASSES, 3),
         ("sparsevec", &SPARSEVEC_CLASSES, 0),
@@ -99,7 +99,10 @@ pub(super) fn define(x: &mut Definition) {
                     "vector" => format!("{method}_{name}_support"),
                     _ => format!("{method}_{type_name}_{name}_support"),
                 };
-                x.declare(&format!("{support}(internal) internal"), Some(ExtensionSymbol::Vector(code)));
+                x.declare_function(
+                    &format!("{support}(internal) internal"),
+                    Some(ExtensionSymbol::Vector(code)),
+                );
                 let class =
                     x.operator_class(&format!("{type_name}_{name}_ops"), oid, type_name, vec![(1, support)]);
                 class.with_numbered_operators(&[operator]).is_default =
@@ -110,26 +113,37 @@ pub(super) fn define(x: &mut Definition) {
 }
 
 /// Builds the four distance operator classes for a format that stores `N` bytes per component.
-const fn classes<const N: usize>(format: &'static VectorFormat) -> [Class; 4]
+const fn distance_classes<const N: usize>(format: &'static VectorFormat) -> [NamedOperatorClass; 4]
 where
-    [[u8; N]]: Components,
+    [[u8; N]]: VectorComponents,
 {
-    let l2 = VectorClass { format, distance: |a, b| items::<N>(a).l2(items(b)), by_direction: false };
-    let cosine = VectorClass { format, distance: |a, b| items::<N>(a).cosine(items(b)), by_direction: true };
-    let product = VectorClass { distance: |a, b| Ok(-items::<N>(a).inner_product(items(b))?), ..cosine };
-    let l1 = VectorClass { distance: |a, b| items::<N>(a).l1(items(b)), ..l2 };
+    let l2 = VectorClass {
+        format,
+        distance: |a, b| split_components::<N>(a).l2(split_components(b)),
+        clusters_by_direction: false,
+    };
+    let cosine = VectorClass {
+        format,
+        distance: |a, b| split_components::<N>(a).cosine_distance(split_components(b)),
+        clusters_by_direction: true,
+    };
+    let product = VectorClass {
+        distance: |a, b| Ok(-split_components::<N>(a).inner_product(split_components(b))?),
+        ..cosine
+    };
+    let l1 = VectorClass { distance: |a, b| split_components::<N>(a).l1(split_components(b)), ..l2 };
     [("l2", "<->", l2), ("ip", "<#>", product), ("cosine", "<=>", cosine), ("l1", "<+>", l1)]
 }
 
-fn items<const N: usize>(bytes: &[u8]) -> &[[u8; N]] {
+fn split_components<const N: usize>(bytes: &[u8]) -> &[[u8; N]] {
     bytes.as_chunks().0
 }
 
-fn encode_singles(numbers: &[f32]) -> Vec<u8> {
+fn encode_f32s(numbers: &[f32]) -> Vec<u8> {
     numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
-fn encode_halves(numbers: &[f32]) -> Vec<u8> {
+fn encode_f16s(numbers: &[f32]) -> Vec<u8> {
     numbers.iter().flat_map(|number| half::from_f32(*number).to_le_bytes()).collect()
 }
 

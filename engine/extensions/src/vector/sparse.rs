@@ -5,37 +5,38 @@
 //! `vector`'s key. The position code is the complement of `i` for a positive component at index `i`, `2i + 1` for a
 //! negative one, and twice the number of dimensions for the terminator.
 
-use super::distance::{Components, check_same_dimensions};
+use super::distance::{VectorComponents, check_same_dimensions};
 use super::value::{
     Dense, DimensionLimit, check_finite, check_typmod_dimensions, data_exception, from_sortable_bits,
-    invalid_syntax_error, out_of_range, parse_number, to_sortable_bits,
+    invalid_syntax_error, out_of_range_error, parse_number, to_sortable_bits,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, PlainEnv, io, types};
 use std::num::IntErrorKind;
 
-pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
-pub(super) const LIMIT: DimensionLimit = DimensionLimit { name: NAME, dimensions: 1_000_000_000 };
-const NAME: &str = "sparsevec";
+pub(super) const IO_FUNCTIONS: TypeIo = TypeIo { input, output, recv, send };
+pub(super) const DIMENSION_LIMIT: DimensionLimit =
+    DimensionLimit { name: TYPE_NAME, max_dimensions: 1_000_000_000 };
+const TYPE_NAME: &str = "sparsevec";
 const MAX_ELEMENTS: usize = 16000;
 const MAX_INDEXED_ELEMENTS: usize = 1000;
 
-type Item = [u8; 8];
+type EncodedElement = [u8; 8];
 
 /// A sparse vector, in its stored encoding: eight bytes for each nonzero component, followed by a terminator.
-pub(super) struct Sparse(Vec<Item>);
+pub(super) struct Sparse(Vec<EncodedElement>);
 
 impl Sparse {
     /// Builds a vector from elements in ascending order of their 0-based index. Zeros are omitted.
     fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<Sparse> {
-        LIMIT.check(dimensions.max(0) as usize)?;
+        DIMENSION_LIMIT.check(dimensions.max(0) as usize)?;
         let item = |place: u32, number| {
             ((u64::from(place) << 32) | u64::from(to_sortable_bits(number))).to_be_bytes()
         };
         let (mut items, mut last) = (Vec::new(), -1);
         for (index, number) in elements.into_iter().filter(|(_, number)| *number != 0.0) {
-            check_finite(NAME, number)?;
+            check_finite(TYPE_NAME, number)?;
             if !(0..dimensions).contains(&index) {
                 return Err(data_exception("sparsevec index out of bounds"));
             }
@@ -48,7 +49,7 @@ impl Sparse {
                 if number > 0.0 { !(index as u32) } else { 2 * index as u32 + 1 },
                 number.to_bits(),
             ));
-            check_elements(items.len(), MAX_ELEMENTS, "")?;
+            check_element_count(items.len(), MAX_ELEMENTS, "")?;
         }
         items.push(item(2 * dimensions as u32, 0));
         Ok(Sparse(items))
@@ -59,7 +60,7 @@ impl Sparse {
     }
 
     pub(super) fn to_dense<const HALF: bool>(&self) -> PgResult<Dense<HALF>> {
-        Dense::<HALF>::LIMIT.check(dimensions(&self.0))?;
+        Dense::<HALF>::DIMENSION_LIMIT.check(dimensions(&self.0))?;
         let mut numbers = vec![0.0; dimensions(&self.0)];
         for (index, number) in self.elements() {
             *numbers.get_mut(index as usize).ok_or_else(crate::calls::corrupt_value_error)? = number;
@@ -67,7 +68,7 @@ impl Sparse {
         Ok(Dense(numbers))
     }
 
-    pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
+    pub(super) fn into_datum_for_typmod(self, typmod: i32) -> PgResult<Datum> {
         check_typmod_dimensions(typmod, dimensions(&self.0))?;
         Datum::extension(self.0.as_flattened(), &[])
     }
@@ -84,29 +85,29 @@ impl Sparse {
     }
 
     fn elements(&self) -> impl ExactSizeIterator<Item = (u32, f32)> {
-        self.0[..self.0.len().saturating_sub(1)].iter().map(decode_item)
+        self.0[..self.0.len().saturating_sub(1)].iter().map(decode_element)
     }
 }
 
 /// Decodes one stored element of a sparse vector into its index and value. The terminator decodes as a 0 just past the
 /// last dimension.
-fn decode_item(item: &Item) -> (u32, f32) {
+fn decode_element(item: &EncodedElement) -> (u32, f32) {
     let item = u64::from_be_bytes(*item);
     let place = (item >> 32) as u32;
     (if place >> 31 == 1 { !place } else { place / 2 }, f32::from_bits(from_sortable_bits(item as u32)))
 }
 
-fn dimensions(items: &[Item]) -> usize {
-    items.last().map_or(0, |end| decode_item(end).0 as usize)
+fn dimensions(items: &[EncodedElement]) -> usize {
+    items.last().map_or(0, |end| decode_element(end).0 as usize)
 }
 
-impl Components for [Item] {
-    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
-        check_same_dimensions(NAME, dimensions(self), dimensions(other))?;
+impl VectorComponents for [EncodedElement] {
+    fn sum_terms(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        check_same_dimensions(TYPE_NAME, dimensions(self), dimensions(other))?;
         // Both vectors have the same terminator, so neither runs out of items before the other.
         let (mut left, mut right, mut sum) = (0, 0, 0.0_f32);
         while let (Some((i, a)), Some((j, b))) =
-            (self.get(left).map(decode_item), other.get(right).map(decode_item))
+            (self.get(left).map(decode_element), other.get(right).map(decode_element))
         {
             sum += term(if i <= j { a } else { 0.0 }, if j <= i { b } else { 0.0 });
             left += usize::from(i <= j);
@@ -116,15 +117,15 @@ impl Components for [Item] {
     }
 }
 
-impl Components for Sparse {
-    fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
-        self.0[..].sum(&other.0, term)
+impl VectorComponents for Sparse {
+    fn sum_terms(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+        self.0[..].sum_terms(&other.0, term)
     }
 }
 
 impl IntoDatum for Sparse {
     fn into_datum(self) -> PgResult<Datum> {
-        self.with_modifier(-1)
+        self.into_datum_for_typmod(-1)
     }
 }
 
@@ -135,10 +136,14 @@ impl FromDatum<'_> for Sparse {
 }
 
 pub(super) fn check_indexable(key: &[u8]) -> PgResult<()> {
-    check_elements((key.len() / size_of::<Item>()).saturating_sub(1), MAX_INDEXED_ELEMENTS, " for hnsw index")
+    check_element_count(
+        (key.len() / size_of::<EncodedElement>()).saturating_sub(1),
+        MAX_INDEXED_ELEMENTS,
+        " for hnsw index",
+    )
 }
 
-fn check_elements(count: usize, most: usize, purpose: &str) -> PgResult<()> {
+fn check_element_count(count: usize, most: usize, purpose: &str) -> PgResult<()> {
     if count > most {
         let message = format!("sparsevec cannot have more than {most} non-zero elements{purpose}");
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
@@ -148,7 +153,7 @@ fn check_elements(count: usize, most: usize, purpose: &str) -> PgResult<()> {
 
 /// Parses `{index:number,...}/dimensions`, where the indices are 1-based and may be in any order.
 fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
-    let malformed = || invalid_syntax_error(NAME, text);
+    let malformed = || invalid_syntax_error(TYPE_NAME, text);
     // Clamp integers that overflow. They are rejected later as out of bounds.
     let integer = |word: &str| match word.trim_ascii().parse::<i32>() {
         Ok(number) => Ok(i64::from(number)),
@@ -156,7 +161,7 @@ fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
         Err(error) if *error.kind() == IntErrorKind::NegOverflow => Ok(i32::MIN.into()),
         Err(_) => Err(malformed()),
     };
-    check_elements(text.split(',').count(), MAX_ELEMENTS, "")?;
+    check_element_count(text.split(',').count(), MAX_ELEMENTS, "")?;
     let inner = text.trim_ascii().strip_prefix('{');
     let inner = inner.ok_or_else(|| malformed().detail("Vector contents must start with \"{\"."))?;
     let (list, after) = inner.split_once('}').ok_or_else(malformed)?;
@@ -164,10 +169,10 @@ fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     for pair in list.split(',').filter(|_| !list.is_empty()) {
         let (index, word) = pair.split_once(':').ok_or_else(malformed)?;
         let (index, word) = (integer(index)? - 1, word.trim_ascii());
-        let number = parse_number(NAME, word, f32::INFINITY)?.ok_or_else(malformed)?;
+        let number = parse_number(TYPE_NAME, word, f32::INFINITY)?.ok_or_else(malformed)?;
         let mut mantissa = word.chars().take_while(|c| !c.is_alphabetic());
         if number == 0.0 && mantissa.any(|c| matches!(c, '1'..='9')) {
-            return Err(out_of_range(NAME, word));
+            return Err(out_of_range_error(TYPE_NAME, word));
         }
         elements.push((index, number));
     }
@@ -179,7 +184,7 @@ fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
         return Err(malformed().detail("Junk after closing."));
     }
     elements.sort_by_key(|(index, _)| *index);
-    Sparse::new(dimensions, elements)?.with_modifier(typmod)
+    Sparse::new(dimensions, elements)?.into_datum_for_typmod(typmod)
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
@@ -198,7 +203,7 @@ fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     let (dimensions, count, unused) = (reader.i32()?, reader.i32()?, reader.i32()?);
     let count = usize::try_from(count)
         .map_err(|_| data_exception("sparsevec cannot have negative number of elements"))?;
-    check_elements(count, MAX_ELEMENTS, "")?;
+    check_element_count(count, MAX_ELEMENTS, "")?;
     if unused != 0 {
         return Err(data_exception(format!("expected unused to be 0, not {unused}")));
     }
@@ -208,7 +213,7 @@ fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
         return Err(data_exception("binary representation of sparsevec cannot contain zero values"));
     }
     reader.finish()?;
-    Sparse::new(dimensions.into(), indices.into_iter().zip(numbers))?.with_modifier(typmod)
+    Sparse::new(dimensions.into(), indices.into_iter().zip(numbers))?.into_datum_for_typmod(typmod)
 }
 
 fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

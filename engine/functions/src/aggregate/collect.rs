@@ -3,9 +3,9 @@
 //! Ordered-set aggregates receive rows in the order of their WITHIN GROUP clause: the executor sorts the rows, as it
 //! does for an ORDER BY inside any aggregate call.
 
-use crate::aggregate::{AggState, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
 
-use crate::composite::{Dimension, MAX_DIMENSIONS, too_many_dimensions};
+use crate::composite::{Dimension, MAX_DIMENSIONS, too_many_dimensions_error};
 use crate::limits::{concat_elements, push_bytes, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
@@ -29,7 +29,7 @@ impl InternalState for CollectedValues {
     }
 }
 
-fn argument(args: &[Datum]) -> PgResult<&Datum> {
+fn first_argument(args: &[Datum]) -> PgResult<&Datum> {
     args.first().ok_or_else(|| PgError::internal("aggregate called without its argument"))
 }
 
@@ -37,7 +37,7 @@ fn array_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgR
     let values = state.get_or_init(|_| {
         Ok(CollectedValues { elem_type: ctx.arg_type(0)?, values: Vec::new(), payload_bytes: 0 })
     })?;
-    let value = argument(args)?;
+    let value = first_argument(args)?;
     values.payload_bytes += value.payload_bytes();
     reserve_elements(&mut values.values, 1)?;
     values.values.push(value.clone());
@@ -57,7 +57,7 @@ struct CollectedArrays {
     elem_type: Oid,
     dims: smallvec::SmallVec<[Dimension; 2]>,
     elems: Vec<Datum>,
-    count: i32,
+    array_count: i32,
 }
 
 impl InternalState for CollectedArrays {
@@ -72,7 +72,7 @@ impl InternalState for CollectedArrays {
 
 fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let bad = |code, message: &str| Err(PgError::new(code, message));
-    let array = match argument(args)? {
+    let array = match first_argument(args)? {
         Datum::Array(array) => array,
         _ => return bad(code::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays"),
     };
@@ -81,13 +81,13 @@ fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) ->
     }
     let arrays = state.get_or_init(|_| {
         if array.ndim() + 1 > MAX_DIMENSIONS {
-            return Err(too_many_dimensions(array.ndim() + 1));
+            return Err(too_many_dimensions_error(array.ndim() + 1));
         }
         Ok(CollectedArrays {
             elem_type: array.elem_type,
             dims: array.dims.clone(),
             elems: Vec::new(),
-            count: 0,
+            array_count: 0,
         })
     })?;
     if arrays.dims != array.dims {
@@ -95,13 +95,13 @@ fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) ->
     }
     reserve_elements(&mut arrays.elems, array.elems.len())?;
     arrays.elems.extend_from_slice(&array.elems);
-    arrays.count += 1;
+    arrays.array_count += 1;
     Ok(())
 }
 
 fn array_agg_array_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(arrays) = state.get::<CollectedArrays>() else { return Ok(Datum::Null) };
-    let mut dims = vec![Dimension { len: arrays.count, lower: 1 }];
+    let mut dims = vec![Dimension { len: arrays.array_count, lower_bound: 1 }];
     dims.extend_from_slice(&arrays.dims);
     let array = ArrayValue::with_dims(arrays.elem_type, &dims, concat_elements(&arrays.elems, &[])?)?;
     Ok(Datum::Array(array.into()))
@@ -124,7 +124,7 @@ impl InternalState for StringAggState {
 }
 
 /// The payload of a `text` or `bytea`; `None` for NULL.
-fn payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
+fn text_or_bytea_payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
     match datum {
         Some(Datum::Text(text)) => Ok(Some(text.as_bytes())),
         Some(Datum::Bytea(bytes)) => Ok(Some(bytes)),
@@ -135,10 +135,10 @@ fn payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
 
 /// Transition function of `string_agg`. The delimiter precedes every value but the first, and NULL values are skipped.
 fn string_agg(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let Some(value) = payload(args.first())? else { return Ok(()) };
+    let Some(value) = text_or_bytea_payload(args.first())? else { return Ok(()) };
     let is_first = state.is_null();
     let joined = state.get_or_init(|_| Ok(StringAggState::default()))?;
-    if !is_first && let Some(delimiter) = payload(args.get(1))? {
+    if !is_first && let Some(delimiter) = text_or_bytea_payload(args.get(1))? {
         push_bytes(&mut joined.bytes, delimiter)?;
     }
     push_bytes(&mut joined.bytes, value)
@@ -158,18 +158,18 @@ fn bytea_string_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) ->
 }
 
 /// Transition function of the ordered-set aggregates, which ignore NULL inputs.
-fn ordered_set(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    if argument(args)?.is_null() {
+fn ordered_set_transition(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    if first_argument(args)?.is_null() {
         return Ok(());
     }
     array_agg(ctx, state, args)
 }
 
 /// Final function of `mode()`: returns the most frequent value, or the first one in case of a tie.
-fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+fn mode_final(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(values) = state.get::<CollectedValues>() else { return Ok(Datum::Null) };
     let mut best: Option<(usize, &Datum)> = None;
-    let equality = ctx.equality(values.elem_type)?;
+    let equality = ctx.value_order_for_equality(values.elem_type)?;
     for group in values.values.chunk_by(|a, b| equality.compare(a, b).is_eq()) {
         if best.is_none_or(|(count, _)| group.len() > count) {
             best = Some((group.len(), &group[0]));
@@ -179,14 +179,14 @@ fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum>
 }
 
 /// Reads the fraction argument of a percentile function. Returns `None` for NULL.
-fn fraction(datum: Option<&Datum>) -> PgResult<Option<f64>> {
+fn fraction_arg(datum: Option<&Datum>) -> PgResult<Option<f64>> {
     let fraction = match datum {
         Some(Datum::Float8(value)) => *value,
         Some(Datum::Null) | None => return Ok(None),
         Some(other) => return Err(other.mismatch("float8")),
     };
     if !(0.0..=1.0).contains(&fraction) {
-        let shown = crate::float::general_string(fraction, 6);
+        let shown = crate::float::format_general(fraction, 6);
         return Err(PgError::new(
             code::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("percentile value {shown} is not between 0 and 1"),
@@ -219,10 +219,10 @@ fn continuous_percentile(values: &[Datum], fraction: f64) -> PgResult<Datum> {
     }
 }
 
-type Percentile = fn(&[Datum], f64) -> PgResult<Datum>;
+type PercentileFn = fn(&[Datum], f64) -> PgResult<Datum>;
 
-fn percentile(state: &AggState, args: &[Datum], pick: Percentile) -> PgResult<Datum> {
-    let Some(fraction) = fraction(args.first())? else { return Ok(Datum::Null) };
+fn percentile(state: &AggState, args: &[Datum], pick: PercentileFn) -> PgResult<Datum> {
+    let Some(fraction) = fraction_arg(args.first())? else { return Ok(Datum::Null) };
     match state.get::<CollectedValues>() {
         Some(values) if !values.values.is_empty() => pick(&values.values, fraction),
         _ => Ok(Datum::Null),
@@ -230,7 +230,7 @@ fn percentile(state: &AggState, args: &[Datum], pick: Percentile) -> PgResult<Da
 }
 
 /// Computes one percentile for each element of an array of fractions, and returns an array of the same shape.
-fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percentile) -> PgResult<Datum> {
+fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: PercentileFn) -> PgResult<Datum> {
     let (Some(Datum::Array(fractions)), Some(values)) = (args.first(), state.get::<CollectedValues>()) else {
         return Ok(Datum::Null);
     };
@@ -240,7 +240,7 @@ fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percent
     let elems: Vec<Datum> = fractions
         .elems
         .iter()
-        .map(|elem| fraction(Some(elem))?.map_or(Ok(Datum::Null), |at| pick(&values.values, at)))
+        .map(|elem| fraction_arg(Some(elem))?.map_or(Ok(Datum::Null), |at| pick(&values.values, at)))
         .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue { elem_type: result_elem, dims: fractions.dims.clone(), elems }.into()))
 }
@@ -268,10 +268,10 @@ fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) 
 /// The state of a hypothetical-set aggregate: counts of how the group's rows compare with the hypothetical row.
 #[derive(Clone, Copy, Default)]
 struct HypotheticalRank {
-    rows: i64,
-    before: i64,
-    distinct_before: i64,
-    peers: i64,
+    total_rows: i64,
+    rows_before: i64,
+    distinct_rows_before: i64,
+    peer_rows: i64,
 }
 
 impl InternalState for HypotheticalRank {
@@ -289,10 +289,10 @@ fn hypothetical_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Da
         ));
     };
     let standing = state.get_or_init(|_| Ok(HypotheticalRank::default()))?;
-    standing.rows += 1;
-    standing.before += i64::from(order < 0);
-    standing.distinct_before += i64::from(order < 0 && differs);
-    standing.peers += i64::from(order == 0);
+    standing.total_rows += 1;
+    standing.rows_before += i64::from(order < 0);
+    standing.distinct_rows_before += i64::from(order < 0 && differs);
+    standing.peer_rows += i64::from(order == 0);
     Ok(())
 }
 
@@ -300,32 +300,33 @@ fn hypothetical_rank(state: &AggState) -> HypotheticalRank {
     state.get().copied().unwrap_or_default()
 }
 
-pub(crate) static TRANSITIONS: Transitions = &[
+pub(crate) static TRANSITION_FNS: TransitionFnTable = &[
     ("array_agg_transfn", array_agg),
     ("array_agg_array_transfn", array_agg_array),
     ("string_agg_transfn", string_agg),
     ("bytea_string_agg_transfn", string_agg),
-    ("ordered_set_transition", ordered_set),
+    ("ordered_set_transition", ordered_set_transition),
     ("ordered_set_transition_multi", hypothetical_transition),
 ];
 
-pub(crate) static FINALS: Finals = &[
+pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("array_agg_finalfn", array_agg_final),
     ("array_agg_array_finalfn", array_agg_array_final),
     ("string_agg_finalfn", string_agg_final),
     ("bytea_string_agg_finalfn", bytea_string_agg_final),
-    ("mode_final", mode),
-    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(hypothetical_rank(state).before + 1))),
+    ("mode_final", mode_final),
+    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(hypothetical_rank(state).rows_before + 1))),
     ("hypothetical_dense_rank_final", |_, state, _| {
-        Ok(Datum::Int8(hypothetical_rank(state).distinct_before + 1))
+        Ok(Datum::Int8(hypothetical_rank(state).distinct_rows_before + 1))
     }),
     ("hypothetical_percent_rank_final", |_, state, _| {
-        let HypotheticalRank { before, rows, .. } = hypothetical_rank(state);
-        Ok(Datum::Float8(before as f64 / rows.max(1) as f64))
+        let HypotheticalRank { rows_before, total_rows, .. } = hypothetical_rank(state);
+        Ok(Datum::Float8(rows_before as f64 / total_rows.max(1) as f64))
     }),
     ("hypothetical_cume_dist_final", |_, state, _| {
-        let HypotheticalRank { before, peers, rows, .. } = hypothetical_rank(state);
-        Ok(Datum::Float8((before + peers + 1) as f64 / (rows + 1) as f64))
+        let HypotheticalRank { rows_before: before, peer_rows, total_rows: rows, .. } =
+            hypothetical_rank(state);
+        Ok(Datum::Float8((before + peer_rows + 1) as f64 / (rows + 1) as f64))
     }),
     ("percentile_disc_final", percentile_disc),
     ("percentile_disc_multi_final", percentile_disc_multi),

@@ -1,9 +1,9 @@
 //! `avg` and the variance family over floats, and the regression functions, by the method of
 //! Youngs and Cramer: sums, and sums of squares of differences from the mean.
 
-use crate::aggregate::{AggState, Combines, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, CombineFnTable, FinalFnTable, InternalState, TransitionFnTable};
 use crate::args::builtins;
-use crate::float::ops::overflow;
+use crate::float::ops::overflow_error;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult};
 
@@ -66,7 +66,7 @@ impl Moments {
             if sum.is_infinite() || squares.is_infinite() {
                 // Infinite inputs give NaN. Finite inputs that add up to infinity are an overflow error.
                 if !old_sum.is_infinite() && !value.is_infinite() {
-                    return Err(overflow());
+                    return Err(overflow_error());
                 }
                 squares = f64::NAN;
             }
@@ -113,7 +113,7 @@ fn merge_correction(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64
 }
 
 fn check_merge_overflow(merged: f64, a: f64, b: f64) -> PgResult<()> {
-    if merged.is_infinite() && !a.is_infinite() && !b.is_infinite() { Err(overflow()) } else { Ok(()) }
+    if merged.is_infinite() && !a.is_infinite() && !b.is_infinite() { Err(overflow_error()) } else { Ok(()) }
 }
 
 impl Regression {
@@ -133,7 +133,7 @@ impl Regression {
                 || ((sy.is_infinite() || syy.is_infinite()) && y_was_finite)
                 || (sxy.is_infinite() && x_was_finite && y_was_finite)
             {
-                return Err(overflow());
+                return Err(overflow_error());
             }
             for sum in [&mut sxx, &mut syy, &mut sxy] {
                 if sum.is_infinite() {
@@ -308,10 +308,10 @@ regression_finals! {
     "float8_regr_intercept" intercept intercept_called = Intercept;
 }
 
-pub(crate) static TRANSITIONS: Transitions =
+pub(crate) static TRANSITION_FNS: TransitionFnTable =
     &[("float4_accum", accum), ("float8_accum", accum), ("float8_regr_accum", regr_accum)];
 
-pub(crate) static FINALS: Finals = &[
+pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("float8_avg", avg),
     ("float8_var_pop", var_pop),
     ("float8_var_samp", var_samp),
@@ -330,7 +330,8 @@ pub(crate) static FINALS: Finals = &[
     ("float8_regr_intercept", intercept),
 ];
 
-pub(crate) static COMBINES: Combines = &[("float8_combine", combine), ("float8_regr_combine", regr_combine)];
+pub(crate) static COMBINE_FNS: CombineFnTable =
+    &[("float8_combine", combine), ("float8_regr_combine", regr_combine)];
 
 // Variants of the same functions for direct calls from SQL, where the state is an array.
 

@@ -1,7 +1,7 @@
 //! `sum`, `avg` and the variance family over `numeric` and `int8`, and the variance family over
 //! the smaller integers: exact sums of values and of squares.
 
-use crate::aggregate::{AggState, Combines, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, CombineFnTable, FinalFnTable, InternalState, TransitionFnTable};
 use crate::numeric::{Kind, Numeric};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult};
@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult};
 struct IntSums {
     count: i64,
     sum: i128,
-    squares: i128,
+    sum_of_squares: i128,
 }
 
 impl InternalState for IntSums {
@@ -25,16 +25,16 @@ impl InternalState for IntSums {
 #[derive(Clone, Default)]
 struct NumericSums {
     count: i64,
-    sum: Sum,
+    sum: ExactSum,
     /// The sum of squares. Maintained only for variance and standard deviation.
-    squares: Option<Sum>,
+    sum_of_squares: Option<ExactSum>,
     /// The largest input scale. With `max_scale_count`, the number of inputs of that scale, it shows whether removing a
     /// row lowers the result's scale.
     max_scale: i32,
     max_scale_count: i64,
-    nans: i64,
-    pos_infs: i64,
-    neg_infs: i64,
+    nan_count: i64,
+    pos_infinity_count: i64,
+    neg_infinity_count: i64,
 }
 
 impl InternalState for NumericSums {
@@ -46,15 +46,15 @@ impl InternalState for NumericSums {
 /// An exact running sum. It is an integer count of `10^-scale` while that fits in 128 bits; values that do not fit are
 /// added to a separate `Numeric`.
 #[derive(Clone, Default)]
-struct Sum {
+struct ExactSum {
     scale: i32,
-    units: i128,
-    rest: Option<Numeric>,
+    scaled_sum: i128,
+    overflow_sum: Option<Numeric>,
 }
 
-impl Sum {
+impl ExactSum {
     fn add(&mut self, value: &Numeric, negate: bool) {
-        if let Some((units, scale)) = value.to_units()
+        if let Some((units, scale)) = value.to_scaled_integer()
             && self.align_scale(scale)
         {
             let shifted = match self.scale - scale {
@@ -62,13 +62,13 @@ impl Sum {
                 shift => units.checked_mul(10i128.pow(shift as u32)),
             };
             let shifted = shifted.map(|units| if negate { -units } else { units });
-            if let Some(sum) = shifted.and_then(|units| self.units.checked_add(units)) {
-                self.units = sum;
+            if let Some(sum) = shifted.and_then(|units| self.scaled_sum.checked_add(units)) {
+                self.scaled_sum = sum;
                 return;
             }
         }
         let value = if negate { value.clone().negated() } else { value.clone() };
-        self.rest = Some(match &self.rest {
+        self.overflow_sum = Some(match &self.overflow_sum {
             Some(rest) => rest.add_finite(&value),
             None => value,
         });
@@ -82,9 +82,9 @@ impl Sum {
         }
         let shift = scale - self.scale;
         let factor = if shift <= 18 { Some(10i128.pow(shift as u32)) } else { None };
-        match factor.and_then(|factor| self.units.checked_mul(factor)) {
+        match factor.and_then(|factor| self.scaled_sum.checked_mul(factor)) {
             Some(units) => {
-                self.units = units;
+                self.scaled_sum = units;
                 self.scale = scale;
                 true
             }
@@ -92,29 +92,29 @@ impl Sum {
         }
     }
 
-    fn total(&self) -> Numeric {
-        let units = Numeric::from_units(self.units, self.scale);
-        self.rest.as_ref().map_or(units.clone(), |rest| rest.add_finite(&units))
+    fn to_numeric(&self) -> Numeric {
+        let units = Numeric::from_scaled_integer(self.scaled_sum, self.scale);
+        self.overflow_sum.as_ref().map_or(units.clone(), |rest| rest.add_finite(&units))
     }
 }
 
 impl NumericSums {
     fn new(with_squares: bool) -> Self {
-        NumericSums { squares: with_squares.then(Sum::default), ..Default::default() }
+        NumericSums { sum_of_squares: with_squares.then(ExactSum::default), ..Default::default() }
     }
 
-    fn count_special(&mut self, kind: Kind, sign: i64) -> bool {
+    fn count_if_non_finite(&mut self, kind: Kind, sign: i64) -> bool {
         match kind {
-            Kind::NaN => self.nans += sign,
-            Kind::PosInf => self.pos_infs += sign,
-            Kind::NegInf => self.neg_infs += sign,
+            Kind::NaN => self.nan_count += sign,
+            Kind::PosInf => self.pos_infinity_count += sign,
+            Kind::NegInf => self.neg_infinity_count += sign,
             _ => return false,
         }
         true
     }
 
     fn add(&mut self, value: &Numeric) {
-        if self.count_special(value.kind, 1) {
+        if self.count_if_non_finite(value.kind, 1) {
             return;
         }
         if value.dscale > self.max_scale {
@@ -125,14 +125,14 @@ impl NumericSums {
         }
         self.count += 1;
         self.sum.add(value, false);
-        if let Some(squares) = &mut self.squares {
+        if let Some(squares) = &mut self.sum_of_squares {
             squares.add(&value.mul_finite(value), false);
         }
     }
 
     /// Removes a value from the sums. Returns false if the result's scale could no longer be determined.
     fn remove(&mut self, value: &Numeric) -> bool {
-        if self.count_special(value.kind, -1) {
+        if self.count_if_non_finite(value.kind, -1) {
             return true;
         }
         if value.dscale == self.max_scale {
@@ -146,21 +146,21 @@ impl NumericSums {
         }
         self.count -= 1;
         if self.count == 0 {
-            self.sum = Sum::default();
-            self.squares = self.squares.as_ref().map(|_| Sum::default());
+            self.sum = ExactSum::default();
+            self.sum_of_squares = self.sum_of_squares.as_ref().map(|_| ExactSum::default());
             return true;
         }
         self.sum.add(value, true);
-        if let Some(squares) = &mut self.squares {
+        if let Some(squares) = &mut self.sum_of_squares {
             squares.add(&value.mul_finite(value), true);
         }
         true
     }
 
     fn merge(&mut self, other: &Self) {
-        self.nans += other.nans;
-        self.pos_infs += other.pos_infs;
-        self.neg_infs += other.neg_infs;
+        self.nan_count += other.nan_count;
+        self.pos_infinity_count += other.pos_infinity_count;
+        self.neg_infinity_count += other.neg_infinity_count;
         if other.count == 0 {
             return;
         }
@@ -172,14 +172,14 @@ impl NumericSums {
             std::cmp::Ordering::Less => {}
         }
         self.count += other.count;
-        self.sum.add(&other.sum.total(), false);
-        if let (Some(mine), Some(theirs)) = (&mut self.squares, &other.squares) {
-            mine.add(&theirs.total(), false);
+        self.sum.add(&other.sum.to_numeric(), false);
+        if let (Some(mine), Some(theirs)) = (&mut self.sum_of_squares, &other.sum_of_squares) {
+            mine.add(&theirs.to_numeric(), false);
         }
     }
 
     fn total_count(&self) -> i64 {
-        self.count + self.nans + self.pos_infs + self.neg_infs
+        self.count + self.nan_count + self.pos_infinity_count + self.neg_infinity_count
     }
 
     /// Returns the sum, taking NaN and infinite inputs into account, or `None` if there were no rows.
@@ -187,42 +187,42 @@ impl NumericSums {
         if self.total_count() == 0 {
             return None;
         }
-        Some(if self.nans > 0 || (self.pos_infs > 0 && self.neg_infs > 0) {
+        Some(if self.nan_count > 0 || (self.pos_infinity_count > 0 && self.neg_infinity_count > 0) {
             Numeric::nan()
-        } else if self.pos_infs > 0 {
+        } else if self.pos_infinity_count > 0 {
             Numeric::infinity(false)
-        } else if self.neg_infs > 0 {
+        } else if self.neg_infinity_count > 0 {
             Numeric::infinity(true)
         } else {
-            let total = self.sum.total();
+            let total = self.sum.to_numeric();
             let scale = total.dscale.max(self.max_scale);
             total.with_dscale(scale)
         })
     }
 }
 
-fn wrong_state() -> PgError {
+fn wrong_state_error() -> PgError {
     PgError::internal("unexpected state of a numeric aggregate")
 }
 
 /// The value of an integer argument; `None` for NULL.
-fn integer(args: &[Datum]) -> PgResult<Option<i64>> {
+fn integer_arg(args: &[Datum]) -> PgResult<Option<i64>> {
     match args.first() {
         Some(Datum::Int8(value)) => Ok(Some(*value)),
         Some(Datum::Int4(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Int2(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Null) => Ok(None),
-        _ => Err(wrong_state()),
+        _ => Err(wrong_state_error()),
     }
 }
 
 fn int_accumulate(state: &mut AggState, args: &[Datum], squares: bool, sign: i64) -> PgResult<()> {
     let sums = state.get_or_init(|_| Ok(IntSums::default()))?;
-    if let Some(value) = integer(args)? {
+    if let Some(value) = integer_arg(args)? {
         sums.count += sign;
         sums.sum += i128::from(sign) * i128::from(value);
         if squares {
-            sums.squares += i128::from(sign) * i128::from(value) * i128::from(value);
+            sums.sum_of_squares += i128::from(sign) * i128::from(value) * i128::from(value);
         }
     }
     Ok(())
@@ -250,7 +250,7 @@ fn accumulate(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<(
         Some(Datum::Numeric(value)) => sums.add(value),
         Some(Datum::Int8(value)) => sums.add(&Numeric::from(*value)),
         Some(Datum::Null) => {}
-        _ => return Err(wrong_state()),
+        _ => return Err(wrong_state_error()),
     }
     Ok(())
 }
@@ -264,12 +264,12 @@ fn numeric_avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) 
 }
 
 fn numeric_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let sums = state.get_or_init(|_| Err::<NumericSums, _>(wrong_state()))?;
+    let sums = state.get_or_init(|_| Err::<NumericSums, _>(wrong_state_error()))?;
     let undone = match args.first() {
         Some(Datum::Numeric(value)) => sums.remove(value),
         Some(Datum::Int8(value)) => sums.remove(&Numeric::from(*value)),
         Some(Datum::Null) => true,
-        _ => return Err(wrong_state()),
+        _ => return Err(wrong_state_error()),
     };
     if !undone {
         *state = AggState::Value(Datum::Null);
@@ -331,7 +331,7 @@ fn variance_or_stddev(count: i64, sum: &Numeric, squares: &Numeric, kind: Varian
     result.check_limits().map(Datum::numeric)
 }
 
-fn numeric_spread(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
+fn numeric_variance_final(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
     let Some(sums) = state.get::<NumericSums>() else { return Ok(Datum::Null) };
     let count = sums.total_count();
     if count == 0 || (kind.sample && count <= 1) {
@@ -340,17 +340,20 @@ fn numeric_spread(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
     if count != sums.count {
         return Ok(Datum::numeric(Numeric::nan()));
     }
-    let squares = sums.squares.as_ref().ok_or_else(wrong_state)?.total();
-    let sum = sums.sum.total();
+    let squares = sums.sum_of_squares.as_ref().ok_or_else(wrong_state_error)?.to_numeric();
+    let sum = sums.sum.to_numeric();
     let scale = sum.dscale.max(sums.max_scale);
     variance_or_stddev(count, &sum.with_dscale(scale), &squares.with_dscale(2 * scale), kind)
 }
 
-fn int_spread(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
+fn int_variance_final(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
     match state.get::<IntSums>() {
-        Some(sums) if sums.count > i64::from(kind.sample) => {
-            variance_or_stddev(sums.count, &Numeric::from(sums.sum), &Numeric::from(sums.squares), kind)
-        }
+        Some(sums) if sums.count > i64::from(kind.sample) => variance_or_stddev(
+            sums.count,
+            &Numeric::from(sums.sum),
+            &Numeric::from(sums.sum_of_squares),
+            kind,
+        ),
         _ => Ok(Datum::Null),
     }
 }
@@ -364,19 +367,19 @@ macro_rules! spread_finals {
 }
 
 spread_finals! {
-    numeric_var_samp = numeric_spread, true, false;
-    numeric_stddev_samp = numeric_spread, true, true;
-    numeric_var_pop = numeric_spread, false, false;
-    numeric_stddev_pop = numeric_spread, false, true;
-    int_var_samp = int_spread, true, false;
-    int_stddev_samp = int_spread, true, true;
-    int_var_pop = int_spread, false, false;
-    int_stddev_pop = int_spread, false, true;
+    numeric_var_samp = numeric_variance_final, true, false;
+    numeric_stddev_samp = numeric_variance_final, true, true;
+    numeric_var_pop = numeric_variance_final, false, false;
+    numeric_stddev_pop = numeric_variance_final, false, true;
+    int_var_samp = int_variance_final, true, false;
+    int_stddev_samp = int_variance_final, true, true;
+    int_var_pop = int_variance_final, false, false;
+    int_stddev_pop = int_variance_final, false, true;
 }
 
 fn numeric_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = other.get::<NumericSums>() else { return Ok(()) };
-    let mine = state.get_or_init(|_| Ok(NumericSums::new(theirs.squares.is_some())))?;
+    let mine = state.get_or_init(|_| Ok(NumericSums::new(theirs.sum_of_squares.is_some())))?;
     mine.merge(theirs);
     Ok(())
 }
@@ -386,11 +389,11 @@ fn int_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> P
     let mine = state.get_or_init(|_| Ok(IntSums::default()))?;
     mine.count += theirs.count;
     mine.sum += theirs.sum;
-    mine.squares += theirs.squares;
+    mine.sum_of_squares += theirs.sum_of_squares;
     Ok(())
 }
 
-pub(crate) static TRANSITIONS: Transitions = &[
+pub(crate) static TRANSITION_FNS: TransitionFnTable = &[
     ("int2_accum", int_accum),
     ("int4_accum", int_accum),
     ("int2_accum_inv", int_accum_inverse),
@@ -404,7 +407,7 @@ pub(crate) static TRANSITIONS: Transitions = &[
     ("numeric_accum_inv", numeric_accum_inverse),
 ];
 
-pub(crate) static FINALS: Finals = &[
+pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("numeric_sum", numeric_sum),
     ("numeric_avg", numeric_avg),
     ("numeric_var_samp", numeric_var_samp),
@@ -419,7 +422,7 @@ pub(crate) static FINALS: Finals = &[
     ("numeric_poly_stddev_pop", int_stddev_pop),
 ];
 
-pub(crate) static COMBINES: Combines = &[
+pub(crate) static COMBINE_FNS: CombineFnTable = &[
     ("numeric_combine", numeric_combine),
     ("numeric_avg_combine", numeric_combine),
     ("numeric_poly_combine", int_combine),

@@ -1,49 +1,49 @@
 //! Aggregates over integers and booleans: `count`, `sum` and `avg` of `int2` and `int4`, and the moving forms of
 //! `bool_and` and `bool_or`. The integer ones are on the hot path, so they update their state in place.
 
-use crate::aggregate::{AggState, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
 use crate::args::builtins;
-use crate::integer::ops::out_of_range;
+use crate::integer::ops::out_of_range_error;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult};
 
 /// Transition function of `count(*)` and `count(x)`. The state is an `int8` that starts at 0.
 fn count(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()> {
-    let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state("int8inc")) };
-    *count = count.checked_add(1).ok_or_else(|| out_of_range("bigint"))?;
+    let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state_error("int8inc")) };
+    *count = count.checked_add(1).ok_or_else(|| out_of_range_error("bigint"))?;
     Ok(())
 }
 
 fn count_inverse(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()> {
-    let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state("int8dec")) };
-    *count = count.checked_sub(1).ok_or_else(|| out_of_range("bigint"))?;
+    let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state_error("int8dec")) };
+    *count = count.checked_sub(1).ok_or_else(|| out_of_range_error("bigint"))?;
     Ok(())
 }
 
 #[cold]
-fn bad_state(symbol: &str) -> PgError {
+fn bad_state_error(symbol: &str) -> PgError {
     PgError::internal(format!("{symbol}: unexpected aggregate state"))
 }
 
 /// Reads an `int2` or `int4` argument; `None` for NULL.
-fn small_int(args: &[Datum]) -> PgResult<Option<i64>> {
+fn small_int_arg(args: &[Datum]) -> PgResult<Option<i64>> {
     match args.first() {
         Some(Datum::Int4(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Int2(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Null) => Ok(None),
-        other => Err(other.map_or_else(|| bad_state("int4_sum"), |datum| datum.mismatch("int4"))),
+        other => Err(other.map_or_else(|| bad_state_error("int4_sum"), |datum| datum.mismatch("int4"))),
     }
 }
 
 /// Transition function of `sum(int2)` and `sum(int4)`. The state is NULL until the first value, and then a 64-bit sum,
 /// which is enough for 2^32 rows.
 fn sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let Some(value) = small_int(args)? else { return Ok(()) };
+    let Some(value) = small_int_arg(args)? else { return Ok(()) };
     match state {
         AggState::Value(Datum::Int8(sum)) => *sum = sum.wrapping_add(value),
         AggState::Value(datum @ Datum::Null) => *datum = Datum::Int8(value),
-        _ => return Err(bad_state("int4_sum")),
+        _ => return Err(bad_state_error("int4_sum")),
     }
     Ok(())
 }
@@ -95,7 +95,7 @@ impl InternalState for CountAndSum {
 
 fn accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
     let state = state.get_or_init(CountAndSum::from_datum)?;
-    if let Some(value) = small_int(args)? {
+    if let Some(value) = small_int_arg(args)? {
         state.count += sign;
         state.sum = state.sum.wrapping_add(sign * value);
     }
@@ -113,7 +113,7 @@ fn avg_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) 
 fn count_and_sum(state: &AggState) -> PgResult<CountAndSum> {
     match state {
         AggState::Value(datum) => CountAndSum::from_datum(datum),
-        internal => internal.get().copied().ok_or_else(|| bad_state("int8_avg")),
+        internal => internal.get().copied().ok_or_else(|| bad_state_error("int8_avg")),
     }
 }
 
@@ -142,7 +142,7 @@ fn float8_sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
             *sum = value.clone();
             Ok(())
         }
-        _ => Err(bad_state("float8pl")),
+        _ => Err(bad_state_error("float8pl")),
     }
 }
 
@@ -150,8 +150,8 @@ fn float8_sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
 /// true.
 #[derive(Clone, Copy, Default)]
 struct BoolCounts {
-    all: i64,
-    trues: i64,
+    value_count: i64,
+    true_count: i64,
 }
 
 impl InternalState for BoolCounts {
@@ -163,8 +163,8 @@ impl InternalState for BoolCounts {
 fn bool_accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
     let counts = state.get_or_init(|_| Ok(BoolCounts::default()))?;
     if let Some(Datum::Bool(value)) = args.first() {
-        counts.all += sign;
-        counts.trues += sign * i64::from(*value);
+        counts.value_count += sign;
+        counts.true_count += sign * i64::from(*value);
     }
     Ok(())
 }
@@ -179,20 +179,20 @@ fn bool_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum])
 
 fn bool_final(state: &AggState, decide: fn(&BoolCounts) -> bool) -> Datum {
     match state.get::<BoolCounts>() {
-        Some(counts) if counts.all > 0 => Datum::Bool(decide(counts)),
+        Some(counts) if counts.value_count > 0 => Datum::Bool(decide(counts)),
         _ => Datum::Null,
     }
 }
 
 fn bool_all_true(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    Ok(bool_final(state, |counts| counts.trues == counts.all))
+    Ok(bool_final(state, |counts| counts.true_count == counts.value_count))
 }
 
 fn bool_any_true(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    Ok(bool_final(state, |counts| counts.trues > 0))
+    Ok(bool_final(state, |counts| counts.true_count > 0))
 }
 
-pub(crate) static TRANSITIONS: Transitions = &[
+pub(crate) static TRANSITION_FNS: TransitionFnTable = &[
     ("int8inc", count),
     ("int8inc_any", count),
     ("int8inc_float8_float8", count),
@@ -209,7 +209,7 @@ pub(crate) static TRANSITIONS: Transitions = &[
     ("bool_accum_inv", bool_accum_inverse),
 ];
 
-pub(crate) static FINALS: Finals = &[
+pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("int8_avg", avg_final),
     ("int2int4_sum", moving_sum_final),
     ("bool_alltrue", bool_all_true),
@@ -219,7 +219,7 @@ pub(crate) static FINALS: Finals = &[
 // Variants of the same functions for direct calls from SQL, where the state is an SQL value.
 
 fn sum_direct(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
-    let value = small_int(std::slice::from_ref(value))?;
+    let value = small_int_arg(std::slice::from_ref(value))?;
     Ok(match (state, value) {
         (Some(sum), Some(value)) => Some(sum.wrapping_add(value)),
         (sum, value) => sum.or(value),
@@ -235,7 +235,7 @@ fn numeric_sum_direct(state: Option<&Numeric>, value: Option<i64>) -> PgResult<O
 
 fn accum_direct(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
     let mut state = CountAndSum::from_datum(state)?;
-    if let Some(value) = small_int(std::slice::from_ref(value))? {
+    if let Some(value) = small_int_arg(std::slice::from_ref(value))? {
         state.count += sign;
         state.sum = state.sum.wrapping_add(sign * value);
     }
@@ -265,7 +265,7 @@ fn moving_sum_direct(state: &Datum) -> PgResult<Datum> {
 
 /// The transition function of `regr_count` when it is called directly from SQL. It only increments the count.
 fn count_pairs_direct(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
-    count.checked_add(1).ok_or_else(|| out_of_range("bigint"))
+    count.checked_add(1).ok_or_else(|| out_of_range_error("bigint"))
 }
 
 builtins! {

@@ -39,13 +39,13 @@ pub fn assign_fixed_element(value: &Datum, index: i32, element: &Datum) -> PgRes
         _ => return Err(unsupported()),
     };
     let at = usize::try_from(index).ok().filter(|at| *at < count).ok_or_else(out_of_range)?;
-    let (kind, mut numbers) = shape.numbers();
+    let (kind, mut numbers) = shape.to_kind_and_coordinates();
     let new = match element {
         Datum::Float8(number) => vec![*number],
-        Datum::Geometry(part) => part.numbers().1,
+        Datum::Geometry(part) => part.to_kind_and_coordinates().1,
         other => return Err(other.mismatch("float8 or point")),
     };
     numbers[at * width..(at + 1) * width].copy_from_slice(&new);
-    let made = Geometry::from_numbers(kind, &numbers);
+    let made = Geometry::from_kind_and_coordinates(kind, &numbers);
     made.map(Geometry::into_datum).ok_or_else(|| PgError::internal("a shape has lost numbers"))
 }

@@ -1,17 +1,18 @@
 //! Arrays: text and binary formats, and those of `oidvector` and `int2vector`.
 
-use crate::composite::{Dimension, MAX_DIMENSIONS, element_count, too_many_dimensions};
-use crate::io::binary::{BinaryReader, insufficient_data};
+use crate::composite::{Dimension, MAX_DIMENSIONS, element_count, too_many_dimensions_error};
+use crate::io::binary::{BinaryReader, insufficient_data_error};
 use crate::io::{self, TypeIo};
 use crate::text::is_c_space;
 use crate::{ArrayValue, Datum, Env, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-const DIMENSIONS_MISMATCH: &str = "Specified array dimensions do not match array contents.";
-const RAGGED_SUBARRAYS: &str = "Multidimensional arrays must have sub-arrays with matching dimensions.";
+const DIMENSIONS_MISMATCH_DETAIL: &str = "Specified array dimensions do not match array contents.";
+const SUBARRAY_MISMATCH_DETAIL: &str =
+    "Multidimensional arrays must have sub-arrays with matching dimensions.";
 
-fn malformed(shown: &str, detail: &str) -> PgError {
+fn malformed_literal_error(shown: &str, detail: &str) -> PgError {
     let error =
         PgError::new(code::INVALID_TEXT_REPRESENTATION, format!("malformed array literal: \"{shown}\""));
     if detail.is_empty() { error } else { error.detail(detail) }
@@ -24,7 +25,7 @@ fn malformed(shown: &str, detail: &str) -> PgError {
 pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let (declared, body) = parse_dimensions(text)?;
     if !body.starts_with('{') {
-        return Err(malformed(
+        return Err(malformed_literal_error(
             text,
             if declared.is_empty() {
                 "Array value must start with \"{\" or dimension information."
@@ -34,29 +35,33 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
         ));
     }
     let parsed = Parser::new(body, elem.delim).run().map_err(|error| match &error.fields().detail {
-        Some(detail) if Behavior::StrictArrayInput.is_on() => malformed(
+        Some(detail) if Behavior::StrictArrayInput.is_on() => malformed_literal_error(
             text,
-            if detail == RAGGED_SUBARRAYS && !declared.is_empty() { DIMENSIONS_MISMATCH } else { detail },
+            if detail == SUBARRAY_MISMATCH_DETAIL && !declared.is_empty() {
+                DIMENSIONS_MISMATCH_DETAIL
+            } else {
+                detail
+            },
         ),
         _ => error,
     })?;
     let lengths = parsed.lengths;
     let dims: Vec<Dimension> = if declared.is_empty() {
-        lengths.iter().map(|&len| Dimension { len, lower: 1 }).collect()
+        lengths.iter().map(|&len| Dimension { len, lower_bound: 1 }).collect()
     } else {
         if declared.len() != lengths.len() || declared.iter().zip(&lengths).any(|(dim, len)| dim.len != *len)
         {
-            return Err(malformed(text, DIMENSIONS_MISMATCH));
+            return Err(malformed_literal_error(text, DIMENSIONS_MISMATCH_DETAIL));
         }
         declared
     };
     if element_count(&dims)? != parsed.items.len() {
-        return Err(malformed(text, ""));
+        return Err(malformed_literal_error(text, ""));
     }
     let nulls = env.settings().array_nulls;
     let mut elems = Vec::with_capacity(parsed.items.len());
     for item in &parsed.items {
-        let text = &parsed.texts[item.start..item.end];
+        let text = &parsed.element_texts[item.start..item.end];
         elems.push(if nulls && !item.quoted && text.eq_ignore_ascii_case("null") {
             io::null_input(elem.oid, env)?
         } else {
@@ -78,30 +83,33 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
     let mut rest = text.trim_start_matches(is_c_space);
     while let Some(inner) = rest.strip_prefix('[') {
         if dims.len() >= MAX_DIMENSIONS {
-            return Err(too_many_dimensions(dims.len() + 1));
+            return Err(too_many_dimensions_error(dims.len() + 1));
         }
         let number = |text: &str| {
             text.find(|c: char| !c.is_ascii_digit() && c != '-' && c != '+').unwrap_or(text.len())
         };
         let end = number(inner);
         if end == 0 {
-            return Err(malformed(text, "\"[\" must introduce explicitly-specified array dimensions."));
+            return Err(malformed_literal_error(
+                text,
+                "\"[\" must introduce explicitly-specified array dimensions.",
+            ));
         }
-        let (mut lower, mut upper, mut tail) = (1, &inner[..end], &inner[end..]);
+        let (mut lower_bound, mut upper, mut tail) = (1, &inner[..end], &inner[end..]);
         if let Some(after) = tail.strip_prefix(':') {
             let end = number(after);
             if end == 0 {
-                return Err(malformed(text, "Missing array dimension value."));
+                return Err(malformed_literal_error(text, "Missing array dimension value."));
             }
-            lower = parse_bound(upper, text)?;
+            lower_bound = parse_bound(upper, text)?;
             (upper, tail) = (&after[..end], &after[end..]);
         }
         let upper = parse_bound(upper, text)?;
         rest = tail
             .strip_prefix(']')
-            .ok_or_else(|| malformed(text, "Missing \"]\" after array dimensions."))?
+            .ok_or_else(|| malformed_literal_error(text, "Missing \"]\" after array dimensions."))?
             .trim_start_matches(is_c_space);
-        if upper < lower {
+        if upper < lower_bound {
             return Err(PgError::new(
                 code::ARRAY_SUBSCRIPT_ERROR,
                 "upper bound cannot be less than lower bound",
@@ -111,17 +119,18 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
             let message = format!("array upper bound is too large: {upper}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let len = i64::from(upper) - i64::from(lower) + 1;
+        let len = i64::from(upper) - i64::from(lower_bound) + 1;
         dims.push(Dimension {
             len: i32::try_from(len).map_err(|_| crate::composite::array_size_error())?,
-            lower,
+            lower_bound,
         });
     }
     if dims.is_empty() {
         return Ok((dims, rest));
     }
-    let body =
-        rest.strip_prefix('=').ok_or_else(|| malformed(text, "Missing \"=\" after array dimensions."))?;
+    let body = rest
+        .strip_prefix('=')
+        .ok_or_else(|| malformed_literal_error(text, "Missing \"=\" after array dimensions."))?;
     Ok((dims, body.trim_start_matches(is_c_space)))
 }
 
@@ -130,7 +139,7 @@ fn parse_bound(digits: &str, whole: &str) -> PgResult<i32> {
         Ok(bound) => Ok(bound),
         Err(_) if !Behavior::StrictArrayInput.is_on() => Ok(c_atoi(digits)),
         Err(error) if *error.kind() == std::num::IntErrorKind::InvalidDigit => {
-            Err(malformed(whole, "Missing \"]\" after array dimensions."))
+            Err(malformed_literal_error(whole, "Missing \"]\" after array dimensions."))
         }
         Err(_) => Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "array bound is out of integer range")),
     }
@@ -159,7 +168,7 @@ struct ElementSpan {
 #[derive(Default)]
 struct ParsedArray {
     /// The texts of all elements, concatenated, without quotes and escapes.
-    texts: String,
+    element_texts: String,
     /// Lengths of the dimensions; empty for an empty array.
     lengths: Vec<i32>,
     items: Vec<ElementSpan>,
@@ -184,13 +193,13 @@ struct Parser<'a> {
     delim: char,
     state: State,
     /// For each open level of braces, the number of elements or sub-arrays parsed so far.
-    counts: Vec<i32>,
+    item_counts: Vec<i32>,
     /// For each nesting level, the length that its sub-arrays must have. It is known once the level's first sub-array
     /// is complete.
-    lengths: Vec<Option<i32>>,
+    expected_lengths: Vec<Option<i32>>,
     items: Vec<ElementSpan>,
-    item: ElementSpan,
-    texts: String,
+    current_item: ElementSpan,
+    element_texts: String,
     /// The brace nesting depth at which elements, rather than sub-arrays, appear.
     leaf_depth: Option<usize>,
 }
@@ -201,27 +210,27 @@ impl<'a> Parser<'a> {
             body,
             delim,
             state: State::NoLevel,
-            counts: Vec::new(),
-            lengths: Vec::new(),
+            item_counts: Vec::new(),
+            expected_lengths: Vec::new(),
             items: Vec::new(),
-            item: ElementSpan::default(),
-            texts: String::with_capacity(body.len()),
+            current_item: ElementSpan::default(),
+            element_texts: String::with_capacity(body.len()),
             leaf_depth: None,
         }
     }
 
-    fn fail(&self, detail: &str) -> PgError {
-        malformed(self.body, detail)
+    fn syntax_error(&self, detail: &str) -> PgError {
+        malformed_literal_error(self.body, detail)
     }
 
-    fn unexpected(&self, c: char) -> PgError {
-        self.fail(&format!("Unexpected \"{c}\" character."))
+    fn unexpected_char_error(&self, c: char) -> PgError {
+        self.syntax_error(&format!("Unexpected \"{c}\" character."))
     }
 
-    fn misplaced_element(&self) -> PgError {
-        self.fail(match (Behavior::StrictArrayInput.is_on(), self.state) {
+    fn misplaced_element_error(&self) -> PgError {
+        self.syntax_error(match (Behavior::StrictArrayInput.is_on(), self.state) {
             (true, State::InElement | State::AfterQuotes) => "Incorrectly quoted array element.",
-            (true, State::AfterLevelDelimiter) => RAGGED_SUBARRAYS,
+            (true, State::AfterLevelDelimiter) => SUBARRAY_MISMATCH_DETAIL,
             _ => "Unexpected array element.",
         })
     }
@@ -229,99 +238,102 @@ impl<'a> Parser<'a> {
     fn run(mut self) -> PgResult<ParsedArray> {
         let mut chars = self.body.char_indices();
         let end = loop {
-            let Some((at, c)) = chars.next() else { return Err(self.fail("Unexpected end of input.")) };
+            let Some((at, c)) = chars.next() else {
+                return Err(self.syntax_error("Unexpected end of input."));
+            };
             if c == '\\' {
                 let Some((_, escaped)) = chars.next() else {
-                    return Err(self.fail("Unexpected end of input."));
+                    return Err(self.syntax_error("Unexpected end of input."));
                 };
-                self.escape(escaped)?;
+                self.handle_escaped_char(escaped)?;
             } else if c == '"' {
-                self.quote()?;
+                self.handle_quote()?;
             } else if self.state == State::InQuotes {
-                self.texts.push(c);
+                self.element_texts.push(c);
             } else if c == '{' {
-                self.open()?;
+                self.handle_open_brace()?;
             } else if c == '}' {
-                if self.close()? {
+                if self.handle_close_brace()? {
                     break at + 1;
                 }
             } else if c == self.delim {
-                self.delimiter()?;
+                self.handle_delimiter()?;
             } else if is_c_space(c) {
                 // Whitespace inside an element is significant only if more characters follow it.
                 if self.state == State::InElement {
-                    self.texts.push(c);
+                    self.element_texts.push(c);
                 }
             } else {
-                self.character(c)?;
+                self.handle_plain_char(c)?;
             }
         };
         if !self.body[end..].chars().all(is_c_space) {
-            return Err(self.fail("Junk after closing right brace."));
+            return Err(self.syntax_error("Junk after closing right brace."));
         }
         if self.items.is_empty() {
             return Ok(ParsedArray::default());
         }
-        let lengths = self.lengths.iter().map(|len| len.unwrap_or(0)).collect();
-        Ok(ParsedArray { texts: self.texts, lengths, items: self.items })
+        let lengths = self.expected_lengths.iter().map(|len| len.unwrap_or(0)).collect();
+        Ok(ParsedArray { element_texts: self.element_texts, lengths, items: self.items })
     }
 
     fn may_start_element(&self) -> bool {
         matches!(self.state, State::LevelStarted | State::AfterElementDelimiter)
     }
 
-    fn escape(&mut self, escaped: char) -> PgResult<()> {
+    fn handle_escaped_char(&mut self, escaped: char) -> PgResult<()> {
         if !self.may_start_element() && !matches!(self.state, State::InElement | State::InQuotes) {
-            return Err(Behavior::StrictArrayInput.choose(self.misplaced_element(), self.unexpected('\\')));
+            return Err(Behavior::StrictArrayInput
+                .choose(self.misplaced_element_error(), self.unexpected_char_error('\\')));
         }
         if self.state != State::InQuotes {
             self.state = State::InElement;
         }
-        self.texts.push(escaped);
-        self.item.quoted = true;
-        self.item.end = self.texts.len();
+        self.element_texts.push(escaped);
+        self.current_item.quoted = true;
+        self.current_item.end = self.element_texts.len();
         Ok(())
     }
 
-    fn quote(&mut self) -> PgResult<()> {
+    fn handle_quote(&mut self) -> PgResult<()> {
         if self.state == State::InQuotes {
             self.state = State::AfterQuotes;
-            self.item.end = self.texts.len();
+            self.current_item.end = self.element_texts.len();
             return Ok(());
         }
         if !self.may_start_element() {
-            return Err(self.misplaced_element());
+            return Err(self.misplaced_element_error());
         }
         self.state = State::InQuotes;
-        self.item.quoted = true;
+        self.current_item.quoted = true;
         Ok(())
     }
 
-    fn character(&mut self, c: char) -> PgResult<()> {
+    fn handle_plain_char(&mut self, c: char) -> PgResult<()> {
         if !self.may_start_element() && self.state != State::InElement {
-            return Err(self.misplaced_element());
+            return Err(self.misplaced_element_error());
         }
         self.state = State::InElement;
-        self.texts.push(c);
-        self.item.end = self.texts.len();
+        self.element_texts.push(c);
+        self.current_item.end = self.element_texts.len();
         Ok(())
     }
 
-    fn open(&mut self) -> PgResult<()> {
-        let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.counts.len());
+    fn handle_open_brace(&mut self) -> PgResult<()> {
+        let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.item_counts.len());
         if is_too_deep && Behavior::StrictArrayInput.is_on() {
-            return Err(self.fail(RAGGED_SUBARRAYS));
+            return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
         if !matches!(self.state, State::NoLevel | State::LevelStarted | State::AfterLevelDelimiter) {
-            return Err(self.unexpected('{'));
+            return Err(self.unexpected_char_error('{'));
         }
-        if self.counts.len() >= MAX_DIMENSIONS {
-            return Err(too_many_dimensions(self.counts.len() + 1));
+        if self.item_counts.len() >= MAX_DIMENSIONS {
+            return Err(too_many_dimensions_error(self.item_counts.len() + 1));
         }
         self.state = State::LevelStarted;
-        self.counts.push(0);
-        if self.lengths.len() < self.counts.len() {
-            self.lengths.push(None);
+        self.item_counts.push(0);
+        if self.expected_lengths.len() < self.item_counts.len() {
+            self.expected_lengths.push(None);
         }
         Ok(())
     }
@@ -331,49 +343,52 @@ impl<'a> Parser<'a> {
         if !matches!(self.state, State::InElement | State::AfterQuotes) {
             return Ok(());
         }
-        let depth = self.counts.len();
-        if depth != self.lengths.len() && Behavior::StrictArrayInput.is_on() {
-            return Err(self.fail(RAGGED_SUBARRAYS));
+        let depth = self.item_counts.len();
+        if depth != self.expected_lengths.len() && Behavior::StrictArrayInput.is_on() {
+            return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
         if *self.leaf_depth.get_or_insert(depth) != depth {
-            return Err(self.fail(""));
+            return Err(self.syntax_error(""));
         }
-        let next = ElementSpan { start: self.texts.len(), end: self.texts.len(), quoted: false };
-        self.items.push(std::mem::replace(&mut self.item, next));
-        *self.counts.last_mut().expect("an element is inside a level") += 1;
+        let next =
+            ElementSpan { start: self.element_texts.len(), end: self.element_texts.len(), quoted: false };
+        self.items.push(std::mem::replace(&mut self.current_item, next));
+        *self.item_counts.last_mut().expect("an element is inside a level") += 1;
         Ok(())
     }
 
-    fn delimiter(&mut self) -> PgResult<()> {
+    fn handle_delimiter(&mut self) -> PgResult<()> {
         match self.state {
             State::InElement | State::AfterQuotes => {
                 self.finish_item()?;
                 self.state = State::AfterElementDelimiter;
             }
             State::LevelCompleted => self.state = State::AfterLevelDelimiter,
-            _ => return Err(self.unexpected(self.delim)),
+            _ => return Err(self.unexpected_char_error(self.delim)),
         }
         Ok(())
     }
 
     /// Handles a closing brace. Returns true if it closed the outermost level.
-    fn close(&mut self) -> PgResult<bool> {
-        let empty_array = (self.counts.len() == 1 || Behavior::StrictArrayInput.is_on())
+    fn handle_close_brace(&mut self) -> PgResult<bool> {
+        let empty_array = (self.item_counts.len() == 1 || Behavior::StrictArrayInput.is_on())
             && self.state == State::LevelStarted;
         if !empty_array
             && !matches!(self.state, State::InElement | State::AfterQuotes | State::LevelCompleted)
         {
-            return Err(self.unexpected('}'));
+            return Err(self.unexpected_char_error('}'));
         }
         self.finish_item()?;
         self.state = State::LevelCompleted;
-        let Some(count) = self.counts.pop() else { return Err(self.fail("Unmatched \"}\" character.")) };
-        let depth = self.counts.len();
-        if self.lengths[depth].is_some_and(|len| len != count) {
-            return Err(self.fail(RAGGED_SUBARRAYS));
+        let Some(count) = self.item_counts.pop() else {
+            return Err(self.syntax_error("Unmatched \"}\" character."));
+        };
+        let depth = self.item_counts.len();
+        if self.expected_lengths[depth].is_some_and(|len| len != count) {
+            return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
-        self.lengths[depth] = Some(count);
-        match self.counts.last_mut() {
+        self.expected_lengths[depth] = Some(count);
+        match self.item_counts.last_mut() {
             Some(outer) => {
                 *outer += 1;
                 Ok(false)
@@ -397,10 +412,10 @@ pub(crate) fn output(
         out.extend_from_slice(b"{}");
         return Ok(());
     }
-    if array.dims.iter().any(|dim| dim.lower != 1) {
+    if array.dims.iter().any(|dim| dim.lower_bound != 1) {
         for dim in &array.dims {
-            let upper = i64::from(dim.lower) + i64::from(dim.len) - 1;
-            out.extend_from_slice(format!("[{}:{upper}]", dim.lower).as_bytes());
+            let upper = i64::from(dim.lower_bound) + i64::from(dim.len) - 1;
+            out.extend_from_slice(format!("[{}:{upper}]", dim.lower_bound).as_bytes());
         }
         out.push(b'=');
     }
@@ -478,7 +493,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
         return Err(bad(format!("invalid number of dimensions: {ndim}")));
     }
     if ndim as usize > MAX_DIMENSIONS {
-        return Err(too_many_dimensions(ndim as usize));
+        return Err(too_many_dimensions_error(ndim as usize));
     }
     if !(0..=1).contains(&reader.i32()?) {
         return Err(bad("invalid array flags".to_owned()));
@@ -495,7 +510,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
     }
     let mut dims = Vec::with_capacity(ndim as usize);
     for _ in 0..ndim {
-        dims.push(Dimension { len: reader.i32()?, lower: reader.i32()? });
+        dims.push(Dimension { len: reader.i32()?, lower_bound: reader.i32()? });
     }
     let count = element_count(&dims)?;
     let mut elems = Vec::with_capacity(count.min(reader.remaining() / 4));
@@ -505,7 +520,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
             -1 => io::null_input(elem_type, env)?,
             0.. => {
                 let bytes = reader.take(len as usize).map_err(|_| {
-                    PgError::new(code::INVALID_BINARY_REPRESENTATION, insufficient_data().message())
+                    PgError::new(code::INVALID_BINARY_REPRESENTATION, insufficient_data_error().message())
                 })?;
                 io::recv(elem_type, typmod, bytes, env)?
             }
@@ -526,7 +541,7 @@ pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
     out.extend_from_slice(&array.elem_type.to_be_bytes());
     for dim in &array.dims {
         out.extend_from_slice(&dim.len.to_be_bytes());
-        out.extend_from_slice(&dim.lower.to_be_bytes());
+        out.extend_from_slice(&dim.lower_bound.to_be_bytes());
     }
     for elem in &array.elems {
         if elem.is_null() {
@@ -587,7 +602,7 @@ fn vector_output(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()
 fn vector_recv(elem_type: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     let array = recv(elem_type, -1, bytes, env)?.as_array()?;
     let name = if elem_type == types::OID { "oidvector" } else { "int2vector" };
-    let one_dimension = array.dims.is_empty() || (array.ndim() == 1 && array.dims[0].lower == 0);
+    let one_dimension = array.dims.is_empty() || (array.ndim() == 1 && array.dims[0].lower_bound == 0);
     if !one_dimension || array.has_nulls() {
         return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, format!("invalid {name} data")));
     }

@@ -1,7 +1,9 @@
 //! Arrays: shape, concatenation, subscripts and slices, filling.
 
 use crate::args::{arg, builtins};
-use crate::composite::{Dimension, MAX_DIMENSIONS, array_size_error, element_count, too_many_dimensions};
+use crate::composite::{
+    Dimension, MAX_DIMENSIONS, array_size_error, element_count, too_many_dimensions_error,
+};
 use crate::limits::{concat_elements, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,12 +18,12 @@ fn dimension(array: &ArrayValue, number: i32) -> Option<&Dimension> {
     array.dims.get(usize::try_from(number).ok()?.checked_sub(1)?)
 }
 
-fn lower(array: &ArrayValue, number: i32) -> Option<i32> {
-    dimension(array, number).map(|dim| dim.lower)
+fn array_lower(array: &ArrayValue, number: i32) -> Option<i32> {
+    dimension(array, number).map(|dim| dim.lower_bound)
 }
 
-fn upper(array: &ArrayValue, number: i32) -> Option<i32> {
-    dimension(array, number).map(|dim| dim.lower.wrapping_add(dim.len).wrapping_sub(1))
+fn array_upper(array: &ArrayValue, number: i32) -> Option<i32> {
+    dimension(array, number).map(|dim| dim.lower_bound.wrapping_add(dim.len).wrapping_sub(1))
 }
 
 fn length(array: &ArrayValue, number: i32) -> Option<i32> {
@@ -40,7 +42,9 @@ fn dims_text(array: &ArrayValue) -> Option<String> {
     if array.dims.is_empty() {
         return None;
     }
-    let one = |dim: &Dimension| format!("[{}:{}]", dim.lower, i64::from(dim.lower) + i64::from(dim.len) - 1);
+    let one = |dim: &Dimension| {
+        format!("[{}:{}]", dim.lower_bound, i64::from(dim.lower_bound) + i64::from(dim.len) - 1)
+    };
     Some(array.dims.iter().map(one).collect())
 }
 
@@ -65,49 +69,49 @@ fn array_or_empty(ctx: &CallContext<'_>, args: &[Datum], index: usize) -> PgResu
 }
 
 #[cold]
-fn not_one_dimensional() -> PgError {
+fn not_one_dimensional_error() -> PgError {
     PgError::new(code::DATA_EXCEPTION, "argument must be empty or one-dimensional array")
 }
 
 #[cold]
-fn integer_overflow() -> PgError {
-    crate::integer::ops::out_of_range("integer")
+fn integer_overflow_error() -> PgError {
+    crate::integer::ops::out_of_range_error("integer")
 }
 
 fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array = array_or_empty(ctx, args, 0)?;
     let elem: &Datum = arg(args, 1)?;
-    let lower = match array.dims[..] {
+    let lower_bound = match array.dims[..] {
         [] => 1,
         [dim] => {
-            dim.lower.checked_add(dim.len).ok_or_else(integer_overflow)?;
-            dim.lower
+            dim.lower_bound.checked_add(dim.len).ok_or_else(integer_overflow_error)?;
+            dim.lower_bound
         }
-        _ => return Err(not_one_dimensional()),
+        _ => return Err(not_one_dimensional_error()),
     };
     let elems = concat_elements(&array.elems, std::slice::from_ref(elem))?;
-    element_count(&[Dimension { len: elems.len() as i32, lower }])?;
-    Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
+    element_count(&[Dimension { len: elems.len() as i32, lower_bound }])?;
+    Ok(Datum::Array(ArrayValue::with_lower_bound(array.elem_type, elems, lower_bound).into()))
 }
 
 /// `array_prepend`: the result has the same lower bound as the input array.
 fn prepend(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array = array_or_empty(ctx, args, 1)?;
     let elem: &Datum = arg(args, 0)?;
-    let lower = match array.dims[..] {
+    let lower_bound = match array.dims[..] {
         [] => 1,
         [dim] => {
-            dim.lower.checked_sub(1).ok_or_else(integer_overflow)?;
-            dim.lower
+            dim.lower_bound.checked_sub(1).ok_or_else(integer_overflow_error)?;
+            dim.lower_bound
         }
-        _ => return Err(not_one_dimensional()),
+        _ => return Err(not_one_dimensional_error()),
     };
     let elems = concat_elements(std::slice::from_ref(elem), &array.elems)?;
-    element_count(&[Dimension { len: elems.len() as i32, lower }])?;
-    Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
+    element_count(&[Dimension { len: elems.len() as i32, lower_bound }])?;
+    Ok(Datum::Array(ArrayValue::with_lower_bound(array.elem_type, elems, lower_bound).into()))
 }
 
-fn incompatible(detail: String) -> PgError {
+fn incompatible_arrays_error(detail: String) -> PgError {
     subscript_error("cannot concatenate incompatible arrays").detail(detail)
 }
 
@@ -134,7 +138,7 @@ fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         (_, 0) => return Ok(a.clone()),
         (0, _) => return Ok(b.clone()),
         (m, n) if m.abs_diff(n) > 1 => {
-            return Err(incompatible(format!(
+            return Err(incompatible_arrays_error(format!(
                 "Arrays of {m} and {n} dimensions are not compatible for concatenation."
             )));
         }
@@ -155,7 +159,7 @@ fn concatenated_dims(left: &ArrayValue, right: &ArrayValue) -> PgResult<Vec<Dime
         (left.dims.to_vec(), 1, &right.dims)
     };
     if dims[1..] != *inner {
-        return Err(incompatible(if m == n {
+        return Err(incompatible_arrays_error(if m == n {
             "Arrays with differing element dimensions are not compatible for concatenation.".to_owned()
         } else {
             "Arrays with differing dimensions are not compatible for concatenation.".to_owned()
@@ -188,7 +192,7 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     let lens = read_dimension_array(lens)?;
     if lens.len() > MAX_DIMENSIONS {
-        return Err(too_many_dimensions(lens.len()));
+        return Err(too_many_dimensions_error(lens.len()));
     }
     let lowers = if args.len() > 2 {
         let lowers = read_dimension_array(arg::<Option<&ArrayValue>>(args, 2)?.ok_or_else(null)?)?;
@@ -201,7 +205,7 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         vec![1; lens.len()]
     };
     let dims: Vec<Dimension> =
-        lens.into_iter().zip(lowers).map(|(len, lower)| Dimension { len, lower }).collect();
+        lens.into_iter().zip(lowers).map(|(len, lower_bound)| Dimension { len, lower_bound }).collect();
     let count = element_count(&dims)?;
     // The elements share one payload here, but not when the array is printed or stored.
     let bytes = match value {
@@ -227,7 +231,7 @@ fn trim(array: &ArrayValue, count: i32) -> PgResult<ArrayValue> {
             format!("number of elements to trim must be between 0 and {total}"),
         ));
     }
-    let last = array.dims.first().map(|dim| i64::from(dim.lower) + i64::from(total - count) - 1);
+    let last = array.dims.first().map(|dim| i64::from(dim.lower_bound) + i64::from(total - count) - 1);
     let upper = last.and_then(|last| i32::try_from(last).ok());
     slice(array, &[(None, upper)])
 }
@@ -246,7 +250,7 @@ pub fn slice(array: &ArrayValue, bounds: &[(Option<i32>, Option<i32>)]) -> PgRes
     let mut ranges = Vec::with_capacity(array.ndim());
     for (at, dim) in array.dims.iter().enumerate() {
         let (from, to) = bounds.get(at).copied().unwrap_or((None, None));
-        let relative = |bound: i32| i64::from(bound) - i64::from(dim.lower);
+        let relative = |bound: i32| i64::from(bound) - i64::from(dim.lower_bound);
         let first = from.map_or(0, |bound| relative(bound).max(0));
         let end = to.map_or(i64::from(dim.len), |bound| (relative(bound) + 1).min(i64::from(dim.len)));
         if first >= end {
@@ -257,7 +261,7 @@ pub fn slice(array: &ArrayValue, bounds: &[(Option<i32>, Option<i32>)]) -> PgRes
     let mut elems = Vec::new();
     collect_slice(array, &ranges, 0, 0, &mut elems);
     let dims: Vec<Dimension> =
-        ranges.iter().map(|range| Dimension { len: range.len() as i32, lower: 1 }).collect();
+        ranges.iter().map(|range| Dimension { len: range.len() as i32, lower_bound: 1 }).collect();
     ArrayValue::with_dims(array.elem_type, &dims, elems)
 }
 
@@ -279,7 +283,7 @@ fn collect_slice(
 }
 
 #[cold]
-fn out_of_bounds() -> PgError {
+fn out_of_bounds_error() -> PgError {
     subscript_error("array subscript out of range")
 }
 
@@ -293,7 +297,8 @@ pub fn assign_element(array: &ArrayValue, subscripts: &[i32], value: Datum) -> P
         return Err(subscript_error("wrong number of array subscripts"));
     }
     if array.dims.is_empty() {
-        let dims: Vec<Dimension> = subscripts.iter().map(|&lower| Dimension { len: 1, lower }).collect();
+        let dims: Vec<Dimension> =
+            subscripts.iter().map(|&lower_bound| Dimension { len: 1, lower_bound }).collect();
         return ArrayValue::with_dims(array.elem_type, &dims, vec![value]);
     }
     if array.ndim() != subscripts.len() {
@@ -301,16 +306,16 @@ pub fn assign_element(array: &ArrayValue, subscripts: &[i32], value: Datum) -> P
     }
     let mut result = array.clone();
     if let [dim] = array.dims[..] {
-        let at = i64::from(subscripts[0]) - i64::from(dim.lower);
-        let grown = grow(&mut result, dim, at, at)?;
+        let at = i64::from(subscripts[0]) - i64::from(dim.lower_bound);
+        let grown = extend_to_cover(&mut result, dim, at, at)?;
         result.elems[grown] = value;
         return Ok(result);
     }
     let mut offset = 0usize;
     for (dim, &subscript) in array.dims.iter().zip(subscripts) {
-        let at = i64::from(subscript) - i64::from(dim.lower);
+        let at = i64::from(subscript) - i64::from(dim.lower_bound);
         if at < 0 || at >= i64::from(dim.len) {
-            return Err(out_of_bounds());
+            return Err(out_of_bounds_error());
         }
         offset = offset * dim.len as usize + at as usize;
     }
@@ -320,14 +325,14 @@ pub fn assign_element(array: &ArrayValue, subscripts: &[i32], value: Datum) -> P
 
 /// Extends a one-dimensional array to include positions `first` to `last` (relative to its lower bound). Returns the
 /// new element index of `first`.
-fn grow(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResult<usize> {
+fn extend_to_cover(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResult<usize> {
     let before = (-first).max(0);
     let after = (last + 1 - i64::from(dim.len)).max(0);
     let len = i64::from(dim.len) + before + after;
-    let lower = i64::from(dim.lower) - before;
+    let lower = i64::from(dim.lower_bound) - before;
     let grown = Dimension {
         len: i32::try_from(len).map_err(|_| array_size_error())?,
-        lower: i32::try_from(lower).map_err(|_| array_size_error())?,
+        lower_bound: i32::try_from(lower).map_err(|_| array_size_error())?,
     };
     element_count(&[grown])?;
     reserve_elements(&mut array.elems, (before + after) as usize)?;
@@ -361,22 +366,22 @@ pub fn assign_slice(
     let mut ranges = Vec::with_capacity(array.ndim());
     for (at, dim) in array.dims.iter().enumerate() {
         let (from, to) = bounds.get(at).copied().unwrap_or((None, None));
-        let from = from.unwrap_or(dim.lower);
-        let to = to.unwrap_or(dim.lower + dim.len - 1);
+        let from = from.unwrap_or(dim.lower_bound);
+        let to = to.unwrap_or(dim.lower_bound + dim.len - 1);
         if from > to {
             return Err(subscript_error("upper bound cannot be less than lower bound"));
         }
-        let relative = |bound: i32| i64::from(bound) - i64::from(dim.lower);
+        let relative = |bound: i32| i64::from(bound) - i64::from(dim.lower_bound);
         let (first, last) = (relative(from), relative(to));
         if array.ndim() == 1 {
             let count = (last - first + 1) as usize;
-            let start = grow(&mut result, *dim, first, last)?;
+            let start = extend_to_cover(&mut result, *dim, first, last)?;
             let values = source.elems.get(..count).ok_or_else(too_small)?;
             result.elems[start..start + count].clone_from_slice(values);
             return Ok(result);
         }
         if first < 0 || last >= i64::from(dim.len) {
-            return Err(out_of_bounds());
+            return Err(out_of_bounds_error());
         }
         ranges.push(first as usize..last as usize + 1);
     }
@@ -419,7 +424,7 @@ fn assign_slice_of_empty(
         if len <= 0 {
             return Err(subscript_error("upper bound cannot be less than lower bound"));
         }
-        dims.push(Dimension { len: i32::try_from(len).map_err(|_| array_size_error())?, lower: from });
+        dims.push(Dimension { len: i32::try_from(len).map_err(|_| array_size_error())?, lower_bound: from });
     }
     let count = element_count(&dims)?;
     let values = source.elems.get(..count).ok_or_else(|| subscript_error("source array too small"))?;
@@ -466,8 +471,8 @@ fn oidvector_ge(a: &ArrayValue, b: &ArrayValue) -> bool {
 }
 
 builtins! {
-    "array_lower" = lower: (in_place, 0 1);
-    "array_upper" = upper: (in_place, 0 1);
+    "array_lower" = array_lower: (in_place, 0 1);
+    "array_upper" = array_upper: (in_place, 0 1);
     "array_length" = length: (in_place, 0 1);
     "array_ndims" = ndims: (in_place, 0);
     "array_dims" = dims_text: (in_place, 0);

@@ -40,7 +40,7 @@ fn choose_randomly(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValu
         })?;
     let mut prng = Prng::from_entropy();
     for at in 0..count {
-        items.swap(at, at + prng.up_to((all - at - 1) as u64) as usize);
+        items.swap(at, at + prng.next_at_most((all - at - 1) as u64) as usize);
     }
     array_from_items(&items[..count], array)
 }
@@ -52,7 +52,7 @@ fn shuffle(array: &ArrayValue) -> PgResult<ArrayValue> {
 fn sample(array: &ArrayValue, count: i32) -> PgResult<ArrayValue> {
     let mut chosen = choose_randomly(array, Some(count))?;
     if let Some(first) = chosen.dims.first_mut() {
-        first.lower = 1;
+        first.lower_bound = 1;
     }
     Ok(chosen)
 }
@@ -66,14 +66,14 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         return Ok(args[0].clone());
     }
     compare::check_ordered(array.elem_type, ctx.env)?;
-    let order = ctx.order(array.elem_type)?;
+    let order = ctx.value_order(array.elem_type)?;
     // A sub-array is never NULL itself, and NULL elements inside it sort as the greatest values.
     let nulls_first = if array.ndim() == 1 { nulls_first } else { descending };
     merge_sort(&mut items, &|a, b| {
         for (x, y) in a.iter().zip(b) {
             let (found, is_reversed) = match x.is_null() || y.is_null() {
                 true => (x.is_null().cmp(&y.is_null()), nulls_first),
-                false => (order.compare_in(ctx.env, x, y)?, descending),
+                false => (order.compare_with_env(ctx.env, x, y)?, descending),
             };
             if found.is_ne() {
                 return Ok(if is_reversed { found.reverse() } else { found });

@@ -1,7 +1,7 @@
 //! Arrays: comparison, containment, search and replacement, conversion from and to text.
 
 use crate::args::{arg, builtins};
-use crate::collation::search::for_search;
+use crate::collation::search::search_collator;
 use crate::collation::{Collator, ValueOrder};
 use crate::limits::{push_text, reserve_elements};
 use crate::text::ops::value_text;
@@ -15,7 +15,7 @@ fn equal(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<bool> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    ctx.equality(types::ANYARRAY)?.equal_in(ctx.env, &args[0], &args[1])
+    ctx.value_order_for_equality(types::ANYARRAY)?.equal_with_env(ctx.env, &args[0], &args[1])
 }
 
 fn array_eq(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -31,7 +31,7 @@ fn order(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Ordering> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_ordered(a.elem_type, ctx.env)?;
-    ctx.order(types::ANYARRAY)?.compare_in(ctx.env, &args[0], &args[1])
+    ctx.value_order(types::ANYARRAY)?.compare_with_env(ctx.env, &args[0], &args[1])
 }
 
 fn check_same_type(a: &ArrayValue, b: &ArrayValue, message: &str) -> PgResult<()> {
@@ -80,16 +80,16 @@ fn membership_test<'a>(
     /// If both arrays have at least this many elements, it pays to sort `a` and use binary search.
     const MIN_ELEMENTS_TO_SORT: usize = 32;
     /// Elements are sorted in runs of this length, because a longer sort would delay a query cancel.
-    const RUN_ELEMENTS: usize = 100_000;
+    const SORT_RUN_ELEMENTS: usize = 100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    let equality = ctx.equality(a.elem_type)?;
+    let equality = ctx.value_order_for_equality(a.elem_type)?;
     let is_flat = |elem: &Datum| !matches!(elem, Datum::Record(_) | Datum::Array(_));
     let is_long = a.elems.len().min(b.elems.len()) >= MIN_ELEMENTS_TO_SORT;
     let is_sortable =
         is_long && a.elems.iter().all(is_flat) && compare::check_ordered(a.elem_type, ctx.env).is_ok();
     let mut sorted = is_sortable.then(|| Vec::from_iter(a.elems.iter().filter(|elem| !elem.is_null())));
-    for run in sorted.iter_mut().flat_map(|all| all.chunks_mut(RUN_ELEMENTS)) {
+    for run in sorted.iter_mut().flat_map(|all| all.chunks_mut(SORT_RUN_ELEMENTS)) {
         crate::interrupts::check()?;
         run.sort_unstable_by(|x, y| equality.compare(x, y));
     }
@@ -97,7 +97,7 @@ fn membership_test<'a>(
     Ok(move |wanted: &Datum| match &sorted {
         _ if wanted.is_null() => Ok(false),
         Some(sorted) => Ok(sorted
-            .chunks(RUN_ELEMENTS)
+            .chunks(SORT_RUN_ELEMENTS)
             .any(|run| run.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok())),
         None => matching_positions(env, equality, a, wanted).next().transpose().map(|found| found.is_some()),
     })
@@ -123,8 +123,9 @@ fn matching_positions<'a>(
     array: &'a ArrayValue,
     wanted: &'a Datum,
 ) -> impl Iterator<Item = PgResult<usize>> + 'a {
-    let place =
-        move |(at, elem)| equality.equal_in(env, elem, wanted).map(|equal| equal.then_some(at)).transpose();
+    let place = move |(at, elem)| {
+        equality.equal_with_env(env, elem, wanted).map(|equal| equal.then_some(at)).transpose()
+    };
     array.elems.iter().enumerate().filter_map(place)
 }
 
@@ -152,8 +153,8 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(from) => Some(from.as_int4()?),
         None => None,
     };
-    for at in matching_positions(ctx.env, ctx.equality(array.elem_type)?, array, wanted) {
-        let subscript = array.dims[0].lower + at? as i32;
+    for at in matching_positions(ctx.env, ctx.value_order_for_equality(array.elem_type)?, array, wanted) {
+        let subscript = array.dims[0].lower_bound + at? as i32;
         if from.is_none_or(|from| subscript >= from) {
             return Ok(Datum::Int4(subscript));
         }
@@ -164,9 +165,10 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
     check_searchable(ctx, array)?;
-    let found = matching_positions(ctx.env, ctx.equality(array.elem_type)?, array, arg(args, 1)?)
-        .map(|at| Ok(Datum::Int4(array.dims[0].lower + at? as i32)))
-        .collect::<PgResult<_>>()?;
+    let found =
+        matching_positions(ctx.env, ctx.value_order_for_equality(array.elem_type)?, array, arg(args, 1)?)
+            .map(|at| Ok(Datum::Int4(array.dims[0].lower_bound + at? as i32)))
+            .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(types::INT4, found).into()))
 }
 
@@ -183,25 +185,25 @@ fn remove(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         ));
     }
     compare::check_equality(array.elem_type, ctx.env)?;
-    let equality = ctx.equality(array.elem_type)?;
+    let equality = ctx.value_order_for_equality(array.elem_type)?;
     let mut kept = Vec::new();
     for elem in &array.elems {
-        if !equality.equal_in(ctx.env, elem, wanted)? {
+        if !equality.equal_with_env(ctx.env, elem, wanted)? {
             kept.push(elem.clone());
         }
     }
-    let lower = array.dims[0].lower;
-    Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, kept, lower).into()))
+    let lower = array.dims[0].lower_bound;
+    Ok(Datum::Array(ArrayValue::with_lower_bound(array.elem_type, kept, lower).into()))
 }
 
 fn replace(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&Arc<ArrayValue>>>(args, 0)? else { return Ok(Datum::Null) };
     let (wanted, replacement): (&Datum, &Datum) = (arg(args, 1)?, arg(args, 2)?);
     compare::check_equality(array.elem_type, ctx.env)?;
-    let equality = ctx.equality(array.elem_type)?;
+    let equality = ctx.value_order_for_equality(array.elem_type)?;
     let mut result = ArrayValue::clone(array);
     for elem in &mut result.elems {
-        if equality.equal_in(ctx.env, elem, wanted)? {
+        if equality.equal_with_env(ctx.env, elem, wanted)? {
             *elem = replacement.clone();
         }
     }
@@ -217,13 +219,13 @@ fn width_bucket(ctx: &CallContext<'_>, operand: &Datum, thresholds: &ArrayValue)
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs"));
     }
     compare::check_ordered(thresholds.elem_type, ctx.env)?;
-    let order = ctx.order(thresholds.elem_type)?;
+    let order = ctx.value_order(thresholds.elem_type)?;
     let not_greater = |bound: &Datum| order.compare(operand, bound).is_ge();
     Ok(thresholds.elems.partition_point(not_greater) as i32)
 }
 
 /// `array_to_string`: NULL elements are skipped, or shown as the third argument.
-fn to_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn array_to_string(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (Some(array), Some(separator)) =
         (arg::<Option<&ArrayValue>>(args, 0)?, arg::<Option<&str>>(args, 1)?)
     else {
@@ -278,8 +280,8 @@ pub(crate) fn split_text(
     Ok(fields)
 }
 
-fn from_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let collator = for_search(ctx, "substring searches")?;
+fn string_to_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let collator = search_collator(ctx, "substring searches")?;
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Datum::Null) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
     let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text, collator)?;
@@ -305,8 +307,8 @@ builtins! {
     "array_remove" = remove;
     "array_replace" = replace;
     "width_bucket_array" = width_bucket: (ctx, 2);
-    "array_to_text" = to_text;
-    "array_to_text_null" = to_text;
-    "text_to_array" = from_text;
-    "text_to_array_null" = from_text;
+    "array_to_text" = array_to_string;
+    "array_to_text_null" = array_to_string;
+    "text_to_array" = string_to_array;
+    "text_to_array_null" = string_to_array;
 }

@@ -3,19 +3,19 @@
 use crate::bytea::unescape;
 use redoubt_error::{PgError, PgResult, code};
 
-const HEX: &[u8; 16] = b"0123456789abcdef";
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
+const BASE64_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Characters in a line of base 64 (RFC 2045).
-const BASE64_LINE: usize = 76;
+const BASE64_LINE_CHARS: usize = 76;
 
-fn invalid(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 #[cold]
-fn unknown_encoding(name: &str) -> PgError {
-    invalid(format!("unrecognized encoding: \"{name}\""))
+fn unknown_encoding_error(name: &str) -> PgError {
+    invalid_parameter_error(format!("unrecognized encoding: \"{name}\""))
 }
 
 /// Implements the SQL function `encode(bytea, text)`.
@@ -28,7 +28,7 @@ pub(crate) fn encode(bytes: &[u8], encoding: &str) -> PgResult<String> {
         "hex" => hex_encode(bytes, &mut out),
         "base64" => base64_encode(bytes, &mut out),
         "escape" => escape(bytes, &mut out),
-        _ => return Err(unknown_encoding(encoding)),
+        _ => return Err(unknown_encoding_error(encoding)),
     }
     if out.len() + 4 > 0x3FFF_FFFF {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "result of encoding conversion is too large"));
@@ -45,7 +45,7 @@ pub(crate) fn decode(text: &str, encoding: &str) -> PgResult<Vec<u8>> {
         "hex" => hex_decode(text),
         "base64" => base64_decode(text),
         "escape" => unescape(text.as_bytes()),
-        _ => Err(unknown_encoding(encoding)),
+        _ => Err(unknown_encoding_error(encoding)),
     }
 }
 
@@ -61,15 +61,15 @@ pub(crate) fn hex_encode(bytes: &[u8], out: &mut Vec<u8>) {
 /// Returns the two hexadecimal digits of a byte.
 #[inline]
 pub(crate) fn hex_pair(byte: u8) -> [u8; 2] {
-    static PAIRS: [[u8; 2]; 256] = {
+    static HEX_PAIRS: [[u8; 2]; 256] = {
         let (mut pairs, mut at) = ([[0; 2]; 256], 0);
         while at < 256 {
-            pairs[at] = [HEX[at >> 4], HEX[at & 15]];
+            pairs[at] = [HEX_DIGITS[at >> 4], HEX_DIGITS[at & 15]];
             at += 1;
         }
         pairs
     };
-    PAIRS[usize::from(byte)]
+    HEX_PAIRS[usize::from(byte)]
 }
 
 /// Decodes pairs of hexadecimal digits. Whitespace between pairs is skipped.
@@ -77,7 +77,7 @@ pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
     let digit = |c: char| {
         c.to_digit(16)
             .map(|digit| digit as u8)
-            .ok_or_else(|| invalid(format!("invalid hexadecimal digit: \"{c}\"")))
+            .ok_or_else(|| invalid_parameter_error(format!("invalid hexadecimal digit: \"{c}\"")))
     };
     let mut out = Vec::with_capacity(text.len() / 2);
     let mut chars = text.chars();
@@ -86,9 +86,9 @@ pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
             continue;
         }
         let high = digit(c)?;
-        let low = chars
-            .next()
-            .ok_or_else(|| invalid("invalid hexadecimal data: odd number of digits".to_owned()))?;
+        let low = chars.next().ok_or_else(|| {
+            invalid_parameter_error("invalid hexadecimal data: odd number of digits".to_owned())
+        })?;
         out.push(high << 4 | digit(low)?);
     }
     Ok(out)
@@ -97,20 +97,20 @@ pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
 fn base64_encode(bytes: &[u8], out: &mut Vec<u8>) {
     let mut column = 0;
     for group in bytes.chunks(3) {
-        if column == BASE64_LINE {
+        if column == BASE64_LINE_CHARS {
             out.push(b'\n');
             column = 0;
         }
         let bits =
             group.iter().enumerate().fold(0u32, |bits, (at, byte)| bits | u32::from(*byte) << (16 - 8 * at));
         for at in 0..4 {
-            let symbol = BASE64[(bits >> (18 - 6 * at) & 63) as usize];
+            let symbol = BASE64_ALPHABET[(bits >> (18 - 6 * at) & 63) as usize];
             out.push(if at <= group.len() { symbol } else { b'=' });
         }
         column += 4;
     }
     // A full line ends with a line break even when nothing follows.
-    if column == BASE64_LINE {
+    if column == BASE64_LINE_CHARS {
         out.push(b'\n');
     }
 }
@@ -127,14 +127,21 @@ fn base64_decode(text: &str) -> PgResult<Vec<u8>> {
                 padding = match count {
                     2 => 1,
                     3 => 2,
-                    _ => return Err(invalid("unexpected \"=\" while decoding base64 sequence".to_owned())),
+                    _ => {
+                        return Err(invalid_parameter_error(
+                            "unexpected \"=\" while decoding base64 sequence".to_owned(),
+                        ));
+                    }
                 };
             }
             0
         } else {
-            let at = BASE64.iter().position(|symbol| char::from(*symbol) == c);
-            at.ok_or_else(|| invalid(format!("invalid symbol \"{c}\" found while decoding base64 sequence")))?
-                as u32
+            let at = BASE64_ALPHABET.iter().position(|symbol| char::from(*symbol) == c);
+            at.ok_or_else(|| {
+                invalid_parameter_error(format!(
+                    "invalid symbol \"{c}\" found while decoding base64 sequence"
+                ))
+            })? as u32
         };
         bits = bits << 6 | value;
         count += 1;
@@ -145,7 +152,7 @@ fn base64_decode(text: &str) -> PgResult<Vec<u8>> {
         }
     }
     if count != 0 {
-        return Err(invalid("invalid base64 end sequence".to_owned())
+        return Err(invalid_parameter_error("invalid base64 end sequence".to_owned())
             .hint("Input data is missing padding, is truncated, or is otherwise corrupted."));
     }
     Ok(out)

@@ -5,7 +5,7 @@ use crate::text::unicode::CtypeRules;
 
 impl Collation {
     /// Implements `casefold`. With the provider `libc` it is the same as lower-casing.
-    pub(crate) fn fold(self, text: &str) -> String {
+    pub(crate) fn fold_case(self, text: &str) -> String {
         if self.can_use_ascii_case(text) || !self.full_case && !self.is_builtin {
             return self.lower(text);
         }
@@ -39,7 +39,7 @@ impl Collation {
 
     /// `initcap`: converts the first letter of each word to upper case and the rest to lower case. Words are runs of
     /// letters and digits.
-    pub(crate) fn title(self, text: &str) -> String {
+    pub(crate) fn title_case(self, text: &str) -> String {
         // Whether a sigma is final depends on its neighbours, so the text is lowered as a whole.
         let lowered = (self.letters == CtypeRules::BuiltinStandard).then(|| self.lower(text));
         let mut sigmas = lowered.iter().flat_map(|text| text.chars()).filter(|c| matches!(c, 'σ' | 'ς'));
@@ -48,7 +48,7 @@ impl Collation {
             let sigma = if matches!(c, 'Σ' | 'σ' | 'ς') { sigmas.next() } else { None };
             match sigma {
                 _ if lowered.is_none() || c.is_ascii() => out.push(self.convert_case(c, !in_word)),
-                _ if !in_word => out.push_str(&self.full_title(c)),
+                _ if !in_word => out.push_str(&self.full_title_case(c)),
                 Some(sigma) => out.push(sigma),
                 None => out.push_str(&self.lower(c.encode_utf8(&mut [0; 4]))),
             }
@@ -57,7 +57,7 @@ impl Collation {
         out
     }
 
-    fn full_title(self, c: char) -> String {
+    fn full_title_case(self, c: char) -> String {
         let upper = self.upper(c.encode_utf8(&mut [0; 4]));
         match c {
             'Ǆ'..='ǆ' => 'ǅ'.into(),

@@ -1,6 +1,6 @@
 //! Collators, which order strings by the rules of a language, and their versions.
 
-use super::glibc::{Language, Release, Table};
+use super::glibc::{Language, Release, WeightTable};
 use icu_collator::CollatorBorrowed;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -50,10 +50,10 @@ impl Version {
 
 pub(super) enum Rules {
     Icu(Box<CollatorBorrowed<'static>>),
-    Glibc(Language, OnceLock<&'static Table>),
+    Glibc(Language, OnceLock<&'static WeightTable>),
     /// One collator per non-dropped field, for rows whose fields have different collations. This variant defines no
     /// string order of its own.
-    Fields(Box<[Option<&'static Collator>]>),
+    PerField(Box<[Option<&'static Collator>]>),
 }
 
 impl Rules {
@@ -77,7 +77,7 @@ pub struct Collator {
     /// Whether strings that are equal under the rules are then ordered by code point.
     pub deterministic: bool,
     /// Whether the collator also applies to `citext` and to the strings in `jsonb`.
-    pub orders_all_types: bool,
+    pub orders_citext_and_jsonb: bool,
 }
 
 impl std::fmt::Debug for Collator {
@@ -98,7 +98,7 @@ impl Collator {
     /// Returns the collator of a row's field, by its position among the non-dropped fields.
     pub(super) fn for_field(&'static self, at: usize) -> Option<&'static Collator> {
         match &self.rules {
-            Rules::Fields(fields) => fields.get(at).copied().flatten(),
+            Rules::PerField(fields) => fields.get(at).copied().flatten(),
             Rules::Icu(_) | Rules::Glibc(..) => Some(self),
         }
     }
@@ -109,8 +109,8 @@ impl Collator {
             Rules::Icu(rules) => {
                 rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
             }
-            Rules::Glibc(language, cell) => table(*language, cell).compare(a, b),
-            Rules::Fields(_) => a.cmp(b),
+            Rules::Glibc(language, cell) => weight_table(*language, cell).compare(a, b),
+            Rules::PerField(_) => a.cmp(b),
         }
     }
 
@@ -119,8 +119,8 @@ impl Collator {
     pub fn sort_key(&self, text: &str) -> Vec<u8> {
         let rules = match &self.rules {
             Rules::Icu(rules) => rules,
-            Rules::Glibc(language, cell) => return table(*language, cell).sort_key(text),
-            Rules::Fields(_) => return text.as_bytes().to_vec(),
+            Rules::Glibc(language, cell) => return weight_table(*language, cell).sort_key(text),
+            Rules::PerField(_) => return text.as_bytes().to_vec(),
         };
         let mut key = Vec::with_capacity(2 * text.len() + 8);
         let Ok(()) = rules.write_sort_key_to(text, &mut key);
@@ -132,11 +132,11 @@ impl Collator {
     }
 
     /// Recovers the string from a deterministic collator's sort key. Returns `None` if the key is corrupted.
-    pub fn read_key(&self, key: &[u8]) -> Option<String> {
+    pub fn decode_sort_key(&self, key: &[u8]) -> Option<String> {
         match (memchr::memrchr(0, key), &self.rules) {
             (Some(at), _) => str::from_utf8(&key[at + 1..]).ok().map(String::from),
-            (None, Rules::Glibc(language, cell)) => table(*language, cell).read_key(key),
-            (None, Rules::Icu(_) | Rules::Fields(_)) => None,
+            (None, Rules::Glibc(language, cell)) => weight_table(*language, cell).decode_sort_key(key),
+            (None, Rules::Icu(_) | Rules::PerField(_)) => None,
         }
     }
 
@@ -147,7 +147,7 @@ impl Collator {
         let mut bytes = [0; 16];
         bytes
             .iter_mut()
-            .zip(table(*language, cell).primary_weights(text))
+            .zip(weight_table(*language, cell).primary_weights(text))
             .for_each(|(place, byte)| *place = byte);
         Some(u128::from_be_bytes(bytes))
     }
@@ -156,14 +156,14 @@ impl Collator {
 /// Returns the weight table of a language, building it on first use. Locales with the same order share a table, which
 /// takes a few megabytes.
 #[inline]
-fn table(language: Language, cell: &OnceLock<&'static Table>) -> &'static Table {
-    static TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<Table>>>> =
+fn weight_table(language: Language, cell: &OnceLock<&'static WeightTable>) -> &'static WeightTable {
+    static WEIGHT_TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<WeightTable>>>> =
         LazyLock::new(Default::default);
     cell.get_or_init(|| {
-        crate::memory::uncharged(|| {
+        crate::memory::without_charging(|| {
             let shared =
-                *TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
-            shared.get_or_init(|| Table::new(language))
+                *WEIGHT_TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
+            shared.get_or_init(|| WeightTable::new(language))
         })
     })
 }

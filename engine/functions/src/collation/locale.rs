@@ -22,7 +22,7 @@ const TEXT_ONLY_SUFFIX: &str = "@text";
 const FIELDS_SUFFIX: &str = "@fields";
 /// The maximum number of per-field collator lists nested in a collator's name. It limits the recursion when a corrupted
 /// name is parsed.
-const MAX_ROWS_IN_NAME: usize = 1000;
+const MAX_NESTED_FIELD_LISTS: usize = 1000;
 
 /// The collators created so far, by locale name. Each is small: a few references into tables compiled into the binary.
 static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> =
@@ -38,7 +38,7 @@ impl Collation {
         let ((collate, named), (ctype, _)) = (split_libc_version(collate), split_libc_version(ctype));
         let version = named.or(stored.and_then(Version::from_libc_name)).unwrap_or(Version::Icu);
         Ok(Collation {
-            collator: libc_language(collate)?.map(|name| collator(name, version, true)).transpose()?,
+            collator: libc_language(collate)?.map(|name| get_collator(name, version, true)).transpose()?,
             letters: if matches!(ctype, "C" | "POSIX") { CtypeRules::Ascii } else { CtypeRules::Unicode },
             full_case: false,
             is_builtin: false,
@@ -53,7 +53,7 @@ impl Collation {
     pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
         let is_for_all = deterministic && stored == Some(Version::IcuAllTypes.name());
         let version = if is_for_all { Version::IcuAllTypes } else { Version::Icu };
-        let collator = Some(collator(locale, version, deterministic)?);
+        let collator = Some(get_collator(locale, version, deterministic)?);
         Ok(Collation {
             collator,
             letters: CtypeRules::Unicode,
@@ -88,7 +88,7 @@ impl Collator {
     pub fn name(&self) -> String {
         match self.version {
             Version::Icu => self.locale.to_string(),
-            version if self.orders_all_types => format!("{}@{}", self.locale, version.name()),
+            version if self.orders_citext_and_jsonb => format!("{}@{}", self.locale, version.name()),
             version => format!("{}@{}{TEXT_ONLY_SUFFIX}", self.locale, version.name()),
         }
     }
@@ -105,18 +105,18 @@ impl Collator {
         }
         if let Some(name) = name.strip_suffix(TEXT_ONLY_SUFFIX) {
             let (locale, version) = split_name(name);
-            return collator_for(locale, version, deterministic, false);
+            return get_or_create_collator(locale, version, deterministic, false);
         }
         let (locale, version) = split_name(name);
-        collator(locale, version, deterministic)
+        get_collator(locale, version, deterministic)
     }
 
     /// Returns a collator with the same order for text, but which leaves `citext` and `jsonb` in code point order.
     ///
     /// # Errors
     /// Fails only in ways in which creating `self` could have failed.
-    pub fn for_text_only(&self) -> PgResult<&'static Collator> {
-        collator_for(&self.locale, self.version, self.deterministic, false)
+    pub fn text_only_variant(&self) -> PgResult<&'static Collator> {
+        get_or_create_collator(&self.locale, self.version, self.deterministic, false)
     }
 
     /// Returns the collator for rows whose fields have the given collators, or `None` if all fields compare by code
@@ -137,11 +137,11 @@ impl Collator {
         if known.is_empty() {
             let deterministic = fields.iter().flatten().all(|collator| collator.deterministic);
             let collator: &'static Collator = Box::leak(Box::new(Collator {
-                rules: Rules::Fields(fields.into_boxed_slice()),
+                rules: Rules::PerField(fields.into_boxed_slice()),
                 locale: name.into(),
                 version: Version::Icu,
                 deterministic,
-                orders_all_types: false,
+                orders_citext_and_jsonb: false,
             }));
             known.push(collator);
         }
@@ -151,7 +151,7 @@ impl Collator {
 
 /// Parses the per-field collators that a name lists before [`FIELDS_SUFFIX`].
 fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
-    if list.matches(FIELDS_SUFFIX).count() > MAX_ROWS_IN_NAME {
+    if list.matches(FIELDS_SUFFIX).count() > MAX_NESTED_FIELD_LISTS {
         return None;
     }
     let mut fields = Vec::new();
@@ -227,22 +227,22 @@ fn is_turkic(name: &str) -> bool {
     matches!(name.split(['-', '_', '@']).next(), Some("tr" | "az"))
 }
 
-fn collator(name: &str, version: Version, deterministic: bool) -> PgResult<&'static Collator> {
-    collator_for(name, version, deterministic, version != Version::Icu)
+fn get_collator(name: &str, version: Version, deterministic: bool) -> PgResult<&'static Collator> {
+    get_or_create_collator(name, version, deterministic, version != Version::Icu)
 }
 
-fn collator_for(
+fn get_or_create_collator(
     name: &str,
     version: Version,
     deterministic: bool,
-    orders_all_types: bool,
+    orders_citext_and_jsonb: bool,
 ) -> PgResult<&'static Collator> {
-    let wanted = (version, deterministic, orders_all_types);
+    let wanted = (version, deterministic, orders_citext_and_jsonb);
     let find = |known: &[&'static Collator]| {
         known
             .iter()
             .copied()
-            .find(|known| (known.version, known.deterministic, known.orders_all_types) == wanted)
+            .find(|known| (known.version, known.deterministic, known.orders_citext_and_jsonb) == wanted)
     };
     if let Some(collator) = COLLATORS.read().get(name).and_then(|known| find(known)) {
         return Ok(collator);
@@ -251,7 +251,7 @@ fn collator_for(
     let rules = match Rules::glibc(name, version) {
         Some(rules) => rules,
         None => {
-            let rules = CollatorBorrowed::try_new((&locale).into(), options(&locale, name)?);
+            let rules = CollatorBorrowed::try_new((&locale).into(), collator_options(&locale, name)?);
             Rules::Icu(Box::new(rules.map_err(|_| invalid_locale_error(name))?))
         }
     };
@@ -265,7 +265,7 @@ fn collator_for(
         locale: name.into(),
         version,
         deterministic,
-        orders_all_types,
+        orders_citext_and_jsonb,
     }));
     known.push(collator);
     Ok(collator)
@@ -317,7 +317,7 @@ fn to_bcp47_keyword(word: &str) -> &str {
     }
 }
 
-fn options(locale: &Locale, name: &str) -> PgResult<CollatorOptions> {
+fn collator_options(locale: &Locale, name: &str) -> PgResult<CollatorOptions> {
     let mut options = CollatorOptions::default();
     for (key, value) in locale.extensions.unicode.keywords.iter() {
         match (key.as_str(), value.to_string().as_str()) {

@@ -18,8 +18,8 @@ impl ValueOrder {
     }
 
     /// Whether comparisons ignore this array's bounds, which they do if it is a value of a domain over `oidvector`.
-    pub(super) fn ignores_bounds(self, env: &dyn Env, array: &ArrayValue) -> PgResult<bool> {
-        Ok(array.elem_type == types::OID && is_loose_domain(env, self.type_oid)?)
+    pub(super) fn ignores_array_bounds(self, env: &dyn Env, array: &ArrayValue) -> PgResult<bool> {
+        Ok(array.elem_type == types::OID && is_bpchar_or_oidvector_domain(env, self.type_oid)?)
     }
 }
 
@@ -29,13 +29,17 @@ impl ValueOrder {
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.
-pub fn contains_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
+pub fn nests_bpchar_or_oidvector_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     if is_built_in(type_oid) {
         return Ok(false);
     }
-    let is_or_nests = |part| PgResult::Ok(is_loose_domain(env, part)? || contains_loose_domain(env, part)?);
+    let is_or_nests = |part| {
+        PgResult::Ok(
+            is_bpchar_or_oidvector_domain(env, part)? || nests_bpchar_or_oidvector_domain(env, part)?,
+        )
+    };
     match env.type_info(type_oid)? {
-        Some(info) if info.typtype == 'd' => contains_loose_domain(env, info.basetype),
+        Some(info) if info.typtype == 'd' => nests_bpchar_or_oidvector_domain(env, info.basetype),
         Some(info) if info.typtype == 'c' => {
             let desc = env.composite_desc(type_oid)?;
             desc.attrs.iter().try_fold(false, |found, attr| Ok(found || is_or_nests(attr.type_oid)?))
@@ -57,10 +61,10 @@ pub fn normalize_nested_domains<'v>(env: &dyn Env, value: &'v Datum) -> PgResult
         Datum::Record(row) => row.type_oid,
         _ => return Ok(Cow::Borrowed(value)),
     };
-    ValueOrder::plain(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
+    ValueOrder::code_point(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
 }
 
-fn is_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
+fn is_bpchar_or_oidvector_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     Ok(!is_built_in(type_oid) && matches!(base_type(env, type_oid)?, types::BPCHAR | types::OIDVECTOR))
 }
 

@@ -1,7 +1,7 @@
 //! String comparisons under the call's collation. The parameter `T` is the type's OID, needed because the padding of
 //! `char(n)` is insignificant.
 
-use super::{INDETERMINATE, for_order};
+use super::{INDETERMINATE_OID, ordering_collator};
 use crate::args::{arg, builtins};
 use crate::types::{BPCHAR, NAME, TEXT, UNKNOWN};
 use crate::{CallContext, Datum, Oid, RegKind};
@@ -28,17 +28,17 @@ pub fn least(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 ///
 /// # Errors
 /// Fails if the collation cannot be determined or looked up.
-pub fn collated_form_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn to_collated_form(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(ctx
-        .order(ctx.result_type)?
-        .replace_with_sort_keys(Some(ctx.env), arg(args, 0)?, &|field| for_order(ctx.env, field))?
+        .value_order(ctx.result_type)?
+        .replace_with_sort_keys(Some(ctx.env), arg(args, 0)?, &|field| ordering_collator(ctx.env, field))?
         .into_owned())
 }
 
 fn greatest_or_least(ctx: &CallContext<'_>, args: &[Datum], better: Ordering) -> PgResult<Datum> {
-    let (order, mut best) = (ctx.order(ctx.result_type)?, &Datum::Null);
+    let (order, mut best) = (ctx.value_order(ctx.result_type)?, &Datum::Null);
     for value in args.iter().filter(|value| !value.is_null()) {
-        if best.is_null() || order.compare_in(ctx.env, value, best)? == better {
+        if best.is_null() || order.compare_with_env(ctx.env, value, best)? == better {
             best = value;
         }
     }
@@ -46,7 +46,7 @@ fn greatest_or_least(ctx: &CallContext<'_>, args: &[Datum], better: Ordering) ->
 }
 
 fn eq<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
-    ctx.equality(T)?.equal_in(ctx.env, a, b)
+    ctx.value_order_for_equality(T)?.equal_with_env(ctx.env, a, b)
 }
 
 fn ne<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
@@ -54,7 +54,7 @@ fn ne<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<boo
 }
 
 fn lt<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
-    Ok(ctx.order(T)?.compare(a, b).is_lt())
+    Ok(ctx.value_order(T)?.compare(a, b).is_lt())
 }
 
 fn gt<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
@@ -70,8 +70,8 @@ fn ge<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<boo
 }
 
 fn cmp<const T: Oid>(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<i32> {
-    let order = ctx.order(T)?;
-    let (a, b) = (order.unpadded(a), order.unpadded(b));
+    let order = ctx.value_order(T)?;
+    let (a, b) = (order.strip_padding(a), order.strip_padding(b));
     Ok(match order.collator {
         Some(collator) => collator.compare(a, b) as i32,
         None if T == NAME => crate::text::ops::name_cmp(a, b),
@@ -81,18 +81,18 @@ fn cmp<const T: Oid>(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<i32> {
 
 /// Returns the larger value. If they are equal, `char(n)` returns the first and `text` the second.
 fn larger<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let order = ctx.order(T)?.compare(a, b);
+    let order = ctx.value_order(T)?.compare(a, b);
     Ok(if order.is_gt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })
 }
 
 fn smaller<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let order = ctx.order(T)?.compare(a, b);
+    let order = ctx.value_order(T)?.compare(a, b);
     Ok(if order.is_lt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })
 }
 
 fn collation_for(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     match (ctx.collation, ctx.arg_type(0)?) {
-        (INDETERMINATE, _) | (0, UNKNOWN) => Ok(Datum::Null),
+        (INDETERMINATE_OID, _) | (0, UNKNOWN) => Ok(Datum::Null),
         (0, other) => {
             let message = format!("collations are not supported by type {}", ctx.env.type_name(other, -1)?);
             Err(PgError::new(code::DATATYPE_MISMATCH, message))

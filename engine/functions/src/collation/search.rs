@@ -2,7 +2,7 @@
 //!
 //! Under such a collation, equal strings may differ in length, so every substring has to be tried.
 
-use super::{Collator, check_deterministic, for_equality};
+use super::{Collator, check_deterministic, equality_collator};
 use crate::CallContext;
 use crate::text::like::trailing_escape_error;
 use redoubt_error::PgResult;
@@ -12,9 +12,9 @@ use std::ops::Range;
 
 /// Returns the collator that a substring search must use, or `None` if comparing bytes is enough.
 #[inline]
-pub(crate) fn for_search(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Option<&'static Collator>> {
+pub(crate) fn search_collator(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Option<&'static Collator>> {
     if Behavior::ExtendedCollations.is_on() {
-        for_equality(ctx.env, ctx.collation)
+        equality_collator(ctx.env, ctx.collation)
     } else {
         check_deterministic(ctx, purpose).map(|()| None)
     }
@@ -25,7 +25,7 @@ impl Collator {
     /// longest.
     pub(crate) fn find(&self, text: &str, part: &str) -> PgResult<Option<Range<usize>>> {
         for (start, _) in text.char_indices() {
-            if let Some(end) = self.match_ends(text, start, part)?.pop().filter(|end| *end > start) {
+            if let Some(end) = self.match_end_offsets(text, start, part)?.pop().filter(|end| *end > start) {
                 return Ok(Some(start..end));
             }
         }
@@ -52,8 +52,8 @@ impl Collator {
             crate::interrupts::check()?;
             if pattern.next_if(|c| matches!(c, '%' | '_')).is_some() {
                 reached = match next {
-                    '%' => boundaries(text, first).collect(),
-                    _ => reached.iter().filter_map(|at| boundaries(text, *at).nth(1)).collect(),
+                    '%' => char_boundaries(text, first).collect(),
+                    _ => reached.iter().filter_map(|at| char_boundaries(text, *at).nth(1)).collect(),
                 };
                 continue;
             }
@@ -65,7 +65,7 @@ impl Collator {
             for start in starts {
                 crate::interrupts::check()?;
                 if pattern.peek().is_some() {
-                    reached.extend(self.match_ends(text, start, &literal)?);
+                    reached.extend(self.match_end_offsets(text, start, &literal)?);
                 } else if self.compare(&text[start..], &literal).is_eq() {
                     return Ok(true);
                 }
@@ -74,9 +74,9 @@ impl Collator {
         Ok(reached.contains(&text.len()))
     }
 
-    fn match_ends(&self, text: &str, start: usize, part: &str) -> PgResult<Vec<usize>> {
+    fn match_end_offsets(&self, text: &str, start: usize, part: &str) -> PgResult<Vec<usize>> {
         let mut ends = Vec::new();
-        for end in boundaries(text, start) {
+        for end in char_boundaries(text, start) {
             crate::interrupts::check()?;
             if self.compare(&text[start..end], part).is_eq() {
                 ends.push(end);
@@ -86,6 +86,6 @@ impl Collator {
     }
 }
 
-fn boundaries(text: &str, from: usize) -> impl Iterator<Item = usize> {
+fn char_boundaries(text: &str, from: usize) -> impl Iterator<Item = usize> {
     (from..=text.len()).filter(|at| text.is_char_boundary(*at))
 }

@@ -52,7 +52,7 @@ impl CivilTime {
     }
 
     /// The date's Julian day.
-    pub(crate) fn julian(&self) -> i32 {
+    pub(crate) fn julian_day(&self) -> i32 {
         to_julian(self.year, self.month, self.day)
     }
 }

@@ -3,7 +3,7 @@
 use crate::args::{DateArg, FromDatum, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::compare::generic as op;
 use crate::datetime::calendar::{POSTGRES_EPOCH_JDATE, USECS_PER_DAY};
-use crate::datetime::timestamp::{EARLY, LATE};
+use crate::datetime::timestamp::{NEG_INFINITY, POS_INFINITY};
 use crate::{CallContext, Datum, Interval, TimeTz, compare, datetime::date, types};
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
@@ -28,9 +28,9 @@ const TIMESTAMP_END_JULIAN: i32 = 109_203_528;
 /// The start of a date as a timestamp; dates beyond the range of timestamps count as infinite.
 pub(crate) fn date_as_timestamp(days: i32) -> i64 {
     match days {
-        date::EARLY => EARLY,
-        date::LATE => LATE,
-        _ if days >= TIMESTAMP_END_JULIAN - POSTGRES_EPOCH_JDATE => LATE,
+        date::NEG_INFINITY => NEG_INFINITY,
+        date::POS_INFINITY => POS_INFINITY,
+        _ if days >= TIMESTAMP_END_JULIAN - POSTGRES_EPOCH_JDATE => POS_INFINITY,
         _ => i64::from(days) * USECS_PER_DAY,
     }
 }
@@ -44,16 +44,16 @@ pub(crate) fn exceeds_timestamp(days: i32) -> bool {
 /// Such a point is beyond every finite timestamp, but not beyond `-infinity` or `infinity`.
 fn cmp_out_of_range(is_before: bool, other: i64) -> Ordering {
     match (is_before, other) {
-        (true, EARLY) => Ordering::Greater,
+        (true, NEG_INFINITY) => Ordering::Greater,
         (true, _) => Ordering::Less,
-        (false, LATE) => Ordering::Less,
+        (false, POS_INFINITY) => Ordering::Less,
         (false, _) => Ordering::Greater,
     }
 }
 
 /// Orders a date and a timestamp. A finite date too large for a timestamp is still less than
 /// infinity.
-fn date_vs_timestamp(days: i32, other: i64) -> Ordering {
+fn cmp_date_timestamp(days: i32, other: i64) -> Ordering {
     if exceeds_timestamp(days) {
         return cmp_out_of_range(false, other);
     }
@@ -61,7 +61,7 @@ fn date_vs_timestamp(days: i32, other: i64) -> Ordering {
 }
 
 /// Compares a date with a `timestamptz`. The date starts at midnight in the session's time zone.
-fn date_vs_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering {
+fn cmp_date_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering {
     if exceeds_timestamp(days) {
         return cmp_out_of_range(false, other);
     }
@@ -69,10 +69,10 @@ fn date_vs_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering
     if date::is_infinite(days) {
         return start.cmp(&other);
     }
-    timestamp_vs_timestamptz(ctx, start, other)
+    cmp_timestamp_timestamptz(ctx, start, other)
 }
 
-fn timestamp_vs_timestamptz(ctx: &CallContext<'_>, local: i64, other: i64) -> Ordering {
+fn cmp_timestamp_timestamptz(ctx: &CallContext<'_>, local: i64, other: i64) -> Ordering {
     match crate::datetime::timestamp::local_to_utc(local, &ctx.env.settings().timezone) {
         Ok(moment) => moment.cmp(&other),
         // The conversion can overflow only at the very ends of the range.
@@ -108,27 +108,27 @@ macro_rules! comparisons {
 }
 
 fn order_date_ts(_: &CallContext<'_>, a: DateArg, b: TimestampArg) -> Ordering {
-    date_vs_timestamp(a.0, b.0)
+    cmp_date_timestamp(a.0, b.0)
 }
 
 fn order_ts_date(_: &CallContext<'_>, a: TimestampArg, b: DateArg) -> Ordering {
-    date_vs_timestamp(b.0, a.0).reverse()
+    cmp_date_timestamp(b.0, a.0).reverse()
 }
 
 fn order_date_tz(ctx: &CallContext<'_>, a: DateArg, b: TimestampTzArg) -> Ordering {
-    date_vs_timestamptz(ctx, a.0, b.0)
+    cmp_date_timestamptz(ctx, a.0, b.0)
 }
 
 fn order_tz_date(ctx: &CallContext<'_>, a: TimestampTzArg, b: DateArg) -> Ordering {
-    date_vs_timestamptz(ctx, b.0, a.0).reverse()
+    cmp_date_timestamptz(ctx, b.0, a.0).reverse()
 }
 
 fn order_ts_tz(ctx: &CallContext<'_>, a: TimestampArg, b: TimestampTzArg) -> Ordering {
-    timestamp_vs_timestamptz(ctx, a.0, b.0)
+    cmp_timestamp_timestamptz(ctx, a.0, b.0)
 }
 
 fn order_tz_ts(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampArg) -> Ordering {
-    timestamp_vs_timestamptz(ctx, b.0, a.0).reverse()
+    cmp_timestamp_timestamptz(ctx, b.0, a.0).reverse()
 }
 
 fn order_timetz(_: &CallContext<'_>, a: TimeTz, b: TimeTz) -> Ordering {

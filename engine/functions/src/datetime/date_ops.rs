@@ -3,10 +3,10 @@
 use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_SEC};
 use crate::datetime::compare::{date_as_timestamp, exceeds_timestamp};
-use crate::datetime::date::{self, apply_precision, from_civil, is_infinite, is_valid, out_of_range};
+use crate::datetime::date::{self, apply_precision, from_civil, is_infinite, is_valid, out_of_range_error};
 use crate::datetime::interval_ops::{in_range, negate_for_subtraction, timestamp_plus};
 use crate::datetime::timestamp::{local_to_utc, to_civil, to_local};
-use crate::integer::ops::invalid_frame_offset;
+use crate::integer::ops::invalid_frame_offset_error;
 use crate::{CallContext, Interval, TimeTz};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -14,17 +14,21 @@ fn plus_days(date: DateArg, days: i32) -> PgResult<DateArg> {
     if is_infinite(date.0) {
         return Ok(date);
     }
-    date.0.checked_add(days).filter(|sum| is_valid(*sum)).map(DateArg).ok_or_else(out_of_range)
+    date.0.checked_add(days).filter(|sum| is_valid(*sum)).map(DateArg).ok_or_else(out_of_range_error)
 }
 
 fn minus_days(date: DateArg, days: i32) -> PgResult<DateArg> {
     if is_infinite(date.0) {
         return Ok(date);
     }
-    date.0.checked_sub(days).filter(|difference| is_valid(*difference)).map(DateArg).ok_or_else(out_of_range)
+    date.0
+        .checked_sub(days)
+        .filter(|difference| is_valid(*difference))
+        .map(DateArg)
+        .ok_or_else(out_of_range_error)
 }
 
-fn minus(a: DateArg, b: DateArg) -> PgResult<i32> {
+fn days_between(a: DateArg, b: DateArg) -> PgResult<i32> {
     if is_infinite(a.0) || is_infinite(b.0) {
         return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "cannot subtract infinite dates"));
     }
@@ -32,7 +36,7 @@ fn minus(a: DateArg, b: DateArg) -> PgResult<i32> {
 }
 
 #[cold]
-fn out_of_timestamp_range() -> PgError {
+fn timestamp_range_error() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "date out of range for timestamp")
 }
 
@@ -41,7 +45,7 @@ fn out_of_timestamp_range() -> PgError {
 /// # Errors
 /// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
-    if exceeds_timestamp(days) { Err(out_of_timestamp_range()) } else { Ok(date_as_timestamp(days)) }
+    if exceeds_timestamp(days) { Err(timestamp_range_error()) } else { Ok(date_as_timestamp(days)) }
 }
 
 /// Returns midnight of a date in the session's time zone.
@@ -50,7 +54,7 @@ pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
 /// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamptz(ctx: &CallContext<'_>, days: i32) -> PgResult<i64> {
     let midnight = to_timestamp(days)?;
-    local_to_utc(midnight, &ctx.env.settings().timezone).map_err(|_| out_of_timestamp_range())
+    local_to_utc(midnight, &ctx.env.settings().timezone).map_err(|_| timestamp_range_error())
 }
 
 fn date_timestamp(date: DateArg) -> PgResult<TimestampArg> {
@@ -72,9 +76,11 @@ fn date_mi_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
 /// The date part of a timestamp.
 fn date_part_of_timestamp(value: i64) -> PgResult<DateArg> {
     match value {
-        crate::datetime::timestamp::EARLY => Ok(DateArg(date::EARLY)),
-        crate::datetime::timestamp::LATE => Ok(DateArg(date::LATE)),
-        _ => from_civil(&to_civil(value)).map(DateArg).ok_or_else(crate::datetime::timestamp::out_of_range),
+        crate::datetime::timestamp::NEG_INFINITY => Ok(DateArg(date::NEG_INFINITY)),
+        crate::datetime::timestamp::POS_INFINITY => Ok(DateArg(date::POS_INFINITY)),
+        _ => from_civil(&to_civil(value))
+            .map(DateArg)
+            .ok_or_else(crate::datetime::timestamp::out_of_range_error),
     }
 }
 
@@ -87,7 +93,7 @@ fn timestamptz_date(ctx: &CallContext<'_>, value: TimestampTzArg) -> PgResult<Da
         return date_part_of_timestamp(value.0);
     }
     let (civil, _) = to_local(value.0, &ctx.env.settings().timezone);
-    from_civil(&civil).map(DateArg).ok_or_else(crate::datetime::timestamp::out_of_range)
+    from_civil(&civil).map(DateArg).ok_or_else(crate::datetime::timestamp::out_of_range_error)
 }
 
 fn timestamp_time(value: TimestampArg) -> Option<TimeArg> {
@@ -102,15 +108,15 @@ fn timestamptz_timetz(ctx: &CallContext<'_>, value: TimestampTzArg) -> Option<Ti
     if crate::datetime::timestamp::is_infinite(value.0) {
         return None;
     }
-    let (civil, zone_s) = to_local(value.0, &ctx.env.settings().timezone);
-    Some(TimeTz { time_us: civil.time_us(), zone_s })
+    let (civil, offset_west_s) = to_local(value.0, &ctx.env.settings().timezone);
+    Some(TimeTz { time_us: civil.time_us(), offset_west_s })
 }
 
 fn time_timetz(ctx: &CallContext<'_>, time: TimeArg) -> TimeTz {
     let (mut moment, _) = crate::datetime::zone::current_time(ctx.env);
     moment.set_time(time.0);
-    let zone_s = crate::datetime::zone::zone_offset_west(&ctx.env.settings().timezone, &moment);
-    TimeTz { time_us: time.0, zone_s }
+    let offset_west_s = crate::datetime::zone::zone_offset_west(&ctx.env.settings().timezone, &moment);
+    TimeTz { time_us: time.0, offset_west_s }
 }
 
 fn timetz_time(time: TimeTz) -> TimeArg {
@@ -135,7 +141,7 @@ fn interval_time(span: Interval) -> PgResult<TimeArg> {
 }
 
 /// Implements the operator `date + time`.
-fn datetime(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
+fn date_plus_time(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
     let midnight = to_timestamp(date.0)?;
     if crate::datetime::timestamp::is_infinite(midnight) {
         return Ok(TimestampArg(midnight));
@@ -144,18 +150,19 @@ fn datetime(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
 }
 
 /// Implements the operator `date + timetz`.
-fn datetimetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
+fn date_plus_timetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
     match date.0 {
-        date::EARLY => return Ok(TimestampTzArg(crate::datetime::timestamp::EARLY)),
-        date::LATE => return Ok(TimestampTzArg(crate::datetime::timestamp::LATE)),
-        days if exceeds_timestamp(days) => return Err(out_of_timestamp_range()),
+        date::NEG_INFINITY => return Ok(TimestampTzArg(crate::datetime::timestamp::NEG_INFINITY)),
+        date::POS_INFINITY => return Ok(TimestampTzArg(crate::datetime::timestamp::POS_INFINITY)),
+        days if exceeds_timestamp(days) => return Err(timestamp_range_error()),
         _ => {}
     }
-    let value = i64::from(date.0) * USECS_PER_DAY + time.time_us + i64::from(time.zone_s) * USECS_PER_SEC;
+    let value =
+        i64::from(date.0) * USECS_PER_DAY + time.time_us + i64::from(time.offset_west_s) * USECS_PER_SEC;
     if crate::datetime::timestamp::is_valid(value) {
         Ok(TimestampTzArg(value))
     } else {
-        Err(out_of_timestamp_range())
+        Err(timestamp_range_error())
     }
 }
 
@@ -198,33 +205,37 @@ fn in_range_date(value: DateArg, base: DateArg, offset: Interval, sub: bool, les
 
 /// Returns the window frame bound for a time. Only the time part of the offset is used, and the result does not wrap
 /// around at midnight.
-fn time_bound(base_us: i64, offset: Interval, sub: bool) -> PgResult<i64> {
+fn time_frame_bound(base_us: i64, offset: Interval, sub: bool) -> PgResult<i64> {
     if offset.usecs < 0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
     Ok(if sub { base_us.saturating_sub(offset.usecs) } else { base_us.saturating_add(offset.usecs) })
 }
 
 fn in_range_time(value: TimeArg, base: TimeArg, offset: Interval, sub: bool, less: bool) -> PgResult<bool> {
-    let bound = time_bound(base.0, offset, sub)?;
+    let bound = time_frame_bound(base.0, offset, sub)?;
     Ok(if less { value.0 <= bound } else { value.0 >= bound })
 }
 
 fn in_range_timetz(value: TimeTz, base: TimeTz, offset: Interval, sub: bool, less: bool) -> PgResult<bool> {
-    let bound = TimeTz { time_us: time_bound(base.time_us, offset, sub)?, zone_s: base.zone_s };
+    let bound =
+        TimeTz { time_us: time_frame_bound(base.time_us, offset, sub)?, offset_west_s: base.offset_west_s };
     let (value, bound) = (wide_sort_key(value), wide_sort_key(bound));
     Ok(if less { value <= bound } else { value >= bound })
 }
 
 /// Like the sort key of `timetz`, but in 128 bits, because a frame bound may lie far outside a day.
 fn wide_sort_key(time: TimeTz) -> (i128, i32) {
-    (i128::from(time.time_us) + i128::from(time.zone_s) * i128::from(USECS_PER_SEC), time.zone_s)
+    (
+        i128::from(time.time_us) + i128::from(time.offset_west_s) * i128::from(USECS_PER_SEC),
+        time.offset_west_s,
+    )
 }
 
 builtins! {
     "date_pli" = plus_days: 2;
     "date_mii" = minus_days: 2;
-    "date_mi" = minus: 2;
+    "date_mi" = days_between: 2;
     "date_pl_interval" = date_pl_interval: 2;
     "date_mi_interval" = date_mi_interval: 2;
     "date_timestamp" = date_timestamp: 1;
@@ -238,8 +249,8 @@ builtins! {
     "timetz_time" = timetz_time: 1;
     "time_interval" = time_interval: 1;
     "interval_time" = interval_time: 1;
-    "datetime_timestamp" = datetime: 2;
-    "datetimetz_timestamptz" = datetimetz: 2;
+    "datetime_timestamp" = date_plus_time: 2;
+    "datetimetz_timestamptz" = date_plus_timetz: 2;
     "time_pl_interval" = time_pl_interval: 2;
     "time_mi_interval" = time_mi_interval: 2;
     "time_mi_time" = time_mi_time: 2;

@@ -3,10 +3,10 @@
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, days_in_month, from_julian, to_julian};
 use crate::datetime::number::{self as number, NumberContext, time_overflows};
 use crate::datetime::scan::{
-    DateTimeError, DateWord, Field, FieldKind, Special, Unit, date_word, fraction, fractional_second,
-    leading_int,
+    DateTimeError, DateWord, Field, FieldKind, SpecialValue, Unit, date_word, parse_fraction,
+    parse_fractional_second, parse_leading_int,
 };
-use crate::datetime::zone::{NamedZone, current_time, numeric_zone, zone_offset_west};
+use crate::datetime::zone::{NamedZone, current_time, parse_numeric_zone, zone_offset_west};
 use crate::timezone::Zone;
 use crate::{DateOrder, Env};
 use redoubt_version::Behavior;
@@ -25,9 +25,9 @@ pub(crate) mod seen {
     pub(crate) const DAYLIGHT: u32 = 1 << 9;
     pub(crate) const DAYLIGHT_MODIFIER: u32 = 1 << 10;
     pub(crate) const WEEKDAY: u32 = 1 << 11;
-    pub(crate) const MERIDIAN: u32 = 1 << 12;
+    pub(crate) const AM_PM: u32 = 1 << 12;
     pub(crate) const ERA: u32 = 1 << 13;
-    pub(crate) const SPECIAL: u32 = 1 << 14;
+    pub(crate) const SPECIAL_VALUE: u32 = 1 << 14;
     pub(crate) const DATE: u32 = YEAR | MONTH | DAY;
     pub(crate) const SECONDS: u32 = SECOND | SUBSECOND;
     pub(crate) const TIME: u32 = HOUR | MINUTE | SECONDS;
@@ -37,36 +37,36 @@ pub(crate) mod seen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DecodedKind {
     /// An ordinary date and time, stored in [`DecodedDateTime::civil`].
-    Civil,
+    Ordinary,
     Epoch,
-    Early,
-    Late,
+    NegInfinity,
+    PosInfinity,
 }
 
 /// A decoded date and time.
-pub(crate) struct Decoded {
+pub(crate) struct DecodedDateTime {
     pub(crate) kind: DecodedKind,
     pub(crate) civil: CivilTime,
     /// The time zone's offset in seconds west of UTC.
-    pub(crate) west_s: i32,
+    pub(crate) offset_west_s: i32,
 }
 
 /// The state of decoding one text.
 struct Decoder<'a> {
     env: &'a dyn Env,
-    order: DateOrder,
+    date_order: DateOrder,
     fields: Vec<Field>,
-    mask: u32,
+    seen_fields: u32,
     civil: CivilTime,
     day_of_year: i32,
     is_julian: bool,
-    two_digit_year: bool,
+    has_two_digit_year: bool,
     is_bc: bool,
     is_pm: Option<bool>,
     has_text_month: bool,
     /// A pending label that determines the meaning of the next number (`y2001m02d04`, or `T` before a time).
-    label: Option<Unit>,
-    west_s: i32,
+    pending_label: Option<Unit>,
+    offset_west_s: i32,
     /// A named zone whose offset is resolved once the date is known.
     pending_zone: Option<NamedZone>,
     kind: DecodedKind,
@@ -78,59 +78,63 @@ struct Decoder<'a> {
 ///
 /// # Errors
 /// Fails if the fields do not form a valid date and time.
-pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, DateTimeError> {
+pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<DecodedDateTime, DateTimeError> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
-    if decoder.kind == DecodedKind::Civil || !Behavior::SpecialDatesStandAlone.is_on() {
+    if decoder.kind == DecodedKind::Ordinary || !Behavior::SpecialDatesStandAlone.is_on() {
         decoder.finish_date()?;
     }
-    decoder.apply_meridian()?;
-    if decoder.kind == DecodedKind::Civil {
-        if decoder.mask & seen::DATE != seen::DATE {
+    decoder.apply_am_pm()?;
+    if decoder.kind == DecodedKind::Ordinary {
+        if decoder.seen_fields & seen::DATE != seen::DATE {
             return Err(DateTimeError::BadFormat);
         }
         decoder.resolve_zone(decoder.civil)?;
     }
-    Ok(Decoded { kind: decoder.kind, civil: decoder.civil, west_s: decoder.west_s })
+    Ok(DecodedDateTime { kind: decoder.kind, civil: decoder.civil, offset_west_s: decoder.offset_west_s })
 }
 
 /// Decodes a time of day with an optional zone (and a date, when the zone needs one).
 ///
 /// # Errors
 /// Fails if the fields do not form a valid time.
-pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, DateTimeError> {
+pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<DecodedDateTime, DateTimeError> {
     let mut decoder = Decoder::new(fields, env, true);
     decoder.run()?;
     decoder.finish_date()?;
-    decoder.apply_meridian()?;
+    decoder.apply_am_pm()?;
     if time_overflows(&decoder.civil) {
         return Err(DateTimeError::FieldOverflow);
     }
-    if decoder.mask & seen::TIME != seen::TIME {
+    if decoder.seen_fields & seen::TIME != seen::TIME {
         return Err(DateTimeError::BadFormat);
     }
-    decoder.resolve_time_zone()?;
-    Ok(Decoded { kind: DecodedKind::Civil, civil: decoder.civil, west_s: decoder.west_s })
+    decoder.resolve_zone_time_only()?;
+    Ok(DecodedDateTime {
+        kind: DecodedKind::Ordinary,
+        civil: decoder.civil,
+        offset_west_s: decoder.offset_west_s,
+    })
 }
 
 impl<'a> Decoder<'a> {
     fn new(fields: Vec<Field>, env: &'a dyn Env, time_only: bool) -> Self {
         Decoder {
             env,
-            order: env.settings().date_order,
+            date_order: env.settings().date_order,
             fields,
-            mask: 0,
+            seen_fields: 0,
             civil: CivilTime::default(),
             day_of_year: 0,
             is_julian: false,
-            two_digit_year: false,
+            has_two_digit_year: false,
             is_bc: false,
             is_pm: None,
             has_text_month: false,
-            label: None,
-            west_s: 0,
+            pending_label: None,
+            offset_west_s: 0,
             pending_zone: None,
-            kind: DecodedKind::Civil,
+            kind: DecodedKind::Ordinary,
             time_only,
         }
     }
@@ -139,112 +143,118 @@ impl<'a> Decoder<'a> {
         for at in 0..self.fields.len() {
             let text = self.fields[at].text.clone();
             let Some(new) = (match self.fields[at].kind {
-                FieldKind::Date if self.time_only => Some(self.date_field_of_time(at, &text)?),
-                FieldKind::Date => Some(self.date_field(&text)?),
-                FieldKind::Time => Some(self.time_field(&text)?),
-                FieldKind::Signed => {
-                    self.west_s = numeric_zone(&text)?;
+                FieldKind::Date if self.time_only => Some(self.decode_date_field_time_only(at, &text)?),
+                FieldKind::Date => Some(self.decode_date_field(&text)?),
+                FieldKind::Time => Some(self.decode_time_field(&text)?),
+                FieldKind::SignedNumber => {
+                    self.offset_west_s = parse_numeric_zone(&text)?;
                     Some(seen::ZONE)
                 }
-                FieldKind::Number => Some(self.number_field(at, &text)?),
-                FieldKind::Word | FieldKind::SignedWord => self.word_field(at, &text)?,
+                FieldKind::Number => Some(self.decode_number_field(at, &text)?),
+                FieldKind::Word | FieldKind::SignedWord => self.decode_word_field(at, &text)?,
             }) else {
                 continue;
             };
-            if new & self.mask != 0 {
+            if new & self.seen_fields != 0 {
                 return Err(DateTimeError::BadFormat);
             }
-            self.mask |= new;
+            self.seen_fields |= new;
         }
         if self.has_unused_label() { Err(DateTimeError::BadFormat) } else { Ok(()) }
     }
 
     fn has_unused_label(&self) -> bool {
-        self.label.is_some() && Behavior::StrictDatetimeLabels.is_on()
+        self.pending_label.is_some() && Behavior::StrictDatetimeLabels.is_on()
     }
 
     /// Decodes a date or time written as digits without delimiters.
-    fn undelimited_number(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
-        number::decode_undelimited(text, mask, &mut self.civil, &mut self.two_digit_year)
+    fn decode_undelimited_number(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
+        number::decode_undelimited(text, mask, &mut self.civil, &mut self.has_two_digit_year)
     }
 
     /// Decodes a field that contains delimiters. It is a date or, if a date has already been seen, a zone name or a
     /// time with a zone.
-    fn date_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
-        if self.label == Some(Unit::Julian) {
-            let (julian, zone) = leading_int::<i32>(text)?;
+    fn decode_date_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
+        if self.pending_label == Some(Unit::Julian) {
+            let (julian, zone) = parse_leading_int::<i32>(text)?;
             if julian < 0 {
                 return Err(DateTimeError::FieldOverflow);
             }
             self.civil.set_date(julian);
             self.is_julian = true;
-            self.west_s = numeric_zone(zone)?;
-            self.label = None;
+            self.offset_west_s = parse_numeric_zone(zone)?;
+            self.pending_label = None;
             return Ok(seen::DATE | seen::TIME | seen::ZONE);
         }
-        let has_day = self.mask & (seen::MONTH | seen::DAY) == seen::MONTH | seen::DAY;
-        if self.label.is_none() && !has_day {
-            return self.plain_date(text);
+        let has_day = self.seen_fields & (seen::MONTH | seen::DAY) == seen::MONTH | seen::DAY;
+        if self.pending_label.is_none() && !has_day {
+            return self.decode_delimited_date(text);
         }
-        if text.starts_with(|c: char| c.is_ascii_digit()) || self.label.is_some() {
-            if self.label.take().is_some_and(|label| label != Unit::Time) {
+        if text.starts_with(|c: char| c.is_ascii_digit()) || self.pending_label.is_some() {
+            if self.pending_label.take().is_some_and(|label| label != Unit::Time) {
                 return Err(DateTimeError::BadFormat);
             }
-            if self.mask & seen::TIME == seen::TIME {
+            if self.seen_fields & seen::TIME == seen::TIME {
                 return Err(DateTimeError::BadFormat);
             }
-            return self.time_with_zone(text, self.mask);
+            return self.decode_time_with_zone(text, self.seen_fields);
         }
-        self.named_zone(text)
+        self.decode_named_zone(text)
     }
 
     /// Like [`Self::decode_date_field`], when only a time is being parsed. A date is accepted only as the first field.
-    fn date_field_of_time(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
+    fn decode_date_field_time_only(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
         let kind = |at: usize| self.fields.get(at).map(|field| field.kind);
         let count = self.fields.len();
         if at == 0
             && count >= 2
             && (kind(count - 1) == Some(FieldKind::Date) || kind(1) == Some(FieldKind::Time))
         {
-            return self.plain_date(text);
+            return self.decode_delimited_date(text);
         }
         if !text.starts_with(|c: char| c.is_ascii_digit()) {
-            self.fields[at].kind = FieldKind::Signed;
-            return self.named_zone(text);
+            self.fields[at].kind = FieldKind::SignedNumber;
+            return self.decode_named_zone(text);
         }
-        if self.mask & seen::TIME == seen::TIME {
+        if self.seen_fields & seen::TIME == seen::TIME {
             return Err(DateTimeError::BadFormat);
         }
         self.fields[at].kind = FieldKind::Time;
-        self.time_with_zone(text, self.mask | seen::DATE)
+        self.decode_time_with_zone(text, self.seen_fields | seen::DATE)
     }
 
     /// Decodes a time followed by a numeric zone offset, as in `hhmmss-zz`.
-    fn time_with_zone(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
+    fn decode_time_with_zone(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
         let at = text.find('-').ok_or(DateTimeError::BadFormat)?;
-        self.west_s = numeric_zone(&text[at..])?;
-        Ok(self.undelimited_number(&text[..at], mask)? | seen::ZONE)
+        self.offset_west_s = parse_numeric_zone(&text[at..])?;
+        Ok(self.decode_undelimited_number(&text[..at], mask)? | seen::ZONE)
     }
 
-    fn named_zone(&mut self, text: &str) -> Result<u32, DateTimeError> {
+    fn decode_named_zone(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let zone = Zone::load(text).ok_or_else(|| DateTimeError::UnknownZone(text.to_owned()))?;
         self.pending_zone = Some(NamedZone::Zone(zone));
         Ok(seen::ZONE)
     }
 
-    fn number_context(&self, mask: u32, has_text_month: bool) -> NumberContext {
-        NumberContext { mask, has_text_month, order: self.order }
+    fn number_context(&self, seen_fields: u32, has_text_month: bool) -> NumberContext {
+        NumberContext { seen_fields, has_text_month, date_order: self.date_order }
     }
 
     /// Decodes a single number, whose meaning depends on the fields seen so far.
-    fn single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, DateTimeError> {
-        number::decode_single(text, context, &mut self.civil, &mut self.day_of_year, &mut self.two_digit_year)
+    fn decode_single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, DateTimeError> {
+        number::decode_single(
+            text,
+            context,
+            &mut self.civil,
+            &mut self.day_of_year,
+            &mut self.has_two_digit_year,
+        )
     }
 
     /// Decodes a date whose parts are delimited, such as `1999-01-08` or `8-jan-99`.
-    fn plain_date(&mut self, text: &str) -> Result<u32, DateTimeError> {
+    fn decode_delimited_date(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let mut parts = number::date_parts(text)?;
-        let mut mask = self.mask;
+        let mut mask = self.seen_fields;
         let mut added = 0;
         let mut has_text_month = false;
         // Decode a month name first, because that makes the numbers less ambiguous.
@@ -267,7 +277,7 @@ impl<'a> Decoder<'a> {
             }
         }
         for part in parts.into_iter().filter(|part| !part.is_empty()) {
-            let new = self.single_number(part, self.number_context(mask, has_text_month))?;
+            let new = self.decode_single_number(part, self.number_context(mask, has_text_month))?;
             if mask & new != 0 {
                 return Err(DateTimeError::BadFormat);
             }
@@ -280,12 +290,12 @@ impl<'a> Decoder<'a> {
         Ok(added)
     }
 
-    fn time_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
+    fn decode_time_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let takes_label = !self.time_only || Behavior::StrictDatetimeLabels.is_on();
-        if self.label.is_some() && takes_label && self.label.take() != Some(Unit::Time) {
+        if self.pending_label.is_some() && takes_label && self.pending_label.take() != Some(Unit::Time) {
             return Err(DateTimeError::BadFormat);
         }
-        let time = number::clock_time(text, false)?;
+        let time = number::parse_clock_time(text, false)?;
         self.civil.hour = i32::try_from(time.hour).map_err(|_| DateTimeError::FieldOverflow)?;
         self.civil.minute = time.minute;
         self.civil.second = time.second;
@@ -296,43 +306,50 @@ impl<'a> Decoder<'a> {
         Ok(seen::TIME)
     }
 
-    fn number_field(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
-        if let Some(label) = self.label.take() {
-            let new = self.labelled_number(label, text)?;
-            self.kind = DecodedKind::Civil;
+    fn decode_number_field(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
+        if let Some(label) = self.pending_label.take() {
+            let new = self.decode_labelled_number(label, text)?;
+            self.kind = DecodedKind::Ordinary;
             return Ok(new);
         }
         let point = text.find('.');
         if self.time_only {
-            return self.number_of_time(at, text, point);
+            return self.decode_number_time_only(at, text, point);
         }
         match point {
-            Some(_) if self.mask & seen::DATE == 0 => self.plain_date(text),
-            Some(point) if point > 2 => self.undelimited_number(text, self.mask),
-            _ if text.len() >= 6 && (self.mask & seen::DATE == 0 || self.mask & seen::TIME == 0) => {
-                self.undelimited_number(text, self.mask)
+            Some(_) if self.seen_fields & seen::DATE == 0 => self.decode_delimited_date(text),
+            Some(point) if point > 2 => self.decode_undelimited_number(text, self.seen_fields),
+            _ if text.len() >= 6
+                && (self.seen_fields & seen::DATE == 0 || self.seen_fields & seen::TIME == 0) =>
+            {
+                self.decode_undelimited_number(text, self.seen_fields)
             }
-            _ => self.single_number(text, self.number_context(self.mask, self.has_text_month)),
+            _ => self.decode_single_number(text, self.number_context(self.seen_fields, self.has_text_month)),
         }
     }
 
-    fn number_of_time(&mut self, at: usize, text: &str, point: Option<usize>) -> Result<u32, DateTimeError> {
-        let mask = self.mask | seen::DATE;
+    fn decode_number_time_only(
+        &mut self,
+        at: usize,
+        text: &str,
+        point: Option<usize>,
+    ) -> Result<u32, DateTimeError> {
+        let mask = self.seen_fields | seen::DATE;
         let count = self.fields.len();
         match point {
             Some(_) if at == 0 && count >= 2 && self.fields[count - 1].kind == FieldKind::Date => {
-                self.plain_date(text)
+                self.decode_delimited_date(text)
             }
-            Some(point) if point > 2 => self.undelimited_number(text, mask),
+            Some(point) if point > 2 => self.decode_undelimited_number(text, mask),
             Some(_) => Err(DateTimeError::BadFormat),
-            None if text.len() > 4 => self.undelimited_number(text, mask),
-            None => self.single_number(text, self.number_context(mask, false)),
+            None if text.len() > 4 => self.decode_undelimited_number(text, mask),
+            None => self.decode_single_number(text, self.number_context(mask, false)),
         }
     }
 
     /// Decodes a number that follows a unit label, such as the 2001 in `y2001`.
-    fn labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, DateTimeError> {
-        let (value, rest) = leading_int::<i32>(text)?;
+    fn decode_labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, DateTimeError> {
+        let (value, rest) = parse_leading_int::<i32>(text)?;
         let decimal = rest.starts_with('.');
         if decimal && !matches!(label, Unit::Julian | Unit::Time | Unit::Second)
             || !decimal && !rest.is_empty()
@@ -346,7 +363,7 @@ impl<'a> Decoder<'a> {
                 seen::YEAR
             }
             // After a month and an hour, "m" means minutes.
-            Unit::Month if self.mask & seen::MONTH != 0 && self.mask & seen::HOUR != 0 => {
+            Unit::Month if self.seen_fields & seen::MONTH != 0 && self.seen_fields & seen::HOUR != 0 => {
                 self.civil.minute = value;
                 seen::MINUTE
             }
@@ -369,7 +386,7 @@ impl<'a> Decoder<'a> {
             Unit::Second => {
                 self.civil.second = value;
                 if decimal {
-                    self.civil.usec = fractional_second(rest)?;
+                    self.civil.usec = parse_fractional_second(rest)?;
                     seen::SECONDS
                 } else {
                     seen::SECOND
@@ -382,14 +399,14 @@ impl<'a> Decoder<'a> {
                 self.civil.set_date(value);
                 self.is_julian = true;
                 if decimal {
-                    self.civil.set_time((fraction(rest)? * USECS_PER_DAY as f64) as i64);
+                    self.civil.set_time((parse_fraction(rest)? * USECS_PER_DAY as f64) as i64);
                     seen::DATE | seen::TIME
                 } else {
                     seen::DATE
                 }
             }
             Unit::Time => {
-                let new = self.undelimited_number(text, self.mask | seen::DATE)?;
+                let new = self.decode_undelimited_number(text, self.seen_fields | seen::DATE)?;
                 if new != seen::TIME {
                     return Err(DateTimeError::BadFormat);
                 }
@@ -400,9 +417,9 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes a word. Zone abbreviations take precedence over other words. Returns `None` for filler words.
-    fn word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, DateTimeError> {
+    fn decode_word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, DateTimeError> {
         if let Some(zone) = NamedZone::from_abbreviation(text, &self.env.settings().timezone) {
-            return Ok(Some(self.abbreviation(zone)));
+            return Ok(Some(self.apply_zone_abbreviation(zone)));
         }
         let Some(word) = date_word(text) else {
             let zone = Zone::load(text).ok_or(DateTimeError::BadFormat)?;
@@ -411,17 +428,17 @@ impl<'a> Decoder<'a> {
         };
         Ok(Some(match word {
             DateWord::Ignore => return Ok(None),
-            DateWord::Special(special) => self.special(special)?,
+            DateWord::Special(special) => self.apply_special_value(special)?,
             DateWord::Month(_) | DateWord::Weekday if self.time_only => return Err(DateTimeError::BadFormat),
-            DateWord::Month(month) => self.month_name(month),
+            DateWord::Month(month) => self.apply_month_name(month),
             DateWord::Weekday => seen::WEEKDAY,
             DateWord::DaylightModifier(seconds) => {
-                self.west_s -= seconds;
+                self.offset_west_s -= seconds;
                 seen::DAYLIGHT_MODIFIER | seen::DAYLIGHT
             }
-            DateWord::Meridian(is_pm) => {
+            DateWord::AmPm(is_pm) => {
                 self.is_pm = Some(is_pm);
-                seen::MERIDIAN
+                seen::AM_PM
             }
             DateWord::Era(is_bc) => {
                 self.is_bc = is_bc;
@@ -431,24 +448,24 @@ impl<'a> Decoder<'a> {
                 return Err(DateTimeError::BadFormat);
             }
             DateWord::Unit(unit) => {
-                self.label = Some(unit);
+                self.pending_label = Some(unit);
                 0
             }
             DateWord::IsoTime => {
-                let dated = self.time_only || self.mask & seen::DATE == seen::DATE;
+                let dated = self.time_only || self.seen_fields & seen::DATE == seen::DATE;
                 let next = self.fields.get(at + 1).map(|field| field.kind);
                 if !dated || !matches!(next, Some(FieldKind::Number | FieldKind::Time | FieldKind::Date)) {
                     return Err(DateTimeError::BadFormat);
                 }
-                self.label = Some(Unit::Time);
+                self.pending_label = Some(Unit::Time);
                 0
             }
         }))
     }
 
-    fn abbreviation(&mut self, zone: NamedZone) -> u32 {
+    fn apply_zone_abbreviation(&mut self, zone: NamedZone) -> u32 {
         if let NamedZone::Fixed(offset_s, is_dst) = zone {
-            self.west_s = -offset_s;
+            self.offset_west_s = -offset_s;
             return seen::ZONE | if is_dst { seen::DAYLIGHT } else { 0 };
         }
         self.pending_zone = Some(zone);
@@ -456,10 +473,10 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes a month name. An earlier number that was assumed to be the month may become the day.
-    fn month_name(&mut self, month: i32) -> u32 {
-        let was_day = self.mask & seen::MONTH != 0
+    fn apply_month_name(&mut self, month: i32) -> u32 {
+        let was_day = self.seen_fields & seen::MONTH != 0
             && !self.has_text_month
-            && self.mask & seen::DAY == 0
+            && self.seen_fields & seen::DAY == 0
             && (1..=31).contains(&self.civil.month);
         let new = if was_day {
             self.civil.day = self.civil.month;
@@ -472,55 +489,57 @@ impl<'a> Decoder<'a> {
         new
     }
 
-    fn special(&mut self, special: Special) -> Result<u32, DateTimeError> {
+    fn apply_special_value(&mut self, special: SpecialValue) -> Result<u32, DateTimeError> {
         let (now, west_s) = current_time(self.env);
-        if matches!(special, Special::Now | Special::Today | Special::Tomorrow | Special::Yesterday) {
-            super::relative::record_use();
+        if matches!(
+            special,
+            SpecialValue::Now | SpecialValue::Today | SpecialValue::Tomorrow | SpecialValue::Yesterday
+        ) {
+            super::relative::record_relative_time();
         }
         match special {
-            Special::Now => {
+            SpecialValue::Now => {
                 if self.time_only {
                     self.civil.set_time(now.time_us());
                     return Ok(seen::TIME);
                 }
-                self.kind = DecodedKind::Civil;
+                self.kind = DecodedKind::Ordinary;
                 self.civil = now;
-                self.west_s = west_s;
+                self.offset_west_s = west_s;
                 return Ok(seen::DATE | seen::TIME | seen::ZONE);
             }
-            Special::Zulu => {
-                self.kind = DecodedKind::Civil;
+            SpecialValue::MidnightUtc => {
+                self.kind = DecodedKind::Ordinary;
                 self.civil.set_time(0);
-                self.west_s = 0;
+                self.offset_west_s = 0;
                 return Ok(seen::TIME | seen::ZONE);
             }
             _ if self.time_only => return Err(DateTimeError::BadFormat),
-            Special::Today => self.civil.set_date(now.julian()),
-            Special::Tomorrow => self.civil.set_date(now.julian() + 1),
-            Special::Yesterday => self.civil.set_date(now.julian() - 1),
-            Special::Epoch => self.kind = DecodedKind::Epoch,
-            Special::Early => self.kind = DecodedKind::Early,
-            Special::Late => self.kind = DecodedKind::Late,
+            SpecialValue::Today => self.civil.set_date(now.julian_day()),
+            SpecialValue::Tomorrow => self.civil.set_date(now.julian_day() + 1),
+            SpecialValue::Yesterday => self.civil.set_date(now.julian_day() - 1),
+            SpecialValue::Epoch => self.kind = DecodedKind::Epoch,
+            SpecialValue::NegInfinity => self.kind = DecodedKind::NegInfinity,
+            SpecialValue::PosInfinity => self.kind = DecodedKind::PosInfinity,
         }
-        if matches!(special, Special::Epoch | Special::Early | Special::Late) {
-            return Ok(
-                Behavior::SpecialDatesStandAlone.choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL)
-            );
+        if matches!(special, SpecialValue::Epoch | SpecialValue::NegInfinity | SpecialValue::PosInfinity) {
+            return Ok(Behavior::SpecialDatesStandAlone
+                .choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL_VALUE));
         }
-        self.kind = DecodedKind::Civil;
+        self.kind = DecodedKind::Ordinary;
         Ok(seen::DATE)
     }
 
     /// Completes and checks year, month and day.
     fn finish_date(&mut self) -> Result<(), DateTimeError> {
         let civil = &mut self.civil;
-        if self.mask & seen::YEAR != 0 && !self.is_julian {
+        if self.seen_fields & seen::YEAR != 0 && !self.is_julian {
             if self.is_bc {
                 if civil.year <= 0 {
                     return Err(DateTimeError::FieldOverflow);
                 }
                 civil.year = 1 - civil.year;
-            } else if self.two_digit_year {
+            } else if self.has_two_digit_year {
                 civil.year += match civil.year {
                     0..70 => 2000,
                     70..100 => 1900,
@@ -530,22 +549,22 @@ impl<'a> Decoder<'a> {
                 return Err(DateTimeError::FieldOverflow);
             }
         }
-        if self.mask & seen::DAY_OF_YEAR != 0 {
+        if self.seen_fields & seen::DAY_OF_YEAR != 0 {
             let julian = to_julian(civil.year, 1, 1) + self.day_of_year - 1;
             (civil.year, civil.month, civil.day) = from_julian(julian);
         }
-        if self.mask & seen::MONTH != 0 && !(1..=12).contains(&civil.month)
-            || self.mask & seen::DAY != 0 && !(1..=31).contains(&civil.day)
+        if self.seen_fields & seen::MONTH != 0 && !(1..=12).contains(&civil.month)
+            || self.seen_fields & seen::DAY != 0 && !(1..=31).contains(&civil.day)
         {
             return Err(DateTimeError::MonthOrDayOverflow);
         }
-        if self.mask & seen::DATE == seen::DATE && civil.day > days_in_month(civil.year, civil.month) {
+        if self.seen_fields & seen::DATE == seen::DATE && civil.day > days_in_month(civil.year, civil.month) {
             return Err(DateTimeError::FieldOverflow);
         }
         Ok(())
     }
 
-    fn apply_meridian(&mut self) -> Result<(), DateTimeError> {
+    fn apply_am_pm(&mut self) -> Result<(), DateTimeError> {
         let Some(is_pm) = self.is_pm else { return Ok(()) };
         match self.civil.hour {
             13.. => return Err(DateTimeError::FieldOverflow),
@@ -559,25 +578,25 @@ impl<'a> Decoder<'a> {
 
     /// Resolves the offset of a pending named zone, or else of the session's zone, at the given local time.
     fn resolve_zone(&mut self, local_time: CivilTime) -> Result<(), DateTimeError> {
-        let modified = self.mask & seen::DAYLIGHT_MODIFIER != 0;
+        let modified = self.seen_fields & seen::DAYLIGHT_MODIFIER != 0;
         match &self.pending_zone {
-            None if self.mask & seen::ZONE != 0 => return Ok(()),
+            None if self.seen_fields & seen::ZONE != 0 => return Ok(()),
             _ if modified => return Err(DateTimeError::BadFormat),
-            None => self.west_s = zone_offset_west(&self.env.settings().timezone, &local_time),
-            Some(zone) => self.west_s = zone.offset_west_at_local(&local_time),
+            None => self.offset_west_s = zone_offset_west(&self.env.settings().timezone, &local_time),
+            Some(zone) => self.offset_west_s = zone.offset_west_at_local(&local_time),
         }
         Ok(())
     }
 
     /// Like [`Self::resolve_zone`], for a time that may have no date. Today's offset is then used, but a full zone name
     /// requires a date unless the zone has only ever had one offset.
-    fn resolve_time_zone(&mut self) -> Result<(), DateTimeError> {
-        let has_date = self.mask & seen::DATE == seen::DATE;
+    fn resolve_zone_time_only(&mut self) -> Result<(), DateTimeError> {
+        let has_date = self.seen_fields & seen::DATE == seen::DATE;
         if let Some(NamedZone::Zone(zone)) = &self.pending_zone
-            && self.mask & seen::DAYLIGHT_MODIFIER == 0
+            && self.seen_fields & seen::DAYLIGHT_MODIFIER == 0
         {
             if let Some(offset_s) = zone.constant_offset_s() {
-                self.west_s = -offset_s;
+                self.offset_west_s = -offset_s;
                 return Ok(());
             }
             if !has_date {
@@ -585,10 +604,10 @@ impl<'a> Decoder<'a> {
             }
         }
         let mut moment = self.civil;
-        if self.mask & seen::DATE == 0 {
+        if self.seen_fields & seen::DATE == 0 {
             let (now, _) = current_time(self.env);
-            moment.set_date(now.julian());
-        } else if !has_date && (self.mask & seen::ZONE == 0 || self.pending_zone.is_some()) {
+            moment.set_date(now.julian_day());
+        } else if !has_date && (self.seen_fields & seen::ZONE == 0 || self.pending_zone.is_some()) {
             return Err(DateTimeError::BadFormat);
         }
         self.resolve_zone(moment)

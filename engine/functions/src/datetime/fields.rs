@@ -7,9 +7,9 @@ use crate::datetime::calendar::{
 };
 use crate::datetime::compare::AnyTimestamp;
 use crate::datetime::interval::IntervalFields;
-use crate::datetime::scan::{DateWord, Special, Unit, UnitWord, date_word, unit_word};
+use crate::datetime::scan::{DateWord, SpecialValue, Unit, UnitWord, date_word, unit_word};
 use crate::datetime::timestamp::{
-    UNIX_TO_POSTGRES_EPOCH_S, check_range, from_civil, from_local, is_infinite, out_of_range, to_civil,
+    UNIX_TO_POSTGRES_EPOCH_S, check_range, from_civil, from_local, is_infinite, out_of_range_error, to_civil,
     to_local,
 };
 use crate::datetime::zone::zone_offset_west;
@@ -35,11 +35,11 @@ enum ExtractedField {
 }
 
 impl ExtractedField {
-    fn numeric(self) -> PgResult<Datum> {
+    fn into_numeric(self) -> PgResult<Datum> {
         Ok(Datum::numeric(match self {
             ExtractedField::Integer(value) => Numeric::from(value),
-            ExtractedField::Scaled(usecs, scale) => Numeric::from_units(i128::from(usecs), scale),
-            ExtractedField::Epoch(usecs, _) => Numeric::from_units(usecs, 6),
+            ExtractedField::Scaled(usecs, scale) => Numeric::from_scaled_integer(i128::from(usecs), scale),
+            ExtractedField::Epoch(usecs, _) => Numeric::from_scaled_integer(usecs, 6),
             ExtractedField::Julian(days, usecs) => {
                 let fraction = Numeric::from(usecs).divide(&Numeric::from(USECS_PER_DAY))?;
                 Numeric::from(days).plus(&fraction)?
@@ -49,7 +49,7 @@ impl ExtractedField {
         }))
     }
 
-    fn float(self) -> Datum {
+    fn into_float8(self) -> Datum {
         Datum::Float8(match self {
             ExtractedField::Integer(value) => value as f64,
             ExtractedField::Scaled(usecs, scale) => usecs as f64 / 10f64.powi(scale),
@@ -68,14 +68,14 @@ impl ExtractedField {
 }
 
 /// Returns a unit's name in lower case and the unit that it denotes, if any.
-fn named_unit(name: &str) -> (String, Option<Unit>) {
+fn lookup_unit(name: &str) -> (String, Option<Unit>) {
     let lower = truncate_name(name).to_ascii_lowercase();
     let unit = match unit_word(&lower) {
         Some(UnitWord::Unit(unit)) => Some(unit),
         Some(_) => None,
         None => match date_word(&lower) {
             Some(DateWord::Unit(unit)) => Some(unit),
-            Some(DateWord::Special(Special::Epoch)) => Some(Unit::Epoch),
+            Some(DateWord::Special(SpecialValue::Epoch)) => Some(Unit::Epoch),
             _ => None,
         },
     };
@@ -83,7 +83,7 @@ fn named_unit(name: &str) -> (String, Option<Unit>) {
 }
 
 /// Like [`lookup_unit`], for `date_trunc`, which accepts only interval units.
-fn trunc_unit(name: &str) -> (String, Option<Unit>) {
+fn lookup_trunc_unit(name: &str) -> (String, Option<Unit>) {
     let lower = truncate_name(name).to_ascii_lowercase();
     let unit = match unit_word(&lower) {
         Some(UnitWord::Unit(unit)) => Some(unit),
@@ -98,9 +98,9 @@ fn is_special_word(lower: &str) -> bool {
     unit_word(lower).is_none() && matches!(date_word(lower), Some(DateWord::Special(_)))
 }
 
-fn unknown(unit: &str, type_name: &str) -> PgError {
+fn unknown_unit_error(unit: &str, type_name: &str) -> PgError {
     if is_special_word(unit) && (type_name.starts_with("timestamp") || type_name == "date") {
-        return unsupported(unit, type_name);
+        return unsupported_unit_error(unit, type_name);
     }
     PgError::new(
         code::INVALID_PARAMETER_VALUE,
@@ -108,12 +108,12 @@ fn unknown(unit: &str, type_name: &str) -> PgError {
     )
 }
 
-fn unsupported(unit: &str, type_name: &str) -> PgError {
+fn unsupported_unit_error(unit: &str, type_name: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("unit \"{unit}\" not supported for type {type_name}"))
 }
 
-const TIMESTAMP: &str = "timestamp without time zone";
-const TIMESTAMPTZ: &str = "timestamp with time zone";
+const TIMESTAMP_TYPE_NAME: &str = "timestamp without time zone";
+const TIMESTAMPTZ_TYPE_NAME: &str = "timestamp with time zone";
 
 /// Converts an astronomical year to the displayed numbering, which has no year zero.
 fn display_year(year: i32) -> i64 {
@@ -145,8 +145,8 @@ fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
             }
         }
         Unit::IsoYear => display_year(iso_week(civil.year, civil.month, civil.day).0),
-        Unit::DayOfWeek => day_of_week(civil.julian()).into(),
-        Unit::IsoDayOfWeek => match day_of_week(civil.julian()) {
+        Unit::DayOfWeek => day_of_week(civil.julian_day()).into(),
+        Unit::IsoDayOfWeek => match day_of_week(civil.julian_day()) {
             0 => 7,
             day => day.into(),
         },
@@ -194,11 +194,11 @@ fn infinite_field(unit: Unit, negative: bool) -> Option<ExtractedField> {
     })
 }
 
-fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<ExtractedField> {
-    let type_name = if zone.is_some() { TIMESTAMPTZ } else { TIMESTAMP };
-    let (lower, unit) = named_unit(name);
-    let Some(unit) = unit else { return Err(unknown(&lower, type_name)) };
-    let missing = || unsupported(&lower, type_name);
+fn extract_timestamp_field(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<ExtractedField> {
+    let type_name = if zone.is_some() { TIMESTAMPTZ_TYPE_NAME } else { TIMESTAMP_TYPE_NAME };
+    let (lower, unit) = lookup_unit(name);
+    let Some(unit) = unit else { return Err(unknown_unit_error(&lower, type_name)) };
+    let missing = || unsupported_unit_error(&lower, type_name);
     if is_infinite(value) {
         return infinite_field(unit, value < 0).ok_or_else(missing);
     }
@@ -214,7 +214,7 @@ fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<Ext
         None => (to_civil(value), None),
     };
     if unit == Unit::Julian {
-        return Ok(ExtractedField::Julian(civil.julian().into(), civil.time_us()));
+        return Ok(ExtractedField::Julian(civil.julian_day().into(), civil.time_us()));
     }
     date_field(unit, &civil)
         .map(ExtractedField::Integer)
@@ -224,32 +224,33 @@ fn timestamp_fields(name: &str, value: i64, zone: Option<&Zone>) -> PgResult<Ext
 }
 
 fn extract_timestamp(name: &str, value: TimestampArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, None)?.numeric()
+    extract_timestamp_field(name, value.0, None)?.into_numeric()
 }
 
 fn timestamp_part(name: &str, value: TimestampArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, None).map(ExtractedField::float)
+    extract_timestamp_field(name, value.0, None).map(ExtractedField::into_float8)
 }
 
 fn extract_timestamptz(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, Some(&ctx.env.settings().timezone))?.numeric()
+    extract_timestamp_field(name, value.0, Some(&ctx.env.settings().timezone))?.into_numeric()
 }
 
 fn timestamptz_part(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<Datum> {
-    timestamp_fields(name, value.0, Some(&ctx.env.settings().timezone)).map(ExtractedField::float)
+    extract_timestamp_field(name, value.0, Some(&ctx.env.settings().timezone))
+        .map(ExtractedField::into_float8)
 }
 
 fn extract_date(name: &str, value: DateArg) -> PgResult<Datum> {
-    let (lower, unit) = named_unit(name);
-    let Some(unit) = unit else { return Err(unknown(&lower, "date")) };
-    let missing = || unsupported(&lower, "date");
+    let (lower, unit) = lookup_unit(name);
+    let Some(unit) = unit else { return Err(unknown_unit_error(&lower, "date")) };
+    let missing = || unsupported_unit_error(&lower, "date");
     let is_date_unit =
         date_field(unit, &CivilTime { year: 1, month: 1, day: 1, ..Default::default() }).is_some();
     if !is_date_unit && !matches!(unit, Unit::Julian | Unit::Epoch) {
         return Err(missing());
     }
     if date::is_infinite(value.0) {
-        return infinite_field(unit, value.0 < 0).ok_or_else(missing)?.numeric();
+        return infinite_field(unit, value.0 < 0).ok_or_else(missing)?.into_numeric();
     }
     let days = i64::from(value.0) + i64::from(POSTGRES_EPOCH_JDATE);
     let part = match unit {
@@ -257,13 +258,13 @@ fn extract_date(name: &str, value: DateArg) -> PgResult<Datum> {
         Unit::Epoch => (days - i64::from(UNIX_EPOCH_JDATE)) * 86_400,
         _ => date_field(unit, &date::to_civil(value.0)).ok_or_else(missing)?,
     };
-    ExtractedField::Integer(part).numeric()
+    ExtractedField::Integer(part).into_numeric()
 }
 
-fn time_fields(name: &str, time_us: i64, west_s: Option<i32>) -> PgResult<ExtractedField> {
+fn extract_time_field(name: &str, time_us: i64, west_s: Option<i32>) -> PgResult<ExtractedField> {
     let type_name = if west_s.is_some() { "time with time zone" } else { "time without time zone" };
-    let (lower, unit) = named_unit(name);
-    let Some(unit) = unit else { return Err(unknown(&lower, type_name)) };
+    let (lower, unit) = lookup_unit(name);
+    let Some(unit) = unit else { return Err(unknown_unit_error(&lower, type_name)) };
     if unit == Unit::Epoch {
         let west_s = i64::from(west_s.unwrap_or(0));
         let usecs = i128::from(time_us + west_s * USECS_PER_SEC);
@@ -271,28 +272,28 @@ fn time_fields(name: &str, time_us: i64, west_s: Option<i32>) -> PgResult<Extrac
     }
     time_field(unit, &date::time_to_civil(time_us))
         .or_else(|| west_s.and_then(|west_s| zone_field(unit, west_s)))
-        .ok_or_else(|| unsupported(&lower, type_name))
+        .ok_or_else(|| unsupported_unit_error(&lower, type_name))
 }
 
 fn extract_time(name: &str, value: TimeArg) -> PgResult<Datum> {
-    time_fields(name, value.0, None)?.numeric()
+    extract_time_field(name, value.0, None)?.into_numeric()
 }
 
 fn time_part(name: &str, value: TimeArg) -> PgResult<Datum> {
-    time_fields(name, value.0, None).map(ExtractedField::float)
+    extract_time_field(name, value.0, None).map(ExtractedField::into_float8)
 }
 
 fn extract_timetz(name: &str, value: TimeTz) -> PgResult<Datum> {
-    time_fields(name, value.time_us, Some(value.zone_s))?.numeric()
+    extract_time_field(name, value.time_us, Some(value.offset_west_s))?.into_numeric()
 }
 
 fn timetz_part(name: &str, value: TimeTz) -> PgResult<Datum> {
-    time_fields(name, value.time_us, Some(value.zone_s)).map(ExtractedField::float)
+    extract_time_field(name, value.time_us, Some(value.offset_west_s)).map(ExtractedField::into_float8)
 }
 
-fn interval_fields(name: &str, value: &Interval) -> PgResult<ExtractedField> {
-    let (lower, unit) = named_unit(name);
-    let Some(unit) = unit else { return Err(unknown(&lower, "interval")) };
+fn extract_interval_field(name: &str, value: &Interval) -> PgResult<ExtractedField> {
+    let (lower, unit) = lookup_unit(name);
+    let Some(unit) = unit else { return Err(unknown_unit_error(&lower, "interval")) };
     let fields = IntervalFields::from_interval(value);
     let usecs = i64::from(fields.seconds) * USECS_PER_SEC + i64::from(fields.usecs);
     let part = match unit {
@@ -325,7 +326,7 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<ExtractedField> {
                 + 86_400.0 * f64::from(fields.days);
             ExtractedField::Epoch(quarters * i128::from(USECS_PER_DAY / 4) + i128::from(value.usecs), seconds)
         }
-        _ => return Err(unsupported(&lower, "interval")),
+        _ => return Err(unsupported_unit_error(&lower, "interval")),
     };
     Ok(match unit {
         _ if !value.is_infinite() => part,
@@ -335,11 +336,11 @@ fn interval_fields(name: &str, value: &Interval) -> PgResult<ExtractedField> {
 }
 
 fn extract_interval(name: &str, value: Interval) -> PgResult<Datum> {
-    interval_fields(name, &value)?.numeric()
+    extract_interval_field(name, &value)?.into_numeric()
 }
 
 fn interval_part(name: &str, value: Interval) -> PgResult<Datum> {
-    interval_fields(name, &value).map(ExtractedField::float)
+    extract_interval_field(name, &value).map(ExtractedField::into_float8)
 }
 
 /// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation, and otherwise whether
@@ -385,16 +386,16 @@ fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
         }
         return Ok(value);
     }
-    let (lower, unit) = trunc_unit(name);
+    let (lower, unit) = lookup_trunc_unit(name);
     let Some(unit) = unit else {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
-            format!("unit \"{lower}\" not recognized for type {TIMESTAMP}"),
+            format!("unit \"{lower}\" not recognized for type {TIMESTAMP_TYPE_NAME}"),
         ));
     };
     let mut civil = to_civil(value.0);
-    truncate(&mut civil, unit).ok_or_else(|| unsupported(&lower, TIMESTAMP))?;
-    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range)
+    truncate(&mut civil, unit).ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMP_TYPE_NAME))?;
+    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
 }
 
 fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg> {
@@ -404,18 +405,18 @@ fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg
         }
         return Ok(TimestampTzArg(value));
     }
-    let (lower, unit) = trunc_unit(name);
+    let (lower, unit) = lookup_trunc_unit(name);
     let Some(unit) = unit else {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
-            format!("unit \"{lower}\" not recognized for type {TIMESTAMPTZ}"),
+            format!("unit \"{lower}\" not recognized for type {TIMESTAMPTZ_TYPE_NAME}"),
         ));
     };
     let (mut civil, mut west_s) = to_local(value, zone);
-    if truncate(&mut civil, unit).ok_or_else(|| unsupported(&lower, TIMESTAMPTZ))? {
+    if truncate(&mut civil, unit).ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMPTZ_TYPE_NAME))? {
         west_s = zone_offset_west(zone, &civil);
     }
-    from_local(&civil, west_s).map(TimestampTzArg).ok_or_else(out_of_range)
+    from_local(&civil, west_s).map(TimestampTzArg).ok_or_else(out_of_range_error)
 }
 
 fn timestamptz_trunc(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<TimestampTzArg> {
@@ -436,7 +437,7 @@ fn timestamptz_trunc_zone(
 }
 
 fn interval_trunc(name: &str, value: Interval) -> PgResult<Interval> {
-    let (lower, unit) = trunc_unit(name);
+    let (lower, unit) = lookup_trunc_unit(name);
     let Some(unit) = unit else {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
@@ -460,15 +461,17 @@ fn interval_trunc(name: &str, value: Interval) -> PgResult<Interval> {
         Unit::Millisecond => time(1000),
         Unit::Microsecond => value,
         Unit::Week => {
-            return Err(unsupported(&lower, "interval").detail("Months usually have fractional weeks."));
+            return Err(
+                unsupported_unit_error(&lower, "interval").detail("Months usually have fractional weeks.")
+            );
         }
-        _ => return Err(unsupported(&lower, "interval")),
+        _ => return Err(unsupported_unit_error(&lower, "interval")),
     };
     Ok(if value.is_infinite() { value } else { truncated })
 }
 
 /// `date_bin(stride, timestamp, origin)`: the start of the bin that holds the timestamp.
-fn bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<i64> {
+fn date_bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<i64> {
     let bad = |message: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message);
     if is_infinite(value.0) {
         return Ok(value.0);
@@ -488,21 +491,21 @@ fn bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<
     let stride_us = i64::from(stride.days)
         .checked_mul(USECS_PER_DAY)
         .and_then(|days| days.checked_add(stride.usecs))
-        .ok_or_else(crate::datetime::interval::out_of_range)?;
+        .ok_or_else(crate::datetime::interval::out_of_range_error)?;
     if stride_us <= 0 {
         return Err(bad("stride must be greater than zero"));
     }
-    let distance = value.0.checked_sub(origin.0).ok_or_else(crate::datetime::interval::out_of_range)?;
+    let distance = value.0.checked_sub(origin.0).ok_or_else(crate::datetime::interval::out_of_range_error)?;
     let start = origin.0 + (distance - distance % stride_us);
     if distance % stride_us < 0 { check_range(start.checked_sub(stride_us)) } else { Ok(start) }
 }
 
 fn timestamp_bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<TimestampArg> {
-    bin(stride, value, origin).map(TimestampArg)
+    date_bin(stride, value, origin).map(TimestampArg)
 }
 
 fn timestamptz_bin(stride: Interval, value: AnyTimestamp, origin: AnyTimestamp) -> PgResult<TimestampTzArg> {
-    bin(stride, value, origin).map(TimestampTzArg)
+    date_bin(stride, value, origin).map(TimestampTzArg)
 }
 
 builtins! {

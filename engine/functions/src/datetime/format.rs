@@ -9,11 +9,11 @@ const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// Zone abbreviations are truncated to this length.
-const MAX_ABBREVIATION: usize = 10;
+const MAX_ABBREVIATION_BYTES: usize = 10;
 
 /// The two components of the `DateStyle` setting.
 #[derive(Clone, Copy)]
-pub(crate) struct Style {
+pub(crate) struct DateStyle {
     pub(crate) format: DateFormat,
     pub(crate) order: DateOrder,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Style {
 /// A zone to print: seconds west of UTC, and its abbreviation when there is one.
 #[derive(Clone, Copy)]
 pub(crate) struct DisplayZone<'a> {
-    pub(crate) west_s: i32,
+    pub(crate) offset_west_s: i32,
     pub(crate) abbreviation: Option<&'a str>,
 }
 
@@ -43,11 +43,11 @@ fn push_padded_slow(value: i32, width: usize, out: &mut Vec<u8>) {
 /// Appends seconds, with a fraction when there is one. Signs are dropped.
 pub(crate) fn write_seconds(second: i32, usec: i32, pad: bool, out: &mut Vec<u8>) {
     push_padded(second, if pad { 2 } else { 1 }, out);
-    fraction(usec, out);
+    write_fraction(usec, out);
 }
 
 #[inline]
-fn fraction(usec: i32, out: &mut Vec<u8>) {
+fn write_fraction(usec: i32, out: &mut Vec<u8>) {
     if usec != 0 {
         out.push(b'.');
         write_millionths(usec.unsigned_abs(), out);
@@ -61,12 +61,12 @@ fn write_clock_time(civil: &CivilTime, out: &mut Vec<u8>) {
     text[3..5].copy_from_slice(&two_digits(civil.minute as u8));
     text[6..].copy_from_slice(&two_digits(civil.second as u8));
     out.extend_from_slice(&text);
-    fraction(civil.usec, out);
+    write_fraction(civil.usec, out);
 }
 
 #[inline(always)]
-fn iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
-    year(civil, out);
+fn write_iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
+    write_year(civil, out);
     let mut text = *b"-mm-dd";
     text[1..3].copy_from_slice(&two_digits(civil.month as u8));
     text[4..].copy_from_slice(&two_digits(civil.day as u8));
@@ -75,18 +75,18 @@ fn iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
 
 /// Appends the year as it is displayed: years before 1 AD count backwards from 1 BC.
 #[inline]
-fn year(civil: &CivilTime, out: &mut Vec<u8>) {
+fn write_year(civil: &CivilTime, out: &mut Vec<u8>) {
     push_padded(if civil.year > 0 { civil.year } else { 1 - civil.year }, 4, out);
 }
 
-fn era(civil: &CivilTime, out: &mut Vec<u8>) {
+fn write_era(civil: &CivilTime, out: &mut Vec<u8>) {
     if civil.year <= 0 {
         out.extend_from_slice(b" BC");
     }
 }
 
 /// Appends the day and month in the given order, with a separator between them.
-fn day_and_month(civil: &CivilTime, order: DateOrder, separator: u8, out: &mut Vec<u8>) {
+fn write_day_and_month(civil: &CivilTime, order: DateOrder, separator: u8, out: &mut Vec<u8>) {
     let (first, second) =
         if order == DateOrder::Dmy { (civil.day, civil.month) } else { (civil.month, civil.day) };
     push_padded(first, 2, out);
@@ -95,7 +95,7 @@ fn day_and_month(civil: &CivilTime, order: DateOrder, separator: u8, out: &mut V
 }
 
 /// Appends a numeric zone: `+05:30`.
-pub(crate) fn zone(west_s: i32, out: &mut Vec<u8>) {
+pub(crate) fn write_zone_offset(west_s: i32, out: &mut Vec<u8>) {
     let total = west_s.abs();
     let (hours, minutes, rest) = (total / 3600, total / 60 % 60, total % 60);
     out.push(if west_s <= 0 { b'+' } else { b'-' });
@@ -110,72 +110,79 @@ pub(crate) fn zone(west_s: i32, out: &mut Vec<u8>) {
     }
 }
 
-fn abbreviation(name: &str, out: &mut Vec<u8>) {
+fn write_abbreviation(name: &str, out: &mut Vec<u8>) {
     out.push(b' ');
-    out.extend_from_slice(&name.as_bytes()[..name.floor_char_boundary(MAX_ABBREVIATION.min(name.len()))]);
+    out.extend_from_slice(
+        &name.as_bytes()[..name.floor_char_boundary(MAX_ABBREVIATION_BYTES.min(name.len()))],
+    );
 }
 
 /// Appends a date.
-pub(crate) fn date(civil: &CivilTime, style: Style, out: &mut Vec<u8>) {
+pub(crate) fn write_date(civil: &CivilTime, style: DateStyle, out: &mut Vec<u8>) {
     match style.format {
-        DateFormat::Iso => iso_date(civil, out),
+        DateFormat::Iso => write_iso_date(civil, out),
         DateFormat::Sql => {
-            day_and_month(civil, style.order, b'/', out);
+            write_day_and_month(civil, style.order, b'/', out);
             out.push(b'/');
-            year(civil, out);
+            write_year(civil, out);
         }
         DateFormat::German => {
-            day_and_month(civil, DateOrder::Dmy, b'.', out);
+            write_day_and_month(civil, DateOrder::Dmy, b'.', out);
             out.push(b'.');
-            year(civil, out);
+            write_year(civil, out);
         }
         DateFormat::Postgres => {
-            day_and_month(civil, style.order, b'-', out);
+            write_day_and_month(civil, style.order, b'-', out);
             out.push(b'-');
-            year(civil, out);
+            write_year(civil, out);
         }
     }
-    era(civil, out);
+    write_era(civil, out);
 }
 
 /// Appends a time of day, with its zone when there is one.
-pub(crate) fn time(civil: &CivilTime, west_s: Option<i32>, out: &mut Vec<u8>) {
+pub(crate) fn write_time(civil: &CivilTime, west_s: Option<i32>, out: &mut Vec<u8>) {
     write_clock_time(civil, out);
     if let Some(west_s) = west_s {
-        zone(west_s, out);
+        write_zone_offset(west_s, out);
     }
 }
 
 /// Appends a date and time, with its zone when there is one.
-pub(crate) fn timestamp(civil: &CivilTime, shown: Option<DisplayZone<'_>>, style: Style, out: &mut Vec<u8>) {
+pub(crate) fn write_timestamp(
+    civil: &CivilTime,
+    shown: Option<DisplayZone<'_>>,
+    style: DateStyle,
+    out: &mut Vec<u8>,
+) {
     match style.format {
         DateFormat::Iso => {
-            iso_date(civil, out);
+            write_iso_date(civil, out);
             out.push(b' ');
             write_clock_time(civil, out);
             if let Some(shown) = shown {
-                zone(shown.west_s, out);
+                write_zone_offset(shown.offset_west_s, out);
             }
         }
         DateFormat::Sql | DateFormat::German => {
             if style.format == DateFormat::Sql {
-                day_and_month(civil, style.order, b'/', out);
+                write_day_and_month(civil, style.order, b'/', out);
                 out.push(b'/');
             } else {
-                day_and_month(civil, DateOrder::Dmy, b'.', out);
+                write_day_and_month(civil, DateOrder::Dmy, b'.', out);
                 out.push(b'.');
             }
-            year(civil, out);
+            write_year(civil, out);
             out.push(b' ');
             write_clock_time(civil, out);
             match shown {
-                Some(DisplayZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
-                Some(shown) => zone(shown.west_s, out),
+                Some(DisplayZone { abbreviation: Some(name), .. }) => write_abbreviation(name, out),
+                Some(shown) => write_zone_offset(shown.offset_west_s, out),
                 None => {}
             }
         }
         DateFormat::Postgres => {
-            out.extend_from_slice(WEEKDAYS[day_of_week(civil.julian()) as usize].as_bytes());
+            out.extend_from_slice(WEEKDAYS[day_of_week(civil.julian_day()) as usize].as_bytes());
             out.push(b' ');
             let month = MONTHS[(civil.month - 1).clamp(0, 11) as usize].as_bytes();
             if style.order == DateOrder::Dmy {
@@ -190,17 +197,17 @@ pub(crate) fn timestamp(civil: &CivilTime, shown: Option<DisplayZone<'_>>, style
             out.push(b' ');
             write_clock_time(civil, out);
             out.push(b' ');
-            year(civil, out);
+            write_year(civil, out);
             match shown {
-                Some(DisplayZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
+                Some(DisplayZone { abbreviation: Some(name), .. }) => write_abbreviation(name, out),
                 Some(shown) => {
                     // Insert a space, or the offset would look like part of the year.
                     out.push(b' ');
-                    zone(shown.west_s, out);
+                    write_zone_offset(shown.offset_west_s, out);
                 }
                 None => {}
             }
         }
     }
-    era(civil, out);
+    write_era(civil, out);
 }

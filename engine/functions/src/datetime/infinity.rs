@@ -3,8 +3,8 @@
 //! These are the greatest and least intervals anyway, so comparison, hashing and index keys need no special case for
 //! them.
 
-use super::interval::out_of_range;
-use super::timestamp::{self, EARLY, LATE};
+use super::interval::out_of_range_error;
+use super::timestamp::{self, NEG_INFINITY, POS_INFINITY};
 use crate::Interval;
 use redoubt_error::PgResult;
 use redoubt_version::Behavior;
@@ -18,7 +18,7 @@ impl Interval {
     pub(crate) fn infinity(sign: i32) -> PgResult<Interval> {
         match sign {
             ..0 => Ok(Self::NEG_INFINITY),
-            0 => Err(out_of_range()),
+            0 => Err(out_of_range_error()),
             1.. => Ok(Self::INFINITY),
         }
     }
@@ -44,21 +44,21 @@ impl Interval {
     /// Checks a result computed from finite operands, and fails if it happens to equal the representation of an
     /// infinity.
     pub(crate) fn check_finite(self) -> PgResult<Interval> {
-        if self.is_infinite() { Err(out_of_range()) } else { Ok(self) }
+        if self.is_infinite() { Err(out_of_range_error()) } else { Ok(self) }
     }
 }
 
 /// Returns 1 for the timestamp `infinity`, -1 for `-infinity`, and 0 for a finite timestamp.
-pub(crate) fn timestamp_sign(value: i64) -> i32 {
-    i32::from(value == LATE) - i32::from(value == EARLY)
+pub(crate) fn timestamp_infinite_sign(value: i64) -> i32 {
+    i32::from(value == POS_INFINITY) - i32::from(value == NEG_INFINITY)
 }
 
 /// The sum of a timestamp and an interval of which at least one is infinite.
 pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
-    match timestamp_sign(value) + span.infinite_sign() {
-        ..0 => Ok(EARLY),
-        0 => Err(timestamp::out_of_range()),
-        1.. => Ok(LATE),
+    match timestamp_infinite_sign(value) + span.infinite_sign() {
+        ..0 => Ok(NEG_INFINITY),
+        0 => Err(timestamp::out_of_range_error()),
+        1.. => Ok(POS_INFINITY),
     }
 }
 
@@ -67,6 +67,6 @@ pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
 pub(crate) fn infinite_difference(a: i64, b: i64) -> PgResult<Option<Interval>> {
     Behavior::InfiniteIntervals
         .is_on()
-        .then(|| Interval::infinity(timestamp_sign(a) - timestamp_sign(b)))
+        .then(|| Interval::infinity(timestamp_infinite_sign(a) - timestamp_infinite_sign(b)))
         .transpose()
 }

@@ -9,7 +9,8 @@ use crate::datetime::timestamp::round_usecs;
 use crate::io::TypeIo;
 use crate::io::binary::BinaryReader;
 use crate::types::modifiers::{
-    INTERVAL_FULL_PRECISION, INTERVAL_FULL_RANGE, field, interval_precision, interval_range, is_valid_range,
+    INTERVAL_FULL_PRECISION, INTERVAL_FULL_RANGE, field, interval_precision, interval_range,
+    is_valid_interval_range,
 };
 use crate::{Datum, Env, Interval, IntervalStyle};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,7 +21,7 @@ const MAX_INPUT_BYTES: usize = 256;
 
 /// I/O functions of `interval`.
 pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
-    input: |text, typmod, env| coerce(parse(text, typmod, env)?, typmod).map(Datum::Interval),
+    input: |text, typmod, env| apply_typmod(parse(text, typmod, env)?, typmod).map(Datum::Interval),
     output: |datum, env, out| {
         write(&Interval::from_datum(datum)?, env.settings().interval_style, out);
         Ok(())
@@ -31,7 +32,7 @@ pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
         let days = reader.i32()?;
         let months = reader.i32()?;
         reader.finish()?;
-        coerce(Interval { months, days, usecs }, typmod).map(Datum::Interval)
+        apply_typmod(Interval { months, days, usecs }, typmod).map(Datum::Interval)
     },
     send: |datum, _, out| {
         let value = Interval::from_datum(datum)?;
@@ -44,7 +45,7 @@ pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
 
 /// The `22008` error for an interval out of range.
 #[cold]
-pub(crate) fn out_of_range() -> PgError {
+pub(crate) fn out_of_range_error() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "interval out of range")
 }
 
@@ -57,7 +58,7 @@ fn parse(text: &str, typmod: i32, env: &dyn Env) -> PgResult<Interval> {
         decided => decided,
     };
     match parsed {
-        Ok(interval) => interval.ok_or_else(out_of_range),
+        Ok(interval) => interval.ok_or_else(out_of_range_error),
         Err(DateTimeError::FieldOverflow) => {
             Err(DateTimeError::IntervalOverflow.into_pg_error(text, "interval"))
         }
@@ -69,13 +70,13 @@ fn parse(text: &str, typmod: i32, env: &dyn Env) -> PgResult<Interval> {
 ///
 /// # Errors
 /// `XX000` or `22023` for an invalid type modifier.
-pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
+pub(crate) fn apply_typmod(mut value: Interval, typmod: i32) -> PgResult<Interval> {
     if typmod < 0 || value.is_infinite() {
         return Ok(value);
     }
     let range = interval_range(typmod);
     let truncate = |usecs: i64, unit: i64| usecs / unit * unit;
-    if !is_valid_range(range) {
+    if !is_valid_interval_range(range) {
         return Err(PgError::internal(format!("unrecognized interval typmod: {typmod}")));
     }
     if range != INTERVAL_FULL_RANGE {
@@ -103,7 +104,7 @@ pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
         }
         let half_us = value.usecs.signum() * 10_i64.pow(6 - precision as u32) / 2;
         if value.usecs.checked_add(half_us).is_none() && Behavior::InfiniteIntervals.is_on() {
-            return Err(out_of_range());
+            return Err(out_of_range_error());
         }
         value.usecs = round_usecs(value.usecs, precision);
     }
@@ -156,7 +157,7 @@ impl IntervalFields {
     }
 }
 
-fn number(value: i64, out: &mut Vec<u8>) {
+fn write_number(value: i64, out: &mut Vec<u8>) {
     crate::integer::write_int(value, out);
 }
 
@@ -197,7 +198,7 @@ fn write_postgres(fields: &IntervalFields, out: &mut Vec<u8>) {
         if after_negative && value > 0 {
             out.push(b'+');
         }
-        number(value.into(), out);
+        write_number(value.into(), out);
         out.push(b' ');
         out.extend_from_slice(unit.as_bytes());
         if value != 1 {
@@ -240,7 +241,7 @@ fn write_verbose(fields: &IntervalFields, out: &mut Vec<u8>) {
         let shown = if is_ago { -value } else { value };
         is_zero = false;
         out.push(b' ');
-        number(shown, out);
+        write_number(shown, out);
         out.push(b' ');
         out.extend_from_slice(unit.as_bytes());
         if shown != 1 {
@@ -282,11 +283,11 @@ fn write_sql_standard(fields: &IntervalFields, out: &mut Vec<u8>) {
     } else if (has_negative && has_positive) || (has_months && has_time) {
         let sign = |negative: bool| if negative { b'-' } else { b'+' };
         out.push(sign(fields.years < 0 || fields.months < 0));
-        number(i64::from(fields.years).abs(), out);
+        write_number(i64::from(fields.years).abs(), out);
         out.push(b'-');
-        number(i64::from(fields.months).abs(), out);
+        write_number(i64::from(fields.months).abs(), out);
         out.extend([b' ', sign(fields.days < 0)]);
-        number(i64::from(fields.days).abs(), out);
+        write_number(i64::from(fields.days).abs(), out);
         out.extend([b' ', sign(fields.time_is_negative())]);
         write_clock_time(fields, 1, out);
     } else {
@@ -294,13 +295,13 @@ fn write_sql_standard(fields: &IntervalFields, out: &mut Vec<u8>) {
             out.push(b'-');
         }
         if has_months {
-            number(i64::from(fields.years).abs(), out);
+            write_number(i64::from(fields.years).abs(), out);
             out.push(b'-');
-            number(i64::from(fields.months).abs(), out);
+            write_number(i64::from(fields.months).abs(), out);
             return;
         }
         if fields.days != 0 {
-            number(i64::from(fields.days).abs(), out);
+            write_number(i64::from(fields.days).abs(), out);
             out.push(b' ');
         }
         write_clock_time(fields, 1, out);
@@ -313,7 +314,7 @@ fn write_iso8601(fields: &IntervalFields, out: &mut Vec<u8>) {
     }
     let part = |value: i64, unit: u8, out: &mut Vec<u8>| {
         if value != 0 {
-            number(value, out);
+            write_number(value, out);
             out.push(unit);
         }
     };

@@ -3,11 +3,11 @@
 use crate::args::builtins;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month};
 use crate::datetime::compare::AnyTimestamp;
-use crate::datetime::infinity::{infinite_difference, infinite_sum, timestamp_sign};
-use crate::datetime::interval::out_of_range;
+use crate::datetime::infinity::{infinite_difference, infinite_sum, timestamp_infinite_sign};
+use crate::datetime::interval::out_of_range_error;
 use crate::datetime::timestamp::{check_range, from_civil, from_local, is_infinite, to_civil, to_local};
 use crate::datetime::zone::{zone_by_name, zone_offset_west};
-use crate::integer::ops::{division_by_zero, invalid_frame_offset};
+use crate::integer::ops::{division_by_zero, invalid_frame_offset_error};
 use crate::timezone::Zone;
 use crate::{ArrayValue, CallContext, Datum, Interval, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -30,7 +30,7 @@ pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_add(b.usecs)?,
         })
     };
-    sum().ok_or_else(out_of_range)?.check_finite()
+    sum().ok_or_else(out_of_range_error)?.check_finite()
 }
 
 /// Subtracts the interval `b` from `a` field by field.
@@ -48,7 +48,7 @@ pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
             usecs: a.usecs.checked_sub(b.usecs)?,
         })
     };
-    difference().ok_or_else(out_of_range)?.check_finite()
+    difference().ok_or_else(out_of_range_error)?.check_finite()
 }
 
 /// Negates an interval.
@@ -65,7 +65,11 @@ fn round_to_micros(value: f64) -> f64 {
 }
 
 fn to_i32(value: f64) -> PgResult<i32> {
-    if (-2_147_483_648.0..2_147_483_648.0).contains(&value) { Ok(value as i32) } else { Err(out_of_range()) }
+    if (-2_147_483_648.0..2_147_483_648.0).contains(&value) {
+        Ok(value as i32)
+    } else {
+        Err(out_of_range_error())
+    }
 }
 
 /// Scales every field; fractions of months become days, fractions of days become time.
@@ -80,13 +84,13 @@ fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     let mut days = days;
     if seconds.abs() >= 86_400.0 {
         let whole = (seconds / 86_400.0) as i32;
-        days = days.checked_add(whole).ok_or_else(out_of_range)?;
+        days = days.checked_add(whole).ok_or_else(out_of_range_error)?;
         seconds -= f64::from(whole) * 86_400.0;
     }
-    days = days.checked_add(month_days as i32).ok_or_else(out_of_range)?;
+    days = days.checked_add(month_days as i32).ok_or_else(out_of_range_error)?;
     let usecs = (by(a.usecs as f64) + seconds * USECS_PER_SEC as f64).round_ties_even();
     if !(-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&usecs) {
-        return Err(out_of_range());
+        return Err(out_of_range_error());
     }
     Interval { months, days, usecs: usecs as i64 }.check_finite()
 }
@@ -118,7 +122,7 @@ pub(crate) fn div(a: Interval, divisor: f64) -> PgResult<Interval> {
 }
 
 /// Makes days and time agree in sign by moving a day between them.
-fn align_days(a: &mut Interval) {
+fn align_day_and_time_signs(a: &mut Interval) {
     if a.days > 0 && a.usecs < 0 {
         a.usecs += USECS_PER_DAY;
         a.days -= 1;
@@ -138,8 +142,8 @@ pub(crate) fn justify_hours(mut a: Interval) -> PgResult<Interval> {
     }
     let whole = a.usecs / USECS_PER_DAY;
     a.usecs -= whole * USECS_PER_DAY;
-    a.days = a.days.checked_add(whole as i32).ok_or_else(out_of_range)?;
-    align_days(&mut a);
+    a.days = a.days.checked_add(whole as i32).ok_or_else(out_of_range_error)?;
+    align_day_and_time_signs(&mut a);
     Ok(a)
 }
 
@@ -150,7 +154,7 @@ fn justify_days(mut a: Interval) -> PgResult<Interval> {
     }
     let whole = a.days / DAYS_PER_MONTH;
     a.days -= whole * DAYS_PER_MONTH;
-    a.months = a.months.checked_add(whole).ok_or_else(out_of_range)?;
+    a.months = a.months.checked_add(whole).ok_or_else(out_of_range_error)?;
     if a.months > 0 && a.days < 0 {
         a.days += DAYS_PER_MONTH;
         a.months -= 1;
@@ -169,7 +173,7 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
     let carry_months = |a: &mut Interval| {
         let whole = a.days / DAYS_PER_MONTH;
         a.days -= whole * DAYS_PER_MONTH;
-        a.months = a.months.checked_add(whole).ok_or_else(out_of_range)?;
+        a.months = a.months.checked_add(whole).ok_or_else(out_of_range_error)?;
         Ok(())
     };
     // If the time has the same sign as the days, carry the days into months first, so that adding to them cannot
@@ -179,7 +183,7 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
     }
     let whole = a.usecs / USECS_PER_DAY;
     a.usecs -= whole * USECS_PER_DAY;
-    a.days = a.days.checked_add(whole as i32).ok_or_else(out_of_range)?;
+    a.days = a.days.checked_add(whole as i32).ok_or_else(out_of_range_error)?;
     carry_months(&mut a)?;
     if a.months > 0 && (a.days < 0 || (a.days == 0 && a.usecs < 0)) {
         a.days += DAYS_PER_MONTH;
@@ -188,7 +192,7 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
         a.days -= DAYS_PER_MONTH;
         a.months += 1;
     }
-    align_days(&mut a);
+    align_day_and_time_signs(&mut a);
     Ok(a)
 }
 
@@ -196,7 +200,7 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
 fn add_months(civil: &mut CivilTime, months: i32) -> PgResult<()> {
     let total = i64::from(civil.month) - 1 + i64::from(months);
     let year = i64::from(civil.year) + total.div_euclid(12);
-    civil.year = i32::try_from(year).map_err(|_| crate::datetime::timestamp::out_of_range())?;
+    civil.year = i32::try_from(year).map_err(|_| crate::datetime::timestamp::out_of_range_error())?;
     civil.month = total.rem_euclid(12) as i32 + 1;
     civil.day = civil.day.min(days_in_month(civil.year, civil.month));
     Ok(())
@@ -204,8 +208,8 @@ fn add_months(civil: &mut CivilTime, months: i32) -> PgResult<()> {
 
 /// Adds days, going through the Julian day, which must not become negative.
 fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
-    let julian = civil.julian().checked_add(days).filter(|julian| *julian >= 0);
-    civil.set_date(julian.ok_or_else(crate::datetime::timestamp::out_of_range)?);
+    let julian = civil.julian_day().checked_add(days).filter(|julian| *julian >= 0);
+    civil.set_date(julian.ok_or_else(crate::datetime::timestamp::out_of_range_error)?);
     Ok(())
 }
 
@@ -221,12 +225,12 @@ pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
     if span.months != 0 {
         let mut civil = to_civil(value);
         add_months(&mut civil, span.months)?;
-        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range)?;
+        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
     }
     if span.days != 0 {
         let mut civil = to_civil(value);
         add_days(&mut civil, span.days)?;
-        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range)?;
+        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
     }
     check_range(value.checked_add(span.usecs))
 }
@@ -241,7 +245,8 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     }
     let mut value = value;
     let resolve = |civil: &CivilTime| {
-        from_local(civil, zone_offset_west(zone, civil)).ok_or_else(crate::datetime::timestamp::out_of_range)
+        from_local(civil, zone_offset_west(zone, civil))
+            .ok_or_else(crate::datetime::timestamp::out_of_range_error)
     };
     if span.months != 0 {
         let (mut civil, _) = to_local(value, zone);
@@ -302,7 +307,7 @@ fn difference(a: AnyTimestamp, b: AnyTimestamp) -> PgResult<Interval> {
             PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "cannot subtract infinite timestamps")
         });
     }
-    let usecs = a.0.checked_sub(b.0).ok_or_else(out_of_range)?;
+    let usecs = a.0.checked_sub(b.0).ok_or_else(out_of_range_error)?;
     justify_hours(Interval { usecs, ..Default::default() })
 }
 
@@ -316,9 +321,9 @@ pub(crate) fn in_range(
     shift: impl FnOnce(i64, Interval) -> PgResult<i64>,
 ) -> PgResult<bool> {
     if offset.sort_key() < 0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
-    if is_frame_unbounded(timestamp_sign(base), offset, sub) {
+    if is_frame_unbounded(timestamp_infinite_sign(base), offset, sub) {
         return Ok(true);
     }
     let bound = shift(base, if sub { negate_for_subtraction(offset)? } else { offset })?;
@@ -361,7 +366,7 @@ fn in_range_interval(
     less: bool,
 ) -> PgResult<bool> {
     if offset.sort_key() < 0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
     if is_frame_unbounded(base.infinite_sign(), offset, sub_) {
         return Ok(true);
@@ -371,8 +376,8 @@ fn in_range_interval(
 }
 
 /// Cast function `interval(interval, int4)`: applies a type modifier.
-fn coerce(a: Interval, typmod: i32) -> PgResult<Interval> {
-    crate::datetime::interval::coerce(a, typmod)
+fn interval_scale(a: Interval, typmod: i32) -> PgResult<Interval> {
+    crate::datetime::interval::apply_typmod(a, typmod)
 }
 
 /// Unpacks the state of `avg(interval)`: the sum, and the count, which is stored as the microseconds of a second
@@ -392,19 +397,19 @@ fn pack_avg_state(sum: Interval, count: Interval) -> Datum {
     Datum::Array(ArrayValue::from_elems(types::INTERVAL, elems).into())
 }
 
-fn accum(state: &Datum, value: Interval) -> PgResult<Datum> {
+fn avg_accum(state: &Datum, value: Interval) -> PgResult<Datum> {
     let (sum, mut count) = unpack_avg_state(state)?;
     count.usecs += 1;
     Ok(pack_avg_state(add(sum, value)?, count))
 }
 
-fn accum_inverse(state: &Datum, value: Interval) -> PgResult<Datum> {
+fn avg_accum_inverse(state: &Datum, value: Interval) -> PgResult<Datum> {
     let (sum, mut count) = unpack_avg_state(state)?;
     count.usecs -= 1;
     Ok(pack_avg_state(sub(sum, value)?, count))
 }
 
-fn combine(a: &Datum, b: &Datum) -> PgResult<Datum> {
+fn avg_combine(a: &Datum, b: &Datum) -> PgResult<Datum> {
     let ((sum1, count1), (sum2, count2)) = (unpack_avg_state(a)?, unpack_avg_state(b)?);
     Ok(pack_avg_state(add(sum1, sum2)?, add(count1, count2)?))
 }
@@ -438,7 +443,7 @@ builtins! {
     "interval_justify_hours" = justify_hours: 1;
     "interval_justify_days" = justify_days: 1;
     "interval_justify_interval" = justify_interval: 1;
-    "interval_scale" = coerce: 2;
+    "interval_scale" = interval_scale: 2;
     "timestamp_pl_interval" = timestamp_pl: 2;
     "timestamp_mi_interval" = timestamp_mi: 2;
     "timestamptz_pl_interval" = timestamptz_pl: (ctx, 2);
@@ -447,8 +452,8 @@ builtins! {
     "in_range_timestamp_interval" = in_range_timestamp: 5;
     "in_range_timestamptz_interval" = in_range_timestamptz: (ctx, 5);
     "in_range_interval_interval" = in_range_interval: 5;
-    "interval_accum" = accum: 2;
-    "interval_accum_inv" = accum_inverse: 2;
-    "interval_combine" = combine: 2;
+    "interval_accum" = avg_accum: 2;
+    "interval_accum_inv" = avg_accum_inverse: 2;
+    "interval_combine" = avg_combine: 2;
     "interval_avg" = average: 1;
 }

@@ -1,9 +1,9 @@
 //! Parsing of intervals in PostgreSQL's free-form syntax, the SQL standard's syntax and ISO 8601.
 
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
-use crate::datetime::number::clock_time;
+use crate::datetime::number::parse_clock_time;
 use crate::datetime::scan::{
-    DateTimeError, Field, FieldKind, Unit, UnitWord, fraction, leading_int, unit_word,
+    DateTimeError, Field, FieldKind, Unit, UnitWord, parse_fraction, parse_leading_int, unit_word,
 };
 use crate::types::modifiers::{INTERVAL_FULL_RANGE, field};
 use crate::{Interval, IntervalStyle};
@@ -143,29 +143,36 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
     let mut mask = 0;
     let mut unit: Option<Unit> = None;
     let mut ago = false;
-    let force_negative = starts_all_negative(fields, style);
+    let force_negative = leading_minus_negates_all(fields, style);
     for field in fields.iter().rev() {
         let new = match field.kind {
             FieldKind::Time => {
-                add_clock(&mut parts, &field.text, range, false, force_negative)?;
+                add_clock_time(&mut parts, &field.text, range, false, force_negative)?;
                 unit = Some(Unit::Day);
                 unit_seen::TIME
             }
             // A signed time, or else a signed number.
-            FieldKind::Signed
-                if field.text.contains(':') && clock_time(&field.text[1..], minutes_first(range)).is_ok() =>
+            FieldKind::SignedNumber
+                if field.text.contains(':')
+                    && parse_clock_time(&field.text[1..], is_minute_to_second(range)).is_ok() =>
             {
-                add_clock(&mut parts, &field.text[1..], range, field.text.starts_with('-'), force_negative)?;
+                add_clock_time(
+                    &mut parts,
+                    &field.text[1..],
+                    range,
+                    field.text.starts_with('-'),
+                    force_negative,
+                )?;
                 unit = Some(Unit::Day);
                 unit_seen::TIME
             }
-            FieldKind::Signed | FieldKind::Date | FieldKind::Number => {
+            FieldKind::SignedNumber | FieldKind::Date | FieldKind::Number => {
                 let current = unit.unwrap_or_else(|| default_unit(range));
                 let (new, next) = add_number(&mut parts, &field.text, current, force_negative)?;
                 unit = Some(next);
                 new
             }
-            FieldKind::Word | FieldKind::SignedWord => match word(&field.text)? {
+            FieldKind::Word | FieldKind::SignedWord => match lookup_unit_word(&field.text)? {
                 None => continue,
                 Some(UnitWord::Ago) => {
                     ago = true;
@@ -203,7 +210,7 @@ fn has_stray_word(fields: &[Field]) -> bool {
 }
 
 /// Looks up a unit name. Returns `None` for a filler word.
-fn word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
+fn lookup_unit_word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
     match unit_word(text) {
         Some(UnitWord::Ignore) => Ok(None),
         Some(word) => Ok(Some(word)),
@@ -213,14 +220,14 @@ fn word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
 
 /// Whether a leading minus sign applies to all fields. It does in the SQL standard's style, unless another field has a
 /// sign of its own.
-fn starts_all_negative(fields: &[Field], style: IntervalStyle) -> bool {
+fn leading_minus_negates_all(fields: &[Field], style: IntervalStyle) -> bool {
     let [first, rest @ ..] = fields else { return false };
     style == IntervalStyle::SqlStandard
         && first.text.starts_with('-')
         && !rest.iter().any(|field| field.text.starts_with(['-', '+']))
 }
 
-fn minutes_first(range: i32) -> bool {
+fn is_minute_to_second(range: i32) -> bool {
     range == field::MINUTE | field::SECOND
 }
 
@@ -243,14 +250,14 @@ fn default_unit(range: i32) -> Unit {
     }
 }
 
-fn add_clock(
+fn add_clock_time(
     parts: &mut IntervalParts,
     text: &str,
     range: i32,
     negative: bool,
     force_negative: bool,
 ) -> Result<(), DateTimeError> {
-    let time = clock_time(text, minutes_first(range))?;
+    let time = parse_clock_time(text, is_minute_to_second(range))?;
     let small = i64::from(time.minute) * USECS_PER_MINUTE
         + i64::from(time.second) * USECS_PER_SEC
         + i64::from(time.usec);
@@ -271,12 +278,12 @@ fn add_number(
     unit: Unit,
     force_negative: bool,
 ) -> Result<(u32, Unit), DateTimeError> {
-    let (mut value, rest) = leading_int::<i64>(text)?;
+    let (mut value, rest) = parse_leading_int::<i64>(text)?;
     let mut part = 0.0;
     let mut unit = unit;
     if let Some(months) = rest.strip_prefix('-') {
         // The SQL standard's years-months.
-        let (months, tail) = leading_int::<i32>(months)?;
+        let (months, tail) = parse_leading_int::<i32>(months)?;
         if !(0..12).contains(&months) {
             return Err(DateTimeError::FieldOverflow);
         }
@@ -290,7 +297,7 @@ fn add_number(
             .and_then(|value| value.checked_add(i64::from(months)))
             .ok_or(DateTimeError::FieldOverflow)?;
     } else if rest.starts_with('.') {
-        part = fraction(rest)?;
+        part = parse_fraction(rest)?;
         if text.starts_with('-') {
             part = -part;
         }
@@ -354,7 +361,7 @@ fn add_number(
 }
 
 /// Parses a number in an ISO 8601 interval. Returns the integer part, the fraction and the remaining text.
-fn iso_number(text: &str) -> Result<(i64, f64, &str), DateTimeError> {
+fn parse_iso_number(text: &str) -> Result<(i64, f64, &str), DateTimeError> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || c == '-' || c == '.') {
         return Err(DateTimeError::BadFormat);
     }
@@ -390,7 +397,7 @@ pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
             continue;
         }
         let start = rest;
-        let (value, part, tail) = iso_number(rest)?;
+        let (value, part, tail) = parse_iso_number(rest)?;
         let digits = start.trim_start_matches('-').bytes().take_while(u8::is_ascii_digit).count();
         let unit = tail.chars().next();
         let after = unit.map_or("", |unit| &tail[unit.len_utf8()..]);
@@ -416,7 +423,7 @@ pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
                 None
             }
             (true, Some('T' | '-') | None) => {
-                Some(iso_date(&mut parts, value, part, digits, unit, after, has_field)?)
+                Some(parse_iso_alternative_date(&mut parts, value, part, digits, unit, after, has_field)?)
             }
             (false, Some('H')) => {
                 parts.add_usecs(value, part, USECS_PER_HOUR)?;
@@ -431,7 +438,7 @@ pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
                 None
             }
             (false, Some(':') | None) => {
-                iso_time(&mut parts, value, part, digits, unit, after, has_field)?;
+                parse_iso_alternative_time(&mut parts, value, part, digits, unit, after, has_field)?;
                 return Ok(parts.finish());
             }
             _ => return Err(DateTimeError::BadFormat),
@@ -447,7 +454,7 @@ pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
 
 /// Parses the date in ISO 8601's alternative format. Returns the text after the `T`, or an empty string at the end of
 /// the input.
-fn iso_date<'a>(
+fn parse_iso_alternative_date<'a>(
     parts: &mut IntervalParts,
     value: i64,
     part: f64,
@@ -471,7 +478,7 @@ fn iso_date<'a>(
     if unit != Some('-') {
         return Ok(after);
     }
-    let (value, part, rest) = iso_number(after)?;
+    let (value, part, rest) = parse_iso_number(after)?;
     parts.add_months(value)?;
     parts.add_fraction_days(part, 30)?;
     if rest.is_empty() {
@@ -481,7 +488,7 @@ fn iso_date<'a>(
         return Ok(time);
     }
     let rest = rest.strip_prefix('-').ok_or(DateTimeError::BadFormat)?;
-    let (value, part, rest) = iso_number(rest)?;
+    let (value, part, rest) = parse_iso_number(rest)?;
     parts.add_days(value, 1)?;
     parts.add_fraction_us(part, USECS_PER_DAY)?;
     match rest.strip_prefix('T') {
@@ -492,7 +499,7 @@ fn iso_date<'a>(
 }
 
 /// Parses the time in ISO 8601's alternative format, which must end the input.
-fn iso_time(
+fn parse_iso_alternative_time(
     parts: &mut IntervalParts,
     value: i64,
     part: f64,
@@ -514,13 +521,13 @@ fn iso_time(
     if unit.is_none() {
         return Ok(());
     }
-    let (value, part, rest) = iso_number(after)?;
+    let (value, part, rest) = parse_iso_number(after)?;
     parts.add_usecs(value, part, USECS_PER_MINUTE)?;
     if rest.is_empty() {
         return Ok(());
     }
     let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
-    let (value, part, rest) = iso_number(rest)?;
+    let (value, part, rest) = parse_iso_number(rest)?;
     parts.add_usecs(value, part, USECS_PER_SEC)?;
     if rest.is_empty() { Ok(()) } else { Err(DateTimeError::BadFormat) }
 }

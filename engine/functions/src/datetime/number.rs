@@ -3,15 +3,15 @@
 use crate::DateOrder;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY};
 use crate::datetime::decode::seen;
-use crate::datetime::scan::{DateTimeError, fractional_second, leading_int};
+use crate::datetime::scan::{DateTimeError, parse_fractional_second, parse_leading_int};
 use redoubt_version::Behavior;
 
 /// The decoder state that determines how a number is interpreted.
 #[derive(Clone, Copy)]
 pub(crate) struct NumberContext {
-    pub(crate) mask: u32,
+    pub(crate) seen_fields: u32,
     pub(crate) has_text_month: bool,
-    pub(crate) order: DateOrder,
+    pub(crate) date_order: DateOrder,
 }
 
 /// The parts of a delimited date: runs of digits or letters.
@@ -48,31 +48,33 @@ pub(crate) fn decode_single(
     day_of_year: &mut i32,
     two_digit_year: &mut bool,
 ) -> Result<u32, DateTimeError> {
-    let (value, rest) = leading_int::<i32>(text)?;
+    let (value, rest) = parse_leading_int::<i32>(text)?;
     if rest.len() == text.len() {
         return Err(DateTimeError::BadFormat);
     }
     if rest.starts_with('.') {
         // More than two digits before the point mean undelimited fields, or a year and a day of the year.
         if text.len() - rest.len() > 2 {
-            return decode_undelimited(text, context.mask | seen::DATE, civil, two_digit_year);
+            return decode_undelimited(text, context.seen_fields | seen::DATE, civil, two_digit_year);
         }
-        civil.usec = fractional_second(rest)?;
+        civil.usec = parse_fractional_second(rest)?;
     } else if !rest.is_empty() {
         return Err(DateTimeError::BadFormat);
     }
     let len = text.len();
-    let date = context.mask & seen::DATE;
+    let date = context.seen_fields & seen::DATE;
     if len == 3 && date == seen::YEAR && (1..=366).contains(&value) {
         *day_of_year = value;
         return Ok(seen::DAY_OF_YEAR | seen::MONTH | seen::DAY);
     }
     let field = match date {
-        0 if len >= 3 || context.order == DateOrder::Ymd => seen::YEAR,
-        0 if context.order == DateOrder::Dmy => seen::DAY,
+        0 if len >= 3 || context.date_order == DateOrder::Ymd => seen::YEAR,
+        0 if context.date_order == DateOrder::Dmy => seen::DAY,
         0 => seen::MONTH,
         seen::YEAR => seen::MONTH,
-        seen::MONTH if context.has_text_month && (len >= 3 || context.order == DateOrder::Ymd) => seen::YEAR,
+        seen::MONTH if context.has_text_month && (len >= 3 || context.date_order == DateOrder::Ymd) => {
+            seen::YEAR
+        }
         seen::MONTH => seen::DAY,
         DATE_WITHOUT_DAY if context.has_text_month && len >= 3 && *two_digit_year => {
             // The number that was assumed to be the year is actually the day.
@@ -84,7 +86,7 @@ pub(crate) fn decode_single(
         DATE_WITHOUT_DAY => seen::DAY,
         seen::DAY => seen::MONTH,
         DATE_WITHOUT_YEAR => seen::YEAR,
-        seen::DATE => return decode_undelimited(text, context.mask, civil, two_digit_year),
+        seen::DATE => return decode_undelimited(text, context.seen_fields, civil, two_digit_year),
         _ => return Err(DateTimeError::BadFormat),
     };
     match field {
@@ -122,7 +124,7 @@ pub(crate) fn decode_undelimited(
         let fraction = &text[point..];
         // Text after the fraction is ignored.
         let end = fraction[1..].find(|c: char| !c.is_ascii_digit()).map_or(fraction.len(), |at| at + 1);
-        civil.usec = fractional_second(&fraction[..end])?;
+        civil.usec = parse_fractional_second(&fraction[..end])?;
         digits = &text[..point];
     } else if mask & seen::DATE != seen::DATE && digits.len() >= 6 {
         let (year, rest) = digits.split_at(digits.len() - 4);
@@ -168,24 +170,24 @@ pub(crate) struct ClockTime {
 ///
 /// # Errors
 /// `BadFormat`, or `FieldOverflow` for minutes and seconds out of range.
-pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, DateTimeError> {
-    let (first, rest) = leading_int::<i64>(text)?;
+pub(crate) fn parse_clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, DateTimeError> {
+    let (first, rest) = parse_leading_int::<i64>(text)?;
     let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
-    let (second, rest) = leading_int::<i32>(rest)?;
+    let (second, rest) = parse_leading_int::<i32>(rest)?;
     let small = |value: i64| i32::try_from(value).map_err(|_| DateTimeError::FieldOverflow);
     let time = if rest.is_empty() && !minutes_first {
         ClockTime { hour: first, minute: second, second: 0, usec: 0 }
     } else if rest.is_empty() {
         ClockTime { hour: 0, minute: small(first)?, second, usec: 0 }
     } else if rest.starts_with('.') {
-        let usec = fractional_second(rest)?;
+        let usec = parse_fractional_second(rest)?;
         ClockTime { hour: 0, minute: small(first)?, second, usec }
     } else {
         let rest = rest.strip_prefix(':').ok_or(DateTimeError::BadFormat)?;
-        let (third, rest) = leading_int::<i32>(rest)?;
+        let (third, rest) = parse_leading_int::<i32>(rest)?;
         let usec = match rest {
             "" => 0,
-            _ if rest.starts_with('.') => fractional_second(rest)?,
+            _ if rest.starts_with('.') => parse_fractional_second(rest)?,
             _ => return Err(DateTimeError::BadFormat),
         };
         ClockTime { hour: first, minute: second, second: third, usec }

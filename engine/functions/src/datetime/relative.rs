@@ -4,16 +4,16 @@
 use std::cell::Cell;
 
 thread_local! {
-    static READ: Cell<u64> = const { Cell::new(0) };
+    static RELATIVE_TIMES_PARSED: Cell<u64> = const { Cell::new(0) };
 }
 
-pub(super) fn record_use() {
-    READ.set(READ.get() + 1);
+pub(super) fn record_relative_time() {
+    RELATIVE_TIMES_PARSED.set(RELATIVE_TIMES_PARSED.get() + 1);
 }
 
 /// Calls `run`. Returns its result and whether it parsed a relative date or time.
 pub fn detect_relative_times<T>(run: impl FnOnce() -> T) -> (T, bool) {
-    let before = READ.get();
+    let before = RELATIVE_TIMES_PARSED.get();
     let result = run();
-    (result, READ.get() != before)
+    (result, RELATIVE_TIMES_PARSED.get() != before)
 }

@@ -71,7 +71,7 @@ pub(crate) enum FieldKind {
     /// A sign followed by letters, such as `-infinity`.
     SignedWord,
     /// A sign and digits: a numeric zone, or a signed number.
-    Signed,
+    SignedNumber,
 }
 
 /// One field of a date, time or interval input, with its text in lower case.
@@ -89,7 +89,7 @@ const MAX_FIELDS: usize = 25;
 /// # Errors
 /// `BadFormat` for invalid characters, too many fields, or fields that together do not fit into `buffer_len` bytes.
 pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, DateTimeError> {
-    let mut scanner = Scanner { rest: text.as_bytes(), used: 0, buffer_len };
+    let mut scanner = Scanner { rest: text.as_bytes(), used_bytes: 0, buffer_len };
     let mut fields: Vec<Field> = Vec::new();
     loop {
         while scanner.rest.first().is_some_and(|byte| is_c_space(char::from(*byte))) {
@@ -101,29 +101,29 @@ pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, 
         }
         let mut field = String::new();
         let kind = if first.is_ascii_digit() {
-            scanner.number_or_date(&mut field)?
+            scanner.scan_number_or_date(&mut field)?
         } else if first == b'.' {
-            scanner.push(&mut field)?;
-            scanner.push_while(&mut field, |byte| byte.is_ascii_digit())?;
+            scanner.copy_char(&mut field)?;
+            scanner.copy_chars_while(&mut field, |byte| byte.is_ascii_digit())?;
             FieldKind::Number
         } else if first.is_ascii_alphabetic() {
-            scanner.word(&mut field)?
+            scanner.scan_word(&mut field)?
         } else if first == b'+' || first == b'-' {
-            scanner.signed(&mut field)?
+            scanner.scan_signed_field(&mut field)?
         } else if first.is_ascii_punctuation() {
             scanner.rest = &scanner.rest[1..];
             continue;
         } else {
             return Err(DateTimeError::BadFormat);
         };
-        scanner.used += 1;
+        scanner.used_bytes += 1;
         fields.push(Field { kind, text: field });
     }
 }
 
 struct Scanner<'a> {
     rest: &'a [u8],
-    used: usize,
+    used_bytes: usize,
     buffer_len: usize,
 }
 
@@ -133,41 +133,45 @@ impl Scanner<'_> {
     }
 
     /// Consumes one input character and appends it to `field` in lower case.
-    fn push(&mut self, field: &mut String) -> Result<(), DateTimeError> {
-        if self.used + 1 >= self.buffer_len {
+    fn copy_char(&mut self, field: &mut String) -> Result<(), DateTimeError> {
+        if self.used_bytes + 1 >= self.buffer_len {
             return Err(DateTimeError::BadFormat);
         }
-        self.used += 1;
+        self.used_bytes += 1;
         field.push(char::from(self.peek().to_ascii_lowercase()));
         self.rest = &self.rest[1..];
         Ok(())
     }
 
-    fn push_while(&mut self, field: &mut String, accept: impl Fn(u8) -> bool) -> Result<(), DateTimeError> {
+    fn copy_chars_while(
+        &mut self,
+        field: &mut String,
+        accept: impl Fn(u8) -> bool,
+    ) -> Result<(), DateTimeError> {
         while !self.rest.is_empty() && accept(self.peek()) {
-            self.push(field)?;
+            self.copy_char(field)?;
         }
         Ok(())
     }
 
-    fn number_or_date(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
-        self.push_while(field, |byte| byte.is_ascii_digit())?;
+    fn scan_number_or_date(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
+        self.copy_chars_while(field, |byte| byte.is_ascii_digit())?;
         let delim = self.peek();
         match delim {
             b':' => {
-                self.push_while(field, |byte| byte.is_ascii_digit() || byte == b':' || byte == b'.')?;
+                self.copy_chars_while(field, |byte| byte.is_ascii_digit() || byte == b':' || byte == b'.')?;
                 Ok(FieldKind::Time)
             }
             b'-' | b'/' | b'.' => {
-                self.push(field)?;
+                self.copy_char(field)?;
                 if !self.peek().is_ascii_digit() {
                     // A month by name.
-                    self.push_while(field, |byte| byte.is_ascii_alphanumeric() || byte == delim)?;
+                    self.copy_chars_while(field, |byte| byte.is_ascii_alphanumeric() || byte == delim)?;
                     return Ok(FieldKind::Date);
                 }
-                self.push_while(field, |byte| byte.is_ascii_digit())?;
+                self.copy_chars_while(field, |byte| byte.is_ascii_digit())?;
                 if self.peek() == delim {
-                    self.push_while(field, |byte| byte.is_ascii_digit() || byte == delim)?;
+                    self.copy_chars_while(field, |byte| byte.is_ascii_digit() || byte == delim)?;
                     return Ok(FieldKind::Date);
                 }
                 Ok(if delim == b'.' { FieldKind::Number } else { FieldKind::Date })
@@ -176,8 +180,8 @@ impl Scanner<'_> {
         }
     }
 
-    fn word(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
-        self.push_while(field, |byte| byte.is_ascii_alphabetic())?;
+    fn scan_word(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
+        self.copy_chars_while(field, |byte| byte.is_ascii_alphabetic())?;
         // Zone names may contain punctuation and digits, but a date keyword followed by a digit or a plus sign is not a
         // zone name.
         let continues = match self.peek() {
@@ -188,23 +192,23 @@ impl Scanner<'_> {
         if !continues {
             return Ok(FieldKind::Word);
         }
-        self.push(field)?;
-        self.push_while(field, |byte| {
+        self.copy_char(field)?;
+        self.copy_chars_while(field, |byte| {
             byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'/' | b'_' | b'.' | b':')
         })?;
         Ok(FieldKind::Date)
     }
 
-    fn signed(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
-        self.push(field)?;
+    fn scan_signed_field(&mut self, field: &mut String) -> Result<FieldKind, DateTimeError> {
+        self.copy_char(field)?;
         while is_c_space(char::from(self.peek())) {
             self.rest = &self.rest[1..];
         }
         if self.peek().is_ascii_digit() {
-            self.push_while(field, |byte| byte.is_ascii_digit() || matches!(byte, b':' | b'.' | b'-'))?;
-            Ok(FieldKind::Signed)
+            self.copy_chars_while(field, |byte| byte.is_ascii_digit() || matches!(byte, b':' | b'.' | b'-'))?;
+            Ok(FieldKind::SignedNumber)
         } else if self.peek().is_ascii_alphabetic() {
-            self.push_while(field, |byte| byte.is_ascii_alphabetic())?;
+            self.copy_chars_while(field, |byte| byte.is_ascii_alphabetic())?;
             Ok(FieldKind::SignedWord)
         } else {
             Err(DateTimeError::BadFormat)
@@ -243,18 +247,18 @@ pub(crate) enum Unit {
 
 /// A special date or time input value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Special {
+pub(crate) enum SpecialValue {
     /// The input `-infinity`.
-    Early,
+    NegInfinity,
     /// The input `infinity`.
-    Late,
+    PosInfinity,
     Epoch,
     Now,
     Today,
     Tomorrow,
     Yesterday,
     /// The input `allballs`, which means midnight UTC.
-    Zulu,
+    MidnightUtc,
 }
 
 /// What a word means in a date or time.
@@ -263,41 +267,41 @@ pub(crate) enum DateWord {
     Month(i32),
     Weekday,
     /// The word `am` (false) or `pm` (true).
-    Meridian(bool),
+    AmPm(bool),
     /// The word `ad` (false) or `bc` (true).
     Era(bool),
     Unit(Unit),
     IsoTime,
-    Special(Special),
+    Special(SpecialValue),
     /// A daylight saving offset in seconds, applied in addition to a zone.
     DaylightModifier(i32),
     Ignore,
 }
 
 /// Only the first ten characters of a keyword are compared.
-const TOKEN_LEN: usize = 10;
+const MAX_KEYWORD_LEN: usize = 10;
 
-fn token(word: &str) -> &str {
-    word.get(..TOKEN_LEN).unwrap_or(word)
+fn truncate_keyword(word: &str) -> &str {
+    word.get(..MAX_KEYWORD_LEN).unwrap_or(word)
 }
 
 /// Looks up a word of a date or time, in lower case.
 pub(crate) fn date_word(word: &str) -> Option<DateWord> {
     use DateWord::*;
-    Some(match token(word) {
-        "-infinity" => Special(self::Special::Early),
-        "infinity" => Special(self::Special::Late),
-        "+infinity" if Behavior::PlusInfinityDates.is_on() => Special(self::Special::Late),
-        "epoch" => Special(self::Special::Epoch),
-        "now" => Special(self::Special::Now),
-        "today" => Special(self::Special::Today),
-        "tomorrow" => Special(self::Special::Tomorrow),
-        "yesterday" => Special(self::Special::Yesterday),
-        "allballs" => Special(self::Special::Zulu),
+    Some(match truncate_keyword(word) {
+        "-infinity" => Special(self::SpecialValue::NegInfinity),
+        "infinity" => Special(self::SpecialValue::PosInfinity),
+        "+infinity" if Behavior::PlusInfinityDates.is_on() => Special(self::SpecialValue::PosInfinity),
+        "epoch" => Special(self::SpecialValue::Epoch),
+        "now" => Special(self::SpecialValue::Now),
+        "today" => Special(self::SpecialValue::Today),
+        "tomorrow" => Special(self::SpecialValue::Tomorrow),
+        "yesterday" => Special(self::SpecialValue::Yesterday),
+        "allballs" => Special(self::SpecialValue::MidnightUtc),
         "ad" => Era(false),
         "bc" => Era(true),
-        "am" => Meridian(false),
-        "pm" => Meridian(true),
+        "am" => AmPm(false),
+        "pm" => AmPm(true),
         "at" | "on" => Ignore,
         "jan" | "january" => Month(1),
         "feb" | "february" => Month(2),
@@ -342,7 +346,7 @@ pub(crate) enum UnitWord {
 /// Looks up a unit's name, in lower case.
 pub(crate) fn unit_word(word: &str) -> Option<UnitWord> {
     use Unit::*;
-    let unit = match token(word) {
+    let unit = match truncate_keyword(word) {
         "@" => return Some(UnitWord::Ignore),
         "ago" => return Some(UnitWord::Ago),
         "us" | "usec" | "usecs" | "useconds" | "microsecon" => Microsecond,
@@ -371,7 +375,7 @@ pub(crate) fn unit_word(word: &str) -> Option<UnitWord> {
 ///
 /// # Errors
 /// `FieldOverflow` when the number does not fit.
-pub(crate) fn leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), DateTimeError> {
+pub(crate) fn parse_leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), DateTimeError> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     if end == 0 {
@@ -393,7 +397,7 @@ pub(crate) fn leading_int<T: TryFrom<i64>>(text: &str) -> Result<(T, &str), Date
 ///
 /// # Errors
 /// `BadFormat` when something else follows.
-pub(crate) fn fraction(text: &str) -> Result<f64, DateTimeError> {
+pub(crate) fn parse_fraction(text: &str) -> Result<f64, DateTimeError> {
     if text == "." {
         return Ok(0.0);
     }
@@ -407,6 +411,6 @@ pub(crate) fn fraction(text: &str) -> Result<f64, DateTimeError> {
 ///
 /// # Errors
 /// As [`parse_fraction`].
-pub(crate) fn fractional_second(text: &str) -> Result<i32, DateTimeError> {
-    Ok((fraction(text)? * 1_000_000.0).round_ties_even() as i32)
+pub(crate) fn parse_fractional_second(text: &str) -> Result<i32, DateTimeError> {
+    Ok((parse_fraction(text)? * 1_000_000.0).round_ties_even() as i32)
 }

@@ -8,7 +8,7 @@ use crate::datetime::calendar::{
     is_valid_julian,
 };
 use crate::datetime::decode::{DecodedKind, decode_datetime};
-use crate::datetime::format::{self as format, DisplayZone, Style};
+use crate::datetime::format::{self as format, DateStyle, DisplayZone};
 use crate::datetime::scan::{DateTimeError, split_fields};
 use crate::io::TypeIo;
 use crate::io::binary::BinaryReader;
@@ -21,8 +21,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) const UNIX_TO_POSTGRES_EPOCH_S: i64 = 946_684_800;
 
 /// The timestamp value `-infinity`.
-pub(crate) const EARLY: i64 = i64::MIN;
-pub(crate) const LATE: i64 = i64::MAX;
+pub(crate) const NEG_INFINITY: i64 = i64::MIN;
+pub(crate) const POS_INFINITY: i64 = i64::MAX;
 
 /// The first valid timestamp, 4714-11-24 BC.
 const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
@@ -42,8 +42,8 @@ pub(crate) static TIMESTAMP_IO: TypeIo = TypeIo {
         let value = TimestampArg::from_datum(datum)?.0;
         if !write_infinity(value, out) {
             let settings = env.settings();
-            let style = Style { format: settings.date_format, order: settings.date_order };
-            format::timestamp(&to_civil(value), None, style, out);
+            let style = DateStyle { format: settings.date_format, order: settings.date_order };
+            format::write_timestamp(&to_civil(value), None, style, out);
         }
         Ok(())
     },
@@ -77,17 +77,17 @@ pub(crate) fn write_with_zone(value: i64, env: &dyn Env, out: &mut Vec<u8>) {
         return;
     }
     let settings = env.settings();
-    let style = Style { format: settings.date_format, order: settings.date_order };
-    let kind = settings.timezone.at(to_unix_seconds(value));
+    let style = DateStyle { format: settings.date_format, order: settings.date_order };
+    let kind = settings.timezone.local_time_type_at(to_unix_seconds(value));
     let civil = to_civil(value.saturating_add(i64::from(kind.offset_s) * USECS_PER_SEC));
-    let shown = DisplayZone { west_s: -kind.offset_s, abbreviation: Some(&kind.abbreviation) };
-    format::timestamp(&civil, Some(shown), style, out);
+    let shown = DisplayZone { offset_west_s: -kind.offset_s, abbreviation: Some(&kind.abbreviation) };
+    format::write_timestamp(&civil, Some(shown), style, out);
 }
 
 fn write_infinity(value: i64, out: &mut Vec<u8>) -> bool {
     let word: &[u8] = match value {
-        EARLY => b"-infinity",
-        LATE => b"infinity",
+        NEG_INFINITY => b"-infinity",
+        POS_INFINITY => b"infinity",
         _ => return false,
     };
     out.extend_from_slice(word);
@@ -108,13 +108,13 @@ pub fn year_month_day(days: i32) -> (i32, i32, i32) {
 
 /// The `22008` error for a timestamp out of range.
 #[cold]
-pub(crate) fn out_of_range() -> PgError {
+pub(crate) fn out_of_range_error() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "timestamp out of range")
 }
 
 /// Whether a timestamp is `infinity` or `-infinity`.
 pub(crate) fn is_infinite(value: i64) -> bool {
-    value == EARLY || value == LATE
+    value == NEG_INFINITY || value == POS_INFINITY
 }
 
 /// Whether `value` is a finite timestamp within the supported range.
@@ -127,7 +127,7 @@ pub(crate) fn is_valid(value: i64) -> bool {
 /// # Errors
 /// `22008` if it is out of range.
 pub(crate) fn check_range(value: Option<i64>) -> PgResult<i64> {
-    value.filter(|value| is_valid(*value)).ok_or_else(out_of_range)
+    value.filter(|value| is_valid(*value)).ok_or_else(out_of_range_error)
 }
 
 /// Breaks a finite timestamp into fields.
@@ -145,7 +145,7 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i64> {
     if !is_valid_julian(civil.year, civil.month) {
         return None;
     }
-    let days = i64::from(civil.julian()) - i64::from(POSTGRES_EPOCH_JDATE);
+    let days = i64::from(civil.julian_day()) - i64::from(POSTGRES_EPOCH_JDATE);
     let value = days.checked_mul(USECS_PER_DAY)?.checked_add(civil.time_us())?;
     is_valid(value).then_some(value)
 }
@@ -156,7 +156,7 @@ pub(crate) fn from_local(civil: &CivilTime, west_s: i32) -> Option<i64> {
     if !is_valid_julian(civil.year, civil.month) {
         return None;
     }
-    let days = i64::from(civil.julian()) - i64::from(POSTGRES_EPOCH_JDATE);
+    let days = i64::from(civil.julian_day()) - i64::from(POSTGRES_EPOCH_JDATE);
     let local = days.checked_mul(USECS_PER_DAY)?.checked_add(civil.time_us())?;
     let value = local.checked_add(i64::from(west_s) * USECS_PER_SEC)?;
     is_valid(value).then_some(value)
@@ -169,7 +169,7 @@ pub(crate) fn to_unix_seconds(value: i64) -> i64 {
 
 /// Returns the Unix time in seconds of a date and time interpreted as UTC.
 pub(crate) fn unix_seconds(civil: &CivilTime) -> i64 {
-    let days = i64::from(civil.julian()) - i64::from(UNIX_EPOCH_JDATE);
+    let days = i64::from(civil.julian_day()) - i64::from(UNIX_EPOCH_JDATE);
     days * SECS_PER_DAY
         + i64::from(civil.hour) * 3600
         + i64::from(civil.minute) * 60
@@ -178,7 +178,7 @@ pub(crate) fn unix_seconds(civil: &CivilTime) -> i64 {
 
 /// Converts a `timestamptz` to local time in a zone. Returns the fields and the offset in seconds west of UTC.
 pub(crate) fn to_local(value: i64, zone: &Zone) -> (CivilTime, i32) {
-    let offset_s = zone.at(to_unix_seconds(value)).offset_s;
+    let offset_s = zone.local_time_type_at(to_unix_seconds(value)).offset_s;
     (to_civil(value.saturating_add(i64::from(offset_s) * USECS_PER_SEC)), -offset_s)
 }
 
@@ -203,7 +203,7 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) {
         return Ok(value);
     }
-    let offset_s = zone.at(to_unix_seconds(value)).offset_s;
+    let offset_s = zone.local_time_type_at(to_unix_seconds(value)).offset_s;
     check_range(value.checked_add(i64::from(offset_s) * USECS_PER_SEC))
 }
 
@@ -212,7 +212,7 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
 /// # Errors
 /// `22007` for bad syntax, `22008` for a value out of range, `22009` for a zone offset out of range.
 pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env) -> PgResult<i64> {
-    if let Some((civil, given_s)) = super::iso::timestamp(text.as_bytes()) {
+    if let Some((civil, given_s)) = super::iso::parse_timestamp(text.as_bytes()) {
         let of_session = || crate::datetime::zone::zone_offset_west(&env.settings().timezone, &civil);
         return check_range(from_local(
             &civil,
@@ -223,11 +223,11 @@ pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env)
     let fields = split_fields(text, MAX_INPUT_BYTES).map_err(report)?;
     let decoded = decode_datetime(fields, env).map_err(report)?;
     let value = match decoded.kind {
-        DecodedKind::Early => return Ok(EARLY),
-        DecodedKind::Late => return Ok(LATE),
+        DecodedKind::NegInfinity => return Ok(NEG_INFINITY),
+        DecodedKind::PosInfinity => return Ok(POS_INFINITY),
         DecodedKind::Epoch => return Ok(-UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC),
-        DecodedKind::Civil if with_zone => from_local(&decoded.civil, decoded.west_s),
-        DecodedKind::Civil => from_civil(&decoded.civil),
+        DecodedKind::Ordinary if with_zone => from_local(&decoded.civil, decoded.offset_west_s),
+        DecodedKind::Ordinary => from_civil(&decoded.civil),
     };
     value.ok_or_else(|| {
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("timestamp out of range: \"{text}\""))
@@ -267,7 +267,7 @@ fn receive(bytes: &[u8], typmod: i32) -> PgResult<i64> {
     let value = reader.i64()?;
     reader.finish()?;
     if !is_infinite(value) && !is_valid(value) {
-        return Err(out_of_range());
+        return Err(out_of_range_error());
     }
     apply_precision(value, typmod)
 }

@@ -6,12 +6,12 @@ use crate::datetime::infinity::infinite_difference;
 use crate::datetime::interval_ops::{timestamp_plus, timestamptz_plus};
 use crate::datetime::scan::DateTimeError;
 use crate::datetime::timestamp::{
-    self, EARLY, LATE, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, from_civil, is_infinite, out_of_range,
-    to_civil, to_local, to_unix_seconds, utc_to_local,
+    self, NEG_INFINITY, POS_INFINITY, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, from_civil, is_infinite,
+    out_of_range_error, to_civil, to_local, to_unix_seconds, utc_to_local,
 };
-use crate::datetime::zone::{named_zone, numeric_zone, zone_by_name};
-use crate::float::general_string;
-use crate::series::zero_step;
+use crate::datetime::zone::{lookup_named_zone, parse_numeric_zone, zone_by_name};
+use crate::float::format_general;
+use crate::series::zero_step_error;
 use crate::set_returning::{Rows, SrfTable};
 use crate::timezone::Zone;
 use crate::timezone::abbreviations::AbbreviationDef;
@@ -42,7 +42,7 @@ fn timeofday(ctx: &CallContext<'_>) -> String {
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     format!(
         "{} {} {:02} {:02}:{:02}:{:02}.{:06} {} {}",
-        DAYS[crate::datetime::calendar::day_of_week(civil.julian()) as usize],
+        DAYS[crate::datetime::calendar::day_of_week(civil.julian_day()) as usize],
         MONTHS[(civil.month - 1) as usize],
         civil.day,
         civil.hour,
@@ -50,7 +50,7 @@ fn timeofday(ctx: &CallContext<'_>) -> String {
         civil.second,
         civil.usec,
         civil.year,
-        zone.at(to_unix_seconds(value)).abbreviation
+        zone.local_time_type_at(to_unix_seconds(value)).abbreviation
     )
 }
 
@@ -83,7 +83,7 @@ fn timestamp_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampArg) -> PgR
     if is_infinite(value.0) {
         return Ok(TimestampTzArg(value.0));
     }
-    let zone = named_zone(zone, ctx.env)?;
+    let zone = lookup_named_zone(zone, ctx.env)?;
     shift_by_seconds(value.0, zone.offset_west_at_local(&to_civil(value.0))).map(TimestampTzArg)
 }
 
@@ -92,13 +92,13 @@ fn timestamptz_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampTzArg) ->
     if is_infinite(value.0) {
         return Ok(TimestampArg(value.0));
     }
-    let zone = named_zone(zone, ctx.env)?;
-    shift_by_seconds(value.0, -zone.offset_west_at(value.0)).map(TimestampArg)
+    let zone = lookup_named_zone(zone, ctx.env)?;
+    shift_by_seconds(value.0, -zone.offset_west_at_utc(value.0)).map(TimestampArg)
 }
 
 /// `timetz AT TIME ZONE name`, using the zone's current offset.
 fn timetz_zone(ctx: &CallContext<'_>, zone: &str, time: TimeTz) -> PgResult<TimeTz> {
-    let zone_s = named_zone(zone, ctx.env)?.offset_west_at(ctx.env.transaction_timestamp_us());
+    let zone_s = lookup_named_zone(zone, ctx.env)?.offset_west_at_utc(ctx.env.transaction_timestamp_us());
     Ok(convert_timetz(time, zone_s))
 }
 
@@ -106,13 +106,13 @@ fn timetz_at_local(ctx: &CallContext<'_>, time: TimeTz) -> PgResult<TimeTz> {
     timetz_zone(ctx, ctx.env.settings().timezone.name(), time)
 }
 
-fn convert_timetz(time: TimeTz, zone_s: i32) -> TimeTz {
-    let shift_us = i64::from(time.zone_s - zone_s) * USECS_PER_SEC;
-    TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), zone_s }
+fn convert_timetz(time: TimeTz, offset_west_s: i32) -> TimeTz {
+    let shift_us = i64::from(time.offset_west_s - offset_west_s) * USECS_PER_SEC;
+    TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), offset_west_s }
 }
 
 /// Converts an interval used as a time zone to an offset in seconds east of UTC.
-fn interval_zone(ctx: &CallContext<'_>, zone: Interval) -> PgResult<i32> {
+fn interval_to_zone_offset(ctx: &CallContext<'_>, zone: Interval) -> PgResult<i32> {
     if zone.months != 0 || zone.days != 0 {
         let rule = if zone.is_infinite() { "be finite" } else { "not include months or days" };
         let mut text = Vec::new();
@@ -129,20 +129,20 @@ fn timestamp_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampArg) -
     if is_infinite(value.0) {
         return Ok(TimestampTzArg(value.0));
     }
-    shift_by_seconds(value.0, interval_zone(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
+    shift_by_seconds(value.0, interval_to_zone_offset(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
 }
 
 fn timestamptz_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampTzArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
         return Ok(TimestampArg(value.0));
     }
-    shift_by_seconds(value.0, interval_zone(ctx, zone)?).map(TimestampArg)
+    shift_by_seconds(value.0, interval_to_zone_offset(ctx, zone)?).map(TimestampArg)
 }
 
 fn timetz_izone(ctx: &CallContext<'_>, zone: Interval, time: TimeTz) -> PgResult<TimeTz> {
-    let zone_s = interval_zone(ctx, zone)?.wrapping_neg();
-    let shift_us = i64::from(time.zone_s.wrapping_sub(zone_s)) * USECS_PER_SEC;
-    Ok(TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), zone_s })
+    let offset_west_s = interval_to_zone_offset(ctx, zone)?.wrapping_neg();
+    let shift_us = i64::from(time.offset_west_s.wrapping_sub(offset_west_s)) * USECS_PER_SEC;
+    Ok(TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), offset_west_s })
 }
 
 /// `age`: the calendar difference in years, months, days and time.
@@ -169,14 +169,14 @@ fn symbolic_age(a: &CivilTime, b: &CivilTime, a_is_earlier: bool) -> Interval {
 
 fn timestamp_age(a: TimestampArg, b: TimestampArg) -> PgResult<Interval> {
     if is_infinite(a.0) || is_infinite(b.0) {
-        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range);
+        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range_error);
     }
     Ok(symbolic_age(&to_civil(a.0), &to_civil(b.0), a.0 < b.0))
 }
 
 fn timestamptz_age(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampTzArg) -> PgResult<Interval> {
     if is_infinite(a.0) || is_infinite(b.0) {
-        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range);
+        return infinite_difference(a.0, b.0)?.ok_or_else(out_of_range_error);
     }
     let zone = &ctx.env.settings().timezone;
     let ((first, _), (second, _)) = (to_local(a.0, zone), to_local(b.0, zone));
@@ -190,13 +190,13 @@ fn from_unix(seconds: f64) -> PgResult<TimestampTzArg> {
         return Err(bad("timestamp cannot be NaN".to_owned()));
     }
     if seconds.is_infinite() {
-        return Ok(TimestampTzArg(if seconds < 0.0 { EARLY } else { LATE }));
+        return Ok(TimestampTzArg(if seconds < 0.0 { NEG_INFINITY } else { POS_INFINITY }));
     }
     let usecs = ((seconds - UNIX_TO_POSTGRES_EPOCH_S as f64) * USECS_PER_SEC as f64).round_ties_even();
     let value = if usecs.abs() < 9.2e18 { Some(usecs as i64) } else { None };
     timestamp::check_range(value)
         .map(TimestampTzArg)
-        .map_err(|_| bad(format!("timestamp out of range: \"{}\"", general_string(seconds, 6))))
+        .map_err(|_| bad(format!("timestamp out of range: \"{}\"", format_general(seconds, 6))))
 }
 
 /// Checks year, month and day given as numbers; negative years are BC.
@@ -236,8 +236,8 @@ fn checked_time(hour: i32, minute: i32, seconds: f64) -> Option<i64> {
 }
 
 /// Formats a number of seconds like C's `%02g`, for error messages.
-fn padded_general(seconds: f64) -> String {
-    let text = general_string(seconds, 6);
+fn format_seconds_padded(seconds: f64) -> String {
+    let text = format_general(seconds, 6);
     if text.len() >= 2 {
         return text;
     }
@@ -245,15 +245,17 @@ fn padded_general(seconds: f64) -> String {
 }
 
 #[cold]
-fn bad_time(hour: i32, minute: i32, seconds: f64) -> PgError {
+fn time_out_of_range_error(hour: i32, minute: i32, seconds: f64) -> PgError {
     PgError::new(
         code::DATETIME_FIELD_OVERFLOW,
-        format!("time field value out of range: {hour}:{minute:02}:{}", padded_general(seconds)),
+        format!("time field value out of range: {hour}:{minute:02}:{}", format_seconds_padded(seconds)),
     )
 }
 
 fn make_time(hour: i32, minute: i32, seconds: f64) -> PgResult<TimeArg> {
-    checked_time(hour, minute, seconds).map(TimeArg).ok_or_else(|| bad_time(hour, minute, seconds))
+    checked_time(hour, minute, seconds)
+        .map(TimeArg)
+        .ok_or_else(|| time_out_of_range_error(hour, minute, seconds))
 }
 
 fn civil_from_fields(
@@ -274,11 +276,17 @@ fn civil_from_fields(
             format!("date out of range: {}", shown()),
         ));
     }
-    civil.set_time(checked_time(hour, minute, seconds).ok_or_else(|| bad_time(hour, minute, seconds))?);
+    civil.set_time(
+        checked_time(hour, minute, seconds).ok_or_else(|| time_out_of_range_error(hour, minute, seconds))?,
+    );
     if from_civil(&civil).is_none() {
         return Err(PgError::new(
             code::DATETIME_VALUE_OUT_OF_RANGE,
-            format!("timestamp out of range: {} {hour}:{minute:02}:{}", shown(), padded_general(seconds)),
+            format!(
+                "timestamp out of range: {} {hour}:{minute:02}:{}",
+                shown(),
+                format_seconds_padded(seconds)
+            ),
         ));
     }
     Ok(civil)
@@ -293,7 +301,7 @@ fn make_timestamp(
     seconds: f64,
 ) -> PgResult<TimestampArg> {
     let civil = civil_from_fields(year, month, day, hour, minute, seconds)?;
-    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range)
+    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
 }
 
 fn make_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -323,12 +331,12 @@ fn make_timestamptz_at(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
         return Err(bad(format!("invalid input syntax for type numeric time zone: \"{zone}\""))
             .hint("Numeric time zones must have \"-\" or \"+\" as first character."));
     }
-    let west_s = match numeric_zone(zone) {
+    let west_s = match parse_numeric_zone(zone) {
         Ok(west_s) => west_s,
         Err(DateTimeError::ZoneOverflow) => {
             return Err(bad(format!("numeric time zone \"{zone}\" out of range")));
         }
-        Err(_) => named_zone(zone, ctx.env)?.offset_west_at_local(&to_civil(local.0)),
+        Err(_) => lookup_named_zone(zone, ctx.env)?.offset_west_at_local(&to_civil(local.0)),
     };
     shift_by_seconds(local.0, west_s).map(Datum::TimestampTz)
 }
@@ -337,13 +345,13 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let field = |at: usize| arg::<i32>(args, at);
     let seconds: f64 = arg(args, 6)?;
     if !seconds.is_finite() {
-        return Err(crate::datetime::interval::out_of_range());
+        return Err(crate::datetime::interval::out_of_range_error());
     }
     let usecs = (seconds * USECS_PER_SEC as f64).round_ties_even();
     let time_us = i64::from(field(4)?) * 3600 * USECS_PER_SEC + i64::from(field(5)?) * 60 * USECS_PER_SEC;
     if Behavior::InfiniteIntervals.is_on() {
         if usecs.is_infinite() {
-            return Err(crate::float::ops::overflow());
+            return Err(crate::float::ops::overflow_error());
         }
         let [years, months, weeks, days] = [field(0)?, field(1)?, field(2)?, field(3)?];
         let sum = || {
@@ -354,7 +362,7 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             })
         };
         return sum()
-            .ok_or_else(crate::datetime::interval::out_of_range)?
+            .ok_or_else(crate::datetime::interval::out_of_range_error)?
             .check_finite()
             .map(Datum::Interval);
     }
@@ -402,10 +410,10 @@ impl Iterator for TimestampSeries {
     }
 }
 
-fn series(start: i64, stop: i64, step: Interval, zone: Option<Arc<Zone>>) -> PgResult<Rows> {
+fn timestamp_series_rows(start: i64, stop: i64, step: Interval, zone: Option<Arc<Zone>>) -> PgResult<Rows> {
     let sign = step.sort_key().signum();
     if sign == 0 {
-        return Err(zero_step());
+        return Err(zero_step_error());
     }
     if step.is_infinite() {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
@@ -414,7 +422,12 @@ fn series(start: i64, stop: i64, step: Interval, zone: Option<Arc<Zone>>) -> PgR
 }
 
 fn series_timestamp(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    series(arg::<TimestampArg>(args, 0)?.0, arg::<TimestampArg>(args, 1)?.0, arg(args, 2)?, None)
+    timestamp_series_rows(
+        arg::<TimestampArg>(args, 0)?.0,
+        arg::<TimestampArg>(args, 1)?.0,
+        arg(args, 2)?,
+        None,
+    )
 }
 
 fn series_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
@@ -422,25 +435,30 @@ fn series_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         Some(name) => zone_by_name(name.as_str()?, ctx.env)?,
         None => ctx.env.settings().timezone.clone(),
     };
-    series(arg::<TimestampTzArg>(args, 0)?.0, arg::<TimestampTzArg>(args, 1)?.0, arg(args, 2)?, Some(zone))
+    timestamp_series_rows(
+        arg::<TimestampTzArg>(args, 0)?.0,
+        arg::<TimestampTzArg>(args, 1)?.0,
+        arg(args, 2)?,
+        Some(zone),
+    )
 }
 
 /// Builds the row descriptor of a time zone view.
-fn zone_columns(columns: &[(&str, crate::Oid)]) -> TupleDesc {
+fn zone_view_desc(columns: &[(&str, crate::Oid)]) -> TupleDesc {
     TupleDesc::new(columns.iter().map(|(name, oid)| Attribute::new(*name, *oid)).collect::<Vec<_>>())
 }
 
-fn zone_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
+fn zone_view_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     Datum::Record(RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields: fields.into() }.into())
 }
 
-fn offset(seconds: i32) -> Datum {
+fn offset_as_interval(seconds: i32) -> Datum {
     Datum::Interval(Interval { usecs: i64::from(seconds) * USECS_PER_SEC, ..Default::default() })
 }
 
 /// `pg_timezone_names`: every zone with its current abbreviation and offset.
 fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = zone_columns(&[
+    let desc = zone_view_desc(&[
         ("name", types::TEXT),
         ("abbrev", types::TEXT),
         ("utc_offset", types::INTERVAL),
@@ -449,14 +467,14 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let now_s = to_unix_seconds(ctx.env.transaction_timestamp_us());
     let row = move |name: &'static str| {
         let zone = Zone::load(name)?;
-        let kind = zone.at(now_s);
+        let kind = zone.local_time_type_at(now_s);
         let fields = vec![
             Datum::text(zone.name()),
             Datum::text(kind.abbreviation.clone()),
-            offset(kind.offset_s),
+            offset_as_interval(kind.offset_s),
             Datum::Bool(kind.is_dst),
         ];
-        Some(Ok(zone_row(&desc, fields)))
+        Some(Ok(zone_view_row(&desc, fields)))
     };
     Ok(Box::new(Zone::names().filter_map(row)))
 }
@@ -464,7 +482,7 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
 /// `pg_timezone_abbrevs`: every abbreviation accepted on input, with its current offset.
 fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
-        zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
+        zone_view_desc(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
     let now_s = to_unix_seconds(ctx.env.transaction_timestamp_us());
     let row = move |(name, meaning): &'static (&'static str, AbbreviationDef)| {
         let name = name.to_ascii_uppercase();
@@ -472,11 +490,15 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
             AbbreviationDef::Fixed(offset_s, is_dst) => (*offset_s, *is_dst),
             AbbreviationDef::Dynamic(zone) => {
                 let zone = Zone::load(zone)?;
-                let kind = zone.resolve_abbreviation(&name, now_s).unwrap_or_else(|| zone.at(now_s));
+                let kind =
+                    zone.resolve_abbreviation(&name, now_s).unwrap_or_else(|| zone.local_time_type_at(now_s));
                 (kind.offset_s, kind.is_dst)
             }
         };
-        Some(Ok(zone_row(&desc, vec![Datum::text(name), offset(offset_s), Datum::Bool(is_dst)])))
+        Some(Ok(zone_view_row(
+            &desc,
+            vec![Datum::text(name), offset_as_interval(offset_s), Datum::Bool(is_dst)],
+        )))
     };
     Ok(Box::new(crate::timezone::abbreviations::all().iter().filter_map(row)))
 }
@@ -484,17 +506,17 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
 /// Lists the alphabetic abbreviations of the session's time zone, with their current offsets.
 fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
-        zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
+        zone_view_desc(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
     let (zone, now_s) = (&ctx.env.settings().timezone, to_unix_seconds(ctx.env.transaction_timestamp_us()));
     let (mut seen, mut rows) = (Vec::new(), Vec::new());
-    for kind in zone.kinds() {
+    for kind in zone.local_time_types() {
         let name = &*kind.abbreviation;
         if name.bytes().all(|byte| byte.is_ascii_uppercase()) && !seen.contains(&name) {
             seen.push(name);
             let kind = zone.resolve_abbreviation(name, now_s).unwrap_or(kind);
-            rows.push(zone_row(
+            rows.push(zone_view_row(
                 &desc,
-                vec![Datum::text(name), offset(kind.offset_s), Datum::Bool(kind.is_dst)],
+                vec![Datum::text(name), offset_as_interval(kind.offset_s), Datum::Bool(kind.is_dst)],
             ));
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::Env;
 use crate::datetime::calendar::CivilTime;
-use crate::datetime::scan::{DateTimeError, leading_int};
+use crate::datetime::scan::{DateTimeError, parse_leading_int};
 use crate::datetime::timestamp::{to_local, to_unix_seconds};
 use crate::timezone::Zone;
 use crate::timezone::abbreviations::{AbbreviationDef, lookup};
@@ -19,12 +19,12 @@ pub(crate) enum NamedZone {
 }
 
 /// Zone names are truncated to this many bytes.
-const MAX_ZONE_NAME: usize = 255;
+const MAX_ZONE_NAME_BYTES: usize = 255;
 /// Zone abbreviations are truncated to this many bytes.
-pub(crate) const MAX_ABBREVIATION: usize = 10;
+pub(crate) const MAX_ABBREVIATION_BYTES: usize = 10;
 
-pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
-    let name = &name[..name.floor_char_boundary(MAX_ZONE_NAME.min(name.len()))];
+pub(crate) fn lookup_named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
+    let name = &name[..name.floor_char_boundary(MAX_ZONE_NAME_BYTES.min(name.len()))];
     if let Some(found) = NamedZone::from_abbreviation(name, &env.settings().timezone) {
         return Ok(found);
     }
@@ -39,7 +39,7 @@ pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
 /// # Errors
 /// `22023` if there is no such zone.
 pub(crate) fn zone_by_name(name: &str, env: &dyn Env) -> PgResult<Arc<Zone>> {
-    Ok(match named_zone(name, env)? {
+    Ok(match lookup_named_zone(name, env)? {
         NamedZone::Fixed(offset_s, _) => Zone::fixed(offset_s),
         NamedZone::Abbreviation(_, zone) | NamedZone::Zone(zone) => zone,
     })
@@ -49,7 +49,8 @@ impl NamedZone {
     /// Looks up an abbreviation, ignoring case. Abbreviations of the session's zone take precedence over the general
     /// ones.
     pub(crate) fn from_abbreviation(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
-        let mut own = session.kinds().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
+        let mut own =
+            session.local_time_types().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
         let zone = if Behavior::SessionZoneAbbreviations.is_on()
             && let Some(first) = own.next()
         {
@@ -58,7 +59,7 @@ impl NamedZone {
             }
             session.clone()
         } else {
-            match lookup(&name.get(..MAX_ABBREVIATION).unwrap_or(name).to_ascii_lowercase())? {
+            match lookup(&name.get(..MAX_ABBREVIATION_BYTES).unwrap_or(name).to_ascii_lowercase())? {
                 AbbreviationDef::Fixed(offset_s, is_dst) => return Some(NamedZone::Fixed(offset_s, is_dst)),
                 AbbreviationDef::Dynamic(zone) => Zone::load(zone)?,
             }
@@ -76,7 +77,7 @@ impl NamedZone {
     }
 
     /// Returns the offset in seconds west of UTC at a `timestamptz`.
-    pub(crate) fn offset_west_at(&self, value: i64) -> i32 {
+    pub(crate) fn offset_west_at_utc(&self, value: i64) -> i32 {
         let unix_s = to_unix_seconds(value);
         match self {
             NamedZone::Fixed(offset_s, _) => -offset_s,
@@ -87,7 +88,7 @@ impl NamedZone {
                     zone_offset_west(zone, &local)
                 }
             },
-            NamedZone::Zone(zone) => -zone.at(unix_s).offset_s,
+            NamedZone::Zone(zone) => -zone.local_time_type_at(unix_s).offset_s,
         }
     }
 }
@@ -102,7 +103,7 @@ pub(crate) fn zone_offset_west(zone: &Zone, moment: &CivilTime) -> i32 {
     if !crate::datetime::calendar::is_valid_julian(moment.year, moment.month) {
         return 0;
     }
-    -zone.offset_at_local(crate::datetime::timestamp::unix_seconds(moment)).offset_s
+    -zone.type_for_local_time(crate::datetime::timestamp::unix_seconds(moment)).offset_s
 }
 
 /// Returns the offset in seconds west of UTC, at a local time, of an abbreviation whose offset has varied over a zone's
@@ -117,15 +118,15 @@ fn abbreviation_offset_west(abbreviation: &str, zone: &Zone, moment: &CivilTime)
 ///
 /// # Errors
 /// `ZoneOverflow` beyond 15:59:59, `BadFormat` for anything else.
-pub(crate) fn numeric_zone(text: &str) -> Result<i32, DateTimeError> {
+pub(crate) fn parse_numeric_zone(text: &str) -> Result<i32, DateTimeError> {
     let Some(digits) = text.strip_prefix(['+', '-']) else { return Err(DateTimeError::BadFormat) };
     let overflow = |_| DateTimeError::ZoneOverflow;
-    let (mut hours, mut rest) = leading_int::<i32>(digits).map_err(overflow)?;
+    let (mut hours, mut rest) = parse_leading_int::<i32>(digits).map_err(overflow)?;
     let (mut minutes, mut seconds) = (0, 0);
     if let Some(tail) = rest.strip_prefix(':') {
-        (minutes, rest) = leading_int(tail).map_err(overflow)?;
+        (minutes, rest) = parse_leading_int(tail).map_err(overflow)?;
         if let Some(tail) = rest.strip_prefix(':') {
-            (seconds, rest) = leading_int(tail).map_err(overflow)?;
+            (seconds, rest) = parse_leading_int(tail).map_err(overflow)?;
         }
     } else if rest.is_empty() && text.len() > 3 {
         (hours, minutes) = (hours / 100, hours % 100);

@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 
 /// The `pg_statistic.stakind` of the summary that an [`AnalyzeFn`] returns. It is in the range reserved for private
 /// use.
-pub const SUMMARY_KIND: i16 = 10_001;
+pub const SUMMARY_STAKIND: i16 = 10_001;
 
 /// A type's `typanalyze` function: computes a summary from non-NULL sample values and a statistics target.
 pub type AnalyzeFn = fn(&[&Datum], usize) -> PgResult<Vec<f32>>;
@@ -36,5 +36,5 @@ pub struct ImpliedCondition {
     pub operator: &'static str,
     /// The name of a function, if any, that expands one operand by a distance before the operator is applied. The
     /// distance is the call's third argument, or 0 if it has none.
-    pub widening: Option<&'static str>,
+    pub expand_function: Option<&'static str>,
 }

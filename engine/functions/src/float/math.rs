@@ -1,6 +1,6 @@
 //! Mathematical functions of `float8`, with PostgreSQL's domain and range errors.
 
-use crate::float::ops::{div, mul, overflow, underflow};
+use crate::float::ops::{div, mul, overflow_error, underflow_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::f64::consts::PI;
@@ -8,18 +8,18 @@ use std::f64::consts::PI;
 const RADIANS_PER_DEGREE: f64 = 0.017_453_292_519_943_295;
 
 #[cold]
-fn input_out_of_range() -> PgError {
+fn input_out_of_range_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "input is out of range")
 }
 
 #[cold]
-fn bad_power(message: &str) -> PgError {
+fn invalid_power_error(message: &str) -> PgError {
     PgError::new(code::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message)
 }
 
 /// Fails when a finite argument gave an infinite result.
 fn check_overflow(result: f64) -> PgResult<f64> {
-    if result.is_infinite() { Err(overflow()) } else { Ok(result) }
+    if result.is_infinite() { Err(overflow_error()) } else { Ok(result) }
 }
 
 pub(crate) fn pi() -> f64 {
@@ -54,7 +54,7 @@ pub(crate) fn sign(x: f64) -> f64 {
 
 pub(crate) fn sqrt(x: f64) -> PgResult<f64> {
     if x < 0.0 {
-        return Err(bad_power("cannot take square root of a negative number"));
+        return Err(invalid_power_error("cannot take square root of a negative number"));
     }
     Ok(x.sqrt())
 }
@@ -69,7 +69,7 @@ pub(crate) fn exp(x: f64) -> PgResult<f64> {
     }
     let result = x.exp();
     if result == 0.0 {
-        return Err(underflow());
+        return Err(underflow_error());
     }
     check_overflow(result)
 }
@@ -104,27 +104,29 @@ pub(crate) fn pow(x: f64, y: f64) -> PgResult<f64> {
         return Ok(if x == 1.0 { 1.0 } else { f64::NAN });
     }
     if x == 0.0 && y < 0.0 {
-        return Err(bad_power("zero raised to a negative power is undefined"));
+        return Err(invalid_power_error("zero raised to a negative power is undefined"));
     }
     if x < 0.0 && y.floor() != y {
-        return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+        return Err(invalid_power_error(
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     let result = x.powf(y);
     if x.is_infinite() || y.is_infinite() {
         return Ok(result);
     }
     if result == 0.0 && x != 0.0 {
-        return Err(underflow());
+        return Err(underflow_error());
     }
     check_overflow(result)
 }
 
 pub(crate) fn acos(x: f64) -> PgResult<f64> {
-    if x.abs() > 1.0 { Err(input_out_of_range()) } else { Ok(x.acos()) }
+    if x.abs() > 1.0 { Err(input_out_of_range_error()) } else { Ok(x.acos()) }
 }
 
 pub(crate) fn asin(x: f64) -> PgResult<f64> {
-    if x.abs() > 1.0 { Err(input_out_of_range()) } else { Ok(x.asin()) }
+    if x.abs() > 1.0 { Err(input_out_of_range_error()) } else { Ok(x.asin()) }
 }
 
 pub(crate) fn atan(x: f64) -> f64 {
@@ -136,19 +138,19 @@ pub(crate) fn atan2(y: f64, x: f64) -> f64 {
 }
 
 pub(crate) fn cos(x: f64) -> PgResult<f64> {
-    if x.is_infinite() { Err(input_out_of_range()) } else { Ok(x.cos()) }
+    if x.is_infinite() { Err(input_out_of_range_error()) } else { Ok(x.cos()) }
 }
 
 pub(crate) fn sin(x: f64) -> PgResult<f64> {
-    if x.is_infinite() { Err(input_out_of_range()) } else { Ok(x.sin()) }
+    if x.is_infinite() { Err(input_out_of_range_error()) } else { Ok(x.sin()) }
 }
 
 pub(crate) fn tan(x: f64) -> PgResult<f64> {
-    if x.is_infinite() { Err(input_out_of_range()) } else { Ok(x.tan()) }
+    if x.is_infinite() { Err(input_out_of_range_error()) } else { Ok(x.tan()) }
 }
 
 pub(crate) fn cot(x: f64) -> PgResult<f64> {
-    if x.is_infinite() { Err(input_out_of_range()) } else { Ok(1.0 / x.tan()) }
+    if x.is_infinite() { Err(input_out_of_range_error()) } else { Ok(1.0 / x.tan()) }
 }
 
 /// Returns the hyperbolic sine. As in PostgreSQL, overflow returns an infinity rather than an error.
@@ -173,12 +175,12 @@ pub(crate) fn asinh(x: f64) -> f64 {
 }
 
 pub(crate) fn acosh(x: f64) -> PgResult<f64> {
-    if x < 1.0 { Err(input_out_of_range()) } else { Ok(libm::acosh(x)) }
+    if x < 1.0 { Err(input_out_of_range_error()) } else { Ok(libm::acosh(x)) }
 }
 
 pub(crate) fn atanh(x: f64) -> PgResult<f64> {
     if x.abs() > 1.0 {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
     if x.abs() == 1.0 {
         return Ok(f64::INFINITY.copysign(x));
@@ -189,9 +191,9 @@ pub(crate) fn atanh(x: f64) -> PgResult<f64> {
 pub(crate) fn gamma(x: f64) -> PgResult<f64> {
     match libm::tgamma(x) {
         _ if x.is_nan() || x == f64::INFINITY => Ok(x),
-        0.0 => Err(underflow()),
+        0.0 => Err(underflow_error()),
         result if result.is_finite() => Ok(result),
-        _ => Err(overflow()),
+        _ => Err(overflow_error()),
     }
 }
 
@@ -210,25 +212,25 @@ pub(crate) fn radians(x: f64) -> PgResult<f64> {
 /// Hides a constant from the optimiser. The trigonometric functions in degrees get exact results by dividing by a
 /// reference value such as `asin(0.5)`, which works only if that value is computed at run time by the same library
 /// call.
-fn opaque(x: f64) -> f64 {
+fn prevent_constant_folding(x: f64) -> f64 {
     std::hint::black_box(x)
 }
 
 /// `asin` in degrees for 0 to 1, exact at 0, 0.5 and 1.
 fn asind_q1(x: f64) -> f64 {
     if x <= 0.5 {
-        (x.asin() / opaque(0.5).asin()) * 30.0
+        (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
     } else {
-        90.0 - (x.acos() / opaque(0.5).acos()) * 60.0
+        90.0 - (x.acos() / prevent_constant_folding(0.5).acos()) * 60.0
     }
 }
 
 /// `acos` in degrees for 0 to 1, exact at 0, 0.5 and 1.
 fn acosd_q1(x: f64) -> f64 {
     if x <= 0.5 {
-        90.0 - (x.asin() / opaque(0.5).asin()) * 30.0
+        90.0 - (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
     } else {
-        (x.acos() / opaque(0.5).acos()) * 60.0
+        (x.acos() / prevent_constant_folding(0.5).acos()) * 60.0
     }
 }
 
@@ -237,7 +239,7 @@ pub(crate) fn acosd(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.abs() > 1.0 {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
     Ok(if x >= 0.0 { acosd_q1(x) } else { 90.0 + asind_q1(-x) })
 }
@@ -247,28 +249,28 @@ pub(crate) fn asind(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.abs() > 1.0 {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
     Ok(if x >= 0.0 { asind_q1(x) } else { -asind_q1(-x) })
 }
 
 pub(crate) fn atand(x: f64) -> f64 {
-    (x.atan() / opaque(1.0).atan()) * 45.0
+    (x.atan() / prevent_constant_folding(1.0).atan()) * 45.0
 }
 
 pub(crate) fn atan2d(y: f64, x: f64) -> f64 {
-    (y.atan2(x) / opaque(1.0).atan()) * 45.0
+    (y.atan2(x) / prevent_constant_folding(1.0).atan()) * 45.0
 }
 
 /// `sin` of 0 to 30 degrees, exact at both ends.
 fn sind_0_to_30(x: f64) -> f64 {
-    (x * RADIANS_PER_DEGREE).sin() / opaque(30.0 * RADIANS_PER_DEGREE).sin() / 2.0
+    (x * RADIANS_PER_DEGREE).sin() / prevent_constant_folding(30.0 * RADIANS_PER_DEGREE).sin() / 2.0
 }
 
 /// `cos` of 0 to 60 degrees, exact at both ends.
 fn cosd_0_to_60(x: f64) -> f64 {
     let one_minus_cos = 1.0 - (x * RADIANS_PER_DEGREE).cos();
-    1.0 - one_minus_cos / (1.0 - opaque(60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
+    1.0 - one_minus_cos / (1.0 - prevent_constant_folding(60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
 }
 
 fn sind_q1(x: f64) -> f64 {
@@ -284,7 +286,7 @@ pub(crate) fn cosd(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.is_infinite() {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
     let (mut x, mut sign) = ((x % 360.0).abs(), 1.0);
     if x > 180.0 {
@@ -302,7 +304,7 @@ pub(crate) fn sind(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.is_infinite() {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
     let (mut x, mut sign) = (x % 360.0, 1.0);
     if x < 0.0 {
@@ -320,7 +322,7 @@ pub(crate) fn sind(x: f64) -> PgResult<f64> {
 }
 
 /// Folds an angle into 0 to 90 degrees for tangent and cotangent, with the result's sign.
-fn fold_tangent(x: f64) -> (f64, f64) {
+fn reduce_tangent_angle(x: f64) -> (f64, f64) {
     let (mut x, mut sign) = (x % 360.0, 1.0);
     if x < 0.0 {
         x = -x;
@@ -342,10 +344,10 @@ pub(crate) fn tand(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.is_infinite() {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
-    let (x, sign) = fold_tangent(x);
-    let tan_45 = sind_q1(opaque(45.0)) / cosd_q1(opaque(45.0));
+    let (x, sign) = reduce_tangent_angle(x);
+    let tan_45 = sind_q1(prevent_constant_folding(45.0)) / cosd_q1(prevent_constant_folding(45.0));
     let result = sign * ((sind_q1(x) / cosd_q1(x)) / tan_45);
     // Never a minus zero.
     Ok(if result == 0.0 { 0.0 } else { result })
@@ -356,10 +358,10 @@ pub(crate) fn cotd(x: f64) -> PgResult<f64> {
         return Ok(x);
     }
     if x.is_infinite() {
-        return Err(input_out_of_range());
+        return Err(input_out_of_range_error());
     }
-    let (x, sign) = fold_tangent(x);
-    let cot_45 = cosd_q1(opaque(45.0)) / sind_q1(opaque(45.0));
+    let (x, sign) = reduce_tangent_angle(x);
+    let cot_45 = cosd_q1(prevent_constant_folding(45.0)) / sind_q1(prevent_constant_folding(45.0));
     let result = sign * ((cosd_q1(x) / sind_q1(x)) / cot_45);
     Ok(if result == 0.0 { 0.0 } else { result })
 }
@@ -385,7 +387,7 @@ pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgR
         return Ok(0);
     }
     if above {
-        return count.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("integer"));
+        return count.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range_error("integer"));
     }
     if Behavior::RevisedArithmetic.is_on() {
         let unit = if (high - low).is_finite() { 1.0 } else { 2.0 };

@@ -3,19 +3,19 @@
 use crate::args::builtins;
 use crate::compare::cmp_float;
 use crate::float::math;
-use crate::integer::ops::{division_by_zero, invalid_frame_offset, out_of_range};
+use crate::integer::ops::{division_by_zero, invalid_frame_offset_error, out_of_range_error};
 use crate::{CallContext, random::Prng};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The `22003` error for finite operands that gave an infinite result.
 #[cold]
-pub(crate) fn overflow() -> PgError {
+pub(crate) fn overflow_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
 }
 
 /// The `22003` error for nonzero operands that gave a zero result.
 #[cold]
-pub(crate) fn underflow() -> PgError {
+pub(crate) fn underflow_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow")
 }
 
@@ -69,14 +69,14 @@ float!(f64);
 pub(crate) fn add<A: Into<R>, B: Into<R>, R: Float>(a: A, b: B) -> PgResult<R> {
     let (a, b) = (a.into(), b.into());
     let sum = a.add(b);
-    if sum.is_inf() && !a.is_inf() && !b.is_inf() { Err(overflow()) } else { Ok(sum) }
+    if sum.is_inf() && !a.is_inf() && !b.is_inf() { Err(overflow_error()) } else { Ok(sum) }
 }
 
 #[inline]
 pub(crate) fn sub<A: Into<R>, B: Into<R>, R: Float>(a: A, b: B) -> PgResult<R> {
     let (a, b) = (a.into(), b.into());
     let difference = a.sub(b);
-    if difference.is_inf() && !a.is_inf() && !b.is_inf() { Err(overflow()) } else { Ok(difference) }
+    if difference.is_inf() && !a.is_inf() && !b.is_inf() { Err(overflow_error()) } else { Ok(difference) }
 }
 
 #[inline]
@@ -84,10 +84,10 @@ pub(crate) fn mul<A: Into<R>, B: Into<R>, R: Float>(a: A, b: B) -> PgResult<R> {
     let (a, b) = (a.into(), b.into());
     let product = a.mul(b);
     if product.is_inf() && !a.is_inf() && !b.is_inf() {
-        return Err(overflow());
+        return Err(overflow_error());
     }
     if product.is_zero() && !a.is_zero() && !b.is_zero() {
-        return Err(underflow());
+        return Err(underflow_error());
     }
     Ok(product)
 }
@@ -100,10 +100,10 @@ pub(crate) fn div<A: Into<R>, B: Into<R>, R: Float>(a: A, b: B) -> PgResult<R> {
     }
     let quotient = a.div(b);
     if quotient.is_inf() && !a.is_inf() {
-        return Err(overflow());
+        return Err(overflow_error());
     }
     if quotient.is_zero() && !a.is_zero() && !b.is_inf() {
-        return Err(underflow());
+        return Err(underflow_error());
     }
     Ok(quotient)
 }
@@ -112,7 +112,7 @@ fn neg<T: Float>(a: T) -> T {
     a.neg()
 }
 
-fn plus<T>(a: T) -> T {
+fn unary_plus<T>(a: T) -> T {
     a
 }
 
@@ -148,7 +148,7 @@ fn ge<A: Into<f64>, B: Into<f64>>(a: A, b: B) -> bool {
     cmp_float(a.into(), b.into()).is_ge()
 }
 
-fn order<A: Into<f64>, B: Into<f64>>(a: A, b: B) -> i32 {
+fn btree_cmp<A: Into<f64>, B: Into<f64>>(a: A, b: B) -> i32 {
     cmp_float(a.into(), b.into()) as i32
 }
 
@@ -163,7 +163,7 @@ fn smaller<T: Float>(a: T, b: T) -> T {
 /// Rounds half to even, then checks the integer's range.
 fn to_integer<T: Into<f64>>(value: T, min: f64, end: f64, type_name: &str) -> PgResult<i64> {
     let rounded = value.into().round_ties_even();
-    if rounded >= min && rounded < end { Ok(rounded as i64) } else { Err(out_of_range(type_name)) }
+    if rounded >= min && rounded < end { Ok(rounded as i64) } else { Err(out_of_range_error(type_name)) }
 }
 
 fn to_int2<T: Into<f64>>(value: T) -> PgResult<i16> {
@@ -185,10 +185,10 @@ fn widen<A: Into<f64>>(value: A) -> f64 {
 pub(crate) fn float8_to_float4(value: f64) -> PgResult<f32> {
     let narrow = value as f32;
     if narrow.is_infinite() && !value.is_infinite() {
-        return Err(overflow());
+        return Err(overflow_error());
     }
     if narrow == 0.0 && value != 0.0 {
-        return Err(underflow());
+        return Err(underflow_error());
     }
     Ok(narrow)
 }
@@ -213,7 +213,7 @@ fn int8_to_float8(value: i64) -> f64 {
 fn in_range<T: Into<f64>>(value: T, base: T, offset: f64, sub: bool, less: bool) -> PgResult<bool> {
     let (value, base) = (value.into(), base.into());
     if offset.is_nan() || offset < 0.0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
     if value.is_nan() {
         return Ok(base.is_nan() || !less);
@@ -237,7 +237,7 @@ fn random(ctx: &CallContext<'_>) -> f64 {
 
 fn setseed(ctx: &CallContext<'_>, seed: f64) -> PgResult<()> {
     if !(-1.0..=1.0).contains(&seed) {
-        let shown = crate::float::general_string(seed, 6);
+        let shown = crate::float::format_general(seed, 6);
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             format!("setseed parameter {shown} is out of allowed range [-1,1]"),
@@ -254,7 +254,7 @@ builtins! {
     "float4le" = le::<f32, f32>: 2;
     "float4gt" = gt::<f32, f32>: 2;
     "float4ge" = ge::<f32, f32>: 2;
-    "btfloat4cmp" = order::<f32, f32>: 2;
+    "btfloat4cmp" = btree_cmp::<f32, f32>: 2;
     "float4pl" = add::<f32, f32, f32>: 2;
     "float4mi" = sub::<f32, f32, f32>: 2;
     "float4mul" = mul::<f32, f32, f32>: 2;
@@ -265,7 +265,7 @@ builtins! {
     "float48le" = le::<f32, f64>: 2;
     "float48gt" = gt::<f32, f64>: 2;
     "float48ge" = ge::<f32, f64>: 2;
-    "btfloat48cmp" = order::<f32, f64>: 2;
+    "btfloat48cmp" = btree_cmp::<f32, f64>: 2;
     "float48pl" = add::<f32, f64, f64>: 2;
     "float48mi" = sub::<f32, f64, f64>: 2;
     "float48mul" = mul::<f32, f64, f64>: 2;
@@ -276,7 +276,7 @@ builtins! {
     "float84le" = le::<f64, f32>: 2;
     "float84gt" = gt::<f64, f32>: 2;
     "float84ge" = ge::<f64, f32>: 2;
-    "btfloat84cmp" = order::<f64, f32>: 2;
+    "btfloat84cmp" = btree_cmp::<f64, f32>: 2;
     "float84pl" = add::<f64, f32, f64>: 2;
     "float84mi" = sub::<f64, f32, f64>: 2;
     "float84mul" = mul::<f64, f32, f64>: 2;
@@ -287,19 +287,19 @@ builtins! {
     "float8le" = le::<f64, f64>: 2;
     "float8gt" = gt::<f64, f64>: 2;
     "float8ge" = ge::<f64, f64>: 2;
-    "btfloat8cmp" = order::<f64, f64>: 2;
+    "btfloat8cmp" = btree_cmp::<f64, f64>: 2;
     "float8pl" = add::<f64, f64, f64>: 2;
     "float8mi" = sub::<f64, f64, f64>: 2;
     "float8mul" = mul::<f64, f64, f64>: 2;
     "float8div" = div::<f64, f64, f64>: 2;
     "float4um" = neg::<f32>: 1;
-    "float4up" = plus::<f32>: 1;
+    "float4up" = unary_plus::<f32>: 1;
     "float4abs" = abs4: 1;
     "float4larger" = larger::<f32>: 2;
     "float4smaller" = smaller::<f32>: 2;
     "in_range_float4_float8" = in_range::<f32>: 5;
     "float8um" = neg::<f64>: 1;
-    "float8up" = plus::<f64>: 1;
+    "float8up" = unary_plus::<f64>: 1;
     "float8abs" = abs8: 1;
     "float8larger" = larger::<f64>: 2;
     "float8smaller" = smaller::<f64>: 2;

@@ -21,12 +21,12 @@ pub(crate) struct Decimal {
 }
 
 /// A stack buffer large enough for any float in Rust's scientific notation.
-struct Scratch {
+struct FormatBuffer {
     bytes: [u8; 64],
     len: usize,
 }
 
-impl std::fmt::Write for Scratch {
+impl std::fmt::Write for FormatBuffer {
     fn write_str(&mut self, part: &str) -> std::fmt::Result {
         let end = self.len + part.len();
         self.bytes.get_mut(self.len..end).ok_or(std::fmt::Error)?.copy_from_slice(part.as_bytes());
@@ -38,7 +38,7 @@ impl std::fmt::Write for Scratch {
 impl Decimal {
     /// Reads Rust's `d.ddde-n`, of at most 40 digits.
     pub(crate) fn parse(formatted: std::fmt::Arguments<'_>) -> Self {
-        let mut scratch = Scratch { bytes: [0; 64], len: 0 };
+        let mut scratch = FormatBuffer { bytes: [0; 64], len: 0 };
         std::fmt::write(&mut scratch, formatted).expect("the formatted float fits");
         let text = &scratch.bytes[..scratch.len];
         let mut decimal = Decimal { negative: false, digits: [0; 40], len: 0, exponent: 0 };
@@ -66,7 +66,7 @@ impl Decimal {
     }
 
     /// The first `len` digits as an integer, and the power of ten it is to be scaled by.
-    fn integer(&self, len: usize) -> (u64, i32) {
+    fn leading_digits(&self, len: usize) -> (u64, i32) {
         let value = self.digits[..len].iter().fold(0u64, |value, digit| value * 10 + u64::from(digit - b'0'));
         (value, self.exponent - (len as i32 - 1))
     }
@@ -87,7 +87,7 @@ impl Decimal {
 struct BinaryFloat {
     mantissa: u64,
     exponent: i32,
-    lower_is_closer: bool,
+    is_predecessor_closer: bool,
 }
 
 impl BinaryFloat {
@@ -105,32 +105,32 @@ impl BinaryFloat {
         BinaryFloat {
             mantissa: if biased == 0 { fraction } else { fraction | (1 << fraction_bits) },
             exponent: biased.max(1) - bias,
-            lower_is_closer: fraction == 0 && biased > 1,
+            is_predecessor_closer: fraction == 0 && biased > 1,
         }
     }
 
     /// Whether `decimal * 10^scale` is exactly halfway between this float and an adjacent float.
-    fn is_bound(&self, decimal: u64, scale: i32) -> bool {
-        if equal(decimal, scale, 2 * self.mantissa + 1, self.exponent - 1) {
+    fn is_rounding_boundary(&self, decimal: u64, scale: i32) -> bool {
+        if decimal_equals_binary(decimal, scale, 2 * self.mantissa + 1, self.exponent - 1) {
             return true;
         }
-        if self.lower_is_closer {
-            equal(decimal, scale, 4 * self.mantissa - 1, self.exponent - 2)
+        if self.is_predecessor_closer {
+            decimal_equals_binary(decimal, scale, 4 * self.mantissa - 1, self.exponent - 2)
         } else {
-            equal(decimal, scale, 2 * self.mantissa - 1, self.exponent - 1)
+            decimal_equals_binary(decimal, scale, 2 * self.mantissa - 1, self.exponent - 1)
         }
     }
 
     /// True when this float is exactly `twice * 10^scale / 2`.
-    fn is_half_of(&self, twice: u64, scale: i32) -> bool {
-        equal(twice, scale, self.mantissa, self.exponent + 1)
+    fn equals_half_decimal(&self, twice: u64, scale: i32) -> bool {
+        decimal_equals_binary(twice, scale, self.mantissa, self.exponent + 1)
     }
 }
 
 /// Whether `decimal * 10^scale == mantissa * 2^exponent`. Both integers are below 2^60, so equality is impossible for
 /// scales beyond 27: a larger power of five would have to divide one of them.
 #[inline]
-fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
+fn decimal_equals_binary(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     let has_other_twos =
         decimal.trailing_zeros() as i32 + scale != mantissa.trailing_zeros() as i32 + exponent;
     if has_other_twos || scale.abs() > 27 || decimal == 0 || mantissa == 0 {
@@ -175,7 +175,7 @@ pub(crate) fn shortest_f64(value: f64) -> Decimal {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
-    adjust(
+    adjust_to_postgres_rule(
         &mut decimal,
         &BinaryFloat::from_f64(magnitude),
         17,
@@ -193,7 +193,7 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
-    adjust(
+    adjust_to_postgres_rule(
         &mut decimal,
         &BinaryFloat::from_f32(magnitude),
         9,
@@ -205,25 +205,26 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
 
 /// Adjusts the shortest decimal that Rust's formatter found to the one that PostgreSQL prints. They differ only for a
 /// decimal exactly halfway between two floats, or a float exactly halfway between two decimals.
-fn adjust(
+fn adjust_to_postgres_rule(
     decimal: &mut Decimal,
     binary: &BinaryFloat,
     most_digits: usize,
     reads_back: impl Fn(u64, i32) -> bool,
     expansion: impl Fn() -> Decimal,
 ) {
-    let (digits, scale) = decimal.integer(decimal.len);
-    let is_inside = |digits: u64, scale: i32| reads_back(digits, scale) && !binary.is_bound(digits, scale);
-    if binary.is_bound(digits, scale) {
+    let (digits, scale) = decimal.leading_digits(decimal.len);
+    let is_inside =
+        |digits: u64, scale: i32| reads_back(digits, scale) && !binary.is_rounding_boundary(digits, scale);
+    if binary.is_rounding_boundary(digits, scale) {
         let exact = expansion();
         for len in decimal.len..=most_digits {
-            let (below, scale) = exact.integer(len);
+            let (below, scale) = exact.leading_digits(len);
             let (low, high) = (is_inside(below, scale), is_inside(below + 1, scale));
             if low || high {
                 // Round up if only the upper candidate is inside the interval, or if it is nearer, or equally near and
                 // even.
                 let upper_half = exact.digits[len] >= b'5';
-                let tie = binary.is_half_of(2 * below + 1, scale);
+                let tie = binary.equals_half_decimal(2 * below + 1, scale);
                 let up = high && (!low || if tie { below % 2 == 1 } else { upper_half });
                 decimal.set_integer(below + u64::from(up), scale);
                 return;
@@ -231,9 +232,9 @@ fn adjust(
         }
         return;
     }
-    let other = if binary.is_half_of(2 * digits + 1, scale) {
+    let other = if binary.equals_half_decimal(2 * digits + 1, scale) {
         digits + 1
-    } else if binary.is_half_of(2 * digits - 1, scale) {
+    } else if binary.equals_half_decimal(2 * digits - 1, scale) {
         digits - 1
     } else {
         return;

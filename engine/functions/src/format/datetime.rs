@@ -5,7 +5,7 @@ use crate::collation::Collation;
 use crate::datetime::calendar::{day_of_week, day_of_year, iso_week, iso_week_to_julian};
 use crate::datetime::interval::IntervalFields;
 use crate::datetime::timestamp::{is_infinite, to_civil, to_local, to_unix_seconds};
-use crate::format::picture::{Case, Field, FieldPiece, Piece, cached_datetime_pieces, ordinal_suffix};
+use crate::format::picture::{Case, Field, FieldPiece, Piece, ordinal_suffix, parse_datetime_picture_cached};
 use crate::locale::DateNames;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
@@ -45,17 +45,17 @@ struct ToCharFields {
     day_of_year: i32,
     /// The day of the week; 0 is Sunday.
     day_of_week: i32,
-    interval: bool,
+    is_interval: bool,
     zone: Option<ToCharZone>,
 }
 
 struct ToCharZone {
     abbreviation: String,
-    east_s: i32,
+    offset_east_s: i32,
 }
 
 #[cold]
-fn not_for_intervals() -> PgError {
+fn invalid_for_interval_error() -> PgError {
     PgError::new(code::INVALID_DATETIME_FORMAT, "invalid format specification for an interval value")
         .hint("Intervals are not tied to specific calendar dates.")
 }
@@ -70,12 +70,12 @@ fn apply_case(text: &str, case: Case) -> String {
 
 /// Returns a field's localized names under `lc_time`, and the collation used to change their case. Returns `None` if
 /// the field has no TM prefix or the locale is C.
-pub(super) fn local_names(
+pub(super) fn localized_names(
     ctx: &CallContext<'_>,
     piece: &FieldPiece,
 ) -> PgResult<Option<(&'static [&'static str], Collation)>> {
     let names = match piece.field {
-        _ if !piece.localized => return Ok(None),
+        _ if !piece.is_localized => return Ok(None),
         Field::Month => DateNames::Months,
         Field::Mon => DateNames::ShortMonths,
         Field::Day => DateNames::Days,
@@ -92,20 +92,20 @@ pub(super) fn local_names(
 impl ToCharFields {
     fn format(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
-        for piece in cached_datetime_pieces(picture)?.iter() {
+        for piece in parse_datetime_picture_cached(picture)?.iter() {
             crate::format::picture::check_interrupts(picture)?;
             match piece {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) => out.push(*c),
-                Piece::Field(field) => match local_names(ctx, field)? {
-                    Some((names, collation)) => out.push_str(&self.local_name(field, names, collation)?),
-                    None => self.field(field, &mut out)?,
+                Piece::Field(field) => match localized_names(ctx, field)? {
+                    Some((names, collation)) => out.push_str(&self.localized_name(field, names, collation)?),
+                    None => self.write_field(field, &mut out)?,
                 },
             }
         }
         Ok(Datum::text(out))
     }
 
-    fn local_name(&self, piece: &FieldPiece, names: &[&str], collation: Collation) -> PgResult<String> {
+    fn localized_name(&self, piece: &FieldPiece, names: &[&str], collation: Collation) -> PgResult<String> {
         self.reject_interval()?;
         let at =
             if matches!(piece.field, Field::Month | Field::Mon) { self.month - 1 } else { self.day_of_week };
@@ -113,7 +113,7 @@ impl ToCharFields {
         Ok(match piece.case {
             Case::Upper => collation.upper(name),
             Case::Lower => collation.lower(name),
-            Case::Title => collation.title(name),
+            Case::Title => collation.title_case(name),
         })
     }
 
@@ -121,7 +121,7 @@ impl ToCharFields {
     fn write_number(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         // The sign needs one more character.
-        let width = if piece.fill {
+        let width = if piece.is_fill_mode {
             0
         } else if value < 0 {
             width + 1
@@ -129,28 +129,28 @@ impl ToCharFields {
             width
         };
         write!(out, "{value:0width$}").expect("a String takes all writes");
-        if let Some(case) = piece.ordinal {
+        if let Some(case) = piece.ordinal_suffix_case {
             let ending = ordinal_suffix(&out[start..], case);
             out.push_str(ending);
         }
     }
 
     fn reject_interval(&self) -> PgResult<()> {
-        if self.interval { Err(not_for_intervals()) } else { Ok(()) }
+        if self.is_interval { Err(invalid_for_interval_error()) } else { Ok(()) }
     }
 
     /// Converts an astronomical year to the usual numbering, which has no year 0. The era is a separate field.
     fn display_year(&self, year: i32) -> i64 {
         let year = i64::from(year);
-        if self.interval || year > 0 { year } else { 1 - year }
+        if self.is_interval || year > 0 { year } else { 1 - year }
     }
 
     fn write_padded(piece: &FieldPiece, text: &str, width: usize, out: &mut String) {
-        let width = if piece.fill || piece.localized { 0 } else { width };
+        let width = if piece.is_fill_mode || piece.is_localized { 0 } else { width };
         write!(out, "{text:<width$}").expect("a String takes all writes");
     }
 
-    fn field(&self, piece: &FieldPiece, out: &mut String) -> PgResult<()> {
+    fn write_field(&self, piece: &FieldPiece, out: &mut String) -> PgResult<()> {
         let int = i64::from;
         match piece.field {
             Field::AmDots | Field::Am => {
@@ -184,15 +184,15 @@ impl ToCharFields {
             Field::Ss => Self::write_number(piece, int(self.second), 2, out),
             Field::Ff(digits) => {
                 let value = self.usec / 10_i32.pow(6 - digits);
-                Self::fraction(piece, value, digits as usize, out);
+                Self::write_fraction(piece, value, digits as usize, out);
             }
-            Field::Ms => Self::fraction(piece, self.usec / 1000, 3, out),
-            Field::Us => Self::fraction(piece, self.usec, 6, out),
+            Field::Ms => Self::write_fraction(piece, self.usec / 1000, 3, out),
+            Field::Us => Self::write_fraction(piece, self.usec, 6, out),
             Field::Ssss => {
                 let seconds = self.hour * 3600 + int(self.minute) * 60 + int(self.second);
                 Self::write_number_in_width(piece, seconds, 0, out);
             }
-            Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.zone_field(piece, out)?,
+            Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.write_zone_field(piece, out)?,
             Field::Month | Field::Mon => {
                 self.reject_interval()?;
                 let name = MONTHS[(self.month - 1) as usize];
@@ -225,8 +225,8 @@ impl ToCharFields {
                     out,
                 );
             }
-            Field::Iddd => Self::write_number_in_width(piece, int(self.iso()?.2), 3, out),
-            Field::Iw => Self::write_number_in_width(piece, int(self.iso()?.1), 2, out),
+            Field::Iddd => Self::write_number_in_width(piece, int(self.iso_date_fields()?.2), 3, out),
+            Field::Iw => Self::write_number_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
             Field::Q => {
                 if self.month != 0 {
                     Self::write_number_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
@@ -234,7 +234,7 @@ impl ToCharFields {
             }
             Field::Cc => {
                 let century = match self.year {
-                    year if self.interval => year / 100,
+                    year if self.is_interval => year / 100,
                     // The 20th century began in 1901, and the first century BC ended with 1 BC.
                     year if year > 0 => (year - 1) / 100 + 1,
                     year => year / 100 - 1,
@@ -246,7 +246,7 @@ impl ToCharFields {
                 let year = self.display_year(self.year);
                 let text = format!("{},{:03}", year / 1000, year % 1000);
                 out.push_str(&text);
-                if let Some(case) = piece.ordinal {
+                if let Some(case) = piece.ordinal_suffix_case {
                     out.push_str(ordinal_suffix(&text, case));
                 }
             }
@@ -254,11 +254,15 @@ impl ToCharFields {
             Field::Yyy => Self::write_number(piece, self.display_year(self.year) % 1000, 3, out),
             Field::Yy => Self::write_number(piece, self.display_year(self.year) % 100, 2, out),
             Field::Y => Self::write_number(piece, self.display_year(self.year) % 10, 1, out),
-            Field::Iyyy => Self::write_number(piece, self.display_year(self.iso()?.0), 4, out),
-            Field::Iyy => Self::write_number(piece, self.display_year(self.iso()?.0) % 1000, 3, out),
-            Field::Iy => Self::write_number(piece, self.display_year(self.iso()?.0) % 100, 2, out),
-            Field::I => Self::write_number(piece, self.display_year(self.iso()?.0) % 10, 1, out),
-            Field::Rm => self.roman_month(piece, out),
+            Field::Iyyy => Self::write_number(piece, self.display_year(self.iso_date_fields()?.0), 4, out),
+            Field::Iyy => {
+                Self::write_number(piece, self.display_year(self.iso_date_fields()?.0) % 1000, 3, out)
+            }
+            Field::Iy => {
+                Self::write_number(piece, self.display_year(self.iso_date_fields()?.0) % 100, 2, out)
+            }
+            Field::I => Self::write_number(piece, self.display_year(self.iso_date_fields()?.0) % 10, 1, out),
+            Field::Rm => self.write_roman_month(piece, out),
             Field::J => {
                 let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
                 Self::write_number_in_width(piece, int(julian), 0, out);
@@ -271,30 +275,35 @@ impl ToCharFields {
     /// Like [`ToCharFields::write_number`], but `width` includes the sign.
     fn write_number_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
-        let width = if piece.fill { 0 } else { width };
+        let width = if piece.is_fill_mode { 0 } else { width };
         write!(out, "{value:0width$}").expect("a String takes all writes");
-        if let Some(case) = piece.ordinal {
+        if let Some(case) = piece.ordinal_suffix_case {
             let ending = ordinal_suffix(&out[start..], case);
             out.push_str(ending);
         }
     }
 
     /// Writes fractional seconds, which are zero-padded even with FM.
-    fn fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
-        Self::write_number_in_width(&FieldPiece { fill: false, ..*piece }, i64::from(value), digits, out);
+    fn write_fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
+        Self::write_number_in_width(
+            &FieldPiece { is_fill_mode: false, ..*piece },
+            i64::from(value),
+            digits,
+            out,
+        );
     }
 
     /// Returns the ISO 8601 year, week and day of the year.
-    fn iso(&self) -> PgResult<(i32, i32, i32)> {
+    fn iso_date_fields(&self) -> PgResult<(i32, i32, i32)> {
         self.reject_interval()?;
         let (year, week) = iso_week(self.year, self.month, self.day);
         let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
         Ok((year, week, julian - iso_week_to_julian(year, 1) + 1))
     }
 
-    fn zone_field(&self, piece: &FieldPiece, out: &mut String) -> PgResult<()> {
+    fn write_zone_field(&self, piece: &FieldPiece, out: &mut String) -> PgResult<()> {
         self.reject_interval()?;
-        let east_s = self.zone.as_ref().map_or(0, |zone| zone.east_s);
+        let east_s = self.zone.as_ref().map_or(0, |zone| zone.offset_east_s);
         let sign = if east_s >= 0 { '+' } else { '-' };
         let (hours, minutes) = (east_s.abs() / 3600, east_s.abs() / 60 % 60);
         match piece.field {
@@ -309,7 +318,7 @@ impl ToCharFields {
             Field::Tzh => write!(out, "{sign}{hours:02}").expect("a String takes all writes"),
             Field::Tzm => write!(out, "{minutes:02}").expect("a String takes all writes"),
             _ => {
-                let width = if piece.fill { 0 } else { 2 };
+                let width = if piece.is_fill_mode { 0 } else { 2 };
                 write!(out, "{sign}{hours:0width$}").expect("a String takes all writes");
                 if minutes != 0 {
                     write!(out, ":{minutes:02}").expect("a String takes all writes");
@@ -319,7 +328,7 @@ impl ToCharFields {
         Ok(())
     }
 
-    fn roman_month(&self, piece: &FieldPiece, out: &mut String) {
+    fn write_roman_month(&self, piece: &FieldPiece, out: &mut String) {
         // An interval with no months prints nothing, except that a whole number of years prints as XII (I if negative).
         if self.month == 0 && self.year == 0 {
             return;
@@ -331,7 +340,7 @@ impl ToCharFields {
             month => 12 - month,
         };
         let text = apply_case(ROMAN_MONTHS[at as usize], piece.case);
-        let width = if piece.fill { 0 } else { 4 };
+        let width = if piece.is_fill_mode { 0 } else { 4 };
         write!(out, "{text:<width$}").expect("a String takes all writes");
     }
 }
@@ -346,31 +355,31 @@ fn fields_from_civil(civil: &crate::datetime::calendar::CivilTime, zone: Option<
         second: civil.second,
         usec: civil.usec,
         day_of_year: day_of_year(civil.year, civil.month, civil.day),
-        day_of_week: day_of_week(civil.julian()),
-        interval: false,
+        day_of_week: day_of_week(civil.julian_day()),
+        is_interval: false,
         zone,
     }
 }
 
-fn timestamp(ctx: &CallContext<'_>, value: TimestampArg, picture: &str) -> PgResult<Datum> {
+fn timestamp_to_char(ctx: &CallContext<'_>, value: TimestampArg, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || is_infinite(value.0) {
         return Ok(Datum::Null);
     }
     fields_from_civil(&to_civil(value.0), None).format(ctx, picture)
 }
 
-fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> PgResult<Datum> {
+fn timestamptz_to_char(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || is_infinite(value.0) {
         return Ok(Datum::Null);
     }
     let settings = ctx.env.settings();
     let zone = &settings.timezone;
     let (civil, west_s) = to_local(value.0, zone);
-    let abbreviation = zone.at(to_unix_seconds(value.0)).abbreviation.to_string();
-    fields_from_civil(&civil, Some(ToCharZone { abbreviation, east_s: -west_s })).format(ctx, picture)
+    let abbreviation = zone.local_time_type_at(to_unix_seconds(value.0)).abbreviation.to_string();
+    fields_from_civil(&civil, Some(ToCharZone { abbreviation, offset_east_s: -west_s })).format(ctx, picture)
 }
 
-fn interval(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<Datum> {
+fn interval_to_char(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || value.is_infinite() {
         return Ok(Datum::Null);
     }
@@ -387,14 +396,14 @@ fn interval(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<D
         usec: fields.usecs,
         day_of_year,
         day_of_week: 0,
-        interval: true,
+        is_interval: true,
         zone: None,
     }
     .format(ctx, picture)
 }
 
 builtins! {
-    "timestamp_to_char" = timestamp: (ctx, 2);
-    "timestamptz_to_char" = timestamptz: (ctx, 2);
-    "interval_to_char" = interval: (ctx, 2);
+    "timestamp_to_char" = timestamp_to_char: (ctx, 2);
+    "timestamptz_to_char" = timestamptz_to_char: (ctx, 2);
+    "interval_to_char" = interval_to_char: (ctx, 2);
 }

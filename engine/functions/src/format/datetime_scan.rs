@@ -9,22 +9,22 @@ mod zone;
 use crate::args::{DateArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{CivilTime, days_in_month};
 use crate::datetime::zone::{NamedZone, zone_offset_west};
-use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS, local_names};
-use crate::format::picture::{Field, FieldPiece, Piece, cached_datetime_pieces, is_separator};
+use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS, localized_names};
+use crate::format::picture::{Field, FieldPiece, Piece, is_separator, parse_datetime_picture_cached};
 use crate::timezone::Zone;
 use crate::{CallContext, datetime::date, datetime::timestamp};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 pub(crate) use typed::{has_zone, parse_datetime};
 
-use civil::{iso_day, set_clock, set_day_of_year, set_year};
+use civil::{iso_week_day_to_julian, set_day_of_year, set_time_of_day, set_year};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The fields parsed from the input text. 0 means that a field was not given.
 #[derive(Default)]
 struct ParsedFields {
     hour: i32,
-    pm: bool,
+    is_pm: bool,
     /// Whether the hour is on the 12-hour clock.
     is_12_hour_clock: bool,
     minute: i32,
@@ -38,11 +38,11 @@ struct ParsedFields {
     millis: i32,
     micros: i32,
     year: i32,
-    bc: bool,
+    is_bc: bool,
     week: i32,
     week_of_month: i32,
     century: i32,
-    julian: i32,
+    julian_day: i32,
     /// How many digits the year field had.
     year_digits: u32,
     named_zone: Option<NamedZone>,
@@ -51,12 +51,12 @@ struct ParsedFields {
     zone_minutes: i32,
     /// The `n` of an FFn field: the number of fractional digits that the result is rounded to.
     precision: Option<u32>,
-    convention: Convention,
+    convention: DateConvention,
 }
 
 /// The date convention of the parsed fields. Gregorian and ISO week fields cannot be mixed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Convention {
+enum DateConvention {
     #[default]
     None,
     Gregorian,
@@ -64,7 +64,7 @@ enum Convention {
 }
 
 #[cold]
-fn bad_format(message: impl Into<String>) -> PgError {
+fn bad_format_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_DATETIME_FORMAT, message.into())
 }
 
@@ -107,7 +107,7 @@ impl Scanner<'_> {
 
     /// Parses an integer of up to `len` digits, or of all available digits with `slurp`. Returns it and the number of
     /// bytes consumed.
-    fn integer(&mut self, len: usize, slurp: bool, name: &str) -> PgResult<(i32, usize)> {
+    fn parse_integer(&mut self, len: usize, slurp: bool, name: &str) -> PgResult<(i32, usize)> {
         let before = self.rest.len();
         let whole = self.rest;
         self.skip_spaces();
@@ -125,13 +125,13 @@ impl Scanner<'_> {
             let remain = self.rest.len();
             if remain < len {
                 let message = format!("source string too short for \"{name}\" formatting field");
-                return Err(bad_format(message)
+                return Err(bad_format_error(message)
                     .detail(format!("Field requires {len} characters, but only {remain} remain."))
                     .hint(FIXED_WIDTH_HINT));
             }
             let (value, used) = leading_integer(copy);
             if used > 0 && used < len {
-                return Err(bad_format(format!("invalid value \"{copy}\" for \"{name}\""))
+                return Err(bad_format_error(format!("invalid value \"{copy}\" for \"{name}\""))
                     .detail(format!("Field requires {len} characters, but only {used} could be parsed."))
                     .hint(FIXED_WIDTH_HINT));
             }
@@ -143,7 +143,7 @@ impl Scanner<'_> {
             || (value.is_some_and(|value| value == 0)
                 && !whole[..used].contains(|c: char| c.is_ascii_digit()))
         {
-            return Err(bad_format(format!("invalid value \"{copy}\" for \"{name}\""))
+            return Err(bad_format_error(format!("invalid value \"{copy}\" for \"{name}\""))
                 .detail("Value must be an integer."));
         }
         match value.and_then(|value| i32::try_from(value).ok()) {
@@ -160,19 +160,19 @@ impl Scanner<'_> {
     }
 
     /// Matches one of `words`, ignoring case, and returns its index.
-    fn word(&mut self, words: &[&str], name: &str) -> PgResult<usize> {
+    fn match_word(&mut self, words: &[&str], name: &str) -> PgResult<usize> {
         let matches =
             |word: &&str| self.rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
         if let Some(at) = words.iter().position(matches) {
             self.advance(words[at].len());
             return Ok(at);
         }
-        Err(self.no_such_word(name))
+        Err(self.no_matching_word_error(name))
     }
 
-    fn no_such_word(&self, name: &str) -> PgError {
+    fn no_matching_word_error(&self, name: &str) -> PgError {
         let shown = self.rest.split(is_space).next().unwrap_or_default();
-        bad_format(format!("invalid value \"{shown}\" for \"{name}\""))
+        bad_format_error(format!("invalid value \"{shown}\" for \"{name}\""))
             .detail("The given value did not match any of the allowed values for this field.")
     }
 }
@@ -199,10 +199,12 @@ fn leading_integer(text: &str) -> (Option<i64>, usize) {
 }
 
 /// Sets a field. If the field was already set, the value must be the same.
-fn set(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
+fn set_field(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
     if *field != 0 && *field != value {
-        return Err(bad_format(format!("conflicting values for \"{name}\" field in formatting string"))
-            .detail("This value contradicts a previous setting for the same field type."));
+        return Err(bad_format_error(format!(
+            "conflicting values for \"{name}\" field in formatting string"
+        ))
+        .detail("This value contradicts a previous setting for the same field type."));
     }
     *field = value;
     Ok(())
@@ -232,7 +234,7 @@ impl ParsedFields {
         for (at, piece) in pieces.iter().enumerate() {
             if scanner.rest.is_empty() {
                 if strict {
-                    return Err(bad_format("input string is too short for datetime format"));
+                    return Err(bad_format_error("input string is too short for datetime format"));
                 }
                 break;
             }
@@ -248,7 +250,7 @@ impl ParsedFields {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) if strict => {
                     if scanner.next() != Some(*c) {
                         let what = if matches!(piece, Piece::Literal(_)) { "character" } else { "separator" };
-                        return Err(bad_format(format!("unmatched format {what} \"{c}\"")));
+                        return Err(bad_format_error(format!("unmatched format {what} \"{c}\"")));
                     }
                 }
                 Piece::Space(_) | Piece::Separator(_) if exact => {
@@ -268,10 +270,12 @@ impl ParsedFields {
                 Piece::Field(_) if switches => exact = true,
                 Piece::Field(piece) => {
                     read.check_convention(piece)?;
-                    let slurp = piece.fill || is_followed_by_non_digit(piece, pieces.get(at + 1));
-                    match local_names(ctx, piece)? {
-                        Some((names, collation)) => read.local_name(piece, &mut scanner, names, collation)?,
-                        None => read.field(piece, &mut scanner, slurp, extra)?,
+                    let slurp = piece.is_fill_mode || is_followed_by_non_digit(piece, pieces.get(at + 1));
+                    match localized_names(ctx, piece)? {
+                        Some((names, collation)) => {
+                            read.parse_localized_name(piece, &mut scanner, names, collation)?
+                        }
+                        None => read.parse_field(piece, &mut scanner, slurp, extra)?,
                     }
                     if !exact {
                         extra = scanner.skip_spaces();
@@ -282,7 +286,9 @@ impl ParsedFields {
         if strict {
             scanner.skip_spaces();
             if !scanner.rest.is_empty() {
-                return Err(bad_format("trailing characters remain in input string after datetime format"));
+                return Err(bad_format_error(
+                    "trailing characters remain in input string after datetime format",
+                ));
             }
         }
         Ok(read)
@@ -291,78 +297,84 @@ impl ParsedFields {
     fn check_convention(&mut self, piece: &FieldPiece) -> PgResult<()> {
         use Field::*;
         let convention = match piece.field {
-            Id | Iddd | Iw | Iyyy | Iyy | Iy | I => Convention::IsoWeek,
+            Id | Iddd | Iw | Iyyy | Iyy | Iy | I => DateConvention::IsoWeek,
             Ddd | Dd | D | Mm | Month | Mon | Rm | Ww | W | Q | YCommaYyy | Yyyy | Yyy | Yy | Y => {
-                Convention::Gregorian
+                DateConvention::Gregorian
             }
             _ => return Ok(()),
         };
-        if self.convention == Convention::None {
+        if self.convention == DateConvention::None {
             self.convention = convention;
         } else if self.convention != convention {
-            return Err(bad_format("invalid combination of date conventions")
+            return Err(bad_format_error("invalid combination of date conventions")
                 .hint("Do not mix Gregorian and ISO week date conventions in a formatting template."));
         }
         Ok(())
     }
 
-    fn field(&mut self, piece: &FieldPiece, s: &mut Scanner<'_>, slurp: bool, extra: i32) -> PgResult<()> {
+    fn parse_field(
+        &mut self,
+        piece: &FieldPiece,
+        s: &mut Scanner<'_>,
+        slurp: bool,
+        extra: i32,
+    ) -> PgResult<()> {
         let name = piece.name;
-        let mut number = |len: usize| s.integer(len, slurp, name);
+        let mut number = |len: usize| s.parse_integer(len, slurp, name);
         match piece.field {
             Field::Fx => {}
             Field::AmDots | Field::Am => {
                 let dots = piece.field == Field::AmDots;
                 let words: &[&str] = if dots { &["a.m.", "p.m."] } else { &["am", "pm"] };
-                self.pm = s.word(words, name)? == 1;
+                self.is_pm = s.match_word(words, name)? == 1;
                 self.is_12_hour_clock = true;
                 return Ok(());
             }
             Field::AdDots | Field::Ad => {
                 let dots = piece.field == Field::AdDots;
                 let words: &[&str] = if dots { &["a.d.", "b.c."] } else { &["ad", "bc"] };
-                self.bc = s.word(words, name)? == 1;
+                self.is_bc = s.match_word(words, name)? == 1;
                 return Ok(());
             }
             Field::Month => {
-                let at = s.word(&MONTHS, name)?;
-                return set(&mut self.month, at as i32 + 1, name);
+                let at = s.match_word(&MONTHS, name)?;
+                return set_field(&mut self.month, at as i32 + 1, name);
             }
             Field::Mon => {
-                let at = s.word(&MONTHS.map(|month| &month[..3]), name)?;
-                return set(&mut self.month, at as i32 + 1, name);
+                let at = s.match_word(&MONTHS.map(|month| &month[..3]), name)?;
+                return set_field(&mut self.month, at as i32 + 1, name);
             }
             Field::Day => {
-                let at = s.word(&DAYS, name)?;
-                return set(&mut self.day_of_week, at as i32 + 1, name);
+                let at = s.match_word(&DAYS, name)?;
+                return set_field(&mut self.day_of_week, at as i32 + 1, name);
             }
             Field::Dy => {
-                let at = s.word(&DAYS.map(|day| &day[..3]), name)?;
-                return set(&mut self.day_of_week, at as i32 + 1, name);
+                let at = s.match_word(&DAYS.map(|day| &day[..3]), name)?;
+                return set_field(&mut self.day_of_week, at as i32 + 1, name);
             }
             Field::Rm => {
-                let at = s.word(&ROMAN_MONTHS, name)?;
-                return set(&mut self.month, 12 - at as i32, name);
+                let at = s.match_word(&ROMAN_MONTHS, name)?;
+                return set_field(&mut self.month, 12 - at as i32, name);
             }
             Field::Tz | Field::Of => return self.parse_zone(piece, s, slurp, extra),
-            Field::Tzh => return self.zone_hours(s, slurp, name, extra),
+            Field::Tzh => return self.parse_zone_hours(s, slurp, name, extra),
             Field::Tzm => {
                 if self.zone_sign == 0 {
                     self.zone_sign = 1;
                 }
-                set(&mut self.zone_minutes, number(2)?.0, name)?;
+                set_field(&mut self.zone_minutes, number(2)?.0, name)?;
             }
-            Field::YCommaYyy => self.year_with_comma(s, name)?,
+            Field::YCommaYyy => self.parse_year_with_comma(s, name)?,
             Field::Hh12 => {
-                set(&mut self.hour, number(2)?.0, name)?;
+                set_field(&mut self.hour, number(2)?.0, name)?;
                 self.is_12_hour_clock = true;
             }
-            Field::Hh24 => set(&mut self.hour, number(2)?.0, name)?,
-            Field::Mi => set(&mut self.minute, number(2)?.0, name)?,
-            Field::Ss => set(&mut self.second, number(2)?.0, name)?,
+            Field::Hh24 => set_field(&mut self.hour, number(2)?.0, name)?,
+            Field::Mi => set_field(&mut self.minute, number(2)?.0, name)?,
+            Field::Ss => set_field(&mut self.second, number(2)?.0, name)?,
             Field::Ms => {
                 let (value, digits) = number(3)?;
-                set(&mut self.millis, value, name)?;
+                set_field(&mut self.millis, value, name)?;
                 self.millis *= if digits == 1 {
                     100
                 } else if digits == 2 {
@@ -380,51 +392,51 @@ impl ParsedFields {
                     _ => 6,
                 };
                 let (value, digits) = number(len)?;
-                set(&mut self.micros, value, name)?;
+                set_field(&mut self.micros, value, name)?;
                 self.micros = self.micros.saturating_mul(10_i32.pow(6_usize.saturating_sub(digits) as u32));
             }
-            Field::Ssss => set(&mut self.seconds_of_day, number(name.len())?.0, name)?,
-            Field::Mm => set(&mut self.month, number(2)?.0, name)?,
-            Field::Ddd => set(&mut self.day_of_year, number(3)?.0, name)?,
-            Field::Iddd => set(&mut self.day_of_year, number(3)?.0, name)?,
-            Field::Dd => set(&mut self.day, number(2)?.0, name)?,
-            Field::D => set(&mut self.day_of_week, number(1)?.0, name)?,
+            Field::Ssss => set_field(&mut self.seconds_of_day, number(name.len())?.0, name)?,
+            Field::Mm => set_field(&mut self.month, number(2)?.0, name)?,
+            Field::Ddd => set_field(&mut self.day_of_year, number(3)?.0, name)?,
+            Field::Iddd => set_field(&mut self.day_of_year, number(3)?.0, name)?,
+            Field::Dd => set_field(&mut self.day, number(2)?.0, name)?,
+            Field::D => set_field(&mut self.day_of_week, number(1)?.0, name)?,
             Field::Id => {
-                set(&mut self.day_of_week, number(1)?.0, name)?;
+                set_field(&mut self.day_of_week, number(1)?.0, name)?;
                 // Sunday is 1 here.
                 self.day_of_week = if self.day_of_week >= 7 { 1 } else { self.day_of_week + 1 };
             }
-            Field::Ww | Field::Iw => set(&mut self.week, number(2)?.0, name)?,
+            Field::Ww | Field::Iw => set_field(&mut self.week, number(2)?.0, name)?,
             // The quarter is ignored, because it does not determine a day.
             Field::Q => {
                 number(1)?;
             }
-            Field::Cc => set(&mut self.century, number(2)?.0, name)?,
+            Field::Cc => set_field(&mut self.century, number(2)?.0, name)?,
             Field::Yyyy | Field::Iyyy => {
-                set(&mut self.year, number(4)?.0, name)?;
+                set_field(&mut self.year, number(4)?.0, name)?;
                 self.year_digits = 4;
             }
             Field::Yyy | Field::Iyy | Field::Yy | Field::Iy | Field::Y | Field::I => {
                 let len = name.len() as u32;
                 let (value, used) = number(len as usize)?;
-                set(&mut self.year, value, name)?;
+                set_field(&mut self.year, value, name)?;
                 if used < 4 {
                     self.year = expand_partial_year(self.year);
                 }
                 self.year_digits = len;
             }
-            Field::W => set(&mut self.week_of_month, number(1)?.0, name)?,
-            Field::J => set(&mut self.julian, number(1)?.0, name)?,
+            Field::W => set_field(&mut self.week_of_month, number(1)?.0, name)?,
+            Field::J => set_field(&mut self.julian_day, number(1)?.0, name)?,
         }
-        if piece.ordinal.is_some() {
+        if piece.ordinal_suffix_case.is_some() {
             s.next();
             s.next();
         }
         Ok(())
     }
 
-    fn year_with_comma(&mut self, s: &mut Scanner<'_>, name: &str) -> PgResult<()> {
-        let invalid = || bad_format(format!("invalid input string for \"{name}\""));
+    fn parse_year_with_comma(&mut self, s: &mut Scanner<'_>, name: &str) -> PgResult<()> {
+        let invalid = || bad_format_error(format!("invalid input string for \"{name}\""));
         let (thousands, used) = leading_integer(s.rest);
         let rest = s.rest[used..].strip_prefix(',').filter(|_| used > 0).ok_or_else(invalid)?;
         let digits = rest.bytes().take(3).take_while(u8::is_ascii_digit).count();
@@ -439,7 +451,7 @@ impl ParsedFields {
             Behavior::YearPatternOverflow
                 .choose(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
         })?;
-        set(&mut self.year, year, name)?;
+        set_field(&mut self.year, year, name)?;
         self.year_digits = 4;
         s.advance(used + 1 + digits);
         Ok(())
@@ -449,12 +461,12 @@ impl ParsedFields {
 /// Whether a field is followed by something non-numeric in the format picture, so that it can consume all the digits
 /// that come next in the input.
 fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
-    if piece.ordinal.is_some() {
+    if piece.ordinal_suffix_case.is_some() {
         return true;
     }
     match next {
         None => true,
-        Some(Piece::Field(next)) => !next.digits,
+        Some(Piece::Field(next)) => !next.is_numeric,
         Some(Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) => !c.is_ascii_digit(),
     }
 }
@@ -462,7 +474,7 @@ fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
 /// The date, time and zone assembled from the parsed fields.
 struct ParsedDateTime {
     civil: CivilTime,
-    east_s: Option<i32>,
+    offset_east_s: Option<i32>,
     precision: Option<u32>,
 }
 
@@ -473,26 +485,26 @@ fn parse_with_picture(
     strict: bool,
     ctx: &CallContext<'_>,
 ) -> PgResult<ParsedDateTime> {
-    let read = ParsedFields::parse(text, &cached_datetime_pieces(picture)?, strict, ctx)?;
+    let read = ParsedFields::parse(text, &parse_datetime_picture_cached(picture)?, strict, ctx)?;
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message)
     };
     let mut civil = CivilTime { month: 1, day: 1, ..CivilTime::default() };
-    set_clock(&read, &mut civil)?;
+    set_time_of_day(&read, &mut civil)?;
     set_year(&read, &mut civil).ok_or_else(out_of_range)?;
     let mut has_date = read.year != 0 || read.century != 0 || read.month != 0 || read.day != 0;
-    if read.julian != 0 {
-        civil.set_date(read.julian);
+    if read.julian_day != 0 {
+        civil.set_date(read.julian_day);
         has_date = true;
     }
     let mut day_of_year = read.day_of_year;
     let mut day = read.day;
-    let iso = read.convention == Convention::IsoWeek;
+    let iso = read.convention == DateConvention::IsoWeek;
     if read.week != 0 && iso {
         // In ISO weeks, the days are counted from Monday.
         let weekday = days_since_monday(read.day_of_week);
-        civil.set_date(iso_day(civil.year, read.week, weekday + 1).ok_or_else(out_of_range)?);
+        civil.set_date(iso_week_day_to_julian(civil.year, read.week, weekday + 1).ok_or_else(out_of_range)?);
         has_date = true;
     } else if read.week != 0 {
         day_of_year =
@@ -514,11 +526,11 @@ fn parse_with_picture(
         civil.month = read.month;
     }
     if day_of_year != 0 && (civil.month <= 1 || civil.day <= 1) {
-        if civil.year == 0 && !read.bc {
-            return Err(bad_format("cannot calculate day of year without year information"));
+        if civil.year == 0 && !read.is_bc {
+            return Err(bad_format_error("cannot calculate day of year without year information"));
         }
         if iso {
-            civil.set_date(iso_day(civil.year, 1, day_of_year).ok_or_else(out_of_range)?);
+            civil.set_date(iso_week_day_to_julian(civil.year, 1, day_of_year).ok_or_else(out_of_range)?);
         } else {
             set_day_of_year(&mut civil, day_of_year);
         }
@@ -541,7 +553,7 @@ fn parse_with_picture(
     civil.usec = micros as i32;
     Ok(ParsedDateTime {
         civil,
-        east_s: zone::zone_offset_east(&read, &civil, text)?,
+        offset_east_s: zone::zone_offset_east(&read, &civil, text)?,
         precision: read.precision,
     })
 }
@@ -557,11 +569,11 @@ fn days_since_monday(day_of_week: i32) -> i32 {
 
 fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<TimestampTzArg> {
     let read = parse_with_picture(text, picture, false, ctx)?;
-    let west_s = match read.east_s {
+    let west_s = match read.offset_east_s {
         Some(east_s) => -east_s,
         None => zone_offset_west(&ctx.env.settings().timezone, &read.civil),
     };
-    let value = timestamp::from_local(&read.civil, west_s).ok_or_else(timestamp::out_of_range)?;
+    let value = timestamp::from_local(&read.civil, west_s).ok_or_else(timestamp::out_of_range_error)?;
     match read.precision {
         Some(digits) => timestamp::apply_precision(value, digits as i32).map(TimestampTzArg),
         None => Ok(TimestampTzArg(value)),

@@ -8,110 +8,116 @@ use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 
 /// Formats a number's digits according to a picture.
-struct Writer<'a> {
+struct NumberWriter<'a> {
     picture: &'a NumberPicture,
     out: String,
     negative: bool,
     sign_written: bool,
-    brackets: bool,
-    sign_place: SignPosition,
-    zero_start: usize,
+    use_angle_brackets: bool,
+    sign_position: SignPosition,
+    zero_padding_start: usize,
     /// The number's text without its sign. `text_offset` is the position of the next character to write.
-    number: &'a [u8],
-    at: usize,
+    unsigned_text: &'a [u8],
+    text_offset: usize,
     /// The offset of the last digit (or the decimal point) that is printed when fill mode (`FM`) drops trailing zeros.
     /// Set only if the picture has a fraction.
-    last_relevant: Option<usize>,
-    pre_spaces: usize,
-    digits: usize,
+    last_kept_offset: Option<usize>,
+    leading_padding: usize,
+    last_digit_position: usize,
     /// The number of digit positions of the picture processed so far.
-    current: usize,
+    current_digit_position: usize,
     /// Whether a digit has just been written, in which case a group separator is printed.
-    in_number: bool,
+    just_wrote_digit: bool,
 }
 
 /// Formats a number's text (digits with an optional point and fraction) according to a picture.
-fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize) -> String {
+fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_padding: usize) -> String {
     let bytes = number.as_bytes();
-    let mut writer = Writer {
+    let mut writer = NumberWriter {
         picture,
         out: String::with_capacity(picture.items.len() + 2),
         negative,
         sign_written: false,
-        brackets: picture.brackets,
-        sign_place: picture.sign_position,
-        zero_start: picture.zero_start.saturating_sub(1),
-        number: bytes,
-        at: 0,
-        last_relevant: None,
-        pre_spaces,
-        digits: (picture.pre + picture.multi + picture.post).saturating_sub(1),
-        current: 0,
-        in_number: false,
+        use_angle_brackets: picture.has_angle_brackets,
+        sign_position: picture.sign_position,
+        zero_padding_start: picture.zero_padding_start.saturating_sub(1),
+        unsigned_text: bytes,
+        text_offset: 0,
+        last_kept_offset: None,
+        leading_padding,
+        last_digit_position: (picture.integer_digits + picture.shift_digits + picture.fraction_digits)
+            .saturating_sub(1),
+        current_digit_position: 0,
+        just_wrote_digit: false,
     };
-    if picture.plus || picture.minus {
+    if picture.has_plus_sign || picture.has_minus_sign {
         // MI, PL and SG write the sign themselves, except that PL does not write a minus.
-        writer.sign_written = picture.minus;
+        writer.sign_written = picture.has_minus_sign;
     } else {
-        if !negative && picture.fill {
-            writer.brackets = false;
+        if !negative && picture.is_fill_mode {
+            writer.use_angle_brackets = false;
         }
-        writer.sign_written = !negative && picture.fill && !picture.local_sign;
-        if writer.sign_place == SignPosition::Before && picture.pre == picture.pre_sign {
-            writer.sign_place = SignPosition::After;
+        writer.sign_written = !negative && picture.is_fill_mode && !picture.has_locale_sign;
+        if writer.sign_position == SignPosition::Before
+            && picture.integer_digits == picture.digits_before_sign
+        {
+            writer.sign_position = SignPosition::After;
         }
     }
-    if picture.fill && picture.decimal {
-        writer.find_last_relevant();
+    if picture.is_fill_mode && picture.has_decimal_point {
+        writer.find_last_kept_digit();
     }
-    if !writer.sign_written && pre_spaces == 0 {
-        writer.digits += 1;
+    if !writer.sign_written && leading_padding == 0 {
+        writer.last_digit_position += 1;
     }
     for item in &picture.items {
-        writer.item(*item);
+        writer.write_item(*item);
     }
     writer.out
 }
 
-impl Writer<'_> {
+impl NumberWriter<'_> {
     /// Finds the last digit that is printed when fill mode (`FM`) drops trailing zeros. Digits at a `0` in the picture
     /// are kept even if they are zeros.
-    fn find_last_relevant(&mut self) {
-        let Some(point) = self.number.iter().position(|byte| *byte == b'.') else { return };
+    fn find_last_kept_digit(&mut self) {
+        let Some(point) = self.unsigned_text.iter().position(|byte| *byte == b'.') else { return };
         let mut last = point;
-        for (at, byte) in self.number.iter().enumerate().skip(point + 1) {
+        for (at, byte) in self.unsigned_text.iter().enumerate().skip(point + 1) {
             if *byte != b'0' {
                 last = at;
             }
         }
-        if self.picture.zero_end > self.pre_spaces {
-            let asked = (self.number.len() - 1).min(self.picture.zero_end - self.pre_spaces);
+        if self.picture.zero_padding_end > self.leading_padding {
+            let asked =
+                (self.unsigned_text.len() - 1).min(self.picture.zero_padding_end - self.leading_padding);
             last = last.max(asked);
         }
-        self.last_relevant = Some(last);
+        self.last_kept_offset = Some(last);
     }
 
-    fn item(&mut self, item: Item) {
-        let fill = self.picture.fill;
+    fn write_item(&mut self, item: Item) {
+        let fill = self.picture.is_fill_mode;
         match item {
-            Item::Nine | Item::Zero | Item::Dec | Item::LocalDec => self.digit(item),
-            Item::Comma | Item::Group => {
-                let separator = if item == Item::Group { self.picture.separator } else { "," };
-                if self.in_number {
+            Item::NineDigit | Item::ZeroDigit | Item::DecimalPoint | Item::LocaleDecimalPoint => {
+                self.write_digit_position(item)
+            }
+            Item::Comma | Item::GroupSeparator => {
+                let separator = if item == Item::GroupSeparator { self.picture.group_separator } else { "," };
+                if self.just_wrote_digit {
                     self.out.push_str(separator);
                 } else if !fill {
                     self.out.extend(separator.chars().map(|_| ' '));
                 }
             }
-            Item::Currency => self.out.push_str(self.picture.currency),
-            Item::Ordinal { lower } => {
-                if self.picture.roman.is_none()
-                    && self.number.first() != Some(&b'#')
+            Item::Currency => self.out.push_str(self.picture.currency_symbol),
+            Item::Ordinal { is_lowercase } => {
+                if self.picture.roman_is_lowercase.is_none()
+                    && self.unsigned_text.first() != Some(&b'#')
                     && !self.negative
-                    && !self.picture.decimal
+                    && !self.picture.has_decimal_point
                 {
-                    let digits = String::from_utf8_lossy(self.number);
-                    let case = if lower { Case::Lower } else { Case::Upper };
+                    let digits = String::from_utf8_lossy(self.unsigned_text);
+                    let case = if is_lowercase { Case::Lower } else { Case::Upper };
                     self.out.push_str(ordinal_suffix(&digits, case));
                 }
             }
@@ -126,100 +132,112 @@ impl Writer<'_> {
             Item::Text(c) => self.out.push(c),
             Item::Blank
             | Item::Exponent
-            | Item::Fill
-            | Item::Brackets
+            | Item::FillMode
+            | Item::AngleBrackets
             | Item::Roman { .. }
-            | Item::LocalSign
-            | Item::Shift
+            | Item::LocaleSign
+            | Item::DecimalShift
             | Item::Ignored => {}
         }
     }
 
     /// Whether the current digit is the lone zero before the point of a fraction, which the pattern `9` does not print.
     fn is_zero_before_point(&self) -> bool {
-        !self.picture.zero && self.at == 0 && self.number.first() == Some(&b'0') && self.picture.post != 0
+        !self.picture.has_leading_zeros
+            && self.text_offset == 0
+            && self.unsigned_text.first() == Some(&b'0')
+            && self.picture.fraction_digits != 0
     }
 
-    fn last_is_point(&self) -> bool {
-        self.last_relevant.is_some_and(|at| self.number[at] == b'.')
+    fn fraction_is_dropped(&self) -> bool {
+        self.last_kept_offset.is_some_and(|at| self.unsigned_text[at] == b'.')
     }
 
-    fn digit(&mut self, item: Item) {
+    fn write_digit_position(&mut self, item: Item) {
         let picture = self.picture;
-        self.in_number = false;
-        let begins = self.current >= self.pre_spaces || (picture.zero && self.zero_start == self.current);
-        if !self.sign_written && begins && (!self.is_zero_before_point() || self.last_is_point()) {
-            self.sign();
+        self.just_wrote_digit = false;
+        let begins = self.current_digit_position >= self.leading_padding
+            || (picture.has_leading_zeros && self.zero_padding_start == self.current_digit_position);
+        if !self.sign_written && begins && (!self.is_zero_before_point() || self.fraction_is_dropped()) {
+            self.write_leading_sign();
         }
-        if self.current < self.pre_spaces && (self.zero_start > self.current || !picture.zero) {
-            if !picture.fill {
+        if self.current_digit_position < self.leading_padding
+            && (self.zero_padding_start > self.current_digit_position || !picture.has_leading_zeros)
+        {
+            if !picture.is_fill_mode {
                 self.out.push(' ');
             }
-        } else if picture.zero && self.current < self.pre_spaces && self.zero_start <= self.current {
+        } else if picture.has_leading_zeros
+            && self.current_digit_position < self.leading_padding
+            && self.zero_padding_start <= self.current_digit_position
+        {
             self.out.push('0');
-            self.in_number = true;
+            self.just_wrote_digit = true;
         } else {
-            self.next_character(item);
+            self.write_next_char(item);
         }
-        let mut end = self.digits + usize::from(self.pre_spaces > 0) + usize::from(picture.decimal);
-        if self.last_relevant.is_some_and(|last| last == self.at) {
-            end = self.current;
+        let mut end = self.last_digit_position
+            + usize::from(self.leading_padding > 0)
+            + usize::from(picture.has_decimal_point);
+        if self.last_kept_offset.is_some_and(|last| last == self.text_offset) {
+            end = self.current_digit_position;
         }
-        if self.current + 1 == end {
-            if self.sign_written && self.brackets {
+        if self.current_digit_position + 1 == end {
+            if self.sign_written && self.use_angle_brackets {
                 self.out.push(if self.negative { '>' } else { ' ' });
-            } else if picture.local_sign && self.sign_place == SignPosition::After {
+            } else if picture.has_locale_sign && self.sign_position == SignPosition::After {
                 self.out.push(if self.negative { '-' } else { '+' });
             }
         }
-        self.current += 1;
+        self.current_digit_position += 1;
     }
 
-    fn sign(&mut self) {
-        if self.picture.local_sign {
-            if self.sign_place == SignPosition::Before {
+    fn write_leading_sign(&mut self) {
+        if self.picture.has_locale_sign {
+            if self.sign_position == SignPosition::Before {
                 self.out.push(if self.negative { '-' } else { '+' });
                 self.sign_written = true;
             }
-        } else if self.brackets {
+        } else if self.use_angle_brackets {
             self.out.push(if self.negative { '<' } else { ' ' });
             self.sign_written = true;
         } else if self.negative {
             self.out.push('-');
             self.sign_written = true;
         } else {
-            if !self.picture.fill {
+            if !self.picture.is_fill_mode {
                 self.out.push(' ');
             }
             self.sign_written = true;
         }
     }
 
-    fn next_character(&mut self, item: Item) {
-        let character = self.number.get(self.at).copied();
+    fn write_next_char(&mut self, item: Item) {
+        let character = self.unsigned_text.get(self.text_offset).copied();
         match character {
             Some(b'.') => {
-                if !self.last_is_point() || self.picture.fill {
-                    self.out.push_str(self.picture.point);
+                if !self.fraction_is_dropped() || self.picture.is_fill_mode {
+                    self.out.push_str(self.picture.decimal_point);
                 }
             }
             // FM drops everything after the last significant digit.
-            _ if self.last_relevant.is_some_and(|last| self.at > last) && item != Item::Zero => {}
+            _ if self.last_kept_offset.is_some_and(|last| self.text_offset > last)
+                && item != Item::ZeroDigit => {}
             _ if self.is_zero_before_point() => {
-                if !self.picture.fill {
+                if !self.picture.is_fill_mode {
                     self.out.push(' ');
-                } else if self.last_is_point() {
+                } else if self.fraction_is_dropped() {
                     self.out.push('0');
                 }
             }
             Some(digit) => {
                 self.out.push(char::from(digit));
-                self.in_number = true;
+                self.just_wrote_digit = true;
             }
-            None => self.in_number = true,
+            None => self.just_wrote_digit = true,
         }
         if character.is_some() {
-            self.at += 1;
+            self.text_offset += 1;
         }
     }
 }
@@ -230,10 +248,10 @@ fn format_digits(picture: &NumberPicture, pre: usize, text: &str, negative: bool
     if whole > pre {
         let mut overflow = "#".repeat(pre);
         overflow.push('.');
-        overflow.push_str(&"#".repeat(picture.post));
-        return Datum::text(fill(picture, &overflow, negative, 0));
+        overflow.push_str(&"#".repeat(picture.fraction_digits));
+        return Datum::text(apply_picture(picture, &overflow, negative, 0));
     }
-    Datum::text(fill(picture, text, negative, pre - whole))
+    Datum::text(apply_picture(picture, text, negative, pre - whole))
 }
 
 /// The output width of the Roman numeral pattern `RN`, which is enough for any Roman numeral.
@@ -241,7 +259,7 @@ pub(super) const ROMAN_WIDTH: usize = 15;
 
 /// Returns the standard Roman numeral for a number from 1 to 3999.
 pub(super) fn roman_numeral(mut left: i32) -> Option<String> {
-    const SYMBOLS: [(i32, &str); 13] = [
+    const ROMAN_SYMBOLS: [(i32, &str); 13] = [
         (1000, "M"),
         (900, "CM"),
         (500, "D"),
@@ -260,7 +278,7 @@ pub(super) fn roman_numeral(mut left: i32) -> Option<String> {
         return None;
     }
     let mut text = String::new();
-    for (worth, symbol) in SYMBOLS {
+    for (worth, symbol) in ROMAN_SYMBOLS {
         while left >= worth {
             text.push_str(symbol);
             left -= worth;
@@ -269,19 +287,19 @@ pub(super) fn roman_numeral(mut left: i32) -> Option<String> {
     Some(text)
 }
 
-fn roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
+fn format_roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
     let mut text = value.and_then(roman_numeral).unwrap_or_else(|| "#".repeat(ROMAN_WIDTH));
     if lower {
         text.make_ascii_lowercase();
     }
-    if !picture.fill {
+    if !picture.is_fill_mode {
         text = format!("{text:>ROMAN_WIDTH$}");
     }
     Datum::text(text)
 }
 
 /// Formats a number like `1.23e+05`, with a leading space instead of a plus sign.
-fn scientific(value: &Numeric, digits: usize) -> String {
+fn format_scientific(value: &Numeric, digits: usize) -> String {
     if value.is_zero() {
         let fraction = if digits > 0 { format!(".{}", "0".repeat(digits)) } else { String::new() };
         return format!(" 0{fraction}e+00");
@@ -325,35 +343,35 @@ fn scientific(value: &Numeric, digits: usize) -> String {
 }
 
 /// Returns the `#` pattern that a scientific picture prints for NaN or an infinity.
-fn scientific_overflow(picture: &NumberPicture) -> String {
-    let mut text: Vec<u8> = vec![b'#'; picture.pre + picture.post + 6];
+fn scientific_overflow_text(picture: &NumberPicture) -> String {
+    let mut text: Vec<u8> = vec![b'#'; picture.integer_digits + picture.fraction_digits + 6];
     text[0] = b' ';
-    text[picture.pre + 1] = b'.';
+    text[picture.integer_digits + 1] = b'.';
     String::from_utf8_lossy(&text).into_owned()
 }
 
-fn numeric(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResult<Datum> {
+fn numeric_to_char(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResult<Datum> {
     if text.is_empty() {
         return Ok(Datum::text(""));
     }
     let picture = NumberPicture::parse(text, ctx.env)?;
-    if let Some(lower) = picture.roman {
+    if let Some(lower) = picture.roman_is_lowercase {
         let rounded = if value.is_finite() { value.clone().rounded(0).to_i64() } else { None };
-        return Ok(roman(&picture, rounded.and_then(|value| i32::try_from(value).ok()), lower));
+        return Ok(format_roman(&picture, rounded.and_then(|value| i32::try_from(value).ok()), lower));
     }
-    if picture.exponent {
+    if picture.has_exponent {
         return Ok(Datum::text(match value.is_finite() {
-            true => scientific(value, picture.post),
-            false => scientific_overflow(&picture),
+            true => format_scientific(value, picture.fraction_digits),
+            false => scientific_overflow_text(&picture),
         }));
     }
     let mut value = value.clone();
-    let mut pre = picture.pre;
-    if picture.shift {
-        value = value.times(&power_of_ten(picture.multi)?)?;
-        pre += picture.multi;
+    let mut pre = picture.integer_digits;
+    if picture.has_decimal_shift {
+        value = value.times(&power_of_ten(picture.shift_digits)?)?;
+        pre += picture.shift_digits;
     }
-    let rounded = if value.is_finite() { value.rounded(picture.post as i32) } else { value };
+    let rounded = if value.is_finite() { value.rounded(picture.fraction_digits as i32) } else { value };
     let negative = rounded.signum() < 0 && !rounded.is_nan();
     let text = rounded.abs().to_string();
     Ok(format_digits(&picture, pre, &text, negative))
@@ -364,41 +382,41 @@ fn power_of_ten(exponent: usize) -> PgResult<Numeric> {
     crate::numeric::io::parse(&digits)
 }
 
-fn int4(ctx: &CallContext<'_>, value: i32, text: &str) -> PgResult<Datum> {
-    numeric(ctx, &Numeric::from(i64::from(value)), text)
+fn int4_to_char(ctx: &CallContext<'_>, value: i32, text: &str) -> PgResult<Datum> {
+    numeric_to_char(ctx, &Numeric::from(i64::from(value)), text)
 }
 
-fn int8(ctx: &CallContext<'_>, value: i64, text: &str) -> PgResult<Datum> {
-    numeric(ctx, &Numeric::from(value), text)
+fn int8_to_char(ctx: &CallContext<'_>, value: i64, text: &str) -> PgResult<Datum> {
+    numeric_to_char(ctx, &Numeric::from(value), text)
 }
 
-fn float4(ctx: &CallContext<'_>, value: f32, text: &str) -> PgResult<Datum> {
+fn float4_to_char(ctx: &CallContext<'_>, value: f32, text: &str) -> PgResult<Datum> {
     /// The decimal digits of precision of a `real` (C's `FLT_DIG`).
-    const DIGITS: usize = 6;
-    float(ctx, f64::from(value), text, DIGITS)
+    const FLOAT8_DIGITS: usize = 6;
+    float_to_char(ctx, f64::from(value), text, FLOAT8_DIGITS)
 }
 
-fn float8(ctx: &CallContext<'_>, value: f64, text: &str) -> PgResult<Datum> {
+fn float8_to_char(ctx: &CallContext<'_>, value: f64, text: &str) -> PgResult<Datum> {
     /// The decimal digits of precision of a `double` (C's `DBL_DIG`).
-    const DIGITS: usize = 15;
-    float(ctx, value, text, DIGITS)
+    const FLOAT8_DIGITS: usize = 15;
+    float_to_char(ctx, value, text, FLOAT8_DIGITS)
 }
 
-fn float(ctx: &CallContext<'_>, value: f64, text: &str, significant: usize) -> PgResult<Datum> {
+fn float_to_char(ctx: &CallContext<'_>, value: f64, text: &str, significant: usize) -> PgResult<Datum> {
     if text.is_empty() {
         return Ok(Datum::text(""));
     }
     let mut picture = NumberPicture::parse(text, ctx.env)?;
-    if let Some(lower) = picture.roman {
+    if let Some(lower) = picture.roman_is_lowercase {
         let rounded = value.round_ties_even();
         let fits = (f64::from(i32::MIN)..=f64::from(i32::MAX)).contains(&rounded);
-        return Ok(roman(&picture, fits.then_some(rounded as i32), lower));
+        return Ok(format_roman(&picture, fits.then_some(rounded as i32), lower));
     }
-    if picture.exponent {
+    if picture.has_exponent {
         if !value.is_finite() {
-            return Ok(Datum::text(scientific_overflow(&picture)));
+            return Ok(Datum::text(scientific_overflow_text(&picture)));
         }
-        let shown = format!("{:+.*e}", picture.post, value);
+        let shown = format!("{:+.*e}", picture.fraction_digits, value);
         let (mantissa, exponent) = shown.split_once('e').unwrap_or((&shown, "0"));
         let exponent: i32 = exponent.parse().unwrap_or(0);
         let mantissa = mantissa.replacen('+', " ", 1);
@@ -406,33 +424,33 @@ fn float(ctx: &CallContext<'_>, value: f64, text: &str, significant: usize) -> P
         return Ok(Datum::text(format!("{mantissa}e{sign}{:02}", exponent.abs())));
     }
     let mut value = value;
-    let mut pre = picture.pre;
-    if picture.shift {
-        value *= 10f64.powi(picture.multi as i32);
-        pre += picture.multi;
+    let mut pre = picture.integer_digits;
+    if picture.has_decimal_shift {
+        value *= 10f64.powi(picture.shift_digits as i32);
+        pre += picture.shift_digits;
     }
     let magnitude = value.abs();
     let shown = if value.is_finite() {
         let whole = format!("{magnitude:.0}").len();
         if whole >= significant {
-            picture.post = 0;
-        } else if whole + picture.post > significant {
-            picture.post = significant - whole;
+            picture.fraction_digits = 0;
+        } else if whole + picture.fraction_digits > significant {
+            picture.fraction_digits = significant - whole;
         }
-        format!("{magnitude:.*}", picture.post)
+        format!("{magnitude:.*}", picture.fraction_digits)
     } else if value.is_nan() {
         "NaN".to_string()
     } else {
-        picture.post = picture.post.min(significant.saturating_sub("Infinity".len()));
+        picture.fraction_digits = picture.fraction_digits.min(significant.saturating_sub("Infinity".len()));
         "Infinity".to_string()
     };
     Ok(format_digits(&picture, pre, &shown, value.is_sign_negative() && !value.is_nan()))
 }
 
 builtins! {
-    "numeric_to_char" = numeric: (ctx, 2);
-    "int4_to_char" = int4: (ctx, 2);
-    "int8_to_char" = int8: (ctx, 2);
-    "float4_to_char" = float4: (ctx, 2);
-    "float8_to_char" = float8: (ctx, 2);
+    "numeric_to_char" = numeric_to_char: (ctx, 2);
+    "int4_to_char" = int4_to_char: (ctx, 2);
+    "int8_to_char" = int8_to_char: (ctx, 2);
+    "float4_to_char" = float4_to_char: (ctx, 2);
+    "float8_to_char" = float8_to_char: (ctx, 2);
 }

@@ -10,47 +10,47 @@ use redoubt_version::Behavior;
 #[allow(missing_docs)] // Each is named as in the documentation's table.
 pub(crate) enum Item {
     Comma,
-    Dec,
-    Zero,
-    Nine,
+    DecimalPoint,
+    ZeroDigit,
+    NineDigit,
     Blank,
-    LocalDec,
+    LocaleDecimalPoint,
     Exponent,
-    Fill,
-    Group,
+    FillMode,
+    GroupSeparator,
     Currency,
     Minus,
     Plus,
-    Brackets,
+    AngleBrackets,
     Roman {
-        lower: bool,
+        is_lowercase: bool,
     },
     Sign,
-    LocalSign,
+    LocaleSign,
     Ordinal {
-        lower: bool,
+        is_lowercase: bool,
     },
-    Shift,
+    DecimalShift,
     /// A pattern that is recognized but has no effect.
     Ignored,
     /// A literal character that is not part of any pattern.
     Text(char),
 }
 
-type Key = (&'static str, Item);
+type KeywordEntry = (&'static str, Item);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
-static KEYWORDS: &[Key] = &[
-    (",", Item::Comma), (".", Item::Dec), ("0", Item::Zero), ("9", Item::Nine),
-    ("B", Item::Blank), ("C", Item::Ignored), ("D", Item::LocalDec), ("EEEE", Item::Exponent), ("FM", Item::Fill),
-    ("G", Item::Group), ("L", Item::Currency), ("MI", Item::Minus), ("PL", Item::Plus), ("PR", Item::Brackets),
-    ("RN", Item::Roman { lower: false }), ("SG", Item::Sign), ("SP", Item::Ignored), ("S", Item::LocalSign),
-    ("TH", Item::Ordinal { lower: false }), ("V", Item::Shift),
-    ("b", Item::Blank), ("c", Item::Ignored), ("d", Item::LocalDec), ("eeee", Item::Exponent), ("fm", Item::Fill),
-    ("g", Item::Group), ("l", Item::Currency), ("mi", Item::Minus), ("pl", Item::Plus), ("pr", Item::Brackets),
-    ("rn", Item::Roman { lower: true }), ("sg", Item::Sign), ("sp", Item::Ignored), ("s", Item::LocalSign),
-    ("th", Item::Ordinal { lower: true }), ("v", Item::Shift),
+static KEYWORDS: &[KeywordEntry] = &[
+    (",", Item::Comma), (".", Item::DecimalPoint), ("0", Item::ZeroDigit), ("9", Item::NineDigit),
+    ("B", Item::Blank), ("C", Item::Ignored), ("D", Item::LocaleDecimalPoint), ("EEEE", Item::Exponent), ("FM", Item::FillMode),
+    ("G", Item::GroupSeparator), ("L", Item::Currency), ("MI", Item::Minus), ("PL", Item::Plus), ("PR", Item::AngleBrackets),
+    ("RN", Item::Roman { is_lowercase: false }), ("SG", Item::Sign), ("SP", Item::Ignored), ("S", Item::LocaleSign),
+    ("TH", Item::Ordinal { is_lowercase: false }), ("V", Item::DecimalShift),
+    ("b", Item::Blank), ("c", Item::Ignored), ("d", Item::LocaleDecimalPoint), ("eeee", Item::Exponent), ("fm", Item::FillMode),
+    ("g", Item::GroupSeparator), ("l", Item::Currency), ("mi", Item::Minus), ("pl", Item::Plus), ("pr", Item::AngleBrackets),
+    ("rn", Item::Roman { is_lowercase: true }), ("sg", Item::Sign), ("sp", Item::Ignored), ("s", Item::LocaleSign),
+    ("th", Item::Ordinal { is_lowercase: true }), ("v", Item::DecimalShift),
 ];
 
 /// Whether the template pattern `S` puts the sign before or after the number.
@@ -67,36 +67,36 @@ pub(crate) enum SignPosition {
 pub(crate) struct NumberPicture {
     pub(crate) items: Vec<Item>,
     /// The number of digits before the decimal point.
-    pub(crate) pre: usize,
-    pub(crate) post: usize,
+    pub(crate) integer_digits: usize,
+    pub(crate) fraction_digits: usize,
     /// The number of digits after the pattern `V`, which multiplies the value by ten to the power of this number.
-    pub(crate) multi: usize,
+    pub(crate) shift_digits: usize,
     /// The one-based digit position from which leading zeros are written. `zero_padding_end` is the position of the
     /// picture's last `0`.
-    pub(crate) zero_start: usize,
-    pub(crate) zero_end: usize,
+    pub(crate) zero_padding_start: usize,
+    pub(crate) zero_padding_end: usize,
     pub(crate) sign_position: SignPosition,
     /// The number of digits before the sign pattern `S`.
-    pub(crate) pre_sign: usize,
-    pub(crate) decimal: bool,
-    pub(crate) zero: bool,
-    pub(crate) blank: bool,
-    pub(crate) fill: bool,
-    pub(crate) local_sign: bool,
-    pub(crate) brackets: bool,
-    pub(crate) minus: bool,
-    pub(crate) plus: bool,
-    pub(crate) roman: Option<bool>,
-    pub(crate) shift: bool,
-    pub(crate) exponent: bool,
+    pub(crate) digits_before_sign: usize,
+    pub(crate) has_decimal_point: bool,
+    pub(crate) has_leading_zeros: bool,
+    pub(crate) has_blank_pattern: bool,
+    pub(crate) is_fill_mode: bool,
+    pub(crate) has_locale_sign: bool,
+    pub(crate) has_angle_brackets: bool,
+    pub(crate) has_minus_sign: bool,
+    pub(crate) has_plus_sign: bool,
+    pub(crate) roman_is_lowercase: Option<bool>,
+    pub(crate) has_decimal_shift: bool,
+    pub(crate) has_exponent: bool,
     /// The text of the decimal point: the locale's for the pattern `D`, otherwise `.`.
-    pub(crate) point: &'static str,
-    pub(crate) separator: &'static str,
-    pub(crate) currency: &'static str,
+    pub(crate) decimal_point: &'static str,
+    pub(crate) group_separator: &'static str,
+    pub(crate) currency_symbol: &'static str,
 }
 
 #[cold]
-fn bad(message: &str) -> PgError {
+fn syntax_error(message: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message)
 }
 
@@ -112,7 +112,7 @@ impl NumberPicture {
                 parsed.record_item(*item)?;
                 parsed.items.push(*item);
             } else if first == '"' {
-                rest = parsed.quoted(&rest[1..]);
+                rest = parsed.parse_quoted_text(&rest[1..]);
             } else if rest.starts_with("\\\"") {
                 rest = &rest[2..];
                 parsed.items.push(Item::Text('"'));
@@ -121,21 +121,33 @@ impl NumberPicture {
                 parsed.items.push(Item::Text(first));
             }
         }
-        let has_sign = parsed.local_sign || parsed.brackets || parsed.minus || parsed.plus;
-        let has_layout = parsed.decimal || parsed.blank || parsed.shift || parsed.items.contains(&Item::Zero);
-        if parsed.roman.is_some() && (has_sign || has_layout) && Behavior::RomanNumeralInput.is_on() {
-            return Err(bad("\"RN\" is incompatible with other formats")
+        let has_sign = parsed.has_locale_sign
+            || parsed.has_angle_brackets
+            || parsed.has_minus_sign
+            || parsed.has_plus_sign;
+        let has_layout = parsed.has_decimal_point
+            || parsed.has_blank_pattern
+            || parsed.has_decimal_shift
+            || parsed.items.contains(&Item::ZeroDigit);
+        if parsed.roman_is_lowercase.is_some()
+            && (has_sign || has_layout)
+            && Behavior::RomanNumeralInput.is_on()
+        {
+            return Err(syntax_error("\"RN\" is incompatible with other formats")
                 .detail("\"RN\" may only be used together with \"FM\"."));
         }
         let locales = env.settings().locales;
-        parsed.point =
-            if parsed.items.contains(&Item::LocalDec) { locales.numeric.decimal_point() } else { "." };
-        parsed.separator = locales.numeric.group_separator(parsed.point);
-        parsed.currency = locales.monetary.currency_symbol(" ");
+        parsed.decimal_point = if parsed.items.contains(&Item::LocaleDecimalPoint) {
+            locales.numeric.decimal_point()
+        } else {
+            "."
+        };
+        parsed.group_separator = locales.numeric.group_separator(parsed.decimal_point);
+        parsed.currency_symbol = locales.monetary.currency_symbol(" ");
         Ok(parsed)
     }
 
-    fn quoted<'a>(&mut self, text: &'a str) -> &'a str {
+    fn parse_quoted_text<'a>(&mut self, text: &'a str) -> &'a str {
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
             match c {
@@ -148,86 +160,91 @@ impl NumberPicture {
     }
 
     fn record_item(&mut self, item: Item) -> PgResult<()> {
-        if self.exponent && item != Item::Exponent {
-            return Err(bad("\"EEEE\" must be the last pattern used"));
+        if self.has_exponent && item != Item::Exponent {
+            return Err(syntax_error("\"EEEE\" must be the last pattern used"));
         }
         match item {
-            Item::Nine => {
-                if self.brackets {
-                    return Err(bad("\"9\" must be ahead of \"PR\""));
+            Item::NineDigit => {
+                if self.has_angle_brackets {
+                    return Err(syntax_error("\"9\" must be ahead of \"PR\""));
                 }
-                if self.shift {
-                    self.multi += 1;
-                } else if self.decimal {
-                    self.post += 1;
+                if self.has_decimal_shift {
+                    self.shift_digits += 1;
+                } else if self.has_decimal_point {
+                    self.fraction_digits += 1;
                 } else {
-                    self.pre += 1;
+                    self.integer_digits += 1;
                 }
             }
-            Item::Zero => {
-                if self.brackets {
-                    return Err(bad("\"0\" must be ahead of \"PR\""));
+            Item::ZeroDigit => {
+                if self.has_angle_brackets {
+                    return Err(syntax_error("\"0\" must be ahead of \"PR\""));
                 }
-                if !self.zero && !self.decimal {
-                    self.zero = true;
-                    self.zero_start = self.pre + 1;
+                if !self.has_leading_zeros && !self.has_decimal_point {
+                    self.has_leading_zeros = true;
+                    self.zero_padding_start = self.integer_digits + 1;
                 }
-                if self.decimal {
-                    self.post += 1
+                if self.has_decimal_point {
+                    self.fraction_digits += 1
                 } else {
-                    self.pre += 1
+                    self.integer_digits += 1
                 }
-                self.zero_end = self.pre + self.post;
+                self.zero_padding_end = self.integer_digits + self.fraction_digits;
             }
-            Item::Blank => self.blank |= self.pre == 0 && self.post == 0 && !self.zero,
-            Item::LocalDec | Item::Dec => {
-                if self.decimal {
-                    return Err(bad("multiple decimal points"));
-                }
-                if self.shift {
-                    return Err(bad("cannot use \"V\" and decimal point together"));
-                }
-                self.decimal = true;
+            Item::Blank => {
+                self.has_blank_pattern |=
+                    self.integer_digits == 0 && self.fraction_digits == 0 && !self.has_leading_zeros
             }
-            Item::Fill => self.fill = true,
-            Item::LocalSign => self.record_local_sign()?,
+            Item::LocaleDecimalPoint | Item::DecimalPoint => {
+                if self.has_decimal_point {
+                    return Err(syntax_error("multiple decimal points"));
+                }
+                if self.has_decimal_shift {
+                    return Err(syntax_error("cannot use \"V\" and decimal point together"));
+                }
+                self.has_decimal_point = true;
+            }
+            Item::FillMode => self.is_fill_mode = true,
+            Item::LocaleSign => self.record_locale_sign()?,
             Item::Minus => {
-                if self.local_sign {
-                    return Err(bad("cannot use \"S\" and \"MI\" together"));
+                if self.has_locale_sign {
+                    return Err(syntax_error("cannot use \"S\" and \"MI\" together"));
                 }
-                self.minus = true;
+                self.has_minus_sign = true;
             }
             Item::Plus => {
-                if self.local_sign {
-                    return Err(bad("cannot use \"S\" and \"PL\" together"));
+                if self.has_locale_sign {
+                    return Err(syntax_error("cannot use \"S\" and \"PL\" together"));
                 }
-                self.plus = true;
+                self.has_plus_sign = true;
             }
             Item::Sign => {
-                if self.local_sign {
-                    return Err(bad("cannot use \"S\" and \"SG\" together"));
+                if self.has_locale_sign {
+                    return Err(syntax_error("cannot use \"S\" and \"SG\" together"));
                 }
-                (self.minus, self.plus) = (true, true);
+                (self.has_minus_sign, self.has_plus_sign) = (true, true);
             }
-            Item::Brackets => {
-                if self.local_sign || self.plus || self.minus {
-                    return Err(bad("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together"));
+            Item::AngleBrackets => {
+                if self.has_locale_sign || self.has_plus_sign || self.has_minus_sign {
+                    return Err(syntax_error("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together"));
                 }
-                self.brackets = true;
+                self.has_angle_brackets = true;
             }
-            Item::Roman { .. } if self.roman.is_some() && Behavior::RomanNumeralInput.is_on() => {
-                return Err(bad("cannot use \"RN\" twice"));
+            Item::Roman { .. }
+                if self.roman_is_lowercase.is_some() && Behavior::RomanNumeralInput.is_on() =>
+            {
+                return Err(syntax_error("cannot use \"RN\" twice"));
             }
-            Item::Roman { lower } => self.roman = Some(lower),
-            Item::Shift => {
-                if self.decimal {
-                    return Err(bad("cannot use \"V\" and decimal point together"));
+            Item::Roman { is_lowercase } => self.roman_is_lowercase = Some(is_lowercase),
+            Item::DecimalShift => {
+                if self.has_decimal_point {
+                    return Err(syntax_error("cannot use \"V\" and decimal point together"));
                 }
-                self.shift = true;
+                self.has_decimal_shift = true;
             }
             Item::Exponent => self.record_exponent()?,
             Item::Comma
-            | Item::Group
+            | Item::GroupSeparator
             | Item::Currency
             | Item::Ordinal { .. }
             | Item::Ignored
@@ -236,33 +253,38 @@ impl NumberPicture {
         Ok(())
     }
 
-    fn record_local_sign(&mut self) -> PgResult<()> {
-        if self.local_sign {
-            return Err(bad("cannot use \"S\" twice"));
+    fn record_locale_sign(&mut self) -> PgResult<()> {
+        if self.has_locale_sign {
+            return Err(syntax_error("cannot use \"S\" twice"));
         }
-        if self.plus || self.minus || self.brackets {
-            return Err(bad("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together"));
+        if self.has_plus_sign || self.has_minus_sign || self.has_angle_brackets {
+            return Err(syntax_error("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together"));
         }
-        if !self.decimal {
+        if !self.has_decimal_point {
             self.sign_position = SignPosition::Before;
-            self.pre_sign = self.pre;
+            self.digits_before_sign = self.integer_digits;
         } else if self.sign_position == SignPosition::None {
             self.sign_position = SignPosition::After;
         }
-        self.local_sign = true;
+        self.has_locale_sign = true;
         Ok(())
     }
 
     fn record_exponent(&mut self) -> PgResult<()> {
-        if self.exponent {
-            return Err(bad("cannot use \"EEEE\" twice"));
+        if self.has_exponent {
+            return Err(syntax_error("cannot use \"EEEE\" twice"));
         }
-        let others = self.blank || self.fill || self.local_sign || self.brackets || self.minus || self.plus;
-        if others || self.roman.is_some() || self.shift {
-            return Err(bad("\"EEEE\" is incompatible with other formats")
+        let others = self.has_blank_pattern
+            || self.is_fill_mode
+            || self.has_locale_sign
+            || self.has_angle_brackets
+            || self.has_minus_sign
+            || self.has_plus_sign;
+        if others || self.roman_is_lowercase.is_some() || self.has_decimal_shift {
+            return Err(syntax_error("\"EEEE\" is incompatible with other formats")
                 .detail("\"EEEE\" may only be used together with digit and decimal point patterns."));
         }
-        self.exponent = true;
+        self.has_exponent = true;
         Ok(())
     }
 }

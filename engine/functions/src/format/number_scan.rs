@@ -10,32 +10,32 @@ use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-struct Reader<'a> {
+struct NumberReader<'a> {
     picture: &'a NumberPicture,
     text: &'a [u8],
-    at: usize,
+    offset: usize,
     /// The sign found so far: `-`, `+`, or `None`.
     sign: Option<u8>,
     digits: String,
-    pre: usize,
-    post: usize,
-    point: bool,
+    integer_digits: usize,
+    fraction_digits: usize,
+    seen_decimal_point: bool,
 }
 
-impl Reader<'_> {
+impl NumberReader<'_> {
     fn peek(&self) -> Option<u8> {
-        self.text.get(self.at).copied()
+        self.text.get(self.offset).copied()
     }
 
-    fn is_at(&self, symbol: &str) -> bool {
-        self.text.get(self.at..).is_some_and(|rest| rest.starts_with(symbol.as_bytes()))
+    fn next_text_is(&self, symbol: &str) -> bool {
+        self.text.get(self.offset..).is_some_and(|rest| rest.starts_with(symbol.as_bytes()))
     }
 
     /// Steps over a character of one or more bytes.
-    fn skip(&mut self) {
-        self.at += 1;
+    fn skip_char(&mut self) {
+        self.offset += 1;
         while self.peek().is_some_and(|byte| byte & 0xC0 == 0x80) {
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
@@ -45,20 +45,24 @@ impl Reader<'_> {
             if self.peek().is_none_or(|byte| b"0123456789.,+-".contains(&byte)) {
                 break;
             }
-            self.skip();
+            self.skip_char();
         }
     }
 
-    fn item(&mut self, item: Item) {
+    fn read_item(&mut self, item: Item) {
         match item {
-            Item::Nine | Item::Zero | Item::Dec | Item::LocalDec => {
+            Item::NineDigit | Item::ZeroDigit | Item::DecimalPoint | Item::LocaleDecimalPoint => {
                 self.read_digit_or_point(item);
-                self.at += 1;
+                self.offset += 1;
             }
-            Item::Comma if self.is_at(",") => self.at += 1,
-            Item::Group if self.is_at(self.picture.separator) => self.at += self.picture.separator.len(),
-            Item::Currency => self.skip_text(self.picture.currency.chars().count()),
-            Item::Ordinal { .. } if self.sign != Some(b'-') && !self.picture.decimal => self.skip_text(2),
+            Item::Comma if self.next_text_is(",") => self.offset += 1,
+            Item::GroupSeparator if self.next_text_is(self.picture.group_separator) => {
+                self.offset += self.picture.group_separator.len()
+            }
+            Item::Currency => self.skip_text(self.picture.currency_symbol.chars().count()),
+            Item::Ordinal { .. } if self.sign != Some(b'-') && !self.picture.has_decimal_point => {
+                self.skip_text(2)
+            }
             Item::Minus | Item::Plus | Item::Sign => {
                 let takes: &[u8] = match item {
                     Item::Minus => b"-",
@@ -68,12 +72,12 @@ impl Reader<'_> {
                 match self.peek().filter(|byte| takes.contains(byte)) {
                     Some(sign) => {
                         self.sign = Some(sign);
-                        self.at += 1;
+                        self.offset += 1;
                     }
                     None => self.skip_text(1),
                 }
             }
-            Item::Text(_) => self.skip(),
+            Item::Text(_) => self.skip_char(),
             _ => {}
         }
     }
@@ -82,19 +86,22 @@ impl Reader<'_> {
     /// character.
     fn read_digit_or_point(&mut self, item: Item) {
         if self.peek() == Some(b' ') {
-            self.at += 1;
+            self.offset += 1;
         }
         let Some(byte) = self.peek() else { return };
-        if self.sign.is_none() && matches!(item, Item::Nine | Item::Zero) && self.pre + self.post == 0 {
-            let local = self.picture.local_sign && self.picture.sign_position == SignPosition::Before;
+        if self.sign.is_none()
+            && matches!(item, Item::NineDigit | Item::ZeroDigit)
+            && self.integer_digits + self.fraction_digits == 0
+        {
+            let local = self.picture.has_locale_sign && self.picture.sign_position == SignPosition::Before;
             match byte {
                 b'-' | b'+' => {
                     self.sign = Some(byte);
-                    self.at += 1;
+                    self.offset += 1;
                 }
-                b'<' if self.picture.brackets && !local => {
+                b'<' if self.picture.has_angle_brackets && !local => {
                     self.sign = Some(b'-');
-                    self.at += 1;
+                    self.offset += 1;
                 }
                 _ => {}
             }
@@ -102,32 +109,35 @@ impl Reader<'_> {
         let Some(byte) = self.peek() else { return };
         let mut taken = false;
         if byte.is_ascii_digit() {
-            if self.point && self.post == self.picture.post {
+            if self.seen_decimal_point && self.fraction_digits == self.picture.fraction_digits {
                 return;
             }
             self.digits.push(char::from(byte));
-            if self.point {
-                self.post += 1
+            if self.seen_decimal_point {
+                self.fraction_digits += 1
             } else {
-                self.pre += 1
+                self.integer_digits += 1
             }
             taken = true;
-        } else if self.picture.decimal && !self.point && self.is_at(self.picture.point) {
-            self.at += self.picture.point.len() - 1;
+        } else if self.picture.has_decimal_point
+            && !self.seen_decimal_point
+            && self.next_text_is(self.picture.decimal_point)
+        {
+            self.offset += self.picture.decimal_point.len() - 1;
             self.digits.push('.');
-            self.point = true;
+            self.seen_decimal_point = true;
             taken = true;
         }
-        if self.sign.is_some() || self.pre + self.post == 0 {
+        if self.sign.is_some() || self.integer_digits + self.fraction_digits == 0 {
             return;
         }
-        if self.picture.local_sign && taken {
+        if self.picture.has_locale_sign && taken {
             // The S sign directly follows the last digit.
-            if let Some(sign @ (b'-' | b'+')) = self.text.get(self.at + 1).copied() {
+            if let Some(sign @ (b'-' | b'+')) = self.text.get(self.offset + 1).copied() {
                 self.sign = Some(sign);
-                self.at += 1;
+                self.offset += 1;
             }
-        } else if !(taken || self.picture.local_sign)
+        } else if !(taken || self.picture.has_locale_sign)
             && let b'-' | b'+' = byte
         {
             self.sign = Some(byte);
@@ -155,45 +165,46 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
         return Ok(Datum::Null);
     }
     let picture = NumberPicture::parse(picture, ctx.env)?;
-    if picture.exponent {
+    if picture.has_exponent {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
-    if picture.roman.is_some() && !Behavior::RomanNumeralInput.is_on() {
+    if picture.roman_is_lowercase.is_some() && !Behavior::RomanNumeralInput.is_on() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"RN\" not supported for input"));
     }
-    let mut reader = Reader {
+    let mut reader = NumberReader {
         picture: &picture,
         text: text.as_bytes(),
-        at: 0,
+        offset: 0,
         sign: None,
         digits: String::new(),
-        pre: 0,
-        post: 0,
-        point: false,
+        integer_digits: 0,
+        fraction_digits: 0,
+        seen_decimal_point: false,
     };
     for item in &picture.items {
-        if reader.at >= text.len() {
+        if reader.offset >= text.len() {
             break;
         }
         if let Item::Roman { .. } = item {
-            return read_roman(&reader.text[reader.at..]);
+            return read_roman(&reader.text[reader.offset..]);
         }
-        reader.item(*item);
+        reader.read_item(*item);
     }
     let sign = if reader.sign == Some(b'-') { "-" } else { "" };
     let digits = reader.digits.strip_suffix('.').unwrap_or(&reader.digits);
     let number = if digits.is_empty() { " ".to_string() } else { format!("{sign}{digits}") };
-    let scale = reader.post as i32;
-    let precision = (picture.pre + picture.multi + reader.post).clamp(1, 1000) as i32;
+    let scale = reader.fraction_digits as i32;
+    let precision =
+        (picture.integer_digits + picture.shift_digits + reader.fraction_digits).clamp(1, 1000) as i32;
     let value = parse(&number)?.apply_typmod(pack_typmod(precision, scale))?;
-    if !picture.shift {
+    if !picture.has_decimal_shift {
         return Ok(Datum::numeric(value));
     }
     if Behavior::RevisedArithmetic.is_on() {
-        let factor = Numeric::from(10_i64).power(&Numeric::from(-(picture.multi as i64)))?;
+        let factor = Numeric::from(10_i64).power(&Numeric::from(-(picture.shift_digits as i64)))?;
         return value.times(&factor).map(Datum::numeric);
     }
-    let divisor = parse(&format!("1{}", "0".repeat(picture.multi)))?;
+    let divisor = parse(&format!("1{}", "0".repeat(picture.shift_digits)))?;
     Ok(Datum::numeric(Numeric::divide(&value, &divisor)?))
 }
 

@@ -4,7 +4,7 @@
 use redoubt_error::PgResult;
 
 /// A picture longer than this is not cached, and parsing it checks for interrupts.
-const SHORT_PICTURE_BYTES: usize = 4096;
+const MAX_CACHED_PICTURE_BYTES: usize = 4096;
 
 /// A date and time template pattern, named after its keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,20 +87,20 @@ pub(crate) struct FieldPiece {
     pub(crate) name: &'static str,
     pub(crate) case: Case,
     /// Whether the field is numeric.
-    pub(crate) digits: bool,
+    pub(crate) is_numeric: bool,
     /// Whether the field has the `FM` (fill mode) prefix, which suppresses padding.
-    pub(crate) fill: bool,
+    pub(crate) is_fill_mode: bool,
     /// Whether the field has the `TM` prefix, which selects names in the language of `lc_time`, without padding.
-    pub(crate) localized: bool,
+    pub(crate) is_localized: bool,
     /// The letter case of the ordinal suffix, if the field has one: upper case for `TH`, lower case for `th`.
-    pub(crate) ordinal: Option<Case>,
+    pub(crate) ordinal_suffix_case: Option<Case>,
 }
 
-type Key = (&'static str, Field, Case, bool);
+type KeywordEntry = (&'static str, Field, Case, bool);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
-static KEYWORDS: &[Key] = {
+static KEYWORDS: &[KeywordEntry] = {
     use Case::{Lower, Title, Upper};
     use Field::*;
     &[
@@ -140,55 +140,55 @@ static KEYWORDS: &[Key] = {
 
 /// Checks for interrupts if `rest`, the unparsed part of a picture, is long. Called once per piece.
 pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
-    if rest.len() > SHORT_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
+    if rest.len() > MAX_CACHED_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
 }
 
 /// Parses a date and time picture into pieces.
-fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
-    if picture.len() > SHORT_PICTURE_BYTES {
+fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
+    if picture.len() > MAX_CACHED_PICTURE_BYTES {
         crate::memory::check_allocation(2 * picture.len() * size_of::<Piece>())?;
     }
     let mut pieces = Vec::new();
     let mut rest = picture;
     while !rest.is_empty() {
         check_interrupts(rest)?;
-        let (mut fill, mut localized) = (false, false);
+        let (mut is_fill_mode, mut is_localized) = (false, false);
         // Only one prefix is recognized. A second one is literal text.
         match rest.get(..2) {
-            Some("FM" | "fm") => fill = true,
-            Some("TM" | "tm") => localized = true,
+            Some("FM" | "fm") => is_fill_mode = true,
+            Some("TM" | "tm") => is_localized = true,
             _ => {}
         }
-        let after = if fill || localized { &rest[2..] } else { rest };
+        let after = if is_fill_mode || is_localized { &rest[2..] } else { rest };
         if let Some((name, field, case, digits)) = KEYWORDS.iter().find(|key| after.starts_with(key.0)) {
             rest = &after[name.len()..];
-            let mut ordinal = None;
+            let mut ordinal_suffix_case = None;
             match rest.get(..2) {
-                Some("TH") => ordinal = Some(Case::Upper),
-                Some("th") => ordinal = Some(Case::Lower),
+                Some("TH") => ordinal_suffix_case = Some(Case::Upper),
+                Some("th") => ordinal_suffix_case = Some(Case::Lower),
                 _ => {}
             }
-            if ordinal.is_some() || rest.starts_with("SP") {
+            if ordinal_suffix_case.is_some() || rest.starts_with("SP") {
                 rest = &rest[2..];
             }
             pieces.push(Piece::Field(FieldPiece {
                 field: *field,
                 name,
                 case: *case,
-                digits: *digits,
-                fill,
-                localized,
-                ordinal,
+                is_numeric: *digits,
+                is_fill_mode,
+                is_localized,
+                ordinal_suffix_case,
             }));
             continue;
         }
-        rest = literal(after, &mut pieces);
+        rest = parse_literal(after, &mut pieces);
     }
     Ok(pieces)
 }
 
 /// Parses a quoted string or a single character, and returns the remaining text.
-fn literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
+fn parse_literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {
         None => "",
@@ -248,23 +248,23 @@ pub(crate) fn ordinal_suffix(digits: &str, case: Case) -> &'static str {
 
 /// Like [`parse_datetime_picture`], but caches the most recent pictures, because a query usually uses the same one for
 /// all its rows.
-pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
+pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
     use std::cell::RefCell;
     use std::rc::Rc;
-    type Cache = Vec<(String, Rc<[Piece]>)>;
+    type PictureCache = Vec<(String, Rc<[Piece]>)>;
     /// The number of cached pictures, the same as in PostgreSQL.
     const CACHE_ENTRIES: usize = 20;
     thread_local! {
-        static CACHE: RefCell<Cache> = const { RefCell::new(Vec::new()) };
+        static PICTURE_CACHE: RefCell<PictureCache> = const { RefCell::new(Vec::new()) };
     }
-    if picture.len() > SHORT_PICTURE_BYTES {
-        return datetime_pieces(picture).map(Rc::from);
+    if picture.len() > MAX_CACHED_PICTURE_BYTES {
+        return parse_datetime_picture(picture).map(Rc::from);
     }
-    CACHE.with_borrow_mut(|cache| {
+    PICTURE_CACHE.with_borrow_mut(|cache| {
         if let Some(at) = cache.iter().position(|(known, _)| known == picture) {
             return Ok(cache[at].1.clone());
         }
-        let pieces: Rc<[Piece]> = datetime_pieces(picture)?.into();
+        let pieces: Rc<[Piece]> = parse_datetime_picture(picture)?.into();
         if cache.len() == CACHE_ENTRIES {
             cache.remove(0);
         }

@@ -4,9 +4,10 @@ use crate::Datum;
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::float::ops::{add, div, mul, sub};
 use crate::geometry::points::{
-    EPSILON, distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, minus, plus, points_equal, times,
+    EPSILON, add_points, distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, multiply_points,
+    points_equal, subtract_points,
 };
-use crate::geometry::shapes::{Rect, geometry};
+use crate::geometry::shapes::{Rect, geometry_from_datum};
 use crate::geometry::{Geometry, Point};
 use redoubt_error::PgResult;
 
@@ -19,7 +20,7 @@ pub(crate) struct Circle {
 
 impl FromDatum<'_> for Circle {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        match geometry(datum, "circle")? {
+        match geometry_from_datum(datum, "circle")? {
             Geometry::Circle(center, radius) => Ok(Circle { center: *center, radius: *radius }),
             _ => Err(datum.mismatch("circle")),
         }
@@ -92,7 +93,7 @@ fn circle_contained(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 /// The outermost coordinates of a circle: left, right, bottom, top.
-fn extremes(a: Circle) -> PgResult<[f64; 4]> {
+fn bounding_coordinates(a: Circle) -> PgResult<[f64; 4]> {
     Ok([
         sub(a.center.x, a.radius)?,
         add(a.center.x, a.radius)?,
@@ -102,11 +103,11 @@ fn extremes(a: Circle) -> PgResult<[f64; 4]> {
 }
 
 fn circle_left(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_lt(extremes(a)?[1], extremes(b)?[0]))
+    Ok(fuzzy_lt(bounding_coordinates(a)?[1], bounding_coordinates(b)?[0]))
 }
 
 fn circle_overleft(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_le(extremes(a)?[1], extremes(b)?[1]))
+    Ok(fuzzy_le(bounding_coordinates(a)?[1], bounding_coordinates(b)?[1]))
 }
 
 fn circle_right(a: Circle, b: Circle) -> PgResult<bool> {
@@ -114,15 +115,15 @@ fn circle_right(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_overright(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_le(extremes(b)?[0], extremes(a)?[0]))
+    Ok(fuzzy_le(bounding_coordinates(b)?[0], bounding_coordinates(a)?[0]))
 }
 
 fn circle_below(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_lt(extremes(a)?[3], extremes(b)?[2]))
+    Ok(fuzzy_lt(bounding_coordinates(a)?[3], bounding_coordinates(b)?[2]))
 }
 
 fn circle_overbelow(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_le(extremes(a)?[3], extremes(b)?[3]))
+    Ok(fuzzy_le(bounding_coordinates(a)?[3], bounding_coordinates(b)?[3]))
 }
 
 fn circle_above(a: Circle, b: Circle) -> PgResult<bool> {
@@ -130,7 +131,7 @@ fn circle_above(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_overabove(a: Circle, b: Circle) -> PgResult<bool> {
-    Ok(fuzzy_le(extremes(b)?[2], extremes(a)?[2]))
+    Ok(fuzzy_le(bounding_coordinates(b)?[2], bounding_coordinates(a)?[2]))
 }
 
 // Order and equality of circles are those of their areas.
@@ -160,16 +161,16 @@ fn circle_ge(a: Circle, b: Circle) -> PgResult<bool> {
 }
 
 fn circle_add_point(a: Circle, point: Point) -> PgResult<Circle> {
-    Ok(Circle { center: plus(a.center, point)?, ..a })
+    Ok(Circle { center: add_points(a.center, point)?, ..a })
 }
 
 fn circle_sub_point(a: Circle, point: Point) -> PgResult<Circle> {
-    Ok(Circle { center: minus(a.center, point)?, ..a })
+    Ok(Circle { center: subtract_points(a.center, point)?, ..a })
 }
 
 fn circle_mul_point(a: Circle, point: Point) -> PgResult<Circle> {
     let scale = distance(point, Point::default())?;
-    Ok(Circle { center: times(a.center, point)?, radius: mul(a.radius, scale)? })
+    Ok(Circle { center: multiply_points(a.center, point)?, radius: mul(a.radius, scale)? })
 }
 
 fn circle_div_point(a: Circle, point: Point) -> PgResult<Circle> {

@@ -3,14 +3,14 @@
 use crate::args::builtins;
 use crate::float::ops::{add, mul, sub};
 use crate::geometry::Point;
-use crate::geometry::points::{distance, fuzzy_eq, fuzzy_le, fuzzy_lt, minus};
+use crate::geometry::points::{distance, fuzzy_eq, fuzzy_le, fuzzy_lt, subtract_points};
 use crate::geometry::shapes::{Path, Polygon};
 use redoubt_error::PgResult;
 
 /// Returns how a polygon edge crosses the positive x axis, like PostgreSQL's `lseg_crossing`: 2 or -2 by direction, 1
 /// or -1 if the edge starts or ends on the axis, and 0 if it does not cross. Returns `None` if it passes through the
 /// origin.
-fn crossing(from: Point, to: Point) -> PgResult<Option<i32>> {
+fn x_axis_crossing(from: Point, to: Point) -> PgResult<Option<i32>> {
     if fuzzy_eq(to.y, 0.0) {
         if fuzzy_eq(to.x, 0.0) {
             return Ok(None);
@@ -34,7 +34,7 @@ fn crossing(from: Point, to: Point) -> PgResult<Option<i32>> {
     if fuzzy_le(0.0, to.x) && fuzzy_lt(0.0, from.x) {
         return Ok(Some(2 * direction));
     }
-    let way = minus(to, from)?;
+    let way = subtract_points(to, from)?;
     let side = sub::<f64, f64, f64>(mul::<f64, f64, f64>(way.x, to.y)?, mul::<f64, f64, f64>(way.y, to.x)?)?;
     if fuzzy_eq(side, 0.0) {
         return Ok(None);
@@ -48,7 +48,7 @@ pub(super) fn is_inside(point: Point, corners: &[Point]) -> PgResult<bool> {
     let mut total = 0;
     for (at, corner) in corners.iter().enumerate() {
         let before = corners[(at + corners.len() - 1) % corners.len()];
-        match crossing(minus(before, point)?, minus(*corner, point)?)? {
+        match x_axis_crossing(subtract_points(before, point)?, subtract_points(*corner, point)?)? {
             Some(crossed) => total += crossed,
             None => return Ok(true),
         }

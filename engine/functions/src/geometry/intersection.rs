@@ -15,17 +15,19 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// A shape's point that is closest to another shape, and the distance.
 #[derive(Clone, Copy)]
-struct Closest(Point, f64);
+struct ClosestPoint(Point, f64);
 
-impl Closest {
+impl ClosestPoint {
     fn point(self) -> Option<Point> {
         (!self.1.is_nan()).then_some(self.0)
     }
 
     /// Returns the candidate with the smallest distance, or the first in case of a tie. With no candidates, the
     /// distance is NaN.
-    fn min_of(candidates: impl IntoIterator<Item = PgResult<Closest>>) -> PgResult<Closest> {
-        candidates.into_iter().try_fold(Closest(Point::default(), f64::NAN), |best, next| {
+    fn min_by_distance(
+        candidates: impl IntoIterator<Item = PgResult<ClosestPoint>>,
+    ) -> PgResult<ClosestPoint> {
+        candidates.into_iter().try_fold(ClosestPoint(Point::default(), f64::NAN), |best, next| {
             next.map(|next| if cmp_float(next.1, best.1).is_lt() { next } else { best })
         })
     }
@@ -73,15 +75,15 @@ impl Line {
         }
     }
 
-    fn nearest(self, point: Point) -> PgResult<Closest> {
+    fn closest_to_point(self, point: Point) -> PgResult<ClosestPoint> {
         let normal = match self.0 {
             [a, ..] if is_zero(a) => f64::INFINITY,
             [_, b, _] if is_zero(b) => 0.0,
             [a, b, _] => b / a,
         };
         match Line(line_through(point, normal)?).intersection(self) {
-            Some(foot) => Ok(Closest(foot, distance(foot, point)?)),
-            None => Ok(Closest(point, f64::NAN)),
+            Some(foot) => Ok(ClosestPoint(foot, distance(foot, point)?)),
+            None => Ok(ClosestPoint(point, f64::NAN)),
         }
     }
 }
@@ -127,28 +129,31 @@ impl Lseg {
         })
     }
 
-    fn nearest_line(self, line: Line) -> PgResult<Closest> {
+    fn closest_to_line(self, line: Line) -> PgResult<ClosestPoint> {
         if let Some(point) = self.line_intersection(line)? {
-            return Ok(Closest(point, 0.0));
+            return Ok(ClosestPoint(point, 0.0));
         }
         let [a, b] = self.0;
-        let (a, b) = (Closest(a, line.nearest(a)?.1), Closest(b, line.nearest(b)?.1));
+        let (a, b) =
+            (ClosestPoint(a, line.closest_to_point(a)?.1), ClosestPoint(b, line.closest_to_point(b)?.1));
         Ok(if a.1 < b.1 { a } else { b })
     }
 
-    fn nearest(self, point: Point) -> PgResult<Closest> {
-        let own = self.nearest_line(Line(line_through(point, self.normal_slope())?))?.0;
-        Ok(Closest(own, distance(own, point)?))
+    fn closest_to_point(self, point: Point) -> PgResult<ClosestPoint> {
+        let own = self.closest_to_line(Line(line_through(point, self.normal_slope())?))?.0;
+        Ok(ClosestPoint(own, distance(own, point)?))
     }
 
     /// Returns the point closest to another segment. If the segments do not cross, the minimum distance is at an
     /// endpoint of one of them.
-    fn nearest_segment(self, other: Lseg) -> PgResult<Closest> {
+    fn closest_to_segment(self, other: Lseg) -> PgResult<ClosestPoint> {
         if let Some(point) = self.intersection(other)? {
-            return Ok(Closest(point, 0.0));
+            return Ok(ClosestPoint(point, 0.0));
         }
-        let own_ends = self.0.map(|end| Ok(Closest(end, other.nearest(end)?.1)));
-        Closest::min_of(other.0.map(|end| self.nearest(end)).into_iter().chain(own_ends))
+        let own_ends = self.0.map(|end| Ok(ClosestPoint(end, other.closest_to_point(end)?.1)));
+        ClosestPoint::min_by_distance(
+            other.0.map(|end| self.closest_to_point(end)).into_iter().chain(own_ends),
+        )
     }
 }
 
@@ -165,19 +170,19 @@ impl Rect {
                 || first_intersection(&self.sides(), &[segment])?.is_some()))
     }
 
-    fn nearest(self, point: Point) -> PgResult<Closest> {
+    fn closest_to_point(self, point: Point) -> PgResult<ClosestPoint> {
         if box_contain_point(self, point) {
-            Ok(Closest(point, 0.0))
+            Ok(ClosestPoint(point, 0.0))
         } else {
-            Closest::min_of(self.sides().map(|side| side.nearest(point)))
+            ClosestPoint::min_by_distance(self.sides().map(|side| side.closest_to_point(point)))
         }
     }
 
-    fn nearest_segment(self, segment: Lseg) -> PgResult<Closest> {
+    fn closest_to_segment(self, segment: Lseg) -> PgResult<ClosestPoint> {
         if self.intersects(segment)? {
-            return Ok(Closest(segment.nearest(box_center(self)?)?.0, 0.0));
+            return Ok(ClosestPoint(segment.closest_to_point(box_center(self)?)?.0, 0.0));
         }
-        Closest::min_of(self.sides().map(|side| side.nearest_segment(segment)))
+        ClosestPoint::min_by_distance(self.sides().map(|side| side.closest_to_segment(segment)))
     }
 }
 
@@ -196,7 +201,7 @@ impl Path<'_> {
         Ok(if edges.is_empty() {
             0.0
         } else {
-            Closest::min_of(edges.iter().map(|edge| edge.nearest(point)))?.1
+            ClosestPoint::min_by_distance(edges.iter().map(|edge| edge.closest_to_point(point)))?.1
         })
     }
 
@@ -207,9 +212,9 @@ impl Path<'_> {
 
     fn distance_to_path(&self, other: &Path<'_>) -> PgResult<Option<f64>> {
         let (own, others) = (self.edges(), other.edges());
-        let closest = Closest::min_of(own.iter().map(|edge| {
+        let closest = ClosestPoint::min_by_distance(own.iter().map(|edge| {
             interrupts::check()?;
-            Closest::min_of(others.iter().map(|other| edge.nearest_segment(*other)))
+            ClosestPoint::min_by_distance(others.iter().map(|other| edge.closest_to_segment(*other)))
         }))?;
         Ok((!own.is_empty() && !others.is_empty()).then_some(closest.1))
     }
@@ -315,7 +320,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = of_two! {
     "lseg_interpt" (a: Lseg, b: Lseg) a.intersection(b);
     "lseg_intersect" (a: Lseg, b: Lseg) a.intersection(b)?.is_some();
     "lseg_perp" (a: Lseg, b: Lseg) fuzzy_eq(a.slope()?, b.normal_slope());
-    "lseg_distance" (a: Lseg, b: Lseg) a.nearest_segment(b)?.1;
+    "lseg_distance" (a: Lseg, b: Lseg) a.closest_to_segment(b)?.1;
     "on_pl" (a: Point, b: Line) b.contains_point(a);
     "on_ps" (a: Point, b: Lseg) b.contains_point(a);
     "on_sl" (a: Lseg, b: Line) a.0.iter().all(|end| b.contains_point(*end));
@@ -323,17 +328,17 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = of_two! {
     "inter_sl" (a: Lseg, b: Line) a.line_intersection(b)?.is_some();
     "inter_sb" (a: Lseg, b: Rect) b.intersects(a);
     "inter_lb" (a: Line, b: Rect) interrupts::any(&b.sides(), |side| Ok(side.line_intersection(a)?.is_some()));
-    "close_pl" (a: Point, b: Line) b.nearest(a)?.point();
-    "close_ps" (a: Point, b: Lseg) b.nearest(a)?.point();
-    "close_pb" (a: Point, b: Rect) b.nearest(a)?.point();
-    "close_sb" (a: Lseg, b: Rect) b.nearest_segment(a)?.point();
-    "close_ls" (a: Line, b: Lseg) if a.slope() == b.slope()? { None } else { b.nearest_line(a)?.point() };
-    "close_lseg" (a: Lseg, b: Lseg) if a.slope()? == b.slope()? { None } else { b.nearest_segment(a)?.point() };
-    "dist_pl" | "dist_lp" (a: Point, b: Line) b.nearest(a)?.1;
-    "dist_ps" | "dist_sp" (a: Point, b: Lseg) b.nearest(a)?.1;
-    "dist_pb" | "dist_bp" (a: Point, b: Rect) b.nearest(a)?.1;
-    "dist_sl" | "dist_ls" (a: Lseg, b: Line) a.nearest_line(b)?.1;
-    "dist_sb" | "dist_bs" (a: Lseg, b: Rect) b.nearest_segment(a)?.1;
+    "close_pl" (a: Point, b: Line) b.closest_to_point(a)?.point();
+    "close_ps" (a: Point, b: Lseg) b.closest_to_point(a)?.point();
+    "close_pb" (a: Point, b: Rect) b.closest_to_point(a)?.point();
+    "close_sb" (a: Lseg, b: Rect) b.closest_to_segment(a)?.point();
+    "close_ls" (a: Line, b: Lseg) if a.slope() == b.slope()? { None } else { b.closest_to_line(a)?.point() };
+    "close_lseg" (a: Lseg, b: Lseg) if a.slope()? == b.slope()? { None } else { b.closest_to_segment(a)?.point() };
+    "dist_pl" | "dist_lp" (a: Point, b: Line) b.closest_to_point(a)?.1;
+    "dist_ps" | "dist_sp" (a: Point, b: Lseg) b.closest_to_point(a)?.1;
+    "dist_pb" | "dist_bp" (a: Point, b: Rect) b.closest_to_point(a)?.1;
+    "dist_sl" | "dist_ls" (a: Lseg, b: Line) a.closest_to_line(b)?.1;
+    "dist_sb" | "dist_bs" (a: Lseg, b: Rect) b.closest_to_segment(a)?.1;
     "dist_ppath" | "dist_pathp" (a: Point, b: Path<'_>) b.distance(a);
     "dist_ppoly" | "dist_polyp" (a: Point, b: Polygon<'_>) b.distance(a);
     "dist_cpoly" | "dist_polyc" (a: Circle, b: Polygon<'_>) b.distance_to_circle(a);

@@ -2,7 +2,7 @@
 //! reports overflow as `float8` arithmetic does.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
-use crate::float::ops::{add, div, mul, overflow, sub};
+use crate::float::ops::{add, div, mul, overflow_error, sub};
 use crate::geometry::{Geometry, Point};
 use crate::{Datum, compare};
 use redoubt_error::{PgError, PgResult, code};
@@ -117,7 +117,7 @@ pub(crate) fn distance(a: Point, b: Point) -> PgResult<f64> {
     }
     let ratio = y / x;
     let result = x * (1.0 + ratio * ratio).sqrt();
-    if result.is_infinite() { Err(overflow()) } else { Ok(result) }
+    if result.is_infinite() { Err(overflow_error()) } else { Ok(result) }
 }
 
 /// The slope of the line through two points; vertical lines have an infinite one.
@@ -144,7 +144,7 @@ pub(crate) fn line_through(point: Point, slope: f64) -> PgResult<[f64; 3]> {
     Ok([slope, -1.0, if c == 0.0 { 0.0 } else { c }])
 }
 
-fn construct(x: f64, y: f64) -> Point {
+fn point_construct(x: f64, y: f64) -> Point {
     Point { x, y }
 }
 
@@ -152,15 +152,15 @@ fn point_ne(a: Point, b: Point) -> bool {
     !points_equal(a, b)
 }
 
-fn left(a: Point, b: Point) -> bool {
+fn point_left(a: Point, b: Point) -> bool {
     fuzzy_lt(a.x, b.x)
 }
 
-fn right(a: Point, b: Point) -> bool {
+fn point_right(a: Point, b: Point) -> bool {
     fuzzy_lt(b.x, a.x)
 }
 
-fn above(a: Point, b: Point) -> bool {
+fn point_above(a: Point, b: Point) -> bool {
     fuzzy_lt(b.y, a.y)
 }
 
@@ -168,24 +168,24 @@ fn point_below(a: Point, b: Point) -> bool {
     fuzzy_lt(a.y, b.y)
 }
 
-fn vertical(a: Point, b: Point) -> bool {
+fn point_vertical(a: Point, b: Point) -> bool {
     fuzzy_eq(a.x, b.x)
 }
 
-fn horizontal(a: Point, b: Point) -> bool {
+fn point_horizontal(a: Point, b: Point) -> bool {
     fuzzy_eq(a.y, b.y)
 }
 
-pub(crate) fn plus(a: Point, b: Point) -> PgResult<Point> {
+pub(crate) fn add_points(a: Point, b: Point) -> PgResult<Point> {
     Ok(Point { x: add(a.x, b.x)?, y: add(a.y, b.y)? })
 }
 
-pub(crate) fn minus(a: Point, b: Point) -> PgResult<Point> {
+pub(crate) fn subtract_points(a: Point, b: Point) -> PgResult<Point> {
     Ok(Point { x: sub(a.x, b.x)?, y: sub(a.y, b.y)? })
 }
 
 /// Multiplies two points as complex numbers, which scales and rotates.
-pub(crate) fn times(a: Point, b: Point) -> PgResult<Point> {
+pub(crate) fn multiply_points(a: Point, b: Point) -> PgResult<Point> {
     let product = mul::<f64, f64, f64>;
     Ok(Point {
         x: sub(product(a.x, b.x)?, product(a.y, b.y)?)?,
@@ -286,20 +286,20 @@ fn line_eq(a: Line, b: Line) -> PgResult<bool> {
 }
 
 builtins! {
-    "construct_point" = construct: 2;
+    "construct_point" = point_construct: 2;
     "point_eq" = points_equal: 2;
     "point_ne" = point_ne: 2;
-    "point_left" = left: 2;
-    "point_right" = right: 2;
-    "point_above" = above: 2;
+    "point_left" = point_left: 2;
+    "point_right" = point_right: 2;
+    "point_above" = point_above: 2;
     "point_below" = point_below: 2;
-    "point_vert" = vertical: 2;
-    "point_horiz" = horizontal: 2;
+    "point_vert" = point_vertical: 2;
+    "point_horiz" = point_horizontal: 2;
     "point_distance" = distance: 2;
     "point_slope" = slope: 2;
-    "point_add" = plus: 2;
-    "point_sub" = minus: 2;
-    "point_mul" = times: 2;
+    "point_add" = add_points: 2;
+    "point_sub" = subtract_points: 2;
+    "point_mul" = multiply_points: 2;
     "point_div" = divide_points: 2;
     "lseg_construct" = lseg_construct: 2;
     "lseg_length" = lseg_length: 1;

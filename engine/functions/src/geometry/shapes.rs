@@ -6,13 +6,14 @@ use crate::compare::cmp_float;
 use crate::float::ops::{add, div, mul, sub};
 use crate::geometry::circles::Circle;
 use crate::geometry::points::{
-    distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, minus, plus, points_equal, times,
+    add_points, distance, divide_points, fuzzy_eq, fuzzy_le, fuzzy_lt, multiply_points, points_equal,
+    subtract_points,
 };
 use crate::geometry::{Geometry, Point};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The upper right and the lower left corner of the box between two points.
-pub(crate) fn corners(a: Point, b: Point) -> [Point; 2] {
+pub(crate) fn box_corners(a: Point, b: Point) -> [Point; 2] {
     let order = |a: f64, b: f64| if cmp_float(a, b).is_lt() { (b, a) } else { (a, b) };
     let ((right, left), (top, bottom)) = (order(a.x, b.x), order(a.y, b.y));
     [Point { x: right, y: top }, Point { x: left, y: bottom }]
@@ -35,7 +36,7 @@ pub(crate) struct Path<'a> {
 pub(crate) struct Polygon<'a>(pub(crate) &'a [Point]);
 
 /// The geometric value of a datum.
-pub(crate) fn geometry<'a>(datum: &'a Datum, expected: &'static str) -> PgResult<&'a Geometry> {
+pub(crate) fn geometry_from_datum<'a>(datum: &'a Datum, expected: &'static str) -> PgResult<&'a Geometry> {
     match datum {
         Datum::Geometry(value) => Ok(value),
         other => Err(other.mismatch(expected)),
@@ -44,7 +45,7 @@ pub(crate) fn geometry<'a>(datum: &'a Datum, expected: &'static str) -> PgResult
 
 impl FromDatum<'_> for Rect {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        match geometry(datum, "box")? {
+        match geometry_from_datum(datum, "box")? {
             Geometry::Box([high, low]) => Ok(Rect { high: *high, low: *low }),
             _ => Err(datum.mismatch("box")),
         }
@@ -59,7 +60,7 @@ impl IntoDatum for Rect {
 
 impl<'a> FromDatum<'a> for Path<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        match geometry(datum, "path")? {
+        match geometry_from_datum(datum, "path")? {
             Geometry::Path { closed, points } => Ok(Path { closed: *closed, points }),
             _ => Err(datum.mismatch("path")),
         }
@@ -68,7 +69,7 @@ impl<'a> FromDatum<'a> for Path<'a> {
 
 impl<'a> FromDatum<'a> for Polygon<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
-        match geometry(datum, "polygon")? {
+        match geometry_from_datum(datum, "polygon")? {
             Geometry::Polygon(points) => Ok(Polygon(points)),
             _ => Err(datum.mismatch("polygon")),
         }
@@ -82,7 +83,7 @@ impl IntoDatum for Geometry {
 }
 
 fn box_from_points(a: Point, b: Point) -> Rect {
-    let [high, low] = corners(a, b);
+    let [high, low] = box_corners(a, b);
     Rect { high, low }
 }
 
@@ -210,40 +211,40 @@ fn box_ge(a: Rect, b: Rect) -> PgResult<bool> {
 }
 
 fn box_add(a: Rect, point: Point) -> PgResult<Rect> {
-    Ok(Rect { high: plus(a.high, point)?, low: plus(a.low, point)? })
+    Ok(Rect { high: add_points(a.high, point)?, low: add_points(a.low, point)? })
 }
 
 fn box_sub(a: Rect, point: Point) -> PgResult<Rect> {
-    Ok(Rect { high: minus(a.high, point)?, low: minus(a.low, point)? })
+    Ok(Rect { high: subtract_points(a.high, point)?, low: subtract_points(a.low, point)? })
 }
 
 fn box_mul(a: Rect, point: Point) -> PgResult<Rect> {
-    Ok(box_from_points(times(a.high, point)?, times(a.low, point)?))
+    Ok(box_from_points(multiply_points(a.high, point)?, multiply_points(a.low, point)?))
 }
 
 fn box_div(a: Rect, point: Point) -> PgResult<Rect> {
     Ok(box_from_points(divide_points(a.high, point)?, divide_points(a.low, point)?))
 }
 
-fn greater(a: f64, b: f64) -> f64 {
+fn float_max(a: f64, b: f64) -> f64 {
     if cmp_float(a, b).is_gt() { a } else { b }
 }
 
-fn lesser(a: f64, b: f64) -> f64 {
+fn float_min(a: f64, b: f64) -> f64 {
     if cmp_float(a, b).is_lt() { a } else { b }
 }
 
 fn box_intersect(a: Rect, b: Rect) -> Option<Rect> {
     box_overlap(a, b).then(|| Rect {
-        high: Point { x: lesser(a.high.x, b.high.x), y: lesser(a.high.y, b.high.y) },
-        low: Point { x: greater(a.low.x, b.low.x), y: greater(a.low.y, b.low.y) },
+        high: Point { x: float_min(a.high.x, b.high.x), y: float_min(a.high.y, b.high.y) },
+        low: Point { x: float_max(a.low.x, b.low.x), y: float_max(a.low.y, b.low.y) },
     })
 }
 
 fn bound_box(a: Rect, b: Rect) -> Rect {
     Rect {
-        high: Point { x: greater(a.high.x, b.high.x), y: greater(a.high.y, b.high.y) },
-        low: Point { x: lesser(a.low.x, b.low.x), y: lesser(a.low.y, b.low.y) },
+        high: Point { x: float_max(a.high.x, b.high.x), y: float_max(a.high.y, b.high.y) },
+        low: Point { x: float_min(a.low.x, b.low.x), y: float_min(a.low.y, b.low.y) },
     }
 }
 
@@ -278,7 +279,7 @@ fn path_open(path: Path<'_>) -> Geometry {
     Geometry::Path { closed: false, points: path.points.to_vec() }
 }
 
-fn path_points(path: Path<'_>) -> i32 {
+fn path_npoints(path: Path<'_>) -> i32 {
     path.points.len() as i32
 }
 
@@ -334,15 +335,15 @@ fn map_path_points(path: Path<'_>, change: impl Fn(Point) -> PgResult<Point>) ->
 }
 
 fn path_add_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    map_path_points(path, |each| plus(each, point))
+    map_path_points(path, |each| add_points(each, point))
 }
 
 fn path_sub_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    map_path_points(path, |each| minus(each, point))
+    map_path_points(path, |each| subtract_points(each, point))
 }
 
 fn path_mul_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
-    map_path_points(path, |each| times(each, point))
+    map_path_points(path, |each| multiply_points(each, point))
 }
 
 fn path_div_point(path: Path<'_>, point: Point) -> PgResult<Geometry> {
@@ -357,7 +358,7 @@ fn path_polygon(path: Path<'_>) -> PgResult<Geometry> {
     Err(PgError::new(code::INVALID_PARAMETER_VALUE, message))
 }
 
-fn polygon_points(polygon: Polygon<'_>) -> i32 {
+fn polygon_npoints(polygon: Polygon<'_>) -> i32 {
     polygon.0.len() as i32
 }
 
@@ -372,7 +373,7 @@ fn polygon_path(polygon: Polygon<'_>) -> Geometry {
 /// Returns the circle centered on the average of the points, with their average distance from it as the radius.
 fn polygon_circle(polygon: Polygon<'_>) -> PgResult<Circle> {
     let count = polygon.0.len() as f64;
-    let sum = polygon.0.iter().try_fold(Point::default(), |sum, point| plus(sum, *point))?;
+    let sum = polygon.0.iter().try_fold(Point::default(), |sum, point| add_points(sum, *point))?;
     let center = Point { x: div(sum.x, count)?, y: div(sum.y, count)? };
     let radii = polygon.0.iter().try_fold(0.0, |sum, point| add(sum, distance(*point, center)?))?;
     Ok(Circle { center, radius: div::<f64, f64, f64>(radii, count)? })
@@ -466,7 +467,7 @@ builtins! {
     "path_isopen" = path_is_open: 1;
     "path_close" = path_close: 1;
     "path_open" = path_open: 1;
-    "path_npoints" = path_points: 1;
+    "path_npoints" = path_npoints: 1;
     "path_n_eq" = path_eq: 2;
     "path_n_lt" = path_lt: 2;
     "path_n_le" = path_le: 2;
@@ -480,7 +481,7 @@ builtins! {
     "path_mul_pt" = path_mul_point: 2;
     "path_div_pt" = path_div_point: 2;
     "path_poly" = path_polygon: 1;
-    "poly_npoints" = polygon_points: 1;
+    "poly_npoints" = polygon_npoints: 1;
     "poly_box" = polygon_box: 1;
     "poly_path" = polygon_path: 1;
     "poly_circle" = polygon_circle: 1;

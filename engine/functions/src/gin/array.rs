@@ -1,19 +1,19 @@
 //! The GIN operator class `array_ops`. It indexes one key per element, and an empty key for an array without elements.
 
-use super::{GinClass, GinQuery, unknown_strategy};
+use super::{GinClass, GinQuery, unknown_strategy_error};
 use crate::{Datum, Env, key};
 use redoubt_error::PgResult;
 
-const OVERLAPS: i16 = 1;
-const CONTAINS: i16 = 2;
-const CONTAINED: i16 = 3;
-const EQUALS: i16 = 4;
+const OVERLAPS_STRATEGY: i16 = 1;
+const CONTAINS_STRATEGY: i16 = 2;
+const CONTAINED_STRATEGY: i16 = 3;
+const EQUALS_STRATEGY: i16 = 4;
 
 #[derive(Debug)]
 pub(super) struct ArrayOps;
 
 impl GinClass for ArrayOps {
-    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let elements = element_keys(value)?;
         if elements.is_empty() {
             keys.push(Vec::new());
@@ -22,15 +22,15 @@ impl GinClass for ArrayOps {
         Ok(())
     }
 
-    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+    fn extract_query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let elements = element_keys(value)?.into_iter().map(GinQuery::Key);
         let empty = GinQuery::Key(Vec::new());
         Ok(match strategy {
-            OVERLAPS => GinQuery::or(elements),
-            CONTAINED => GinQuery::or(elements.chain([empty])),
-            EQUALS if elements.len() == 0 => empty,
-            CONTAINS | EQUALS => GinQuery::and(elements),
-            other => return Err(unknown_strategy(other)),
+            OVERLAPS_STRATEGY => GinQuery::or(elements),
+            CONTAINED_STRATEGY => GinQuery::or(elements.chain([empty])),
+            EQUALS_STRATEGY if elements.len() == 0 => empty,
+            CONTAINS_STRATEGY | EQUALS_STRATEGY => GinQuery::and(elements),
+            other => return Err(unknown_strategy_error(other)),
         })
     }
 }

@@ -1,27 +1,27 @@
 //! The GIN operator classes `jsonb_ops` and `jsonb_path_ops`.
 
-use super::{GinClass, GinQuery, MAX_DEPTH, unknown_strategy};
+use super::{GinClass, GinQuery, MAX_QUERY_DEPTH, unknown_strategy_error};
 use crate::hash::{HashWidth, hash_bytes};
 use crate::jsonb::Jsonb;
-use crate::jsonpath::{Binary, Chain, Step, Unary};
+use crate::jsonpath::{BinaryOp, Step, StepChain, UnaryOp};
 use crate::{Datum, Env};
 use redoubt_error::PgResult;
 
-const CONTAINS: i16 = 7;
-const EXISTS: i16 = 9;
-const EXISTS_ANY: i16 = 10;
-const EXISTS_ALL: i16 = 11;
-const PATH_EXISTS: i16 = 15;
-const PATH_MATCHES: i16 = 16;
+const CONTAINS_STRATEGY: i16 = 7;
+const EXISTS_STRATEGY: i16 = 9;
+const EXISTS_ANY_STRATEGY: i16 = 10;
+const EXISTS_ALL_STRATEGY: i16 = 11;
+const PATH_EXISTS_STRATEGY: i16 = 15;
+const PATH_MATCHES_STRATEGY: i16 = 16;
 
 /// The tag byte that starts the index key of an object member's name.
-const NAME: u8 = b'k';
-const STRING: u8 = b's';
+const MEMBER_NAME_TAG: u8 = b'k';
+const STRING_VALUE_TAG: u8 = b's';
 
 /// The hash of the member names on the path to a value. Arrays along the path are ignored, so lax mode's array
 /// unwrapping needs no special handling.
 type PathHash = u64;
-const ROOT: PathHash = 0;
+const ROOT_PATH_HASH: PathHash = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonbOps {
@@ -32,15 +32,15 @@ pub(super) enum JsonbOps {
 }
 
 impl GinClass for JsonbOps {
-    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Datum::Jsonb(document) = value else { return Err(value.mismatch("jsonb")) };
-        let mut pending: Vec<(&Jsonb, PathHash)> = vec![(document, ROOT)];
+        let mut pending: Vec<(&Jsonb, PathHash)> = vec![(document, ROOT_PATH_HASH)];
         while let Some((value, path)) = pending.pop() {
             match value {
                 Jsonb::Array(items) => pending.extend(items.iter().map(|item| (item, path))),
                 Jsonb::Object(members) => {
                     for (name, member) in members {
-                        keys.extend(self.name_key(name));
+                        keys.extend(self.member_name_key(name));
                         pending.push((member, extend_path_hash(path, name.as_bytes())));
                     }
                 }
@@ -50,29 +50,33 @@ impl GinClass for JsonbOps {
         Ok(())
     }
 
-    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+    fn extract_query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
         Ok(match (strategy, value) {
-            (CONTAINS, _) => {
+            (CONTAINS_STRATEGY, _) => {
                 let mut keys = Vec::new();
-                self.keys(value, &mut keys)?;
+                self.extract_keys(value, &mut keys)?;
                 GinQuery::and(keys.into_iter().map(GinQuery::Key))
             }
-            (EXISTS, _) => exists_query(value)?,
-            (EXISTS_ANY | EXISTS_ALL, Datum::Array(names)) => {
+            (EXISTS_STRATEGY, _) => exists_query(value)?,
+            (EXISTS_ANY_STRATEGY | EXISTS_ALL_STRATEGY, Datum::Array(names)) => {
                 let names = names.elems.iter().filter(|name| !name.is_null());
                 let parts = names.map(exists_query).collect::<PgResult<Vec<_>>>()?;
-                if strategy == EXISTS_ANY { GinQuery::or(parts) } else { GinQuery::and(parts) }
+                if strategy == EXISTS_ANY_STRATEGY { GinQuery::or(parts) } else { GinQuery::and(parts) }
             }
-            (PATH_EXISTS, Datum::JsonPath(path)) => self.accessor_query(&path.expr, None, Some(ROOT), 0),
-            (PATH_MATCHES, Datum::JsonPath(path)) => self.predicate_query(&path.expr, Some(ROOT), 0),
-            (other, _) => return Err(unknown_strategy(other)),
+            (PATH_EXISTS_STRATEGY, Datum::JsonPath(path)) => {
+                self.accessor_query(&path.expr, None, Some(ROOT_PATH_HASH), 0)
+            }
+            (PATH_MATCHES_STRATEGY, Datum::JsonPath(path)) => {
+                self.predicate_query(&path.expr, Some(ROOT_PATH_HASH), 0)
+            }
+            (other, _) => return Err(unknown_strategy_error(other)),
         })
     }
 }
 
 impl JsonbOps {
-    fn name_key(self, name: &str) -> Option<Vec<u8>> {
-        (self == JsonbOps::KeysAndValues).then(|| tagged_key(NAME, name))
+    fn member_name_key(self, name: &str) -> Option<Vec<u8>> {
+        (self == JsonbOps::KeysAndValues).then(|| tagged_key(MEMBER_NAME_TAG, name))
     }
 
     /// Returns a scalar's index key, or `None` if the key depends on the path and the path is unknown.
@@ -80,7 +84,7 @@ impl JsonbOps {
         let key = match scalar {
             Jsonb::Null => vec![b'z'],
             Jsonb::Bool(value) => vec![if *value { b't' } else { b'f' }],
-            Jsonb::String(text) => tagged_key(STRING, text),
+            Jsonb::String(text) => tagged_key(STRING_VALUE_TAG, text),
             Jsonb::Number(number) => {
                 let mut key = vec![b'n'];
                 number.encode_key(&mut key);
@@ -96,17 +100,17 @@ impl JsonbOps {
 
     /// Returns the keys that a document must have for a predicate to be true. `current` is the path of `@`, which is
     /// unknown after a wildcard.
-    fn predicate_query(self, predicate: &Chain, current: Option<PathHash>, depth: usize) -> GinQuery {
+    fn predicate_query(self, predicate: &StepChain, current: Option<PathHash>, depth: usize) -> GinQuery {
         let part = |chain| self.predicate_query(chain, current, depth + 1);
         let yields = |chain, scalar| self.accessor_query(chain, scalar, current, depth + 1);
         match &predicate.0[..] {
-            _ if depth >= MAX_DEPTH => GinQuery::All,
-            [Step::Binary(Binary::And, left, right)] => GinQuery::and([part(left), part(right)]),
-            [Step::Binary(Binary::Or, left, right)] => GinQuery::or([part(left), part(right)]),
-            [Step::Binary(Binary::Equal, left, right)] => {
-                GinQuery::and([yields(left, literal(right)), yields(right, literal(left))])
+            _ if depth >= MAX_QUERY_DEPTH => GinQuery::All,
+            [Step::Binary(BinaryOp::And, left, right)] => GinQuery::and([part(left), part(right)]),
+            [Step::Binary(BinaryOp::Or, left, right)] => GinQuery::or([part(left), part(right)]),
+            [Step::Binary(BinaryOp::Equal, left, right)] => {
+                GinQuery::and([yields(left, literal_value(right)), yields(right, literal_value(left))])
             }
-            [Step::Unary(Unary::Exists, chain)] => yields(chain, None),
+            [Step::Unary(UnaryOp::Exists, chain)] => yields(chain, None),
             _ => GinQuery::All,
         }
     }
@@ -115,25 +119,25 @@ impl JsonbOps {
     /// is given.
     fn accessor_query(
         self,
-        chain: &Chain,
+        chain: &StepChain,
         scalar: Option<Jsonb>,
         current: Option<PathHash>,
         depth: usize,
     ) -> GinQuery {
         let (mut path, steps) = match &chain.0[..] {
-            [Step::Root, steps @ ..] => (Some(ROOT), steps),
-            [Step::Current, steps @ ..] => (current, steps),
+            [Step::Root, steps @ ..] => (Some(ROOT_PATH_HASH), steps),
+            [Step::CurrentItem, steps @ ..] => (current, steps),
             _ => return GinQuery::All,
         };
         let mut needed = Vec::new();
         for step in steps {
             match step {
                 Step::Key(name) => {
-                    needed.extend(self.name_key(name).map(GinQuery::Key));
+                    needed.extend(self.member_name_key(name).map(GinQuery::Key));
                     path = path.map(|path| extend_path_hash(path, name.as_bytes()));
                 }
-                Step::AnyArray | Step::Subscripts(_) => {}
-                Step::AnyKey | Step::Any { .. } => path = None,
+                Step::AnyElement | Step::Subscripts(_) => {}
+                Step::AnyKey | Step::AnyDescendant { .. } => path = None,
                 Step::Filter(predicate) => needed.push(self.predicate_query(predicate, path, depth + 1)),
                 // An item method produces items that are not in the document.
                 _ => return GinQuery::and(needed),
@@ -147,10 +151,10 @@ impl JsonbOps {
 /// Returns the query for the `?` operator, which matches strings in an array as well as member names in an object.
 fn exists_query(name: &Datum) -> PgResult<GinQuery> {
     let name = name.as_str()?;
-    Ok(GinQuery::or([NAME, STRING].map(|tag| GinQuery::Key(tagged_key(tag, name)))))
+    Ok(GinQuery::or([MEMBER_NAME_TAG, STRING_VALUE_TAG].map(|tag| GinQuery::Key(tagged_key(tag, name)))))
 }
 
-fn literal(chain: &Chain) -> Option<Jsonb> {
+fn literal_value(chain: &StepChain) -> Option<Jsonb> {
     match &chain.0[..] {
         [Step::Null] => Some(Jsonb::Null),
         [Step::Bool(value)] => Some(Jsonb::Bool(*value)),
@@ -165,5 +169,5 @@ fn tagged_key(tag: u8, text: &str) -> Vec<u8> {
 }
 
 fn extend_path_hash(path: PathHash, bytes: &[u8]) -> PathHash {
-    hash_bytes(bytes, HashWidth::Long(path))
+    hash_bytes(bytes, HashWidth::Bits64(path))
 }

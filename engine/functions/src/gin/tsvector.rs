@@ -1,7 +1,7 @@
 //! `tsvector_ops`: a key for each lexeme. Positions and weights are left to the recheck.
 
-use super::{GinClass, GinQuery, MAX_DEPTH};
-use crate::text_search::tsquery::{Join, Node};
+use super::{GinClass, GinQuery, MAX_QUERY_DEPTH};
+use crate::text_search::tsquery::{BinaryOperator, Node};
 use crate::{Datum, Env};
 use redoubt_error::PgResult;
 
@@ -9,14 +9,14 @@ use redoubt_error::PgResult;
 pub(super) struct TsVectorOps;
 
 impl GinClass for TsVectorOps {
-    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Datum::TsVector(vector) = value else { return Err(value.mismatch("tsvector")) };
         keys.extend(vector.lexemes.iter().map(|lexeme| lexeme.text.as_bytes().to_vec()));
         Ok(())
     }
 
     /// Builds the query for `@@` or `@@@`. The two strategies are equivalent.
-    fn query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
+    fn extract_query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
         Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| required_keys(node, 0)))
     }
@@ -28,15 +28,15 @@ impl GinClass for TsVectorOps {
 
 fn required_keys(node: &Node, depth: usize) -> GinQuery {
     match node {
-        Node::Word(word) if word.prefix => GinQuery::Prefix(word.text.as_bytes().to_vec()),
+        Node::Word(word) if word.is_prefix => GinQuery::Prefix(word.text.as_bytes().to_vec()),
         Node::Word(word) => GinQuery::Key(word.text.as_bytes().to_vec()),
-        Node::Join(join, ..) if depth < MAX_DEPTH => {
-            let is_or = *join == Join::Or;
+        Node::Binary(join, ..) if depth < MAX_QUERY_DEPTH => {
+            let is_or = *join == BinaryOperator::Or;
             // Flatten a chain of the same operator, so that it counts as one level of depth however long it is.
             let (mut pending, mut parts) = (vec![node], Vec::new());
             while let Some(next) = pending.pop() {
                 match next {
-                    Node::Join(join, left, right) if (*join == Join::Or) == is_or => {
+                    Node::Binary(join, left, right) if (*join == BinaryOperator::Or) == is_or => {
                         pending.extend([&**left, &**right])
                     }
                     other => parts.push(required_keys(other, depth + 1)),
@@ -44,16 +44,16 @@ fn required_keys(node: &Node, depth: usize) -> GinQuery {
             }
             if is_or { GinQuery::or(parts) } else { GinQuery::and(parts) }
         }
-        Node::Join(..) | Node::Not(_) => GinQuery::All,
+        Node::Binary(..) | Node::Not(_) => GinQuery::All,
     }
 }
 
 fn tests_only_lexemes(node: &Node, depth: usize) -> bool {
     match node {
-        Node::Word(word) => word.weights == 0,
-        Node::Join(Join::And | Join::Or, left, right) if depth < MAX_DEPTH => {
+        Node::Word(word) => word.weight_mask == 0,
+        Node::Binary(BinaryOperator::And | BinaryOperator::Or, left, right) if depth < MAX_QUERY_DEPTH => {
             tests_only_lexemes(left, depth + 1) && tests_only_lexemes(right, depth + 1)
         }
-        Node::Join(..) | Node::Not(_) => false,
+        Node::Binary(..) | Node::Not(_) => false,
     }
 }

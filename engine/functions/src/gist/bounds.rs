@@ -3,7 +3,7 @@
 //! It is stored as the length of the lower bound in one byte, followed by both bounds. For a single value the upper
 //! bound is omitted.
 
-use super::signature_bounds::SignatureBounds;
+use super::signature_bounds::SignatureBoundsClass;
 use super::terms::TermsClass;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
@@ -14,19 +14,19 @@ const MAX_BOUND_BYTES: usize = 120;
 
 /// SP-GiST's `text_ops`. Strategies from 11 on are the collation-aware comparisons, which the planner uses only if the
 /// collation orders by code point. The last strategy is `^@`.
-pub(super) static TEXTS: BoundsClass = BoundsClass {
+pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
     encode: |value| Ok(value.as_str()?.into()),
-    search: |value, strategy| {
+    search_for_strategy: |value, strategy| {
         let search = match strategy {
-            11 | 12 => Search::AtMost,
-            14 | 15 => Search::AtLeast,
-            _ => Search::StartingWith,
+            11 | 12 => SearchKind::AtMost,
+            14 | 15 => SearchKind::AtLeast,
+            _ => SearchKind::StartingWith,
         };
         Ok((search, value.as_str()?.into()))
     },
     stores_values: true,
     distance: None,
-    terms: None,
+    signature_terms: None,
 };
 
 /// A GiST class whose keys are the lower and upper bounds of order-preserving byte strings.
@@ -36,26 +36,26 @@ pub struct BoundsClass {
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
     /// Translates a query value and a strategy number above the five B-tree strategies into a kind of search and its
     /// encoded key.
-    pub search: fn(&Datum, i16) -> PgResult<SearchKey>,
+    pub search_for_strategy: fn(&Datum, i16) -> PgResult<SearchKey>,
     /// Whether index leaves store the original values, for index-only scans. See [`GistClass::stores_values`].
     pub stores_values: bool,
     /// The distance function, for nearest-neighbour searches.
     pub distance: Option<DistanceFn>,
     /// Extracts the searchable parts (terms) of a value. When the index has the option `siglen`, a bit signature of
     /// those terms is added to each key.
-    pub terms: Option<&'static TermsClass>,
+    pub signature_terms: Option<&'static TermsClass>,
 }
 
 /// A function that returns a slight underestimate of the distance between two encoded values. The lower value is passed
 /// first.
 pub type DistanceFn = fn(&[u8], &[u8]) -> f64;
 
-type SearchKey = (Search, Vec<u8>);
+type SearchKey = (SearchKind, Vec<u8>);
 
 /// How matching strings relate to the query string.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)] // The variants say it.
-pub enum Search {
+pub enum SearchKind {
     AtMost,
     Equal,
     AtLeast,
@@ -65,37 +65,38 @@ pub enum Search {
 
 /// `inet_ops`: a value's bounds are the first and the last address of its network.
 #[derive(Debug)]
-pub(super) struct Networks;
+pub(super) struct InetOps;
 
-impl GistClass for Networks {
+impl GistClass for InetOps {
     fn stores_values(&self, _: crate::Oid) -> bool {
         true
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         let Datum::Inet(value) = value else { return Err(value.mismatch("inet")) };
-        let [low, high] = value.network_ends().map(|end| [&[end.is_v6.into()], end.address_bytes()].concat());
+        let [low, high] =
+            value.network_bounds().map(|end| [&[end.is_v6.into()], end.address_bytes()].concat());
         out.extend(encode_bounds(&low, &high));
         Ok(())
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], _: bool) -> bool {
-        let (key, query) = (bounds(key), bounds(query));
+        let (key, query) = (decode_bounds(key), decode_bounds(query));
         // Strategy 19 is `<>`, and 20 to 23 are `<`, `<=`, `>` and `>=`. All others require the networks to overlap.
         (key.0 <= query.1 || matches!(strategy, 19 | 22 | 23))
             && (query.0 <= key.1 || matches!(strategy, 19..=21))
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        TEXTS.union_with(key, other);
+        TEXT_OPS.union_with(key, other);
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        TEXTS.penalty(key, added)
+        TEXT_OPS.penalty(key, added)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        TEXTS.pick_split(keys)
+        TEXT_OPS.pick_split(keys)
     }
 }
 
@@ -104,8 +105,8 @@ impl GistClass for BoundsClass {
         self.stores_values
     }
 
-    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        SignatureBounds::class(self, self.terms?, bytes)
+    fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+        SignatureBoundsClass::get_or_create(self, self.signature_terms?, bytes)
     }
 
     fn has_distance(&self) -> bool {
@@ -113,7 +114,7 @@ impl GistClass for BoundsClass {
     }
 
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        match (self.distance, bounds(key), &query[1..]) {
+        match (self.distance, decode_bounds(key), &query[1..]) {
             (Some(apart), (low, _), given) if given < low => apart(given, low),
             (Some(apart), (_, high), given) if high < given => apart(high, given),
             _ => 0.0,
@@ -126,12 +127,12 @@ impl GistClass for BoundsClass {
         Ok(())
     }
 
-    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         let (search, given) = match strategy {
-            1 | 2 => (Search::AtMost, (self.encode)(value)?),
-            3 => (Search::Equal, (self.encode)(value)?),
-            4 | 5 => (Search::AtLeast, (self.encode)(value)?),
-            _ => (self.search)(value, strategy)?,
+            1 | 2 => (SearchKind::AtMost, (self.encode)(value)?),
+            3 => (SearchKind::Equal, (self.encode)(value)?),
+            4 | 5 => (SearchKind::AtLeast, (self.encode)(value)?),
+            _ => (self.search_for_strategy)(value, strategy)?,
         };
         out.push(search as u8);
         out.extend(truncate_bound(&given));
@@ -139,8 +140,8 @@ impl GistClass for BoundsClass {
     }
 
     fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
-        use Search::{AtLeast, AtMost, Equal, PrefixOf, StartingWith};
-        let ((low, high), given) = (bounds(key), &query[1..]);
+        use SearchKind::{AtLeast, AtMost, Equal, PrefixOf, StartingWith};
+        let ((low, high), given) = (decode_bounds(key), &query[1..]);
         match [AtMost, Equal, AtLeast, StartingWith, PrefixOf][usize::from(query[0])] {
             AtMost => low <= given,
             Equal => low <= given && given <= high,
@@ -151,18 +152,18 @@ impl GistClass for BoundsClass {
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let (a, b) = (bounds(key), bounds(other));
+        let (a, b) = (decode_bounds(key), decode_bounds(other));
         *key = encode_bounds(a.0.min(b.0), a.1.max(b.1));
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        let (key, added) = (bounds(key), bounds(added));
-        (gap(added.0, key.0) + gap(key.1, added.1), 0.0)
+        let (key, added) = (decode_bounds(key), decode_bounds(added));
+        (byte_string_distance(added.0, key.0) + byte_string_distance(key.1, added.1), 0.0)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let mut order: Vec<usize> = (0..keys.len()).collect();
-        order.sort_by_key(|at| bounds(keys[*at]));
+        order.sort_by_key(|at| decode_bounds(keys[*at]));
         // Keep equal keys together if possible, so that a later column can split them.
         let (count, half) = (keys.len(), keys.len() / 2);
         let changes =
@@ -182,14 +183,14 @@ fn encode_bounds(low: &[u8], high: &[u8]) -> Vec<u8> {
     [&[low.len() as u8][..], low, if low == high { &[] } else { high }].concat()
 }
 
-fn bounds(key: &[u8]) -> (&[u8], &[u8]) {
+fn decode_bounds(key: &[u8]) -> (&[u8], &[u8]) {
     let parts = key.split_first().and_then(|(len, rest)| rest.split_at_checked(usize::from(*len)));
     let (low, high) = parts.unwrap_or_default();
     (low, if high.is_empty() { low } else { high })
 }
 
 /// Returns how far `to` is above `from`, with both interpreted as base-256 fractions.
-fn gap(from: &[u8], to: &[u8]) -> f64 {
+fn byte_string_distance(from: &[u8], to: &[u8]) -> f64 {
     if to <= from {
         return 0.0;
     }

@@ -11,21 +11,21 @@ use crate::range::{BoundPosition, encode_position};
 use redoubt_error::PgResult;
 
 /// The operator class for ranges and multiranges.
-pub(crate) static RANGES: Ranges = Ranges;
+pub(crate) static RANGE_CLASS: RangeClass = RangeClass;
 
 #[derive(Debug)]
-pub(crate) struct Ranges;
+pub(crate) struct RangeClass;
 
 /// Flag: the key covers an empty range.
-const HAS_EMPTY: u8 = 1;
+const FLAG_HAS_EMPTY: u8 = 1;
 /// Flag: the key covers a non-empty range. The flags are then followed by the length of the lower endpoint and by both
 /// endpoints.
-const HAS_SPAN: u8 = 2;
+const FLAG_HAS_NON_EMPTY: u8 = 2;
 /// Flag: the query could not be encoded, so any key may match it.
-const UNKNOWN: u8 = 4;
+const FLAG_UNENCODED_QUERY: u8 = 4;
 /// Flag: the key's endpoints are a collator's sort keys. A query for a single element cannot be compared with them,
 /// because an element, unlike a range, does not carry its collator.
-const COLLATED: u8 = 8;
+const FLAG_COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
 mod strategy {
@@ -51,9 +51,9 @@ struct RangeKey<'k> {
 
 impl<'k> RangeKey<'k> {
     fn read(key: &'k [u8]) -> RangeKey<'k> {
-        let unknown = RangeKey { flags: UNKNOWN, lower: &[], upper: &[] };
+        let unknown = RangeKey { flags: FLAG_UNENCODED_QUERY, lower: &[], upper: &[] };
         let Some((&flags, rest)) = key.split_first() else { return unknown };
-        if flags & HAS_SPAN == 0 {
+        if flags & FLAG_HAS_NON_EMPTY == 0 {
             return RangeKey { flags, ..unknown };
         }
         let Some((len, rest)) = rest.split_first_chunk::<2>() else { return unknown };
@@ -65,7 +65,7 @@ impl<'k> RangeKey<'k> {
 
     fn write(self, out: &mut Vec<u8>) {
         out.push(self.flags);
-        if self.has(HAS_SPAN) {
+        if self.has_flag(FLAG_HAS_NON_EMPTY) {
             // An endpoint too long for 16 bits does not fit into a page, and the limit on entry size rejects it.
             out.extend_from_slice(&u16::try_from(self.lower.len()).unwrap_or(u16::MAX).to_le_bytes());
             out.extend_from_slice(self.lower);
@@ -73,13 +73,13 @@ impl<'k> RangeKey<'k> {
         }
     }
 
-    fn has(self, flag: u8) -> bool {
+    fn has_flag(self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
     fn union_with(self, other: RangeKey<'k>) -> RangeKey<'k> {
         let flags = self.flags | other.flags;
-        match (self.has(HAS_SPAN), other.has(HAS_SPAN)) {
+        match (self.has_flag(FLAG_HAS_NON_EMPTY), other.has_flag(FLAG_HAS_NON_EMPTY)) {
             (true, true) => {
                 RangeKey { flags, lower: self.lower.min(other.lower), upper: self.upper.max(other.upper) }
             }
@@ -95,7 +95,7 @@ impl<'k> RangeKey<'k> {
 }
 
 /// Returns the first 16 bytes of an endpoint as a number.
-fn position(end: &[u8]) -> u128 {
+fn endpoint_as_number(end: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let len = end.len().min(bytes.len());
     bytes[..len].copy_from_slice(&end[..len]);
@@ -103,7 +103,7 @@ fn position(end: &[u8]) -> u128 {
 }
 
 fn distance(from: &[u8], to: &[u8]) -> f64 {
-    position(to).saturating_sub(position(from)) as f64
+    endpoint_as_number(to).saturating_sub(endpoint_as_number(from)) as f64
 }
 
 /// Returns an endpoint without its last byte, which distinguishes the position just before a value from the one just
@@ -112,30 +112,30 @@ fn endpoint_value(end: &[u8]) -> &[u8] {
     if end.len() > 1 { &end[..end.len() - 1] } else { end }
 }
 
-impl GistClass for Ranges {
+impl GistClass for RangeClass {
     fn stores_values(&self, class_type: crate::Oid) -> bool {
         class_type == crate::types::ANYRANGE
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        let (mut lower, mut upper, mut flags) = (Vec::new(), Vec::new(), HAS_SPAN);
+        let (mut lower, mut upper, mut flags) = (Vec::new(), Vec::new(), FLAG_HAS_NON_EMPTY);
         match value {
             Datum::Range(value) | Datum::Multirange(value) => {
                 let (Some(first), Some(last)) = (value.spans.first(), value.spans.last()) else {
-                    out.push(HAS_EMPTY);
+                    out.push(FLAG_HAS_EMPTY);
                     return Ok(());
                 };
-                encode_position(first.start(), value.order(), &mut lower)?;
-                encode_position(last.end(), value.order(), &mut upper)?;
-                flags |= if value.collator.is_some() { COLLATED } else { 0 };
+                encode_position(first.start(), value.bound_order(), &mut lower)?;
+                encode_position(last.end(), value.bound_order(), &mut upper)?;
+                flags |= if value.collator.is_some() { FLAG_COLLATED } else { 0 };
             }
             // Whether trailing spaces are significant depends on the type, which is not known here.
             Datum::Text(element) if element.ends_with(' ') => {
-                out.push(UNKNOWN);
+                out.push(FLAG_UNENCODED_QUERY);
                 return Ok(());
             }
             element => {
-                encode_position(BoundPosition::at_value(element), ValueOrder::plain(0), &mut lower)?;
+                encode_position(BoundPosition::at_value(element), ValueOrder::code_point(0), &mut lower)?;
                 upper.clone_from(&lower);
             }
         }
@@ -145,17 +145,19 @@ impl GistClass for Ranges {
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (key, query) = (RangeKey::read(key), RangeKey::read(query));
-        let is_unplaced = key.has(COLLATED) && query.has(HAS_SPAN) && !query.has(COLLATED);
-        if key.has(UNKNOWN) || query.has(UNKNOWN) || is_unplaced {
+        let is_unplaced = key.has_flag(FLAG_COLLATED)
+            && query.has_flag(FLAG_HAS_NON_EMPTY)
+            && !query.has_flag(FLAG_COLLATED);
+        if key.has_flag(FLAG_UNENCODED_QUERY) || query.has_flag(FLAG_UNENCODED_QUERY) || is_unplaced {
             return true;
         }
-        let query_is_empty = !query.has(HAS_SPAN);
+        let query_is_empty = !query.has_flag(FLAG_HAS_NON_EMPTY);
         // Handle empty ranges first.
         match strategy {
             strategy::CONTAINS if query_is_empty => return true,
-            strategy::CONTAINED_BY if key.has(HAS_EMPTY) => return true,
-            strategy::EQUAL if query_is_empty => return key.has(HAS_EMPTY),
-            _ if query_is_empty || !key.has(HAS_SPAN) => return false,
+            strategy::CONTAINED_BY if key.has_flag(FLAG_HAS_EMPTY) => return true,
+            strategy::EQUAL if query_is_empty => return key.has_flag(FLAG_HAS_EMPTY),
+            _ if query_is_empty || !key.has_flag(FLAG_HAS_NON_EMPTY) => return false,
             _ => {}
         }
         // The lowest possible end, and the highest possible start, of a range under this key.
@@ -188,13 +190,13 @@ impl GistClass for Ranges {
     /// The penalty is how far the endpoints would move. Empty ranges are kept together where possible.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (RangeKey::read(key), RangeKey::read(added));
-        match (key.has(HAS_SPAN), added.has(HAS_SPAN)) {
+        match (key.has_flag(FLAG_HAS_NON_EMPTY), added.has_flag(FLAG_HAS_NON_EMPTY)) {
             (true, true) => {
                 let grown = distance(added.lower, key.lower) + distance(key.upper, added.upper);
                 (grown, key.width())
             }
             (false, true) => (f64::MAX, 0.0),
-            (true, false) => (if key.has(HAS_EMPTY) { 1.0 } else { 2.0 }, 0.0),
+            (true, false) => (if key.has_flag(FLAG_HAS_EMPTY) { 1.0 } else { 2.0 }, 0.0),
             (false, false) => (0.0, 0.0),
         }
     }
@@ -203,7 +205,10 @@ impl GistClass for Ranges {
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let center = |key: &[u8]| {
             let hull = RangeKey::read(key);
-            (hull.has(HAS_SPAN), position(hull.lower) / 2 + position(hull.upper) / 2)
+            (
+                hull.has_flag(FLAG_HAS_NON_EMPTY),
+                endpoint_as_number(hull.lower) / 2 + endpoint_as_number(hull.upper) / 2,
+            )
         };
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_by_key(|&at| center(keys[at]));
@@ -243,21 +248,27 @@ mod tests {
         }
         let key = |value: &Datum| {
             let mut out = Vec::new();
-            RANGES.compress(value, &mut out).unwrap();
+            RANGE_CLASS.compress(value, &mut out).unwrap();
             out
         };
         let context = CallContext::new(&env);
         for (at, value) in ranges.iter().enumerate() {
             let leaf = key(value);
             let mut above = leaf.clone();
-            RANGES.union_with(&mut above, &key(&ranges[at * 7 % ranges.len()]));
+            RANGE_CLASS.union_with(&mut above, &key(&ranges[at * 7 % ranges.len()]));
             for query in &ranges {
                 for (strategy, symbol) in OPERATORS {
                     let args = [value.clone(), query.clone()];
                     let holds = builtin(symbol).unwrap()(&context, &args).unwrap().as_bool().unwrap();
                     if holds {
-                        assert!(RANGES.consistent(&leaf, strategy, &key(query), true), "{symbol} {args:?}");
-                        assert!(RANGES.consistent(&above, strategy, &key(query), false), "{symbol} {args:?}");
+                        assert!(
+                            RANGE_CLASS.consistent(&leaf, strategy, &key(query), true),
+                            "{symbol} {args:?}"
+                        );
+                        assert!(
+                            RANGE_CLASS.consistent(&above, strategy, &key(query), false),
+                            "{symbol} {args:?}"
+                        );
                     }
                 }
             }

@@ -15,61 +15,61 @@ const MAX_SIGNATURE_BYTES: usize = 1700;
 /// Only the bounds determine where an entry is inserted. An encoded query has three parts: the length of the query on
 /// the bounds, that query, and the query on the signature.
 #[derive(Debug)]
-pub(super) struct SignatureBounds {
+pub(super) struct SignatureBoundsClass {
     bounds: &'static BoundsClass,
     terms: &'static dyn GistClass,
     signature_bytes: usize,
 }
 
-impl SignatureBounds {
+impl SignatureBoundsClass {
     /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
-    pub(super) fn class(
+    pub(super) fn get_or_create(
         bounds: &'static BoundsClass,
         terms: &'static TermsClass,
         bytes: usize,
     ) -> Option<&'static dyn GistClass> {
-        static CLASSES: Mutex<Vec<&SignatureBounds>> = Mutex::new(Vec::new());
+        static CLASSES: Mutex<Vec<&SignatureBoundsClass>> = Mutex::new(Vec::new());
         let (mut made, signature_bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
-        let is_it = |made: &&&SignatureBounds| {
+        let is_it = |made: &&&SignatureBoundsClass| {
             std::ptr::eq(made.bounds, bounds) && made.signature_bytes == signature_bytes
         };
         if let Some(known) = made.iter().find(is_it) {
             return Some(*known);
         }
-        let terms = terms.with_signature(signature_bytes)?;
-        let new = &*Box::leak(Box::new(SignatureBounds { bounds, terms, signature_bytes }));
+        let terms = terms.with_signature_len(signature_bytes)?;
+        let new = &*Box::leak(Box::new(SignatureBoundsClass { bounds, terms, signature_bytes }));
         made.push(new);
         Some(new)
     }
 
-    fn parts<'k>(&self, key: &'k [u8]) -> (&'k [u8], &'k [u8]) {
+    fn split_key<'k>(&self, key: &'k [u8]) -> (&'k [u8], &'k [u8]) {
         key.split_at_checked(self.signature_bytes).unwrap_or_default()
     }
 }
 
-impl GistClass for SignatureBounds {
+impl GistClass for SignatureBoundsClass {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         self.terms.compress(value, out)?;
         self.bounds.compress(value, out)
     }
 
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         let mut of_bounds = Vec::new();
-        self.bounds.query(value, strategy, env, &mut of_bounds)?;
+        self.bounds.encode_query(value, strategy, env, &mut of_bounds)?;
         out.push(u8::try_from(of_bounds.len()).expect("bounds are cut"));
         out.extend(of_bounds);
-        self.terms.query(value, strategy, env, out)
+        self.terms.encode_query(value, strategy, env, out)
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
-        let (signature, bounds) = self.parts(key);
+        let (signature, bounds) = self.split_key(key);
         let (of_bounds, of_terms) = query[1..].split_at(query[0].into());
         self.bounds.consistent(bounds, strategy, of_bounds, is_leaf)
             && self.terms.consistent(signature, strategy, of_terms, is_leaf)
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let (signature, other_bounds) = self.parts(other);
+        let (signature, other_bounds) = self.split_key(other);
         let mut bounds = key.split_off(self.signature_bytes.min(key.len()));
         self.terms.union_with(key, signature);
         self.bounds.union_with(&mut bounds, other_bounds);
@@ -77,10 +77,10 @@ impl GistClass for SignatureBounds {
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        self.bounds.penalty(self.parts(key).1, self.parts(added).1)
+        self.bounds.penalty(self.split_key(key).1, self.split_key(added).1)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        self.bounds.pick_split(&Vec::from_iter(keys.iter().map(|key| self.parts(key).1)))
+        self.bounds.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_key(key).1)))
     }
 }

@@ -6,11 +6,11 @@ use crate::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
-const SIGNATURE_BYTES: usize = 128;
+const DEFAULT_SIGNATURE_BYTES: usize = 128;
 /// The maximum length of a GiST bit signature: the most that fits into an index entry.
 const MAX_SIGNATURE_BYTES: usize = 1984;
 /// The maximum nesting depth of a GIN query. Deeper parts of a condition are only tested when the rows are rechecked.
-const MAX_DEPTH: usize = 64;
+const MAX_GIN_QUERY_DEPTH: usize = 64;
 
 /// A searchable component of a value.
 pub type Term = Vec<u8>;
@@ -27,26 +27,26 @@ pub struct TermsClass {
 }
 
 /// A condition on a value's terms, in postfix order. It is monotonic: adding terms to a value never makes it false.
-pub struct TermCondition(pub Vec<Step>);
+pub struct TermCondition(pub Vec<ConditionStep>);
 
 /// One step of a [`TermCondition`].
-pub enum Step {
+pub enum ConditionStep {
     /// The value has this term.
-    Has(Term),
+    HasTerm(Term),
     /// Pops `operand_count` results, and is true if at least `min_true` of them are true.
     AtLeast {
         /// The number of operands that must be true.
-        needed: usize,
+        min_true: usize,
         /// The number of operands, which are popped from the evaluation stack.
-        of: usize,
+        operand_count: usize,
     },
 }
 
 impl TermCondition {
     /// Requires at least `needed` of the terms.
-    pub fn at_least(needed: usize, terms: Vec<Term>) -> TermCondition {
-        let count = Step::AtLeast { needed, of: terms.len() };
-        TermCondition(terms.into_iter().map(Step::Has).chain([count]).collect())
+    pub fn at_least(min_true: usize, terms: Vec<Term>) -> TermCondition {
+        let count = ConditionStep::AtLeast { min_true, operand_count: terms.len() };
+        TermCondition(terms.into_iter().map(ConditionStep::HasTerm).chain([count]).collect())
     }
 
     /// Requires all of the terms.
@@ -61,7 +61,7 @@ impl TermCondition {
 
     /// Requires at least one of several conditions.
     pub fn any_of(needs: Vec<TermCondition>) -> TermCondition {
-        let count = Step::AtLeast { needed: 1, of: needs.len() };
+        let count = ConditionStep::AtLeast { min_true: 1, operand_count: needs.len() };
         TermCondition(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }
 
@@ -69,18 +69,18 @@ impl TermCondition {
     fn compile(&self, out: &mut Vec<u8>) {
         for step in &self.0 {
             let numbers = match step {
-                Step::Has(term) => [signature_bit(term), IS_TERM],
-                Step::AtLeast { needed, of } => [*needed, *of],
+                ConditionStep::HasTerm(term) => [signature_bit(term), TERM_STEP_MARKER],
+                ConditionStep::AtLeast { min_true, operand_count } => [*min_true, *operand_count],
             };
             out.extend(numbers.into_iter().flat_map(usize::to_ne_bytes));
         }
     }
 }
 
-const IS_TERM: usize = usize::MAX;
+const TERM_STEP_MARKER: usize = usize::MAX;
 
 /// Decodes the steps that [`TermCondition::compile`] wrote.
-fn steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
+fn decode_steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
     compiled.as_chunks().0.as_chunks().0.iter().map(|step| step.map(usize::from_ne_bytes))
 }
 
@@ -90,9 +90,9 @@ fn may_have_bit(signature: &[u8], bit: usize) -> bool {
 
 fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     let mut results = Vec::new();
-    for step in steps(compiled) {
+    for step in decode_steps(compiled) {
         let result = match step {
-            [term, IS_TERM] => has(term),
+            [term, TERM_STEP_MARKER] => has(term),
             [needed, of] => results.drain(results.len() - of..).filter(|met| *met).count() >= needed,
         };
         results.push(result);
@@ -101,20 +101,24 @@ fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
 }
 
 impl GinClass for TermsClass {
-    fn keys(&self, value: &Datum, keys: &mut Vec<Term>) -> PgResult<()> {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Term>) -> PgResult<()> {
         (self.extract_value)(value).map(|terms| keys.extend(terms))
     }
 
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery> {
+    fn extract_query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery> {
         let mut stack = Vec::new();
         for step in (self.extract_query)(value, strategy, env)?.0 {
             let next = match step {
-                Step::Has(term) => (GinQuery::Key(term), 0),
-                Step::AtLeast { needed, of } => {
-                    let (mut parts, depths): (Vec<_>, Vec<usize>) = stack.drain(stack.len() - of..).unzip();
+                ConditionStep::HasTerm(term) => (GinQuery::Key(term), 0),
+                ConditionStep::AtLeast { min_true, operand_count } => {
+                    let (mut parts, depths): (Vec<_>, Vec<usize>) =
+                        stack.drain(stack.len() - operand_count..).unzip();
                     parts.retain(|part| *part != GinQuery::All);
-                    match (needed.saturating_sub(of - parts.len()), depths.into_iter().max().unwrap_or(0)) {
-                        (0, _) | (_, MAX_DEPTH) => (GinQuery::All, 0),
+                    match (
+                        min_true.saturating_sub(operand_count - parts.len()),
+                        depths.into_iter().max().unwrap_or(0),
+                    ) {
+                        (0, _) | (_, MAX_GIN_QUERY_DEPTH) => (GinQuery::All, 0),
                         (needed, depth) => (GinQuery::AtLeast(needed, parts), depth + 1),
                     }
                 }
@@ -145,8 +149,8 @@ impl GistClass for SizedTermsClass {
         self.0.write_signature(value, self.1, out)
     }
 
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-        GistClass::query(self.0, value, strategy, env, out)
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        GistClass::encode_query(self.0, value, strategy, env, out)
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
@@ -176,7 +180,7 @@ impl GistClass for SizedTermsClass {
 
 impl GistClass for TermsClass {
     /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
-    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+    fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         static CLASSES: Mutex<Vec<&SizedTermsClass>> = Mutex::new(Vec::new());
         let (mut made, bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
         let known = made.iter().position(|made| std::ptr::eq(made.0, self) && made.1 == bytes);
@@ -187,10 +191,10 @@ impl GistClass for TermsClass {
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        self.write_signature(value, SIGNATURE_BYTES, out)
+        self.write_signature(value, DEFAULT_SIGNATURE_BYTES, out)
     }
 
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         (self.extract_query)(value, strategy, env).map(|need| need.compile(out))
     }
 
@@ -206,7 +210,7 @@ impl GistClass for TermsClass {
     /// rounding.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (mut terms, mut missing) = (0, 0);
-        for [bit, _] in steps(query).filter(|[_, kind]| *kind == IS_TERM) {
+        for [bit, _] in decode_steps(query).filter(|[_, kind]| *kind == TERM_STEP_MARKER) {
             terms += 1;
             missing += u32::from(!may_have_bit(key, bit));
         }

@@ -1,16 +1,16 @@
 //! `tsvector_ops` and `tsquery_ops`: signatures of the lexemes.
 
-use super::terms::{Step, Term, TermCondition, TermsClass};
+use super::terms::{ConditionStep, Term, TermCondition, TermsClass};
 use crate::args::FromDatum;
-use crate::text_search::ops::words;
-use crate::text_search::tsquery::{Join, Node};
+use crate::text_search::ops::sorted_words;
+use crate::text_search::tsquery::{BinaryOperator, Node};
 use crate::{Datum, TsQuery, TsVector};
 use redoubt_error::PgResult;
 
 /// The strategy number of `@>`. The other strategy, `<@`, does not require a row to have any particular word.
-const CONTAINS: i16 = 7;
+const CONTAINS_STRATEGY: i16 = 7;
 
-pub(super) static VECTORS: TermsClass = TermsClass {
+pub(super) static TSVECTOR_OPS: TermsClass = TermsClass {
     extract_value: |value| {
         Ok(<&TsVector>::from_datum(value)?
             .lexemes
@@ -23,15 +23,15 @@ pub(super) static VECTORS: TermsClass = TermsClass {
     },
 };
 
-pub(super) static QUERIES: TermsClass = TermsClass {
-    extract_value: terms,
+pub(super) static TSQUERY_OPS: TermsClass = TermsClass {
+    extract_value: tsquery_terms,
     extract_query: |query, strategy, _| {
-        Ok(TermCondition::all(if strategy == CONTAINS { terms(query)? } else { Vec::new() }))
+        Ok(TermCondition::all(if strategy == CONTAINS_STRATEGY { tsquery_terms(query)? } else { Vec::new() }))
     },
 };
 
-fn terms(query: &Datum) -> PgResult<Vec<Term>> {
-    Ok(words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
+fn tsquery_terms(query: &Datum) -> PgResult<Vec<Term>> {
+    Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
 }
 
 /// Converts a `tsquery` to a term condition. Prefixes and negations always match, because a signature cannot test them.
@@ -39,11 +39,14 @@ fn required_terms(query: &Node) -> TermCondition {
     let (mut steps, mut pending) = (Vec::new(), vec![query]);
     while let Some(node) = pending.pop() {
         steps.push(match node {
-            Node::Word(word) if !word.prefix => Step::Has(word.text.as_bytes().into()),
-            Node::Word(_) | Node::Not(_) => Step::AtLeast { needed: 0, of: 0 },
-            Node::Join(join, left, right) => {
+            Node::Word(word) if !word.is_prefix => ConditionStep::HasTerm(word.text.as_bytes().into()),
+            Node::Word(_) | Node::Not(_) => ConditionStep::AtLeast { min_true: 0, operand_count: 0 },
+            Node::Binary(join, left, right) => {
                 pending.extend([&**left, right]);
-                Step::AtLeast { needed: if *join == Join::Or { 1 } else { 2 }, of: 2 }
+                ConditionStep::AtLeast {
+                    min_true: if *join == BinaryOperator::Or { 1 } else { 2 },
+                    operand_count: 2,
+                }
             }
         });
     }

@@ -1,8 +1,8 @@
 //! Fast decimal formatting and parsing. Digits are appended in fixed-size pieces, which avoids calls to `memcpy`.
 
 /// The smallest number with nine digits.
-const NINE_DIGITS: u64 = 100_000_000;
-const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+const SMALLEST_NINE_DIGIT_NUMBER: u64 = 100_000_000;
+const ASCII_ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 
 /// Appends a decimal integer.
 #[inline]
@@ -22,24 +22,24 @@ pub(crate) fn write_uint(value: u64, out: &mut Vec<u8>) {
 /// Appends a number with at least `width` digits, which is 1 to 8.
 #[inline]
 pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
-    if value >= NINE_DIGITS {
-        return write_long(value, out);
+    if value >= SMALLEST_NINE_DIGIT_NUMBER {
+        return write_large_uint(value, out);
     }
     let digits = split_digits(value as u32);
     let skipped = (digits.trailing_zeros() as usize / 8).min(8 - width);
-    write_first(((digits | ZEROS) >> (8 * skipped)).to_le_bytes(), 8 - skipped, out);
+    write_prefix(((digits | ASCII_ZEROS) >> (8 * skipped)).to_le_bytes(), 8 - skipped, out);
 }
 
 /// Appends the six digits of a fraction, without trailing zeros.
 #[inline]
 pub(crate) fn write_millionths(millionths: u32, out: &mut Vec<u8>) {
     let digits = split_digits(millionths) >> 16;
-    write_first((digits | ZEROS).to_le_bytes(), 8 - digits.leading_zeros() as usize / 8, out);
+    write_prefix((digits | ASCII_ZEROS).to_le_bytes(), 8 - digits.leading_zeros() as usize / 8, out);
 }
 
 /// Appends the first `count` of these bytes.
 #[inline]
-pub(crate) fn write_first<const N: usize>(bytes: [u8; N], count: usize, out: &mut Vec<u8>) {
+pub(crate) fn write_prefix<const N: usize>(bytes: [u8; N], count: usize, out: &mut Vec<u8>) {
     let end = out.len() + count;
     out.extend_from_slice(&bytes);
     out.truncate(end);
@@ -48,7 +48,7 @@ pub(crate) fn write_first<const N: usize>(bytes: [u8; N], count: usize, out: &mu
 /// The digits of a number below 100.
 #[inline]
 pub(crate) fn two_digits(value: u8) -> [u8; 2] {
-    static PAIRS: [[u8; 2]; 256] = {
+    static DIGIT_PAIRS: [[u8; 2]; 256] = {
         let (mut pairs, mut at) = ([[b'0'; 2]; 256], 0);
         while at < 100 {
             pairs[at as usize] = [b'0' + at / 10, b'0' + at % 10];
@@ -56,7 +56,7 @@ pub(crate) fn two_digits(value: u8) -> [u8; 2] {
         }
         pairs
     };
-    PAIRS[usize::from(value)]
+    DIGIT_PAIRS[usize::from(value)]
 }
 
 /// The digits of a number below 10,000.
@@ -79,9 +79,11 @@ pub(crate) fn read_digits(digits: &[u8]) -> Option<i64> {
 }
 
 #[inline(never)]
-fn write_long(value: u64, out: &mut Vec<u8>) {
-    write_uint(value / NINE_DIGITS, out);
-    out.extend_from_slice(&(split_digits((value % NINE_DIGITS) as u32) | ZEROS).to_le_bytes());
+fn write_large_uint(value: u64, out: &mut Vec<u8>) {
+    write_uint(value / SMALLEST_NINE_DIGIT_NUMBER, out);
+    out.extend_from_slice(
+        &(split_digits((value % SMALLEST_NINE_DIGIT_NUMBER) as u32) | ASCII_ZEROS).to_le_bytes(),
+    );
 }
 
 /// Splits a number into eight decimal digits, one per byte, with the first digit in the lowest byte. The digits are

@@ -14,13 +14,13 @@ pub(crate) fn division_by_zero() -> PgError {
 
 /// Returns the `22003` error for a value that is out of range for an integer type.
 #[cold]
-pub(crate) fn out_of_range(type_name: &str) -> PgError {
+pub(crate) fn out_of_range_error(type_name: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("{type_name} out of range"))
 }
 
 /// Checked arithmetic shared by the three integer types.
 pub(crate) trait Integer: Copy + Ord + Into<i64> + TryFrom<i64> {
-    const NAME: &'static str;
+    const SQL_TYPE_NAME: &'static str;
     const ZERO: Self;
     const MINUS_ONE: Self;
     fn add(self, other: Self) -> Option<Self>;
@@ -33,15 +33,15 @@ pub(crate) trait Integer: Copy + Ord + Into<i64> + TryFrom<i64> {
 
     /// The error for a result that does not fit.
     #[cold]
-    fn overflow() -> PgError {
-        out_of_range(Self::NAME)
+    fn overflow_error() -> PgError {
+        out_of_range_error(Self::SQL_TYPE_NAME)
     }
 }
 
 macro_rules! integer {
     ($type:ty, $name:literal) => {
         impl Integer for $type {
-            const NAME: &'static str = $name;
+            const SQL_TYPE_NAME: &'static str = $name;
             const ZERO: Self = 0;
             const MINUS_ONE: Self = -1;
             #[inline]
@@ -93,17 +93,17 @@ integer!(i64, "bigint");
 /// Adds two integers in the result type `R`, which is the wider of the operand types.
 #[inline]
 fn add<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
-    a.into().add(b.into()).ok_or_else(R::overflow)
+    a.into().add(b.into()).ok_or_else(R::overflow_error)
 }
 
 #[inline]
 fn sub<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
-    a.into().sub(b.into()).ok_or_else(R::overflow)
+    a.into().sub(b.into()).ok_or_else(R::overflow_error)
 }
 
 #[inline]
 fn mul<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
-    a.into().mul(b.into()).ok_or_else(R::overflow)
+    a.into().mul(b.into()).ok_or_else(R::overflow_error)
 }
 
 #[inline]
@@ -112,7 +112,7 @@ fn div<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
     if divisor == R::ZERO {
         return Err(division_by_zero());
     }
-    a.into().div(divisor).ok_or_else(R::overflow)
+    a.into().div(divisor).ok_or_else(R::overflow_error)
 }
 
 /// `a % b`. The remainder has the dividend's sign, and the minimum value modulo -1 is 0.
@@ -124,27 +124,27 @@ fn rem<T: Integer>(a: T, b: T) -> PgResult<T> {
     if b == T::MINUS_ONE {
         return Ok(T::ZERO);
     }
-    a.rem(b).ok_or_else(T::overflow)
+    a.rem(b).ok_or_else(T::overflow_error)
 }
 
 fn neg<T: Integer>(a: T) -> PgResult<T> {
-    T::ZERO.sub(a).ok_or_else(T::overflow)
+    T::ZERO.sub(a).ok_or_else(T::overflow_error)
 }
 
 fn abs<T: Integer>(a: T) -> PgResult<T> {
     if a < T::ZERO { neg(a) } else { Ok(a) }
 }
 
-fn plus<T>(a: T) -> T {
+fn unary_plus<T>(a: T) -> T {
     a
 }
 
 fn inc<T: Integer>(a: T) -> PgResult<T> {
-    a.sub(T::MINUS_ONE).ok_or_else(T::overflow)
+    a.sub(T::MINUS_ONE).ok_or_else(T::overflow_error)
 }
 
 fn dec<T: Integer>(a: T) -> PgResult<T> {
-    a.add(T::MINUS_ONE).ok_or_else(T::overflow)
+    a.add(T::MINUS_ONE).ok_or_else(T::overflow_error)
 }
 
 /// The transition function of `count(x)`. It is strict, so the second argument is known not to be NULL.
@@ -182,7 +182,7 @@ fn shr<T: Integer>(a: T, by: i32) -> T {
 
 /// Conversion to a narrower type.
 fn narrow<A: Into<i64>, R: Integer>(a: A) -> PgResult<R> {
-    R::try_from(a.into()).map_err(|_| R::overflow())
+    R::try_from(a.into()).map_err(|_| R::overflow_error())
 }
 
 /// Conversion to a wider type.
@@ -193,7 +193,7 @@ fn widen<A: Into<R>, R>(a: A) -> R {
 /// Euclid's algorithm on absolute values. The result overflows only if it is the absolute value of the type's minimum.
 fn gcd<T: Integer>(a: T, b: T) -> PgResult<T> {
     let magnitude = unsigned_gcd(a.into().unsigned_abs(), b.into().unsigned_abs());
-    i64::try_from(magnitude).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow)
+    i64::try_from(magnitude).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow_error)
 }
 
 fn unsigned_gcd(mut a: u64, mut b: u64) -> u64 {
@@ -209,7 +209,7 @@ fn lcm<T: Integer>(a: T, b: T) -> PgResult<T> {
         return Ok(T::ZERO);
     }
     let product = u128::from(x / unsigned_gcd(x, y)) * u128::from(y);
-    i64::try_from(product).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow)
+    i64::try_from(product).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow_error)
 }
 
 /// Window frame test for RANGE with an offset: is `value` within `offset` of `base`?
@@ -223,7 +223,7 @@ fn in_range<T: Into<i64>, O: Into<i64>>(
     let (value, base, offset) =
         (i128::from(value.into()), i128::from(base.into()), i128::from(offset.into()));
     if offset < 0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
     // 128 bits cannot overflow, and saturating at the type's limits compares the same way.
     let bound = if sub { base - offset } else { base + offset };
@@ -232,7 +232,7 @@ fn in_range<T: Into<i64>, O: Into<i64>>(
 
 /// Returns the `22013` error for a negative RANGE offset in a window frame.
 #[cold]
-pub(crate) fn invalid_frame_offset() -> PgError {
+pub(crate) fn invalid_frame_offset_error() -> PgError {
     PgError::new(
         code::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
         "invalid preceding or following size in window function",
@@ -249,7 +249,7 @@ fn oid_to_int8(value: OidArg) -> i64 {
 }
 
 fn int8_to_oid(value: i64) -> PgResult<OidArg> {
-    u32::try_from(value).map(OidArg).map_err(|_| out_of_range("OID"))
+    u32::try_from(value).map(OidArg).map_err(|_| out_of_range_error("OID"))
 }
 
 /// Implements both `xid = xid` and `xid = int4`, which have the same `pg_proc.prosrc`.
@@ -372,7 +372,7 @@ builtins! {
     "int2mod" = rem::<i16>: 2;
     "int2um" = neg::<i16>: 1;
     "int2abs" = abs::<i16>: 1;
-    "int2up" = plus::<i16>: 1;
+    "int2up" = unary_plus::<i16>: 1;
     "int2and" = bit_and::<i16>: 2;
     "int2or" = bit_or::<i16>: 2;
     "int2xor" = bit_xor::<i16>: 2;
@@ -384,7 +384,7 @@ builtins! {
     "int4mod" = rem::<i32>: 2;
     "int4um" = neg::<i32>: 1;
     "int4abs" = abs::<i32>: 1;
-    "int4up" = plus::<i32>: 1;
+    "int4up" = unary_plus::<i32>: 1;
     "int4and" = bit_and::<i32>: 2;
     "int4or" = bit_or::<i32>: 2;
     "int4xor" = bit_xor::<i32>: 2;
@@ -399,7 +399,7 @@ builtins! {
     "int8mod" = rem::<i64>: 2;
     "int8um" = neg::<i64>: 1;
     "int8abs" = abs::<i64>: 1;
-    "int8up" = plus::<i64>: 1;
+    "int8up" = unary_plus::<i64>: 1;
     "int8and" = bit_and::<i64>: 2;
     "int8or" = bit_or::<i64>: 2;
     "int8xor" = bit_xor::<i64>: 2;

@@ -9,7 +9,7 @@ use crate::{CallContext, Datum, Env, Oid, TupleDesc, compare, io, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn malformed(text: &str, detail: &str) -> PgError {
+fn malformed_literal_error(text: &str, detail: &str) -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, format!("malformed record literal: \"{text}\""))
         .detail(detail)
 }
@@ -27,7 +27,9 @@ pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum>
     }
     let desc = env.composite_desc(type_oid)?;
     let trimmed = text.trim_start_matches(is_c_space);
-    let mut rest = trimmed.strip_prefix('(').ok_or_else(|| malformed(text, "Missing left parenthesis."))?;
+    let mut rest = trimmed
+        .strip_prefix('(')
+        .ok_or_else(|| malformed_literal_error(text, "Missing left parenthesis."))?;
     let mut fields = Vec::with_capacity(desc.len());
     let mut is_first = true;
     for attr in desc.attrs.iter() {
@@ -36,20 +38,21 @@ pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum>
             continue;
         }
         if !is_first {
-            rest = rest.strip_prefix(',').ok_or_else(|| malformed(text, "Too few columns."))?;
+            rest = rest.strip_prefix(',').ok_or_else(|| malformed_literal_error(text, "Too few columns."))?;
         }
         is_first = false;
         if rest.starts_with([',', ')']) {
             fields.push(io::null_input(attr.type_oid, env)?);
             continue;
         }
-        let (value, tail) = read_column(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?;
+        let (value, tail) =
+            read_column(rest).ok_or_else(|| malformed_literal_error(text, "Unexpected end of input."))?;
         fields.push(io::input(attr.type_oid, attr.typmod, &value, env)?);
         rest = tail;
     }
-    let tail = rest.strip_prefix(')').ok_or_else(|| malformed(text, "Too many columns."))?;
+    let tail = rest.strip_prefix(')').ok_or_else(|| malformed_literal_error(text, "Too many columns."))?;
     if !tail.chars().all(is_c_space) {
-        return Err(malformed(text, "Junk after right parenthesis."));
+        return Err(malformed_literal_error(text, "Junk after right parenthesis."));
     }
     Ok(Datum::Record(RecordValue { type_oid, desc, fields: fields.into() }.into()))
 }
@@ -161,7 +164,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
         fields.push(match len {
             -1 => io::null_input(attr.type_oid, env)?,
             0.. => io::recv(attr.type_oid, attr.typmod, reader.take(len as usize)?, env)?,
-            _ => return Err(crate::io::binary::insufficient_data()),
+            _ => return Err(crate::io::binary::insufficient_data_error()),
         });
     }
     reader.finish()?;
@@ -213,9 +216,9 @@ fn compare_rows(
     compare_by_fields(ctx, a, b, |type_oid, i, j| {
         check(type_oid, ctx.env)?;
         let collator = collation::common_field_collator(&of_a.attrs[i], &of_b.attrs[j], &|oid| {
-            collation::for_order(ctx.env, oid)
+            collation::ordering_collator(ctx.env, oid)
         })?;
-        ValueOrder { type_oid, collator }.for_component(ctx.env)?.compare_in(
+        ValueOrder { type_oid, collator }.for_component(ctx.env)?.compare_with_env(
             ctx.env,
             &a.fields[i],
             &b.fields[j],
@@ -265,7 +268,11 @@ fn compare_by_fields(
             (None, None) => return Ok(Ordering::Equal),
             (Some((i, x)), Some((j, y))) => {
                 if x.type_oid != y.type_oid {
-                    return Err(collation::dissimilar_columns(ctx.env, [x.type_oid, y.type_oid], column));
+                    return Err(collation::dissimilar_columns_error(
+                        ctx.env,
+                        [x.type_oid, y.type_oid],
+                        column,
+                    ));
                 }
                 let order = order_of(x.type_oid, i, j)?;
                 if order.is_ne() {

@@ -1,11 +1,11 @@
 //! `json_agg`, `json_object_agg`, and the same for `jsonb`. The strict ones leave NULL values out.
 
 use super::build::{
-    Category, categorise, invalid, key_text, make_jsonb, null_key, to_jsonb, undetermined_type_error,
-    write_json,
+    JsonTypeCategory, categorise, invalid_parameter_error, key_text, make_jsonb, null_key_error, to_jsonb,
+    undetermined_type_error, write_json,
 };
 use super::text::write_string;
-use crate::aggregate::{AggState, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
 use crate::args::arg;
 use crate::limits::{push_text, reserve_for_string};
 use crate::{CallContext, Datum, Jsonb, memory};
@@ -19,11 +19,15 @@ pub(crate) struct SeenKeys(HashSet<Box<str>>);
 
 impl SeenKeys {
     pub(crate) fn add(&mut self, key: &str, is_named_in_error: bool) -> PgResult<()> {
-        if self.0.insert(key.into()) { Ok(()) } else { Err(duplicate_key(is_named_in_error.then_some(key))) }
+        if self.0.insert(key.into()) {
+            Ok(())
+        } else {
+            Err(duplicate_key_error(is_named_in_error.then_some(key)))
+        }
     }
 }
 
-pub(crate) fn duplicate_key(key: Option<&str>) -> PgError {
+pub(crate) fn duplicate_key_error(key: Option<&str>) -> PgError {
     let mut message = "duplicate JSON object key value".to_owned();
     if let Some(key) = key {
         message.push_str(": ");
@@ -65,7 +69,8 @@ fn json_agg<const STRICT: bool>(ctx: &CallContext<'_>, state: &mut AggState, arg
     let value = arg::<&Datum>(args, 0)?;
     let mut item = String::new();
     write_json(value, type_oid, ctx.env, false, &mut item)?;
-    let is_structured = matches!(categorise(type_oid, ctx.env)?.0, Category::Array | Category::Composite);
+    let is_structured =
+        matches!(categorise(type_oid, ctx.env)?.0, JsonTypeCategory::Array | JsonTypeCategory::Composite);
     let written = state.get_or_init(|_| Ok(JsonAggState("[".to_owned(), SeenKeys::default())))?;
     if STRICT && value.is_null() {
         return Ok(());
@@ -95,9 +100,8 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
 ) -> PgResult<()> {
     let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
     if key.is_null() {
-        return Err(
-            Behavior::NullJsonKeyError.choose(null_key(0, false), invalid("field name must not be null"))
-        );
+        return Err(Behavior::NullJsonKeyError
+            .choose(null_key_error(0, false), invalid_parameter_error("field name must not be null")));
     }
     let (key, mut member) = (key_text(key, ctx.arg_type(0)?, ctx.env)?, String::new());
     write_string(&key, &mut member);
@@ -148,7 +152,7 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
 ) -> PgResult<()> {
     let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
     if key.is_null() {
-        return Err(invalid("field name must not be null"));
+        return Err(invalid_parameter_error("field name must not be null"));
     }
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
     let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
@@ -169,7 +173,7 @@ fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) ->
     Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
 }
 
-pub(crate) static TRANSITIONS: Transitions = &[
+pub(crate) static TRANSITION_FNS: TransitionFnTable = &[
     ("json_agg_transfn", json_agg::<false>),
     ("json_agg_strict_transfn", json_agg::<true>),
     ("json_object_agg_transfn", json_object_agg::<false, false>),
@@ -184,7 +188,7 @@ pub(crate) static TRANSITIONS: Transitions = &[
     ("jsonb_object_agg_unique_strict_transfn", jsonb_object_agg::<true, true>),
 ];
 
-pub(crate) static FINALS: Finals = &[
+pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("json_agg_finalfn", json_agg_final),
     ("json_object_agg_finalfn", json_object_agg_final),
     ("jsonb_agg_finalfn", jsonb_agg_final),

@@ -1,7 +1,7 @@
 //! Conversion of SQL values to JSON: `to_json`, `json_build_object`, `row_to_json`, and their `jsonb` equivalents.
 
 use crate::args::{arg, builtins};
-use crate::datetime::format::{self as format, Style};
+use crate::datetime::format::{self as format, DateStyle};
 use crate::json::parse::is_number;
 use crate::json::text::write_string;
 use crate::text::quote::variadic_args;
@@ -11,12 +11,12 @@ use crate::{
 };
 use redoubt_error::{PgError, PgResult, code};
 
-pub(super) fn invalid(message: impl Into<String>) -> PgError {
+pub(super) fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 /// How values of a type are converted to JSON.
-pub(super) enum Category {
+pub(super) enum JsonTypeCategory {
     Bool,
     Number,
     DateTime,
@@ -24,36 +24,38 @@ pub(super) enum Category {
     Jsonb,
     Array,
     Composite,
-    Extension(crate::extension::ToJson),
+    Extension(crate::extension::ToJsonFn),
     /// Any other type, whose values become JSON strings.
     Text,
 }
 
 /// Returns a type's category and its OID, which for a domain is the OID of the base type.
-pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
+pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(JsonTypeCategory, Oid)> {
     let mut oid = type_oid;
     let category = loop {
         break match oid {
-            types::BOOL => Category::Bool,
+            types::BOOL => JsonTypeCategory::Bool,
             types::INT2 | types::INT4 | types::INT8 | types::FLOAT4 | types::FLOAT8 | types::NUMERIC => {
-                Category::Number
+                JsonTypeCategory::Number
             }
-            types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => Category::DateTime,
-            types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::UUID => Category::Text,
-            types::JSON => Category::Json,
-            types::JSONB => Category::Jsonb,
-            types::RECORD => Category::Composite,
-            types::ANYARRAY | types::RECORD_ARRAY | types::ANYCOMPATIBLEARRAY => Category::Array,
+            types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => JsonTypeCategory::DateTime,
+            types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::UUID => {
+                JsonTypeCategory::Text
+            }
+            types::JSON => JsonTypeCategory::Json,
+            types::JSONB => JsonTypeCategory::Jsonb,
+            types::RECORD => JsonTypeCategory::Composite,
+            types::ANYARRAY | types::RECORD_ARRAY | types::ANYCOMPATIBLEARRAY => JsonTypeCategory::Array,
             _ => match env.type_info(oid)? {
                 Some(info) if info.typtype == 'd' => {
                     oid = info.basetype;
                     continue;
                 }
-                Some(info) if info.typtype == 'c' => Category::Composite,
-                Some(info) if info.category == 'A' && info.is_array() => Category::Array,
-                info => {
-                    info.and_then(|info| info.extension?.to_json).map_or(Category::Text, Category::Extension)
-                }
+                Some(info) if info.typtype == 'c' => JsonTypeCategory::Composite,
+                Some(info) if info.category == 'A' && info.is_array() => JsonTypeCategory::Array,
+                info => info
+                    .and_then(|info| info.extension?.to_json)
+                    .map_or(JsonTypeCategory::Text, JsonTypeCategory::Extension),
             },
         };
     };
@@ -62,32 +64,32 @@ pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oi
 
 /// Formats a date or timestamp in XML Schema's format, regardless of `DateStyle`.
 pub(crate) fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
-    let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
+    let style = DateStyle { format: DateFormat::Iso, order: DateOrder::Mdy };
     let mut out = Vec::with_capacity(40);
     let zone_at = match value {
         Datum::Date(days) if !date::is_infinite(*days) => {
-            format::date(&date::to_civil(*days), style, &mut out);
+            format::write_date(&date::to_civil(*days), style, &mut out);
             None
         }
         Datum::Timestamp(moment) if !timestamp::is_infinite(*moment) => {
-            format::timestamp(&timestamp::to_civil(*moment), None, style, &mut out);
+            format::write_timestamp(&timestamp::to_civil(*moment), None, style, &mut out);
             None
         }
         Datum::TimestampTz(moment) if !timestamp::is_infinite(*moment) => {
             let (civil, west_s) = timestamp::to_local(*moment, &env.settings().timezone);
-            format::timestamp(&civil, None, style, &mut out);
+            format::write_timestamp(&civil, None, style, &mut out);
             let era = if out.ends_with(b" BC") { out.split_off(out.len() - 3) } else { Vec::new() };
             let zone_at = out.len();
-            format::zone(west_s, &mut out);
+            format::write_zone_offset(west_s, &mut out);
             if out.len() - zone_at == 3 {
                 out.extend_from_slice(b":00");
             }
             out.extend(era);
             Some(zone_at)
         }
-        Datum::Date(date::EARLY)
-        | Datum::Timestamp(timestamp::EARLY)
-        | Datum::TimestampTz(timestamp::EARLY) => {
+        Datum::Date(date::NEG_INFINITY)
+        | Datum::Timestamp(timestamp::NEG_INFINITY)
+        | Datum::TimestampTz(timestamp::NEG_INFINITY) => {
             out.extend_from_slice(b"-infinity");
             None
         }
@@ -104,12 +106,12 @@ pub(crate) fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
     Ok(text)
 }
 
-fn key_not_scalar() -> PgError {
-    invalid("key value must be scalar, not array, composite, or json")
+fn key_not_scalar_error() -> PgError {
+    invalid_parameter_error("key value must be scalar, not array, composite, or json")
 }
 
 /// Returns the columns of a row value. They come from the catalog, because a stored row records only its type.
-fn columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
+fn record_columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
     if matches!(record.type_oid, 0 | types::RECORD) {
         return Ok(record.desc.clone());
     }
@@ -133,14 +135,14 @@ pub(super) fn write_json(
     }
     let (category, base) = categorise(type_oid, env)?;
     match category {
-        Category::Bool => out.push_str(if value.as_bool()? { "true" } else { "false" }),
-        Category::Number => {
+        JsonTypeCategory::Bool => out.push_str(if value.as_bool()? { "true" } else { "false" }),
+        JsonTypeCategory::Number => {
             let text = io::output_text(value, base, env)?;
             if is_number(&text) { out.push_str(&text) } else { write_string(&text, out) }
         }
-        Category::DateTime => write_string(&datetime_text(value, env)?, out),
-        Category::Json | Category::Jsonb => out.push_str(&io::output_text(value, base, env)?),
-        Category::Array => {
+        JsonTypeCategory::DateTime => write_string(&datetime_text(value, env)?, out),
+        JsonTypeCategory::Json | JsonTypeCategory::Jsonb => out.push_str(&io::output_text(value, base, env)?),
+        JsonTypeCategory::Array => {
             let array = value.as_array()?;
             let mut elems = array.elems.iter();
             if array.dims.is_empty() {
@@ -149,9 +151,9 @@ pub(super) fn write_json(
                 write_array(&array, 0, &mut elems, env, lines, out)?;
             }
         }
-        Category::Composite => write_row(&*value.as_record()?, env, lines, out)?,
-        Category::Extension(to_json) => out.push_str(&to_json(value, env)?),
-        Category::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
+        JsonTypeCategory::Composite => write_row(&*value.as_record()?, env, lines, out)?,
+        JsonTypeCategory::Extension(to_json) => out.push_str(&to_json(value, env)?),
+        JsonTypeCategory::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
     }
     crate::limits::check_growing_string(out.len())
 }
@@ -184,7 +186,7 @@ fn write_array(
 }
 
 fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String) -> PgResult<()> {
-    let desc = columns(record, env)?;
+    let desc = record_columns(record, env)?;
     let record = if record.matches_desc(&desc) { record } else { &record.convert_to(&desc, env)? };
     out.push('{');
     let mut is_first = true;
@@ -218,13 +220,15 @@ fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
 pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
     let (category, base) = categorise(type_oid, env)?;
     match category {
-        Category::Bool => Ok(value.as_bool()?.to_string()),
-        Category::DateTime => datetime_text(value, env),
-        Category::Json | Category::Jsonb | Category::Array | Category::Composite | Category::Extension(_) => {
-            Err(key_not_scalar())
-        }
-        Category::Number => io::output_string(value, base, env),
-        Category::Text => io::output_string(value, type_oid, env),
+        JsonTypeCategory::Bool => Ok(value.as_bool()?.to_string()),
+        JsonTypeCategory::DateTime => datetime_text(value, env),
+        JsonTypeCategory::Json
+        | JsonTypeCategory::Jsonb
+        | JsonTypeCategory::Array
+        | JsonTypeCategory::Composite
+        | JsonTypeCategory::Extension(_) => Err(key_not_scalar_error()),
+        JsonTypeCategory::Number => io::output_string(value, base, env),
+        JsonTypeCategory::Text => io::output_string(value, type_oid, env),
     }
 }
 
@@ -235,8 +239,8 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
     }
     let (category, base) = categorise(type_oid, env)?;
     match category {
-        Category::Bool => Ok(Jsonb::Bool(value.as_bool()?)),
-        Category::Number => {
+        JsonTypeCategory::Bool => Ok(Jsonb::Bool(value.as_bool()?)),
+        JsonTypeCategory::Number => {
             let number: crate::numeric::Numeric = match value {
                 Datum::Int4(value) => (*value).into(),
                 Datum::Int8(value) => (*value).into(),
@@ -245,23 +249,23 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             };
             if number.is_finite() { Ok(Jsonb::Number(number)) } else { Jsonb::string(number.to_string()) }
         }
-        Category::DateTime => Jsonb::string(datetime_text(value, env)?),
-        Category::Json => Jsonb::from_text(value.as_str()?),
-        Category::Jsonb => match value {
+        JsonTypeCategory::DateTime => Jsonb::string(datetime_text(value, env)?),
+        JsonTypeCategory::Json => Jsonb::from_text(value.as_str()?),
+        JsonTypeCategory::Jsonb => match value {
             Datum::Jsonb(value) => value.check_limits().map(|()| Jsonb::clone(value)),
             other => Err(other.mismatch("jsonb")),
         },
-        Category::Array => {
+        JsonTypeCategory::Array => {
             let array = value.as_array()?;
             if array.dims.is_empty() {
                 return Ok(Jsonb::Array(Vec::new()));
             }
-            crate::limits::check_jsonb(value.payload_bytes())?;
+            crate::limits::check_jsonb_size(value.payload_bytes())?;
             jsonb_array(&array, 0, &mut array.elems.iter(), env)
         }
-        Category::Composite => {
+        JsonTypeCategory::Composite => {
             let record = value.as_record()?;
-            let desc = columns(&record, env)?;
+            let desc = record_columns(&record, env)?;
             let record: &RecordValue =
                 if record.matches_desc(&desc) { &record } else { &record.convert_to(&desc, env)? };
             let mut members = Vec::with_capacity(desc.len());
@@ -272,8 +276,8 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             }
             Jsonb::object(members)
         }
-        Category::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
-        Category::Text => Jsonb::string(&*io::output_text(value, type_oid, env)?),
+        JsonTypeCategory::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
+        JsonTypeCategory::Text => Jsonb::string(&*io::output_text(value, type_oid, env)?),
     }
 }
 
@@ -307,14 +311,14 @@ fn json_from_arg(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult
 }
 
 pub(super) fn undetermined_type_error() -> PgError {
-    invalid("could not determine input data type")
+    invalid_parameter_error("could not determine input data type")
 }
 
 pub(crate) fn to_json(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     json_from_arg(ctx, args, false)
 }
 
-fn to_json_lines(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn to_json_with_line_feeds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     json_from_arg(ctx, args, arg(args, 1)?)
 }
 
@@ -332,18 +336,19 @@ fn check_even_count(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
         return Ok(());
     }
     let hint = format!("The arguments of {function}() must consist of alternating keys and values.");
-    Err(invalid("argument list must have even number of elements").hint(hint))
+    Err(invalid_parameter_error("argument list must have even number of elements").hint(hint))
 }
 
 /// The error for a NULL key. `member` is zero-based.
-pub(crate) fn null_key(member: usize, is_jsonb: bool) -> PgError {
+pub(crate) fn null_key_error(member: usize, is_jsonb: bool) -> PgError {
     let number = member * 2 + 1;
     if is_jsonb {
-        invalid(format!("argument {number}: key must not be null"))
+        invalid_parameter_error(format!("argument {number}: key must not be null"))
     } else if redoubt_version::Behavior::NullJsonKeyError.is_on() {
         PgError::new(code::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
     } else {
-        invalid(format!("argument {number} cannot be null")).hint("Object keys should be text.")
+        invalid_parameter_error(format!("argument {number} cannot be null"))
+            .hint("Object keys should be text.")
     }
 }
 
@@ -360,7 +365,7 @@ pub(crate) fn object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)])
             out.push_str(", ");
         }
         if pair[0].0.is_null() {
-            return Err(null_key(at, false));
+            return Err(null_key_error(at, false));
         }
         write_key(&pair[0].0, pair[0].1, ctx.env, &mut out)?;
         out.push_str(" : ");
@@ -388,7 +393,7 @@ pub(crate) fn array_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) 
 }
 
 fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
+    crate::limits::check_jsonb_size(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
     check_even_count(&values, "jsonb_build_object")?;
     jsonb_object_from_values(ctx, &values)
@@ -398,7 +403,7 @@ pub(crate) fn jsonb_object_from_values(ctx: &CallContext<'_>, values: &[(Datum, 
     let mut members = Vec::with_capacity(values.len() / 2);
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if pair[0].0.is_null() {
-            return Err(null_key(at, true));
+            return Err(null_key_error(at, true));
         }
         let key = key_text(&pair[0].0, pair[0].1, ctx.env)?;
         members.push((key.into(), make_jsonb(&pair[1].0, pair[1].1, ctx.env)?));
@@ -407,7 +412,7 @@ pub(crate) fn jsonb_object_from_values(ctx: &CallContext<'_>, values: &[(Datum, 
 }
 
 fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
+    crate::limits::check_jsonb_size(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = variadic_args(ctx, args, 0)? else { return Ok(Datum::Null) };
     jsonb_array_from_values(ctx, &values)
 }
@@ -433,13 +438,13 @@ fn empty_jsonb_object() -> Jsonb {
     Jsonb::Object(Vec::new())
 }
 
-type Pairs<'a> = Vec<(&'a str, Option<&'a str>)>;
+type KeyValuePairs<'a> = Vec<(&'a str, Option<&'a str>)>;
 
 fn subscript_error(message: &str) -> PgError {
     PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-fn pair<'a>(key: &'a Datum, value: &'a Datum) -> PgResult<(&'a str, Option<&'a str>)> {
+fn key_value_pair<'a>(key: &'a Datum, value: &'a Datum) -> PgResult<(&'a str, Option<&'a str>)> {
     if key.is_null() {
         let message = "null value not allowed for object key";
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
@@ -448,7 +453,7 @@ fn pair<'a>(key: &'a Datum, value: &'a Datum) -> PgResult<(&'a str, Option<&'a s
 }
 
 /// Returns the key-value pairs of an array that either alternates keys and values or has two columns.
-fn pairs_from_array(array: &ArrayValue) -> PgResult<Pairs<'_>> {
+fn pairs_from_array(array: &ArrayValue) -> PgResult<KeyValuePairs<'_>> {
     match &array.dims[..] {
         [] => {}
         [dim] if dim.len % 2 != 0 => return Err(subscript_error("array must have even number of elements")),
@@ -457,20 +462,20 @@ fn pairs_from_array(array: &ArrayValue) -> PgResult<Pairs<'_>> {
         [_, _] => {}
         _ => return Err(subscript_error("wrong number of array subscripts")),
     }
-    array.elems.chunks_exact(2).map(|both| pair(&both[0], &both[1])).collect()
+    array.elems.chunks_exact(2).map(|both| key_value_pair(&both[0], &both[1])).collect()
 }
 
-fn pairs_from_two_arrays<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<Pairs<'a>> {
+fn pairs_from_two_arrays<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<KeyValuePairs<'a>> {
     if keys.ndim() > 1 || keys.ndim() != values.ndim() {
         return Err(subscript_error("wrong number of array subscripts"));
     }
     if keys.elems.len() != values.elems.len() {
         return Err(subscript_error("mismatched array dimensions"));
     }
-    keys.elems.iter().zip(&values.elems).map(|(key, value)| pair(key, value)).collect()
+    keys.elems.iter().zip(&values.elems).map(|(key, value)| key_value_pair(key, value)).collect()
 }
 
-fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
+fn pairs_to_json_text(pairs: KeyValuePairs<'_>) -> PgResult<String> {
     let mut out = String::from("{");
     for (at, (key, value)) in pairs.into_iter().enumerate() {
         if at > 0 {
@@ -488,7 +493,7 @@ fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
     Ok(out)
 }
 
-fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
+fn pairs_to_jsonb(pairs: KeyValuePairs<'_>) -> PgResult<Jsonb> {
     // Reserve memory per member: the array elements may share one string, but each member gets its own copy.
     let member = |(key, value): (&str, Option<&str>)| {
         crate::limits::reserve_for_datum(key.len() + value.map_or(0, str::len))?;
@@ -498,27 +503,27 @@ fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
 }
 
 fn json_object(array: &ArrayValue) -> PgResult<String> {
-    pairs_from_array(array).and_then(object_text)
+    pairs_from_array(array).and_then(pairs_to_json_text)
 }
 
-fn json_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<String> {
-    pairs_from_two_arrays(keys, values).and_then(object_text)
+fn json_object_two_arg(keys: &ArrayValue, values: &ArrayValue) -> PgResult<String> {
+    pairs_from_two_arrays(keys, values).and_then(pairs_to_json_text)
 }
 
 fn jsonb_object(array: &ArrayValue) -> PgResult<Jsonb> {
-    object_jsonb(pairs_from_array(array)?)
+    pairs_to_jsonb(pairs_from_array(array)?)
 }
 
-fn jsonb_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Jsonb> {
-    object_jsonb(pairs_from_two_arrays(keys, values)?)
+fn jsonb_object_two_arg(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Jsonb> {
+    pairs_to_jsonb(pairs_from_two_arrays(keys, values)?)
 }
 
 builtins! {
     "to_json" = to_json;
     "array_to_json" = to_json;
-    "array_to_json_pretty" = to_json_lines;
+    "array_to_json_pretty" = to_json_with_line_feeds;
     "row_to_json" = to_json;
-    "row_to_json_pretty" = to_json_lines;
+    "row_to_json_pretty" = to_json_with_line_feeds;
     "to_jsonb" = to_jsonb_call;
     "json_build_object" = build_object;
     "json_build_object_noargs" = empty_object: 0;
@@ -529,7 +534,7 @@ builtins! {
     "jsonb_build_array" = build_jsonb_array;
     "jsonb_build_array_noargs" = empty_jsonb_array: 0;
     "json_object" = json_object: 1;
-    "json_object_two_arg" = json_object_two: 2;
+    "json_object_two_arg" = json_object_two_arg: 2;
     "jsonb_object" = jsonb_object: 1;
-    "jsonb_object_two_arg" = jsonb_object_two: 2;
+    "jsonb_object_two_arg" = jsonb_object_two_arg: 2;
 }

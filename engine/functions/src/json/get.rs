@@ -5,13 +5,13 @@
 
 use crate::JsonbValue;
 use crate::args::{arg, builtins};
-use crate::json::parse::{Escapes, Node, NodeKind, parse};
+use crate::json::parse::{EscapeMode, Node, NodeKind, parse};
 use crate::set_returning::{Rows, SrfTable};
 use crate::{ArrayValue, Attribute, CallContext, Datum, Jsonb, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn path_index(text: &str) -> Option<i32> {
 }
 
 /// Returns the steps of a path that is given as a text array, or `None` if any step is NULL.
-fn path(array: &ArrayValue) -> PgResult<Option<Vec<&str>>> {
+fn path_steps(array: &ArrayValue) -> PgResult<Option<Vec<&str>>> {
     if array.has_nulls() {
         return Ok(None);
     }
@@ -43,7 +43,7 @@ impl Node {
     }
 
     /// Returns the value's original text.
-    pub(crate) fn slice<'t>(&self, text: &'t str) -> &'t str {
+    pub(crate) fn source_text<'t>(&self, text: &'t str) -> &'t str {
         &text[self.span.clone()]
     }
 
@@ -52,7 +52,7 @@ impl Node {
         match &self.kind {
             NodeKind::Null => None,
             NodeKind::String(value) => Some(value.clone()),
-            _ => Some(self.slice(text).to_owned()),
+            _ => Some(self.source_text(text).to_owned()),
         }
     }
 
@@ -66,11 +66,11 @@ impl Node {
 }
 
 fn parse_decoded(text: &str) -> PgResult<Node> {
-    parse(text, Escapes::Decode)
+    parse(text, EscapeMode::Decode)
 }
 
 fn json_field(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.member(key).map(|node| node.slice(text).to_owned()))
+    Ok(parse_decoded(text)?.member(key).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_field_text(text: &str, key: &str) -> PgResult<Option<String>> {
@@ -78,7 +78,7 @@ fn json_field_text(text: &str, key: &str) -> PgResult<Option<String>> {
 }
 
 fn json_element(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.element(index.into()).map(|node| node.slice(text).to_owned()))
+    Ok(parse_decoded(text)?.element(index.into()).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
@@ -86,12 +86,12 @@ fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
 }
 
 fn json_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
-    let Some(steps) = path(steps)? else { return Ok(None) };
-    Ok(parse_decoded(text)?.at_path(&steps).map(|node| node.slice(text).to_owned()))
+    let Some(steps) = path_steps(steps)? else { return Ok(None) };
+    Ok(parse_decoded(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_path_text(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
-    let Some(steps) = path(steps)? else { return Ok(None) };
+    let Some(steps) = path_steps(steps)? else { return Ok(None) };
     Ok(parse_decoded(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
 }
 
@@ -122,7 +122,7 @@ fn jsonb_element_text(value: &Jsonb, index: i32) -> Option<String> {
 
 impl Jsonb {
     /// Follows one step of a path: to the member of an object, or to the element of an array if the step is an integer.
-    pub fn at_step(&self, step: &str) -> Option<&Jsonb> {
+    pub fn follow_path_step(&self, step: &str) -> Option<&Jsonb> {
         match self {
             Jsonb::Object(_) => self.member(step),
             Jsonb::Array(_) => self.element(path_index(step)?.into()),
@@ -132,31 +132,31 @@ impl Jsonb {
 }
 
 fn jsonb_path(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<Jsonb>> {
-    Ok(path(steps)?.and_then(|steps| value.at_path(&steps).map(Cow::into_owned)))
+    Ok(path_steps(steps)?.and_then(|steps| value.at_path(&steps).map(Cow::into_owned)))
 }
 
 fn jsonb_path_text(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<String>> {
-    Ok(path(steps)?.and_then(|steps| value.at_path(&steps)?.as_text()))
+    Ok(path_steps(steps)?.and_then(|steps| value.at_path(&steps)?.as_text()))
 }
 
 fn json_array_length(text: &str) -> PgResult<i32> {
-    match parse(text, Escapes::ValidateOnly)?.kind {
+    match parse(text, EscapeMode::ValidateOnly)?.kind {
         NodeKind::Array(items) => Ok(items.len() as i32),
-        NodeKind::Object(_) => Err(invalid("cannot get array length of a non-array")),
-        _ => Err(invalid("cannot get array length of a scalar")),
+        NodeKind::Object(_) => Err(invalid_parameter_error("cannot get array length of a non-array")),
+        _ => Err(invalid_parameter_error("cannot get array length of a scalar")),
     }
 }
 
 fn jsonb_array_length(value: &Jsonb) -> PgResult<i32> {
     match value {
         Jsonb::Array(items) => Ok(items.len() as i32),
-        Jsonb::Object(_) => Err(invalid("cannot get array length of a non-array")),
-        _ => Err(invalid("cannot get array length of a scalar")),
+        Jsonb::Object(_) => Err(invalid_parameter_error("cannot get array length of a non-array")),
+        _ => Err(invalid_parameter_error("cannot get array length of a scalar")),
     }
 }
 
 fn json_typeof(text: &str) -> PgResult<&'static str> {
-    Ok(match parse(text, Escapes::ValidateOnly)?.kind {
+    Ok(match parse(text, EscapeMode::ValidateOnly)?.kind {
         NodeKind::Null => "null",
         NodeKind::Bool(_) => "boolean",
         NodeKind::Number => "number",
@@ -194,7 +194,7 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
                 out.push('}');
             }
             NodeKind::String(value) => crate::json::text::write_string(value, out),
-            _ => out.push_str(node.slice(text)),
+            _ => out.push_str(node.source_text(text)),
         }
     }
     let (text, mut out) = (args[0].as_str()?, String::new());
@@ -205,14 +205,14 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
 /// Builds the `(key, value)` rows of `json_each` and related functions.
 fn key_value_rows(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult<Rows> {
     let desc = TupleDesc::new(vec![Attribute::new("key", types::TEXT), Attribute::new("value", value_type)]);
-    rows(members.map(|fields| {
+    collect_rows(members.map(|fields| {
         Datum::Record(
             RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields: fields.into() }.into(),
         )
     }))
 }
 
-fn rows(values: impl Iterator<Item = Datum>) -> PgResult<Rows> {
+fn collect_rows(values: impl Iterator<Item = Datum>) -> PgResult<Rows> {
     let mut all = Vec::new();
     for value in values {
         crate::memory::push_value_checked(&mut all, value)?;
@@ -227,15 +227,18 @@ fn text_datum(text: Option<String>) -> Datum {
 fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
     match parse_decoded(text)?.kind {
         NodeKind::Object(members) => Ok(members),
-        NodeKind::Array(_) => Err(invalid("cannot deconstruct an array as an object")),
-        _ => Err(invalid("cannot deconstruct a scalar")),
+        NodeKind::Array(_) => Err(invalid_parameter_error("cannot deconstruct an array as an object")),
+        _ => Err(invalid_parameter_error("cannot deconstruct a scalar")),
     }
 }
 
 fn json_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let members = json_members(text)?.into_iter();
-    key_value_rows(members.map(|(key, node)| [Datum::text(key), Datum::text(node.slice(text))]), types::JSON)
+    key_value_rows(
+        members.map(|(key, node)| [Datum::text(key), Datum::text(node.source_text(text))]),
+        types::JSON,
+    )
 }
 
 fn json_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
@@ -247,7 +250,7 @@ fn json_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<str>, Jsonb)]> {
     match arg::<&Jsonb>(args, 0)? {
         Jsonb::Object(members) => Ok(members),
-        _ => Err(invalid(format!("cannot call {function} on a non-object"))),
+        _ => Err(invalid_parameter_error(format!("cannot call {function} on a non-object"))),
     }
 }
 
@@ -269,54 +272,54 @@ fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 
 fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     match parse_decoded(arg(args, 0)?)?.kind {
-        NodeKind::Object(members) => rows(members.into_iter().map(|(key, _)| Datum::text(key))),
-        NodeKind::Array(_) => Err(invalid("cannot call json_object_keys on an array")),
-        _ => Err(invalid("cannot call json_object_keys on a scalar")),
+        NodeKind::Object(members) => collect_rows(members.into_iter().map(|(key, _)| Datum::text(key))),
+        NodeKind::Array(_) => Err(invalid_parameter_error("cannot call json_object_keys on an array")),
+        _ => Err(invalid_parameter_error("cannot call json_object_keys on a scalar")),
     }
 }
 
 fn jsonb_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     match arg::<&Jsonb>(args, 0)? {
-        Jsonb::Object(members) => rows(members.iter().map(|(key, _)| Datum::text(&**key))),
-        Jsonb::Array(_) => Err(invalid("cannot call jsonb_object_keys on an array")),
-        _ => Err(invalid("cannot call jsonb_object_keys on a scalar")),
+        Jsonb::Object(members) => collect_rows(members.iter().map(|(key, _)| Datum::text(&**key))),
+        Jsonb::Array(_) => Err(invalid_parameter_error("cannot call jsonb_object_keys on an array")),
+        _ => Err(invalid_parameter_error("cannot call jsonb_object_keys on a scalar")),
     }
 }
 
 fn json_items(text: &str, function: &str) -> PgResult<Vec<Node>> {
     match parse_decoded(text)?.kind {
         NodeKind::Array(items) => Ok(items),
-        NodeKind::Object(_) => Err(invalid(format!("cannot call {function} on a non-array"))),
-        _ => Err(invalid(format!("cannot call {function} on a scalar"))),
+        NodeKind::Object(_) => Err(invalid_parameter_error(format!("cannot call {function} on a non-array"))),
+        _ => Err(invalid_parameter_error(format!("cannot call {function} on a scalar"))),
     }
 }
 
 fn json_array_elements(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let items = json_items(text, "json_array_elements")?;
-    rows(items.iter().map(|node| Datum::text(node.slice(text))))
+    collect_rows(items.iter().map(|node| Datum::text(node.source_text(text))))
 }
 
 fn json_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let items = json_items(text, "json_array_elements_text")?;
-    rows(items.iter().map(|node| text_datum(node.as_text(text))))
+    collect_rows(items.iter().map(|node| text_datum(node.as_text(text))))
 }
 
 fn jsonb_items(args: &[Datum]) -> PgResult<&[Jsonb]> {
     match arg::<&Jsonb>(args, 0)? {
         Jsonb::Array(items) => Ok(items),
-        Jsonb::Object(_) => Err(invalid("cannot extract elements from an object")),
-        _ => Err(invalid("cannot extract elements from a scalar")),
+        Jsonb::Object(_) => Err(invalid_parameter_error("cannot extract elements from an object")),
+        _ => Err(invalid_parameter_error("cannot extract elements from a scalar")),
     }
 }
 
 fn jsonb_array_elements(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    rows(jsonb_items(args)?.iter().map(|item| item.clone().into_datum()))
+    collect_rows(jsonb_items(args)?.iter().map(|item| item.clone().into_datum()))
 }
 
 fn jsonb_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    rows(jsonb_items(args)?.iter().map(|item| text_datum(item.as_text())))
+    collect_rows(jsonb_items(args)?.iter().map(|item| text_datum(item.as_text())))
 }
 
 builtins! {

@@ -1,8 +1,8 @@
 //! Input and output of `json` and `jsonb`.
 
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, client_text};
-use crate::json::parse::{Escapes, parse};
+use crate::io::binary::{BinaryReader, validate_client_text};
+use crate::json::parse::{EscapeMode, parse};
 use crate::{Datum, Env, Jsonb, json};
 use redoubt_error::{PgError, PgResult};
 
@@ -13,7 +13,7 @@ pub(crate) static JSON_IO: TypeIo = TypeIo {
         out.extend_from_slice(datum.as_str()?.as_bytes());
         Ok(())
     },
-    recv: |bytes, _, _| json_input(client_text(bytes)?),
+    recv: |bytes, _, _| json_input(validate_client_text(bytes)?),
     send: |datum, _, out| {
         out.extend_from_slice(datum.as_str()?.as_bytes());
         Ok(())
@@ -24,14 +24,14 @@ pub(crate) static JSON_IO: TypeIo = TypeIo {
 fn with_stack_depth_hint(error: PgError, env: &dyn Env) -> PgError {
     match env.real_parameter("max_stack_depth") {
         Ok(limit_kb) if error.code() == redoubt_error::code::STATEMENT_TOO_COMPLEX => {
-            json::parse::too_deep_for(limit_kb as i64)
+            json::parse::stack_depth_error_with_limit(limit_kb as i64)
         }
         _ => error,
     }
 }
 
 fn json_input(text: &str) -> PgResult<Datum> {
-    parse(text, Escapes::ValidateOnly)?;
+    parse(text, EscapeMode::ValidateOnly)?;
     Ok(Datum::text(text))
 }
 
@@ -66,6 +66,6 @@ fn recv(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
             format!("unsupported jsonb version number {version}"),
         ));
     }
-    let text = client_text(reader.take(reader.remaining())?)?;
+    let text = validate_client_text(reader.take(reader.remaining())?)?;
     Jsonb::from_text(text).map(Jsonb::into_datum)
 }

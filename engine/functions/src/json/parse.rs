@@ -35,7 +35,7 @@ pub(crate) enum NodeKind {
 /// Whether string escapes are decoded. PostgreSQL's `json_in` does not decode them, so `json` may hold `\u0000` and
 /// lone surrogates, which decoding rejects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Escapes {
+pub(crate) enum EscapeMode {
     /// The tree's strings contain the decoded text.
     Decode,
     /// Escapes are only checked for syntax, and the tree's strings are left empty.
@@ -46,23 +46,23 @@ pub(crate) enum Escapes {
 ///
 /// # Errors
 /// `22P02` and `22P05` with PostgreSQL's detail and context lines; `54001` when nested too deeply.
-pub(crate) fn parse(text: &str, escapes: Escapes) -> PgResult<Node> {
+pub(crate) fn parse(text: &str, escapes: EscapeMode) -> PgResult<Node> {
     let mut parser = Parser::new(text, escapes);
     parser.advance()?;
-    let node = parser.value(0)?;
+    let node = parser.parse_value(0)?;
     if parser.token != Token::End {
-        return Err(parser.unexpected(Expected::End));
+        return Err(parser.unexpected_token_error(ExpectedToken::End));
     }
     Ok(node)
 }
 
 /// The `54001` error in the wording of PostgreSQL's stack depth check.
 #[cold]
-pub(crate) fn too_deep() -> PgError {
-    too_deep_for(2048)
+pub(crate) fn stack_depth_error() -> PgError {
+    stack_depth_error_with_limit(2048)
 }
 
-pub(super) fn too_deep_for(limit_kb: i64) -> PgError {
+pub(super) fn stack_depth_error_with_limit(limit_kb: i64) -> PgError {
     PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
         "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), \
          after ensuring the platform's stack depth limit is adequate.",
@@ -100,12 +100,12 @@ fn scan_number(bytes: &[u8], mut at: usize) -> (usize, bool) {
         valid &= count > 0;
         at += count;
     }
-    let rest = bytes[at..].iter().take_while(|byte| is_word(**byte)).count();
+    let rest = bytes[at..].iter().take_while(|byte| is_word_byte(**byte)).count();
     (at + rest, valid && rest == 0)
 }
 
 /// Whether a byte is part of a word token, for the purpose of error messages.
-fn is_word(byte: u8) -> bool {
+fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
 
@@ -127,7 +127,7 @@ enum Token {
 
 /// What the parser expected when it found an unexpected token.
 #[derive(Clone, Copy)]
-enum Expected {
+enum ExpectedToken {
     End,
     Value,
     String,
@@ -139,112 +139,112 @@ enum Expected {
 
 struct Parser<'a> {
     text: &'a str,
-    escapes: Escapes,
+    escapes: EscapeMode,
     token: Token,
-    start: usize,
-    end: usize,
+    token_start: usize,
+    token_end: usize,
     /// The decoded form of the string token.
-    string: String,
+    decoded_string: String,
     line: usize,
     line_start: usize,
 }
 
 impl<'a> Parser<'a> {
-    fn new(text: &'a str, escapes: Escapes) -> Self {
+    fn new(text: &'a str, escapes: EscapeMode) -> Self {
         Parser {
             text,
             escapes,
             token: Token::End,
-            start: 0,
-            end: 0,
-            string: String::new(),
+            token_start: 0,
+            token_end: 0,
+            decoded_string: String::new(),
             line: 1,
             line_start: 0,
         }
     }
 
-    fn value(&mut self, depth: usize) -> PgResult<Node> {
+    fn parse_value(&mut self, depth: usize) -> PgResult<Node> {
         if depth > MAX_DEPTH {
-            return Err(too_deep());
+            return Err(stack_depth_error());
         }
         crate::memory::check()?;
-        let start = self.start;
+        let start = self.token_start;
         let kind = match self.token {
-            Token::ObjectStart => return self.object(start, depth),
-            Token::ArrayStart => return self.array(start, depth),
-            Token::String => NodeKind::String(std::mem::take(&mut self.string)),
+            Token::ObjectStart => return self.parse_object(start, depth),
+            Token::ArrayStart => return self.parse_array(start, depth),
+            Token::String => NodeKind::String(std::mem::take(&mut self.decoded_string)),
             Token::Number => NodeKind::Number,
             Token::True => NodeKind::Bool(true),
             Token::False => NodeKind::Bool(false),
             Token::Null => NodeKind::Null,
-            _ => return Err(self.unexpected(Expected::Value)),
+            _ => return Err(self.unexpected_token_error(ExpectedToken::Value)),
         };
-        let span = start..self.end;
+        let span = start..self.token_end;
         self.advance()?;
         Ok(Node { span, kind })
     }
 
-    fn array(&mut self, start: usize, depth: usize) -> PgResult<Node> {
+    fn parse_array(&mut self, start: usize, depth: usize) -> PgResult<Node> {
         self.advance()?;
         let mut items = Vec::new();
         if self.token != Token::ArrayEnd {
-            items.push(self.value(depth + 1)?);
+            items.push(self.parse_value(depth + 1)?);
             while self.token == Token::Comma {
                 self.advance()?;
                 crate::memory::reserve_for_growth(&items, items.capacity(), 1)?;
-                items.push(self.value(depth + 1)?);
+                items.push(self.parse_value(depth + 1)?);
             }
         }
         if self.token != Token::ArrayEnd {
-            return Err(self.unexpected(Expected::ArrayNext));
+            return Err(self.unexpected_token_error(ExpectedToken::ArrayNext));
         }
-        let span = start..self.end;
+        let span = start..self.token_end;
         self.advance()?;
         Ok(Node { span, kind: NodeKind::Array(items) })
     }
 
-    fn object(&mut self, start: usize, depth: usize) -> PgResult<Node> {
+    fn parse_object(&mut self, start: usize, depth: usize) -> PgResult<Node> {
         self.advance()?;
         let mut members = Vec::new();
         match self.token {
             Token::ObjectEnd => {}
             Token::String => {
-                members.push(self.member(depth)?);
+                members.push(self.parse_member(depth)?);
                 while self.token == Token::Comma {
                     self.advance()?;
                     if members.len() == members.capacity() {
                         crate::memory::check_allocation(size_of_val(members.as_slice()))?;
                     }
-                    members.push(self.member(depth)?);
+                    members.push(self.parse_member(depth)?);
                 }
             }
-            _ => return Err(self.unexpected(Expected::ObjectFirst)),
+            _ => return Err(self.unexpected_token_error(ExpectedToken::ObjectFirst)),
         }
         if self.token != Token::ObjectEnd {
-            return Err(self.unexpected(Expected::ObjectNext));
+            return Err(self.unexpected_token_error(ExpectedToken::ObjectNext));
         }
-        let span = start..self.end;
+        let span = start..self.token_end;
         self.advance()?;
         Ok(Node { span, kind: NodeKind::Object(members) })
     }
 
-    fn member(&mut self, depth: usize) -> PgResult<(String, Node)> {
+    fn parse_member(&mut self, depth: usize) -> PgResult<(String, Node)> {
         if self.token != Token::String {
-            return Err(self.unexpected(Expected::String));
+            return Err(self.unexpected_token_error(ExpectedToken::String));
         }
-        let name = std::mem::take(&mut self.string);
+        let name = std::mem::take(&mut self.decoded_string);
         self.advance()?;
         if self.token != Token::Colon {
-            return Err(self.unexpected(Expected::Colon));
+            return Err(self.unexpected_token_error(ExpectedToken::Colon));
         }
         self.advance()?;
-        Ok((name, self.value(depth + 1)?))
+        Ok((name, self.parse_value(depth + 1)?))
     }
 
     /// Reads the next token.
     fn advance(&mut self) -> PgResult<()> {
         let bytes = self.text.as_bytes();
-        let mut at = self.end;
+        let mut at = self.token_end;
         while let Some(byte @ (b' ' | b'\t' | b'\n' | b'\r')) = bytes.get(at) {
             at += 1;
             if *byte == b'\n' {
@@ -252,13 +252,13 @@ impl<'a> Parser<'a> {
                 self.line_start = at;
             }
         }
-        self.start = at;
+        self.token_start = at;
         let Some(&first) = bytes.get(at) else {
             self.token = Token::End;
-            self.end = at;
+            self.token_end = at;
             return Ok(());
         };
-        self.end = at + 1;
+        self.token_end = at + 1;
         self.token = match first {
             b'{' => Token::ObjectStart,
             b'}' => Token::ObjectEnd,
@@ -269,56 +269,58 @@ impl<'a> Parser<'a> {
             b'"' => {
                 // Set the token kind first, because errors raised inside the string depend on it.
                 self.token = Token::String;
-                self.string_token()?;
+                self.scan_string()?;
                 Token::String
             }
             b'-' | b'0'..=b'9' => {
                 self.token = Token::Number;
                 let (end, valid) = scan_number(bytes, at + usize::from(first == b'-'));
-                self.end = end;
+                self.token_end = end;
                 if !valid {
-                    return Err(self.invalid_token());
+                    return Err(self.invalid_token_error());
                 }
                 Token::Number
             }
-            _ => self.word(at)?,
+            _ => self.scan_keyword(at)?,
         };
         Ok(())
     }
 
-    fn word(&mut self, at: usize) -> PgResult<Token> {
-        let len = self.text.as_bytes()[at..].iter().take_while(|byte| is_word(**byte)).count();
-        self.end = at + len.max(1);
+    fn scan_keyword(&mut self, at: usize) -> PgResult<Token> {
+        let len = self.text.as_bytes()[at..].iter().take_while(|byte| is_word_byte(**byte)).count();
+        self.token_end = at + len.max(1);
         self.token = Token::Null;
-        match &self.text[at..self.end] {
+        match &self.text[at..self.token_end] {
             "true" => Ok(Token::True),
             "false" => Ok(Token::False),
             "null" => Ok(Token::Null),
-            _ => Err(self.invalid_token()),
+            _ => Err(self.invalid_token_error()),
         }
     }
 
-    fn string_token(&mut self) -> PgResult<()> {
+    fn scan_string(&mut self) -> PgResult<()> {
         let bytes = self.text.as_bytes();
         let mut decoded = String::new();
         let mut high: Option<u32> = None;
-        let mut at = self.start + 1;
+        let mut at = self.token_start + 1;
         loop {
             let Some(&byte) = bytes.get(at) else {
-                self.end = at;
-                return Err(self.invalid_token());
+                self.token_end = at;
+                return Err(self.invalid_token_error());
             };
             match byte {
                 b'"' => break,
                 0..32 => {
-                    self.end = at;
-                    return Err(self.fail(format!("Character with value 0x{byte:02x} must be escaped.")));
+                    self.token_end = at;
+                    return Err(
+                        self.syntax_error(format!("Character with value 0x{byte:02x} must be escaped."))
+                    );
                 }
-                b'\\' => at = self.escape(at + 1, &mut decoded, &mut high)?,
+                b'\\' => at = self.scan_escape(at + 1, &mut decoded, &mut high)?,
                 _ => {
                     let len = super::text::unescaped_prefix_len(&bytes[at..]);
-                    self.no_pending_surrogate(high, at)?;
-                    if self.escapes == Escapes::Decode {
+                    self.check_no_pending_surrogate(high, at)?;
+                    if self.escapes == EscapeMode::Decode {
                         decoded.push_str(&self.text[at..at + len]);
                     }
                     at += len;
@@ -326,24 +328,24 @@ impl<'a> Parser<'a> {
             }
         }
         if high.is_some() {
-            self.end = at + 1;
-            return Err(self.fail("Unicode low surrogate must follow a high surrogate."));
+            self.token_end = at + 1;
+            return Err(self.syntax_error("Unicode low surrogate must follow a high surrogate."));
         }
-        self.end = at + 1;
-        self.string = decoded;
+        self.token_end = at + 1;
+        self.decoded_string = decoded;
         Ok(())
     }
 
     /// Parses the escape whose letter is at `at`. Returns the position after it.
-    fn escape(&mut self, at: usize, decoded: &mut String, high: &mut Option<u32>) -> PgResult<usize> {
+    fn scan_escape(&mut self, at: usize, decoded: &mut String, high: &mut Option<u32>) -> PgResult<usize> {
         let Some(&letter) = self.text.as_bytes().get(at) else {
-            self.end = at;
-            return Err(self.invalid_token());
+            self.token_end = at;
+            return Err(self.invalid_token_error());
         };
         if letter == b'u' {
-            return self.unicode_escape(at, decoded, high);
+            return self.scan_unicode_escape(at, decoded, high);
         }
-        self.no_pending_surrogate(*high, at)?;
+        self.check_no_pending_surrogate(*high, at)?;
         let char = match letter {
             b'"' | b'\\' | b'/' => char::from(letter),
             b'b' => '\u{8}',
@@ -353,48 +355,53 @@ impl<'a> Parser<'a> {
             b't' => '\t',
             _ => {
                 // Only the escape is shown, not the whole string.
-                self.start = at;
-                self.end = at + char_len(letter);
-                let shown = &self.text[self.start..self.end];
-                return Err(self.fail(format!("Escape sequence \"\\{shown}\" is invalid.")));
+                self.token_start = at;
+                self.token_end = at + char_len(letter);
+                let shown = &self.text[self.token_start..self.token_end];
+                return Err(self.syntax_error(format!("Escape sequence \"\\{shown}\" is invalid.")));
             }
         };
-        if self.escapes == Escapes::Decode {
+        if self.escapes == EscapeMode::Decode {
             decoded.push(char);
         }
         Ok(at + 1)
     }
 
-    fn unicode_escape(&mut self, at: usize, decoded: &mut String, high: &mut Option<u32>) -> PgResult<usize> {
+    fn scan_unicode_escape(
+        &mut self,
+        at: usize,
+        decoded: &mut String,
+        high: &mut Option<u32>,
+    ) -> PgResult<usize> {
         let bytes = self.text.as_bytes();
         let mut unit = 0;
         for at in at + 1..=at + 4 {
             let Some(&byte) = bytes.get(at) else {
-                self.end = at;
-                return Err(self.invalid_token());
+                self.token_end = at;
+                return Err(self.invalid_token_error());
             };
             let Some(digit) = char::from(byte).to_digit(16) else {
-                self.end = at + char_len(byte);
-                return Err(self.fail("\"\\u\" must be followed by four hexadecimal digits."));
+                self.token_end = at + char_len(byte);
+                return Err(self.syntax_error("\"\\u\" must be followed by four hexadecimal digits."));
             };
             unit = unit * 16 + digit;
         }
         let next = at + 5;
-        if self.escapes == Escapes::ValidateOnly {
+        if self.escapes == EscapeMode::ValidateOnly {
             return Ok(next);
         }
-        self.end = next;
+        self.token_end = next;
         let lone = "Unicode low surrogate must follow a high surrogate.";
         let code_point = match (unit, high.take()) {
             (0xD800..0xDC00, Some(_)) => {
-                return Err(self.fail("Unicode high surrogate must not follow a high surrogate."));
+                return Err(self.syntax_error("Unicode high surrogate must not follow a high surrogate."));
             }
             (0xD800..0xDC00, None) => {
                 *high = Some(unit);
                 return Ok(next);
             }
             (0xDC00..0xE000, Some(first)) => 0x10000 + ((first & 0x3FF) << 10) + (unit & 0x3FF),
-            (0xDC00..0xE000, None) | (_, Some(_)) => return Err(self.fail(lone)),
+            (0xDC00..0xE000, None) | (_, Some(_)) => return Err(self.syntax_error(lone)),
             (0, None) => {
                 let error =
                     PgError::new(code::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence");
@@ -402,40 +409,43 @@ impl<'a> Parser<'a> {
             }
             (unit, None) => unit,
         };
-        decoded.push(char::from_u32(code_point).ok_or_else(|| self.fail(lone))?);
+        decoded.push(char::from_u32(code_point).ok_or_else(|| self.syntax_error(lone))?);
         Ok(next)
     }
 
-    fn no_pending_surrogate(&mut self, high: Option<u32>, at: usize) -> PgResult<()> {
+    fn check_no_pending_surrogate(&mut self, high: Option<u32>, at: usize) -> PgResult<()> {
         if high.is_none() {
             return Ok(());
         }
-        self.end = at + char_len(self.text.as_bytes()[at]);
-        Err(self.fail("Unicode low surrogate must follow a high surrogate."))
+        self.token_end = at + char_len(self.text.as_bytes()[at]);
+        Err(self.syntax_error("Unicode low surrogate must follow a high surrogate."))
     }
 
-    fn unexpected(&self, expected: Expected) -> PgError {
+    fn unexpected_token_error(&self, expected: ExpectedToken) -> PgError {
         if self.token == Token::End {
-            return self.fail("The input string ended unexpectedly.");
+            return self.syntax_error("The input string ended unexpectedly.");
         }
         let wanted = match expected {
-            Expected::End => "end of input",
-            Expected::Value => "JSON value",
-            Expected::String => "string",
-            Expected::ArrayNext => "\",\" or \"]\"",
-            Expected::ObjectFirst => "string or \"}\"",
-            Expected::ObjectNext => "\",\" or \"}\"",
-            Expected::Colon => "\":\"",
+            ExpectedToken::End => "end of input",
+            ExpectedToken::Value => "JSON value",
+            ExpectedToken::String => "string",
+            ExpectedToken::ArrayNext => "\",\" or \"]\"",
+            ExpectedToken::ObjectFirst => "string or \"}\"",
+            ExpectedToken::ObjectNext => "\",\" or \"}\"",
+            ExpectedToken::Colon => "\":\"",
         };
-        self.fail(format!("Expected {wanted}, but found \"{}\".", &self.text[self.start..self.end]))
+        self.syntax_error(format!(
+            "Expected {wanted}, but found \"{}\".",
+            &self.text[self.token_start..self.token_end]
+        ))
     }
 
-    fn invalid_token(&self) -> PgError {
-        self.fail(format!("Token \"{}\" is invalid.", &self.text[self.start..self.end]))
+    fn invalid_token_error(&self) -> PgError {
+        self.syntax_error(format!("Token \"{}\" is invalid.", &self.text[self.token_start..self.token_end]))
     }
 
     #[cold]
-    fn fail(&self, detail: impl Into<String>) -> PgError {
+    fn syntax_error(&self, detail: impl Into<String>) -> PgError {
         let message = "invalid input syntax for type json";
         self.add_error_context(PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail))
     }
@@ -443,7 +453,7 @@ impl<'a> Parser<'a> {
     /// Adds the error's context: the current line up to the error position, limited to about 50 bytes.
     fn add_error_context(&self, error: PgError) -> PgError {
         let mut from = self.line_start;
-        while self.end - from >= 50 {
+        while self.token_end - from >= 50 {
             from += char_len(self.text.as_bytes()[from]);
         }
         if from - self.line_start <= 3 {
@@ -451,9 +461,9 @@ impl<'a> Parser<'a> {
         }
         let before = if from > self.line_start { "..." } else { "" };
         let goes_on = self.token != Token::End
-            && self.text.as_bytes().get(self.end).is_some_and(|byte| !matches!(byte, b'\n' | b'\r'));
+            && self.text.as_bytes().get(self.token_end).is_some_and(|byte| !matches!(byte, b'\n' | b'\r'));
         let after = if goes_on { "..." } else { "" };
-        let shown = &self.text[from..self.end];
+        let shown = &self.text[from..self.token_end];
         error.context(format!("JSON data, line {}: {before}{shown}{after}", self.line))
     }
 }
@@ -472,7 +482,7 @@ fn char_len(first: u8) -> usize {
 mod tests {
     use super::*;
 
-    fn error_text(text: &str, escapes: Escapes) -> String {
+    fn error_text(text: &str, escapes: EscapeMode) -> String {
         match parse(text, escapes) {
             Ok(_) => "ok".to_owned(),
             Err(error) => {
@@ -504,27 +514,27 @@ mod tests {
                 "Token \"tru\" is invalid. | JSON data, line 3:   \"x\": tru...",
             ),
         ] {
-            assert_eq!(error_text(text, Escapes::ValidateOnly), expected, "{text}");
+            assert_eq!(error_text(text, EscapeMode::ValidateOnly), expected, "{text}");
         }
     }
 
     #[test]
     fn strings_are_decoded_only_on_demand() {
-        assert_eq!(error_text("\"\\u0000\"", Escapes::ValidateOnly), "ok");
+        assert_eq!(error_text("\"\\u0000\"", EscapeMode::ValidateOnly), "ok");
         assert_eq!(
-            error_text("\"\\u0000\"", Escapes::Decode),
+            error_text("\"\\u0000\"", EscapeMode::Decode),
             "\\u0000 cannot be converted to text. | JSON data, line 1: \"\\u0000..."
         );
-        assert_eq!(error_text("\"\\ud83d\"", Escapes::ValidateOnly), "ok");
-        assert!(error_text("\"\\ud83d\"", Escapes::Decode).starts_with("Unicode low surrogate must"));
-        let node = parse("\"\\ud83d\\ude04\\n\"", Escapes::Decode).unwrap();
+        assert_eq!(error_text("\"\\ud83d\"", EscapeMode::ValidateOnly), "ok");
+        assert!(error_text("\"\\ud83d\"", EscapeMode::Decode).starts_with("Unicode low surrogate must"));
+        let node = parse("\"\\ud83d\\ude04\\n\"", EscapeMode::Decode).unwrap();
         assert!(matches!(node.kind, NodeKind::String(text) if text == "\u{1F604}\n"));
     }
 
     #[test]
     fn depth_is_limited() {
         let deep = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-        assert!(parse(&deep(MAX_DEPTH), Escapes::ValidateOnly).is_ok());
-        assert_eq!(parse(&deep(10_000), Escapes::ValidateOnly).unwrap_err().code().as_str(), "54001");
+        assert!(parse(&deep(MAX_DEPTH), EscapeMode::ValidateOnly).is_ok());
+        assert_eq!(parse(&deep(10_000), EscapeMode::ValidateOnly).unwrap_err().code().as_str(), "54001");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::args::arg;
 use crate::composite::Dimension;
-use crate::json::parse::{Escapes, Node, NodeKind, parse};
+use crate::json::parse::{EscapeMode, Node, NodeKind, parse};
 use crate::json::text::write_string;
 use crate::set_returning::{Rows, SrfTable};
 use crate::{ArrayValue, CallContext, Datum, Env, Jsonb, Oid, RecordValue, ScalarFn, TupleDesc, io, types};
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// A borrowed `json` or `jsonb` value.
 #[derive(Clone, Copy)]
-enum Source<'a> {
+enum JsonSource<'a> {
     Json(&'a Node, &'a str),
     Jsonb(&'a Jsonb),
 }
@@ -19,28 +19,28 @@ enum Source<'a> {
 enum Shape<'a> {
     Null,
     Scalar,
-    Array(Vec<Source<'a>>),
+    Array(Vec<JsonSource<'a>>),
     Object,
 }
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-impl<'a> Source<'a> {
+impl<'a> JsonSource<'a> {
     fn shape(self) -> Shape<'a> {
         match self {
-            Source::Json(node, text) => match &node.kind {
+            JsonSource::Json(node, text) => match &node.kind {
                 NodeKind::Null => Shape::Null,
                 NodeKind::Array(items) => {
-                    Shape::Array(items.iter().map(|item| Source::Json(item, text)).collect())
+                    Shape::Array(items.iter().map(|item| JsonSource::Json(item, text)).collect())
                 }
                 NodeKind::Object(_) => Shape::Object,
                 _ => Shape::Scalar,
             },
-            Source::Jsonb(value) => match value {
+            JsonSource::Jsonb(value) => match value {
                 Jsonb::Null => Shape::Null,
-                Jsonb::Array(items) => Shape::Array(items.iter().map(Source::Jsonb).collect()),
+                Jsonb::Array(items) => Shape::Array(items.iter().map(JsonSource::Jsonb).collect()),
                 Jsonb::Object(_) => Shape::Object,
                 _ => Shape::Scalar,
             },
@@ -49,26 +49,28 @@ impl<'a> Source<'a> {
 
     fn is_string(self) -> bool {
         match self {
-            Source::Json(node, _) => matches!(node.kind, NodeKind::String(_)),
-            Source::Jsonb(value) => matches!(value, Jsonb::String(_)),
+            JsonSource::Json(node, _) => matches!(node.kind, NodeKind::String(_)),
+            JsonSource::Jsonb(value) => matches!(value, Jsonb::String(_)),
         }
     }
 
     fn is_empty_object(self) -> bool {
         match self {
-            Source::Json(node, _) => matches!(&node.kind, NodeKind::Object(members) if members.is_empty()),
-            Source::Jsonb(value) => matches!(value, Jsonb::Object(members) if members.is_empty()),
+            JsonSource::Json(node, _) => {
+                matches!(&node.kind, NodeKind::Object(members) if members.is_empty())
+            }
+            JsonSource::Jsonb(value) => matches!(value, Jsonb::Object(members) if members.is_empty()),
         }
     }
 
-    fn member(self, name: &str) -> Option<Source<'a>> {
+    fn member(self, name: &str) -> Option<JsonSource<'a>> {
         match self {
-            Source::Json(node, text) => {
+            JsonSource::Json(node, text) => {
                 let NodeKind::Object(members) = &node.kind else { return None };
                 let found = members.iter().rev().find(|(key, _)| key == name);
-                found.map(|(_, value)| Source::Json(value, text))
+                found.map(|(_, value)| JsonSource::Json(value, text))
             }
-            Source::Jsonb(value) => value.member(name).map(Source::Jsonb),
+            JsonSource::Jsonb(value) => value.member(name).map(JsonSource::Jsonb),
         }
     }
 
@@ -76,24 +78,24 @@ impl<'a> Source<'a> {
     fn input_text(self, type_oid: Oid) -> String {
         let quoted = matches!(type_oid, types::JSON | types::JSONB);
         match self {
-            Source::Json(node, text) => match &node.kind {
+            JsonSource::Json(node, text) => match &node.kind {
                 NodeKind::String(value) if quoted => {
                     let mut out = String::new();
                     write_string(value, &mut out);
                     out
                 }
                 NodeKind::String(value) => value.clone(),
-                _ => node.slice(text).to_owned(),
+                _ => node.source_text(text).to_owned(),
             },
-            Source::Jsonb(Jsonb::String(value)) if !quoted => value.to_string(),
-            Source::Jsonb(value) => value.to_text(),
+            JsonSource::Jsonb(Jsonb::String(value)) if !quoted => value.to_string(),
+            JsonSource::Jsonb(value) => value.to_text(),
         }
     }
 }
 
 /// The target column or element: its type, and its name for error messages.
 #[derive(Clone, Copy)]
-struct Column<'a> {
+struct TargetColumn<'a> {
     type_oid: Oid,
     typmod: i32,
     name: Option<&'a str>,
@@ -101,8 +103,8 @@ struct Column<'a> {
 
 /// Builds one column or element. A `source` of `None` means a missing key, which is treated like null.
 fn populate_field(
-    source: Option<Source<'_>>,
-    column: Column<'_>,
+    source: Option<JsonSource<'_>>,
+    column: TargetColumn<'_>,
     base_value: &Datum,
     env: &dyn Env,
 ) -> PgResult<Datum> {
@@ -114,7 +116,7 @@ fn populate_field(
     if info.typtype == 'd' {
         let value = match source {
             Some(source) => {
-                let base = Column { type_oid: info.basetype, typmod: info.typmod, name: column.name };
+                let base = TargetColumn { type_oid: info.basetype, typmod: info.typmod, name: column.name };
                 populate_field(Some(source), base, base_value, env)?
             }
             None => Datum::Null,
@@ -125,7 +127,7 @@ fn populate_field(
     let Some(source) = source else { return Ok(Datum::Null) };
     let is_container = info.is_array() && info.category == 'A' || is_composite(column.type_oid, info.typtype);
     if !is_container || source.is_string() {
-        if let (Source::Jsonb(value), types::JSONB) = (source, column.type_oid) {
+        if let (JsonSource::Jsonb(value), types::JSONB) = (source, column.type_oid) {
             return Ok(value.clone().into_datum());
         }
         return io::input(column.type_oid, column.typmod, &source.input_text(column.type_oid), env);
@@ -138,7 +140,7 @@ fn populate_field(
         };
         return populate_row(source, column.type_oid, &desc, former, env);
     }
-    populate_array(source, Column { type_oid: info.elem, ..column }, env)
+    populate_array(source, TargetColumn { type_oid: info.elem, ..column }, env)
 }
 
 /// Converts a whole JSON document to a value of a non-domain type. A JSON string keeps its quotes here, whereas it
@@ -147,17 +149,20 @@ pub(crate) fn convert_document(value: &Jsonb, type_oid: Oid, typmod: i32, env: &
     match env.type_info(type_oid)? {
         _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
         Some(info) if info.typtype == 'c' => {
-            populate_row(Source::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
+            populate_row(JsonSource::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
         }
-        Some(info) if info.is_array() && info.category == 'A' => {
-            populate_array(Source::Jsonb(value), Column { type_oid: info.elem, typmod, name: None }, env)
-        }
+        Some(info) if info.is_array() && info.category == 'A' => populate_array(
+            JsonSource::Jsonb(value),
+            TargetColumn { type_oid: info.elem, typmod, name: None },
+            env,
+        ),
         _ => io::input(type_oid, typmod, &value.to_text(), env),
     }
 }
 
-fn populate_array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgResult<Datum> {
-    let mut array = ArrayPopulator { element, env, dims: Vec::new(), counts: Vec::new(), elems: Vec::new() };
+fn populate_array(source: JsonSource<'_>, element: TargetColumn<'_>, env: &dyn Env) -> PgResult<Datum> {
+    let mut array =
+        ArrayPopulator { element, env, dims: Vec::new(), element_counts: Vec::new(), elems: Vec::new() };
     array.read_level(source, 1)?;
     array.finish()
 }
@@ -165,19 +170,20 @@ fn populate_array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgR
 /// Collects the elements of nested JSON arrays. The nesting depth of the first element determines the number of
 /// dimensions.
 struct ArrayPopulator<'a> {
-    element: Column<'a>,
+    element: TargetColumn<'a>,
     env: &'a dyn Env,
     /// The length of each dimension, once known. Empty until the number of dimensions is known.
     dims: Vec<Option<i32>>,
     /// For each nesting level, the number of elements seen so far in the array that is being read.
-    counts: Vec<i32>,
+    element_counts: Vec<i32>,
     elems: Vec<Datum>,
 }
 
 impl ArrayPopulator<'_> {
-    fn expected_array(&self, level: usize) -> PgError {
+    fn expected_array_error(&self, level: usize) -> PgError {
         let error = PgError::new(code::INVALID_TEXT_REPRESENTATION, "expected JSON array");
-        let place: String = self.counts.iter().take(level).map(|count| format!("[{count}]")).collect();
+        let place: String =
+            self.element_counts.iter().take(level).map(|count| format!("[{count}]")).collect();
         match (place.is_empty(), self.element.name) {
             (true, None) => error,
             (true, Some(name)) => error.hint(format!("See the value of key \"{name}\".")),
@@ -187,44 +193,44 @@ impl ArrayPopulator<'_> {
     }
 
     /// Reads the array at a one-based nesting level.
-    fn read_level(&mut self, source: Source<'_>, level: usize) -> PgResult<()> {
-        let Shape::Array(items) = source.shape() else { return Err(self.expected_array(level - 1)) };
+    fn read_level(&mut self, source: JsonSource<'_>, level: usize) -> PgResult<()> {
+        let Shape::Array(items) = source.shape() else { return Err(self.expected_array_error(level - 1)) };
         let is_innermost = !items.first().is_some_and(|item| matches!(item.shape(), Shape::Array(_)));
         if self.dims.is_empty() && is_innermost {
             self.dims = vec![None; level];
-            self.counts = vec![0; level];
+            self.element_counts = vec![0; level];
         }
         for item in items {
             if !self.dims.is_empty() && level >= self.dims.len() {
-                let column = Column { name: None, ..self.element };
+                let column = TargetColumn { name: None, ..self.element };
                 let value = populate_field(Some(item), column, &Datum::Null, self.env)?;
                 self.elems.push(value);
-                self.counts[level - 1] += 1;
+                self.element_counts[level - 1] += 1;
             } else {
                 self.read_level(item, level + 1)?;
-                self.close(level)?;
+                self.finish_sub_array(level)?;
             }
         }
         Ok(())
     }
 
     /// Finishes a sub-array of the array at this level, and checks that its length matches that of its siblings.
-    fn close(&mut self, level: usize) -> PgResult<()> {
-        let count = std::mem::take(&mut self.counts[level]);
+    fn finish_sub_array(&mut self, level: usize) -> PgResult<()> {
+        let count = std::mem::take(&mut self.element_counts[level]);
         if *self.dims[level].get_or_insert(count) != count {
             let error = PgError::new(code::INVALID_TEXT_REPRESENTATION, "malformed JSON array");
             return Err(
                 error.detail("Multidimensional arrays must have sub-arrays with matching dimensions.")
             );
         }
-        self.counts[level - 1] += 1;
+        self.element_counts[level - 1] += 1;
         Ok(())
     }
 
     fn finish(mut self) -> PgResult<Datum> {
-        self.dims[0] = Some(self.counts[0]);
+        self.dims[0] = Some(self.element_counts[0]);
         let dims: Vec<_> =
-            self.dims.iter().map(|len| Dimension { len: len.unwrap_or(0), lower: 1 }).collect();
+            self.dims.iter().map(|len| Dimension { len: len.unwrap_or(0), lower_bound: 1 }).collect();
         crate::composite::element_count(&dims)?;
         let array = ArrayValue::with_dims(self.element.type_oid, &dims, self.elems)?;
         Ok(Datum::Array(array.into()))
@@ -233,7 +239,7 @@ impl ArrayPopulator<'_> {
 
 /// Builds a row from a JSON object. Columns without a matching key keep their value from `base_row`.
 fn populate_row(
-    source: Source<'_>,
+    source: JsonSource<'_>,
     type_oid: Oid,
     desc: &TupleDesc,
     base_row: Option<&RecordValue>,
@@ -241,8 +247,8 @@ fn populate_row(
 ) -> PgResult<Datum> {
     match source.shape() {
         Shape::Object => {}
-        Shape::Array(_) => return Err(invalid("cannot call populate_composite on an array")),
-        _ => return Err(invalid("cannot call populate_composite on a scalar")),
+        Shape::Array(_) => return Err(invalid_parameter_error("cannot call populate_composite on an array")),
+        _ => return Err(invalid_parameter_error("cannot call populate_composite on a scalar")),
     }
     let former = base_row.map(|former| former.convert_to(desc, env)).transpose()?;
     let mut fields = Vec::with_capacity(desc.len());
@@ -254,7 +260,8 @@ fn populate_row(
         } else if former.is_some() && (found.is_none() || source.is_empty_object()) {
             fields.push(before);
         } else {
-            let column = Column { type_oid: attr.type_oid, typmod: attr.typmod, name: Some(&attr.name) };
+            let column =
+                TargetColumn { type_oid: attr.type_oid, typmod: attr.typmod, name: Some(&attr.name) };
             fields.push(populate_field(found, column, &before, env)?);
         }
     }
@@ -285,7 +292,7 @@ fn row_type_from_query(ctx: &CallContext<'_>, function: &str) -> PgResult<RowTyp
 }
 
 /// Checks that a row's columns match the query's column definition list.
-fn check_expected(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult<()> {
+fn check_column_definitions(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult<()> {
     let Some(expected) = ctx.result_desc else { return Ok(()) };
     let mismatch = |detail: String| {
         let message = "function return row and query-specified return row do not match";
@@ -321,7 +328,7 @@ fn row_type_from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str)
     if oid == types::RECORD {
         return match former {
             Datum::Record(record) => {
-                check_expected(&record.desc, ctx)?;
+                check_column_definitions(&record.desc, ctx)?;
                 Ok(RowType { oid: record.type_oid, desc: record.desc.clone(), domain })
             }
             _ => row_type_from_query(ctx, function),
@@ -335,7 +342,7 @@ fn row_type_from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str)
 }
 
 impl RowType {
-    fn make(&self, source: Source<'_>, former: &Datum, env: &dyn Env) -> PgResult<Datum> {
+    fn build_row(&self, source: JsonSource<'_>, former: &Datum, env: &dyn Env) -> PgResult<Datum> {
         let former = match former {
             Datum::Record(record) => Some(&**record),
             _ => None,
@@ -349,10 +356,10 @@ impl RowType {
 }
 
 /// Calls `body` with the JSON argument as a [`JsonSource`].
-fn with_source<T>(datum: &Datum, body: impl FnOnce(Source<'_>) -> PgResult<T>) -> PgResult<T> {
+fn with_source<T>(datum: &Datum, body: impl FnOnce(JsonSource<'_>) -> PgResult<T>) -> PgResult<T> {
     match datum {
-        Datum::Text(text) => body(Source::Json(&parse(text, Escapes::Decode)?, text)),
-        Datum::Jsonb(value) => body(Source::Jsonb(value)),
+        Datum::Text(text) => body(JsonSource::Json(&parse(text, EscapeMode::Decode)?, text)),
+        Datum::Jsonb(value) => body(JsonSource::Jsonb(value)),
         other => Err(other.mismatch("json")),
     }
 }
@@ -363,16 +370,16 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgR
     if value.is_null() {
         return Ok(former.clone());
     }
-    with_source(value, |source| row.make(source, former, ctx.env))
+    with_source(value, |source| row.build_row(source, former, ctx.env))
 }
 
 fn to_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Datum> {
     let row = row_type_from_query(ctx, function)?;
-    with_source(arg(args, 0)?, |source| row.make(source, &Datum::Null, ctx.env))
+    with_source(arg(args, 0)?, |source| row.build_row(source, &Datum::Null, ctx.env))
 }
 
 /// Converts a JSON array of objects to rows.
-fn record_set(
+fn rows_from_json_array(
     ctx: &CallContext<'_>,
     row: &RowType,
     former: &Datum,
@@ -382,35 +389,35 @@ fn record_set(
     let values = with_source(value, |source| {
         let items = match source.shape() {
             Shape::Array(items) => items,
-            Shape::Object if matches!(source, Source::Json(..)) => {
-                return Err(invalid(format!("cannot call {function} on an object")));
+            Shape::Object if matches!(source, JsonSource::Json(..)) => {
+                return Err(invalid_parameter_error(format!("cannot call {function} on an object")));
             }
-            _ if matches!(source, Source::Json(..)) => {
-                return Err(invalid(format!("cannot call {function} on a scalar")));
+            _ if matches!(source, JsonSource::Json(..)) => {
+                return Err(invalid_parameter_error(format!("cannot call {function} on a scalar")));
             }
-            _ => return Err(invalid(format!("cannot call {function} on a non-array"))),
+            _ => return Err(invalid_parameter_error(format!("cannot call {function} on a non-array"))),
         };
-        let make = |item: Source<'_>| match item.shape() {
-            Shape::Object => row.make(item, former, ctx.env),
-            _ => Err(invalid(format!("argument of {function} must be an array of objects"))),
+        let make = |item: JsonSource<'_>| match item.shape() {
+            Shape::Object => row.build_row(item, former, ctx.env),
+            _ => Err(invalid_parameter_error(format!("argument of {function} must be an array of objects"))),
         };
         items.into_iter().map(make).collect::<PgResult<Vec<_>>>()
     })?;
     Ok(Box::new(values.into_iter().map(Ok)))
 }
 
-fn populate_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
+fn populate_recordset(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
     let (former, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
     let row = row_type_from_argument(ctx, former, function)?;
     if value.is_null() {
         return Ok(Box::new(std::iter::empty()));
     }
-    record_set(ctx, &row, former, value, function)
+    rows_from_json_array(ctx, &row, former, value, function)
 }
 
-fn to_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
+fn to_recordset(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
     let row = row_type_from_query(ctx, function)?;
-    record_set(ctx, &row, &Datum::Null, arg(args, 0)?, function)
+    rows_from_json_array(ctx, &row, &Datum::Null, arg(args, 0)?, function)
 }
 
 /// This module's functions by `pg_proc.prosrc`.
@@ -418,7 +425,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
     ("json_populate_record", |ctx, args| populate_record(ctx, args, "json_populate_record")),
     ("jsonb_populate_record", |ctx, args| populate_record(ctx, args, "jsonb_populate_record")),
     ("jsonb_populate_record_valid", |ctx, args| match populate_record(ctx, args, "jsonb_populate_record") {
-        Err(error) if !io::is_soft(&error) || error.code() == code::DATATYPE_MISMATCH => Err(error),
+        Err(error) if !io::is_soft_error(&error) || error.code() == code::DATATYPE_MISMATCH => Err(error),
         outcome => Ok(Datum::Bool(outcome.is_ok())),
     }),
     ("json_to_record", |ctx, args| to_record(ctx, args, "json_to_record")),
@@ -426,8 +433,8 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
 ];
 
 pub(crate) static SET_RETURNING: SrfTable = &[
-    ("json_populate_recordset", |ctx, args| populate_set(ctx, args, "json_populate_recordset")),
-    ("jsonb_populate_recordset", |ctx, args| populate_set(ctx, args, "jsonb_populate_recordset")),
-    ("json_to_recordset", |ctx, args| to_set(ctx, args, "json_to_recordset")),
-    ("jsonb_to_recordset", |ctx, args| to_set(ctx, args, "jsonb_to_recordset")),
+    ("json_populate_recordset", |ctx, args| populate_recordset(ctx, args, "json_populate_recordset")),
+    ("jsonb_populate_recordset", |ctx, args| populate_recordset(ctx, args, "jsonb_populate_recordset")),
+    ("json_to_recordset", |ctx, args| to_recordset(ctx, args, "json_to_recordset")),
+    ("jsonb_to_recordset", |ctx, args| to_recordset(ctx, args, "jsonb_to_recordset")),
 ];

@@ -25,7 +25,7 @@ pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
 /// Returns the number of leading bytes that need no escaping in a string literal.
 #[inline]
 pub(super) fn unescaped_prefix_len(text: &[u8]) -> usize {
-    static IS_ESCAPED: [bool; 256] = {
+    static NEEDS_ESCAPE: [bool; 256] = {
         let (mut table, mut at) = ([false; 256], 0);
         while at < 256 {
             table[at] = matches!(at as u8, ..b' ' | b'"' | b'\\');
@@ -33,7 +33,7 @@ pub(super) fn unescaped_prefix_len(text: &[u8]) -> usize {
         }
         table
     };
-    text.iter().position(|byte| IS_ESCAPED[usize::from(*byte)]).unwrap_or(text.len())
+    text.iter().position(|byte| NEEDS_ESCAPE[usize::from(*byte)]).unwrap_or(text.len())
 }
 
 #[inline(never)]
@@ -85,7 +85,7 @@ pub(crate) fn indentation_bytes(value: &Jsonb, level: usize) -> usize {
 }
 
 /// Writes a line break and the indentation for a level, or nothing if `level` is `None`.
-fn indent(level: Option<usize>, out: &mut Vec<u8>) {
+fn write_newline_and_indent(level: Option<usize>, out: &mut Vec<u8>) {
     if let Some(level) = level {
         out.push(b'\n');
         (0..level).for_each(|_| out.extend_from_slice(b"    "));
@@ -106,10 +106,10 @@ fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
                 if at > 0 {
                     out.extend_from_slice(separator.as_bytes());
                 }
-                indent(inner, out);
+                write_newline_and_indent(inner, out);
                 write(item, inner, out);
             }
-            indent(level, out);
+            write_newline_and_indent(level, out);
             out.push(b']');
         }
         Jsonb::Object(members) => {
@@ -118,12 +118,12 @@ fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
                 if at > 0 {
                     out.extend_from_slice(separator.as_bytes());
                 }
-                indent(inner, out);
+                write_newline_and_indent(inner, out);
                 write_utf8(key.as_bytes(), out);
                 out.extend_from_slice(b": ");
                 write(item, inner, out);
             }
-            indent(level, out);
+            write_newline_and_indent(level, out);
             out.push(b'}');
         }
     }

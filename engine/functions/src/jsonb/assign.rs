@@ -18,23 +18,23 @@ pub fn assign_jsonb(
     new: Jsonb,
 ) -> PgResult<Jsonb> {
     if path.len() > crate::json::parse::MAX_DEPTH {
-        return Err(crate::json::parse::too_deep());
+        return Err(crate::json::parse::stack_depth_error());
     }
     new.check_limits()?;
     match old {
-        Some(old) => set(old, path, 0, new),
-        None if starts_with_index => set(&Jsonb::Array(Vec::new()), path, 0, new),
-        None => set(&Jsonb::Object(Vec::new()), path, 0, new),
+        Some(old) => set_at_path(old, path, 0, new),
+        None if starts_with_index => set_at_path(&Jsonb::Array(Vec::new()), path, 0, new),
+        None => set_at_path(&Jsonb::Object(Vec::new()), path, 0, new),
     }
 }
 
-fn set(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jsonb> {
+fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jsonb> {
     let Some(step) = path.get(level) else { return Ok(new) };
     match value {
         Jsonb::Object(members) => {
             let mut members = members.clone();
             match members.binary_search_by(|(key, _)| key_order(key, step)) {
-                Ok(at) => members[at].1 = set(&members[at].1, path, level + 1, new)?,
+                Ok(at) => members[at].1 = set_at_path(&members[at].1, path, level + 1, new)?,
                 Err(at) => {
                     members.insert(at, (step.as_str().into(), build_missing_path(&path[level + 1..], new)?))
                 }
@@ -45,7 +45,7 @@ fn set(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jso
             let at = element_index(step, level, items.len())?;
             let mut items = items.clone();
             if at < items.len() {
-                items[at] = set(&items[at], path, level + 1, new)?;
+                items[at] = set_at_path(&items[at], path, level + 1, new)?;
             } else {
                 check_padding(at)?;
                 items.resize(at, Jsonb::Null);
@@ -91,7 +91,7 @@ fn build_missing_path(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
         Some(index) => {
             let before = usize::try_from(index).unwrap_or(0);
             check_padding(before)?;
-            crate::limits::check_jsonb(inner.memory_bytes() + before * size_of::<Jsonb>())?;
+            crate::limits::check_jsonb_size(inner.memory_bytes() + before * size_of::<Jsonb>())?;
             let mut items = vec![Jsonb::Null; before];
             items.push(inner);
             Jsonb::array(items)

@@ -7,12 +7,12 @@ use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbValue, json};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn order(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<Ordering> {
-    Ok(a.compare_collated(b, crate::collation::for_jsonb(ctx.env)?))
+fn compare_jsonb(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<Ordering> {
+    Ok(a.compare_collated(b, crate::collation::jsonb_collator(ctx.env)?))
 }
 
 fn cmp(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<i32> {
-    Ok(order(ctx, a, b)? as i32)
+    Ok(compare_jsonb(ctx, a, b)? as i32)
 }
 
 fn eq(a: &Jsonb, b: &Jsonb) -> bool {
@@ -24,27 +24,27 @@ fn ne(a: &Jsonb, b: &Jsonb) -> bool {
 }
 
 fn lt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
-    Ok(order(ctx, a, b)?.is_lt())
+    Ok(compare_jsonb(ctx, a, b)?.is_lt())
 }
 
 fn le(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
-    Ok(order(ctx, a, b)?.is_le())
+    Ok(compare_jsonb(ctx, a, b)?.is_le())
 }
 
 fn gt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
-    Ok(order(ctx, a, b)?.is_gt())
+    Ok(compare_jsonb(ctx, a, b)?.is_gt())
 }
 
 fn ge(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
-    Ok(order(ctx, a, b)?.is_ge())
+    Ok(compare_jsonb(ctx, a, b)?.is_ge())
 }
 
 fn hash(value: &Jsonb) -> i32 {
-    value.hash(HashWidth::Short) as i32
+    value.hash(HashWidth::Bits32) as i32
 }
 
 fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
-    value.hash(HashWidth::Long(seed as u64)) as i64
+    value.hash(HashWidth::Bits64(seed as u64)) as i64
 }
 
 /// Whether `whole` contains `part` (the `@>` operator). An array also contains a scalar that is one of its elements.
@@ -101,7 +101,7 @@ fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
 
 /// The `||` operator: two objects are merged, and any other operands are concatenated into one array.
 fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
-    crate::limits::check_jsonb(a.memory_bytes() + b.memory_bytes())?;
+    crate::limits::check_jsonb_size(a.memory_bytes() + b.memory_bytes())?;
     if let (Jsonb::Object(a), Jsonb::Object(b)) = (a, b) {
         return Jsonb::object(a.iter().chain(b).cloned().collect());
     }
@@ -146,7 +146,7 @@ fn without_nulls(value: &Jsonb, in_arrays: bool) -> Jsonb {
 }
 
 /// The error for casting a `jsonb` value to a type that does not match its kind.
-fn cannot_cast(value: &Jsonb, target: &str) -> PgError {
+fn cannot_cast_error(value: &Jsonb, target: &str) -> PgError {
     let kind = match value {
         Jsonb::Null => "null",
         Jsonb::String(_) => "string",
@@ -167,25 +167,27 @@ fn to_bool(value: &Jsonb) -> PgResult<Option<bool>> {
     match value {
         Jsonb::Bool(value) => Ok(Some(*value)),
         other if casts_to_null(other) => Ok(None),
-        other => Err(cannot_cast(other, "boolean")),
+        other => Err(cannot_cast_error(other, "boolean")),
     }
 }
 
-fn number(value: &Jsonb, target: &str) -> PgResult<Option<Numeric>> {
+fn number_for_cast(value: &Jsonb, target: &str) -> PgResult<Option<Numeric>> {
     match value {
         Jsonb::Number(value) => Ok(Some(value.clone())),
         other if casts_to_null(other) => Ok(None),
-        other => Err(cannot_cast(other, target)),
+        other => Err(cannot_cast_error(other, target)),
     }
 }
 
 fn to_numeric(value: &Jsonb) -> PgResult<Option<Numeric>> {
-    number(value, "numeric")
+    number_for_cast(value, "numeric")
 }
 
 /// Converts the number as a cast from `numeric` does.
 fn cast_via_numeric(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some(number) = number(FromDatum::from_datum(arg(args, 0)?)?, target)? else { return Ok(Datum::Null) };
+    let Some(number) = number_for_cast(FromDatum::from_datum(arg(args, 0)?)?, target)? else {
+        return Ok(Datum::Null);
+    };
     let cast = crate::builtin(cast).ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
     cast(ctx, &[Datum::numeric(number)])
 }

@@ -6,12 +6,12 @@ use crate::jsonb::key_order;
 use crate::{ArrayValue, CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, PgResult, code};
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-fn delete_scalar() -> PgError {
-    invalid("cannot delete from scalar")
+fn delete_from_scalar_error() -> PgError {
+    invalid_parameter_error("cannot delete from scalar")
 }
 
 /// Keeps the object members whose key, or the array elements whose string value, satisfies `keep`. Elements that are
@@ -25,7 +25,7 @@ fn retain_keys(value: &Jsonb, keep: impl Fn(&str) -> bool) -> PgResult<Jsonb> {
             let stays = |item: &&Jsonb| !matches!(item, Jsonb::String(text) if !keep(text));
             Ok(Jsonb::Array(items.iter().filter(stays).cloned().collect()))
         }
-        _ => Err(delete_scalar()),
+        _ => Err(delete_from_scalar_error()),
     }
 }
 
@@ -46,8 +46,10 @@ fn delete_keys(value: &Jsonb, keys: &ArrayValue) -> PgResult<Jsonb> {
 fn delete_index(value: &Jsonb, index: i32) -> PgResult<Jsonb> {
     let items = match value {
         Jsonb::Array(items) => items,
-        Jsonb::Object(_) => return Err(invalid("cannot delete from object using integer index")),
-        _ => return Err(delete_scalar()),
+        Jsonb::Object(_) => {
+            return Err(invalid_parameter_error("cannot delete from object using integer index"));
+        }
+        _ => return Err(delete_from_scalar_error()),
     };
     let at = if index < 0 { i64::from(index) + items.len() as i64 } else { index.into() };
     let mut items = items.clone();
@@ -73,27 +75,27 @@ enum Change {
     /// Replace the existing value.
     Replace,
     /// Replace the existing value, or create it if it is missing.
-    Create,
+    ReplaceOrCreate,
     InsertBefore,
     InsertAfter,
 }
 
 impl Change {
     /// Whether this change adds the key or element named by the path's last step if it does not exist.
-    fn creates(self) -> bool {
+    fn creates_missing(self) -> bool {
         !matches!(self, Change::Delete | Change::Replace)
     }
 }
 
 /// An edit of a `jsonb` value: a path, and the change to make at the end of that path (PostgreSQL's `setPath`).
-struct Edit<'a> {
+struct PathEdit<'a> {
     path: &'a [Option<&'a str>],
-    new: &'a Jsonb,
+    new_value: &'a Jsonb,
     change: Change,
 }
 
-impl Edit<'_> {
-    fn is_last(&self, level: usize) -> bool {
+impl PathEdit<'_> {
+    fn is_last_step(&self, level: usize) -> bool {
         level + 1 == self.path.len()
     }
 
@@ -107,33 +109,33 @@ impl Edit<'_> {
     fn apply(&self, value: &Jsonb, level: usize) -> PgResult<Jsonb> {
         let step = self.step(level)?;
         match value {
-            Jsonb::Object(members) => self.object(members, step, level),
-            Jsonb::Array(items) => self.array(items, step, level),
+            Jsonb::Object(members) => self.apply_to_object(members, step, level),
+            Jsonb::Array(items) => self.apply_to_array(items, step, level),
             scalar => Ok(scalar.clone()),
         }
     }
 
-    fn object(&self, members: &[(Box<str>, Jsonb)], step: &str, level: usize) -> PgResult<Jsonb> {
+    fn apply_to_object(&self, members: &[(Box<str>, Jsonb)], step: &str, level: usize) -> PgResult<Jsonb> {
         let mut members = members.to_vec();
         match members.binary_search_by(|(key, _)| key_order(key, step)) {
-            Ok(at) if !self.is_last(level) => members[at].1 = self.apply(&members[at].1, level + 1)?,
+            Ok(at) if !self.is_last_step(level) => members[at].1 = self.apply(&members[at].1, level + 1)?,
             Ok(at) => match self.change {
                 Change::InsertBefore | Change::InsertAfter => {
-                    return Err(invalid("cannot replace existing key")
+                    return Err(invalid_parameter_error("cannot replace existing key")
                         .hint("Try using the function jsonb_set to replace key value."));
                 }
                 Change::Delete => drop(members.remove(at)),
-                _ => members[at].1 = self.new.clone(),
+                _ => members[at].1 = self.new_value.clone(),
             },
-            Err(at) if self.is_last(level) && self.change.creates() => {
-                members.insert(at, (step.into(), self.new.clone()));
+            Err(at) if self.is_last_step(level) && self.change.creates_missing() => {
+                members.insert(at, (step.into(), self.new_value.clone()));
             }
             Err(_) => {}
         }
         Jsonb::object(members)
     }
 
-    fn array(&self, items: &[Jsonb], step: &str, level: usize) -> PgResult<Jsonb> {
+    fn apply_to_array(&self, items: &[Jsonb], step: &str, level: usize) -> PgResult<Jsonb> {
         let position = level + 1;
         let index = path_index(step).ok_or_else(|| {
             let message = format!("path element at position {position} is not an integer: \"{step}\"");
@@ -147,62 +149,72 @@ impl Edit<'_> {
         let mut items = items.to_vec();
         match at {
             Some(at) if at < items.len() => {
-                if self.is_last(level) {
-                    self.at_element(&mut items, at);
+                if self.is_last_step(level) {
+                    self.apply_at_index(&mut items, at);
                 } else {
                     items[at] = self.apply(&items[at], level + 1)?;
                 }
             }
-            None if self.is_last(level) && self.change.creates() => items.insert(0, self.new.clone()),
-            Some(_) if self.is_last(level) && self.change.creates() => items.push(self.new.clone()),
+            None if self.is_last_step(level) && self.change.creates_missing() => {
+                items.insert(0, self.new_value.clone())
+            }
+            Some(_) if self.is_last_step(level) && self.change.creates_missing() => {
+                items.push(self.new_value.clone())
+            }
             _ => {}
         }
         Jsonb::array(items)
     }
 
-    fn at_element(&self, items: &mut Vec<Jsonb>, at: usize) {
+    fn apply_at_index(&self, items: &mut Vec<Jsonb>, at: usize) {
         match self.change {
             Change::Delete => drop(items.remove(at)),
-            Change::InsertBefore => items.insert(at, self.new.clone()),
-            Change::InsertAfter => items.insert(at + 1, self.new.clone()),
-            _ => items[at] = self.new.clone(),
+            Change::InsertBefore => items.insert(at, self.new_value.clone()),
+            Change::InsertAfter => items.insert(at + 1, self.new_value.clone()),
+            _ => items[at] = self.new_value.clone(),
         }
     }
 }
 
-fn steps(path: &ArrayValue) -> PgResult<Vec<Option<&str>>> {
+fn path_steps(path: &ArrayValue) -> PgResult<Vec<Option<&str>>> {
     check_one_dimension(path)?;
     path.elems.iter().map(Option::<&str>::from_datum).collect()
 }
 
 /// Applies a change. The value is returned unchanged if the path is empty, or if the container is empty and the change
 /// does not create anything.
-fn edit(value: &Jsonb, path: &ArrayValue, new: &Jsonb, change: Change, verb: &str) -> PgResult<Jsonb> {
-    let path = steps(path)?;
+fn edit_at_path(
+    value: &Jsonb,
+    path: &ArrayValue,
+    new_value: &Jsonb,
+    change: Change,
+    verb: &str,
+) -> PgResult<Jsonb> {
+    let path = path_steps(path)?;
     if value.is_scalar() {
-        return Err(invalid(format!("cannot {verb} path in scalar")));
+        return Err(invalid_parameter_error(format!("cannot {verb} path in scalar")));
     }
     let is_empty = match value {
         Jsonb::Array(items) => items.is_empty(),
         Jsonb::Object(members) => members.is_empty(),
         _ => false,
     };
-    if path.is_empty() || (is_empty && !change.creates()) {
+    if path.is_empty() || (is_empty && !change.creates_missing()) {
         return Ok(value.clone());
     }
-    Edit { path: &path, new, change }.apply(value, 0)
+    PathEdit { path: &path, new_value, change }.apply(value, 0)
 }
 
 fn delete_path(value: &Jsonb, path: &ArrayValue) -> PgResult<Jsonb> {
-    edit(value, path, &Jsonb::Null, Change::Delete, "delete")
+    edit_at_path(value, path, &Jsonb::Null, Change::Delete, "delete")
 }
 
 fn set(value: &Jsonb, path: &ArrayValue, new: &Jsonb, create: bool) -> PgResult<Jsonb> {
-    edit(value, path, new, if create { Change::Create } else { Change::Replace }, "set")
+    edit_at_path(value, path, new, if create { Change::ReplaceOrCreate } else { Change::Replace }, "set")
 }
 
 fn insert(value: &Jsonb, path: &ArrayValue, new: &Jsonb, after: bool) -> PgResult<Jsonb> {
-    edit(value, path, new, if after { Change::InsertAfter } else { Change::InsertBefore }, "set")
+    edit_at_path(value, path, new, if after { Change::InsertAfter } else { Change::InsertBefore }, "set")
 }
 
 /// `jsonb_set_lax`, whose last argument says how to treat a NULL new value. It is not strict.
@@ -216,7 +228,9 @@ fn set_lax(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     };
     let treatments = "null_value_treatment must be \"delete_key\", \"return_target\", \
                       \"use_json_null\", or \"raise_exception\"";
-    let Some(treatment) = arg::<Option<&str>>(args, 4)? else { return Err(invalid(treatments)) };
+    let Some(treatment) = arg::<Option<&str>>(args, 4)? else {
+        return Err(invalid_parameter_error(treatments));
+    };
     let changed = match (arg::<Option<&Jsonb>>(args, 2)?, treatment) {
         (Some(new), _) => set(value, path, new, create)?,
         (None, "use_json_null") => set(value, path, &Jsonb::Null, create)?,
@@ -230,7 +244,7 @@ fn set_lax(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
                      not passed.",
                 ));
         }
-        _ => return Err(invalid(treatments)),
+        _ => return Err(invalid_parameter_error(treatments)),
     };
     Ok(changed.into_datum())
 }

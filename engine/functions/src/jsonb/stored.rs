@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 /// A `jsonb` datum; it dereferences to the decoded value.
 pub struct JsonbValue {
     /// The stored form, validated when it was read. `None` for a computed value.
-    stored: Option<Box<[u8]>>,
+    stored_bytes: Option<Box<[u8]>>,
     decoded: OnceLock<Jsonb>,
 }
 
@@ -23,7 +23,7 @@ impl std::fmt::Debug for JsonbValue {
 
 impl From<Jsonb> for JsonbValue {
     fn from(value: Jsonb) -> Self {
-        JsonbValue { stored: None, decoded: value.into() }
+        JsonbValue { stored_bytes: None, decoded: value.into() }
     }
 }
 
@@ -39,8 +39,8 @@ impl Deref for JsonbValue {
 impl JsonbValue {
     /// Validates and copies the stored form. Returns `None` if the bytes are corrupted.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        StoredEntry { kind: ENTRY_CONTAINER, bytes }.check(0)?;
-        Some(JsonbValue { stored: Some(bytes.into()), decoded: OnceLock::new() })
+        StoredEntry { kind: ENTRY_CONTAINER, bytes }.validate(0)?;
+        Some(JsonbValue { stored_bytes: Some(bytes.into()), decoded: OnceLock::new() })
     }
 
     /// Reserves the memory needed to decode a value that was just read. It is done now because decoding later cannot
@@ -50,10 +50,10 @@ impl JsonbValue {
     /// Fails if the memory limit does not allow it.
     #[inline]
     pub fn reserve_for_decoding(&self) -> PgResult<()> {
-        const SHORT_BYTES: usize = 256 << 10;
-        match self.root().filter(|root| root.bytes.len() > SHORT_BYTES) {
+        const MAX_UNRESERVED_BYTES: usize = 256 << 10;
+        match self.root().filter(|root| root.bytes.len() > MAX_UNRESERVED_BYTES) {
             Some(root) => {
-                crate::memory::check_allocation(root.bytes.len() + root.count_parts() * size_of::<Jsonb>())
+                crate::memory::check_allocation(root.bytes.len() + root.count_entries() * size_of::<Jsonb>())
             }
             None => Ok(()),
         }
@@ -64,7 +64,7 @@ impl JsonbValue {
     /// # Errors
     /// As [`Jsonb::to_bytes`].
     pub fn stored_form(&self) -> PgResult<Cow<'_, [u8]>> {
-        match &self.stored {
+        match &self.stored_bytes {
             Some(bytes) => Ok(Cow::Borrowed(bytes)),
             None => self.to_bytes().map(Cow::Owned),
         }
@@ -80,11 +80,12 @@ impl JsonbValue {
 
     /// Returns the memory used by the value's original form, stored or computed.
     pub(crate) fn original_form_bytes(&self) -> usize {
-        size_of::<Self>() + self.stored.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
+        size_of::<Self>()
+            + self.stored_bytes.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
     }
 
     fn root(&self) -> Option<StoredEntry<'_>> {
-        Some(StoredEntry { kind: ENTRY_CONTAINER, bytes: self.stored.as_ref()? })
+        Some(StoredEntry { kind: ENTRY_CONTAINER, bytes: self.stored_bytes.as_ref()? })
     }
 
     /// Returns the value of the member with this key, if the value is an object that has one.
@@ -116,10 +117,12 @@ impl JsonbValue {
         match self.root() {
             Some(root) => path
                 .iter()
-                .try_fold(root, |value, step| value.container()?.at_step(step))?
+                .try_fold(root, |value, step| value.container()?.follow_path_step(step))?
                 .decode()
                 .map(Cow::Owned),
-            None => path.iter().try_fold(&**self, |value, step| value.at_step(step)).map(Cow::Borrowed),
+            None => {
+                path.iter().try_fold(&**self, |value, step| value.follow_path_step(step)).map(Cow::Borrowed)
+            }
         }
     }
 }
@@ -162,12 +165,12 @@ impl<'a> StoredEntry<'a> {
 
     fn number(self) -> Option<Numeric> {
         let (weight, sign, scale, digits) = self.numeric_fields()?;
-        Numeric::from_fields(weight, sign, scale, digits).ok()
+        Numeric::from_binary_fields(weight, sign, scale, digits).ok()
     }
 
     /// Validates the entry, so that [`StoredEntry::decode`] will succeed and keys can be binary-searched.
     #[inline]
-    fn check(self, depth: usize) -> Option<()> {
+    fn validate(self, depth: usize) -> Option<()> {
         let is_sound = match self.kind {
             ENTRY_STRING => self.bytes.is_ascii() || std::str::from_utf8(self.bytes).is_ok(),
             ENTRY_NUMBER => {
@@ -175,7 +178,7 @@ impl<'a> StoredEntry<'a> {
                 Numeric::malformed_field(sign, scale, digits).is_none()
             }
             ENTRY_FALSE | ENTRY_TRUE | ENTRY_NULL => true,
-            _ => depth <= MAX_DEPTH && self.container()?.check(depth).is_some(),
+            _ => depth <= MAX_DEPTH && self.container()?.validate(depth).is_some(),
         };
         is_sound.then_some(())
     }
@@ -186,7 +189,7 @@ impl<'a> StoredEntry<'a> {
             ENTRY_STRING => write_utf8(self.bytes, out),
             ENTRY_NUMBER => {
                 let (weight, sign, scale, digits) = self.numeric_fields()?;
-                Numeric::write_fields(weight, sign, scale, digits, out);
+                Numeric::write_text_from_fields(weight, sign, scale, digits, out);
             }
             ENTRY_FALSE => out.extend_from_slice(b"false"),
             ENTRY_TRUE => out.extend_from_slice(b"true"),
@@ -198,10 +201,10 @@ impl<'a> StoredEntry<'a> {
 
     fn write_container(self, out: &mut Vec<u8>) -> Option<()> {
         let container = self.container()?;
-        let mut parts = container.parts(0);
+        let mut parts = container.entries_from(0);
         if container.is_object() {
             out.push(b'{');
-            for (at, value) in container.parts(container.count).enumerate() {
+            for (at, value) in container.entries_from(container.count).enumerate() {
                 if at > 0 {
                     out.extend_from_slice(b", ");
                 }
@@ -226,9 +229,10 @@ impl<'a> StoredEntry<'a> {
     }
 
     /// Counts this entry and all keys and values nested in it.
-    fn count_parts(self) -> usize {
-        let below =
-            |container: Container<'_>| container.parts(0).flatten().map(StoredEntry::count_parts).sum();
+    fn count_entries(self) -> usize {
+        let below = |container: Container<'_>| {
+            container.entries_from(0).flatten().map(StoredEntry::count_entries).sum()
+        };
         1 + self.container().map_or(0, below)
     }
 
@@ -255,7 +259,7 @@ impl<'a> Container<'a> {
 
     /// Iterates over the entries starting at index `first`. Yields `None` for an entry that extends past the data.
     #[inline]
-    fn parts(&self, first: usize) -> impl Iterator<Item = Option<StoredEntry<'a>>> {
+    fn entries_from(&self, first: usize) -> impl Iterator<Item = Option<StoredEntry<'a>>> {
         let mut start = 0;
         for entry in self.entries[..first].iter().rev().map(|entry| u32::from_le_bytes(*entry)) {
             start += (entry & COUNT_MASK) as usize;
@@ -268,7 +272,7 @@ impl<'a> Container<'a> {
             let number = (entry & COUNT_MASK) as usize;
             let end = if entry & ENTRY_HAS_OFFSET != 0 { number } else { start + number };
             Some(StoredEntry {
-                kind: entry & ENTRY_KIND,
+                kind: entry & ENTRY_KIND_MASK,
                 bytes: self.data.get(std::mem::replace(&mut start, end)..end)?,
             })
         })
@@ -278,31 +282,31 @@ impl<'a> Container<'a> {
         let (mut low, mut high) = (0, if self.is_object() { self.count } else { 0 });
         while low < high {
             let middle = usize::midpoint(low, high);
-            let found = self.parts(middle).next()??.bytes;
+            let found = self.entries_from(middle).next()??.bytes;
             match (found.len(), found).cmp(&(key.len(), key.as_bytes())) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Greater => high = middle,
-                Ordering::Equal => return self.parts(self.count + middle).next()?,
+                Ordering::Equal => return self.entries_from(self.count + middle).next()?,
             }
         }
         None
     }
 
-    fn at_step(&self, step: &str) -> Option<StoredEntry<'a>> {
+    fn follow_path_step(&self, step: &str) -> Option<StoredEntry<'a>> {
         if self.is_object() || self.is_scalar() {
             return self.member(step);
         }
         let index = path_index(step)? as isize;
         let at = if index < 0 { self.count.checked_add_signed(index)? } else { index as usize };
-        self.parts(at.min(self.count)).next()?
+        self.entries_from(at.min(self.count)).next()?
     }
 
-    fn check(&self, depth: usize) -> Option<()> {
+    fn validate(&self, depth: usize) -> Option<()> {
         let keys = if self.is_object() { self.count } else { 0 };
-        let mut bytes = self.check_keys(keys)?;
-        for part in self.parts(keys) {
+        let mut bytes = self.validate_keys(keys)?;
+        for part in self.entries_from(keys) {
             let part = part?;
-            part.check(depth + 1)?;
+            part.validate(depth + 1)?;
             bytes += part.bytes.len();
         }
         (bytes == self.data.len()).then_some(())
@@ -310,9 +314,9 @@ impl<'a> Container<'a> {
 
     /// Validates the keys and returns their total length. Keys are short, so their UTF-8 is checked as one text, and
     /// they are compared without calling `memcmp`.
-    fn check_keys(&self, count: usize) -> Option<usize> {
+    fn validate_keys(&self, count: usize) -> Option<usize> {
         let (mut last, mut bytes): (Option<&[u8]>, _) = (None, 0);
-        for key in self.parts(0).take(count) {
+        for key in self.entries_from(0).take(count) {
             let key = key.filter(|key| key.kind == ENTRY_STRING)?.bytes;
             let is_next = |last: &[u8]| last.len().cmp(&key.len()).then_with(|| last.iter().cmp(key)).is_lt();
             let splits_character = key.first().is_some_and(|byte| byte & 0xc0 == 0x80);
@@ -326,12 +330,12 @@ impl<'a> Container<'a> {
 
     fn decode(&self) -> Option<Jsonb> {
         if self.is_object() {
-            let members = self.parts(0).zip(self.parts(self.count));
+            let members = self.entries_from(0).zip(self.entries_from(self.count));
             let members = members
                 .map(|(key, value)| Some((std::str::from_utf8(key?.bytes).ok()?.into(), value?.decode()?)));
             return members.collect::<Option<_>>().map(Jsonb::Object);
         }
-        let mut items = self.parts(0).map(|part| part?.decode());
+        let mut items = self.entries_from(0).map(|part| part?.decode());
         if self.is_scalar() { items.next()? } else { items.collect::<Option<_>>().map(Jsonb::Array) }
     }
 }

@@ -1,6 +1,6 @@
 //! The `.datetime()` method of `jsonpath`: parses strings into dates and times, which then compare as dates and times.
 
-use crate::datetime::format::{self as format, Style};
+use crate::datetime::format::{self as format, DateStyle};
 use crate::format::datetime_scan::parse_datetime;
 use crate::{
     CallContext, DateFormat, DateOrder, Datum, Env, Oid, datetime::date, datetime::timestamp, types,
@@ -10,8 +10,8 @@ use std::cmp::Ordering;
 
 /// The ISO 8601 date format that `.datetime()` tries when no template is given. It may be followed by a `T` or a space
 /// and one of the time formats.
-const DATE: &str = "yyyy-mm-dd";
-const TIMES: &[&str] = &[
+const DATE_FORMAT: &str = "yyyy-mm-dd";
+const TIME_FORMATS: &[&str] = &[
     "HH24:MI:SS.USTZH:TZM",
     "HH24:MI:SS.USTZH",
     "HH24:MI:SSTZH:TZM",
@@ -19,14 +19,14 @@ const TIMES: &[&str] = &[
     "HH24:MI:SS.US",
     "HH24:MI:SS",
 ];
-const TIMES_WITH_ABBREVIATIONS: &[&str] = &["HH24:MI:SS.USTZ", "HH24:MI:SSTZ", "HH24:MI:SS.US", "HH24:MI:SS"];
+const TIME_FORMATS_WITH_TZ: &[&str] = &["HH24:MI:SS.USTZ", "HH24:MI:SSTZ", "HH24:MI:SS.US", "HH24:MI:SS"];
 
 /// A parsed date or time.
 #[derive(Clone, Debug)]
 pub(crate) struct DateTime {
     pub(super) value: Datum,
     /// The zone offset given in the input, in seconds east of UTC. The value is printed with this same offset.
-    pub(super) east_s: i32,
+    pub(super) offset_east_s: i32,
 }
 
 /// The error raised when a function without the `_tz` suffix would need the session's time zone.
@@ -37,15 +37,17 @@ pub(super) fn zone_required_error(from: &str, to: &str) -> PgError {
 
 impl DateTime {
     /// Parses a string with a template, or else with the ISO 8601 formats.
-    pub(crate) fn read(text: &str, template: Option<&str>, env: &dyn crate::Env) -> PgResult<DateTime> {
-        let made = |(value, east_s)| DateTime { value, east_s };
+    pub(crate) fn parse(text: &str, template: Option<&str>, env: &dyn crate::Env) -> PgResult<DateTime> {
+        let made = |(value, offset_east_s)| DateTime { value, offset_east_s };
         if let Some(template) = template {
             return parse_datetime(text, template, env).map(made);
         }
-        let times = redoubt_version::Behavior::SqlJson.choose(TIMES_WITH_ABBREVIATIONS, TIMES);
-        let joined =
-            |joint: &str| times.iter().map(move |time| format!("{DATE}{joint}{time}")).collect::<Vec<_>>();
-        let alone = std::iter::once(DATE.to_string()).chain(times.iter().map(|time| (*time).to_string()));
+        let times = redoubt_version::Behavior::SqlJson.choose(TIME_FORMATS_WITH_TZ, TIME_FORMATS);
+        let joined = |joint: &str| {
+            times.iter().map(move |time| format!("{DATE_FORMAT}{joint}{time}")).collect::<Vec<_>>()
+        };
+        let alone =
+            std::iter::once(DATE_FORMAT.to_string()).chain(times.iter().map(|time| (*time).to_string()));
         let found = alone
             .chain(joined(" "))
             .chain(joined("\"T\""))
@@ -61,12 +63,12 @@ impl DateTime {
 
     /// Converts an SQL value, if it is a date or time.
     pub(crate) fn from_datum(value: &Datum) -> Option<DateTime> {
-        let east_s = match value {
-            Datum::TimeTz(time) => -time.zone_s,
+        let offset_east_s = match value {
+            Datum::TimeTz(time) => -time.offset_west_s,
             Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) | Datum::TimestampTz(_) => 0,
             _ => return None,
         };
-        Some(DateTime { value: value.clone(), east_s })
+        Some(DateTime { value: value.clone(), offset_east_s })
     }
 
     pub(super) fn type_oid(&self) -> Oid {
@@ -97,11 +99,11 @@ impl DateTime {
 
     /// Returns the JSON text: ISO 8601, in the zone that the input specified.
     pub(crate) fn to_text(&self) -> PgResult<String> {
-        let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
+        let style = DateStyle { format: DateFormat::Iso, order: DateOrder::Mdy };
         let mut out = Vec::new();
         let dated = |value: i64, out: &mut Vec<u8>| {
             let from = out.len();
-            format::timestamp(&timestamp::to_civil(value), None, style, out);
+            format::write_timestamp(&timestamp::to_civil(value), None, style, out);
             if let Some(blank) = out[from..].iter().position(|byte| *byte == b' ') {
                 out[from + blank] = b'T';
             }
@@ -112,16 +114,16 @@ impl DateTime {
             Datum::Timestamp(value) | Datum::TimestampTz(value) if timestamp::is_infinite(*value) => {
                 return infinity(*value < 0);
             }
-            Datum::Date(days) => format::date(&date::to_civil(*days), style, &mut out),
+            Datum::Date(days) => format::write_date(&date::to_civil(*days), style, &mut out),
             Datum::Timestamp(value) => dated(*value, &mut out),
-            Datum::TimestampTz(value) => dated(value + i64::from(self.east_s) * 1_000_000, &mut out),
-            Datum::Time(value) => format::time(&date::time_to_civil(*value), None, &mut out),
-            Datum::TimeTz(value) => format::time(&date::time_to_civil(value.time_us), None, &mut out),
+            Datum::TimestampTz(value) => dated(value + i64::from(self.offset_east_s) * 1_000_000, &mut out),
+            Datum::Time(value) => format::write_time(&date::time_to_civil(*value), None, &mut out),
+            Datum::TimeTz(value) => format::write_time(&date::time_to_civil(value.time_us), None, &mut out),
             other => return Err(other.mismatch("date or time")),
         }
         if matches!(self.value, Datum::TimestampTz(_) | Datum::TimeTz(_)) {
-            let minutes = self.east_s.abs() / 60;
-            let sign = if self.east_s < 0 { '-' } else { '+' };
+            let minutes = self.offset_east_s.abs() / 60;
+            let sign = if self.offset_east_s < 0 { '-' } else { '+' };
             out.extend(format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60).into_bytes());
         }
         crate::io::into_string(out)

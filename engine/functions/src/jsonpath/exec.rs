@@ -5,7 +5,7 @@
 
 use crate::jsonpath::datetime::DateTime;
 use crate::jsonpath::item::Item;
-use crate::jsonpath::{Binary, Chain, JsonPath, Method, Step, Unary};
+use crate::jsonpath::{BinaryOp, JsonPath, Method, Step, StepChain, UnaryOp};
 use crate::numeric::Numeric;
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, SqlState, code};
@@ -29,13 +29,13 @@ impl From<PgError> for PathError {
 
 impl PathError {
     /// Wraps an error from a computation. It is suppressible unless it is transient, such as a cancel or out of memory.
-    pub(crate) fn unless_transient(error: PgError) -> Self {
+    pub(crate) fn suppressible_unless_transient(error: PgError) -> Self {
         if error.is_transient() { PathError::Hard(error) } else { PathError::Suppressible(error) }
     }
 
     /// Wraps an error from converting a value. It is suppressible if it is a soft input error.
     pub(crate) fn from_input_error(error: PgError) -> Self {
-        if crate::io::is_soft(&error) { PathError::Suppressible(error) } else { PathError::Hard(error) }
+        if crate::io::is_soft_error(&error) { PathError::Suppressible(error) } else { PathError::Hard(error) }
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum Variables<'a> {
     /// Variables are the members of this object.
     Object(&'a Jsonb),
     /// Variables come from a PASSING clause.
-    Passed(&'a [(&'a str, Item<'a>)]),
+    PassingClause(&'a [(&'a str, Item<'a>)]),
 }
 
 pub(super) fn suppressible_error<T>(code: SqlState, message: impl Into<String>) -> PathResult<T> {
@@ -65,7 +65,7 @@ pub(crate) struct Evaluation<'a, 'c> {
     pub(crate) lax: bool,
     /// Whether the session's time zone may be used, which allows comparing dates and times that have a zone with those
     /// that have none.
-    pub(crate) use_zone: bool,
+    pub(crate) may_use_session_zone: bool,
     ignore_structural_errors: bool,
     root: Item<'a>,
     /// The item that `@` refers to.
@@ -81,8 +81,8 @@ pub(crate) struct Evaluation<'a, 'c> {
 /// one.
 const MAX_DEPTH: usize = 25_000;
 
-/// Evaluates a path, appending results to `found` if it is given, and returns whether there is any result. `use_zone`
-/// allows comparing dates and times that have a zone with those that have none.
+/// Evaluates a path, appending results to `found` if it is given, and returns whether there is any result.
+/// `may_use_session_zone` allows comparing dates and times that have a zone with those that have none.
 ///
 /// # Errors
 /// Returns a [`PathError`]. Results found before the error remain in `found`.
@@ -91,7 +91,7 @@ pub(crate) fn evaluate<'a, 'c>(
     path: &JsonPath,
     value: &'a Jsonb,
     vars: Variables<'a>,
-    use_zone: bool,
+    may_use_session_zone: bool,
     found: ResultSink<'_, 'a>,
 ) -> PathResult<bool> {
     if matches!(vars, Variables::Object(vars) if !matches!(vars, Jsonb::Object(_))) {
@@ -103,20 +103,20 @@ pub(crate) fn evaluate<'a, 'c>(
     let mut evaluation = Evaluation {
         ctx,
         vars,
-        lax: path.lax,
-        use_zone,
-        ignore_structural_errors: path.lax,
+        lax: path.is_lax,
+        may_use_session_zone,
+        ignore_structural_errors: path.is_lax,
         current: root.clone(),
         root: root.clone(),
         array_len: None,
         next_object_id: match vars {
             Variables::None => 1,
             Variables::Object(_) => 2,
-            Variables::Passed(all) => 1 + all.len() as i64,
+            Variables::PassingClause(all) => 1 + all.len() as i64,
         },
         depth: 0,
     };
-    if !path.lax && found.is_none() {
+    if !path.is_lax && found.is_none() {
         // Strict mode must evaluate everything, because a later item may raise an error.
         let mut all = Vec::new();
         evaluation.execute(&path.expr.0, &root, Some(&mut all))?;
@@ -132,11 +132,16 @@ impl<'a> Evaluation<'a, '_> {
         item: &Item<'a>,
         found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
-        self.take_step(steps, item, found, self.lax)
+        self.execute_with_depth_check(steps, item, found, self.lax)
     }
 
     /// Continues with the step after the current one, or emits the item if there is none.
-    fn next(&mut self, steps: &[Step], item: Item<'a>, found: ResultSink<'_, 'a>) -> PathResult<bool> {
+    fn execute_next(
+        &mut self,
+        steps: &[Step],
+        item: Item<'a>,
+        found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
         match (&steps[1..], found) {
             ([], Some(found)) => found.push(item),
             ([], None) => {}
@@ -146,7 +151,7 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     #[recursive::recursive]
-    fn take_step(
+    fn execute_with_depth_check(
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
@@ -155,7 +160,7 @@ impl<'a> Evaluation<'a, '_> {
     ) -> PathResult<bool> {
         self.depth += 1;
         let outcome = if self.depth > MAX_DEPTH {
-            Err(crate::json::parse::too_deep().into())
+            Err(crate::json::parse::stack_depth_error().into())
         } else {
             self.execute_unwrapping(steps, item, found, unwrap)
         };
@@ -182,45 +187,55 @@ impl<'a> Evaluation<'a, '_> {
                 | Step::Method(Method::Abs | Method::Floor | Method::Ceiling | Method::KeyValue)
         );
         if unwrap && unwraps && item.is_array() {
-            return self.elements(steps, item, found, false);
+            return self.execute_on_children(steps, item, found, false);
         }
         match &steps[0] {
             Step::Binary(
-                operator @ (Binary::Add | Binary::Sub | Binary::Mul | Binary::Div | Binary::Mod),
+                operator @ (BinaryOp::Add | BinaryOp::Sub | BinaryOp::Mul | BinaryOp::Div | BinaryOp::Mod),
                 left,
                 right,
             ) => {
-                let number = self.arithmetic(*operator, left, right, item)?;
-                self.next(steps, Item::computed(Jsonb::Number(number)), found)
+                let number = self.eval_arithmetic(*operator, left, right, item)?;
+                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(number)), found)
             }
-            Step::Unary(operator @ (Unary::Plus | Unary::Minus), operand) => {
-                self.unary_sign(*operator, operand, steps, item, found)
+            Step::Unary(operator @ (UnaryOp::Plus | UnaryOp::Minus), operand) => {
+                self.execute_unary_sign(*operator, operand, steps, item, found)
             }
             Step::Binary(..) | Step::Unary(..) | Step::LikeRegex { .. } => {
                 let truth = self.evaluate_predicate(&steps[0], item)?;
-                self.next(steps, Item::computed(truth.map_or(Jsonb::Null, Jsonb::Bool)), found)
+                self.execute_next(
+                    steps,
+                    Item::from_computed_value(truth.map_or(Jsonb::Null, Jsonb::Bool)),
+                    found,
+                )
             }
-            Step::Null => self.next(steps, Item::computed(Jsonb::Null), found),
-            Step::Bool(value) => self.next(steps, Item::computed(Jsonb::Bool(*value)), found),
-            Step::Number(value) => self.next(steps, Item::computed(Jsonb::Number(value.clone())), found),
-            Step::String(value) => {
-                self.next(steps, Item::computed(Jsonb::String(value.as_str().into())), found)
+            Step::Null => self.execute_next(steps, Item::from_computed_value(Jsonb::Null), found),
+            Step::Bool(value) => {
+                self.execute_next(steps, Item::from_computed_value(Jsonb::Bool(*value)), found)
             }
+            Step::Number(value) => {
+                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(value.clone())), found)
+            }
+            Step::String(value) => self.execute_next(
+                steps,
+                Item::from_computed_value(Jsonb::String(value.as_str().into())),
+                found,
+            ),
             Step::Variable(name) => {
-                let value = self.variable(name)?;
-                self.next(steps, value, found)
+                let value = self.lookup_variable(name)?;
+                self.execute_next(steps, value, found)
             }
-            Step::Root => self.next(steps, self.root.clone(), found),
-            Step::Current => self.next(steps, self.current.clone(), found),
-            Step::Last => {
+            Step::Root => self.execute_next(steps, self.root.clone(), found),
+            Step::CurrentItem => self.execute_next(steps, self.current.clone(), found),
+            Step::LastIndex => {
                 let len = self.array_len.ok_or_else(|| {
                     PgError::internal("evaluating jsonpath LAST outside of array subscript")
                 })?;
                 let last = Numeric::from(len as i64 - 1);
-                self.next(steps, Item::computed(Jsonb::Number(last)), found)
+                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(last)), found)
             }
             Step::Key(key) => match item.member(key) {
-                Some(member) => self.next(steps, member, found),
+                Some(member) => self.execute_next(steps, member, found),
                 None if self.ignore_structural_errors => Ok(false),
                 None if item.is_object() => suppressible_error(
                     code::SQL_JSON_MEMBER_NOT_FOUND,
@@ -231,20 +246,22 @@ impl<'a> Evaluation<'a, '_> {
                     "jsonpath member accessor can only be applied to an object",
                 ),
             },
-            Step::AnyKey if item.is_object() => self.elements(&steps[1..], item, found, self.lax),
+            Step::AnyKey if item.is_object() => self.execute_on_children(&steps[1..], item, found, self.lax),
             Step::AnyKey => self.structural_error(
                 code::SQL_JSON_OBJECT_NOT_FOUND,
                 "jsonpath wildcard member accessor can only be applied to an object",
             ),
-            Step::AnyArray if item.is_array() => self.elements(&steps[1..], item, found, self.lax),
-            Step::AnyArray if self.lax => self.next(steps, item.clone(), found),
-            Step::AnyArray => self.structural_error(
+            Step::AnyElement if item.is_array() => {
+                self.execute_on_children(&steps[1..], item, found, self.lax)
+            }
+            Step::AnyElement if self.lax => self.execute_next(steps, item.clone(), found),
+            Step::AnyElement => self.structural_error(
                 code::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath wildcard array accessor can only be applied to an array",
             ),
             Step::Subscripts(subscripts) if item.is_array() || self.lax => {
                 let outer = self.array_len.replace(item.array_len().unwrap_or(1));
-                let result = self.subscripts(subscripts, steps, item, found);
+                let result = self.execute_subscripts(subscripts, steps, item, found);
                 self.array_len = outer;
                 result
             }
@@ -252,27 +269,34 @@ impl<'a> Evaluation<'a, '_> {
                 code::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath array accessor can only be applied to an array",
             ),
-            Step::Any { first, last } => {
+            Step::AnyDescendant { first_level, last_level } => {
                 let mut any = false;
-                if *first == 0 {
+                if *first_level == 0 {
                     any = self.without_structural_errors(|this| {
-                        this.next(steps, item.clone(), found.as_deref_mut())
+                        this.execute_next(steps, item.clone(), found.as_deref_mut())
                     })?;
                     if any && found.is_none() {
                         return Ok(true);
                     }
                 }
-                let deeper = Levels { first: *first, last: *last, ignore: true, unwrap: self.lax };
-                Ok(self.levels(&steps[1..], item, found, 1, &deeper)? || any)
+                let deeper = DepthRange {
+                    first: *first_level,
+                    last: *last_level,
+                    ignore_structural_errors: true,
+                    unwrap_arrays: self.lax,
+                };
+                Ok(self.execute_on_descendants(&steps[1..], item, found, 1, &deeper)? || any)
             }
             Step::Filter(predicate) => {
                 let outer = std::mem::replace(&mut self.current, item.clone());
                 let truth = self.evaluate_predicate(&predicate.0[0], item);
                 self.current = outer;
-                if truth? == Some(true) { self.next(steps, item.clone(), found) } else { Ok(false) }
+                if truth? == Some(true) { self.execute_next(steps, item.clone(), found) } else { Ok(false) }
             }
-            Step::Method(method) => self.method(*method, steps, item, found),
-            Step::Convert(method, args) => self.next(steps, self.convert(*method, args, item)?, found),
+            Step::Method(method) => self.execute_method(*method, steps, item, found),
+            Step::Convert(method, args) => {
+                self.execute_next(steps, self.convert(*method, args, item)?, found)
+            }
             Step::Datetime(template) => {
                 let Jsonb::String(text) = item.value() else {
                     return suppressible_error(
@@ -280,9 +304,9 @@ impl<'a> Evaluation<'a, '_> {
                         "jsonpath item method .datetime() can only be applied to a string",
                     );
                 };
-                let read = DateTime::read(text, template.as_deref(), self.ctx.env)
-                    .map_err(PathError::unless_transient)?;
-                self.next(steps, Item::from_datetime(read)?, found)
+                let read = DateTime::parse(text, template.as_deref(), self.ctx.env)
+                    .map_err(PathError::suppressible_unless_transient)?;
+                self.execute_next(steps, Item::from_datetime(read)?, found)
             }
         }
     }
@@ -302,11 +326,11 @@ impl<'a> Evaluation<'a, '_> {
         result
     }
 
-    fn variable(&self, name: &str) -> PathResult<Item<'a>> {
+    fn lookup_variable(&self, name: &str) -> PathResult<Item<'a>> {
         let found = match self.vars {
-            Variables::None => Some(Item::computed(Jsonb::Null)),
+            Variables::None => Some(Item::from_computed_value(Jsonb::Null)),
             Variables::Object(vars) => Item::root(vars, 1).member(name),
-            Variables::Passed(all) => {
+            Variables::PassingClause(all) => {
                 all.iter().find(|(known, _)| *known == name).map(|(_, item)| item.clone())
             }
         };
@@ -317,30 +341,36 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     /// Applies the steps, if any, to every element or member value of a container.
-    fn elements(
+    fn execute_on_children(
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
         found: ResultSink<'_, 'a>,
-        unwrap: bool,
+        unwrap_arrays: bool,
     ) -> PathResult<bool> {
-        self.levels(steps, item, found, 1, &Levels { first: 1, last: 1, ignore: false, unwrap })
+        self.execute_on_descendants(
+            steps,
+            item,
+            found,
+            1,
+            &DepthRange { first: 1, last: 1, ignore_structural_errors: false, unwrap_arrays },
+        )
     }
 
     /// Applies the steps to the values nested in a container at a range of depths.
-    fn levels(
+    fn execute_on_descendants(
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
         level: u32,
-        levels: &Levels,
+        levels: &DepthRange,
     ) -> PathResult<bool> {
         let mut any = false;
         if level > levels.last {
             return Ok(false);
         }
-        for part in item.parts() {
+        for part in item.children() {
             let leaves_only = levels.first == u32::MAX && levels.last == u32::MAX;
             if level >= levels.first || leaves_only && !part.is_container() {
                 if steps.is_empty() {
@@ -351,12 +381,12 @@ impl<'a> Evaluation<'a, '_> {
                     any = true;
                 } else {
                     let inner = found.as_deref_mut();
-                    any = if levels.ignore {
+                    any = if levels.ignore_structural_errors {
                         self.without_structural_errors(|this| {
-                            this.take_step(steps, &part, inner, levels.unwrap)
+                            this.execute_with_depth_check(steps, &part, inner, levels.unwrap_arrays)
                         })?
                     } else {
-                        self.take_step(steps, &part, inner, levels.unwrap)?
+                        self.execute_with_depth_check(steps, &part, inner, levels.unwrap_arrays)?
                     };
                     if any && found.is_none() {
                         break;
@@ -364,7 +394,7 @@ impl<'a> Evaluation<'a, '_> {
                 }
             }
             if level < levels.last && part.is_container() {
-                any = self.levels(steps, &part, found.as_deref_mut(), level + 1, levels)?;
+                any = self.execute_on_descendants(steps, &part, found.as_deref_mut(), level + 1, levels)?;
                 if any && found.is_none() {
                     break;
                 }
@@ -373,9 +403,9 @@ impl<'a> Evaluation<'a, '_> {
         Ok(any)
     }
 
-    fn subscripts(
+    fn execute_subscripts(
         &mut self,
-        subscripts: &[(Chain, Option<Chain>)],
+        subscripts: &[(StepChain, Option<StepChain>)],
         steps: &[Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
@@ -383,9 +413,9 @@ impl<'a> Evaluation<'a, '_> {
         let len = self.array_len.unwrap_or(1) as i64;
         let mut any = false;
         for (from, to) in subscripts {
-            let from = self.array_index(from, item)?;
+            let from = self.eval_array_index(from, item)?;
             let to = match to {
-                Some(to) => self.array_index(to, item)?,
+                Some(to) => self.eval_array_index(to, item)?,
                 None => from,
             };
             if !self.ignore_structural_errors && (from < 0 || from > to || to >= len) {
@@ -397,7 +427,7 @@ impl<'a> Evaluation<'a, '_> {
             for at in from.max(0)..=to.min(len - 1) {
                 let part = if item.is_array() { item.element(at as usize) } else { Some(item.clone()) };
                 let Some(part) = part else { continue };
-                any = self.next(steps, part, found.as_deref_mut())?;
+                any = self.execute_next(steps, part, found.as_deref_mut())?;
                 if any && found.is_none() {
                     return Ok(true);
                 }
@@ -406,11 +436,11 @@ impl<'a> Evaluation<'a, '_> {
         Ok(any)
     }
 
-    fn array_index(&mut self, chain: &Chain, item: &Item<'a>) -> PathResult<i64> {
+    fn eval_array_index(&mut self, chain: &StepChain, item: &Item<'a>) -> PathResult<i64> {
         let mut values = Vec::new();
         self.execute(&chain.0, item, Some(&mut values))?;
-        let [value] = &values[..] else { return not_an_index() };
-        let Jsonb::Number(number) = value.value() else { return not_an_index() };
+        let [value] = &values[..] else { return invalid_subscript_error() };
+        let Jsonb::Number(number) = value.value() else { return invalid_subscript_error() };
         let index = number.clone().truncated(0).to_i64().filter(|index| i32::try_from(*index).is_ok());
         index.map_or_else(
             || {
@@ -424,9 +454,9 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     /// Evaluates an operand to its items. With `unwrap`, in lax mode, arrays are replaced by their elements.
-    pub(crate) fn operand(
+    pub(crate) fn eval_operand(
         &mut self,
-        chain: &Chain,
+        chain: &StepChain,
         item: &Item<'a>,
         unwrap: bool,
     ) -> PathResult<Vec<Item<'a>>> {
@@ -437,47 +467,47 @@ impl<'a> Evaluation<'a, '_> {
         }
         let mut unwrapped = Vec::with_capacity(values.len());
         for value in values {
-            if value.is_array() { unwrapped.extend(value.parts()) } else { unwrapped.push(value) }
+            if value.is_array() { unwrapped.extend(value.children()) } else { unwrapped.push(value) }
         }
         Ok(unwrapped)
     }
 
-    fn arithmetic(
+    fn eval_arithmetic(
         &mut self,
-        operator: Binary,
-        left: &Chain,
-        right: &Chain,
+        operator: BinaryOp,
+        left: &StepChain,
+        right: &StepChain,
         item: &Item<'a>,
     ) -> PathResult<Numeric> {
-        let left = self.operand(left, item, true)?;
-        let right = self.operand(right, item, true)?;
+        let left = self.eval_operand(left, item, true)?;
+        let right = self.eval_operand(right, item, true)?;
         let single = |values: &[Item<'a>], side: &str| match values {
             [value] => match value.value() {
                 Jsonb::Number(number) => Ok(number.clone()),
-                _ => not_a_number(operator, side),
+                _ => non_numeric_operand_error(operator, side),
             },
-            _ => not_a_number(operator, side),
+            _ => non_numeric_operand_error(operator, side),
         };
         let (left, right) = (single(&left, "left")?, single(&right, "right")?);
         let result = match operator {
-            Binary::Add => left.plus(&right),
-            Binary::Sub => left.minus(&right),
-            Binary::Mul => left.times(&right),
-            Binary::Div => left.divide(&right),
+            BinaryOp::Add => left.plus(&right),
+            BinaryOp::Sub => left.minus(&right),
+            BinaryOp::Mul => left.times(&right),
+            BinaryOp::Div => left.divide(&right),
             _ => left.remainder(&right),
         };
-        result.map_err(PathError::unless_transient)
+        result.map_err(PathError::suppressible_unless_transient)
     }
 
-    fn unary_sign(
+    fn execute_unary_sign(
         &mut self,
-        operator: Unary,
-        operand: &Chain,
+        operator: UnaryOp,
+        operand: &StepChain,
         steps: &[Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
-        let values = self.operand(operand, item, true)?;
+        let values = self.eval_operand(operand, item, true)?;
         let only_existence = found.is_none() && steps.len() == 1;
         let mut any = false;
         for value in values {
@@ -485,13 +515,17 @@ impl<'a> Evaluation<'a, '_> {
                 Jsonb::Number(number) => number.clone(),
                 _ if only_existence => continue,
                 _ => {
-                    let sign = if operator == Unary::Minus { '-' } else { '+' };
+                    let sign = if operator == UnaryOp::Minus { '-' } else { '+' };
                     let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
                     return suppressible_error(code::SQL_JSON_NUMBER_NOT_FOUND, message);
                 }
             };
-            let number = if operator == Unary::Minus { number.negated() } else { number };
-            if self.next(steps, Item::computed(Jsonb::Number(number)), found.as_deref_mut())? {
+            let number = if operator == UnaryOp::Minus { number.negated() } else { number };
+            if self.execute_next(
+                steps,
+                Item::from_computed_value(Jsonb::Number(number)),
+                found.as_deref_mut(),
+            )? {
                 any = true;
                 if found.is_none() {
                     return Ok(true);
@@ -501,7 +535,7 @@ impl<'a> Evaluation<'a, '_> {
         Ok(any)
     }
 
-    fn method(
+    fn execute_method(
         &mut self,
         method: Method,
         steps: &[Step],
@@ -520,7 +554,7 @@ impl<'a> Evaluation<'a, '_> {
                     );
                 }
             },
-            Method::KeyValue => return self.key_values(steps, item, found),
+            Method::KeyValue => return self.execute_keyvalue(steps, item, found),
             Method::Abs | Method::Floor | Method::Ceiling => {
                 let Jsonb::Number(number) = item.value() else {
                     let name = method.name();
@@ -533,13 +567,15 @@ impl<'a> Evaluation<'a, '_> {
                     Method::Floor => "numeric_floor",
                     _ => "numeric_ceil",
                 };
-                Jsonb::Number(self.call(function, &[Datum::numeric(number.clone())])?.as_numeric()?.clone())
+                Jsonb::Number(
+                    self.call_builtin(function, &[Datum::numeric(number.clone())])?.as_numeric()?.clone(),
+                )
             }
         };
-        self.next(steps, Item::computed(made), found)
+        self.execute_next(steps, Item::from_computed_value(made), found)
     }
 
-    fn key_values(
+    fn execute_keyvalue(
         &mut self,
         steps: &[Step],
         item: &Item<'a>,
@@ -561,7 +597,7 @@ impl<'a> Evaluation<'a, '_> {
             ])?;
             let base = self.next_object_id;
             self.next_object_id += 1;
-            any = self.next(steps, Item::computed_base(pair, base), found.as_deref_mut())?;
+            any = self.execute_next(steps, Item::from_new_base_object(pair, base), found.as_deref_mut())?;
             if any && found.is_none() {
                 break;
             }
@@ -571,23 +607,23 @@ impl<'a> Evaluation<'a, '_> {
 }
 
 /// The range of depths that `.**` and the other wildcards visit.
-struct Levels {
+struct DepthRange {
     first: u32,
     last: u32,
     /// Whether structural errors are ignored.
-    ignore: bool,
+    ignore_structural_errors: bool,
     /// Whether the next step unwraps arrays.
-    unwrap: bool,
+    unwrap_arrays: bool,
 }
 
-fn not_an_index<T>() -> PathResult<T> {
+fn invalid_subscript_error<T>() -> PathResult<T> {
     suppressible_error(
         code::INVALID_SQL_JSON_SUBSCRIPT,
         "jsonpath array subscript is not a single numeric value",
     )
 }
 
-fn not_a_number<T>(operator: Binary, side: &str) -> PathResult<T> {
+fn non_numeric_operand_error<T>(operator: BinaryOp, side: &str) -> PathResult<T> {
     let operator = operator.text();
     let message = format!("{side} operand of jsonpath operator {operator} is not a single numeric value");
     suppressible_error(code::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)

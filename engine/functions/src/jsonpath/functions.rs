@@ -10,28 +10,28 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The arguments shared by the `jsonb_path_*` functions. The operators `@?` and `@@` take only the value and the path,
 /// and always suppress errors.
-struct Call<'a> {
+struct PathCallArgs<'a> {
     value: &'a Jsonb,
     path: &'a JsonPath,
     vars: Variables<'a>,
     silent: bool,
     /// Whether the function is a `_tz` variant, which may use the session's time zone.
-    use_zone: bool,
+    may_use_session_zone: bool,
 }
 
-impl<'a> Call<'a> {
-    fn from_args(args: &'a [Datum], use_zone: bool) -> PgResult<Self> {
+impl<'a> PathCallArgs<'a> {
+    fn from_args(args: &'a [Datum], may_use_session_zone: bool) -> PgResult<Self> {
         let (vars, silent) = if args.len() > 2 {
             (Variables::Object(arg(args, 2)?), arg(args, 3)?)
         } else {
             (Variables::None, true)
         };
-        Ok(Call { value: arg(args, 0)?, path: arg(args, 1)?, vars, silent, use_zone })
+        Ok(PathCallArgs { value: arg(args, 0)?, path: arg(args, 1)?, vars, silent, may_use_session_zone })
     }
 
-    fn items(&self, ctx: &CallContext<'_>) -> PgResult<Vec<Item<'a>>> {
+    fn evaluate_items(&self, ctx: &CallContext<'_>) -> PgResult<Vec<Item<'a>>> {
         let mut found = Vec::new();
-        match evaluate(ctx, self.path, self.value, self.vars, self.use_zone, Some(&mut found)) {
+        match evaluate(ctx, self.path, self.value, self.vars, self.may_use_session_zone, Some(&mut found)) {
             Ok(_) => Ok(found),
             Err(PathError::Suppressible(_)) if self.silent => Ok(found),
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
@@ -40,8 +40,8 @@ impl<'a> Call<'a> {
 }
 
 fn exists<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::from_args(args, TZ)?;
-    match evaluate(ctx, call.path, call.value, call.vars, call.use_zone, None) {
+    let call = PathCallArgs::from_args(args, TZ)?;
+    match evaluate(ctx, call.path, call.value, call.vars, call.may_use_session_zone, None) {
         Ok(found) => Ok(Datum::Bool(found)),
         Err(PathError::Suppressible(_)) if call.silent => Ok(Datum::Null),
         Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
@@ -49,8 +49,8 @@ fn exists<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Dat
 }
 
 fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::from_args(args, TZ)?;
-    if let [item] = &call.items(ctx)?[..] {
+    let call = PathCallArgs::from_args(args, TZ)?;
+    if let [item] = &call.evaluate_items(ctx)?[..] {
         match item.value() {
             Jsonb::Bool(value) => return Ok(Datum::Bool(*value)),
             Jsonb::Null => return Ok(Datum::Null),
@@ -65,7 +65,7 @@ fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let items = Call::from_args(args, TZ)?.items(ctx)?;
+    let items = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?;
     Jsonb::array(items.into_iter().map(copy_item).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
 
@@ -76,12 +76,12 @@ fn copy_item(item: Item<'_>) -> PgResult<Jsonb> {
 }
 
 fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let first = Call::from_args(args, TZ)?.items(ctx)?.into_iter().next();
+    let first = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?.into_iter().next();
     Ok(first.map_or(Datum::Null, |item| item.into_value().into_datum()))
 }
 
 fn query<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let items = Call::from_args(args, TZ)?.items(ctx)?;
+    let items = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?;
     let values: Vec<_> = items.into_iter().map(copy_item).collect::<PgResult<_>>()?;
     Ok(Box::new(values.into_iter().map(|value| Ok(value.into_datum()))))
 }
@@ -120,7 +120,7 @@ mod tests {
         ];
         match query_array::<false>(&ctx, &args) {
             Ok(Datum::Jsonb(items)) => items.to_text(),
-            Ok(other) => other.kind().to_owned(),
+            Ok(other) => other.variant_name().to_owned(),
             Err(error) => error.message().to_owned(),
         }
     }

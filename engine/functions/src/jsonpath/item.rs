@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The ID that `.keyvalue()` reports for an object is the ID of the top-level value that contains it, times this
 /// number, plus the object's offset in that value.
-const OBJECT_ID_UNIT: i64 = 10_000_000_000;
+const BASE_OBJECT_ID_STRIDE: i64 = 10_000_000_000;
 
 /// A JSON value during path evaluation, and its position within the top-level value that contains it (PostgreSQL's
 /// "base object").
@@ -22,7 +22,7 @@ pub(crate) struct Item<'a> {
     value: Cow<'a, Jsonb>,
     /// The ID of the top-level value that contains this item: the root, the variables, or an object that the path
     /// created.
-    base: i64,
+    base_object_id: i64,
     /// The item's byte offset in the stored form of the top-level value that contains it.
     offset: usize,
     /// The date or time that the value represents, if any. The value itself is then its string form.
@@ -31,24 +31,24 @@ pub(crate) struct Item<'a> {
 
 impl<'a> Item<'a> {
     /// Returns the item for a whole top-level value, whose ID is `base`.
-    pub(crate) fn root(value: &'a Jsonb, base: i64) -> Self {
-        Item { value: Cow::Borrowed(value), base, offset: 0, datetime: None }
+    pub(crate) fn root(value: &'a Jsonb, base_object_id: i64) -> Self {
+        Item { value: Cow::Borrowed(value), base_object_id, offset: 0, datetime: None }
     }
 
     /// Returns an item for a value that the path computed.
-    pub(crate) fn computed(value: Jsonb) -> Self {
-        Self::computed_base(value, 0)
+    pub(crate) fn from_computed_value(value: Jsonb) -> Self {
+        Self::from_new_base_object(value, 0)
     }
 
     /// Returns an item for an object that the path created. It is a new top-level value, whose ID is `base`.
-    pub(crate) fn computed_base(value: Jsonb, base: i64) -> Self {
-        Item { value: Cow::Owned(value), base, offset: 0, datetime: None }
+    pub(crate) fn from_new_base_object(value: Jsonb, base_object_id: i64) -> Self {
+        Item { value: Cow::Owned(value), base_object_id, offset: 0, datetime: None }
     }
 
     /// Returns an item for a date or time.
     pub(crate) fn from_datetime(datetime: DateTime) -> PgResult<Self> {
         let text = Jsonb::string(datetime.to_text()?)?;
-        Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::computed(text) })
+        Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::from_computed_value(text) })
     }
 
     /// Returns the date or time, if the item is one rather than a plain string.
@@ -89,46 +89,46 @@ impl<'a> Item<'a> {
     }
 
     pub(crate) fn object_id(&self) -> i64 {
-        self.base * OBJECT_ID_UNIT + self.offset as i64
+        self.base_object_id * BASE_OBJECT_ID_STRIDE + self.offset as i64
     }
 
     /// Returns the children of a container: its elements, or its members' values.
-    pub(crate) fn parts(&self) -> Vec<Item<'a>> {
+    pub(crate) fn children(&self) -> Vec<Item<'a>> {
         let mut end = values_start(&self.value, self.offset);
         let placed = |at| {
-            let part = self.part_with_offset(at, || aligned(end))?;
-            end = end_of(&part.value, end);
+            let part = self.child_with_offset(at, || align_to_4(end))?;
+            end = end_offset(&part.value, end);
             Some(part)
         };
-        (0..part_count(&self.value)).filter_map(placed).collect()
+        (0..child_count(&self.value)).filter_map(placed).collect()
     }
 
     pub(crate) fn element(&self, at: usize) -> Option<Item<'a>> {
-        if self.is_array() { self.part(at) } else { None }
+        if self.is_array() { self.child(at) } else { None }
     }
 
     pub(crate) fn member(&self, key: &str) -> Option<Item<'a>> {
         let Jsonb::Object(members) = &*self.value else { return None };
         let at = members.binary_search_by(|(name, _)| crate::jsonb::key_order(name, key)).ok()?;
-        self.part(at)
+        self.child(at)
     }
 
-    fn part(&self, at: usize) -> Option<Item<'a>> {
-        self.part_with_offset(at, || offset_of(&self.value, self.offset, at))
+    fn child(&self, at: usize) -> Option<Item<'a>> {
+        self.child_with_offset(at, || child_offset(&self.value, self.offset, at))
     }
 
-    fn part_with_offset(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
+    fn child_with_offset(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
         let value = match &self.value {
-            Cow::Borrowed(value) => Cow::Borrowed(part_of(value, at)?),
-            Cow::Owned(value) => Cow::Owned(part_of(value, at)?.clone()),
+            Cow::Borrowed(value) => Cow::Borrowed(child_value(value, at)?),
+            Cow::Owned(value) => Cow::Owned(child_value(value, at)?.clone()),
         };
         // Only the offsets of containers are ever visible.
         let offset = if value.is_scalar() { 0 } else { offset() };
-        Some(Item { value, base: self.base, offset, datetime: None })
+        Some(Item { value, base_object_id: self.base_object_id, offset, datetime: None })
     }
 }
 
-fn part_count(value: &Jsonb) -> usize {
+fn child_count(value: &Jsonb) -> usize {
     match value {
         Jsonb::Array(items) => items.len(),
         Jsonb::Object(members) => members.len(),
@@ -136,7 +136,7 @@ fn part_count(value: &Jsonb) -> usize {
     }
 }
 
-fn part_of(value: &Jsonb, at: usize) -> Option<&Jsonb> {
+fn child_value(value: &Jsonb, at: usize) -> Option<&Jsonb> {
     match value {
         Jsonb::Array(items) => items.get(at),
         Jsonb::Object(members) => members.get(at).map(|(_, value)| value),
@@ -150,36 +150,36 @@ fn values_start(value: &Jsonb, start: usize) -> usize {
         Jsonb::Object(members) => {
             start + 4 + 8 * members.len() + members.iter().map(|(key, _)| key.len()).sum::<usize>()
         }
-        other => start + 4 + 4 * part_count(other),
+        other => start + 4 + 4 * child_count(other),
     }
 }
 
-fn aligned(at: usize) -> usize {
+fn align_to_4(at: usize) -> usize {
     at.next_multiple_of(4)
 }
 
 /// Returns the offset of child number `part` in a container that starts at `start`.
-fn offset_of(container: &Jsonb, start: usize, part: usize) -> usize {
-    let before = (0..part).filter_map(|at| part_of(container, at));
-    aligned(before.fold(values_start(container, start), |at, value| end_of(value, at)))
+fn child_offset(container: &Jsonb, start: usize, part: usize) -> usize {
+    let before = (0..part).filter_map(|at| child_value(container, at));
+    align_to_4(before.fold(values_start(container, start), |at, value| end_offset(value, at)))
 }
 
 /// Returns the end offset of a value stored at `at`, including any alignment padding before it.
-fn end_of(value: &Jsonb, at: usize) -> usize {
+fn end_offset(value: &Jsonb, at: usize) -> usize {
     match value {
         Jsonb::Null | Jsonb::Bool(_) => at,
         Jsonb::String(text) => at + text.len(),
-        Jsonb::Number(number) => aligned(at) + stored_bytes(number),
+        Jsonb::Number(number) => align_to_4(at) + stored_numeric_bytes(number),
         container => {
-            let start = aligned(at);
-            let parts = (0..part_count(container)).filter_map(|at| part_of(container, at));
-            parts.fold(values_start(container, start), |at, value| end_of(value, at))
+            let start = align_to_4(at);
+            let parts = (0..child_count(container)).filter_map(|at| child_value(container, at));
+            parts.fold(values_start(container, start), |at, value| end_offset(value, at))
         }
     }
 }
 
 /// The size of PostgreSQL's stored `numeric`: length word, header of two or four bytes, digits.
-fn stored_bytes(number: &Numeric) -> usize {
+fn stored_numeric_bytes(number: &Numeric) -> usize {
     let is_short = number.dscale <= 63 && (-64..=63).contains(&number.weight);
     4 + if is_short { 2 } else { 4 } + 2 * number.digits.len()
 }

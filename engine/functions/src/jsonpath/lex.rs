@@ -33,7 +33,7 @@ const SYMBOLS: [&str; 32] = [
     "(", ")", "|", "&", "=", "@", "#", ",", "*", ":", "-", "+", "/",
 ];
 
-fn is_special(byte: u8) -> bool {
+fn is_punctuation(byte: u8) -> bool {
     b"?%$.[]{}()|&!=<>@#,*:-+/".contains(&byte)
 }
 
@@ -43,11 +43,11 @@ fn is_space(byte: u8) -> bool {
 
 /// Whether a byte can be part of an unquoted word.
 fn is_word_byte(byte: u8) -> bool {
-    !is_special(byte) && !is_space(byte) && !matches!(byte, b'\\' | b'"')
+    !is_punctuation(byte) && !is_space(byte) && !matches!(byte, b'\\' | b'"')
 }
 
 /// The `42601` syntax error, quoting the text at which it occurred.
-pub(crate) fn error_at(message: &str, shown: &str) -> PgError {
+pub(crate) fn syntax_error_at(message: &str, shown: &str) -> PgError {
     let text = if shown.is_empty() {
         format!("{message} at end of jsonpath input")
     } else {
@@ -57,26 +57,26 @@ pub(crate) fn error_at(message: &str, shown: &str) -> PgError {
 }
 
 /// The "invalid input syntax" error with the given SQLSTATE and detail.
-pub(crate) fn invalid(code: redoubt_error::SqlState, detail: impl Into<String>) -> PgError {
+pub(crate) fn invalid_input_error(code: redoubt_error::SqlState, detail: impl Into<String>) -> PgError {
     PgError::new(code, "invalid input syntax for type jsonpath").detail(detail)
 }
 
 /// Reads tokens one after the other.
 pub(crate) struct Lexer<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
 }
 
 impl<'a> Lexer<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
-        Lexer { text, at: 0 }
+        Lexer { text, offset: 0 }
     }
 
-    fn byte(&self, at: usize) -> Option<u8> {
+    fn byte_at(&self, at: usize) -> Option<u8> {
         self.text.as_bytes().get(at).copied()
     }
 
-    fn run_len(&self, from: usize, belongs: fn(u8) -> bool) -> usize {
+    fn count_bytes_while(&self, from: usize, belongs: fn(u8) -> bool) -> usize {
         self.text.as_bytes()[from..].iter().take_while(|byte| belongs(**byte)).count()
     }
 
@@ -86,173 +86,174 @@ impl<'a> Lexer<'a> {
     /// `42601` for malformed tokens, `22P02` and `22P05` for escapes that do not denote a valid character.
     pub(crate) fn next(&mut self) -> PgResult<Lexeme> {
         loop {
-            self.at += self.run_len(self.at, is_space);
-            if !self.text[self.at..].starts_with("/*") {
+            self.offset += self.count_bytes_while(self.offset, is_space);
+            if !self.text[self.offset..].starts_with("/*") {
                 break;
             }
-            match self.text[self.at + 2..].find("*/") {
-                Some(len) => self.at += 2 + len + 2,
-                None => return Err(error_at("unexpected end of comment", "")),
+            match self.text[self.offset + 2..].find("*/") {
+                Some(len) => self.offset += 2 + len + 2,
+                None => return Err(syntax_error_at("unexpected end of comment", "")),
             }
         }
-        let Some(first) = self.byte(self.at) else {
+        let Some(first) = self.byte_at(self.offset) else {
             return Ok(Lexeme { token: Token::End, error_text: String::new() });
         };
         match first {
             b'"' => {
-                let value = self.quoted(self.at + 1)?;
+                let value = self.scan_quoted_string(self.offset + 1)?;
                 Ok(Lexeme { token: Token::String(value), error_text: "\"".into() })
             }
-            b'$' if self.byte(self.at + 1) == Some(b'"') => {
-                let value = self.quoted(self.at + 2)?;
+            b'$' if self.byte_at(self.offset + 1) == Some(b'"') => {
+                let value = self.scan_quoted_string(self.offset + 2)?;
                 Ok(Lexeme { token: Token::Variable(value), error_text: "\"".into() })
             }
-            b'$' if self.byte(self.at + 1).is_some_and(is_word_byte) => {
-                let end = self.at + 1 + self.run_len(self.at + 1, is_word_byte);
-                let error_text = self.text[self.at..end].to_owned();
-                self.at = end;
+            b'$' if self.byte_at(self.offset + 1).is_some_and(is_word_byte) => {
+                let end = self.offset + 1 + self.count_bytes_while(self.offset + 1, is_word_byte);
+                let error_text = self.text[self.offset..end].to_owned();
+                self.offset = end;
                 Ok(Lexeme { token: Token::Variable(error_text[1..].to_owned()), error_text })
             }
-            _ => match self.number()? {
+            _ => match self.scan_number()? {
                 Some(lexeme) => Ok(lexeme),
-                None if is_special(first) => {
-                    let rest = &self.text[self.at..];
+                None if is_punctuation(first) => {
+                    let rest = &self.text[self.offset..];
                     let symbol = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol));
                     let symbol =
                         *symbol.ok_or_else(|| PgError::internal("a special character is no symbol"))?;
-                    self.at += symbol.len();
+                    self.offset += symbol.len();
                     Ok(Lexeme { token: Token::Symbol(symbol), error_text: symbol.to_owned() })
                 }
-                None => self.word(),
+                None => self.scan_word(),
             },
         }
     }
 
     /// The length of a run of digits, which may have single underscores between them.
-    fn digits(&self, from: usize, radix: u32) -> usize {
-        let is_digit = |at| self.byte(at).is_some_and(|byte| char::from(byte).is_digit(radix));
-        let separates = |at| at > from && self.byte(at) == Some(b'_') && is_digit(at + 1);
+    fn digit_run_len(&self, from: usize, radix: u32) -> usize {
+        let is_digit = |at| self.byte_at(at).is_some_and(|byte| char::from(byte).is_digit(radix));
+        let separates = |at| at > from && self.byte_at(at) == Some(b'_') && is_digit(at + 1);
         (from..).take_while(|at| is_digit(*at) || separates(*at) && Behavior::ExtendedNumbers.is_on()).count()
     }
 
     /// Scans a hexadecimal, octal or binary integer.
-    fn prefixed_integer(&mut self) -> Option<Lexeme> {
-        let radix = match (self.byte(self.at)?, self.byte(self.at + 1)?.to_ascii_lowercase()) {
+    fn scan_prefixed_integer(&mut self) -> Option<Lexeme> {
+        let radix = match (self.byte_at(self.offset)?, self.byte_at(self.offset + 1)?.to_ascii_lowercase()) {
             (b'0', b'x') => 16,
             (b'0', b'o') => 8,
             (b'0', b'b') => 2,
             _ => return None,
         };
-        let len = 2 + self.digits(self.at + 2, radix);
-        if len == 2 || len < self.run_len(self.at, is_word_byte) {
+        let len = 2 + self.digit_run_len(self.offset + 2, radix);
+        if len == 2 || len < self.count_bytes_while(self.offset, is_word_byte) {
             return None;
         }
-        let error_text = self.text[self.at..self.at + len].to_owned();
-        self.at += len;
+        let error_text = self.text[self.offset..self.offset + len].to_owned();
+        self.offset += len;
         Some(Lexeme { token: Token::Integer(error_text.clone()), error_text })
     }
 
     /// Scans a number. Returns `None` if a longer word starts here.
-    fn number(&mut self) -> PgResult<Option<Lexeme>> {
+    fn scan_number(&mut self) -> PgResult<Option<Lexeme>> {
         if Behavior::ExtendedNumbers.is_on()
-            && let Some(lexeme) = self.prefixed_integer()
+            && let Some(lexeme) = self.scan_prefixed_integer()
         {
             return Ok(Some(lexeme));
         }
-        let digits = |from: usize| self.digits(from, 10);
-        let start = self.at;
+        let digits = |from: usize| self.digit_run_len(from, 10);
+        let start = self.offset;
         let mut end = start;
-        match self.byte(start) {
+        match self.byte_at(start) {
             Some(b'0') => end += 1,
             Some(b'1'..=b'9') => end += digits(start),
             Some(b'.') if digits(start + 1) > 0 => {}
             _ => return Ok(None),
         }
         let mut is_integer = true;
-        if self.byte(end) == Some(b'.') {
+        if self.byte_at(end) == Some(b'.') {
             is_integer = false;
             end += 1 + digits(end + 1);
         }
-        if matches!(self.byte(end), Some(b'e' | b'E')) {
-            let sign = usize::from(matches!(self.byte(end + 1), Some(b'+' | b'-')));
+        if matches!(self.byte_at(end), Some(b'e' | b'E')) {
+            let sign = usize::from(matches!(self.byte_at(end + 1), Some(b'+' | b'-')));
             let count = digits(end + 1 + sign);
             if count > 0 {
                 is_integer = false;
                 end += 1 + sign + count;
             } else if sign == 1 {
-                return Err(error_at("invalid numeric literal", &self.text[start..end + 2]));
+                return Err(syntax_error_at("invalid numeric literal", &self.text[start..end + 2]));
             }
         }
-        if self.byte(end).is_some_and(is_word_byte) {
+        if self.byte_at(end).is_some_and(is_word_byte) {
             let char_len = self.text[end..].chars().next().map_or(1, char::len_utf8);
             // PostgreSQL's scanner matches bytes, and the longest token wins.
-            if self.run_len(start, is_word_byte) > end + 1 - start {
+            if self.count_bytes_while(start, is_word_byte) > end + 1 - start {
                 return Ok(None);
             }
             let shown = &self.text[start..end + char_len];
-            return Err(error_at("trailing junk after numeric literal", shown));
+            return Err(syntax_error_at("trailing junk after numeric literal", shown));
         }
         let error_text = self.text[start..end].to_owned();
-        self.at = end;
+        self.offset = end;
         let token =
             if is_integer { Token::Integer(error_text.clone()) } else { Token::Number(error_text.clone()) };
         Ok(Some(Lexeme { token, error_text }))
     }
 
-    fn word(&mut self) -> PgResult<Lexeme> {
+    fn scan_word(&mut self) -> PgResult<Lexeme> {
         let mut value = String::new();
         loop {
-            match self.byte(self.at) {
-                Some(b'\\') => self.escape(&mut value)?,
+            match self.byte_at(self.offset) {
+                Some(b'\\') => self.scan_escape(&mut value)?,
                 Some(byte) if is_word_byte(byte) => {
-                    let end = self.at + self.run_len(self.at, is_word_byte);
-                    value.push_str(&self.text[self.at..end]);
-                    self.at = end;
+                    let end = self.offset + self.count_bytes_while(self.offset, is_word_byte);
+                    value.push_str(&self.text[self.offset..end]);
+                    self.offset = end;
                 }
                 _ => break,
             }
         }
         // PostgreSQL's error shows the whitespace that its scanner read after the word, or nothing if it pushed a
         // symbol back.
-        let blanks = self.run_len(self.at, is_space);
-        let error_text = self.text[self.at..self.at + blanks].to_owned();
+        let blanks = self.count_bytes_while(self.offset, is_space);
+        let error_text = self.text[self.offset..self.offset + blanks].to_owned();
         Ok(Lexeme { token: Token::Word(value), error_text })
     }
 
-    fn quoted(&mut self, from: usize) -> PgResult<String> {
+    fn scan_quoted_string(&mut self, from: usize) -> PgResult<String> {
         let mut value = String::new();
-        self.at = from;
+        self.offset = from;
         loop {
-            match self.byte(self.at) {
+            match self.byte_at(self.offset) {
                 None => {
-                    return Err(error_at(
+                    return Err(syntax_error_at(
                         Behavior::JsonpathStringErrors
                             .choose("unterminated quoted string", "unexpected end of quoted string"),
                         "",
                     ));
                 }
                 Some(b'"') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(value);
                 }
-                Some(b'\\') => self.escape(&mut value)?,
+                Some(b'\\') => self.scan_escape(&mut value)?,
                 Some(_) => {
-                    let end = self.at + self.run_len(self.at, |byte| !matches!(byte, b'\\' | b'"'));
-                    value.push_str(&self.text[self.at..end]);
-                    self.at = end;
+                    let end = self.offset
+                        + self.count_bytes_while(self.offset, |byte| !matches!(byte, b'\\' | b'"'));
+                    value.push_str(&self.text[self.offset..end]);
+                    self.offset = end;
                 }
             }
         }
     }
 
     /// Parses the escape at the current position.
-    fn escape(&mut self, value: &mut String) -> PgResult<()> {
-        let start = self.at;
+    fn scan_escape(&mut self, value: &mut String) -> PgResult<()> {
+        let start = self.offset;
         let Some(letter) = self.text[start + 1..].chars().next() else {
-            return Err(error_at("unexpected end after backslash", "\\"));
+            return Err(syntax_error_at("unexpected end after backslash", "\\"));
         };
         match letter {
-            'u' => return self.unicode(value),
+            'u' => return self.scan_unicode_escapes(value),
             'x' => {
                 let digits = self.text.as_bytes()[start + 2..]
                     .iter()
@@ -261,7 +262,7 @@ impl<'a> Lexer<'a> {
                     .count();
                 let end = start + 2 + digits;
                 if digits < 2 {
-                    return Err(error_at(
+                    return Err(syntax_error_at(
                         Behavior::JsonpathStringErrors.choose(
                             "invalid hexadecimal character sequence",
                             "invalid hex character sequence",
@@ -270,7 +271,7 @@ impl<'a> Lexer<'a> {
                     ));
                 }
                 let code = u32::from_str_radix(&self.text[start + 2..end], 16).unwrap_or(0);
-                self.at = end;
+                self.offset = end;
                 return push_char(code, value);
             }
             'b' => value.push('\u{8}'),
@@ -281,35 +282,35 @@ impl<'a> Lexer<'a> {
             'v' => value.push('\u{b}'),
             other => value.push(other),
         }
-        self.at = start + 1 + letter.len_utf8();
+        self.offset = start + 1 + letter.len_utf8();
         Ok(())
     }
 
     /// Parses a run of `\uXXXX` and `\u{X...}` escapes. Both halves of a surrogate pair must be in the same run.
-    fn unicode(&mut self, value: &mut String) -> PgResult<()> {
-        let start = self.at;
+    fn scan_unicode_escapes(&mut self, value: &mut String) -> PgResult<()> {
+        let start = self.offset;
         let mut high: Option<u32> = None;
         let mut codes = Vec::new();
-        while self.text[self.at..].starts_with("\\u") {
+        while self.text[self.offset..].starts_with("\\u") {
             let bytes = self.text.as_bytes();
-            let braced = self.byte(self.at + 2) == Some(b'{');
-            let first = self.at + 2 + usize::from(braced);
+            let braced = self.byte_at(self.offset + 2) == Some(b'{');
+            let first = self.offset + 2 + usize::from(braced);
             let most = if braced { 6 } else { 4 };
             let count = bytes[first..].iter().take(most).take_while(|byte| byte.is_ascii_hexdigit()).count();
             let end = first + count;
-            let complete = if braced { count > 0 && self.byte(end) == Some(b'}') } else { count == 4 };
+            let complete = if braced { count > 0 && self.byte_at(end) == Some(b'}') } else { count == 4 };
             if !complete {
-                return Err(error_at(
+                return Err(syntax_error_at(
                     Behavior::JsonpathStringErrors
                         .choose("invalid Unicode escape sequence", "invalid unicode sequence"),
                     &self.text[start..end],
                 ));
             }
             codes.push(u32::from_str_radix(&self.text[first..end], 16).unwrap_or(0));
-            self.at = end + usize::from(braced);
+            self.offset = end + usize::from(braced);
         }
         let lone = "Unicode low surrogate must follow a high surrogate.";
-        let fault = |detail: &str| invalid(code::INVALID_TEXT_REPRESENTATION, detail);
+        let fault = |detail: &str| invalid_input_error(code::INVALID_TEXT_REPRESENTATION, detail);
         for code in codes {
             match (code, high.take()) {
                 (0xD800..0xDC00, Some(_)) => {

@@ -1,10 +1,10 @@
 //! The grammar of `jsonpath` (PostgreSQL's `jsonpath_gram.y`), by recursive descent.
 
 use crate::io::invalid_syntax;
-use crate::json::parse::too_deep;
+use crate::json::parse::stack_depth_error;
 use crate::jsonpath::convert::Conversion;
-use crate::jsonpath::lex::{Lexeme, Lexer, Token, error_at, invalid};
-use crate::jsonpath::{Binary, Chain, JsonPath, Method, RegexFlags, Step, Unary};
+use crate::jsonpath::lex::{Lexeme, Lexer, Token, invalid_input_error, syntax_error_at};
+use crate::jsonpath::{BinaryOp, JsonPath, Method, RegexFlags, Step, StepChain, UnaryOp};
 use redoubt_error::{PgError, PgResult, code};
 
 /// How deeply parentheses, filters and subscripts may nest.
@@ -19,12 +19,12 @@ const MAX_OPERATORS: usize = 10_000;
 pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
     let mut parser = Parser {
         lexer: Lexer::new(text),
-        next: Lexeme { token: Token::End, error_text: String::new() },
+        lookahead: Lexeme { token: Token::End, error_text: String::new() },
         depth: 0,
-        operators: 0,
+        operator_count: 0,
     };
     parser.advance()?;
-    let lax = match parser.keyword() {
+    let is_lax = match parser.peek_keyword() {
         Some("strict") => {
             parser.advance()?;
             false
@@ -35,36 +35,37 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
         }
         _ => true,
     };
-    if parser.next.token == Token::End && text.trim_matches([' ', '\t', '\n', '\r', '\u{c}']).is_empty() {
+    if parser.lookahead.token == Token::End && text.trim_matches([' ', '\t', '\n', '\r', '\u{c}']).is_empty()
+    {
         return Err(invalid_syntax("jsonpath", text));
     }
-    let expr = parser.disjunction()?.chain;
-    if parser.next.token != Token::End {
-        return Err(parser.unexpected());
+    let expr = parser.parse_or()?.chain;
+    if parser.lookahead.token != Token::End {
+        return Err(parser.unexpected_token_error());
     }
-    check(&expr, 0, false)?;
-    Ok(JsonPath { lax, expr })
+    check_current_and_last_usage(&expr, 0, false)?;
+    Ok(JsonPath { is_lax, expr })
 }
 
 /// A parsed expression, and whether it is a predicate. PostgreSQL's grammar distinguishes predicates from values.
 struct ParsedExpr {
-    chain: Chain,
+    chain: StepChain,
     is_predicate: bool,
 }
 
-fn value(step: Step) -> ParsedExpr {
-    ParsedExpr { chain: Chain(vec![step]), is_predicate: false }
+fn value_expr(step: Step) -> ParsedExpr {
+    ParsedExpr { chain: StepChain(vec![step]), is_predicate: false }
 }
 
-fn predicate(step: Step) -> ParsedExpr {
-    ParsedExpr { chain: Chain(vec![step]), is_predicate: true }
+fn predicate_expr(step: Step) -> ParsedExpr {
+    ParsedExpr { chain: StepChain(vec![step]), is_predicate: true }
 }
 
 struct Parser<'a> {
     lexer: Lexer<'a>,
-    next: Lexeme,
+    lookahead: Lexeme,
     depth: usize,
-    operators: usize,
+    operator_count: usize,
 }
 
 /// The keywords. The flag is `true` for those that are recognized only in lower case.
@@ -95,32 +96,32 @@ const KEYWORDS: [(&str, bool); 21] = [
 impl Parser<'_> {
     fn advance(&mut self) -> PgResult<Token> {
         let next = self.lexer.next()?;
-        Ok(std::mem::replace(&mut self.next, next).token)
+        Ok(std::mem::replace(&mut self.lookahead, next).token)
     }
 
     fn take_operator(&mut self) -> PgResult<Token> {
-        self.operators += 1;
-        if self.operators > MAX_OPERATORS { Err(too_deep()) } else { self.advance() }
+        self.operator_count += 1;
+        if self.operator_count > MAX_OPERATORS { Err(stack_depth_error()) } else { self.advance() }
     }
 
-    fn unexpected(&self) -> PgError {
-        error_at("syntax error", &self.next.error_text)
+    fn unexpected_token_error(&self) -> PgError {
+        syntax_error_at("syntax error", &self.lookahead.error_text)
     }
 
-    fn keyword(&self) -> Option<&'static str> {
-        let Token::Word(word) = &self.next.token else { return None };
+    fn peek_keyword(&self) -> Option<&'static str> {
+        let Token::Word(word) = &self.lookahead.token else { return None };
         let is = |(keyword, exact): &&(&str, bool)| {
             if *exact { word == keyword } else { word.eq_ignore_ascii_case(keyword) }
         };
         KEYWORDS.iter().find(is).map(|(keyword, _)| *keyword)
     }
 
-    fn is_symbol(&self, symbol: &str) -> bool {
-        matches!(self.next.token, Token::Symbol(found) if found == symbol)
+    fn next_is_symbol(&self, symbol: &str) -> bool {
+        matches!(self.lookahead.token, Token::Symbol(found) if found == symbol)
     }
 
     fn take_symbol(&mut self, symbol: &str) -> PgResult<bool> {
-        let found = self.is_symbol(symbol);
+        let found = self.next_is_symbol(symbol);
         if found {
             self.advance()?;
         }
@@ -128,90 +129,90 @@ impl Parser<'_> {
     }
 
     fn expect_symbol(&mut self, symbol: &str) -> PgResult<()> {
-        if self.take_symbol(symbol)? { Ok(()) } else { Err(self.unexpected()) }
+        if self.take_symbol(symbol)? { Ok(()) } else { Err(self.unexpected_token_error()) }
     }
 
     fn expect_keyword(&mut self, keyword: &str) -> PgResult<()> {
-        if self.keyword() == Some(keyword) {
+        if self.peek_keyword() == Some(keyword) {
             self.advance()?;
             return Ok(());
         }
-        Err(self.unexpected())
+        Err(self.unexpected_token_error())
     }
 
     /// Checks that an operand is a predicate or a value, as required. Called before the operator is consumed, so that a
     /// syntax error points at it.
-    fn require(&self, operand: &ParsedExpr, is_predicate: bool) -> PgResult<()> {
-        if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected()) }
+    fn check_operand_kind(&self, operand: &ParsedExpr, is_predicate: bool) -> PgResult<()> {
+        if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected_token_error()) }
     }
 
-    fn disjunction(&mut self) -> PgResult<ParsedExpr> {
+    fn parse_or(&mut self) -> PgResult<ParsedExpr> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(too_deep());
+            return Err(stack_depth_error());
         }
-        let mut left = self.conjunction()?;
-        while self.is_symbol("||") {
-            self.require(&left, true)?;
+        let mut left = self.parse_and()?;
+        while self.next_is_symbol("||") {
+            self.check_operand_kind(&left, true)?;
             self.take_operator()?;
-            let right = self.conjunction()?;
-            self.require(&right, true)?;
-            left = predicate(Step::Binary(Binary::Or, left.chain, right.chain));
+            let right = self.parse_and()?;
+            self.check_operand_kind(&right, true)?;
+            left = predicate_expr(Step::Binary(BinaryOp::Or, left.chain, right.chain));
         }
         self.depth -= 1;
         Ok(left)
     }
 
-    fn conjunction(&mut self) -> PgResult<ParsedExpr> {
-        let mut left = self.comparison()?;
-        while self.is_symbol("&&") {
-            self.require(&left, true)?;
+    fn parse_and(&mut self) -> PgResult<ParsedExpr> {
+        let mut left = self.parse_comparison()?;
+        while self.next_is_symbol("&&") {
+            self.check_operand_kind(&left, true)?;
             self.take_operator()?;
-            let right = self.comparison()?;
-            self.require(&right, true)?;
-            left = predicate(Step::Binary(Binary::And, left.chain, right.chain));
+            let right = self.parse_comparison()?;
+            self.check_operand_kind(&right, true)?;
+            left = predicate_expr(Step::Binary(BinaryOp::And, left.chain, right.chain));
         }
         Ok(left)
     }
 
-    fn comparison(&mut self) -> PgResult<ParsedExpr> {
-        let left = self.sum()?;
-        let operator = match self.next.token {
-            Token::Symbol("==") => Binary::Equal,
-            Token::Symbol("!=" | "<>") => Binary::NotEqual,
-            Token::Symbol("<") => Binary::Less,
-            Token::Symbol(">") => Binary::Greater,
-            Token::Symbol("<=") => Binary::LessOrEqual,
-            Token::Symbol(">=") => Binary::GreaterOrEqual,
-            _ => match self.keyword() {
-                Some("starts") => return self.starts_with(left),
-                Some("like_regex") => return self.like_regex(left),
+    fn parse_comparison(&mut self) -> PgResult<ParsedExpr> {
+        let left = self.parse_additive()?;
+        let operator = match self.lookahead.token {
+            Token::Symbol("==") => BinaryOp::Equal,
+            Token::Symbol("!=" | "<>") => BinaryOp::NotEqual,
+            Token::Symbol("<") => BinaryOp::Less,
+            Token::Symbol(">") => BinaryOp::Greater,
+            Token::Symbol("<=") => BinaryOp::LessOrEqual,
+            Token::Symbol(">=") => BinaryOp::GreaterOrEqual,
+            _ => match self.peek_keyword() {
+                Some("starts") => return self.parse_starts_with(left),
+                Some("like_regex") => return self.parse_like_regex(left),
                 _ => return Ok(left),
             },
         };
-        self.require(&left, false)?;
+        self.check_operand_kind(&left, false)?;
         self.advance()?;
-        let right = self.sum()?;
-        self.require(&right, false)?;
-        Ok(predicate(Step::Binary(operator, left.chain, right.chain)))
+        let right = self.parse_additive()?;
+        self.check_operand_kind(&right, false)?;
+        Ok(predicate_expr(Step::Binary(operator, left.chain, right.chain)))
     }
 
-    fn starts_with(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
-        self.require(&left, false)?;
+    fn parse_starts_with(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
+        self.check_operand_kind(&left, false)?;
         self.advance()?;
         self.expect_keyword("with")?;
-        let initial = match &self.next.token {
+        let initial = match &self.lookahead.token {
             Token::String(text) => Step::String(text.clone()),
             Token::Variable(name) => Step::Variable(name.clone()),
-            _ => return Err(self.unexpected()),
+            _ => return Err(self.unexpected_token_error()),
         };
         self.advance()?;
-        Ok(predicate(Step::Binary(Binary::StartsWith, left.chain, Chain(vec![initial]))))
+        Ok(predicate_expr(Step::Binary(BinaryOp::StartsWith, left.chain, StepChain(vec![initial]))))
     }
 
-    fn string(&mut self) -> PgResult<String> {
-        if !matches!(self.next.token, Token::String(_)) {
-            return Err(self.unexpected());
+    fn parse_string(&mut self) -> PgResult<String> {
+        if !matches!(self.lookahead.token, Token::String(_)) {
+            return Err(self.unexpected_token_error());
         }
         match self.advance()? {
             Token::String(text) => Ok(text),
@@ -219,185 +220,185 @@ impl Parser<'_> {
         }
     }
 
-    fn like_regex(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
-        self.require(&left, false)?;
+    fn parse_like_regex(&mut self, left: ParsedExpr) -> PgResult<ParsedExpr> {
+        self.check_operand_kind(&left, false)?;
         self.advance()?;
-        let pattern = self.string()?;
+        let pattern = self.parse_string()?;
         let mut flags = RegexFlags::default();
-        if self.keyword() == Some("flag") {
+        if self.peek_keyword() == Some("flag") {
             self.advance()?;
-            for letter in self.string()?.chars() {
+            for letter in self.parse_string()?.chars() {
                 match letter {
                     'i' => flags.ignore_case = true,
                     's' => flags.dot_all = true,
                     'm' => flags.multi_line = true,
-                    'x' => flags.white_space = true,
-                    'q' => flags.quote = true,
+                    'x' => flags.ignore_whitespace = true,
+                    'q' => flags.is_literal = true,
                     _ => {
                         let detail =
                             format!("Unrecognized flag character \"{letter}\" in LIKE_REGEX predicate.");
-                        return Err(invalid(code::SYNTAX_ERROR, detail));
+                        return Err(invalid_input_error(code::SYNTAX_ERROR, detail));
                     }
                 }
             }
         }
         crate::jsonpath::regex::compile(&pattern, flags, None)?;
-        Ok(predicate(Step::LikeRegex { expr: left.chain, pattern, flags }))
+        Ok(predicate_expr(Step::LikeRegex { expr: left.chain, pattern, flags }))
     }
 
-    fn sum(&mut self) -> PgResult<ParsedExpr> {
-        let mut left = self.product()?;
+    fn parse_additive(&mut self) -> PgResult<ParsedExpr> {
+        let mut left = self.parse_multiplicative()?;
         loop {
-            let operator = match self.next.token {
-                Token::Symbol("+") => Binary::Add,
-                Token::Symbol("-") => Binary::Sub,
+            let operator = match self.lookahead.token {
+                Token::Symbol("+") => BinaryOp::Add,
+                Token::Symbol("-") => BinaryOp::Sub,
                 _ => return Ok(left),
             };
-            self.require(&left, false)?;
+            self.check_operand_kind(&left, false)?;
             self.take_operator()?;
-            let right = self.product()?;
-            self.require(&right, false)?;
-            left = value(Step::Binary(operator, left.chain, right.chain));
+            let right = self.parse_multiplicative()?;
+            self.check_operand_kind(&right, false)?;
+            left = value_expr(Step::Binary(operator, left.chain, right.chain));
         }
     }
 
-    fn product(&mut self) -> PgResult<ParsedExpr> {
-        let mut left = self.signed()?;
+    fn parse_multiplicative(&mut self) -> PgResult<ParsedExpr> {
+        let mut left = self.parse_unary()?;
         loop {
-            let operator = match self.next.token {
-                Token::Symbol("*") => Binary::Mul,
-                Token::Symbol("/") => Binary::Div,
-                Token::Symbol("%") => Binary::Mod,
+            let operator = match self.lookahead.token {
+                Token::Symbol("*") => BinaryOp::Mul,
+                Token::Symbol("/") => BinaryOp::Div,
+                Token::Symbol("%") => BinaryOp::Mod,
                 _ => return Ok(left),
             };
-            self.require(&left, false)?;
+            self.check_operand_kind(&left, false)?;
             self.take_operator()?;
-            let right = self.signed()?;
-            self.require(&right, false)?;
-            left = value(Step::Binary(operator, left.chain, right.chain));
+            let right = self.parse_unary()?;
+            self.check_operand_kind(&right, false)?;
+            left = value_expr(Step::Binary(operator, left.chain, right.chain));
         }
     }
 
-    fn signed(&mut self) -> PgResult<ParsedExpr> {
-        let operator = match self.next.token {
-            Token::Symbol("+") => Unary::Plus,
-            Token::Symbol("-") => Unary::Minus,
-            Token::Symbol("!") => return self.negation(),
-            _ => return self.accessor_expr(),
+    fn parse_unary(&mut self) -> PgResult<ParsedExpr> {
+        let operator = match self.lookahead.token {
+            Token::Symbol("+") => UnaryOp::Plus,
+            Token::Symbol("-") => UnaryOp::Minus,
+            Token::Symbol("!") => return self.parse_negation(),
+            _ => return self.parse_accessor_expr(),
         };
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(too_deep());
+            return Err(stack_depth_error());
         }
         self.advance()?;
-        let operand = self.signed()?;
-        self.require(&operand, false)?;
+        let operand = self.parse_unary()?;
+        self.check_operand_kind(&operand, false)?;
         self.depth -= 1;
         // A sign before a literal is part of it.
         if let [Step::Number(number)] = &operand.chain.0[..] {
-            let number = if operator == Unary::Minus { number.clone().negated() } else { number.clone() };
-            return Ok(value(Step::Number(number)));
+            let number = if operator == UnaryOp::Minus { number.clone().negated() } else { number.clone() };
+            return Ok(value_expr(Step::Number(number)));
         }
-        Ok(value(Step::Unary(operator, operand.chain)))
+        Ok(value_expr(Step::Unary(operator, operand.chain)))
     }
 
     /// Parses a negation. `!` may only precede parentheses or `exists`.
-    fn negation(&mut self) -> PgResult<ParsedExpr> {
+    fn parse_negation(&mut self) -> PgResult<ParsedExpr> {
         self.advance()?;
-        let operand = if self.keyword() == Some("exists") {
-            self.exists()?
+        let operand = if self.peek_keyword() == Some("exists") {
+            self.parse_exists()?
         } else {
             self.expect_symbol("(")?;
-            let operand = self.disjunction()?;
-            self.require(&operand, true)?;
+            let operand = self.parse_or()?;
+            self.check_operand_kind(&operand, true)?;
             self.expect_symbol(")")?;
             operand
         };
-        Ok(predicate(Step::Unary(Unary::Not, operand.chain)))
+        Ok(predicate_expr(Step::Unary(UnaryOp::Not, operand.chain)))
     }
 
-    fn exists(&mut self) -> PgResult<ParsedExpr> {
+    fn parse_exists(&mut self) -> PgResult<ParsedExpr> {
         self.advance()?;
         self.expect_symbol("(")?;
-        let operand = self.disjunction()?;
-        self.require(&operand, false)?;
+        let operand = self.parse_or()?;
+        self.check_operand_kind(&operand, false)?;
         self.expect_symbol(")")?;
-        Ok(predicate(Step::Unary(Unary::Exists, operand.chain)))
+        Ok(predicate_expr(Step::Unary(UnaryOp::Exists, operand.chain)))
     }
 
     /// Parses an operand and the accessors that follow it.
-    fn accessor_expr(&mut self) -> PgResult<ParsedExpr> {
-        let mut parsed = self.primary()?;
-        let starts = |parser: &Self| [".", "[", "?"].iter().any(|symbol| parser.is_symbol(symbol));
+    fn parse_accessor_expr(&mut self) -> PgResult<ParsedExpr> {
+        let mut parsed = self.parse_primary()?;
+        let starts = |parser: &Self| [".", "[", "?"].iter().any(|symbol| parser.next_is_symbol(symbol));
         while starts(self) {
-            let accessor = self.accessor()?;
+            let accessor = self.parse_accessor()?;
             parsed.chain.0.push(accessor);
             parsed.is_predicate = false;
         }
         Ok(parsed)
     }
 
-    fn primary(&mut self) -> PgResult<ParsedExpr> {
+    fn parse_primary(&mut self) -> PgResult<ParsedExpr> {
         if self.take_symbol("(")? {
-            let inner = self.disjunction()?;
+            let inner = self.parse_or()?;
             self.expect_symbol(")")?;
-            if inner.is_predicate && self.keyword() == Some("is") {
+            if inner.is_predicate && self.peek_keyword() == Some("is") {
                 self.advance()?;
                 self.expect_keyword("unknown")?;
-                return Ok(predicate(Step::Unary(Unary::IsUnknown, inner.chain)));
+                return Ok(predicate_expr(Step::Unary(UnaryOp::IsUnknown, inner.chain)));
             }
             return Ok(inner);
         }
-        let step = match &self.next.token {
+        let step = match &self.lookahead.token {
             Token::String(text) => Step::String(text.clone()),
             Token::Variable(name) => Step::Variable(name.clone()),
             Token::Integer(digits) | Token::Number(digits) => {
                 Step::Number(crate::numeric::io::parse(digits)?)
             }
             Token::Symbol("$") => Step::Root,
-            Token::Symbol("@") => Step::Current,
-            _ => match self.keyword() {
+            Token::Symbol("@") => Step::CurrentItem,
+            _ => match self.peek_keyword() {
                 Some("null") => Step::Null,
                 Some("true") => Step::Bool(true),
                 Some("false") => Step::Bool(false),
-                Some("last") => Step::Last,
-                Some("exists") => return self.exists(),
-                _ => return Err(self.unexpected()),
+                Some("last") => Step::LastIndex,
+                Some("exists") => return self.parse_exists(),
+                _ => return Err(self.unexpected_token_error()),
             },
         };
         self.advance()?;
-        Ok(value(step))
+        Ok(value_expr(step))
     }
 
-    fn accessor(&mut self) -> PgResult<Step> {
+    fn parse_accessor(&mut self) -> PgResult<Step> {
         if self.take_symbol("?")? {
             self.expect_symbol("(")?;
-            let filter = self.disjunction()?;
-            self.require(&filter, true)?;
+            let filter = self.parse_or()?;
+            self.check_operand_kind(&filter, true)?;
             self.expect_symbol(")")?;
             return Ok(Step::Filter(filter.chain));
         }
         if self.take_symbol("[")? {
-            return self.subscripts();
+            return self.parse_subscripts();
         }
         self.expect_symbol(".")?;
         if self.take_symbol("*")? {
             return Ok(Step::AnyKey);
         }
         if self.take_symbol("**")? {
-            return self.any_levels();
+            return self.parse_depth_range();
         }
-        let keyword = self.keyword();
-        let name = match &self.next.token {
+        let keyword = self.peek_keyword();
+        let name = match &self.lookahead.token {
             Token::Word(name) | Token::String(name) => name.clone(),
-            _ => return Err(self.unexpected()),
+            _ => return Err(self.unexpected_token_error()),
         };
         let is_word = matches!(self.advance()?, Token::Word(_));
-        if !self.is_symbol("(") {
+        if !self.next_is_symbol("(") {
             return Ok(Step::Key(name));
         }
-        if is_word && let Some(method) = Conversion::named(&name) {
-            return self.conversion(method);
+        if is_word && let Some(method) = Conversion::from_name(&name) {
+            return self.parse_conversion_method(method);
         }
         let method = match keyword {
             Some("abs") => Method::Abs,
@@ -408,33 +409,38 @@ impl Parser<'_> {
             Some("keyvalue") => Method::KeyValue,
             Some("datetime") => {
                 self.advance()?;
-                let template =
-                    if matches!(self.next.token, Token::String(_)) { Some(self.string()?) } else { None };
+                let template = if matches!(self.lookahead.token, Token::String(_)) {
+                    Some(self.parse_string()?)
+                } else {
+                    None
+                };
                 self.expect_symbol(")")?;
                 return Ok(Step::Datetime(template));
             }
-            _ => return Err(self.unexpected()),
+            _ => return Err(self.unexpected_token_error()),
         };
         self.advance()?;
         self.expect_symbol(")")?;
         Ok(Step::Method(method))
     }
 
-    fn conversion(&mut self, method: Conversion) -> PgResult<Step> {
+    fn parse_conversion_method(&mut self, method: Conversion) -> PgResult<Step> {
         self.expect_symbol("(")?;
-        let (is_decimal, mut modifiers) = (method.modifiers == 2, Vec::new());
-        let mut has_more = method.modifiers > 0 && !self.is_symbol(")");
+        let (is_decimal, mut modifiers) = (method.max_modifiers == 2, Vec::new());
+        let mut has_more = method.max_modifiers > 0 && !self.next_is_symbol(")");
         while has_more {
             let is_negative = is_decimal && !self.take_symbol("+")? && self.take_symbol("-")?;
-            let Token::Integer(digits) = &self.next.token else { return Err(self.unexpected()) };
+            let Token::Integer(digits) = &self.lookahead.token else {
+                return Err(self.unexpected_token_error());
+            };
             let number = crate::numeric::io::parse(digits)?;
             modifiers.push(if is_negative { number.negated() } else { number });
             self.advance()?;
             has_more = is_decimal && self.take_symbol(",")?;
         }
         self.expect_symbol(")")?;
-        if modifiers.len() > method.modifiers {
-            return Err(invalid(
+        if modifiers.len() > method.max_modifiers {
+            return Err(invalid_input_error(
                 code::SYNTAX_ERROR,
                 ".decimal() can only have an optional precision[,scale].",
             ));
@@ -442,19 +448,19 @@ impl Parser<'_> {
         Ok(Step::Convert(method, modifiers))
     }
 
-    fn subscripts(&mut self) -> PgResult<Step> {
+    fn parse_subscripts(&mut self) -> PgResult<Step> {
         if self.take_symbol("*")? {
             self.expect_symbol("]")?;
-            return Ok(Step::AnyArray);
+            return Ok(Step::AnyElement);
         }
         let mut subscripts = Vec::new();
         loop {
-            let from = self.disjunction()?;
-            self.require(&from, false)?;
-            let to = if self.keyword() == Some("to") {
+            let from = self.parse_or()?;
+            self.check_operand_kind(&from, false)?;
+            let to = if self.peek_keyword() == Some("to") {
                 self.advance()?;
-                let to = self.disjunction()?;
-                self.require(&to, false)?;
+                let to = self.parse_or()?;
+                self.check_operand_kind(&to, false)?;
                 Some(to.chain)
             } else {
                 None
@@ -468,30 +474,30 @@ impl Parser<'_> {
         Ok(Step::Subscripts(subscripts))
     }
 
-    fn any_levels(&mut self) -> PgResult<Step> {
+    fn parse_depth_range(&mut self) -> PgResult<Step> {
         if !self.take_symbol("{")? {
-            return Ok(Step::Any { first: 0, last: u32::MAX });
+            return Ok(Step::AnyDescendant { first_level: 0, last_level: u32::MAX });
         }
-        let first = self.level()?;
-        let last = if self.keyword() == Some("to") {
+        let first_level = self.parse_depth()?;
+        let last_level = if self.peek_keyword() == Some("to") {
             self.advance()?;
-            self.level()?
+            self.parse_depth()?
         } else {
-            first
+            first_level
         };
         self.expect_symbol("}")?;
-        Ok(Step::Any { first, last })
+        Ok(Step::AnyDescendant { first_level, last_level })
     }
 
-    fn level(&mut self) -> PgResult<u32> {
-        let level = match &self.next.token {
+    fn parse_depth(&mut self) -> PgResult<u32> {
+        let level = match &self.lookahead.token {
             Token::Integer(digits) => crate::numeric::io::parse(digits)?
                 .to_string()
                 .parse::<i32>()
                 .map_err(|_| crate::integer::value_out_of_range(digits, "integer"))?
                 .unsigned_abs(),
-            _ if self.keyword() == Some("last") => u32::MAX,
-            _ => return Err(self.unexpected()),
+            _ if self.peek_keyword() == Some("last") => u32::MAX,
+            _ => return Err(self.unexpected_token_error()),
         };
         self.advance()?;
         Ok(level)
@@ -500,24 +506,24 @@ impl Parser<'_> {
 
 /// Rejects `@` outside filters and `last` outside subscripts.
 #[recursive::recursive]
-fn check(chain: &Chain, filters: usize, in_subscript: bool) -> PgResult<()> {
+fn check_current_and_last_usage(chain: &StepChain, filters: usize, in_subscript: bool) -> PgResult<()> {
     let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message));
     for step in &chain.0 {
         match step {
-            Step::Current if filters == 0 => return refuse("@ is not allowed in root expressions"),
-            Step::Last if !in_subscript => return refuse("LAST is allowed only in array subscripts"),
+            Step::CurrentItem if filters == 0 => return refuse("@ is not allowed in root expressions"),
+            Step::LastIndex if !in_subscript => return refuse("LAST is allowed only in array subscripts"),
             Step::Unary(_, operand) | Step::LikeRegex { expr: operand, .. } => {
-                check(operand, filters, in_subscript)?;
+                check_current_and_last_usage(operand, filters, in_subscript)?;
             }
             Step::Binary(_, left, right) => {
-                check(left, filters, in_subscript)?;
-                check(right, filters, in_subscript)?;
+                check_current_and_last_usage(left, filters, in_subscript)?;
+                check_current_and_last_usage(right, filters, in_subscript)?;
             }
-            Step::Filter(operand) => check(operand, filters + 1, in_subscript)?,
+            Step::Filter(operand) => check_current_and_last_usage(operand, filters + 1, in_subscript)?,
             Step::Subscripts(subscripts) => {
                 for (from, to) in subscripts {
-                    check(from, filters, true)?;
-                    to.as_ref().map_or(Ok(()), |to| check(to, filters, true))?;
+                    check_current_and_last_usage(from, filters, true)?;
+                    to.as_ref().map_or(Ok(()), |to| check_current_and_last_usage(to, filters, true))?;
                 }
             }
             _ => {}
@@ -530,7 +536,7 @@ fn check(chain: &Chain, filters: usize, in_subscript: bool) -> PgResult<()> {
 mod tests {
     use super::*;
 
-    fn printed(text: &str) -> String {
+    fn parse_and_print(text: &str) -> String {
         match parse(text) {
             Ok(path) => path.to_string(),
             Err(error) => error.message().to_owned(),
@@ -570,7 +576,7 @@ mod tests {
             ("\"abc", "unexpected end of quoted string at end of jsonpath input"),
             ("\"\\u00\"", "invalid unicode sequence at or near \"\\u00\" of jsonpath input"),
         ] {
-            assert_eq!(printed(text), expected, "{text}");
+            assert_eq!(parse_and_print(text), expected, "{text}");
         }
     }
 }

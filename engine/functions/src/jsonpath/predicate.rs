@@ -3,54 +3,60 @@
 use crate::Jsonb;
 use crate::jsonpath::exec::{Evaluation, PathError, PathResult};
 use crate::jsonpath::item::Item;
-use crate::jsonpath::{Binary, Chain, Step, Unary};
+use crate::jsonpath::{BinaryOp, Step, StepChain, UnaryOp};
 use redoubt_error::PgError;
 
 /// SQL's three truth values; `None` is unknown.
-type Truth = Option<bool>;
+type TruthValue = Option<bool>;
 
 impl<'a> Evaluation<'a, '_> {
     /// Evaluates a predicate for an item.
     #[recursive::recursive]
-    pub(crate) fn evaluate_predicate(&mut self, step: &Step, item: &Item<'a>) -> PathResult<Truth> {
-        let truth_of = |this: &mut Self, chain: &Chain| this.evaluate_predicate(&chain.0[0], item);
+    pub(crate) fn evaluate_predicate(&mut self, step: &Step, item: &Item<'a>) -> PathResult<TruthValue> {
+        let truth_of = |this: &mut Self, chain: &StepChain| this.evaluate_predicate(&chain.0[0], item);
         Ok(match step {
-            Step::Binary(Binary::And, left, right) => match truth_of(self, left)? {
+            Step::Binary(BinaryOp::And, left, right) => match truth_of(self, left)? {
                 Some(false) => Some(false),
                 left => match truth_of(self, right)? {
                     Some(true) => left,
                     right => right,
                 },
             },
-            Step::Binary(Binary::Or, left, right) => match truth_of(self, left)? {
+            Step::Binary(BinaryOp::Or, left, right) => match truth_of(self, left)? {
                 Some(true) => Some(true),
                 left => match truth_of(self, right)? {
                     Some(false) => left,
                     right => right,
                 },
             },
-            Step::Unary(Unary::Not, operand) => truth_of(self, operand)?.map(|truth| !truth),
-            Step::Unary(Unary::IsUnknown, operand) => Some(truth_of(self, operand)?.is_none()),
-            Step::Unary(Unary::Exists, operand) => self.exists(operand, item)?,
+            Step::Unary(UnaryOp::Not, operand) => truth_of(self, operand)?.map(|truth| !truth),
+            Step::Unary(UnaryOp::IsUnknown, operand) => Some(truth_of(self, operand)?.is_none()),
+            Step::Unary(UnaryOp::Exists, operand) => self.exists(operand, item)?,
             Step::Binary(operator, left, right) => {
-                let unwrap_right = *operator != Binary::StartsWith;
-                let Some(left) = suppress_error(self.operand(left, item, true))? else { return Ok(None) };
-                let Some(right) = suppress_error(self.operand(right, item, unwrap_right))? else {
+                let unwrap_right = *operator != BinaryOp::StartsWith;
+                let Some(left) = suppress_error(self.eval_operand(left, item, true))? else {
+                    return Ok(None);
+                };
+                let Some(right) = suppress_error(self.eval_operand(right, item, unwrap_right))? else {
                     return Ok(None);
                 };
                 let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (left, right)));
-                self.any_of(pairs.map(|(left, right)| {
+                self.any_true(pairs.map(|(left, right)| {
                     Ok(match operator {
-                        Binary::StartsWith if left.datetime().is_some() || right.datetime().is_some() => None,
-                        Binary::StartsWith => starts_with(left.value(), right.value()),
+                        BinaryOp::StartsWith if left.datetime().is_some() || right.datetime().is_some() => {
+                            None
+                        }
+                        BinaryOp::StartsWith => starts_with(left.value(), right.value()),
                         _ => self.compare(*operator, left, right)?,
                     })
                 }))?
             }
             Step::LikeRegex { expr, pattern, flags } => {
-                let Some(values) = suppress_error(self.operand(expr, item, true))? else { return Ok(None) };
+                let Some(values) = suppress_error(self.eval_operand(expr, item, true))? else {
+                    return Ok(None);
+                };
                 let regex = crate::jsonpath::regex::compile(pattern, *flags, Some(self.ctx.env))?;
-                self.any_of(values.iter().map(|value| match value.value() {
+                self.any_true(values.iter().map(|value| match value.value() {
                     Jsonb::String(text) if value.datetime().is_none() => {
                         regex.is_match(text).map(Some).map_err(PathError::Hard)
                     }
@@ -61,13 +67,13 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    fn compare(&self, operator: Binary, left: &Item<'a>, right: &Item<'a>) -> PathResult<Truth> {
+    fn compare(&self, operator: BinaryOp, left: &Item<'a>, right: &Item<'a>) -> PathResult<TruthValue> {
         let order = match (left.datetime(), right.datetime()) {
             (None, None) => return Ok(compare(operator, left.value(), right.value())),
-            (Some(left), Some(right)) => left.compare(right, self.ctx, self.use_zone)?,
+            (Some(left), Some(right)) => left.compare(right, self.ctx, self.may_use_session_zone)?,
             // Only null is comparable with a value of another type.
             _ if matches!(left.value(), Jsonb::Null) || matches!(right.value(), Jsonb::Null) => {
-                return Ok(Some(operator == Binary::NotEqual));
+                return Ok(Some(operator == BinaryOp::NotEqual));
             }
             _ => None,
         };
@@ -76,7 +82,7 @@ impl<'a> Evaluation<'a, '_> {
 
     /// Combines a predicate's results for all pairs of items: it is true if it is true for any pair. In strict mode, an
     /// unknown result for any pair makes the whole result unknown.
-    fn any_of(&self, truths: impl Iterator<Item = PathResult<Truth>>) -> PathResult<Truth> {
+    fn any_true(&self, truths: impl Iterator<Item = PathResult<TruthValue>>) -> PathResult<TruthValue> {
         let (mut holds, mut unknown) = (false, false);
         for truth in truths {
             match truth? {
@@ -96,7 +102,7 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    fn exists(&mut self, operand: &Chain, item: &Item<'a>) -> PathResult<Truth> {
+    fn exists(&mut self, operand: &StepChain, item: &Item<'a>) -> PathResult<TruthValue> {
         if self.lax {
             return suppress_error(self.execute(&operand.0, item, None));
         }
@@ -115,7 +121,7 @@ fn suppress_error<T>(result: PathResult<T>) -> PathResult<Option<T>> {
     }
 }
 
-fn starts_with(whole: &Jsonb, initial: &Jsonb) -> Truth {
+fn starts_with(whole: &Jsonb, initial: &Jsonb) -> TruthValue {
     match (whole, initial) {
         (Jsonb::String(whole), Jsonb::String(initial)) => Some(whole.starts_with(&**initial)),
         _ => None,
@@ -123,10 +129,10 @@ fn starts_with(whole: &Jsonb, initial: &Jsonb) -> Truth {
 }
 
 /// Compares two scalars. Scalars of different kinds are comparable only if one is null.
-fn compare(operator: Binary, left: &Jsonb, right: &Jsonb) -> Truth {
+fn compare(operator: BinaryOp, left: &Jsonb, right: &Jsonb) -> TruthValue {
     let order = match (left, right) {
         (Jsonb::Null, Jsonb::Null) => std::cmp::Ordering::Equal,
-        (Jsonb::Null, _) | (_, Jsonb::Null) => return Some(operator == Binary::NotEqual),
+        (Jsonb::Null, _) | (_, Jsonb::Null) => return Some(operator == BinaryOp::NotEqual),
         (Jsonb::Bool(left), Jsonb::Bool(right)) => left.cmp(right),
         (Jsonb::Number(left), Jsonb::Number(right)) => left.cmp(right),
         (Jsonb::String(left), Jsonb::String(right)) => left.as_bytes().cmp(right.as_bytes()),
@@ -135,13 +141,13 @@ fn compare(operator: Binary, left: &Jsonb, right: &Jsonb) -> Truth {
     Some(ordering_satisfies(operator, order))
 }
 
-fn ordering_satisfies(operator: Binary, order: std::cmp::Ordering) -> bool {
+fn ordering_satisfies(operator: BinaryOp, order: std::cmp::Ordering) -> bool {
     match operator {
-        Binary::Equal => order.is_eq(),
-        Binary::NotEqual => order.is_ne(),
-        Binary::Less => order.is_lt(),
-        Binary::Greater => order.is_gt(),
-        Binary::LessOrEqual => order.is_le(),
+        BinaryOp::Equal => order.is_eq(),
+        BinaryOp::NotEqual => order.is_ne(),
+        BinaryOp::Less => order.is_lt(),
+        BinaryOp::Greater => order.is_gt(),
+        BinaryOp::LessOrEqual => order.is_le(),
         _ => order.is_ge(),
     }
 }

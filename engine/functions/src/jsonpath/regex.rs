@@ -12,16 +12,16 @@ use std::rc::Rc;
 /// # Errors
 /// `2201B` for a malformed pattern, `0A000` for the flag `x`.
 pub(crate) fn compile(pattern: &str, flags: RegexFlags, env: Option<&dyn crate::Env>) -> PgResult<Rc<Regex>> {
-    if flags.white_space && !flags.quote {
+    if flags.ignore_whitespace && !flags.is_literal {
         let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let flags = Flags {
         ignore_case: flags.ignore_case,
-        flavor: if flags.quote { Flavor::Literal } else { Flavor::Advanced },
-        newline_stops: !flags.quote && !flags.dot_all,
-        newline_anchors: !flags.quote && flags.multi_line,
-        letters: env.map_or(CtypeRules::Ascii, CtypeRules::for_database),
+        flavor: if flags.is_literal { Flavor::Literal } else { Flavor::Advanced },
+        dot_excludes_newline: !flags.is_literal && !flags.dot_all,
+        anchors_match_at_newline: !flags.is_literal && flags.multi_line,
+        ctype_rules: env.map_or(CtypeRules::Ascii, CtypeRules::for_database),
         ..Flags::DEFAULT
     };
     compile_regex(pattern, flags, env)

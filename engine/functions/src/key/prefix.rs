@@ -1,6 +1,6 @@
 //! Normalised keys for sorting: the first 127 bits of a row's key, which decide most comparisons. They are never stored.
 
-use super::{encode_value, flip64};
+use super::{encode_value, flip_sign_bit};
 use crate::collation::ValueOrder;
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
@@ -8,26 +8,27 @@ use std::cmp::Ordering;
 
 /// The last bit of an abbreviated sort key, which is set if the full key did not fit. No full key is a prefix of
 /// another, so two abbreviated keys that agree in all other bits agree in this one.
-const IS_TRUNCATED: u64 = 1;
+const TRUNCATED_BIT: u64 = 1;
 
 /// The leading bits of a row's key, used as an abbreviated sort key.
 #[derive(Clone, Copy, Debug)]
-pub struct Prefix {
-    high: u64,
-    low: u64,
+pub struct SortKeyPrefix {
+    high_bits: u64,
+    low_bits: u64,
 }
 
-impl Prefix {
+impl SortKeyPrefix {
     /// A prefix that carries no ordering information. It may be compared only with itself.
-    pub const UNKNOWN: Prefix = Prefix { high: 0, low: IS_TRUNCATED };
+    pub const UNKNOWN: SortKeyPrefix = SortKeyPrefix { high_bits: 0, low_bits: TRUNCATED_BIT };
 
     /// Compares two rows by their prefixes. Returns `None` if the full values must be compared.
     #[inline(always)]
-    pub fn compare(&self, other: &Prefix) -> Option<Ordering> {
-        if self.high != other.high {
-            return Some(if self.high < other.high { Ordering::Less } else { Ordering::Greater });
+    pub fn compare(&self, other: &SortKeyPrefix) -> Option<Ordering> {
+        if self.high_bits != other.high_bits {
+            return Some(if self.high_bits < other.high_bits { Ordering::Less } else { Ordering::Greater });
         }
-        (self.low != other.low || self.low & IS_TRUNCATED == 0).then(|| self.low.cmp(&other.low))
+        (self.low_bits != other.low_bits || self.low_bits & TRUNCATED_BIT == 0)
+            .then(|| self.low_bits.cmp(&other.low_bits))
     }
 }
 
@@ -56,7 +57,7 @@ impl PrefixBuilder {
         if self.append(u128::from(value.is_null() != nulls_first) << 127, 1)
             && let Datum::Text(text) = value
             && let Some(bits) =
-                order.collator.and_then(|collator| collator.abbreviated_key(order.unpadded(text)))
+                order.collator.and_then(|collator| collator.abbreviated_key(order.strip_padding(text)))
         {
             self.append(if descending { !bits } else { bits }, u128::BITS);
         }
@@ -65,10 +66,10 @@ impl PrefixBuilder {
     /// Returns the prefix. `is_whole` must be true only if all values of the key were appended and each `push` returned
     /// true.
     #[inline]
-    pub fn finish(self, is_whole: bool) -> Prefix {
-        Prefix {
-            high: (self.bits >> 64) as u64,
-            low: self.bits as u64 | if is_whole { 0 } else { IS_TRUNCATED },
+    pub fn finish(self, is_whole: bool) -> SortKeyPrefix {
+        SortKeyPrefix {
+            high_bits: (self.bits >> 64) as u64,
+            low_bits: self.bits as u64 | if is_whole { 0 } else { TRUNCATED_BIT },
         }
     }
 
@@ -90,7 +91,7 @@ fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
         Datum::Int4(value) | Datum::Date(value) => (u128::from(*value as u32 ^ 0x8000_0000) << 96, 32),
         Datum::Oid(value) => (u128::from(*value) << 96, 32),
         Datum::Int8(value) | Datum::Time(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => {
-            (u128::from(flip64(*value)) << 64, 64)
+            (u128::from(flip_sign_bit(*value)) << 64, 64)
         }
         Datum::Uuid(value) => (u128::from_be_bytes(*value), 128),
         Datum::Text(text) => {

@@ -15,7 +15,7 @@ pub struct Inet {
     /// Whether the address is IPv6 rather than IPv4.
     pub is_v6: bool,
     /// The length of the network part (the netmask), in bits.
-    pub bits: u8,
+    pub mask_bits: u8,
     /// The address, left-aligned. For IPv4 the last 12 bytes are 0.
     pub address: [u8; 16],
 }
@@ -29,7 +29,7 @@ pub(crate) static INET_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_inet(text).ok_or_else(|| invalid_syntax("inet", text))?.into_datum(),
     output: |datum, _, out| {
         let value = Inet::from_datum(datum)?;
-        out.extend(value.text().into_bytes());
+        out.extend(value.to_text().into_bytes());
         Ok(())
     },
     recv: |bytes, _, _| receive(bytes, "inet")?.into_datum(),
@@ -40,7 +40,7 @@ pub(crate) static INET_IO: TypeIo = TypeIo {
 pub(crate) static CIDR_IO: TypeIo = TypeIo {
     input: |text, _, _| {
         let value = parse_cidr(text).ok_or_else(|| invalid_syntax("cidr", text))?;
-        if value.masked() != value {
+        if value.without_host_bits() != value {
             let message = format!("invalid cidr value: \"{text}\"");
             return Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message)
                 .detail("Value has bits set to right of mask."));
@@ -53,7 +53,7 @@ pub(crate) static CIDR_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| {
         let value = receive(bytes, "cidr")?;
-        if value.masked() != value {
+        if value.without_host_bits() != value {
             return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, "invalid external \"cidr\" value")
                 .detail("Value has bits set to right of mask."));
         }
@@ -66,7 +66,7 @@ fn send(datum: &Datum, is_cidr: bool, out: &mut Vec<u8>) -> PgResult<()> {
     let value = Inet::from_datum(datum)?;
     let address = value.address_bytes();
     let family = if value.is_v6 { FAMILY_V6 } else { FAMILY_V4 };
-    out.extend([family, value.bits, u8::from(is_cidr), address.len() as u8]);
+    out.extend([family, value.mask_bits, u8::from(is_cidr), address.len() as u8]);
     out.extend_from_slice(address);
     Ok(())
 }
@@ -82,8 +82,8 @@ fn receive(bytes: &[u8], type_name: &str) -> PgResult<Inet> {
         FAMILY_V6 => true,
         _ => return Err(invalid("address family")),
     };
-    let mut value = Inet { is_v6, bits: reader.u8()?, address: [0; 16] };
-    if value.bits > value.max_bits() {
+    let mut value = Inet { is_v6, mask_bits: reader.u8()?, address: [0; 16] };
+    if value.mask_bits > value.max_bits() {
         return Err(invalid("bits"));
     }
     let _is_cidr = reader.u8()?;
@@ -106,46 +106,46 @@ impl Inet {
     }
 
     /// Returns the address as a left-aligned 128-bit number.
-    fn number(&self) -> u128 {
+    fn address_as_u128(&self) -> u128 {
         u128::from_be_bytes(self.address)
     }
 
-    fn with_number(self, number: u128) -> Self {
+    fn with_address(self, number: u128) -> Self {
         Inet { address: number.to_be_bytes(), ..self }
     }
 
     /// Returns a mask of all the bits that an address of this family has.
-    fn all_ones(&self) -> u128 {
+    fn full_address_mask(&self) -> u128 {
         leading_ones(self.max_bits())
     }
 
     /// Returns the value with all bits after the network part cleared.
-    pub(crate) fn masked(self) -> Self {
-        self.with_number(self.number() & leading_ones(self.bits))
+    pub(crate) fn without_host_bits(self) -> Self {
+        self.with_address(self.address_as_u128() & leading_ones(self.mask_bits))
     }
 
     /// Returns the lowest and the highest value in this value's network.
-    pub fn network_ends(self) -> [Self; 2] {
-        [self.masked(), Inet { bits: self.max_bits(), ..broadcast(self) }]
+    pub fn network_bounds(self) -> [Self; 2] {
+        [self.without_host_bits(), Inet { mask_bits: self.max_bits(), ..broadcast(self) }]
     }
 
-    fn text(&self) -> String {
+    fn to_text(&self) -> String {
         let mut out = String::new();
         write_address(self, &mut out);
-        if self.bits != self.max_bits() {
-            out.push_str(&format!("/{}", self.bits));
+        if self.mask_bits != self.max_bits() {
+            out.push_str(&format!("/{}", self.mask_bits));
         }
         out
     }
 
     /// Compares by family, then by the common network bits, then by the length of the network part, then by the whole
     /// address.
-    pub(crate) fn order(&self, other: &Self) -> Ordering {
-        let common = leading_ones(self.bits.min(other.bits));
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
+        let common = leading_ones(self.mask_bits.min(other.mask_bits));
         self.is_v6
             .cmp(&other.is_v6)
-            .then_with(|| (self.number() & common).cmp(&(other.number() & common)))
-            .then_with(|| self.bits.cmp(&other.bits))
+            .then_with(|| (self.address_as_u128() & common).cmp(&(other.address_as_u128() & common)))
+            .then_with(|| self.mask_bits.cmp(&other.mask_bits))
             .then_with(|| self.address.cmp(&other.address))
     }
 
@@ -153,8 +153,8 @@ impl Inet {
     /// and a zero ends the network part, so a network sorts before all longer networks inside it.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_v6));
-        let number = self.number();
-        for at in 0..self.bits {
+        let number = self.address_as_u128();
+        for at in 0..self.mask_bits {
             out.push(1 + (number >> (127 - at) & 1) as u8);
         }
         out.push(0);
@@ -163,7 +163,7 @@ impl Inet {
 
     pub(crate) fn hash(&self, width: HashWidth) -> u64 {
         let family = if self.is_v6 { FAMILY_V6 } else { FAMILY_V4 };
-        hash_bytes(&[&[family, self.bits], self.address_bytes()].concat(), width)
+        hash_bytes(&[&[family, self.mask_bits], self.address_bytes()].concat(), width)
     }
 }
 
@@ -172,7 +172,7 @@ fn leading_ones(bits: u8) -> u128 {
 }
 
 fn cmp(a: Inet, b: Inet) -> i32 {
-    a.order(&b) as i32
+    a.compare(&b) as i32
 }
 
 fn eq(a: Inet, b: Inet) -> bool {
@@ -184,19 +184,19 @@ fn ne(a: Inet, b: Inet) -> bool {
 }
 
 fn lt(a: Inet, b: Inet) -> bool {
-    a.order(&b).is_lt()
+    a.compare(&b).is_lt()
 }
 
 fn le(a: Inet, b: Inet) -> bool {
-    a.order(&b).is_le()
+    a.compare(&b).is_le()
 }
 
 fn gt(a: Inet, b: Inet) -> bool {
-    a.order(&b).is_gt()
+    a.compare(&b).is_gt()
 }
 
 fn ge(a: Inet, b: Inet) -> bool {
-    a.order(&b).is_ge()
+    a.compare(&b).is_ge()
 }
 
 fn larger(a: Inet, b: Inet) -> Inet {
@@ -209,15 +209,15 @@ fn smaller(a: Inet, b: Inet) -> Inet {
 
 /// Whether two addresses agree in their first `bits` bits.
 fn have_same_prefix(a: Inet, b: Inet, bits: u8) -> bool {
-    a.is_v6 == b.is_v6 && (a.number() ^ b.number()) & leading_ones(bits) == 0
+    a.is_v6 == b.is_v6 && (a.address_as_u128() ^ b.address_as_u128()) & leading_ones(bits) == 0
 }
 
 fn is_subnet(a: Inet, b: Inet) -> bool {
-    a.bits > b.bits && have_same_prefix(a, b, b.bits)
+    a.mask_bits > b.mask_bits && have_same_prefix(a, b, b.mask_bits)
 }
 
 fn is_subnet_or_equal(a: Inet, b: Inet) -> bool {
-    a.bits >= b.bits && have_same_prefix(a, b, b.bits)
+    a.mask_bits >= b.mask_bits && have_same_prefix(a, b, b.mask_bits)
 }
 
 fn is_supernet(a: Inet, b: Inet) -> bool {
@@ -229,7 +229,7 @@ fn is_supernet_or_equal(a: Inet, b: Inet) -> bool {
 }
 
 fn overlap(a: Inet, b: Inet) -> bool {
-    have_same_prefix(a, b, a.bits.min(b.bits))
+    have_same_prefix(a, b, a.mask_bits.min(b.mask_bits))
 }
 
 fn host(value: Inet) -> String {
@@ -240,21 +240,21 @@ fn host(value: Inet) -> String {
 
 /// Formats the address with its mask length, even where `inet` output omits it because it covers the whole address.
 fn text_with_mask_length(value: Inet) -> String {
-    format!("{}/{}", host(value), value.bits)
+    format!("{}/{}", host(value), value.mask_bits)
 }
 
-fn short_inet(value: Inet) -> String {
-    value.text()
+fn abbrev_inet(value: Inet) -> String {
+    value.to_text()
 }
 
-fn short_cidr(value: Inet) -> String {
+fn abbrev_cidr(value: Inet) -> String {
     let mut out = String::new();
     write_short_cidr(&value, &mut out);
     out
 }
 
 fn mask_length(value: Inet) -> i32 {
-    value.bits.into()
+    value.mask_bits.into()
 }
 
 fn family(value: Inet) -> i32 {
@@ -262,30 +262,33 @@ fn family(value: Inet) -> i32 {
 }
 
 fn broadcast(value: Inet) -> Inet {
-    value.with_number(value.number() | (value.all_ones() & !leading_ones(value.bits)))
+    value.with_address(value.address_as_u128() | (value.full_address_mask() & !leading_ones(value.mask_bits)))
 }
 
 fn netmask(value: Inet) -> Inet {
-    Inet { bits: value.max_bits(), ..value.with_number(leading_ones(value.bits)) }
+    Inet { mask_bits: value.max_bits(), ..value.with_address(leading_ones(value.mask_bits)) }
 }
 
 fn hostmask(value: Inet) -> Inet {
-    Inet { bits: value.max_bits(), ..value.with_number(value.all_ones() & !leading_ones(value.bits)) }
-}
-
-fn set_length(value: Inet, bits: i32) -> PgResult<Inet> {
-    let wanted = if bits == -1 { i32::from(value.max_bits()) } else { bits };
-    match u8::try_from(wanted) {
-        Ok(wanted) if wanted <= value.max_bits() => Ok(Inet { bits: wanted, ..value }),
-        _ => Err(invalid(format!("invalid mask length: {bits}"))),
+    Inet {
+        mask_bits: value.max_bits(),
+        ..value.with_address(value.full_address_mask() & !leading_ones(value.mask_bits))
     }
 }
 
-fn set_cidr_length(value: Inet, bits: i32) -> PgResult<Inet> {
-    set_length(value, bits).map(Inet::masked)
+fn set_masklen(value: Inet, bits: i32) -> PgResult<Inet> {
+    let wanted = if bits == -1 { i32::from(value.max_bits()) } else { bits };
+    match u8::try_from(wanted) {
+        Ok(wanted) if wanted <= value.max_bits() => Ok(Inet { mask_bits: wanted, ..value }),
+        _ => Err(invalid_parameter_error(format!("invalid mask length: {bits}"))),
+    }
 }
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn set_cidr_masklen(value: Inet, bits: i32) -> PgResult<Inet> {
+    set_masklen(value, bits).map(Inet::without_host_bits)
+}
+
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -296,40 +299,44 @@ fn same_family(a: Inet, b: Inet) -> bool {
 /// `inet_merge`: the smallest network that contains both.
 fn merge(a: Inet, b: Inet) -> PgResult<Inet> {
     if a.is_v6 != b.is_v6 {
-        return Err(invalid("cannot merge addresses from different families"));
+        return Err(invalid_parameter_error("cannot merge addresses from different families"));
     }
-    let common = (a.number() ^ b.number()).leading_zeros() as u8;
-    Ok(Inet { bits: common.min(a.bits).min(b.bits), ..a }.masked())
+    let common = (a.address_as_u128() ^ b.address_as_u128()).leading_zeros() as u8;
+    Ok(Inet { mask_bits: common.min(a.mask_bits).min(b.mask_bits), ..a }.without_host_bits())
 }
 
 fn not(value: Inet) -> Inet {
-    value.with_number(!value.number() & value.all_ones())
+    value.with_address(!value.address_as_u128() & value.full_address_mask())
 }
 
-fn combine(a: Inet, b: Inet, verb: &str, with: fn(u128, u128) -> u128) -> PgResult<Inet> {
+fn bitwise_op(a: Inet, b: Inet, verb: &str, with: fn(u128, u128) -> u128) -> PgResult<Inet> {
     if a.is_v6 != b.is_v6 {
-        return Err(invalid(format!("cannot {verb} inet values of different sizes")));
+        return Err(invalid_parameter_error(format!("cannot {verb} inet values of different sizes")));
     }
-    Ok(Inet { bits: a.bits.max(b.bits), ..a.with_number(with(a.number(), b.number())) })
+    Ok(Inet {
+        mask_bits: a.mask_bits.max(b.mask_bits),
+        ..a.with_address(with(a.address_as_u128(), b.address_as_u128()))
+    })
 }
 
 fn and(a: Inet, b: Inet) -> PgResult<Inet> {
-    combine(a, b, "AND", |a, b| a & b)
+    bitwise_op(a, b, "AND", |a, b| a & b)
 }
 
 fn or(a: Inet, b: Inet) -> PgResult<Inet> {
-    combine(a, b, "OR", |a, b| a | b)
+    bitwise_op(a, b, "OR", |a, b| a | b)
 }
 
-fn out_of_range() -> PgError {
+fn out_of_range_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range")
 }
 
 fn plus(value: Inet, addend: i64) -> PgResult<Inet> {
     let unused = 128 - u32::from(value.max_bits());
-    let number = value.number() >> unused;
-    let sum = number.checked_add_signed(addend.into()).filter(|sum| *sum <= value.all_ones() >> unused);
-    Ok(value.with_number(sum.ok_or_else(out_of_range)? << unused))
+    let number = value.address_as_u128() >> unused;
+    let sum =
+        number.checked_add_signed(addend.into()).filter(|sum| *sum <= value.full_address_mask() >> unused);
+    Ok(value.with_address(sum.ok_or_else(out_of_range_error)? << unused))
 }
 
 fn minus(value: Inet, addend: i64) -> PgResult<Inet> {
@@ -339,17 +346,17 @@ fn minus(value: Inet, addend: i64) -> PgResult<Inet> {
 
 fn difference(a: Inet, b: Inet) -> PgResult<i64> {
     if a.is_v6 != b.is_v6 {
-        return Err(invalid("cannot subtract inet values of different sizes"));
+        return Err(invalid_parameter_error("cannot subtract inet values of different sizes"));
     }
     let unused = 128 - u32::from(a.max_bits());
-    let (a, b) = (a.number() >> unused, b.number() >> unused);
+    let (a, b) = (a.address_as_u128() >> unused, b.address_as_u128() >> unused);
     let distance = i64::try_from(a.abs_diff(b) as i128);
     match (a >= b, distance) {
         (true, Ok(distance)) => Ok(distance),
         (false, Ok(distance)) => Ok(-distance),
         // The only remaining difference that fits is the most negative number.
         (false, Err(_)) if b - a == 1 << 63 => Ok(i64::MIN),
-        _ => Err(out_of_range()),
+        _ => Err(out_of_range_error()),
     }
 }
 
@@ -370,17 +377,17 @@ builtins! {
     "network_overlap" = overlap: 2;
     "network_host" = host: 1;
     "network_show" = text_with_mask_length: 1;
-    "inet_abbrev" = short_inet: 1;
-    "cidr_abbrev" = short_cidr: 1;
+    "inet_abbrev" = abbrev_inet: 1;
+    "cidr_abbrev" = abbrev_cidr: 1;
     "network_masklen" = mask_length: 1;
     "network_family" = family: 1;
     "network_broadcast" = broadcast: 1;
-    "network_network" = Inet::masked: 1;
+    "network_network" = Inet::without_host_bits: 1;
     "network_netmask" = netmask: 1;
     "network_hostmask" = hostmask: 1;
-    "inet_to_cidr" = Inet::masked: 1;
-    "inet_set_masklen" = set_length: 2;
-    "cidr_set_masklen" = set_cidr_length: 2;
+    "inet_to_cidr" = Inet::without_host_bits: 1;
+    "inet_set_masklen" = set_masklen: 2;
+    "cidr_set_masklen" = set_cidr_masklen: 2;
     "inet_same_family" = same_family: 2;
     "inet_merge" = merge: 2;
     "inetnot" = not: 1;
@@ -396,7 +403,7 @@ mod tests {
     use super::*;
 
     /// Test addresses in ascending order.
-    const SORTED: &[&str] = &[
+    const SORTED_VALUES: &[&str] = &[
         "0.0.0.0/0",
         "10.0.0.0/8",
         "10.1.2.3/8",
@@ -421,9 +428,9 @@ mod tests {
             value(text).encode_key(&mut key);
             key
         };
-        for (at, a) in SORTED.iter().enumerate() {
-            for (other, b) in SORTED.iter().enumerate() {
-                assert_eq!(value(a).order(&value(b)), at.cmp(&other), "{a} {b}");
+        for (at, a) in SORTED_VALUES.iter().enumerate() {
+            for (other, b) in SORTED_VALUES.iter().enumerate() {
+                assert_eq!(value(a).compare(&value(b)), at.cmp(&other), "{a} {b}");
                 assert_eq!(key(a).cmp(&key(b)), at.cmp(&other), "keys of {a} {b}");
             }
         }
@@ -432,12 +439,15 @@ mod tests {
     #[test]
     fn arithmetic() {
         let value = |text: &str| parse_inet(text).unwrap();
-        assert_eq!(plus(value("127.0.0.1"), 257).unwrap().text(), "127.0.1.2");
+        assert_eq!(plus(value("127.0.0.1"), 257).unwrap().to_text(), "127.0.1.2");
         assert!(plus(value("127::1"), -10_000_000).is_ok());
         assert!(plus(value("255.255.255.255"), 1).is_err());
         assert!(plus(value("0.0.0.0"), -1).is_err());
         assert_eq!(difference(value("127::2"), value("127::1")).unwrap(), 1);
         assert!(difference(value("127::1"), value("126::1")).is_err());
-        assert_eq!(merge(value("192.168.1.5/24"), value("192.168.2.5/24")).unwrap().text(), "192.168.0.0/22");
+        assert_eq!(
+            merge(value("192.168.1.5/24"), value("192.168.2.5/24")).unwrap().to_text(),
+            "192.168.0.0/22"
+        );
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn parse_inet(text: &str) -> Option<Inet> {
         None => return None,
     };
     // Only octets after the network part may be omitted.
-    (usize::from(bits / 8) <= octets.len()).then(|| v4(&octets, bits))
+    (usize::from(bits / 8) <= octets.len()).then(|| ipv4_from_octets(&octets, bits))
 }
 
 /// Reads a `cidr`: octets may be left out, and a length that is not given follows from the address's class.
@@ -26,21 +26,21 @@ pub(crate) fn parse_cidr(text: &str) -> Option<Inet> {
     let hexadecimal = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     let (octets, length) =
         match hexadecimal.filter(|digits| digits.starts_with(|c: char| c.is_ascii_hexdigit())) {
-            Some(rest) => hex_octets(rest)?,
+            Some(rest) => parse_hex_octets(rest)?,
             None => parse_dotted(text)?,
         };
-    let bits = length.unwrap_or_else(|| class_length(&octets));
-    Some(v4(&octets, bits))
+    let bits = length.unwrap_or_else(|| classful_mask_length(&octets));
+    Some(ipv4_from_octets(&octets, bits))
 }
 
-fn v4(octets: &[u8], bits: u8) -> Inet {
+fn ipv4_from_octets(octets: &[u8], mask_bits: u8) -> Inet {
     let mut address = [0; 16];
     address[..octets.len()].copy_from_slice(octets);
-    Inet { is_v6: false, bits, address }
+    Inet { is_v6: false, mask_bits, address }
 }
 
 /// Returns the mask length under classful addressing, extended to cover all the given octets.
-fn class_length(octets: &[u8]) -> u8 {
+fn classful_mask_length(octets: &[u8]) -> u8 {
     let class = match octets[0] {
         240.. => 32,
         224.. => 8,
@@ -54,7 +54,7 @@ fn class_length(octets: &[u8]) -> u8 {
 
 /// Parses one to four decimal octets and an optional `/length`.
 fn parse_dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
-    let (octets, length) = split_length(text, 32)?;
+    let (octets, length) = split_mask_length(text, 32)?;
     let mut values = Vec::with_capacity(4);
     for octet in octets.split('.') {
         if octet.is_empty() || !octet.bytes().all(|byte| byte.is_ascii_digit()) || values.len() == 4 {
@@ -65,8 +65,8 @@ fn parse_dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
     Some((values, length))
 }
 
-fn hex_octets(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
-    let (digits, length) = split_length(text, 32)?;
+fn parse_hex_octets(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
+    let (digits, length) = split_mask_length(text, 32)?;
     if digits.is_empty() || digits.len() > 8 {
         return None;
     }
@@ -79,7 +79,7 @@ fn hex_octets(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
 }
 
 /// Splits off and parses an optional `/length`.
-fn split_length(text: &str, most: u8) -> Option<(&str, Option<u8>)> {
+fn split_mask_length(text: &str, most: u8) -> Option<(&str, Option<u8>)> {
     let Some((head, digits)) = text.split_once('/') else { return Some((text, None)) };
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -90,7 +90,7 @@ fn split_length(text: &str, most: u8) -> Option<(&str, Option<u8>)> {
 }
 
 /// Parses a number, rejecting leading zeros.
-fn strict_number(digits: &str) -> Option<u8> {
+fn parse_strict_number(digits: &str) -> Option<u8> {
     let plain =
         digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits.len() == 1 || !digits.starts_with('0'));
     if plain { digits.parse().ok() } else { None }
@@ -99,19 +99,19 @@ fn strict_number(digits: &str) -> Option<u8> {
 /// Parses an IPv6 address: groups of up to four hexadecimal digits, `::` for a run of zeros, and an optional IPv4
 /// address at the end.
 fn parse_v6(text: &str) -> Option<Inet> {
-    let (head, bits) = match text.split_once('/') {
-        Some((head, digits)) => (head, strict_number(digits).filter(|bits| *bits <= 128)?),
+    let (head, mask_bits) = match text.split_once('/') {
+        Some((head, digits)) => (head, parse_strict_number(digits).filter(|bits| *bits <= 128)?),
         None => (text, 128),
     };
     let (before, behind) = match head.split_once("::") {
         Some((before, behind)) => (before, Some(behind)),
         None => (head, None),
     };
-    let mut left = groups(before, behind.is_none())?;
+    let mut left = parse_v6_groups(before, behind.is_none())?;
     let address = match behind {
         None => left,
         Some(behind) => {
-            let right = groups(behind, true)?;
+            let right = parse_v6_groups(behind, true)?;
             if left.len() + right.len() >= 16 {
                 return None;
             }
@@ -120,11 +120,11 @@ fn parse_v6(text: &str) -> Option<Inet> {
             left
         }
     };
-    Some(Inet { is_v6: true, bits, address: address.try_into().ok()? })
+    Some(Inet { is_v6: true, mask_bits, address: address.try_into().ok()? })
 }
 
 /// Parses colon-separated groups into bytes. The last group may be an IPv4 address.
-fn groups(text: &str, may_end_in_v4: bool) -> Option<Vec<u8>> {
+fn parse_v6_groups(text: &str, may_end_in_v4: bool) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(16);
     if text.is_empty() {
         return Some(bytes);
@@ -132,7 +132,7 @@ fn groups(text: &str, may_end_in_v4: bool) -> Option<Vec<u8>> {
     let mut parts = text.split(':').peekable();
     while let Some(part) = parts.next() {
         if part.contains('.') && may_end_in_v4 && parts.peek().is_none() {
-            let octets: Vec<u8> = part.split('.').map(strict_number).collect::<Option<_>>()?;
+            let octets: Vec<u8> = part.split('.').map(parse_strict_number).collect::<Option<_>>()?;
             // Octets may be left out at the end here too.
             if octets.len() > 4 {
                 return None;
@@ -149,7 +149,7 @@ fn groups(text: &str, may_end_in_v4: bool) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn words(address: &[u8; 16]) -> [u16; 8] {
+fn to_u16_words(address: &[u8; 16]) -> [u16; 8] {
     std::array::from_fn(|at| u16::from_be_bytes([address[at * 2], address[at * 2 + 1]]))
 }
 
@@ -163,8 +163,8 @@ pub(crate) fn write_address(value: &Inet, out: &mut String) {
     if !value.is_v6 {
         return write_v4(value.address_bytes(), out);
     }
-    let words = words(&value.address);
-    let (start, len) = longest_zeros(&words);
+    let words = to_u16_words(&value.address);
+    let (start, len) = longest_zero_run(&words);
     for (at, word) in words.iter().enumerate() {
         if (start..start + len).contains(&at) {
             if at == start {
@@ -188,7 +188,7 @@ pub(crate) fn write_address(value: &Inet, out: &mut String) {
 
 /// Returns the start and length of the longest run of at least two zero words in an IPv6 address. In case of a tie,
 /// returns the first.
-fn longest_zeros(words: &[u16; 8]) -> (usize, usize) {
+fn longest_zero_run(words: &[u16; 8]) -> (usize, usize) {
     let mut best = (0, 0);
     let mut at = 0;
     while at < words.len() {
@@ -203,23 +203,23 @@ fn longest_zeros(words: &[u16; 8]) -> (usize, usize) {
 
 /// Appends a `cidr` without the octets or groups after its network part (`abbrev`).
 pub(crate) fn write_short_cidr(value: &Inet, out: &mut String) {
-    let network = value.masked();
+    let network = value.without_host_bits();
     if value.is_v6 {
         write_short_v6(&network, out);
     } else {
-        let octets = usize::from(value.bits).div_ceil(8).max(1);
+        let octets = usize::from(value.mask_bits).div_ceil(8).max(1);
         write_v4(&network.address[..octets], out);
     }
-    out.push_str(&format!("/{}", value.bits));
+    out.push_str(&format!("/{}", value.mask_bits));
 }
 
 fn write_short_v6(network: &Inet, out: &mut String) {
-    if network.bits == 0 {
+    if network.mask_bits == 0 {
         out.push_str("::");
         return;
     }
-    let all = words(&network.address);
-    let count = usize::from(network.bits).div_ceil(16).max(2);
+    let all = to_u16_words(&network.address);
+    let count = usize::from(network.mask_bits).div_ceil(16).max(2);
     let shown = &all[..count];
     // Find the run of zeros to omit. A shorter run is replaced once a longer one ends.
     let (mut start, mut len, mut run_start, mut run) = (0, 0, 0, 0);
@@ -252,7 +252,7 @@ fn write_short_v6(network: &Inet, out: &mut String) {
         } else if is_v4 && at > 5 {
             out.push(if at == 6 { ':' } else { '.' });
             out.push_str(&bytes[at * 2].to_string());
-            if at != 7 || network.bits > 120 {
+            if at != 7 || network.mask_bits > 120 {
                 out.push_str(&format!(".{}", bytes[at * 2 + 1]));
             }
         } else {
@@ -272,7 +272,7 @@ mod tests {
         let Some(value) = value else { return "-".to_owned() };
         let mut out = String::new();
         write_address(&value, &mut out);
-        format!("{out}/{}", value.bits)
+        format!("{out}/{}", value.mask_bits)
     }
 
     #[test]

@@ -31,21 +31,21 @@ pub(crate) static MACADDR_IO: TypeIo = TypeIo {
 
 /// I/O functions of `macaddr8`.
 pub(crate) static MACADDR8_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse8(text).ok_or_else(|| invalid_syntax("macaddr8", text))?.into_datum(),
+    input: |text, _, _| parse_macaddr8(text).ok_or_else(|| invalid_syntax("macaddr8", text))?.into_datum(),
     output: |datum, _, out| {
         write(&Mac8::from_datum(datum)?, out);
         Ok(())
     },
-    recv: receive8,
+    recv: receive_macaddr8,
     send: |datum, _, out| {
         out.extend(Mac8::from_datum(datum)?);
         Ok(())
     },
 };
 
-fn receive8(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
+fn receive_macaddr8(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
     if let Ok(short) = Mac::try_from(bytes) {
-        return widen(short).into_datum();
+        return macaddr_to_macaddr8(short).into_datum();
     }
     match Mac8::try_from(bytes) {
         Ok(value) => value.into_datum(),
@@ -74,7 +74,7 @@ const NOTATIONS: [(usize, [&str; 5]); 7] = [
 ];
 
 fn parse(text: &str) -> PgResult<Mac> {
-    let found = NOTATIONS.iter().find_map(|(width, between)| scan(text, *width, between));
+    let found = NOTATIONS.iter().find_map(|(width, between)| scan_notation(text, *width, between));
     let numbers = found.ok_or_else(|| invalid_syntax("macaddr", text))?;
     let mut value = Mac::default();
     for (byte, number) in value.iter_mut().zip(numbers) {
@@ -87,7 +87,7 @@ fn parse(text: &str) -> PgResult<Mac> {
 }
 
 /// Scans six hexadecimal numbers, each after optional whitespace. Only whitespace may follow them.
-fn scan(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
+fn scan_notation(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
     let mut rest = text;
     let mut numbers = [0; 6];
     for (at, number) in numbers.iter_mut().enumerate() {
@@ -109,7 +109,7 @@ fn scan(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
 }
 
 /// Parses a `macaddr8`: pairs of digits with one kind of separator or none. Six pairs are widened to eight.
-fn parse8(text: &str) -> Option<Mac8> {
+fn parse_macaddr8(text: &str) -> Option<Mac8> {
     let mut rest = text.trim_start_matches(is_c_space);
     let mut bytes = Vec::with_capacity(8);
     let mut separator = None;
@@ -134,16 +134,16 @@ fn parse8(text: &str) -> Option<Mac8> {
         }
     }
     match bytes.len() {
-        6 => Some(widen(bytes.try_into().ok()?)),
+        6 => Some(macaddr_to_macaddr8(bytes.try_into().ok()?)),
         _ => bytes.try_into().ok(),
     }
 }
 
-fn widen(mac: Mac) -> Mac8 {
+fn macaddr_to_macaddr8(mac: Mac) -> Mac8 {
     [mac[0], mac[1], mac[2], 0xFF, 0xFE, mac[3], mac[4], mac[5]]
 }
 
-fn narrow(mac: Mac8) -> PgResult<Mac> {
+fn macaddr8_to_macaddr(mac: Mac8) -> PgResult<Mac> {
     if mac[3..5] == [0xFF, 0xFE] {
         return Ok([mac[0], mac[1], mac[2], mac[5], mac[6], mac[7]]);
     }
@@ -190,7 +190,7 @@ builtins! {
     "macaddr_and" = and::<6>: 2;
     "macaddr_or" = or::<6>: 2;
     "macaddr_trunc" = trunc::<6>: 1;
-    "macaddrtomacaddr8" = widen: 1;
+    "macaddrtomacaddr8" = macaddr_to_macaddr8: 1;
     "macaddr8_cmp" = op::cmp::<Mac8>: 2;
     "macaddr8_eq" = op::eq::<Mac8>: 2;
     "macaddr8_ne" = op::ne::<Mac8>: 2;
@@ -203,7 +203,7 @@ builtins! {
     "macaddr8_or" = or::<8>: 2;
     "macaddr8_trunc" = trunc::<8>: 1;
     "macaddr8_set7bit" = set7bit: 1;
-    "macaddr8tomacaddr" = narrow: 1;
+    "macaddr8tomacaddr" = macaddr8_to_macaddr: 1;
 }
 
 #[cfg(test)]
@@ -235,7 +235,7 @@ mod tests {
         for text in
             ["08:00:2b:01:02:03   ", "    08:00:2b:ff:fe:01:02:03", "08002b:010203", "0800.2bff.fe01.0203"]
         {
-            assert_eq!(parse8(text), Some(wide), "{text}");
+            assert_eq!(parse_macaddr8(text), Some(wide), "{text}");
         }
         for text in [
             "123    08:00:2b:01:02:03",
@@ -244,7 +244,7 @@ mod tests {
             "08:00:2b:01:02:0",
             "z8002b010203",
         ] {
-            assert_eq!(parse8(text), None, "{text}");
+            assert_eq!(parse_macaddr8(text), None, "{text}");
         }
     }
 }

@@ -61,7 +61,7 @@ impl Numeric {
     }
 
     /// The result of dividing when an operand is not finite, or the error for a zero divisor.
-    fn special_quotient(&self, other: &Self) -> PgResult<Self> {
+    fn divide_non_finite(&self, other: &Self) -> PgResult<Self> {
         if self.is_nan() || other.is_nan() {
             return Ok(Self::nan());
         }
@@ -83,7 +83,7 @@ impl Numeric {
     /// `22012`, or `22003` when the result does not fit the storage format.
     pub fn divide(&self, other: &Self) -> PgResult<Self> {
         if !self.is_finite() || !other.is_finite() {
-            return self.special_quotient(other);
+            return self.divide_non_finite(other);
         }
         self.div_finite(other, self.quotient_scale(other), true)?.check_limits()
     }
@@ -94,7 +94,7 @@ impl Numeric {
     /// As [`Numeric::divide`].
     pub fn divide_truncating(&self, other: &Self) -> PgResult<Self> {
         if !self.is_finite() || !other.is_finite() {
-            return self.special_quotient(other);
+            return self.divide_non_finite(other);
         }
         self.div_finite(other, 0, false)?.check_limits()
     }
@@ -231,7 +231,7 @@ impl Numeric {
 }
 
 /// Power of 10000 of the last digit.
-fn last_weight(value: &Numeric) -> i32 {
+fn last_digit_weight(value: &Numeric) -> i32 {
     value.weight - value.digits.len() as i32 + 1
 }
 
@@ -243,7 +243,7 @@ fn add_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
         return Numeric { kind, dscale, weight: value.weight, digits: value.digits.clone() };
     }
     let weight = a.weight.max(b.weight) + 1;
-    let last = last_weight(a).min(last_weight(b));
+    let last = last_digit_weight(a).min(last_digit_weight(b));
     let mut digits: Digits = smallvec![0; (weight - last + 1) as usize];
     let start = (weight - a.weight) as usize;
     digits[start..start + a.digits.len()].copy_from_slice(&a.digits);
@@ -266,7 +266,7 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
         let kind = if negative { Kind::Negative } else { Kind::Positive };
         return Numeric { kind, dscale, weight: a.weight, digits: a.digits.clone() };
     }
-    let last = last_weight(a).min(last_weight(b));
+    let last = last_digit_weight(a).min(last_digit_weight(b));
     let mut digits: Digits = smallvec![0; (a.weight - last + 1) as usize];
     digits[..a.digits.len()].copy_from_slice(&a.digits);
     let start = (a.weight - b.weight) as usize;
@@ -286,7 +286,7 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
 /// point after their first digit. (D. Knuth, The Art of Computer Programming, 4.3.1, algorithm D.)
 fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     /// With a divisor of at least this many digits, a division may take long enough to need interrupt checks.
-    const LONG_DIGITS: usize = 64;
+    const INTERRUPT_CHECK_MIN_DIGITS: usize = 64;
     let len = b.len();
     if len == 1 {
         let divisor = b[0] as u32;
@@ -307,7 +307,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     let mut rest = multiply_digits(padded, total, scale);
     let mut quotient = Digits::with_capacity(count);
     for at in 0..count {
-        if len >= LONG_DIGITS {
+        if len >= INTERRUPT_CHECK_MIN_DIGITS {
             crate::interrupts::check()?;
         }
         let top = rest[at] * BASE + rest[at + 1];
@@ -320,7 +320,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
         }
         if subtract_multiple(&mut rest[at..=at + len], &divisor, estimate) {
             estimate -= 1;
-            add_back(&mut rest[at..=at + len], &divisor);
+            add_divisor_back(&mut rest[at..=at + len], &divisor);
         }
         quotient.push(estimate as i16);
     }
@@ -352,7 +352,7 @@ fn subtract_multiple(rest: &mut [i32], divisor: &[i32], factor: i32) -> bool {
     rest[0] < 0
 }
 
-fn add_back(rest: &mut [i32], divisor: &[i32]) {
+fn add_divisor_back(rest: &mut [i32], divisor: &[i32]) {
     let mut carry = 0;
     for at in (0..divisor.len()).rev() {
         let value = rest[at + 1] + divisor[at] + carry;

@@ -1,11 +1,11 @@
 //! `numeric`: text and binary formats, type modifiers, conversions from and to other types.
 
-use crate::integer::digits::{four_digits, write_first, write_uint};
-use crate::integer::notation::{parse_radix_digits, strip_notation};
+use crate::integer::digits::{four_digits, write_prefix, write_uint};
+use crate::integer::notation::{parse_radix_digits, strip_prefix_and_underscores};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::numeric::{
-    BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, Numeric, format_overflow,
+    BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, Numeric, format_overflow_error,
 };
 use crate::text::is_c_space;
 use crate::{Datum, Env};
@@ -36,7 +36,7 @@ fn send(datum: &Datum, _env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 pub(crate) fn write_binary(value: &Numeric, out: &mut Vec<u8>) {
-    let (weight, sign, dscale) = value.header();
+    let (weight, sign, dscale) = value.binary_header();
     out.extend_from_slice(&(value.digits.len() as u16).to_be_bytes());
     out.extend_from_slice(&weight.to_be_bytes());
     out.extend_from_slice(&sign.to_be_bytes());
@@ -50,13 +50,13 @@ fn receive(bytes: &[u8]) -> PgResult<Numeric> {
     let (weight, sign, dscale) = (reader.i16()?, reader.i16()? as u16, reader.i16()? as u16);
     let digits = reader.take(2 * usize::from(count))?;
     reader.finish()?;
-    Numeric::from_fields(weight, sign, dscale, digits)
+    Numeric::from_binary_fields(weight, sign, dscale, digits)
 }
 
 /// Access to the fields of `numeric`'s binary form (PostgreSQL's `numeric_send`), which the stored form also uses.
 impl Numeric {
     /// Returns the header fields of the binary form: weight, sign and display scale.
-    pub fn header(&self) -> (i16, u16, u16) {
+    pub fn binary_header(&self) -> (i16, u16, u16) {
         let sign = match self.kind {
             Kind::Positive => 0,
             Kind::Negative => SIGN_NEGATIVE,
@@ -90,9 +90,9 @@ impl Numeric {
     ///
     /// # Errors
     /// `22P03` when a field is out of its range.
-    pub fn from_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<Numeric> {
+    pub fn from_binary_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<Numeric> {
         let mut value = Numeric::zero();
-        value.set_fields(weight, sign, dscale, digits).map(|()| value)
+        value.set_from_binary_fields(weight, sign, dscale, digits).map(|()| value)
     }
 
     /// Like [`Numeric::from_binary_fields`], but overwrites `self`.
@@ -100,7 +100,13 @@ impl Numeric {
     /// # Errors
     /// As [`Numeric::from_binary_fields`].
     #[inline]
-    pub fn set_fields(&mut self, weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<()> {
+    pub fn set_from_binary_fields(
+        &mut self,
+        weight: i16,
+        sign: u16,
+        dscale: u16,
+        digits: &[u8],
+    ) -> PgResult<()> {
         if let Some(what) = Numeric::malformed_field(sign, dscale, digits) {
             let message = format!("invalid {what} in external \"numeric\" value");
             return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
@@ -162,7 +168,7 @@ pub(crate) fn parse(text: &str) -> PgResult<Numeric> {
     if trimmed.eq_ignore_ascii_case("nan") {
         return Ok(Numeric::nan());
     }
-    match strip_notation(body.as_bytes()) {
+    match strip_prefix_and_underscores(body.as_bytes()) {
         None => parse_digits(body.as_bytes(), negative, text),
         Some((10, digits)) => parse_digits(&digits, negative, text),
         Some((radix, digits)) => {
@@ -176,7 +182,7 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
     digits.chunks((CHUNK_BITS / radix.ilog2()) as usize).try_fold(Numeric::zero(), |value, chunk| {
         crate::interrupts::check()?;
         let shifted = value.times(&i128::from(radix).pow(chunk.len() as u32).into())?;
-        shifted.plus(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow)?.into())
+        shifted.plus(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow_error)?.into())
     })
 }
 
@@ -193,7 +199,7 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     }
     let exponent = parse_exponent(suffix).map_err(|fault| match fault {
         ExponentError::Malformed => malformed(),
-        ExponentError::TooLarge => format_overflow(),
+        ExponentError::TooLarge => format_overflow_error(),
     })?;
     let dscale = (fraction.len() as i64 - i64::from(exponent)).max(0);
     // Compute the decimal weight of the first digit, then its position within a base-10000 digit.
@@ -213,7 +219,7 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     if place > 0 {
         digits.push(digit * 10i16.pow(4 - place));
     }
-    let limit = |value: i64| i32::try_from(value).map_err(|_| format_overflow());
+    let limit = |value: i64| i32::try_from(value).map_err(|_| format_overflow_error());
     Numeric::from_parts(negative, limit(weight)?, limit(dscale)?, digits).check_limits()
 }
 
@@ -289,7 +295,7 @@ impl Numeric {
         }
         let rounded = self.rounded(scale).with_dscale(scale.max(0));
         let max_digits = precision - scale;
-        if !rounded.digits.is_empty() && rounded.whole_digits() > max_digits {
+        if !rounded.digits.is_empty() && rounded.integer_digit_count() > max_digits {
             let limit = if max_digits == 0 { "1".to_owned() } else { format!("10^{max_digits}") };
             return Err(overflow(format!(
                 "A field with precision {precision}, scale {scale} must round to an absolute value less than {limit}."
@@ -300,17 +306,17 @@ impl Numeric {
 
     /// Whether the value already has the modifier's scale and fits its precision, so that [`Numeric::apply_typmod`]
     /// would change nothing.
-    pub(crate) fn has_typmod(&self, typmod: i32) -> bool {
+    pub(crate) fn conforms_to_typmod(&self, typmod: i32) -> bool {
         unpack_typmod(typmod).is_none_or(|(precision, scale)| {
             self.dscale == scale
                 && is_normalized(&self.digits, self.weight, scale)
-                && self.whole_digits() <= precision - scale
+                && self.integer_digit_count() <= precision - scale
         })
     }
 
     /// Decimal digits before the point, counted from the first that is not zero; negative for
     /// small fractions.
-    fn whole_digits(&self) -> i32 {
+    fn integer_digit_count(&self) -> i32 {
         let first = self.digits.first().copied().unwrap_or(0);
         let leading = match first {
             0..10 => 3,
@@ -335,7 +341,13 @@ impl Numeric {
 
     /// Appends the text form of a finite number, given the fields from [`Numeric::binary_header`] and
     /// [`Numeric::write_digits`].
-    pub(crate) fn write_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn write_text_from_fields(
+        weight: i16,
+        sign: u16,
+        dscale: u16,
+        digits: &[u8],
+        out: &mut Vec<u8>,
+    ) {
         if sign == SIGN_NEGATIVE {
             out.push(b'-');
         }
@@ -380,7 +392,7 @@ fn write_magnitude(mut digits: impl Iterator<Item = u16>, weight: i32, dscale: i
         let (mut place, mut left) = (-1, dscale);
         while left > 0 {
             let digit = if place > weight { 0 } else { digits.next().unwrap_or(0) };
-            write_first(four_digits(digit), left.min(DEC_DIGITS) as usize, out);
+            write_prefix(four_digits(digit), left.min(DEC_DIGITS) as usize, out);
             place -= 1;
             left -= DEC_DIGITS;
         }

@@ -5,7 +5,8 @@
 
 use crate::integer::ops::division_by_zero;
 use crate::numeric::{
-    DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_WEIGHT, MIN_SIGNIFICANT_DIGITS, Numeric, format_overflow,
+    DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_WEIGHT, MIN_SIGNIFICANT_DIGITS, Numeric,
+    format_overflow_error,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -15,19 +16,19 @@ use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
 const GUARD_DIGITS: i32 = 10;
 
 /// The number of correct digits in a square root estimated with a double.
-const ESTIMATED_DIGITS: i32 = 11;
+const SQRT_ESTIMATE_DIGITS: i32 = 11;
 
 /// For square roots of at least this many digits, iterating with multiplications is faster than with divisions.
-const LONG_ROOT_DIGITS: i32 = 2000;
+const RECIPROCAL_SQRT_MIN_DIGITS: i32 = 2000;
 
 /// Exponentials beyond this argument overflow or underflow to zero (three times `NUMERIC_MAX_RESULT_SCALE`).
 const MAX_EXP_ARGUMENT: f64 = 6000.0;
 
-fn bad_power(message: &str) -> PgError {
+fn invalid_power_error(message: &str) -> PgError {
     PgError::new(code::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message)
 }
 
-fn bad_log(message: &str) -> PgError {
+fn invalid_log_error(message: &str) -> PgError {
     PgError::new(code::INVALID_ARGUMENT_FOR_LOG, message)
 }
 
@@ -37,7 +38,7 @@ fn result_scale(computed_scale: i32, operand_scale: i32) -> i32 {
 }
 
 /// Returns `10^-scale`, the smallest positive number with `scale` decimals.
-fn unit(scale: i32) -> Numeric {
+fn unit_in_last_place(scale: i32) -> Numeric {
     let weight = (-scale).div_euclid(DEC_DIGITS);
     let digit = 10i16.pow((-scale).rem_euclid(DEC_DIGITS) as u32);
     Numeric { kind: Kind::Positive, dscale: scale.max(0), weight, digits: Digits::from_slice(&[digit]) }
@@ -61,7 +62,7 @@ impl Numeric {
     /// `2201F` for negative numbers.
     pub(crate) fn sqrt(&self) -> PgResult<Self> {
         if self.signum() < 0 {
-            return Err(bad_power("cannot take square root of a negative number"));
+            return Err(invalid_power_error("cannot take square root of a negative number"));
         }
         if !self.is_finite() {
             return Ok(self.clone());
@@ -80,14 +81,14 @@ impl Numeric {
         let estimate = approximate_log10(self) / 2.0;
         let whole = estimate.floor() as i32;
         let leading = (10f64.powf(estimate - f64::from(whole)) * 1e12).round() as i64;
-        let mut root = Numeric::from(leading).mul_finite(&unit(12 - whole)).with_dscale(0);
+        let mut root = Numeric::from(leading).mul_finite(&unit_in_last_place(12 - whole)).with_dscale(0);
         let target = scale_needed + whole + 2;
         root = match target {
-            ..LONG_ROOT_DIGITS => self.root_by_quotients(root, whole, target)?,
-            _ => self.root_by_products(&root, whole, target)?,
+            ..RECIPROCAL_SQRT_MIN_DIGITS => self.refine_sqrt_by_division(root, whole, target)?,
+            _ => self.refine_sqrt_by_reciprocal(&root, whole, target)?,
         };
         // Correct the estimate to the exact root truncated at that scale, which determines the rounding.
-        let ulp = unit(scale_needed);
+        let ulp = unit_in_last_place(scale_needed);
         root = root.truncated(scale_needed);
         while root.mul_finite(&root).cmp_abs(self).is_gt() {
             root = root.sub_finite(&ulp);
@@ -103,13 +104,13 @@ impl Numeric {
     }
 
     /// Refines an estimate of the square root, which is near `10^whole`, to `target` digits by Newton's iteration.
-    fn root_by_quotients(&self, mut root: Self, whole: i32, target: i32) -> PgResult<Self> {
-        let mut correct = ESTIMATED_DIGITS;
+    fn refine_sqrt_by_division(&self, mut root: Self, whole: i32, target: i32) -> PgResult<Self> {
+        let mut correct = SQRT_ESTIMATE_DIGITS;
         loop {
             correct = (correct * 2 - 2).min(target.max(4));
             let step_scale = correct - whole + 3;
             let quotient = self.div_finite(&root, step_scale, true)?;
-            root = root.add_finite(&quotient).mul_finite(&half()).rounded(step_scale);
+            root = root.add_finite(&quotient).mul_finite(&one_half()).rounded(step_scale);
             if correct >= target {
                 return Ok(root);
             }
@@ -118,15 +119,15 @@ impl Numeric {
 
     /// Refines an estimate of the square root like [`Numeric::refine_sqrt_by_division`], but iterates on the root's
     /// reciprocal `y`, whose step `y + y * (1 - self * y * y) / 2` needs no long division.
-    fn root_by_products(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
-        let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= ESTIMATED_DIGITS);
+    fn refine_sqrt_by_reciprocal(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
+        let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= SQRT_ESTIMATE_DIGITS);
         let steps = Vec::from_iter(std::iter::successors(Some(target), before));
         let leading = |digits: i32| self.clone().rounded(digits - 2 * whole);
-        let mut inverse = Self::one().div_finite(root, whole + ESTIMATED_DIGITS + GUARD_DIGITS, true)?;
+        let mut inverse = Self::one().div_finite(root, whole + SQRT_ESTIMATE_DIGITS + GUARD_DIGITS, true)?;
         for digits in steps.into_iter().rev().map(|correct| correct + GUARD_DIGITS) {
             crate::interrupts::check()?;
             let near_one = leading(digits).mul_finite(&inverse.mul_finite(&inverse));
-            let error = Self::one().sub_finite(&near_one).mul_finite(&half()).rounded(digits);
+            let error = Self::one().sub_finite(&near_one).mul_finite(&one_half()).rounded(digits);
             inverse = inverse.add_finite(&inverse.mul_finite(&error)).rounded(digits + whole);
         }
         Ok(leading(target + GUARD_DIGITS).mul_finite(&inverse).rounded(target - whole))
@@ -151,7 +152,11 @@ impl Numeric {
     fn exp_rounded(&self, scale: i32) -> PgResult<Self> {
         let approximate = self.to_f64_lossy();
         if approximate.abs() >= MAX_EXP_ARGUMENT {
-            return if approximate > 0.0 { Err(format_overflow()) } else { Ok(Self::zero_with_scale(scale)) };
+            return if approximate > 0.0 {
+                Err(format_overflow_error())
+            } else {
+                Ok(Self::zero_with_scale(scale))
+            };
         }
         let weight = (approximate * LOG10_E) as i32;
         // Halve the argument until it is small. The result is then squared the same number of times, which loses
@@ -193,21 +198,21 @@ impl Numeric {
     /// `2201E` for numbers that are not positive.
     pub(crate) fn ln(&self) -> PgResult<Self> {
         if self.is_finite() {
-            let scale = result_scale(MIN_SIGNIFICANT_DIGITS - self.ln_weight(), self.dscale);
+            let scale = result_scale(MIN_SIGNIFICANT_DIGITS - self.estimate_ln_weight(), self.dscale);
             return self.ln_rounded(scale)?.check_limits();
         }
         if self.kind == Kind::NegInf {
-            return Err(bad_log("cannot take logarithm of a negative number"));
+            return Err(invalid_log_error("cannot take logarithm of a negative number"));
         }
         Ok(self.clone())
     }
 
     /// The power of ten of the logarithm's first digit, estimated; 0 for invalid arguments.
-    fn ln_weight(&self) -> i32 {
+    fn estimate_ln_weight(&self) -> i32 {
         if self.kind != Kind::Positive || self.digits.is_empty() {
             return 0;
         }
-        let (low, high) = near_one();
+        let (low, high) = near_one_bounds();
         if *self >= low && *self <= high {
             let distance = self.sub_finite(&Self::one());
             return match distance.digits.first() {
@@ -227,14 +232,14 @@ impl Numeric {
     /// The natural logarithm rounded to `scale` decimals.
     fn ln_rounded(&self, scale: i32) -> PgResult<Self> {
         if self.is_zero() {
-            return Err(bad_log("cannot take logarithm of zero"));
+            return Err(invalid_log_error("cannot take logarithm of zero"));
         }
         if self.kind == Kind::Negative {
-            return Err(bad_log("cannot take logarithm of a negative number"));
+            return Err(invalid_log_error("cannot take logarithm of a negative number"));
         }
         // Take square roots until the argument is near one. Each root doubles the factor that the logarithm is
         // multiplied by at the end.
-        let (low, high) = near_one();
+        let (low, high) = near_one_bounds();
         let mut x = self.clone();
         let mut roots = 0;
         while x <= low || x >= high {
@@ -272,10 +277,10 @@ impl Numeric {
                 return Ok(Self::nan());
             }
             if base.signum() < 0 || value.signum() < 0 {
-                return Err(bad_log("cannot take logarithm of a negative number"));
+                return Err(invalid_log_error("cannot take logarithm of a negative number"));
             }
             if base.signum() == 0 || value.signum() == 0 {
-                return Err(bad_log("cannot take logarithm of zero"));
+                return Err(invalid_log_error("cannot take logarithm of zero"));
             }
             return Ok(match (base.kind, value.kind) {
                 (Kind::PosInf, Kind::PosInf) => Self::nan(),
@@ -283,7 +288,7 @@ impl Numeric {
                 _ => Self::infinity(false),
             });
         }
-        let (base_weight, value_weight) = (base.ln_weight(), value.ln_weight());
+        let (base_weight, value_weight) = (base.estimate_ln_weight(), value.estimate_ln_weight());
         let weight = value_weight - base_weight;
         let scale = result_scale(MIN_SIGNIFICANT_DIGITS - weight, base.dscale.max(value.dscale));
         let ln_base = base.ln_rounded((scale + weight - base_weight + GUARD_DIGITS).max(0))?;
@@ -297,10 +302,10 @@ impl Numeric {
     /// `2201F` where the result is undefined or complex, `22003` when it does not fit.
     pub(crate) fn power(&self, exponent: &Self) -> PgResult<Self> {
         if !self.is_finite() || !exponent.is_finite() {
-            return self.power_special(exponent);
+            return self.power_non_finite(exponent);
         }
         if self.is_zero() && exponent.signum() < 0 {
-            return Err(bad_power("zero raised to a negative power is undefined"));
+            return Err(invalid_power_error("zero raised to a negative power is undefined"));
         }
         if exponent.is_integral()
             && let Some(integer) = exponent.to_i64().and_then(|value| i32::try_from(value).ok())
@@ -323,7 +328,7 @@ impl Numeric {
     }
 
     /// Powers where an operand is NaN or infinite, by the rules of POSIX `pow`.
-    fn power_special(&self, exponent: &Self) -> PgResult<Self> {
+    fn power_non_finite(&self, exponent: &Self) -> PgResult<Self> {
         let is_one = *self == Self::one();
         if self.is_nan() {
             return Ok(if exponent.is_zero() { Self::one() } else { Self::nan() });
@@ -333,11 +338,13 @@ impl Numeric {
         }
         let (sign, exponent_sign) = (self.signum(), exponent.signum());
         if sign == 0 && exponent_sign < 0 {
-            return Err(bad_power("zero raised to a negative power is undefined"));
+            return Err(invalid_power_error("zero raised to a negative power is undefined"));
         }
         // Infinite exponents count as (even) integers.
         if sign < 0 && exponent.is_finite() && !exponent.is_integral() {
-            return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+            return Err(invalid_power_error(
+                "a negative number raised to a non-integer power yields a complex result",
+            ));
         }
         if is_one || exponent_sign == 0 {
             return Ok(Self::one());
@@ -373,7 +380,7 @@ impl Numeric {
         }
         let weight = f64::from(exponent) * approximate_log10(self);
         if weight > f64::from(3 * MAX_WEIGHT * DEC_DIGITS) {
-            return Err(format_overflow());
+            return Err(format_overflow_error());
         }
         if weight + 1.0 < f64::from(-scale) || weight + 1.0 < f64::from(-MAX_PRECISION) {
             return Ok(Self::zero_with_scale(scale));
@@ -395,7 +402,11 @@ impl Numeric {
             }
             bits >>= 1;
             if square.weight > MAX_WEIGHT || result.weight > MAX_WEIGHT {
-                return if exponent > 0 { Err(format_overflow()) } else { Ok(Self::zero_with_scale(scale)) };
+                return if exponent > 0 {
+                    Err(format_overflow_error())
+                } else {
+                    Ok(Self::zero_with_scale(scale))
+                };
             }
         }
         if exponent < 0 { Self::one().div_finite(&result, scale, true) } else { Ok(result.rounded(scale)) }
@@ -405,15 +416,17 @@ impl Numeric {
     fn power_fraction(&self, exponent: &Self) -> PgResult<Self> {
         let negative = self.kind == Kind::Negative;
         if negative && !exponent.is_integral() {
-            return Err(bad_power("a negative number raised to a non-integer power yields a complex result"));
+            return Err(invalid_power_error(
+                "a negative number raised to a non-integer power yields a complex result",
+            ));
         }
         let base = self.clone().abs();
-        let ln_weight = base.ln_weight();
+        let ln_weight = base.estimate_ln_weight();
         let rough_scale = (8 - ln_weight).max(0);
         let rough = base.ln_rounded(rough_scale)?.mul_rounded(exponent, rough_scale).to_f64_lossy();
         if rough.abs() > MAX_EXP_ARGUMENT * 1.003_333 {
             return if rough > 0.0 {
-                Err(format_overflow())
+                Err(format_overflow_error())
             } else {
                 Ok(Self::zero_with_scale(MAX_PRECISION))
             };
@@ -429,11 +442,11 @@ impl Numeric {
 }
 
 /// Returns 0.9 and 1.1, the bounds within which a logarithm's argument counts as near one.
-fn near_one() -> (Numeric, Numeric) {
-    let tenth = |tenths: i64| Numeric::from(tenths).mul_finite(&unit(1));
+fn near_one_bounds() -> (Numeric, Numeric) {
+    let tenth = |tenths: i64| Numeric::from(tenths).mul_finite(&unit_in_last_place(1));
     (tenth(9), tenth(11))
 }
 
-fn half() -> Numeric {
-    Numeric::from(5).mul_finite(&unit(1))
+fn one_half() -> Numeric {
+    Numeric::from(5).mul_finite(&unit_in_last_place(1))
 }

@@ -3,10 +3,10 @@
 use crate::args::builtins;
 use crate::compare::generic as op;
 use crate::float::math::check_bucket_count;
-use crate::float::{general_string, parse_float4, parse_float8};
-use crate::integer::ops::{invalid_frame_offset, out_of_range};
+use crate::float::{format_general, parse_float4, parse_float8};
+use crate::integer::ops::{invalid_frame_offset_error, out_of_range_error};
 use crate::numeric::io::parse;
-use crate::numeric::{DEC_DIGITS, Kind, MAX_STORED_SCALE, MAX_WEIGHT, Numeric, format_overflow};
+use crate::numeric::{DEC_DIGITS, Kind, MAX_STORED_SCALE, MAX_WEIGHT, Numeric, format_overflow_error};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -165,7 +165,7 @@ fn factorial(ctx: &CallContext<'_>, n: i64) -> PgResult<Numeric> {
         ));
     }
     if n > MAX_FACTORIAL {
-        return Err(format_overflow());
+        return Err(format_overflow_error());
     }
     let mut product = Numeric::one();
     for factor in 2..=n {
@@ -188,8 +188,8 @@ fn trim_scale(a: &Numeric) -> Numeric {
 }
 
 /// Cast function `numeric(numeric, int4)`: applies a type modifier.
-fn coerce(a: &Arc<Numeric>, typmod: i32) -> PgResult<Datum> {
-    if a.has_typmod(typmod) {
+fn apply_typmod(a: &Arc<Numeric>, typmod: i32) -> PgResult<Datum> {
+    if a.conforms_to_typmod(typmod) {
         return Ok(Datum::Numeric(a.clone()));
     }
     Numeric::clone(a).apply_typmod(typmod).map(Datum::numeric)
@@ -219,7 +219,7 @@ fn require_finite(a: &Numeric, type_name: &str) -> PgResult<()> {
 
 fn to_int<T: TryFrom<i64>>(a: &Numeric, type_name: &str) -> PgResult<T> {
     require_finite(a, type_name)?;
-    a.to_i64().and_then(|value| T::try_from(value).ok()).ok_or_else(|| out_of_range(type_name))
+    a.to_i64().and_then(|value| T::try_from(value).ok()).ok_or_else(|| out_of_range_error(type_name))
 }
 
 fn to_int2(a: &Numeric) -> PgResult<i16> {
@@ -237,7 +237,7 @@ fn to_int8(a: &Numeric) -> PgResult<i64> {
 pub(crate) fn to_float8(a: &Numeric) -> PgResult<f64> {
     // Dividing two exactly representable floats rounds the same way as parsing the text would.
     if a.is_finite()
-        && let Some((units, scale)) = a.to_units()
+        && let Some((units, scale)) = a.to_scaled_integer()
         && units.unsigned_abs() < 1 << f64::MANTISSA_DIGITS
         && let Some(power) = crate::float::shortest::POWERS_OF_TEN.get(scale as usize)
     {
@@ -265,7 +265,7 @@ fn from_float(a: f64, digits: i32) -> PgResult<Numeric> {
     } else if a.is_infinite() {
         Ok(Numeric::infinity(a < 0.0))
     } else {
-        parse(&general_string(a, digits))
+        parse(&format_general(a, digits))
     }
 }
 
@@ -290,7 +290,7 @@ fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) ->
         return Ok(0);
     }
     if above {
-        return count.checked_add(1).ok_or_else(|| out_of_range("integer"));
+        return count.checked_add(1).ok_or_else(|| out_of_range_error("integer"));
     }
     // The operand lies between the bounds, so that all of this is finite and positive.
     let (offset, width) = if ascending {
@@ -302,13 +302,13 @@ fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) ->
     let quotient =
         scaled.div_finite(&width, scaled.quotient_scale(&width), !Behavior::RevisedArithmetic.is_on())?;
     let bucket = floor(&quotient.add_finite(&Numeric::one()));
-    bucket.to_i64().and_then(|value| i32::try_from(value).ok()).ok_or_else(|| out_of_range("integer"))
+    bucket.to_i64().and_then(|value| i32::try_from(value).ok()).ok_or_else(|| out_of_range_error("integer"))
 }
 
 /// Window frame test for RANGE with an offset.
 fn in_range(value: &Numeric, base: &Numeric, offset: &Numeric, sub: bool, less: bool) -> PgResult<bool> {
     if offset.is_nan() || offset.signum() < 0 {
-        return Err(invalid_frame_offset());
+        return Err(invalid_frame_offset_error());
     }
     if value.is_nan() {
         return Ok(base.is_nan() || !less);
@@ -360,7 +360,7 @@ builtins! {
     "numeric_scale" = scale: 1;
     "numeric_min_scale" = min_scale: 1;
     "numeric_trim_scale" = trim_scale: 1;
-    "numeric" = coerce: 2;
+    "numeric" = apply_typmod: 2;
     "int2_numeric" = int2_to_numeric: 1;
     "int4_numeric" = int4_to_numeric: 1;
     "int8_numeric" = int8_to_numeric: 1;

@@ -1,12 +1,12 @@
 //! Multiplication of two digit lists, without propagating carries.
 
 /// Karatsuba multiplication is faster once both factors have at least this many digits.
-const KARATSUBA_DIGITS: usize = 64;
+const KARATSUBA_MIN_DIGITS: usize = 64;
 
 /// Adds each `a[i] * b[j]` to `sums[i + j]`.
 #[inline]
 pub(super) fn add_product(a: &[i16], b: &[i16], sums: &mut [u64]) {
-    if a.len().min(b.len()) < KARATSUBA_DIGITS {
+    if a.len().min(b.len()) < KARATSUBA_MIN_DIGITS {
         return add_schoolbook(a, b, sums, |digit| digit as u64);
     }
     let [a, b] = [a, b].map(|digits| Vec::from_iter(digits.iter().map(|digit| *digit as u64)));
@@ -26,7 +26,7 @@ fn add_schoolbook<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T)
 /// factor, which doubles the size of its digits and halves their number, so the sums grow by one bit per level.
 fn add_karatsuba(a: &[u64], b: &[u64], sums: &mut [u64]) {
     let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
-    if short.len() < KARATSUBA_DIGITS {
+    if short.len() < KARATSUBA_MIN_DIGITS {
         return add_schoolbook(short, long, sums, |digit| digit);
     }
     let half = long.len().div_ceil(2);
@@ -43,19 +43,19 @@ fn add_karatsuba(a: &[u64], b: &[u64], sums: &mut [u64]) {
     };
     let folded = |first: &[u64], second: &[u64]| {
         let mut sum = first.to_vec();
-        add_each(&mut sum, second);
+        add_elementwise(&mut sum, second);
         sum
     };
     let mut mixed = product(&folded(long_first, long_second), &folded(short_first, short_second));
     for (at, part) in [(0, product(long_first, short_first)), (2 * half, product(long_second, short_second))]
     {
         mixed.iter_mut().zip(&part).for_each(|(mixed, part)| *mixed -= part);
-        add_each(&mut sums[at..], &part);
+        add_elementwise(&mut sums[at..], &part);
     }
-    add_each(&mut sums[half..], &mixed);
+    add_elementwise(&mut sums[half..], &mixed);
 }
 
-fn add_each(sums: &mut [u64], more: &[u64]) {
+fn add_elementwise(sums: &mut [u64], more: &[u64]) {
     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
 }
 

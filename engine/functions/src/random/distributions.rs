@@ -7,10 +7,10 @@ use crate::numeric::{BASE, DEC_DIGITS, Digits, Numeric};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The number of base-10000 digits of a `numeric` generated from one random number.
-const DRAW_DIGITS: usize = 4;
+const DIGITS_PER_DRAW: usize = 4;
 
 /// `random_normal`, by the Box-Muller transform.
-fn normal(ctx: &CallContext<'_>, mean: f64, deviation: f64) -> f64 {
+fn random_normal(ctx: &CallContext<'_>, mean: f64, deviation: f64) -> f64 {
     let mut standard = 0.0;
     ctx.env.with_random(&mut |prng| {
         let radius = (-2.0 * (1.0 - prng.next_f64()).ln()).sqrt();
@@ -26,18 +26,18 @@ fn check_bounds<T: Ord>(min: T, max: T) -> PgResult<()> {
     Err(PgError::new(code::INVALID_PARAMETER_VALUE, "lower bound must be less than or equal to upper bound"))
 }
 
-fn int8(ctx: &CallContext<'_>, min: i64, max: i64) -> PgResult<i64> {
+fn random_int8(ctx: &CallContext<'_>, min: i64, max: i64) -> PgResult<i64> {
     check_bounds(min, max)?;
     let mut offset = 0;
-    ctx.env.with_random(&mut |prng| offset = prng.up_to(max.abs_diff(min)));
+    ctx.env.with_random(&mut |prng| offset = prng.next_at_most(max.abs_diff(min)));
     Ok(min.wrapping_add_unsigned(offset))
 }
 
-fn int4(ctx: &CallContext<'_>, min: i32, max: i32) -> PgResult<i32> {
-    int8(ctx, min.into(), max.into()).map(|value| value as i32)
+fn random_int4(ctx: &CallContext<'_>, min: i32, max: i32) -> PgResult<i32> {
+    random_int8(ctx, min.into(), max.into()).map(|value| value as i32)
 }
 
-fn numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResult<Numeric> {
+fn random_numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResult<Numeric> {
     for (bound, name) in [(min, "lower"), (max, "upper")] {
         if !bound.is_finite() {
             let what = if bound.is_nan() { "NaN" } else { "infinity" };
@@ -51,7 +51,7 @@ fn numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResult<Nume
     let width = max.sub_finite(min);
     let mut offset = width.clone();
     while !width.is_zero() {
-        ctx.env.with_random(&mut |prng| offset = candidate(prng, &width));
+        ctx.env.with_random(&mut |prng| offset = draw_candidate(prng, &width));
         if offset <= width {
             break;
         }
@@ -61,21 +61,21 @@ fn numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResult<Nume
 
 /// Draws a candidate for rejection sampling: a number with the scale of `width` whose leading digits are at most those
 /// of `width`.
-fn candidate(prng: &mut Prng, width: &Numeric) -> Numeric {
+fn draw_candidate(prng: &mut Prng, width: &Numeric) -> Numeric {
     let base = BASE as u64;
     let unused_decimals = (-width.dscale).rem_euclid(DEC_DIGITS);
     let count = (width.weight + 1 + (width.dscale + unused_decimals) / DEC_DIGITS) as usize;
     let mut digits = Digits::new();
     while digits.len() < count {
         let (is_first, left) = (digits.is_empty(), count - digits.len());
-        let has_full_draw = left >= DRAW_DIGITS + usize::from(unused_decimals > 0);
-        let taken = if is_first || has_full_draw { left.min(DRAW_DIGITS) } else { 1 };
+        let has_full_draw = left >= DIGITS_PER_DRAW + usize::from(unused_decimals > 0);
+        let taken = if is_first || has_full_draw { left.min(DIGITS_PER_DRAW) } else { 1 };
         let limit = |at| {
             if is_first { width.digits.get(at).map_or(0, |digit: &i16| *digit as u64) } else { base - 1 }
         };
         let most = (0..taken).fold(0, |most, at| most * base + limit(at));
         let step = if taken == left { 10_u64.pow(unused_decimals as u32) } else { 1 };
-        let drawn = prng.up_to(most / step) * step;
+        let drawn = prng.next_at_most(most / step) * step;
         digits.extend((0..taken).map(|at| (drawn / base.pow(at as u32) % base) as i16));
         if is_first {
             digits.reverse();
@@ -85,8 +85,8 @@ fn candidate(prng: &mut Prng, width: &Numeric) -> Numeric {
 }
 
 builtins! {
-    "drandom_normal" = normal: (ctx, 2);
-    "int4random" = int4: (ctx, 2);
-    "int8random" = int8: (ctx, 2);
-    "numeric_random" = numeric: (ctx, 2);
+    "drandom_normal" = random_normal: (ctx, 2);
+    "int4random" = random_int4: (ctx, 2);
+    "int8random" = random_int8: (ctx, 2);
+    "numeric_random" = random_numeric: (ctx, 2);
 }

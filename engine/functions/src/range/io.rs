@@ -1,13 +1,13 @@
 //! Text and binary formats of ranges and multiranges.
 
 use crate::collation::ValueOrder;
-use crate::io::binary::{BinaryReader, insufficient_data};
+use crate::io::binary::{BinaryReader, insufficient_data_error};
 use crate::range::{Bound, RangeValue, Span, canonical_span, normalize_spans};
 use crate::text::is_c_space;
 use crate::{Datum, Env, Oid, io};
 use redoubt_error::{PgError, PgResult, code};
 
-const EMPTY_WORD: &str = "empty";
+const EMPTY_KEYWORD: &str = "empty";
 
 /// PostgreSQL's range flags, which are the first part of a range's binary form and of its hash.
 pub(crate) mod flag {
@@ -19,7 +19,7 @@ pub(crate) mod flag {
 }
 
 /// Returns PostgreSQL's range flags for a non-empty range: whether each bound is inclusive or infinite.
-pub(crate) fn flags(span: &Span) -> u8 {
+pub(crate) fn span_flags(span: &Span) -> u8 {
     let of = |bound: &Bound, inclusive, infinite| match bound {
         Bound::Infinite => infinite,
         Bound::Inclusive(_) => inclusive,
@@ -29,15 +29,15 @@ pub(crate) fn flags(span: &Span) -> u8 {
         | of(&span.upper, flag::UPPER_INCLUSIVE, flag::UPPER_INFINITE)
 }
 
-fn malformed(kind: &str, text: &str, detail: &str) -> PgError {
+fn malformed_literal_error(kind: &str, text: &str, detail: &str) -> PgError {
     let message = format!("malformed {kind} literal: \"{text}\"");
     PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail)
 }
 
 /// If the text starts with `empty`, returns the text after it.
-fn after_empty_word(text: &str) -> Option<&str> {
-    let (word, rest) = text.split_at_checked(EMPTY_WORD.len())?;
-    word.eq_ignore_ascii_case(EMPTY_WORD).then_some(rest)
+fn strip_empty_keyword(text: &str) -> Option<&str> {
+    let (word, rest) = text.split_at_checked(EMPTY_KEYWORD.len())?;
+    word.eq_ignore_ascii_case(EMPTY_KEYWORD).then_some(rest)
 }
 
 /// Parses a range's text form: `[1,10)`, `(,"a b"]`, `empty`.
@@ -47,8 +47,8 @@ fn after_empty_word(text: &str) -> Option<&str> {
 pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let spans = parse(text)?.map_or(Ok(None), |(lower, upper)| {
-        let lower = lower.read(range.subtype, env)?;
-        let upper = upper.read(range.subtype, env)?;
+        let lower = lower.parse_value(range.subtype, env)?;
+        let upper = upper.parse_value(range.subtype, env)?;
         canonical_span(&range, order, lower, upper)
     })?;
     Ok(Datum::Range(RangeValue::new(type_oid, order, spans.into_iter().collect()).into()))
@@ -61,7 +61,7 @@ struct BoundLiteral {
 }
 
 impl BoundLiteral {
-    fn read(self, subtype: Oid, env: &dyn Env) -> PgResult<Bound> {
+    fn parse_value(self, subtype: Oid, env: &dyn Env) -> PgResult<Bound> {
         let Some(text) = self.text else { return Ok(Bound::Infinite) };
         let value = io::input(subtype, -1, &text, env)?;
         Ok(if self.inclusive { Bound::Inclusive(value) } else { Bound::Exclusive(value) })
@@ -70,9 +70,9 @@ impl BoundLiteral {
 
 /// Splits a range literal into its two bounds. Returns `None` for an empty range.
 fn parse(text: &str) -> PgResult<Option<(BoundLiteral, BoundLiteral)>> {
-    let fail = |detail: &str| Err(malformed("range", text, detail));
+    let fail = |detail: &str| Err(malformed_literal_error("range", text, detail));
     let trimmed = text.trim_start_matches(is_c_space);
-    if let Some(rest) = after_empty_word(trimmed) {
+    if let Some(rest) = strip_empty_keyword(trimmed) {
         return match rest.chars().all(is_c_space) {
             true => Ok(None),
             false => fail("Junk after \"empty\" key word."),
@@ -83,7 +83,7 @@ fn parse(text: &str) -> PgResult<Option<(BoundLiteral, BoundLiteral)>> {
         Some(b'(') => (false, &trimmed[1..]),
         _ => return fail("Missing left parenthesis or bracket."),
     };
-    let unended = || malformed("range", text, "Unexpected end of input.");
+    let unended = || malformed_literal_error("range", text, "Unexpected end of input.");
     let (lower, rest) = read_bound(rest).ok_or_else(unended)?;
     let Some(rest) = rest.strip_prefix(',') else { return fail("Missing comma after lower bound.") };
     let (upper, rest) = read_bound(rest).ok_or_else(unended)?;
@@ -129,22 +129,22 @@ fn read_bound(text: &str) -> Option<(Option<String>, &str)> {
 pub(crate) fn multirange_input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let (range, order) = RangeValue::lookup_type(type_oid, env)?;
     let mut spans = Vec::new();
-    each_range_literal(text, &mut |literal| {
+    for_each_range_literal(text, &mut |literal| {
         spans.extend(input(range.oid, literal, env)?.as_range()?.spans.iter().cloned());
         Ok(())
     })?;
-    Ok(multirange(type_oid, order, spans))
+    Ok(multirange_from_spans(type_oid, order, spans))
 }
 
 /// Makes a multirange of spans in any order.
-pub(crate) fn multirange(type_oid: Oid, order: ValueOrder, spans: Vec<Span>) -> Datum {
+pub(crate) fn multirange_from_spans(type_oid: Oid, order: ValueOrder, spans: Vec<Span>) -> Datum {
     Datum::Multirange(RangeValue::new(type_oid, order, normalize_spans(spans, order)).into())
 }
 
 /// Calls `take` with each range literal in a multirange literal, skipping `empty`. An error in a range is therefore
 /// reported before any syntax error after it.
-fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) -> PgResult<()> {
-    let fail = |detail: &str| Err(malformed("multirange", text, detail));
+fn for_each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) -> PgResult<()> {
+    let fail = |detail: &str| Err(malformed_literal_error("multirange", text, detail));
     let skip = |text: &'_ str| text.len() - text.trim_start_matches(is_c_space).len();
     let mut at = skip(text);
     if !text[at..].starts_with('{') {
@@ -158,7 +158,7 @@ fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) ->
         at += match rest.as_bytes().first() {
             None => return fail("Unexpected end of input."),
             Some(b'[' | b'(') => {
-                let Some(len) = range_len(rest) else { return fail("Unexpected end of input.") };
+                let Some(len) = range_literal_len(rest) else { return fail("Unexpected end of input.") };
                 take(&rest[..len])?;
                 len
             }
@@ -166,7 +166,7 @@ fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) ->
                 at += 1;
                 break;
             }
-            _ if after_empty_word(rest).is_some() => EMPTY_WORD.len(),
+            _ if strip_empty_keyword(rest).is_some() => EMPTY_KEYWORD.len(),
             _ => return fail("Expected range start."),
         };
         is_first = false;
@@ -188,7 +188,7 @@ fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) ->
 }
 
 /// Returns the length of a range literal, including its closing parenthesis or bracket.
-fn range_len(text: &str) -> Option<usize> {
+fn range_literal_len(text: &str) -> Option<usize> {
     let (mut in_quotes, mut escaped) = (false, false);
     for (at, byte) in text.bytes().enumerate().skip(1) {
         match byte {
@@ -209,7 +209,7 @@ fn range_len(text: &str) -> Option<usize> {
 /// Fails if the subtype's output function fails.
 pub(crate) fn output(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match value.spans.first() {
-        None => out.extend_from_slice(EMPTY_WORD.as_bytes()),
+        None => out.extend_from_slice(EMPTY_KEYWORD.as_bytes()),
         Some(span) => write_span(span, value.subtype, env, out)?,
     }
     Ok(())
@@ -284,7 +284,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
 
 /// Reads a length-prefixed byte string.
 fn read_length_prefixed<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
-    let len = usize::try_from(reader.i32()?).map_err(|_| insufficient_data())?;
+    let len = usize::try_from(reader.i32()?).map_err(|_| insufficient_data_error())?;
     reader.take(len)
 }
 
@@ -304,7 +304,7 @@ pub(crate) fn multirange_recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgR
         spans.extend(value.spans.iter().cloned());
     }
     reader.finish()?;
-    Ok(multirange(type_oid, order, spans))
+    Ok(multirange_from_spans(type_oid, order, spans))
 }
 
 /// Appends a range's binary form.
@@ -332,7 +332,7 @@ pub(crate) fn multirange_send(value: &RangeValue, env: &dyn Env, out: &mut Vec<u
 }
 
 fn send_span(span: &Span, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    out.push(flags(span));
+    out.push(span_flags(span));
     for value in [&span.lower, &span.upper].into_iter().filter_map(Bound::value) {
         write_length_prefixed(out, |out| io::send(value, subtype, env, out))?;
     }

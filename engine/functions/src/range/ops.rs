@@ -3,12 +3,13 @@
 //! Both are represented as lists of non-empty intervals, called spans, so one function implements an operator for every
 //! combination of the two.
 
-use crate::aggregate::{AggState, Finals, InternalState, Transitions};
+use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
 use crate::args::{DateArg, TimestampArg, TimestampTzArg, arg, builtins};
 use crate::numeric::Numeric;
-use crate::range::io::multirange;
+use crate::range::io::multirange_from_spans;
 use crate::range::{
-    Bound, BoundPosition, RangeValue, Span, cmp_spans, covering_span, difference, intersection, result_types,
+    Bound, BoundPosition, RangeValue, Span, cmp_spans, covering_span, difference, intersection,
+    result_range_type,
 };
 use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum};
@@ -21,15 +22,15 @@ fn data_exception(message: &str) -> PgError {
 }
 
 /// The range constructors, such as `int4range(1, 10, '[]')`. A NULL bound is infinite.
-fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn construct_range(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (lower_inclusive, upper_inclusive) = match args.get(2) {
         None => (true, false),
         Some(Datum::Null) => {
             return Err(data_exception("range constructor flags argument must not be null"));
         }
-        Some(flags) => bound_flags(flags.as_str()?)?,
+        Some(flags) => parse_bound_flags(flags.as_str()?)?,
     };
-    let (range, order) = result_types(ctx)?;
+    let (range, order) = result_range_type(ctx)?;
     let bound = |at: usize, inclusive: bool| -> PgResult<Bound> {
         Ok(match arg::<&Datum>(args, at)? {
             Datum::Null => Bound::Infinite,
@@ -43,7 +44,7 @@ fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Range(value.into()))
 }
 
-fn bound_flags(text: &str) -> PgResult<(bool, bool)> {
+fn parse_bound_flags(text: &str) -> PgResult<(bool, bool)> {
     match text {
         "[]" => Ok((true, true)),
         "[)" => Ok((true, false)),
@@ -77,8 +78,8 @@ fn construct_multirange(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum
         }
         spans.extend(range.as_range()?.spans.iter().cloned());
     }
-    let (range, order) = result_types(ctx)?;
-    Ok(multirange(range.multirange, order, spans))
+    let (range, order) = result_range_type(ctx)?;
+    Ok(multirange_from_spans(range.multirange_oid, order, spans))
 }
 
 fn lower(value: &RangeValue) -> Option<Datum> {
@@ -109,49 +110,49 @@ fn upper_is_infinite(value: &RangeValue) -> bool {
     value.spans.last().is_some_and(|span| matches!(span.upper, Bound::Infinite))
 }
 
-fn order(a: &RangeValue, b: &RangeValue) -> Ordering {
-    cmp_spans(&a.spans, &b.spans, a.order())
+fn compare_ranges(a: &RangeValue, b: &RangeValue) -> Ordering {
+    cmp_spans(&a.spans, &b.spans, a.bound_order())
 }
 
 fn cmp(a: &RangeValue, b: &RangeValue) -> i32 {
-    order(a, b) as i32
+    compare_ranges(a, b) as i32
 }
 
 fn eq(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_eq()
+    compare_ranges(a, b).is_eq()
 }
 
 fn ne(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_ne()
+    compare_ranges(a, b).is_ne()
 }
 
 fn lt(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_lt()
+    compare_ranges(a, b).is_lt()
 }
 
 fn le(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_le()
+    compare_ranges(a, b).is_le()
 }
 
 fn gt(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_gt()
+    compare_ranges(a, b).is_gt()
 }
 
 fn ge(a: &RangeValue, b: &RangeValue) -> bool {
-    order(a, b).is_ge()
+    compare_ranges(a, b).is_ge()
 }
 
 /// Returns the first span of `value` that does not end before the given position.
-fn span_at<'a>(value: &'a RangeValue, position: BoundPosition<'_>) -> Option<&'a Span> {
-    let before = value.spans.partition_point(|span| span.end().cmp(position, value.order()).is_lt());
+fn first_span_reaching<'a>(value: &'a RangeValue, position: BoundPosition<'_>) -> Option<&'a Span> {
+    let before = value.spans.partition_point(|span| span.end().cmp(position, value.bound_order()).is_lt());
     value.spans.get(before)
 }
 
 fn contains(a: &RangeValue, b: &RangeValue) -> bool {
     b.spans.iter().all(|inner| {
-        span_at(a, inner.start()).is_some_and(|outer| {
-            outer.start().cmp(inner.start(), a.order()).is_le()
-                && outer.end().cmp(inner.end(), a.order()).is_ge()
+        first_span_reaching(a, inner.start()).is_some_and(|outer| {
+            outer.start().cmp(inner.start(), a.bound_order()).is_le()
+                && outer.end().cmp(inner.end(), a.bound_order()).is_ge()
         })
     })
 }
@@ -162,7 +163,7 @@ fn contained_by(a: &RangeValue, b: &RangeValue) -> bool {
 
 fn contains_element(value: &RangeValue, element: &Datum) -> bool {
     let place = BoundPosition::at_value(element);
-    span_at(value, place).is_some_and(|span| span.start().cmp(place, value.order()).is_le())
+    first_span_reaching(value, place).is_some_and(|span| span.start().cmp(place, value.bound_order()).is_le())
 }
 
 fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
@@ -172,7 +173,8 @@ fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
 fn overlaps(a: &RangeValue, b: &RangeValue) -> bool {
     let (few, many) = if a.spans.len() <= b.spans.len() { (a, b) } else { (b, a) };
     few.spans.iter().any(|span| {
-        span_at(many, span.start()).is_some_and(|other| other.start().cmp(span.end(), a.order()).is_le())
+        first_span_reaching(many, span.start())
+            .is_some_and(|other| other.start().cmp(span.end(), a.bound_order()).is_le())
     })
 }
 
@@ -183,7 +185,7 @@ fn first_and_last_spans<'a>(a: &'a RangeValue, b: &'a RangeValue) -> Option<[(&'
 
 fn is_before(a: &RangeValue, b: &RangeValue) -> bool {
     first_and_last_spans(a, b)
-        .is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.order()).is_lt())
+        .is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.bound_order()).is_lt())
 }
 
 fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
@@ -192,17 +194,18 @@ fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
 
 fn does_not_extend_right(a: &RangeValue, b: &RangeValue) -> bool {
     first_and_last_spans(a, b)
-        .is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.order()).is_le())
+        .is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.bound_order()).is_le())
 }
 
 fn does_not_extend_left(a: &RangeValue, b: &RangeValue) -> bool {
-    first_and_last_spans(a, b)
-        .is_some_and(|[(a_first, _), (b_first, _)]| a_first.start().cmp(b_first.start(), a.order()).is_ge())
+    first_and_last_spans(a, b).is_some_and(|[(a_first, _), (b_first, _)]| {
+        a_first.start().cmp(b_first.start(), a.bound_order()).is_ge()
+    })
 }
 
 fn is_adjacent(a: &RangeValue, b: &RangeValue) -> bool {
     first_and_last_spans(a, b).is_some_and(|[(a_first, a_last), (b_first, b_last)]| {
-        a_last.is_adjacent_to(b_first, a.order()) || b_last.is_adjacent_to(a_first, a.order())
+        a_last.is_adjacent_to(b_first, a.bound_order()) || b_last.is_adjacent_to(a_first, a.bound_order())
     })
 }
 
@@ -216,36 +219,36 @@ fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
 /// Implements `range_merge`: returns the smallest range that contains both arguments.
 fn merge(a: &RangeValue, b: &RangeValue) -> Datum {
     let spans = a.spans.iter().chain(&b.spans).cloned();
-    let both = spans.reduce(|a_span, b_span| covering_span(&a_span, &b_span, a.order()));
+    let both = spans.reduce(|a_span, b_span| covering_span(&a_span, &b_span, a.bound_order()));
     Datum::Range(a.with_spans(both.into_iter().collect()).into())
 }
 
 fn multirange_union(a: &RangeValue, b: &RangeValue) -> Datum {
-    multirange(a.type_oid, a.order(), a.spans.iter().chain(&b.spans).cloned().collect())
+    multirange_from_spans(a.type_oid, a.bound_order(), a.spans.iter().chain(&b.spans).cloned().collect())
 }
 
 /// Returns the span from the start of the first span to the end of the last.
-fn hull(value: &RangeValue) -> Option<Span> {
+fn enclosing_span(value: &RangeValue) -> Option<Span> {
     let (first, last) = (value.spans.first()?, value.spans.last()?);
     Some(Span { lower: first.lower.clone(), upper: last.upper.clone() })
 }
 
 fn merge_multirange(ctx: &CallContext<'_>, value: &RangeValue) -> PgResult<Datum> {
-    let (range, order) = result_types(ctx)?;
-    let spans = hull(value).into_iter().collect();
+    let (range, order) = result_range_type(ctx)?;
+    let spans = enclosing_span(value).into_iter().collect();
     Ok(Datum::Range(RangeValue::new(range.oid, order, spans).into()))
 }
 
 fn intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Range(a.with_spans(intersection(&a.spans, &b.spans, a.order())).into())
+    Datum::Range(a.with_spans(intersection(&a.spans, &b.spans, a.bound_order())).into())
 }
 
 fn multirange_intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with_spans(intersection(&a.spans, &b.spans, a.order())).into())
+    Datum::Multirange(a.with_spans(intersection(&a.spans, &b.spans, a.bound_order())).into())
 }
 
 fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
-    let spans = difference(&a.spans, &b.spans, a.order());
+    let spans = difference(&a.spans, &b.spans, a.bound_order());
     if spans.len() > 1 {
         return Err(data_exception("result of range difference would not be contiguous"));
     }
@@ -253,7 +256,7 @@ fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
 }
 
 fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with_spans(difference(&a.spans, &b.spans, a.order())).into())
+    Datum::Multirange(a.with_spans(difference(&a.spans, &b.spans, a.bound_order())).into())
 }
 
 /// The built-in `rngcanonical` functions. They return their argument, because values are made canonical when they are
@@ -278,16 +281,16 @@ fn date_difference(a: DateArg, b: DateArg) -> f64 {
     f64::from(a.0) - f64::from(b.0)
 }
 
-fn seconds(a: i64, b: i64) -> f64 {
+fn difference_in_seconds(a: i64, b: i64) -> f64 {
     (a as f64 - b as f64) / 1e6
 }
 
 fn timestamp_difference(a: TimestampArg, b: TimestampArg) -> f64 {
-    seconds(a.0, b.0)
+    difference_in_seconds(a.0, b.0)
 }
 
 fn timestamptz_difference(a: TimestampTzArg, b: TimestampTzArg) -> f64 {
-    seconds(a.0, b.0)
+    difference_in_seconds(a.0, b.0)
 }
 
 /// The ranges of a multirange, in order.
@@ -296,7 +299,7 @@ fn unnest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let type_oid = RangeValue::lookup_type(value.type_oid, ctx.env)?.0.oid;
     Ok(Box::new((0..value.spans.len()).map(move |at| {
         let spans = std::iter::once(value.spans[at].clone()).collect();
-        Ok(Datum::Range(RangeValue::new(type_oid, value.order(), spans).into()))
+        Ok(Datum::Range(RangeValue::new(type_oid, value.bound_order(), spans).into()))
     })))
 }
 
@@ -335,18 +338,18 @@ fn range_agg_final(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgRe
     let Some(collected) = state.get::<RangeAggState>().filter(|state| state.has_value) else {
         return Ok(Datum::Null);
     };
-    let (range, order) = result_types(ctx)?;
-    Ok(multirange(range.multirange, order, collected.spans.clone()))
+    let (range, order) = result_range_type(ctx)?;
+    Ok(multirange_from_spans(range.multirange_oid, order, collected.spans.clone()))
 }
 
-pub(crate) static TRANSITIONS: Transitions =
+pub(crate) static TRANSITION_FNS: TransitionFnTable =
     &[("range_agg_transfn", range_agg_transition), ("multirange_agg_transfn", range_agg_transition)];
 
-pub(crate) static FINALS: Finals = &[("range_agg_finalfn", range_agg_final)];
+pub(crate) static FINAL_FNS: FinalFnTable = &[("range_agg_finalfn", range_agg_final)];
 
 builtins! {
-    "range_constructor2" = construct;
-    "range_constructor3" = construct;
+    "range_constructor2" = construct_range;
+    "range_constructor3" = construct_range;
     "multirange_constructor0" = construct_multirange;
     "multirange_constructor1" = construct_multirange;
     "multirange_constructor2" = construct_multirange;

@@ -1,22 +1,23 @@
 //! Bracket expressions and character classes.
 
-use crate::regex::parse::{BAD_BRACKETS, BAD_ESCAPE, Escape, Parser, invalid};
-use crate::text::unicode::{CtypeRules, class_of};
+use crate::regex::parse::{BAD_BRACKETS_MSG, BAD_ESCAPE_MSG, Escape, Parser, invalid_regex_error};
+use crate::text::unicode::{CtypeRules, build_class};
 use redoubt_error::PgResult;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
-fn ranges(parts: &[(char, char)]) -> ClassUnicode {
+fn class_from_ranges(parts: &[(char, char)]) -> ClassUnicode {
     ClassUnicode::new(parts.iter().map(|(first, last)| ClassUnicodeRange::new(*first, *last)))
 }
 
 /// A set of one character.
 pub(crate) fn single_char(c: char) -> ClassUnicode {
-    ranges(&[(c, c)])
+    class_from_ranges(&[(c, c)])
 }
 
 /// Extends a character class with the upper and lower case forms of its letters.
 pub(crate) fn fold_case(mut class: ClassUnicode, letters: CtypeRules) -> ClassUnicode {
-    let cases = letters.cased_chars_in(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
+    let cases =
+        letters.cased_chars_in_class(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
     class.union(&ClassUnicode::new(cases.map(|c| ClassUnicodeRange::new(c, c))));
     class
 }
@@ -61,28 +62,28 @@ fn named_class(name: &str, letters: CtypeRules) -> Option<ClassUnicode> {
     if letters == CtypeRules::Unicode
         && let Some((_, set)) = UNICODE_CLASSES.iter().find(|(known, _)| *known == name)
     {
-        return Some(class_of(set, letters));
+        return Some(build_class(set, letters));
     }
     if letters.is_builtin()
         && let Some(set) = builtin_class(name, letters == CtypeRules::BuiltinPosix)
     {
-        return Some(class_of(set, letters));
+        return Some(build_class(set, letters));
     }
     Some(match name {
-        "alnum" => ranges(&[('0', '9'), ('A', 'Z'), ('a', 'z')]),
-        "alpha" => ranges(&[('A', 'Z'), ('a', 'z')]),
-        "ascii" => ranges(&[('\0', '\x7F')]),
-        "blank" => ranges(&[('\t', '\t'), (' ', ' ')]),
-        "cntrl" => ranges(&[('\0', '\x1F'), ('\x7F', '\u{9F}')]),
-        "digit" => ranges(&[('0', '9')]),
-        "graph" => ranges(&[('!', '~')]),
-        "lower" => ranges(&[('a', 'z')]),
-        "print" => ranges(&[(' ', '~')]),
-        "punct" => ranges(&[('!', '/'), (':', '@'), ('[', '`'), ('{', '~')]),
-        "space" => ranges(&[('\t', '\r'), (' ', ' ')]),
-        "upper" => ranges(&[('A', 'Z')]),
-        "xdigit" => ranges(&[('0', '9'), ('A', 'F'), ('a', 'f')]),
-        "word" => ranges(&[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')]),
+        "alnum" => class_from_ranges(&[('0', '9'), ('A', 'Z'), ('a', 'z')]),
+        "alpha" => class_from_ranges(&[('A', 'Z'), ('a', 'z')]),
+        "ascii" => class_from_ranges(&[('\0', '\x7F')]),
+        "blank" => class_from_ranges(&[('\t', '\t'), (' ', ' ')]),
+        "cntrl" => class_from_ranges(&[('\0', '\x1F'), ('\x7F', '\u{9F}')]),
+        "digit" => class_from_ranges(&[('0', '9')]),
+        "graph" => class_from_ranges(&[('!', '~')]),
+        "lower" => class_from_ranges(&[('a', 'z')]),
+        "print" => class_from_ranges(&[(' ', '~')]),
+        "punct" => class_from_ranges(&[('!', '/'), (':', '@'), ('[', '`'), ('{', '~')]),
+        "space" => class_from_ranges(&[('\t', '\r'), (' ', ' ')]),
+        "upper" => class_from_ranges(&[('A', 'Z')]),
+        "xdigit" => class_from_ranges(&[('0', '9'), ('A', 'F'), ('a', 'f')]),
+        "word" => class_from_ranges(&[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')]),
         _ => return None,
     })
 }
@@ -203,43 +204,43 @@ const CHARACTER_NAMES: &[(&str, char)] = &[
 ];
 
 /// An element of a bracket expression: a character, which may be a range endpoint, or a class.
-enum Element {
+enum BracketElement {
     Char(char),
     Class(ClassUnicode),
 }
 
 impl Parser {
     /// Parses a bracket expression whose opening bracket has already been consumed.
-    pub(crate) fn bracket(&mut self) -> PgResult<ClassUnicode> {
+    pub(crate) fn parse_bracket_expression(&mut self) -> PgResult<ClassUnicode> {
         let negated = self.eat('^');
         let mut class = ClassUnicode::empty();
         let mut is_first = true;
         loop {
-            let Some(c) = self.peek() else { return Err(invalid(BAD_BRACKETS)) };
+            let Some(c) = self.peek() else { return Err(invalid_regex_error(BAD_BRACKETS_MSG)) };
             if c == ']' && !is_first {
-                self.at += 1;
+                self.position += 1;
                 break;
             }
-            self.at += 1;
+            self.position += 1;
             // A hyphen is a literal in the first or last position. Anywhere else it must be part of a range.
             if c == '-' && !is_first && self.peek() != Some(']') {
-                return Err(invalid("invalid character range"));
+                return Err(invalid_regex_error("invalid character range"));
             }
-            let element = self.element(c)?;
+            let element = self.parse_bracket_element(c)?;
             is_first = false;
             let first = match element {
-                Element::Class(part) => {
+                BracketElement::Class(part) => {
                     class.union(&part);
                     continue;
                 }
-                Element::Char(first) => first,
+                BracketElement::Char(first) => first,
             };
-            let last = self.range_end(first)?;
-            class.union(&ranges(&[(first, last)]));
+            let last = self.parse_range_end(first)?;
+            class.union(&class_from_ranges(&[(first, last)]));
         }
-        let mut class = self.folded(class);
+        let mut class = self.fold_if_ignoring_case(class);
         if negated {
-            if self.flags.newline_stops {
+            if self.flags.dot_excludes_newline {
                 class.union(&single_char('\n'));
             }
             class.negate();
@@ -249,83 +250,83 @@ impl Parser {
 
     /// Parses an optional `-last` after a character. Returns the end of the range, or `first` itself if there is no
     /// range.
-    fn range_end(&mut self, first: char) -> PgResult<char> {
-        let next_is_end = self.chars.get(self.at + 1) == Some(&']');
+    fn parse_range_end(&mut self, first: char) -> PgResult<char> {
+        let next_is_end = self.chars.get(self.position + 1) == Some(&']');
         if self.peek() != Some('-') || next_is_end {
             return Ok(first);
         }
-        self.at += 1;
-        let Some(c) = self.peek() else { return Err(invalid(BAD_BRACKETS)) };
-        self.at += 1;
+        self.position += 1;
+        let Some(c) = self.peek() else { return Err(invalid_regex_error(BAD_BRACKETS_MSG)) };
+        self.position += 1;
         let last = match c {
             '-' => '-',
-            c => match self.element(c)? {
-                Element::Char(last) => last,
-                Element::Class(_) => return Err(invalid("invalid character range")),
+            c => match self.parse_bracket_element(c)? {
+                BracketElement::Char(last) => last,
+                BracketElement::Class(_) => return Err(invalid_regex_error("invalid character range")),
             },
         };
         if first > last {
-            return Err(invalid("invalid character range"));
+            return Err(invalid_regex_error("invalid character range"));
         }
         Ok(last)
     }
 
-    fn element(&mut self, c: char) -> PgResult<Element> {
+    fn parse_bracket_element(&mut self, c: char) -> PgResult<BracketElement> {
         if c == '\\' && self.is_advanced() {
-            return match self.escape()? {
-                Escape::Char(c) => Ok(Element::Char(c)),
-                Escape::Class(class) => Ok(Element::Class(class)),
-                _ => Err(invalid(BAD_ESCAPE)),
+            return match self.parse_escape()? {
+                Escape::Char(c) => Ok(BracketElement::Char(c)),
+                Escape::Class(class) => Ok(BracketElement::Class(class)),
+                _ => Err(invalid_regex_error(BAD_ESCAPE_MSG)),
             };
         }
         if c != '[' {
-            return Ok(Element::Char(c));
+            return Ok(BracketElement::Char(c));
         }
         match self.peek() {
-            None => Err(invalid(BAD_BRACKETS)),
+            None => Err(invalid_regex_error(BAD_BRACKETS_MSG)),
             Some(':') => {
-                let name = self.delimited(':')?;
+                let name = self.parse_delimited_name(':')?;
                 // When case is ignored, `upper` and `lower` both mean `alpha`.
                 let name = match &*name {
                     "upper" | "lower" if self.flags.ignore_case => "alpha",
                     name => name,
                 };
-                named_class(name, self.flags.letters)
-                    .map(Element::Class)
-                    .ok_or_else(|| invalid("invalid character class"))
+                named_class(name, self.flags.ctype_rules)
+                    .map(BracketElement::Class)
+                    .ok_or_else(|| invalid_regex_error("invalid character class"))
             }
             Some('.') => {
-                let name = self.delimited('.')?;
-                collating_element(&name).map(Element::Char)
+                let name = self.parse_delimited_name('.')?;
+                collating_element(&name).map(BracketElement::Char)
             }
             Some('=') => {
-                let name = self.delimited('=')?;
-                collating_element(&name).map(|c| Element::Class(single_char(c)))
+                let name = self.parse_delimited_name('=')?;
+                collating_element(&name).map(|c| BracketElement::Class(single_char(c)))
             }
-            Some(_) => Ok(Element::Char('[')),
+            Some(_) => Ok(BracketElement::Char('[')),
         }
     }
 
     /// Parses the name inside `[:name:]`, `[.name.]` or `[=name=]`. `mark` is the colon, dot or equals sign.
-    fn delimited(&mut self, mark: char) -> PgResult<String> {
-        self.at += 1;
+    fn parse_delimited_name(&mut self, mark: char) -> PgResult<String> {
+        self.position += 1;
         let mut name = String::new();
         loop {
             match self.peek() {
-                None => return Err(invalid(BAD_BRACKETS)),
-                Some(c) if c == mark && self.chars.get(self.at + 1) == Some(&']') => {
-                    self.at += 2;
+                None => return Err(invalid_regex_error(BAD_BRACKETS_MSG)),
+                Some(c) if c == mark && self.chars.get(self.position + 1) == Some(&']') => {
+                    self.position += 2;
                     break;
                 }
                 Some(c) => {
                     name.push(c);
-                    self.at += 1;
+                    self.position += 1;
                 }
             }
         }
         if name.is_empty() {
             let what = if mark == ':' { "invalid character class" } else { "invalid collating element" };
-            return Err(invalid(what));
+            return Err(invalid_regex_error(what));
         }
         Ok(name)
     }
@@ -340,5 +341,5 @@ fn collating_element(name: &str) -> PgResult<char> {
         .iter()
         .find(|(known, _)| *known == name)
         .map(|(_, c)| *c)
-        .ok_or_else(|| invalid("invalid collating element"))
+        .ok_or_else(|| invalid_regex_error("invalid collating element"))
 }

@@ -20,20 +20,20 @@ fn invalid_parameter(message: String) -> PgError {
 /// Options of a function call: the expression's flags, and `g`.
 struct Options {
     flags: Flags,
-    global: bool,
+    is_global: bool,
 }
 
 fn parse_options(text: &str) -> PgResult<Options> {
-    let mut options = Options { flags: Flags::DEFAULT, global: false };
+    let mut options = Options { flags: Flags::DEFAULT, is_global: false };
     for option in text.chars() {
         if option == 'g' {
-            options.global = true;
+            options.is_global = true;
         } else if option == 'e' {
             // In PostgreSQL, the flag argument `e` selects basic expressions, unlike the embedded option `e`.
             if options.flags.flavor != Flavor::Literal {
                 options.flags.flavor = Flavor::Basic;
             }
-        } else if !options.flags.apply(option) {
+        } else if !options.flags.apply_option(option) {
             return Err(invalid_parameter(format!("invalid regular expression option: \"{option}\"")));
         }
     }
@@ -43,29 +43,29 @@ fn parse_options(text: &str) -> PgResult<Options> {
 /// Parses the options of a function that does not support `g`.
 fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
     let options = parse_options(text)?;
-    if options.global {
+    if options.is_global {
         return Err(invalid_parameter(format!("{function} does not support the \"global\" option")));
     }
     Ok(options.flags)
 }
 
-const IGNORE_CASE: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
+const IGNORE_CASE_FLAGS: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 
 /// Compiles a pattern with the character classes of the call's collation, for matching against `text`.
-fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
+fn compile_for_call(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
     check_deterministic(ctx, "regular expressions")?;
     // All locales agree on ASCII except for punctuation, and the ASCII rules are the fastest.
     let has_punctuation = Behavior::ExtendedCollations.is_on() && pattern.contains("[:punct:]");
-    let letters = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
+    let ctype_rules = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
         CtypeRules::Ascii
     } else {
         Collation::for_call(ctx, "regular expression")?.letters
     };
-    compile(pattern, Flags { letters, ..flags }, Some(ctx.env))
+    compile(pattern, Flags { ctype_rules, ..flags }, Some(ctx.env))
 }
 
 fn matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    compile_for(ctx, text, pattern, Flags::DEFAULT)?.is_match(text)
+    compile_for_call(ctx, text, pattern, Flags::DEFAULT)?.is_match(text)
 }
 
 fn not_matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
@@ -73,7 +73,7 @@ fn not_matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<boo
 }
 
 fn imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    compile_for(ctx, text, pattern, IGNORE_CASE)?.is_match(text)
+    compile_for_call(ctx, text, pattern, IGNORE_CASE_FLAGS)?.is_match(text)
 }
 
 fn not_imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
@@ -82,7 +82,7 @@ fn not_imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bo
 
 /// `substring(text from pattern)`: the first group, or the whole match when there is none.
 fn substring(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Option<String>> {
-    let regex = compile_for(ctx, text, pattern, Flags::DEFAULT)?;
+    let regex = compile_for_call(ctx, text, pattern, Flags::DEFAULT)?;
     let Some(found) = regex.find(text, 0, true)? else { return Ok(None) };
     let range = if regex.group_count() > 0 { found.groups[0].clone() } else { Some(found.whole) };
     Ok(range.map(|range| text[range].to_owned()))
@@ -132,7 +132,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
                 break;
             }
         }
-        search = next_search(text, &whole);
+        search = next_search_offset(text, &whole);
         if search > text.len() {
             break;
         }
@@ -143,7 +143,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
 }
 
 /// Returns the offset at which to search for the next match. After an empty match it advances by one character.
-fn next_search(text: &str, whole: &std::ops::Range<usize>) -> usize {
+fn next_search_offset(text: &str, whole: &std::ops::Range<usize>) -> usize {
     if whole.start < whole.end {
         return whole.end;
     }
@@ -151,7 +151,7 @@ fn next_search(text: &str, whole: &std::ops::Range<usize>) -> usize {
 }
 
 fn regexp_replace(ctx: &CallContext<'_>, text: &str, pattern: &str, replacement: &str) -> PgResult<String> {
-    replace(text, &*compile_for(ctx, text, pattern, Flags::DEFAULT)?, replacement, 0, 1)
+    replace(text, &*compile_for_call(ctx, text, pattern, Flags::DEFAULT)?, replacement, 0, 1)
 }
 
 fn regexp_replace_flags(
@@ -172,21 +172,21 @@ fn regexp_replace_flags(
     let options = parse_options(options)?;
     replace(
         text,
-        &*compile_for(ctx, text, pattern, options.flags)?,
+        &*compile_for_call(ctx, text, pattern, options.flags)?,
         replacement,
         0,
-        usize::from(!options.global),
+        usize::from(!options.is_global),
     )
 }
 
-fn invalid_value(parameter: &str, value: i32) -> PgError {
+fn invalid_value_error(parameter: &str, value: i32) -> PgError {
     invalid_parameter(format!("invalid value for parameter \"{parameter}\": {value}"))
 }
 
 /// Converts a one-based start position to a byte offset. Returns `None` if it is past the end of the text.
 fn start_offset(text: &str, start: i32) -> PgResult<Option<usize>> {
     if start <= 0 {
-        return Err(invalid_value("start", start));
+        return Err(invalid_value_error("start", start));
     }
     let skip = start as usize - 1;
     Ok(if skip > char_count(text) {
@@ -202,12 +202,12 @@ fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
     let start = start_offset(text, arg(args, 3)?)?;
     let nth: i32 = if args.len() > 4 { arg(args, 4)? } else { 1 };
     if nth < 0 {
-        return Err(invalid_value("n", nth));
+        return Err(invalid_value_error("n", nth));
     }
     let options = parse_options(if args.len() > 5 { arg(args, 5)? } else { "" })?;
     // The flag "g" is ignored if `n` is given.
-    let nth = if options.global && args.len() <= 4 { 0 } else { nth };
-    let regex = compile_for(ctx, text, pattern, options.flags)?;
+    let nth = if options.is_global && args.len() <= 4 { 0 } else { nth };
+    let regex = compile_for_call(ctx, text, pattern, options.flags)?;
     match start {
         Some(from) => replace(text, &regex, replacement, from, nth as usize).map(Datum::text),
         None => Ok(args[0].clone()),
@@ -215,7 +215,7 @@ fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 fn regexp_like(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<bool> {
-    compile_for(ctx, text, pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
+    compile_for_call(ctx, text, pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
 }
 
 /// Converts a match to an array of its groups, or of the whole match if there are no groups.
@@ -232,7 +232,7 @@ fn match_array(text: &str, regex: &Regex, found: &Match) -> Datum {
 }
 
 fn first_match(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Datum> {
-    let regex = compile_for(ctx, text, pattern, flags)?;
+    let regex = compile_for_call(ctx, text, pattern, flags)?;
     Ok(regex.find(text, 0, true)?.map_or(Datum::Null, |found| match_array(text, &regex, &found)))
 }
 
@@ -242,7 +242,7 @@ fn regexp_match(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Da
 
 fn regexp_match_flags(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<Datum> {
     let options = parse_options(options)?;
-    if options.global {
+    if options.is_global {
         return Err(invalid_parameter("regexp_match() does not support the \"global\" option".to_owned())
             .hint("Use the regexp_matches function instead."));
     }
@@ -266,7 +266,7 @@ fn all_matches(
     {
         let whole = found.whole.clone();
         let ignored = splitting && (whole.start >= text.len() || whole.end <= last_end);
-        search = next_search(text, &whole);
+        search = next_search_offset(text, &whole);
         last_end = whole.end.max(last_end);
         if !ignored {
             matches.push(found);
@@ -281,8 +281,8 @@ fn all_matches(
 fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let options = parse_options(if args.len() > 2 { arg(args, 2)? } else { "" })?;
-    let regex = compile_for(ctx, text, pattern, options.flags)?;
-    let rows: Vec<PgResult<Datum>> = all_matches(text, &regex, 0, options.global, false, true)?
+    let regex = compile_for_call(ctx, text, pattern, options.flags)?;
+    let rows: Vec<PgResult<Datum>> = all_matches(text, &regex, 0, options.is_global, false, true)?
         .iter()
         .map(|found| Ok(match_array(text, &regex, found)))
         .collect();
@@ -293,7 +293,7 @@ fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn split(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let flags = options_without_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
-    let regex = compile_for(ctx, text, pattern, flags)?;
+    let regex = compile_for_call(ctx, text, pattern, flags)?;
     let mut pieces = Vec::new();
     let mut start = 0;
     for found in all_matches(text, &regex, 0, true, true, false)? {
@@ -319,7 +319,7 @@ fn regexp_count(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let start = start_offset(text, if args.len() > 2 { arg(args, 2)? } else { 1 })?;
     let flags = options_without_global(if args.len() > 3 { arg(args, 3)? } else { "" }, "regexp_count()")?;
-    let regex = compile_for(ctx, text, pattern, flags)?;
+    let regex = compile_for_call(ctx, text, pattern, flags)?;
     let Some(from) = start else { return Ok(Datum::Int4(0)) };
     Ok(Datum::Int4(all_matches(text, &regex, from, true, false, false)?.len() as i32))
 }
@@ -327,30 +327,30 @@ fn regexp_count(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// The arguments that `regexp_instr` and `regexp_substr` share.
 struct MatchSelector {
     regex: Rc<Regex>,
-    from: Option<usize>,
-    nth: usize,
+    start_offset: Option<usize>,
+    occurrence: usize,
     group: usize,
 }
 
 impl MatchSelector {
-    fn range(&self, text: &str) -> PgResult<Option<std::ops::Range<usize>>> {
-        let Some(from) = self.from else { return Ok(None) };
+    fn find_range(&self, text: &str) -> PgResult<Option<std::ops::Range<usize>>> {
+        let Some(from) = self.start_offset else { return Ok(None) };
         // Without groups, the whole match counts as the first one.
         let group = if self.group == 1 && self.regex.group_count() == 0 { 0 } else { self.group };
         if group > self.regex.group_count() {
             return Ok(None);
         }
         let mut search = from;
-        for round in 1..=self.nth {
+        for round in 1..=self.occurrence {
             if search > text.len() {
                 return Ok(None);
             }
             let Some(found) = self.regex.find(text, search, group > 0)? else { return Ok(None) };
-            if round == self.nth {
+            if round == self.occurrence {
                 let whole = Some(found.whole);
                 return Ok(if group == 0 { whole } else { found.groups[group - 1].clone() });
             }
-            search = next_search(text, &found.whole);
+            search = next_search_offset(text, &found.whole);
         }
         Ok(None)
     }
@@ -366,28 +366,28 @@ fn parse_match_selector(
     let number = |at: usize, default: i32| if args.len() > at { arg::<i32>(args, at) } else { Ok(default) };
     let start = number(2, 1)?;
     if start <= 0 {
-        return Err(invalid_value("start", start));
+        return Err(invalid_value_error("start", start));
     }
     let nth = number(3, 1)?;
     if nth <= 0 {
-        return Err(invalid_value("n", nth));
+        return Err(invalid_value_error("n", nth));
     }
     if flags_at > 4 {
         let end_option = number(4, 0)?;
         if !(0..=1).contains(&end_option) {
-            return Err(invalid_value("endoption", end_option));
+            return Err(invalid_value_error("endoption", end_option));
         }
     }
     let group = number(flags_at + 1, 0)?;
     if group < 0 {
-        return Err(invalid_value("subexpr", group));
+        return Err(invalid_value_error("subexpr", group));
     }
     let flags =
         options_without_global(if args.len() > flags_at { arg(args, flags_at)? } else { "" }, function)?;
     Ok(MatchSelector {
-        regex: compile_for(ctx, text, pattern, flags)?,
-        from: start_offset(text, start)?,
-        nth: nth as usize,
+        regex: compile_for_call(ctx, text, pattern, flags)?,
+        start_offset: start_offset(text, start)?,
+        occurrence: nth as usize,
         group: group as usize,
     })
 }
@@ -401,13 +401,13 @@ fn regexp_instr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let at = if at_end { range.end } else { range.start };
         char_count(&text[..at]) as i32 + 1
     };
-    Ok(Datum::Int4(selection.range(text)?.map_or(0, place)))
+    Ok(Datum::Int4(selection.find_range(text)?.map_or(0, place)))
 }
 
 /// `regexp_substr(text, pattern, start, n, flags, subexpr)`.
 fn regexp_substr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text: &str = arg(args, 0)?;
-    let range = parse_match_selector(ctx, args, 4, "regexp_substr()")?.range(text)?;
+    let range = parse_match_selector(ctx, args, 4, "regexp_substr()")?.find_range(text)?;
     Ok(range.map_or(Datum::Null, |range| Datum::text(&text[range])))
 }
 

@@ -4,7 +4,7 @@
 //! finds. Otherwise the result is inconclusive, and the general algorithm is used.
 
 use crate::regex::Match;
-use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
 use regex_syntax::hir::{ClassUnicode, Look};
 use std::ops::Range;
 
@@ -18,30 +18,30 @@ pub(super) struct GreedyMatcher {
 }
 
 enum Step {
-    Start,
-    End,
+    StartAnchor,
+    EndAnchor,
     /// Matches between `min` and `max` characters of a set.
-    Run {
+    CharRun {
         set: Box<CharSet>,
         min: usize,
         max: usize,
     },
     /// Makes this many following steps optional: they are skipped if they do not match.
     Optional(usize),
-    Open(usize),
-    Close(usize),
+    OpenGroup(usize),
+    CloseGroup(usize),
 }
 
 struct CharSet {
     /// Membership by byte value; false for non-ASCII bytes.
-    ascii: [bool; 256],
+    ascii_members: [bool; 256],
     class: ClassUnicode,
 }
 
 impl CharSet {
     fn new(class: &ClassUnicode) -> Box<CharSet> {
-        let mut set = Box::new(CharSet { ascii: [false; 256], class: class.clone() });
-        (0..128).for_each(|byte| set.ascii[usize::from(byte)] = set.contains(char::from(byte)));
+        let mut set = Box::new(CharSet { ascii_members: [false; 256], class: class.clone() });
+        (0..128).for_each(|byte| set.ascii_members[usize::from(byte)] = set.contains(char::from(byte)));
         set
     }
 
@@ -52,11 +52,11 @@ impl CharSet {
 
     /// Returns the byte length of the longest run of up to `max` members at the start of a text, or `None` if there are
     /// fewer than `min`.
-    fn run(&self, text: &str, min: usize, max: usize) -> Option<usize> {
+    fn longest_run_bytes(&self, text: &str, min: usize, max: usize) -> Option<usize> {
         let (mut bytes, mut count) = (0, 0);
         loop {
             let rest = text.as_bytes()[bytes..].iter().take(max - count);
-            let ascii = rest.take_while(|byte| self.ascii[usize::from(**byte)]).count();
+            let ascii = rest.take_while(|byte| self.ascii_members[usize::from(**byte)]).count();
             (bytes, count) = (bytes + ascii, count + ascii);
             match text[bytes..].chars().next() {
                 Some(c) if count < max && !c.is_ascii() && self.contains(c) => {
@@ -77,28 +77,28 @@ impl GreedyMatcher {
             _ => std::slice::from_ref(&tree.root),
         };
         // If a part has two variable-length steps, maximizing the first does not necessarily make the part longest.
-        parts.iter().all(|part| matches!(greedy.add(tree, *part), Some(0 | 1))).then_some(greedy)
+        parts.iter().all(|part| matches!(greedy.add_steps(tree, *part), Some(0 | 1))).then_some(greedy)
     }
 
     /// Adds a node's steps, and returns how many of them have a variable length.
-    fn add(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
-        if self.steps.len() > MAX_STEPS || tree.preference(id) == Preference::Short {
+    fn add_steps(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
+        if self.steps.len() > MAX_STEPS || tree.greediness(id) == Greediness::NonGreedy {
             return None;
         }
         let (step, choices) = match &tree.nodes[id] {
             Node::Empty => return Some(0),
-            Node::Concat(parts) => return parts.iter().map(|part| self.add(tree, *part)).sum(),
-            Node::Look(Look::Start) => (Step::Start, 0),
-            Node::Look(Look::End) => (Step::End, 0),
-            Node::Class(class) => (Step::Run { set: CharSet::new(class), min: 1, max: 1 }, 0),
+            Node::Concat(parts) => return parts.iter().map(|part| self.add_steps(tree, *part)).sum(),
+            Node::Assertion(Look::Start) => (Step::StartAnchor, 0),
+            Node::Assertion(Look::End) => (Step::EndAnchor, 0),
+            Node::Class(class) => (Step::CharRun { set: CharSet::new(class), min: 1, max: 1 }, 0),
             Node::Group { node, index } => {
-                self.steps.push(Step::Open(index - 1));
-                (Step::Close(index - 1), self.add(tree, *node)?)
+                self.steps.push(Step::OpenGroup(index - 1));
+                (Step::CloseGroup(index - 1), self.add_steps(tree, *node)?)
             }
             Node::Repeat { node, min, max, .. } => match &tree.nodes[*node] {
                 Node::Class(class) => {
                     let (min, max) = (*min as usize, max.map_or(usize::MAX, |max| max as usize));
-                    (Step::Run { set: CharSet::new(class), min, max }, usize::from(min < max))
+                    (Step::CharRun { set: CharSet::new(class), min, max }, usize::from(min < max))
                 }
                 _ if (*min, *max) == (0, Some(1)) => return self.add_optional(tree, *node),
                 _ => return None,
@@ -113,21 +113,22 @@ impl GreedyMatcher {
     fn add_optional(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
         let at = self.steps.len();
         self.steps.push(Step::Optional(0));
-        let has_one_length = self.add(tree, id)? == 0;
+        let has_one_length = self.add_steps(tree, id)? == 0;
         self.steps[at] = Step::Optional(self.steps.len() - at - 1);
-        let takes_any = self.steps[at..].iter().any(|step| matches!(step, Step::Run { min: 1.., .. }));
+        let takes_any = self.steps[at..].iter().any(|step| matches!(step, Step::CharRun { min: 1.., .. }));
         (has_one_length && takes_any).then_some(1)
     }
 
     /// Returns the match for exactly the range `whole`, if the fast path finds it.
     pub(super) fn dissect(&self, text: &str, whole: Range<usize>) -> Option<Match> {
         let mut groups = vec![None; self.group_count];
-        (walk(&self.steps, text, whole.clone(), &mut groups)? == whole.end).then_some(Match { whole, groups })
+        (run_steps(&self.steps, text, whole.clone(), &mut groups)? == whole.end)
+            .then_some(Match { whole, groups })
     }
 }
 
 /// Runs the steps over a range of the text, and returns the offset at which they end.
-fn walk(
+fn run_steps(
     mut steps: &[Step],
     text: &str,
     Range { start: mut at, end }: Range<usize>,
@@ -135,18 +136,18 @@ fn walk(
 ) -> Option<usize> {
     while let Some(step) = steps.split_off_first() {
         match step {
-            Step::Start if at > 0 => return None,
-            Step::End if at < text.len() => return None,
-            Step::Start | Step::End => {}
-            Step::Run { set, min, max } => at += set.run(&text[at..end], *min, *max)?,
-            Step::Open(group) => groups[*group] = Some(at..at),
-            Step::Close(group) => groups[*group].as_mut()?.end = at,
+            Step::StartAnchor if at > 0 => return None,
+            Step::EndAnchor if at < text.len() => return None,
+            Step::StartAnchor | Step::EndAnchor => {}
+            Step::CharRun { set, min, max } => at += set.longest_run_bytes(&text[at..end], *min, *max)?,
+            Step::OpenGroup(group) => groups[*group] = Some(at..at),
+            Step::CloseGroup(group) => groups[*group].as_mut()?.end = at,
             Step::Optional(count) => {
                 let inner = steps.split_off(..*count)?;
-                match walk(inner, text, at..end, groups) {
+                match run_steps(inner, text, at..end, groups) {
                     Some(behind) => at = behind,
                     None => inner.iter().for_each(|step| {
-                        if let Step::Open(group) = step {
+                        if let Step::OpenGroup(group) = step {
                             groups[*group] = None;
                         }
                     }),
@@ -162,7 +163,7 @@ mod tests {
     use crate::regex::Regex;
     use crate::regex::parse::Flags;
 
-    const PARTS: [&str; 14] = [
+    const PATTERN_PARTS: [&str; 14] = [
         "a",
         "a*",
         "(a?)",
@@ -183,11 +184,12 @@ mod tests {
     #[test]
     fn fast_path_agrees_with_the_automata() {
         let mut walked = 0;
-        for pattern in
-            PARTS.iter().flat_map(|a| PARTS.iter().flat_map(move |b| PARTS.map(|c| [a, b, c].concat())))
+        for pattern in PATTERN_PARTS
+            .iter()
+            .flat_map(|a| PATTERN_PARTS.iter().flat_map(move |b| PATTERN_PARTS.map(|c| [a, b, c].concat())))
         {
             let compiled = || Regex::new(&pattern, Flags::DEFAULT).expect("valid");
-            let (short, long) = (compiled(), Regex { greedy: None, ..compiled() });
+            let (short, long) = (compiled(), Regex { greedy_matcher: None, ..compiled() });
             for (text, from) in TEXTS.iter().flat_map(|text| [(text, 0), (text, text.ceil_char_boundary(1))])
             {
                 let find = |regex: &Regex| {
@@ -195,7 +197,7 @@ mod tests {
                 };
                 let expected = find(&long);
                 assert_eq!(find(&short), expected, "{pattern} in {text} from {from}");
-                let both = short.greedy.as_ref().zip(expected);
+                let both = short.greedy_matcher.as_ref().zip(expected);
                 walked += both.and_then(|(greedy, (whole, _))| greedy.dissect(text, whole)).iter().count();
             }
         }

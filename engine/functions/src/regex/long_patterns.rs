@@ -1,11 +1,11 @@
 //! Handling of long patterns: limits and interrupt checks during parsing, and a per-statement cache.
 
 use crate::Env;
-use crate::extension::cached;
+use crate::extension::cached_for_statement;
 use crate::interrupts::check_if_large;
 use crate::regex::parse::{Flags, Parser};
 use crate::regex::syntax_tree::MAX_NODES;
-use crate::regex::{MAX_CACHED, MAX_CACHED_BYTES, Regex};
+use crate::regex::{MAX_CACHED_BYTES, MAX_CACHED_REGEXES, Regex};
 use redoubt_error::PgResult;
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use std::cell::RefCell;
@@ -16,7 +16,7 @@ use std::rc::Rc;
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
 /// The maximum number of large patterns that a statement caches.
-const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED;
+const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED_REGEXES;
 
 /// A statement's cache of large patterns that it has had to compile twice. The thread's cache holds only a few large
 /// patterns, because it outlives statements.
@@ -28,7 +28,7 @@ struct StatementPatterns {
 
 /// Compiles a pattern that is not in the thread's cache, or takes it from the statement's cache.
 pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
-    let shared = cached::<RefCell<StatementPatterns>>(env);
+    let shared = cached_for_statement::<RefCell<StatementPatterns>>(env);
     let mut recurring = shared.borrow_mut();
     if let Some((.., regex)) =
         recurring.compiled.iter().find(|(known, with, _)| known == pattern && *with == flags)
@@ -36,7 +36,7 @@ pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc
         return Ok(regex.clone());
     }
     let regex = Rc::new(Regex::new(pattern, flags)?);
-    let is_large = regex.bytes > MAX_CACHED_BYTES / MAX_CACHED;
+    let is_large = regex.memory_bytes > MAX_CACHED_BYTES / MAX_CACHED_REGEXES;
     if is_large && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
         recurring.compiled.truncate(MAX_STATEMENT_PATTERNS - 1);
         recurring.compiled.push((pattern.to_owned(), flags, regex.clone()));
@@ -46,10 +46,10 @@ pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc
 
 impl Parser {
     /// Checks the size of the tree, and for long patterns also checks for interrupts. Called for each atom parsed.
-    pub(crate) fn check_growth(&self) -> PgResult<()> {
+    pub(crate) fn check_size_and_interrupts(&self) -> PgResult<()> {
         if self.tree.nodes.len() > 2 * MAX_NODES {
-            return Err(super::too_complex());
+            return Err(super::too_complex_error());
         }
-        if self.is_long { check_if_large() } else { Ok(()) }
+        if self.is_long_pattern { check_if_large() } else { Ok(()) }
     }
 }

@@ -11,10 +11,10 @@ pub(crate) type NodeId = usize;
 
 /// Whether a node prefers long matches (greedy) or short ones (non-greedy). `None` means that it has no preference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Preference {
+pub(crate) enum Greediness {
     None,
-    Long,
-    Short,
+    Greedy,
+    NonGreedy,
 }
 
 /// A node of the syntax tree.
@@ -25,14 +25,14 @@ pub(crate) enum Node {
     /// One character out of a set.
     Class(ClassUnicode),
     /// A zero-width condition that a DFA can check.
-    Look(Look),
+    Assertion(Look),
     /// A word boundary test that recognizes Unicode letters, given whether there is a word character before and after
     /// the position. A DFA cannot check it.
-    Boundary(fn(bool, bool) -> bool),
+    WordBoundary(fn(bool, bool) -> bool),
     /// Lookahead or lookbehind for another expression.
-    Around {
+    Lookaround {
         node: NodeId,
-        behind: bool,
+        is_lookbehind: bool,
         negated: bool,
     },
     /// A back reference, which matches the text that a group has matched.
@@ -49,18 +49,18 @@ pub(crate) enum Node {
         node: NodeId,
         min: u32,
         max: Option<u32>,
-        preference: Preference,
+        greediness: Greediness,
     },
 }
 
 /// Precomputed properties of a node. They are needed each time the capture groups of a match are searched for.
 #[derive(Clone, Copy, Debug)]
 struct NodeProperties {
-    preference: Preference,
-    is_regular: bool,
+    greediness: Greediness,
+    is_exact_as_dfa: bool,
     has_groups: bool,
     /// The number of nodes in the subtree; `height` is its depth. A back reference counts as a copy of its group.
-    size: usize,
+    node_count: usize,
     height: usize,
 }
 
@@ -74,9 +74,9 @@ pub(crate) struct Tree {
     /// The node of each group, starting with group 1.
     pub(crate) groups: Vec<NodeId>,
     /// The case rules that back references use, if the expression ignores case.
-    pub(crate) caseless: Option<CtypeRules>,
+    pub(crate) ignore_case_rules: Option<CtypeRules>,
     /// The rules for word characters, if they include non-ASCII letters.
-    pub(crate) word_letters: Option<CtypeRules>,
+    pub(crate) word_char_rules: Option<CtypeRules>,
 }
 
 impl Tree {
@@ -88,13 +88,13 @@ impl Tree {
     }
 
     /// Replaces the ASCII word boundary assertions with ones that recognize non-ASCII letters.
-    pub(crate) fn widen_word_boundaries(&mut self) {
+    pub(crate) fn use_unicode_word_boundaries(&mut self) {
         for node in &mut self.nodes {
-            *node = Node::Boundary(match node {
-                Node::Look(Look::WordStartAscii) => |before, behind| !before && behind,
-                Node::Look(Look::WordEndAscii) => |before, behind| before && !behind,
-                Node::Look(Look::WordAscii) => |before, behind| before != behind,
-                Node::Look(Look::WordAsciiNegate) => |before, behind| before == behind,
+            *node = Node::WordBoundary(match node {
+                Node::Assertion(Look::WordStartAscii) => |before, behind| !before && behind,
+                Node::Assertion(Look::WordEndAscii) => |before, behind| before && !behind,
+                Node::Assertion(Look::WordAscii) => |before, behind| before != behind,
+                Node::Assertion(Look::WordAsciiNegate) => |before, behind| before == behind,
                 _ => continue,
             });
         }
@@ -105,18 +105,18 @@ impl Tree {
 
     /// Returns a node's greediness. A sequence has that of its first part with a preference, and an alternation is
     /// always greedy.
-    pub(crate) fn preference(&self, id: NodeId) -> Preference {
-        self.properties[id].preference
+    pub(crate) fn greediness(&self, id: NodeId) -> Greediness {
+        self.properties[id].greediness
     }
 
     /// True when a DFA decides exactly what the node matches: no lookaround, no back references.
-    pub(crate) fn is_regular(&self, id: NodeId) -> bool {
-        self.properties[id].is_regular
+    pub(crate) fn is_exact_as_dfa(&self, id: NodeId) -> bool {
+        self.properties[id].is_exact_as_dfa
     }
 
     /// Whether the node is small enough to compile within the memory and stack limits.
     pub(crate) fn is_within_limits(&self, id: NodeId) -> bool {
-        self.properties[id].size <= MAX_NODES && self.properties[id].height <= MAX_HEIGHT
+        self.properties[id].node_count <= MAX_NODES && self.properties[id].height <= MAX_HEIGHT
     }
 
     /// Computes a node's properties from those of its children, which were added to the tree before it.
@@ -128,35 +128,37 @@ impl Tree {
         };
         let parts = || parts.iter().map(|part| self.properties[*part]);
         let preference = match node {
-            Node::Alternation(branches) if branches.len() > 1 => Some(Preference::Long),
-            Node::Repeat { preference, .. } if *preference != Preference::None => Some(*preference),
-            _ => parts().map(|part| part.preference).find(|preference| *preference != Preference::None),
+            Node::Alternation(branches) if branches.len() > 1 => Some(Greediness::Greedy),
+            Node::Repeat { greediness, .. } if *greediness != Greediness::None => Some(*greediness),
+            _ => parts().map(|part| part.greediness).find(|preference| *preference != Greediness::None),
         };
         let referred = match node {
             Node::BackReference(group) => Some(self.properties[self.groups[group - 1]]),
             _ => None,
         };
         NodeProperties {
-            size: parts().chain(referred).fold(1, |size, part| size.saturating_add(part.size)),
+            node_count: parts().chain(referred).fold(1, |size, part| size.saturating_add(part.node_count)),
             height: 1 + parts().chain(referred).map(|part| part.height).max().unwrap_or(0),
-            preference: preference.unwrap_or(Preference::None),
-            is_regular: !matches!(node, Node::Around { .. } | Node::Boundary(_) | Node::BackReference(_))
-                && parts().all(|part| part.is_regular),
+            greediness: preference.unwrap_or(Greediness::None),
+            is_exact_as_dfa: !matches!(
+                node,
+                Node::Lookaround { .. } | Node::WordBoundary(_) | Node::BackReference(_)
+            ) && parts().all(|part| part.is_exact_as_dfa),
             has_groups: matches!(node, Node::Group { .. }) || parts().any(|part| part.has_groups),
         }
     }
 
     /// Calls `found` with the number of every group in a node.
-    pub(crate) fn groups_in(&self, id: NodeId, found: &mut impl FnMut(usize)) {
+    pub(crate) fn for_each_group(&self, id: NodeId, found: &mut impl FnMut(usize)) {
         match &self.nodes[id] {
             Node::Group { node, index } => {
                 found(*index);
-                self.groups_in(*node, found);
+                self.for_each_group(*node, found);
             }
-            Node::Repeat { node, .. } => self.groups_in(*node, found),
+            Node::Repeat { node, .. } => self.for_each_group(*node, found),
             Node::Concat(parts) | Node::Alternation(parts) => {
                 for part in parts {
-                    self.groups_in(*part, found);
+                    self.for_each_group(*part, found);
                 }
             }
             _ => {}
@@ -164,12 +166,12 @@ impl Tree {
     }
 
     /// True when the node refers back to groups.
-    pub(crate) fn has_references(&self, id: NodeId) -> bool {
+    pub(crate) fn has_back_references(&self, id: NodeId) -> bool {
         match &self.nodes[id] {
             Node::BackReference(_) => true,
-            Node::Group { node, .. } | Node::Repeat { node, .. } => self.has_references(*node),
+            Node::Group { node, .. } | Node::Repeat { node, .. } => self.has_back_references(*node),
             Node::Concat(parts) | Node::Alternation(parts) => {
-                parts.iter().any(|part| self.has_references(*part))
+                parts.iter().any(|part| self.has_back_references(*part))
             }
             _ => false,
         }
@@ -179,8 +181,8 @@ impl Tree {
     pub(crate) fn without_groups(&mut self, id: NodeId) -> NodeId {
         let copy = match self.nodes[id].clone() {
             Node::Group { node, .. } => return self.without_groups(node),
-            Node::Repeat { node, min, max, preference } => {
-                Node::Repeat { node: self.without_groups(node), min, max, preference }
+            Node::Repeat { node, min, max, greediness } => {
+                Node::Repeat { node: self.without_groups(node), min, max, greediness }
             }
             Node::Concat(parts) => {
                 Node::Concat(parts.into_iter().map(|part| self.without_groups(part)).collect())
@@ -200,14 +202,14 @@ impl Tree {
         node: NodeId,
         min: u32,
         max: Option<u32>,
-        preference: Preference,
+        greediness: Greediness,
     ) -> NodeId {
-        if !self.has_groups(node) || min == 0 || self.has_references(node) {
-            return self.push(Node::Repeat { node, min, max, preference });
+        if !self.has_groups(node) || min == 0 || self.has_back_references(node) {
+            return self.push(Node::Repeat { node, min, max, greediness });
         }
-        let own = self.preference(node);
-        let combined = if preference == Preference::None { own } else { preference };
-        if (min, max) == (1, Some(1)) && (own == Preference::None || own == combined) {
+        let own = self.greediness(node);
+        let combined = if greediness == Greediness::None { own } else { greediness };
+        if (min, max) == (1, Some(1)) && (own == Greediness::None || own == combined) {
             return node;
         }
         let earlier = self.without_groups(node);
@@ -215,7 +217,7 @@ impl Tree {
             node: earlier,
             min: min - 1,
             max: max.map(|max| max - 1),
-            preference: combined,
+            greediness: combined,
         });
         self.push(Node::Concat(vec![earlier, node]))
     }

@@ -1,6 +1,6 @@
 //! JSON_EXISTS, JSON_QUERY and JSON_VALUE, which also compute the columns of JSON_TABLE.
 
-use super::{Arguments, Clause, kind};
+use super::{JsonQueryArgs, PathClause, kind};
 use crate::args::{FromDatum, arg};
 use crate::json::build::make_jsonb;
 use crate::json::populate::convert_document;
@@ -10,8 +10,8 @@ use crate::jsonpath::item::Item;
 use crate::{CallContext, Datum, JsonPath, Jsonb, Oid, ScalarFn, io, types};
 use redoubt_error::{PgError, PgResult, code};
 
-pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
-    let call = Call::from_args(ctx, args)?;
+pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY_FN_NAME, |ctx, args| {
+    let call = JsonQueryCall::from_args(ctx, args)?;
     call.prepare_clause(0)?.value(call.document)
 })];
 
@@ -21,8 +21,8 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
 /// # Errors
 /// Returns errors that ON ERROR cannot handle.
 pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let call = Call::from_args(ctx, args)?;
-    match call.prepare_clause(0)?.find(call.document) {
+    let call = JsonQueryCall::from_args(ctx, args)?;
+    match call.prepare_clause(0)?.evaluate_and_convert(call.document) {
         Ok(Some(_)) => Ok(Datum::Null),
         Ok(None) => Ok(Datum::Bool(true)),
         Err(PathError::Suppressible(_)) => Ok(Datum::Bool(false)),
@@ -31,88 +31,92 @@ pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
 }
 
 /// The decoded arguments of one call of JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE.
-pub(super) struct Call<'a> {
+pub(super) struct JsonQueryCall<'a> {
     ctx: &'a CallContext<'a>,
     pub(super) document: Option<&'a Jsonb>,
-    pub(super) clauses: Vec<Clause<&'a Datum>>,
-    types: Vec<Clause<&'a Oid>>,
+    pub(super) clauses: Vec<PathClause<&'a Datum>>,
+    clause_arg_types: Vec<PathClause<&'a Oid>>,
     variables: Vec<(&'a str, Item<'a>)>,
 }
 
-impl<'a> Call<'a> {
+impl<'a> JsonQueryCall<'a> {
     pub(super) fn from_args(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
         let count = arg(args, 0)?;
-        let (values, typed) = (Arguments::from_list(args, count), Arguments::from_list(ctx.arg_types, count));
+        let (values, typed) =
+            (JsonQueryArgs::from_list(args, count), JsonQueryArgs::from_list(ctx.arg_types, count));
         let mut variables = Vec::new();
-        for (([name, value], [_, type_oid]), base) in values.passing.into_iter().zip(typed.passing).zip(1..) {
+        for (([name, value], [_, type_oid]), base) in
+            values.passing_variables.into_iter().zip(typed.passing_variables).zip(1..)
+        {
             let item = match (value, DateTime::from_datum(value)) {
                 (_, Some(datetime)) => Item::from_datetime(datetime)?,
                 (Datum::Jsonb(_), _) => Item::root(FromDatum::from_datum(value)?, base),
-                _ => Item::computed_base(make_jsonb(value, *type_oid, ctx.env)?, base),
+                _ => Item::from_new_base_object(make_jsonb(value, *type_oid, ctx.env)?, base),
             };
             variables.push((name.as_str()?, item));
         }
-        Ok(Call {
+        Ok(JsonQueryCall {
             ctx,
-            document: optional(values.document)?,
+            document: from_nullable_datum(values.document)?,
             clauses: values.clauses,
-            types: typed.clauses,
+            clause_arg_types: typed.clauses,
             variables,
         })
     }
 
     /// Prepares the clause at a position for evaluation.
     pub(super) fn prepare_clause(&self, at: usize) -> PgResult<PreparedClause<'_>> {
-        let (clause, types) = (&self.clauses[at], &self.types[at]);
-        let (mut base_type, mut typmod) = (*types.typed, clause.typmod.as_int4()?);
+        let (clause, arg_types) = (&self.clauses[at], &self.clause_arg_types[at]);
+        let (mut base_type, mut typmod) = (*arg_types.result_type_null, clause.typmod.as_int4()?);
         while let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd') {
             (base_type, typmod) = (domain.basetype, domain.typmod);
         }
         Ok(PreparedClause {
             call: self,
             clause,
-            types,
+            arg_types,
             kind: clause.kind.as_str()?,
-            path: optional(clause.path)?,
+            path: from_nullable_datum(clause.path)?,
             base_type,
             typmod,
-            raises: clause.on_error[0].as_str()? == "ERROR",
+            has_error_on_error: clause.on_error[0].as_str()? == "ERROR",
         })
     }
 }
 
-fn optional<'a, T: FromDatum<'a>>(value: &'a Datum) -> PgResult<Option<T>> {
+fn from_nullable_datum<'a, T: FromDatum<'a>>(value: &'a Datum) -> PgResult<Option<T>> {
     (!value.is_null()).then(|| T::from_datum(value)).transpose()
 }
 
 /// One clause of a call, prepared for evaluation.
 pub(super) struct PreparedClause<'a> {
-    call: &'a Call<'a>,
-    pub(super) clause: &'a Clause<&'a Datum>,
-    types: &'a Clause<&'a Oid>,
+    call: &'a JsonQueryCall<'a>,
+    pub(super) clause: &'a PathClause<&'a Datum>,
+    arg_types: &'a PathClause<&'a Oid>,
     pub(super) kind: &'a str,
     path: Option<&'a JsonPath>,
     /// The result's type, or its base type if it is a domain.
     base_type: Oid,
     typmod: i32,
     /// Whether the clause has ERROR ON ERROR.
-    pub(super) raises: bool,
+    pub(super) has_error_on_error: bool,
 }
 
 impl PreparedClause<'_> {
     /// Returns the clause's result for a document, applying ON EMPTY and ON ERROR.
     pub(super) fn value(&self, document: Option<&Jsonb>) -> PgResult<Datum> {
-        match self.find(document) {
+        match self.evaluate_and_convert(document) {
             Ok(Some(value)) => Ok(value),
             Ok(None) if self.clause.on_empty[0].as_str()? == "ERROR" => {
-                let column = optional::<&str>(self.clause.name)?.map(|name| format!(" of column \"{name}\""));
+                let column = from_nullable_datum::<&str>(self.clause.name)?
+                    .map(|name| format!(" of column \"{name}\""));
                 let message =
                     format!("no SQL/JSON item found for specified path{}", column.unwrap_or_default());
                 Err(PgError::new(code::NO_SQL_JSON_ITEM, message))
             }
-            Ok(None) => self.fallback("EMPTY", self.clause.on_empty, *self.types.on_empty[1]),
-            Err(PathError::Suppressible(_)) if !self.raises => {
-                self.fallback("ERROR", self.clause.on_error, *self.types.on_error[1])
+            Ok(None) => self.fallback_value("EMPTY", self.clause.on_empty, *self.arg_types.on_empty[1]),
+            Err(PathError::Suppressible(_)) if !self.has_error_on_error => {
+                self.fallback_value("ERROR", self.clause.on_error, *self.arg_types.on_error[1])
             }
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
         }
@@ -120,36 +124,40 @@ impl PreparedClause<'_> {
 
     pub(super) fn evaluate<'d>(&'d self, document: &'d Jsonb, found: ResultSink<'_, 'd>) -> PathResult<bool> {
         let Some(path) = self.path else { return Ok(false) };
-        evaluate(self.call.ctx, path, document, Variables::Passed(&self.call.variables), true, found)
+        evaluate(self.call.ctx, path, document, Variables::PassingClause(&self.call.variables), true, found)
     }
 
     /// Evaluates the path and converts its result. Returns `None` if the path yields no item.
-    fn find(&self, document: Option<&Jsonb>) -> PathResult<Option<Datum>> {
+    fn evaluate_and_convert(&self, document: Option<&Jsonb>) -> PathResult<Option<Datum>> {
         let value = match document.filter(|_| self.path.is_some()) {
             None => Ok(Datum::Null),
-            Some(document) if self.kind == kind::EXISTS => self.convert_bool(self.evaluate(document, None)?),
+            Some(document) if self.kind == kind::JSON_EXISTS => {
+                self.convert_bool(self.evaluate(document, None)?)
+            }
             Some(document) => {
                 let mut items = Vec::new();
                 self.evaluate(document, Some(&mut items))?;
-                match (&items[..], optional::<bool>(self.clause.wrapper)?) {
+                match (&items[..], from_nullable_datum::<bool>(self.clause.is_wrapper_unconditional)?) {
                     ([], _) => return Ok(None),
-                    ([item], _) if self.kind == kind::VALUE && !item.is_container() => {
+                    ([item], _) if self.kind == kind::JSON_VALUE && !item.is_container() => {
                         self.convert_scalar(item)
                     }
-                    ([item], None | Some(false)) if self.kind == kind::QUERY => {
+                    ([item], None | Some(false)) if self.kind == kind::JSON_QUERY => {
                         self.convert_json(item.value())
                     }
                     (_, Some(_)) => {
                         self.convert_json(&Jsonb::array(items.into_iter().map(Item::into_value).collect())?)
                     }
-                    (_, None) => return Err(PathError::Suppressible(self.not_single(items.len()))),
+                    (_, None) => {
+                        return Err(PathError::Suppressible(self.not_single_item_error(items.len())));
+                    }
                 }
             }
         };
         self.check_result(value).map(Some)
     }
 
-    fn not_single(&self, count: usize) -> PgError {
+    fn not_single_item_error(&self, count: usize) -> PgError {
         let place = match self.clause.name {
             Datum::Text(name) => format!("for column \"{name}\""),
             _ => format!("in {}", self.kind),
@@ -158,25 +166,33 @@ impl PreparedClause<'_> {
         let error =
             |what| PgError::new(code, format!("JSON path expression {place} must return single {what}"));
         match self.kind {
-            kind::VALUE => error("scalar item"),
+            kind::JSON_VALUE => error("scalar item"),
             _ => error("item when no wrapper is requested")
                 .hint("Use the WITH WRAPPER clause to wrap SQL/JSON items into an array."),
         }
     }
 
-    fn fallback(&self, event: &str, [words, default]: [&Datum; 2], default_type: Oid) -> PgResult<Datum> {
+    fn fallback_value(
+        &self,
+        event: &str,
+        [words, default]: [&Datum; 2],
+        default_type: Oid,
+    ) -> PgResult<Datum> {
         let words = words.as_str()?;
         let value = match words {
             "TRUE" | "FALSE" => self.convert_bool(words == "TRUE"),
             "EMPTY ARRAY" => self.convert_json(&Jsonb::Array(Vec::new())),
             "EMPTY OBJECT" => self.convert_json(&Jsonb::Object(Vec::new())),
-            _ if default_type == types::JSONB && *self.types.typed != types::JSONB && !default.is_null() => {
+            _ if default_type == types::JSONB
+                && *self.arg_types.result_type_null != types::JSONB
+                && !default.is_null() =>
+            {
                 self.convert_json(FromDatum::from_datum(default)?)
             }
             _ => Ok(default.clone()),
         };
         self.check_result(value).map_err(|fault| match fault {
-            PathError::Suppressible(error) if !self.raises => {
+            PathError::Suppressible(error) if !self.has_error_on_error => {
                 let message =
                     format!("could not coerce ON {event} expression ({words}) to the RETURNING type");
                 PgError::new(code::DATATYPE_MISMATCH, message).detail(error.message())
@@ -188,8 +204,12 @@ impl PreparedClause<'_> {
     /// Checks the result of a conversion against the domain's constraints, if the result type is a domain.
     fn check_result(&self, value: PgResult<Datum>) -> PathResult<Datum> {
         let value = value.map_err(PathError::from_input_error)?;
-        if *self.types.typed != self.base_type {
-            self.call.ctx.env.check_domain(*self.types.typed, &value).map_err(PathError::from_input_error)?;
+        if *self.arg_types.result_type_null != self.base_type {
+            self.call
+                .ctx
+                .env
+                .check_domain(*self.arg_types.result_type_null, &value)
+                .map_err(PathError::from_input_error)?;
         }
         Ok(value)
     }
@@ -205,7 +225,7 @@ impl PreparedClause<'_> {
     fn convert_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
         match (item.value(), item.datetime()) {
             (Jsonb::Null, _) => Ok(Datum::Null),
-            (value, _) if *self.types.typed != self.base_type => self.convert_json(value),
+            (value, _) if *self.arg_types.result_type_null != self.base_type => self.convert_json(value),
             (value, _) if matches!(self.base_type, types::JSON | types::JSONB) => {
                 self.convert_text(&value.to_text())
             }

@@ -1,25 +1,25 @@
 //! JSON_TABLE. A nested path is outer-joined to its parent, and the rows of sibling paths are concatenated.
 
 use super::kind;
-use super::query::{Call, PreparedClause};
+use super::query::{JsonQueryCall, PreparedClause};
 use crate::jsonpath::exec::PathError;
 use crate::memory::push_value_checked;
 use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Env, Jsonb, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult};
 
-pub(crate) static SET_RETURNING: SrfTable = &[(super::TABLE, table)];
+pub(crate) static SET_RETURNING: SrfTable = &[(super::TABLE_FN_NAME, json_table)];
 
 /// A path whose items become rows.
 struct RowPath<'a> {
-    search: PreparedClause<'a>,
+    path_clause: PreparedClause<'a>,
     first_column: usize,
     columns: Vec<PreparedClause<'a>>,
     /// The indexes of the nested paths in the list of all paths.
-    nested: Vec<usize>,
+    nested_path_indexes: Vec<usize>,
 }
 
-struct Scan<'a> {
+struct JsonTableScan<'a> {
     env: &'a dyn Env,
     paths: &'a [RowPath<'a>],
     desc: &'a TupleDesc,
@@ -28,52 +28,57 @@ struct Scan<'a> {
     rows: Vec<Datum>,
 }
 
-fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = ctx.result_desc.ok_or_else(|| PgError::internal("JSON_TABLE has no columns"))?;
-    let call = Call::from_args(ctx, args)?;
+    let call = JsonQueryCall::from_args(ctx, args)?;
     let (mut paths, mut open, mut width) = (Vec::<RowPath<'_>>::new(), Vec::<usize>::new(), 0);
     for at in 0..call.clauses.len() {
-        let (search, next) = (call.prepare_clause(at)?, paths.len());
-        if search.kind != kind::ROWS {
-            paths[next - 1].columns.push(search);
+        let (path_clause, next) = (call.prepare_clause(at)?, paths.len());
+        if path_clause.kind != kind::ROW_PATH {
+            paths[next - 1].columns.push(path_clause);
             width += 1;
             continue;
         }
-        open.truncate(search.clause.depth.as_int4()? as usize);
+        open.truncate(path_clause.clause.nesting_depth.as_int4()? as usize);
         if let Some(parent) = open.last() {
-            paths[*parent].nested.push(next);
+            paths[*parent].nested_path_indexes.push(next);
         }
         open.push(next);
-        paths.push(RowPath { search, first_column: width, columns: Vec::new(), nested: Vec::new() });
+        paths.push(RowPath {
+            path_clause,
+            first_column: width,
+            columns: Vec::new(),
+            nested_path_indexes: Vec::new(),
+        });
     }
     let mut scan =
-        Scan { env: ctx.env, paths: &paths, desc, row: vec![Datum::Null; width], rows: Vec::new() };
+        JsonTableScan { env: ctx.env, paths: &paths, desc, row: vec![Datum::Null; width], rows: Vec::new() };
     if let Some(document) = call.document {
         scan.add_rows(0, document)?;
     }
     Ok(Box::new(scan.rows.into_iter().map(Ok)))
 }
 
-impl Scan<'_> {
+impl JsonTableScan<'_> {
     #[recursive::recursive]
     fn add_rows(&mut self, at: usize, document: &Jsonb) -> PgResult<()> {
         let (paths, mut items) = (self.paths, Vec::new());
         let path = &paths[at];
-        match path.search.evaluate(document, Some(&mut items)) {
+        match path.path_clause.evaluate(document, Some(&mut items)) {
             Ok(_) => {}
-            Err(PathError::Suppressible(_)) if !paths[0].search.raises => return Ok(()),
+            Err(PathError::Suppressible(_)) if !paths[0].path_clause.has_error_on_error => return Ok(()),
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => return Err(error),
         }
         for (item, ordinal) in items.iter().zip(1..) {
             self.env.check_interrupts()?;
             for (field, column) in self.row[path.first_column..].iter_mut().zip(&path.columns) {
                 *field = match column.kind {
-                    kind::ORDINALITY => Datum::Int4(ordinal),
+                    kind::FOR_ORDINALITY => Datum::Int4(ordinal),
                     _ => column.value(Some(item.value()))?,
                 };
             }
             let before = self.rows.len();
-            for nested in &path.nested {
+            for nested in &path.nested_path_indexes {
                 self.add_rows(*nested, item.value())?;
             }
             if self.rows.len() == before {

@@ -8,11 +8,11 @@ mod tables;
 pub use converter::Converter;
 
 use crate::args::builtins;
-use crate::io::binary::client_text;
+use crate::io::binary::validate_client_text;
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 use std::sync::OnceLock;
-use tables::{ByteStructure, ENCODINGS, EncodingInfo, Table, TableSource, bytes_of};
+use tables::{ByteStructure, CodeTable, ENCODINGS, EncodingInfo, TableSource, code_to_bytes};
 
 /// A PostgreSQL character encoding, identified by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,12 +31,12 @@ impl Encoding {
     const SJIS: Encoding = Encoding(35);
 
     /// Looks up an encoding by name or alias, ignoring case and punctuation.
-    pub fn named(name: &str) -> Option<Encoding> {
-        fn plain(name: &str) -> impl Iterator<Item = u8> {
+    pub fn from_name(name: &str) -> Option<Encoding> {
+        fn normalize_name(name: &str) -> impl Iterator<Item = u8> {
             name.bytes().filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase())
         }
         let is_it = |known: &EncodingInfo| {
-            known.aliases.iter().chain([&known.name]).any(|own| plain(own).eq(plain(name)))
+            known.aliases.iter().chain([&known.name]).any(|own| normalize_name(own).eq(normalize_name(name)))
         };
         ENCODINGS.iter().position(is_it).map(|number| Encoding(number as u8))
     }
@@ -81,33 +81,34 @@ impl Encoding {
     /// # Errors
     /// `0A000` otherwise.
     pub fn check_supported(self) -> PgResult<Encoding> {
-        if matches!(self.info().form, TableSource::Mule) {
+        if matches!(self.info().table_source, TableSource::Mule) {
             let message = format!("conversion between {} and UTF8 is not supported", self.name());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        self.shape().map(|_| self)
+        self.byte_structure().map(|_| self)
     }
 
     /// Returns the non-ASCII characters that this encoding writes as an ASCII byte, each paired with that ASCII
     /// character. For example, Shift JIS writes `¥` as a backslash.
     pub fn ascii_aliases(self) -> Vec<(char, char)> {
-        self.info().form.ascii_aliases()
+        self.info().table_source.ascii_aliases()
     }
 
-    fn shape(self) -> PgResult<ByteStructure> {
-        self.info().form.shape().ok_or_else(|| self.unsupported())
+    fn byte_structure(self) -> PgResult<ByteStructure> {
+        self.info().table_source.byte_structure().ok_or_else(|| self.unsupported_error())
     }
 
-    fn unsupported(self) -> PgError {
+    fn unsupported_error(self) -> PgError {
         PgError::unsupported(format!("conversion between {} and UTF8", self.name()))
     }
 
-    fn table(self) -> PgResult<&'static Table> {
-        static TABLES: [OnceLock<Option<Table>>; ENCODINGS.len()] =
+    fn table(self) -> PgResult<&'static CodeTable> {
+        static TABLES: [OnceLock<Option<CodeTable>>; ENCODINGS.len()] =
             [const { OnceLock::new() }; ENCODINGS.len()];
-        let table = TABLES[usize::from(self.0)]
-            .get_or_init(|| crate::memory::uncharged(|| Table::from_source(&self.info().form)));
-        table.as_ref().ok_or_else(|| self.unsupported())
+        let table = TABLES[usize::from(self.0)].get_or_init(|| {
+            crate::memory::without_charging(|| CodeTable::from_source(&self.info().table_source))
+        });
+        table.as_ref().ok_or_else(|| self.unsupported_error())
     }
 
     /// Decodes bytes in this encoding to text.
@@ -116,10 +117,10 @@ impl Encoding {
     /// `22021` for an invalid byte sequence or a zero byte; `22P05` for a code with no Unicode equivalent.
     pub fn decode(self, bytes: &[u8]) -> PgResult<Cow<'_, str>> {
         if !self.needs_conversion() {
-            return client_text(bytes).map(Cow::Borrowed);
+            return validate_client_text(bytes).map(Cow::Borrowed);
         }
         let mut text = String::with_capacity(bytes.len());
-        self.decode_part(&mut &*bytes, true, &mut text)?;
+        self.decode_prefix(&mut &*bytes, true, &mut text)?;
         Ok(Cow::Owned(text))
     }
 
@@ -128,14 +129,16 @@ impl Encoding {
     ///
     /// # Errors
     /// As [`Encoding::decode`]. The characters before the error have been consumed.
-    pub fn decode_part(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
+    pub fn decode_prefix(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
         let table = self.table()?;
-        while !bytes.is_empty() && (are_last || table.shape.length(bytes) <= bytes.len()) {
+        while !bytes.is_empty() && (are_last || table.byte_structure.char_len(bytes) <= bytes.len()) {
             let rest = *bytes;
-            let own = self.first_character(table.shape, rest)?;
+            let own = self.first_character(table.byte_structure, rest)?;
             match own {
                 [ascii @ 1..=0x7F] => text.push(char::from(*ascii)),
-                _ => table.read(own, text).ok_or_else(|| no_equivalent(own, self, Encoding::UTF8))?,
+                _ => table
+                    .decode_char(own, text)
+                    .ok_or_else(|| no_equivalent_error(own, self, Encoding::UTF8))?,
             }
             *bytes = &rest[own.len()..];
         }
@@ -145,24 +148,28 @@ impl Encoding {
     /// Returns the bytes of the first character, or an error if it is malformed.
     #[inline]
     fn first_character(self, shape: ByteStructure, bytes: &[u8]) -> PgResult<&[u8]> {
-        let own = &bytes[..shape.length(bytes).min(bytes.len())];
-        if matches!(own, [1..=0x7F]) || shape.is_well_formed(own) { Ok(own) } else { Err(self.invalid(own)) }
+        let own = &bytes[..shape.char_len(bytes).min(bytes.len())];
+        if matches!(own, [1..=0x7F]) || shape.is_well_formed(own) {
+            Ok(own)
+        } else {
+            Err(self.invalid_bytes_error(own))
+        }
     }
 
     #[cold]
-    fn invalid(self, bytes: &[u8]) -> PgError {
+    fn invalid_bytes_error(self, bytes: &[u8]) -> PgError {
         let message =
             format!("invalid byte sequence for encoding \"{}\": {}", self.name(), format_hex_bytes(bytes));
         PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message)
     }
 
     /// Counts the characters in `bytes`, and fails if any is malformed.
-    fn count(self, mut bytes: &[u8]) -> PgResult<usize> {
+    fn count_chars(self, mut bytes: &[u8]) -> PgResult<usize> {
         if !self.needs_conversion() {
-            let text = client_text(bytes)?;
+            let text = validate_client_text(bytes)?;
             return Ok(if self == Encoding::SQL_ASCII { text.len() } else { text.chars().count() });
         }
-        let (shape, mut count) = (self.shape()?, 0);
+        let (shape, mut count) = (self.byte_structure()?, 0);
         while !bytes.is_empty() {
             bytes = &bytes[self.first_character(shape, bytes)?.len()..];
             count += 1;
@@ -180,13 +187,13 @@ impl Encoding {
             return Ok(());
         }
         let text = crate::io::into_string(out.split_off(start))?;
-        self.encode_part(&mut text.as_str(), out)
+        self.encode_prefix(&mut text.as_str(), out)
     }
 
     /// The bytes of a text, with `?` for each character that the encoding lacks.
     pub fn encode_lossy(self, mut text: &str) -> Vec<u8> {
         let mut out = Vec::with_capacity(text.len());
-        while self.encode_part(&mut text, &mut out).is_err()
+        while self.encode_prefix(&mut text, &mut out).is_err()
             && let Some(lacking) = text.chars().next()
         {
             out.push(b'?');
@@ -197,7 +204,7 @@ impl Encoding {
 
     /// Encodes characters from the front of `text` into `out`. Stops with an error at the first one that the encoding
     /// lacks.
-    fn encode_part(self, text: &mut &str, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_prefix(self, text: &mut &str, out: &mut Vec<u8>) -> PgResult<()> {
         if !self.needs_conversion() {
             out.extend_from_slice(std::mem::take(text).as_bytes());
         }
@@ -208,9 +215,9 @@ impl Encoding {
                 *text = &rest[1..];
                 continue;
             }
-            let lacking = || no_equivalent(&rest.as_bytes()[..c.len_utf8()], Encoding::UTF8, self);
-            let (code, length) = self.table()?.code_for(rest).ok_or_else(lacking)?;
-            out.extend(bytes_of(code));
+            let lacking = || no_equivalent_error(&rest.as_bytes()[..c.len_utf8()], Encoding::UTF8, self);
+            let (code, length) = self.table()?.code_for_prefix(rest).ok_or_else(lacking)?;
+            out.extend(code_to_bytes(code));
             *text = &rest[length..];
         }
         Ok(())
@@ -221,7 +228,7 @@ fn format_hex_bytes(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(" ")
 }
 
-fn no_equivalent(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
+fn no_equivalent_error(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
     let message = format!(
         "character with byte sequence {} in encoding \"{}\" has no equivalent in encoding \"{}\"",
         format_hex_bytes(bytes),
@@ -234,7 +241,7 @@ fn no_equivalent(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
 fn encoding_argument(name: &str, role: &str) -> PgResult<Encoding> {
     let invalid =
         || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid {role}encoding name \"{name}\""));
-    Encoding::named(name).ok_or_else(invalid)
+    Encoding::from_name(name).ok_or_else(invalid)
 }
 
 fn convert_to(text: &str, name: &str) -> PgResult<Vec<u8>> {
@@ -254,11 +261,11 @@ fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
     match (encoding_argument(from, "source ")?, encoding_argument(to, "destination ")?) {
         // SQL_ASCII gives bytes no meaning, so they are only validated, not converted.
         (Encoding::SQL_ASCII, other) | (other, Encoding::SQL_ASCII) => {
-            other.count(bytes).map(|_| bytes.to_vec())
+            other.count_chars(bytes).map(|_| bytes.to_vec())
         }
         (from, to) => {
             // Invalid bytes are reported before a character without an equivalent.
-            from.count(bytes)?;
+            from.count_chars(bytes)?;
             let mut out = Vec::with_capacity(bytes.len());
             Converter::new(from, to)?.convert(&mut bytes, &mut out)?;
             Ok(out)
@@ -266,12 +273,12 @@ fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
     }
 }
 
-fn length_in(bytes: &[u8], encoding: &str) -> PgResult<i32> {
-    Ok(encoding_argument(encoding, "")?.count(bytes)? as i32)
+fn length_in_encoding(bytes: &[u8], encoding: &str) -> PgResult<i32> {
+    Ok(encoding_argument(encoding, "")?.count_chars(bytes)? as i32)
 }
 
 builtins! {
-    "length_in_encoding" = length_in: 2;
+    "length_in_encoding" = length_in_encoding: 2;
     "pg_convert_to" = convert_to: 2;
     "pg_convert_from" = convert_from: 2;
     "pg_convert" = convert: 3;

@@ -8,7 +8,7 @@ fn unistr(text: &str) -> PgResult<String> {
     while let Some((plain, escaped)) = rest.split_once('\\') {
         units.extend(plain.encode_utf16());
         let point;
-        (point, rest) = escape(escaped)?;
+        (point, rest) = parse_escape(escaped)?;
         match (u16::try_from(point), char::from_u32(point)) {
             (Ok(unit @ 1..), _) => units.push(unit),
             (Err(_), Some(c)) => units.extend_from_slice(c.encode_utf16(&mut [0; 2])),
@@ -25,7 +25,7 @@ fn unistr(text: &str) -> PgResult<String> {
 }
 
 /// Parses the escape after a backslash. Returns its code point and the remaining text.
-fn escape(text: &str) -> PgResult<(u32, &str)> {
+fn parse_escape(text: &str) -> PgResult<(u32, &str)> {
     let (start, end) = match text.as_bytes().first() {
         Some(b'\\') => return Ok(('\\'.into(), &text[1..])),
         Some(b'u') => (1, 5),

@@ -2,7 +2,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::collation::search::for_search;
+use crate::collation::search::search_collator;
 use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -14,11 +14,11 @@ enum MatchResult<'a> {
     Match,
     /// The text matched the pattern up to a `%`. The fields are the remaining text and the pattern after the `%`. An
     /// earlier `%` need not be retried, because starting later in the text cannot help the rest to match.
-    Percent(&'a [u8], &'a [u8]),
+    ReachedPercent(&'a [u8], &'a [u8]),
     /// There is no match at this position, but there may be one at a later position.
     Mismatch,
     /// The text ended too early, so no later position can match either.
-    TooShort,
+    TextTooShort,
 }
 
 #[cold]
@@ -28,20 +28,20 @@ pub(crate) fn trailing_escape_error() -> PgError {
 
 /// Matching options: whether case is ignored, and whether characters are UTF-8 or single bytes.
 #[derive(Clone, Copy)]
-struct Rules {
+struct LikeOptions {
     fold_case: bool,
-    utf8: bool,
+    is_utf8: bool,
 }
 
-impl Rules {
+impl LikeOptions {
     #[inline]
-    fn fold(self, byte: u8) -> u8 {
+    fn fold_byte(self, byte: u8) -> u8 {
         if self.fold_case { byte.to_ascii_lowercase() } else { byte }
     }
 
     /// Returns the position of the first occurrence of a byte.
     #[inline]
-    fn find(self, byte: u8, text: &[u8]) -> Option<usize> {
+    fn find_byte(self, byte: u8, text: &[u8]) -> Option<usize> {
         if self.fold_case {
             memchr::memchr2(byte.to_ascii_lowercase(), byte.to_ascii_uppercase(), text)
         } else {
@@ -52,7 +52,7 @@ impl Rules {
     /// Returns the length in bytes of the first character of a non-empty text.
     #[inline]
     fn char_len(self, text: &[u8]) -> usize {
-        if !self.utf8 || text[0] < 0x80 {
+        if !self.is_utf8 || text[0] < 0x80 {
             return 1;
         }
         1 + text[1..].iter().take_while(|byte| (0x80..0xC0).contains(*byte)).count()
@@ -67,15 +67,15 @@ impl Rules {
             match pattern[0] {
                 b'\\' => {
                     let Some(&literal) = pattern.get(1) else { return Err(trailing_escape_error()) };
-                    if self.fold(literal) != self.fold(text[0]) {
+                    if self.fold_byte(literal) != self.fold_byte(text[0]) {
                         return Ok(MatchResult::Mismatch);
                     }
                     (text, pattern) = (&text[1..], &pattern[2..]);
                 }
-                b'%' => return Ok(MatchResult::Percent(text, &pattern[1..])),
+                b'%' => return Ok(MatchResult::ReachedPercent(text, &pattern[1..])),
                 b'_' => (text, pattern) = (&text[self.char_len(text)..], &pattern[1..]),
                 literal => {
-                    if self.fold(literal) != self.fold(text[0]) {
+                    if self.fold_byte(literal) != self.fold_byte(text[0]) {
                         return Ok(MatchResult::Mismatch);
                     }
                     (text, pattern) = (&text[1..], &pattern[1..]);
@@ -86,7 +86,7 @@ impl Rules {
             return Ok(MatchResult::Mismatch);
         }
         let rest = pattern.iter().position(|byte| *byte != b'%');
-        Ok(if rest.is_none() { MatchResult::Match } else { MatchResult::TooShort })
+        Ok(if rest.is_none() { MatchResult::Match } else { MatchResult::TextTooShort })
     }
 
     /// Matches a `pattern` that follows a `%`, by trying every position at which its next literal occurs.
@@ -99,7 +99,7 @@ impl Rules {
         while let Some(&wildcard) = pattern.first() {
             match wildcard {
                 b'%' => {}
-                b'_' if text.is_empty() => return Ok(MatchResult::TooShort),
+                b'_' if text.is_empty() => return Ok(MatchResult::TextTooShort),
                 b'_' => text = &text[self.char_len(text)..],
                 _ => break,
             }
@@ -108,7 +108,7 @@ impl Rules {
         let Some(&first) = pattern.first() else { return Ok(MatchResult::Match) };
         let literal = if first == b'\\' { *pattern.get(1).ok_or_else(trailing_escape_error)? } else { first };
         // The first byte of a character is never found inside of another.
-        while let Some(at) = self.find(literal, text) {
+        while let Some(at) = self.find_byte(literal, text) {
             match self.matches(&text[at..], pattern)? {
                 MatchResult::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
                 MatchResult::Mismatch => {}
@@ -116,14 +116,14 @@ impl Rules {
             }
             text = &text[at + 1..];
         }
-        Ok(MatchResult::TooShort)
+        Ok(MatchResult::TextTooShort)
     }
 }
 
-fn run(text: &[u8], pattern: &[u8], fold_case: bool, utf8: bool) -> PgResult<bool> {
-    let rules = Rules { fold_case, utf8 };
+fn match_pattern(text: &[u8], pattern: &[u8], fold_case: bool, is_utf8: bool) -> PgResult<bool> {
+    let rules = LikeOptions { fold_case, is_utf8 };
     let mut outcome = rules.matches(text, pattern)?;
-    while let MatchResult::Percent(text, pattern) = outcome {
+    while let MatchResult::ReachedPercent(text, pattern) = outcome {
         outcome = rules.matches_after_percent(text, pattern)?;
     }
     Ok(matches!(outcome, MatchResult::Match))
@@ -134,11 +134,11 @@ fn run(text: &[u8], pattern: &[u8], fold_case: bool, utf8: bool) -> PgResult<boo
 /// # Errors
 /// `22025` when the pattern ends with the escape character.
 pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
-    run(text.as_bytes(), pattern.as_bytes(), false, true)
+    match_pattern(text.as_bytes(), pattern.as_bytes(), false, true)
 }
 
 fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    match for_search(ctx, "LIKE")? {
+    match search_collator(ctx, "LIKE")? {
         Some(collator) => {
             crate::memory::reserve_for_copies(text.len() + pattern.len())?;
             collator.like(text, pattern)
@@ -159,7 +159,7 @@ pub(crate) fn ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResul
     let collation = Collation::for_call(ctx, "ILIKE")?;
     check_deterministic(ctx, "ILIKE")?;
     if collation.can_use_ascii_case(text) && collation.can_use_ascii_case(pattern) {
-        return run(text.as_bytes(), pattern.as_bytes(), true, true);
+        return match_pattern(text.as_bytes(), pattern.as_bytes(), true, true);
     }
     like(&collation.lower(text), &collation.lower(pattern))
 }
@@ -169,7 +169,7 @@ fn not_ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool>
 }
 
 fn bytea_like(text: &[u8], pattern: &[u8]) -> PgResult<bool> {
-    run(text, pattern, false, false)
+    match_pattern(text, pattern, false, false)
 }
 
 fn bytea_not_like(text: &[u8], pattern: &[u8]) -> PgResult<bool> {
@@ -177,7 +177,7 @@ fn bytea_not_like(text: &[u8], pattern: &[u8]) -> PgResult<bool> {
 }
 
 #[cold]
-fn bad_escape() -> PgError {
+fn invalid_escape_error() -> PgError {
     PgError::new(code::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
         .hint("Escape string must be empty or one character.")
 }
@@ -187,7 +187,7 @@ fn like_escape(pattern: &str, escape: &str) -> PgResult<String> {
     let mut chars = escape.chars();
     let (escape, more) = (chars.next(), chars.next());
     if more.is_some() {
-        return Err(bad_escape());
+        return Err(invalid_escape_error());
     }
     let mut out = String::with_capacity(pattern.len() + 8);
     match escape {
@@ -239,7 +239,7 @@ fn like_escape_bytea(pattern: &[u8], escape: &[u8]) -> PgResult<Vec<u8>> {
                 after_escape = false;
             }
         }
-        _ => return Err(bad_escape()),
+        _ => return Err(invalid_escape_error()),
     }
     Ok(out)
 }
@@ -261,7 +261,7 @@ builtins! {
 
 #[cfg(test)]
 mod tests {
-    use super::run;
+    use super::match_pattern;
 
     #[test]
     fn percent_tries_every_position() {
@@ -273,8 +273,8 @@ mod tests {
             ("a%b%c", "%\\%c", [true, true]),
             ("{", "%[", [false, false]),
         ] {
-            let found =
-                [false, true].map(|fold| run(text.as_bytes(), pattern.as_bytes(), fold, true).unwrap());
+            let found = [false, true]
+                .map(|fold| match_pattern(text.as_bytes(), pattern.as_bytes(), fold, true).unwrap());
             assert_eq!(found, expected, "{text} LIKE {pattern}");
         }
     }

@@ -4,7 +4,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::collation::search::for_search;
+use crate::collation::search::search_collator;
 use crate::collation::{Collation, check_deterministic};
 use crate::text::{NAME_MAX_BYTES, bpchar_key};
 use crate::{Datum, Oid, types};
@@ -110,7 +110,7 @@ fn char_offset(text: &str, index: usize) -> usize {
 }
 
 #[cold]
-fn negative_length() -> PgError {
+fn negative_length_error() -> PgError {
     PgError::new(code::SUBSTRING_ERROR, "negative substring length not allowed")
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn substring_range(start: i32, length: Option<i32>) -> PgResult<(usiz
     let first = start.max(1) as usize - 1;
     let Some(length) = length else { return Ok((first, None)) };
     if length < 0 {
-        return Err(negative_length());
+        return Err(negative_length_error());
     }
     // If the end overflows an integer, it is past the end of any string.
     let end = start.checked_add(length).map(|end| (end.max(1) as usize - 1).max(first));
@@ -158,9 +158,10 @@ fn substr_to_end(text: &Arc<str>, start: i32) -> PgResult<Arc<str>> {
 
 fn overlay(text: &str, replacement: &str, start: i32, length: i32) -> PgResult<String> {
     if start <= 0 {
-        return Err(negative_length());
+        return Err(negative_length_error());
     }
-    let resume = start.checked_add(length).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
+    let resume =
+        start.checked_add(length).ok_or_else(|| crate::integer::ops::out_of_range_error("integer"))?;
     let head = slice(text, 1, Some(start - 1))?;
     let tail = slice(text, resume, None)?;
     Ok([head, replacement, tail].concat())
@@ -195,7 +196,7 @@ fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
 
 /// One-based position of the first occurrence, 0 if there is none.
 fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
-    let start = match for_search(ctx, "substring searches")? {
+    let start = match search_collator(ctx, "substring searches")? {
         Some(collator) if !part.is_empty() => {
             crate::memory::reserve_for_copies(text.len() + part.len())?;
             collator.find(text, part)?.map(|found| found.start)
@@ -212,7 +213,7 @@ fn starts_with(ctx: &CallContext<'_>, text: &str, prefix: &str) -> PgResult<bool
 
 /// Returns the `54000` error for a string that would exceed one gigabyte.
 #[cold]
-fn too_large() -> PgError {
+fn too_large_error() -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
 }
 
@@ -220,7 +221,7 @@ fn too_large() -> PgError {
 fn check_size(bytes: Option<usize>) -> PgResult<()> {
     match bytes {
         Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => crate::limits::reserve_for_string(bytes),
-        _ => Err(too_large()),
+        _ => Err(too_large_error()),
     }
 }
 
@@ -232,7 +233,7 @@ fn repeat(ctx: &crate::CallContext<'_>, text: &str, count: i32) -> PgResult<Stri
 }
 
 /// Returns the text truncated to `len` characters, and the padding needed to reach that length.
-fn padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
+fn truncate_and_padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
     let len = len.max(0) as usize;
     let kept = &text[..char_offset(text, len)];
     let have = char_count(kept);
@@ -243,19 +244,19 @@ fn padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String
 }
 
 fn lpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
-    padding(text, len, fill).map(|(kept, pad)| pad + kept)
+    truncate_and_padding(text, len, fill).map(|(kept, pad)| pad + kept)
 }
 
 fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
-    padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
+    truncate_and_padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
 }
 
 /// Returns a function that finds the first position of a character in `set`. A long set is hashed, so that the work
 /// stays linear.
 fn position_lookup(set: &str) -> impl Fn(char) -> Option<usize> {
-    const SHORT_BYTES: usize = 128;
+    const MAX_LINEAR_SEARCH_BYTES: usize = 128;
     let mut places = rustc_hash::FxHashMap::default();
-    if set.len() > SHORT_BYTES {
+    if set.len() > MAX_LINEAR_SEARCH_BYTES {
         set.chars().enumerate().for_each(|(at, c)| _ = places.entry(c).or_insert(at));
     }
     move |c| if places.is_empty() { set.chars().position(|own| own == c) } else { places.get(&c).copied() }
@@ -300,11 +301,11 @@ fn upper(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
 }
 
 fn initcap(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::for_call(ctx, "initcap() function")?.title(text))
+    Ok(Collation::for_call(ctx, "initcap() function")?.title_case(text))
 }
 
 fn casefold(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
-    Ok(Collation::for_call(ctx, "casefold() function")?.fold(text))
+    Ok(Collation::for_call(ctx, "casefold() function")?.fold_case(text))
 }
 
 fn reverse(text: &str) -> String {
@@ -312,7 +313,7 @@ fn reverse(text: &str) -> String {
 }
 
 fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
-    if let Some(collator) = for_search(ctx, "substring searches")?
+    if let Some(collator) = search_collator(ctx, "substring searches")?
         && !from.is_empty()
     {
         let kept = collator.split(text, from)?;
@@ -343,7 +344,7 @@ fn translate(text: &str, from: &str, to: &str) -> String {
 
 /// `split_part`: returns the field with this number, counted from the end if it is negative.
 fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
-    let collator = for_search(ctx, "substring searches")?;
+    let collator = search_collator(ctx, "substring searches")?;
     if field == 0 {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -413,14 +414,14 @@ fn database_encoding() -> Arc<str> {
 }
 
 /// `pg_typeof`: returns the argument's declared type, even if it is NULL.
-fn type_of(ctx: &crate::CallContext<'_>, _args: &[Datum]) -> PgResult<Datum> {
+fn pg_typeof(ctx: &crate::CallContext<'_>, _args: &[Datum]) -> PgResult<Datum> {
     ctx.arg_type(0).map(Datum::Oid)
 }
 
 /// `num_nulls` and `num_nonnulls`.
 fn count_nulls(ctx: &crate::CallContext<'_>, args: &[Datum], count_null: bool) -> PgResult<Datum> {
     let count = |values: &[Datum]| values.iter().filter(|value| value.is_null() == count_null).count();
-    if !ctx.variadic {
+    if !ctx.is_variadic_call {
         return Ok(Datum::Int4(count(args) as i32));
     }
     Ok(match args {
@@ -505,7 +506,7 @@ builtins! {
     "to_hex64" = to_hex64: 1;
     "nameconcatoid" = name_concat_oid: 2;
     "getdatabaseencoding" = database_encoding: 0;
-    "pg_typeof" = type_of;
+    "pg_typeof" = pg_typeof;
     "pg_num_nulls" = num_nulls;
     "pg_num_nonnulls" = num_nonnulls;
 }

@@ -60,7 +60,7 @@ pub(crate) fn variadic_args(
     args: &[Datum],
     first: usize,
 ) -> PgResult<Option<Vec<(Datum, Oid)>>> {
-    if !ctx.variadic {
+    if !ctx.is_variadic_call {
         let mut values = Vec::with_capacity(args.len());
         for (at, value) in args.iter().enumerate().skip(first) {
             values.push((value.clone(), ctx.arg_type(at)?));
@@ -106,12 +106,12 @@ fn invalid_parameter(message: impl Into<String>) -> PgError {
 }
 
 /// One parsed specifier of a `format()` string, such as `%1$s`.
-struct Conversion {
+struct FormatSpecifier {
     /// The one-based position of the argument, if the specifier gives one as `n$`.
-    argument: Option<i32>,
+    argument_position: Option<i32>,
     align_left: bool,
     width: Width,
-    kind: char,
+    type_char: char,
 }
 
 enum Width {
@@ -138,7 +138,7 @@ impl FormatParser<'_> {
     }
 
     /// Parses an optional run of digits. Fails if the format string ends after it.
-    fn number(&mut self) -> PgResult<Option<i32>> {
+    fn parse_number(&mut self) -> PgResult<Option<i32>> {
         let mut value = None;
         while let Some(digit) = self.peek()?.to_digit(10) {
             let next = value.unwrap_or(0i32).checked_mul(10).and_then(|tens| tens.checked_add(digit as i32));
@@ -152,7 +152,7 @@ impl FormatParser<'_> {
     }
 
     /// Parses the conversion specification after a percent sign.
-    fn conversion(&mut self) -> PgResult<Conversion> {
+    fn parse_specifier(&mut self) -> PgResult<FormatSpecifier> {
         let check_position = |number: i32| {
             if number == 0 {
                 return Err(invalid_parameter(
@@ -161,16 +161,20 @@ impl FormatParser<'_> {
             }
             Ok(number)
         };
-        let mut conversion =
-            Conversion { argument: None, align_left: false, width: Width::Literal(0), kind: ' ' };
-        if let Some(number) = self.number()? {
+        let mut conversion = FormatSpecifier {
+            argument_position: None,
+            align_left: false,
+            width: Width::Literal(0),
+            type_char: ' ',
+        };
+        if let Some(number) = self.parse_number()? {
             if self.peek()? != '$' {
                 // A plain width ends the specification.
                 conversion.width = Width::Literal(number);
-                conversion.kind = self.kind()?;
+                conversion.type_char = self.parse_type_char()?;
                 return Ok(conversion);
             }
-            conversion.argument = Some(check_position(number)?);
+            conversion.argument_position = Some(check_position(number)?);
             self.skip();
         }
         while self.peek()? == '-' {
@@ -179,7 +183,7 @@ impl FormatParser<'_> {
         }
         if self.peek()? == '*' {
             self.skip();
-            let position = self.number()?;
+            let position = self.parse_number()?;
             if let Some(number) = position {
                 if self.peek()? != '$' {
                     return Err(invalid_parameter("width argument position must be ended by \"$\""));
@@ -188,14 +192,14 @@ impl FormatParser<'_> {
                 self.skip();
             }
             conversion.width = Width::Argument(position);
-        } else if let Some(number) = self.number()? {
+        } else if let Some(number) = self.parse_number()? {
             conversion.width = Width::Literal(number);
         }
-        conversion.kind = self.kind()?;
+        conversion.type_char = self.parse_type_char()?;
         Ok(conversion)
     }
 
-    fn kind(&mut self) -> PgResult<char> {
+    fn parse_type_char(&mut self) -> PgResult<char> {
         let kind = self.peek()?;
         if !matches!(kind, 's' | 'I' | 'L') {
             return Err(invalid_parameter(format!("unrecognized format() type specifier \"{kind}\""))
@@ -207,18 +211,18 @@ impl FormatParser<'_> {
 }
 
 /// Supplies the arguments of `format()`, in order or by position.
-struct Arguments {
+struct FormatArgs {
     values: Vec<(Datum, Oid)>,
-    next: usize,
+    next_index: usize,
 }
 
-impl Arguments {
+impl FormatArgs {
     fn take(&mut self, position: Option<i32>) -> PgResult<(Datum, Oid)> {
         if let Some(position) = position {
-            self.next = position as usize - 1;
+            self.next_index = position as usize - 1;
         }
-        let value = self.values.get(self.next).cloned();
-        self.next += 1;
+        let value = self.values.get(self.next_index).cloned();
+        self.next_index += 1;
         value.ok_or_else(|| invalid_parameter("too few arguments for format()"))
     }
 }
@@ -229,7 +233,8 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::Null),
         Some(template) => template.as_str()?,
     };
-    let mut arguments = Arguments { values: variadic_args(ctx, args, 1)?.unwrap_or_default(), next: 0 };
+    let mut arguments =
+        FormatArgs { values: variadic_args(ctx, args, 1)?.unwrap_or_default(), next_index: 0 };
     let mut out = String::with_capacity(template.len() + 16);
     let mut parser = FormatParser { rest: template };
     while let Some(at) = parser.rest.find('%') {
@@ -240,7 +245,7 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             parser.skip();
             continue;
         }
-        let conversion = parser.conversion()?;
+        let conversion = parser.parse_specifier()?;
         let width = match conversion.width {
             Width::Literal(width) => width,
             Width::Argument(position) => {
@@ -248,8 +253,8 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
                 width_argument(ctx, &value, type_oid)?
             }
         };
-        let (value, type_oid) = arguments.take(conversion.argument)?;
-        let text = format_value(ctx, conversion.kind, &value, type_oid)?;
+        let (value, type_oid) = arguments.take(conversion.argument_position)?;
+        let text = format_value(ctx, conversion.type_char, &value, type_oid)?;
         append_padded(&mut out, &text, width, conversion.align_left)?;
     }
     out.push_str(parser.rest);
@@ -310,7 +315,7 @@ fn append_padded(out: &mut String, text: &str, width: i32, align_left: bool) -> 
     Ok(())
 }
 
-fn bad_identifier(text: &str) -> PgError {
+fn invalid_identifier_error(text: &str) -> PgError {
     invalid_parameter(format!("string is not a valid identifier: \"{text}\""))
 }
 
@@ -323,10 +328,10 @@ fn parse_ident(text: &str, strict: bool) -> PgResult<ArrayValue> {
     let mut after_dot = false;
     loop {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let (name, tail) = quoted_identifier(quoted)
-                .ok_or_else(|| bad_identifier(text).detail("String has unclosed double quotes."))?;
+            let (name, tail) = parse_quoted_identifier(quoted)
+                .ok_or_else(|| invalid_identifier_error(text).detail("String has unclosed double quotes."))?;
             if name.is_empty() {
-                return Err(bad_identifier(text).detail("Quoted identifier must not be empty."));
+                return Err(invalid_identifier_error(text).detail("Quoted identifier must not be empty."));
             }
             parts.push(Datum::text(name));
             rest = tail;
@@ -335,7 +340,7 @@ fn parse_ident(text: &str, strict: bool) -> PgResult<ArrayValue> {
             parts.push(Datum::text(rest[..end].to_ascii_lowercase()));
             rest = &rest[end..];
         } else {
-            let error = bad_identifier(text);
+            let error = invalid_identifier_error(text);
             return Err(if rest.starts_with('.') {
                 error.detail("No valid identifier before \".\".")
             } else if after_dot {
@@ -351,13 +356,13 @@ fn parse_ident(text: &str, strict: bool) -> PgResult<ArrayValue> {
                 rest = tail.trim_start_matches(is_c_space);
             }
             None if rest.is_empty() || !strict => return Ok(ArrayValue::from_elems(types::TEXT, parts)),
-            None => return Err(bad_identifier(text)),
+            None => return Err(invalid_identifier_error(text)),
         }
     }
 }
 
 /// Parses a quoted identifier whose opening quote has been consumed. Returns its content and the remaining text.
-fn quoted_identifier(text: &str) -> Option<(String, &str)> {
+fn parse_quoted_identifier(text: &str) -> Option<(String, &str)> {
     let mut name = String::new();
     let mut rest = text;
     loop {

@@ -6,7 +6,7 @@
 mod letters;
 
 pub use letters::CtypeRules;
-pub(crate) use letters::class_of;
+pub(crate) use letters::build_class;
 
 use crate::args::builtins;
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
@@ -17,20 +17,20 @@ use unicode_normalization::UNICODE_VERSION;
 const _: () = assert!(UNICODE_VERSION.0 == 14 && UNICODE_VERSION.1 == 0, "PostgreSQL 15 has Unicode 14.0");
 
 #[derive(Clone, Copy)]
-enum Form {
+enum NormalForm {
     Nfc,
     Nfd,
     Nfkc,
     Nfkd,
 }
 
-impl Form {
-    fn named(name: &str) -> PgResult<Form> {
+impl NormalForm {
+    fn from_name(name: &str) -> PgResult<NormalForm> {
         match name.to_ascii_uppercase().as_str() {
-            "NFC" => Ok(Form::Nfc),
-            "NFD" => Ok(Form::Nfd),
-            "NFKC" => Ok(Form::Nfkc),
-            "NFKD" => Ok(Form::Nfkd),
+            "NFC" => Ok(NormalForm::Nfc),
+            "NFD" => Ok(NormalForm::Nfd),
+            "NFKC" => Ok(NormalForm::Nfkc),
+            "NFKD" => Ok(NormalForm::Nfkd),
             _ => {
                 let message = format!("invalid normalization form: {name}");
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message))
@@ -45,10 +45,10 @@ impl Form {
         for run in text.split_inclusive(is_newer) {
             let known = run.trim_end_matches(is_newer);
             out.push_str(&match self {
-                Form::Nfc => ComposingNormalizerBorrowed::new_nfc().normalize(known),
-                Form::Nfd => DecomposingNormalizerBorrowed::new_nfd().normalize(known),
-                Form::Nfkc => ComposingNormalizerBorrowed::new_nfkc().normalize(known),
-                Form::Nfkd => DecomposingNormalizerBorrowed::new_nfkd().normalize(known),
+                NormalForm::Nfc => ComposingNormalizerBorrowed::new_nfc().normalize(known),
+                NormalForm::Nfd => DecomposingNormalizerBorrowed::new_nfd().normalize(known),
+                NormalForm::Nfkc => ComposingNormalizerBorrowed::new_nfkc().normalize(known),
+                NormalForm::Nfkd => DecomposingNormalizerBorrowed::new_nfkd().normalize(known),
             });
             out.push_str(&run[known.len()..]);
         }
@@ -57,11 +57,11 @@ impl Form {
 }
 
 fn normalize(text: &str, form: &str) -> PgResult<String> {
-    Ok(Form::named(form)?.normalize(text))
+    Ok(NormalForm::from_name(form)?.normalize(text))
 }
 
 fn is_normalized(text: &str, form: &str) -> PgResult<bool> {
-    let form = Form::named(form)?;
+    let form = NormalForm::from_name(form)?;
     // ASCII text is normalized in every form.
     Ok(text.is_ascii() || form.normalize(text) == text)
 }
@@ -70,8 +70,8 @@ fn is_assigned(text: &str) -> bool {
     text.chars().all(|c| CtypeRules::BuiltinStandard.is_assigned(c))
 }
 
-fn version() -> &'static str {
-    letters::BUILTIN_UNICODE
+fn unicode_version() -> &'static str {
+    letters::BUILTIN_UNICODE_VERSION
 }
 
 fn icu_version() -> &'static str {
@@ -80,7 +80,7 @@ fn icu_version() -> &'static str {
 
 builtins! {
     "unicode_assigned" = is_assigned: 1;
-    "unicode_version" = version: 0;
+    "unicode_version" = unicode_version: 0;
     "icu_unicode_version" = icu_version: 0;
     "unicode_normalize_func" = normalize: 2;
     "unicode_is_normalized" = is_normalized: 2;

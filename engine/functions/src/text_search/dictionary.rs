@@ -26,7 +26,7 @@ pub struct TsDictionary {
 
 enum Template {
     Simple {
-        accept: bool,
+        accept_non_stop_words: bool,
     },
     Snowball(Stemmer),
     Ispell(Box<Ispell>),
@@ -46,17 +46,17 @@ pub(crate) struct WordLexeme {
     pub text: String,
     /// Which alternative analysis of the word this lexeme belongs to (PostgreSQL's `nvariant`). A word may have
     /// several, each with several consecutive lexemes.
-    pub variant: usize,
+    pub variant_number: usize,
     /// Whether the lexeme matches as a prefix in a query.
-    pub prefix: bool,
+    pub is_prefix: bool,
 }
 
 /// The lexemes of a word; a stop word has none.
 pub(crate) type WordLexemes = SmallVec<[WordLexeme; 1]>;
 
 impl WordLexeme {
-    pub(super) fn single(text: String, prefix: bool) -> WordLexemes {
-        smallvec![WordLexeme { text, variant: 0, prefix }]
+    pub(super) fn single(text: String, is_prefix: bool) -> WordLexemes {
+        smallvec![WordLexeme { text, variant_number: 0, is_prefix }]
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) enum LexizeResult {
     Unknown,
     Known(WordLexemes),
     /// The token is replaced by this text, which is passed on to the following dictionaries.
-    Changed(String),
+    Filtered(String),
     /// These words replace the token and the given number of following tokens.
     Phrase(Vec<WordLexemes>, usize),
 }
@@ -79,42 +79,48 @@ impl TsDictionary {
     pub fn new(lexize: &str, options: &[TsOption], other: &dyn Fn(&str) -> PgResult<Self>) -> PgResult<Self> {
         let (template, stop_list) = match lexize {
             "dsimple_lexize" => {
-                let [accept, stop_list] = values(options, "simple dictionary", ["Accept", "StopWords"])?;
-                (Template::Simple { accept: boolean(accept.unwrap_or("true"), "accept")? }, stop_list)
+                let [accept, stop_list] =
+                    option_values(options, "simple dictionary", ["Accept", "StopWords"])?;
+                (
+                    Template::Simple {
+                        accept_non_stop_words: parse_bool_option(accept.unwrap_or("true"), "accept")?,
+                    },
+                    stop_list,
+                )
             }
             "dispell_lexize" => {
                 let [words, affixes, stop_list] =
-                    values(options, "Ispell", ["DictFile", "AffFile", "StopWords"])?;
-                let affixes = files::read(required(affixes, "AffFile")?, "affix", "affix")?;
-                let words = files::read(required(words, "DictFile")?, "dict", "dictionary")?;
+                    option_values(options, "Ispell", ["DictFile", "AffFile", "StopWords"])?;
+                let affixes = files::read(required_option(affixes, "AffFile")?, "affix", "affix")?;
+                let words = files::read(required_option(words, "DictFile")?, "dict", "dictionary")?;
                 (Template::Ispell(Ispell::parse(&words, &affixes)?.into()), stop_list)
             }
             "dsynonym_lexize" => {
-                let [file, case] = values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
-                let case_sensitive = boolean(case.unwrap_or("false"), "casesensitive")?;
-                let text = files::read(required(file, "Synonyms")?, "syn", "synonym")?;
+                let [file, case] = option_values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
+                let case_sensitive = parse_bool_option(case.unwrap_or("false"), "casesensitive")?;
+                let text = files::read(required_option(file, "Synonyms")?, "syn", "synonym")?;
                 let text = if case_sensitive { text } else { CtypeRules::Unicode.lower_text(&text) };
                 (
                     Template::Synonym {
-                        synonyms: text.lines().filter_map(synonym).collect(),
+                        synonyms: text.lines().filter_map(parse_synonym_line).collect(),
                         case_sensitive,
                     },
                     None,
                 )
             }
             "thesaurus_lexize" => {
-                let [file, name] = values(options, "Thesaurus", ["DictFile", "Dictionary"])?;
-                let text = files::read(required(file, "DictFile")?, "ths", "thesaurus")?;
+                let [file, name] = option_values(options, "Thesaurus", ["DictFile", "Dictionary"])?;
+                let text = files::read(required_option(file, "DictFile")?, "ths", "thesaurus")?;
                 (
                     Template::Thesaurus(
-                        Thesaurus::parse(&text, other(required(name, "Dictionary")?)?)?.into(),
+                        Thesaurus::parse(&text, other(required_option(name, "Dictionary")?)?)?.into(),
                     ),
                     None,
                 )
             }
             "dsnowball_lexize" => {
-                let [language, stop_list] = values(options, "Snowball", ["Language", "StopWords"])?;
-                let language = required(language, "Language")?;
+                let [language, stop_list] = option_values(options, "Snowball", ["Language", "StopWords"])?;
+                let language = required_option(language, "Language")?;
                 (Template::Snowball(Stemmer::for_language(language)?), stop_list)
             }
             _ => {
@@ -123,7 +129,7 @@ impl TsDictionary {
                 let filter = crate::builtin(lexize).ok_or_else(missing)?;
                 // A filter's rules are built in, and are named after its extension.
                 let name = lexize.split_once(':').map_or(lexize, |(extension, _)| extension);
-                if values(options, name, ["Rules"])? != [Some(name)] {
+                if option_values(options, name, ["Rules"])? != [Some(name)] {
                     return Err(PgError::unsupported(format!(
                         "a dictionary with other rules than \"{name}\""
                     )));
@@ -131,7 +137,7 @@ impl TsDictionary {
                 (Template::Filter(filter), None)
             }
         };
-        Ok(TsDictionary { template, stop_words: stop_words(stop_list.unwrap_or(""))? })
+        Ok(TsDictionary { template, stop_words: load_stop_words(stop_list.unwrap_or(""))? })
     }
 
     /// Looks a token up. `following` yields the words that could form a phrase with it, each with its distance in
@@ -145,14 +151,14 @@ impl TsDictionary {
     ) -> PgResult<LexizeResult> {
         Ok(match &self.template {
             Template::Filter(filter) => match filter(ctx, &[Datum::text(token)])? {
-                Datum::Array(changed) => LexizeResult::Changed(arg::<&str>(&changed.elems, 0)?.into()),
+                Datum::Array(changed) => LexizeResult::Filtered(arg::<&str>(&changed.elems, 0)?.into()),
                 _ => LexizeResult::Unknown,
             },
             Template::Thesaurus(thesaurus) => {
                 let words = std::iter::once((0, token))
                     .chain(following.map(|(distance, word)| (distance, word as &str)));
                 thesaurus
-                    .replace(letters, words)
+                    .find_longest_phrase(letters, words)
                     .map_or(LexizeResult::Unknown, |(more, words)| LexizeResult::Phrase(words.to_vec(), more))
             }
             _ => self.lexize_word(letters, token).map_or(LexizeResult::Unknown, LexizeResult::Known),
@@ -167,15 +173,21 @@ impl TsDictionary {
                 synonyms.get(if *case_sensitive { token } else { &lower }).cloned()
             }
             Template::Ispell(ispell) => {
-                let readings = ispell.variants(&lower);
-                let forms = readings.iter().enumerate().flat_map(|(variant, stems)| {
-                    stems.iter().map(move |stem| WordLexeme { text: (*stem).into(), variant, prefix: false })
+                let readings = ispell.analyze_word(&lower);
+                let forms = readings.iter().enumerate().flat_map(|(variant_number, stems)| {
+                    stems.iter().map(move |stem| WordLexeme {
+                        text: (*stem).into(),
+                        variant_number,
+                        is_prefix: false,
+                    })
                 });
                 (!readings.is_empty())
                     .then(|| forms.filter(|form| !self.stop_words.contains(&form.text)).collect())
             }
             _ if lower.is_empty() || self.stop_words.contains(&lower) => Some(WordLexemes::new()),
-            Template::Simple { accept: false } | Template::Filter(_) | Template::Thesaurus(_) => None,
+            Template::Simple { accept_non_stop_words: false }
+            | Template::Filter(_)
+            | Template::Thesaurus(_) => None,
             Template::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
                 Some(WordLexeme::single(stemmer.stem(lower), false))
             }
@@ -184,28 +196,28 @@ impl TsDictionary {
     }
 }
 
-fn synonym(line: &str) -> Option<(String, WordLexemes)> {
+fn parse_synonym_line(line: &str) -> Option<(String, WordLexemes)> {
     let mut words = line.split_whitespace();
     let (word, synonym) = (words.next()?, words.next()?);
     let prefix = synonym.strip_suffix('*').filter(|prefix| !prefix.is_empty());
     Some((word.into(), WordLexeme::single(prefix.unwrap_or(synonym).into(), prefix.is_some())))
 }
 
-fn required<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> {
-    value.ok_or_else(|| invalid(format!("missing {name} parameter")))
+fn required_option<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> {
+    value.ok_or_else(|| invalid_parameter_error(format!("missing {name} parameter")))
 }
 
-fn boolean(value: &str, name: &str) -> PgResult<bool> {
+fn parse_bool_option(value: &str, name: &str) -> PgResult<bool> {
     crate::boolean::parse_bool(value)
         .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, format!("{name} requires a Boolean value")))
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> PgError {
+pub(super) fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message.into())
 }
 
 /// The values of a template's options, each of which may be given once.
-fn values<'o, const N: usize>(
+fn option_values<'o, const N: usize>(
     options: &'o [TsOption],
     template: &str,
     names: [&str; N],
@@ -213,15 +225,17 @@ fn values<'o, const N: usize>(
     let mut values = [None; N];
     for TsOption { name, value, .. } in options {
         let at = names.iter().position(|known| known.to_ascii_lowercase() == *name);
-        let at = at.ok_or_else(|| invalid(format!("unrecognized {template} parameter: \"{name}\"")))?;
+        let at = at.ok_or_else(|| {
+            invalid_parameter_error(format!("unrecognized {template} parameter: \"{name}\""))
+        })?;
         if values[at].replace(value.as_str()).is_some() {
-            return Err(invalid(format!("multiple {} parameters", names[at])));
+            return Err(invalid_parameter_error(format!("multiple {} parameters", names[at])));
         }
     }
     Ok(values)
 }
 
-fn stop_words(list: &str) -> PgResult<FxHashSet<String>> {
+fn load_stop_words(list: &str) -> PgResult<FxHashSet<String>> {
     if list.is_empty() {
         return Ok(FxHashSet::default());
     }
@@ -239,7 +253,7 @@ fn ts_lexize(ctx: &CallContext<'_>, dictionary: OidArg, token: &str) -> PgResult
     let forms = match dictionary.lexize(ctx, CtypeRules::for_database(ctx.env), token, std::iter::empty())? {
         LexizeResult::Unknown => return Ok(None),
         LexizeResult::Known(forms) => forms,
-        LexizeResult::Changed(text) => WordLexeme::single(text, false),
+        LexizeResult::Filtered(text) => WordLexeme::single(text, false),
         LexizeResult::Phrase(words, _) => words.into_iter().flatten().collect(),
     };
     let lexemes = forms.into_iter().map(|form| Datum::text(form.text)).collect();

@@ -1,23 +1,23 @@
 //! `to_tsvector` and `ts_headline` over the strings of a JSON document.
 
-use super::dictionary::invalid;
+use super::dictionary::invalid_parameter_error;
 use super::headline::HeadlineGenerator;
-use super::text::vector_of_texts;
+use super::text::texts_to_tsvector;
 use crate::args::{IntoDatum, OidArg, arg, builtins};
-use crate::json::parse::{Escapes, Node, NodeKind, parse};
+use crate::json::parse::{EscapeMode, Node, NodeKind, parse};
 use crate::json::text::write_string;
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::PgResult;
 use std::borrow::Cow;
 
-const STRINGS: u8 = 1;
-const NUMBERS: u8 = 2;
-const BOOLEANS: u8 = 4;
-const KEYS: u8 = 8;
+const INCLUDE_STRINGS: u8 = 1;
+const INCLUDE_NUMBERS: u8 = 2;
+const INCLUDE_BOOLEANS: u8 = 4;
+const INCLUDE_KEYS: u8 = 8;
 
 /// Returns the JSON argument as text. The text of a `jsonb` lists its members in their stored order, so both types can
 /// be processed as text.
-fn document(args: &[Datum]) -> PgResult<Cow<'_, str>> {
+fn json_arg_text(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     Ok(match arg(args, 1)? {
         &Datum::Jsonb(_) => arg::<&Jsonb>(args, 1)?.to_text().into(),
         json => json.as_str()?.into(),
@@ -26,39 +26,47 @@ fn document(args: &[Datum]) -> PgResult<Cow<'_, str>> {
 
 /// Converts a filter argument to flags for the kinds of JSON values to include.
 fn parse_filter(filter: &Jsonb) -> PgResult<u8> {
-    const HINT: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
+    const FILTER_VALUES_HINT: &str =
+        "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
     let flags = match filter {
-        Jsonb::Object(_) => return Err(invalid("wrong flag type, only arrays and scalars are allowed")),
+        Jsonb::Object(_) => {
+            return Err(invalid_parameter_error("wrong flag type, only arrays and scalars are allowed"));
+        }
         Jsonb::Array(flags) => flags.as_slice(),
         flag => std::slice::from_ref(flag),
     };
     let mut wanted = 0;
     for flag in flags {
         let Jsonb::String(name) = flag else {
-            return Err(invalid("flag array element is not a string").hint(HINT));
+            return Err(
+                invalid_parameter_error("flag array element is not a string").hint(FILTER_VALUES_HINT)
+            );
         };
         wanted |= match name.to_ascii_lowercase().as_str() {
-            "string" => STRINGS,
-            "numeric" => NUMBERS,
-            "boolean" => BOOLEANS,
-            "key" => KEYS,
+            "string" => INCLUDE_STRINGS,
+            "numeric" => INCLUDE_NUMBERS,
+            "boolean" => INCLUDE_BOOLEANS,
+            "key" => INCLUDE_KEYS,
             "all" => u8::MAX,
-            _ => return Err(invalid(format!("wrong flag in flag array: \"{name}\"")).hint(HINT)),
+            _ => {
+                return Err(invalid_parameter_error(format!("wrong flag in flag array: \"{name}\""))
+                    .hint(FILTER_VALUES_HINT));
+            }
         };
     }
     Ok(wanted)
 }
 
-fn collect<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'a str>) {
+fn collect_texts<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'a str>) {
     match &node.kind {
-        NodeKind::String(value) if wanted & STRINGS != 0 => out.push(value),
-        NodeKind::Number if wanted & NUMBERS != 0 => out.push(&text[node.span.clone()]),
-        NodeKind::Bool(_) if wanted & BOOLEANS != 0 => out.push(&text[node.span.clone()]),
-        NodeKind::Array(items) => items.iter().for_each(|item| collect(item, text, wanted, out)),
+        NodeKind::String(value) if wanted & INCLUDE_STRINGS != 0 => out.push(value),
+        NodeKind::Number if wanted & INCLUDE_NUMBERS != 0 => out.push(&text[node.span.clone()]),
+        NodeKind::Bool(_) if wanted & INCLUDE_BOOLEANS != 0 => out.push(&text[node.span.clone()]),
+        NodeKind::Array(items) => items.iter().for_each(|item| collect_texts(item, text, wanted, out)),
         NodeKind::Object(members) => {
             for (key, value) in members {
-                out.extend((wanted & KEYS != 0).then_some(key.as_str()));
-                collect(value, text, wanted, out);
+                out.extend((wanted & INCLUDE_KEYS != 0).then_some(key.as_str()));
+                collect_texts(value, text, wanted, out);
             }
         }
         _ => {}
@@ -66,21 +74,26 @@ fn collect<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'a str>
 }
 
 fn to_tsvector(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let wanted = if args.len() > 2 { parse_filter(arg(args, 2)?)? } else { STRINGS };
-    let text = document(args)?;
-    let (root, mut texts) = (parse(&text, Escapes::Decode)?, Vec::new());
-    collect(&root, &text, wanted, &mut texts);
-    vector_of_texts(ctx, arg::<OidArg>(args, 0)?.0, &texts, true).into_datum()
+    let wanted = if args.len() > 2 { parse_filter(arg(args, 2)?)? } else { INCLUDE_STRINGS };
+    let text = json_arg_text(args)?;
+    let (root, mut texts) = (parse(&text, EscapeMode::Decode)?, Vec::new());
+    collect_texts(&root, &text, wanted, &mut texts);
+    texts_to_tsvector(ctx, arg::<OidArg>(args, 0)?.0, &texts, true).into_datum()
 }
 
-fn write(node: &Node, text: &str, headliner: &HeadlineGenerator<'_>, out: &mut String) -> PgResult<()> {
+fn write_highlighted_json(
+    node: &Node,
+    text: &str,
+    headliner: &HeadlineGenerator<'_>,
+    out: &mut String,
+) -> PgResult<()> {
     match &node.kind {
         NodeKind::String(value) => write_string(&headliner.headline(value)?, out),
         NodeKind::Array(items) => {
             out.push('[');
             for (at, item) in items.iter().enumerate() {
                 out.extend((at > 0).then_some(','));
-                write(item, text, headliner, out)?;
+                write_highlighted_json(item, text, headliner, out)?;
             }
             out.push(']');
         }
@@ -90,7 +103,7 @@ fn write(node: &Node, text: &str, headliner: &HeadlineGenerator<'_>, out: &mut S
                 out.extend((at > 0).then_some(','));
                 write_string(key, out);
                 out.push(':');
-                write(value, text, headliner, out)?;
+                write_highlighted_json(value, text, headliner, out)?;
             }
             out.push('}');
         }
@@ -100,8 +113,13 @@ fn write(node: &Node, text: &str, headliner: &HeadlineGenerator<'_>, out: &mut S
 }
 
 fn headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (text, mut out) = (document(args)?, String::new());
-    write(&parse(&text, Escapes::Decode)?, &text, &HeadlineGenerator::from_args(ctx, args)?, &mut out)?;
+    let (text, mut out) = (json_arg_text(args)?, String::new());
+    write_highlighted_json(
+        &parse(&text, EscapeMode::Decode)?,
+        &text,
+        &HeadlineGenerator::from_args(ctx, args)?,
+        &mut out,
+    )?;
     if matches!(args[1], Datum::Jsonb(_)) { Jsonb::from_text(&out).into_datum() } else { out.into_datum() }
 }
 

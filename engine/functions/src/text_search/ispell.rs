@@ -3,16 +3,19 @@
 mod affixes;
 
 use crate::text::unicode::CtypeRules;
-use affixes::{ALONE, Affix, Affixes, CompoundPositions, FIRST, Flag, LAST, MIDDLE};
+use affixes::{
+    Affix, AffixFlag, Affixes, COMPOUND_FIRST, COMPOUND_LAST, COMPOUND_MIDDLE, CompoundPositions,
+    STANDALONE_WORD,
+};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 
 const MAX_WORD_BYTES: usize = 256;
-const MAX_SPLITS: usize = 100;
+const MAX_COMPOUND_SPLITS: usize = 100;
 
 pub(super) struct Ispell {
     affixes: Affixes,
-    words: FxHashMap<String, (Vec<Flag>, CompoundPositions)>,
+    words: FxHashMap<String, (Vec<AffixFlag>, CompoundPositions)>,
 }
 
 impl Ispell {
@@ -20,13 +23,15 @@ impl Ispell {
         let (affixes, mut entries) = (Affixes::parse(affix_file)?, Vec::new());
         for entry in word_file.lines().filter_map(|line| line.split_ascii_whitespace().next()) {
             let (word, flags) = entry.split_once('/').unwrap_or((entry, ""));
-            entries.push((CtypeRules::Unicode.lower_text(word), affixes.unalias(flags)?));
+            entries.push((CtypeRules::Unicode.lower_text(word), affixes.resolve_flag_alias(flags)?));
         }
         entries.sort_unstable();
         let mut words = FxHashMap::default();
         for homonyms in entries.chunk_by(|a, b| a.0 == b.0) {
-            let flags =
-                homonyms.iter().map(|(_, written)| affixes.flags(written)).collect::<PgResult<Vec<_>>>()?;
+            let flags = homonyms
+                .iter()
+                .map(|(_, written)| affixes.parse_flags(written))
+                .collect::<PgResult<Vec<_>>>()?;
             let places = flags.iter().fold(0, |all, flags| all | affixes.word_positions(flags));
             words.insert(homonyms[0].0.clone(), (flags.concat(), places));
         }
@@ -34,30 +39,31 @@ impl Ispell {
     }
 
     /// Returns every analysis of a lower-case word, each as the list of stems that it consists of.
-    pub(super) fn variants(&self, word: &str) -> Vec<Vec<&str>> {
+    pub(super) fn analyze_word(&self, word: &str) -> Vec<Vec<&str>> {
         if word.len() > MAX_WORD_BYTES {
             return Vec::new();
         }
-        let mut readings = Vec::from_iter(self.stems(word, ALONE).into_iter().map(|stem| vec![stem]));
-        if !self.affixes.compounding.is_empty() {
-            readings.extend(self.splits(word, FIRST, &mut FxHashMap::default()));
+        let mut readings =
+            Vec::from_iter(self.stems(word, STANDALONE_WORD).into_iter().map(|stem| vec![stem]));
+        if !self.affixes.compound_flags.is_empty() {
+            readings.extend(self.compound_splits(word, COMPOUND_FIRST, &mut FxHashMap::default()));
         }
         readings
     }
 
-    fn lookup_stem(&self, word: &str, flag: Option<Flag>, place: CompoundPositions) -> Option<&str> {
+    fn lookup_stem(&self, word: &str, flag: Option<AffixFlag>, place: CompoundPositions) -> Option<&str> {
         let (word, (flags, places)) = self.words.get_key_value(word)?;
         (places & place != 0 && flag.is_none_or(|flag| flags.contains(&flag))).then_some(word)
     }
 
     fn stems(&self, word: &str, place: CompoundPositions) -> Vec<&str> {
         let mut stems = Vec::from_iter(self.lookup_stem(word, None, place));
-        self.without_prefixes(word, false, place, &mut stems);
+        self.collect_unprefixed_stems(word, false, place, &mut stems);
         for (head, tail) in split_points(word).rev() {
             for suffix in usable_affixes(self.affixes.suffixes.get(tail), place) {
-                let stem = [head, &suffix.stripped].concat();
+                let stem = [head, &suffix.stripped_text].concat();
                 let mut found = Vec::from_iter(self.lookup_stem(&stem, Some(suffix.flag), place));
-                self.without_prefixes(&stem, suffix.is_cross_product, place, &mut found);
+                self.collect_unprefixed_stems(&stem, suffix.is_cross_product, place, &mut found);
                 stems.extend(found.into_iter().filter(|_| suffix.applies_to(&stem)));
             }
         }
@@ -65,7 +71,7 @@ impl Ispell {
         stems
     }
 
-    fn without_prefixes<'s>(
+    fn collect_unprefixed_stems<'s>(
         &'s self,
         word: &str,
         crosses: bool,
@@ -78,7 +84,7 @@ impl Ispell {
                 // prefix's flag.
                 let flag = (!(crosses && prefix.is_cross_product)).then_some(prefix.flag);
                 stems.extend(
-                    self.lookup_stem(&[&prefix.stripped, tail].concat(), flag, place)
+                    self.lookup_stem(&[&prefix.stripped_text, tail].concat(), flag, place)
                         .filter(|stem| prefix.applies_to(stem)),
                 );
             }
@@ -88,7 +94,7 @@ impl Ispell {
     /// Returns the ways to split the rest of a compound word. `done` memoizes the results for shorter suffixes, by
     /// length.
     #[recursive::recursive]
-    fn splits<'s>(
+    fn compound_splits<'s>(
         &'s self,
         rest: &str,
         place: CompoundPositions,
@@ -100,12 +106,15 @@ impl Ispell {
         let mut found = Vec::new();
         for (head, tail) in split_points(rest).filter(|(head, tail)| !head.is_empty() && !tail.is_empty()) {
             for stem in self.stems(head, place) {
-                let tails = self.splits(tail, MIDDLE, done).into_iter().take(MAX_SPLITS - found.len());
+                let tails = self
+                    .compound_splits(tail, COMPOUND_MIDDLE, done)
+                    .into_iter()
+                    .take(MAX_COMPOUND_SPLITS - found.len());
                 found.extend(tails.map(|tail| [vec![stem], tail].concat()));
             }
         }
-        if place != FIRST {
-            found.extend(self.stems(rest, LAST).into_iter().map(|stem| vec![stem]));
+        if place != COMPOUND_FIRST {
+            found.extend(self.stems(rest, COMPOUND_LAST).into_iter().map(|stem| vec![stem]));
         }
         done.insert(rest.len(), found.clone());
         found

@@ -3,7 +3,7 @@
 //! Under a phrase operator, a subquery yields not only whether it matches but at which positions. Such a result may be
 //! negated, meaning every position except the listed ones. Lexemes without positions make the result uncertain.
 
-use crate::text_search::tsquery::{Join, Node, QueryWord};
+use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord};
 use crate::text_search::tsvector::{Lexeme, TsVector};
 use redoubt_error::{PgError, PgResult};
 use std::cell::OnceCell;
@@ -52,8 +52,8 @@ struct InterruptibleVector<'v> {
 }
 
 impl InterruptibleVector<'_> {
-    fn may_search(&self, word: &QueryWord) -> bool {
-        if word.prefix
+    fn is_not_interrupted(&self, word: &QueryWord) -> bool {
+        if word.is_prefix
             && self.interrupt.get().is_none()
             && let Err(error) = crate::interrupts::check()
         {
@@ -65,11 +65,12 @@ impl InterruptibleVector<'_> {
 
 impl Document for InterruptibleVector<'_> {
     fn contains_word(&self, word: &QueryWord) -> bool {
-        self.may_search(word) && candidates(self.vector, word).any(|lexeme| has_weight(lexeme, word))
+        self.is_not_interrupted(word)
+            && matching_lexemes(self.vector, word).any(|lexeme| has_weight(lexeme, word))
     }
 
     fn find(&self, word: &QueryWord) -> PhraseMatch {
-        if self.may_search(word) { find_word(self.vector, word) } else { PhraseMatch::No }
+        if self.is_not_interrupted(word) { find_word(self.vector, word) } else { PhraseMatch::No }
     }
 }
 
@@ -89,22 +90,27 @@ pub(crate) fn matches(document: &impl Document, node: &Node) -> bool {
     match node {
         Node::Word(word) => document.contains_word(word),
         Node::Not(operand) => !matches(document, operand),
-        Node::Join(Join::And, left, right) => matches(document, left) && matches(document, right),
-        Node::Join(Join::Or, left, right) => matches(document, left) || matches(document, right),
+        Node::Binary(BinaryOperator::And, left, right) => matches(document, left) && matches(document, right),
+        Node::Binary(BinaryOperator::Or, left, right) => matches(document, left) || matches(document, right),
         // A result that is uncertain because positions are missing counts as no match.
-        Node::Join(Join::Phrase(_), ..) => matches!(find(document, node), PhraseMatch::Yes(_)),
+        Node::Binary(BinaryOperator::Phrase(_), ..) => {
+            matches!(match_in_phrase(document, node), PhraseMatch::Yes(_))
+        }
     }
 }
 
 /// Returns the lexemes whose text matches a query word, exactly or by prefix.
-pub(crate) fn candidates<'v>(vector: &'v TsVector, word: &QueryWord) -> impl Iterator<Item = &'v Lexeme> {
+pub(crate) fn matching_lexemes<'v>(
+    vector: &'v TsVector,
+    word: &QueryWord,
+) -> impl Iterator<Item = &'v Lexeme> {
     let text = word.text.as_bytes();
     let start = vector.lexemes.partition_point(|lexeme| lexeme.text.as_bytes() < text);
     let len = vector.lexemes[start..]
         .iter()
         .take_while(|lexeme| {
             let found = lexeme.text.as_bytes();
-            if word.prefix { found.starts_with(text) } else { found == text }
+            if word.is_prefix { found.starts_with(text) } else { found == text }
         })
         .count();
     vector.lexemes[start..start + len].iter()
@@ -113,20 +119,20 @@ pub(crate) fn candidates<'v>(vector: &'v TsVector, word: &QueryWord) -> impl Ite
 /// Whether a lexeme has one of the query word's weights at any position. A lexeme without positions matches every
 /// weight.
 fn has_weight(lexeme: &Lexeme, word: &QueryWord) -> bool {
-    word.weights == 0
+    word.weight_mask == 0
         || lexeme.positions.is_empty()
-        || lexeme.positions.iter().any(|position| word.weights & 1 << position.weight != 0)
+        || lexeme.positions.iter().any(|position| word.weight_mask & 1 << position.weight != 0)
 }
 
 fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
     let mut positions = Vec::new();
-    for lexeme in candidates(vector, word) {
+    for lexeme in matching_lexemes(vector, word) {
         if lexeme.positions.is_empty() {
             return PhraseMatch::Maybe;
         }
-        let wanted = |weight: u8| word.weights == 0 || word.weights & 1 << weight != 0;
+        let wanted = |weight: u8| word.weight_mask == 0 || word.weight_mask & 1 << weight != 0;
         let places = lexeme.positions.iter().filter(|position| wanted(position.weight));
-        positions.extend(places.map(|position| i32::from(position.at)));
+        positions.extend(places.map(|position| i32::from(position.word_number)));
     }
     if positions.is_empty() {
         return PhraseMatch::No;
@@ -137,15 +143,17 @@ fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
 /// Which positions to keep when two lists are merged.
 #[derive(Clone, Copy)]
 struct MergeMode {
-    both: bool,
-    left_only: bool,
-    right_only: bool,
+    keep_common: bool,
+    keep_left_only: bool,
+    keep_right_only: bool,
 }
 
-const BOTH: MergeMode = MergeMode { both: true, left_only: false, right_only: false };
-const LEFT_ONLY: MergeMode = MergeMode { both: false, left_only: true, right_only: false };
-const RIGHT_ONLY: MergeMode = MergeMode { both: false, left_only: false, right_only: true };
-const ALL: MergeMode = MergeMode { both: true, left_only: true, right_only: true };
+const KEEP_COMMON: MergeMode = MergeMode { keep_common: true, keep_left_only: false, keep_right_only: false };
+const KEEP_LEFT_ONLY: MergeMode =
+    MergeMode { keep_common: false, keep_left_only: true, keep_right_only: false };
+const KEEP_RIGHT_ONLY: MergeMode =
+    MergeMode { keep_common: false, keep_left_only: false, keep_right_only: true };
+const KEEP_ALL: MergeMode = MergeMode { keep_common: true, keep_left_only: true, keep_right_only: true };
 
 /// Merges two lists of positions, each shifted by an offset.
 fn merge(
@@ -164,15 +172,15 @@ fn merge(
             (Some(a), Some(b)) if a == b => {
                 lefts.next();
                 rights.next();
-                (b, keep.both)
+                (b, keep.keep_common)
             }
             (Some(a), b) if b.is_none_or(|b| a < b) => {
                 lefts.next();
-                (a, keep.left_only)
+                (a, keep.keep_left_only)
             }
             (_, Some(b)) => {
                 rights.next();
-                (b, keep.right_only)
+                (b, keep.keep_right_only)
             }
             (Some(_), None) => unreachable!("a left position without a right one is taken above"),
         };
@@ -192,10 +200,10 @@ fn match_at_positions(positions: Vec<i32>, negated: bool, width: i32) -> PhraseM
 }
 
 #[recursive::recursive]
-pub(super) fn find(document: &impl Document, node: &Node) -> PhraseMatch {
+pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMatch {
     match node {
         Node::Word(word) => document.find(word),
-        Node::Not(operand) => match find(document, operand) {
+        Node::Not(operand) => match match_in_phrase(document, operand) {
             PhraseMatch::No => {
                 PhraseMatch::Yes(MatchPositions { negated: true, ..MatchPositions::default() })
             }
@@ -205,22 +213,24 @@ pub(super) fn find(document: &impl Document, node: &Node) -> PhraseMatch {
             PhraseMatch::Yes(_) => PhraseMatch::No,
             PhraseMatch::Maybe => PhraseMatch::Maybe,
         },
-        Node::Join(Join::Or, left, right) => match (find(document, left), find(document, right)) {
-            (PhraseMatch::No, PhraseMatch::No) => PhraseMatch::No,
-            (PhraseMatch::Maybe, _) | (_, PhraseMatch::Maybe) => PhraseMatch::Maybe,
-            (left, right) => {
-                let inside = |found| {
-                    if let PhraseMatch::Yes(places) = found { places } else { MatchPositions::default() }
-                };
-                combine_or(&inside(left), &inside(right))
+        Node::Binary(BinaryOperator::Or, left, right) => {
+            match (match_in_phrase(document, left), match_in_phrase(document, right)) {
+                (PhraseMatch::No, PhraseMatch::No) => PhraseMatch::No,
+                (PhraseMatch::Maybe, _) | (_, PhraseMatch::Maybe) => PhraseMatch::Maybe,
+                (left, right) => {
+                    let inside = |found| {
+                        if let PhraseMatch::Yes(places) = found { places } else { MatchPositions::default() }
+                    };
+                    combine_or(&inside(left), &inside(right))
+                }
             }
-        },
-        Node::Join(join, left, right) => {
-            let left = match find(document, left) {
+        }
+        Node::Binary(join, left, right) => {
+            let left = match match_in_phrase(document, left) {
                 PhraseMatch::No => return PhraseMatch::No,
                 found => found,
             };
-            match (left, find(document, right)) {
+            match (left, match_in_phrase(document, right)) {
                 (_, PhraseMatch::No) => PhraseMatch::No,
                 (PhraseMatch::Yes(left), PhraseMatch::Yes(right)) => combine_and(&left, &right, *join),
                 _ => PhraseMatch::Maybe,
@@ -230,35 +240,35 @@ pub(super) fn find(document: &impl Document, node: &Node) -> PhraseMatch {
 }
 
 /// Returns the offsets that align two operands' positions with the end of the wider one, and the resulting width.
-fn alignment(left: &MatchPositions, right: &MatchPositions) -> (i32, i32, i32) {
+fn alignment_offsets(left: &MatchPositions, right: &MatchPositions) -> (i32, i32, i32) {
     let width = left.width.max(right.width);
     (width - left.width, width - right.width, width)
 }
 
-fn combine_and(left: &MatchPositions, right: &MatchPositions, join: Join) -> PhraseMatch {
+fn combine_and(left: &MatchPositions, right: &MatchPositions, join: BinaryOperator) -> PhraseMatch {
     let (left_offset, right_offset, width) = match join {
-        Join::Phrase(distance) => {
+        BinaryOperator::Phrase(distance) => {
             let distance = i32::from(distance);
             (distance + right.width, 0, distance + left.width + right.width)
         }
-        _ => alignment(left, right),
+        _ => alignment_offsets(left, right),
     };
     let merged = |keep| merge(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => match_at_positions(merged(ALL), true, width),
-        (true, false) => match_at_positions(merged(RIGHT_ONLY), false, width),
-        (false, true) => match_at_positions(merged(LEFT_ONLY), false, width),
-        (false, false) => match_at_positions(merged(BOTH), false, width),
+        (true, true) => match_at_positions(merged(KEEP_ALL), true, width),
+        (true, false) => match_at_positions(merged(KEEP_RIGHT_ONLY), false, width),
+        (false, true) => match_at_positions(merged(KEEP_LEFT_ONLY), false, width),
+        (false, false) => match_at_positions(merged(KEEP_COMMON), false, width),
     }
 }
 
 fn combine_or(left: &MatchPositions, right: &MatchPositions) -> PhraseMatch {
-    let (left_offset, right_offset, width) = alignment(left, right);
+    let (left_offset, right_offset, width) = alignment_offsets(left, right);
     let merged = |keep| merge(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => match_at_positions(merged(BOTH), true, width),
-        (true, false) => match_at_positions(merged(LEFT_ONLY), true, width),
-        (false, true) => match_at_positions(merged(RIGHT_ONLY), true, width),
-        (false, false) => match_at_positions(merged(ALL), false, width),
+        (true, true) => match_at_positions(merged(KEEP_COMMON), true, width),
+        (true, false) => match_at_positions(merged(KEEP_LEFT_ONLY), true, width),
+        (false, true) => match_at_positions(merged(KEEP_RIGHT_ONLY), true, width),
+        (false, false) => match_at_positions(merged(KEEP_ALL), false, width),
     }
 }

@@ -3,8 +3,10 @@
 use crate::args::{CharArg, FromDatum, IntoDatum, arg, builtins};
 use crate::set_returning::{Rows, SrfTable};
 use crate::text_search::matching::vector_satisfies;
-use crate::text_search::tsquery::{Join, Node, TsQuery, bad_distance, parent_height};
-use crate::text_search::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_of};
+use crate::text_search::tsquery::{BinaryOperator, Node, TsQuery, invalid_distance_error, parent_height};
+use crate::text_search::tsvector::{
+    Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_from_letter,
+};
 use crate::{ArrayValue, Attribute, CallContext, Datum, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -64,11 +66,11 @@ fn length(vector: &TsVector) -> i32 {
 /// Concatenates two vectors. The positions of the second are shifted past the last position of the first.
 fn concat(a: &TsVector, b: &TsVector) -> PgResult<TsVector> {
     let all = a.lexemes.iter().flat_map(|lexeme| &lexeme.positions);
-    let last = all.map(|position| position.at).max().unwrap_or(0);
+    let last = all.map(|position| position.word_number).max().unwrap_or(0);
     let mut lexemes = a.lexemes.clone();
     lexemes.extend(b.lexemes.iter().map(|lexeme| {
         let moved = |position: &Position| Position {
-            at: (u32::from(position.at) + u32::from(last)).min(MAX_POSITION.into()) as u16,
+            word_number: (u32::from(position.word_number) + u32::from(last)).min(MAX_POSITION.into()) as u16,
             weight: position.weight,
         };
         Lexeme { text: lexeme.text.clone(), positions: lexeme.positions.iter().map(moved).collect() }
@@ -76,8 +78,8 @@ fn concat(a: &TsVector, b: &TsVector) -> PgResult<TsVector> {
     TsVector::from_lexemes(lexemes)
 }
 
-fn weight(letter: CharArg) -> PgResult<u8> {
-    weight_of(letter.0)
+fn parse_weight(letter: CharArg) -> PgResult<u8> {
+    weight_from_letter(letter.0)
         .ok_or_else(|| PgError::internal(format!("unrecognized weight: {}", char::from(letter.0))))
 }
 
@@ -87,12 +89,12 @@ fn with_weight(lexeme: &Lexeme, weight: u8) -> Lexeme {
 }
 
 fn set_weight(vector: &TsVector, letter: CharArg) -> PgResult<TsVector> {
-    let weight = weight(letter)?;
+    let weight = parse_weight(letter)?;
     Ok(TsVector { lexemes: vector.lexemes.iter().map(|lexeme| with_weight(lexeme, weight)).collect() })
 }
 
 fn set_weight_for_lexemes(vector: &TsVector, letter: CharArg, lexemes: &ArrayValue) -> PgResult<TsVector> {
-    let weight = weight(letter)?;
+    let weight = parse_weight(letter)?;
     let mut changed = vector.clone();
     for text in lexemes.elems.iter().filter(|text| !text.is_null()) {
         if let Some(at) = vector.find(text.as_str()?) {
@@ -110,7 +112,7 @@ fn filter(vector: &TsVector, weights: &ArrayValue) -> PgResult<TsVector> {
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
         let letter = letter.as_char()?;
-        let weight = weight_of(letter).ok_or_else(|| {
+        let weight = weight_from_letter(letter).ok_or_else(|| {
             let message = format!("unrecognized weight: \"{}\"", char::from(letter));
             PgError::new(code::INVALID_PARAMETER_VALUE, message)
         })?;
@@ -181,7 +183,7 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         let (positions, weights) = if lexeme.positions.is_empty() {
             (Datum::Null, Datum::Null)
         } else {
-            let places = lexeme.positions.iter().map(|position| Datum::Int2(position.at as i16));
+            let places = lexeme.positions.iter().map(|position| Datum::Int2(position.word_number as i16));
             let letter =
                 |position: &Position| Datum::text(["D", "C", "B", "A"][usize::from(position.weight & 3)]);
             (
@@ -206,22 +208,22 @@ fn query_matches(query: &TsQuery, vector: &TsVector) -> PgResult<bool> {
 }
 
 fn node_count(query: &TsQuery) -> i32 {
-    query.count() as i32
+    query.node_count() as i32
 }
 
 /// Combines two queries with an operator. If one is empty, returns the other.
-fn join(a: &TsQuery, b: &TsQuery, join: Join) -> PgResult<TsQuery> {
+fn join(a: &TsQuery, b: &TsQuery, join: BinaryOperator) -> PgResult<TsQuery> {
     let (Some(a), Some(b)) = (&a.0, &b.0) else { return Ok(TsQuery(a.0.clone().or_else(|| b.0.clone()))) };
     parent_height(a.height().max(b.height()))?;
-    Ok(TsQuery(Some(Node::Join(join, a.clone().into(), b.clone().into()))))
+    Ok(TsQuery(Some(Node::Binary(join, a.clone().into(), b.clone().into()))))
 }
 
 fn and(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
-    join(a, b, Join::And)
+    join(a, b, BinaryOperator::And)
 }
 
 fn or(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
-    join(a, b, Join::Or)
+    join(a, b, BinaryOperator::Or)
 }
 
 fn not(query: &TsQuery) -> PgResult<TsQuery> {
@@ -230,22 +232,22 @@ fn not(query: &TsQuery) -> PgResult<TsQuery> {
 }
 
 fn phrase(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
-    join(a, b, Join::Phrase(1))
+    join(a, b, BinaryOperator::Phrase(1))
 }
 
-fn phrase_at(a: &TsQuery, b: &TsQuery, distance: i32) -> PgResult<TsQuery> {
+fn phrase_with_distance(a: &TsQuery, b: &TsQuery, distance: i32) -> PgResult<TsQuery> {
     let distance = u16::try_from(distance).ok().filter(|distance| *distance <= MAX_POSITION + 1);
-    join(a, b, Join::Phrase(distance.ok_or_else(bad_distance)?))
+    join(a, b, BinaryOperator::Phrase(distance.ok_or_else(invalid_distance_error)?))
 }
 
 /// The words of a query, in the order of their bytes.
-pub(crate) fn words(query: &TsQuery) -> Vec<&str> {
+pub(crate) fn sorted_words(query: &TsQuery) -> Vec<&str> {
     #[recursive::recursive]
     fn collect<'a>(node: &'a Node, words: &mut Vec<&'a str>) {
         match node {
             Node::Word(word) => words.push(&word.text),
             Node::Not(operand) => collect(operand, words),
-            Node::Join(_, left, right) => {
+            Node::Binary(_, left, right) => {
                 collect(left, words);
                 collect(right, words);
             }
@@ -261,8 +263,8 @@ pub(crate) fn words(query: &TsQuery) -> Vec<&str> {
 }
 
 fn contains(whole: &TsQuery, part: &TsQuery) -> bool {
-    let whole = words(whole);
-    words(part).iter().all(|word| whole.binary_search(word).is_ok())
+    let whole = sorted_words(whole);
+    sorted_words(part).iter().all(|word| whole.binary_search(word).is_ok())
 }
 
 fn contained(part: &TsQuery, whole: &TsQuery) -> bool {
@@ -319,7 +321,7 @@ builtins! {
     "tsquery_or" = or: 2;
     "tsquery_not" = not: 1;
     "tsquery_phrase" = phrase: 2;
-    "tsquery_phrase_distance" = phrase_at: 3;
+    "tsquery_phrase_distance" = phrase_with_distance: 3;
     "tsq_mcontains" = contains: 2;
     "tsq_mcontained" = contained: 2;
 }

@@ -21,7 +21,7 @@ impl TsOption {
     pub fn parse_list(text: &str) -> PgResult<Vec<TsOption>> {
         let (mut rest, mut options) = (text.trim_start_matches(is_separator), Vec::new());
         while !rest.is_empty() {
-            let (option, behind) = item(rest).ok_or_else(|| {
+            let (option, behind) = parse_option(rest).ok_or_else(|| {
                 PgError::new(code::SYNTAX_ERROR, format!("invalid parameter list format: \"{text}\""))
             })?;
             options.push(option);
@@ -35,21 +35,21 @@ fn is_separator(c: char) -> bool {
     c == ',' || is_c_space(c)
 }
 
-fn item(text: &str) -> Option<(TsOption, &str)> {
+fn parse_option(text: &str) -> Option<(TsOption, &str)> {
     let (name, rest) = if text.starts_with('"') {
         unquote(text)
     } else {
-        unquoted_word(text, |c| c == '=' || is_c_space(c))
+        parse_unquoted_word(text, |c| c == '=' || is_c_space(c))
     }?;
     let rest = rest.trim_start_matches(is_c_space).strip_prefix('=')?.trim_start_matches(is_c_space);
     let rest = if rest.starts_with("E'") { &rest[1..] } else { rest };
     let quoted = rest.starts_with(['"', '\'']);
-    let (value, rest) = if quoted { unquote(rest) } else { unquoted_word(rest, is_separator) }?;
+    let (value, rest) = if quoted { unquote(rest) } else { parse_unquoted_word(rest, is_separator) }?;
     Some((TsOption { name, value, quoted }, rest))
 }
 
 /// Parses an unquoted word up to a character for which `ends` is true. The first character is always part of the word.
-fn unquoted_word(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
+fn parse_unquoted_word(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
     let first = text.chars().next()?.len_utf8();
     let (word, rest) = text.split_at(text[first..].find(ends).map_or(text.len(), |at| first + at));
     Some((word.into(), rest))

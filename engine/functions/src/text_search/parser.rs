@@ -58,81 +58,85 @@ kinds! {
 type TokenMatch = (Kind, usize);
 
 /// An iterator over the tokens of a text.
-pub(crate) struct Tokens<'a> {
+pub(crate) struct Tokenizer<'a> {
     text: &'a str,
-    letters: CtypeRules,
-    at: usize,
+    ctype_rules: CtypeRules,
+    offset: usize,
     /// The remaining parts of the URL that was returned last.
-    parts: VecDeque<TokenMatch>,
-    in_hyphenated: bool,
+    pending_url_parts: VecDeque<TokenMatch>,
+    in_hyphenated_word: bool,
     /// Whether the parser is inside a `script` or `style` element, where everything except tags is a blank token.
     in_script: bool,
-    no_host_before: usize,
-    no_file_before: usize,
-    no_comment_ends: bool,
+    min_host_offset: usize,
+    min_file_offset: usize,
+    no_comment_end_remains: bool,
 }
 
-impl<'a> Iterator for Tokens<'a> {
+impl<'a> Iterator for Tokenizer<'a> {
     type Item = (Kind, &'a str);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (start, first) = (self.at, self.char(self.at)?);
-        let part = self.parts.pop_front().or_else(|| self.hyphenated_part());
-        let (kind, end) = part.or_else(|| self.token(first)).unwrap_or_else(|| self.blank(first));
+        let (start, first) = (self.offset, self.char_at(self.offset)?);
+        let part = self.pending_url_parts.pop_front().or_else(|| self.scan_hyphenated_part());
+        let (kind, end) = part.or_else(|| self.scan_token(first)).unwrap_or_else(|| self.scan_blank(first));
         match kind {
             Kind::Url => {}
-            Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated => self.in_hyphenated = true,
-            _ => self.at = end,
+            Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated => self.in_hyphenated_word = true,
+            _ => self.offset = end,
         }
         Some((kind, &self.text[start..end]))
     }
 }
 
-impl<'a> Tokens<'a> {
-    pub(crate) fn new(text: &'a str, letters: CtypeRules) -> Self {
-        Tokens {
+impl<'a> Tokenizer<'a> {
+    pub(crate) fn new(text: &'a str, ctype_rules: CtypeRules) -> Self {
+        Tokenizer {
             text,
-            letters,
-            at: 0,
-            parts: VecDeque::new(),
-            in_hyphenated: false,
+            ctype_rules,
+            offset: 0,
+            pending_url_parts: VecDeque::new(),
+            in_hyphenated_word: false,
             in_script: false,
-            no_host_before: 0,
-            no_file_before: 0,
-            no_comment_ends: false,
+            min_host_offset: 0,
+            min_file_offset: 0,
+            no_comment_end_remains: false,
         }
     }
 
-    fn token(&mut self, first: char) -> Option<TokenMatch> {
+    fn scan_token(&mut self, first: char) -> Option<TokenMatch> {
         match first {
-            '<' => self.tag().map(|end| (Kind::Tag, end)),
+            '<' => self.scan_tag().map(|end| (Kind::Tag, end)),
             _ if self.in_script => None,
-            '&' => self.entity().map(|end| (Kind::Entity, end)),
-            '/' | '~' | '.' => self.file(self.at),
-            '+' | '-' => self.number(self.at + 1).map(|found| match found {
+            '&' => self.scan_entity().map(|end| (Kind::Entity, end)),
+            '/' | '~' | '.' => self.scan_file_path(self.offset),
+            '+' | '-' => self.scan_number(self.offset + 1).map(|found| match found {
                 (Kind::Unsigned, end) => (Kind::Signed, end),
-                (Kind::Version, _) => (Kind::Blank, self.at + 1),
+                (Kind::Version, _) => (Kind::Blank, self.offset + 1),
                 found => found,
             }),
-            _ if self.is_alphanumeric(first) => self.address().or_else(|| Some(self.number_or_word())),
+            _ if self.is_alphanumeric(first) => {
+                self.scan_address().or_else(|| Some(self.scan_number_or_word()))
+            }
             _ => None,
         }
     }
 
-    fn blank(&self, first: char) -> TokenMatch {
+    fn scan_blank(&self, first: char) -> TokenMatch {
         let may_begin = |c| "+-&/".contains(c) || self.is_alphanumeric(c);
         (
             Kind::Blank,
-            self.end_of_run(self.at + first.len_utf8(), |c| c != '<' && (self.in_script || !may_begin(c))),
+            self.end_of_run(self.offset + first.len_utf8(), |c| {
+                c != '<' && (self.in_script || !may_begin(c))
+            }),
         )
     }
 
-    fn number(&self, start: usize) -> Option<TokenMatch> {
-        let (mut end, mut points) = (self.digits(start)?, 0);
-        while let Some(further) = self.after_prefix(end, ".").and_then(|at| self.digits(at)) {
+    fn scan_number(&self, start: usize) -> Option<TokenMatch> {
+        let (mut end, mut points) = (self.skip_digits(start)?, 0);
+        while let Some(further) = self.skip_literal(end, ".").and_then(|at| self.skip_digits(at)) {
             (end, points) = (further, points + 1);
         }
-        Some(match (points, self.exponent(end)) {
+        Some(match (points, self.scan_exponent(end)) {
             (2.., _) => (Kind::Version, end),
             (_, Some(end)) => (Kind::Scientific, end),
             (1, None) => (Kind::Decimal, end),
@@ -140,62 +144,69 @@ impl<'a> Tokens<'a> {
         })
     }
 
-    fn exponent(&self, at: usize) -> Option<usize> {
-        let signed = matches!(self.byte(at + 1), b'+' | b'-');
-        matches!(self.byte(at), b'e' | b'E').then(|| self.digits(at + 1 + usize::from(signed)))?
+    fn scan_exponent(&self, at: usize) -> Option<usize> {
+        let signed = matches!(self.byte_at(at + 1), b'+' | b'-');
+        matches!(self.byte_at(at), b'e' | b'E').then(|| self.skip_digits(at + 1 + usize::from(signed)))?
     }
 
-    fn number_or_word(&mut self) -> TokenMatch {
-        match self.number(self.at) {
-            Some((Kind::Unsigned, end)) if self.byte(end) == b'/' => {
-                self.file(end).unwrap_or((Kind::Unsigned, end))
+    fn scan_number_or_word(&mut self) -> TokenMatch {
+        match self.scan_number(self.offset) {
+            Some((Kind::Unsigned, end)) if self.byte_at(end) == b'/' => {
+                self.scan_file_path(end).unwrap_or((Kind::Unsigned, end))
             }
-            Some((Kind::Unsigned, end)) if self.char(end).is_some_and(|c| self.is_in_word(c)) => self.word(),
+            Some((Kind::Unsigned, end)) if self.char_at(end).is_some_and(|c| self.can_continue_word(c)) => {
+                self.scan_word()
+            }
             Some(number) => number,
-            None => self.word(),
+            None => self.scan_word(),
         }
     }
 
-    fn word(&mut self) -> TokenMatch {
-        let end = self.end_of_run(self.at, |c| self.is_in_word(c));
+    fn scan_word(&mut self) -> TokenMatch {
+        let end = self.end_of_run(self.offset, |c| self.can_continue_word(c));
         let word = self.classify_word(end, [Kind::AsciiWord, Kind::Word, Kind::NumWord]);
-        let longer = match (word.0, self.byte(end)) {
-            (_, b'-') => self.hyphenated(end),
-            (Kind::AsciiWord, b':') => self.after_prefix(end, "://").map(|end| (Kind::Protocol, end)),
-            (Kind::NumWord, b'@') => self.email(end),
-            (Kind::AsciiWord | Kind::NumWord, b'.' | b'/') => self.file(end),
+        let longer = match (word.0, self.byte_at(end)) {
+            (_, b'-') => self.scan_hyphenated_word(end),
+            (Kind::AsciiWord, b':') => self.skip_literal(end, "://").map(|end| (Kind::Protocol, end)),
+            (Kind::NumWord, b'@') => self.scan_email_host(end),
+            (Kind::AsciiWord | Kind::NumWord, b'.' | b'/') => self.scan_file_path(end),
             _ => None,
         };
         longer.unwrap_or(word)
     }
 
-    fn hyphenated(&self, first_end: usize) -> Option<TokenMatch> {
-        let next = |end: &usize| self.part_end(self.after_prefix(*end, "-")?);
+    fn scan_hyphenated_word(&self, first_end: usize) -> Option<TokenMatch> {
+        let next = |end: &usize| self.part_end(self.skip_literal(*end, "-")?);
         let end = std::iter::successors(next(&first_end), next).last()?;
         Some(self.classify_word(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
     }
 
     /// Returns the end of the hyphenated word part at `start`. Digits alone do not count as a part.
     fn part_end(&self, start: usize) -> Option<usize> {
-        self.char(start).filter(|c| self.is_alphanumeric(*c))?;
-        Some(self.end_of_run(start, |c| self.is_in_word(c))).filter(|end| self.digits(start) != Some(*end))
+        self.char_at(start).filter(|c| self.is_alphanumeric(*c))?;
+        Some(self.end_of_run(start, |c| self.can_continue_word(c)))
+            .filter(|end| self.skip_digits(start) != Some(*end))
     }
 
-    fn hyphenated_part(&mut self) -> Option<TokenMatch> {
-        if !std::mem::take(&mut self.in_hyphenated) {
+    fn scan_hyphenated_part(&mut self) -> Option<TokenMatch> {
+        if !std::mem::take(&mut self.in_hyphenated_word) {
             return None;
         }
-        let found = match self.after_prefix(self.at, "-") {
+        let found = match self.skip_literal(self.offset, "-") {
             // A hyphen after the last part is a separator too, not a minus sign.
-            Some(end) => self.char(end).filter(|c| self.is_in_word(*c)).map(|_| (Kind::Blank, end))?,
-            None => self.classify_word(self.part_end(self.at)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart]),
+            Some(end) => {
+                self.char_at(end).filter(|c| self.can_continue_word(*c)).map(|_| (Kind::Blank, end))?
+            }
+            None => {
+                self.classify_word(self.part_end(self.offset)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart])
+            }
         };
-        self.in_hyphenated = true;
+        self.in_hyphenated_word = true;
         Some(found)
     }
 
     fn classify_word(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> TokenMatch {
-        match &self.text.as_bytes()[self.at..end] {
+        match &self.text.as_bytes()[self.offset..end] {
             token if token.iter().any(u8::is_ascii_digit) => (with_digits, end),
             token if token.is_ascii() => (ascii, end),
             _ => (letters, end),
@@ -207,29 +218,29 @@ impl<'a> Tokens<'a> {
         if c.is_ascii() {
             return c.is_ascii_alphanumeric();
         }
-        self.letters == CtypeRules::Ascii || self.letters.is_alphanumeric(c)
+        self.ctype_rules == CtypeRules::Ascii || self.ctype_rules.is_alphanumeric(c)
     }
 
     /// Whether a character can continue a word. Combining marks can, although they cannot start one.
-    fn is_in_word(&self, c: char) -> bool {
+    fn can_continue_word(&self, c: char) -> bool {
         self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !WORD_ENDING_MARKS.contains(c)
     }
 
     fn is_space(&self, c: char) -> bool {
         let breaks = !matches!(c, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}');
-        c.is_whitespace() && (c.is_ascii() || self.letters != CtypeRules::Ascii && breaks)
+        c.is_whitespace() && (c.is_ascii() || self.ctype_rules != CtypeRules::Ascii && breaks)
     }
 
     /// Returns the byte at `at`, or zero at the end. Text never contains a zero byte.
-    fn byte(&self, at: usize) -> u8 {
+    fn byte_at(&self, at: usize) -> u8 {
         self.text.as_bytes().get(at).copied().unwrap_or(0)
     }
 
-    fn char(&self, at: usize) -> Option<char> {
+    fn char_at(&self, at: usize) -> Option<char> {
         self.text[at..].chars().next()
     }
 
-    fn after_prefix(&self, at: usize, expected: &str) -> Option<usize> {
+    fn skip_literal(&self, at: usize, expected: &str) -> Option<usize> {
         self.text[at..].starts_with(expected).then_some(at + expected.len())
     }
 
@@ -243,7 +254,7 @@ impl<'a> Tokens<'a> {
         Some(self.end_of_run(at, belongs)).filter(|end| *end > at)
     }
 
-    fn digits(&self, at: usize) -> Option<usize> {
+    fn skip_digits(&self, at: usize) -> Option<usize> {
         self.skip_at_least_one(at, |c| c.is_ascii_digit())
     }
 }

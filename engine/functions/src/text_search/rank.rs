@@ -6,8 +6,8 @@
 //! that results match exactly.
 
 use crate::args::builtins;
-use crate::text_search::matching::{Document, MatchPositions, PhraseMatch, candidates, matches};
-use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery};
+use crate::text_search::matching::{Document, MatchPositions, PhraseMatch, matches, matching_lexemes};
+use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery};
 use crate::text_search::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
 use crate::{ArrayValue, Datum, interrupts};
 use redoubt_error::{PgError, PgResult, code};
@@ -19,18 +19,18 @@ const WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 /// Bits of the argument `normalization`.
 mod method {
     /// Normalization flag: divide the rank by 1 + the logarithm of the document's length.
-    pub(super) const LOG_LENGTH: i32 = 1;
+    pub(super) const DIVIDE_BY_LOG_LENGTH: i32 = 1;
     /// Normalization flag: divide the rank by the document's length.
-    pub(super) const LENGTH: i32 = 2;
+    pub(super) const DIVIDE_BY_LENGTH: i32 = 2;
     /// Normalization flag: divide the rank by the mean harmonic distance between covers, the shortest ranges of text
     /// that satisfy the query.
-    pub(super) const COVER_DISTANCE: i32 = 4;
+    pub(super) const DIVIDE_BY_COVER_DISTANCE: i32 = 4;
     /// Normalization flag: divide the rank by the number of lexemes.
-    pub(super) const LEXEMES: i32 = 8;
+    pub(super) const DIVIDE_BY_LEXEMES: i32 = 8;
     /// Normalization flag: divide the rank by 1 + the logarithm of the number of lexemes.
-    pub(super) const LOG_LEXEMES: i32 = 16;
+    pub(super) const DIVIDE_BY_LOG_LEXEMES: i32 = 16;
     /// Normalization flag: divide the rank by itself + 1.
-    pub(super) const RANK_PLUS_ONE: i32 = 32;
+    pub(super) const DIVIDE_BY_RANK_PLUS_ONE: i32 = 32;
 }
 
 /// Reads the weights array argument. A negative entry selects the default weight.
@@ -59,19 +59,19 @@ fn weights_of(array: &ArrayValue) -> PgResult<[f32; 4]> {
 }
 
 /// Returns the document's length: the number of positions, counting a lexeme without positions as one.
-fn text_length(vector: &TsVector) -> usize {
+fn document_length(vector: &TsVector) -> usize {
     vector.lexemes.iter().map(|lexeme| lexeme.positions.len().max(1)).sum()
 }
 
 /// Collects the words of a query in PostgreSQL's storage order, with right operands first.
 #[recursive::recursive]
-fn words_of<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
+fn collect_query_words<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
     match node {
         Node::Word(word) => words.push(word),
-        Node::Not(operand) => words_of(operand, words),
-        Node::Join(_, left, right) => {
-            words_of(right, words);
-            words_of(left, words);
+        Node::Not(operand) => collect_query_words(operand, words),
+        Node::Binary(_, left, right) => {
+            collect_query_words(right, words);
+            collect_query_words(left, words);
         }
     }
 }
@@ -79,35 +79,35 @@ fn words_of<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
 /// Returns the words of a query, sorted and without duplicates.
 fn unique_words(node: &Node) -> Vec<&QueryWord> {
     let mut words = Vec::new();
-    words_of(node, &mut words);
+    collect_query_words(node, &mut words);
     words.sort_by(|a, b| a.text.as_bytes().cmp(b.text.as_bytes()));
     words.dedup_by(|later, first| later.text == first.text);
     words
 }
 
 /// Returns the score factor for two words at the given distance.
-fn word_distance(distance: i32) -> f32 {
+fn distance_score(distance: i32) -> f32 {
     if distance > 100 {
         return 1e-30;
     }
     (1.0 / (1.005 + 0.05 * libm::exp(f64::from(distance as f32) / 1.5 - 2.0))) as f32
 }
 
-fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
+fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
     let words = unique_words(node);
     if words.len() < 2 {
-        return rank_any(weights, vector, node);
+        return rank_or_query(weights, vector, node);
     }
     /// The position assumed for a word without positions, far from all others.
-    const UNKNOWN: [Position; 1] = [Position { at: MAX_POSITION, weight: 0 }];
+    const FALLBACK_POSITIONS: [Position; 1] = [Position { word_number: MAX_POSITION, weight: 0 }];
     let weight = |position: &Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
     let mut found: Vec<Option<&[Position]>> = vec![None; words.len()];
-    let is_unknown = |positions: &[Position]| std::ptr::eq(positions, UNKNOWN.as_slice());
+    let is_unknown = |positions: &[Position]| std::ptr::eq(positions, FALLBACK_POSITIONS.as_slice());
     for (at, word) in words.iter().enumerate() {
-        for lexeme in candidates(vector, word) {
+        for lexeme in matching_lexemes(vector, word) {
             let here: &[Position] =
-                if lexeme.positions.is_empty() { const { &UNKNOWN } } else { &lexeme.positions };
+                if lexeme.positions.is_empty() { const { &FALLBACK_POSITIONS } } else { &lexeme.positions };
             let here_unknown = lexeme.positions.is_empty();
             found[at] = Some(here);
             for there in found[..at].iter().flatten() {
@@ -115,14 +115,14 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32>
                 let unknown = here_unknown || is_unknown(there);
                 for a in here {
                     for b in *there {
-                        let mut distance = i32::from(a.at.abs_diff(b.at));
+                        let mut distance = i32::from(a.word_number.abs_diff(b.word_number));
                         if distance == 0 && !unknown {
                             continue;
                         }
                         if distance == 0 {
                             distance = i32::from(MAX_POSITION) + 1;
                         }
-                        let product = weight(a) * weight(b) * word_distance(distance);
+                        let product = weight(a) * weight(b) * distance_score(distance);
                         let current = f64::from(product).sqrt() as f32;
                         result = if result < 0.0 {
                             current
@@ -137,12 +137,12 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32>
     Ok(result)
 }
 
-fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
+fn rank_or_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
     /// The sum of 1/n², which is the upper limit of the summed weights of a word's occurrences.
-    const LIMIT: f64 = 1.644_934_066_85;
+    const SUM_OF_INVERSE_SQUARES: f64 = 1.644_934_066_85;
     let words = unique_words(node);
     let mut result = 0.0_f32;
-    for lexeme in words.iter().flat_map(|word| candidates(vector, word)) {
+    for lexeme in words.iter().flat_map(|word| matching_lexemes(vector, word)) {
         interrupts::check()?;
         let of_positions: Vec<f32> =
             lexeme.positions.iter().map(|position| weights[usize::from(position.weight)]).collect();
@@ -155,7 +155,7 @@ fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32>
             }
         }
         let counted = best + sum - best / ((best_at + 1) * (best_at + 1)) as f32;
-        result = (f64::from(result) + f64::from(counted) / LIMIT) as f32;
+        result = (f64::from(result) + f64::from(counted) / SUM_OF_INVERSE_SQUARES) as f32;
     }
     Ok(if words.is_empty() { result } else { result / words.len() as f32 })
 }
@@ -166,38 +166,40 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
         return Ok(0.0);
     }
     let mut result = match node {
-        Node::Join(Join::And | Join::Phrase(_), ..) => rank_all(weights, vector, node),
-        _ => rank_any(weights, vector, node),
+        Node::Binary(BinaryOperator::And | BinaryOperator::Phrase(_), ..) => {
+            rank_and_query(weights, vector, node)
+        }
+        _ => rank_or_query(weights, vector, node),
     }?;
     if result < 0.0 {
         result = 1e-20;
     }
-    let length = text_length(vector);
+    let length = document_length(vector);
     let by_logarithm =
         |result: f32, count: usize| (f64::from(result) / (((count + 1) as f64).ln() / 2.0_f64.ln())) as f32;
-    if normalization & method::LOG_LENGTH != 0 {
+    if normalization & method::DIVIDE_BY_LOG_LENGTH != 0 {
         result = by_logarithm(result, length);
     }
-    if normalization & method::LENGTH != 0 {
+    if normalization & method::DIVIDE_BY_LENGTH != 0 {
         result /= length as f32;
     }
-    if normalization & method::LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LEXEMES != 0 {
         result /= lexemes as f32;
     }
-    if normalization & method::LOG_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LOG_LEXEMES != 0 {
         result = by_logarithm(result, lexemes);
     }
-    if normalization & method::RANK_PLUS_ONE != 0 {
+    if normalization & method::DIVIDE_BY_RANK_PLUS_ONE != 0 {
         result /= result + 1.0;
     }
     Ok(result)
 }
 
 /// A position in the text at which query words occur.
-struct Entry {
+struct QueryHit {
     position: Position,
     /// The indexes of the query words that occur at this position.
-    words: Vec<usize>,
+    word_indexes: Vec<usize>,
 }
 
 /// The query words that occur in a range of the text, with their positions.
@@ -205,23 +207,23 @@ struct CoverCandidate<'q> {
     /// The query words with their indexes, sorted by memory address for binary search.
     words: Vec<(&'q QueryWord, usize)>,
     /// For each query word, the positions at which it occurs in the range, in no particular order.
-    seen: Vec<Vec<i32>>,
+    positions_by_word: Vec<Vec<i32>>,
 }
 
 impl CoverCandidate<'_> {
     fn clear(&mut self) {
-        self.seen.iter_mut().for_each(Vec::clear);
+        self.positions_by_word.iter_mut().for_each(Vec::clear);
     }
 
-    fn add(&mut self, entry: &Entry) {
-        for word in &entry.words {
-            self.seen[*word].push(i32::from(entry.position.at));
+    fn add(&mut self, entry: &QueryHit) {
+        for word in &entry.word_indexes {
+            self.positions_by_word[*word].push(i32::from(entry.position.word_number));
         }
     }
 
     fn positions(&self, word: &QueryWord) -> &[i32] {
         let at = self.words.binary_search_by_key(&ptr::from_ref(word), |(known, _)| ptr::from_ref(*known));
-        at.map_or(&[], |at| &self.seen[self.words[at].1])
+        at.map_or(&[], |at| &self.positions_by_word[self.words[at].1])
     }
 }
 
@@ -239,41 +241,44 @@ impl Document for CoverCandidate<'_> {
 }
 
 /// Returns every position in the text at which a query word occurs, in order.
-fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Entry>> {
+fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<QueryHit>> {
     let mut found: Vec<(Position, *const Lexeme, usize)> = Vec::new();
     for (number, word) in words.iter().enumerate() {
-        for lexeme in candidates(vector, word) {
+        for lexeme in matching_lexemes(vector, word) {
             interrupts::check()?;
-            let wanted = |position: &&Position| word.weights == 0 || word.weights & 1 << position.weight != 0;
+            let wanted =
+                |position: &&Position| word.weight_mask == 0 || word.weight_mask & 1 << position.weight != 0;
             let places = lexeme.positions.iter().filter(wanted);
             found.extend(places.map(|position| (*position, std::ptr::from_ref(lexeme), number)));
         }
     }
-    found.sort_by_key(|(position, lexeme, _)| (position.at, position.weight, *lexeme));
-    let mut entries: Vec<Entry> = Vec::new();
+    found.sort_by_key(|(position, lexeme, _)| (position.word_number, position.weight, *lexeme));
+    let mut entries: Vec<QueryHit> = Vec::new();
     let mut last = None;
     for (position, lexeme, word) in found {
         match entries.last_mut() {
-            Some(entry) if last == Some((position.at, position.weight, lexeme)) => entry.words.push(word),
-            _ => entries.push(Entry { position, words: vec![word] }),
+            Some(entry) if last == Some((position.word_number, position.weight, lexeme)) => {
+                entry.word_indexes.push(word)
+            }
+            _ => entries.push(QueryHit { position, word_indexes: vec![word] }),
         }
-        last = Some((position.at, position.weight, lexeme));
+        last = Some((position.word_number, position.weight, lexeme));
     }
     Ok(entries)
 }
 
 /// A minimal range of the text that satisfies the query, given by the indexes of its first and last [`QueryHit`].
 struct Cover {
-    first: usize,
-    last: usize,
+    first_hit: usize,
+    last_hit: usize,
     /// The index of the query hit at which the search for the next matching range starts.
-    next: usize,
+    next_search_start: usize,
 }
 
 /// Finds the first minimal range of text that satisfies the query (a cover), starting at or after the query hit with
 /// index `start`.
 fn next_cover(
-    entries: &[Entry],
+    entries: &[QueryHit],
     node: &Node,
     candidate: &mut CoverCandidate<'_>,
     mut start: usize,
@@ -290,64 +295,71 @@ fn next_cover(
         }
         Ok(None)
     };
-    while let Some(last) = satisfied_at(&mut (start..entries.len()))? {
-        if let Some(first) = satisfied_at(&mut (start..=last).rev())? {
-            return Ok(Some(Cover { first, last, next: first + 1 }));
+    while let Some(last_hit) = satisfied_at(&mut (start..entries.len()))? {
+        if let Some(first_hit) = satisfied_at(&mut (start..=last_hit).rev())? {
+            return Ok(Some(Cover { first_hit, last_hit, next_search_start: first_hit + 1 }));
         }
         start += 1;
     }
     Ok(None)
 }
 
-fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> PgResult<f32> {
+fn cover_density_rank(
+    weights: &[f32; 4],
+    vector: &TsVector,
+    query: &TsQuery,
+    normalization: i32,
+) -> PgResult<f32> {
     let Some(node) = &query.0 else { return Ok(0.0) };
     let mut words = Vec::new();
-    words_of(node, &mut words);
-    let entries = entries_of(vector, &words)?;
+    collect_query_words(node, &mut words);
+    let entries = find_query_hits(vector, &words)?;
     if entries.is_empty() {
         return Ok(0.0);
     }
-    let mut stretch =
-        CoverCandidate { seen: vec![Vec::new(); words.len()], words: words.into_iter().zip(0..).collect() };
+    let mut stretch = CoverCandidate {
+        positions_by_word: vec![Vec::new(); words.len()],
+        words: words.into_iter().zip(0..).collect(),
+    };
     stretch.words.sort_unstable_by_key(|(word, _)| ptr::from_ref(*word));
-    let place = |at: usize| f64::from(entries[at].position.at);
+    let place = |at: usize| f64::from(entries[at].position.word_number);
     let (mut result, mut inverse_distances, mut before, mut covers) = (0.0_f64, 0.0_f64, 0.0_f64, 0_u32);
     let mut start = 0;
     while let Some(found) = next_cover(&entries, node, &mut stretch, start)? {
-        let inside = &entries[found.first..=found.last];
+        let inside = &entries[found.first_hit..=found.last_hit];
         let inverse_weights: f64 =
             inside.iter().map(|entry| 1.0 / f64::from(weights[usize::from(entry.position.weight)])).sum();
         let density = inside.len() as f64 / inverse_weights;
-        let width = place(found.last) - place(found.first);
-        let steps = found.last - found.first;
+        let width = place(found.last_hit) - place(found.first_hit);
+        let steps = found.last_hit - found.first_hit;
         // If positions are clamped at their maximum, half of the cover is assumed to be noise words.
         let noise = if width < steps as f64 { (steps / 2) as f64 } else { width - steps as f64 };
         result += density / (1.0 + noise);
-        let centre = (place(found.last) + place(found.first)) / 2.0;
+        let centre = (place(found.last_hit) + place(found.first_hit)) / 2.0;
         if covers > 0 && centre > before {
             inverse_distances += 1.0 / (centre - before);
         }
         before = centre;
         covers += 1;
-        start = found.next;
+        start = found.next_search_start;
     }
-    let (length, lexemes) = (text_length(vector) as f64, vector.lexemes.len() as f64);
-    if normalization & method::LOG_LENGTH != 0 {
+    let (length, lexemes) = (document_length(vector) as f64, vector.lexemes.len() as f64);
+    if normalization & method::DIVIDE_BY_LOG_LENGTH != 0 {
         result /= (length + 1.0).ln();
     }
-    if normalization & method::LENGTH != 0 {
+    if normalization & method::DIVIDE_BY_LENGTH != 0 {
         result /= length;
     }
-    if normalization & method::COVER_DISTANCE != 0 && covers > 0 && inverse_distances > 0.0 {
+    if normalization & method::DIVIDE_BY_COVER_DISTANCE != 0 && covers > 0 && inverse_distances > 0.0 {
         result /= f64::from(covers) / inverse_distances;
     }
-    if normalization & method::LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LEXEMES != 0 {
         result /= lexemes;
     }
-    if normalization & method::LOG_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LOG_LEXEMES != 0 {
         result /= (lexemes + 1.0).ln() / 2.0_f64.ln();
     }
-    if normalization & method::RANK_PLUS_ONE != 0 {
+    if normalization & method::DIVIDE_BY_RANK_PLUS_ONE != 0 {
         result /= result + 1.0;
     }
     Ok(result as f32)
@@ -373,7 +385,7 @@ macro_rules! forms {
 
 forms! {
     rank: rank_plain rank_normalized rank_weighted rank_both;
-    rank_covers: covers_plain covers_normalized covers_weighted covers_both;
+    cover_density_rank: covers_plain covers_normalized covers_weighted covers_both;
 }
 
 builtins! {
@@ -393,7 +405,7 @@ mod tests {
     use crate::args::arg;
     use crate::{PlainEnv, io, types};
 
-    fn ranked(
+    fn rank_as_text(
         f: fn(&TsVector, &TsQuery, i32) -> PgResult<f32>,
         vector: &str,
         query: &str,
@@ -416,7 +428,7 @@ mod tests {
             ("a b c", "a & b", 0, "1e-16"),
             ("a:1,2,3 b:7", "a & b & c", 63, "0.00835757"),
         ] {
-            assert_eq!(ranked(rank_normalized, vector, query, method), expect, "{vector} {query}");
+            assert_eq!(rank_as_text(rank_normalized, vector, query, method), expect, "{vector} {query}");
         }
     }
 
@@ -430,7 +442,7 @@ mod tests {
             (" a:1 sa:2A sb:2D g", "a <-> s:* <-> sa:A", 0, "0"),
             ("a:1,9,20 b:4,22", "a & b", 63, "0.00038671965"),
         ] {
-            assert_eq!(ranked(covers_normalized, vector, query, method), expect, "{vector} {query}");
+            assert_eq!(rank_as_text(covers_normalized, vector, query, method), expect, "{vector} {query}");
         }
     }
 }

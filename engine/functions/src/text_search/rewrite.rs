@@ -3,7 +3,7 @@
 //! `&` and `|` match regardless of the order and nesting of their operands, so chains of them are first converted to
 //! sorted lists. The sort order is PostgreSQL's, because it is visible in the result.
 
-use super::tsquery::{Join, Node, QueryWord, TsQuery, legacy_crc};
+use super::tsquery::{BinaryOperator, Node, QueryWord, TsQuery, legacy_crc};
 use crate::args::builtins;
 use crate::{CallContext, io, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -15,33 +15,34 @@ const MAX_NODES: usize = 1 << 20;
 const MAX_HEIGHT: usize = 10_000;
 
 /// A query tree with n-ary operators, whose operands are listed from right to left.
-enum Term {
+enum NaryQuery {
     Word(QueryWord),
     /// An operator and its operands. An operator of `None` means negation (`!`).
-    Operator(Option<Join>, Vec<Term>),
+    Operator(Option<BinaryOperator>, Vec<NaryQuery>),
 }
 
-impl Term {
+impl NaryQuery {
     #[recursive::recursive]
-    fn from_node(node: &Node) -> Term {
+    fn from_node(node: &Node) -> NaryQuery {
         match node {
-            Node::Word(word) => Term::Word(word.clone()),
-            Node::Not(operand) => Term::Operator(None, vec![Term::from_node(operand)]),
-            Node::Join(join, left, right) => {
-                Term::Operator(Some(*join), vec![Term::from_node(right), Term::from_node(left)])
-            }
+            Node::Word(word) => NaryQuery::Word(word.clone()),
+            Node::Not(operand) => NaryQuery::Operator(None, vec![NaryQuery::from_node(operand)]),
+            Node::Binary(join, left, right) => NaryQuery::Operator(
+                Some(*join),
+                vec![NaryQuery::from_node(right), NaryQuery::from_node(left)],
+            ),
         }
     }
 
     #[recursive::recursive]
     fn into_node(self) -> Option<Node> {
         match self {
-            Term::Word(word) => Some(Node::Word(word)),
-            Term::Operator(None, mut operands) => Some(Node::Not(operands.pop()?.into_node()?.into())),
-            Term::Operator(Some(join), mut operands) => {
+            NaryQuery::Word(word) => Some(Node::Word(word)),
+            NaryQuery::Operator(None, mut operands) => Some(Node::Not(operands.pop()?.into_node()?.into())),
+            NaryQuery::Operator(Some(join), mut operands) => {
                 operands[2..].reverse();
-                let nodes = operands.into_iter().filter_map(Term::into_node);
-                nodes.reduce(|right, left| Node::Join(join, left.into(), right.into()))
+                let nodes = operands.into_iter().filter_map(NaryQuery::into_node);
+                nodes.reduce(|right, left| Node::Binary(join, left.into(), right.into()))
             }
         }
     }
@@ -49,52 +50,54 @@ impl Term {
     /// Returns an upper bound on the height of the equivalent [`Node`].
     #[recursive::recursive]
     fn height(&self) -> usize {
-        let Term::Operator(_, operands) = self else { return 0 };
-        operands.iter().map(Term::height).max().unwrap_or(0) + operands.len().max(2) - 1
+        let NaryQuery::Operator(_, operands) = self else { return 0 };
+        operands.iter().map(NaryQuery::height).max().unwrap_or(0) + operands.len().max(2) - 1
     }
 
     #[recursive::recursive]
-    fn flattened(self) -> Term {
-        let Term::Operator(join, mut pending) = self else { return self };
+    fn flattened(self) -> NaryQuery {
+        let NaryQuery::Operator(join, mut pending) = self else { return self };
         let mut operands = Vec::new();
         while let Some(operand) = pending.pop() {
             match operand {
-                Term::Operator(inner, more) if inner == join && commutes(join) => pending.extend(more),
+                NaryQuery::Operator(inner, more) if inner == join && is_commutative(join) => {
+                    pending.extend(more)
+                }
                 other => operands.push(other.flattened()),
             }
         }
         operands.reverse();
-        Term::Operator(join, operands)
+        NaryQuery::Operator(join, operands)
     }
 
     #[recursive::recursive]
-    fn sorted(self) -> Term {
-        let Term::Operator(join, operands) = self else { return self };
-        let mut operands: Vec<Term> = operands.into_iter().map(Term::sorted).collect();
-        if commutes(join) {
-            operands.sort_by(Term::order);
+    fn sorted(self) -> NaryQuery {
+        let NaryQuery::Operator(join, operands) = self else { return self };
+        let mut operands: Vec<NaryQuery> = operands.into_iter().map(NaryQuery::sorted).collect();
+        if is_commutative(join) {
+            operands.sort_by(NaryQuery::compare);
         }
-        Term::Operator(join, operands)
+        NaryQuery::Operator(join, operands)
     }
 
     /// Compares two subqueries in PostgreSQL's order, ignoring weights and prefix flags.
     #[recursive::recursive]
-    fn order(&self, other: &Term) -> Ordering {
-        let rank = |join: &Option<Join>| match join {
-            Some(Join::Phrase(distance)) => (0, Reverse(*distance)),
-            Some(Join::Or) => (1, Reverse(0)),
-            Some(Join::And) => (2, Reverse(0)),
+    fn compare(&self, other: &NaryQuery) -> Ordering {
+        let rank = |join: &Option<BinaryOperator>| match join {
+            Some(BinaryOperator::Phrase(distance)) => (0, Reverse(*distance)),
+            Some(BinaryOperator::Or) => (1, Reverse(0)),
+            Some(BinaryOperator::And) => (2, Reverse(0)),
             None => (3, Reverse(0)),
         };
         match (self, other) {
-            (Term::Word(a), Term::Word(b)) => {
+            (NaryQuery::Word(a), NaryQuery::Word(b)) => {
                 (legacy_crc(&b.text) as i32, &a.text).cmp(&(legacy_crc(&a.text) as i32, &b.text))
             }
-            (Term::Word(_), _) => Ordering::Greater,
-            (_, Term::Word(_)) => Ordering::Less,
-            (Term::Operator(x, a), Term::Operator(y, b)) => {
+            (NaryQuery::Word(_), _) => Ordering::Greater,
+            (_, NaryQuery::Word(_)) => Ordering::Less,
+            (NaryQuery::Operator(x, a), NaryQuery::Operator(y, b)) => {
                 (rank(x).0, b.len()).cmp(&(rank(y).0, a.len())).then_with(|| {
-                    let unequal = a.iter().zip(b).map(|(a, b)| a.order(b)).find(|order| order.is_ne());
+                    let unequal = a.iter().zip(b).map(|(a, b)| a.compare(b)).find(|order| order.is_ne());
                     unequal.unwrap_or(rank(x).cmp(&rank(y)))
                 })
             }
@@ -102,57 +105,60 @@ impl Term {
     }
 }
 
-fn commutes(join: Option<Join>) -> bool {
-    matches!(join, Some(Join::And | Join::Or))
+fn is_commutative(join: Option<BinaryOperator>) -> bool {
+    matches!(join, Some(BinaryOperator::And | BinaryOperator::Or))
 }
 
-struct Rule<'a> {
-    target: Term,
+struct RewriteRule<'a> {
+    target: NaryQuery,
     substitute: &'a TsQuery,
     /// The number of nodes that substitutions may still add.
     node_budget: &'a mut usize,
 }
 
-impl Rule<'_> {
-    fn substitute(&mut self) -> PgResult<Option<Term>> {
-        let left = self.node_budget.checked_sub(self.substitute.count());
+impl RewriteRule<'_> {
+    fn substitute(&mut self) -> PgResult<Option<NaryQuery>> {
+        let left = self.node_budget.checked_sub(self.substitute.node_count());
         *self.node_budget =
             left.ok_or_else(|| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"))?;
-        Ok(self.substitute.0.as_ref().map(Term::from_node))
+        Ok(self.substitute.0.as_ref().map(NaryQuery::from_node))
     }
 
     /// Applies the rule to a subquery. Substituted parts are not searched again, and an operator is removed when its
     /// last operand is.
     #[recursive::recursive]
-    fn apply(&mut self, term: Term) -> PgResult<Option<Term>> {
-        if term.order(&self.target).is_eq() {
+    fn apply(&mut self, term: NaryQuery) -> PgResult<Option<NaryQuery>> {
+        if term.compare(&self.target).is_eq() {
             return self.substitute();
         }
-        let Term::Operator(join, mut operands) = term else { return Ok(Some(term)) };
-        let new =
-            if self.take_target(join, &mut operands) { self.substitute()?.map(Term::sorted) } else { None };
+        let NaryQuery::Operator(join, mut operands) = term else { return Ok(Some(term)) };
+        let new = if self.remove_target_operands(join, &mut operands) {
+            self.substitute()?.map(NaryQuery::sorted)
+        } else {
+            None
+        };
         let place =
-            new.as_ref().map_or(0, |new| operands.partition_point(|operand| operand.order(new).is_le()));
+            new.as_ref().map_or(0, |new| operands.partition_point(|operand| operand.compare(new).is_le()));
         let mut results =
             operands.into_iter().map(|operand| self.apply(operand)).collect::<PgResult<Vec<_>>>()?;
         results.insert(place, new);
-        let mut operands: Vec<Term> = results.into_iter().flatten().collect();
+        let mut operands: Vec<NaryQuery> = results.into_iter().flatten().collect();
         Ok(if operands.len() > usize::from(join.is_some()) {
-            Some(Term::Operator(join, operands))
+            Some(NaryQuery::Operator(join, operands))
         } else {
             operands.pop()
         })
     }
 
     /// Removes the target's operands from a longer operand list of the same operator, if all of them are present.
-    fn take_target(&self, join: Option<Join>, operands: &mut Vec<Term>) -> bool {
-        let Term::Operator(own, wanted) = &self.target else { return false };
+    fn remove_target_operands(&self, join: Option<BinaryOperator>, operands: &mut Vec<NaryQuery>) -> bool {
+        let NaryQuery::Operator(own, wanted) = &self.target else { return false };
         let mut rest = operands.iter();
-        if *own != join || !wanted.iter().all(|wanted| rest.any(|operand| operand.order(wanted).is_eq())) {
+        if *own != join || !wanted.iter().all(|wanted| rest.any(|operand| operand.compare(wanted).is_eq())) {
             return false;
         }
         let mut wanted = wanted.iter().peekable();
-        operands.retain(|operand| wanted.next_if(|wanted| operand.order(wanted).is_eq()).is_none());
+        operands.retain(|operand| wanted.next_if(|wanted| operand.compare(wanted).is_eq()).is_none());
         true
     }
 }
@@ -167,27 +173,27 @@ pub fn rewrite_by_rules<'r>(
     rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
 ) -> PgResult<TsQuery> {
     check_heights(&[query])?;
-    let (mut term, mut room) = (query.0.as_ref().map(normalized_term), MAX_NODES);
+    let (mut term, mut room) = (query.0.as_ref().map(normalized_query), MAX_NODES);
     for (target, substitute) in rules {
         ctx.env.check_interrupts()?;
         check_heights(&[target, substitute])?;
-        let Some(target) = target.0.as_ref().map(normalized_term) else { continue };
+        let Some(target) = target.0.as_ref().map(normalized_query) else { continue };
         let Some(before) = term.take() else { break };
-        term = Rule { target, substitute, node_budget: &mut room }
+        term = RewriteRule { target, substitute, node_budget: &mut room }
             .apply(before)?
             .map(|term| term.flattened().sorted());
         check_height(term.as_ref())?;
     }
     check_height(term.as_ref())?;
-    Ok(TsQuery(term.and_then(Term::into_node)))
+    Ok(TsQuery(term.and_then(NaryQuery::into_node)))
 }
 
-fn normalized_term(node: &Node) -> Term {
-    Term::from_node(node).flattened().sorted()
+fn normalized_query(node: &Node) -> NaryQuery {
+    NaryQuery::from_node(node).flattened().sorted()
 }
 
-fn check_height(term: Option<&Term>) -> PgResult<()> {
-    check_height_limit(term.map_or(0, Term::height))
+fn check_height(term: Option<&NaryQuery>) -> PgResult<()> {
+    check_height_limit(term.map_or(0, NaryQuery::height))
 }
 
 fn check_heights(queries: &[&TsQuery]) -> PgResult<()> {
@@ -195,17 +201,17 @@ fn check_heights(queries: &[&TsQuery]) -> PgResult<()> {
 }
 
 fn check_height_limit(height: usize) -> PgResult<()> {
-    if height <= MAX_HEIGHT { Ok(()) } else { Err(crate::json::parse::too_deep()) }
+    if height <= MAX_HEIGHT { Ok(()) } else { Err(crate::json::parse::stack_depth_error()) }
 }
 
 fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResult<TsQuery> {
     check_heights(&[query, target, substitute])?;
     let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
     let mut room = MAX_NODES;
-    let term = Rule { target: normalized_term(target), substitute, node_budget: &mut room }
-        .apply(normalized_term(node))?;
+    let term = RewriteRule { target: normalized_query(target), substitute, node_budget: &mut room }
+        .apply(normalized_query(node))?;
     check_height(term.as_ref())?;
-    Ok(TsQuery(term.and_then(Term::into_node)))
+    Ok(TsQuery(term.and_then(NaryQuery::into_node)))
 }
 
 /// Returns the part of a query that consists of words that must be present, as `querytree` shows it.
@@ -214,9 +220,9 @@ fn indexable_part(node: &Node) -> Option<Node> {
     match node {
         Node::Word(_) => Some(node.clone()),
         Node::Not(_) => None,
-        Node::Join(join, left, right) => match (indexable_part(left), indexable_part(right)) {
-            (Some(left), Some(right)) => Some(Node::Join(*join, left.into(), right.into())),
-            (left, right) => left.or(right).filter(|_| *join != Join::Or),
+        Node::Binary(join, left, right) => match (indexable_part(left), indexable_part(right)) {
+            (Some(left), Some(right)) => Some(Node::Binary(*join, left.into(), right.into())),
+            (left, right) => left.or(right).filter(|_| *join != BinaryOperator::Or),
         },
     }
 }

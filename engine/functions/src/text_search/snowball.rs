@@ -11,43 +11,43 @@ use snowball_stemmers_rs::{self as newer, Algorithm as Newer};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Stemmer {
-    Older(Older),
-    Newer(Newer),
+    OlderSnowball(Older),
+    NewerSnowball(Newer),
 }
 
 impl Stemmer {
     pub(crate) fn for_language(language: &str) -> PgResult<Stemmer> {
         Ok(match language.to_ascii_lowercase().as_str() {
-            "arabic" => Stemmer::Older(Older::Arabic),
-            "dutch" => Stemmer::Older(Older::Dutch),
-            "english" => Stemmer::Older(Older::English),
-            "french" => Stemmer::Older(Older::French),
-            "german" => Stemmer::Older(Older::German),
+            "arabic" => Stemmer::OlderSnowball(Older::Arabic),
+            "dutch" => Stemmer::OlderSnowball(Older::Dutch),
+            "english" => Stemmer::OlderSnowball(Older::English),
+            "french" => Stemmer::OlderSnowball(Older::French),
+            "german" => Stemmer::OlderSnowball(Older::German),
             // The older crate's Greek stemmer panics on some words.
-            "greek" => Stemmer::Newer(Newer::Greek),
-            "hungarian" => Stemmer::Older(Older::Hungarian),
-            "italian" => Stemmer::Older(Older::Italian),
-            "norwegian" => Stemmer::Older(Older::Norwegian),
-            "portuguese" => Stemmer::Older(Older::Portuguese),
-            "romanian" => Stemmer::Older(Older::Romanian),
-            "spanish" => Stemmer::Older(Older::Spanish),
-            "swedish" => Stemmer::Older(Older::Swedish),
-            "tamil" => Stemmer::Older(Older::Tamil),
-            "turkish" => Stemmer::Older(Older::Turkish),
-            "armenian" => Stemmer::Newer(Newer::Armenian),
-            "basque" => Stemmer::Newer(Newer::Basque),
-            "catalan" => Stemmer::Newer(Newer::Catalan),
-            "danish" => Stemmer::Newer(Newer::Danish),
-            "estonian" if Behavior::EstonianStemmer.is_on() => Stemmer::Newer(Newer::Estonian),
-            "finnish" => Stemmer::Newer(Newer::Finnish),
-            "hindi" => Stemmer::Newer(Newer::Hindi),
-            "indonesian" => Stemmer::Newer(Newer::Indonesian),
-            "irish" => Stemmer::Newer(Newer::Irish),
-            "nepali" => Stemmer::Newer(Newer::Nepali),
-            "porter" => Stemmer::Newer(Newer::Porter),
-            "russian" => Stemmer::Newer(Newer::Russian),
-            "serbian" => Stemmer::Newer(Newer::Serbian),
-            "yiddish" => Stemmer::Newer(Newer::Yiddish),
+            "greek" => Stemmer::NewerSnowball(Newer::Greek),
+            "hungarian" => Stemmer::OlderSnowball(Older::Hungarian),
+            "italian" => Stemmer::OlderSnowball(Older::Italian),
+            "norwegian" => Stemmer::OlderSnowball(Older::Norwegian),
+            "portuguese" => Stemmer::OlderSnowball(Older::Portuguese),
+            "romanian" => Stemmer::OlderSnowball(Older::Romanian),
+            "spanish" => Stemmer::OlderSnowball(Older::Spanish),
+            "swedish" => Stemmer::OlderSnowball(Older::Swedish),
+            "tamil" => Stemmer::OlderSnowball(Older::Tamil),
+            "turkish" => Stemmer::OlderSnowball(Older::Turkish),
+            "armenian" => Stemmer::NewerSnowball(Newer::Armenian),
+            "basque" => Stemmer::NewerSnowball(Newer::Basque),
+            "catalan" => Stemmer::NewerSnowball(Newer::Catalan),
+            "danish" => Stemmer::NewerSnowball(Newer::Danish),
+            "estonian" if Behavior::EstonianStemmer.is_on() => Stemmer::NewerSnowball(Newer::Estonian),
+            "finnish" => Stemmer::NewerSnowball(Newer::Finnish),
+            "hindi" => Stemmer::NewerSnowball(Newer::Hindi),
+            "indonesian" => Stemmer::NewerSnowball(Newer::Indonesian),
+            "irish" => Stemmer::NewerSnowball(Newer::Irish),
+            "nepali" => Stemmer::NewerSnowball(Newer::Nepali),
+            "porter" => Stemmer::NewerSnowball(Newer::Porter),
+            "russian" => Stemmer::NewerSnowball(Newer::Russian),
+            "serbian" => Stemmer::NewerSnowball(Newer::Serbian),
+            "yiddish" => Stemmer::NewerSnowball(Newer::Yiddish),
             "lithuanian" => return Err(PgError::unsupported("the Lithuanian stemmer")),
             _ => {
                 let message = format!(
@@ -62,11 +62,11 @@ impl Stemmer {
     pub(crate) fn stem(self, word: String) -> String {
         let stem = match self {
             // The rules for the diaeresis are the only difference between 2.2 and the older French stemmer.
-            Stemmer::Older(Older::French) if word.contains(['ë', 'ï']) => {
+            Stemmer::OlderSnowball(Older::French) if word.contains(['ë', 'ï']) => {
                 newer::Stemmer::create(Newer::French).stem(&word)
             }
-            Stemmer::Older(language) => older::Stemmer::create(language).stem(&word),
-            Stemmer::Newer(language) => newer::Stemmer::create(language).stem(&word),
+            Stemmer::OlderSnowball(language) => older::Stemmer::create(language).stem(&word),
+            Stemmer::NewerSnowball(language) => newer::Stemmer::create(language).stem(&word),
         };
         if stem.is_empty() || stem == word { word } else { stem.into_owned() }
     }

@@ -1,7 +1,7 @@
 //! Converts text to lexemes using a text search configuration, which lists the dictionaries for each kind of token.
 
 use super::dictionary::{LexizeResult, TsDictionary, WordLexemes};
-use super::parser::{Kind, TOKEN_TYPES, Tokens};
+use super::parser::{Kind, TOKEN_TYPES, Tokenizer};
 use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
 use crate::args::{OidArg, arg, builtins};
 use crate::set_returning::{Rows, SrfTable};
@@ -15,7 +15,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
-pub const DEFAULT_PARSER: Oid = 3722;
+pub const DEFAULT_PARSER_OID: Oid = 3722;
 /// The maximum number of positions recorded per lexeme: one less than a `tsvector` can hold, as in PostgreSQL.
 const MAX_POSITIONS: usize = 255;
 
@@ -26,24 +26,24 @@ pub type TsMapping = Vec<(i32, Oid)>;
 pub(crate) struct AnalyzedToken<'t> {
     pub(crate) kind: Kind,
     pub(crate) text: &'t str,
-    pub(crate) forms: WordLexemes,
-    pub(crate) at: u16,
+    pub(crate) lexemes: WordLexemes,
+    pub(crate) position: u16,
 }
 
 /// Tokenizes the texts of one document and looks the tokens up in dictionaries.
 pub(crate) struct DocumentReader<'c> {
     ctx: &'c CallContext<'c>,
-    letters: CtypeRules,
+    ctype_rules: CtypeRules,
     mapping: Arc<TsMapping>,
     dictionaries: FxHashMap<Oid, Arc<TsDictionary>>,
     /// The last position assigned. Stop words take a position, but tokens that no dictionary recognizes do not.
-    at: u16,
+    last_position: u16,
 }
 
 impl<'c> DocumentReader<'c> {
     pub(crate) fn new(ctx: &'c CallContext<'c>, config: Oid) -> PgResult<Self> {
-        let (letters, mapping) = (CtypeRules::for_database(ctx.env), ctx.env.ts_mapping(config)?);
-        Ok(DocumentReader { ctx, letters, mapping, dictionaries: FxHashMap::default(), at: 0 })
+        let (ctype_rules, mapping) = (CtypeRules::for_database(ctx.env), ctx.env.ts_mapping(config)?);
+        Ok(DocumentReader { ctx, ctype_rules, mapping, dictionaries: FxHashMap::default(), last_position: 0 })
     }
 
     pub(crate) fn read<'t>(
@@ -51,7 +51,7 @@ impl<'c> DocumentReader<'c> {
         text: &'t str,
         mut each: impl FnMut(AnalyzedToken<'t>) -> PgResult<()>,
     ) -> PgResult<()> {
-        let (mut tokens, mut ahead) = (Tokens::new(text, self.letters).fuse(), VecDeque::new());
+        let (mut tokens, mut ahead) = (Tokenizer::new(text, self.ctype_rules).fuse(), VecDeque::new());
         while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
             self.ctx.env.check_interrupts()?;
             if !self.check_word_length(text) {
@@ -71,10 +71,20 @@ impl<'c> DocumentReader<'c> {
                         each(self.assign_position(kind, text, forms))?;
                     }
                     for (kind, text) in ahead.drain(..more) {
-                        each(AnalyzedToken { kind, text, forms: WordLexemes::new(), at: self.at })?;
+                        each(AnalyzedToken {
+                            kind,
+                            text,
+                            lexemes: WordLexemes::new(),
+                            position: self.last_position,
+                        })?;
                     }
                 }
-                _ => each(AnalyzedToken { kind, text, forms: WordLexemes::new(), at: self.at })?,
+                _ => each(AnalyzedToken {
+                    kind,
+                    text,
+                    lexemes: WordLexemes::new(),
+                    position: self.last_position,
+                })?,
             }
         }
         Ok(())
@@ -84,12 +94,12 @@ impl<'c> DocumentReader<'c> {
         &mut self,
         kind: Kind,
         text: &'t str,
-        mut forms: WordLexemes,
+        mut lexemes: WordLexemes,
     ) -> AnalyzedToken<'t> {
         // Check the length again, because lower-casing may add bytes.
-        forms.retain(|form| self.check_word_length(&form.text));
-        self.at = (self.at + 1).min(MAX_POSITION);
-        AnalyzedToken { kind, text, forms, at: self.at }
+        lexemes.retain(|form| self.check_word_length(&form.text));
+        self.last_position = (self.last_position + 1).min(MAX_POSITION);
+        AnalyzedToken { kind, text, lexemes, position: self.last_position }
     }
 
     fn check_word_length(&self, word: &str) -> bool {
@@ -97,7 +107,7 @@ impl<'c> DocumentReader<'c> {
             let detail = format!("Words longer than {MAX_LEXEME_BYTES} characters are ignored.");
             let message = "word is too long to be indexed";
             let notice = PgError::report(Severity::Notice, code::PROGRAM_LIMIT_EXCEEDED, message);
-            self.ctx.env.notice(notice.detail(detail));
+            self.ctx.env.send_notice(notice.detail(detail));
         }
         word.len() < MAX_LEXEME_BYTES
     }
@@ -120,9 +130,9 @@ impl<'c> DocumentReader<'c> {
                 .map_while(|(distance, (kind, word))| {
                     self.mapping.contains(&(kind as i32, *oid)).then_some((distance, word))
                 });
-            match dictionary.lexize(self.ctx, self.letters, &token, following)? {
+            match dictionary.lexize(self.ctx, self.ctype_rules, &token, following)? {
                 LexizeResult::Unknown => {}
-                LexizeResult::Changed(changed) => token = changed.into(),
+                LexizeResult::Filtered(changed) => token = changed.into(),
                 known => return Ok(known),
             }
         }
@@ -135,7 +145,7 @@ impl<'c> DocumentReader<'c> {
 ///
 /// # Errors
 /// `54000` for too many lexemes. Also fails if the configuration cannot be read.
-pub fn vector_of_texts(
+pub fn texts_to_tsvector(
     ctx: &CallContext<'_>,
     config: Oid,
     texts: &[impl AsRef<str>],
@@ -146,16 +156,16 @@ pub fn vector_of_texts(
     for text in texts {
         let mut has_lexemes = false;
         reader.read(text.as_ref(), |token| {
-            for form in token.forms {
+            for form in token.lexemes {
                 has_lexemes = true;
                 let positions = found.entry(form.text).or_default();
                 if positions.len() < MAX_POSITIONS {
-                    positions.push(Position { at: token.at, weight: 0 });
+                    positions.push(Position { word_number: token.position, weight: 0 });
                 }
             }
             Ok(())
         })?;
-        reader.at += u16::from(leave_gaps && has_lexemes);
+        reader.last_position += u16::from(leave_gaps && has_lexemes);
     }
     TsVector::from_lexemes(
         found.into_iter().map(|(text, positions)| Lexeme { text: text.into(), positions }).collect(),
@@ -163,13 +173,13 @@ pub fn vector_of_texts(
 }
 
 fn to_tsvector(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsVector> {
-    vector_of_texts(ctx, config.0, &[text], false)
+    texts_to_tsvector(ctx, config.0, &[text], false)
 }
 
 /// Checks that a parser's OID or name refers to the default parser.
 fn check_parser(parser: &Datum) -> PgResult<()> {
     let name = match parser {
-        Datum::Oid(DEFAULT_PARSER) => return Ok(()),
+        Datum::Oid(DEFAULT_PARSER_OID) => return Ok(()),
         Datum::Oid(other) => format!("with OID {other}"),
         name => {
             let fold =
@@ -206,7 +216,7 @@ fn token_rows<'t, const N: usize>(
 
 fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     check_parser(arg(args, 0)?)?;
-    let tokens = Tokens::new(arg(args, 1)?, CtypeRules::for_database(ctx.env));
+    let tokens = Tokenizer::new(arg(args, 1)?, CtypeRules::for_database(ctx.env));
     token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text])))
 }
 

@@ -3,45 +3,57 @@
 
 use crate::args::{OidArg, builtins};
 use crate::text::is_c_space;
-use crate::text_search::operand::Operand;
+use crate::text_search::operand::StackSafeBox;
 use crate::text_search::text::DocumentReader;
-use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery, parent_height};
+use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery, parent_height};
 use crate::{CallContext, Oid};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// A query tree that may still contain stop words. A stop word is dropped later, but still occupies a position in a
 /// phrase.
-enum DraftQuery {
-    Stop,
+enum QueryWithStopWords {
+    StopWord,
     Word(QueryWord),
     /// A negated subquery, and the height of this node in the query tree.
-    Not(Operand<DraftQuery>, usize),
-    Join(Join, Operand<DraftQuery>, Operand<DraftQuery>, usize),
+    Not(StackSafeBox<QueryWithStopWords>, usize),
+    Binary(BinaryOperator, StackSafeBox<QueryWithStopWords>, StackSafeBox<QueryWithStopWords>, usize),
 }
 
-impl DraftQuery {
+impl QueryWithStopWords {
     fn height(&self) -> usize {
-        if let DraftQuery::Not(_, height) | DraftQuery::Join(.., height) = self { *height } else { 0 }
+        if let QueryWithStopWords::Not(_, height) | QueryWithStopWords::Binary(.., height) = self {
+            *height
+        } else {
+            0
+        }
     }
 }
 
 /// Returns the tree height of an operator whose operand has this height. It also reserves the stack memory needed to
 /// traverse that tree, because the allocator does not count stack memory.
 fn reserve_parent_level(operand_height: usize) -> PgResult<usize> {
-    const LEVEL_BYTES: usize = 512;
+    const STACK_BYTES_PER_LEVEL: usize = 512;
     let height = parent_height(operand_height)?;
-    if height.is_multiple_of(crate::memory::STEP_BYTES / LEVEL_BYTES) {
-        crate::memory::check_allocation(height * LEVEL_BYTES)?;
+    if height.is_multiple_of(crate::memory::MEASUREMENT_STEP_BYTES / STACK_BYTES_PER_LEVEL) {
+        crate::memory::check_allocation(height * STACK_BYTES_PER_LEVEL)?;
     }
     Ok(height)
 }
 
-fn join(join: Join, left: DraftQuery, right: DraftQuery) -> PgResult<DraftQuery> {
+fn join(
+    join: BinaryOperator,
+    left: QueryWithStopWords,
+    right: QueryWithStopWords,
+) -> PgResult<QueryWithStopWords> {
     let height = reserve_parent_level(left.height().max(right.height()))?;
-    Ok(DraftQuery::Join(join, left.into(), right.into(), height))
+    Ok(QueryWithStopWords::Binary(join, left.into(), right.into(), height))
 }
 
-fn append(made: &mut Option<DraftQuery>, by: Join, more: DraftQuery) -> PgResult<()> {
+fn append(
+    made: &mut Option<QueryWithStopWords>,
+    by: BinaryOperator,
+    more: QueryWithStopWords,
+) -> PgResult<()> {
     *made = Some(match made.take() {
         Some(left) => join(by, left, more)?,
         None => more,
@@ -49,44 +61,51 @@ fn append(made: &mut Option<DraftQuery>, by: Join, more: DraftQuery) -> PgResult
     Ok(())
 }
 
-fn not(operand: DraftQuery) -> PgResult<DraftQuery> {
+fn not(operand: QueryWithStopWords) -> PgResult<QueryWithStopWords> {
     let height = reserve_parent_level(operand.height())?;
-    Ok(DraftQuery::Not(operand.into(), height))
+    Ok(QueryWithStopWords::Not(operand.into(), height))
 }
 
 /// Converts a piece of text to a query: its lexemes in order, joined with the operator `by`.
-fn lexize_operand(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgResult<DraftQuery> {
+fn lexize_operand(
+    ctx: &CallContext<'_>,
+    config: Oid,
+    word: &QueryWord,
+    by: BinaryOperator,
+) -> PgResult<QueryWithStopWords> {
     let (mut made, mut last) = (None, 0);
     DocumentReader::new(ctx, config)?.read(&word.text, |token| {
         let mut found = None;
-        for reading in token.forms.chunk_by(|a, b| a.variant == b.variant) {
+        for reading in token.lexemes.chunk_by(|a, b| a.variant_number == b.variant_number) {
             let mut all = None;
             for form in reading {
                 let part = QueryWord {
                     text: form.text.as_str().into(),
-                    prefix: word.prefix || form.prefix,
+                    is_prefix: word.is_prefix || form.is_prefix,
                     ..*word
                 };
-                append(&mut all, Join::And, DraftQuery::Word(part))?;
+                append(&mut all, BinaryOperator::And, QueryWithStopWords::Word(part))?;
             }
-            append(&mut found, Join::Or, all.unwrap_or(DraftQuery::Stop))?;
+            append(&mut found, BinaryOperator::Or, all.unwrap_or(QueryWithStopWords::StopWord))?;
         }
         let Some(found) = found else { return Ok(()) };
         // Stop words between two lexemes add to the phrase distance.
-        let by = if by == Join::And { by } else { Join::Phrase(token.at - last) };
-        last = token.at;
+        let by = if by == BinaryOperator::And { by } else { BinaryOperator::Phrase(token.position - last) };
+        last = token.position;
         append(&mut made, by, found)
     })?;
-    Ok(made.unwrap_or(DraftQuery::Stop))
+    Ok(made.unwrap_or(QueryWithStopWords::StopWord))
 }
 
 /// Replaces each word of a query with its lexemes.
 #[recursive::recursive]
-fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<DraftQuery> {
+fn lexize_query(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<QueryWithStopWords> {
     match node {
-        Node::Word(word) => lexize_operand(ctx, config, word, Join::Phrase(1)),
-        Node::Not(operand) => not(expand(ctx, config, operand)?),
-        Node::Join(by, left, right) => join(*by, expand(ctx, config, left)?, expand(ctx, config, right)?),
+        Node::Word(word) => lexize_operand(ctx, config, word, BinaryOperator::Phrase(1)),
+        Node::Not(operand) => not(lexize_query(ctx, config, operand)?),
+        Node::Binary(by, left, right) => {
+            join(*by, lexize_query(ctx, config, left)?, lexize_query(ctx, config, right)?)
+        }
     }
 }
 
@@ -98,21 +117,21 @@ struct CleanedQuery {
 }
 
 #[recursive::recursive]
-fn remove_stop_words(draft: DraftQuery) -> CleanedQuery {
+fn remove_stop_words(draft: QueryWithStopWords) -> CleanedQuery {
     let (by, left, right) = match draft {
-        DraftQuery::Stop => return CleanedQuery { node: None, left_gap: 0, right_gap: 0 },
-        DraftQuery::Word(word) => {
+        QueryWithStopWords::StopWord => return CleanedQuery { node: None, left_gap: 0, right_gap: 0 },
+        QueryWithStopWords::Word(word) => {
             return CleanedQuery { node: Some(Node::Word(word)), left_gap: 0, right_gap: 0 };
         }
-        DraftQuery::Not(operand, _) => {
+        QueryWithStopWords::Not(operand, _) => {
             let inner = remove_stop_words(operand.into_inner());
             return CleanedQuery { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
         }
-        DraftQuery::Join(by, left, right, _) => {
+        QueryWithStopWords::Binary(by, left, right, _) => {
             (by, remove_stop_words(left.into_inner()), remove_stop_words(right.into_inner()))
         }
     };
-    let distance = if let Join::Phrase(distance) = by { Some(distance) } else { None };
+    let distance = if let BinaryOperator::Phrase(distance) = by { Some(distance) } else { None };
     let sum = |a: u16, b, c| a.saturating_add(b).saturating_add(c);
     match (left.node, right.node) {
         (None, None) => {
@@ -134,102 +153,103 @@ fn remove_stop_words(draft: DraftQuery) -> CleanedQuery {
         }
         (Some(a), Some(b)) => match distance {
             Some(distance) => {
-                let by = Join::Phrase(sum(distance, left.right_gap, right.left_gap));
-                let node = Some(Node::Join(by, a.into(), b.into()));
+                let by = BinaryOperator::Phrase(sum(distance, left.right_gap, right.left_gap));
+                let node = Some(Node::Binary(by, a.into(), b.into()));
                 CleanedQuery { node, left_gap: left.left_gap, right_gap: right.right_gap }
             }
             None => {
-                CleanedQuery { node: Some(Node::Join(by, a.into(), b.into())), left_gap: 0, right_gap: 0 }
+                CleanedQuery { node: Some(Node::Binary(by, a.into(), b.into())), left_gap: 0, right_gap: 0 }
             }
         },
     }
 }
 
-fn finish_query(ctx: &CallContext<'_>, draft: DraftQuery) -> TsQuery {
+fn finish_query(ctx: &CallContext<'_>, draft: QueryWithStopWords) -> TsQuery {
     let node = remove_stop_words(draft).node;
     if node.is_none() {
         let message = "text-search query contains only stop words or doesn't contain lexemes, ignored";
-        ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+        ctx.env.send_notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
     }
     TsQuery(node)
 }
 
 fn to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
     match crate::text_search::tsquery::parse(text, ctx.env)?.0 {
-        Some(node) => Ok(finish_query(ctx, expand(ctx, config.0, &node)?)),
+        Some(node) => Ok(finish_query(ctx, lexize_query(ctx, config.0, &node)?)),
         None => Ok(TsQuery(None)),
     }
 }
 
-fn plain(text: &str) -> QueryWord {
-    QueryWord { text: text.into(), weights: 0, prefix: false }
+fn plain_query_word(text: &str) -> QueryWord {
+    QueryWord { text: text.into(), weight_mask: 0, is_prefix: false }
 }
 
 fn plainto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
-    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain(text), Join::And)?))
+    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain_query_word(text), BinaryOperator::And)?))
 }
 
 fn phraseto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
-    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain(text), Join::Phrase(1))?))
+    Ok(finish_query(ctx, lexize_operand(ctx, config.0, &plain_query_word(text), BinaryOperator::Phrase(1))?))
 }
 
 /// `websearch_to_tsquery`: parses web search syntax, with words, `"phrases"`, `or`, and `-` for negation. It never
 /// raises a syntax error.
 fn websearch_to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
-    let mut search = WebSearch { ctx, config: config.0, rest: text };
-    Ok(match search.alternatives()? {
+    let mut search = WebSearchParser { ctx, config: config.0, rest: text };
+    Ok(match search.parse_or()? {
         Some(draft) => finish_query(ctx, draft),
-        None => finish_query(ctx, DraftQuery::Stop),
+        None => finish_query(ctx, QueryWithStopWords::StopWord),
     })
 }
 
-struct WebSearch<'a, 'c> {
+struct WebSearchParser<'a, 'c> {
     ctx: &'c CallContext<'c>,
     config: Oid,
     rest: &'a str,
 }
 
-fn is_skipped(c: char) -> bool {
+fn is_ignored_char(c: char) -> bool {
     is_c_space(c) || matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
-impl WebSearch<'_, '_> {
-    fn alternatives(&mut self) -> PgResult<Option<DraftQuery>> {
-        let Some(mut left) = self.conjunction()? else { return Ok(None) };
+impl WebSearchParser<'_, '_> {
+    fn parse_or(&mut self) -> PgResult<Option<QueryWithStopWords>> {
+        let Some(mut left) = self.parse_and()? else { return Ok(None) };
         while self.consume_or() {
             // Some text follows the `or`, although it may contain no lexemes.
-            let right = self.conjunction()?.unwrap_or(DraftQuery::Stop);
-            left = join(Join::Or, left, right)?;
+            let right = self.parse_and()?.unwrap_or(QueryWithStopWords::StopWord);
+            left = join(BinaryOperator::Or, left, right)?;
         }
         Ok(Some(left))
     }
 
-    fn conjunction(&mut self) -> PgResult<Option<DraftQuery>> {
-        let Some(mut left) = self.operand()? else { return Ok(None) };
-        while !self.is_at_or() {
-            let Some(right) = self.operand()? else { break };
-            left = join(Join::And, left, right)?;
+    fn parse_and(&mut self) -> PgResult<Option<QueryWithStopWords>> {
+        let Some(mut left) = self.parse_operand()? else { return Ok(None) };
+        while !self.next_word_is_or() {
+            let Some(right) = self.parse_operand()? else { break };
+            left = join(BinaryOperator::And, left, right)?;
         }
         Ok(Some(left))
     }
 
     /// Parses an optionally negated word or phrase. Returns `None` at the end of the input.
-    fn operand(&mut self) -> PgResult<Option<DraftQuery>> {
-        let rest = self.rest.trim_start_matches(|c: char| is_skipped(c) || c == '-');
+    fn parse_operand(&mut self) -> PgResult<Option<QueryWithStopWords>> {
+        let rest = self.rest.trim_start_matches(|c: char| is_ignored_char(c) || c == '-');
         let negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
         self.rest = rest;
-        (0..negations)
-            .try_fold(self.word_or_phrase()?, |operand, _| not(operand.unwrap_or(DraftQuery::Stop)).map(Some))
+        (0..negations).try_fold(self.parse_word_or_phrase()?, |operand, _| {
+            not(operand.unwrap_or(QueryWithStopWords::StopWord)).map(Some)
+        })
     }
 
-    fn word_or_phrase(&mut self) -> PgResult<Option<DraftQuery>> {
+    fn parse_word_or_phrase(&mut self) -> PgResult<Option<QueryWithStopWords>> {
         let text;
         if let Some(rest) = self.rest.strip_prefix('"') {
             let end = rest.find('"');
             text = &rest[..end.unwrap_or(rest.len())];
             self.rest = end.map_or("", |end| &rest[end + 1..]);
         } else {
-            let ends = |c: char| is_skipped(c) || c == '"';
+            let ends = |c: char| is_ignored_char(c) || c == '"';
             // A colon also ends a word, unless it is the first character.
             let end = self.rest.char_indices().find(|(at, c)| ends(*c) || (*c == ':' && *at > 0));
             let end = end.map_or(self.rest.len(), |(at, _)| at);
@@ -238,12 +258,12 @@ impl WebSearch<'_, '_> {
             }
             (text, self.rest) = self.rest.split_at(end);
         }
-        lexize_operand(self.ctx, self.config, &plain(text), Join::Phrase(1)).map(Some)
+        lexize_operand(self.ctx, self.config, &plain_query_word(text), BinaryOperator::Phrase(1)).map(Some)
     }
 
     /// Whether the next word is `or`, with more text after it.
-    fn is_at_or(&self) -> bool {
-        let rest = self.rest.trim_start_matches(is_skipped);
+    fn next_word_is_or(&self) -> bool {
+        let rest = self.rest.trim_start_matches(is_ignored_char);
         let Some(behind) = rest.get(..2).filter(|word| word.eq_ignore_ascii_case("or")).map(|_| &rest[2..])
         else {
             return false;
@@ -253,9 +273,9 @@ impl WebSearch<'_, '_> {
     }
 
     fn consume_or(&mut self) -> bool {
-        let is_or = self.is_at_or();
+        let is_or = self.next_word_is_or();
         if is_or {
-            self.rest = &self.rest.trim_start_matches(is_skipped)[2..];
+            self.rest = &self.rest.trim_start_matches(is_ignored_char)[2..];
         }
         is_or
     }

@@ -1,11 +1,13 @@
 //! `tsquery`: words joined by `&`, `|`, `!` and `<->` (PostgreSQL's `tsquery.c`).
 
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, client_text};
-use crate::json::parse::too_deep;
+use crate::io::binary::{BinaryReader, validate_client_text};
+use crate::json::parse::stack_depth_error;
 use crate::text::is_c_space;
-use crate::text_search::operand::Operand;
-use crate::text_search::tsvector::{MAX_LEXEME_BYTES, MAX_POSITION, read_word, weight_of, write_quoted};
+use crate::text_search::operand::StackSafeBox;
+use crate::text_search::tsvector::{
+    MAX_LEXEME_BYTES, MAX_POSITION, read_word, weight_from_letter, write_quoted,
+};
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
@@ -23,8 +25,8 @@ pub struct TsQuery(pub(crate) Option<Node>);
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     Word(QueryWord),
-    Not(Operand<Node>),
-    Join(Join, Operand<Node>, Operand<Node>),
+    Not(StackSafeBox<Node>),
+    Binary(BinaryOperator, StackSafeBox<Node>, StackSafeBox<Node>),
 }
 
 /// A word to look for.
@@ -32,40 +34,40 @@ pub(crate) enum Node {
 pub(crate) struct QueryWord {
     pub(crate) text: Box<str>,
     /// A bitmask of the weights that match, with `A` as 8. 0 matches any weight.
-    pub(crate) weights: u8,
+    pub(crate) weight_mask: u8,
     /// Whether the word matches as a prefix of a lexeme.
-    pub(crate) prefix: bool,
+    pub(crate) is_prefix: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Join {
+pub(crate) enum BinaryOperator {
     And,
     Or,
     /// The right operand must occur this many positions after the left one.
     Phrase(u16),
 }
 
-impl Join {
+impl BinaryOperator {
     fn priority(self) -> u8 {
         match self {
-            Join::Or => 1,
-            Join::And => 2,
-            Join::Phrase(_) => 3,
+            BinaryOperator::Or => 1,
+            BinaryOperator::And => 2,
+            BinaryOperator::Phrase(_) => 3,
         }
     }
 
     /// Returns PostgreSQL's number for the operator.
-    fn number(self) -> u8 {
+    fn operator_code(self) -> u8 {
         match self {
-            Join::And => 2,
-            Join::Or => 3,
-            Join::Phrase(_) => 4,
+            BinaryOperator::And => 2,
+            BinaryOperator::Or => 3,
+            BinaryOperator::Phrase(_) => 4,
         }
     }
 }
 
-const NOT_PRIORITY: u8 = 4;
-const NOT_NUMBER: u8 = 1;
+const NOT_OPERATOR_PRIORITY: u8 = 4;
+const NOT_OPERATOR_CODE: u8 = 1;
 const KIND_WORD: u8 = 1;
 const KIND_OPERATOR: u8 = 2;
 
@@ -96,7 +98,7 @@ fn as_tsquery(datum: &Datum) -> PgResult<&TsQuery> {
 
 struct Parser<'a> {
     rest: &'a str,
-    whole: &'a str,
+    full_text: &'a str,
     depth: usize,
     /// The height of the subtree that was parsed last.
     height: usize,
@@ -106,30 +108,31 @@ struct Parser<'a> {
 ///
 /// # Errors
 /// `42601` for malformed text, `22023` for a phrase distance out of range.
-pub(crate) fn parse(whole: &str, env: &dyn Env) -> PgResult<TsQuery> {
-    let mut parser = Parser { rest: whole.trim_start_matches(is_c_space), whole, depth: 0, height: 0 };
+pub(crate) fn parse(full_text: &str, env: &dyn Env) -> PgResult<TsQuery> {
+    let mut parser =
+        Parser { rest: full_text.trim_start_matches(is_c_space), full_text, depth: 0, height: 0 };
     if parser.rest.is_empty() {
-        let message = format!("text-search query doesn't contain lexemes: \"{whole}\"");
-        env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+        let message = format!("text-search query doesn't contain lexemes: \"{full_text}\"");
+        env.send_notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
         return Ok(TsQuery(None));
     }
-    let node = parser.disjunction()?;
+    let node = parser.parse_or()?;
     if !parser.rest.is_empty() {
-        return Err(parser.malformed());
+        return Err(parser.syntax_error());
     }
     Ok(TsQuery(Some(node)))
 }
 
 impl Parser<'_> {
-    fn malformed(&self) -> PgError {
-        PgError::new(code::SYNTAX_ERROR, format!("syntax error in tsquery: \"{}\"", self.whole))
+    fn syntax_error(&self) -> PgError {
+        PgError::new(code::SYNTAX_ERROR, format!("syntax error in tsquery: \"{}\"", self.full_text))
     }
 
     fn skip_spaces(&mut self) {
         self.rest = self.rest.trim_start_matches(is_c_space);
     }
 
-    fn take(&mut self, operator: char) -> bool {
+    fn consume_if(&mut self, operator: char) -> bool {
         match self.rest.strip_prefix(operator) {
             Some(rest) => {
                 self.rest = rest.trim_start_matches(is_c_space);
@@ -141,47 +144,47 @@ impl Parser<'_> {
 
     fn parse_right_operand(
         &mut self,
-        join: Join,
+        join: BinaryOperator,
         left: Node,
         right: fn(&mut Self) -> PgResult<Node>,
     ) -> PgResult<Node> {
         let left_height = self.height;
         let right = right(self)?;
         self.height = parent_height(self.height.max(left_height))?;
-        Ok(Node::Join(join, left.into(), right.into()))
+        Ok(Node::Binary(join, left.into(), right.into()))
     }
 
-    fn disjunction(&mut self) -> PgResult<Node> {
+    fn parse_or(&mut self) -> PgResult<Node> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(too_deep());
+            return Err(stack_depth_error());
         }
-        let mut left = self.conjunction()?;
-        while self.take('|') {
-            left = self.parse_right_operand(Join::Or, left, Self::conjunction)?;
+        let mut left = self.parse_and()?;
+        while self.consume_if('|') {
+            left = self.parse_right_operand(BinaryOperator::Or, left, Self::parse_and)?;
         }
         self.depth -= 1;
         Ok(left)
     }
 
-    fn conjunction(&mut self) -> PgResult<Node> {
-        let mut left = self.phrase()?;
-        while self.take('&') {
-            left = self.parse_right_operand(Join::And, left, Self::phrase)?;
+    fn parse_and(&mut self) -> PgResult<Node> {
+        let mut left = self.parse_phrase()?;
+        while self.consume_if('&') {
+            left = self.parse_right_operand(BinaryOperator::And, left, Self::parse_phrase)?;
         }
         Ok(left)
     }
 
-    fn phrase(&mut self) -> PgResult<Node> {
-        let mut left = self.operand()?;
-        while let Some(distance) = self.distance()? {
-            left = self.parse_right_operand(Join::Phrase(distance), left, Self::operand)?;
+    fn parse_phrase(&mut self) -> PgResult<Node> {
+        let mut left = self.parse_operand()?;
+        while let Some(distance) = self.parse_phrase_operator()? {
+            left = self.parse_right_operand(BinaryOperator::Phrase(distance), left, Self::parse_operand)?;
         }
         Ok(left)
     }
 
     /// Parses a phrase operator, `<->` or `<N>`, if one comes next, and returns its distance.
-    fn distance(&mut self) -> PgResult<Option<u16>> {
+    fn parse_phrase_operator(&mut self) -> PgResult<Option<u16>> {
         let Some(inner) = self.rest.strip_prefix('<') else { return Ok(None) };
         let (distance, behind) = match inner.strip_prefix('-') {
             Some(behind) => (1, behind),
@@ -191,7 +194,7 @@ impl Parser<'_> {
                     return Ok(None);
                 }
                 let number = inner[..digits].parse().ok().filter(|number| *number <= MAX_POSITION + 1);
-                (number.ok_or_else(bad_distance)?, &inner[digits..])
+                (number.ok_or_else(invalid_distance_error)?, &inner[digits..])
             }
         };
         let Some(behind) = behind.strip_prefix('>') else { return Ok(None) };
@@ -199,43 +202,43 @@ impl Parser<'_> {
         Ok(Some(distance))
     }
 
-    fn operand(&mut self) -> PgResult<Node> {
+    fn parse_operand(&mut self) -> PgResult<Node> {
         if self.rest.starts_with('!') {
             self.depth += 1;
             if self.depth > MAX_DEPTH {
-                return Err(too_deep());
+                return Err(stack_depth_error());
             }
-            self.take('!');
-            let operand = self.operand()?;
+            self.consume_if('!');
+            let operand = self.parse_operand()?;
             self.depth -= 1;
             self.height = parent_height(self.height)?;
             return Ok(Node::Not(operand.into()));
         }
-        if self.take('(') {
-            let inner = self.disjunction()?;
-            return if self.take(')') { Ok(inner) } else { Err(self.malformed()) };
+        if self.consume_if('(') {
+            let inner = self.parse_or()?;
+            return if self.consume_if(')') { Ok(inner) } else { Err(self.syntax_error()) };
         }
         if self.rest.is_empty() {
-            let message = format!("no operand in tsquery: \"{}\"", self.whole);
+            let message = format!("no operand in tsquery: \"{}\"", self.full_text);
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
         if self.rest.starts_with(':') {
-            return Err(self.malformed());
+            return Err(self.syntax_error());
         }
-        let word = read_word(self.rest, true, self.whole)?;
+        let word = read_word(self.rest, true, self.full_text)?;
         if word.text.len() >= MAX_LEXEME_BYTES {
-            let message = format!("word is too long in tsquery: \"{}\"", self.whole);
+            let message = format!("word is too long in tsquery: \"{}\"", self.full_text);
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let consumed = self.rest.len() - word.rest.len();
         self.rest = &self.rest[consumed..];
-        let mut found = QueryWord { text: word.text.into(), weights: 0, prefix: false };
+        let mut found = QueryWord { text: word.text.into(), weight_mask: 0, is_prefix: false };
         if let Some(modifiers) = self.rest.strip_prefix(':') {
             let mut count = 0;
             for letter in modifiers.bytes() {
-                match weight_of(letter) {
-                    Some(weight) => found.weights |= 1 << weight,
-                    None if letter == b'*' => found.prefix = true,
+                match weight_from_letter(letter) {
+                    Some(weight) => found.weight_mask |= 1 << weight,
+                    None if letter == b'*' => found.is_prefix = true,
                     None => break,
                 }
                 count += 1;
@@ -250,11 +253,11 @@ impl Parser<'_> {
 
 /// Returns the height of an operator over operands of this height. Fails with `54001` past the limit.
 pub(crate) fn parent_height(height: usize) -> PgResult<usize> {
-    if height < MAX_HEIGHT { Ok(height + 1) } else { Err(too_deep()) }
+    if height < MAX_HEIGHT { Ok(height + 1) } else { Err(stack_depth_error()) }
 }
 
 /// Returns the `22023` error for a phrase operator whose distance is out of range.
-pub(crate) fn bad_distance() -> PgError {
+pub(crate) fn invalid_distance_error() -> PgError {
     let message = "distance in phrase operator must be an integer value between zero and 16384 inclusive";
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
@@ -264,32 +267,32 @@ fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
     match node {
         Node::Word(word) => {
             write_quoted(&word.text, out);
-            if word.weights != 0 || word.prefix {
+            if word.weight_mask != 0 || word.is_prefix {
                 out.push(':');
-                out.push_str(if word.prefix { "*" } else { "" });
+                out.push_str(if word.is_prefix { "*" } else { "" });
                 for (bit, letter) in [(8, 'A'), (4, 'B'), (2, 'C'), (1, 'D')] {
-                    if word.weights & bit != 0 {
+                    if word.weight_mask & bit != 0 {
                         out.push(letter);
                     }
                 }
             }
         }
         Node::Not(operand) => {
-            let wrapped = NOT_PRIORITY < parent;
+            let wrapped = NOT_OPERATOR_PRIORITY < parent;
             out.push_str(if wrapped { "( !" } else { "!" });
-            write(operand, NOT_PRIORITY, false, out);
+            write(operand, NOT_OPERATOR_PRIORITY, false, out);
             out.push_str(if wrapped { " )" } else { "" });
         }
-        Node::Join(join, left, right) => {
-            let is_phrase = matches!(join, Join::Phrase(_));
+        Node::Binary(join, left, right) => {
+            let is_phrase = matches!(join, BinaryOperator::Phrase(_));
             let wrapped = join.priority() < parent || is_phrase && right_of_phrase;
             out.push_str(if wrapped { "( " } else { "" });
             write(left, join.priority(), false, out);
             match join {
-                Join::And => out.push_str(" & "),
-                Join::Or => out.push_str(" | "),
-                Join::Phrase(1) => out.push_str(" <-> "),
-                Join::Phrase(distance) => out.push_str(&format!(" <{distance}> ")),
+                BinaryOperator::And => out.push_str(" & "),
+                BinaryOperator::Or => out.push_str(" | "),
+                BinaryOperator::Phrase(1) => out.push_str(" <-> "),
+                BinaryOperator::Phrase(distance) => out.push_str(&format!(" <{distance}> ")),
             }
             write(right, join.priority(), is_phrase, out);
             out.push_str(if wrapped { " )" } else { "" });
@@ -308,11 +311,11 @@ pub(crate) fn legacy_crc(text: &str) -> u32 {
 
 impl Node {
     #[recursive::recursive]
-    pub(crate) fn count(&self) -> usize {
+    pub(crate) fn node_count(&self) -> usize {
         match self {
             Node::Word(_) => 1,
-            Node::Not(operand) => 1 + operand.count(),
-            Node::Join(_, left, right) => 1 + left.count() + right.count(),
+            Node::Not(operand) => 1 + operand.node_count(),
+            Node::Binary(_, left, right) => 1 + left.node_count() + right.node_count(),
         }
     }
 
@@ -321,7 +324,7 @@ impl Node {
         match self {
             Node::Word(_) => 0,
             Node::Not(operand) => 1 + operand.height(),
-            Node::Join(_, left, right) => 1 + left.height().max(right.height()),
+            Node::Binary(_, left, right) => 1 + left.height().max(right.height()),
         }
     }
 
@@ -330,7 +333,7 @@ impl Node {
         match self {
             Node::Word(word) => word.text.len() + 1,
             Node::Not(operand) => operand.text_bytes(),
-            Node::Join(_, left, right) => left.text_bytes() + right.text_bytes(),
+            Node::Binary(_, left, right) => left.text_bytes() + right.text_bytes(),
         }
     }
 
@@ -344,14 +347,14 @@ impl Node {
                 out.push(0);
             }
             Node::Not(operand) => {
-                out.extend([!KIND_OPERATOR, !NOT_NUMBER]);
+                out.extend([!KIND_OPERATOR, !NOT_OPERATOR_CODE]);
                 operand.encode_key(out);
             }
-            Node::Join(join, left, right) => {
-                out.extend([!KIND_OPERATOR, !join.number()]);
+            Node::Binary(join, left, right) => {
+                out.extend([!KIND_OPERATOR, !join.operator_code()]);
                 right.encode_key(out);
                 left.encode_key(out);
-                if let Join::Phrase(distance) = join {
+                if let BinaryOperator::Phrase(distance) = join {
                     out.extend((!distance).to_be_bytes());
                 }
             }
@@ -362,17 +365,17 @@ impl Node {
     fn to_bytes(&self, out: &mut Vec<u8>) {
         match self {
             Node::Word(word) => {
-                out.extend([KIND_WORD, word.weights, u8::from(word.prefix)]);
+                out.extend([KIND_WORD, word.weight_mask, u8::from(word.is_prefix)]);
                 out.extend_from_slice(word.text.as_bytes());
                 out.push(0);
             }
             Node::Not(operand) => {
-                out.extend([KIND_OPERATOR, NOT_NUMBER]);
+                out.extend([KIND_OPERATOR, NOT_OPERATOR_CODE]);
                 operand.to_bytes(out);
             }
-            Node::Join(join, left, right) => {
-                out.extend([KIND_OPERATOR, join.number()]);
-                if let Join::Phrase(distance) = join {
+            Node::Binary(join, left, right) => {
+                out.extend([KIND_OPERATOR, join.operator_code()]);
+                if let BinaryOperator::Phrase(distance) = join {
                     out.extend(distance.to_be_bytes());
                 }
                 right.to_bytes(out);
@@ -391,27 +394,27 @@ impl Node {
         }
         match reader.u8()? {
             KIND_WORD => {
-                let (weights, prefix) = (reader.u8()?, reader.u8()? != 0);
-                if weights > 0xF {
+                let (weight_mask, is_prefix) = (reader.u8()?, reader.u8()? != 0);
+                if weight_mask > 0xF {
                     return Err(malformed("invalid weight bitmap"));
                 }
-                let len =
-                    memchr::memchr(0, reader.rest()).ok_or_else(crate::io::binary::insufficient_data)?;
-                let text = client_text(reader.take(len)?)?.into();
+                let len = memchr::memchr(0, reader.rest())
+                    .ok_or_else(crate::io::binary::insufficient_data_error)?;
+                let text = validate_client_text(reader.take(len)?)?.into();
                 reader.take(1)?;
-                Ok(Node::Word(QueryWord { text, weights, prefix }))
+                Ok(Node::Word(QueryWord { text, weight_mask, is_prefix }))
             }
             KIND_OPERATOR => {
                 let join = match reader.u8()? {
-                    NOT_NUMBER => return Ok(Node::Not(Self::from_bytes(reader, depth + 1)?.into())),
-                    2 => Join::And,
-                    3 => Join::Or,
-                    4 => Join::Phrase(reader.i16()? as u16),
+                    NOT_OPERATOR_CODE => return Ok(Node::Not(Self::from_bytes(reader, depth + 1)?.into())),
+                    2 => BinaryOperator::And,
+                    3 => BinaryOperator::Or,
+                    4 => BinaryOperator::Phrase(reader.i16()? as u16),
                     _ => return Err(malformed("unrecognized operator type")),
                 };
                 let right = Self::from_bytes(reader, depth + 1)?;
                 let left = Self::from_bytes(reader, depth + 1)?;
-                Ok(Node::Join(join, left.into(), right.into()))
+                Ok(Node::Binary(join, left.into(), right.into()))
             }
             _ => Err(malformed("unrecognized item type")),
         }
@@ -424,14 +427,14 @@ impl TsQuery {
     }
 
     /// The number of words and operators.
-    pub(crate) fn count(&self) -> usize {
-        self.0.as_ref().map_or(0, Node::count)
+    pub(crate) fn node_count(&self) -> usize {
+        self.0.as_ref().map_or(0, Node::node_count)
     }
 
     /// Serializes the query to its binary form, which is also the stored one. Each operator precedes its operands, and
     /// the right operand comes first.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = (self.count() as u32).to_be_bytes().to_vec();
+        let mut out = (self.node_count() as u32).to_be_bytes().to_vec();
         if let Some(node) = &self.0 {
             node.to_bytes(&mut out);
         }
@@ -448,7 +451,7 @@ impl TsQuery {
         let node = if count == 0 { None } else { Some(Node::from_bytes(&mut reader, 0)?) };
         reader.finish()?;
         let query = TsQuery(node);
-        if usize::try_from(count) != Ok(query.count()) {
+        if usize::try_from(count) != Ok(query.node_count()) {
             let message = "invalid size of tsquery";
             return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
         }
@@ -458,7 +461,7 @@ impl TsQuery {
     /// Appends a memory-comparable key in PostgreSQL's order: by number of items, then stored size, then item by item.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         let text_bytes = self.0.as_ref().map_or(0, Node::text_bytes);
-        out.extend((self.count() as u32).to_be_bytes());
+        out.extend((self.node_count() as u32).to_be_bytes());
         out.extend((text_bytes as u32).to_be_bytes());
         if let Some(node) = &self.0 {
             node.encode_key(out);
@@ -466,7 +469,7 @@ impl TsQuery {
     }
 
     /// Returns the memory-comparable key as a new vector.
-    pub(crate) fn key(&self) -> Vec<u8> {
+    pub(crate) fn sort_key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.encode_key(&mut key);
         key
@@ -474,6 +477,6 @@ impl TsQuery {
 
     /// Compares two queries in PostgreSQL's order, by comparing their keys.
     pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
-        self.key().cmp(&other.key())
+        self.sort_key().cmp(&other.sort_key())
     }
 }

@@ -1,7 +1,7 @@
 //! `tsvector`: sorted lexemes with their positions (PostgreSQL's `tsvector.c` and `tsvector_parser.c`).
 
 use crate::io::TypeIo;
-use crate::io::binary::{BinaryReader, client_text};
+use crate::io::binary::{BinaryReader, validate_client_text};
 use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: usize = (1 << 20) - 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The position in the document, from 1 to 16383.
-    pub at: u16,
+    pub word_number: u16,
     /// The weight, from 3 for `A` to 0 for `D`.
     pub weight: u8,
 }
@@ -44,7 +44,7 @@ pub struct TsVector {
 pub(crate) static TSVECTOR_IO: TypeIo = TypeIo {
     input: |text, _, _| TsVector::parse(text).map(TsVector::into_datum),
     output: |datum, _, out| {
-        out.extend(as_tsvector(datum)?.text().into_bytes());
+        out.extend(as_tsvector(datum)?.to_text().into_bytes());
         Ok(())
     },
     recv: |bytes, _, _| TsVector::from_bytes(bytes).map(TsVector::into_datum),
@@ -62,7 +62,7 @@ fn as_tsvector(datum: &Datum) -> PgResult<&TsVector> {
 }
 
 /// Converts a weight letter to its number.
-pub(crate) fn weight_of(letter: u8) -> Option<u8> {
+pub(crate) fn weight_from_letter(letter: u8) -> Option<u8> {
     match letter.to_ascii_uppercase() {
         b'A' => Some(3),
         b'B' => Some(2),
@@ -145,20 +145,21 @@ fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>
         if digits == 0 {
             return Err(malformed());
         }
-        let at = rest[..digits].parse::<u64>().unwrap_or(u64::MAX).min(MAX_POSITION.into()) as u16;
-        if at == 0 {
+        let word_number = rest[..digits].parse::<u64>().unwrap_or(u64::MAX).min(MAX_POSITION.into()) as u16;
+        if word_number == 0 {
             let message = format!("wrong position info in tsvector: \"{whole}\"");
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
         rest = &rest[digits..];
-        let mut position = Position { at, weight: 0 };
+        let mut position = Position { word_number, weight: 0 };
         loop {
             match rest.as_bytes().first() {
                 Some(letter @ (b'a'..=b'c' | b'A'..=b'C' | b'*')) => {
                     if position.weight != 0 {
                         return Err(malformed());
                     }
-                    position.weight = if *letter == b'*' { 3 } else { weight_of(*letter).unwrap_or(0) };
+                    position.weight =
+                        if *letter == b'*' { 3 } else { weight_from_letter(*letter).unwrap_or(0) };
                 }
                 Some(b'd' | b'D') => {
                     if position.weight != 0 {
@@ -179,9 +180,9 @@ fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>
 }
 
 /// Sorts positions and removes duplicates, keeping the highest weight at each position.
-fn unique_positions(positions: &mut Vec<Position>) {
-    positions.sort_by(|a, b| a.at.cmp(&b.at).then(b.weight.cmp(&a.weight)));
-    positions.dedup_by(|later, first| later.at == first.at);
+fn sort_and_dedup_positions(positions: &mut Vec<Position>) {
+    positions.sort_by(|a, b| a.word_number.cmp(&b.word_number).then(b.weight.cmp(&a.weight)));
+    positions.dedup_by(|later, first| later.word_number == first.word_number);
     positions.truncate(MAX_POSITIONS);
 }
 
@@ -196,9 +197,9 @@ impl TsVector {
             }
             same
         });
-        lexemes.iter_mut().for_each(|lexeme| unique_positions(&mut lexeme.positions));
+        lexemes.iter_mut().for_each(|lexeme| sort_and_dedup_positions(&mut lexeme.positions));
         let vector = TsVector { lexemes };
-        let bytes = vector.text_bytes();
+        let bytes = vector.stored_bytes();
         if bytes > MAX_TEXT_BYTES {
             let message =
                 format!("string is too long for tsvector ({bytes} bytes, max {MAX_TEXT_BYTES} bytes)");
@@ -232,7 +233,7 @@ impl TsVector {
         Datum::TsVector(self.into())
     }
 
-    fn text(&self) -> String {
+    fn to_text(&self) -> String {
         let mut out = String::new();
         for (at, lexeme) in self.lexemes.iter().enumerate() {
             if at > 0 {
@@ -241,7 +242,7 @@ impl TsVector {
             write_quoted(&lexeme.text, &mut out);
             for (at, position) in lexeme.positions.iter().enumerate() {
                 out.push(if at == 0 { ':' } else { ',' });
-                out.push_str(&position.at.to_string());
+                out.push_str(&position.word_number.to_string());
                 out.push_str(["", "C", "B", "A"][usize::from(position.weight & 3)]);
             }
         }
@@ -256,7 +257,7 @@ impl TsVector {
             out.push(0);
             out.extend((lexeme.positions.len() as u16).to_be_bytes());
             for position in &lexeme.positions {
-                out.extend((u16::from(position.weight) << 14 | position.at).to_be_bytes());
+                out.extend((u16::from(position.weight) << 14 | position.word_number).to_be_bytes());
             }
         }
         out
@@ -272,13 +273,13 @@ impl TsVector {
         let mut lexemes = Vec::new();
         for _ in 0..count {
             let rest = reader.rest();
-            let len = memchr::memchr(0, rest).ok_or_else(crate::io::binary::insufficient_data)?;
-            let text = client_text(reader.take(len)?)?.into();
+            let len = memchr::memchr(0, rest).ok_or_else(crate::io::binary::insufficient_data_error)?;
+            let text = validate_client_text(reader.take(len)?)?.into();
             reader.take(1)?;
             let mut positions = Vec::new();
             for _ in 0..reader.i16()? as u16 {
                 let packed = reader.i16()? as u16;
-                positions.push(Position { at: packed & MAX_POSITION, weight: (packed >> 14) as u8 });
+                positions.push(Position { word_number: packed & MAX_POSITION, weight: (packed >> 14) as u8 });
             }
             lexemes.push(Lexeme { text, positions });
         }
@@ -288,7 +289,7 @@ impl TsVector {
 
     /// Returns the bytes that the lexemes and positions take in PostgreSQL's stored form. The size limit applies to
     /// this.
-    fn text_bytes(&self) -> usize {
+    fn stored_bytes(&self) -> usize {
         self.lexemes.iter().fold(0, |at, lexeme| {
             let end = at + lexeme.text.len();
             match lexeme.positions.len() {
@@ -301,7 +302,7 @@ impl TsVector {
     /// Appends a memory-comparable key in PostgreSQL's order: by stored size, number of lexemes, then lexeme by lexeme.
     /// Lexemes with positions, with more positions and with later positions sort first.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
-        let size = 8 + 4 * self.lexemes.len() + self.text_bytes();
+        let size = 8 + 4 * self.lexemes.len() + self.stored_bytes();
         out.extend((size as u32).to_be_bytes());
         out.extend((self.lexemes.len() as u32).to_be_bytes());
         for lexeme in &self.lexemes {
@@ -310,14 +311,14 @@ impl TsVector {
             out.push(0);
             out.extend((!(lexeme.positions.len() as u16)).to_be_bytes());
             for position in &lexeme.positions {
-                out.extend((!position.at).to_be_bytes());
+                out.extend((!position.word_number).to_be_bytes());
                 out.push(!position.weight);
             }
         }
     }
 
     /// Returns the memory-comparable key as a new vector.
-    pub(crate) fn key(&self) -> Vec<u8> {
+    pub(crate) fn sort_key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.encode_key(&mut key);
         key
@@ -325,7 +326,7 @@ impl TsVector {
 
     /// Compares two vectors in PostgreSQL's order, by comparing their keys.
     pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
-        self.key().cmp(&other.key())
+        self.sort_key().cmp(&other.sort_key())
     }
 
     /// Returns the index of a lexeme in the vector.

@@ -9,18 +9,18 @@ const DEFAULT_RULE: &str = "M3.2.0,M11.1.0";
 /// A parsed POSIX time zone specification, such as `CET-1CEST,M3.5.0,M10.5.0/3`.
 pub(crate) struct PosixZone {
     pub(crate) standard: LocalTimeType,
-    pub(crate) daylight: Option<Daylight>,
+    pub(crate) daylight: Option<DaylightSavingRule>,
 }
 
 /// Daylight saving time and when it is in force.
-pub(crate) struct Daylight {
-    pub(crate) kind: LocalTimeType,
-    start: Rule,
-    end: Rule,
+pub(crate) struct DaylightSavingRule {
+    pub(crate) local_time_type: LocalTimeType,
+    start: TransitionRule,
+    end: TransitionRule,
 }
 
 /// When daylight saving time starts or ends: a day of the year and a local time on that day.
-struct Rule {
+struct TransitionRule {
     day: RuleDay,
     /// Seconds after local midnight; may be negative or beyond a day.
     time_s: i32,
@@ -36,11 +36,11 @@ enum RuleDay {
 }
 
 /// A parser for POSIX time zone specifications.
-struct Reader<'a> {
+struct PosixZoneParser<'a> {
     rest: &'a str,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> PosixZoneParser<'a> {
     fn eat(&mut self, c: char) -> bool {
         match self.rest.strip_prefix(c) {
             Some(tail) => {
@@ -52,7 +52,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses a zone abbreviation: a run of letters and similar characters, or any text in angle brackets.
-    fn name(&mut self) -> Option<&'a str> {
+    fn parse_abbreviation(&mut self) -> Option<&'a str> {
         if self.eat('<') {
             let (name, tail) = self.rest.split_once('>')?;
             self.rest = tail;
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
         Some(name)
     }
 
-    fn number(&mut self, min: i32, max: i32) -> Option<i32> {
+    fn parse_number(&mut self, min: i32, max: i32) -> Option<i32> {
         let end = self.rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.rest.len());
         let value = self.rest[..end].parse().ok()?;
         self.rest = &self.rest[end..];
@@ -76,75 +76,75 @@ impl<'a> Reader<'a> {
 
     /// Parses `[+-]hh[:mm[:ss]]` and returns it in seconds. The hours may go up to a week, which is RFC 8536's
     /// extension of POSIX.
-    fn signed_time(&mut self) -> Option<i32> {
+    fn parse_signed_time(&mut self) -> Option<i32> {
         let negative = self.eat('-');
         if !negative {
             self.eat('+');
         }
-        let mut seconds = self.number(0, 24 * 7 - 1)? * 3600;
+        let mut seconds = self.parse_number(0, 24 * 7 - 1)? * 3600;
         if self.eat(':') {
-            seconds += self.number(0, 59)? * 60;
+            seconds += self.parse_number(0, 59)? * 60;
             if self.eat(':') {
-                seconds += self.number(0, 60)?;
+                seconds += self.parse_number(0, 60)?;
             }
         }
         Some(if negative { -seconds } else { seconds })
     }
 
-    fn rule(&mut self) -> Option<Rule> {
+    fn parse_rule(&mut self) -> Option<TransitionRule> {
         let day = if self.eat('J') {
-            RuleDay::WithoutLeapDay(self.number(1, 365)?)
+            RuleDay::WithoutLeapDay(self.parse_number(1, 365)?)
         } else if self.eat('M') {
-            let month = self.number(1, 12)?;
-            let week = if self.eat('.') { self.number(1, 5)? } else { return None };
-            let day = if self.eat('.') { self.number(0, 6)? } else { return None };
+            let month = self.parse_number(1, 12)?;
+            let week = if self.eat('.') { self.parse_number(1, 5)? } else { return None };
+            let day = if self.eat('.') { self.parse_number(0, 6)? } else { return None };
             RuleDay::Weekday { month, week, day }
         } else {
-            RuleDay::ZeroBased(self.number(0, 365)?)
+            RuleDay::ZeroBased(self.parse_number(0, 365)?)
         };
-        let time_s = if self.eat('/') { self.signed_time()? } else { 2 * 3600 };
-        Some(Rule { day, time_s })
+        let time_s = if self.eat('/') { self.parse_signed_time()? } else { 2 * 3600 };
+        Some(TransitionRule { day, time_s })
     }
 }
 
 impl PosixZone {
     /// Parses a specification; `None` when it is malformed.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut reader = Reader { rest: text };
-        let name = reader.name()?;
+        let mut reader = PosixZoneParser { rest: text };
+        let name = reader.parse_abbreviation()?;
         // POSIX counts offsets west of Greenwich.
-        let west_s = reader.signed_time()?;
+        let west_s = reader.parse_signed_time()?;
         let standard = LocalTimeType { offset_s: -west_s, is_dst: false, abbreviation: name.into() };
         if reader.rest.is_empty() {
             return Some(PosixZone { standard, daylight: None });
         }
-        let name = reader.name().filter(|name| !name.is_empty())?;
+        let name = reader.parse_abbreviation().filter(|name| !name.is_empty())?;
         let offset_s = if reader.rest.is_empty() || reader.rest.starts_with([',', ';']) {
             3600 - west_s
         } else {
-            -reader.signed_time()?
+            -reader.parse_signed_time()?
         };
         if reader.rest.is_empty() {
             reader.rest = DEFAULT_RULE;
         } else if !reader.eat(',') && !reader.eat(';') {
             return None;
         }
-        let start = reader.rule()?;
+        let start = reader.parse_rule()?;
         if !reader.eat(',') {
             return None;
         }
-        let end = reader.rule()?;
+        let end = reader.parse_rule()?;
         if !reader.rest.is_empty() {
             return None;
         }
-        let kind = LocalTimeType { offset_s, is_dst: true, abbreviation: name.into() };
-        Some(PosixZone { standard, daylight: Some(Daylight { kind, start, end }) })
+        let local_time_type = LocalTimeType { offset_s, is_dst: true, abbreviation: name.into() };
+        Some(PosixZone { standard, daylight: Some(DaylightSavingRule { local_time_type, start, end }) })
     }
 
     /// Unix times at which daylight saving time starts and ends in a year.
-    pub(crate) fn transitions(&self, daylight: &Daylight, year: i32) -> (i64, i64) {
-        let start = daylight.start.local_s(year) - i64::from(self.standard.offset_s);
-        let end = daylight.end.local_s(year) - i64::from(daylight.kind.offset_s);
+    pub(crate) fn transitions(&self, daylight: &DaylightSavingRule, year: i32) -> (i64, i64) {
+        let start = daylight.start.local_transition_time_s(year) - i64::from(self.standard.offset_s);
+        let end = daylight.end.local_transition_time_s(year) - i64::from(daylight.local_time_type.offset_s);
         (start, end)
     }
 
@@ -158,9 +158,9 @@ impl PosixZone {
     }
 }
 
-impl Rule {
+impl TransitionRule {
     /// Returns the rule's local transition time in a year, as seconds since 1970 if it were UTC.
-    fn local_s(&self, year: i32) -> i64 {
+    fn local_transition_time_s(&self, year: i32) -> i64 {
         let january = to_julian(year, 1, 1);
         let julian = match self.day {
             RuleDay::WithoutLeapDay(day) => january + day - 1 + i32::from(is_leap(year) && day >= 60),

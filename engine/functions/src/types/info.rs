@@ -34,13 +34,13 @@ pub struct TypeInfo {
     /// Element type of an array (or of a fixed-length type that can be subscripted), or 0.
     pub elem: Oid,
     /// The array type over this type, or 0.
-    pub array: Oid,
+    pub array_type: Oid,
     /// A domain's base type, or 0.
     pub basetype: Oid,
     /// The typmod that a domain applies to its base type, or -1.
     pub typmod: i32,
     /// `pg_class` OID of a composite type's relation, or 0.
-    pub relation: Oid,
+    pub relation_oid: Oid,
     /// The OID of the type's input function (`typinput`).
     pub input: Oid,
     /// The OID of the type's output function (`typoutput`).
@@ -56,7 +56,7 @@ pub struct TypeInfo {
     /// The type's default collation, or 0 when it is not collatable.
     pub collation: Oid,
     /// For a user-defined base type, the built-in type whose representation its values use. 0 for all other types.
-    pub representation: Oid,
+    pub representation_type: Oid,
     /// The implementation of an extension's base type.
     pub extension: Option<&'static crate::extension::ExtensionType>,
 }
@@ -110,9 +110,9 @@ pub fn builtin_type(oid: Oid) -> Option<&'static TypeInfo> {
 /// Looks a built-in type up by its `pg_type.typname` (`int4`, `_int4`, `bpchar`), which all live
 /// in `pg_catalog`.
 pub fn builtin_type_by_name(name: &str) -> Option<&'static TypeInfo> {
-    static BY_NAME: LazyLock<rustc_hash::FxHashMap<&'static str, &'static TypeInfo>> =
+    static TYPES_BY_NAME: LazyLock<rustc_hash::FxHashMap<&'static str, &'static TypeInfo>> =
         LazyLock::new(|| BUILTIN_TYPES.iter().map(|info| (&*info.name, info)).collect());
-    BY_NAME.get(name).copied()
+    TYPES_BY_NAME.get(name).copied()
 }
 
 /// Every built-in type, in OID order.
@@ -121,8 +121,8 @@ pub fn builtin_types() -> &'static [TypeInfo] {
 }
 
 /// The array type over a built-in type, or 0 when there is none.
-pub fn builtin_array_of(element: Oid) -> Oid {
-    builtin_type(element).map_or(0, |info| info.array)
+pub fn builtin_array_type(element: Oid) -> Oid {
+    builtin_type(element).map_or(0, |info| info.array_type)
 }
 
 /// True for the types whose values are `Datum::Text`.
@@ -147,11 +147,11 @@ mod tests {
     #[test]
     fn table_is_sorted_and_complete() {
         assert!(BUILTIN_TYPES.is_sorted_by_key(|info| info.oid));
-        assert_eq!(builtin_type(types::INT4).unwrap().array, types::INT4_ARRAY);
+        assert_eq!(builtin_type(types::INT4).unwrap().array_type, types::INT4_ARRAY);
         assert_eq!(builtin_type_by_name("_text").unwrap().oid, types::TEXT_ARRAY);
         for info in BUILTIN_TYPES {
-            if info.array != 0 {
-                let array = builtin_type(info.array).expect("array type is built in");
+            if info.array_type != 0 {
+                let array = builtin_type(info.array_type).expect("array type is built in");
                 assert_eq!(array.elem, info.oid, "{}", info.name);
                 assert!(array.is_array(), "{}", array.name);
             }

@@ -7,7 +7,7 @@ use crate::{ArrayValue, CallContext, Datum, numeric};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// The longest declared `char(n)` or `varchar(n)` (PostgreSQL's `MaxAttrSize`).
-const MAX_CHARACTERS: i32 = 10_485_760;
+const MAX_DECLARED_CHARS: i32 = 10_485_760;
 
 /// The maximum number of fractional digits of a time: microseconds.
 const MAX_TIME_PRECISION: i32 = 6;
@@ -46,12 +46,12 @@ const INTERVAL_RANGES: &[(i32, &str)] = &[
     (INTERVAL_FULL_RANGE, ""),
 ];
 
-fn invalid(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
 /// Reads the `cstring[]` that typmod-in functions take.
-fn numbers(array: &ArrayValue) -> PgResult<Vec<i32>> {
+fn parse_modifier_array(array: &ArrayValue) -> PgResult<Vec<i32>> {
     let parse = |elem: &Datum| {
         let text = elem.as_str()?;
         let value = crate::integer::parse_signed(text, "integer")?;
@@ -62,58 +62,65 @@ fn numbers(array: &ArrayValue) -> PgResult<Vec<i32>> {
 }
 
 fn single_modifier(array: &ArrayValue) -> PgResult<i32> {
-    match numbers(array)?[..] {
+    match parse_modifier_array(array)?[..] {
         [number] => Ok(number),
-        _ => Err(invalid("invalid type modifier")),
+        _ => Err(invalid_parameter_error("invalid type modifier")),
     }
 }
 
-fn length(array: &ArrayValue, type_name: &str, limit: i32) -> PgResult<i32> {
+fn parse_length_modifier(array: &ArrayValue, type_name: &str, limit: i32) -> PgResult<i32> {
     let length = single_modifier(array)?;
     if length < 1 {
-        return Err(invalid(format!("length for type {type_name} must be at least 1")));
+        return Err(invalid_parameter_error(format!("length for type {type_name} must be at least 1")));
     }
     if length > limit {
-        return Err(invalid(format!("length for type {type_name} cannot exceed {limit}")));
+        return Err(invalid_parameter_error(format!("length for type {type_name} cannot exceed {limit}")));
     }
     Ok(length)
 }
 
-fn varchar_in(array: &ArrayValue) -> PgResult<i32> {
-    length(array, "varchar", MAX_CHARACTERS).map(|length| length + 4)
+fn varchar_typmod_in(array: &ArrayValue) -> PgResult<i32> {
+    parse_length_modifier(array, "varchar", MAX_DECLARED_CHARS).map(|length| length + 4)
 }
 
-fn bpchar_in(array: &ArrayValue) -> PgResult<i32> {
-    length(array, "char", MAX_CHARACTERS).map(|length| length + 4)
+fn bpchar_typmod_in(array: &ArrayValue) -> PgResult<i32> {
+    parse_length_modifier(array, "char", MAX_DECLARED_CHARS).map(|length| length + 4)
 }
 
-fn char_out(typmod: i32) -> String {
+fn char_typmod_out(typmod: i32) -> String {
     if typmod > 4 { format!("({})", typmod - 4) } else { String::new() }
 }
 
-fn bit_in(array: &ArrayValue) -> PgResult<i32> {
-    length(array, "bit", MAX_CHARACTERS * 8)
+fn bit_typmod_in(array: &ArrayValue) -> PgResult<i32> {
+    parse_length_modifier(array, "bit", MAX_DECLARED_CHARS * 8)
 }
 
-fn varbit_in(array: &ArrayValue) -> PgResult<i32> {
-    length(array, "varbit", MAX_CHARACTERS * 8)
+fn varbit_typmod_in(array: &ArrayValue) -> PgResult<i32> {
+    parse_length_modifier(array, "varbit", MAX_DECLARED_CHARS * 8)
 }
 
-fn bit_out(typmod: i32) -> String {
+fn bit_typmod_out(typmod: i32) -> String {
     if typmod >= 0 { format!("({typmod})") } else { String::new() }
 }
 
-fn numeric_in(array: &ArrayValue) -> PgResult<i32> {
-    numeric::io::typmod_in(&numbers(array)?)
+fn numeric_typmod_in(array: &ArrayValue) -> PgResult<i32> {
+    numeric::io::typmod_in(&parse_modifier_array(array)?)
 }
 
 /// Validates a fractional seconds precision. One that is too large is reduced to the maximum, with a warning.
-fn precision(ctx: &CallContext<'_>, precision: i32, type_name: &str, suffix: &str) -> PgResult<i32> {
+fn check_time_precision(
+    ctx: &CallContext<'_>,
+    precision: i32,
+    type_name: &str,
+    suffix: &str,
+) -> PgResult<i32> {
     if precision < 0 {
-        return Err(invalid(format!("{type_name}({precision}){suffix} precision must not be negative")));
+        return Err(invalid_parameter_error(format!(
+            "{type_name}({precision}){suffix} precision must not be negative"
+        )));
     }
     if precision > MAX_TIME_PRECISION {
-        ctx.env.notice(PgError::report(
+        ctx.env.send_notice(PgError::report(
             Severity::Warning,
             code::INVALID_PARAMETER_VALUE,
             format!(
@@ -124,29 +131,29 @@ fn precision(ctx: &CallContext<'_>, precision: i32, type_name: &str, suffix: &st
     Ok(precision.min(MAX_TIME_PRECISION))
 }
 
-const WITH_ZONE: &str = " WITH TIME ZONE";
+const WITH_TIME_ZONE_SUFFIX: &str = " WITH TIME ZONE";
 
-fn timestamp_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single_modifier(array)?, "TIMESTAMP", "")
+fn timestamp_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
+    check_time_precision(ctx, single_modifier(array)?, "TIMESTAMP", "")
 }
 
-fn timestamptz_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single_modifier(array)?, "TIMESTAMP", WITH_ZONE)
+fn timestamptz_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
+    check_time_precision(ctx, single_modifier(array)?, "TIMESTAMP", WITH_TIME_ZONE_SUFFIX)
 }
 
-fn time_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single_modifier(array)?, "TIME", "")
+fn time_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
+    check_time_precision(ctx, single_modifier(array)?, "TIME", "")
 }
 
-fn timetz_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    precision(ctx, single_modifier(array)?, "TIME", WITH_ZONE)
+fn timetz_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
+    check_time_precision(ctx, single_modifier(array)?, "TIME", WITH_TIME_ZONE_SUFFIX)
 }
 
-fn without_zone_out(typmod: i32) -> String {
+fn without_zone_typmod_out(typmod: i32) -> String {
     if typmod >= 0 { format!("({typmod}) without time zone") } else { " without time zone".to_owned() }
 }
 
-fn with_zone_out(typmod: i32) -> String {
+fn with_zone_typmod_out(typmod: i32) -> String {
     if typmod >= 0 { format!("({typmod}) with time zone") } else { " with time zone".to_owned() }
 }
 
@@ -161,27 +168,27 @@ pub(crate) fn interval_precision(typmod: i32) -> i32 {
 }
 
 /// True for the field restrictions that SQL allows.
-pub(crate) fn is_valid_range(range: i32) -> bool {
+pub(crate) fn is_valid_interval_range(range: i32) -> bool {
     INTERVAL_RANGES.iter().any(|(mask, _)| *mask == range)
 }
 
-fn interval_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    let bad = || invalid("invalid INTERVAL type modifier");
-    let given = numbers(array)?;
+fn interval_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
+    let bad = || invalid_parameter_error("invalid INTERVAL type modifier");
+    let given = parse_modifier_array(array)?;
     let range = *given.first().ok_or_else(bad)?;
-    if !is_valid_range(range) {
+    if !is_valid_interval_range(range) {
         return Err(bad());
     }
     let digits = match given[1..] {
         [] if range == INTERVAL_FULL_RANGE => return Ok(-1),
         [] => INTERVAL_FULL_PRECISION,
-        [digits] => precision(ctx, digits, "INTERVAL", "")?,
+        [digits] => check_time_precision(ctx, digits, "INTERVAL", "")?,
         _ => return Err(bad()),
     };
     Ok(range << 16 | digits)
 }
 
-fn interval_out(typmod: i32) -> PgResult<String> {
+fn interval_typmod_out(typmod: i32) -> PgResult<String> {
     if typmod < 0 {
         return Ok(String::new());
     }
@@ -202,36 +209,36 @@ fn interval_out(typmod: i32) -> PgResult<String> {
 pub fn modifier_text(type_oid: crate::Oid, typmod: i32) -> PgResult<String> {
     use crate::types;
     Ok(match type_oid {
-        types::VARCHAR | types::BPCHAR => char_out(typmod),
-        types::BIT | types::VARBIT => bit_out(typmod),
+        types::VARCHAR | types::BPCHAR => char_typmod_out(typmod),
+        types::BIT | types::VARBIT => bit_typmod_out(typmod),
         types::NUMERIC => numeric::io::typmod_out(typmod),
-        types::TIMESTAMP | types::TIME => without_zone_out(typmod),
-        types::TIMESTAMPTZ | types::TIMETZ => with_zone_out(typmod),
-        types::INTERVAL => interval_out(typmod)?,
+        types::TIMESTAMP | types::TIME => without_zone_typmod_out(typmod),
+        types::TIMESTAMPTZ | types::TIMETZ => with_zone_typmod_out(typmod),
+        types::INTERVAL => interval_typmod_out(typmod)?,
         // Types without a function of their own show the plain number.
         _ => format!("({typmod})"),
     })
 }
 
 builtins! {
-    "varchartypmodin" = varchar_in: 1;
-    "varchartypmodout" = char_out: 1;
-    "bpchartypmodin" = bpchar_in: 1;
-    "bpchartypmodout" = char_out: 1;
-    "bittypmodin" = bit_in: 1;
-    "bittypmodout" = bit_out: 1;
-    "varbittypmodin" = varbit_in: 1;
-    "varbittypmodout" = bit_out: 1;
-    "numerictypmodin" = numeric_in: 1;
+    "varchartypmodin" = varchar_typmod_in: 1;
+    "varchartypmodout" = char_typmod_out: 1;
+    "bpchartypmodin" = bpchar_typmod_in: 1;
+    "bpchartypmodout" = char_typmod_out: 1;
+    "bittypmodin" = bit_typmod_in: 1;
+    "bittypmodout" = bit_typmod_out: 1;
+    "varbittypmodin" = varbit_typmod_in: 1;
+    "varbittypmodout" = bit_typmod_out: 1;
+    "numerictypmodin" = numeric_typmod_in: 1;
     "numerictypmodout" = numeric::io::typmod_out: 1;
-    "timestamptypmodin" = timestamp_in: (ctx, 1);
-    "timestamptypmodout" = without_zone_out: 1;
-    "timestamptztypmodin" = timestamptz_in: (ctx, 1);
-    "timestamptztypmodout" = with_zone_out: 1;
-    "timetypmodin" = time_in: (ctx, 1);
-    "timetypmodout" = without_zone_out: 1;
-    "timetztypmodin" = timetz_in: (ctx, 1);
-    "timetztypmodout" = with_zone_out: 1;
-    "intervaltypmodin" = interval_in: (ctx, 1);
-    "intervaltypmodout" = interval_out: 1;
+    "timestamptypmodin" = timestamp_typmod_in: (ctx, 1);
+    "timestamptypmodout" = without_zone_typmod_out: 1;
+    "timestamptztypmodin" = timestamptz_typmod_in: (ctx, 1);
+    "timestamptztypmodout" = with_zone_typmod_out: 1;
+    "timetypmodin" = time_typmod_in: (ctx, 1);
+    "timetypmodout" = without_zone_typmod_out: 1;
+    "timetztypmodin" = timetz_typmod_in: (ctx, 1);
+    "timetztypmodout" = with_zone_typmod_out: 1;
+    "intervaltypmodin" = interval_typmod_in: (ctx, 1);
+    "intervaltypmodout" = interval_typmod_out: 1;
 }

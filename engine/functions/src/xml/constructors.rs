@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// XMLELEMENT. The arguments are the element's name, an array of attribute names, the attribute values, and the
 /// content.
-fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn xml_element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (name, attributes): (&str, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     let (mut out, mut is_empty) = (format!("<{name}"), true);
     for (at, value) in args.iter().enumerate().skip(2).filter(|(_, value)| !value.is_null()) {
@@ -33,7 +33,7 @@ fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// XMLFOREST. The arguments are an array of names, followed by the values.
-fn forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn xml_forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let mut out = String::new();
     for (name, at) in arg::<&ArrayValue>(args, 0)?.elems.iter().zip(1..) {
         if let Some(value) = arg(args, at)? {
@@ -43,7 +43,7 @@ fn forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     (!out.is_empty()).then_some(out).into_datum()
 }
 
-fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn xml_pi(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let refuse = |code, why: &str| {
         Err(PgError::new(code, "invalid XML processing instruction")
             .detail(format!("XML processing instruction {why}.")))
@@ -64,7 +64,7 @@ fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Implements XMLROOT, which sets the version and the `standalone` property in a value's XML declaration. Without a
 /// third argument, `standalone` is left unchanged.
-fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn xml_root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else {
         return Ok(Datum::Null);
     };
@@ -80,16 +80,20 @@ fn serialize(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if is_document && !is_well_formed_as::<true>(text)? {
         return Err(PgError::new(code::NOT_AN_XML_DOCUMENT, "not an XML document"));
     }
-    if args.len() > 4 { super::indent::indented(text, is_document).into_datum() } else { Ok(args[0].clone()) }
+    if args.len() > 4 {
+        super::indent::indent_xml(text, is_document).into_datum()
+    } else {
+        Ok(args[0].clone())
+    }
 }
 
 builtins! {
     "xmlconcat" = concat;
-    "xmlelement" = element;
-    "xmlforest" = forest;
+    "xmlelement" = xml_element;
+    "xmlforest" = xml_forest;
     "xmlisdocument" = is_well_formed_as::<true>: 1;
     "xmlparse" = parse_xml: 2;
-    "xmlpi" = instruction;
-    "xmlroot" = root;
+    "xmlpi" = xml_pi;
+    "xmlroot" = xml_root;
     "xmlserialize" = serialize;
 }

@@ -8,14 +8,14 @@ use quick_xml::events::Event;
 use redoubt_error::{PgError, PgResult};
 
 /// The maximum indentation level. Elements nested more deeply are not indented any further.
-const MAX_LEVEL: usize = 30;
+const MAX_INDENT_LEVEL: usize = 30;
 
 /// Formats a well-formed text with each element on its own line, except inside elements that contain text.
-pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
+pub(super) fn indent_xml(text: &str, is_document: bool) -> PgResult<String> {
     let (declaration, body) = Declaration::split(text);
-    let (doctype, mut out) = (doctype(body)?, String::new());
+    let (doctype, mut out) = (find_doctype(body)?, String::new());
     if !is_document && doctype.is_none() {
-        let document = tree(&format!("<content>{body}</content>"))?;
+        let document = parse_tree(&format!("<content>{body}</content>"))?;
         let top = document.children(0, 1).flat_map(|wrapper| significant_children(&document, wrapper));
         for child in top {
             if !out.is_empty() && document.nodes[child].kind != Kind::Text {
@@ -31,7 +31,7 @@ pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
             .map_or("", |alone| if alone { " standalone=\"yes\"" } else { " standalone=\"no\"" });
         out = format!("<?xml version=\"{version}\" encoding=\"UTF-8\"{standalone}?>\n");
     }
-    let document = tree(body)?;
+    let document = parse_tree(body)?;
     for (place, child) in document.children(0, 1).enumerate() {
         if let Some((_, doctype)) = doctype.as_ref().filter(|(before, _)| *before == place) {
             out.extend(["<!DOCTYPE ", doctype.trim(), ">\n"]);
@@ -44,17 +44,17 @@ pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
 }
 
 /// Parses a document into a tree, without requiring namespace prefixes to be declared.
-fn tree(text: &str) -> PgResult<Document> {
+fn parse_tree(text: &str) -> PgResult<Document> {
     match parse::well_formedness_errors(text, true)? {
         Some(flaws) => {
             Err(PgError::new(redoubt_error::code::NOT_AN_XML_DOCUMENT, "not an XML document").detail(flaws))
         }
-        None => Ok(parse::build(text)?.0),
+        None => Ok(parse::parse_with_diagnostics(text)?.0),
     }
 }
 
 /// Returns the number of nodes before the document type declaration, and its text, if there is one.
-fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
+fn find_doctype(body: &str) -> PgResult<Option<(usize, String)>> {
     let (mut reader, mut before) = (Reader::from_str(body), 0);
     loop {
         match reader.read_event() {
@@ -76,8 +76,9 @@ fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
 fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     let nodes = &document.nodes;
     let is_blank = |at: usize| nodes[at].kind == Kind::Text && nodes[at].value.trim_ascii().is_empty();
-    let mut attributes =
-        document.self_and_ancestors(at).flat_map(|element| document.attached_nodes(element, Kind::Attribute));
+    let mut attributes = document
+        .self_and_ancestors(at)
+        .flat_map(|element| document.attributes_or_namespaces(element, Kind::Attribute));
     let preserves = attributes
         .find(|own| nodes[*own].name == "xml:space")
         .is_some_and(|own| nodes[own].value == "preserve");
@@ -95,9 +96,9 @@ fn significant_children(document: &Document, at: usize) -> Vec<usize> {
 fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
     crate::interrupts::check()?;
     if document.nodes[at].kind != Kind::Element {
-        return push_text(out, &document.markup(at.into()));
+        return push_text(out, &document.to_xml(at.into()));
     }
-    document.open_tag(at, &[], out);
+    document.write_start_tag(at, &[], out);
     let children = significant_children(document, at);
     if children.is_empty() {
         return push_text(out, "/>");
@@ -108,14 +109,14 @@ fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String)
     let level = level.filter(|_| !has_text);
     let inner = level.map(|level| level + 1);
     for child in children {
-        new_line(inner, out)?;
+        write_newline_and_indent(inner, out)?;
         write(document, child, inner, out)?;
     }
-    new_line(level, out)?;
+    write_newline_and_indent(level, out)?;
     out.extend(["</", &document.nodes[at].name, ">"]);
     Ok(())
 }
 
-fn new_line(level: Option<usize>, out: &mut String) -> PgResult<()> {
-    level.map_or(Ok(()), |level| push_text(out, &format!("\n{}", "  ".repeat(level.min(MAX_LEVEL)))))
+fn write_newline_and_indent(level: Option<usize>, out: &mut String) -> PgResult<()> {
+    level.map_or(Ok(()), |level| push_text(out, &format!("\n{}", "  ".repeat(level.min(MAX_INDENT_LEVEL)))))
 }

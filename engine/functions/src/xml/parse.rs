@@ -13,10 +13,10 @@ const MAX_DEPTH: usize = 256;
 const MAX_ERRORS: usize = 10;
 const MAX_ENTITY_DEPTH: usize = 16;
 /// Entity expansion is limited to ten times the text's size plus this many bytes.
-const EXPANSION_BYTES: usize = 1 << 20;
-const CONTEXT_CHARS: usize = 80;
+const EXTRA_ENTITY_EXPANSION_BYTES: usize = 1 << 20;
+const ERROR_CONTEXT_CHARS: usize = 80;
 
-pub(super) const BAD_DECLARATION: &str = "invalid XML declaration";
+pub(super) const BAD_DECLARATION_MSG: &str = "invalid XML declaration";
 
 /// Returns the well-formedness errors in a text, if there are any. Unlike a document, content may have text and any
 /// number of elements at the top level, unless it has a document type declaration.
@@ -27,10 +27,10 @@ pub(super) fn well_formedness_errors(text: &str, is_document: bool) -> PgResult<
 }
 
 /// Parses a document into a tree. Its namespaces must also be valid.
-pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
-    let (document, warnings, flaws) = build(text)?;
+pub(super) fn parse_document(text: &str, env: &dyn Env) -> PgResult<Document> {
+    let (document, warnings, flaws) = parse_with_diagnostics(text)?;
     for warning in warnings {
-        env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
+        env.send_notice(PgError::report(Severity::Warning, code::WARNING, warning));
     }
     if !flaws.is_empty() {
         let error = PgError::new(code::INVALID_XML_DOCUMENT, "could not parse XML document");
@@ -40,14 +40,15 @@ pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
 }
 
 /// Parses a document, and returns its tree, its warnings and its errors.
-pub(super) fn build(text: &str) -> PgResult<(Document, Vec<String>, Vec<String>)> {
+pub(super) fn parse_with_diagnostics(text: &str) -> PgResult<(Document, Vec<String>, Vec<String>)> {
     let text = &text.replace("\r\n", "\n").replace('\r', "\n");
-    let budget_bytes = EXPANSION_BYTES + 10 * text.len();
-    let mut parser = Parser { text, is_document: true, builds_tree: true, budget_bytes, ..Parser::default() };
-    parser.push(Kind::Root, "", "")?;
-    parser.declare("xml", XML_NAMESPACE, 0)?;
+    let expansion_budget_bytes = EXTRA_ENTITY_EXPANSION_BYTES + 10 * text.len();
+    let mut parser =
+        Parser { text, is_document: true, builds_tree: true, expansion_budget_bytes, ..Parser::default() };
+    parser.push_node(Kind::Root, "", "")?;
+    parser.declare_namespace("xml", XML_NAMESPACE, 0)?;
     parser.run()?;
-    parser.nodes[0].end = parser.nodes.len();
+    parser.nodes[0].subtree_end = parser.nodes.len();
     Ok((Document { nodes: parser.nodes }, parser.warnings, parser.errors))
 }
 
@@ -63,9 +64,9 @@ struct Parser<'t> {
     /// The entities defined inside the document type declaration, or `None` if the document has no such declaration. If
     /// it has one, any other entity is assumed to be declared externally.
     entities: Option<HashMap<&'t str, &'t str>>,
-    budget_bytes: usize,
+    expansion_budget_bytes: usize,
     /// The elements whose end tag has not been read yet: each one's name, offset in the text and node index.
-    open: Vec<(&'t str, usize, usize)>,
+    open_elements: Vec<(&'t str, usize, usize)>,
     /// The namespace declarations in scope for each prefix, the innermost last.
     prefixes: HashMap<String, Vec<usize>>,
     nodes: Vec<Node>,
@@ -77,8 +78,8 @@ impl<'t> Parser<'t> {
     fn run(&mut self) -> PgResult<()> {
         self.text = self.text.trim_start_matches('\u{FEFF}');
         let text = self.text;
-        if let Some((at, c)) = text.char_indices().find(|(_, c)| !is_allowed(*c)) {
-            self.fail(at, &format!("PCDATA invalid Char value {}", u32::from(c)));
+        if let Some((at, c)) = text.char_indices().find(|(_, c)| !is_xml_char(*c)) {
+            self.record_fatal_error(at, &format!("PCDATA invalid Char value {}", u32::from(c)));
         }
         let mut reader = Reader::from_str(text);
         let config = reader.config_mut();
@@ -89,68 +90,79 @@ impl<'t> Parser<'t> {
             let at = reader.buffer_position() as usize;
             match reader.read_event() {
                 Ok(Event::Eof) => break,
-                Ok(event) => {
-                    self.event(event, at, text.get(at..reader.buffer_position() as usize).unwrap_or(""))?
-                }
+                Ok(event) => self.handle_event(
+                    event,
+                    at,
+                    text.get(at..reader.buffer_position() as usize).unwrap_or(""),
+                )?,
                 Err(Error::Syntax(SyntaxError::UnclosedTag)) => {
-                    let (name, line) = (leading_name(text.get(at + 1..).unwrap_or("")), self.line(at));
-                    self.fail(text.len(), &format!("Couldn't find end of Start Tag {name} line {line}"));
+                    let (name, line) = (leading_name(text.get(at + 1..).unwrap_or("")), self.line_number(at));
+                    self.record_fatal_error(
+                        text.len(),
+                        &format!("Couldn't find end of Start Tag {name} line {line}"),
+                    );
                 }
-                Err(error) => self.fail(reader.error_position() as usize, &error.to_string()),
+                Err(error) => self.record_fatal_error(reader.error_position() as usize, &error.to_string()),
             }
         }
-        if let Some(&(name, at, _)) = self.open.last() {
-            self.fail(text.len(), &format!("Premature end of data in tag {name} line {}", self.line(at)));
+        if let Some(&(name, at, _)) = self.open_elements.last() {
+            self.record_fatal_error(
+                text.len(),
+                &format!("Premature end of data in tag {name} line {}", self.line_number(at)),
+            );
         } else if !self.has_root {
             self.check_top_level_content(text.len());
         }
         Ok(())
     }
 
-    fn event(&mut self, event: Event<'_>, at: usize, raw: &'t str) -> PgResult<()> {
+    fn handle_event(&mut self, event: Event<'_>, at: usize, raw: &'t str) -> PgResult<()> {
         let inner = |head: usize, tail: usize| raw.get(head..raw.len().saturating_sub(tail)).unwrap_or("");
         let end = at + raw.len();
         match event {
-            Event::Start(element) => self.start(&element, at, inner(1, 1))?,
+            Event::Start(element) => self.handle_start_tag(&element, at, inner(1, 1))?,
             Event::Empty(element) => {
-                self.start(&element, at, inner(1, 2))?;
-                self.end(leading_name(inner(1, 2)), end);
+                self.handle_start_tag(&element, at, inner(1, 2))?;
+                self.handle_end_tag(leading_name(inner(1, 2)), end);
             }
-            Event::End(_) => self.end(inner(2, 1).trim_ascii_end(), end),
-            Event::Text(_) if self.open.is_empty() && raw.trim_ascii().is_empty() => {}
+            Event::End(_) => self.handle_end_tag(inner(2, 1).trim_ascii_end(), end),
+            Event::Text(_) if self.open_elements.is_empty() && raw.trim_ascii().is_empty() => {}
             Event::Text(_) | Event::GeneralRef(_) => {
                 self.check_top_level_content(end - raw.trim_ascii_start().len());
                 if let Some(found) = raw.find("]]>") {
-                    self.fail(at + found, "Sequence ']]>' not allowed in content");
+                    self.record_fatal_error(at + found, "Sequence ']]>' not allowed in content");
                 }
                 let mut value = String::new();
-                self.expand(raw, at, 0, &mut value)?;
-                self.push(Kind::Text, "", &value)?;
+                self.expand_references(raw, at, 0, &mut value)?;
+                self.push_node(Kind::Text, "", &value)?;
             }
             Event::CData(_) => {
                 self.check_top_level_content(at);
-                self.push(Kind::CData, "", inner(9, 3))?;
+                self.push_node(Kind::CData, "", inner(9, 3))?;
             }
-            Event::Comment(_) => self.push(Kind::Comment, "", inner(4, 3))?,
-            Event::Decl(_) if at > 0 => self.fail(at + 5, "XML or text declaration not at start of entity"),
+            Event::Comment(_) => self.push_node(Kind::Comment, "", inner(4, 3))?,
+            Event::Decl(_) if at > 0 => {
+                self.record_fatal_error(at + 5, "XML or text declaration not at start of entity")
+            }
             Event::Decl(found) => {
                 let standalone = found.standalone().map(Result::unwrap_or_default);
                 if found.version().is_err() || !matches!(standalone.as_deref(), None | Some(b"yes" | b"no")) {
-                    self.fail(at, BAD_DECLARATION);
+                    self.record_fatal_error(at, BAD_DECLARATION_MSG);
                 }
             }
             Event::PI(_) => {
                 let (target, rest) = inner(2, 2).split_once(is_space).unwrap_or((inner(2, 2), ""));
                 if !is_name(target) || target.eq_ignore_ascii_case("xml") {
-                    self.fail(at + 2, "Invalid PI name");
+                    self.record_fatal_error(at + 2, "Invalid PI name");
                 }
-                self.push(Kind::Instruction, target, rest.trim_ascii_start())?;
+                self.push_node(Kind::ProcessingInstruction, target, rest.trim_ascii_start())?;
             }
             Event::DocType(_) if self.has_root || self.has_top_level_text || self.entities.is_some() => {
-                self.fail(at + 1, "StartTag: invalid element name");
+                self.record_fatal_error(at + 1, "StartTag: invalid element name");
             }
             Event::DocType(_) => {
-                let declared: Vec<_> = raw.split("<!ENTITY").skip(1).filter_map(entity).collect();
+                let declared: Vec<_> =
+                    raw.split("<!ENTITY").skip(1).filter_map(parse_entity_declaration).collect();
                 (self.is_document, self.entities) = (true, Some(declared.into_iter().rev().collect()));
             }
             Event::Eof => {}
@@ -161,56 +173,56 @@ impl<'t> Parser<'t> {
     /// Checks text or an additional root element that appears at the top level. That is an error in a document, but is
     /// allowed in XML content.
     fn check_top_level_content(&mut self, at: usize) {
-        match (self.open.is_empty(), self.is_document, self.has_root) {
+        match (self.open_elements.is_empty(), self.is_document, self.has_root) {
             (false, ..) => {}
             (_, false, _) => self.has_top_level_text = true,
-            (.., true) => self.fail(at, "Extra content at the end of the document"),
-            (.., false) => self.fail(at, "Start tag expected, '<' not found"),
+            (.., true) => self.record_fatal_error(at, "Extra content at the end of the document"),
+            (.., false) => self.record_fatal_error(at, "Start tag expected, '<' not found"),
         }
     }
 
-    fn start(&mut self, element: &BytesStart<'_>, at: usize, tag: &'t str) -> PgResult<()> {
+    fn handle_start_tag(&mut self, element: &BytesStart<'_>, at: usize, tag: &'t str) -> PgResult<()> {
         let (name, end, node) = (leading_name(tag), at + 1 + tag.len(), self.nodes.len());
         if self.has_root {
             self.check_top_level_content(at);
         }
         if !is_name(name) || name.len() != element.name().0.len() {
-            self.fail(at + 1, "StartTag: invalid element name");
-        } else if self.builds_tree && self.open.len() > MAX_DEPTH {
-            self.fail(at, &format!("Excessive depth in document: {MAX_DEPTH}"));
+            self.record_fatal_error(at + 1, "StartTag: invalid element name");
+        } else if self.builds_tree && self.open_elements.len() > MAX_DEPTH {
+            self.record_fatal_error(at, &format!("Excessive depth in document: {MAX_DEPTH}"));
         }
         self.has_root = true;
-        self.push(Kind::Element, name, "")?;
-        self.open.push((name, at, node));
+        self.push_node(Kind::Element, name, "")?;
+        self.open_elements.push((name, at, node));
         // The library's own check for duplicate attribute names takes quadratic time.
         let mut names = HashSet::new();
         for attribute in element.attributes().with_checks(false) {
             let attribute = attribute.ok().filter(|attribute| !attribute.value.contains(&b'<'));
             let key = attribute.as_ref().and_then(|attribute| str::from_utf8(attribute.key.0).ok());
             let Some((key, attribute)) = key.filter(|key| is_name(key)).zip(attribute) else {
-                self.fail(end, "attributes construct error");
+                self.record_fatal_error(end, "attributes construct error");
                 break;
             };
             if !names.insert(key) {
                 self.record_error(end, &format!("Attribute {key} redefined"));
             }
             let mut value = String::new();
-            self.expand(
+            self.expand_references(
                 &String::from_utf8_lossy(&attribute.value).replace(is_space, " "),
                 at,
                 0,
                 &mut value,
             )?;
             match key.split_once(':').unwrap_or((key, "")) {
-                ("xmlns", prefix) if self.builds_tree => self.declare(prefix, &value, end)?,
-                _ => self.push(Kind::Attribute, key, &value)?,
+                ("xmlns", prefix) if self.builds_tree => self.declare_namespace(prefix, &value, end)?,
+                _ => self.push_node(Kind::Attribute, key, &value)?,
             }
         }
         (node..self.nodes.len()).for_each(|named| self.resolve_prefix(named, end));
         Ok(())
     }
 
-    fn declare(&mut self, prefix: &str, uri: &str, at: usize) -> PgResult<()> {
+    fn declare_namespace(&mut self, prefix: &str, uri: &str, at: usize) -> PgResult<()> {
         if uri.contains(['<', '>', ' ', '"', '{', '}', '|', '\\', '^', '`']) {
             self.record_error(at, &format!("xmlns: '{uri}' is not a valid URI"));
         } else if prefix.is_empty()
@@ -221,7 +233,7 @@ impl<'t> Parser<'t> {
             self.warnings.push(self.format_with_location(at, &format!("xmlns: URI {uri} is not absolute")));
         }
         self.prefixes.entry(prefix.into()).or_default().push(self.nodes.len());
-        self.push(Kind::Namespace, prefix, uri)
+        self.push_node(Kind::Namespace, prefix, uri)
     }
 
     fn resolve_prefix(&mut self, named: usize, at: usize) {
@@ -229,7 +241,7 @@ impl<'t> Parser<'t> {
         let (prefix, local) = node.name.split_once(':').unwrap_or(("", ""));
         match self.prefixes.get(prefix).and_then(|declared| declared.last()) {
             Some(declared) if node.kind == Kind::Element || !prefix.is_empty() => {
-                self.nodes[named].namespace = *declared
+                self.nodes[named].namespace_node_index = *declared
             }
             None if !prefix.is_empty() => {
                 self.record_error(at, &format!("Namespace prefix {prefix} on {local} is not defined"))
@@ -238,26 +250,35 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn end(&mut self, name: &str, at: usize) {
-        let Some((opened, start, node)) = self.open.pop() else {
-            return self.fail(at, "chunk is not well balanced");
+    fn handle_end_tag(&mut self, name: &str, at: usize) {
+        let Some((opened, start, node)) = self.open_elements.pop() else {
+            return self.record_fatal_error(at, "chunk is not well balanced");
         };
         if opened != name {
             self.record_error(
                 at,
-                &format!("Opening and ending tag mismatch: {opened} line {} and {name}", self.line(start)),
+                &format!(
+                    "Opening and ending tag mismatch: {opened} line {} and {name}",
+                    self.line_number(start)
+                ),
             );
         }
         if self.builds_tree {
-            self.nodes[node].end = self.nodes.len();
-            for own in self.nodes[node + 1..].iter().take_while(|own| !own.is_child()) {
+            self.nodes[node].subtree_end = self.nodes.len();
+            for own in self.nodes[node + 1..].iter().take_while(|own| !own.is_child_node()) {
                 self.prefixes.get_mut(&own.name).filter(|_| own.kind == Kind::Namespace).map(Vec::pop);
             }
         }
     }
 
     /// Appends a text with its character and entity references expanded. External entities expand to nothing.
-    fn expand(&mut self, raw: &str, mut at: usize, depth: usize, out: &mut String) -> PgResult<()> {
+    fn expand_references(
+        &mut self,
+        raw: &str,
+        mut at: usize,
+        depth: usize,
+        out: &mut String,
+    ) -> PgResult<()> {
         let mut parts = raw.split('&');
         out.extend(parts.next().inspect(|head| at += head.len()));
         for part in parts {
@@ -271,16 +292,16 @@ impl<'t> Parser<'t> {
             let (behind, known) = (at + name.len() + 2, quick_xml::escape::resolve_xml_entity(name));
             match (BytesRef::new(name).resolve_char_ref(), &self.entities) {
                 _ if known.is_some() => out.extend(known),
-                (Ok(Some(c)), _) if is_allowed(c) => out.push(c),
+                (Ok(Some(c)), _) if is_xml_char(c) => out.push(c),
                 (Ok(None), Some(entities)) if is_name(name) => {
                     let value = entities.get(name).copied().filter(|_| self.builds_tree).unwrap_or("");
                     if value.contains('<') {
                         return Err(PgError::unsupported("XPath over an entity that contains markup"));
-                    } else if depth > MAX_ENTITY_DEPTH || value.len() > self.budget_bytes {
-                        self.fail(behind, "Detected an entity reference loop");
+                    } else if depth > MAX_ENTITY_DEPTH || value.len() > self.expansion_budget_bytes {
+                        self.record_fatal_error(behind, "Detected an entity reference loop");
                     } else {
-                        self.budget_bytes -= value.len();
-                        self.expand(value, at, depth + 1, out)?;
+                        self.expansion_budget_bytes -= value.len();
+                        self.expand_references(value, at, depth + 1, out)?;
                     }
                 }
                 (Ok(None), _) => self.record_error(behind, &format!("Entity '{name}' not defined")),
@@ -292,8 +313,9 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    fn push(&mut self, kind: Kind, name: &str, value: &str) -> PgResult<()> {
-        let (parent, end) = (self.open.last().map_or(0, |open| open.2), self.nodes.len() + 1);
+    fn push_node(&mut self, kind: Kind, name: &str, value: &str) -> PgResult<()> {
+        let (parent, subtree_end) =
+            (self.open_elements.last().map_or(0, |open| open.2), self.nodes.len() + 1);
         match self.nodes.last_mut() {
             _ if !self.builds_tree || kind == Kind::Text && value.is_empty() => {}
             Some(last)
@@ -308,8 +330,8 @@ impl<'t> Parser<'t> {
                     name: name.into(),
                     value: value.into(),
                     parent,
-                    end,
-                    namespace: 0,
+                    subtree_end,
+                    namespace_node_index: 0,
                 });
             }
         }
@@ -323,33 +345,34 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn fail(&mut self, at: usize, message: &str) {
+    fn record_fatal_error(&mut self, at: usize, message: &str) {
         self.record_error(at, message);
         self.is_stopped = true;
     }
 
-    fn line(&self, at: usize) -> usize {
+    fn line_number(&self, at: usize) -> usize {
         1 + self.text.bytes().take(at).filter(|byte| *byte == b'\n').count()
     }
 
     fn format_with_location(&self, at: usize, message: &str) -> String {
         let (before, after) = self.text.split_at(self.text.floor_char_boundary(at));
-        let before: Vec<char> = before.chars().rev().take(CONTEXT_CHARS).take_while(|c| *c != '\n').collect();
+        let before: Vec<char> =
+            before.chars().rev().take(ERROR_CONTEXT_CHARS).take_while(|c| *c != '\n').collect();
         let shown = before.iter().rev().copied().chain(after.chars().take_while(|c| *c != '\n'));
-        let shown: String = shown.take(CONTEXT_CHARS).collect();
-        format!("line {}: {message}\n{shown}\n{}^", self.line(at), " ".repeat(before.len()))
+        let shown: String = shown.take(ERROR_CONTEXT_CHARS).collect();
+        format!("line {}: {message}\n{shown}\n{}^", self.line_number(at), " ".repeat(before.len()))
     }
 }
 
 /// Parses the name and value of an entity declaration, `name "value"`.
-fn entity(declaration: &str) -> Option<(&str, &str)> {
+fn parse_entity_declaration(declaration: &str) -> Option<(&str, &str)> {
     let (name, rest) = declaration.trim_ascii_start().split_once(is_space)?;
     let (quote, rest) =
         rest.trim_ascii_start().split_at_checked(1).filter(|(first, _)| matches!(*first, "'" | "\""))?;
     Some((name, rest.split_once(quote)?.0))
 }
 
-fn is_allowed(c: char) -> bool {
+fn is_xml_char(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..)
 }
 

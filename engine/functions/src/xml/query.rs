@@ -1,6 +1,6 @@
 //! `xpath`, XMLEXISTS and XMLTABLE.
 
-use super::parse::document;
+use super::parse::parse_document;
 use super::values::escape_text;
 use super::xpath::{Evaluator, Value, syntax};
 use crate::args::{IntoDatum, arg, builtins};
@@ -15,7 +15,7 @@ use std::collections::HashMap;
 /// (NULL means FOR ORDINALITY), whether it has a path, the path, and the default.
 pub const TABLE_COLUMN_ARGS: usize = 6;
 
-fn path(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {
+fn parse_xpath(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {
     if text.is_empty() { Err(PgError::new(code::DATA_EXCEPTION, if_empty)) } else { syntax::parse(text) }
 }
 
@@ -23,7 +23,7 @@ fn require_non_null<'a>(value: &'a Datum, if_null: &str) -> PgResult<&'a str> {
     if value.is_null() { Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, if_null)) } else { value.as_str() }
 }
 
-fn search<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a>)> {
+fn evaluate_xpath_args<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a>)> {
     let mut namespaces = HashMap::new();
     if let Some(Datum::Array(pairs)) = args.get(2)
         && !pairs.elems.is_empty()
@@ -37,16 +37,16 @@ fn search<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a
             namespaces.insert(part(&pair[0])?, part(&pair[1])?);
         }
     }
-    let path = path(arg(args, 0)?, "empty XPath expression")?;
-    let evaluator = Evaluator { document: document(arg(args, 1)?, env)?, namespaces };
+    let path = parse_xpath(arg(args, 0)?, "empty XPath expression")?;
+    let evaluator = Evaluator { document: parse_document(arg(args, 1)?, env)?, namespaces };
     Ok((evaluator.evaluate(&path, 0.into())?, evaluator))
 }
 
 fn xpath(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let ((value, evaluator), mut found) = (search(ctx.env, args)?, Vec::new());
+    let ((value, evaluator), mut found) = (evaluate_xpath_args(ctx.env, args)?, Vec::new());
     let mut keep = |text: String| push_value_checked(&mut found, text.into_datum()?);
     match value {
-        Value::Nodes(items) => items.iter().try_for_each(|item| keep(evaluator.document.markup(*item)))?,
+        Value::Nodes(items) => items.iter().try_for_each(|item| keep(evaluator.document.to_xml(*item)))?,
         Value::Number(number) => keep(io::output_string(&Datum::Float8(number), types::FLOAT8, ctx.env)?)?,
         other => keep(escape_text(&evaluator.string(&other)))?,
     }
@@ -54,21 +54,21 @@ fn xpath(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn exists(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Bool(!matches!(search(ctx.env, args)?.0, Value::Nodes(items) if items.is_empty())))
+    Ok(Datum::Bool(!matches!(evaluate_xpath_args(ctx.env, args)?.0, Value::Nodes(items) if items.is_empty())))
 }
 
-fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn xml_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (Some(desc), [rows, Datum::Text(text), Datum::Array(prefixes), rest @ ..]) = (ctx.result_desc, args)
     else {
         return Ok(Box::new(std::iter::empty()));
     };
-    let mut evaluator = Evaluator { document: document(text, ctx.env)?, namespaces: HashMap::new() };
+    let mut evaluator = Evaluator { document: parse_document(text, ctx.env)?, namespaces: HashMap::new() };
     for (prefix, uri) in prefixes.elems.iter().zip(rest) {
         evaluator
             .namespaces
             .insert(prefix.as_str()?, require_non_null(uri, "namespace URI must not be null")?);
     }
-    let rows = path(
+    let rows = parse_xpath(
         require_non_null(rows, "row filter expression must not be null")?,
         "row path filter must not be empty string",
     )?;
@@ -79,7 +79,8 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         let name = name.as_str()?;
         let text = require_non_null(text, "column filter expression must not be null")
             .map_err(|error| error.detail(format!("Filter for column \"{name}\" is null.")))?;
-        let path = (!not_null.is_null()).then(|| path(text, "column path filter must not be empty string"));
+        let path =
+            (!not_null.is_null()).then(|| parse_xpath(text, "column path filter must not be empty string"));
         columns.push((name, matches!(not_null, Datum::Bool(true)), path.transpose()?, default));
     }
     let mut found = Vec::new();
@@ -122,7 +123,7 @@ fn column_text(
             let mut all = String::new();
             items
                 .iter()
-                .try_for_each(|item| crate::limits::push_text(&mut all, &evaluator.document.markup(*item)))?;
+                .try_for_each(|item| crate::limits::push_text(&mut all, &evaluator.document.to_xml(*item)))?;
             all
         }
         Value::Nodes(items) if items.len() > 1 => {
@@ -145,4 +146,4 @@ builtins! {
     "xpath_exists" = exists;
 }
 
-pub(crate) static SET_RETURNING: SrfTable = &[("xmltable", table)];
+pub(crate) static SET_RETURNING: SrfTable = &[("xmltable", xml_table)];

@@ -8,7 +8,7 @@ use std::iter::successors;
 pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
 /// The index of the node that declares the built-in namespace prefix `xml`. Node 0 is the root, whose value serves as
 /// the URI of names that have no namespace.
-const XML_DECLARATION: usize = 1;
+const XML_PREFIX_NODE_INDEX: usize = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -19,7 +19,7 @@ pub(super) enum Kind {
     Text,
     CData,
     Comment,
-    Instruction,
+    ProcessingInstruction,
 }
 
 pub(super) struct Node {
@@ -29,13 +29,13 @@ pub(super) struct Node {
     pub value: String,
     pub parent: usize,
     /// The index of the first node after this node's subtree.
-    pub end: usize,
+    pub subtree_end: usize,
     /// The index of the node whose value is the namespace URI of this node's name.
-    pub namespace: usize,
+    pub namespace_node_index: usize,
 }
 
 impl Node {
-    pub(super) fn is_child(&self) -> bool {
+    pub(super) fn is_child_node(&self) -> bool {
         !matches!(self.kind, Kind::Namespace | Kind::Attribute)
     }
 
@@ -46,14 +46,14 @@ impl Node {
 
 /// A node in XPath's data model, where every element has its own namespace node for each declaration in scope.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Item {
-    pub at: usize,
-    pub declaration: Option<usize>,
+pub(super) struct XPathNode {
+    pub node_index: usize,
+    pub namespace_declaration: Option<usize>,
 }
 
-impl From<usize> for Item {
-    fn from(at: usize) -> Item {
-        Item { at, declaration: None }
+impl From<usize> for XPathNode {
+    fn from(node_index: usize) -> XPathNode {
+        XPathNode { node_index, namespace_declaration: None }
     }
 }
 
@@ -62,12 +62,12 @@ pub(super) struct Document {
 }
 
 impl Document {
-    pub(super) fn node(&self, item: Item) -> &Node {
-        &self.nodes[item.declaration.unwrap_or(item.at)]
+    pub(super) fn node(&self, item: XPathNode) -> &Node {
+        &self.nodes[item.namespace_declaration.unwrap_or(item.node_index)]
     }
 
-    pub(super) fn namespace(&self, node: &Node) -> &str {
-        &self.nodes[node.namespace].value
+    pub(super) fn namespace_uri(&self, node: &Node) -> &str {
+        &self.nodes[node.namespace_node_index].value
     }
 
     /// Returns a node and its ancestors.
@@ -76,43 +76,50 @@ impl Document {
     }
 
     /// Returns an element's attributes or namespace declarations, depending on `kind`.
-    pub(super) fn attached_nodes(&self, at: usize, kind: Kind) -> impl Iterator<Item = usize> {
-        let all = (at + 1..self.nodes[at].end).take_while(|own| !self.nodes[*own].is_child());
+    pub(super) fn attributes_or_namespaces(&self, at: usize, kind: Kind) -> impl Iterator<Item = usize> {
+        let all = (at + 1..self.nodes[at].subtree_end).take_while(|own| !self.nodes[*own].is_child_node());
         all.filter(move |own| self.nodes[*own].kind == kind)
     }
 
     /// The children of `parent`, beginning at the node `first`.
     pub(super) fn children(&self, parent: usize, first: usize) -> impl Iterator<Item = usize> {
-        let all = successors(Some(first), |at| self.nodes.get(*at).map(|node| node.end));
-        all.take_while(move |at| *at < self.nodes[parent].end).filter(|at| self.nodes[*at].is_child())
+        let all = successors(Some(first), |at| self.nodes.get(*at).map(|node| node.subtree_end));
+        all.take_while(move |at| *at < self.nodes[parent].subtree_end)
+            .filter(|at| self.nodes[*at].is_child_node())
     }
 
-    pub(super) fn string(&self, item: Item) -> String {
+    pub(super) fn string_value(&self, item: XPathNode) -> String {
         let node = self.node(item);
         if !matches!(node.kind, Kind::Root | Kind::Element) {
             return node.value.clone();
         }
-        let texts =
-            self.nodes[item.at..node.end].iter().filter(|node| matches!(node.kind, Kind::Text | Kind::CData));
+        let texts = self.nodes[item.node_index..node.subtree_end]
+            .iter()
+            .filter(|node| matches!(node.kind, Kind::Text | Kind::CData));
         texts.map(|node| node.value.as_str()).collect()
     }
 
     /// Serializes a node as a value of type `xml`. An element includes the inherited namespace declarations that it
     /// uses.
-    pub(super) fn markup(&self, item: Item) -> String {
-        let (at, mut seen, mut out) = (item.declaration.unwrap_or(item.at), HashSet::new(), String::new());
-        let used = self.nodes[at..self.nodes[at].end].iter().map(|node| node.namespace);
-        let outside = used
-            .filter(|used| (XML_DECLARATION + 1..at).contains(used) && !self.nodes[*used].value.is_empty());
+    pub(super) fn to_xml(&self, item: XPathNode) -> String {
+        let (at, mut seen, mut out) =
+            (item.namespace_declaration.unwrap_or(item.node_index), HashSet::new(), String::new());
+        let used = self.nodes[at..self.nodes[at].subtree_end].iter().map(|node| node.namespace_node_index);
+        let outside = used.filter(|used| {
+            (XML_PREFIX_NODE_INDEX + 1..at).contains(used) && !self.nodes[*used].value.is_empty()
+        });
         self.write(at, &Vec::from_iter(outside.filter(|used| seen.insert(*used))), &mut out);
         out
     }
 
     /// Writes an element's start tag without the closing angle bracket.
-    pub(super) fn open_tag(&self, at: usize, inherited: &[usize], out: &mut String) {
+    pub(super) fn write_start_tag(&self, at: usize, inherited: &[usize], out: &mut String) {
         out.extend(["<", &self.nodes[at].name]);
-        let declarations = self.attached_nodes(at, Kind::Namespace).chain(inherited.iter().copied());
-        for own in declarations.chain(self.attached_nodes(at, Kind::Attribute)).map(|own| &self.nodes[own]) {
+        let declarations =
+            self.attributes_or_namespaces(at, Kind::Namespace).chain(inherited.iter().copied());
+        for own in
+            declarations.chain(self.attributes_or_namespaces(at, Kind::Attribute)).map(|own| &self.nodes[own])
+        {
             let head = match own.kind {
                 Kind::Attribute => " ",
                 _ if own.name.is_empty() => " xmlns",
@@ -133,7 +140,7 @@ impl Document {
                 }
             }
             Kind::Element => {
-                self.open_tag(at, inherited, out);
+                self.write_start_tag(at, inherited, out);
                 if self.children(at, at + 1).next().is_none() {
                     return out.push_str("/>");
                 }
@@ -144,7 +151,7 @@ impl Document {
             Kind::Text | Kind::Attribute | Kind::Namespace => out.push_str(&escape_text(value)),
             Kind::CData => out.extend(["<![CDATA[", &value.replace("]]>", "]]]]><![CDATA[>"), "]]>"]),
             Kind::Comment => out.extend(["<!--", value, "-->"]),
-            Kind::Instruction => {
+            Kind::ProcessingInstruction => {
                 out.extend(["<?", name, if value.is_empty() { "" } else { " " }, value, "?>"])
             }
         }

@@ -24,7 +24,7 @@ fn collators() -> impl Iterator<Item = (&'static str, &'static Collator)> {
     LOCALES.into_iter().flat_map(both)
 }
 
-fn words() -> Vec<String> {
+fn sample_words() -> Vec<String> {
     let letters: Vec<char> = "aAäÄeéEchHßs -_.0019\u{301}\u{308}\u{1}Жяαあアー中한ก😀".chars().collect();
     let mut random = Prng::from_seed(1);
     (0..3000)
@@ -34,7 +34,7 @@ fn words() -> Vec<String> {
 
 #[test]
 fn sort_keys_agree_with_comparisons() {
-    let mut words = words();
+    let mut words = sample_words();
     for (name, collator) in collators() {
         words.sort_by_cached_key(|word| collator.sort_key(word));
         for (a, b) in words.iter().zip(&words[1..]) {
@@ -49,7 +49,7 @@ fn sort_keys_agree_with_comparisons() {
 
 #[test]
 fn sort_keys_are_stable_for_the_version() {
-    let words = words();
+    let words = sample_words();
     let keys = collators().flat_map(|(_, collator)| words.iter().map(|word| collator.sort_key(word)));
     let checksum = keys.fold(0, |sum, key| crc32c::crc32c_append(sum, &key));
     assert_eq!(
@@ -59,26 +59,26 @@ fn sort_keys_are_stable_for_the_version() {
     );
 }
 
-fn glibc(locale: &str, version: Version) -> &'static Collator {
+fn glibc_collator(locale: &str, version: Version) -> &'static Collator {
     Collation::libc(locale, "C", Some(version.name())).unwrap().collator.unwrap()
 }
 
 #[test]
 fn glibc_keys_agree_with_comparisons_and_round_trip() {
-    let mut words = words();
+    let mut words = sample_words();
     words.extend(["a".repeat(100), "aB-".repeat(40), format!("{}A{}_", "я".repeat(32), "1".repeat(65))]);
     for (locale, version) in
         [("en_US", Version::Glibc226), ("cs_CZ", Version::Glibc228), ("ja_JP", Version::Glibc228)]
     {
-        let collator = glibc(locale, version);
+        let collator = glibc_collator(locale, version);
         assert_eq!(Collator::named(&collator.name(), true).unwrap(), collator);
         words.sort_by_cached_key(|word| collator.sort_key(word));
         for (a, b) in words.iter().zip(&words[1..]) {
             let key = collator.sort_key(a);
             assert_eq!(collator.compare(a, b), key.cmp(&collator.sort_key(b)), "{locale}: {a:?} {b:?}");
-            assert_eq!(collator.read_key(&key).as_ref(), Some(a), "{locale}");
+            assert_eq!(collator.decode_sort_key(&key).as_ref(), Some(a), "{locale}");
         }
-        assert_eq!(collator.read_key(&[0x20, 0x20]), None);
+        assert_eq!(collator.decode_sort_key(&[0x20, 0x20]), None);
     }
 }
 
@@ -101,10 +101,10 @@ fn glibc_keys_are_stable_for_each_version() {
         ("ja_JP", Version::Glibc228, 17_151_326_427_262_419_507),
         ("zh_CN", Version::Glibc226, 18_234_680_386_704_028_713),
     ] {
-        let collator = glibc(locale, version);
+        let collator = glibc_collator(locale, version);
         let mut keys = Vec::from_iter(words.iter().map(|word| collator.sort_key(word)));
         keys.sort();
-        let hash = fnv(keys.into_iter().flatten());
+        let hash = fnv_hash(keys.into_iter().flatten());
         assert_eq!(hash, expected, "{locale} {version:?}: see docs/decisions/0097-glibc-orders.md");
     }
 }
@@ -123,13 +123,13 @@ fn glibc_character_order_is_stable_for_each_version() {
         ("da_DK", Version::Glibc228, 9_883_240_436_130_506_323),
         ("th_TH", Version::Glibc226, 13_204_580_932_500_110_427),
     ] {
-        let collator = glibc(locale, version);
+        let collator = glibc_collator(locale, version);
         characters.sort_by_cached_key(|text| collator.sort_key(text));
-        let hash = fnv(characters.iter().flat_map(|text| text.bytes()));
+        let hash = fnv_hash(characters.iter().flat_map(|text| text.bytes()));
         assert_eq!(hash, expected, "{locale} {version:?}: see docs/decisions/0097-glibc-orders.md");
     }
 }
 
-fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
+fn fnv_hash(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }

@@ -21,7 +21,7 @@ use redoubt_functions::{
 };
 
 /// Session settings that are applied both to the reference server and to this crate's functions.
-struct Setup {
+struct SessionSettings {
     zone: &'static str,
     date_style: (&'static str, DateFormat, DateOrder),
     interval_style: (&'static str, IntervalStyle),
@@ -29,36 +29,36 @@ struct Setup {
     extra_float_digits: i32,
 }
 
-const SETUPS: &[Setup] = &[
-    Setup {
+const SETTINGS_TO_TEST: &[SessionSettings] = &[
+    SessionSettings {
         zone: "UTC",
         date_style: ("ISO, MDY", DateFormat::Iso, DateOrder::Mdy),
         interval_style: ("postgres", IntervalStyle::Postgres),
         bytea_output: ("hex", ByteaOutput::Hex),
         extra_float_digits: 1,
     },
-    Setup {
+    SessionSettings {
         zone: "America/New_York",
         date_style: ("Postgres, DMY", DateFormat::Postgres, DateOrder::Dmy),
         interval_style: ("postgres_verbose", IntervalStyle::PostgresVerbose),
         bytea_output: ("escape", ByteaOutput::Escape),
         extra_float_digits: 0,
     },
-    Setup {
+    SessionSettings {
         zone: "Asia/Kolkata",
         date_style: ("SQL, MDY", DateFormat::Sql, DateOrder::Mdy),
         interval_style: ("sql_standard", IntervalStyle::SqlStandard),
         bytea_output: ("hex", ByteaOutput::Hex),
         extra_float_digits: -3,
     },
-    Setup {
+    SessionSettings {
         zone: "Europe/Dublin",
         date_style: ("German, YMD", DateFormat::German, DateOrder::Ymd),
         interval_style: ("iso_8601", IntervalStyle::Iso8601),
         bytea_output: ("hex", ByteaOutput::Hex),
         extra_float_digits: 3,
     },
-    Setup {
+    SessionSettings {
         zone: "FOO+3:30BAR",
         date_style: ("Postgres, MDY", DateFormat::Postgres, DateOrder::Mdy),
         interval_style: ("postgres", IntervalStyle::Postgres),
@@ -67,7 +67,7 @@ const SETUPS: &[Setup] = &[
     },
 ];
 
-impl Setup {
+impl SessionSettings {
     fn apply(&self, client: &mut Client) {
         for (name, value) in [
             ("timezone", self.zone),
@@ -99,7 +99,7 @@ fn connect() -> Option<Client> {
         Ok(address) => {
             let mut client = Client::connect(&address);
             client.query("set statement_timeout = '10s'").unwrap();
-            SETUPS[0].apply(&mut client);
+            SETTINGS_TO_TEST[0].apply(&mut client);
             Some(client)
         }
         Err(_) => {
@@ -110,7 +110,7 @@ fn connect() -> Option<Client> {
 }
 
 fn env() -> PlainEnv {
-    SETUPS[0].env()
+    SETTINGS_TO_TEST[0].env()
 }
 
 fn quote(text: &str) -> String {
@@ -118,7 +118,7 @@ fn quote(text: &str) -> String {
 }
 
 /// Formats the server's rows or error for comparison.
-fn show_server(answer: &QueryResult) -> String {
+fn format_server_result(answer: &QueryResult) -> String {
     match answer {
         Ok(rows) => {
             let cells: Vec<&str> = rows.iter().map(|row| row[0].as_deref().unwrap_or("NULL")).collect();
@@ -128,7 +128,7 @@ fn show_server(answer: &QueryResult) -> String {
     }
 }
 
-fn show_ours(result: PgResult<Datum>, type_oid: u32, env: &PlainEnv) -> String {
+fn format_local_result(result: PgResult<Datum>, type_oid: u32, env: &PlainEnv) -> String {
     let text = match result {
         Ok(Datum::Null) => return "NULL".to_owned(),
         Ok(Datum::Void) => return String::new(),
@@ -141,18 +141,18 @@ fn show_ours(result: PgResult<Datum>, type_oid: u32, env: &PlainEnv) -> String {
 /// Collects differences and shows the first few of each kind.
 #[derive(Default)]
 struct Report {
-    compared: usize,
-    not_implemented: usize,
+    compared_count: usize,
+    not_implemented_count: usize,
     differences: Vec<(String, String)>,
 }
 
 impl Report {
     fn compare(&mut self, group: &str, what: impl Fn() -> String, ours: &str, server: &str) {
         if ours.starts_with("0A000") && ours.ends_with("is not supported yet") {
-            self.not_implemented += 1;
+            self.not_implemented_count += 1;
             return;
         }
-        self.compared += 1;
+        self.compared_count += 1;
         if ours != server {
             let (ours, server) = (ours.chars().take(300), server.chars().take(300));
             let line = format!(
@@ -184,8 +184,8 @@ impl Report {
         }
         println!(
             "{} compared, {} not built, {} differ in {:?}",
-            self.compared,
-            self.not_implemented,
+            self.compared_count,
+            self.not_implemented_count,
             self.differences.len(),
             groups
         );
@@ -197,7 +197,7 @@ impl Report {
 fn text_formats() {
     let Some(mut client) = connect() else { return };
     let mut report = Report::default();
-    for setup in SETUPS {
+    for setup in SETTINGS_TO_TEST {
         setup.apply(&mut client);
         compare_texts(&mut client, &setup.env(), &mut report);
     }
@@ -207,9 +207,9 @@ fn text_formats() {
 fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
     let only = std::env::var("REDOUBT_REFERENCE_ONLY").unwrap_or_default();
     for info in redoubt_functions::builtin_types().iter().filter(|info| info.name.contains(&only)) {
-        let mut inputs: Vec<String> = pools::pool(info.oid).into_iter().map(str::to_owned).collect();
+        let mut inputs: Vec<String> = pools::sample_inputs(info.oid).into_iter().map(str::to_owned).collect();
         inputs.extend(pools::edge_case_inputs(info.oid).into_iter().map(str::to_owned));
-        inputs.extend(generated(info.oid));
+        inputs.extend(random_number_texts(info.oid));
         // Skip `now`, whose value depends on the server's clock.
         inputs.retain(|text| !text.starts_with("now"));
         let queries: Vec<String> = inputs
@@ -217,14 +217,14 @@ fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
             .map(|text| format!("select {}::pg_catalog.\"{}\"", quote(text), info.name))
             .collect();
         for (text, answer) in inputs.iter().zip(client.pipeline(&queries)) {
-            let ours = show_ours(io::input(info.oid, -1, text, env), info.oid, env);
-            report.compare(&info.name, || text.clone(), &ours, &show_server(&answer));
+            let ours = format_local_result(io::input(info.oid, -1, text, env), info.oid, env);
+            report.compare(&info.name, || text.clone(), &ours, &format_server_result(&answer));
         }
     }
 }
 
 /// Random number-like texts.
-fn generated(type_oid: u32) -> Vec<String> {
+fn random_number_texts(type_oid: u32) -> Vec<String> {
     let mut random = Prng::from_seed(u64::from(type_oid));
     let mut draw = |limit: u64| random.next_u64() % limit;
     match type_oid {
@@ -252,7 +252,7 @@ fn binary_formats() {
     let env = env();
     let mut report = Report::default();
     for info in redoubt_functions::builtin_types() {
-        for text in pools::pool(info.oid) {
+        for text in pools::sample_inputs(info.oid) {
             let Ok(datum) = io::input(info.oid, -1, text, &env) else { continue };
             let Some(answer) = server_send(&mut client, info.send, &info.name, text) else { continue };
             let mut bytes = Vec::new();
@@ -260,8 +260,8 @@ fn binary_formats() {
                 Ok(()) => {
                     let back = io::recv(info.oid, -1, &bytes, &env);
                     assert_eq!(
-                        show_ours(back, info.oid, &env),
-                        show_ours(Ok(datum.clone()), info.oid, &env),
+                        format_local_result(back, info.oid, &env),
+                        format_local_result(Ok(datum.clone()), info.oid, &env),
                         "{} does not survive its binary form",
                         info.name
                     );
@@ -270,7 +270,7 @@ fn binary_formats() {
                 }
                 Err(error) => format!("{} {}", error.code(), error.message()),
             };
-            report.compare(&info.name, || text.to_owned(), &ours, &show_server(&answer));
+            report.compare(&info.name, || text.to_owned(), &ours, &format_server_result(&answer));
         }
     }
     report.finish();
@@ -284,7 +284,7 @@ fn server_send(client: &mut Client, send: u32, type_name: &str, text: &str) -> O
 }
 
 /// Whether a difference is expected: it is intentional, or the result comes from the C library rather than PostgreSQL.
-fn is_expected(symbol: &str, ours: &str, server: &str) -> bool {
+fn is_expected_difference(symbol: &str, ours: &str, server: &str) -> bool {
     match symbol {
         // Older C libraries' cube root is off by one in the last digit.
         "dcbrt" => true,
@@ -313,7 +313,7 @@ struct Function {
     strict: bool,
 }
 
-fn functions(client: &mut Client) -> Vec<Function> {
+fn load_functions(client: &mut Client) -> Vec<Function> {
     let only = std::env::var("REDOUBT_REFERENCE_ONLY").unwrap_or_default();
     let rows = client
         .query(
@@ -355,7 +355,7 @@ fn concrete_type(oid: u32, element: u32, array: u32) -> u32 {
 }
 
 /// Replaces polymorphic types with concrete ones. Returns `None` if the function cannot be tested that way.
-fn concrete(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, u32)> {
+fn concrete_signature(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, u32)> {
     let pick = |oid: u32| match oid {
         types::ANYELEMENT | types::ANYCOMPATIBLE | types::ANYNONARRAY | types::ANYCOMPATIBLENONARRAY => {
             element
@@ -366,12 +366,12 @@ fn concrete(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, 
     };
     let args: Vec<u32> = function.args.iter().map(|&oid| pick(oid)).collect();
     let result = pick(function.result);
-    let known = args.iter().all(|&oid| !pools::pool(oid).is_empty());
+    let known = args.iter().all(|&oid| !pools::sample_inputs(oid).is_empty());
     (known && has_io_functions(result)).then_some((args, result))
 }
 
 fn has_io_functions(type_oid: u32) -> bool {
-    type_oid == types::VOID || !pools::pool(type_oid).is_empty() || type_oid == types::CSTRING
+    type_oid == types::VOID || !pools::sample_inputs(type_oid).is_empty() || type_oid == types::CSTRING
 }
 
 #[test]
@@ -381,7 +381,7 @@ fn function_calls() {
         std::env::var("REDOUBT_REFERENCE_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(150);
     let mut report = Report::default();
     let (mut tested, mut others) = (0, Vec::new());
-    for function in functions(&mut client) {
+    for function in load_functions(&mut client) {
         let polymorphic = function.args.iter().any(|&oid| {
             redoubt_functions::builtin_type(oid)
                 .is_some_and(|info| info.typtype == 'p' && oid != types::CSTRING)
@@ -396,15 +396,23 @@ fn function_calls() {
             &[(0, 0)]
         };
         for &(element, array) in instances {
-            if let Some((args, result)) = concrete(&function, element, array) {
+            if let Some((args, result)) = concrete_signature(&function, element, array) {
                 tested += 1;
-                compare_calls(&mut client, &mut report, &function, &args, result, cases, &SETUPS[0].env());
+                compare_calls(
+                    &mut client,
+                    &mut report,
+                    &function,
+                    &args,
+                    result,
+                    cases,
+                    &SETTINGS_TO_TEST[0].env(),
+                );
                 others.push((function.clone(), args, result));
             }
         }
     }
     // Repeat under other settings, which only a few functions depend on.
-    for setup in &SETUPS[1..3] {
+    for setup in &SETTINGS_TO_TEST[1..3] {
         setup.apply(&mut client);
         for (function, args, result) in &others {
             compare_calls(&mut client, &mut report, function, args, *result, cases / 5, &setup.env());
@@ -437,16 +445,16 @@ fn compare_calls(
             Ok(args) => core(&CallContext::new(env).with_types(arg_types, result), &args),
             Err(error) => Err(error),
         };
-        let ours = show_ours(ours, result, env);
-        let server = show_server(&answer);
-        if ours == server || !is_expected(&function.symbol, &ours, &server) {
+        let ours = format_local_result(ours, result, env);
+        let server = format_server_result(&answer);
+        if ours == server || !is_expected_difference(&function.symbol, &ours, &server) {
             report.compare(&function.symbol, || sql.clone(), &ours, &server);
         }
     }
 }
 
 /// Returns sample texts suitable for a function's argument.
-fn text_pool(symbol: &str, index: usize) -> Vec<&'static str> {
+fn sample_texts(symbol: &str, index: usize) -> Vec<&'static str> {
     let temporal = ["date", "time", "interval", "extract"].iter().any(|prefix| symbol.starts_with(prefix));
     if symbol.contains("regex") {
         let replaces = symbol.contains("replace");
@@ -457,7 +465,11 @@ fn text_pool(symbol: &str, index: usize) -> Vec<&'static str> {
             _ => regex_texts::FLAGS.to_vec(),
         }
     } else if symbol.contains("similar") {
-        if index == 0 { regex_texts::SIMILAR.to_vec() } else { vec!["", "\\", "#", "a", "##", "é"] }
+        if index == 0 {
+            regex_texts::SIMILAR_TO_PATTERNS.to_vec()
+        } else {
+            vec!["", "\\", "#", "a", "##", "é"]
+        }
     } else if symbol.contains("like") && index == 1 {
         pools::patterns().to_vec()
     } else if temporal
@@ -468,7 +480,7 @@ fn text_pool(symbol: &str, index: usize) -> Vec<&'static str> {
     } else if symbol.contains("zone") {
         pools::zones().to_vec()
     } else {
-        pools::pool(types::TEXT)
+        pools::sample_inputs(types::TEXT)
     }
 }
 
@@ -478,8 +490,11 @@ fn argument_lists(function: &Function, arg_types: &[u32], cases: usize) -> Vec<V
         .iter()
         .enumerate()
         .map(|(index, &oid)| {
-            let texts =
-                if oid == types::TEXT { text_pool(&function.symbol, index) } else { pools::pool(oid) };
+            let texts = if oid == types::TEXT {
+                sample_texts(&function.symbol, index)
+            } else {
+                pools::sample_inputs(oid)
+            };
             // Avoid results of many megabytes, which only slow the test down.
             let makes_long = matches!(&*function.symbol, "repeat" | "lpad" | "rpad");
             let texts: Vec<_> = texts

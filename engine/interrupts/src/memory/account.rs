@@ -1,20 +1,20 @@
 //! The memory account of one session.
 
 use super::caches::{self, CacheAccounting};
-use super::{STEP_BYTES, budget, headroom};
+use super::{MEASUREMENT_STEP_BYTES, budget, headroom};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
 /// The value of [`Account::statement_start_bytes`] between statements.
-const IDLE: i64 = i64::MAX;
+const NO_STATEMENT: i64 = i64::MAX;
 /// [`Account::check_retained_growth`] runs whenever the memory that a session retains between statements has changed by
 /// this many bytes.
-const REVIEW_STEP_BYTES: u64 = 1 << 20;
+const GROWTH_CHECK_STEP_BYTES: u64 = 1 << 20;
 /// How much a session may grow while the process is over its memory limit. The session is terminated once both it and
 /// the process have grown by this many bytes.
-const OVERRUN_BYTES: i64 = 16 << 20;
+const MAX_OVERRUN_BYTES: i64 = 16 << 20;
 
 /// The value of [`Account::victim_state`] while the statement has not been chosen to be aborted to free memory.
 const NOT_VICTIM: u8 = 0;
@@ -41,15 +41,15 @@ pub struct Account {
     owner: Box<dyn AccountOwner>,
     used_bytes: AtomicI64,
     /// The session's usage when the running statement began.
-    statement_base: AtomicI64,
+    statement_start_bytes: AtomicI64,
     peak_statement_bytes: AtomicI64,
     /// The lowest usage since the statement began or last measured the process's memory.
-    low_bytes: AtomicI64,
+    lowest_bytes: AtomicI64,
     /// The memory that the session retained between statements at the last [`Account::check_retained_growth`].
-    reviewed_bytes: AtomicI64,
+    last_checked_bytes: AtomicI64,
     /// The session's usage and the process's resident size when the session first found the process over its memory
     /// limit. `None` while the process is within the limit.
-    overrun: Mutex<Option<(i64, i64)>>,
+    overrun_start_bytes: Mutex<Option<(i64, i64)>>,
     /// Whether the account is listed among the large running statements (`budget.rs`) or has reserved memory
     /// (`headroom.rs`), and so must be removed when its statement ends.
     pub(super) is_registered: AtomicBool,
@@ -74,11 +74,11 @@ impl Account {
         Arc::new(Account {
             owner,
             used_bytes: AtomicI64::new(0),
-            statement_base: AtomicI64::new(IDLE),
+            statement_start_bytes: AtomicI64::new(NO_STATEMENT),
             peak_statement_bytes: AtomicI64::new(0),
-            low_bytes: AtomicI64::new(0),
-            reviewed_bytes: AtomicI64::new(0),
-            overrun: Mutex::new(None),
+            lowest_bytes: AtomicI64::new(0),
+            last_checked_bytes: AtomicI64::new(0),
+            overrun_start_bytes: Mutex::new(None),
             is_registered: AtomicBool::new(false),
             victim_state: AtomicU8::new(NOT_VICTIM),
             caches: CacheAccounting::default(),
@@ -100,16 +100,16 @@ impl Account {
     }
 
     pub(super) fn statement_bytes(&self) -> usize {
-        at_least_zero(self.used_bytes.load(Relaxed).saturating_sub(self.statement_base.load(Relaxed)))
+        at_least_zero(self.used_bytes.load(Relaxed).saturating_sub(self.statement_start_bytes.load(Relaxed)))
     }
 
     /// Returns the session's usage excluding the running statement.
     pub(super) fn retained_bytes(&self) -> i64 {
-        self.used_bytes.load(Relaxed).min(self.statement_base.load(Relaxed))
+        self.used_bytes.load(Relaxed).min(self.statement_start_bytes.load(Relaxed))
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.statement_base.load(Relaxed) == IDLE
+        self.statement_start_bytes.load(Relaxed) == NO_STATEMENT
     }
 
     #[inline]
@@ -121,21 +121,21 @@ impl Account {
     /// it began.
     #[inline]
     pub(super) fn begin_statement(&self, uncharged_bytes: i64) -> bool {
-        if self.statement_base.load(Relaxed) != IDLE {
+        if self.statement_start_bytes.load(Relaxed) != NO_STATEMENT {
             return false;
         }
         let held = self.used_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
-        self.statement_base.store(held, Relaxed);
-        self.low_bytes.store(held, Relaxed);
-        if held.abs_diff(self.reviewed_bytes.load(Relaxed)) >= REVIEW_STEP_BYTES {
-            self.review(held);
+        self.statement_start_bytes.store(held, Relaxed);
+        self.lowest_bytes.store(held, Relaxed);
+        if held.abs_diff(self.last_checked_bytes.load(Relaxed)) >= GROWTH_CHECK_STEP_BYTES {
+            self.check_retained_growth(held);
         }
         true
     }
 
     #[inline]
     pub(super) fn end_statement(self: &Arc<Self>, uncharged_bytes: i64) {
-        self.statement_base.store(IDLE, Relaxed);
+        self.statement_start_bytes.store(NO_STATEMENT, Relaxed);
         if self.is_registered.load(Relaxed) {
             headroom::release(self);
             budget::remove(self);
@@ -153,9 +153,9 @@ impl Account {
         self.peak_statement_bytes.fetch_max(self.statement_bytes() as i64, Relaxed);
         // The statement has handled its error, so the count now shows the memory that remains.
         let _ = self.victim_state.compare_exchange(FAILING, NOT_VICTIM, SeqCst, SeqCst);
-        let has_grown = held - self.low_bytes.fetch_min(held, Relaxed) >= STEP_BYTES as i64;
+        let has_grown = held - self.lowest_bytes.fetch_min(held, Relaxed) >= MEASUREMENT_STEP_BYTES as i64;
         if has_grown {
-            self.low_bytes.store(held, Relaxed);
+            self.lowest_bytes.store(held, Relaxed);
         }
         has_grown || self.is_victim()
     }
@@ -188,14 +188,15 @@ impl Account {
     /// Terminates the session if it keeps growing while the process is over its limit. Small statements never fail, but
     /// the memory that they leave behind accumulates: prepared statements, cursors, a transaction's locks.
     #[cold]
-    fn review(&self, held: i64) {
-        self.caches.lower_to(held);
-        let has_grown = self.reviewed_bytes.swap(held, Relaxed) < held;
-        let resident = has_grown.then(|| super::uncharged(budget::resident_beyond_limit)).flatten();
-        let mut overrun = self.overrun.lock();
+    fn check_retained_growth(&self, held: i64) {
+        self.caches.lower_baseline(held);
+        let has_grown = self.last_checked_bytes.swap(held, Relaxed) < held;
+        let resident =
+            has_grown.then(|| super::without_charging(budget::resident_bytes_if_over_limit)).flatten();
+        let mut overrun = self.overrun_start_bytes.lock();
         let Some(resident) = resident.map(|bytes| bytes as i64) else { return *overrun = None };
         let (held_before, resident_before) = *overrun.get_or_insert((held, resident));
-        if (held - held_before).min(resident - resident_before) >= OVERRUN_BYTES {
+        if (held - held_before).min(resident - resident_before) >= MAX_OVERRUN_BYTES {
             self.owner.terminate();
         }
     }

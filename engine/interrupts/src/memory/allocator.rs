@@ -4,31 +4,32 @@
 
 use std::ptr;
 
-static ZERO: u64 = 0;
+static ZERO_COUNTER: u64 = 0;
 
 /// The bytes that one thread has ever allocated and freed. The pointers make it neither `Send` nor `Sync`.
 #[derive(Clone, Copy)]
-pub(super) struct Counters {
+pub(super) struct AllocationCounters {
     allocated: *const u64,
     freed: *const u64,
 }
 
-impl Counters {
+impl AllocationCounters {
     /// Counters that stay at zero.
-    pub(super) const NONE: Counters = Counters { allocated: &raw const ZERO, freed: &raw const ZERO };
+    pub(super) const NONE: AllocationCounters =
+        AllocationCounters { allocated: &raw const ZERO_COUNTER, freed: &raw const ZERO_COUNTER };
 
     /// Returns the calling thread's counters. They stay at zero in a program that uses another allocator.
-    pub(super) fn for_current_thread() -> Counters {
+    pub(super) fn for_current_thread() -> AllocationCounters {
         // SAFETY: jemalloc's manual gives both names the type `uint64_t *`.
         let [allocated, freed] = [&b"thread.allocatedp\0"[..], b"thread.deallocatedp\0"]
             .map(|name| unsafe { tikv_jemalloc_ctl::raw::read::<*const u64>(name) });
         let expect = "jemalloc counts for each thread";
-        Counters { allocated: allocated.expect(expect), freed: freed.expect(expect) }
+        AllocationCounters { allocated: allocated.expect(expect), freed: freed.expect(expect) }
     }
 
     #[inline]
     pub(super) fn is_none(self) -> bool {
-        ptr::eq(self.allocated, &raw const ZERO)
+        ptr::eq(self.allocated, &raw const ZERO_COUNTER)
     }
 
     /// Bytes allocated minus bytes freed.
@@ -40,17 +41,17 @@ impl Counters {
 
     /// Bytes allocated plus bytes freed. The value never decreases.
     #[inline]
-    pub(super) fn traffic_bytes(self) -> u64 {
+    pub(super) fn allocated_plus_freed_bytes(self) -> u64 {
         let (allocated, freed) = self.read();
         allocated.wrapping_add(freed)
     }
 
     #[inline]
     fn read(self) -> (u64, u64) {
-        // SAFETY: Each pointer refers to `ZERO`, or into the thread-local storage of the thread that created `self`,
-        // which `self` cannot leave or outlive. Only that thread writes there, inside the allocator, so never during
-        // this read. The reads are volatile because the compiler assumes that allocating changes no memory that Rust
-        // can see.
+        // SAFETY: Each pointer refers to `ZERO_COUNTER`, or into the thread-local storage of the thread that created
+        // `self`, which `self` cannot leave or outlive. Only that thread writes there, inside the allocator, so never
+        // during this read. The reads are volatile because the compiler assumes that allocating changes no memory that
+        // Rust can see.
         unsafe { (self.allocated.read_volatile(), self.freed.read_volatile()) }
     }
 }
@@ -74,17 +75,24 @@ mod tests {
 
     #[test]
     fn counters_count_only_their_own_thread() {
-        const BYTES: usize = 1 << 20;
-        let counters = Counters::for_current_thread();
-        let (net, moved) = (counters.net_bytes(), counters.traffic_bytes());
-        let block = black_box(vec![1_u8; BYTES]);
-        assert_eq!(counters.net_bytes() - net, BYTES as i64);
+        const ALLOCATION_BYTES: usize = 1 << 20;
+        let counters = AllocationCounters::for_current_thread();
+        let (net, moved) = (counters.net_bytes(), counters.allocated_plus_freed_bytes());
+        let block = black_box(vec![1_u8; ALLOCATION_BYTES]);
+        assert_eq!(counters.net_bytes() - net, ALLOCATION_BYTES as i64);
         drop(block);
-        assert_eq!((counters.net_bytes(), counters.traffic_bytes() - moved), (net, 2 * BYTES as u64));
-        let others = std::thread::spawn(|| vec![1_u8; BYTES]).join().unwrap();
+        assert_eq!(
+            (counters.net_bytes(), counters.allocated_plus_freed_bytes() - moved),
+            (net, 2 * ALLOCATION_BYTES as u64)
+        );
+        let others = std::thread::spawn(|| vec![1_u8; ALLOCATION_BYTES]).join().unwrap();
         assert!(counters.net_bytes() - net < others.len() as i64 / 2);
         assert_eq!(
-            (Counters::NONE.traffic_bytes(), Counters::NONE.is_none(), counters.is_none()),
+            (
+                AllocationCounters::NONE.allocated_plus_freed_bytes(),
+                AllocationCounters::NONE.is_none(),
+                counters.is_none()
+            ),
             (0, true, false)
         );
         purge();

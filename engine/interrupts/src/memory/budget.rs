@@ -3,7 +3,7 @@
 //! The limit applies to resident memory, so caches and fragmentation count too. Accounts are only used to find the
 //! largest statement.
 
-use super::{Account, STEP_BYTES, allocator, caches, mappings};
+use super::{Account, MEASUREMENT_STEP_BYTES, allocator, caches, mappings};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_error::{PgError, code};
 use std::cell::Cell;
@@ -21,12 +21,12 @@ const VICTIM_TIMEOUT: Duration = Duration::from_secs(5);
 /// busy sessions refill their caches.
 const MAX_EVICTION_WAITS: u32 = 400;
 /// The interval at which a statement that waits for memory measures the process again.
-const RETRY_EVERY: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The running statements that have grown large enough to measure the process's memory. These are the candidates for
 /// being aborted.
-static ENTRIES: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
+static LARGE_STATEMENTS: Mutex<Vec<LargeStatement>> = Mutex::new(Vec::new());
 static ENTRY_REMOVED: Condvar = Condvar::new();
 
 /// A function that wraps a blocking wait.
@@ -36,28 +36,28 @@ thread_local! {
     static WAIT_HOOK: Cell<WaitHook> = const { Cell::new(|wait| wait()) };
 }
 
-struct Entry {
+struct LargeStatement {
     account: Weak<Account>,
     /// The size of the allocation that the statement is waiting for.
     requested_bytes: usize,
     /// The time and size of the last large allocation that the statement was allowed to make. It counts against the
     /// limit until it becomes resident, so that two statements are not promised the same free memory.
-    grant: Option<(Instant, usize)>,
+    last_grant: Option<(Instant, usize)>,
     /// When the statement was last chosen to be aborted.
-    chosen_at: Option<Instant>,
+    chosen_as_victim_at: Option<Instant>,
     eviction_waits: u32,
 }
 
 /// A statement that could be aborted to free memory, as passed to [`decide`].
 #[derive(Clone, Copy, Debug)]
-struct Contender {
+struct VictimCandidate {
     /// Bytes in use plus bytes requested.
     bytes: usize,
-    state: State,
+    state: CandidateState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum CandidateState {
     Running,
     /// The statement is being aborted and is about to free its memory.
     Failing,
@@ -100,24 +100,24 @@ pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Op
     if limit == 0 {
         return Some(false);
     }
-    let (mut entries, began) = (ENTRIES.lock(), Instant::now());
+    let (mut entries, began) = (LARGE_STATEMENTS.lock(), Instant::now());
     loop {
         let own = find_or_add_entry(&mut entries, account);
-        (entries[own].requested_bytes, entries[own].grant) = (0, None);
+        (entries[own].requested_bytes, entries[own].last_grant) = (0, None);
         let Some(room) = limit.checked_sub(wanted_bytes).filter(|_| !account.is_victim()) else { break };
-        let evictions = caches::evictions();
-        let Some(resident) = resident_bytes_purging_above(room) else { return Some(false) };
+        let evictions = caches::eviction_count();
+        let Some(resident) = purge_and_measure_resident(room) else { return Some(false) };
         let resident = match mapping_shortfall_bytes(&entries, own, wanted_bytes) {
             0 => resident,
             lacking => resident.max(room + lacking),
         };
-        let grants = entries.iter().filter_map(|entry| entry.grant);
+        let grants = entries.iter().filter_map(|entry| entry.last_grant);
         let granted: usize =
             grants.filter(|(at, _)| at.elapsed() < GRANT_LIFETIME).map(|(_, bytes)| bytes).sum();
         if resident + granted <= room {
-            entries[own].grant = (wanted_bytes > 0).then(|| (Instant::now(), wanted_bytes));
-            let held: usize = entries.iter().map(|entry| entry.contender().bytes).sum();
-            return Some(account.statement_bytes() >= 4 * STEP_BYTES && resident + held > limit);
+            entries[own].last_grant = (wanted_bytes > 0).then(|| (Instant::now(), wanted_bytes));
+            let held: usize = entries.iter().map(|entry| entry.to_candidate().bytes).sum();
+            return Some(account.statement_bytes() >= 4 * MEASUREMENT_STEP_BYTES && resident + held > limit);
         }
         if account.owner().is_interrupted() {
             break;
@@ -125,7 +125,7 @@ pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Op
         entries[own].requested_bytes = wanted_bytes;
         // Granted memory may already be resident, so grants alone only cause an abort if they keep being renewed.
         let demand = resident + if began.elapsed() < VICTIM_TIMEOUT { 0 } else { granted };
-        let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
+        let contenders = Vec::from_iter(entries.iter().map(LargeStatement::to_candidate));
         let awaits_eviction = demand > room
             && entries[own].eviction_waits < MAX_EVICTION_WAITS
             && caches::request_evictions(account, demand - room, evictions);
@@ -138,22 +138,22 @@ pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Op
             Decision::Wait => {}
             Decision::Fail(place) if place == own => break,
             Decision::Fail(place) => {
-                entries[place].chosen_at = Some(Instant::now());
+                entries[place].chosen_as_victim_at = Some(Instant::now());
                 entries[place].account.upgrade().inspect(|largest| largest.choose_as_victim());
             }
         }
-        MutexGuard::unlocked(&mut entries, wait_for_others);
+        MutexGuard::unlocked(&mut entries, wait_for_statement_end);
     }
     let own = find_or_add_entry(&mut entries, account);
-    (entries[own].requested_bytes, entries[own].chosen_at) = (0, Some(Instant::now()));
+    (entries[own].requested_bytes, entries[own].chosen_as_victim_at) = (0, Some(Instant::now()));
     account.mark_failing();
     None
 }
 
 /// Waits briefly, or until a large statement ends.
-pub(super) fn wait_for_others() {
+pub(super) fn wait_for_statement_end() {
     WAIT_HOOK.get()(&|| {
-        ENTRY_REMOVED.wait_for(&mut ENTRIES.lock(), RETRY_EVERY);
+        ENTRY_REMOVED.wait_for(&mut LARGE_STATEMENTS.lock(), RETRY_INTERVAL);
     });
 }
 
@@ -164,7 +164,7 @@ pub(super) fn limit_bytes() -> usize {
 /// Removes the account's entry at the end of its statement.
 #[cold]
 pub(super) fn remove(account: &Account) {
-    let mut entries = ENTRIES.lock();
+    let mut entries = LARGE_STATEMENTS.lock();
     entries.retain(|entry| !std::ptr::eq(entry.account.as_ptr(), account));
     account.is_registered.store(false, Ordering::Relaxed);
     account.clear_victim_state();
@@ -172,17 +172,17 @@ pub(super) fn remove(account: &Account) {
 }
 
 /// Returns the process's resident size if it exceeds the limit.
-pub(super) fn resident_beyond_limit() -> Option<usize> {
+pub(super) fn resident_bytes_if_over_limit() -> Option<usize> {
     let limit = Some(limit_bytes()).filter(|limit| *limit > 0)?;
-    resident_bytes_purging_above(limit).filter(|resident| *resident > limit)
+    purge_and_measure_resident(limit).filter(|resident| *resident > limit)
 }
 
 /// Returns how many bytes statements must free to stay within a limit on mapped memory. All of a statement's used or
 /// requested memory may be a single buffer, which grows by mapping twice its size.
-fn mapping_shortfall_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> usize {
+fn mapping_shortfall_bytes(entries: &[LargeStatement], own: usize, wanted_bytes: usize) -> usize {
     let buffers = entries.iter().enumerate().map(|(place, entry)| {
         let granted =
-            entry.grant.filter(|(at, _)| at.elapsed() < GRANT_LIFETIME).map_or(0, |(_, bytes)| bytes);
+            entry.last_grant.filter(|(at, _)| at.elapsed() < GRANT_LIFETIME).map_or(0, |(_, bytes)| bytes);
         let held = entry.account.upgrade().map_or(0, |account| account.statement_bytes());
         held.max(if place == own { wanted_bytes } else { granted })
     });
@@ -191,45 +191,46 @@ fn mapping_shortfall_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -
 
 /// Decides whether to wait or which statement to abort, when the process lacks `lacking_bytes` for the statement at
 /// index `own`.
-fn decide(contenders: &[Contender], own: usize, lacking_bytes: usize) -> Decision {
+fn decide(contenders: &[VictimCandidate], own: usize, lacking_bytes: usize) -> Decision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
     // A request that would not fit even with all other statements aborted must not abort any of them.
-    let freeable: usize = others().filter(|other| other.state != State::Stuck).map(|other| other.bytes).sum();
+    let freeable: usize =
+        others().filter(|other| other.state != CandidateState::Stuck).map(|other| other.bytes).sum();
     if freeable < lacking_bytes && contenders[own].bytes >= lacking_bytes {
         return Decision::Fail(own);
     }
-    if others().any(|other| other.state == State::Failing) {
+    if others().any(|other| other.state == CandidateState::Failing) {
         return Decision::Wait;
     }
-    let running = (0..contenders.len()).filter(|place| contenders[*place].state == State::Running);
+    let running = (0..contenders.len()).filter(|place| contenders[*place].state == CandidateState::Running);
     let largest = running.chain([own]).max_by_key(|place| contenders[*place].bytes);
     Decision::Fail(largest.unwrap_or(own))
 }
 
-impl Entry {
-    fn contender(&self) -> Contender {
+impl LargeStatement {
+    fn to_candidate(&self) -> VictimCandidate {
         let Some(account) = self.account.upgrade() else {
-            return Contender { bytes: 0, state: State::Stuck };
+            return VictimCandidate { bytes: 0, state: CandidateState::Stuck };
         };
-        let state = match self.chosen_at.filter(|_| account.is_victim_or_failing()) {
-            None => State::Running,
-            Some(at) if at.elapsed() < VICTIM_TIMEOUT => State::Failing,
-            Some(_) => State::Stuck,
+        let state = match self.chosen_as_victim_at.filter(|_| account.is_victim_or_failing()) {
+            None => CandidateState::Running,
+            Some(at) if at.elapsed() < VICTIM_TIMEOUT => CandidateState::Failing,
+            Some(_) => CandidateState::Stuck,
         };
-        Contender { bytes: account.statement_bytes() + self.requested_bytes, state }
+        VictimCandidate { bytes: account.statement_bytes() + self.requested_bytes, state }
     }
 }
 
 /// Returns the index of the account's entry, adding one if there is none.
-fn find_or_add_entry(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
+fn find_or_add_entry(entries: &mut Vec<LargeStatement>, account: &Arc<Account>) -> usize {
     entries.retain(|entry| entry.account.strong_count() > 0);
     account.is_registered.store(true, Ordering::Relaxed);
     entries.iter().position(|entry| entry.account.as_ptr() == Arc::as_ptr(account)).unwrap_or_else(|| {
-        entries.push(Entry {
+        entries.push(LargeStatement {
             account: Arc::downgrade(account),
             requested_bytes: 0,
-            grant: None,
-            chosen_at: None,
+            last_grant: None,
+            chosen_as_victim_at: None,
             eviction_waits: 0,
         });
         entries.len() - 1
@@ -237,7 +238,7 @@ fn find_or_add_entry(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize 
 }
 
 /// Returns the process's resident size. If it exceeds `bytes`, freed memory is first returned to the operating system.
-pub(super) fn resident_bytes_purging_above(bytes: usize) -> Option<usize> {
+pub(super) fn purge_and_measure_resident(bytes: usize) -> Option<usize> {
     resident_bytes().filter(|resident| *resident <= bytes).or_else(|| {
         allocator::purge();
         resident_bytes()
@@ -252,36 +253,37 @@ fn resident_bytes() -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use super::CandidateState::{Failing, Running, Stuck};
     use super::Decision::{Fail, Wait};
-    use super::State::{Failing, Running, Stuck};
     use super::*;
 
     /// Asserts which decision is made when the first of the statements requests memory.
     #[track_caller]
-    fn check(contenders: &[(usize, State)], lacking_bytes: usize, expect: Decision) {
-        let contenders = Vec::from_iter(contenders.iter().map(|&(bytes, state)| Contender { bytes, state }));
+    fn assert_decision(contenders: &[(usize, CandidateState)], lacking_bytes: usize, expect: Decision) {
+        let contenders =
+            Vec::from_iter(contenders.iter().map(|&(bytes, state)| VictimCandidate { bytes, state }));
         assert_eq!(decide(&contenders, 0, lacking_bytes), expect);
     }
 
     #[test]
     fn the_largest_statement_fails() {
-        check(&[(10, Running)], 1, Fail(0));
-        check(&[(10, Running), (200, Running), (50, Running)], 1, Fail(1));
-        check(&[(200, Running), (10, Running)], 1, Fail(0));
-        check(&[(10, Running), (10, Running)], 1, Fail(0));
-        check(&[(10, Running), (200, Running)], 500, Fail(1));
+        assert_decision(&[(10, Running)], 1, Fail(0));
+        assert_decision(&[(10, Running), (200, Running), (50, Running)], 1, Fail(1));
+        assert_decision(&[(200, Running), (10, Running)], 1, Fail(0));
+        assert_decision(&[(10, Running), (10, Running)], 1, Fail(0));
+        assert_decision(&[(10, Running), (200, Running)], 500, Fail(1));
     }
 
     #[test]
     fn only_one_statement_fails_at_a_time() {
-        check(&[(10, Running), (200, Failing), (50, Running)], 1, Wait);
-        check(&[(300, Running), (200, Failing)], 100, Wait);
-        check(&[(10, Running), (200, Stuck), (50, Running)], 1, Fail(2));
-        check(&[(10, Running), (200, Stuck)], 1, Fail(0));
+        assert_decision(&[(10, Running), (200, Failing), (50, Running)], 1, Wait);
+        assert_decision(&[(300, Running), (200, Failing)], 100, Wait);
+        assert_decision(&[(10, Running), (200, Stuck), (50, Running)], 1, Fail(2));
+        assert_decision(&[(10, Running), (200, Stuck)], 1, Fail(0));
     }
 
     #[test]
     fn an_unsatisfiable_request_aborts_no_other_statement() {
-        check(&[(100, Running), (20, Failing)], 90, Fail(0));
+        assert_decision(&[(100, Running), (20, Failing)], 90, Fail(0));
     }
 }

@@ -4,7 +4,7 @@
 //! eviction counts as cached. All sessions together may cache as much as is still free below the limit. A session
 //! evicts on its own task, so its caches need no lock.
 
-use super::{Account, STEP_BYTES, budget, uncharged};
+use super::{Account, MEASUREMENT_STEP_BYTES, budget, without_charging};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// A session reports the growth of its caches in steps of this many bytes. A session that caches less than this is
 /// never asked to evict.
-const REPORT_BYTES: i64 = 32 << 10;
+const GROWTH_REPORT_STEP_BYTES: i64 = 32 << 10;
 /// Sets the minimum total size of sessions' caches: they may use the memory limit divided by this, however little
 /// memory is free.
 const MIN_SHARE_DIVISOR: usize = 32;
@@ -23,12 +23,12 @@ const MIN_SHARE_DIVISOR: usize = 32;
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The accounts of the sessions that have reported growth of their caches.
-static ACCOUNTS: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
+static ACCOUNTS_WITH_CACHES: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
 /// The total growth reported since the total cache size was last checked.
 static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// The number of completed evictions.
-static EVICTIONS: AtomicUsize = AtomicUsize::new(0);
+static EVICTION_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// The cache-related state of an account.
 #[derive(Default)]
@@ -40,17 +40,17 @@ pub(super) struct CacheAccounting {
     is_registered: AtomicBool,
     is_eviction_requested: AtomicBool,
     /// Until when statements wait for the session to perform a requested eviction.
-    deadline: Mutex<Option<Instant>>,
+    eviction_deadline: Mutex<Option<Instant>>,
 }
 
 impl CacheAccounting {
     #[inline]
     pub(super) fn has_grown(&self, held_bytes: i64) -> bool {
-        held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= REPORT_BYTES
+        held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= GROWTH_REPORT_STEP_BYTES
     }
 
     /// Lowers the recorded sizes when the session has freed memory without an eviction request.
-    pub(super) fn lower_to(&self, held_bytes: i64) {
+    pub(super) fn lower_baseline(&self, held_bytes: i64) {
         self.baseline_bytes.fetch_min(held_bytes, Relaxed);
         self.reported_bytes.fetch_min(held_bytes, Relaxed);
     }
@@ -67,13 +67,13 @@ impl Account {
 
     #[cold]
     fn evict(self: &Arc<Self>, evict: impl FnOnce()) {
-        let held_bytes = self.charge(|| {
+        let held_bytes = self.run_charged(|| {
             evict();
             super::flush_charges(self)
         });
         self.caches.baseline_bytes.store(held_bytes, Relaxed);
         self.caches.reported_bytes.store(held_bytes, Relaxed);
-        EVICTIONS.fetch_add(1, SeqCst);
+        EVICTION_COUNT.fetch_add(1, SeqCst);
         self.caches.is_eviction_requested.store(false, SeqCst);
     }
 }
@@ -87,19 +87,19 @@ pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
     if limit == 0 {
         return;
     }
-    uncharged(|| {
+    without_charging(|| {
         if !account.caches.is_registered.swap(true, Relaxed) {
-            ACCOUNTS.lock().push(Arc::downgrade(account));
+            ACCOUNTS_WITH_CACHES.lock().push(Arc::downgrade(account));
         }
-        if GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= STEP_BYTES {
+        if GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= MEASUREMENT_STEP_BYTES {
             GROWTH_BYTES.store(0, Relaxed);
-            check_total(limit);
+            check_total_cache_size(limit);
         }
     });
 }
 
-pub(super) fn evictions() -> usize {
-    EVICTIONS.load(SeqCst)
+pub(super) fn eviction_count() -> usize {
+    EVICTION_COUNT.load(SeqCst)
 }
 
 /// Asks sessions to evict their caches, for a statement that needs `lacking_bytes` more than are free. Returns whether
@@ -111,12 +111,12 @@ pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evicti
     let is_awaited = |account: &Arc<Account>| {
         can_answer(account)
             && account.caches.is_eviction_requested.load(SeqCst)
-            && account.caches.deadline.lock().is_some_and(|deadline| now < deadline)
+            && account.caches.eviction_deadline.lock().is_some_and(|deadline| now < deadline)
     };
-    if accounts.iter().any(is_awaited) || evictions() != evictions_before {
+    if accounts.iter().any(is_awaited) || eviction_count() != evictions_before {
         return true;
     }
-    let candidates = candidates(&accounts);
+    let candidates = eviction_candidates(&accounts);
     let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
     if cached_bytes < lacking_bytes / 2 {
         return false;
@@ -135,14 +135,14 @@ pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evicti
     coming_bytes > 0
 }
 
-fn check_total(limit: usize) {
+fn check_total_cache_size(limit: usize) {
     let accounts = registered_accounts();
-    let candidates = candidates(&accounts);
+    let candidates = eviction_candidates(&accounts);
     let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
     if cached_bytes <= limit / MIN_SHARE_DIVISOR {
         return;
     }
-    let Some(resident) = budget::resident_bytes_purging_above(limit.saturating_sub(cached_bytes)) else {
+    let Some(resident) = budget::purge_and_measure_resident(limit.saturating_sub(cached_bytes)) else {
         return;
     };
     let mut excess = excess_bytes(cached_bytes, resident, limit);
@@ -163,20 +163,20 @@ fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usi
 }
 
 fn registered_accounts() -> Vec<Arc<Account>> {
-    let mut accounts = ACCOUNTS.lock();
+    let mut accounts = ACCOUNTS_WITH_CACHES.lock();
     accounts.retain(|account| account.strong_count() > 0);
     accounts.iter().filter_map(Weak::upgrade).collect()
 }
 
 /// Returns the sessions that can be asked to evict, with their cached bytes, largest first. Sessions with a pending
 /// request are woken again.
-fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
+fn eviction_candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     let mut candidates = Vec::new();
     for account in accounts {
         let cached_bytes = account.retained_bytes() - account.caches.baseline_bytes.load(Relaxed);
         if account.caches.is_eviction_requested.load(SeqCst) {
             account.owner().wake();
-        } else if cached_bytes >= REPORT_BYTES {
+        } else if cached_bytes >= GROWTH_REPORT_STEP_BYTES {
             candidates.push((cached_bytes as usize, account));
         }
     }
@@ -187,11 +187,11 @@ fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
 /// Asks a session to evict its caches. Returns false if it cannot be woken, as is the case for the server's internal
 /// sessions.
 fn request_eviction(account: &Account) -> bool {
-    *account.caches.deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
+    *account.caches.eviction_deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
     account.caches.is_eviction_requested.store(true, SeqCst);
     let is_woken = account.owner().wake();
     if !is_woken {
-        *account.caches.deadline.lock() = None;
+        *account.caches.eviction_deadline.lock() = None;
     }
     is_woken
 }
@@ -214,7 +214,8 @@ mod tests {
     fn memory_left_after_eviction_does_not_count_as_cached() {
         let accounts = [Account::new(Box::new(NoopOwner))];
         let [account] = &accounts;
-        let cached_mb = || Vec::from_iter(candidates(&accounts).iter().map(|(bytes, _)| bytes >> 20));
+        let cached_mb =
+            || Vec::from_iter(eviction_candidates(&accounts).iter().map(|(bytes, _)| bytes >> 20));
         let block = || account.run_statement(|| black_box(vec![0_u8; (2 << 20) + (64 << 10)]));
         let (plans, _cursor) = (block(), block());
         assert_eq!(cached_mb(), [4]);

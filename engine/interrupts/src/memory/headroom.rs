@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// How many times the size of a large argument is reserved before a function is called with it. A test calls every
 /// function, and fails any that uses more than this without an interrupt check.
-pub(super) const COPIES: usize = 8;
+pub(super) const MAX_ARGUMENT_COPIES: usize = 8;
 /// How long a memory reservation is reused for further function calls in the same statement before the process's memory
 /// is measured again.
 const RENEW_AFTER: Duration = Duration::from_millis(100);
@@ -46,7 +46,7 @@ struct Reservation {
     thread: ThreadId,
     is_granted: bool,
     /// When the reservation was granted, or when it began to wait.
-    since: Instant,
+    granted_or_queued_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     let error = loop {
         match try_reserve(account, bytes, ceiling, Instant::now()) {
             ReservationResult::Granted => return Ok(()),
-            ReservationResult::Wait if !account.owner().is_interrupted() => budget::wait_for_others(),
+            ReservationResult::Wait if !account.owner().is_interrupted() => budget::wait_for_statement_end(),
             ReservationResult::Wait | ReservationResult::Refused => break crate::check().err(),
         }
     };
@@ -92,9 +92,9 @@ pub(super) fn release(account: &Account) {
 /// Marks this thread's reservation as no longer in use, because the thread is about to block or has finished its part
 /// of a statement's work.
 #[inline]
-pub fn pause() {
+pub fn mark_reservation_idle() {
     #[cold]
-    fn mark() {
+    fn mark_idle() {
         let thread = thread::current().id();
         RESERVATIONS
             .lock()
@@ -103,7 +103,7 @@ pub fn pause() {
             .for_each(|own| own.is_in_use = false);
     }
     if IS_USING.replace(false) {
-        mark();
+        mark_idle();
     }
 }
 
@@ -114,7 +114,7 @@ fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instan
     if let Some(own) =
         all.iter_mut().find(|own| own.thread == thread && own.is_granted && own.belongs_to(account))
     {
-        if own.bytes >= bytes && now - own.since < RENEW_AFTER {
+        if own.bytes >= bytes && now - own.granted_or_queued_at < RENEW_AFTER {
             own.is_in_use = true;
             return ReservationResult::Granted;
         }
@@ -132,33 +132,35 @@ fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instan
             is_in_use: true,
             thread,
             is_granted: false,
-            since: now,
+            granted_or_queued_at: now,
         });
         all.len() - 1
     });
     account.is_registered.store(true, Ordering::Relaxed);
     let Some(room) = ceiling.checked_sub(bytes) else { return ReservationResult::Refused };
     // A request that fits may overtake waiting requests, unless they have waited for a long time.
-    let overdue =
-        all[..place].iter().filter(|other| !other.is_granted && now - other.since >= RESERVATION_LIFETIME);
+    let overdue = all[..place]
+        .iter()
+        .filter(|other| !other.is_granted && now - other.granted_or_queued_at >= RESERVATION_LIFETIME);
     let taken: usize =
         all.iter().filter(|other| other.is_granted).chain(overdue).map(|other| other.peak_bytes).sum();
-    if budget::resident_bytes_purging_above(room).unwrap_or(0) + taken > room
+    if budget::purge_and_measure_resident(room).unwrap_or(0) + taken > room
         || mappings::shortfall_bytes(bytes + taken) > 0
     {
-        return if taken > 0 && now - all[place].since < MAX_WAIT {
+        return if taken > 0 && now - all[place].granted_or_queued_at < MAX_WAIT {
             ReservationResult::Wait
         } else {
             ReservationResult::Refused
         };
     }
-    (all[place].is_granted, all[place].is_in_use, all[place].since) = (true, true, now);
+    (all[place].is_granted, all[place].is_in_use, all[place].granted_or_queued_at) = (true, true, now);
     ReservationResult::Granted
 }
 
 impl Reservation {
     fn is_valid_at(&self, now: Instant) -> bool {
-        now - self.since < RESERVATION_LIFETIME || self.is_in_use && self.account.strong_count() > 0
+        now - self.granted_or_queued_at < RESERVATION_LIFETIME
+            || self.is_in_use && self.account.strong_count() > 0
     }
 
     fn belongs_to(&self, account: &Account) -> bool {
@@ -190,7 +192,7 @@ mod tests {
             rival([2 * RESERVATION_LIFETIME, 2 * MAX_WAIT]),
             [ReservationResult::Wait, ReservationResult::Refused]
         );
-        pause();
+        mark_reservation_idle();
         assert_eq!(
             rival([RESERVATION_LIFETIME / 2, 2 * RESERVATION_LIFETIME]),
             [ReservationResult::Wait, ReservationResult::Granted]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 /// The size at which the table of interned values is cleared, which bounds the memory of unused values. Values that are
 /// already shared remain shared.
-const MAX_BYTES: usize = 4 << 20;
+const MAX_TABLE_BYTES: usize = 4 << 20;
 /// The estimated overhead of an entry, excluding its value.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// A table of recently interned values.
 pub struct Interner<T: ?Sized>(Mutex<Option<Table<T>>>);
@@ -27,16 +27,16 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
 
     /// Replaces `value` with an equal interned value if there is one, and otherwise adds it to the table.
     pub fn intern(&self, value: &mut Arc<T>) {
-        let bytes = size_of_val(&**value) + ENTRY_BYTES;
-        if bytes > MAX_BYTES {
+        let bytes = size_of_val(&**value) + ENTRY_OVERHEAD_BYTES;
+        if bytes > MAX_TABLE_BYTES {
             return;
         }
-        let shared = super::uncharged(|| {
+        let shared = super::without_charging(|| {
             let mut table = self.0.lock();
             if let Some(known) = table.as_ref().and_then(|table| table.values.get(&**value)) {
                 return known.clone();
             }
-            table.take_if(|table| table.bytes + bytes > MAX_BYTES);
+            table.take_if(|table| table.bytes + bytes > MAX_TABLE_BYTES);
             let table = table.get_or_insert_with(|| Table { values: HashSet::new(), bytes: 0 });
             table.values.insert(value.clone());
             table.bytes += bytes;
@@ -57,7 +57,7 @@ mod tests {
         interner.intern(&mut first);
         interner.intern(&mut second);
         assert!(Arc::ptr_eq(&first, &second));
-        for number in 0..MAX_BYTES / 1000 {
+        for number in 0..MAX_TABLE_BYTES / 1000 {
             interner.intern(&mut format!("{number:1000}").into());
         }
         assert_eq!(Arc::strong_count(&first), 2);

@@ -3,11 +3,11 @@
 //! These limits count mapped memory whether or not it is used, including whole stacks and the spare capacity of
 //! buffers. An allocation that exceeds them would abort the process.
 
-use super::{STEP_BYTES, allocator};
+use super::{MEASUREMENT_STEP_BYTES, allocator};
 use std::sync::OnceLock;
 
 /// The fields of `/proc/self/status` to check, each with its limit in bytes.
-static LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
+static MAPPING_LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
 
 /// Sets the share of the address space limit that statements must leave free for storage and other background work: the
 /// limit divided by this value.
@@ -19,7 +19,8 @@ const STACK_RESERVE_DIVISOR: usize = 4;
 /// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
 pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
     let limits = [("VmData:", data), ("VmSize:", address_space)].into_iter();
-    LIMITS.get_or_init(|| limits.filter_map(|(field, bytes)| Some((field, bytes? as usize))).collect());
+    MAPPING_LIMITS
+        .get_or_init(|| limits.filter_map(|(field, bytes)| Some((field, bytes? as usize))).collect());
 }
 
 /// Whether a statement may map an additional long-lived stack of this size.
@@ -43,12 +44,12 @@ pub(super) fn status_field(status: &str, field: &str) -> Option<usize> {
 }
 
 fn shortfall_with_reserve(wanted_bytes: usize, parts: usize) -> usize {
-    let Some(limits) = LIMITS.get().filter(|limits| !limits.is_empty()) else { return 0 };
+    let Some(limits) = MAPPING_LIMITS.get().filter(|limits| !limits.is_empty()) else { return 0 };
     let measure = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let number = |field: &str| status_field(&status, field).unwrap_or(0);
         // Each thread may grow by `STEP_BYTES` before its next measurement.
-        let growth = wanted_bytes + number("Threads:") * STEP_BYTES;
+        let growth = wanted_bytes + number("Threads:") * MEASUREMENT_STEP_BYTES;
         let each = limits
             .iter()
             .map(|&(field, limit)| ((number(field) << 10) + growth).saturating_sub(limit - limit / parts));

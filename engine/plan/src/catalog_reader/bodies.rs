@@ -32,8 +32,8 @@ impl CatalogReader<'_> {
         let context = AnalyzeContext {
             catalog: self.view,
             env: self.env,
-            path: &path,
-            params: Params::fixed(arg_types.to_vec()),
+            search_path: &path,
+            params: Params::with_fixed_types(arg_types.to_vec()),
         };
         let (query, _) = analyze_statement(&raw, context)?;
         let shown: Vec<_> = query.target_list.iter().filter(|entry| !entry.junk).collect();

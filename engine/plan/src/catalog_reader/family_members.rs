@@ -7,7 +7,7 @@
 
 use super::CatalogReader;
 use crate::metadata::{ExclusionOperator, PlanCatalog, SupportFunction};
-use crate::prune::EQUAL;
+use crate::prune::EQUAL_STRATEGY;
 use redoubt_catalog::rows::PgAmop;
 use redoubt_catalog::{BLOOM, BTREE, GIN, HASH, Index, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 impl CatalogReader<'_> {
     /// Whether an index can evaluate the operator of this family member. A search with the member's strategy must
     /// return exactly the rows that the operator accepts, or the order that it defines.
-    pub(super) fn is_searchable(&self, member: &PgAmop) -> PgResult<bool> {
+    pub(super) fn index_can_evaluate(&self, member: &PgAmop) -> PgResult<bool> {
         let method = IndexMethod::implementation_oid(member.amopmethod);
         // Hash and bloom indexes call the class's hash function, and a B-tree's comparison was checked when the index
         // was created.
@@ -28,21 +28,21 @@ impl CatalogReader<'_> {
             return Ok(true);
         }
         let Some(function) = self.operator_symbol(member)? else { return Ok(false) };
-        let code = self.class_symbols(member)?;
+        let code = self.class_support_symbols(member)?;
         match Vec::from_iter(code.iter().map(|symbol| &**symbol))[..] {
             ["brin_minmax_opcinfo" | "brin_minmax_multi_opcinfo"] => {
                 return self.is_in_default_order(member, member.amopstrategy);
             }
             ["brin_bloom_opcinfo"] if member.amopstrategy == 1 => {
-                return self.is_in_default_order(member, EQUAL.into());
+                return self.is_in_default_order(member, EQUAL_STRATEGY.into());
             }
             _ if self.is_builtin_or_extension_member(member)? => return Ok(true),
             _ => {}
         }
-        for class in self.view.opclasses_of(method)?.iter() {
+        for class in self.view.opclasses_of_method(method)?.iter() {
             for other in self.members_with_strategy(class.opcfamily, member.amopstrategy)? {
                 if self.operator_symbol(&other)?.as_ref() == Some(&function)
-                    && (other.amopfamily == member.amopfamily || self.class_symbols(&other)? == code)
+                    && (other.amopfamily == member.amopfamily || self.class_support_symbols(&other)? == code)
                     && self.is_builtin_or_extension_member(&other)?
                 {
                     return Ok(true);
@@ -66,8 +66,8 @@ impl CatalogReader<'_> {
     }
 
     pub(super) fn support_function(&self, oid: Oid) -> PgResult<SupportFunction> {
-        let (symbol, _) = self.symbol(oid)?;
-        let function = self.host.function(&symbol).map(|function| (function, oid));
+        let (symbol, _) = self.function_symbol(oid)?;
+        let function = self.host.internal_function(&symbol).map(|function| (function, oid));
         function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))
     }
 
@@ -81,7 +81,7 @@ impl CatalogReader<'_> {
             return Ok(Vec::new());
         }
         let operators = relation.exclusion_operators(index.oid).unwrap_or_default();
-        if operators.len() != index.key_columns {
+        if operators.len() != index.key_column_count {
             let message = format!("index \"{}\" lacks the operators of its constraint", index.name);
             return Err(PgError::internal(message));
         }
@@ -92,7 +92,7 @@ impl CatalogReader<'_> {
                 let operator = self.view.operator_by_oid(oid)?.ok_or_else(lost)?;
                 let member = self.view.strategy_in_family(oid, column.opfamily)?.ok_or_else(lost)?;
                 Ok(ExclusionOperator {
-                    strategy: self.is_searchable(&member)?.then_some(member.amopstrategy),
+                    strategy: self.index_can_evaluate(&member)?.then_some(member.amopstrategy),
                     function: self.support_function(operator.oprcode)?,
                     type_oid: column.type_oid,
                 })
@@ -103,7 +103,7 @@ impl CatalogReader<'_> {
     /// Returns the distance operator by which indexes of a vector operator family order rows, or 0.
     pub(super) fn distance_operator(&self, family: Oid) -> PgResult<Oid> {
         for member in self.view.operators_of_family(family)?.iter() {
-            if self.is_searchable(member)? {
+            if self.index_can_evaluate(member)? {
                 return Ok(member.amopopr);
             }
         }
@@ -114,7 +114,9 @@ impl CatalogReader<'_> {
     /// type. BRIN summarizes every type in the order of that family.
     fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
         for other in self.members_with_strategy(self.default_btree_family(member.amoplefttype)?, strategy)? {
-            if self.operator_symbol(&other)? == self.operator_symbol(member)? && self.is_searchable(&other)? {
+            if self.operator_symbol(&other)? == self.operator_symbol(member)?
+                && self.index_can_evaluate(&other)?
+            {
                 return Ok(true);
             }
         }
@@ -132,7 +134,7 @@ impl CatalogReader<'_> {
     }
 
     fn is_builtin_or_extension_member(&self, member: &PgAmop) -> PgResult<bool> {
-        let read = || Ok(self.view.extension_of_member(member.oid)?.map(Arc::new));
+        let read = || Ok(self.view.extension_of_amop(member.oid)?.map(Arc::new));
         Ok(is_built_in(member.oid)
             || self.host.cache().member_extensions.get_or_read(self, member.oid, read)?.is_some())
     }
@@ -140,12 +142,12 @@ impl CatalogReader<'_> {
     /// Returns the C symbol of the operator's function, or `None` if the function is written in SQL or PL/pgSQL.
     fn operator_symbol(&self, member: &PgAmop) -> PgResult<Option<Arc<str>>> {
         let function = self.view.operator_by_oid(member.amopopr)?.map_or(0, |row| row.oprcode);
-        Ok(self.proc(function)?.filter(|proc| proc.properties.is_native).map(|proc| proc.source.clone()))
+        Ok(self.proc(function)?.filter(|proc| proc.properties.is_native).map(|proc| proc.prosrc.clone()))
     }
 
     /// Returns the support function symbols of the operator classes that a member applies to. That is the class for its
     /// left type or, if there is none (as for a polymorphic operator), all classes of its family.
-    fn class_symbols(&self, member: &PgAmop) -> PgResult<Vec<Arc<str>>> {
+    fn class_support_symbols(&self, member: &PgAmop) -> PgResult<Vec<Arc<str>>> {
         let number = if member.amopmethod == GIN { 2 } else { 1 };
         let mut rows = self.view.procs_of_family(member.amopfamily)?.to_vec();
         rows.retain(|row| row.amprocnum == number && row.amproclefttype == row.amprocrighttype);
@@ -153,7 +155,7 @@ impl CatalogReader<'_> {
             rows.retain(|row| row.amproclefttype == member.amoplefttype);
         }
         let mut symbols =
-            rows.iter().map(|row| Ok(self.symbol(row.amproc)?.0)).collect::<PgResult<Vec<_>>>()?;
+            rows.iter().map(|row| Ok(self.function_symbol(row.amproc)?.0)).collect::<PgResult<Vec<_>>>()?;
         symbols.dedup();
         Ok(symbols)
     }

@@ -1,6 +1,6 @@
 //! Reads the `postgres_fdw` options that give a table's remote names and its scan costs.
 
-use crate::foreign::{RemoteTable, quoted};
+use crate::foreign::{RemoteTable, quote_remote_name};
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::PgResult;
@@ -17,7 +17,7 @@ impl RemoteTable {
     /// Fails if the catalogs cannot be read, and with `55000` if the wrapper has no handler.
     pub fn from_catalog(catalog: CatalogView<'_>, relation: &Relation) -> PgResult<Option<RemoteTable>> {
         let table = catalog.foreign_table(relation.oid)?;
-        if !catalog.is_postgres_server(table.ftserver)? {
+        if !catalog.is_postgres_fdw_server(table.ftserver)? {
             return Ok(None);
         }
         let server: PgForeignServer = catalog.row_by_oid(table.ftserver)?;
@@ -31,10 +31,10 @@ impl RemoteTable {
         Ok(Some(RemoteTable {
             relid: relation.oid,
             server: server.oid,
-            name: format!("{}.{}", quoted(schema.unwrap_or_default()), quoted(name)),
+            name: format!("{}.{}", quote_remote_name(schema.unwrap_or_default()), quote_remote_name(name)),
             columns: columns
                 .map(|(row, column)| {
-                    quoted(find_option(&row.attfdwoptions, "column_name").unwrap_or(&column.name))
+                    quote_remote_name(find_option(&row.attfdwoptions, "column_name").unwrap_or(&column.name))
                 })
                 .collect(),
             uses_remote_estimate: option("use_remote_estimate").and_then(parse_bool).unwrap_or(false),

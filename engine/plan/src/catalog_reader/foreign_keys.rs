@@ -5,7 +5,7 @@ use crate::metadata::{ForeignAction, ForeignKey, IndexInfo};
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::collation::for_equality;
+use redoubt_functions::collation::equality_collator;
 use redoubt_functions::{Attribute, Oid, quote_identifier, types};
 use std::sync::Arc;
 
@@ -25,23 +25,24 @@ impl CatalogReader<'_> {
         for oid in constraints.into_iter().filter(|oid| *oid != 0) {
             let Some(constraint) = self.view.constraint_by_oid(oid)? else { continue };
             if constraint.contype == 'f' && constraint.confrelid == relation.oid {
-                keys.push(Arc::new(self.foreign_key(&constraint)?));
+                keys.push(Arc::new(self.read_foreign_key(&constraint)?));
             }
         }
         Ok(keys)
     }
 
-    pub(super) fn foreign_key(&self, row: &PgConstraint) -> PgResult<ForeignKey> {
+    pub(super) fn read_foreign_key(&self, row: &PgConstraint) -> PgResult<ForeignKey> {
         let table = self.relation(row.conrelid)?;
         let referenced = self.relation(row.confrelid)?;
         let index = self.view.index_by_oid(row.conindid)?.ok_or_else(|| {
             PgError::internal(format!("foreign key {} has no index on the table it refers to", row.conname))
         })?;
         let index = Arc::new(self.index_info(&referenced, &index)?);
-        let (own, other) = (attributes(&table, &row.conkey), attributes(&referenced, &row.confkey));
+        let (own, other) =
+            (attributes_by_number(&table, &row.conkey), attributes_by_number(&referenced, &row.confkey));
         let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
             let is_searchable = index.valid && referenced.kind != 'p' && !row.conperiod;
-            if is_searchable && self.are_index_keys(&index, row, &other, given)? {
+            if is_searchable && self.can_use_as_index_keys(&index, row, &other, given)? {
                 return Ok(None);
             }
             self.key_condition(operators, &other, given, SearchedTable::Referenced).map(Some)
@@ -54,7 +55,7 @@ impl CatalogReader<'_> {
                 SearchedTable::Referencing,
             )?,
             referenced_condition: lookup(&row.conpfeqop, &own)?,
-            same_key_condition: lookup(&row.conppeqop, &other)?,
+            condition_by_referenced_key: lookup(&row.conppeqop, &other)?,
             oid: row.oid,
             name: row.conname.clone(),
             table: row.conrelid,
@@ -62,7 +63,7 @@ impl CatalogReader<'_> {
             table_schema: self.schema_name(table.namespace)?,
             is_partitioned: table.kind == 'p',
             columns: row.conkey.clone().unwrap_or_default(),
-            referenced: row.confrelid,
+            referenced_table: row.confrelid,
             referenced_name: referenced.name.clone(),
             referenced_schema: self.schema_name(referenced.namespace)?,
             referenced_is_partitioned: referenced.kind == 'p',
@@ -70,8 +71,8 @@ impl CatalogReader<'_> {
             referenced_definition: referenced.clone(),
             definition: table.clone(),
             index,
-            on_delete: action(row.confdeltype),
-            on_update: action(row.confupdtype),
+            on_delete: foreign_action_from_code(row.confdeltype),
+            on_update: foreign_action_from_code(row.confupdtype),
             delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),
             has_period: row.conperiod,
             match_full: row.confmatchtype == 'f',
@@ -94,14 +95,14 @@ impl CatalogReader<'_> {
                 SearchedTable::Referenced => (quote_identifier(&left.name).to_string(), parameter),
                 SearchedTable::Referencing => (parameter, quote_identifier(&right.name).to_string()),
             };
-            parts.push(self.view.key_comparison(*operator, (&left_text, left), (&right_text, right))?);
+            parts.push(self.view.key_comparison_sql(*operator, (&left_text, left), (&right_text, right))?);
         }
         Ok(parts.join(" AND "))
     }
 
     /// Whether values of the `given` columns can be used directly as search keys of the index, ignoring differences in
     /// integer width.
-    fn are_index_keys(
+    fn can_use_as_index_keys(
         &self,
         index: &IndexInfo,
         row: &PgConstraint,
@@ -120,7 +121,8 @@ impl CatalogReader<'_> {
                 return Ok(false);
             };
             let compares_alike = column.collation == referenced.collation
-                || for_equality(self.env, column.collation)? == for_equality(self.env, referenced.collation)?;
+                || equality_collator(self.env, column.collation)?
+                    == equality_collator(self.env, referenced.collation)?;
             if !compares_alike || representation(referenced)? != representation(given)? {
                 return Ok(false);
             }
@@ -136,11 +138,11 @@ enum SearchedTable {
     Referencing,
 }
 
-fn attributes<'r>(table: &'r Relation, columns: &Option<Vec<i16>>) -> Vec<&'r Attribute> {
+fn attributes_by_number<'r>(table: &'r Relation, columns: &Option<Vec<i16>>) -> Vec<&'r Attribute> {
     columns.iter().flatten().map(|attno| &table.desc.attrs[*attno as usize - 1]).collect()
 }
 
-fn action(code: char) -> ForeignAction {
+fn foreign_action_from_code(code: char) -> ForeignAction {
     match code {
         'r' => ForeignAction::Restrict,
         'c' => ForeignAction::Cascade,

@@ -67,10 +67,10 @@ pub trait PlannerHost {
     fn are_constraints_valid_for_snapshot(&self, table: &Relation) -> PgResult<bool>;
 
     /// Looks up an internal function by its C symbol, including the functions that higher layers implement.
-    fn function(&self, source: &str) -> Option<ScalarFn>;
+    fn internal_function(&self, source: &str) -> Option<ScalarFn>;
 
     /// Looks up an internal set-returning function by its C symbol.
-    fn set_function(&self, source: &str) -> Option<SrfFn> {
-        redoubt_functions::set_returning(source)
+    fn internal_srf(&self, source: &str) -> Option<SrfFn> {
+        redoubt_functions::builtin_srf(source)
     }
 }

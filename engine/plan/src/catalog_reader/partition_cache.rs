@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 /// The number of cached bounds between sweeps. Each sweep evicts the entries of dropped partitions.
-const SWEEP_INTERVAL: usize = 1024;
+const BOUNDS_PER_SWEEP: usize = 1024;
 
 /// One session's cache of parsed partition keys and bounds.
 #[derive(Default)]
@@ -38,26 +38,26 @@ impl CatalogReader<'_> {
         {
             return Ok(facts.clone());
         }
-        let recording = self.view.record();
+        let recording = self.view.start_recording();
         let relation = self.relation(relid)?;
-        let all = self.view.all_children_of(relid)?;
+        let all = self.view.children_including_detaching(relid)?;
         let pending = all.iter().find(|row| row.inhdetachpending);
         let found = match pending {
             Some(row) if self.host.sees_detaching_partition(row.inhrelid)? => {
                 self.partitions_from_children(&relation, &all)?
             }
-            _ => self.partitions_from_children(&relation, &self.view.children_of(relid)?)?,
+            _ => self.partitions_from_children(&relation, &self.view.direct_children(relid)?)?,
         };
         let facts = Arc::new(PartitionInfo {
             name: relation.name.clone(),
             desc: relation.desc.clone(),
             key: found.key,
-            partitions: found.tables.iter().map(|table| super::tree::tree_table(table)).collect(),
+            partitions: found.tables.iter().map(|table| super::tree::to_member_table(table)).collect(),
             lookup: found.lookup,
         });
         if let Some(read_from) = recording.finish().filter(|_| pending.is_none()) {
             let mut tables = tables.borrow_mut();
-            tables.retain(|_, (read_from, _)| self.view.satisfies(read_from));
+            tables.retain(|_, (read_from, _)| self.view.satisfies_dependencies(read_from));
             tables.insert(relid, (read_from, facts.clone()));
         }
         Ok(facts)
@@ -79,7 +79,7 @@ impl CatalogReader<'_> {
         // renumbered.
         if key.columns.iter().all(|column| builtin_type(column.type_oid).is_some()) {
             let mut bounds = bounds.borrow_mut();
-            if bounds.len().is_multiple_of(SWEEP_INTERVAL) {
+            if bounds.len().is_multiple_of(BOUNDS_PER_SWEEP) {
                 bounds.retain(|_, (of, _)| of.strong_count() > 0);
             }
             bounds.insert(partition.oid, (Arc::downgrade(partition), bound.clone()));

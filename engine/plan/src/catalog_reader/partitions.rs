@@ -61,19 +61,23 @@ impl CatalogReader<'_> {
                     let text = texts.next().ok_or_else(|| PgError::internal("too few partexprs"))?;
                     let raw = redoubt_sql::parse_expression(text)?;
                     let expr = analyze_index_expression(&raw, &shape, self.analyze_context())?;
-                    let pretty =
-                        DeparseContext { catalog: self.view, env: self.env, path: self.path, pretty: true };
+                    let pretty = DeparseContext {
+                        catalog: self.view,
+                        env: self.env,
+                        search_path: self.search_path,
+                        pretty: true,
+                    };
                     let text = deparse_key(&expr, &shape, pretty)?;
                     (expr, text.into())
                 }
-                attno => (table_column(table, attno), table.desc.attrs[attno as usize - 1].name.clone()),
+                attno => (table_column_var(table, attno), table.desc.attrs[attno as usize - 1].name.clone()),
             };
             let class = self.view.opclass_by_oid(row.partclass[at])?;
             let class = class.ok_or_else(|| PgError::internal("a partition key has no operator class"))?;
             let function = if row.partstrat == 'h' {
                 None
             } else {
-                self.user_comparison(class.opcfamily, class.opcintype)?
+                self.user_comparison_function(class.opcfamily, class.opcintype)?
             };
             let (type_oid, collation) = (expr.ty().type_oid, row.partcollation[at]);
             columns.push(PartitionColumn {
@@ -85,7 +89,7 @@ impl CatalogReader<'_> {
                 collation,
                 collator: self.view.key_collator(class.opcfamily, type_oid, collation)?,
                 family: class.opcfamily,
-                class_type: class.opcintype,
+                opclass_input_type: class.opcintype,
                 expr,
             });
         }
@@ -96,8 +100,8 @@ impl CatalogReader<'_> {
     ///
     /// # Errors
     /// The same as [`CatalogReader::partition_key`].
-    pub fn partitions_of(&self, table: &Relation) -> PgResult<Partitions> {
-        self.partitions_from_children(table, &self.view.all_children_of(table.oid)?)
+    pub fn read_partitions(&self, table: &Relation) -> PgResult<Partitions> {
+        self.partitions_from_children(table, &self.view.children_including_detaching(table.oid)?)
     }
 
     pub(super) fn partitions_from_children(
@@ -125,7 +129,7 @@ impl CatalogReader<'_> {
         let text = partition.class.relpartbound.as_deref().unwrap_or_default();
         let damaged = || PgError::internal(format!("partition \"{}\" has no bound", partition.name));
         if let Some(stored) = StoredBound::read(text, self.analyze_context())? {
-            return bound_from(stored).ok_or_else(damaged);
+            return convert_stored_bound(stored).ok_or_else(damaged);
         }
         // Up to data format 3, the bound is stored as SQL text.
         let statement = redoubt_sql::parse(&format!("CREATE TABLE p PARTITION OF t {text}"))?.pop();
@@ -135,7 +139,7 @@ impl CatalogReader<'_> {
         let UtilityStatement::CreateTable(create) = *utility else { return Err(damaged()) };
         let (_, bound) = create.partition_of.ok_or_else(damaged)?;
         let value = |column: usize, raw: &ast::Expr| match raw {
-            ast::Expr::Literal { value, .. } => self.stored_value(&key.columns[column], value),
+            ast::Expr::Literal { value, .. } => self.parse_bound_value(&key.columns[column], value),
             _ => Err(damaged()),
         };
         let end = |(column, raw): (usize, &ast::Expr)| match raw {
@@ -158,7 +162,7 @@ impl CatalogReader<'_> {
         })
     }
 
-    fn stored_value(&self, column: &PartitionColumn, value: &ast::Literal) -> PgResult<Datum> {
+    fn parse_bound_value(&self, column: &PartitionColumn, value: &ast::Literal) -> PgResult<Datum> {
         let text: Arc<str> = match value {
             ast::Literal::Null => return Ok(Datum::Null),
             ast::Literal::Integer(number) => number.to_string().into(),
@@ -201,19 +205,19 @@ impl CatalogReader<'_> {
         match &self.cached_bound(key, partition)? {
             PartitionBound::List(values) => self.list_condition(key, values).map(Some),
             PartitionBound::Range { from, to } => {
-                let mut parts = not_null(key);
+                let mut parts = not_null_conditions(key);
                 parts.extend(self.range_condition(key, from, to)?);
-                Ok(Some(and(parts)))
+                Ok(Some(conjunction(parts)))
             }
             PartitionBound::Hash { modulus, remainder } => {
                 self.hash_condition(parent, key, *modulus, *remainder).map(Some)
             }
-            PartitionBound::Default => self.default_condition(&self.partitions_of(parent)?),
+            PartitionBound::Default => self.default_partition_condition(&self.read_partitions(parent)?),
         }
     }
 
     fn key_comparison(&self, column: &PartitionColumn, strategy: u8, value: &Datum) -> PgResult<Expr> {
-        let (class, catalog): (Oid, &dyn PlanCatalog) = (column.class_type, self);
+        let (class, catalog): (Oid, &dyn PlanCatalog) = (column.opclass_input_type, self);
         let is_generic = redoubt_analyze::is_polymorphic(class) || class == redoubt_functions::types::RECORD;
         let own = if is_generic { column.type_oid } else { class };
         let ty = ColumnType { type_oid: own, typmod: -1, collation: column.collation };
@@ -300,14 +304,14 @@ impl CatalogReader<'_> {
             parts.push(self.key_comparison(&key.columns[start], 3, low)?);
             start += 1;
         }
-        parts.extend(self.end_condition(key, from, start, true)?);
-        parts.extend(self.end_condition(key, to, start, false)?);
+        parts.extend(self.range_end_condition(key, from, start, true)?);
+        parts.extend(self.range_end_condition(key, to, start, false)?);
         Ok(parts)
     }
 
     /// Builds the condition that the lower or upper bound of a range partition imposes on the key columns from index
     /// `start` on.
-    fn end_condition(
+    fn range_end_condition(
         &self,
         key: &PartitionKey,
         end: &[RangeDatum],
@@ -337,7 +341,7 @@ impl CatalogReader<'_> {
                 if includes { loose } else { strict },
                 value,
             )?);
-            arms.push(and(parts));
+            arms.push(conjunction(parts));
             if !matches!(next, Some(RangeDatum::Value(_))) {
                 break;
             }
@@ -356,7 +360,7 @@ impl CatalogReader<'_> {
         modulus: i32,
         remainder: i32,
     ) -> PgResult<Expr> {
-        let proc = self.proc(SATISFIES_HASH)?;
+        let proc = self.proc(SATISFIES_HASH_PARTITION_OID)?;
         let proc = proc.ok_or_else(|| PgError::internal("satisfies_hash_partition is missing"))?;
         let constant =
             |value, type_oid| Expr::Const { value, ty: ColumnType { type_oid, typmod: -1, collation: 0 } };
@@ -367,8 +371,8 @@ impl CatalogReader<'_> {
         ];
         args.extend(key.columns.iter().map(|column| column.expr.clone()));
         Ok(Expr::Call(Box::new(redoubt_analyze::query::Call {
-            proc_oid: SATISFIES_HASH,
-            function: self.function(proc.symbol()),
+            proc_oid: SATISFIES_HASH_PARTITION_OID,
+            function: self.internal_function(proc.symbol()),
             name: proc.name.clone(),
             strict: proc.strict,
             properties: proc.properties,
@@ -384,16 +388,18 @@ impl CatalogReader<'_> {
     }
 
     /// Builds the condition of the default partition, which accepts the rows that no other partition accepts.
-    fn default_condition(&self, siblings: &Partitions) -> PgResult<Option<Expr>> {
+    fn default_partition_condition(&self, siblings: &Partitions) -> PgResult<Option<Expr>> {
         let key = &siblings.key;
         let mut others = Vec::from_iter(siblings.bounds.iter().enumerate());
-        others.sort_by_key(|(at, _)| siblings.lookup.position_of(*at));
+        others.sort_by_key(|(at, _)| siblings.lookup.partition_position(*at));
         let mut values = Vec::new();
         let mut arms = Vec::new();
         for (_, bound) in others {
             match bound {
                 PartitionBound::List(own) => values.extend(own.iter().cloned()),
-                PartitionBound::Range { from, to } => arms.push(and(self.range_condition(key, from, to)?)),
+                PartitionBound::Range { from, to } => {
+                    arms.push(conjunction(self.range_condition(key, from, to)?))
+                }
                 _ => {}
             }
         }
@@ -407,16 +413,16 @@ impl CatalogReader<'_> {
             (false, _) => self.list_condition(key, &values)?,
             (true, 0) => return Ok(None),
             (true, count) => {
-                let mut parts = not_null(key);
+                let mut parts = not_null_conditions(key);
                 parts.push(if count == 1 { arms.swap_remove(0) } else { Expr::Or(arms) });
-                and(parts)
+                conjunction(parts)
             }
         };
         Ok(Some(Expr::Not(Box::new(theirs))))
     }
 }
 
-pub(super) fn table_column(table: &Relation, attno: i16) -> Expr {
+pub(super) fn table_column_var(table: &Relation, attno: i16) -> Expr {
     let ty = column_type(&table.desc, attno);
     Expr::Var(Var {
         rt: 0,
@@ -429,7 +435,7 @@ pub(super) fn table_column(table: &Relation, attno: i16) -> Expr {
     })
 }
 
-fn not_null(key: &PartitionKey) -> Vec<Expr> {
+fn not_null_conditions(key: &PartitionKey) -> Vec<Expr> {
     let present = |column: &PartitionColumn| Expr::IsNull {
         arg: Box::new(column.expr.clone()),
         negated: true,
@@ -439,7 +445,7 @@ fn not_null(key: &PartitionKey) -> Vec<Expr> {
 }
 
 /// Returns the conjunction of the parts, or the constant true if there are none.
-fn and(mut parts: Vec<Expr>) -> Expr {
+fn conjunction(mut parts: Vec<Expr>) -> Expr {
     match parts.len() {
         0 => Expr::Const { value: Datum::Bool(true), ty: BOOL_TYPE },
         1 => parts.swap_remove(0),
@@ -447,7 +453,7 @@ fn and(mut parts: Vec<Expr>) -> Expr {
     }
 }
 
-fn bound_from(stored: StoredBound) -> Option<PartitionBound> {
+fn convert_stored_bound(stored: StoredBound) -> Option<PartitionBound> {
     let value = |expr| if let Expr::Const { value, .. } = expr { Some(value) } else { None };
     let end = |end| match end {
         RangeBoundValue::Min => Some(RangeDatum::Min),

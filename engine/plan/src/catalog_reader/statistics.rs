@@ -12,13 +12,13 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 /// The `pg_statistic.stakind` code of a list of most common values.
-const KIND_COMMON: i16 = 1;
+const STAKIND_MCV: i16 = 1;
 /// The `pg_statistic.stakind` code of a histogram.
-const KIND_HISTOGRAM: i16 = 2;
+const STAKIND_HISTOGRAM: i16 = 2;
 /// The `pg_statistic.stakind` code of a correlation.
-const KIND_CORRELATION: i16 = 3;
+const STAKIND_CORRELATION: i16 = 3;
 /// The `pg_statistic.stakind` code of a list of most common elements.
-const KIND_ELEMENTS: i16 = 4;
+const STAKIND_MCELEM: i16 = 4;
 
 /// Statistics obtained by sampling a table. They are not stored in `pg_statistic`.
 pub struct SampledTable {
@@ -53,7 +53,7 @@ impl CatalogReader<'_> {
         let mut stats = ColumnStats {
             null_fraction: within(row.stanullfrac, 0.0, 1.0).into(),
             width: row.stawidth.clamp(0, 1 << 20),
-            distinct: within(row.stadistinct, -1.0, f32::MAX).into(),
+            n_distinct: within(row.stadistinct, -1.0, f32::MAX).into(),
             ..ColumnStats::default()
         };
         let slots = [
@@ -64,11 +64,11 @@ impl CatalogReader<'_> {
             (row.stakind5, row.stanumbers5, row.stavalues5),
         ];
         for (kind, numbers, values) in slots {
-            if kind == redoubt_functions::extension::SUMMARY_KIND {
-                stats.summary = numbers.unwrap_or_default();
+            if kind == redoubt_functions::extension::SUMMARY_STAKIND {
+                stats.type_specific_stats = numbers.unwrap_or_default();
                 continue;
             }
-            let least = if kind == KIND_CORRELATION { -1.0 } else { 0.0 };
+            let least = if kind == STAKIND_CORRELATION { -1.0 } else { 0.0 };
             let numbers =
                 Vec::from_iter(numbers.into_iter().flatten().map(|number| within(number, least, 1.0)));
             let values = match values {
@@ -76,14 +76,16 @@ impl CatalogReader<'_> {
                 _ => Vec::new(),
             };
             match kind {
-                KIND_COMMON => {
-                    stats.most_common = values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
+                STAKIND_MCV => {
+                    stats.most_common_values =
+                        values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
                 }
-                KIND_ELEMENTS => {
-                    stats.elements = values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
+                STAKIND_MCELEM => {
+                    stats.most_common_elements =
+                        values.into_iter().zip(numbers.into_iter().map(f64::from)).collect();
                 }
-                KIND_HISTOGRAM => stats.histogram = values,
-                KIND_CORRELATION => stats.correlation = numbers.first().map(|value| f64::from(*value)),
+                STAKIND_HISTOGRAM => stats.histogram = values,
+                STAKIND_CORRELATION => stats.correlation = numbers.first().map(|value| f64::from(*value)),
                 _ => {}
             }
         }
@@ -105,8 +107,11 @@ impl CatalogReader<'_> {
             else {
                 continue;
             };
-            let mut keys: Vec<_> =
-                object.stxkeys.iter().map(|attno| super::partitions::table_column(&table, *attno)).collect();
+            let mut keys: Vec<_> = object
+                .stxkeys
+                .iter()
+                .map(|attno| super::partitions::table_column_var(&table, *attno))
+                .collect();
             let mut expression_stats = vec![None; keys.len()];
             let rows = if let Datum::Array(rows) = &data.stxdexpr { &rows.elems[..] } else { &[] };
             for (text, row) in
@@ -125,16 +130,16 @@ impl CatalogReader<'_> {
             }
             let numbers: Vec<i16> =
                 object.stxkeys.iter().copied().chain((1..).map(|n| -n)).take(keys.len()).collect();
-            let [distinct, dependencies] = [&data.stxdndistinct, &data.stxddependencies].map(|list| {
+            let [distinct_counts, dependencies] = [&data.stxdndistinct, &data.stxddependencies].map(|list| {
                 let items = list.as_str().unwrap_or_default().trim_matches(['{', '"', '}']).split(", \"");
                 items.filter_map(|item| parse_stats_entry(item, &numbers)).collect()
             });
             found.push(ExtendedStats {
                 keys,
                 expression_stats,
-                distinct,
+                distinct_counts,
                 dependencies,
-                most_common: McvList::from_datum(&data.stxdmcv)?.items,
+                most_common_items: McvList::from_datum(&data.stxdmcv)?.items,
             });
         }
         Ok(found)

@@ -23,8 +23,8 @@ impl CatalogReader<'_> {
             let operator = named.iter().find(|row| {
                 (row.oprnamespace, row.oprleft, row.oprright) == (proc.pronamespace, left, right)
             });
-            let value = match implied.widening {
-                Some(name) => self.widening_call(name, &proc, call, 1 - side)?,
+            let value = match implied.expand_function {
+                Some(name) => self.expand_by_distance_call(name, &proc, call, 1 - side)?,
                 None => Some(call.args[1 - side].clone()),
             };
             if let (Some(operator), Some(value)) = (operator, value) {
@@ -35,7 +35,13 @@ impl CatalogReader<'_> {
         Ok(found)
     }
 
-    fn widening_call(&self, name: &str, called: &PgProc, call: &Call, side: usize) -> PgResult<Option<Expr>> {
+    fn expand_by_distance_call(
+        &self,
+        name: &str,
+        called: &PgProc,
+        call: &Call,
+        side: usize,
+    ) -> PgResult<Option<Expr>> {
         let (named, arg_types) =
             (self.view.procs_by_name(name)?, vec![called.proargtypes[side], types::FLOAT8]);
         let fits =
@@ -43,7 +49,7 @@ impl CatalogReader<'_> {
         let Some(proc) = named.iter().find(|row| fits(row)) else { return Ok(None) };
         let of_type = |type_oid| ColumnType { type_oid, ..BOOL_TYPE };
         let zero = Expr::Const { value: Datum::Float8(0.0), ty: of_type(types::FLOAT8) };
-        Ok(self.function(&proc.prosrc).map(|function| {
+        Ok(self.internal_function(&proc.prosrc).map(|function| {
             Expr::Call(Box::new(Call {
                 proc_oid: proc.oid,
                 function: Some(function),

@@ -10,7 +10,7 @@ use redoubt_functions::Oid;
 
 impl CatalogReader<'_> {
     /// Returns the table and all its inheritance descendants, or `None` if it has no descendants.
-    pub(super) fn tables_of_tree(&self, relid: Oid) -> PgResult<Option<Vec<MemberTable>>> {
+    pub(super) fn inheritance_tree_members(&self, relid: Oid) -> PgResult<Option<Vec<MemberTable>>> {
         let root = self.relation(relid)?;
 
         if !root.class.relhassubclass {
@@ -22,23 +22,23 @@ impl CatalogReader<'_> {
         if found.len() == 1 {
             return Ok(None);
         }
-        Ok(Some(found.iter().map(|table| tree_table(table)).collect()))
+        Ok(Some(found.iter().map(|table| to_member_table(table)).collect()))
     }
 
     /// Whether this is another session's temporary table. Such a table can be an inheritance child, but only its own
     /// session can read it.
     fn is_other_session_temp_table(&self, table: &Relation) -> bool {
-        table.persistence == 't' && !self.path.contains(&table.namespace)
+        table.persistence == 't' && !self.search_path.contains(&table.namespace)
     }
 
     /// Returns the conditions that all rows of a table satisfy, such as its validated CHECK and NOT NULL constraints.
-    pub(super) fn constraints_of(&self, table: &Relation) -> PgResult<Vec<TableConstraint>> {
+    pub(super) fn read_table_constraints(&self, table: &Relation) -> PgResult<Vec<TableConstraint>> {
         let shape = self.table_shape(table);
         let mut constraints = Vec::new();
-        for check in table.checks().filter(|check| check.convalidated && check.conenforced) {
+        for check in table.check_constraints().filter(|check| check.convalidated && check.conenforced) {
             let raw = redoubt_sql::parse_expression(check.conbin.as_deref().unwrap_or_default())?;
             let expr = analyze_check(&raw, &shape, self.analyze_context())?;
-            constraints.push(TableConstraint { expr, never_null: false });
+            constraints.push(TableConstraint { expr, is_never_null: false });
         }
         for (at, column) in table.desc.attrs.iter().enumerate() {
             if table.is_never_null(at as i16 + 1) {
@@ -52,12 +52,12 @@ impl CatalogReader<'_> {
                     position: Position::default(),
                 };
                 let expr = Expr::IsNull { arg: Box::new(Expr::Var(var)), negated: true, row: false };
-                constraints.push(TableConstraint { expr, never_null: true });
+                constraints.push(TableConstraint { expr, is_never_null: true });
             }
         }
         if table.class.relispartition {
             let conditions = self.partition_conditions(table)?.into_iter();
-            constraints.extend(conditions.map(|expr| TableConstraint { expr, never_null: true }));
+            constraints.extend(conditions.map(|expr| TableConstraint { expr, is_never_null: true }));
         }
         let virtuals = redoubt_analyze::VirtualColumns::load(table, self.analyze_context())?;
         Ok(constraints
@@ -67,6 +67,6 @@ impl CatalogReader<'_> {
     }
 }
 
-pub(super) fn tree_table(table: &Relation) -> MemberTable {
+pub(super) fn to_member_table(table: &Relation) -> MemberTable {
     MemberTable { relid: table.oid, relkind: table.kind, desc: table.desc.clone() }
 }

@@ -3,7 +3,8 @@
 use super::CatalogReader;
 use crate::metadata::TableWriteInfo;
 use redoubt_analyze::{
-    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, find_retyped_field, references_of,
+    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, expr_references,
+    find_field_type_change,
 };
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
@@ -21,8 +22,8 @@ impl CatalogReader<'_> {
             checks: Vec::new(),
             retyped_field: None,
             partition_constraint: self.partition_conditions(relation)?,
-            generated: Vec::new(),
-            mutable_generated: Vec::new(),
+            generated_columns: Vec::new(),
+            mutable_generated_columns: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
             triggers: relation
@@ -33,15 +34,15 @@ impl CatalogReader<'_> {
                 .collect(),
         };
         // The indexes of a partitioned table have no entries.
-        for index in self.view.indexes_of(relation)?.into_iter().filter(|_| relation.kind != 'p') {
+        for index in self.view.relation_indexes(relation)?.into_iter().filter(|_| relation.kind != 'p') {
             rules.indexes.push(Arc::new(self.index_info(relation, &index)?));
         }
-        for check in relation.checks().filter(|row| row.conenforced) {
+        for check in relation.check_constraints().filter(|row| row.conenforced) {
             let text = check.conbin.as_deref().unwrap_or_default();
             let raw = redoubt_sql::parse_expression(text)?;
             rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
-            if rules.retyped_field.is_none() && self.env.rejects(Leniency::RetypedRowInCheck) {
-                rules.retyped_field = find_retyped_field(&raw, &shape, self.analyze_context())?;
+            if rules.retyped_field.is_none() && self.env.rejects_leniency(Leniency::RetypedRowInCheck) {
+                rules.retyped_field = find_field_type_change(&raw, &shape, self.analyze_context())?;
             }
         }
         let virtuals = VirtualColumns::load(relation, self.analyze_context())?;
@@ -51,18 +52,18 @@ impl CatalogReader<'_> {
                 continue;
             }
             let attno = at as i16 + 1;
-            let default = relation.default_of(attno).ok_or_else(|| {
+            let default = relation.column_default(attno).ok_or_else(|| {
                 PgError::internal(format!("generated column {} has no expression", attribute.name))
             })?;
             let raw = redoubt_sql::parse_expression(&default.expression)?;
             let expr = analyze_generated(&raw, attribute, &shape, self.analyze_context())?;
             if !attribute.is_virtual() && ends_in_mutable_cast(&expr) {
-                rules.mutable_generated.push((attno, references_of(&expr).columns));
+                rules.mutable_generated_columns.push((attno, expr_references(&expr).columns));
             }
-            rules.generated.push((attno, expr));
+            rules.generated_columns.push((attno, expr));
         }
         for constraint in relation.foreign_keys().filter(|row| row.conenforced) {
-            rules.foreign_keys.push(Arc::new(self.foreign_key(constraint)?));
+            rules.foreign_keys.push(Arc::new(self.read_foreign_key(constraint)?));
         }
         rules.referenced_by = self.referencing_keys(relation)?;
         Ok(rules)

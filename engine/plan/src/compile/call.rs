@@ -1,7 +1,7 @@
 //! Compiles function calls and the expressions that are based on them.
 
 use super::Compiler;
-use crate::program::{ArrayOp, CallSite, Comparison, FastOp, SiteId, Step};
+use crate::program::{ArrayOp, CallSite, CallSiteId, Comparison, FastOp, Step};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, Oid, ScalarFn, sql_json, types};
 use std::sync::Arc;
 
 impl Compiler<'_, '_> {
-    pub(super) fn call(&mut self, call: &Call, target: Option<Slot>) -> PgResult<Slot> {
+    pub(super) fn emit_call(&mut self, call: &Call, target: Option<Slot>) -> PgResult<Slot> {
         if call.returns_set {
             return Err(PgError::new(
                 redoubt_error::code::FEATURE_NOT_SUPPORTED,
@@ -21,23 +21,23 @@ impl Compiler<'_, '_> {
         // smallint to integer.
         if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast)
             && let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)?
-            && crate::relabel::conversion(proc.result_type, call.ty.type_oid).is_some()
+            && crate::relabel::conversion_function(proc.result_type, call.ty.type_oid).is_some()
         {
             let ty = ColumnType { type_oid: proc.result_type, ..call.ty };
-            return self.relabel(&Expr::Call(Box::new(Call { ty, ..call.clone() })), call.ty, target);
+            return self.emit_relabel(&Expr::Call(Box::new(Call { ty, ..call.clone() })), call.ty, target);
         }
         if let Some(op) = fast_op(self.builder, call) {
             let left = self.emit_expr(&call.args[0], None)?;
             let right = self.emit_expr(&call.args[1], None)?;
             return self.emit_step(target, |out| Step::Fast { op, left, right, out });
         }
-        let Some(function) = self.implementation(call)? else {
+        let Some(function) = self.find_implementation(call)? else {
             return self.emit_step(target, |_| Step::Unsupported(unsupported_description(call)));
         };
-        let (args, count) = if call.is_construct(sql_json::QUERY) {
-            self.json_query_args(call)?
+        let (args, count) = if call.is_sql_construct_named(sql_json::QUERY_FN_NAME) {
+            self.emit_json_query_args(call)?
         } else {
-            self.args(&call.args)?
+            self.emit_args(&call.args)?
         };
         let (site, strict) = (self.add_call_site(call), call.strict);
         self.emit_step(target, |out| Step::Call { function, args, count, strict, out, site })
@@ -45,24 +45,24 @@ impl Compiler<'_, '_> {
 
     /// Compiles the arguments of a SQL/JSON query function. A non-constant DEFAULT is evaluated only after a first
     /// search has shown that it is needed.
-    fn json_query_args(&mut self, call: &Call) -> PgResult<(Slot, u16)> {
-        if sql_json::DEFAULT_ARGS.iter().all(|at| matches!(call.args[*at], Expr::Const { .. })) {
-            return self.args(&call.args);
+    fn emit_json_query_args(&mut self, call: &Call) -> PgResult<(Slot, u16)> {
+        if sql_json::DEFAULT_EXPR_ARG_INDEXES.iter().all(|at| matches!(call.args[*at], Expr::Const { .. })) {
+            return self.emit_args(&call.args);
         }
         let (args, count) = (self.builder.new_slots(call.args.len()), call.args.len() as u16);
         for (at, arg) in call.args.iter().enumerate() {
-            match sql_json::DEFAULT_ARGS.contains(&at) {
+            match sql_json::DEFAULT_EXPR_ARG_INDEXES.contains(&at) {
                 true => {
                     self.emit_expr_into(&Expr::Const { value: Datum::Null, ty: arg.ty() }, args.plus(at))?
                 }
-                false => self.arg(arg, args.plus(at))?,
+                false => self.emit_arg(arg, args.plus(at))?,
             }
         }
         let (function, site): (ScalarFn, _) = (sql_json::fallback_needed, self.add_call_site(call));
         let is_empty =
             self.emit_step(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
         let has_failed = self.emit_step(None, |out| Step::Not { arg: is_empty, out })?;
-        for (at, condition) in sql_json::DEFAULT_ARGS.into_iter().zip([is_empty, has_failed]) {
+        for (at, condition) in sql_json::DEFAULT_EXPR_ARG_INDEXES.into_iter().zip([is_empty, has_failed]) {
             let skip = self.emit_jump(Step::JumpUnless { condition, to: 0 });
             self.emit_expr_into(&call.args[at], args.plus(at))?;
             self.patch_jumps(&[skip]);
@@ -72,24 +72,24 @@ impl Compiler<'_, '_> {
 
     /// Returns the implementation of a call: the one that the analyzer resolved, or else one that a higher layer
     /// provides.
-    pub(super) fn implementation(&mut self, call: &Call) -> PgResult<Option<ScalarFn>> {
+    pub(super) fn find_implementation(&mut self, call: &Call) -> PgResult<Option<ScalarFn>> {
         if call.function.is_some() {
             return Ok(call.function);
         }
         let catalog = self.builder.ctx.catalog;
         if call.proc_oid == 0 {
-            return Ok(catalog.function(&call.name));
+            return Ok(catalog.internal_function(&call.name));
         }
         let proc = catalog.proc(call.proc_oid)?;
-        Ok(proc.and_then(|proc| catalog.function(proc.symbol())))
+        Ok(proc.and_then(|proc| catalog.internal_function(proc.symbol())))
     }
 
     pub(super) fn required_implementation(&mut self, call: &Call) -> PgResult<ScalarFn> {
-        self.implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported_description(call)))
+        self.find_implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported_description(call)))
     }
 
     /// Registers a call site for a function call, and returns its ID.
-    pub(super) fn add_call_site(&mut self, call: &Call) -> SiteId {
+    pub(super) fn add_call_site(&mut self, call: &Call) -> CallSiteId {
         self.builder.add_call_site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,
@@ -101,34 +101,34 @@ impl Compiler<'_, '_> {
         })
     }
 
-    pub(super) fn distinct(
+    pub(super) fn emit_is_distinct(
         &mut self,
         equality: &Call,
         negated: bool,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
         let function = self.required_implementation(equality)?;
-        let (args, _) = self.args(&equality.args)?;
+        let (args, _) = self.emit_args(&equality.args)?;
         let site = self.add_call_site(equality);
         self.emit_step(target, |out| Step::Distinct { function, args, negated, out, site })
     }
 
-    pub(super) fn null_if(&mut self, equality: &Call, target: Option<Slot>) -> PgResult<Slot> {
+    pub(super) fn emit_null_if(&mut self, equality: &Call, target: Option<Slot>) -> PgResult<Slot> {
         let function = self.required_implementation(equality)?;
-        let (args, _) = self.args(&equality.args)?;
+        let (args, _) = self.emit_args(&equality.args)?;
         let site = self.add_call_site(equality);
         self.emit_step(target, |out| Step::NullIf { function, args, out, site })
     }
 
-    pub(super) fn array_op(&mut self, call: &Call, any: bool, target: Option<Slot>) -> PgResult<Slot> {
+    pub(super) fn emit_array_op(&mut self, call: &Call, any: bool, target: Option<Slot>) -> PgResult<Slot> {
         let function = self.required_implementation(call)?;
         let args = self.builder.new_slots(2);
-        self.arg(&call.args[0], args)?;
+        self.emit_arg(&call.args[0], args)?;
         let array = self.emit_expr(&call.args[1], None)?;
         let site = self.add_call_site(call);
-        let hashed = self.hashed_type(call, any)?.map(|type_oid| {
-            self.builder.array_caches += 1;
-            (type_oid, self.builder.array_caches - 1)
+        let hashed = self.element_hash_type(call, any)?.map(|type_oid| {
+            self.builder.array_cache_count += 1;
+            (type_oid, self.builder.array_cache_count - 1)
         });
         let strict = call.strict;
         self.emit_step(target, |out| {
@@ -138,7 +138,7 @@ impl Compiler<'_, '_> {
 
     /// Returns the type by which the array's elements can be hashed. This applies to `= ANY` and `<> ALL` over built-in
     /// types, where only equal elements affect the result.
-    fn hashed_type(&self, call: &Call, any: bool) -> PgResult<Option<Oid>> {
+    fn element_hash_type(&self, call: &Call, any: bool) -> PgResult<Option<Oid>> {
         let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
         let equality = match catalog.operator(oid)? {
@@ -157,7 +157,7 @@ impl Compiler<'_, '_> {
             .filter(|type_oid| !matches!(*type_oid, types::RECORD | types::ANYARRAY)))
     }
 
-    pub(super) fn sql_value(
+    pub(super) fn emit_sql_value_function(
         &mut self,
         function: SqlValueFunction,
         ty: ColumnType,
@@ -170,29 +170,41 @@ impl Compiler<'_, '_> {
             CurrentTimestamp => (None, Some((1967, "timestamptz_scale"))),
             LocalTime => (Some((2019, "timestamptz_time")), Some((1968, "time_scale"))),
             LocalTimestamp => (Some((2027, "timestamptz_timestamp")), Some((1961, "timestamp_scale"))),
-            CurrentRole | CurrentUser | User => return self.session_call((745, "current_user"), ty, target),
-            SessionUser => return self.session_call((746, "session_user"), ty, target),
-            CurrentCatalog => return self.session_call((861, "current_database"), ty, target),
-            CurrentSchema => return self.session_call((1402, "current_schema"), ty, target),
+            CurrentRole | CurrentUser | User => {
+                return self.emit_call_without_args((745, "current_user"), ty, target);
+            }
+            SessionUser => return self.emit_call_without_args((746, "session_user"), ty, target),
+            CurrentCatalog => return self.emit_call_without_args((861, "current_database"), ty, target),
+            CurrentSchema => return self.emit_call_without_args((1402, "current_schema"), ty, target),
         };
-        let mut slot = self.internal_call((1299, "now"), &[], &[], types::TIMESTAMPTZ, None)?;
+        let mut slot = self.emit_internal_call((1299, "now"), &[], &[], types::TIMESTAMPTZ, None)?;
         if let Some(source) = source {
-            slot = self.internal_call(source, &[slot], &[types::TIMESTAMPTZ], ty.type_oid, None)?;
+            slot = self.emit_internal_call(source, &[slot], &[types::TIMESTAMPTZ], ty.type_oid, None)?;
         }
         if let Some(scale) = scale.filter(|_| ty.typmod >= 0) {
-            let typmod = self.builder.constant(Datum::Int4(ty.typmod));
-            slot =
-                self.internal_call(scale, &[slot, typmod], &[ty.type_oid, types::INT4], ty.type_oid, None)?;
+            let typmod = self.builder.constant_slot(Datum::Int4(ty.typmod));
+            slot = self.emit_internal_call(
+                scale,
+                &[slot, typmod],
+                &[ty.type_oid, types::INT4],
+                ty.type_oid,
+                None,
+            )?;
         }
         Ok(self.copy_to_target(slot, target))
     }
 
-    fn session_call(&mut self, source: (Oid, &str), ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
-        self.internal_call(source, &[], &[], ty.type_oid, target)
+    fn emit_call_without_args(
+        &mut self,
+        source: (Oid, &str),
+        ty: ColumnType,
+        target: Option<Slot>,
+    ) -> PgResult<Slot> {
+        self.emit_internal_call(source, &[], &[], ty.type_oid, target)
     }
 
     /// Emits a call of a built-in function, given by OID and C symbol, that does not correspond to a call in the query.
-    fn internal_call(
+    fn emit_internal_call(
         &mut self,
         (proc_oid, source): (Oid, &str),
         inputs: &[Slot],
@@ -204,7 +216,7 @@ impl Compiler<'_, '_> {
             .builder
             .ctx
             .catalog
-            .function(source)
+            .internal_function(source)
             .ok_or_else(|| PgError::unsupported(format!("function {source}")))?;
         let args = self.builder.new_slots(inputs.len());
         for (index, &from) in inputs.iter().enumerate() {
@@ -230,7 +242,7 @@ fn fast_op(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp>
     FastOp::from_function(call.proc_oid).filter(|op| match op {
         _ if call.args.len() != 2 => false,
         FastOp::Text(Comparison::Eq | Comparison::Ne) => builder.is_deterministic(call.input_collation),
-        FastOp::Text(_) => builder.is_by_code_point(call.input_collation),
+        FastOp::Text(_) => builder.orders_by_code_point(call.input_collation),
         _ => true,
     })
 }

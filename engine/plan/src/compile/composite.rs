@@ -1,7 +1,7 @@
 //! Compiles row expressions and subscripts.
 
 use super::Compiler;
-use crate::program::{AssignmentTarget, Container, MakeRow, Step, StoreOp, SubscriptOp};
+use crate::program::{AssignmentTarget, Container, MakeRow, PartialAssignOp, Step, SubscriptOp};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -19,7 +19,7 @@ impl crate::builder::Builder<'_> {
         if ty.type_oid != types::RECORD {
             return self.ctx.env.composite_desc(ty.type_oid);
         }
-        let mut attrs = anonymous_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
+        let mut attrs = anonymous_record_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
         for (attr, name) in attrs.iter_mut().zip(names) {
             (attr.name, attr.dropped) = (name.clone(), name.is_empty());
         }
@@ -28,22 +28,24 @@ impl crate::builder::Builder<'_> {
 }
 
 impl Compiler<'_, '_> {
-    pub(super) fn row(
+    pub(super) fn emit_row(
         &mut self,
         fields: &[Expr],
         names: &[std::sync::Arc<str>],
         ty: ColumnType,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
-        let (args, _) = self.args(fields)?;
+        let (first_field, _) = self.emit_args(fields)?;
         let desc = self.builder.row_desc(fields, names, ty)?;
-        let (count, type_oid) = (fields.len() as u32, ty.type_oid);
-        self.emit_step(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
+        let (field_count, type_oid) = (fields.len() as u32, ty.type_oid);
+        self.emit_step(target, |out| {
+            Step::MakeRow(Box::new(MakeRow { first_field, field_count, type_oid, desc, out }))
+        })
     }
 
     /// Compiles a row comparison. The first unequal pair of fields decides the result, and later pairs are not
     /// evaluated.
-    pub(super) fn row_compare(
+    pub(super) fn emit_row_compare(
         &mut self,
         calls: &[Call],
         equalities: &[Call],
@@ -52,7 +54,7 @@ impl Compiler<'_, '_> {
     ) -> PgResult<Slot> {
         let (out, mut ends) = (self.builder.new_slot(), Vec::with_capacity(calls.len()));
         for (call, equality) in calls.iter().zip(equalities) {
-            let ((args, count), condition) = (self.args(&call.args)?, self.builder.new_slot());
+            let ((args, count), condition) = (self.emit_args(&call.args)?, self.builder.new_slot());
             let (function, site) = (self.required_implementation(equality)?, self.add_call_site(equality));
             self.steps.push(Step::Call { function, args, count, strict: true, out: condition, site });
             let differs = self.emit_jump(Step::JumpUnless { condition, to: 0 });
@@ -64,13 +66,13 @@ impl Compiler<'_, '_> {
             self.patch_jumps(&[next]);
         }
         let or_equal = matches!(op, RowCompareOp::LessEqual | RowCompareOp::GreaterEqual);
-        let from = self.builder.constant(Datum::Bool(or_equal));
+        let from = self.builder.constant_slot(Datum::Bool(or_equal));
         self.steps.push(Step::Copy { from, to: out });
         self.patch_jumps(&ends);
         Ok(self.copy_to_target(out, target))
     }
 
-    pub(super) fn subscript(
+    pub(super) fn emit_subscript(
         &mut self,
         arg: &Expr,
         indexes: &[(Option<Expr>, Option<Expr>)],
@@ -81,7 +83,7 @@ impl Compiler<'_, '_> {
         let container_type = arg.ty().type_oid;
         let extension = self.text_subscript(container_type)?;
         let container = self.emit_expr(arg, None)?;
-        let indexes = self.indexes(indexes)?;
+        let indexes = self.emit_subscript_indexes(indexes)?;
         self.emit_step(target, |out| {
             Step::Subscript(Box::new(SubscriptOp {
                 extension,
@@ -103,7 +105,10 @@ impl Compiler<'_, '_> {
         }
     }
 
-    fn indexes(&mut self, indexes: &[(Option<Expr>, Option<Expr>)]) -> PgResult<SubscriptSlots> {
+    fn emit_subscript_indexes(
+        &mut self,
+        indexes: &[(Option<Expr>, Option<Expr>)],
+    ) -> PgResult<SubscriptSlots> {
         let mut slots = Vec::with_capacity(indexes.len());
         for (lower, upper) in indexes {
             let lower = lower.as_ref().map(|expr| self.emit_expr(expr, None)).transpose()?;
@@ -113,8 +118,12 @@ impl Compiler<'_, '_> {
         Ok(slots.into())
     }
 
-    pub(super) fn store(&mut self, store: &PartialAssignment, target: Option<Slot>) -> PgResult<Slot> {
-        let old = self.emit_expr(&store.old, None)?;
+    pub(super) fn emit_partial_assignment(
+        &mut self,
+        store: &PartialAssignment,
+        target: Option<Slot>,
+    ) -> PgResult<Slot> {
+        let old_value = self.emit_expr(&store.old, None)?;
         let type_oid = store.ty.type_oid;
         let part = match &store.part {
             AssignedPart::Field(field) => {
@@ -126,12 +135,16 @@ impl Compiler<'_, '_> {
                 let container = match info {
                     _ if type_oid == types::JSONB => Container::Jsonb,
                     Some(info) if info.is_array() => Container::Array(info.elem),
-                    _ => self.text_subscript(type_oid)?.map_or(Container::Fixed, Container::Extension),
+                    _ => self.text_subscript(type_oid)?.map_or(Container::FixedLength, Container::Extension),
                 };
-                AssignmentTarget::Subscript { indexes: self.indexes(indexes)?, slice: *slice, container }
+                AssignmentTarget::Subscript {
+                    indexes: self.emit_subscript_indexes(indexes)?,
+                    slice: *slice,
+                    container,
+                }
             }
         };
-        let new = match is_nested_assignment(&store.new) {
+        let new_part = match is_nested_assignment(&store.new) {
             true => {
                 // Fetch the old value of the field or element, which the nested assignment modifies.
                 let was = self.builder.new_slot();
@@ -139,7 +152,7 @@ impl Compiler<'_, '_> {
                     AssignmentTarget::Field { field, desc, .. } => {
                         let column = &desc.attrs[*field as usize - 1];
                         Step::Field {
-                            arg: old,
+                            arg: old_value,
                             field: *field,
                             ty: (column.type_oid, column.typmod),
                             out: was,
@@ -148,7 +161,7 @@ impl Compiler<'_, '_> {
                     AssignmentTarget::Subscript { indexes, slice, .. } => {
                         Step::Subscript(Box::new(SubscriptOp {
                             extension: None,
-                            container: old,
+                            container: old_value,
                             container_type: type_oid,
                             result_type: store.new.ty().type_oid,
                             indexes: indexes.clone(),
@@ -164,7 +177,9 @@ impl Compiler<'_, '_> {
             }
             false => self.emit_expr(&store.new, None)?,
         };
-        self.emit_step(target, |out| Step::Store(Box::new(StoreOp { old, part, new, out })))
+        self.emit_step(target, |out| {
+            Step::Store(Box::new(PartialAssignOp { old_value, part, new_part, out }))
+        })
     }
 }
 
@@ -181,7 +196,7 @@ fn is_nested_assignment(new: &Expr) -> bool {
 }
 
 /// The descriptor of an anonymous record: columns f1, f2, ...
-pub(crate) fn anonymous_desc(columns: impl Iterator<Item = ColumnType>) -> TupleDesc {
+pub(crate) fn anonymous_record_desc(columns: impl Iterator<Item = ColumnType>) -> TupleDesc {
     let attrs: Vec<Attribute> = columns
         .enumerate()
         .map(|(index, ty)| {

@@ -24,14 +24,20 @@ pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
         _ => true,
     };
     // A hint enables its method.
-    let is_hinted = settings.hints.is_some() && node.estimate.startup < DISABLE_COST;
+    let is_hinted = settings.hints.is_some() && node.estimate.startup_cost < DISABLE_COST;
     Behavior::RevisedExplain.is_on().then_some(!is_enabled && !is_hinted)
 }
 
 /// Returns the estimate to print. If disabled nodes are marked as such, their cost penalty is removed.
 pub(super) fn displayed_estimate(plan: &Plan, estimate: Estimate) -> Estimate {
-    if estimate.total < DISABLE_COST || !plan.nodes.iter().any(|node| is_disabled(plan, node) == Some(true)) {
+    if estimate.total_cost < DISABLE_COST
+        || !plan.nodes.iter().any(|node| is_disabled(plan, node) == Some(true))
+    {
         return estimate;
     }
-    Estimate { startup: estimate.startup % DISABLE_COST, total: estimate.total % DISABLE_COST, ..estimate }
+    Estimate {
+        startup_cost: estimate.startup_cost % DISABLE_COST,
+        total_cost: estimate.total_cost % DISABLE_COST,
+        ..estimate
+    }
 }

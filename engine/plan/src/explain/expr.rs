@@ -5,7 +5,7 @@
 //! name is then replaced by the real text.
 
 use super::ExplainContext;
-use super::layout::{ColumnSource, Layout, is_column, row_of, subplan_of};
+use super::layout::{ColumnSource, Layout, is_column, referenced_subplan, row_of};
 use super::names::RelationNames;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
@@ -21,11 +21,11 @@ use std::rc::Rc;
 
 /// Whether columns are printed with their relation's name.
 #[derive(Clone, Copy)]
-pub(super) enum Prefix {
+pub(super) enum ColumnPrefix {
     /// Columns are qualified only if the plan has more than one relation.
     IfMultipleRelations,
     /// Columns are qualified, except those of this range-table entry, which the node scans.
-    Except(usize),
+    ExceptRange(usize),
     /// Columns are always qualified with their relation's name.
     Always,
 }
@@ -54,14 +54,14 @@ struct SyntheticColumns {
     attributes: Vec<Attribute>,
     texts: Vec<Rc<String>>,
     /// The number of each column, by its text, type, type modifier and collation.
-    numbers: HashMap<(Rc<String>, Oid, i32, Oid), i16>,
+    attnos: HashMap<(Rc<String>, Oid, i32, Oid), i16>,
 }
 
 impl SyntheticColumns {
     /// Returns a reference to the synthetic column that prints as `text`, adding the column if necessary.
     fn add(&mut self, text: String, ty: ColumnType) -> PgResult<Expr> {
         let text = Rc::new(text);
-        let number = match self.numbers.entry((text.clone(), ty.type_oid, ty.typmod, ty.collation)) {
+        let number = match self.attnos.entry((text.clone(), ty.type_oid, ty.typmod, ty.collation)) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => {
                 let number = i16::try_from(self.texts.len() + 1).map_err(|_| {
@@ -102,52 +102,53 @@ impl SyntheticColumns {
 
 impl Printer<'_> {
     /// Prints one entry of this EXPLAIN line's output row.
-    pub(super) fn output_entry(&self, expr: &Expr) -> PgResult<String> {
+    pub(super) fn print_output_entry(&self, expr: &Expr) -> PgResult<String> {
         if let Expr::Var(row @ Var { attno: 0, .. }) = expr {
             // The conversion of a whole row to its parent's type is not shown here.
-            return self.column(&Var { type_oid: types::RECORD, ..*row }, Prefix::IfMultipleRelations);
+            return self
+                .print_column(&Var { type_oid: types::RECORD, ..*row }, ColumnPrefix::IfMultipleRelations);
         }
         if self.layout.computes_output(self.line_index) || matches!(expr, Expr::Const { .. }) {
-            return self.expr(expr, Prefix::IfMultipleRelations);
+            return self.print_expr(expr, ColumnPrefix::IfMultipleRelations);
         }
         Printer { line_index: self.layout.computing_line(self.line_index), ..*self }
-            .reference(expr, Prefix::IfMultipleRelations)
+            .print_reference(expr, ColumnPrefix::IfMultipleRelations)
     }
 
     /// Prints an entry of the line's output row that is a sort or grouping key.
-    pub(super) fn key(&self, expr: &Expr) -> PgResult<String> {
+    pub(super) fn print_key(&self, expr: &Expr) -> PgResult<String> {
         if self.layout.computes_output(self.line_index) {
-            self.with_relabel_as_cast(expr, Prefix::IfMultipleRelations)
+            self.print_with_relabel_as_cast(expr, ColumnPrefix::IfMultipleRelations)
         } else {
-            self.output_entry(expr)
+            self.print_output_entry(expr)
         }
     }
 
     /// Prints a value that this EXPLAIN line outputs, for use in another line. The value is put in parentheses, unless
     /// it is a scanned column.
-    fn reference(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
+    fn print_reference(&self, expr: &Expr, prefix: ColumnPrefix) -> PgResult<String> {
         let (mut value, mut line_index) = (without_redundant_collate(expr), self.line_index);
         while let Expr::Var(var) = value
-            && let Some((inner, line)) = self.layout.value(var, line_index)
+            && let Some((inner, line)) = self.layout.column_expr(var, line_index)
         {
             if matches!(inner, Expr::Grouping { .. }) {
-                return Ok(format!("({})", Printer { line_index: line, ..*self }.column(var, prefix)?));
+                return Ok(format!("({})", Printer { line_index: line, ..*self }.print_column(var, prefix)?));
             }
             (value, line_index) = (without_redundant_collate(inner), line);
         }
-        let text = Printer { line_index, ..*self }.with_relabel_as_cast(value, prefix)?;
+        let text = Printer { line_index, ..*self }.print_with_relabel_as_cast(value, prefix)?;
         let is_bare = is_column(self.plan, value) || matches!(value, Expr::Placeholder { .. });
         Ok(if is_bare { text } else { format!("({text})") })
     }
 
     /// Prints an expression. If its top node changes the collation, that is shown as a cast.
-    fn with_relabel_as_cast(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
+    fn print_with_relabel_as_cast(&self, expr: &Expr, prefix: ColumnPrefix) -> PgResult<String> {
         let mut shown = expr.clone();
         self.simplify(&mut shown);
         if let Expr::Relabel { explicit, .. } = &mut shown {
             *explicit = true;
         }
-        self.expr(&shown, prefix)
+        self.print_expr(&shown, prefix)
     }
 
     /// Rewrites the top node of an expression into the form that it has in PostgreSQL's plans.
@@ -173,14 +174,16 @@ impl Printer<'_> {
     fn simplify_once(&self, node: &Expr) -> Option<Expr> {
         match node {
             Expr::Var(var) => {
-                let (value, line) = self.layout.value(var, self.line_index)?;
+                let (value, line) = self.layout.column_expr(var, self.line_index)?;
                 let is_own = line == self.line_index && self.layout.computes_output(line);
                 (is_own && !matches!(value, Expr::Grouping { .. })).then(|| value.clone())
             }
             Expr::Collate { arg, .. } => Some(match &**arg {
                 Expr::Const { value, .. } => Expr::Const { value: value.clone(), ty: node.ty() },
-                Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => (**arg).clone().relabeled(node.ty()),
-                other => other.clone().relabeled(node.ty()),
+                Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => {
+                    (**arg).clone().relabel_if_needed(node.ty())
+                }
+                other => other.clone().relabel_if_needed(node.ty()),
             }),
             _ => parent_conversion_input(node).map(|row| Expr::Relabel {
                 arg: Box::new(row.clone()),
@@ -193,13 +196,13 @@ impl Printer<'_> {
     fn is_from_removed_subquery(&self, expr: &Expr) -> bool {
         let Expr::Var(var) = expr else { return false };
         self.plan.ranges.get(var.rt).is_some_and(|range| matches!(range.kind, RangeKind::Subquery))
-            && self.layout.source(var.rt, self.line_index).is_none()
+            && self.layout.column_source(var.rt, self.line_index).is_none()
     }
 
     /// Prints one of the values of `SET (a, b) = (SELECT ...)`.
-    fn assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
-        let id =
-            subplan_of(self.plan, row).filter(|id| self.plan.subplans[id.index()].assigned_columns > 0)?;
+    fn print_assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
+        let id = referenced_subplan(self.plan, row)
+            .filter(|id| self.plan.subplans[id.index()].assigned_column_count > 0)?;
         let param = self.layout.labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
         Some(
             Behavior::RevisedExplain
@@ -208,13 +211,13 @@ impl Printer<'_> {
     }
 
     /// Prints `excluded.*`, which is planned as a row of its columns.
-    fn whole_new_row(&self, fields: &[Expr]) -> Option<String> {
+    fn print_excluded_row(&self, fields: &[Expr]) -> Option<String> {
         let Expr::Var(Var { rt, .. }) = fields.first()? else { return None };
         let range = self.plan.ranges.get(*rt).filter(|range| matches!(range.kind, RangeKind::NewRow))?;
         let in_order = (1..)
             .zip(fields)
             .all(|(attno, field)| matches!(field, Expr::Var(var) if (var.rt, var.attno) == (*rt, attno)));
-        (in_order && fields.len() == range.columns.len())
+        (in_order && fields.len() == range.column_types.len())
             .then(|| format!("{}.*", quote_identifier(&range.alias)))
     }
     /// Returns the COLLATE clause of a sort key, or an empty string if the key has its type's default collation.
@@ -228,12 +231,17 @@ impl Printer<'_> {
     }
 
     /// Prints an expression as SQL.
-    pub(super) fn expr(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
-        self.expr_with_subquery_column(expr, prefix, "")
+    pub(super) fn print_expr(&self, expr: &Expr, prefix: ColumnPrefix) -> PgResult<String> {
+        self.print_with_subquery_column(expr, prefix, "")
     }
 
     /// Prints an expression that compares with a subquery's output column. `tested` is the text of that column.
-    fn expr_with_subquery_column(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
+    fn print_with_subquery_column(
+        &self,
+        expr: &Expr,
+        prefix: ColumnPrefix,
+        tested: &str,
+    ) -> PgResult<String> {
         let (mut expr, mut windows) = (expr.clone(), Vec::new());
         let mut columns = SyntheticColumns::default();
         let mut failure = None;
@@ -245,20 +253,22 @@ impl Printer<'_> {
             windows.extend(self.window_name(node));
             let replaced = match node {
                 Expr::Var(Var { rt: SUBQUERY_OUTPUT_RANGE, .. }) => Ok(Some(tested.to_owned())),
-                Expr::Var(var) => self.column(var, prefix).map(Some),
+                Expr::Var(var) => self.print_column(var, prefix).map(Some),
                 Expr::Placeholder { value, .. } => {
-                    self.expr(value, prefix).map(|text| Some(format!("({text})")))
+                    self.print_expr(value, prefix).map(|text| Some(format!("({text})")))
                 }
-                Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),
-                _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
-                    Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {
-                        format!("CURRENT OF {}", redoubt_functions::quote_identifier(name))
-                    }
-                    _ => "CURRENT OF a variable".to_owned(),
-                })),
-                Expr::FieldSelect { arg, field, .. } => Ok(self.assigned_value(arg, *field)),
-                Expr::SubLink(_) => match subplan_of(self.plan, node) {
-                    Some(id) => self.subplan(id, prefix).map(Some),
+                Expr::Row { fields, .. } => Ok(self.print_excluded_row(fields)),
+                _ if node.as_current_of_call().is_some() => {
+                    Ok(node.as_current_of_call().map(|row| match &row.args[0] {
+                        Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {
+                            format!("CURRENT OF {}", redoubt_functions::quote_identifier(name))
+                        }
+                        _ => "CURRENT OF a variable".to_owned(),
+                    }))
+                }
+                Expr::FieldSelect { arg, field, .. } => Ok(self.print_assigned_value(arg, *field)),
+                Expr::SubLink(_) => match referenced_subplan(self.plan, node) {
+                    Some(id) => self.print_subplan(id, prefix).map(Some),
                     None => Ok(Some("(SubPlan)".to_owned())),
                 },
                 _ => Ok(None),
@@ -286,10 +296,10 @@ impl Printer<'_> {
         let context = DeparseContext {
             catalog: self.context.catalog,
             env: self.context.env,
-            path: self.context.path,
+            search_path: self.context.search_path,
             pretty: false,
         };
-        let mut text = on_one_line(&deparse_expr(&expr, Some(&shape), context)?);
+        let mut text = join_lines(&deparse_expr(&expr, Some(&shape), context)?);
         for name in windows {
             text = text.replacen(") OVER (?)", &format!(") OVER {}", quote_identifier(name)), 1);
         }
@@ -297,30 +307,30 @@ impl Printer<'_> {
     }
 
     /// Prints a list of conjuncts as one condition.
-    pub(super) fn condition(&self, exprs: &[Expr], prefix: Prefix) -> PgResult<String> {
+    pub(super) fn print_condition(&self, exprs: &[Expr], prefix: ColumnPrefix) -> PgResult<String> {
         match exprs {
-            [single] => self.expr(single, prefix),
-            several => self.expr(&Expr::And(several.to_vec()), prefix),
+            [single] => self.print_expr(single, prefix),
+            several => self.print_expr(&Expr::And(several.to_vec()), prefix),
         }
     }
 
-    fn column(&self, var: &Var, prefix: Prefix) -> PgResult<String> {
+    fn print_column(&self, var: &Var, prefix: ColumnPrefix) -> PgResult<String> {
         let Some(range) = self.plan.ranges.get(var.rt) else { return Ok("?".to_owned()) };
-        match (self.layout.value(var, self.line_index), &range.kind) {
+        match (self.layout.column_expr(var, self.line_index), &range.kind) {
             (Some((Expr::Grouping { keys, .. }, line)), _) if line == self.line_index => {
                 let keys = keys
                     .iter()
-                    .map(|key| self.expr(&Expr::Var(Var { attno: *key as i16 + 1, ..*var }), prefix));
+                    .map(|key| self.print_expr(&Expr::Var(Var { attno: *key as i16 + 1, ..*var }), prefix));
                 return Ok(format!("GROUPING({})", keys.collect::<PgResult<Vec<_>>>()?.join(", ")));
             }
-            (Some(_), _) => return self.reference(&Expr::Var(*var), prefix),
-            (None, RangeKind::SubPlan(id)) => return self.subplan(*id, prefix),
+            (Some(_), _) => return self.print_reference(&Expr::Var(*var), prefix),
+            (None, RangeKind::SubPlan(id)) => return self.print_subplan(*id, prefix),
             (None, _) => {}
         }
-        let scanned = match self.layout.source(var.rt, self.line_index) {
+        let scanned = match self.layout.column_source(var.rt, self.line_index) {
             Some((_, ColumnSource::Scan(scanned))) => *scanned,
             Some((line_index, ColumnSource::Values(values))) if var.attno == 0 => {
-                return Printer { line_index, ..*self }.reference(&row_of(values), prefix);
+                return Printer { line_index, ..*self }.print_reference(&row_of(values), prefix);
             }
             _ => var.rt,
         };
@@ -344,10 +354,10 @@ impl Printer<'_> {
             },
         };
         let prefixed = match prefix {
-            Prefix::Always => true,
+            ColumnPrefix::Always => true,
             _ if self.names.pseudo_relations.contains(&var.rt) => true,
-            Prefix::IfMultipleRelations => self.names.qualifies_columns || self.verbose,
-            Prefix::Except(own) => self.verbose || scanned != own,
+            ColumnPrefix::IfMultipleRelations => self.names.qualifies_columns || self.verbose,
+            ColumnPrefix::ExceptRange(own) => self.verbose || scanned != own,
         };
         Ok(if prefixed && !alias.is_empty() {
             format!("{}.{column}", quote_identifier(alias))
@@ -379,10 +389,10 @@ impl Printer<'_> {
     }
 
     /// Returns the suffix ` (returns $0)` for the name of a subplan whose results are shown as numbered parameters.
-    pub(super) fn returned_params(&self, id: SubPlanId) -> String {
+    pub(super) fn returned_params_suffix(&self, id: SubPlanId) -> String {
         let label = &self.layout.labels[id.index()];
         if Behavior::RevisedExplain.is_on()
-            || !label.is_init && self.plan.subplans[id.index()].assigned_columns == 0
+            || !label.is_init_plan && self.plan.subplans[id.index()].assigned_column_count == 0
         {
             return String::new();
         }
@@ -393,7 +403,7 @@ impl Printer<'_> {
     fn subplan_name(&self, id: SubPlanId) -> String {
         let label = &self.layout.labels[id.index()];
         let kind = match self.plan.subplans[id.index()].kind {
-            _ if label.is_init => "InitPlan",
+            _ if label.is_init_plan => "InitPlan",
             SubPlanKind::HashedAny { .. } => "hashed SubPlan",
             _ => "SubPlan",
         };
@@ -401,21 +411,22 @@ impl Printer<'_> {
     }
 
     /// Prints a reference to a subplan.
-    fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
+    fn print_subplan(&self, id: SubPlanId, prefix: ColumnPrefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
         let (name, label) = (self.subplan_name(id), &self.layout.labels[id.index()]);
-        let name = match (Behavior::RevisedExplain.is_on(), label.is_init, subplan.assigned_columns > 0) {
-            (_, true, true) => return Ok("NULL::record".to_owned()),
-            (false, true, false) => return Ok(format!("${}", label.params.start)),
-            (false, false, _) => return Ok(format!("({name}{})", self.returned_params(id))),
-            (true, false, true) => return Ok(format!("(rescan {name})")),
-            (true, _, false) => format!("({name})"),
-        };
+        let name =
+            match (Behavior::RevisedExplain.is_on(), label.is_init_plan, subplan.assigned_column_count > 0) {
+                (_, true, true) => return Ok("NULL::record".to_owned()),
+                (false, true, false) => return Ok(format!("${}", label.params.start)),
+                (false, false, _) => return Ok(format!("({name}{})", self.returned_params_suffix(id))),
+                (true, false, true) => return Ok(format!("(rescan {name})")),
+                (true, _, false) => format!("({name})"),
+            };
         let quantifier = match subplan.kind {
             SubPlanKind::Quantified { any: false, .. } => "ALL ",
             SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
             SubPlanKind::RowCompare { .. } => "",
-            _ if label.is_init => return Ok(name + ".col1"),
+            _ if label.is_init_plan => return Ok(name + ".col1"),
             SubPlanKind::Exists => return Ok(format!("EXISTS{name}")),
             SubPlanKind::Array { .. } => return Ok(format!("ARRAY{name}")),
             SubPlanKind::Scalar => return Ok(name),
@@ -431,7 +442,7 @@ impl Printer<'_> {
             crate::planner::replace_case_test(&mut test, &mut |ty| {
                 crate::builder::column_var(SUBQUERY_OUTPUT_RANGE, 1, ty)
             });
-            tests.push(self.expr_with_subquery_column(&test, prefix, &format!("{name}.col{column}"))?);
+            tests.push(self.print_with_subquery_column(&test, prefix, &format!("{name}.col{column}"))?);
         }
         Ok(match &tests[..] {
             [test] => format!("({quantifier}{test})"),
@@ -448,7 +459,7 @@ fn without_redundant_collate(expr: &Expr) -> &Expr {
 }
 
 /// Joins the lines of a pretty-printed CASE into one line.
-fn on_one_line(text: &str) -> String {
+fn join_lines(text: &str) -> String {
     let (mut joined, mut is_in_literal) = (String::new(), false);
     for line in text.split('\n') {
         if is_in_literal {

@@ -24,16 +24,16 @@ use std::collections::{BTreeMap, HashMap};
 pub(super) struct Layout<'a> {
     pub plan: &'a Plan,
     /// For each node, whether pruning removed it before execution. Pruned nodes get no line.
-    removed: &'a [bool],
+    pruned_nodes: &'a [bool],
     pub lines: Vec<Line>,
     /// The label of each subplan.
     pub labels: Vec<SubPlanLabel>,
     /// The top lines of subplans and WITH queries, in the order of their numbers.
     subplan_roots: Vec<usize>,
     /// The source of each range-table entry's columns, keyed by the entry and then by the line that produces them.
-    sources: HashMap<usize, BTreeMap<usize, ColumnSource>>,
+    column_sources: HashMap<usize, BTreeMap<usize, ColumnSource>>,
     /// Maps a slot to the column of a computed range-table entry that it holds.
-    computed: HashMap<crate::Slot, (usize, i16)>,
+    computed_columns_by_slot: HashMap<crate::Slot, (usize, i16)>,
     /// A cache of the results of `normalize` for the columns of computed range-table entries, keyed by entry and column
     /// index.
     normalized_columns: RefCell<HashMap<(usize, usize), Option<Expr>>>,
@@ -44,18 +44,18 @@ pub(super) struct Line {
     pub node: NodeId,
     pub role: LineRole,
     /// The line's output row.
-    pub row: Vec<Expr>,
+    pub output_row: Vec<Expr>,
     /// Whether the line returns its input's row unchanged.
     pub is_pass_through: bool,
     pub inputs: Vec<usize>,
     /// The index of the line under which this line is shown.
     parent: Option<usize>,
     /// The index of the first line after this line's subtree.
-    end: usize,
+    subtree_end: usize,
     /// Whether this is the top line of a query level.
-    starts_level: bool,
+    starts_query_level: bool,
     /// The subplans and WITH queries that are shown under this line, each with the index of its top line.
-    pub attached: Vec<(Attachment, usize)>,
+    pub attachments: Vec<(Attachment, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(super) struct SubPlanLabel {
     /// The subplan's number, as in `SubPlan 1`.
     pub number: usize,
     /// Whether the subplan is an InitPlan, which runs once for its query level.
-    pub is_init: bool,
+    pub is_init_plan: bool,
     /// The parameter numbers of the subplan's results, as in `$0`.
     pub params: std::ops::Range<usize>,
 }
@@ -93,41 +93,41 @@ pub(super) enum ColumnSource {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) fn new(plan: &'a Plan, removed: &'a [bool]) -> PgResult<Self> {
-        let mut computed = HashMap::new();
+    pub(super) fn new(plan: &'a Plan, pruned_nodes: &'a [bool]) -> PgResult<Self> {
+        let mut computed_columns_by_slot = HashMap::new();
         for (&column, &slot) in &plan.column_slots {
             if matches!(plan.ranges[column.0].kind, RangeKind::Computed(_)) {
-                let first = computed.entry(slot).or_insert(column);
+                let first = computed_columns_by_slot.entry(slot).or_insert(column);
                 *first = column.min(*first);
             }
         }
         let mut layout = Layout {
             plan,
-            removed,
+            pruned_nodes,
             lines: Vec::new(),
             labels: vec![SubPlanLabel::default(); plan.subplans.len()],
             subplan_roots: Vec::new(),
-            sources: HashMap::new(),
-            computed,
+            column_sources: HashMap::new(),
+            computed_columns_by_slot,
             normalized_columns: RefCell::default(),
         };
         layout.add_root(plan.root, false)?;
-        layout.add_attached()?;
+        layout.add_ctes_and_subplans()?;
         Ok(layout)
     }
 
     /// Finds the line that produces a range-table entry's columns for line `at`. It searches that line's subtree first,
     /// then those of its ancestors.
-    pub(super) fn source(&self, range: usize, at: usize) -> Option<(usize, &ColumnSource)> {
-        let sources = self.sources.get(&range)?;
+    pub(super) fn column_source(&self, range: usize, at: usize) -> Option<(usize, &ColumnSource)> {
+        let sources = self.column_sources.get(&range)?;
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
-        let nearest = around.find_map(|at| sources.range(at..self.lines[at].end).next());
+        let nearest = around.find_map(|at| sources.range(at..self.lines[at].subtree_end).next());
         nearest.or(sources.first_key_value()).map(|(line, source)| (*line, source))
     }
 
     /// Returns the expression that a column represents, and the line that computes it.
-    pub(super) fn value(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
-        let (values, line) = match (self.source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
+    pub(super) fn column_expr(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
+        let (values, line) = match (self.column_source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
             (Some((line, ColumnSource::Values(values))), _) => (values, line),
             (None, RangeKind::Computed(values)) => (values, at),
             _ => return None,
@@ -147,24 +147,27 @@ impl<'a> Layout<'a> {
     pub(super) fn named_ranges(&self) -> Vec<usize> {
         let mut numbers = vec![0; self.lines.len()];
         for (number, &root) in (1_usize..).zip(&self.subplan_roots) {
-            numbers[root..self.lines[root].end].fill(number);
+            numbers[root..self.lines[root].subtree_end].fill(number);
         }
         let mut named = Vec::new();
-        for (&range, sources) in &self.sources {
+        for (&range, sources) in &self.column_sources {
             let own = sources
                 .iter()
                 .filter(|(_, source)| matches!(source, ColumnSource::Scan(own) if *own == range));
-            named.extend(own.map(|(at, _)| (numbers[*at], self.common_level(*at, *at), range)).min());
+            named
+                .extend(own.map(|(at, _)| (numbers[*at], self.common_level_top_line(*at, *at), range)).min());
         }
         named.sort_unstable();
         named.into_iter().map(|(.., range)| range).collect()
     }
 
     /// Returns the top line of the innermost query level that contains both lines.
-    fn common_level(&self, at: usize, other: usize) -> usize {
+    fn common_level_top_line(&self, at: usize, other: usize) -> usize {
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
         around
-            .find(|at| self.lines[*at].starts_level && (*at..self.lines[*at].end).contains(&other))
+            .find(|at| {
+                self.lines[*at].starts_query_level && (*at..self.lines[*at].subtree_end).contains(&other)
+            })
             .unwrap_or(0)
     }
 
@@ -183,7 +186,7 @@ pub(super) fn is_append(kind: &crate::NodeKind) -> bool {
 }
 
 /// Returns the subplan whose result an expression represents.
-pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
+pub(super) fn referenced_subplan(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
     match expr {
         Expr::Var(var) => match plan.ranges.get(var.rt)?.kind {
             RangeKind::SubPlan(id) => Some(id),

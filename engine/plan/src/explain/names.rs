@@ -41,7 +41,7 @@ impl RelationNames {
                 aliases[range] = format!("{stem}{suffix}");
             }
         }
-        let pseudo_relations = name_new_rows(plan, &mut aliases);
+        let pseudo_relations = alias_new_row_entries(plan, &mut aliases);
         let items = plan.ranges.iter().filter(|range| {
             !matches!(range.kind, RangeKind::Computed(_) | RangeKind::NewRow | RangeKind::SubPlan(_))
         });
@@ -56,7 +56,7 @@ impl RelationNames {
 
 /// Gives the range-table entry for each ModifyTable node's new row the alias of the target table. Returns the new-row
 /// entries whose alias is not that of a table, such as EXCLUDED.
-fn name_new_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
+fn alias_new_row_entries(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     let mut rows = Vec::from_iter(
         (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),
     );
@@ -64,7 +64,7 @@ fn name_new_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
         let NodeKind::ModifyTable(modify) = &node.kind else { continue };
         for &row in &rows {
             if plan.ranges[row].alias == plan.ranges[modify.range].alias
-                && plan.column_slots.get(&(row, 1)) == Some(&modify.new_row.plus(0))
+                && plan.column_slots.get(&(row, 1)) == Some(&modify.new_row.column_slot(0))
             {
                 aliases[row] = aliases[modify.range].clone();
             }
@@ -87,7 +87,7 @@ fn is_empty_from_clause(kind: &NodeKind) -> bool {
 }
 
 /// The range-table entry that a node reads or changes.
-pub(crate) fn range_of(kind: &NodeKind) -> Option<usize> {
+pub(crate) fn node_range(kind: &NodeKind) -> Option<usize> {
     match kind {
         NodeKind::ModifyTable(node) => Some(node.range),
         NodeKind::Append { range, .. } => *range,

@@ -6,7 +6,7 @@ mod grouping_sets;
 mod window;
 
 use super::disabled::{displayed_estimate, is_disabled};
-use super::expr::{Prefix, Printer};
+use super::expr::{ColumnPrefix, Printer};
 use super::layout::{Attachment, Layout, LineRole, is_append};
 use super::names::{ObjectName, RelationNames, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
@@ -26,7 +26,7 @@ pub(super) struct ExplainNode {
     /// Its relationship to its parent: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan` or `SubPlan`.
     pub relationship: Option<&'static str>,
     /// The heading of a subplan or WITH query.
-    pub subplan: Option<String>,
+    pub subplan_heading: Option<String>,
     /// The `Node Type` property of the structured formats.
     pub node_type: &'static str,
     /// The node's title in the text format, which precedes the costs and row counts.
@@ -35,7 +35,7 @@ pub(super) struct ExplainNode {
     pub title_properties: Vec<(&'static str, Property)>,
     pub estimate: Option<Estimate>,
     pub stats: Option<NodeStats>,
-    pub timing: bool,
+    pub shows_timing: bool,
     pub properties: Vec<(&'static str, Property)>,
     pub children: Vec<ExplainNode>,
 }
@@ -68,9 +68,9 @@ pub(super) enum Property {
 pub(super) struct Summary<'a> {
     pub planning_ms: Option<f64>,
     pub execution_ms: Option<f64>,
-    pub analyzed: bool,
-    pub planning: Vec<(&'static str, Property)>,
-    pub serialization: Vec<(&'static str, Property)>,
+    pub is_analyzed: bool,
+    pub planning_properties: Vec<(&'static str, Property)>,
+    pub serialization_properties: Vec<(&'static str, Property)>,
     pub settings: &'a [(&'static str, String)],
     pub query_id: Option<i64>,
     pub query_text: Option<&'a str>,
@@ -81,7 +81,7 @@ pub(super) struct Summary<'a> {
 pub(super) struct Explainer<'a> {
     pub plan: &'a Plan,
     pub options: &'a ExplainOptions,
-    pub measured: Option<&'a Measurements>,
+    pub measurements: Option<&'a Measurements>,
     pub context: &'a ExplainContext<'a>,
     pub layout: &'a Layout<'a>,
     pub names: &'a RelationNames,
@@ -99,16 +99,16 @@ impl Explainer<'_> {
             LineRole::Result => ("Result", "Result".to_owned(), Vec::new()),
             LineRole::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
         };
-        let stats = self.measured.and_then(|measured| measured.nodes.get(line.node.index()).copied());
+        let stats = self.measurements.and_then(|measured| measured.nodes.get(line.node.index()).copied());
         Ok(ExplainNode {
             relationship,
-            subplan: None,
+            subplan_heading: None,
             node_type,
             title,
             title_properties,
             estimate: self.options.costs.then(|| displayed_estimate(self.plan, node.estimate)),
             stats,
-            timing: self.options.timing,
+            shows_timing: self.options.timing,
             properties: self.properties(node, stats)?,
             children: self.children(&node.kind)?,
         })
@@ -129,15 +129,15 @@ impl Explainer<'_> {
         let mut list = Vec::from_iter(
             is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag && is_node))),
         );
-        let has_output = !(line.row.is_empty() || is_node && is_append(&node.kind));
+        let has_output = !(line.output_row.is_empty() || is_node && is_append(&node.kind));
         if self.options.verbose && has_output {
             let printer = Printer { verbose: false, ..self.printer() };
-            let row = line.row.iter().map(|entry| printer.output_entry(entry));
+            let row = line.output_row.iter().map(|entry| printer.print_output_entry(entry));
             list.push(("Output", Property::List(row.collect::<PgResult<_>>()?)));
         }
         if is_node {
-            list.extend(self.inner_unique(&node.kind));
-            list.extend(self.details(node, stats)?);
+            list.extend(self.inner_unique_property(&node.kind));
+            list.extend(self.detail_properties(node, stats)?);
             if matches!(node.kind, NodeKind::Append { .. } | NodeKind::MergeAppend(_)) {
                 let count = (crate::node::children(&node.kind).len() - line.inputs.len()) as u64;
                 list.push((
@@ -148,13 +148,13 @@ impl Explainer<'_> {
             if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
                 && Behavior::RevisedExplain.is_on()
             {
-                list.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.searches))));
+                list.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.index_searches))));
             }
         }
         if self.options.buffers {
-            list.extend(stats.unwrap_or_default().usage.buffers());
+            list.extend(stats.unwrap_or_default().usage.buffer_properties());
         }
-        list.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal()));
+        list.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal_properties()));
         Ok(list)
     }
 
@@ -163,20 +163,20 @@ impl Explainer<'_> {
         use NodeKind as K;
         let line = &self.layout.lines[self.line_index];
         let (mut views, mut subplans) = (Vec::new(), Vec::new());
-        for &(attached, line_index) in &line.attached {
+        for &(attached, line_index) in &line.attachments {
             let (list, relationship) = match attached {
                 Attachment::SubPlan(_) => (&mut subplans, "SubPlan"),
                 Attachment::Cte(_) | Attachment::InitPlan(_) => (&mut views, "InitPlan"),
             };
-            let subplan = match attached {
+            let subplan_heading = match attached {
                 Attachment::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
                 Attachment::InitPlan(id) | Attachment::SubPlan(id) => {
                     let number = self.layout.labels[id.index()].number;
-                    Some(format!("{relationship} {number}{}", self.printer().returned_params(id)))
+                    Some(format!("{relationship} {number}{}", self.printer().returned_params_suffix(id)))
                 }
             };
             list.push(ExplainNode {
-                subplan,
+                subplan_heading,
                 ..Explainer { line_index, ..*self }.explain_node(Some(relationship))?
             });
         }
@@ -195,11 +195,11 @@ impl Explainer<'_> {
         Ok(views)
     }
 
-    fn inner_unique(&self, kind: &NodeKind) -> Option<(&'static str, Property)> {
+    fn inner_unique_property(&self, kind: &NodeKind) -> Option<(&'static str, Property)> {
         let is_unique = match kind {
-            NodeKind::NestedLoop(join) => join.single_match,
-            NodeKind::HashJoin(join) => join.single_match,
-            NodeKind::MergeJoin(join) => join.single_match,
+            NodeKind::NestedLoop(join) => join.stops_at_first_match,
+            NodeKind::HashJoin(join) => join.stops_at_first_match,
+            NodeKind::MergeJoin(join) => join.stops_at_first_match,
             _ => return None,
         };
         Some((
@@ -242,7 +242,7 @@ impl Explainer<'_> {
             }
             NodeKind::BitmapAnd(_) => plain("BitmapAnd"),
             NodeKind::BitmapOr(_) => plain("BitmapOr"),
-            NodeKind::TidScan(scan) if scan.tids[0].1.is_bound() => {
+            NodeKind::TidScan(scan) if scan.tids[0].1.is_range_bound() => {
                 self.scan_title("Tid Range Scan", scan.scan.range)?
             }
             NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.range)?,
@@ -255,9 +255,9 @@ impl Explainer<'_> {
             NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.range)?,
             NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range)?,
             NodeKind::WorkTableScan(scan) => self.scan_title("WorkTable Scan", scan.range)?,
-            NodeKind::NestedLoop(join) => join_title("Nested Loop", "Nested Loop", join.join),
-            NodeKind::MergeJoin(join) => join_title("Merge Join", "Merge", join.join),
-            NodeKind::HashJoin(join) => join_title("Hash Join", "Hash", join.join),
+            NodeKind::NestedLoop(join) => join_title("Nested Loop", "Nested Loop", join.join_type),
+            NodeKind::MergeJoin(join) => join_title("Merge Join", "Merge", join.join_type),
+            NodeKind::HashJoin(join) => join_title("Hash Join", "Hash", join.join_type),
             NodeKind::Hash(_) => plain("Hash"),
             NodeKind::Material(_) => plain("Materialize"),
             NodeKind::Memoize { .. } => plain("Memoize"),
@@ -278,7 +278,7 @@ impl Explainer<'_> {
             }
             NodeKind::LockRows(_) => plain("LockRows"),
             NodeKind::ModifyTable(modify) => {
-                let (operation, on, mut words) = self.target_title(modify)?;
+                let (operation, on, mut words) = self.modify_table_title(modify)?;
                 words.insert(0, ("Operation", Property::Text(operation.to_owned())));
                 ("ModifyTable", format!("{operation}{on}"), words)
             }
@@ -287,7 +287,7 @@ impl Explainer<'_> {
 
     /// Returns the title of a ModifyTable node in parts, such as `Update` and ` on t alias`.
     #[allow(clippy::type_complexity)]
-    pub(super) fn target_title(
+    pub(super) fn modify_table_title(
         &self,
         modify: &ModifyTable,
     ) -> PgResult<(&'static str, String, Vec<(&'static str, Property)>)> {
@@ -314,7 +314,7 @@ impl Explainer<'_> {
             RangeKind::Relation { .. } => match table_name(self.plan, range, self.context)? {
                 Some(table) => {
                     words.push(("Relation Name", Property::Text(table.name.to_string())));
-                    self.qualified(table, &mut words)
+                    self.display_and_plain_name(table, &mut words)
                 }
                 None => (quote_identifier(alias).to_string(), alias.clone()),
             },
@@ -325,7 +325,7 @@ impl Explainer<'_> {
                 (quote_identifier(&cte).to_string(), cte)
             }
             RangeKind::Function
-                if let Some(form @ Expr::Call(call)) = self.only_function(range)
+                if let Some(form @ Expr::Call(call)) = self.single_function_call(range)
                     && form.is_table_func() =>
             {
                 words.push(("Table Function Name", Property::Text(call.name.to_string())));
@@ -334,7 +334,7 @@ impl Explainer<'_> {
             RangeKind::Function => match self.function_name(range)? {
                 Some(function) => {
                     words.push(("Function Name", Property::Text(function.name.to_string())));
-                    self.qualified(function, &mut words)
+                    self.display_and_plain_name(function, &mut words)
                 }
                 None => (quote_identifier(alias).to_string(), alias.clone()),
             },
@@ -349,7 +349,7 @@ impl Explainer<'_> {
         Ok((name, title, words))
     }
 
-    fn only_function(&self, range: usize) -> Option<&Expr> {
+    fn single_function_call(&self, range: usize) -> Option<&Expr> {
         self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::FunctionScan(scan) if scan.range == range && scan.functions.len() == 1 => {
                 Some(&scan.functions[0].expr)
@@ -360,13 +360,17 @@ impl Explainer<'_> {
 
     /// Returns the name of the function, if a FROM item consists of one plain call.
     fn function_name(&self, range: usize) -> PgResult<Option<ObjectName>> {
-        let Some(Expr::Call(call)) = self.only_function(range) else { return Ok(None) };
+        let Some(Expr::Call(call)) = self.single_function_call(range) else { return Ok(None) };
         let found = self.context.catalog.proc_by_oid(call.proc_oid)?;
         found.map(|row| ObjectName::new(row.pronamespace, &row.proname, self.context)).transpose()
     }
 
     /// Returns an object's name as it is shown (quoted, and qualified with VERBOSE), and its plain name.
-    fn qualified(&self, object: ObjectName, words: &mut Vec<(&'static str, Property)>) -> (String, String) {
+    fn display_and_plain_name(
+        &self,
+        object: ObjectName,
+        words: &mut Vec<(&'static str, Property)>,
+    ) -> (String, String) {
         let mut shown = quote_identifier(&object.name).to_string();
         if self.options.verbose {
             words.push(("Schema", Property::Text(object.schema.to_string())));
@@ -375,8 +379,8 @@ impl Explainer<'_> {
         (shown, object.name.to_string())
     }
 
-    pub(super) fn scan_prefix(&self, range: usize) -> Prefix {
-        if self.options.verbose { Prefix::Always } else { Prefix::Except(range) }
+    pub(super) fn scan_prefix(&self, range: usize) -> ColumnPrefix {
+        if self.options.verbose { ColumnPrefix::Always } else { ColumnPrefix::ExceptRange(range) }
     }
 }
 

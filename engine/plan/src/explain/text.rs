@@ -3,30 +3,34 @@
 use super::properties::{ExplainNode, Property, Summary};
 use std::fmt::Write;
 
-pub(super) fn write(root: &ExplainNode, summary: &Summary<'_>) -> Vec<String> {
+pub(super) fn format_text(root: &ExplainNode, summary: &Summary<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(summary.query_text.map(|text| format!("Query Text: {text}")));
-    node(root, 0, &mut lines);
+    write_node(root, 0, &mut lines);
     if !summary.settings.is_empty() {
         let settings: Vec<String> =
             summary.settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
         lines.push(format!("Settings: {}", settings.join(", ")));
     }
     lines.extend(summary.query_id.map(|id| format!("Query Identifier: {id}")));
-    if whole_lines(&summary.planning).next().is_some() {
+    if line_properties(&summary.planning_properties).next().is_some() {
         lines.push("Planning:".into());
     }
-    lines.extend(whole_lines(&summary.planning).map(|line| format!("  {line}")));
+    lines.extend(line_properties(&summary.planning_properties).map(|line| format!("  {line}")));
     if let Some(ms) = summary.planning_ms {
         lines.push(format!("Planning Time: {ms:.3} ms"));
     }
-    lines.extend(whole_lines(&summary.serialization).enumerate().map(|(at, line)| spaces(at.min(1)) + line));
+    lines.extend(
+        line_properties(&summary.serialization_properties)
+            .enumerate()
+            .map(|(at, line)| indentation(at.min(1)) + line),
+    );
     if let Some(ms) = summary.execution_ms {
         lines.push(format!("Execution Time: {ms:.3} ms"));
     }
     lines
 }
 
-fn whole_lines<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<Item = &'a str> {
+fn line_properties<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<Item = &'a str> {
     properties.iter().filter_map(|(_, property)| match property {
         Property::Line(line) => Some(line.as_str()),
         _ => None,
@@ -34,12 +38,12 @@ fn whole_lines<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<
 }
 
 /// Writes a node and its children. `indent` is in units of two spaces.
-fn node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
-    if let Some(name) = &view.subplan {
-        lines.push(format!("{}{name}", spaces(indent)));
+fn write_node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
+    if let Some(name) = &view.subplan_heading {
+        lines.push(format!("{}{name}", indentation(indent)));
         indent += 1;
     }
-    let mut line = spaces(indent);
+    let mut line = indentation(indent);
     if indent > 0 {
         line.push_str("->  ");
         indent += 2;
@@ -54,7 +58,7 @@ fn node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
             Property::List(items) => items.join(", "),
             Property::Count(count) => count.to_string(),
             Property::Line(line) => {
-                lines.push(format!("{}{line}", spaces(indent)));
+                lines.push(format!("{}{line}", indentation(indent)));
                 continue;
             }
             Property::Flag(true) => "true".into(),
@@ -68,10 +72,10 @@ fn node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
                 continue;
             }
         };
-        lines.push(format!("{}{name}: {value}", spaces(indent)));
+        lines.push(format!("{}{name}: {value}", indentation(indent)));
     }
     for child in &view.children {
-        node(child, indent, lines);
+        write_node(child, indent, lines);
     }
 }
 
@@ -80,7 +84,7 @@ fn write_costs_and_actuals(view: &ExplainNode, line: &mut String) {
         let _ = write!(
             line,
             "  (cost={:.2}..{:.2} rows={:.0} width={})",
-            cost.startup, cost.total, cost.rows, cost.width
+            cost.startup_cost, cost.total_cost, cost.rows, cost.width
         );
     }
     let Some(stats) = view.stats else { return };
@@ -89,8 +93,8 @@ fn write_costs_and_actuals(view: &ExplainNode, line: &mut String) {
         return;
     }
     let loops = stats.loops as f64;
-    let rows = format!("{:.*}", super::row_digits(), stats.rows as f64 / loops);
-    if view.timing {
+    let rows = format!("{:.*}", super::row_count_decimals(), stats.rows as f64 / loops);
+    if view.shows_timing {
         let (startup, total) = (stats.startup_ms / loops, stats.total_ms / loops);
         let _ = write!(line, " (actual time={startup:.3}..{total:.3} rows={rows} loops={loops:.0})");
     } else {
@@ -98,6 +102,6 @@ fn write_costs_and_actuals(view: &ExplainNode, line: &mut String) {
     }
 }
 
-fn spaces(indent: usize) -> String {
+fn indentation(indent: usize) -> String {
     " ".repeat(indent * 2)
 }

@@ -6,13 +6,13 @@ use super::properties::Property;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeUsage {
     /// Blocks found in the buffer pool.
-    pub hit: u64,
+    pub shared_hit_blocks: u64,
     /// Blocks read from storage.
-    pub read: u64,
+    pub shared_read_blocks: u64,
     /// Blocks read from temporary files.
-    pub temp_read: u64,
+    pub temp_read_blocks: u64,
     /// Blocks written to temporary files.
-    pub temp_written: u64,
+    pub temp_written_blocks: u64,
     /// The number of WAL records.
     pub wal_records: u64,
     /// The total size of the WAL records.
@@ -22,29 +22,34 @@ pub struct NodeUsage {
 impl NodeUsage {
     /// Returns the BUFFERS properties. The dirtied, written and local counts are always 0, because the buffer pool
     /// never writes a page and also holds temporary tables.
-    pub(super) fn buffers(&self) -> Vec<(&'static str, Property)> {
-        let shared = format_counters("shared", [("hit", self.hit), ("read", self.read)]);
-        let temp = format_counters("temp", [("read", self.temp_read), ("written", self.temp_written)]);
+    pub(super) fn buffer_properties(&self) -> Vec<(&'static str, Property)> {
+        let shared =
+            format_counters("shared", [("hit", self.shared_hit_blocks), ("read", self.shared_read_blocks)]);
+        let temp =
+            format_counters("temp", [("read", self.temp_read_blocks), ("written", self.temp_written_blocks)]);
         let line = shared.into_iter().chain(temp).reduce(|shared, temp| format!("{shared}, {temp}"));
         let parts = [
-            ("Shared Hit Blocks", self.hit),
-            ("Shared Read Blocks", self.read),
+            ("Shared Hit Blocks", self.shared_hit_blocks),
+            ("Shared Read Blocks", self.shared_read_blocks),
             ("Shared Dirtied Blocks", 0),
             ("Shared Written Blocks", 0),
             ("Local Hit Blocks", 0),
             ("Local Read Blocks", 0),
             ("Local Dirtied Blocks", 0),
             ("Local Written Blocks", 0),
-            ("Temp Read Blocks", self.temp_read),
-            ("Temp Written Blocks", self.temp_written),
+            ("Temp Read Blocks", self.temp_read_blocks),
+            ("Temp Written Blocks", self.temp_written_blocks),
         ];
-        properties(line.map(|line| format!("Buffers: {line}")), &parts)
+        counter_properties(line.map(|line| format!("Buffers: {line}")), &parts)
     }
 
     /// Returns the WAL properties. The FPI count is always 0, because the log needs no full page images.
-    pub(super) fn wal(&self) -> Vec<(&'static str, Property)> {
+    pub(super) fn wal_properties(&self) -> Vec<(&'static str, Property)> {
         let line = format_counters("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
-        properties(line, &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)])
+        counter_properties(
+            line,
+            &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)],
+        )
     }
 }
 
@@ -59,15 +64,15 @@ pub struct PlanningMemory {
 impl PlanningMemory {
     /// Adds up the sizes of the nodes, slots, call sites, subplans and range-table entries.
     pub fn measure(plan: &crate::node::Plan) -> Self {
-        fn bytes<T>(items: &Vec<T>) -> [usize; 2] {
+        fn used_and_allocated_bytes<T>(items: &Vec<T>) -> [usize; 2] {
             [items.len() * size_of::<T>(), items.capacity() * size_of::<T>()]
         }
         let all = [
-            bytes(&plan.nodes),
-            bytes(&plan.frame),
-            bytes(&plan.call_sites),
-            bytes(&plan.subplans),
-            bytes(&plan.ranges),
+            used_and_allocated_bytes(&plan.nodes),
+            used_and_allocated_bytes(&plan.frame),
+            used_and_allocated_bytes(&plan.call_sites),
+            used_and_allocated_bytes(&plan.subplans),
+            used_and_allocated_bytes(&plan.ranges),
         ];
         let sum = |at: usize| -> u64 { all.iter().map(|sizes| sizes[at] as u64).sum() };
         PlanningMemory { used_bytes: sum(0), allocated_bytes: sum(1) }
@@ -76,7 +81,7 @@ impl PlanningMemory {
     pub(super) fn properties(&self) -> Vec<(&'static str, Property)> {
         let (used, allocated) = (self.used_bytes.div_ceil(1024), self.allocated_bytes.div_ceil(1024));
         let line = format!("Memory: used={used}kB  allocated={allocated}kB");
-        properties(Some(line), &[("Memory Used", used), ("Memory Allocated", allocated)])
+        counter_properties(Some(line), &[("Memory Used", used), ("Memory Allocated", allocated)])
     }
 }
 
@@ -105,7 +110,7 @@ impl Serialization {
             ("Format", Property::StructuredWord(format)),
         ]);
         if options.buffers {
-            list.extend(self.usage.buffers());
+            list.extend(self.usage.buffer_properties());
         }
         list
     }
@@ -121,7 +126,7 @@ fn format_counters(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
     (!words.is_empty()).then(|| format!("{head}{words}"))
 }
 
-fn properties(line: Option<String>, parts: &[(&'static str, u64)]) -> Vec<(&'static str, Property)> {
+fn counter_properties(line: Option<String>, parts: &[(&'static str, u64)]) -> Vec<(&'static str, Property)> {
     let parts = parts.iter().map(|(name, count)| (*name, Property::StructuredCount(*count)));
     parts.chain(line.map(|line| ("", Property::Line(line)))).collect()
 }

@@ -3,7 +3,7 @@
 //! A syntax error stops the parsing, and the hints before it still apply. Invalid arguments invalidate only their own
 //! hint.
 
-use super::{Hint, HintKind, Hints, IndexNames, LeadingJoin, Methods, Parallelism, RowCorrection};
+use super::{Hint, HintKind, Hints, IndexNames, LeadingJoin, MethodSet, Parallelism, RowCorrection};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl Hints {
         }
         let mut subjects = HashSet::new();
         for hint in list.iter_mut().rev() {
-            hint.is_duplicate = subject(&hint.kind).is_some_and(|subject| !subjects.insert(subject));
+            hint.is_duplicate = kind_and_target(&hint.kind).is_some_and(|subject| !subjects.insert(subject));
         }
         Hints(list.into_iter().map(Arc::new).collect())
     }
@@ -56,7 +56,7 @@ fn new_hint(text: String, kind: Result<HintKind, ErrorDetail>) -> Hint {
 }
 
 /// Returns the kind and the target of a hint. If several hints have the same ones, the last hint wins.
-fn subject(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
+fn kind_and_target(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
     let mut names = match kind {
         HintKind::Scan { table, .. }
         | HintKind::DisableIndex { table, .. }
@@ -76,13 +76,13 @@ fn subject(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<Str
 
 #[derive(Clone, Copy)]
 enum Keyword {
-    Scan(Methods),
-    IndexScan(Methods),
-    IndexScanRegexp(Methods),
-    NoScan(Methods),
+    Scan(MethodSet),
+    IndexScan(MethodSet),
+    IndexScanRegexp(MethodSet),
+    NoScan(MethodSet),
     DisableIndex,
-    Join(Methods),
-    NoJoin(Methods),
+    Join(MethodSet),
+    NoJoin(MethodSet),
     Memoize(bool),
     Leading,
     Rows,
@@ -91,29 +91,29 @@ enum Keyword {
 }
 
 /// Index scans and index-only scans together. An index-only scan counts as an index scan that need not read the table.
-const BOTH_INDEX_SCANS: Methods = Methods(Methods::INDEX_SCAN.0 | Methods::INDEX_ONLY_SCAN.0);
+const BOTH_INDEX_SCANS: MethodSet = MethodSet(MethodSet::INDEX_SCAN.0 | MethodSet::INDEX_ONLY_SCAN.0);
 
 const KEYWORDS: &[(&str, Keyword)] = &[
-    ("SeqScan", Keyword::Scan(Methods::SEQ_SCAN)),
-    ("TidScan", Keyword::Scan(Methods::TID_SCAN)),
-    ("IndexScan", Keyword::IndexScan(Methods::INDEX_SCAN)),
+    ("SeqScan", Keyword::Scan(MethodSet::SEQ_SCAN)),
+    ("TidScan", Keyword::Scan(MethodSet::TID_SCAN)),
+    ("IndexScan", Keyword::IndexScan(MethodSet::INDEX_SCAN)),
     ("IndexOnlyScan", Keyword::IndexScan(BOTH_INDEX_SCANS)),
-    ("BitmapScan", Keyword::IndexScan(Methods::BITMAP_SCAN)),
-    ("IndexScanRegexp", Keyword::IndexScanRegexp(Methods::INDEX_SCAN)),
+    ("BitmapScan", Keyword::IndexScan(MethodSet::BITMAP_SCAN)),
+    ("IndexScanRegexp", Keyword::IndexScanRegexp(MethodSet::INDEX_SCAN)),
     ("IndexOnlyScanRegexp", Keyword::IndexScanRegexp(BOTH_INDEX_SCANS)),
-    ("BitmapScanRegexp", Keyword::IndexScanRegexp(Methods::BITMAP_SCAN)),
-    ("NoSeqScan", Keyword::NoScan(Methods::SEQ_SCAN)),
-    ("NoTidScan", Keyword::NoScan(Methods::TID_SCAN)),
+    ("BitmapScanRegexp", Keyword::IndexScanRegexp(MethodSet::BITMAP_SCAN)),
+    ("NoSeqScan", Keyword::NoScan(MethodSet::SEQ_SCAN)),
+    ("NoTidScan", Keyword::NoScan(MethodSet::TID_SCAN)),
     ("NoIndexScan", Keyword::NoScan(BOTH_INDEX_SCANS)),
-    ("NoIndexOnlyScan", Keyword::NoScan(Methods::INDEX_ONLY_SCAN)),
-    ("NoBitmapScan", Keyword::NoScan(Methods::BITMAP_SCAN)),
+    ("NoIndexOnlyScan", Keyword::NoScan(MethodSet::INDEX_ONLY_SCAN)),
+    ("NoBitmapScan", Keyword::NoScan(MethodSet::BITMAP_SCAN)),
     ("DisableIndex", Keyword::DisableIndex),
-    ("NestLoop", Keyword::Join(Methods::NESTED_LOOP)),
-    ("HashJoin", Keyword::Join(Methods::HASH_JOIN)),
-    ("MergeJoin", Keyword::Join(Methods::MERGE_JOIN)),
-    ("NoNestLoop", Keyword::NoJoin(Methods::NESTED_LOOP)),
-    ("NoHashJoin", Keyword::NoJoin(Methods::HASH_JOIN)),
-    ("NoMergeJoin", Keyword::NoJoin(Methods::MERGE_JOIN)),
+    ("NestLoop", Keyword::Join(MethodSet::NESTED_LOOP)),
+    ("HashJoin", Keyword::Join(MethodSet::HASH_JOIN)),
+    ("MergeJoin", Keyword::Join(MethodSet::MERGE_JOIN)),
+    ("NoNestLoop", Keyword::NoJoin(MethodSet::NESTED_LOOP)),
+    ("NoHashJoin", Keyword::NoJoin(MethodSet::HASH_JOIN)),
+    ("NoMergeJoin", Keyword::NoJoin(MethodSet::MERGE_JOIN)),
     ("Memoize", Keyword::Memoize(true)),
     ("NoMemoize", Keyword::Memoize(false)),
     ("Leading", Keyword::Leading),
@@ -128,7 +128,7 @@ fn read_hint(rest: &mut &str) -> Result<Hint, ErrorDetail> {
     let &(name, keyword) = found.ok_or_else(|| format!("Unrecognized hint keyword \"{word}\"."))?;
     *rest = rest.trim_start().strip_prefix('(').ok_or("An opening parenthesis is missing.")?;
     let arguments = read_arguments(rest, 0)?;
-    Ok(new_hint(format!("{name}{}", format_arguments(&arguments)), kind_of(name, keyword, arguments)))
+    Ok(new_hint(format!("{name}{}", format_arguments(&arguments)), parse_hint_kind(name, keyword, arguments)))
 }
 
 fn ends_word(c: char) -> bool {
@@ -185,22 +185,22 @@ fn format_arguments(arguments: &[Argument]) -> String {
     format!("({})", Vec::from_iter(parts).join(" "))
 }
 
-fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<HintKind, ErrorDetail> {
+fn parse_hint_kind(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<HintKind, ErrorDetail> {
     if let (Keyword::Leading, [pair @ Argument::List(_)]) = (keyword, &arguments[..]) {
         let (mut tables, mut joins) = (Vec::new(), Vec::new());
-        add_pair(pair, &mut tables, &mut joins)?;
-        return Ok(HintKind::Leading { tables, joins, is_directed: true });
+        add_leading_argument(pair, &mut tables, &mut joins)?;
+        return Ok(HintKind::Leading { tables, joins, fixes_outer_side: true });
     }
     let words = arguments.into_iter().map(|argument| match argument {
         Argument::Word(word) => Ok(word),
         Argument::List(_) => Err(format!("{name} takes no parentheses here.")),
     });
     let words = words.collect::<Result<Vec<String>, ErrorDetail>>()?;
-    let all_but = |methods: Methods| Methods(!methods.0);
-    let scan = |table: &String, methods, is_forced, indexes| HintKind::Scan {
+    let all_but = |methods: MethodSet| MethodSet(!methods.0);
+    let scan = |table: &String, methods, forces_methods, indexes| HintKind::Scan {
         table: table.clone(),
         methods,
-        is_forced,
+        forces_methods,
         indexes,
     };
     let needs = |what: &str| format!("{name} takes {what}.");
@@ -226,23 +226,24 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
             return Err(needs("at least two tables"));
         }
         (Keyword::Join(methods), tables) => {
-            HintKind::Join { tables: tables.to_vec(), methods, is_forced: true }
+            HintKind::Join { tables: tables.to_vec(), methods, forces_methods: true }
         }
         (Keyword::NoJoin(methods), tables) => {
-            HintKind::Join { tables: tables.to_vec(), methods: all_but(methods), is_forced: false }
+            HintKind::Join { tables: tables.to_vec(), methods: all_but(methods), forces_methods: false }
         }
         (Keyword::Memoize(is_allowed), tables) => HintKind::Memoize { tables: tables.to_vec(), is_allowed },
         (Keyword::Leading, tables) => {
             let joins = (1..tables.len()).map(|at| [0..at, at..at + 1]).collect();
-            HintKind::Leading { tables: tables.to_vec(), joins, is_directed: false }
+            HintKind::Leading { tables: tables.to_vec(), joins, fixes_outer_side: false }
         }
         (Keyword::Rows, [tables @ .., number]) if tables.len() > 1 => {
-            HintKind::Rows { tables: tables.to_vec(), correction: correction(number)? }
+            HintKind::Rows { tables: tables.to_vec(), correction: parse_row_correction(number)? }
         }
         (Keyword::Rows, _) => return Err(needs("at least two tables and a correction")),
-        (Keyword::Parallel, [table, workers, strength @ ..]) if strength.len() < 2 => {
-            HintKind::Parallel { table: table.clone(), parallelism: parallelism(workers, strength.first())? }
-        }
+        (Keyword::Parallel, [table, workers, strength @ ..]) if strength.len() < 2 => HintKind::Parallel {
+            table: table.clone(),
+            parallelism: parse_parallelism(workers, strength.first())?,
+        },
         (Keyword::Parallel, _) => {
             return Err(needs("a table, a number of workers, and optionally soft or hard"));
         }
@@ -253,7 +254,7 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
 
 /// Adds one argument of a `Leading` hint, which is a table or a parenthesized pair. The join of a pair is added after
 /// the joins nested in it.
-fn add_pair(
+fn add_leading_argument(
     argument: &Argument,
     tables: &mut Vec<String>,
     joins: &mut Vec<LeadingJoin>,
@@ -263,16 +264,16 @@ fn add_pair(
         Argument::List(list) => {
             let [outer, inner] = &list[..] else { return Err("A pair in Leading has two sides.".into()) };
             let start = tables.len();
-            add_pair(outer, tables, joins)?;
+            add_leading_argument(outer, tables, joins)?;
             let middle = tables.len();
-            add_pair(inner, tables, joins)?;
+            add_leading_argument(inner, tables, joins)?;
             joins.push([start..middle, middle..tables.len()]);
         }
     }
     Ok(())
 }
 
-fn correction(text: &str) -> Result<RowCorrection, ErrorDetail> {
+fn parse_row_correction(text: &str) -> Result<RowCorrection, ErrorDetail> {
     let mut chars = text.chars();
     let sign = chars.next();
     match (sign, chars.as_str().parse::<f64>().ok().filter(|number| number.is_finite())) {
@@ -284,7 +285,7 @@ fn correction(text: &str) -> Result<RowCorrection, ErrorDetail> {
     }
 }
 
-fn parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, ErrorDetail> {
+fn parse_parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, ErrorDetail> {
     let number = workers.parse::<usize>().ok().filter(|number| *number <= MAX_WORKERS);
     let workers = number.ok_or_else(|| format!("The number of workers must be from 0 to {MAX_WORKERS}."))?;
     match strength.map(|word| word.to_ascii_lowercase()).as_deref() {
@@ -298,7 +299,7 @@ fn parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, 
 mod tests {
     use super::*;
 
-    fn check(text: &str, expected: &[&str]) {
+    fn assert_parses_as(text: &str, expected: &[&str]) {
         let hints = Hints::parse(text);
         let found = hints.all().map(|hint| format!("{:?} {}", hint.outcome(), hint.text));
         assert_eq!(Vec::from_iter(found), expected, "{text}");
@@ -306,14 +307,20 @@ mod tests {
 
     #[test]
     fn hints_are_read_up_to_a_syntax_error() {
-        check(" ", &[]);
-        check("seqscan ( t )Leading((a(b c)))", &["NotUsed SeqScan(t)", "NotUsed Leading((a (b c)))"]);
-        check(r#"IndexScan("a ""b" "é")"#, &[r#"NotUsed IndexScan("a ""b" é)"#]);
-        check("SeqScan(a) Full(b) SeqScan(c)", &["NotUsed SeqScan(a)", "Error Full(b) SeqScan(c)"]);
-        check("SeqScan(a) /* b */", &["Error SeqScan(a) /* b */"]);
+        assert_parses_as(" ", &[]);
+        assert_parses_as(
+            "seqscan ( t )Leading((a(b c)))",
+            &["NotUsed SeqScan(t)", "NotUsed Leading((a (b c)))"],
+        );
+        assert_parses_as(r#"IndexScan("a ""b" "é")"#, &[r#"NotUsed IndexScan("a ""b" é)"#]);
+        assert_parses_as(
+            "SeqScan(a) Full(b) SeqScan(c)",
+            &["NotUsed SeqScan(a)", "Error Full(b) SeqScan(c)"],
+        );
+        assert_parses_as("SeqScan(a) /* b */", &["Error SeqScan(a) /* b */"]);
         for text in ["SeqScan", "SeqScan(a", "SeqScan(\"a)", ")", &format!("Leading{}", "(".repeat(100_000))]
         {
-            check(text, &[&format!("Error {text}")]);
+            assert_parses_as(text, &[&format!("Error {text}")]);
         }
     }
 
@@ -323,15 +330,21 @@ mod tests {
             Leading((a b c));Leading((a b) c);Rows(a #1);Rows(a b 1);Rows(a b #nan);Parallel(a);Parallel(a -1);\
             Parallel(a 1 firm);Set(a)";
         for text in wrong.split(';') {
-            check(&format!("{text} TidScan(t)"), &[&format!("Error {text}"), "NotUsed TidScan(t)"]);
+            assert_parses_as(
+                &format!("{text} TidScan(t)"),
+                &[&format!("Error {text}"), "NotUsed TidScan(t)"],
+            );
         }
     }
 
     #[test]
     fn last_hint_for_the_same_target_wins() {
-        check("SeqScan(a) NoSeqScan(a)", &["Duplicate SeqScan(a)", "NotUsed NoSeqScan(a)"]);
-        check("HashJoin(a b) NestLoop(b a)", &["Duplicate HashJoin(a b)", "NotUsed NestLoop(b a)"]);
-        check("Leading(a b) Leading(c d)", &["Duplicate Leading(a b)", "NotUsed Leading(c d)"]);
-        check("HashJoin(a b) Rows(a b #1)", &["NotUsed HashJoin(a b)", "NotUsed Rows(a b #1)"]);
+        assert_parses_as("SeqScan(a) NoSeqScan(a)", &["Duplicate SeqScan(a)", "NotUsed NoSeqScan(a)"]);
+        assert_parses_as(
+            "HashJoin(a b) NestLoop(b a)",
+            &["Duplicate HashJoin(a b)", "NotUsed NestLoop(b a)"],
+        );
+        assert_parses_as("Leading(a b) Leading(c d)", &["Duplicate Leading(a b)", "NotUsed Leading(c d)"]);
+        assert_parses_as("HashJoin(a b) Rows(a b #1)", &["NotUsed HashJoin(a b)", "NotUsed Rows(a b #1)"]);
     }
 }

@@ -10,15 +10,15 @@ pub struct ColumnStats {
     /// Average width in bytes.
     pub width: i32,
     /// The number of distinct values if positive, their fraction of the rows if negative, or 0 if unknown.
-    pub distinct: f64,
+    pub n_distinct: f64,
     /// Most common values and their frequencies.
-    pub most_common: Vec<(Datum, f64)>,
+    pub most_common_values: Vec<(Datum, f64)>,
     /// The most common elements of arrays or `tsvector`s, and their frequencies among the non-NULL rows.
-    pub elements: Vec<(Datum, f64)>,
+    pub most_common_elements: Vec<(Datum, f64)>,
     /// Histogram bounds of the values that are not most common.
     pub histogram: Vec<Datum>,
     /// Correlation of physical and logical order, if computed.
     pub correlation: Option<f64>,
     /// Type-specific statistics, as returned by the type's own ANALYZE function.
-    pub summary: Vec<f32>,
+    pub type_specific_stats: Vec<f32>,
 }

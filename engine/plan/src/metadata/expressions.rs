@@ -26,7 +26,7 @@ pub fn operator_call(
 ) -> PgResult<Option<Expr>> {
     let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
     let Some(proc) = catalog.proc(facts.proc_oid)? else { return Ok(None) };
-    let Some(function) = catalog.function(proc.symbol()) else { return Ok(None) };
+    let Some(function) = catalog.internal_function(proc.symbol()) else { return Ok(None) };
     let arg_types = vec![left.ty().type_oid, right.ty().type_oid];
     Ok(Some(Expr::Call(Box::new(Call {
         proc_oid: facts.proc_oid,

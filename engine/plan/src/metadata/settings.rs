@@ -17,7 +17,7 @@ pub struct PlannerSettings {
     pub cursor_tuple_fraction: f64,
     pub from_collapse_limit: usize,
     pub join_collapse_limit: usize,
-    /// Planning fails if [`crate::Plan::prunable_partitions`] exceeds this limit. This is not a user setting.
+    /// Planning fails if [`crate::Plan::prunable_partition_count`] exceeds this limit. This is not a user setting.
     pub max_prunable_partitions: usize,
     pub enable_seqscan: bool,
     pub enable_indexscan: bool,
@@ -56,7 +56,7 @@ pub struct PlannerSettings {
     pub rechecks_all_rows: bool,
     /// Whether nested loops and data changes always compute rows ahead, as they otherwise do only for uncached pages
     /// (`redoubt.always_look_ahead`).
-    pub always_looks_ahead: bool,
+    pub always_computes_rows_ahead: bool,
     /// The maximum number of entries that an index scan copies at first, and of rows that it fetches in one visit to a
     /// page (`redoubt.batch_rows`).
     pub batch_rows: usize,
@@ -77,7 +77,7 @@ pub enum Rewrite {
     FunctionInlining,
     HashedExists,
     JoinRemoval,
-    LateValues,
+    DeferredDetoast,
     LateralPullup,
     MinMax,
     OrRestrictions,
@@ -163,7 +163,7 @@ impl Default for PlannerSettings {
             inlines_shared_ctes: false,
             verifies_plans: false,
             rechecks_all_rows: false,
-            always_looks_ahead: false,
+            always_computes_rows_ahead: false,
             batch_rows: 1024,
             hints: None,
         }

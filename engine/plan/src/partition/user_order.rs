@@ -21,11 +21,13 @@ pub struct UserOrder {
 
 impl UserOrder {
     pub(crate) fn compare(&self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
-        let ((call, function), arg_types) = (self.function, [self.type_oid; 2]);
+        let ((call, function_oid), arg_types) = (self.function, [self.type_oid; 2]);
         let context = CallContext::new(env).with_types(&arg_types, types::INT4);
-        match call(&CallContext { collation: self.collation, function, ..context }, &[a.clone(), b.clone()])?
-        {
-            Datum::Null => Err(PgError::internal(format!("function {function} returned NULL"))),
+        match call(
+            &CallContext { collation: self.collation, function_oid, ..context },
+            &[a.clone(), b.clone()],
+        )? {
+            Datum::Null => Err(PgError::internal(format!("function {function_oid} returned NULL"))),
             sign => Ok(sign.as_int4()?.cmp(&0)),
         }
     }
@@ -34,15 +36,15 @@ impl UserOrder {
 /// The sorted distinct values that the partition bounds have in one key column. A value's rank is derived from its
 /// position among them.
 #[derive(Clone, Debug)]
-pub(super) struct Ranks {
+pub(super) struct BoundRanks {
     column: usize,
     order: UserOrder,
     values: Vec<Datum>,
 }
 
-impl Ranks {
+impl BoundRanks {
     /// Returns the rank of a value: 2n + 1 if it equals the value at index n, and 2n if it sorts just before that.
-    fn rank_of(&self, env: &dyn Env, value: &Datum) -> PgResult<usize> {
+    fn rank(&self, env: &dyn Env, value: &Datum) -> PgResult<usize> {
         let (mut low, mut high) = (0, self.values.len());
         while low < high {
             let middle = usize::midpoint(low, high);
@@ -55,9 +57,9 @@ impl Ranks {
         Ok(2 * low)
     }
 
-    fn replace(&self, env: &dyn Env, value: &mut Datum) -> PgResult<()> {
+    fn replace_with_rank(&self, env: &dyn Env, value: &mut Datum) -> PgResult<()> {
         if !value.is_null() {
-            *value = Datum::Int8(self.rank_of(env, value)? as i64);
+            *value = Datum::Int8(self.rank(env, value)? as i64);
         }
         Ok(())
     }
@@ -76,29 +78,29 @@ impl PartitionLookup {
         count: usize,
     ) -> PgResult<Self> {
         let mut orders = Vec::from_iter(key.columns.iter().map(PartitionColumn::order));
-        let mut user_ranks = Vec::new();
+        let mut user_order_ranks = Vec::new();
         for (column, order) in
             key.columns.iter().enumerate().filter_map(|(at, part)| Some((at, part.user_order?)))
         {
-            let mut ranks = Ranks { column, order, values: Vec::new() };
+            let mut ranks = BoundRanks { column, order, values: Vec::new() };
             let values =
-                Vec::from_iter(bounds.to_mut().iter_mut().flat_map(|bound| values_of(bound, column)));
+                Vec::from_iter(bounds.to_mut().iter_mut().flat_map(|bound| bound_values(bound, column)));
             for value in values.iter().filter(|value| !value.is_null()) {
-                let rank = ranks.rank_of(env, value)?;
+                let rank = ranks.rank(env, value)?;
                 if rank.is_multiple_of(2) {
                     ranks.values.insert(rank / 2, Datum::clone(value));
                 }
             }
-            values.into_iter().try_for_each(|value| ranks.replace(env, value))?;
-            orders[column] = ValueOrder::plain(types::INT8);
-            user_ranks.push(ranks);
+            values.into_iter().try_for_each(|value| ranks.replace_with_rank(env, value))?;
+            orders[column] = ValueOrder::code_point(types::INT8);
+            user_order_ranks.push(ranks);
         }
-        Ok(Self { user_ranks, ..Self::new(key.strategy, orders, &bounds[..count]) })
+        Ok(Self { user_order_ranks, ..Self::new(key.strategy, orders, &bounds[..count]) })
     }
 
     /// Returns the comparison for the stored values of each key column.
-    pub fn orders(&self) -> &[ValueOrder] {
-        &self.types
+    pub fn key_orders(&self) -> &[ValueOrder] {
+        &self.key_orders
     }
 
     /// Finds the partition of a key like [`PartitionLookup::find_partition`], after converting the values with a
@@ -107,17 +109,19 @@ impl PartitionLookup {
     /// # Errors
     /// Fails if a user-defined comparison function fails.
     #[inline]
-    pub fn route(&self, env: &dyn Env, key: &[Datum], hash: u64) -> PgResult<Option<usize>> {
-        if self.user_ranks.is_empty() {
-            return Ok(self.find(key, hash));
+    pub fn route_key(&self, env: &dyn Env, key: &[Datum], hash: u64) -> PgResult<Option<usize>> {
+        if self.user_order_ranks.is_empty() {
+            return Ok(self.find_partition(key, hash));
         }
         let mut ranked = key.to_vec();
-        self.user_ranks.iter().try_for_each(|ranks| ranks.replace(env, &mut ranked[ranks.column]))?;
-        Ok(self.find(&ranked, hash))
+        self.user_order_ranks
+            .iter()
+            .try_for_each(|ranks| ranks.replace_with_rank(env, &mut ranked[ranks.column]))?;
+        Ok(self.find_partition(&ranked, hash))
     }
 }
 
-fn values_of(bound: &mut PartitionBound, column: usize) -> Vec<&mut Datum> {
+fn bound_values(bound: &mut PartitionBound, column: usize) -> Vec<&mut Datum> {
     match bound {
         PartitionBound::List(values) => values.iter_mut().collect(),
         PartitionBound::Range { from, to } => {

@@ -3,16 +3,16 @@
 use crate::builder::Builder;
 use crate::metadata::IndexColumn;
 use crate::node::KeyEquality;
-use redoubt_analyze::properties::{Properties, Volatility};
+use redoubt_analyze::properties::{FunctionProperties, Volatility};
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::collation::{self, Collator, INDETERMINATE};
+use redoubt_functions::collation::{self, Collator, INDETERMINATE_OID};
 use redoubt_functions::{Oid, ScalarFn, types};
 
 impl Builder<'_> {
     /// Returns the collator for a sort by `operator`, where 0 means the type's default order.
     pub(crate) fn sort_collator(&self, expr: &Expr, operator: Oid) -> PgResult<Option<&'static Collator>> {
-        let collator = collation::for_values(self.ctx.env, expr.ty().type_oid, expr.ty().collation)?;
+        let collator = collation::collator_for_type(self.ctx.env, expr.ty().type_oid, expr.ty().collation)?;
         if collator.is_none() || operator == 0 {
             return Ok(collator);
         }
@@ -33,27 +33,27 @@ impl Builder<'_> {
     }
 
     /// Returns the equality comparison for an expression's values.
-    pub(crate) fn equality_for(&self, expr: &Expr) -> PgResult<KeyEquality> {
+    pub(crate) fn value_equality(&self, expr: &Expr) -> PgResult<KeyEquality> {
         let ColumnType { type_oid, collation, .. } = expr.ty();
         Ok(KeyEquality {
             type_oid: self.base_type(type_oid)?,
             function: None,
-            collator: collation::for_equality(self.ctx.env, collation)?,
+            collator: collation::equality_collator(self.ctx.env, collation)?,
         })
     }
 
     /// Whether a collation is deterministic, so that only identical strings are equal.
     pub(crate) fn is_deterministic(&self, collation: Oid) -> bool {
-        matches!(collation::for_equality(self.ctx.env, collation), Ok(None))
+        matches!(collation::equality_collator(self.ctx.env, collation), Ok(None))
     }
 
     /// Whether a collation orders by code point.
-    pub(crate) fn is_by_code_point(&self, collation: Oid) -> bool {
-        matches!(collation::for_order(self.ctx.env, collation), Ok(None))
+    pub(crate) fn orders_by_code_point(&self, collation: Oid) -> bool {
+        matches!(collation::ordering_collator(self.ctx.env, collation), Ok(None))
     }
 
     /// Whether two collations consider the same strings equal.
-    pub(crate) fn same_equality(&self, a: Oid, b: Oid) -> bool {
+    pub(crate) fn have_same_equality(&self, a: Oid, b: Oid) -> bool {
         a == b || self.is_deterministic(a) && self.is_deterministic(b)
     }
 
@@ -72,11 +72,12 @@ impl Builder<'_> {
         }
         Ok(match self.ctx.catalog.btree_members(operator)?.first() {
             None => column.collation == collation,
-            Some(member) if member.strategy == 3 => self.same_equality(column.collation, collation),
+            Some(member) if member.strategy == 3 => self.have_same_equality(column.collation, collation),
             Some(member) if self.ctx.catalog.is_pattern_family(member.family)? => true,
             Some(_) => {
-                collation != INDETERMINATE
-                    && collation::for_order(self.ctx.env, collation)? == column.collator.filter(|_| is_sorted)
+                collation != INDETERMINATE_OID
+                    && collation::ordering_collator(self.ctx.env, collation)?
+                        == column.collator.filter(|_| is_sorted)
             }
         })
     }
@@ -84,13 +85,13 @@ impl Builder<'_> {
     /// Whether comparing values of this type may need a collator, for the value or one of its fields, or a catalog
     /// lookup.
     pub(crate) fn may_be_collated(&self, ty: ColumnType) -> PgResult<bool> {
-        if collation::contains_loose_domain(self.ctx.env, ty.type_oid)? {
+        if collation::nests_bpchar_or_oidvector_domain(self.ctx.env, ty.type_oid)? {
             return Ok(true);
         }
         if ty.collation != 0 {
-            return Ok(!self.is_by_code_point(ty.collation));
+            return Ok(!self.orders_by_code_point(ty.collation));
         }
-        if collation::for_values(self.ctx.env, ty.type_oid, 0)?.is_some() {
+        if collation::collator_for_type(self.ctx.env, ty.type_oid, 0)?.is_some() {
             return Ok(true);
         }
         let mut type_oid = ty.type_oid;
@@ -107,10 +108,10 @@ impl Builder<'_> {
 
     /// Returns the expression that a merge join compares instead of `key`. For a collated key this is its sort key,
     /// which compares by code point.
-    pub(crate) fn merge_value(&self, key: &Expr) -> PgResult<Expr> {
+    pub(crate) fn merge_join_key(&self, key: &Expr) -> PgResult<Expr> {
         let ty = ColumnType { type_oid: self.base_type(key.ty().type_oid)?, ..key.ty() };
         Ok(match self.may_be_collated(ty)? {
-            true => collated_call(collation::collated_form_call, "sort key", vec![key.clone()], ty),
+            true => collated_call(collation::to_collated_form, "sort key", vec![key.clone()], ty),
             false => key.clone(),
         })
     }
@@ -123,7 +124,7 @@ pub(crate) fn collated_call(function: ScalarFn, name: &str, args: Vec<Expr>, ty:
         function: Some(function),
         name: name.into(),
         strict: false,
-        properties: Properties::native(Volatility::Immutable),
+        properties: FunctionProperties::native(Volatility::Immutable),
         returns_set: false,
         variadic: false,
         arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),

@@ -11,17 +11,21 @@ use std::cell::{Ref, RefCell};
 use std::sync::Arc;
 
 /// Analyzes and renumbers the statement, and calls `rewrite` with the result.
-pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query) -> PgResult<T>) -> T {
+pub(super) fn with_analyzed_query<T>(
+    sql: &str,
+    rewrite: impl FnOnce(&Builder<'_>, Query) -> PgResult<T>,
+) -> T {
     thread_local! {
         static CATALOG: MemoryCatalog = MemoryCatalog::new();
     }
     let run = |catalog: &MemoryCatalog| {
-        let (env, path) = (&PlainEnv::new(Settings::default(), 0), &[redoubt_catalog::ddl::PG_CATALOG]);
+        let (env, search_path) =
+            (&PlainEnv::new(Settings::default(), 0), &[redoubt_catalog::ddl::PG_CATALOG]);
         let statements = redoubt_sql::parse(sql)?;
         let statement = statements[0].kind.as_dml().expect("a statement that is planned");
-        let context = AnalyzeContext { catalog: catalog.view(), env, path, params: Params::default() };
+        let context = AnalyzeContext { catalog: catalog.view(), env, search_path, params: Params::default() };
         let (mut query, _) = analyze_statement(&statement, context)?;
-        let catalog = &CatalogReader { view: catalog.view(), env, path, host: &NoStorage::default() };
+        let catalog = &CatalogReader { view: catalog.view(), env, search_path, host: &NoStorage::default() };
         let context = PlannerContext {
             catalog,
             env,
@@ -80,7 +84,7 @@ impl PlannerHost for NoStorage {
         Ok(true)
     }
 
-    fn function(&self, source: &str) -> Option<ScalarFn> {
+    fn internal_function(&self, source: &str) -> Option<ScalarFn> {
         redoubt_functions::builtin(source)
     }
 }

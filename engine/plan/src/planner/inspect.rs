@@ -1,6 +1,6 @@
 //! Predicates and traversal helpers for expressions.
 
-use crate::flatten::{any_level, reads_ctes};
+use crate::flatten::{any_query_level, reads_ctes};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -26,29 +26,31 @@ pub(super) fn runs_once(link: &SubLink) -> bool {
 
 /// Whether a query may have side effects, so that it matters how often or how far it runs. Reading a materialized WITH
 /// query counts as one, because the calls in that query are not visible here.
-pub(crate) fn may_have_effects(query: &mut Query) -> bool {
+pub(crate) fn may_have_side_effects(query: &mut Query) -> bool {
     properties::is_volatile_query(query)
         || reads_ctes(query)
-        || any_level(query, |level| !level.row_marks.is_empty())
+        || any_query_level(query, |level| !level.row_marks.is_empty())
 }
 
 /// Whether an expression contains a set-returning call outside of subqueries.
 pub(crate) fn returns_set(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::Call(call) if call.returns_set))
+    visit::any_node(expr, &mut |node, depth| {
+        depth == 0 && matches!(node, Expr::Call(call) if call.returns_set)
+    })
 }
 
 /// Whether an expression contains an aggregate of this query level.
 pub(crate) fn has_aggregate(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, depth| matches!(node, Expr::Aggregate(agg) if agg.levels_up == depth))
+    visit::any_node(expr, &mut |node, depth| matches!(node, Expr::Aggregate(agg) if agg.levels_up == depth))
 }
 
 /// Whether an expression contains a window function of this query level.
 pub(crate) fn has_window(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::WindowFunc(_)))
+    visit::any_node(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::WindowFunc(_)))
 }
 
 /// Calls `f` on every column reference, those in subqueries included.
-pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
+pub(crate) fn for_each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::Var(var) = node {
             f(var);
@@ -58,8 +60,8 @@ pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
 }
 
 /// Whether an expression reads a column of one of these relations.
-pub(crate) fn mentions(expr: &Expr, ranges: &super::relset::RelSet) -> bool {
-    visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if ranges.contains(var.rt)))
+pub(crate) fn references_any_range(expr: &Expr, ranges: &super::relset::RelSet) -> bool {
+    visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(var) if ranges.contains(var.rt)))
 }
 
 /// Replaces each column reference by the result of `f`, including those in subqueries.
@@ -142,7 +144,7 @@ pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> 
 }
 
 /// Expands `value op ANY|ALL (array)` into one comparison per element, if the array is a constant.
-pub(crate) fn element_calls(call: &Call) -> Option<impl ExactSizeIterator<Item = Call>> {
+pub(crate) fn expand_array_comparison(call: &Call) -> Option<impl ExactSizeIterator<Item = Call>> {
     let Expr::Const { value: Datum::Array(array), ty } = &call.args[1] else { return None };
     let ty = ColumnType { type_oid: array.elem_type, ..*ty };
     Some(array.elems.iter().map(move |value| {

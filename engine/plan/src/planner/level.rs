@@ -30,20 +30,20 @@ pub(crate) struct Level {
     /// The RETURNING columns, in terms of the values that the paths produce.
     pub returning: Vec<TargetEntry>,
     /// The WHEN clauses of MERGE, in terms of the values that the paths produce.
-    pub merge: Vec<redoubt_analyze::query::MergeWhenClause>,
+    pub merge_clauses: Vec<redoubt_analyze::query::MergeWhenClause>,
     /// Equivalence classes, for finding a sort key's expression.
-    pub classes: Vec<EquivalenceClass>,
+    pub equivalence_classes: Vec<EquivalenceClass>,
     /// Rows to lock.
     pub row_marks: Vec<RowMark>,
     /// All base relations in FROM, for rechecking rows.
-    pub from: RelSet,
+    pub from_rels: RelSet,
     /// The range-table entries of this level.
-    pub locals: RelSet,
+    pub local_ranges: RelSet,
     /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
     /// null-extended the relation.
-    pub presence_rels: RelSet,
+    pub placeholder_rels: RelSet,
     /// The restrictions of each FROM item that is an inheritance tree or a partitioned table.
-    pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
+    pub inheritance_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
 }
 
 /// The join tree as written in FROM and WHERE, after subqueries are pulled up.
@@ -79,15 +79,15 @@ pub(crate) struct SpecialJoin {
     /// All relations that are syntactically on the left side of the join.
     pub left: RelSet,
     pub right: RelSet,
-    pub join: JoinType,
+    pub join_type: JoinType,
     /// Whether the join's condition rejects rows whose left side is all NULL.
-    pub left_strict: bool,
+    pub is_left_strict: bool,
     /// Whether a pushed-down condition above this join reads its nullable side, which prevents it from commuting with
     /// upper joins (PostgreSQL's `delay_upper_joins`).
-    pub delay_upper: bool,
+    pub delays_upper_joins: bool,
     /// For a semi join on equalities whose right side can be deduplicated, the operator and right-side expression of
     /// each key.
-    pub semi_keys: Option<Vec<(redoubt_functions::Oid, Expr)>>,
+    pub semi_join_keys: Option<Vec<(redoubt_functions::Oid, Expr)>>,
 }
 
 /// A base relation of the level.
@@ -114,14 +114,14 @@ pub(crate) struct BaseRel {
     /// For a subquery, the output column that is its only grouping key.
     pub unique_column: Option<i16>,
     /// For a LATERAL subquery whose result may be cached, the outer columns that the result depends on.
-    pub cache_keys: Vec<Expr>,
+    pub memoize_keys: Vec<Expr>,
     /// A copy of the subquery from before it was planned, if it may be planned again with join conditions or for `min`
     /// and `max`.
     pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SavedSubquery>>,
     /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
-    pub pushed_ors: Vec<usize>,
+    pub pushed_or_clauses: Vec<usize>,
     /// The relations of this query level that this relation refers to laterally.
-    pub lateral: RelSet,
+    pub lateral_relids: RelSet,
     pub paths: Vec<Rc<Path>>,
 }
 
@@ -143,9 +143,9 @@ impl BaseRel {
             disabled_indexes: Vec::new(),
             unique_column: None,
             saved_subquery: None,
-            pushed_ors: Vec::new(),
-            cache_keys: Vec::new(),
-            lateral: RelSet::new(),
+            pushed_or_clauses: Vec::new(),
+            memoize_keys: Vec::new(),
+            lateral_relids: RelSet::new(),
             paths: Vec::new(),
         }
     }
@@ -155,13 +155,13 @@ impl BaseRel {
 #[derive(Debug)]
 pub(crate) enum BaseKind {
     /// The relation has not been examined yet, because that needs its conditions, which are not known yet.
-    Unopened,
+    Undetermined,
     Table {
         relid: redoubt_functions::Oid,
         size: RelationSize,
     },
     /// An inheritance parent or partitioned table, with the base relations of all its member tables.
-    Tree {
+    InheritanceTree {
         members: Vec<usize>,
     },
     Subquery(Rc<PlannedLevel>),
@@ -171,7 +171,7 @@ pub(crate) enum BaseKind {
     },
     Cte {
         number: usize,
-        work_table: bool,
+        is_work_table: bool,
     },
 }
 
@@ -190,28 +190,28 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// How many rows are expected to be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub tuple_fraction: f64,
     /// The base relations, by range-table index.
-    pub bases: FxHashMap<usize, BaseRel>,
+    pub base_rels: FxHashMap<usize, BaseRel>,
     /// The range-table entries of this level, including those of pulled-up subqueries.
-    pub locals: RelSet,
+    pub local_ranges: RelSet,
     /// The range-table entries in the join tree.
-    pub from: RelSet,
+    pub from_rels: RelSet,
     /// The range-table entries that some outer join may null-extend.
-    pub nullable: RelSet,
+    pub nullable_rels: RelSet,
     /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
     /// placeholder expressions in a pull-up.
-    pub heavily_referenced: Vec<(usize, i16)>,
+    pub heavily_referenced_columns: Vec<(usize, i16)>,
     /// Subqueries that are not pulled up, because the copies of their columns would be too large.
-    pub too_large_to_copy: RelSet,
+    pub oversized_subqueries: RelSet,
     /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
     /// null-extended the relation.
-    pub presence_rels: RelSet,
+    pub placeholder_rels: RelSet,
     pub special_joins: Vec<SpecialJoin>,
-    pub classes: Vec<EquivalenceClass>,
+    pub equivalence_classes: Vec<EquivalenceClass>,
     /// The conditions that refer to no relation, and so are tested only once.
     pub constant_quals: Vec<Expr>,
     /// For each condition that refers to relations outside its own part of FROM (through LATERAL), the relations that
     /// it mentions.
-    pub lateral: Vec<RelSet>,
+    pub lateral_qual_relids: Vec<RelSet>,
     /// The sort order that would benefit the steps above the joins most.
     pub query_order: Vec<super::path::PathKey>,
     /// The number of clauses created so far, which is used to number them.
@@ -225,11 +225,11 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// For each of `min_max_aggs`, a scan whose first row holds its result.
     pub min_max_scans: Vec<Rc<Path>>,
     /// The row count and order that the enclosing query requests from this level.
-    pub demand: crate::planner::path::demand::Demand,
+    pub requested_output: crate::planner::path::demand::RequestedOutput,
     /// The relations built by the join search, keyed by the set of base relations that they cover.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that a remote server can compute, each with its unsorted path.
     pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
     /// The relations that can be computed partitionwise, if a setting enables that.
-    pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionedRel>>,
+    pub partitioned_rels: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionedRel>>,
 }

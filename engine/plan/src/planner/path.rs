@@ -54,8 +54,8 @@ pub(crate) struct Path {
     /// side of a nested loop over them.
     pub required_outer: RelSet,
     pub rows: f64,
-    pub startup: f64,
-    pub total: f64,
+    pub startup_cost: f64,
+    pub total_cost: f64,
     pub width: i32,
     /// The sort order of the path's output.
     pub order: Vec<PathKey>,
@@ -65,7 +65,7 @@ pub(crate) struct Path {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PathKey {
     /// Number of the equivalence class of the sorted expression.
-    pub class: usize,
+    pub equivalence_class: usize,
     /// B-tree operator family.
     pub family: Oid,
     pub descending: bool,
@@ -86,7 +86,7 @@ pub(crate) struct SortItem {
 pub(crate) struct DistanceOrder {
     pub distance: Expr,
     /// The value that distances are measured from, which is the operand that is not the index's column.
-    pub from: Expr,
+    pub query_point: Expr,
     pub column: usize,
     /// The strategy number of the distance operator in the column's operator class.
     pub strategy: i16,
@@ -99,14 +99,14 @@ pub(crate) struct IndexClause {
     pub clause: Rc<Clause>,
     pub test: IndexClauseTest,
     /// For a row comparison, the bound's values for the index columns after `column`.
-    pub following_values: Vec<Expr>,
+    pub later_column_values: Vec<Expr>,
     /// Whether the clause is only implied by a query condition, which must still be tested as a filter.
-    pub derived: bool,
+    pub is_derived: bool,
 }
 
 impl IndexClause {
     pub(crate) fn new(column: usize, clause: Rc<Clause>, test: IndexClauseTest) -> Self {
-        IndexClause { column, clause, test, following_values: Vec::new(), derived: false }
+        IndexClause { column, clause, test, later_column_values: Vec::new(), is_derived: false }
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) enum PathKind {
         conditions: Vec<Expr>,
     },
     /// Returns the rows of a path if some conditions without variables are true. They are tested only once.
-    Gate {
+    OneTimeFilter {
         sub: Rc<Path>,
         conditions: Vec<Expr>,
     },
@@ -142,15 +142,15 @@ pub(crate) enum PathKind {
         backward: bool,
         fetched_rows: f64,
         index_only: bool,
-        by_distance: Option<Box<DistanceOrder>>,
-        unread: Vec<i16>,
+        distance_order: Option<Box<DistanceOrder>>,
+        unneeded_columns: Vec<i16>,
     },
     BitmapHeap {
         range: usize,
         bitmap: Rc<BitmapPath>,
         filter: Vec<Rc<Clause>>,
         /// The clauses that need no filter because the bitmap's index conditions imply them, including ORs.
-        tested: Vec<Rc<Clause>>,
+        implied_clauses: Vec<Rc<Clause>>,
     },
     TidScan {
         range: usize,
@@ -181,16 +181,16 @@ pub(crate) enum PathKind {
     NestLoop(JoinPath),
     Merge {
         join: JoinPath,
-        keys: Vec<Rc<Clause>>,
+        merge_clauses: Vec<Rc<Clause>>,
         /// The sort order of the merge keys.
         order: Vec<PathKey>,
         sort_outer: bool,
         sort_inner: bool,
-        materialize: bool,
+        materialize_inner: bool,
     },
     Hash {
         join: JoinPath,
-        keys: Vec<Rc<Clause>>,
+        hash_clauses: Vec<Rc<Clause>>,
     },
     Material(Rc<Path>),
     Memoize {
@@ -206,7 +206,7 @@ pub(crate) enum PathKind {
     Sort {
         sub: Rc<Path>,
         keys: Vec<SortItem>,
-        presorted: usize,
+        presorted_key_count: usize,
     },
     /// Computes values from a path's rows. `Var`s of the computed range-table entry refer to them.
     Compute {
@@ -244,20 +244,20 @@ pub(crate) enum PathKind {
         sub: Rc<Path>,
         offset: Option<Expr>,
         count: Option<Expr>,
-        ties: Vec<SortItem>,
+        tie_keys: Vec<SortItem>,
         with_ties: bool,
     },
     Append {
         children: Vec<Rc<Path>>,
         /// The FROM item whose member tables are appended, or `None` for a set operation.
-        item: Option<usize>,
+        parent_range: Option<usize>,
         /// Join clauses that every child tests itself.
-        tested: Vec<Rc<Clause>>,
+        enforced_clauses: Vec<Rc<Clause>>,
     },
     /// Merges sorted paths over the member tables of a FROM item.
     MergeAppend {
         children: Vec<Rc<Path>>,
-        item: usize,
+        parent_range: usize,
         keys: Vec<SortItem>,
         is_disjoint: bool,
     },
@@ -267,29 +267,29 @@ pub(crate) enum PathKind {
         all: bool,
         hashed: bool,
         keys: Vec<SortItem>,
-        flag: usize,
+        flag_range: usize,
     },
     /// A leaf of a set operation. Its columns are copied to those of `result_range`, the range-table entry that holds
     /// the operation's output.
-    SetLeaf {
+    SetOpLeaf {
         level: Rc<Level>,
         sub: Rc<Path>,
         range: usize,
-        result: usize,
+        result_range: usize,
     },
     /// Adds a constant flag column, in a computed range-table entry, that distinguishes the inputs of a set operation.
-    Flag {
+    SetOpFlag {
         sub: Rc<Path>,
         range: usize,
         value: i32,
     },
     RecursiveUnion {
-        start: Rc<Path>,
-        step: Rc<Path>,
+        non_recursive_term: Rc<Path>,
+        recursive_term: Rc<Path>,
         cte: usize,
-        result: usize,
-        columns: usize,
-        distinct: Option<Vec<SortItem>>,
+        result_range: usize,
+        column_count: usize,
+        distinct_keys: Option<Vec<SortItem>>,
     },
     LockRows {
         sub: Rc<Path>,
@@ -301,19 +301,19 @@ pub(crate) enum PathKind {
 pub(crate) struct JoinPath {
     pub outer: Rc<Path>,
     pub inner: Rc<Path>,
-    pub join: JoinType,
+    pub join_type: JoinType,
     /// The join conditions, excluding the keys of a hash or merge join.
     pub clauses: Vec<Rc<Clause>>,
     /// Conditions tested after null extension.
     pub filter: Vec<Rc<Clause>>,
-    pub single_match: bool,
+    pub stops_at_first_match: bool,
 }
 
 /// A bitmap over one table's rows.
 #[derive(Debug)]
 pub(crate) struct BitmapPath {
     pub kind: BitmapKind,
-    pub total: f64,
+    pub total_cost: f64,
     pub selectivity: f64,
     pub rows: f64,
     /// The conditions that the bitmap's rows satisfy, except on lossy pages.
@@ -334,14 +334,14 @@ pub(crate) struct AggregateSpec {
     pub range: usize,
     pub keys: Vec<SortItem>,
     /// Columns that are functionally dependent on the keys, so that any row of the group can supply them.
-    pub carried: Vec<Expr>,
+    pub dependent_columns: Vec<Expr>,
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
     pub sets: Option<Vec<Vec<usize>>>,
     /// How the grouping sets are divided into sorted and hashed passes.
     pub passes: grouping_sets::GroupingPasses,
-    pub groupings: Vec<Vec<usize>>,
+    pub grouping_calls: Vec<Vec<usize>>,
     pub having: Vec<Expr>,
-    pub groups: f64,
+    pub estimated_groups: f64,
 }
 
 /// Describes a window node. Its outputs form a computed range-table entry.
@@ -352,10 +352,10 @@ pub(crate) struct WindowSpec {
     pub is_top: bool,
     pub run_conditions: Vec<Expr>,
     /// For the topmost window, the run conditions of the windows below it, which it applies as a filter.
-    pub filter: Vec<Expr>,
+    pub lower_run_conditions: Vec<Expr>,
     pub range: usize,
     pub partition: Vec<SortItem>,
-    pub partitions: f64,
+    pub estimated_partitions: f64,
     pub order: Vec<SortItem>,
     pub frame: redoubt_analyze::query::WindowFrame,
     pub calls: Vec<redoubt_analyze::query::WindowFunc>,
@@ -366,7 +366,7 @@ impl BitmapPath {
     pub(crate) fn is_derived(&self, expr: &Expr) -> bool {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
-                conditions.iter().any(|known| known.derived && known.clause.expr == *expr)
+                conditions.iter().any(|known| known.is_derived && known.clause.expr == *expr)
             }
             BitmapKind::And(parts) => parts.iter().any(|part| part.is_derived(expr)),
             BitmapKind::Or(_) => false,
@@ -374,12 +374,12 @@ impl BitmapPath {
     }
 
     /// Appends the clauses that the bitmap evaluates.
-    pub(crate) fn clauses(&self, into: &mut Vec<Rc<Clause>>) {
+    pub(crate) fn collect_clauses(&self, into: &mut Vec<Rc<Clause>>) {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
                 into.extend(conditions.iter().map(|condition| condition.clause.clone()));
             }
-            BitmapKind::And(parts) => parts.iter().for_each(|part| part.clauses(into)),
+            BitmapKind::And(parts) => parts.iter().for_each(|part| part.collect_clauses(into)),
             // An OR of scans corresponds to one clause, which is tested again as a filter.
             BitmapKind::Or(_) => {}
         }
@@ -388,7 +388,7 @@ impl BitmapPath {
 
 /// How two costs compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CostOrder {
+enum CostComparison {
     Equal,
     Better,
     Worse,
@@ -397,62 +397,73 @@ enum CostOrder {
 
 /// How two sort orders compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyOrder {
+pub(crate) enum PathKeysComparison {
     Equal,
     /// The first order starts with the second, and has more keys.
-    FirstContains,
-    SecondContains,
+    FirstIsLonger,
+    SecondIsLonger,
     Different,
 }
 
 /// The factor within which two costs count as equal (PostgreSQL's `STD_FUZZ_FACTOR`).
-const FUZZ: f64 = 1.01;
+const COST_FUZZ_FACTOR: f64 = 1.01;
 
-pub(crate) fn compare_orders(a: &[PathKey], b: &[PathKey]) -> KeyOrder {
+pub(crate) fn compare_orders(a: &[PathKey], b: &[PathKey]) -> PathKeysComparison {
     let common = a.iter().zip(b).take_while(|(a, b)| a == b).count();
     match (common == a.len(), common == b.len()) {
-        (true, true) => KeyOrder::Equal,
-        (false, true) => KeyOrder::FirstContains,
-        (true, false) => KeyOrder::SecondContains,
-        (false, false) => KeyOrder::Different,
+        (true, true) => PathKeysComparison::Equal,
+        (false, true) => PathKeysComparison::FirstIsLonger,
+        (true, false) => PathKeysComparison::SecondIsLonger,
+        (false, false) => PathKeysComparison::Different,
     }
 }
 
 /// Whether rows that are sorted in order `have` are also sorted in order `want`.
 pub(crate) fn order_satisfies(have: &[PathKey], want: &[PathKey]) -> bool {
-    matches!(compare_orders(want, have), KeyOrder::Equal | KeyOrder::SecondContains)
+    matches!(compare_orders(want, have), PathKeysComparison::Equal | PathKeysComparison::SecondIsLonger)
 }
 
 /// The properties by which paths are compared. They are known before a path is built.
 #[derive(Clone, Copy)]
 pub(crate) struct PathSummary<'p> {
-    pub startup: f64,
-    pub total: f64,
+    pub startup_cost: f64,
+    pub total_cost: f64,
     pub rows: f64,
-    pub outer: &'p RelSet,
+    pub required_outer: &'p RelSet,
     pub order: &'p [PathKey],
 }
 
 impl Path {
     fn summary(&self) -> PathSummary<'_> {
-        let (startup, total, rows) = (self.startup, self.total, self.rows);
-        PathSummary { startup, total, rows, outer: &self.required_outer, order: &self.order }
+        let (startup_cost, total_cost, rows) = (self.startup_cost, self.total_cost, self.rows);
+        PathSummary {
+            startup_cost,
+            total_cost,
+            rows,
+            required_outer: &self.required_outer,
+            order: &self.order,
+        }
     }
 }
 
-fn compare_costs(a: &PathSummary<'_>, b: &PathSummary<'_>, fuzz: f64, startup_counts: bool) -> CostOrder {
-    if a.total > b.total * fuzz {
-        let trade = startup_counts && b.startup > a.startup * fuzz;
-        if trade { CostOrder::Different } else { CostOrder::Worse }
-    } else if b.total > a.total * fuzz {
-        let trade = startup_counts && a.startup > b.startup * fuzz;
-        if trade { CostOrder::Different } else { CostOrder::Better }
-    } else if a.startup > b.startup * fuzz {
-        CostOrder::Worse
-    } else if b.startup > a.startup * fuzz {
-        CostOrder::Better
+fn compare_costs(
+    a: &PathSummary<'_>,
+    b: &PathSummary<'_>,
+    fuzz: f64,
+    startup_counts: bool,
+) -> CostComparison {
+    if a.total_cost > b.total_cost * fuzz {
+        let trade = startup_counts && b.startup_cost > a.startup_cost * fuzz;
+        if trade { CostComparison::Different } else { CostComparison::Worse }
+    } else if b.total_cost > a.total_cost * fuzz {
+        let trade = startup_counts && a.startup_cost > b.startup_cost * fuzz;
+        if trade { CostComparison::Different } else { CostComparison::Better }
+    } else if a.startup_cost > b.startup_cost * fuzz {
+        CostComparison::Worse
+    } else if b.startup_cost > a.startup_cost * fuzz {
+        CostComparison::Better
     } else {
-        CostOrder::Equal
+        CostComparison::Equal
     }
 }
 
@@ -469,7 +480,7 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
         if !keep_old {
             paths.remove(index);
         } else {
-            if new.total >= old.total {
+            if new.total_cost >= old.total_cost {
                 insert_at = index + 1;
             }
             index += 1;
@@ -486,24 +497,25 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
 
 /// Compares a new path with an old one. Returns (keep the old one, keep the new one).
 fn compare_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: bool) -> (bool, bool) {
-    let costs = compare_costs(new, old, FUZZ, startup_counts);
-    if costs == CostOrder::Different {
+    let costs = compare_costs(new, old, COST_FUZZ_FACTOR, startup_counts);
+    if costs == CostComparison::Different {
         return (true, true);
     }
     // A parameterised path has no useful order.
-    let [new_order, old_order] = [new, old].map(|path| if path.outer.is_empty() { path.order } else { &[] });
+    let [new_order, old_order] =
+        [new, old].map(|path| if path.required_outer.is_empty() { path.order } else { &[] });
     let orders = compare_orders(new_order, old_order);
-    if orders == KeyOrder::Different {
+    if orders == PathKeysComparison::Different {
         return (true, true);
     }
-    let new_needs_less = new.outer.is_subset_of(old.outer);
-    let old_needs_less = old.outer.is_subset_of(new.outer);
+    let new_needs_less = new.required_outer.is_subset_of(old.required_outer);
+    let old_needs_less = old.required_outer.is_subset_of(new.required_outer);
     match costs {
-        CostOrder::Equal => compare_equal_cost_paths(new, old, orders, new_needs_less, old_needs_less),
-        CostOrder::Better if orders != KeyOrder::SecondContains => {
+        CostComparison::Equal => compare_equal_cost_paths(new, old, orders, new_needs_less, old_needs_less),
+        CostComparison::Better if orders != PathKeysComparison::SecondIsLonger => {
             (!(new_needs_less && new.rows <= old.rows), true)
         }
-        CostOrder::Worse if orders != KeyOrder::FirstContains => {
+        CostComparison::Worse if orders != PathKeysComparison::FirstIsLonger => {
             (true, !(old_needs_less && new.rows >= old.rows))
         }
         _ => (true, true),
@@ -513,19 +525,19 @@ fn compare_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: b
 fn compare_equal_cost_paths(
     new: &PathSummary<'_>,
     old: &PathSummary<'_>,
-    orders: KeyOrder,
+    orders: PathKeysComparison,
     new_needs_less: bool,
     old_needs_less: bool,
 ) -> (bool, bool) {
     match orders {
-        KeyOrder::FirstContains => (!(new_needs_less && new.rows <= old.rows), true),
-        KeyOrder::SecondContains => (true, !(old_needs_less && new.rows >= old.rows)),
+        PathKeysComparison::FirstIsLonger => (!(new_needs_less && new.rows <= old.rows), true),
+        PathKeysComparison::SecondIsLonger => (true, !(old_needs_less && new.rows >= old.rows)),
         _ => match (new_needs_less, old_needs_less) {
             (true, true) if new.rows < old.rows => (false, true),
             (true, true) if new.rows > old.rows => (true, false),
             // The paths are equal within the fuzz factor. Keep the old one unless the new one is slightly cheaper.
             (true, true) => match compare_costs(new, old, 1.000_000_000_1, true) {
-                CostOrder::Better => (false, true),
+                CostComparison::Better => (false, true),
                 _ => (true, false),
             },
             (true, false) => (new.rows > old.rows, true),
@@ -537,19 +549,19 @@ fn compare_equal_cost_paths(
 
 /// Returns the unparameterized path with the lowest total cost.
 pub(crate) fn cheapest_total(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
-    cheapest_under(paths, &RelSet::new())
+    cheapest_for_outer_rels(paths, &RelSet::new())
 }
 
 /// Returns the path with the lowest total cost among those that are parameterized by at most these relations.
-pub(crate) fn cheapest_under<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
+pub(crate) fn cheapest_for_outer_rels<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
     let free = paths.iter().filter(|path| path.required_outer.is_subset_of(outer));
-    free.min_by(|a, b| a.total.total_cmp(&b.total).then(a.startup.total_cmp(&b.startup)))
+    free.min_by(|a, b| a.total_cost.total_cmp(&b.total_cost).then(a.startup_cost.total_cmp(&b.startup_cost)))
 }
 
 /// Returns the unparameterized path with the lowest startup cost.
 pub(crate) fn cheapest_startup(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
     let free = paths.iter().filter(|path| path.required_outer.is_empty());
-    free.min_by(|a, b| a.startup.total_cmp(&b.startup).then(a.total.total_cmp(&b.total)))
+    free.min_by(|a, b| a.startup_cost.total_cmp(&b.startup_cost).then(a.total_cost.total_cmp(&b.total_cost)))
 }
 
 /// Returns the cheapest path for fetching `fraction` of the rows: 0 for all, a fraction if below 1, or a count if 1 or
@@ -560,7 +572,7 @@ pub(crate) fn cheapest_fractional(paths: &[Rc<Path>], fraction: f64) -> Option<&
         return Some(best);
     }
     let share = if fraction >= 1.0 && best.rows > 0.0 { fraction / best.rows } else { fraction };
-    let cost = |path: &Path| path.startup + share.min(1.0) * (path.total - path.startup);
+    let cost = |path: &Path| path.startup_cost + share.min(1.0) * (path.total_cost - path.startup_cost);
     paths.iter().filter(|path| path.required_outer.is_empty()).fold(None, |best: Option<&Rc<Path>>, path| {
         match best {
             Some(best) if cost(best) <= cost(path) => Some(best),

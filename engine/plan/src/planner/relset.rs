@@ -3,14 +3,14 @@
 use std::fmt;
 
 /// The number of members that are stored inline as bits, without an allocation.
-const INLINE: usize = u128::BITS as usize;
+const INLINE_BITS: usize = u128::BITS as usize;
 
 /// A set of statement-wide range-table numbers. The representation is canonical, so equal sets compare equal.
 #[derive(Clone, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
 pub(crate) struct RelSet {
-    low: u128,
+    inline_bits: u128,
     /// The bits of the members from `INLINE_BITS` on, if there are any. The last word is not zero.
-    high: Option<Box<[u64]>>,
+    overflow_words: Option<Box<[u64]>>,
 }
 
 impl RelSet {
@@ -25,65 +25,74 @@ impl RelSet {
     }
 
     pub(crate) fn insert(&mut self, rel: usize) {
-        match rel.checked_sub(INLINE) {
-            None => self.low |= 1 << rel,
+        match rel.checked_sub(INLINE_BITS) {
+            None => self.inline_bits |= 1 << rel,
             Some(bit) => self.grow(bit / 64 + 1)[bit / 64] |= 1 << (bit % 64),
         }
     }
 
     #[inline]
     pub(crate) fn contains(&self, rel: usize) -> bool {
-        match rel.checked_sub(INLINE) {
-            None => self.low & (1 << rel) != 0,
+        match rel.checked_sub(INLINE_BITS) {
+            None => self.inline_bits & (1 << rel) != 0,
             Some(bit) => self.word(bit / 64) & (1 << (bit % 64)) != 0,
         }
     }
 
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.low == 0 && self.high.is_none()
+        self.inline_bits == 0 && self.overflow_words.is_none()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.words().iter().fold(self.low.count_ones(), |sum, word| sum + word.count_ones()) as usize
+        self.words().iter().fold(self.inline_bits.count_ones(), |sum, word| sum + word.count_ones()) as usize
     }
 
     #[inline]
     pub(crate) fn union(&self, other: &RelSet) -> RelSet {
-        let is_small = self.high.is_none() && other.high.is_none();
-        let high = if is_small { None } else { self.combine(other, |a, b| a | b) };
-        RelSet { low: self.low | other.low, high }
+        let is_small = self.overflow_words.is_none() && other.overflow_words.is_none();
+        let overflow_words = if is_small { None } else { self.combine_overflow_words(other, |a, b| a | b) };
+        RelSet { inline_bits: self.inline_bits | other.inline_bits, overflow_words }
     }
 
     #[inline]
-    pub(crate) fn add(&mut self, other: &RelSet) {
-        self.low |= other.low;
-        if let Some(words) = &other.high {
+    pub(crate) fn union_with(&mut self, other: &RelSet) {
+        self.inline_bits |= other.inline_bits;
+        if let Some(words) = &other.overflow_words {
             self.grow(words.len()).iter_mut().zip(words.iter()).for_each(|(mine, theirs)| *mine |= theirs);
         }
     }
 
     #[inline]
     pub(crate) fn intersection(&self, other: &RelSet) -> RelSet {
-        let high = if self.high.is_none() { None } else { self.combine(other, |a, b| a & b) };
-        RelSet { low: self.low & other.low, high }
+        let overflow_words = if self.overflow_words.is_none() {
+            None
+        } else {
+            self.combine_overflow_words(other, |a, b| a & b)
+        };
+        RelSet { inline_bits: self.inline_bits & other.inline_bits, overflow_words }
     }
 
     #[inline]
     pub(crate) fn difference(&self, other: &RelSet) -> RelSet {
-        let high = if self.high.is_none() { None } else { self.combine(other, |a, b| a & !b) };
-        RelSet { low: self.low & !other.low, high }
+        let overflow_words = if self.overflow_words.is_none() {
+            None
+        } else {
+            self.combine_overflow_words(other, |a, b| a & !b)
+        };
+        RelSet { inline_bits: self.inline_bits & !other.inline_bits, overflow_words }
     }
 
     #[inline]
     pub(crate) fn overlaps(&self, other: &RelSet) -> bool {
-        self.low & other.low != 0
-            || self.high.is_some() && self.words().iter().zip(other.words()).any(|(a, b)| a & b != 0)
+        self.inline_bits & other.inline_bits != 0
+            || self.overflow_words.is_some()
+                && self.words().iter().zip(other.words()).any(|(a, b)| a & b != 0)
     }
 
     #[inline]
     pub(crate) fn is_subset_of(&self, other: &RelSet) -> bool {
-        self.low & !other.low == 0
+        self.inline_bits & !other.inline_bits == 0
             && self.words().iter().enumerate().all(|(at, mine)| mine & !other.word(at) == 0)
     }
 
@@ -94,11 +103,11 @@ impl RelSet {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        let (mut bits, mut start, mut next_word) = (self.low, 0, 0);
+        let (mut bits, mut start, mut next_word) = (self.inline_bits, 0, 0);
         std::iter::from_fn(move || {
             while bits == 0 {
                 bits = u128::from(*self.words().get(next_word)?);
-                start = INLINE + 64 * next_word;
+                start = INLINE_BITS + 64 * next_word;
                 next_word += 1;
             }
             let member = start + bits.trailing_zeros() as usize;
@@ -109,7 +118,7 @@ impl RelSet {
 
     #[inline]
     fn words(&self) -> &[u64] {
-        self.high.as_deref().unwrap_or(&[])
+        self.overflow_words.as_deref().unwrap_or(&[])
     }
 
     #[inline]
@@ -120,14 +129,18 @@ impl RelSet {
     /// Grows `overflow_words` to at least `count` words and returns them. The caller must set a bit in the last one.
     fn grow(&mut self, count: usize) -> &mut [u64] {
         if self.words().len() < count {
-            self.high = Some((0..count).map(|at| self.word(at)).collect());
+            self.overflow_words = Some((0..count).map(|at| self.word(at)).collect());
         }
-        self.high.as_deref_mut().unwrap_or_default()
+        self.overflow_words.as_deref_mut().unwrap_or_default()
     }
 
     /// Combines the `overflow_words` of two sets word by word with `operation`.
     #[inline(never)]
-    fn combine(&self, other: &RelSet, operation: impl Fn(u64, u64) -> u64) -> Option<Box<[u64]>> {
+    fn combine_overflow_words(
+        &self,
+        other: &RelSet,
+        operation: impl Fn(u64, u64) -> u64,
+    ) -> Option<Box<[u64]>> {
         let word = |at: usize| operation(self.word(at), other.word(at));
         let last = (0..self.words().len().max(other.words().len())).rfind(|at| word(*at) != 0)?;
         Some((0..=last).map(word).collect())

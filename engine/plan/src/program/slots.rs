@@ -9,9 +9,9 @@ pub enum SlotUse {
     /// The step reads the slot and, for an argument list, the slots that follow it.
     Read,
     /// The step writes a boolean, an integer or NULL.
-    WritePlain,
+    WriteInline,
     /// The step writes a value that may own memory.
-    Write,
+    WriteAllocated,
 }
 
 impl Program {
@@ -23,7 +23,7 @@ impl Program {
 
 impl Step {
     fn visit_slots(&mut self, visit: &mut dyn FnMut(&mut Slot, SlotUse)) {
-        use SlotUse::{Read, Write, WritePlain};
+        use SlotUse::{Read, WriteAllocated, WriteInline};
         let (read, out, written) = match self {
             Step::Unsupported(_) | Step::Jump(_) => return,
             Step::JumpUnless { condition: arg, .. }
@@ -31,10 +31,10 @@ impl Step {
             | Step::Require(arg) => {
                 return visit(arg, Read);
             }
-            Step::SubPlan { out, .. } => return visit(out, Write),
+            Step::SubPlan { out, .. } => return visit(out, WriteAllocated),
             Step::Fast { left, right, out, .. } => {
                 visit(left, Read);
-                (right, out, WritePlain)
+                (right, out, WriteInline)
             }
             Step::And { arg, out, .. }
             | Step::Or { arg, out, .. }
@@ -42,7 +42,7 @@ impl Step {
             | Step::IsNull { arg, out, .. }
             | Step::RowIsNull { arg, out, .. }
             | Step::BooleanTest { arg, out, .. }
-            | Step::Distinct { args: arg, out, .. } => (arg, out, WritePlain),
+            | Step::Distinct { args: arg, out, .. } => (arg, out, WriteInline),
             Step::Copy { from: arg, to: out }
             | Step::Call { args: arg, out, .. }
             | Step::NullIf { args: arg, out, .. }
@@ -50,28 +50,28 @@ impl Step {
             | Step::MakeArray { args: arg, out, .. }
             | Step::Field { arg, out, .. }
             | Step::ViaText { arg, out, .. }
-            | Step::CheckDomain { arg, out, .. } => (arg, out, Write),
-            Step::MakeRow(make) => (&mut make.args, &mut make.out, Write),
+            | Step::CheckDomain { arg, out, .. } => (arg, out, WriteAllocated),
+            Step::MakeRow(make) => (&mut make.first_field, &mut make.out, WriteAllocated),
             Step::ArrayOp(op) => {
                 visit(&mut op.args, Read);
-                (&mut op.array, &mut op.out, WritePlain)
+                (&mut op.array, &mut op.out, WriteInline)
             }
             Step::Subscript(op) => {
-                subscripts(&mut op.indexes).for_each(|slot| visit(slot, Read));
-                (&mut op.container, &mut op.out, Write)
+                subscript_slots(&mut op.indexes).for_each(|slot| visit(slot, Read));
+                (&mut op.container, &mut op.out, WriteAllocated)
             }
             Step::Store(op) => {
                 if let AssignmentTarget::Subscript { indexes, .. } = &mut op.part {
-                    subscripts(indexes).for_each(|slot| visit(slot, Read));
+                    subscript_slots(indexes).for_each(|slot| visit(slot, Read));
                 }
-                visit(&mut op.old, Read);
-                (&mut op.new, &mut op.out, Write)
+                visit(&mut op.old_value, Read);
+                (&mut op.new_part, &mut op.out, WriteAllocated)
             }
             Step::ArrayCast(cast) => {
-                visit(&mut cast.element, Write);
+                visit(&mut cast.element_slot, WriteAllocated);
                 cast.cast.program.visit_slots(visit);
                 visit(&mut cast.cast.slot, Read);
-                (&mut cast.arg, &mut cast.out, Write)
+                (&mut cast.arg, &mut cast.out, WriteAllocated)
             }
         };
         visit(read, Read);
@@ -79,6 +79,6 @@ impl Step {
     }
 }
 
-fn subscripts(indexes: &mut [(Option<Slot>, Option<Slot>)]) -> impl Iterator<Item = &mut Slot> {
+fn subscript_slots(indexes: &mut [(Option<Slot>, Option<Slot>)]) -> impl Iterator<Item = &mut Slot> {
     indexes.iter_mut().flat_map(|(lower, upper)| [lower, upper]).flatten()
 }

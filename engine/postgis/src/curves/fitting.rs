@@ -1,6 +1,6 @@
 //! `ST_LineToCurve`: replaces runs of segments that turn by a constant angle with arcs.
 
-use crate::boxes::circle_through;
+use crate::boxes::circle_through_points;
 use crate::calls::count_steps;
 use crate::model::{Coord, Kind, Shape};
 use geo::Vector2DOps;
@@ -13,15 +13,15 @@ const MIN_ARC_SEGMENTS: usize = 3;
 /// hexagon is not.
 const MAX_TURN_RADIANS: f64 = FRAC_PI_4;
 /// The relative difference up to which lengths and angles are considered equal.
-const TOLERANCE: f64 = 1e-6;
+const RELATIVE_TOLERANCE: f64 = 1e-6;
 
 /// Replaces segments by arcs where possible. A shape in which no arc is found keeps its geometry type.
 pub(super) fn fit_arcs(shape: &Shape) -> Shape {
     let of_members = |kind| Shape::Collection(kind, shape.members().iter().map(fit_arcs).collect());
     let curved = match shape {
-        Shape::LineString(path) => curve(path),
+        Shape::LineString(path) => fit_curve(path),
         Shape::Polygon(rings) => {
-            Shape::Collection(Kind::CurvePolygon, rings.iter().map(|ring| curve(ring)).collect())
+            Shape::Collection(Kind::CurvePolygon, rings.iter().map(|ring| fit_curve(ring)).collect())
         }
         Shape::Collection(Kind::MultiLineString, _) => of_members(Kind::MultiCurve),
         Shape::Collection(Kind::MultiPolygon, _) => of_members(Kind::MultiSurface),
@@ -31,7 +31,7 @@ pub(super) fn fit_arcs(shape: &Shape) -> Shape {
     if curved.has_arc() { curved } else { shape.clone() }
 }
 
-fn curve(mut path: &[Coord]) -> Shape {
+fn fit_curve(mut path: &[Coord]) -> Shape {
     let mut sections = Vec::new();
     while path.len() > 1 {
         let (arc, segments) = leading_arc(path).unzip();
@@ -49,11 +49,11 @@ fn curve(mut path: &[Coord]) -> Shape {
 /// Returns the arc at the start of `path`, and the number of segments that it replaces. Vertices lie on a circle if all
 /// turns are equal and alternate segments have equal length.
 fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
-    let (_, radius) = circle_through(*path.first_chunk()?).filter(|(_, radius)| *radius > 0.0)?;
+    let (_, radius) = circle_through_points(*path.first_chunk()?).filter(|(_, radius)| *radius > 0.0)?;
     let step = |at: usize| geo::Coord::from(path[at + 1]) - path[at].into();
     let turn = |at: usize| step(at - 1).wedge_product(step(at)).atan2(step(at - 1).dot_product(step(at)));
-    let is_equal = |a: f64, b: f64| (a - b).abs() <= TOLERANCE * b.abs();
-    if turn(1).abs() > MAX_TURN_RADIANS + TOLERANCE {
+    let is_equal = |a: f64, b: f64| (a - b).abs() <= RELATIVE_TOLERANCE * b.abs();
+    if turn(1).abs() > MAX_TURN_RADIANS + RELATIVE_TOLERANCE {
         return None;
     }
     let (mut count, mut swept) = (0, 0.0);
@@ -61,7 +61,7 @@ fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
         count_steps(1);
         let length = step(count).magnitude();
         let further = swept + 2.0 * (length / radius / 2.0).asin();
-        if !is_equal(length, step(count % 2).magnitude()) || further > TAU * (1.0 + TOLERANCE) {
+        if !is_equal(length, step(count % 2).magnitude()) || further > TAU * (1.0 + RELATIVE_TOLERANCE) {
             break;
         }
         (count, swept) = (count + 1, further);

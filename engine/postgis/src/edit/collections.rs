@@ -1,13 +1,13 @@
 //! Functions that build collections, and that extract or regroup their members.
 
-use crate::calls::{Geometries, aggregate, error, gather};
+use crate::calls::{Geometries, declare_aggregate, error, gather};
 use crate::model::{Geometry, Kind, Shape};
 use crate::{gathered, scalar};
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::{Aggregate, Definition};
+use redoubt_extensions::definition::{Aggregate, ExtensionDefinition};
 use std::collections::BTreeMap;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_collect(geom1 geometry, geom2 geometry) geometry",
         scalar!(|a: Option<Geometry>, b: Option<Geometry>| match (a, b) {
@@ -18,10 +18,10 @@ pub(super) fn define(x: &mut Definition) {
     .called_on_null();
     x.aggregate(
         "st_memcollect(geometry) geometry",
-        Aggregate { transition: "st_collect", final_function: None, initial: None },
+        Aggregate { transition_function: "st_collect", final_function: None, initial_state: None },
     );
     x.function("st_collect(geometry[]) geometry", scalar!(|all: Geometries| collect(all, "ST_Collect")));
-    aggregate(
+    declare_aggregate(
         x,
         "st_collect(geometry) geometry",
         ("pgis_collect_transfn", gather),
@@ -29,7 +29,7 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "st_multi(geometry) geometry",
-        scalar!(|g: Geometry| g.map(|shape| match shape.kind().multi() {
+        scalar!(|g: Geometry| g.map(|shape| match shape.kind().collection_kind() {
             Kind::GeometryCollection => shape,
             kind if shape.is_empty() => Shape::empty(kind),
             kind => Shape::Collection(kind, vec![shape]),
@@ -75,10 +75,10 @@ fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
 }
 
 /// Finds each collection, at any depth, whose members are all empty, and removes its members.
-pub(super) fn clear_empty(shape: &mut Shape) {
+pub(super) fn clear_empty_collections(shape: &mut Shape) {
     match shape {
         Shape::Collection(_, members) if members.iter().all(Shape::is_empty) => members.clear(),
-        Shape::Collection(_, members) => members.iter_mut().for_each(clear_empty),
+        Shape::Collection(_, members) => members.iter_mut().for_each(clear_empty_collections),
         _ => {}
     }
 }
@@ -86,7 +86,7 @@ pub(super) fn clear_empty(shape: &mut Shape) {
 /// Returns the simplest equivalent shape: it has at most one member per geometry type, and no single-member
 /// collections.
 pub(crate) fn homogenize(mut shape: Shape) -> Shape {
-    clear_empty(&mut shape);
+    clear_empty_collections(&mut shape);
     let simplest =
         |members: Vec<Shape>| <[Shape; 1]>::try_from(members).map_or_else(Shape::collect, |[only]| only);
     match shape {
@@ -115,7 +115,10 @@ fn collection_extract(g: Geometry, number: i32) -> PgResult<Geometry> {
     Ok(g.map(|shape| match (&shape, kind) {
         (Shape::Collection(..), _) => {
             let members = shape.leaves().filter(|leaf| Some(leaf.kind()) == kind && !leaf.is_empty());
-            Shape::Collection(kind.map_or(Kind::GeometryCollection, Kind::multi), members.cloned().collect())
+            Shape::Collection(
+                kind.map_or(Kind::GeometryCollection, Kind::collection_kind),
+                members.cloned().collect(),
+            )
         }
         (_, Some(kind)) if kind != shape.kind() => Shape::empty(kind),
         _ => shape,

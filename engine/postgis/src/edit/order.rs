@@ -1,17 +1,17 @@
 //! Functions on the direction of lines and rings, and on the order of members.
 
 use crate::calls::{count_steps, error};
-use crate::curves::{linearize, without_surfaces};
+use crate::curves::{linearize, surfaces_to_polygons};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use geo::Area;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use std::cmp::Ordering;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function("st_reverse(geometry) geometry", scalar!(|g: Geometry| apply_edit(g, reverse)));
     for name in ["st_forcerhr", "st_forcepolygoncw"] {
         x.function(
@@ -31,8 +31,8 @@ pub(super) fn define(x: &mut Definition) {
             apply_edit(
                 Geometry {
                     srid: g.srid,
-                    dims: Dims { m: false, ..g.dims },
-                    shape: without_surfaces(linearize(g.shape)?),
+                    dims: Dims { has_m: false, ..g.dims },
+                    shape: surfaces_to_polygons(linearize(g.shape)?),
                 },
                 normalize,
             )
@@ -117,17 +117,17 @@ fn normalize(shape: &mut Shape) {
         }
         Shape::Collection(_, members) => {
             members.iter_mut().for_each(normalize);
-            members.sort_by(|a, b| compare(b, a));
+            members.sort_by(|a, b| compare_shapes(b, a));
         }
         _ => {}
     }
 }
 
-fn compare(a: &Shape, b: &Shape) -> Ordering {
+fn compare_shapes(a: &Shape, b: &Shape) -> Ordering {
     count_steps(1);
-    let rank = |shape: &Shape| (shape.kind().default_member().unwrap_or(shape.kind()), shape.kind());
+    let rank = |shape: &Shape| (shape.kind().default_member_kind().unwrap_or(shape.kind()), shape.kind());
     rank(a).cmp(&rank(b)).then_with(|| match a {
-        Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare)
+        Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare_shapes)
             .then(members.len().cmp(&b.members().len())),
         _ => first_difference(a.paths(), b.paths(), compare_paths)
             .then_with(|| a.paths().count().cmp(&b.paths().count())),

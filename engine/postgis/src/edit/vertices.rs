@@ -5,26 +5,28 @@ use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::interrupts;
 use std::collections::HashMap;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     for position in ["", ", int4"] {
         x.function(
             &format!("st_addpoint(geom1 geometry, geom2 geometry{position}) geometry"),
             scalar!(|g: Geometry, point: StoredGeometry, at: Option<i32>| {
-                with_line(g, |path| add(path, point, at.unwrap_or(-1)))
+                edit_line(g, |path| add_point(path, point, at.unwrap_or(-1)))
             }),
         );
     }
     x.function(
         "st_removepoint(geometry, int4) geometry",
-        scalar!(|g: Geometry, at: i32| with_line(g, |path| remove(path, at))),
+        scalar!(|g: Geometry, at: i32| edit_line(g, |path| remove_point(path, at))),
     );
     x.function(
         "st_setpoint(geometry, int4, geometry) geometry",
-        scalar!(|g: Geometry, at: i32, point: StoredGeometry| with_line(g, |path| replace(path, at, point))),
+        scalar!(|g: Geometry, at: i32, point: StoredGeometry| edit_line(g, |path| replace_point(
+            path, at, point
+        ))),
     );
     x.function(
         "st_removerepeatedpoints(geom geometry, tolerance float8 = 0.0) geometry",
@@ -66,14 +68,14 @@ pub(super) fn define(x: &mut Definition) {
     .called_on_null();
 }
 
-fn with_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>) -> PgResult<Geometry> {
+fn edit_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>) -> PgResult<Geometry> {
     let Shape::LineString(path) = &mut g.shape else {
         return Err(error("First argument must be a LINESTRING"));
     };
     edit(path).map(|()| g)
 }
 
-fn add(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgResult<()> {
+fn add_point(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgResult<()> {
     if point.kind != Kind::Point {
         return Err(error("ST_AddPoint adds only a point"));
     }
@@ -85,7 +87,7 @@ fn add(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgResult<()
     Ok(())
 }
 
-fn remove(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
+fn remove_point(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
     if !path.is_empty() && at as usize >= path.len() {
         return Err(error(format!("Point index out of range (0..{})", path.len() - 1)));
     }
@@ -96,7 +98,7 @@ fn remove(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
     Ok(())
 }
 
-fn replace(path: &mut [Coord], at: i32, point: StoredGeometry<'_>) -> PgResult<()> {
+fn replace_point(path: &mut [Coord], at: i32, point: StoredGeometry<'_>) -> PgResult<()> {
     let point = point.point().ok_or_else(|| error("Third argument must be a POINT"))?;
     let last = path.len().checked_sub(1).ok_or_else(|| error("an empty line has no point to replace"))?;
     let at = if at < 0 { at + path.len() as i32 } else { at };
@@ -192,10 +194,10 @@ fn filter_by_m(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<G
     if min > max {
         return Err(error("the range of M ends before it begins"));
     }
-    if g.dims.m {
+    if g.dims.has_m {
         remove_positions(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));
     }
-    g.dims.m &= keeps_m;
+    g.dims.has_m &= keeps_m;
     Ok(g)
 }
 

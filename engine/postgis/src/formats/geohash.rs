@@ -7,14 +7,14 @@ use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::{interrupts, memory};
 
 const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
-const WORLD: [[f64; 2]; 2] = [[-180.0, 180.0], [-90.0, 90.0]];
+const WORLD_BOUNDS: [[f64; 2]; 2] = [[-180.0, 180.0], [-90.0, 90.0]];
 const POINT_HASH_LENGTH: usize = 20;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     for first in ["geom geometry", "geog geography"] {
         x.function(
             &format!("st_geohash({first}, maxchars int4 = 0) text"),
@@ -64,15 +64,15 @@ fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
         1.. => letters as usize,
         _ if min == max => POINT_HASH_LENGTH,
         _ => {
-            let shared = bits([min.x.next_down(), min.y.next_down()])
-                .zip(bits([max.x, max.y]))
+            let shared = geohash_bits([min.x.next_down(), min.y.next_down()])
+                .zip(geohash_bits([max.x, max.y]))
                 .take(5 * POINT_HASH_LENGTH)
                 .take_while(|(a, b)| a == b);
             shared.count() / 2 * 2 / 5
         }
     };
     memory::check_allocation(letters)?;
-    let mut bits = bits(center(bounds));
+    let mut bits = geohash_bits(center(bounds));
     (0..letters)
         .map(|_| {
             interrupts::check()
@@ -81,8 +81,8 @@ fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
         .collect()
 }
 
-fn bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
-    let mut cell = WORLD;
+fn geohash_bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
+    let mut cell = WORLD_BOUNDS;
     [0, 1].into_iter().cycle().map(move |axis| {
         let middle = cell[axis][0].midpoint(cell[axis][1]);
         let bit = usize::from(at[axis] >= middle);
@@ -93,7 +93,7 @@ fn bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
 
 fn decode(hash: Option<&str>, letters: Option<i32>) -> PgResult<Option<Bounds>> {
     let Some(hash) = hash else { return Ok(None) };
-    let (mut cell, mut axis) = (WORLD, 0);
+    let (mut cell, mut axis) = (WORLD_BOUNDS, 0);
     for letter in interruptible(hash.chars())
         .take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
     {

@@ -1,25 +1,25 @@
 //! GeoJSON (RFC 7946), plus the `crs` member from the earlier specification.
 
-use super::number::{DECIMALS, push_all, write_separated};
-use super::{check_kinds, crs_name, geometry_argument};
+use super::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
+use super::{check_supported_kinds, crs_name, geometry_argument};
 use crate::calls::{count_steps, error, guard};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, member_depth};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID, member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::calls::{call, invalid_parameter};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::calls::{call_built_in, invalid_parameter_error};
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{CallContext, Datum, Env, RecordValue, io, memory, types};
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
 use std::collections::BTreeMap;
 
-const BOX: i32 = 1;
-const SHORT_CRS: i32 = 2;
-const LONG_CRS: i32 = 4;
-const CRS_UNLESS_WGS84: i32 = 8;
+const BBOX_OPTION: i32 = 1;
+const SHORT_CRS_OPTION: i32 = 2;
+const LONG_CRS_OPTION: i32 = 4;
+const CRS_UNLESS_WGS84_OPTION: i32 = 8;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     for arguments in [
         "geom geometry, maxdecimaldigits int4 = 9, options int4 = 8",
         "geog geography, maxdecimaldigits int4 = 9, options int4 = 0",
@@ -33,7 +33,7 @@ pub(super) fn define(x: &mut Definition) {
         );
     }
     x.function("st_asgeojson(r record, geom_column text = '', maxdecimaldigits int4 = 9, pretty_bool bool = false) text",
-        scalar!(ctx, |row: &RecordValue, column: &str, decimals: i32, is_pretty: bool| { feature(ctx.env, row, column, decimals, if is_pretty { ",\n " } else { ", " }) })).stable();
+        scalar!(ctx, |row: &RecordValue, column: &str, decimals: i32, is_pretty: bool| { row_to_feature(ctx.env, row, column, decimals, if is_pretty { ",\n " } else { ", " }) })).stable();
     for name in ["json", "jsonb"] {
         x.function(
             &format!("{name}(geometry) {name}"),
@@ -45,7 +45,7 @@ pub(super) fn define(x: &mut Definition) {
         x.function(
             &format!("st_geomfromgeojson({name}) geometry"),
             scalar!(ctx, |json: &Datum| {
-                read(&io::output_string(json, ctx.arg_type(0)?, ctx.env)?, WGS84, ctx.env)
+                read(&io::output_string(json, ctx.arg_type(0)?, ctx.env)?, WGS84_SRID, ctx.env)
             }),
         );
     }
@@ -53,14 +53,14 @@ pub(super) fn define(x: &mut Definition) {
 
 pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let g = Geometry::from_datum(value)?;
-    let is_known = g.srid != 0 && spatial::authority(env, g.srid)?.is_some();
-    guard(|| write(&g, DECIMALS, if is_known { SHORT_CRS } else { 0 }, env))
+    let is_known = g.srid != 0 && spatial::authority_and_code(env, g.srid)?.is_some();
+    guard(|| write(&g, DEFAULT_DECIMALS, if is_known { SHORT_CRS_OPTION } else { 0 }, env))
 }
 
 pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geometry> {
     memory::check_allocation(8 * text.len())?;
-    let (object, mut reader) = (Object::read(validate_json(text)?)?, Reader { dims: Dims::XY });
-    let shape = reader.object(&object, 0)?;
+    let (object, mut reader) = (RawJsonObject::read(validate_json(text)?)?, Reader { dims: Dims::XY });
+    let shape = reader.read_object(&object, 0)?;
     let srid = match object.crs_name() {
         Some(name) => {
             let mut parts = name.trim_start_matches("urn:ogc:def:crs:").split(':');
@@ -77,27 +77,30 @@ pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geo
 }
 
 fn write(g: &Geometry, decimals: i32, options: i32, env: &dyn Env) -> PgResult<String> {
-    check_kinds(&g.shape, "GeoJSON", &[Kind::Triangle, Kind::Tin])?;
-    let (mut members, dims) = (String::new(), Dims { m: false, ..g.dims });
-    if (options & (SHORT_CRS | LONG_CRS) != 0 || options & CRS_UNLESS_WGS84 != 0 && g.srid != WGS84)
-        && let Some(name) = crs_name(env, g.srid, options & LONG_CRS != 0)?
+    check_supported_kinds(&g.shape, "GeoJSON", &[Kind::Triangle, Kind::Tin])?;
+    let (mut members, dims) = (String::new(), Dims { has_m: false, ..g.dims });
+    if (options & (SHORT_CRS_OPTION | LONG_CRS_OPTION) != 0
+        || options & CRS_UNLESS_WGS84_OPTION != 0 && g.srid != WGS84_SRID)
+        && let Some(name) = crs_name(env, g.srid, options & LONG_CRS_OPTION != 0)?
     {
         members = format!(r#""crs":{{"type":"name","properties":{{"name":{}}}}},"#, Value::from(name));
     }
-    if options & BOX != 0 {
+    if options & BBOX_OPTION != 0 {
         let (bounds, decimals) = (g.shape.bounds().unwrap_or_default(), decimals.clamp(0, 1000) as usize);
         members.push_str("\"bbox\":");
-        list(&mut members, bounds.min.ordinates(dims).chain(bounds.max.ordinates(dims)), |out, value| {
-            *out += &format!("{value:.decimals$}")
-        });
+        write_array(
+            &mut members,
+            bounds.min.ordinates(dims).chain(bounds.max.ordinates(dims)),
+            |out, value| *out += &format!("{value:.decimals$}"),
+        );
         members.push(',');
     }
     let mut out = String::new();
-    Writer { dims, decimals }.object(&mut out, &g.shape, &members);
+    Writer { dims, decimals }.write_object(&mut out, &g.shape, &members);
     Ok(out)
 }
 
-fn feature(
+fn row_to_feature(
     env: &dyn Env,
     row: &RecordValue,
     column: &str,
@@ -115,7 +118,7 @@ fn feature(
                 .is_some_and(|info| matches!(&*info.name, "geometry" | "geography"))
         {
             geometry = Some(match Option::<Geometry>::from_datum(value)? {
-                Some(g) => write(&g, decimals, CRS_UNLESS_WGS84, env)?,
+                Some(g) => write(&g, decimals, CRS_UNLESS_WGS84_OPTION, env)?,
                 None => r#"{"type": null}"#.into(),
             });
             continue;
@@ -124,12 +127,17 @@ fn feature(
         let json = if value.is_null() {
             "null".into()
         } else {
-            io::output_string(&call(&ctx, "to_json", std::slice::from_ref(value))?, types::JSON, env)?
+            io::output_string(
+                &call_built_in(&ctx, "to_json", std::slice::from_ref(value))?,
+                types::JSON,
+                env,
+            )?
         };
         properties.push(format!("{}: {json}", Value::from(&*attribute.name)));
     }
     let (geometry, properties) = (
-        geometry.ok_or_else(|| invalid_parameter("the row has no such column of geometry or geography"))?,
+        geometry
+            .ok_or_else(|| invalid_parameter_error("the row has no such column of geometry or geography"))?,
         properties.join(separator),
     );
     Ok(format!(r#"{{"type": "Feature", "geometry": {geometry}, "properties": {{{properties}}}}}"#))
@@ -141,7 +149,7 @@ struct Writer {
 }
 
 impl Writer {
-    fn object(&self, out: &mut String, shape: &Shape, more_members: &str) {
+    fn write_object(&self, out: &mut String, shape: &Shape, more_members: &str) {
         let kind = match shape.kind() {
             Kind::Triangle => Kind::Polygon,
             Kind::Tin => Kind::GeometryCollection,
@@ -150,42 +158,44 @@ impl Writer {
         out.extend([r#"{"type":""#, kind.name(), "\",", more_members]);
         if let Shape::Collection(Kind::GeometryCollection | Kind::Tin, members) = shape {
             out.push_str("\"geometries\":");
-            list(
+            write_array(
                 out,
                 members.iter().take(if shape.is_empty() { 0 } else { members.len() }),
-                |out, member| self.object(out, member, ""),
+                |out, member| self.write_object(out, member, ""),
             );
         } else {
             out.push_str("\"coordinates\":");
-            self.coordinates(out, shape);
+            self.write_coordinates(out, shape);
         }
         out.push('}');
     }
 
-    fn coordinates(&self, out: &mut String, shape: &Shape) {
+    fn write_coordinates(&self, out: &mut String, shape: &Shape) {
         let position = |out: &mut String, at: &Coord| {
             out.push('[');
-            push_all(out, at.ordinates(self.dims), ",", self.decimals);
+            push_numbers(out, at.ordinates(self.dims), ",", self.decimals);
             out.push(']');
         };
         match shape {
             _ if shape.is_empty() => out.push_str("[]"),
             Shape::Point(Some(at)) => position(out, at),
-            Shape::LineString(path) => list(out, path, position),
-            Shape::Collection(_, members) => list(out, members, |out, member| self.coordinates(out, member)),
-            _ => list(out, shape.paths(), |out, ring| list(out, ring, position)),
+            Shape::LineString(path) => write_array(out, path, position),
+            Shape::Collection(_, members) => {
+                write_array(out, members, |out, member| self.write_coordinates(out, member))
+            }
+            _ => write_array(out, shape.paths(), |out, ring| write_array(out, ring, position)),
         }
     }
 }
 
-fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
+fn write_array<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnMut(&mut String, T)) {
     out.push('[');
     write_separated(out, items, ",", write);
     out.push(']');
 }
 
 /// A JSON object whose member values are left as raw text, because `serde_json` does not round every number correctly.
-struct Object<'a>(BTreeMap<String, &'a RawValue>);
+struct RawJsonObject<'a>(BTreeMap<String, &'a RawValue>);
 
 /// Validates JSON text in one pass, without building a tree. Afterwards [`split_json_items`] can split the text.
 fn validate_json(text: &str) -> PgResult<&RawValue> {
@@ -201,7 +211,7 @@ fn validate_json(text: &str) -> PgResult<&RawValue> {
 
 /// Iterates over the elements of an array, or over the alternating names and values of an object. Returns `None` if
 /// `json` does not start with `bracket`.
-fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValue>> {
+fn split_json_items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValue>> {
     let mut rest = json.get().strip_prefix(bracket)?;
     Some(std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
@@ -217,18 +227,19 @@ fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValu
     }))
 }
 
-impl<'a> Object<'a> {
+impl<'a> RawJsonObject<'a> {
     fn read(json: &'a RawValue) -> PgResult<Self> {
-        let (mut items, mut members) = (items(json, '{').ok_or_else(invalid_geojson_error)?, BTreeMap::new());
+        let (mut items, mut members) =
+            (split_json_items(json, '{').ok_or_else(invalid_geojson_error)?, BTreeMap::new());
         while let Some((name, value)) = items.next().zip(items.next()) {
             members.insert(serde_json::from_str(name.get()).map_err(|_| invalid_geojson_error())?, value);
         }
-        Ok(Object(members))
+        Ok(RawJsonObject(members))
     }
 
     fn crs_name(&self) -> Option<String> {
-        let properties = Object::read(self.get("crs")?).ok()?.get("properties")?;
-        serde_json::from_str(Object::read(properties).ok()?.get("name")?.get()).ok()
+        let properties = RawJsonObject::read(self.get("crs")?).ok()?.get("properties")?;
+        serde_json::from_str(RawJsonObject::read(properties).ok()?.get("name")?.get()).ok()
     }
 
     fn get(&self, name: &str) -> Option<&'a RawValue> {
@@ -245,7 +256,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn object(&mut self, object: &Object<'_>, depth: usize) -> PgResult<Shape> {
+    fn read_object(&mut self, object: &RawJsonObject<'_>, depth: usize) -> PgResult<Shape> {
         redoubt_functions::interrupts::check()?;
         let written = object
             .get("type")
@@ -260,33 +271,33 @@ impl Reader {
             .trim_matches('"');
         match Kind::ALL[..7].iter().find(|(_, name)| name.eq_ignore_ascii_case(written)) {
             Some((Kind::GeometryCollection, _)) => {
-                let members = elements(object.require("geometries")?)?
-                    .map(|member| self.object(&Object::read(member)?, member_depth(depth)?));
+                let members = array_elements(object.require("geometries")?)?
+                    .map(|member| self.read_object(&RawJsonObject::read(member)?, member_depth(depth)?));
                 Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
             }
-            Some((kind, _)) => self.coordinates(*kind, object.require("coordinates")?),
+            Some((kind, _)) => self.read_coordinates(*kind, object.require("coordinates")?),
             None => Err(error("the \"type\" of a GeoJSON object is not a geometry")),
         }
     }
 
-    fn coordinates(&mut self, kind: Kind, json: &RawValue) -> PgResult<Shape> {
-        Ok(match (kind, kind.default_member()) {
+    fn read_coordinates(&mut self, kind: Kind, json: &RawValue) -> PgResult<Shape> {
+        Ok(match (kind, kind.default_member_kind()) {
             (_, Some(member)) => {
-                let mut members = elements(json)?
-                    .map(|json| self.coordinates(member, json))
+                let mut members = array_elements(json)?
+                    .map(|json| self.read_coordinates(member, json))
                     .collect::<PgResult<Vec<_>>>()?;
                 members.retain(|member| kind == Kind::MultiLineString || !member.is_empty());
                 Shape::Collection(kind, members)
             }
-            (Kind::Point, _) => Shape::Point(self.position(json)?),
-            (Kind::LineString, _) => Shape::LineString(self.path(json)?),
+            (Kind::Point, _) => Shape::Point(self.read_position(json)?),
+            (Kind::LineString, _) => Shape::LineString(self.read_path(json)?),
             _ => {
                 let mut rings = Vec::new();
-                for ring in elements(json)? {
+                for ring in array_elements(json)? {
                     if !ring.get().starts_with('[') {
                         return Err(error("The 'coordinates' in GeoJSON ring are not an array"));
                     }
-                    rings.extend(Some(self.path(ring)?).filter(|ring| !ring.is_empty()));
+                    rings.extend(Some(self.read_path(ring)?).filter(|ring| !ring.is_empty()));
                     if rings.is_empty() {
                         break;
                     }
@@ -296,30 +307,31 @@ impl Reader {
         })
     }
 
-    fn path(&mut self, json: &RawValue) -> PgResult<Vec<Coord>> {
-        elements(json)?.filter_map(|json| self.position(json).transpose()).collect()
+    fn read_path(&mut self, json: &RawValue) -> PgResult<Vec<Coord>> {
+        array_elements(json)?.filter_map(|json| self.read_position(json).transpose()).collect()
     }
 
-    fn position(&mut self, json: &RawValue) -> PgResult<Option<Coord>> {
+    fn read_position(&mut self, json: &RawValue) -> PgResult<Option<Coord>> {
         let number = |json: &RawValue| match json.get() {
             "null" => Ok(0.0),
             text => text.trim_matches('"').parse().map_err(|_| invalid_geojson_error()),
         };
-        let mut ordinates = elements(json)?.fuse();
+        let mut ordinates = array_elements(json)?.fuse();
         match [(); 3].map(|()| ordinates.next()) {
             [None, ..] => Ok(None),
             [_, None, _] => Err(error("a GeoJSON position needs two numbers or more")),
             [Some(x), Some(y), None] => Ok(Some(Coord::xy(number(x)?, number(y)?))),
             [Some(x), Some(y), Some(z)] => {
-                self.dims.z = true;
+                self.dims.has_z = true;
                 Ok(Some(Coord { x: number(x)?, y: number(y)?, z: number(z)?, m: 0.0 }))
             }
         }
     }
 }
 
-fn elements(json: &RawValue) -> PgResult<impl Iterator<Item = &RawValue>> {
-    items(json, '[').ok_or_else(|| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
+fn array_elements(json: &RawValue) -> PgResult<impl Iterator<Item = &RawValue>> {
+    split_json_items(json, '[')
+        .ok_or_else(|| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
 }
 
 fn invalid_geojson_error() -> PgError {

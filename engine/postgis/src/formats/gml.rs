@@ -2,29 +2,29 @@
 
 mod read;
 
-use super::number::DECIMALS;
+use super::number::DEFAULT_DECIMALS;
 use super::xml::Writer;
-use super::{check_kinds, crs_name, geometry_argument};
+use super::{check_supported_kinds, crs_name, geometry_argument};
 use crate::calls::{argument, error, guard};
 use crate::model::{Coord, Dims, Kind, Shape};
 use crate::scalar;
 use quick_xml::escape::escape;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{CallContext, Datum};
 
-const LONG_CRS: i32 = 1;
-const NO_DIMENSION: i32 = 2;
-const PLAIN_LINES: i32 = 4;
-const LATITUDE_FIRST: i32 = 16;
-const BOX_ONLY: i32 = 32;
+const LONG_CRS_OPTION: i32 = 1;
+const NO_DIMENSION_OPTION: i32 = 2;
+const LINE_STRING_OPTION: i32 = 4;
+const LATITUDE_FIRST_OPTION: i32 = 16;
+const BOX_ONLY_OPTION: i32 = 32;
 
-pub(super) fn define(x: &mut Definition) {
-    const OPTIONS: &str = "maxdecimaldigits int4 = 15, options int4 = 0";
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
+    const OPTIONAL_ARGUMENTS: &str = "maxdecimaldigits int4 = 15, options int4 = 0";
     for arguments in [
-        &format!("geom geometry, {OPTIONS}"),
-        &format!("version int4, geom geometry, {OPTIONS}, nprefix text = NULL, id text = NULL"),
+        &format!("geom geometry, {OPTIONAL_ARGUMENTS}"),
+        &format!("version int4, geom geometry, {OPTIONAL_ARGUMENTS}, nprefix text = NULL, id text = NULL"),
         "text",
     ] {
         x.function(&format!("st_asgml({arguments}) text"), |ctx, args| {
@@ -34,8 +34,8 @@ pub(super) fn define(x: &mut Definition) {
     }
     for version in ["", "version int4, "] {
         x.function(
-            &format!("st_asgml({version}geog geography, {OPTIONS}, nprefix text = 'gml', id text = '') text"),
-            |ctx, args| guard(|| write(ctx, args, PLAIN_LINES | LATITUDE_FIRST | BOX_ONLY).into_datum()),
+            &format!("st_asgml({version}geog geography, {OPTIONAL_ARGUMENTS}, nprefix text = 'gml', id text = '') text"),
+            |ctx, args| guard(|| write(ctx, args, LINE_STRING_OPTION | LATITUDE_FIRST_OPTION | BOX_ONLY_OPTION).into_datum()),
         );
     }
     for name in ["st_geomfromgml", "st_gmltosql"] {
@@ -64,10 +64,10 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
             "Options {options} passed to ST_AsGML(geography) but are only applicable to ST_AsGML(geometry)"
         )));
     }
-    if refused != 0 && options & LONG_CRS != 0 {
-        options |= LATITUDE_FIRST;
+    if refused != 0 && options & LONG_CRS_OPTION != 0 {
+        options |= LATITUDE_FIRST_OPTION;
     }
-    if is_gml3 && options & LATITUDE_FIRST != 0 {
+    if is_gml3 && options & LATITUDE_FIRST_OPTION != 0 {
         g.shape.edit_coords(|at| (at.x, at.y) = (at.y, at.x));
     }
     let prefix = argument::<Option<&str>>(args, 3)?.unwrap_or("gml");
@@ -76,24 +76,24 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
         is_gml3,
         options,
         dims: g.dims,
-        decimals: argument::<Option<i32>>(args, 1)?.unwrap_or(DECIMALS),
-        id: id
+        decimals: argument::<Option<i32>>(args, 1)?.unwrap_or(DEFAULT_DECIMALS),
+        id_attribute: id
             .map(|id| format!(" {prefix}{}id=\"{}\"", if prefix.is_empty() { "" } else { ":" }, escape(id)))
             .unwrap_or_default(),
     };
-    let system = crs_name(ctx.env, g.srid, options & LONG_CRS != 0)?
+    let system = crs_name(ctx.env, g.srid, options & LONG_CRS_OPTION != 0)?
         .map(|name| format!(" srsName=\"{}\"", escape(name)))
         .unwrap_or_default();
     let mut xml = Writer::new(prefix);
-    if options & BOX_ONLY != 0 {
-        style.envelope(&mut xml, &g.shape, &system)?;
+    if options & BOX_ONLY_OPTION != 0 {
+        style.write_envelope(&mut xml, &g.shape, &system)?;
     } else if g.is_empty() {
         return Ok(None);
     } else {
         if !is_gml3 {
-            check_kinds(&g.shape, "GML 2", &[])?;
+            check_supported_kinds(&g.shape, "GML 2", &[])?;
         }
-        style.shape(&mut xml, &g.shape, None, &system)?;
+        style.write_shape(&mut xml, &g.shape, None, &system)?;
     }
     Ok(Some(xml.out))
 }
@@ -104,7 +104,7 @@ struct GmlStyle {
     dims: Dims,
     decimals: i32,
     /// The `id` attribute, or an empty string.
-    id: String,
+    id_attribute: String,
 }
 
 impl GmlStyle {
@@ -117,7 +117,9 @@ impl GmlStyle {
     ) -> (&'static [&'static str], Option<&'static str>) {
         match kind {
             Kind::Point => (&["Point"], None),
-            Kind::LineString if !self.is_gml3 || self.options & PLAIN_LINES != 0 => (&["LineString"], None),
+            Kind::LineString if !self.is_gml3 || self.options & LINE_STRING_OPTION != 0 => {
+                (&["LineString"], None)
+            }
             Kind::LineString | Kind::CircularString | Kind::CompoundCurve => (&["Curve", "segments"], None),
             Kind::Polygon if parent == Some(Kind::PolyhedralSurface) => (&["PolygonPatch"], None),
             Kind::Polygon | Kind::CurvePolygon => (&["Polygon"], None),
@@ -134,65 +136,79 @@ impl GmlStyle {
         }
     }
 
-    fn shape(&self, xml: &mut Writer, shape: &Shape, parent: Option<Kind>, system: &str) -> PgResult<()> {
+    fn write_shape(
+        &self,
+        xml: &mut Writer,
+        shape: &Shape,
+        parent: Option<Kind>,
+        system: &str,
+    ) -> PgResult<()> {
         let ((names, around), attributes) =
-            (self.element_names(shape.kind(), parent), [system, &self.id].concat());
+            (self.element_names(shape.kind(), parent), [system, &self.id_attribute].concat());
         if *shape == Shape::empty(shape.kind()) {
-            xml.empty(names[0], &attributes);
+            xml.write_empty_element(names[0], &attributes);
             return Ok(());
         }
         let sides =
             if self.is_gml3 { ["exterior", "interior"] } else { ["outerBoundaryIs", "innerBoundaryIs"] };
         let ring = |xml: &mut Writer, at: usize, path: &[Coord]| {
-            xml.nest(&[sides[at.min(1)], "LinearRing"], "", |xml| self.path(xml, "posList", path))
+            xml.write_nested(&[sides[at.min(1)], "LinearRing"], "", |xml| {
+                self.write_path(xml, "posList", path)
+            })
         };
-        xml.nest(names, &attributes, |xml| match shape {
+        xml.write_nested(names, &attributes, |xml| match shape {
             _ if names[0] == "Curve" => shape.leaves().zip(shape.paths()).try_for_each(|(section, path)| {
                 let name = if section.has_arc() { "ArcString" } else { "LineStringSegment" };
-                xml.nest(&[name], "", |xml| self.path(xml, "posList", path))
+                xml.write_nested(&[name], "", |xml| self.write_path(xml, "posList", path))
             }),
-            Shape::Point(point) => self.path(xml, "pos", point.as_slice()),
-            Shape::LineString(path) => self.path(xml, "posList", path),
+            Shape::Point(point) => self.write_path(xml, "pos", point.as_slice()),
+            Shape::LineString(path) => self.write_path(xml, "posList", path),
             Shape::Collection(Kind::CurvePolygon, rings) => {
                 rings.iter().enumerate().try_for_each(|(at, curve)| match curve {
                     Shape::LineString(path) => ring(xml, at, path),
-                    _ => xml.nest(&[sides[at.min(1)], "Ring", "curveMember"], "", |xml| {
-                        self.shape(xml, curve, None, system)
+                    _ => xml.write_nested(&[sides[at.min(1)], "Ring", "curveMember"], "", |xml| {
+                        self.write_shape(xml, curve, None, system)
                     }),
                 })
             }
             Shape::Collection(kind, members) => members.iter().try_for_each(|member| {
                 let system = if matches!(kind, Kind::MultiCurve | Kind::MultiSurface) { system } else { "" };
-                xml.nest(around.as_slice(), "", |xml| self.shape(xml, member, Some(*kind), system))
+                xml.write_nested(around.as_slice(), "", |xml| {
+                    self.write_shape(xml, member, Some(*kind), system)
+                })
             }),
             _ => shape.paths().enumerate().try_for_each(|(at, path)| ring(xml, at, path)),
         })
     }
 
-    fn envelope(&self, xml: &mut Writer, shape: &Shape, system: &str) -> PgResult<()> {
+    fn write_envelope(&self, xml: &mut Writer, shape: &Shape, system: &str) -> PgResult<()> {
         let name = if self.is_gml3 { "Envelope" } else { "Box" };
         let Some(bounds) = shape.bounds() else {
-            xml.empty(name, system);
+            xml.write_empty_element(name, system);
             return Ok(());
         };
-        xml.nest(&[name], &[system, self.dimension()].concat(), |xml| {
+        xml.write_nested(&[name], &[system, self.dimension_attribute()].concat(), |xml| {
             if !self.is_gml3 {
-                return self.path(xml, "", &[bounds.min, bounds.max]);
+                return self.write_path(xml, "", &[bounds.min, bounds.max]);
             }
-            xml.nest(&["lowerCorner"], "", |xml| xml.positions([bounds.min], self.dims, " ", self.decimals))?;
-            xml.nest(&["upperCorner"], "", |xml| xml.positions([bounds.max], self.dims, " ", self.decimals))
+            xml.write_nested(&["lowerCorner"], "", |xml| {
+                xml.write_positions([bounds.min], self.dims, " ", self.decimals)
+            })?;
+            xml.write_nested(&["upperCorner"], "", |xml| {
+                xml.write_positions([bounds.max], self.dims, " ", self.decimals)
+            })
         })
     }
 
-    fn path(&self, xml: &mut Writer, name_in_3: &str, path: &[Coord]) -> PgResult<()> {
+    fn write_path(&self, xml: &mut Writer, name_in_3: &str, path: &[Coord]) -> PgResult<()> {
         let (name, separator) = if self.is_gml3 { (name_in_3, " ") } else { ("coordinates", ",") };
-        xml.nest(&[name], self.dimension(), |xml| {
-            xml.positions(path.iter().copied(), self.dims, separator, self.decimals)
+        xml.write_nested(&[name], self.dimension_attribute(), |xml| {
+            xml.write_positions(path.iter().copied(), self.dims, separator, self.decimals)
         })
     }
 
-    fn dimension(&self) -> &'static str {
-        match (self.is_gml3 && self.options & NO_DIMENSION == 0, self.dims.z) {
+    fn dimension_attribute(&self) -> &'static str {
+        match (self.is_gml3 && self.options & NO_DIMENSION_OPTION == 0, self.dims.has_z) {
             (false, _) => "",
             (true, false) => " srsDimension=\"2\"",
             (true, true) => " srsDimension=\"3\"",

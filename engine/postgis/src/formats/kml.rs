@@ -1,25 +1,29 @@
 //! Reads and writes geometries as KML 2.2.
 
-use super::number::DECIMALS;
-use super::xml::{Element, Writer, tuples};
-use super::{check_kinds, geometry_argument};
+use super::number::DEFAULT_DECIMALS;
+use super::xml::{Element, Writer, parse_coordinate_tuples};
+use super::{check_supported_kinds, geometry_argument};
 use crate::calls::{error, notice};
 use crate::edit::collections::homogenize;
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::{Datum, Env, memory};
 
-pub(super) fn define(x: &mut Definition) {
-    const OPTIONS: &str = "maxdecimaldigits int4 = 15, nprefix text = ''";
-    for arguments in [&format!("geom geometry, {OPTIONS}"), &format!("geog geography, {OPTIONS}"), "text"] {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
+    const OPTIONAL_ARGUMENTS: &str = "maxdecimaldigits int4 = 15, nprefix text = ''";
+    for arguments in [
+        &format!("geom geometry, {OPTIONAL_ARGUMENTS}"),
+        &format!("geog geography, {OPTIONAL_ARGUMENTS}"),
+        "text",
+    ] {
         x.function(
             &format!("st_askml({arguments}) text"),
             scalar!(ctx, |g: &Datum, decimals: Option<i32>, prefix: Option<&str>| {
                 write(
                     geometry_argument(ctx, g)?,
-                    decimals.unwrap_or(DECIMALS),
+                    decimals.unwrap_or(DEFAULT_DECIMALS),
                     prefix.unwrap_or_default(),
                     ctx.env,
                 )
@@ -32,32 +36,32 @@ pub(super) fn define(x: &mut Definition) {
 fn write(g: Geometry, decimals: i32, prefix: &str, env: &dyn Env) -> PgResult<Option<String>> {
     let g = match g.srid {
         0 => return Err(error("ST_AsKML: Input geometry has unknown (0) SRID")),
-        WGS84 => g,
-        _ => spatial::transform(env, g, WGS84)?,
+        WGS84_SRID => g,
+        _ => spatial::transform(env, g, WGS84_SRID)?,
     };
     if g.is_empty() {
         return Ok(None);
     }
-    check_kinds(&g.shape, "KML", &[Kind::Triangle, Kind::Tin])?;
+    check_supported_kinds(&g.shape, "KML", &[Kind::Triangle, Kind::Tin])?;
     let mut xml = Writer::new(prefix);
     write_shape(&mut xml, &g.shape, g.dims, decimals).map(|()| Some(xml.out))
 }
 
 fn write_shape(xml: &mut Writer, shape: &Shape, dims: Dims, decimals: i32) -> PgResult<()> {
     match shape {
-        Shape::Collection(_, members) => xml.nest(&["MultiGeometry"], "", |xml| {
+        Shape::Collection(_, members) => xml.write_nested(&["MultiGeometry"], "", |xml| {
             members.iter().try_for_each(|member| write_shape(xml, member, dims, decimals))
         }),
-        Shape::Polygon(_) | Shape::Triangle(_) => xml.nest(&["Polygon"], "", |xml| {
+        Shape::Polygon(_) | Shape::Triangle(_) => xml.write_nested(&["Polygon"], "", |xml| {
             shape.paths().enumerate().try_for_each(|(at, ring)| {
                 let side = if at == 0 { "outerBoundaryIs" } else { "innerBoundaryIs" };
-                xml.nest(&[side, "LinearRing", "coordinates"], "", |xml| {
-                    xml.positions(ring.iter().copied(), dims, ",", decimals)
+                xml.write_nested(&[side, "LinearRing", "coordinates"], "", |xml| {
+                    xml.write_positions(ring.iter().copied(), dims, ",", decimals)
                 })
             })
         }),
-        _ => xml.nest(&[shape.kind().name(), "coordinates"], "", |xml| {
-            xml.positions(shape.coords(), dims, ",", decimals)
+        _ => xml.write_nested(&[shape.kind().name(), "coordinates"], "", |xml| {
+            xml.write_positions(shape.coords(), dims, ",", decimals)
         }),
     }
 }
@@ -65,9 +69,9 @@ fn write_shape(xml: &mut Writer, shape: &Shape, dims: Dims, decimals: i32) -> Pg
 fn read(text: &str, env: &dyn Env) -> PgResult<Geometry> {
     memory::check_allocation(16 * text.len())?;
     let mut reader = Reader { env, dims: Dims::XYZ };
-    let shape =
-        reader.shape(&Element::read(text, "http://www.opengis.net/kml/").ok_or_else(invalid_kml_error)?)?;
-    Ok(Geometry { srid: WGS84, dims: reader.dims, shape: homogenize(shape) })
+    let shape = reader
+        .read_shape(&Element::read(text, "http://www.opengis.net/kml/").ok_or_else(invalid_kml_error)?)?;
+    Ok(Geometry { srid: WGS84_SRID, dims: reader.dims, shape: homogenize(shape) })
 }
 
 struct Reader<'a> {
@@ -76,13 +80,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn shape(&mut self, element: &Element) -> PgResult<Shape> {
+    fn read_shape(&mut self, element: &Element) -> PgResult<Shape> {
         Ok(match &*element.name {
-            "Point" => match self.path(element, 1)?[..] {
+            "Point" => match self.read_path(element, 1)?[..] {
                 [at] => Shape::Point(Some(at)),
                 _ => return Err(invalid_kml_error()),
             },
-            "LineString" => Shape::LineString(self.path(element, 2)?),
+            "LineString" => Shape::LineString(self.read_path(element, 2)?),
             "Polygon" => {
                 let [shells, holes] = ["outerBoundaryIs", "innerBoundaryIs"].map(|side| {
                     Vec::from_iter(
@@ -96,7 +100,7 @@ impl Reader<'_> {
                     return Err(invalid_kml_error());
                 }
                 Shape::Polygon(
-                    shells.iter().chain(&holes).map(|ring| self.ring(ring)).collect::<PgResult<_>>()?,
+                    shells.iter().chain(&holes).map(|ring| self.read_ring(ring)).collect::<PgResult<_>>()?,
                 )
             }
             "MultiGeometry" => {
@@ -104,15 +108,15 @@ impl Reader<'_> {
                 let members = members
                     .iter()
                     .filter(|member| !member.children.is_empty())
-                    .map(|member| self.shape(member));
+                    .map(|member| self.read_shape(member));
                 Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?)
             }
             _ => return Err(invalid_kml_error()),
         })
     }
 
-    fn ring(&mut self, element: &Element) -> PgResult<Vec<Coord>> {
-        let mut ring = self.path(element, 4)?;
+    fn read_ring(&mut self, element: &Element) -> PgResult<Vec<Coord>> {
+        let mut ring = self.read_path(element, 4)?;
         if ring.first() != ring.last() {
             notice(self.env, "forced closure on an un-closed KML polygon");
             ring.push(ring[0]);
@@ -120,17 +124,17 @@ impl Reader<'_> {
         Ok(ring)
     }
 
-    fn path(&mut self, element: &Element, least: usize) -> PgResult<Vec<Coord>> {
+    fn read_path(&mut self, element: &Element, least: usize) -> PgResult<Vec<Coord>> {
         let path = element
             .children_named(&["coordinates"])
             .first()
-            .and_then(|list| tuples(&list.text))
+            .and_then(|list| parse_coordinate_tuples(&list.text))
             .filter(|path| path.len() >= least)
             .ok_or_else(invalid_kml_error)?;
         if path.iter().any(|(_, dims)| *dims != path[0].1) {
             return Err(error("invalid KML representation: mixed coordinates dimension"));
         }
-        self.dims.z &= path[0].1.z;
+        self.dims.has_z &= path[0].1.has_z;
         Ok(path.into_iter().map(|(at, _)| at).collect())
     }
 }

@@ -5,12 +5,12 @@ use crate::model::Kind;
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
 const MAX_TEMPLATE_BYTES: usize = 1024;
 const UNITS: [(char, &str); 3] = [('D', "degrees"), ('M', "minutes"), ('S', "seconds")];
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_aslatlontext(geom geometry, tmpl text = '') text",
         scalar!(|g: StoredGeometry, template: &str| write(g, template)),

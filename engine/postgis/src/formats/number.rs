@@ -5,9 +5,9 @@ use crate::calls::count_steps;
 use std::fmt::Write;
 
 /// The default number of decimal places for most text formats.
-pub(crate) const DECIMALS: i32 = 15;
+pub(crate) const DEFAULT_DECIMALS: i32 = 15;
 
-pub(crate) fn push(out: &mut String, value: f64, decimals: i32) {
+pub(crate) fn push_number(out: &mut String, value: f64, decimals: i32) {
     count_steps(1);
     if value.is_infinite() {
         return out.push_str(if value < 0.0 { "-Infinity" } else { "Infinity" });
@@ -17,23 +17,23 @@ pub(crate) fn push(out: &mut String, value: f64, decimals: i32) {
         let text = format!("{value:e}");
         let (digits, exponent) = text.split_once('e').unwrap_or_default();
         out.push_str(digits);
-        round(out, start, decimals);
+        round_in_place(out, start, decimals);
         return out.extend([if exponent.starts_with('-') { "e" } else { "e+" }, exponent]);
     }
     write!(out, "{value}").expect("a string takes any text");
-    round(out, start, decimals);
+    round_in_place(out, start, decimals);
     if &out[start..] == "-0" {
         out.remove(start);
     }
 }
 
-pub(crate) fn push_all(
+pub(crate) fn push_numbers(
     out: &mut String,
     values: impl IntoIterator<Item = f64>,
     separator: &str,
     decimals: i32,
 ) {
-    write_separated(out, values, separator, |out, value| push(out, value, decimals));
+    write_separated(out, values, separator, |out, value| push_number(out, value, decimals));
 }
 
 /// Writes items with a separator between them.
@@ -52,7 +52,7 @@ pub(crate) fn write_separated<T>(
 }
 
 /// Rounds the number that occupies `out` from `start` to the end.
-fn round(out: &mut String, start: usize, decimals: usize) {
+fn round_in_place(out: &mut String, start: usize, decimals: usize) {
     let Some(point) = out[start..].find('.').map(|at| start + at) else { return };
     let Some((kept, dropped)) = out.split_at_checked(point + 1 + decimals) else { return };
     let is_up =

@@ -2,33 +2,33 @@
 
 use super::twkb::{unzigzag, zigzag};
 use crate::calls::{error, interruptible};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID};
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::memory;
 
 /// The character that encodes 0. `CONTINUATION_BIT` is set in a character if the number continues in the next one.
 const FIRST_CHAR: u8 = b'?';
 const CONTINUATION_BIT: u8 = 32;
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_asencodedpolyline(geom geometry, nprecision int4 = 5) text",
-        scalar!(|g: Geometry, decimals: i32| encode(&g, scale(decimals))),
+        scalar!(|g: Geometry, decimals: i32| encode(&g, scale_factor(decimals))),
     );
     x.function(
         "st_linefromencodedpolyline(txtin text, nprecision int4 = 5) geometry",
-        scalar!(|text: &str, decimals: i32| decode(text, scale(decimals))),
+        scalar!(|text: &str, decimals: i32| decode(text, scale_factor(decimals))),
     );
 }
 
-fn scale(decimals: i32) -> f64 {
+fn scale_factor(decimals: i32) -> f64 {
     10f64.powi(if decimals < 0 { 5 } else { decimals })
 }
 
 fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
-    if g.srid != WGS84 {
+    if g.srid != WGS84_SRID {
         return Err(error("Only SRID 4326 is supported."));
     }
     if !matches!(g.kind(), Kind::LineString | Kind::MultiPoint) {
@@ -70,5 +70,5 @@ fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
         Coord::xy(x / scale, y / scale)
     }));
     path.dedup();
-    Ok(Geometry { srid: WGS84, dims: Dims::XY, shape: Shape::LineString(path) })
+    Ok(Geometry { srid: WGS84_SRID, dims: Dims::XY, shape: Shape::LineString(path) })
 }

@@ -1,22 +1,29 @@
 //! Writes geometries as SVG path data. In SVG, the Y axis points down.
 
-use super::number::{DECIMALS, push, push_all, write_separated};
-use super::{check_kinds, geometry_argument};
+use super::number::{DEFAULT_DECIMALS, push_number, push_numbers, write_separated};
+use super::{check_supported_kinds, geometry_argument};
 use crate::model::{Coord, Kind, Shape};
 use crate::scalar;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::Datum;
 
-pub(super) fn define(x: &mut Definition) {
-    const OPTIONS: &str = "rel int4 = 0, maxdecimaldigits int4 = 15";
-    for arguments in [&format!("geom geometry, {OPTIONS}"), &format!("geog geography, {OPTIONS}"), "text"] {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
+    const OPTIONAL_ARGUMENTS: &str = "rel int4 = 0, maxdecimaldigits int4 = 15";
+    for arguments in [
+        &format!("geom geometry, {OPTIONAL_ARGUMENTS}"),
+        &format!("geog geography, {OPTIONAL_ARGUMENTS}"),
+        "text",
+    ] {
         x.function(
             &format!("st_assvg({arguments}) text"),
             scalar!(ctx, |g: &Datum, relative: Option<i32>, decimals: Option<i32>| {
                 let (mut out, shape) = (String::new(), geometry_argument(ctx, g)?.shape);
-                check_kinds(&shape, "SVG", &[])?;
-                Writer { is_relative: relative.unwrap_or(0) != 0, decimals: decimals.unwrap_or(DECIMALS) }
-                    .shape(&mut out, &shape);
+                check_supported_kinds(&shape, "SVG", &[])?;
+                Writer {
+                    is_relative: relative.unwrap_or(0) != 0,
+                    decimals: decimals.unwrap_or(DEFAULT_DECIMALS),
+                }
+                .write_shape(&mut out, &shape);
                 out
             }),
         );
@@ -29,33 +36,33 @@ struct Writer {
 }
 
 impl Writer {
-    fn shape(&self, out: &mut String, shape: &Shape) {
+    fn write_shape(&self, out: &mut String, shape: &Shape) {
         match shape {
             _ if shape.is_empty() => {}
             Shape::Point(Some(at)) => {
                 write_separated(out, [("x=\"", at.x), ("y=\"", -at.y)], " ", |out, (name, value)| {
                     out.extend([if self.is_relative { "" } else { "c" }, name]);
-                    push(out, value, self.decimals);
+                    push_number(out, value, self.decimals);
                     out.push('"');
                 })
             }
-            Shape::LineString(path) => self.path(out, path),
+            Shape::LineString(path) => self.write_path(out, path),
             Shape::Collection(kind, members) => {
                 let separator = match kind {
                     Kind::MultiPoint => ",",
                     Kind::GeometryCollection => ";",
                     _ => " ",
                 };
-                write_separated(out, members, separator, |out, member| self.shape(out, member));
+                write_separated(out, members, separator, |out, member| self.write_shape(out, member));
             }
             _ => write_separated(out, shape.paths().filter_map(<[_]>::split_last), " ", |out, (_, open)| {
-                self.path(out, open);
+                self.write_path(out, open);
                 out.push_str(if self.is_relative { " z" } else { " Z" });
             }),
         }
     }
 
-    fn path(&self, out: &mut String, path: &[Coord]) {
+    fn write_path(&self, out: &mut String, path: &[Coord]) {
         let (scale, mut pen) = (10f64.powi(self.decimals.clamp(0, 100)), Coord::default());
         for (number, &(mut at)) in path.iter().enumerate() {
             out.push_str(match number {
@@ -66,10 +73,10 @@ impl Writer {
             });
             if self.is_relative {
                 // Compute offsets between rounded positions, so that rounding errors do not accumulate.
-                at = at.zip(pen, |to, from| (to * scale).round() / scale - from);
-                pen = pen.zip(at, |from, step| from + step);
+                at = at.zip_with(pen, |to, from| (to * scale).round() / scale - from);
+                pen = pen.zip_with(at, |from, step| from + step);
             }
-            push_all(out, [at.x, -at.y], " ", self.decimals);
+            push_numbers(out, [at.x, -at.y], " ", self.decimals);
         }
     }
 }

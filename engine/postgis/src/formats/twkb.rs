@@ -1,13 +1,13 @@
 //! Tiny well-known binary (TWKB, version 0.23), which stores the deltas between rounded positions as variable-length
 //! integers.
 
-use super::{check_kinds, is_closed};
+use super::{check_supported_kinds, is_closed};
 use crate::calls::{Geometries, argument, count_steps, error, guard};
 use crate::edit::collections::collect;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{CallContext, Datum, memory};
 
@@ -17,10 +17,10 @@ const HAS_IDS: u8 = 4;
 const HAS_DIMS: u8 = 8;
 const IS_EMPTY: u8 = 16;
 
-pub(super) fn define(x: &mut Definition) {
-    const OPTIONS: &str = "prec int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL, with_sizes bool = NULL, with_boxes bool = NULL";
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
+    const OPTIONAL_ARGUMENTS: &str = "prec int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL, with_sizes bool = NULL, with_boxes bool = NULL";
     for first in ["geom geometry", "geom geometry[], ids int8[]"] {
-        x.function(&format!("st_astwkb({first}, {OPTIONS}) bytea"), |ctx, args| {
+        x.function(&format!("st_astwkb({first}, {OPTIONAL_ARGUMENTS}) bytea"), |ctx, args| {
             guard(|| write(ctx, args).into_datum())
         })
         .called_on_null();
@@ -29,7 +29,7 @@ pub(super) fn define(x: &mut Definition) {
         "st_geomfromtwkb(bytea) geometry",
         scalar!(|bytes: &[u8]| {
             memory::check_allocation(24 * bytes.len())?;
-            Reader { rest: bytes, ..Reader::default() }.geometry(0)
+            Reader { rest: bytes, ..Reader::default() }.read_geometry(0)
         }),
     );
 }
@@ -59,7 +59,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         _ => return Ok(None),
     };
     let Some(g) = g else { return Ok(None) };
-    check_kinds(&g.shape, "TWKB", &[Kind::Triangle, Kind::Tin])?;
+    check_supported_kinds(&g.shape, "TWKB", &[Kind::Triangle, Kind::Tin])?;
     let plane = match argument(options, 0)? {
         Some(decimals) => decimals,
         None if g.srid != 0 && spatial::is_geographic(ctx.env, g.srid)? => 5,
@@ -81,11 +81,12 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
     };
     let flags = flag(3, HAS_SIZE)? | flag(4, HAS_BOX)? | if g.dims == Dims::XY { 0 } else { HAS_DIMS };
     let mut out = Vec::new();
-    Writer { dims: g.dims, decimals, flags, previous: [0; 4] }.geometry(&mut out, &g.shape, &ids);
+    Writer { dims: g.dims, decimals, flags, previous_position: [0; 4] }
+        .write_geometry(&mut out, &g.shape, &ids);
     Ok(Some(out))
 }
 
-fn scales([plane, z, m]: [i32; 3]) -> Coord {
+fn scale_factors([plane, z, m]: [i32; 3]) -> Coord {
     Coord::from_ordinates(Dims::XYZM, [plane, plane, z, m].map(|decimals| 10f64.powi(decimals)))
 }
 
@@ -101,11 +102,11 @@ struct Writer {
     dims: Dims,
     decimals: [i32; 3],
     flags: u8,
-    previous: [i64; 4],
+    previous_position: [i64; 4],
 }
 
 impl Writer {
-    fn geometry(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
+    fn write_geometry(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
         let kind = match shape.kind() {
             Kind::Triangle => Kind::Polygon,
             Kind::Tin => Kind::GeometryCollection,
@@ -121,19 +122,22 @@ impl Writer {
             self.flags | HAS_IDS
         });
         if self.flags & HAS_DIMS != 0 {
-            out.push(u8::from(self.dims.z) | u8::from(self.dims.m) << 1 | (z << 2 | m << 5) as u8);
+            out.push(u8::from(self.dims.has_z) | u8::from(self.dims.has_m) << 1 | (z << 2 | m << 5) as u8);
         }
         if let Some(bounds) = shape.bounds() {
             if self.flags & HAS_BOX != 0 {
-                for (min, max) in
-                    self.rounded(bounds.min).into_iter().zip(self.rounded(bounds.max)).take(self.dims.count())
+                for (min, max) in self
+                    .round_position(bounds.min)
+                    .into_iter()
+                    .zip(self.round_position(bounds.max))
+                    .take(self.dims.count())
                 {
                     put_varint(&mut body, zigzag(min));
                     put_varint(&mut body, zigzag(max.wrapping_sub(min)));
                 }
             }
-            self.previous = [0; 4];
-            self.shape(&mut body, shape, ids);
+            self.previous_position = [0; 4];
+            self.write_shape(&mut body, shape, ids);
         }
         if self.flags & HAS_SIZE != 0 {
             put_varint(out, body.len() as u64);
@@ -141,10 +145,12 @@ impl Writer {
         out.extend(body);
     }
 
-    fn shape(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
+    fn write_shape(&mut self, out: &mut Vec<u8>, shape: &Shape, ids: &[i64]) {
         match shape {
-            Shape::Point(point) => point.iter().for_each(|at| self.write_delta(out, self.rounded(*at))),
-            Shape::LineString(path) => self.path(out, path, 2),
+            Shape::Point(point) => {
+                point.iter().for_each(|at| self.write_delta(out, self.round_position(*at)))
+            }
+            Shape::LineString(path) => self.write_path(out, path, 2),
             Shape::Collection(kind, members) => {
                 let is_written = |member: &Shape| *kind != Kind::MultiPoint || !member.is_empty();
                 put_varint(out, members.iter().filter(|member| is_written(member)).count() as u64);
@@ -155,24 +161,24 @@ impl Writer {
                     .for_each(|(_, id)| put_varint(out, zigzag(*id)));
                 for member in members {
                     if *kind < Kind::GeometryCollection {
-                        self.shape(out, member, &[])
+                        self.write_shape(out, member, &[])
                     } else {
-                        self.geometry(out, member, &[])
+                        self.write_geometry(out, member, &[])
                     }
                 }
             }
             _ => {
                 put_varint(out, shape.paths().count() as u64);
-                shape.paths().for_each(|ring| self.path(out, ring, 4));
+                shape.paths().for_each(|ring| self.write_path(out, ring, 4));
             }
         }
     }
 
     /// Writes a path. Positions that rounding has turned into duplicates are omitted, as long as at least `least`
     /// positions remain.
-    fn path(&mut self, out: &mut Vec<u8>, path: &[Coord], least: usize) {
+    fn write_path(&mut self, out: &mut Vec<u8>, path: &[Coord], least: usize) {
         let (mut rounded, mut spare) =
-            (Vec::from_iter(path.iter().map(|at| self.rounded(*at))), least..path.len());
+            (Vec::from_iter(path.iter().map(|at| self.round_position(*at))), least..path.len());
         rounded.dedup_by(|a, b| a == b && spare.next().is_some());
         put_varint(out, rounded.len() as u64);
         rounded.into_iter().for_each(|to| self.write_delta(out, to));
@@ -180,14 +186,15 @@ impl Writer {
 
     fn write_delta(&mut self, out: &mut Vec<u8>, to: [i64; 4]) {
         (0..self.dims.count())
-            .for_each(|axis| put_varint(out, zigzag(to[axis].wrapping_sub(self.previous[axis]))));
-        self.previous = to;
+            .for_each(|axis| put_varint(out, zigzag(to[axis].wrapping_sub(self.previous_position[axis]))));
+        self.previous_position = to;
     }
 
-    fn rounded(&self, at: Coord) -> [i64; 4] {
+    fn round_position(&self, at: Coord) -> [i64; 4] {
         count_steps(1);
-        let mut ordinates =
-            at.zip(scales(self.decimals), |value, scale| (value * scale).round()).ordinates(self.dims);
+        let mut ordinates = at
+            .zip_with(scale_factors(self.decimals), |value, scale| (value * scale).round())
+            .ordinates(self.dims);
         [(); 4].map(|()| ordinates.next().unwrap_or(0.0) as i64)
     }
 }
@@ -196,69 +203,76 @@ impl Writer {
 struct Reader<'a> {
     rest: &'a [u8],
     dims: Dims,
-    scales: Coord,
-    previous: [i64; 4],
+    scale_factors: Coord,
+    previous_position: [i64; 4],
 }
 
 impl Reader<'_> {
-    fn geometry(&mut self, depth: usize) -> PgResult<Geometry> {
-        let (first, flags) = (self.byte()?, self.byte()?);
+    fn read_geometry(&mut self, depth: usize) -> PgResult<Geometry> {
+        let (first, flags) = (self.read_byte()?, self.read_byte()?);
         let kind = Kind::from_number(first & 15)
             .filter(|kind| *kind <= Kind::GeometryCollection)
             .ok_or_else(|| error("TWKB has no type of this number"))?;
-        let more = if flags & HAS_DIMS == 0 { 0 } else { i32::from(self.byte()?) };
-        let dims = Dims { z: more & 1 != 0, m: more & 2 != 0 };
+        let more = if flags & HAS_DIMS == 0 { 0 } else { i32::from(self.read_byte()?) };
+        let dims = Dims { has_z: more & 1 != 0, has_m: more & 2 != 0 };
         if depth > 0 && dims != self.dims {
             return Err(error("the members of a collection must agree in having Z and M"));
         }
-        (self.dims, self.previous) = (dims, [0; 4]);
-        self.scales = scales([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
-        self.skip(u64::from(flags & HAS_SIZE != 0) + u64::from(flags & HAS_BOX) * 2 * dims.count() as u64)?;
-        let shape = if flags & IS_EMPTY == 0 { self.shape(kind, flags, depth)? } else { Shape::empty(kind) };
+        (self.dims, self.previous_position) = (dims, [0; 4]);
+        self.scale_factors = scale_factors([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
+        self.skip_varints(
+            u64::from(flags & HAS_SIZE != 0) + u64::from(flags & HAS_BOX) * 2 * dims.count() as u64,
+        )?;
+        let shape =
+            if flags & IS_EMPTY == 0 { self.read_shape(kind, flags, depth)? } else { Shape::empty(kind) };
         Ok(Geometry { srid: 0, dims, shape })
     }
 
-    fn shape(&mut self, kind: Kind, flags: u8, depth: usize) -> PgResult<Shape> {
+    fn read_shape(&mut self, kind: Kind, flags: u8, depth: usize) -> PgResult<Shape> {
         if kind == Kind::Point {
-            return Ok(Shape::Point(Some(self.coord()?)));
+            return Ok(Shape::Point(Some(self.read_coord()?)));
         }
-        let count = self.varint()?;
+        let count = self.read_varint()?;
         Ok(match kind {
             Kind::LineString if count == 1 => return Err(error("a LineString needs two points or more")),
-            Kind::LineString => Shape::LineString((0..count).map(|_| self.coord()).collect::<PgResult<_>>()?),
-            Kind::Polygon => Shape::Polygon((0..count).map(|_| self.ring()).collect::<PgResult<_>>()?),
+            Kind::LineString => {
+                Shape::LineString((0..count).map(|_| self.read_coord()).collect::<PgResult<_>>()?)
+            }
+            Kind::Polygon => Shape::Polygon((0..count).map(|_| self.read_ring()).collect::<PgResult<_>>()?),
             _ => {
-                self.skip(if flags & HAS_IDS == 0 { 0 } else { count })?;
-                let member = |_| match kind.default_member() {
-                    Some(member) => self.shape(member, 0, depth),
-                    None => Ok(self.geometry(member_depth(depth)?)?.shape),
+                self.skip_varints(if flags & HAS_IDS == 0 { 0 } else { count })?;
+                let member = |_| match kind.default_member_kind() {
+                    Some(member) => self.read_shape(member, 0, depth),
+                    None => Ok(self.read_geometry(member_depth(depth)?)?.shape),
                 };
                 Shape::Collection(kind, (0..count).map(member).collect::<PgResult<_>>()?)
             }
         })
     }
 
-    fn ring(&mut self) -> PgResult<Vec<Coord>> {
-        let mut ring: Vec<Coord> = (0..self.varint()?).map(|_| self.coord()).collect::<PgResult<_>>()?;
+    fn read_ring(&mut self) -> PgResult<Vec<Coord>> {
+        let mut ring: Vec<Coord> =
+            (0..self.read_varint()?).map(|_| self.read_coord()).collect::<PgResult<_>>()?;
         if !is_closed(&ring) {
             ring.extend(ring.first().copied());
         }
         if ring.len() < 4 { Err(error("a Polygon needs rings of four points or more")) } else { Ok(ring) }
     }
 
-    fn coord(&mut self) -> PgResult<Coord> {
+    fn read_coord(&mut self) -> PgResult<Coord> {
         for axis in 0..self.dims.count() {
-            self.previous[axis] = self.previous[axis].wrapping_add(unzigzag(self.varint()?));
+            self.previous_position[axis] =
+                self.previous_position[axis].wrapping_add(unzigzag(self.read_varint()?));
         }
-        Ok(Coord::from_ordinates(self.dims, self.previous.map(|value| value as f64))
-            .zip(self.scales, |value, scale| value / scale))
+        Ok(Coord::from_ordinates(self.dims, self.previous_position.map(|value| value as f64))
+            .zip_with(self.scale_factors, |value, scale| value / scale))
     }
 
-    fn skip(&mut self, numbers: u64) -> PgResult<()> {
-        (0..numbers).try_for_each(|_| self.varint().map(drop))
+    fn skip_varints(&mut self, numbers: u64) -> PgResult<()> {
+        (0..numbers).try_for_each(|_| self.read_varint().map(drop))
     }
 
-    fn varint(&mut self) -> PgResult<u64> {
+    fn read_varint(&mut self) -> PgResult<u64> {
         count_steps(1);
         let bytes = self
             .rest
@@ -270,7 +284,7 @@ impl Reader<'_> {
         Ok(bytes.iter().rfold(0, |sum, byte| sum << 7 | u64::from(byte & 127)))
     }
 
-    fn byte(&mut self) -> PgResult<u8> {
+    fn read_byte(&mut self) -> PgResult<u8> {
         count_steps(1);
         self.rest.split_off_first().copied().ok_or_else(truncated_input_error)
     }

@@ -20,7 +20,7 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<
         dims: g.dims,
         is_big_endian: matches!(order, Some("xdr" | "XDR")),
     };
-    writer.shape(&g.shape, if dialect == Dialect::Extended { g.srid } else { 0 });
+    writer.write_shape(&g.shape, if dialect == Dialect::Extended { g.srid } else { 0 });
     writer.out
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
 /// given, without validation.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
     let g = read_unchecked(bytes)?;
-    let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), unmet_requirement(leaf)?)));
+    let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), find_structural_error(leaf)?)));
     flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("a {} needs {lack}", kind.name()))))
 }
 
@@ -60,10 +60,10 @@ pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
 
 fn read_unchecked(bytes: &[u8]) -> PgResult<Geometry> {
     memory::check_allocation(2 * bytes.len())?;
-    Reader { rest: bytes, is_big_endian: false }.geometry(0)
+    Reader { rest: bytes, is_big_endian: false }.read_geometry(0)
 }
 
-fn unmet_requirement(leaf: &Shape) -> Option<&'static str> {
+fn find_structural_error(leaf: &Shape) -> Option<&'static str> {
     match leaf {
         Shape::Polygon(rings) if rings.iter().any(|ring| ring.len() < 4) => {
             Some("rings of four points or more")
@@ -97,50 +97,50 @@ struct Writer {
 }
 
 impl Writer {
-    fn shape(&mut self, shape: &Shape, srid: i32) {
-        let [z, m, has_srid] = [self.dims.z, self.dims.m, srid != 0].map(u32::from);
+    fn write_shape(&mut self, shape: &Shape, srid: i32) {
+        let [z, m, has_srid] = [self.dims.has_z, self.dims.has_m, srid != 0].map(u32::from);
         let flags = match self.dialect {
             Dialect::Iso => 1000 * z + 2000 * m,
             Dialect::Extended => HAS_Z * z + HAS_M * m + HAS_SRID * has_srid,
         };
         self.out.push(u8::from(!self.is_big_endian));
-        self.put((type_code(shape.kind()) + flags).to_le_bytes());
+        self.write_bytes((type_code(shape.kind()) + flags).to_le_bytes());
         if srid != 0 {
-            self.put(srid.to_le_bytes());
+            self.write_bytes(srid.to_le_bytes());
         }
         match shape {
             Shape::Point(point) => {
-                self.coord(point.unwrap_or(Coord::from_ordinates(self.dims, [EMPTY_POINT_ORDINATE; 4])))
+                self.write_coord(point.unwrap_or(Coord::from_ordinates(self.dims, [EMPTY_POINT_ORDINATE; 4])))
             }
             Shape::Collection(_, members) if self.dialect == Dialect::Extended || !shape.is_empty() => {
-                self.count(members.len());
-                members.iter().for_each(|member| self.shape(member, 0));
+                self.write_count(members.len());
+                members.iter().for_each(|member| self.write_shape(member, 0));
             }
-            _ if shape.is_empty() => self.count(0),
-            Shape::LineString(path) | Shape::CircularString(path) => self.path(path),
+            _ if shape.is_empty() => self.write_count(0),
+            Shape::LineString(path) | Shape::CircularString(path) => self.write_path(path),
             _ => {
-                self.count(shape.paths().count());
-                shape.paths().for_each(|ring| self.path(ring));
+                self.write_count(shape.paths().count());
+                shape.paths().for_each(|ring| self.write_path(ring));
             }
         }
     }
 
-    fn path(&mut self, path: &[Coord]) {
-        self.count(path.len());
-        path.iter().for_each(|at| self.coord(*at));
+    fn write_path(&mut self, path: &[Coord]) {
+        self.write_count(path.len());
+        path.iter().for_each(|at| self.write_coord(*at));
     }
 
-    fn coord(&mut self, at: Coord) {
+    fn write_coord(&mut self, at: Coord) {
         count_steps(1);
-        at.ordinates(self.dims).for_each(|value| self.put(value.to_le_bytes()));
+        at.ordinates(self.dims).for_each(|value| self.write_bytes(value.to_le_bytes()));
     }
 
-    fn count(&mut self, count: usize) {
+    fn write_count(&mut self, count: usize) {
         count_steps(1);
-        self.put((count as u32).to_le_bytes());
+        self.write_bytes((count as u32).to_le_bytes());
     }
 
-    fn put<const N: usize>(&mut self, mut little_endian: [u8; N]) {
+    fn write_bytes<const N: usize>(&mut self, mut little_endian: [u8; N]) {
         if self.is_big_endian {
             little_endian.reverse();
         }
@@ -154,28 +154,29 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn geometry(&mut self, depth: usize) -> PgResult<Geometry> {
-        let [order @ 0..=1] = self.take()? else {
+    fn read_geometry(&mut self, depth: usize) -> PgResult<Geometry> {
+        let [order @ 0..=1] = self.read_bytes()? else {
             return Err(error("the byte order of WKB must be 0 or 1"));
         };
         self.is_big_endian = order == 0;
-        let full = u32::from_le_bytes(self.take()?);
+        let full = u32::from_le_bytes(self.read_bytes()?);
         let (code, iso) = ((full & 0x0FFF_FFFF) % 1000, (full & 0x0FFF_FFFF) / 1000);
         let (kind, _) = Kind::ALL
             .into_iter()
             .find(|(kind, _)| type_code(*kind) == code && iso < 4)
             .ok_or_else(|| error(format!("WKB has no type of the number {full}")))?;
-        let dims = Dims { z: full & HAS_Z != 0 || iso & 1 != 0, m: full & HAS_M != 0 || iso & 2 != 0 };
-        let srid = if full & HAS_SRID == 0 { 0 } else { i32::from_le_bytes(self.take()?) };
-        let path = |reader: &mut Self| reader.list(|reader| reader.coord(dims));
+        let dims =
+            Dims { has_z: full & HAS_Z != 0 || iso & 1 != 0, has_m: full & HAS_M != 0 || iso & 2 != 0 };
+        let srid = if full & HAS_SRID == 0 { 0 } else { i32::from_le_bytes(self.read_bytes()?) };
+        let path = |reader: &mut Self| reader.read_list(|reader| reader.read_coord(dims));
         let shape = match kind {
             Kind::Point => {
-                Shape::Point(Some(self.coord(dims)?).filter(|at| !(at.x.is_nan() && at.y.is_nan())))
+                Shape::Point(Some(self.read_coord(dims)?).filter(|at| !(at.x.is_nan() && at.y.is_nan())))
             }
             Kind::LineString => Shape::LineString(path(self)?),
             Kind::CircularString => Shape::CircularString(path(self)?),
-            Kind::Polygon => Shape::Polygon(self.list(path)?),
-            Kind::Triangle => match self.list(path)? {
+            Kind::Polygon => Shape::Polygon(self.read_list(path)?),
+            Kind::Triangle => match self.read_list(path)? {
                 rings if rings.len() > 1 => {
                     return Err(error(format!("a Triangle has one ring, not {}", rings.len())));
                 }
@@ -183,8 +184,8 @@ impl Reader<'_> {
             },
             _ => Shape::Collection(
                 kind,
-                self.list(|reader| {
-                    let member = reader.geometry(member_depth(depth)?)?;
+                self.read_list(|reader| {
+                    let member = reader.read_geometry(member_depth(depth)?)?;
                     if member.dims == dims {
                         Ok(member.shape)
                     } else {
@@ -198,11 +199,11 @@ impl Reader<'_> {
 
     /// Reads a count and then that many items. No memory is preallocated from the count, because the input may be
     /// malformed.
-    fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
-        interruptible(0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
+    fn read_list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        interruptible(0..u32::from_le_bytes(self.read_bytes()?)).map(|_| item(self)).collect()
     }
 
-    fn coord(&mut self, dims: Dims) -> PgResult<Coord> {
+    fn read_coord(&mut self, dims: Dims) -> PgResult<Coord> {
         let bytes = self.rest.split_off(..8 * dims.count()).ok_or_else(truncated_input_error)?;
         let number = |bytes: &[u8; 8]| {
             if self.is_big_endian { f64::from_be_bytes(*bytes) } else { f64::from_le_bytes(*bytes) }
@@ -211,7 +212,7 @@ impl Reader<'_> {
     }
 
     /// Reads `N` bytes and returns them in little-endian order.
-    fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
+    fn read_bytes<const N: usize>(&mut self) -> PgResult<[u8; N]> {
         let (&(mut bytes), rest) = self.rest.split_first_chunk::<N>().ok_or_else(truncated_input_error)?;
         self.rest = rest;
         if self.is_big_endian {

@@ -1,7 +1,7 @@
 //! The subset of XML that GML and KML need. External resources are never read, and declared entities are not expanded.
 
 use crate::calls::{count_steps, interruptible};
-use crate::model::{Coord, Dims, MAX_DEPTH};
+use crate::model::{Coord, Dims, MAX_NESTING_DEPTH};
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
@@ -10,7 +10,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::memory;
 use std::collections::HashMap;
 
-const XLINK: &str = "http://www.w3.org/1999/xlink";
+const XLINK_NAMESPACE: &str = "http://www.w3.org/1999/xlink";
 
 /// An XML element. Element and attribute names are stored without their namespace prefixes.
 #[derive(Default)]
@@ -32,16 +32,16 @@ impl Element {
         loop {
             count_steps(1);
             match reader.read_event().ok()? {
-                Event::Start(_) if open.len() > MAX_DEPTH => return None,
+                Event::Start(_) if open.len() > MAX_NESTING_DEPTH => return None,
                 Event::Start(start) => {
-                    prefixes.open(&start, namespace)?;
+                    prefixes.open_element(&start, namespace)?;
                     open.push(match prefixes.namespace_kind(start.name()) {
                         NamespaceKind::Expected => Element::from_start_tag(&start, &prefixes)?,
                         _ => Element::default(),
                     });
                 }
                 Event::End(_) => {
-                    prefixes.close();
+                    prefixes.close_element();
                     let closed = open.pop()?;
                     open.last_mut()?.children.push(closed);
                 }
@@ -103,11 +103,11 @@ struct NamespaceScopes {
     /// The declarations of each prefix, with the innermost one last. The default namespace has the empty prefix.
     bindings: HashMap<Vec<u8>, Vec<NamespaceKind>>,
     /// For each open element, the prefixes that it has declared.
-    declared: Vec<Vec<Vec<u8>>>,
+    declared_prefixes: Vec<Vec<Vec<u8>>>,
 }
 
 impl NamespaceScopes {
-    fn open(&mut self, start: &BytesStart<'_>, own: &str) -> Option<()> {
+    fn open_element(&mut self, start: &BytesStart<'_>, own: &str) -> Option<()> {
         let mut declared = Vec::new();
         for attribute in interruptible(start.attributes().with_checks(false)) {
             let attribute = attribute.ok()?;
@@ -118,17 +118,17 @@ impl NamespaceScopes {
             };
             self.bindings.entry(prefix.clone()).or_default().push(match &*attribute.value {
                 name if name.is_empty() || name.starts_with(own.as_bytes()) => NamespaceKind::Expected,
-                name if name.starts_with(XLINK.as_bytes()) => NamespaceKind::XLink,
+                name if name.starts_with(XLINK_NAMESPACE.as_bytes()) => NamespaceKind::XLink,
                 _ => NamespaceKind::Foreign,
             });
             declared.push(prefix);
         }
-        self.declared.push(declared);
+        self.declared_prefixes.push(declared);
         Some(())
     }
 
-    fn close(&mut self) {
-        for prefix in interruptible(self.declared.pop().unwrap_or_default()) {
+    fn close_element(&mut self) {
+        for prefix in interruptible(self.declared_prefixes.pop().unwrap_or_default()) {
             self.bindings.get_mut(&prefix).and_then(Vec::pop);
         }
     }
@@ -146,7 +146,7 @@ impl NamespaceScopes {
 }
 
 /// Parses a position from two or three numbers.
-pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(Coord, Dims)> {
+pub(super) fn parse_position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(Coord, Dims)> {
     let number = |word: &str| word.trim().parse().ok().filter(|value: &f64| value.is_finite());
     match words
         .into_iter()
@@ -162,9 +162,9 @@ pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(
 }
 
 /// Parses a list of positions of the form `1,2 3,4`.
-pub(super) fn tuples(text: &str) -> Option<Vec<(Coord, Dims)>> {
+pub(super) fn parse_coordinate_tuples(text: &str) -> Option<Vec<(Coord, Dims)>> {
     let tight = String::from_iter(interruptible(text.split(',')).flat_map(|part| [",", part.trim()]).skip(1));
-    tight.split_whitespace().map(|tuple| position(tuple.split(','))).collect()
+    tight.split_whitespace().map(|tuple| parse_position(tuple.split(','))).collect()
 }
 
 /// An XML writer that puts the same namespace prefix on all elements.
@@ -182,7 +182,7 @@ impl Writer {
     }
 
     /// Writes nested elements with the given names around `content`. The attributes go on the outermost element.
-    pub(super) fn nest(
+    pub(super) fn write_nested(
         &mut self,
         names: &[&str],
         attributes: &str,
@@ -200,13 +200,13 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn empty(&mut self, name: &str, attributes: &str) {
+    pub(super) fn write_empty_element(&mut self, name: &str, attributes: &str) {
         count_steps(self.prefix.len() + attributes.len() + 1);
         self.out.extend(["<", &self.prefix, name, attributes, "/>"]);
     }
 
     /// Writes positions without their M values, with `separator` between the ordinates.
-    pub(super) fn positions(
+    pub(super) fn write_positions(
         &mut self,
         path: impl IntoIterator<Item = Coord>,
         dims: Dims,
@@ -215,7 +215,7 @@ impl Writer {
     ) -> PgResult<()> {
         let before = self.out.len();
         super::number::write_separated(&mut self.out, path, " ", |out, at| {
-            super::number::push_all(out, at.ordinates(Dims { m: false, ..dims }), separator, decimals)
+            super::number::push_numbers(out, at.ordinates(Dims { has_m: false, ..dims }), separator, decimals)
         });
         memory::check_allocation(self.out.len() - before)
     }

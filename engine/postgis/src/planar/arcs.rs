@@ -1,19 +1,20 @@
 //! Finds the closest points of two outlines that contain circular arcs, by comparing all pairs of segments and arcs.
 
-use super::distance::{Pair, closest_between_segments, shortest};
-use super::segments::{distance, nearest_on, orientation};
-use crate::boxes::circle_through;
+use super::distance::{PointPair, closest_between_segments, shortest_pair};
+use super::segments::{distance, nearest_point_on_segment, orientation};
+use crate::boxes::circle_through_points;
 use crate::calls::count_steps;
 use crate::model::Shape;
 use geo::{Coord, Line, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 
-pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
-    let (others, mut best) = (pieces(b), None);
-    for own in pieces(a) {
+pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<PointPair>> {
+    let (others, mut best) = (segments_and_arcs(b), None);
+    for own in segments_and_arcs(a) {
         interrupts::check()?;
-        best = shortest(best.into_iter().chain(others.iter().filter_map(|other| own.nearest_pair(other))));
+        best =
+            shortest_pair(best.into_iter().chain(others.iter().filter_map(|other| own.nearest_pair(other))));
     }
     Ok(best)
 }
@@ -28,10 +29,10 @@ struct SegmentOrArc {
 struct Arc {
     center: Coord,
     radius: f64,
-    through: Coord,
+    middle_point: Coord,
 }
 
-fn pieces(shape: &Shape) -> Vec<SegmentOrArc> {
+fn segments_and_arcs(shape: &Shape) -> Vec<SegmentOrArc> {
     let mut pieces = Vec::new();
     for leaf in shape.leaves() {
         let step = if let Shape::CircularString(_) = leaf { 2 } else { 1 };
@@ -39,11 +40,11 @@ fn pieces(shape: &Shape) -> Vec<SegmentOrArc> {
             leaf.paths().flat_map(|path| path.windows(path.len().clamp(1, step + 1)).step_by(step))
         {
             count_steps(1);
-            let circle = vertices.try_into().ok().and_then(circle_through);
+            let circle = vertices.try_into().ok().and_then(circle_through_points);
             let arc = circle.map(|(center, radius)| Arc {
                 center: center.into(),
                 radius,
-                through: vertices[1].into(),
+                middle_point: vertices[1].into(),
             });
             pieces.push(SegmentOrArc { chord: Line::new(vertices[0], vertices[vertices.len() - 1]), arc });
         }
@@ -54,19 +55,21 @@ fn pieces(shape: &Shape) -> Vec<SegmentOrArc> {
 impl SegmentOrArc {
     /// Given a point on the full circle of this arc, or on the infinite line of this segment, returns whether it lies
     /// on the arc or segment itself.
-    fn spans(&self, at: Coord) -> bool {
+    fn covers_point(&self, at: Coord) -> bool {
         let Line { start, end } = self.chord;
         match self.arc {
-            Some(arc) => orientation(start, end, at) == orientation(start, end, arc.through),
+            Some(arc) => orientation(start, end, at) == orientation(start, end, arc.middle_point),
             None => (at - start).dot_product(at - end) <= 0.0,
         }
     }
 
-    fn nearest_to(&self, at: Coord) -> Coord {
-        let Some(Arc { center, radius, .. }) = self.arc else { return nearest_on(self.chord, at) };
+    fn nearest_point(&self, at: Coord) -> Coord {
+        let Some(Arc { center, radius, .. }) = self.arc else {
+            return nearest_point_on_segment(self.chord, at);
+        };
         let Line { start, end } = self.chord;
         let radial = (at - center).try_normalize().map(|direction| center + direction * radius);
-        radial.filter(|on| self.spans(*on)).unwrap_or(if distance(at, start) <= distance(at, end) {
+        radial.filter(|on| self.covers_point(*on)).unwrap_or(if distance(at, start) <= distance(at, end) {
             start
         } else {
             end
@@ -75,7 +78,7 @@ impl SegmentOrArc {
 
     /// Returns the closest points of two segments or arcs. They are at an end point, at an intersection, or on the axis
     /// that is normal to both.
-    fn nearest_pair(&self, other: &SegmentOrArc) -> Option<Pair> {
+    fn nearest_pair(&self, other: &SegmentOrArc) -> Option<PointPair> {
         let Arc { center, radius, .. } = match (self.arc, other.arc) {
             (None, None) => return closest_between_segments(self.chord, other.chord),
             (None, Some(_)) => return other.nearest_pair(self).map(|[a, b]| [b, a]),
@@ -91,16 +94,17 @@ impl SegmentOrArc {
             });
             let aside = (radius.powi(2) - along.powi(2)).sqrt();
             let crossings = [aside, -aside].map(|aside| center + axis * along + axis.left() * aside);
-            if let Some(at) =
-                crossings.iter().find(|at| aside >= 0.0 && self.spans(**at) && other.spans(**at))
+            if let Some(at) = crossings
+                .iter()
+                .find(|at| aside >= 0.0 && self.covers_point(**at) && other.covers_point(**at))
             {
                 return Some([*at; 2]);
             }
             candidates.extend(
-                [center + axis * radius, center - axis * radius].iter().filter(|at| self.spans(**at)),
+                [center + axis * radius, center - axis * radius].iter().filter(|at| self.covers_point(**at)),
             );
         }
-        let to_ends = [other.chord.start, other.chord.end].map(|at| [self.nearest_to(at), at]);
-        shortest(candidates.into_iter().map(|at| [at, other.nearest_to(at)]).chain(to_ends))
+        let to_ends = [other.chord.start, other.chord.end].map(|at| [self.nearest_point(at), at]);
+        shortest_pair(candidates.into_iter().map(|at| [at, other.nearest_point(at)]).chain(to_ends))
     }
 }

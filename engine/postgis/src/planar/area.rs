@@ -41,7 +41,7 @@ impl AreaIndex {
     }
 
     pub fn locate(&self, at: Coord) -> CoordPos {
-        match self.winding(at, self.levels.len() - 1, 0) {
+        match self.winding_number(at, self.levels.len() - 1, 0) {
             None => CoordPos::OnBoundary,
             Some(0) => CoordPos::Outside,
             Some(_) => CoordPos::Inside,
@@ -50,14 +50,14 @@ impl AreaIndex {
 
     /// Returns the contribution to the winding number around `at` from the sides under one group of tree nodes. Returns
     /// `None` if the point lies on one of those sides.
-    fn winding(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
+    fn winding_number(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
         count_steps(1);
         let mut sum = 0;
         for (index, [low, high]) in (first..).zip(self.levels[level][first..].iter().take(FAN_OUT)) {
             if *low <= at.y && at.y <= *high {
                 sum += match level {
-                    0 => crossing(self.sides[index], at)?,
-                    _ => self.winding(at, level - 1, index * FAN_OUT)?,
+                    0 => ray_crossing(self.sides[index], at)?,
+                    _ => self.winding_number(at, level - 1, index * FAN_OUT)?,
                 };
             }
         }
@@ -68,7 +68,7 @@ impl AreaIndex {
 /// Returns a polygon side's contribution to the winding number around a point within the side's Y range: 1 if the side
 /// passes east of the point going up, -1 if it does so going down, and otherwise 0. The side's upper end point is
 /// excluded. Returns `None` if the point is on the side.
-fn crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
+fn ray_crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
     if start.x.max(end.x) < at.x {
         return Some(0);
     }

@@ -4,12 +4,14 @@
 //! it encloses. `geo`'s buffer is not used because it lacks single-sided buffers and mitre limits, and rounds its
 //! vertices to 32 bits.
 
-use super::fill::{CLOCKWISE, RingStart, enclosed_area};
+use super::fill::{CLOCKWISE_RULE, RingStart, enclosed_area};
 use super::graph::merge_lines;
-use super::overlay::{Operation, overlay, union_polygons};
-use super::parts::{Parts, interior_on_left, reversed_if, rings};
-use super::segments::{distance, magnitude, midpoint, orientation, segment_tree, segments, without_repeats};
-use super::{check_range, check_vertices};
+use super::overlay::{OverlayOperation, overlay, union_polygons};
+use super::parts::{PlanarParts, interior_on_left, reversed_if, rings};
+use super::segments::{
+    distance, max_abs_coordinate, midpoint, orientation, segment_tree, segments, without_repeated_points,
+};
+use super::{check_coordinate_range, check_vertex_count};
 use crate::calls::interruptible;
 use geo::{BoundingRect, Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
 use redoubt_error::PgResult;
@@ -20,15 +22,15 @@ use std::f64::consts::{FRAC_PI_2, PI, TAU};
 /// The number of inner loops up to which a buffer's outline is always processed in one piece, even if the loops all
 /// intersect each other. An inner loop is a place where the outline goes back to the path, at an inner corner between
 /// short segments.
-const FEW_DETOURS: usize = 32;
+const MAX_LOOPS_WITHOUT_DENSITY_CHECK: usize = 32;
 /// The maximum average number of inner loops (places where a buffer's outline goes back to the path) per grid square,
 /// where a square's side is the buffer width. A path that exceeds it, and has more than
 /// [`MAX_LOOPS_WITHOUT_DENSITY_CHECK`] loops, is buffered in pieces.
-const MAX_DETOUR_DENSITY: usize = 12;
-const PIECE_SEGMENTS: usize = 12;
+const MAX_INNER_LOOP_DENSITY: usize = 12;
+const SEGMENTS_PER_PIECE: usize = 12;
 /// If the offset lines of two consecutive segments end closer together than this fraction of the width, they share one
 /// vertex.
-const NEGLIGIBLE_GAP: f64 = 1e-3;
+const NEGLIGIBLE_GAP_FRACTION: f64 = 1e-3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cap {
@@ -74,27 +76,27 @@ impl Default for BufferStyle {
     }
 }
 
-pub fn buffer(parts: &Parts, width: f64, style: BufferStyle) -> PgResult<Vec<Polygon>> {
+pub fn buffer(parts: &PlanarParts, width: f64, style: BufferStyle) -> PgResult<Vec<Polygon>> {
     let width = if style.side == Side::Right { -width } else { width };
     let is_round = (style.cap, style.join, style.side) == (Cap::Round, Join::Round, Side::Both);
     let pen = BufferBuilder { width: width.abs(), style, skips_concavities: is_round };
     let mut areas = Vec::new();
     for polygon in &parts.polygons {
-        areas.extend(pen.around_polygon(polygon, width < 0.0)?);
+        areas.extend(pen.buffer_polygon(polygon, width < 0.0)?);
     }
-    for mut line in parts.lines.iter().map(without_repeats) {
+    for mut line in parts.lines.iter().map(without_repeated_points) {
         if style.side != Side::Both && line.0.len() > 1 {
             if width < 0.0 {
                 line.0.reverse();
             }
             areas.extend(pen.buffer_left_side(&line.0)?);
         } else if width > 0.0 {
-            areas.extend(pen.around_line(&line.0)?);
+            areas.extend(pen.buffer_line(&line.0)?);
         }
     }
-    check_vertices(parts.points.len().saturating_mul(style.quadrant_segments))?;
+    check_vertex_count(parts.points.len().saturating_mul(style.quadrant_segments))?;
     for point in parts.points.iter().filter(|_| width > 0.0) {
-        areas.extend(pen.around_point(*point)?);
+        areas.extend(pen.buffer_point(*point)?);
     }
     union_polygons(areas)
 }
@@ -103,18 +105,18 @@ pub fn buffer(parts: &Parts, width: f64, style: BufferStyle) -> PgResult<Vec<Pol
 /// result has the same direction as the line.
 pub fn offset_curve(line: &LineString, width: f64, style: BufferStyle) -> PgResult<Vec<LineString>> {
     let pen = BufferBuilder { width: width.abs(), style, skips_concavities: false };
-    let mut path = without_repeats(line).0;
+    let mut path = without_repeated_points(line).0;
     if path.len() < 2 {
         return Ok(Vec::new());
     }
     if width < 0.0 {
         path.reverse();
     }
-    let mut outline = pen.outline();
-    outline.left_side(&path)?;
-    let area = pen.around_line(&path)?;
+    let mut outline = pen.new_outline();
+    outline.append_left_side(&path)?;
+    let area = pen.buffer_line(&path)?;
     let raw = [LineString(outline.vertices)];
-    let (tree, tolerance) = (segment_tree(&raw), magnitude(&raw) * 1e-12);
+    let (tree, tolerance) = (segment_tree(&raw), max_abs_coordinate(&raw) * 1e-12);
     let is_raw =
         |line: &Line| tree.locate_within_distance(midpoint(*line).into(), tolerance.powi(2)).count() > 0;
     let kept = segments(area.iter().flat_map(rings)).map(|segment| segment.line).filter(is_raw);
@@ -131,15 +133,20 @@ struct BufferBuilder {
 }
 
 impl BufferBuilder {
-    fn outline(&self) -> Outline {
-        Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: Vec::new() }
+    fn new_outline(&self) -> Outline {
+        Outline {
+            width: self.width,
+            style: self.style,
+            vertices: Vec::new(),
+            inner_loop_vertices: Vec::new(),
+        }
     }
 
     /// Removes narrow concavities from the left side of a long path, by connecting the vertices on either side of each.
     /// The connection is no longer than one segment of a rounded corner. However deep the concavity is, this moves the
     /// buffer's outline by no more than such a segment deviates from the true arc.
     fn skip_concavities(&self, path: &[Coord]) -> Vec<Coord> {
-        if !self.skips_concavities || path.len() <= FEW_DETOURS {
+        if !self.skips_concavities || path.len() <= MAX_LOOPS_WITHOUT_DENSITY_CHECK {
             return path.to_vec();
         }
         let longest = self.width * FRAC_PI_2
@@ -159,51 +166,55 @@ impl BufferBuilder {
         kept
     }
 
-    fn fill(&self, outlines: Vec<Outline>) -> PgResult<Vec<Polygon>> {
+    fn fill_outlines(&self, outlines: Vec<Outline>) -> PgResult<Vec<Polygon>> {
         interrupts::check()?;
         let mut rings: Vec<LineString> = outlines.into_iter().map(|one| LineString(one.vertices)).collect();
         rings.iter_mut().for_each(LineString::close);
-        check_range(rings.iter().flatten())?;
+        check_coordinate_range(rings.iter().flatten())?;
         if matches!(&rings[..], [only] if is_convex(&only.0)) {
             return Ok(vec![Polygon::new(rings.remove(0), Vec::new())]);
         }
-        enclosed_area(&rings, CLOCKWISE, RingStart::FirstVertex)
+        enclosed_area(&rings, CLOCKWISE_RULE, RingStart::FirstVertex)
     }
 
-    fn around_point(&self, center: Coord) -> PgResult<Vec<Polygon>> {
-        let (mut outline, width) = (self.outline(), self.width);
+    fn buffer_point(&self, center: Coord) -> PgResult<Vec<Polygon>> {
+        let (mut outline, width) = (self.new_outline(), self.width);
         match self.style.cap {
             Cap::Flat => return Ok(Vec::new()),
-            Cap::Round => outline.arc(center, Coord { x: width, y: 0.0 }, 0.0, TAU)?,
+            Cap::Round => outline.append_arc(center, Coord { x: width, y: 0.0 }, 0.0, TAU)?,
             Cap::Square => {
                 let corners = [(width, width), (width, -width), (-width, -width), (-width, width)];
                 outline.vertices.extend(corners.map(|corner| center + corner.into()));
             }
         }
-        check_range(&outline.vertices)?;
+        check_coordinate_range(&outline.vertices)?;
         // Rounding can only make a circle intersect itself if the circle is tiny relative to its coordinates.
         if width < center.magnitude() * 1e-9 {
-            return self.fill(vec![outline]);
+            return self.fill_outlines(vec![outline]);
         }
         Ok(vec![Polygon::new(LineString(outline.vertices), Vec::new())])
     }
 
-    fn around_line(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
+    fn buffer_line(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let outlines = match path {
-            [point] => return self.around_point(*point),
+            [point] => return self.buffer_point(*point),
             _ if is_ring(path) => {
                 vec![self.ring_left_outline(path)?, self.ring_left_outline(&reversed(path))?]
             }
-            _ => vec![self.around_open(path, [self.style.cap; 2])?],
+            _ => vec![self.open_path_outline(path, [self.style.cap; 2])?],
         };
-        if has_dense_detours(&outlines) { self.buffer_in_pieces(path) } else { self.fill(outlines) }
+        if has_dense_inner_loops(&outlines) {
+            self.buffer_in_pieces(path)
+        } else {
+            self.fill_outlines(outlines)
+        }
     }
 
-    fn around_open(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
-        let mut outline = self.outline();
+    fn open_path_outline(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
+        let mut outline = self.new_outline();
         for (side, cap) in [(path, last), (&reversed(path), first)] {
-            outline.joins(&self.skip_concavities(side))?;
-            outline.cap(side[side.len() - 2], side[side.len() - 1], cap)?;
+            outline.append_joins(&self.skip_concavities(side))?;
+            outline.append_cap(side[side.len() - 2], side[side.len() - 1], cap)?;
         }
         Ok(outline)
     }
@@ -222,34 +233,34 @@ impl BufferBuilder {
             (path.to_vec(), self.style.cap)
         };
         let mut areas = Vec::new();
-        for start in (0..path.len() - 1).step_by(PIECE_SEGMENTS) {
-            let end = path.len().min(start + PIECE_SEGMENTS + 2);
+        for start in (0..path.len() - 1).step_by(SEGMENTS_PER_PIECE) {
+            let end = path.len().min(start + SEGMENTS_PER_PIECE + 2);
             let caps = [start == 0, end == path.len()].map(|is_outer| if is_outer { outer } else { inner });
-            areas.extend(self.fill(vec![self.around_open(&path[start..end], caps)?])?);
+            areas.extend(self.fill_outlines(vec![self.open_path_outline(&path[start..end], caps)?])?);
         }
         union_polygons(areas)
     }
 
     fn buffer_left_side(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
-        let mut outline = Outline { vertices: reversed(path), ..self.outline() };
-        outline.left_side(path)?;
-        self.fill(vec![outline])
+        let mut outline = Outline { vertices: reversed(path), ..self.new_outline() };
+        outline.append_left_side(path)?;
+        self.fill_outlines(vec![outline])
     }
 
     fn ring_left_outline(&self, ring: &[Coord]) -> PgResult<Outline> {
-        let mut outline = self.outline();
-        outline.joins(&self.skip_concavities(&[&[ring[ring.len() - 2]], ring].concat()))?;
+        let mut outline = self.new_outline();
+        outline.append_joins(&self.skip_concavities(&[&[ring[ring.len() - 2]], ring].concat()))?;
         Ok(outline)
     }
 
-    fn around_polygon(&self, polygon: &Polygon, inward: bool) -> PgResult<Vec<Polygon>> {
+    fn buffer_polygon(&self, polygon: &Polygon, inward: bool) -> PgResult<Vec<Polygon>> {
         let turned: Vec<bool> = interior_on_left(polygon).collect();
         let mut rings: Vec<_> = rings(polygon)
             .zip(&turned)
-            .map(|(ring, turn)| without_repeats(&reversed_if(*turn, ring)))
+            .map(|(ring, turn)| without_repeated_points(&reversed_if(*turn, ring)))
             .collect();
         if self.width == 0.0 {
-            return enclosed_area(&rings, CLOCKWISE, RingStart::FirstVertex);
+            return enclosed_area(&rings, CLOCKWISE_RULE, RingStart::FirstVertex);
         }
         if inward
             && polygon.bounding_rect().is_some_and(|own| own.width().min(own.height()) <= 2.0 * self.width)
@@ -257,7 +268,7 @@ impl BufferBuilder {
             return Ok(Vec::new());
         }
         if !is_ring(&rings[0].0) {
-            return if inward { Ok(Vec::new()) } else { self.around_line(&rings[0].0) };
+            return if inward { Ok(Vec::new()) } else { self.buffer_line(&rings[0].0) };
         }
         rings.retain(|ring| is_ring(&ring.0));
         let mut outlines = Vec::new();
@@ -266,9 +277,9 @@ impl BufferBuilder {
                 self.ring_left_outline(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
             // The result starts at the first corner, on the side of the original ring's last segment.
             if is_turned != inward {
-                let mut corner = self.outline();
+                let mut corner = self.new_outline();
                 let ends = [ring[ring.0.len() - 2], ring[0], ring[1]];
-                corner.joins(&if inward { reversed(&ends) } else { ends.to_vec() })?;
+                corner.append_joins(&if inward { reversed(&ends) } else { ends.to_vec() })?;
                 outline.vertices.rotate_left(corner.vertices.len().saturating_sub(1));
             }
             if inward && !outline.vertices.is_empty() {
@@ -276,14 +287,14 @@ impl BufferBuilder {
             }
             outlines.push(outline);
         }
-        if !has_dense_detours(&outlines) {
-            return self.fill(outlines);
+        if !has_dense_inner_loops(&outlines) {
+            return self.fill_outlines(outlines);
         }
         let bands: Vec<_> =
             rings.iter().map(|ring| self.buffer_in_pieces(&ring.0)).collect::<PgResult<_>>()?;
-        let band = Parts::from_polygons(union_polygons(bands.concat())?);
-        let operation = if inward { Operation::Difference } else { Operation::Union };
-        Ok(overlay(&Parts::from_polygons(vec![polygon.clone()]), &band, operation)?.polygons)
+        let band = PlanarParts::from_polygons(union_polygons(bands.concat())?);
+        let operation = if inward { OverlayOperation::Difference } else { OverlayOperation::Union };
+        Ok(overlay(&PlanarParts::from_polygons(vec![polygon.clone()]), &band, operation)?.polygons)
     }
 }
 
@@ -291,17 +302,20 @@ fn is_ring(path: &[Coord]) -> bool {
     path.len() > 3 && path.first() == path.last()
 }
 
-fn has_dense_detours(outlines: &[Outline]) -> bool {
+fn has_dense_inner_loops(outlines: &[Outline]) -> bool {
     let mut squares = FxHashMap::<_, usize>::default();
     for outline in outlines {
         // Count each outline as a detour too, because the outlines of many small holes intersect each other in the same
         // way.
-        for at in outline.detours.iter().chain(outline.vertices.first()).map(|at| *at / outline.width) {
+        for at in
+            outline.inner_loop_vertices.iter().chain(outline.vertices.first()).map(|at| *at / outline.width)
+        {
             *squares.entry((at.x.floor() as i64, at.y.floor() as i64)).or_default() += 1;
         }
     }
     let count: usize = squares.values().sum();
-    count > FEW_DETOURS && squares.values().map(|own| own * own).sum::<usize>() > count * MAX_DETOUR_DENSITY
+    count > MAX_LOOPS_WITHOUT_DENSITY_CHECK
+        && squares.values().map(|own| own * own).sum::<usize>() > count * MAX_INNER_LOOP_DENSITY
 }
 
 /// Whether a closed path turns right at every vertex and winds around exactly once.
@@ -323,29 +337,29 @@ struct Outline {
     vertices: Vec<Coord>,
     /// The vertices at which the outline makes a loop back to the path itself. These loops occur at inner corners
     /// between short segments.
-    detours: Vec<Coord>,
+    inner_loop_vertices: Vec<Coord>,
 }
 
 impl Outline {
     /// Returns the vector from a segment to its offset line.
-    fn normal(&self, from: Coord, to: Coord) -> Coord {
+    fn offset_vector(&self, from: Coord, to: Coord) -> Coord {
         ((to - from) * self.width / (to - from).magnitude()).left()
     }
 
-    fn left_side(&mut self, path: &[Coord]) -> PgResult<()> {
+    fn append_left_side(&mut self, path: &[Coord]) -> PgResult<()> {
         let last = path.len() - 1;
-        self.vertices.push(path[0] + self.normal(path[0], path[1]));
-        self.joins(path)?;
-        self.vertices.push(path[last] + self.normal(path[last - 1], path[last]));
+        self.vertices.push(path[0] + self.offset_vector(path[0], path[1]));
+        self.append_joins(path)?;
+        self.vertices.push(path[last] + self.offset_vector(path[last - 1], path[last]));
         Ok(())
     }
 
-    fn joins(&mut self, path: &[Coord]) -> PgResult<()> {
-        path.windows(3).try_for_each(|corner| self.join(corner[0], corner[1], corner[2]))
+    fn append_joins(&mut self, path: &[Coord]) -> PgResult<()> {
+        path.windows(3).try_for_each(|corner| self.append_join(corner[0], corner[1], corner[2]))
     }
 
-    fn join(&mut self, before: Coord, at: Coord, after: Coord) -> PgResult<()> {
-        let (from, to) = (self.normal(before, at), self.normal(at, after));
+    fn append_join(&mut self, before: Coord, at: Coord, after: Coord) -> PgResult<()> {
+        let (from, to) = (self.offset_vector(before, at), self.offset_vector(at, after));
         let (sine, cosine) = (from.wedge_product(to).abs(), from.dot_product(to));
         let angle = sine.atan2(cosine);
         // The distance from the ends of the two offset lines to their intersection, in multiples of the width.
@@ -357,12 +371,12 @@ impl Outline {
                     self.vertices.push(at + from + from.left() * reach);
                 } else {
                     self.vertices.extend([at + from, at, at + to]);
-                    self.detours.push(at);
+                    self.inner_loop_vertices.push(at);
                 }
             }
-            _ if angle < NEGLIGIBLE_GAP => self.vertices.push(at + from),
+            _ if angle < NEGLIGIBLE_GAP_FRACTION => self.vertices.push(at + from),
             (_, Join::Round) => {
-                self.arc(at, from, from.y.atan2(from.x), angle)?;
+                self.append_arc(at, from, from.y.atan2(from.x), angle)?;
                 self.vertices.push(at + to);
             }
             (_, Join::Mitre) if reach.hypot(1.0) <= self.style.mitre_limit => {
@@ -377,11 +391,11 @@ impl Outline {
         Ok(())
     }
 
-    fn cap(&mut self, before: Coord, end: Coord, cap: Cap) -> PgResult<()> {
-        let normal = self.normal(before, end);
+    fn append_cap(&mut self, before: Coord, end: Coord, cap: Cap) -> PgResult<()> {
+        let normal = self.offset_vector(before, end);
         match cap {
             Cap::Round => {
-                self.arc(end, normal, (end.y - before.y).atan2(end.x - before.x) + FRAC_PI_2, PI)?;
+                self.append_arc(end, normal, (end.y - before.y).atan2(end.x - before.x) + FRAC_PI_2, PI)?;
                 self.vertices.push(end - normal);
             }
             Cap::Flat => self.vertices.extend([end + normal, end - normal]),
@@ -395,9 +409,9 @@ impl Outline {
     }
 
     /// Appends a clockwise arc, omitting its last vertex. `start` is the direction angle of the vector `from`.
-    fn arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
+    fn append_arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
         let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
-        check_vertices(self.vertices.len() + steps)?;
+        check_vertex_count(self.vertices.len() + steps)?;
         memory::check_allocation(steps * size_of::<Coord>())?;
         self.vertices.push(center + from);
         self.vertices.extend(interruptible(1..steps).map(|step| {

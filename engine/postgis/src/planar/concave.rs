@@ -20,23 +20,23 @@ pub fn concave_hull_by_erosion(
     ratio: f64,
     allow_holes: bool,
 ) -> PgResult<Option<Polygon>> {
-    let lengths = || mesh.directed_edges().map(length);
+    let lengths = || mesh.directed_edges().map(edge_length);
     let (least, most) = (lengths().fold(f64::MAX, f64::min), lengths().fold(0.0, f64::max));
     let mut hull = Hull {
         max_edge_length: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
         is_removed: vec![false; mesh.num_all_faces()],
         is_on_border: vec![false; mesh.num_vertices()],
-        exposed: BinaryHeap::new(),
+        long_border_edges: BinaryHeap::new(),
     };
-    mesh.directed_edges().filter(|edge| edge.face().is_outer()).for_each(|edge| hull.remove(edge));
+    mesh.directed_edges().filter(|edge| edge.face().is_outer()).for_each(|edge| hull.remove_face(edge));
     hull.erode(mesh)?;
     let mut seeds = Vec::from_iter(
-        mesh.directed_edges().filter(|edge| allow_holes && length(*edge) > hull.max_edge_length),
+        mesh.directed_edges().filter(|edge| allow_holes && edge_length(*edge) > hull.max_edge_length),
     );
-    seeds.sort_by(|a, b| length(*b).total_cmp(&length(*a)));
+    seeds.sort_by(|a, b| edge_length(*b).total_cmp(&edge_length(*a)));
     for sides in seeds.into_iter().map(|edge| [edge, edge.next(), edge.prev()]) {
         if !sides.iter().any(|side| hull.is_on_border[side.from().index()]) {
-            sides.into_iter().for_each(|side| hull.remove(side));
+            sides.into_iter().for_each(|side| hull.remove_face(side));
             hull.erode(mesh)?;
         }
     }
@@ -56,34 +56,35 @@ struct Hull {
     is_on_border: Vec<bool>,
     /// The border edges that are too long, longest first. Each is keyed by the bit pattern of its length, which sorts
     /// like the number.
-    exposed: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
+    long_border_edges: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
 }
 
 impl Hull {
     /// Removes the face of `edge`, which exposes the face on its other side.
-    fn remove(&mut self, edge: Edge<'_>) {
+    fn remove_face(&mut self, edge: Edge<'_>) {
         self.is_removed[edge.face().index()] = true;
         self.is_on_border[edge.from().index()] = true;
-        self.exposed.extend(
-            (length(edge) > self.max_edge_length).then(|| (length(edge).to_bits(), edge.rev().fix())),
+        self.long_border_edges.extend(
+            (edge_length(edge) > self.max_edge_length)
+                .then(|| (edge_length(edge).to_bits(), edge.rev().fix())),
         );
     }
 
     /// Removes faces along overlong border edges. The border passes through each vertex at most once, so the hull stays
     /// connected and contains all points.
     fn erode(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
-        while let Some(edge) = self.exposed.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
+        while let Some(edge) = self.long_border_edges.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
             interrupts::check()?;
             if !self.is_on_border[edge.next().to().index()] {
-                self.remove(edge.next());
-                self.remove(edge.prev());
+                self.remove_face(edge.next());
+                self.remove_face(edge.prev());
             }
         }
         Ok(())
     }
 }
 
-fn length(edge: Edge<'_>) -> f64 {
+fn edge_length(edge: Edge<'_>) -> f64 {
     count_steps(1);
     edge.length_2().sqrt()
 }

@@ -1,8 +1,10 @@
 //! Conversions between geometries and their planar `Parts`.
 
-use super::parts::{Parts, rings};
-use super::segments::{Segment, coord_key, distance, fraction_on, magnitude, segment_tree};
-use super::{check_range, reserve_vertex_memory};
+use super::parts::{PlanarParts, rings};
+use super::segments::{
+    Segment, closest_point_fraction, coord_key, distance, max_abs_coordinate, segment_tree,
+};
+use super::{check_coordinate_range, reserve_vertex_memory};
 use crate::calls::{count_steps, error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use geo::{LineString, Polygon};
@@ -15,19 +17,19 @@ use std::cell::LazyCell;
 /// The basic geometry type for each topological dimension.
 pub const KIND_BY_DIMENSION: [Kind; 3] = [Kind::Point, Kind::LineString, Kind::Polygon];
 
-impl Parts {
+impl PlanarParts {
     /// Splits a shape into its planar parts. Rejects coordinates that are outside the supported range.
-    pub fn from_shape(shape: &Shape) -> PgResult<Parts> {
-        let parts = Parts::from_shape_unchecked(shape)?;
-        check_range(parts.coords())?;
+    pub fn from_shape(shape: &Shape) -> PgResult<PlanarParts> {
+        let parts = PlanarParts::from_shape_unchecked(shape)?;
+        check_coordinate_range(parts.coords())?;
         reserve_vertex_memory(parts.coords().count())?;
         Ok(parts)
     }
 
     /// Splits a shape into its planar parts without checking the range of its coordinates. This is for sums over
     /// coordinates that are allowed to be NaN. Open rings are closed.
-    pub fn from_shape_unchecked(shape: &Shape) -> PgResult<Parts> {
-        let mut parts = Parts::default();
+    pub fn from_shape_unchecked(shape: &Shape) -> PgResult<PlanarParts> {
+        let mut parts = PlanarParts::default();
         for leaf in linearize_if_curved(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {
             let mut paths = leaf.paths().filter(|path| !path.is_empty()).map(to_line_string);
             match leaf {
@@ -40,20 +42,20 @@ impl Parts {
     }
 
     /// Converts the parts to shapes: first the polygons, then the lines, then the points.
-    pub fn members(&self) -> Vec<Shape> {
+    pub fn to_shapes(&self) -> Vec<Shape> {
         let polygons =
             self.polygons.iter().map(|polygon| Shape::Polygon(rings(polygon).map(to_path).collect()));
         let lines = self.lines.iter().map(|line| Shape::LineString(to_path(line)));
-        polygons.chain(lines).chain(self.points.iter().map(|at| point(*at))).collect()
+        polygons.chain(lines).chain(self.points.iter().map(|at| point_shape(*at))).collect()
     }
 
     /// Returns the parts as a shape of the most specific type, or an empty shape of the type `empty` if there are none.
-    pub fn shape_or_empty(&self, empty: Kind) -> Shape {
-        simplest_shape(self.members(), empty)
+    pub fn to_shape_or_empty(&self, empty: Kind) -> Shape {
+        simplest_shape(self.to_shapes(), empty)
     }
 
-    pub fn collection(&self, kind: Kind) -> Shape {
-        Shape::Collection(kind, self.members())
+    pub fn to_collection(&self, kind: Kind) -> Shape {
+        Shape::Collection(kind, self.to_shapes())
     }
 }
 
@@ -103,14 +105,14 @@ pub fn to_path(line: &LineString) -> Vec<Coord> {
     line.coords().map(|at| Coord::from(*at)).collect()
 }
 
-pub fn point(at: impl Into<Coord>) -> Shape {
+pub fn point_shape(at: impl Into<Coord>) -> Shape {
     count_steps(1);
     Shape::Point(Some(at.into()))
 }
 
 pub fn interpolate(from: Coord, to: Coord, fraction: f64) -> Coord {
     count_steps(1);
-    if fraction >= 1.0 { to } else { from.zip(to, |a, b| a + (b - a) * fraction) }
+    if fraction >= 1.0 { to } else { from.zip_with(to, |a, b| a + (b - a) * fraction) }
 }
 
 pub fn distance_2d(a: Coord, b: Coord) -> f64 {
@@ -118,11 +120,11 @@ pub fn distance_2d(a: Coord, b: Coord) -> f64 {
 }
 
 pub fn length_2d(path: &[Coord]) -> f64 {
-    total(path.windows(2).map(|ends| distance_2d(ends[0], ends[1])))
+    sum_with_positive_zero(path.windows(2).map(|ends| distance_2d(ends[0], ends[1])))
 }
 
 /// Sums `terms`. Unlike `Iterator::sum`, it returns 0 rather than -0 if there are none.
-pub fn total(terms: impl Iterator<Item = f64>) -> f64 {
+pub fn sum_with_positive_zero(terms: impl Iterator<Item = f64>) -> f64 {
     terms.fold(0.0, |sum, term| sum + term)
 }
 
@@ -151,7 +153,8 @@ pub fn result_2d(srid: i32, shape: Shape) -> Geometry {
 /// is one, and otherwise the mean of the Z values interpolated along the nearest input segments.
 pub fn result_with_input_z(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry> {
     let srid = inputs.first().map_or(0, |input| input.srid);
-    let elevated = inputs.iter().filter(|input| input.dims.z).map(|input| linearize_if_curved(&input.shape));
+    let elevated =
+        inputs.iter().filter(|input| input.dims.has_z).map(|input| linearize_if_curved(&input.shape));
     let elevated: Vec<_> = elevated.collect::<PgResult<_>>()?;
     if elevated.is_empty() {
         return Ok(result_2d(srid, shape));
@@ -161,16 +164,17 @@ pub fn result_with_input_z(inputs: &[&Geometry], mut shape: Shape) -> PgResult<G
     let known: FxHashMap<_, _> =
         paths.iter().copied().flatten().rev().map(|at| (coord_key((*at).into()), at.z)).collect();
     let lines: Vec<LineString> = paths.iter().copied().map(to_line_string).collect();
-    let (tree, slack) = (LazyCell::new(|| segment_tree(&lines)), (magnitude(&lines) * 1e-12).powi(2));
+    let (tree, slack) =
+        (LazyCell::new(|| segment_tree(&lines)), (max_abs_coordinate(&lines) * 1e-12).powi(2));
     let between = |at: geo::Coord| {
         let along = |segment: &Segment| {
-            let ends = &paths[segment.path][segment.index..];
-            interpolate(ends[0], *ends.get(1).unwrap_or(&ends[0]), fraction_on(segment.line, at)).z
+            let ends = &paths[segment.path_index][segment.index..];
+            interpolate(ends[0], *ends.get(1).unwrap_or(&ends[0]), closest_point_fraction(segment.line, at)).z
         };
         let mut nearest = tree.nearest_neighbor_iter_with_distance_2(at.into()).peekable();
         let reach = nearest.peek().map_or(0.0, |first| first.1 + slack);
         let heights: Vec<f64> = nearest.take_while(|one| one.1 <= reach).map(|one| along(one.0)).collect();
-        total(heights.iter().copied()) / heights.len().max(1) as f64
+        sum_with_positive_zero(heights.iter().copied()) / heights.len().max(1) as f64
     };
     let mut outcome = Ok(());
     shape.edit_coords(|at| {

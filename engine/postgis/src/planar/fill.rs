@@ -4,7 +4,7 @@
 //! `geo`'s overlay is not used because it moves every vertex, cannot be cancelled, and may need far more memory than
 //! its input.
 
-use super::noding::{Nodes, node};
+use super::noding::{Nodes, node_paths};
 use super::reserve_vertex_memory;
 use super::segments::{CoordKey, compare_angles, compare_positions, coord_key, orientation, segments};
 use crate::calls::{error, interruptible};
@@ -20,20 +20,20 @@ type Windings = [i32; 2];
 pub type FillRule = fn(i32) -> bool;
 
 /// The rule that fills points around which clockwise rings outnumber counterclockwise ones.
-pub const CLOCKWISE: FillRule = |winding| winding < 0;
-pub const NON_ZERO: FillRule = |winding| winding != 0;
+pub const CLOCKWISE_RULE: FillRule = |winding| winding < 0;
+pub const NON_ZERO_RULE: FillRule = |winding| winding != 0;
 
 /// Returns the area selected by `is_filled`, which receives the winding numbers of the first `subjects` rings and of
 /// the remaining rings. Shells in the result are clockwise.
-pub fn combine(
+pub fn overlay_rings(
     rings: &[LineString],
     subjects: usize,
     is_filled: impl Fn(Windings) -> bool,
 ) -> PgResult<Vec<Polygon>> {
     reserve_vertex_memory(rings.iter().map(|ring| ring.0.len()).sum())?;
-    let borders = borders(&edges(rings, subjects), is_filled);
+    let borders = find_borders(&sorted_edges(rings, subjects), is_filled);
     let mut rings =
-        Vec::from_iter(trace(&borders)?.into_iter().map(|ring| (ring.iter().min().copied(), ring)));
+        Vec::from_iter(trace_rings(&borders)?.into_iter().map(|ring| (ring.iter().min().copied(), ring)));
     rings.sort_unstable_by_key(|ring| ring.0);
     let (mut polygons, mut owners) = (Vec::<Polygon>::new(), vec![None; borders.len()]);
     for (first, ring) in rings {
@@ -58,8 +58,8 @@ pub fn combine(
 
 /// Returns the area enclosed by `rings`, which may intersect in any way.
 pub fn enclosed_area(rings: &[LineString], fill: FillRule, start: RingStart) -> PgResult<Vec<Polygon>> {
-    let rings = node(rings)?;
-    let polygons = combine(&rings, rings.len(), |[winding, _]| fill(winding))?;
+    let rings = node_paths(rings)?;
+    let polygons = overlay_rings(&rings, rings.len(), |[winding, _]| fill(winding))?;
     Ok(sort_in_input_order(polygons, &rings, &Nodes::from_paths(&rings), start))
 }
 
@@ -79,7 +79,7 @@ struct Edge {
 
 /// Returns the edges of `rings` in sweep order: by their smaller end points, and from bottom to top where those are
 /// equal.
-fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
+fn sorted_edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     let mut edges = Vec::from_iter(segments(rings).filter_map(|segment| {
         let Line { start, end } = segment.line;
         let (line, step) = match compare_positions(&start, &end) {
@@ -87,7 +87,7 @@ fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
             Ordering::Greater => (Line::new(end, start), -1),
             Ordering::Equal => return None,
         };
-        Some(Edge { line, winding_delta: if segment.path < subjects { [step, 0] } else { [0, step] } })
+        Some(Edge { line, winding_delta: if segment.path_index < subjects { [step, 0] } else { [0, step] } })
     }));
     edges.sort_by(|a, b| {
         compare_positions(&a.line.start, &b.line.start)
@@ -96,7 +96,7 @@ fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     edges.dedup_by(|next, kept| {
         let is_same = next.line == kept.line;
         if is_same {
-            kept.winding_delta = sum(kept.winding_delta, next.winding_delta);
+            kept.winding_delta = add_windings(kept.winding_delta, next.winding_delta);
         }
         is_same
     });
@@ -104,7 +104,7 @@ fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     edges
 }
 
-fn sum(a: Windings, b: Windings) -> Windings {
+fn add_windings(a: Windings, b: Windings) -> Windings {
     [a[0] + b[0], a[1] + b[1]]
 }
 
@@ -155,7 +155,7 @@ struct Border {
     border_below: Option<usize>,
 }
 
-fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> {
+fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> {
     let mut by_end = Vec::from_iter(0..edges.len());
     by_end.sort_by(|a, b| compare_positions(&edges[*a].line.end, &edges[*b].line.end));
     let (mut by_end, mut swept, mut borders) = (by_end.into_iter().peekable(), BTreeSet::new(), Vec::new());
@@ -170,7 +170,8 @@ fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> 
         let beneath = swept.range(..ActiveEdge(number, line)).next_back();
         let (below, mut border_below) =
             beneath.map_or(([0; 2], None), |other: &ActiveEdge<'_>| above[other.0]);
-        let (windings, is_filled_above) = (sum(below, *winding_delta), is_filled(sum(below, *winding_delta)));
+        let (windings, is_filled_above) =
+            (add_windings(below, *winding_delta), is_filled(add_windings(below, *winding_delta)));
         if is_filled_above != is_filled(below) {
             let line = if is_filled_above { Line::new(line.end, line.start) } else { *line };
             borders.push(Border { line, is_filled_above, border_below });
@@ -184,7 +185,7 @@ fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> 
 
 /// Traces the boundary of each filled face, and splits off a ring whenever the walk returns to a vertex. As a result,
 /// no ring touches itself and no interior is disconnected.
-fn trace(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
+fn trace_rings(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
     // End point `2b` is the start of border `b`, and `2b + 1` is its end.
     let position =
         |end: usize| if end & 1 == 0 { borders[end / 2].line.start } else { borders[end / 2].line.end };
@@ -234,7 +235,7 @@ pub fn sort_in_input_order(
     start: RingStart,
 ) -> Vec<Polygon> {
     let mut ranks: FxHashMap<(CoordKey, CoordKey), usize> = FxHashMap::default();
-    for (rank, edge) in input.iter().flat_map(|ring| nodes.edges(ring)).enumerate() {
+    for (rank, edge) in input.iter().flat_map(|ring| nodes.split_into_edges(ring)).enumerate() {
         let last = edge.len() - 1;
         ranks.entry((coord_key(edge[0]), coord_key(edge[1]))).or_insert(rank);
         ranks.entry((coord_key(edge[last]), coord_key(edge[last - 1]))).or_insert(rank);

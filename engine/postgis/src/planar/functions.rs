@@ -18,28 +18,28 @@ mod validation;
 use crate::calls::error;
 use crate::model::Geometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
 /// The argument list of most functions that take two geometries.
-const PAIR: &str = "geom1 geometry, geom2 geometry";
+const TWO_GEOMETRY_ARGUMENTS: &str = "geom1 geometry, geom2 geometry";
 
-pub(crate) fn define(x: &mut Definition) {
-    predicates::define(x);
-    distances::define(x);
-    measures::define(x);
-    overlays::define(x);
-    buffers::define(x);
-    cutting::define(x);
-    enclosing::define(x);
-    generalization::define(x);
-    triangles::define(x);
-    validation::define(x);
-    linear::define(x);
-    clusters::define(x);
-    tiles::define(x);
+pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
+    predicates::define_objects(x);
+    distances::define_objects(x);
+    measures::define_objects(x);
+    overlays::define_objects(x);
+    buffers::define_objects(x);
+    cutting::define_objects(x);
+    enclosing::define_objects(x);
+    generalization::define_objects(x);
+    triangles::define_objects(x);
+    validation::define_objects(x);
+    linear::define_objects(x);
+    clusters::define_objects(x);
+    tiles::define_objects(x);
 }
 
-fn check_one_srid(all: &[Geometry], function: &str) -> PgResult<()> {
+fn check_all_same_srid(all: &[Geometry], function: &str) -> PgResult<()> {
     all.iter().try_for_each(|one| all[0].check_same_srid(one, function))
 }
 

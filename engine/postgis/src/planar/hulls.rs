@@ -1,9 +1,9 @@
 //! Algorithms for convex hulls, bounding circles and interior points.
 
 use super::distance::nearest_on_outline;
-use super::parts::{IndexedShape, Parts, rings};
+use super::parts::{IndexedShape, PlanarParts, rings};
 use super::segments::{compare_positions, distance, midpoint, orientation};
-use crate::boxes::circle_through;
+use crate::boxes::circle_through_points;
 use geo::{Centroid, Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -14,10 +14,10 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 pub type Circle = (Coord, f64);
 
 /// The precision of the search for the inscribed circle, as a fraction of the geometry's size.
-const INSCRIBED_TOLERANCE: f64 = 1e-3;
+const INSCRIBED_CIRCLE_TOLERANCE: f64 = 1e-3;
 
 /// Returns the distinct vertices, sorted by position.
-pub fn sites(parts: &Parts) -> Vec<Coord> {
+pub fn distinct_vertices(parts: &PlanarParts) -> Vec<Coord> {
     let mut sites: Vec<Coord> = parts.coords().copied().collect();
     sites.sort_by(compare_positions);
     sites.dedup();
@@ -25,8 +25,8 @@ pub fn sites(parts: &Parts) -> Vec<Coord> {
 }
 
 /// Returns the vertices of the convex hull, in clockwise order from the lowest one.
-pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
-    let mut corners = match sites(parts)[..] {
+pub fn hull_corners(parts: &PlanarParts) -> Vec<Coord> {
+    let mut corners = match distinct_vertices(parts)[..] {
         [] => Vec::new(),
         [only] => vec![only],
         [first, ref inner @ .., last]
@@ -58,23 +58,23 @@ fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
     corners
 }
 
-pub fn convex_hull(parts: &Parts) -> Parts {
+pub fn convex_hull(parts: &PlanarParts) -> PlanarParts {
     let mut corners = hull_corners(parts);
     match corners.len() {
-        0 | 1 => Parts::from_points(corners),
+        0 | 1 => PlanarParts::from_points(corners),
         2 => {
             if parts.coords().all(|at| corners.contains(at)) && parts.coords().next() != corners.first() {
                 corners.reverse();
             }
-            Parts::from_lines(vec![LineString(corners)])
+            PlanarParts::from_lines(vec![LineString(corners)])
         }
-        _ => Parts::from_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
+        _ => PlanarParts::from_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
     }
 }
 
 /// Computes the minimum bounding circle with an iterative version of Welzl's algorithm. It takes linear time if the
 /// points are in random order.
-pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
+pub fn bounding_circle(parts: &PlanarParts) -> PgResult<Option<Circle>> {
     let mut points = hull_corners(parts);
     points.sort_by_cached_key(|at| {
         BuildHasherDefault::<DefaultHasher>::new().hash_one(super::segments::coord_key(*at))
@@ -96,8 +96,8 @@ pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
             circle = around(midpoint(Line::new(a, b)), &[a, b]);
             for &c in &points[..j] {
                 if !holds(circle, c) {
-                    let center =
-                        circle_through([a, b, c].map(Into::into)).map_or(circle.0, |found| found.0.into());
+                    let center = circle_through_points([a, b, c].map(Into::into))
+                        .map_or(circle.0, |found| found.0.into());
                     circle = around(center, &[a, b, c]);
                 }
             }
@@ -108,7 +108,7 @@ pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
 
 /// Returns the point in `area` that is farthest from the outline of `obstacles`. It recursively subdivides the squares
 /// that could contain that point.
-pub fn farthest_inside(area: &IndexedShape, obstacles: &IndexedShape) -> PgResult<Option<Coord>> {
+pub fn farthest_interior_point(area: &IndexedShape, obstacles: &IndexedShape) -> PgResult<Option<Coord>> {
     let Some(first) = interior_point(&area.parts) else { return Ok(None) };
     let gap = |to: &IndexedShape, at: Coord| {
         nearest_on_outline(to, at).map_or(0.0, |nearest| distance(at, nearest))
@@ -126,7 +126,7 @@ pub fn farthest_inside(area: &IndexedShape, obstacles: &IndexedShape) -> PgResul
             if is_inside && room > best.1 {
                 best = (center, room);
             }
-            let is_promising = reach.min(room + reach - best.1) > size * INSCRIBED_TOLERANCE;
+            let is_promising = reach.min(room + reach - best.1) > size * INSCRIBED_CIRCLE_TOLERANCE;
             if is_promising && (is_inside || gap(area, center) <= reach) {
                 centers.extend(
                     [(-half, -half), (half, -half), (-half, half), (half, half)].map(|by| center + by.into()),
@@ -138,9 +138,13 @@ pub fn farthest_inside(area: &IndexedShape, obstacles: &IndexedShape) -> PgResul
 }
 
 /// Returns the same interior point as PostGIS does, so that map labels do not move. `geo` would choose a different one.
-pub fn interior_point(parts: &Parts) -> Option<Coord> {
+pub fn interior_point(parts: &PlanarParts) -> Option<Coord> {
     if !parts.polygons.is_empty() {
-        let widest = parts.polygons.iter().flat_map(middle_sections).min_by(|a, b| b.dx().total_cmp(&a.dx()));
+        let widest = parts
+            .polygons
+            .iter()
+            .flat_map(middle_scan_line_sections)
+            .min_by(|a, b| b.dx().total_cmp(&a.dx()));
         return widest.filter(|section| section.dx() > 0.0).map(midpoint).or(Some(parts.rings().next()?[0]));
     }
     let center = parts.clone().into_geo().centroid()?.0;
@@ -153,7 +157,7 @@ pub fn interior_point(parts: &Parts) -> Option<Coord> {
 }
 
 /// Returns the polygon's intersections with a horizontal line near its middle that avoids all vertices.
-fn middle_sections(polygon: &Polygon) -> Vec<Line> {
+fn middle_scan_line_sections(polygon: &Polygon) -> Vec<Line> {
     let heights = || rings(polygon).flatten().map(|at| at.y);
     let (bottom, top) = (heights().fold(f64::MAX, f64::min), heights().fold(f64::MIN, f64::max));
     let middle = (bottom + top) / 2.0;

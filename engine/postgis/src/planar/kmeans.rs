@@ -9,16 +9,16 @@ use redoubt_functions::interrupts;
 
 use rstar::primitives::GeomWithData;
 
-const MAX_ROUNDS: usize = 300;
+const MAX_ITERATIONS: usize = 300;
 
 /// Returns a cluster label for each point. Clusters that exceed `radius` are split in two until none does.
 pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize>> {
     let mut labels = Vec::from_iter(0..points.len());
-    let mut pending = clusters(points, &labels, count)?;
+    let mut pending = partition_into_clusters(points, &labels, count)?;
     while let Some(members) = pending.pop() {
         let center = mean(points, &members);
         if members.iter().any(|member| pair_distance_3d([points[*member], center]) > radius)
-            && let halves = clusters(points, &members, 2)?
+            && let halves = partition_into_clusters(points, &members, 2)?
             && halves.len() > 1
         {
             pending.extend(halves);
@@ -30,10 +30,10 @@ pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize
 }
 
 /// Partitions `members` into at most `count` non-empty clusters.
-fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Vec<usize>>> {
+fn partition_into_clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Vec<usize>>> {
     let position = |at: Coord| [at.x, at.y, at.z];
-    let (mut centers, mut groups) = (seeds(points, members, count)?, Vec::new());
-    for _ in 0..MAX_ROUNDS {
+    let (mut centers, mut groups) = (initial_centers(points, members, count)?, Vec::new());
+    for _ in 0..MAX_ITERATIONS {
         let numbered =
             centers.iter().enumerate().map(|(number, at)| GeomWithData::new(position(*at), number));
         let (tree, mut next) = (build_rtree(numbered), vec![Vec::new(); centers.len()]);
@@ -53,7 +53,7 @@ fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<V
 
 /// Chooses the initial centers. Each one is the member that is farthest from the centers chosen before it (Gonzalez,
 /// 1985).
-fn seeds(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Coord>> {
+fn initial_centers(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Coord>> {
     let (mut seeds, mut gaps) =
         (Vec::new(), Vec::from_iter(members.iter().map(|at| (points[*at], f64::MAX))));
     while seeds.len() < count

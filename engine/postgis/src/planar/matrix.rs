@@ -8,7 +8,7 @@
 
 use super::parts::IndexedShape;
 use super::segments::{
-    Segment, Site, bbox_from_corners, compare_angles, compare_positions, coord_key, site_tree,
+    IndexedPoint, Segment, bbox_from_corners, compare_angles, compare_positions, coord_key, point_tree,
 };
 use crate::calls::count_steps;
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
@@ -19,53 +19,57 @@ use rustc_hash::FxHashSet;
 
 /// The cells of an intersection matrix, indexed by the location in the first shape and then by the location in the
 /// second.
-pub type Cells = [[Dimensions; 3]; 3];
+pub type MatrixCells = [[Dimensions; 3]; 3];
 /// A boundary node rule: given the number of lines that end at a point, it decides whether the point is on their
 /// boundary.
 pub type BoundaryRule = fn(usize) -> bool;
 /// The OGC (mod-2) boundary node rule.
-pub const ODD_ENDS: BoundaryRule = |ends| ends % 2 == 1;
+pub const MOD_2_BOUNDARY_RULE: BoundaryRule = |ends| ends % 2 == 1;
 
 /// The locations, relative to one shape, of a short piece of an edge, of the area to its left, and of the area to its
 /// right.
-type Label = [CoordPos; 3];
+type EdgeLabel = [CoordPos; 3];
 
-pub fn cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> Cells {
+pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCells {
     let (nodes, do_cross) = find_nodes(shapes);
     let sides = shapes.map(|shape| RelateOperand::new(shape, rule));
     let mut found = MatrixBuilder([[Empty; 3]; 3]);
-    found.add([Outside; 2], TwoDimensional);
+    found.record_intersection([Outside; 2], TwoDimensional);
     let mut rays = [Vec::new(), Vec::new()];
     for &node in &nodes {
-        sides.iter().zip(&mut rays).for_each(|(side, rays)| side.rays_from(node, rays));
+        sides.iter().zip(&mut rays).for_each(|(side, rays)| side.collect_rays(node, rays));
         // An edge that occurs twice counts as interior only if the other shape has a line or ring at this node, and not
         // at the tip of a spike.
         let place = |own: usize| match (&rays[own][..], &rays[1 - own][..]) {
             (around @ [_, _, ..], [_, ..]) if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
             _ => sides[own].location_on_outline(node),
         };
-        found.add([place(0), place(1)], ZeroDimensional);
+        found.record_intersection([place(0), place(1)], ZeroDimensional);
         for ray in rays.iter().flatten() {
-            found.add_edge_labels(rays.each_ref().map(|rays| label_toward(node, ray.toward, rays)));
+            found.add_edge_labels(
+                rays.each_ref().map(|rays| label_for_direction(node, ray.next_vertex, rays)),
+            );
         }
     }
     if do_cross {
-        found.add(sides.each_ref().map(|side| side.label(true)[0]), ZeroDimensional);
+        found.record_intersection(sides.each_ref().map(|side| side.outline_label(true)[0]), ZeroDimensional);
     }
     let nodes = FxHashSet::from_iter(nodes.into_iter().map(coord_key));
     for (own, other) in [(0, 1), (1, 0)] {
         let (side, is_apart) = (&sides[own], |at: &Coord| !nodes.contains(&coord_key(*at)));
-        for at in side.shape.parts.first_vertices().chain(side.ends.iter().copied()).filter(is_apart) {
-            found.add(
-                ordered_pair(own, side.location_on_outline(at), shapes[other].locate(at)),
+        for at in
+            side.shape.parts.first_vertices().chain(side.boundary_points.iter().copied()).filter(is_apart)
+        {
+            found.record_intersection(
+                ordered_pair(own, side.location_on_outline(at), shapes[other].locate_point(at)),
                 ZeroDimensional,
             );
         }
         let has_length = |path: &&LineString| path.coords().any(|at| *at != path[0]);
         let starts = side.shape.parts.paths().filter(has_length).map(|path| path[0]).filter(is_apart);
         let across = [Inside, Outside].into_iter().filter(|_| do_cross && sides[other].is_area());
-        for place in starts.map(|at| shapes[other].locate(at)).chain(across) {
-            found.add_edge_labels(ordered_pair(own, side.label(true), [place; 3]));
+        for place in starts.map(|at| shapes[other].locate_point(at)).chain(across) {
+            found.add_edge_labels(ordered_pair(own, side.outline_label(true), [place; 3]));
         }
     }
     found.0
@@ -87,18 +91,19 @@ fn ordered_pair<T>(position: usize, own: T, other: T) -> [T; 2] {
 /// the outlines cross at any other point.
 fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
-    any_pair(shapes, |a, b| {
-        let mut shared = shared_ends(a, b).peekable();
+    any_intersecting_pair(shapes, |a, b| {
+        let mut shared = shared_end_points(a, b).peekable();
         may_cross |= shared.peek().is_none();
         nodes.extend(shared.filter(|at| seen.insert(coord_key(*at))));
         false
     });
     // A crossing does not count if it is exactly at a node, where a third segment ends.
     let do_cross = may_cross && {
-        let tree = site_tree(nodes.iter().copied());
-        any_pair(shapes, |a, b| {
-            let is_on_both = |at: &Site| a.intersects(&Coord::from(**at)) && b.intersects(&Coord::from(**at));
-            shared_ends(a, b).next().is_none()
+        let tree = point_tree(nodes.iter().copied());
+        any_intersecting_pair(shapes, |a, b| {
+            let is_on_both =
+                |at: &IndexedPoint| a.intersects(&Coord::from(**at)) && b.intersects(&Coord::from(**at));
+            shared_end_points(a, b).next().is_none()
                 && !tree.locate_in_envelope(bbox_from_corners(a.start, a.end)).any(is_on_both)
         })
     };
@@ -107,33 +112,33 @@ fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
 
 /// Whether any segment of one shape intersects a segment of the other such that `test` holds. `test` may receive the
 /// two segments in either order.
-fn any_pair([a, b]: [&IndexedShape; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
-    let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
+fn any_intersecting_pair([a, b]: [&IndexedShape; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
+    let (small, large) = if a.vertex_count < b.vertex_count { (a, b) } else { (b, a) };
     small.bbox.intersects(&large.bbox)
         && small.parts.segments().any(|own| {
-            large.any_segment(own.envelope(), |other| {
+            large.any_segment_in_window(own.envelope(), |other| {
                 other.line.intersects(&own.line) && test(own.line, other.line)
             })
         })
 }
 
-fn shared_ends(a: Line, b: Line) -> impl Iterator<Item = Coord> {
+fn shared_end_points(a: Line, b: Line) -> impl Iterator<Item = Coord> {
     let ends = [(a.start, b), (a.end, b), (b.start, a), (b.end, a)];
     ends.into_iter().filter(|(end, other)| other.intersects(end)).map(|(end, _)| end)
 }
 
-struct MatrixBuilder(Cells);
+struct MatrixBuilder(MatrixCells);
 
 impl MatrixBuilder {
-    fn add(&mut self, [in_a, in_b]: [CoordPos; 2], dimension: Dimensions) {
+    fn record_intersection(&mut self, [in_a, in_b]: [CoordPos; 2], dimension: Dimensions) {
         count_steps(1);
         let cell = &mut self.0[in_a as usize][in_b as usize];
         *cell = dimension.max(*cell);
     }
 
-    fn add_edge_labels(&mut self, [a, b]: [Label; 2]) {
+    fn add_edge_labels(&mut self, [a, b]: [EdgeLabel; 2]) {
         for (at, dimension) in [OneDimensional, TwoDimensional, TwoDimensional].into_iter().enumerate() {
-            self.add([a[at], b[at]], dimension);
+            self.record_intersection([a[at], b[at]], dimension);
         }
     }
 }
@@ -142,22 +147,22 @@ impl MatrixBuilder {
 struct RelateOperand<'a> {
     shape: &'a IndexedShape,
     /// The boundary points of the shape's lines.
-    ends: Vec<Coord>,
+    boundary_points: Vec<Coord>,
     /// For each ring, whether the interior is on its left. Empty if the shape is not an area.
     is_interior_left: Vec<bool>,
 }
 
 /// A piece of a shape's outline that starts at a vertex where the two shapes' outlines meet.
 struct Ray {
-    toward: Coord,
-    label: Label,
+    next_vertex: Coord,
+    label: EdgeLabel,
 }
 
 impl RelateOperand<'_> {
     fn new(shape: &IndexedShape, rule: BoundaryRule) -> RelateOperand<'_> {
         let rings = shape.parts.polygons.iter().flat_map(|polygon| super::parts::rings(polygon).enumerate());
         let is_interior_left = rings.map(|(number, ring)| ring.is_ccw() == (number == 0)).collect();
-        RelateOperand { shape, ends: line_boundary(&shape.parts.lines, rule), is_interior_left }
+        RelateOperand { shape, boundary_points: line_boundary(&shape.parts.lines, rule), is_interior_left }
     }
 
     fn is_area(&self) -> bool {
@@ -165,13 +170,13 @@ impl RelateOperand<'_> {
     }
 
     fn location_on_outline(&self, at: Coord) -> CoordPos {
-        let is_end = self.ends.binary_search_by(|end| compare_positions(end, &at)).is_ok();
+        let is_end = self.boundary_points.binary_search_by(|end| compare_positions(end, &at)).is_ok();
         if self.is_area() || is_end { OnBoundary } else { Inside }
     }
 
     /// Returns the locations (interior, boundary or exterior) of a piece of this shape's outline, and of the areas to
     /// its left and right, relative to this shape.
-    fn label(&self, is_interior_left: bool) -> Label {
+    fn outline_label(&self, is_interior_left: bool) -> EdgeLabel {
         match (self.is_area(), is_interior_left) {
             (false, _) => [Inside, Outside, Outside],
             (true, true) => [OnBoundary, Inside, Outside],
@@ -180,21 +185,24 @@ impl RelateOperand<'_> {
     }
 
     /// Fills `rays` with the pieces of this shape's outline that start at the point `node`, in counterclockwise order.
-    fn rays_from(&self, node: Coord, rays: &mut Vec<Ray>) {
+    fn collect_rays(&self, node: Coord, rays: &mut Vec<Ray>) {
         rays.clear();
-        self.shape.any_segment(bbox_from_corners(node, node), |&Segment { line, path, .. }| {
-            let is_left = self.is_interior_left.get(path) == Some(&true);
-            for (toward, is_left) in [(line.end, is_left), (line.start, !is_left)] {
-                if toward != node && line.intersects(&node) {
-                    rays.push(Ray { toward, label: self.label(is_left) });
+        self.shape.any_segment_in_window(
+            bbox_from_corners(node, node),
+            |&Segment { line, path_index, .. }| {
+                let is_left = self.is_interior_left.get(path_index) == Some(&true);
+                for (next_vertex, is_left) in [(line.end, is_left), (line.start, !is_left)] {
+                    if next_vertex != node && line.intersects(&node) {
+                        rays.push(Ray { next_vertex, label: self.outline_label(is_left) });
+                    }
                 }
-            }
-            false
-        });
-        rays.sort_by(|a, b| compare_angles(node, a.toward, b.toward));
+                false
+            },
+        );
+        rays.sort_by(|a, b| compare_angles(node, a.next_vertex, b.next_vertex));
         // An edge shared by two polygons is invalid, but PostGIS treats it as interior.
         rays.dedup_by(|next, kept| {
-            let is_same = compare_angles(node, next.toward, kept.toward).is_eq();
+            let is_same = compare_angles(node, next.next_vertex, kept.next_vertex).is_eq();
             if is_same && next.label != kept.label {
                 kept.label = [Inside; 3];
             }
@@ -206,10 +214,10 @@ impl RelateOperand<'_> {
 /// Returns the locations (interior, boundary or exterior) of an edge and of its two sides, relative to a shape. The
 /// edge leaves the point `node` in the direction of `toward`, and `rays` are the pieces of the shape's outline that
 /// start at that point.
-fn label_toward(node: Coord, toward: Coord, rays: &[Ray]) -> Label {
-    let up_to = rays.partition_point(|ray| compare_angles(node, ray.toward, toward).is_le());
+fn label_for_direction(node: Coord, toward: Coord, rays: &[Ray]) -> EdgeLabel {
+    let up_to = rays.partition_point(|ray| compare_angles(node, ray.next_vertex, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {
-        Some(along) if compare_angles(node, along.toward, toward).is_eq() => along.label,
+        Some(along) if compare_angles(node, along.next_vertex, toward).is_eq() => along.label,
         Some(on_the_right) => [on_the_right.label[1]; 3],
         None => [Outside; 3],
     }

@@ -6,10 +6,10 @@
 use super::fill::not_noded_error;
 use super::runs::for_each_candidate_pair;
 use super::segments::{
-    CoordKey, Interruptible, Segment, compare_positions, coord_key, distance, expand_bbox, scale_to_bits,
-    segments, site_tree, without_repeats,
+    CoordKey, Interruptible, Segment, compare_positions, coord_key, distance, expand_bbox, point_tree,
+    scale_factor_for_bits, segments, without_repeated_points,
 };
-use super::{check_vertices, reserve_vertex_memory};
+use super::{check_vertex_count, reserve_vertex_memory};
 use geo::line_intersection::line_intersection;
 use geo::{Coord, Intersects, Line, LineIntersection, LineString, MapCoords, Rect, Vector2DOps};
 use redoubt_error::PgResult;
@@ -17,20 +17,20 @@ use redoubt_functions::interrupts;
 use rstar::RTreeObject;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-const MAX_ROUNDS: usize = 6;
+const MAX_NODING_ROUNDS: usize = 6;
 /// Intersection points whose coordinates agree in this many leading bits are merged.
-const CROSSING_BITS: i32 = 49;
+const INTERSECTION_PRECISION_BITS: i32 = 49;
 const FALLBACK_GRID_BITS: [i32; 3] = [44, 40, 32];
 
 /// A vertex to insert into a segment.
-type Cut = (Segment, Coord);
+type SegmentSplit = (Segment, Coord);
 
 /// Returns copies of `paths` that are noded: vertices are added so that the paths intersect only at vertices.
-pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+pub fn node_paths(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     if let Some(noded) = node_until_stable(paths)? {
         return Ok(noded);
     }
-    for scale in FALLBACK_GRID_BITS.map(|bits| scale_to_bits(paths, bits)) {
+    for scale in FALLBACK_GRID_BITS.map(|bits| scale_factor_for_bits(paths, bits)) {
         let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
         if let Some(noded) = node_until_stable(&snap_round(&scaled)?)? {
             return Ok(noded.iter().map(|path| path.map_coords(|at| at / scale)).collect());
@@ -42,20 +42,20 @@ pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
 /// Adds vertices on the integer grid to `paths`, so that they intersect only at vertices. A vertex may be off the grid
 /// where an intersection was too imprecise to find its cell.
 pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
-    node(&snap_round(paths)?)
+    node_paths(&snap_round(paths)?)
 }
 
 /// Repeatedly adds vertices to `paths` at their intersections, until no new intersections appear. Returns `None` if the
 /// last allowed round still finds some.
 fn node_until_stable(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
-    let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
-    let mut crossings = Crossings::new(paths);
+    let mut noded: Vec<LineString> = paths.iter().map(without_repeated_points).collect();
+    let mut crossings = IntersectionPoints::new(paths);
     let mut added = FxHashSet::default();
-    for round in 0..MAX_ROUNDS {
+    for round in 0..MAX_NODING_ROUNDS {
         let is_new = |line: Line| {
             round == 0 || added.contains(&coord_key(line.start)) || added.contains(&coord_key(line.end))
         };
-        let cuts = find_cuts(&noded, is_new, &mut crossings)?;
+        let cuts = find_segment_splits(&noded, is_new, &mut crossings)?;
         if cuts.is_empty() {
             return Ok(Some(noded));
         }
@@ -68,17 +68,17 @@ fn node_until_stable(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> 
 /// Nodes paths by snap rounding to the integer grid (Hobby, 1999). A cell that contains a vertex or an intersection is
 /// hot, and a segment that passes through a hot cell is routed through its center.
 fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
-    let crossings = find_cuts(paths, |_| true, &mut Crossings::new(paths))?;
-    let mut cuts: Vec<Cut> =
+    let crossings = find_segment_splits(paths, |_| true, &mut IntersectionPoints::new(paths))?;
+    let mut cuts: Vec<SegmentSplit> =
         crossings.into_iter().map(|(segment, at)| (segment, round_to_grid(at))).collect();
     let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(round_to_grid)).collect();
     let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
     hot.sort_by(compare_positions);
     hot.dedup();
-    let hot = site_tree(hot);
+    let hot = point_tree(hot);
     for segment in segments(paths) {
         interrupts::check()?;
-        check_vertices(cuts.len())?;
+        check_vertex_count(cuts.len())?;
         let ends = [segment.line.start, segment.line.end].map(round_to_grid);
         for &Interruptible([x, y]) in hot.locate_in_envelope(expand_bbox(segment.envelope(), 0.5)) {
             let cell = Rect::new((x - 0.5, y - 0.5), ((x + 0.5).next_down(), (y + 0.5).next_down()));
@@ -88,7 +88,7 @@ fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
         }
     }
     insert_vertices(&mut result, cuts);
-    Ok(result.iter().map(without_repeats).collect())
+    Ok(result.iter().map(without_repeated_points).collect())
 }
 
 /// Rounds to the nearest point of the integer grid. Halves are rounded up.
@@ -96,16 +96,16 @@ pub fn round_to_grid(at: Coord) -> Coord {
     Coord { x: (at.x + 0.5).floor(), y: (at.y + 0.5).floor() }
 }
 
-fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
-    let along = |(segment, at): &Cut| (*at - segment.line.start).dot_product(segment.line.delta());
+fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<SegmentSplit>) {
+    let along = |(segment, at): &SegmentSplit| (*at - segment.line.start).dot_product(segment.line.delta());
     cuts.sort_by(|a, b| {
         a.0.position()
             .cmp(&b.0.position())
             .then(along(a).total_cmp(&along(b)))
             .then(compare_positions(&a.1, &b.1))
     });
-    for cuts in cuts.chunk_by(|a, b| a.0.path == b.0.path) {
-        let path = &mut paths[cuts[0].0.path].0;
+    for cuts in cuts.chunk_by(|a, b| a.0.path_index == b.0.path_index) {
+        let path = &mut paths[cuts[0].0.path_index].0;
         let mut cuts = cuts.iter().peekable();
         for (index, vertex) in std::mem::take(path).into_iter().enumerate() {
             path.push(vertex);
@@ -116,11 +116,11 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
 }
 
 /// Finds the points at which the segments selected by `is_new` intersect any of the paths.
-fn find_cuts(
+fn find_segment_splits(
     paths: &[LineString],
     is_new: impl Fn(Line) -> bool,
-    crossings: &mut Crossings,
-) -> PgResult<Vec<Cut>> {
+    crossings: &mut IntersectionPoints,
+) -> PgResult<Vec<SegmentSplit>> {
     let mut cuts = Vec::new();
     for_each_candidate_pair(paths, is_new, |a, b| {
         let before = cuts.len();
@@ -140,7 +140,7 @@ fn find_cuts(
             }
             None => return Ok(()),
         }
-        check_vertices(cuts.len())?;
+        check_vertex_count(cuts.len())?;
         reserve_vertex_memory(cuts.len() - before)
     })?;
     reserve_vertex_memory(cuts.len())?;
@@ -149,14 +149,17 @@ fn find_cuts(
 
 /// The intersection points found so far, indexed by grid cell, so that three lines through one point share one node
 /// despite rounding.
-struct Crossings {
+struct IntersectionPoints {
     scale: f64,
     cells: FxHashMap<(i64, i64), Coord>,
 }
 
-impl Crossings {
-    fn new(paths: &[LineString]) -> Crossings {
-        Crossings { scale: scale_to_bits(paths, CROSSING_BITS), cells: FxHashMap::default() }
+impl IntersectionPoints {
+    fn new(paths: &[LineString]) -> IntersectionPoints {
+        IntersectionPoints {
+            scale: scale_factor_for_bits(paths, INTERSECTION_PRECISION_BITS),
+            cells: FxHashMap::default(),
+        }
     }
 
     fn canonical_point(&mut self, at: Coord, a: Line, b: Line) -> Coord {
@@ -189,7 +192,7 @@ impl Nodes {
     }
 
     /// Splits a path into the edges between consecutive nodes.
-    pub fn edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
+    pub fn split_into_edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
         let mut start = 0;
         let ends = (1..path.0.len()).filter(|end| self.0.get(&coord_key(path[*end])) == Some(&true));
         ends.map(move |end| &path.0[std::mem::replace(&mut start, end)..=end])

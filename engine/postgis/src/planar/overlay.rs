@@ -3,10 +3,12 @@
 //! Both shapes are noded together, and `fill` builds the polygons of the result. Each edge and point is then kept or
 //! dropped depending on which inputs contain it. It is also dropped if a result part of higher dimension covers it.
 
-use super::fill::{RingStart, combine, sort_in_input_order};
-use super::noding::{Nodes, node, node_on_grid, round_to_grid};
-use super::parts::{IndexedShape, Parts, interior_on_left, reversed_if};
-use super::segments::{BBox, CoordKey, bbox_of, compare_positions, coord_key, edge_key, midpoint, segments};
+use super::fill::{RingStart, overlay_rings, sort_in_input_order};
+use super::noding::{Nodes, node_on_grid, node_paths, round_to_grid};
+use super::parts::{IndexedShape, PlanarParts, interior_on_left, reversed_if};
+use super::segments::{
+    BBox, CoordKey, bbox_of_coords, compare_positions, coord_key, edge_key, midpoint, segments,
+};
 use geo::coordinate_position::CoordPos;
 use geo::{Coord, Line, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
@@ -15,48 +17,54 @@ use rstar::Envelope;
 use rustc_hash::FxHashSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum OverlayOperation {
     Intersection,
     Union,
     Difference,
     SymmetricDifference,
 }
 
-impl Operation {
-    fn keeps(self, in_a: bool, in_b: bool) -> bool {
+impl OverlayOperation {
+    fn is_in_result(self, in_a: bool, in_b: bool) -> bool {
         match self {
-            Operation::Intersection => in_a && in_b,
-            Operation::Union => in_a || in_b,
-            Operation::Difference => in_a && !in_b,
-            Operation::SymmetricDifference => in_a != in_b,
+            OverlayOperation::Intersection => in_a && in_b,
+            OverlayOperation::Union => in_a || in_b,
+            OverlayOperation::Difference => in_a && !in_b,
+            OverlayOperation::SymmetricDifference => in_a != in_b,
         }
     }
 }
 
-pub fn overlay(a: &Parts, b: &Parts, operation: Operation) -> PgResult<Parts> {
-    if let (Operation::Intersection, Some(a_window), Some(b_window)) = (operation, a.bbox(), b.bbox()) {
-        return overlay_with(
+pub fn overlay(a: &PlanarParts, b: &PlanarParts, operation: OverlayOperation) -> PgResult<PlanarParts> {
+    if let (OverlayOperation::Intersection, Some(a_window), Some(b_window)) = (operation, a.bbox(), b.bbox())
+    {
+        return overlay_with_noder(
             [&simplify_outside_bbox(a, b_window), &simplify_outside_bbox(b, a_window)],
             operation,
-            node,
+            node_paths,
         );
     }
-    overlay_with([a, b], operation, node)
+    overlay_with_noder([a, b], operation, node_paths)
 }
 
 /// Computes an overlay whose result coordinates are multiples of `size`.
-pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) -> PgResult<Parts> {
+pub fn overlay_on_grid(
+    a: &PlanarParts,
+    b: &PlanarParts,
+    operation: OverlayOperation,
+    size: f64,
+) -> PgResult<PlanarParts> {
     let (times, by) = grid_scale(size);
     let [a, b] = [a, b].map(|parts| {
         let scaled = parts.map(|at| at * times / by);
-        Parts { points: scaled.points.into_iter().map(round_to_grid).collect(), ..scaled }
+        PlanarParts { points: scaled.points.into_iter().map(round_to_grid).collect(), ..scaled }
     });
-    super::check_range(a.coords().chain(b.coords()))?;
-    Ok(overlay_with([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
+    super::check_coordinate_range(a.coords().chain(b.coords()))?;
+    Ok(overlay_with_noder([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
 }
 
 /// Rounds the vertices of points and lines to a grid. Lines that collapse to a point are dropped.
-pub fn rounded_to_grid(parts: &Parts, size: f64) -> Parts {
+pub fn rounded_to_grid(parts: &PlanarParts, size: f64) -> PlanarParts {
     let (times, by) = grid_scale(size);
     let mut parts = parts.map(|at| round_to_grid(at * times / by) * by / times);
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
@@ -71,24 +79,24 @@ fn grid_scale(size: f64) -> (f64, f64) {
 }
 
 /// Returns the union of all parts of a shape.
-pub fn dissolve(mut parts: Parts) -> PgResult<Parts> {
-    let area = Parts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
-    if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, Operation::Union) }
+pub fn dissolve(mut parts: PlanarParts) -> PgResult<PlanarParts> {
+    let area = PlanarParts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+    if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, OverlayOperation::Union) }
 }
 
 /// Returns the union of `polygons`. Neighbours are merged first, so that interior edges disappear before they can
 /// intersect many others.
 pub fn union_polygons(polygons: Vec<Polygon>) -> PgResult<Vec<Polygon>> {
-    union_halves(with_bboxes(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
+    union_recursively(with_bboxes(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
 }
 
 type PolygonWithBBox = (BBox, Polygon);
 
 fn with_bboxes(polygons: Vec<Polygon>) -> Vec<PolygonWithBBox> {
-    polygons.into_iter().filter_map(|polygon| Some((bbox_of(polygon.exterior())?, polygon))).collect()
+    polygons.into_iter().filter_map(|polygon| Some((bbox_of_coords(polygon.exterior())?, polygon))).collect()
 }
 
-fn union_halves(mut all: Vec<PolygonWithBBox>) -> PgResult<Vec<PolygonWithBBox>> {
+fn union_recursively(mut all: Vec<PolygonWithBBox>) -> PgResult<Vec<PolygonWithBBox>> {
     if all.len() < 2 {
         return Ok(all);
     }
@@ -100,23 +108,23 @@ fn union_halves(mut all: Vec<PolygonWithBBox>) -> PgResult<Vec<PolygonWithBBox>>
         let axis = usize::from(whole.upper()[1] - whole.lower()[1] > whole.upper()[0] - whole.lower()[0]);
         all.select_nth_unstable_by(half, |a, b| a.0.center()[axis].total_cmp(&b.0.center()[axis]));
     }
-    let second = union_halves(all.split_off(half))?;
-    let first = union_halves(all)?;
+    let second = union_recursively(all.split_off(half))?;
+    let first = union_recursively(all)?;
     let (extents, mut apart) = ([extent(&first), extent(&second)], Vec::new());
     let [a, b] = [(first, extents[1]), (second, extents[0])].map(|(half, other)| {
         let (close, far): (Vec<_>, Vec<_>) =
             half.into_iter().partition(|one| is_pair || one.0.intersects(&other));
         apart.extend(far);
-        Parts::from_polygons(close.into_iter().map(|one| one.1).collect())
+        PlanarParts::from_polygons(close.into_iter().map(|one| one.1).collect())
     });
-    let mut united = with_bboxes(overlay(&a, &b, Operation::Union)?.polygons);
+    let mut united = with_bboxes(overlay(&a, &b, OverlayOperation::Union)?.polygons);
     united.extend(apart);
     Ok(united)
 }
 
 /// Returns a shape that is identical to `parts` inside `window`, and simplified outside it.
-fn simplify_outside_bbox(parts: &Parts, window: BBox) -> Parts {
-    let is_near = |path: &&LineString| bbox_of(*path).is_some_and(|own| own.intersects(&window));
+fn simplify_outside_bbox(parts: &PlanarParts, window: BBox) -> PlanarParts {
+    let is_near = |path: &&LineString| bbox_of_coords(*path).is_some_and(|own| own.intersects(&window));
     let polygons = parts.polygons.iter().filter(|polygon| is_near(&polygon.exterior())).map(|polygon| {
         Polygon::new(
             polygon.exterior().clone(),
@@ -124,19 +132,21 @@ fn simplify_outside_bbox(parts: &Parts, window: BBox) -> Parts {
         )
     });
     let lines = parts.lines.iter().filter(is_near).cloned().collect();
-    let near = Parts { points: parts.points.clone(), lines, polygons: polygons.collect() };
+    let near = PlanarParts { points: parts.points.clone(), lines, polygons: polygons.collect() };
     let mut shortcuts: usize = 0;
-    let short =
-        with_paths(&near, &mut near.paths().map(|path| shorten_outside_bbox(path, window, &mut shortcuts)));
+    let short = replace_paths(
+        &near,
+        &mut near.paths().map(|path| shorten_outside_bbox(path, window, &mut shortcuts)),
+    );
     // Use the shortened paths only if there are few shortcuts, because they may all cross each other, and only if no
     // ring's orientation has changed.
-    let directions = |of: &Parts| {
+    let directions = |of: &PlanarParts| {
         Vec::from_iter(
             of.polygons.iter().flat_map(interior_on_left).zip(of.rings().map(Winding::winding_order)),
         )
     };
     if shortcuts > 0 && shortcuts.pow(2) <= near.coords().count() && directions(&near) == directions(&short) {
-        Parts { points: near.points, ..short }
+        PlanarParts { points: near.points, ..short }
     } else {
         near
     }
@@ -165,17 +175,23 @@ fn shorten_outside_bbox(LineString(path): &LineString, window: BBox, shortcuts: 
     LineString(kept)
 }
 
-type Noder = fn(&[LineString]) -> PgResult<Vec<LineString>>;
+type NodingFn = fn(&[LineString]) -> PgResult<Vec<LineString>>;
 
-fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgResult<Parts> {
+fn overlay_with_noder(
+    inputs: [&PlanarParts; 2],
+    operation: OverlayOperation,
+    noder: NodingFn,
+) -> PgResult<PlanarParts> {
     let paths = noder(&Vec::from_iter(inputs.iter().flat_map(|parts| parts.paths()).cloned()))?;
     let nodes = Nodes::from_paths(&paths);
     let mut remaining = paths.iter().cloned();
-    let noded = inputs.map(|parts| with_paths(parts, &mut remaining));
+    let noded = inputs.map(|parts| replace_paths(parts, &mut remaining));
     let rings: Vec<LineString> = (0..2).flat_map(|side| oriented_rings(inputs[side], &noded[side])).collect();
-    let polygons = combine(&rings, noded[0].rings().count(), |[a, b]| operation.keeps(a != 0, b != 0))?;
-    let area = Parts::from_polygons(sort_in_input_order(polygons, &paths, &nodes, RingStart::SecondVertex));
-    let is_intersection = operation == Operation::Intersection;
+    let polygons =
+        overlay_rings(&rings, noded[0].rings().count(), |[a, b]| operation.is_in_result(a != 0, b != 0))?;
+    let area =
+        PlanarParts::from_polygons(sort_in_input_order(polygons, &paths, &nodes, RingStart::SecondVertex));
+    let is_intersection = operation == OverlayOperation::Intersection;
     if !is_intersection && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {
         return Ok(area);
     }
@@ -185,51 +201,51 @@ fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgRe
         // Where polygons only touch, the intersection consists of parts of their rings.
         let parts = &side.indexed.parts;
         let paths = parts.lines.iter().chain(parts.rings().filter(|_| is_intersection));
-        for edge in paths.flat_map(|path| nodes.edges(path)) {
+        for edge in paths.flat_map(|path| nodes.split_into_edges(path)) {
             interrupts::check()?;
             let first = Line::new(edge[0], edge[1]);
-            if !area.covers(first) && operation.keeps(sides[0].covers(first), sides[1].covers(first)) {
+            if !area.covers(first) && operation.is_in_result(sides[0].covers(first), sides[1].covers(first)) {
                 area.edges.insert(edge_key(first));
                 lines.push(LineString(edge.to_vec()));
             }
         }
     }
-    let mut points = kept_points(inputs, operation)?;
+    let mut points = result_points(inputs, operation)?;
     if is_intersection {
         let of_a: FxHashSet<CoordKey> =
             sides[0].indexed.parts.paths().flatten().map(|at| coord_key(*at)).collect();
         points.extend(sides[1].indexed.parts.paths().flatten().filter(|at| of_a.contains(&coord_key(**at))));
     }
-    let result = IndexedShape::new(Parts { lines, ..area.indexed.parts });
+    let result = IndexedShape::new(PlanarParts { lines, ..area.indexed.parts });
     points.sort_by(compare_positions);
     points.dedup();
     points.retain(|at| !result.covers(*at));
-    Ok(Parts { points, ..result.parts })
+    Ok(PlanarParts { points, ..result.parts })
 }
 
-fn kept_points(inputs: [&Parts; 2], operation: Operation) -> PgResult<Vec<Coord>> {
+fn result_points(inputs: [&PlanarParts; 2], operation: OverlayOperation) -> PgResult<Vec<Coord>> {
     let mut kept = Vec::new();
     if inputs.iter().any(|parts| !parts.points.is_empty()) {
         let [a, b] = inputs.map(|parts| IndexedShape::new(parts.clone()));
         for &at in inputs.iter().flat_map(|parts| &parts.points) {
             interrupts::check()?;
-            kept.extend(operation.keeps(a.covers(at), b.covers(at)).then_some(at));
+            kept.extend(operation.is_in_result(a.covers(at), b.covers(at)).then_some(at));
         }
     }
     Ok(kept)
 }
 
 /// Rebuilds the lines and polygons of `parts` with the same structure, taking their paths from the iterator.
-fn with_paths(parts: &Parts, paths: &mut impl Iterator<Item = LineString>) -> Parts {
+fn replace_paths(parts: &PlanarParts, paths: &mut impl Iterator<Item = LineString>) -> PlanarParts {
     let lines = paths.take(parts.lines.len()).collect();
     let polygon =
         |old: &Polygon| Some(Polygon::new(paths.next()?, paths.take(old.interiors().len()).collect()));
-    Parts { points: Vec::new(), lines, polygons: parts.polygons.iter().filter_map(polygon).collect() }
+    PlanarParts { points: Vec::new(), lines, polygons: parts.polygons.iter().filter_map(polygon).collect() }
 }
 
 /// Returns the noded rings, oriented with the interior on the right. The interior side is determined from the original
 /// rings, because noding may leave spikes.
-fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineString> {
+fn oriented_rings(original: &PlanarParts, noded: &PlanarParts) -> impl Iterator<Item = LineString> {
     original
         .polygons
         .iter()
@@ -246,7 +262,7 @@ struct NodedShape {
 }
 
 impl NodedShape {
-    fn new(parts: Parts) -> NodedShape {
+    fn new(parts: PlanarParts) -> NodedShape {
         let edges = segments(parts.paths()).map(|segment| edge_key(segment.line)).collect();
         NodedShape { indexed: IndexedShape::new(parts), edges }
     }
@@ -254,7 +270,7 @@ impl NodedShape {
     fn covers(&self, line: Line) -> bool {
         // Test the end points first, because they are exact and the midpoint is not.
         let mut positions =
-            [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate(at));
+            [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate_point(at));
         self.edges.contains(&edge_key(line))
             || positions.find(|position| *position != CoordPos::OnBoundary) != Some(CoordPos::Outside)
     }

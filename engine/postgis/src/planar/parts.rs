@@ -1,7 +1,7 @@
 //! A geometry as a set of points in the plane, with indexes that are only built once they are worth their cost.
 
 use super::area::AreaIndex;
-use super::segments::{BBox, Segment, bbox_from_corners, bbox_of, segments};
+use super::segments::{BBox, Segment, bbox_from_corners, bbox_of_coords, segments};
 use crate::calls::{count_steps, interruptible};
 use geo::coordinate_position::CoordPos;
 
@@ -18,62 +18,62 @@ const MAX_VERTICES_WITHOUT_INDEX: usize = 16;
 
 /// The parts of a geometry, grouped by dimension. No part is empty, and all coordinates are finite.
 #[derive(Clone, Debug, Default)]
-pub struct Parts {
+pub struct PlanarParts {
     pub points: Vec<Coord>,
     pub lines: Vec<LineString>,
     pub polygons: Vec<Polygon>,
 }
 
-impl Parts {
-    pub fn from_points(points: Vec<Coord>) -> Parts {
-        Parts { points, ..Parts::default() }
+impl PlanarParts {
+    pub fn from_points(points: Vec<Coord>) -> PlanarParts {
+        PlanarParts { points, ..PlanarParts::default() }
     }
 
-    pub fn from_lines(lines: Vec<LineString>) -> Parts {
-        Parts { lines, ..Parts::default() }
+    pub fn from_lines(lines: Vec<LineString>) -> PlanarParts {
+        PlanarParts { lines, ..PlanarParts::default() }
     }
 
-    pub fn from_polygons(polygons: Vec<Polygon>) -> Parts {
-        Parts { polygons, ..Parts::default() }
+    pub fn from_polygons(polygons: Vec<Polygon>) -> PlanarParts {
+        PlanarParts { polygons, ..PlanarParts::default() }
     }
 
     /// Builds the polygon of a bounding box, running clockwise from the lower left corner.
-    pub fn from_bbox(window: BBox) -> Parts {
+    pub fn from_bbox(window: BBox) -> PlanarParts {
         let ([left, bottom], [right, top]) = (window.lower(), window.upper());
         let corners = vec![(left, bottom), (left, top), (right, top), (right, bottom)];
-        Parts::from_polygons(vec![Polygon::new(corners.into(), Vec::new())])
+        PlanarParts::from_polygons(vec![Polygon::new(corners.into(), Vec::new())])
     }
 
-    pub fn append(&mut self, other: Parts) {
+    pub fn append(&mut self, other: PlanarParts) {
         self.points.extend(other.points);
         self.lines.extend(other.lines);
         self.polygons.extend(other.polygons);
     }
 
     /// Returns the number of parts of each dimension.
-    pub fn counts(&self) -> [usize; 3] {
+    pub fn counts_by_dimension(&self) -> [usize; 3] {
         [self.points.len(), self.lines.len(), self.polygons.len()]
     }
 
     /// Returns the highest dimension of any part, or `None` if there are no parts.
     pub fn dimension(&self) -> Option<usize> {
-        self.counts().iter().rposition(|count| *count > 0)
+        self.counts_by_dimension().iter().rposition(|count| *count > 0)
     }
 
     pub fn is_empty(&self) -> bool {
         self.dimension().is_none()
     }
 
-    pub fn is_mixed(&self) -> bool {
-        self.counts().iter().filter(|count| **count > 0).count() > 1
+    pub fn has_mixed_dimensions(&self) -> bool {
+        self.counts_by_dimension().iter().filter(|count| **count > 0).count() > 1
     }
 
     /// Keeps only the parts of the given dimension.
-    pub fn only_dimension(self, dimension: usize) -> Parts {
+    pub fn filter_by_dimension(self, dimension: usize) -> PlanarParts {
         match dimension {
-            0 => Parts::from_points(self.points),
-            1 => Parts::from_lines(self.lines),
-            _ => Parts::from_polygons(self.polygons),
+            0 => PlanarParts::from_points(self.points),
+            1 => PlanarParts::from_lines(self.lines),
+            _ => PlanarParts::from_polygons(self.polygons),
         }
     }
 
@@ -101,17 +101,17 @@ impl Parts {
         let points = interruptible(&self.points).enumerate();
         segments(self.paths()).chain(points.map(|(index, at)| Segment {
             line: Line::new(*at, *at),
-            path: usize::MAX,
+            path_index: usize::MAX,
             index,
         }))
     }
 
     pub fn bbox(&self) -> Option<BBox> {
-        bbox_of(self.coords())
+        bbox_of_coords(self.coords())
     }
 
-    pub fn map(&self, change: impl Fn(Coord) -> Coord + Copy) -> Parts {
-        Parts {
+    pub fn map(&self, change: impl Fn(Coord) -> Coord + Copy) -> PlanarParts {
+        PlanarParts {
             points: self.points.iter().copied().map(change).collect(),
             lines: self.lines.iter().map(|line| line.map_coords(change)).collect(),
             polygons: self.polygons.iter().map(|polygon| polygon.map_coords(change)).collect(),
@@ -119,7 +119,7 @@ impl Parts {
     }
 
     pub fn into_geo(self) -> geo::Geometry {
-        let (is_mixed, dimension) = (self.is_mixed(), self.dimension());
+        let (is_mixed, dimension) = (self.has_mixed_dimensions(), self.dimension());
         let mut all: Vec<geo::Geometry> = vec![
             geo::MultiPoint::from(self.points).into(),
             geo::MultiLineString(self.lines).into(),
@@ -150,76 +150,78 @@ pub fn reversed_if(reverse: bool, ring: &LineString) -> LineString {
 
 /// A shape that supports repeated spatial searches. Its indexes are built on demand.
 pub struct IndexedShape {
-    pub parts: Parts,
+    pub parts: PlanarParts,
     pub bbox: BBox,
-    pub vertices: usize,
-    scans: Cell<usize>,
-    area: OnceCell<AreaIndex>,
-    tree: OnceCell<RTree<Segment>>,
+    pub vertex_count: usize,
+    scan_count: Cell<usize>,
+    area_index: OnceCell<AreaIndex>,
+    segment_tree: OnceCell<RTree<Segment>>,
 }
 
 impl IndexedShape {
-    pub fn new(parts: Parts) -> IndexedShape {
-        let (bbox, vertices) = (parts.bbox().unwrap_or_else(BBox::new_empty), parts.coords().count());
+    pub fn new(parts: PlanarParts) -> IndexedShape {
+        let (bbox, vertex_count) = (parts.bbox().unwrap_or_else(BBox::new_empty), parts.coords().count());
         IndexedShape {
             parts,
             bbox,
-            vertices,
-            scans: Cell::new(0),
-            area: OnceCell::new(),
-            tree: OnceCell::new(),
+            vertex_count,
+            scan_count: Cell::new(0),
+            area_index: OnceCell::new(),
+            segment_tree: OnceCell::new(),
         }
     }
 
     /// Builds the shape for the area inside a ring.
     pub fn from_ring(ring: &LineString) -> IndexedShape {
-        IndexedShape::new(Parts::from_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
+        IndexedShape::new(PlanarParts::from_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
     }
 
     /// Returns whether a point is inside, outside or on the boundary of the shape's polygons.
-    pub fn locate(&self, at: Coord) -> CoordPos {
+    pub fn locate_point(&self, at: Coord) -> CoordPos {
         let polygons = &self.parts.polygons;
         if polygons.is_empty() || !self.bbox.contains_point(&at.into()) {
             return CoordPos::Outside;
         }
         if self.should_scan() {
-            count_steps(self.vertices);
+            count_steps(self.vertex_count);
             let positions = polygons.iter().map(|polygon| polygon.coordinate_position(&at));
             let found = positions.filter(|position| *position != CoordPos::Outside);
             return found
                 .max_by_key(|position| *position == CoordPos::OnBoundary)
                 .unwrap_or(CoordPos::Outside);
         }
-        self.area.get_or_init(|| AreaIndex::new(polygons)).locate(at)
+        self.area_index.get_or_init(|| AreaIndex::new(polygons)).locate(at)
     }
 
     pub fn area_covers(&self, at: Coord) -> bool {
-        self.locate(at) != CoordPos::Outside
+        self.locate_point(at) != CoordPos::Outside
     }
 
     pub fn covers(&self, at: Coord) -> bool {
         let is_area = self.parts.points.is_empty() && self.parts.lines.is_empty();
         self.area_covers(at)
-            || (!is_area && self.any_segment(bbox_from_corners(at, at), |own| own.line.intersects(&at)))
+            || (!is_area
+                && self.any_segment_in_window(bbox_from_corners(at, at), |own| own.line.intersects(&at)))
     }
 
     /// Whether `test` holds for any segment whose bounding box intersects `window`.
-    pub fn any_segment(&self, window: BBox, mut test: impl FnMut(&Segment) -> bool) -> bool {
+    pub fn any_segment_in_window(&self, window: BBox, mut test: impl FnMut(&Segment) -> bool) -> bool {
         if !self.bbox.intersects(&window) {
             return false;
         }
         match self.should_scan() {
             true => self.parts.segments().any(|own| own.envelope().intersects(&window) && test(&own)),
-            false => self.tree().locate_in_envelope_intersecting(window).any(test),
+            false => self.segment_tree().locate_in_envelope_intersecting(window).any(test),
         }
     }
 
     /// Whether any point, line or ring of this shape intersects one of `other`.
     pub fn outlines_intersect(&self, other: &IndexedShape) -> PgResult<bool> {
-        let (small, large) = if self.vertices < other.vertices { (self, other) } else { (other, self) };
+        let (small, large) =
+            if self.vertex_count < other.vertex_count { (self, other) } else { (other, self) };
         for segment in small.parts.segments() {
             interrupts::check()?;
-            if large.any_segment(segment.envelope(), |own| own.line.intersects(&segment.line)) {
+            if large.any_segment_in_window(segment.envelope(), |own| own.line.intersects(&segment.line)) {
                 return Ok(true);
             }
         }
@@ -228,15 +230,15 @@ impl IndexedShape {
 
     /// Returns the first vertex of some point, line or ring of either shape, if it lies in the other shape's polygons.
     pub fn enclosed_vertex(&self, other: &IndexedShape) -> PgResult<Option<Coord>> {
-        match self.first_covered(other.parts.first_vertices(), true)? {
-            None => other.first_covered(self.parts.first_vertices(), true),
+        match self.first_point_with_coverage(other.parts.first_vertices(), true)? {
+            None => other.first_point_with_coverage(self.parts.first_vertices(), true),
             found => Ok(found),
         }
     }
 
     /// Returns the first of `points` that the shape's polygons cover or, if `is_covered` is false, the first that they
     /// do not cover.
-    pub fn first_covered(
+    pub fn first_point_with_coverage(
         &self,
         points: impl Iterator<Item = Coord>,
         is_covered: bool,
@@ -255,13 +257,13 @@ impl IndexedShape {
             && (self.enclosed_vertex(other)?.is_some() || self.outlines_intersect(other)?))
     }
 
-    pub fn tree(&self) -> &RTree<Segment> {
-        self.tree.get_or_init(|| RTree::bulk_load(self.parts.segments().collect()))
+    pub fn segment_tree(&self) -> &RTree<Segment> {
+        self.segment_tree.get_or_init(|| RTree::bulk_load(self.parts.segments().collect()))
     }
 
     /// Counts one search, and returns whether it should be done by a linear scan instead of with an index.
     pub fn should_scan(&self) -> bool {
-        self.vertices <= MAX_VERTICES_WITHOUT_INDEX
-            || self.scans.replace(self.scans.get() + 1) < SCANS_BEFORE_INDEX
+        self.vertex_count <= MAX_VERTICES_WITHOUT_INDEX
+            || self.scan_count.replace(self.scan_count.get() + 1) < SCANS_BEFORE_INDEX
     }
 }

@@ -1,12 +1,12 @@
 //! A per-statement cache of the most recent arguments of predicates and distance functions, together with their
 //! indexes. A join or a scan passes the same geometry many times.
 
-use super::parts::{IndexedShape, Parts};
-use super::relate::layers;
+use super::parts::{IndexedShape, PlanarParts};
+use super::relate::split_into_layers;
 use crate::model::Kind;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{FromDatum, cached};
+use redoubt_functions::extension::{FromDatum, cached_for_statement};
 use redoubt_functions::{Datum, Env};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 const MAX_ENTRIES: usize = 16;
 /// The maximum total size of cached stored values that no row refers to any more. Their indexes take about ten times as
 /// much memory.
-const MAX_IDLE_BYTES: usize = 4 << 20;
+const MAX_UNREFERENCED_BYTES: usize = 4 << 20;
 
 /// A cache entry: a geometry's stored bytes, and its decoded and indexed form.
-type Entry = (Arc<[u8]>, Rc<Prepared>);
+type Entry = (Arc<[u8]>, Rc<PreparedGeometry>);
 
 /// The cached geometries, with the most recently used first.
 #[derive(Default)]
@@ -40,20 +40,20 @@ pub(super) use of_operands;
 pub struct Operand<'a> {
     pub stored: StoredGeometry<'a>,
     env: &'a dyn Env,
-    shared: Option<&'a Arc<[u8]>>,
+    shared_bytes: Option<&'a Arc<[u8]>>,
 }
 
 impl<'a> Operand<'a> {
     pub fn new(env: &'a dyn Env, datum: &'a Datum) -> PgResult<Self> {
-        let shared = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
-        Ok(Operand { stored: StoredGeometry::from_datum(datum)?, env, shared })
+        let shared_bytes = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
+        Ok(Operand { stored: StoredGeometry::from_datum(datum)?, env, shared_bytes })
     }
 
-    pub fn prepared(&self) -> PgResult<Rc<Prepared>> {
-        let Some(bytes) = self.shared.filter(|_| self.stored.kind != Kind::Point) else {
+    pub fn get_or_prepare(&self) -> PgResult<Rc<PreparedGeometry>> {
+        let Some(bytes) = self.shared_bytes.filter(|_| self.stored.kind != Kind::Point) else {
             return self.prepare();
         };
-        let recent = cached::<PreparedCache>(self.env);
+        let recent = cached_for_statement::<PreparedCache>(self.env);
         let mut recent = recent.0.borrow_mut();
         if let Some(found) = recent.iter().position(|entry| Arc::ptr_eq(&entry.0, bytes) || entry.0 == *bytes)
         {
@@ -67,45 +67,51 @@ impl<'a> Operand<'a> {
         recent.retain(|(bytes, _)| {
             let is_idle = Arc::strong_count(bytes) == 1;
             idle_bytes += if is_idle { bytes.len() } else { 0 };
-            !is_idle || idle_bytes <= MAX_IDLE_BYTES
+            !is_idle || idle_bytes <= MAX_UNREFERENCED_BYTES
         });
         recent.insert(0, (bytes.clone(), prepared.clone()));
         Ok(prepared)
     }
 
     pub fn has_arc(&self) -> PgResult<bool> {
-        Ok(self.stored.kind >= Kind::GeometryCollection && self.prepared()?.has_arc)
+        Ok(self.stored.kind >= Kind::GeometryCollection && self.get_or_prepare()?.has_arc)
     }
 
-    fn prepare(&self) -> PgResult<Rc<Prepared>> {
+    fn prepare(&self) -> PgResult<Rc<PreparedGeometry>> {
         let shape = self.stored.decode()?.shape;
-        let indexed = IndexedShape::new(Parts::from_shape(&shape)?);
+        let indexed = IndexedShape::new(PlanarParts::from_shape(&shape)?);
         let is_collection =
             matches!(self.stored.kind, Kind::GeometryCollection | Kind::Tin | Kind::PolyhedralSurface);
-        let may_overlap = is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.is_mixed());
-        Ok(Rc::new(Prepared { indexed, may_overlap, has_arc: shape.has_arc(), layers: OnceCell::new() }))
+        let may_members_overlap =
+            is_collection && (indexed.parts.polygons.len() > 1 || indexed.parts.has_mixed_dimensions());
+        Ok(Rc::new(PreparedGeometry {
+            indexed,
+            may_members_overlap,
+            has_arc: shape.has_arc(),
+            layers_by_dimension: OnceCell::new(),
+        }))
     }
 }
 
-pub struct Prepared {
+pub struct PreparedGeometry {
     pub indexed: IndexedShape,
     /// Whether the geometry is a collection whose members may cover each other's boundaries.
-    pub may_overlap: bool,
+    pub may_members_overlap: bool,
     has_arc: bool,
-    layers: OnceCell<Vec<IndexedShape>>,
+    layers_by_dimension: OnceCell<Vec<IndexedShape>>,
 }
 
-impl Prepared {
+impl PreparedGeometry {
     /// Returns one layer per dimension, in ascending order, and at least one. A layer contains the parts of that
     /// dimension, minus what is covered by parts of a higher dimension.
-    pub fn layers(&self) -> PgResult<&[IndexedShape]> {
-        if !self.may_overlap {
+    pub fn layers_by_dimension(&self) -> PgResult<&[IndexedShape]> {
+        if !self.may_members_overlap {
             return Ok(std::slice::from_ref(&self.indexed));
         }
-        if let Some(known) = self.layers.get() {
+        if let Some(known) = self.layers_by_dimension.get() {
             return Ok(known);
         }
-        let made = layers(self.indexed.parts.clone())?;
-        Ok(self.layers.get_or_init(|| made))
+        let made = split_into_layers(self.indexed.parts.clone())?;
+        Ok(self.layers_by_dimension.get_or_init(|| made))
     }
 }

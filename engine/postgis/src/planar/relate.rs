@@ -1,10 +1,10 @@
 //! Computes the intersection matrix of any two shapes. The points, lines and area of a collection are related
 //! separately, and this module combines the resulting matrices.
 
-use super::matrix::{BoundaryRule, Cells, ODD_ENDS, cells, line_boundary};
-use super::overlay::{Operation, overlay, union_polygons};
-use super::parts::{IndexedShape, Parts};
-use super::prepared::Prepared;
+use super::matrix::{BoundaryRule, MOD_2_BOUNDARY_RULE, MatrixCells, compute_cells, line_boundary};
+use super::overlay::{OverlayOperation, overlay, union_polygons};
+use super::parts::{IndexedShape, PlanarParts};
+use super::prepared::PreparedGeometry;
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
 use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
 use redoubt_error::{PgError, PgResult};
@@ -12,30 +12,35 @@ use redoubt_error::{PgError, PgResult};
 const LOCATIONS: [CoordPos; 3] = [Inside, OnBoundary, Outside];
 
 /// Splits a collection into one layer per dimension, treating it as the union of its members.
-pub fn layers(mut parts: Parts) -> PgResult<Vec<IndexedShape>> {
-    let area = Parts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
-    let Parts { points, lines, .. } = overlay(&parts, &area, Operation::Union)?;
-    let mut layers = vec![Parts::from_points(points), Parts::from_lines(lines), area];
+pub fn split_into_layers(mut parts: PlanarParts) -> PgResult<Vec<IndexedShape>> {
+    let area = PlanarParts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
+    let PlanarParts { points, lines, .. } = overlay(&parts, &area, OverlayOperation::Union)?;
+    let mut layers = vec![PlanarParts::from_points(points), PlanarParts::from_lines(lines), area];
     layers.retain(|layer| !layer.is_empty());
-    layers.resize_with(layers.len().max(1), Parts::default);
+    layers.resize_with(layers.len().max(1), PlanarParts::default);
     Ok(layers.into_iter().map(IndexedShape::new).collect())
 }
 
 /// Returns the intersection matrix as a nine-character string, using the given boundary node rule.
-pub fn matrix_by_rule(a: &Prepared, b: &Prepared, rule: BoundaryRule) -> PgResult<String> {
-    if a.may_overlap || b.may_overlap {
+pub fn matrix_with_boundary_rule(
+    a: &PreparedGeometry,
+    b: &PreparedGeometry,
+    rule: BoundaryRule,
+) -> PgResult<String> {
+    if a.may_members_overlap || b.may_members_overlap {
         return Err(PgError::unsupported("ST_Relate of a collection with a boundary node rule"));
     }
-    let cells = cells([&a.indexed, &b.indexed], rule);
+    let cells = compute_cells([&a.indexed, &b.indexed], rule);
     Ok(format_matrix(|in_a, in_b| cells[in_a as usize][in_b as usize]))
 }
 
 /// Returns the intersection matrix as a nine-character string.
-pub fn matrix(a: &Prepared, b: &Prepared) -> PgResult<String> {
-    let (of_a, of_b) = (a.layers()?, b.layers()?);
-    let pairs =
-        Vec::from_iter(of_a.iter().map(|a| Vec::from_iter(of_b.iter().map(|b| cells([a, b], ODD_ENDS)))));
-    let get = |pair: &Cells, in_a: CoordPos, in_b: CoordPos| pair[in_a as usize][in_b as usize];
+pub fn intersection_matrix(a: &PreparedGeometry, b: &PreparedGeometry) -> PgResult<String> {
+    let (of_a, of_b) = (a.layers_by_dimension()?, b.layers_by_dimension()?);
+    let pairs = Vec::from_iter(
+        of_a.iter().map(|a| Vec::from_iter(of_b.iter().map(|b| compute_cells([a, b], MOD_2_BOUNDARY_RULE)))),
+    );
+    let get = |pair: &MatrixCells, in_a: CoordPos, in_b: CoordPos| pair[in_a as usize][in_b as usize];
     if let ([_], [_]) = (of_a, of_b) {
         return Ok(format_matrix(|in_a, in_b| get(&pairs[0][0], in_a, in_b)));
     }
@@ -68,23 +73,23 @@ fn format_matrix(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
 /// split into one layer per dimension. `leaves_each` returns true for a layer that no single layer of `other` covers.
 /// Several layers of `other` may still cover it together.
 fn dimensions_outside(
-    shape: &Prepared,
+    shape: &PreparedGeometry,
     other: &IndexedShape,
     leaves_each: impl Fn(usize) -> bool,
 ) -> PgResult<[Dimensions; 2]> {
     let leave_all = |lines| -> PgResult<bool> {
-        Ok(!overlay(&Parts::from_lines(lines), &other.parts, Operation::Difference)?.is_empty())
+        Ok(!overlay(&PlanarParts::from_lines(lines), &other.parts, OverlayOperation::Difference)?.is_empty())
     };
     let [mut interior, mut boundary] = [Empty; 2];
-    for (_, layer) in shape.layers()?.iter().enumerate().filter(|(at, _)| leaves_each(*at)) {
-        let Parts { points, lines, polygons } = &layer.parts;
+    for (_, layer) in shape.layers_by_dimension()?.iter().enumerate().filter(|(at, _)| leaves_each(*at)) {
+        let PlanarParts { points, lines, polygons } = &layer.parts;
         if points.iter().any(|at| !other.covers(*at)) {
             interior = ZeroDimensional;
         }
         // Use the shape's original lines, because the layer's lines were cut at rounded positions.
         if !lines.is_empty() && leave_all(shape.indexed.parts.lines.clone())? {
             interior = OneDimensional;
-            if line_boundary(lines, ODD_ENDS).into_iter().any(|at| !other.covers(at)) {
+            if line_boundary(lines, MOD_2_BOUNDARY_RULE).into_iter().any(|at| !other.covers(at)) {
                 boundary = ZeroDimensional;
             }
         }

@@ -1,10 +1,10 @@
 //! Builds areas from lines, and valid polygons from invalid ones. `geo`'s repair is not used because it moves vertices
 //! and loses collapsed parts.
 
-use super::fill::{NON_ZERO, RingStart, enclosed_area};
-use super::graph::{UnionFind, faces};
-use super::overlay::{Operation, dissolve, overlay, union_polygons};
-use super::parts::{IndexedShape, Parts, rings};
+use super::fill::{NON_ZERO_RULE, RingStart, enclosed_area};
+use super::graph::{UnionFind, enclosed_faces};
+use super::overlay::{OverlayOperation, dissolve, overlay, union_polygons};
+use super::parts::{IndexedShape, PlanarParts, rings};
 use super::segments::{CoordKey, coord_key, edge_key, segments};
 use geo::{Coord, LineString, Polygon};
 use redoubt_error::PgResult;
@@ -13,9 +13,9 @@ use std::collections::VecDeque;
 
 /// Repairs polygons with the `linework` method, which keeps all lines and vertices. A face is filled if the shortest
 /// path to it from outside crosses an odd number of lines.
-pub fn repair_by_linework(parts: &Parts) -> PgResult<Parts> {
-    let mut lines = dissolve(Parts::from_lines(parts.rings().cloned().collect()))?.lines;
-    let faces = faces(&lines)?;
+pub fn repair_by_linework(parts: &PlanarParts) -> PgResult<PlanarParts> {
+    let mut lines = dissolve(PlanarParts::from_lines(parts.rings().cloned().collect()))?.lines;
+    let faces = enclosed_faces(&lines)?;
     let owners = FacesBySegment::new(&faces);
     let beyond = |face: usize| rings(&faces[face]).flat_map(|ring| owners.adjacent_faces(ring));
     let outermost = (0..faces.len()).filter(|face| beyond(*face).any(|other| other.is_none()));
@@ -31,7 +31,7 @@ pub fn repair_by_linework(parts: &Parts) -> PgResult<Parts> {
     let used: FxHashSet<_> =
         segments(polygons.iter().flat_map(rings)).map(|one| edge_key(one.line)).collect();
     lines.retain(|line| !line.lines().any(|one| used.contains(&edge_key(one))));
-    let mut repaired = Parts { points: Vec::new(), lines, polygons };
+    let mut repaired = PlanarParts { points: Vec::new(), lines, polygons };
     let mut kept: FxHashSet<CoordKey> = repaired.coords().map(|at| coord_key(*at)).collect();
     repaired.points =
         parts.rings().filter_map(collapsed_position).filter(|at| kept.insert(coord_key(*at))).collect();
@@ -40,11 +40,12 @@ pub fn repair_by_linework(parts: &Parts) -> PgResult<Parts> {
 
 /// Repairs polygons with the `structure` method: fills each ring, subtracts the holes from their shells, and unions the
 /// polygons. A hole outside its shell becomes a shell.
-pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
+pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<PlanarParts> {
     let inside = |ring: &LineString| {
-        enclosed_area(std::slice::from_ref(ring), NON_ZERO, RingStart::FirstVertex).map(Parts::from_polygons)
+        enclosed_area(std::slice::from_ref(ring), NON_ZERO_RULE, RingStart::FirstVertex)
+            .map(PlanarParts::from_polygons)
     };
-    let mut all = Parts::default();
+    let mut all = PlanarParts::default();
     for polygon in polygons {
         let (shell, mut holes) = (IndexedShape::new(inside(polygon.exterior())?), Vec::new());
         if shell.parts.is_empty() {
@@ -61,9 +62,11 @@ pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResu
         }
         all.append(match holes.is_empty() {
             true => shell.parts,
-            false => {
-                overlay(&shell.parts, &Parts::from_polygons(union_polygons(holes)?), Operation::Difference)?
-            }
+            false => overlay(
+                &shell.parts,
+                &PlanarParts::from_polygons(union_polygons(holes)?),
+                OverlayOperation::Difference,
+            )?,
         });
     }
     if polygons.len() == 1 && all.polygons.is_empty() { Ok(all) } else { dissolve(all) }
@@ -71,7 +74,7 @@ pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResu
 
 /// Returns the union of the faces enclosed by noded lines, excluding faces that fill a hole of an included face.
 pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
-    let faces = faces(lines)?;
+    let faces = enclosed_faces(lines)?;
     let owners = FacesBySegment::new(&faces);
     // In the union-find structure, member `2f` means "face f is kept", and `2f + 1` means "face f is dropped".
     let (mut same, mut is_inner) = (UnionFind::new(2 * faces.len()), vec![false; faces.len()]);

@@ -19,13 +19,13 @@ pub type CoordKey = (u64, u64);
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Segment {
     pub line: Line,
-    pub path: usize,
+    pub path_index: usize,
     pub index: usize,
 }
 
 impl Segment {
     pub fn position(&self) -> (usize, usize) {
-        (self.path, self.index)
+        (self.path_index, self.index)
     }
 }
 
@@ -42,7 +42,7 @@ impl PointDistance for Segment {
     fn distance_2(&self, point: &[f64; 2]) -> f64 {
         count_steps(1);
         let point = Coord::from(*point);
-        (nearest_on(self.line, point) - point).magnitude_squared()
+        (nearest_point_on_segment(self.line, point) - point).magnitude_squared()
     }
 }
 
@@ -52,7 +52,7 @@ impl PointDistance for Segment {
 pub struct Interruptible<T>(pub T);
 
 /// A point in an R-tree.
-pub type Site = Interruptible<[f64; 2]>;
+pub type IndexedPoint = Interruptible<[f64; 2]>;
 
 impl<T> Deref for Interruptible<T> {
     type Target = T;
@@ -72,30 +72,34 @@ impl<T: RTreeObject> RTreeObject for Interruptible<T> {
 }
 
 impl<T: PointDistance> PointDistance for Interruptible<T> {
-    fn distance_2(&self, point: &PointOf<T>) -> <PointOf<T> as Point>::Scalar {
+    fn distance_2(&self, point: &EnvelopePoint<T>) -> <EnvelopePoint<T> as Point>::Scalar {
         count_steps(1);
         self.0.distance_2(point)
     }
 
-    fn contains_point(&self, point: &PointOf<T>) -> bool {
+    fn contains_point(&self, point: &EnvelopePoint<T>) -> bool {
         count_steps(1);
         self.0.contains_point(point)
     }
 }
 
-type PointOf<T> = <<T as RTreeObject>::Envelope as Envelope>::Point;
+type EnvelopePoint<T> = <<T as RTreeObject>::Envelope as Envelope>::Point;
 
 pub fn build_rtree<T: RTreeObject>(items: impl IntoIterator<Item = T>) -> RTree<Interruptible<T>> {
     RTree::bulk_load(interruptible(items).map(Interruptible).collect())
 }
 
-pub fn site_tree(sites: impl IntoIterator<Item = Coord>) -> RTree<Site> {
+pub fn point_tree(sites: impl IntoIterator<Item = Coord>) -> RTree<IndexedPoint> {
     build_rtree(sites.into_iter().map(|at| [at.x, at.y]))
 }
 
 pub fn segments<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> impl Iterator<Item = Segment> {
-    paths.into_iter().enumerate().flat_map(|(path, vertices)| {
-        interruptible(vertices.lines()).enumerate().map(move |(index, line)| Segment { line, path, index })
+    paths.into_iter().enumerate().flat_map(|(path_index, vertices)| {
+        interruptible(vertices.lines()).enumerate().map(move |(index, line)| Segment {
+            line,
+            path_index,
+            index,
+        })
     })
 }
 
@@ -105,7 +109,7 @@ pub fn segment_tree<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> RTre
 
 /// Calls `visit` for each pair of segments whose bounding boxes intersect, in path order, and returns its first result
 /// that is not `None`.
-pub fn find_pair<T>(
+pub fn find_segment_pair<T>(
     paths: &[LineString],
     mut visit: impl FnMut(&Segment, &Segment) -> Option<T>,
 ) -> PgResult<Option<T>> {
@@ -128,7 +132,7 @@ pub fn bbox_from_corners(a: Coord, b: Coord) -> BBox {
     AABB::from_corners(a.into(), b.into())
 }
 
-pub fn bbox_of<'a>(coords: impl IntoIterator<Item = &'a Coord>) -> Option<BBox> {
+pub fn bbox_of_coords<'a>(coords: impl IntoIterator<Item = &'a Coord>) -> Option<BBox> {
     let corners = coords.into_iter().map(|at| ([at.x, at.y], [at.x, at.y]));
     let (low, high) = corners.reduce(|(low, high), ([x, y], _)| {
         ([low[0].min(x), low[1].min(y)], [high[0].max(x), high[1].max(y)])
@@ -192,29 +196,29 @@ pub fn midpoint(line: Line) -> Coord {
 }
 
 /// Returns the position of the segment's point closest to `at`, as a fraction from 0 to 1.
-pub fn fraction_on(line: Line, at: Coord) -> f64 {
+pub fn closest_point_fraction(line: Line, at: Coord) -> f64 {
     count_steps(1);
     geo::LineLocatePoint::line_locate_point(&line, &at.into()).unwrap_or(0.0)
 }
 
-pub fn nearest_on(line: Line, at: Coord) -> Coord {
-    match fraction_on(line, at) {
+pub fn nearest_point_on_segment(line: Line, at: Coord) -> Coord {
+    match closest_point_fraction(line, at) {
         1.0 => line.end,
         fraction => line.start + line.delta() * fraction,
     }
 }
 
-pub fn without_repeats(path: &LineString) -> LineString {
+pub fn without_repeated_points(path: &LineString) -> LineString {
     count_steps(path.0.len());
     geo::RemoveRepeatedPoints::remove_repeated_points(path)
 }
 
 /// Returns the largest absolute coordinate value, which determines the size of rounding errors.
-pub fn magnitude(paths: &[LineString]) -> f64 {
+pub fn max_abs_coordinate(paths: &[LineString]) -> f64 {
     paths.iter().flatten().fold(0.0, |most, at| at.x.abs().max(at.y.abs()).max(most))
 }
 
 /// Returns the power of two that scales the coordinates to integers of `bits` bits.
-pub fn scale_to_bits(paths: &[LineString], bits: i32) -> f64 {
-    2f64.powi(bits - magnitude(paths).max(1e-280).log2().ceil() as i32)
+pub fn scale_factor_for_bits(paths: &[LineString], bits: i32) -> f64 {
+    2f64.powi(bits - max_abs_coordinate(paths).max(1e-280).log2().ceil() as i32)
 }

@@ -1,7 +1,7 @@
 //! Douglas-Peucker simplification. `geo`'s version cannot preserve topology, and may recurse once per vertex.
 
 use super::convert::to_line_string;
-use super::segments::{Segment, bbox_of, segment_tree};
+use super::segments::{Segment, bbox_of_coords, segment_tree};
 use crate::calls::count_steps;
 use crate::model::{Coord, Kind, Shape};
 use geo::coordinate_position::{CoordPos, coord_pos_relative_to_ring};
@@ -77,9 +77,9 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
         Ok(path.to_vec())
     })?;
     let mut current = SimplificationState {
-        originals: segment_tree(&paths),
-        replaced: paths.iter().map(|path| vec![false; path.0.len()]).collect(),
-        shortcuts: RTree::new(),
+        original_segments: segment_tree(&paths),
+        is_segment_replaced: paths.iter().map(|path| vec![false; path.0.len()]).collect(),
+        replacement_segments: RTree::new(),
         paths,
     };
     let mut numbers = 0..;
@@ -88,7 +88,7 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
         // Split a ring at least twice, so that a small rectangle remains a rectangle.
         let least_depth = if current.paths[number].is_closed() { 2 } else { 0 };
         douglas_peucker(path, tolerance, 2, |section, depth| {
-            depth >= least_depth && current.try_shortcut(number, section)
+            depth >= least_depth && current.try_replace_section(number, section)
         })
     })
 }
@@ -104,7 +104,7 @@ fn douglas_peucker(
     let (mut kept, mut start, mut ends) = (vec![path[0]], 0, vec![(path.len() - 1, 0)]);
     while let Some((end, depth)) = ends.pop() {
         interrupts::check()?;
-        let chord = Segment { line: Line::new(path[start], path[end]), path: 0, index: 0 };
+        let chord = Segment { line: Line::new(path[start], path[end]), path_index: 0, index: 0 };
         let strays = (start + 1..end).map(|index| match geo::Coord::from(path[index]) {
             at if tolerance == 0.0 && geo::Intersects::intersects(&chord.line, &at) => (index, 0.0),
             at => (index, chord.distance_2(&at.into())),
@@ -128,21 +128,21 @@ fn douglas_peucker(
 /// The current segments of a geometry during topology-preserving simplification.
 struct SimplificationState {
     paths: Vec<LineString>,
-    originals: RTree<Segment>,
-    replaced: Vec<Vec<bool>>,
-    shortcuts: RTree<Segment>,
+    original_segments: RTree<Segment>,
+    is_segment_replaced: Vec<Vec<bool>>,
+    replacement_segments: RTree<Segment>,
 }
 
 impl SimplificationState {
-    fn try_shortcut(&mut self, path: usize, section: Range<usize>) -> bool {
-        let mut swept = LineString(self.paths[path].0[section.start..=section.end].to_vec());
+    fn try_replace_section(&mut self, path_index: usize, section: Range<usize>) -> bool {
+        let mut swept = LineString(self.paths[path_index].0[section.start..=section.end].to_vec());
         let shortcut =
-            Segment { line: Line::new(swept[0], swept[section.len()]), path, index: section.start };
+            Segment { line: Line::new(swept[0], swept[section.len()]), path_index, index: section.start };
         swept.close();
-        let window = bbox_of(&swept).unwrap_or(shortcut.envelope());
+        let window = bbox_of_coords(&swept).unwrap_or(shortcut.envelope());
         let remains = |other: &&Segment| {
-            !(self.replaced[other.path][other.index]
-                || (other.path == path && section.contains(&other.index)))
+            !(self.is_segment_replaced[other.path_index][other.index]
+                || (other.path_index == path_index && section.contains(&other.index)))
         };
         let obstructs = |other: &Segment| {
             let ends = [other.line.start, other.line.end];
@@ -157,14 +157,14 @@ impl SimplificationState {
                 count_steps(swept.0.len());
                 coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside
             };
-            meets || (other.index == 0 && other.path != path && ends.iter().any(is_swept))
+            meets || (other.index == 0 && other.path_index != path_index && ends.iter().any(is_swept))
         };
-        let originals = self.originals.locate_in_envelope_intersecting(window).filter(remains);
-        if originals.chain(self.shortcuts.locate_in_envelope_intersecting(window)).any(obstructs) {
+        let originals = self.original_segments.locate_in_envelope_intersecting(window).filter(remains);
+        if originals.chain(self.replacement_segments.locate_in_envelope_intersecting(window)).any(obstructs) {
             return false;
         }
-        self.replaced[path][section].fill(true);
-        self.shortcuts.insert(shortcut);
+        self.is_segment_replaced[path_index][section].fill(true);
+        self.replacement_segments.insert(shortcut);
         true
     }
 }

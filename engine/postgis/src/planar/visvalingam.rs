@@ -3,9 +3,9 @@
 
 use super::convert::to_path;
 use super::distance_3d::triangle_area;
-use super::noding::node;
+use super::noding::node_paths;
 use super::parts::{interior_on_left, reversed_if, rings};
-use super::segments::{BBox, Interruptible, Site, orientation, site_tree};
+use super::segments::{BBox, IndexedPoint, Interruptible, orientation, point_tree};
 use crate::calls::count_steps;
 use crate::model::Coord;
 use geo::{LineString, Orientation, Polygon};
@@ -17,14 +17,14 @@ use std::collections::BTreeSet;
 /// Returns each vertex's effective area, which is the largest threshold at which the vertex is kept. It is infinite for
 /// the end points and for the last remaining vertices.
 pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f64>> {
-    let (mut corners, mut areas) = (Corners::new(path), vec![f64::INFINITY; path.len()]);
+    let (mut corners, mut areas) = (VertexQueue::new(path), vec![f64::INFINITY; path.len()]);
     (0..path.len()).for_each(|at| corners.enqueue(at));
-    while corners.count > least_vertices
+    while corners.remaining_count > least_vertices
         && let Some(at) = corners.pop_smallest()
     {
         interrupts::check()?;
         if at != 0 && at != path.len() - 1 {
-            (areas[at], corners.least_area) = (corners.areas[at], corners.areas[at]);
+            (areas[at], corners.min_effective_area) = (corners.areas[at], corners.areas[at]);
             corners.remove(at);
         }
     }
@@ -36,9 +36,10 @@ pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f6
 pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgResult<Vec<Polygon>> {
     let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left(polygon)));
     // After the rings are noded, only a vertex can obstruct the removal of a corner.
-    let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
+    let mut all =
+        node_paths(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
     all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
-    let mut vertices = site_tree(all.iter().flatten().copied());
+    let mut vertices = point_tree(all.iter().flatten().copied());
     for (ring, given) in all.iter_mut().zip(polygons.iter().flat_map(rings)) {
         let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
         *ring = remove_left_turns(ring, wanted, &mut vertices)?;
@@ -55,18 +56,23 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
 }
 
 /// Removes left-turning corners from an open ring, except for corners whose triangle contains another of `vertices`.
-fn remove_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Site>) -> PgResult<LineString> {
+fn remove_left_turns(
+    ring: &LineString,
+    wanted: usize,
+    vertices: &mut RTree<IndexedPoint>,
+) -> PgResult<LineString> {
     let path = to_path(ring);
-    let (mut corners, mut kept, mut before) = (Corners::new(&path), BTreeSet::from_iter(0..path.len()), 0);
+    let (mut corners, mut kept, mut before) =
+        (VertexQueue::new(&path), BTreeSet::from_iter(0..path.len()), 0);
     // Repeat, because removing a corner may unblock another one.
-    while std::mem::replace(&mut before, corners.count) != corners.count {
+    while std::mem::replace(&mut before, corners.remaining_count) != corners.remaining_count {
         kept.iter().for_each(|at| corners.enqueue(*at));
-        while corners.count > wanted
+        while corners.remaining_count > wanted
             && let Some(at) = corners.pop_smallest()
         {
             interrupts::check()?;
             let (b, [a, c]) = (ring[at], corners.neighbours[at].map(|other| ring[other]));
-            let holds = |other: &&Site| {
+            let holds = |other: &&IndexedPoint| {
                 [(a, b), (b, c), (c, a)]
                     .iter()
                     .all(|side| orientation(side.0, side.1, other.0.into()) != Orientation::Clockwise)
@@ -85,22 +91,31 @@ fn remove_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Site
 }
 
 /// A circular list of vertices, with a priority queue ordered by the area of each vertex's corner.
-struct Corners<'a> {
+struct VertexQueue<'a> {
     path: &'a [Coord],
-    count: usize,
+    remaining_count: usize,
     neighbours: Vec<[usize; 2]>,
     areas: Vec<f64>,
-    least_area: f64,
+    min_effective_area: f64,
     /// The vertices ordered by corner area, as (bit pattern of the area, vertex index). The bits of positive floats
     /// sort in numeric order.
     queue: BTreeSet<(u64, usize)>,
 }
 
-impl Corners<'_> {
-    fn new(path: &[Coord]) -> Corners<'_> {
-        let count = path.len();
-        let neighbours = (0..count).map(|at| [(at + count - 1) % count, (at + 1) % count]).collect();
-        Corners { path, count, neighbours, areas: vec![0.0; count], least_area: 0.0, queue: BTreeSet::new() }
+impl VertexQueue<'_> {
+    fn new(path: &[Coord]) -> VertexQueue<'_> {
+        let remaining_count = path.len();
+        let neighbours = (0..remaining_count)
+            .map(|at| [(at + remaining_count - 1) % remaining_count, (at + 1) % remaining_count])
+            .collect();
+        VertexQueue {
+            path,
+            remaining_count,
+            neighbours,
+            areas: vec![0.0; remaining_count],
+            min_effective_area: 0.0,
+            queue: BTreeSet::new(),
+        }
     }
 
     fn enqueue(&mut self, at: usize) {
@@ -109,7 +124,7 @@ impl Corners<'_> {
         self.queue.remove(&(self.areas[at].to_bits(), at));
         let area = triangle_area([at, before, after].map(|at| self.path[at]));
         // A corner whose area is NaN, because its Z is unknown, is never removed.
-        self.areas[at] = if area.is_nan() { f64::INFINITY } else { area.max(self.least_area) };
+        self.areas[at] = if area.is_nan() { f64::INFINITY } else { area.max(self.min_effective_area) };
         self.queue.insert((self.areas[at].to_bits(), at));
     }
 
@@ -120,7 +135,7 @@ impl Corners<'_> {
     fn remove(&mut self, at: usize) {
         let [before, after] = self.neighbours[at];
         (self.neighbours[before][1], self.neighbours[after][0]) = (after, before);
-        self.count -= 1;
+        self.remaining_count -= 1;
         self.enqueue(before);
         self.enqueue(after);
     }

@@ -5,102 +5,106 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// The name that the data files use for heights above the ellipsoid.
-pub const ELLIPSOIDAL: &str = "Ellipsoid (metre)";
+pub const ELLIPSOIDAL_HEIGHT_NAME: &str = "Ellipsoid (metre)";
 
 /// A spatial reference system. Its WKT is not included, because that is too large to keep in memory.
-pub struct Entry {
+pub struct BuiltInSystem {
     pub authority: String,
-    pub datum: u32,
-    pub proj: String,
+    pub datum_code: u32,
+    pub proj_string: String,
     pub is_in_grads: bool,
     /// The name of the vertical reference, if the system has heights.
-    pub vertical: Option<String>,
+    pub vertical_reference: Option<String>,
 }
 
 /// A transformation from a datum to WGS 84.
 #[derive(Clone, PartialEq)]
 pub struct DatumShift {
     /// The area of use, as west, south, east and north bounds in degrees.
-    pub area: [f64; 4],
+    pub area_of_use: [f64; 4],
     pub accuracy_meters: f64,
     /// The offsets that are first added to longitude and latitude, in radians.
     pub offset: [f64; 2],
     /// The PROJ parameter for the transformation. Empty if the coordinates do not change.
-    pub parameter: String,
+    pub proj_parameter: String,
 }
 
-pub static SYSTEMS: LazyLock<BTreeMap<i32, Entry>> = LazyLock::new(|| {
+pub static SYSTEMS_BY_SRID: LazyLock<BTreeMap<i32, BuiltInSystem>> = LazyLock::new(|| {
     let entry = |[code, authority, datum, proj, wkt]: [&str; 5]| {
         let vertical = wkt.split_once("VERT_CS[\"").and_then(|(_, rest)| rest.split('"').next());
-        let vertical = vertical.or(wkt.starts_with("GEOCCS").then_some(ELLIPSOIDAL)).map(String::from);
+        let vertical_reference =
+            vertical.or(wkt.starts_with("GEOCCS").then_some(ELLIPSOIDAL_HEIGHT_NAME)).map(String::from);
         let is_in_grads = wkt.contains("UNIT[\"grad\"");
         Some((
             code.parse().ok()?,
-            Entry {
+            BuiltInSystem {
                 authority: authority.into(),
-                datum: datum.parse().ok()?,
-                proj: proj.into(),
+                datum_code: datum.parse().ok()?,
+                proj_string: proj.into(),
                 is_in_grads,
-                vertical,
+                vertical_reference,
             },
         ))
     };
-    systems_file().lines().map(fields).filter_map(entry).collect()
+    systems_file().lines().map(split_fields).filter_map(entry).collect()
 });
 
-static SHIFTS: LazyLock<BTreeMap<u32, Vec<DatumShift>>> = LazyLock::new(|| {
+static SHIFTS_BY_DATUM: LazyLock<BTreeMap<u32, Vec<DatumShift>>> = LazyLock::new(|| {
     let mut shifts = BTreeMap::<_, Vec<_>>::new();
     for [numbers @ .., parameter] in
-        decompress(include_bytes!("../../data/shifts.tsv.zst")).lines().map(fields::<9>)
+        decompress(include_bytes!("../../data/shifts.tsv.zst")).lines().map(split_fields::<9>)
     {
-        let [datum, area @ .., accuracy_meters, east, north] =
+        let [datum, area_of_use @ .., accuracy_meters, east, north] =
             numbers.map(|number| number.parse::<f64>().expect("the file has numbers"));
         let offset = [east, north].map(|seconds| (seconds / 3600.0).to_radians());
         shifts.entry(datum as u32).or_default().push(DatumShift {
-            area,
+            area_of_use,
             accuracy_meters,
             offset,
-            parameter: parameter.into(),
+            proj_parameter: parameter.into(),
         });
     }
     shifts
 });
 
-pub fn find(authority: &str, code: i32) -> Option<&'static Entry> {
-    SYSTEMS.get(&code).filter(|entry| entry.authority.eq_ignore_ascii_case(authority))
+pub fn find_system(authority: &str, code: i32) -> Option<&'static BuiltInSystem> {
+    SYSTEMS_BY_SRID.get(&code).filter(|entry| entry.authority.eq_ignore_ascii_case(authority))
 }
 
 /// Returns the rows of `spatial_ref_sys`, as (SRID, authority, authority's code, WKT, PROJ string).
-pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
+pub fn spatial_ref_sys_rows() -> Vec<(i32, &'static str, i32, String, String)> {
     let mut rows = Vec::new();
-    for ([.., wkt], (&code, entry)) in systems_file().lines().map(fields::<5>).zip(&*SYSTEMS) {
+    for ([.., wkt], (&code, entry)) in systems_file().lines().map(split_fields::<5>).zip(&*SYSTEMS_BY_SRID) {
         // Include the datum shift, because clients that reproject data themselves get the datum only from this string.
-        let usual = entry.shifts().iter().find(|shift| shift.grid().is_none());
-        let proj = match usual.filter(|shift| !shift.parameter.is_empty() && !entry.proj.contains("+datum="))
+        let usual = entry.datum_shifts().iter().find(|shift| shift.grid_file().is_none());
+        let proj = match usual
+            .filter(|shift| !shift.proj_parameter.is_empty() && !entry.proj_string.contains("+datum="))
         {
-            Some(shift) => entry.proj.replace("+no_defs", &format!("{} +no_defs", shift.parameter)),
-            None => entry.proj.clone(),
+            Some(shift) => {
+                entry.proj_string.replace("+no_defs", &format!("{} +no_defs", shift.proj_parameter))
+            }
+            None => entry.proj_string.clone(),
         };
         rows.push((code, &*entry.authority, code, wkt.into(), proj));
     }
     rows
 }
 
-impl Entry {
+impl BuiltInSystem {
     /// Returns the shifts for this system's datum, with the preferred ones first.
-    pub fn shifts(&self) -> &'static [DatumShift] {
-        SHIFTS.get(&self.datum).map_or(&[], Vec::as_slice)
+    pub fn datum_shifts(&self) -> &'static [DatumShift] {
+        SHIFTS_BY_DATUM.get(&self.datum_code).map_or(&[], Vec::as_slice)
     }
 }
 
 impl DatumShift {
     /// Returns the name of the grid file that the shift needs, if any.
-    pub fn grid(&self) -> Option<&str> {
-        self.parameter.strip_prefix("+nadgrids=")
+    pub fn grid_file(&self) -> Option<&str> {
+        self.proj_parameter.strip_prefix("+nadgrids=")
     }
 
     pub fn covers(&self, longitude: f64, latitude: f64) -> bool {
-        let [west, south, east, north] = self.area;
+        let [west, south, east, north] = self.area_of_use;
         let width = if west <= east { east - west } else { east - west + 360.0 };
         (south..=north).contains(&latitude) && (longitude - west).rem_euclid(360.0) <= width
     }
@@ -114,7 +118,7 @@ fn decompress(file: &[u8]) -> String {
     zstd::Decoder::new(file).and_then(std::io::read_to_string).expect("the file is compiled in")
 }
 
-fn fields<const N: usize>(line: &str) -> [&str; N] {
+fn split_fields<const N: usize>(line: &str) -> [&str; N] {
     let mut fields = line.split('\t');
     std::array::from_fn(|_| fields.next().unwrap_or_default())
 }

@@ -11,7 +11,7 @@ use crate::model::Coord;
 use crate::scalar;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionSymbol, Operand, SelectivityFn};
 use redoubt_functions::{Datum, Env, RegKind, ScalarFn, interrupts};
 use std::array::from_fn;
@@ -23,44 +23,49 @@ const MIN_SELECTIVITY: f64 = 1e-7;
 /// The maximum number of cells in a spatial histogram. It is limited because a join estimate compares all pairs of
 /// cells.
 const MAX_CELLS: usize = 512;
-const HEADER_NUMBERS: usize = 6;
+const SUMMARY_HEADER_LEN: usize = 6;
 /// The GiST operator classes whose keys start with X and Y.
-const PLANE_CLASSES: [&str; 2] = [
+const PLANAR_OPERATOR_CLASSES: [&str; 2] = [
     "postgis:gist_geometry_ops_2d_consistent(internal)",
     "postgis:gist_geometry_ops_nd_consistent(internal)",
 ];
 
 #[derive(Clone, Copy, PartialEq)]
-enum Space {
+enum CoordinateSpace {
     Plane,
     Globe,
 }
 
 /// A histogram cell: a group of values whose centers are assumed to be uniformly distributed over a box.
-struct Cell {
-    fraction: f64,
+struct HistogramCell {
+    row_fraction: f64,
     /// For each axis: the minimum center, the maximum center, and half of the values' mean length.
     axes: [[f64; 3]; 3],
 }
 
-pub fn define(x: &mut Definition) {
-    x.declare(
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    x.declare_function(
         "geometry_analyze(internal) bool",
-        Some(ExtensionSymbol::Analyze(|values, target| Space::Plane.summary(values, target))),
+        Some(ExtensionSymbol::Analyze(|values, target| {
+            CoordinateSpace::Plane.build_histogram(values, target)
+        })),
     );
-    x.declare(
+    x.declare_function(
         "geography_analyze(internal) bool",
-        Some(ExtensionSymbol::Analyze(|values, target| Space::Globe.summary(values, target))),
+        Some(ExtensionSymbol::Analyze(|values, target| {
+            CoordinateSpace::Globe.build_histogram(values, target)
+        })),
     );
-    let in_plane: SelectivityFn = |operands, distance| Space::Plane.selectivity(operands, distance);
-    let on_globe: SelectivityFn =
-        |operands, meters| Space::Globe.selectivity(operands, meters / Spheroid::WGS84.radius());
+    let in_plane: SelectivityFn = |operands, distance| CoordinateSpace::Plane.selectivity(operands, distance);
+    let on_globe: SelectivityFn = |operands, meters| {
+        CoordinateSpace::Globe.selectivity(operands, meters / Spheroid::WGS84.mean_radius())
+    };
     for (name, code) in [("geometry", in_plane), ("geography", on_globe)] {
-        x.declare(
+        x.declare_function(
             &format!("{name}_sel(internal, oid, internal, int4) float8"),
             Some(ExtensionSymbol::Selectivity(code)),
         );
-        x.declare(
+        x.declare_function(
             &format!("{name}_joinsel(internal, oid, internal, int2) float8"),
             Some(ExtensionSymbol::Selectivity(code)),
         );
@@ -78,21 +83,23 @@ pub fn define(x: &mut Definition) {
     .stable();
 }
 
-impl Space {
+impl CoordinateSpace {
     fn extent(self, value: &Datum) -> PgResult<Option<Extent<3>>> {
         let extent = match self {
-            Space::Plane => Extent::from_geometry(value).map(|Extent([x, y])| Extent([x, y, [0.0; 2]]))?,
-            Space::Globe => Extent::from_geography(value)?,
+            CoordinateSpace::Plane => {
+                Extent::from_geometry(value).map(|Extent([x, y])| Extent([x, y, [0.0; 2]]))?
+            }
+            CoordinateSpace::Globe => Extent::from_geography(value)?,
         };
         Ok((!extent.is_empty()).then_some(extent))
     }
 
-    fn summary(self, values: &[&Datum], target: usize) -> PgResult<Vec<f32>> {
+    fn build_histogram(self, values: &[&Datum], target: usize) -> PgResult<Vec<f32>> {
         let (mut extents, mut around) = (Vec::new(), Extent::EMPTY);
         for value in values {
             interrupts::check()?;
             extents.extend(self.extent(value)?);
-            around = around.union(Space::Plane.extent(value)?.unwrap_or(Extent::EMPTY));
+            around = around.union(CoordinateSpace::Plane.extent(value)?.unwrap_or(Extent::EMPTY));
         }
         let (mut numbers, most) =
             (around.0.as_flattened().to_vec(), extents.len().div_ceil(target.clamp(1, MAX_CELLS)));
@@ -102,61 +109,67 @@ impl Space {
                 let half = partition_at_median(part, |extent| extent.center());
                 parts.extend(<[_; 2]>::from(part.split_at_mut(half)));
             } else {
-                let cell = Cell::from_extents(part, values.len());
+                let cell = HistogramCell::from_extents(part, values.len());
                 numbers.extend(
-                    [cell.fraction].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32),
+                    [cell.row_fraction].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32),
                 );
             }
         }
         Ok(numbers)
     }
 
-    fn cells(self, operand: Operand<'_>) -> PgResult<Option<Vec<Cell>>> {
+    fn histogram_cells(self, operand: Operand<'_>) -> PgResult<Option<Vec<HistogramCell>>> {
         Ok(match operand {
-            Operand::Value(value) => {
-                Some(Vec::from_iter(self.extent(value)?.map(|extent| Cell::from_extents(&[extent], 1))))
-            }
+            Operand::Value(value) => Some(Vec::from_iter(
+                self.extent(value)?.map(|extent| HistogramCell::from_extents(&[extent], 1)),
+            )),
             Operand::Summary(numbers) => numbers
-                .get(HEADER_NUMBERS..)
-                .map(|cells| cells.as_chunks().0.iter().map(Cell::read).collect()),
+                .get(SUMMARY_HEADER_LEN..)
+                .map(|cells| cells.as_chunks().0.iter().map(HistogramCell::read).collect()),
             Operand::Unknown => None,
         })
     }
 
     /// Estimates the fraction of operand pairs whose bounding boxes are within `distance` of each other.
     fn selectivity(self, [a, b]: [Operand<'_>; 2], distance: f64) -> PgResult<f64> {
-        let Some((left, right)) = self.cells(a)?.zip(self.cells(b)?) else { return Ok(DEFAULT_SELECTIVITY) };
+        let Some((left, right)) = self.histogram_cells(a)?.zip(self.histogram_cells(b)?) else {
+            return Ok(DEFAULT_SELECTIVITY);
+        };
         let mut sum = 0.0;
         for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
             let on_axis = |axis: usize| overlap_probability(a.axes[axis], b.axes[axis], distance);
             if (0..3).all(|axis| on_axis(axis) > 0.0) {
                 // On the surface of the sphere, two ordinates determine the third.
-                let upward = if self == Space::Globe {
+                let upward = if self == CoordinateSpace::Globe {
                     greatest_axis(a.axes.map(|[low, high, _]| low + high))
                 } else {
                     2
                 };
-                sum += a.fraction * b.fraction * on_axis((upward + 1) % 3) * on_axis((upward + 2) % 3);
+                sum +=
+                    a.row_fraction * b.row_fraction * on_axis((upward + 1) % 3) * on_axis((upward + 2) % 3);
             }
         }
         Ok(sum.max(MIN_SELECTIVITY))
     }
 }
 
-impl Cell {
-    fn from_extents(extents: &[Extent<3>], sampled: usize) -> Cell {
+impl HistogramCell {
+    fn from_extents(extents: &[Extent<3>], sampled: usize) -> HistogramCell {
         let (centers, count) =
             (axis_ranges(extents.iter().map(|extent| extent.center())), extents.len() as f64);
         let half_length =
             |axis: usize| extents.iter().map(|extent| extent.lengths()[axis]).sum::<f64>() / count / 2.0;
-        Cell {
-            fraction: count / sampled as f64,
+        HistogramCell {
+            row_fraction: count / sampled as f64,
             axes: from_fn(|axis| [centers[axis][0], centers[axis][1], half_length(axis)]),
         }
     }
 
-    fn read([share, axes @ ..]: &[f32; 10]) -> Cell {
-        Cell { fraction: f64::from(*share), axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())) }
+    fn read([share, axes @ ..]: &[f32; 10]) -> HistogramCell {
+        HistogramCell {
+            row_fraction: f64::from(*share),
+            axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())),
+        }
     }
 }
 
@@ -187,25 +200,27 @@ fn estimated_extent(
     inherited: bool,
 ) -> PgResult<Option<BoxValue>> {
     let name = Vec::from_iter(names.iter().map(|name| quote_identifier(name))).join(".");
-    let table =
-        env.reg_lookup(RegKind::Class, &name)?.ok_or_else(|| env.reg_missing(RegKind::Class, &name))?;
-    let indexed =
-        env.column_gist_key(table, column, inherited, &PLANE_CLASSES)?.map(|key| Extent::<2>::read(&key));
+    let table = env
+        .reg_lookup(RegKind::Class, &name)?
+        .ok_or_else(|| env.reg_not_found_error(RegKind::Class, &name))?;
+    let indexed = env
+        .column_gist_key(table, column, inherited, &PLANAR_OPERATOR_CLASSES)?
+        .map(|key| Extent::<2>::read(&key));
     if let Some(Extent([x, y])) = indexed.filter(|extent| !extent.is_empty()) {
         let [min, max] = [0, 1].map(|end| Coord::xy(x[end].into(), y[end].into()));
         return Ok(Some(BoxValue::box2d(Bounds { min, max })));
     }
-    match env.column_summary(table, column, inherited)?.as_deref() {
+    match env.column_statistics_summary(table, column, inherited)?.as_deref() {
         Some(&[left, right, bottom, top, ..]) if left <= right => {
             let (min, max) = (Coord::xy(left.into(), bottom.into()), Coord::xy(right.into(), top.into()));
-            let wider = Bounds { min, max }.expanded(max.zip(min, |high, low| (high - low) * 0.005));
-            let [min, max] = [wider.min, wider.max].map(|at| at.zip(at, |own, _| f64::from(own as f32)));
+            let wider = Bounds { min, max }.expanded(max.zip_with(min, |high, low| (high - low) * 0.005));
+            let [min, max] = [wider.min, wider.max].map(|at| at.zip_with(at, |own, _| f64::from(own as f32)));
             Ok(Some(BoxValue::box2d(Bounds { min, max })))
         }
         _ => {
             let message =
                 format!("ANALYZE has recorded no extent of \"{}.{column}\"", names[names.len() - 1]);
-            env.notice(PgError::new(code::WARNING, message).with_severity(Severity::Warning));
+            env.send_notice(PgError::new(code::WARNING, message).with_severity(Severity::Warning));
             Ok(None)
         }
     }

@@ -1,7 +1,7 @@
 //! Single-precision bounding boxes, rounded outwards. Operators compare them, and indexes use them as keys.
 
-use super::sphere::{TOLERANCE, Vector};
-use super::surface::Surface;
+use super::sphere::{TOLERANCE_RADIANS, Vector};
+use super::surface::SphericalShape;
 use crate::calls::guard;
 use crate::model::Dims;
 use crate::stored::StoredGeometry;
@@ -15,7 +15,7 @@ use std::array::from_fn;
 pub struct Extent<const N: usize>(pub [[f32; 2]; N]);
 
 /// The range used for an ordinate that a geometry does not have. All other ranges are finite.
-const UNBOUNDED: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
+const UNBOUNDED_RANGE: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
 
 impl<const N: usize> Extent<N> {
     /// The extent of an empty value, or of one whose X or Y is NaN. It does not affect a union.
@@ -31,8 +31,9 @@ impl<const N: usize> Extent<N> {
         };
         let Some(bounds) = bounds else { return Ok(Self::EMPTY) };
         let [low, high] = [bounds.min, bounds.max].map(|at| [at.x, at.y, at.z, at.m]);
-        let has = |axis: usize| [true, true, stored.dims.z, stored.dims.m][axis] && low[axis] <= high[axis];
-        let side = |axis| if has(axis) { round_outwards(low[axis], high[axis]) } else { UNBOUNDED };
+        let has =
+            |axis: usize| [true, true, stored.dims.has_z, stored.dims.has_m][axis] && low[axis] <= high[axis];
+        let side = |axis| if has(axis) { round_outwards(low[axis], high[axis]) } else { UNBOUNDED_RANGE };
         Ok(if has(0) && has(1) { Extent(from_fn(side)) } else { Self::EMPTY })
     }
 
@@ -40,7 +41,7 @@ impl<const N: usize> Extent<N> {
     /// everything.
     pub fn read(key: &[u8]) -> Self {
         let Some(sides) = key.as_chunks::<4>().0.as_chunks::<2>().0.first_chunk::<N>() else {
-            return Extent([UNBOUNDED; N]);
+            return Extent([UNBOUNDED_RANGE; N]);
         };
         Extent(sides.map(|side| side.map(f32::from_le_bytes)))
     }
@@ -64,7 +65,7 @@ impl<const N: usize> Extent<N> {
     /// Whether this extent contains `other`, on the axes that both have.
     pub fn contains(self, other: Self) -> bool {
         !other.is_empty()
-            && self.0.iter().zip(other.0).all(|(a, b)| b == UNBOUNDED || a[0] <= b[0] && b[1] <= a[1])
+            && self.0.iter().zip(other.0).all(|(a, b)| b == UNBOUNDED_RANGE || a[0] <= b[0] && b[1] <= a[1])
     }
 
     pub fn is_same(self, other: Self) -> bool {
@@ -73,8 +74,12 @@ impl<const N: usize> Extent<N> {
 
     /// Returns the distance over the first `axes` axes, or the largest `real` if either extent is empty.
     pub fn distance(self, other: Self, axes: usize) -> f64 {
-        let gaps =
-            self.0.iter().zip(other.0).take(axes).map(|(a, b)| gap(a.map(f64::from), b.map(f64::from)));
+        let gaps = self
+            .0
+            .iter()
+            .zip(other.0)
+            .take(axes)
+            .map(|(a, b)| interval_gap(a.map(f64::from), b.map(f64::from)));
         gaps.map(|gap| gap * gap).sum::<f64>().sqrt().min(f32::MAX.into())
     }
 
@@ -97,10 +102,10 @@ impl Extent<3> {
         let sides = guard(|| {
             Ok(match stored.point().map(Vector::from_lon_lat) {
                 Some(at) => at.0.map(|ordinate| [ordinate; 2]),
-                None => Surface::new(&stored.decode()?.shape).bbox(),
+                None => SphericalShape::new(&stored.decode()?.shape).bbox(),
             })
         })?;
-        let margin = margin_of(value)? + 2.0 * TOLERANCE;
+        let margin = stored_margin(value)? + 2.0 * TOLERANCE_RADIANS;
         let is_somewhere = sides.iter().all(|[low, high]| low <= high);
         Ok(if is_somewhere {
             Extent(sides.map(|[low, high]| round_outwards(low - margin, high + margin)))
@@ -112,15 +117,15 @@ impl Extent<3> {
 
 /// Returns the same geography with its bounding box expanded by an angle. The angle is stored after the value's key.
 pub fn with_margin(value: &Datum, radians: f64) -> PgResult<Datum> {
-    Datum::extension(value.as_extension()?.0, &(margin_of(value)? + radians.max(0.0)).to_le_bytes())
+    Datum::extension(value.as_extension()?.0, &(stored_margin(value)? + radians.max(0.0)).to_le_bytes())
 }
 
-fn margin_of(value: &Datum) -> PgResult<f64> {
+fn stored_margin(value: &Datum) -> PgResult<f64> {
     Ok(value.as_extension()?.1.first_chunk().copied().map_or(0.0, f64::from_le_bytes))
 }
 
 /// Returns the distance between two intervals.
-pub fn gap(a: [f64; 2], b: [f64; 2]) -> f64 {
+pub fn interval_gap(a: [f64; 2], b: [f64; 2]) -> f64 {
     (a[0] - b[1]).max(b[0] - a[1]).max(0.0)
 }
 

@@ -4,23 +4,23 @@
 //! measured on the spheroid.
 
 use super::extent::{Extent, axis_ranges};
-use super::sphere::{Edge, TOLERANCE, Vector};
+use super::sphere::{Edge, TOLERANCE_RADIANS, Vector};
 use super::spheroid::Spheroid;
-use super::surface::Surface;
+use super::surface::SphericalShape;
 use super::system::ReferenceSystem;
-use super::{COST, measures};
+use super::{SHAPE_FUNCTION_COST, measures};
 use crate::model::{Geometry, Kind};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::call;
-use redoubt_extensions::definition::Definition;
-use redoubt_functions::extension::{FromDatum, IntoDatum, cached};
+use redoubt_extensions::calls::call_built_in;
+use redoubt_extensions::definition::ExtensionDefinition;
+use redoubt_functions::extension::{FromDatum, IntoDatum, cached_for_statement};
 use redoubt_functions::{CallContext, Datum, Env, ScalarFn};
 use std::cell::RefCell;
 
-const PAIR: &str = "geog1 geography, geog2 geography";
-const USE_SPHEROID: &str = "use_spheroid bool = true";
+const TWO_GEOGRAPHY_ARGUMENTS: &str = "geog1 geography, geog2 geography";
+const USE_SPHEROID_ARGUMENT: &str = "use_spheroid bool = true";
 
 /// Overloads for `text` arguments. An untyped literal would match both `geometry` and `geography`; these resolve it to
 /// `geometry`.
@@ -48,27 +48,28 @@ const TEXT_OVERLOADS: [(&str, &str); 12] = [
     ),
 ];
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     let first = x.functions.len();
     define_distances(x);
     define_predicates(x);
     define_measures(x);
     define_constructors(x);
-    x.functions[first..].iter_mut().for_each(|function| function.cost = Some(COST));
+    x.functions[first..].iter_mut().for_each(|function| function.cost = Some(SHAPE_FUNCTION_COST));
     x.function(
         "geography_overlaps(geography, geography) bool",
-        scalar!(ctx, |a: &Datum, b: &Datum| extent(ctx.env, 0, a)?.overlaps(extent(ctx.env, 1, b)?)),
+        scalar!(ctx, |a: &Datum, b: &Datum| cached_extent(ctx.env, 0, a)?
+            .overlaps(cached_extent(ctx.env, 1, b)?)),
     )
     .cost(10.0)
-    .comparison("&&", "&&", "", "geography_");
+    .comparison_operator("&&", "&&", "", "geography_");
     for (signature, body) in TEXT_OVERLOADS {
         x.sql_function(signature, body);
     }
 }
 
-fn define_distances(x: &mut Definition) {
+fn define_distances(x: &mut ExtensionDefinition) {
     x.function(
-        &format!("st_distance({PAIR}, {USE_SPHEROID}) float8"),
+        &format!("st_distance({TWO_GEOGRAPHY_ARGUMENTS}, {USE_SPHEROID_ARGUMENT}) float8"),
         scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, exact: bool| distance(
             ctx.env,
             a,
@@ -91,8 +92,8 @@ fn define_distances(x: &mut Definition) {
         "st_distancesphere(geom1 geometry, geom2 geometry) float8",
         scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| distance(
             ctx.env,
-            or_wgs84(a),
-            or_wgs84(b),
+            with_default_srid(a),
+            with_default_srid(b),
             spheroid_or_sphere(ctx, a.srid, false)?
         )?
         .map(round_meters)),
@@ -112,51 +113,62 @@ fn define_distances(x: &mut Definition) {
     );
 }
 
-fn define_predicates(x: &mut Definition) {
+fn define_predicates(x: &mut ExtensionDefinition) {
     x.function(
-        &format!("st_intersects({PAIR}) bool"),
-        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| is_within(ctx.env, a, b, 0.0, Spheroid::WGS84)),
+        &format!("st_intersects({TWO_GEOGRAPHY_ARGUMENTS}) bool"),
+        scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| is_within_distance(
+            ctx.env,
+            a,
+            b,
+            0.0,
+            Spheroid::WGS84
+        )),
     );
     // The variants with a leading underscore do not use an index.
     for prefix in ["st", "_st"] {
         x.function(
-            &format!("{prefix}_dwithin({PAIR}, tolerance float8, {USE_SPHEROID}) bool"),
-            scalar!(ctx, |a: StoredGeometry, b: StoredGeometry, meters: f64, exact: bool| is_within(
-                ctx.env,
-                a,
-                b,
-                meters,
-                spheroid_or_sphere(ctx, a.srid, exact)?
-            )),
+            &format!(
+                "{prefix}_dwithin({TWO_GEOGRAPHY_ARGUMENTS}, tolerance float8, {USE_SPHEROID_ARGUMENT}) bool"
+            ),
+            scalar!(
+                ctx,
+                |a: StoredGeometry, b: StoredGeometry, meters: f64, exact: bool| is_within_distance(
+                    ctx.env,
+                    a,
+                    b,
+                    meters,
+                    spheroid_or_sphere(ctx, a.srid, exact)?
+                )
+            ),
         );
         x.function(
-            &format!("{prefix}_covers({PAIR}) bool"),
+            &format!("{prefix}_covers({TWO_GEOGRAPHY_ARGUMENTS}) bool"),
             scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| covers(ctx.env, a, b)),
         );
         x.function(
-            &format!("{prefix}_coveredby({PAIR}) bool"),
+            &format!("{prefix}_coveredby({TWO_GEOGRAPHY_ARGUMENTS}) bool"),
             scalar!(ctx, |a: StoredGeometry, b: StoredGeometry| covers(ctx.env, b, a)),
         );
     }
 }
 
-fn define_measures(x: &mut Definition) {
+fn define_measures(x: &mut ExtensionDefinition) {
     x.function(
-        &format!("st_area(geog geography, {USE_SPHEROID}) float8"),
+        &format!("st_area(geog geography, {USE_SPHEROID_ARGUMENT}) float8"),
         scalar!(ctx, |g: Geometry, exact: bool| measures::area(
             &g.shape,
             spheroid_or_sphere(ctx, g.srid, exact)?
         )),
     );
     x.function(
-        &format!("st_length(geog geography, {USE_SPHEROID}) float8"),
+        &format!("st_length(geog geography, {USE_SPHEROID_ARGUMENT}) float8"),
         scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
             Kind::Polygon | Kind::MultiPolygon => 0.0,
             _ => measures::length(&g.shape, spheroid_or_sphere(ctx, g.srid, exact)?)?,
         }),
     );
     x.function(
-        &format!("st_perimeter(geog geography, {USE_SPHEROID}) float8"),
+        &format!("st_perimeter(geog geography, {USE_SPHEROID_ARGUMENT}) float8"),
         scalar!(ctx, |g: Geometry, exact: bool| match g.kind() {
             Kind::LineString | Kind::MultiLineString => 0.0,
             _ => measures::length(&g.shape, spheroid_or_sphere(ctx, g.srid, exact)?)?,
@@ -170,7 +182,7 @@ fn define_measures(x: &mut Definition) {
         );
     }
     x.function(
-        &format!("st_azimuth({PAIR}) float8"),
+        &format!("st_azimuth({TWO_GEOGRAPHY_ARGUMENTS}) float8"),
         scalar!(ctx, |a: Geometry, b: Geometry| measures::azimuth(
             &a.shape,
             &b.shape,
@@ -179,9 +191,9 @@ fn define_measures(x: &mut Definition) {
     );
 }
 
-fn define_constructors(x: &mut Definition) {
+fn define_constructors(x: &mut ExtensionDefinition) {
     x.function(
-        &format!("st_centroid(geography, {USE_SPHEROID}) geography"),
+        &format!("st_centroid(geography, {USE_SPHEROID_ARGUMENT}) geography"),
         scalar!(ctx, |g: StoredGeometry, exact: bool| measures::centroid(
             g.decode()?,
             spheroid_or_sphere(ctx, g.srid, exact)?
@@ -199,7 +211,7 @@ fn define_constructors(x: &mut Definition) {
     x.function(
         "st_segmentize(geog geography, max_segment_length float8) geography",
         scalar!(ctx, |g: Geometry, meters: f64| measures::segmentize(
-            meters / spheroid_or_sphere(ctx, g.srid, true)?.radius(),
+            meters / spheroid_or_sphere(ctx, g.srid, true)?.mean_radius(),
             g
         )),
     );
@@ -209,7 +221,7 @@ fn define_constructors(x: &mut Definition) {
             Datum::Int4(segments) => Datum::text(format!("quad_segs={segments}")),
             text => text.clone(),
         };
-        call_projected(
+        call_in_projection(
             ctx,
             "postgis:st_buffer(geometry,float8,text)",
             vec![g],
@@ -222,7 +234,7 @@ fn define_constructors(x: &mut Definition) {
     x.function(
         "st_intersection(geography, geography) geography",
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            call_projected(
+            call_in_projection(
                 ctx,
                 "postgis:st_intersection(geometry,geometry,float8)",
                 vec![a, b],
@@ -234,12 +246,12 @@ fn define_constructors(x: &mut Definition) {
 
 fn spheroid_or_sphere(ctx: &CallContext<'_>, srid: i32, use_spheroid: bool) -> PgResult<Spheroid> {
     Spheroid::for_srid(ctx.env, srid)
-        .map(|earth| if use_spheroid { earth } else { Spheroid::sphere(earth.radius()) })
+        .map(|earth| if use_spheroid { earth } else { Spheroid::sphere(earth.mean_radius()) })
 }
 
-fn or_wgs84(mut value: StoredGeometry<'_>) -> StoredGeometry<'_> {
+fn with_default_srid(mut value: StoredGeometry<'_>) -> StoredGeometry<'_> {
     if value.srid == 0 {
-        value.srid = crate::model::WGS84;
+        value.srid = crate::model::WGS84_SRID;
     }
     value
 }
@@ -251,10 +263,10 @@ fn round_meters(meters: f64) -> f64 {
 
 /// A cache of the most recent extent of each operand of `&&`.
 #[derive(Default)]
-struct RecentExtents([RefCell<Option<(Datum, Extent<3>)>>; 2]);
+struct ExtentCache([RefCell<Option<(Datum, Extent<3>)>>; 2]);
 
-fn extent(env: &dyn Env, position: usize, value: &Datum) -> PgResult<Extent<3>> {
-    let recent = cached::<RecentExtents>(env);
+fn cached_extent(env: &dyn Env, position: usize, value: &Datum) -> PgResult<Extent<3>> {
+    let recent = cached_for_statement::<ExtentCache>(env);
     let mut recent = recent.0[position].borrow_mut();
     match &*recent {
         Some((known, extent)) if known.as_extension()? == value.as_extension()? => Ok(*extent),
@@ -270,8 +282,8 @@ fn shortest_arc(
 ) -> PgResult<Option<Edge>> {
     match a.point().zip(b.point()) {
         Some((a, b)) => Ok(Some(Edge(Vector::from_lon_lat(a), Vector::from_lon_lat(b)))),
-        None => Surface::for_argument(env, 0, a)?
-            .shortest_arc_to(&*Surface::for_argument(env, 1, b)?, limit_radians),
+        None => SphericalShape::for_argument(env, 0, a)?
+            .shortest_connecting_arc(&*SphericalShape::for_argument(env, 1, b)?, limit_radians),
     }
 }
 
@@ -291,7 +303,7 @@ fn distance(
 
 /// Whether two geographies are within `meters` of each other. The distance on the sphere decides all cases except those
 /// close to the limit.
-fn is_within(
+fn is_within_distance(
     env: &dyn Env,
     a: StoredGeometry<'_>,
     b: StoredGeometry<'_>,
@@ -302,10 +314,10 @@ fn is_within(
     let (surely, at_most) = (meters / earth.max_radius(), meters / earth.min_radius());
     Ok(
         match shortest_arc(env, a, b, at_most)?
-            .map(Edge::radians)
-            .filter(|radians| meters >= 0.0 && *radians <= at_most + TOLERANCE)
+            .map(Edge::length_radians)
+            .filter(|radians| meters >= 0.0 && *radians <= at_most + TOLERANCE_RADIANS)
         {
-            Some(radians) if radians <= surely.max(TOLERANCE) => true,
+            Some(radians) if radians <= surely.max(TOLERANCE_RADIANS) => true,
             Some(_) => {
                 distance(env, a, b, earth)?.is_some_and(|exact| exact.min(round_meters(exact)) <= meters)
             }
@@ -316,32 +328,32 @@ fn is_within(
 
 fn covers(env: &dyn Env, a: StoredGeometry<'_>, b: StoredGeometry<'_>) -> PgResult<bool> {
     a.check_same_srid(&b, "ST_Covers")?;
-    Surface::for_argument(env, 0, a)?.covers(&*Surface::for_argument(env, 1, b)?)
+    SphericalShape::for_argument(env, 0, a)?.covers(&*SphericalShape::for_argument(env, 1, b)?)
 }
 
 /// Projects `shapes` with a suitable map projection, calls a planar function on them, and projects the result back.
-fn call_projected(
+fn call_in_projection(
     ctx: &CallContext<'_>,
     symbol: &str,
     shapes: Vec<Geometry>,
     more: &[Datum],
 ) -> PgResult<Geometry> {
-    let Spheroid { major_meters, flattening } = spheroid_or_sphere(ctx, shapes[0].srid, true)?;
+    let Spheroid { semi_major_axis_meters, flattening } = spheroid_or_sphere(ctx, shapes[0].srid, true)?;
     let system = |projection: &str| {
         ReferenceSystem::parse(&format!(
-            "{projection} +a={major_meters} +b={}",
-            major_meters * (1.0 - flattening)
+            "{projection} +a={semi_major_axis_meters} +b={}",
+            semi_major_axis_meters * (1.0 - flattening)
         ))
     };
-    let (globe, plane) = (system("+proj=longlat")?, system(&projection_for(&shapes))?);
+    let (globe, plane) = (system("+proj=longlat")?, system(&choose_projection(&shapes))?);
     let projected = shapes.into_iter().map(|shape| globe.transform(ctx.env, shape, &plane).into_datum());
     let args = projected.chain(more.iter().cloned().map(Ok)).collect::<PgResult<Vec<_>>>()?;
-    plane.transform(ctx.env, Geometry::from_datum(&call(ctx, symbol, &args)?)?, &globe)
+    plane.transform(ctx.env, Geometry::from_datum(&call_built_in(ctx, symbol, &args)?)?, &globe)
 }
 
 /// Chooses a map projection for `shapes`: a UTM zone if they are no wider than such a zone, and otherwise a Lambert
 /// azimuthal projection centered on a pole or on the middle of the shapes.
-fn projection_for(shapes: &[Geometry]) -> String {
+fn choose_projection(shapes: &[Geometry]) -> String {
     let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
     let sides = axis_ranges(coords().map(|at| Vector::from_lon_lat(at).0));
     let middle = Vector(sides.map(|[low, high]| if low <= high { low + high } else { 0.0 })).to_lon_lat();

@@ -11,7 +11,7 @@ use redoubt_functions::{interrupts, memory};
 use std::f64::consts::{PI, TAU};
 
 /// The maximum number of positions that ST_Segmentize may produce.
-const MAX_POSITIONS: f64 = 16e6;
+const MAX_SEGMENTIZED_POINTS: f64 = 16e6;
 
 /// Returns the total length of all lines and rings, including changes in height.
 pub fn length(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
@@ -47,7 +47,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
             for (sign, ring) in signed_rings(&of.shape) {
                 let sign = sign * signed_area(ring, earth)?.signum();
                 for triangle in ring.windows(2).map(|ends| [ring[0], ends[0], ends[1]]) {
-                    sum = sum + total(&triangle).unit() * (sign * signed_area(&triangle, earth)?);
+                    sum = sum + total(&triangle).normalized() * (sign * signed_area(&triangle, earth)?);
                 }
             }
         }
@@ -73,9 +73,10 @@ pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> P
     match start.shape {
         Shape::Point(None) => Err(error("a course cannot start at an empty point")),
         Shape::Point(_) if meters == 0.0 => Ok(start),
-        Shape::Point(_) if meters.abs() > PI * earth.radius() => {
-            Err(error(format!("a course can go at most half around the globe, {:.0} m", PI * earth.radius())))
-        }
+        Shape::Point(_) if meters.abs() > PI * earth.mean_radius() => Err(error(format!(
+            "a course can go at most half around the globe, {:.0} m",
+            PI * earth.mean_radius()
+        ))),
         Shape::Point(Some(from)) => {
             let (y, x) = earth.geodesic().direct(from.y, from.x, azimuth.to_degrees(), meters);
             Ok(Geometry::point(start.srid, x, y))
@@ -91,12 +92,12 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
     }
     geography.shape.paths().try_for_each(check_path)?;
     let edge = |ends: &[Coord]| Edge(Vector::from_lon_lat(ends[0]), Vector::from_lon_lat(ends[1]));
-    let parts = |ends: &[Coord]| (edge(ends).radians() / most_radians).log2().ceil().exp2().max(1.0);
+    let parts = |ends: &[Coord]| (edge(ends).length_radians() / most_radians).log2().ceil().exp2().max(1.0);
     let positions: f64 = geography.shape.paths().flat_map(|path| path.windows(2)).map(parts).sum();
-    if positions > MAX_POSITIONS {
+    if positions > MAX_SEGMENTIZED_POINTS {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
-            format!("ST_Segmentize would make more than {MAX_POSITIONS} points"),
+            format!("ST_Segmentize would make more than {MAX_SEGMENTIZED_POINTS} points"),
         ));
     }
     memory::check_allocation(2 * size_of::<Coord>() * positions as usize)?;
@@ -104,12 +105,12 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
         let mut divided = Vec::from_iter(path.first().copied());
         for ends in path.windows(2) {
             let (edge, parts) = (edge(ends), parts(ends));
-            let radians = edge.radians();
+            let radians = edge.length_radians();
             divided.extend((1..parts as u32).map(|step| f64::from(step) / parts).map(|share| {
                 let Coord { x, y, .. } = (edge.0 * ((1.0 - share) * radians).sin()
                     + edge.1 * (share * radians).sin())
                 .to_lon_lat();
-                Coord { x, y, ..ends[0].zip(ends[1], |from, to| from + (to - from) * share) }
+                Coord { x, y, ..ends[0].zip_with(ends[1], |from, to| from + (to - from) * share) }
             }));
             divided.push(ends[1]);
         }

@@ -3,103 +3,104 @@
 //! A key is the minimum and maximum on each axis, as little-endian `real`s.
 
 use super::extent::{Extent, greatest_axis, partition_at_median};
-use super::operators::{BOX_OPERATORS, OVERLAPS, box_operator_holds, may_hold_inside};
+use super::operators::{BOX_OPERATORS, OVERLAPS_STRATEGY, evaluate_box_operator, may_match_inner_box};
 use super::spheroid::Spheroid;
-use crate::stored::{StoredGeometry, hilbert};
+use crate::stored::{StoredGeometry, hilbert_distance};
 use redoubt_catalog::{BRIN, GIST, SPGIST};
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionSymbol, FromDatum};
-use redoubt_functions::{Curve, Datum, Env, GistClass, Oid, Penalty};
+use redoubt_functions::{Datum, Env, GistClass, Oid, Penalty, SpaceFillingCurveFn};
 
-const DISTANCE: i16 = 13;
-const BOX_DISTANCE: i16 = 14;
-const TRAJECTORY_DISTANCE: i16 = 20;
+const DISTANCE_STRATEGY: i16 = 13;
+const BOX_DISTANCE_STRATEGY: i16 = 14;
+const TRAJECTORY_DISTANCE_STRATEGY: i16 = 20;
 /// A factor slightly below 1, by which an index's distance estimate is multiplied so that it stays below the exact
 /// distance despite rounding errors.
 const LOWER_BOUND_FACTOR: f64 = 1.0 - 1e-9;
 
 #[derive(Debug)]
 struct RTreeClass<const N: usize> {
-    extent: fn(&Datum) -> PgResult<Extent<N>>,
+    compute_extent: fn(&Datum) -> PgResult<Extent<N>>,
     is_geography: bool,
     /// The distance operators, as (strategy number, operator, function).
-    distances: &'static [(i16, &'static str, &'static str)],
+    distance_operators: &'static [(i16, &'static str, &'static str)],
 }
 
-static XY: RTreeClass<2> = RTreeClass {
-    extent: Extent::from_geometry,
+static XY_CLASS: RTreeClass<2> = RTreeClass {
+    compute_extent: Extent::from_geometry,
     is_geography: false,
-    distances: &[
-        (DISTANCE, "<->", "geometry_distance_centroid"),
-        (BOX_DISTANCE, "<#>", "geometry_distance_box"),
+    distance_operators: &[
+        (DISTANCE_STRATEGY, "<->", "geometry_distance_centroid"),
+        (BOX_DISTANCE_STRATEGY, "<#>", "geometry_distance_box"),
     ],
 };
-static XYZ: RTreeClass<3> = RTreeClass { extent: Extent::from_geometry, is_geography: false, distances: &[] };
-static XYZM: RTreeClass<4> = RTreeClass {
-    extent: Extent::from_geometry,
+static XYZ_CLASS: RTreeClass<3> =
+    RTreeClass { compute_extent: Extent::from_geometry, is_geography: false, distance_operators: &[] };
+static XYZM_CLASS: RTreeClass<4> = RTreeClass {
+    compute_extent: Extent::from_geometry,
     is_geography: false,
-    distances: &[
-        (DISTANCE, "<<->>", "geometry_distance_centroid_nd"),
-        (TRAJECTORY_DISTANCE, "|=|", "geometry_distance_cpa"),
+    distance_operators: &[
+        (DISTANCE_STRATEGY, "<<->>", "geometry_distance_centroid_nd"),
+        (TRAJECTORY_DISTANCE_STRATEGY, "|=|", "geometry_distance_cpa"),
     ],
 };
-static GEOGRAPHY: RTreeClass<3> = RTreeClass {
-    extent: Extent::from_geography,
+static GEOGRAPHY_CLASS: RTreeClass<3> = RTreeClass {
+    compute_extent: Extent::from_geography,
     is_geography: true,
-    distances: &[(DISTANCE, "<->", "geography_distance_knn")],
+    distance_operators: &[(DISTANCE_STRATEGY, "<->", "geography_distance_knn")],
 };
 
-pub fn define(x: &mut Definition) {
-    XY.define(x, GIST, "gist_geometry_ops_2d");
-    XY.define(x, SPGIST, "spgist_geometry_ops_2d");
-    XY.define(x, BRIN, "brin_geometry_inclusion_ops_2d");
-    XYZ.define(x, SPGIST, "spgist_geometry_ops_3d");
-    XYZM.define(x, GIST, "gist_geometry_ops_nd");
-    XYZM.define(x, SPGIST, "spgist_geometry_ops_nd");
-    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_3d");
-    XYZM.define(x, BRIN, "brin_geometry_inclusion_ops_4d");
-    GEOGRAPHY.define(x, GIST, "gist_geography_ops");
-    GEOGRAPHY.define(x, SPGIST, "spgist_geography_ops_nd");
-    GEOGRAPHY.define(x, BRIN, "brin_geography_inclusion_ops");
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    XY_CLASS.define_objects(x, GIST, "gist_geometry_ops_2d");
+    XY_CLASS.define_objects(x, SPGIST, "spgist_geometry_ops_2d");
+    XY_CLASS.define_objects(x, BRIN, "brin_geometry_inclusion_ops_2d");
+    XYZ_CLASS.define_objects(x, SPGIST, "spgist_geometry_ops_3d");
+    XYZM_CLASS.define_objects(x, GIST, "gist_geometry_ops_nd");
+    XYZM_CLASS.define_objects(x, SPGIST, "spgist_geometry_ops_nd");
+    XYZM_CLASS.define_objects(x, BRIN, "brin_geometry_inclusion_ops_3d");
+    XYZM_CLASS.define_objects(x, BRIN, "brin_geometry_inclusion_ops_4d");
+    GEOGRAPHY_CLASS.define_objects(x, GIST, "gist_geography_ops");
+    GEOGRAPHY_CLASS.define_objects(x, SPGIST, "spgist_geography_ops_nd");
+    GEOGRAPHY_CLASS.define_objects(x, BRIN, "brin_geography_inclusion_ops");
 }
 
 impl<const N: usize> RTreeClass<N> {
-    fn define(&'static self, x: &mut Definition, method: Oid, name: &str) {
+    fn define_objects(&'static self, x: &mut ExtensionDefinition, method: Oid, name: &str) {
         let (support, type_name) =
             (format!("{name}_consistent"), if self.is_geography { "geography" } else { "geometry" });
-        x.declare(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(self)));
+        x.declare_function(&format!("{support}(internal) bool"), Some(ExtensionSymbol::Gist(self)));
         let class = x.operator_class(name, method, type_name, vec![(1, support)]);
         class.is_default = N == 2 || self.is_geography;
         if self.is_geography {
-            class.operators.push((OVERLAPS, "&&", type_name));
+            class.operators.push((OVERLAPS_STRATEGY, "&&", type_name));
         } else {
-            let own = BOX_OPERATORS.iter().filter(|operator| operator.axes == N);
+            let own = BOX_OPERATORS.iter().filter(|operator| operator.axis_count == N);
             class.operators.extend(own.map(|operator| (operator.strategy, operator.name, type_name)));
         }
         if method != BRIN {
-            class
-                .operators
-                .extend(self.distances.iter().map(|&(strategy, name, _)| (strategy, name, type_name)));
+            class.operators.extend(
+                self.distance_operators.iter().map(|&(strategy, name, _)| (strategy, name, type_name)),
+            );
         }
     }
 }
 
 impl<const N: usize> GistClass for RTreeClass<N> {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        (self.extent)(value).map(|extent| extent.write(out))
+        (self.compute_extent)(value).map(|extent| extent.write(out))
     }
 
     /// Encodes a query. For a distance strategy, the key is followed by the sphere's radius or by the number of axes to
     /// measure.
-    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         self.compress(value, out)?;
         match strategy {
-            DISTANCE if self.is_geography => out.extend(
-                Spheroid::for_srid(env, StoredGeometry::from_datum(value)?.srid)?.radius().to_le_bytes(),
+            DISTANCE_STRATEGY if self.is_geography => out.extend(
+                Spheroid::for_srid(env, StoredGeometry::from_datum(value)?.srid)?.mean_radius().to_le_bytes(),
             ),
-            DISTANCE | BOX_DISTANCE => out.push(N as u8),
-            TRAJECTORY_DISTANCE => out.push(2),
+            DISTANCE_STRATEGY | BOX_DISTANCE_STRATEGY => out.push(N as u8),
+            TRAJECTORY_DISTANCE_STRATEGY => out.push(2),
             _ => {}
         }
         Ok(())
@@ -107,7 +108,11 @@ impl<const N: usize> GistClass for RTreeClass<N> {
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (key, query) = (Extent::<N>::read(key), Extent::read(query));
-        if is_leaf { box_operator_holds(key, strategy, query) } else { may_hold_inside(key, strategy, query) }
+        if is_leaf {
+            evaluate_box_operator(key, strategy, query)
+        } else {
+            may_match_inner_box(key, strategy, query)
+        }
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
@@ -134,7 +139,7 @@ impl<const N: usize> GistClass for RTreeClass<N> {
     }
 
     fn distance_strategy(&self, function: &str) -> Option<i16> {
-        self.distances.iter().find(|(.., own)| *own == function).map(|(strategy, ..)| *strategy)
+        self.distance_operators.iter().find(|(.., own)| *own == function).map(|(strategy, ..)| *strategy)
     }
 
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
@@ -149,7 +154,7 @@ impl<const N: usize> GistClass for RTreeClass<N> {
             }
     }
 
-    fn curve(&self) -> Option<Curve> {
+    fn space_filling_curve(&self) -> Option<SpaceFillingCurveFn> {
         Some(if self.is_geography { spherical_curve_position } else { planar_curve_position })
     }
 }
@@ -179,5 +184,5 @@ fn spherical_curve_position(key: &[u8]) -> u64 {
 /// Returns the Hilbert curve position of a point with ordinates between -1 and 1, within one of 64 squares.
 fn hilbert_position(square: u32, at: [f64; 2]) -> u64 {
     let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
-    u64::from(square) << 58 | hilbert(x, y) >> 6
+    u64::from(square) << 58 | hilbert_distance(x, y) >> 6
 }

@@ -1,154 +1,162 @@
 //! The bounding box operators and the distance operators.
 
-use super::COST;
+use super::SHAPE_FUNCTION_COST;
 use super::extent::Extent;
 use crate::calls::guard;
 use crate::model::Geometry;
-use crate::planar::measure_near;
+use crate::planar::nearest_m_value;
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::call;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::calls::call_built_in;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, arg};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
 
-pub const LEFT: i16 = 1;
-pub const OVER_LEFT: i16 = 2;
-pub const OVERLAPS: i16 = 3;
-pub const OVER_RIGHT: i16 = 4;
-pub const RIGHT: i16 = 5;
-pub const SAME: i16 = 6;
-pub const CONTAINS: i16 = 7;
-pub const WITHIN: i16 = 8;
-pub const OVER_BELOW: i16 = 9;
-pub const BELOW: i16 = 10;
-pub const ABOVE: i16 = 11;
-pub const OVER_ABOVE: i16 = 12;
+pub const LEFT_STRATEGY: i16 = 1;
+pub const OVER_LEFT_STRATEGY: i16 = 2;
+pub const OVERLAPS_STRATEGY: i16 = 3;
+pub const OVER_RIGHT_STRATEGY: i16 = 4;
+pub const RIGHT_STRATEGY: i16 = 5;
+pub const SAME_STRATEGY: i16 = 6;
+pub const CONTAINS_STRATEGY: i16 = 7;
+pub const WITHIN_STRATEGY: i16 = 8;
+pub const OVER_BELOW_STRATEGY: i16 = 9;
+pub const BELOW_STRATEGY: i16 = 10;
+pub const ABOVE_STRATEGY: i16 = 11;
+pub const OVER_ABOVE_STRATEGY: i16 = 12;
 
 /// An operator that compares the bounding boxes of two geometries.
 pub struct BoxOperator {
-    pub axes: usize,
+    pub axis_count: usize,
     pub strategy: i16,
     pub name: &'static str,
     commutator: &'static str,
     function: &'static str,
-    code: ScalarFn,
+    implementation: ScalarFn,
 }
 
 pub const BOX_OPERATORS: [BoxOperator; 20] = [
-    operator::<2, LEFT>("left", "<<", ">>"),
-    operator::<2, OVER_LEFT>("overleft", "&<", ""),
-    operator::<2, OVERLAPS>("overlaps", "&&", "&&"),
-    operator::<2, OVER_RIGHT>("overright", "&>", ""),
-    operator::<2, RIGHT>("right", ">>", "<<"),
-    operator::<2, SAME>("same", "~=", "~="),
-    operator::<2, CONTAINS>("contains", "~", "@"),
-    operator::<2, WITHIN>("within", "@", "~"),
-    operator::<2, OVER_BELOW>("overbelow", "&<|", ""),
-    operator::<2, BELOW>("below", "<<|", "|>>"),
-    operator::<2, ABOVE>("above", "|>>", "<<|"),
-    operator::<2, OVER_ABOVE>("overabove", "|&>", ""),
-    operator::<3, OVERLAPS>("overlaps_3d", "&/&", "&/&"),
-    operator::<3, SAME>("same_3d", "~==", "~=="),
-    operator::<3, CONTAINS>("contains_3d", "@>>", "<<@"),
-    operator::<3, WITHIN>("contained_3d", "<<@", "@>>"),
-    operator::<4, OVERLAPS>("overlaps_nd", "&&&", "&&&"),
-    operator::<4, SAME>("same_nd", "~~=", "~~="),
-    operator::<4, CONTAINS>("contains_nd", "~~", "@@"),
-    operator::<4, WITHIN>("within_nd", "@@", "~~"),
+    box_operator::<2, LEFT_STRATEGY>("left", "<<", ">>"),
+    box_operator::<2, OVER_LEFT_STRATEGY>("overleft", "&<", ""),
+    box_operator::<2, OVERLAPS_STRATEGY>("overlaps", "&&", "&&"),
+    box_operator::<2, OVER_RIGHT_STRATEGY>("overright", "&>", ""),
+    box_operator::<2, RIGHT_STRATEGY>("right", ">>", "<<"),
+    box_operator::<2, SAME_STRATEGY>("same", "~=", "~="),
+    box_operator::<2, CONTAINS_STRATEGY>("contains", "~", "@"),
+    box_operator::<2, WITHIN_STRATEGY>("within", "@", "~"),
+    box_operator::<2, OVER_BELOW_STRATEGY>("overbelow", "&<|", ""),
+    box_operator::<2, BELOW_STRATEGY>("below", "<<|", "|>>"),
+    box_operator::<2, ABOVE_STRATEGY>("above", "|>>", "<<|"),
+    box_operator::<2, OVER_ABOVE_STRATEGY>("overabove", "|&>", ""),
+    box_operator::<3, OVERLAPS_STRATEGY>("overlaps_3d", "&/&", "&/&"),
+    box_operator::<3, SAME_STRATEGY>("same_3d", "~==", "~=="),
+    box_operator::<3, CONTAINS_STRATEGY>("contains_3d", "@>>", "<<@"),
+    box_operator::<3, WITHIN_STRATEGY>("contained_3d", "<<@", "@>>"),
+    box_operator::<4, OVERLAPS_STRATEGY>("overlaps_nd", "&&&", "&&&"),
+    box_operator::<4, SAME_STRATEGY>("same_nd", "~~=", "~~="),
+    box_operator::<4, CONTAINS_STRATEGY>("contains_nd", "~~", "@@"),
+    box_operator::<4, WITHIN_STRATEGY>("within_nd", "@@", "~~"),
 ];
 
-const PLANAR_DISTANCE: &str = "postgis:st_distance(geometry,geometry)";
+const PLANAR_DISTANCE_SYMBOL: &str = "postgis:st_distance(geometry,geometry)";
 
-pub fn define(x: &mut Definition) {
-    for BoxOperator { strategy, name, commutator, function, code, .. } in BOX_OPERATORS {
-        let estimator = if matches!(strategy, OVERLAPS | SAME..=WITHIN) { "geometry_" } else { "position" };
-        x.function(&format!("geometry_{function}(geom1 geometry, geom2 geometry) bool"), code)
-            .comparison(name, commutator, "", estimator);
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    for BoxOperator { strategy, name, commutator, function, implementation, .. } in BOX_OPERATORS {
+        let estimator = if matches!(strategy, OVERLAPS_STRATEGY | SAME_STRATEGY..=WITHIN_STRATEGY) {
+            "geometry_"
+        } else {
+            "position"
+        };
+        x.function(&format!("geometry_{function}(geom1 geometry, geom2 geometry) bool"), implementation)
+            .comparison_operator(name, commutator, "", estimator);
     }
     let mut distance = |function: &str, name, cost, code| {
         let signature = format!("geometry_distance_{function}(geom1 geometry, geom2 geometry) float8");
         x.function(&signature, code).cost(cost).operator_with_commutator(name, name);
     };
-    distance("centroid", "<->", COST, |ctx, args| call(ctx, PLANAR_DISTANCE, args));
+    distance("centroid", "<->", SHAPE_FUNCTION_COST, |ctx, args| {
+        call_built_in(ctx, PLANAR_DISTANCE_SYMBOL, args)
+    });
     distance(
         "box",
         "<#>",
         1.0,
         scalar!(|a: &Datum, b: &Datum| Extent::<2>::from_geometry(a)?.distance(Extent::from_geometry(b)?, 2)),
     );
-    distance("centroid_nd", "<<->>", COST, |ctx, args| guard(|| distance_nd(ctx, args)));
-    distance("cpa", "|=|", COST, |ctx, args| call(ctx, "postgis:st_distancecpa(geometry,geometry)", args));
+    distance("centroid_nd", "<<->>", SHAPE_FUNCTION_COST, |ctx, args| guard(|| distance_nd(ctx, args)));
+    distance("cpa", "|=|", SHAPE_FUNCTION_COST, |ctx, args| {
+        call_built_in(ctx, "postgis:st_distancecpa(geometry,geometry)", args)
+    });
 }
 
 /// Evaluates the bounding box operator with the given strategy number on `a` and `b`.
-pub fn box_operator_holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
-    let axis = usize::from(strategy >= OVER_BELOW);
+pub fn evaluate_box_operator<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+    let axis = usize::from(strategy >= OVER_BELOW_STRATEGY);
     let ([low, high], [other_low, other_high]) = (a.0[axis], b.0[axis]);
     match strategy {
-        SAME => a.is_same(b),
+        SAME_STRATEGY => a.is_same(b),
         _ if a.is_empty() || b.is_empty() => false,
-        LEFT | BELOW => high < other_low,
-        OVER_LEFT | OVER_BELOW => high <= other_high,
-        OVER_RIGHT | OVER_ABOVE => low >= other_low,
-        RIGHT | ABOVE => low > other_high,
-        CONTAINS => a.contains(b),
-        WITHIN => b.contains(a),
+        LEFT_STRATEGY | BELOW_STRATEGY => high < other_low,
+        OVER_LEFT_STRATEGY | OVER_BELOW_STRATEGY => high <= other_high,
+        OVER_RIGHT_STRATEGY | OVER_ABOVE_STRATEGY => low >= other_low,
+        RIGHT_STRATEGY | ABOVE_STRATEGY => low > other_high,
+        CONTAINS_STRATEGY => a.contains(b),
+        WITHIN_STRATEGY => b.contains(a),
         _ => a.overlaps(b),
     }
 }
 
 /// Whether a bounding box operator could be true for `b` and some box contained in `around`. See
 /// [`evaluate_box_operator`].
-pub fn may_hold_inside<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+pub fn may_match_inner_box<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let opposite = match strategy {
-        LEFT => OVER_RIGHT,
-        OVER_LEFT => RIGHT,
-        OVER_RIGHT => LEFT,
-        RIGHT => OVER_LEFT,
-        BELOW => OVER_ABOVE,
-        OVER_BELOW => ABOVE,
-        OVER_ABOVE => BELOW,
-        ABOVE => OVER_BELOW,
-        SAME if b.is_empty() => return true,
-        SAME | CONTAINS => return around.contains(b),
+        LEFT_STRATEGY => OVER_RIGHT_STRATEGY,
+        OVER_LEFT_STRATEGY => RIGHT_STRATEGY,
+        OVER_RIGHT_STRATEGY => LEFT_STRATEGY,
+        RIGHT_STRATEGY => OVER_LEFT_STRATEGY,
+        BELOW_STRATEGY => OVER_ABOVE_STRATEGY,
+        OVER_BELOW_STRATEGY => ABOVE_STRATEGY,
+        OVER_ABOVE_STRATEGY => BELOW_STRATEGY,
+        ABOVE_STRATEGY => OVER_BELOW_STRATEGY,
+        SAME_STRATEGY if b.is_empty() => return true,
+        SAME_STRATEGY | CONTAINS_STRATEGY => return around.contains(b),
         _ => return around.overlaps(b),
     };
-    !box_operator_holds(around, opposite, b)
+    !evaluate_box_operator(around, opposite, b)
 }
 
-const fn operator<const N: usize, const STRATEGY: i16>(
+const fn box_operator<const N: usize, const STRATEGY: i16>(
     function: &'static str,
     name: &'static str,
     commutator: &'static str,
 ) -> BoxOperator {
-    let code: ScalarFn = scalar!(|a: &Datum, b: &Datum| box_operator_holds(
+    let implementation: ScalarFn = scalar!(|a: &Datum, b: &Datum| evaluate_box_operator(
         Extent::<N>::from_geometry(a)?,
         STRATEGY,
         Extent::from_geometry(b)?
     ));
-    BoxOperator { axes: N, strategy: STRATEGY, name, commutator, function, code }
+    BoxOperator { axis_count: N, strategy: STRATEGY, name, commutator, function, implementation }
 }
 
 /// Implements the n-dimensional distance, over the ordinates that both geometries have. M is compared at the points
 /// that are closest in the other ordinates.
 fn distance_nd(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (a, b): (Geometry, Geometry) = (arg(args, 0)?, arg(args, 1)?);
-    let has_z = a.dims.z && b.dims.z;
+    let has_z = a.dims.has_z && b.dims.has_z;
     let (distance, line) = match has_z {
         true => ("postgis:st_3ddistance(geometry,geometry)", "postgis:st_3dshortestline(geometry,geometry)"),
-        false => (PLANAR_DISTANCE, "postgis:st_shortestline(geometry,geometry)"),
+        false => (PLANAR_DISTANCE_SYMBOL, "postgis:st_shortestline(geometry,geometry)"),
     };
-    let in_space = call(ctx, distance, args)?;
-    if in_space.is_null() || !(a.dims.m && b.dims.m) {
+    let in_space = call_built_in(ctx, distance, args)?;
+    if in_space.is_null() || !(a.dims.has_m && b.dims.has_m) {
         return Ok(in_space);
     }
-    let line = Geometry::from_datum(&call(ctx, line, args)?)?;
+    let line = Geometry::from_datum(&call_built_in(ctx, line, args)?)?;
     let measures = [a.shape, b.shape].into_iter().zip(line.shape.coords()).map(|(mut shape, end)| {
         if !has_z {
             shape.edit_coords(|at| at.z = 0.0);
         }
-        measure_near(&shape, end)
+        nearest_m_value(&shape, end)
     });
     Ok(Datum::Float8(f64::from_datum(&in_space)?.hypot(measures.reduce(|a, b| a - b).unwrap_or(0.0))))
 }

@@ -1,15 +1,15 @@
 //! `spatial_ref_sys` and ST_Transform. Each row of the table is read at most once per statement.
 
-use super::COST;
+use super::SHAPE_FUNCTION_COST;
 use super::epsg;
 use super::system::ReferenceSystem;
 use crate::calls::{error, guard};
-use crate::model::{Geometry, WGS84};
+use crate::model::{Geometry, WGS84_SRID};
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::{record, rows};
-use redoubt_extensions::definition::Definition;
-use redoubt_functions::extension::{arg, cached};
+use redoubt_extensions::calls::{build_record, build_rows};
+use redoubt_extensions::definition::ExtensionDefinition;
+use redoubt_functions::extension::{arg, cached_for_statement};
 use redoubt_functions::{CallContext, Datum, Env, RegKind, Rows, ScalarFn};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use std::rc::Rc;
 /// one.
 const MAX_CACHED_PROJ_STRINGS: usize = 64;
 /// The legacy SRID of Web Mercator, which PostGIS also includes, under a different authority.
-const OLD_WEB_MERCATOR: i32 = 900_913;
+const LEGACY_WEB_MERCATOR_SRID: i32 = 900_913;
 
 struct SpatialRefRow {
     authority: Option<(String, i32)>,
@@ -30,16 +30,16 @@ struct SpatialRefRow {
 
 #[derive(Default)]
 struct SpatialRefCache {
-    rows: RefCell<BTreeMap<i32, Rc<SpatialRefRow>>>,
-    texts: RefCell<BTreeMap<String, Rc<ReferenceSystem>>>,
+    rows_by_srid: RefCell<BTreeMap<i32, Rc<SpatialRefRow>>>,
+    systems_by_proj_string: RefCell<BTreeMap<String, Rc<ReferenceSystem>>>,
 }
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_transform(geometry, int4) geometry",
         scalar!(ctx, |g: Geometry, srid: i32| transform(ctx.env, g, srid)),
     )
-    .cost(COST);
+    .cost(SHAPE_FUNCTION_COST);
     x.function(
         "st_transform(geom geometry, to_proj text) geometry",
         scalar!(ctx, |g: Geometry, to: &str| transform_between(
@@ -49,17 +49,17 @@ pub fn define(x: &mut Definition) {
             0
         )),
     )
-    .cost(COST);
+    .cost(SHAPE_FUNCTION_COST);
     x.function(
         "st_transform(geom geometry, from_proj text, to_srid int4) geometry",
         scalar!(ctx, |g: Geometry, from: &str, srid: i32| transform_between(
             ctx.env,
-            [system_from_proj_string(ctx.env, from)?, system(ctx.env, srid)?],
+            [system_from_proj_string(ctx.env, from)?, system_for_srid(ctx.env, srid)?],
             g,
             srid
         )),
     )
-    .cost(COST);
+    .cost(SHAPE_FUNCTION_COST);
     let by_texts: ScalarFn = scalar!(ctx, |g: Geometry, from: &str, to: &str, srid: Option<i32>| {
         transform_between(
             ctx.env,
@@ -68,11 +68,13 @@ pub fn define(x: &mut Definition) {
             srid.unwrap_or(0),
         )
     });
-    x.function("st_transform(geom geometry, from_proj text, to_proj text) geometry", by_texts).cost(COST);
-    x.function("postgis_transform_geometry(geom geometry, text, text, int4) geometry", by_texts).cost(COST);
+    x.function("st_transform(geom geometry, from_proj text, to_proj text) geometry", by_texts)
+        .cost(SHAPE_FUNCTION_COST);
+    x.function("postgis_transform_geometry(geom geometry, text, text, int4) geometry", by_texts)
+        .cost(SHAPE_FUNCTION_COST);
     x.function(
         "get_proj4_from_srid(int4) text",
-        scalar!(ctx, |srid: i32| row(ctx.env, srid)?.and_then(|row| row.proj.clone())),
+        scalar!(ctx, |srid: i32| cached_spatial_ref_row(ctx.env, srid)?.and_then(|row| row.proj.clone())),
     );
     x.set_returning_function(
         "_postgis_built_in_systems(out srid int4, out auth_name text, out auth_srid int4, out srtext text, out proj4text text) setof record",
@@ -80,7 +82,7 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "_postgis_is_built_in(text, int4) bool",
-        scalar!(|authority: &str, code: i32| epsg::find(authority, code).is_some()),
+        scalar!(|authority: &str, code: i32| epsg::find_system(authority, code).is_some()),
     );
     x.function("_postgis_dump_condition() text", scalar!(|| dump_condition()));
     x.scripts.insert(0, include_str!("spatial_ref_sys.sql"));
@@ -88,13 +90,13 @@ pub fn define(x: &mut Definition) {
 
 /// Whether a reference system uses longitude and latitude.
 pub fn is_geographic(env: &dyn Env, srid: i32) -> PgResult<bool> {
-    Ok(srid == WGS84 || system(env, srid)?.is_geographic())
+    Ok(srid == WGS84_SRID || system_for_srid(env, srid)?.is_geographic())
 }
 
 /// Whether a reference system's first axis is latitude or northing. The WKT 1 of such a system usually does not list
 /// its axes.
 pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
-    let row = row(env, srid)?;
+    let row = cached_spatial_ref_row(env, srid)?;
     let Some(wkt) = row.as_ref().and_then(|row| row.wkt.as_ref()).filter(|wkt| !wkt.is_empty()) else {
         return is_geographic(env, srid);
     };
@@ -112,16 +114,16 @@ pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
 }
 
 /// Returns the authority that defined a reference system, and the system's code in that authority.
-pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
-    Ok(row(env, srid)?.and_then(|row| row.authority.clone()))
+pub fn authority_and_code(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
+    Ok(cached_spatial_ref_row(env, srid)?.and_then(|row| row.authority.clone()))
 }
 
 /// Looks up an SRID by authority and code. This is the inverse of [`authority_and_code`].
 pub fn srid_for_authority_code(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
-    if authority(env, code)? == Some((name.into(), code)) {
+    if authority_and_code(env, code)? == Some((name.into(), code)) {
         return Ok(Some(code));
     }
-    let rows = select(env, "auth_srid", code)?;
+    let rows = query_spatial_ref_sys(env, "auth_srid", code)?;
     rows.iter().find(|row| row[0].as_str().is_ok_and(|own| own == name)).map(|row| arg(row, 4)).transpose()
 }
 
@@ -130,16 +132,25 @@ pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geome
     match srid {
         0 => Err(error("cannot transform to the unknown system, SRID 0")),
         _ if srid == geometry.srid => Ok(geometry),
-        _ => transform_between(env, [source_system(env, &geometry)?, system(env, srid)?], geometry, srid),
+        _ => transform_between(
+            env,
+            [source_system(env, &geometry)?, system_for_srid(env, srid)?],
+            geometry,
+            srid,
+        ),
     }
 }
 
 /// Returns the reference system for an SRID. It uses the built-in definition if the authority's code is known, and
 /// otherwise the row's PROJ string or WKT.
-pub fn system(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>> {
-    let row =
-        row(env, srid)?.ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
-    let make = || match row.authority.as_ref().and_then(|(authority, code)| epsg::find(authority, *code)) {
+pub fn system_for_srid(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>> {
+    let row = cached_spatial_ref_row(env, srid)?
+        .ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
+    let make = || match row
+        .authority
+        .as_ref()
+        .and_then(|(authority, code)| epsg::find_system(authority, *code))
+    {
         Some(entry) => ReferenceSystem::from_entry(entry),
         None => ReferenceSystem::parse(
             row.proj.iter().chain(&row.wkt).find(|text| !text.trim().is_empty()).map_or("", String::as_str),
@@ -152,7 +163,7 @@ fn source_system(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<ReferenceSys
     if geometry.srid == 0 {
         Err(error("ST_Transform: Input geometry has unknown (0) SRID"))
     } else {
-        system(env, geometry.srid)
+        system_for_srid(env, geometry.srid)
     }
 }
 
@@ -166,8 +177,8 @@ fn transform_between(
 }
 
 fn system_from_proj_string(env: &dyn Env, text: &str) -> PgResult<Rc<ReferenceSystem>> {
-    let known = cached::<SpatialRefCache>(env);
-    let mut texts = known.texts.borrow_mut();
+    let known = cached_for_statement::<SpatialRefCache>(env);
+    let mut texts = known.systems_by_proj_string.borrow_mut();
     if !texts.contains_key(text) {
         if texts.len() == MAX_CACHED_PROJ_STRINGS {
             texts.clear();
@@ -177,12 +188,12 @@ fn system_from_proj_string(env: &dyn Env, text: &str) -> PgResult<Rc<ReferenceSy
     Ok(texts[text].clone())
 }
 
-fn row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<SpatialRefRow>>> {
-    let known = cached::<SpatialRefCache>(env);
-    if let Some(row) = known.rows.borrow().get(&srid) {
+fn cached_spatial_ref_row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<SpatialRefRow>>> {
+    let known = cached_for_statement::<SpatialRefCache>(env);
+    if let Some(row) = known.rows_by_srid.borrow().get(&srid) {
         return Ok(Some(row.clone()));
     }
-    let Some(values) = select(env, "srid", srid)?.pop() else { return Ok(None) };
+    let Some(values) = query_spatial_ref_sys(env, "srid", srid)?.pop() else { return Ok(None) };
     let text = |at| arg::<Option<&str>>(&values, at).map(|text| text.map(String::from));
     let row = Rc::new(SpatialRefRow {
         authority: text(0)?.zip(arg(&values, 1)?),
@@ -190,44 +201,44 @@ fn row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<SpatialRefRow>>> {
         wkt: text(3)?,
         system: OnceCell::new(),
     });
-    known.rows.borrow_mut().insert(srid, row.clone());
+    known.rows_by_srid.borrow_mut().insert(srid, row.clone());
     Ok(Some(row))
 }
 
-fn select(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> {
+fn query_spatial_ref_sys(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> {
     let schema = env
         .extension_schema(crate::EXTENSION.name)?
         .ok_or_else(|| error("spatial_ref_sys cannot be read here"))?;
     // A query must run on behalf of some function. A type's input routine has no calling function, so use one of the
     // extension's.
-    let function =
+    let function_oid =
         env.reg_lookup(RegKind::Procedure, &format!("{schema}.get_proj4_from_srid(integer)"))?.unwrap_or(0);
     let query = format!(
         "SELECT auth_name, auth_srid, proj4text, srtext, srid FROM {schema}.spatial_ref_sys \
          WHERE {column} OPERATOR(pg_catalog.=) '{value}'"
     );
-    Ok(env.select(&CallContext { function, ..CallContext::new(env) }, &query)?.1)
+    Ok(env.run_select(&CallContext { function_oid, ..CallContext::new(env) }, &query)?.1)
 }
 
 /// Returns the WHERE clause that selects the rows of `spatial_ref_sys` that are not built in. It calls no
 /// Redoubt-specific functions, because it also runs on real PostGIS when an imported database is replicated back to its
 /// source.
 fn dump_condition() -> String {
-    let codes = Vec::from_iter(epsg::SYSTEMS.keys().copied());
+    let codes = Vec::from_iter(epsg::SYSTEMS_BY_SRID.keys().copied());
     let bounds = Vec::from_iter(
         codes.chunk_by(|a, b| a + 1 == *b).map(|run| format!("{},{}", run[0], run[run.len() - 1] + 1)),
     )
     .join(",");
     format!(
-        "WHERE srid <> {OLD_WEB_MERCATOR} AND (auth_name IN ('EPSG', 'ESRI') AND auth_srid = srid \
+        "WHERE srid <> {LEGACY_WEB_MERCATOR_SRID} AND (auth_name IN ('EPSG', 'ESRI') AND auth_srid = srid \
          AND width_bucket(srid, '{{{bounds}}}'::integer[]) % 2 = 1) IS NOT TRUE"
     )
 }
 
 fn built_in_systems(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = ctx.result_desc.ok_or_else(|| error("this function can be called only in FROM"))?;
-    rows(epsg::rows().into_iter().map(|(srid, authority, code, wkt, proj)| {
-        record(
+    build_rows(epsg::spatial_ref_sys_rows().into_iter().map(|(srid, authority, code, wkt, proj)| {
+        build_record(
             ctx.result_type,
             desc,
             vec![

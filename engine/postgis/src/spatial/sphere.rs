@@ -8,10 +8,10 @@ use std::f64::consts::PI;
 use std::ops::{Add, Mul, Sub};
 
 /// Points that are at most this many radians apart are considered equal. On Earth this is about 0.1 µm.
-pub const TOLERANCE: f64 = 2e-14;
+pub const TOLERANCE_RADIANS: f64 = 2e-14;
 
 /// The six points at which the coordinate axes intersect the sphere.
-pub const AXES: [Vector; 6] = [
+pub const AXIS_POINTS: [Vector; 6] = [
     Vector([1.0, 0.0, 0.0]),
     Vector([-1.0, 0.0, 0.0]),
     Vector([0.0, 1.0, 0.0]),
@@ -66,7 +66,7 @@ impl Vector {
         self.dot(self).sqrt()
     }
 
-    pub fn unit(self) -> Vector {
+    pub fn normalized(self) -> Vector {
         self * self.length().recip()
     }
 }
@@ -97,21 +97,21 @@ impl Mul<f64> for Vector {
 
 impl Edge {
     /// Returns the straight-line distance between the edge's end points.
-    pub fn chord(self) -> f64 {
+    pub fn chord_length(self) -> f64 {
         (self.1 - self.0).length()
     }
 
-    pub fn radians(self) -> f64 {
-        2.0 * self.chord().atan2((self.0 + self.1).length())
+    pub fn length_radians(self) -> f64 {
+        2.0 * self.chord_length().atan2((self.0 + self.1).length())
     }
 
     /// Whether the end points are antipodal, in which case there is no unique shorter arc.
     pub fn is_antipodal(self) -> bool {
-        (self.0 + self.1).length() <= TOLERANCE
+        (self.0 + self.1).length() <= TOLERANCE_RADIANS
     }
 
-    pub fn middle(self) -> Vector {
-        (self.0 + self.1).unit()
+    pub fn midpoint(self) -> Vector {
+        (self.0 + self.1).normalized()
     }
 
     /// Returns the pole of the great circle on the edge's left, or `None` if the edge is a single point. Subtracting
@@ -119,56 +119,61 @@ impl Edge {
     pub fn pole(self) -> Option<Vector> {
         count_steps(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
-        (normal.length() > TOLERANCE).then(|| normal.unit())
+        (normal.length() > TOLERANCE_RADIANS).then(|| normal.normalized())
     }
 
     /// Returns the point on the edge that is closest to `to`.
-    pub fn nearest_to(self, to: Vector) -> Vector {
-        let nearer_end =
-            || if Edge(self.0, to).chord() <= Edge(self.1, to).chord() { self.0 } else { self.1 };
-        self.pole().and_then(|pole| self.foot(pole, to)).unwrap_or_else(nearer_end)
+    pub fn nearest_point(self, to: Vector) -> Vector {
+        let nearer_end = || {
+            if Edge(self.0, to).chord_length() <= Edge(self.1, to).chord_length() { self.0 } else { self.1 }
+        };
+        self.pole().and_then(|pole| self.perpendicular_foot(pole, to)).unwrap_or_else(nearer_end)
     }
 
     /// Returns the edge's end points, and the points between them that are extreme along an axis.
-    pub fn extremes(self) -> impl Iterator<Item = Vector> {
+    pub fn extreme_points(self) -> impl Iterator<Item = Vector> {
         let pole = self.pole();
-        AXES.into_iter().filter_map(move |axis| self.foot(pole?, axis)).chain([self.0, self.1])
+        AXIS_POINTS
+            .into_iter()
+            .filter_map(move |axis| self.perpendicular_foot(pole?, axis))
+            .chain([self.0, self.1])
     }
 
     /// Returns the point at which `other` crosses from one side of this edge to the other.
-    pub fn crossing(self, other: Edge) -> Option<Vector> {
-        self.crossing_with_pole(self.pole()?, other)
+    pub fn crossing_point(self, other: Edge) -> Option<Vector> {
+        self.crossing_point_given_pole(self.pole()?, other)
     }
 
     /// Returns the shortest arc from this edge to another one.
-    pub fn shortest_arc_to(self, other: Edge) -> Edge {
-        if let Some(at) = self.crossing(other) {
+    pub fn shortest_connecting_arc(self, other: Edge) -> Edge {
+        if let Some(at) = self.crossing_point(other) {
             return Edge(at, at);
         }
-        let [a, b] = [self.0, self.1].map(|end| Edge(end, other.nearest_to(end)));
-        let [c, d] = [other.0, other.1].map(|end| Edge(self.nearest_to(end), end));
+        let [a, b] = [self.0, self.1].map(|end| Edge(end, other.nearest_point(end)));
+        let [c, d] = [other.0, other.1].map(|end| Edge(self.nearest_point(end), end));
         a.shorter(b).shorter(c.shorter(d))
     }
 
     pub fn shorter(self, other: Edge) -> Edge {
-        if other.chord() < self.chord() { other } else { self }
+        if other.chord_length() < self.chord_length() { other } else { self }
     }
 
     /// Returns the point at which `other` crosses this edge, given the pole of this edge's great circle. An end point
     /// that lies on the great circle counts as being on its right, so a path through that point crosses only once.
-    fn crossing_with_pole(self, pole: Vector, other: Edge) -> Option<Vector> {
+    fn crossing_point_given_pole(self, pole: Vector, other: Edge) -> Option<Vector> {
         let (from, to) = (pole.dot(other.0), pole.dot(other.1));
-        let at = ((from > 0.0) != (to > 0.0)).then(|| (other.0 * to.abs() + other.1 * from.abs()).unit())?;
-        self.spans(pole, at).then_some(at)
+        let at =
+            ((from > 0.0) != (to > 0.0)).then(|| (other.0 * to.abs() + other.1 * from.abs()).normalized())?;
+        self.covers_point(pole, at).then_some(at)
     }
 
     /// Returns the foot of the perpendicular from a point to the great circle, if it lies on the edge.
-    fn foot(self, pole: Vector, from: Vector) -> Option<Vector> {
-        let foot = pole.cross(from).cross(pole).unit();
-        self.spans(pole, foot).then_some(foot)
+    fn perpendicular_foot(self, pole: Vector, from: Vector) -> Option<Vector> {
+        let foot = pole.cross(from).cross(pole).normalized();
+        self.covers_point(pole, foot).then_some(foot)
     }
 
-    fn spans(self, pole: Vector, at: Vector) -> bool {
+    fn covers_point(self, pole: Vector, at: Vector) -> bool {
         self.0.cross(at).dot(pole) >= 0.0 && at.cross(self.1).dot(pole) >= 0.0
     }
 }
@@ -187,9 +192,10 @@ impl Ring {
     /// result is unspecified for a point on the ring itself.
     pub fn contains(&self, at: Vector) -> bool {
         let which = usize::from(at.dot(REFERENCE_POINTS[0]).abs() > 0.7);
-        let way = Edge(at, REFERENCE_POINTS[which].unit());
+        let way = Edge(at, REFERENCE_POINTS[which].normalized());
         let Some(pole) = way.pole() else { return false };
-        let crossings = edges(&self.points).filter_map(|edge| way.crossing_with_pole(pole, edge)).count();
+        let crossings =
+            edges(&self.points).filter_map(|edge| way.crossing_point_given_pole(pole, edge)).count();
         *self.contains_reference_point[which].get_or_init(|| self.contains_by_area(way.1))
             != (crossings % 2 == 1)
     }

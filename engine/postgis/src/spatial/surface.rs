@@ -1,45 +1,45 @@
 //! A geography on the unit sphere, with its bounding box, its shortest arc to another geography, and coverage tests.
 
-use super::extent::{axis_ranges, gap, partition_at_median};
-use super::sphere::{AXES, Edge, Ring, TOLERANCE, Vector, edges};
+use super::extent::{axis_ranges, interval_gap, partition_at_median};
+use super::sphere::{AXIS_POINTS, Edge, Ring, TOLERANCE_RADIANS, Vector, edges};
 use crate::calls::{count_steps, error, interruptible};
 use crate::model::{Coord, Shape};
 use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::cached;
+use redoubt_functions::extension::cached_for_statement;
 use redoubt_functions::{Env, interrupts, memory};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
 /// The distance from an edge at which points on its two sides are tested, in radians.
-const SIDE_TEST_OFFSET: f64 = 50.0 * TOLERANCE;
+const SIDE_TEST_OFFSET: f64 = 50.0 * TOLERANCE_RADIANS;
 const EDGES_PER_LEAF: usize = 8;
 
 type AxisRanges = [[f64; 2]; 3];
 
 #[derive(Default)]
-pub struct Surface {
+pub struct SphericalShape {
     /// The geography's points and lines, as unit vectors.
     paths: Vec<Vec<Vector>>,
     /// The polygons, each as its bounding box and its rings, with the shell first.
     polygons: Vec<(AxisRanges, Vec<Ring>)>,
-    tree: OnceCell<Node>,
+    edge_tree: OnceCell<EdgeTreeNode>,
 }
 
 /// A node in a tree of bounding boxes over edges.
-struct Node {
+struct EdgeTreeNode {
     bbox: AxisRanges,
     edges: Vec<Edge>,
-    children: Option<Box<[Node; 2]>>,
+    children: Option<Box<[EdgeTreeNode; 2]>>,
 }
 
 /// A cache of the most recent value of each argument, which is usually repeated in a scan or a join.
 #[derive(Default)]
-struct SurfaceCache([RefCell<(Vec<u8>, Rc<Surface>)>; 2]);
+struct SphericalShapeCache([RefCell<(Vec<u8>, Rc<SphericalShape>)>; 2]);
 
-impl Surface {
-    pub fn new(shape: &Shape) -> Surface {
-        let mut surface = Surface::default();
+impl SphericalShape {
+    pub fn new(shape: &Shape) -> SphericalShape {
+        let mut surface = SphericalShape::default();
         for leaf in shape.leaves().filter(|leaf| !leaf.is_empty()) {
             let paths = leaf
                 .paths()
@@ -47,8 +47,9 @@ impl Surface {
                 .map(|path| path.iter().copied().map(Vector::from_lon_lat).collect());
             if let Shape::Polygon(_) | Shape::Triangle(_) = leaf {
                 let rings = Vec::from_iter(paths.map(Ring::new));
-                let outline = rings.iter().flat_map(|ring| edges(&ring.points)).flat_map(Edge::extremes);
-                let enclosed = AXES.into_iter().filter(|axis| rings[0].contains(*axis));
+                let outline =
+                    rings.iter().flat_map(|ring| edges(&ring.points)).flat_map(Edge::extreme_points);
+                let enclosed = AXIS_POINTS.into_iter().filter(|axis| rings[0].contains(*axis));
                 surface.polygons.push((bbox_of_points(outline.chain(enclosed)), rings));
             } else {
                 surface.paths.extend(paths);
@@ -59,8 +60,12 @@ impl Surface {
 
     /// Returns the spherical form of the geography in a function's argument at `position` 0 or 1, from the cache if
     /// possible.
-    pub fn for_argument(env: &dyn Env, position: usize, value: StoredGeometry<'_>) -> PgResult<Rc<Surface>> {
-        let recent = cached::<SurfaceCache>(env);
+    pub fn for_argument(
+        env: &dyn Env,
+        position: usize,
+        value: StoredGeometry<'_>,
+    ) -> PgResult<Rc<SphericalShape>> {
+        let recent = cached_for_statement::<SphericalShapeCache>(env);
         let mut recent = recent.0[position].borrow_mut();
         if recent.0 != value.bytes {
             memory::check_allocation(12 * value.bytes.len())?;
@@ -69,20 +74,20 @@ impl Surface {
                 return Err(PgError::unsupported("a curve on the sphere"));
             }
             shape.paths().try_for_each(check_path)?;
-            *recent = (value.bytes.to_vec(), Surface::new(&shape).into());
+            *recent = (value.bytes.to_vec(), SphericalShape::new(&shape).into());
         }
         Ok(recent.1.clone())
     }
 
     /// Returns the 3D bounding box.
     pub fn bbox(&self) -> AxisRanges {
-        let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extremes);
+        let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extreme_points);
         bbox_of_points(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
     }
 
     /// Returns the shortest arc between two geographies, in either direction. Returns `None` if its chord is longer
     /// than `limit`, or if either geography is empty.
-    pub fn shortest_arc_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
+    pub fn shortest_connecting_arc(&self, other: &SphericalShape, limit: f64) -> PgResult<Option<Edge>> {
         for (outer, inner) in [(self, other), (other, self)] {
             for path in inner.all_paths() {
                 interrupts::check()?;
@@ -91,13 +96,13 @@ impl Surface {
                 }
             }
         }
-        let (mut best, mut reach) = (None, limit + TOLERANCE);
-        self.tree().visit_near(other.tree(), &mut reach, &mut |a, b, reach| {
-            let way = a.shortest_arc_to(b);
-            if way.chord() <= TOLERANCE {
+        let (mut best, mut reach) = (None, limit + TOLERANCE_RADIANS);
+        self.edge_tree().visit_nearby_edge_pairs(other.edge_tree(), &mut reach, &mut |a, b, reach| {
+            let way = a.shortest_connecting_arc(b);
+            if way.chord_length() <= TOLERANCE_RADIANS {
                 (best, *reach) = (Some(Edge(way.0, way.0)), 0.0);
-            } else if way.chord() < *reach {
-                (best, *reach) = (Some(way), way.chord());
+            } else if way.chord_length() < *reach {
+                (best, *reach) = (Some(way), way.chord_length());
             }
         })?;
         Ok(best)
@@ -105,11 +110,11 @@ impl Surface {
 
     /// Whether no point of `other` lies outside this geography. Between two points where the outlines intersect, it is
     /// enough to test one point.
-    pub fn covers(&self, other: &Surface) -> PgResult<bool> {
+    pub fn covers(&self, other: &SphericalShape) -> PgResult<bool> {
         for edge in other.all_paths().flat_map(edges) {
             for piece in self.split_at_contacts(edge)? {
-                let at = piece.middle();
-                if !self.encloses(at) && self.contacts(Edge(at, at))?.is_empty() {
+                let at = piece.midpoint();
+                if !self.encloses(at) && self.contact_points(Edge(at, at))?.is_empty() {
                     return Ok(false);
                 }
             }
@@ -120,7 +125,7 @@ impl Surface {
         {
             interrupts::check()?;
             let Some(pole) = edge.pole() else { continue };
-            let beside = [SIDE_TEST_OFFSET, -SIDE_TEST_OFFSET].map(|by| edge.middle() + pole * by);
+            let beside = [SIDE_TEST_OFFSET, -SIDE_TEST_OFFSET].map(|by| edge.midpoint() + pole * by);
             if beside.into_iter().any(|at| other.encloses(at) && !self.encloses(at)) {
                 return Ok(false);
             }
@@ -130,27 +135,34 @@ impl Surface {
 
     /// Splits an edge at the points where it touches this geography's outline.
     fn split_at_contacts(&self, edge: Edge) -> PgResult<Vec<Edge>> {
-        let mut cuts = self.contacts(edge)?;
+        let mut cuts = self.contact_points(edge)?;
         cuts.extend([edge.0, edge.1]);
-        cuts.sort_by(|a, b| Edge(edge.0, *a).chord().total_cmp(&Edge(edge.0, *b).chord()));
+        cuts.sort_by(|a, b| Edge(edge.0, *a).chord_length().total_cmp(&Edge(edge.0, *b).chord_length()));
         Ok(edges(&cuts).collect())
     }
 
-    fn contacts(&self, edge: Edge) -> PgResult<Vec<Vector>> {
+    fn contact_points(&self, edge: Edge) -> PgResult<Vec<Vector>> {
         let mut found = Vec::new();
-        self.tree().visit_near(&Node::new(&mut [edge]), &mut (2.0 * TOLERANCE), &mut |a, b, _| {
-            let ends =
-                [(a.0, b), (a.1, b), (b.0, a), (b.1, a)].map(|(end, other)| Edge(end, other.nearest_to(end)));
-            found.extend(
-                ends.iter().filter(|way| way.chord() <= TOLERANCE).map(|way| way.0).chain(a.crossing(b)),
-            );
-        })?;
+        self.edge_tree().visit_nearby_edge_pairs(
+            &EdgeTreeNode::new(&mut [edge]),
+            &mut (2.0 * TOLERANCE_RADIANS),
+            &mut |a, b, _| {
+                let ends = [(a.0, b), (a.1, b), (b.0, a), (b.1, a)]
+                    .map(|(end, other)| Edge(end, other.nearest_point(end)));
+                found.extend(
+                    ends.iter()
+                        .filter(|way| way.chord_length() <= TOLERANCE_RADIANS)
+                        .map(|way| way.0)
+                        .chain(a.crossing_point(b)),
+                );
+            },
+        )?;
         Ok(found)
     }
 
     fn encloses(&self, at: Vector) -> bool {
         interruptible(&self.polygons).any(|(sides, rings)| {
-            distance(*sides, at.0.map(|ordinate| [ordinate; 2])) <= TOLERANCE
+            box_distance(*sides, at.0.map(|ordinate| [ordinate; 2])) <= TOLERANCE_RADIANS
                 && rings[0].contains(at)
                 && !rings[1..].iter().any(|hole| hole.contains(at))
         })
@@ -164,24 +176,25 @@ impl Surface {
         self.paths.iter().map(Vec::as_slice).chain(self.rings())
     }
 
-    fn tree(&self) -> &Node {
-        self.tree.get_or_init(|| Node::new(&mut Vec::from_iter(self.all_paths().flat_map(edges))))
+    fn edge_tree(&self) -> &EdgeTreeNode {
+        self.edge_tree
+            .get_or_init(|| EdgeTreeNode::new(&mut Vec::from_iter(self.all_paths().flat_map(edges))))
     }
 }
 
-impl Node {
-    fn new(edges: &mut [Edge]) -> Node {
+impl EdgeTreeNode {
+    fn new(edges: &mut [Edge]) -> EdgeTreeNode {
         if edges.len() <= EDGES_PER_LEAF {
-            return Node {
-                bbox: bbox_of_points(edges.iter().flat_map(|edge| edge.extremes())),
+            return EdgeTreeNode {
+                bbox: bbox_of_points(edges.iter().flat_map(|edge| edge.extreme_points())),
                 edges: edges.to_vec(),
                 children: None,
             };
         }
         count_steps(edges.len());
         let half = partition_at_median(edges, |edge| (edge.0 + edge.1).0);
-        let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(Node::new);
-        Node {
+        let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(EdgeTreeNode::new);
+        EdgeTreeNode {
             bbox: bbox_of_points(halves.iter().flat_map(|half| corners(half.bbox))),
             edges: Vec::new(),
             children: Some(halves.into()),
@@ -190,20 +203,22 @@ impl Node {
 
     /// Visits the pairs of edges that may be closer than the chord length `reach`, which the visitor may reduce. The
     /// two trees are descended alternately, so a pair may be passed in either order.
-    fn visit_near(
+    fn visit_nearby_edge_pairs(
         &self,
-        other: &Node,
+        other: &EdgeTreeNode,
         reach: &mut f64,
         visit: &mut dyn FnMut(Edge, Edge, &mut f64),
     ) -> PgResult<()> {
-        let apart = |node: &Node| distance(node.bbox, other.bbox);
+        let apart = |node: &EdgeTreeNode| box_distance(node.bbox, other.bbox);
         match self.children.as_deref() {
             _ if apart(self) >= *reach => Ok(()),
             Some([a, b]) => {
                 let nearer_first = if apart(a) <= apart(b) { [a, b] } else { [b, a] };
-                nearer_first.into_iter().try_for_each(|half| other.visit_near(half, reach, visit))
+                nearer_first
+                    .into_iter()
+                    .try_for_each(|half| other.visit_nearby_edge_pairs(half, reach, visit))
             }
-            None if other.children.is_some() => other.visit_near(self, reach, visit),
+            None if other.children.is_some() => other.visit_nearby_edge_pairs(self, reach, visit),
             None => {
                 self.edges.iter().for_each(|a| other.edges.iter().for_each(|b| visit(*a, *b, reach)));
                 interrupts::check()
@@ -236,6 +251,6 @@ fn corners(sides: AxisRanges) -> [Vector; 2] {
     [0, 1].map(|end| Vector(sides.map(|side| side[end])))
 }
 
-fn distance(a: AxisRanges, b: AxisRanges) -> f64 {
-    Vector([0, 1, 2].map(|axis| gap(a[axis], b[axis]))).length()
+fn box_distance(a: AxisRanges, b: AxisRanges) -> f64 {
+    Vector([0, 1, 2].map(|axis| interval_gap(a[axis], b[axis]))).length()
 }

@@ -3,7 +3,7 @@
 //! A position is unprojected, shifted to WGS 84, shifted to the target datum, and projected. Each datum shift is the
 //! most accurate one for that location that does not need a grid file.
 
-use super::epsg::{self, DatumShift, ELLIPSOIDAL, Entry};
+use super::epsg::{self, BuiltInSystem, DatumShift, ELLIPSOIDAL_HEIGHT_NAME};
 use super::spheroid::Spheroid;
 use crate::calls::{error, notice};
 use crate::model::{Coord, Geometry};
@@ -18,49 +18,52 @@ use std::sync::LazyLock;
 
 /// PROJ parameters that are rejected, because `proj4rs` would ignore them and compute a wrong result.
 const UNSUPPORTED_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
-const NAD27: i32 = 4267;
+const NAD27_SRID: i32 = 4267;
 /// The maximum length of a PROJ string. Real ones have a few hundred bytes.
 const MAX_PROJ_STRING_BYTES: usize = 65_536;
 
 /// A longitude/latitude system without a datum. `proj4rs` applies no datum shift to or from such a system.
-static UNPROJECTED: LazyLock<Proj> =
-    LazyLock::new(|| proj("+proj=longlat +ellps=WGS84").expect("it is valid"));
-static WGS84: LazyLock<Proj> = LazyLock::new(|| proj("+proj=longlat +datum=WGS84").expect("it is valid"));
+static LON_LAT_WITHOUT_DATUM: LazyLock<Proj> =
+    LazyLock::new(|| parse_proj_string("+proj=longlat +ellps=WGS84").expect("it is valid"));
+static WGS84: LazyLock<Proj> =
+    LazyLock::new(|| parse_proj_string("+proj=longlat +datum=WGS84").expect("it is valid"));
 
 type Position = (f64, f64, f64);
 
 pub struct ReferenceSystem {
     projection: Proj,
     /// The factor that converts this system's X and Y to the units of `proj4rs`, which uses radians for angles.
-    unit: f64,
+    unit_factor: f64,
     /// The central longitude in radians, if longitudes must be wrapped around it.
-    wrap: Option<f64>,
-    vertical: Option<&'static str>,
+    wrap_longitude: Option<f64>,
+    vertical_reference: Option<&'static str>,
     /// The shifts from this system's datum to WGS 84. Empty if the datum is unknown.
-    shifts: Cow<'static, [DatumShift]>,
+    datum_shifts: Cow<'static, [DatumShift]>,
     /// For each of this system's datum shifts, a longitude/latitude system on the datum that the shift defines.
     shifted_systems: Vec<OnceCell<PgResult<Proj>>>,
-    has_named_grid: Cell<bool>,
+    has_reported_missing_grid: Cell<bool>,
 }
 
 impl ReferenceSystem {
-    pub fn from_entry(entry: &'static Entry) -> PgResult<ReferenceSystem> {
-        if entry.proj.is_empty() {
+    pub fn from_entry(entry: &'static BuiltInSystem) -> PgResult<ReferenceSystem> {
+        if entry.proj_string.is_empty() {
             return Err(PgError::unsupported("the projection of this reference system"));
         }
         // Drop the vertical parameters. Heights keep their unit, because they are never converted.
-        let flat = Vec::from_iter(entry.proj.split(' ').filter(|word| !word.starts_with("+v")));
-        let mut system = ReferenceSystem::parse(&flat.join(" "))?.with_shifts(entry.shifts().into());
+        let flat = Vec::from_iter(entry.proj_string.split(' ').filter(|word| !word.starts_with("+v")));
+        let mut system = ReferenceSystem::parse(&flat.join(" "))?.with_shifts(entry.datum_shifts().into());
         if entry.is_in_grads && system.is_geographic() {
-            system.unit = PI / 200.0;
+            system.unit_factor = PI / 200.0;
         }
-        Ok(ReferenceSystem { vertical: entry.vertical.as_deref(), ..system })
+        Ok(ReferenceSystem { vertical_reference: entry.vertical_reference.as_deref(), ..system })
     }
 
     /// Parses a PROJ string, or a name such as `EPSG:4326`.
     pub fn parse(text: &str) -> PgResult<ReferenceSystem> {
         let name = text.trim().trim_start_matches("+init=").split_once(':');
-        if let Some(entry) = name.and_then(|(authority, code)| epsg::find(authority, code.parse().ok()?)) {
+        if let Some(entry) =
+            name.and_then(|(authority, code)| epsg::find_system(authority, code.parse().ok()?))
+        {
             return ReferenceSystem::from_entry(entry);
         }
         if text.contains('[') {
@@ -73,10 +76,10 @@ impl ReferenceSystem {
         }
         let everywhere = |parameter: &str| {
             Cow::from(vec![DatumShift {
-                area: [-180.0, -90.0, 180.0, 90.0],
+                area_of_use: [-180.0, -90.0, 180.0, 90.0],
                 accuracy_meters: 0.0,
                 offset: [0.0; 2],
-                parameter: parameter.into(),
+                proj_parameter: parameter.into(),
             }])
         };
         let (mut words, mut named, mut given, mut wrap) = (Vec::new(), None, None, None);
@@ -85,7 +88,8 @@ impl ReferenceSystem {
             match bare.split_once('=').unwrap_or((bare, "")) {
                 ("datum", "WGS84" | "NAD83") => named = Some(everywhere("")),
                 ("datum", "NAD27") => {
-                    (named, word) = (Some(epsg::SYSTEMS[&NAD27].shifts().into()), "+ellps=clrk66")
+                    (named, word) =
+                        (Some(epsg::SYSTEMS_BY_SRID[&NAD27_SRID].datum_shifts().into()), "+ellps=clrk66")
                 }
                 ("datum", _) => named = Some(everywhere(word)),
                 ("nadgrids", "@null" | "null") => (given, word) = (Some(everywhere("")), ""),
@@ -100,21 +104,25 @@ impl ReferenceSystem {
             }
             words.push(word);
         }
-        let projection = proj(&words.join(" "))?;
+        let projection = parse_proj_string(&words.join(" "))?;
         let system = ReferenceSystem {
-            unit: if projection.is_latlong() { PI / 180.0 } else { 1.0 },
-            wrap: wrap.filter(|_| projection.is_latlong()),
-            vertical: projection.is_geocent().then_some(ELLIPSOIDAL),
+            unit_factor: if projection.is_latlong() { PI / 180.0 } else { 1.0 },
+            wrap_longitude: wrap.filter(|_| projection.is_latlong()),
+            vertical_reference: projection.is_geocent().then_some(ELLIPSOIDAL_HEIGHT_NAME),
             projection,
-            shifts: Cow::default(),
+            datum_shifts: Cow::default(),
             shifted_systems: Vec::new(),
-            has_named_grid: Cell::new(false),
+            has_reported_missing_grid: Cell::new(false),
         };
         Ok(system.with_shifts(given.or(named).unwrap_or_default()))
     }
 
-    fn with_shifts(self, shifts: Cow<'static, [DatumShift]>) -> ReferenceSystem {
-        ReferenceSystem { shifted_systems: shifts.iter().map(|_| OnceCell::new()).collect(), shifts, ..self }
+    fn with_shifts(self, datum_shifts: Cow<'static, [DatumShift]>) -> ReferenceSystem {
+        ReferenceSystem {
+            shifted_systems: datum_shifts.iter().map(|_| OnceCell::new()).collect(),
+            datum_shifts,
+            ..self
+        }
     }
 
     pub fn is_geographic(&self) -> bool {
@@ -122,8 +130,11 @@ impl ReferenceSystem {
     }
 
     pub fn spheroid(&self) -> Spheroid {
-        let (major_meters, minor) = self.projection.ellipse_parameters();
-        Spheroid { major_meters, flattening: (major_meters - minor) / major_meters }
+        let (semi_major_axis_meters, minor) = self.projection.ellipse_parameters();
+        Spheroid {
+            semi_major_axis_meters,
+            flattening: (semi_major_axis_meters - minor) / semi_major_axis_meters,
+        }
     }
 
     /// Transforms a geometry's coordinates to the system `to`. Its SRID is not changed.
@@ -133,17 +144,19 @@ impl ReferenceSystem {
         mut geometry: Geometry,
         to: &ReferenceSystem,
     ) -> PgResult<Geometry> {
-        if let Some((old, new)) =
-            self.vertical.zip(to.vertical).filter(|(old, new)| geometry.dims.z && old != new)
+        if let Some((old, new)) = self
+            .vertical_reference
+            .zip(to.vertical_reference)
+            .filter(|(old, new)| geometry.dims.has_z && old != new)
         {
             return Err(PgError::unsupported(format!(
                 "a transformation of heights from \"{old}\" to \"{new}\""
             ))
             .detail("No grids of geoids are built in."));
         }
-        let is_same_datum = self.shifts == to.shifts && self.spheroid() == to.spheroid();
+        let is_same_datum = self.datum_shifts == to.datum_shifts && self.spheroid() == to.spheroid();
         let (shifts, mut outcome) =
-            (!is_same_datum && !self.shifts.is_empty() && !to.shifts.is_empty(), Ok(()));
+            (!is_same_datum && !self.datum_shifts.is_empty() && !to.datum_shifts.is_empty(), Ok(()));
         geometry.shape.edit_coords(|at| {
             if outcome.is_ok() {
                 outcome = self.transform_coord(env, *at, to, shifts).map(|moved| *at = moved);
@@ -160,18 +173,18 @@ impl ReferenceSystem {
         shifts: bool,
     ) -> PgResult<Coord> {
         interrupts::check()?;
-        let start = (from.x * self.unit, from.y * self.unit, from.z);
-        let mut at = proj_transform(&self.projection, &UNPROJECTED, start)?;
+        let start = (from.x * self.unit_factor, from.y * self.unit_factor, from.z);
+        let mut at = proj_transform(&self.projection, &LON_LAT_WITHOUT_DATUM, start)?;
         let height = at.2;
         if shifts {
-            let ([east, north], datum) = self.datum_at(env, at)?;
+            let ([east, north], datum) = self.choose_datum_shift(env, at)?;
             at = (at.0 + east, at.1 + north, at.2);
             at = datum.map_or(Ok(at), |datum| proj_transform(datum, &WGS84, at))?;
-            let ([east, north], datum) = to.datum_at(env, at)?;
+            let ([east, north], datum) = to.choose_datum_shift(env, at)?;
             at = datum.map_or(Ok(at), |datum| proj_transform(&WGS84, datum, at))?;
             at = (at.0 - east, at.1 - north, at.2);
         }
-        if [self.vertical, to.vertical] != [Some(ELLIPSOIDAL); 2] {
+        if [self.vertical_reference, to.vertical_reference] != [Some(ELLIPSOIDAL_HEIGHT_NAME); 2] {
             at.2 = height;
         }
         // World maps reach the poles. In Mercator, PROJ projects them to a very large value but `proj4rs` rejects them,
@@ -179,24 +192,24 @@ impl ReferenceSystem {
         if (at.1.abs() - FRAC_PI_2).abs() < 2e-10 && matches!(to.projection.projname(), "merc" | "webmerc") {
             at.1 = (FRAC_PI_2 - 2e-10).copysign(at.1);
         }
-        at = proj_transform(&UNPROJECTED, &to.projection, at)?;
-        if let Some(middle) = to.wrap {
+        at = proj_transform(&LON_LAT_WITHOUT_DATUM, &to.projection, at)?;
+        if let Some(middle) = to.wrap_longitude {
             at.0 -= TAU * ((at.0 - middle) / TAU).round_ties_even();
         }
         // If nothing changed, return the input, because converting to radians and back would alter the last digit.
-        Ok(if at == start && self.unit == to.unit {
+        Ok(if at == start && self.unit_factor == to.unit_factor {
             from
         } else {
-            Coord { x: at.0 / to.unit, y: at.1 / to.unit, z: at.2, m: from.m }
+            Coord { x: at.0 / to.unit_factor, y: at.1 / to.unit_factor, z: at.2, m: from.m }
         })
     }
 
     /// Chooses the best datum shift for a position. Returns its offset, and its datum unless that is WGS 84.
-    fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
-        let all = || self.shifts.iter().zip(&self.shifted_systems);
+    fn choose_datum_shift(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
+        let all = || self.datum_shifts.iter().zip(&self.shifted_systems);
         let best = |with_grid: bool| {
             let fitting = all().filter(|(shift, _)| {
-                shift.grid().is_some() == with_grid && shift.covers(x.to_degrees(), y.to_degrees())
+                shift.grid_file().is_some() == with_grid && shift.covers(x.to_degrees(), y.to_degrees())
             });
             fitting.min_by(|a, b| a.0.accuracy_meters.total_cmp(&b.0.accuracy_meters))
         };
@@ -204,16 +217,16 @@ impl ReferenceSystem {
         let accuracy_meters = chosen.map_or(f64::INFINITY, |(shift, _)| shift.accuracy_meters);
         let lacking = best(true)
             .filter(|(shift, _)| shift.accuracy_meters < accuracy_meters)
-            .and_then(|(shift, _)| shift.grid());
-        let chosen = chosen.or_else(|| all().find(|(shift, _)| shift.grid().is_none()));
+            .and_then(|(shift, _)| shift.grid_file());
+        let chosen = chosen.or_else(|| all().find(|(shift, _)| shift.grid_file().is_none()));
         let Some((shift, datum)) = chosen.filter(|_| lacking.is_none() || accuracy_meters.is_finite()) else {
-            let grid = lacking.or(self.shifts[0].grid()).unwrap_or_default();
+            let grid = lacking.or(self.datum_shifts[0].grid_file()).unwrap_or_default();
             return Err(PgError::unsupported(format!("a transformation with the grid \"{grid}\"")));
         };
-        if shift.parameter.is_empty() {
+        if shift.proj_parameter.is_empty() {
             return Ok((shift.offset, None));
         }
-        if let Some(grid) = lacking.filter(|_| !self.has_named_grid.replace(true)) {
+        if let Some(grid) = lacking.filter(|_| !self.has_reported_missing_grid.replace(true)) {
             notice(
                 env,
                 format!(
@@ -222,13 +235,14 @@ impl ReferenceSystem {
             );
         }
         let (major, minor) = self.projection.ellipse_parameters();
-        let datum =
-            datum.get_or_init(|| proj(&format!("+proj=longlat +a={major} +b={minor} {}", shift.parameter)));
+        let datum = datum.get_or_init(|| {
+            parse_proj_string(&format!("+proj=longlat +a={major} +b={minor} {}", shift.proj_parameter))
+        });
         datum.as_ref().map(|datum| (shift.offset, Some(datum))).map_err(Clone::clone)
     }
 }
 
-fn proj(text: &str) -> PgResult<Proj> {
+fn parse_proj_string(text: &str) -> PgResult<Proj> {
     Proj::from_proj_string(text).map_err(|cause| match cause {
         Error::ProjectionNotFound => PgError::unsupported(format!("the projection of \"{text}\"")),
         Error::NadGridNotAvailable => PgError::unsupported(format!("the grid of \"{text}\"")),

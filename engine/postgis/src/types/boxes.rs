@@ -1,24 +1,26 @@
 //! The types `box2d` and `box3d`, and the bounding box functions.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{aggregate, argument, error, guard};
-use crate::formats::number::{DECIMALS, push_all, write_separated};
+use crate::calls::{argument, declare_aggregate, error, guard};
+use crate::formats::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
 use crate::formats::wkt::strip_keyword;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{AggState, CallContext, Datum, Geometry as Native, InternalState, Point, ScalarFn};
 
 static BOX2D: ExtensionType = ExtensionType {
     name: "box2d",
     io: TypeIo {
-        input: |text, _, _| parse(text, "BOX(", Dims::XY).ok_or_else(|| error(BAD_2D)).into_datum(),
+        input: |text, _, _| {
+            parse(text, "BOX(", Dims::XY).ok_or_else(|| error(INVALID_BOX2D_MESSAGE)).into_datum()
+        },
         output: |value, _, out| print(value, "BOX(", Dims::XY, out),
-        recv: |_, _, _| Err(no_binary("input", "box2d")),
-        send: |_, _, _| Err(no_binary("output", "box2d")),
+        recv: |_, _, _| Err(no_binary_format_error("input", "box2d")),
+        send: |_, _, _| Err(no_binary_format_error("output", "box2d")),
     },
     subscript: None,
     to_json: None,
@@ -29,37 +31,37 @@ static BOX3D: ExtensionType = ExtensionType {
     io: TypeIo {
         input: |text, _, _| {
             if !text.starts_with("BOX3D(") {
-                return Err(error(BAD_3D));
+                return Err(error(INVALID_BOX3D_MESSAGE));
             }
             [Dims::XYZ, Dims::XY]
                 .into_iter()
                 .find_map(|dims| parse(text, "BOX3D(", dims))
-                .ok_or_else(|| error(BAD_3D))
+                .ok_or_else(|| error(INVALID_BOX3D_MESSAGE))
                 .into_datum()
         },
         output: |value, _, out| print(value, "BOX3D(", Dims::XYZ, out),
-        recv: |_, _, _| Err(no_binary("input", "box3d")),
-        send: |_, _, _| Err(no_binary("output", "box3d")),
+        recv: |_, _, _| Err(no_binary_format_error("input", "box3d")),
+        send: |_, _, _| Err(no_binary_format_error("output", "box3d")),
     },
     subscript: None,
     to_json: None,
 };
 
-const BAD_2D: &str = "a box2d is written as BOX(x y,x y)";
-const BAD_3D: &str = "a box3d is written as BOX3D(x y z,x y z), with or without z";
+const INVALID_BOX2D_MESSAGE: &str = "a box2d is written as BOX(x y,x y)";
+const INVALID_BOX3D_MESSAGE: &str = "a box3d is written as BOX3D(x y z,x y z), with or without z";
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.text_only_type(&BOX2D).storage = 'p';
     x.text_only_type(&BOX3D).storage = 'p';
     x.function("box2d(geometry) box2d", scalar!(|g: StoredGeometry| g.bounds().map(BoxValue::box2d)))
         .implicit_cast();
-    x.function("box3d(geometry) box3d", scalar!(|g: StoredGeometry| box3d(g))).implicit_cast();
-    x.function("box(geometry) box", scalar!(|g: StoredGeometry| g.bounds().map(to_native_box)))
+    x.function("box3d(geometry) box3d", scalar!(|g: StoredGeometry| geometry_to_box3d(g))).implicit_cast();
+    x.function("box(geometry) box", scalar!(|g: StoredGeometry| g.bounds().map(to_postgres_box)))
         .assignment_cast();
     x.function("box2d(box3d) box2d", scalar!(|b: BoxValue| BoxValue::box2d(b.bounds))).implicit_cast();
     x.function("box3d(box2d) box3d", scalar!(|b: BoxValue| b)).implicit_cast();
-    x.function("box(box3d) box", scalar!(|b: BoxValue| to_native_box(b.bounds))).implicit_cast();
-    x.function("box3dtobox(box3d) box", scalar!(|b: BoxValue| to_native_box(b.bounds)));
+    x.function("box(box3d) box", scalar!(|b: BoxValue| to_postgres_box(b.bounds))).implicit_cast();
+    x.function("box3dtobox(box3d) box", scalar!(|b: BoxValue| to_postgres_box(b.bounds)));
     x.function(
         "geometry(box2d) geometry",
         scalar!(|b: BoxValue| Geometry { srid: 0, dims: Dims::XY, shape: box_to_shape(b.bounds) }),
@@ -93,7 +95,7 @@ pub(super) fn define(x: &mut Definition) {
     );
     x.function(
         "postgis_getbbox(geometry) box2d",
-        scalar!(|g: StoredGeometry| g.bounds().map(Bounds::rounded).map(BoxValue::box2d)),
+        scalar!(|g: StoredGeometry| g.bounds().map(Bounds::rounded_to_f32).map(BoxValue::box2d)),
     );
     x.function(
         "st_envelope(geometry) geometry",
@@ -105,35 +107,36 @@ pub(super) fn define(x: &mut Definition) {
     x.function(
         "st_boundingdiagonal(geom geometry, fits bool = false) geometry",
         scalar!(|g: Geometry, fits: bool| {
-            let bounds = g.shape.bounds().map(|exact| if fits { exact } else { exact.rounded() });
+            let bounds = g.shape.bounds().map(|exact| if fits { exact } else { exact.rounded_to_f32() });
             g.with_shape(Shape::LineString(
                 bounds.iter().flat_map(|bounds| [bounds.min, bounds.max]).collect(),
             ))
         }),
     );
-    define_expansion(x);
+    define_expand_functions(x);
 }
 
-fn define_expansion(x: &mut Definition) {
+fn define_expand_functions(x: &mut ExtensionDefinition) {
     for arguments in ["box2d, float8", "box box2d, dx float8, dy float8"] {
         x.function(&format!("st_expand({arguments}) box2d"), |_, args| {
-            BoxValue::box2d(argument::<BoxValue>(args, 0)?.bounds.expanded(margins(args)?)).into_datum()
+            BoxValue::box2d(argument::<BoxValue>(args, 0)?.bounds.expanded(expansion_margins(args)?))
+                .into_datum()
         });
     }
     for arguments in ["box3d, float8", "box box3d, dx float8, dy float8, dz float8 = 0"] {
         x.function(&format!("st_expand({arguments}) box3d"), |_, args| {
             let BoxValue { bounds, srid } = argument(args, 0)?;
-            BoxValue { bounds: bounds.expanded(margins(args)?), srid }.into_datum()
+            BoxValue { bounds: bounds.expanded(expansion_margins(args)?), srid }.into_datum()
         });
     }
     for arguments in ["geometry, float8", "geom geometry, dx float8, dy float8, dz float8 = 0, dm float8 = 0"]
     {
         x.function(&format!("st_expand({arguments}) geometry"), |_, args| {
-            let (g, by) = (argument::<Geometry>(args, 0)?, margins(args)?);
+            let (g, by) = (argument::<Geometry>(args, 0)?, expansion_margins(args)?);
             guard(|| {
                 g.shape
                     .bounds()
-                    .map(|bounds| g.with_shape(bounds.expanded(by).polygon()))
+                    .map(|bounds| g.with_shape(bounds.expanded(by).to_polygon()))
                     .unwrap_or(g)
                     .into_datum()
             })
@@ -150,7 +153,7 @@ fn define_expansion(x: &mut Definition) {
             "(box3d, geometry) box3d",
             scalar!(|a: Option<BoxValue>, g: Option<StoredGeometry>| union_boxes(
                 a,
-                g.map_or(Ok(None), box3d)?
+                g.map_or(Ok(None), geometry_to_box3d)?
             )),
         ),
         ("(box3d, box3d) box3d", scalar!(|a: Option<BoxValue>, b: Option<BoxValue>| union_boxes(a, b))),
@@ -158,17 +161,19 @@ fn define_expansion(x: &mut Definition) {
     for (signature, code) in combinations {
         x.function(&format!("st_combinebbox{signature}"), code).called_on_null();
     }
-    aggregate(
+    declare_aggregate(
         x,
         "st_extent(geometry) box2d",
-        ("pgis_extent_transfn", extend),
-        ("pgis_extent_finalfn", |_, state, _| extent(state).map(|b| BoxValue::box2d(b.bounds)).into_datum()),
+        ("pgis_extent_transfn", extent_transition),
+        ("pgis_extent_finalfn", |_, state, _| {
+            extent_result(state).map(|b| BoxValue::box2d(b.bounds)).into_datum()
+        }),
     );
-    aggregate(
+    declare_aggregate(
         x,
         "st_3dextent(geometry) box3d",
-        ("pgis_3dextent_transfn", extend),
-        ("pgis_3dextent_finalfn", |_, state, _| extent(state).into_datum()),
+        ("pgis_3dextent_transfn", extent_transition),
+        ("pgis_3dextent_finalfn", |_, state, _| extent_result(state).into_datum()),
     );
 }
 
@@ -198,35 +203,38 @@ pub(crate) fn box_to_shape(Bounds { min, max }: Bounds) -> Shape {
     }
 }
 
-struct Extent(Option<BoxValue>);
+struct ExtentState(Option<BoxValue>);
 
-impl InternalState for Extent {
+impl InternalState for ExtentState {
     fn copy(&self) -> Box<dyn InternalState> {
-        Box::new(Extent(self.0))
+        Box::new(ExtentState(self.0))
     }
 }
 
-fn extend(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let Extent(so_far) = state.get_or_init(|_| Ok(Extent(None)))?;
-    *so_far = union_boxes(*so_far, argument::<Option<StoredGeometry>>(args, 0)?.map_or(Ok(None), box3d)?);
+fn extent_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let ExtentState(so_far) = state.get_or_init(|_| Ok(ExtentState(None)))?;
+    *so_far = union_boxes(
+        *so_far,
+        argument::<Option<StoredGeometry>>(args, 0)?.map_or(Ok(None), geometry_to_box3d)?,
+    );
     Ok(())
 }
 
-fn extent(state: &AggState) -> Option<BoxValue> {
-    state.get::<Extent>()?.0
+fn extent_result(state: &AggState) -> Option<BoxValue> {
+    state.get::<ExtentState>()?.0
 }
 
 fn union_boxes(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
     a.into_iter().chain(b).reduce(|a, b| BoxValue { bounds: a.bounds.union(b.bounds), srid: b.srid })
 }
 
-fn box3d(g: StoredGeometry<'_>) -> PgResult<Option<BoxValue>> {
-    let bounds = if g.dims.z { guard(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
+fn geometry_to_box3d(g: StoredGeometry<'_>) -> PgResult<Option<BoxValue>> {
+    let bounds = if g.dims.has_z { guard(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
     Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
 }
 
 /// Reads the margins of `ST_Expand` from the arguments after the first. A missing margin defaults to the one for X.
-fn margins(args: &[Datum]) -> PgResult<Coord> {
+fn expansion_margins(args: &[Datum]) -> PgResult<Coord> {
     let x = argument(args, 1)?;
     let other = |at| argument::<Option<f64>>(args, at).map(|margin| margin.unwrap_or(x));
     Ok(Coord { x, y: other(2)?, z: other(3)?, m: other(4)? })
@@ -247,7 +255,7 @@ fn box_from_points(a: StoredGeometry<'_>, b: StoredGeometry<'_>, function: &str)
         .ok_or_else(|| error("a corner of a box is empty"))
 }
 
-fn to_native_box(bounds: Bounds) -> Datum {
+fn to_postgres_box(bounds: Bounds) -> Datum {
     let Bounds { min, max } = normalize_corners(bounds);
     Datum::Geometry(Native::Box([max, min].map(|at| Point { x: at.x, y: at.y })).into())
 }
@@ -268,13 +276,13 @@ fn parse(text: &str, opening: &str, dims: Dims) -> Option<BoxValue> {
 fn print(value: &Datum, opening: &str, dims: Dims, out: &mut Vec<u8>) -> PgResult<()> {
     let (Bounds { min, max }, mut text) = (BoxValue::from_datum(value)?.bounds, opening.to_owned());
     write_separated(&mut text, [min, max], ",", |text, corner| {
-        push_all(text, corner.ordinates(dims), " ", DECIMALS)
+        push_numbers(text, corner.ordinates(dims), " ", DEFAULT_DECIMALS)
     });
     out.extend((text + ")").bytes());
     Ok(())
 }
 
-fn no_binary(direction: &str, name: &str) -> PgError {
+fn no_binary_format_error(direction: &str, name: &str) -> PgError {
     PgError::new(
         code::UNDEFINED_FUNCTION,
         format!("no binary {direction} function available for type {name}"),

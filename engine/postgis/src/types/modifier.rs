@@ -7,12 +7,12 @@ use crate::model::{Dims, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
-use redoubt_extensions::calls::invalid_parameter;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::calls::invalid_parameter_error;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{ArrayValue, Datum, Env, io, types};
 
-pub(super) fn define(x: &mut Definition) {
+pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "geometry_typmod_in(cstring[]) int4",
         scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, |srid, env| Ok(valid_srid(srid, env)))),
@@ -25,16 +25,22 @@ pub(super) fn define(x: &mut Definition) {
         x.function(&format!("{name}_typmod_out(int4) cstring"), scalar!(|typmod: i32| print(typmod)));
         x.function(
             &format!("{name}({name}, int4, bool) {name}"),
-            scalar!(|g: &Datum, typmod: i32| enforce(g.clone(), typmod)),
+            scalar!(|g: &Datum, typmod: i32| enforce_typmod(g.clone(), typmod)),
         )
         .implicit_cast();
     }
     x.function(
         "postgis_typmod_dims(int4) int4",
-        scalar!(|typmod: i32| (typmod >= 0).then(|| Modifier::from_typmod(typmod).dims.count() as i32)),
+        scalar!(|typmod: i32| (typmod >= 0).then(|| TypeModifier::from_typmod(typmod).dims.count() as i32)),
     );
-    x.function("postgis_typmod_srid(int4) int4", scalar!(|typmod: i32| Modifier::from_typmod(typmod).srid));
-    x.function("postgis_typmod_type(int4) text", scalar!(|typmod: i32| Modifier::from_typmod(typmod).name()));
+    x.function(
+        "postgis_typmod_srid(int4) int4",
+        scalar!(|typmod: i32| TypeModifier::from_typmod(typmod).srid),
+    );
+    x.function(
+        "postgis_typmod_type(int4) text",
+        scalar!(|typmod: i32| TypeModifier::from_typmod(typmod).name()),
+    );
     x.function(
         "postgis_type_name(geomname varchar, coord_dimension int4, use_new_name bool = true) varchar",
         scalar!(|name: &str, count: i32, is_new: bool| type_name(name, count, is_new)),
@@ -42,63 +48,67 @@ pub(super) fn define(x: &mut Definition) {
 }
 
 /// Checks a value against its column's type modifier. A value without an SRID gets the column's SRID.
-pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
+pub(super) fn enforce_typmod(value: Datum, typmod: i32) -> PgResult<Datum> {
     if typmod < 0 {
         return Ok(value);
     }
-    let (column, g) = (Modifier::from_typmod(typmod), StoredGeometry::from_datum(&value)?);
+    let (column, g) = (TypeModifier::from_typmod(typmod), StoredGeometry::from_datum(&value)?);
     if column.srid != 0 && g.srid == 0 {
-        return enforce(Geometry { srid: column.srid, ..g.decode()? }.into_datum()?, typmod);
+        return enforce_typmod(Geometry { srid: column.srid, ..g.decode()? }.into_datum()?, typmod);
     }
     // Accept an empty multipoint as an empty point, because older WKB writers have no other way to encode one.
     if column.kind == Some(Kind::Point) && g.kind == Kind::MultiPoint && g.is_empty() {
-        return enforce(g.decode()?.with_shape(Shape::Point(None)).into_datum()?, typmod);
+        return enforce_typmod(g.decode()?.with_shape(Shape::Point(None)).into_datum()?, typmod);
     }
     if column.srid != 0 && g.srid != column.srid {
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "the value has SRID {}, but its column requires {}",
             g.srid, column.srid
         )));
     }
     if let Some(kind) = column.kind.filter(|kind| *kind != g.kind) {
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "the value is a {}, but its column requires a {}",
             g.kind.name(),
             kind.name()
         )));
     }
-    for (letter, in_column, in_value) in [('Z', column.dims.z, g.dims.z), ('M', column.dims.m, g.dims.m)] {
+    for (letter, in_column, in_value) in
+        [('Z', column.dims.has_z, g.dims.has_z), ('M', column.dims.has_m, g.dims.has_m)]
+    {
         if in_column != in_value {
             let (has, does) = if in_column { ("lacks", "requires") } else { ("has", "does not allow") };
-            return Err(invalid_parameter(format!("the value {has} {letter}, which its column {does}")));
+            return Err(invalid_parameter_error(format!(
+                "the value {has} {letter}, which its column {does}"
+            )));
         }
     }
     Ok(value)
 }
 
-struct Modifier {
+struct TypeModifier {
     srid: i32,
     kind: Option<Kind>,
     dims: Dims,
 }
 
-impl Modifier {
-    fn from_typmod(typmod: i32) -> Modifier {
+impl TypeModifier {
+    fn from_typmod(typmod: i32) -> TypeModifier {
         let typmod = typmod.max(0);
-        Modifier {
+        TypeModifier {
             srid: typmod >> 8,
             kind: Kind::from_number(typmod as u8 >> 2),
             dims: Dims::from_flags(typmod as u8),
         }
     }
 
-    fn from_name(word: &str) -> Option<Modifier> {
+    fn from_name(word: &str) -> Option<TypeModifier> {
         let mut kinds =
             Kind::ALL.into_iter().map(|(kind, name)| (Some(kind), name)).chain([(None, "Geometry")]);
         let (kind, suffix) =
             kinds.find_map(|(kind, name)| Some((kind, strip_keyword(word, name)?.trim_end())))?;
         let dims = (0..4).map(Dims::from_flags).find(|dims| dims.suffix().eq_ignore_ascii_case(suffix))?;
-        Some(Modifier { srid: 0, kind, dims })
+        Some(TypeModifier { srid: 0, kind, dims })
     }
 
     fn name(&self) -> String {
@@ -109,16 +119,16 @@ impl Modifier {
 fn parse(words: &ArrayValue, env: &dyn Env, checked: fn(i32, &dyn Env) -> PgResult<i32>) -> PgResult<i32> {
     let word = |at: usize, default| words.elems.get(at).map_or(Ok(default), Datum::as_str);
     let name = word(0, "")?;
-    let Modifier { kind, dims, .. } = Modifier::from_name(name)
-        .ok_or_else(|| invalid_parameter(format!("\"{name}\" is not a kind of geometry")))?;
+    let TypeModifier { kind, dims, .. } = TypeModifier::from_name(name)
+        .ok_or_else(|| invalid_parameter_error(format!("\"{name}\" is not a kind of geometry")))?;
     let srid = checked(io::input(types::INT4, -1, word(1, "0")?, env)?.as_int4()?, env)?;
     Ok(srid << 8 | kind.map_or(0, |kind| kind as i32) << 2 | i32::from(dims.flags()))
 }
 
 fn print(typmod: i32) -> String {
-    match Modifier::from_typmod(typmod) {
+    match TypeModifier::from_typmod(typmod) {
         _ if typmod <= 0 => String::new(),
-        plain @ Modifier { srid: 0, .. } => format!("({})", plain.name()),
+        plain @ TypeModifier { srid: 0, .. } => format!("({})", plain.name()),
         full => format!("({},{})", full.name(), full.srid),
     }
 }
@@ -126,9 +136,9 @@ fn print(typmod: i32) -> String {
 /// Returns the type modifier's name for a geometry type with `count` ordinates. If `is_new` is false, returns the
 /// old-style name, which is in upper case and has a suffix only for M without Z.
 fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
-    let mut named = Modifier::from_name(name)?;
+    let mut named = TypeModifier::from_name(name)?;
     if named.dims == Dims::XY {
-        named.dims = Dims { z: count > 2, m: count > 3 };
+        named.dims = Dims { has_z: count > 2, has_m: count > 3 };
     }
     (named.dims.count() as i32 == count).then(|| {
         if is_new { named.name() } else { named.name().to_uppercase().replace("ZM", "").replace('Z', "") }

@@ -2,15 +2,15 @@
 //! linked to its variables, and is reused across calls. Programs that run no user code and read no table
 //! (self-contained programs) are all validated by a single check; see the README.
 
-use super::expression::{Value, VariableShape};
+use super::expression::{PlannedVariableType, Value};
 use super::machine::Machine;
-use super::program::{Function, Slot};
-use redoubt_analyze::properties::Effect;
+use super::program::{CompiledFunction, Slot};
+use redoubt_analyze::properties::FunctionEffect;
 use redoubt_analyze::query::{Call, ColumnType, Expr};
 use redoubt_analyze::visit;
 use redoubt_catalog::CatalogState;
 use redoubt_error::PgResult;
-use redoubt_exec::LinkedProgram;
+use redoubt_exec::SharedFrameProgram;
 use redoubt_functions::{Datum, Oid, Settings, TupleDesc};
 use redoubt_plan::RowProgram;
 use redoubt_statement::env::StatementEnv;
@@ -26,7 +26,7 @@ const MAX_IDLE_ACTIVATIONS: usize = 32;
 const NO_GENERATION: u64 = 0;
 /// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
 /// the function's compiled expressions were last validated.
-pub(super) const UNVERIFIED: u64 = u64::MAX;
+pub(super) const UNVERIFIED_GENERATION: u64 = u64::MAX;
 
 /// The source and target of a cast, each as (type, type modifier).
 pub(super) type CastKey = ((Oid, i32), (Oid, i32));
@@ -41,53 +41,53 @@ pub(super) struct Activation {
     /// The compiled programs that are linked to this record's variables: first those of the expressions, by program
     /// index, then those of the casts.
     programs: Vec<Option<Box<ActivationProgram>>>,
-    casts: Vec<CastKey>,
+    cast_keys: Vec<CastKey>,
     /// The catalog state, search path, user and settings under which the compiled expressions of the current
     /// `generation` were validated.
-    stamp: Option<EnvironmentStamp>,
+    validated_environment: Option<EnvironmentSnapshot>,
     generation: u64,
     /// For each row variable, the descriptor of the query row that was last assigned to it.
     pub row_descs: Vec<Option<TupleDesc>>,
 }
 
 struct ActivationProgram {
-    program: LinkedProgram,
+    program: SharedFrameProgram,
     ty: ColumnType,
     /// The types that the program was compiled for, for those variables whose type can change.
-    shapes: Vec<(Slot, VariableShape)>,
+    variable_types: Vec<(Slot, PlannedVariableType)>,
     generation: u64,
 }
 
 /// A record of everything that determines the meaning of an expression, apart from the types of its variables.
-struct EnvironmentStamp {
-    catalogs: CatalogState,
+struct EnvironmentSnapshot {
+    catalog_state: CatalogState,
     search_path: Arc<[String]>,
     user: Oid,
     formats: Arc<Settings>,
 }
 
-impl EnvironmentStamp {
+impl EnvironmentSnapshot {
     /// Captures the catalog state, search path, user and settings of `env`. Returns `None` if other sessions have
     /// changed the catalogs since the environment's scope was created.
-    fn capture(env: &StatementEnv<'_>) -> Option<EnvironmentStamp> {
-        let (catalogs, settings) = (env.catalog.state()?, env.tx.settings);
+    fn capture(env: &StatementEnv<'_>) -> Option<EnvironmentSnapshot> {
+        let (catalog_state, settings) = (env.catalog.state()?, env.tx.settings);
         let (search_path, formats) = (settings.search_path(), settings.formats());
-        Some(EnvironmentStamp { catalogs, search_path, user: env.session_info.user_oid(), formats })
+        Some(EnvironmentSnapshot { catalog_state, search_path, user: env.session_info.user_oid(), formats })
     }
 
     fn matches(&self, env: &StatementEnv<'_>) -> bool {
         let settings = env.tx.settings.borrow();
         let search_path = settings.search_path();
-        env.catalog.state() == Some(self.catalogs)
+        env.catalog.state() == Some(self.catalog_state)
             && self.user == env.session_info.user_oid()
             && Arc::ptr_eq(&self.formats, settings.formats())
             && (Arc::ptr_eq(&self.search_path, search_path) || self.search_path == *search_path)
     }
 }
 
-impl Function {
+impl CompiledFunction {
     /// Returns an unused or new activation record for a call, and its value slots, with all variables set to NULL.
-    pub(super) fn activate(&self) -> (Box<Activation>, Vec<Datum>) {
+    pub(super) fn acquire_activation(&self) -> (Box<Activation>, Vec<Datum>) {
         let idle = self.idle_activations.lock().pop();
         let mut activation = idle.unwrap_or_else(|| {
             let values = vec![Datum::Null; self.variables.len()];
@@ -99,7 +99,7 @@ impl Function {
     }
 
     /// Returns an activation record and its value slots to the function's cache, for reuse by a later call.
-    pub(super) fn deactivate(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
+    pub(super) fn release_activation(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
         values[..self.variables.len()].iter_mut().for_each(|value| value.set(Datum::Null));
         activation.values = values;
         let mut idle = self.idle_activations.lock();
@@ -112,12 +112,12 @@ impl Function {
 impl Activation {
     /// Returns the index of a cast's program, allocating one if necessary.
     pub fn cast_program_index(&mut self, key: CastKey) -> usize {
-        let first = self.programs.len() - self.casts.len();
+        let first = self.programs.len() - self.cast_keys.len();
         first
-            + self.casts.iter().position(|known| *known == key).unwrap_or_else(|| {
-                self.casts.push(key);
+            + self.cast_keys.iter().position(|known| *known == key).unwrap_or_else(|| {
+                self.cast_keys.push(key);
                 self.programs.push(None);
-                self.casts.len() - 1
+                self.cast_keys.len() - 1
             })
     }
 
@@ -131,34 +131,35 @@ impl Machine<'_> {
     /// Whether a compiled expression is still valid and needs no snapshot, so that it can be run with
     /// [`Machine::run_verified_program`].
     #[inline(always)]
-    pub fn is_verified(&mut self, number: usize) -> PgResult<bool> {
+    pub fn is_program_verified(&mut self, number: usize) -> PgResult<bool> {
         match &self.activation.programs[number] {
             Some(linked)
-                if linked.generation == self.verified_generation.get() && linked.shapes.is_empty() =>
+                if linked.generation == self.verified_generation.get()
+                    && linked.variable_types.is_empty() =>
             {
                 Ok(true)
             }
-            Some(linked) if linked.generation != NO_GENERATION => self.reverify(number),
+            Some(linked) if linked.generation != NO_GENERATION => self.reverify_program(number),
             _ => Ok(false),
         }
     }
 
     #[inline(never)]
-    fn reverify(&mut self, number: usize) -> PgResult<bool> {
+    fn reverify_program(&mut self, number: usize) -> PgResult<bool> {
         let generation = self.activation.generation;
         let fits = self.activation.programs[number].as_ref().is_some_and(|linked| {
             linked.generation == generation
-                && linked.shapes.iter().all(|(slot, shape)| shape.matches(self, *slot))
+                && linked.variable_types.iter().all(|(slot, shape)| shape.matches(self, *slot))
         });
         if !fits || self.verified_generation.get() == generation {
             return Ok(fits);
         }
         self.verified_env = self.caller_env_if_current();
         let holds = match self.verified_env {
-            Some(env) => self.stamp_matches(env),
+            Some(env) => self.is_environment_unchanged(env),
             None => {
                 let scope = self.cached_scope()?;
-                self.stamp_matches(&scope.env())
+                self.is_environment_unchanged(&scope.env())
             }
         };
         if holds {
@@ -167,19 +168,19 @@ impl Machine<'_> {
         Ok(holds)
     }
 
-    fn stamp_matches(&self, env: &StatementEnv<'_>) -> bool {
-        self.activation.stamp.as_ref().is_some_and(|stamp| stamp.matches(env))
+    fn is_environment_unchanged(&self, env: &StatementEnv<'_>) -> bool {
+        self.activation.validated_environment.as_ref().is_some_and(|stamp| stamp.matches(env))
     }
 
     /// Runs a compiled expression for which `is_program_verified` returned true. Returns the slot that holds its result
     /// until `take_output` is called, and the result type.
     #[inline(always)]
-    pub fn run_verified(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
+    pub fn run_verified_program(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
         let linked = self.activation.linked_program(number);
         let output = match self.verified_env {
             Some(env) => linked.program.run(&mut self.values, env)?,
             None => {
-                let scope = self.scope.as_ref().expect("the stamp was verified in a scope");
+                let scope = self.cached_scope.as_ref().expect("the stamp was verified in a scope");
                 run_in_scope(&mut linked.program, &mut self.values, scope)?
             }
         };
@@ -187,7 +188,7 @@ impl Machine<'_> {
     }
 
     /// Runs a compiled expression that has been validated in `scope`.
-    pub fn run_linked(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
+    pub fn run_linked_program(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
         let linked = self.activation.linked_program(number);
         let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
         Ok(self.take_output(output))
@@ -200,12 +201,12 @@ impl Machine<'_> {
 
     /// Returns the slots for those input columns of a program that are not variables.
     pub fn extra_input_slots(&mut self, number: usize) -> &mut [Datum] {
-        &mut self.values[self.activation.linked_program(number).program.own_columns()]
+        &mut self.values[self.activation.linked_program(number).program.copied_column_slots()]
     }
 
     /// Links a compiled expression to the call's variables, and stores it at index `number`. Its first input columns
     /// are `variables`. Does nothing if it is already there.
-    pub fn link(
+    pub fn link_program(
         &mut self,
         number: usize,
         source: &Arc<RowProgram>,
@@ -215,12 +216,16 @@ impl Machine<'_> {
         let place = &mut self.activation.programs[number];
         if place.as_ref().is_none_or(|linked| !Arc::ptr_eq(linked.program.source(), source)) {
             let replaced = place.take().map(|linked| linked.program);
-            let program =
-                LinkedProgram::new(source.clone(), &Vec::from_iter(variables), &mut self.values, replaced);
+            let program = SharedFrameProgram::new(
+                source.clone(),
+                &Vec::from_iter(variables),
+                &mut self.values,
+                replaced,
+            );
             *place = Some(Box::new(ActivationProgram {
                 program,
                 ty,
-                shapes: Vec::new(),
+                variable_types: Vec::new(),
                 generation: NO_GENERATION,
             }));
         }
@@ -228,23 +233,23 @@ impl Machine<'_> {
 
     /// Records that a compiled expression that needs no snapshot is valid in the cached statement scope. No user code
     /// may have run since that scope was created.
-    pub fn mark_verified(
+    pub fn mark_program_verified(
         &mut self,
         number: usize,
         scope: &StatementScope<'_>,
         variables: impl Iterator<Item = Slot>,
     ) {
         let env = scope.env();
-        if !self.stamp_matches(&env) {
-            let Some(stamp) = EnvironmentStamp::capture(&env) else { return };
-            self.activation.stamp = Some(stamp);
+        if !self.is_environment_unchanged(&env) {
+            let Some(stamp) = EnvironmentSnapshot::capture(&env) else { return };
+            self.activation.validated_environment = Some(stamp);
             self.activation.generation += 1;
         }
-        let shapes = variables.map(|slot| (slot, VariableShape::from_variable(self, slot)));
-        let shapes = shapes.filter(|(_, shape)| !matches!(shape, VariableShape::Fixed)).collect();
+        let shapes = variables.map(|slot| (slot, PlannedVariableType::from_variable(self, slot)));
+        let shapes = shapes.filter(|(_, shape)| !matches!(shape, PlannedVariableType::Fixed)).collect();
         let generation = self.activation.generation;
         let linked = self.activation.linked_program(number);
-        (linked.shapes, linked.generation) = (shapes, generation);
+        (linked.variable_types, linked.generation) = (shapes, generation);
         self.verified_generation.set(generation);
         self.verified_env = None;
         self.is_scope_fresh.set(true);
@@ -253,7 +258,7 @@ impl Machine<'_> {
 
 /// Whether an expression runs no user code, has no side effects and reads no table, so that it needs no snapshot.
 pub(super) fn is_self_contained(expr: &Expr) -> bool {
-    !visit::any(expr, &mut |node, _| match node {
+    !visit::any_node(expr, &mut |node, _| match node {
         // A cast to a user-defined type may check the constraints of a domain.
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
         _ => !visit::direct_calls(node).all(is_self_contained_call),
@@ -264,18 +269,18 @@ fn is_self_contained_call(call: &Call) -> bool {
     /// The OIDs of `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`,
     /// `jsonb_build_object` and `to_jsonb`. These are only STABLE rather than IMMUTABLE because they convert their
     /// arguments to text.
-    const TEXT_CONVERTING: [Oid; 8] = [2003, 2004, 3059, 3155, 3176, 3200, 3273, 3787];
+    const TEXT_CONVERSION_FUNCTIONS: [Oid; 8] = [2003, 2004, 3059, 3155, 3176, 3200, 3273, 3787];
     // Those that are written in SQL use a cast to text, which for a user-defined type may call a user-defined function.
     let may_cast = call.function.is_none() && !call.arg_types.iter().copied().all(is_built_in);
     let reads_no_table = call.properties.is_immutable()
-        || matches!(call.properties.effect, Effect::ReadsSettings | Effect::Independent)
-        || TEXT_CONVERTING.contains(&call.proc_oid) && !may_cast;
+        || matches!(call.properties.effect, FunctionEffect::ReadsSettings | FunctionEffect::Independent)
+        || TEXT_CONVERSION_FUNCTIONS.contains(&call.proc_oid) && !may_cast;
     call.proc_oid != 0 && is_built_in(call.proc_oid) && reads_no_table
 }
 
 #[inline(never)]
 fn run_in_scope(
-    program: &mut LinkedProgram,
+    program: &mut SharedFrameProgram,
     values: &mut [Datum],
     scope: &StatementScope<'_>,
 ) -> PgResult<Slot> {

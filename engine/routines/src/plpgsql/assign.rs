@@ -1,10 +1,10 @@
 //! Assignment to variables and to their fields and elements (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
-use super::cast::{UNKNOWN, column_type, not_a_row_error};
+use super::cast::{UNKNOWN_TYPE, column_type, not_a_row_error};
 use super::expression::{Columns, Value};
-use super::extra_checks::{extra_check_severity, report};
+use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::Machine;
-use super::program::{Slot, Step, Target, VariableType};
+use super::program::{Slot, Target, TargetStep, VariableType};
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::TextSubscript;
@@ -28,15 +28,15 @@ impl Machine<'_> {
     /// Assigns a value to a target, which is a variable or a part of one.
     pub fn assign(&mut self, target: &Target, value: Value) -> PgResult<()> {
         if target.path.is_empty() {
-            return self.set(target.slot, value);
+            return self.set_variable(target.slot, value);
         }
-        let ty = self.type_of(target.slot);
+        let ty = self.variable_type(target.slot);
         let is_array = matches!(self.values[target.slot], Datum::Array(_));
         let places = match &target.path[..] {
-            [Step::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
-                &[ResolvedStep::Element(vec![self.subscript(index)?])][..]
+            [TargetStep::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
+                &[ResolvedStep::Element(vec![self.evaluate_subscript(index)?])][..]
             }
-            [Step::Field(name)] => &[ResolvedStep::Field(name.clone())][..],
+            [TargetStep::Field(name)] => &[ResolvedStep::Field(name.clone())][..],
             path => &self.resolve_steps(path, target.slot)?[..],
         };
         // Move the old value out of the variable, so that a large array or row does not have to be copied.
@@ -59,13 +59,13 @@ impl Machine<'_> {
     ) -> PgResult<bool> {
         let Datum::Array(array) = &self.values[target.slot] else { return Ok(false) };
         let ([dimension], []) = (&array.dims[..], &target.path[..]) else { return Ok(false) };
-        if dimension.lower.checked_add(dimension.len + 1).is_none() {
+        if dimension.lower_bound.checked_add(dimension.len + 1).is_none() {
             return Ok(false);
         }
         let element_type = array.elem_type;
         let Some(element) = value.eval_appended_element(target.slot, self)? else { return Ok(false) };
         let element =
-            self.cast(element.datum, element.ty, (element_type, self.type_of(target.slot).typmod))?;
+            self.cast(element.datum, element.ty, (element_type, self.variable_type(target.slot).typmod))?;
         let Datum::Array(array) = &mut self.values[target.slot] else {
             unreachable!("expressions assign nothing")
         };
@@ -79,8 +79,8 @@ impl Machine<'_> {
 
     /// Assigns a value to a whole variable, casting it if necessary.
     #[inline]
-    pub fn set(&mut self, slot: Slot, value: Value) -> PgResult<()> {
-        if let VariableType::Value(ty) = &self.function.variables[slot].ty
+    pub fn set_variable(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+        if let VariableType::Scalar(ty) = &self.function.variables[slot].ty
             && (ty.type_oid, ty.typmod) == (value.ty.type_oid, -1)
             && !value.datum.is_null()
         {
@@ -88,15 +88,15 @@ impl Machine<'_> {
             self.values[slot].set(value.datum);
             return Ok(());
         }
-        self.set_converted(slot, value)
+        self.set_variable_with_cast(slot, value)
     }
 
-    fn set_converted(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+    fn set_variable_with_cast(&mut self, slot: Slot, value: Value) -> PgResult<()> {
         let function = self.function;
         let variable = &function.variables[slot];
         let new = match &variable.ty {
             VariableType::CaseValue => value.datum,
-            VariableType::Value(ty) => self.cast(value.datum, value.ty, (ty.type_oid, ty.typmod))?,
+            VariableType::Scalar(ty) => self.cast(value.datum, value.ty, (ty.type_oid, ty.typmod))?,
             VariableType::Record => match value.datum {
                 Datum::Null | Datum::Record(_) => value.datum,
                 _ => return Err(not_a_row_error()),
@@ -136,11 +136,11 @@ impl Machine<'_> {
 
     /// Returns the type of the variable or field that the steps lead to, or `None` unless they all name existing
     /// fields.
-    fn type_at(&mut self, slot: Slot, places: &[ResolvedStep]) -> Option<ColumnType> {
-        let mut ty = self.type_of(slot);
+    fn type_at_path(&mut self, slot: Slot, places: &[ResolvedStep]) -> Option<ColumnType> {
+        let mut ty = self.variable_type(slot);
         for (depth, place) in places.iter().enumerate() {
             let ResolvedStep::Field(name) = place else { return None };
-            let desc = match self.columns_of(slot).filter(|_| depth == 0) {
+            let desc = match self.record_columns(slot).filter(|_| depth == 0) {
                 Some((_, desc)) => desc.clone(),
                 None => self.row_of_nulls(ty.type_oid).ok()?.desc,
             };
@@ -174,21 +174,21 @@ impl Machine<'_> {
         }
     }
 
-    fn resolve_steps(&mut self, path: &[Step], slot: Slot) -> PgResult<Vec<ResolvedStep>> {
+    fn resolve_steps(&mut self, path: &[TargetStep], slot: Slot) -> PgResult<Vec<ResolvedStep>> {
         let mut places = Vec::with_capacity(path.len());
         let mut steps = path.iter().peekable();
         while let Some(step) = steps.next() {
-            let Step::Subscript { .. } = step else {
-                if let Step::Field(name) = step {
+            let TargetStep::Subscript { .. } = step else {
+                if let TargetStep::Field(name) = step {
                     places.push(ResolvedStep::Field(name.clone()));
                 }
                 continue;
             };
-            if let Some(ty) = self.type_at(slot, &places)
+            if let Some(ty) = self.type_at_path(slot, &places)
                 && (ty.type_oid == types::JSONB || self.text_subscript(ty)?.is_some())
             {
                 let keys = std::iter::once(step).chain(steps).map(|step| match step {
-                    Step::Subscript { slice: false, upper: Some(key), .. } => self.evaluate(key),
+                    TargetStep::Subscript { slice: false, upper: Some(key), .. } => self.evaluate(key),
                     _ => Err(PgError::new(
                         code::DATATYPE_MISMATCH,
                         "a value with keys has no slices or fields",
@@ -199,12 +199,12 @@ impl Machine<'_> {
             }
             let (mut bounds, mut is_slice) = (Vec::new(), false);
             let mut next = Some(step);
-            while let Some(Step::Subscript { slice, lower, upper }) = next {
+            while let Some(TargetStep::Subscript { slice, lower, upper }) = next {
                 is_slice |= slice;
-                let lower = lower.as_ref().map(|bound| self.subscript(bound)).transpose()?;
-                let upper = upper.as_ref().map(|bound| self.subscript(bound)).transpose()?;
+                let lower = lower.as_ref().map(|bound| self.evaluate_subscript(bound)).transpose()?;
+                let upper = upper.as_ref().map(|bound| self.evaluate_subscript(bound)).transpose()?;
                 bounds.push((*slice, lower, upper));
-                next = steps.next_if(|step| matches!(step, Step::Subscript { .. }));
+                next = steps.next_if(|step| matches!(step, TargetStep::Subscript { .. }));
             }
             places.push(match is_slice {
                 false => {
@@ -222,7 +222,7 @@ impl Machine<'_> {
         Ok(places)
     }
 
-    fn subscript(&mut self, expression: &super::expression::Expression) -> PgResult<i32> {
+    fn evaluate_subscript(&mut self, expression: &super::expression::Expression) -> PgResult<i32> {
         self.eval_integer(expression)?.ok_or_else(|| {
             PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null")
         })
@@ -294,7 +294,7 @@ impl Machine<'_> {
             },
             other => return Err((not_a_row_error(), other)),
         };
-        if let Err(error) = self.refresh_row(&mut record) {
+        if let Err(error) = self.update_row_columns(&mut record) {
             return Err((error, Datum::Record(record)));
         }
         let Some(at) = record.desc.position(field) else {
@@ -321,14 +321,16 @@ impl Machine<'_> {
     }
 
     /// Updates a row value to its type's current columns. A row that was read from a table column has no column names.
-    fn refresh_row(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
-        let is_triggers =
-            self.table_row.as_ref().is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
+    fn update_row_columns(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
+        let is_triggers = self
+            .trigger_table_row_type
+            .as_ref()
+            .is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
         if row.type_oid != types::RECORD && !is_triggers {
             // The type may have been dropped while the variable still holds a value of it.
-            let now = self.look_up(|catalog| Ok(catalog.composite_desc(row.type_oid)))?;
+            let now = self.catalog_lookup(|catalog| Ok(catalog.composite_desc(row.type_oid)))?;
             if let Ok(desc) = now
-                && !crate::routine::same_columns(&row.desc, &desc)
+                && !crate::routine::have_same_columns(&row.desc, &desc)
             {
                 *row = Arc::new(row.convert_to(&desc, &self.cached_scope()?.env())?);
             }
@@ -340,7 +342,7 @@ impl Machine<'_> {
     fn row_of_nulls(&mut self, type_oid: Oid) -> PgResult<RecordValue> {
         let scope = self.cached_scope()?;
         let shown = |scope: &redoubt_statement::scope::StatementScope<'_>| {
-            scope.catalog().format_type(type_oid, None, &scope.path)
+            scope.catalog().format_type(type_oid, None, &scope.search_path)
         };
         if scope.catalog().require_type_info(type_oid)?.typtype != 'c' {
             let message = format!("cannot assign to a field of a value of type {}", shown(&scope)?);
@@ -367,7 +369,7 @@ impl Machine<'_> {
             return Err(PgError::unsupported(format!("assigning to a part of a {} variable", info.name)));
         }
         if !info.is_array() {
-            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.search_path)?;
             let message = format!("cannot subscript type {shown} because it does not support subscripting");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(0)));
         }
@@ -385,7 +387,7 @@ impl Machine<'_> {
                 }
             }
             ResolvedStep::Element(subscripts) => {
-                let part = if rest.is_empty() { Datum::Null } else { element_at(&array, subscripts) };
+                let part = if rest.is_empty() { Datum::Null } else { array_element(&array, subscripts) };
                 let part = self.replace_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
                 assign_element(&array, subscripts, part)?
             }
@@ -410,7 +412,7 @@ impl Machine<'_> {
         if is_built_in(ty.type_oid) {
             return Ok(ty);
         }
-        let (type_oid, typmod) = self.look_up(|catalog| catalog.base_type(ty.type_oid, ty.typmod))?;
+        let (type_oid, typmod) = self.catalog_lookup(|catalog| catalog.base_type(ty.type_oid, ty.typmod))?;
         Ok(ColumnType { type_oid, typmod, ..ty })
     }
 
@@ -428,7 +430,7 @@ impl Machine<'_> {
             Err(error) => return Err((error, Datum::Array(array))),
         };
         let own = Arc::get_mut(&mut array).expect("the caller has looked");
-        let at = (subscript - own.dims[0].lower) as usize;
+        let at = (subscript - own.dims[0].lower_bound) as usize;
         if at == own.elems.len() {
             if let Err(error) = reserve_elements(&mut own.elems, 1) {
                 return Err((error, Datum::Array(array)));
@@ -452,14 +454,14 @@ impl Machine<'_> {
         if let [only] = targets
             && only.path.is_empty()
             && (self.function.variables[only.slot].ty.is_row()
-                || self.domain_composite_base(self.type_of(only.slot).type_oid)?.is_some())
+                || self.domain_composite_base(self.variable_type(only.slot).type_oid)?.is_some())
         {
             return self.assign_whole_row(only.slot, row, columns);
         }
         for (at, target) in targets.iter().enumerate() {
             let value = match (row.and_then(|row| row.get(at)), columns.get(at)) {
                 (Some(datum), Some((_, ty))) if !datum.is_null() => Value { datum: datum.clone(), ty: *ty },
-                _ => Value { datum: Datum::Null, ty: UNKNOWN },
+                _ => Value { datum: Datum::Null, ty: UNKNOWN_TYPE },
             };
             self.assign(target, value)?;
         }
@@ -470,7 +472,7 @@ impl Machine<'_> {
         let function = self.function;
         let wanted = match &function.variables[slot].ty {
             VariableType::Row(ty, desc) => Some((ty.type_oid, self.current_columns(ty.type_oid, desc)?)),
-            VariableType::Value(ty) => self.domain_composite_base(ty.type_oid)?,
+            VariableType::Scalar(ty) => self.domain_composite_base(ty.type_oid)?,
             VariableType::Record | VariableType::CaseValue => None,
         };
         // Unlike in PostgreSQL, a single composite column is assigned as the whole row if it has the variable's type,
@@ -479,7 +481,7 @@ impl Machine<'_> {
             (row, &columns[..], &wanted)
             && (ty.type_oid == *type_oid || !self.first_field_accepts_row(desc)?)
         {
-            return self.set(slot, Value { datum: record.clone(), ty: *ty });
+            return self.set_variable(slot, Value { datum: record.clone(), ty: *ty });
         }
         // All rows of a query share one tuple descriptor.
         let descs = &mut self.activation.row_descs;
@@ -503,7 +505,7 @@ impl Machine<'_> {
             Some(_) => self.cast_row(&record, type_oid, &desc)?,
             None => super::returns::null_row(type_oid, &desc),
         };
-        self.set(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN } })
+        self.set_variable(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN_TYPE } })
     }
 
     fn first_field_accepts_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
@@ -520,7 +522,7 @@ impl Machine<'_> {
             return Ok(compiled.clone());
         }
         // The type may have been dropped while the variable still exists.
-        self.look_up(|catalog| match catalog.type_info(type_oid)? {
+        self.catalog_lookup(|catalog| match catalog.type_info(type_oid)? {
             Some(_) => catalog.composite_desc(type_oid),
             None => Ok(compiled.clone()),
         })
@@ -538,19 +540,19 @@ fn desc_matches_columns(desc: &TupleDesc, columns: &Columns) -> bool {
 fn can_assign_in_place(old: &Datum, subscripts: &[i32]) -> bool {
     let (Datum::Array(array), [subscript]) = (old, subscripts) else { return false };
     let [dimension] = array.dims[..] else { return false };
-    let at = i64::from(*subscript) - i64::from(dimension.lower);
+    let at = i64::from(*subscript) - i64::from(dimension.lower_bound);
     let room = (array.elems.len() as i64 + 1).min(MAX_ARRAY_SIZE as i64);
     Arc::strong_count(array) == 1 && Arc::weak_count(array) == 0 && (0..room).contains(&at)
 }
 
 /// Returns an array element, or NULL if the subscripts are out of range.
-fn element_at(array: &ArrayValue, subscripts: &[i32]) -> Datum {
+fn array_element(array: &ArrayValue, subscripts: &[i32]) -> Datum {
     if subscripts.len() != array.dims.len() {
         return Datum::Null;
     }
     let mut offset = 0usize;
     for (dimension, subscript) in array.dims.iter().zip(subscripts) {
-        let at = i64::from(*subscript) - i64::from(dimension.lower);
+        let at = i64::from(*subscript) - i64::from(dimension.lower_bound);
         if at < 0 || at >= i64::from(dimension.len) {
             return Datum::Null;
         }
@@ -582,6 +584,9 @@ impl Machine<'_> {
             "number of source and target fields in assignment does not match",
         )
         .detail(format!("strict_multi_assignment check of extra_{setting} is active."));
-        report(self.caller.tx, finding.hint("Make sure the query returns the exact list of columns."))
+        report_violation(
+            self.caller.tx,
+            finding.hint("Make sure the query returns the exact list of columns."),
+        )
     }
 }

@@ -4,10 +4,10 @@
 use super::activation::{CastKey, is_self_contained};
 use super::machine::Machine;
 use redoubt_analyze::query::ColumnType;
-use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_transform};
+use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_column_conversion};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
-use redoubt_plan::{RowProgram, plan_row};
+use redoubt_plan::{RowProgram, compile_row_program};
 use redoubt_statement::plan_cache::PlanConditions;
 use redoubt_statement::scope::StatementScope;
 use rustc_hash::FxHashMap;
@@ -15,16 +15,16 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 /// The type of a NULL that substitutes for a missing value.
-pub(super) const UNKNOWN: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
+pub(super) const UNKNOWN_TYPE: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
 
 /// The session's cache of compiled casts, keyed by the source and target types and type modifiers.
 #[derive(Default)]
-pub(crate) struct CastCache(RefCell<FxHashMap<CastKey, Arc<Cast>>>);
+pub(crate) struct CastCache(RefCell<FxHashMap<CastKey, Arc<CompiledCast>>>);
 
-struct Cast {
+struct CompiledCast {
     /// The conditions under which the cast remains valid. `None` if other sessions were changing the catalogs, in which
     /// case it is used only once.
-    validity: Option<PlanConditions>,
+    validity_conditions: Option<PlanConditions>,
     /// The compiled cast. `None` if the value must be converted through its text form.
     program: Option<Arc<RowProgram>>,
     is_self_contained: bool,
@@ -37,11 +37,11 @@ impl Machine<'_> {
         if from.type_oid == to.0 && (to.1 < 0 || to.1 == from.typmod) {
             return Ok(value);
         }
-        self.convert(value, from, to)
+        self.cast_to_other_type(value, from, to)
     }
 
     #[inline(never)]
-    fn convert(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
+    fn cast_to_other_type(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if value.is_null() && from.type_oid == types::UNKNOWN {
             // Cast the NULL from the base type, because only a domain can reject it.
             let base = self.domain_base_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
@@ -60,16 +60,16 @@ impl Machine<'_> {
             return self.cast(row, ColumnType { type_oid: base, typmod: -1, collation: 0 }, to);
         }
         let number = self.activation.cast_program_index(((from.type_oid, from.typmod), to));
-        if !self.is_verified(number)? {
-            return self.check_and_cast(number, value, from, to);
+        if !self.is_program_verified(number)? {
+            return self.revalidate_and_cast(number, value, from, to);
         }
         self.extra_input_slots(number)[0].set(value);
-        let output = self.run_verified(number)?;
+        let output = self.run_verified_program(number)?;
         Ok(self.take_output(output).datum)
     }
 
     #[inline(never)]
-    fn check_and_cast(
+    fn revalidate_and_cast(
         &mut self,
         number: usize,
         value: Datum,
@@ -81,7 +81,7 @@ impl Machine<'_> {
         let may_be_marked = known.as_ref().is_none_or(|cast| cast.is_self_contained);
         let scope = if may_be_marked { self.fresh_scope()? } else { self.cached_scope()? };
         let cast = match known
-            .filter(|cast| cast.validity.as_ref().is_some_and(|made| made.are_unchanged(&scope)))
+            .filter(|cast| cast.validity_conditions.as_ref().is_some_and(|made| made.are_unchanged(&scope)))
         {
             Some(cast) => cast,
             None => {
@@ -97,17 +97,17 @@ impl Machine<'_> {
                 _ => io::input(to.0, to.1, &io::output_text(&value, from.type_oid, &env)?, &env),
             };
         };
-        self.link(
+        self.link_program(
             number,
             program,
             ColumnType { type_oid: to.0, typmod: to.1, collation: 0 },
             std::iter::empty(),
         );
-        if may_be_marked && cast.is_self_contained && cast.validity.is_some() {
-            self.mark_verified(number, &scope, std::iter::empty());
+        if may_be_marked && cast.is_self_contained && cast.validity_conditions.is_some() {
+            self.mark_program_verified(number, &scope, std::iter::empty());
         }
         self.extra_input_slots(number)[0].set(value);
-        Ok(self.run_linked(number, &scope)?.datum)
+        Ok(self.run_linked_program(number, &scope)?.datum)
     }
 
     /// If the type is a domain over a composite type, returns that composite type and its columns.
@@ -119,26 +119,35 @@ impl Machine<'_> {
         Ok(composite_columns(&*self.cached_scope()?, base)?.map(|desc| (base, desc)))
     }
 
-    fn compile_cast(&self, scope: &StatementScope<'_>, from: ColumnType, to: (Oid, i32)) -> PgResult<Cast> {
-        let recording = scope.catalog().record();
+    fn compile_cast(
+        &self,
+        scope: &StatementScope<'_>,
+        from: ColumnType,
+        to: (Oid, i32),
+    ) -> PgResult<CompiledCast> {
+        let recording = scope.catalog().start_recording();
         let attribute = Attribute::new("value", from.type_oid);
         let attribute = Attribute { typmod: from.typmod, collation: from.collation, ..attribute };
         let desc = TupleDesc::new(vec![attribute]);
         let table = TableShape { name: "value".into(), relid: 0, desc: desc.clone(), row_type: 0 };
         let env = scope.env();
-        let params = Params::fixed(Vec::new());
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        let expr = analyze_transform(None, 1, to, &table, context)?;
+        let params = Params::with_fixed_types(Vec::new());
+        let context =
+            AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
+        let expr = analyze_column_conversion(None, 1, to, &table, context)?;
         let settings = self.caller.tx.planner_settings();
         let is_self_contained = expr.as_ref().is_some_and(is_self_contained);
-        let program =
-            match expr {
-                None => None,
-                Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
-                    plan_row(&[expr], &desc, planner).map(Arc::new)
-                })?),
-            };
-        Ok(Cast { validity: PlanConditions::recorded(scope, recording), program, is_self_contained })
+        let program = match expr {
+            None => None,
+            Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
+                compile_row_program(&[expr], &desc, planner).map(Arc::new)
+            })?),
+        };
+        Ok(CompiledCast {
+            validity_conditions: PlanConditions::from_recording(scope, recording),
+            program,
+            is_self_contained,
+        })
     }
 
     /// Converts a row to a different row type, matching columns by position (PostgreSQL's `exec_move_row`). Missing
@@ -153,7 +162,7 @@ impl Machine<'_> {
             }
             let (value, from) = match given.next() {
                 Some((from, value)) => (value.clone(), column_type(from)),
-                None => (Datum::Null, UNKNOWN),
+                None => (Datum::Null, UNKNOWN_TYPE),
             };
             fields.push(self.cast(value, from, (attribute.type_oid, attribute.typmod))?);
         }
@@ -178,9 +187,9 @@ impl Machine<'_> {
 
     /// Evaluates an expression as a condition. NULL counts as false.
     pub fn eval_condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
-        let value = if self.is_verified(expression.program_index)? {
+        let value = if self.is_program_verified(expression.program_index)? {
             let (output, ty) = self
-                .run_verified(expression.program_index)
+                .run_verified_program(expression.program_index)
                 .map_err(|error| expression.annotate_program_error(error))?;
             if ty.type_oid == types::BOOL {
                 return Ok(matches!(self.values[output], Datum::Bool(true)));

@@ -6,12 +6,12 @@ mod original_text;
 mod scope;
 mod statements;
 
-use super::expression::{Expression, FragmentKind, Input};
+use super::expression::{Expression, FragmentKind, InputVariable};
 use super::program::*;
 use super::variable_types::variable_type_for;
 use crate::routine::{ResultShape, shape_of_result};
 use original_text::OriginalBody;
-use redoubt_analyze::{AnalyzeContext, NameConflict, Params, output_types};
+use redoubt_analyze::{AnalyzeContext, NameConflict, Params, output_parameter_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -33,8 +33,8 @@ pub(super) struct CompileInput<'a> {
     /// The function's `pg_proc` row. `None` for a DO block.
     pub proc_row: Option<&'a Arc<PgProc>>,
     /// The actual types of the arguments and of the result in the current call.
-    pub arguments: &'a [Oid],
-    pub result: Oid,
+    pub argument_types: &'a [Oid],
+    pub result_type: Oid,
     /// The collation of the call, or 0 if there is none.
     pub collation: Oid,
     /// Whether the body is being compiled for a call, in which case its text is not part of the client's current
@@ -69,28 +69,28 @@ pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
 struct Compiler<'a> {
     scope: &'a StatementScope<'a>,
     source: &'a CompileInput<'a>,
-    original: &'a OriginalBody<'a>,
+    original_body: &'a OriginalBody<'a>,
     variables: Vec<Variable>,
     cursors: Vec<DeclaredCursor>,
     scopes: Vec<Scope>,
     /// The slots of the parameters `$1`, `$2` and so on.
     parameters: Vec<Slot>,
-    outputs: Vec<Slot>,
-    conflict: NameConflict,
-    next_program: Cell<usize>,
-    next_id: usize,
+    output_slots: Vec<Slot>,
+    variable_conflict: NameConflict,
+    next_program_index: Cell<usize>,
+    next_block_id: usize,
     /// The line that is currently being compiled.
-    line: &'a Cell<u32>,
+    current_line: &'a Cell<u32>,
     /// Whether the function uses the types of table columns or rows. If so, it is only valid while those are unchanged.
     depends_on_catalog: bool,
-    leniency: Cell<Option<Leniency>>,
+    required_leniency: Cell<Option<Leniency>>,
 }
 
 /// Compiles a PL/pgSQL body.
 ///
 /// # Errors
 /// The same errors as in PostgreSQL, with positions relative to the body.
-pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> PgResult<Function> {
+pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> PgResult<CompiledFunction> {
     scope.tx.load_plpgsql();
     let line = Cell::new(1);
     let has_escapes = crate::routine::uses_backslash_escapes(scope.tx, source.proc_row.map(|row| &**row));
@@ -117,72 +117,72 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> 
 fn compile_body(
     scope: &StatementScope<'_>,
     source: &CompileInput<'_>,
-    original: &OriginalBody<'_>,
+    original_body: &OriginalBody<'_>,
     body: &Body,
-    line: &Cell<u32>,
-) -> PgResult<Function> {
+    current_line: &Cell<u32>,
+) -> PgResult<CompiledFunction> {
     body.notices.iter().for_each(|notice| scope.tx.notice(notice.clone()));
-    let (conflict, print_strict_params) = compiler_options(scope, body)?;
-    let recording = scope.catalog().record();
+    let (variable_conflict, print_strict_params) = compiler_options(scope, body)?;
+    let recording = scope.catalog().start_recording();
     let mut compiler = Compiler {
         scope,
         source,
-        original,
+        original_body,
         variables: Vec::new(),
         cursors: Vec::new(),
         scopes: Vec::new(),
         parameters: Vec::new(),
-        outputs: Vec::new(),
-        conflict,
-        next_program: Cell::new(0),
-        next_id: 0,
-        line,
+        output_slots: Vec::new(),
+        variable_conflict,
+        next_program_index: Cell::new(0),
+        next_block_id: 0,
+        current_line,
         depends_on_catalog: false,
-        leniency: Cell::new(None),
+        required_leniency: Cell::new(None),
     };
     if source.is_validating() || source.proc_row.is_none() {
-        compiler.warn_of_escapes(0, source.text.len());
+        compiler.send_escape_warnings(0, source.text.len());
     }
-    let (inputs, shape) = compiler.declare_parameters()?;
-    let trigger_row_slots = compiler.trigger_variables()?;
-    let found = compiler.add_predefined_variable("found", types::BOOL)?;
-    let block = compiler.block(&body.block)?;
+    let (input_slots, result_shape) = compiler.declare_parameters()?;
+    let trigger_row_slots = compiler.declare_trigger_variables()?;
+    let found_slot = compiler.add_predefined_variable("found", types::BOOL)?;
+    let block = compiler.compile_block(&body.block)?;
     for variable in &mut compiler.variables {
-        if let VariableType::Value(ty) = &mut variable.ty
-            && ty.collation == redoubt_functions::collation::DEFAULT
-            && source.collation != redoubt_functions::collation::INDETERMINATE
+        if let VariableType::Scalar(ty) = &mut variable.ty
+            && ty.collation == redoubt_functions::collation::DEFAULT_OID
+            && source.collation != redoubt_functions::collation::INDETERMINATE_OID
         {
             *ty = ty.with_collation(source.collation);
         }
     }
     let declared = compiler.variables.iter().filter_map(|variable| match variable.ty {
-        VariableType::Value(ty) | VariableType::Row(ty, _) => Some(ty.type_oid),
+        VariableType::Scalar(ty) | VariableType::Row(ty, _) => Some(ty.type_oid),
         VariableType::Record | VariableType::CaseValue => None,
     });
-    let row_types = scope.row_types_in(declared.collect())?;
+    let row_types = scope.contained_row_types(declared.collect())?;
     let words = trigger_row_slots.map(|_| distinct_names(source.text)).unwrap_or_default();
     let is_named = |at: &usize| words.iter().any(|word| word == TRIGGER_VARIABLES[*at].0);
-    Ok(Function {
+    Ok(CompiledFunction {
         signature: source.signature.clone(),
         proc_row: source.proc_row.cloned(),
         variables: compiler.variables,
-        inputs,
-        outputs: compiler.outputs,
-        shape,
+        input_slots,
+        output_slots: compiler.output_slots,
+        result_shape,
         cursors: compiler.cursors,
-        found,
+        found_slot,
         body: block,
         print_strict_params,
         trigger_row_slots,
         reads_system_columns: super::expression::mentions_system_column(&words),
-        named_trigger_variables: (0..TRIGGER_VARIABLES.len()).filter(is_named).collect(),
-        program_count: compiler.next_program.get(),
+        used_trigger_variables: (0..TRIGGER_VARIABLES.len()).filter(is_named).collect(),
+        program_count: compiler.next_program_index.get(),
         idle_activations: Default::default(),
         depends_on_catalog: compiler.depends_on_catalog
-            || scope.catalog().require_type_info(source.result)?.typtype == 'c',
+            || scope.catalog().require_type_info(source.result_type)?.typtype == 'c',
         row_types,
         catalog_dependencies: recording.finish(),
-        leniency: compiler.leniency.get(),
+        required_leniency: compiler.required_leniency.get(),
     })
 }
 
@@ -210,34 +210,39 @@ fn compiler_options(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameCo
 }
 
 impl Compiler<'_> {
-    fn context<'c>(&'c self, env: &'c dyn redoubt_functions::Env) -> AnalyzeContext<'c> {
+    fn analyze_context<'c>(&'c self, env: &'c dyn redoubt_functions::Env) -> AnalyzeContext<'c> {
         let scope = self.scope;
-        AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
+        AnalyzeContext {
+            catalog: scope.catalog(),
+            env,
+            search_path: &scope.search_path,
+            params: Params::with_fixed_types(Vec::new()),
+        }
     }
 
     /// Sends a warning whose position refers to the original text of the body.
     fn warn(&self, warning: PgError) {
         self.scope.tx.notice(match self.source.statement_offset {
             Some(begins) => warning.offset_position(begins),
-            None => warning.in_internal_query(self.original.text),
+            None => warning.in_internal_query(self.original_body.text),
         });
     }
 
-    fn warn_of_escapes(&self, from: usize, bytes: usize) {
+    fn send_escape_warnings(&self, from: usize, bytes: usize) {
         if self.scope.tx.settings.bool(Parameter::EscapeStringWarning) {
-            self.original.warnings(from, bytes).for_each(|warning| self.warn(warning));
+            self.original_body.escape_warnings(from, bytes).for_each(|warning| self.warn(warning));
         }
     }
 
-    fn new_id(&mut self) -> usize {
-        self.next_id += 1;
-        self.next_id
+    fn new_block_id(&mut self) -> usize {
+        self.next_block_id += 1;
+        self.next_block_id
     }
 
     /// Declares the variables for the function's parameters. Returns the slots of the inputs and the shape of the
     /// result.
     fn declare_parameters(&mut self) -> PgResult<(Vec<Slot>, ResultShape)> {
-        if self.source.arguments.contains(&types::ANYARRAY) {
+        if self.source.argument_types.contains(&types::ANYARRAY) {
             let message = "PL/pgSQL functions cannot accept type anyarray";
             self.require_leniency(
                 Leniency::AnyarrayArguments,
@@ -245,14 +250,14 @@ impl Compiler<'_> {
             )?;
         }
         let label = self.source.proc_row.map(|row| row.proname.clone());
-        let id = self.new_id();
-        self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
+        let id = self.new_block_id();
+        self.scopes.push(Scope { id, label, is_loop: false, variables: Vec::new() });
         let Some(row) = self.source.proc_row.cloned() else { return Ok((Vec::new(), ResultShape::Void)) };
         let env = self.scope.env();
-        let outputs = output_types(&row, self.source.arguments, self.context(&env))?;
+        let outputs = output_parameter_types(&row, self.source.argument_types, self.analyze_context(&env))?;
         let catalog = self.scope.catalog();
-        let shape = match self.source.result {
-            types::TRIGGER => ResultShape::AnyRow,
+        let shape = match self.source.result_type {
+            types::TRIGGER => ResultShape::CallerDefinedRow,
             types::EVENT_TRIGGER => ResultShape::Void,
             result => shape_of_result(&catalog, &row, result, outputs.clone())?,
         };
@@ -260,7 +265,7 @@ impl Compiler<'_> {
             Some(modes) => modes.clone(),
             None => vec!['i'; row.proargtypes.len()],
         };
-        let mut input_types = self.source.arguments.iter();
+        let mut input_types = self.source.argument_types.iter();
         let mut output_types = outputs.into_iter().flatten();
         let mut inputs = Vec::new();
         for (at, mode) in modes.into_iter().enumerate() {
@@ -281,17 +286,17 @@ impl Compiler<'_> {
                 inputs.push(slot);
             }
             if matches!(mode, 'o' | 'b' | 't') {
-                self.outputs.push(slot);
+                self.output_slots.push(slot);
             }
         }
-        if redoubt_analyze::is_polymorphic(row.prorettype) && self.outputs.is_empty() {
-            self.add_predefined_variable("$0", self.source.result)?;
+        if redoubt_analyze::is_polymorphic(row.prorettype) && self.output_slots.is_empty() {
+            self.add_predefined_variable("$0", self.source.result_type)?;
         }
         Ok((inputs, shape))
     }
 
-    fn trigger_variables(&mut self) -> PgResult<Option<(Slot, Slot)>> {
-        if self.source.result == types::EVENT_TRIGGER {
+    fn declare_trigger_variables(&mut self) -> PgResult<Option<(Slot, Slot)>> {
+        if self.source.result_type == types::EVENT_TRIGGER {
             if !self.parameters.is_empty() {
                 let message = "event trigger functions cannot have declared arguments";
                 return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
@@ -302,7 +307,7 @@ impl Compiler<'_> {
                 self.add_predefined_variable("tg_tag", types::TEXT)?,
             )));
         }
-        if self.source.result != types::TRIGGER || self.source.proc_row.is_none() {
+        if self.source.result_type != types::TRIGGER || self.source.proc_row.is_none() {
             return Ok(None);
         }
         if !self.parameters.is_empty() {
@@ -328,55 +333,56 @@ impl Compiler<'_> {
     fn add_variable(&mut self, name: Arc<str>, ty: VariableType, visible: bool) -> Slot {
         self.depends_on_catalog |= matches!(ty, VariableType::Row(..));
         let slot = self.variables.len();
-        let variable = Variable { name: name.clone(), ty, constant: false, not_null: false, cursor: None };
+        let variable =
+            Variable { name: name.clone(), ty, constant: false, not_null: false, cursor_index: None };
         self.variables.push(variable);
         if visible {
             let scope = self.scopes.last_mut().expect("a function has a scope");
-            scope.names.push((name, slot));
+            scope.variables.push((name, slot));
         }
         slot
     }
 
     /// Compiles an SQL expression or statement, and collects the variables that it may refer to.
-    fn expression(&self, fragment: &Fragment, form: FragmentKind) -> PgResult<Expression> {
+    fn compile_expression(&self, fragment: &Fragment, form: FragmentKind) -> PgResult<Expression> {
         let mentioned = distinct_names(&fragment.text);
-        let mut inputs: Vec<Input> = Vec::new();
+        let mut inputs: Vec<InputVariable> = Vec::new();
         let by_number = mentioned.iter().any(|word| word.starts_with('$'));
         if by_number {
             // `$n` refers to the function's parameters, so these must come first, in their declared order.
             for slot in &self.parameters {
                 let qualifier = self.scopes[0].label.clone().unwrap_or_default();
                 let name = self.variables[*slot].name.clone();
-                inputs.push(Input { slot: *slot, qualifier, name });
+                inputs.push(InputVariable { slot: *slot, qualifier, name });
             }
         }
         for (depth, scope) in self.scopes.iter().enumerate() {
-            for (name, slot) in &scope.names {
+            for (name, slot) in &scope.variables {
                 let known = by_number && depth == 0 && self.parameters.contains(slot);
                 if !known && mentioned.iter().any(|word| **word == **name) {
                     let qualifier = scope.label.clone().unwrap_or_default();
-                    inputs.push(Input { slot: *slot, qualifier, name: name.clone() });
+                    inputs.push(InputVariable { slot: *slot, qualifier, name: name.clone() });
                 }
             }
         }
-        let number = self.next_program.replace(self.next_program.get() + 2);
-        let mut expression = Expression::parse(&fragment.text, form, inputs, self.conflict, number)
+        let number = self.next_program_index.replace(self.next_program_index.get() + 2);
+        let mut expression = Expression::parse(&fragment.text, form, inputs, self.variable_conflict, number)
             .map_err(|error| error.offset_position(fragment.pos))?;
         // As in PostgreSQL, each SQL fragment sends its own escape warnings: when the function is validated, and when
         // the fragment is first used.
         if self.source.is_validating() {
-            self.warn_of_escapes(fragment.pos, fragment.text.len());
+            self.send_escape_warnings(fragment.pos, fragment.text.len());
         } else if self.source.proc_row.is_some() {
-            *expression.escape_warnings.get_mut() = self.original.fragment_warnings(fragment);
+            *expression.escape_warnings.get_mut() = self.original_body.fragment_warnings(fragment);
         }
         Ok(expression)
     }
 
-    fn value(&self, fragment: &Fragment) -> PgResult<Expression> {
-        self.expression(fragment, FragmentKind::Value)
+    fn compile_value(&self, fragment: &Fragment) -> PgResult<Expression> {
+        self.compile_expression(fragment, FragmentKind::Value)
     }
 
-    fn values(&self, fragments: &[Fragment]) -> PgResult<Vec<Expression>> {
-        fragments.iter().map(|fragment| self.value(fragment)).collect()
+    fn compile_values(&self, fragments: &[Fragment]) -> PgResult<Vec<Expression>> {
+        fragments.iter().map(|fragment| self.compile_value(fragment)).collect()
     }
 }

@@ -3,7 +3,7 @@
 use redoubt_error::{SqlState, code};
 
 /// Condition names that PostgreSQL does not have, but that functions written for Redoubt's first release may use.
-const ALIASES: &[(SqlState, &str)] = &[
+const LEGACY_CONDITION_NAMES: &[(SqlState, &str)] = &[
     (code::L_E_INVALID_SPECIFICATION, "l_e_invalid_specification"),
     (code::INVALID_ARGUMENT_FOR_LOG, "invalid_argument_for_log"),
     (code::INVALID_ARGUMENT_FOR_NTILE, "invalid_argument_for_ntile"),
@@ -32,5 +32,9 @@ const ALIASES: &[(SqlState, &str)] = &[
 
 /// Returns the SQLSTATE codes that have the given condition name.
 pub(super) fn codes_for_name(name: &str) -> impl Iterator<Item = SqlState> {
-    code::ALL.iter().chain(ALIASES).filter(move |(_, known)| *known == name).map(|(state, _)| *state)
+    code::ALL_CONDITIONS
+        .iter()
+        .chain(LEGACY_CONDITION_NAMES)
+        .filter(move |(_, known)| *known == name)
+        .map(|(state, _)| *state)
 }

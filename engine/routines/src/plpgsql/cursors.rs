@@ -4,7 +4,7 @@
 use super::expression::{Columns, Expression, Value};
 use super::machine::Machine;
 use super::program::*;
-use super::query::TEXT;
+use super::query::TEXT_TYPE;
 use super::run::Flow;
 use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
@@ -32,50 +32,55 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if self.caller.tx.rejects(Leniency::AssignedConstants) {
+        if self.caller.tx.rejects_leniency(Leniency::AssignedConstants) {
             self.function.variables[slot].check_assignable()?;
         }
         self.generate_cursor_name(slot)
     }
 
     fn generate_cursor_name(&mut self, slot: Slot) -> PgResult<String> {
-        let counter = &self.caller.routines.unnamed_portals;
+        let counter = &self.caller.routines.unnamed_portal_count;
         counter.set(counter.get() + 1);
         let name = format!("<unnamed portal {}>", counter.get());
-        self.set(slot, Value { datum: Datum::text(name.as_str()), ty: TEXT })?;
+        self.set_variable(slot, Value { datum: Datum::text(name.as_str()), ty: TEXT_TYPE })?;
         Ok(name)
     }
 
     /// Executes OPEN for a bound cursor, which was declared with its query.
-    pub fn open_declared(&mut self, slot: Slot, arguments: &[Expression]) -> PgResult<()> {
+    pub fn open_bound_cursor(&mut self, slot: Slot, arguments: &[Expression]) -> PgResult<()> {
         let function = self.function;
-        let declared = function.variables[slot].cursor.map(|at| &function.cursors[at]);
+        let declared = function.variables[slot].cursor_index.map(|at| &function.cursors[at]);
         let declared = declared.ok_or_else(|| PgError::internal("an unbound cursor has no query"))?;
         for (parameter, argument) in declared.parameters.iter().zip(arguments) {
             let value = self.evaluate(argument)?;
-            self.set(*parameter, value)?;
+            self.set_variable(*parameter, value)?;
         }
-        self.open_query(slot, declared.scroll, &declared.query)
+        self.open_cursor_for_query(slot, declared.scroll, &declared.query)
     }
 
-    fn open_query(&mut self, slot: Slot, scroll: Option<bool>, query: &Expression) -> PgResult<()> {
+    fn open_cursor_for_query(
+        &mut self,
+        slot: Slot,
+        scroll: Option<bool>,
+        query: &Expression,
+    ) -> PgResult<()> {
         let name = self.new_cursor_name(slot)?;
         self.begin_statement()?;
         let planned = match query.utility() {
-            Some(utility) => self.utility_for_cursor(utility, query.params(self))?,
+            Some(utility) => self.utility_cursor_query(utility, query.params(self))?,
             None => match query.plan(self).map_err(|error| query.annotate_error(error))?.0 {
                 planned if changes_rows(&planned.plan) => {
-                    CursorQuery::Modifying(planned, Box::new(query.dml()?), query.params(self))
+                    CursorQuery::Modifying(planned, Box::new(query.dml_statement()?), query.params(self))
                 }
                 planned => CursorQuery::Planned(planned),
             },
         };
         self.invalidate_scope();
-        let values = query.values(self);
+        let values = query.parameter_values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
         let has_first_name = !Behavior::UnnamedCursors.is_on()
-            && variable.cursor.is_some()
+            && variable.cursor_index.is_some()
             && *variable.name == *name
             && !self.open_cursors.contains(&slot);
         match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
@@ -84,7 +89,7 @@ impl Machine<'_> {
             Err(error)
                 if has_first_name
                     && error.code() == code::DUPLICATE_CURSOR
-                    && !self.caller.tx.rejects(Leniency::DuplicateBoundCursors) =>
+                    && !self.caller.tx.rejects_leniency(Leniency::DuplicateBoundCursors) =>
             {
                 host.open_cursor(
                     &self.generate_cursor_name(slot)?,
@@ -99,9 +104,14 @@ impl Machine<'_> {
     }
 
     /// Executes OPEN ... FOR.
-    pub fn open_rows(&mut self, slot: Slot, scroll: Option<bool>, rows: &QuerySource) -> PgResult<()> {
+    pub fn open_unbound_cursor(
+        &mut self,
+        slot: Slot,
+        scroll: Option<bool>,
+        rows: &QuerySource,
+    ) -> PgResult<()> {
         match rows {
-            QuerySource::Query(query) => self.open_query(slot, scroll, query),
+            QuerySource::Query(query) => self.open_cursor_for_query(slot, scroll, query),
             QuerySource::Execute(query, using) => {
                 let (planned, values, text) = self.plan_dynamic(query, using)?;
                 let name = self.new_cursor_name(slot)?;
@@ -110,7 +120,7 @@ impl Machine<'_> {
         }
     }
 
-    pub fn close(&mut self, slot: Slot) -> PgResult<()> {
+    pub fn close_cursor(&mut self, slot: Slot) -> PgResult<()> {
         let name = self.cursor_name(slot)?;
         self.caller.host.close_cursor(&name)
     }
@@ -131,10 +141,10 @@ impl Machine<'_> {
         };
         let direction = match direction {
             Direction::Forward(rows) => FetchDirection::Forward(*rows),
-            Direction::ForwardBy(by, sign) => FetchDirection::Forward(count(self, by)? * sign),
+            Direction::ForwardByExpression(by, sign) => FetchDirection::Forward(count(self, by)? * sign),
             Direction::Absolute(row) => FetchDirection::Absolute(*row),
-            Direction::AbsoluteTo(row) => FetchDirection::Absolute(count(self, row)?),
-            Direction::RelativeBy(by) => FetchDirection::Relative(count(self, by)?),
+            Direction::AbsoluteByExpression(row) => FetchDirection::Absolute(count(self, row)?),
+            Direction::RelativeByExpression(by) => FetchDirection::Relative(count(self, by)?),
         };
         // A negative row count moves backward.
         let direction = match direction {
@@ -167,7 +177,7 @@ impl Machine<'_> {
     }
 
     /// Executes a FOR loop over a bound cursor, which is open for the duration of the loop.
-    pub fn for_cursor(
+    pub fn run_cursor_loop(
         &mut self,
         target: Slot,
         cursor: Slot,
@@ -175,7 +185,7 @@ impl Machine<'_> {
         body: &Loop,
     ) -> PgResult<Flow> {
         let had_name = !self.values[cursor].is_null();
-        self.open_declared(cursor, arguments)?;
+        self.open_bound_cursor(cursor, arguments)?;
         let name = self.cursor_name(cursor)?;
         self.caller.routines.loop_cursors.borrow_mut().push(name.clone());
         let ended = self.iterate_cursor(&name, target, body);

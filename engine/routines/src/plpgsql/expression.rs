@@ -7,10 +7,10 @@ mod plan_registry;
 mod simple;
 
 use super::machine::Machine;
-use super::program::{Slot, Step, Target, VariableType};
+use super::program::{Slot, Target, TargetStep, VariableType};
 pub(super) use crate::caller::Columns;
-use crate::routine::same_columns;
-pub(crate) use origin::{FragmentKind, SqlOrigin};
+use crate::routine::have_same_columns;
+pub(crate) use origin::{FragmentKind, SqlFragment};
 use parking_lot::Mutex;
 pub(crate) use plan_registry::PlanRegistry;
 use redoubt_analyze::query::{ColumnType, Query};
@@ -20,7 +20,7 @@ use redoubt_analyze::{
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
-use redoubt_statement::plan_cache::{CachedPlan, ResolvedNames, unless_data_exception};
+use redoubt_statement::plan_cache::{CachedPlan, NameResolutionConditions, ignore_parameter_value_errors};
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// A variable that the SQL text may refer to.
 #[derive(Clone, Debug)]
-pub(super) struct Input {
+pub(super) struct InputVariable {
     pub slot: Slot,
     pub qualifier: Arc<str>,
     pub name: Arc<str>,
@@ -38,57 +38,57 @@ pub(super) struct Input {
 
 /// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
-    pub origin: SqlOrigin,
+    pub origin: SqlFragment,
     /// The index of this expression's compiled program in a call's activation record. If the expression appends to an
     /// array, the next index is the program for the appended element.
     pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
-    pub untyped_fields: u64,
+    pub untyped_field_mask: u64,
     /// The warnings about backslash escapes to send when the expression is first used.
     pub escape_warnings: Mutex<Vec<PgError>>,
     statement: StatementKind,
-    inputs: Vec<Input>,
+    inputs: Vec<InputVariable>,
     /// The identifiers that appear in the text.
-    words: Vec<String>,
+    identifiers: Vec<String>,
     /// Whether one of the identifiers is the name of a system column.
     mentions_system_column: bool,
-    conflict: NameConflict,
-    prepared: Arc<Mutex<Option<PreparedPlan>>>,
+    variable_conflict: NameConflict,
+    cached_plan: Arc<Mutex<Option<PreparedPlan>>>,
 }
 
 /// A cached plan, and the variable types that it was built for.
 struct PreparedPlan {
     /// The types of the input variables when the plan was built, for those whose type can change.
-    shapes: Vec<VariableShape>,
+    variable_types: Vec<PlannedVariableType>,
     plan: PlanKind,
 }
 
 /// The type that a variable had when a plan was built.
 #[derive(Clone, Debug)]
-pub(super) enum VariableShape {
+pub(super) enum PlannedVariableType {
     Fixed,
     CaseValue(Oid),
     Unassigned,
     Record(Oid, TupleDesc),
     /// A table that is only visible to this call, namely a trigger's transition table.
-    Table(Arc<str>, Oid),
+    TransitionTable(Arc<str>, Oid),
 }
 
 enum PlanKind {
     Simple(Arc<SimpleExpression>),
     Query(Arc<CachedPlan>, Columns),
     /// A query whose plan was evicted to free memory.
-    Evicted(Box<ResolvedNames>),
+    Evicted(Box<NameResolutionConditions>),
 }
 
-impl VariableShape {
-    pub fn from_variable(machine: &Machine<'_>, slot: Slot) -> VariableShape {
+impl PlannedVariableType {
+    pub fn from_variable(machine: &Machine<'_>, slot: Slot) -> PlannedVariableType {
         match &machine.function.variables[slot].ty {
-            VariableType::Value(_) | VariableType::Row(..) => VariableShape::Fixed,
-            VariableType::CaseValue => VariableShape::CaseValue(machine.case_value_type(slot).type_oid),
-            VariableType::Record => match machine.columns_of(slot) {
-                Some((type_oid, desc)) => VariableShape::Record(type_oid, desc.clone()),
-                None => VariableShape::Unassigned,
+            VariableType::Scalar(_) | VariableType::Row(..) => PlannedVariableType::Fixed,
+            VariableType::CaseValue => PlannedVariableType::CaseValue(machine.case_value_type(slot).type_oid),
+            VariableType::Record => match machine.record_columns(slot) {
+                Some((type_oid, desc)) => PlannedVariableType::Record(type_oid, desc.clone()),
+                None => PlannedVariableType::Unassigned,
             },
         }
     }
@@ -97,16 +97,16 @@ impl VariableShape {
     #[inline]
     pub fn matches(&self, machine: &Machine<'_>, slot: Slot) -> bool {
         match self {
-            VariableShape::Fixed => true,
-            VariableShape::CaseValue(oid) => machine.case_value_type(slot).type_oid == *oid,
-            VariableShape::Unassigned => machine.columns_of(slot).is_none(),
-            VariableShape::Record(type_oid, desc) => {
-                machine.columns_of(slot).is_some_and(|(now, columns)| {
+            PlannedVariableType::Fixed => true,
+            PlannedVariableType::CaseValue(oid) => machine.case_value_type(slot).type_oid == *oid,
+            PlannedVariableType::Unassigned => machine.record_columns(slot).is_none(),
+            PlannedVariableType::Record(type_oid, desc) => {
+                machine.record_columns(slot).is_some_and(|(now, columns)| {
                     *type_oid == now
-                        && (Arc::ptr_eq(&desc.attrs, &columns.attrs) || same_columns(desc, columns))
+                        && (Arc::ptr_eq(&desc.attrs, &columns.attrs) || have_same_columns(desc, columns))
                 })
             }
-            VariableShape::Table(..) => false,
+            PlannedVariableType::TransitionTable(..) => false,
         }
     }
 }
@@ -124,12 +124,12 @@ impl Expression {
     /// Syntax errors, with positions relative to `text`.
     pub fn parse(
         text: &str,
-        form: FragmentKind,
-        inputs: Vec<Input>,
-        conflict: NameConflict,
+        kind: FragmentKind,
+        inputs: Vec<InputVariable>,
+        variable_conflict: NameConflict,
         program_index: usize,
     ) -> PgResult<Expression> {
-        let statement = match form {
+        let statement = match kind {
             FragmentKind::Value | FragmentKind::Argument(_) | FragmentKind::Perform => {
                 redoubt_sql::plpgsql::parse_as_select(text, 0)?.kind
             }
@@ -143,18 +143,18 @@ impl Expression {
             }
         };
         // Only the parse trees of queries are needed for analysis; a utility statement is executed as written.
-        let (words, prepared) = (redoubt_sql::plpgsql::distinct_names(text), Arc::default());
+        let (identifiers, cached_plan) = (redoubt_sql::plpgsql::distinct_names(text), Arc::default());
         Ok(Expression {
-            origin: SqlOrigin { text: text.into(), form },
+            origin: SqlFragment { text: text.into(), kind },
             program_index,
-            untyped_fields: untyped_fields(&statement),
+            untyped_field_mask: untyped_field_mask(&statement),
             escape_warnings: Mutex::default(),
             statement,
             inputs,
-            mentions_system_column: mentions_system_column(&words),
-            words,
-            conflict,
-            prepared,
+            mentions_system_column: mentions_system_column(&identifiers),
+            identifiers,
+            variable_conflict,
+            cached_plan,
         })
     }
 
@@ -168,7 +168,7 @@ impl Expression {
 
     /// Whether the expression consists of a single identifier.
     pub fn is_single_identifier(&self) -> bool {
-        matches!(&self.words[..], [only] if self.origin.text.trim().trim_matches('"').eq_ignore_ascii_case(only))
+        matches!(&self.identifiers[..], [only] if self.origin.text.trim().trim_matches('"').eq_ignore_ascii_case(only))
     }
 
     pub fn is_call(&self) -> bool {
@@ -189,41 +189,45 @@ impl Expression {
     #[cold]
     pub fn annotate_program_error(&self, error: PgError) -> PgError {
         let is_named =
-            error.fields().position.is_some() || matches!(self.origin.form, FragmentKind::Argument(_));
+            error.fields().position.is_some() || matches!(self.origin.kind, FragmentKind::Argument(_));
         if is_named { self.annotate_error(error) } else { error }
     }
 
-    fn shapes(&self, machine: &Machine<'_>) -> Vec<VariableShape> {
-        let shape = |input: &Input| VariableShape::from_variable(machine, input.slot);
-        let tables =
-            self.tables(machine).map(|(name, ty, _)| VariableShape::Table(name.clone(), ty.type_oid));
+    fn current_variable_types(&self, machine: &Machine<'_>) -> Vec<PlannedVariableType> {
+        let shape = |input: &InputVariable| PlannedVariableType::from_variable(machine, input.slot);
+        let tables = self
+            .mentioned_transition_tables(machine)
+            .map(|(name, ty, _)| PlannedVariableType::TransitionTable(name.clone(), ty.type_oid));
         self.inputs.iter().map(shape).chain(tables).collect()
     }
 
     /// Returns the call's transition tables that the text mentions.
-    fn tables<'m>(
+    fn mentioned_transition_tables<'m>(
         &self,
         machine: &'m Machine<'_>,
     ) -> impl Iterator<Item = &'m (Arc<str>, ColumnType, Datum)> {
-        machine.transition_tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
+        machine
+            .transition_tables
+            .iter()
+            .filter(|(name, _, _)| self.identifiers.iter().any(|word| **word == **name))
     }
 
     /// Returns the system columns of a trigger's OLD and NEW, if the text may refer to them. They are passed as the
     /// last parameters.
-    fn system_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
-        if self.mentions_system_column { &machine.system_rows } else { &[] }
+    fn system_column_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
+        if self.mentions_system_column { &machine.system_column_rows } else { &[] }
     }
 
     /// Whether the variables still have the types in `shapes`, which a plan was built for.
-    fn matches_shapes(&self, machine: &Machine<'_>, shapes: &[VariableShape]) -> bool {
+    fn matches_variable_types(&self, machine: &Machine<'_>, shapes: &[PlannedVariableType]) -> bool {
         if machine.transition_tables.is_empty()
-            && shapes.iter().all(|shape| matches!(shape, VariableShape::Fixed))
+            && shapes.iter().all(|shape| matches!(shape, PlannedVariableType::Fixed))
         {
             return true;
         }
-        let mut tables = self.tables(machine);
+        let mut tables = self.mentioned_transition_tables(machine);
         let same_tables = shapes[self.inputs.len()..].iter().all(|shape| match (shape, tables.next()) {
-            (VariableShape::Table(name, type_oid), Some((now, ty, _))) => {
+            (PlannedVariableType::TransitionTable(name, type_oid), Some((now, ty, _))) => {
                 name == now && *type_oid == ty.type_oid
             }
             _ => false,
@@ -242,14 +246,15 @@ impl Expression {
         let mut names = Vec::with_capacity(self.inputs.len());
         let mut oids = Vec::with_capacity(self.inputs.len());
         for input in &self.inputs {
-            let fields = match (&machine.function.variables[input.slot].ty, machine.columns_of(input.slot)) {
-                (VariableType::Record, Some((_, desc))) => RecordFields::Known(fields_of(desc)),
-                (VariableType::Record, _) => RecordFields::Unassigned,
-                (VariableType::Row(_, desc), _) => RecordFields::Known(fields_of(desc)),
-                _ => RecordFields::NotRecord,
-            };
+            let fields =
+                match (&machine.function.variables[input.slot].ty, machine.record_columns(input.slot)) {
+                    (VariableType::Record, Some((_, desc))) => RecordFields::Known(record_fields(desc)),
+                    (VariableType::Record, _) => RecordFields::Unassigned,
+                    (VariableType::Row(_, desc), _) => RecordFields::Known(record_fields(desc)),
+                    _ => RecordFields::NotRecord,
+                };
             let (qualifier, name) = (input.qualifier.clone(), input.name.clone());
-            let ColumnType { type_oid, collation, typmod } = machine.type_of(input.slot);
+            let ColumnType { type_oid, collation, typmod } = machine.variable_type(input.slot);
             names.push(VariableName {
                 qualifier,
                 qualified_only: false,
@@ -260,29 +265,33 @@ impl Expression {
             });
             oids.push(type_oid);
         }
-        let mut tables = Vec::new();
-        for (name, ty, _) in self.tables(machine) {
+        let mut transition_tables = Vec::new();
+        for (name, ty, _) in self.mentioned_transition_tables(machine) {
             oids.push(ty.type_oid);
             names.push(VariableName::default());
-            tables.push((name.clone(), oids.len() as u32));
+            transition_tables.push((name.clone(), oids.len() as u32));
         }
-        for (row, _) in ["old", "new"].into_iter().zip(self.system_rows(machine)) {
+        for (row, _) in ["old", "new"].into_iter().zip(self.system_column_rows(machine)) {
             oids.push(types::RECORD);
-            names.push(VariableName::system_columns_of(row));
+            names.push(VariableName::system_columns_record(row));
         }
-        Params::named(oids, Arc::new(VariableNames { names, conflict: self.conflict, tables }))
+        Params::with_named_types(
+            oids,
+            Arc::new(VariableNames { names, conflict_resolution: self.variable_conflict, transition_tables }),
+        )
     }
 
     /// Resolves an argument of CALL to a variable, so that an output parameter can be assigned to it.
     pub fn output_target(&self, column: &ast::ColumnRef) -> Option<Target> {
         let named = |name: &str| self.inputs.iter().rev().find(|input| *input.name == *name);
-        let target = |input: &Input, fields: &[ast::Ident]| Target {
+        let target = |input: &InputVariable, fields: &[ast::Ident]| Target {
             slot: input.slot,
-            path: fields.iter().map(|field| Step::Field(field.name.clone())).collect(),
+            path: fields.iter().map(|field| TargetStep::Field(field.name.clone())).collect(),
         };
         let [first, rest @ ..] = column.parts.as_slice() else { return None };
         if let Some(second) = rest.first() {
-            let qualified = |input: &&Input| *input.qualifier == *first.name && *input.name == *second.name;
+            let qualified =
+                |input: &&InputVariable| *input.qualifier == *first.name && *input.name == *second.name;
             if let Some(input) = self.inputs.iter().rev().find(qualified) {
                 return Some(target(input, &rest[1..]));
             }
@@ -291,10 +300,10 @@ impl Expression {
     }
 
     /// Returns the current values of the query's parameters.
-    pub fn values(&self, machine: &Machine<'_>) -> Vec<Datum> {
+    pub fn parameter_values(&self, machine: &Machine<'_>) -> Vec<Datum> {
         let mut values = Vec::from_iter(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
-        self.tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
-        values.extend_from_slice(self.system_rows(machine));
+        self.mentioned_transition_tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
+        values.extend_from_slice(self.system_column_rows(machine));
         values
     }
 
@@ -304,7 +313,7 @@ impl Expression {
     }
 
     /// Returns the statement to plan. It is an error if the fragment is a utility statement.
-    pub fn dml(&self) -> PgResult<DmlStatement> {
+    pub fn dml_statement(&self) -> PgResult<DmlStatement> {
         let dml = self.statement.as_dml();
         dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
     }
@@ -315,35 +324,36 @@ impl Expression {
         let caller = machine.caller;
         let callers = machine.caller_snapshot.clone();
         let look = || super::machine::function_scope(caller.tx, callers.as_ref());
-        let known = match &*self.prepared.lock() {
-            Some(PreparedPlan { plan: PlanKind::Query(cached, columns), shapes })
-                if self.matches_shapes(machine, shapes) =>
+        let known = match &*self.cached_plan.lock() {
+            Some(PreparedPlan { plan: PlanKind::Query(cached, columns), variable_types })
+                if self.matches_variable_types(machine, variable_types) =>
             {
                 Some((cached.clone(), columns.clone()))
             }
             _ => None,
         };
         if let Some((generic, columns)) = known {
-            if self.prefers_custom(machine, &generic)
+            if self.prefers_custom_plan(machine, &generic)
                 && generic.is_valid(&look()?)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
             {
                 return Ok(custom);
             }
             let mut scope = look()?;
-            if caller.tx.revalidate_in(&generic, &mut scope, look)? {
-                machine.scope = Some(Rc::new(scope));
+            if caller.tx.revalidate_in_scope(&generic, &mut scope, look)? {
+                machine.cached_scope = Some(Rc::new(scope));
                 return Ok((generic.planned.clone(), columns));
             }
         }
         let mut columns: Columns = Arc::new([]);
         let (planned, cached) =
-            caller.tx.plan_for_cache_in(look, || self.plan_for(machine, &[], &mut columns))?;
-        if let Some(generic) = cached.map(|cached| Arc::new(cached.prepared())) {
+            caller.tx.plan_for_cache_in_scope(look, || self.build_plan(machine, &[], &mut columns))?;
+        if let Some(generic) = cached.map(|cached| Arc::new(cached.for_prepared_statement())) {
             let plan = PlanKind::Query(generic.clone(), columns.clone());
-            *self.prepared.lock() = Some(PreparedPlan { shapes: self.shapes(machine), plan });
-            caller.routines.plan_registry.add(&self.prepared);
-            if self.prefers_custom(machine, &generic)
+            *self.cached_plan.lock() =
+                Some(PreparedPlan { variable_types: self.current_variable_types(machine), plan });
+            caller.routines.plan_registry.add(&self.cached_plan);
+            if self.prefers_custom_plan(machine, &generic)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
             {
                 return Ok(custom);
@@ -354,11 +364,11 @@ impl Expression {
 
     /// Whether to try a custom plan instead of the generic one. Never true for a plan with a constant such as `'now'`,
     /// which replanning would evaluate again.
-    fn prefers_custom(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
+    fn prefers_custom_plan(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
         let planned = &generic.planned;
         let pays = planned.reads_many_partitions()
             || planned.plan.is_parameter_sensitive && generic.prefers_custom_plan();
-        planned.evaluated_at_us.is_none() && machine.caller.tx.should_use_custom_plan(pays)
+        planned.constants_evaluated_at_us.is_none() && machine.caller.tx.should_use_custom_plan(pays)
     }
 
     fn custom_plan(
@@ -367,53 +377,57 @@ impl Expression {
         generic: &CachedPlan,
     ) -> PgResult<Option<(PlannedStatement, Columns)>> {
         let mut columns: Columns = Arc::new([]);
-        let custom = unless_data_exception(self.plan_for(machine, &self.values(machine), &mut columns))?;
+        let custom = ignore_parameter_value_errors(self.build_plan(
+            machine,
+            &self.parameter_values(machine),
+            &mut columns,
+        ))?;
         Ok(custom.inspect(|custom| generic.record_custom_plan(custom)).map(|custom| (custom, columns)))
     }
 
     /// Whether an earlier plan has already checked USAGE on the schemas that the query refers to.
-    fn has_resolved_names(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> bool {
-        self.prepared.lock().as_ref().is_some_and(|ready| match &ready.plan {
+    fn has_checked_schema_usage(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> bool {
+        self.cached_plan.lock().as_ref().is_some_and(|ready| match &ready.plan {
             PlanKind::Simple(_) => false,
-            _ if !self.matches_shapes(machine, &ready.shapes) => false,
-            PlanKind::Query(cached, _) => cached.resolved_names().is_valid(scope),
+            _ if !self.matches_variable_types(machine, &ready.variable_types) => false,
+            PlanKind::Query(cached, _) => cached.name_resolution_conditions().is_valid(scope),
             PlanKind::Evicted(names) => names.is_valid(scope),
         })
     }
 
     /// Plans the query and locks its tables. If `values` is not empty, builds a custom plan for those parameter values.
-    fn plan_for(
+    fn build_plan(
         &self,
         machine: &Machine<'_>,
         values: &[Datum],
         columns: &mut Columns,
     ) -> PgResult<PlannedStatement> {
-        let (tx, dml) = (machine.caller.tx, self.dml()?);
+        let (tx, dml) = (machine.caller.tx, self.dml_statement()?);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let params = self.params(machine);
             // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
             // skips the check.
-            let copy = self.has_resolved_names(machine, scope).then(|| scope.path.clone());
-            let path = copy.as_ref().unwrap_or(&scope.path);
-            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
+            let copy = self.has_checked_schema_usage(machine, scope).then(|| scope.search_path.clone());
+            let search_path = copy.as_ref().unwrap_or(&scope.search_path);
+            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
             let (mut query, params) = analyze_statement(&dml, context)?;
-            *columns = columns_of(&query);
+            *columns = query_columns(&query);
             visit::params_to_constants(&mut query, values);
-            let text = matches!(self.origin.form, FragmentKind::Statement).then_some(&*self.origin.text);
+            let text = matches!(self.origin.kind, FragmentKind::Statement).then_some(&*self.origin.text);
             tx.plan_routine_query(scope, query, &params, text)
         };
-        tx.plan_locked(|| super::machine::function_scope(tx, machine.caller_snapshot.as_ref()), plan)
+        tx.plan_and_lock(|| super::machine::function_scope(tx, machine.caller_snapshot.as_ref()), plan)
     }
 }
 
-pub(super) fn columns_of(query: &Query) -> Columns {
-    let outputs = query.outputs();
+pub(super) fn query_columns(query: &Query) -> Columns {
+    let outputs = query.output_columns();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
 }
 
-fn untyped_fields(statement: &StatementKind) -> u64 {
+fn untyped_field_mask(statement: &StatementKind) -> u64 {
     let StatementKind::Query(query) = statement else { return 0 };
     let ast::QueryBody::Select(select) = &query.body else { return 0 };
     let [ast::Target { expr: ast::Expr::Row { fields, .. }, .. }] = &select.targets[..] else { return 0 };
@@ -424,7 +438,7 @@ fn untyped_fields(statement: &StatementKind) -> u64 {
 }
 
 /// Returns a record's fields for the analyzer. A dropped column gets an empty name, which no identifier matches.
-fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
+fn record_fields(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
     let field = |attribute: &Attribute| {
         let name = if attribute.dropped { "".into() } else { attribute.name.clone() };
         let type_oid = if attribute.dropped { types::INT4 } else { attribute.type_oid };

@@ -17,7 +17,7 @@ pub(super) fn extra_check_severity(tx: Transaction<'_>, check: &str) -> Option<S
     }
 }
 
-pub(super) fn report(tx: Transaction<'_>, finding: PgError) -> PgResult<()> {
+pub(super) fn report_violation(tx: Transaction<'_>, finding: PgError) -> PgResult<()> {
     if finding.fields().severity == Severity::Error {
         return Err(finding);
     }

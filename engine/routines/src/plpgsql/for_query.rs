@@ -4,12 +4,12 @@
 //! is observable if the query locks rows or calls functions with side effects, so such queries are fetched in the same
 //! batches here.
 
-use super::loop_queries::LoopQuery;
+use super::loop_queries::LoopQueryHandle;
 use super::machine::{Machine, RunningQuery};
 use super::program::{Loop, QuerySource, Target};
 use super::query::{RowStream, cannot_open_cursor_error};
 use super::run::Flow;
-use redoubt_analyze::properties::Effect;
+use redoubt_analyze::properties::FunctionEffect;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::Relations;
 use redoubt_functions::Datum;
@@ -30,7 +30,7 @@ enum LoopSource<'s> {
     Local(RowStream<'s>),
     /// A query that is registered with the session, because the loop's body may have to end it in order to commit or to
     /// run DDL.
-    Shared(LoopQuery<'s>),
+    SessionOwned(LoopQueryHandle<'s>),
 }
 
 impl LoopSource<'_> {
@@ -38,7 +38,7 @@ impl LoopSource<'_> {
     fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         match self {
             LoopSource::Local(rows) => rows.next(machine),
-            LoopSource::Shared(query) => query.next(machine),
+            LoopSource::SessionOwned(query) => query.next(machine),
         }
     }
 
@@ -46,7 +46,7 @@ impl LoopSource<'_> {
     fn row(&self) -> &[Datum] {
         match self {
             LoopSource::Local(rows) => rows.row(),
-            LoopSource::Shared(query) => &query.row,
+            LoopSource::SessionOwned(query) => &query.row,
         }
     }
 }
@@ -54,46 +54,47 @@ impl LoopSource<'_> {
 /// The rows that have been fetched ahead of the loop.
 struct PrefetchedRows {
     rows: VecDeque<Vec<Datum>>,
-    next_size: usize,
-    has_effects: bool,
+    next_batch_size: usize,
+    has_side_effects: bool,
     is_at_end: bool,
     /// The error raised when fetching the row that follows the prefetched ones. It is only reported if the loop reaches
     /// that row.
-    error: Option<PgError>,
+    deferred_error: Option<PgError>,
 }
 
 impl PrefetchedRows {
     /// Creates the prefetch buffer for a loop, or returns `None` if the rows can just as well be fetched one at a time.
     fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<PrefetchedRows>> {
         let RowStream::Running(running) = rows else { return Ok(None) };
-        if !machine.prefetches || running.statement.changes_rows() {
+        if !machine.prefetches_rows || running.statement.changes_rows() {
             return Ok(None);
         }
         let plan = running.statement.plan();
-        let has_effects = has_effects(&running.scope, plan)?;
-        let is_needed =
-            has_effects || !plan.read_only || machine.caller.tx.rejects(Leniency::UnreachedLoopErrors);
+        let has_effects = has_side_effects(&running.scope, plan)?;
+        let is_needed = has_effects
+            || !plan.read_only
+            || machine.caller.tx.rejects_leniency(Leniency::UnreachedLoopErrors);
         Ok(is_needed.then(|| PrefetchedRows {
             rows: VecDeque::new(),
-            next_size: FIRST_BATCH_ROWS,
-            has_effects,
+            next_batch_size: FIRST_BATCH_ROWS,
+            has_side_effects: has_effects,
             is_at_end: false,
-            error: None,
+            deferred_error: None,
         }))
     }
 
     fn next(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<Option<Vec<Datum>>> {
         if self.rows.is_empty() && !self.is_at_end {
-            self.fetch(machine, source)?;
+            self.fetch_batch(machine, source)?;
         }
         match self.rows.pop_front() {
             Some(row) => Ok(Some(row)),
-            None => self.error.take().map_or(Ok(None), Err),
+            None => self.deferred_error.take().map_or(Ok(None), Err),
         }
     }
 
-    fn fetch(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<()> {
-        let size = std::mem::replace(&mut self.next_size, LATER_BATCH_ROWS);
+    fn fetch_batch(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<()> {
+        let size = std::mem::replace(&mut self.next_batch_size, LATER_BATCH_ROWS);
         let mut bytes = 0;
         while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
             let before = self.next_unused_command_id(machine)?;
@@ -107,12 +108,12 @@ impl PrefetchedRows {
                     // Raise the error now if the failed call has written anything, because only raising it undoes those
                     // writes.
                     if error.is_transient()
-                        || machine.caller.tx.rejects(Leniency::UnreachedLoopErrors)
+                        || machine.caller.tx.rejects_leniency(Leniency::UnreachedLoopErrors)
                         || self.next_unused_command_id(machine)? != before
                     {
                         return Err(error);
                     }
-                    (self.is_at_end, self.error) = (true, Some(error));
+                    (self.is_at_end, self.deferred_error) = (true, Some(error));
                 }
             }
         }
@@ -121,7 +122,7 @@ impl PrefetchedRows {
 
     /// Returns a command ID that changes whenever the query's functions write something.
     fn next_unused_command_id(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
-        if !self.has_effects {
+        if !self.has_side_effects {
             return Ok(None);
         }
         let txn = machine.caller.tx.txn();
@@ -130,18 +131,20 @@ impl PrefetchedRows {
 }
 
 /// Whether computing a row of the plan may have side effects, or may see changes made by the loop's body.
-fn has_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
-    if let Some(known) = plan.has_effects.get() {
+fn has_side_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+    if let Some(known) = plan.has_side_effects.get() {
         return Ok(*known);
     }
-    let found = find_effects(scope, plan)?;
-    Ok(*plan.has_effects.get_or_init(|| found))
+    let found = detect_side_effects(scope, plan)?;
+    Ok(*plan.has_side_effects.get_or_init(|| found))
 }
 
-fn find_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+fn detect_side_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
     for site in plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
         let function = scope.function_properties(site.proc_oid)?;
-        if function.is_none_or(|function| function.is_volatile() || function.effect == Effect::RunsQueries) {
+        if function
+            .is_none_or(|function| function.is_volatile() || function.effect == FunctionEffect::RunsQueries)
+        {
             return Ok(true);
         }
     }
@@ -152,10 +155,10 @@ impl<'s> Machine<'s> {
     /// Registers a loop's query with the session. Its rows might later have to be materialized in the middle of one of
     /// the body's statements, where side effects are not allowed. A query with side effects is therefore materialized
     /// now.
-    fn register_loop_query(&mut self, running: RunningQuery<'s>) -> PgResult<LoopQuery<'s>> {
+    fn register_loop_query(&mut self, running: RunningQuery<'s>) -> PgResult<LoopQueryHandle<'s>> {
         let plan = running.statement.plan();
-        let is_visible = !plan.read_only || has_effects(&running.scope, plan)?;
-        let query = LoopQuery::new(self, running);
+        let is_visible = !plan.read_only || has_side_effects(&running.scope, plan)?;
+        let query = LoopQueryHandle::new(self, running);
         if is_visible {
             self.materialize_loop_queries_early()?;
         }
@@ -163,23 +166,23 @@ impl<'s> Machine<'s> {
     }
 
     /// Executes a FOR loop over the rows of a query.
-    pub fn for_rows(&mut self, targets: &[Target], rows: &QuerySource, body: &Loop) -> PgResult<Flow> {
+    pub fn run_query_loop(&mut self, targets: &[Target], rows: &QuerySource, body: &Loop) -> PgResult<Flow> {
         let mut rows = self.open_stream(rows, |tag, _| cannot_open_cursor_error(&format!("{tag} query")))?;
         let mut forbids_commit = !rows.is_select();
         if let RowStream::Running(running) = &mut rows {
-            forbids_commit |=
-                running.statement.changes_rows() && self.caller.tx.rejects(Leniency::CommitInChangingLoop);
+            forbids_commit |= running.statement.changes_rows()
+                && self.caller.tx.rejects_leniency(Leniency::CommitInChangingLoop);
             running.begin_loop(self)?;
         }
         let (columns, mut batches) = (rows.columns(), PrefetchedRows::for_loop(self, &rows)?);
         let mut rows = match rows {
             RowStream::Running(running) if body.may_end_transaction => {
-                LoopSource::Shared(self.register_loop_query(running)?)
+                LoopSource::SessionOwned(self.register_loop_query(running)?)
             }
             rows => LoopSource::Local(rows),
         };
         let (mut found, mut flow) = (false, Flow::Next);
-        self.writing_loops += u32::from(forbids_commit);
+        self.modifying_loop_count += u32::from(forbids_commit);
         loop {
             if let Some(batches) = &mut batches {
                 let Some(row) = batches.next(self, &mut rows)? else { break };
@@ -195,15 +198,15 @@ impl<'s> Machine<'s> {
                 break;
             }
         }
-        self.writing_loops -= u32::from(forbids_commit);
+        self.modifying_loop_count -= u32::from(forbids_commit);
         match rows {
             LoopSource::Local(RowStream::Running(running))
-                if batches.is_some_and(|batches| batches.error.is_some()) =>
+                if batches.is_some_and(|batches| batches.deferred_error.is_some()) =>
             {
                 running.abort(self);
             }
             LoopSource::Local(rows) => _ = rows.finish(self)?,
-            LoopSource::Shared(query) => query.finish(self)?,
+            LoopSource::SessionOwned(query) => query.finish(self)?,
         }
         if !found {
             self.assign_row(targets, None, &columns)?;

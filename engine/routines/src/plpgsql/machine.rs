@@ -1,9 +1,9 @@
 //! The run-time state of a PL/pgSQL call: its variables, and the session state that its statements need.
 
-use super::activation::{Activation, UNVERIFIED};
+use super::activation::{Activation, UNVERIFIED_GENERATION};
 use super::expression::FragmentKind;
-use super::expression::{Columns, Expression, SqlOrigin, Value};
-use super::program::{Function, Slot, VariableType};
+use super::expression::{Columns, Expression, SqlFragment, Value};
+use super::program::{CompiledFunction, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_catalog::CatalogView;
@@ -14,7 +14,7 @@ use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::StatementOwner;
-use redoubt_statement::nested_usage::NestedMeter;
+use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::{ALL_ROWS, RunningStatement};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
@@ -25,18 +25,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The current position in a PL/pgSQL call, which the functions that it calls include in their reported context.
-pub(crate) struct Frame {
-    pub function: Arc<Function>,
+pub(crate) struct CallFrame {
+    pub function: Arc<CompiledFunction>,
     pub line: u32,
     pub activity: &'static str,
     /// The SQL fragment that the call is currently running.
-    pub statement: Option<SqlOrigin>,
+    pub statement: Option<SqlFragment>,
 }
 
 /// The interpreter state for one call of a PL/pgSQL function.
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
-    pub function: &'s Arc<Function>,
+    pub function: &'s Arc<CompiledFunction>,
     /// The function's variables, followed by the working slots of its compiled expressions.
     pub values: Vec<Datum>,
     pub activation: Box<Activation>,
@@ -56,26 +56,26 @@ pub(super) struct Machine<'s> {
     /// The types of the values that CASE statements are testing, by slot.
     case_value_types: Vec<(Slot, ColumnType)>,
     /// For a trigger function, the row type and the columns of the trigger's table.
-    pub table_row: Option<(Oid, TupleDesc)>,
+    pub trigger_table_row_type: Option<(Oid, TupleDesc)>,
     /// The transition tables of a trigger, which are only visible to this call.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
-    pub system_rows: Vec<Datum>,
+    pub system_column_rows: Vec<Datum>,
     /// The caller's snapshot, if the function is not VOLATILE and therefore uses it too.
     pub caller_snapshot: Option<Snapshot>,
     /// The cached statement scope. It is reused until something happens that the next expression must see.
-    pub scope: Option<Rc<StatementScope<'s>>>,
+    pub cached_scope: Option<Rc<StatementScope<'s>>>,
     /// Whether the call may not end transactions, because a query is waiting for its result.
     pub atomic: bool,
     /// Whether loops fetch rows in batches. They do if the call is atomic or was made inside a subtransaction.
-    pub prefetches: bool,
+    pub prefetches_rows: bool,
     /// The result rows of a set-returning function, once it has returned any.
-    pub results: Option<Box<StoreWriter>>,
+    pub result_rows: Option<Box<StoreWriter>>,
     /// The value of the RETURN statement.
     pub return_value: Option<Value>,
     /// If the returned expression is a row constructor, a bit mask of its fields that are untyped literals. These
     /// fields have become `text`, but error messages report them as untyped literals.
-    pub return_untyped_fields: u64,
+    pub return_untyped_field_mask: u64,
     /// The columns that the caller expects, if the function is declared to return `record`.
     pub expected_columns: Option<TupleDesc>,
     /// The value of ROW_COUNT for GET DIAGNOSTICS.
@@ -89,64 +89,64 @@ pub(super) struct Machine<'s> {
     /// Whether the error that is being propagated already has this function's context line.
     pub error_has_context: bool,
     /// The number of active loops over data-modifying queries. The transaction may not end inside one.
-    pub writing_loops: u32,
+    pub modifying_loop_count: u32,
     /// The bound cursors that have been opened under their declared names since their block was entered.
     pub open_cursors: Vec<Slot>,
     /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
-    pub utilities_before: u64,
+    pub utility_count_at_start: u64,
 }
 
 impl<'s> Machine<'s> {
     #[inline]
     pub fn new(
         caller: Caller<'s>,
-        function: &'s Arc<Function>,
+        function: &'s Arc<CompiledFunction>,
         caller_snapshot: Option<Snapshot>,
         atomic: bool,
     ) -> Self {
-        let (activation, mut values) = function.activate();
-        values[function.found].set(Datum::Bool(false));
-        let prefetches = atomic || caller.tx.subtransactions() > 0;
+        let (activation, mut values) = function.acquire_activation();
+        values[function.found_slot].set(Datum::Bool(false));
+        let prefetches_rows = atomic || caller.tx.subtransaction_depth() > 0;
         Machine {
             caller,
             values,
             function,
             activation,
             caller_env: None,
-            verified_generation: Cell::new(UNVERIFIED),
+            verified_generation: Cell::new(UNVERIFIED_GENERATION),
             verified_env: None,
             is_scope_fresh: Cell::new(false),
             is_frame_current: Cell::new(true),
             case_value_types: Vec::new(),
-            table_row: None,
+            trigger_table_row_type: None,
             transition_tables: Vec::new(),
-            system_rows: Vec::new(),
+            system_column_rows: Vec::new(),
             caller_snapshot,
-            scope: None,
+            cached_scope: None,
             atomic,
-            prefetches,
-            results: None,
+            prefetches_rows,
+            result_rows: None,
             return_value: None,
-            return_untyped_fields: 0,
+            return_untyped_field_mask: 0,
             expected_columns: None,
             row_count: 0,
             handled_errors: Vec::new(),
             line: 0,
             activity: "",
             error_has_context: false,
-            writing_loops: 0,
+            modifying_loop_count: 0,
             open_cursors: Vec::new(),
-            utilities_before: caller.routines.utilities_run.get(),
+            utility_count_at_start: caller.routines.utility_statement_count.get(),
         }
     }
 
     /// Returns the current type of a variable.
-    pub fn type_of(&self, slot: Slot) -> ColumnType {
+    pub fn variable_type(&self, slot: Slot) -> ColumnType {
         match &self.function.variables[slot].ty {
-            VariableType::Value(ty) | VariableType::Row(ty, _) => *ty,
+            VariableType::Scalar(ty) | VariableType::Row(ty, _) => *ty,
             VariableType::Record => {
                 // For function resolution, a record that contains a table's row has that table's row type.
-                let type_oid = self.columns_of(slot).map_or(types::RECORD, |(type_oid, _)| type_oid);
+                let type_oid = self.record_columns(slot).map_or(types::RECORD, |(type_oid, _)| type_oid);
                 ColumnType { type_oid, typmod: -1, collation: 0 }
             }
             VariableType::CaseValue => self.case_value_type(slot),
@@ -156,12 +156,12 @@ impl<'s> Machine<'s> {
     /// Returns the type and columns of the row that a `record` variable currently contains. A trigger's NEW and OLD
     /// have the table's columns even if the event has no such row, in which case their value is NULL.
     #[inline]
-    pub fn columns_of(&self, slot: Slot) -> Option<(Oid, &TupleDesc)> {
+    pub fn record_columns(&self, slot: Slot) -> Option<(Oid, &TupleDesc)> {
         match &self.values[slot] {
             Datum::Record(record) => Some((record.type_oid, &record.desc)),
             _ => {
                 let (new, old) = self.function.trigger_row_slots?;
-                let (type_oid, desc) = self.table_row.as_ref()?;
+                let (type_oid, desc) = self.trigger_table_row_type.as_ref()?;
                 (slot == new || slot == old).then_some((*type_oid, desc))
             }
         }
@@ -182,7 +182,7 @@ impl<'s> Machine<'s> {
     /// Returns the cached statement scope, creating one if there is none. It may be old, so it is only sufficient for
     /// code that reads nothing but variables.
     pub fn cached_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
-        if let Some(scope) = &self.scope {
+        if let Some(scope) = &self.cached_scope {
             self.before_user_code();
             return Ok(scope.clone());
         }
@@ -203,24 +203,24 @@ impl<'s> Machine<'s> {
             self.caller.tx.txn().advance_command()?;
         }
         let scope = Rc::new(function_scope(self.caller.tx, self.caller_snapshot.as_ref())?);
-        self.scope = Some(scope.clone());
+        self.cached_scope = Some(scope.clone());
         Ok(scope)
     }
 
     /// Discards the cached scope, because something has happened that the next expression must see.
     pub fn invalidate_scope(&mut self) {
         self.before_user_code();
-        self.scope = None;
+        self.cached_scope = None;
     }
 
     /// Prepares for running user code, which may read this call's position and may change settings or catalogs. Every
     /// method that returns a scope calls this.
     #[inline]
     fn before_user_code(&self) {
-        self.verified_generation.set(UNVERIFIED);
+        self.verified_generation.set(UNVERIFIED_GENERATION);
         self.is_scope_fresh.set(false);
         if !self.is_frame_current.replace(true)
-            && let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut()
+            && let Some(frame) = self.caller.routines.plpgsql_stack.borrow_mut().last_mut()
         {
             (frame.line, frame.activity, frame.statement) = (self.line, self.activity, None);
         }
@@ -237,11 +237,12 @@ impl<'s> Machine<'s> {
     /// `pg_catalog` is excluded: that path is used for reading stored SQL text, and called functions must not inherit
     /// it.
     pub fn caller_env_if_current(&self) -> Option<&'s StatementEnv<'s>> {
-        self.caller_env.filter(|env| env.catalog.version().is_some() && !matches!(env.path, [PG_CATALOG]))
+        self.caller_env
+            .filter(|env| env.catalog.version().is_some() && !matches!(env.search_path, [PG_CATALOG]))
     }
 
     /// Runs a catalog lookup by OID, in the caller's environment if possible and otherwise in the cached scope.
-    pub fn look_up<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
+    pub fn catalog_lookup<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
         match self.caller_env_if_current() {
             Some(env) => find(env.catalog),
             None => find(self.cached_scope()?.catalog()),
@@ -250,11 +251,11 @@ impl<'s> Machine<'s> {
 
     /// Evaluates an expression.
     pub fn evaluate(&mut self, expression: &Expression) -> PgResult<Value> {
-        if !self.is_verified(expression.program_index)? {
+        if !self.is_program_verified(expression.program_index)? {
             return self.evaluate_unverified(expression);
         }
         let output = self
-            .run_verified(expression.program_index)
+            .run_verified_program(expression.program_index)
             .map_err(|error| expression.annotate_program_error(error))?;
         Ok(self.take_output(output))
     }
@@ -262,10 +263,10 @@ impl<'s> Machine<'s> {
     /// Evaluates an expression by the slow path, because it has no compiled program that is known to be valid.
     #[inline(never)]
     pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<Value> {
-        if let Some(value) = expression.simple_value(self)? {
+        if let Some(value) = expression.evaluate_if_simple(self)? {
             return Ok(value);
         }
-        let mut rows = self.start(expression)?;
+        let mut rows = self.start_query(expression)?;
         let about = |error: PgError| error.context(format!("query: {}", expression.origin.text));
         let [(_, ty)] = rows.columns[..] else {
             let count = rows.columns.len();
@@ -285,11 +286,11 @@ impl<'s> Machine<'s> {
     }
 
     /// Starts running a query.
-    pub fn start(&mut self, expression: &Expression) -> PgResult<RunningQuery<'s>> {
+    pub fn start_query(&mut self, expression: &Expression) -> PgResult<RunningQuery<'s>> {
         self.begin_statement()?;
         let (planned, columns) = expression.plan(self).map_err(|error| expression.annotate_error(error))?;
-        let values = expression.values(self);
-        self.run_plan(planned, &values, columns, expression.origin.clone())
+        let values = expression.parameter_values(self);
+        self.start_plan(planned, &values, columns, expression.origin.clone())
     }
 
     /// Prepares for a new statement, so that it sees the effects of the statements before it.
@@ -308,22 +309,22 @@ impl<'s> Machine<'s> {
     }
 
     /// Records the running SQL fragment in this call's frame, so that callees can report it as context.
-    pub fn publish_statement(&self, statement: Option<&SqlOrigin>) {
+    pub fn set_frame_statement(&self, statement: Option<&SqlFragment>) {
         self.before_user_code();
-        if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
+        if let Some(frame) = self.caller.routines.plpgsql_stack.borrow_mut().last_mut() {
             frame.statement = statement.cloned();
         }
     }
 
     /// Starts running a plan, which must have been built or revalidated after [`Machine::begin_statement`].
-    pub fn run_plan(
+    pub fn start_plan(
         &mut self,
         PlannedStatement { plan, param_types, .. }: PlannedStatement,
         values: &[Datum],
         columns: Columns,
-        origin: SqlOrigin,
+        origin: SqlFragment,
     ) -> PgResult<RunningQuery<'s>> {
-        self.publish_statement(Some(&origin));
+        self.set_frame_statement(Some(&origin));
         if !plan.read_only {
             let tag = match plan.command {
                 CommandType::Select => "SELECT FOR UPDATE",
@@ -335,9 +336,9 @@ impl<'s> Machine<'s> {
             self.check_volatile(tag).map_err(|error| origin.annotate_error(error))?;
         }
         let scope = self.cached_scope()?;
-        let meter = NestedMeter::new(self.caller.tx, Some(&plan));
+        let meter = NestedUsageMeter::new(self.caller.tx, Some(&plan));
         let mut values = std::borrow::Cow::Borrowed(values);
-        if self.utilities_before != self.caller.routines.utilities_run.get() {
+        if self.utility_count_at_start != self.caller.routines.utility_statement_count.get() {
             for value in values.to_mut() {
                 // Update row values to their types' current columns, because sorts and index keys compare whole rows. A
                 // field that cannot be converted causes an error only where it is used.
@@ -345,20 +346,23 @@ impl<'s> Machine<'s> {
             }
         }
         let mut audit = AuditedPlan::default();
-        if self.caller.tx.is_audited() && is_statement(&origin, &plan) {
-            let text = if matches!(origin.form, FragmentKind::Perform) {
+        if self.caller.tx.is_audited() && counts_as_statement(&origin, &plan) {
+            let text = if matches!(origin.kind, FragmentKind::Perform) {
                 &statement_text(&origin)
             } else {
                 &*origin.text
             };
-            audit =
-                self.caller.tx.audit_plan(&plan, Some(text), BoundParams::numbered(&param_types, &values))?;
+            audit = self.caller.tx.audit_plan(
+                &plan,
+                Some(text),
+                BoundParams::from_numbered(&param_types, &values),
+            )?;
         }
-        let mut statement = scope.start(&plan, &values, StatementOwner::Nested);
-        if is_statement(&origin, &plan) {
+        let mut statement = scope.start_plan(&plan, &values, StatementOwner::Nested);
+        if counts_as_statement(&origin, &plan) {
             statement.begin_auto_explain(self.caller.tx);
         }
-        Ok(RunningQuery { scope, statement, columns, origin, meter, audit, is_looped_over: false })
+        Ok(RunningQuery { scope, statement, columns, origin, meter, audit, is_read_by_loop: false })
     }
 }
 
@@ -367,18 +371,18 @@ pub(super) struct RunningQuery<'s> {
     pub scope: Rc<StatementScope<'s>>,
     pub statement: RunningStatement,
     pub columns: Columns,
-    pub origin: SqlOrigin,
-    pub meter: NestedMeter,
+    pub origin: SqlFragment,
+    pub meter: NestedUsageMeter,
     pub audit: AuditedPlan<'s>,
     /// Whether a FOR loop reads the statement. As with a cursor, errors then do not mention the statement.
-    is_looped_over: bool,
+    is_read_by_loop: bool,
 }
 
 impl RunningQuery<'_> {
     /// Prepares the statement for a FOR loop, whose body runs between rows. Any data modifications are completed now.
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
-        self.is_looped_over = true;
-        machine.publish_statement(None);
+        self.is_read_by_loop = true;
+        machine.set_frame_statement(None);
         let completed = self.meter.measure(|| self.statement.complete_changes(&self.scope));
         completed.map_err(|error| self.annotate_error(error))
     }
@@ -392,7 +396,7 @@ impl RunningQuery<'_> {
 
     #[cold]
     fn annotate_error(&self, error: PgError) -> PgError {
-        if self.is_looped_over {
+        if self.is_read_by_loop {
             annotate_loop_error(&self.origin, error)
         } else {
             self.origin.annotate_error(error)
@@ -411,21 +415,21 @@ impl RunningQuery<'_> {
     }
 
     pub fn row(&self) -> &[Datum] {
-        self.statement.row()
+        self.statement.current_row()
     }
 
     /// Finishes the statement, and returns the number of rows that it modified or returned. Later statements see its
     /// effects.
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         let RunningQuery { scope, statement, origin, mut meter, mut audit, .. } = self;
-        let is_counted = is_statement(&origin, statement.plan());
+        let is_counted = counts_as_statement(&origin, statement.plan());
         let rows = meter.measure(|| statement.finish_with_text(&scope, Some(&origin.text)));
         let rows = rows.map_err(|error| origin.annotate_error(error))?;
         if is_counted {
             audit.finish(rows);
             meter.finish(machine.caller.tx, rows, || statement_text(&origin));
         }
-        machine.publish_statement(None);
+        machine.set_frame_statement(None);
         machine.invalidate_scope();
         Ok(rows)
     }
@@ -433,23 +437,23 @@ impl RunningQuery<'_> {
     /// Cleans up a failed statement whose error is not going to be raised.
     pub fn abort(self, machine: &mut Machine<'_>) {
         self.statement.abort();
-        machine.publish_statement(None);
+        machine.set_frame_statement(None);
         machine.invalidate_scope();
     }
 }
 
 /// Annotates an error from a loop's query with the query's text, but only if the error has a position in that text.
-pub(super) fn annotate_loop_error(origin: &SqlOrigin, error: PgError) -> PgError {
+pub(super) fn annotate_loop_error(origin: &SqlFragment, error: PgError) -> PgError {
     if error.fields().position.is_none() { error } else { origin.annotate_error(error) }
 }
 
 /// Whether a fragment counts as a statement for statistics and auditing. An expression that reads no table does not.
-pub(super) fn is_statement(origin: &SqlOrigin, plan: &Plan) -> bool {
-    matches!(origin.form, FragmentKind::Statement | FragmentKind::Perform) || !plan.ranges.is_empty()
+pub(super) fn counts_as_statement(origin: &SqlFragment, plan: &Plan) -> bool {
+    matches!(origin.kind, FragmentKind::Statement | FragmentKind::Perform) || !plan.ranges.is_empty()
 }
 
-pub(super) fn statement_text(SqlOrigin { text, form }: &SqlOrigin) -> String {
-    match form {
+pub(super) fn statement_text(SqlFragment { text, kind }: &SqlFragment) -> String {
+    match kind {
         FragmentKind::Statement => text.to_string(),
         FragmentKind::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
         FragmentKind::Value | FragmentKind::Argument(_) | FragmentKind::Perform => {

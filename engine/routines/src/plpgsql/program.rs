@@ -18,19 +18,19 @@ use std::sync::Arc;
 pub(super) type Slot = usize;
 
 /// A compiled function, procedure or DO block.
-pub(crate) struct Function {
+pub(crate) struct CompiledFunction {
     /// The function's signature as it appears in messages, such as `f(integer)`.
     pub(super) signature: String,
     /// The function's `pg_proc` row. `None` for a DO block.
     pub(crate) proc_row: Option<Arc<PgProc>>,
     pub(super) variables: Vec<Variable>,
     /// The variables that receive the arguments.
-    pub(super) inputs: Vec<Slot>,
+    pub(super) input_slots: Vec<Slot>,
     /// The variables of the output parameters, if there are any.
-    pub(super) outputs: Vec<Slot>,
-    pub(super) shape: ResultShape,
+    pub(super) output_slots: Vec<Slot>,
+    pub(super) result_shape: ResultShape,
     pub(super) cursors: Vec<DeclaredCursor>,
-    pub(super) found: Slot,
+    pub(super) found_slot: Slot,
     pub(super) body: Block,
     /// The value of `plpgsql.print_strict_params` for this function.
     pub(super) print_strict_params: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Function {
     /// Whether a trigger function may refer to system columns, such as `new.ctid`.
     pub(super) reads_system_columns: bool,
     /// The indexes of the `TRIGGER_VARIABLES` that the body mentions. The others are not assigned values.
-    pub(super) named_trigger_variables: Vec<usize>,
+    pub(super) used_trigger_variables: Vec<usize>,
     /// The number of compiled programs that the function's expressions need in an activation record.
     pub(super) program_count: usize,
     /// The cached activation records (variable storage and compiled expressions) that no call is using.
@@ -48,12 +48,12 @@ pub(crate) struct Function {
     /// Whether the function uses the types of table rows or columns.
     pub(super) depends_on_catalog: bool,
     /// The row types of the function's variables.
-    pub(super) row_types: redoubt_statement::row_types::RowTypes,
+    pub(super) row_types: redoubt_statement::row_types::RowTypeRelations,
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
     pub(super) catalog_dependencies: Option<Dependencies>,
     /// A construct in the function that is only accepted while `redoubt.strict` is off, if it has one.
-    pub(super) leniency: Option<Leniency>,
+    pub(super) required_leniency: Option<Leniency>,
 }
 
 /// The declaration of a variable.
@@ -64,7 +64,7 @@ pub(super) struct Variable {
     pub constant: bool,
     pub not_null: bool,
     /// For a bound cursor, its index in `CompiledFunction::cursors`.
-    pub cursor: Option<usize>,
+    pub cursor_index: Option<usize>,
 }
 
 impl Variable {
@@ -83,7 +83,7 @@ impl Variable {
 #[derive(Clone, Debug)]
 pub(super) enum VariableType {
     /// A value of a non-composite type.
-    Value(ColumnType),
+    Scalar(ColumnType),
     /// A row of a composite type.
     Row(ColumnType, TupleDesc),
     /// A `record`, which can contain a row of any type.
@@ -95,7 +95,7 @@ pub(super) enum VariableType {
 impl VariableType {
     pub fn oid(&self) -> Oid {
         match self {
-            VariableType::Value(ty) | VariableType::Row(ty, _) => ty.type_oid,
+            VariableType::Scalar(ty) | VariableType::Row(ty, _) => ty.type_oid,
             VariableType::Record => redoubt_functions::types::RECORD,
             VariableType::CaseValue => redoubt_functions::types::UNKNOWN,
         }
@@ -120,7 +120,7 @@ pub(super) struct Handlers {
     /// The slots of the variables `sqlstate` and `sqlerrm`.
     pub sqlstate: Slot,
     pub sqlerrm: Slot,
-    pub list: Vec<(Vec<HandlerCondition>, Vec<Statement>)>,
+    pub clauses: Vec<(Vec<HandlerCondition>, Vec<Statement>)>,
 }
 
 /// A condition that an exception handler catches.
@@ -134,30 +134,30 @@ pub(super) enum HandlerCondition {
 /// The target of an assignment: a variable, or a part of one.
 pub(super) struct Target {
     pub slot: Slot,
-    pub path: Vec<Step>,
+    pub path: Vec<TargetStep>,
 }
 
 impl Target {
     /// Returns the type whose non-NULL values can be stored in the target without a cast or a check, or 0 if there is
     /// none.
-    pub fn plain_type(&self, variables: &[Variable]) -> Oid {
+    pub fn directly_assignable_type(&self, variables: &[Variable]) -> Oid {
         match variables[self.slot].ty {
             // Arrays of anonymous records must be checked, because they may be nested too deeply.
-            VariableType::Value(ty) if ty.type_oid == redoubt_functions::types::RECORD_ARRAY => 0,
-            VariableType::Value(ty) if ty.typmod == -1 && self.path.is_empty() => ty.type_oid,
+            VariableType::Scalar(ty) if ty.type_oid == redoubt_functions::types::RECORD_ARRAY => 0,
+            VariableType::Scalar(ty) if ty.typmod == -1 && self.path.is_empty() => ty.type_oid,
             _ => 0,
         }
     }
 }
 
 /// A field selection or subscript in an assignment target.
-pub(super) enum Step {
+pub(super) enum TargetStep {
     Field(Arc<str>),
     Subscript { slice: bool, lower: Option<Box<Expression>>, upper: Option<Box<Expression>> },
 }
 
 /// An INTO clause.
-pub(super) struct Destination {
+pub(super) struct IntoClause {
     pub strict: bool,
     pub targets: Vec<Target>,
 }
@@ -190,7 +190,7 @@ pub(super) enum StatementOp {
         value: Expression,
         /// The type whose non-NULL values can be stored in the target without a cast or a check, or 0. This caches
         /// [`Target::directly_assignable_type`].
-        plain_type: Oid,
+        directly_assignable_type: Oid,
     },
     If {
         branches: Vec<(Expression, Vec<Statement>)>,
@@ -230,7 +230,7 @@ pub(super) enum StatementOp {
         body: Loop,
     },
     Exit {
-        to: usize,
+        target_id: usize,
         is_continue: bool,
         condition: Option<Expression>,
     },
@@ -242,22 +242,22 @@ pub(super) enum StatementOp {
     Perform(Expression),
     Sql {
         query: Expression,
-        into: Option<Destination>,
+        into: Option<IntoClause>,
     },
     Execute {
         query: Expression,
         using: Vec<Expression>,
-        into: Option<Destination>,
+        into: Option<IntoClause>,
     },
     GetDiagnostics {
         stacked: bool,
         items: Vec<(Target, DiagnosticsItem)>,
     },
-    OpenDeclared {
+    OpenBound {
         cursor: Slot,
         arguments: Vec<Expression>,
     },
-    OpenRows {
+    OpenUnbound {
         cursor: Slot,
         scroll: Option<bool>,
         rows: QuerySource,
@@ -285,10 +285,10 @@ pub enum QuerySource {
 /// The direction and count of a FETCH or MOVE.
 pub(super) enum Direction {
     Forward(i64),
-    ForwardBy(Expression, i64),
+    ForwardByExpression(Expression, i64),
     Absolute(i64),
-    AbsoluteTo(Expression),
-    RelativeBy(Expression),
+    AbsoluteByExpression(Expression),
+    RelativeByExpression(Expression),
 }
 
 /// A RAISE statement.
@@ -336,7 +336,7 @@ impl StatementOp {
             StatementOp::Execute { .. } => "EXECUTE",
             StatementOp::GetDiagnostics { stacked: true, .. } => "GET STACKED DIAGNOSTICS",
             StatementOp::GetDiagnostics { .. } => "GET DIAGNOSTICS",
-            StatementOp::OpenDeclared { .. } | StatementOp::OpenRows { .. } => "OPEN",
+            StatementOp::OpenBound { .. } | StatementOp::OpenUnbound { .. } => "OPEN",
             StatementOp::Fetch { is_move, .. } => {
                 if *is_move {
                     "MOVE"

@@ -1,7 +1,7 @@
 //! Executes SQL statements from PL/pgSQL: planned statements, utility statements, and dynamic SQL.
 
-use super::expression::{Columns, Expression, FragmentKind, SqlOrigin, Value};
-use super::extra_checks::{extra_check_severity, report};
+use super::expression::{Columns, Expression, FragmentKind, SqlFragment, Value};
+use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::{Machine, RunningQuery, function_scope};
 use super::program::*;
 use crate::caller::CursorQuery;
@@ -14,7 +14,7 @@ use redoubt_exec::TupleStore;
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
-use redoubt_statement::nested_usage::NestedMeter;
+use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::changes_rows;
 use redoubt_version::Leniency;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The rows of a statement, either from a running query or already materialized.
 pub(super) enum RowStream<'s> {
     Running(RunningQuery<'s>),
-    Materialized { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed: u64 },
+    Materialized { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed_row_count: u64 },
 }
 
 impl<'s> RowStream<'s> {
@@ -37,7 +37,7 @@ impl<'s> RowStream<'s> {
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         match self {
             RowStream::Running(running) => running.next(machine),
-            RowStream::Materialized { rows, current, .. } => rows.read_into(current),
+            RowStream::Materialized { rows, current, .. } => rows.read_next_row(current),
         }
     }
 
@@ -51,7 +51,7 @@ impl<'s> RowStream<'s> {
             RowStream::Running(running) => running.fetch_all(machine, each),
             RowStream::Materialized { rows, current, .. } => {
                 let mut count = 0;
-                while rows.read_into(current)? {
+                while rows.read_next_row(current)? {
                     machine.caller.tx.session_info.backend.check_for_interrupts()?;
                     each(current)?;
                     count += 1;
@@ -88,7 +88,7 @@ impl<'s> RowStream<'s> {
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         match self {
             RowStream::Running(running) => running.finish(machine),
-            RowStream::Materialized { processed, .. } => Ok(processed),
+            RowStream::Materialized { processed_row_count, .. } => Ok(processed_row_count),
         }
     }
 }
@@ -96,28 +96,28 @@ impl<'s> RowStream<'s> {
 /// Materialized rows that are read once, from first to last.
 pub(super) struct StoredRows {
     store: TupleStore,
-    next: usize,
+    next_row_index: usize,
 }
 
 impl StoredRows {
     pub fn new(store: TupleStore) -> Self {
-        StoredRows { store, next: 0 }
+        StoredRows { store, next_row_index: 0 }
     }
 
     /// Copies the next row into `row`. Returns false if there are no more.
-    pub fn read_into(&mut self, row: &mut Vec<Datum>) -> PgResult<bool> {
-        if self.next == self.store.len() {
+    pub fn read_next_row(&mut self, row: &mut Vec<Datum>) -> PgResult<bool> {
+        if self.next_row_index == self.store.len() {
             return Ok(false);
         }
-        self.store.row(self.next)?.clone_into(row);
-        self.next += 1;
+        self.store.row(self.next_row_index)?.clone_into(row);
+        self.next_row_index += 1;
         Ok(true)
     }
 }
 
 /// The parsed statements of an EXECUTE, and the values of its USING clause.
 pub(super) struct DynamicSql {
-    pub origin: SqlOrigin,
+    pub origin: SqlFragment,
     pub statements: Vec<ast::Statement>,
     params: Params,
     values: Vec<Datum>,
@@ -132,14 +132,14 @@ enum ExecutedSql<'a> {
 
 /// A function that builds the error for a statement that was expected to return rows but does not, given its command
 /// tag.
-type NoRowsErrorFn = fn(&str, &SqlOrigin) -> PgError;
+type NoRowsErrorFn = fn(&str, &SqlFragment) -> PgError;
 
 impl<'s> Machine<'s> {
     /// Executes a static SQL statement from the body.
-    pub fn run_sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
+    pub fn run_sql(&mut self, query: &Expression, into: Option<&IntoClause>) -> PgResult<()> {
         if let Some(utility) = query.utility() {
             match utility {
-                UtilityStatement::Call(call) => return self.call(query, call),
+                UtilityStatement::Call(call) => return self.run_call_statement(query, call),
                 UtilityStatement::Do { language, body, body_offset } => {
                     self.begin_statement()?;
                     let done = do_block(self.caller, language.as_ref(), body, *body_offset, self.atomic);
@@ -147,7 +147,7 @@ impl<'s> Machine<'s> {
                 }
                 _ => {}
             }
-            return match (self.static_utility(utility, query)?, into) {
+            return match (self.run_static_utility(utility, query)?, into) {
                 (Some(rows), Some(_)) => self.consume_rows(rows, into, ExecutedSql::Static(query)).map(drop),
                 (Some(_), None) => Err(no_destination_error()),
                 (None, Some(_)) => Err(into_without_rows_error()),
@@ -164,10 +164,10 @@ impl<'s> Machine<'s> {
     pub fn run_query(
         &mut self,
         query: &Expression,
-        into: Option<&Destination>,
+        into: Option<&IntoClause>,
         is_statement: bool,
     ) -> PgResult<u64> {
-        let rows = RowStream::Running(self.start(query)?);
+        let rows = RowStream::Running(self.start_query(query)?);
         if is_statement && into.is_none() && !rows.columns().is_empty() {
             return Err(no_destination_error());
         }
@@ -181,7 +181,7 @@ impl<'s> Machine<'s> {
     fn consume_rows(
         &mut self,
         mut rows: RowStream<'s>,
-        into: Option<&Destination>,
+        into: Option<&IntoClause>,
         executed: ExecutedSql<'_>,
     ) -> PgResult<u64> {
         let Some(into) = into else {
@@ -230,11 +230,11 @@ impl<'s> Machine<'s> {
             if is_static {
                 finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
             }
-            report(self.caller.tx, self.with_params(finding, executed)?)?;
+            report_violation(self.caller.tx, self.add_params_to_error(finding, executed)?)?;
         }
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
-            return Err(self.with_params(error, executed)?);
+            return Err(self.add_params_to_error(error, executed)?);
         }
         self.assign_row(&into.targets, first.as_deref(), &columns)?;
         self.row_count = processed;
@@ -242,11 +242,11 @@ impl<'s> Machine<'s> {
     }
 
     /// Adds the query's parameter values to an error, if `plpgsql.print_strict_params` is on.
-    fn with_params(&mut self, error: PgError, executed: ExecutedSql<'_>) -> PgResult<PgError> {
+    fn add_params_to_error(&mut self, error: PgError, executed: ExecutedSql<'_>) -> PgResult<PgError> {
         let inputs = match executed {
             _ if !self.function.print_strict_params => return Ok(error),
             ExecutedSql::Static(query) => Vec::from_iter(query.input_variables().map(|(name, slot)| {
-                (name.to_string(), self.type_of(slot).type_oid, self.values[slot].clone())
+                (name.to_string(), self.variable_type(slot).type_oid, self.values[slot].clone())
             })),
             ExecutedSql::Execute(DynamicSql { params, values, .. }) => {
                 let using = 0..values.len() - self.transition_tables.len();
@@ -267,11 +267,11 @@ impl<'s> Machine<'s> {
     }
 
     /// Runs an EXECUTE statement.
-    pub fn execute(
+    pub fn run_execute_statement(
         &mut self,
         query: &Expression,
         using: &[Expression],
-        into: Option<&Destination>,
+        into: Option<&IntoClause>,
     ) -> PgResult<()> {
         let dynamic = self.parse_dynamic(query, using)?;
         let Some(rows) = self.start_dynamic(&dynamic)? else {
@@ -320,12 +320,12 @@ impl<'s> Machine<'s> {
                     }
                     _ => {}
                 }
-                self.run_utility(utility, origin, BoundParams::named(params, values))?
+                self.run_utility(utility, origin, BoundParams::from_named(params, values))?
             }
             kind => {
                 let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
                 let (planned, columns) = self.plan_dml(&dml, params, origin)?;
-                Some(RowStream::Running(self.run_plan(planned, values, columns, origin.clone())?))
+                Some(RowStream::Running(self.start_plan(planned, values, columns, origin.clone())?))
             }
         })
     }
@@ -339,7 +339,7 @@ impl<'s> Machine<'s> {
         let DynamicSql { origin, statements, params, values } = self.parse_dynamic(query, using)?;
         let [statement] = &statements[..] else { return Err(cannot_open_cursor_error("multi-query plan")) };
         let query = match (&statement.kind, statement.kind.as_dml()) {
-            (StatementKind::Utility(utility), _) => self.utility_for_cursor(utility, params)?,
+            (StatementKind::Utility(utility), _) => self.utility_cursor_query(utility, params)?,
             (_, Some(dml)) => match self.plan_dml(&dml, &params, &origin)?.0 {
                 planned if changes_rows(&planned.plan) => {
                     CursorQuery::Modifying(planned, Box::new(dml), params)
@@ -352,10 +352,11 @@ impl<'s> Machine<'s> {
     }
 
     /// Builds the cursor query for a utility statement. Returns an error if the statement does not return rows.
-    pub fn utility_for_cursor(&self, utility: &UtilityStatement, params: Params) -> PgResult<CursorQuery> {
+    pub fn utility_cursor_query(&self, utility: &UtilityStatement, params: Params) -> PgResult<CursorQuery> {
         let columns = self.caller.host.describe_utility(utility, &params)?;
-        let columns = columns.ok_or_else(|| cannot_open_cursor_error(&format!("{} query", utility.tag())))?;
-        self.check_volatile(&utility.tag())?;
+        let columns =
+            columns.ok_or_else(|| cannot_open_cursor_error(&format!("{} query", utility.command_tag())))?;
+        self.check_volatile(&utility.command_tag())?;
         Ok(CursorQuery::Utility(Box::new(utility.clone()), params, columns))
     }
 
@@ -368,10 +369,12 @@ impl<'s> Machine<'s> {
         let text = self.value_to_text(&value.datum, value.ty.type_oid)?;
         let using = using.iter().map(|value| self.evaluate(value)).collect::<PgResult<Vec<Value>>>()?;
         let (tx, mut origin) =
-            (self.caller.tx, SqlOrigin { text: text.as_str().into(), form: FragmentKind::Statement });
+            (self.caller.tx, SqlFragment { text: text.as_str().into(), kind: FragmentKind::Statement });
         if uses_backslash_escapes(tx, None) {
-            origin.text =
-                tx.standard_source(&text, true).map_err(|error| origin.annotate_error(error))?.into();
+            origin.text = tx
+                .to_standard_conforming_sql(&text, true)
+                .map_err(|error| origin.annotate_error(error))?
+                .into();
         }
         let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.annotate_error(error))?;
         for notice in statements.iter().flat_map(|statement| &statement.notices) {
@@ -381,13 +384,16 @@ impl<'s> Machine<'s> {
         let given = using.iter().map(|value| value.ty.type_oid);
         let oids = given.chain(self.transition_tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
         let first = using.len() as u32 + 1;
-        let tables = (first..)
+        let transition_tables = (first..)
             .zip(&self.transition_tables)
             .map(|(number, (name, _, _))| (name.clone(), number))
             .collect();
         let params = match self.transition_tables.is_empty() {
-            true => Params::fixed(oids),
-            false => Params::named(oids, Arc::new(VariableNames { tables, ..VariableNames::default() })),
+            true => Params::with_fixed_types(oids),
+            false => Params::with_named_types(
+                oids,
+                Arc::new(VariableNames { transition_tables, ..VariableNames::default() }),
+            ),
         };
         let given = using.into_iter().map(|value| value.datum);
         let values = given.chain(self.transition_tables.iter().map(|(_, _, rows)| rows.clone())).collect();
@@ -398,20 +404,24 @@ impl<'s> Machine<'s> {
         &mut self,
         dml: &DmlStatement,
         params: &Params,
-        origin: &SqlOrigin,
+        origin: &SqlFragment,
     ) -> PgResult<(PlannedStatement, Columns)> {
         self.begin_statement()?;
         let (caller, callers) = (self.caller, self.caller_snapshot.clone());
         let mut columns: Columns = Arc::new([]);
-        let planned = caller.tx.plan_locked(
+        let planned = caller.tx.plan_and_lock(
             || function_scope(caller.tx, callers.as_ref()),
             |scope| {
                 let env = scope.env();
                 let params = params.clone();
-                let context =
-                    AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+                let context = AnalyzeContext {
+                    catalog: scope.catalog(),
+                    env: &env,
+                    search_path: &scope.search_path,
+                    params,
+                };
                 let (query, params) = analyze_statement(dml, context)?;
-                columns = super::expression::columns_of(&query);
+                columns = super::expression::query_columns(&query);
                 caller.tx.plan_routine_query(scope, query, &params, Some(&*origin.text))
             },
         );
@@ -419,20 +429,21 @@ impl<'s> Machine<'s> {
     }
 
     /// Runs a static utility statement from the body, passing the variables that it refers to.
-    fn static_utility(
+    fn run_static_utility(
         &mut self,
         utility: &UtilityStatement,
         query: &Expression,
     ) -> PgResult<Option<RowStream<'s>>> {
-        let (params, values) = (query.params(self).preferring_columns(), query.values(self));
-        self.run_utility(utility, &query.origin, BoundParams::named(&params, &values))
+        let (params, values) =
+            (query.params(self).prefer_columns_on_conflict(), query.parameter_values(self));
+        self.run_utility(utility, &query.origin, BoundParams::from_named(&params, &values))
     }
 
     /// Runs a utility statement, and returns its rows if it is a kind of statement that returns any.
     pub fn run_utility(
         &mut self,
         utility: &UtilityStatement,
-        origin: &SqlOrigin,
+        origin: &SqlFragment,
         bound: BoundParams<'_>,
     ) -> PgResult<Option<RowStream<'s>>> {
         match utility {
@@ -445,19 +456,19 @@ impl<'s> Machine<'s> {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
             }
             UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
-            other => self.check_volatile(&other.tag())?,
+            other => self.check_volatile(&other.command_tag())?,
         }
         self.materialize_loop_queries_early()?;
         self.begin_statement()?;
-        self.caller.routines.utilities_run.update(|count| count + 1);
+        self.caller.routines.utility_statement_count.update(|count| count + 1);
         let columns = self
             .caller
             .host
-            .describe_utility(utility, &bound.params())
+            .describe_utility(utility, &bound.to_analyzer_params())
             .map_err(|error| origin.annotate_error(error))?;
-        self.publish_statement(Some(origin));
-        let mut client = CapturedOutput::storing_rows(self.caller.tx.work_limits());
-        let mut meter = NestedMeter::new(self.caller.tx, None);
+        self.set_frame_statement(Some(origin));
+        let mut client = CapturedOutput::with_row_store(self.caller.tx.work_limits());
+        let mut meter = NestedUsageMeter::new(self.caller.tx, None);
         let tag = meter.measure(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
         self.invalidate_scope();
         let tag = tag.map_err(|error| origin.annotate_error(error))?;
@@ -465,28 +476,28 @@ impl<'s> Machine<'s> {
         let is_counted = matches!(utility, UtilityStatement::Copy(_) | UtilityStatement::CreateTableAs(_));
         let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).filter(|_| is_counted);
         let rows = client.take_rows();
-        let processed = counted.unwrap_or(rows.len() as u64);
-        meter.finish(self.caller.tx, processed, || origin.text.to_string());
-        self.row_count = processed;
+        let processed_row_count = counted.unwrap_or(rows.len() as u64);
+        meter.finish(self.caller.tx, processed_row_count, || origin.text.to_string());
+        self.row_count = processed_row_count;
         let Some(columns) = columns else { return Ok(None) };
         let rows = Box::new(StoredRows::new(rows));
-        Ok(Some(RowStream::Materialized { columns, rows, current: Vec::new(), processed }))
+        Ok(Some(RowStream::Materialized { columns, rows, current: Vec::new(), processed_row_count }))
     }
 
     /// Executes a CALL. The called procedure may end transactions if the calling one may. Its output parameters are
     /// assigned to the variables passed as the corresponding arguments.
-    fn call(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
+    fn run_call_statement(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
         self.begin_statement()?;
-        let (params, values) = (query.params(self), query.values(self));
+        let (params, values) = (query.params(self), query.parameter_values(self));
         let found = resolve_call(self.caller.tx, call, params, &values)
             .map_err(|error| query.annotate_error(error))?;
         self.invalidate_scope();
-        self.publish_statement(Some(&query.origin));
+        self.set_frame_statement(Some(&query.origin));
         let result =
             run_call(self.caller, &found, self.atomic).map_err(|error| query.annotate_error(error))?;
         let Datum::Record(record) = result else { return Ok(()) };
-        let modes = found.row.proargmodes.clone().unwrap_or_default();
-        let names = found.row.proargnames.clone().unwrap_or_default();
+        let modes = found.proc_row.proargmodes.clone().unwrap_or_default();
+        let names = found.proc_row.proargnames.clone().unwrap_or_default();
         let mut outputs = record.desc.attrs.iter().zip(record.fields.iter());
         for (at, _) in modes.iter().enumerate().filter(|(_, mode)| matches!(mode, 'o' | 'b')) {
             let Some((attribute, value)) = outputs.next() else { break };
@@ -511,7 +522,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if self.caller.tx.rejects(Leniency::AssignedConstants) {
+            if self.caller.tx.rejects_leniency(Leniency::AssignedConstants) {
                 self.function.variables[target.slot].check_assignable()?;
             }
             let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };
@@ -528,21 +539,21 @@ impl<'s> Machine<'s> {
     ) -> PgResult<RowStream<'s>> {
         match rows {
             QuerySource::Query(query) => match query.utility() {
-                None => Ok(RowStream::Running(self.start(query)?)),
+                None => Ok(RowStream::Running(self.start_query(query)?)),
                 Some(utility) => self
-                    .static_utility(utility, query)?
-                    .ok_or_else(|| without_rows(&utility.tag(), &query.origin)),
+                    .run_static_utility(utility, query)?
+                    .ok_or_else(|| without_rows(&utility.command_tag(), &query.origin)),
             },
             QuerySource::Execute(query, using) => {
                 let dynamic = self.parse_dynamic(query, using)?;
-                self.open_last(&dynamic, without_rows)
+                self.open_dynamic_stream(&dynamic, without_rows)
             }
         }
     }
 
     /// Runs the statements of an EXECUTE, and returns the rows of the last one. It is an error if that statement does
     /// not return rows.
-    pub fn open_last(
+    pub fn open_dynamic_stream(
         &mut self,
         dynamic: &DynamicSql,
         without_rows: NoRowsErrorFn,
@@ -556,7 +567,7 @@ impl<'s> Machine<'s> {
             }
             _ => self.start_dynamic(dynamic)?,
         };
-        rows.ok_or_else(|| without_rows(&last.kind.tag(), &dynamic.origin))
+        rows.ok_or_else(|| without_rows(&last.kind.command_tag(), &dynamic.origin))
     }
 }
 
@@ -574,4 +585,4 @@ fn into_without_rows_error() -> PgError {
 }
 
 /// The type `text` with the default collation.
-pub(super) const TEXT: ColumnType = ColumnType { type_oid: types::TEXT, typmod: -1, collation: 100 };
+pub(super) const TEXT_TYPE: ColumnType = ColumnType { type_oid: types::TEXT, typmod: -1, collation: 100 };

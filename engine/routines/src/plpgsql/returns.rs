@@ -1,7 +1,7 @@
 //! Function results: RETURN NEXT, RETURN QUERY, and the final return value.
 
 use super::cast::column_type;
-use super::expression::{Columns, Expression, SqlOrigin};
+use super::expression::{Columns, Expression, SqlFragment};
 use super::machine::Machine;
 use super::program::QuerySource;
 use super::query::{DynamicSql, RowStream};
@@ -16,7 +16,7 @@ impl<'s> Machine<'s> {
     /// Executes RETURN NEXT.
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
-            let row = match (self.outputs()?, &self.function.shape) {
+            let row = match (self.result_from_output_params()?, &self.function.result_shape) {
                 (Datum::Null, ResultShape::Row { type_oid, desc }) => null_row(*type_oid, desc),
                 (row, _) => row,
             };
@@ -24,7 +24,7 @@ impl<'s> Machine<'s> {
         };
         let (expression, value) = (value, self.evaluate(value)?);
         let function = self.function;
-        let result = match &function.shape {
+        let result = match &function.result_shape {
             ResultShape::Void => Datum::Void,
             ResultShape::Scalar(oid) => match &value.datum {
                 // A record variable with a single column represents a row of the one-column result.
@@ -48,9 +48,9 @@ impl<'s> Machine<'s> {
                 Datum::Null => null_row(*type_oid, desc),
                 _ => return Err(not_composite_error()),
             },
-            ResultShape::AnyRow => match value.datum {
+            ResultShape::CallerDefinedRow => match value.datum {
                 Datum::Record(record) => {
-                    self.convert_to_expected(record, "wrong record type supplied in RETURN NEXT")?
+                    self.convert_to_expected_columns(record, "wrong record type supplied in RETURN NEXT")?
                 }
                 _ => return Err(not_composite_error()),
             },
@@ -59,11 +59,11 @@ impl<'s> Machine<'s> {
     }
 
     fn result_rows(&mut self) -> &mut StoreWriter {
-        self.results.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())))
+        self.result_rows.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())))
     }
 
     /// Converts a row to the columns that the caller expects, if the caller has specified any.
-    fn convert_to_expected(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
+    fn convert_to_expected_columns(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
         match &self.expected_columns {
             None => Ok(Datum::Record(record)),
             Some(desc) => convert_row_by_position(self, &record, types::RECORD, desc, message),
@@ -76,11 +76,11 @@ impl<'s> Machine<'s> {
             QuerySource::Query(_) => (self.open_stream(rows, no_tuples_error)?, 0),
             QuerySource::Execute(query, using) => {
                 let mut dynamic = self.parse_dynamic(query, using)?;
-                let count = self.return_all_but_last(&mut dynamic)?;
-                (self.open_last(&dynamic, no_tuples_error)?, count)
+                let count = self.run_leading_statements(&mut dynamic)?;
+                (self.open_dynamic_stream(&dynamic, no_tuples_error)?, count)
             }
         };
-        count += self.return_stream(last)?;
+        count += self.append_stream_to_result(last)?;
         self.row_count = count;
         self.set_found(count > 0);
         Ok(())
@@ -89,21 +89,21 @@ impl<'s> Machine<'s> {
     /// Runs all but the last statement of a RETURN QUERY EXECUTE, removes them from `dynamic`, and returns the number
     /// of rows that they added to the result. If one of them does not match the result type, which PostgreSQL would
     /// reject, none of them adds rows.
-    fn return_all_but_last(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
+    fn run_leading_statements(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
-            let is_strict = self.caller.tx.rejects(Leniency::DiscardedReturnQueries);
+            let is_strict = self.caller.tx.rejects_leniency(Leniency::DiscardedReturnQueries);
             let Some(rows) = self.start_dynamic_statement(dynamic, &statement)? else {
                 if is_strict {
-                    return Err(no_tuples_error(&statement.kind.tag(), &dynamic.origin));
+                    return Err(no_tuples_error(&statement.kind.command_tag(), &dynamic.origin));
                 }
                 all_fit = false;
                 continue;
             };
-            all_fit &= is_strict || self.fits_result(&columns_to_desc(&rows.columns()))?;
+            all_fit &= is_strict || self.matches_result_columns(&columns_to_desc(&rows.columns()))?;
             if all_fit {
-                self.return_stream(rows)?;
+                self.append_stream_to_result(rows)?;
             } else {
                 self.discard_rows(rows, dynamic)?;
             }
@@ -115,12 +115,12 @@ impl<'s> Machine<'s> {
     }
 
     /// Whether PostgreSQL would accept these columns as the function's result columns.
-    fn fits_result(&mut self, given: &TupleDesc) -> PgResult<bool> {
+    fn matches_result_columns(&mut self, given: &TupleDesc) -> PgResult<bool> {
         let is_accepted = matches!(self.checked_result_type(given), Ok(Some(_)));
-        match self.function.shape {
+        match self.function.result_shape {
             ResultShape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
             // For a domain over a composite type, PostgreSQL expects the composite type's columns.
-            ResultShape::Scalar(oid) if is_accepted => self.look_up(|catalog| {
+            ResultShape::Scalar(oid) if is_accepted => self.catalog_lookup(|catalog| {
                 Ok(catalog.require_type_info(catalog.base_type(oid, -1)?.0)?.typtype != 'c')
             }),
             _ => Ok(is_accepted),
@@ -132,11 +132,11 @@ impl<'s> Machine<'s> {
     fn checked_result_type(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
         let message = "structure of query does not match function result type";
         let function = self.function;
-        let wanted = match &function.shape {
+        let wanted = match &function.result_shape {
             ResultShape::Row { type_oid, desc } => Some((*type_oid, desc.clone())),
             ResultShape::Scalar(oid) => Some((*oid, TupleDesc::new(vec![Attribute::new("value", *oid)]))),
             ResultShape::Void => None,
-            ResultShape::AnyRow => self.expected_columns.clone().map(|desc| (types::RECORD, desc)),
+            ResultShape::CallerDefinedRow => self.expected_columns.clone().map(|desc| (types::RECORD, desc)),
         };
         if let Some((_, desc)) = &wanted {
             check_columns(self, given, desc, message)?;
@@ -145,13 +145,15 @@ impl<'s> Machine<'s> {
     }
 
     /// Appends a statement's rows to the function's result, and returns their number.
-    fn return_stream(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
+    fn append_stream_to_result(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
         let (function, given) = (self.function, columns_to_desc(&rows.columns()));
         let wanted = self.checked_result_type(&given).map_err(|error| rows.annotate_error(error))?;
-        let mut results =
-            self.results.take().unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())));
+        let mut results = self
+            .result_rows
+            .take()
+            .unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())));
         let fetched = rows.fetch_all(self, &mut |row| {
-            let result = match (&function.shape, &wanted) {
+            let result = match (&function.result_shape, &wanted) {
                 (ResultShape::Scalar(_), _) => row[0].clone(),
                 (_, Some((type_oid, desc))) => {
                     let mut values = row.iter().cloned();
@@ -170,33 +172,33 @@ impl<'s> Machine<'s> {
             };
             results.push([result])
         });
-        self.results = Some(results);
+        self.result_rows = Some(results);
         let fetched = fetched?;
         rows.finish(self)?;
         Ok(fetched)
     }
 
     /// Builds the function's result from its output parameters.
-    pub fn outputs(&mut self) -> PgResult<Datum> {
+    pub fn result_from_output_params(&mut self) -> PgResult<Datum> {
         let function = self.function;
-        match &function.shape {
+        match &function.result_shape {
             // Several output parameters form a record. A function's only output parameter is itself the result, even if
             // it is a row.
             ResultShape::Row { type_oid, desc } if *type_oid == types::RECORD => {
-                let fields = function.outputs.iter().map(|slot| self.values[*slot].clone()).collect();
+                let fields = function.output_slots.iter().map(|slot| self.values[*slot].clone()).collect();
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields })))
             }
-            _ => Ok(function.outputs.first().map_or(Datum::Void, |slot| self.values[*slot].clone())),
+            _ => Ok(function.output_slots.first().map_or(Datum::Void, |slot| self.values[*slot].clone())),
         }
     }
 
     /// Returns the result of a function that is not set-returning.
-    pub fn result(&mut self, has_returned: bool) -> PgResult<Datum> {
+    pub fn final_result(&mut self, has_returned: bool) -> PgResult<Datum> {
         let function = self.function;
-        if !function.outputs.is_empty() {
-            return self.outputs();
+        if !function.output_slots.is_empty() {
+            return self.result_from_output_params();
         }
-        if let ResultShape::Void = function.shape {
+        if let ResultShape::Void = function.result_shape {
             return Ok(Datum::Void);
         }
         let Some(value) = self.return_value.take().filter(|_| has_returned) else {
@@ -205,7 +207,7 @@ impl<'s> Machine<'s> {
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
         (self.line, self.activity) = (0, "while casting return value to function's return type");
-        match &function.shape {
+        match &function.result_shape {
             ResultShape::Void => Ok(Datum::Void),
             ResultShape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1)),
             ResultShape::Row { type_oid, desc } => match value.datum {
@@ -220,9 +222,11 @@ impl<'s> Machine<'s> {
                 Datum::Null => Ok(Datum::Null),
                 _ => Err(not_composite_error()),
             },
-            ResultShape::AnyRow => match value.datum {
-                Datum::Record(record) => self
-                    .convert_to_expected(record, "returned record type does not match expected record type"),
+            ResultShape::CallerDefinedRow => match value.datum {
+                Datum::Record(record) => self.convert_to_expected_columns(
+                    record,
+                    "returned record type does not match expected record type",
+                ),
                 Datum::Null => Ok(Datum::Null),
                 _ => Err(not_composite_error()),
             },
@@ -292,14 +296,14 @@ fn check_columns(
         if given.type_oid != wanted.type_oid || !typmod_fits {
             let scope = redoubt_statement::scope::StatementScope::current(machine.caller.tx)?;
             let shown = |ty: &redoubt_analyze::query::ColumnType| {
-                scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.path)
+                scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.search_path)
             };
             let column = match names.nth(at).filter(|_| Behavior::ReturnMismatchNamesColumn.is_on()) {
                 Some(name) => format!("\"{name}\" (position {})", at + 1),
                 None => (at + 1).to_string(),
             };
             let is_untyped = given.type_oid == types::TEXT
-                && machine.return_untyped_fields.unbounded_shr(at as u32) & 1 == 1;
+                && machine.return_untyped_field_mask.unbounded_shr(at as u32) & 1 == 1;
             return wrong(format!(
                 "Returned type {} does not match expected type {} in column {column}.",
                 if is_untyped { "unknown".to_string() } else { shown(given)? },
@@ -317,7 +321,7 @@ fn check_columns(
     Ok(())
 }
 
-fn no_tuples_error(tag: &str, origin: &SqlOrigin) -> PgError {
+fn no_tuples_error(tag: &str, origin: &SqlFragment) -> PgError {
     let error = PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples"));
     if origin.text.trim().is_empty() { error } else { origin.annotate_error(error) }
 }

@@ -24,7 +24,7 @@ pub(super) enum Flow {
 impl Machine<'_> {
     /// Runs statements in sequence, and then restores the position (line and activity) that errors report.
     #[inline(never)]
-    pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+    pub fn run_statements(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let before = (self.line, self.activity);
         let flow = self.run_without_restoring_position(statements)?;
         self.set_position(before);
@@ -42,8 +42,8 @@ impl Machine<'_> {
         for statement in statements {
             self.set_position((statement.line, statement.name));
             backend.check_for_interrupts().map_err(|error| self.with_function_context(error))?;
-            if let StatementOp::Assign { target, value, plain_type } = &statement.kind {
-                self.assignment(target, value, *plain_type)
+            if let StatementOp::Assign { target, value, directly_assignable_type } = &statement.kind {
+                self.run_assignment(target, value, *directly_assignable_type)
                     .map_err(|error| self.with_function_context(error))?;
                 continue;
             }
@@ -56,25 +56,26 @@ impl Machine<'_> {
     }
 
     #[inline(always)]
-    fn assignment(&mut self, target: &Target, value: &Expression, plain_type: Oid) -> PgResult<()> {
+    fn run_assignment(&mut self, target: &Target, value: &Expression, plain_type: Oid) -> PgResult<()> {
         if matches!(self.values[target.slot], Datum::Array(_)) && self.append_in_place(target, value)? {
             return Ok(());
         }
-        if !self.is_verified(value.program_index)? {
+        if !self.is_program_verified(value.program_index)? {
             let computed = self.evaluate_unverified(value)?;
-            return self.assign_computed(target, computed, value);
+            return self.assign_with_error_context(target, computed, value);
         }
-        let (output, ty) =
-            self.run_verified(value.program_index).map_err(|error| value.annotate_program_error(error))?;
+        let (output, ty) = self
+            .run_verified_program(value.program_index)
+            .map_err(|error| value.annotate_program_error(error))?;
         if plain_type == ty.type_oid && move_unless_null(&mut self.values, output, target.slot) {
             return Ok(());
         }
         let computed = self.take_output((output, ty));
-        self.assign_computed(target, computed, value)
+        self.assign_with_error_context(target, computed, value)
     }
 
     #[inline(never)]
-    fn assign_computed(&mut self, target: &Target, value: Value, of: &Expression) -> PgResult<()> {
+    fn assign_with_error_context(&mut self, target: &Target, value: Value, of: &Expression) -> PgResult<()> {
         self.assign(target, value).map_err(|error| {
             // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
@@ -97,13 +98,17 @@ impl Machine<'_> {
     }
 
     /// Appends the context lines of all calling functions to a context that ends with this function.
-    fn with_callers(&self, context: String) -> String {
+    fn append_caller_context(&self, context: String) -> String {
         let mut lines = vec![context];
         let sql_stack = self.caller.routines.sql_stack.borrow();
         let in_sql = |depth: usize| {
-            sql_stack.iter().rev().filter(move |frame| frame.depth == depth).map(|frame| frame.context_line())
+            sql_stack
+                .iter()
+                .rev()
+                .filter(move |frame| frame.plpgsql_depth == depth)
+                .map(|frame| frame.context_line())
         };
-        for (at, frame) in self.caller.routines.stack.borrow().iter().enumerate().rev().skip(1) {
+        for (at, frame) in self.caller.routines.plpgsql_stack.borrow().iter().enumerate().rev().skip(1) {
             lines.extend(in_sql(at + 1));
             lines.extend(frame.statement.as_ref().map(|statement| statement.context_line()));
             lines.push(Self::format_context_line(&frame.function.signature, frame.line, frame.activity));
@@ -126,45 +131,45 @@ impl Machine<'_> {
     #[inline(never)]
     fn run_statement(&mut self, kind: &StatementOp) -> PgResult<Flow> {
         match kind {
-            StatementOp::Block(block) => return self.block(block),
+            StatementOp::Block(block) => return self.run_block(block),
             StatementOp::Assign { .. } => unreachable!("the caller has met assignments"),
             StatementOp::If { branches, otherwise } => {
                 for (condition, body) in branches {
                     if self.eval_condition(condition)? {
-                        return self.run(body);
+                        return self.run_statements(body);
                     }
                 }
                 if !otherwise.is_empty() {
-                    return self.run(otherwise);
+                    return self.run_statements(otherwise);
                 }
             }
             StatementOp::Case { subject, branches, otherwise } => {
-                return self.case(subject.as_ref(), branches, otherwise.as_deref());
+                return self.run_case(subject.as_ref(), branches, otherwise.as_deref());
             }
             StatementOp::Loop(body) => return self.run_while_loop(None, body),
             StatementOp::While(condition, body) => return self.run_while_loop(Some(condition), body),
             StatementOp::ForIntegers { target, reverse, from, to, by, body } => {
-                return self.for_integers(*target, *reverse, (from, to, by.as_deref()), body);
+                return self.run_integer_loop(*target, *reverse, (from, to, by.as_deref()), body);
             }
-            StatementOp::ForRows { targets, rows, body } => return self.for_rows(targets, rows, body),
+            StatementOp::ForRows { targets, rows, body } => return self.run_query_loop(targets, rows, body),
             StatementOp::ForCursor { target, cursor, arguments, body } => {
-                return self.for_cursor(*target, *cursor, arguments, body);
+                return self.run_cursor_loop(*target, *cursor, arguments, body);
             }
             StatementOp::Foreach { target, slice, array, body } => {
-                return self.foreach(target, *slice, array, body);
+                return self.run_foreach(target, *slice, array, body);
             }
-            StatementOp::Exit { to, is_continue, condition } => {
+            StatementOp::Exit { target_id, is_continue, condition } => {
                 if let Some(condition) = condition
                     && !self.eval_condition(condition)?
                 {
                     return Ok(Flow::Next);
                 }
-                return Ok(if *is_continue { Flow::Continue(*to) } else { Flow::Exit(*to) });
+                return Ok(if *is_continue { Flow::Continue(*target_id) } else { Flow::Exit(*target_id) });
             }
             StatementOp::Return(value) => {
                 if let Some(value) = value {
                     self.set_return_value(value)?;
-                    self.return_untyped_fields = value.untyped_fields;
+                    self.return_untyped_field_mask = value.untyped_field_mask;
                 }
                 return Ok(Flow::Return);
             }
@@ -177,14 +182,18 @@ impl Machine<'_> {
                 self.set_found(count > 0);
             }
             StatementOp::Sql { query, into } => self.run_sql(query, into.as_ref())?,
-            StatementOp::Execute { query, using, into } => self.execute(query, using, into.as_ref())?,
-            StatementOp::GetDiagnostics { stacked, items } => self.diagnostics(*stacked, items)?,
-            StatementOp::OpenDeclared { cursor, arguments } => self.open_declared(*cursor, arguments)?,
-            StatementOp::OpenRows { cursor, scroll, rows } => self.open_rows(*cursor, *scroll, rows)?,
+            StatementOp::Execute { query, using, into } => {
+                self.run_execute_statement(query, using, into.as_ref())?
+            }
+            StatementOp::GetDiagnostics { stacked, items } => self.run_get_diagnostics(*stacked, items)?,
+            StatementOp::OpenBound { cursor, arguments } => self.open_bound_cursor(*cursor, arguments)?,
+            StatementOp::OpenUnbound { cursor, scroll, rows } => {
+                self.open_unbound_cursor(*cursor, *scroll, rows)?
+            }
             StatementOp::Fetch { cursor, direction, is_move, into } => {
                 self.fetch(*cursor, direction, *is_move, into)?;
             }
-            StatementOp::Close(cursor) => self.close(*cursor)?,
+            StatementOp::Close(cursor) => self.close_cursor(*cursor)?,
             StatementOp::EndTransaction { commit, chain } => self.end_transaction(*commit, *chain)?,
             StatementOp::Null => {}
         }
@@ -194,7 +203,7 @@ impl Machine<'_> {
     fn set_return_value(&mut self, value: &Expression) -> PgResult<()> {
         let value = self.evaluate(value)?;
         if !matches!(value.datum, Datum::Null | Datum::Record(_))
-            && matches!(self.function.shape, crate::routine::ResultShape::Row { .. })
+            && matches!(self.function.result_shape, crate::routine::ResultShape::Row { .. })
         {
             return Err(super::returns::not_composite_error());
         }
@@ -203,19 +212,19 @@ impl Machine<'_> {
     }
 
     pub fn set_found(&mut self, found: bool) {
-        let slot = self.function.found;
+        let slot = self.function.found_slot;
         self.values[slot].set(Datum::Bool(found));
     }
 
     /// Executes a block: initializes its variables, and runs its body under its exception handlers if it has any.
-    pub fn block(&mut self, block: &Block) -> PgResult<Flow> {
+    pub fn run_block(&mut self, block: &Block) -> PgResult<Flow> {
         for (slot, line, default) in &block.initializers {
             let before = (self.line, self.activity);
             self.set_position((*line, "during statement block local variable initialization"));
-            let ty = self.type_of(*slot);
+            let ty = self.variable_type(*slot);
             let value = match default {
                 Some(default) => self.evaluate(default)?,
-                None if self.function.variables[*slot].cursor.is_some()
+                None if self.function.variables[*slot].cursor_index.is_some()
                     && !Behavior::UnnamedCursors.is_on() =>
                 {
                     self.open_cursors.retain(|open| open != slot);
@@ -224,11 +233,11 @@ impl Machine<'_> {
                 // Use a NULL of the base type, so that the cast lets a domain reject it.
                 None => Value { datum: Datum::Null, ty: self.domain_base_type(ty)? },
             };
-            self.set(*slot, value)?;
+            self.set_variable(*slot, value)?;
             self.set_position(before);
         }
         let flow = match &block.handlers {
-            None => self.run(&block.body)?,
+            None => self.run_statements(&block.body)?,
             Some(handlers) => self.run_with_handlers(&block.body, handlers)?,
         };
         Ok(match flow {
@@ -243,9 +252,9 @@ impl Machine<'_> {
         self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
         self.invalidate_scope();
-        let (level, writing_loops) = (self.caller.tx.subtransactions(), self.writing_loops);
-        let result = self.run(body);
-        self.writing_loops = writing_loops;
+        let (level, writing_loops) = (self.caller.tx.subtransaction_depth(), self.modifying_loop_count);
+        let result = self.run_statements(body);
+        self.modifying_loop_count = writing_loops;
         self.invalidate_scope();
         let error = match result {
             Ok(flow) => {
@@ -254,14 +263,14 @@ impl Machine<'_> {
             }
             Err(error) => error,
         };
-        while self.caller.tx.subtransactions() >= level {
+        while self.caller.tx.subtransaction_depth() >= level {
             self.caller.tx.host.abort_subtransaction();
         }
         let catches = |(caught, _): &&(Vec<HandlerCondition>, Vec<Statement>)| {
             caught.iter().any(|one| one.catches(&error))
         };
         let is_fatal = error.fields().severity > redoubt_error::Severity::Error;
-        let Some((_, body)) = handlers.list.iter().find(catches).filter(|_| !is_fatal) else {
+        let Some((_, body)) = handlers.clauses.iter().find(catches).filter(|_| !is_fatal) else {
             return Err(error);
         };
         self.error_has_context = false;
@@ -269,12 +278,12 @@ impl Machine<'_> {
         self.values[handlers.sqlstate] = Datum::text(error.code().as_str());
         self.values[handlers.sqlerrm] = Datum::text(error.message());
         self.handled_errors.push(error);
-        let flow = self.run(body);
+        let flow = self.run_statements(body);
         self.handled_errors.pop();
         flow
     }
 
-    fn case(
+    fn run_case(
         &mut self,
         subject: Option<&(Slot, Expression)>,
         branches: &[(Expression, Vec<Statement>)],
@@ -286,11 +295,11 @@ impl Machine<'_> {
         }
         for (condition, body) in branches {
             if self.eval_condition(condition)? {
-                return self.run(body);
+                return self.run_statements(body);
             }
         }
         match otherwise {
-            Some(body) => self.run(body),
+            Some(body) => self.run_statements(body),
             None => Err(PgError::new(code::CASE_NOT_FOUND, "case not found")
                 .hint("CASE statement is missing ELSE part.")),
         }
@@ -298,7 +307,7 @@ impl Machine<'_> {
 
     /// Runs one iteration of a loop's body. If that ends the loop, returns where execution continues.
     pub fn run_iteration(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
-        Ok(body.flow_after_loop(self.run(&body.body)?))
+        Ok(body.flow_after_loop(self.run_statements(&body.body)?))
     }
 
     fn run_while_loop(&mut self, condition: Option<&Expression>, body: &Loop) -> PgResult<Flow> {
@@ -315,7 +324,7 @@ impl Machine<'_> {
     }
 
     #[inline(never)]
-    fn for_integers(
+    fn run_integer_loop(
         &mut self,
         target: Slot,
         reverse: bool,
@@ -357,7 +366,13 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    fn foreach(&mut self, target: &[Target], slice: i32, array: &Expression, body: &Loop) -> PgResult<Flow> {
+    fn run_foreach(
+        &mut self,
+        target: &[Target],
+        slice: i32,
+        array: &Expression,
+        body: &Loop,
+    ) -> PgResult<Flow> {
         let value = self.evaluate(array)?;
         let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
         if value.datum.is_null() {
@@ -366,7 +381,7 @@ impl Machine<'_> {
         }
         let Datum::Array(array) = &value.datum else {
             let scope = self.cached_scope()?;
-            let shown = scope.catalog().format_type(value.ty.type_oid, None, &scope.path)?;
+            let shown = scope.catalog().format_type(value.ty.type_oid, None, &scope.search_path)?;
             return Err(mismatch(format!("FOREACH expression must yield an array, not type {shown}")));
         };
         let dimensions = array.dims.len() as i32;
@@ -377,9 +392,9 @@ impl Machine<'_> {
         if let [only] = target
             && only.path.is_empty()
         {
-            let into = self.type_of(only.slot).type_oid;
-            let is_array =
-                into != types::RECORD && self.look_up(|catalog| catalog.require_type_info(into))?.is_array();
+            let into = self.variable_type(only.slot).type_oid;
+            let is_array = into != types::RECORD
+                && self.catalog_lookup(|catalog| catalog.require_type_info(into))?.is_array();
             if slice > 0 && !is_array {
                 return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type".into()));
             }
@@ -426,19 +441,19 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    fn diagnostics(&mut self, stacked: bool, items: &[(Target, DiagnosticsItem)]) -> PgResult<()> {
+    fn run_get_diagnostics(&mut self, stacked: bool, items: &[(Target, DiagnosticsItem)]) -> PgResult<()> {
         if stacked && self.handled_errors.is_empty() {
             let message = "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
             return Err(PgError::new(code::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message));
         }
         for (target, item) in items {
-            let value = self.diagnostic(*item);
+            let value = self.diagnostics_item_value(*item);
             self.assign(target, value)?;
         }
         Ok(())
     }
 
-    fn diagnostic(&self, item: DiagnosticsItem) -> Value {
+    fn diagnostics_item_value(&self, item: DiagnosticsItem) -> Value {
         use DiagnosticsItem as I;
         let value = |datum, type_oid| Value { datum, ty: ColumnType { type_oid, typmod: -1, collation: 0 } };
         let text = |text: &str| value(Datum::text(text), types::TEXT);
@@ -450,13 +465,13 @@ impl Machine<'_> {
                     types::OID,
                 );
             }
-            I::Context => return text(&self.with_callers(self.context_line())),
+            I::Context => return text(&self.append_caller_context(self.context_line())),
             _ => {}
         }
         let fields = self.handled_errors.last().expect("the caller has looked").fields();
         let field = |field: &Option<String>| text(field.as_deref().unwrap_or_default());
         match item {
-            I::ErrorContext => text(&self.with_callers(fields.context.clone().unwrap_or_default())),
+            I::ErrorContext => text(&self.append_caller_context(fields.context.clone().unwrap_or_default())),
             I::ErrorDetail => field(&fields.detail),
             I::ErrorHint => field(&fields.hint),
             I::ReturnedSqlstate => text(fields.code.as_str()),
@@ -476,19 +491,19 @@ impl Machine<'_> {
                 "invalid transaction termination",
             ));
         }
-        if self.caller.tx.subtransactions() > 0 {
+        if self.caller.tx.subtransaction_depth() > 0 {
             let verb = if commit { "commit" } else { "roll back" };
             let message = format!("cannot {verb} while a subtransaction is active");
             return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
         }
-        if self.writing_loops > 0 {
+        if self.modifying_loop_count > 0 {
             return Err(crate::routine::commit_in_modifying_loop_error());
         }
         self.invalidate_scope();
         self.caller.materialize_loop_queries()?;
         let cursors = self.caller.routines.loop_cursors.borrow().clone();
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
-        self.caller.tx.host.end_in_procedure(commit, chain)
+        self.caller.tx.host.end_transaction_in_procedure(commit, chain)
     }
 }
 

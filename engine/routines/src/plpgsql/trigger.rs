@@ -8,7 +8,7 @@ use crate::routine::{CallSignature, run_nested_call};
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, types};
-use redoubt_statement::triggers::{TriggerData, system_rows};
+use redoubt_statement::triggers::{TriggerData, system_column_records};
 use std::sync::Arc;
 
 /// Calls a trigger's function, and returns the row that it returns, or NULL.
@@ -32,14 +32,14 @@ pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgRes
         return Err(PgError::unsupported(message));
     }
     let env = scope.env();
-    caller.before_call(&row)?;
+    caller.materialize_before_call(&row)?;
     run_nested_call(caller.tx, &row, || {
         let shape = CallSignature {
             function: row.oid,
-            arguments: Vec::new(),
-            result: types::TRIGGER,
+            argument_types: Vec::new(),
+            result_type: types::TRIGGER,
             collation: 0,
-            table: caller.routines.trigger_table_key(row.oid, trigger_data.table.oid),
+            trigger_table: caller.routines.trigger_table_key(row.oid, trigger_data.table.oid),
         };
         let function = get_or_compile(caller, Some(&env), &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);
@@ -49,7 +49,8 @@ pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgRes
         if machine.function.reads_system_columns {
             let scope = machine.cached_scope()?;
             let rows = [&trigger_data.old, &trigger_data.new];
-            machine.system_rows = system_rows(&scope, trigger_data.table.oid, rows, trigger_data.locations)?;
+            machine.system_column_rows =
+                system_column_records(&scope, trigger_data.table.oid, rows, trigger_data.row_tids)?;
         }
         run_body(machine, |machine, returned| machine.trigger_result(returned, trigger_data))
     })
@@ -72,9 +73,9 @@ pub fn call_event_trigger(
         let shape = CallSignature {
             collation: 0,
             function,
-            arguments: Vec::new(),
-            result: types::EVENT_TRIGGER,
-            table: 0,
+            argument_types: Vec::new(),
+            result_type: types::EVENT_TRIGGER,
+            trigger_table: 0,
         };
         let function = get_or_compile(caller, None, &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);
@@ -93,24 +94,26 @@ impl Machine<'_> {
         };
         let (trigger, table) = (trigger_data.trigger, trigger_data.table);
         // In a statement-level trigger, NEW and OLD are NULL, and so are their fields.
-        self.table_row = Some((table.class.reltype, table.desc.clone()));
+        self.trigger_table_row_type = Some((table.class.reltype, table.desc.clone()));
         self.values[new].set_copy(&trigger_data.new);
         self.values[old].set_copy(&trigger_data.old);
-        for &at in &self.function.named_trigger_variables {
+        for &at in &self.function.used_trigger_variables {
             // These variables were declared consecutively, right after NEW and OLD.
             self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {
                 "tg_name" => Datum::Text(trigger.tgname.clone()),
                 "tg_when" => Datum::text(trigger.timing().as_str()),
-                "tg_level" => Datum::text(if trigger.is_row() { "ROW" } else { "STATEMENT" }),
+                "tg_level" => Datum::text(if trigger.is_row_level() { "ROW" } else { "STATEMENT" }),
                 "tg_op" => Datum::text(trigger_data.event.as_str()),
                 "tg_relid" => Datum::Oid(table.oid),
                 "tg_relname" | "tg_table_name" => Datum::Text(table.name.clone()),
-                "tg_table_schema" => Datum::Text(trigger_data.schema()?),
+                "tg_table_schema" => Datum::Text(trigger_data.table_schema_name()?),
                 "tg_nargs" => Datum::Int4(trigger.arguments().len() as i32),
                 // The subscripts of TG_ARGV start at 0.
                 "tg_argv" => match Vec::from_iter(trigger.arguments().into_iter().map(Datum::text)) {
                     none if none.is_empty() => Datum::Null,
-                    arguments => Datum::Array(Arc::new(ArrayValue::with_lower(types::TEXT, arguments, 0))),
+                    arguments => {
+                        Datum::Array(Arc::new(ArrayValue::with_lower_bound(types::TEXT, arguments, 0)))
+                    }
                 },
                 other => unreachable!("{other} has no value"),
             });
@@ -127,7 +130,7 @@ impl Machine<'_> {
         };
         let trigger = trigger_data.trigger;
         // The result of statement-level and AFTER triggers is ignored.
-        if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
+        if !trigger.is_row_level() || trigger.timing() == TriggerTiming::After {
             return Ok(Datum::Null);
         }
         let record = match value.datum {

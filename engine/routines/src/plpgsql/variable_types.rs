@@ -22,6 +22,6 @@ pub(super) fn variable_type_for(
     let ty = ColumnType { type_oid, typmod, collation: info.collation };
     Ok(match info.typtype {
         'c' => VariableType::Row(ty, catalog.composite_desc(type_oid)?),
-        _ => VariableType::Value(ty),
+        _ => VariableType::Scalar(ty),
     })
 }

@@ -1,9 +1,9 @@
 //! Trigger functions in language `internal`.
 
-use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::equal::datums_identical;
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::text_search::vector_of_texts;
+use redoubt_functions::text_search::texts_to_tsvector;
 use redoubt_functions::{CallContext, Datum, Oid, RecordValue, io, types};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::triggers::TriggerData;
@@ -31,7 +31,7 @@ fn suppress_redundant_update(trigger_data: &TriggerData<'_>) -> PgResult<Datum> 
     let when = match trigger_data.trigger {
         _ if trigger_data.event != TriggerEvent::Update => "on update",
         trigger if trigger.timing() != TriggerTiming::Before => "before update",
-        trigger if !trigger.is_row() => "for each row",
+        trigger if !trigger.is_row_level() => "for each row",
         _ if is_redundant_update(trigger_data) => return Ok(Datum::Null),
         _ => return Ok(trigger_data.new.clone()),
     };
@@ -46,7 +46,7 @@ fn is_redundant_update(trigger_data: &TriggerData<'_>) -> bool {
     };
     let mut columns = trigger_data.table.desc.attrs.iter().zip(old.fields.iter().zip(new.fields.iter()));
     columns.all(|(column, (old, new))| {
-        column.dropped || column.generated != 0 || same_datum(column.type_oid, old, new)
+        column.dropped || column.generated != 0 || datums_identical(column.type_oid, old, new)
     })
 }
 
@@ -59,7 +59,7 @@ fn update_tsvector(
 ) -> PgResult<Datum> {
     let refuse = |what| Err(trigger_protocol_error(format!("tsvector_update_trigger: {what}")));
     let row = match &trigger_data.new {
-        _ if !trigger_data.trigger.is_row() => return refuse("must be fired for row"),
+        _ if !trigger_data.trigger.is_row_level() => return refuse("must be fired for row"),
         _ if trigger_data.trigger.timing() != TriggerTiming::Before => {
             return refuse("must be fired BEFORE event");
         }
@@ -89,7 +89,7 @@ fn update_tsvector(
     let (mut texts, mut is_stale) = (Vec::new(), trigger_data.event == TriggerEvent::Insert);
     for name in sources {
         let at = find_column_of_type(scope, row, name, types::TEXT)?;
-        is_stale |= trigger_data.assigned.contains(&(at as i16 + 1));
+        is_stale |= trigger_data.assigned_columns.contains(&(at as i16 + 1));
         if !row.fields[at].is_null() {
             texts.push(io::output_string(&row.fields[at], row.desc.attrs[at].type_oid, &env)?);
         }
@@ -97,7 +97,7 @@ fn update_tsvector(
     let mut fields = row.fields.clone();
     if is_stale {
         fields[target] =
-            Datum::TsVector(vector_of_texts(&CallContext::new(&env), oid.as_oid()?, &texts, false)?.into());
+            Datum::TsVector(texts_to_tsvector(&CallContext::new(&env), oid.as_oid()?, &texts, false)?.into());
     }
     Ok(Datum::Record(RecordValue { type_oid: row.type_oid, desc: row.desc.clone(), fields }.into()))
 }

@@ -1,7 +1,7 @@
 //! A session's cache of compiled function bodies, and its other state for running routines.
 
 use super::sql::SqlFunction;
-use crate::plpgsql::{CastCache, Function, LoopQueries, PlanRegistry};
+use crate::plpgsql::{CastCache, CompiledFunction, LoopQueries, PlanRegistry};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// The maximum number of compiled functions that a session caches.
-const MAX_FUNCTIONS: usize = 256;
+const MAX_CACHED_FUNCTIONS: usize = 256;
 
 /// The maximum number of (trigger function, table) pairs that get their own compiled body.
 const MAX_TRIGGER_TABLES: usize = 512;
@@ -19,12 +19,12 @@ const MAX_TRIGGER_TABLES: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CallSignature {
     pub function: Oid,
-    pub arguments: Vec<Oid>,
-    pub result: Oid,
+    pub argument_types: Vec<Oid>,
+    pub result_type: Oid,
     /// The collation that parameters and variables use instead of the default one, or 0 for none.
     pub collation: Oid,
     /// For a trigger, the table whose columns the function's expressions are compiled for. Otherwise 0.
-    pub table: Oid,
+    pub trigger_table: Oid,
 }
 
 /// The `pg_proc` row that an SQL-language function was compiled from, and the compiled function.
@@ -32,9 +32,9 @@ type CachedSqlFunction = (Arc<PgProc>, Arc<SqlFunction>);
 
 /// A session's caches and run-time state for user-defined routines.
 #[derive(Default)]
-pub struct Routines {
-    sql: RefCell<FxHashMap<CallSignature, CachedSqlFunction>>,
-    plpgsql: RefCell<FxHashMap<CallSignature, Arc<Function>>>,
+pub struct RoutineState {
+    sql_functions: RefCell<FxHashMap<CallSignature, CachedSqlFunction>>,
+    plpgsql_functions: RefCell<FxHashMap<CallSignature, Arc<CompiledFunction>>>,
     /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
     /// `MAX_CACHED_FUNCTIONS`.
     trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
@@ -42,19 +42,19 @@ pub struct Routines {
     /// The casts that have been compiled for PL/pgSQL functions.
     pub(crate) casts: CastCache,
     /// The number of unnamed cursors that functions have opened.
-    pub(crate) unnamed_portals: Cell<u32>,
+    pub(crate) unnamed_portal_count: Cell<u32>,
     /// The number of utility statements that PL/pgSQL has run. Any of them may have altered a type.
-    pub(crate) utilities_run: Cell<u64>,
+    pub(crate) utility_statement_count: Cell<u64>,
     /// The cursors that FOR loops are reading.
     pub(crate) loop_cursors: RefCell<Vec<String>>,
     /// The queries of FOR loops whose bodies may end the transaction.
     pub(crate) loop_queries: LoopQueries,
     /// Whether `set_ttdummy` has disabled the `ttdummy` trigger's history recording.
-    pub history_off: Cell<bool>,
+    pub is_ttdummy_disabled: Cell<bool>,
     /// For each `check_foreign_key` trigger, keyed by table and trigger name, whether it first fired for a DELETE.
     pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
     /// The current positions of the running PL/pgSQL functions, with the outermost first.
-    pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
+    pub(crate) plpgsql_stack: RefCell<Vec<crate::plpgsql::CallFrame>>,
     /// The running SQL-language functions, whose calls are interleaved with those in `plpgsql_stack`.
     pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
@@ -67,30 +67,30 @@ pub struct MovedRoutines {
     refint_began_with_delete: Vec<((Oid, String), bool)>,
 }
 
-impl Routines {
+impl RoutineState {
     /// Exports the state that moves with the session. It must be called between transactions. The rules are in
     /// `engine/session/src/session_move.rs`.
     pub fn export_for_move(&self) -> MovedRoutines {
-        let Routines {
-            unnamed_portals,
-            history_off,
+        let RoutineState {
+            unnamed_portal_count,
+            is_ttdummy_disabled,
             refint_began_with_delete,
             // These are caches, and are not transferred.
-            sql: _,
-            plpgsql: _,
+            sql_functions: _,
+            plpgsql_functions: _,
             trigger_tables: _,
             plan_registry: _,
             casts: _,
-            utilities_run: _,
+            utility_statement_count: _,
             // These are only used during a call.
             loop_cursors: _,
             loop_queries: _,
-            stack: _,
+            plpgsql_stack: _,
             sql_stack: _,
         } = self;
         MovedRoutines {
-            unnamed_portals: unnamed_portals.get(),
-            history_off: history_off.get(),
+            unnamed_portals: unnamed_portal_count.get(),
+            history_off: is_ttdummy_disabled.get(),
             refint_began_with_delete: refint_began_with_delete.borrow().clone().into_iter().collect(),
         }
     }
@@ -98,28 +98,36 @@ impl Routines {
     /// Restores the state of a session that has moved.
     pub fn restore_moved(&mut self, moved: MovedRoutines) {
         let MovedRoutines { unnamed_portals, history_off, refint_began_with_delete } = moved;
-        self.unnamed_portals.set(unnamed_portals);
-        self.history_off.set(history_off);
+        self.unnamed_portal_count.set(unnamed_portals);
+        self.is_ttdummy_disabled.set(history_off);
         self.refint_began_with_delete.get_mut().extend(refint_began_with_delete);
     }
 
     /// Evicts the cached plans of all functions. No function may be running.
     pub fn evict_plans(&self) {
-        self.sql.take();
-        self.plan_registry.evict();
+        self.sql_functions.take();
+        self.plan_registry.evict_plans();
     }
 
     /// Returns a cached SQL-language function, if its `pg_proc` row has not changed.
-    pub(crate) fn find_sql(&self, shape: &CallSignature, row: &Arc<PgProc>) -> Option<Arc<SqlFunction>> {
-        let known = self.sql.borrow();
+    pub(crate) fn find_sql_function(
+        &self,
+        shape: &CallSignature,
+        row: &Arc<PgProc>,
+    ) -> Option<Arc<SqlFunction>> {
+        let known = self.sql_functions.borrow();
         let (made_of, function) = known.get(shape)?;
         // The catalog cache returns the same `Arc` for as long as the row is unchanged.
         Arc::ptr_eq(made_of, row).then(|| function.clone())
     }
 
     /// Returns a cached PL/pgSQL function, if its `pg_proc` row has not changed.
-    pub(crate) fn find_plpgsql(&self, shape: &CallSignature, row: &Arc<PgProc>) -> Option<Arc<Function>> {
-        let known = self.plpgsql.borrow();
+    pub(crate) fn find_plpgsql_function(
+        &self,
+        shape: &CallSignature,
+        row: &Arc<PgProc>,
+    ) -> Option<Arc<CompiledFunction>> {
+        let known = self.plpgsql_functions.borrow();
         let function = known.get(shape)?;
         function.proc_row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
     }
@@ -133,18 +141,23 @@ impl Routines {
         if has_own { table } else { 0 }
     }
 
-    pub(crate) fn insert_plpgsql(&self, shape: CallSignature, function: Arc<Function>) {
-        let mut known = self.plpgsql.borrow_mut();
-        if known.len() >= MAX_FUNCTIONS + self.trigger_tables.borrow().len() {
+    pub(crate) fn insert_plpgsql_function(&self, shape: CallSignature, function: Arc<CompiledFunction>) {
+        let mut known = self.plpgsql_functions.borrow_mut();
+        if known.len() >= MAX_CACHED_FUNCTIONS + self.trigger_tables.borrow().len() {
             known.clear();
             self.trigger_tables.borrow_mut().clear();
         }
         known.insert(shape, function);
     }
 
-    pub(crate) fn insert_sql(&self, shape: CallSignature, row: Arc<PgProc>, function: Arc<SqlFunction>) {
-        let mut known = self.sql.borrow_mut();
-        if known.len() >= MAX_FUNCTIONS {
+    pub(crate) fn insert_sql_function(
+        &self,
+        shape: CallSignature,
+        row: Arc<PgProc>,
+        function: Arc<SqlFunction>,
+    ) {
+        let mut known = self.sql_functions.borrow_mut();
+        if known.len() >= MAX_CACHED_FUNCTIONS {
             known.clear();
         }
         known.insert(shape, (row, function));

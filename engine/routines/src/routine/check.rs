@@ -2,8 +2,8 @@
 
 use super::result::shape_of_result;
 use super::search_path::fixed_search_path;
-use super::sql::{Action, argument_names, check_result, final_statement_error, parse_body};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types};
+use super::sql::{ParsedStatement, argument_names, check_result, final_statement_error, parse_body};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_parameter_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The same errors as in PostgreSQL, with positions relative to the body.
 pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> {
     let catalog = scope.catalog();
-    let declared = catalog.format_type(row.prorettype, None, &scope.path)?;
+    let declared = catalog.format_type(row.prorettype, None, &scope.search_path)?;
     let info = catalog.require_type_info(row.prorettype)?;
     let is_poly = |oid| redoubt_analyze::is_polymorphic(oid);
     if info.typtype == 'p'
@@ -31,7 +31,7 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         if is_poly(*oid) {
             polymorphic = true;
         } else if catalog.require_type_info(*oid)?.typtype == 'p' {
-            let shown = catalog.format_type(*oid, None, &scope.path)?;
+            let shown = catalog.format_type(*oid, None, &scope.search_path)?;
             let message = format!("SQL functions cannot have arguments of type {shown}");
             return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
         }
@@ -48,11 +48,12 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
     }
     let env = scope.env();
     let own_path = fixed_search_path(row);
-    let path = own_path.as_deref().unwrap_or(&scope.path);
-    let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
-    let outputs = output_types(row, &row.proargtypes, context(Params::fixed(Vec::new())))?;
+    let search_path = own_path.as_deref().unwrap_or(&scope.search_path);
+    let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
+    let outputs =
+        output_parameter_types(row, &row.proargtypes, context(Params::with_fixed_types(Vec::new())))?;
     let shape = shape_of_result(&catalog, row, row.prorettype, outputs)?;
-    let params = Params::named(row.proargtypes.clone(), Arc::new(argument_names(row)));
+    let params = Params::with_named_types(row.proargtypes.clone(), Arc::new(argument_names(row)));
     let Some(last) = statements.len().checked_sub(1) else {
         return if row.prorettype == types::VOID {
             Ok(())
@@ -61,8 +62,8 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         };
     };
     for (at, statement) in statements.iter().enumerate() {
-        let Action::Query(dml) = &statement.action else {
-            if let Action::Utility(utility) = &statement.action
+        let ParsedStatement::Query(dml) = &statement.parsed else {
+            if let ParsedStatement::Utility(utility) = &statement.parsed
                 && let redoubt_sql::tree::UtilityStatement::Call(call) = &**utility
                 && at == last
                 && row.prorettype != types::VOID

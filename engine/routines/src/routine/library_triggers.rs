@@ -11,9 +11,9 @@ use redoubt_functions::{CallContext, Datum, Env, Oid, RecordValue, io, types};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::triggers::TriggerData;
 
-type Function = fn(&TriggerCall<'_, '_>, RecordValue) -> PgResult<Datum>;
+type TriggerFn = fn(&TriggerCall<'_, '_>, RecordValue) -> PgResult<Datum>;
 
-const FUNCTIONS: &[(&str, Function)] = &[
+const TRIGGER_FUNCTIONS: &[(&str, TriggerFn)] = &[
     ("autoinc", autoinc),
     ("check_foreign_key", refint::check_foreign_key),
     ("check_primary_key", refint::check_primary_key),
@@ -32,7 +32,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
 /// Whether `symbol` names a trigger function that PostgreSQL provides in a loadable library, such as `autoinc` or
 /// `moddatetime`.
 pub fn is_library_trigger(symbol: &str) -> bool {
-    FUNCTIONS.iter().any(|(name, _)| *name == symbol)
+    TRIGGER_FUNCTIONS.iter().any(|(name, _)| *name == symbol)
 }
 
 pub(super) fn call(
@@ -42,7 +42,8 @@ pub(super) fn call(
     trigger_data: &TriggerData<'_>,
 ) -> Option<PgResult<Datum>> {
     // The symbol of an extension's function starts with the extension's name.
-    let (name, function) = FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
+    let (name, function) =
+        TRIGGER_FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
     Some(match (&trigger_data.new, &trigger_data.old) {
         _ if *name != "lo_manage"
             && trigger_data.trigger.timing() != redoubt_catalog::TriggerTiming::Before =>
@@ -68,7 +69,7 @@ impl TriggerCall<'_, '_> {
         trigger_protocol_error(format!("{} ({}): {what}", self.name, self.trigger_data.table.name))
     }
 
-    fn column(&self, name: &str, of_types: &[Oid]) -> PgResult<usize> {
+    fn find_column(&self, name: &str, of_types: &[Oid]) -> PgResult<usize> {
         let table = self.trigger_data.table;
         let message = match table.desc.position(name) {
             Some(at) if of_types.contains(&table.desc.attrs[at].type_oid) => return Ok(at),
@@ -87,7 +88,7 @@ impl TriggerCall<'_, '_> {
             .scope
             .tx
             .host
-            .function(symbol)
+            .find_scalar_function(symbol)
             .ok_or_else(|| PgError::internal(format!("{symbol} is missing")))?;
         function(&CallContext::new(&self.scope.env()), &[argument])
     }
@@ -106,7 +107,7 @@ fn autoinc(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum>
         let [column, sequence] = pair else {
             return Err(fired.usage_error("arguments must be pairs of a column and a sequence"));
         };
-        let value = &mut row.fields[fired.column(column, &[types::INT4])?];
+        let value = &mut row.fields[fired.find_column(column, &[types::INT4])?];
         for _ in 0..2 {
             if matches!(value, Datum::Null | Datum::Int4(0)) {
                 *value = fired.nextval(sequence)?;
@@ -145,7 +146,7 @@ fn moddatetime(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Da
     let [column] = &fired.trigger_data.trigger.arguments()[..] else {
         return Err(fired.usage_error("a single argument was expected"));
     };
-    let at = fired.column(column, &[types::TIMESTAMP, types::TIMESTAMPTZ])?;
+    let at = fired.find_column(column, &[types::TIMESTAMP, types::TIMESTAMPTZ])?;
     let column = &fired.trigger_data.table.desc.attrs[at];
     row.fields[at] = io::input(column.type_oid, column.typmod, "now", &fired.scope.env())?;
     Ok(Datum::Record(row.into()))
@@ -154,8 +155,8 @@ fn moddatetime(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Da
 /// `ttdummy(from, to)`: keeps a copy of each updated or deleted row, whose validity period ends at the next value of
 /// `ttdummy_seq`.
 fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
-    const OPEN_END: i32 = 999_999;
-    if fired.caller.routines.history_off.get() {
+    const OPEN_PERIOD_END: i32 = 999_999;
+    if fired.caller.routines.is_ttdummy_disabled.get() {
         return Ok(Datum::Record(row.into()));
     }
     let ([from, to], Datum::Record(old)) =
@@ -163,14 +164,14 @@ fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum>
     else {
         return Err(fired.usage_error("two arguments and an old row were expected"));
     };
-    let [start, end] = [fired.column(from, &[types::INT4])?, fired.column(to, &[types::INT4])?];
+    let [start, end] = [fired.find_column(from, &[types::INT4])?, fired.find_column(to, &[types::INT4])?];
     let period = |row: &RecordValue| [start, end].map(|at| row.fields[at].as_int4().ok());
     if period(old) != period(&row) {
         return Err(
             fired.usage_error(&format!("you cannot change {from} and/or {to} columns (use set_ttdummy)"))
         );
     }
-    if period(old)[1] != Some(OPEN_END) {
+    if period(old)[1] != Some(OPEN_PERIOD_END) {
         return Ok(Datum::Null);
     }
     // An update inserts the new row and replaces the old one with its closed version. A delete inserts the closed
@@ -184,11 +185,12 @@ fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum>
         "quote_literal",
         Datum::text(io::output_string(&added, old.type_oid, &fired.scope.env())?),
     )?;
-    let table = quote_qualified(Some(&fired.trigger_data.schema()?), &fired.trigger_data.table.name);
+    let table =
+        quote_qualified(Some(&fired.trigger_data.table_schema_name()?), &fired.trigger_data.table.name);
     let function = fired.scope.catalog().row_by_oid(fired.trigger_data.trigger.tgfoid)?;
     let body = format!("BEGIN INSERT INTO {table} SELECT ({}::{table}).*; END", literal.as_str()?);
     super::run_nested_call(fired.caller.tx, &function, || {
-        crate::plpgsql::run_inline(fired.caller, &body, true)
+        crate::plpgsql::run_do_block(fired.caller, &body, true)
     })?;
     Ok(closed)
 }

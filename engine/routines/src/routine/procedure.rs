@@ -2,16 +2,16 @@
 
 use super::cache::CallSignature;
 use super::result::{ResultShape, shape_of_result};
-use super::{PLPGSQL, sql};
+use super::{PLPGSQL_LANGUAGE_NAME, sql};
 use crate::caller::Caller;
-use crate::plpgsql::{run_inline, run_procedure};
+use crate::plpgsql::{run_do_block, run_procedure};
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_call, output_types, visit};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_call, output_parameter_types, visit};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, TupleDesc};
-use redoubt_plan::plan_row;
+use redoubt_plan::compile_row_program;
 use redoubt_sql::tree::{FuncCall, Ident};
 use redoubt_statement::client::{Format, OutputColumn};
 use redoubt_statement::privileges::check_execute;
@@ -23,8 +23,8 @@ use std::sync::Arc;
 /// A resolved procedure, and the argument values to call it with.
 pub struct ResolvedCall {
     /// The procedure's `pg_proc` row.
-    pub row: Arc<PgProc>,
-    shape: CallSignature,
+    pub proc_row: Arc<PgProc>,
+    signature: CallSignature,
     args: Vec<Datum>,
 }
 
@@ -32,8 +32,14 @@ pub struct ResolvedCall {
 pub fn call_parameter_types(tx: Transaction<'_>, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: declared };
-    let mut found = redoubt_analyze::call_parameter_types(&*without_outputs(&scope, call)?, context)?;
+    let context = AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: &scope.search_path,
+        params: declared,
+    };
+    let mut found =
+        redoubt_analyze::call_parameter_types(&*without_output_arguments(&scope, call)?, context)?;
     // A parameter that is passed for an output argument is never read.
     for arg in &call.args {
         if let redoubt_sql::tree::Expr::Param { number, .. } = arg.value {
@@ -52,12 +58,16 @@ pub fn call_result_columns(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let context =
-        || AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
-    let found = analyze_call(&*without_outputs(&scope, call)?, context())?;
+    let context = || AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: &scope.search_path,
+        params: params.clone(),
+    };
+    let found = analyze_call(&*without_output_arguments(&scope, call)?, context())?;
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
     let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
-    let outputs = output_types(&row, &found.arg_types, context())?;
+    let outputs = output_parameter_types(&row, &found.arg_types, context())?;
     match shape_of_result(&scope.catalog(), &row, found.ty.type_oid, outputs)? {
         ResultShape::Row { desc, .. } => output_columns(&scope, &desc).map(Some),
         _ => Ok(None),
@@ -77,17 +87,17 @@ pub fn do_block(
     atomic: bool,
 ) -> PgResult<()> {
     caller.tx.ensure_transaction()?;
-    let name = language.map_or(PLPGSQL, Ident::as_str);
+    let name = language.map_or(PLPGSQL_LANGUAGE_NAME, Ident::as_str);
     let found = StatementScope::current(caller.tx)?.catalog().language_by_name(name)?;
     let Some(found) = found else {
-        return Err(super::missing_language(name));
+        return Err(super::missing_language_error(name));
     };
     StatementScope::current(caller.tx)?.check_language_usage(&found)?;
     if found.laninline == 0 {
         let message = format!("language \"{name}\" does not support inline code execution");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    super::with_stack_check(caller.tx, || run_inline(caller, body, atomic)).map_err(|error| match begins {
+    super::with_stack_check(caller.tx, || run_do_block(caller, body, atomic)).map_err(|error| match begins {
         Some(begins) => error.offset_position(begins),
         None if error.fields().position.is_some() => error.in_internal_query(body),
         None => error,
@@ -105,10 +115,14 @@ pub fn resolve_call(
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let types = params.types().to_vec();
-    let context =
-        AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
-    let mut found = analyze_call(&*without_outputs(&scope, call)?, context)?;
-    if scope.await_row_types(&scope.row_types_in(found.arg_types.clone())?)? {
+    let context = AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: &scope.search_path,
+        params: params.clone(),
+    };
+    let mut found = analyze_call(&*without_output_arguments(&scope, call)?, context)?;
+    if scope.wait_for_row_type_changes(&scope.contained_row_types(found.arg_types.clone())?)? {
         return resolve_call(tx, call, params, values);
     }
     let mut functions = vec![found.proc_oid];
@@ -126,42 +140,49 @@ pub fn resolve_call(
     }
     let desc = TupleDesc::new(types.iter().map(|oid| Attribute::new("", *oid)).collect::<Vec<_>>());
     let settings = tx.planner_settings();
-    let program = tx.with_planner(&scope, &settings, |planner| plan_row(&found.args, &desc, planner))?;
+    let program =
+        tx.with_planner(&scope, &settings, |planner| compile_row_program(&found.args, &desc, planner))?;
     let mut evaluator = RowEvaluator::new(program);
     let storage = scope.storage();
     evaluator.evaluate(&ExecContext { env: &env, storage: &storage }, values)?;
     let args = (0..found.args.len()).map(|at| evaluator.output(at).clone()).collect();
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
-    let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
-    let shape = CallSignature {
-        function: row.oid,
-        arguments: found.arg_types,
-        result: found.ty.type_oid,
+    let proc_row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
+    let signature = CallSignature {
+        function: proc_row.oid,
+        argument_types: found.arg_types,
+        result_type: found.ty.type_oid,
         collation: found.input_collation,
-        table: 0,
+        trigger_table: 0,
     };
-    Ok(ResolvedCall { row, shape, args })
+    Ok(ResolvedCall { proc_row, signature, args })
 }
 
 /// Runs a procedure, and returns its output parameters.
 pub fn run_call(caller: Caller<'_>, call: &ResolvedCall, atomic: bool) -> PgResult<Datum> {
     let scope = StatementScope::current(caller.tx)?;
-    let language = scope.catalog().language_by_oid(call.row.prolang)?;
+    let language = scope.catalog().language_by_oid(call.proc_row.prolang)?;
     if language.is_some_and(|language| language.lanispl) {
         // Release the scope first, because the procedure may end the transaction that the scope belongs to.
         drop(scope);
-        return run_procedure(caller, &call.row, call.shape.clone(), &call.args, atomic);
+        return run_procedure(caller, &call.proc_row, call.signature.clone(), &call.args, atomic);
     }
     let env = scope.env();
-    let context =
-        CallContext { function: call.row.oid, collation: call.shape.collation, ..CallContext::new(&env) };
-    let context = context.with_types(&call.shape.arguments, call.shape.result);
+    let context = CallContext {
+        function_oid: call.proc_row.oid,
+        collation: call.signature.collation,
+        ..CallContext::new(&env)
+    };
+    let context = context.with_types(&call.signature.argument_types, call.signature.result_type);
     sql::call(caller, &env, &context, &call.args)
 }
 
 /// Returns the call without the arguments for output parameters, which are not used to resolve the procedure.
-fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResult<Cow<'c, FuncCall>> {
-    let rows = scope.catalog().procs_by_name(call.name.last().as_str())?;
+fn without_output_arguments<'c>(
+    scope: &StatementScope<'_>,
+    call: &'c FuncCall,
+) -> PgResult<Cow<'c, FuncCall>> {
+    let rows = scope.catalog().procs_by_name(call.name.last_part().as_str())?;
     let inputs_for = |row: &Arc<PgProc>| {
         let modes = row.proargmodes.as_ref().filter(|modes| row.prokind == 'p' && modes.contains(&'o'))?;
         let mut inputs = Vec::new();
@@ -197,7 +218,7 @@ pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<
         Ok(OutputColumn {
             name: attribute.name.clone(),
             table_oid: 0,
-            attribute: 0,
+            attribute_number: 0,
             type_oid,
             type_length: scope.catalog().require_type_info(type_oid)?.len,
             typmod,

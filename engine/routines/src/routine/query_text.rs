@@ -16,7 +16,7 @@ use redoubt_statement::scope::StatementScope;
 ///
 /// # Errors
 /// Any error from the query or from `each`.
-pub fn read_query(
+pub fn run_read_only_query(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     text: &str,
@@ -28,18 +28,25 @@ pub fn read_query(
     };
     let refused =
         |what: &str| PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"));
-    let standard =
-        env.tx.standard_source(text, super::uses_backslash_escapes(env.tx, None)).map_err(placed)?;
+    let standard = env
+        .tx
+        .to_standard_conforming_sql(text, super::uses_backslash_escapes(env.tx, None))
+        .map_err(placed)?;
     let statements = redoubt_sql::parse(&standard).map_err(placed)?;
     let [statement] = statements.as_slice() else { return Err(refused("multi-query plan")) };
-    let no_query = || refused(&format!("{} query", statement.kind.tag()));
+    let no_query = || refused(&format!("{} query", statement.kind.command_tag()));
     let dml = statement.kind.as_dml().ok_or_else(no_query)?;
     let tx = env.tx;
     let look = || StatementScope::new(tx, env.scope.snapshot.clone());
     run_nested_call(tx, &*called_function(env, context)?, || {
-        let planned = tx.plan_locked(look, |scope| {
-            let (env, params) = (scope.env(), Params::fixed(Vec::new()));
-            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let planned = tx.plan_and_lock(look, |scope| {
+            let (env, params) = (scope.env(), Params::with_fixed_types(Vec::new()));
+            let context = AnalyzeContext {
+                catalog: scope.catalog(),
+                env: &env,
+                search_path: &scope.search_path,
+                params,
+            };
             let (query, params) = analyze_statement(&dml, context).map_err(placed)?;
             tx.plan_for_row_executor(scope, query, &params)
         })?;
@@ -47,14 +54,21 @@ pub fn read_query(
             if planned.columns.is_empty() {
                 return Err(no_query());
             }
-            let message = format!("{} is not allowed in a non-volatile function", statement.kind.tag());
+            let message =
+                format!("{} is not allowed in a non-volatile function", statement.kind.command_tag());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         if !fits(&planned.columns) {
             return Ok(false);
         }
         let mut audit = tx.audit_plan(&planned.plan, Some(text), BoundParams::default())?;
-        audit.finish(look()?.run(&planned.plan, &[], StatementOwner::Nested, ALL_ROWS, each)?);
+        audit.finish(look()?.run_plan_with_callback(
+            &planned.plan,
+            &[],
+            StatementOwner::Nested,
+            ALL_ROWS,
+            each,
+        )?);
         Ok(true)
     })
 }

@@ -17,7 +17,7 @@ pub(crate) enum ResultShape {
     /// A row of a composite type, or a row made of the output parameters.
     Row { type_oid: Oid, desc: TupleDesc },
     /// A `record` whose columns are defined by the caller.
-    AnyRow,
+    CallerDefinedRow,
 }
 
 /// Returns the shape of a function's result, for a call whose result type is `result`.
@@ -34,7 +34,7 @@ pub(crate) fn shape_of_result(
         // If a function has only one output parameter, that parameter is itself the result.
         let fewest = if row.prokind == 'p' { 1 } else { 2 };
         let Some(outputs) = outputs.filter(|outputs| outputs.len() >= fewest) else {
-            return Ok(ResultShape::AnyRow);
+            return Ok(ResultShape::CallerDefinedRow);
         };
         let names = output_names(row);
         let attributes = outputs.iter().zip(names).map(|(oid, name)| Attribute::new(name, *oid));
@@ -71,7 +71,7 @@ impl ResultShape {
     pub(crate) fn is_current(&self, catalog: &CatalogView<'_>) -> PgResult<bool> {
         match self {
             ResultShape::Row { type_oid, desc } if *type_oid != types::RECORD => {
-                Ok(same_columns(&catalog.composite_desc(*type_oid)?, desc))
+                Ok(have_same_columns(&catalog.composite_desc(*type_oid)?, desc))
             }
             _ => Ok(true),
         }
@@ -99,7 +99,7 @@ impl ResultShape {
         match self {
             ResultShape::Void => None,
             ResultShape::Scalar(oid) => Some(vec![*oid]),
-            ResultShape::AnyRow => None,
+            ResultShape::CallerDefinedRow => None,
             // A single column of the composite type itself is the whole row.
             _ if matches!(found, [only] if self.is_whole_row(*only)) => Some(found.to_vec()),
             ResultShape::Row { desc, .. } => {
@@ -124,8 +124,10 @@ impl ResultShape {
                 let fields: Box<[Datum]> = desc.attrs.iter().map(field).collect();
                 Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields }))
             }
-            ResultShape::AnyRow if row.len() == 1 && matches!(row[0], Datum::Record(_)) => row[0].clone(),
-            ResultShape::AnyRow => {
+            ResultShape::CallerDefinedRow if row.len() == 1 && matches!(row[0], Datum::Record(_)) => {
+                row[0].clone()
+            }
+            ResultShape::CallerDefinedRow => {
                 let attributes: Vec<Attribute> =
                     columns.iter().map(|(name, oid)| Attribute::new(name.clone(), *oid)).collect();
                 Datum::Record(Arc::new(RecordValue {
@@ -139,7 +141,7 @@ impl ResultShape {
 }
 
 /// Whether two tuple descriptors have the same columns, so that code compiled for one is valid for the other.
-pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
+pub(crate) fn have_same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
     fn column_identity(column: &Attribute) -> (&str, Oid, i32, Oid, bool) {
         (&column.name, column.type_oid, column.typmod, column.collation, column.dropped)
     }
@@ -148,7 +150,7 @@ pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
 }
 
 /// Returns the error for a body that does not return the function's declared type.
-pub(crate) fn return_type_mismatch(declared: &str, detail: impl Into<String>) -> PgError {
+pub(crate) fn return_type_mismatch_error(declared: &str, detail: impl Into<String>) -> PgError {
     let message = format!("return type mismatch in function declared to return {declared}");
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message).detail(detail)
 }

@@ -22,7 +22,7 @@ pub(crate) fn with_session_path<'s>(
     mut scope: StatementScope<'s>,
 ) -> PgResult<StatementScope<'s>> {
     if fixed_search_path(row).is_some() {
-        scope.path.clone_from(&StatementScope::new(scope.tx, scope.snapshot.clone())?.path);
+        scope.search_path.clone_from(&StatementScope::new(scope.tx, scope.snapshot.clone())?.search_path);
     }
     Ok(scope)
 }

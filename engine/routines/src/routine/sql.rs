@@ -6,7 +6,7 @@ mod inline;
 pub use inline::body_to_inline;
 
 use super::cache::CallSignature;
-use super::result::{ResultShape, return_type_mismatch, same_columns, shape_of_result};
+use super::result::{ResultShape, have_same_columns, return_type_mismatch_error, shape_of_result};
 use super::search_path::{fixed_search_path, with_session_path};
 use super::{argument_types, called_function, run_nested_call, uses_backslash_escapes};
 use crate::caller::Caller;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use redoubt_analyze::query::{CommandType, Query};
 use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, VariableName, VariableNames, analyze_statement, coerce_results,
-    output_types,
+    output_parameter_types,
 };
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -26,7 +26,7 @@ use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::StatementOwner;
-use redoubt_statement::nested_usage::NestedMeter;
+use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
@@ -39,10 +39,10 @@ const SQL_LANGUAGE: Oid = 14;
 
 /// An SQL-language function, prepared for calls with specific argument types.
 pub(crate) struct SqlFunction {
-    row: Arc<PgProc>,
+    proc_row: Arc<PgProc>,
     statements: Vec<BodyStatement>,
     params: Params,
-    shape: ResultShape,
+    result_shape: ResultShape,
     /// The name of the declared result type, for error messages.
     result_type_name: String,
     /// The caller's column definition list, if the function returns `record`.
@@ -54,7 +54,7 @@ pub(crate) struct SqlFunction {
 /// One statement of an SQL function's body.
 pub(crate) struct BodyStatement {
     /// The parsed statement.
-    pub action: Action,
+    pub parsed: ParsedStatement,
     /// The statement's text. `None` if the body is stored as parse trees.
     text: Option<String>,
     /// The cached plans. The second one was built without checking USAGE on schemas.
@@ -62,16 +62,16 @@ pub(crate) struct BodyStatement {
 }
 
 /// A statement that needs planning, or a utility statement.
-pub(crate) enum Action {
+pub(crate) enum ParsedStatement {
     Query(Box<DmlStatement>),
     Utility(Box<UtilityStatement>),
 }
 
-type PlanSlot = Mutex<Option<(Arc<CachedPlan>, Output)>>;
+type PlanSlot = Mutex<Option<(Arc<CachedPlan>, OutputDescription)>>;
 type Columns = Arc<[(Arc<str>, Oid)]>;
 
 /// The names and types of a plan's columns, and the shape of the result that they form.
-type Output = (Columns, ResultShape);
+type OutputDescription = (Columns, ResultShape);
 
 /// Parses a function's body into statements.
 ///
@@ -79,24 +79,27 @@ type Output = (Columns, ResultShape);
 /// Syntax errors, or `0A000` for a statement that is neither a query nor a utility statement.
 pub(crate) fn parse_body(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
-        let statement =
-            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, plans: <_>::default() };
+        let statement = |dml| BodyStatement {
+            parsed: ParsedStatement::Query(Box::new(dml)),
+            text: None,
+            plans: <_>::default(),
+        };
         return Ok(redoubt_analyze::RoutineBody::split_statements(stored)?
             .into_iter()
             .map(statement)
             .collect());
     }
-    let source = &*tx.standard_source(&row.prosrc, uses_backslash_escapes(tx, Some(row)))?;
+    let source = &*tx.to_standard_conforming_sql(&row.prosrc, uses_backslash_escapes(tx, Some(row)))?;
     let statements = redoubt_sql::parse(source)?;
     let read = |statement: redoubt_sql::tree::Statement| {
-        let (tag, range) = (statement.kind.tag(), &statement.text_range);
+        let (tag, range) = (statement.kind.command_tag(), &statement.text_range);
         let text = source.get(range.clone());
-        let action = match (statement.kind.as_dml(), statement.kind) {
-            (Some(dml), _) => Action::Query(dml.into()),
-            (None, StatementKind::Utility(utility)) => Action::Utility(utility),
+        let parsed = match (statement.kind.as_dml(), statement.kind) {
+            (Some(dml), _) => ParsedStatement::Query(dml.into()),
+            (None, StatementKind::Utility(utility)) => ParsedStatement::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), plans: <_>::default() })
+        Ok(BodyStatement { parsed, text: Some(text.unwrap_or(source).into()), plans: <_>::default() })
     };
     statements.into_iter().map(read).collect()
 }
@@ -115,8 +118,8 @@ pub fn argument_names(row: &PgProc) -> VariableNames {
     let name = |name| VariableName { qualifier: qualifier.clone(), name, ..VariableName::default() };
     VariableNames {
         names: inputs.into_iter().map(name).collect(),
-        conflict: NameConflict::UseColumn,
-        tables: Vec::new(),
+        conflict_resolution: NameConflict::UseColumn,
+        transition_tables: Vec::new(),
     }
 }
 
@@ -129,7 +132,7 @@ pub fn call(
 ) -> PgResult<Datum> {
     let mut value = None;
     let function = prepare(caller, env, context, args)?;
-    run(caller, env, &function, args, &mut |row| {
+    run_body(caller, env, &function, args, &mut |row| {
         value.get_or_insert(row);
         Ok(())
     })?;
@@ -138,7 +141,7 @@ pub fn call(
 }
 
 /// Calls a set-returning SQL-language function.
-pub fn call_set(
+pub fn call_set_returning(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
@@ -146,7 +149,7 @@ pub fn call_set(
 ) -> PgResult<Rows> {
     let mut rows = StoreWriter::new(env.tx.work_limits());
     let function = prepare(caller, env, context, args)?;
-    run(caller, env, &function, args, &mut |row| rows.push([row]))?;
+    run_body(caller, env, &function, args, &mut |row| rows.push([row]))?;
     Ok(rows.store.into_values())
 }
 
@@ -159,11 +162,16 @@ fn prepare(
 ) -> PgResult<Arc<SqlFunction>> {
     let row = called_function(env, context)?;
     let arguments = argument_types(&row, context, args);
-    let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
-    let shape =
-        CallSignature { function: row.oid, arguments, result, collation: context.collation, table: 0 };
-    if let Some(known) = caller.routines.find_sql(&shape, &row)
-        && known.shape.is_current(&env.catalog)?
+    let result_type = if context.result_type == 0 { row.prorettype } else { context.result_type };
+    let shape = CallSignature {
+        function: row.oid,
+        argument_types: arguments,
+        result_type,
+        collation: context.collation,
+        trigger_table: 0,
+    };
+    if let Some(known) = caller.routines.find_sql_function(&shape, &row)
+        && known.result_shape.is_current(&env.catalog)?
         && known.uses_backslash_escapes == uses_backslash_escapes(env.tx, Some(&row))
         && known.matches_expected_columns(context.result_desc)
     {
@@ -175,7 +183,7 @@ fn prepare(
     };
     let function = SqlFunction::new(env, &row, &shape).map_err(startup)?;
     let function = Arc::new(SqlFunction { expected_columns: context.result_desc.cloned(), ..function });
-    caller.routines.insert_sql(shape, row.clone(), function.clone());
+    caller.routines.insert_sql_function(shape, row.clone(), function.clone());
     Ok(function)
 }
 
@@ -187,36 +195,40 @@ fn with_body_as_internal_query(error: PgError, row: &PgProc) -> PgError {
 
 impl SqlFunction {
     fn new(env: &StatementEnv<'_>, row: &Arc<PgProc>, call: &CallSignature) -> PgResult<SqlFunction> {
-        let context =
-            AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
-        if call.result == types::ANYARRAY {
+        let context = AnalyzeContext {
+            catalog: env.catalog,
+            env,
+            search_path: env.search_path,
+            params: Params::with_fixed_types(Vec::new()),
+        };
+        if call.result_type == types::ANYARRAY {
             return Err(PgError::new(
                 code::INVALID_FUNCTION_DEFINITION,
                 "return type anyarray is not supported for SQL functions",
             ));
         }
-        let outputs = output_types(row, &call.arguments, context)?;
+        let outputs = output_parameter_types(row, &call.argument_types, context)?;
         let mut names = argument_names(row);
-        names.names.resize(call.arguments.len(), VariableName::default());
-        if call.collation != redoubt_functions::collation::INDETERMINATE {
+        names.names.resize(call.argument_types.len(), VariableName::default());
+        if call.collation != redoubt_functions::collation::INDETERMINATE_OID {
             names.names.iter_mut().for_each(|name| name.collation = call.collation);
         }
         Ok(SqlFunction {
             statements: parse_body(env.tx, row)?,
             expected_columns: None,
             uses_backslash_escapes: uses_backslash_escapes(env.tx, Some(row)),
-            params: Params::named(call.arguments.clone(), Arc::new(names)),
-            shape: shape_of_result(&env.catalog, row, call.result, outputs)?,
-            result_type_name: env.catalog.format_type(call.result, None, env.path)?,
-            row: row.clone(),
+            params: Params::with_named_types(call.argument_types.clone(), Arc::new(names)),
+            result_shape: shape_of_result(&env.catalog, row, call.result_type, outputs)?,
+            result_type_name: env.catalog.format_type(call.result_type, None, env.search_path)?,
+            proc_row: row.clone(),
         })
     }
 
     /// Whether the function's plans are valid for a caller with this column definition list.
     fn matches_expected_columns(&self, expected: Option<&TupleDesc>) -> bool {
-        match (&self.shape, &self.expected_columns, expected) {
-            (ResultShape::AnyRow, Some(own), Some(other)) => same_columns(own, other),
-            (ResultShape::AnyRow, own, other) => own.is_none() && other.is_none(),
+        match (&self.result_shape, &self.expected_columns, expected) {
+            (ResultShape::CallerDefinedRow, Some(own), Some(other)) => have_same_columns(own, other),
+            (ResultShape::CallerDefinedRow, own, other) => own.is_none() && other.is_none(),
             _ => true,
         }
     }
@@ -230,7 +242,7 @@ impl SqlFunction {
         defined: Option<&TupleDesc>,
         context: AnalyzeContext<'_>,
     ) -> PgResult<Columns> {
-        let is_whole_row = match columns_of(query)[..] {
+        let is_whole_row = match query_columns(query)[..] {
             [(_, only)] => {
                 only == types::RECORD
                     || context.catalog.require_type_info(context.catalog.base_type(only, -1)?.0)?.typtype
@@ -238,9 +250,9 @@ impl SqlFunction {
             }
             _ => false,
         };
-        let (ResultShape::AnyRow, Some(desc), false) = (shape, defined, is_whole_row) else {
+        let (ResultShape::CallerDefinedRow, Some(desc), false) = (shape, defined, is_whole_row) else {
             check_result(query, shape, &self.result_type_name, context)?;
-            return Ok(columns_of(query));
+            return Ok(query_columns(query));
         };
         check_result(
             query,
@@ -252,13 +264,13 @@ impl SqlFunction {
     }
 
     /// Creates the statement scope for the body. A function that is not VOLATILE uses its caller's snapshot.
-    fn scope<'s>(&self, tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
+    fn new_scope<'s>(&self, tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
         let mut scope = match callers {
             Some(snapshot) => StatementScope::new(tx, snapshot.clone())?,
             None => StatementScope::current(tx)?,
         };
-        if let Some(path) = fixed_search_path(&self.row) {
-            scope.path = path;
+        if let Some(path) = fixed_search_path(&self.proc_row) {
+            scope.search_path = path;
         }
         Ok(scope)
     }
@@ -270,28 +282,29 @@ impl SqlFunction {
         callers: Option<&Snapshot>,
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
-    ) -> PgResult<(Arc<Plan>, Output, StatementScope<'s>)> {
+    ) -> PgResult<(Arc<Plan>, OutputDescription, StatementScope<'s>)> {
         // As in PostgreSQL, USAGE on schemas is only checked the first time that a statement calls the function.
-        let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
-        let (look, kept) = (|| self.scope(tx, callers), &statement.plans[usize::from(is_checked)]);
+        let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.proc_row.oid));
+        let (look, kept) = (|| self.new_scope(tx, callers), &statement.plans[usize::from(is_checked)]);
         let ready = kept.lock().clone();
         if let Some((cached, output)) = ready {
             let mut scope = look()?;
-            if tx.revalidate_in(&cached, &mut scope, look)? {
-                return Ok((cached.planned.plan.clone(), output, with_session_path(&self.row, scope)?));
+            if tx.revalidate_in_scope(&cached, &mut scope, look)? {
+                return Ok((cached.planned.plan.clone(), output, with_session_path(&self.proc_row, scope)?));
             }
         }
-        let mut output: Output = (Arc::new([]), ResultShape::Void);
+        let mut output: OutputDescription = (Arc::new([]), ResultShape::Void);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
             // skips the check.
-            let path = if is_checked { &scope.path.clone() } else { &scope.path };
-            let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
+            let search_path = if is_checked { &scope.search_path.clone() } else { &scope.search_path };
+            let context =
+                |params| AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
                 // The result's row type may have changed while the statement was waiting for its locks.
-                let shape = self.shape.with_current_columns(&scope.catalog())?;
+                let shape = self.result_shape.with_current_columns(&scope.catalog())?;
                 output = (
                     self.convert_result(
                         &mut query,
@@ -309,14 +322,14 @@ impl SqlFunction {
                 ..tx.plan_for_row_executor(scope, query, &params)?
             })
         };
-        let (planned, cached) = tx.plan_for_cache_in(look, || tx.plan_locked(look, plan))?;
+        let (planned, cached) = tx.plan_for_cache_in_scope(look, || tx.plan_and_lock(look, plan))?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
-        Ok((planned.plan, output, with_session_path(&self.row, look()?)?))
+        Ok((planned.plan, output, with_session_path(&self.proc_row, look()?)?))
     }
 }
 
-fn columns_of(query: &Query) -> Columns {
-    let outputs = query.outputs();
+fn query_columns(query: &Query) -> Columns {
+    let outputs = query.output_columns();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty().type_oid)).collect()
 }
@@ -334,7 +347,7 @@ pub(crate) fn check_result(
     if matches!(shape, ResultShape::Void) {
         return Ok(());
     }
-    let columns = columns_of(query);
+    let columns = query_columns(query);
     if query.command != CommandType::Select && columns.is_empty() {
         return Err(final_statement_error(declared));
     }
@@ -351,16 +364,19 @@ pub(crate) fn check_result(
             _ => {}
         }
     }
-    let shown = |oid| context.catalog.format_type(oid, None, context.path);
+    let shown = |oid| context.catalog.format_type(oid, None, context.search_path);
     match shape {
         ResultShape::Scalar(_) if found.len() != 1 => {
-            return Err(return_type_mismatch(declared, "Final statement must return exactly one column."));
+            return Err(return_type_mismatch_error(
+                declared,
+                "Final statement must return exactly one column.",
+            ));
         }
         _ if found.len() < wanted.len() => {
-            return Err(return_type_mismatch(declared, "Final statement returns too few columns."));
+            return Err(return_type_mismatch_error(declared, "Final statement returns too few columns."));
         }
         _ if found.len() > wanted.len() => {
-            return Err(return_type_mismatch(declared, "Final statement returns too many columns."));
+            return Err(return_type_mismatch_error(declared, "Final statement returns too many columns."));
         }
         _ => {}
     }
@@ -377,12 +393,14 @@ pub(crate) fn check_result(
     };
     let actual = shown(found[at])?;
     Err(match shape {
-        ResultShape::Scalar(_) => return_type_mismatch(declared, format!("Actual return type is {actual}.")),
+        ResultShape::Scalar(_) => {
+            return_type_mismatch_error(declared, format!("Actual return type is {actual}."))
+        }
         _ => {
             let wanted = shown(wanted[at])?;
             let detail =
                 format!("Final statement returns {actual} instead of {wanted} at column {}.", at + 1);
-            return_type_mismatch(declared, detail)
+            return_type_mismatch_error(declared, detail)
         }
     })
 }
@@ -393,64 +411,73 @@ pub(crate) fn final_statement_error(declared: &str) -> PgError {
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
     );
-    return_type_mismatch(declared, detail)
+    return_type_mismatch_error(declared, detail)
 }
 
 /// The current position of an SQL-language call, for error context.
 pub(crate) struct SqlFrame {
     /// The number of PL/pgSQL calls that enclose this call.
-    pub depth: usize,
+    pub plpgsql_depth: usize,
     name: Arc<str>,
-    statement: usize,
+    statement_number: usize,
 }
 
 impl SqlFrame {
     pub(crate) fn context_line(&self) -> String {
-        format!("SQL function \"{}\" statement {}", self.name, self.statement)
+        format!("SQL function \"{}\" statement {}", self.name, self.statement_number)
     }
 }
 
 /// Runs the function's body, passing each result value to `each`.
-fn run(
+fn run_body(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
     function: &SqlFunction,
     args: &[Datum],
     each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
-    caller.before_call(&function.row)?;
-    run_nested_call(env.tx, &function.row, || {
+    caller.materialize_before_call(&function.proc_row)?;
+    run_nested_call(env.tx, &function.proc_row, || {
         let Some(last) = function.statements.len().checked_sub(1) else {
-            return match function.shape {
+            return match function.result_shape {
                 ResultShape::Void => Ok(()),
                 _ if redoubt_version::Behavior::EmptyBodyContext.is_on() => {
                     Err(final_statement_error(&function.result_type_name)
-                        .context(format!("SQL function \"{}\" during startup", function.row.proname)))
+                        .context(format!("SQL function \"{}\" during startup", function.proc_row.proname)))
                 }
                 _ => Err(final_statement_error(&function.result_type_name)),
             };
         };
         let role = env.session_info.user_oid();
         for (at, statement) in function.statements.iter().enumerate() {
-            let (depth, name) = (caller.routines.stack.borrow().len(), function.row.proname.clone());
-            caller.routines.sql_stack.borrow_mut().push(SqlFrame { depth, name, statement: at + 1 });
-            let done = match &statement.action {
-                Action::Query(dml) => run_statement(env, function, (dml, statement), at == last, args, each),
-                Action::Utility(_) if at == last && !matches!(function.shape, ResultShape::Void) => {
+            let (plpgsql_depth, name) =
+                (caller.routines.plpgsql_stack.borrow().len(), function.proc_row.proname.clone());
+            caller.routines.sql_stack.borrow_mut().push(SqlFrame {
+                plpgsql_depth,
+                name,
+                statement_number: at + 1,
+            });
+            let done = match &statement.parsed {
+                ParsedStatement::Query(dml) => {
+                    run_statement(env, function, (dml, statement), at == last, args, each)
+                }
+                ParsedStatement::Utility(_)
+                    if at == last && !matches!(function.result_shape, ResultShape::Void) =>
+                {
                     Err(final_statement_error(&function.result_type_name))
                 }
-                Action::Utility(utility) => {
-                    let mut meter = NestedMeter::new(env.tx, None);
+                ParsedStatement::Utility(utility) => {
+                    let mut meter = NestedUsageMeter::new(env.tx, None);
                     let done = meter.measure(|| run_utility(caller, function, utility, args));
                     done.map(|()| meter.finish(env.tx, 0, || statement.text.clone().unwrap_or_default()))
                 }
             };
             let frame = caller.routines.sql_stack.borrow_mut().pop().expect("it was pushed above");
             done.map_err(|error| {
-                with_body_as_internal_query(error, &function.row).context(frame.context_line())
+                with_body_as_internal_query(error, &function.proc_row).context(frame.context_line())
             })?;
         }
-        env.scope.record_call(function.row.oid, role);
+        env.scope.record_call(function.proc_row.oid, role);
         Ok(())
     })
 }
@@ -465,20 +492,20 @@ fn run_utility(
     caller.tx.txn().advance_command()?;
     match utility {
         UtilityStatement::Transaction(_) => {
-            refuse(format!("{} is not allowed in an SQL function", utility.tag()))
+            refuse(format!("{} is not allowed in an SQL function", utility.command_tag()))
         }
         UtilityStatement::Copy(copy) if copy.filename.is_none() => {
             refuse("cannot COPY to/from client in an SQL function".into())
         }
-        _ if !function.row.is_volatile() => {
-            refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
+        _ if !function.proc_row.is_volatile() => {
+            refuse(format!("{} is not allowed in a non-volatile function", utility.command_tag()))
         }
         _ => {
             caller.materialize_loop_queries_early()?;
-            let bound = BoundParams::named(&function.params, args);
+            let bound = BoundParams::from_named(&function.params, args);
             caller
                 .host
-                .run_utility(utility, &function.row.prosrc, bound, &mut CapturedOutput::default())
+                .run_utility(utility, &function.proc_row.prosrc, bound, &mut CapturedOutput::default())
                 .map(drop)
         }
     }
@@ -493,7 +520,7 @@ fn run_statement(
     each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
     let tx = env.tx;
-    let callers = match function.row.is_volatile() {
+    let callers = match function.proc_row.is_volatile() {
         true => {
             // A VOLATILE function sees the effects of all earlier statements, including what its caller has done so
             // far.
@@ -518,26 +545,26 @@ fn run_statement(
     // Statistics must not make a call fail, so a statement that cannot be deparsed is recorded under the function's
     // name.
     let mut printed = None;
-    if statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited()) {
+    if statement.1.text.is_none() && (tx.host.tracks_nested_statements() || tx.is_audited()) {
         let text = redoubt_error::propagate_transient(deparse_stored_statement(
             &scope.env(),
             function,
             statement.1,
         ))?;
-        printed = text.ok().flatten().or_else(|| Some(function.row.proname.to_string()));
+        printed = text.ok().flatten().or_else(|| Some(function.proc_row.proname.to_string()));
     }
     let text = printed.as_deref().or(statement.1.text.as_deref());
-    let mut audit = tx.audit_plan(plan, text, BoundParams::named(&function.params, args))?;
-    let gives = is_last && !matches!(function.shape, ResultShape::Void);
-    let mut running = scope.start(plan, args, StatementOwner::Nested);
+    let mut audit = tx.audit_plan(plan, text, BoundParams::from_named(&function.params, args))?;
+    let gives = is_last && !matches!(function.result_shape, ResultShape::Void);
+    let mut running = scope.start_plan(plan, args, StatementOwner::Nested);
     running.begin_auto_explain(tx);
     // A function that returns a single value only needs the first row, unless the query modifies data.
-    let limit = if gives && !function.row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };
-    let mut meter = NestedMeter::new(tx, Some(plan));
+    let limit = if gives && !function.proc_row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };
+    let mut meter = NestedUsageMeter::new(tx, Some(plan));
     let mut take = |row: &[Datum]| if gives { each(shape.result_from_row(row, &columns)) } else { Ok(()) };
     meter.measure(|| running.fetch(&scope, limit, &mut take))?;
     let rows = running
-        .finish_with_text(&scope, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)))?;
+        .finish_with_text(&scope, Some(statement.1.text.as_deref().unwrap_or(&function.proc_row.proname)))?;
     audit.finish(rows);
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
@@ -549,13 +576,15 @@ fn deparse_stored_statement(
     function: &SqlFunction,
     statement: &BodyStatement,
 ) -> PgResult<Option<String>> {
-    let (catalog, path) = (env.catalog, &[PG_CATALOG][..]);
-    let context = AnalyzeContext { catalog, env, path, params: function.params.clone() };
-    let Some(mut body) = redoubt_analyze::RoutineBody::read(&function.row, context)? else { return Ok(None) };
+    let (catalog, search_path) = (env.catalog, &[PG_CATALOG][..]);
+    let context = AnalyzeContext { catalog, env, search_path, params: function.params.clone() };
+    let Some(mut body) = redoubt_analyze::RoutineBody::read(&function.proc_row, context)? else {
+        return Ok(None);
+    };
     let at = function.statements.iter().position(|other| std::ptr::eq(other, statement));
     let Some((query, _)) = at.and_then(|at| body.statements.drain(..).nth(at)) else { return Ok(None) };
     body.statements.push((query, false));
-    let text =
-        redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }.routine_body(&body, None)?;
+    let text = redoubt_analyze::DeparseContext { catalog, env, search_path, pretty: false }
+        .deparse_routine_body(&body, None)?;
     Ok(Some(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string()))
 }

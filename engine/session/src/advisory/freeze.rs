@@ -18,9 +18,9 @@ const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) type MovedLock = (LockTag, LockMode, u32);
 
 #[derive(Default)]
-pub(crate) struct Freeze {
-    is_on: AtomicBool,
-    held: Mutex<LocksAtFreeze>,
+pub(crate) struct AdvisoryLockFreeze {
+    is_frozen: AtomicBool,
+    locks_at_freeze: Mutex<LocksAtFreeze>,
     thawed: Condvar,
 }
 
@@ -31,14 +31,18 @@ struct LocksAtFreeze {
     by_tag: FxHashMap<LockTag, LockMode>,
 }
 
-impl Freeze {
+impl AdvisoryLockFreeze {
     /// Blocks while the instance grants no advisory locks because sessions are being moved.
     pub(super) fn wait(&self, backend: &Backend) -> PgResult<()> {
-        let is_on = || self.is_on.load(Ordering::SeqCst);
+        let is_on = || self.is_frozen.load(Ordering::SeqCst);
         while is_on() {
             backend.check_for_interrupts()?;
-            WaitEvent::SyncRep.blocking(|| {
-                self.thawed.wait_while_for(&mut self.held.lock(), |_| is_on(), INTERRUPT_CHECK_INTERVAL)
+            WaitEvent::SyncRep.report_while_blocking(|| {
+                self.thawed.wait_while_for(
+                    &mut self.locks_at_freeze.lock(),
+                    |_| is_on(),
+                    INTERRUPT_CHECK_INTERVAL,
+                )
             });
         }
         Ok(())
@@ -48,19 +52,19 @@ impl Freeze {
 impl Instance {
     /// Blocks all advisory lock requests until [`Instance::thaw_advisory_locks`] is called.
     pub fn freeze_advisory_locks(&self) {
-        self.advisory_freeze.is_on.store(true, Ordering::SeqCst);
+        self.advisory_freeze.is_frozen.store(true, Ordering::SeqCst);
         let mut held = LocksAtFreeze::default();
         for LockInfo { tag, mode, backend, .. } in self.advisory_locks().filter(|lock| lock.granted) {
             held.by_process.entry(backend.pid()).or_default().push((tag, mode));
             held.by_tag.entry(tag).and_modify(|strongest| *strongest = mode.max(*strongest)).or_insert(mode);
         }
-        *self.advisory_freeze.held.lock() = held;
+        *self.advisory_freeze.locks_at_freeze.lock() = held;
     }
 
     /// Resumes granting advisory locks after [`Instance::freeze_advisory_locks`].
     pub fn thaw_advisory_locks(&self) {
-        self.advisory_freeze.is_on.store(false, Ordering::SeqCst);
-        *self.advisory_freeze.held.lock() = LocksAtFreeze::default();
+        self.advisory_freeze.is_frozen.store(false, Ordering::SeqCst);
+        *self.advisory_freeze.locks_at_freeze.lock() = LocksAtFreeze::default();
         self.advisory_freeze.thawed.notify_all();
     }
 
@@ -71,7 +75,7 @@ impl Instance {
     }
 
     fn advisory_locks(&self) -> impl Iterator<Item = LockInfo> {
-        let all = self.shared.engine.txns().locks().list().into_iter();
+        let all = self.shared.engine.txns().locks().list_locks().into_iter();
         all.filter(|lock| matches!(lock.tag, LockTag::Advisory { .. }))
     }
 }
@@ -85,10 +89,11 @@ impl Session {
     /// Releases and returns the advisory locks that the session held when the instance stopped granting them, so that
     /// the session can move to another instance.
     pub(crate) fn release_advisory_locks_for_move(&self) -> Vec<MovedLock> {
-        let held = self.instance.advisory_freeze.held.lock().by_process.remove(&self.process_id());
+        let held = self.instance.advisory_freeze.locks_at_freeze.lock().by_process.remove(&self.process_id());
         let release = |(tag, mode)| {
-            let count =
-                (0..).take_while(|_| self.txns().locks().release_one(&self.info.backend, tag, mode)).count();
+            let count = (0..)
+                .take_while(|_| self.txns().locks().release_session_lock(&self.info.backend, tag, mode))
+                .count();
             (tag, mode, count as u32)
         };
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
@@ -104,7 +109,7 @@ impl Session {
             if self
                 .instance
                 .advisory_freeze
-                .held
+                .locks_at_freeze
                 .lock()
                 .by_tag
                 .get(&tag)

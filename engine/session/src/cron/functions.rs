@@ -4,7 +4,7 @@
 use super::tables::query;
 use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::CronSchedule;
 use redoubt_functions::Datum;
@@ -23,10 +23,11 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
 /// Creates or updates a job. The arguments are name, schedule and command, optionally followed by database, role and
 /// the active flag.
 fn schedule(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
-    const UPSERT: &str = "INSERT INTO cron.job (jobname, schedule, command, database, username, active)
+    const UPSERT_JOB_SQL: &str =
+        "INSERT INTO cron.job (jobname, schedule, command, database, username, active)
         VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (jobname, username)
         DO UPDATE SET schedule = $2, command = $3, database = $4 RETURNING jobid";
-    if !env.tx.settings.borrow().preloads("pg_cron") {
+    if !env.tx.settings.borrow().preloads_library("pg_cron") {
         let message = "pg_cron must be loaded via shared_preload_libraries";
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
@@ -35,13 +36,14 @@ fn schedule(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     let or = |at: usize, default| args.get(at).filter(|value| !value.is_null()).cloned().unwrap_or(default);
     let database = or(3, Datum::Text(env.session_info.database_name.clone()));
     let user = or(4, Datum::Text(env.session_info.current_user()));
-    check_login(env, database.as_str()?, user.as_str()?)?;
-    let rows = query(env.tx, UPSERT, &[&args[..3], &[database, user, or(5, Datum::Bool(true))]].concat())?;
+    check_may_schedule_as_user(env, database.as_str()?, user.as_str()?)?;
+    let rows =
+        query(env.tx, UPSERT_JOB_SQL, &[&args[..3], &[database, user, or(5, Datum::Bool(true))]].concat())?;
     Ok(rows.into_iter().flatten().next().unwrap_or(Datum::Null))
 }
 
 fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
-    const UPDATE: &str = "UPDATE cron.job SET schedule = coalesce($2, schedule), command = coalesce($3, command),
+    const UPDATE_JOB_SQL: &str = "UPDATE cron.job SET schedule = coalesce($2, schedule), command = coalesce($3, command),
         database = coalesce($4, database), username = coalesce($5, username), active = coalesce($6::bool, active)
         WHERE jobid = $1 AND (username = $7 OR $8) RETURNING database, username";
     let id = require_not_null(&args[0], "job_id")?.as_int8()?;
@@ -52,14 +54,14 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
         CronSchedule::parse(args[1].as_str()?)?;
     }
     if !args[4].is_null() {
-        check_may_act_for(env, args[4].as_str()?)?;
+        check_may_act_as_user(env, args[4].as_str()?)?;
     }
-    let caller = [Datum::Text(env.session_info.current_user()), Datum::Bool(env.session_info.superuser())];
+    let caller = [Datum::Text(env.session_info.current_user()), Datum::Bool(env.session_info.is_superuser())];
     let missing =
         || PgError::new(code::UNDEFINED_OBJECT, format!("Job {id} does not exist or you don't own it"));
-    let row = query(env.tx, UPDATE, &[args, &caller].concat())?.pop().ok_or_else(missing)?;
+    let row = query(env.tx, UPDATE_JOB_SQL, &[args, &caller].concat())?.pop().ok_or_else(missing)?;
     if !args[3].is_null() || !args[4].is_null() {
-        check_login(env, row[0].as_str()?, row[1].as_str()?)?;
+        check_may_schedule_as_user(env, row[0].as_str()?, row[1].as_str()?)?;
     }
     Ok(Datum::Void)
 }
@@ -67,7 +69,7 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Deletes a job by ID or by name. A name only matches the caller's own jobs, even for a superuser.
 fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
     let (column, shown, of_anybody) = match job {
-        Datum::Int8(id) => ("jobid", id.to_string(), env.session_info.superuser()),
+        Datum::Int8(id) => ("jobid", id.to_string(), env.session_info.is_superuser()),
         name => ("jobname", format!("'{}'", name.as_str()?), false),
     };
     let delete = format!("DELETE FROM cron.job WHERE {column} = $1 AND (username = $2 OR $3) RETURNING true");
@@ -83,7 +85,7 @@ fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
 
 /// Makes the scheduler reread the jobs when this transaction ends.
 fn reload_jobs(env: &Env<'_>) -> PgResult<Datum> {
-    if env.tx.settings.borrow().preloads("pg_cron") {
+    if env.tx.settings.borrow().preloads_library("pg_cron") {
         Session::from_tx(env.tx)
             .instance
             .cron
@@ -102,41 +104,41 @@ fn require_not_null<'a>(value: &'a Datum, name: &str) -> PgResult<&'a Datum> {
     }
 }
 
-fn denied(message: impl Into<String>) -> PgResult<()> {
+fn permission_denied(message: impl Into<String>) -> PgResult<()> {
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-fn check_may_act_for(env: &Env<'_>, user: &str) -> PgResult<()> {
-    if user == &*env.session_info.current_user() || env.session_info.superuser() {
+fn check_may_act_as_user(env: &Env<'_>, user: &str) -> PgResult<()> {
+    if user == &*env.session_info.current_user() || env.session_info.is_superuser() {
         return Ok(());
     }
-    denied("must be superuser to create a job for another role")
+    permission_denied("must be superuser to create a job for another role")
 }
 
 /// Checks that the caller may schedule a job to run as `user` in `database`.
-fn check_login(env: &Env<'_>, database: &str, user: &str) -> PgResult<()> {
-    check_may_act_for(env, user)?;
+fn check_may_schedule_as_user(env: &Env<'_>, database: &str, user: &str) -> PgResult<()> {
+    check_may_act_as_user(env, user)?;
     let no_role = || PgError::new(code::UNDEFINED_OBJECT, format!("role \"{user}\" does not exist"));
     let role = env.catalog.role_by_name(user)?.ok_or_else(no_role)?;
     if !role.rolcanlogin {
-        return denied(format!("role \"{user}\" can not log in"));
+        return permission_denied(format!("role \"{user}\" can not log in"));
     }
     let no_database =
         || PgError::new(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"));
     let row = env.catalog.database_by_name(database)?.ok_or_else(no_database)?;
     if !env
         .catalog
-        .privileges(role.oid, AclObject::Database, row.datdba, row.datacl.as_ref())?
+        .privileges_on_object(role.oid, AclObjectKind::Database, row.datdba, row.datacl.as_ref())?
         .contains(Privileges::CONNECT)
     {
-        return denied(format!("User {user} does not have CONNECT privilege on {database}"));
+        return permission_denied(format!("User {user} does not have CONNECT privilege on {database}"));
     }
     check_superuser_jobs(env.tx, role.rolsuper)
 }
 
 pub(super) fn check_superuser_jobs(tx: Transaction<'_>, is_superuser: bool) -> PgResult<()> {
     match is_superuser && !tx.settings.bool(Parameter::CronEnableSuperuserJobs) {
-        true => denied("cannot schedule jobs as superuser"),
+        true => permission_denied("cannot schedule jobs as superuser"),
         false => Ok(()),
     }
 }

@@ -1,12 +1,12 @@
 //! Executes one run of a job, in a session of the job's role.
 
 use super::functions::check_superuser_jobs;
-use super::tables::{self, Job, Outcome};
+use super::tables::{self, Job, RunOutcome};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
-use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
+use redoubt_statement::client::{Client, CopyReadResult, Format, OutputColumn};
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
 use std::sync::Arc;
@@ -14,39 +14,41 @@ use std::sync::Arc;
 /// Runs a job and records its outcome. Fails only if the `pg_cron` tables cannot be updated. The scheduler then treats
 /// the run as if a crash had interrupted it.
 pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<()> {
-    let opened = open(instance, job);
+    let opened = open_job_session(instance, job);
     let (pid, xid) =
         opened.as_ref().map_or((None, None), |(session, xid)| (Some(session.process_id()), *xid));
-    instance.cron.state.lock().running.insert(job.id, pid);
-    let claimed = tables::transaction(instance, |tx| tables::begin_run(tx, job, due_us, pid, xid))?;
+    instance.cron.state.lock().running_jobs.insert(job.id, pid);
+    let claimed = tables::with_cron_transaction(instance, |tx| tables::begin_run(tx, job, due_us, pid, xid))?;
     let Some(run) = claimed.flatten() else { return Ok(()) };
     if instance.settings().bool(Parameter::CronLogStatement) {
         tracing::info!(job = job.id, run, command = job.command, "cron job starting");
     }
     let outcome = match opened.and_then(|(session, _)| execute(session, &job.command)) {
-        Ok(tag) => Outcome::Succeeded(match tag.strip_prefix("SELECT ") {
+        Ok(tag) => RunOutcome::Succeeded(match tag.strip_prefix("SELECT ") {
             Some("1") => "1 row".into(),
             Some(rows) => format!("{rows} rows"),
             None => tag,
         }),
-        Err(error) => Outcome::Failed(format!("{}:  {}", error.fields().severity.as_str(), error.message())),
+        Err(error) => {
+            RunOutcome::Failed(format!("{}:  {}", error.fields().severity.as_str(), error.message()))
+        }
     };
     // A server that is shutting down accepts no new session, so a run interrupted by shutdown is left for the next
     // writer to resolve.
-    tables::transaction(instance, |tx| tables::end_run(tx, run, &outcome)).map(drop)
+    tables::with_cron_transaction(instance, |tx| tables::end_run(tx, run, &outcome)).map(drop)
 }
 
 /// Opens the job's session. If the command cannot end transactions, its single transaction is started here, so that its
 /// XID can be recorded with the run.
-fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)> {
+fn open_job_session(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)> {
     if !matches!(&*job.host, "" | "localhost" | "127.0.0.1" | "::1") && !job.host.starts_with('/') {
         return Err(PgError::unsupported("a job on another server"));
     }
     let parameters = [("user", &*job.user), ("database", &*job.database), ("application_name", "pg_cron")];
     let mut session = tables::connect(instance, &parameters, false)?;
-    check_superuser_jobs(session.tx(), session.info.login_superuser)?;
+    check_superuser_jobs(session.tx(), session.info.is_login_superuser)?;
     session.fire_login_triggers()?;
-    let statements = redoubt_sql::parse(&session.standard_text(&job.command)?)?;
+    let statements = redoubt_sql::parse(&session.to_standard_conforming(&job.command)?)?;
     if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {
         return Ok((session, None));
     }
@@ -56,7 +58,7 @@ fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)>
 }
 
 pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
-    let mut answer = LastResult(Ok(String::new()));
+    let mut answer = LastResultClient(Ok(String::new()));
     session.handle().run_in_session(|| session.simple_query(command, &mut answer))?;
     match session.transaction_status() {
         b'T' => Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, "the job has left its transaction open")),
@@ -65,14 +67,14 @@ pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
 }
 
 /// A client that keeps the last command tag or error, and discards rows.
-struct LastResult(PgResult<String>);
+struct LastResultClient(PgResult<String>);
 
-impl Client for LastResult {
+impl Client for LastResultClient {
     fn command_complete(&mut self, tag: &str) {
         self.0 = Ok(tag.into());
     }
 
-    fn report(&mut self, error: &PgError, _: &str) {
+    fn send_report(&mut self, error: &PgError, _: &str) {
         self.0 = Err(error.clone());
     }
 
@@ -84,8 +86,8 @@ impl Client for LastResult {
         Err(PgError::unsupported("COPY FROM STDIN in a job"))
     }
 
-    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
-        Ok(CopyData::Done)
+    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+        Ok(CopyReadResult::Done)
     }
 
     fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {

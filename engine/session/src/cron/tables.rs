@@ -32,7 +32,7 @@ pub(super) struct Job {
 }
 
 /// The result of a run, with its `return_message`.
-pub(super) enum Outcome {
+pub(super) enum RunOutcome {
     Succeeded(String),
     Failed(String),
 }
@@ -49,14 +49,20 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
     let run = || {
         tx.txn().advance_command()?;
         let (plan, mut rows) = (tx.internal_plan(sql, &types)?, Vec::new());
-        StatementScope::current(tx)?.run(&plan, values, StatementOwner::Nested, ALL_ROWS, &mut |row| {
-            rows.push(row.to_vec());
-            Ok(())
-        })?;
+        StatementScope::current(tx)?.run_plan_with_callback(
+            &plan,
+            values,
+            StatementOwner::Nested,
+            ALL_ROWS,
+            &mut |row| {
+                rows.push(row.to_vec());
+                Ok(())
+            },
+        )?;
         tx.txn().advance_command().map(|()| rows)
     };
     let settings = [("search_path", "pg_catalog, pg_temp"), ("session_replication_role", "replica")];
-    tx.settings.with_values(&settings, || tx.as_owner(BOOTSTRAP_SUPERUSER, run))
+    tx.settings.with_values(&settings, || tx.run_as_owner(BOOTSTRAP_SUPERUSER, run))
 }
 
 pub(super) fn connect(
@@ -75,13 +81,13 @@ pub(super) fn connect(
 
 /// Runs `work` in a transaction that sees all commits so far, and returns once it is durable. Does nothing if the
 /// extension is not installed. No session is kept open, because that would prevent the instance from pausing.
-pub(super) fn transaction<T>(
+pub(super) fn with_cron_transaction<T>(
     instance: &Arc<Instance>,
     work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
 ) -> PgResult<Option<T>> {
     let (engine, settings) = (&instance.shared.engine, instance.settings());
-    engine.pool().wait_durable(engine.txns().last_commit())?;
-    let (user, _) = crate::login::databases(instance, BOOTSTRAP_SUPERUSER)?;
+    engine.pool().wait_durable(engine.txns().last_commit_lsn())?;
+    let (user, _) = crate::login::role_and_database_names(instance, BOOTSTRAP_SUPERUSER)?;
     let parameters = [
         ("user", &*user),
         ("database", settings.text(Parameter::CronDatabaseName)),
@@ -102,15 +108,17 @@ pub(super) fn transaction<T>(
 }
 
 /// Returns all jobs. The schedule of a job that is new, reactivated or rescheduled starts at the current time.
-pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
-    const FORGET: &str = "DELETE FROM cron.job_progress p WHERE runid IS NULL AND NOT EXISTS
+pub(super) fn read_jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
+    const DELETE_STALE_PROGRESS_SQL: &str =
+        "DELETE FROM cron.job_progress p WHERE runid IS NULL AND NOT EXISTS
         (SELECT FROM cron.job j WHERE j.jobid = p.jobid AND j.schedule = p.schedule AND active AND $1)";
-    const ADD: &str = "INSERT INTO cron.job_progress SELECT jobid, schedule, now() FROM cron.job
+    const INSERT_PROGRESS_SQL: &str =
+        "INSERT INTO cron.job_progress SELECT jobid, schedule, now() FROM cron.job
         WHERE active AND $1 AND jobid NOT IN (SELECT jobid FROM cron.job_progress)";
-    const READ: &str = "SELECT jobid, schedule, command, nodename, database, username, done_until
+    const SELECT_JOBS_SQL: &str = "SELECT jobid, schedule, command, nodename, database, username, done_until
         FROM cron.job LEFT JOIN cron.job_progress USING (jobid, schedule)";
-    query(tx, FORGET, &[Datum::Bool(launches)])?;
-    query(tx, ADD, &[Datum::Bool(launches)])?;
+    query(tx, DELETE_STALE_PROGRESS_SQL, &[Datum::Bool(launches)])?;
+    query(tx, INSERT_PROGRESS_SQL, &[Datum::Bool(launches)])?;
     let job = |row: &Vec<Datum>| {
         Ok(Job {
             id: row[0].as_int8()?,
@@ -122,7 +130,7 @@ pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
             done_until_us: if let Datum::TimestampTz(at_us) = row[6] { Some(at_us) } else { None },
         })
     };
-    query(tx, READ, &[])?.iter().map(job).collect()
+    query(tx, SELECT_JOBS_SQL, &[])?.iter().map(job).collect()
 }
 
 /// Skips the runs that were missed more than a minute ago. A new writer therefore makes up only for runs missed during
@@ -130,25 +138,25 @@ pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
 ///
 /// After a restore or a backtrack, older runs look missed too. They must not be repeated, because their effects may be
 /// exactly what the user meant to undo.
-pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
-    const SKIP: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
+pub(super) fn skip_missed_runs(tx: Transaction<'_>) -> PgResult<()> {
+    const SKIP_MISSED_RUNS_SQL: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
         WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
-    query(tx, SKIP, &[]).map(drop)
+    query(tx, SKIP_MISSED_RUNS_SQL, &[]).map(drop)
 }
 
 /// Resets the jobs' progress timestamps that lie in the future because the clock was ahead when they were recorded. If
 /// a job's last run is only slightly in the future, that run is not repeated.
 pub(super) fn reset_future_times(tx: Transaction<'_>) -> PgResult<()> {
-    const AHEAD: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
-    const PULL_BACK: &str = "UPDATE cron.job_progress
+    const SELECT_FUTURE_PROGRESS_SQL: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
+    const RESET_PROGRESS_SQL: &str = "UPDATE cron.job_progress
         SET done_until = least(done_until, CASE WHEN started BETWEEN $2 AND $3 THEN started ELSE $2 END) WHERE jobid = $1";
-    for row in query(tx, AHEAD, &[])? {
+    for row in query(tx, SELECT_FUTURE_PROGRESS_SQL, &[])? {
         let tolerance_us =
             CronSchedule::parse(row[1].as_str()?).map_or(0, |schedule| schedule.clock_tolerance_us());
         let now_us = now_us();
         query(
             tx,
-            PULL_BACK,
+            RESET_PROGRESS_SQL,
             &[row[0].clone(), Datum::TimestampTz(now_us), Datum::TimestampTz(now_us + tolerance_us)],
         )?;
     }
@@ -164,53 +172,61 @@ pub(super) fn begin_run(
     pid: Option<i32>,
     xid: Option<Xid>,
 ) -> PgResult<Option<i64>> {
-    const CLAIM: &str = "UPDATE cron.job_progress
+    const MARK_STARTED_SQL: &str = "UPDATE cron.job_progress
         SET runid = nextval('cron.runid_seq'), started = greatest(now(), $2), xid = $3::int8, attempts = attempts + 1
         WHERE jobid = $1 AND runid IS NULL AND done_until < $2 AND (SELECT active FROM cron.job WHERE jobid = $1)
         RETURNING runid";
-    const LOG: &str =
+    const UPDATE_RUN_DETAILS_SQL: &str =
         "INSERT INTO cron.job_run_details VALUES ($1, $2, $3::int4, $4, $5, $6, 'running', NULL, now())";
     let xid = xid.map_or(Datum::Null, |xid| Datum::Int8(xid.get().cast_signed()));
-    let Some(row) = query(tx, CLAIM, &[Datum::Int8(job.id), Datum::TimestampTz(due_us), xid])?.pop() else {
+    let Some(row) =
+        query(tx, MARK_STARTED_SQL, &[Datum::Int8(job.id), Datum::TimestampTz(due_us), xid])?.pop()
+    else {
         return Ok(None);
     };
     if tx.settings.bool(Parameter::CronLogRun) {
         let numbers =
             [Datum::Int8(job.id), row[0].clone(), pid.map_or(Datum::Null, |pid| Datum::Int8(pid.into()))];
-        query(tx, LOG, &[numbers, [&*job.database, &job.user, &job.command].map(Datum::text)].concat())?;
+        query(
+            tx,
+            UPDATE_RUN_DETAILS_SQL,
+            &[numbers, [&*job.database, &job.user, &job.command].map(Datum::text)].concat(),
+        )?;
     }
     row[0].as_int8().map(Some)
 }
 
-pub(super) fn end_run(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()> {
-    const DONE: &str =
+pub(super) fn end_run(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<()> {
+    const MARK_DONE_SQL: &str =
         "UPDATE cron.job_progress SET runid = NULL, done_until = started, attempts = 0 WHERE runid = $1";
-    query(tx, DONE, &[Datum::Int8(run)])?;
+    query(tx, MARK_DONE_SQL, &[Datum::Int8(run)])?;
     log_outcome(tx, run, outcome)
 }
 
-fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()> {
-    const LOG: &str =
+fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<()> {
+    const UPDATE_RUN_DETAILS_SQL: &str =
         "UPDATE cron.job_run_details SET status = $2, return_message = $3, end_time = now() WHERE runid = $1";
     let (status, message) = match outcome {
-        Outcome::Succeeded(message) => ("succeeded", message),
-        Outcome::Failed(message) => ("failed", message),
+        RunOutcome::Succeeded(message) => ("succeeded", message),
+        RunOutcome::Failed(message) => ("failed", message),
     };
-    query(tx, LOG, &[Datum::Int8(run), Datum::text(status), Datum::text(&**message)]).map(drop)
+    query(tx, UPDATE_RUN_DETAILS_SQL, &[Datum::Int8(run), Datum::text(status), Datum::text(&**message)])
+        .map(drop)
 }
 
 /// Resolves runs that were started but that no thread is executing. A run that is known to have changed nothing becomes
 /// due again.
 pub(super) fn resolve_orphaned_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
-    const CLAIMED: &str = "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
-    let failed = Outcome::Failed("server restarted".into());
-    for row in query(tx, CLAIMED, &[])? {
+    const SELECT_STARTED_RUNS_SQL: &str =
+        "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
+    let failed = RunOutcome::Failed("server restarted".into());
+    for row in query(tx, SELECT_STARTED_RUNS_SQL, &[])? {
         if is_running(row[0].as_int8()?) {
             continue;
         }
         let (run, xid) = (row[1].as_int8()?, row[2].as_int8().ok().map(|xid| Xid::new(xid.cast_unsigned())));
-        match xid.map(|xid| tx.session_info.shared.engine.txns().state_blocking(xid)).transpose()? {
-            Some(XidState::Committed(_)) => end_run(tx, run, &Outcome::Succeeded("COMMIT".into()))?,
+        match xid.map(|xid| tx.session_info.shared.engine.txns().xid_state_blocking(xid)).transpose()? {
+            Some(XidState::Committed(_)) => end_run(tx, run, &RunOutcome::Succeeded("COMMIT".into()))?,
             Some(XidState::Aborted) if row[3].as_int4()? < MAX_ATTEMPTS => {
                 query(tx, "UPDATE cron.job_progress SET runid = NULL WHERE runid = $1", &[Datum::Int8(run)])?;
                 log_outcome(tx, run, &failed)?;

@@ -1,11 +1,11 @@
 //! WHERE CURRENT OF: finds the table row on which a cursor is positioned.
 
-use super::{Cursor, Scroll};
+use super::{Cursor, ScrollMethod};
 use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{Relations, Updatable};
+use redoubt_exec::{CursorRowMapping, Relations};
 use redoubt_functions::{CallContext, Datum, Oid, TidValue};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::running::RunningStatement;
@@ -42,10 +42,10 @@ impl Cursor {
         if !matches!(self.query, redoubt_routines::caller::CursorQuery::Planned(_)) {
             return Ok(Err("is not a SELECT query".into()));
         }
-        let is_on_row = self.position > 0 && self.count.is_none_or(|count| self.position <= count);
+        let is_on_row = self.position > 0 && self.total_row_count.is_none_or(|count| self.position <= count);
         if is_on_row
-            && self.scroll == Scroll::Rescan
-            && (self.delivered != self.position || self.count == Some(self.position))
+            && self.scroll == ScrollMethod::Rescan
+            && (self.returned_row_count != self.position || self.total_row_count == Some(self.position))
         {
             self.emit_rows(session, self.position, self.position, &mut |_, _| Ok(()))?;
         }
@@ -53,21 +53,23 @@ impl Cursor {
             return Ok(Err("is held from a previous transaction".into()));
         };
         let refuse = |why| Ok(Err(format!("{why} table \"{table}\"")));
-        let place = match Updatable::for_plan(execution.plan(), relid) {
-            Updatable::NotUpdatable => return refuse("is not a simply updatable scan of"),
-            Updatable::ByLocks(locks) if locks.is_empty() => {
+        let place = match CursorRowMapping::for_plan(execution.plan(), relid) {
+            CursorRowMapping::NotUpdatable => return refuse("is not a simply updatable scan of"),
+            CursorRowMapping::FromRowLocks(locks) if locks.is_empty() => {
                 return refuse("does not have a FOR UPDATE/SHARE reference to");
             }
-            Updatable::ByLocks(locks) if locks.len() > 1 => {
+            CursorRowMapping::FromRowLocks(locks) if locks.len() > 1 => {
                 return refuse("has multiple FOR UPDATE/SHARE references to");
             }
             _ if !is_on_row => return Ok(Err("is not positioned on a row".into())),
-            Updatable::ByLocks(_) if self.delivered != self.position => {
+            CursorRowMapping::FromRowLocks(_) if self.returned_row_count != self.position => {
                 return refuse("is not a simply updatable scan of");
             }
-            Updatable::ByLocks(locks) => execution.locked_row(locks[0]),
-            Updatable::ByScan if self.scroll == Scroll::Materialize => self.rows.location(self.position)?,
-            Updatable::ByScan => execution.scanned_row(),
+            CursorRowMapping::FromRowLocks(locks) => execution.locked_row(locks[0]),
+            CursorRowMapping::FromSingleScan if self.scroll == ScrollMethod::Materialize => {
+                self.rows.location(self.position)?
+            }
+            CursorRowMapping::FromSingleScan => execution.scanned_row(),
         };
         Ok(Ok(place.filter(|(of, _)| *of == relid).map(|(_, tid)| tid)))
     }

@@ -1,13 +1,13 @@
 //! Validates the options of DECLARE, and chooses how a cursor scrolls backward.
 
-use super::Scroll;
+use super::ScrollMethod;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 use redoubt_sql::tree::DeclareCursor;
 use redoubt_statement::running::changes_rows;
 
 /// Rejects incompatible options, and chooses how the cursor scrolls backward.
-pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<Scroll> {
+pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<ScrollMethod> {
     let has = |test: fn(&NodeKind) -> bool| plan.nodes.iter().any(|node| test(&node.kind));
     if changes_rows(plan) {
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
@@ -34,13 +34,15 @@ pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResul
     Ok(choose_scroll_method(declare.scroll, plan, locks))
 }
 
-pub(super) fn choose_scroll_method(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
+pub(super) fn choose_scroll_method(scroll: Option<bool>, plan: &Plan, locks: bool) -> ScrollMethod {
     match scroll {
-        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Rescan,
-        Some(true) => Scroll::Materialize,
-        Some(false) => Scroll::Never,
-        None if !locks && supports_backward_scan(plan, plan.root) => Scroll::Rescan,
-        None => Scroll::Never,
+        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => {
+            ScrollMethod::Rescan
+        }
+        Some(true) => ScrollMethod::Materialize,
+        Some(false) => ScrollMethod::Never,
+        None if !locks && supports_backward_scan(plan, plan.root) => ScrollMethod::Rescan,
+        None => ScrollMethod::Never,
     }
 }
 

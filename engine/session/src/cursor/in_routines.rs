@@ -3,14 +3,14 @@
 
 use super::declaration::choose_scroll_method;
 use super::row_store::CursorRowStore;
-use super::{Cursor, Scroll};
+use super::{Cursor, ScrollMethod};
 use crate::session::Session;
 use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_plan::{NodeKind, Plan};
-use redoubt_routines::caller::{Columns, CursorQuery, Sink};
+use redoubt_routines::caller::{Columns, CursorQuery, RowSink};
 use redoubt_routines::routine::{call_result_columns, commit_in_modifying_loop_error, output_columns};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
@@ -43,8 +43,8 @@ impl Session {
                 choose_scroll_method(scroll, &planned.plan, locks)
             }
             // A statement with side effects must not run twice.
-            _ if scroll == Some(true) => Scroll::Materialize,
-            _ => Scroll::Never,
+            _ if scroll == Some(true) => ScrollMethod::Materialize,
+            _ => ScrollMethod::Never,
         };
         let cursor = self.new_cursor(query, params, scroll, text)?;
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
@@ -52,7 +52,7 @@ impl Session {
     }
 
     /// Audits a new cursor's statement, and returns its columns.
-    pub(super) fn begin_cursor(
+    pub(super) fn audit_and_describe_cursor(
         &self,
         query: &CursorQuery,
         params: &[Datum],
@@ -60,7 +60,7 @@ impl Session {
     ) -> PgResult<Arc<[OutputColumn]>> {
         match query {
             CursorQuery::Planned(planned) | CursorQuery::Modifying(planned, ..) => {
-                let bound = BoundParams::numbered(&planned.param_types, params);
+                let bound = BoundParams::from_numbered(&planned.param_types, params);
                 self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), bound)?.finish(0);
                 Ok(planned.columns.clone())
             }
@@ -82,7 +82,7 @@ impl Session {
         &self,
         name: &str,
         direction: FetchDirection,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> PgResult<(Columns, u64)> {
         self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.fetch(self, direction, sink)?)))
     }
@@ -109,7 +109,7 @@ impl Session {
                     return Ok(None);
                 }
                 let dml = prepared.syntax_tree()?;
-                let params = Params::fixed(prepared.param_types.to_vec()).describe_only();
+                let params = Params::with_fixed_types(prepared.param_types.to_vec()).for_describe_only();
                 Some(self.analyzed_columns(dml, params).map_err(redoubt_analyze::without_position)?.1)
             }
             UtilityStatement::Fetch(fetch) if !fetch.is_move => {
@@ -118,8 +118,8 @@ impl Session {
             UtilityStatement::Call(call) => {
                 call_result_columns(self.tx(), call, params)?.as_deref().map(typed)
             }
-            UtilityStatement::Show { name } => Some(typed(&crate::show::columns(name.as_deref()))),
-            UtilityStatement::Explain(explain) => Some(typed(&crate::explain::columns(explain))),
+            UtilityStatement::Show { name } => Some(typed(&crate::show::result_columns(name.as_deref()))),
+            UtilityStatement::Explain(explain) => Some(typed(&crate::explain::result_columns(explain))),
             _ => None,
         })
     }
@@ -129,14 +129,14 @@ impl Session {
         // Remove the cursor from the table while it runs, because its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
         let kept = match cursor.query {
-            CursorQuery::Modifying(..) if self.tx().rejects(Leniency::CommitInChangingLoop) => {
+            CursorQuery::Modifying(..) if self.tx().rejects_leniency(Leniency::CommitInChangingLoop) => {
                 Err(commit_in_modifying_loop_error())
             }
             _ if cursor.snapshot.is_some() => cursor.materialize_all(self),
             _ => Ok(()),
         };
-        cursor.hold |= kept.is_ok();
-        self.put_back(name.to_string(), cursor);
+        cursor.is_holdable |= kept.is_ok();
+        self.reinsert_cursor(name.to_string(), cursor);
         kept
     }
 }
@@ -162,7 +162,7 @@ impl Cursor {
         let tx = session.tx();
         tx.txn().advance_command()?;
         let new = definitions.replace_if_outdated(tx, &old.plan, || {
-            tx.plan_locked(
+            tx.plan_and_lock(
                 || StatementScope::current(tx),
                 |scope| {
                     let env = scope.env();
@@ -183,14 +183,15 @@ impl Cursor {
         tx.check_read_only(plan)?;
         let scope = StatementScope::current(tx)?;
         self.statement
-            .insert(tx.start_new(plan, &self.params, StatementOwner::Client))
+            .insert(tx.start_with_new_execution(plan, &self.params, StatementOwner::Client))
             .complete_changes(&scope)?;
         tx.txn().advance_command()
     }
 
     /// Runs the cursor's utility statement, if it has one that has not run yet, and stores the rows.
     pub(super) fn run_utility(&mut self, session: &Session) -> PgResult<()> {
-        let (CursorQuery::Utility(utility, params, columns), None) = (&self.query, self.count) else {
+        let (CursorQuery::Utility(utility, params, columns), None) = (&self.query, self.total_row_count)
+        else {
             return Ok(());
         };
         if session.describe_utility(utility, params)?.as_ref() != Some(columns) {
@@ -198,8 +199,8 @@ impl Cursor {
         }
         session.tx().txn().advance_command()?;
         let (mut captured, bound) = (
-            CapturedOutput::storing_rows(session.tx().work_limits()),
-            BoundParams::named(params, &self.params),
+            CapturedOutput::with_row_store(session.tx().work_limits()),
+            BoundParams::from_named(params, &self.params),
         );
         // Even if a client fetches from the cursor, the statement belongs to a routine and must not end the
         // transaction.
@@ -207,7 +208,7 @@ impl Cursor {
             session.run_bound_utility(utility, &self.text, bound, &mut captured)
         })?;
         self.rows = CursorRowStore::from_store(captured.take_rows());
-        self.count = Some(self.rows.end());
+        self.total_row_count = Some(self.rows.last_row_number());
         Ok(())
     }
 }

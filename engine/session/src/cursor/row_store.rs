@@ -7,14 +7,14 @@ use redoubt_functions::{Datum, Oid, TidValue};
 use redoubt_statement::running::RunningStatement;
 
 /// The number of extra values stored after a row for its location: the table OID and the TID.
-const LOCATION_VALUES: usize = 2;
+const LOCATION_VALUE_COUNT: usize = 2;
 
 /// A cursor's stored rows, addressed by their 1-based row numbers.
 #[derive(Default)]
 pub(super) struct CursorRowStore {
     store: TupleStore,
     /// The number of rows before the first stored row.
-    skipped: u64,
+    skipped_row_count: u64,
     /// Whether each row is stored with its table OID and TID, for WHERE CURRENT OF.
     has_locations: bool,
 }
@@ -26,8 +26,8 @@ impl CursorRowStore {
     }
 
     /// Creates an empty store whose first row will be row number `skipped + 1`.
-    pub(super) fn starting_after(skipped: u64) -> CursorRowStore {
-        CursorRowStore { skipped, ..CursorRowStore::default() }
+    pub(super) fn starting_after(skipped_row_count: u64) -> CursorRowStore {
+        CursorRowStore { skipped_row_count, ..CursorRowStore::default() }
     }
 
     /// Creates an empty store that records the table OID and TID of each row.
@@ -36,13 +36,13 @@ impl CursorRowStore {
     }
 
     /// Returns the number of the last stored row.
-    pub(super) fn end(&self) -> u64 {
-        self.skipped + self.store.len() as u64
+    pub(super) fn last_row_number(&self) -> u64 {
+        self.skipped_row_count + self.store.len() as u64
     }
 
     /// Whether the row with this number is stored.
     pub(super) fn contains(&self, row: u64) -> bool {
-        self.skipped < row && row <= self.end()
+        self.skipped_row_count < row && row <= self.last_row_number()
     }
 
     /// Adds the statement's current row.
@@ -53,19 +53,20 @@ impl CursorRowStore {
             }
             None => [Datum::Null, Datum::Null],
         });
-        self.store.push_result(work, statement.row().iter().cloned().chain(place.into_iter().flatten()))
+        self.store
+            .push_result(work, statement.current_row().iter().cloned().chain(place.into_iter().flatten()))
     }
 
     /// Returns the values of a stored row.
     pub(super) fn values(&mut self, row: u64) -> PgResult<&[Datum]> {
-        let extra = if self.has_locations { LOCATION_VALUES } else { 0 };
-        self.stored(row).map(|values| &values[..values.len() - extra])
+        let extra = if self.has_locations { LOCATION_VALUE_COUNT } else { 0 };
+        self.stored_values(row).map(|values| &values[..values.len() - extra])
     }
 
     /// Returns the table OID and TID from which a stored row was read.
     pub(super) fn location(&mut self, row: u64) -> PgResult<Option<(Oid, Tid)>> {
         let has_places = self.has_locations;
-        Ok(match self.stored(row)? {
+        Ok(match self.stored_values(row)? {
             [.., Datum::Oid(table), Datum::Tid(tid)] if has_places => {
                 Some((*table, Tid::new(tid.block, tid.slot)))
             }
@@ -73,7 +74,7 @@ impl CursorRowStore {
         })
     }
 
-    fn stored(&mut self, row: u64) -> PgResult<&[Datum]> {
-        self.store.row((row - self.skipped - 1) as usize)
+    fn stored_values(&mut self, row: u64) -> PgResult<&[Datum]> {
+        self.store.row((row - self.skipped_row_count - 1) as usize)
     }
 }

@@ -1,14 +1,14 @@
 //! The function behind the `pg_cursors` view.
 
-use super::Scroll;
-use crate::functions::{SetFunctionTable, all_rows, columns, row, session_sets};
+use super::ScrollMethod;
+use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_sets};
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_cursor": cursors;
+    "pg_cursor": pg_cursor;
 };
 
 const COLUMNS: [(&str, Oid); 6] = [
@@ -20,19 +20,19 @@ const COLUMNS: [(&str, Oid); 6] = [
     ("creation_time", types::TIMESTAMPTZ),
 ];
 
-fn cursors(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&COLUMNS);
+fn pg_cursor(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&COLUMNS);
     let cursors = Session::from_tx(env.tx).cursors.borrow();
     let rows = cursors.iter().map(|(name, cursor)| {
         let fields = vec![
             Datum::text(name.as_str()),
             Datum::Text(cursor.text.clone()),
-            Datum::Bool(cursor.hold),
-            Datum::Bool(cursor.binary),
-            Datum::Bool(cursor.scroll != Scroll::Never),
-            Datum::TimestampTz(cursor.declared_us),
+            Datum::Bool(cursor.is_holdable),
+            Datum::Bool(cursor.is_binary),
+            Datum::Bool(cursor.scroll != ScrollMethod::Never),
+            Datum::TimestampTz(cursor.declared_at_us),
         ];
-        row(&desc, fields)
+        make_row(&desc, fields)
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }

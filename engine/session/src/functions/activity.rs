@@ -1,7 +1,10 @@
 //! Functions that show and signal other sessions: `pg_stat_activity`, `pg_locks`, `pg_cancel_backend` and
 //! `pg_terminate_backend`.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use crate::activity::Activity;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -14,8 +17,8 @@ use redoubt_version::Behavior;
 use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_cancel_backend": cancel;
-    "pg_terminate_backend": terminate;
+    "pg_cancel_backend": pg_cancel_backend;
+    "pg_terminate_backend": pg_terminate_backend;
     "pg_stat_get_backend_pid": backend_pid;
     "pg_stat_get_backend_dbid": backend_database;
     "pg_stat_get_backend_userid": backend_user;
@@ -26,35 +29,35 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_backend_client_addr": backend_client_address;
     "pg_stat_get_backend_client_port": backend_client_port;
     "pg_stat_get_backend_wait_event_type": backend_wait_type;
-    "pg_stat_get_backend_wait_event": backend_wait;
-    "pg_stat_get_db_numbackends": database_sessions;
+    "pg_stat_get_backend_wait_event": backend_wait_event;
+    "pg_stat_get_db_numbackends": database_session_count;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_activity": activity;
+    "pg_stat_get_activity": pg_stat_get_activity;
     "pg_stat_get_backend_idset": backend_ids;
-    "pg_stat_get_progress_info": progress;
+    "pg_stat_get_progress_info": pg_stat_get_progress_info;
     "pg_get_wait_events": wait_events;
-    "pg_lock_status": locks;
+    "pg_lock_status": pg_lock_status;
     "redoubt_session_memory": session_memory;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn cancel(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    signal(env, args[0].as_int4()?, Interrupt::Cancel)
+fn pg_cancel_backend(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    signal_backend(env, args[0].as_int4()?, Interrupt::Cancel)
 }
 
 /// `pg_terminate_backend(pid, timeout)`. With a timeout, it waits until the session has exited.
-fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_terminate_backend(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let timeout_ms = args.get(1).map_or(Ok(0), Datum::as_int8)?;
     if timeout_ms < 0 {
         return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"));
     }
     const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let (pid, began, backend) = (args[0].as_int4()?, Instant::now(), &env.session_info.backend);
-    let is_told = signal(env, pid, Interrupt::Terminate)?;
+    let is_told = signal_backend(env, pid, Interrupt::Terminate)?;
     while timeout_ms > 0
         && Session::from_tx(env.tx).instance.activities().iter().any(|(other, _)| *other == pid)
     {
@@ -73,16 +76,16 @@ fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
     Ok(is_told)
 }
 
-fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
+fn signal_backend(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
     let all = Session::from_tx(env.tx).instance.activities();
     let Some((_, other)) = all.iter().find(|(known, _)| *known == pid) else {
         let message = format!("PID {pid} is not a PostgreSQL server process");
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
         return Ok(Datum::Bool(false));
     };
-    const SIGNAL_AUTOVACUUM_WORKER: Oid = 6392;
+    const ROLE_PG_SIGNAL_AUTOVACUUM_WORKER: Oid = 6392;
     if !other.is_background
-        || !env.catalog.has_privileges_of(env.session_info.user_oid(), SIGNAL_AUTOVACUUM_WORKER)?
+        || !env.catalog.has_privileges_of(env.session_info.user_oid(), ROLE_PG_SIGNAL_AUTOVACUUM_WORKER)?
     {
         check_may_signal(env, other.user, interrupt)?;
     }
@@ -97,13 +100,13 @@ fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
 /// # Errors
 /// Fails with `42501` if it may not.
 pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -> PgResult<()> {
-    const SIGNAL_BACKEND: Oid = 4200;
+    const ROLE_PG_SIGNAL_BACKEND: Oid = 4200;
     let (verb, done, object, objects) = match interrupt {
         Interrupt::Cancel => ("cancel", "canceled", "query", "queries"),
         _ => ("terminate", "terminated", "process", "processes"),
     };
     let action = format!("{verb} {object}");
-    if env.catalog.is_superuser(user)? && !env.session_info.superuser() {
+    if env.catalog.is_superuser(user)? && !env.session_info.is_superuser() {
         let who_may =
             format!("the SUPERUSER attribute may {verb} {objects} of roles with the SUPERUSER attribute");
         return Err(versioned_permission_error(
@@ -113,7 +116,9 @@ pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -
         ));
     }
     let own = env.session_info.user_oid();
-    if !env.catalog.has_privileges_of(own, user)? && !env.catalog.has_privileges_of(own, SIGNAL_BACKEND)? {
+    if !env.catalog.has_privileges_of(own, user)?
+        && !env.catalog.has_privileges_of(own, ROLE_PG_SIGNAL_BACKEND)?
+    {
         let (role, others) = (format!("the role whose {object} is being {done}"), "pg_signal_backend");
         let who_may = format!(
             "privileges of {role} or with privileges of the \"{others}\" role may {verb} this {object}"
@@ -133,13 +138,14 @@ fn timestamp_or_null(us: i64) -> Datum {
 }
 
 /// Whether the current role may see the details of the sessions of `user`.
-pub(crate) fn may_see(env: &Env<'_>, user: Oid) -> PgResult<bool> {
-    const READ_ALL_STATS: Oid = 3375;
+pub(crate) fn may_see_sessions(env: &Env<'_>, user: Oid) -> PgResult<bool> {
+    const ROLE_PG_READ_ALL_STATS: Oid = 3375;
     let own = env.session_info.user_oid();
-    Ok(env.catalog.has_privileges_of(own, user)? || env.catalog.has_privileges_of(own, READ_ALL_STATS)?)
+    Ok(env.catalog.has_privileges_of(own, user)?
+        || env.catalog.has_privileges_of(own, ROLE_PG_READ_ALL_STATS)?)
 }
 
-fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn pg_stat_get_progress_info(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let command = match args[0].as_str()?.to_ascii_uppercase().as_str() {
         "VACUUM" => Command::Vacuum,
         "ANALYZE" => Command::Analyze,
@@ -147,7 +153,7 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         "CREATE INDEX" => Command::CreateIndex,
         "COPY" => Command::Copy,
         // Clients cannot request a base backup.
-        "BASEBACKUP" => return Ok(all_rows(Vec::new())),
+        "BASEBACKUP" => return Ok(rows_from_vec(Vec::new())),
         _ => {
             let message = format!("invalid command name: \"{}\"", args[0].as_str()?);
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -155,11 +161,12 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     };
     let names: Vec<_> = (1..=20).map(|number| format!("param{number}")).collect();
     let head = [("pid", types::INT4), ("datid", types::OID), ("relid", types::OID)];
-    let desc =
-        columns(&head.into_iter().chain(names.iter().map(|name| (&**name, types::INT8))).collect::<Vec<_>>());
+    let desc = make_tuple_desc(
+        &head.into_iter().chain(names.iter().map(|name| (&**name, types::INT8))).collect::<Vec<_>>(),
+    );
     let backends = env.session_info.shared.engine.txns().backends().into_iter();
     let running: Vec<_> = backends
-        .filter_map(|backend| Some((backend.pid(), backend.progress.for_command(command)?)))
+        .filter_map(|backend| Some((backend.pid(), backend.progress.read_if_running(command)?)))
         .collect();
     let mut rows = Vec::new();
     for (pid, seen) in Session::from_tx(env.tx).instance.activities() {
@@ -172,17 +179,17 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             [params[5], params[6], params[7]] = [params[5] * row_bytes, params[6] * row_bytes, params[6]];
         }
         let mut fields = vec![Datum::Int4(pid), Datum::Oid(seen.database)];
-        if may_see(env, seen.user)? {
+        if may_see_sessions(env, seen.user)? {
             fields.extend([Datum::Oid(relation)].into_iter().chain(params.map(Datum::Int8)));
         }
         fields.resize(desc.len(), Datum::Null);
-        rows.push(row(&desc, fields));
+        rows.push(make_row(&desc, fields));
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }
 
-fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&ACTIVITY_COLUMNS);
+fn pg_stat_get_activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&ACTIVITY_COLUMNS);
     let only = if args[0].is_null() { None } else { Some(args[0].as_int4()?) };
     let backends = env.session_info.shared.engine.txns().backends();
     let mut rows = Vec::new();
@@ -199,17 +206,17 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
             "logical replication worker"
         } else if seen.is_background {
             "autovacuum worker"
-        } else if seen.sender.is_some() {
+        } else if seen.wal_sender_progress.is_some() {
             "walsender"
         } else {
             "client backend"
         });
-        if may_see(env, seen.user)? {
+        if may_see_sessions(env, seen.user)? {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
             fields[4] = Datum::text(if seen.is_tracked { seen.state.as_str() } else { "disabled" });
             fields[5] = Datum::text(seen.query.as_str());
             fields[29] = Session::from_tx(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
-            if let Some((kind, event)) = seen.wait {
+            if let Some((kind, event)) = seen.wait_event {
                 fields[6] = Datum::text(kind);
                 fields[7] = Datum::text(event);
             }
@@ -227,8 +234,9 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
                 fields[20] = Datum::text(encryption.cipher.as_str());
                 let bits = if encryption.cipher.contains("AES_128") { 128 } else { 256 };
                 fields[21] = Datum::Int4(bits);
-                fields[23] = encryption.serial.as_deref().map_or(Ok(Datum::Null), serial_number)?;
-                if let Some([subject, issuer]) = &encryption.certificate {
+                fields[23] =
+                    encryption.serial_number.as_deref().map_or(Ok(Datum::Null), certificate_serial_datum)?;
+                if let Some([subject, issuer]) = &encryption.subject_and_issuer {
                     (fields[22], fields[24]) = (Datum::text(subject.as_str()), Datum::text(issuer.as_str()));
                 }
             }
@@ -238,13 +246,13 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         } else {
             fields[5] = Datum::text("<insufficient privilege>");
         }
-        rows.push(row(&desc, fields));
+        rows.push(make_row(&desc, fields));
     }
     super::project_declared_rows(env, context, rows)
 }
 
 fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("pid", types::INT4),
         ("session_bytes", types::INT8),
         ("statement_bytes", types::INT8),
@@ -254,15 +262,15 @@ fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
     sessions.sort_unstable_by_key(|(pid, ..)| *pid);
     let mut rows = Vec::new();
     for (pid, user, usage) in sessions {
-        let is_shown = may_see(env, user)?;
+        let is_shown = may_see_sessions(env, user)?;
         let figures = [usage.session_bytes, usage.statement_bytes, usage.peak_statement_bytes]
             .map(|bytes| if is_shown { Datum::Int8(bytes as i64) } else { Datum::Null });
-        rows.push(row(&desc, [Datum::Int4(pid)].into_iter().chain(figures).collect()));
+        rows.push(make_row(&desc, [Datum::Int4(pid)].into_iter().chain(figures).collect()));
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }
 
-pub(super) fn serial_number(bytes: &[u8]) -> PgResult<Datum> {
+pub(super) fn certificate_serial_datum(bytes: &[u8]) -> PgResult<Datum> {
     use redoubt_functions::numeric::Numeric;
     let append = |number: Numeric, byte: &u8| {
         number.times(&Numeric::from(256))?.plus(&Numeric::from(i32::from(*byte)))
@@ -334,7 +342,7 @@ fn backend_user(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 fn backend_query(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(match session_by_backend_id(env, args)? {
         None => "<backend information not available>".to_string(),
-        Some((_, seen)) if !may_see(env, seen.user)? => "<insufficient privilege>".to_string(),
+        Some((_, seen)) if !may_see_sessions(env, seen.user)? => "<insufficient privilege>".to_string(),
         Some((_, seen)) => seen.query,
     }))
 }
@@ -361,7 +369,7 @@ fn restricted_field(
     field: impl FnOnce(i32, &Activity) -> Option<Datum>,
 ) -> PgResult<Datum> {
     let Some((pid, seen)) = session_by_backend_id(env, args)? else { return Ok(Datum::Null) };
-    let shown = if may_see(env, seen.user)? { field(pid, &seen) } else { None };
+    let shown = if may_see_sessions(env, seen.user)? { field(pid, &seen) } else { None };
     Ok(shown.unwrap_or(Datum::Null))
 }
 
@@ -379,14 +387,14 @@ fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
 }
 
 fn backend_wait_type(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| seen.wait.map(|(kind, _)| Datum::text(kind)))
+    restricted_field(env, args, |_, seen| seen.wait_event.map(|(kind, _)| Datum::text(kind)))
 }
 
-fn backend_wait(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| seen.wait.map(|(_, event)| Datum::text(event)))
+fn backend_wait_event(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    restricted_field(env, args, |_, seen| seen.wait_event.map(|(_, event)| Datum::text(event)))
 }
 
-fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn database_session_count(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let database = args[0].as_oid()?;
     let all = Session::from_tx(env.tx).instance.activities();
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
@@ -394,14 +402,16 @@ fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
 
 /// `pg_get_wait_events`: lists the wait events that can occur in Redoubt.
 fn wait_events(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&["type", "name", "description"].map(|name| (name, types::TEXT)));
+    let desc = make_tuple_desc(&["type", "name", "description"].map(|name| (name, types::TEXT)));
     let locks =
         LockTag::TYPE_NAMES.map(|name| (("Lock", name), format!("Waiting for a lock of type {name}")));
     let others = redoubt_buffer::WaitEvent::ALL
-        .map(|(wait, what)| (crate::activity::wait_names(wait), format!("Waiting for {what}")));
+        .map(|(wait, what)| (crate::activity::wait_event_names(wait), format!("Waiting for {what}")));
     let events = locks.into_iter().chain(others);
-    Ok(all_rows(
-        events.map(|((kind, name), text)| row(&desc, [kind, name, &text].map(Datum::text).into())).collect(),
+    Ok(rows_from_vec(
+        events
+            .map(|((kind, name), text)| make_row(&desc, [kind, name, &text].map(Datum::text).into()))
+            .collect(),
     ))
 }
 
@@ -424,13 +434,13 @@ const LOCK_COLUMNS: [(&str, Oid); 16] = [
     ("waitstart", types::TIMESTAMPTZ),
 ];
 
-fn locks(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&LOCK_COLUMNS);
+fn pg_lock_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&LOCK_COLUMNS);
     let txns = env.session_info.shared.engine.txns();
-    let list = txns.locks().list();
+    let list = txns.locks().list_locks();
     let all =
         list.iter().map(lock_fields).chain(txns.predicate_locks().into_iter().map(predicate_lock_fields));
-    Ok(all_rows(all.map(|fields| row(&desc, fields)).collect()))
+    Ok(rows_from_vec(all.map(|fields| make_row(&desc, fields)).collect()))
 }
 
 fn predicate_lock_fields(lock: PredicateLock) -> Vec<Datum> {

@@ -1,6 +1,6 @@
 //! `pg_create_restore_point`, `pg_switch_wal`, `redoubt_snapshot` and `pg_stat_archiver`.
 
-use super::{FunctionTable, columns, row, session_functions};
+use super::{FunctionTable, make_row, make_tuple_desc, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
@@ -10,7 +10,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_create_restore_point": create_restore_point;
     "pg_switch_wal": switch_wal;
     "redoubt_snapshot": create_snapshot;
-    "pg_stat_get_archiver": statistics;
+    "pg_stat_get_archiver": pg_stat_get_archiver;
 };
 
 const MAX_NAME_BYTES: usize = 63;
@@ -56,8 +56,8 @@ fn archive_now(env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<D
     redoubt_buffer::blocking(|| archiving.archive_now(point, &check)).map(|lsn| Some(Datum::Lsn(lsn.get())))
 }
 
-fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let desc = columns(&[
+fn pg_stat_get_archiver(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let desc = make_tuple_desc(&[
         ("archived_count", types::INT8),
         ("last_archived_wal", types::TEXT),
         ("last_archived_time", types::TIMESTAMPTZ),
@@ -82,5 +82,5 @@ fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         done.last_failed_us.map_or(Datum::Null, Datum::TimestampTz),
         Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us()),
     ];
-    Ok(row(&desc, fields))
+    Ok(make_row(&desc, fields))
 }

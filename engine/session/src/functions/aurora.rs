@@ -1,9 +1,9 @@
 //! Aurora's statistics functions (`docs/aurora.md`). Those that are defined in SQL over views are in
 //! `engine/catalog/src/sql_bodies.rs`.
 
-use super::objects::{outputs, results};
-use super::{SetFunctionTable, extensions, row, session_sets};
-use crate::activity::wait_names;
+use super::objects::{output_rows, output_tuple_desc};
+use super::{SetFunctionTable, extensions, make_row, session_sets};
+use crate::activity::wait_event_names;
 use redoubt_buffer::{WaitEvent, WaitTotals};
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Rows};
@@ -11,11 +11,11 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{LockManager, LockTag};
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "aurora_stat_statements": statements;
-    "aurora_stat_system_waits": |env, call, _| results(env, call, events().iter().filter_map(WaitEventInfo::totals_row).collect());
-    "aurora_stat_wait_event": |env, call, _| results(env, call, events().iter().map(WaitEventInfo::name_row).collect());
+    "aurora_stat_statements": aurora_stat_statements;
+    "aurora_stat_system_waits": |env, call, _| output_rows(env, call, all_wait_events().iter().filter_map(WaitEventInfo::totals_row).collect());
+    "aurora_stat_wait_event": |env, call, _| output_rows(env, call, all_wait_events().iter().map(WaitEventInfo::name_row).collect());
     "aurora_stat_wait_type": |env, call, _| {
-        results(env, call, WAIT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
+        output_rows(env, call, WAIT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
     };
 };
 
@@ -46,9 +46,9 @@ impl WaitEventInfo {
     }
 }
 
-fn events() -> Vec<WaitEventInfo> {
+fn all_wait_events() -> Vec<WaitEventInfo> {
     let locks = LockTag::TYPE_NAMES.map(|name| (("Lock", name), LockManager::wait_totals(name)));
-    let others = WaitEvent::ALL.map(|(wait, _)| (wait_names(wait), wait.totals()));
+    let others = WaitEvent::ALL.map(|(wait, _)| (wait_event_names(wait), wait.totals()));
     let mut events = Vec::new();
     for (type_id, type_name) in WAIT_TYPES {
         let of_type = locks.iter().chain(&others).filter(|((kind, _), _)| *kind == type_name);
@@ -63,14 +63,14 @@ fn events() -> Vec<WaitEventInfo> {
 }
 
 /// Returns the rows of `pg_stat_statements`. The extra columns that Aurora adds are not measured and are NULL.
-fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = outputs(env, call)?;
+fn aurora_stat_statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = output_tuple_desc(env, call)?;
     let measured = desc.position("storage_blks_read").unwrap_or(desc.len());
-    Ok(Box::new(extensions::statements(env, call, args)?.map(move |found| match found? {
+    Ok(Box::new(extensions::pg_stat_statements(env, call, args)?.map(move |found| match found? {
         Datum::Record(record) => {
             let mut fields = record.fields.to_vec();
             fields[measured..].fill(Datum::Null);
-            Ok(row(&desc, fields))
+            Ok(make_row(&desc, fields))
         }
         other => Ok(other),
     })))

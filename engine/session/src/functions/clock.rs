@@ -72,10 +72,10 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
         0 | 3 => return Ok(Datum::Null),
         _ => {}
     }
-    Ok(Datum::text(match txns.state_blocking(xid)? {
+    Ok(Datum::text(match txns.xid_state_blocking(xid)? {
         redoubt_txn::XidState::Running(_) => "in progress",
         redoubt_txn::XidState::Committed(_) => {
-            env.tx.txn().depend_on(xid);
+            env.tx.txn().depend_on_xid(xid);
             "committed"
         }
         redoubt_txn::XidState::Aborted if txns.is_in_doubt(xid) => "in progress",
@@ -90,12 +90,12 @@ fn always_false(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 /// `pg_sleep`. It waits on the session's interrupts, so that a cancel ends it immediately.
 fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     /// The cap on the argument of `pg_sleep`. It is longer than any session lasts.
-    const MAX_SECONDS: f64 = 1e9;
+    const MAX_SLEEP_SECONDS: f64 = 1e9;
     let seconds = args[0].as_float8()?;
     if seconds > 0.0 {
-        let until = Instant::now() + Duration::from_secs_f64(seconds.min(MAX_SECONDS));
+        let until = Instant::now() + Duration::from_secs_f64(seconds.min(MAX_SLEEP_SECONDS));
         let interrupts = env.session_info.backend.interrupts();
-        redoubt_buffer::WaitEvent::PgSleep.blocking(|| {
+        redoubt_buffer::WaitEvent::PgSleep.report_while_blocking(|| {
             while Instant::now() < until {
                 env.session_info.backend.check_for_interrupts()?;
                 interrupts.wait(Some(until), || false);
@@ -108,5 +108,5 @@ fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn trigger_depth(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Int4(env.tx.state.triggers.depth.get()))
+    Ok(Datum::Int4(env.tx.state.triggers.trigger_depth.get()))
 }

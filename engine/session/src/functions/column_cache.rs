@@ -1,6 +1,9 @@
 //! SQL functions that list the contents of the column cache and prewarm it.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT8, OID};
 use redoubt_functions::{CallContext, Datum, Rows};
@@ -19,13 +22,13 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
         let message = format!("\"{}\" is not a table or materialized view", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
-    if !env.tx.may_read(env.scope, relid, &[])? {
+    if !env.tx.may_read_columns(env.scope, relid, &[])? {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             format!("permission denied for table {}", relation.name),
         ));
     }
-    let heap = env.scope.heap_of(&relation)?;
+    let heap = env.scope.open_heap(&relation)?;
     let blocks = redoubt_statement::executor_choice::prewarm(
         heap,
         (&relation.desc, env),
@@ -36,7 +39,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 }
 
 fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("datid", OID),
         ("relid", OID),
         ("blks_cached", INT8),
@@ -47,9 +50,15 @@ fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
     ]);
     let rows = redoubt_statement::executor_choice::cached_tables().into_iter().map(|cached| {
         let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
-        let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read, cached.file_bytes]
-            .map(|count| Datum::Int8(count as i64));
-        row(&desc, table.into_iter().chain(counts).collect())
+        let counts = [
+            cached.cached_blocks,
+            cached.memory_bytes,
+            cached.blocks_hit,
+            cached.blocks_read,
+            cached.file_bytes,
+        ]
+        .map(|count| Datum::Int8(count as i64));
+        make_row(&desc, table.into_iter().chain(counts).collect())
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }

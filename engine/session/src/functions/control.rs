@@ -1,7 +1,7 @@
 //! Functions that monitoring tools use to read PostgreSQL's control file and WAL file names. Fields with no counterpart
 //! in Redoubt are NULL.
 
-use super::{FunctionTable, record, session_functions};
+use super::{FunctionTable, make_record, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, INT8, NUMERIC, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -22,14 +22,14 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_walfile_name": |_, _, args| Ok(wal_file_and_offset(&args[0])?.0);
     "pg_walfile_name_offset": |_, _, args| {
         let (name, offset) = wal_file_and_offset(&args[0])?;
-        Ok(record([("file_name", TEXT, name), ("file_offset", INT4, offset)]))
+        Ok(make_record([("file_name", TEXT, name), ("file_offset", INT4, offset)]))
     };
 };
 
 /// The timeline ID. A volume has only one timeline.
-const TIMELINE: i32 = 1;
+const TIMELINE_ID: i32 = 1;
 /// The base-2 logarithm of `wal_segment_size`.
-const SEGMENT_BITS: u32 = 24;
+const WAL_SEGMENT_SIZE_LOG2: u32 = 24;
 
 /// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing, so that
 /// XID's age is 0.
@@ -37,14 +37,14 @@ fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
     let now = env.tx.txn().top_xid().unwrap_or_else(|| env.session_info.shared.engine.txns().next_xid());
     Ok(Datum::Int4(match Xid::new(args[0].as_oid()?.into()) {
         Xid::FIRST_NORMAL => 0,
-        xid if xid.is_normal() => now.low_bits().wrapping_sub(xid.low_bits()).cast_signed(),
+        xid if xid.is_normal() => now.low_32_bits().wrapping_sub(xid.low_32_bits()).cast_signed(),
         _ => i32::MAX,
     }))
 }
 
 fn control_system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let identifier = env.session_info.shared.engine.space().system_identifier();
-    Ok(record([
+    Ok(make_record([
         ("pg_control_version", INT4, Datum::Null),
         ("catalog_version_no", INT4, Datum::Int4(redoubt_catalog::CATALOG_VERSION as i32)),
         ("system_identifier", INT8, Datum::Int8(identifier.cast_signed())),
@@ -54,12 +54,12 @@ fn control_system(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> P
 
 fn control_init(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let setting = |name, parameter| (name, INT4, Datum::Int4(env.tx.settings.int(parameter) as i32));
-    let all = record([
+    let all = make_record([
         ("max_data_alignment", INT4, Datum::Int4(align_of::<u64>() as i32)),
         setting("database_block_size", Parameter::BlockSize),
         setting("blocks_per_segment", Parameter::SegmentSize),
         setting("wal_block_size", Parameter::WalBlockSize),
-        ("bytes_per_wal_segment", INT4, Datum::Int4(1 << SEGMENT_BITS)),
+        ("bytes_per_wal_segment", INT4, Datum::Int4(1 << WAL_SEGMENT_SIZE_LOG2)),
         // Including the terminating NUL byte.
         (
             "max_identifier_length",
@@ -79,7 +79,7 @@ fn control_init(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) 
 /// `pg_control_recovery`. An instance never has to reach a minimum LSN or a backup's end to be consistent, so all
 /// values are zero.
 fn control_recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(record([
+    Ok(make_record([
         ("min_recovery_end_lsn", PG_LSN, Datum::Lsn(0)),
         ("min_recovery_end_timeline", INT4, Datum::Int4(0)),
         ("backup_start_lsn", PG_LSN, Datum::Lsn(0)),
@@ -95,27 +95,28 @@ fn control_checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) 
     let next = env.session_info.shared.engine.txns().next_xid();
     let tracked = env.session_info.shared.engine.txns().tracked_commits()?;
     let [oldest_tracked, newest_tracked] = tracked.map_or([Datum::Null, Datum::Null], |tracked| {
-        [tracked.oldest, tracked.oldest.max(Xid::new(next.get() - 1))].map(|xid| Datum::Oid(xid.low_bits()))
+        [tracked.oldest_xid, tracked.oldest_xid.max(Xid::new(next.get() - 1))]
+            .map(|xid| Datum::Oid(xid.low_32_bits()))
     });
-    Ok(record([
+    Ok(make_record([
         ("checkpoint_lsn", PG_LSN, lsn.clone()),
         ("redo_lsn", PG_LSN, lsn.clone()),
         ("redo_wal_file", TEXT, wal_file_and_offset(&lsn)?.0),
-        ("timeline_id", INT4, Datum::Int4(TIMELINE)),
-        ("prev_timeline_id", INT4, Datum::Int4(TIMELINE)),
+        ("timeline_id", INT4, Datum::Int4(TIMELINE_ID)),
+        ("prev_timeline_id", INT4, Datum::Int4(TIMELINE_ID)),
         ("full_page_writes", BOOL, Datum::Bool(false)),
-        ("next_xid", TEXT, Datum::text(format!("{}:{}", next.get() >> 32, next.low_bits()))),
+        ("next_xid", TEXT, Datum::text(format!("{}:{}", next.get() >> 32, next.low_32_bits()))),
         ("next_oid", OID, Datum::Null),
         // Use the values of a PostgreSQL that has never created a multixact, because pganalyze's collector fails on
         // NULL.
         ("next_multixact_id", XID, Datum::Oid(1)),
         ("next_multi_offset", XID, Datum::Oid(0)),
-        ("oldest_xid", XID, Datum::Oid(Xid::FIRST_NORMAL.low_bits())),
+        ("oldest_xid", XID, Datum::Oid(Xid::FIRST_NORMAL.low_32_bits())),
         ("oldest_xid_dbid", OID, Datum::Null),
         (
             "oldest_active_xid",
             XID,
-            Datum::Oid(env.scope.snapshot.in_progress().first().unwrap_or(&next).low_bits()),
+            Datum::Oid(env.scope.snapshot.in_progress_xids().first().unwrap_or(&next).low_32_bits()),
         ),
         ("oldest_multi_xid", XID, Datum::Oid(1)),
         ("oldest_multi_dbid", OID, Datum::Null),
@@ -130,8 +131,8 @@ fn control_checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) 
 fn wal_file_and_offset(position: &Datum) -> PgResult<(Datum, Datum)> {
     let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
     let last = Behavior::WalBoundaryStartsSegment.choose(*lsn, lsn.wrapping_sub(1));
-    let name = format!("{TIMELINE:08X}{:08X}{:08X}", last >> 32, last as u32 >> SEGMENT_BITS);
-    Ok((Datum::text(name), Datum::Int4((lsn % (1 << SEGMENT_BITS)) as i32)))
+    let name = format!("{TIMELINE_ID:08X}{:08X}{:08X}", last >> 32, last as u32 >> WAL_SEGMENT_SIZE_LOG2);
+    Ok((Datum::text(name), Datum::Int4((lsn % (1 << WAL_SEGMENT_SIZE_LOG2)) as i32)))
 }
 
 fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -141,8 +142,8 @@ fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
         PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid WAL file name \"{name}\""))
     })?;
     let [timeline, high, low] = [64, 32, 0].map(|shift| i64::from((number >> shift) as u32));
-    let segment = redoubt_functions::numeric::Numeric::from((high << (32 - SEGMENT_BITS)) + low);
-    Ok(record([
+    let segment = redoubt_functions::numeric::Numeric::from((high << (32 - WAL_SEGMENT_SIZE_LOG2)) + low);
+    Ok(make_record([
         ("segment_number", NUMERIC, Datum::numeric(segment)),
         ("timeline_id", INT8, Datum::Int8(timeline)),
     ]))
@@ -150,7 +151,7 @@ fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
 
 /// `pg_get_wal_summarizer_state`. The summarizer never runs, because `summarize_wal` cannot be enabled.
 fn summarizer_state(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(record([
+    Ok(make_record([
         ("summarized_tli", INT8, Datum::Int8(0)),
         ("summarized_lsn", PG_LSN, Datum::Lsn(0)),
         ("pending_lsn", PG_LSN, Datum::Lsn(0)),

@@ -27,7 +27,7 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {relid} does not exist"));
     let relation = env.scope.try_open_relation(relid, LockMode::AccessShare)?.ok_or_else(missing)?;
     let name = &relation.name;
-    if !env.tx.may_read(env.scope, relid, &[-1])? {
+    if !env.tx.may_read_columns(env.scope, relid, &[-1])? {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             format!("permission denied for table {name}"),
@@ -39,7 +39,7 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
         'i' | 'I' => return Err(cannot_open_error(&relation.name, relation.kind, "is an index")),
         _ => {
             let schema = env.catalog.namespace_by_oid(relation.namespace)?.ok_or_else(missing)?;
-            return Err(not_supported(&format!(
+            return Err(not_supported_error(&format!(
                 "cannot look at latest visible tid for relation \"{}.{name}\"",
                 schema.nspname
             )));
@@ -57,11 +57,11 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
 /// Returns the table whose `ctid` a view exposes as its own `ctid` column.
 fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
     let at = view.desc.attrs.iter().position(|column| &*column.name == "ctid");
-    let at = at.ok_or_else(|| not_supported("currtid cannot handle views with no CTID"))?;
+    let at = at.ok_or_else(|| not_supported_error("currtid cannot handle views with no CTID"))?;
     if view.desc.attrs[at].type_oid != types::TID {
-        return Err(not_supported("ctid isn't of type TID"));
+        return Err(not_supported_error("ctid isn't of type TID"));
     }
-    let unfit = || not_supported("currtid cannot handle this view");
+    let unfit = || not_supported_error("currtid cannot handle this view");
     let select = redoubt_sql::parse_stored_query(view.view_definition().ok_or_else(unfit)?)?;
     let Query { target_list, rtable, .. } = analyze_statement(&select, analyze_context(env.scope, env))?.0;
     let Expr::Var(var) = &target_list[at].expr else { return Err(unfit()) };
@@ -71,6 +71,6 @@ fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
     }
 }
 
-fn not_supported(message: &str) -> PgError {
+fn not_supported_error(message: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }

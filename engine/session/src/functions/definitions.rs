@@ -1,6 +1,9 @@
 //! Functions that return the definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
@@ -15,35 +18,35 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_get_expr": expression;
-    "pg_get_expr_ext": expression;
-    "pg_get_indexdef": index;
-    "pg_get_indexdef_ext": index;
-    "pg_get_constraintdef": constraint;
-    "pg_get_constraintdef_ext": constraint;
-    "pg_get_viewdef": view_by_oid;
-    "pg_get_viewdef_ext": view_by_oid;
-    "pg_get_viewdef_wrap": view_by_oid;
-    "pg_get_viewdef_name": view_by_name;
-    "pg_get_viewdef_name_ext": view_by_name;
-    "pg_get_ruledef": rule;
-    "pg_get_ruledef_ext": rule;
-    "pg_get_triggerdef": trigger;
-    "pg_get_triggerdef_ext": trigger;
-    "pg_get_partkeydef": partition_key;
-    "pg_get_partition_constraintdef": partition_constraint;
-    "pg_get_statisticsobjdef": statistics_object;
-    "pg_get_statisticsobjdef_columns": statistics_columns;
-    "pg_get_statisticsobjdef_expressions": statistics_expressions;
+    "pg_get_expr": pg_get_expr;
+    "pg_get_expr_ext": pg_get_expr;
+    "pg_get_indexdef": pg_get_indexdef;
+    "pg_get_indexdef_ext": pg_get_indexdef;
+    "pg_get_constraintdef": pg_get_constraintdef;
+    "pg_get_constraintdef_ext": pg_get_constraintdef;
+    "pg_get_viewdef": viewdef_by_oid;
+    "pg_get_viewdef_ext": viewdef_by_oid;
+    "pg_get_viewdef_wrap": viewdef_by_oid;
+    "pg_get_viewdef_name": viewdef_by_name;
+    "pg_get_viewdef_name_ext": viewdef_by_name;
+    "pg_get_ruledef": pg_get_ruledef;
+    "pg_get_ruledef_ext": pg_get_ruledef;
+    "pg_get_triggerdef": pg_get_triggerdef;
+    "pg_get_triggerdef_ext": pg_get_triggerdef;
+    "pg_get_partkeydef": pg_get_partkeydef;
+    "pg_get_partition_constraintdef": partition_constraintdef;
+    "pg_get_statisticsobjdef": pg_get_statisticsobjdef;
+    "pg_get_statisticsobjdef_columns": statisticsobjdef_columns;
+    "pg_get_statisticsobjdef_expressions": statisticsobjdef_expressions;
     "pg_get_serial_sequence": serial_sequence;
-    "pg_describe_object": describe;
+    "pg_describe_object": pg_describe_object;
     "pg_relation_is_publishable": is_publishable;
     "pg_column_is_updatable": is_updatable_column;
     "pg_relation_is_updatable": updatable_events;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_options_to_table": options;
+    "pg_options_to_table": pg_options_to_table;
 
 };
 
@@ -51,16 +54,16 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// Returns a deparse context that schema-qualifies the names that are not visible in the search path.
-fn printer<'a>(env: &'a StatementEnv<'_>, pretty: bool) -> DeparseContext<'a> {
-    DeparseContext { catalog: env.catalog, env, path: env.path, pretty }
+fn deparse_context<'a>(env: &'a StatementEnv<'_>, pretty: bool) -> DeparseContext<'a> {
+    DeparseContext { catalog: env.catalog, env, search_path: env.search_path, pretty }
 }
 
 /// Returns the optional `pretty` argument at index `at`, or false if it is absent.
-fn pretty(args: &[Datum], at: usize) -> bool {
+fn pretty_argument(args: &[Datum], at: usize) -> bool {
     matches!(args.get(at), Some(Datum::Bool(true)))
 }
 
-fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_expr(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[1].as_oid()?;
     let table = match oid {
         0 => None,
@@ -78,7 +81,7 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
-    let printer = printer(env, pretty(args, 2));
+    let printer = deparse_context(env, pretty_argument(args, 2));
     // The argument defaults of a built-in function are also stored in display form, as one list.
     let is_expression = |text: &str| {
         redoubt_error::propagate_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
@@ -88,15 +91,15 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     }
     let parts: PgResult<Vec<String>> = split_expressions(text)
         .iter()
-        .map(|text| printer.stored_expression(text, table.as_deref()))
+        .map(|text| printer.deparse_stored_expression(text, table.as_deref()))
         .collect();
     Ok(Datum::text(parts?.join(", ")))
 }
 
-fn index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_indexdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(index) = env.catalog.index_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let column = args.get(1).map_or(Ok(0), Datum::as_int4)?;
-    let printer = printer(env, pretty(args, 2));
+    let printer = deparse_context(env, pretty_argument(args, 2));
     if column == 0 {
         return Ok(Datum::text(printer.index_definition(&index)?));
     }
@@ -107,42 +110,45 @@ fn index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(text.unwrap_or_default()))
 }
 
-fn constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_constraintdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.constraint_by_oid(args[0].as_oid()?)? {
-        Some(row) => Ok(Datum::text(printer(env, pretty(args, 1)).constraint_definition(&row)?)),
+        Some(row) => {
+            Ok(Datum::text(deparse_context(env, pretty_argument(args, 1)).constraint_definition(&row)?))
+        }
         None => Ok(Datum::Null),
     }
 }
 
 /// `pg_get_viewdef` by OID. A line width in place of `pretty` also selects pretty printing, but lists are not wrapped
 /// to that width.
-fn view_by_oid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let pretty = pretty(args, 1) || matches!(args.get(1), Some(Datum::Int4(_)));
-    view(env, args[0].as_oid()?, pretty)
+fn viewdef_by_oid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let pretty = pretty_argument(args, 1) || matches!(args.get(1), Some(Datum::Int4(_)));
+    view_definition(env, args[0].as_oid()?, pretty)
 }
 
-fn view_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn viewdef_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
-    let oid = env.catalog.reg_lookup(RegKind::Class, name, env.path)?;
+    let oid = env.catalog.resolve_reg_name(RegKind::Class, name, env.search_path)?;
     let oid = oid.ok_or_else(|| env.catalog.reg_not_found_error(RegKind::Class, name))?;
-    view(env, oid, pretty(args, 1))
+    view_definition(env, oid, pretty_argument(args, 1))
 }
 
-fn view(env: &Env<'_>, oid: Oid, pretty: bool) -> PgResult<Datum> {
+fn view_definition(env: &Env<'_>, oid: Oid, pretty: bool) -> PgResult<Datum> {
     match env.catalog.relation_by_oid(oid)?.filter(|relation| matches!(relation.kind, 'v' | 'm')) {
-        Some(relation) => Ok(Datum::text(printer(env, pretty).view_definition(&relation)?)),
+        Some(relation) => Ok(Datum::text(deparse_context(env, pretty).view_definition(&relation)?)),
         None => Ok(Datum::Null),
     }
 }
 
 /// `pg_get_ruledef`: returns the CREATE RULE statement of a rule, or NULL if there is no such rule.
-fn rule(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_ruledef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let key = [args[0].clone()];
     let Some(row) = env.catalog.probe::<PgRewrite>(index_oids::REWRITE_OID, &key)?.pop() else {
         return Ok(Datum::Null);
     };
     Ok(Datum::text(
-        printer(env, pretty(args, 1)).rule_definition(&row, &*require_relation(env, row.ev_class)?)?,
+        deparse_context(env, pretty_argument(args, 1))
+            .rule_definition(&row, &*require_relation(env, row.ev_class)?)?,
     ))
 }
 
@@ -162,7 +168,7 @@ const TRIGGER_UPDATE: i16 = 16;
 const TRIGGER_TRUNCATE: i16 = 32;
 const TRIGGER_INSTEAD: i16 = 64;
 
-fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_triggerdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let key = [args[0].clone()];
     let Some(row) = env.catalog.probe::<PgTrigger>(index_oids::TRIGGER_OID, &key)?.pop() else {
         return Ok(Datum::Null);
@@ -195,16 +201,16 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         events.push(event);
     }
-    let pretty = pretty(args, 1);
+    let pretty = pretty_argument(args, 1);
     let name = |relation: &Relation| match pretty {
-        true => env.catalog.relation_name(relation, env.path),
+        true => env.catalog.relation_name(relation, env.search_path),
         false => env.catalog.quote_in_schema(Some(relation.namespace), &relation.name),
     };
     write!(out, " {} ON {}", events.join(" OR "), name(&table)?).expect("a String takes all writes");
     if is_constraint {
         if row.tgconstrrelid != 0 {
             let other = require_relation(env, row.tgconstrrelid)?;
-            write!(out, " FROM {}", env.catalog.relation_name(&other, env.path)?)
+            write!(out, " FROM {}", env.catalog.relation_name(&other, env.search_path)?)
                 .expect("a String takes all writes");
         }
         if !row.tgdeferrable {
@@ -228,7 +234,8 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         let condition = redoubt_statement::triggers::deparse_condition(env, &table, condition, pretty)?;
         write!(out, " WHEN ({condition})").expect("a String takes all writes");
     }
-    let function = env.catalog.reg_name(RegKind::Proc, row.tgfoid, env.path)?.unwrap_or_default();
+    let function =
+        env.catalog.format_reg_name(RegKind::Proc, row.tgfoid, env.search_path)?.unwrap_or_default();
     let function_args: Vec<String> = row
         .tgargs
         .split(|byte| *byte == 0)
@@ -248,7 +255,7 @@ fn column_names(table: &Relation, numbers: &[i16]) -> String {
     numbers.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-fn partition_key(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_partkeydef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let key = [args[0].clone()];
     let Some(row) = env.catalog.probe::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, &key)?.pop()
     else {
@@ -280,17 +287,17 @@ fn partition_key(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
             descending: false,
             nulls_first: false,
         };
-        keys.push(printer(env, false).partition_column(&table, &column)?);
+        keys.push(deparse_context(env, false).deparse_partition_column(&table, &column)?);
     }
     Ok(Datum::text(format!("{strategy} ({})", keys.join(", "))))
 }
 
-fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn partition_constraintdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let found = env.catalog.relation_by_oid(args[0].as_oid()?)?;
     let Some(relation) = found.filter(|relation| relation.class.relispartition) else {
         return Ok(Datum::Null);
     };
-    let facts = CatalogReader { view: env.catalog, env, path: env.path, host: env.scope };
+    let facts = CatalogReader { view: env.catalog, env, search_path: env.search_path, host: env.scope };
     let mut parts = Vec::new();
     for condition in facts.partition_conditions(&relation)? {
         match condition {
@@ -318,7 +325,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         }
         !is_row
     });
-    Ok(Datum::text(deparse_expr(&condition, Some(&shape), printer(env, false))?))
+    Ok(Datum::text(deparse_expr(&condition, Some(&shape), deparse_context(env, false))?))
 }
 
 /// Gives each partition bound the type of its key for display. The planner gives it the type of the operator class.
@@ -355,24 +362,24 @@ fn statistics_row(env: &Env<'_>, oid: Oid) -> PgResult<Option<PgStatisticExt>> {
     Ok(env.catalog.probe(index_oids::STATISTIC_EXT_OID, &[Datum::Oid(oid)])?.pop())
 }
 
-fn statistics_columns(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn statisticsobjdef_columns(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match statistics_row(env, args[0].as_oid()?)? {
-        Some(row) => Ok(Datum::text(statistics_list(env, &row)?)),
+        Some(row) => Ok(Datum::text(statistics_column_list(env, &row)?)),
         None => Ok(Datum::Null),
     }
 }
 
-fn statistics_list(env: &Env<'_>, row: &PgStatisticExt) -> PgResult<String> {
+fn statistics_column_list(env: &Env<'_>, row: &PgStatisticExt) -> PgResult<String> {
     let table = require_relation(env, row.stxrelid)?;
     let mut parts: Vec<String> =
         row.stxkeys.iter().map(|number| column_names(&table, std::slice::from_ref(number))).collect();
     for text in row.stxexprs.as_deref().map(split_expressions).unwrap_or_default() {
-        parts.push(printer(env, true).key_expression(&text, &table)?);
+        parts.push(deparse_context(env, true).deparse_key_expression(&text, &table)?);
     }
     Ok(parts.join(", "))
 }
 
-fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_statisticsobjdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = statistics_row(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let schema = env.catalog.namespace_by_oid(row.stxnamespace)?;
     let name = quote_qualified(schema.as_ref().map(|schema| &*schema.nspname), &row.stxname);
@@ -385,19 +392,20 @@ fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     let listed =
         if kinds.len() == 3 || kinds.is_empty() { String::new() } else { format!(" ({})", kinds.join(", ")) };
     let table = require_relation(env, row.stxrelid)?;
-    let table = env.catalog.relation_name(&table, env.path)?;
-    let columns = statistics_list(env, &row)?;
+    let table = env.catalog.relation_name(&table, env.search_path)?;
+    let columns = statistics_column_list(env, &row)?;
     Ok(Datum::text(format!("CREATE STATISTICS {name}{listed} ON {columns} FROM {table}")))
 }
 
 /// Returns only the expressions of a statistics object, as an array of texts.
-fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn statisticsobjdef_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = statistics_row(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let Some(expressions) = &row.stxexprs else { return Ok(Datum::Null) };
     let table = require_relation(env, row.stxrelid)?;
-    let printer = printer(env, false);
+    let printer = deparse_context(env, false);
     let shown = split_expressions(expressions);
-    let shown = shown.iter().map(|text| printer.stored_expression(text, Some(&table)).map(Datum::text));
+    let shown =
+        shown.iter().map(|text| printer.deparse_stored_expression(text, Some(&table)).map(Datum::text));
     let shown = shown.collect::<PgResult<Vec<Datum>>>()?;
     Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, shown))))
 }
@@ -405,7 +413,7 @@ fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
 /// Returns the sequence owned by a column, which is the one with an automatic or internal dependency on it.
 fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (table, column) = (args[0].as_str()?, args[1].as_str()?);
-    let oid = env.catalog.reg_lookup(RegKind::Class, table, env.path)?;
+    let oid = env.catalog.resolve_reg_name(RegKind::Class, table, env.search_path)?;
     let oid = oid.ok_or_else(|| env.catalog.reg_not_found_error(RegKind::Class, table))?;
     let relation = require_relation(env, oid)?;
     let Some(position) = relation.desc.position(column) else {
@@ -426,17 +434,17 @@ fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     Ok(Datum::Null)
 }
 
-fn describe(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (class, object, sub) = (args[0].as_oid()?, args[1].as_oid()?, args[2].as_int4()?);
+fn pg_describe_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (class, object, sub_id) = (args[0].as_oid()?, args[1].as_oid()?, args[2].as_int4()?);
     // `pg_depend` rows that refer to no object contain zeros.
     if class == 0 && object == 0 {
         return Ok(Datum::Null);
     }
-    let address = ObjectAddress { class, object, sub };
-    if env.catalog.identify(address)?.is_none() {
+    let address = ObjectAddress { class, object, sub_id };
+    if env.catalog.identify_object(address)?.is_none() {
         return Ok(Datum::Null);
     }
-    Ok(Datum::text(env.catalog.describe_object(address, env.path)?))
+    Ok(Datum::text(env.catalog.describe_object(address, env.search_path)?))
 }
 
 /// Whether a publication may contain the relation, which is true for logged ordinary and partitioned user tables.
@@ -446,8 +454,8 @@ fn is_publishable(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 /// `pg_options_to_table`: splits an array of `name=value` options, as stored in the catalogs, into one row per option.
-fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[("option_name", types::TEXT), ("option_value", types::TEXT)]);
+fn pg_options_to_table(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[("option_name", types::TEXT), ("option_value", types::TEXT)]);
     let array = args[0].as_array()?;
     let mut rows = Vec::with_capacity(array.elems.len());
     for option in array.elems.iter().filter(|option| !option.is_null()) {
@@ -455,14 +463,14 @@ fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             Some((name, value)) => vec![Datum::text(name), Datum::text(value)],
             None => vec![option.clone(), Datum::Null],
         };
-        rows.push(row(&desc, fields));
+        rows.push(make_row(&desc, fields));
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }
 
 /// Returns whether UPDATE, INSERT and DELETE are possible on a relation. The last SQL argument specifies whether
 /// triggers are considered.
-fn possible_changes(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
+fn supported_dml_commands(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok([false; 3]) };
     let triggers = matches!(args.last(), Some(Datum::Bool(true)));
     Ok(redoubt_analyze::supported_commands(
@@ -474,11 +482,11 @@ fn possible_changes(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgRes
 }
 
 fn updatable_events(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let bits = possible_changes(env, args, None)?.into_iter().zip(2..);
+    let bits = supported_dml_commands(env, args, None)?.into_iter().zip(2..);
     Ok(Datum::Int4(bits.map(|(possible, bit)| i32::from(possible) << bit).sum()))
 }
 
 fn is_updatable_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let attno = args[1].as_int2()?;
-    Ok(Datum::Bool(attno > 0 && matches!(possible_changes(env, args, Some(attno))?, [true, _, true])))
+    Ok(Datum::Bool(attno > 0 && matches!(supported_dml_commands(env, args, Some(attno))?, [true, _, true])))
 }

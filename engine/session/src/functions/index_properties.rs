@@ -10,10 +10,10 @@ use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "gin_clean_pending_list": |env, _, args| owned_index(env, &args[0], redoubt_catalog::GIN, "GIN").map(|_| Datum::Int8(0));
-    "brin_desummarize_range": desummarize;
-    "brin_summarize_new_values": summarize;
-    "brin_summarize_range": summarize;
+    "gin_clean_pending_list": |env, _, args| require_maintainable_index(env, &args[0], redoubt_catalog::GIN, "GIN").map(|_| Datum::Int8(0));
+    "brin_desummarize_range": brin_desummarize;
+    "brin_summarize_new_values": brin_summarize;
+    "brin_summarize_range": brin_summarize;
     "pg_indexam_has_property": access_method_has_property;
     "pg_index_has_property": index_has_property;
     "pg_index_column_has_property": index_column_has_property;
@@ -65,7 +65,7 @@ fn index_column_has_property(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> 
     let Some((at, column)) = at.and_then(|at| Some((at, index.columns.get(at)?))) else {
         return Ok(Datum::Null);
     };
-    let is_key = at < index.key_columns;
+    let is_key = at < index.key_column_count;
     let ordered = |holds: bool| is_key.then_some(method.can_order && holds);
     bool_or_null(match property.as_str() {
         "asc" => ordered(!column.descending),
@@ -85,9 +85,11 @@ fn index_column_has_property(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> 
 /// created are considered.
 fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool> {
     /// The number of GiST's distance support function.
-    const DISTANCE: i16 = 8;
+    const GIST_DISTANCE_PROC: i16 = 8;
     match method {
-        GIST => Ok(env.catalog.procs_of_family(family)?.iter().any(|row| row.amprocnum == DISTANCE)),
+        GIST => {
+            Ok(env.catalog.procs_of_family(family)?.iter().any(|row| row.amprocnum == GIST_DISTANCE_PROC))
+        }
         SPGIST => Ok(env.catalog.operators_of_family(family)?.iter().any(|row| row.amoppurpose == 'o')),
         _ => Ok(false),
     }
@@ -97,36 +99,40 @@ fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool>
 fn can_return_column(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult<bool> {
     /// The number of GiST's support function that converts a value to a stored key. The fetch function converts it
     /// back.
-    const COMPRESS: i16 = 3;
-    const FETCH: i16 = 9;
+    const GIST_COMPRESS_PROC: i16 = 3;
+    const GIST_FETCH_PROC: i16 = 9;
     match method {
         BTREE => Ok(true),
         GIST | SPGIST if !is_key => Ok(true),
         // Operator classes that store something other than the values themselves declare a key type.
         SPGIST => {
-            let classes = env.catalog.opclasses_of(SPGIST)?;
+            let classes = env.catalog.opclasses_of_method(SPGIST)?;
             Ok(classes.iter().any(|class| class.opcfamily == family && class.opckeytype == 0))
         }
         GIST => {
             let rows = env.catalog.procs_of_family(family)?;
             let has = |number| rows.iter().any(|row| row.amprocnum == number);
-            Ok(has(FETCH) || !has(COMPRESS))
+            Ok(has(GIST_FETCH_PROC) || !has(GIST_COMPRESS_PROC))
         }
         _ => Ok(false),
     }
 }
 
-fn summarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn brin_summarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     // The maximum block number means all blocks.
     let block = args.get(1).map(block_number).transpose()?.filter(|block| *block != u32::MAX);
-    let index = owned_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?;
+    let index = require_maintainable_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?;
     summarize_ranges(env.tx, &index, block).map(|ranges| Datum::Int4(ranges as i32))
 }
 
-fn desummarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn brin_desummarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let block = block_number(&args[1])?;
-    desummarize_range(env.tx, &*owned_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?, block)
-        .map(|()| Datum::Void)
+    desummarize_range(
+        env.tx,
+        &*require_maintainable_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?,
+        block,
+    )
+    .map(|()| Datum::Void)
 }
 
 fn block_number(value: &Datum) -> PgResult<u32> {
@@ -138,7 +144,7 @@ fn block_number(value: &Datum) -> PgResult<u32> {
 
 /// Returns the index after checking its access method and that the user may maintain it. GIN has no pending list in
 /// Redoubt, so `gin_clean_pending_list` only makes this check.
-fn owned_index(
+fn require_maintainable_index(
     env: &Env<'_>,
     index: &Datum,
     method: Oid,

@@ -1,7 +1,10 @@
 //! The built-in functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`, by C symbol.
 
-use super::objects::results;
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::objects::output_rows;
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_access::HeapCorruption;
 use redoubt_catalog::rows::PgProc;
 use redoubt_commands::inspect::{amcheck, buffercache, pgstattuple, prewarm, rowlocks};
@@ -14,28 +17,28 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "amcheck:bt_index_check": |env, _, args| amcheck::check_index(env.tx, args, false);
     "amcheck:bt_index_parent_check": |env, _, args| amcheck::check_index(env.tx, args, true);
     "amcheck:gin_index_check": |env, _, args| amcheck::check_gin_index(env.tx, args[0].as_oid()?);
-    "pg_buffercache:evict": |env, call, args| Ok(row(&outputs(env, call)?, buffercache::evict(env.tx, args[0].as_int4()?)?));
-    "pg_buffercache:evict_all": |env, call, _| Ok(row(&outputs(env, call)?, buffercache::evict_all(env.tx)?));
-    "pg_buffercache:evict_relation": |env, call, args| statistics(env, call, args, buffercache::evict_relation);
-    "pg_buffercache:summary": |env, call, _| Ok(row(&outputs(env, call)?, buffercache::summary(env.tx)));
+    "pg_buffercache:evict": |env, call, args| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::evict(env.tx, args[0].as_int4()?)?));
+    "pg_buffercache:evict_all": |env, call, _| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::evict_all(env.tx)?));
+    "pg_buffercache:evict_relation": |env, call, args| relation_statistics_row(env, call, args, buffercache::evict_relation);
+    "pg_buffercache:summary": |env, call, _| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::summary(env.tx)));
     "pg_prewarm:pg_prewarm": |env, _, args| prewarm::prewarm(env.tx, args);
-    "pgstattuple:pg_relpages": |env, _, args| pgstattuple::pages(env.tx, relation(env, args)?);
-    "pgstattuple:pgstattuple": |env, call, args| statistics(env, call, args, pgstattuple::tuple_stats);
-    "pgstattuple:pgstattuple_approx": |env, call, args| statistics(env, call, args, pgstattuple::approximate_tuple_stats);
-    "pgstattuple:pgstatindex": |env, call, args| statistics(env, call, args, pgstattuple::btree);
-    "pgstattuple:pgstatginindex": |env, call, args| statistics(env, call, args, pgstattuple::gin);
-    "pgstattuple:pgstathashindex": |env, call, args| statistics(env, call, args, pgstattuple::hash);
+    "pgstattuple:pg_relpages": |env, _, args| pgstattuple::relation_pages(env.tx, relation_argument(env, args)?);
+    "pgstattuple:pgstattuple": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::tuple_stats);
+    "pgstattuple:pgstattuple_approx": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::approximate_tuple_stats);
+    "pgstattuple:pgstatindex": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::btree_index_stats);
+    "pgstattuple:pgstatginindex": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::gin_index_stats);
+    "pgstattuple:pgstathashindex": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::hash_index_stats);
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "amcheck:verify_heapam": verify_heap;
     "pg_buffercache:numa_pages": |_, _, _| Err(PgError::unsupported("pg_buffercache_numa"));
     "pg_buffercache:pages": buffer_pages;
-    "pg_buffercache:usage_counts": |env, call, _| results(env, call, buffercache::usage_counts(env.tx));
-    "pgrowlocks:pgrowlocks": |env, call, args| results(env, call, rowlocks::locked_rows(env.scope, relation(env, args)?)?);
+    "pg_buffercache:usage_counts": |env, call, _| output_rows(env, call, buffercache::usage_counts(env.tx));
+    "pgrowlocks:pgrowlocks": |env, call, args| output_rows(env, call, rowlocks::locked_rows(env.scope, relation_argument(env, args)?)?);
 };
 
-fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Oid> {
+fn relation_argument(env: &Env<'_>, args: &[Datum]) -> PgResult<Oid> {
     match &args[0] {
         Datum::Text(name) => io::input(types::REGCLASS, -1, name, env)?.as_oid(),
         other => other.as_oid(),
@@ -43,30 +46,30 @@ fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Oid> {
 }
 
 /// Returns the tuple descriptor of the called function's output parameters.
-fn outputs(env: &Env<'_>, call: &CallContext<'_>) -> PgResult<TupleDesc> {
-    let function = env.catalog.row_by_oid::<PgProc>(call.function)?;
+fn output_tuple_desc(env: &Env<'_>, call: &CallContext<'_>) -> PgResult<TupleDesc> {
+    let function = env.catalog.row_by_oid::<PgProc>(call.function_oid)?;
     let names = function.proargnames.iter().flatten().map(|name| &**name);
     let all = names.zip(function.proallargtypes.iter().flatten().copied());
-    Ok(columns(&Vec::from_iter(all.skip(function.proargtypes.len()))))
+    Ok(make_tuple_desc(&Vec::from_iter(all.skip(function.proargtypes.len()))))
 }
 
-fn statistics(
+fn relation_statistics_row(
     env: &Env<'_>,
     call: &CallContext<'_>,
     args: &[Datum],
     gather: fn(Transaction<'_>, Oid) -> PgResult<Vec<Datum>>,
 ) -> PgResult<Datum> {
-    Ok(row(&outputs(env, call)?, gather(env.tx, relation(env, args)?)?))
+    Ok(make_row(&output_tuple_desc(env, call)?, gather(env.tx, relation_argument(env, args)?)?))
 }
 
 fn verify_heap(env: &Env<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = outputs(env, call)?;
+    let desc = output_tuple_desc(env, call)?;
     let one = |HeapCorruption { block, slot, column, message }| {
         let slot = slot.map_or(Datum::Null, |slot| Datum::Int4(slot.into()));
         let column = column.map_or(Datum::Null, |column| Datum::Int4(column as i32));
-        row(&desc, vec![Datum::Int8(block.into()), slot, column, Datum::text(message)])
+        make_row(&desc, vec![Datum::Int8(block.into()), slot, column, Datum::text(message)])
     };
-    Ok(all_rows(amcheck::verify_heap(env.tx, args)?.into_iter().map(one).collect()))
+    Ok(rows_from_vec(amcheck::verify_heap(env.tx, args)?.into_iter().map(one).collect()))
 }
 
 fn buffer_pages(env: &Env<'_>, call: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -83,5 +86,5 @@ fn buffer_pages(env: &Env<'_>, call: &CallContext<'_>, _: &[Datum]) -> PgResult<
         .filter(fits)
         .cloned()
         .ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))?;
-    Ok(Box::new(buffercache::pages(env.scope)?.map(move |fields| Ok(row(&desc, fields)))))
+    Ok(Box::new(buffercache::buffer_rows(env.scope)?.map(move |fields| Ok(make_row(&desc, fields)))))
 }

@@ -1,14 +1,14 @@
 //! Statistics of pages read and log written, per backend type and per session. An instance writes no pages. Values that
 //! are not tracked are NULL.
 
-use super::statistics::{milliseconds, number, timestamp_or_null};
+use super::statistics::{count_datum, milliseconds_datum, timestamp_or_null};
 use super::{
-    FunctionTable, SetFunctionTable, all_rows, may_see, project_declared_row, record, session_functions,
-    session_sets,
+    FunctionTable, SetFunctionTable, make_record, may_see_sessions, project_declared_row, rows_from_vec,
+    session_functions, session_sets,
 };
-use crate::instance::statistics::{BACKEND_TYPES, Total, backend_type};
+use crate::instance::statistics::{BACKEND_TYPES, ResettableUsage, backend_type};
 use crate::session::Session;
-use redoubt_buffer::Count;
+use redoubt_buffer::UsageCounter;
 use redoubt_error::PgResult;
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::types::{FLOAT8, INT8, NUMERIC, TEXT, TIMESTAMPTZ};
@@ -23,40 +23,43 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_backend_wal": |env, context, args| {
         project_declared_row(env, context, session_totals(env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
     };
-    "pg_stat_reset_backend_stats": reset_session;
+    "pg_stat_reset_backend_stats": reset_session_statistics;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_io": io;
+    "pg_stat_get_io": pg_stat_get_io;
     "pg_stat_get_backend_io": |env, _, args| {
-        Ok(all_rows(session_totals(env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
+        Ok(rows_from_vec(session_totals(env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
     };
 };
 
 /// Uses the instance's start time as the reset time of counters that were never reset.
-pub(super) fn with_default_reset_time(env: &Env<'_>, total: Total) -> Total {
-    Total { reset_us: total.reset_us.or(Some(Session::from_tx(env.tx).instance.started_us())), ..total }
+pub(super) fn with_default_reset_time(env: &Env<'_>, total: ResettableUsage) -> ResettableUsage {
+    ResettableUsage {
+        reset_us: total.reset_us.or(Some(Session::from_tx(env.tx).instance.started_us())),
+        ..total
+    }
 }
 
-fn session_totals(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, Total)>> {
+fn session_totals(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, ResettableUsage)>> {
     let Some((seen, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?)
     else {
         return Ok(None);
     };
-    let total = *lifeline.total().lock();
-    Ok(may_see(env, seen.user)?.then_some((BACKEND_TYPES[backend_type(&seen)], total)))
+    let total = *lifeline.cumulative_usage().lock();
+    Ok(may_see_sessions(env, seen.user)?.then_some((BACKEND_TYPES[backend_type(&seen)], total)))
 }
 
-fn reset_session(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn reset_session_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if let Some((_, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?) {
-        lifeline.total().lock().reset();
+        lifeline.cumulative_usage().lock().reset();
     }
     Ok(Datum::Void)
 }
 
-fn io(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_stat_get_io(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let totals = Session::from_tx(env.tx).instance.totals().io;
-    Ok(all_rows(
+    Ok(rows_from_vec(
         BACKEND_TYPES
             .iter()
             .zip(totals)
@@ -65,34 +68,36 @@ fn io(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     ))
 }
 
-fn io_rows(kind: &str, Total { used, reset_us }: &Total) -> [Datum; 2] {
-    [("relation", 0, 0), ("wal", used[Count::RedoRecords], used[Count::RedoBytes])].map(
+fn io_rows(kind: &str, ResettableUsage { usage, reset_us }: &ResettableUsage) -> [Datum; 2] {
+    [("relation", 0, 0), ("wal", usage[UsageCounter::RedoRecords], usage[UsageCounter::RedoBytes])].map(
         |(object, writes, write_bytes)| {
             let of_pages = |value| if object == "relation" { value } else { Datum::Null };
-            record([
+            make_record([
                 ("backend_type", TEXT, Datum::text(kind)),
                 ("object", TEXT, Datum::text(object)),
                 ("context", TEXT, Datum::text("normal")),
-                ("reads", INT8, of_pages(number(used[Count::BlocksRead]))),
+                ("reads", INT8, of_pages(count_datum(usage[UsageCounter::BlocksRead]))),
                 (
                     "read_bytes",
                     NUMERIC,
-                    of_pages(bytes(used[Count::BlocksRead] * redoubt_page::PAGE_BYTES as u64)),
+                    of_pages(byte_count_datum(
+                        usage[UsageCounter::BlocksRead] * redoubt_page::PAGE_BYTES as u64,
+                    )),
                 ),
-                ("read_time", FLOAT8, of_pages(milliseconds(used[Count::BlockReadUs]))),
-                ("writes", INT8, number(writes)),
-                ("write_bytes", NUMERIC, bytes(write_bytes)),
-                ("write_time", FLOAT8, milliseconds(0)),
-                ("writebacks", INT8, of_pages(number(0))),
-                ("writeback_time", FLOAT8, of_pages(milliseconds(0))),
+                ("read_time", FLOAT8, of_pages(milliseconds_datum(usage[UsageCounter::BlockReadUs]))),
+                ("writes", INT8, count_datum(writes)),
+                ("write_bytes", NUMERIC, byte_count_datum(write_bytes)),
+                ("write_time", FLOAT8, milliseconds_datum(0)),
+                ("writebacks", INT8, of_pages(count_datum(0))),
+                ("writeback_time", FLOAT8, of_pages(milliseconds_datum(0))),
                 ("extends", INT8, Datum::Null),
                 ("extend_bytes", NUMERIC, Datum::Null),
                 ("extend_time", FLOAT8, Datum::Null),
-                ("hits", INT8, of_pages(number(used[Count::BlocksHit]))),
+                ("hits", INT8, of_pages(count_datum(usage[UsageCounter::BlocksHit]))),
                 ("evictions", INT8, Datum::Null),
                 ("reuses", INT8, Datum::Null),
-                ("fsyncs", INT8, number(0)),
-                ("fsync_time", FLOAT8, milliseconds(0)),
+                ("fsyncs", INT8, count_datum(0)),
+                ("fsync_time", FLOAT8, milliseconds_datum(0)),
                 ("stats_reset", TIMESTAMPTZ, timestamp_or_null(*reset_us)),
             ])
         },
@@ -100,20 +105,20 @@ fn io_rows(kind: &str, Total { used, reset_us }: &Total) -> [Datum; 2] {
 }
 
 /// Builds a row of `pg_stat_wal`. Its write and sync counters are 0, because storage nodes write and flush the log.
-fn wal_row(total: &Total) -> Datum {
-    record([
-        ("wal_records", INT8, number(total.used[Count::RedoRecords])),
-        ("wal_fpi", INT8, number(0)),
-        ("wal_bytes", NUMERIC, bytes(total.used[Count::RedoBytes])),
-        ("wal_buffers_full", INT8, number(0)),
-        ("wal_write", INT8, number(0)),
-        ("wal_sync", INT8, number(0)),
-        ("wal_write_time", FLOAT8, milliseconds(0)),
-        ("wal_sync_time", FLOAT8, milliseconds(0)),
+fn wal_row(total: &ResettableUsage) -> Datum {
+    make_record([
+        ("wal_records", INT8, count_datum(total.usage[UsageCounter::RedoRecords])),
+        ("wal_fpi", INT8, count_datum(0)),
+        ("wal_bytes", NUMERIC, byte_count_datum(total.usage[UsageCounter::RedoBytes])),
+        ("wal_buffers_full", INT8, count_datum(0)),
+        ("wal_write", INT8, count_datum(0)),
+        ("wal_sync", INT8, count_datum(0)),
+        ("wal_write_time", FLOAT8, milliseconds_datum(0)),
+        ("wal_sync_time", FLOAT8, milliseconds_datum(0)),
         ("stats_reset", TIMESTAMPTZ, timestamp_or_null(total.reset_us)),
     ])
 }
 
-fn bytes(count: u64) -> Datum {
+fn byte_count_datum(count: u64) -> Datum {
     Datum::numeric(Numeric::from(count.cast_signed()))
 }

@@ -12,19 +12,19 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
 pub(super) const HANDLERS: FunctionTable = session_functions! {
-    "fmgr_sql": |env, context, args| sql::call(Session::from_tx(env.tx).caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::from_tx(env.tx).caller(), env, context, args);
-    "fmgr_sql_validator": |env, _, args| validate(env, args, "sql", check_sql_body);
-    "plpgsql_validator": |env, _, args| validate(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
+    "fmgr_sql": |env, context, args| sql::call(Session::from_tx(env.tx).routine_caller(), env, context, args);
+    "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::from_tx(env.tx).routine_caller(), env, context, args);
+    "fmgr_sql_validator": |env, _, args| validate_function_body(env, args, "sql", check_sql_body);
+    "plpgsql_validator": |env, _, args| validate_function_body(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
 pub(super) const SET_HANDLERS: SetFunctionTable = session_sets! {
-    "fmgr_sql": |env, context, args| sql::call_set(Session::from_tx(env.tx).caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call_set(Session::from_tx(env.tx).caller(), env, context, args);
+    "fmgr_sql": |env, context, args| sql::call_set_returning(Session::from_tx(env.tx).routine_caller(), env, context, args);
+    "plpgsql_call_handler": |env, context, args| plpgsql::call_set_returning(Session::from_tx(env.tx).routine_caller(), env, context, args);
 };
 
 /// Checks a function's body as CREATE FUNCTION does.
-fn validate(
+fn validate_function_body(
     env: &StatementEnv<'_>,
     args: &[Datum],
     language: &str,

@@ -2,7 +2,7 @@
 
 use super::{FunctionTable, session_functions};
 use crate::session::Session;
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::MAX_LARGE_OBJECT_BYTES;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::{CatalogView, PageStore, WriteStore};
@@ -17,20 +17,20 @@ use redoubt_txn::{LockTag, LockWait, Snapshot};
 use std::io::{Read, Write};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "be_lo_creat": |env, _, _| create(env, "lo_creat", 0).map(Datum::Oid);
-    "be_lo_create": |env, _, args| create(env, "lo_create", args[0].as_oid()?).map(Datum::Oid);
+    "be_lo_creat": |env, _, _| lo_create(env, "lo_creat", 0).map(Datum::Oid);
+    "be_lo_create": |env, _, args| lo_create(env, "lo_create", args[0].as_oid()?).map(Datum::Oid);
     "be_lo_from_bytea": |env, _, args| create_from_reader(env, "lo_from_bytea", args[0].as_oid()?, args[1].as_bytes()?);
-    "be_lo_import": |env, _, args| import(env, args[0].as_str()?, 0);
-    "be_lo_import_with_oid": |env, _, args| import(env, args[0].as_str()?, args[1].as_oid()?);
-    "be_lo_export": |env, _, args| export(env, args[0].as_oid()?, args[1].as_str()?);
-    "be_lo_unlink": |env, _, args| unlink(env, args[0].as_oid()?);
-    "be_lo_get": |env, _, args| get(env, args[0].as_oid()?, 0, i32::MAX);
-    "be_lo_get_fragment": |env, _, args| get(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_int4()?);
-    "be_lo_put": |env, _, args| put(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_bytes()?);
-    "be_lo_open": |env, _, args| open(env, args[0].as_oid()?, args[1].as_int4()?);
-    "be_lo_close": |env, _, args| close(env, args);
+    "be_lo_import": |env, _, args| lo_import(env, args[0].as_str()?, 0);
+    "be_lo_import_with_oid": |env, _, args| lo_import(env, args[0].as_str()?, args[1].as_oid()?);
+    "be_lo_export": |env, _, args| lo_export(env, args[0].as_oid()?, args[1].as_str()?);
+    "be_lo_unlink": |env, _, args| lo_unlink(env, args[0].as_oid()?);
+    "be_lo_get": |env, _, args| lo_get(env, args[0].as_oid()?, 0, i32::MAX);
+    "be_lo_get_fragment": |env, _, args| lo_get(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_int4()?);
+    "be_lo_put": |env, _, args| lo_put(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_bytes()?);
+    "be_lo_open": |env, _, args| lo_open(env, args[0].as_oid()?, args[1].as_int4()?);
+    "be_lo_close": |env, _, args| lo_close(env, args);
     "be_loread": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
-    "be_lowrite": |env, _, args| with_writable(env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
+    "be_lowrite": |env, _, args| with_writable_descriptor(env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
     "be_lo_lseek": |env, _, args| with_descriptor(env, args, |object| {
         object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.position_as_int4("lo_lseek")
     });
@@ -39,8 +39,8 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     });
     "be_lo_tell": |env, _, args| with_descriptor(env, args, |object| object.position_as_int4("lo_tell"));
     "be_lo_tell64": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Int8(object.position as i64)));
-    "be_lo_truncate": |env, _, args| with_writable(env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
-    "be_lo_truncate64": |env, _, args| with_writable(env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
+    "be_lo_truncate": |env, _, args| with_writable_descriptor(env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
+    "be_lo_truncate64": |env, _, args| with_writable_descriptor(env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
 };
 
 const INV_WRITE: i32 = 0x2_0000;
@@ -49,23 +49,26 @@ const SEEK_SET: i32 = 0;
 /// The maximum length of a `bytea`.
 const MAX_READ_BYTES: u64 = (1 << 30) - 5;
 /// The number of bytes transferred between two checks for interrupts.
-const STEP_BYTES: u64 = 1 << 18;
+const TRANSFER_CHUNK_BYTES: u64 = 1 << 18;
 
 type Env<'a> = StatementEnv<'a>;
 
 /// A transaction's open large objects, indexed by descriptor number.
 #[derive(Default)]
-pub(crate) struct Descriptors(Vec<Option<OpenLargeObject>>);
+pub(crate) struct LargeObjectDescriptors(Vec<Option<OpenLargeObject>>);
 
-impl Descriptors {
+impl LargeObjectDescriptors {
     /// Closes the descriptors opened at this subtransaction level or deeper. Level 0 closes all.
-    pub(crate) fn close_from(&mut self, level: usize) {
-        self.close_where(|object| object.level >= level);
+    pub(crate) fn close_from_level(&mut self, level: usize) {
+        self.close_where(|object| object.subtransaction_level >= level);
     }
 
     /// Reassigns the descriptors of a committed subtransaction to its parent.
-    pub(crate) fn release(&mut self, level: usize) {
-        self.0.iter_mut().flatten().for_each(|object| object.level = object.level.min(level - 1));
+    pub(crate) fn reassign_to_parent(&mut self, level: usize) {
+        self.0
+            .iter_mut()
+            .flatten()
+            .for_each(|object| object.subtransaction_level = object.subtransaction_level.min(level - 1));
     }
 
     fn close_where(&mut self, test: impl Fn(&OpenLargeObject) -> bool) {
@@ -76,27 +79,32 @@ impl Descriptors {
 
 struct OpenLargeObject {
     oid: Oid,
-    number: i32,
+    descriptor_number: i32,
     position: u64,
     /// The snapshot of a read-only descriptor, taken when it was opened. `None` for a writable descriptor, which sees
     /// the latest commits.
     snapshot: Option<Snapshot>,
-    level: usize,
+    subtransaction_level: usize,
 }
 
 impl OpenLargeObject {
     fn new(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<OpenLargeObject> {
         if mode & (INV_READ | INV_WRITE) == 0 {
-            return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
+            return Err(invalid_parameter_error(format!("invalid flags for opening a large object: {mode}")));
         }
         let writes = mode & INV_WRITE != 0;
         let snapshot = (!writes).then(|| env.scope.snapshot.clone());
-        let object =
-            OpenLargeObject { oid, number: 0, position: 0, snapshot, level: env.tx.subtransactions() };
+        let object = OpenLargeObject {
+            oid,
+            descriptor_number: 0,
+            position: 0,
+            snapshot,
+            subtransaction_level: env.tx.subtransaction_depth(),
+        };
         let row = object.with_catalog_view(env, |view| view.large_object(oid))?;
-        let held = env.catalog.privileges(
+        let held = env.catalog.privileges_on_object(
             env.session_info.user_oid(),
-            AclObject::LargeObject,
+            AclObjectKind::LargeObject,
             row.lomowner,
             row.lomacl.as_ref(),
         )?;
@@ -121,8 +129,7 @@ impl OpenLargeObject {
     fn read(&mut self, env: &Env<'_>, length: i32) -> PgResult<Vec<u8>> {
         let (mut bytes, mut reached, length) = (Vec::new(), 0, u64::try_from(length).unwrap_or(0));
         self.with_catalog_view(env, |view| {
-            if length > MAX_READ_BYTES && view.large_object_bytes(self.oid)? > self.position + MAX_READ_BYTES
-            {
+            if length > MAX_READ_BYTES && view.large_object_size(self.oid)? > self.position + MAX_READ_BYTES {
                 return Err(PgError::new(
                     code::PROGRAM_LIMIT_EXCEEDED,
                     "large object read request is too large",
@@ -134,11 +141,11 @@ impl OpenLargeObject {
                 let step = view.read_large_object(
                     self.oid,
                     self.position + done,
-                    STEP_BYTES.min(length - done),
+                    TRANSFER_CHUNK_BYTES.min(length - done),
                     &mut reached,
                 )?;
                 bytes.extend_from_slice(&step);
-                if (step.len() as u64) < STEP_BYTES {
+                if (step.len() as u64) < TRANSFER_CHUNK_BYTES {
                     return Ok(());
                 }
             }
@@ -148,27 +155,28 @@ impl OpenLargeObject {
     }
 
     fn write(&mut self, env: &Env<'_>, bytes: &[u8]) -> PgResult<Datum> {
-        self.change(env, "lowrite", |ddl| ddl.write_large_object(self.oid, self.position, bytes))?;
+        self.modify(env, "lowrite", |ddl| ddl.write_large_object(self.oid, self.position, bytes))?;
         self.position += bytes.len() as u64;
         Ok(Datum::Int4(bytes.len() as i32))
     }
 
     fn truncate(&self, env: &Env<'_>, length: i64) -> PgResult<Datum> {
-        self.change(env, "lo_truncate", |ddl| {
-            ddl.truncate_large_object(self.oid, offset(length, "truncation")?)
+        self.modify(env, "lo_truncate", |ddl| {
+            ddl.truncate_large_object(self.oid, checked_offset(length, "truncation")?)
         })?;
         Ok(Datum::Int4(0))
     }
 
     /// Modifies the large object under an exclusive lock, which serializes its writers.
-    fn change(
+    fn modify(
         &self,
         env: &Env<'_>,
         function: &str,
         run: impl FnOnce(Ddl<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         if self.snapshot.is_some() {
-            let message = format!("large object descriptor {} was not opened for writing", self.number);
+            let message =
+                format!("large object descriptor {} was not opened for writing", self.descriptor_number);
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let tag = LockTag::Object {
@@ -178,24 +186,26 @@ impl OpenLargeObject {
             sub: 0,
         };
         env.tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
-        modify_catalogs(env, function, |ddl| ddl.view().large_object(self.oid).and_then(|_| run(ddl)))
+        modify_catalogs(env, function, |ddl| ddl.catalog_view().large_object(self.oid).and_then(|_| run(ddl)))
     }
 
     fn seek(&mut self, env: &Env<'_>, by: i64, whence: i32) -> PgResult<&mut OpenLargeObject> {
         let from = match whence {
             SEEK_SET => 0,
             1 => self.position,
-            2 => self.with_catalog_view(env, |view| view.large_object_bytes(self.oid))?,
-            _ => return Err(invalid(format!("invalid whence setting: {whence}"))),
+            2 => self.with_catalog_view(env, |view| view.large_object_size(self.oid))?,
+            _ => return Err(invalid_parameter_error(format!("invalid whence setting: {whence}"))),
         };
-        self.position = offset((from as i64).saturating_add(by), "seek")?;
+        self.position = checked_offset((from as i64).saturating_add(by), "seek")?;
         Ok(self)
     }
 
     fn position_as_int4(&self, function: &str) -> PgResult<Datum> {
         i32::try_from(self.position).map(Datum::Int4).map_err(|_| {
-            let message =
-                format!("{function} result out of range for large-object descriptor {}", self.number);
+            let message = format!(
+                "{function} result out of range for large-object descriptor {}",
+                self.descriptor_number
+            );
             PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, message)
         })
     }
@@ -211,20 +221,20 @@ fn modify_catalogs<T>(
     let (txn, scope) = (env.tx.txn(), StatementScope::new(env.tx, env.scope.snapshot.clone())?);
     let command = txn.command();
     txn.advance_command()?;
-    let result = run(Ddl::new(scope.store(), &scope.path));
+    let result = run(Ddl::new(scope.store(), &scope.search_path));
     txn.resume_command(command);
     result
 }
 
-fn create(env: &Env<'_>, function: &str, oid: Oid) -> PgResult<Oid> {
+fn lo_create(env: &Env<'_>, function: &str, oid: Oid) -> PgResult<Oid> {
     modify_catalogs(env, function, |ddl| ddl.create_large_object(oid, env.session_info.user_oid()))
 }
 
 fn create_from_reader(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgResult<Datum> {
-    let (oid, mut at, mut step) = (create(env, function, oid)?, 0, Vec::new());
+    let (oid, mut at, mut step) = (lo_create(env, function, oid)?, 0, Vec::new());
     while source
         .by_ref()
-        .take(STEP_BYTES)
+        .take(TRANSFER_CHUNK_BYTES)
         .read_to_end(&mut step)
         .map_err(|error| file_error("read server file", &error))?
         > 0
@@ -237,20 +247,21 @@ fn create_from_reader(env: &Env<'_>, function: &str, oid: Oid, mut source: impl 
     Ok(Datum::Oid(oid))
 }
 
-fn import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
+fn lo_import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
     let file = std::fs::File::open(name)
         .map_err(|error| file_error(&format!("open server file \"{name}\""), &error))?;
     redoubt_buffer::blocking(|| create_from_reader(env, "lo_import", oid, file))
 }
 
-fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
+fn lo_export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     let mut object = OpenLargeObject::new(env, oid, INV_READ)?;
-    env.tx.txn().wait_for_observed()?;
+    env.tx.txn().wait_for_observed_commits()?;
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
-    let mut file = redoubt_commands::copy::create_export(name).map_err(|error| failed("create", error))?;
+    let mut file =
+        redoubt_commands::copy::create_export_file(name).map_err(|error| failed("create", error))?;
     redoubt_buffer::blocking(|| {
         loop {
-            match object.read(env, STEP_BYTES as i32)?.as_slice() {
+            match object.read(env, TRANSFER_CHUNK_BYTES as i32)?.as_slice() {
                 [] => return Ok(Datum::Int4(1)),
                 bytes => file.write_all(bytes).map_err(|error| failed("write", error))?,
             }
@@ -258,11 +269,11 @@ fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     })
 }
 
-fn unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
+fn lo_unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     modify_catalogs(env, "lo_unlink", |ddl| {
         if !env
             .catalog
-            .has_privileges_of(env.session_info.user_oid(), ddl.view().large_object(oid)?.lomowner)?
+            .has_privileges_of(env.session_info.user_oid(), ddl.catalog_view().large_object(oid)?.lomowner)?
             && !bypasses_privilege_checks(env)
         {
             return Err(PgError::new(
@@ -276,23 +287,23 @@ fn unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     Ok(Datum::Int4(1))
 }
 
-fn get(env: &Env<'_>, oid: Oid, start: i64, length: i32) -> PgResult<Datum> {
+fn lo_get(env: &Env<'_>, oid: Oid, start: i64, length: i32) -> PgResult<Datum> {
     if length < 0 {
-        return Err(invalid("requested length cannot be negative".into()));
+        return Err(invalid_parameter_error("requested length cannot be negative".into()));
     }
     Ok(Datum::Bytea(
         OpenLargeObject::new(env, oid, INV_READ)?.seek(env, start, SEEK_SET)?.read(env, length)?.into(),
     ))
 }
 
-fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
+fn lo_put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
     check_writable(env, "lo_put")?;
     OpenLargeObject::new(env, oid, INV_WRITE)?
-        .change(env, "lo_put", |ddl| ddl.write_large_object(oid, offset(start, "seek")?, bytes))?;
+        .modify(env, "lo_put", |ddl| ddl.write_large_object(oid, checked_offset(start, "seek")?, bytes))?;
     Ok(Datum::Void)
 }
 
-fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
+fn lo_open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
     if mode & INV_WRITE != 0
         && env.tx.settings.bool(Parameter::TransactionReadOnly)
         && redoubt_version::Behavior::ReadOnlyLargeObjects.is_on()
@@ -302,13 +313,13 @@ fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
     }
     let object = OpenLargeObject::new(env, oid, mode)?;
     let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
-    let number = slots.len() as i32;
-    slots.push(Some(OpenLargeObject { number, ..object }));
-    Ok(Datum::Int4(number))
+    let descriptor_number = slots.len() as i32;
+    slots.push(Some(OpenLargeObject { descriptor_number, ..object }));
+    Ok(Datum::Int4(descriptor_number))
 }
 
-fn close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let number = with_descriptor(env, args, |object| Ok(object.number))?;
+fn lo_close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let number = with_descriptor(env, args, |object| Ok(object.descriptor_number))?;
     let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
     slots[number as usize] = None;
     while slots.pop_if(|slot| slot.is_none()).is_some() {}
@@ -328,7 +339,7 @@ fn with_descriptor<T>(
     })?)
 }
 
-fn with_writable<T>(
+fn with_writable_descriptor<T>(
     env: &Env<'_>,
     function: &str,
     args: &[Datum],
@@ -347,14 +358,14 @@ fn check_writable(env: &Env<'_>, function: &str) -> PgResult<()> {
 }
 
 fn bypasses_privilege_checks(env: &Env<'_>) -> bool {
-    env.session_info.superuser() || env.tx.settings.bool(Parameter::LoCompatPrivileges)
+    env.session_info.is_superuser() || env.tx.settings.bool(Parameter::LoCompatPrivileges)
 }
 
-fn offset(target: i64, of: &str) -> PgResult<u64> {
+fn checked_offset(target: i64, of: &str) -> PgResult<u64> {
     let valid = u64::try_from(target).ok().filter(|target| *target <= MAX_LARGE_OBJECT_BYTES);
-    valid.ok_or_else(|| invalid(format!("invalid large object {of} target: {target}")))
+    valid.ok_or_else(|| invalid_parameter_error(format!("invalid large object {of} target: {target}")))
 }
 
-fn invalid(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

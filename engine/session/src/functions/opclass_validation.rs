@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "amvalidate": validate;
+    "amvalidate": amvalidate;
 };
 
 /// Validates an operator class, reporting each problem as an INFO message.
-fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn amvalidate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let Some(class) = env.catalog.opclass_by_oid(oid)? else {
         return Err(PgError::new(
@@ -42,9 +42,9 @@ fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -
     }
     let is_valid = messages.is_empty();
     for message in messages {
-        context
-            .env
-            .notice(PgError::new(code::INVALID_OBJECT_DEFINITION, message).with_severity(Severity::Info));
+        context.env.send_notice(
+            PgError::new(code::INVALID_OBJECT_DEFINITION, message).with_severity(Severity::Info),
+        );
     }
     Ok(Datum::Bool(is_valid))
 }

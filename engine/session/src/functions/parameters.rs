@@ -2,14 +2,15 @@
 //! `pg_settings`.
 
 use super::{
-    FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets, text_or_null,
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets, text_or_null,
 };
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Encoding, Rows, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::value::{show_real, unit_name};
-use redoubt_statement::settings::{DEFINITIONS, Kind, Parameter, Source};
+use redoubt_statement::settings::{DEFINITIONS, Parameter, ParameterKind, SettingSource};
 use std::sync::Arc;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
@@ -20,11 +21,11 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "current_schema": current_schema;
     "current_schemas": current_schemas;
     "current_query": current_query;
-    "getdatabaseencoding": utf8;
+    "getdatabaseencoding": database_encoding;
     "pg_client_encoding": client_encoding;
     "PG_encoding_to_char": encoding_name;
     "PG_char_to_encoding": encoding_number;
-    "pg_encoding_max_length_sql": encoding_length;
+    "pg_encoding_max_length_sql": encoding_max_length;
     "pg_settings_get_flags": setting_flags;
 };
 
@@ -44,7 +45,7 @@ fn reload_configuration(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult
 fn current_setting(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
     let missing_ok = matches!(args.get(1), Some(Datum::Bool(true)));
-    env.scope.check_may_examine(name)?;
+    env.scope.check_may_read_parameter(name)?;
     match env.tx.settings.show(name) {
         Ok(text) => Ok(Datum::text(text)),
         Err(error) if missing_ok && error.code() == code::UNDEFINED_OBJECT => Ok(Datum::Null),
@@ -73,12 +74,12 @@ fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
         return Ok(Datum::text(first.as_str()));
     }
     let Ok(oid) = env.scope.creation_namespace() else { return Ok(Datum::Null) };
-    let oid = match oid.or_else(|| env.scope.own_temporary_schema()) {
+    let oid = match oid.or_else(|| env.scope.session_temp_schema()) {
         Some(oid) => oid,
         None if env.tx.settings.bool(redoubt_statement::settings::Parameter::TransactionReadOnly) => {
             return Ok(Datum::Null);
         }
-        None => env.tx.temporary_schema(env.scope)?,
+        None => env.tx.get_or_create_temp_schema(env.scope)?,
     };
     Ok(env.catalog.namespace_by_oid(oid)?.map_or(Datum::Null, |schema| Datum::Text(schema.nspname.clone())))
 }
@@ -88,7 +89,7 @@ fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     let implicit = args[0].as_bool()?;
     let (named, user) = (env.tx.settings.search_path(), env.session_info.current_user());
     let mut names = Vec::new();
-    for oid in env.path {
+    for oid in env.search_path {
         let Some(schema) = env.catalog.namespace_by_oid(*oid)? else { continue };
         let is_named = named
             .iter()
@@ -105,7 +106,7 @@ fn current_query(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum>
     Ok(Datum::text(Session::from_tx(env.tx).last_query_text()))
 }
 
-fn utf8(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn database_encoding(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text("UTF8"))
 }
 
@@ -113,16 +114,16 @@ fn client_encoding(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
     Ok(Datum::text(env.tx.client_encoding().name()))
 }
 
-fn encoding(args: &[Datum]) -> PgResult<Option<Encoding>> {
+fn encoding_argument(args: &[Datum]) -> PgResult<Option<Encoding>> {
     Ok(Encoding::from_number(args[0].as_int4()?))
 }
 
 fn encoding_name(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(encoding(args)?.map_or("", Encoding::name)))
+    Ok(Datum::text(encoding_argument(args)?.map_or("", Encoding::name)))
 }
 
-fn encoding_length(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(encoding(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.max_char_bytes())))
+fn encoding_max_length(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(encoding_argument(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.max_char_bytes())))
 }
 
 /// Returns the number of an encoding, or -1 if it is unknown.
@@ -132,7 +133,7 @@ fn encoding_number(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 
 /// Returns the number of an encoding. Case and punctuation in the name are ignored.
 fn encoding_by_name(name: &str) -> Option<i32> {
-    Encoding::named(name).map(Encoding::number)
+    Encoding::from_name(name).map(Encoding::number)
 }
 
 /// `pg_settings_get_flags`: returns the flags of a setting.
@@ -148,7 +149,7 @@ fn setting_flags(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 }
 
 fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("name", types::TEXT),
         ("setting", types::TEXT),
         ("unit", types::TEXT),
@@ -169,29 +170,29 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     ]);
     let settings = env.tx.settings.borrow();
     let instance = &Session::from_tx(env.tx).instance;
-    let files = env.scope.may_examine(Parameter::ConfigFile)?.then(|| instance.configuration_files());
+    let files = env.scope.may_read_parameter(Parameter::ConfigFile)?.then(|| instance.configuration_files());
     let in_files: Vec<_> = files
         .iter()
         .flat_map(|files| &files.settings)
         .filter_map(|(path, line)| Some((path, line.as_ref().ok()?)))
         .collect();
     let mut rows = Vec::with_capacity(DEFINITIONS.len());
-    for parameter in settings.listed() {
-        if !env.scope.may_examine(parameter)? {
+    for parameter in settings.listed_parameters() {
+        if !env.scope.may_read_parameter(parameter)? {
             continue;
         }
         let definition = parameter.definition();
-        let (setting, reset, source) = settings.row(parameter);
+        let (setting, reset, source) = settings.pg_settings_values(parameter);
         let (unit, vartype, limits, words) = match definition.kind.unrestricted() {
-            Kind::Bool => (None, "bool", None, None),
-            Kind::Int(least, most, unit) => {
+            ParameterKind::Bool => (None, "bool", None, None),
+            ParameterKind::Int(least, most, unit) => {
                 (unit_name(unit), "integer", Some((least.to_string(), most.to_string())), None)
             }
-            Kind::Real(least, most, unit) => {
+            ParameterKind::Real(least, most, unit) => {
                 (unit_name(unit), "real", Some((show_real(least), show_real(most))), None)
             }
-            Kind::Enum(words) => (None, "enum", None, Some(words)),
-            Kind::Text | Kind::Only(..) => (None, "string", None, None),
+            ParameterKind::Enum(words) => (None, "enum", None, Some(words)),
+            ParameterKind::Text | ParameterKind::Only(..) => (None, "string", None, None),
         };
         let (least, most) = limits.unzip();
         let words = words.map(|words| {
@@ -199,9 +200,9 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, words)))
         });
         let place = in_files.iter().rfind(|(_, line)| {
-            source == Source::ConfigurationFile && line.name.eq_ignore_ascii_case(definition.name)
+            source == SettingSource::ConfigurationFile && line.name.eq_ignore_ascii_case(definition.name)
         });
-        rows.push(row(
+        rows.push(make_row(
             &desc,
             vec![
                 Datum::text(definition.name),
@@ -224,5 +225,5 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             ],
         ));
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }

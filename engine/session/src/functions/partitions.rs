@@ -1,7 +1,10 @@
 //! Functions for partitioned tables and indexes: partition trees, and testing whether a row belongs to a hash
 //! partition.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_catalog::rows::PgInherits;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -13,7 +16,7 @@ use std::sync::Arc;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_partition_root": partition_root;
-    "satisfies_hash_partition": satisfies_hash;
+    "satisfies_hash_partition": satisfies_hash_partition;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
@@ -53,7 +56,7 @@ fn ancestors(env: &Env<'_>, oid: Oid) -> PgResult<Vec<Oid>> {
 }
 
 fn partition_ancestors(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    Ok(all_rows(ancestors(env, args[0].as_oid()?)?.into_iter().map(Datum::Oid).collect()))
+    Ok(rows_from_vec(ancestors(env, args[0].as_oid()?)?.into_iter().map(Datum::Oid).collect()))
 }
 
 fn partition_root(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -62,13 +65,15 @@ fn partition_root(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Da
 
 /// Lists a relation and its partitions at all levels, each with its parent, whether it is a leaf, and its level.
 fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("relid", types::REGCLASS),
         ("parentrelid", types::REGCLASS),
         ("isleaf", types::BOOL),
         ("level", types::INT4),
     ]);
-    let Some(root) = partition_tree_member(env, args[0].as_oid()?)? else { return Ok(all_rows(Vec::new())) };
+    let Some(root) = partition_tree_member(env, args[0].as_oid()?)? else {
+        return Ok(rows_from_vec(Vec::new()));
+    };
     let mut found = vec![(root.oid, 0)];
     let mut rows = Vec::new();
     let mut next = 0;
@@ -77,16 +82,16 @@ fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         let Some(relation) = env.catalog.relation_by_oid(oid)? else { continue };
         let parent = parent_of(env, &relation)?.map_or(Datum::Null, Datum::Oid);
         let leaf = !matches!(relation.kind, 'p' | 'I');
-        rows.push(row(&desc, vec![Datum::Oid(oid), parent, Datum::Bool(leaf), Datum::Int4(level)]));
+        rows.push(make_row(&desc, vec![Datum::Oid(oid), parent, Datum::Bool(leaf), Datum::Int4(level)]));
         if !leaf {
-            found.extend(env.catalog.children_of(oid)?.iter().map(|child| (child.inhrelid, level + 1)));
+            found.extend(env.catalog.direct_children(oid)?.iter().map(|child| (child.inhrelid, level + 1)));
         }
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }
 
 /// `satisfies_hash_partition`: whether a key's hash has the given remainder for the given modulus.
-fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn satisfies_hash_partition(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     if args[..3].iter().any(Datum::is_null) {
         return Ok(Datum::Bool(false));
     }
@@ -95,7 +100,7 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
     let Some(table) = env.catalog.relation_by_oid(oid)? else {
         return Err(PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")));
     };
-    let facts = CatalogReader { view: env.catalog, env, path: env.path, host: env.scope };
+    let facts = CatalogReader { view: env.catalog, env, search_path: env.search_path, host: env.scope };
     let key = match table.partitioned {
         Some(_) => Some(facts.partition_key(&table)?),
         None => None,
@@ -114,7 +119,7 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
         return invalid("remainder for hash partition must be less than modulus".into());
     }
     let elements;
-    let values = match (context.variadic, args.get(3)) {
+    let values = match (context.is_variadic_call, args.get(3)) {
         (true, Some(Datum::Array(array))) => {
             elements = array.elems.clone();
             &elements[..]
@@ -131,13 +136,13 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
     }
     let mut all = 0;
     for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
-        let (given, quote) = match (context.variadic, &args[3]) {
+        let (given, quote) = match (context.is_variadic_call, &args[3]) {
             (true, Datum::Array(array)) => (array.elem_type, "\""),
             _ => (context.arg_type(3 + at)?, ""),
         };
         if !env.catalog.is_binary_coercible(given, column.type_oid)? {
             let [own, given] =
-                [column.type_oid, given].map(|oid| env.catalog.format_type(oid, None, env.path));
+                [column.type_oid, given].map(|oid| env.catalog.format_type(oid, None, env.search_path));
             return invalid(format!(
                 "column {} of the partition key has type {quote}{}{quote}, but supplied value is of type \
                  {quote}{}{quote}",
@@ -149,10 +154,10 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
         if value.is_null() {
             continue;
         }
-        let found = facts.extended_hash(column.family, column.class_type)?;
-        let (hash, function) =
+        let found = facts.extended_hash_function(column.family, column.opclass_input_type)?;
+        let (hash, function_oid) =
             found.ok_or_else(|| PgError::internal("a partition key has no hash function"))?;
-        let own = CallContext { collation: column.collation, function, ..CallContext::new(env) };
+        let own = CallContext { collation: column.collation, function_oid, ..CallContext::new(env) };
         let code = hash(&own, &[value.clone(), Datum::Int8(HASH_SEED)])?;
         all = combine_hashes(all, code.as_int8()? as u64);
     }

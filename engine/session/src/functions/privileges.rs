@@ -1,8 +1,11 @@
 //! Privilege inquiry functions: `has_*_privilege`, `pg_has_role`, and functions on ACL values (PostgreSQL's
 //! src/backend/utils/adt/acl.c).
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
+use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, PARAMETER_OWNER, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
 use redoubt_catalog::{Relation, index_oids};
@@ -19,52 +22,52 @@ macro_rules! variants {
 }
 
 pub(super) const BUILTINS: FunctionTable = variants! {
-    table: "has_table_privilege_id", "has_table_privilege_id_id", "has_table_privilege_id_name",
+    has_table_privilege: "has_table_privilege_id", "has_table_privilege_id_id", "has_table_privilege_id_name",
         "has_table_privilege_name", "has_table_privilege_name_id", "has_table_privilege_name_name";
-    sequence: "has_sequence_privilege_id", "has_sequence_privilege_id_id", "has_sequence_privilege_id_name",
+    has_sequence_privilege: "has_sequence_privilege_id", "has_sequence_privilege_id_id", "has_sequence_privilege_id_name",
         "has_sequence_privilege_name", "has_sequence_privilege_name_id", "has_sequence_privilege_name_name";
-    any_column: "has_any_column_privilege_id", "has_any_column_privilege_id_id",
+    has_any_column_privilege: "has_any_column_privilege_id", "has_any_column_privilege_id_id",
         "has_any_column_privilege_id_name", "has_any_column_privilege_name",
         "has_any_column_privilege_name_id", "has_any_column_privilege_name_name";
-    column: "has_column_privilege_id_attnum", "has_column_privilege_id_id_attnum",
+    has_column_privilege: "has_column_privilege_id_attnum", "has_column_privilege_id_id_attnum",
         "has_column_privilege_id_id_name", "has_column_privilege_id_name",
         "has_column_privilege_id_name_attnum", "has_column_privilege_id_name_name",
         "has_column_privilege_name_attnum", "has_column_privilege_name_id_attnum",
         "has_column_privilege_name_id_name", "has_column_privilege_name_name",
         "has_column_privilege_name_name_attnum", "has_column_privilege_name_name_name";
-    database: "has_database_privilege_id", "has_database_privilege_id_id", "has_database_privilege_id_name",
+    has_database_privilege: "has_database_privilege_id", "has_database_privilege_id_id", "has_database_privilege_id_name",
         "has_database_privilege_name", "has_database_privilege_name_id", "has_database_privilege_name_name";
-    schema: "has_schema_privilege_id", "has_schema_privilege_id_id", "has_schema_privilege_id_name",
+    has_schema_privilege: "has_schema_privilege_id", "has_schema_privilege_id_id", "has_schema_privilege_id_name",
         "has_schema_privilege_name", "has_schema_privilege_name_id", "has_schema_privilege_name_name";
-    function: "has_function_privilege_id", "has_function_privilege_id_id", "has_function_privilege_id_name",
+    has_function_privilege: "has_function_privilege_id", "has_function_privilege_id_id", "has_function_privilege_id_name",
         "has_function_privilege_name", "has_function_privilege_name_id", "has_function_privilege_name_name";
-    language: "has_language_privilege_id", "has_language_privilege_id_id", "has_language_privilege_id_name",
+    has_language_privilege: "has_language_privilege_id", "has_language_privilege_id_id", "has_language_privilege_id_name",
         "has_language_privilege_name", "has_language_privilege_name_id", "has_language_privilege_name_name";
-    tablespace: "has_tablespace_privilege_id", "has_tablespace_privilege_id_id",
+    has_tablespace_privilege: "has_tablespace_privilege_id", "has_tablespace_privilege_id_id",
         "has_tablespace_privilege_id_name", "has_tablespace_privilege_name",
         "has_tablespace_privilege_name_id", "has_tablespace_privilege_name_name";
-    type_: "has_type_privilege_id", "has_type_privilege_id_id", "has_type_privilege_id_name",
+    has_type_privilege: "has_type_privilege_id", "has_type_privilege_id_id", "has_type_privilege_id_name",
         "has_type_privilege_name", "has_type_privilege_name_id", "has_type_privilege_name_name";
-    wrapper: "has_foreign_data_wrapper_privilege_id", "has_foreign_data_wrapper_privilege_id_id",
+    has_fdw_privilege: "has_foreign_data_wrapper_privilege_id", "has_foreign_data_wrapper_privilege_id_id",
         "has_foreign_data_wrapper_privilege_id_name", "has_foreign_data_wrapper_privilege_name",
         "has_foreign_data_wrapper_privilege_name_id", "has_foreign_data_wrapper_privilege_name_name";
-    server: "has_server_privilege_id", "has_server_privilege_id_id", "has_server_privilege_id_name",
+    has_server_privilege: "has_server_privilege_id", "has_server_privilege_id_id", "has_server_privilege_id_name",
         "has_server_privilege_name", "has_server_privilege_name_id", "has_server_privilege_name_name";
-    parameter: "has_parameter_privilege_name", "has_parameter_privilege_id_name", "has_parameter_privilege_name_name";
-    large_object: "has_largeobject_privilege_id", "has_largeobject_privilege_id_id", "has_largeobject_privilege_name_id";
+    has_parameter_privilege: "has_parameter_privilege_name", "has_parameter_privilege_id_name", "has_parameter_privilege_name_name";
+    has_largeobject_privilege: "has_largeobject_privilege_id", "has_largeobject_privilege_id_id", "has_largeobject_privilege_name_id";
     acl_of_object: "pg_get_acl";
     has_role: "pg_has_role_id", "pg_has_role_id_id", "pg_has_role_id_name", "pg_has_role_name",
         "pg_has_role_name_id", "pg_has_role_name_name";
-    row_security: "row_security_active", "row_security_active_name";
+    row_security_active: "row_security_active", "row_security_active_name";
     acl_default: "acldefault_sql";
-    make_item: "makeaclitem";
-    item_eq: "aclitem_eq";
-    contains: "aclcontains";
-    obsolete: "aclinsert", "aclremove";
+    make_acl_item: "makeaclitem";
+    acl_item_eq: "aclitem_eq";
+    acl_contains: "aclcontains";
+    obsolete_acl_function: "aclinsert", "aclremove";
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "aclexplode": explode;
+    "aclexplode": acl_explode;
 };
 
 type Env<'a> = StatementEnv<'a>;
@@ -77,7 +80,7 @@ struct RequestedPrivilege {
 }
 
 /// Parses a comma-separated list of privileges. Holding any one of them satisfies the check.
-fn parse_privilege_list(text: &str, kind: AclObject) -> PgResult<Vec<RequestedPrivilege>> {
+fn parse_privilege_list(text: &str, kind: AclObjectKind) -> PgResult<Vec<RequestedPrivilege>> {
     let one = |word: &str| {
         let upper = word.trim().to_ascii_uppercase();
         let (name, grantable) = match upper.strip_suffix(" WITH GRANT OPTION") {
@@ -85,10 +88,12 @@ fn parse_privilege_list(text: &str, kind: AclObject) -> PgResult<Vec<RequestedPr
             None => (upper.as_str(), false),
         };
         // RULE is an obsolete privilege that no role has.
-        if name == "RULE" && kind == AclObject::Table && !Behavior::NoRulePrivilege.is_on() {
+        if name == "RULE" && kind == AclObjectKind::Table && !Behavior::NoRulePrivilege.is_on() {
             return Ok(RequestedPrivilege { privileges: Privileges::NONE, grantable });
         }
-        match privilege_named(name).filter(|privileges| kind.all_in_any_version().contains(*privileges)) {
+        match privilege_named(name)
+            .filter(|privileges| kind.privileges_in_any_version().contains(*privileges))
+        {
             Some(privileges) => Ok(RequestedPrivilege { privileges, grantable }),
             None => {
                 let message = format!("unrecognized privilege type: \"{}\"", word.trim());
@@ -99,7 +104,7 @@ fn parse_privilege_list(text: &str, kind: AclObject) -> PgResult<Vec<RequestedPr
     text.split(',').map(one).collect()
 }
 
-const NAMES: [(&str, Privileges); 15] = [
+const PRIVILEGE_NAMES: [(&str, Privileges); 15] = [
     ("INSERT", Privileges::INSERT),
     ("SELECT", Privileges::SELECT),
     ("UPDATE", Privileges::UPDATE),
@@ -119,11 +124,11 @@ const NAMES: [(&str, Privileges); 15] = [
 
 fn privilege_named(name: &str) -> Option<Privileges> {
     let name = if name == "TEMP" { "TEMPORARY" } else { name };
-    NAMES.iter().find(|(known, _)| *known == name).map(|(_, privileges)| *privileges)
+    PRIVILEGE_NAMES.iter().find(|(known, _)| *known == name).map(|(_, privileges)| *privileges)
 }
 
 /// Resolves the role argument, given by name or OID. It defaults to the current user.
-fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
+fn resolve_role_argument(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
     match arg {
         None => Ok(env.session_info.user_oid()),
         Some(Datum::Oid(oid)) => Ok(*oid),
@@ -142,23 +147,23 @@ fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
 fn held_privileges(
     env: &Env<'_>,
     role: Oid,
-    kind: AclObject,
+    kind: AclObjectKind,
     owner: Oid,
     acl: Option<&Acl>,
 ) -> PgResult<(Privileges, Privileges)> {
     if role != 0 && env.catalog.has_privileges_of(role, owner)? {
-        let own = env.catalog.privileges(role, kind, owner, acl)?;
-        return Ok((own, kind.all_in_any_version()));
+        let own = env.catalog.privileges_on_object(role, kind, owner, acl)?;
+        return Ok((own, kind.privileges_in_any_version()));
     }
     let default;
     let acl = match acl {
         Some(acl) => acl,
         None => {
-            default = Acl::default_for(kind, owner);
+            default = Acl::default_for_kind(kind, owner);
             &default
         }
     };
-    let roles = if role == 0 { Vec::new() } else { env.catalog.roles_of(role, true)? };
+    let roles = if role == 0 { Vec::new() } else { env.catalog.role_and_memberships(role, true)? };
     let (mut privileges, mut options) = (Privileges::NONE, Privileges::NONE);
     for item in acl.0.iter() {
         if item.grantee == 0 || item.grantee == role || roles.contains(&item.grantee) {
@@ -167,8 +172,8 @@ fn held_privileges(
         }
     }
     // Some predefined roles may use every schema.
-    if role != 0 && matches!(kind, AclObject::Schema) {
-        privileges = privileges.union(env.catalog.privileges(role, kind, owner, Some(acl))?);
+    if role != 0 && matches!(kind, AclObjectKind::Schema) {
+        privileges = privileges.union(env.catalog.privileges_on_object(role, kind, owner, Some(acl))?);
     }
     Ok((privileges, options))
 }
@@ -190,12 +195,12 @@ fn split_arguments(args: &[Datum]) -> (Option<&Datum>, &Datum, &Datum) {
 }
 
 /// Resolves an object argument. An OID is returned unchecked, and a name must exist.
-fn object(env: &Env<'_>, kind: RegKind, arg: &Datum) -> PgResult<Oid> {
+fn resolve_object_argument(env: &Env<'_>, kind: RegKind, arg: &Datum) -> PgResult<Oid> {
     match arg {
         Datum::Oid(oid) => Ok(*oid),
         name => {
             let name = name.as_str()?;
-            let found = env.catalog.reg_lookup(kind, name, env.path)?;
+            let found = env.catalog.resolve_reg_name(kind, name, env.search_path)?;
             found.ok_or_else(|| env.catalog.reg_not_found_error(kind, name))
         }
     }
@@ -206,25 +211,31 @@ fn held_relation_privileges(
     role: Oid,
     relation: &Relation,
 ) -> PgResult<(Privileges, Privileges)> {
-    let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
+    let kind = if relation.kind == 'S' { AclObjectKind::Sequence } else { AclObjectKind::Table };
     let (own, options) = held_privileges(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
     // The owner has the privileges that ALL does not include, without needing an ACL entry.
-    Ok((own.union(options.minus(kind.all())), options))
+    Ok((own.union(options.minus(kind.all_privileges())), options))
 }
 
-fn parameter(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn has_parameter_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, name, list) = split_arguments(args);
     let acl = env.catalog.parameter_acl(name.as_str()?)?.and_then(|row| row.paracl);
-    let held = held_privileges(env, role(env, who)?, AclObject::Parameter, PARAMETER_OWNER, acl.as_ref())?;
-    Ok(Datum::Bool(holds_any(&parse_privilege_list(list.as_str()?, AclObject::Parameter)?, held)))
+    let held = held_privileges(
+        env,
+        resolve_role_argument(env, who)?,
+        AclObjectKind::Parameter,
+        PARAMETER_OWNER,
+        acl.as_ref(),
+    )?;
+    Ok(Datum::Bool(holds_any(&parse_privilege_list(list.as_str()?, AclObjectKind::Parameter)?, held)))
 }
 
-fn table(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn has_table_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, object_arg, list) = split_arguments(args);
-    let who = role(env, who)?;
-    let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = parse_privilege_list(list.as_str()?, AclObject::Table)?;
+    let who = resolve_role_argument(env, who)?;
+    let oid = resolve_object_argument(env, RegKind::Class, object_arg)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObjectKind::Table)?;
     match env.catalog.relation_by_oid(oid)? {
         Some(_) if who != 0 && env.catalog.is_superuser(who)? => {
             Ok(Datum::Bool(wanted.iter().any(|one| one.privileges != Privileges::NONE)))
@@ -234,11 +245,11 @@ fn table(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-fn sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn has_sequence_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, object_arg, list) = split_arguments(args);
-    let who = role(env, who)?;
-    let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = parse_privilege_list(list.as_str()?, AclObject::Sequence)?;
+    let who = resolve_role_argument(env, who)?;
+    let oid = resolve_object_argument(env, RegKind::Class, object_arg)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObjectKind::Sequence)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
     if relation.kind != 'S' {
         let message = format!("\"{}\" is not a sequence", relation.name);
@@ -257,15 +268,15 @@ fn held_column_privileges(
     let Some(acl) = relation.attributes.get(at).and_then(|row| row.attacl.as_ref()) else {
         return Ok((table, table_options));
     };
-    let (own, options) = held_privileges(env, role, AclObject::Column, relation.owner, Some(acl))?;
+    let (own, options) = held_privileges(env, role, AclObjectKind::Column, relation.owner, Some(acl))?;
     Ok((table.union(own), table_options.union(options)))
 }
 
-fn any_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn has_any_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, object_arg, list) = split_arguments(args);
-    let who = role(env, who)?;
-    let oid = object(env, RegKind::Class, object_arg)?;
-    let wanted = parse_privilege_list(list.as_str()?, AclObject::Column)?;
+    let who = resolve_role_argument(env, who)?;
+    let oid = resolve_object_argument(env, RegKind::Class, object_arg)?;
+    let wanted = parse_privilege_list(list.as_str()?, AclObjectKind::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
     if holds_any(&wanted, held_relation_privileges(env, who, &relation)?) {
         return Ok(Datum::Bool(true));
@@ -278,11 +289,11 @@ fn any_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     Ok(Datum::Bool(false))
 }
 
-fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn has_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, rest) = if args.len() == 4 { (Some(&args[0]), &args[1..]) } else { (None, args) };
-    let who = role(env, who)?;
-    let oid = object(env, RegKind::Class, &rest[0])?;
-    let wanted = parse_privilege_list(rest[2].as_str()?, AclObject::Column)?;
+    let who = resolve_role_argument(env, who)?;
+    let oid = resolve_object_argument(env, RegKind::Class, &rest[0])?;
+    let wanted = parse_privilege_list(rest[2].as_str()?, AclObjectKind::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
     let is_system = redoubt_analyze::SYSTEM_COLUMNS.iter().any(|(name, attno, _)| match &rest[1] {
         Datum::Int2(number) => number == attno,
@@ -309,14 +320,14 @@ fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// An object's owner and ACL.
 type OwnerAndAcl = (Oid, Option<Acl>);
 
-fn check(
+fn has_object_privilege(
     env: &Env<'_>,
     args: &[Datum],
-    kind: AclObject,
+    kind: AclObjectKind,
     find: impl FnOnce(&Datum) -> PgResult<Option<OwnerAndAcl>>,
 ) -> PgResult<Datum> {
     let (who, object_arg, list) = split_arguments(args);
-    let who = role(env, who)?;
+    let who = resolve_role_argument(env, who)?;
     let found = find(object_arg)?;
     let wanted = parse_privilege_list(list.as_str()?, kind)?;
     match found {
@@ -331,8 +342,8 @@ fn not_found_error(code: redoubt_error::SqlState, what: &str, name: &str) -> PgE
     PgError::new(code, format!("{what} \"{name}\" does not exist"))
 }
 
-fn database(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Database, |arg| {
+fn has_database_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Database, |arg| {
         let row = match arg {
             Datum::Oid(oid) => env.catalog.database_by_oid(*oid)?,
             name => {
@@ -345,8 +356,8 @@ fn database(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn schema(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Schema, |arg| {
+fn has_schema_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Schema, |arg| {
         let row = match arg {
             Datum::Oid(oid) => env.catalog.namespace_by_oid(*oid)?,
             name => {
@@ -359,16 +370,16 @@ fn schema(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn function(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Function, |arg| {
-        let row = env.catalog.proc_by_oid(object(env, RegKind::Procedure, arg)?)?;
+fn has_function_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Function, |arg| {
+        let row = env.catalog.proc_by_oid(resolve_object_argument(env, RegKind::Procedure, arg)?)?;
         row.map(|row| Ok((row.proowner, env.catalog.function_acl(&row)?.map(|acl| acl.into_owned()))))
             .transpose()
     })
 }
 
-fn language(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Language, |arg| {
+fn has_language_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Language, |arg| {
         let row = match arg {
             Datum::Oid(oid) => env.catalog.language_by_oid(*oid)?,
             name => {
@@ -381,8 +392,8 @@ fn language(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Tablespace, |arg| {
+fn has_tablespace_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Tablespace, |arg| {
         let row = match arg {
             Datum::Oid(oid) => env.catalog.tablespace_by_oid(*oid)?,
             name => {
@@ -395,9 +406,9 @@ fn tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     })
 }
 
-fn type_(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::Type, |arg| {
-        let oid = object(env, RegKind::Type, arg)?;
+fn has_type_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::Type, |arg| {
+        let oid = resolve_object_argument(env, RegKind::Type, arg)?;
         let Some(mut row) = env.catalog.type_by_oid(oid)? else { return Ok(None) };
         // An array type has the privileges of its element type.
         if let Some(element) = env.catalog.array_element(oid)? {
@@ -410,8 +421,8 @@ fn type_(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn wrapper(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::ForeignDataWrapper, |arg| {
+fn has_fdw_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::ForeignDataWrapper, |arg| {
         let rows: Vec<PgForeignDataWrapper> = env.catalog.scan()?;
         let row = match arg {
             Datum::Oid(oid) => rows.into_iter().find(|row| row.oid == *oid),
@@ -427,8 +438,8 @@ fn wrapper(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn server(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    check(env, args, AclObject::ForeignServer, |arg| {
+fn has_server_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    has_object_privilege(env, args, AclObjectKind::ForeignServer, |arg| {
         let rows: Vec<PgForeignServer> = env.catalog.scan()?;
         let row = match arg {
             Datum::Oid(oid) => rows.into_iter().find(|row| row.oid == *oid),
@@ -442,8 +453,8 @@ fn server(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     })
 }
 
-fn large_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let answer = check(env, args, AclObject::LargeObject, |arg| {
+fn has_largeobject_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let answer = has_object_privilege(env, args, AclObjectKind::LargeObject, |arg| {
         let row: Option<rows::PgLargeobjectMetadata> =
             env.catalog.probe(index_oids::LARGEOBJECT_METADATA_OID, std::slice::from_ref(arg))?.pop();
         Ok(row.map(|row| (row.lomowner, row.lomacl)))
@@ -456,7 +467,7 @@ fn large_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 /// ADMIN OPTION the right to grant the role.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, of, list) = split_arguments(args);
-    let (who, of) = (role(env, who)?, role(env, Some(of))?);
+    let (who, of) = (resolve_role_argument(env, who)?, resolve_role_argument(env, Some(of))?);
     for word in list.as_str()?.split(',') {
         let word = word.trim();
         let granted = match word.to_ascii_uppercase().as_str() {
@@ -468,7 +479,7 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
             | "MEMBER WITH GRANT OPTION"
             | "MEMBER WITH ADMIN OPTION"
             | "SET WITH GRANT OPTION"
-            | "SET WITH ADMIN OPTION" => env.catalog.is_admin_of(who, of)?,
+            | "SET WITH ADMIN OPTION" => env.catalog.is_admin_of_role(who, of)?,
             _ => {
                 let message = format!("unrecognized privilege type: \"{word}\"");
                 return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -482,46 +493,46 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// Whether a table's row-level security policies apply to the current role.
-fn row_security(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let oid = object(env, RegKind::Class, &args[0])?;
+fn row_security_active(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let oid = resolve_object_argument(env, RegKind::Class, &args[0])?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Bool(false)) };
     redoubt_analyze::policies_apply_to(&env.catalog, env.session_info.user_oid(), &relation).map(Datum::Bool)
 }
 
 fn acl_default(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let kind = match args[0].as_char()? {
-        b'c' => AclObject::Column,
-        b'r' => AclObject::Table,
-        b's' => AclObject::Sequence,
-        b'd' => AclObject::Database,
-        b'f' => AclObject::Function,
-        b'l' => AclObject::Language,
-        b'L' => AclObject::LargeObject,
-        b'n' => AclObject::Schema,
-        b'p' => AclObject::Parameter,
-        b't' => AclObject::Tablespace,
-        b'F' => AclObject::ForeignDataWrapper,
-        b'S' => AclObject::ForeignServer,
-        b'T' => AclObject::Type,
+        b'c' => AclObjectKind::Column,
+        b'r' => AclObjectKind::Table,
+        b's' => AclObjectKind::Sequence,
+        b'd' => AclObjectKind::Database,
+        b'f' => AclObjectKind::Function,
+        b'l' => AclObjectKind::Language,
+        b'L' => AclObjectKind::LargeObject,
+        b'n' => AclObjectKind::Schema,
+        b'p' => AclObjectKind::Parameter,
+        b't' => AclObjectKind::Tablespace,
+        b'F' => AclObjectKind::ForeignDataWrapper,
+        b'S' => AclObjectKind::ForeignServer,
+        b'T' => AclObjectKind::Type,
         other => {
             let message = format!("unrecognized object type abbreviation: {}", char::from(other));
             return Err(PgError::internal(message));
         }
     };
-    Ok(acl_value(&Acl::default_for(kind, args[1].as_oid()?)))
+    Ok(acl_value(&Acl::default_for_kind(kind, args[1].as_oid()?)))
 }
 
 fn acl_of_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let object =
-        ObjectAddress { class: args[0].as_oid()?, object: args[1].as_oid()?, sub: args[2].as_int4()? };
+        ObjectAddress { class: args[0].as_oid()?, object: args[1].as_oid()?, sub_id: args[2].as_int4()? };
     let acl = match object.class {
         0 if object.object == 0 => None,
-        class::RELATION if object.sub != 0 => {
+        class::RELATION if object.sub_id != 0 => {
             let columns: Vec<rows::PgAttribute> =
                 env.catalog.probe(index_oids::ATTRIBUTE_ATTNUM, &args[1..2])?;
             columns
                 .into_iter()
-                .find(|row| i32::from(row.attnum) == object.sub && !row.attisdropped)
+                .find(|row| i32::from(row.attnum) == object.sub_id && !row.attisdropped)
                 .and_then(|row| row.attacl)
         }
         _ => env.catalog.object_acl(object)?,
@@ -534,7 +545,7 @@ fn acl_value(acl: &Acl) -> Datum {
     Datum::Array(Arc::new(ArrayValue::from_elems(types::ACLITEM, items)))
 }
 
-fn make_item(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn make_acl_item(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let mut privileges = Privileges::NONE;
     for word in args[2].as_str()?.split(',') {
         let name = word.trim();
@@ -549,18 +560,18 @@ fn make_item(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(item.to_string()))
 }
 
-fn item_eq(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn acl_item_eq(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(AclItem::from_stored(args[0].as_str()?)? == AclItem::from_stored(args[1].as_str()?)?))
 }
 
-fn items(array: &ArrayValue) -> PgResult<Vec<AclItem>> {
+fn acl_items(array: &ArrayValue) -> PgResult<Vec<AclItem>> {
     let item = |datum: &Datum| AclItem::from_stored(datum.as_str()?);
     array.elems.iter().filter(|datum| !datum.is_null()).map(item).collect()
 }
 
-fn contains(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn acl_contains(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sought = AclItem::from_stored(args[1].as_str()?)?;
-    let found = items(&*args[0].as_array()?)?.iter().any(|item| {
+    let found = acl_items(&*args[0].as_array()?)?.iter().any(|item| {
         (item.grantee, item.grantor) == (sought.grantee, sought.grantor)
             && item.privileges.contains(sought.privileges)
             && item.grant_options.contains(sought.grant_options)
@@ -568,30 +579,30 @@ fn contains(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(found))
 }
 
-fn obsolete(_: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn obsolete_acl_function(_: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let _ = context;
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "aclinsert is no longer supported"))
 }
 
 /// `aclexplode`: returns one row per privilege, with its grantor, grantee, name and whether it is grantable.
-fn explode(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+fn acl_explode(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[
         ("grantor", types::OID),
         ("grantee", types::OID),
         ("privilege_type", types::TEXT),
         ("is_grantable", types::BOOL),
     ]);
     let mut rows = Vec::new();
-    for item in items(&*args[0].as_array()?)? {
-        for (bit, (name, _)) in NAMES.iter().enumerate() {
+    for item in acl_items(&*args[0].as_array()?)? {
+        for (bit, (name, _)) in PRIVILEGE_NAMES.iter().enumerate() {
             let one = Privileges(1 << bit);
             if item.privileges.contains(one) {
                 let grantable = Datum::Bool(item.grant_options.contains(one));
                 let fields =
                     vec![Datum::Oid(item.grantor), Datum::Oid(item.grantee), Datum::text(*name), grantable];
-                rows.push(row(&desc, fields));
+                rows.push(make_row(&desc, fields));
             }
         }
     }
-    Ok(all_rows(rows))
+    Ok(rows_from_vec(rows))
 }

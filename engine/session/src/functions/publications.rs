@@ -1,6 +1,6 @@
 //! `pg_get_publication_tables`.
 
-use super::{project_declared_rows, record};
+use super::{make_record, project_declared_rows};
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT2VECTOR, OID, PG_NODE_TREE};
@@ -32,7 +32,8 @@ pub(super) fn published_tables(
     tables.sort_by_key(|table| table.oid);
     for table in tables {
         let table = env.scope.relation(table.oid)?;
-        let shown = publications.iter().map(|publication| env.catalog.published_as(publication, &table));
+        let shown =
+            publications.iter().map(|publication| env.catalog.published_target_table(publication, &table));
         let shown = shown.collect::<PgResult<Vec<_>>>()?;
         // If any of the publications publishes a partition under an ancestor's name, a subscriber must not copy the
         // partition again.
@@ -45,17 +46,17 @@ pub(super) fn published_tables(
             }
             let (prpubid, prrelid) = (publication.oid, table.oid);
             // A table that is published through its schema has no row filter or column list.
-            let is_whole = env.catalog.published_schema(prpubid, table.namespace)?.is_some();
-            let member = env.catalog.published_table(prpubid, prrelid)?.filter(|_| !is_whole);
+            let is_whole = env.catalog.publication_namespace_row(prpubid, table.namespace)?.is_some();
+            let member = env.catalog.publication_rel_row(prpubid, prrelid)?.filter(|_| !is_whole);
             let mut member =
                 member.unwrap_or(PgPublicationRel { oid: 0, prpubid, prrelid, prqual: None, prattrs: None });
             if member.prattrs.is_none() && Behavior::PublishedGeneratedColumns.is_on() {
                 member.prattrs =
-                    Some(publication.default_columns(&table)).filter(|columns| !columns.is_empty());
+                    Some(publication.default_published_columns(&table)).filter(|columns| !columns.is_empty());
             }
             let values = member.to_datums();
             let [.., filter, columns] = &values[..] else { unreachable!("the catalog has five columns") };
-            rows.push(record([
+            rows.push(make_record([
                 ("pubid", OID, Datum::Oid(prpubid)),
                 ("relid", OID, Datum::Oid(prrelid)),
                 ("attrs", INT2VECTOR, columns.clone()),

@@ -1,7 +1,10 @@
 //! Functions that report LSNs, instance roles and log streams: PostgreSQL's hot standby functions and their Aurora
 //! counterparts.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use crate::cluster::{ClusterStatus, Member, ReplayPauseState, Role, WaitCondition, cpu_percent, now_us};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,24 +15,24 @@ use redoubt_statement::settings::Parameter;
 use std::time::Duration;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_current_wal_lsn": durable_position;
-    "pg_current_wal_flush_lsn": durable_position;
-    "pg_current_wal_insert_lsn": durable_position;
-    "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(status(env).own.role == Role::Reader));
-    "pg_is_wal_replay_paused": |env, _, _| require_reader(env).map(|()| Datum::Bool(status(env).pause != ReplayPauseState::Off));
+    "pg_current_wal_lsn": current_wal_lsn;
+    "pg_current_wal_flush_lsn": current_wal_lsn;
+    "pg_current_wal_insert_lsn": current_wal_lsn;
+    "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(cluster_status(env).local_member.role == Role::Reader));
+    "pg_is_wal_replay_paused": |env, _, _| require_reader(env).map(|()| Datum::Bool(cluster_status(env).pause_state != ReplayPauseState::Off));
     "pg_get_wal_replay_pause_state": pause_state;
-    "pg_wal_replay_pause": |env, _, _| pause(env, true);
-    "pg_wal_replay_resume": |env, _, _| pause(env, false);
+    "pg_wal_replay_pause": |env, _, _| set_replay_paused(env, true);
+    "pg_wal_replay_resume": |env, _, _| set_replay_paused(env, false);
     "pg_last_wal_receive_lsn": |env, _, _| Ok(reader_lsn(env, |status| status.receiver.map(|at| at.received_lsn)));
     "pg_last_wal_replay_lsn": |env, _, _| Ok(reader_lsn(env, |_| None));
-    "pg_last_xact_replay_timestamp": |env, _, _| Ok(status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
+    "pg_last_xact_replay_timestamp": |env, _, _| Ok(cluster_status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
     "pg_promote": promote;
-    "pg_stat_get_wal_receiver": receiver;
-    "aurora_db_instance_identifier": |env, _, _| Ok(Datum::text(status(env).own.name()));
+    "pg_stat_get_wal_receiver": pg_stat_get_wal_receiver;
+    "aurora_db_instance_identifier": |env, _, _| Ok(Datum::text(cluster_status(env).local_member.name()));
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_wal_senders": senders;
+    "pg_stat_get_wal_senders": pg_stat_get_wal_senders;
     "aurora_replica_status": replica_status;
 };
 
@@ -37,12 +40,12 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// Returns the cluster's status. A server without readers is reported as a cluster with one member.
-fn status(env: &Env<'_>) -> ClusterStatus {
+fn cluster_status(env: &Env<'_>) -> ClusterStatus {
     let instance = &Session::from_tx(env.tx).instance;
     if let Some(cluster) = instance.cluster() {
         return cluster.status();
     }
-    let own = Member {
+    let local_member = Member {
         id: 1,
         pid: std::process::id(),
         port: env.tx.settings.int(Parameter::Port) as u16,
@@ -53,7 +56,7 @@ fn status(env: &Env<'_>) -> ClusterStatus {
         at_us: now_us(),
         ..Member::default()
     };
-    ClusterStatus { members: vec![own.clone()], own, ..ClusterStatus::default() }
+    ClusterStatus { members: vec![local_member.clone()], local_member, ..ClusterStatus::default() }
 }
 
 fn require_reader(env: &Env<'_>) -> PgResult<()> {
@@ -64,7 +67,7 @@ fn require_reader(env: &Env<'_>) -> PgResult<()> {
         .hint("Recovery control functions can only be executed during recovery."))
 }
 
-fn pause(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
+fn set_replay_paused(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
     require_reader(env)?;
     Session::from_tx(env.tx).instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
     Ok(Datum::Void)
@@ -72,14 +75,14 @@ fn pause(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
 
 fn pause_state(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     require_reader(env)?;
-    Ok(Datum::text(match status(env).pause {
+    Ok(Datum::text(match cluster_status(env).pause_state {
         ReplayPauseState::Off => "not paused",
         ReplayPauseState::Requested => "pause requested",
         ReplayPauseState::Paused => "paused",
     }))
 }
 
-fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn current_wal_lsn(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let session = Session::from_tx(env.tx);
     if session.in_recovery() {
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
@@ -91,9 +94,9 @@ fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Dat
 /// On a reader, returns the LSN given by `ahead`, or by default the LSN visible to snapshots. Returns NULL on other
 /// instances.
 fn reader_lsn(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
-    let status = status(env);
-    if status.own.role == Role::Reader {
-        Datum::Lsn(ahead(&status).unwrap_or(status.own.lsn))
+    let status = cluster_status(env);
+    if status.local_member.role == Role::Reader {
+        Datum::Lsn(ahead(&status).unwrap_or(status.local_member.lsn))
     } else {
         Datum::Null
     }
@@ -114,13 +117,13 @@ fn promote(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     ))
 }
 
-pub(crate) fn record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
-    let desc = columns(&fields.each_ref().map(|(name, type_oid, _)| (*name, *type_oid)));
-    row(&desc, fields.map(|(_, _, value)| value).into())
+pub(crate) fn make_record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
+    let desc = make_tuple_desc(&fields.each_ref().map(|(name, type_oid, _)| (*name, *type_oid)));
+    make_row(&desc, fields.map(|(_, _, value)| value).into())
 }
 
-fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let status = status(env);
+fn pg_stat_get_wal_senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let status = cluster_status(env);
     let rows = status.members.iter().filter_map(|member| {
         let sender = status.senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
@@ -130,7 +133,7 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             days: 0,
             usecs: member.effective_lag_us() as i64,
         }));
-        Some(record([
+        Some(make_record([
             ("pid", INT4, Datum::Int4(member.pid as i32)),
             ("state", TEXT, Datum::text(if lsn.is_null() { "startup" } else { "streaming" })),
             ("sent_lsn", PG_LSN, Datum::Lsn(status.sent_lsn)),
@@ -145,16 +148,16 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.replied_us))),
         ]))
     });
-    Ok(all_rows(rows.chain(crate::replication::functions::senders(env)?).collect()))
+    Ok(rows_from_vec(rows.chain(crate::replication::functions::wal_sender_rows(env)?).collect()))
 }
 
 /// `pg_stat_get_wal_receiver`. A volume has a single timeline, and the stream has no slot or connection string.
-fn receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let status = status(env);
+fn pg_stat_get_wal_receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let status = cluster_status(env);
     let Some(receiver) = status.receiver else { return Ok(Datum::Null) };
     let writer = status.members.iter().find(|member| member.role == Role::Writer);
-    Ok(record([
-        ("pid", INT4, Datum::Int4(status.own.pid as i32)),
+    Ok(make_record([
+        ("pid", INT4, Datum::Int4(status.local_member.pid as i32)),
         ("status", TEXT, Datum::text("streaming")),
         ("receive_start_lsn", PG_LSN, Datum::Lsn(receiver.start_lsn)),
         ("receive_start_tli", INT4, Datum::Int4(1)),
@@ -173,14 +176,14 @@ fn receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 }
 
 fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let status = status(env);
+    let status = cluster_status(env);
     let rows = status.members.iter().filter(|member| member.role != Role::Starting).map(|member| {
         let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
         let (session_id, lag) = match member.role {
             Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
             _ => (member.run.to_string(), Datum::Float4(member.effective_lag_us() as f32 / 1000.0)),
         };
-        record([
+        make_record([
             ("server_id", TEXT, Datum::text(member.name())),
             ("session_id", TEXT, Datum::text(session_id)),
             ("durable_lsn", INT8, Datum::Int8(member.lsn as i64)),
@@ -198,5 +201,5 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
             ("cpu", FLOAT4, member.cpu_percent.map_or(Datum::Null, Datum::Float4)),
         ])
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }

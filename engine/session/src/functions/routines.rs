@@ -11,18 +11,18 @@ use redoubt_statement::env::StatementEnv;
 use std::fmt::Write;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_get_function_arguments": arguments;
+    "pg_get_function_arguments": pg_get_function_arguments;
     "pg_get_function_identity_arguments": identity_arguments;
-    "pg_get_function_result": result;
+    "pg_get_function_result": pg_get_function_result;
     "pg_get_function_arg_default": argument_default;
-    "pg_get_functiondef": definition;
+    "pg_get_functiondef": pg_get_functiondef;
     "pg_get_function_sqlbody": sql_body;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn arguments(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_function_arguments(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.proc_by_oid(args[0].as_oid()?)? {
         Some(row) => Ok(Datum::text(argument_list(env, &row, ArgumentListKind::WithDefaults)?)),
         None => Ok(Datum::Null),
@@ -36,7 +36,7 @@ fn identity_arguments(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResul
     }
 }
 
-fn result(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_function_result(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.proc_by_oid(args[0].as_oid()?)?.filter(|row| row.prokind != 'p') {
         Some(row) => Ok(Datum::text(result_type(env, &row)?)),
         None => Ok(Datum::Null),
@@ -60,10 +60,10 @@ struct Argument<'a> {
     mode: char,
     name: Option<&'a str>,
     /// The argument's position among the input arguments, or `None` if it is output only.
-    input: Option<usize>,
+    input_position: Option<usize>,
 }
 
-fn arguments_of(row: &PgProc) -> Vec<Argument<'_>> {
+fn declared_arguments(row: &PgProc) -> Vec<Argument<'_>> {
     let types = row.proallargtypes.as_ref().unwrap_or(&row.proargtypes);
     let mut inputs = 0;
     types
@@ -73,15 +73,15 @@ fn arguments_of(row: &PgProc) -> Vec<Argument<'_>> {
             let mode = row.proargmodes.as_ref().and_then(|modes| modes.get(at)).copied().unwrap_or('i');
             let name = row.proargnames.as_ref().and_then(|names| names.get(at)).map(|name| &**name);
             let is_input = matches!(mode, 'i' | 'b' | 'v');
-            let input = is_input.then_some(inputs);
+            let input_position = is_input.then_some(inputs);
             inputs += usize::from(is_input);
-            Argument { type_oid: *type_oid, mode, name: name.filter(|name| !name.is_empty()), input }
+            Argument { type_oid: *type_oid, mode, name: name.filter(|name| !name.is_empty()), input_position }
         })
         .collect()
 }
 
 fn argument_list(env: &Env<'_>, row: &PgProc, shown: ArgumentListKind) -> PgResult<String> {
-    let all = arguments_of(row);
+    let all = declared_arguments(row);
     let defaults =
         if shown == ArgumentListKind::WithDefaults { default_texts(env, row)? } else { Vec::new() };
     let first_default = usize::try_from(row.pronargs).unwrap_or(0).saturating_sub(defaults.len());
@@ -120,9 +120,11 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: ArgumentListKind) -> PgResu
             text += &quote_identifier(name);
             text.push(' ');
         }
-        text += &env.catalog.format_type(argument.type_oid, None, env.path)?;
-        let default =
-            argument.input.and_then(|at| at.checked_sub(first_default)).and_then(|at| defaults.get(at));
+        text += &env.catalog.format_type(argument.type_oid, None, env.search_path)?;
+        let default = argument
+            .input_position
+            .and_then(|at| at.checked_sub(first_default))
+            .and_then(|at| defaults.get(at));
         if let Some(default) = default {
             write!(text, " DEFAULT {default}").expect("a String takes all writes");
         }
@@ -144,7 +146,8 @@ fn default_texts(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
     let defaults = redoubt_statement::stored_text::with_analyze_context(env.scope, |context| {
         analyze_parameter_defaults(row, context)
     })?;
-    let printer = || DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
+    let printer =
+        || DeparseContext { catalog: env.catalog, env, search_path: env.search_path, pretty: false };
     defaults.iter().map(|expr| deparse_expr(expr, None, printer())).collect()
 }
 
@@ -153,17 +156,17 @@ fn result_type(env: &Env<'_>, row: &PgProc) -> PgResult<String> {
     if row.proretset && table {
         return Ok(format!("TABLE({})", argument_list(env, row, ArgumentListKind::TableColumns)?));
     }
-    let name = env.catalog.format_type(row.prorettype, None, env.path)?;
+    let name = env.catalog.format_type(row.prorettype, None, env.search_path)?;
     Ok(if row.proretset { format!("SETOF {name}") } else { name })
 }
 
 fn argument_default(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = env.catalog.proc_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let number = args[1].as_int4()?;
-    let all = arguments_of(&row);
+    let all = declared_arguments(&row);
     let argument =
         usize::try_from(number).ok().and_then(|number| number.checked_sub(1)).and_then(|at| all.get(at));
-    let Some(input) = argument.and_then(|argument| argument.input) else { return Ok(Datum::Null) };
+    let Some(input) = argument.and_then(|argument| argument.input_position) else { return Ok(Datum::Null) };
     let defaults = default_texts(env, &row)?;
     let first = usize::try_from(row.pronargs).unwrap_or(0).saturating_sub(defaults.len());
     let found = input.checked_sub(first).and_then(|at| defaults.get(at));
@@ -179,15 +182,17 @@ fn deparse_sql_body(env: &Env<'_>, row: &PgProc) -> PgResult<Option<String>> {
     let body = redoubt_statement::stored_text::with_analyze_context(env.scope, |context| {
         RoutineBody::read(row, context)
     })?;
-    let context = DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
-    body.map(|body| context.routine_body(&body, Some(&redoubt_routines::routine::argument_names(row))))
-        .transpose()
+    let context = DeparseContext { catalog: env.catalog, env, search_path: env.search_path, pretty: false };
+    body.map(|body| {
+        context.deparse_routine_body(&body, Some(&redoubt_routines::routine::argument_names(row)))
+    })
+    .transpose()
 }
 
 const INTERNAL_LANGUAGE: Oid = 12;
 const C_LANGUAGE: Oid = 13;
 
-fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_get_functiondef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = env.catalog.proc_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     if row.prokind == 'a' {
         let message = format!("\"{}\" is an aggregate function", row.proname);
@@ -205,13 +210,13 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         writeln!(out, " RETURNS {}", result_type(env, &row)?).expect("a String takes all writes");
     }
     if let Some(types) = &row.protrftypes {
-        let names = types.iter().map(|oid| env.catalog.format_type(*oid, None, env.path));
+        let names = types.iter().map(|oid| env.catalog.format_type(*oid, None, env.search_path));
         out += &format!(" TRANSFORM FOR TYPE {}\n", names.collect::<PgResult<Vec<_>>>()?.join(", FOR TYPE "));
     }
     let language = env.catalog.language_by_oid(row.prolang)?;
     let language = language.map_or_else(|| "???".into(), |language| quote_identifier(&language.lanname));
     writeln!(out, " LANGUAGE {language}").expect("a String takes all writes");
-    let options = option_words(env, &row)?;
+    let options = non_default_options(env, &row)?;
     if !options.is_empty() {
         writeln!(out, " {}", options.join(" ")).expect("a String takes all writes");
     }
@@ -251,7 +256,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 }
 
 /// Returns the function's options that differ from the defaults of CREATE FUNCTION.
-fn option_words(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
+fn non_default_options(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
     let mut words: Vec<String> = Vec::new();
     let mut add = |word: &str| words.push(word.to_string());
     if row.prokind == 'w' {
@@ -287,7 +292,7 @@ fn option_words(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
         && let Some(support) = env.catalog.proc_by_oid(row.prosupport)?
     {
         let schema = env.catalog.namespace_by_oid(support.pronamespace)?;
-        let visible = env.path.contains(&support.pronamespace);
+        let visible = env.search_path.contains(&support.pronamespace);
         let schema = schema.as_ref().filter(|_| !visible).map(|schema| &*schema.nspname);
         add(&format!("SUPPORT {}", quote_qualified(schema, &support.proname)));
     }

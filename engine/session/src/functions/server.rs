@@ -3,12 +3,15 @@
 //! PostgreSQL's listings of things that Redoubt does not have (shared memory segments, memory contexts, SLRU caches,
 //! WAL files, relation files, named temporary files) are empty.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use crate::log::files::{self, Format};
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Inet, Oid, Rows, SnapshotValue, types};
-use redoubt_sql::keywords::{self, Category};
+use redoubt_sql::keywords::{self, KeywordCategory};
 use redoubt_statement::env::StatementEnv;
 use std::net::IpAddr;
 
@@ -21,17 +24,17 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "mxid_age": multixact_age;
     "pg_relation_filepath": |_, _, _| Ok(Datum::Null);
     "pg_numa_available": |_, _, _| Ok(Datum::Bool(false));
-    "pg_current_logfile": log_file;
-    "pg_current_logfile_1arg": log_file;
+    "pg_current_logfile": pg_current_logfile;
+    "pg_current_logfile_1arg": pg_current_logfile;
     "pg_rotate_logfile": rotate_log_file;
     "pg_rotate_logfile_v2": rotate_log_file;
     "pg_collation_actual_version": collation_version;
-    "pg_database_collation_actual_version": database_version;
+    "pg_database_collation_actual_version": database_collation_version;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_config": configuration;
-    "pg_get_keywords": key_words;
+    "pg_config": pg_config;
+    "pg_get_keywords": pg_get_keywords;
     "pg_get_shmem_allocations": no_rows;
     "pg_get_backend_memory_contexts": no_rows;
     "pg_get_shmem_allocations_numa": no_rows;
@@ -56,7 +59,7 @@ type Context<'a> = CallContext<'a>;
 /// Converts a host address to an `inet` value.
 pub(super) fn host_to_inet(address: IpAddr) -> Datum {
     let mut bytes = [0; 16];
-    let (is_v6, bits) = match address.to_canonical() {
+    let (is_v6, mask_bits) = match address.to_canonical() {
         IpAddr::V4(address) => {
             bytes[..4].copy_from_slice(&address.octets());
             (false, 32)
@@ -66,7 +69,7 @@ pub(super) fn host_to_inet(address: IpAddr) -> Datum {
             (true, 128)
         }
     };
-    Datum::Inet(Inet { is_v6, bits, address: bytes })
+    Datum::Inet(Inet { is_v6, mask_bits, address: bytes })
 }
 
 /// Returns the client's address. Like the other three address and port functions, it returns NULL for a Unix-domain
@@ -91,13 +94,13 @@ fn server_port(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 fn current_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let snapshot = &env.scope.snapshot;
     let own = env.tx.txn().top_xid();
-    let others = snapshot.in_progress().into_iter().filter(|xid| Some(*xid) != own);
-    let in_progress: Vec<u64> = others.map(|xid| xid.get()).collect();
+    let others = snapshot.in_progress_xids().into_iter().filter(|xid| Some(*xid) != own);
+    let in_progress_xids: Vec<u64> = others.map(|xid| xid.get()).collect();
     // The snapshot's own xmin depends on when old transactions are cleaned up. Report the oldest running XID, as
     // PostgreSQL does.
     let xmax = snapshot.xmax().get();
-    let xmin = in_progress.iter().copied().chain(own.map(|xid| xid.get())).fold(xmax, u64::min);
-    Ok(Datum::text(SnapshotValue { xmin, xmax, in_progress }.to_text()))
+    let xmin = in_progress_xids.iter().copied().chain(own.map(|xid| xid.get())).fold(xmax, u64::min);
+    Ok(Datum::text(SnapshotValue { xmin, xmax, in_progress_xids }.to_text()))
 }
 
 /// `mxid_age`. Redoubt shares row locks without multixacts, so none is ever created and the next multixact ID is
@@ -111,7 +114,7 @@ fn multixact_age(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 
 /// `pg_current_logfile`: returns the current log file of the requested format, or NULL if the server only logs to
 /// standard error.
-fn log_file(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_current_logfile(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args.first().filter(|name| !name.is_null()).map(Datum::as_str).transpose()?;
     let is_meant = |format: &Format| name.is_none_or(|name| name == format.name());
     if !Format::ALL.iter().any(is_meant) {
@@ -119,7 +122,11 @@ fn log_file(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message)
             .hint("The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\"."));
     }
-    Ok(Format::ALL.into_iter().filter(is_meant).find_map(files::current).map_or(Datum::Null, Datum::text))
+    Ok(Format::ALL
+        .into_iter()
+        .filter(is_meant)
+        .find_map(files::current_file_path)
+        .map_or(Datum::Null, Datum::text))
 }
 
 fn rotate_log_file(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -135,7 +142,7 @@ fn collation_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     Ok(env.catalog.collation(args[0].as_oid()?)?.version().map_or(Datum::Null, Datum::Text))
 }
 
-fn database_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn database_collation_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("database with OID {oid} does not exist"));
     Ok(env
@@ -148,32 +155,32 @@ fn database_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
 }
 
 /// `pg_config`: returns the directory and the version of this program.
-fn configuration(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[("name", types::TEXT), ("setting", types::TEXT)]);
+fn pg_config(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[("name", types::TEXT), ("setting", types::TEXT)]);
     let program = std::env::current_exe().ok();
     let directory = program.as_deref().and_then(|program| program.parent());
     let directory = directory.map(|directory| ("BINDIR", directory.display().to_string()));
     let version = ("VERSION", product_name());
     let rows = directory.into_iter().chain([version]);
-    Ok(all_rows(
-        rows.map(|(name, setting)| row(&desc, vec![Datum::text(name), Datum::text(setting)])).collect(),
+    Ok(rows_from_vec(
+        rows.map(|(name, setting)| make_row(&desc, vec![Datum::text(name), Datum::text(setting)])).collect(),
     ))
 }
 
-fn key_words(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+fn pg_get_keywords(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[
         ("word", types::TEXT),
         ("catcode", types::CHAR),
         ("barelabel", types::BOOL),
         ("catdesc", types::TEXT),
         ("baredesc", types::TEXT),
     ]);
-    Ok(Box::new(keywords::all().map(move |(word, category, bare)| {
+    Ok(Box::new(keywords::all_keywords().map(move |(word, category, bare)| {
         let (letter, meaning) = match category {
-            Category::Unreserved => (b'U', "unreserved"),
-            Category::ColumnName => (b'C', "unreserved (cannot be function or type name)"),
-            Category::TypeOrFunction => (b'T', "reserved (can be function or type name)"),
-            Category::Reserved => (b'R', "reserved"),
+            KeywordCategory::Unreserved => (b'U', "unreserved"),
+            KeywordCategory::ColumnName => (b'C', "unreserved (cannot be function or type name)"),
+            KeywordCategory::TypeOrFunction => (b'T', "reserved (can be function or type name)"),
+            KeywordCategory::Reserved => (b'R', "reserved"),
         };
         let label = if bare { "can be bare label" } else { "requires AS" };
         let fields = vec![
@@ -183,7 +190,7 @@ fn key_words(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             Datum::text(meaning),
             Datum::text(label),
         ];
-        Ok(row(&desc, fields))
+        Ok(make_row(&desc, fields))
     })))
 }
 
@@ -192,9 +199,9 @@ fn no_rows(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
 }
 
 fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
-    const GLOBAL: Oid = 1664;
+    const GLOBAL_TABLESPACE_OID: Oid = 1664;
     let tablespace = args[0].as_oid()?;
-    if tablespace == GLOBAL {
+    if tablespace == GLOBAL_TABLESPACE_OID {
         let message = "global tablespace never has databases";
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     }
@@ -205,6 +212,6 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
 
 /// Returns the first part of the `version()` string.
 pub(super) fn product_name() -> String {
-    let release = redoubt_version::PostgresVersion::current().release();
+    let release = redoubt_version::PostgresVersion::current().version_string();
     format!("PostgreSQL {release} (Redoubt {})", env!("CARGO_PKG_VERSION"))
 }

@@ -1,7 +1,7 @@
 //! Functions that read files on the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and related
 //! functions.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, record, session_functions, session_sets};
+use super::{FunctionTable, SetFunctionTable, make_record, rows_from_vec, session_functions, session_sets};
 use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
@@ -25,17 +25,17 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_read_file_off_len_missing": read_text;
     "pg_read_binary_file_all_missing": read_bytes;
     "pg_read_binary_file_off_len_missing": read_bytes;
-    "pg_stat_file": stat;
-    "pg_stat_file_1arg": stat;
+    "pg_stat_file": pg_stat_file;
+    "pg_stat_file_1arg": pg_stat_file;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_ls_dir": list;
-    "pg_ls_dir_1arg": list;
-    "pg_ls_logdir": list_logs;
+    "pg_ls_dir": pg_ls_dir;
+    "pg_ls_dir_1arg": pg_ls_dir;
+    "pg_ls_logdir": pg_ls_logdir;
 };
 
-const READ_SERVER_FILES: Oid = 4569;
+const ROLE_PG_READ_SERVER_FILES: Oid = 4569;
 const MAX_VALUE_BYTES: usize = (1 << 30) - 5;
 const CHUNK_BYTES: u64 = 1 << 20;
 
@@ -54,7 +54,7 @@ fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
     let is_inside = given.components().all(|part| part != Component::ParentDir)
         && (given.is_relative()
             || [data, log_directory(env)].iter().any(|top| top.is_absolute() && given.starts_with(top)));
-    if is_inside || env.catalog.has_privileges_of(env.session_info.user_oid(), READ_SERVER_FILES)? {
+    if is_inside || env.catalog.has_privileges_of(env.session_info.user_oid(), ROLE_PG_READ_SERVER_FILES)? {
         return Ok(path);
     }
     let message = if given.is_absolute() {
@@ -73,8 +73,8 @@ fn apply_missing_ok<T>(result: io::Result<T>, missing_ok: Option<&Datum>, what: 
 }
 
 fn timestamp_from_unix(unix_s: i64) -> Datum {
-    const YEAR_2000_S: i64 = 946_684_800;
-    Datum::TimestampTz(unix_s.saturating_sub(YEAR_2000_S).saturating_mul(1_000_000))
+    const POSTGRES_EPOCH_UNIX_S: i64 = 946_684_800;
+    Datum::TimestampTz(unix_s.saturating_sub(POSTGRES_EPOCH_UNIX_S).saturating_mul(1_000_000))
 }
 
 fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -110,7 +110,7 @@ fn read_text(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResu
 
 /// `pg_read_file_old`. It checks for a superuser itself, because every role has EXECUTE on it.
 fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    if !env.session_info.superuser() {
+    if !env.session_info.is_superuser() {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             "must be superuser to read files with adminpack 1.0",
@@ -119,7 +119,7 @@ fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datu
     read_text(env, context, args)
 }
 
-fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_stat_file(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
     let found = apply_missing_ok(
         fs::metadata(permitted_path(env, name)?),
@@ -127,7 +127,7 @@ fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         &format!("stat file \"{name}\""),
     )?;
     Ok(found.map_or(Datum::Null, |file| {
-        record([
+        make_record([
             ("size", INT8, Datum::Int8(file.len().cast_signed())),
             ("access", TIMESTAMPTZ, timestamp_from_unix(file.atime())),
             ("modification", TIMESTAMPTZ, timestamp_from_unix(file.mtime())),
@@ -138,37 +138,41 @@ fn stat(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }))
 }
 
-fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+fn file_names_in_directory(directory: &Path) -> io::Result<Vec<String>> {
     fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn pg_ls_dir(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let name = args[0].as_str()?;
     let mut names = apply_missing_ok(
-        names_in(&permitted_path(env, name)?),
+        file_names_in_directory(&permitted_path(env, name)?),
         args.get(1),
         &format!("open directory \"{name}\""),
     )?;
     if let (Some(names), Some(Datum::Bool(true))) = (&mut names, args.get(2)) {
         names.extend([".", ".."].map(String::from));
     }
-    Ok(all_rows(names.into_iter().flatten().map(Datum::text).collect()))
+    Ok(rows_from_vec(names.into_iter().flatten().map(Datum::text).collect()))
 }
 
 /// `pg_ls_logdir`. Only this instance's `logging_collector` files are listed.
-fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_ls_logdir(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let directory = log_directory(env);
-    let names = apply_missing_ok(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;
+    let names = apply_missing_ok(
+        file_names_in_directory(&directory),
+        Some(&Datum::Bool(true)),
+        "open the log directory",
+    )?;
     let prefix = crate::log::files::name_prefix(&env.tx.settings.borrow());
     let names =
         names.into_iter().flatten().filter(|name| !name.starts_with('.') && name.starts_with(&prefix));
     let rows = names.filter_map(|name| {
         let file = fs::metadata(directory.join(&name)).ok().filter(fs::Metadata::is_file)?;
-        Some(record([
+        Some(make_record([
             ("name", TEXT, Datum::text(name)),
             ("size", INT8, Datum::Int8(file.len().cast_signed())),
             ("modification", TIMESTAMPTZ, timestamp_from_unix(file.mtime())),
         ]))
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }

@@ -1,11 +1,11 @@
 //! Functions that report and format storage sizes: `pg_relation_size` and related functions, and `pg_size_pretty`.
 
 use super::{FunctionTable, session_functions};
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_version::Behavior;
 
 use redoubt_catalog::rows::PgClass;
-use redoubt_catalog::{Relation, database_pages, has_storage};
+use redoubt_catalog::{Relation, database_page_count, has_storage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, builtin, io, types};
@@ -36,12 +36,12 @@ type Context<'a> = CallContext<'a>;
 const PAGE_BYTES: i64 = 8192;
 
 /// Returns the number of pages in a relation's main fork. A view has none.
-fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
+fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
         return env
             .catalog
             .owner_of_toast(relation)?
-            .map_or(Ok(0), |table| Ok(env.scope.overflow_blocks_of(&table)?.into()));
+            .map_or(Ok(0), |table| Ok(env.scope.overflow_block_count(&table)?.into()));
     }
     if !relation.has_storage() {
         return Ok(0);
@@ -52,24 +52,25 @@ fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
             None => Ok(0),
         };
     }
-    Ok(i64::from(env.scope.blocks_of(relation)?))
+    Ok(i64::from(env.scope.table_block_count(relation)?))
 }
 
 /// Returns the number of pages of a relation, including its TOASTed values.
 fn pages_with_toast(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
-    let long = if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_blocks_of(relation)? } else { 0 };
-    Ok(main_pages(env, relation)? + i64::from(long))
+    let long =
+        if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_block_count(relation)? } else { 0 };
+    Ok(main_fork_pages(env, relation)? + i64::from(long))
 }
 
-fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<Arc<Relation>>> {
+fn relation_argument(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<Arc<Relation>>> {
     env.catalog.relation_by_oid(args[0].as_oid()?)
 }
 
 fn relation_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let fork = args[1].as_str()?;
-    let Some(relation) = relation(env, args)? else { return Ok(Datum::Null) };
+    let Some(relation) = relation_argument(env, args)? else { return Ok(Datum::Null) };
     match fork {
-        "main" => Ok(Datum::Int8(main_pages(env, &relation)? * PAGE_BYTES)),
+        "main" => Ok(Datum::Int8(main_fork_pages(env, &relation)? * PAGE_BYTES)),
         // Free space and visibility are stored in the main fork's own pages, and no relation is unlogged.
         "fsm" | "vm" | "init" => Ok(Datum::Int8(0)),
         _ => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "invalid fork name")
@@ -78,7 +79,7 @@ fn relation_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 }
 
 fn table_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    match relation(env, args)? {
+    match relation_argument(env, args)? {
         Some(relation) => Ok(Datum::Int8(pages_with_toast(env, &relation)? * PAGE_BYTES)),
         None => Ok(Datum::Null),
     }
@@ -86,21 +87,21 @@ fn table_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 
 fn index_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     let mut sum = 0;
-    for index in env.catalog.indexes_of(relation)? {
-        sum += main_pages(env, &*env.scope.relation(index.oid)?)?;
+    for index in env.catalog.relation_indexes(relation)? {
+        sum += main_fork_pages(env, &*env.scope.relation(index.oid)?)?;
     }
     Ok(sum)
 }
 
 fn indexes_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    match relation(env, args)? {
+    match relation_argument(env, args)? {
         Some(relation) => Ok(Datum::Int8(index_pages(env, &relation)? * PAGE_BYTES)),
         None => Ok(Datum::Null),
     }
 }
 
 fn total_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    match relation(env, args)? {
+    match relation_argument(env, args)? {
         Some(relation) => {
             Ok(Datum::Int8((pages_with_toast(env, &relation)? + index_pages(env, &relation)?) * PAGE_BYTES))
         }
@@ -129,21 +130,25 @@ fn database_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRe
 
 /// Returns the total size of a database's relations, excluding shared catalogs.
 fn database_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
-    const READ_ALL_STATS: Oid = 3375;
+    const ROLE_PG_READ_ALL_STATS: Oid = 3375;
     if oid != env.session_info.database
         && let Some(row) = env.catalog.database_by_oid(oid)?
     {
         let acl = row.datacl.as_ref();
-        let held =
-            env.catalog.privileges(env.session_info.user_oid(), AclObject::Database, row.datdba, acl)?;
+        let held = env.catalog.privileges_on_object(
+            env.session_info.user_oid(),
+            AclObjectKind::Database,
+            row.datdba,
+            acl,
+        )?;
         if !held.contains(Privileges::CONNECT)
-            && !env.catalog.has_privileges_of(env.session_info.user_oid(), READ_ALL_STATS)?
+            && !env.catalog.has_privileges_of(env.session_info.user_oid(), ROLE_PG_READ_ALL_STATS)?
         {
             let message = format!("permission denied for database {}", row.datname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
     }
-    Ok(Datum::Int8(database_pages(env.scope.store(), oid)? * PAGE_BYTES))
+    Ok(Datum::Int8(database_page_count(env.scope.store(), oid)? * PAGE_BYTES))
 }
 
 fn sum_sizes(env: &Env<'_>, wanted: impl Fn(&PgClass) -> bool) -> PgResult<i64> {
@@ -180,7 +185,7 @@ fn tablespace_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
 
 /// Returns the size of a tablespace, counting only the current database's relations.
 fn tablespace_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
-    sum_sizes(env, in_tablespace(env, oid)?).map(Datum::Int8)
+    sum_sizes(env, tablespace_filter(env, oid)?).map(Datum::Int8)
 }
 
 /// Returns an empty location. Tablespaces are only names, since all data is in one volume.
@@ -194,11 +199,13 @@ fn tablespace_location(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
 }
 
 fn relation_filenode(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(relation(env, args)?.and_then(|relation| filenode_of(&relation.class)).map_or(Datum::Null, Datum::Oid))
+    Ok(relation_argument(env, args)?
+        .and_then(|relation| filenode_of(&relation.class))
+        .map_or(Datum::Null, Datum::Oid))
 }
 
 fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (is_there, node) = (in_tablespace(env, args[0].as_oid()?)?, args[1].as_oid()?);
+    let (is_there, node) = (tablespace_filter(env, args[0].as_oid()?)?, args[1].as_oid()?);
     let found = env
         .catalog
         .scan::<PgClass>()?
@@ -216,7 +223,7 @@ fn filenode_of(class: &PgClass) -> Option<Oid> {
     })
 }
 
-fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -> bool + use<>> {
+fn tablespace_filter(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -> bool + use<>> {
     let is_default = env
         .catalog
         .database_by_oid(env.session_info.database)?
@@ -225,9 +232,10 @@ fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -
 }
 
 /// The units of `pg_size_pretty`, each with the base-2 logarithm of its size in bytes.
-const UNITS: [(&str, u32); 6] = [("bytes", 0), ("kB", 10), ("MB", 20), ("GB", 30), ("TB", 40), ("PB", 50)];
+const SIZE_UNITS: [(&str, u32); 6] =
+    [("bytes", 0), ("kB", 10), ("MB", 20), ("GB", 30), ("TB", 40), ("PB", 50)];
 /// The number at which `pg_size_pretty` switches to the next larger unit.
-const PRETTY_LIMIT: i128 = 10 * 1024;
+const NEXT_UNIT_THRESHOLD: i128 = 10 * 1024;
 
 fn size_pretty(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(format_size(i128::from(args[0].as_int8()?))))
@@ -235,13 +243,13 @@ fn size_pretty(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
 
 /// Formats a size with a unit. It rounds half away from zero, one unit at a time, as dbsize.c does.
 fn format_size(size: i128) -> String {
-    if size.abs() < PRETTY_LIMIT {
+    if size.abs() < NEXT_UNIT_THRESHOLD {
         return format!("{size} bytes");
     }
     // From here on, `size` is twice the size in the current unit, so that halves are exact.
     let mut size = size / (1 << 9);
-    for (at, (unit, _)) in UNITS.iter().enumerate().skip(1) {
-        if at == UNITS.len() - 1 || size.abs() < 2 * PRETTY_LIMIT - 1 {
+    for (at, (unit, _)) in SIZE_UNITS.iter().enumerate().skip(1) {
+        if at == SIZE_UNITS.len() - 1 || size.abs() < 2 * NEXT_UNIT_THRESHOLD - 1 {
             let rounded = (size + size.signum()) / 2;
             return format!("{rounded} {unit}");
         }
@@ -256,7 +264,7 @@ fn size_pretty_numeric(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     let whole = text.split('.').next().unwrap_or_default();
     match whole.parse::<i128>() {
         // Below the limit for bytes, the fraction is shown unchanged.
-        Ok(number) if number.abs() < PRETTY_LIMIT => Ok(Datum::text(format!("{text} bytes"))),
+        Ok(number) if number.abs() < NEXT_UNIT_THRESHOLD => Ok(Datum::text(format!("{text} bytes"))),
         Ok(number) => Ok(Datum::text(format_size(number))),
         Err(_) => Err(PgError::unsupported("pg_size_pretty of so large a number")),
     }

@@ -1,10 +1,13 @@
 //! The functions of the cumulative statistics system. Counters of events that cannot occur in Redoubt (checkpoints,
 //! page writes) are 0, and values that are not tracked are NULL.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
-use crate::instance::statistics::{Total, Totals};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
+use crate::instance::statistics::{CumulativeStatistics, ResettableUsage};
 use crate::session::Session;
-use redoubt_buffer::{Count, Fork, RelKey, RelationReadStats};
+use redoubt_buffer::{Fork, RelKey, RelationReadStats, UsageCounter};
 use redoubt_catalog::rows::{PgClass, PgSubscription};
 use redoubt_commands::vacuum::import;
 use redoubt_error::{PgError, PgResult, code};
@@ -21,81 +24,81 @@ macro_rules! answers {
     };
 }
 
-pub(super) const COUNTERS: FunctionTable = session_functions! {
-    "pg_stat_get_numscans": |env, _, args| sum_read_counters(env, args, &[Count::Scans]);
-    "pg_stat_get_tuples_returned": |env, _, args| sum_read_counters(env, args, &[Count::Returned]);
-    "pg_stat_get_tuples_fetched": |env, _, args| sum_read_counters(env, args, &[Count::Fetched]);
-    "pg_stat_get_xact_numscans": |env, _, args| Ok(number(xact_scans(env, args)?.scans));
-    "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(number(xact_scans(env, args)?.returned));
-    "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(number(xact_scans(env, args)?.fetched));
-    "pg_stat_get_blocks_hit": |env, _, args| sum_read_counters(env, args, &[Count::BlocksHit]);
-    "pg_stat_get_blocks_fetched": |env, _, args| sum_read_counters(env, args, &[Count::BlocksHit, Count::BlocksRead]);
-    "pg_stat_get_tuples_inserted": |env, _, args| Ok(number(table_counters(env, args)?.total.inserted));
-    "pg_stat_get_xact_tuples_inserted": |env, _, args| Ok(number(xact_changes(env, args)?.inserted));
-    "pg_stat_get_tuples_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.updated));
-    "pg_stat_get_xact_tuples_updated": |env, _, args| Ok(number(xact_changes(env, args)?.updated));
-    "pg_stat_get_tuples_hot_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.hot_updated));
-    "pg_stat_get_xact_tuples_hot_updated": |env, _, args| Ok(number(xact_changes(env, args)?.hot_updated));
-    "pg_stat_get_tuples_deleted": |env, _, args| Ok(number(table_counters(env, args)?.total.deleted));
-    "pg_stat_get_xact_tuples_deleted": |env, _, args| Ok(number(xact_changes(env, args)?.deleted));
-    "pg_stat_get_live_tuples": |env, _, args| Ok(Datum::Int8(table_counters(env, args)?.live.max(0)));
-    "pg_stat_get_dead_tuples": |env, _, args| Ok(number(table_counters(env, args)?.dead));
-    "pg_stat_get_mod_since_analyze": |env, _, args| Ok(number(table_counters(env, args)?.changed_since_analyze));
-    "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(number(table_counters(env, args)?.inserted_since_vacuum));
-    "pg_stat_get_vacuum_count": |env, _, args| Ok(number(table_counters(env, args)?.vacuums[0].count));
-    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[0].last_us));
-    "pg_stat_get_autovacuum_count": |env, _, args| Ok(number(table_counters(env, args)?.vacuums[1].count));
-    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[1].last_us));
-    "pg_stat_get_analyze_count": |env, _, args| Ok(number(table_counters(env, args)?.analyzes[0].count));
-    "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[0].last_us));
-    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(number(table_counters(env, args)?.analyzes[1].count));
-    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[1].last_us));
-    "pg_stat_get_db_xact_commit": |env, _, args| sum_database_counters(env, args, &[Count::Commits]).map(number);
-    "pg_stat_get_db_xact_rollback": |env, _, args| sum_database_counters(env, args, &[Count::Rollbacks]).map(number);
-    "pg_stat_get_db_blocks_hit": |env, _, args| sum_database_counters(env, args, &[Count::BlocksHit]).map(number);
-    "pg_stat_get_db_blocks_fetched": |env, _, args| sum_database_counters(env, args, &[Count::BlocksHit, Count::BlocksRead]).map(number);
-    "pg_stat_get_db_tuples_returned": |env, _, args| sum_database_counters(env, args, &[Count::Returned]).map(number);
-    "pg_stat_get_db_tuples_fetched": |env, _, args| sum_database_counters(env, args, &[Count::Fetched]).map(number);
-    "pg_stat_get_db_tuples_inserted": |env, _, args| sum_database_counters(env, args, &[Count::Inserted]).map(number);
-    "pg_stat_get_db_tuples_updated": |env, _, args| sum_database_counters(env, args, &[Count::Updated]).map(number);
-    "pg_stat_get_db_tuples_deleted": |env, _, args| sum_database_counters(env, args, &[Count::Deleted]).map(number);
-    "pg_stat_get_db_temp_files": |env, _, args| sum_database_counters(env, args, &[Count::TempFiles]).map(number);
-    "pg_stat_get_db_temp_bytes": |env, _, args| sum_database_counters(env, args, &[Count::TempWrittenBytes]).map(number);
-    "pg_stat_get_db_deadlocks": |env, _, args| sum_database_counters(env, args, &[Count::Deadlocks]).map(number);
-    "pg_stat_get_db_sessions": |env, _, args| sum_database_counters(env, args, &[Count::Sessions]).map(number);
-    "pg_stat_get_db_sessions_abandoned": |env, _, args| sum_database_counters(env, args, &[Count::SessionsAbandoned]).map(number);
-    "pg_stat_get_db_sessions_fatal": |env, _, args| sum_database_counters(env, args, &[Count::SessionsFatal]).map(number);
-    "pg_stat_get_db_sessions_killed": |env, _, args| sum_database_counters(env, args, &[Count::SessionsKilled]).map(number);
-    "pg_stat_get_db_session_time": |env, _, args| sum_database_counters(env, args, &[Count::SessionUs]).map(milliseconds);
-    "pg_stat_get_db_active_time": |env, _, args| sum_database_counters(env, args, &[Count::ActiveUs]).map(milliseconds);
-    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| sum_database_counters(env, args, &[Count::IdleInTransactionUs]).map(milliseconds);
-    "pg_stat_get_db_blk_read_time": |env, _, args| sum_database_counters(env, args, &[Count::BlockReadUs]).map(milliseconds);
-    "pg_stat_get_db_conflict_lock": |env, _, args| sum_database_counters(env, args, &[Count::LockConflicts]).map(number);
-    "pg_stat_get_db_conflict_snapshot": |env, _, args| sum_database_counters(env, args, &[Count::SnapshotConflicts]).map(number);
-    "pg_stat_get_db_conflict_all": |env, _, args| sum_database_counters(env, args, &[Count::LockConflicts, Count::SnapshotConflicts]).map(number);
+pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
+    "pg_stat_get_numscans": |env, _, args| sum_read_counters(env, args, &[UsageCounter::Scans]);
+    "pg_stat_get_tuples_returned": |env, _, args| sum_read_counters(env, args, &[UsageCounter::RowsReturned]);
+    "pg_stat_get_tuples_fetched": |env, _, args| sum_read_counters(env, args, &[UsageCounter::RowsFetched]);
+    "pg_stat_get_xact_numscans": |env, _, args| Ok(count_datum(xact_scans(env, args)?.scans));
+    "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(count_datum(xact_scans(env, args)?.tuples_returned));
+    "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(count_datum(xact_scans(env, args)?.tuples_fetched));
+    "pg_stat_get_blocks_hit": |env, _, args| sum_read_counters(env, args, &[UsageCounter::BlocksHit]);
+    "pg_stat_get_blocks_fetched": |env, _, args| sum_read_counters(env, args, &[UsageCounter::BlocksHit, UsageCounter::BlocksRead]);
+    "pg_stat_get_tuples_inserted": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.inserted));
+    "pg_stat_get_xact_tuples_inserted": |env, _, args| Ok(count_datum(xact_changes(env, args)?.inserted));
+    "pg_stat_get_tuples_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.updated));
+    "pg_stat_get_xact_tuples_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.updated));
+    "pg_stat_get_tuples_hot_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.hot_updated));
+    "pg_stat_get_xact_tuples_hot_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.hot_updated));
+    "pg_stat_get_tuples_deleted": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.deleted));
+    "pg_stat_get_xact_tuples_deleted": |env, _, args| Ok(count_datum(xact_changes(env, args)?.deleted));
+    "pg_stat_get_live_tuples": |env, _, args| Ok(Datum::Int8(table_counters(env, args)?.live_rows.max(0)));
+    "pg_stat_get_dead_tuples": |env, _, args| Ok(count_datum(table_counters(env, args)?.dead_rows));
+    "pg_stat_get_mod_since_analyze": |env, _, args| Ok(count_datum(table_counters(env, args)?.changed_since_analyze));
+    "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(count_datum(table_counters(env, args)?.inserted_since_vacuum));
+    "pg_stat_get_vacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.vacuums[0].count));
+    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[0].last_run_at_us));
+    "pg_stat_get_autovacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.vacuums[1].count));
+    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[1].last_run_at_us));
+    "pg_stat_get_analyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.analyzes[0].count));
+    "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[0].last_run_at_us));
+    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.analyzes[1].count));
+    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[1].last_run_at_us));
+    "pg_stat_get_db_xact_commit": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Commits]).map(count_datum);
+    "pg_stat_get_db_xact_rollback": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Rollbacks]).map(count_datum);
+    "pg_stat_get_db_blocks_hit": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlocksHit]).map(count_datum);
+    "pg_stat_get_db_blocks_fetched": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlocksHit, UsageCounter::BlocksRead]).map(count_datum);
+    "pg_stat_get_db_tuples_returned": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsReturned]).map(count_datum);
+    "pg_stat_get_db_tuples_fetched": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsFetched]).map(count_datum);
+    "pg_stat_get_db_tuples_inserted": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsInserted]).map(count_datum);
+    "pg_stat_get_db_tuples_updated": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsUpdated]).map(count_datum);
+    "pg_stat_get_db_tuples_deleted": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsDeleted]).map(count_datum);
+    "pg_stat_get_db_temp_files": |env, _, args| sum_database_counters(env, args, &[UsageCounter::TempFiles]).map(count_datum);
+    "pg_stat_get_db_temp_bytes": |env, _, args| sum_database_counters(env, args, &[UsageCounter::TempWrittenBytes]).map(count_datum);
+    "pg_stat_get_db_deadlocks": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Deadlocks]).map(count_datum);
+    "pg_stat_get_db_sessions": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Sessions]).map(count_datum);
+    "pg_stat_get_db_sessions_abandoned": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsAbandoned]).map(count_datum);
+    "pg_stat_get_db_sessions_fatal": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsFatal]).map(count_datum);
+    "pg_stat_get_db_sessions_killed": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsKilled]).map(count_datum);
+    "pg_stat_get_db_session_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionUs]).map(milliseconds_datum);
+    "pg_stat_get_db_active_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::ActiveUs]).map(milliseconds_datum);
+    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::IdleInTransactionUs]).map(milliseconds_datum);
+    "pg_stat_get_db_blk_read_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlockReadUs]).map(milliseconds_datum);
+    "pg_stat_get_db_conflict_lock": |env, _, args| sum_database_counters(env, args, &[UsageCounter::LockConflicts]).map(count_datum);
+    "pg_stat_get_db_conflict_snapshot": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SnapshotConflicts]).map(count_datum);
+    "pg_stat_get_db_conflict_all": |env, _, args| sum_database_counters(env, args, &[UsageCounter::LockConflicts, UsageCounter::SnapshotConflicts]).map(count_datum);
     "pg_stat_get_db_stat_reset_time": database_reset_time;
-    "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::from_tx(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
+    "pg_stat_get_buf_alloc": |env, _, _| Ok(count_datum(Session::from_tx(env.tx).instance.totals().buffers.usage[UsageCounter::BlocksRead]));
     "pg_stat_get_bgwriter_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.buffers));
     "pg_stat_get_checkpointer_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.checkpointer));
-    "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_reads(env, args[0].as_oid()?, RelationReadStats::last_scan_us)?.flatten()));
-    "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(number(table_counters(env, args)?.total.new_page_updated));
-    "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(number(xact_changes(env, args)?.new_page_updated));
-    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.vacuums[0].spent_us));
-    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.vacuums[1].spent_us));
-    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.analyzes[0].spent_us));
-    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds(table_counters(env, args)?.analyzes[1].spent_us));
-    "pg_restore_relation_stats": import::restore_relation;
-    "pg_restore_attribute_stats": import::restore_attribute;
-    "pg_clear_relation_stats": import::clear_relation;
-    "pg_clear_attribute_stats": import::clear_attribute;
-    "pg_stat_get_function_calls": |env, _, args| function_statistic(env, args, |calls| number(calls.count));
-    "pg_stat_get_function_total_time": |env, _, args| function_statistic(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
-    "pg_stat_get_function_self_time": |env, _, args| function_statistic(env, args, |calls| milliseconds(calls.self_time.as_micros() as u64));
-    "pg_stat_get_xact_function_calls": |env, _, args| xact_function_statistic(env, args, |calls| number(calls.count));
-    "pg_stat_get_xact_function_total_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
-    "pg_stat_get_xact_function_self_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds(calls.self_time.as_micros() as u64));
+    "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_read_stats(env, args[0].as_oid()?, RelationReadStats::last_scan_us)?.flatten()));
+    "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.new_page_updated));
+    "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.new_page_updated));
+    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.vacuums[0].total_duration_us));
+    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.vacuums[1].total_duration_us));
+    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.analyzes[0].total_duration_us));
+    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.analyzes[1].total_duration_us));
+    "pg_restore_relation_stats": import::restore_relation_stats;
+    "pg_restore_attribute_stats": import::restore_attribute_stats;
+    "pg_clear_relation_stats": import::clear_relation_stats;
+    "pg_clear_attribute_stats": import::clear_attribute_stats;
+    "pg_stat_get_function_calls": |env, _, args| function_statistic(env, args, |calls| count_datum(calls.count));
+    "pg_stat_get_function_total_time": |env, _, args| function_statistic(env, args, |calls| milliseconds_datum(calls.total_time.as_micros() as u64));
+    "pg_stat_get_function_self_time": |env, _, args| function_statistic(env, args, |calls| milliseconds_datum(calls.self_time.as_micros() as u64));
+    "pg_stat_get_xact_function_calls": |env, _, args| xact_function_statistic(env, args, |calls| count_datum(calls.count));
+    "pg_stat_get_xact_function_total_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds_datum(calls.total_time.as_micros() as u64));
+    "pg_stat_get_xact_function_self_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds_datum(calls.self_time.as_micros() as u64));
     "pg_stat_have_stats": have_statistics;
-    "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_calls(env, Some(args[0].as_oid()?)));
+    "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_function_statistics(env, Some(args[0].as_oid()?)));
     "pg_stat_reset": reset_database;
     "pg_stat_reset_shared": reset_shared;
     "pg_stat_reset_single_table_counters": reset_one_relation;
@@ -103,7 +106,7 @@ pub(super) const COUNTERS: FunctionTable = session_functions! {
 
 #[rustfmt::skip]
 pub(super) const BUILTINS: FunctionTable = answers! {
-    zero:
+    always_zero:
         "pg_stat_get_db_conflict_tablespace", "pg_stat_get_db_conflict_bufferpin",
         "pg_stat_get_db_conflict_startup_deadlock", "pg_stat_get_bgwriter_timed_checkpoints",
         "pg_stat_get_bgwriter_requested_checkpoints", "pg_stat_get_bgwriter_buf_written_checkpoints",
@@ -114,10 +117,10 @@ pub(super) const BUILTINS: FunctionTable = answers! {
         "pg_stat_get_checkpointer_restartpoints_requested", "pg_stat_get_checkpointer_restartpoints_performed",
         "pg_stat_get_checkpointer_buffers_written", "pg_stat_get_checkpointer_slru_written",
         "pg_stat_get_db_parallel_workers_to_launch", "pg_stat_get_db_parallel_workers_launched";
-    zero_float:
+    always_zero_float:
         "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
         "pg_stat_get_checkpoint_sync_time", "pg_stat_get_checkpointer_write_time", "pg_stat_get_checkpointer_sync_time";
-    null:
+    always_null:
         "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
         "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
     no_op:
@@ -125,17 +128,17 @@ pub(super) const BUILTINS: FunctionTable = answers! {
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_recovery_prefetch": prefetch;
+    "pg_stat_get_recovery_prefetch": recovery_prefetch_statistics;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-pub(super) fn number(count: u64) -> Datum {
+pub(super) fn count_datum(count: u64) -> Datum {
     Datum::Int8(count.cast_signed())
 }
 
-pub(super) fn milliseconds(time_us: u64) -> Datum {
+pub(super) fn milliseconds_datum(time_us: u64) -> Datum {
     Datum::Float8(time_us as f64 / 1000.0)
 }
 
@@ -147,7 +150,7 @@ pub(super) fn timestamp_or_null(at_us: Option<i64>) -> Datum {
 fn table_counters(env: &Env<'_>, args: &[Datum]) -> PgResult<TableActivity> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
     Ok(table
-        .map(|table| env.session_info.shared.counters.get((table.database, table.oid)))
+        .map(|table| env.session_info.shared.table_counters.get((table.database, table.oid)))
         .unwrap_or_default())
 }
 
@@ -160,8 +163,8 @@ fn function_statistic(
     Ok(env
         .session_info
         .shared
-        .counters
-        .calls
+        .table_counters
+        .function_calls
         .lock()
         .get(&(env.session_info.database, function.oid))
         .map_or(Datum::Null, field))
@@ -183,8 +186,10 @@ fn xact_function_statistic(
         .map_or(Datum::Null, field))
 }
 
-fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
-    for ((database, function), calls) in env.session_info.shared.counters.calls.lock().iter_mut() {
+fn reset_function_statistics(env: &Env<'_>, only: Option<Oid>) -> Datum {
+    for ((database, function), calls) in
+        env.session_info.shared.table_counters.function_calls.lock().iter_mut()
+    {
         if *database == env.session_info.database && only.is_none_or(|only| only == *function) {
             *calls = FunctionCallStats::default();
         }
@@ -194,7 +199,9 @@ fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
 
 fn xact_changes(env: &Env<'_>, args: &[Datum]) -> PgResult<ChangeCounts> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
-    Ok(table.map(|table| env.tx.state.transaction_stats.borrow().changes_of(table.oid)).unwrap_or_default())
+    Ok(table
+        .map(|table| env.tx.state.transaction_stats.borrow().table_changes(table.oid))
+        .unwrap_or_default())
 }
 
 fn xact_scans(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::ScanCounts> {
@@ -206,7 +213,7 @@ fn xact_scans(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::ScanCount
 
 /// Calls `look` with a relation's read counters. Returns `None` if its storage has never been opened, and therefore
 /// never read.
-fn with_reads<T>(
+fn with_read_stats<T>(
     env: &Env<'_>,
     relation: Oid,
     look: impl FnOnce(&RelationReadStats) -> T,
@@ -218,21 +225,22 @@ fn with_reads<T>(
         other => other.filter(|relation| relation.has_storage()).map(|relation| RelKey::main(relation.node)),
     };
     let storage = key.and_then(|key| env.session_info.shared.engine.space().relation_if_open(key));
-    Ok(storage.map(|storage| look(&storage.reads)))
+    Ok(storage.map(|storage| look(&storage.read_stats)))
 }
 
-fn sum_read_counters(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<Datum> {
-    let sum =
-        with_reads(env, args[0].as_oid()?, |reads| counts.iter().map(|count| reads.total(*count)).sum())?;
-    Ok(number(sum.unwrap_or(0)))
+fn sum_read_counters(env: &Env<'_>, args: &[Datum], counts: &[UsageCounter]) -> PgResult<Datum> {
+    let sum = with_read_stats(env, args[0].as_oid()?, |reads| {
+        counts.iter().map(|count| reads.total(*count)).sum()
+    })?;
+    Ok(count_datum(sum.unwrap_or(0)))
 }
 
-fn sum_database_counters(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<u64> {
+fn sum_database_counters(env: &Env<'_>, args: &[Datum], counts: &[UsageCounter]) -> PgResult<u64> {
     let totals = Session::from_tx(env.tx).instance.totals();
     Ok(totals
         .databases
         .get(&args[0].as_oid()?)
-        .map_or(0, |total| counts.iter().map(|count| total.used[*count]).sum()))
+        .map_or(0, |total| counts.iter().map(|count| total.usage[*count]).sum()))
 }
 
 fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -246,7 +254,7 @@ fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
     ))
 }
 
-fn reset_time(env: &Env<'_>, of: fn(&Totals) -> Total) -> Datum {
+fn reset_time(env: &Env<'_>, of: fn(&CumulativeStatistics) -> ResettableUsage) -> Datum {
     let total = of(&Session::from_tx(env.tx).instance.totals());
     timestamp_or_null(super::io_statistics::with_default_reset_time(env, total).reset_us)
 }
@@ -270,7 +278,7 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
             database == env.session_info.database
                 && !function_statistic(env, &[Datum::Oid(object)], |_| Datum::Void)?.is_null()
         }
-        "replslot" => (object as usize) < Session::from_tx(env.tx).txns().slots().len(),
+        "replslot" => (object as usize) < Session::from_tx(env.tx).txns().replication_slots().len(),
         "subscription" => env.catalog.scan::<PgSubscription>()?.iter().any(|row| row.oid == object),
         _ => {
             return Err(PgError::new(
@@ -282,8 +290,8 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 }
 
 fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
-    env.session_info.shared.counters.remove((database, relation));
-    with_reads(env, relation, |reads| reads.copy_from(&RelationReadStats::default())).map(drop)
+    env.session_info.shared.table_counters.remove((database, relation));
+    with_read_stats(env, relation, |reads| reads.copy_from(&RelationReadStats::default())).map(drop)
 }
 
 /// Resets a relation's counters, and updates the reset time of its database, which is 0 for a shared catalog.
@@ -308,7 +316,7 @@ fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
         .entry(env.session_info.database)
         .or_default()
         .reset();
-    Ok(reset_calls(env, None))
+    Ok(reset_function_statistics(env, None))
 }
 
 fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -325,7 +333,7 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
     }
     // The archiver's counters are not reset, because `/metrics` also reports them.
     let mut totals = Session::from_tx(env.tx).instance.totals();
-    let Totals { wal, buffers, checkpointer, io, .. } = &mut *totals;
+    let CumulativeStatistics { wal, buffers, checkpointer, io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
         ("wal", wal),
         ("bgwriter", buffers),
@@ -335,15 +343,15 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
     Ok(Datum::Void)
 }
 
-fn zero(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn always_zero(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Int8(0))
 }
 
-fn zero_float(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn always_zero_float(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Float8(0.0))
 }
 
-fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn always_null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
@@ -353,8 +361,8 @@ fn no_op(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
-fn prefetch(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+fn recovery_prefetch_statistics(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = make_tuple_desc(&[
         ("stats_reset", types::TIMESTAMPTZ),
         ("prefetch", types::INT8),
         ("hit", types::INT8),
@@ -369,5 +377,5 @@ fn prefetch(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let mut fields = vec![Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us())];
     fields.extend(std::iter::repeat_n(Datum::Int8(0), 6));
     fields.extend(std::iter::repeat_n(Datum::Int4(0), 3));
-    Ok(all_rows(vec![row(&desc, fields)]))
+    Ok(rows_from_vec(vec![make_row(&desc, fields)]))
 }

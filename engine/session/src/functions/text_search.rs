@@ -1,12 +1,15 @@
 //! Text search functions that need the session, to read `default_text_search_config` or to run a query.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_catalog::regnames::split_name;
 use redoubt_catalog::rows::PgTsParser;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::text_search::{DEFAULT_PARSER, rewrite_by_rules};
-use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, set_returning, types};
-use redoubt_routines::routine::read_query;
+use redoubt_functions::text_search::{DEFAULT_PARSER_OID, rewrite_by_rules};
+use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, builtin_srf, types};
+use redoubt_routines::routine::run_read_only_query;
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
@@ -35,17 +38,17 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "ts_stat1": statistics;
-    "ts_stat2": statistics;
-    "ts_parse_byid": |env, context, args| with_parser("ts_parse_byid", env, context, args);
-    "ts_parse_byname": |env, context, args| with_parser("ts_parse_byname", env, context, args);
-    "ts_token_type_byid": |env, context, args| with_parser("ts_token_type_byid", env, context, args);
-    "ts_token_type_byname": |env, context, args| with_parser("ts_token_type_byname", env, context, args);
+    "ts_stat1": ts_stat;
+    "ts_stat2": ts_stat;
+    "ts_parse_byid": |env, context, args| call_parser_function("ts_parse_byid", env, context, args);
+    "ts_parse_byname": |env, context, args| call_parser_function("ts_parse_byname", env, context, args);
+    "ts_token_type_byid": |env, context, args| call_parser_function("ts_token_type_byid", env, context, args);
+    "ts_token_type_byname": |env, context, args| call_parser_function("ts_token_type_byname", env, context, args);
 };
 
 /// Calls a parser function. A user-defined parser consists of the default parser's functions, so the default parser is
 /// substituted for it.
-fn with_parser(
+fn call_parser_function(
     function: &str,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
@@ -55,16 +58,18 @@ fn with_parser(
     let exists = match &args[0] {
         Datum::Oid(oid) => parsers.any(|row| row.oid == *oid),
         name => match &split_name(name.as_str()?)?[..] {
-            [name] => parsers.any(|row| *row.prsname == **name && env.path.contains(&row.prsnamespace)),
+            [name] => {
+                parsers.any(|row| *row.prsname == **name && env.search_path.contains(&row.prsnamespace))
+            }
             [schema, name] => {
-                let schema = env.scope.schema_named(schema)?;
+                let schema = env.scope.require_schema_by_name(schema)?;
                 parsers.any(|row| *row.prsname == **name && row.prsnamespace == schema)
             }
             _ => false,
         },
     };
-    let parser = if exists { Datum::Oid(DEFAULT_PARSER) } else { args[0].clone() };
-    let function = set_returning(function).ok_or_else(|| PgError::internal("a function is missing"))?;
+    let parser = if exists { Datum::Oid(DEFAULT_PARSER_OID) } else { args[0].clone() };
+    let function = builtin_srf(function).ok_or_else(|| PgError::internal("a function is missing"))?;
     function(context, &[&[parser], &args[1..]].concat())
 }
 
@@ -86,10 +91,10 @@ fn call_with_current_config(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    call(function, context, &[&[current_config(env)?], args].concat())
+    call_builtin(function, context, &[&[current_config(env)?], args].concat())
 }
 
-fn call(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn call_builtin(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(context, args)
 }
 
@@ -101,7 +106,7 @@ fn text_matches(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum
         [query @ Datum::TsQuery(_)] => query.clone(),
         words => call_with_current_config("plainto_tsquery_byid", env, context, words)?,
     };
-    call("ts_match_vq", context, &[vector, query])
+    call_builtin("ts_match_vq", context, &[vector, query])
 }
 
 fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -110,7 +115,7 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
     };
     let mut rules = Vec::new();
     let wanted = has_column_types(&[types::TSQUERY; 2]);
-    let fits = read_query(env, context, text.as_str()?, wanted, &mut |row| {
+    let fits = run_read_only_query(env, context, text.as_str()?, wanted, &mut |row| {
         if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
             rules.push((target.clone(), substitute.clone()));
         }
@@ -128,12 +133,16 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
 
 /// `ts_stat`: for each lexeme, counts the documents that contain it and its occurrences, optionally only those with
 /// certain weights.
-fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn ts_stat(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
     let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));
     let mut counts: BTreeMap<Box<str>, (i32, i32)> = BTreeMap::new();
-    let fits =
-        read_query(env, context, args[0].as_str()?, has_column_types(&[types::TSVECTOR]), &mut |row| {
+    let fits = run_read_only_query(
+        env,
+        context,
+        args[0].as_str()?,
+        has_column_types(&[types::TSVECTOR]),
+        &mut |row| {
             let [Datum::TsVector(vector)] = row else { return Ok(()) };
             for lexeme in &vector.lexemes {
                 let found = match wanted.contains(&true) {
@@ -150,18 +159,19 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
                 }
             }
             Ok(())
-        })?;
+        },
+    )?;
     if !fits {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             "ts_stat query must return one tsvector column",
         ));
     }
-    let desc = columns(&[("word", types::TEXT), ("ndoc", types::INT4), ("nentry", types::INT4)]);
+    let desc = make_tuple_desc(&[("word", types::TEXT), ("ndoc", types::INT4), ("nentry", types::INT4)]);
     let rows = counts.into_iter().rev().map(|(word, (documents, entries))| {
-        row(&desc, vec![Datum::text(word), Datum::Int4(documents), Datum::Int4(entries)])
+        make_row(&desc, vec![Datum::text(word), Datum::Int4(documents), Datum::Int4(entries)])
     });
-    Ok(all_rows(rows.collect()))
+    Ok(rows_from_vec(rows.collect()))
 }
 
 fn has_column_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {

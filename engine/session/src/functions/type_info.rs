@@ -1,7 +1,10 @@
 //! Functions that describe types and the structure of the catalogs, and the functions of the regression suite's
 //! `regress` library.
 
-use super::{FunctionTable, SetFunctionTable, all_rows, columns, row, session_functions, session_sets};
+use super::{
+    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
+    session_sets,
+};
 use redoubt_access::compression::{pglz_compress, pglz_decompress};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
@@ -12,11 +15,11 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_column_size": column_size;
     "pg_column_compression": column_compression;
     "test_pglz_compress": |_, _, args| Ok(pglz_compress(args[0].as_bytes()?).map_or(Datum::Null, |bytes| Datum::Bytea(bytes.into())));
-    "test_pglz_decompress": decompress;
+    "test_pglz_decompress": test_pglz_decompress;
     "binary_coercible": binary_coercible;
     "get_columns_length": columns_length;
     "overpaid": overpaid;
-    "set_ttdummy": |env, _, args| Ok(Datum::Int4((!crate::session::Session::from_tx(env.tx).caller().routines.history_off.replace(args[0].as_int4()? == 0)).into()));
+    "set_ttdummy": |env, _, args| Ok(Datum::Int4((!crate::session::Session::from_tx(env.tx).routine_caller().routines.is_ttdummy_disabled.replace(args[0].as_int4()? == 0)).into()));
     // This function declares that the operator class has no options.
     "test_opclass_options_func": |_, _, _| Ok(Datum::Null);
     "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));
@@ -69,7 +72,7 @@ fn overpaid(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRe
 
 /// Lists the foreign key relationships between the catalogs, as in PostgreSQL 15.
 fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&[
+    let desc = make_tuple_desc(&[
         ("fktable", types::REGCLASS),
         ("fkcols", types::TEXT_ARRAY),
         ("pktable", types::REGCLASS),
@@ -85,7 +88,9 @@ fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) 
         ),
     };
     let lines = include_str!("catalog_foreign_keys.tsv").lines().skip(1);
-    Ok(all_rows(lines.map(|line| row(&desc, line.split('\t').enumerate().map(value).collect())).collect()))
+    Ok(rows_from_vec(
+        lines.map(|line| make_row(&desc, line.split('\t').enumerate().map(value).collect())).collect(),
+    ))
 }
 
 /// `pg_column_compression`. If the argument is a table column, the analyzer passes its table, TID and column name as
@@ -100,7 +105,7 @@ fn column_compression(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum
         .map(super::text_or_null)
 }
 
-fn decompress(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn test_pglz_decompress(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let bytes = pglz_decompress(args[0].as_bytes()?, args[1].as_int4()?.max(0) as usize, args[2].as_bool()?);
     bytes
         .map(|bytes| Datum::Bytea(bytes.into()))

@@ -35,7 +35,7 @@ fn format_type(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> P
         return Ok(Datum::Null);
     }
     let typmod = if args[1].is_null() { None } else { Some(args[1].as_int4()?) };
-    Ok(Datum::text(env.catalog.format_type(args[0].as_oid()?, typmod, env.path)?))
+    Ok(Datum::text(env.catalog.format_type(args[0].as_oid()?, typmod, env.search_path)?))
 }
 
 fn user_by_id(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -52,7 +52,7 @@ fn bool_or_null(visible: Option<bool>) -> PgResult<Datum> {
 
 fn table_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     bool_or_null(match env.catalog.relation_by_oid(args[0].as_oid()?)? {
-        Some(relation) => Some(env.catalog.relation_is_visible(env.path, &relation)?),
+        Some(relation) => Some(env.catalog.relation_is_visible(env.search_path, &relation)?),
         None => None,
     })
 }
@@ -61,7 +61,7 @@ fn type_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
     let oid = args[0].as_oid()?;
     bool_or_null(match env.catalog.type_by_oid(oid)? {
         Some(row) => {
-            Some(env.catalog.type_in_path(env.path, &row.typname)?.is_some_and(|seen| seen.oid == oid))
+            Some(env.catalog.type_in_path(env.search_path, &row.typname)?.is_some_and(|seen| seen.oid == oid))
         }
         None => None,
     })
@@ -70,10 +70,13 @@ fn type_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
 fn function_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let Some(row) = env.catalog.proc_by_oid(oid)? else { return Ok(Datum::Null) };
-    let namesakes = env.catalog.procs_for_path(&row.proname, env.path)?;
+    let namesakes = env.catalog.procs_for_path(&row.proname, env.search_path)?;
     let same = |other: &&Arc<PgProc>| other.proargtypes == row.proargtypes;
     let namesakes = namesakes.iter().filter(same).map(|other| (other.pronamespace, other.oid));
-    bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+    bool_or_null(Some(
+        first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
+            == Some(oid),
+    ))
 }
 
 fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -82,7 +85,10 @@ fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let namesakes = env.catalog.operators_by_name(&row.oprname)?;
     let same = |other: &&Arc<PgOperator>| (other.oprleft, other.oprright) == (row.oprleft, row.oprright);
     let namesakes = namesakes.iter().filter(same).map(|other| (other.oprnamespace, other.oid));
-    bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+    bool_or_null(Some(
+        first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
+            == Some(oid),
+    ))
 }
 
 /// Of several objects with the same name in different schemas, returns the one that comes first in the search path.
@@ -100,7 +106,7 @@ macro_rules! visible_by_scan {
             let Some(own) = rows.iter().find(|row| row.oid == oid) else { return Ok(Datum::Null) };
             let same = |row: &&$row| row.$name == own.$name $(&& row.$method == own.$method)?;
             let namesakes = rows.iter().filter(same).map(|row| (row.$schema, row.oid));
-            bool_or_null(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
+            bool_or_null(Some(first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect()) == Some(oid)))
         }
     )*};
 }
@@ -119,11 +125,11 @@ visible_by_scan! {
 
 /// Returns the OID of the session's temporary schema, or 0 if it has none.
 fn my_temp_schema(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Oid(own_temp_schema(env)?.unwrap_or(0)))
+    Ok(Datum::Oid(session_temp_schema(env)?.unwrap_or(0)))
 }
 
-fn own_temp_schema(env: &StatementEnv<'_>) -> PgResult<Option<Oid>> {
-    for oid in env.path {
+fn session_temp_schema(env: &StatementEnv<'_>) -> PgResult<Option<Oid>> {
+    for oid in env.search_path {
         let row = env.catalog.namespace_by_oid(*oid)?;
         if row.is_some_and(|row| row.nspname.starts_with("pg_temp_")) {
             return Ok(Some(*oid));
@@ -138,5 +144,5 @@ fn is_other_temp_schema(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Dat
         .catalog
         .namespace_by_oid(oid)?
         .is_some_and(|row| row.nspname.starts_with("pg_temp_") || row.nspname.starts_with("pg_toast_temp_"));
-    Ok(Datum::Bool(temporary && own_temp_schema(env)? != Some(oid)))
+    Ok(Datum::Bool(temporary && session_temp_schema(env)? != Some(oid)))
 }

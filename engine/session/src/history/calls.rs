@@ -19,10 +19,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The number of distinct statements for which a session keeps counts. At this number it clears them and starts again.
-const MAX_PER_SESSION: usize = 256;
+const MAX_STATEMENTS_PER_SESSION: usize = 256;
 /// The maximum number of new distinct statements that are counted between two samples of the history. Further ones are
 /// counted together, under the default [`HistoryKey`].
-const MAX_NEW: usize = 2000;
+const MAX_NEW_STATEMENTS: usize = 2000;
 /// The maximum number of new statements between two samples of the history whose plans are captured automatically.
 /// Other plans are captured only on request.
 const MAX_NEW_PLANS: usize = 16;
@@ -31,28 +31,28 @@ const MAX_NEW_PLANS: usize = 16;
 /// session refers to.
 #[derive(Default)]
 pub(crate) struct CallStatistics {
-    pub(super) is_on: AtomicBool,
-    table: Mutex<Table>,
+    pub(super) is_enabled: AtomicBool,
+    table: Mutex<CounterTable>,
     /// The number of failed statements since the last sample.
     errors: AtomicU64,
     deadlocks: AtomicU64,
 }
 
 #[derive(Default)]
-struct Table {
-    counters: FxHashMap<HistoryKey, Arc<Counters>>,
-    new: usize,
+struct CounterTable {
+    counters: FxHashMap<HistoryKey, Arc<StatementCounters>>,
+    new_statement_count: usize,
 }
 
 /// The number of calls, their time in microseconds, the number of rows, the number of waits for a write quorum, and the
 /// time of those waits.
-type Counts<T> = [T; 5];
+type CallCounts<T> = [T; 5];
 
 /// The counts that sessions have published for one statement since the last sample.
 #[derive(Default)]
-struct Counters {
+struct StatementCounters {
     text: Arc<str>,
-    counts: Counts<AtomicU64>,
+    counts: CallCounts<AtomicU64>,
     /// Whether the next call must store its plan in `plan`.
     is_plan_requested: AtomicBool,
     plan: Mutex<Option<Arc<Plan>>>,
@@ -65,14 +65,14 @@ pub(crate) struct SessionCalls {
     /// Indexes into `statements`, keyed by the address of the plan.
     by_plan: FxHashMap<usize, usize>,
     by_shape: FxHashMap<u64, usize>,
-    last: usize,
+    last_statement_index: usize,
     has_unpublished: bool,
     pub(crate) latencies: SessionLatencies,
 }
 
 struct TrackedStatement {
-    shared: Arc<Counters>,
-    unpublished: Counts<u64>,
+    shared_counters: Arc<StatementCounters>,
+    unpublished_counts: CallCounts<u64>,
     /// The statement's last plan. Holding a weak reference keeps the plan's address, which is a key of `by_plan`, from
     /// being reused.
     plan: Weak<Plan>,
@@ -80,8 +80,8 @@ struct TrackedStatement {
 
 impl CallStatistics {
     #[inline]
-    pub(crate) fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
     }
 
     pub(super) fn request_plan(&self, statement: &HistoryKey) {
@@ -94,7 +94,7 @@ impl CallStatistics {
     pub(super) fn drain(&self, into: &mut Observation) {
         (into.errors, into.deadlocks) = (self.errors.swap(0, Relaxed), self.deadlocks.swap(0, Relaxed));
         let mut table = self.table.lock();
-        table.new = 0;
+        table.new_statement_count = 0;
         table.counters.retain(|statement, counters| {
             let is_remembered = Arc::strong_count(counters) > 1;
             let counts = counters.counts.each_ref().map(|count| count.swap(0, Relaxed));
@@ -102,7 +102,7 @@ impl CallStatistics {
                 let [calls, time_us, rows, commit_waits, commit_wait_us] = counts;
                 into.commit_waits += commit_waits;
                 into.commit_wait_us += commit_wait_us;
-                let seen = into.statement(*statement, &counters.text);
+                let seen = into.statement_entry(*statement, &counters.text);
                 (seen.calls, seen.time_us, seen.rows) = (calls, time_us + commit_wait_us, rows);
                 seen.plan = counters.plan.lock().take().map(ObservedPlan).or(seen.plan.take());
             }
@@ -112,17 +112,21 @@ impl CallStatistics {
 
     /// Returns the counters for the running statement. Also returns false if too many statements are new, so that these
     /// are the shared overflow counters.
-    fn counters_of(&self, running: &Activity) -> (Arc<Counters>, bool) {
-        let (id, text) = redact::statement(running.statement());
-        let statement = HistoryKey { database: running.database, user: running.user, id };
-        let Table { counters, new } = &mut *self.table.lock();
-        if *new >= MAX_NEW && !counters.contains_key(&statement) {
+    fn counters_of(&self, running: &Activity) -> (Arc<StatementCounters>, bool) {
+        let (query_id, text) = redact::redact_statement(running.running_statement_text());
+        let statement = HistoryKey { database: running.database, user: running.user, query_id };
+        let CounterTable { counters, new_statement_count } = &mut *self.table.lock();
+        if *new_statement_count >= MAX_NEW_STATEMENTS && !counters.contains_key(&statement) {
             return (counters.entry(HistoryKey::default()).or_default().clone(), false);
         }
         let add = || {
-            *new += 1;
-            let is_plan_requested = (*new <= MAX_NEW_PLANS).into();
-            Arc::new(Counters { text: text.into(), is_plan_requested, ..Counters::default() })
+            *new_statement_count += 1;
+            let is_plan_requested = (*new_statement_count <= MAX_NEW_PLANS).into();
+            Arc::new(StatementCounters {
+                text: text.into(),
+                is_plan_requested,
+                ..StatementCounters::default()
+            })
         };
         (counters.entry(statement).or_insert_with(add).clone(), true)
     }
@@ -132,8 +136,8 @@ impl SessionCalls {
     /// Records how long the last statement's response was delayed until a write quorum had its commit.
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
         let wait_us = wait.as_micros() as u64;
-        self.count_for_last([0, 0, 0, 1, wait_us]);
-        self.latencies.extend_last(wait_us);
+        self.add_to_last_statement([0, 0, 0, 1, wait_us]);
+        self.latencies.add_wait_to_last(wait_us);
     }
 
     /// Adds the session's counts to the instance's.
@@ -141,29 +145,31 @@ impl SessionCalls {
         if !std::mem::take(&mut self.has_unpublished) {
             return;
         }
-        for known in self.statements.iter_mut().filter(|known| known.unpublished != [0; 5]) {
-            for (sum, more) in known.shared.counts.iter().zip(std::mem::take(&mut known.unpublished)) {
+        for known in self.statements.iter_mut().filter(|known| known.unpublished_counts != [0; 5]) {
+            for (sum, more) in
+                known.shared_counters.counts.iter().zip(std::mem::take(&mut known.unpublished_counts))
+            {
                 sum.fetch_add(more, Relaxed);
             }
         }
     }
 
-    fn count_for_last(&mut self, counts: Counts<u64>) {
-        if let Some(known) = self.statements.get_mut(self.last) {
-            known.unpublished.iter_mut().zip(counts).for_each(|(sum, more)| *sum += more);
+    fn add_to_last_statement(&mut self, counts: CallCounts<u64>) {
+        if let Some(known) = self.statements.get_mut(self.last_statement_index) {
+            known.unpublished_counts.iter_mut().zip(counts).for_each(|(sum, more)| *sum += more);
             self.has_unpublished = true;
         }
     }
 
-    fn find(&mut self, running: &Activity, all: &CallStatistics) -> &Counters {
+    fn find_counters(&mut self, running: &Activity, all: &CallStatistics) -> &StatementCounters {
         let by_plan = running.plan.as_ref().and_then(|plan| self.by_plan.get(&Arc::as_ptr(plan).addr()));
-        self.last = by_plan.copied().unwrap_or_else(|| self.find_by_shape(running, all));
-        &self.statements[self.last].shared
+        self.last_statement_index = by_plan.copied().unwrap_or_else(|| self.find_by_shape(running, all));
+        &self.statements[self.last_statement_index].shared_counters
     }
 
     fn find_by_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
-        let shape = shape::hash(running.statement(), FxHasher::default());
-        let Some(&at) = self.by_shape.get(&shape) else { return self.add(shape, running, all) };
+        let shape = shape::hash_shape(running.running_statement_text(), FxHasher::default());
+        let Some(&at) = self.by_shape.get(&shape) else { return self.track_statement(shape, running, all) };
         if let Some(plan) = &running.plan {
             let earlier = std::mem::replace(&mut self.statements[at].plan, Arc::downgrade(plan));
             self.by_plan.remove(&earlier.as_ptr().addr());
@@ -173,13 +179,18 @@ impl SessionCalls {
     }
 
     #[cold]
-    fn add(&mut self, shape: u64, running: &Activity, all: &CallStatistics) -> usize {
-        if self.statements.len() >= MAX_PER_SESSION {
+    fn track_statement(&mut self, shape: u64, running: &Activity, all: &CallStatistics) -> usize {
+        if self.statements.len() >= MAX_STATEMENTS_PER_SESSION {
             self.publish();
             *self = Self { latencies: std::mem::take(&mut self.latencies), ..Self::default() };
         }
-        let (at, (shared, is_own)) = (self.statements.len(), memory::uncharged(|| all.counters_of(running)));
-        self.statements.push(TrackedStatement { shared, unpublished: [0; 5], plan: Weak::new() });
+        let (at, (shared_counters, is_own)) =
+            (self.statements.len(), memory::without_charging(|| all.counters_of(running)));
+        self.statements.push(TrackedStatement {
+            shared_counters,
+            unpublished_counts: [0; 5],
+            plan: Weak::new(),
+        });
         if is_own {
             self.by_shape.insert(shape, at);
         }
@@ -191,25 +202,25 @@ impl Session {
     /// Counts a call of the running statement, or one fetch from it.
     pub(crate) fn count_call(&self, rows: u64, is_complete: bool) {
         let running = self.registration.activity.lock();
-        if running.is_observer {
+        if running.is_console_monitor {
             return;
         }
-        let mut known = self.registration.handle.calls().lock();
-        let counters = known.find(&running, &self.instance.calls);
+        let mut known = self.registration.handle.statement_calls().lock();
+        let counters = known.find_counters(&running, &self.instance.call_statistics);
         if counters.is_plan_requested.load(Relaxed) {
             counters.is_plan_requested.store(false, Relaxed);
             counters.plan.lock().clone_from(&running.plan);
         }
         let time_us = (timestamp::now_us() - running.statement_start_us()).max(0).cast_unsigned();
-        known.count_for_last([is_complete.into(), time_us, rows, 0, 0]);
-        known.latencies.count(time_us);
+        known.add_to_last_statement([is_complete.into(), time_us, rows, 0, 0]);
+        known.latencies.record(time_us);
     }
 
     /// Counts an error that is sent to the client.
     #[cold]
     pub(crate) fn count_error(&self, error: &PgError) {
-        let calls = &self.instance.calls;
-        if calls.is_on() && !self.registration.activity.lock().is_observer {
+        let calls = &self.instance.call_statistics;
+        if calls.is_enabled() && !self.registration.activity.lock().is_console_monitor {
             calls.errors.fetch_add(1, Relaxed);
             calls.deadlocks.fetch_add((error.code() == code::T_R_DEADLOCK_DETECTED).into(), Relaxed);
         }

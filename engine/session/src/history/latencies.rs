@@ -2,17 +2,17 @@
 
 /// A histogram of statement latencies, as the count of each bucket. The vector ends at the last bucket in use.
 #[derive(Default)]
-pub struct Latencies(Vec<u64>);
+pub struct LatencyHistogram(Vec<u64>);
 
 /// One session's latency histogram. A statement's latency includes the wait for its commit, so the last statement is
 /// not counted until that wait is over.
 #[derive(Default)]
 pub(crate) struct SessionLatencies {
-    counted: Latencies,
-    last_us: Option<u64>,
+    histogram: LatencyHistogram,
+    last_latency_us: Option<u64>,
 }
 
-impl Latencies {
+impl LatencyHistogram {
     /// Returns the midpoint in microseconds and the count of each non-empty bucket. A latency differs from its bucket's
     /// midpoint by at most an eighth.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
@@ -23,7 +23,7 @@ impl Latencies {
     }
 
     #[inline]
-    fn count(&mut self, time_us: u64) {
+    fn record(&mut self, time_us: u64) {
         let shift = (time_us | 4).ilog2() - 2;
         self.add(4 * shift as usize + (time_us >> shift) as usize, 1);
     }
@@ -32,12 +32,12 @@ impl Latencies {
     fn add(&mut self, bucket: usize, count: u64) {
         match self.0.get_mut(bucket) {
             Some(sum) => *sum += count,
-            None => self.add_beyond_end(bucket, count),
+            None => self.grow_and_add(bucket, count),
         }
     }
 
     #[cold]
-    fn add_beyond_end(&mut self, bucket: usize, count: u64) {
+    fn grow_and_add(&mut self, bucket: usize, count: u64) {
         self.0.resize(bucket, 0);
         self.0.push(count);
     }
@@ -45,27 +45,27 @@ impl Latencies {
 
 impl SessionLatencies {
     #[inline]
-    pub(super) fn count(&mut self, time_us: u64) {
-        if let Some(before_us) = self.last_us.replace(time_us) {
-            self.counted.count(before_us);
+    pub(super) fn record(&mut self, time_us: u64) {
+        if let Some(before_us) = self.last_latency_us.replace(time_us) {
+            self.histogram.record(before_us);
         }
     }
 
     #[inline]
-    pub(super) fn extend_last(&mut self, wait_us: u64) {
-        if let Some(last_us) = &mut self.last_us {
+    pub(super) fn add_wait_to_last(&mut self, wait_us: u64) {
+        if let Some(last_us) = &mut self.last_latency_us {
             *last_us += wait_us;
         }
     }
 
     /// Moves the counts into the instance's histogram. The last statement is left out while it is waiting for its
     /// commit.
-    pub(crate) fn publish(&mut self, into: &mut Latencies, waits_for_commit: impl FnOnce() -> bool) {
-        if let Some(last_us) = self.last_us.filter(|_| !waits_for_commit()) {
-            self.last_us = None;
-            into.count(last_us);
+    pub(crate) fn publish(&mut self, into: &mut LatencyHistogram, waits_for_commit: impl FnOnce() -> bool) {
+        if let Some(last_us) = self.last_latency_us.filter(|_| !waits_for_commit()) {
+            self.last_latency_us = None;
+            into.record(last_us);
         }
-        self.counted.0.drain(..).enumerate().for_each(|(bucket, count)| into.add(bucket, count));
+        self.histogram.0.drain(..).enumerate().for_each(|(bucket, count)| into.add(bucket, count));
     }
 }
 
@@ -76,8 +76,8 @@ mod tests {
     #[test]
     fn a_time_is_near_the_middle_of_its_bucket() {
         for time_us in (0..5000).chain([1 << 40, u64::MAX]) {
-            let mut latencies = Latencies::default();
-            latencies.count(time_us);
+            let mut latencies = LatencyHistogram::default();
+            latencies.record(time_us);
             let (middle_us, count) = latencies.buckets().next().expect("one bucket");
             assert!(count == 1 && middle_us.abs_diff(time_us) <= time_us / 8, "{time_us} is in {middle_us}");
         }
@@ -85,11 +85,11 @@ mod tests {
 
     #[test]
     fn a_commit_that_waits_across_a_sample_counts_once_and_in_full() {
-        let (mut session, mut all) = (SessionLatencies::default(), Latencies::default());
-        session.count(3);
-        session.count(5);
+        let (mut session, mut all) = (SessionLatencies::default(), LatencyHistogram::default());
+        session.record(3);
+        session.record(5);
         session.publish(&mut all, || true);
-        session.extend_last(1147);
+        session.add_wait_to_last(1147);
         session.publish(&mut all, || false);
         session.publish(&mut all, || false);
         assert_eq!(Vec::from_iter(all.buckets()), [(3, 1), (1152, 1)]);

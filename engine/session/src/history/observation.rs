@@ -1,8 +1,8 @@
 //! The data that the sampler passes to the console's history each second. Constants are redacted from all texts.
 
-use super::{HistoryKey, Latencies, plan_lines, redact};
+use super::{HistoryKey, LatencyHistogram, plan_lines, redact};
 use crate::activity::Activity;
-use crate::autovacuum::USER;
+use crate::autovacuum::AUTOVACUUM_USER;
 use crate::{Instance, Session};
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
@@ -30,7 +30,7 @@ pub struct Observation {
     /// The total time of the waits for a write quorum.
     pub commit_wait_us: u64,
     /// The latencies of successful statements.
-    pub latencies: Latencies,
+    pub latencies: LatencyHistogram,
     /// The number of failed statements.
     pub errors: u64,
     /// The number of statements that failed because of a deadlock.
@@ -44,7 +44,7 @@ pub struct ObservedSession {
     /// The statement that the session is running.
     pub statement: HistoryKey,
     /// The session's `wait_event_type` and `wait_event`, if it is waiting.
-    pub wait: Option<(&'static str, &'static str)>,
+    pub wait_event: Option<(&'static str, &'static str)>,
     /// The session's `application_name`.
     pub application: String,
     /// The client's address, or `None` for a Unix-domain socket or a worker.
@@ -70,18 +70,22 @@ pub struct ObservedStatement {
 pub struct ObservedPlan(pub(super) Arc<Plan>);
 
 impl Observation {
-    pub(super) fn add(&mut self, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
+    pub(super) fn add_session(&mut self, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
         let name = &seen.application_name;
         let (application, client) = (
             name[..name.floor_char_boundary(MAX_IDENTIFIER_BYTES)].into(),
             seen.client_address.map(|(host, _)| host),
         );
-        self.sessions.push(ObservedSession { statement, wait: seen.wait, application, client });
-        let plan = &mut self.statement(statement, text).plan;
+        self.sessions.push(ObservedSession { statement, wait_event: seen.wait_event, application, client });
+        let plan = &mut self.statement_entry(statement, text).plan;
         *plan = seen.plan.clone().map(ObservedPlan).or(plan.take());
     }
 
-    pub(super) fn statement(&mut self, statement: HistoryKey, text: &Arc<str>) -> &mut ObservedStatement {
+    pub(super) fn statement_entry(
+        &mut self,
+        statement: HistoryKey,
+        text: &Arc<str>,
+    ) -> &mut ObservedStatement {
         let new = || ObservedStatement { text: text.clone(), ..ObservedStatement::default() };
         self.statements.entry(statement).or_insert_with(new)
     }
@@ -90,7 +94,7 @@ impl Observation {
 impl Instance {
     /// Makes the statement's next call capture its plan for an observation.
     pub fn request_plan(&self, statement: &HistoryKey) {
-        self.calls.request_plan(statement);
+        self.call_statistics.request_plan(statement);
     }
 
     /// Returns a hash of the plan that ignores the estimates, and the plan's text. Returns `None` if its database no
@@ -103,7 +107,9 @@ impl Instance {
         of: &HistoryKey,
         plan: &ObservedPlan,
     ) -> PgResult<Option<(u64, String)>> {
-        let Some(mut session) = Session::start_worker(self, USER, of.database)? else { return Ok(None) };
+        let Some(mut session) = Session::start_worker(self, AUTOVACUUM_USER, of.database)? else {
+            return Ok(None);
+        };
         session.begin_work();
         // The database's default isolation level may wait for other transactions, or be rejected on a reader.
         session.tx().start_transaction("read committed")?;
@@ -118,6 +124,6 @@ impl Instance {
 impl Session {
     /// Excludes this session from the history's samples, so that viewing the history does not add to it.
     pub fn mark_as_observer(&self) {
-        self.registration.activity.lock().is_observer = true;
+        self.registration.activity.lock().is_console_monitor = true;
     }
 }

@@ -7,10 +7,10 @@ use redoubt_extensions::query_id;
 use redoubt_sql::lexer::{byte_range, lex};
 
 /// The text that starts the estimates after a node's title in a plan.
-const ESTIMATES: &str = "  (cost=";
+const ESTIMATES_PREFIX: &str = "  (cost=";
 
 /// Returns the query ID of a query string, and its text with constants replaced by parameters.
-pub(super) fn statement(text: &str) -> (i64, String) {
+pub(super) fn redact_statement(text: &str) -> (i64, String) {
     let mut tokens = tokens(text);
     while tokens.pop_if(|(_, token)| *token == ";").is_some() {}
     let parameters = tokens.iter().filter_map(|(_, token)| token.strip_prefix('$')?.parse::<u32>().ok());
@@ -31,14 +31,17 @@ pub(super) fn statement(text: &str) -> (i64, String) {
     // Other texts are hashed after redaction. Otherwise the ID would be a hash of the constants, which could be guessed
     // from it.
     let is_planned = |(_, first): &(_, &str)| {
-        is_any(first, &["select", "insert", "update", "delete", "merge", "with", "values", "table", "("])
+        is_any_keyword(
+            first,
+            &["select", "insert", "update", "delete", "merge", "with", "values", "table", "("],
+        )
     };
     let is_plain = tokens.first().is_some_and(is_planned) && tokens.iter().all(|(_, token)| *token != ";");
     (query_id(if is_plain { text } else { &redacted }).unwrap_or(0), redacted)
 }
 
 /// Returns a line of EXPLAIN output with constants replaced by `?`.
-pub(super) fn plan_line(line: &str) -> String {
+pub(super) fn redact_plan_line(line: &str) -> String {
     let (body, estimates) = split_estimates(line);
     let (mut redacted, mut before) = (String::new(), "");
     for (gap, token) in tokens(body) {
@@ -52,7 +55,9 @@ pub(super) fn plan_line(line: &str) -> String {
 
 /// Splits a line of EXPLAIN output into its body and the trailing planner estimates.
 pub(super) fn split_estimates(line: &str) -> (&str, &str) {
-    line.split_at(line.rfind(ESTIMATES).filter(|at| !line[*at..].contains(['\'', '"'])).unwrap_or(line.len()))
+    line.split_at(
+        line.rfind(ESTIMATES_PREFIX).filter(|at| !line[*at..].contains(['\'', '"'])).unwrap_or(line.len()),
+    )
 }
 
 /// Returns each token together with the white space that precedes it. A comment is replaced by a space.
@@ -65,7 +70,7 @@ fn tokens(text: &str) -> Vec<(&str, &str)> {
     }))
 }
 
-fn is_any(token: &str, words: &[&str]) -> bool {
+fn is_any_keyword(token: &str, words: &[&str]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(token))
 }
 
@@ -73,35 +78,38 @@ fn is_constant(before: &str, token: &str) -> bool {
     token.ends_with('\'')
         || (token.starts_with('$') && token.ends_with('$'))
         || token.trim_start_matches('.').starts_with(|first: char| first.is_ascii_digit())
-        || (is_any(token, &["true", "false", "null"]) && !is_any(before, &["is", "not", ".", "as", "set"]))
+        || (is_any_keyword(token, &["true", "false", "null"])
+            && !is_any_keyword(before, &["is", "not", ".", "as", "set"]))
 }
 
 /// Detects values that are written as identifiers: the value of a setting, and a password in the wrong kind of quotes.
 struct UnquotedValueDetector {
-    may_set: bool,
+    may_change_setting: bool,
     is_about_role: bool,
-    in_setting: bool,
-    in_value: bool,
+    is_in_setting: bool,
+    is_in_value: bool,
 }
 
 impl UnquotedValueDetector {
     fn for_statement(statement: &[(&str, &str)]) -> Self {
-        let has = |at: usize, words| statement.get(at).is_some_and(|(_, token)| is_any(token, words));
+        let has = |at: usize, words| statement.get(at).is_some_and(|(_, token)| is_any_keyword(token, words));
         Self {
-            may_set: has(0, &["set", "alter"]) || (has(0, &["create"]) && !has(1, &["rule"])),
+            may_change_setting: has(0, &["set", "alter"]) || (has(0, &["create"]) && !has(1, &["rule"])),
             is_about_role: has(0, &["create", "alter"]) && has(1, &["role", "user", "group"]),
-            in_setting: false,
-            in_value: false,
+            is_in_setting: false,
+            is_in_value: false,
         }
     }
 
     /// Whether `token` is a setting's value or a password that is written as an identifier. Must be called for every
     /// token, in order.
     fn is_value(&mut self, before: &str, token: &str) -> bool {
-        self.in_setting = self.may_set && (self.in_setting || is_any(before, &["set"])) && token != "(";
-        let begins = self.in_setting && is_any(before, &["=", "to"]);
-        self.in_value = begins || (self.in_value && (before == "," || token == ","));
-        (self.in_value || (self.is_about_role && is_any(before, &["password"])))
-            && !is_any(token, &[",", ";"])
+        self.is_in_setting = self.may_change_setting
+            && (self.is_in_setting || is_any_keyword(before, &["set"]))
+            && token != "(";
+        let begins = self.is_in_setting && is_any_keyword(before, &["=", "to"]);
+        self.is_in_value = begins || (self.is_in_value && (before == "," || token == ","));
+        (self.is_in_value || (self.is_about_role && is_any_keyword(before, &["password"])))
+            && !is_any_keyword(token, &[",", ";"])
     }
 }

@@ -32,7 +32,7 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn check_logins(&self) -> PgResult<()> {
-        login::databases(self, SCHEMA_OWNER).map(drop)
+        login::role_and_database_names(self, SCHEMA_OWNER).map(drop)
     }
 
     /// Upgrades the catalogs to a later PostgreSQL version, or returns the problems that block the upgrade. The process
@@ -41,14 +41,14 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read or written.
     pub fn upgrade_catalogs(self: Arc<Self>, to: PostgresVersion) -> PgResult<Vec<String>> {
-        let (engine, (user, _)) = (&self.shared.engine, login::databases(&self, SCHEMA_OWNER)?);
-        let databases = login::read_shared(&self, |catalog| catalog.scan::<PgDatabase>())?;
+        let (engine, (user, _)) = (&self.shared.engine, login::role_and_database_names(&self, SCHEMA_OWNER)?);
+        let databases = login::read_shared_catalogs(&self, |catalog| catalog.scan::<PgDatabase>())?;
         let first = databases.first().ok_or_else(|| PgError::internal("there is no database"))?;
         let mut session = self.migration_session(&user, &first.datname)?;
         session.tx().ensure_transaction()?;
         let scope = StatementScope::current(session.tx())?;
         let upgrade = MajorUpgrade::begin(engine, session.tx().txn(), to)?;
-        let mut blockers = upgrade.upgrade_shared(scope.store())?;
+        let mut blockers = upgrade.upgrade_shared_catalogs(scope.store())?;
         drop(scope);
         for database in &databases {
             session.switch_database(database);
@@ -68,7 +68,7 @@ impl Session {
     /// Switches to another database within the same transaction, and discards all cached lookups.
     fn switch_database(&mut self, database: &PgDatabase) {
         (self.info.database, self.info.database_name) = (database.oid, database.datname.clone());
-        self.catalog = Catalog::new().session(database.oid);
+        self.catalog = Catalog::new().new_session(database.oid);
         self.state = StatementState::new(&self.instance.settings(), self.registration.process_id);
     }
 }

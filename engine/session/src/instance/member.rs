@@ -1,10 +1,10 @@
 //! The operations that the cluster performs on an instance and its sessions.
 
-use super::{Instance, Registration, raise};
+use super::{Instance, Registration, raise_and_wake};
 use crate::CancelSecret;
 use crate::activity::MovedActivity;
 use crate::cluster::{Cluster, ReaderDirectory};
-use redoubt_commands::ddl::database_lock;
+use redoubt_commands::ddl::database_lock_tag;
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 use redoubt_statement::settings::Parameter;
@@ -26,9 +26,9 @@ impl Instance {
     /// Makes the instance a cluster member. Must be called before it has sessions. Sessions are read-only until
     /// [`Instance::end_recovery`].
     pub fn join_cluster(&self, cluster: Arc<dyn Cluster>) {
-        self.seed_process_ids(cluster.status().own.run);
+        self.seed_process_ids(cluster.status().local_member.run);
         self.cluster.get_or_init(|| cluster);
-        self.set_recovery("on");
+        self.set_in_hot_standby("on");
     }
 
     /// Starts process IDs at a random value. Sessions keep their process IDs when they move, so an instance that may
@@ -57,12 +57,12 @@ impl Instance {
 
     /// Allows the instance to distribute queries across the readers, and to run query fragments for other instances of
     /// the same `version`.
-    pub fn share_queries(&self, readers: Arc<dyn ReaderDirectory>, version: &str) {
-        self.shared.share_queries(readers, version, &self.settings());
+    pub fn enable_distributed_queries(&self, readers: Arc<dyn ReaderDirectory>, version: &str) {
+        self.shared.enable_distributed_queries(readers, version, &self.settings());
     }
 
     /// Runs the query fragments that another instance sends over a socket.
-    pub fn run_tasks(&self, socket: UnixStream) {
+    pub fn run_query_fragments(&self, socket: UnixStream) {
         if let Some(peers) = self.shared.peers.get() {
             peers.serve(socket);
         }
@@ -80,7 +80,7 @@ impl Instance {
         let clients =
             sessions.iter().filter(|(_, session)| !session.is_worker).filter_map(|(pid, session)| {
                 let activity = session.activity.lock();
-                (activity.sender.is_some() == replication)
+                (activity.wal_sender_progress.is_some() == replication)
                     .then(|| (*pid, crate::session_move::name(*pid, &activity)))
             });
         clients.collect()
@@ -93,15 +93,15 @@ impl Instance {
 
     /// Marks the instance as the writer. Sessions may write from their next transaction on.
     pub fn end_recovery(&self) {
-        self.set_recovery("off");
+        self.set_in_hot_standby("off");
     }
 
-    fn set_recovery(&self, value: &str) {
+    fn set_in_hot_standby(&self, value: &str) {
         let mut settings = self.settings.write();
         for fact in [Parameter::InHotStandby, Parameter::TransactionReadOnly] {
             Arc::make_mut(&mut settings).set_internal(fact, value);
         }
-        self.reloads.fetch_add(1, Ordering::Release);
+        self.reload_count.fetch_add(1, Ordering::Release);
     }
 
     /// Cancels a statement in one of this instance's sessions, if `secret` matches. The request is not forwarded.
@@ -120,14 +120,14 @@ impl Instance {
     /// them.
     pub fn terminate_sessions_in_databases(&self, locked: &[LockTag]) {
         for session in self.sessions.lock().values() {
-            if locked.contains(&database_lock(session.activity.lock().database)) {
-                raise(session, Interrupt::RecoveryConflict);
+            if locked.contains(&database_lock_tag(session.activity.lock().database)) {
+                raise_and_wake(session, Interrupt::RecoveryConflict);
             }
         }
     }
 
     /// Terminates the sessions that hold snapshots, on a reader that has permanently lost its log stream.
-    pub fn expire_snapshots(&self) {
+    pub fn terminate_snapshot_holders(&self) {
         let engine = &self.shared.engine;
         for backend in engine.txns().backends() {
             if engine.pool().is_replaying() && backend.xmin().is_some() {

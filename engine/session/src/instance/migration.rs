@@ -4,14 +4,16 @@ use super::Instance;
 use crate::login;
 use crate::session::{Session, SessionStart};
 use redoubt_catalog::rows::PgDatabase;
-use redoubt_commands::ddl::upgrades::older_formats::{migrate_catalogs, outdated_indexes, rebuild_outdated};
+use redoubt_commands::ddl::upgrades::older_formats::{
+    migrate_catalogs, outdated_indexes, rebuild_outdated_index,
+};
 use redoubt_error::PgResult;
 use redoubt_statement::older_formats::Migration;
 use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
 /// Settings of the migration sessions. They override those of the server, the database and the role.
-const SETTINGS: [(&str, &str); 10] = [
+const MIGRATION_SESSION_SETTINGS: [(&str, &str); 10] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("array_nulls", "on"),
@@ -39,8 +41,8 @@ impl Instance {
 
     fn migrate_databases(self: &Arc<Self>, migration: Migration) -> PgResult<()> {
         let engine = &self.shared.engine;
-        let (user, _) = login::databases(self, SCHEMA_OWNER)?;
-        let databases = login::read_shared(self, |catalog| catalog.scan::<PgDatabase>())?;
+        let (user, _) = login::role_and_database_names(self, SCHEMA_OWNER)?;
+        let databases = login::read_shared_catalogs(self, |catalog| catalog.scan::<PgDatabase>())?;
         // A prepared transaction may have created objects that are not visible yet.
         let mut is_complete = engine.txns().prepared_transactions().is_empty();
         for database in databases.iter().map(|row| &*row.datname) {
@@ -55,12 +57,13 @@ impl Instance {
             });
         }
         // The migration's changes must be visible to anything that finds it marked complete, and to the next migration.
-        engine.pool().wait_durable(engine.txns().last_commit())?;
-        if is_complete { migration.complete(engine) } else { Ok(()) }
+        engine.pool().wait_durable(engine.txns().last_commit_lsn())?;
+        if is_complete { migration.mark_complete(engine) } else { Ok(()) }
     }
 
     pub(super) fn migration_session(self: &Arc<Self>, user: &str, database: &str) -> PgResult<Session> {
-        let parameters = [("user", user), ("database", database)].into_iter().chain(SETTINGS);
+        let parameters =
+            [("user", user), ("database", database)].into_iter().chain(MIGRATION_SESSION_SETTINGS);
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
         let session = Session::start(
             self,
@@ -92,7 +95,7 @@ impl Instance {
         // searches cannot find.
         for (table, index) in indexes {
             session.tx().ensure_transaction()?;
-            if let Err(error) = rebuild_outdated(session.tx(), table, index) {
+            if let Err(error) = rebuild_outdated_index(session.tx(), table, index) {
                 let detail = error.fields().detail.as_deref();
                 tracing::warn!(
                     database,

@@ -4,33 +4,33 @@
 use super::Instance;
 use crate::SessionHandle;
 use crate::activity::{Activity, ActivityState, SharedActivity};
-use crate::history::Latencies;
+use crate::history::LatencyHistogram;
 use parking_lot::MutexGuard;
-use redoubt_buffer::{Count, Usage};
+use redoubt_buffer::{Usage, UsageCounter};
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 
 /// A group of counters that are reset together.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Total {
-    pub used: Usage,
+pub(crate) struct ResettableUsage {
+    pub usage: Usage,
     pub reset_us: Option<i64>,
 }
 
 #[derive(Default)]
-pub(crate) struct Totals {
-    pub databases: FxHashMap<Oid, Total>,
+pub(crate) struct CumulativeStatistics {
+    pub databases: FxHashMap<Oid, ResettableUsage>,
     /// The totals over all databases, for `pg_stat_wal`.
-    pub wal: Total,
+    pub wal: ResettableUsage,
     /// The totals over all databases, for `pg_stat_bgwriter`.
-    pub buffers: Total,
+    pub buffers: ResettableUsage,
     /// The totals for `pg_stat_io`, in the order of [`BACKEND_TYPES`].
-    pub io: [Total; BACKEND_TYPES.len()],
+    pub io: [ResettableUsage; BACKEND_TYPES.len()],
     /// The checkpointer's totals. There are no checkpoints, so only the reset time is used.
-    pub checkpointer: Total,
+    pub checkpointer: ResettableUsage,
     /// The number of commits since the history's last sample.
-    pub unobserved_commits: u64,
-    pub unobserved_latencies: Latencies,
+    pub commits_since_sample: u64,
+    pub latencies_since_sample: LatencyHistogram,
 }
 
 /// The backend types that `pg_stat_io` distinguishes.
@@ -39,34 +39,37 @@ pub(crate) const BACKEND_TYPES: [&str; 4] =
 
 /// Returns a session's index into [`BACKEND_TYPES`].
 pub(crate) fn backend_type(activity: &Activity) -> usize {
-    [activity.is_apply_worker, activity.is_background, activity.sender.is_some()]
+    [activity.is_apply_worker, activity.is_background, activity.wal_sender_progress.is_some()]
         .iter()
         .position(|is| *is)
         .map_or(0, |at| at + 1)
 }
 
-impl Total {
+impl ResettableUsage {
     pub(crate) fn reset(&mut self) {
-        *self = Total { used: Usage::default(), reset_us: Some(redoubt_functions::timestamp::now_us()) };
+        *self = ResettableUsage {
+            usage: Usage::default(),
+            reset_us: Some(redoubt_functions::timestamp::now_us()),
+        };
     }
 }
 
-impl Totals {
+impl CumulativeStatistics {
     pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &SessionHandle) {
-        let mut calls = lifeline.calls().lock();
+        let mut calls = lifeline.statement_calls().lock();
         calls.publish();
         let waits_for_commit = || matches!(lifeline.wait_state().get(), Some(crate::WaitEvent::QuorumCommit));
-        calls.latencies.publish(&mut self.unobserved_latencies, waits_for_commit);
+        calls.latencies.publish(&mut self.latencies_since_sample, waits_for_commit);
         drop(calls);
         let used = lifeline.take_usage();
         if used != Usage::default() {
-            self.databases.entry(activity.lock().database).or_default().used += used;
-            self.io[backend_type(&activity.lock())].used += used;
-            lifeline.total().lock().used += used;
-            self.wal.used += used;
-            self.buffers.used += used;
-            if !activity.lock().is_observer {
-                self.unobserved_commits += used[Count::Commits];
+            self.databases.entry(activity.lock().database).or_default().usage += used;
+            self.io[backend_type(&activity.lock())].usage += used;
+            lifeline.cumulative_usage().lock().usage += used;
+            self.wal.usage += used;
+            self.buffers.usage += used;
+            if !activity.lock().is_console_monitor {
+                self.commits_since_sample += used[UsageCounter::Commits];
             }
         }
     }
@@ -75,7 +78,7 @@ impl Totals {
 impl Instance {
     /// Collects and returns the instance's cumulative statistics, up to the last message that each session has
     /// processed.
-    pub(crate) fn totals(&self) -> MutexGuard<'_, Totals> {
+    pub(crate) fn totals(&self) -> MutexGuard<'_, CumulativeStatistics> {
         let sessions = self.sessions.lock();
         let mut totals = self.totals.lock();
         sessions.values().for_each(|session| totals.collect(&session.activity, &session.handle));
@@ -85,7 +88,10 @@ impl Instance {
     /// Returns the number of client sessions, excluding the console's.
     pub(crate) fn client_count(&self) -> usize {
         let sessions = self.sessions.lock();
-        sessions.values().filter(|session| !session.is_worker && !session.activity.lock().is_observer).count()
+        sessions
+            .values()
+            .filter(|session| !session.is_worker && !session.activity.lock().is_console_monitor)
+            .count()
     }
 
     /// Returns a session's activity and handle, after updating its totals up to its last message.

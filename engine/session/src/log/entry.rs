@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) const SECOND_US: i64 = 1_000_000;
 /// The microseconds from 1970-01-01 to 2000-01-01.
-const UNIX_EPOCH_US: i64 = 946_684_800 * SECOND_US;
+const POSTGRES_EPOCH_UNIX_US: i64 = 946_684_800 * SECOND_US;
 const SECONDS_FORMAT: &str = "%F %T %Z";
 const MILLISECONDS_FORMAT: &str = "%F %T%.3f %Z";
 
@@ -29,7 +29,7 @@ impl LineNumbers {
         LineNumbers { lines: AtomicU64::new(0), entries: AtomicU64::new(0) }
     }
 
-    pub(super) fn last(&self) -> u64 {
+    pub(super) fn last_line_number(&self) -> u64 {
         self.lines.load(Ordering::Relaxed).max(self.entries.load(Ordering::Relaxed))
     }
 
@@ -51,7 +51,7 @@ pub(super) struct ProcessInfo {
     /// A label, such as `PARSE` or `BIND`, that is shown instead of the running statement's command tag.
     pub phase: Option<&'static str>,
     /// The beginning of the running statement's text.
-    pub running: String,
+    pub running_statement: String,
     pub is_waiting: bool,
 }
 
@@ -69,7 +69,7 @@ impl Client {
     }
 }
 
-pub(super) struct Entry<'a> {
+pub(super) struct LogEntry<'a> {
     settings: &'a Settings,
     report: &'a Report,
     /// The text that the report's position refers to. It may be empty.
@@ -80,23 +80,24 @@ pub(super) struct Entry<'a> {
 }
 
 /// Whether a severity is at or above a setting's level. For the log, LOG ranks between ERROR and FATAL.
-fn is_at_least(severity: Severity, level: &str) -> bool {
-    const ORDER: [&str; 7] = ["info", "notice", "warning", "error", "log", "fatal", "panic"];
-    let rank = |name: &str| ORDER.iter().position(|known| known.eq_ignore_ascii_case(name));
+fn meets_log_level(severity: Severity, level: &str) -> bool {
+    const SEVERITY_ORDER: [&str; 7] = ["info", "notice", "warning", "error", "log", "fatal", "panic"];
+    let rank = |name: &str| SEVERITY_ORDER.iter().position(|known| known.eq_ignore_ascii_case(name));
     rank(severity.as_str()) >= rank(level)
 }
 
 /// Returns the offset of `log_timezone` from UTC in seconds at a given time, and its abbreviation.
-pub(super) fn zone_at(settings: &Settings, at_us: i64) -> (i32, String) {
+pub(super) fn log_timezone_at(settings: &Settings, at_us: i64) -> (i32, String) {
     let zone = zone_by_name(settings.text(Parameter::LogTimezone));
-    let unix_s = (at_us + UNIX_EPOCH_US).div_euclid(SECOND_US);
+    let unix_s = (at_us + POSTGRES_EPOCH_UNIX_US).div_euclid(SECOND_US);
     zone.map_or((0, "GMT".into()), |zone| zone.offset_and_abbreviation(unix_s))
 }
 
 /// Formats a time in `log_timezone` with a `strftime` pattern. A pattern with an unknown escape is returned unchanged.
 pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> String {
-    let (offset_s, abbreviation) = zone_at(settings, at_us);
-    let time = DateTime::from_timestamp_micros(at_us + UNIX_EPOCH_US).zip(FixedOffset::east_opt(offset_s));
+    let (offset_s, abbreviation) = log_timezone_at(settings, at_us);
+    let time =
+        DateTime::from_timestamp_micros(at_us + POSTGRES_EPOCH_UNIX_US).zip(FixedOffset::east_opt(offset_s));
     let (named, mut text) = (pattern.replace("%Z", &abbreviation), String::new());
     match time.map(|(time, offset)| write!(text, "{}", time.with_timezone(&offset).format(&named))) {
         Some(Ok(())) => text,
@@ -105,11 +106,11 @@ pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> Str
 }
 
 /// Converts a byte offset in a text to a 1-based character position.
-fn character_at(text: &str, byte: Option<usize>) -> Option<usize> {
+fn character_position(text: &str, byte: Option<usize>) -> Option<usize> {
     text.get(..byte?).map(|before| before.chars().count() + 1)
 }
 
-impl<'a> Entry<'a> {
+impl<'a> LogEntry<'a> {
     /// Creates an entry, or returns `None` if `log_min_messages` suppresses the report.
     pub(super) fn new(
         settings: &'a Settings,
@@ -119,7 +120,7 @@ impl<'a> Entry<'a> {
         origin: impl FnOnce() -> ProcessInfo,
     ) -> Option<Self> {
         let report = report.fields();
-        is_at_least(report.severity, settings.text(Parameter::LogMinMessages)).then(|| Entry {
+        meets_log_level(report.severity, settings.text(Parameter::LogMinMessages)).then(|| LogEntry {
             settings,
             report,
             statement,
@@ -137,7 +138,7 @@ impl<'a> Entry<'a> {
         };
         if !is_written {
             // A failure to write the log must not fail the statement.
-            let _written = std::io::stderr().write_all(self.text().as_bytes());
+            let _written = std::io::stderr().write_all(self.format_text().as_bytes());
         }
     }
 
@@ -147,21 +148,21 @@ impl<'a> Entry<'a> {
         let mut is_written = true;
         for format in Format::ALL.into_iter().filter(|format| format.is_enabled(self.settings)) {
             let text = match format {
-                Format::Text => self.text(),
-                Format::Csv => self.csv(number),
-                Format::Json => self.json(number),
+                Format::Text => self.format_text(),
+                Format::Csv => self.format_csv(number),
+                Format::Json => self.format_json(number),
             };
             is_written &= files::append(format, &text);
         }
         is_written
     }
 
-    fn text(&self) -> String {
+    fn format_text(&self) -> String {
         let (report, mut out) = (self.report, String::new());
         let mut line = |label: &str, text: &str| {
             let number = self.numbers.lines.fetch_add(1, Ordering::Relaxed) + 1;
             // Indent continuation lines, so that a client cannot forge a log line.
-            out += &format!("{}{label}:  {text}", self.prefix(number)).replace('\n', "\n\t");
+            out += &format!("{}{label}:  {text}", self.format_line_prefix(number)).replace('\n', "\n\t");
             out.push('\n');
         };
         let state = if self.is_verbose() { format!("{}: ", report.code) } else { String::new() };
@@ -184,7 +185,7 @@ impl<'a> Entry<'a> {
         out
     }
 
-    fn prefix(&self, number: u64) -> String {
+    fn format_line_prefix(&self, number: u64) -> String {
         let (mut out, mut rest) = (String::new(), self.settings.text(Parameter::LogLinePrefix));
         while let Some((plain, escape)) = rest.split_once('%') {
             let behind = escape.trim_start_matches(|c: char| c == '-' || c.is_ascii_digit());
@@ -195,7 +196,8 @@ impl<'a> Entry<'a> {
             if letter == Some('q') && self.process.client.is_none() {
                 return out;
             }
-            let text = letter.and_then(|letter| self.escape(letter, number)).unwrap_or_default();
+            let text =
+                letter.and_then(|letter| self.expand_prefix_escape(letter, number)).unwrap_or_default();
             let width = usize::from(padding.unsigned_abs());
             out += &if padding < 0 { format!("{text:<width$}") } else { format!("{text:>width$}") };
             rest = letters.as_str();
@@ -203,7 +205,7 @@ impl<'a> Entry<'a> {
         out + rest
     }
 
-    fn escape(&self, letter: char, number: u64) -> Option<String> {
+    fn expand_prefix_escape(&self, letter: char, number: u64) -> Option<String> {
         let (origin, client) = (&self.process, self.process.client.as_ref());
         let name = |name: &str| if name.is_empty() { "[unknown]" } else { name }.to_string();
         Some(match letter {
@@ -214,14 +216,14 @@ impl<'a> Entry<'a> {
             'r' => client?.address.map_or("[local]".into(), |(host, port)| format!("{host}({port})")),
             'b' => origin.backend_type.into(),
             'p' => origin.pid.to_string(),
-            't' => self.time(self.at_us, SECONDS_FORMAT),
-            'm' => self.time(self.at_us, MILLISECONDS_FORMAT),
-            's' => self.time(origin.started_us, SECONDS_FORMAT),
-            'n' => format!("{:.3}", (self.at_us + UNIX_EPOCH_US) as f64 / SECOND_US as f64),
+            't' => self.format_timestamp(self.at_us, SECONDS_FORMAT),
+            'm' => self.format_timestamp(self.at_us, MILLISECONDS_FORMAT),
+            's' => self.format_timestamp(origin.started_us, SECONDS_FORMAT),
+            'n' => format!("{:.3}", (self.at_us + POSTGRES_EPOCH_UNIX_US) as f64 / SECOND_US as f64),
             'c' => self.session_id(),
             'e' => self.report.code.to_string(),
             'l' => number.to_string(),
-            'i' => self.command()?,
+            'i' => self.command_tag()?,
             'v' => self.virtual_xid()?,
             'x' => origin.xid.to_string(),
             'Q' => self.query_id().to_string(),
@@ -231,7 +233,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Formats the entry as CSV, with PostgreSQL's 26 columns.
-    fn csv(&self, number: u64) -> String {
+    fn format_csv(&self, number: u64) -> String {
         let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let quoted = |text: Option<&str>| {
             text.map_or(String::new(), |text| format!("\"{}\"", text.replace('"', "\"\"")))
@@ -240,15 +242,15 @@ impl<'a> Entry<'a> {
         let peer = client
             .map(|client| client.address.map_or(client.host(), |(host, port)| format!("{host}:{port}")));
         let columns = [
-            self.time(self.at_us, MILLISECONDS_FORMAT),
+            self.format_timestamp(self.at_us, MILLISECONDS_FORMAT),
             quoted(self.user()),
             quoted(self.database()),
             origin.pid.to_string(),
             quoted(peer.as_deref()),
             self.session_id(),
             number.to_string(),
-            quoted(self.command().as_deref()),
-            self.time(origin.started_us, SECONDS_FORMAT),
+            quoted(self.command_tag().as_deref()),
+            self.format_timestamp(origin.started_us, SECONDS_FORMAT),
             self.virtual_xid().unwrap_or_default(),
             origin.xid.to_string(),
             report.severity.as_str().to_string(),
@@ -273,50 +275,53 @@ impl<'a> Entry<'a> {
 
     /// Formats the entry as JSON, with PostgreSQL's keys in PostgreSQL's order, by which tools recognize the format.
     /// Keys without a value are omitted.
-    fn json(&self, number: u64) -> String {
-        fn value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
+    fn format_json(&self, number: u64) -> String {
+        fn to_json_value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
             value.map(Into::into)
         }
         let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let source = self.is_verbose().then_some(&report.source);
         let fields = [
-            ("timestamp", value(Some(self.time(self.at_us, MILLISECONDS_FORMAT)))),
-            ("user", value(self.user())),
-            ("dbname", value(self.database())),
-            ("pid", value(Some(origin.pid))),
-            ("remote_host", value(client.map(Client::host))),
-            ("remote_port", value(client.and_then(|client| client.address).map(|(_, port)| port))),
-            ("session_id", value(Some(self.session_id()))),
-            ("line_num", value(Some(number))),
-            ("ps", value(self.command())),
-            ("session_start", value(Some(self.time(origin.started_us, SECONDS_FORMAT)))),
-            ("vxid", value(self.virtual_xid())),
-            ("txid", value(Some(origin.xid))),
-            ("error_severity", value(Some(report.severity.as_str()))),
-            ("state_code", value((report.code != code::SUCCESSFUL_COMPLETION).then(|| report.code.as_str()))),
-            ("message", value(Some(report.message.as_str()))),
-            ("detail", value(report.detail.as_deref())),
-            ("hint", value(report.hint.as_deref())),
-            ("internal_query", value(self.internal_query())),
-            ("internal_position", value(self.internal_position())),
-            ("context", value(report.context.as_deref())),
-            ("statement", value(self.statement_to_log())),
-            ("cursor_position", value(self.statement_to_log().and(self.position()))),
-            ("func_name", value(source.map(|source| source.routine()))),
-            ("file_name", value(source.map(|source| source.file()))),
-            ("file_line_num", value(source.map(|source| source.line()))),
+            ("timestamp", to_json_value(Some(self.format_timestamp(self.at_us, MILLISECONDS_FORMAT)))),
+            ("user", to_json_value(self.user())),
+            ("dbname", to_json_value(self.database())),
+            ("pid", to_json_value(Some(origin.pid))),
+            ("remote_host", to_json_value(client.map(Client::host))),
+            ("remote_port", to_json_value(client.and_then(|client| client.address).map(|(_, port)| port))),
+            ("session_id", to_json_value(Some(self.session_id()))),
+            ("line_num", to_json_value(Some(number))),
+            ("ps", to_json_value(self.command_tag())),
+            ("session_start", to_json_value(Some(self.format_timestamp(origin.started_us, SECONDS_FORMAT)))),
+            ("vxid", to_json_value(self.virtual_xid())),
+            ("txid", to_json_value(Some(origin.xid))),
+            ("error_severity", to_json_value(Some(report.severity.as_str()))),
+            (
+                "state_code",
+                to_json_value((report.code != code::SUCCESSFUL_COMPLETION).then(|| report.code.as_str())),
+            ),
+            ("message", to_json_value(Some(report.message.as_str()))),
+            ("detail", to_json_value(report.detail.as_deref())),
+            ("hint", to_json_value(report.hint.as_deref())),
+            ("internal_query", to_json_value(self.internal_query())),
+            ("internal_position", to_json_value(self.internal_position())),
+            ("context", to_json_value(report.context.as_deref())),
+            ("statement", to_json_value(self.statement_to_log())),
+            ("cursor_position", to_json_value(self.statement_to_log().and(self.position()))),
+            ("func_name", to_json_value(source.map(|source| source.routine()))),
+            ("file_name", to_json_value(source.map(|source| source.file()))),
+            ("file_line_num", to_json_value(source.map(|source| source.line()))),
             (
                 "application_name",
-                value(client.map(|client| &*client.application).filter(|name| !name.is_empty())),
+                to_json_value(client.map(|client| &*client.application).filter(|name| !name.is_empty())),
             ),
-            ("backend_type", value(Some(origin.backend_type))),
-            ("query_id", value(Some(self.query_id()))),
+            ("backend_type", to_json_value(Some(origin.backend_type))),
+            ("query_id", to_json_value(Some(self.query_id()))),
         ];
         let pairs = fields.into_iter().filter_map(|(key, value)| Some(format!("\"{key}\":{}", value?)));
         format!("{{{}}}\n", Vec::from_iter(pairs).join(","))
     }
 
-    fn time(&self, at_us: i64, pattern: &str) -> String {
+    fn format_timestamp(&self, at_us: i64, pattern: &str) -> String {
         format_time(self.settings, at_us, pattern)
     }
 
@@ -329,7 +334,7 @@ impl<'a> Entry<'a> {
     }
 
     fn session_id(&self) -> String {
-        format!("{:x}.{:x}", (self.process.started_us + UNIX_EPOCH_US) / SECOND_US, self.process.pid)
+        format!("{:x}.{:x}", (self.process.started_us + POSTGRES_EPOCH_UNIX_US) / SECOND_US, self.process.pid)
     }
 
     fn virtual_xid(&self) -> Option<String> {
@@ -347,12 +352,12 @@ impl<'a> Entry<'a> {
 
     fn statement_to_log(&self) -> Option<&str> {
         let is_wanted =
-            is_at_least(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
+            meets_log_level(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
         (is_wanted && !self.statement.is_empty()).then_some(self.statement)
     }
 
     fn position(&self) -> Option<usize> {
-        character_at(self.statement, self.report.position)
+        character_position(self.statement, self.report.position)
     }
 
     fn internal_query(&self) -> Option<&str> {
@@ -360,23 +365,24 @@ impl<'a> Entry<'a> {
     }
 
     fn internal_position(&self) -> Option<usize> {
-        self.report.internal_query.as_ref().and_then(|(query, at)| character_at(query, *at))
+        self.report.internal_query.as_ref().and_then(|(query, at)| character_position(query, *at))
     }
 
     /// Returns the command tag that PostgreSQL shows in the process title. It is computed here, so that statements need
     /// not record it.
-    fn command(&self) -> Option<String> {
+    fn command_tag(&self) -> Option<String> {
         let origin = &self.process;
         origin.client.as_ref()?;
         if let Some(phase) = origin.phase {
             return Some(phase.to_string());
         }
-        let word = origin.running.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
+        let word =
+            origin.running_statement.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
         let tag = match &*word {
             "SELECT" | "INSERT" | "UPDATE" | "DELETE" | "MERGE" => word,
             _ => {
-                let statements = redoubt_sql::parse(&origin.running).unwrap_or_default();
-                statements.first().map_or(String::new(), |statement| statement.kind.tag())
+                let statements = redoubt_sql::parse(&origin.running_statement).unwrap_or_default();
+                statements.first().map_or(String::new(), |statement| statement.kind.command_tag())
             }
         };
         Some(if origin.is_waiting { tag + " waiting" } else { tag })
@@ -385,11 +391,12 @@ impl<'a> Entry<'a> {
     /// Returns the query ID, or 0 if there is none or only a truncated statement text is available.
     fn query_id(&self) -> i64 {
         let is_wanted = match self.settings.text(Parameter::ComputeQueryId) {
-            "auto" => self.settings.preloads("pg_stat_statements"),
+            "auto" => self.settings.preloads_library("pg_stat_statements"),
             other => other != "off",
         };
-        let running = self.process.running.as_str();
-        let text = if running.len() + 4 > crate::activity::QUERY_BYTES { self.statement } else { running };
+        let running = self.process.running_statement.as_str();
+        let text =
+            if running.len() + 4 > crate::activity::MAX_QUERY_TEXT_BYTES { self.statement } else { running };
         is_wanted.then(|| redoubt_extensions::query_id(text)).flatten().unwrap_or(0)
     }
 }

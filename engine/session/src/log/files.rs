@@ -1,7 +1,7 @@
 //! The log files of `logging_collector`. The thread that logs an entry appends it itself, after rotating the files if
 //! that is due.
 
-use super::entry::{SECOND_US, format_time, zone_at};
+use super::entry::{SECOND_US, format_time, log_timezone_at};
 use crate::instance::Instance;
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, code};
@@ -43,9 +43,9 @@ struct Collector {
     /// The open files, indexed by [`Format`].
     files: [Option<LogFile>; 3],
     /// The start of the `log_rotation_age` period in which the files were opened.
-    period_us: Option<i64>,
+    rotation_period_start_us: Option<i64>,
     /// When to retry after a file could not be opened. The old files stay in use until then.
-    retry_us: Option<i64>,
+    retry_at_us: Option<i64>,
 }
 
 struct LogFile {
@@ -88,12 +88,17 @@ impl Instance {
     pub fn open_log_files(&self) -> PgResult<()> {
         let (settings, started_us) = (self.settings(), timestamp::now_us());
         if !settings.bool(Parameter::LoggingCollector) {
-            let _absent = fs::remove_file(list_path(&settings));
+            let _absent = fs::remove_file(current_logfiles_path(&settings));
             return Ok(());
         }
-        let period_us = period_us(&settings, started_us);
-        let mut collector =
-            Collector { settings, started_us, files: Default::default(), period_us, retry_us: None };
+        let period_us = rotation_period_start_us(&settings, started_us);
+        let mut collector = Collector {
+            settings,
+            started_us,
+            files: Default::default(),
+            rotation_period_start_us: period_us,
+            retry_at_us: None,
+        };
         collector.open(&Format::ALL, started_us, false)?;
         let directory = collector.settings.text(Parameter::LogDirectory).to_string();
         tracing::info!(directory, "sessions log to files from now on");
@@ -112,12 +117,12 @@ pub(super) fn append(format: Format, text: &str) -> bool {
 }
 
 /// Returns the server's settings, and the time at which the collector started.
-pub(super) fn settings_and_start() -> Option<(Arc<Settings>, i64)> {
+pub(super) fn settings_and_start_time() -> Option<(Arc<Settings>, i64)> {
     with_collector(|collector| (collector.settings.clone(), collector.started_us))
 }
 
 /// Returns the path of the file that a format's next entry is written to.
-pub(crate) fn current(format: Format) -> Option<String> {
+pub(crate) fn current_file_path(format: Format) -> Option<String> {
     with_collector(|collector| {
         collector.rotate_if_due(format);
         collector.files[format as usize].as_ref().map(|log| log.path.display().to_string())
@@ -137,12 +142,12 @@ pub(crate) fn apply_settings(settings: &Arc<Settings>) {
         let has_moved = [Parameter::LogDirectory, Parameter::LogFilename]
             .into_iter()
             .any(|parameter| old.text(parameter) != settings.text(parameter));
-        if period_us(&old, now_us) != period_us(settings, now_us) {
-            collector.period_us = period_us(settings, now_us);
+        if rotation_period_start_us(&old, now_us) != rotation_period_start_us(settings, now_us) {
+            collector.rotation_period_start_us = rotation_period_start_us(settings, now_us);
         }
         let has_changed = |format: &Format| {
             has_moved
-                || collector.retry_us.is_some()
+                || collector.retry_at_us.is_some()
                 || format.is_enabled(settings) != collector.files[*format as usize].is_some()
         };
         let formats = Vec::from_iter(Format::ALL.into_iter().filter(has_changed));
@@ -160,21 +165,21 @@ pub(crate) fn name_prefix(settings: &Settings) -> String {
 }
 
 fn with_collector<T>(act: impl FnOnce(&mut Collector) -> T) -> Option<T> {
-    memory::uncharged(|| COLLECTOR.lock().as_mut().map(act))
+    memory::without_charging(|| COLLECTOR.lock().as_mut().map(act))
 }
 
 /// Returns the path of `current_logfiles`, which lists the current log files.
-fn list_path(settings: &Settings) -> PathBuf {
+fn current_logfiles_path(settings: &Settings) -> PathBuf {
     let data = Path::new(settings.text(Parameter::DataDirectory));
     data.join(settings.text(Parameter::InstanceName)).join("current_logfiles")
 }
 
 /// Returns the start of the current `log_rotation_age` period, aligned to local time, or `None` if files are not
 /// rotated by age.
-fn period_us(settings: &Settings, now_us: i64) -> Option<i64> {
+fn rotation_period_start_us(settings: &Settings, now_us: i64) -> Option<i64> {
     let length_us =
         Some(settings.int(Parameter::LogRotationAge) * 60 * SECOND_US).filter(|length| *length > 0)?;
-    let local_us = now_us + i64::from(zone_at(settings, now_us).0) * SECOND_US;
+    let local_us = now_us + i64::from(log_timezone_at(settings, now_us).0) * SECOND_US;
     Some(now_us - local_us.rem_euclid(length_us))
 }
 
@@ -211,16 +216,18 @@ fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<Lo
 impl Collector {
     fn rotate_if_due(&mut self, format: Format) {
         let now_us = timestamp::now_us();
-        if let Some(retry_us) = self.retry_us {
+        if let Some(retry_us) = self.retry_at_us {
             if now_us >= retry_us {
-                self.period_us = period_us(&self.settings, now_us);
+                self.rotation_period_start_us = rotation_period_start_us(&self.settings, now_us);
                 self.reopen(&Format::ALL, now_us, false);
             }
             return;
         }
         let most_bytes = self.settings.int(Parameter::LogRotationSize) as u64 * 1024;
-        if let Some(period_us) = period_us(&self.settings, now_us).filter(|new| Some(*new) > self.period_us) {
-            self.period_us = Some(period_us);
+        if let Some(period_us) = rotation_period_start_us(&self.settings, now_us)
+            .filter(|new| Some(*new) > self.rotation_period_start_us)
+        {
+            self.rotation_period_start_us = Some(period_us);
             self.reopen(&Format::ALL, period_us, self.settings.bool(Parameter::LogTruncateOnRotation));
         } else if let Some(log) = &self.files[format as usize]
             && (1..=log.bytes).contains(&most_bytes)
@@ -232,8 +239,8 @@ impl Collector {
 
     fn reopen(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) {
         let opened = self.open(formats, at_us, may_truncate);
-        let was_failing = self.retry_us.is_some();
-        self.retry_us = opened.is_err().then(|| timestamp::now_us() + SECOND_US);
+        let was_failing = self.retry_at_us.is_some();
+        self.retry_at_us = opened.is_err().then(|| timestamp::now_us() + SECOND_US);
         if let Err(error) = opened
             && !was_failing
         {
@@ -261,7 +268,7 @@ impl Collector {
         let list = String::from_iter(
             open.map(|(format, log)| format!("{} {}\n", format.name(), log.path.display())),
         );
-        let path = list_path(&self.settings);
+        let path = current_logfiles_path(&self.settings);
         let new = path.with_extension("tmp");
         // Logging continues even if the list cannot be written.
         let _listed = fs::write(&new, list).and_then(|()| fs::rename(&new, &path));

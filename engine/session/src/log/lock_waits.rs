@@ -1,6 +1,6 @@
 //! Log entries for long lock waits and deadlocks.
 
-use super::{LogContext, log_report};
+use super::{LogContext, make_log_report};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::CatalogView;
@@ -19,25 +19,25 @@ impl Session {
             return;
         }
         self.log_context.logs_lock_waits.store(is_wanted, Ordering::Relaxed);
-        *self.log_context.long_text.lock() =
-            if is_wanted { self.long_text.borrow().clone() } else { String::new() };
+        *self.log_context.full_query_text.lock() =
+            if is_wanted { self.full_query_text.borrow().clone() } else { String::new() };
         let log = is_wanted.then(|| {
             let (subject, instance) = (self.log_context.clone(), Arc::downgrade(&self.instance));
             let database = self.info.database;
             Arc::new(move |wait: LongWait| {
                 if let Some(instance) = instance.upgrade() {
-                    subject.write_wait(&instance, database, wait);
+                    subject.log_lock_wait(&instance, database, wait);
                 }
             }) as _
         });
-        self.info.backend.log_long_waits(log);
+        self.info.backend.set_long_wait_logger(log);
     }
 
     /// Updates the log context's copy of the full query text, which is kept when the text is too long for the activity
     /// row.
-    pub(crate) fn sync_long_text(&self) {
+    pub(crate) fn sync_full_query_text(&self) {
         if self.log_context.logs_lock_waits.load(Ordering::Relaxed) {
-            *self.log_context.long_text.lock() = self.long_text.borrow().clone();
+            *self.log_context.full_query_text.lock() = self.full_query_text.borrow().clone();
         }
     }
 
@@ -58,8 +58,8 @@ impl Session {
 }
 
 impl LogContext {
-    fn write_wait(&self, instance: &Instance, database: Oid, wait: LongWait) {
-        let mut report = log_report(wait.message);
+    fn log_lock_wait(&self, instance: &Instance, database: Oid, wait: LongWait) {
+        let mut report = make_log_report(wait.message);
         if let Some((holders, queue)) = wait.holders_and_queue {
             let list = |pids: &[i32]| Vec::from_iter(pids.iter().map(i32::to_string)).join(", ");
             let noun = if holders.len() == 1 { "Process" } else { "Processes" };
@@ -68,8 +68,11 @@ impl LogContext {
         }
         if let Some(row) = wait.row {
             // The session is blocked in the middle of a statement, so its own catalog view cannot be used.
-            let read =
-                || crate::login::read_database(instance, database, |catalog| relation_name(catalog, row));
+            let read = || {
+                crate::login::read_database_catalogs(instance, database, |catalog| {
+                    relation_name(catalog, row)
+                })
+            };
             let name =
                 interrupts::hold_interrupts(read).ok().flatten().unwrap_or_else(|| row.table.to_string());
             let action = match row.action {
@@ -83,7 +86,7 @@ impl LogContext {
             report =
                 report.context(format!("while {action} ({},{}) in relation \"{name}\"", row.block, row.slot));
         }
-        let long_text = self.long_text.lock().clone();
+        let long_text = self.full_query_text.lock().clone();
         let statement = if long_text.is_empty() { self.activity.lock().query.clone() } else { long_text };
         self.write(&instance.settings(), &report, &statement);
     }
@@ -92,7 +95,7 @@ impl LogContext {
 fn relation_name(catalog: CatalogView<'_>, row: RowWait) -> PgResult<Option<String>> {
     let Some(table) = catalog.relation_by_oid(row.table)? else { return Ok(None) };
     if let RowAction::Insert { index_file: Some(file) } = row.action {
-        for index in catalog.indexes_of(&table)? {
+        for index in catalog.relation_indexes(&table)? {
             if catalog.relation_by_oid(index.oid)?.is_some_and(|index| index.node.0 == file) {
                 return Ok(Some(index.name.to_string()));
             }

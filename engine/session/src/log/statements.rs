@@ -1,6 +1,6 @@
 //! Log entries for statements, their durations and their temporary files.
 
-use super::log_report;
+use super::make_log_report;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::timestamp;
@@ -10,8 +10,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
-const STATEMENTS: u8 = 1;
-const TEMPORARY_FILES: u8 = 2;
+const LOG_STATEMENTS_BIT: u8 = 1;
+const LOG_TEMP_FILES_BIT: u8 = 2;
 /// The length of the longest query text that is searched for an EXECUTE in order to log its PREPARE. Parsing a longer
 /// text could consume a cancel request that is meant for the statement.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
@@ -21,14 +21,14 @@ type BindLogInfo = (String, Option<String>);
 
 /// A session's statement logging state. Only the session's own thread uses it.
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct StatementLogState {
     /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says what the settings may log. While it is
     /// 0, statements skip all other logging checks.
-    enabled: AtomicU8,
+    enabled_bits: AtomicU8,
     /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_us` is the
     /// timestamp of the message at which that was decided.
     is_sampled: AtomicBool,
-    sampled_us: AtomicI64,
+    sample_decided_us: AtomicI64,
     /// When the last logged duration ended. The duration of an Execute that directly follows its Bind is measured from
     /// here, because that Execute has no arrival time of its own.
     last_duration_end_us: AtomicI64,
@@ -52,7 +52,7 @@ impl Session {
     /// Whether the settings could cause any statement to be logged.
     #[inline]
     pub(crate) fn may_log_statements(&self) -> bool {
-        self.log_context.statements.enabled.load(Relaxed) & STATEMENTS != 0
+        self.log_context.statement_log_state.enabled_bits.load(Relaxed) & LOG_STATEMENTS_BIT != 0
     }
 
     /// Runs a client's statement, and logs it as the settings require.
@@ -63,9 +63,9 @@ impl Session {
         bound: Option<&BindLogInfo>,
         run: impl FnOnce(&mut Session) -> PgResult<()>,
     ) -> PgResult<()> {
-        let is_logged = self.may_log_statements() && self.log_start(text, bound)?;
+        let is_logged = self.may_log_statements() && self.log_statement_start(text, bound)?;
         run(self)?;
-        if self.log_context.statements.enabled.load(Relaxed) != 0 {
+        if self.log_context.statement_log_state.enabled_bits.load(Relaxed) != 0 {
             self.log_temporary_files();
             self.log_duration(is_logged, |before| self.statement_report(before, text, bound));
         }
@@ -76,7 +76,7 @@ impl Session {
     #[cold]
     pub(crate) fn log_parse(&self, name: &str, text: &str) {
         let name = if name.is_empty() { "<unnamed>" } else { name };
-        self.log_step("PARSE", |before| log_report(format!("{before}parse {name}: {text}")));
+        self.log_phase_duration("PARSE", |before| make_log_report(format!("{before}parse {name}: {text}")));
     }
 
     /// Logs the duration of a Bind, and returns the information needed to log its Execute.
@@ -90,8 +90,8 @@ impl Session {
     ) -> BindLogInfo {
         let name = if name.is_empty() { "<unnamed>" } else { name };
         let name = if portal.is_empty() { name.to_string() } else { format!("{name}/{portal}") };
-        self.log_step("BIND", |before| {
-            parameters.iter().fold(log_report(format!("{before}bind {name}: {text}")), PgError::detail)
+        self.log_phase_duration("BIND", |before| {
+            parameters.iter().fold(make_log_report(format!("{before}bind {name}: {text}")), PgError::detail)
         });
         (name, parameters)
     }
@@ -99,11 +99,11 @@ impl Session {
     /// Logs the temporary files that have been removed since the last call. Other threads may have removed them.
     #[cold]
     pub(crate) fn log_temporary_files(&self) {
-        if self.log_context.statements.enabled.load(Relaxed) & TEMPORARY_FILES == 0 {
+        if self.log_context.statement_log_state.enabled_bits.load(Relaxed) & LOG_TEMP_FILES_BIT == 0 {
             return;
         }
         for (name, bytes) in self.state.work_space.take_removed_files() {
-            let report = log_report(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
+            let report = make_log_report(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
             match self.has_client {
                 true => self.notice_for_statement(&report, &self.last_query_text()),
                 false => self.log(&report, &self.last_query_text()),
@@ -112,7 +112,7 @@ impl Session {
     }
 
     pub(super) fn apply_statement_logging(&self) {
-        let (state, settings) = (&self.log_context.statements, self.settings.borrow());
+        let (state, settings) = (&self.log_context.statement_log_state, self.settings.borrow());
         let has_statements = settings.text(Parameter::LogStatement) != "none"
             || settings.bool(Parameter::LogDuration)
             || settings.int(Parameter::LogMinDurationStatement) >= 0
@@ -121,19 +121,19 @@ impl Session {
             || state.is_sampled.load(Relaxed);
         let least_bytes = u64::try_from(settings.int(Parameter::LogTempFiles)).ok().map(|kib| kib * 1024);
         drop(settings);
-        if least_bytes.is_some() || state.enabled.load(Relaxed) & TEMPORARY_FILES != 0 {
+        if least_bytes.is_some() || state.enabled_bits.load(Relaxed) & LOG_TEMP_FILES_BIT != 0 {
             self.log_temporary_files();
             self.state.work_space.track_removed_files(least_bytes);
         }
-        let files = if least_bytes.is_some() { TEMPORARY_FILES } else { 0 };
-        state.enabled.store(if has_statements { STATEMENTS | files } else { files }, Relaxed);
+        let files = if least_bytes.is_some() { LOG_TEMP_FILES_BIT } else { 0 };
+        state.enabled_bits.store(if has_statements { LOG_STATEMENTS_BIT | files } else { files }, Relaxed);
     }
 
     /// If a transaction begins with this message, decides whether all of its statements are logged.
     fn sample_transaction(&self) {
-        let (state, now_us) = (&self.log_context.statements, self.info.statement_timestamp_us);
+        let (state, now_us) = (&self.log_context.statement_log_state, self.info.statement_timestamp_us);
         let begins = self.is_between_transactions() || self.info.transaction_timestamp_us.get() == now_us;
-        if begins && state.sampled_us.swap(now_us, Relaxed) != now_us {
+        if begins && state.sample_decided_us.swap(now_us, Relaxed) != now_us {
             let is_sampled = sample_at_rate(self.settings.real(Parameter::LogTransactionSampleRate));
             if state.is_sampled.swap(is_sampled, Relaxed) && !is_sampled {
                 self.apply_statement_logging();
@@ -143,21 +143,21 @@ impl Session {
 
     /// Logs a statement before it runs if `log_statement` requires it, and returns whether it did.
     #[cold]
-    fn log_start(&self, text: &str, bound: Option<&BindLogInfo>) -> PgResult<bool> {
+    fn log_statement_start(&self, text: &str, bound: Option<&BindLogInfo>) -> PgResult<bool> {
         self.sample_transaction();
         let is_logged = self.should_log_text(text)?;
         if is_logged {
             let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
             let report = self.statement_report("", text, bound);
             self.log_context
-                .in_phase(bound.is_none().then_some(idle), || self.notice_for_statement(&report, ""));
+                .with_phase_label(bound.is_none().then_some(idle), || self.notice_for_statement(&report, ""));
         }
         Ok(is_logged)
     }
 
-    fn log_step(&self, phase: &'static str, with_text: impl FnOnce(&str) -> PgError) {
+    fn log_phase_duration(&self, phase: &'static str, with_text: impl FnOnce(&str) -> PgError) {
         self.sample_transaction();
-        self.log_context.in_phase(Some(phase), || self.log_duration(false, with_text));
+        self.log_context.with_phase_label(Some(phase), || self.log_duration(false, with_text));
     }
 
     /// Logs a statement's duration. If the statement `is_logged` already, only the duration is written. Otherwise
@@ -167,7 +167,7 @@ impl Session {
         if !self.may_log_statements() {
             return;
         }
-        let (state, now_us) = (&self.log_context.statements, timestamp::now_us());
+        let (state, now_us) = (&self.log_context.statement_log_state, timestamp::now_us());
         let took_us = (now_us
             - state.last_duration_end_us.swap(now_us, Relaxed).max(self.info.statement_timestamp_us))
         .max(0);
@@ -180,20 +180,20 @@ impl Session {
         if is_chosen && !is_logged {
             self.notice_for_statement(&with_text(&(duration() + "  ")), "");
         } else if is_chosen || self.settings.bool(Parameter::LogDuration) {
-            self.notice_for_statement(&log_report(duration()), "");
+            self.notice_for_statement(&make_log_report(duration()), "");
         }
     }
 
     fn statement_report(&self, before: &str, text: &str, bound: Option<&BindLogInfo>) -> PgError {
         let (message, detail) = match bound {
-            None => (format!("{before}statement: {text}"), self.executed_definition(text)),
+            None => (format!("{before}statement: {text}"), self.prepare_text_for_execute(text)),
             Some((name, parameters)) => (format!("{before}execute {name}: {text}"), parameters.clone()),
         };
-        detail.into_iter().fold(log_report(message), PgError::detail)
+        detail.into_iter().fold(make_log_report(message), PgError::detail)
     }
 
     /// Returns the PREPARE text of the first statement that is run by EXECUTE in `text`.
-    fn executed_definition(&self, text: &str) -> Option<String> {
+    fn prepare_text_for_execute(&self, text: &str) -> Option<String> {
         if text.len() > MAX_SEARCHED_BYTES {
             return None;
         }

@@ -25,9 +25,9 @@ pub struct QueuePosition(u64);
 #[derive(Clone, Debug)]
 pub(super) struct Notification {
     /// The process ID of the sending session.
-    pub sender: i32,
+    pub sender_pid: i32,
     pub payload: Arc<str>,
-    pub commit: Lsn,
+    pub commit_lsn: Lsn,
 }
 
 /// The queue of committed notifications, organised by channel. It has only the channels that have listeners, which are
@@ -37,7 +37,7 @@ pub(super) struct Queue {
     channels: FxHashMap<ChannelKey, Channel>,
     listeners: FxHashMap<i32, Listener>,
     /// The position that the next notification will get.
-    end: QueuePosition,
+    next_position: QueuePosition,
     /// The memory used by all entries.
     bytes: usize,
     /// Whether all notifications are retained for listeners that are moving here from another instance.
@@ -49,15 +49,15 @@ pub(super) struct Queue {
 struct Channel {
     entries: VecDeque<Entry>,
     /// The listeners that have read all entries.
-    caught_up: FxHashSet<i32>,
+    caught_up_listeners: FxHashSet<i32>,
     /// The listeners that have unread entries, each with the position of its first one.
-    behind: FxHashMap<i32, QueuePosition>,
+    lagging_listeners: FxHashMap<i32, QueuePosition>,
 }
 
 struct Entry {
     position: QueuePosition,
     /// The number of listeners that have not read the entry yet.
-    readers: usize,
+    remaining_reader_count: usize,
     notification: Notification,
 }
 
@@ -65,22 +65,22 @@ struct Entry {
 struct Listener {
     channels: BTreeSet<ChannelKey>,
     /// The channels with unread entries, keyed by the position of the first unread entry in each.
-    unread: BTreeMap<QueuePosition, ChannelKey>,
+    unread_channels: BTreeMap<QueuePosition, ChannelKey>,
 }
 
 impl Queue {
     pub fn bytes(&self) -> usize {
         // No session is charged for the placeholder listener's channels.
-        self.bytes + self.channel_count(PLACEHOLDER_LISTENER) * super::LISTEN_BYTES as usize
+        self.bytes + self.channel_count(PLACEHOLDER_LISTENER) * super::BYTES_PER_LISTENED_CHANNEL as usize
     }
 
     /// Retains all notifications pushed from now on, for [`Queue::listen_with_retained`].
-    pub fn retain(&mut self) {
-        self.release();
+    pub fn start_retaining(&mut self) {
+        self.stop_retaining();
         self.is_retaining = true;
     }
 
-    pub fn release(&mut self) {
+    pub fn stop_retaining(&mut self) {
         self.is_retaining = false;
         self.unlisten_all(PLACEHOLDER_LISTENER);
     }
@@ -90,21 +90,21 @@ impl Queue {
         let retained = self
             .channels
             .get_mut(&key)
-            .and_then(|channel| Some((*channel.behind.get(&PLACEHOLDER_LISTENER)?, channel)));
+            .and_then(|channel| Some((*channel.lagging_listeners.get(&PLACEHOLDER_LISTENER)?, channel)));
         let Some((position, channel)) = retained else { return self.listen(process_id, key) };
         let listener = self.listeners.entry(process_id).or_default();
         if listener.channels.insert(key.clone()) {
-            listener.unread.insert(position, key);
-            channel.behind.insert(process_id, position);
+            listener.unread_channels.insert(position, key);
+            channel.lagging_listeners.insert(process_id, position);
             let first = channel.index_of(position);
-            channel.entries.range_mut(first..).for_each(|entry| entry.readers += 1);
+            channel.entries.range_mut(first..).for_each(|entry| entry.remaining_reader_count += 1);
         }
     }
 
     /// Adds a listener to a channel. It receives the notifications pushed from now on.
     pub fn listen(&mut self, process_id: i32, key: ChannelKey) {
         if self.listeners.entry(process_id).or_default().channels.insert(key.clone()) {
-            self.channels.entry(key).or_default().caught_up.insert(process_id);
+            self.channels.entry(key).or_default().caught_up_listeners.insert(process_id);
         }
     }
 
@@ -115,11 +115,11 @@ impl Queue {
             return;
         }
         let channel = self.channels.get_mut(key).expect("a channel stays while it has listeners");
-        channel.caught_up.remove(&process_id);
-        if let Some(position) = channel.behind.remove(&process_id) {
-            listener.unread.remove(&position);
+        channel.caught_up_listeners.remove(&process_id);
+        if let Some(position) = channel.lagging_listeners.remove(&process_id) {
+            listener.unread_channels.remove(&position);
             let first = channel.index_of(position);
-            channel.entries.range_mut(first..).for_each(|entry| entry.readers -= 1);
+            channel.entries.range_mut(first..).for_each(|entry| entry.remaining_reader_count -= 1);
             self.bytes -= channel.drop_read_entries();
         }
         if channel.listener_count() == 0 {
@@ -147,35 +147,40 @@ impl Queue {
 
     pub fn listeners_of(&self, key: &ChannelKey) -> impl Iterator<Item = i32> {
         let channel = self.channels.get(key).into_iter();
-        channel.flat_map(|channel| channel.caught_up.iter().chain(channel.behind.keys())).copied()
+        channel
+            .flat_map(|channel| channel.caught_up_listeners.iter().chain(channel.lagging_listeners.keys()))
+            .copied()
     }
 
     /// Appends a notification, unless its channel has no listeners.
-    pub fn push(&mut self, key: &ChannelKey, sender: i32, payload: &str, commit: Lsn) {
+    pub fn push(&mut self, key: &ChannelKey, sender_pid: i32, payload: &str, commit_lsn: Lsn) {
         if self.is_retaining {
             self.listen(PLACEHOLDER_LISTENER, key.clone());
         }
         let Some(channel) = self.channels.get_mut(key) else { return };
-        let position = self.end;
-        self.end.0 += 1;
+        let position = self.next_position;
+        self.next_position.0 += 1;
         // Draining takes time proportional to the capacity, even if the set is empty.
-        if !channel.caught_up.is_empty() {
-            for process_id in channel.caught_up.drain() {
-                channel.behind.insert(process_id, position);
+        if !channel.caught_up_listeners.is_empty() {
+            for process_id in channel.caught_up_listeners.drain() {
+                channel.lagging_listeners.insert(process_id, position);
                 let listener = self.listeners.get_mut(&process_id).expect("a channel's listeners are known");
                 let own_key = listener.channels.get(key).expect("a listener knows its channels");
-                listener.unread.insert(position, own_key.clone());
+                listener.unread_channels.insert(position, own_key.clone());
             }
         }
-        let notification = Notification { sender, payload: payload.into(), commit };
-        let entry = Entry { position, readers: channel.listener_count(), notification };
+        let notification = Notification { sender_pid, payload: payload.into(), commit_lsn };
+        let entry = Entry { position, remaining_reader_count: channel.listener_count(), notification };
         self.bytes += entry.bytes();
         channel.entries.push_back(entry);
     }
 
     /// Returns the end position of the queue, if the listener has unread notifications.
     pub fn end_of_unread(&self, process_id: i32) -> Option<QueuePosition> {
-        self.listeners.get(&process_id).filter(|listener| !listener.unread.is_empty()).map(|_| self.end)
+        self.listeners
+            .get(&process_id)
+            .filter(|listener| !listener.unread_channels.is_empty())
+            .map(|_| self.next_position)
     }
 
     /// Returns the listener's next notifications before `end`, in order and with their channel names, until their size
@@ -189,27 +194,27 @@ impl Queue {
         let (mut read, mut read_bytes) = (Vec::new(), 0);
         let Some(listener) = self.listeners.get_mut(&process_id) else { return read };
         while read_bytes < max_bytes
-            && let Some(first) = listener.unread.first_entry().filter(|first| *first.key() < end)
+            && let Some(first) = listener.unread_channels.first_entry().filter(|first| *first.key() < end)
         {
             let (position, key) = first.remove_entry();
             // No other channel has a notification for this listener before `run_end`.
-            let run_end = listener.unread.first_key_value().map_or(end, |(next, _)| end.min(*next));
+            let run_end = listener.unread_channels.first_key_value().map_or(end, |(next, _)| end.min(*next));
             let channel = self.channels.get_mut(&key).expect("a channel stays while it has listeners");
             let mut index = channel.index_of(position);
             while read_bytes < max_bytes
                 && let Some(entry) = channel.entries.get_mut(index).filter(|entry| entry.position < run_end)
             {
-                entry.readers -= 1;
+                entry.remaining_reader_count -= 1;
                 read_bytes += entry.bytes() + key.1.len();
                 read.push((key.1.clone(), entry.notification.clone()));
                 index += 1;
             }
             if let Some(next) = channel.entries.get(index) {
-                channel.behind.insert(process_id, next.position);
-                listener.unread.insert(next.position, key);
+                channel.lagging_listeners.insert(process_id, next.position);
+                listener.unread_channels.insert(next.position, key);
             } else {
-                channel.behind.remove(&process_id);
-                channel.caught_up.insert(process_id);
+                channel.lagging_listeners.remove(&process_id);
+                channel.caught_up_listeners.insert(process_id);
             }
             self.bytes -= channel.drop_read_entries();
         }
@@ -219,7 +224,7 @@ impl Queue {
 
 impl Channel {
     fn listener_count(&self) -> usize {
-        self.caught_up.len() + self.behind.len()
+        self.caught_up_listeners.len() + self.lagging_listeners.len()
     }
 
     fn index_of(&self, position: QueuePosition) -> usize {
@@ -229,7 +234,7 @@ impl Channel {
     /// Drops the entries that all listeners have read, and returns their size. Listeners start at the end and read in
     /// order, so these entries are at the front.
     fn drop_read_entries(&mut self) -> usize {
-        let count = self.entries.iter().take_while(|entry| entry.readers == 0).count();
+        let count = self.entries.iter().take_while(|entry| entry.remaining_reader_count == 0).count();
         let bytes = self.entries.drain(..count).map(|entry| entry.bytes()).sum();
         if self.entries.len() < self.entries.capacity() / 8 {
             self.entries.shrink_to(2 * self.entries.len());
@@ -249,16 +254,16 @@ impl Entry {
 mod tests {
     use super::*;
 
-    fn key(name: &str) -> ChannelKey {
+    fn channel_key(name: &str) -> ChannelKey {
         (1, name.into())
     }
 
     fn push(queue: &mut Queue, channel: &str, payload: &str) {
-        queue.push(&key(channel), 0, payload, Lsn::ZERO);
+        queue.push(&channel_key(channel), 0, payload, Lsn::ZERO);
     }
 
     fn read(queue: &mut Queue, process_id: i32, max_bytes: usize) -> String {
-        let read = queue.read(process_id, queue.end, max_bytes);
+        let read = queue.read(process_id, queue.next_position, max_bytes);
         Vec::from_iter(read.iter().map(|(channel, read)| format!("{channel}{}", read.payload))).join(" ")
     }
 
@@ -267,7 +272,7 @@ mod tests {
         let mut queue = Queue::default();
         push(&mut queue, "a", "0");
         assert_eq!(queue.bytes(), 0);
-        (1..=100).for_each(|process_id| queue.listen(process_id, key("a")));
+        (1..=100).for_each(|process_id| queue.listen(process_id, channel_key("a")));
         push(&mut queue, "a", "1");
         assert_eq!(queue.bytes(), 64 + 1);
         for process_id in 1..=100 {
@@ -282,7 +287,7 @@ mod tests {
     fn channels_are_read_in_the_order_of_sending() {
         let mut queue = Queue::default();
         for (process_id, channel) in [(1, "a"), (1, "b"), (1, "a"), (2, "b"), (2, "c")] {
-            queue.listen(process_id, key(channel));
+            queue.listen(process_id, channel_key(channel));
         }
         for (number, channel) in ["a", "a", "b", "c", "a", "b"].into_iter().enumerate() {
             push(&mut queue, channel, &number.to_string());
@@ -298,19 +303,19 @@ mod tests {
     #[test]
     fn a_listener_that_arrives_gets_what_was_retained() {
         let mut queue = Queue::default();
-        queue.listen(1, key("a"));
+        queue.listen(1, channel_key("a"));
         push(&mut queue, "a", "0");
-        queue.retain();
+        queue.start_retaining();
         for (channel, payload) in [("b", "1"), ("a", "2"), ("c", "3")] {
             push(&mut queue, channel, payload);
         }
         assert_eq!(read(&mut queue, 1, usize::MAX), "a0 a2");
         for channel in ["a", "b", "d"] {
-            queue.listen_with_retained(2, key(channel));
+            queue.listen_with_retained(2, channel_key(channel));
         }
-        queue.listen(3, key("b"));
+        queue.listen(3, channel_key("b"));
         push(&mut queue, "d", "4");
-        queue.release();
+        queue.stop_retaining();
         push(&mut queue, "c", "5");
         assert_eq!(read(&mut queue, 2, usize::MAX), "b1 a2 d4");
         assert_eq!((queue.end_of_unread(3), queue.bytes(), queue.channels.len()), (None, 0, 3));
@@ -319,13 +324,13 @@ mod tests {
     #[test]
     fn a_listener_retains_only_notifications_sent_while_it_listened() {
         let mut queue = Queue::default();
-        queue.listen(1, key("a"));
+        queue.listen(1, channel_key("a"));
         queue.listen(3, (2, "a".into()));
         push(&mut queue, "a", "0");
-        queue.listen(2, key("a"));
+        queue.listen(2, channel_key("a"));
         push(&mut queue, "a", "1");
         let bytes = queue.bytes();
-        queue.unlisten(1, &key("a"));
+        queue.unlisten(1, &channel_key("a"));
         assert_eq!((queue.bytes(), read(&mut queue, 1, usize::MAX)), (bytes / 2, String::new()));
         assert_eq!(read(&mut queue, 2, usize::MAX), "a1");
         push(&mut queue, "a", "2");

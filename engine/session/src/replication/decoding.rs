@@ -6,8 +6,8 @@ use redoubt_functions::{DateFormat, Datum, Oid, io, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::change_log::format::{
-    ChangeEncoding, Column, ColumnDetails, DETAILED_PLUGIN, Description, Message, RowChange, TEXT_PLUGIN,
-    Truncation, corrupt_change_error, kind,
+    ChangeEncoding, Column, ColumnDetails, Description, Message, RowChange, TEST_DECODING_PLUGIN, Truncation,
+    WAL2JSON_PLUGIN, corrupt_change_error, kind,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{AcquiredSlot, ChangeReader, LoggedCommit};
@@ -50,9 +50,14 @@ pub(super) trait Plugin {
     /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
     fn describe(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
     /// Called after [`Plugin::describe`] if the log contains column details.
-    fn add_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
+    fn add_column_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
     /// Formats a row change. The table has already been described, and the rows match its columns.
-    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
+    fn format_row_change(
+        &mut self,
+        change: RowChange,
+        scope: &StatementScope<'_>,
+        out: &mut Vec<Vec<u8>>,
+    ) -> PgResult<()>;
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
     fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>>;
 }
@@ -72,8 +77,8 @@ type PluginConstructor = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn P
 pub(super) fn plugin_named(name: &str) -> PgResult<PluginConstructor> {
     match name {
         "pgoutput" => Ok(super::pgoutput::start),
-        TEXT_PLUGIN => Ok(super::test_decoding::start),
-        DETAILED_PLUGIN => Ok(super::wal2json::start),
+        TEST_DECODING_PLUGIN => Ok(super::test_decoding::start),
+        WAL2JSON_PLUGIN => Ok(super::wal2json::start),
         _ => Err(PgError::unsupported(format!("output plugin \"{name}\""))
             .hint("The plugins are pgoutput, test_decoding and wal2json.")),
     }
@@ -88,7 +93,7 @@ pub(super) struct Decoder {
     pub reader: ChangeReader,
     pub plugin: Box<dyn Plugin>,
     /// Each table's last description as it was logged, and its number of columns.
-    described: FxHashMap<Oid, (Vec<u8>, usize)>,
+    table_descriptions: FxHashMap<Oid, (Vec<u8>, usize)>,
 }
 
 impl Decoder {
@@ -100,7 +105,7 @@ impl Decoder {
         let (name, plugin) = (&slot.definition.name, &slot.definition.plugin);
         let context = format!("slot \"{name}\", output plugin \"{plugin}\", in the startup callback");
         let plugin = plugin_named(plugin)?(options, scope).map_err(|error| error.context(context))?;
-        Ok(Decoder { reader: slot.reader()?, plugin, described: FxHashMap::default() })
+        Ok(Decoder { reader: slot.reader()?, plugin, table_descriptions: FxHashMap::default() })
     }
 
     /// Decodes and sends the commit that the reader has just returned, unless the plugin produces no output for it.
@@ -110,7 +115,7 @@ impl Decoder {
         scope: &StatementScope<'_>,
         sink: &mut dyn Sink,
     ) -> PgResult<()> {
-        let Decoder { reader, plugin, described } = self;
+        let Decoder { reader, plugin, table_descriptions } = self;
         let (is_transaction, mut has_begun, mut out) = (commit.xid.is_valid(), false, Vec::new());
         let framing = if is_transaction { plugin.framing() } else { Framing::Never };
         let mut whole = ConcatenatingSink(Vec::new());
@@ -123,7 +128,7 @@ impl Decoder {
             );
             let (origin, first) = match u8::read(values)? {
                 kind::ORIGIN => (Oid::read(values)?, u8::read(values)?),
-                kind::REPLAYED => (Oid::MAX, u8::read(values)?),
+                kind::LEGACY_ORIGIN => (Oid::MAX, u8::read(values)?),
                 other => (0, other),
             };
             if first != kind::DESCRIPTION
@@ -135,23 +140,23 @@ impl Decoder {
                 kind::DESCRIPTION => {
                     let description = Description::read(values)?;
                     let table = description.tables.first().ok_or_else(corrupt_change_error)?;
-                    if described.get(&table.oid).is_none_or(|(known, _)| known != change.bytes) {
-                        described.insert(table.oid, (change.bytes.to_vec(), table.columns.len()));
+                    if table_descriptions.get(&table.oid).is_none_or(|(known, _)| known != change.bytes) {
+                        table_descriptions.insert(table.oid, (change.bytes.to_vec(), table.columns.len()));
                         let oid = table.oid;
                         plugin.describe(description, scope)?;
                         if !values.is_empty() {
-                            plugin.add_details(oid, Vec::read(values)?);
+                            plugin.add_column_details(oid, Vec::read(values)?);
                         }
                     }
                     return Ok(());
                 }
                 kind::ROW => {
                     let row = RowChange::read(values)?;
-                    let (_, columns) = described.get(&row.table).ok_or_else(corrupt_change_error)?;
+                    let (_, columns) = table_descriptions.get(&row.table).ok_or_else(corrupt_change_error)?;
                     if row.old.iter().chain(&row.new).any(|values| values.len() != *columns) {
                         return Err(corrupt_change_error());
                     }
-                    plugin.row(row, scope, &mut out)?;
+                    plugin.format_row_change(row, scope, &mut out)?;
                 }
                 kind::TRUNCATION => plugin.truncate(&Truncation::read(values)?, &mut out)?,
                 kind::MESSAGE => out.extend(plugin.message(&Message::read(values)?, is_transaction, lsn)),

@@ -1,10 +1,10 @@
 //! SQL functions that manage replication slots, and those behind the slot views.
 
 use super::decoding::{Decoder, Sink};
-use super::{invalid, reject_two_phase, retention_bytes};
+use super::{invalid_parameter_error, reject_two_phase, retention_bytes};
 use crate::functions::{
-    FunctionTable, SetFunctionTable, columns, may_see, project_declared_rows, record, row, session_functions,
-    session_sets,
+    FunctionTable, SetFunctionTable, make_record, make_row, make_tuple_desc, may_see_sessions,
+    project_declared_rows, session_functions, session_sets,
 };
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -20,26 +20,26 @@ use redoubt_statement::env::StatementEnv as Env;
 use redoubt_txn::{LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus};
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_create_logical_replication_slot": create;
-    "pg_copy_logical_replication_slot_a": copy;
-    "pg_copy_logical_replication_slot_b": copy;
-    "pg_copy_logical_replication_slot_c": copy;
+    "pg_create_logical_replication_slot": create_logical_slot;
+    "pg_copy_logical_replication_slot_a": copy_logical_slot;
+    "pg_copy_logical_replication_slot_b": copy_logical_slot;
+    "pg_copy_logical_replication_slot_c": copy_logical_slot;
     "pg_drop_replication_slot": |env, _, args| require_replication_role(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
     "pg_get_replica_identity_index": identity_index;
     "redoubt_slot_lag_bytes": lag_bytes;
-    "pg_replication_slot_advance": advance;
-    "pg_logical_emit_message_text": |env, _, args| emit(env, args, args[2].as_str()?.as_bytes());
-    "pg_logical_emit_message_bytea": |env, _, args| emit(env, args, args[2].as_bytes()?);
-    "pg_stat_get_replication_slot": statistics;
+    "pg_replication_slot_advance": advance_slot;
+    "pg_logical_emit_message_text": |env, _, args| emit_message(env, args, args[2].as_str()?.as_bytes());
+    "pg_logical_emit_message_bytea": |env, _, args| emit_message(env, args, args[2].as_bytes()?);
+    "pg_stat_get_replication_slot": slot_statistics;
     "pg_stat_reset_replication_slot": reset_statistics;
 };
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_get_replication_slots": slots;
-    "pg_logical_slot_get_changes": |env, _, args| changes(env, args, true, false);
-    "pg_logical_slot_peek_changes": |env, _, args| changes(env, args, false, false);
-    "pg_logical_slot_get_binary_changes": |env, _, args| changes(env, args, true, true);
-    "pg_logical_slot_peek_binary_changes": |env, _, args| changes(env, args, false, true);
+    "pg_get_replication_slots": pg_get_replication_slots;
+    "pg_logical_slot_get_changes": |env, _, args| decode_slot_changes(env, args, true, false);
+    "pg_logical_slot_peek_changes": |env, _, args| decode_slot_changes(env, args, false, false);
+    "pg_logical_slot_get_binary_changes": |env, _, args| decode_slot_changes(env, args, true, true);
+    "pg_logical_slot_peek_binary_changes": |env, _, args| decode_slot_changes(env, args, false, true);
 };
 
 /// Returns the session, after checking that its role may use replication slots.
@@ -53,8 +53,12 @@ fn require_replication_role<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
     ))
 }
 
-fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
-    let found = Session::from_tx(env.tx).txns().slots().into_iter().find(|slot| slot.definition.name == name);
+fn slot_status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
+    let found = Session::from_tx(env.tx)
+        .txns()
+        .replication_slots()
+        .into_iter()
+        .find(|slot| slot.definition.name == name);
     found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
     })
@@ -63,15 +67,15 @@ fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
 /// Returns the bytes of log that a slot retains. Returns NULL for a slot that is invalidated or dropped, so that a
 /// listing does not fail during a concurrent drop.
 fn lag_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let retained = status(env, args[0].as_str()?).ok().and_then(|slot| slot.retained_bytes);
+    let retained = slot_status(env, args[0].as_str()?).ok().and_then(|slot| slot.retained_bytes);
     Ok(retained.map_or(Datum::Null, |bytes| Datum::Int8(bytes.cast_signed())))
 }
 
 fn slot_lsn_row(name: &Datum, column: &str, lsn: Lsn) -> Datum {
-    record([("slot_name", NAME, name.clone()), (column, PG_LSN, Datum::Lsn(lsn.get()))])
+    make_record([("slot_name", NAME, name.clone()), (column, PG_LSN, Datum::Lsn(lsn.get()))])
 }
 
-fn create(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn create_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (session, name, plugin) =
         (require_replication_role(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
     reject_two_phase(args[3].as_bool()?)?;
@@ -85,9 +89,9 @@ fn create(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     Ok(slot_lsn_row(&args[0], "lsn", session.create_slot(definition)?.lsn()))
 }
 
-fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (session, source) = (require_replication_role(env)?, status(env, args[0].as_str()?)?.definition);
-    session.check_own_database(&source)?;
+fn copy_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (session, source) = (require_replication_role(env)?, slot_status(env, args[0].as_str()?)?.definition);
+    session.check_slot_database(&source)?;
     let slot = session.reserve_slot(SlotDefinition {
         name: args[1].as_str()?.into(),
         is_temporary: args.get(2).map_or(Ok(source.is_temporary), Datum::as_bool)?,
@@ -98,26 +102,28 @@ fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     slot.start_as_copy_of(&source.name).map(|()| slot_lsn_row(&args[1], "lsn", slot.confirmed_lsn()))
 }
 
-fn advance(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn advance_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let session = require_replication_role(env)?;
-    let Datum::Lsn(target @ 1..) = args[1] else { return Err(invalid("invalid target WAL LSN")) };
+    let Datum::Lsn(target @ 1..) = args[1] else {
+        return Err(invalid_parameter_error("invalid target WAL LSN"));
+    };
     let slot = session.acquire_slot(args[0].as_str()?)?;
     if target < slot.confirmed_lsn().get() {
         let [target, least] = [target, slot.confirmed_lsn().get()].map(format_lsn);
         let message = format!("cannot advance replication slot to {target}, minimum is {least}");
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    slot.accept_branch()?;
+    slot.allow_client_without_position()?;
     env.session_info.backend.record_permanent_change(slot.confirm(Lsn::new(target))?);
     Ok(slot_lsn_row(&args[0], "end_lsn", slot.confirmed_lsn()))
 }
 
 fn identity_index(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(table) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
-    Ok(env.scope.identity_index(&table)?.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
+    Ok(env.scope.replica_identity_index(&table)?.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
-fn emit(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
+fn emit_message(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
     Session::from_tx(env.tx).check_not_in_recovery("pg_logical_emit_message()")?;
     let message = Message { prefix: args[1].as_str()?.into(), content: content.into() };
     Ok(Datum::Lsn(env.tx.log_message(&message, args[0].as_bool()?)?.get()))
@@ -136,18 +142,20 @@ impl Sink for RowSink {
             // A logical message may contain arbitrary bytes.
             false => Datum::text(String::from_utf8_lossy(&data).replace('\0', "\u{fffd}")),
         };
-        self.rows
-            .push([row(&self.desc, vec![Datum::Lsn(lsn.get()), Datum::Oid(commit.xid.low_bits()), data])])
+        self.rows.push([make_row(
+            &self.desc,
+            vec![Datum::Lsn(lsn.get()), Datum::Oid(commit.xid.low_32_bits()), data],
+        )])
     }
 }
 
-fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> PgResult<Rows> {
+fn decode_slot_changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> PgResult<Rows> {
     let session = require_replication_role(env)?;
     if args[0].is_null() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
     }
     let (options, slot) = (plugin_options(&args[3])?, session.acquire_slot(args[0].as_str()?)?);
-    slot.admit(Lsn::ZERO)?;
+    slot.validate_start_position(Lsn::ZERO)?;
     let (mut decoder, end) = (Decoder::new(&slot, &options, env.scope)?, slot.log_end()?);
     if decoder.plugin.is_binary() && !is_binary {
         let (plugin, verb) = (&slot.definition.plugin, if consumes { "get" } else { "peek" });
@@ -158,7 +166,8 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let mut up_to = if let Datum::Lsn(lsn @ 1..) = args[1] { end.lsn.min(Lsn::new(lsn)) } else { end.lsn };
-    let desc = columns(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
+    let desc =
+        make_tuple_desc(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
     let mut gathered = RowSink { is_binary, desc, rows: StoreWriter::new(env.tx.work_limits()) };
     while let Some(commit) = decoder.reader.next_commit(&end, up_to)? {
         decoder.decode(&commit, env.scope, &mut gathered)?;
@@ -169,7 +178,7 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
     if consumes {
         env.session_info.backend.record_permanent_change(slot.confirm(up_to)?);
     }
-    Ok(gathered.rows.store.into_shared_set())
+    Ok(gathered.rows.store.into_shared_result_set())
 }
 
 fn plugin_options(array: &Datum) -> PgResult<Options> {
@@ -185,11 +194,11 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
 }
 
 /// `pg_get_replication_slots`. A slot does not hold back the removal of row versions, so it has no `xmin`.
-fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_get_replication_slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let limit = retention_bytes(&env.tx.settings.borrow());
-    let rows = Session::from_tx(env.tx).txns().slots().into_iter().map(|slot| {
+    let rows = Session::from_tx(env.tx).txns().replication_slots().into_iter().map(|slot| {
         let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
-        record([
+        make_record([
             ("slot_name", NAME, Datum::text(slot.definition.name)),
             ("plugin", NAME, Datum::text(slot.definition.plugin)),
             ("slot_type", TEXT, Datum::text("logical")),
@@ -229,10 +238,10 @@ fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
 
 /// `pg_stat_get_replication_slot`. Decoding never spills to disk or streams in-progress transactions, so those counters
 /// are 0.
-fn statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let counted = status(env, args[0].as_str()?).map(|slot| slot.statistics).unwrap_or_default();
+fn slot_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let counted = slot_status(env, args[0].as_str()?).map(|slot| slot.statistics).unwrap_or_default();
     let count = |name, value: u64| (name, INT8, Datum::Int8(value as i64));
-    Ok(record([
+    Ok(make_record([
         ("slot_name", TEXT, args[0].clone()),
         count("spill_txns", 0),
         count("spill_count", 0),
@@ -240,33 +249,35 @@ fn statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
         count("stream_txns", 0),
         count("stream_count", 0),
         count("stream_bytes", 0),
-        count("total_txns", counted.transactions),
-        count("total_bytes", counted.bytes),
-        ("stats_reset", TIMESTAMPTZ, counted.reset_us.map_or(Datum::Null, Datum::TimestampTz)),
+        count("total_txns", counted.transaction_count),
+        count("total_bytes", counted.change_bytes),
+        ("stats_reset", TIMESTAMPTZ, counted.reset_time_us.map_or(Datum::Null, Datum::TimestampTz)),
     ]))
 }
 
 fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let txns = Session::from_tx(env.tx).txns();
-    let reset = SlotStatistics { reset_us: Some(timestamp::now_us()), ..SlotStatistics::default() };
-    for slot in if args[0].is_null() { txns.slots() } else { vec![status(env, args[0].as_str()?)?] } {
+    let reset = SlotStatistics { reset_time_us: Some(timestamp::now_us()), ..SlotStatistics::default() };
+    for slot in
+        if args[0].is_null() { txns.replication_slots() } else { vec![slot_status(env, args[0].as_str()?)?] }
+    {
         txns.update_slot_statistics(&slot.definition.name, |counted| *counted = reset)?;
     }
     Ok(Datum::Void)
 }
 
 /// Returns the rows of the replication connections for `pg_stat_get_wal_senders`.
-pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
+pub(crate) fn wal_sender_rows(env: &Env<'_>) -> PgResult<Vec<Datum>> {
     let mut rows = Vec::new();
     for (pid, activity) in Session::from_tx(env.tx).instance.activities() {
-        let Some(progress) = activity.sender else { continue };
-        let is_shown = may_see(env, activity.user)?;
+        let Some(progress) = activity.wal_sender_progress else { continue };
+        let is_shown = may_see_sessions(env, activity.user)?;
         let shown = |value| if is_shown { value } else { Datum::Null };
         let lsn = |name, lsn| (name, PG_LSN, if lsn == 0 { Datum::Null } else { shown(Datum::Lsn(lsn)) });
         let interval = |usecs| shown(Datum::Interval(Interval { months: 0, days: 0, usecs }));
         let [write_lag, flush_lag, replay_lag] =
             progress.lags_us.map(|lag| lag.map_or(Datum::Null, interval));
-        rows.push(record([
+        rows.push(make_record([
             ("pid", INT4, Datum::Int4(pid)),
             ("state", TEXT, shown(Datum::text(progress.state.unwrap_or("startup")))),
             lsn("sent_lsn", progress.sent_lsn),

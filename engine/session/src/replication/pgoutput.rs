@@ -1,7 +1,7 @@
 //! The output plugin `pgoutput`, which sends the changes of a set of publications in the logical replication protocol.
 
 use super::decoding::{ChangeInfo, Plugin, logged_type};
-use super::{boolean, check_distinct, invalid, reject_two_phase};
+use super::{check_no_duplicate_options, invalid_parameter_error, parse_boolean_option, reject_two_phase};
 use bytes::BufMut;
 use redoubt_analyze::TableShape;
 use redoubt_error::{PgError, PgResult, code};
@@ -37,12 +37,12 @@ struct PublishedTable {
     /// The indexes of the columns of `published_as` that are sent.
     sent_columns: Vec<usize>,
     /// Each publication's actions and row filter.
-    rules: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
+    publication_filters: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
     is_schema_sent: bool,
 }
 
 pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
-    check_distinct(options)?;
+    check_no_duplicate_options(options)?;
     let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
         (0, Vec::new(), false, false, false);
     let (mut is_only_local, mut is_parallel, newest) =
@@ -50,21 +50,23 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
         match name.as_str() {
-            "proto_version" => version = text.parse::<u32>().map_err(|_| invalid("invalid proto_version"))?,
+            "proto_version" => {
+                version = text.parse::<u32>().map_err(|_| invalid_parameter_error("invalid proto_version"))?
+            }
             "publication_names" => {
                 publications = split_identifiers(text)
                     .ok_or_else(|| PgError::new(code::INVALID_NAME, "invalid publication_names syntax"))?;
             }
-            "binary" => sends_binary = boolean(name, value)?,
-            "messages" => sends_messages = boolean(name, value)?,
+            "binary" => sends_binary = parse_boolean_option(name, value)?,
+            "messages" => sends_messages = parse_boolean_option(name, value)?,
             // This option permits the server to send uncommitted changes, but does not require it to.
             "streaming" if Behavior::ParallelStreaming.is_on() && text.eq_ignore_ascii_case("parallel") => {
                 is_parallel = true
             }
-            "streaming" => streams = boolean(name, value)?,
+            "streaming" => streams = parse_boolean_option(name, value)?,
             "origin" if Behavior::OriginFilter.is_on() => is_only_local = origin_is_none(text)?,
-            "two_phase" => reject_two_phase(boolean(name, value)?)?,
-            _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
+            "two_phase" => reject_two_phase(parse_boolean_option(name, value)?)?,
+            _ => return Err(invalid_parameter_error(format!("unrecognized pgoutput option: {name}"))),
         }
     }
     let refuse = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -83,7 +85,9 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
         1 if streams => {
             return refuse("requested proto_version=1 does not support streaming, need 2 or higher".into());
         }
-        _ if publications.is_empty() => return Err(invalid("publication_names parameter missing")),
+        _ if publications.is_empty() => {
+            return Err(invalid_parameter_error("publication_names parameter missing"));
+        }
         _ => {}
     }
     let encoding = scope.tx.client_encoding();
@@ -110,7 +114,7 @@ impl Plugin for PgOutput {
         let mut out = vec![b'B'];
         out.put_u64(commit.lsn.get());
         out.put_i64(commit.time_us);
-        out.put_u32(commit.xid.low_bits());
+        out.put_u32(commit.xid.low_32_bits());
         out
     }
 
@@ -165,7 +169,12 @@ impl Plugin for PgOutput {
         Ok(())
     }
 
-    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn format_row_change(
+        &mut self,
+        change: RowChange,
+        scope: &StatementScope<'_>,
+        out: &mut Vec<Vec<u8>>,
+    ) -> PgResult<()> {
         let Some(table) = self.tables.get_mut(&change.table) else { return Ok(()) };
         let arranged =
             |row: Vec<Datum>| table.column_indexes.iter().map(|at| row[*at].clone()).collect::<Vec<_>>();
@@ -209,7 +218,7 @@ impl Plugin for PgOutput {
         for oid in &change.tables {
             // The truncation of a partition that is published under its root's name is not sent.
             if let Some(table) = self.tables.get_mut(oid).filter(|table| table.published_as.oid == *oid)
-                && table.rules.iter().any(|(actions, _)| actions.contains('T'))
+                && table.publication_filters.iter().any(|(actions, _)| actions.contains('T'))
             {
                 table.send_schema(self.encoding, out);
                 oids.push(*oid);
@@ -274,14 +283,16 @@ impl PublishedTable {
             published_as: shown.clone(),
             column_indexes: shown.columns.iter().map(place).collect::<PgResult<_>>()?,
             sent_columns,
-            rules: rules.collect::<PgResult<_>>()?,
+            publication_filters: rules.collect::<PgResult<_>>()?,
             is_schema_sent: false,
         })
     }
 
     /// Whether any publication publishes this action and its row filter accepts this row.
     fn is_published(&mut self, action: u8, row: &[Datum], scope: &StatementScope<'_>) -> PgResult<bool> {
-        for (_, filter) in self.rules.iter_mut().filter(|(actions, _)| actions.as_bytes().contains(&action)) {
+        for (_, filter) in
+            self.publication_filters.iter_mut().filter(|(actions, _)| actions.as_bytes().contains(&action))
+        {
             let Some(filter) = filter else { return Ok(true) };
             scope.with_executor(|context| filter.evaluate(context, row))?;
             if matches!(filter.output(0), Datum::Bool(true)) {

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::timestamp::now_us;
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
-use redoubt_statement::client::{Client, CopyData};
+use redoubt_statement::client::{Client, CopyReadResult};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{AcquiredSlot, LoggedCommit};
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A sender's row in `pg_stat_replication`.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Progress {
+pub(crate) struct WalSenderProgress {
     /// The sender's state, or `None` before START_REPLICATION.
     pub state: Option<&'static str>,
     pub sent_lsn: u64,
@@ -31,21 +31,21 @@ pub(crate) struct Progress {
     pub replied_us: Option<i64>,
 }
 
-struct Sender<'a> {
+struct WalSender<'a> {
     session: &'a Session,
     client: &'a mut dyn Client,
     slot: AcquiredSlot,
-    progress: Progress,
+    progress: WalSenderProgress,
     lags: [LagTracker; 3],
     timeout: Option<Duration>,
     last_poll: Instant,
     last_reply: Instant,
     has_requested_reply: bool,
     /// Whether the client has ended its half of the stream.
-    is_done: bool,
+    has_client_finished: bool,
 }
 
-pub(super) fn stream(
+pub(super) fn stream_changes(
     session: &Session,
     slot: &str,
     start: Lsn,
@@ -53,16 +53,19 @@ pub(super) fn stream(
     client: &mut dyn Client,
 ) -> PgResult<()> {
     let slot = session.acquire_slot(slot)?;
-    slot.admit(start)?;
+    slot.validate_start_position(start)?;
     let decoder = Decoder::new(&slot, options, &StatementScope::latest(session.tx())?)?;
     let timeout = Some(Duration::from_millis(session.settings.int(Parameter::WalSenderTimeout) as u64))
         .filter(|time| !time.is_zero());
-    let progress =
-        Progress { state: Some("catchup"), sent_lsn: slot.confirmed_lsn().get(), ..Progress::default() };
+    let progress = WalSenderProgress {
+        state: Some("catchup"),
+        sent_lsn: slot.confirmed_lsn().get(),
+        ..WalSenderProgress::default()
+    };
     let now = Instant::now();
     client.copy_both(timeout)?;
     session.registration.activity.lock().transaction_start_us = 0;
-    let result = Sender {
+    let result = WalSender {
         session,
         client,
         slot,
@@ -72,23 +75,23 @@ pub(super) fn stream(
         last_poll: now,
         last_reply: now,
         has_requested_reply: false,
-        is_done: false,
+        has_client_finished: false,
     }
     .run(decoder, start);
-    session.registration.activity.lock().sender = Some(Progress::default());
+    session.registration.activity.lock().wal_sender_progress = Some(WalSenderProgress::default());
     result?;
     client.copy_done();
     client.command_complete("COPY 0");
     Ok(())
 }
 
-impl Sender<'_> {
+impl WalSender<'_> {
     fn run(mut self, decoder: Decoder, start: Lsn) -> PgResult<()> {
         let result = self.send_changes(decoder, start);
         // A client may confirm a position and close its connection while changes are still being sent.
         if result.as_ref().is_err_and(|error| error.code() == code::CONNECTION_FAILURE) {
             let mut reports = Vec::new();
-            self.client.read_arrived_copy(&mut reports);
+            self.client.read_buffered_copy(&mut reports);
             // Ignore a failure here, because the lost connection is the error to report.
             self.process_replies(&reports).ok();
         }
@@ -100,7 +103,7 @@ impl Sender<'_> {
         let wake = Arc::new(move || instance.wake(pid));
         let mut told = Lsn::ZERO;
         self.poll_client(Duration::ZERO)?;
-        while !self.is_done {
+        while !self.has_client_finished {
             self.slot.wake_at_next_commit(wake.clone());
             let end = self.slot.log_end()?;
             while let Some(commit) = decoder.reader.next_commit(&end, Lsn::MAX)? {
@@ -110,13 +113,13 @@ impl Sender<'_> {
                 self.progress.sent_lsn = commit.end_lsn().get();
                 self.lags.iter_mut().for_each(|lag| lag.record_sent(commit.end_lsn().get(), commit.time_us));
                 self.on_progress()?;
-                if self.is_done {
+                if self.has_client_finished {
                     return Ok(());
                 }
             }
             (self.progress.state, self.progress.sent_lsn) = (Some("streaming"), end.lsn.get());
             if std::mem::replace(&mut told, end.lsn) != end.lsn {
-                self.keep_alive(false)?;
+                self.send_keepalive(false)?;
             }
             self.poll_client(POLL_INTERVAL)?;
         }
@@ -126,11 +129,11 @@ impl Sender<'_> {
     /// Flushes pending output, and processes the client's replies.
     fn poll_client(&mut self, max_wait: Duration) -> PgResult<()> {
         let mut data = Vec::new();
-        self.session.registration.activity.lock().sender = Some(self.progress);
-        match self.client.exchange_copy(&mut data, max_wait)? {
-            CopyData::Some => self.process_replies(&data)?,
-            CopyData::Done | CopyData::Failed(_) => self.is_done = true,
-            CopyData::Interrupted => {}
+        self.session.registration.activity.lock().wal_sender_progress = Some(self.progress);
+        match self.client.flush_and_read_copy(&mut data, max_wait)? {
+            CopyReadResult::Received => self.process_replies(&data)?,
+            CopyReadResult::Done | CopyReadResult::Failed(_) => self.has_client_finished = true,
+            CopyReadResult::Interrupted => {}
         }
         self.last_poll = Instant::now();
         self.session.info.backend.check_for_interrupts()?;
@@ -140,7 +143,7 @@ impl Sender<'_> {
         if !std::mem::replace(&mut self.has_requested_reply, true) {
             // The client's time to reply starts now, regardless of how long the sender was busy.
             self.last_reply = self.last_poll - timeout / 2;
-            return self.keep_alive(true);
+            return self.send_keepalive(true);
         }
         if self.last_reply.elapsed() > timeout {
             let message = "terminating walsender process due to replication timeout";
@@ -150,13 +153,13 @@ impl Sender<'_> {
     }
 
     fn process_replies(&mut self, mut data: &[u8]) -> PgResult<()> {
-        const STATUS_BYTES: usize = 33;
+        const STATUS_UPDATE_BYTES: usize = 33;
         const STANDBY_FEEDBACK_BYTES: usize = 24;
         (self.last_reply, self.has_requested_reply) = (Instant::now(), false);
         let mut wants_reply = false;
         while data.has_remaining() {
             match data.get_u8() {
-                b'r' if data.len() >= STATUS_BYTES => {
+                b'r' if data.len() >= STATUS_UPDATE_BYTES => {
                     self.progress.reported_lsns = [(); 3].map(|()| data.get_u64());
                     self.progress.lags_us = [0, 1, 2]
                         .map(|at| self.lags[at].record_report(self.progress.reported_lsns[at], now_us()));
@@ -179,10 +182,10 @@ impl Sender<'_> {
         if flushed > self.slot.confirmed_lsn() {
             self.session.info.backend.record_permanent_change(self.slot.confirm(flushed)?);
         }
-        if wants_reply { self.keep_alive(false) } else { Ok(()) }
+        if wants_reply { self.send_keepalive(false) } else { Ok(()) }
     }
 
-    fn keep_alive(&mut self, wants_reply: bool) -> PgResult<()> {
+    fn send_keepalive(&mut self, wants_reply: bool) -> PgResult<()> {
         let mut message = vec![b'k'];
         message.put_u64(self.progress.sent_lsn);
         message.put_i64(now_us());
@@ -191,14 +194,14 @@ impl Sender<'_> {
     }
 }
 
-impl Sink for Sender<'_> {
+impl Sink for WalSender<'_> {
     fn send(&mut self, lsn: Lsn, is_last: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         let lsn = if is_last { lsn.get() } else { 0 }.to_be_bytes();
         self.client.copy_data(&[&b"w"[..], &lsn, &lsn, &now_us().to_be_bytes(), &data].concat())
     }
 
     fn on_progress(&mut self) -> PgResult<()> {
-        if self.is_done || self.last_poll.elapsed() < POLL_INTERVAL {
+        if self.has_client_finished || self.last_poll.elapsed() < POLL_INTERVAL {
             Ok(())
         } else {
             self.poll_client(Duration::ZERO)

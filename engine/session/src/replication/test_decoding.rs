@@ -1,7 +1,7 @@
 //! The output plugin `test_decoding`: a line of text for each change.
 
 use super::decoding::{ChangeInfo, Plugin, commit_time, logged_type};
-use super::{boolean, invalid};
+use super::{invalid_parameter_error, parse_boolean_option};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
 use redoubt_page::Lsn;
@@ -26,21 +26,21 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
     let mut plugin = TestDecoding::default();
     for (name, value) in options {
         match name.as_str() {
-            "include-xids" => plugin.hides_xids = !boolean(name, value)?,
-            "include-timestamp" => plugin.shows_time = boolean(name, value)?,
-            "force-binary" => plugin.is_binary = boolean(name, value)?,
+            "include-xids" => plugin.hides_xids = !parse_boolean_option(name, value)?,
+            "include-timestamp" => plugin.shows_time = parse_boolean_option(name, value)?,
+            "force-binary" => plugin.is_binary = parse_boolean_option(name, value)?,
             // These options have no effect: empty transactions are not in the log, and no transaction is sent before it
             // has committed.
-            "skip-empty-xacts" | "stream-changes" => drop(boolean(name, value)?),
-            "only-local" => plugin.is_only_local = boolean(name, value)?,
-            "include-rewrites" if !boolean(name, value)? => {}
+            "skip-empty-xacts" | "stream-changes" => drop(parse_boolean_option(name, value)?),
+            "only-local" => plugin.is_only_local = parse_boolean_option(name, value)?,
+            "include-rewrites" if !parse_boolean_option(name, value)? => {}
             "include-rewrites" => {
                 return Err(redoubt_error::PgError::unsupported(format!(
                     "option \"{name}\" of test_decoding"
                 )));
             }
             _ => {
-                return Err(invalid(format!(
+                return Err(invalid_parameter_error(format!(
                     "option \"{name}\" = \"{}\" is unknown",
                     value.as_deref().unwrap_or("(null)")
                 )));
@@ -51,8 +51,8 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
 }
 
 impl TestDecoding {
-    fn frame(&self, word: &str, commit: &LoggedCommit) -> String {
-        if self.hides_xids { word.into() } else { format!("{word} {}", commit.xid.low_bits()) }
+    fn transaction_boundary_line(&self, word: &str, commit: &LoggedCommit) -> String {
+        if self.hides_xids { word.into() } else { format!("{word} {}", commit.xid.low_32_bits()) }
     }
 }
 
@@ -66,11 +66,11 @@ impl Plugin for TestDecoding {
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
-        self.frame("BEGIN", commit).into()
+        self.transaction_boundary_line("BEGIN", commit).into()
     }
 
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>> {
-        let mut line = self.frame("COMMIT", commit);
+        let mut line = self.transaction_boundary_line("COMMIT", commit);
         if self.shows_time {
             line += &format!(" (at {})", commit_time(commit, scope)?);
         }
@@ -82,16 +82,21 @@ impl Plugin for TestDecoding {
         Ok(())
     }
 
-    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn format_row_change(
+        &mut self,
+        change: RowChange,
+        scope: &StatementScope<'_>,
+        out: &mut Vec<Vec<u8>>,
+    ) -> PgResult<()> {
         let (table, env) = (&self.tables[&change.table], scope.env());
         let values = match (&change.old, &change.new) {
             (None, None) => " (no-tuple-data)".into(),
-            (Some(old), None) => tuple(table, old, false, &env)?,
-            (None, Some(new)) => tuple(table, new, true, &env)?,
+            (Some(old), None) => format_tuple(table, old, false, &env)?,
+            (None, Some(new)) => format_tuple(table, new, true, &env)?,
             (Some(old), Some(new)) => format!(
                 " old-key:{} new-tuple:{}",
-                tuple(table, old, false, &env)?,
-                tuple(table, new, true, &env)?
+                format_tuple(table, old, false, &env)?,
+                format_tuple(table, new, true, &env)?
             ),
         };
         let verb = match change.action {
@@ -99,13 +104,13 @@ impl Plugin for TestDecoding {
             b'U' => "UPDATE",
             _ => "DELETE",
         };
-        out.push(format!("table {}: {verb}:{values}", qualified(table)).into());
+        out.push(format!("table {}: {verb}:{values}", qualified_name(table)).into());
         Ok(())
     }
 
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let names: Option<Vec<_>> =
-            change.tables.iter().map(|oid| self.tables.get(oid).map(qualified)).collect();
+            change.tables.iter().map(|oid| self.tables.get(oid).map(qualified_name)).collect();
         let flags = match (change.restarts, change.cascades) {
             (true, true) => "restart_seqs cascade",
             (true, false) => "restart_seqs",
@@ -133,11 +138,11 @@ impl Plugin for TestDecoding {
     }
 }
 
-fn qualified(table: &Table) -> String {
+fn qualified_name(table: &Table) -> String {
     format!("{}.{}", quote_identifier(&table.schema), quote_identifier(&table.name))
 }
 
-fn tuple(table: &Table, row: &[Datum], shows_nulls: bool, env: &dyn Env) -> PgResult<String> {
+fn format_tuple(table: &Table, row: &[Datum], shows_nulls: bool, env: &dyn Env) -> PgResult<String> {
     use types::{BIT, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, OID, VARBIT};
     let mut line = String::new();
     for (column, value) in table.columns.iter().zip(row).filter(|(_, value)| shows_nulls || !value.is_null())

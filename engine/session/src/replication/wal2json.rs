@@ -6,7 +6,7 @@ mod options;
 
 use super::decoding::{ChangeInfo, Framing, Plugin, commit_time};
 use columns::{ColumnListKind, ColumnWriter};
-use json::{Layout, Members, string};
+use json::{JsonMembers, Layout, quote_json_string};
 use options::JsonOptions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -27,10 +27,10 @@ struct Wal2Json {
     tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
     /// The LSN of the commit that is being decoded, and its JSON members selected by the options.
     commit_lsn: Option<Lsn>,
-    transaction: Members,
+    transaction_members: JsonMembers,
     change_lsn: Lsn,
     /// Whether format 1 has already written a change of the current commit.
-    has_change: Cell<bool>,
+    has_written_change: Cell<bool>,
 }
 
 pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
@@ -40,9 +40,9 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
         options,
         tables: FxHashMap::default(),
         commit_lsn: None,
-        transaction: Members::default(),
+        transaction_members: JsonMembers::default(),
         change_lsn: Lsn::ZERO,
-        has_change: Cell::new(false),
+        has_written_change: Cell::new(false),
     }))
 }
 
@@ -67,31 +67,35 @@ impl Plugin for Wal2Json {
         self.change_lsn = lsn;
         if self.commit_lsn.replace(commit.lsn) != Some(commit.lsn) {
             let time = commit_time(commit, scope)?;
-            let mut members = Members::default();
-            members.add_if(include.xids, "xid", || commit.xid.low_bits());
+            let mut members = JsonMembers::default();
+            members.add_if(include.xids, "xid", || commit.xid.low_32_bits());
             members
                 .add_if(include.lsn && !self.options.is_version_2, "nextlsn", || lsn_text(commit.end_lsn()));
-            members.add_if(include.timestamp, "timestamp", || string(&time));
+            members.add_if(include.timestamp, "timestamp", || quote_json_string(&time));
             members.add_if(include.origin, "origin", || origin);
             if !commit.xid.is_valid() {
                 members.0.iter_mut().for_each(|(_, value)| *value = "null".into());
             }
-            self.transaction = members;
-            self.has_change.set(false);
+            self.transaction_members = members;
+            self.has_written_change.set(false);
         }
         Ok(true)
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
         if self.options.is_version_2 {
-            self.boundary(b'B', commit)
+            self.begin_or_commit_message(b'B', commit)
         } else {
-            self.transaction_prefix(self.transaction.clone())
+            self.transaction_prefix(self.transaction_members.clone())
         }
     }
 
     fn commit(&self, commit: &LoggedCommit, _: &StatementScope<'_>) -> PgResult<Vec<u8>> {
-        Ok(if self.options.is_version_2 { self.boundary(b'C', commit) } else { self.transaction_suffix() })
+        Ok(if self.options.is_version_2 {
+            self.begin_or_commit_message(b'C', commit)
+        } else {
+            self.transaction_suffix()
+        })
     }
 
     fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
@@ -104,11 +108,16 @@ impl Plugin for Wal2Json {
         Ok(())
     }
 
-    fn add_details(&mut self, table: Oid, details: Vec<ColumnDetails>) {
+    fn add_column_details(&mut self, table: Oid, details: Vec<ColumnDetails>) {
         self.tables.entry(table).and_modify(|(_, known)| *known = details);
     }
 
-    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+    fn format_row_change(
+        &mut self,
+        change: RowChange,
+        scope: &StatementScope<'_>,
+        out: &mut Vec<Vec<u8>>,
+    ) -> PgResult<()> {
         let (RowChange { table, old, new, action }, options) = (change, &self.options);
         let Some((table, details)) = self.tables.get(&table).filter(|_| options.actions.contains(&action))
         else {
@@ -120,30 +129,30 @@ impl Plugin for Wal2Json {
         }
         let has_identity = table.columns.iter().any(|column| column.is_key);
         let Some(identity) = old.as_ref().or(new.as_ref()).filter(|_| action == b'I' || has_identity) else {
-            scope.tx.warn(code::WARNING, self.missing_identity(table, action));
+            scope.tx.warn(code::WARNING, self.missing_identity_message(table, action));
             return Ok(());
         };
-        let (env, mut members) = (scope.env(), self.table_head(action, table));
+        let (env, mut members) = (scope.env(), self.leading_table_members(action, table));
         let writer =
             ColumnWriter { options, layout: self.layout, columns: &table.columns, details, env: &env };
-        new.iter().try_for_each(|row| writer.add(&mut members, ColumnListKind::Row, row))?;
+        new.iter().try_for_each(|row| writer.add_column_list(&mut members, ColumnListKind::Row, row))?;
         if options.include.pk && !options.is_version_2 && table.identity == b'd' && has_identity {
-            writer.add(&mut members, ColumnListKind::PrimaryKey, identity)?;
+            writer.add_column_list(&mut members, ColumnListKind::PrimaryKey, identity)?;
         }
         if action != b'I' {
-            writer.add(&mut members, ColumnListKind::Identity, identity)?;
+            writer.add_column_list(&mut members, ColumnListKind::Identity, identity)?;
         }
         if options.include.pk && options.is_version_2 {
-            writer.add(&mut members, ColumnListKind::PrimaryKey, identity)?;
+            writer.add_column_list(&mut members, ColumnListKind::PrimaryKey, identity)?;
         }
-        out.push(self.change(&members));
+        out.push(self.format_change(&members));
         Ok(())
     }
 
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
         if self.options.is_version_2 && self.options.actions.contains(&b'T') {
             let tables = change.tables.iter().filter_map(|oid| self.tables.get(oid));
-            out.extend(tables.map(|(table, _)| self.change(&self.table_head(b'T', table))));
+            out.extend(tables.map(|(table, _)| self.format_change(&self.leading_table_members(b'T', table))));
         }
         Ok(())
     }
@@ -153,17 +162,17 @@ impl Plugin for Wal2Json {
             return None;
         }
         let content = message.content.split(|byte| *byte == 0).next().unwrap_or_default();
-        let mut members = self.head(b'M', lsn);
+        let mut members = self.leading_members(b'M', lsn);
         members.add("transactional", is_transactional);
-        members.add("prefix", string(&message.prefix));
-        members.add("content", string(&String::from_utf8_lossy(content)));
-        let change = self.change(&members);
+        members.add("prefix", quote_json_string(&message.prefix));
+        members.add("content", quote_json_string(&String::from_utf8_lossy(content)));
+        let change = self.format_change(&members);
         if is_transactional || self.options.is_version_2 {
             return Some(change);
         }
         let between = if self.options.writes_chunks { self.layout.newline } else { "" };
         Some(
-            [self.transaction_prefix(Members::default()), change, self.transaction_suffix()]
+            [self.transaction_prefix(JsonMembers::default()), change, self.transaction_suffix()]
                 .join(between.as_bytes()),
         )
     }
@@ -171,40 +180,40 @@ impl Plugin for Wal2Json {
 
 impl Wal2Json {
     /// Returns the JSON members that every change begins with.
-    fn head(&self, action: u8, lsn: Lsn) -> Members {
-        let mut members = Members::default();
+    fn leading_members(&self, action: u8, lsn: Lsn) -> JsonMembers {
+        let mut members = JsonMembers::default();
         if self.options.is_version_2 {
             members.add("action", format_args!("\"{}\"", char::from(action)));
-            members.0.extend_from_slice(&self.transaction.0);
+            members.0.extend_from_slice(&self.transaction_members.0);
             members.add_if(self.options.include.lsn, "lsn", || lsn_text(lsn));
         } else {
-            members.add("kind", string(kind(action)));
+            members.add("kind", quote_json_string(action_name(action)));
         }
         members
     }
 
-    fn table_head(&self, action: u8, table: &Table) -> Members {
-        let mut members = self.head(action, self.change_lsn);
-        members.add_if(self.options.include.schemas, "schema", || string(&table.schema));
-        members.add("table", string(&table.name));
+    fn leading_table_members(&self, action: u8, table: &Table) -> JsonMembers {
+        let mut members = self.leading_members(action, self.change_lsn);
+        members.add_if(self.options.include.schemas, "schema", || quote_json_string(&table.schema));
+        members.add("table", quote_json_string(&table.name));
         members
     }
 
-    fn change(&self, members: &Members) -> Vec<u8> {
-        let needs_comma = !self.options.is_version_2 && self.has_change.replace(true);
+    fn format_change(&self, members: &JsonMembers) -> Vec<u8> {
+        let needs_comma = !self.options.is_version_2 && self.has_written_change.replace(true);
         let (tab, comma) = (self.layout.tab, if needs_comma { "," } else { "" });
-        [self.line_break(), tab, tab, comma, &self.layout.object(2, members)].concat().into()
+        [self.line_break(), tab, tab, comma, &self.layout.format_object(2, members)].concat().into()
     }
 
     /// Returns the begin or commit message of a transaction in format 2.
-    fn boundary(&self, action: u8, commit: &LoggedCommit) -> Vec<u8> {
-        let mut members = self.head(action, commit.lsn);
+    fn begin_or_commit_message(&self, action: u8, commit: &LoggedCommit) -> Vec<u8> {
+        let mut members = self.leading_members(action, commit.lsn);
         members.add_if(self.options.include.lsn, "nextlsn", || lsn_text(commit.end_lsn()));
-        self.change(&members)
+        self.format_change(&members)
     }
 
     /// Returns the text that precedes a transaction's changes in format 1.
-    fn transaction_prefix(&self, mut members: Members) -> Vec<u8> {
+    fn transaction_prefix(&self, mut members: JsonMembers) -> Vec<u8> {
         members.add("change", "[");
         self.layout.open_object(0, &members).into()
     }
@@ -219,11 +228,11 @@ impl Wal2Json {
         if self.options.writes_chunks { "" } else { self.layout.newline }
     }
 
-    fn missing_identity(&self, Table { schema, name, .. }: &Table, action: u8) -> String {
+    fn missing_identity_message(&self, Table { schema, name, .. }: &Table, action: u8) -> String {
         if self.options.is_version_2 {
             format!(
                 "no tuple identifier for {} in table \"{schema}\".\"{name}\"",
-                kind(action).to_uppercase()
+                action_name(action).to_uppercase()
             )
         } else {
             format!("table \"{name}\" without primary key or replica identity is nothing")
@@ -231,7 +240,7 @@ impl Wal2Json {
     }
 }
 
-fn kind(action: u8) -> &'static str {
+fn action_name(action: u8) -> &'static str {
     match action {
         b'I' => "insert",
         b'U' => "update",

@@ -30,8 +30,10 @@ struct MovedEncryption(#[serde(with = "EncryptionJson")] EncryptionInfo);
 struct EncryptionJson {
     version: String,
     cipher: String,
-    certificate: Option<[String; 2]>,
-    serial: Option<Vec<u8>>,
+    #[serde(rename = "certificate")]
+    subject_and_issuer: Option<[String; 2]>,
+    #[serde(rename = "serial")]
+    serial_number: Option<Vec<u8>>,
     attributes: [Vec<(String, String)>; 2],
     extensions: Vec<(String, String, bool)>,
 }
@@ -41,7 +43,7 @@ impl MovedLogin {
         let SessionInfo {
             database,
             login_oid,
-            login_superuser,
+            is_login_superuser,
             users,
             client_address,
             server_address,
@@ -53,7 +55,7 @@ impl MovedLogin {
             backend: _,
             // These fields belong to this instance.
             shared: _,
-            txns: _,
+            txn_manager: _,
             // Each statement sets these fields.
             transaction_timestamp_us: _,
             statement_timestamp_us: _,
@@ -69,13 +71,13 @@ impl MovedLogin {
             encryption: encryption.as_deref().cloned().map(MovedEncryption),
             identity: [*database, *login_oid, user_oid],
             session_user_oid: Some(session_user_oid),
-            login_superuser: Some(*login_superuser),
+            login_superuser: Some(*is_login_superuser),
         }
     }
 
     /// Returns the login request for the next instance. With `ignores_role_setting`, the currently stored `role`
     /// setting is not applied.
-    pub(super) fn start(&self, ignores_role_setting: bool) -> SessionStart {
+    pub(super) fn to_session_start(&self, ignores_role_setting: bool) -> SessionStart {
         SessionStart {
             parameters: self.parameters.clone(),
             client_address: self.client_address,
@@ -88,13 +90,13 @@ impl MovedLogin {
     }
 
     /// Checks that the moved session's database and role names still refer to the same objects as at its login.
-    pub(super) fn check_same(&self, facts: &SessionInfo) -> PgResult<()> {
+    pub(super) fn check_same_identity(&self, facts: &SessionInfo) -> PgResult<()> {
         if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
             || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())
         {
             return Err(PgError::unsupported("moving a session whose role has been replaced"));
         }
-        if self.login_superuser.is_some_and(|was_superuser| was_superuser != facts.login_superuser) {
+        if self.login_superuser.is_some_and(|was_superuser| was_superuser != facts.is_login_superuser) {
             return Err(PgError::unsupported("moving a session whose role has gained or lost SUPERUSER"));
         }
         Ok(())

@@ -1,12 +1,12 @@
 //! The prepared statements of a session that moves to another instance.
 
 use crate::eviction::find_statement;
-use crate::extended::Prepared;
+use crate::extended::PreparedStatement;
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
-use redoubt_statement::cached_analysis::{CachedAnalysis, ConstantContext};
+use redoubt_statement::cached_analysis::{CachedAnalysis, ConstantEvaluationSettings};
 use redoubt_statement::client::{Format, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 use serde::{Deserialize, Serialize};
@@ -33,17 +33,17 @@ pub(super) struct MovedStatement {
     custom_plans: u64,
     /// The time and settings under which the statement's literals were parsed, if parsing them again could give
     /// different values, as with `'now'::timestamp`.
-    constants: Option<ConstantContext>,
+    constants: Option<ConstantEvaluationSettings>,
 }
 
 impl MovedStatement {
-    fn export_for_move(name: &str, prepared: &Prepared, formats: &FormatSettings) -> Self {
-        let Prepared {
+    fn export_for_move(name: &str, prepared: &PreparedStatement, formats: &FormatSettings) -> Self {
+        let PreparedStatement {
             text,
-            range,
+            text_range,
             param_types,
             columns,
-            prepared_us,
+            prepared_at_us,
             from_sql,
             generic_plans,
             custom_plans,
@@ -60,15 +60,15 @@ impl MovedStatement {
             formatted_columns: _,
         } = prepared;
         let column = |c: &OutputColumn| {
-            (c.name.to_string(), c.table_oid, c.attribute, c.type_oid, c.type_length, c.typmod)
+            (c.name.to_string(), c.table_oid, c.attribute_number, c.type_oid, c.type_length, c.typmod)
         };
         Self {
             name: name.to_owned(),
             text: text.to_string(),
-            range: range.clone(),
+            range: text_range.clone(),
             param_types: param_types.to_vec(),
             columns: columns.iter().map(column).collect(),
-            prepared_us: *prepared_us,
+            prepared_us: *prepared_at_us,
             from_sql: *from_sql,
             generic_plans: generic_plans.load(Ordering::Relaxed),
             custom_plans: custom_plans.load(Ordering::Relaxed),
@@ -76,32 +76,31 @@ impl MovedStatement {
         }
     }
 
-    fn parse(self, scope: &StatementScope<'_>) -> PgResult<(String, Arc<Prepared>)> {
+    fn parse(self, scope: &StatementScope<'_>) -> PgResult<(String, Arc<PreparedStatement>)> {
         let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
         if statement.is_some() != self.range.is_some() {
             return Err(PgError::unsupported(format!("moving prepared statement \"{}\"", self.name)));
         }
-        let columns =
-            self.columns.into_iter().map(|(name, table_oid, attribute, type_oid, type_length, typmod)| {
-                OutputColumn {
-                    name: name.into(),
-                    table_oid,
-                    attribute,
-                    type_oid,
-                    type_length,
-                    typmod,
-                    format: Format::Text,
-                }
-            });
-        let mut prepared = Prepared {
+        let columns = self.columns.into_iter().map(
+            |(name, table_oid, attribute_number, type_oid, type_length, typmod)| OutputColumn {
+                name: name.into(),
+                table_oid,
+                attribute_number,
+                type_oid,
+                type_length,
+                typmod,
+                format: Format::Text,
+            },
+        );
+        let mut prepared = PreparedStatement {
             declared_types: self.param_types.clone(),
             param_types: self.param_types.into(),
             columns: columns.collect(),
-            prepared_us: self.prepared_us,
+            prepared_at_us: self.prepared_us,
             from_sql: self.from_sql,
             generic_plans: self.generic_plans.into(),
             custom_plans: self.custom_plans.into(),
-            ..Prepared::new(&self.name, &self.text, statement, true)
+            ..PreparedStatement::new(&self.name, &self.text, statement, true)
         };
         if let Some(analysis) = &mut prepared.analysis {
             *analysis = CachedAnalysis::for_moved_statement(scope.tx.settings.formats());
@@ -109,8 +108,9 @@ impl MovedStatement {
         if let (Some(constants), Some(analysis), Some(_)) =
             (self.constants, &prepared.analysis, &prepared.dml)
         {
-            let params = Params::fixed(prepared.param_types.to_vec());
-            let restored = analysis.restore_moved(scope, prepared.syntax_tree()?, &params, constants);
+            let params = Params::with_fixed_types(prepared.param_types.to_vec());
+            let restored =
+                analysis.analyze_moved_statement(scope, prepared.syntax_tree()?, &params, constants);
             restored.or_else(|error| if is_caused_by_ddl(&error) { Ok(()) } else { Err(error) })?;
         }
         // All sessions of a connection pool arrive at once, and their syntax trees may not fit in memory.

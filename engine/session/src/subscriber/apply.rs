@@ -3,13 +3,13 @@
 use super::{
     Conflict,
     roles::{check_no_truncate_triggers, with_apply_role},
-    worker::Definition,
+    worker::SubscriptionDefinition,
 };
 use crate::session::Session;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgNamespace;
-use redoubt_commands::ddl::subscription::local_table;
-use redoubt_commands::remote::{MessageReader, protocol_violation, quoted, text};
+use redoubt_commands::ddl::subscription::lock_local_table;
+use redoubt_commands::remote::{MessageReader, protocol_violation_error, quote_remote_name, validate_text};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, io};
 use redoubt_sql::StatementKind;
@@ -23,16 +23,16 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The publisher's tables, and the local tables that their changes are applied to.
-pub(super) struct Tables {
+pub(super) struct TableMap {
     subscription: Oid,
     run_as_owner: bool,
     /// The subscription's tables, each with the LSN of its initial copy.
-    copied_at: FxHashMap<Oid, u64>,
-    described: FxHashMap<Oid, RemoteTable>,
+    initial_copy_lsns: FxHashMap<Oid, u64>,
+    remote_tables: FxHashMap<Oid, RemoteTable>,
     /// The target tables that the local transaction has locked, or `None` for a table that is not subscribed.
-    targets: FxHashMap<Oid, Option<Target>>,
+    targets: FxHashMap<Oid, Option<TargetTable>>,
     /// The publisher's table whose change is being applied.
-    pub current: Option<Oid>,
+    pub current_remote_oid: Option<Oid>,
 }
 
 struct RemoteTable {
@@ -42,13 +42,13 @@ struct RemoteTable {
     columns: Vec<(String, bool)>,
 }
 
-struct Target {
+struct TargetTable {
     relation: Arc<Relation>,
     name: String,
     /// The local columns, in the publisher's order.
     columns: Vec<Attribute>,
     /// The columns that identify a row, each with its equality operator if they form a unique key.
-    key: Vec<(usize, Option<String>)>,
+    key_columns: Vec<(usize, Option<String>)>,
 }
 
 /// A replicated row. `None` represents an unchanged TOASTed value.
@@ -60,22 +60,24 @@ struct Parameters {
     values: Vec<Datum>,
 }
 
-impl Tables {
-    pub(super) fn new(Definition { row, tables, .. }: &Definition) -> Tables {
-        let copied_at = tables.iter().map(|table| (table.srrelid, table.srsublsn.unwrap_or(0))).collect();
-        Tables {
+impl TableMap {
+    pub(super) fn new(SubscriptionDefinition { row, tables, .. }: &SubscriptionDefinition) -> TableMap {
+        let initial_copy_lsns =
+            tables.iter().map(|table| (table.srrelid, table.srsublsn.unwrap_or(0))).collect();
+        TableMap {
             subscription: row.oid,
             run_as_owner: row.subrunasowner,
-            copied_at,
-            described: FxHashMap::default(),
+            initial_copy_lsns,
+            remote_tables: FxHashMap::default(),
             targets: FxHashMap::default(),
-            current: None,
+            current_remote_oid: None,
         }
     }
 
     /// After an error, returns the OID and name, on the publisher, of the table that caused it.
     pub(super) fn failed_table(&self) -> Option<(Oid, String)> {
-        let (oid, RemoteTable { schema, name, .. }) = self.described.get_key_value(&self.current?)?;
+        let (oid, RemoteTable { schema, name, .. }) =
+            self.remote_tables.get_key_value(&self.current_remote_oid?)?;
         Some((*oid, format!("{schema}.{name}")))
     }
 
@@ -84,14 +86,15 @@ impl Tables {
     }
 
     /// Handles a Relation message.
-    pub(super) fn describe(&mut self, mut message: MessageReader<'_>) -> PgResult<()> {
+    pub(super) fn handle_relation_message(&mut self, mut message: MessageReader<'_>) -> PgResult<()> {
         let (oid, schema, name, _identity) =
             (message.u32()?, message.string()?.into(), message.string()?.into(), message.u8()?);
         let columns = (0..message.u16()?).map(|_| {
             let (flags, name, _type) = (message.u8()?, message.string()?, message.u64()?);
             Ok((name.into(), flags & 1 != 0))
         });
-        self.described.insert(oid, RemoteTable { schema, name, columns: columns.collect::<PgResult<_>>()? });
+        self.remote_tables
+            .insert(oid, RemoteTable { schema, name, columns: columns.collect::<PgResult<_>>()? });
         self.targets.remove(&oid);
         Ok(())
     }
@@ -108,9 +111,10 @@ impl Tables {
             return self.truncate(tx, message, final_lsn);
         }
         let run_as_owner = self.run_as_owner;
-        let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { return Ok(()) };
-        let changed =
-            with_apply_role(tx, &target.relation, run_as_owner, || target.change(tx, action, message));
+        let Some(target) = self.target_table(tx, message.u32()?, final_lsn)? else { return Ok(()) };
+        let changed = with_apply_role(tx, &target.relation, run_as_owner, || {
+            target.apply_row_change(tx, action, message)
+        });
         let conflict = match (action, changed.as_ref().map_err(PgError::code)) {
             (b'I', Err(code::UNIQUE_VIOLATION)) => Conflict::InsertExists,
             (b'U', Err(code::UNIQUE_VIOLATION)) => Conflict::UpdateExists,
@@ -134,7 +138,7 @@ impl Tables {
         let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
         let (run_as_owner, mut tables) = (self.run_as_owner, Vec::new());
         for _ in 0..count {
-            let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { continue };
+            let Some(target) = self.target_table(tx, message.u32()?, final_lsn)? else { continue };
             with_apply_role(tx, &target.relation, run_as_owner, || Ok(()))?;
             names.push(target.name_with_only());
             tables.push(target.relation.clone());
@@ -157,20 +161,25 @@ impl Tables {
 
     /// Returns the local table for a change, or `None` if the table is not subscribed or its initial copy already
     /// includes the change.
-    fn target(&mut self, tx: Transaction<'_>, oid: Oid, final_lsn: u64) -> PgResult<Option<&Target>> {
-        self.current = Some(oid);
+    fn target_table(
+        &mut self,
+        tx: Transaction<'_>,
+        oid: Oid,
+        final_lsn: u64,
+    ) -> PgResult<Option<&TargetTable>> {
+        self.current_remote_oid = Some(oid);
         if !self.targets.contains_key(&oid) {
-            let published = self.described.get(&oid).ok_or_else(protocol_violation)?;
-            let relation = local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
+            let published = self.remote_tables.get(&oid).ok_or_else(protocol_violation_error)?;
+            let relation = lock_local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
             // Changes from before the initial copy may have columns that no longer exist.
-            if self.copied_at.get(&relation.oid).is_some_and(|copied_at| final_lsn < *copied_at) {
+            if self.initial_copy_lsns.get(&relation.oid).is_some_and(|copied_at| final_lsn < *copied_at) {
                 return Ok(None);
             }
-            let is_subscribed = self.copied_at.contains_key(&relation.oid);
+            let is_subscribed = self.initial_copy_lsns.contains_key(&relation.oid);
             self.targets.insert(
                 oid,
                 is_subscribed
-                    .then(|| Target::new(&StatementScope::current(tx)?, published, relation))
+                    .then(|| TargetTable::new(&StatementScope::current(tx)?, published, relation))
                     .transpose()?,
             );
         }
@@ -178,8 +187,12 @@ impl Tables {
     }
 }
 
-impl Target {
-    fn new(scope: &StatementScope<'_>, published: &RemoteTable, relation: Arc<Relation>) -> PgResult<Target> {
+impl TargetTable {
+    fn new(
+        scope: &StatementScope<'_>,
+        published: &RemoteTable,
+        relation: Arc<Relation>,
+    ) -> PgResult<TargetTable> {
         let (catalog, RemoteTable { schema, name, .. }) = (scope.catalog(), published);
         let column = |(wanted, _): &(String, bool)| {
             let found = relation
@@ -196,13 +209,13 @@ impl Target {
         };
         let columns: Vec<Attribute> = published.columns.iter().map(column).collect::<PgResult<_>>()?;
         let identity = || (0..columns.len()).filter(|at| published.columns[*at].1);
-        let mut key: Vec<_> = identity().map(|at| (at, None)).collect();
+        let mut key_columns: Vec<_> = identity().map(|at| (at, None)).collect();
         for index in catalog
-            .indexes_of(&relation)?
+            .relation_indexes(&relation)?
             .iter()
             .filter(|index| index.row.indisunique && index.row.indisvalid && index.predicate.is_none())
         {
-            let parts = index.columns[..index.key_columns].iter().map(|part| {
+            let parts = index.columns[..index.key_column_count].iter().map(|part| {
                 let column = relation
                     .desc
                     .attrs
@@ -217,19 +230,29 @@ impl Target {
                 let schema = catalog
                     .row_by_oid::<PgNamespace>(catalog.require_type(type_oid)?.row.typnamespace)?
                     .nspname;
-                Ok((at, Some(format!("OPERATOR({}.=)", quoted(&schema)))))
+                Ok((at, Some(format!("OPERATOR({}.=)", quote_remote_name(&schema)))))
             };
-            key = parts.into_iter().map(operator).collect::<PgResult<_>>()?;
+            key_columns = parts.into_iter().map(operator).collect::<PgResult<_>>()?;
             // A deferrable key may have duplicates in the middle of a transaction.
             if !index.row.indimmediate {
-                key.extend(identity().map(|at| (at, None)));
+                key_columns.extend(identity().map(|at| (at, None)));
             }
         }
-        Ok(Target { name: format!("{}.{}", quoted(schema), quoted(name)), relation, columns, key })
+        Ok(TargetTable {
+            name: format!("{}.{}", quote_remote_name(schema), quote_remote_name(name)),
+            relation,
+            columns,
+            key_columns,
+        })
     }
 
     /// Applies one row change, and returns the number of rows changed.
-    fn change(&self, tx: Transaction<'_>, action: u8, mut message: MessageReader<'_>) -> PgResult<u64> {
+    fn apply_row_change(
+        &self,
+        tx: Transaction<'_>,
+        action: u8,
+        mut message: MessageReader<'_>,
+    ) -> PgResult<u64> {
         let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
         let first = self.read_row(&scope, &mut message)?;
         let sql = match action {
@@ -249,7 +272,7 @@ impl Target {
             }
             b'U' if message.0.is_empty() => return self.update(&scope, &first, &first),
             b'U' => return self.update(&scope, &first, &self.read_row(&scope, &mut message)?),
-            _ => return Err(protocol_violation()),
+            _ => return Err(protocol_violation_error()),
         };
         parameters.run(tx, &sql)
     }
@@ -261,7 +284,7 @@ impl Target {
     fn read_row(&self, scope: &StatementScope<'_>, message: &mut MessageReader<'_>) -> PgResult<Row> {
         let (_old_or_new, env) = (message.u8()?, scope.env());
         if usize::from(message.u16()?) != self.columns.len() {
-            return Err(protocol_violation());
+            return Err(protocol_violation_error());
         }
         let value = |column: &Attribute| match message.u8()? {
             b'u' => Ok(None),
@@ -269,25 +292,25 @@ impl Target {
             b't' => io::input(
                 column.type_oid,
                 column.typmod,
-                text(message.value()?.ok_or_else(protocol_violation)?)?,
+                validate_text(message.nullable_value()?.ok_or_else(protocol_violation_error)?)?,
                 &env,
             )
             .map(Some),
             b'b' => io::recv(
                 column.type_oid,
                 column.typmod,
-                message.value()?.ok_or_else(protocol_violation)?,
+                message.nullable_value()?.ok_or_else(protocol_violation_error)?,
                 &env,
             )
             .map(Some),
-            _ => Err(protocol_violation()),
+            _ => Err(protocol_violation_error()),
         };
         self.columns.iter().map(value).collect()
     }
 
     fn insert_sql<'c>(&self, values: impl Iterator<Item = (&'c Attribute, String)>) -> String {
         let (names, values): (Vec<_>, Vec<_>) =
-            values.map(|(column, value)| (quoted(&column.name), value)).unzip();
+            values.map(|(column, value)| (quote_remote_name(&column.name), value)).unzip();
         if names.is_empty() {
             return format!("INSERT INTO {} DEFAULT VALUES", self.name);
         }
@@ -301,21 +324,21 @@ impl Target {
 
     /// Returns a WHERE condition that matches one row with the same replica identity as `row`.
     fn identity_condition(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
-        if self.key.is_empty() || self.key.iter().any(|(at, _)| row[*at].is_none()) {
+        if self.key_columns.is_empty() || self.key_columns.iter().any(|(at, _)| row[*at].is_none()) {
             let message = format!("publisher did not send the replica identity of relation {}", self.name);
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let test = |(at, operator): &(usize, Option<String>)| {
             let (name, value) =
-                (quoted(&self.columns[*at].name), parameters.add(&self.columns[*at], &row[*at]));
+                (quote_remote_name(&self.columns[*at].name), parameters.add(&self.columns[*at], &row[*at]));
             match operator {
                 Some(operator) => format!("{name} {operator} {value}"),
                 // Compare as text, because not every type has an equality operator, and 1.0 must not match 1.00.
                 None => format!("{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text"),
             }
         };
-        let tests = self.key.iter().map(test).collect::<Vec<_>>().join(" AND ");
-        if self.key.iter().all(|(_, operator)| operator.is_some()) {
+        let tests = self.key_columns.iter().map(test).collect::<Vec<_>>().join(" AND ");
+        if self.key_columns.iter().all(|(_, operator)| operator.is_some()) {
             return Ok(tests);
         }
         Ok(format!(
@@ -331,7 +354,9 @@ impl Target {
         let sent: Vec<_> = sent.map(|(column, value)| (column, parameters.add(column, value))).collect();
         let pairs = |is_always| {
             let columns = sent.iter().filter(|(column, _)| (column.identity == b'a') == is_always);
-            columns.map(|(column, value)| format!("{} = {value}", quoted(&column.name))).collect::<Vec<_>>()
+            columns
+                .map(|(column, value)| format!("{} = {value}", quote_remote_name(&column.name)))
+                .collect::<Vec<_>>()
         };
         let (set, kept) = (
             pairs(false).join(", "),
@@ -350,7 +375,7 @@ impl Target {
                         column,
                         sent.iter()
                             .find(|(sent, _)| sent.name == column.name)
-                            .map_or_else(|| quoted(&column.name), |(_, value)| value.clone()),
+                            .map_or_else(|| quote_remote_name(&column.name), |(_, value)| value.clone()),
                     )
                 },
             );
@@ -369,13 +394,13 @@ impl Parameters {
     /// Runs a statement with these parameters, and returns the number of rows changed.
     fn run(&self, tx: Transaction<'_>, sql: &str) -> PgResult<u64> {
         let plan = tx.internal_plan(sql, &self.types)?;
-        if !tx.session_info.superuser() {
-            tx.check_permissions(&StatementScope::current(tx)?, &plan)?;
+        if !tx.session_info.is_superuser() {
+            tx.check_relation_privileges(&StatementScope::current(tx)?, &plan)?;
         }
         let scope = StatementScope::current(tx)?;
-        let mut statement = scope.start(&plan, &self.values, StatementOwner::Client);
+        let mut statement = scope.start_plan(&plan, &self.values, StatementOwner::Client);
         statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
-        let changed = statement.execution().processed();
+        let changed = statement.execution().rows_processed();
         statement.finish(&scope)?;
         tx.txn().advance_command().map(|()| changed)
     }

@@ -2,11 +2,11 @@
 //! slot would silently omit the changes that it has already sent to the other branch of history, which in turn would
 //! miss the changes sent to this one.
 
-use super::worker::{Definition, change_row};
+use super::worker::{SubscriptionDefinition, change_row};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::rows::PgSubscription;
-use redoubt_commands::remote::{RemoteConnection, protocol_violation};
+use redoubt_commands::remote::{RemoteConnection, protocol_violation_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::replication::{format_lsn, parse_lsn};
 
@@ -16,7 +16,7 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read or written.
     pub fn suspend_subscriptions(&self) -> PgResult<()> {
-        let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
+        let rows = crate::login::read_shared_catalogs(self, |catalog| catalog.scan::<PgSubscription>())?;
         rows.iter().try_for_each(|row| self.shared.engine.txns().mark_origin_branched(row.oid))
     }
 
@@ -25,20 +25,24 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn subscription_names(&self) -> PgResult<Vec<String>> {
-        let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
+        let rows = crate::login::read_shared_catalogs(self, |catalog| catalog.scan::<PgSubscription>())?;
         Ok(rows.iter().map(|row| row.subname.to_string()).collect())
     }
 }
 
 /// Returns the end LSN of the publisher's log.
 pub(super) fn publisher_lsn(remote: &mut RemoteConnection) -> PgResult<u64> {
-    let rows = remote.query("IDENTIFY_SYSTEM")?.texts::<4>()?;
-    rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(protocol_violation)
+    let rows = remote.query("IDENTIFY_SYSTEM")?.into_text_rows::<4>()?;
+    rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(protocol_violation_error)
 }
 
 /// Suspends a subscription whose position is beyond the end of its publisher's log. Otherwise a PostgreSQL publisher
 /// would silently skip all new commits up to that position.
-pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher_lsn: u64) -> PgResult<()> {
+pub(super) fn suspend_if_ahead_of_publisher(
+    session: &Session,
+    row: &PgSubscription,
+    publisher_lsn: u64,
+) -> PgResult<()> {
     let applied_lsn = session.txns().origin_progress(row.oid)?;
     if applied_lsn <= publisher_lsn {
         return Ok(());
@@ -58,8 +62,11 @@ pub(super) fn resume(
     remote: &mut RemoteConnection,
     row: &PgSubscription,
 ) -> PgResult<()> {
-    const SLOTS: &str = "SELECT slot_name, confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL";
-    let (slots, name) = (remote.query(SLOTS)?.texts::<2>()?, row.subslotname.as_deref().unwrap_or_default());
+    const SLOT_POSITIONS_SQL: &str = "SELECT slot_name, confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL";
+    let (slots, name) = (
+        remote.query(SLOT_POSITIONS_SQL)?.into_text_rows::<2>()?,
+        row.subslotname.as_deref().unwrap_or_default(),
+    );
     let confirmed_lsn = slots.iter().find(|[slot, _]| slot == name).and_then(|[_, lsn]| parse_lsn(lsn));
     let confirmed_lsn = confirmed_lsn.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
@@ -77,7 +84,7 @@ pub(super) fn resume(
             .hint(format!("Create a new subscription with another slot. If no other cluster uses this one, and no changes in between are needed, run ALTER SUBSCRIPTION ... SKIP (lsn = '{next}').")));
     }
     session.begin_work();
-    if Definition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
+    if SubscriptionDefinition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
         change_row(session, row.oid, |row| row.subskiplsn = 0)?;
         // Commit the cleared skip LSN first. If a crash left it set, it would skip a transaction that begins exactly
         // there.

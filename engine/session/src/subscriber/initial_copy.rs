@@ -1,13 +1,13 @@
 //! The initial copy of a subscription's tables. A temporary slot provides a snapshot and its LSN. Each table is
 //! committed together with that LSN, and earlier commits in the stream are skipped for that table.
 
-use super::worker::Definition;
+use super::worker::SubscriptionDefinition;
 use crate::session::Session;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgNamespace, PgSubscription, PgSubscriptionRel};
 use redoubt_commands::ddl::subscription;
-use redoubt_commands::remote::{RemoteConnection, protocol_violation, quoted};
+use redoubt_commands::remote::{RemoteConnection, protocol_violation_error, quote_remote_name};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, quote_literal, timestamp};
 use redoubt_statement::captured_output::CapturedOutput;
@@ -18,27 +18,27 @@ use std::rc::Rc;
 pub(super) fn copy_tables(
     session: &mut Session,
     mut remote: RemoteConnection,
-    Definition { row, tables, .. }: &Definition,
+    SubscriptionDefinition { row, tables, .. }: &SubscriptionDefinition,
 ) -> PgResult<()> {
     let slot = format!("pg_{}_sync_{}", row.oid, timestamp::now_us());
     remote.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
     let created = remote
         .query(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"))?
-        .texts::<4>()?;
+        .into_text_rows::<4>()?;
     let lsn = created
         .first()
         .and_then(|[_, lsn, ..]| redoubt_sql::replication::parse_lsn(lsn))
-        .ok_or_else(protocol_violation)?;
+        .ok_or_else(protocol_violation_error)?;
     let remote = Rc::new(RefCell::new(remote));
     for table in tables.iter().filter(|table| table.srsubstate == 'i') {
         session.begin_work();
         session.tx().lock_relation(
-            &Definition::lock(session, row.oid)?,
+            &SubscriptionDefinition::lock(session, row.oid)?,
             table.srrelid,
             LockMode::RowExclusive,
         )?;
-        let scope = Definition::lock(session, row.oid)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let scope = SubscriptionDefinition::lock(session, row.oid)?;
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         let found = ddl
             .find::<PgSubscriptionRel>(
                 index::SUBSCRIPTION_REL_SRRELID,
@@ -57,7 +57,7 @@ pub(super) fn copy_tables(
         session.report_running(&sql);
         let remote = remote.clone();
         let mut client = CapturedOutput {
-            copy_source: Some(Box::new(move || remote.borrow_mut().copy_data())),
+            copy_source: Some(Box::new(move || remote.borrow_mut().next_copy_data())),
             ..CapturedOutput::default()
         };
         super::roles::with_apply_role(session.tx(), &relation, row.subrunasowner, || {
@@ -76,7 +76,7 @@ fn begin_copy(
     schema: &str,
     table: &str,
 ) -> PgResult<String> {
-    let name = format!("{}.{}", quoted(schema), quoted(table));
+    let name = format!("{}.{}", quote_remote_name(schema), quote_remote_name(table));
     let (filter, is_sent) = match remote.major_version {
         18.. => ("rowfilter", "attname = ANY (attnames)"),
         15.. => ("rowfilter", "attgenerated = '' AND attname = ANY (attnames)"),
@@ -89,9 +89,9 @@ fn begin_copy(
          LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
          WHERE c.oid = {oid}::regclass AND schemaname = {schema} AND tablename = {table} AND pubname IN ({})
            AND (attname IS NULL OR {is_sent})",
-        subscription::name_list(row)
+        subscription::publication_names_sql(row)
     ))?;
-    let rows = publications.texts::<3>()?;
+    let rows = publications.into_text_rows::<3>()?;
     let Some([kind, ..]) = rows.first() else {
         return Err(PgError::new(code::UNDEFINED_OBJECT, format!("table {name} is not published any more"))
             .hint("Use ALTER SUBSCRIPTION ... REFRESH PUBLICATION."));
@@ -103,7 +103,8 @@ fn begin_copy(
         .map(|filter| if filter.is_empty() { "true" } else { filter })
         .collect::<Vec<_>>()
         .join(" OR ");
-    let columns = distinct(2).filter(|column| !column.is_empty()).map(quoted).collect::<Vec<_>>().join(", ");
+    let columns =
+        distinct(2).filter(|column| !column.is_empty()).map(quote_remote_name).collect::<Vec<_>>().join(", ");
     remote.query(&format!(
         "COPY (SELECT {columns} FROM {} {name} WHERE {filter}) TO STDOUT",
         if kind == "r" { "ONLY" } else { "" }

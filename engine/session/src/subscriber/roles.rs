@@ -17,7 +17,7 @@ pub(super) fn with_apply_role<T>(
 ) -> PgResult<T> {
     let user = tx.session_info.user_oid();
     let role = if run_as_owner { user } else { table.owner };
-    if role == user && tx.session_info.superuser() {
+    if role == user && tx.session_info.is_superuser() {
         return change();
     }
     let scope = StatementScope::current(tx)?;
@@ -38,14 +38,14 @@ pub(super) fn with_apply_role<T>(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     drop(scope);
-    if role == user { change() } else { tx.as_owner_of(table.oid, change) }
+    if role == user { change() } else { tx.run_as_table_owner(table.oid, change) }
 }
 
 /// Rejects truncating tables as the subscription's owner if that would fire a trigger on one of them or on one of their
 /// partitions.
 pub(super) fn check_no_truncate_triggers(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
     /// The TRUNCATE bit of `pg_trigger.tgtype`.
-    const ON_TRUNCATE: i16 = 32;
+    const TRIGGER_TYPE_TRUNCATE: i16 = 32;
     let mut open = Vec::from_iter(tables.iter().map(|table| table.oid));
     while let Some(oid) = open.pop() {
         tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::AccessExclusive)?;
@@ -54,7 +54,7 @@ pub(super) fn check_no_truncate_triggers(tx: Transaction<'_>, tables: &[Arc<Rela
         if table
             .triggers
             .iter()
-            .any(|row| row.tgtype & ON_TRUNCATE != 0 && matches!(row.tgenabled, 'A' | 'R'))
+            .any(|row| row.tgtype & TRIGGER_TYPE_TRUNCATE != 0 && matches!(row.tgenabled, 'A' | 'R'))
         {
             return Err(PgError::unsupported(
                 "replicating a TRUNCATE that fires triggers and has tables of several owners",
@@ -62,7 +62,7 @@ pub(super) fn check_no_truncate_triggers(tx: Transaction<'_>, tables: &[Arc<Rela
             .hint("Set run_as_owner on the subscription."));
         }
         if table.kind == 'p' {
-            open.extend(scope.catalog().children_of(oid)?.iter().map(|row| row.inhrelid));
+            open.extend(scope.catalog().direct_children(oid)?.iter().map(|row| row.inhrelid));
         }
     }
     Ok(())

@@ -1,14 +1,16 @@
 //! A subscription's worker: a session that copies new tables and then follows the publisher's stream.
 
-use super::apply::Tables;
-use super::{Failure, branch, initial_copy};
+use super::apply::TableMap;
+use super::{WorkerFailure, branch, initial_copy};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
 use redoubt_catalog::{CatalogState, index_oids as index};
 use redoubt_commands::ddl::subscription;
-use redoubt_commands::remote::{MessageReader, RemoteConnection, protocol_violation, quoted};
+use redoubt_commands::remote::{
+    MessageReader, RemoteConnection, protocol_violation_error, quote_remote_name,
+};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, timestamp};
 use redoubt_sql::replication::{format_lsn, origin_is_none};
@@ -21,7 +23,7 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of publisher transactions that are committed as one local transaction when they arrive together.
 const MAX_BATCH_TRANSACTIONS: u64 = 256;
-const SETTINGS: &[(&str, &str)] = &[
+const WORKER_SESSION_SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("search_path", ""),
     ("client_encoding", "UTF8"),
@@ -34,7 +36,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 /// A subscription's definition as its worker read it. The worker restarts when it changes.
 #[derive(PartialEq)]
-pub(super) struct Definition {
+pub(super) struct SubscriptionDefinition {
     pub row: PgSubscription,
     pub tables: Vec<PgSubscriptionRel>,
     owner_is_superuser: bool,
@@ -42,15 +44,17 @@ pub(super) struct Definition {
 
 /// Runs a worker until the subscription changes or an error occurs. Returns whether it failed.
 pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bool> {
-    let owner = crate::login::read_shared(instance, |catalog| catalog.role_by_oid(row.subowner))?;
+    let owner = crate::login::read_shared_catalogs(instance, |catalog| catalog.role_by_oid(row.subowner))?;
     let Some(mut session) =
         owner.map_or(Ok(None), |owner| Session::start_worker(instance, &owner.rolname, row.subdbid))?
     else {
         return Ok(true);
     };
     session.registration.activity.lock().is_apply_worker = true;
-    session.info.backend.set_origin(CommitOrigin { id: row.oid, time_us: None });
-    SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
+    session.info.backend.set_replication_origin(CommitOrigin { id: row.oid, time_us: None });
+    WORKER_SESSION_SETTINGS
+        .iter()
+        .try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
     let (mut is_copying, mut table) = (None, None);
@@ -65,13 +69,15 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     if error.fields().severity >= Severity::Fatal {
         return Ok(true);
     }
-    let failure = Failure { error, at_us: timestamp::now_us(), table };
+    let failure = WorkerFailure { error, at_us: timestamp::now_us(), table };
     instance.subscriptions.state.lock().last_errors.insert(row.oid, failure);
     let Some(is_copying) = is_copying else { return Ok(true) };
     instance.subscriptions.with_status(row.oid, |status| {
         *if is_copying { &mut status.copy_errors } else { &mut status.apply_errors } += 1
     });
-    if Definition::read(&session, row.oid)?.is_some_and(|definition| definition.row.subdisableonerr) {
+    if SubscriptionDefinition::read(&session, row.oid)?
+        .is_some_and(|definition| definition.row.subdisableonerr)
+    {
         change_row(&session, row.oid, |row| row.subenabled = false)?;
         session.commit()?;
         tracing::warn!(subscription = &*row.subname, "it has been disabled because of an error");
@@ -101,8 +107,9 @@ fn replicate(
 ) -> PgResult<()> {
     apply_subscription_settings(session, &row.subname)?;
     // The previous worker's commits may not be durable yet, and are about to be confirmed to the publisher.
-    session.info.backend.depend_on(session.txns().last_commit());
-    let Some(definition) = Definition::read(session, row.oid)?.filter(|definition| definition.row == *row)
+    session.info.backend.depend_on_commit(session.txns().last_commit_lsn());
+    let Some(definition) =
+        SubscriptionDefinition::read(session, row.oid)?.filter(|definition| definition.row == *row)
     else {
         return Ok(());
     };
@@ -117,10 +124,17 @@ fn replicate(
     if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
         return initial_copy::copy_tables(session, remote, &definition);
     }
-    let (applied_lsn, slot) =
-        (session.txns().origin_progress(row.oid)?, quoted(row.subslotname.as_deref().unwrap_or_default()));
-    let names =
-        row.subpublications.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(",").replace('\'', "''");
+    let (applied_lsn, slot) = (
+        session.txns().origin_progress(row.oid)?,
+        quote_remote_name(row.subslotname.as_deref().unwrap_or_default()),
+    );
+    let names = row
+        .subpublications
+        .iter()
+        .map(|name| quote_remote_name(name))
+        .collect::<Vec<_>>()
+        .join(",")
+        .replace('\'', "''");
     let (start, binary) = (
         format_lsn(applied_lsn),
         if row.subbinary && remote.major_version >= 14 { ", binary 'true'" } else { "" },
@@ -129,20 +143,20 @@ fn replicate(
     let publisher_lsn = branch::publisher_lsn(&mut remote)?;
     remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
     // Check only after the publisher has made its own check, whose result a Redoubt slot records.
-    branch::check_publisher(session, row, publisher_lsn)?;
-    let tables = Tables::new(&definition);
-    let reported = (0, Instant::now());
-    let mut stream = Stream {
+    branch::suspend_if_ahead_of_publisher(session, row, publisher_lsn)?;
+    let tables = TableMap::new(&definition);
+    let last_feedback = (0, Instant::now());
+    let mut stream = ApplyStream {
         session,
         remote,
         definition,
-        catalogs: None,
+        checked_catalog_state: None,
         tables,
         final_lsn: None,
         uncommitted_lsn: None,
         applied_lsn,
-        reported,
-        transactions: 0,
+        last_feedback,
+        applied_transaction_count: 0,
     };
     let outcome = stream.follow();
     *failed_table = stream.tables.failed_table();
@@ -160,24 +174,24 @@ fn replicate(
     Ok(())
 }
 
-impl Definition {
+impl SubscriptionDefinition {
     /// Begins a transaction and locks the subscription, so that it cannot change.
     pub(super) fn lock(session: &Session, oid: Oid) -> PgResult<StatementScope<'_>> {
         session.tx().ensure_transaction()?;
-        subscription::lock(session.tx(), oid, LockMode::AccessShare)?;
+        subscription::lock_subscription(session.tx(), oid, LockMode::AccessShare)?;
         StatementScope::current(session.tx())
     }
 
     /// Reads a subscription's definition. Returns `None` if it has been dropped.
-    pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<Definition>> {
-        let scope = Definition::lock(session, oid)?;
-        let tables = subscription::tables_of(&scope, oid)?;
+    pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<SubscriptionDefinition>> {
+        let scope = SubscriptionDefinition::lock(session, oid)?;
+        let tables = subscription::subscription_tables(&scope, oid)?;
         let owner_is_superuser = scope.catalog().is_superuser(session.info.user_oid())?;
-        Ok(scope.catalog().probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?.pop().map(|row| Definition {
-            row,
-            tables,
-            owner_is_superuser,
-        }))
+        Ok(scope
+            .catalog()
+            .probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?
+            .pop()
+            .map(|row| SubscriptionDefinition { row, tables, owner_is_superuser }))
     }
 }
 
@@ -187,34 +201,34 @@ pub(super) fn change_row(
     change: impl FnOnce(&mut PgSubscription),
 ) -> PgResult<()> {
     let scope = StatementScope::current(session.tx())?;
-    Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, oid, change)
+    Ddl::new(scope.store(), &scope.search_path).update_by_oid(index::SUBSCRIPTION_OID, oid, change)
 }
 
-struct Stream<'a> {
+struct ApplyStream<'a> {
     session: &'a mut Session,
     remote: RemoteConnection,
-    definition: Definition,
+    definition: SubscriptionDefinition,
     /// The state of the catalogs when the worker last checked that the subscription's definition is unchanged.
-    catalogs: Option<CatalogState>,
-    tables: Tables,
+    checked_catalog_state: Option<CatalogState>,
+    tables: TableMap,
     /// The commit LSN of the publisher transaction that is being applied, if any.
     final_lsn: Option<u64>,
     /// The end LSN of the last publisher transaction that has been applied but not committed locally.
     uncommitted_lsn: Option<u64>,
     /// The publisher LSN before which all changes are durable locally.
     applied_lsn: u64,
-    reported: (u64, Instant),
-    transactions: u64,
+    last_feedback: (u64, Instant),
+    applied_transaction_count: u64,
 }
 
-impl Stream<'_> {
+impl ApplyStream<'_> {
     fn follow(&mut self) -> PgResult<()> {
         let (mut heard, mut has_asked) = (Instant::now(), false);
         loop {
             let has_message =
                 self.remote.has_message(self.uncommitted_lsn.is_none() || self.final_lsn.is_some())?;
             if has_message {
-                let message = self.remote.copy_data()?.ok_or_else(|| {
+                let message = self.remote.next_copy_data()?.ok_or_else(|| {
                     PgError::new(code::CONNECTION_FAILURE, "data stream from publisher has ended")
                 })?;
                 if !self.handle_message(MessageReader(&message))? {
@@ -243,8 +257,8 @@ impl Stream<'_> {
                 ));
             }
             let asks = heard.elapsed() > timeout / 2 && !std::mem::replace(&mut has_asked, true);
-            if asks || self.reported.0 != self.applied_lsn || self.reported.1.elapsed() > interval {
-                self.report(asks)?;
+            if asks || self.last_feedback.0 != self.applied_lsn || self.last_feedback.1.elapsed() > interval {
+                self.send_feedback(asks)?;
             }
         }
     }
@@ -255,12 +269,12 @@ impl Stream<'_> {
         let _end_of_log = (kind == b'w').then(|| message.u64()).transpose()?;
         let sent_us = message.u64()?.cast_signed();
         self.session.instance.subscriptions.with_status(self.definition.row.oid, |status| {
-            status.received = Some((
-                status.received.map_or(lsn, |(before, ..)| lsn.max(before)),
+            status.last_message = Some((
+                status.last_message.map_or(lsn, |(before, ..)| lsn.max(before)),
                 sent_us,
                 timestamp::now_us(),
             ));
-            status.latest_end = (kind == b'k').then_some((lsn, sent_us)).or(status.latest_end);
+            status.last_keepalive = (kind == b'k').then_some((lsn, sent_us)).or(status.last_keepalive);
         });
         match (kind, message.u8()?, self.final_lsn) {
             (b'k', wants_reply, final_lsn) => {
@@ -269,7 +283,7 @@ impl Stream<'_> {
                     *position = lsn.max(*position);
                 }
                 if wants_reply != 0 {
-                    self.report(false)?;
+                    self.send_feedback(false)?;
                 }
             }
             (b'w', b'B', None) => {
@@ -279,20 +293,24 @@ impl Stream<'_> {
             (b'w', b'C', Some(final_lsn)) => {
                 let (_flags, _commit_lsn, end_lsn) = (message.u8()?, message.u64()?, message.u64()?);
                 let (backend, time_us) = (self.session.info.backend.clone(), message.u64()?.cast_signed());
-                backend.set_origin(CommitOrigin { time_us: Some(time_us), ..backend.origin() });
+                backend.set_replication_origin(CommitOrigin {
+                    time_us: Some(time_us),
+                    ..backend.replication_origin()
+                });
                 self.end_transaction(final_lsn, end_lsn)?;
-                backend.set_origin(CommitOrigin { time_us: None, ..backend.origin() });
+                backend
+                    .set_replication_origin(CommitOrigin { time_us: None, ..backend.replication_origin() });
             }
-            (b'w', b'R', _) => self.tables.describe(message)?,
+            (b'w', b'R', _) => self.tables.handle_relation_message(message)?,
             // Type and Origin messages are ignored: values are parsed as the local columns' types, regardless of where
             // they originated.
             (b'w', b'Y' | b'O', _) => {}
             (b'w', _, Some(final_lsn)) if final_lsn == self.definition.row.subskiplsn => {}
             (b'w', action, Some(final_lsn)) => {
                 self.tables.apply(self.session.tx(), action, message, final_lsn)?;
-                self.tables.current = None;
+                self.tables.current_remote_oid = None;
             }
-            _ => return Err(protocol_violation()),
+            _ => return Err(protocol_violation_error()),
         }
         Ok(true)
     }
@@ -303,12 +321,12 @@ impl Stream<'_> {
         self.session.apply_reloaded_settings();
         self.tables.clear_targets();
         let (session, row) = (&*self.session, &self.definition.row);
-        let scope = Definition::lock(session, row.oid)?;
+        let scope = SubscriptionDefinition::lock(session, row.oid)?;
         let catalogs = scope.catalog().state();
-        if std::mem::replace(&mut self.catalogs, catalogs) == catalogs && catalogs.is_some() {
+        if std::mem::replace(&mut self.checked_catalog_state, catalogs) == catalogs && catalogs.is_some() {
             return Ok(true);
         }
-        Ok(Definition::read(session, row.oid)?.as_ref() == Some(&self.definition))
+        Ok(SubscriptionDefinition::read(session, row.oid)?.as_ref() == Some(&self.definition))
     }
 
     fn end_transaction(&mut self, final_lsn: u64, end_lsn: u64) -> PgResult<()> {
@@ -317,11 +335,12 @@ impl Stream<'_> {
             change_row(self.session, row.oid, |row| row.subskiplsn = 0)?;
             row.subskiplsn = 0;
         }
-        (self.uncommitted_lsn, self.transactions) = (Some(end_lsn), self.transactions + 1);
+        (self.uncommitted_lsn, self.applied_transaction_count) =
+            (Some(end_lsn), self.applied_transaction_count + 1);
         // A new worker commits its first transactions individually, so that after a conflict all earlier transactions
         // get committed.
-        let is_due = self.transactions < MAX_BATCH_TRANSACTIONS
-            || self.transactions.is_multiple_of(MAX_BATCH_TRANSACTIONS);
+        let is_due = self.applied_transaction_count < MAX_BATCH_TRANSACTIONS
+            || self.applied_transaction_count.is_multiple_of(MAX_BATCH_TRANSACTIONS);
         // With `track_commit_timestamp`, do not batch, because a batch would have only one commit timestamp.
         if is_due || row.subdisableonerr || self.session.settings.bool(Parameter::TrackCommitTimestamp) {
             self.commit()?;
@@ -342,9 +361,9 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn report(&mut self, wants_reply: bool) -> PgResult<()> {
+    fn send_feedback(&mut self, wants_reply: bool) -> PgResult<()> {
         let lsn = self.applied_lsn.to_be_bytes();
-        self.reported = (self.applied_lsn, Instant::now());
+        self.last_feedback = (self.applied_lsn, Instant::now());
         self.remote.send_copy_data(
             [&b"r"[..], &lsn, &lsn, &lsn, &timestamp::now_us().to_be_bytes(), &[wants_reply.into()]].concat(),
         )

@@ -8,52 +8,52 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     /// Parses a function's argument list and any WITHIN GROUP, FILTER and OVER clauses. If a string follows the
     /// parentheses, this is instead a typed literal with modifiers: `numeric(3) '1.5'`.
-    pub(super) fn call(&mut self, name: ObjectName) -> PgResult<Expr> {
+    pub(super) fn parse_call(&mut self, name: ObjectName) -> PgResult<Expr> {
         let pos = name.pos();
-        let mut call = self.func_application(name)?;
+        let mut call = self.parse_func_application(name)?;
         if self.peek_string().is_some() {
             return self.call_as_typed_literal(call);
         }
-        self.within_group(&mut call)?;
-        self.filter_and_over(&mut call)?;
+        self.parse_within_group(&mut call)?;
+        self.parse_filter_and_over(&mut call)?;
         call.pos = pos;
         Ok(Expr::Call(Box::new(call)))
     }
 
-    pub(super) fn filter_and_over(&mut self, call: &mut FuncCall) -> PgResult<()> {
+    pub(super) fn parse_filter_and_over(&mut self, call: &mut FuncCall) -> PgResult<()> {
         if self.eat("filter") {
             self.expect_lparen()?;
             self.expect("where")?;
-            call.filter = Some(self.expr()?);
+            call.filter = Some(self.parse_expr()?);
             self.expect_rparen()?;
         }
         if self.at("over") {
-            call.over = Some(self.over()?);
+            call.over = Some(self.parse_over()?);
         }
         Ok(())
     }
 
     /// Parses a function's possibly qualified name (gram.y's func_name).
-    pub(crate) fn function_name(&mut self) -> PgResult<ObjectName> {
+    pub(crate) fn parse_function_name(&mut self) -> PgResult<ObjectName> {
         let first = if *self.peek_nth(1) == Token::Period {
-            self.col_id()?
+            self.parse_col_id()?
         } else if self.at_col_id() && !self.at_type_function_name() {
             // For a keyword that can name a column but not a function, report the error at the following token.
-            return self.unexpected_nth(1);
+            return self.fail_unexpected_nth(1);
         } else {
-            self.type_function_name()?
+            self.parse_type_function_name()?
         };
         let mut parts = vec![first];
         while self.eat_token(&Token::Period) {
-            parts.push(self.col_label()?);
+            parts.push(self.parse_col_label()?);
         }
         Ok(ObjectName { parts })
     }
 
     /// Parses a call's argument list, without the clauses that may follow it (func_application).
-    pub(crate) fn func_application(&mut self, name: ObjectName) -> PgResult<FuncCall> {
+    pub(crate) fn parse_func_application(&mut self, name: ObjectName) -> PgResult<FuncCall> {
         let pos = name.pos();
-        let mut call = FuncCall { name, sql_syntax: false, ..FuncCall::system("", Vec::new(), pos) };
+        let mut call = FuncCall { name, sql_syntax: false, ..FuncCall::in_pg_catalog("", Vec::new(), pos) };
         self.expect_lparen()?;
         if self.eat_token(&Token::RParen) {
             return Ok(call);
@@ -71,27 +71,27 @@ impl Cursor<'_> {
         }
         loop {
             call.variadic = !call.distinct && self.eat("variadic");
-            call.args.push(self.argument()?);
+            call.args.push(self.parse_argument()?);
             if call.variadic || !self.eat_token(&Token::Comma) {
                 break;
             }
         }
         if self.at("order") {
-            call.order_by = self.order_by()?;
+            call.order_by = self.parse_order_by()?;
         }
         self.expect_rparen()?;
         Ok(call)
     }
 
     /// Parses a call argument: `value`, `name => value` or `name := value`.
-    pub(super) fn argument(&mut self) -> PgResult<FuncArg> {
+    pub(super) fn parse_argument(&mut self) -> PgResult<FuncArg> {
         let named = matches!(self.peek(), Token::Word(_))
             && matches!(self.peek_nth(1), Token::RArrow | Token::Assignment);
-        let name = if named { Some(self.type_function_name()?) } else { None };
+        let name = if named { Some(self.parse_type_function_name()?) } else { None };
         if named {
             self.advance();
         }
-        Ok(FuncArg { name, value: self.expr()? })
+        Ok(FuncArg { name, value: self.parse_expr()? })
     }
 
     /// Reinterprets a parsed call as the typed literal `typename(modifiers) 'string'`.
@@ -105,20 +105,20 @@ impl Cursor<'_> {
             return refuse("type modifier cannot have ORDER BY");
         }
         if call.star || call.distinct || call.variadic || call.args.is_empty() {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         let typmods = call.args.into_iter().map(|a| a.value).collect();
-        self.typed_literal_rest(TypeName::plain(call.name, typmods))
+        self.parse_typed_literal_rest(TypeName::from_name(call.name, typmods))
     }
 
-    fn within_group(&mut self, call: &mut FuncCall) -> PgResult<()> {
+    fn parse_within_group(&mut self, call: &mut FuncCall) -> PgResult<()> {
         if !self.at("within") {
             return Ok(());
         }
         let pos = self.pos();
         self.expect_seq(&["within", "group"])?;
         self.expect_lparen()?;
-        let order_by = self.order_by()?;
+        let order_by = self.parse_order_by()?;
         self.expect_rparen()?;
         let refuse = |what: &str| {
             Err(PgError::new(code::SYNTAX_ERROR, format!("cannot use {what} with WITHIN GROUP"))

@@ -17,28 +17,28 @@ pub(crate) enum ExprMode {
 
 impl Cursor<'_> {
     /// Parses a general expression (gram.y's a_expr).
-    pub(crate) fn expr(&mut self) -> PgResult<Expr> {
-        self.expr_with_precedence(Precedence::Or, ExprMode::Full)
+    pub(crate) fn parse_expr(&mut self) -> PgResult<Expr> {
+        self.parse_expr_with_precedence(Precedence::Or, ExprMode::Full)
     }
 
     /// Parses a restricted expression (gram.y's b_expr).
-    pub(crate) fn restricted_expr(&mut self) -> PgResult<Expr> {
-        self.expr_with_precedence(Precedence::Or, ExprMode::Restricted)
+    pub(crate) fn parse_restricted_expr(&mut self) -> PgResult<Expr> {
+        self.parse_expr_with_precedence(Precedence::Or, ExprMode::Restricted)
     }
 
     /// Parses a comma-separated list of expressions.
-    pub(crate) fn expr_list(&mut self) -> PgResult<Vec<Expr>> {
-        self.comma_list(Self::expr)
+    pub(crate) fn parse_expr_list(&mut self) -> PgResult<Vec<Expr>> {
+        self.parse_comma_list(Self::parse_expr)
     }
 
     /// Parses an expression whose operators bind at least as tightly as `level`.
-    pub(crate) fn expr_with_precedence(&mut self, level: Precedence, mode: ExprMode) -> PgResult<Expr> {
-        self.nested(|c| {
-            let before = std::mem::take(&mut c.height);
-            let left = c.prefix(mode)?;
-            c.height += 1;
+    pub(crate) fn parse_expr_with_precedence(&mut self, level: Precedence, mode: ExprMode) -> PgResult<Expr> {
+        self.with_nesting(|c| {
+            let before = std::mem::take(&mut c.expr_height);
+            let left = c.parse_prefix_expr(mode)?;
+            c.expr_height += 1;
             let expr = c.continue_infix(left, level, mode)?;
-            c.height = c.height.max(before);
+            c.expr_height = c.expr_height.max(before);
             Ok(expr)
         })
     }
@@ -59,20 +59,20 @@ impl Cursor<'_> {
                 break;
             }
             if open == Some(next) && next.is_nonassociative() {
-                return self.unexpected();
+                return self.fail_unexpected();
             }
             let flat = matches!(
                 (next, &left),
                 (Precedence::And, Expr::And { .. }) | (Precedence::Or, Expr::Or { .. })
             );
-            let left_height = std::mem::take(&mut self.height);
+            let left_height = std::mem::take(&mut self.expr_height);
             let is_open;
-            (left, is_open) = self.infix(left, next, mode)?;
-            self.height = match flat {
-                true => left_height.max(self.height + 1),
-                false => left_height.max(self.height) + 1,
+            (left, is_open) = self.parse_infix_expr(left, next, mode)?;
+            self.expr_height = match flat {
+                true => left_height.max(self.expr_height + 1),
+                false => left_height.max(self.expr_height) + 1,
             };
-            if self.height > MAX_EXPRESSION_HEIGHT {
+            if self.expr_height > MAX_EXPRESSION_HEIGHT {
                 return Err(stack_depth_error());
             }
             open = is_open.then_some(next);
@@ -80,97 +80,100 @@ impl Cursor<'_> {
         Ok(left)
     }
 
-    fn prefix(&mut self, mode: ExprMode) -> PgResult<Expr> {
+    fn parse_prefix_expr(&mut self, mode: ExprMode) -> PgResult<Expr> {
         let pos = self.pos();
         match self.peek() {
             Token::Minus => {
                 self.advance();
-                let arg = self.expr_with_precedence(Precedence::UnaryMinus, mode)?;
+                let arg = self.parse_expr_with_precedence(Precedence::UnaryMinus, mode)?;
                 Ok(negate(arg, pos))
             }
             Token::Plus => {
                 self.advance();
-                let right = self.expr_with_precedence(Precedence::UnaryMinus, mode)?;
-                Ok(Expr::Op(Box::new(Op { name: OpName::bare("+"), left: None, right, pos })))
+                let right = self.parse_expr_with_precedence(Precedence::UnaryMinus, mode)?;
+                Ok(Expr::Op(Box::new(Op { name: OpName::unqualified("+"), left: None, right, pos })))
             }
             Token::CustomBinaryOperator(_) => {
-                let name = self.operator_name()?;
-                let right = self.expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
+                let name = self.parse_operator_name()?;
+                let right = self.parse_expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
                 Ok(Expr::Op(Box::new(Op { name, left: None, right, pos })))
             }
             Token::Word(_) if self.at("operator") && *self.peek_nth(1) == Token::LParen => {
-                let name = self.operator_name()?;
-                let right = self.expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
+                let name = self.parse_operator_name()?;
+                let right = self.parse_expr_with_precedence(Precedence::Operator.next_higher(), mode)?;
                 Ok(Expr::Op(Box::new(Op { name, left: None, right, pos })))
             }
             Token::Word(_) if mode == ExprMode::Full && self.at("not") => {
                 self.advance();
-                let arg = self.expr_with_precedence(Precedence::Not, mode)?;
+                let arg = self.parse_expr_with_precedence(Precedence::Not, mode)?;
                 Ok(Expr::Not { arg: Box::new(arg), pos })
             }
             Token::Word(_) if mode == ExprMode::Full && self.at("default") => {
                 self.advance();
                 Ok(Expr::Default { pos })
             }
-            _ => self.primary(mode),
+            _ => self.parse_primary(mode),
         }
     }
 
     /// Parses one operator after `left`. Also returns whether the construct ends in an operand, so that associativity
     /// applies.
-    fn infix(&mut self, left: Expr, level: Precedence, mode: ExprMode) -> PgResult<(Expr, bool)> {
+    fn parse_infix_expr(&mut self, left: Expr, level: Precedence, mode: ExprMode) -> PgResult<(Expr, bool)> {
         let pos = self.pos();
         match level {
             Precedence::Or | Precedence::And => {
                 self.advance();
-                let right = self.expr_with_precedence(level.next_higher(), mode)?;
+                let right = self.parse_expr_with_precedence(level.next_higher(), mode)?;
                 Ok((make_and_or(level == Precedence::And, left, right, pos), true))
             }
-            Precedence::Is => self.is_test(left, pos, mode),
-            Precedence::Between => self.like_between_or_in(left, pos),
+            Precedence::Is => self.parse_is_test(left, pos, mode),
+            Precedence::Between => self.parse_like_between_or_in(left, pos),
             Precedence::At => {
                 if self.eat_seq(&["at", "local"]) {
-                    return Ok((Expr::Call(Box::new(FuncCall::system("timezone", vec![left], pos))), false));
+                    return Ok((
+                        Expr::Call(Box::new(FuncCall::in_pg_catalog("timezone", vec![left], pos))),
+                        false,
+                    ));
                 }
                 self.expect_seq(&["at", "time", "zone"])?;
-                let zone = self.expr_with_precedence(Precedence::At.next_higher(), mode)?;
-                let call = FuncCall::system("timezone", vec![zone, left], pos);
+                let zone = self.parse_expr_with_precedence(Precedence::At.next_higher(), mode)?;
+                let call = FuncCall::in_pg_catalog("timezone", vec![zone, left], pos);
                 Ok((Expr::Call(Box::new(call)), true))
             }
             Precedence::Collate => {
                 self.advance();
-                let collation = self.any_name()?;
+                let collation = self.parse_any_name()?;
                 Ok((Expr::Collate { arg: Box::new(left), collation, pos }, false))
             }
             Precedence::Typecast => {
                 self.advance();
-                let type_name = Box::new(self.type_name()?);
+                let type_name = Box::new(self.parse_type_name()?);
                 Ok((Expr::Cast { arg: Box::new(left), type_name, pos }, false))
             }
-            _ => self.binary(left, level, pos, mode),
+            _ => self.parse_binary_operator(left, level, pos, mode),
         }
     }
 
-    fn binary(
+    fn parse_binary_operator(
         &mut self,
         left: Expr,
         level: Precedence,
         pos: usize,
         mode: ExprMode,
     ) -> PgResult<(Expr, bool)> {
-        let name = self.operator_name()?;
+        let name = self.parse_operator_name()?;
         if mode == ExprMode::Full && self.at_any(&["any", "some", "all"]) {
-            return Ok((self.any_or_all(left, name, pos)?, false));
+            return Ok((self.parse_any_or_all(left, name, pos)?, false));
         }
-        let right = self.expr_with_precedence(level.next_higher(), mode)?;
+        let right = self.parse_expr_with_precedence(level.next_higher(), mode)?;
         Ok((Expr::Op(Box::new(Op { name, left: Some(left), right, pos })), true))
     }
 
     /// Parses `ANY (...)` or `ALL (...)` after `left op`.
-    pub(super) fn any_or_all(&mut self, left: Expr, name: OpName, pos: usize) -> PgResult<Expr> {
+    pub(super) fn parse_any_or_all(&mut self, left: Expr, name: OpName, pos: usize) -> PgResult<Expr> {
         let any = !self.at("all");
         self.advance();
-        match self.parenthesized_with(false)? {
+        match self.parse_paren_contents(false)? {
             ParenContents::Query(query) => {
                 let kind = if any {
                     SubLinkKind::Any { test: left, op: name, is_in: false }
@@ -182,12 +185,12 @@ impl Cursor<'_> {
             ParenContents::Expr(right) => {
                 Ok(Expr::ScalarArrayOp(Box::new(ScalarArrayOp { name, left, right, any, pos })))
             }
-            ParenContents::Row(_) => self.unexpected(),
+            ParenContents::Row(_) => self.fail_unexpected(),
         }
     }
 
     /// Parses an IS test, ISNULL or NOTNULL after its operand.
-    fn is_test(&mut self, left: Expr, pos: usize, mode: ExprMode) -> PgResult<(Expr, bool)> {
+    fn parse_is_test(&mut self, left: Expr, pos: usize, mode: ExprMode) -> PgResult<(Expr, bool)> {
         let arg = Box::new(left);
         if self.eat("isnull") {
             return Ok((Expr::IsNull { arg, negated: false, pos }, false));
@@ -199,54 +202,54 @@ impl Cursor<'_> {
         let negated = self.eat("not");
         if self.eat("distinct") {
             self.expect("from")?;
-            let right = Box::new(self.expr_with_precedence(Precedence::Is.next_higher(), mode)?);
+            let right = Box::new(self.parse_expr_with_precedence(Precedence::Is.next_higher(), mode)?);
             return Ok((Expr::Distinct { left: arg, right, negated, pos }, true));
         }
         if mode == ExprMode::Restricted {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         let test = |value| Expr::BooleanTest { arg: arg.clone(), value, negated, pos };
-        let expr = match self.word() {
+        let expr = match self.peek_word() {
             Some("null") => Expr::IsNull { arg, negated, pos },
             Some("true") => test(Some(true)),
             Some("false") => test(Some(false)),
             Some("unknown") => test(None),
             Some("nfc" | "nfd" | "nfkc" | "nfkd" | "normalized") => {
-                return self.is_normalized(*arg, negated, pos);
+                return self.parse_is_normalized(*arg, negated, pos);
             }
             Some("json") if redoubt_version::Behavior::SqlJson.is_on() => {
-                return Ok((self.json_predicate(*arg, negated)?, false));
+                return Ok((self.parse_json_predicate(*arg, negated)?, false));
             }
             Some("document") => {
-                let test = super::special::system_call("xmlisdocument", vec![*arg], pos);
+                let test = super::special::make_pg_catalog_call("xmlisdocument", vec![*arg], pos);
                 if negated { Expr::Not { arg: test.into(), pos } } else { test }
             }
-            _ => return self.unexpected(),
+            _ => return self.fail_unexpected(),
         };
         self.advance();
         Ok((expr, false))
     }
 
-    fn is_normalized(&mut self, arg: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
+    fn parse_is_normalized(&mut self, arg: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
         let mut args = vec![arg];
         if !self.at("normalized") {
-            args.push(self.normal_form()?);
+            args.push(self.parse_normal_form()?);
         }
         self.expect("normalized")?;
-        let call = Expr::Call(Box::new(FuncCall::system("is_normalized", args, pos)));
+        let call = Expr::Call(Box::new(FuncCall::in_pg_catalog("is_normalized", args, pos)));
         Ok((if negated { Expr::Not { arg: Box::new(call), pos } } else { call }, false))
     }
 
     /// Parses LIKE, ILIKE, SIMILAR TO, BETWEEN or IN, each optionally preceded by NOT.
-    fn like_between_or_in(&mut self, left: Expr, pos: usize) -> PgResult<(Expr, bool)> {
+    fn parse_like_between_or_in(&mut self, left: Expr, pos: usize) -> PgResult<(Expr, bool)> {
         let negated = self.eat("not");
-        let keyword = self.expect_one(&["like", "ilike", "similar", "between", "in"])?;
+        let keyword = self.expect_one_of(&["like", "ilike", "similar", "between", "in"])?;
         match keyword {
-            "between" => self.between(left, negated, pos),
-            "in" => self.in_list(left, negated, pos),
+            "between" => self.parse_between(left, negated, pos),
+            "in" => self.parse_in_list(left, negated, pos),
             "similar" => {
                 self.expect("to")?;
-                self.pattern(left, LikeKind::Similar, negated, pos)
+                self.parse_pattern_match(left, LikeKind::Similar, negated, pos)
             }
             like => {
                 let kind = if like == "like" { LikeKind::Like } else { LikeKind::ILike };
@@ -257,37 +260,43 @@ impl Cursor<'_> {
                         (_, false) => "~~*",
                         (_, true) => "!~~*",
                     };
-                    return Ok((self.any_or_all(left, OpName::bare(symbol), pos)?, false));
+                    return Ok((self.parse_any_or_all(left, OpName::unqualified(symbol), pos)?, false));
                 }
-                self.pattern(left, kind, negated, pos)
+                self.parse_pattern_match(left, kind, negated, pos)
             }
         }
     }
 
-    fn pattern(&mut self, arg: Expr, kind: LikeKind, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
-        let pattern = self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
+    fn parse_pattern_match(
+        &mut self,
+        arg: Expr,
+        kind: LikeKind,
+        negated: bool,
+        pos: usize,
+    ) -> PgResult<(Expr, bool)> {
+        let pattern = self.parse_expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
         let escape = match self.eat("escape") {
-            true => Some(self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?),
+            true => Some(self.parse_expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?),
             false => None,
         };
         Ok((Expr::Like(Box::new(Like { kind, negated, arg, pattern, escape, pos })), true))
     }
 
-    fn between(&mut self, arg: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
+    fn parse_between(&mut self, arg: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
         let symmetric = self.eat("symmetric");
         if !symmetric {
             self.eat("asymmetric");
         }
-        let low = self.restricted_expr()?;
+        let low = self.parse_restricted_expr()?;
         self.expect("and")?;
-        let high = self.expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
+        let high = self.parse_expr_with_precedence(Precedence::Between.next_higher(), ExprMode::Full)?;
         Ok((Expr::Between(Box::new(Between { arg, low, high, negated, symmetric, pos })), true))
     }
 
-    fn in_list(&mut self, left: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
-        let list = match self.parenthesized()? {
+    fn parse_in_list(&mut self, left: Expr, negated: bool, pos: usize) -> PgResult<(Expr, bool)> {
+        let list = match self.parse_parenthesized()? {
             ParenContents::Query(query) => {
-                let kind = SubLinkKind::Any { test: left, op: OpName::bare("="), is_in: true };
+                let kind = SubLinkKind::Any { test: left, op: OpName::unqualified("="), is_in: true };
                 let link = Expr::SubLink(Box::new(SubLink { kind, query, pos }));
                 return Ok((if negated { Expr::Not { arg: Box::new(link), pos } } else { link }, false));
             }
@@ -335,6 +344,6 @@ fn negate(arg: Expr, pos: usize) -> Expr {
             };
             Expr::Literal { value: Literal::Number(text.into()), pos }
         }
-        right => Expr::Op(Box::new(Op { name: OpName::bare("-"), left: None, right, pos })),
+        right => Expr::Op(Box::new(Op { name: OpName::unqualified("-"), left: None, right, pos })),
     }
 }

@@ -1,6 +1,6 @@
 //! Parsing of FROM items: relations, functions, subqueries and joins (gram.y's table_ref).
 
-use crate::cursor::{Cursor, MAX_QUERY_CHAIN, stack_depth_error};
+use crate::cursor::{Cursor, MAX_QUERY_CHAIN_LENGTH, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
@@ -12,41 +12,41 @@ enum FromParenContents {
 }
 
 impl Cursor<'_> {
-    pub(crate) fn table_refs(&mut self) -> PgResult<Vec<TableRef>> {
-        self.comma_list(Self::table_ref)
+    pub(crate) fn parse_table_refs(&mut self) -> PgResult<Vec<TableRef>> {
+        self.parse_comma_list(Self::parse_table_ref)
     }
 
     /// Parses a FROM item and the joins that follow it.
-    pub(super) fn table_ref(&mut self) -> PgResult<TableRef> {
-        let first = self.table_primary()?;
-        self.joins(first, false)
+    pub(super) fn parse_table_ref(&mut self) -> PgResult<TableRef> {
+        let first = self.parse_table_primary()?;
+        self.parse_joins(first, false)
     }
 
     /// Parses the joins that follow `left`. `until_condition` is set for the right side of a join whose ON is still to
     /// come: joins before that ON nest into the right side.
-    fn joins(&mut self, mut left: TableRef, until_condition: bool) -> PgResult<TableRef> {
-        for _ in 0..MAX_QUERY_CHAIN {
+    fn parse_joins(&mut self, mut left: TableRef, until_condition: bool) -> PgResult<TableRef> {
+        for _ in 0..MAX_QUERY_CHAIN_LENGTH {
             let pos = self.pos();
             if self.eat("cross") {
                 self.expect("join")?;
-                let right = self.table_primary()?;
+                let right = self.parse_table_primary()?;
                 left = make_join(JoinKind::Inner, false, left, right, pos);
                 continue;
             }
             if self.eat("natural") {
-                let kind = self.join_kind()?;
-                let right = self.table_primary()?;
+                let kind = self.parse_join_kind()?;
+                let right = self.parse_table_primary()?;
                 left = make_join(kind, true, left, right, pos);
                 continue;
             }
             if !self.at_any(&["join", "inner", "left", "right", "full"]) {
                 return Ok(left);
             }
-            let kind = self.join_kind()?;
-            let first = self.table_primary()?;
-            let right = self.nested(|c| c.joins(first, true))?;
+            let kind = self.parse_join_kind()?;
+            let first = self.parse_table_primary()?;
+            let right = self.with_nesting(|c| c.parse_joins(first, true))?;
             let TableRef::Join(mut joined) = make_join(kind, false, left, right, pos) else { unreachable!() };
-            self.join_condition(&mut joined)?;
+            self.parse_join_condition(&mut joined)?;
             left = TableRef::Join(joined);
             if until_condition && self.at_any(&["on", "using"]) {
                 return Ok(left);
@@ -56,8 +56,8 @@ impl Cursor<'_> {
     }
 
     /// Parses the join type: `[INNER | LEFT [OUTER] | ...] JOIN`.
-    fn join_kind(&mut self) -> PgResult<JoinKind> {
-        let kind = match self.expect_one(&["join", "inner", "left", "right", "full"])? {
+    fn parse_join_kind(&mut self) -> PgResult<JoinKind> {
+        let kind = match self.expect_one_of(&["join", "inner", "left", "right", "full"])? {
             "join" => return Ok(JoinKind::Inner),
             "inner" => JoinKind::Inner,
             "left" => JoinKind::Left,
@@ -71,40 +71,40 @@ impl Cursor<'_> {
         Ok(kind)
     }
 
-    fn join_condition(&mut self, join: &mut Join) -> PgResult<()> {
+    fn parse_join_condition(&mut self, join: &mut Join) -> PgResult<()> {
         if self.eat("using") {
-            join.using = self.column_list()?;
+            join.using = self.parse_column_list()?;
             if self.eat("as") {
-                join.using_alias = Some(self.col_id()?);
+                join.using_alias = Some(self.parse_col_id()?);
             }
             return Ok(());
         }
         self.expect("on")?;
-        join.on = Some(self.expr()?);
+        join.on = Some(self.parse_expr()?);
         Ok(())
     }
 
-    fn table_primary(&mut self) -> PgResult<TableRef> {
+    fn parse_table_primary(&mut self) -> PgResult<TableRef> {
         let pos = self.pos();
         if *self.peek() == Token::LParen {
-            return match self.parenthesized_from_item()? {
-                FromParenContents::Query(query) => self.subquery(query, false, pos),
-                FromParenContents::Table(table) => self.aliased_join(table),
+            return match self.parse_parenthesized_from_item()? {
+                FromParenContents::Query(query) => self.parse_subquery(query, false, pos),
+                FromParenContents::Table(table) => self.parse_aliased_join(table),
             };
         }
         let lateral = self.eat("lateral");
         if lateral && *self.peek() == Token::LParen {
             let pos = self.pos();
-            let query = self.query_in_parens()?;
-            return self.subquery(query, true, pos);
+            let query = self.parse_query_in_parens()?;
+            return self.parse_subquery(query, true, pos);
         }
         if self.at_seq(&["rows", "from"]) && *self.peek_nth(2) == Token::LParen {
-            return self.rows_from(lateral, pos);
+            return self.parse_rows_from(lateral, pos);
         }
         let is_json = self.at("json_table") && redoubt_version::Behavior::SqlJson.is_on();
         if (is_json || self.at("xmltable")) && *self.peek_nth(1) == Token::LParen {
-            let form = if is_json { Self::json_table } else { Self::xml_table };
-            let (calls, alias) = (vec![(self.nested(form)?, Vec::new())], self.optional_alias()?);
+            let form = if is_json { Self::parse_json_table } else { Self::parse_xml_table };
+            let (calls, alias) = (vec![(self.with_nesting(form)?, Vec::new())], self.parse_optional_alias()?);
             let table = TableFunction {
                 lateral,
                 calls,
@@ -117,22 +117,22 @@ impl Cursor<'_> {
             return Ok(TableRef::Function(Box::new(table)));
         }
         if lateral || self.at_table_function() {
-            return self.table_function(lateral, pos);
+            return self.parse_table_function(lateral, pos);
         }
         if self.at_type_function_name() && !self.at_col_id() {
-            return self.unexpected_nth(1);
+            return self.fail_unexpected_nth(1);
         }
-        let mut relation = self.relation_expr()?;
-        relation.alias = self.optional_alias()?;
+        let mut relation = self.parse_relation_expr()?;
+        relation.alias = self.parse_optional_alias()?;
         let sample = match self.at("tablesample") {
-            true => Some(Box::new(self.table_sample()?)),
+            true => Some(Box::new(self.parse_table_sample()?)),
             false => None,
         };
         Ok(TableRef::Relation { relation, sample })
     }
 
-    fn subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {
-        let alias = self.optional_alias()?;
+    fn parse_subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {
+        let alias = self.parse_optional_alias()?;
         if alias.is_none() && !redoubt_version::Behavior::SubqueriesWithoutAlias.is_on() {
             let (what, example) = match query.body {
                 QueryBody::Values { .. } => ("VALUES", "VALUES"),
@@ -145,42 +145,42 @@ impl Cursor<'_> {
     }
 
     /// Parses the optional alias of a parenthesized join.
-    fn aliased_join(&mut self, table: TableRef) -> PgResult<TableRef> {
+    fn parse_aliased_join(&mut self, table: TableRef) -> PgResult<TableRef> {
         let TableRef::Join(mut join) = table else { return Ok(table) };
         if join.alias.is_none() {
-            join.alias = self.optional_alias()?;
+            join.alias = self.parse_optional_alias()?;
         }
         Ok(TableRef::Join(join))
     }
 
     /// Parses a query or a join in parentheses.
-    fn parenthesized_from_item(&mut self) -> PgResult<FromParenContents> {
-        self.nested(|c| {
+    fn parse_parenthesized_from_item(&mut self) -> PgResult<FromParenContents> {
+        self.with_nesting(|c| {
             c.expect_lparen()?;
             if c.at_query_start() {
-                let query = c.query()?;
+                let query = c.parse_query()?;
                 c.expect_rparen()?;
                 return Ok(FromParenContents::Query(query));
             }
             let pos = c.pos();
             let first = if *c.peek() == Token::LParen {
-                match c.parenthesized_from_item()? {
+                match c.parse_parenthesized_from_item()? {
                     FromParenContents::Query(inner)
                         if *c.peek() == Token::RParen || c.at_query_continuation() =>
                     {
-                        let query = c.query_rest(inner, None, pos)?;
+                        let query = c.parse_query_rest(inner, None, pos)?;
                         c.expect_rparen()?;
                         return Ok(FromParenContents::Query(query));
                     }
-                    FromParenContents::Query(inner) => c.subquery(inner, false, pos)?,
-                    FromParenContents::Table(inner) => c.aliased_join(inner)?,
+                    FromParenContents::Query(inner) => c.parse_subquery(inner, false, pos)?,
+                    FromParenContents::Table(inner) => c.parse_aliased_join(inner)?,
                 }
             } else {
-                c.table_primary()?
+                c.parse_table_primary()?
             };
-            let table = c.joins(first, false)?;
+            let table = c.parse_joins(first, false)?;
             if !matches!(table, TableRef::Join(_)) {
-                return c.unexpected();
+                return c.fail_unexpected();
             }
             c.expect_rparen()?;
             Ok(FromParenContents::Table(table))
@@ -188,27 +188,27 @@ impl Cursor<'_> {
     }
 
     /// Parses a relation reference: `[ONLY] name [*]`.
-    pub(crate) fn relation_expr(&mut self) -> PgResult<RelationName> {
+    pub(crate) fn parse_relation_expr(&mut self) -> PgResult<RelationName> {
         if self.eat("only") {
             let parenthesised = self.eat_token(&Token::LParen);
-            let name = self.qualified_name()?;
+            let name = self.parse_qualified_name()?;
             if parenthesised {
                 self.expect_rparen()?;
             }
             return Ok(RelationName { name, inherit: false, alias: None });
         }
-        let name = self.qualified_name()?;
+        let name = self.parse_qualified_name()?;
         self.eat_token(&Token::Mul);
         Ok(RelationName { name, inherit: true, alias: None })
     }
 
     /// Parses `[AS] name [(columns)]`, if an alias is next.
-    fn optional_alias(&mut self) -> PgResult<Option<Alias>> {
+    fn parse_optional_alias(&mut self) -> PgResult<Option<Alias>> {
         if self.at_json_format() || !self.eat("as") && !self.at_col_id() {
             return Ok(None);
         }
-        let name = self.col_id()?;
-        let columns = self.optional_column_list()?;
+        let name = self.parse_col_id()?;
+        let columns = self.parse_optional_column_list()?;
         Ok(Some(Alias { name, columns }))
     }
 
@@ -241,8 +241,8 @@ impl Cursor<'_> {
         ]) || self.at_system_user()
     }
 
-    fn table_function(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {
-        let call = self.windowless_call()?;
+    fn parse_table_function(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {
+        let call = self.parse_windowless_call()?;
         let ordinality = self.eat_seq(&["with", "ordinality"]);
         let mut function = TableFunction {
             lateral,
@@ -253,13 +253,13 @@ impl Cursor<'_> {
             columns: Vec::new(),
             pos,
         };
-        self.function_alias(&mut function)?;
+        self.parse_function_alias(&mut function)?;
         Ok(TableRef::Function(Box::new(function)))
     }
 
     /// Parses a function call that cannot have OVER, FILTER or WITHIN GROUP (gram.y's func_expr_windowless).
-    pub(crate) fn windowless_call(&mut self) -> PgResult<Expr> {
-        if let Some(value) = self.sql_value()? {
+    pub(crate) fn parse_windowless_call(&mut self) -> PgResult<Expr> {
+        if let Some(value) = self.parse_sql_value()? {
             return Ok(value);
         }
         let pos = self.pos();
@@ -268,30 +268,30 @@ impl Cursor<'_> {
             return Ok(Expr::SqlValue { function: SqlValue::CurrentSchema, precision: None, pos });
         }
         if self.at("cast") {
-            return self.cast();
+            return self.parse_cast();
         }
         if self.at_seq(&["collation", "for"]) {
-            return self.collation_for();
+            return self.parse_collation_for();
         }
         if !self.at("exists")
             && !self.at("grouping")
-            && let Some(special) = self.special_syntax()?
+            && let Some(special) = self.parse_special_syntax()?
         {
             return Ok(special);
         }
-        let name = self.function_name()?;
-        Ok(Expr::Call(Box::new(self.func_application(name)?)))
+        let name = self.parse_function_name()?;
+        Ok(Expr::Call(Box::new(self.parse_func_application(name)?)))
     }
 
-    fn rows_from(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {
+    fn parse_rows_from(&mut self, lateral: bool, pos: usize) -> PgResult<TableRef> {
         self.expect_seq(&["rows", "from"])?;
         self.expect_lparen()?;
-        let calls = self.comma_list(|c| {
-            let call = c.windowless_call()?;
+        let calls = self.parse_comma_list(|c| {
+            let call = c.parse_windowless_call()?;
             let columns = match c.eat("as") {
                 true => {
                     c.expect_lparen()?;
-                    let columns = c.comma_list(Self::column_definition)?;
+                    let columns = c.parse_comma_list(Self::parse_column_definition)?;
                     c.expect_rparen()?;
                     columns
                 }
@@ -310,30 +310,30 @@ impl Cursor<'_> {
             columns: Vec::new(),
             pos,
         };
-        self.function_alias(&mut function)?;
+        self.parse_function_alias(&mut function)?;
         Ok(TableRef::Function(Box::new(function)))
     }
 
     /// Parses the alias of a function in FROM, with its column names or column definition list.
-    fn function_alias(&mut self, function: &mut TableFunction) -> PgResult<()> {
+    fn parse_function_alias(&mut self, function: &mut TableFunction) -> PgResult<()> {
         let with_as = self.eat("as");
         if with_as && *self.peek() == Token::LParen {
             self.advance();
-            function.columns = self.comma_list(Self::column_definition)?;
+            function.columns = self.parse_comma_list(Self::parse_column_definition)?;
             return self.expect_rparen();
         }
         if !with_as && !self.at_col_id() {
             return Ok(());
         }
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         let mut alias = Alias { name, columns: Vec::new() };
         if self.eat_token(&Token::LParen) {
             // A name followed by a comma or parenthesis is a plain list of names.
             let plain = self.at_col_id() && matches!(self.peek_nth(1), Token::Comma | Token::RParen);
             if plain {
-                alias.columns = self.comma_list(Self::col_id)?;
+                alias.columns = self.parse_comma_list(Self::parse_col_id)?;
             } else {
-                function.columns = self.comma_list(Self::column_definition)?;
+                function.columns = self.parse_comma_list(Self::parse_column_definition)?;
             }
             self.expect_rparen()?;
         }
@@ -341,24 +341,24 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    fn column_definition(&mut self) -> PgResult<ColumnDefinition> {
-        let name = self.col_id()?;
-        let type_name = self.type_name()?;
-        let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
+    fn parse_column_definition(&mut self) -> PgResult<ColumnDefinition> {
+        let name = self.parse_col_id()?;
+        let type_name = self.parse_type_name()?;
+        let collation = if self.eat("collate") { Some(self.parse_any_name()?) } else { None };
         Ok(ColumnDefinition { name, type_name, collation })
     }
 
-    fn table_sample(&mut self) -> PgResult<TableSample> {
+    fn parse_table_sample(&mut self) -> PgResult<TableSample> {
         self.expect("tablesample")?;
         let pos = self.pos();
-        let method = self.function_name()?;
+        let method = self.parse_function_name()?;
         self.expect_lparen()?;
-        let args = self.expr_list()?;
+        let args = self.parse_expr_list()?;
         self.expect_rparen()?;
         let repeatable = match self.eat("repeatable") {
             true => {
                 self.expect_lparen()?;
-                let seed = self.expr()?;
+                let seed = self.parse_expr()?;
                 self.expect_rparen()?;
                 Some(seed)
             }

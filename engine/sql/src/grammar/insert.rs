@@ -7,12 +7,12 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn insert(&mut self, with: Option<With>) -> PgResult<Insert> {
+    pub(super) fn parse_insert(&mut self, with: Option<With>) -> PgResult<Insert> {
         let pos = self.pos();
         self.expect_seq(&["insert", "into"])?;
-        let name = self.qualified_name()?;
+        let name = self.parse_qualified_name()?;
         let alias = match self.eat("as") {
-            true => Some(Alias { name: self.col_id()?, columns: Vec::new() }),
+            true => Some(Alias { name: self.parse_col_id()?, columns: Vec::new() }),
             false => None,
         };
         let relation = RelationName { name, inherit: true, alias };
@@ -27,15 +27,15 @@ impl Cursor<'_> {
             hints: None,
             pos,
         };
-        self.insert_source(&mut insert)?;
+        self.parse_insert_source(&mut insert)?;
         if self.at("on") {
-            insert.on_conflict = Some(self.on_conflict()?);
+            insert.on_conflict = Some(self.parse_on_conflict()?);
         }
-        insert.returning = self.returning()?;
+        insert.returning = self.parse_returning()?;
         Ok(insert)
     }
 
-    fn insert_source(&mut self, insert: &mut Insert) -> PgResult<()> {
+    fn parse_insert_source(&mut self, insert: &mut Insert) -> PgResult<()> {
         if self.eat("default") {
             return self.expect("values");
         }
@@ -45,68 +45,68 @@ impl Cursor<'_> {
             && !self.at_query_after_parens()
         {
             self.advance();
-            insert.columns = self.comma_list(Self::assign_target)?;
+            insert.columns = self.parse_comma_list(Self::parse_assign_target)?;
             self.expect_rparen()?;
         }
         if self.eat("overriding") {
-            insert.overriding_system = Some(self.expect_one(&["system", "user"])? == "system");
+            insert.overriding_system = Some(self.expect_one_of(&["system", "user"])? == "system");
             self.expect("value")?;
         }
-        insert.source = Some(self.query()?);
+        insert.source = Some(self.parse_query()?);
         Ok(())
     }
 
     /// Parses a target column with any subscripts and field selections.
-    pub(super) fn assign_target(&mut self) -> PgResult<AssignTarget> {
-        let column = self.col_id()?;
-        let path = self.indirection()?;
+    pub(super) fn parse_assign_target(&mut self) -> PgResult<AssignTarget> {
+        let column = self.parse_col_id()?;
+        let path = self.parse_indirection()?;
         Ok(AssignTarget { column, path })
     }
 
     /// Parses a RETURNING clause, if present.
-    pub(super) fn returning(&mut self) -> PgResult<Returning> {
+    pub(super) fn parse_returning(&mut self) -> PgResult<Returning> {
         if !self.eat("returning") {
             return Ok(Returning::default());
         }
         let mut aliases = Vec::new();
         if Behavior::ReturningOldAndNew.is_on() && self.eat("with") {
             self.expect_lparen()?;
-            aliases = self.comma_list(Self::returning_alias)?;
+            aliases = self.parse_comma_list(Self::parse_returning_alias)?;
             self.expect_rparen()?;
         }
-        Ok(Returning { aliases, targets: self.target_list()? })
+        Ok(Returning { aliases, targets: self.parse_target_list()? })
     }
 
-    fn returning_alias(&mut self) -> PgResult<ReturningAlias> {
+    fn parse_returning_alias(&mut self) -> PgResult<ReturningAlias> {
         let pos = self.pos();
-        let is_old = self.expect_one(&["old", "new"])? == "old";
+        let is_old = self.expect_one_of(&["old", "new"])? == "old";
         self.expect("as")?;
-        Ok(ReturningAlias { is_old, name: self.col_id()?, pos })
+        Ok(ReturningAlias { is_old, name: self.parse_col_id()?, pos })
     }
 
-    fn on_conflict(&mut self) -> PgResult<OnConflict> {
+    fn parse_on_conflict(&mut self) -> PgResult<OnConflict> {
         let pos = self.pos();
         self.expect_seq(&["on", "conflict"])?;
         let target_pos = self.pos();
         let target = if self.eat("on") {
             self.expect("constraint")?;
-            Some(ConflictTarget::Constraint { name: self.col_id()?, pos: target_pos })
+            Some(ConflictTarget::Constraint { name: self.parse_col_id()?, pos: target_pos })
         } else if *self.peek() == Token::LParen {
             self.advance();
-            let elements = self.comma_list(Self::index_element)?;
+            let elements = self.parse_comma_list(Self::parse_index_element)?;
             self.expect_rparen()?;
-            let where_clause = if self.eat("where") { Some(self.expr()?) } else { None };
+            let where_clause = if self.eat("where") { Some(self.parse_expr()?) } else { None };
             Some(ConflictTarget::Columns { elements, where_clause, pos: target_pos })
         } else {
             None
         };
         self.expect("do")?;
-        let update = match self.expect_one(&["nothing", "update"])? {
+        let update = match self.expect_one_of(&["nothing", "update"])? {
             "nothing" => None,
             _ => {
                 self.expect("set")?;
-                let set = self.comma_list(Self::assignment)?;
-                let where_clause = if self.eat("where") { Some(self.expr()?) } else { None };
+                let set = self.parse_comma_list(Self::parse_assignment)?;
+                let where_clause = if self.eat("where") { Some(self.parse_expr()?) } else { None };
                 Some(ConflictUpdate { set, where_clause })
             }
         };
@@ -114,12 +114,12 @@ impl Cursor<'_> {
     }
 
     /// Parses a column or expression of an index, with its collation, operator class and sort order.
-    pub(crate) fn index_element(&mut self) -> PgResult<IndexElement> {
+    pub(crate) fn parse_index_element(&mut self) -> PgResult<IndexElement> {
         let pos = self.pos();
         let expr = match self.peek() {
             Token::LParen => {
                 self.advance();
-                let expr = self.expr()?;
+                let expr = self.parse_expr()?;
                 self.expect_rparen()?;
                 expr
             }
@@ -127,19 +127,19 @@ impl Cursor<'_> {
                 && *self.peek_nth(1) != Token::LParen
                 && *self.peek_nth(1) != Token::Period =>
             {
-                Expr::column(self.col_id()?)
+                Expr::column(self.parse_col_id()?)
             }
-            _ => self.windowless_call()?,
+            _ => self.parse_windowless_call()?,
         };
-        let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
+        let collation = if self.eat("collate") { Some(self.parse_any_name()?) } else { None };
         let mut opclass_options = Vec::new();
-        let is_order = self.at("nulls") && matches!(self.word_nth(1), Some("first" | "last"));
+        let is_order = self.at("nulls") && matches!(self.peek_word_nth(1), Some("first" | "last"));
         let opclass = match !is_order && self.at_col_id() {
-            true => Some(self.any_name()?),
+            true => Some(self.parse_any_name()?),
             false => None,
         };
         if opclass.is_some() && *self.peek() == Token::LParen {
-            opclass_options = self.reloptions()?;
+            opclass_options = self.parse_reloptions()?;
         }
         let direction = if self.eat("asc") {
             SortDirection::Asc
@@ -148,7 +148,7 @@ impl Cursor<'_> {
         } else {
             SortDirection::Default
         };
-        let nulls_first = self.nulls_order()?;
+        let nulls_first = self.parse_nulls_order()?;
         Ok(IndexElement { expr, collation, opclass, opclass_options, direction, nulls_first, pos })
     }
 }

@@ -1,15 +1,15 @@
 //! Parsing of literals, with or without a preceding type name (gram.y's AexprConst).
 
-use super::types::interval_precision;
+use super::types::interval_type_with_precision;
 use crate::cursor::Cursor;
-use crate::keywords::{self, Category};
+use crate::keywords::{self, KeywordCategory};
 use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses a number, string or bit string, if one is next.
-    pub(super) fn literal(&mut self) -> PgResult<Option<Expr>> {
+    pub(super) fn parse_literal(&mut self) -> PgResult<Option<Expr>> {
         let pos = self.pos();
         let value = match self.peek() {
             Token::Number(digits, _) => match digits.parse::<i32>() {
@@ -23,7 +23,7 @@ impl Cursor<'_> {
                 let value = Literal::String(s.as_str().into());
                 self.advance();
                 let arg = Box::new(Expr::Literal { value, pos: pos + 1 });
-                let type_name = Box::new(TypeName::system("bpchar", Vec::new(), pos));
+                let type_name = Box::new(TypeName::in_pg_catalog("bpchar", Vec::new(), pos));
                 return Ok(Some(Expr::Cast { arg, type_name, pos }));
             }
             _ => match self.peek_string() {
@@ -36,36 +36,36 @@ impl Cursor<'_> {
     }
 
     /// Parses `type 'string'` if it comes next.
-    pub(crate) fn typed_literal(&mut self) -> PgResult<Option<Expr>> {
+    pub(crate) fn parse_typed_literal(&mut self) -> PgResult<Option<Expr>> {
         if !self.at_typed_literal() {
             return Ok(None);
         }
         if self.at("interval") {
-            return self.interval_literal().map(Some);
+            return self.parse_interval_literal().map(Some);
         }
-        let type_name = self.const_type_name()?;
-        self.typed_literal_rest(type_name).map(Some)
+        let type_name = self.parse_const_type_name()?;
+        self.parse_typed_literal_rest(type_name).map(Some)
     }
 
     /// Parses the string of a typed literal, after its type name.
-    pub(super) fn typed_literal_rest(&mut self, type_name: TypeName) -> PgResult<Expr> {
+    pub(super) fn parse_typed_literal_rest(&mut self, type_name: TypeName) -> PgResult<Expr> {
         let pos = self.pos();
-        let value = Literal::String(self.string()?.into());
+        let value = Literal::String(self.parse_string()?.into());
         let arg = Box::new(Expr::Literal { value, pos });
         let pos = type_name.pos;
         Ok(Expr::Cast { arg, type_name: Box::new(type_name), pos })
     }
 
     /// Parses `INTERVAL '...' fields` or `INTERVAL(p) '...'`. The fields follow the string.
-    fn interval_literal(&mut self) -> PgResult<Expr> {
+    fn parse_interval_literal(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect("interval")?;
-        let precision = self.optional_precision()?;
+        let precision = self.parse_optional_precision()?;
         let literal_pos = self.pos();
-        let value = Literal::String(self.string()?.into());
+        let value = Literal::String(self.parse_string()?.into());
         let type_name = match precision {
-            Some(precision) => interval_precision(precision, pos),
-            None => self.interval_fields(pos)?,
+            Some(precision) => interval_type_with_precision(precision, pos),
+            None => self.parse_interval_fields(pos)?,
         };
         let arg = Box::new(Expr::Literal { value, pos: literal_pos });
         Ok(Expr::Cast { arg, type_name: Box::new(type_name), pos })
@@ -73,12 +73,12 @@ impl Cursor<'_> {
 
     /// Whether a type name followed by a string comes next.
     fn at_typed_literal(&self) -> bool {
-        let Some(word) = self.word() else {
+        let Some(word) = self.peek_word() else {
             return false;
         };
         match keywords::category(word) {
-            Some(Category::ColumnName) => self.at_keyword_type_literal(word),
-            None | Some(Category::Unreserved) => match word {
+            Some(KeywordCategory::ColumnName) => self.at_keyword_type_literal(word),
+            None | Some(KeywordCategory::Unreserved) => match word {
                 "double" => self.at_nth(1, "precision") && self.at_string_nth(2),
                 _ => false,
             },
@@ -94,7 +94,7 @@ impl Cursor<'_> {
             "bit" | "char" | "character" | "nchar" => {
                 string_or_paren(1) || (self.at_nth(1, "varying") && string_or_paren(2))
             }
-            "national" => matches!(self.word_nth(1), Some("char" | "character")),
+            "national" => matches!(self.peek_word_nth(1), Some("char" | "character")),
             "time" | "timestamp" => {
                 string_or_paren(1)
                     || self.at_nth(1, "without")

@@ -67,7 +67,7 @@ pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precede
         Token::Caret => Precedence::Power,
         Token::DoubleColon => Precedence::Typecast,
         Token::CustomBinaryOperator(op) if op != ".." => Precedence::Operator,
-        Token::Word(_) => match c.word()? {
+        Token::Word(_) => match c.peek_word()? {
             "or" if full => Precedence::Or,
             "and" if full => Precedence::And,
             "is" => Precedence::Is,
@@ -75,7 +75,11 @@ pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precede
             "between" | "in" | "like" | "ilike" if full => Precedence::Between,
             "similar" if full && c.at_nth(1, "to") => Precedence::Between,
             "not"
-                if full && matches!(c.word_nth(1), Some("between" | "in" | "like" | "ilike" | "similar")) =>
+                if full
+                    && matches!(
+                        c.peek_word_nth(1),
+                        Some("between" | "in" | "like" | "ilike" | "similar")
+                    ) =>
             {
                 Precedence::Between
             }
@@ -91,7 +95,7 @@ pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precede
 
 impl Cursor<'_> {
     /// Returns the next token's symbol if it is an operator (gram.y's all_Op).
-    fn operator_symbol(&self) -> Option<&str> {
+    fn peek_operator_symbol(&self) -> Option<&str> {
         Some(match self.peek() {
             Token::Eq => "=",
             Token::Lt => "<",
@@ -111,34 +115,34 @@ impl Cursor<'_> {
     }
 
     /// Parses `op` or `OPERATOR(schema.op)` (gram.y's qual_all_Op).
-    pub(crate) fn operator_name(&mut self) -> PgResult<OpName> {
+    pub(crate) fn parse_operator_name(&mut self) -> PgResult<OpName> {
         if self.eat("operator") {
             self.expect_lparen()?;
-            let name = self.any_operator()?;
+            let name = self.parse_any_operator()?;
             self.expect_rparen()?;
             return Ok(name);
         }
-        self.unqualified_operator()
+        self.parse_unqualified_operator()
     }
 
     /// Parses a possibly qualified operator such as `schema.op` (gram.y's any_operator).
-    pub(crate) fn any_operator(&mut self) -> PgResult<OpName> {
+    pub(crate) fn parse_any_operator(&mut self) -> PgResult<OpName> {
         let mut schema = Vec::new();
         while matches!(self.peek(), Token::Word(_)) {
-            schema.push(self.col_id()?);
+            schema.push(self.parse_col_id()?);
             self.expect_token(&Token::Period)?;
         }
-        let bare = self.unqualified_operator()?;
+        let bare = self.parse_unqualified_operator()?;
         Ok(OpName { schema, symbol: bare.symbol })
     }
 
-    fn unqualified_operator(&mut self) -> PgResult<OpName> {
-        match self.operator_symbol().map(OpName::bare) {
+    fn parse_unqualified_operator(&mut self) -> PgResult<OpName> {
+        match self.peek_operator_symbol().map(OpName::unqualified) {
             Some(name) => {
                 self.advance();
                 Ok(name)
             }
-            None => self.unexpected(),
+            None => self.fail_unexpected(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! SELECT, VALUES, TABLE, set operations, WITH, and a query's trailing clauses.
 
 use super::operator::Precedence;
-use crate::cursor::{Cursor, MAX_QUERY_CHAIN, stack_depth_error};
+use crate::cursor::{Cursor, MAX_QUERY_CHAIN_LENGTH, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
@@ -31,9 +31,9 @@ impl Cursor<'_> {
     }
 
     pub(super) fn at_query_start_nth(&self, n: usize) -> bool {
-        match self.word_nth(n) {
+        match self.peek_word_nth(n) {
             Some("select" | "table") => true,
-            Some("with") => !matches!(self.word_nth(n + 1), Some("time" | "ordinality")),
+            Some("with") => !matches!(self.peek_word_nth(n + 1), Some("time" | "ordinality")),
             Some("values") => *self.peek_nth(n + 1) == Token::LParen,
             _ => false,
         }
@@ -50,17 +50,22 @@ impl Cursor<'_> {
     }
 
     /// Parses a query, with or without surrounding parentheses (SelectStmt).
-    pub(crate) fn query(&mut self) -> PgResult<Query> {
+    pub(crate) fn parse_query(&mut self) -> PgResult<Query> {
         let pos = self.pos();
-        let with = if self.at("with") { Some(self.with_clause()?) } else { None };
-        let operand = self.set_operand()?;
-        self.query_rest(operand, with, pos)
+        let with = if self.at("with") { Some(self.parse_with_clause()?) } else { None };
+        let operand = self.parse_set_operand()?;
+        self.parse_query_rest(operand, with, pos)
     }
 
     /// Parses the rest of a query, after its first operand.
-    pub(super) fn query_rest(&mut self, operand: Query, with: Option<With>, pos: usize) -> PgResult<Query> {
-        let mut query = self.set_operations(operand, 1)?;
-        self.query_options(&mut query)?;
+    pub(super) fn parse_query_rest(
+        &mut self,
+        operand: Query,
+        with: Option<With>,
+        pos: usize,
+    ) -> PgResult<Query> {
+        let mut query = self.parse_set_operations(operand, 1)?;
+        self.parse_trailing_query_clauses(&mut query)?;
         if let Some(with) = with {
             if query.with.is_some() {
                 return Err(syntax_error("multiple WITH clauses not allowed", with.pos));
@@ -73,9 +78,9 @@ impl Cursor<'_> {
 
     /// Parses set operators and their operands after `left`. INTERSECT (level 2) binds tighter than UNION and EXCEPT
     /// (level 1).
-    fn set_operations(&mut self, mut left: Query, level: u8) -> PgResult<Query> {
-        for _ in 0..MAX_QUERY_CHAIN {
-            let (op, own) = match self.word() {
+    fn parse_set_operations(&mut self, mut left: Query, level: u8) -> PgResult<Query> {
+        for _ in 0..MAX_QUERY_CHAIN_LENGTH {
+            let (op, own) = match self.peek_word() {
                 Some("union") => (SetOperator::Union, 1),
                 Some("except") => (SetOperator::Except, 1),
                 Some("intersect") => (SetOperator::Intersect, 2),
@@ -89,8 +94,8 @@ impl Cursor<'_> {
             if !all {
                 self.eat("distinct");
             }
-            let right = self.set_operand()?;
-            let right = self.nested(|c| c.set_operations(right, own + 1))?;
+            let right = self.parse_set_operand()?;
+            let right = self.with_nesting(|c| c.parse_set_operations(right, own + 1))?;
             let pos = left.pos;
             let body = QueryBody::SetOp(Box::new(SetOperation { op, all, left, right }));
             left = query_without_clauses(body, pos);
@@ -99,15 +104,17 @@ impl Cursor<'_> {
     }
 
     /// Parses one operand of a set operation: SELECT, VALUES, TABLE, or a query in parentheses.
-    fn set_operand(&mut self) -> PgResult<Query> {
+    fn parse_set_operand(&mut self) -> PgResult<Query> {
         let pos = self.pos();
-        match self.word() {
-            Some("select") => Ok(query_without_clauses(QueryBody::Select(Box::new(self.select()?)), pos)),
+        match self.peek_word() {
+            Some("select") => {
+                Ok(query_without_clauses(QueryBody::Select(Box::new(self.parse_select()?)), pos))
+            }
             Some("values") => {
                 self.advance();
-                let rows = self.comma_list(|c| {
+                let rows = self.parse_comma_list(|c| {
                     c.expect_lparen()?;
-                    let row = c.expr_list()?;
+                    let row = c.parse_expr_list()?;
                     c.expect_rparen()?;
                     Ok(row)
                 })?;
@@ -115,7 +122,7 @@ impl Cursor<'_> {
             }
             Some("table") => {
                 self.advance();
-                let relation = self.relation_expr()?;
+                let relation = self.parse_relation_expr()?;
                 let star = Expr::Column(ColumnRef { parts: Vec::new(), star: true, pos });
                 let select = Select {
                     targets: vec![Target { expr: star, alias: None, pos }],
@@ -124,25 +131,25 @@ impl Cursor<'_> {
                 };
                 Ok(query_without_clauses(QueryBody::Select(Box::new(select)), pos))
             }
-            _ if *self.peek() == Token::LParen => self.nested(|c| {
+            _ if *self.peek() == Token::LParen => self.with_nesting(|c| {
                 c.expect_lparen()?;
                 let query = if *c.peek() == Token::LParen {
                     let pos = c.pos();
-                    let operand = c.set_operand()?;
-                    c.query_rest(operand, None, pos)?
+                    let operand = c.parse_set_operand()?;
+                    c.parse_query_rest(operand, None, pos)?
                 } else if c.at_query_start() {
-                    c.query()?
+                    c.parse_query()?
                 } else {
-                    return c.unexpected();
+                    return c.fail_unexpected();
                 };
                 c.expect_rparen()?;
                 Ok(query)
             }),
-            _ => self.unexpected(),
+            _ => self.fail_unexpected(),
         }
     }
 
-    fn select(&mut self) -> PgResult<Select> {
+    fn parse_select(&mut self) -> PgResult<Select> {
         let pos = self.pos();
         self.expect("select")?;
         let mut select = empty_select(pos);
@@ -150,7 +157,7 @@ impl Cursor<'_> {
             select.distinct = Some(match self.eat("on") {
                 true => {
                     self.expect_lparen()?;
-                    let keys = self.expr_list()?;
+                    let keys = self.parse_expr_list()?;
                     self.expect_rparen()?;
                     Distinct::On(keys)
                 }
@@ -163,16 +170,16 @@ impl Cursor<'_> {
             || matches!(self.peek(), Token::RParen | Token::SemiColon)
             || self.at_any(TARGET_LIST_TERMINATORS);
         if select.distinct.is_some() || !empty {
-            select.targets = self.target_list()?;
+            select.targets = self.parse_target_list()?;
         }
         if self.eat("into") {
-            select.into = Some(self.select_into_table()?);
+            select.into = Some(self.parse_select_into_table()?);
         }
         if self.eat("from") {
-            select.from = self.table_refs()?;
+            select.from = self.parse_table_refs()?;
         }
         if self.eat("where") {
-            select.where_clause = Some(self.expr()?);
+            select.where_clause = Some(self.parse_expr()?);
         }
         if self.eat("group") {
             self.expect("by")?;
@@ -180,35 +187,35 @@ impl Cursor<'_> {
             if !select.group_distinct {
                 self.eat("all");
             }
-            select.group_by = self.comma_list(Self::group_by_item)?;
+            select.group_by = self.parse_comma_list(Self::parse_group_by_item)?;
         }
         if self.eat("having") {
-            select.having = Some(self.expr()?);
+            select.having = Some(self.parse_expr()?);
         }
         if self.eat("window") {
-            select.windows = self.window_definitions()?;
+            select.windows = self.parse_window_definitions()?;
         }
         Ok(select)
     }
 
     /// Parses the output columns of SELECT or RETURNING.
-    pub(crate) fn target_list(&mut self) -> PgResult<Vec<Target>> {
-        self.comma_list(|c| {
+    pub(crate) fn parse_target_list(&mut self) -> PgResult<Vec<Target>> {
+        self.parse_comma_list(|c| {
             let pos = c.pos();
             if c.eat_token(&Token::Mul) {
                 let expr = Expr::Column(ColumnRef { parts: Vec::new(), star: true, pos });
                 return Ok(Target { expr, alias: None, pos });
             }
-            let expr = c.expr()?;
-            let alias = if c.eat("as") { Some(c.col_label()?) } else { c.bare_label() };
+            let expr = c.parse_expr()?;
+            let alias = if c.eat("as") { Some(c.parse_col_label()?) } else { c.parse_bare_label() };
             Ok(Target { expr, alias, pos })
         })
     }
 
     /// Parses the target table of SELECT INTO.
-    fn select_into_table(&mut self) -> PgResult<IntoClause> {
+    fn parse_select_into_table(&mut self) -> PgResult<IntoClause> {
         let mut persistence = Persistence::Permanent;
-        if self.at_any(&["local", "global"]) && matches!(self.word_nth(1), Some("temp" | "temporary")) {
+        if self.at_any(&["local", "global"]) && matches!(self.peek_word_nth(1), Some("temp" | "temporary")) {
             self.advance();
         }
         if self.at_any(&["temp", "temporary"]) {
@@ -218,7 +225,7 @@ impl Cursor<'_> {
             persistence = Persistence::Unlogged;
         }
         self.eat("table");
-        let name = self.qualified_name()?;
+        let name = self.parse_qualified_name()?;
         Ok(IntoClause {
             name,
             columns: Vec::new(),
@@ -230,7 +237,7 @@ impl Cursor<'_> {
         })
     }
 
-    fn group_by_item(&mut self) -> PgResult<GroupBy> {
+    fn parse_group_by_item(&mut self) -> PgResult<GroupBy> {
         let pos = self.pos();
         if *self.peek() == Token::LParen && *self.peek_nth(1) == Token::RParen {
             self.advance();
@@ -242,34 +249,34 @@ impl Cursor<'_> {
             let rollup = self.at("rollup");
             self.advance();
             self.expect_lparen()?;
-            let items = self.expr_list()?;
+            let items = self.parse_expr_list()?;
             self.expect_rparen()?;
             return Ok(if rollup { GroupBy::Rollup { items, pos } } else { GroupBy::Cube { items, pos } });
         }
         if self.at_seq(&["grouping", "sets"]) {
             self.expect_seq(&["grouping", "sets"])?;
             self.expect_lparen()?;
-            let items = self.nested(|c| c.comma_list(Self::group_by_item))?;
+            let items = self.with_nesting(|c| c.parse_comma_list(Self::parse_group_by_item))?;
             self.expect_rparen()?;
             return Ok(GroupBy::Sets { items, pos });
         }
-        Ok(GroupBy::Expr(self.expr()?))
+        Ok(GroupBy::Expr(self.parse_expr()?))
     }
 
     /// Parses the ORDER BY, LIMIT, OFFSET, FETCH and FOR clauses after a query.
-    fn query_options(&mut self, query: &mut Query) -> PgResult<()> {
+    fn parse_trailing_query_clauses(&mut self, query: &mut Query) -> PgResult<()> {
         let pos = self.pos();
-        let order_by = if self.at("order") { self.order_by()? } else { Vec::new() };
+        let order_by = if self.at("order") { self.parse_order_by()? } else { Vec::new() };
         if !order_by.is_empty() {
             if !query.order_by.is_empty() {
                 return Err(syntax_error("multiple ORDER BY clauses not allowed", pos));
             }
             query.order_by = order_by;
         }
-        let locking = self.locking_clauses()?;
+        let locking = self.parse_locking_clauses()?;
         let limit_pos = self.pos();
-        let (limit, ties_pos) = self.limit_clauses()?;
-        let locking = if locking.is_empty() { self.locking_clauses()? } else { locking };
+        let (limit, ties_pos) = self.parse_limit_clauses()?;
+        let locking = if locking.is_empty() { self.parse_locking_clauses()? } else { locking };
         query.locking.extend(locking);
         let ties_pos = ties_pos.filter(|_| redoubt_version::Behavior::WithTiesPositions.is_on());
         self.add_limit(query, limit, limit_pos).map_err(|error| error.at(ties_pos))
@@ -307,14 +314,14 @@ impl Cursor<'_> {
     }
 
     /// Parses an ORDER BY clause, including the keywords.
-    pub(crate) fn order_by(&mut self) -> PgResult<Vec<SortBy>> {
+    pub(crate) fn parse_order_by(&mut self) -> PgResult<Vec<SortBy>> {
         self.expect_seq(&["order", "by"])?;
-        self.comma_list(|c| {
-            let expr = c.expr()?;
+        self.parse_comma_list(|c| {
+            let expr = c.parse_expr()?;
             let mut pos = None;
             let direction = if c.eat("using") {
                 pos = Some(c.pos());
-                SortDirection::Using(c.operator_name()?)
+                SortDirection::Using(c.parse_operator_name()?)
             } else if c.eat("asc") {
                 SortDirection::Asc
             } else if c.eat("desc") {
@@ -322,33 +329,33 @@ impl Cursor<'_> {
             } else {
                 SortDirection::Default
             };
-            let nulls_first = c.nulls_order()?;
+            let nulls_first = c.parse_nulls_order()?;
             Ok(SortBy { expr, direction, nulls_first, pos })
         })
     }
 
     /// Parses NULLS FIRST (true) or NULLS LAST (false), if present.
-    pub(crate) fn nulls_order(&mut self) -> PgResult<Option<bool>> {
-        if !(self.at("nulls") && matches!(self.word_nth(1), Some("first" | "last"))) {
+    pub(crate) fn parse_nulls_order(&mut self) -> PgResult<Option<bool>> {
+        if !(self.at("nulls") && matches!(self.peek_word_nth(1), Some("first" | "last"))) {
             return Ok(None);
         }
         self.advance();
-        Ok(Some(self.expect_one(&["first", "last"])? == "first"))
+        Ok(Some(self.expect_one_of(&["first", "last"])? == "first"))
     }
 
     /// Parses LIMIT, OFFSET and FETCH. Also returns the position of WITH TIES, if present.
-    fn limit_clauses(&mut self) -> PgResult<(Limit, Option<usize>)> {
+    fn parse_limit_clauses(&mut self) -> PgResult<(Limit, Option<usize>)> {
         let (mut limit, mut ties_pos) = (Limit::default(), None);
         loop {
             if limit.offset.is_none() && self.eat("offset") {
-                limit.offset = Some(self.expr()?);
+                limit.offset = Some(self.parse_expr()?);
                 if self.at_any(&["row", "rows"]) {
                     self.advance();
                 }
             } else if limit.count.is_none() && self.at("limit") {
-                limit.count = Some(self.limit_count()?);
+                limit.count = Some(self.parse_limit_count()?);
             } else if limit.count.is_none() && self.eat("fetch") {
-                (limit.count, ties_pos) = self.fetch_first()?;
+                (limit.count, ties_pos) = self.parse_fetch_first()?;
                 limit.with_ties = ties_pos.is_some();
             } else {
                 return Ok((limit, ties_pos));
@@ -356,16 +363,16 @@ impl Cursor<'_> {
         }
     }
 
-    fn limit_count(&mut self) -> PgResult<Expr> {
+    fn parse_limit_count(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect("limit")?;
         let value_pos = self.pos();
         let count = match self.eat("all") {
             true => Expr::Literal { value: Literal::Null, pos: value_pos },
-            false => self.expr()?,
+            false => self.parse_expr()?,
         };
         if self.eat_token(&Token::Comma) {
-            self.expr()?;
+            self.parse_expr()?;
             let error = syntax_error("LIMIT #,# syntax is not supported", pos);
             return Err(error.hint("Use separate LIMIT and OFFSET clauses."));
         }
@@ -373,14 +380,14 @@ impl Cursor<'_> {
     }
 
     /// Parses `FIRST n ROWS ONLY | WITH TIES` after FETCH.
-    fn fetch_first(&mut self) -> PgResult<(Option<Expr>, Option<usize>)> {
+    fn parse_fetch_first(&mut self) -> PgResult<(Option<Expr>, Option<usize>)> {
         let pos = self.pos();
-        self.expect_one(&["first", "next"])?;
+        self.expect_one_of(&["first", "next"])?;
         let count = match self.at_any(&["row", "rows"]) {
             true => Expr::Literal { value: Literal::Integer(1), pos },
-            false => self.expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)?,
+            false => self.parse_expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)?,
         };
-        self.expect_one(&["row", "rows"])?;
+        self.expect_one_of(&["row", "rows"])?;
         if self.eat("only") {
             return Ok((Some(count), None));
         }
@@ -389,7 +396,7 @@ impl Cursor<'_> {
         Ok((Some(count), Some(ties_pos)))
     }
 
-    fn locking_clauses(&mut self) -> PgResult<Vec<Locking>> {
+    fn parse_locking_clauses(&mut self) -> PgResult<Vec<Locking>> {
         let mut clauses = Vec::new();
         if self.eat_seq(&["for", "read", "only"]) {
             return Ok(clauses);
@@ -397,7 +404,7 @@ impl Cursor<'_> {
         while self.at("for") {
             let pos = self.pos();
             self.advance();
-            let strength = match self.expect_one(&["update", "no", "share", "key"])? {
+            let strength = match self.expect_one_of(&["update", "no", "share", "key"])? {
                 "update" => LockStrength::Update,
                 "share" => LockStrength::Share,
                 "no" => {
@@ -409,8 +416,8 @@ impl Cursor<'_> {
                     LockStrength::KeyShare
                 }
             };
-            let of = match self.eat("of") {
-                true => self.comma_list(Self::qualified_name)?,
+            let locked_relations = match self.eat("of") {
+                true => self.parse_comma_list(Self::parse_qualified_name)?,
                 false => Vec::new(),
             };
             let wait = if self.eat("nowait") {
@@ -420,26 +427,26 @@ impl Cursor<'_> {
             } else {
                 LockWait::Block
             };
-            clauses.push(Locking { strength, of, wait, pos });
+            clauses.push(Locking { strength, locked_relations, wait, pos });
         }
         Ok(clauses)
     }
 
     /// Parses a WITH clause, including the keyword.
-    pub(crate) fn with_clause(&mut self) -> PgResult<With> {
+    pub(crate) fn parse_with_clause(&mut self) -> PgResult<With> {
         let pos = self.pos();
         self.expect("with")?;
         // RECURSIVE may also be the name of the first query.
         let is_name = *self.peek_nth(1) == Token::LParen || self.at_nth(1, "as");
         let recursive = !is_name && self.eat("recursive");
-        let ctes = self.comma_list(|c| c.nested(Self::common_table_expr))?;
+        let ctes = self.parse_comma_list(|c| c.with_nesting(Self::parse_common_table_expr))?;
         Ok(With { recursive, ctes, pos })
     }
 
-    fn common_table_expr(&mut self) -> PgResult<Cte> {
-        let name = self.col_id()?;
+    fn parse_common_table_expr(&mut self) -> PgResult<Cte> {
+        let name = self.parse_col_id()?;
         let pos = name.pos;
-        let columns = self.optional_column_list()?;
+        let columns = self.parse_optional_column_list()?;
         self.expect("as")?;
         let materialized = if self.eat("materialized") {
             Some(true)
@@ -449,70 +456,70 @@ impl Cursor<'_> {
             None
         };
         self.expect_lparen()?;
-        let query = self.dml_statement()?;
+        let query = self.parse_dml_statement()?;
         self.expect_rparen()?;
-        let search = if self.at("search") { Some(self.search_clause()?) } else { None };
-        let cycle = if self.at("cycle") { Some(self.cycle_clause()?) } else { None };
+        let search = if self.at("search") { Some(self.parse_search_clause()?) } else { None };
+        let cycle = if self.at("cycle") { Some(self.parse_cycle_clause()?) } else { None };
         Ok(Cte { name, columns, materialized, query, search, cycle, pos })
     }
 
-    fn search_clause(&mut self) -> PgResult<CteSearch> {
+    fn parse_search_clause(&mut self) -> PgResult<CteSearch> {
         let pos = self.pos();
         self.expect("search")?;
-        let breadth_first = self.expect_one(&["depth", "breadth"])? == "breadth";
+        let breadth_first = self.expect_one_of(&["depth", "breadth"])? == "breadth";
         self.expect_seq(&["first", "by"])?;
-        let columns = self.comma_list(Self::col_id)?;
+        let columns = self.parse_comma_list(Self::parse_col_id)?;
         self.expect("set")?;
-        let sequence = self.col_id()?;
+        let sequence = self.parse_col_id()?;
         Ok(CteSearch { breadth_first, columns, sequence, pos })
     }
 
     /// Parses a CYCLE mark value. It is a constant, but stored views write it with a cast.
-    fn cycle_mark(&mut self) -> PgResult<Expr> {
-        self.expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)
+    fn parse_cycle_mark(&mut self) -> PgResult<Expr> {
+        self.parse_expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)
     }
 
-    fn cycle_clause(&mut self) -> PgResult<CteCycle> {
+    fn parse_cycle_clause(&mut self) -> PgResult<CteCycle> {
         let pos = self.pos();
         self.expect("cycle")?;
-        let columns = self.comma_list(Self::col_id)?;
+        let columns = self.parse_comma_list(Self::parse_col_id)?;
         self.expect("set")?;
-        let mark = self.col_id()?;
+        let mark = self.parse_col_id()?;
         let values = match self.eat("to") {
             true => {
-                let value = self.cycle_mark()?;
+                let value = self.parse_cycle_mark()?;
                 self.expect("default")?;
-                let default = self.cycle_mark()?;
+                let default = self.parse_cycle_mark()?;
                 Some((value, default))
             }
             false => None,
         };
         self.expect("using")?;
-        let path = self.col_id()?;
+        let path = self.parse_col_id()?;
         Ok(CteCycle { columns, mark, values, path, pos })
     }
 
     /// Parses SELECT, INSERT, UPDATE, DELETE or MERGE, optionally preceded by WITH (PreparableStmt).
-    pub(crate) fn dml_statement(&mut self) -> PgResult<DmlStatement> {
+    pub(crate) fn parse_dml_statement(&mut self) -> PgResult<DmlStatement> {
         if !self.at("with") {
-            return match self.word() {
-                Some("insert") => Ok(DmlStatement::Insert(Box::new(self.insert(None)?))),
-                Some("update") => Ok(DmlStatement::Update(Box::new(self.update(None)?))),
-                Some("delete") => Ok(DmlStatement::Delete(Box::new(self.delete(None)?))),
-                Some("merge") => Ok(DmlStatement::Merge(Box::new(self.merge(None)?))),
-                _ => Ok(DmlStatement::Select(Box::new(self.query()?))),
+            return match self.peek_word() {
+                Some("insert") => Ok(DmlStatement::Insert(Box::new(self.parse_insert(None)?))),
+                Some("update") => Ok(DmlStatement::Update(Box::new(self.parse_update(None)?))),
+                Some("delete") => Ok(DmlStatement::Delete(Box::new(self.parse_delete(None)?))),
+                Some("merge") => Ok(DmlStatement::Merge(Box::new(self.parse_merge(None)?))),
+                _ => Ok(DmlStatement::Select(Box::new(self.parse_query()?))),
             };
         }
         let pos = self.pos();
-        let with = Some(self.with_clause()?);
-        match self.word() {
-            Some("insert") => Ok(DmlStatement::Insert(Box::new(self.insert(with)?))),
-            Some("update") => Ok(DmlStatement::Update(Box::new(self.update(with)?))),
-            Some("delete") => Ok(DmlStatement::Delete(Box::new(self.delete(with)?))),
-            Some("merge") => Ok(DmlStatement::Merge(Box::new(self.merge(with)?))),
+        let with = Some(self.parse_with_clause()?);
+        match self.peek_word() {
+            Some("insert") => Ok(DmlStatement::Insert(Box::new(self.parse_insert(with)?))),
+            Some("update") => Ok(DmlStatement::Update(Box::new(self.parse_update(with)?))),
+            Some("delete") => Ok(DmlStatement::Delete(Box::new(self.parse_delete(with)?))),
+            Some("merge") => Ok(DmlStatement::Merge(Box::new(self.parse_merge(with)?))),
             _ => {
-                let operand = self.set_operand()?;
-                Ok(DmlStatement::Select(Box::new(self.query_rest(operand, with, pos)?)))
+                let operand = self.parse_set_operand()?;
+                Ok(DmlStatement::Select(Box::new(self.parse_query_rest(operand, with, pos)?)))
             }
         }
     }

@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// The keywords of functions that are called without parentheses, each with a flag for whether it accepts a precision.
-const SQL_VALUES: &[(&str, SqlValue, bool)] = &[
+const SQL_VALUE_FUNCTIONS: &[(&str, SqlValue, bool)] = &[
     ("current_date", SqlValue::CurrentDate, false),
     ("current_time", SqlValue::CurrentTime, true),
     ("current_timestamp", SqlValue::CurrentTimestamp, true),
@@ -22,17 +22,18 @@ const SQL_VALUES: &[(&str, SqlValue, bool)] = &[
 
 impl Cursor<'_> {
     /// Parses an SQL value function such as CURRENT_DATE, if one is next.
-    pub(super) fn sql_value(&mut self) -> PgResult<Option<Expr>> {
+    pub(super) fn parse_sql_value(&mut self) -> PgResult<Option<Expr>> {
         let pos = self.pos();
         if self.at_system_user() {
             self.advance();
-            return Ok(Some(system_call("system_user", Vec::new(), pos)));
+            return Ok(Some(make_pg_catalog_call("system_user", Vec::new(), pos)));
         }
-        let Some((_, function, with_precision)) = SQL_VALUES.iter().find(|(word, ..)| self.at(word)) else {
+        let Some((_, function, with_precision)) = SQL_VALUE_FUNCTIONS.iter().find(|(word, ..)| self.at(word))
+        else {
             return Ok(None);
         };
         self.advance();
-        let precision = if *with_precision { self.optional_precision()? } else { None };
+        let precision = if *with_precision { self.parse_optional_precision()? } else { None };
         Ok(Some(Expr::SqlValue { function: *function, precision, pos }))
     }
 
@@ -41,52 +42,52 @@ impl Cursor<'_> {
     }
 
     /// Parses `COLLATION FOR (x)`.
-    pub(super) fn collation_for(&mut self) -> PgResult<Expr> {
+    pub(super) fn parse_collation_for(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect_seq(&["collation", "for"])?;
         self.expect_lparen()?;
-        let arg = self.expr()?;
+        let arg = self.parse_expr()?;
         self.expect_rparen()?;
-        Ok(system_call("pg_collation_for", vec![arg], pos))
+        Ok(make_pg_catalog_call("pg_collation_for", vec![arg], pos))
     }
 
     /// Parses a keyword function with special syntax, such as EXISTS or COALESCE, if one is next.
-    pub(super) fn special_syntax(&mut self) -> PgResult<Option<Expr>> {
+    pub(super) fn parse_special_syntax(&mut self) -> PgResult<Option<Expr>> {
         if *self.peek_nth(1) != Token::LParen {
             return Ok(None);
         }
         let pos = self.pos();
-        let word = self.word().unwrap_or_default();
+        let word = self.peek_word().unwrap_or_default();
         if word == "exists" {
             self.advance();
-            let query = self.query_in_parens()?;
+            let query = self.parse_query_in_parens()?;
             return Ok(Some(Expr::SubLink(Box::new(SubLink { kind: SubLinkKind::Exists, query, pos }))));
         }
         let rule: fn(&mut Self, usize) -> PgResult<Expr> = match word {
-            "coalesce" => |c, pos| Ok(Expr::Coalesce { args: c.expr_list()?, pos }),
-            "greatest" => |c, pos| Ok(Expr::MinMax { greatest: true, args: c.expr_list()?, pos }),
-            "least" => |c, pos| Ok(Expr::MinMax { greatest: false, args: c.expr_list()?, pos }),
-            "grouping" => |c, pos| Ok(Expr::Grouping { args: c.expr_list()?, pos }),
+            "coalesce" => |c, pos| Ok(Expr::Coalesce { args: c.parse_expr_list()?, pos }),
+            "greatest" => |c, pos| Ok(Expr::MinMax { greatest: true, args: c.parse_expr_list()?, pos }),
+            "least" => |c, pos| Ok(Expr::MinMax { greatest: false, args: c.parse_expr_list()?, pos }),
+            "grouping" => |c, pos| Ok(Expr::Grouping { args: c.parse_expr_list()?, pos }),
             "merge_action" => {
                 |_, pos| Ok(Expr::SqlValue { function: SqlValue::MergeAction, precision: None, pos })
             }
-            "nullif" => Self::nullif,
-            "extract" => Self::extract,
-            "normalize" => Self::normalize,
-            "overlay" => Self::overlay,
-            "position" => Self::position,
-            "substring" => Self::substring,
-            "treat" => Self::treat,
-            "trim" => Self::trim,
-            "xmlconcat" => |c, pos| Ok(system_call("xmlconcat", c.expr_list()?, pos)),
-            "xmlexists" => |c, pos| Ok(system_call("xmlexists", c.xml_passing()?, pos)),
-            "xmlelement" => Self::xml_element,
-            "xmlforest" => Self::xml_forest,
-            "xmlparse" => Self::xml_parse,
-            "xmlpi" => Self::xml_pi,
-            "xmlroot" => Self::xml_root,
-            "xmlserialize" => Self::xml_serialize,
-            _ => return self.json_construct(),
+            "nullif" => Self::parse_nullif,
+            "extract" => Self::parse_extract,
+            "normalize" => Self::parse_normalize,
+            "overlay" => Self::parse_overlay,
+            "position" => Self::parse_position,
+            "substring" => Self::parse_substring,
+            "treat" => Self::parse_treat,
+            "trim" => Self::parse_trim,
+            "xmlconcat" => |c, pos| Ok(make_pg_catalog_call("xmlconcat", c.parse_expr_list()?, pos)),
+            "xmlexists" => |c, pos| Ok(make_pg_catalog_call("xmlexists", c.parse_xml_passing()?, pos)),
+            "xmlelement" => Self::parse_xml_element,
+            "xmlforest" => Self::parse_xml_forest,
+            "xmlparse" => Self::parse_xml_parse,
+            "xmlpi" => Self::parse_xml_pi,
+            "xmlroot" => Self::parse_xml_root,
+            "xmlserialize" => Self::parse_xml_serialize,
+            _ => return self.parse_json_construct(),
         };
         self.advance();
         self.expect_lparen()?;
@@ -95,14 +96,14 @@ impl Cursor<'_> {
         Ok(Some(expr))
     }
 
-    fn nullif(&mut self, pos: usize) -> PgResult<Expr> {
-        let left = Box::new(self.expr()?);
+    fn parse_nullif(&mut self, pos: usize) -> PgResult<Expr> {
+        let left = Box::new(self.parse_expr()?);
         self.expect_token(&Token::Comma)?;
-        let right = Box::new(self.expr()?);
+        let right = Box::new(self.parse_expr()?);
         Ok(Expr::NullIf { left, right, pos })
     }
 
-    fn extract(&mut self, pos: usize) -> PgResult<Expr> {
+    fn parse_extract(&mut self, pos: usize) -> PgResult<Expr> {
         let field_pos = self.pos();
         let field = match self.peek_string().map(str::to_string) {
             Some(field) => {
@@ -112,107 +113,107 @@ impl Cursor<'_> {
             None => {
                 // An identifier, or one of the six field names that are keywords.
                 let fields = ["year", "month", "day", "hour", "minute", "second"];
-                let is_keyword = self.word().is_some_and(|w| crate::keywords::category(w).is_some());
+                let is_keyword = self.peek_word().is_some_and(|w| crate::keywords::category(w).is_some());
                 if is_keyword && !self.at_any(&fields) {
-                    return self.unexpected();
+                    return self.fail_unexpected();
                 }
-                self.col_label()?.name.to_string()
+                self.parse_col_label()?.name.to_string()
             }
         };
         self.expect("from")?;
-        let source = self.expr()?;
+        let source = self.parse_expr()?;
         let field = Expr::Literal { value: Literal::String(field.into()), pos: field_pos };
-        Ok(system_call("extract", vec![field, source], pos))
+        Ok(make_pg_catalog_call("extract", vec![field, source], pos))
     }
 
     /// Parses a Unicode normal form (NFC, NFD, NFKC or NFKD) into a string literal.
-    pub(super) fn normal_form(&mut self) -> PgResult<Expr> {
+    pub(super) fn parse_normal_form(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
-        let form = self.expect_one(&["nfc", "nfd", "nfkc", "nfkd"])?;
+        let form = self.expect_one_of(&["nfc", "nfd", "nfkc", "nfkd"])?;
         Ok(Expr::Literal { value: Literal::String(form.to_uppercase().into()), pos })
     }
 
-    fn normalize(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = vec![self.expr()?];
+    fn parse_normalize(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.parse_expr()?];
         if self.eat_token(&Token::Comma) {
-            args.push(self.normal_form()?);
+            args.push(self.parse_normal_form()?);
         }
-        Ok(system_call("normalize", args, pos))
+        Ok(make_pg_catalog_call("normalize", args, pos))
     }
 
-    fn overlay(&mut self, pos: usize) -> PgResult<Expr> {
+    fn parse_overlay(&mut self, pos: usize) -> PgResult<Expr> {
         if *self.peek() == Token::RParen {
-            return Ok(plain_call("overlay", Vec::new(), pos));
+            return Ok(make_plain_call("overlay", Vec::new(), pos));
         }
-        let first = self.argument()?;
+        let first = self.parse_argument()?;
         if first.name.is_some() || !self.eat("placing") {
-            return self.plain_call_rest("overlay", first, pos);
+            return self.parse_plain_call_rest("overlay", first, pos);
         }
-        let mut args = vec![first.value, self.expr()?];
+        let mut args = vec![first.value, self.parse_expr()?];
         self.expect("from")?;
-        args.push(self.expr()?);
+        args.push(self.parse_expr()?);
         if self.eat("for") {
-            args.push(self.expr()?);
+            args.push(self.parse_expr()?);
         }
-        Ok(system_call("overlay", args, pos))
+        Ok(make_pg_catalog_call("overlay", args, pos))
     }
 
-    fn position(&mut self, pos: usize) -> PgResult<Expr> {
-        let what = self.restricted_expr()?;
+    fn parse_position(&mut self, pos: usize) -> PgResult<Expr> {
+        let what = self.parse_restricted_expr()?;
         self.expect("in")?;
-        let within = self.restricted_expr()?;
-        Ok(system_call("position", vec![within, what], pos))
+        let within = self.parse_restricted_expr()?;
+        Ok(make_pg_catalog_call("position", vec![within, what], pos))
     }
 
-    fn substring(&mut self, pos: usize) -> PgResult<Expr> {
+    fn parse_substring(&mut self, pos: usize) -> PgResult<Expr> {
         if *self.peek() == Token::RParen {
-            return Ok(plain_call("substring", Vec::new(), pos));
+            return Ok(make_plain_call("substring", Vec::new(), pos));
         }
-        let first = self.argument()?;
+        let first = self.parse_argument()?;
         if first.name.is_some() || !self.at_any(&["from", "for", "similar"]) {
-            return self.plain_call_rest("substring", first, pos);
+            return self.parse_plain_call_rest("substring", first, pos);
         }
         let source = first.value;
         if self.eat("from") {
-            let mut args = vec![source, self.expr()?];
+            let mut args = vec![source, self.parse_expr()?];
             if self.eat("for") {
-                args.push(self.expr()?);
+                args.push(self.parse_expr()?);
             }
-            return Ok(system_call("substring", args, pos));
+            return Ok(make_pg_catalog_call("substring", args, pos));
         }
         if self.eat("for") {
-            let length = self.expr()?;
+            let length = self.parse_expr()?;
             if self.eat("from") {
-                let start = self.expr()?;
-                return Ok(system_call("substring", vec![source, start, length], pos));
+                let start = self.parse_expr()?;
+                return Ok(make_pg_catalog_call("substring", vec![source, start, length], pos));
             }
             // Cast the length to int4, because substring(text, text, text) is a different function.
             let one = Expr::Literal { value: Literal::Integer(1), pos };
-            let type_name = Box::new(TypeName::system("int4", Vec::new(), length.location()));
+            let type_name = Box::new(TypeName::in_pg_catalog("int4", Vec::new(), length.location()));
             let at = length.location();
             let length = Expr::Cast { arg: Box::new(length), type_name, pos: at };
-            return Ok(system_call("substring", vec![source, one, length], pos));
+            return Ok(make_pg_catalog_call("substring", vec![source, one, length], pos));
         }
         self.expect("similar")?;
-        let pattern = self.expr()?;
+        let pattern = self.parse_expr()?;
         self.expect("escape")?;
-        let escape = self.expr()?;
-        Ok(system_call("substring", vec![source, pattern, escape], pos))
+        let escape = self.parse_expr()?;
+        Ok(make_pg_catalog_call("substring", vec![source, pattern, escape], pos))
     }
 
-    fn treat(&mut self, pos: usize) -> PgResult<Expr> {
-        let arg = self.expr()?;
+    fn parse_treat(&mut self, pos: usize) -> PgResult<Expr> {
+        let arg = self.parse_expr()?;
         self.expect("as")?;
-        let type_name = self.type_name()?;
+        let type_name = self.parse_type_name()?;
         let call = FuncCall {
             sql_syntax: false,
-            ..FuncCall::system(type_name.name.last().as_str(), vec![arg], pos)
+            ..FuncCall::in_pg_catalog(type_name.name.last_part().as_str(), vec![arg], pos)
         };
         Ok(Expr::Call(Box::new(call)))
     }
 
-    fn trim(&mut self, pos: usize) -> PgResult<Expr> {
-        let name = match self.word() {
+    fn parse_trim(&mut self, pos: usize) -> PgResult<Expr> {
+        let name = match self.peek_word() {
             Some("leading") => "ltrim",
             Some("trailing") => "rtrim",
             _ => "btrim",
@@ -221,37 +222,42 @@ impl Cursor<'_> {
             self.advance();
         }
         if self.eat("from") {
-            return Ok(system_call(name, self.expr_list()?, pos));
+            return Ok(make_pg_catalog_call(name, self.parse_expr_list()?, pos));
         }
-        let first = self.expr()?;
+        let first = self.parse_expr()?;
         if self.eat("from") {
-            let mut args = self.expr_list()?;
+            let mut args = self.parse_expr_list()?;
             args.push(first);
-            return Ok(system_call(name, args, pos));
+            return Ok(make_pg_catalog_call(name, args, pos));
         }
         let mut args = vec![first];
         while self.eat_token(&Token::Comma) {
-            args.push(self.expr()?);
+            args.push(self.parse_expr()?);
         }
-        Ok(system_call(name, args, pos))
+        Ok(make_pg_catalog_call(name, args, pos))
     }
 
     /// Parses the rest of an ordinary argument list, up to the closing parenthesis.
-    fn plain_call_rest(&mut self, name: &str, first: FuncArg, pos: usize) -> PgResult<Expr> {
+    fn parse_plain_call_rest(&mut self, name: &str, first: FuncArg, pos: usize) -> PgResult<Expr> {
         let mut args = vec![first];
         while self.eat_token(&Token::Comma) {
-            args.push(self.argument()?);
+            args.push(self.parse_argument()?);
         }
-        Ok(plain_call(name, args, pos))
+        Ok(make_plain_call(name, args, pos))
     }
 }
 
-pub(super) fn system_call(name: &str, args: Vec<Expr>, pos: usize) -> Expr {
-    Expr::Call(Box::new(FuncCall::system(name, args, pos)))
+pub(super) fn make_pg_catalog_call(name: &str, args: Vec<Expr>, pos: usize) -> Expr {
+    Expr::Call(Box::new(FuncCall::in_pg_catalog(name, args, pos)))
 }
 
 /// Builds an ordinary call, which is resolved through the search path.
-fn plain_call(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
+fn make_plain_call(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
     let name = ObjectName { parts: vec![Ident { name: name.into(), pos }] };
-    Expr::Call(Box::new(FuncCall { name, args, sql_syntax: false, ..FuncCall::system("", Vec::new(), pos) }))
+    Expr::Call(Box::new(FuncCall {
+        name,
+        args,
+        sql_syntax: false,
+        ..FuncCall::in_pg_catalog("", Vec::new(), pos)
+    }))
 }

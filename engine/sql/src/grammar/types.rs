@@ -19,7 +19,7 @@ mod field {
 
 impl TypeName {
     /// Builds a type name with the given modifiers and no array bounds.
-    pub fn plain(name: ObjectName, typmods: Vec<Expr>) -> TypeName {
+    pub fn from_name(name: ObjectName, typmods: Vec<Expr>) -> TypeName {
         let pos = name.pos();
         TypeName {
             name,
@@ -33,9 +33,9 @@ impl TypeName {
     }
 
     /// Builds the name of a `pg_catalog` type that has its own grammar.
-    pub(crate) fn system(name: &str, typmods: Vec<Expr>, pos: usize) -> TypeName {
+    pub(crate) fn in_pg_catalog(name: &str, typmods: Vec<Expr>, pos: usize) -> TypeName {
         let part = |n: &str| Ident { name: n.into(), pos };
-        TypeName::plain(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, typmods)
+        TypeName::from_name(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, typmods)
     }
 }
 
@@ -44,21 +44,21 @@ fn int_literal(value: i32, pos: usize) -> Expr {
 }
 
 /// Builds the type name `interval(p)`.
-pub(super) fn interval_precision(precision: i32, pos: usize) -> TypeName {
+pub(super) fn interval_type_with_precision(precision: i32, pos: usize) -> TypeName {
     let typmods = vec![int_literal(field::FULL_RANGE, pos), int_literal(precision, pos)];
-    TypeName::system("interval", typmods, pos)
+    TypeName::in_pg_catalog("interval", typmods, pos)
 }
 
 impl Cursor<'_> {
     /// Parses a type name with optional SETOF prefix and array bounds.
-    pub(crate) fn type_name(&mut self) -> PgResult<TypeName> {
+    pub(crate) fn parse_type_name(&mut self) -> PgResult<TypeName> {
         let setof = self.eat("setof");
-        let mut type_name = self.simple_type_name(false)?;
+        let mut type_name = self.parse_simple_type_name(false)?;
         type_name.setof = setof;
         if self.eat("array") {
             let bound = match self.eat_token(&Token::LBracket) {
                 true => {
-                    let bound = self.integer()?;
+                    let bound = self.parse_integer()?;
                     self.expect_token(&Token::RBracket)?;
                     Some(bound)
                 }
@@ -70,7 +70,7 @@ impl Cursor<'_> {
         while self.eat_token(&Token::LBracket) {
             let bound = match self.peek() {
                 Token::RBracket => None,
-                _ => Some(self.integer()?),
+                _ => Some(self.parse_integer()?),
             };
             self.expect_token(&Token::RBracket)?;
             type_name.array_bounds.push(bound);
@@ -79,7 +79,7 @@ impl Cursor<'_> {
     }
 
     /// Parses a function's parameter or result type, which may be written as `table.column%TYPE`.
-    pub(crate) fn function_type(&mut self) -> PgResult<TypeName> {
+    pub(crate) fn parse_function_type(&mut self) -> PgResult<TypeName> {
         let setof = self.at("setof");
         let mut n = usize::from(setof);
         if matches!(self.peek_nth(n), Token::Word(_)) {
@@ -89,30 +89,30 @@ impl Cursor<'_> {
             }
             if *self.peek_nth(n) == Token::Mod && self.at_nth(n + 1, "type") {
                 self.eat("setof");
-                let mut parts = vec![self.type_function_name()?];
+                let mut parts = vec![self.parse_type_function_name()?];
                 while self.eat_token(&Token::Period) {
-                    parts.push(self.col_label()?);
+                    parts.push(self.parse_col_label()?);
                 }
                 self.advance();
                 self.advance();
-                let mut type_name = TypeName::plain(ObjectName { parts }, Vec::new());
+                let mut type_name = TypeName::from_name(ObjectName { parts }, Vec::new());
                 type_name.setof = setof;
                 type_name.pct_type = true;
                 return Ok(type_name);
             }
         }
-        self.type_name()
+        self.parse_type_name()
     }
 
     /// Parses the type name of a typed literal, where CHAR and BIT have no default length.
-    pub(super) fn const_type_name(&mut self) -> PgResult<TypeName> {
-        self.simple_type_name(true)
+    pub(super) fn parse_const_type_name(&mut self) -> PgResult<TypeName> {
+        self.parse_simple_type_name(true)
     }
 
-    fn simple_type_name(&mut self, is_const: bool) -> PgResult<TypeName> {
+    fn parse_simple_type_name(&mut self, is_const: bool) -> PgResult<TypeName> {
         let pos = self.pos();
-        let system = |name: &str, typmods| TypeName::system(name, typmods, pos);
-        let Some(word) = self.word() else { return self.generic_type() };
+        let system = |name: &str, typmods| TypeName::in_pg_catalog(name, typmods, pos);
+        let Some(word) = self.peek_word() else { return self.parse_generic_type() };
         let fixed = match word {
             "int" | "integer" => "int4",
             "smallint" => "int2",
@@ -124,85 +124,85 @@ impl Cursor<'_> {
                 self.advance();
                 "float8"
             }
-            "float" => return self.float_type(pos),
+            "float" => return self.parse_float_type(pos),
             "decimal" | "dec" | "numeric" => {
                 self.advance();
-                let typmods = self.type_modifiers()?;
+                let typmods = self.parse_type_modifiers()?;
                 return Ok(system("numeric", typmods));
             }
-            "bit" => return self.bit_type(pos, is_const),
+            "bit" => return self.parse_bit_type(pos, is_const),
             "character" | "char" | "national" | "nchar" | "varchar" => {
-                return self.character_type(pos, is_const);
+                return self.parse_character_type(pos, is_const);
             }
-            "time" | "timestamp" => return self.datetime_type(pos),
-            "interval" => return self.interval_type(pos),
-            _ => return self.generic_type(),
+            "time" | "timestamp" => return self.parse_datetime_type(pos),
+            "interval" => return self.parse_interval_type(pos),
+            _ => return self.parse_generic_type(),
         };
         self.advance();
         Ok(system(fixed, Vec::new()))
     }
 
-    fn generic_type(&mut self) -> PgResult<TypeName> {
-        let mut parts = vec![self.type_function_name()?];
+    fn parse_generic_type(&mut self) -> PgResult<TypeName> {
+        let mut parts = vec![self.parse_type_function_name()?];
         while self.eat_token(&Token::Period) {
-            parts.push(self.col_label()?);
+            parts.push(self.parse_col_label()?);
         }
-        let typmods = self.type_modifiers()?;
-        Ok(TypeName::plain(ObjectName { parts }, typmods))
+        let typmods = self.parse_type_modifiers()?;
+        Ok(TypeName::from_name(ObjectName { parts }, typmods))
     }
 
-    fn type_modifiers(&mut self) -> PgResult<Vec<Expr>> {
+    fn parse_type_modifiers(&mut self) -> PgResult<Vec<Expr>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());
         }
-        let list = self.expr_list()?;
+        let list = self.parse_expr_list()?;
         self.expect_rparen()?;
         Ok(list)
     }
 
     /// Parses a precision `(n)`, if present.
-    pub(super) fn optional_precision(&mut self) -> PgResult<Option<i32>> {
+    pub(super) fn parse_optional_precision(&mut self) -> PgResult<Option<i32>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(None);
         }
-        let value = self.integer()?;
+        let value = self.parse_integer()?;
         self.expect_rparen()?;
         Ok(Some(value))
     }
 
-    fn float_type(&mut self, pos: usize) -> PgResult<TypeName> {
+    fn parse_float_type(&mut self, pos: usize) -> PgResult<TypeName> {
         self.advance();
         let digits_pos = self.pos() + 1;
         let refuse =
             |message: &str| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(digits_pos)));
-        let name = match self.optional_precision()? {
+        let name = match self.parse_optional_precision()? {
             Some(..=0) => return refuse("precision for type float must be at least 1 bit"),
             Some(1..=24) => "float4",
             None | Some(25..=53) => "float8",
             Some(_) => return refuse("precision for type float must be less than 54 bits"),
         };
-        Ok(TypeName::system(name, Vec::new(), pos))
+        Ok(TypeName::in_pg_catalog(name, Vec::new(), pos))
     }
 
-    fn bit_type(&mut self, pos: usize, is_const: bool) -> PgResult<TypeName> {
+    fn parse_bit_type(&mut self, pos: usize, is_const: bool) -> PgResult<TypeName> {
         self.advance();
         let varying = self.eat("varying");
-        let mut typmods = self.type_modifiers()?;
+        let mut typmods = self.parse_type_modifiers()?;
         if typmods.is_empty() && !varying && !is_const {
             typmods = vec![int_literal(1, pos)];
         }
-        Ok(TypeName::system(if varying { "varbit" } else { "bit" }, typmods, pos))
+        Ok(TypeName::in_pg_catalog(if varying { "varbit" } else { "bit" }, typmods, pos))
     }
 
-    fn character_type(&mut self, pos: usize, is_const: bool) -> PgResult<TypeName> {
-        let varying = match self.word() {
+    fn parse_character_type(&mut self, pos: usize, is_const: bool) -> PgResult<TypeName> {
+        let varying = match self.peek_word() {
             Some("varchar") => {
                 self.advance();
                 true
             }
             Some("national") => {
                 self.advance();
-                self.expect_one(&["character", "char"])?;
+                self.expect_one_of(&["character", "char"])?;
                 self.eat("varying")
             }
             _ => {
@@ -211,20 +211,20 @@ impl Cursor<'_> {
             }
         };
         let length_pos = self.pos() + 1;
-        let typmods = match self.optional_precision()? {
+        let typmods = match self.parse_optional_precision()? {
             Some(length) => vec![int_literal(length, length_pos)],
             // "char defaults to char(1), varchar to no limit"; a constant takes its own length.
             None if varying || is_const => Vec::new(),
             None => vec![int_literal(1, pos)],
         };
-        Ok(TypeName::system(if varying { "varchar" } else { "bpchar" }, typmods, pos))
+        Ok(TypeName::in_pg_catalog(if varying { "varchar" } else { "bpchar" }, typmods, pos))
     }
 
-    fn datetime_type(&mut self, pos: usize) -> PgResult<TypeName> {
+    fn parse_datetime_type(&mut self, pos: usize) -> PgResult<TypeName> {
         let is_time = self.at("time");
         self.advance();
         let precision_pos = self.pos() + 1;
-        let typmods = match self.optional_precision()? {
+        let typmods = match self.parse_optional_precision()? {
             Some(precision) => vec![int_literal(precision, precision_pos)],
             None => Vec::new(),
         };
@@ -243,21 +243,21 @@ impl Cursor<'_> {
             (false, false) => "timestamp",
             (false, true) => "timestamptz",
         };
-        Ok(TypeName::system(name, typmods, pos))
+        Ok(TypeName::in_pg_catalog(name, typmods, pos))
     }
 
-    fn interval_type(&mut self, pos: usize) -> PgResult<TypeName> {
+    fn parse_interval_type(&mut self, pos: usize) -> PgResult<TypeName> {
         self.advance();
-        match self.optional_precision()? {
-            Some(precision) => Ok(interval_precision(precision, pos)),
-            None => self.interval_fields(pos),
+        match self.parse_optional_precision()? {
+            Some(precision) => Ok(interval_type_with_precision(precision, pos)),
+            None => self.parse_interval_fields(pos),
         }
     }
 
     /// Parses the optional field restriction (`YEAR TO MONTH`, `SECOND(3)` and so on) of the INTERVAL at `pos`.
-    pub(super) fn interval_fields(&mut self, pos: usize) -> PgResult<TypeName> {
+    pub(super) fn parse_interval_fields(&mut self, pos: usize) -> PgResult<TypeName> {
         use field::*;
-        let mut type_name = TypeName::system("interval", Vec::new(), pos);
+        let mut type_name = TypeName::in_pg_catalog("interval", Vec::new(), pos);
         let Some(first) =
             ["year", "month", "day", "hour", "minute", "second"].iter().position(|w| self.at(w))
         else {
@@ -274,10 +274,10 @@ impl Cursor<'_> {
                     4 => &["second"],
                     _ => {
                         self.step_back();
-                        return self.unexpected();
+                        return self.fail_unexpected();
                     }
                 };
-                self.expect_one(allowed)?
+                self.expect_one_of(allowed)?
             }
             false => ["year", "month", "day", "hour", "minute", "second"][first],
         };
@@ -297,7 +297,7 @@ impl Cursor<'_> {
             _ => SECOND,
         };
         let precision_pos = self.pos() + 1;
-        match if last == "second" { self.optional_precision()? } else { None } {
+        match if last == "second" { self.parse_optional_precision()? } else { None } {
             Some(precision) => {
                 type_name.typmods = vec![int_literal(mask, pos), int_literal(precision, precision_pos)];
             }

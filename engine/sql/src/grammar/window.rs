@@ -9,47 +9,47 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses `OVER name` or `OVER (...)`.
-    pub(super) fn over(&mut self) -> PgResult<WindowSpec> {
+    pub(super) fn parse_over(&mut self) -> PgResult<WindowSpec> {
         self.expect("over")?;
         if *self.peek() == Token::LParen {
-            return self.window_specification(None);
+            return self.parse_window_specification(None);
         }
         let pos = self.pos();
-        let name = Some(self.col_id()?);
+        let name = Some(self.parse_col_id()?);
         let none = (Vec::new(), Vec::new());
         Ok(WindowSpec { name, refname: None, partition_by: none.0, order_by: none.1, frame: None, pos })
     }
 
     /// Parses `name AS (...), ...` after the WINDOW keyword.
-    pub(super) fn window_definitions(&mut self) -> PgResult<Vec<WindowSpec>> {
-        self.comma_list(|c| {
-            let name = c.col_id()?;
+    pub(super) fn parse_window_definitions(&mut self) -> PgResult<Vec<WindowSpec>> {
+        self.parse_comma_list(|c| {
+            let name = c.parse_col_id()?;
             c.expect("as")?;
-            c.window_specification(Some(name))
+            c.parse_window_specification(Some(name))
         })
     }
 
-    fn window_specification(&mut self, name: Option<Ident>) -> PgResult<WindowSpec> {
+    fn parse_window_specification(&mut self, name: Option<Ident>) -> PgResult<WindowSpec> {
         let pos = self.pos();
         self.expect_lparen()?;
         let is_clause = self.at_any(&["partition", "range", "rows", "groups"]);
-        let refname = if !is_clause && self.at_col_id() { Some(self.col_id()?) } else { None };
+        let refname = if !is_clause && self.at_col_id() { Some(self.parse_col_id()?) } else { None };
         let partition_by = match self.eat("partition") {
             true => {
                 self.expect("by")?;
-                self.expr_list()?
+                self.parse_expr_list()?
             }
             false => Vec::new(),
         };
-        let order_by = if self.at("order") { self.order_by()? } else { Vec::new() };
-        let frame = self.frame()?;
+        let order_by = if self.at("order") { self.parse_order_by()? } else { Vec::new() };
+        let frame = self.parse_frame()?;
         self.expect_rparen()?;
         Ok(WindowSpec { name, refname, partition_by, order_by, frame, pos })
     }
 
-    fn frame(&mut self) -> PgResult<Option<Frame>> {
+    fn parse_frame(&mut self) -> PgResult<Option<Frame>> {
         let pos = self.pos();
-        let mode = match self.word() {
+        let mode = match self.peek_word() {
             Some("rows") => FrameMode::Rows,
             Some("range") => FrameMode::Range,
             Some("groups") => FrameMode::Groups,
@@ -58,25 +58,25 @@ impl Cursor<'_> {
         self.advance();
         let between = self.eat("between");
         let start_pos = self.pos();
-        let start = self.frame_bound()?;
+        let start = self.parse_frame_bound()?;
         let end = if between {
             self.expect("and")?;
             let end_pos = self.pos();
-            let end = self.frame_bound()?;
+            let end = self.parse_frame_bound()?;
             check_frame(&start, &end, start_pos, end_pos)?;
             Some(end)
         } else {
             check_frame_without_between(&start, start_pos)?;
             None
         };
-        let exclude = self.frame_exclusion()?;
+        let exclude = self.parse_frame_exclusion()?;
         Ok(Some(Frame { mode, start, end, exclude, pos }))
     }
 
-    fn frame_bound(&mut self) -> PgResult<FrameBound> {
-        if self.at("unbounded") && matches!(self.word_nth(1), Some("preceding" | "following")) {
+    fn parse_frame_bound(&mut self) -> PgResult<FrameBound> {
+        if self.at("unbounded") && matches!(self.peek_word_nth(1), Some("preceding" | "following")) {
             self.advance();
-            return Ok(match self.expect_one(&["preceding", "following"])? {
+            return Ok(match self.expect_one_of(&["preceding", "following"])? {
                 "preceding" => FrameBound::UnboundedPreceding,
                 _ => FrameBound::UnboundedFollowing,
             });
@@ -86,14 +86,14 @@ impl Cursor<'_> {
             self.advance();
             return Ok(FrameBound::CurrentRow);
         }
-        let offset = self.expr_with_precedence(Precedence::Or, ExprMode::Full)?;
-        Ok(match self.expect_one(&["preceding", "following"])? {
+        let offset = self.parse_expr_with_precedence(Precedence::Or, ExprMode::Full)?;
+        Ok(match self.expect_one_of(&["preceding", "following"])? {
             "preceding" => FrameBound::Preceding(offset),
             _ => FrameBound::Following(offset),
         })
     }
 
-    fn frame_exclusion(&mut self) -> PgResult<FrameExclude> {
+    fn parse_frame_exclusion(&mut self) -> PgResult<FrameExclude> {
         if !self.eat("exclude") {
             return Ok(FrameExclude::NoOthers);
         }

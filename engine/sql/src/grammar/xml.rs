@@ -1,7 +1,7 @@
 //! SQL/XML constructs. Each is parsed into a special-syntax call, with its keywords passed as literal arguments.
 
 use super::expr::ExprMode;
-use super::special::system_call;
+use super::special::make_pg_catalog_call;
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
@@ -10,123 +10,127 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses XMLELEMENT. The call's arguments are the name, the attributes (as an `xmlforest` call) and the content.
-    pub(super) fn xml_element(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = vec![self.xml_name()?, call_with_named_args("xmlforest", Vec::new(), pos)];
+    pub(super) fn parse_xml_element(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.parse_xml_name()?, make_call_with_named_args("xmlforest", Vec::new(), pos)];
         if self.at_nth(1, "xmlattributes")
             && *self.peek_nth(2) == Token::LParen
             && self.eat_token(&Token::Comma)
         {
             self.advance();
             self.expect_lparen()?;
-            args[1] = self.xml_forest(pos)?;
+            args[1] = self.parse_xml_forest(pos)?;
             self.expect_rparen()?;
         }
         if self.eat_token(&Token::Comma) {
-            args.extend(self.expr_list()?);
+            args.extend(self.parse_expr_list()?);
         }
-        Ok(system_call("xmlelement", args, pos))
+        Ok(make_pg_catalog_call("xmlelement", args, pos))
     }
 
-    pub(super) fn xml_forest(&mut self, pos: usize) -> PgResult<Expr> {
-        let args = self.comma_list(|c| {
-            Ok(FuncArg { value: c.expr()?, name: c.eat("as").then(|| c.col_label()).transpose()? })
+    pub(super) fn parse_xml_forest(&mut self, pos: usize) -> PgResult<Expr> {
+        let args = self.parse_comma_list(|c| {
+            Ok(FuncArg {
+                value: c.parse_expr()?,
+                name: c.eat("as").then(|| c.parse_col_label()).transpose()?,
+            })
         })?;
-        Ok(call_with_named_args("xmlforest", args, pos))
+        Ok(make_call_with_named_args("xmlforest", args, pos))
     }
 
-    pub(super) fn xml_pi(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = vec![self.xml_name()?];
+    pub(super) fn parse_xml_pi(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.parse_xml_name()?];
         if self.eat_token(&Token::Comma) {
-            args.push(self.expr()?);
+            args.push(self.parse_expr()?);
         }
-        Ok(system_call("xmlpi", args, pos))
+        Ok(make_pg_catalog_call("xmlpi", args, pos))
     }
 
-    pub(super) fn xml_parse(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = self.document_or_content(pos)?;
+    pub(super) fn parse_xml_parse(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = self.parse_document_or_content(pos)?;
         let preserves = !self.eat_seq(&["strip", "whitespace"]) && self.eat_seq(&["preserve", "whitespace"]);
         args.push(bool_literal(Some(preserves), pos));
-        Ok(system_call("xmlparse", args, pos))
+        Ok(make_pg_catalog_call("xmlparse", args, pos))
     }
 
-    pub(super) fn xml_root(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = vec![self.expr()?];
+    pub(super) fn parse_xml_root(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.parse_expr()?];
         self.expect_token(&Token::Comma)?;
         self.expect("version")?;
-        args.push(if self.eat_seq(&["no", "value"]) { bool_literal(None, pos) } else { self.expr()? });
+        args.push(if self.eat_seq(&["no", "value"]) { bool_literal(None, pos) } else { self.parse_expr()? });
         if self.eat_token(&Token::Comma) {
             self.expect("standalone")?;
-            let yes = self.expect_one(&["yes", "no"])? == "yes";
+            let yes = self.expect_one_of(&["yes", "no"])? == "yes";
             args.push(bool_literal((yes || !self.eat("value")).then_some(yes), pos));
         }
-        Ok(system_call("xmlroot", args, pos))
+        Ok(make_pg_catalog_call("xmlroot", args, pos))
     }
 
-    pub(super) fn xml_serialize(&mut self, pos: usize) -> PgResult<Expr> {
-        let mut args = self.document_or_content(pos)?;
+    pub(super) fn parse_xml_serialize(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = self.parse_document_or_content(pos)?;
         self.expect("as")?;
-        args.push(typed_null(self.type_name()?));
+        args.push(typed_null(self.parse_type_name()?));
         if Behavior::XmlSerializeIndent.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
             args.push(bool_literal(Some(true), pos));
         }
-        Ok(system_call("xmlserialize", args, pos))
+        Ok(make_pg_catalog_call("xmlserialize", args, pos))
     }
 
     /// Parses `path PASSING document`.
-    pub(super) fn xml_passing(&mut self) -> PgResult<Vec<Expr>> {
-        let path = self.primary(ExprMode::Full)?;
+    pub(super) fn parse_xml_passing(&mut self) -> PgResult<Vec<Expr>> {
+        let path = self.parse_primary(ExprMode::Full)?;
         self.expect("passing")?;
         let mechanism = |c: &mut Self| c.eat_seq(&["by", "ref"]) || c.eat_seq(&["by", "value"]);
         mechanism(self);
-        let document = self.primary(ExprMode::Full)?;
+        let document = self.parse_primary(ExprMode::Full)?;
         mechanism(self);
         Ok(vec![path, document])
     }
 
     /// Parses XMLTABLE. The call's arguments are the row path, the document, the namespaces (as an `xmlforest` call)
     /// and the values that `parse_xml_column` returns for each column.
-    pub(super) fn xml_table(&mut self) -> PgResult<Expr> {
+    pub(super) fn parse_xml_table(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.advance();
         self.expect_lparen()?;
         let mut namespaces = Vec::new();
         if *self.peek_nth(1) == Token::LParen && self.eat("xmlnamespaces") {
             self.expect_lparen()?;
-            namespaces = self.comma_list(|c| {
+            namespaces = self.parse_comma_list(|c| {
                 if c.at("default") {
                     return Err(PgError::new(
                         code::FEATURE_NOT_SUPPORTED,
                         "DEFAULT namespace is not supported",
                     ));
                 }
-                let value = c.restricted_expr()?;
+                let value = c.parse_restricted_expr()?;
                 c.expect("as")?;
-                Ok(FuncArg { name: Some(c.col_label()?), value })
+                Ok(FuncArg { name: Some(c.parse_col_label()?), value })
             })?;
             self.expect_rparen()?;
             self.expect_token(&Token::Comma)?;
         }
-        let mut args = self.xml_passing()?;
-        args.push(call_with_named_args("xmlforest", namespaces, pos));
+        let mut args = self.parse_xml_passing()?;
+        args.push(make_call_with_named_args("xmlforest", namespaces, pos));
         self.expect("columns")?;
-        args.extend(self.comma_list(Self::xml_column)?.into_iter().flatten());
+        args.extend(self.parse_comma_list(Self::parse_xml_column)?.into_iter().flatten());
         self.expect_rparen()?;
-        Ok(system_call("xmltable", args, pos))
+        Ok(make_pg_catalog_call("xmltable", args, pos))
     }
 
     /// Parses an XMLTABLE column into its name, type, NOT NULL flag (NULL for FOR ORDINALITY), whether it has a path,
     /// the path, and the default.
-    fn xml_column(&mut self) -> PgResult<[Expr; 6]> {
-        let (pos, name) = (self.pos(), string_literal(self.col_id()?));
+    fn parse_xml_column(&mut self) -> PgResult<[Expr; 6]> {
+        let (pos, name) = (self.pos(), string_literal(self.parse_col_id()?));
         let counts = self.eat_seq(&["for", "ordinality"]);
-        let type_name = if counts { TypeName::system("int4", Vec::new(), pos) } else { self.type_name()? };
+        let type_name =
+            if counts { TypeName::in_pg_catalog("int4", Vec::new(), pos) } else { self.parse_type_name()? };
         let (mut not_null, mut path, mut default) = (None, None, None);
         while !counts && matches!(self.peek(), Token::Word(_)) {
-            let option = self.col_label()?;
+            let option = self.parse_col_label()?;
             let twice = |what: &str| format!("only one {what} is allowed");
             let flaw = match option.as_str() {
-                "path" => path.replace(self.restricted_expr()?).map(|_| twice("PATH value per column")),
-                "default" => default.replace(self.restricted_expr()?).map(|_| twice("DEFAULT value")),
+                "path" => path.replace(self.parse_restricted_expr()?).map(|_| twice("PATH value per column")),
+                "default" => default.replace(self.parse_restricted_expr()?).map(|_| twice("DEFAULT value")),
                 word @ ("null" | "not") if word == "null" || self.eat("null") => {
                     not_null.replace(word == "not").map(|_| twice("NULL / NOT NULL declaration"))
                 }
@@ -153,19 +157,19 @@ impl Cursor<'_> {
         ])
     }
 
-    fn xml_name(&mut self) -> PgResult<Expr> {
+    fn parse_xml_name(&mut self) -> PgResult<Expr> {
         self.expect("name")?;
-        self.col_label().map(string_literal)
+        self.parse_col_label().map(string_literal)
     }
 
-    fn document_or_content(&mut self, pos: usize) -> PgResult<Vec<Expr>> {
-        let is_document = self.expect_one(&["document", "content"])? == "document";
-        Ok(vec![self.expr()?, bool_literal(Some(is_document), pos)])
+    fn parse_document_or_content(&mut self, pos: usize) -> PgResult<Vec<Expr>> {
+        let is_document = self.expect_one_of(&["document", "content"])? == "document";
+        Ok(vec![self.parse_expr()?, bool_literal(Some(is_document), pos)])
     }
 }
 
-fn call_with_named_args(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
-    Expr::Call(Box::new(FuncCall { args, ..FuncCall::system(name, Vec::new(), pos) }))
+fn make_call_with_named_args(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
+    Expr::Call(Box::new(FuncCall { args, ..FuncCall::in_pg_catalog(name, Vec::new(), pos) }))
 }
 
 fn string_literal(name: Ident) -> Expr {

@@ -22,7 +22,11 @@ impl BackslashSettings {
     ///
     /// # Errors
     /// Lexical errors; `22P06` for a forbidden `\'`; `0A000` for a `U&` string while plain constants allow escapes.
-    pub fn standardize(self, text: &str, mut warn: impl FnMut(PgError, usize)) -> PgResult<Cow<'_, str>> {
+    pub fn rewrite_to_standard_strings(
+        self,
+        text: &str,
+        mut warn: impl FnMut(PgError, usize),
+    ) -> PgResult<Cow<'_, str>> {
         if !self.escapes_in_plain_strings && self.allows_backslash_quote {
             return Ok(Cow::Borrowed(text));
         }
@@ -32,7 +36,7 @@ impl BackslashSettings {
             pos: 0,
             tokens: Vec::new(),
             notices: Vec::new(),
-            hints: Vec::new(),
+            hint_ranges: Vec::new(),
         };
         let (mut out, mut copied) = (String::new(), 0);
         while lexer.skip_whitespace()? {
@@ -44,11 +48,11 @@ impl BackslashSettings {
                 (true, [b'n' | b'N', b'\'', ..]) => (1, Some(" nchar E")),
                 (true, [b'u' | b'U', b'&', b'\'', ..]) => return Err(unsafe_unicode_error().at(Some(start))),
                 _ => {
-                    lexer.token()?;
+                    lexer.lex_token()?;
                     continue;
                 }
             };
-            lexer.escape_string(start)?;
+            lexer.lex_escape_string(start)?;
             let constant = &text[start..lexer.pos];
             if !self.allows_backslash_quote && escaped_bytes(constant).any(|byte| byte == b'\'') {
                 return Err(unsafe_quote_error().at(Some(start)));

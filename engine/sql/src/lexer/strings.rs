@@ -6,7 +6,7 @@ use sqlparser::tokenizer::Token;
 
 impl Lexer<'_> {
     /// Lexes a `'...'` string. `prefix` is the number of letters before the opening quote.
-    pub(super) fn standard_string(
+    pub(super) fn lex_standard_string(
         &mut self,
         start: usize,
         prefix: usize,
@@ -18,13 +18,13 @@ impl Lexer<'_> {
             b'x' | b'X' => "unterminated hexadecimal string literal",
             _ => "unterminated quoted string",
         };
-        let value = self.quoted_body(start, message)?;
+        let value = self.read_quoted_body(start, message)?;
         self.push(make(value), start);
         Ok(())
     }
 
     /// Reads from the opening quote up to and including the closing quote, plus any continuation strings.
-    fn quoted_body(&mut self, start: usize, unterminated: &str) -> PgResult<String> {
+    fn read_quoted_body(&mut self, start: usize, unterminated: &str) -> PgResult<String> {
         let mut value = String::new();
         loop {
             self.pos += 1;
@@ -32,7 +32,7 @@ impl Lexer<'_> {
                 let rest = &self.text[self.pos..];
                 let Some(quote) = rest.find('\'') else {
                     self.pos = self.bytes.len();
-                    return Err(self.error_from(start, unterminated));
+                    return Err(self.error_near_text(start, unterminated));
                 };
                 value.push_str(&rest[..quote]);
                 self.pos += quote + 1;
@@ -75,7 +75,7 @@ impl Lexer<'_> {
     }
 
     /// Lexes an `E'...'` string, or a plain string in which backslashes are treated as escapes.
-    pub(super) fn escape_string(&mut self, start: usize) -> PgResult<()> {
+    pub(super) fn lex_escape_string(&mut self, start: usize) -> PgResult<()> {
         let mut value: Vec<u8> = Vec::new();
         let mut surrogate: Option<u32> = None;
         self.pos += usize::from(self.peek(0) != b'\'');
@@ -83,12 +83,12 @@ impl Lexer<'_> {
             self.pos += 1;
             loop {
                 let Some(&b) = self.bytes.get(self.pos) else {
-                    return Err(self.error_from(start, "unterminated quoted string"));
+                    return Err(self.error_near_text(start, "unterminated quoted string"));
                 };
                 if surrogate.is_some() && !(b == b'\\' && matches!(self.peek(1), b'u' | b'U')) {
                     let at = self.pos;
-                    self.pos += self.char_len();
-                    return Err(self.error_from(at, "invalid Unicode surrogate pair"));
+                    self.pos += self.next_char_len();
+                    return Err(self.error_near_text(at, "invalid Unicode surrogate pair"));
                 }
                 match b {
                     b'\'' if self.peek(1) == b'\'' => {
@@ -96,7 +96,7 @@ impl Lexer<'_> {
                         self.pos += 2;
                     }
                     b'\'' => break,
-                    b'\\' => self.escape(start, &mut value, &mut surrogate)?,
+                    b'\\' => self.read_escape(start, &mut value, &mut surrogate)?,
                     _ => {
                         value.push(b);
                         self.pos += 1;
@@ -108,20 +108,25 @@ impl Lexer<'_> {
                 break;
             }
         }
-        let value = String::from_utf8(value).map_err(|e| invalid_utf8(&e).at(Some(start)))?;
+        let value = String::from_utf8(value).map_err(|e| invalid_utf8_error(&e).at(Some(start)))?;
         if value.contains('\0') {
-            return Err(invalid_bytes("0x00").at(Some(start)));
+            return Err(invalid_bytes_error("0x00").at(Some(start)));
         }
         self.push(Token::EscapedStringLiteral(value), start);
         Ok(())
     }
 
     /// Reads one backslash escape, and appends the bytes that it represents to `value`.
-    fn escape(&mut self, start: usize, value: &mut Vec<u8>, surrogate: &mut Option<u32>) -> PgResult<()> {
+    fn read_escape(
+        &mut self,
+        start: usize,
+        value: &mut Vec<u8>,
+        surrogate: &mut Option<u32>,
+    ) -> PgResult<()> {
         let at = self.pos;
         let Some(&b) = self.bytes.get(at + 1) else {
             self.pos = self.bytes.len();
-            return Err(self.error_from(start, "unterminated quoted string"));
+            return Err(self.error_near_text(start, "unterminated quoted string"));
         };
         self.pos += 2;
         let plain = match b {
@@ -148,7 +153,7 @@ impl Lexer<'_> {
                     return Err(error.hint(hint).at(Some(at)));
                 }
                 let point = u32::from_str_radix(digits, 16).unwrap_or(u32::MAX);
-                let near = |e: PgError| self.error_from(at, e.message());
+                let near = |e: PgError| self.error_near_text(at, e.message());
                 if let Some(c) = combine_surrogates(point, surrogate, at).map_err(near)? {
                     value.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
@@ -169,32 +174,32 @@ impl Lexer<'_> {
     }
 
     /// Lexes `U&'...'` or `U&"..."`, with the UESCAPE clause that may follow.
-    pub(super) fn unicode_token(&mut self, start: usize) -> PgResult<()> {
+    pub(super) fn lex_unicode_token(&mut self, start: usize) -> PgResult<()> {
         self.pos += 2;
         let body_start = self.pos + 1;
         let is_string = self.peek(0) == b'\'';
         let raw = if is_string {
-            self.quoted_body(start, "unterminated quoted string")?
+            self.read_quoted_body(start, "unterminated quoted string")?
         } else {
-            let name = self.quoted_identifier_body(start)?;
+            let name = self.read_quoted_identifier_body(start)?;
             if name.is_empty() {
-                return Err(self.error_from(start, "zero-length delimited identifier"));
+                return Err(self.error_near_text(start, "zero-length delimited identifier"));
             }
             name
         };
-        let escape = self.uescape()?;
-        let value = decode_unicode(&raw, escape, body_start)?;
+        let escape = self.read_uescape_clause()?;
+        let value = decode_unicode_escapes(&raw, escape, body_start)?;
         if is_string {
             self.push(Token::UnicodeStringLiteral(value), start);
         } else {
-            let name = self.truncate(value);
+            let name = self.truncate_identifier(value);
             self.push(super::word_token(name, Some('"')), start);
         }
         Ok(())
     }
 
     /// Reads `UESCAPE 'c'` if it is next, and returns the escape character. The default is a backslash.
-    fn uescape(&mut self) -> PgResult<char> {
+    fn read_uescape_clause(&mut self) -> PgResult<char> {
         let back = self.pos;
         if !self.skip_whitespace()?
             || !self.text[self.pos..].get(..7).is_some_and(|w| w.eq_ignore_ascii_case("uescape"))
@@ -206,11 +211,11 @@ impl Lexer<'_> {
         self.skip_whitespace()?;
         let start = self.pos;
         if self.peek(0) != b'\'' {
-            self.pos += self.char_len();
+            self.pos += self.next_char_len();
             self.skip_ident_part();
-            return Err(self.error_from(start, "UESCAPE must be followed by a simple string literal"));
+            return Err(self.error_near_text(start, "UESCAPE must be followed by a simple string literal"));
         }
-        let text = self.quoted_body(start, "unterminated quoted string")?;
+        let text = self.read_quoted_body(start, "unterminated quoted string")?;
         let mut chars = text.chars();
         match (chars.next(), chars.next()) {
             (Some(c), None)
@@ -218,7 +223,7 @@ impl Lexer<'_> {
             {
                 Ok(c)
             }
-            _ => Err(self.error_from(start, "invalid Unicode escape character")),
+            _ => Err(self.error_near_text(start, "invalid Unicode escape character")),
         }
     }
 }
@@ -231,7 +236,7 @@ fn combine_surrogates(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgR
             let point = 0x10000 + ((first - 0xd800) << 10) + (point - 0xdc00);
             Ok(char::from_u32(point))
         }
-        (Some(_), _) | (None, 0xdc00..=0xdfff) => Err(invalid_surrogate(at)),
+        (Some(_), _) | (None, 0xdc00..=0xdfff) => Err(invalid_surrogate_error(at)),
         (None, 0xd800..=0xdbff) => {
             *surrogate = Some(point);
             Ok(None)
@@ -247,7 +252,7 @@ fn combine_surrogates(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgR
 }
 
 /// Decodes the `\XXXX` and `\+XXXXXX` escapes in `raw`. `at` is its byte offset in the query, for error positions.
-fn decode_unicode(raw: &str, escape: char, at: usize) -> PgResult<String> {
+fn decode_unicode_escapes(raw: &str, escape: char, at: usize) -> PgResult<String> {
     let mut value = String::with_capacity(raw.len());
     let mut surrogate = None;
     let mut rest = raw;
@@ -256,14 +261,14 @@ fn decode_unicode(raw: &str, escape: char, at: usize) -> PgResult<String> {
         rest = &rest[c.len_utf8()..];
         if c != escape {
             if surrogate.is_some() {
-                return Err(invalid_surrogate(here));
+                return Err(invalid_surrogate_error(here));
             }
             value.push(c);
             continue;
         }
         if let Some(after) = rest.strip_prefix(escape) {
             if surrogate.is_some() {
-                return Err(invalid_surrogate(here));
+                return Err(invalid_surrogate_error(here));
             }
             value.push(escape);
             rest = after;
@@ -283,24 +288,24 @@ fn decode_unicode(raw: &str, escape: char, at: usize) -> PgResult<String> {
         rest = &rest[len..];
     }
     match surrogate {
-        Some(_) => Err(invalid_surrogate(at + raw.len())),
+        Some(_) => Err(invalid_surrogate_error(at + raw.len())),
         None => Ok(value),
     }
 }
 
-fn invalid_surrogate(at: usize) -> PgError {
+fn invalid_surrogate_error(at: usize) -> PgError {
     PgError::new(code::SYNTAX_ERROR, "invalid Unicode surrogate pair").at(Some(at))
 }
 
-fn invalid_bytes(bytes: &str) -> PgError {
+fn invalid_bytes_error(bytes: &str) -> PgError {
     let text = format!("invalid byte sequence for encoding \"UTF8\": {bytes}");
     PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, text)
 }
 
-fn invalid_utf8(error: &std::string::FromUtf8Error) -> PgError {
+fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> PgError {
     let from = error.utf8_error().valid_up_to();
     let bytes = &error.as_bytes()[from..];
     let len = error.utf8_error().error_len().unwrap_or(bytes.len()).max(1);
     let shown: Vec<String> = bytes[..len].iter().map(|b| format!("0x{b:02x}")).collect();
-    invalid_bytes(&shown.join(" "))
+    invalid_bytes_error(&shown.join(" "))
 }

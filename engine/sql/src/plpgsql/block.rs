@@ -10,20 +10,20 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses the `#option` lines at the beginning of a function body.
-    pub(super) fn body_options(&mut self) -> PgResult<Vec<BodyOption>> {
+    pub(super) fn parse_body_options(&mut self) -> PgResult<Vec<BodyOption>> {
         let mut options = Vec::new();
         while matches!(self.peek(), Token::CustomBinaryOperator(op) if op == "#") {
             self.advance();
-            let option = match self.expect_one(&["option", "print_strict_params", "variable_conflict"])? {
+            let option = match self.expect_one_of(&["option", "print_strict_params", "variable_conflict"])? {
                 "option" => {
                     self.expect("dump")?;
                     BodyOption::Dump
                 }
                 "print_strict_params" => {
-                    BodyOption::PrintStrictParams(self.expect_one(&["on", "off"])? == "on")
+                    BodyOption::PrintStrictParams(self.expect_one_of(&["on", "off"])? == "on")
                 }
                 _ => BodyOption::VariableConflict(
-                    match self.expect_one(&["error", "use_variable", "use_column"])? {
+                    match self.expect_one_of(&["error", "use_variable", "use_column"])? {
                         "error" => VariableConflict::Error,
                         "use_variable" => VariableConflict::UseVariable,
                         _ => VariableConflict::UseColumn,
@@ -36,20 +36,20 @@ impl Cursor<'_> {
     }
 
     /// Parses the outermost block of a function body.
-    pub(super) fn body_block(&mut self) -> PgResult<Block> {
-        let label = self.block_label()?;
-        self.block(label)
+    pub(super) fn parse_outermost_block(&mut self) -> PgResult<Block> {
+        let label = self.parse_block_label()?;
+        self.parse_block(label)
     }
 
     /// Parses `<<label>>`, if one is next.
-    pub(super) fn block_label(&mut self) -> PgResult<Option<Ident>> {
+    pub(super) fn parse_block_label(&mut self) -> PgResult<Option<Ident>> {
         if !self.eat_operator("<<") {
             return Ok(None);
         }
-        let label = self.any_word()?;
+        let label = self.parse_any_word()?;
         match self.eat_operator(">>") {
             true => Ok(Some(label)),
-            false => self.unexpected(),
+            false => self.fail_unexpected(),
         }
     }
 
@@ -62,25 +62,25 @@ impl Cursor<'_> {
     }
 
     /// Parses a block after its label, up to but not including the semicolon.
-    pub(super) fn block(&mut self, label: Option<Ident>) -> PgResult<Block> {
-        self.nested(|c| {
-            let line = c.line_of(c.pos());
-            let declarations = c.declarations()?;
+    pub(super) fn parse_block(&mut self, label: Option<Ident>) -> PgResult<Block> {
+        self.with_nesting(|c| {
+            let line = c.line_number_at(c.pos());
+            let declarations = c.parse_declarations()?;
             c.expect("begin")?;
-            let body = c.statements()?;
-            let handlers = if c.eat("exception") { Some(c.handlers()?) } else { None };
+            let body = c.parse_plpgsql_statements()?;
+            let handlers = if c.eat("exception") { Some(c.parse_exception_handlers()?) } else { None };
             c.expect("end")?;
-            c.end_label(label.as_ref())?;
+            c.parse_end_label(label.as_ref())?;
             Ok(Block { label, line, declarations, body, handlers })
         })
     }
 
     /// Parses the optional label after END, which must match the opening label.
-    pub(super) fn end_label(&mut self, label: Option<&Ident>) -> PgResult<()> {
+    pub(super) fn parse_end_label(&mut self, label: Option<&Ident>) -> PgResult<()> {
         if matches!(self.peek(), Token::SemiColon | Token::EOF) {
             return Ok(());
         }
-        let end = self.any_word()?;
+        let end = self.parse_any_word()?;
         let wrong = |message: String| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(end.pos)));
         match label {
             None => wrong(format!("end label \"{}\" specified for unlabeled block", end.as_str())),
@@ -93,7 +93,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn declarations(&mut self) -> PgResult<Vec<Declaration>> {
+    fn parse_declarations(&mut self) -> PgResult<Vec<Declaration>> {
         let mut declarations: Vec<Declaration> = Vec::new();
         while self.eat("declare") {
             while !self.at("begin") && !self.at("declare") {
@@ -104,37 +104,37 @@ impl Cursor<'_> {
                 if let Token::Word(word) = self.peek()
                     && declarations.iter().any(|known| known.name.as_str() == word.value)
                 {
-                    return Err(self.error_near("duplicate declaration"));
+                    return Err(self.error_near_next_token("duplicate declaration"));
                 }
-                declarations.push(self.declaration()?);
+                declarations.push(self.parse_declaration()?);
             }
         }
         Ok(declarations)
     }
 
-    fn declaration(&mut self) -> PgResult<Declaration> {
-        let line = self.line_of(self.pos());
-        let name = self.any_word()?;
+    fn parse_declaration(&mut self) -> PgResult<Declaration> {
+        let line = self.line_number_at(self.pos());
+        let name = self.parse_any_word()?;
         if self.eat("alias") {
             self.expect("for")?;
-            let kind = DeclarationKind::Alias(self.variable()?);
+            let kind = DeclarationKind::Alias(self.parse_variable()?);
             self.expect_token(&Token::SemiColon)?;
             return Ok(Declaration { name, line, kind });
         }
         let no_scroll = self.at_seq(&["no", "scroll", "cursor"]);
         if no_scroll || self.at_seq(&["scroll", "cursor"]) || self.at("cursor") {
-            return self.cursor_declaration(name, line);
+            return self.parse_cursor_declaration(name, line);
         }
         let constant = self.eat("constant");
-        let data_type = self.declared_type()?;
-        let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
+        let data_type = self.parse_declared_type()?;
+        let collation = if self.eat("collate") { Some(self.parse_any_name()?) } else { None };
         let not_null = if self.at("not") { Some(self.pos()) } else { None };
         if not_null.is_some() {
             self.expect_seq(&["not", "null"])?;
         }
         let default =
             match self.eat_token(&Token::Assignment) || self.eat_token(&Token::Eq) || self.eat("default") {
-                true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
+                true => Some(self.read_expr_fragment(&[Terminator::Semicolon], ";")?),
                 false => None,
             };
         if let (Some(pos), None) = (not_null, &default) {
@@ -149,24 +149,24 @@ impl Cursor<'_> {
         Ok(Declaration { name, line, kind })
     }
 
-    fn cursor_declaration(&mut self, name: Ident, line: u32) -> PgResult<Declaration> {
-        let scroll = self.scroll_option()?;
+    fn parse_cursor_declaration(&mut self, name: Ident, line: u32) -> PgResult<Declaration> {
+        let scroll = self.parse_scroll_option()?;
         self.expect("cursor")?;
         let mut parameters = Vec::new();
         if self.eat_token(&Token::LParen) {
-            parameters = self.comma_list(|c| Ok((c.any_word()?, c.declared_type()?)))?;
+            parameters = self.parse_comma_list(|c| Ok((c.parse_any_word()?, c.parse_declared_type()?)))?;
             self.expect_rparen()?;
         }
         if !self.eat("is") {
             self.expect("for")?;
         }
-        let query = self.sql_fragment(&[Terminator::Semicolon], ";")?;
+        let query = self.read_sql_fragment(&[Terminator::Semicolon], ";")?;
         self.expect_token(&Token::SemiColon)?;
         Ok(Declaration { name, line, kind: DeclarationKind::Cursor { scroll, parameters, query } })
     }
 
     /// Parses SCROLL (true) or NO SCROLL (false), if present.
-    pub(super) fn scroll_option(&mut self) -> PgResult<Option<bool>> {
+    pub(super) fn parse_scroll_option(&mut self) -> PgResult<Option<bool>> {
         if self.eat("no") {
             self.expect("scroll")?;
             return Ok(Some(false));
@@ -174,24 +174,24 @@ impl Cursor<'_> {
         Ok(self.eat("scroll").then_some(true))
     }
 
-    fn declared_type(&mut self) -> PgResult<DeclaredType> {
+    fn parse_declared_type(&mut self) -> PgResult<DeclaredType> {
         if matches!(self.peek(), Token::SemiColon | Token::Assignment | Token::Eq | Token::EOF) {
-            return Err(self.error_near("missing data type declaration"));
+            return Err(self.error_near_next_token("missing data type declaration"));
         }
         let mut words = 1;
         while *self.peek_nth(words) == Token::Period && matches!(self.peek_nth(words + 1), Token::Word(_)) {
             words += 2;
         }
         if *self.peek_nth(words) != Token::Mod {
-            return self.type_name().map(DeclaredType::Named);
+            return self.parse_type_name().map(DeclaredType::Named);
         }
         let of_row = self.at_nth(words + 1, "rowtype");
         if !of_row && !self.at_nth(words + 1, "type") {
-            return self.unexpected_nth(words);
+            return self.fail_unexpected_nth(words);
         }
-        let mut parts = vec![self.any_word()?];
+        let mut parts = vec![self.parse_any_word()?];
         while self.eat_token(&Token::Period) {
-            parts.push(self.any_word()?);
+            parts.push(self.parse_any_word()?);
         }
         self.advance();
         self.advance();
@@ -202,23 +202,23 @@ impl Cursor<'_> {
         }
         while self.eat_token(&Token::LBracket) {
             if *self.peek() != Token::RBracket {
-                self.integer()?;
+                self.parse_integer()?;
             }
             self.expect_token(&Token::RBracket)?;
         }
         Ok(DeclaredType::ArrayOf(Box::new(named)))
     }
 
-    fn handlers(&mut self) -> PgResult<Vec<Handler>> {
+    fn parse_exception_handlers(&mut self) -> PgResult<Vec<Handler>> {
         let mut handlers = Vec::new();
         loop {
             self.expect("when")?;
-            let mut conditions = vec![self.condition()?];
+            let mut conditions = vec![self.parse_error_condition()?];
             while self.eat("or") {
-                conditions.push(self.condition()?);
+                conditions.push(self.parse_error_condition()?);
             }
             self.expect("then")?;
-            handlers.push(Handler { conditions, body: self.statements()? });
+            handlers.push(Handler { conditions, body: self.parse_plpgsql_statements()? });
             if !self.at("when") {
                 return Ok(handlers);
             }
@@ -226,14 +226,14 @@ impl Cursor<'_> {
     }
 
     /// Parses an error condition: a condition name, or SQLSTATE followed by a code.
-    pub(super) fn condition(&mut self) -> PgResult<Condition> {
+    pub(super) fn parse_error_condition(&mut self) -> PgResult<Condition> {
         if !self.eat("sqlstate") {
-            return self.any_word().map(Condition::Name);
+            return self.parse_any_word().map(Condition::Name);
         }
-        let state = self.string()?;
+        let state = self.parse_string()?;
         if state.len() != 5 || !state.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase()) {
             self.step_back();
-            return Err(self.error_near("invalid SQLSTATE code"));
+            return Err(self.error_near_next_token("invalid SQLSTATE code"));
         }
         Ok(Condition::Code(state))
     }

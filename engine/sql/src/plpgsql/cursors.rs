@@ -8,19 +8,19 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses a cursor's parenthesized arguments, if present.
-    pub(super) fn cursor_arguments(&mut self) -> PgResult<Option<Vec<Argument>>> {
+    pub(super) fn parse_cursor_arguments(&mut self) -> PgResult<Option<Vec<Argument>>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(None);
         }
-        let arguments = self.comma_list(|c| {
+        let arguments = self.parse_comma_list(|c| {
             let named = matches!(c.peek_nth(1), Token::Assignment | Token::RArrow);
-            let name = if named { Some(c.any_word()?) } else { None };
+            let name = if named { Some(c.parse_any_word()?) } else { None };
             if named {
                 c.advance();
             }
             Ok(Argument {
                 name,
-                value: c.fragment(&[Terminator::Comma, Terminator::Rparen], ",\" or \")")?,
+                value: c.read_expr_fragment(&[Terminator::Comma, Terminator::Rparen], ",\" or \")")?,
                 end: c.pos(),
             })
         })?;
@@ -28,34 +28,34 @@ impl Cursor<'_> {
         Ok(Some(arguments))
     }
 
-    pub(super) fn open_statement(&mut self) -> PgResult<StatementKind> {
+    pub(super) fn parse_open_statement(&mut self) -> PgResult<StatementKind> {
         self.expect("open")?;
-        let cursor = self.variable()?;
-        let scroll = self.scroll_option()?;
+        let cursor = self.parse_variable()?;
+        let scroll = self.parse_scroll_option()?;
         let source = if self.eat("for") {
             if self.eat("execute") {
-                let query =
-                    self.fragment(&[Terminator::Word("using"), Terminator::Semicolon], "USING or ;")?;
-                OpenSource::Execute { scroll, query, using: self.using_clause()? }
+                let query = self
+                    .read_expr_fragment(&[Terminator::Word("using"), Terminator::Semicolon], "USING or ;")?;
+                OpenSource::Execute { scroll, query, using: self.parse_using_clause()? }
             } else {
-                OpenSource::Query { scroll, query: self.sql_fragment(&[Terminator::Semicolon], ";")? }
+                OpenSource::Query { scroll, query: self.read_sql_fragment(&[Terminator::Semicolon], ";")? }
             }
         } else if scroll.is_some() {
-            return self.unexpected();
+            return self.fail_unexpected();
         } else {
-            OpenSource::Declared { arguments: self.cursor_arguments()? }
+            OpenSource::Declared { arguments: self.parse_cursor_arguments()? }
         };
         Ok(StatementKind::Open { cursor, source })
     }
 
-    pub(super) fn fetch_statement(&mut self) -> PgResult<StatementKind> {
-        let is_move = self.expect_one(&["fetch", "move"])? == "move";
-        let direction = self.cursor_direction()?;
-        let cursor = self.variable()?;
+    pub(super) fn parse_fetch_statement(&mut self) -> PgResult<StatementKind> {
+        let is_move = self.expect_one_of(&["fetch", "move"])? == "move";
+        let direction = self.parse_cursor_direction()?;
+        let cursor = self.parse_variable()?;
         let mut into = Vec::new();
         if !is_move {
             self.expect("into")?;
-            into = self.targets()?;
+            into = self.parse_target_variables()?;
             if let Direction::All
             | Direction::BackwardAll
             | Direction::ForwardBy(_)
@@ -69,13 +69,13 @@ impl Cursor<'_> {
     }
 
     /// Parses the direction of FETCH or MOVE, stopping before the cursor name.
-    fn cursor_direction(&mut self) -> PgResult<Direction> {
+    fn parse_cursor_direction(&mut self) -> PgResult<Direction> {
         let ends = [Terminator::Word("from"), Terminator::Word("in")];
         let single = matches!(self.peek_nth(1), Token::SemiColon) || self.at_nth(1, "into");
         if single || *self.peek_nth(1) == Token::Period {
             return Ok(Direction::Forward(1));
         }
-        let direction = match self.word() {
+        let direction = match self.peek_word() {
             Some("next") => Direction::Forward(1),
             Some("prior") => Direction::Forward(-1),
             Some("first") => Direction::First,
@@ -100,7 +100,7 @@ impl Cursor<'_> {
                     }
                     if self.at("all") {
                         self.advance();
-                        self.expect_one(&["from", "in"])?;
+                        self.expect_one_of(&["from", "in"])?;
                         let forward = word == "forward";
                         return Ok(if forward { Direction::All } else { Direction::BackwardAll });
                     }
@@ -112,7 +112,7 @@ impl Cursor<'_> {
                         return Ok(direction);
                     }
                 }
-                let count = self.fragment(&ends, "FROM or IN")?;
+                let count = self.read_expr_fragment(&ends, "FROM or IN")?;
                 self.advance();
                 return Ok(match word.as_str() {
                     "absolute" => Direction::Absolute(count),
@@ -122,7 +122,7 @@ impl Cursor<'_> {
                 });
             }
             _ => {
-                let count = self.fragment(&ends, "FROM or IN")?;
+                let count = self.read_expr_fragment(&ends, "FROM or IN")?;
                 self.advance();
                 return Ok(Direction::ForwardBy(count));
             }

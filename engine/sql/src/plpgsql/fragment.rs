@@ -3,7 +3,7 @@
 
 use super::tree::{Fragment, VariableRef};
 use crate::cursor::Cursor;
-use crate::lexer::{bare_word, byte_range, lex, lex_for_parser, synthetic_token};
+use crate::lexer::{byte_range, lex, lex_for_parser, synthetic_token, unquoted_word};
 use crate::tree::{Ident, Statement};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, Word};
@@ -16,11 +16,11 @@ pub fn parse_as_select(text: &str, from: usize) -> PgResult<Statement> {
     let mut lexed = lex_for_parser(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
     lexed.tokens.insert(0, synthetic_token(from, crate::lexer::word_token("select".into(), None)));
-    let hints = std::mem::take(&mut lexed.hints);
+    let hints = std::mem::take(&mut lexed.hint_ranges);
     let mut cursor = Cursor::from_lexed(text, lexed);
-    let mut statement = cursor.statement()?;
+    let mut statement = cursor.parse_statement()?;
     if !hints.is_empty() {
-        crate::hint_comment::attach(std::slice::from_mut(&mut statement), text, from, &hints);
+        crate::hint_comment::attach_to_statements(std::slice::from_mut(&mut statement), text, from, &hints);
     }
     cursor.expect_end().map(|()| statement)
 }
@@ -59,7 +59,7 @@ impl Terminator {
             Terminator::Semicolon => *token == Token::SemiColon,
             Terminator::Comma => *token == Token::Comma,
             Terminator::DotDot => matches!(token, Token::CustomBinaryOperator(op) if op == ".."),
-            Terminator::Word(word) => bare_word(token) == Some(word),
+            Terminator::Word(word) => unquoted_word(token) == Some(word),
             Terminator::Rparen => *token == Token::RParen,
             Terminator::Rbracket => *token == Token::RBracket,
             Terminator::Colon => *token == Token::Colon,
@@ -70,19 +70,19 @@ impl Terminator {
 impl Cursor<'_> {
     /// Reads an expression fragment up to one of `ends`, which is not consumed. `expected` names the terminators for
     /// error messages.
-    pub(super) fn fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
+    pub(super) fn read_expr_fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
         self.read_fragment(ends, expected, "expression")
     }
 
     /// Reads a statement fragment up to one of `ends`, which is not consumed.
-    pub(super) fn sql_fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
+    pub(super) fn read_sql_fragment(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Fragment> {
         self.read_fragment(ends, expected, "statement")
     }
 
     /// Reads the fragment after PERFORM, including any leading hint comment.
-    pub(super) fn perform_fragment(&mut self) -> PgResult<Fragment> {
+    pub(super) fn read_perform_fragment(&mut self) -> PgResult<Fragment> {
         let start = self.last_token_end();
-        let fragment = self.sql_fragment(&[Terminator::Semicolon], ";")?;
+        let fragment = self.read_sql_fragment(&[Terminator::Semicolon], ";")?;
         let before = self.text[start..fragment.pos].trim_start();
         Ok(if before.starts_with("/*+") {
             self.fragment_from_range(fragment.pos - before.len(), self.last_token_end())
@@ -101,12 +101,12 @@ impl Cursor<'_> {
             match self.peek() {
                 Token::LParen | Token::LBracket => depth += 1,
                 Token::RParen | Token::RBracket if depth == 0 => {
-                    return Err(self.error_near("mismatched parentheses"));
+                    return Err(self.error_near_next_token("mismatched parentheses"));
                 }
                 Token::RParen | Token::RBracket => depth -= 1,
                 Token::SemiColon | Token::EOF => {
                     if depth > 0 {
-                        return Err(self.error_near("mismatched parentheses"));
+                        return Err(self.error_near_next_token("mismatched parentheses"));
                     }
                     if self.at_end() {
                         // Report a pending lexical error first.
@@ -121,7 +121,7 @@ impl Cursor<'_> {
         }
         if self.pos() == start {
             let missing = if what == "expression" { "missing expression" } else { "missing SQL statement" };
-            return Err(self.error_near(missing));
+            return Err(self.error_near_next_token(missing));
         }
         Ok(self.fragment_from_range(start, self.last_token_end()))
     }
@@ -132,34 +132,38 @@ impl Cursor<'_> {
     }
 
     /// Reads comma-separated expression fragments up to one of `ends`.
-    pub(super) fn fragments(&mut self, ends: &[Terminator], expected: &str) -> PgResult<Vec<Fragment>> {
+    pub(super) fn read_expr_fragments(
+        &mut self,
+        ends: &[Terminator],
+        expected: &str,
+    ) -> PgResult<Vec<Fragment>> {
         let each = [&[Terminator::Comma], ends].concat();
-        let mut found = vec![self.fragment(&each, expected)?];
+        let mut found = vec![self.read_expr_fragment(&each, expected)?];
         while self.eat_token(&Token::Comma) {
-            found.push(self.fragment(&each, expected)?);
+            found.push(self.read_expr_fragment(&each, expected)?);
         }
         Ok(found)
     }
 
     /// Parses a variable reference: a parameter or a dotted name.
-    pub(super) fn variable(&mut self) -> PgResult<VariableRef> {
+    pub(super) fn parse_variable(&mut self) -> PgResult<VariableRef> {
         if let Token::Placeholder(name) = self.peek() {
             let part = Ident { name: name.as_str().into(), pos: self.pos() };
             self.advance();
             return Ok(VariableRef { parts: vec![part] });
         }
-        let mut parts = vec![self.any_word()?];
+        let mut parts = vec![self.parse_any_word()?];
         while *self.peek() == Token::Period {
             self.advance();
-            parts.push(self.any_word()?);
+            parts.push(self.parse_any_word()?);
         }
         Ok(VariableRef { parts })
     }
 
     /// Parses any word, even a reserved SQL keyword.
-    pub(super) fn any_word(&mut self) -> PgResult<Ident> {
+    pub(super) fn parse_any_word(&mut self) -> PgResult<Ident> {
         let pos = self.pos();
-        let Token::Word(Word { value, .. }) = self.peek() else { return self.unexpected() };
+        let Token::Word(Word { value, .. }) = self.peek() else { return self.fail_unexpected() };
         let name = value.as_str().into();
         self.advance();
         Ok(Ident { name, pos })

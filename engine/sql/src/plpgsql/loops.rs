@@ -8,59 +8,61 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn loop_statement(&mut self, label: Option<Ident>) -> PgResult<StatementKind> {
+    pub(super) fn parse_loop_statement(&mut self, label: Option<Ident>) -> PgResult<StatementKind> {
         use StatementKind as K;
-        match self.expect_one(&["loop", "while", "for", "foreach"])? {
+        match self.expect_one_of(&["loop", "while", "for", "foreach"])? {
             "loop" => {
                 self.step_back();
-                let body = self.loop_body(label.as_ref())?;
+                let body = self.parse_loop_body(label.as_ref())?;
                 Ok(K::Loop { label, body })
             }
             "while" => {
-                let condition = self.fragment(&[Terminator::Word("loop")], "LOOP")?;
-                let body = self.loop_body(label.as_ref())?;
+                let condition = self.read_expr_fragment(&[Terminator::Word("loop")], "LOOP")?;
+                let body = self.parse_loop_body(label.as_ref())?;
                 Ok(K::While { label, condition, body })
             }
             "for" => {
-                let targets = self.targets()?;
+                let targets = self.parse_target_variables()?;
                 self.expect("in")?;
-                let source = self.for_loop_source(&targets)?;
-                let body = self.loop_body(label.as_ref())?;
+                let source = self.parse_for_loop_source(&targets)?;
+                let body = self.parse_loop_body(label.as_ref())?;
                 Ok(K::For { label, targets, source, body })
             }
             _ => {
-                let targets = self.targets()?;
-                let slice = if self.eat("slice") { self.integer()? } else { 0 };
+                let targets = self.parse_target_variables()?;
+                let slice = if self.eat("slice") { self.parse_integer()? } else { 0 };
                 self.expect_seq(&["in", "array"])?;
-                let array = self.fragment(&[Terminator::Word("loop")], "LOOP")?;
-                let body = self.loop_body(label.as_ref())?;
+                let array = self.read_expr_fragment(&[Terminator::Word("loop")], "LOOP")?;
+                let body = self.parse_loop_body(label.as_ref())?;
                 Ok(K::Foreach { label, targets, slice, array, body })
             }
         }
     }
 
     /// Parses `LOOP ... END LOOP [label]`.
-    fn loop_body(&mut self, label: Option<&Ident>) -> PgResult<Vec<Statement>> {
+    fn parse_loop_body(&mut self, label: Option<&Ident>) -> PgResult<Vec<Statement>> {
         self.expect("loop")?;
-        let body = self.statements()?;
+        let body = self.parse_plpgsql_statements()?;
         self.expect_seq(&["end", "loop"])?;
-        self.end_label(label)?;
+        self.parse_end_label(label)?;
         Ok(body)
     }
 
     /// Parses what a FOR loop iterates over, between IN and LOOP.
-    fn for_loop_source(&mut self, targets: &[VariableRef]) -> PgResult<LoopSource> {
+    fn parse_for_loop_source(&mut self, targets: &[VariableRef]) -> PgResult<LoopSource> {
         if self.eat("execute") {
-            let query =
-                self.fragment(&[Terminator::Word("using"), Terminator::Word("loop")], "LOOP or USING")?;
-            return Ok(LoopSource::Execute { query, using: self.using_clause()? });
+            let query = self.read_expr_fragment(
+                &[Terminator::Word("using"), Terminator::Word("loop")],
+                "LOOP or USING",
+            )?;
+            return Ok(LoopSource::Execute { query, using: self.parse_using_clause()? });
         }
-        if let Some(cursor) = self.for_loop_cursor()? {
+        if let Some(cursor) = self.parse_for_loop_cursor()? {
             return Ok(cursor);
         }
         let reverse_at = self.pos();
         let reverse = self.eat("reverse");
-        let first = self.sql_fragment(&[Terminator::DotDot, Terminator::Word("loop")], "LOOP")?;
+        let first = self.read_sql_fragment(&[Terminator::DotDot, Terminator::Word("loop")], "LOOP")?;
         if self.at("loop") {
             if reverse {
                 let message = "cannot specify REVERSE in query FOR loop";
@@ -69,9 +71,9 @@ impl Cursor<'_> {
             return Ok(LoopSource::Query(first));
         }
         self.advance();
-        let to = self.fragment(&[Terminator::Word("by"), Terminator::Word("loop")], "LOOP")?;
+        let to = self.read_expr_fragment(&[Terminator::Word("by"), Terminator::Word("loop")], "LOOP")?;
         let by = match self.eat("by") {
-            true => Some(self.fragment(&[Terminator::Word("loop")], "LOOP")?),
+            true => Some(self.read_expr_fragment(&[Terminator::Word("loop")], "LOOP")?),
             false => None,
         };
         if let Some(second) = targets.get(1) {
@@ -83,7 +85,7 @@ impl Cursor<'_> {
 
     /// Parses the `cursor` or `cursor(arguments)` of a FOR loop over a cursor, if that form followed by LOOP is next.
     /// It cannot be mistaken for a query.
-    fn for_loop_cursor(&mut self) -> PgResult<Option<LoopSource>> {
+    fn parse_for_loop_cursor(&mut self) -> PgResult<Option<LoopSource>> {
         let mut next = 1;
         if !matches!(self.peek(), Token::Word(_)) || self.at_any(&["select", "values", "with", "table"]) {
             return Ok(None);
@@ -109,7 +111,7 @@ impl Cursor<'_> {
         if !self.at_nth(next, "loop") {
             return Ok(None);
         }
-        let cursor = self.variable()?;
-        Ok(Some(LoopSource::Cursor { cursor, arguments: self.cursor_arguments()? }))
+        let cursor = self.parse_variable()?;
+        Ok(Some(LoopSource::Cursor { cursor, arguments: self.parse_cursor_arguments()? }))
     }
 }

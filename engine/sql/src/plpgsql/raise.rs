@@ -7,13 +7,13 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn raise_statement(&mut self) -> PgResult<StatementKind> {
+    pub(super) fn parse_raise_statement(&mut self) -> PgResult<StatementKind> {
         self.expect("raise")?;
         let mut raise = Raise::default();
         if *self.peek() == Token::SemiColon {
             return Ok(StatementKind::Raise(raise));
         }
-        raise.level = match self.word() {
+        raise.level = match self.peek_word() {
             Some("exception") => Some(RaiseLevel::Exception),
             Some("warning") => Some(RaiseLevel::Warning),
             Some("notice") => Some(RaiseLevel::Notice),
@@ -27,21 +27,21 @@ impl Cursor<'_> {
         }
         let ends = [Terminator::Semicolon, Terminator::Word("using")];
         if self.peek_string().is_some() {
-            let message = self.string()?;
+            let message = self.parse_string()?;
             while self.eat_token(&Token::Comma) {
-                raise
-                    .arguments
-                    .push(self.fragment(&[&[Terminator::Comma], &ends[..]].concat(), ", or ; or USING")?);
+                raise.arguments.push(
+                    self.read_expr_fragment(&[&[Terminator::Comma], &ends[..]].concat(), ", or ; or USING")?,
+                );
             }
             check_placeholders(&message, raise.arguments.len())?;
             raise.message = Some(message);
         } else if !self.at("using") && *self.peek() != Token::SemiColon {
-            raise.condition = Some(self.condition()?);
+            raise.condition = Some(self.parse_error_condition()?);
         }
         if self.eat("using") {
             loop {
                 let pos = self.pos();
-                let Some(option) = self.word().and_then(raise_option) else {
+                let Some(option) = self.peek_word().and_then(lookup_raise_option) else {
                     let message = "unrecognized RAISE statement option";
                     return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));
                 };
@@ -49,7 +49,7 @@ impl Cursor<'_> {
                 if !self.eat_token(&Token::Assignment) {
                     self.expect_token(&Token::Eq)?;
                 }
-                let value = self.fragment(&[Terminator::Comma, Terminator::Semicolon], ", or ;")?;
+                let value = self.read_expr_fragment(&[Terminator::Comma, Terminator::Semicolon], ", or ;")?;
                 raise.options.push((option, value));
                 if !self.eat_token(&Token::Comma) {
                     break;
@@ -57,7 +57,7 @@ impl Cursor<'_> {
             }
         }
         if *self.peek() != Token::SemiColon {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         Ok(StatementKind::Raise(raise))
     }
@@ -77,7 +77,7 @@ fn check_placeholders(message: &str, arguments: usize) -> PgResult<()> {
     }
 }
 
-fn raise_option(word: &str) -> Option<RaiseOption> {
+fn lookup_raise_option(word: &str) -> Option<RaiseOption> {
     Some(match word {
         "errcode" => RaiseOption::Errcode,
         "message" => RaiseOption::Message,

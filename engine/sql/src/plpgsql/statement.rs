@@ -12,14 +12,14 @@ const STATEMENT_LIST_TERMINATORS: [&str; 6] = ["end", "else", "elsif", "elseif",
 
 impl Cursor<'_> {
     /// Parses statements up to a keyword that ends the list, such as END or ELSE.
-    pub(super) fn statements(&mut self) -> PgResult<Vec<Statement>> {
+    pub(super) fn parse_plpgsql_statements(&mut self) -> PgResult<Vec<Statement>> {
         let mut statements = Vec::new();
         while !self.at_any(&STATEMENT_LIST_TERMINATORS) || self.at_assignment() {
             if self.at_end() {
                 self.expect_end()?;
-                return self.unexpected();
+                return self.fail_unexpected();
             }
-            statements.push(self.plpgsql_statement()?);
+            statements.push(self.parse_plpgsql_statement()?);
             self.expect_token(&Token::SemiColon)?;
         }
         Ok(statements)
@@ -31,84 +31,91 @@ impl Cursor<'_> {
             && matches!(self.peek_nth(1), Token::Assignment | Token::Eq | Token::LBracket | Token::Period)
     }
 
-    fn plpgsql_statement(&mut self) -> PgResult<Statement> {
+    fn parse_plpgsql_statement(&mut self) -> PgResult<Statement> {
         let pos = self.pos();
-        let line = self.line_of(pos);
-        let kind =
-            if self.at_assignment() { self.variable_assignment()? } else { self.plpgsql_statement_kind()? };
+        let line = self.line_number_at(pos);
+        let kind = if self.at_assignment() {
+            self.parse_variable_assignment()?
+        } else {
+            self.parse_plpgsql_statement_kind()?
+        };
         Ok(Statement { line, pos, kind })
     }
 
-    fn plpgsql_statement_kind(&mut self) -> PgResult<StatementKind> {
+    fn parse_plpgsql_statement_kind(&mut self) -> PgResult<StatementKind> {
         use StatementKind as K;
-        if let Some(label) = self.block_label()? {
-            return self.block_or_loop(Some(label));
+        if let Some(label) = self.parse_block_label()? {
+            return self.parse_block_or_loop(Some(label));
         }
-        let Some(word) = self.word() else { return self.sql_statement() };
+        let Some(word) = self.peek_word() else { return self.parse_sql_statement() };
         match word {
-            "declare" | "begin" | "loop" | "while" | "for" | "foreach" => return self.block_or_loop(None),
-            "if" => return self.if_statement(),
-            "case" => return self.case_statement(),
-            "exit" | "continue" => return self.exit_statement(),
-            "return" => return self.return_statement(),
-            "raise" => return self.raise_statement(),
-            "execute" => return self.dynamic_statement(),
-            "get" => return self.get_diagnostics(),
-            "open" => return self.open_statement(),
-            "fetch" | "move" => return self.fetch_statement(),
+            "declare" | "begin" | "loop" | "while" | "for" | "foreach" => {
+                return self.parse_block_or_loop(None);
+            }
+            "if" => return self.parse_if_statement(),
+            "case" => return self.parse_case_statement(),
+            "exit" | "continue" => return self.parse_exit_statement(),
+            "return" => return self.parse_return_statement(),
+            "raise" => return self.parse_raise_statement(),
+            "execute" => return self.parse_dynamic_statement(),
+            "get" => return self.parse_get_diagnostics(),
+            "open" => return self.parse_open_statement(),
+            "fetch" | "move" => return self.parse_fetch_statement(),
             "close" => {
                 self.advance();
-                return self.variable().map(K::Close);
+                return self.parse_variable().map(K::Close);
             }
-            "commit" | "rollback" => return self.transaction_end(),
+            "commit" | "rollback" => return self.parse_commit_or_rollback(),
             _ => {}
         }
         if self.eat("null") {
             return Ok(K::Null);
         }
         if self.eat("perform") {
-            return self.perform_fragment().map(K::Perform);
+            return self.read_perform_fragment().map(K::Perform);
         }
         if self.eat("assert") {
-            let condition = self.fragment(&[Terminator::Comma, Terminator::Semicolon], ";")?;
+            let condition = self.read_expr_fragment(&[Terminator::Comma, Terminator::Semicolon], ";")?;
             let message = match self.eat_token(&Token::Comma) {
-                true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
+                true => Some(self.read_expr_fragment(&[Terminator::Semicolon], ";")?),
                 false => None,
             };
             return Ok(K::Assert { condition, message });
         }
-        self.sql_statement()
+        self.parse_sql_statement()
     }
 
     /// Parses a block or loop after its optional label.
-    fn block_or_loop(&mut self, label: Option<crate::tree::Ident>) -> PgResult<StatementKind> {
-        match self.word() {
-            Some("loop" | "while" | "for" | "foreach") => self.nested(|c| c.loop_statement(label)),
-            _ => self.block(label).map(StatementKind::Block),
+    fn parse_block_or_loop(&mut self, label: Option<crate::tree::Ident>) -> PgResult<StatementKind> {
+        match self.peek_word() {
+            Some("loop" | "while" | "for" | "foreach") => {
+                self.with_nesting(|c| c.parse_loop_statement(label))
+            }
+            _ => self.parse_block(label).map(StatementKind::Block),
         }
     }
 
     /// Parses an assignment: `target := value` or `target = value`.
-    fn variable_assignment(&mut self) -> PgResult<StatementKind> {
+    fn parse_variable_assignment(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         let mut path = Vec::new();
         let variable = match self.peek() {
-            Token::Placeholder(_) => self.variable()?,
-            _ => VariableRef { parts: vec![self.any_word()?] },
+            Token::Placeholder(_) => self.parse_variable()?,
+            _ => VariableRef { parts: vec![self.parse_any_word()?] },
         };
         loop {
             if self.eat_token(&Token::Period) {
-                path.push(TargetStep::Field(self.any_word()?));
+                path.push(TargetStep::Field(self.parse_any_word()?));
             } else if self.eat_token(&Token::LBracket) {
-                path.push(self.target_subscript()?);
+                path.push(self.parse_target_subscript()?);
             } else {
                 break;
             }
         }
         if !self.eat_token(&Token::Assignment) && !self.eat_token(&Token::Eq) {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
-        let value = self.fragment(&[Terminator::Semicolon], ";")?;
+        let value = self.read_expr_fragment(&[Terminator::Semicolon], ";")?;
         let statement = self.fragment_from_range(start, value.pos + value.text.len());
         Ok(StatementKind::Assign {
             target: Target { variable, path },
@@ -118,83 +125,83 @@ impl Cursor<'_> {
     }
 
     /// Parses a subscript after its opening bracket: `upper]` or `lower:upper]`.
-    fn target_subscript(&mut self) -> PgResult<TargetStep> {
+    fn parse_target_subscript(&mut self) -> PgResult<TargetStep> {
         let bound = |c: &mut Self| match c.peek() {
             Token::Colon | Token::RBracket => Ok(None),
-            _ => c.fragment(&[Terminator::Colon, Terminator::Rbracket], "]").map(Some),
+            _ => c.read_expr_fragment(&[Terminator::Colon, Terminator::Rbracket], "]").map(Some),
         };
         let first = bound(self)?;
         let step = match self.eat_token(&Token::Colon) {
             true => TargetStep::Subscript { slice: true, lower: first, upper: bound(self)? },
-            false if first.is_none() => return self.unexpected(),
+            false if first.is_none() => return self.fail_unexpected(),
             false => TargetStep::Subscript { slice: false, lower: None, upper: first },
         };
         self.expect_token(&Token::RBracket)?;
         Ok(step)
     }
 
-    fn if_statement(&mut self) -> PgResult<StatementKind> {
-        self.nested(|c| {
+    fn parse_if_statement(&mut self) -> PgResult<StatementKind> {
+        self.with_nesting(|c| {
             let mut branches = Vec::new();
             let mut otherwise = Vec::new();
             while c.eat("if") || c.eat("elsif") || c.eat("elseif") {
-                let condition = c.fragment(&[Terminator::Word("then")], "THEN")?;
+                let condition = c.read_expr_fragment(&[Terminator::Word("then")], "THEN")?;
                 c.expect("then")?;
-                branches.push(Branch { condition, body: c.statements()? });
+                branches.push(Branch { condition, body: c.parse_plpgsql_statements()? });
                 if !c.at_any(&["elsif", "elseif"]) {
                     break;
                 }
             }
             if c.eat("else") {
-                otherwise = c.statements()?;
+                otherwise = c.parse_plpgsql_statements()?;
             }
             c.expect_seq(&["end", "if"])?;
             Ok(StatementKind::If { branches, otherwise })
         })
     }
 
-    fn case_statement(&mut self) -> PgResult<StatementKind> {
-        self.nested(|c| {
+    fn parse_case_statement(&mut self) -> PgResult<StatementKind> {
+        self.with_nesting(|c| {
             c.expect("case")?;
             let subject = match c.at("when") {
                 true => None,
-                false => Some(c.fragment(&[Terminator::Word("when")], "WHEN")?),
+                false => Some(c.read_expr_fragment(&[Terminator::Word("when")], "WHEN")?),
             };
             let mut branches = Vec::new();
             while c.eat("when") {
-                let condition = c.fragment(&[Terminator::Word("then")], "THEN")?;
+                let condition = c.read_expr_fragment(&[Terminator::Word("then")], "THEN")?;
                 c.expect("then")?;
-                branches.push(Branch { condition, body: c.statements()? });
+                branches.push(Branch { condition, body: c.parse_plpgsql_statements()? });
             }
             if branches.is_empty() {
-                return c.unexpected();
+                return c.fail_unexpected();
             }
-            let otherwise = if c.eat("else") { Some(c.statements()?) } else { None };
+            let otherwise = if c.eat("else") { Some(c.parse_plpgsql_statements()?) } else { None };
             c.expect_seq(&["end", "case"])?;
             Ok(StatementKind::Case { subject, branches, otherwise })
         })
     }
 
-    fn exit_statement(&mut self) -> PgResult<StatementKind> {
-        let is_continue = self.expect_one(&["exit", "continue"])? == "continue";
+    fn parse_exit_statement(&mut self) -> PgResult<StatementKind> {
+        let is_continue = self.expect_one_of(&["exit", "continue"])? == "continue";
         let label = match self.peek() {
             Token::SemiColon => None,
             _ if self.at("when") => None,
-            _ => Some(self.any_word()?),
+            _ => Some(self.parse_any_word()?),
         };
         let condition = match self.eat("when") {
-            true => Some(self.fragment(&[Terminator::Semicolon], ";")?),
+            true => Some(self.read_expr_fragment(&[Terminator::Semicolon], ";")?),
             false => None,
         };
         Ok(StatementKind::Exit { is_continue, label, condition })
     }
 
-    fn return_statement(&mut self) -> PgResult<StatementKind> {
+    fn parse_return_statement(&mut self) -> PgResult<StatementKind> {
         use StatementKind as K;
         self.expect("return")?;
         let value = |c: &mut Self| match c.peek() {
             Token::SemiColon => Ok(None),
-            _ => c.fragment(&[Terminator::Semicolon], ";").map(Some),
+            _ => c.read_expr_fragment(&[Terminator::Semicolon], ";").map(Some),
         };
         if self.eat("next") {
             return value(self).map(K::ReturnNext);
@@ -203,39 +210,41 @@ impl Cursor<'_> {
             return value(self).map(K::Return);
         }
         if !self.eat("execute") {
-            return self.sql_fragment(&[Terminator::Semicolon], ";").map(K::ReturnQuery);
+            return self.read_sql_fragment(&[Terminator::Semicolon], ";").map(K::ReturnQuery);
         }
-        let query = self.fragment(&[Terminator::Word("using"), Terminator::Semicolon], ";")?;
-        Ok(K::ReturnQueryExecute { query, using: self.using_clause()? })
+        let query = self.read_expr_fragment(&[Terminator::Word("using"), Terminator::Semicolon], ";")?;
+        Ok(K::ReturnQueryExecute { query, using: self.parse_using_clause()? })
     }
 
     /// Parses USING and its values, if present.
-    pub(super) fn using_clause(&mut self) -> PgResult<Vec<Fragment>> {
+    pub(super) fn parse_using_clause(&mut self) -> PgResult<Vec<Fragment>> {
         match self.eat("using") {
-            true => self.fragments(&[Terminator::Semicolon, Terminator::Word("loop")], ";"),
+            true => self.read_expr_fragments(&[Terminator::Semicolon, Terminator::Word("loop")], ";"),
             false => Ok(Vec::new()),
         }
     }
 
-    fn dynamic_statement(&mut self) -> PgResult<StatementKind> {
+    fn parse_dynamic_statement(&mut self) -> PgResult<StatementKind> {
         self.expect("execute")?;
         let ends = [Terminator::Word("into"), Terminator::Word("using"), Terminator::Semicolon];
-        let query = self.fragment(&ends, "INTO or USING or ;")?;
+        let query = self.read_expr_fragment(&ends, "INTO or USING or ;")?;
         let (mut into, mut using) = (None, Vec::new());
         loop {
             if self.at("into") {
                 if into.is_some() {
-                    return self.unexpected();
+                    return self.fail_unexpected();
                 }
                 self.advance();
                 into = Some(self.parse_into_clause()?);
             } else if self.at("using") {
                 if !using.is_empty() {
-                    return self.unexpected();
+                    return self.fail_unexpected();
                 }
                 self.advance();
-                using =
-                    self.fragments(&[Terminator::Word("into"), Terminator::Semicolon], ", or ; or INTO")?;
+                using = self.read_expr_fragments(
+                    &[Terminator::Word("into"), Terminator::Semicolon],
+                    ", or ; or INTO",
+                )?;
             } else {
                 return Ok(StatementKind::Execute { query, into, using });
             }
@@ -248,23 +257,23 @@ impl Cursor<'_> {
         if strict {
             self.advance();
         }
-        Ok(IntoClause { strict, targets: self.targets()? })
+        Ok(IntoClause { strict, targets: self.parse_target_variables()? })
     }
 
     /// Parses a comma-separated list of target variables.
-    pub(super) fn targets(&mut self) -> PgResult<Vec<VariableRef>> {
+    pub(super) fn parse_target_variables(&mut self) -> PgResult<Vec<VariableRef>> {
         if !matches!(self.peek(), Token::Word(_) | Token::Placeholder(_)) {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
-        self.comma_list(Self::variable)
+        self.parse_comma_list(Self::parse_variable)
     }
 
     /// Parses a plain SQL statement in a PL/pgSQL body. INTO is taken as PL/pgSQL's INTO clause, unless it belongs to
     /// INSERT or MERGE.
-    fn sql_statement(&mut self) -> PgResult<StatementKind> {
+    fn parse_sql_statement(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         if !matches!(self.peek(), Token::Word(_) | Token::LParen) {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         let imports = self.at("import");
         let (mut into, mut cut) = (None, None);
@@ -275,7 +284,7 @@ impl Cursor<'_> {
                 Token::SemiColon if depth == 0 && !atomic => break,
                 Token::EOF => {
                     self.expect_end()?;
-                    return self.unexpected();
+                    return self.fail_unexpected();
                 }
                 Token::LParen => depth += 1,
                 Token::RParen => depth = depth.saturating_sub(1),
@@ -299,7 +308,7 @@ impl Cursor<'_> {
                 before = "";
                 continue;
             }
-            before = match self.word() {
+            before = match self.peek_word() {
                 Some("insert") => "insert",
                 Some("merge") => "merge",
                 _ => "",
@@ -316,27 +325,27 @@ impl Cursor<'_> {
         Ok(StatementKind::Sql { query, into })
     }
 
-    fn get_diagnostics(&mut self) -> PgResult<StatementKind> {
+    fn parse_get_diagnostics(&mut self) -> PgResult<StatementKind> {
         self.expect("get")?;
         let stacked = self.eat("stacked");
         if !stacked {
             self.eat("current");
         }
         self.expect("diagnostics")?;
-        let items = self.comma_list(|c| {
-            let target = c.variable()?;
+        let items = self.parse_comma_list(|c| {
+            let target = c.parse_variable()?;
             if !c.eat_token(&Token::Assignment) {
                 c.expect_token(&Token::Eq)?;
             }
             let pos = c.pos();
-            let Some((item, of_error)) = c.word().and_then(diagnostics_item) else {
-                return Err(c.error_near("unrecognized GET DIAGNOSTICS item"));
+            let Some((item, of_error)) = c.peek_word().and_then(lookup_diagnostics_item) else {
+                return Err(c.error_near_next_token("unrecognized GET DIAGNOSTICS item"));
             };
             if let Some(of_error) = of_error
                 && of_error != stacked
             {
                 let (word, kind) = (
-                    c.word().unwrap_or_default().to_uppercase(),
+                    c.peek_word().unwrap_or_default().to_uppercase(),
                     if stacked { "STACKED" } else { "CURRENT" },
                 );
                 let message = format!("diagnostics item {word} is not allowed in GET {kind} DIAGNOSTICS");
@@ -348,8 +357,8 @@ impl Cursor<'_> {
         Ok(StatementKind::GetDiagnostics { stacked, items })
     }
 
-    fn transaction_end(&mut self) -> PgResult<StatementKind> {
-        let commit = self.expect_one(&["commit", "rollback"])? == "commit";
+    fn parse_commit_or_rollback(&mut self) -> PgResult<StatementKind> {
+        let commit = self.expect_one_of(&["commit", "rollback"])? == "commit";
         let chain = match self.eat("and") {
             true => {
                 let chain = !self.eat("no");
@@ -364,7 +373,7 @@ impl Cursor<'_> {
 
 /// Looks up a GET DIAGNOSTICS item. The flag is whether it describes an error (STACKED), or `None` if it is valid
 /// either way.
-fn diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)> {
+fn lookup_diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)> {
     use DiagnosticsItem as I;
     Some(match word {
         "row_count" => (I::RowCount, Some(false)),

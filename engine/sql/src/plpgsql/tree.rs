@@ -110,7 +110,7 @@ pub struct VariableRef {
 
 impl VariableRef {
     /// The dotted name, without quotes.
-    pub fn dotted(&self) -> String {
+    pub fn to_dotted_string(&self) -> String {
         let parts: Vec<&str> = self.parts.iter().map(Ident::as_str).collect();
         parts.join(".")
     }

@@ -230,7 +230,7 @@ pub struct CreateStatistics {
 
 impl ObjectStatement {
     /// Returns the statement's command tag.
-    pub fn tag(&self) -> String {
+    pub fn command_tag(&self) -> String {
         use ObjectType as O;
         let (verb, object) = match self {
             Self::CreateRule(_) => ("CREATE", O::Rule),

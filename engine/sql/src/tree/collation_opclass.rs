@@ -48,7 +48,7 @@ pub struct FamilyMember {
 
 impl CollationOrOpclassStatement {
     /// Returns the statement's command tag.
-    pub fn tag(&self) -> &'static str {
+    pub fn command_tag(&self) -> &'static str {
         match self {
             Self::CreateCollation { .. } => "CREATE COLLATION",
             Self::RefreshCollation(_) => "ALTER COLLATION",

@@ -35,7 +35,7 @@ pub struct ObjectName {
 
 impl ObjectName {
     /// The unqualified name.
-    pub fn last(&self) -> &Ident {
+    pub fn last_part(&self) -> &Ident {
         self.parts.last().expect("a name has at least one part")
     }
     /// The byte offset of the name in the query string.
@@ -51,7 +51,7 @@ impl ObjectName {
         self.parts.len().checked_sub(3).map(|i| &self.parts[i])
     }
     /// The parts joined by dots, as PostgreSQL's messages print a name list.
-    pub fn dotted(&self) -> String {
+    pub fn to_dotted_string(&self) -> String {
         self.parts.iter().map(|p| p.as_str()).collect::<Vec<_>>().join(".")
     }
 }
@@ -66,7 +66,7 @@ pub struct OpName {
 
 impl OpName {
     /// Creates an operator name with no schema.
-    pub fn bare(symbol: &str) -> Self {
+    pub fn unqualified(symbol: &str) -> Self {
         OpName { schema: Vec::new(), symbol: symbol.into() }
     }
 }
@@ -326,7 +326,7 @@ pub struct FuncCall {
 
 impl FuncCall {
     /// Builds the call of a `pg_catalog` function that implements a special syntax.
-    pub fn system(name: &str, args: Vec<Expr>, pos: usize) -> Self {
+    pub fn in_pg_catalog(name: &str, args: Vec<Expr>, pos: usize) -> Self {
         let part = |n: &str| Ident { name: n.into(), pos };
         FuncCall {
             name: ObjectName { parts: vec![part("pg_catalog"), part(name)] },

@@ -228,7 +228,7 @@ pub struct ObjectRef {
 
 impl ObjectRef {
     /// Builds a reference to an object that is identified by its name alone.
-    pub fn named(name: ObjectName) -> Self {
+    pub fn from_name(name: ObjectName) -> Self {
         ObjectRef { name, args: None, parent: None }
     }
 }

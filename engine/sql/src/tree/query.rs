@@ -264,7 +264,7 @@ pub enum JoinKind {
 #[derive(Clone, Debug)]
 pub struct Locking {
     pub strength: LockStrength,
-    pub of: Vec<ObjectName>,
+    pub locked_relations: Vec<ObjectName>,
     pub wait: LockWait,
     pub pos: usize,
 }

@@ -153,7 +153,7 @@ pub struct SqlBody {
     /// The body's statements. A RETURN is represented as a SELECT of one value.
     pub statements: Vec<Statement>,
     /// For each statement, whether it was written as RETURN.
-    pub returns: Vec<bool>,
+    pub is_return: Vec<bool>,
 }
 
 /// An ALTER FUNCTION, PROCEDURE or ROUTINE statement that changes options.
@@ -226,17 +226,17 @@ pub struct CreateTrigger {
     pub events: Vec<TriggerEvent>,
     pub relation: ObjectName,
     /// The relation in the FROM clause of a constraint trigger.
-    pub referenced: Option<ObjectName>,
+    pub referenced_relation: Option<ObjectName>,
     pub deferrable: bool,
     pub initially_deferred: bool,
     /// The transition tables named in the REFERENCING clause.
-    pub transitions: Vec<TransitionTable>,
+    pub transition_tables: Vec<TransitionTable>,
     /// Whether the trigger fires FOR EACH ROW rather than once per statement.
     pub for_each_row: bool,
     /// The WHEN condition, if any.
     pub condition: Option<Expr>,
     /// The WHEN condition's references to OLD and NEW. Each is a flag that is true for NEW, and a byte offset.
-    pub row_references: Vec<(bool, usize)>,
+    pub old_new_references: Vec<(bool, usize)>,
     pub function: ObjectName,
     pub args: Vec<String>,
 }

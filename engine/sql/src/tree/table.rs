@@ -439,7 +439,7 @@ pub enum TriggerState {
 
 impl TriggerState {
     /// The state's one-letter code in the catalogs.
-    pub fn letter(self) -> char {
+    pub fn catalog_code(self) -> char {
         match self {
             TriggerState::Enabled => 'O',
             TriggerState::Disabled => 'D',

@@ -40,7 +40,7 @@ pub enum MappingChange {
 
 impl TextSearch {
     /// Returns the statement's command tag.
-    pub fn tag(&self) -> &'static str {
+    pub fn command_tag(&self) -> &'static str {
         match self.command {
             TextSearchCommand::CreateConfiguration(_) => "CREATE TEXT SEARCH CONFIGURATION",
             TextSearchCommand::CreateDictionary(_) => "CREATE TEXT SEARCH DICTIONARY",

@@ -283,7 +283,7 @@ pub enum DefValue {
 
 impl DefElem {
     /// The option's value as text, as PostgreSQL's `defGetString` gives it.
-    pub fn string(&self) -> Option<String> {
+    pub fn value_text(&self) -> Option<String> {
         self.value.as_ref().map(DefValue::text)
     }
 }
@@ -294,7 +294,7 @@ impl DefValue {
         match self {
             DefValue::Integer(i) => i.to_string(),
             DefValue::Number(s) | DefValue::String(s) => s.clone(),
-            DefValue::Type(t) => t.name.dotted(),
+            DefValue::Type(t) => t.name.to_dotted_string(),
             DefValue::Operator(o) => o.symbol.to_string(),
             DefValue::List(items) => items.iter().map(DefValue::text).collect::<Vec<_>>().join(", "),
             DefValue::Star => "*".into(),

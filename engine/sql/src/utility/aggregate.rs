@@ -6,20 +6,21 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn create_aggregate(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_aggregate(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
         self.expect("aggregate")?;
-        let name = self.function_name()?;
+        let name = self.parse_function_name()?;
         // In the old syntax, the argument type is an item of the definition list.
         let is_old = matches!(self.peek_nth(1), Token::Word(_)) && *self.peek_nth(2) == Token::Eq;
-        let (params, direct_arg_count) = if is_old { (None, None) } else { self.aggregate_parameters()? };
-        let definition = self.definition()?;
+        let (params, direct_arg_count) =
+            if is_old { (None, None) } else { self.parse_aggregate_parameters()? };
+        let definition = self.parse_definition_list()?;
         let create = CreateAggregate { or_replace, name, params, direct_arg_count, definition };
         Ok(UtilityStatement::CreateAggregate(create))
     }
 
     /// Parses `(*)`, `(types)` or `(direct ORDER BY types)`. Also returns the number of direct arguments of an
     /// ordered-set aggregate.
-    pub(super) fn aggregate_parameters(
+    pub(super) fn parse_aggregate_parameters(
         &mut self,
     ) -> PgResult<(Option<Vec<FunctionParameter>>, Option<usize>)> {
         self.expect_lparen()?;
@@ -29,17 +30,17 @@ impl Cursor<'_> {
         }
         let mut params = match self.at("order") {
             true => Vec::new(),
-            false => self.comma_list(|c| c.function_parameter(false))?,
+            false => self.parse_comma_list(|c| c.parse_function_parameter(false))?,
         };
         let mut direct = None;
         if self.eat("order") {
             self.expect("by")?;
             direct = Some(params.len());
-            let sorted = self.comma_list(|c| c.function_parameter(false))?;
+            let sorted = self.parse_comma_list(|c| c.parse_function_parameter(false))?;
             let is_variadic = |param: &FunctionParameter| param.mode == ParameterMode::Variadic;
             if params.last().is_some_and(is_variadic) {
                 let same = |a: &FunctionParameter, b: &FunctionParameter| {
-                    a.type_name.name.dotted() == b.type_name.name.dotted()
+                    a.type_name.name.to_dotted_string() == b.type_name.name.to_dotted_string()
                 };
                 if sorted.len() != 1
                     || !is_variadic(&sorted[0])
@@ -58,11 +59,11 @@ impl Cursor<'_> {
         Ok((Some(params), direct))
     }
 
-    pub(super) fn create_operator(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_operator(&mut self) -> PgResult<UtilityStatement> {
         self.expect("operator")?;
         let pos = self.pos();
-        let name = self.any_operator()?;
-        let definition = self.definition()?;
+        let name = self.parse_any_operator()?;
+        let definition = self.parse_definition_list()?;
         Ok(UtilityStatement::CreateOperator(CreateOperator { name, definition, pos }))
     }
 }

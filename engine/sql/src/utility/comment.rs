@@ -36,33 +36,33 @@ const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
 ];
 
 impl Cursor<'_> {
-    pub(super) fn comment(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_comment(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["comment", "on"])?;
-        let (object, target) = self.commented_object()?;
+        let (object, target) = self.parse_commented_object()?;
         self.expect("is")?;
-        let text = if self.eat("null") { None } else { Some(self.string()?) };
+        let text = if self.eat("null") { None } else { Some(self.parse_string()?) };
         Ok(UtilityStatement::Comment { object, target, text })
     }
 
-    pub(super) fn security_label(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_security_label(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["security", "label"])?;
-        let provider = if self.eat("for") { Some(self.boolean_or_string()?) } else { None };
+        let provider = if self.eat("for") { Some(self.parse_boolean_or_string()?) } else { None };
         self.expect("on")?;
-        self.commented_object()?;
+        self.parse_commented_object()?;
         self.expect("is")?;
         if !self.eat("null") {
-            self.string()?;
+            self.parse_string()?;
         }
         Ok(UtilityStatement::SecurityLabel(provider))
     }
 
-    pub(super) fn commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
+    pub(super) fn parse_commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
         use ObjectType as O;
-        if let Some(object) = self.object_type_keywords(NAMED_OBJECT_TYPES)? {
-            let name = self.any_name()?;
-            return Ok((object, CommentTarget::Object(ObjectRef::named(name))));
+        if let Some(object) = self.parse_object_type_keywords(NAMED_OBJECT_TYPES)? {
+            let name = self.parse_any_name()?;
+            return Ok((object, CommentTarget::Object(ObjectRef::from_name(name))));
         }
-        let word = self.expect_one(&[
+        let word = self.expect_one_of(&[
             "type",
             "domain",
             "aggregate",
@@ -80,54 +80,54 @@ impl Cursor<'_> {
         ])?;
         let named = |object, target| Ok((object, CommentTarget::Object(target)));
         match word {
-            "type" => Ok((O::Type, CommentTarget::Type(self.type_name()?))),
-            "domain" => Ok((O::Domain, CommentTarget::Type(self.type_name()?))),
-            "aggregate" => named(O::Aggregate, self.aggregate_with_args()?),
-            "function" => named(O::Function, self.function_with_args()?),
-            "procedure" => named(O::Procedure, self.function_with_args()?),
-            "routine" => named(O::Routine, self.function_with_args()?),
-            "operator" => self.commented_operator(),
-            "constraint" => self.commented_constraint(),
-            "policy" => named(O::Policy, self.name_on_relation()?),
-            "rule" => named(O::Rule, self.name_on_relation()?),
-            "trigger" => named(O::Trigger, self.name_on_relation()?),
+            "type" => Ok((O::Type, CommentTarget::Type(self.parse_type_name()?))),
+            "domain" => Ok((O::Domain, CommentTarget::Type(self.parse_type_name()?))),
+            "aggregate" => named(O::Aggregate, self.parse_aggregate_with_args()?),
+            "function" => named(O::Function, self.parse_function_with_args()?),
+            "procedure" => named(O::Procedure, self.parse_function_with_args()?),
+            "routine" => named(O::Routine, self.parse_function_with_args()?),
+            "operator" => self.parse_commented_operator(),
+            "constraint" => self.parse_commented_constraint(),
+            "policy" => named(O::Policy, self.parse_name_on_relation()?),
+            "rule" => named(O::Rule, self.parse_name_on_relation()?),
+            "trigger" => named(O::Trigger, self.parse_name_on_relation()?),
             "cast" => {
-                let (source, target) = self.cast_types()?;
+                let (source, target) = self.parse_cast_types()?;
                 Ok((O::Cast, CommentTarget::Cast { source, target }))
             }
             "large" => {
                 self.expect("object")?;
-                Ok((O::LargeObject, CommentTarget::LargeObject(self.numeric_only()?)))
+                Ok((O::LargeObject, CommentTarget::LargeObject(self.parse_numeric_only()?)))
             }
-            _ => Ok((O::Transform, CommentTarget::Transform(self.transform_name()?))),
+            _ => Ok((O::Transform, CommentTarget::Transform(self.parse_transform_name()?))),
         }
     }
 
-    fn commented_operator(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
-        let object = match self.word() {
+    fn parse_commented_operator(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
+        let object = match self.peek_word() {
             Some("class") => ObjectType::OperatorClass,
             Some("family") => ObjectType::OperatorFamily,
             _ => {
-                return Ok((ObjectType::Operator, CommentTarget::Object(self.operator_with_args()?)));
+                return Ok((ObjectType::Operator, CommentTarget::Object(self.parse_operator_with_args()?)));
             }
         };
         self.advance();
-        let name = self.any_name()?;
-        Ok((object, CommentTarget::Object(self.using_method(name)?)))
+        let name = self.parse_any_name()?;
+        Ok((object, CommentTarget::Object(self.parse_using_access_method(name)?)))
     }
 
-    fn commented_constraint(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
-        let constraint = self.col_id()?;
+    fn parse_commented_constraint(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
+        let constraint = self.parse_col_id()?;
         self.expect("on")?;
         if self.at("domain") && self.at_col_id_nth(1) {
             self.advance();
-            let domain = TypeName::plain(self.any_name()?, Vec::new());
+            let domain = TypeName::from_name(self.parse_any_name()?, Vec::new());
             return Ok((
                 ObjectType::DomainConstraint,
                 CommentTarget::DomainConstraint { constraint, domain },
             ));
         }
-        let parent = Some(self.any_name()?);
+        let parent = Some(self.parse_any_name()?);
         let name = ObjectName { parts: vec![constraint] };
         Ok((ObjectType::TableConstraint, CommentTarget::Object(ObjectRef { name, args: None, parent })))
     }

@@ -8,12 +8,14 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses the COLLATE clause and constraints after a column's type (ColQualList).
-    pub(super) fn column_qualifiers(&mut self) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
-        self.qualifiers(false)
+    pub(super) fn parse_column_qualifiers(
+        &mut self,
+    ) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
+        self.parse_collation_and_constraints(false)
     }
 
     /// Parses the COLLATE clause and constraints of a column or a domain.
-    pub(super) fn qualifiers(
+    pub(super) fn parse_collation_and_constraints(
         &mut self,
         of_domain: bool,
     ) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
@@ -26,19 +28,19 @@ impl Cursor<'_> {
                     let error = PgError::new(code::SYNTAX_ERROR, "multiple COLLATE clauses not allowed");
                     return Err(error.at(Some(pos)));
                 }
-                collation = Some(self.any_name()?);
+                collation = Some(self.parse_any_name()?);
                 continue;
             }
             if of_domain {
                 self.reject_domain_attribute()?;
             }
-            if self.column_constraint_attribute(&mut constraints)?
-                || self.column_enforcement(&mut constraints)?
+            if self.parse_column_constraint_attribute(&mut constraints)?
+                || self.parse_column_enforcement(&mut constraints)?
             {
                 continue;
             }
-            let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
-            match self.column_constraint_kind()? {
+            let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
+            match self.parse_column_constraint_kind()? {
                 Some(kind) => {
                     let no_inherit = matches!(kind, ColumnConstraintKind::NotNull)
                         && Behavior::NamedNotNull.is_on()
@@ -46,8 +48,8 @@ impl Cursor<'_> {
                     let attributes = ConstraintAttributes { no_inherit, ..Default::default() };
                     constraints.push(ColumnConstraint { name, kind, attributes, pos });
                 }
-                None if self.at_any(&["not", "initially"]) => return self.unexpected_nth(1),
-                None if name.is_some() => return self.unexpected(),
+                None if self.at_any(&["not", "initially"]) => return self.fail_unexpected_nth(1),
+                None if name.is_some() => return self.fail_unexpected(),
                 None => return Ok((collation, constraints)),
             }
         }
@@ -57,7 +59,7 @@ impl Cursor<'_> {
         let pos = Behavior::DefinitionErrorPositions.is_on().then(|| self.pos());
         let (code, what) = if self.at("initially") || self.at_nth(usize::from(self.at("not")), "deferrable") {
             (code::FEATURE_NOT_SUPPORTED, "deferrability")
-        } else if self.enforcement().is_some() {
+        } else if self.parse_enforced_option().is_some() {
             (code::INVALID_OBJECT_DEFINITION, "enforceability")
         } else {
             return Ok(());
@@ -67,9 +69,9 @@ impl Cursor<'_> {
 
     /// Parses DEFERRABLE or INITIALLY, if next, and applies it to the preceding foreign key, unique or primary key
     /// constraint.
-    fn column_constraint_attribute(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
+    fn parse_column_constraint_attribute(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
         let pos = self.pos();
-        let clause = match self.word() {
+        let clause = match self.peek_word() {
             Some("deferrable") => "DEFERRABLE",
             Some("not") if self.at_nth(1, "deferrable") => "NOT DEFERRABLE",
             Some("initially") if self.at_nth(1, "deferred") => "INITIALLY DEFERRED",
@@ -109,7 +111,7 @@ impl Cursor<'_> {
     }
 
     /// Parses ENFORCED (true) or NOT ENFORCED (false), if one is next.
-    fn enforcement(&mut self) -> Option<bool> {
+    fn parse_enforced_option(&mut self) -> Option<bool> {
         if !Behavior::UnenforcedConstraints.is_on() || !self.at_nth(usize::from(self.at("not")), "enforced") {
             return None;
         }
@@ -119,10 +121,10 @@ impl Cursor<'_> {
     }
 
     /// Parses ENFORCED or NOT ENFORCED and applies it to the preceding check or foreign key constraint.
-    fn column_enforcement(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
+    fn parse_column_enforcement(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
         use ColumnConstraintKind as K;
         let pos = self.pos();
-        let Some(enforced) = self.enforcement() else { return Ok(false) };
+        let Some(enforced) = self.parse_enforced_option() else { return Ok(false) };
         let target = constraints.last_mut().filter(|c| matches!(c.kind, K::Check { .. } | K::References(_)));
         let message = match target.map(|target| target.attributes.enforced.replace(enforced)) {
             Some(None) => return Ok(true),
@@ -133,9 +135,9 @@ impl Cursor<'_> {
         Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)))
     }
 
-    fn column_constraint_kind(&mut self) -> PgResult<Option<ColumnConstraintKind>> {
+    fn parse_column_constraint_kind(&mut self) -> PgResult<Option<ColumnConstraintKind>> {
         use ColumnConstraintKind as K;
-        let kind = match self.word() {
+        let kind = match self.peek_word() {
             Some("not") if self.at_nth(1, "null") => {
                 self.advance();
                 self.advance();
@@ -147,43 +149,43 @@ impl Cursor<'_> {
             }
             Some("default") => {
                 self.advance();
-                K::Default(self.restricted_expr()?)
+                K::Default(self.parse_restricted_expr()?)
             }
             Some("check") => {
                 self.advance();
                 self.expect_lparen()?;
-                let expr = self.expr()?;
+                let expr = self.parse_expr()?;
                 self.expect_rparen()?;
                 K::Check { expr, no_inherit: self.eat_phrase(&["no", "inherit"])? }
             }
-            Some("generated") => self.generated_constraint()?,
+            Some("generated") => self.parse_generated_constraint()?,
             Some("unique") => {
                 self.advance();
-                let nulls_not_distinct = self.nulls_not_distinct()?;
-                K::Unique(IndexConstraint { nulls_not_distinct, ..self.index_parameters()? })
+                let nulls_not_distinct = self.parse_nulls_not_distinct()?;
+                K::Unique(IndexConstraint { nulls_not_distinct, ..self.parse_index_parameters()? })
             }
             Some("primary") => {
                 self.advance();
                 self.expect("key")?;
-                K::PrimaryKey(self.index_parameters()?)
+                K::PrimaryKey(self.parse_index_parameters()?)
             }
-            Some("references") => K::References(self.references(false)?),
+            Some("references") => K::References(self.parse_references(false)?),
             _ => return Ok(None),
         };
         Ok(Some(kind))
     }
 
-    fn generated_constraint(&mut self) -> PgResult<ColumnConstraintKind> {
+    fn parse_generated_constraint(&mut self) -> PgResult<ColumnConstraintKind> {
         self.expect("generated")?;
         let pos = self.pos();
-        let always = self.generated_when()?;
+        let always = self.parse_always_or_by_default()?;
         self.expect("as")?;
         if self.eat("identity") {
-            let options = self.parenthesised_sequence_options()?;
+            let options = self.parse_parenthesised_sequence_options()?;
             return Ok(ColumnConstraintKind::Identity { always, options });
         }
         self.expect_lparen()?;
-        let expr = self.expr()?;
+        let expr = self.parse_expr()?;
         self.expect_rparen()?;
         let stored = match Behavior::VirtualColumns.is_on() {
             true => !self.eat("virtual") && self.eat("stored"),
@@ -197,15 +199,15 @@ impl Cursor<'_> {
     }
 
     /// Parses ALWAYS or BY DEFAULT after GENERATED. Returns true for ALWAYS.
-    pub(super) fn generated_when(&mut self) -> PgResult<bool> {
-        let always = self.expect_one(&["always", "by"])? == "always";
+    pub(super) fn parse_always_or_by_default(&mut self) -> PgResult<bool> {
+        let always = self.expect_one_of(&["always", "by"])? == "always";
         if !always {
             self.expect("default")?;
         }
         Ok(always)
     }
 
-    pub(super) fn nulls_not_distinct(&mut self) -> PgResult<bool> {
+    pub(super) fn parse_nulls_not_distinct(&mut self) -> PgResult<bool> {
         if !self.eat("nulls") {
             return Ok(false);
         }
@@ -215,40 +217,40 @@ impl Cursor<'_> {
     }
 
     /// Parses a constraint's `WITH (...)` and `USING INDEX TABLESPACE` clauses.
-    fn index_parameters(&mut self) -> PgResult<IndexConstraint> {
+    fn parse_index_parameters(&mut self) -> PgResult<IndexConstraint> {
         let options = match self.at("with") && *self.peek_nth(1) == Token::LParen {
             true => {
                 self.advance();
-                self.definition()?
+                self.parse_definition_list()?
             }
             false => Vec::new(),
         };
         let tablespace = match self.eat_phrase(&["using", "index", "tablespace"])? {
-            true => Some(self.col_id()?),
+            true => Some(self.parse_col_id()?),
             false => None,
         };
         Ok(IndexConstraint { options, tablespace, ..IndexConstraint::default() })
     }
 
     /// Parses the column list of a foreign key. Also returns whether the last column is marked PERIOD.
-    fn columns_and_period(&mut self) -> PgResult<(Vec<Ident>, bool)> {
+    fn parse_columns_and_period(&mut self) -> PgResult<(Vec<Ident>, bool)> {
         self.expect_lparen()?;
-        let (mut columns, mut period) = (vec![self.col_id()?], false);
+        let (mut columns, mut period) = (vec![self.parse_col_id()?], false);
         while !period && self.eat_token(&Token::Comma) {
             period = Behavior::TemporalKeys.is_on() && self.at_col_id_nth(1) && self.eat("period");
-            columns.push(self.col_id()?);
+            columns.push(self.parse_col_id()?);
         }
         self.expect_rparen()?;
         Ok((columns, period))
     }
 
     /// Parses a foreign key's `REFERENCES table (columns)` clause, with its MATCH type and referential actions.
-    fn references(&mut self, allows_period: bool) -> PgResult<References> {
+    fn parse_references(&mut self, allows_period: bool) -> PgResult<References> {
         self.expect("references")?;
-        let table = self.qualified_name()?;
+        let table = self.parse_qualified_name()?;
         let (columns, to_period) = match allows_period && *self.peek() == Token::LParen {
-            true => self.columns_and_period()?,
-            false => (self.optional_column_list()?, false),
+            true => self.parse_columns_and_period()?,
+            false => (self.parse_optional_column_list()?, false),
         };
         let mut references = References {
             table,
@@ -262,7 +264,7 @@ impl Cursor<'_> {
         };
         let match_pos = self.pos();
         if self.eat("match") {
-            references.match_type = match self.expect_one(&["full", "partial", "simple"])? {
+            references.match_type = match self.expect_one_of(&["full", "partial", "simple"])? {
                 "full" => MatchType::Full,
                 "simple" => MatchType::Simple,
                 _ => {
@@ -276,15 +278,15 @@ impl Cursor<'_> {
         while self.at("on") {
             let pos = self.pos();
             self.advance();
-            let on_update = match self.expect_one(&["update", "delete"])? {
+            let on_update = match self.expect_one_of(&["update", "delete"])? {
                 "update" if !seen_update => true,
                 "delete" if !seen_delete => false,
                 _ => {
                     self.step_back();
-                    return self.unexpected();
+                    return self.fail_unexpected();
                 }
             };
-            let (action, columns) = self.referential_action()?;
+            let (action, columns) = self.parse_referential_action()?;
             if on_update {
                 seen_update = true;
                 references.on_update = action;
@@ -305,8 +307,8 @@ impl Cursor<'_> {
         Ok(references)
     }
 
-    fn referential_action(&mut self) -> PgResult<(ReferentialAction, Vec<Ident>)> {
-        let action = match self.expect_one(&["no", "restrict", "cascade", "set"])? {
+    fn parse_referential_action(&mut self) -> PgResult<(ReferentialAction, Vec<Ident>)> {
+        let action = match self.expect_one_of(&["no", "restrict", "cascade", "set"])? {
             "no" => {
                 self.expect("action")?;
                 ReferentialAction::NoAction
@@ -314,18 +316,18 @@ impl Cursor<'_> {
             "restrict" => ReferentialAction::Restrict,
             "cascade" => ReferentialAction::Cascade,
             _ => {
-                let action = match self.expect_one(&["null", "default"])? {
+                let action = match self.expect_one_of(&["null", "default"])? {
                     "null" => ReferentialAction::SetNull,
                     _ => ReferentialAction::SetDefault,
                 };
-                return Ok((action, self.optional_column_list()?));
+                return Ok((action, self.parse_optional_column_list()?));
             }
         };
         Ok((action, Vec::new()))
     }
 
     pub(super) fn at_table_constraint(&self) -> bool {
-        match self.word() {
+        match self.peek_word() {
             Some("constraint" | "check" | "unique" | "primary" | "foreign") => true,
             Some("not") => Behavior::NamedNotNull.is_on(),
             Some("exclude") => *self.peek_nth(1) == Token::LParen || self.at_nth(1, "using"),
@@ -334,86 +336,94 @@ impl Cursor<'_> {
     }
 
     /// Parses a table constraint.
-    pub(super) fn table_constraint(&mut self) -> PgResult<TableConstraint> {
+    pub(super) fn parse_table_constraint(&mut self) -> PgResult<TableConstraint> {
         use TableConstraintKind as K;
         let pos = self.pos();
-        let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
+        let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
         let word = match Behavior::NamedNotNull.is_on() && self.eat_phrase(&["not", "null"])? {
             true => "not",
-            false => self.expect_one(&["check", "unique", "primary", "foreign", "exclude"])?,
+            false => self.expect_one_of(&["check", "unique", "primary", "foreign", "exclude"])?,
         };
         let kind = match word {
-            "not" => K::NotNull { column: self.col_id()? },
+            "not" => K::NotNull { column: self.parse_col_id()? },
             "check" => {
                 self.expect_lparen()?;
-                let expr = self.expr()?;
+                let expr = self.parse_expr()?;
                 self.expect_rparen()?;
                 K::Check { expr }
             }
             "unique" => {
-                let nulls_not_distinct = self.nulls_not_distinct()?;
-                let (columns, index) = self.key_columns()?;
+                let nulls_not_distinct = self.parse_nulls_not_distinct()?;
+                let (columns, index) = self.parse_key_columns()?;
                 K::Unique { columns, index: IndexConstraint { nulls_not_distinct, ..index } }
             }
             "primary" => {
                 self.expect("key")?;
-                let (columns, index) = self.key_columns()?;
+                let (columns, index) = self.parse_key_columns()?;
                 K::PrimaryKey { columns, index }
             }
             "foreign" => {
                 self.expect("key")?;
-                let (columns, from_period) = self.columns_and_period()?;
-                K::ForeignKey { columns, references: References { from_period, ..self.references(true)? } }
+                let (columns, from_period) = self.parse_columns_and_period()?;
+                K::ForeignKey {
+                    columns,
+                    references: References { from_period, ..self.parse_references(true)? },
+                }
             }
-            _ => self.exclusion_constraint()?,
+            _ => self.parse_exclusion_constraint()?,
         };
         let attributes = match kind {
-            K::NotNull { .. } => self.restricted_attributes("NOT NULL", &["NOT VALID", "NO INHERIT"]),
-            K::Check { .. } => {
-                self.restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"])
-            }
-            K::Unique { .. } => self.restricted_attributes("UNIQUE", &["DEFERRABLE"]),
-            K::PrimaryKey { .. } => self.restricted_attributes("PRIMARY KEY", &["DEFERRABLE"]),
-            K::ForeignKey { .. } => self.restricted_attributes(
+            K::NotNull { .. } => self.parse_restricted_attributes("NOT NULL", &["NOT VALID", "NO INHERIT"]),
+            K::Check { .. } => self.parse_restricted_attributes(
+                "CHECK",
+                &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"],
+            ),
+            K::Unique { .. } => self.parse_restricted_attributes("UNIQUE", &["DEFERRABLE"]),
+            K::PrimaryKey { .. } => self.parse_restricted_attributes("PRIMARY KEY", &["DEFERRABLE"]),
+            K::ForeignKey { .. } => self.parse_restricted_attributes(
                 "FOREIGN KEY",
                 &["DEFERRABLE", "NOT VALID", "ENFORCED", "NOT ENFORCED"],
             ),
-            K::Exclude { .. } => self.restricted_attributes("EXCLUDE", &["DEFERRABLE"]),
+            K::Exclude { .. } => self.parse_restricted_attributes("EXCLUDE", &["DEFERRABLE"]),
         }?;
         Ok(TableConstraint { name, kind, attributes, pos })
     }
 
     /// Parses the constraint of ALTER DOMAIN ... ADD.
-    pub(super) fn domain_constraint(&mut self) -> PgResult<AlterDomainCommand> {
+    pub(super) fn parse_domain_constraint(&mut self) -> PgResult<AlterDomainCommand> {
         if !Behavior::NamedNotNull.is_on() {
-            return self.table_constraint().map(AlterDomainCommand::AddConstraint);
+            return self.parse_table_constraint().map(AlterDomainCommand::AddConstraint);
         }
         let pos = self.pos();
-        let name = if self.eat("constraint") { Some(self.col_id()?) } else { None };
+        let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
         if self.eat_phrase(&["not", "null"])? {
-            self.restricted_attributes("NOT NULL", &[])?;
+            self.parse_restricted_attributes("NOT NULL", &[])?;
             return Ok(AlterDomainCommand::AddNotNull(name));
         }
         self.expect("check")?;
         self.expect_lparen()?;
-        let kind = TableConstraintKind::Check { expr: self.expr()? };
+        let kind = TableConstraintKind::Check { expr: self.parse_expr()? };
         self.expect_rparen()?;
-        let attributes = self.restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT"])?;
+        let attributes = self.parse_restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT"])?;
         Ok(AlterDomainCommand::AddConstraint(TableConstraint { name, kind, attributes, pos }))
     }
 
     /// Parses the attributes of a constraint trigger.
-    pub(super) fn trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
+    pub(super) fn parse_trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         match Behavior::CheckedTriggerAttributes.is_on() {
-            true => self.restricted_attributes("TRIGGER", &["DEFERRABLE"]),
-            false => self.constraint_attributes(),
+            true => self.parse_restricted_attributes("TRIGGER", &["DEFERRABLE"]),
+            false => self.parse_constraint_attributes(),
         }
     }
 
     /// Parses constraint attributes, and rejects those that are not in `allowed`.
-    fn restricted_attributes(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
+    fn parse_restricted_attributes(
+        &mut self,
+        kind: &str,
+        allowed: &[&str],
+    ) -> PgResult<ConstraintAttributes> {
         let position = Behavior::ConstraintAttributePositions.is_on().then_some(self.pos());
-        let found = self.constraint_attributes()?;
+        let found = self.parse_constraint_attributes()?;
         let marks = [
             ("DEFERRABLE", found.deferrable == Some(true)),
             ("NOT VALID", found.not_valid),
@@ -429,43 +439,43 @@ impl Cursor<'_> {
     }
 
     /// Parses the key of a UNIQUE or PRIMARY KEY constraint: `(columns) INCLUDE ...` or `USING INDEX name`.
-    fn key_columns(&mut self) -> PgResult<(Vec<Ident>, IndexConstraint)> {
+    fn parse_key_columns(&mut self) -> PgResult<(Vec<Ident>, IndexConstraint)> {
         if self.eat_phrase(&["using", "index"])? {
-            let existing_index = Some(self.col_id()?);
+            let existing_index = Some(self.parse_col_id()?);
             return Ok((Vec::new(), IndexConstraint { existing_index, ..IndexConstraint::default() }));
         }
         self.expect_lparen()?;
-        let columns = self.comma_list(Self::col_id)?;
+        let columns = self.parse_comma_list(Self::parse_col_id)?;
         let without_overlaps = Behavior::TemporalKeys.is_on() && self.eat_phrase(&["without", "overlaps"])?;
         self.expect_rparen()?;
-        let include = if self.eat("include") { self.column_list()? } else { Vec::new() };
-        Ok((columns, IndexConstraint { include, without_overlaps, ..self.index_parameters()? }))
+        let include = if self.eat("include") { self.parse_column_list()? } else { Vec::new() };
+        Ok((columns, IndexConstraint { include, without_overlaps, ..self.parse_index_parameters()? }))
     }
 
-    fn exclusion_constraint(&mut self) -> PgResult<TableConstraintKind> {
-        let method = if self.eat("using") { Some(self.col_id()?) } else { None };
+    fn parse_exclusion_constraint(&mut self) -> PgResult<TableConstraintKind> {
+        let method = if self.eat("using") { Some(self.parse_col_id()?) } else { None };
         self.expect_lparen()?;
-        let elements = self.comma_list(|c| {
-            let element = c.index_element()?;
+        let elements = self.parse_comma_list(|c| {
+            let element = c.parse_index_element()?;
             c.expect("with")?;
             let op = match c.eat("operator") {
                 true => {
                     c.expect_lparen()?;
-                    let op = c.any_operator()?;
+                    let op = c.parse_any_operator()?;
                     c.expect_rparen()?;
                     op
                 }
-                false => c.any_operator()?,
+                false => c.parse_any_operator()?,
             };
             Ok((element, op))
         })?;
         self.expect_rparen()?;
-        let include = if self.eat("include") { self.column_list()? } else { Vec::new() };
-        let index = IndexConstraint { include, ..self.index_parameters()? };
+        let include = if self.eat("include") { self.parse_column_list()? } else { Vec::new() };
+        let index = IndexConstraint { include, ..self.parse_index_parameters()? };
         let where_clause = match self.eat("where") {
             true => {
                 self.expect_lparen()?;
-                let expr = self.expr()?;
+                let expr = self.parse_expr()?;
                 self.expect_rparen()?;
                 Some(expr)
             }
@@ -475,22 +485,23 @@ impl Cursor<'_> {
     }
 
     /// Parses any number of the constraint attributes DEFERRABLE, INITIALLY, NOT VALID, NO INHERIT and ENFORCED.
-    pub(super) fn constraint_attributes(&mut self) -> PgResult<ConstraintAttributes> {
+    pub(super) fn parse_constraint_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         let mut found = ConstraintAttributes::default();
         loop {
             let pos = self.pos();
             let before = found;
-            if let Some(enforced) = self.enforcement() {
+            if let Some(enforced) = self.parse_enforced_option() {
                 found.enforced = Some(enforced);
             } else if self.eat("deferrable") {
                 found.deferrable = Some(true);
             } else if self.eat("not") {
-                match self.expect_one(&["deferrable", "valid"])? {
+                match self.expect_one_of(&["deferrable", "valid"])? {
                     "valid" => found.not_valid = true,
                     _ => found.deferrable = Some(false),
                 }
             } else if self.eat("initially") {
-                found.initially_deferred = Some(self.expect_one(&["immediate", "deferred"])? == "deferred");
+                found.initially_deferred =
+                    Some(self.expect_one_of(&["immediate", "deferred"])? == "deferred");
             } else if self.eat_phrase(&["no", "inherit"])? {
                 found.no_inherit = true;
             } else {

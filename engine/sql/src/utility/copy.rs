@@ -7,24 +7,24 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn copy(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_copy(&mut self) -> PgResult<UtilityStatement> {
         self.expect("copy")?;
         let mut options = Vec::new();
         if *self.peek() == Token::LParen {
-            return self.copy_query();
+            return self.parse_copy_query();
         }
         let pos = self.pos();
         if self.eat("binary") {
-            options.push(Self::option("format", Some(DefValue::String("binary".into())), pos));
+            options.push(Self::make_option("format", Some(DefValue::String("binary".into())), pos));
         }
-        let name = self.qualified_name()?;
-        let columns = self.optional_column_list()?;
-        let is_from = self.expect_one(&["from", "to"])? == "from";
-        let (filename, is_program) = self.copy_file(is_from)?;
-        self.old_delimiters(&mut options)?;
-        self.copy_option_list(&mut options)?;
+        let name = self.parse_qualified_name()?;
+        let columns = self.parse_optional_column_list()?;
+        let is_from = self.expect_one_of(&["from", "to"])? == "from";
+        let (filename, is_program) = self.parse_copy_file(is_from)?;
+        self.parse_legacy_delimiters(&mut options)?;
+        self.parse_copy_option_list(&mut options)?;
         let where_pos = self.pos();
-        let where_clause = if self.eat("where") { Some(self.expr()?) } else { None };
+        let where_clause = if self.eat("where") { Some(self.parse_expr()?) } else { None };
         if where_clause.is_some() && !is_from {
             let error = PgError::new(code::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO");
             return Err(error.at(Some(where_pos)));
@@ -33,17 +33,17 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Copy(Copy { source, is_from, is_program, filename, options, where_clause }))
     }
 
-    fn copy_query(&mut self) -> PgResult<UtilityStatement> {
+    fn parse_copy_query(&mut self) -> PgResult<UtilityStatement> {
         self.expect_lparen()?;
         let start = self.pos();
-        let kind = self.dml_statement()?.into();
+        let kind = self.parse_dml_statement()?.into();
         let statement =
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         self.expect_rparen()?;
         self.expect("to")?;
-        let (filename, is_program) = self.copy_file(false)?;
+        let (filename, is_program) = self.parse_copy_file(false)?;
         let mut options = Vec::new();
-        self.copy_option_list(&mut options)?;
+        self.parse_copy_option_list(&mut options)?;
         Ok(UtilityStatement::Copy(Copy {
             source: CopySource::Query { statement },
             is_from: false,
@@ -56,7 +56,7 @@ impl Cursor<'_> {
 
     /// Parses COPY's file name, PROGRAM command, or STDIN or STDOUT. Either of those two keywords is accepted in both
     /// directions.
-    fn copy_file(&mut self, _is_from: bool) -> PgResult<(Option<String>, bool)> {
+    fn parse_copy_file(&mut self, _is_from: bool) -> PgResult<(Option<String>, bool)> {
         let pos = self.pos();
         let is_program = self.eat("program");
         if self.at_any(&["stdin", "stdout"]) {
@@ -67,37 +67,37 @@ impl Cursor<'_> {
             self.advance();
             return Ok((None, false));
         }
-        Ok((Some(self.string()?), is_program))
+        Ok((Some(self.parse_string()?), is_program))
     }
 
     /// Parses COPY's `[USING] DELIMITERS '...'` clause, from before PostgreSQL 7.3.
-    fn old_delimiters(&mut self, options: &mut Vec<DefElem>) -> PgResult<()> {
+    fn parse_legacy_delimiters(&mut self, options: &mut Vec<DefElem>) -> PgResult<()> {
         let pos = self.pos();
         if self.at_seq(&["using", "delimiters"]) || self.at("delimiters") {
             self.eat("using");
             self.advance();
-            options.push(Self::option("delimiter", Some(DefValue::String(self.string()?)), pos));
+            options.push(Self::make_option("delimiter", Some(DefValue::String(self.parse_string()?)), pos));
         }
         Ok(())
     }
 
-    fn copy_option_list(&mut self, options: &mut Vec<DefElem>) -> PgResult<()> {
+    fn parse_copy_option_list(&mut self, options: &mut Vec<DefElem>) -> PgResult<()> {
         self.eat("with");
         if *self.peek() == Token::LParen {
-            options.extend(self.copy_options()?);
+            options.extend(self.parse_copy_options()?);
             return Ok(());
         }
-        while let Some(option) = self.old_copy_option()? {
+        while let Some(option) = self.parse_legacy_copy_option()? {
             options.push(option);
         }
         Ok(())
     }
 
     /// Parses one COPY option in the syntax from before PostgreSQL 9.0.
-    fn old_copy_option(&mut self) -> PgResult<Option<DefElem>> {
+    fn parse_legacy_copy_option(&mut self) -> PgResult<Option<DefElem>> {
         let pos = self.pos();
         let text = |s: &str| Some(DefValue::String(s.into()));
-        let (name, value) = match self.word() {
+        let (name, value) = match self.peek_word() {
             Some("binary") => ("format", text("binary")),
             Some("csv") => ("format", text("csv")),
             Some("freeze") => ("freeze", text("true")),
@@ -114,19 +114,19 @@ impl Cursor<'_> {
                 if name != "encoding" {
                     self.eat("as");
                 }
-                let value = DefValue::String(self.string()?);
-                return Ok(Some(Self::option(name, Some(value), pos)));
+                let value = DefValue::String(self.parse_string()?);
+                return Ok(Some(Self::make_option(name, Some(value), pos)));
             }
-            Some("force") => return self.force_option(pos).map(Some),
+            Some("force") => return self.parse_force_option(pos).map(Some),
             _ => return Ok(None),
         };
         self.advance();
-        Ok(Some(Self::option(name, value, pos)))
+        Ok(Some(Self::make_option(name, value, pos)))
     }
 
-    fn force_option(&mut self, pos: usize) -> PgResult<DefElem> {
+    fn parse_force_option(&mut self, pos: usize) -> PgResult<DefElem> {
         self.expect("force")?;
-        let name = match self.expect_one(&["quote", "not", "null"])? {
+        let name = match self.expect_one_of(&["quote", "not", "null"])? {
             "quote" => "force_quote",
             "null" => "force_null",
             _ => {
@@ -135,10 +135,10 @@ impl Cursor<'_> {
             }
         };
         if (name == "force_quote" || Behavior::CopyForceAllColumns.is_on()) && self.eat_token(&Token::Mul) {
-            return Ok(Self::option(name, Some(DefValue::Star), pos));
+            return Ok(Self::make_option(name, Some(DefValue::Star), pos));
         }
-        let columns = self.comma_list(Self::col_id)?;
+        let columns = self.parse_comma_list(Self::parse_col_id)?;
         let list = columns.into_iter().map(|c| DefValue::String(c.name.to_string())).collect();
-        Ok(Self::option(name, Some(DefValue::List(list)), pos))
+        Ok(Self::make_option(name, Some(DefValue::List(list)), pos))
     }
 }

@@ -8,10 +8,10 @@ use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
     /// Parses CREATE TABLE, after CREATE and any persistence keywords.
-    pub(super) fn create_table(&mut self, persistence: Persistence) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_table(&mut self, persistence: Persistence) -> PgResult<UtilityStatement> {
         self.expect("table")?;
-        let if_not_exists = self.if_not_exists()?;
-        let name = self.qualified_name()?;
+        let if_not_exists = self.parse_if_not_exists()?;
+        let name = self.parse_qualified_name()?;
         let mut table = CreateTable {
             name,
             persistence,
@@ -27,42 +27,42 @@ impl Cursor<'_> {
             tablespace: None,
         };
         if self.eat("of") {
-            table.of_type = Some(TypeName::plain(self.any_name()?, Vec::new()));
-            table.elements = self.typed_elements()?;
+            table.of_type = Some(TypeName::from_name(self.parse_any_name()?, Vec::new()));
+            table.elements = self.parse_typed_table_elements()?;
         } else if self.eat_phrase(&["partition", "of"])? {
-            let parent = self.qualified_name()?;
-            table.elements = self.typed_elements()?;
-            table.partition_of = Some((parent, self.partition_bound()?));
+            let parent = self.parse_qualified_name()?;
+            table.elements = self.parse_typed_table_elements()?;
+            table.partition_of = Some((parent, self.parse_partition_bound()?));
         } else if self.at_create_table_as() {
-            let columns = self.optional_column_list()?;
-            return self.create_table_as(table, columns, false);
+            let columns = self.parse_optional_column_list()?;
+            return self.parse_create_table_as(table, columns, false);
         } else {
             self.expect_lparen()?;
             if *self.peek() != Token::RParen {
-                table.elements = self.comma_list(Self::table_element)?;
+                table.elements = self.parse_comma_list(Self::parse_table_element)?;
             }
             self.expect_rparen()?;
             if self.eat("inherits") {
                 self.expect_lparen()?;
-                table.inherits = self.comma_list(Self::qualified_name)?;
+                table.inherits = self.parse_comma_list(Self::parse_qualified_name)?;
                 self.expect_rparen()?;
             }
         }
         if self.eat_phrase(&["partition", "by"])? {
-            table.partition_by = Some(self.partition_spec()?);
+            table.partition_by = Some(self.parse_partition_spec()?);
         }
-        self.table_options(&mut table)?;
+        self.parse_table_options(&mut table)?;
         Ok(UtilityStatement::CreateTable(table))
     }
 
     /// Parses the USING, WITH, ON COMMIT and TABLESPACE clauses of CREATE TABLE.
-    fn table_options(&mut self, table: &mut CreateTable) -> PgResult<()> {
+    fn parse_table_options(&mut self, table: &mut CreateTable) -> PgResult<()> {
         if self.eat("using") {
-            table.access_method = Some(self.col_id()?);
+            table.access_method = Some(self.parse_col_id()?);
         }
-        table.options = self.with_reloptions()?;
+        table.options = self.parse_with_reloptions()?;
         if self.eat_phrase(&["on", "commit"])? {
-            table.on_commit = match self.expect_one(&["drop", "delete", "preserve"])? {
+            table.on_commit = match self.expect_one_of(&["drop", "delete", "preserve"])? {
                 "drop" => OnCommit::Drop,
                 word => {
                     self.expect("rows")?;
@@ -71,7 +71,7 @@ impl Cursor<'_> {
             };
         }
         if self.eat("tablespace") {
-            table.tablespace = Some(self.col_id()?);
+            table.tablespace = Some(self.parse_col_id()?);
         }
         Ok(())
     }
@@ -88,22 +88,22 @@ impl Cursor<'_> {
     }
 
     /// Parses the rest of CREATE TABLE AS or CREATE MATERIALIZED VIEW, after the column names.
-    pub(super) fn create_table_as(
+    pub(super) fn parse_create_table_as(
         &mut self,
         mut table: CreateTable,
         columns: Vec<Ident>,
         materialized_view: bool,
     ) -> PgResult<UtilityStatement> {
-        self.table_options(&mut table)?;
+        self.parse_table_options(&mut table)?;
         self.expect("as")?;
         let start = self.pos();
         let source = if self.at("execute") && !materialized_view {
-            CreateTableAsSource::Execute(self.execute()?)
+            CreateTableAsSource::Execute(self.parse_execute()?)
         } else {
-            CreateTableAsSource::Query(Box::new(self.query()?))
+            CreateTableAsSource::Query(Box::new(self.parse_query()?))
         };
         let query_range = start..self.last_token_end();
-        let with_data = self.with_data()?;
+        let with_data = self.parse_with_data()?;
         let into = IntoClause {
             name: table.name,
             columns,
@@ -124,24 +124,24 @@ impl Cursor<'_> {
         }))
     }
 
-    fn table_element(&mut self) -> PgResult<TableElement> {
+    fn parse_table_element(&mut self) -> PgResult<TableElement> {
         if self.at_table_constraint() {
-            return Ok(TableElement::Constraint(self.table_constraint()?));
+            return Ok(TableElement::Constraint(self.parse_table_constraint()?));
         }
         if self.eat("like") {
-            let source = self.qualified_name()?;
+            let source = self.parse_qualified_name()?;
             let mut options = Vec::new();
             while self.at_any(&["including", "excluding"]) {
-                let including = self.expect_one(&["including", "excluding"])? == "including";
-                options.push((self.like_option()?, including));
+                let including = self.expect_one_of(&["including", "excluding"])? == "including";
+                options.push((self.parse_like_option()?, including));
             }
             return Ok(TableElement::Like(LikeClause { source, options }));
         }
-        Ok(TableElement::Column(self.column_def()?))
+        Ok(TableElement::Column(self.parse_column_def()?))
     }
 
-    fn like_option(&mut self) -> PgResult<LikeOption> {
-        let word = self.expect_one(&[
+    fn parse_like_option(&mut self) -> PgResult<LikeOption> {
+        let word = self.expect_one_of(&[
             "comments",
             "compression",
             "constraints",
@@ -168,45 +168,45 @@ impl Cursor<'_> {
     }
 
     /// Parses a column definition: `name type [COMPRESSION x] constraints`.
-    pub(super) fn column_def(&mut self) -> PgResult<ColumnDef> {
-        let name = self.col_id()?;
+    pub(super) fn parse_column_def(&mut self) -> PgResult<ColumnDef> {
+        let name = self.parse_col_id()?;
         let pos = name.pos;
-        let type_name = Some(self.type_name()?);
+        let type_name = Some(self.parse_type_name()?);
         let has_storage = Behavior::ColumnStorageClause.is_on() && self.eat("storage");
-        let storage = if has_storage { Some(self.storage_mode()?) } else { None };
-        let compression = if self.eat("compression") { Some(self.compression_method()?) } else { None };
-        let options = self.foreign_options(false)?;
-        let (collation, constraints) = self.column_qualifiers()?;
+        let storage = if has_storage { Some(self.parse_storage_mode()?) } else { None };
+        let compression = if self.eat("compression") { Some(self.parse_compression_method()?) } else { None };
+        let options = self.parse_foreign_options(false)?;
+        let (collation, constraints) = self.parse_column_qualifiers()?;
         Ok(ColumnDef { name, type_name, storage, compression, options, collation, constraints, pos })
     }
 
     /// Parses the storage mode after STORAGE.
-    pub(super) fn storage_mode(&mut self) -> PgResult<Ident> {
+    pub(super) fn parse_storage_mode(&mut self) -> PgResult<Ident> {
         if Behavior::ColumnStorageClause.is_on() && self.at("default") {
-            self.col_label()
+            self.parse_col_label()
         } else {
-            self.col_id()
+            self.parse_col_id()
         }
     }
 
     /// Parses a compression method name or DEFAULT.
-    pub(super) fn compression_method(&mut self) -> PgResult<Ident> {
-        if self.at("default") { self.col_label() } else { self.col_id() }
+    pub(super) fn parse_compression_method(&mut self) -> PgResult<Ident> {
+        if self.at("default") { self.parse_col_label() } else { self.parse_col_id() }
     }
 
     /// Parses the `(column WITH OPTIONS constraints, ...)` list of a typed table or a partition, if present.
-    fn typed_elements(&mut self) -> PgResult<Vec<TableElement>> {
+    fn parse_typed_table_elements(&mut self) -> PgResult<Vec<TableElement>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());
         }
-        let list = self.comma_list(|c| {
+        let list = self.parse_comma_list(|c| {
             if c.at_table_constraint() {
-                return Ok(TableElement::Constraint(c.table_constraint()?));
+                return Ok(TableElement::Constraint(c.parse_table_constraint()?));
             }
-            let name = c.col_id()?;
+            let name = c.parse_col_id()?;
             c.eat_phrase(&["with", "options"])?;
             let pos = name.pos;
-            let (collation, constraints) = c.column_qualifiers()?;
+            let (collation, constraints) = c.parse_column_qualifiers()?;
             let column = ColumnDef {
                 name,
                 type_name: None,
@@ -223,17 +223,17 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    fn partition_spec(&mut self) -> PgResult<PartitionSpec> {
-        let strategy = self.col_id()?;
+    fn parse_partition_spec(&mut self) -> PgResult<PartitionSpec> {
+        let strategy = self.parse_col_id()?;
         let pos = strategy.pos;
         self.expect_lparen()?;
-        let keys = self.comma_list(Self::index_element)?;
+        let keys = self.parse_comma_list(Self::parse_index_element)?;
         self.expect_rparen()?;
         Ok(PartitionSpec { strategy, keys, pos })
     }
 
     /// Parses a partition bound: `FOR VALUES ...` or DEFAULT.
-    pub(super) fn partition_bound(&mut self) -> PgResult<PartitionBound> {
+    pub(super) fn parse_partition_bound(&mut self) -> PgResult<PartitionBound> {
         use PartitionBoundKind as Kind;
         let pos = self.pos();
         if self.eat("default") {
@@ -241,29 +241,29 @@ impl Cursor<'_> {
         }
         self.expect_seq(&["for", "values"])?;
         let pos = self.pos();
-        let kind = match self.expect_one(&["in", "from", "with"])? {
-            "in" => Kind::In(self.parenthesised_exprs()?),
+        let kind = match self.expect_one_of(&["in", "from", "with"])? {
+            "in" => Kind::In(self.parse_parenthesised_exprs()?),
             "from" => {
-                let from = self.parenthesised_exprs()?;
+                let from = self.parse_parenthesised_exprs()?;
                 self.expect("to")?;
-                Kind::Range { from, to: self.parenthesised_exprs()? }
+                Kind::Range { from, to: self.parse_parenthesised_exprs()? }
             }
-            _ => self.hash_bound()?,
+            _ => self.parse_hash_bound()?,
         };
         Ok(PartitionBound { kind, pos })
     }
 
-    fn parenthesised_exprs(&mut self) -> PgResult<Vec<Expr>> {
+    fn parse_parenthesised_exprs(&mut self) -> PgResult<Vec<Expr>> {
         self.expect_lparen()?;
-        let list = self.expr_list()?;
+        let list = self.parse_expr_list()?;
         self.expect_rparen()?;
         Ok(list)
     }
 
     /// Parses the MODULUS and REMAINDER of a hash partition, in either order.
-    fn hash_bound(&mut self) -> PgResult<PartitionBoundKind> {
+    fn parse_hash_bound(&mut self) -> PgResult<PartitionBoundKind> {
         self.expect_lparen()?;
-        let parts = self.comma_list(|c| Ok((c.non_reserved_word()?, c.integer()?)))?;
+        let parts = self.parse_comma_list(|c| Ok((c.parse_non_reserved_word()?, c.parse_integer()?)))?;
         self.expect_rparen()?;
         let (mut modulus, mut remainder) = (None, None);
         for (name, value) in parts {

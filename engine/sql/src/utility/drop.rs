@@ -34,87 +34,87 @@ const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
 ];
 
 impl Cursor<'_> {
-    pub(super) fn drop(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_drop(&mut self) -> PgResult<UtilityStatement> {
         self.expect("drop")?;
-        if let Some(object) = self.object_type_keywords(NAMED_OBJECT_TYPES)? {
+        if let Some(object) = self.parse_object_type_keywords(NAMED_OBJECT_TYPES)? {
             let concurrently = object == ObjectType::Index && self.eat("concurrently");
-            let if_exists = self.if_exists()?;
+            let if_exists = self.parse_if_exists()?;
             let targets = match object {
-                ObjectType::Type | ObjectType::Domain => self.comma_list(Self::type_as_object)?,
-                _ => self.comma_list(|c| Ok(ObjectRef::named(c.any_name()?)))?,
+                ObjectType::Type | ObjectType::Domain => self.parse_comma_list(Self::parse_type_as_object)?,
+                _ => self.parse_comma_list(|c| Ok(ObjectRef::from_name(c.parse_any_name()?)))?,
             };
-            let behavior = self.drop_behavior();
+            let behavior = self.parse_drop_behavior();
             return Ok(UtilityStatement::Drop(Drop { object, targets, if_exists, behavior, concurrently }));
         }
-        match self.word() {
-            Some("database") => self.drop_database(),
+        match self.peek_word() {
+            Some("database") => self.parse_drop_database(),
             Some("tablespace") => {
                 self.advance();
-                let if_exists = self.if_exists()?;
-                Ok(ObjectStatement::DropTablespace { name: self.col_id()?, if_exists }.into())
+                let if_exists = self.parse_if_exists()?;
+                Ok(ObjectStatement::DropTablespace { name: self.parse_col_id()?, if_exists }.into())
             }
             Some("owned") => {
                 self.expect_seq(&["owned", "by"])?;
-                let roles = self.role_list()?;
-                Ok(UtilityStatement::DropOwned { roles, behavior: self.drop_behavior() })
+                let roles = self.parse_role_list()?;
+                Ok(UtilityStatement::DropOwned { roles, behavior: self.parse_drop_behavior() })
             }
-            Some("user") if self.at_nth(1, "mapping") => self.user_mapping(ListAction::Drop),
+            Some("user") if self.at_nth(1, "mapping") => self.parse_user_mapping(ListAction::Drop),
             Some("role" | "user" | "group") => {
                 self.advance();
-                let if_exists = self.if_exists()?;
-                Ok(UtilityStatement::DropRole { roles: self.role_list()?, if_exists })
+                let if_exists = self.parse_if_exists()?;
+                Ok(UtilityStatement::DropRole { roles: self.parse_role_list()?, if_exists })
             }
-            Some("function" | "procedure" | "routine" | "aggregate") => self.drop_functions(),
-            Some("operator") => self.drop_operator(),
-            Some("trigger" | "rule" | "policy") => self.drop_relation_member(),
-            Some("cast") => self.drop_cast(),
-            Some("transform") => self.drop_transform(),
-            Some("subscription") => self.drop_subscription(),
-            _ => self.unexpected(),
+            Some("function" | "procedure" | "routine" | "aggregate") => self.parse_drop_functions(),
+            Some("operator") => self.parse_drop_operator(),
+            Some("trigger" | "rule" | "policy") => self.parse_drop_trigger_rule_or_policy(),
+            Some("cast") => self.parse_drop_cast(),
+            Some("transform") => self.parse_drop_transform(),
+            Some("subscription") => self.parse_drop_subscription(),
+            _ => self.fail_unexpected(),
         }
     }
 
     /// Parses a type name as an object reference, using the type grammar: `integer` becomes `pg_catalog.int4`.
-    fn type_as_object(&mut self) -> PgResult<ObjectRef> {
-        let type_name = self.type_name()?;
+    fn parse_type_as_object(&mut self) -> PgResult<ObjectRef> {
+        let type_name = self.parse_type_name()?;
         if !type_name.array_bounds.is_empty() {
             return Err(PgError::unsupported("an array type as an object's name").at(Some(type_name.pos)));
         }
-        Ok(ObjectRef::named(type_name.name))
+        Ok(ObjectRef::from_name(type_name.name))
     }
 
-    fn drop_database(&mut self) -> PgResult<UtilityStatement> {
+    fn parse_drop_database(&mut self) -> PgResult<UtilityStatement> {
         self.expect("database")?;
-        let if_exists = self.if_exists()?;
-        let name = self.col_id()?;
+        let if_exists = self.parse_if_exists()?;
+        let name = self.parse_col_id()?;
         self.eat("with");
         let mut force = false;
         if self.eat_token(&Token::LParen) {
-            self.comma_list(|c| c.expect("force"))?;
+            self.parse_comma_list(|c| c.expect("force"))?;
             self.expect_rparen()?;
             force = true;
         }
         Ok(UtilityStatement::DropDatabase { name, if_exists, force })
     }
 
-    fn drop_functions(&mut self) -> PgResult<UtilityStatement> {
-        let word = self.expect_one(&["function", "procedure", "routine", "aggregate"])?;
+    fn parse_drop_functions(&mut self) -> PgResult<UtilityStatement> {
+        let word = self.expect_one_of(&["function", "procedure", "routine", "aggregate"])?;
         let object = match word {
             "function" => ObjectType::Function,
             "procedure" => ObjectType::Procedure,
             "routine" => ObjectType::Routine,
             _ => ObjectType::Aggregate,
         };
-        let if_exists = self.if_exists()?;
+        let if_exists = self.parse_if_exists()?;
         let targets = match object {
-            ObjectType::Aggregate => self.comma_list(Self::aggregate_with_args)?,
-            _ => self.comma_list(Self::function_with_args)?,
+            ObjectType::Aggregate => self.parse_comma_list(Self::parse_aggregate_with_args)?,
+            _ => self.parse_comma_list(Self::parse_function_with_args)?,
         };
-        let behavior = self.drop_behavior();
+        let behavior = self.parse_drop_behavior();
         Ok(UtilityStatement::Drop(Drop { object, targets, if_exists, behavior, concurrently: false }))
     }
 
-    fn drop_operator(&mut self) -> PgResult<UtilityStatement> {
+    fn parse_drop_operator(&mut self) -> PgResult<UtilityStatement> {
         self.expect("operator")?;
         let object = if self.eat("class") {
             ObjectType::OperatorClass
@@ -123,27 +123,27 @@ impl Cursor<'_> {
         } else {
             ObjectType::Operator
         };
-        let if_exists = self.if_exists()?;
+        let if_exists = self.parse_if_exists()?;
         let targets = match object {
-            ObjectType::Operator => self.comma_list(Self::operator_with_args)?,
+            ObjectType::Operator => self.parse_comma_list(Self::parse_operator_with_args)?,
             _ => {
-                let name = self.any_name()?;
-                vec![self.using_method(name)?]
+                let name = self.parse_any_name()?;
+                vec![self.parse_using_access_method(name)?]
             }
         };
-        let behavior = self.drop_behavior();
+        let behavior = self.parse_drop_behavior();
         Ok(UtilityStatement::Drop(Drop { object, targets, if_exists, behavior, concurrently: false }))
     }
 
-    fn drop_relation_member(&mut self) -> PgResult<UtilityStatement> {
-        let object = match self.expect_one(&["trigger", "rule", "policy"])? {
+    fn parse_drop_trigger_rule_or_policy(&mut self) -> PgResult<UtilityStatement> {
+        let object = match self.expect_one_of(&["trigger", "rule", "policy"])? {
             "trigger" => ObjectType::Trigger,
             "rule" => ObjectType::Rule,
             _ => ObjectType::Policy,
         };
-        let if_exists = self.if_exists()?;
-        let target = self.name_on_relation()?;
-        let behavior = self.drop_behavior();
+        let if_exists = self.parse_if_exists()?;
+        let target = self.parse_name_on_relation()?;
+        let behavior = self.parse_drop_behavior();
         Ok(UtilityStatement::Drop(Drop {
             object,
             targets: vec![target],
@@ -154,20 +154,20 @@ impl Cursor<'_> {
     }
 
     /// Parses `name ON relation`, which identifies a trigger, rule or policy.
-    pub(super) fn name_on_relation(&mut self) -> PgResult<ObjectRef> {
-        let name = ObjectName { parts: vec![self.col_id()?] };
+    pub(super) fn parse_name_on_relation(&mut self) -> PgResult<ObjectRef> {
+        let name = ObjectName { parts: vec![self.parse_col_id()?] };
         self.expect("on")?;
-        Ok(ObjectRef { name, args: None, parent: Some(self.any_name()?) })
+        Ok(ObjectRef { name, args: None, parent: Some(self.parse_any_name()?) })
     }
 
     /// Parses a function reference: `f(types)` or just `f`.
-    pub(super) fn function_with_args(&mut self) -> PgResult<ObjectRef> {
-        let name = self.function_name()?;
+    pub(super) fn parse_function_with_args(&mut self) -> PgResult<ObjectRef> {
+        let name = self.parse_function_name()?;
         let args = match self.eat_token(&Token::LParen) {
             true => {
                 let args = match self.peek() {
                     Token::RParen => Vec::new(),
-                    _ => self.comma_list(|c| c.function_parameter(false))?,
+                    _ => self.parse_comma_list(|c| c.parse_function_parameter(false))?,
                 };
                 self.expect_rparen()?;
                 Some(args)
@@ -178,15 +178,15 @@ impl Cursor<'_> {
     }
 
     /// Parses an aggregate reference: `a(types)`, `a(*)` or `a(direct ORDER BY types)`.
-    pub(super) fn aggregate_with_args(&mut self) -> PgResult<ObjectRef> {
-        let name = self.function_name()?;
-        Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, parent: None })
+    pub(super) fn parse_aggregate_with_args(&mut self) -> PgResult<ObjectRef> {
+        let name = self.parse_function_name()?;
+        Ok(ObjectRef { name, args: self.parse_aggregate_parameters()?.0, parent: None })
     }
 
     /// Parses `op (left, right)`, where either type may be NONE.
-    pub(super) fn operator_with_args(&mut self) -> PgResult<ObjectRef> {
+    pub(super) fn parse_operator_with_args(&mut self) -> PgResult<ObjectRef> {
         let pos = self.pos();
-        let op = self.any_operator()?;
+        let op = self.parse_any_operator()?;
         let mut parts = op.schema;
         parts.push(Ident { name: op.symbol, pos });
         self.expect_lparen()?;
@@ -201,8 +201,8 @@ impl Cursor<'_> {
                 self.expect_token(&Token::Comma)?;
             }
             let type_name = match self.at("none") {
-                true => TypeName::plain(ObjectName { parts: vec![self.col_label()?] }, Vec::new()),
-                false => self.type_name()?,
+                true => TypeName::from_name(ObjectName { parts: vec![self.parse_col_label()?] }, Vec::new()),
+                false => self.parse_type_name()?,
             };
             args.push(FunctionParameter {
                 pos: type_name.pos,

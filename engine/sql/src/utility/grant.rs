@@ -7,39 +7,39 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn grant(&mut self) -> PgResult<UtilityStatement> {
-        let is_grant = self.expect_one(&["grant", "revoke"])? == "grant";
-        let option = self.option_for(is_grant)?;
-        let privileges = self.privileges()?;
+    pub(super) fn parse_grant(&mut self) -> PgResult<UtilityStatement> {
+        let is_grant = self.expect_one_of(&["grant", "revoke"])? == "grant";
+        let option = self.parse_revoked_option(is_grant)?;
+        let privileges = self.parse_privileges()?;
         if self.at("on") && !matches!(option, Some("inherit" | "set")) {
-            let (object, target) = self.grant_object()?;
+            let (object, target) = self.parse_grant_object()?;
             return self
-                .grant_rest(is_grant, privileges, object, target, option.is_some())
+                .parse_grant_rest(is_grant, privileges, object, target, option.is_some())
                 .map(UtilityStatement::Grant);
         }
-        self.grant_role(is_grant, privileges, option)
+        self.parse_grant_role(is_grant, privileges, option)
     }
 
     /// Parses REVOKE's GRANT OPTION FOR, or ADMIN, INHERIT or SET OPTION FOR of a role membership.
-    fn option_for(&mut self, is_grant: bool) -> PgResult<Option<&'static str>> {
+    fn parse_revoked_option(&mut self, is_grant: bool) -> PgResult<Option<&'static str>> {
         if is_grant || !self.at_any(&["grant", "admin", "inherit", "set"]) || !self.at_nth(1, "option") {
             return Ok(None);
         }
-        let word = self.expect_one(&["grant", "admin", "inherit", "set"])?;
+        let word = self.expect_one_of(&["grant", "admin", "inherit", "set"])?;
         self.expect_seq(&["option", "for"])?;
         Ok(Some(word))
     }
 
     /// Parses ALL [PRIVILEGES] [(columns)] or a list of privileges. An empty result means ALL without columns.
-    fn privileges(&mut self) -> PgResult<Vec<Privilege>> {
+    fn parse_privileges(&mut self) -> PgResult<Vec<Privilege>> {
         if self.eat("all") {
             self.eat("privileges");
-            let columns = self.optional_column_list()?;
+            let columns = self.parse_optional_column_list()?;
             return Ok(if columns.is_empty() { Vec::new() } else { vec![Privilege { name: None, columns }] });
         }
-        self.comma_list(|c| {
+        self.parse_comma_list(|c| {
             let reserved = c.at_any(&["select", "references", "create"]);
-            let name = if reserved { c.col_label()? } else { c.col_id()? };
+            let name = if reserved { c.parse_col_label()? } else { c.parse_col_id()? };
             if name.as_str() == "alter" && c.at("system") {
                 c.advance();
                 return Ok(Privilege {
@@ -47,18 +47,18 @@ impl Cursor<'_> {
                     columns: Vec::new(),
                 });
             }
-            Ok(Privilege { name: Some(name), columns: c.optional_column_list()? })
+            Ok(Privilege { name: Some(name), columns: c.parse_optional_column_list()? })
         })
     }
 
     /// Parses the ON clause: the object type and the object names.
-    fn grant_object(&mut self) -> PgResult<(ObjectType, GrantTarget)> {
+    fn parse_grant_object(&mut self) -> PgResult<(ObjectType, GrantTarget)> {
         use ObjectType as O;
         self.expect("on")?;
         if self.at("all") {
             self.advance();
             let object =
-                match self.expect_one(&["tables", "sequences", "functions", "procedures", "routines"])? {
+                match self.expect_one_of(&["tables", "sequences", "functions", "procedures", "routines"])? {
                     "tables" => O::Table,
                     "sequences" => O::Sequence,
                     "functions" => O::Function,
@@ -66,7 +66,7 @@ impl Cursor<'_> {
                     _ => O::Routine,
                 };
             self.expect_seq(&["in", "schema"])?;
-            return Ok((object, GrantTarget::AllInSchema(self.comma_list(Self::col_id)?)));
+            return Ok((object, GrantTarget::AllInSchema(self.parse_comma_list(Self::parse_col_id)?)));
         }
         let kinds: &[(&[&str], ObjectType)] = &[
             (&["table"], O::Table),
@@ -96,18 +96,20 @@ impl Cursor<'_> {
             words.iter().for_each(|_| self.advance());
         }
         let target = match object {
-            O::Function | O::Procedure | O::Routine => self.comma_list(Self::function_with_args)?,
-            O::LargeObject => self.comma_list(|c| {
+            O::Function | O::Procedure | O::Routine => {
+                self.parse_comma_list(Self::parse_function_with_args)?
+            }
+            O::LargeObject => self.parse_comma_list(|c| {
                 let pos = c.pos();
-                let name = c.numeric_only()?.as_str().into();
-                Ok(ObjectRef::named(ObjectName { parts: vec![Ident { name, pos }] }))
+                let name = c.parse_numeric_only()?.as_str().into();
+                Ok(ObjectRef::from_name(ObjectName { parts: vec![Ident { name, pos }] }))
             })?,
-            _ => self.comma_list(|c| Ok(ObjectRef::named(c.any_name()?)))?,
+            _ => self.parse_comma_list(|c| Ok(ObjectRef::from_name(c.parse_any_name()?)))?,
         };
         Ok((object, GrantTarget::Objects(target)))
     }
 
-    fn grant_rest(
+    fn parse_grant_rest(
         &mut self,
         is_grant: bool,
         privileges: Vec<Privilege>,
@@ -116,35 +118,35 @@ impl Cursor<'_> {
         mut grant_option: bool,
     ) -> PgResult<Grant> {
         self.expect(if is_grant { "to" } else { "from" })?;
-        let grantees = self.grantees()?;
+        let grantees = self.parse_grantees()?;
         if is_grant {
             grant_option = self.eat("with");
             if grant_option {
                 self.expect_seq(&["grant", "option"])?;
             }
         }
-        let granted_by = self.granted_by()?;
-        let behavior = if is_grant { DropBehavior::Restrict } else { self.drop_behavior() };
+        let granted_by = self.parse_granted_by_clause()?;
+        let behavior = if is_grant { DropBehavior::Restrict } else { self.parse_drop_behavior() };
         Ok(Grant { is_grant, privileges, object, target, grantees, grant_option, granted_by, behavior })
     }
 
-    fn grantees(&mut self) -> PgResult<Vec<RoleSpec>> {
-        self.comma_list(|c| {
+    fn parse_grantees(&mut self) -> PgResult<Vec<RoleSpec>> {
+        self.parse_comma_list(|c| {
             if c.at("group") {
                 c.advance();
             }
-            c.role_spec()
+            c.parse_role_spec()
         })
     }
 
-    fn granted_by(&mut self) -> PgResult<Option<RoleSpec>> {
+    fn parse_granted_by_clause(&mut self) -> PgResult<Option<RoleSpec>> {
         if !self.eat_phrase(&["granted", "by"])? {
             return Ok(None);
         }
-        self.role_spec().map(Some)
+        self.parse_role_spec().map(Some)
     }
 
-    fn grant_role(
+    fn parse_grant_role(
         &mut self,
         is_grant: bool,
         privileges: Vec<Privilege>,
@@ -154,24 +156,24 @@ impl Cursor<'_> {
             || option == Some("grant")
             || privileges.iter().any(|p| !p.columns.is_empty())
         {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         let roles = privileges.into_iter().filter_map(|p| p.name).collect();
         self.expect(if is_grant { "to" } else { "from" })?;
-        let grantees = self.role_list()?;
+        let grantees = self.parse_role_list()?;
         let options = match is_grant && self.eat("with") {
-            true => self.comma_list(|c| {
+            true => self.parse_comma_list(|c| {
                 Ok((
-                    c.expect_one(&["admin", "inherit", "set"])?,
-                    c.expect_one(&["option", "true", "false"])? != "false",
+                    c.expect_one_of(&["admin", "inherit", "set"])?,
+                    c.expect_one_of(&["option", "true", "false"])? != "false",
                 ))
             })?,
             false => Vec::from_iter(option.map(|name| (name, false))),
         };
         let [admin_option, inherit_option, set_option] = ["admin", "inherit", "set"]
             .map(|wanted| options.iter().rfind(|(name, _)| *name == wanted).map(|(_, value)| *value));
-        let granted_by = self.granted_by()?;
-        let behavior = if is_grant { DropBehavior::Restrict } else { self.drop_behavior() };
+        let granted_by = self.parse_granted_by_clause()?;
+        let behavior = if is_grant { DropBehavior::Restrict } else { self.parse_drop_behavior() };
         let grant = GrantRole {
             is_grant,
             roles,
@@ -186,30 +188,30 @@ impl Cursor<'_> {
     }
 
     /// Parses ALTER DEFAULT PRIVILEGES, after ALTER.
-    pub(super) fn alter_default_privileges(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_alter_default_privileges(&mut self) -> PgResult<UtilityStatement> {
         use ObjectType as O;
         self.expect_seq(&["default", "privileges"])?;
         let (mut schemas, mut roles) = (Vec::new(), Vec::new());
         loop {
             if self.eat_phrase(&["in", "schema"])? {
-                schemas = self.comma_list(Self::col_id)?;
+                schemas = self.parse_comma_list(Self::parse_col_id)?;
             } else if self.eat("for") {
-                self.expect_one(&["role", "user"])?;
-                roles = self.role_list()?;
+                self.expect_one_of(&["role", "user"])?;
+                roles = self.parse_role_list()?;
             } else {
                 break;
             }
         }
-        let is_grant = self.expect_one(&["grant", "revoke"])? == "grant";
-        let option = self.option_for(is_grant)?;
-        let privileges = self.privileges()?;
+        let is_grant = self.expect_one_of(&["grant", "revoke"])? == "grant";
+        let option = self.parse_revoked_option(is_grant)?;
+        let privileges = self.parse_privileges()?;
         self.expect("on")?;
         let object = if Behavior::LargeObjectDefaultPrivileges.is_on()
             && self.eat_phrase(&["large", "objects"])?
         {
             O::LargeObject
         } else {
-            match self.expect_one(&["tables", "functions", "routines", "sequences", "types", "schemas"])? {
+            match self.expect_one_of(&["tables", "functions", "routines", "sequences", "types", "schemas"])? {
                 "tables" => O::Table,
                 "functions" | "routines" => O::Function,
                 "sequences" => O::Sequence,
@@ -218,7 +220,7 @@ impl Cursor<'_> {
             }
         };
         let target = GrantTarget::Objects(Vec::new());
-        let action = self.grant_rest(is_grant, privileges, object, target, option.is_some())?;
+        let action = self.parse_grant_rest(is_grant, privileges, object, target, option.is_some())?;
         Ok(UtilityStatement::AlterDefaultPrivileges(AlterDefaultPrivileges { schemas, roles, action }))
     }
 }

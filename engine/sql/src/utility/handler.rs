@@ -5,37 +5,38 @@ use crate::tree::{ObjectStatement, UtilityStatement};
 use redoubt_error::PgResult;
 
 impl Cursor<'_> {
-    pub(super) fn create_access_method(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_access_method(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["access", "method"])?;
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         self.expect("type")?;
-        let for_tables = self.expect_one(&["table", "index"])? == "table";
+        let for_tables = self.expect_one_of(&["table", "index"])? == "table";
         self.expect("handler")?;
         Ok(UtilityStatement::Object(
-            ObjectStatement::CreateAccessMethod { name, for_tables, handler: self.any_name()? }.into(),
+            ObjectStatement::CreateAccessMethod { name, for_tables, handler: self.parse_any_name()? }.into(),
         ))
     }
 
-    pub(super) fn create_conversion(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_conversion(&mut self) -> PgResult<UtilityStatement> {
         let default = self.eat("default");
         self.expect("conversion")?;
-        let name = self.any_name()?;
+        let name = self.parse_any_name()?;
         self.expect("for")?;
-        let source = self.string()?;
+        let source = self.parse_string()?;
         self.expect("to")?;
-        let encodings = [source, self.string()?];
+        let encodings = [source, self.parse_string()?];
         self.expect("from")?;
         Ok(UtilityStatement::Object(
-            ObjectStatement::CreateConversion { name, default, encodings, function: self.any_name()? }.into(),
+            ObjectStatement::CreateConversion { name, default, encodings, function: self.parse_any_name()? }
+                .into(),
         ))
     }
 
     /// Parses CREATE LANGUAGE. Without a handler, as in old dumps, it means CREATE EXTENSION.
-    pub(super) fn create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
         let trusted = self.eat("trusted");
         self.eat("procedural");
         self.expect("language")?;
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         if !self.at("handler") {
             return Ok(UtilityStatement::CreateExtension {
                 name,
@@ -43,7 +44,7 @@ impl Cursor<'_> {
                 options: Vec::new(),
             });
         }
-        let mut function = |word| self.eat(word).then(|| self.any_name()).transpose();
+        let mut function = |word| self.eat(word).then(|| self.parse_any_name()).transpose();
         let functions = [function("handler")?, function("inline")?, function("validator")?];
         self.eat_seq(&["no", "validator"]);
         Ok(UtilityStatement::Object(

@@ -5,32 +5,32 @@ use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 
 impl Cursor<'_> {
-    pub(super) fn create_policy(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_policy(&mut self) -> PgResult<UtilityStatement> {
         self.expect("policy")?;
-        let target = self.name_on_relation()?;
-        let permissive = !self.eat("as") || self.is_permissive()?;
+        let target = self.parse_name_on_relation()?;
+        let permissive = !self.eat("as") || self.parse_permissive_or_restrictive()?;
         let commands = ["all", "select", "insert", "update", "delete"];
-        let command = match if self.eat("for") { self.expect_one(&commands)? } else { "all" } {
+        let command = match if self.eat("for") { self.expect_one_of(&commands)? } else { "all" } {
             "select" => 'r',
             "insert" => 'a',
             "update" => 'w',
             "delete" => 'd',
             _ => '*',
         };
-        let policy = self.policy(target)?;
+        let policy = self.parse_policy_clauses(target)?;
         Ok(UtilityStatement::CreatePolicy(Box::new(CreatePolicy { permissive, command, policy })))
     }
 
     /// Parses a policy's `[TO roles] [USING (...)] [WITH CHECK (...)]` clauses.
-    pub(super) fn policy(&mut self, target: ObjectRef) -> PgResult<Policy> {
-        let roles = if self.eat("to") { self.role_list()? } else { Vec::new() };
-        let using = self.policy_condition(&["using"])?;
-        let with_check = self.policy_condition(&["with", "check"])?;
+    pub(super) fn parse_policy_clauses(&mut self, target: ObjectRef) -> PgResult<Policy> {
+        let roles = if self.eat("to") { self.parse_role_list()? } else { Vec::new() };
+        let using = self.parse_policy_condition(&["using"])?;
+        let with_check = self.parse_policy_condition(&["with", "check"])?;
         Ok(Policy { target, roles, using, with_check })
     }
 
-    fn is_permissive(&mut self) -> PgResult<bool> {
-        let word = self.col_id()?;
+    fn parse_permissive_or_restrictive(&mut self) -> PgResult<bool> {
+        let word = self.parse_col_id()?;
         match word.as_str() {
             "permissive" => Ok(true),
             "restrictive" => Ok(false),
@@ -42,12 +42,12 @@ impl Cursor<'_> {
         }
     }
 
-    pub(super) fn policy_condition(&mut self, words: &[&str]) -> PgResult<Option<Expr>> {
+    pub(super) fn parse_policy_condition(&mut self, words: &[&str]) -> PgResult<Option<Expr>> {
         if !self.eat_seq(words) {
             return Ok(None);
         }
         self.expect_lparen()?;
-        let condition = self.expr()?;
+        let condition = self.parse_expr()?;
         self.expect_rparen()?;
         Ok(Some(condition))
     }

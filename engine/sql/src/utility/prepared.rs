@@ -6,51 +6,51 @@ use redoubt_error::{PgError, PgResult};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn explain(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_explain(&mut self) -> PgResult<UtilityStatement> {
         self.expect("explain")?;
         let mut options = Vec::new();
         // Two parentheses can only open a query.
         if *self.peek() == Token::LParen && *self.peek_nth(1) != Token::LParen && !self.at_query() {
-            options = self.utility_options()?;
+            options = self.parse_utility_options()?;
         } else {
             for words in [["analyze", "analyse"], ["verbose", "verbose"]] {
                 let pos = self.pos();
                 if self.at_any(&words) {
                     self.advance();
-                    options.push(Self::option(words[0], None, pos));
+                    options.push(Self::make_option(words[0], None, pos));
                 }
             }
         }
         let start = self.pos();
-        let kind = self.explainable_statement()?;
+        let kind = self.parse_explainable_statement()?;
         let statement =
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         Ok(UtilityStatement::Explain(Explain { options, statement }))
     }
 
     /// Parses the statement under EXPLAIN (ExplainableStmt).
-    fn explainable_statement(&mut self) -> PgResult<StatementKind> {
+    fn parse_explainable_statement(&mut self) -> PgResult<StatementKind> {
         let known = ["select", "values", "table", "with", "insert", "update", "delete", "merge", "declare"];
         let known = self.at_any(&known)
             || *self.peek() == Token::LParen
             || self.at_any(&["create", "refresh", "execute"]);
         if !known {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
-        Ok(self.statement()?.kind)
+        Ok(self.parse_statement()?.kind)
     }
 
-    pub(super) fn prepare(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_prepare(&mut self) -> PgResult<UtilityStatement> {
         self.expect("prepare")?;
         if self.at("transaction") && self.at_string_nth(1) {
             self.advance();
-            let gid = self.string()?;
+            let gid = self.parse_string()?;
             return Ok(UtilityStatement::Transaction(TransactionStatement::PrepareTransaction(gid)));
         }
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         let types = match self.eat_token(&Token::LParen) {
             true => {
-                let types = self.comma_list(Self::type_name)?;
+                let types = self.parse_comma_list(Self::parse_type_name)?;
                 self.expect_rparen()?;
                 types
             }
@@ -58,22 +58,22 @@ impl Cursor<'_> {
         };
         self.expect("as")?;
         let start = self.pos();
-        let kind = self.dml_statement()?.into();
+        let kind = self.parse_dml_statement()?.into();
         let statement =
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         Ok(UtilityStatement::Prepare { name, types, statement })
     }
 
-    pub(super) fn execute_statement(&mut self) -> PgResult<UtilityStatement> {
-        self.execute().map(UtilityStatement::Execute)
+    pub(super) fn parse_execute_statement(&mut self) -> PgResult<UtilityStatement> {
+        self.parse_execute().map(UtilityStatement::Execute)
     }
 
-    pub(super) fn execute(&mut self) -> PgResult<Execute> {
+    pub(super) fn parse_execute(&mut self) -> PgResult<Execute> {
         self.expect("execute")?;
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         let params = match self.eat_token(&Token::LParen) {
             true => {
-                let params = self.expr_list()?;
+                let params = self.parse_expr_list()?;
                 self.expect_rparen()?;
                 params
             }
@@ -82,22 +82,22 @@ impl Cursor<'_> {
         Ok(Execute { name, params })
     }
 
-    pub(super) fn deallocate(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_deallocate(&mut self) -> PgResult<UtilityStatement> {
         self.expect("deallocate")?;
         // PREPARE is a noise word here, unless it is the statement's name.
         if self.at("prepare") && (self.at_col_id_nth(1) || self.at_nth(1, "all")) {
             self.advance();
         }
-        let name = if self.eat("all") { None } else { Some(self.col_id()?) };
+        let name = if self.eat("all") { None } else { Some(self.parse_col_id()?) };
         Ok(UtilityStatement::Deallocate { name })
     }
 
-    pub(super) fn declare(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_declare(&mut self) -> PgResult<UtilityStatement> {
         self.expect("declare")?;
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         let (mut binary, mut scroll, mut insensitive) = (false, None, None);
         loop {
-            match self.expect_one(&["binary", "insensitive", "asensitive", "scroll", "no", "cursor"])? {
+            match self.expect_one_of(&["binary", "insensitive", "asensitive", "scroll", "no", "cursor"])? {
                 "binary" => binary = true,
                 "insensitive" => insensitive = Some(true),
                 "asensitive" => insensitive = Some(false),
@@ -117,7 +117,7 @@ impl Cursor<'_> {
         };
         self.expect("for")?;
         let start = self.pos();
-        let query = Box::new(self.query()?);
+        let query = Box::new(self.parse_query()?);
         let query_range = start..self.last_token_end();
         Ok(UtilityStatement::DeclareCursor(DeclareCursor {
             name,
@@ -130,23 +130,23 @@ impl Cursor<'_> {
         }))
     }
 
-    pub(super) fn close(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_close(&mut self) -> PgResult<UtilityStatement> {
         self.expect("close")?;
-        let name = if self.eat("all") { None } else { Some(self.col_id()?) };
+        let name = if self.eat("all") { None } else { Some(self.parse_col_id()?) };
         Ok(UtilityStatement::ClosePortal { name })
     }
 
-    pub(super) fn fetch(&mut self) -> PgResult<UtilityStatement> {
-        let is_move = self.expect_one(&["fetch", "move"])? == "move";
-        let direction = self.fetch_direction()?;
+    pub(super) fn parse_fetch(&mut self) -> PgResult<UtilityStatement> {
+        let is_move = self.expect_one_of(&["fetch", "move"])? == "move";
+        let direction = self.parse_fetch_direction()?;
         if self.at_any(&["from", "in"]) {
             self.advance();
         }
-        let cursor = self.col_id()?;
+        let cursor = self.parse_col_id()?;
         Ok(UtilityStatement::Fetch(Fetch { is_move, direction, cursor }))
     }
 
-    fn fetch_direction(&mut self) -> PgResult<FetchDirection> {
+    fn parse_fetch_direction(&mut self) -> PgResult<FetchDirection> {
         use FetchDirection::*;
         // A direction keyword with nothing after it is the cursor's name.
         let is_name = self.at_col_id() && matches!(self.peek_nth(1), Token::EOF | Token::SemiColon);
@@ -159,7 +159,7 @@ impl Cursor<'_> {
         let Some(word) = word else {
             return match self.peek() {
                 Token::Number(..) | Token::Plus | Token::Minus => {
-                    Ok(Forward(i64::from(self.signed_integer()?)))
+                    Ok(Forward(i64::from(self.parse_signed_integer()?)))
                 }
                 _ => Ok(Forward(1)),
             };
@@ -170,14 +170,14 @@ impl Cursor<'_> {
             "prior" => Backward(1),
             "first" => Absolute(1),
             "last" => Absolute(-1),
-            "absolute" => Absolute(i64::from(self.signed_integer()?)),
-            "relative" => Relative(i64::from(self.signed_integer()?)),
+            "absolute" => Absolute(i64::from(self.parse_signed_integer()?)),
+            "relative" => Relative(i64::from(self.parse_signed_integer()?)),
             "all" => Forward(i64::MAX),
             _ => {
                 let all = self.eat("all");
                 let count = match self.peek() {
                     _ if all => i64::MAX,
-                    Token::Number(..) | Token::Plus | Token::Minus => i64::from(self.signed_integer()?),
+                    Token::Number(..) | Token::Plus | Token::Minus => i64::from(self.parse_signed_integer()?),
                     _ => 1,
                 };
                 if word == "forward" { Forward(count) } else { Backward(count) }
@@ -185,7 +185,7 @@ impl Cursor<'_> {
         })
     }
 
-    pub(super) fn do_block(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_do_block(&mut self) -> PgResult<UtilityStatement> {
         self.expect("do")?;
         let (mut language, mut body) = (None, None);
         loop {
@@ -196,14 +196,14 @@ impl Cursor<'_> {
                         self.advance();
                         Ident { name: name.into(), pos }
                     }
-                    None => self.non_reserved_word()?,
+                    None => self.parse_non_reserved_word()?,
                 });
             } else if self.peek_string().is_some() {
-                let text = self.string()?;
-                let begins = super::routine::literal_start(&self.text[pos..], &text);
+                let text = self.parse_string()?;
+                let begins = super::routine::literal_contents_offset(&self.text[pos..], &text);
                 body = Some((text, begins.map(|offset| pos + offset)));
             } else if body.is_none() && language.is_none() {
-                return self.unexpected();
+                return self.fail_unexpected();
             } else {
                 break;
             }
@@ -214,10 +214,10 @@ impl Cursor<'_> {
         }
     }
 
-    pub(super) fn call_statement(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_call_statement(&mut self) -> PgResult<UtilityStatement> {
         self.expect("call")?;
-        let name = self.function_name()?;
-        let call = self.func_application(name)?;
+        let name = self.parse_function_name()?;
+        let call = self.parse_func_application(name)?;
         Ok(UtilityStatement::Call(Box::new(call)))
     }
 }

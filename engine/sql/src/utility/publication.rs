@@ -6,30 +6,34 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn create_publication(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_publication(&mut self) -> PgResult<UtilityStatement> {
         self.expect("publication")?;
-        let name = self.col_id()?;
+        let name = self.parse_col_id()?;
         let all_tables = self.eat_seq(&["for", "all", "tables"]);
-        let members = if !all_tables && self.eat("for") { self.publication_objects()? } else { Vec::new() };
-        let options = if self.eat("with") { self.definition()? } else { Vec::new() };
+        let members =
+            if !all_tables && self.eat("for") { self.parse_publication_objects()? } else { Vec::new() };
+        let options = if self.eat("with") { self.parse_definition_list()? } else { Vec::new() };
         Ok(ObjectStatement::CreatePublication { name, all_tables, members, options }.into())
     }
 
-    pub(super) fn alter_publication(&mut self, name: Ident) -> PgResult<ObjectStatement> {
-        let action = self.list_action()?;
+    pub(super) fn parse_alter_publication(&mut self, name: Ident) -> PgResult<ObjectStatement> {
+        let action = self.parse_list_action()?;
         if action == ListAction::Set && *self.peek() == Token::LParen {
-            return Ok(ObjectStatement::AlterPublicationOptions { name, options: self.definition()? });
+            return Ok(ObjectStatement::AlterPublicationOptions {
+                name,
+                options: self.parse_definition_list()?,
+            });
         }
-        Ok(ObjectStatement::AlterPublication { name, action, members: self.publication_objects()? })
+        Ok(ObjectStatement::AlterPublication { name, action, members: self.parse_publication_objects()? })
     }
 
     /// Parses a publication's object list. A name without a leading keyword has the same kind as the previous item.
-    fn publication_objects(&mut self) -> PgResult<Vec<PublicationObject>> {
+    fn parse_publication_objects(&mut self) -> PgResult<Vec<PublicationObject>> {
         let mut are_tables = None;
-        self.comma_list(|c| {
+        self.parse_comma_list(|c| {
             if c.eat_seq(&["tables", "in", "schema"]) {
                 are_tables = Some(false);
-                return Ok(PublicationObject::Schema(if c.eat("current_schema") { None } else { Some(c.col_id()?) }));
+                return Ok(PublicationObject::Schema(if c.eat("current_schema") { None } else { Some(c.parse_col_id()?) }));
             }
             let pos = c.pos();
             let wrong = |message: &str| PgError::new(code::SYNTAX_ERROR, message).at(Some(pos));
@@ -42,8 +46,8 @@ impl Cursor<'_> {
             if !is_announced && c.eat("current_schema") {
                 return if is_table { Err(wrong("invalid table name")) } else { Ok(PublicationObject::Schema(None)) };
             }
-            let (name, columns) = (c.relation_expr()?, c.optional_column_list()?);
-            let filter = c.policy_condition(&["where"])?.map(Box::new);
+            let (name, columns) = (c.parse_relation_expr()?, c.parse_optional_column_list()?);
+            let filter = c.parse_policy_condition(&["where"])?.map(Box::new);
             match name.name.parts.as_slice() {
                 _ if is_table => Ok(PublicationObject::Table { name, columns, filter }),
                 _ if filter.is_some() => Err(wrong("WHERE clause not allowed for schema")),

@@ -6,36 +6,36 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn create_function(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
-        let is_procedure = self.expect_one(&["function", "procedure"])? == "procedure";
-        let name = self.function_name()?;
+    pub(super) fn parse_create_function(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+        let is_procedure = self.expect_one_of(&["function", "procedure"])? == "procedure";
+        let name = self.parse_function_name()?;
         self.expect_lparen()?;
         let mut params = match self.peek() {
             Token::RParen => Vec::new(),
-            _ => self.comma_list(|c| c.function_parameter(true))?,
+            _ => self.parse_comma_list(|c| c.parse_function_parameter(true))?,
         };
         self.expect_rparen()?;
         let (mut returns, mut returns_table) = (None, false);
         if !is_procedure && self.eat("returns") {
             if self.eat("table") {
                 self.expect_lparen()?;
-                params.extend(self.comma_list(|c| {
+                params.extend(self.parse_comma_list(|c| {
                     let pos = c.pos();
-                    let name = Some(c.type_function_name()?);
-                    let type_name = c.function_type()?;
+                    let name = Some(c.parse_type_function_name()?);
+                    let type_name = c.parse_function_type()?;
                     Ok(FunctionParameter { name, mode: ParameterMode::Table, type_name, default: None, pos })
                 })?);
                 self.expect_rparen()?;
                 returns_table = true;
             } else {
-                returns = Some(self.function_type()?);
+                returns = Some(self.parse_function_type()?);
             }
         }
         let mut options = Vec::new();
-        while let Some(option) = self.function_option()? {
+        while let Some(option) = self.parse_function_option()? {
             options.push(option);
         }
-        let sql_body = self.sql_body()?;
+        let sql_body = self.parse_sql_body()?;
         Ok(UtilityStatement::CreateFunction(Box::new(CreateFunction {
             or_replace,
             is_procedure,
@@ -49,12 +49,12 @@ impl Cursor<'_> {
     }
 
     /// Parses an SQL-standard routine body, if present: `RETURN expr` or `BEGIN ATOMIC ... END`.
-    fn sql_body(&mut self) -> PgResult<Option<SqlBody>> {
+    fn parse_sql_body(&mut self) -> PgResult<Option<SqlBody>> {
         let start = self.pos();
         let mut body =
-            SqlBody { range: start..start, is_atomic: false, statements: Vec::new(), returns: Vec::new() };
+            SqlBody { range: start..start, is_atomic: false, statements: Vec::new(), is_return: Vec::new() };
         if self.at("return") {
-            self.body_statement(&mut body)?;
+            self.parse_body_statement(&mut body)?;
         } else {
             if !self.eat_phrase(&["begin", "atomic"])? {
                 return Ok(None);
@@ -64,7 +64,7 @@ impl Cursor<'_> {
                 if self.eat_token(&Token::SemiColon) {
                     continue;
                 }
-                self.body_statement(&mut body)?;
+                self.parse_body_statement(&mut body)?;
                 self.expect_token(&Token::SemiColon)?;
             }
             self.expect("end")?;
@@ -75,13 +75,13 @@ impl Cursor<'_> {
 
     /// Parses one statement of an SQL-standard body. RETURN is parsed as the equivalent SELECT, with positions
     /// preserved.
-    fn body_statement(&mut self, body: &mut SqlBody) -> PgResult<()> {
+    fn parse_body_statement(&mut self, body: &mut SqlBody) -> PgResult<()> {
         let is_return = self.eat("return");
         let statement = match is_return {
-            false => self.statement()?,
+            false => self.parse_statement()?,
             true => {
                 let from = self.pos();
-                self.expr()?;
+                self.parse_expr()?;
                 let text = format!(
                     "{}SELECT {}",
                     " ".repeat(from.saturating_sub(7)),
@@ -91,34 +91,34 @@ impl Cursor<'_> {
                 parsed.pop().expect("an expression makes a statement")
             }
         };
-        body.returns.push(is_return);
+        body.is_return.push(is_return);
         body.statements.push(statement);
         Ok(())
     }
 
     /// Parses a function parameter: `[mode] [name] type [DEFAULT expr]`.
-    pub(super) fn function_parameter(&mut self, with_default: bool) -> PgResult<FunctionParameter> {
+    pub(super) fn parse_function_parameter(&mut self, with_default: bool) -> PgResult<FunctionParameter> {
         let pos = self.pos();
-        let mode = self.parameter_mode();
+        let mode = self.parse_parameter_mode();
         let mut name = None;
         if self.at_parameter_name() {
-            name = Some(self.type_function_name()?);
+            name = Some(self.parse_type_function_name()?);
         }
         // The mode may also follow the name.
-        let mode = if mode == ParameterMode::Default { self.parameter_mode() } else { mode };
-        let type_name = self.function_type()?;
+        let mode = if mode == ParameterMode::Default { self.parse_parameter_mode() } else { mode };
+        let type_name = self.parse_function_type()?;
         let default = match with_default && (self.at("default") || *self.peek() == Token::Eq) {
             true => {
                 self.advance();
-                Some(self.expr()?)
+                Some(self.parse_expr()?)
             }
             false => None,
         };
         Ok(FunctionParameter { name, mode, type_name, default, pos })
     }
 
-    fn parameter_mode(&mut self) -> ParameterMode {
-        let mode = match self.word() {
+    fn parse_parameter_mode(&mut self) -> ParameterMode {
+        let mode = match self.peek_word() {
             Some("in") => ParameterMode::In,
             Some("out") => ParameterMode::Out,
             Some("inout") => ParameterMode::InOut,
@@ -135,7 +135,7 @@ impl Cursor<'_> {
             return false;
         }
         let two_word_type = matches!(
-            (self.word(), self.word_nth(1)),
+            (self.peek_word(), self.peek_word_nth(1)),
             (Some("double"), Some("precision"))
                 | (Some("bit" | "char" | "character" | "nchar" | "national"), Some("varying"))
                 | (Some("national"), Some("char" | "character"))
@@ -150,33 +150,33 @@ impl Cursor<'_> {
     }
 
     /// Parses the options of ALTER FUNCTION, after the function's signature.
-    pub(super) fn alter_function_options(
+    pub(super) fn parse_alter_function_options(
         &mut self,
         object: ObjectType,
         target: ObjectRef,
     ) -> PgResult<UtilityStatement> {
         let mut options = Vec::new();
-        while let Some(option) = self.function_option()? {
+        while let Some(option) = self.parse_function_option()? {
             if let FunctionOptionKind::As(..)
             | FunctionOptionKind::Language(_)
             | FunctionOptionKind::Window
             | FunctionOptionKind::Transform(_) = option.kind
             {
-                return self.unexpected();
+                return self.fail_unexpected();
             }
             options.push(option);
         }
         if options.is_empty() {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         self.eat("restrict");
         Ok(UtilityStatement::AlterFunction(AlterFunction { object, target, options }))
     }
 
-    fn function_option(&mut self) -> PgResult<Option<FunctionOption>> {
+    fn parse_function_option(&mut self) -> PgResult<Option<FunctionOption>> {
         use FunctionOptionKind as K;
         let pos = self.pos();
-        let Some(word) = self.word() else { return Ok(None) };
+        let Some(word) = self.peek_word() else { return Ok(None) };
         let simple = match word {
             "immutable" => Some(K::Volatility('i')),
             "stable" => Some(K::Volatility('s')),
@@ -194,16 +194,16 @@ impl Cursor<'_> {
             "as" => {
                 self.advance();
                 let at = self.pos();
-                let mut parts = vec![self.string()?];
-                let begins = literal_start(&self.text[at..], &parts[0]).map(|offset| at + offset);
+                let mut parts = vec![self.parse_string()?];
+                let begins = literal_contents_offset(&self.text[at..], &parts[0]).map(|offset| at + offset);
                 if self.eat_token(&Token::Comma) {
-                    parts.push(self.string()?);
+                    parts.push(self.parse_string()?);
                 }
                 K::As(parts, begins)
             }
             "language" => {
                 self.advance();
-                K::Language(self.boolean_or_string()?)
+                K::Language(self.parse_boolean_or_string()?)
             }
             "called" => {
                 self.expect_seq(&["called", "on", "null", "input"])?;
@@ -220,34 +220,34 @@ impl Cursor<'_> {
             "external" | "security" => {
                 self.eat("external");
                 self.expect("security")?;
-                K::SecurityDefiner(self.expect_one(&["definer", "invoker"])? == "definer")
+                K::SecurityDefiner(self.expect_one_of(&["definer", "invoker"])? == "definer")
             }
             "cost" => {
                 self.advance();
-                K::Cost(self.numeric_only()?)
+                K::Cost(self.parse_numeric_only()?)
             }
             "rows" => {
                 self.advance();
-                K::Rows(self.numeric_only()?)
+                K::Rows(self.parse_numeric_only()?)
             }
             "support" => {
                 self.advance();
-                K::Support(self.any_name()?)
+                K::Support(self.parse_any_name()?)
             }
             "parallel" => {
                 self.advance();
-                K::Parallel(self.col_id()?.name.to_string())
+                K::Parallel(self.parse_col_id()?.name.to_string())
             }
             "set" => {
                 self.advance();
-                K::Set(SetStatement { local: false, action: self.set_rest_more()? })
+                K::Set(SetStatement { local: false, action: self.parse_set_name_and_value()? })
             }
-            "reset" => K::Set(SetStatement { local: false, action: self.reset_action()? }),
+            "reset" => K::Set(SetStatement { local: false, action: self.parse_reset_action()? }),
             "transform" => {
                 self.advance();
-                K::Transform(self.comma_list(|c| {
+                K::Transform(self.parse_comma_list(|c| {
                     c.expect_seq(&["for", "type"])?;
-                    c.type_name()
+                    c.parse_type_name()
                 })?)
             }
             _ => return Ok(None),
@@ -255,44 +255,44 @@ impl Cursor<'_> {
         Ok(Some(FunctionOption { kind, pos }))
     }
 
-    pub(super) fn create_type(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_type(&mut self) -> PgResult<UtilityStatement> {
         self.expect("type")?;
-        let name = self.any_name()?;
+        let name = self.parse_any_name()?;
         if self.eat("as") {
             if self.eat("enum") {
                 self.expect_lparen()?;
                 let labels = match self.peek() {
                     Token::RParen => Vec::new(),
-                    _ => self.comma_list(Self::string)?,
+                    _ => self.parse_comma_list(Self::parse_string)?,
                 };
                 self.expect_rparen()?;
                 return Ok(UtilityStatement::CreateType(CreateType::Enum { name, labels }));
             }
             if self.eat("range") {
-                let options = self.definition()?;
+                let options = self.parse_definition_list()?;
                 return Ok(UtilityStatement::CreateType(CreateType::Range { name, options }));
             }
             self.expect_lparen()?;
             let columns = match self.peek() {
                 Token::RParen => Vec::new(),
-                _ => self.comma_list(Self::type_attribute)?,
+                _ => self.parse_comma_list(Self::parse_type_attribute)?,
             };
             self.expect_rparen()?;
             return Ok(UtilityStatement::CreateType(CreateType::Composite { name, columns }));
         }
         let options = match self.peek() {
-            Token::LParen => Some(self.definition()?),
+            Token::LParen => Some(self.parse_definition_list()?),
             _ => None,
         };
         Ok(UtilityStatement::CreateType(CreateType::Base { name, options }))
     }
 
     /// Parses an attribute of a composite type: `name type [COLLATE c]`.
-    pub(super) fn type_attribute(&mut self) -> PgResult<ColumnDef> {
-        let name = self.col_id()?;
+    pub(super) fn parse_type_attribute(&mut self) -> PgResult<ColumnDef> {
+        let name = self.parse_col_id()?;
         let pos = name.pos;
-        let type_name = Some(self.type_name()?);
-        let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
+        let type_name = Some(self.parse_type_name()?);
+        let collation = if self.eat("collate") { Some(self.parse_any_name()?) } else { None };
         Ok(ColumnDef {
             name,
             type_name,
@@ -305,49 +305,49 @@ impl Cursor<'_> {
         })
     }
 
-    pub(super) fn create_domain(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_create_domain(&mut self) -> PgResult<UtilityStatement> {
         self.expect("domain")?;
-        let name = self.any_name()?;
+        let name = self.parse_any_name()?;
         self.eat("as");
-        let type_name = self.type_name()?;
-        let (collation, constraints) = self.qualifiers(true)?;
+        let type_name = self.parse_type_name()?;
+        let (collation, constraints) = self.parse_collation_and_constraints(true)?;
         Ok(UtilityStatement::CreateDomain(CreateDomain { name, type_name, collation, constraints }))
     }
 
     /// Parses the action of ALTER DOMAIN. RENAME, OWNER and SET SCHEMA are handled by the caller.
-    pub(super) fn alter_domain_command(&mut self) -> PgResult<AlterDomainCommand> {
+    pub(super) fn parse_alter_domain_command(&mut self) -> PgResult<AlterDomainCommand> {
         use AlterDomainCommand as C;
-        Ok(match self.expect_one(&["set", "drop", "add", "validate"])? {
-            "set" => match self.expect_one(&["default", "not"])? {
-                "default" => C::SetDefault(self.expr()?),
+        Ok(match self.expect_one_of(&["set", "drop", "add", "validate"])? {
+            "set" => match self.expect_one_of(&["default", "not"])? {
+                "default" => C::SetDefault(self.parse_expr()?),
                 _ => {
                     self.expect("null")?;
                     C::SetNotNull
                 }
             },
-            "drop" => match self.expect_one(&["default", "not", "constraint"])? {
+            "drop" => match self.expect_one_of(&["default", "not", "constraint"])? {
                 "default" => C::DropDefault,
                 "not" => {
                     self.expect("null")?;
                     C::DropNotNull
                 }
                 _ => {
-                    let if_exists = self.if_exists()?;
-                    let name = self.col_id()?;
-                    C::DropConstraint { name, if_exists, behavior: self.drop_behavior() }
+                    let if_exists = self.parse_if_exists()?;
+                    let name = self.parse_col_id()?;
+                    C::DropConstraint { name, if_exists, behavior: self.parse_drop_behavior() }
                 }
             },
-            "add" => self.domain_constraint()?,
+            "add" => self.parse_domain_constraint()?,
             _ => {
                 self.expect("constraint")?;
-                C::ValidateConstraint { name: self.col_id()? }
+                C::ValidateConstraint { name: self.parse_col_id()? }
             }
         })
     }
 }
 
 /// Offset of a string's contents within its literal, or `None` if they do not appear there verbatim.
-pub(super) fn literal_start(literal: &str, value: &str) -> Option<usize> {
+pub(super) fn literal_contents_offset(literal: &str, value: &str) -> Option<usize> {
     let start = match literal.as_bytes().first()? {
         b'\'' => 1,
         b'$' => literal[1..].find('$')? + 2,

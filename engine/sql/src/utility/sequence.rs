@@ -21,31 +21,31 @@ const OPTION_KEYWORDS: &[&str] = &[
 
 impl Cursor<'_> {
     /// Parses zero or more sequence options.
-    pub(super) fn sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
+    pub(super) fn parse_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         let mut options = Vec::new();
         while self.at_any(OPTION_KEYWORDS) {
-            options.push(self.sequence_option()?);
+            options.push(self.parse_sequence_option()?);
         }
         Ok(options)
     }
 
     /// Parses a parenthesized list of sequence options, if a parenthesis is next.
-    pub(super) fn parenthesised_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
+    pub(super) fn parse_parenthesised_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());
         }
-        let options = self.sequence_options()?;
+        let options = self.parse_sequence_options()?;
         if options.is_empty() {
-            return self.unexpected();
+            return self.fail_unexpected();
         }
         self.expect_rparen()?;
         Ok(options)
     }
 
-    pub(super) fn sequence_option(&mut self) -> PgResult<SequenceOption> {
+    pub(super) fn parse_sequence_option(&mut self) -> PgResult<SequenceOption> {
         use SequenceOptionKind as K;
         let pos = self.pos();
-        let kind = match self.expect_one(&[
+        let kind = match self.expect_one_of(&[
             "as",
             "cache",
             "cycle",
@@ -58,39 +58,39 @@ impl Cursor<'_> {
             "start",
             "restart",
         ])? {
-            "as" => K::As(self.type_name()?),
-            "cache" => K::Cache(self.numeric_only()?),
+            "as" => K::As(self.parse_type_name()?),
+            "cache" => K::Cache(self.parse_numeric_only()?),
             "cycle" => K::Cycle(true),
-            "no" => match self.expect_one(&["maxvalue", "minvalue", "cycle"])? {
+            "no" => match self.expect_one_of(&["maxvalue", "minvalue", "cycle"])? {
                 "maxvalue" => K::MaxValue(None),
                 "minvalue" => K::MinValue(None),
                 _ => K::Cycle(false),
             },
             "increment" => {
                 self.eat("by");
-                K::Increment(self.numeric_only()?)
+                K::Increment(self.parse_numeric_only()?)
             }
-            "maxvalue" => K::MaxValue(Some(self.numeric_only()?)),
-            "minvalue" => K::MinValue(Some(self.numeric_only()?)),
+            "maxvalue" => K::MaxValue(Some(self.parse_numeric_only()?)),
+            "minvalue" => K::MinValue(Some(self.parse_numeric_only()?)),
             "owned" => {
                 self.expect("by")?;
                 match self.at("none") {
-                    true => K::OwnedBy(ObjectName { parts: vec![self.col_label()?] }),
-                    false => K::OwnedBy(self.any_name()?),
+                    true => K::OwnedBy(ObjectName { parts: vec![self.parse_col_label()?] }),
+                    false => K::OwnedBy(self.parse_any_name()?),
                 }
             }
             "sequence" => {
                 self.expect("name")?;
-                K::SequenceName(self.any_name()?)
+                K::SequenceName(self.parse_any_name()?)
             }
             "start" => {
                 self.eat("with");
-                K::Start(self.numeric_only()?)
+                K::Start(self.parse_numeric_only()?)
             }
             _ => {
                 let with = self.eat("with");
                 let number = matches!(self.peek(), Token::Number(..) | Token::Plus | Token::Minus);
-                K::Restart(if with || number { Some(self.numeric_only()?) } else { None })
+                K::Restart(if with || number { Some(self.parse_numeric_only()?) } else { None })
             }
         };
         Ok(SequenceOption { kind, pos })

@@ -6,9 +6,9 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    pub(super) fn transaction(&mut self) -> PgResult<UtilityStatement> {
+    pub(super) fn parse_transaction(&mut self) -> PgResult<UtilityStatement> {
         use TransactionStatement as T;
-        let word = self.expect_one(&[
+        let word = self.expect_one_of(&[
             "abort",
             "begin",
             "start",
@@ -21,30 +21,30 @@ impl Cursor<'_> {
         let statement = match word {
             "begin" => {
                 self.skip_work_or_transaction();
-                T::Begin(self.optional_transaction_modes()?)
+                T::Begin(self.parse_optional_transaction_modes()?)
             }
             "start" => {
                 self.expect("transaction")?;
-                T::Start(self.optional_transaction_modes()?)
+                T::Start(self.parse_optional_transaction_modes()?)
             }
-            "savepoint" => T::Savepoint(self.col_id()?),
+            "savepoint" => T::Savepoint(self.parse_col_id()?),
             "release" => {
                 self.skip_savepoint_keyword();
-                T::Release(self.col_id()?)
+                T::Release(self.parse_col_id()?)
             }
-            "commit" if self.eat("prepared") => T::CommitPrepared(self.string()?),
-            "rollback" if self.eat("prepared") => T::RollbackPrepared(self.string()?),
+            "commit" if self.eat("prepared") => T::CommitPrepared(self.parse_string()?),
+            "rollback" if self.eat("prepared") => T::RollbackPrepared(self.parse_string()?),
             "commit" | "end" => {
                 self.skip_work_or_transaction();
-                T::Commit { chain: self.and_chain()? }
+                T::Commit { chain: self.parse_and_chain()? }
             }
             _ => {
                 self.skip_work_or_transaction();
                 if word == "rollback" && self.eat("to") {
                     self.skip_savepoint_keyword();
-                    T::RollbackTo(self.col_id()?)
+                    T::RollbackTo(self.parse_col_id()?)
                 } else {
-                    T::Rollback { chain: self.and_chain()? }
+                    T::Rollback { chain: self.parse_and_chain()? }
                 }
             }
         };
@@ -64,7 +64,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn and_chain(&mut self) -> PgResult<bool> {
+    fn parse_and_chain(&mut self) -> PgResult<bool> {
         if !self.eat("and") {
             return Ok(false);
         }
@@ -73,9 +73,9 @@ impl Cursor<'_> {
         Ok(!no)
     }
 
-    fn optional_transaction_modes(&mut self) -> PgResult<TransactionModes> {
+    fn parse_optional_transaction_modes(&mut self) -> PgResult<TransactionModes> {
         match self.at_transaction_mode() {
-            true => self.transaction_modes(),
+            true => self.parse_transaction_modes(),
             false => Ok(TransactionModes::default()),
         }
     }
@@ -85,15 +85,15 @@ impl Cursor<'_> {
     }
 
     /// Parses one or more transaction modes. Commas between them are optional.
-    pub(super) fn transaction_modes(&mut self) -> PgResult<TransactionModes> {
+    pub(super) fn parse_transaction_modes(&mut self) -> PgResult<TransactionModes> {
         let mut modes = TransactionModes::default();
         loop {
-            match self.expect_one(&["isolation", "read", "deferrable", "not"])? {
+            match self.expect_one_of(&["isolation", "read", "deferrable", "not"])? {
                 "isolation" => {
                     self.expect("level")?;
-                    modes.isolation = Some(self.isolation_level()?);
+                    modes.isolation = Some(self.parse_isolation_level()?);
                 }
-                "read" => modes.read_only = Some(self.expect_one(&["only", "write"])? == "only"),
+                "read" => modes.read_only = Some(self.expect_one_of(&["only", "write"])? == "only"),
                 "deferrable" => modes.deferrable = Some(true),
                 _ => {
                     self.expect("deferrable")?;
@@ -106,9 +106,9 @@ impl Cursor<'_> {
         }
     }
 
-    fn isolation_level(&mut self) -> PgResult<IsolationLevel> {
-        Ok(match self.expect_one(&["read", "repeatable", "serializable"])? {
-            "read" => match self.expect_one(&["uncommitted", "committed"])? {
+    fn parse_isolation_level(&mut self) -> PgResult<IsolationLevel> {
+        Ok(match self.expect_one_of(&["read", "repeatable", "serializable"])? {
+            "read" => match self.expect_one_of(&["uncommitted", "committed"])? {
                 "committed" => IsolationLevel::ReadCommitted,
                 _ => IsolationLevel::ReadUncommitted,
             },

@@ -2,7 +2,7 @@
 //! server in a failed transaction, where it only parses statements.
 
 /// The test cases, each with a statement and its expected SQLSTATE, 1-based error position (0 for none) and message.
-const CASES: &[(&str, &str, usize, &str)] = &[
+const SYNTAX_ERROR_CASES: &[(&str, &str, usize, &str)] = &[
     ("SELEC 1", "42601", 1, "syntax error at or near \"SELEC\""),
     ("SELECT 1 1", "42601", 10, "syntax error at or near \"1\""),
     ("SELECT a, FROM t", "42601", 11, "syntax error at or near \"FROM\""),
@@ -73,7 +73,7 @@ const CASES: &[(&str, &str, usize, &str)] = &[
 
 #[test]
 fn syntax_errors() {
-    for (text, state, position, message) in CASES {
+    for (text, state, position, message) in SYNTAX_ERROR_CASES {
         let Err(error) = redoubt_sql::parse(text) else { panic!("accepted: {text}") };
         let found = error.fields().position.map_or(0, |at| text[..at].chars().count() + 1);
         assert_eq!((error.code().as_str(), found, error.message()), (*state, *position, *message), "{text}");

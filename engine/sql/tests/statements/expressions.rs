@@ -1,10 +1,10 @@
 //! Operators, calls and special syntaxes.
 
-use super::expr;
+use super::parse_and_format_expr;
 use expect_test::{Expect, expect};
 
 fn check(text: &str, want: Expect) {
-    want.assert_eq(&expr(text));
+    want.assert_eq(&parse_and_format_expr(text));
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn operator_precedence_matches_postgresql() {
         ("a = SOME (SELECT 1)", "(a = any {select [1]})"),
         ("x NOT IN (SELECT 1)", "(not (x = any {select [1]}))"),
     ] {
-        assert_eq!(expr(text), want, "{text}");
+        assert_eq!(parse_and_format_expr(text), want, "{text}");
     }
 }
 

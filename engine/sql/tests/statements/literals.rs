@@ -1,10 +1,10 @@
 //! Tokens: strings, numbers, identifiers, comments.
 
-use super::expr;
+use super::parse_and_format_expr;
 use expect_test::{Expect, expect};
 
 fn check(text: &str, want: Expect) {
-    want.assert_eq(&expr(text));
+    want.assert_eq(&parse_and_format_expr(text));
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn lexer_rejects_malformed_tokens() {
         ("E'\\ud800x'", "invalid Unicode surrogate pair at or near \"x\""),
         ("a \\ b", "syntax error at or near \"\\\""),
     ] {
-        assert_eq!(expr(text), format!("ERROR: {want}"), "{text}");
+        assert_eq!(parse_and_format_expr(text), format!("ERROR: {want}"), "{text}");
     }
     // A syntax error that comes first is reported first.
-    assert_eq!(expr("a b c 'x"), "ERROR: syntax error at or near \"c\"");
+    assert_eq!(parse_and_format_expr("a b c 'x"), "ERROR: syntax error at or near \"c\"");
 }

@@ -7,7 +7,7 @@ fn check(text: &str, want: &str) {
     let literals = normalise(text).unwrap().literals;
     let lifted = parameterize_literals(&mut parse(text).unwrap()[0].kind.as_dml().unwrap(), &literals);
     let value = |lifted: &LiteralParam| {
-        format!("{}{}", if lifted.is_negative { "-" } else { "" }, literals[lifted.literal].text)
+        format!("{}{}", if lifted.is_negative { "-" } else { "" }, literals[lifted.literal_index].text)
     };
     assert_eq!(lifted.iter().map(value).collect::<Vec<_>>().join(", "), want, "{text}");
 }
@@ -69,8 +69,8 @@ fn parameterization_follows_the_parse_tree() {
 }
 
 #[test]
-fn shape_depends_on_literal_kinds_but_not_values() {
-    let shape = |value: &str| normalise(&format!("SELECT {value}")).unwrap().shape;
+fn normalised_text_depends_on_literal_kinds_but_not_values() {
+    let shape = |value: &str| normalise(&format!("SELECT {value}")).unwrap().normalised_text;
     assert_eq!(shape("1, 'a'"), shape("22,'b' -- c"));
     let shapes = ["-1", "-2147483648", "-2147483649", "-9223372036854775808", "-1.0", "-'1'"].map(shape);
     assert_eq!(std::collections::HashSet::from(shapes).len(), 6);

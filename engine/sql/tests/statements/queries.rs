@@ -6,7 +6,7 @@ use expect_test::{Expect, expect};
 fn check(text: &str, want: Expect) {
     let statements = redoubt_sql::parse(text).unwrap_or_else(|e| panic!("{text}: {e}"));
     let dml = statements[0].kind.as_dml().expect("a planned statement");
-    want.assert_eq(&print::dml(&dml));
+    want.assert_eq(&print::format_dml(&dml));
 }
 
 #[test]

@@ -7,11 +7,11 @@ use redoubt_sql::StatementKind;
 fn check(text: &str, want: Expect) {
     let statements = redoubt_sql::parse(text).unwrap_or_else(|e| panic!("{text}: {e}"));
     let StatementKind::Utility(utility) = &statements[0].kind else { panic!("planned: {text}") };
-    want.assert_eq(&format!("{}: {}", utility.tag(), compact(&format!("{utility:?}"))));
+    want.assert_eq(&format!("{}: {}", utility.command_tag(), compact_debug_output(&format!("{utility:?}"))));
 }
 
 /// Shortens `Debug` output: `Ident { name: "a", pos: 1 }` becomes `a`, and empty fields are removed.
-fn compact(debug: &str) -> String {
+fn compact_debug_output(debug: &str) -> String {
     let mut text = debug.to_string();
     loop {
         let before = text.clone();

@@ -30,29 +30,29 @@ impl AuditClass {
     /// Whether a `pgaudit.log` value includes this class, or `None` if the value is invalid. Later entries override
     /// earlier ones.
     pub(super) fn is_included_in(self, list: &str) -> Option<bool> {
-        const WORDS: [&str; 9] =
+        const CLASS_NAMES: [&str; 9] =
             ["all", "ddl", "function", "misc", "misc_set", "none", "read", "role", "write"];
         let mut is_included = false;
         for item in list.trim().split_terminator(',').map(|item| item.trim().trim_matches('"')) {
             let is = |word: &str| item.strip_prefix('-').unwrap_or(item).eq_ignore_ascii_case(word);
             if is("all") || is(self.name()) || is("misc_set") && self == AuditClass::MiscSet {
                 is_included = !item.starts_with('-');
-            } else if !WORDS.into_iter().any(is) {
+            } else if !CLASS_NAMES.into_iter().any(is) {
                 return None;
             }
         }
         Some(is_included)
     }
 
-    pub(super) fn of_utility(utility: &UtilityStatement) -> AuditClass {
+    pub(super) fn for_utility(utility: &UtilityStatement) -> AuditClass {
         use UtilityStatement as U;
         match utility {
             U::Copy(copy) if !copy.is_from => AuditClass::Read,
             U::Copy(_) | U::Truncate { .. } => AuditClass::Write,
             U::DeclareCursor(_) => AuditClass::Read,
-            U::Prepare { statement, .. } => AuditClass::of_statement(statement),
-            U::Explain(explain) if explain.options.iter().any(is_analyze) => {
-                match AuditClass::of_statement(&explain.statement) {
+            U::Prepare { statement, .. } => AuditClass::for_statement(statement),
+            U::Explain(explain) if explain.options.iter().any(is_analyze_option) => {
+                match AuditClass::for_statement(&explain.statement) {
                     AuditClass::Read => AuditClass::Misc,
                     other => other,
                 }
@@ -79,14 +79,14 @@ impl AuditClass {
             | U::Unlisten { .. }
             | U::Vacuum(_)
             | U::WaitForLsn { .. } => AuditClass::Misc,
-            _ if utility.tag().ends_with(" ROLE") => AuditClass::Role,
+            _ if utility.command_tag().ends_with(" ROLE") => AuditClass::Role,
             _ => AuditClass::Ddl,
         }
     }
 
-    fn of_statement(statement: &Statement) -> AuditClass {
+    fn for_statement(statement: &Statement) -> AuditClass {
         match &statement.kind {
-            StatementKind::Utility(utility) => AuditClass::of_utility(utility),
+            StatementKind::Utility(utility) => AuditClass::for_utility(utility),
             StatementKind::Query(_) => AuditClass::Read,
             _ => AuditClass::Write,
         }
@@ -94,10 +94,11 @@ impl AuditClass {
 }
 
 /// Whether `list` is a valid value for `pgaudit.log`.
-pub(crate) fn is_class_list(list: &str) -> bool {
+pub(crate) fn is_valid_class_list(list: &str) -> bool {
     AuditClass::Read.is_included_in(list).is_some()
 }
 
-fn is_analyze(option: &DefElem) -> bool {
-    option.name.as_str() == "analyze" && option.string().is_none_or(|text| parse_bool(&text) == Some(true))
+fn is_analyze_option(option: &DefElem) -> bool {
+    option.name.as_str() == "analyze"
+        && option.value_text().is_none_or(|text| parse_bool(&text) == Some(true))
 }

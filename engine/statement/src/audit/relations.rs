@@ -1,6 +1,6 @@
 //! Derives a plan's audit entries from the relation privileges that it requires.
 
-use super::{AuditClass, Entry};
+use super::{AuditClass, AuditEntry};
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
 use redoubt_analyze::query::CommandType;
@@ -10,10 +10,10 @@ use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_plan::node::{Permission, Plan};
 
-pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Entry>> {
+pub(super) fn plan_audit_entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<AuditEntry>> {
     let (catalog, settings) = (scope.catalog(), scope.tx.settings);
     let auditor = catalog.role_by_name(&settings.text(Parameter::PgauditRole))?;
-    let auditors = auditor.map(|role| catalog.roles_of(role.oid, true)).transpose()?;
+    let auditors = auditor.map(|role| catalog.role_and_memberships(role.oid, true)).transpose()?;
     let is_auditor = |role| auditors.as_ref().is_some_and(|roles| roles.contains(&role));
     let by_relation = settings.bool(Parameter::PgauditLogRelation);
     let (mut entries, mut has_relation) = (Vec::new(), false);
@@ -24,38 +24,38 @@ pub(super) fn entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<E
             continue;
         }
         if entries.is_empty() && !by_relation {
-            entries.push(entry_for(plan.command));
+            entries.push(entry_for_command(plan.command));
         }
-        let is_watched = is_granted(&relation, used, &is_auditor);
+        let is_watched = is_granted_to_audit_role(&relation, used, &is_auditor);
         if is_watched || by_relation {
-            let entry = Entry {
+            let entry = AuditEntry {
                 object_type: object_type(relation.kind).into(),
                 object_name: catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
-                ..entry_for(command_on(used))
+                ..entry_for_command(command_for_permission(used))
             };
-            entries.extend(is_watched.then(|| Entry { is_object: true, ..entry.clone() }));
+            entries.extend(is_watched.then(|| AuditEntry { is_object_audit: true, ..entry.clone() }));
             entries.extend(by_relation.then_some(entry));
         }
     }
-    entries.extend((!has_relation).then(|| entry_for(plan.command)));
+    entries.extend((!has_relation).then(|| entry_for_command(plan.command)));
     for action in plan.rule_plans() {
-        entries.extend(self::entries(scope, action)?);
+        entries.extend(self::plan_audit_entries(scope, action)?);
     }
     Ok(entries)
 }
 
-fn entry_for(command: CommandType) -> Entry {
+fn entry_for_command(command: CommandType) -> AuditEntry {
     match command {
-        CommandType::Select => Entry::new(AuditClass::Read, "SELECT"),
-        CommandType::Insert => Entry::new(AuditClass::Write, "INSERT"),
-        CommandType::Update => Entry::new(AuditClass::Write, "UPDATE"),
-        CommandType::Delete => Entry::new(AuditClass::Write, "DELETE"),
-        CommandType::Merge => Entry::new(AuditClass::Write, "MERGE"),
+        CommandType::Select => AuditEntry::new(AuditClass::Read, "SELECT"),
+        CommandType::Insert => AuditEntry::new(AuditClass::Write, "INSERT"),
+        CommandType::Update => AuditEntry::new(AuditClass::Write, "UPDATE"),
+        CommandType::Delete => AuditEntry::new(AuditClass::Write, "DELETE"),
+        CommandType::Merge => AuditEntry::new(AuditClass::Write, "MERGE"),
     }
 }
 
-fn command_on(used: &Permission) -> CommandType {
-    let only_locks = used.modified.is_empty();
+fn command_for_permission(used: &Permission) -> CommandType {
+    let only_locks = used.modified_columns.is_empty();
     match Privileges(used.perms.0) {
         needed if needed.contains(Privileges::INSERT) => CommandType::Insert,
         needed if needed.contains(Privileges::UPDATE) && !only_locks => CommandType::Update,
@@ -65,16 +65,24 @@ fn command_on(used: &Permission) -> CommandType {
 }
 
 /// Whether the audit role was granted any privilege that the plan uses on this relation. Grants to PUBLIC do not count.
-fn is_granted(relation: &Relation, used: &Permission, is_auditor: &dyn Fn(Oid) -> bool) -> bool {
+fn is_granted_to_audit_role(
+    relation: &Relation,
+    used: &Permission,
+    is_auditor: &dyn Fn(Oid) -> bool,
+) -> bool {
     let needed = Privileges(used.perms.0);
     let grants = |acl: &Option<Acl>, privileges: Privileges| {
         let mut items = acl.iter().flat_map(|acl| acl.0.iter());
         items.any(|item| !item.privileges.intersection(privileges).is_empty() && is_auditor(item.grantee))
     };
-    let updated = if needed.contains(Privileges::INSERT) { &used.also_updated } else { &used.modified };
+    let updated = if needed.contains(Privileges::INSERT) {
+        &used.extra_updated_columns
+    } else {
+        &used.modified_columns
+    };
     let by_column = [
-        (Privileges::SELECT, &used.selected),
-        (Privileges::INSERT, &used.modified),
+        (Privileges::SELECT, &used.selected_columns),
+        (Privileges::INSERT, &used.modified_columns),
         (Privileges::UPDATE, updated),
     ];
     grants(&relation.class.relacl, needed)

@@ -13,7 +13,7 @@ impl StatementScope<'_> {
     pub(super) fn column_details(&self, table: &Relation) -> PgResult<Vec<ColumnDetails>> {
         let catalog = self.catalog();
         let index = table.primary_key.map(|oid| catalog.index_by_oid(oid)).transpose()?.flatten();
-        let key = index.as_ref().map_or(&[][..], |index| &index.columns[..index.key_columns]);
+        let key = index.as_ref().map_or(&[][..], |index| &index.columns[..index.key_column_count]);
         let mut details = Vec::new();
         for (attnum, column) in (1i16..).zip(table.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {
             let default = table.defaults.iter().find(|one| one.attnum == attnum && column.generated == 0);
@@ -22,7 +22,7 @@ impl StatementScope<'_> {
                 position: attnum.into(),
                 is_nullable: !column.not_null,
                 is_primary: key.iter().any(|part| part.attnum == attnum),
-                default: default.map(|one| self.default_text(&one.expression, table)).transpose()?,
+                default: default.map(|one| self.deparse_default(&one.expression, table)).transpose()?,
                 own_type: self.type_names(column.type_oid, column.typmod)?,
                 base_type: (row.typbasetype != 0)
                     .then(|| self.type_names(row.typbasetype, row.typtypmod))
@@ -45,12 +45,13 @@ impl StatementScope<'_> {
     }
 
     /// Deparses a column default. The decoding session's search path is unknown, so this assumes `pg_catalog, public`.
-    fn default_text(&self, stored: &str, table: &Relation) -> PgResult<Arc<str>> {
+    fn deparse_default(&self, stored: &str, table: &Relation) -> PgResult<Arc<str>> {
         let public = self.catalog().namespace_by_name("public")?.map(|row| row.oid);
         let path = Vec::from_iter([PG_CATALOG].into_iter().chain(public));
         let mut env = canonical_env(self);
-        env.path = &path;
-        let context = DeparseContext { catalog: self.catalog(), env: &env, path: &path, pretty: false };
+        env.search_path = &path;
+        let context =
+            DeparseContext { catalog: self.catalog(), env: &env, search_path: &path, pretty: false };
         Ok(deparse_expr(&read_expression(self, stored, table)?, None, context)?.into())
     }
 }

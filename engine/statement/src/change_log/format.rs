@@ -50,9 +50,9 @@ macro_rules! logged_structs {
 }
 
 /// The name of the output plugin `wal2json`, which needs [`ColumnDetails`].
-pub const DETAILED_PLUGIN: &str = "wal2json";
+pub const WAL2JSON_PLUGIN: &str = "wal2json";
 /// The name of the output plugin `test_decoding`. Like `wal2json`, it outputs materialized views.
-pub const TEXT_PLUGIN: &str = "test_decoding";
+pub const TEST_DECODING_PLUGIN: &str = "test_decoding";
 
 /// The change kinds. The kind is the first value of each change.
 pub mod kind {
@@ -71,7 +71,7 @@ pub mod kind {
     pub const ORIGIN: u8 = b'G';
     /// The change kind that volume formats up to 4 used to mark a change as made by a replication origin. Unlike
     /// `ORIGIN`, it is not followed by an OID.
-    pub const REPLAYED: u8 = b'O';
+    pub const LEGACY_ORIGIN: u8 = b'O';
 }
 
 logged_structs! {

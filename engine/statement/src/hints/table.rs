@@ -1,7 +1,7 @@
 //! The hint table, `hint_plan.hints`. Extension version 1.5 identifies a statement by its text, and 1.8 by its query
 //! identifier.
 
-use super::StatementText;
+use super::StatementTextSource;
 use crate::in_use::StatementOwner;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 // The operators are qualified so that the session's search path cannot affect them. A row for this application takes
 // precedence, then the longer text.
-const BY_TEXT: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE norm_query_string OPERATOR(pg_catalog.=) ANY ($1) \
+const HINTS_BY_TEXT_SQL: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE norm_query_string OPERATOR(pg_catalog.=) ANY ($1) \
     AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
     ORDER BY application_name DESC, pg_catalog.length(norm_query_string) DESC LIMIT 1";
-const BY_IDENTIFIER: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_id OPERATOR(pg_catalog.=) $1 \
+const HINTS_BY_QUERY_ID_SQL: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_id OPERATOR(pg_catalog.=) $1 \
     AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
     ORDER BY application_name DESC LIMIT 1";
 
@@ -28,7 +28,7 @@ const BY_IDENTIFIER: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_
 pub(crate) struct ClientText {
     text: Arc<str>,
     /// A byte offset in the text that lies within the current statement.
-    at: usize,
+    statement_offset: usize,
     /// The call depth of the statement. Routines that it calls have their own texts.
     call_depth: u32,
 }
@@ -43,33 +43,45 @@ impl Transaction<'_> {
 
     /// Records that the statement at byte offset `at` of `text` will be planned next.
     #[inline]
-    pub fn record_statement_text(self, text: &str, at: usize) {
+    pub fn record_statement_text(self, text: &str, statement_offset: usize) {
         if self.uses_hint_table() {
             let call_depth = self.state.call_depth.get();
-            self.state.client_text.replace(Some(ClientText { text: text.into(), at, call_depth }));
+            self.state.client_text.replace(Some(ClientText {
+                text: text.into(),
+                statement_offset,
+                call_depth,
+            }));
         }
     }
 
     /// Returns a statement's hints from the hint table.
-    pub(super) fn stored_hints(self, table: &Relation, text: StatementText<'_>) -> PgResult<Option<String>> {
+    pub(super) fn stored_hints(
+        self,
+        table: &Relation,
+        text: StatementTextSource<'_>,
+    ) -> PgResult<Option<String>> {
         let noted = self.state.client_text.borrow().clone();
         let keys = match (text, noted) {
-            (StatementText::Routine(text), _) => self.hint_table_keys(text, 0)?,
-            (StatementText::Client, Some(noted)) if noted.call_depth == self.state.call_depth.get() => {
-                self.hint_table_keys(&noted.text, noted.at)?
+            (StatementTextSource::Routine(text), _) => self.hint_table_keys(text, 0)?,
+            (StatementTextSource::Client, Some(noted)) if noted.call_depth == self.state.call_depth.get() => {
+                self.hint_table_keys(&noted.text, noted.statement_offset)?
             }
             _ => None,
         };
         let Some((identifier, texts)) = keys else { return Ok(None) };
         let (query, key_type, key) = if table.desc.position("query_id").is_some() {
-            (BY_IDENTIFIER, types::INT8, Datum::Int8(identifier))
+            (HINTS_BY_QUERY_ID_SQL, types::INT8, Datum::Int8(identifier))
         } else {
             let texts = texts.iter().map(|text| Datum::text(text.as_str())).collect();
-            (BY_TEXT, types::TEXT_ARRAY, Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, texts))))
+            (
+                HINTS_BY_TEXT_SQL,
+                types::TEXT_ARRAY,
+                Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, texts))),
+            )
         };
         let application = Datum::text(&*self.settings.text(Parameter::ApplicationName));
         let (plan, mut found) = (self.internal_plan(query, &[key_type, types::TEXT])?, None);
-        StatementScope::current(self)?.run(
+        StatementScope::current(self)?.run_plan_with_callback(
             &plan,
             &[key, application],
             StatementOwner::Nested,
@@ -89,11 +101,15 @@ impl Transaction<'_> {
     fn hint_table_keys(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
         let statements = propagate_transient(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);
-        let ranges = statement.and_then(|found| Some((found.text_range.clone(), found.planned_range()?)));
+        let ranges =
+            statement.and_then(|found| Some((found.text_range.clone(), found.plannable_text_range()?)));
         let Some((own, planned)) = ranges else { return Ok(None) };
         let query = &text[planned.clone()];
         let Some((identifier, numbered)) = self.host.normalized_statement(query) else { return Ok(None) };
-        let normalized = with_question_marks(&numbered, parameters(query).map(|(_, number)| number).max());
+        let normalized = replace_constants_with_question_marks(
+            &numbered,
+            find_parameters(query).map(|(_, number)| number).max(),
+        );
         let whole = if statements.len() == 1 { 0..text.len() } else { own.clone() };
         let mut texts = Vec::new();
         for around in [&planned, &own, &whole] {
@@ -108,7 +124,7 @@ impl Transaction<'_> {
 }
 
 /// Returns the byte range and number of each `$n` parameter in the text.
-fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
+fn find_parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     lex(text).tokens.into_iter().filter_map(move |token| {
         let range = byte_range(token.span);
         let number: u64 = text[range.clone()].strip_prefix('$')?.parse().ok()?;
@@ -118,9 +134,9 @@ fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
 
 /// Takes a normalized statement, in which constants have become `$n` parameters, and replaces those parameters with
 /// `?`. They are the ones numbered above `last_own`, the highest parameter of the original statement.
-fn with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
+fn replace_constants_with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
     let (mut text, mut from) = (String::new(), 0);
-    for (range, _) in parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {
+    for (range, _) in find_parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {
         text.extend([&numbered[from..range.start], "?"]);
         from = range.end;
     }

@@ -14,18 +14,18 @@ pub struct EvictedPlan {
     /// The format settings that the plan was built with. Their address is compared to detect a change to the session's
     /// settings.
     formats: Weak<FormatSettings>,
-    custom: CustomPlanStats,
+    custom_plan_stats: CustomPlanStats,
 }
 
 /// The conditions under which a statement's names resolve as they did for an earlier plan. While they hold, replanning
 /// does not check USAGE on the schemas, just as running the earlier plan would not.
 #[derive(Clone)]
-pub struct ResolvedNames {
+pub struct NameResolutionConditions {
     conditions: PlanConditions,
     only_for_user: Option<Oid>,
 }
 
-impl ResolvedNames {
+impl NameResolutionConditions {
     /// Whether the statement's names still resolve as they did for the earlier plan.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
@@ -33,27 +33,33 @@ impl ResolvedNames {
     }
 
     /// Interns the dependency list, so that it is shared with other sessions.
-    pub fn interned(mut self) -> Self {
-        self.conditions.catalogs.intern();
+    pub fn into_interned(mut self) -> Self {
+        self.conditions.catalog_dependencies.intern();
         self
     }
 }
 
 impl CachedPlan {
     /// Returns the conditions under which the plan's names were resolved.
-    pub fn resolved_names(&self) -> ResolvedNames {
-        ResolvedNames { conditions: self.conditions.clone(), only_for_user: self.planned.only_for_user }
+    pub fn name_resolution_conditions(&self) -> NameResolutionConditions {
+        NameResolutionConditions {
+            conditions: self.conditions.clone(),
+            only_for_user: self.planned.only_for_user,
+        }
     }
 
     /// Whether the plan can be evicted. It cannot if it has a constant such as `date 'today'`, which replanning would
     /// evaluate again.
     pub fn is_evictable(&self) -> bool {
-        self.planned.evaluated_at_us.is_none()
+        self.planned.constants_evaluated_at_us.is_none()
     }
 
     /// Drops the plan and its cached executor state, and returns the state needed to rebuild the plan.
     pub fn evict(self) -> EvictedPlan {
-        EvictedPlan { formats: Arc::downgrade(&self.conditions.formats), custom: self.custom.into_inner() }
+        EvictedPlan {
+            formats: Arc::downgrade(&self.conditions.formats),
+            custom_plan_stats: self.custom_plan_stats.into_inner(),
+        }
     }
 }
 
@@ -72,14 +78,14 @@ impl EvictedPlan {
         if self.formats.as_ptr() != Arc::as_ptr(&tx.settings.formats()) {
             return Ok(None);
         }
-        let recording = scope.catalog().record();
-        let planned = tx.without_notices(|| tx.tracking_relative_times(plan));
+        let recording = scope.catalog().start_recording();
+        let planned = tx.without_notices(|| tx.plan_tracking_clock_reads(plan));
         let allowed =
             planned.and_then(|planned| tx.check_views_allowed(scope, &planned.plan).map(|()| planned));
         let Ok(planned) = propagate_transient(allowed)? else { return Ok(None) };
-        let Some(made_under) = PlanConditions::recorded(scope, recording) else { return Ok(None) };
-        let mut cached = CachedPlan::new(scope, made_under, planned).prepared();
-        *cached.custom.get_mut() = self.custom;
+        let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
+        let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();
+        *cached.custom_plan_stats.get_mut() = self.custom_plan_stats;
         Ok(Some(cached))
     }
 }
@@ -87,9 +93,9 @@ impl EvictedPlan {
 impl Transaction<'_> {
     /// Calls `run` with notices suppressed. Used to repeat work whose notices the client has already received.
     pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
-        let outer = self.state.suppressed_notice.replace(Some(false));
+        let outer = self.state.notice_suppression.replace(Some(false));
         let result = run();
-        self.state.suppressed_notice.set(outer);
+        self.state.notice_suppression.set(outer);
         result
     }
 }

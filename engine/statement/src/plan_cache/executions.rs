@@ -10,15 +10,15 @@ use rustc_hash::FxHashMap;
 use std::sync::{Arc, Weak};
 
 /// The maximum total number of plan nodes for which a session caches executor state between runs.
-const MAX_NODES: usize = 192;
+const MAX_CACHED_NODES: usize = 192;
 /// The maximum size of a plan, in nodes, whose executor state is cached between runs.
-const MAX_NODES_PER_PLAN: usize = MAX_NODES / 4;
+const MAX_NODES_PER_PLAN: usize = MAX_CACHED_NODES / 4;
 
 /// The slot in which a cached plan stores its executor state between runs, so that the state is dropped with the plan.
 #[derive(Default)]
 pub(super) struct ExecutionSlot {
     /// The cached executor state. `None` while it is in use, so that a recursive call creates another one.
-    idle: Option<Box<Execution>>,
+    idle_execution: Option<Box<Execution>>,
     conditions: Option<ExecutionConditions>,
     /// A weak reference that keeps the format settings allocated. `conditions` identifies them by address, so that
     /// address must not be reused for other settings.
@@ -30,10 +30,10 @@ pub(super) struct ExecutionSlot {
 /// Everything besides the plan that cached executor state may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct ExecutionConditions {
-    catalogs: CatalogState,
+    catalog_state: CatalogState,
     user: Oid,
     /// The address of the session's format settings. It is compared to detect a change to the session's settings.
-    settings: usize,
+    settings_address: usize,
 }
 
 /// The set of a session's plans that are allowed to cache their executor state between runs.
@@ -42,13 +42,13 @@ pub(crate) struct ExecutionCache {
     /// The plans that may cache their executor state, keyed by the plan's address. The address stays valid because a
     /// plan lives as long as its slot.
     by_plan: FxHashMap<usize, AdmittedPlan>,
-    nodes: usize,
-    evictions: usize,
+    total_node_count: usize,
+    eviction_count: usize,
 }
 
 struct AdmittedPlan {
     slot: Weak<Mutex<ExecutionSlot>>,
-    nodes: usize,
+    node_count: usize,
 }
 
 impl ExecutionCache {
@@ -58,7 +58,7 @@ impl ExecutionCache {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
             self.insert(
                 Arc::as_ptr(plan).addr(),
-                AdmittedPlan { slot: Arc::downgrade(slot), nodes: plan.nodes.len() },
+                AdmittedPlan { slot: Arc::downgrade(slot), node_count: plan.nodes.len() },
             );
         }
     }
@@ -67,29 +67,29 @@ impl ExecutionCache {
     /// cycle would each lose their cached executor state just before needing it.
     fn insert(&mut self, address: usize, new: AdmittedPlan) {
         self.evict(address);
-        if self.nodes + new.nodes > MAX_NODES {
+        if self.total_node_count + new.node_count > MAX_CACHED_NODES {
             let gone = self.by_plan.extract_if(|_, old| old.slot.strong_count() == 0);
-            self.nodes -= gone.map(|(_, old)| old.nodes).sum::<usize>();
+            self.total_node_count -= gone.map(|(_, old)| old.node_count).sum::<usize>();
         }
-        while self.nodes + new.nodes > MAX_NODES
-            && let Some(&other) = self.by_plan.keys().nth(self.evictions % self.by_plan.len())
+        while self.total_node_count + new.node_count > MAX_CACHED_NODES
+            && let Some(&other) = self.by_plan.keys().nth(self.eviction_count % self.by_plan.len())
         {
-            self.evictions += 1;
+            self.eviction_count += 1;
             self.evict(other);
         }
-        self.nodes += new.nodes;
+        self.total_node_count += new.node_count;
         self.by_plan.insert(address, new);
     }
 
     fn evict(&mut self, address: usize) {
         let Some(old) = self.by_plan.remove(&address) else { return };
-        self.nodes -= old.nodes;
+        self.total_node_count -= old.node_count;
         if let Some(slot) = old.slot.upgrade() {
-            slot.lock().idle = None;
+            slot.lock().idle_execution = None;
         }
     }
 
-    fn slot_of(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<ExecutionSlot>>> {
+    fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<ExecutionSlot>>> {
         self.by_plan.get(&Arc::as_ptr(plan).addr())?.slot.upgrade()
     }
 }
@@ -97,35 +97,41 @@ impl ExecutionCache {
 impl StatementScope<'_> {
     /// Returns the executor state for running a plan whose tables are locked. Reuses the state of the last run if
     /// nothing has changed since.
-    pub(crate) fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
+    pub(crate) fn acquire_execution(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
-        if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
+        if let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(plan)
             && let now @ Some(_) = self.execution_conditions()
         {
             let mut slot = slot.lock();
             if slot.conditions != now {
                 let _settings = Arc::downgrade(self.tx.settings.borrow().formats());
-                *slot =
-                    ExecutionSlot { idle: None, conditions: now, _settings, generation: slot.generation + 1 };
+                *slot = ExecutionSlot {
+                    idle_execution: None,
+                    conditions: now,
+                    _settings,
+                    generation: slot.generation + 1,
+                };
             }
-            if let Some(mut execution) = slot.idle.take() {
+            if let Some(mut execution) = slot.idle_execution.take() {
                 execution.set_params(params);
                 return execution;
             }
             generation = slot.generation;
         }
         let mut execution = Box::new(Execution::new(plan.clone(), params));
-        execution.generation = generation;
+        execution.cache_generation = generation;
         execution
     }
 
     /// Ends an execution. It is cached for reuse if its plan is cached and nothing has changed since it was created.
     pub(crate) fn release_execution(&self, mut execution: Box<Execution>) {
-        let Some(slot) = self.tx.state.executions.borrow().slot_of(execution.plan()) else { return };
+        let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(execution.plan()) else {
+            return;
+        };
         let mut slot = slot.lock();
         let is_current = slot.conditions.is_some() && slot.conditions == self.execution_conditions();
-        if is_current && slot.generation == execution.generation && execution.reset() {
-            slot.idle = Some(execution);
+        if is_current && slot.generation == execution.cache_generation && execution.reset() {
+            slot.idle_execution = Some(execution);
         }
     }
 
@@ -134,9 +140,9 @@ impl StatementScope<'_> {
     #[inline]
     fn execution_conditions(&self) -> Option<ExecutionConditions> {
         Some(ExecutionConditions {
-            catalogs: self.initial_catalog().state()?,
+            catalog_state: self.initial_catalog().state()?,
             user: self.session_info().user_oid(),
-            settings: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
+            settings_address: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
         })
     }
 }
@@ -150,10 +156,10 @@ mod tests {
         let mut kept = ExecutionCache::default();
         let slots: Vec<Arc<Mutex<ExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {
-            kept.insert(at % 300, AdmittedPlan { slot: Arc::downgrade(slot), nodes: 3 });
+            kept.insert(at % 300, AdmittedPlan { slot: Arc::downgrade(slot), node_count: 3 });
             let admitted: usize = slots.iter().map(Arc::weak_count).sum();
-            assert_eq!((Arc::weak_count(slot), kept.nodes), (1, 3 * admitted));
-            assert!(kept.nodes <= MAX_NODES);
+            assert_eq!((Arc::weak_count(slot), kept.total_node_count), (1, 3 * admitted));
+            assert!(kept.total_node_count <= MAX_CACHED_NODES);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The sizes, in blocks, up to which a plan's tables may grow before the plan is invalid.
 #[derive(Default)]
-pub(super) struct SizeLimits {
+pub(super) struct TableSizeLimits {
     tables: Box<[(Arc<Relation>, u64)]>,
     /// The partitions and inheritance children that the plan scans. They share one size limit, because otherwise a plan
     /// over all of them would be rebuilt whenever any one grew.
@@ -17,13 +17,13 @@ pub(super) struct SizeLimits {
     max_partition_blocks: u64,
 }
 
-impl SizeLimits {
+impl TableSizeLimits {
     /// Computes the limits for a newly built plan. Planning has already looked up and opened its tables.
-    pub(super) fn for_plan(scope: &StatementScope<'_>, planned: &PlannedStatement) -> SizeLimits {
+    pub(super) fn for_plan(scope: &StatementScope<'_>, planned: &PlannedStatement) -> TableSizeLimits {
         // No limits if replanning would evaluate a constant such as `'now'` again, or if the plan reads many
         // partitions, in which case custom plans are used instead.
-        if planned.evaluated_at_us.is_some() || planned.reads_many_partitions() {
-            return SizeLimits::default();
+        if planned.constants_evaluated_at_us.is_some() || planned.reads_many_partitions() {
+            return TableSizeLimits::default();
         }
         let mut scanned = Vec::new();
         for plan in planned.plan.rule_plans().iter().chain([&planned.plan]) {
@@ -43,7 +43,7 @@ impl SizeLimits {
             let storage =
                 table.and_then(|table| scope.engine().space().relation_if_open(RelKey::main(table.node)));
             let Some(storage) = storage else { continue };
-            let max_blocks = 2 * blocks(&storage) + 1;
+            let max_blocks = 2 * block_count(&storage) + 1;
             if is_partition {
                 partitions.push(storage);
                 max_partition_blocks += max_blocks;
@@ -51,17 +51,18 @@ impl SizeLimits {
                 tables.push((storage, max_blocks));
             }
         }
-        SizeLimits { tables: tables.into(), partitions: partitions.into(), max_partition_blocks }
+        TableSizeLimits { tables: tables.into(), partitions: partitions.into(), max_partition_blocks }
     }
 
     #[inline]
-    pub(super) fn are_respected(&self) -> bool {
-        self.tables.iter().all(|(storage, max_blocks)| blocks(storage) <= *max_blocks)
-            && self.partitions.iter().map(|storage| blocks(storage)).sum::<u64>() <= self.max_partition_blocks
+    pub(super) fn are_tables_within_limits(&self) -> bool {
+        self.tables.iter().all(|(storage, max_blocks)| block_count(storage) <= *max_blocks)
+            && self.partitions.iter().map(|storage| block_count(storage)).sum::<u64>()
+                <= self.max_partition_blocks
     }
 }
 
 #[inline]
-fn blocks(storage: &Relation) -> u64 {
+fn block_count(storage: &Relation) -> u64 {
     storage.nblocks().into()
 }

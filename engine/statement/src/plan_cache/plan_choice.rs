@@ -10,22 +10,22 @@ use redoubt_plan::{NodeKind, Plan, PlanNode};
 use std::mem::discriminant;
 
 /// The maximum number of partitions that a statement may read and still use a generic plan.
-pub(crate) const MAX_PARTITIONS: usize = 8;
+pub(crate) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
 /// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
-pub const FIRST_CUSTOM_PLANS: u64 = 5;
+pub const INITIAL_CUSTOM_PLAN_COUNT: u64 = 5;
 /// The number of executions after which a custom plan is built as a trial, because the parameter values may have
 /// changed. If the trial is better than the generic plan, the same number of following executions also get custom
 /// plans.
-const TRIAL_PERIOD: u64 = 64;
+const CUSTOM_PLAN_TRIAL_INTERVAL: u64 = 64;
 /// The assumed planning cost per range table entry.
-const PLANNING_COST: f64 = 5.0;
+const PLANNING_COST_PER_TABLE: f64 = 5.0;
 /// Planning cost is negligible if it is less than this fraction of a statement's cost.
-const NEGLIGIBLE_SHARE: f64 = 0.01;
+const NEGLIGIBLE_PLANNING_FRACTION: f64 = 0.01;
 
 /// Statistics about the custom plans built in place of a generic plan.
 #[derive(Clone, Copy)]
 pub(super) struct CustomPlanStats {
-    count: u64,
+    plan_count: u64,
     /// The total cost of the custom plans, including planning cost.
     total_cost: f64,
     /// The number of upcoming executions that get a custom plan, even if none of those plans turns out better than the
@@ -37,9 +37,9 @@ pub(super) struct CustomPlanStats {
 impl Default for CustomPlanStats {
     fn default() -> Self {
         CustomPlanStats {
-            count: 0,
+            plan_count: 0,
             total_cost: 0.0,
-            trials_left: FIRST_CUSTOM_PLANS,
+            trials_left: INITIAL_CUSTOM_PLAN_COUNT,
             executions_since_trial: 0,
         }
     }
@@ -63,20 +63,21 @@ impl GenericPlanCost {
 impl CachedPlan {
     /// Whether this execution of a prepared statement should use a custom plan.
     pub fn prefers_custom_plan(&self) -> bool {
-        let guess_loses = |CustomPlanStats { count, total_cost, .. }| {
-            count < FIRST_CUSTOM_PLANS || total_cost / (count as f64) < self.planned.cost()
+        let guess_loses = |CustomPlanStats { plan_count, total_cost, .. }| {
+            plan_count < INITIAL_CUSTOM_PLAN_COUNT
+                || total_cost / (plan_count as f64) < self.planned.total_cost()
         };
         self.generic_cost.is_always_expensive
-            || self.is_trial_due()
-            || self.planned.plan.is_parameter_sensitive && guess_loses(*self.custom.lock())
+            || self.is_custom_plan_trial_due()
+            || self.planned.plan.is_parameter_sensitive && guess_loses(*self.custom_plan_stats.lock())
     }
 
     /// Whether this execution should build a custom plan as a trial, to see if it is better than the generic plan.
-    pub fn is_trial_due(&self) -> bool {
+    pub fn is_custom_plan_trial_due(&self) -> bool {
         self.generic_cost.has_negligible_planning_cost && {
-            let mut made = self.custom.lock();
+            let mut made = self.custom_plan_stats.lock();
             made.executions_since_trial += 1;
-            made.trials_left > 0 || made.executions_since_trial >= TRIAL_PERIOD
+            made.trials_left > 0 || made.executions_since_trial >= CUSTOM_PLAN_TRIAL_INTERVAL
         }
     }
 
@@ -89,10 +90,10 @@ impl CachedPlan {
             || count_scans(generic) > 1
             || custom.has_negligible_planning_cost();
         let pays = may_gain && !have_same_shape(generic, &custom.plan);
-        let mut made = self.custom.lock();
-        made.count += 1;
-        made.total_cost += custom.cost() + custom.planning_cost();
-        made.trials_left = if pays { TRIAL_PERIOD } else { made.trials_left.saturating_sub(1) };
+        let mut made = self.custom_plan_stats.lock();
+        made.plan_count += 1;
+        made.total_cost += custom.total_cost() + custom.planning_cost();
+        made.trials_left = if pays { CUSTOM_PLAN_TRIAL_INTERVAL } else { made.trials_left.saturating_sub(1) };
         made.executions_since_trial = 0;
     }
 }
@@ -100,7 +101,7 @@ impl CachedPlan {
 impl PlannedStatement {
     /// Whether the plan reads many partitions that the parameter values might prune.
     pub fn reads_many_partitions(&self) -> bool {
-        self.plan.prunable_partitions > MAX_PARTITIONS
+        self.plan.prunable_partition_count > MAX_GENERIC_PLAN_PARTITIONS
     }
 
     /// Whether a statement that was sent without preparation must always get a custom plan, as its client expects,
@@ -117,19 +118,19 @@ impl PlannedStatement {
     }
 
     fn has_negligible_planning_cost(&self) -> bool {
-        self.planning_cost() < self.cost() * NEGLIGIBLE_SHARE
+        self.planning_cost() < self.total_cost() * NEGLIGIBLE_PLANNING_FRACTION
     }
 
     fn planning_cost(&self) -> f64 {
-        PLANNING_COST * self.plan.ranges.len().max(1) as f64
+        PLANNING_COST_PER_TABLE * self.plan.ranges.len().max(1) as f64
     }
 
     /// Returns the plan's total estimated cost, counting one run of each subquery.
-    fn cost(&self) -> f64 {
+    fn total_cost(&self) -> f64 {
         let Plan { root, subplans, ctes, nodes, .. } = &*self.plan;
         let others =
             subplans.iter().map(|subplan| subplan.root).chain(ctes.iter().flatten().map(|cte| cte.root));
-        others.chain([*root]).map(|root| nodes[root.index()].estimate.total).sum()
+        others.chain([*root]).map(|root| nodes[root.index()].estimate.total_cost).sum()
     }
 }
 
@@ -146,7 +147,13 @@ fn have_same_shape(one: &Plan, other: &Plan) -> bool {
             _ => None,
         };
         let tests = node.filter.as_ref().map(|filter| filter.program.steps.len());
-        (discriminant(&node.kind), node.kind.scanned_range(), index, tests, node.project.steps.len())
+        (
+            discriminant(&node.kind),
+            node.kind.scanned_range(),
+            index,
+            tests,
+            node.projection_program.steps.len(),
+        )
     };
     one.nodes.iter().map(shape).eq(other.nodes.iter().map(shape))
 }

@@ -2,11 +2,11 @@
 
 use super::StatementScope;
 use crate::settings::Parameter;
-use redoubt_analyze::properties::Properties;
+use redoubt_analyze::properties::FunctionProperties;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Execution, ForeignChange, ForeignProgress, ForeignRead, OpenTable,
+    DeferredEvents, ExecContext, Execution, ForeignChange, ForeignRead, ForeignScanProgress, OpenTable,
     Relations, RowEvaluator, TriggerFiring,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc};
@@ -16,7 +16,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 impl Relations for StatementScope<'_> {
-    fn scans(&self) -> redoubt_exec::TransactionScans {
+    fn scan_counters(&self) -> redoubt_exec::TransactionScans {
         self.tx.state.transaction_stats.borrow().scans.clone()
     }
 
@@ -26,7 +26,7 @@ impl Relations for StatementScope<'_> {
 
     fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
         match redoubt_catalog::system_catalog(relid) {
-            Some(catalog) => self.catalog_row_changed(catalog, old, new),
+            Some(catalog) => self.on_catalog_row_change(catalog, old, new),
             None => self.log_row(relid, old, new),
         }
     }
@@ -47,8 +47,8 @@ impl Relations for StatementScope<'_> {
         self.initial_catalog().state().is_none()
     }
 
-    fn is_narrowed(&self, partition: Oid) -> bool {
-        self.tx.is_narrowed(partition)
+    fn has_lost_partition_values(&self, partition: Oid) -> bool {
+        self.tx.is_partition_narrowed(partition)
     }
 
     fn with_snapshot(
@@ -60,7 +60,7 @@ impl Relations for StatementScope<'_> {
     }
 
     fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool> {
-        self.tx.may_read(self, relid, columns)
+        self.tx.may_read_columns(self, relid, columns)
     }
 
     fn is_subject_to_policies(&self, relid: Oid) -> PgResult<bool> {
@@ -71,19 +71,19 @@ impl Relations for StatementScope<'_> {
         )
     }
 
-    fn user(&self) -> Oid {
+    fn current_user(&self) -> Oid {
         self.session_info().user_oid()
     }
 
-    fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
-        self.tx.as_user(user, run)
+    fn run_as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
+        self.tx.run_as_user(user, run)
     }
 
-    fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
-        self.tx.as_owner(self.relation(relid)?.owner, run)
+    fn run_as_table_owner(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
+        self.tx.run_as_owner(self.relation(relid)?.owner, run)
     }
 
-    fn in_next_command(
+    fn run_in_next_command(
         &self,
         snapshot: &Snapshot,
         run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
@@ -92,42 +92,43 @@ impl Relations for StatementScope<'_> {
         // Functions may have used later command IDs, even if the previous command wrote nothing itself.
         txn.command_for_write();
         txn.advance_command()?;
-        self.with_snapshot(snapshot.at_command(txn.command()), run)
+        self.with_snapshot(snapshot.with_command(txn.command()), run)
     }
 
-    fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
-        self.tx.host.change_foreign(self, change)
+    fn modify_foreign_row(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
+        self.tx.host.modify_foreign_table(self, change)
     }
 
-    fn read_foreign(
+    fn read_foreign_rows(
         &self,
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<ForeignProgress> {
+    ) -> PgResult<ForeignScanProgress> {
         if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
             let message = "access to non-system foreign table is restricted";
             return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        self.tx.host.read_foreign(self, read, cursor, take)
+        self.tx.host.read_foreign_table(self, read, cursor, take)
     }
 
-    fn table_rules(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>> {
-        self.tx.current_rules(self, relid)
+    fn table_write_info(&self, relid: Oid) -> PgResult<Option<Arc<TableWriteInfo>>> {
+        self.tx.current_write_info(self, relid)
     }
 
     fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator> {
         self.check_may_evaluate([expr])?;
         self.tx.with_planner(self, &self.tx.planner_settings(), |planner| {
-            redoubt_plan::plan_row(std::slice::from_ref(expr), desc, planner).map(RowEvaluator::new)
+            redoubt_plan::compile_row_program(std::slice::from_ref(expr), desc, planner)
+                .map(RowEvaluator::new)
         })
     }
 
     fn deferred_events(&self) -> &RefCell<DeferredEvents> {
-        &self.tx.state.triggers.deferred
+        &self.tx.state.triggers.deferred_events
     }
 
-    fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>> {
+    fn function_properties(&self, function: Oid) -> PgResult<Option<FunctionProperties>> {
         Ok(self.catalog().proc_by_oid(function)?.map(|row| row.properties()))
     }
 
@@ -135,27 +136,28 @@ impl Relations for StatementScope<'_> {
         redoubt_exec::PushdownMode::from_setting(self.tx.settings.borrow().text(Parameter::StoragePushdown))
     }
 
-    fn is_replica(&self) -> bool {
+    fn is_replication_role_replica(&self) -> bool {
         self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica"
     }
 
-    fn is_enabled(&self, trigger: &PgTrigger) -> bool {
-        trigger.tgenabled == 'A' || trigger.tgenabled == if self.is_replica() { 'R' } else { 'O' }
+    fn is_trigger_enabled(&self, trigger: &PgTrigger) -> bool {
+        trigger.tgenabled == 'A'
+            || trigger.tgenabled == if self.is_replication_role_replica() { 'R' } else { 'O' }
     }
 
     fn trigger_condition_passes(&self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
-        Ok(fired.trigger.tgqual.is_none() || self.tx.trigger_condition(fired)?)
+        Ok(fired.trigger.tgqual.is_none() || self.tx.evaluate_when_condition(fired)?)
     }
 
-    fn fire(&self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
+    fn fire_trigger(&self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
         match self.initial_catalog().version() {
-            Some(_) => self.tx.fire_trigger_in(self, fired),
+            Some(_) => self.tx.fire_trigger_in_scope(self, fired),
             None => self.tx.fire_trigger(fired),
         }
     }
 
-    fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
-        StatementScope::latest(self.tx)?.keys_in_detaching_partitions(key)
+    fn detaching_partition_fkeys(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
+        StatementScope::latest(self.tx)?.foreign_keys_in_detaching_partitions(key)
     }
 
     fn run_internal(
@@ -164,9 +166,9 @@ impl Relations for StatementScope<'_> {
         params: &[Datum],
         run: &mut dyn FnMut(&mut Execution) -> PgResult<bool>,
     ) -> PgResult<bool> {
-        let mut statement = self.start(plan, params, crate::in_use::StatementOwner::Nested);
+        let mut statement = self.start_plan(plan, params, crate::in_use::StatementOwner::Nested);
         // In PostgreSQL a foreign key's action is a trigger, so it counts for `pg_trigger_depth()`.
-        let depth = &self.tx.state.triggers.depth;
+        let depth = &self.tx.state.triggers.trigger_depth;
         let outer_depth = depth.replace(depth.get() + 1);
         let found = statement.with_execution(run);
         depth.set(outer_depth);
@@ -176,7 +178,7 @@ impl Relations for StatementScope<'_> {
 
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {
         let plan = self.tx.internal_plan(text, param_types)?;
-        self.tx.audit_key_action(&plan, text, param_types)?;
+        self.tx.audit_foreign_key_action(&plan, text, param_types)?;
         Ok(plan)
     }
 }

@@ -1,20 +1,20 @@
 //! Settings that apply for the duration of a call: the SET clauses of a function definition.
 
-use super::derived::Derived;
+use super::derived::DerivedSettings;
 use super::value::Value;
-use super::{Parameter, Settings, Source, Target, Undo, check_context};
+use super::{Parameter, SettingSource, Settings, UndoEntry, UndoTarget, check_context};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
 /// A parameter's saved state from before a call that sets it.
 #[derive(Debug)]
 pub struct SavedSetting {
-    target: Target,
-    previous: Option<(Value, Source)>,
+    target: UndoTarget,
+    previous: Option<(Value, SettingSource)>,
     /// The length of the undo stack before the call.
     undo_len: usize,
-    before: Derived,
-    after: Derived,
+    derived_before_call: DerivedSettings,
+    derived_during_call: DerivedSettings,
 }
 
 impl super::SessionSettings {
@@ -38,70 +38,83 @@ impl Settings {
     /// # Errors
     /// Same as [`Settings::set`].
     pub fn set_for_call(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<SavedSetting> {
-        let (undo_len, before) = (self.undo.len(), self.derived());
+        let (undo_len, derived_before_call) = (self.undo_stack.len(), self.derived_settings());
         let Some(parameter) = self.assignable_parameter(name) else {
             self.set_custom(name, Some(text), true, 0)?;
             // The change is undone at the end of the call, not of the transaction, so take it off the undo stack.
-            let Some(Undo { target, previous, .. }) = self.undo.pop() else {
+            let Some(UndoEntry { target, previous, .. }) = self.undo_stack.pop() else {
                 unreachable!("every change leaves an entry");
             };
-            return Ok(SavedSetting { target, previous, undo_len, after: before.clone(), before });
+            return Ok(SavedSetting {
+                target,
+                previous,
+                undo_len,
+                derived_during_call: derived_before_call.clone(),
+                derived_before_call,
+            });
         };
         check_context(parameter, superuser)?;
         if parameter.has_flag(super::Flag::NoReset) {
             let message = format!("parameter \"{name}\" cannot be set locally in functions");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        let value = (self.check(parameter, text)?, Source::Session);
+        let value = (self.check_value(parameter, text)?, SettingSource::Session);
         if parameter == Parameter::TransactionReadOnly
             && self.bool(parameter)
             && value.0 == Value::Bool(false)
         {
-            return Err(super::too_late_for_read_write());
+            return Err(super::late_read_write_error());
         }
         let previous = Some(std::mem::replace(&mut self.values[parameter as usize], value));
         self.queue_report(parameter);
-        self.refresh();
-        let target = Target::Known(parameter);
-        Ok(SavedSetting { target, previous, undo_len, after: self.derived(), before })
+        self.refresh_derived();
+        let target = UndoTarget::Defined(parameter);
+        Ok(SavedSetting {
+            target,
+            previous,
+            undo_len,
+            derived_during_call: self.derived_settings(),
+            derived_before_call,
+        })
     }
 
     /// Restores a parameter to its previous value at the end of a call.
     pub fn end_call(&mut self, call: SavedSetting) {
-        let SavedSetting { target, previous, undo_len, before, after } = call;
+        let SavedSetting { target, previous, undo_len, derived_before_call, derived_during_call } = call;
         // A plain SET inside the function outlives the call. If it is rolled back, the caller's value must be restored.
-        if self.undo.iter().skip(undo_len).any(|entry| entry.target == target && !entry.local)
-            && let Some(first) = self.undo.iter_mut().skip(undo_len).find(|entry| entry.target == target)
+        if self.undo_stack.iter().skip(undo_len).any(|entry| entry.target == target && !entry.is_set_local)
+            && let Some(first) =
+                self.undo_stack.iter_mut().skip(undo_len).find(|entry| entry.target == target)
         {
             first.previous = previous;
             return;
         }
         // A SET LOCAL inside the function does not outlive the call.
-        let first = undo_len.min(self.undo.len());
-        self.undo.extract_if(first.., |entry| entry.target == target).for_each(drop);
-        self.restore(Undo { level: 0, local: true, target, previous });
+        let first = undo_len.min(self.undo_stack.len());
+        self.undo_stack.extract_if(first.., |entry| entry.target == target).for_each(drop);
+        self.restore(UndoEntry { nesting_level: 0, is_set_local: true, target, previous });
         // If the call changed nothing else, restore the identical derived settings, so that the caller's plans stay
         // valid.
-        if Arc::ptr_eq(&self.formats, &after.0) {
-            (self.formats, self.search_path) = before;
+        if Arc::ptr_eq(&self.formats, &derived_during_call.0) {
+            (self.formats, self.search_path) = derived_before_call;
         } else {
-            self.refresh();
+            self.refresh_derived();
         }
     }
 
     /// Returns the number of changes on the undo stack.
     pub fn undo_len(&self) -> usize {
-        self.undo.len()
+        self.undo_stack.len()
     }
 
     /// Undoes the setting changes on the undo stack, except for the first `changes` of them. This includes changes made
     /// by a plain SET. Returns whether any were undone.
-    pub fn undo_since(&mut self, changes: usize) -> bool {
-        if self.undo.len() <= changes {
+    pub fn undo_changes_after(&mut self, changes: usize) -> bool {
+        if self.undo_stack.len() <= changes {
             return false;
         }
-        self.undo.split_off(changes).into_iter().rev().for_each(|entry| self.restore(entry));
-        self.refresh();
+        self.undo_stack.split_off(changes).into_iter().rev().for_each(|entry| self.restore(entry));
+        self.refresh_derived();
         true
     }
 }

@@ -108,7 +108,7 @@ impl Flag {
 
 /// The type and allowed values of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Kind {
+pub enum ParameterKind {
     /// A Boolean parameter: `on` or `off`.
     Bool,
     /// An integer within limits.
@@ -120,13 +120,13 @@ pub enum Kind {
     /// Text, checked by the parameter's own hook.
     Text,
     /// A parameter of the given kind that accepts only these values, because other behaviors are not implemented.
-    Only(&'static Kind, &'static [&'static str]),
+    Only(&'static ParameterKind, &'static [&'static str]),
 }
 
-impl Kind {
+impl ParameterKind {
     /// Returns the parameter's kind as PostgreSQL defines it, without Redoubt's restriction to the implemented values.
-    pub fn unrestricted(self) -> Kind {
-        if let Kind::Only(kind, _) = self { *kind } else { self }
+    pub fn unrestricted(self) -> ParameterKind {
+        if let ParameterKind::Only(kind, _) = self { *kind } else { self }
     }
 }
 
@@ -136,7 +136,7 @@ pub struct Definition {
     /// The parameter's name, as `SHOW` prints it.
     pub name: &'static str,
     /// The parameter's type and allowed values.
-    pub kind: Kind,
+    pub kind: ParameterKind,
     /// The default value.
     pub default: &'static str,
     /// When, and by whom, the parameter may be changed.

@@ -5,23 +5,23 @@
 //! SET clause.
 
 use super::value::Value;
-use super::{Parameter, Settings, Source, table};
+use super::{Parameter, SettingSource, Settings, table};
 use redoubt_functions::Settings as FormatSettings;
 use redoubt_functions::locale::{Locale, Locales};
 use std::sync::Arc;
 
 /// The maximum number of combinations of parameter values for which the derived format settings and search path are
 /// cached.
-const MAX_COMBINATIONS: usize = 32;
+const MAX_CACHED_COMBINATIONS: usize = 32;
 
 /// The derived settings: format settings and search path.
-pub(super) type Derived = (Arc<FormatSettings>, Arc<[String]>);
+pub(super) type DerivedSettings = (Arc<FormatSettings>, Arc<[String]>);
 
 /// A combination of non-default parameter values, with the settings derived from it.
 #[derive(Debug)]
 pub(super) struct ValueCombination {
     values: Vec<(Parameter, Value)>,
-    derived: Derived,
+    derived: DerivedSettings,
 }
 
 /// Whether a parameter may affect plans. False for parameters that applications change between requests and that no
@@ -43,45 +43,46 @@ pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
 
 impl Settings {
     /// Updates the format settings and the search path after the session has set or reset parameters.
-    pub(super) fn refresh(&mut self) {
+    pub(super) fn refresh_derived(&mut self) {
         let values: Vec<_> = self.non_default_values().collect();
         let is_same = |known: &Arc<ValueCombination>| {
             known.values.iter().map(|(parameter, value)| (*parameter, value)).eq(values.iter().copied())
         };
-        if let Some(at) = self.combinations.iter().position(is_same) {
-            self.combinations[..=at].rotate_right(1);
-            (self.formats, self.search_path) = self.combinations[0].derived.clone();
+        if let Some(at) = self.derived_settings_cache.iter().position(is_same) {
+            self.derived_settings_cache[..=at].rotate_right(1);
+            (self.formats, self.search_path) = self.derived_settings_cache[0].derived.clone();
             return;
         }
         let values = values.into_iter().map(|(parameter, value)| (parameter, value.clone())).collect();
-        self.derive();
-        self.combinations.truncate(MAX_COMBINATIONS - 1);
-        self.combinations.insert(0, Arc::new(ValueCombination { values, derived: self.derived() }));
+        self.recompute_derived();
+        self.derived_settings_cache.truncate(MAX_CACHED_COMBINATIONS - 1);
+        self.derived_settings_cache
+            .insert(0, Arc::new(ValueCombination { values, derived: self.derived_settings() }));
     }
 
     /// Updates the format settings and the search path after a parameter's base value (the one that RESET restores) has
     /// changed. This also clears their cache, since a default may have changed.
-    pub(super) fn refresh_base(&mut self) {
-        self.combinations.clear();
-        self.refresh();
+    pub(super) fn refresh_after_base_change(&mut self) {
+        self.derived_settings_cache.clear();
+        self.refresh_derived();
     }
 
     fn non_default_values(&self) -> impl Iterator<Item = (Parameter, &Value)> {
         table::ALL.iter().filter_map(|&parameter| {
             let (value, source) = &self.values[parameter as usize];
-            (*source != Source::Default && may_affect_plans(parameter)).then_some((parameter, value))
+            (*source != SettingSource::Default && may_affect_plans(parameter)).then_some((parameter, value))
         })
     }
 
     pub(super) fn locales(&self) -> Locales {
         let [time, numeric, monetary] =
             [Parameter::LcTime, Parameter::LcNumeric, Parameter::LcMonetary].map(|parameter| {
-                Locale::named(self.text(parameter)).ok().flatten().expect("checked when it was set")
+                Locale::from_name(self.text(parameter)).ok().flatten().expect("checked when it was set")
             });
         Locales { time, numeric, monetary }
     }
 
-    pub(super) fn derived(&self) -> Derived {
+    pub(super) fn derived_settings(&self) -> DerivedSettings {
         (self.formats.clone(), self.search_path.clone())
     }
 }

@@ -10,7 +10,7 @@ pub struct Assignment {
 }
 
 /// Parses each line that is not blank or a comment, and returns it with its line number, starting at 1.
-pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
+pub fn parse_lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
     let numbered = text.lines().enumerate();
     numbered.filter_map(|(index, line)| Some((index as i32 + 1, parse_line(line).transpose()?)))
 }

@@ -7,7 +7,7 @@ use super::table::{ALL, Parameter};
 impl Parameter {
     /// Returns the parameter's definition in the current PostgreSQL version.
     pub fn definition(self) -> &'static Definition {
-        self.definition_in(redoubt_version::PostgresVersion::current())
+        self.definition_in_version(redoubt_version::PostgresVersion::current())
     }
 
     /// Whether the parameter has this flag.
@@ -16,27 +16,29 @@ impl Parameter {
     }
 
     /// Whether the parameter belongs to `pg_hint_plan`.
-    pub(crate) fn is_for_hints(self) -> bool {
+    pub(crate) fn is_hint_plan_parameter(self) -> bool {
         self.definition().name.starts_with("pg_hint_plan.")
     }
 
     /// Returns the library that defines the parameter, if that library must be preloaded.
-    fn library(self) -> Option<&'static str> {
+    fn defining_library(self) -> Option<&'static str> {
         self.definition().name.starts_with("pgaudit.").then_some("pgaudit")
     }
 
     /// Looks up a parameter by name, case-insensitively. The caller must handle special syntax such as `TIME ZONE`.
     pub fn by_name(name: &str) -> Option<Parameter> {
-        Parameter::named_in(redoubt_version::PostgresVersion::current(), name)
+        Parameter::by_name_in_version(redoubt_version::PostgresVersion::current(), name)
     }
 }
 
 impl Settings {
     /// Returns the parameters that SHOW ALL and `pg_settings` list, sorted by name.
-    pub fn listed(&self) -> Vec<Parameter> {
+    pub fn listed_parameters(&self) -> Vec<Parameter> {
         let mut listed = ALL.to_vec();
         listed.retain(|parameter| {
-            parameter.exists() && self.defines(*parameter) && !parameter.has_flag(Flag::NoShowAll)
+            parameter.exists()
+                && self.is_parameter_defined(*parameter)
+                && !parameter.has_flag(Flag::NoShowAll)
         });
         listed.sort_by_cached_key(|parameter| parameter.definition().name.to_lowercase());
         listed
@@ -44,18 +46,18 @@ impl Settings {
 
     /// Like [`Parameter::by_name`], but treats a library's parameters as custom ones unless the library is preloaded.
     pub(super) fn defined_parameter(&self, name: &str) -> Option<Parameter> {
-        Parameter::by_name(name).filter(|parameter| self.defines(*parameter))
+        Parameter::by_name(name).filter(|parameter| self.is_parameter_defined(*parameter))
     }
 
-    fn defines(&self, parameter: Parameter) -> bool {
-        parameter.library().is_none_or(|library| self.preloads(library))
+    fn is_parameter_defined(&self, parameter: Parameter) -> bool {
+        parameter.defining_library().is_none_or(|library| self.preloads_library(library))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Kind;
+    use crate::settings::ParameterKind;
     use crate::settings::table::DEFINITIONS;
 
     #[test]
@@ -65,7 +67,7 @@ mod tests {
         let (restricted, inert) = lists.split_once("## Without effect").expect("a heading");
         for Definition { name, kind, flags, .. } in DEFINITIONS {
             let quoted = format!("`{name}`");
-            assert_eq!(restricted.contains(&quoted), matches!(kind, Kind::Only(..)), "{name}");
+            assert_eq!(restricted.contains(&quoted), matches!(kind, ParameterKind::Only(..)), "{name}");
             assert_eq!(inert.contains(&quoted), flags.contains(&Flag::Inert), "{name}");
         }
     }

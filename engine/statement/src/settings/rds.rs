@@ -1,10 +1,10 @@
 //! The ways in which Amazon RDS changes the behavior of parameters (`docs/aurora.md`).
 
-use super::{Parameter, Settings, UNSET};
+use super::{Parameter, Settings, UNSET_CUSTOM_VALUE};
 
 /// The name prefixes of the superuser-only parameters that members of `rds_superuser` may set. None of these parameters
 /// names a file or library, or disables a privilege check.
-const ADMINISTRATOR_PREFIXES: [&str; 12] = [
+const RDS_SUPERUSER_PARAMETER_PREFIXES: [&str; 12] = [
     "auto_explain.",
     "compute_query_id",
     "deadlock_timeout",
@@ -20,15 +20,15 @@ const ADMINISTRATOR_PREFIXES: [&str; 12] = [
 ];
 
 /// Whether `rds_superuser` may SET this superuser-only parameter.
-pub(crate) fn is_for_administrators(name: &str) -> bool {
+pub(crate) fn may_rds_superuser_set(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    ADMINISTRATOR_PREFIXES.iter().any(|start| name.starts_with(start))
+    RDS_SUPERUSER_PARAMETER_PREFIXES.iter().any(|start| name.starts_with(start))
 }
 
 impl Parameter {
     /// Whether the parameter takes effect only from the server's configuration. Any session or role may still set the
     /// name as a custom parameter, as in release 0.4.0.
-    pub fn is_custom_in_sessions(self) -> bool {
+    pub fn is_server_config_only(self) -> bool {
         matches!(self, Parameter::RdsLogicalReplication | Parameter::RdsRestrictPasswordCommands)
     }
 }
@@ -42,20 +42,23 @@ impl Settings {
     /// Returns the parameter that a session or role sets under this name, or `None` if that would be a custom
     /// parameter.
     pub(super) fn assignable_parameter(&self, name: &str) -> Option<Parameter> {
-        self.defined_parameter(name).filter(|parameter| !parameter.is_custom_in_sessions())
+        self.defined_parameter(name).filter(|parameter| !parameter.is_server_config_only())
     }
 
     /// Returns the parameter that SHOW displays for this name, or `None` if it displays a custom parameter.
     pub(super) fn shown_parameter(&self, name: &str) -> Option<Parameter> {
         self.defined_parameter(name).filter(|parameter| {
-            !parameter.is_custom_in_sessions()
-                || self.custom.get(parameter.definition().name).is_none_or(|(value, _)| *value == UNSET.0)
+            !parameter.is_server_config_only()
+                || self
+                    .custom_values
+                    .get(parameter.definition().name)
+                    .is_none_or(|(value, _)| *value == UNSET_CUSTOM_VALUE.0)
         })
     }
 
     /// Returns the value implied for `wal_level` or `rds.logical_replication`. Both report whether logical replication
     /// is on, whichever of them enabled it.
-    pub(super) fn implied_value(&self, parameter: Parameter) -> Option<&'static str> {
+    pub(super) fn implied_logical_wal_value(&self, parameter: Parameter) -> Option<&'static str> {
         match parameter {
             Parameter::WalLevel => self.has_logical_wal().then_some("logical"),
             Parameter::RdsLogicalReplication => Some(if self.has_logical_wal() { "on" } else { "off" }),

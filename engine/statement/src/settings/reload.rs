@@ -1,10 +1,10 @@
 //! Applies a reloaded configuration file to running sessions.
 
-use super::{Context, Parameter, Settings, Source, Target, UNSET, table};
+use super::{Context, Parameter, SettingSource, Settings, UNSET_CUSTOM_VALUE, UndoTarget, table};
 
 /// Whether a value's source has no higher priority than the configuration file, so that a reload overrides it.
-fn is_overridden_by_reload(source: Source) -> bool {
-    matches!(source, Source::Default | Source::ConfigurationFile)
+fn is_overridden_by_reload(source: SettingSource) -> bool {
+    matches!(source, SettingSource::Default | SettingSource::ConfigurationFile)
 }
 
 impl Settings {
@@ -14,10 +14,10 @@ impl Settings {
         let mut refused = Vec::new();
         for parameter in table::ALL {
             let index = *parameter as usize;
-            let ((old, old_source), (value, source)) = (&self.reset[index], &new.reset[index]);
+            let ((old, old_source), (value, source)) = (&self.reset_values[index], &new.reset_values[index]);
             // Skip parameters that neither the old nor the new file sets, which includes those that reflect session
             // state.
-            if [*old_source, *source].iter().all(|source| *source != Source::ConfigurationFile) {
+            if [*old_source, *source].iter().all(|source| *source != SettingSource::ConfigurationFile) {
                 continue;
             }
             if matches!(parameter.definition().context, Context::Internal | Context::Postmaster) {
@@ -29,39 +29,41 @@ impl Settings {
             if !is_overridden_by_reload(*old_source) {
                 continue;
             }
-            self.reset[index] = new.reset[index].clone();
-            for entry in &mut self.undo {
-                if let (Target::Known(target), Some(previous)) = (&entry.target, &mut entry.previous)
+            self.reset_values[index] = new.reset_values[index].clone();
+            for entry in &mut self.undo_stack {
+                if let (UndoTarget::Defined(target), Some(previous)) = (&entry.target, &mut entry.previous)
                     && target == parameter
                     && is_overridden_by_reload(previous.1)
                 {
-                    *previous = new.reset[index].clone();
+                    *previous = new.reset_values[index].clone();
                 }
             }
-            if is_overridden_by_reload(self.values[index].1) && self.values[index] != new.reset[index] {
-                self.values[index] = new.reset[index].clone();
+            if is_overridden_by_reload(self.values[index].1) && self.values[index] != new.reset_values[index]
+            {
+                self.values[index] = new.reset_values[index].clone();
                 self.queue_report(*parameter);
             }
         }
-        self.apply_reloaded_custom(new);
-        self.refresh_base();
+        self.reload_custom_parameters(new);
+        self.refresh_after_base_change();
         refused
     }
 
     /// Copies one parameter's value and source from `new`, regardless of its context.
-    pub fn copy_parameter_from(&mut self, new: &Settings, parameter: Parameter) {
+    pub fn copy_parameter(&mut self, new: &Settings, parameter: Parameter) {
         let index = parameter as usize;
-        (self.reset[index], self.values[index]) = (new.reset[index].clone(), new.reset[index].clone());
-        self.refresh_base();
+        (self.reset_values[index], self.values[index]) =
+            (new.reset_values[index].clone(), new.reset_values[index].clone());
+        self.refresh_after_base_change();
     }
 
-    fn apply_reloaded_custom(&mut self, new: &Settings) {
-        for values in [&mut self.custom, &mut self.custom_reset] {
-            for name in new.custom_reset.keys() {
-                values.entry(name.clone()).or_insert(UNSET);
+    fn reload_custom_parameters(&mut self, new: &Settings) {
+        for values in [&mut self.custom_values, &mut self.custom_reset_values] {
+            for name in new.custom_reset_values.keys() {
+                values.entry(name.clone()).or_insert(UNSET_CUSTOM_VALUE);
             }
             for (name, value) in values.iter_mut().filter(|(_, value)| is_overridden_by_reload(value.1)) {
-                *value = new.custom_reset.get(name).cloned().unwrap_or(UNSET);
+                *value = new.custom_reset_values.get(name).cloned().unwrap_or(UNSET_CUSTOM_VALUE);
             }
         }
     }
@@ -71,17 +73,17 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn with_base_values(values: &[(&str, &str, Source)]) -> Settings {
+    fn with_base_values(values: &[(&str, &str, SettingSource)]) -> Settings {
         let mut settings = Settings::default();
         for (name, value, source) in values {
-            settings.set_base(name, value, *source).expect("a valid value");
+            settings.set_base_value(name, value, *source).expect("a valid value");
         }
         settings
     }
 
     #[test]
     fn reload_applies_unless_a_higher_priority_source_is_set() {
-        use Source::{Client, CommandLine, ConfigurationFile};
+        use SettingSource::{Client, CommandLine, ConfigurationFile};
         let mut settings = with_base_values(&[
             ("work_mem", "1MB", ConfigurationFile),
             ("lock_timeout", "5s", CommandLine),
@@ -110,7 +112,7 @@ mod tests {
             assert_eq!(shown(&settings, name), value, "{name}");
         }
         // Once the SET is undone, the file's new value applies.
-        settings.end_level(1, false);
+        settings.end_nesting_level(1, false);
         assert_eq!(shown(&settings, "deadlock_timeout"), "4s");
     }
 }

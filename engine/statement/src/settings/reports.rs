@@ -5,20 +5,20 @@ use super::{Flag, Parameter, Settings, table};
 impl Settings {
     /// Whether any parameter change may be waiting to be reported to the client (see [`Settings::take_reports`]).
     #[inline]
-    pub fn has_reports(&self) -> bool {
-        !self.reported.is_empty()
+    pub fn has_pending_reports(&self) -> bool {
+        !self.pending_reports.is_empty()
     }
 
     /// Returns the reported parameters that changed since the last call, with their values.
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
-        let mut reported = std::mem::take(&mut self.reported);
+        let mut reported = std::mem::take(&mut self.pending_reports);
         // Functions and maintenance commands change the path and restore it, so report it only if it differs.
         if let Some(at) = reported.iter().position(|parameter| *parameter == Parameter::SearchPath) {
             let path = Some(self.show_parameter(Parameter::SearchPath));
-            if path == self.reported_path {
+            if path == self.reported_search_path {
                 reported.remove(at);
             }
-            self.reported_path = path;
+            self.reported_search_path = path;
         }
         reported
             .into_iter()
@@ -36,8 +36,8 @@ impl Settings {
     }
 
     pub(super) fn queue_report(&mut self, parameter: Parameter) {
-        if parameter.has_flag(Flag::Report) && !self.reported.contains(&parameter) {
-            self.reported.push(parameter);
+        if parameter.has_flag(Flag::Report) && !self.pending_reports.contains(&parameter) {
+            self.pending_reports.push(parameter);
         }
     }
 }

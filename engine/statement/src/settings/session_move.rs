@@ -3,9 +3,9 @@
 //! Values that came from the login or from SET are transferred, with their source and their reset value. All other
 //! values belong to the server. The new instance has its own, which the session takes on as it would in a reload.
 
-use super::checks::{check_context, unrecognized};
-use super::value::{Value, show_raw};
-use super::{Context, Flag, Parameter, Settings, Source, UNSET, is_custom, table};
+use super::checks::{check_context, unrecognized_parameter_error};
+use super::value::{Value, show_without_unit};
+use super::{Context, Flag, Parameter, SettingSource, Settings, UNSET_CUSTOM_VALUE, is_custom_name, table};
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
@@ -26,17 +26,17 @@ pub struct MovedSettings {
 #[derive(Serialize, Deserialize)]
 struct MovedSetting {
     name: String,
-    value: Option<(String, Source)>,
-    reset: Option<(String, Source)>,
+    value: Option<(String, SettingSource)>,
+    reset: Option<(String, SettingSource)>,
 }
 
 impl MovedSettings {
     /// Converts to the form in which earlier releases transfer settings: the values without their sources, and the
     /// names of the custom parameters. See [`Settings::restore_from_legacy_form`].
-    pub fn without_sources(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
+    pub fn to_legacy_form(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
         let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
             let (text, source) = setting.value.clone()?;
-            Some((setting.name.clone(), text, source == Source::Session))
+            Some((setting.name.clone(), text, source == SettingSource::Session))
         });
         (values.collect(), self.custom.iter().map(|setting| setting.name.clone()).collect())
     }
@@ -47,45 +47,46 @@ impl Settings {
     pub fn export_for_move(&self) -> MovedSettings {
         let Settings {
             values,
-            reset,
-            custom,
-            custom_reset,
-            reported,
-            reported_path,
+            reset_values,
+            custom_values,
+            custom_reset_values,
+            pending_reports,
+            reported_search_path,
             // This does not outlive a transaction.
-            undo: _,
+            undo_stack: _,
             // These are derived from the values.
             formats: _,
             search_path: _,
-            combinations: _,
+            derived_settings_cache: _,
             // This concerns the server's configuration files.
-            ignored: _,
+            ignored_assignments: _,
         } = self;
         let parameters =
-            table::ALL.iter().filter(|parameter| self.is_transferred(**parameter)).map(|parameter| {
+            table::ALL.iter().filter(|parameter| self.is_transferred_in_move(**parameter)).map(|parameter| {
                 let (name, index) = (parameter.definition().name.to_owned(), *parameter as usize);
                 MovedSetting {
                     name,
                     value: session_value_text(&values[index]),
-                    reset: session_value_text(&reset[index]),
+                    reset: session_value_text(&reset_values[index]),
                 }
             });
-        let custom = custom.iter().filter(|(name, _)| self.assignable_parameter(name).is_none()).map(
+        let custom = custom_values.iter().filter(|(name, _)| self.assignable_parameter(name).is_none()).map(
             |(name, value)| {
-                let reset = custom_reset.get(name).and_then(session_value_text);
+                let reset = custom_reset_values.get(name).and_then(session_value_text);
                 MovedSetting { name: name.clone(), value: session_value_text(value), reset }
             },
         );
-        let is_pending = |name: &str| reported.iter().any(|parameter| parameter.definition().name == name);
+        let is_pending =
+            |name: &str| pending_reports.iter().any(|parameter| parameter.definition().name == name);
         let known_to_client = self.all_reports().into_iter().filter(|(name, _)| !is_pending(name));
         MovedSettings {
             parameters: parameters
                 .filter(|setting| setting.value.is_some() || setting.reset.is_some())
                 .collect(),
             custom: custom.collect(),
-            login_role: show_raw(&reset[Parameter::Role as usize].0),
+            login_role: show_without_unit(&reset_values[Parameter::Role as usize].0),
             known_to_client: known_to_client.map(|(name, value)| (name.to_owned(), value)).collect(),
-            reported_path: reported_path.clone(),
+            reported_path: reported_search_path.clone(),
         }
     }
 
@@ -104,37 +105,37 @@ impl Settings {
         // a newly loaded library are an exception.
         for &parameter in table::ALL {
             let (name, index) = (parameter.definition().name, parameter as usize);
-            if is_session_source(self.reset[index].1)
-                && self.is_transferred(parameter)
+            if is_session_source(self.reset_values[index].1)
+                && self.is_transferred_in_move(parameter)
                 && moved.custom.iter().all(|setting| setting.name != name)
             {
-                self.reset[index] = server.reset[index].clone();
-                self.values[index] = server.reset[index].clone();
+                self.reset_values[index] = server.reset_values[index].clone();
+                self.values[index] = server.reset_values[index].clone();
             }
         }
-        self.custom.clone_from(&server.custom);
-        self.custom_reset.clone_from(&server.custom_reset);
+        self.custom_values.clone_from(&server.custom_values);
+        self.custom_reset_values.clone_from(&server.custom_reset_values);
         for setting in &moved.parameters {
             match self.assignable_parameter(&setting.name) {
                 Some(parameter) => self.restore_parameter(parameter, setting)?,
-                None => self.restore_custom(setting)?,
+                None => self.restore_custom_parameter(setting)?,
             }
         }
         for setting in &moved.custom {
             match (self.assignable_parameter(&setting.name), &setting.value) {
-                (None, _) => self.restore_custom(setting)?,
+                (None, _) => self.restore_custom_parameter(setting)?,
                 // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
-                (Some(parameter), Some((text, Source::Session))) => {
+                (Some(parameter), Some((text, SettingSource::Session))) => {
                     if let Ok(value) =
-                        check_context(parameter, superuser).and_then(|()| self.check(parameter, text))
+                        check_context(parameter, superuser).and_then(|()| self.check_value(parameter, text))
                     {
-                        self.values[parameter as usize] = (value, Source::Session);
+                        self.values[parameter as usize] = (value, SettingSource::Session);
                     }
                 }
                 (Some(_), _) => {}
             }
         }
-        self.refresh_base();
+        self.refresh_after_base_change();
         Ok(())
     }
 
@@ -143,7 +144,7 @@ impl Settings {
     ///
     /// # Errors
     /// Same as [`Settings::restore_moved`]. Also fails if the source of a value cannot be inferred.
-    pub fn restore_without_sources(
+    pub fn restore_from_legacy_form(
         &mut self,
         values: &[(String, String, bool)],
         custom_names: &[String],
@@ -161,19 +162,19 @@ impl Settings {
             } else if self.show(name)? != *text {
                 match self
                     .assignable_parameter(name)
-                    .map(|parameter| (parameter, self.reset[parameter as usize].1))
+                    .map(|parameter| (parameter, self.reset_values[parameter as usize].1))
                 {
                     // The session had not yet applied a configuration reload.
-                    Some((parameter, Source::ConfigurationFile | Source::CommandLine)) => {
+                    Some((parameter, SettingSource::ConfigurationFile | SettingSource::CommandLine)) => {
                         self.queue_report(parameter)
                     }
                     // The setting has since been removed from a file or from a role. Only the former would apply to the
                     // session, and the two cannot be told apart.
-                    Some((_, Source::Default)) | None => {
+                    Some((_, SettingSource::Default)) | None => {
                         return Err(PgError::unsupported(format!("moving \"{name}\" without its source")));
                     }
                     // ALTER ROLE or ALTER DATABASE has run since the login.
-                    Some((_, source)) => self.set_base(name, text, source)?,
+                    Some((_, source)) => self.set_base_value(name, text, source)?,
                 }
             }
         }
@@ -191,13 +192,13 @@ impl Settings {
             .iter()
             .copied()
             .filter(|parameter| parameter.has_flag(Flag::Report) && parameter.exists());
-        self.reported = all.filter(|parameter| !is_known(*parameter)).collect();
-        self.reported_path.clone_from(&moved.reported_path);
+        self.pending_reports = all.filter(|parameter| !is_known(*parameter)).collect();
+        self.reported_search_path.clone_from(&moved.reported_path);
     }
 
     /// Whether a parameter is transferred when its session moves to another instance. The role settings are not, since
     /// they need their own checks, nor are transaction modes, which end with the transaction.
-    fn is_transferred(&self, parameter: Parameter) -> bool {
+    fn is_transferred_in_move(&self, parameter: Parameter) -> bool {
         let definition = parameter.definition();
         !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)
             && (!parameter.has_flag(Flag::NoResetAll) || parameter == Parameter::Seed)
@@ -205,59 +206,62 @@ impl Settings {
     }
 
     fn restore_parameter(&mut self, parameter: Parameter, setting: &MovedSetting) -> PgResult<()> {
-        if !self.is_transferred(parameter) {
+        if !self.is_transferred_in_move(parameter) {
             return Err(PgError::unsupported(format!("moving \"{}\"", setting.name)));
         }
         let index = parameter as usize;
         if let Some((text, source)) = &setting.reset {
-            self.reset[index] = (self.check(parameter, text)?, *source);
+            self.reset_values[index] = (self.check_value(parameter, text)?, *source);
         }
         self.values[index] = match &setting.value {
-            Some((text, source)) => (self.check(parameter, text)?, *source),
-            None => self.reset[index].clone(),
+            Some((text, source)) => (self.check_value(parameter, text)?, *source),
+            None => self.reset_values[index].clone(),
         };
         Ok(())
     }
 
-    fn restore_custom(&mut self, MovedSetting { name, value, reset }: &MovedSetting) -> PgResult<()> {
-        if !is_custom(name) {
-            return Err(unrecognized(name));
+    fn restore_custom_parameter(
+        &mut self,
+        MovedSetting { name, value, reset }: &MovedSetting,
+    ) -> PgResult<()> {
+        if !is_custom_name(name) {
+            return Err(unrecognized_parameter_error(name));
         }
-        let as_value = |(text, source): (String, Source)| (Value::Text(text), source);
-        self.custom_reset.extend(reset.clone().map(|reset| (name.clone(), as_value(reset))));
-        let value = value.clone().map(as_value).or_else(|| self.custom_reset.get(name).cloned());
-        self.custom.insert(name.clone(), value.unwrap_or(UNSET));
+        let as_value = |(text, source): (String, SettingSource)| (Value::Text(text), source);
+        self.custom_reset_values.extend(reset.clone().map(|reset| (name.clone(), as_value(reset))));
+        let value = value.clone().map(as_value).or_else(|| self.custom_reset_values.get(name).cloned());
+        self.custom_values.insert(name.clone(), value.unwrap_or(UNSET_CUSTOM_VALUE));
         Ok(())
     }
 }
 
 /// Whether a value from this source belongs to the session, and not to the server.
-fn is_session_source(source: Source) -> bool {
-    !matches!(source, Source::Default | Source::ConfigurationFile | Source::CommandLine)
+fn is_session_source(source: SettingSource) -> bool {
+    !matches!(source, SettingSource::Default | SettingSource::ConfigurationFile | SettingSource::CommandLine)
 }
 
-fn session_value_text((value, source): &(Value, Source)) -> Option<(String, Source)> {
+fn session_value_text((value, source): &(Value, SettingSource)) -> Option<(String, SettingSource)> {
     is_session_source(*source).then(|| match value {
         // SHOW rounds to six digits.
         Value::Real(number) => (number.to_string(), *source),
-        other => (show_raw(other), *source),
+        other => (show_without_unit(other), *source),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Source::{ConfigurationFile, User};
+    use SettingSource::{ConfigurationFile, User};
 
-    fn with_base_values(mut settings: Settings, values: &[(&str, &str, Source)]) -> Settings {
+    fn with_base_values(mut settings: Settings, values: &[(&str, &str, SettingSource)]) -> Settings {
         for (name, value, source) in values {
-            settings.set_base(name, value, *source).expect("a valid value");
+            settings.set_base_value(name, value, *source).expect("a valid value");
         }
         settings
     }
 
-    fn row(settings: &Settings, name: &str) -> String {
-        let (value, reset, source) = settings.row(Parameter::by_name(name).expect(name));
+    fn describe_setting(settings: &Settings, name: &str) -> String {
+        let (value, reset, source) = settings.pg_settings_values(Parameter::by_name(name).expect(name));
         format!("{value}, {reset}, {}", source.as_str())
     }
 
@@ -275,16 +279,16 @@ mod tests {
             old.set(name, Some(value), false, 0, false).expect(name);
         }
         old.set("my.named", None, false, 0, false).expect("custom");
-        old.end_level(0, true);
+        old.end_nesting_level(0, true);
         let server = with_base_values(Settings::default(), &[("DateStyle", "German", ConfigurationFile)]);
         let mut new =
             with_base_values(server.clone(), &[("lock_timeout", "1s", User), ("my.later", "1", User)]);
         let moved = old.export_for_move();
         new.restore_moved(&moved, &server, false).expect("restored");
         new.restore_reports(&moved);
-        assert_eq!(row(&new, "synchronous_commit"), "on, on, default");
-        assert_eq!(row(&new, "work_mem"), "2048, 1024, session");
-        assert_eq!(row(&new, "lock_timeout"), "0, 0, default");
+        assert_eq!(describe_setting(&new, "synchronous_commit"), "on, on, default");
+        assert_eq!(describe_setting(&new, "work_mem"), "2048, 1024, session");
+        assert_eq!(describe_setting(&new, "lock_timeout"), "0, 0, default");
         assert_eq!(new.real(Parameter::by_name("random_page_cost").expect("known")), 1.23456789);
         assert_eq!(new.take_reports(), [("DateStyle", "German, DMY".to_owned())]);
         new.reset_all(0, &[]);
@@ -296,11 +300,11 @@ mod tests {
 
     #[test]
     fn sources_are_inferred_for_an_earlier_release() {
-        let check = |login: &[(&str, &str, Source)], was_set: bool, expect: Option<&str>| {
+        let check = |login: &[(&str, &str, SettingSource)], was_set: bool, expect: Option<&str>| {
             let mut new = with_base_values(Settings::default(), login);
             let values = [("synchronous_commit".to_owned(), "off".to_owned(), was_set)];
-            let restored = new.restore_without_sources(&values, &[], false).ok();
-            assert_eq!(restored.map(|()| row(&new, "synchronous_commit")).as_deref(), expect);
+            let restored = new.restore_from_legacy_form(&values, &[], false).ok();
+            assert_eq!(restored.map(|()| describe_setting(&new, "synchronous_commit")).as_deref(), expect);
         };
         check(&[], true, Some("off, on, session"));
         check(&[("synchronous_commit", "on", ConfigurationFile)], false, Some("on, on, configuration file"));

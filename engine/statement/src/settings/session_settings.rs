@@ -114,18 +114,18 @@ impl SessionSettings {
 
     /// Undoes the setting changes on the undo stack, except for the first `changes` of them. See
     /// [`Settings::undo_changes_after`].
-    pub fn undo_since(&self, changes: usize) -> bool {
-        self.0.borrow_mut().undo_since(changes)
+    pub fn undo_changes_after(&self, changes: usize) -> bool {
+        self.0.borrow_mut().undo_changes_after(changes)
     }
 
     /// Invalidates all of the session's cached plans, as changing a setting would.
     pub(crate) fn invalidate_plans(&self) {
-        self.0.borrow_mut().refresh_base();
+        self.0.borrow_mut().refresh_after_base_change();
     }
 
     /// Removes a custom parameter.
     pub(crate) fn remove_custom(&self, name: &str) {
-        self.0.borrow_mut().custom.remove(name);
+        self.0.borrow_mut().custom_values.remove(name);
     }
 
     /// Sets a parameter that reflects session state. See [`Settings::set_internal`].
@@ -139,8 +139,8 @@ impl SessionSettings {
     }
 
     /// Ends a transaction nesting level. See [`Settings::end_nesting_level`].
-    pub fn end_level(&self, level: u32, commit: bool) {
-        self.0.borrow_mut().end_level(level, commit);
+    pub fn end_nesting_level(&self, level: u32, commit: bool) {
+        self.0.borrow_mut().end_nesting_level(level, commit);
     }
 
     /// Applies a reloaded configuration. See [`Settings::apply_reload`].

@@ -2,19 +2,19 @@
 
 use super::definition::Unit;
 use super::table::ALL;
-use super::{Context, DEFINITIONS, Definition, Flag, Kind, Parameter, Settings};
+use super::{Context, DEFINITIONS, Definition, Flag, Parameter, ParameterKind, Settings};
 use redoubt_version::PostgresVersion;
 use std::sync::LazyLock;
 
 static DEFINITIONS_IN_18: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
+    LazyLock::new(|| ALL.iter().copied().map(definition_in_18).collect());
 
 /// The parameters grouped by the length of their name in any version, so that a lookup compares only a few.
-static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
+static PARAMETERS_BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
     let mut lists: Vec<Vec<Parameter>> = Vec::new();
     for parameter in ALL {
         for version in PostgresVersion::ALL.iter() {
-            let length = parameter.definition_in(*version).name.len();
+            let length = parameter.definition_in_version(*version).name.len();
             lists.resize_with(lists.len().max(length + 1), Vec::new);
             lists[length].push(*parameter);
         }
@@ -26,17 +26,17 @@ static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
 impl Parameter {
     /// Whether the parameter exists in the cluster's version. If not, it keeps its default.
     pub fn exists(self) -> bool {
-        self.exists_in(PostgresVersion::current())
+        self.exists_in_version(PostgresVersion::current())
     }
 
-    fn exists_in(self, version: PostgresVersion) -> bool {
+    fn exists_in_version(self, version: PostgresVersion) -> bool {
         !self.has_flag(match version {
             PostgresVersion::V15 => Flag::AddedIn18,
             PostgresVersion::V18 => Flag::RemovedIn18,
         })
     }
 
-    pub(super) fn definition_in(self, version: PostgresVersion) -> &'static Definition {
+    pub(super) fn definition_in_version(self, version: PostgresVersion) -> &'static Definition {
         match version {
             PostgresVersion::V15 => &DEFINITIONS[self as usize],
             PostgresVersion::V18 => &DEFINITIONS_IN_18[self as usize],
@@ -45,38 +45,42 @@ impl Parameter {
 
     /// Looks up a parameter by name in a version. A renamed parameter is also found by its original name, which
     /// functions, roles and databases may have stored.
-    pub(super) fn named_in(version: PostgresVersion, name: &str) -> Option<Parameter> {
-        let candidates = BY_NAME_LENGTH.get(name.len())?;
+    pub(super) fn by_name_in_version(version: PostgresVersion, name: &str) -> Option<Parameter> {
+        let candidates = PARAMETERS_BY_NAME_LENGTH.get(name.len())?;
         let find = |version| {
-            candidates.iter().copied().find(|one| one.definition_in(version).name.eq_ignore_ascii_case(name))
+            candidates
+                .iter()
+                .copied()
+                .find(|one| one.definition_in_version(version).name.eq_ignore_ascii_case(name))
         };
         let first = PostgresVersion::ALL[0];
         find(first)
             .or_else(|| (version != first).then(|| find(version))?)
-            .filter(|found| found.exists_in(version))
+            .filter(|found| found.exists_in_version(version))
     }
 }
 
 impl Settings {
     /// Returns the configuration file and command line assignments that were ignored because they are valid only in
     /// another version.
-    pub fn ignored(&self) -> &[String] {
-        &self.ignored
+    pub fn ignored_assignments(&self) -> &[String] {
+        &self.ignored_assignments
     }
 
     /// Whether an assignment is valid in any supported version. Configuration files are read before the volume's
     /// version is known, and remain after an upgrade.
     pub(super) fn is_valid_in_some_version(&self, name: &str, text: &str) -> bool {
         PostgresVersion::ALL.into_iter().any(|version| {
-            Parameter::named_in(version, name).is_some_and(|parameter| {
-                let definition = parameter.definition_in(version);
-                definition.context != Context::Internal && self.check_as(parameter, definition, text).is_ok()
+            Parameter::by_name_in_version(version, name).is_some_and(|parameter| {
+                let definition = parameter.definition_in_version(version);
+                definition.context != Context::Internal
+                    && self.check_value_with_definition(parameter, definition, text).is_ok()
             })
         })
     }
 }
 
-fn revised_in_18(parameter: Parameter) -> Definition {
+fn definition_in_18(parameter: Parameter) -> Definition {
     use Parameter as P;
     let mut new = DEFINITIONS[parameter as usize];
     match parameter {
@@ -84,13 +88,15 @@ fn revised_in_18(parameter: Parameter) -> Definition {
         P::EffectiveIoConcurrency | P::MaintenanceIoConcurrency => new.default = "16",
         P::ExtensionPath => new.default = "/usr/share/postgresql/18/extension",
         P::ForceParallelMode => new.name = "debug_parallel_query",
-        P::LogConnections => (new.kind, new.default, new.flags) = (Kind::Text, "", &[Flag::List]),
-        P::LogRotationSize => new.kind = Kind::Int(0, i32::MAX.into(), Unit::KB),
-        P::MaintenanceWorkMem => new.kind = Kind::Int(64, i32::MAX.into(), Unit::KB),
+        P::LogConnections => (new.kind, new.default, new.flags) = (ParameterKind::Text, "", &[Flag::List]),
+        P::LogRotationSize => new.kind = ParameterKind::Int(0, i32::MAX.into(), Unit::KB),
+        P::MaintenanceWorkMem => new.kind = ParameterKind::Int(64, i32::MAX.into(), Unit::KB),
         P::SearchPath => new.flags = &[Flag::Explain, Flag::List, Flag::Report],
         P::Seed => new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NoShowAll, Flag::NotInSample],
         P::ServerVersion => new.default = "18.6 (Redoubt)",
-        P::ServerVersionNum => (new.kind, new.default) = (Kind::Int(180_006, 180_006, Unit::None), "180006"),
+        P::ServerVersionNum => {
+            (new.kind, new.default) = (ParameterKind::Int(180_006, 180_006, Unit::None), "180006")
+        }
         P::SslEcdhCurve => (new.name, new.default) = ("ssl_groups", "X25519:prime256v1"),
         P::TransactionDeferrable | P::TransactionIsolation | P::TransactionReadOnly => {
             new.flags = &[Flag::NoReset, Flag::NoResetAll, Flag::NotInSample];

@@ -15,7 +15,7 @@ pub struct FunctionCallStats {
     /// The number of calls that returned successfully.
     pub count: u64,
     /// The total time of those calls. Time in recursive calls is counted only once.
-    pub total: Duration,
+    pub total_time: Duration,
     /// The part of the total that was not spent in other tracked functions.
     pub self_time: Duration,
 }
@@ -25,7 +25,7 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// Returns any error from the body.
-    pub fn count_call<T>(self, function: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    pub fn run_tracked_call<T>(self, function: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let is_tracked = match &*self.settings.text(Parameter::TrackFunctions) {
             "none" => false,
             "pl" => function.prolang != SQL_LANGUAGE,
@@ -42,13 +42,13 @@ impl Transaction<'_> {
         let (_, in_others) = callers.pop().expect("it was pushed above");
         let value = result?;
         callers.last_mut().into_iter().for_each(|(_, in_others)| *in_others += took);
-        let mut all = self.session_info.shared.counters.calls.lock();
+        let mut all = self.session_info.shared.table_counters.function_calls.lock();
         let in_all = all.entry((self.session_info.database, function.oid)).or_default();
         for calls in [in_all, ledger.function_calls.entry(function.oid).or_default()] {
             calls.count += 1;
             calls.self_time += took.saturating_sub(in_others);
             if callers.iter().all(|(caller, _)| *caller != function.oid) {
-                calls.total += took;
+                calls.total_time += took;
             }
         }
         Ok(value)

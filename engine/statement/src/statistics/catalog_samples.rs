@@ -2,7 +2,7 @@
 //! their tables, so a catalog is sampled when a query on it is planned, and again when its size has changed by a fifth.
 
 use super::counters::TableKey;
-use super::sampling::Column;
+use super::sampling::AnalyzedColumn;
 use crate::scope::{PG_CATALOG, StatementScope};
 use parking_lot::Mutex;
 use redoubt_catalog::Relation;
@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The statistics target for sampled catalogs: the maximum number of most common values and of histogram bins.
-const TARGET: usize = 50;
+const STATISTICS_TARGET: usize = 50;
 /// The sample size. A query waits for the sample, so it is smaller than ANALYZE's and does not grow with the catalog.
 const SAMPLE_ROWS: usize = 3000;
 const SAMPLE_BLOCKS: usize = 512;
@@ -32,7 +32,7 @@ impl StatementScope<'_> {
         if relation.namespace != PG_CATALOG || relation.kind != 'r' || relation.class.reltuples >= 0.0 {
             return Ok(None);
         }
-        let samples = &self.tx.session_info.shared.counters.catalog_samples.0;
+        let samples = &self.tx.session_info.shared.table_counters.catalog_samples.0;
         let key = (relation.database, relation.oid);
         let pages = self.open(relation.oid)?.heap.nblocks();
         if let Some(known) = samples.lock().get(&key)
@@ -52,7 +52,8 @@ impl StatementScope<'_> {
     fn take_sample(&self, relation: &Relation) -> PgResult<SampledTable> {
         // Use a fixed seed, so that identical catalogs get identical plans.
         let random = Prng::from_seed(relation.oid.into());
-        let rows = self.tx.sample_blocks(self, relation, SAMPLE_ROWS, SAMPLE_BLOCKS, random)?;
+        let rows =
+            self.tx.sample_rows_with_block_limit(self, relation, SAMPLE_ROWS, SAMPLE_BLOCKS, random)?;
         let mut columns = vec![None; relation.desc.len()];
         for (at, attribute) in relation.desc.attrs.iter().enumerate() {
             // Only fixed-length columns need statistics, since catalogs are searched by those.
@@ -62,20 +63,20 @@ impl StatementScope<'_> {
             let found = self.tx.column_statistics(
                 self,
                 &relation.desc,
-                &Column { attno: at as i16 + 1, target: TARGET },
+                &AnalyzedColumn { attno: at as i16 + 1, statistics_target: STATISTICS_TARGET },
                 &rows,
             )?;
             columns[at] = Some(Arc::new(ColumnStats {
-                summary: Vec::new(),
+                type_specific_stats: Vec::new(),
                 null_fraction: found.null_fraction,
                 width: found.width,
-                distinct: found.distinct,
-                most_common: found.common,
-                elements: Vec::new(),
+                n_distinct: found.n_distinct,
+                most_common_values: found.most_common_values,
+                most_common_elements: Vec::new(),
                 histogram: found.histogram,
                 correlation: found.correlation,
             }));
         }
-        Ok(SampledTable { pages: rows.pages, rows: rows.table_rows, columns })
+        Ok(SampledTable { pages: rows.table_pages, rows: rows.table_rows, columns })
     }
 }

@@ -9,7 +9,11 @@ use redoubt_txn::LockMode;
 
 impl StatementScope<'_> {
     /// Returns a column's attribute number, if the current user may read it in every row.
-    pub(crate) fn wholly_readable_column(&self, table: &Relation, column: &str) -> PgResult<Option<i16>> {
+    pub(crate) fn column_readable_in_all_rows(
+        &self,
+        table: &Relation,
+        column: &str,
+    ) -> PgResult<Option<i16>> {
         let (catalog, user) = (self.catalog(), self.session_info().user_oid());
         let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
         else {
@@ -34,15 +38,15 @@ impl StatementScope<'_> {
     ) -> PgResult<Option<Vec<u8>>> {
         // The lock prevents the indexes' storage from being replaced.
         let Some(table) = self.try_open_relation(table, LockMode::AccessShare)? else { return Ok(None) };
-        let Some(attno) = self.wholly_readable_column(&table, column)? else { return Ok(None) };
-        self.tx.check_not_others_temporary(self, &table)?;
+        let Some(attno) = self.column_readable_in_all_rows(&table, column)? else { return Ok(None) };
+        self.tx.check_not_other_session_temp(self, &table)?;
         let catalog = self.catalog();
-        if !table.has_storage() || inherited && !catalog.children_of(table.oid)?.is_empty() {
+        if !table.has_storage() || inherited && !catalog.direct_children(table.oid)?.is_empty() {
             return Ok(None);
         }
-        for index in catalog.indexes_of(&table)?.iter() {
+        for index in catalog.relation_indexes(&table)?.iter() {
             let has_all_rows = index.row.indisvalid && index.predicate.is_none();
-            let at = index.columns[..index.key_columns].iter().position(|key| key.attnum == attno);
+            let at = index.columns[..index.key_column_count].iter().position(|key| key.attnum == attno);
             let Some(at) = at.filter(|_| index.method == GIST && has_all_rows) else { continue };
             let key = &index.columns[at];
             let support = catalog.proc_by_oid(catalog.family_proc(

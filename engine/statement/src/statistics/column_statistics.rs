@@ -8,7 +8,7 @@
 use redoubt_functions::{Datum, Oid, compare};
 
 /// Values wider than this many bytes are counted, but not compared or stored.
-pub(super) const WIDE_BYTES: usize = 1024;
+pub(super) const WIDTH_THRESHOLD_BYTES: usize = 1024;
 
 /// The statistics of a column, estimated from a sample.
 #[derive(Clone, Debug, Default)]
@@ -19,9 +19,9 @@ pub struct ColumnStatistics {
     pub width: i32,
     /// `pg_statistic.stadistinct`: the number of distinct values or, if negative, their negated fraction of the rows. 0
     /// means unknown.
-    pub distinct: f64,
+    pub n_distinct: f64,
     /// Most common values and their fractions of all rows, most common first.
-    pub common: Vec<(Datum, f64)>,
+    pub most_common_values: Vec<(Datum, f64)>,
     /// The bounds of an equi-depth histogram of the values that are not most common. Empty if there is none.
     pub histogram: Vec<Datum>,
     /// The correlation between value order and physical order. `None` if all values are equal.
@@ -29,7 +29,7 @@ pub struct ColumnStatistics {
 }
 
 /// A sampled column.
-pub(super) struct Sample<'a> {
+pub(super) struct ColumnSample<'a> {
     /// The column's type, which has a sort order if `is_sortable`.
     pub type_oid: Oid,
     /// Whether the column's values can be compared.
@@ -39,17 +39,17 @@ pub(super) struct Sample<'a> {
     /// The number of rows in the whole table.
     pub table_rows: f64,
     /// The statistics target: the maximum number of most common values and of histogram bins.
-    pub target: usize,
+    pub statistics_target: usize,
 }
 
 /// A run of equal values in the sorted sample.
-struct Run {
-    first: usize,
+struct EqualValueRun {
+    first_index: usize,
     count: usize,
 }
 
 /// Computes a column's statistics.
-pub(super) fn compute(sample: &Sample<'_>) -> ColumnStatistics {
+pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics {
     let rows = sample.values.len();
     let present: Vec<(usize, &Datum, usize)> = sample
         .values
@@ -74,33 +74,36 @@ pub(super) fn compute(sample: &Sample<'_>) -> ColumnStatistics {
     }
     let mut sorted: Vec<(usize, &Datum)> = present
         .iter()
-        .filter(|(_, _, width)| *width <= WIDE_BYTES)
+        .filter(|(_, _, width)| *width <= WIDTH_THRESHOLD_BYTES)
         .map(|(place, value, _)| (*place, *value))
         .collect();
     let wide = present.len() - sorted.len();
     if sorted.is_empty() {
         // Wide values are assumed to be distinct.
-        statistics.distinct = -(1.0 - statistics.null_fraction);
+        statistics.n_distinct = -(1.0 - statistics.null_fraction);
         return statistics;
     }
     sorted.sort_by(|a, b| compare::cmp(sample.type_oid, a.1, b.1).then(a.0.cmp(&b.0)));
-    let runs = runs_of(sample.type_oid, &sorted);
-    statistics.distinct = estimate_distinct(sample, present.len(), wide, &runs, statistics.null_fraction);
-    let mut common = most_common(sample, rows, wide, &runs, statistics.distinct, statistics.null_fraction);
-    common.sort_by(|a, b| b.count.cmp(&a.count).then(a.first.cmp(&b.first)));
-    statistics.common =
-        common.iter().map(|run| (sorted[run.first].1.clone(), run.count as f64 / rows as f64)).collect();
-    statistics.histogram = histogram(sample.target, &sorted, &runs, &common);
+    let runs = find_equal_value_runs(sample.type_oid, &sorted);
+    statistics.n_distinct = estimate_distinct(sample, present.len(), wide, &runs, statistics.null_fraction);
+    let mut common =
+        most_common_runs(sample, rows, wide, &runs, statistics.n_distinct, statistics.null_fraction);
+    common.sort_by(|a, b| b.count.cmp(&a.count).then(a.first_index.cmp(&b.first_index)));
+    statistics.most_common_values = common
+        .iter()
+        .map(|run| (sorted[run.first_index].1.clone(), run.count as f64 / rows as f64))
+        .collect();
+    statistics.histogram = histogram(sample.statistics_target, &sorted, &runs, &common);
     statistics.correlation = if runs.len() > 1 { correlation(&sorted) } else { None };
     statistics
 }
 
-fn runs_of(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
+fn find_equal_value_runs(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<EqualValueRun> {
+    let mut runs: Vec<EqualValueRun> = Vec::new();
     for (index, (_, value)) in sorted.iter().enumerate() {
         match runs.last_mut() {
-            Some(run) if compare::cmp(type_oid, sorted[run.first].1, value).is_eq() => run.count += 1,
-            _ => runs.push(Run { first: index, count: 1 }),
+            Some(run) if compare::cmp(type_oid, sorted[run.first_index].1, value).is_eq() => run.count += 1,
+            _ => runs.push(EqualValueRun { first_index: index, count: 1 }),
         }
     }
     runs
@@ -108,10 +111,10 @@ fn runs_of(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<Run> {
 
 /// Estimates the number of distinct values, in the form of `stadistinct`.
 fn estimate_distinct(
-    sample: &Sample<'_>,
+    sample: &ColumnSample<'_>,
     present: usize,
     wide: usize,
-    runs: &[Run],
+    runs: &[EqualValueRun],
     null_fraction: f64,
 ) -> f64 {
     let seen = runs.len() + wide;
@@ -133,21 +136,22 @@ fn estimate_distinct(
 }
 
 /// Returns the runs of equal sample values that qualify as most common values.
-fn most_common<'r>(
-    sample: &Sample<'_>,
+fn most_common_runs<'r>(
+    sample: &ColumnSample<'_>,
     rows: usize,
     wide: usize,
-    runs: &'r [Run],
+    runs: &'r [EqualValueRun],
     distinct: f64,
     null_fraction: f64,
-) -> Vec<&'r Run> {
-    let mut candidates: Vec<&Run> = runs.iter().filter(|run| run.count > 1).collect();
-    if candidates.len() == runs.len() && wide == 0 && distinct > 0.0 && runs.len() <= sample.target {
+) -> Vec<&'r EqualValueRun> {
+    let mut candidates: Vec<&EqualValueRun> = runs.iter().filter(|run| run.count > 1).collect();
+    if candidates.len() == runs.len() && wide == 0 && distinct > 0.0 && runs.len() <= sample.statistics_target
+    {
         // The sample contains every distinct value.
         return candidates;
     }
-    candidates.sort_by(|a, b| b.count.cmp(&a.count).then(a.first.cmp(&b.first)));
-    candidates.truncate(sample.target);
+    candidates.sort_by(|a, b| b.count.cmp(&a.count).then(a.first_index.cmp(&b.first_index)));
+    candidates.truncate(sample.statistics_target);
     let kept = count_significant(sample, rows, &candidates, distinct, null_fraction);
     candidates.truncate(kept);
     candidates
@@ -156,9 +160,9 @@ fn most_common<'r>(
 /// Returns how many of the candidates, most common first, are significantly more common than the remaining values: by
 /// more than two standard deviations of a hypergeometric distribution.
 fn count_significant(
-    sample: &Sample<'_>,
+    sample: &ColumnSample<'_>,
     rows: usize,
-    candidates: &[&Run],
+    candidates: &[&EqualValueRun],
     distinct: f64,
     null_fraction: f64,
 ) -> usize {
@@ -191,12 +195,17 @@ fn count_significant(
 }
 
 /// Returns the bounds of an equi-depth histogram of the values that are not most common.
-fn histogram(target: usize, sorted: &[(usize, &Datum)], runs: &[Run], common: &[&Run]) -> Vec<Datum> {
+fn histogram(
+    target: usize,
+    sorted: &[(usize, &Datum)],
+    runs: &[EqualValueRun],
+    common: &[&EqualValueRun],
+) -> Vec<Datum> {
     let bounds = (runs.len() - common.len()).min(target + 1);
     if bounds < 2 {
         return Vec::new();
     }
-    let mut skipped: Vec<(usize, usize)> = common.iter().map(|run| (run.first, run.count)).collect();
+    let mut skipped: Vec<(usize, usize)> = common.iter().map(|run| (run.first_index, run.count)).collect();
     skipped.sort_unstable();
     let mut skipped = skipped.into_iter().peekable();
     let mut rest: Vec<&Datum> = Vec::with_capacity(sorted.len());
@@ -238,36 +247,42 @@ mod tests {
     use super::*;
     use redoubt_functions::types;
 
-    fn statistics_of(values: &[Option<i32>], table_rows: f64) -> ColumnStatistics {
+    fn compute_for_values(values: &[Option<i32>], table_rows: f64) -> ColumnStatistics {
         let values: Vec<(Datum, usize)> =
             values.iter().map(|value| (value.map_or(Datum::Null, Datum::Int4), 4)).collect();
-        let sample =
-            Sample { type_oid: types::INT4, is_sortable: true, values: &values, table_rows, target: 100 };
-        compute(&sample)
+        let sample = ColumnSample {
+            type_oid: types::INT4,
+            is_sortable: true,
+            values: &values,
+            table_rows,
+            statistics_target: 100,
+        };
+        compute_statistics(&sample)
     }
 
     #[test]
     fn ascending_key_is_unique_and_fully_correlated() {
         let values: Vec<Option<i32>> = (0..1000).map(Some).collect();
-        let statistics = statistics_of(&values, 1000.0);
-        assert_eq!(statistics.distinct, -1.0);
+        let statistics = compute_for_values(&values, 1000.0);
+        assert_eq!(statistics.n_distinct, -1.0);
         assert_eq!(statistics.correlation, Some(1.0));
-        assert!(statistics.common.is_empty());
+        assert!(statistics.most_common_values.is_empty());
         assert_eq!(statistics.histogram.len(), 101);
         assert!(matches!(statistics.histogram[0], Datum::Int4(0)));
         assert!(matches!(statistics.histogram[100], Datum::Int4(999)));
         let backwards: Vec<Option<i32>> = (0..1000).rev().map(Some).collect();
-        assert_eq!(statistics_of(&backwards, 1000.0).correlation, Some(-1.0));
+        assert_eq!(compute_for_values(&backwards, 1000.0).correlation, Some(-1.0));
     }
 
     #[test]
     fn few_values_are_all_most_common() {
         let values: Vec<Option<i32>> =
             (0..900).map(|i| if i % 3 == 0 { None } else { Some(i % 3) }).collect();
-        let statistics = statistics_of(&values, 90_000.0);
-        assert_eq!(statistics.distinct, 2.0);
+        let statistics = compute_for_values(&values, 90_000.0);
+        assert_eq!(statistics.n_distinct, 2.0);
         assert!((statistics.null_fraction - 1.0 / 3.0).abs() < 1e-9);
-        let fractions: Vec<f64> = statistics.common.iter().map(|(_, fraction)| *fraction).collect();
+        let fractions: Vec<f64> =
+            statistics.most_common_values.iter().map(|(_, fraction)| *fraction).collect();
         assert_eq!(fractions, [300.0 / 900.0, 300.0 / 900.0]);
         assert!(statistics.histogram.is_empty());
     }
@@ -277,19 +292,21 @@ mod tests {
         // Half of the rows are 7, the others nearly all different.
         let values: Vec<Option<i32>> =
             (0..2000).map(|i| Some(if i % 2 == 0 { 7 } else { 1000 + (i / 4) })).collect();
-        let statistics = statistics_of(&values, 1_000_000.0);
-        assert_eq!(statistics.common.len(), 1);
-        assert!(matches!(statistics.common[0], (Datum::Int4(7), fraction) if (fraction - 0.5).abs() < 1e-9));
+        let statistics = compute_for_values(&values, 1_000_000.0);
+        assert_eq!(statistics.most_common_values.len(), 1);
+        assert!(
+            matches!(statistics.most_common_values[0], (Datum::Int4(7), fraction) if (fraction - 0.5).abs() < 1e-9)
+        );
         assert!(statistics.histogram.len() > 50);
         assert!(!statistics.histogram.iter().any(|value| matches!(value, Datum::Int4(7))));
     }
 
     #[test]
     fn empty_and_all_null_samples() {
-        let nothing = statistics_of(&[], 0.0);
-        assert_eq!((nothing.null_fraction, nothing.distinct, nothing.histogram.len()), (0.0, 0.0, 0));
-        let statistics = statistics_of(&[None, None], 2.0);
-        assert_eq!((statistics.null_fraction, statistics.distinct), (1.0, 0.0));
+        let nothing = compute_for_values(&[], 0.0);
+        assert_eq!((nothing.null_fraction, nothing.n_distinct, nothing.histogram.len()), (0.0, 0.0, 0));
+        let statistics = compute_for_values(&[None, None], 2.0);
+        assert_eq!((statistics.null_fraction, statistics.n_distinct), (1.0, 0.0));
     }
 
     /// For uniform draws from a known number of values, the distinct estimate is within a factor of two.
@@ -302,7 +319,7 @@ mod tests {
         };
         for distinct in [10u64, 300, 5_000] {
             let values: Vec<Option<i32>> = (0..3000).map(|_| Some(draw(distinct))).collect();
-            let got = statistics_of(&values, 1_000_000.0).distinct;
+            let got = compute_for_values(&values, 1_000_000.0).n_distinct;
             let got = if got < 0.0 { -got * 1_000_000.0 } else { got };
             let ratio = got / distinct as f64;
             assert!((0.5..2.0).contains(&ratio), "{got} for {distinct}");

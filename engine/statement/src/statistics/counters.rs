@@ -15,15 +15,15 @@ pub type TableKey = (Oid, Oid);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TableActivity {
     /// The total row changes since the statistics were reset.
-    pub total: ChangeCounts,
+    pub total_changes: ChangeCounts,
     /// Dead row versions: those created since the last vacuum, plus those that it could not remove.
-    pub dead: u64,
+    pub dead_rows: u64,
     /// Rows inserted since the last vacuum.
     pub inserted_since_vacuum: u64,
     /// Rows changed since the last analyze.
     pub changed_since_analyze: u64,
     /// Live rows, as of the last vacuum or analyze, adjusted for the commits since.
-    pub live: i64,
+    pub live_rows: i64,
     /// Statistics of manual vacuums and of automatic ones, in that order.
     pub vacuums: [MaintenanceRuns; 2],
     /// Statistics of manual analyzes and of automatic ones, in that order.
@@ -36,30 +36,30 @@ pub struct MaintenanceRuns {
     /// The number of runs.
     pub count: u64,
     /// The time of the last run, if any.
-    pub last_us: Option<i64>,
+    pub last_run_at_us: Option<i64>,
     /// The total duration of the runs. This is not saved in the volume.
-    pub spent_us: u64,
+    pub total_duration_us: u64,
 }
 
 impl MaintenanceRuns {
     pub(super) fn record_run(&mut self, spent: std::time::Duration) {
         *self = MaintenanceRuns {
             count: self.count + 1,
-            last_us: Some(redoubt_functions::timestamp::now_us()),
-            spent_us: self.spent_us + spent.as_micros() as u64,
+            last_run_at_us: Some(redoubt_functions::timestamp::now_us()),
+            total_duration_us: self.total_duration_us + spent.as_micros() as u64,
         };
     }
 }
 
 /// The number of shards, each with its own lock, so that sessions ending transactions rarely contend.
-const SHARDS: usize = 16;
+const SHARD_COUNT: usize = 16;
 
 /// The counters of all tables.
 #[derive(Default)]
 pub struct TableCounters {
     /// Function call statistics, by database and function.
-    pub calls: Mutex<FxHashMap<(Oid, Oid), super::calls::FunctionCallStats>>,
-    shards: [Mutex<Shard>; SHARDS],
+    pub function_calls: Mutex<FxHashMap<(Oid, Oid), super::calls::FunctionCallStats>>,
+    shards: [Mutex<Shard>; SHARD_COUNT],
     pub(super) catalog_samples: crate::statistics::catalog_samples::CatalogSamples,
 }
 
@@ -69,24 +69,31 @@ struct Shard {
     /// commit.
     tables: FxHashMap<TableKey, (TableActivity, bool)>,
     /// The tables whose counters were changed or removed since the last [`TableCounters::take_changed_tables`].
-    touched: BTreeSet<TableKey>,
+    changed_tables: BTreeSet<TableKey>,
 }
 
 impl TableActivity {
     /// Converts the counters to the record that is saved in the volume. The field order is part of the on-disk format.
     fn to_record(&self, key: u64) -> CounterRecord {
-        let TableActivity { total, dead, inserted_since_vacuum, changed_since_analyze, live, .. } = *self;
+        let TableActivity {
+            total_changes,
+            dead_rows,
+            inserted_since_vacuum,
+            changed_since_analyze,
+            live_rows,
+            ..
+        } = *self;
         let runs = |[asked, automatic]: [MaintenanceRuns; 2]| {
             [
                 asked.count,
-                asked.last_us.unwrap_or(0) as u64,
+                asked.last_run_at_us.unwrap_or(0) as u64,
                 automatic.count,
-                automatic.last_us.unwrap_or(0) as u64,
+                automatic.last_run_at_us.unwrap_or(0) as u64,
             ]
         };
         let fields = [
-            [total.inserted, total.updated, total.hot_updated, total.deleted],
-            [dead, inserted_since_vacuum, changed_since_analyze, live as u64],
+            [total_changes.inserted, total_changes.updated, total_changes.hot_updated, total_changes.deleted],
+            [dead_rows, inserted_since_vacuum, changed_since_analyze, live_rows as u64],
             runs(self.vacuums),
             runs(self.analyzes),
         ];
@@ -96,22 +103,22 @@ impl TableActivity {
 
 impl TableCounters {
     fn shard(&self, table: TableKey) -> MutexGuard<'_, Shard> {
-        self.shards[table.1 as usize % SHARDS].lock()
+        self.shards[table.1 as usize % SHARD_COUNT].lock()
     }
 
-    pub(super) fn change(&self, table: TableKey, change: impl FnOnce(&mut TableActivity)) {
-        let Shard { tables, touched } = &mut *self.shard(table);
+    pub(super) fn update_activity(&self, table: TableKey, change: impl FnOnce(&mut TableActivity)) {
+        let Shard { tables, changed_tables } = &mut *self.shard(table);
         let (counted, is_touched) = tables.entry(table).or_default();
         change(counted);
         if !*is_touched {
             *is_touched = true;
-            touched.insert(table);
+            changed_tables.insert(table);
         }
     }
 
     /// Marks a table as changed, so that autovacuum examines it in its next round.
-    pub fn touch(&self, table: TableKey) {
-        self.shard(table).touched.insert(table);
+    pub fn mark_changed(&self, table: TableKey) {
+        self.shard(table).changed_tables.insert(table);
     }
 
     /// Returns a table's counters.
@@ -131,10 +138,10 @@ impl TableCounters {
 
     /// Returns the tables changed since the last call, sorted by database. Also writes their counters to `saved`, and
     /// removes the counters of removed tables from it.
-    pub fn take_touched(&self, mut saved: Option<&mut SavedCounters>) -> Vec<TableKey> {
+    pub fn take_changed_tables(&self, mut saved: Option<&mut SavedCounters>) -> Vec<TableKey> {
         let mut changed = Vec::new();
         for shard in &self.shards {
-            let touched = std::mem::take(&mut shard.lock().touched);
+            let touched = std::mem::take(&mut shard.lock().changed_tables);
             for table in touched {
                 let counted = shard.lock().tables.get_mut(&table).map(|(counted, is_touched)| {
                     *is_touched = false;
@@ -156,29 +163,35 @@ impl TableCounters {
     /// Restores a table's counters from a saved record.
     pub fn restore(&self, &(key, fields): &CounterRecord) {
         let [inserted, updated, hot_updated, deleted, rest @ ..] = fields;
-        let [dead, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
+        let [dead_rows, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
         let runs = |at: usize| MaintenanceRuns {
             count: runs[at],
-            last_us: (runs[at] > 0).then_some(runs[at + 1] as i64),
-            spent_us: 0,
+            last_run_at_us: (runs[at] > 0).then_some(runs[at + 1] as i64),
+            total_duration_us: 0,
         };
         let restored = TableActivity {
-            total: ChangeCounts { inserted, updated, hot_updated, deleted, ..ChangeCounts::default() },
-            dead,
+            total_changes: ChangeCounts {
+                inserted,
+                updated,
+                hot_updated,
+                deleted,
+                ..ChangeCounts::default()
+            },
+            dead_rows,
             inserted_since_vacuum,
             changed_since_analyze,
-            live: live as i64,
+            live_rows: live as i64,
             vacuums: [0, 2].map(runs),
             analyzes: [4, 6].map(runs),
         };
-        self.change(((key >> 32) as Oid, key as Oid), |counted| *counted = restored);
+        self.update_activity(((key >> 32) as Oid, key as Oid), |counted| *counted = restored);
     }
 
     /// Removes the counters of a table that no longer exists.
     pub fn remove(&self, table: TableKey) {
         let mut shard = self.shard(table);
         if shard.tables.remove(&table).is_some() {
-            shard.touched.insert(table);
+            shard.changed_tables.insert(table);
         }
     }
 }
@@ -188,19 +201,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_touched_tables_are_returned_and_saved() {
+    fn only_changed_tables_are_returned_and_saved() {
         let (counters, mut saved) = (TableCounters::default(), SavedCounters::default());
-        (1..=1000).for_each(|table| counters.change((5, table), |counted| counted.dead = 1));
-        assert_eq!(counters.take_touched(Some(&mut saved)).len(), 1000);
-        assert_eq!(counters.take_touched(Some(&mut saved)), []);
+        (1..=1000).for_each(|table| counters.update_activity((5, table), |counted| counted.dead_rows = 1));
+        assert_eq!(counters.take_changed_tables(Some(&mut saved)).len(), 1000);
+        assert_eq!(counters.take_changed_tables(Some(&mut saved)), []);
 
-        counters.change((5, 7), |counted| counted.dead = 2);
-        counters.touch((5, 8));
+        counters.update_activity((5, 7), |counted| counted.dead_rows = 2);
+        counters.mark_changed((5, 8));
         counters.remove((5, 9));
-        assert_eq!(counters.take_touched(Some(&mut saved)), [(5, 7), (5, 8)]);
+        assert_eq!(counters.take_changed_tables(Some(&mut saved)), [(5, 7), (5, 8)]);
         let restored = TableCounters::default();
         saved.records().for_each(|record| restored.restore(record));
         assert_eq!(restored.tables(), counters.tables());
-        assert_eq!([7, 8, 9].map(|table| restored.get((5, table)).dead), [2, 1, 0]);
+        assert_eq!([7, 8, 9].map(|table| restored.get((5, table)).dead_rows), [2, 1, 0]);
     }
 }

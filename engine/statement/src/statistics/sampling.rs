@@ -1,6 +1,6 @@
 //! Random samples of a table's rows.
 
-use super::column_statistics::{ColumnStatistics, Sample, compute};
+use super::column_statistics::{ColumnSample, ColumnStatistics, compute_statistics};
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_access::{Direction, HeapScan, deform, value};
@@ -10,12 +10,12 @@ use redoubt_exec::Relations;
 use redoubt_functions::Datum;
 use redoubt_functions::TupleDesc;
 use redoubt_functions::random::Prng;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 use std::collections::BTreeSet;
 
 /// The number of rows sampled per unit of the statistics target. For a table of a million rows, this keeps the error in
 /// histogram bin size below half a bin with 99% probability (Chaudhuri, Motwani and Narasayya, SIGMOD 1998).
-pub const ROWS_PER_TARGET: usize = 300;
+pub const SAMPLE_ROWS_PER_TARGET_UNIT: usize = 300;
 
 /// A random sample of a table's rows, in physical order.
 pub struct RowSample {
@@ -24,31 +24,31 @@ pub struct RowSample {
     /// The number of rows in the table, estimated from the sample.
     pub table_rows: f64,
     /// How many pages the table has.
-    pub pages: u32,
+    pub table_pages: u32,
 }
 
 /// A column for which to compute statistics.
-pub struct Column {
+pub struct AnalyzedColumn {
     /// The column's attribute number.
     pub attno: i16,
     /// The column's statistics target: the maximum number of most common values and of histogram bins.
-    pub target: usize,
+    pub statistics_target: usize,
 }
 
 impl Transaction<'_> {
     /// Samples rows in two stages: it picks blocks at random, then picks among their rows with equal probability by
     /// reservoir sampling (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
-    pub fn sample(
+    pub fn sample_rows(
         self,
         scope: &StatementScope<'_>,
         relation: &Relation,
         wanted: usize,
     ) -> PgResult<RowSample> {
-        self.sample_blocks(scope, relation, wanted, wanted, Prng::from_entropy())
+        self.sample_rows_with_block_limit(scope, relation, wanted, wanted, Prng::from_entropy())
     }
 
     /// Samples a table's rows like [`Transaction::sample_rows`], but reads at most `max_blocks` blocks.
-    pub(super) fn sample_blocks(
+    pub(super) fn sample_rows_with_block_limit(
         self,
         scope: &StatementScope<'_>,
         relation: &Relation,
@@ -57,24 +57,28 @@ impl Transaction<'_> {
         mut random: Prng,
     ) -> PgResult<RowSample> {
         let table = scope.open(relation.oid)?;
-        let pages = table.heap.nblocks();
+        let table_pages = table.heap.nblocks();
         let mut below = |limit: u64| (random.next_f64() * limit as f64) as u64;
-        let blocks = choose_blocks(pages, max_blocks, &mut below);
+        let blocks = choose_blocks(table_pages, max_blocks, &mut below);
         let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
         let mut seen = 0u64;
-        let together = table.heap.max_read_ahead();
+        let together = table.heap.max_read_ahead_blocks();
         let progress = &self.session_info.backend.progress;
-        progress.set(Param::ANALYZE_SAMPLE_BLKS_TOTAL, blocks.len());
+        progress.set(ProgressParam::ANALYZE_SAMPLE_BLKS_TOTAL, blocks.len());
         for (at, &block) in blocks.iter().enumerate() {
-            progress.set(Param::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
+            progress.set(ProgressParam::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
             if at.is_multiple_of(together) {
                 let next = blocks[at..].iter().take(together).copied();
                 table.heap.read_ahead(next, redoubt_buffer::Access::Once);
             }
             self.session_info.backend.check_for_interrupts()?;
-            let mut scan =
-                HeapScan::for_blocks(table.heap.clone(), scope.snapshot.untracked(), block, block + 1)
-                    .with_bulk_read();
+            let mut scan = HeapScan::for_blocks(
+                table.heap.clone(),
+                scope.snapshot.without_conflict_tracking(),
+                block,
+                block + 1,
+            )
+            .with_bulk_read();
             while let Some((_, tuple)) = scan.next(Direction::Forward)? {
                 let place = seen;
                 seen += 1;
@@ -95,9 +99,9 @@ impl Transaction<'_> {
         chosen.sort_unstable_by_key(|(place, _)| *place);
         let table_rows = match blocks.len() {
             0 => 0.0,
-            looked_at => seen as f64 / looked_at as f64 * f64::from(pages),
+            looked_at => seen as f64 / looked_at as f64 * f64::from(table_pages),
         };
-        Ok(RowSample { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, pages })
+        Ok(RowSample { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, table_pages })
     }
 
     /// Computes one column's statistics from a sample.
@@ -105,7 +109,7 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         desc: &TupleDesc,
-        column: &Column,
+        column: &AnalyzedColumn,
         rows: &RowSample,
     ) -> PgResult<ColumnStatistics> {
         let type_oid = desc.attrs[column.attno as usize - 1].type_oid;
@@ -123,16 +127,16 @@ impl Transaction<'_> {
         let base = scope.catalog().base_type(type_oid, -1)?.0;
         let is_range = scope.catalog().range_type(base)?.is_some();
         let is_sortable = !is_range && scope.catalog().sort_operators(type_oid)?.less != 0;
-        let sample = Sample {
+        let sample = ColumnSample {
             type_oid,
             is_sortable,
             values: &values,
             table_rows: rows.table_rows,
-            target: column.target,
+            statistics_target: column.statistics_target,
         };
-        let mut statistics = compute(&sample);
+        let mut statistics = compute_statistics(&sample);
         if is_range {
-            statistics.distinct = statistics.null_fraction - 1.0;
+            statistics.n_distinct = statistics.null_fraction - 1.0;
         }
         Ok(statistics)
     }

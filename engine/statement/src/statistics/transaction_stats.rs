@@ -2,7 +2,7 @@
 
 use super::counters::TableKey;
 use crate::transaction::Transaction;
-use redoubt_buffer::Count;
+use redoubt_buffer::UsageCounter;
 use redoubt_exec::ChangeCounts;
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
@@ -12,7 +12,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub struct TransactionStats {
     /// Whether the session is an autovacuum worker.
-    pub is_automatic: bool,
+    pub is_autovacuum: bool,
     /// The stack of running tracked functions, each with the time spent in the tracked functions that it has called.
     pub(super) call_stack: Vec<(Oid, Duration)>,
     /// This transaction's call statistics for tracked functions.
@@ -20,44 +20,47 @@ pub struct TransactionStats {
     /// The transaction's scan statistics, including those of aborted subtransactions.
     pub scans: redoubt_exec::TransactionScans,
     /// The changes per table: first for the transaction, then for each open subtransaction.
-    levels: Vec<FxHashMap<Oid, Entry>>,
+    changes_by_level: Vec<FxHashMap<Oid, TableChanges>>,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Entry {
+struct TableChanges {
     changes: ChangeCounts,
     /// The changes made before the first TRUNCATE, which apply if it is rolled back.
     before_truncate: Option<ChangeCounts>,
 }
 
-impl Entry {
-    fn truncate(&mut self) {
+impl TableChanges {
+    fn record_truncate(&mut self) {
         self.before_truncate.get_or_insert(std::mem::take(&mut self.changes));
     }
 }
 
 impl TransactionStats {
-    fn entry(&mut self, level: usize, table: Oid) -> &mut Entry {
-        if self.levels.len() <= level {
-            self.levels.resize_with(level + 1, FxHashMap::default);
+    fn entry(&mut self, level: usize, table: Oid) -> &mut TableChanges {
+        if self.changes_by_level.len() <= level {
+            self.changes_by_level.resize_with(level + 1, FxHashMap::default);
         }
-        self.levels[level].entry(table).or_default()
+        self.changes_by_level[level].entry(table).or_default()
     }
 
     /// Returns the transaction's changes to a table so far.
-    pub fn changes_of(&self, table: Oid) -> ChangeCounts {
+    pub fn table_changes(&self, table: Oid) -> ChangeCounts {
         let mut all = ChangeCounts::default();
-        self.levels.iter().filter_map(|level| level.get(&table)).for_each(|entry| all += entry.changes);
+        self.changes_by_level
+            .iter()
+            .filter_map(|level| level.get(&table))
+            .for_each(|entry| all += entry.changes);
         all
     }
 
     /// Merges the changes of the committed subtransactions at this depth and deeper into their parent.
-    pub fn release(&mut self, depth: usize) {
-        while self.levels.len() > depth.max(1) {
-            for (table, inner) in self.levels.pop().unwrap_or_default() {
-                let outer = self.entry(self.levels.len() - 1, table);
+    pub fn merge_into_parent(&mut self, depth: usize) {
+        while self.changes_by_level.len() > depth.max(1) {
+            for (table, inner) in self.changes_by_level.pop().unwrap_or_default() {
+                let outer = self.entry(self.changes_by_level.len() - 1, table);
                 if inner.before_truncate.is_some() {
-                    outer.truncate();
+                    outer.record_truncate();
                 }
                 outer.changes += inner.changes;
             }
@@ -68,12 +71,13 @@ impl TransactionStats {
 impl Transaction<'_> {
     /// Counts changed rows of a table.
     pub fn count_changes(self, table: Oid, changes: ChangeCounts) {
-        self.state.transaction_stats.borrow_mut().entry(self.subtransactions(), table).changes += changes;
+        self.state.transaction_stats.borrow_mut().entry(self.subtransaction_depth(), table).changes +=
+            changes;
     }
 
     /// Records that a table has been truncated.
     pub fn count_truncate(self, table: Oid) {
-        self.state.transaction_stats.borrow_mut().entry(self.subtransactions(), table).truncate();
+        self.state.transaction_stats.borrow_mut().entry(self.subtransaction_depth(), table).record_truncate();
     }
 
     /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.
@@ -81,31 +85,36 @@ impl Transaction<'_> {
         /// The capacity of the per-table map of change counts that is retained for the next transaction.
         const RETAINED_CAPACITY: usize = 14;
         let mut ledger = self.state.transaction_stats.borrow_mut();
-        ledger.release(depth + 1);
+        ledger.merge_into_parent(depth + 1);
         if depth == 0 {
             ledger.function_calls.clear();
             ledger.scans.clear(RETAINED_CAPACITY);
         }
-        let Some(level) = ledger.levels.get_mut(depth).filter(|level| !level.is_empty()) else { return };
+        let Some(level) = ledger.changes_by_level.get_mut(depth).filter(|level| !level.is_empty()) else {
+            return;
+        };
         for (table, entry) in level.drain() {
             let changes = entry.before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);
-            Count::Inserted.record(changes.inserted);
-            Count::Updated.record(changes.updated);
-            Count::Deleted.record(changes.deleted);
-            self.session_info.shared.counters.change((self.session_info.database, table), |counted| {
-                if is_committed && entry.before_truncate.is_some() {
-                    (counted.live, counted.dead, counted.inserted_since_vacuum) = (0, 0, 0);
-                }
-                counted.total += changes;
-                counted.inserted_since_vacuum += changes.inserted;
-                counted.dead +=
-                    changes.updated + if is_committed { changes.deleted } else { changes.inserted };
-                counted.dead = counted.dead.saturating_sub(changes.pruned);
-                if is_committed {
-                    counted.live += changes.growth();
-                    counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
-                }
-            });
+            UsageCounter::RowsInserted.record(changes.inserted);
+            UsageCounter::RowsUpdated.record(changes.updated);
+            UsageCounter::RowsDeleted.record(changes.deleted);
+            self.session_info.shared.table_counters.update_activity(
+                (self.session_info.database, table),
+                |counted| {
+                    if is_committed && entry.before_truncate.is_some() {
+                        (counted.live_rows, counted.dead_rows, counted.inserted_since_vacuum) = (0, 0, 0);
+                    }
+                    counted.total_changes += changes;
+                    counted.inserted_since_vacuum += changes.inserted;
+                    counted.dead_rows +=
+                        changes.updated + if is_committed { changes.deleted } else { changes.inserted };
+                    counted.dead_rows = counted.dead_rows.saturating_sub(changes.pruned);
+                    if is_committed {
+                        counted.live_rows += changes.net_row_change();
+                        counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
+                    }
+                },
+            );
         }
         level.shrink_to(RETAINED_CAPACITY);
     }
@@ -113,11 +122,11 @@ impl Transaction<'_> {
     /// Records a vacuum: the dead rows that it left and, in `live`, the live rows and its duration. A vacuum that
     /// rewrote the table passes `None` and is not counted as a run.
     pub fn count_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
-        self.session_info.shared.counters.change(table, |counted| {
-            (counted.dead, counted.inserted_since_vacuum) = (dead, 0);
+        self.session_info.shared.table_counters.update_activity(table, |counted| {
+            (counted.dead_rows, counted.inserted_since_vacuum) = (dead, 0);
             if let Some((live, spent)) = live {
-                counted.live = live as i64;
-                counted.vacuums[usize::from(self.state.transaction_stats.borrow().is_automatic)]
+                counted.live_rows = live as i64;
+                counted.vacuums[usize::from(self.state.transaction_stats.borrow().is_autovacuum)]
                     .record_run(spent);
             }
         });
@@ -127,10 +136,10 @@ impl Transaction<'_> {
     /// the shared counters.
     pub fn count_analyze(self, table: TableKey, rows: f64, spent: Duration) {
         let ledger = self.state.transaction_stats.borrow();
-        self.session_info.shared.counters.change(table, |counted| {
-            (counted.live, counted.changed_since_analyze) =
-                (rows as i64 - ledger.changes_of(table.1).growth(), 0);
-            counted.analyzes[usize::from(ledger.is_automatic)].record_run(spent);
+        self.session_info.shared.table_counters.update_activity(table, |counted| {
+            (counted.live_rows, counted.changed_since_analyze) =
+                (rows as i64 - ledger.table_changes(table.1).net_row_change(), 0);
+            counted.analyzes[usize::from(ledger.is_autovacuum)].record_run(spent);
         });
     }
 }

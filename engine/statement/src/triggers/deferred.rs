@@ -1,6 +1,6 @@
 //! Deferred constraints: SET CONSTRAINTS, and the checks before a commit.
 
-use crate::block::State;
+use crate::block::BlockState;
 use crate::plan_cache::PlanConditions;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -15,7 +15,7 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// Cached `TableWriteInfo` by table, with the conditions under which they are valid.
-pub(super) type CachedTableRules = (PlanConditions, FxHashMap<Oid, Arc<TableWriteInfo>>);
+pub(super) type CachedWriteInfo = (PlanConditions, FxHashMap<Oid, Arc<TableWriteInfo>>);
 
 impl Transaction<'_> {
     /// Implements SET CONSTRAINTS. An empty `names` means ALL.
@@ -24,7 +24,7 @@ impl Transaction<'_> {
     /// `42704` for an unknown constraint, `42809` for one that is not deferrable, or a violation of a constraint that
     /// becomes immediate.
     pub fn set_constraints(self, names: &[ObjectName], deferred: bool) -> PgResult<()> {
-        if self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
+        if self.block.state() == BlockState::Idle && self.state.call_depth.get() == 0 {
             let message = "SET CONSTRAINTS can only be used in transaction blocks";
             self.notice(PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
@@ -33,7 +33,7 @@ impl Transaction<'_> {
         let scope = StatementScope::new(self, self.txn().latest_snapshot()?)?;
         let mut named = Vec::new();
         for name in names {
-            for row in constraints_named(&scope, name)? {
+            for row in find_constraints_by_name(&scope, name)? {
                 if deferred && !row.condeferrable {
                     let message = format!("constraint \"{}\" is not deferrable", row.conname);
                     return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -42,16 +42,20 @@ impl Transaction<'_> {
                 named.extend(scope.catalog().descendant_constraints(row.oid)?.iter().map(|row| row.oid));
             }
         }
-        self.state.triggers.deferred.borrow_mut().set_mode((!names.is_empty()).then_some(&named), deferred);
-        self.fire_deferred(false)
+        self.state
+            .triggers
+            .deferred_events
+            .borrow_mut()
+            .set_mode((!names.is_empty()).then_some(&named), deferred);
+        self.fire_deferred_events(false)
     }
 
     /// Fires the deferred events that are due: all of them when `committing`.
-    pub fn fire_deferred(self, committing: bool) -> PgResult<()> {
-        let (events, mut position) = (&self.state.triggers.deferred, 0);
+    pub fn fire_deferred_events(self, committing: bool) -> PgResult<()> {
+        let (events, mut position) = (&self.state.triggers.deferred_events, 0);
         while !events.borrow().is_empty() {
             self.session_info.backend.check_for_interrupts()?;
-            let Some(event) = events.borrow_mut().next_due(&mut position, committing)? else { break };
+            let Some(event) = events.borrow_mut().next_due_event(&mut position, committing)? else { break };
             StatementScope::current(self)?.with_executor(|context| event.fire(context))?;
         }
         Ok(())
@@ -63,7 +67,7 @@ impl Transaction<'_> {
     /// # Errors
     /// `55006` if events are pending.
     pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
-        if !self.state.triggers.deferred.borrow().has_pending_for(table.oid) {
+        if !self.state.triggers.deferred_events.borrow().has_pending_for(table.oid) {
             return Ok(());
         }
         let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
@@ -72,7 +76,7 @@ impl Transaction<'_> {
 
     /// Returns the constraints and triggers that currently apply to a table's rows, or `None` if the table has been
     /// dropped.
-    pub(crate) fn current_rules(
+    pub(crate) fn current_write_info(
         self,
         scope: &StatementScope<'_>,
         table: Oid,
@@ -80,35 +84,43 @@ impl Transaction<'_> {
         if scope.catalog().relation_by_oid(table)?.is_none() {
             return Ok(None);
         }
-        let known =
-            self.state.triggers.rules.take().filter(|(made_under, _)| made_under.are_unchanged(scope));
+        let known = self
+            .state
+            .triggers
+            .cached_write_info
+            .take()
+            .filter(|(made_under, _)| made_under.are_unchanged(scope));
         let (made_under, mut tables) = match known {
             Some((made_under, tables)) => (Some(made_under), tables),
             None => (PlanConditions::current(scope), FxHashMap::default()),
         };
         let env = scope.env();
-        let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+        let facts =
+            CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
         let rules = tables.get(&table).cloned().map_or_else(|| facts.table_write_info(table), Ok)?;
         tables.insert(table, rules.clone());
-        self.state.triggers.rules.replace(made_under.map(|made_under| (made_under, tables)));
+        self.state.triggers.cached_write_info.replace(made_under.map(|made_under| (made_under, tables)));
         Ok(Some(rules))
     }
 }
 
 /// Returns all constraints with this name in the first schema that has any.
-fn constraints_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
+fn find_constraints_by_name(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
     scope.check_database_qualifier(name)?;
-    let schemas = match scope.schema_of(name)? {
+    let schemas = match scope.resolve_schema_qualifier(name)? {
         Some(schema) => vec![schema],
-        None => scope.path.clone(),
+        None => scope.search_path.clone(),
     };
     for schema in schemas {
         scope.check_schema_usage(schema)?;
-        let key = [Datum::text(name.last().as_str()), Datum::Oid(schema)];
+        let key = [Datum::text(name.last_part().as_str()), Datum::Oid(schema)];
         let rows: Vec<PgConstraint> = scope.catalog().probe(index_oids::CONSTRAINT_NAME, &key)?;
         if !rows.is_empty() {
             return Ok(rows);
         }
     }
-    Err(PgError::new(code::UNDEFINED_OBJECT, format!("constraint \"{}\" does not exist", name.last().name)))
+    Err(PgError::new(
+        code::UNDEFINED_OBJECT,
+        format!("constraint \"{}\" does not exist", name.last_part().name),
+    ))
 }

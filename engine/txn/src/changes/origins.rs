@@ -23,7 +23,7 @@ pub(super) struct OriginProgress {
 }
 
 impl OriginProgress {
-    pub(super) fn awaits_commit(&self) -> bool {
+    pub(super) fn depends_on_commit(&self) -> bool {
         self.xid.is_valid()
     }
 }
@@ -34,11 +34,11 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn origin_progress(&self, subscription: u32) -> PgResult<u64> {
-        let Some(origin) = self.inner.changes.state.lock().origins.get(&subscription).copied() else {
+        let Some(origin) = self.inner.change_log.state.lock().origins.get(&subscription).copied() else {
             return Ok(0);
         };
         let has_committed =
-            origin.xid.is_valid() && matches!(self.state_blocking(origin.xid)?, XidState::Committed(_));
+            origin.xid.is_valid() && matches!(self.xid_state_blocking(origin.xid)?, XidState::Committed(_));
         Ok(if has_committed { origin.after_lsn } else { origin.before_lsn })
     }
 
@@ -63,7 +63,7 @@ impl TxnManager {
     /// Whether a subscription may have continued in another branch of this volume, as recorded by
     /// [`TxnManager::mark_origin_branched`].
     pub fn is_origin_branched(&self, subscription: u32) -> bool {
-        self.inner.changes.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
+        self.inner.change_log.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
 
     fn store_origin(
@@ -71,9 +71,9 @@ impl TxnManager {
         subscription: u32,
         origin: impl FnOnce(BlockNo) -> OriginProgress,
     ) -> PgResult<Lsn> {
-        let mut state = self.inner.changes.state.lock();
+        let mut state = self.inner.change_log.state.lock();
         let known = state.origins.get(&subscription).map(|origin| origin.block);
-        let origin = origin(known.map_or_else(|| state.state_store.allocate(self.space()), Ok)?);
+        let origin = origin(known.map_or_else(|| state.state_store.allocate_block(self.space()), Ok)?);
         let written = Record::Origin(origin).write(self.space(), origin.block)?;
         state.origins.insert(subscription, origin);
         Ok(written)
@@ -84,7 +84,7 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn retain_origins(&self, exists: impl Fn(u32) -> bool) -> PgResult<()> {
-        let mut state = self.inner.changes.state.lock();
+        let mut state = self.inner.change_log.state.lock();
         while let Some(origin) = state.origins.values().find(|origin| !exists(origin.subscription)).copied() {
             state.state_store.erase(self.space(), origin.block)?;
             state.origins.remove(&origin.subscription);

@@ -7,14 +7,14 @@ use redoubt_buffer::{Access, Lsn, Relation};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 
-use super::ring::{self, ChangeLogPosition, Item, LoggedCommit, corrupt_log_error, links};
-use super::{Cursor, FRAME_BYTES, SlotDefinition, slots};
+use super::ring::{self, ChangeLogPosition, Item, LoggedCommit, corrupt_log_error, read_page_links};
+use super::{CHANGE_HEADER_BYTES, ChangeLogCursor, SlotDefinition, slots};
 use crate::{TxnManager, Xid, XidState};
 
 /// The end of the change log at some point in time. All commits before it are durable.
 #[derive(Clone, Copy)]
 pub struct LogEnd {
-    pub(super) cursor: Cursor,
+    pub(super) cursor: ChangeLogCursor,
     /// The LSN of the end of the change log. The commits before `cursor` end at or before it, and all others start
     /// above it.
     pub lsn: Lsn,
@@ -33,12 +33,12 @@ pub struct ChangeReader {
     txns: TxnManager,
     relation: Arc<Relation>,
     slot: SlotDefinition,
-    pub(super) cursor: Cursor,
+    pub(super) cursor: ChangeLogCursor,
 }
 
 impl ChangeReader {
-    pub(super) fn new(txns: TxnManager, slot: SlotDefinition, cursor: Cursor) -> PgResult<Self> {
-        Ok(Self { relation: txns.space().existing_relation(ring::KEY)?, txns, slot, cursor })
+    pub(super) fn new(txns: TxnManager, slot: SlotDefinition, cursor: ChangeLogCursor) -> PgResult<Self> {
+        Ok(Self { relation: txns.space().existing_relation(ring::RELATION_KEY)?, txns, slot, cursor })
     }
 
     /// Returns the next commit before `end`, unless it ends after `up_to`.
@@ -55,16 +55,17 @@ impl ChangeReader {
                         Item::read(page, place.slot)?.commit,
                         ChangeLogPosition { slot: place.slot + 1, ..place },
                     ),
-                    false => {
-                        (None, ChangeLogPosition { page: place.page + 1, block: links(page)?.1, slot: 0 })
-                    }
+                    false => (
+                        None,
+                        ChangeLogPosition { page: place.page + 1, block: read_page_links(page)?.1, slot: 0 },
+                    ),
                 })
             })?;
             let Some(commit) = commit else { continue };
             if commit.end_lsn() > up_to {
                 return Ok(None);
             }
-            self.cursor = Cursor { place, first_page: commit.first_page };
+            self.cursor = ChangeLogCursor { place, first_page: commit.oldest_needed_page };
             if commit.database == self.slot.database {
                 return Ok(Some(commit));
             }
@@ -77,10 +78,12 @@ impl ChangeReader {
     ///
     /// # Errors
     /// Same as [`ChangeReader::next_commit`], or an error from `visit`.
-    pub fn read_changes(&self, mut take: impl FnMut(LoggedChange<'_>) -> PgResult<()>) -> PgResult<()> {
+    pub fn read_changes(&self, mut visit: impl FnMut(LoggedChange<'_>) -> PgResult<()>) -> PgResult<()> {
         let mut place = ChangeLogPosition { slot: self.cursor.place.slot - 1, ..self.cursor.place };
         let mut pieces = vec![place];
-        while let Some(previous) = self.with_page(place, |page| Ok(Item::read(page, place.slot)?.previous))? {
+        while let Some(previous) =
+            self.with_page(place, |page| Ok(Item::read(page, place.slot)?.previous_fragment))?
+        {
             if previous >= place {
                 return Err(corrupt_log_error());
             }
@@ -93,17 +96,17 @@ impl ChangeReader {
                 Item::read(page, place.slot).map(|item| buffer.extend_from_slice(item.changes))
             })?;
             let mut done = 0;
-            while let Some((frame, rest)) = buffer[done..].split_at_checked(FRAME_BYTES)
+            while let Some((frame, rest)) = buffer[done..].split_at_checked(CHANGE_HEADER_BYTES)
                 && let Some(bytes) = rest.get(..u32_at(frame, 0) as usize)
             {
                 let by = Xid::new(u64_at(frame, 4));
                 if by != fate.0 {
-                    fate = (by, matches!(self.txns.state_blocking(by)?, XidState::Committed(_)));
+                    fate = (by, matches!(self.txns.xid_state_blocking(by)?, XidState::Committed(_)));
                 }
                 if fate.1 {
-                    take(LoggedChange { lsn: Lsn::new(u64_at(frame, 12)), bytes })?;
+                    visit(LoggedChange { lsn: Lsn::new(u64_at(frame, 12)), bytes })?;
                 }
-                done += FRAME_BYTES + bytes.len();
+                done += CHANGE_HEADER_BYTES + bytes.len();
             }
             buffer.drain(..done);
             total_bytes += done as u64;
@@ -112,24 +115,28 @@ impl ChangeReader {
             return Err(corrupt_log_error());
         }
         self.txns.update_slot_statistics(&self.slot.name, |counted| {
-            counted.transactions += 1;
-            counted.bytes += total_bytes;
+            counted.transaction_count += 1;
+            counted.change_bytes += total_bytes;
         })
     }
 
-    fn with_page<T>(&self, place: ChangeLogPosition, read: impl FnOnce(&Page) -> PgResult<T>) -> PgResult<T> {
-        const AHEAD_BLOCKS: u32 = 32;
+    fn with_page<T>(
+        &self,
+        position: ChangeLogPosition,
+        read: impl FnOnce(&Page) -> PgResult<T>,
+    ) -> PgResult<T> {
+        const READ_AHEAD_BLOCKS: u32 = 32;
         let space = self.txns.space();
-        if space.pin_cached(&self.relation, place.block).is_none() {
+        if space.pin_cached(&self.relation, position.block).is_none() {
             // Pages that are adjacent in the ring are usually adjacent in the relation, and fragments are also followed
             // backwards.
-            let first = place.block - place.block % AHEAD_BLOCKS;
-            let blocks = first..first.saturating_add(AHEAD_BLOCKS).min(self.relation.nblocks());
+            let first = position.block - position.block % READ_AHEAD_BLOCKS;
+            let blocks = first..first.saturating_add(READ_AHEAD_BLOCKS).min(self.relation.nblocks());
             space.read_ahead(&self.relation, blocks, Access::Once);
         }
-        let pin = space.pin_for(&self.relation, place.block, Access::Once)?;
+        let pin = space.pin_with_hint(&self.relation, position.block, Access::Once)?;
         let page = pin.read();
-        if links(&page)?.0 == place.page {
+        if read_page_links(&page)?.0 == position.page {
             read(&page)
         } else {
             Err(slots::slot_invalidated_error(&self.slot.name))

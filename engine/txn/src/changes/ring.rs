@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::xid::Xid;
 
-pub(super) const KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
+pub(super) const RELATION_KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// The size of the special area: the page's sequence number and the next block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
 /// The size of a change log item's header: its kind, and the position of the same transaction's previous item.
 const ITEM_HEADER_BYTES: usize = 15;
-const COMMIT_BYTES: usize = 36;
+const COMMIT_INFO_BYTES: usize = 36;
 
 /// The position of an item in the change log. Pages are numbered from 1 as they are started, so a reused block gets a
 /// new page number.
@@ -41,7 +41,7 @@ pub struct LoggedCommit {
     pub time_us: i64,
     pub(super) database: u32,
     /// The first page of the change log that may hold changes of transactions that commit later.
-    pub(super) first_page: u64,
+    pub(super) oldest_needed_page: u64,
 }
 
 impl LoggedCommit {
@@ -51,90 +51,94 @@ impl LoggedCommit {
     }
 }
 
-pub(super) struct Ring {
+pub(super) struct PageRing {
     relation: Arc<Relation>,
     /// Block 0, whose next-block link points to the newest page of the log.
     head: PinnedPage,
     tail: PinnedPage,
-    tail_page: u64,
-    pub(super) oldest_page: u64,
+    tail_page_number: u64,
+    pub(super) oldest_page_number: u64,
 }
 
 /// An encoded item to append to the tail page, which must have space for it.
 pub(crate) struct NewItem<'a> {
-    ring: &'a Ring,
+    ring: &'a PageRing,
     pub(crate) bytes: Vec<u8>,
 }
 
 /// A decoded item of the change log.
 pub(super) struct Item<'a> {
-    pub(super) previous: Option<ChangeLogPosition>,
+    pub(super) previous_fragment: Option<ChangeLogPosition>,
     pub(super) commit: Option<LoggedCommit>,
     pub(super) changes: &'a [u8],
 }
 
-impl Ring {
-    pub(super) fn open(space: &Space) -> PgResult<Option<Ring>> {
-        let Some(relation) = space.relation(KEY)?.filter(|relation| relation.nblocks() > 1) else {
+impl PageRing {
+    pub(super) fn open(space: &Space) -> PgResult<Option<PageRing>> {
+        let Some(relation) = space.relation(RELATION_KEY)?.filter(|relation| relation.nblocks() > 1) else {
             return Ok(None);
         };
         let head = space.pin(&relation, 0)?;
-        let (_, tail_block) = links(&head.read())?;
+        let (_, tail_block) = read_page_links(&head.read())?;
         let tail = space.pin(&relation, tail_block)?;
-        let (tail_page, oldest_block) = links(&tail.read())?;
-        let (oldest_page, _) = links(&space.pin(&relation, oldest_block)?.read())?;
-        Ok(Some(Ring { relation, head, tail, tail_page, oldest_page }))
+        let (tail_page_number, oldest_block) = read_page_links(&tail.read())?;
+        let (oldest_page_number, _) = read_page_links(&space.pin(&relation, oldest_block)?.read())?;
+        Ok(Some(PageRing { relation, head, tail, tail_page_number, oldest_page_number }))
     }
 
-    pub(super) fn create(space: &Space) -> PgResult<Ring> {
-        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+    pub(super) fn create(space: &Space) -> PgResult<PageRing> {
+        let relation =
+            space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
         for block in relation.nblocks()..2 {
-            space.extend(&relation, kinds::CHANGE_LOG, &special(block.into(), 1))?;
+            space.extend(&relation, kinds::CHANGE_LOG, &encode_special(block.into(), 1))?;
         }
-        Ring::open(space)?.ok_or_else(corrupt_log_error)
+        PageRing::open(space)?.ok_or_else(corrupt_log_error)
     }
 
-    pub(super) fn pages(&self) -> u64 {
-        self.tail_page.saturating_sub(self.oldest_page) + 1
+    pub(super) fn page_count(&self) -> u64 {
+        self.tail_page_number.saturating_sub(self.oldest_page_number) + 1
     }
 
     /// Returns the position at which the next item will be stored.
-    pub(super) fn end(&self) -> ChangeLogPosition {
+    pub(super) fn end_position(&self) -> ChangeLogPosition {
         let block = next_block(&self.head);
-        ChangeLogPosition { page: self.tail_page, block, slot: self.tail.read().slot_count() }
+        ChangeLogPosition { page: self.tail_page_number, block, slot: self.tail.read().slot_count() }
     }
 
     pub(super) fn free_bytes(&self) -> usize {
-        self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + ITEM_HEADER_BYTES + COMMIT_BYTES)
+        self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + ITEM_HEADER_BYTES + COMMIT_INFO_BYTES)
     }
 
     /// Starts a new page at the end of the change log. It reuses the oldest page if `reuse_oldest` allows, and
     /// otherwise adds a block to the ring.
-    pub(super) fn start_new_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
-        let (oldest, reuses) = (next_block(&self.tail), reuses && self.pages() > 1);
+    pub(super) fn start_new_page(&mut self, space: &Space, reuse_oldest: bool) -> PgResult<()> {
+        let (oldest, reuses) = (next_block(&self.tail), reuse_oldest && self.page_count() > 1);
         let (block, pin) = match reuses {
             true => (oldest, space.pin(&self.relation, oldest)?),
             false => space.extend(&self.relation, kinds::CHANGE_LOG, &[])?,
         };
-        let next = if reuses { links(&pin.read())?.1 } else { oldest };
+        let next = if reuses { read_page_links(&pin.read())?.1 } else { oldest };
         // Prefetch the next page to be reused, since commits would otherwise wait for that read.
         space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal);
         let mut mtr = space.pool().begin_mtr(3, 192)?;
-        link(&mut mtr, &self.head, block);
-        link(&mut mtr, &self.tail, block);
+        set_next_block(&mut mtr, &self.head, block);
+        set_next_block(&mut mtr, &self.tail, block);
         let page = mtr.latch(&pin);
         mtr.change(
             page,
-            &Op::Initialise { kind: kinds::CHANGE_LOG, special: &special(self.tail_page + 1, next) },
+            &Op::Initialise {
+                kind: kinds::CHANGE_LOG,
+                special: &encode_special(self.tail_page_number + 1, next),
+            },
         );
         mtr.commit();
-        (self.tail, self.tail_page) = (pin, self.tail_page + 1);
-        self.oldest_page += u64::from(reuses);
+        (self.tail, self.tail_page_number) = (pin, self.tail_page_number + 1);
+        self.oldest_page_number += u64::from(reuses);
         Ok(())
     }
 
     pub(super) fn fragment_item(&self, previous: Option<ChangeLogPosition>, changes: &[u8]) -> NewItem<'_> {
-        self.item(previous, &[], changes)
+        self.encode_item(previous, &[], changes)
     }
 
     pub(super) fn commit_item(
@@ -143,15 +147,16 @@ impl Ring {
         commit: &LoggedCommit,
         changes: &[u8],
     ) -> NewItem<'_> {
-        let words = [commit.xid.get(), commit.lsn.get(), commit.time_us.cast_unsigned(), commit.first_page];
-        self.item(
+        let words =
+            [commit.xid.get(), commit.lsn.get(), commit.time_us.cast_unsigned(), commit.oldest_needed_page];
+        self.encode_item(
             previous,
             &[words.map(u64::to_le_bytes).as_flattened(), &commit.database.to_le_bytes()].concat(),
             changes,
         )
     }
 
-    fn item(&self, previous: Option<ChangeLogPosition>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
+    fn encode_item(&self, previous: Option<ChangeLogPosition>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
         let ChangeLogPosition { page, block, slot } =
             previous.unwrap_or(ChangeLogPosition { page: 0, block: 0, slot: 0 });
         let kind = [u8::from(!commit.is_empty())];
@@ -163,23 +168,23 @@ impl Ring {
 }
 
 impl NewItem<'_> {
-    pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
+    pub(crate) fn add_to_mtr(&self, mtr: &mut Mtr<'_>) {
         let page = mtr.latch(&self.ring.tail);
         let slot = mtr.page(page).slot_count();
-        mtr.change(page, &Op::InsertItem { slot, bytes: &self.bytes, shift: false });
+        mtr.change(page, &Op::InsertItem { slot, bytes: &self.bytes, shifts_slots: false });
     }
 
     pub(super) fn append(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(1, 64 + self.bytes.len())?;
-        self.put(&mut mtr);
+        self.add_to_mtr(&mut mtr);
         Ok(mtr.commit())
     }
 
     /// Appends the item with a filler record, so that it uses two LSNs as a commit does.
     pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
-        link(&mut mtr, &self.ring.head, next_block(&self.ring.head));
-        self.put(&mut mtr);
+        set_next_block(&mut mtr, &self.ring.head, next_block(&self.ring.head));
+        self.add_to_mtr(&mut mtr);
         Ok(mtr.commit())
     }
 }
@@ -195,23 +200,23 @@ impl Item<'_> {
             block: u32_at(head, 9),
             slot: u16::from_le_bytes([head[13], head[14]]),
         };
-        let previous = (previous.page != 0).then_some(previous);
+        let previous_fragment = (previous.page != 0).then_some(previous);
         if head[0] == 0 {
-            return Ok(Item { previous, commit: None, changes });
+            return Ok(Item { previous_fragment, commit: None, changes });
         }
-        let (head, changes) = changes.split_at_checked(COMMIT_BYTES).ok_or_else(corrupt_log_error)?;
-        let [xid, lsn, time_us, first_page] = [0, 8, 16, 24].map(|at| u64_at(head, at));
+        let (head, changes) = changes.split_at_checked(COMMIT_INFO_BYTES).ok_or_else(corrupt_log_error)?;
+        let [xid, lsn, time_us, oldest_needed_page] = [0, 8, 16, 24].map(|at| u64_at(head, at));
         let (xid, lsn, time_us) = (Xid::new(xid), Lsn::new(lsn), time_us.cast_signed());
         Ok(Item {
-            previous,
-            commit: Some(LoggedCommit { xid, lsn, time_us, first_page, database: u32_at(head, 32) }),
+            previous_fragment,
+            commit: Some(LoggedCommit { xid, lsn, time_us, oldest_needed_page, database: u32_at(head, 32) }),
             changes,
         })
     }
 }
 
 /// Returns a page's sequence number and the next block.
-pub(super) fn links(page: &Page) -> PgResult<(u64, BlockNo)> {
+pub(super) fn read_page_links(page: &Page) -> PgResult<(u64, BlockNo)> {
     let special = page.special();
     if page.kind() != kinds::CHANGE_LOG || special.len() != SPECIAL_BYTES {
         return Err(corrupt_log_error());
@@ -223,11 +228,11 @@ pub(super) fn corrupt_log_error() -> PgError {
     PgError::data_corrupted("the change log of logical replication is damaged")
 }
 
-fn next_block(checked: &PinnedPage) -> BlockNo {
-    u32_at(checked.read().special(), NEXT_BLOCK_OFFSET.into())
+fn next_block(page: &PinnedPage) -> BlockNo {
+    u32_at(page.read().special(), NEXT_BLOCK_OFFSET.into())
 }
 
-fn link(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
+fn set_next_block(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
     let page = mtr.latch(from);
     mtr.change(
         page,
@@ -235,6 +240,6 @@ fn link(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
     );
 }
 
-fn special(page: u64, next: BlockNo) -> Vec<u8> {
+fn encode_special(page: u64, next: BlockNo) -> Vec<u8> {
     [&page.to_le_bytes()[..], &next.to_le_bytes()].concat()
 }

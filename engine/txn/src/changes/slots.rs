@@ -11,9 +11,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::PAGE_BYTES;
 use serde::{Deserialize, Serialize};
 
-use super::ring::Ring;
+use super::ring::PageRing;
 use super::state_store::Record;
-use super::{ChangeLog, ChangeReader, Cursor, LogEnd, State};
+use super::{ChangeLog, ChangeLogCursor, ChangeLogState, ChangeReader, LogEnd};
 use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
 
@@ -37,11 +37,11 @@ pub struct SlotDefinition {
 #[derive(Clone, Copy, Default)]
 pub struct SlotStatistics {
     /// The number of commits read.
-    pub transactions: u64,
+    pub transaction_count: u64,
     /// The total size in bytes of the changes in the commits that were read.
-    pub bytes: u64,
+    pub change_bytes: u64,
     /// When the counters were last reset.
-    pub reset_us: Option<i64>,
+    pub reset_time_us: Option<i64>,
 }
 
 /// The status of a slot, for the system views.
@@ -66,7 +66,7 @@ pub(super) struct Slot {
     block: Option<BlockNo>,
     confirmed_lsn: Option<u64>,
     /// The position before the first commit that has not been confirmed.
-    pub(super) cursor: Cursor,
+    pub(super) cursor: ChangeLogCursor,
     #[serde(default)]
     history: history::BranchHistory,
     #[serde(skip)]
@@ -91,29 +91,30 @@ pub struct AcquiredSlot {
 
 impl TxnManager {
     /// Returns all slots, sorted by name. A read replica has none.
-    pub fn slots(&self) -> Vec<SlotStatus> {
-        let state = self.inner.changes.state.lock();
+    pub fn replication_slots(&self) -> Vec<SlotStatus> {
+        let state = self.inner.change_log.state.lock();
         let status = |slot: &Slot| SlotStatus {
             definition: slot.definition.clone(),
             pid: slot.pid,
             inactive_since_us: (!slot.is_held).then_some(slot.released_us),
             confirmed_lsn: slot.confirmed_lsn,
-            retained_bytes: (!state.is_invalidated(slot))
-                .then(|| state.ring().end().page.saturating_sub(slot.cursor.first_page) * PAGE_BYTES as u64),
+            retained_bytes: (!state.is_invalidated(slot)).then(|| {
+                state.ring().end_position().page.saturating_sub(slot.cursor.first_page) * PAGE_BYTES as u64
+            }),
             statistics: slot.statistics,
         };
         state.slots.values().map(status).collect()
     }
 
     /// Whether a database has a slot that can still be read.
-    pub fn has_slot_in(&self, database: u32) -> bool {
-        let state = self.inner.changes.state.lock();
+    pub fn database_has_slot(&self, database: u32) -> bool {
+        let state = self.inner.change_log.state.lock();
         state.slots.values().any(|slot| slot.definition.database == database && !state.is_invalidated(slot))
     }
 
     /// Whether a database has a slot with this output plugin.
-    pub fn has_plugin_in(&self, database: u32, plugin: &str) -> bool {
-        let state = self.inner.changes.state.lock();
+    pub fn database_uses_plugin(&self, database: u32, plugin: &str) -> bool {
+        let state = self.inner.change_log.state.lock();
         state
             .slots
             .values()
@@ -126,7 +127,7 @@ impl TxnManager {
     /// # Errors
     /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
     pub fn reserve_slot(&self, definition: SlotDefinition, pid: i32, limit: usize) -> PgResult<AcquiredSlot> {
-        let (log, name) = (&self.inner.changes, definition.name.clone());
+        let (log, name) = (&self.inner.change_log, definition.name.clone());
         let mut state = log.state.lock();
         if state.slots.contains_key(&name) {
             return Err(PgError::new(
@@ -139,14 +140,14 @@ impl TxnManager {
                 .hint("Free one or increase max_replication_slots."));
         }
         if state.ring.is_none() {
-            state.ring = Some(Ring::create(&log.space)?);
+            state.ring = Some(PageRing::create(&log.space)?);
         }
-        let place = state.ring().end();
+        let place = state.ring().end_position();
         let slot = Slot {
             definition: definition.clone(),
             block: None,
             confirmed_lsn: None,
-            cursor: Cursor { place, first_page: place.page },
+            cursor: ChangeLogCursor { place, first_page: place.page },
             history: history::BranchHistory::default(),
             pid: Some(pid),
             is_held: true,
@@ -164,7 +165,7 @@ impl TxnManager {
     /// # Errors
     /// `42704` if the slot does not exist, `55006` if it is in use.
     pub fn acquire_slot(&self, name: &str, pid: i32) -> PgResult<AcquiredSlot> {
-        let mut state = self.inner.changes.state.lock();
+        let mut state = self.inner.change_log.state.lock();
         let slot = state.slot(name)?;
         if let Some(other) = slot.pid.filter(|other| *other != pid || slot.is_held) {
             return Err(PgError::new(
@@ -183,15 +184,15 @@ impl TxnManager {
     pub fn update_slot_statistics(
         &self,
         name: &str,
-        count: impl FnOnce(&mut SlotStatistics),
+        update: impl FnOnce(&mut SlotStatistics),
     ) -> PgResult<()> {
-        self.inner.changes.state.lock().slot(name).map(|slot| count(&mut slot.statistics))
+        self.inner.change_log.state.lock().slot(name).map(|slot| update(&mut slot.statistics))
     }
 }
 
 impl ChangeLog {
     /// Drops a session's temporary slots.
-    pub(crate) fn disconnect(&self, backend: &Backend) {
+    pub(crate) fn drop_temporary_slots(&self, backend: &Backend) {
         if backend.has_session() && self.is_enabled.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
             state.slots.retain(|_, slot| !slot.definition.is_temporary || slot.pid != Some(backend.pid()));
@@ -212,11 +213,11 @@ impl AcquiredSlot {
         // Any transaction that is assigned an ID after this sees the slot, because both write the same counter.
         txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
         for xid in (txns.settled_watermark().get()..txns.next_xid().get()).map(Xid::new) {
-            txns.wait_for(backend, xid)?;
-            txns.depend_on(backend, xid);
+            txns.wait_for_xid(backend, xid)?;
+            txns.depend_on_xid(backend, xid);
         }
-        let mut state = txns.inner.changes.state.lock();
-        pool.wait_durable(state.last_commit)?;
+        let mut state = txns.inner.change_log.state.lock();
+        pool.wait_durable(state.last_commit_lsn)?;
         let snapshot = txns.take_snapshot(backend, command)?;
         let cursor = state.end_cursor_excluding(Xid::INVALID);
         let written = self.store(&mut state, cursor, snapshot.lsn())?;
@@ -229,7 +230,7 @@ impl AcquiredSlot {
     /// # Errors
     /// `42704` if the other slot does not exist, `55000` if it cannot be read, or an error from the volume.
     pub fn start_as_copy_of(&self, other: &str) -> PgResult<()> {
-        let mut state = self.txns.inner.changes.state.lock();
+        let mut state = self.txns.inner.change_log.state.lock();
         state.check_not_invalidated(other)?;
         let Slot { cursor, history, confirmed_lsn: Some(lsn), .. } = *state.slot(other)? else {
             let message = format!("cannot copy unfinished logical replication slot \"{other}\"");
@@ -243,7 +244,7 @@ impl AcquiredSlot {
 
     /// Returns the confirmed LSN. The client has received all commits that end at or before it.
     pub fn confirmed_lsn(&self) -> Lsn {
-        Lsn::new(self.slot().confirmed_lsn.unwrap_or(0))
+        Lsn::new(self.lock_slot().confirmed_lsn.unwrap_or(0))
     }
 
     /// Returns a reader that starts at the confirmed position.
@@ -251,14 +252,14 @@ impl AcquiredSlot {
     /// # Errors
     /// `55000` if that position has been overwritten.
     pub fn reader(&self) -> PgResult<ChangeReader> {
-        self.txns.inner.changes.state.lock().check_not_invalidated(&self.definition.name)?;
-        let cursor = self.slot().cursor;
+        self.txns.inner.change_log.state.lock().check_not_invalidated(&self.definition.name)?;
+        let cursor = self.lock_slot().cursor;
         ChangeReader::new(self.txns.clone(), self.definition.clone(), cursor)
     }
 
     /// Registers `wake` to be called once, at the next logged commit, under the log's lock.
     pub fn wake_at_next_commit(&self, wake: Arc<dyn Fn() + Send + Sync>) {
-        self.slot().waker = Some(wake);
+        self.lock_slot().waker = Some(wake);
     }
 
     /// Returns the current end of the log, after waiting until it is durable.
@@ -266,7 +267,7 @@ impl AcquiredSlot {
     /// # Errors
     /// Same as [`AcquiredSlot::reader`]. Also fails if this instance is fenced.
     pub fn log_end(&self) -> PgResult<LogEnd> {
-        let log = &self.txns.inner.changes;
+        let log = &self.txns.inner.change_log;
         let state = log.state.lock();
         // Changes are not logged for an invalidated slot, even if its reader is ahead of the overwritten pages.
         state.check_not_invalidated(&self.definition.name)?;
@@ -287,10 +288,10 @@ impl AcquiredSlot {
         while reader.next_commit(&end, lsn)?.is_some() {}
         if reader.cursor == before {
             // Writing a record would advance the end of the log, which the client would then confirm again, endlessly.
-            self.slot().confirmed_lsn = Some(lsn.get());
+            self.lock_slot().confirmed_lsn = Some(lsn.get());
             return Ok(Lsn::ZERO);
         }
-        self.store(&mut self.txns.inner.changes.state.lock(), reader.cursor, lsn)
+        self.store(&mut self.txns.inner.change_log.state.lock(), reader.cursor, lsn)
     }
 
     /// Durably sets [`SlotDefinition::failover`].
@@ -305,8 +306,8 @@ impl AcquiredSlot {
     /// Durably stores the slot's current state.
     fn save(&self) -> PgResult<()> {
         let confirmed = self.confirmed_lsn();
-        let cursor = self.slot().cursor;
-        let written = self.store(&mut self.txns.inner.changes.state.lock(), cursor, confirmed)?;
+        let cursor = self.lock_slot().cursor;
+        let written = self.store(&mut self.txns.inner.change_log.state.lock(), cursor, confirmed)?;
         self.txns.space().pool().wait_durable(written)
     }
 
@@ -315,23 +316,23 @@ impl AcquiredSlot {
     /// # Errors
     /// Returns any error from the volume.
     pub fn remove(self) -> PgResult<()> {
-        let (space, block) = (self.txns.space(), self.slot().block);
+        let (space, block) = (self.txns.space(), self.lock_slot().block);
         let erased = block
-            .map(|block| self.txns.inner.changes.state.lock().state_store.erase(space, block))
+            .map(|block| self.txns.inner.change_log.state.lock().state_store.erase(space, block))
             .transpose()?;
-        self.slot().confirmed_lsn = None;
+        self.lock_slot().confirmed_lsn = None;
         space.pool().wait_durable(erased.unwrap_or_default())
     }
 
-    fn slot(&self) -> MappedMutexGuard<'_, Slot> {
-        MutexGuard::map(self.txns.inner.changes.state.lock(), |state| {
+    fn lock_slot(&self) -> MappedMutexGuard<'_, Slot> {
+        MutexGuard::map(self.txns.inner.change_log.state.lock(), |state| {
             state.slot(&self.definition.name).expect("it is held")
         })
     }
 
     /// Writes the slot to the volume with a new position. The redo record is appended before any change log page that
     /// the slot no longer needs can be reused.
-    fn store(&self, state: &mut State, cursor: Cursor, confirmed: Lsn) -> PgResult<Lsn> {
+    fn store(&self, state: &mut ChangeLogState, cursor: ChangeLogCursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_invalidated(name)?;
         let mut slot = Slot {
@@ -341,7 +342,7 @@ impl AcquiredSlot {
             ..state.slot(name)?.clone()
         };
         if slot.block.is_none() && !self.definition.is_temporary {
-            slot.block = Some(state.state_store.allocate(space)?);
+            slot.block = Some(state.state_store.allocate_block(space)?);
         }
         let written = slot.block.map(|block| Record::Slot(slot.clone()).write(space, block)).transpose()?;
         *state.slot(name)? = slot;
@@ -351,7 +352,7 @@ impl AcquiredSlot {
 
 impl Drop for AcquiredSlot {
     fn drop(&mut self) {
-        let log = &self.txns.inner.changes;
+        let log = &self.txns.inner.change_log;
         let mut state = log.state.lock();
         let Ok(slot) = state.slot(&self.definition.name) else { return };
         (slot.pid, slot.is_held, slot.waker) =
@@ -364,7 +365,7 @@ impl Drop for AcquiredSlot {
     }
 }
 
-impl State {
+impl ChangeLogState {
     fn slot(&mut self, name: &str) -> PgResult<&mut Slot> {
         let missing =
             || PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"));
@@ -372,7 +373,7 @@ impl State {
     }
 
     fn is_invalidated(&self, slot: &Slot) -> bool {
-        slot.cursor.first_page < self.ring().oldest_page
+        slot.cursor.first_page < self.ring().oldest_page_number
     }
 
     fn check_not_invalidated(&self, name: &str) -> PgResult<()> {

@@ -9,7 +9,7 @@ use super::origins::OriginProgress;
 use super::slots::Slot;
 use crate::commit_record::mark_time;
 
-const KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
+const RELATION_KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
 /// A stored slot or origin. The variant and field names are part of the on-disk format.
 #[derive(Serialize, Deserialize)]
@@ -20,16 +20,16 @@ pub(super) enum Record {
 
 #[derive(Default)]
 pub(super) struct ReplicationStateStore {
-    free: Vec<BlockNo>,
+    free_blocks: Vec<BlockNo>,
 }
 
 impl ReplicationStateStore {
-    pub(super) fn read(&mut self, space: &Space) -> PgResult<Vec<Record>> {
+    pub(super) fn load_records(&mut self, space: &Space) -> PgResult<Vec<Record>> {
         let mut records = Vec::new();
-        let Some(relation) = space.relation(KEY)? else { return Ok(records) };
+        let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(records) };
         for block in 0..relation.nblocks() {
             match space.pin(&relation, block)?.read().special() {
-                [] => self.free.push(block),
+                [] => self.free_blocks.push(block),
                 bytes => {
                     records.push(serde_json::from_slice(bytes).map_err(|_| super::ring::corrupt_log_error())?)
                 }
@@ -38,28 +38,31 @@ impl ReplicationStateStore {
         Ok(records)
     }
 
-    pub(super) fn allocate(&mut self, space: &Space) -> PgResult<BlockNo> {
-        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
-        self.free.pop().map_or_else(|| Ok(space.extend(&relation, kinds::REPLICATION_STATE, &[])?.0), Ok)
+    pub(super) fn allocate_block(&mut self, space: &Space) -> PgResult<BlockNo> {
+        let relation =
+            space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
+        self.free_blocks
+            .pop()
+            .map_or_else(|| Ok(space.extend(&relation, kinds::REPLICATION_STATE, &[])?.0), Ok)
     }
 
     pub(super) fn erase(&mut self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
         mark_time(space)?;
-        put(space, block, &[]).inspect(|_| self.free.push(block))
+        write_page(space, block, &[]).inspect(|_| self.free_blocks.push(block))
     }
 }
 
 impl Record {
     pub(super) fn write(&self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
-        if !matches!(self, Self::Origin(origin) if origin.awaits_commit()) {
+        if !matches!(self, Self::Origin(origin) if origin.depends_on_commit()) {
             mark_time(space)?;
         }
-        put(space, block, &serde_json::to_vec(self).expect("a record has only strings and numbers"))
+        write_page(space, block, &serde_json::to_vec(self).expect("a record has only strings and numbers"))
     }
 }
 
-fn put(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {
-    let pin = space.pin(&*space.existing_relation(KEY)?, block)?;
+fn write_page(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {
+    let pin = space.pin(&*space.existing_relation(RELATION_KEY)?, block)?;
     let mut mtr = space.pool().begin_mtr(1, 64 + special.len())?;
     let page = mtr.latch(&pin);
     mtr.change(page, &Op::Initialise { kind: kinds::REPLICATION_STATE, special });

@@ -10,56 +10,63 @@ use std::time::{Duration, Instant};
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time after which a lock wait no longer counts as contention if its own queue has not moved, even if other waits
 /// are ending.
-const MAX_WAIT: Duration = Duration::from_secs(2);
+const MAX_COUNTED_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub(super) struct Contention {
-    waiting: AtomicUsize,
-    ended: AtomicUsize,
+pub(super) struct LockContention {
+    waiter_count: AtomicUsize,
+    ended_wait_count: AtomicUsize,
 }
 
 /// One backend's lock wait, as tracked by [`LockContention`].
 pub(super) struct CountedWait<'a> {
-    contention: &'a Contention,
+    contention: &'a LockContention,
     start: Instant,
-    ended_before: usize,
+    last_ended_wait_count: usize,
     /// The time at which [`CountedWait::recheck`] is next due, or `None` once the wait no longer counts as contention.
     pub(super) recheck_at: Option<Instant>,
 }
 
-impl Contention {
-    pub(super) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+impl LockContention {
+    pub(super) fn waiter_count(&self) -> usize {
+        self.waiter_count.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count(&self, start: Instant) -> CountedWait<'_> {
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        let ended_before = self.ended.load(Ordering::Relaxed);
-        CountedWait { contention: self, start, ended_before, recheck_at: Some(start + STALL_TIMEOUT) }
+    pub(super) fn register_wait(&self, start: Instant) -> CountedWait<'_> {
+        self.waiter_count.fetch_add(1, Ordering::Relaxed);
+        let last_ended_wait_count = self.ended_wait_count.load(Ordering::Relaxed);
+        CountedWait {
+            contention: self,
+            start,
+            last_ended_wait_count,
+            recheck_at: Some(start + STALL_TIMEOUT),
+        }
     }
 }
 
 impl CountedWait<'_> {
     /// Decides whether the lock wait still counts as contention. `last_progress` is when the wait began, or was last
     /// moved to a new version of its row.
-    pub(super) fn recheck(&mut self, now: Instant, moved: Instant) {
+    pub(super) fn recheck(&mut self, now: Instant, last_progress: Instant) {
         if self.recheck_at.take_if(|at| *at <= now).is_none() {
             return;
         }
-        let (ended, waited) = (self.contention.ended.load(Ordering::Relaxed), now - self.start);
-        if std::mem::replace(&mut self.ended_before, ended) != ended && now < moved + MAX_WAIT {
+        let (ended, waited) = (self.contention.ended_wait_count.load(Ordering::Relaxed), now - self.start);
+        if std::mem::replace(&mut self.last_ended_wait_count, ended) != ended
+            && now < last_progress + MAX_COUNTED_WAIT
+        {
             // Recheck at growing intervals, since each recheck wakes a thread.
-            self.recheck_at = Some((now + waited).min(moved + MAX_WAIT));
+            self.recheck_at = Some((now + waited).min(last_progress + MAX_COUNTED_WAIT));
         } else {
-            self.contention.waiting.fetch_sub(1, Ordering::Relaxed);
+            self.contention.waiter_count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
 impl Drop for CountedWait<'_> {
     fn drop(&mut self) {
-        self.contention.ended.fetch_add(1, Ordering::Relaxed);
-        self.contention.waiting.fetch_sub(usize::from(self.recheck_at.is_some()), Ordering::Relaxed);
+        self.contention.ended_wait_count.fetch_add(1, Ordering::Relaxed);
+        self.contention.waiter_count.fetch_sub(usize::from(self.recheck_at.is_some()), Ordering::Relaxed);
     }
 }
 
@@ -69,19 +76,19 @@ mod tests {
 
     #[test]
     fn a_wait_is_counted_while_other_waits_end_up_to_a_time_limit() {
-        let (contention, start) = (Contention::default(), Instant::now());
+        let (contention, start) = (LockContention::default(), Instant::now());
         for (others_end, after, counted) in
-            [(true, STALL_TIMEOUT, 1), (false, STALL_TIMEOUT, 0), (true, MAX_WAIT, 0)]
+            [(true, STALL_TIMEOUT, 1), (false, STALL_TIMEOUT, 0), (true, MAX_COUNTED_WAIT, 0)]
         {
-            let mut wait = contention.count(start);
-            drop(others_end.then(|| contention.count(start)));
+            let mut wait = contention.register_wait(start);
+            drop(others_end.then(|| contention.register_wait(start)));
             wait.recheck(start + after, start);
-            assert_eq!(contention.waiting(), counted);
+            assert_eq!(contention.waiter_count(), counted);
         }
-        assert_eq!(contention.waiting(), 0);
-        let mut wait = contention.count(start);
-        drop(contention.count(start));
-        wait.recheck(start + 9 * MAX_WAIT, start + 9 * MAX_WAIT - STALL_TIMEOUT);
-        assert_eq!(contention.waiting(), 1, "a long queue that moves");
+        assert_eq!(contention.waiter_count(), 0);
+        let mut wait = contention.register_wait(start);
+        drop(contention.register_wait(start));
+        wait.recheck(start + 9 * MAX_COUNTED_WAIT, start + 9 * MAX_COUNTED_WAIT - STALL_TIMEOUT);
+        assert_eq!(contention.waiter_count(), 1, "a long queue that moves");
     }
 }

@@ -20,34 +20,35 @@ use crate::locks::{LockMode, LockTag};
 
 /// An edge in the waits-for graph.
 #[derive(Clone)]
-struct Edge {
+struct WaitEdge {
     waiter: Arc<Backend>,
     blocker: Arc<Backend>,
     tag: LockTag,
     mode: LockMode,
     /// Whether the blocker is only ahead in the queue, rather than holding the lock.
-    soft: bool,
+    is_soft: bool,
 }
 
 /// Searches for a deadlock that involves `start`, and resolves it by reordering queues if possible. Returns the error
 /// for `start`, or `None` if it may keep waiting.
 pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<PgError> {
-    if !holders_wait_for_lock(shards, start.awaited_lock_tag()?) {
+    if !is_awaited_by_a_holder(shards, start.awaited_lock_tag()?) {
         return None;
     }
     let cycle = find_cycle(shards, start)?;
-    let mut rearrangement = Rearrangement { shards, start, reversed: Vec::new(), originals: Vec::new() };
+    let mut rearrangement =
+        QueueReordering { shards, start, reversed_edges: Vec::new(), original_queues: Vec::new() };
     if !rearrangement.try_break_cycle(&cycle) {
         return Some(deadlock_error(&cycle));
     }
-    rearrangement.wake();
+    rearrangement.wake_reordered_queues();
     None
 }
 
 /// Whether a holder of the lock `start` is itself waiting for that lock, directly or through the holders of other
 /// locks. If not, none of the lock's waiters can be in a deadlock. This test is cheap, because it examines no wait
 /// queue.
-fn holders_wait_for_lock(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
+fn is_awaited_by_a_holder(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
     while let Some(tag) = open.pop() {
         let holders = shards.iter().filter_map(|shard| shard.get(&tag)).flat_map(|lock| lock.holders());
@@ -59,28 +60,28 @@ fn holders_wait_for_lock(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bo
 }
 
 /// A tentative reordering of wait queues, while searching for one that resolves the deadlock.
-struct Rearrangement<'a, 'b> {
+struct QueueReordering<'a, 'b> {
     shards: &'a mut [MutexGuard<'b, Shard>],
     start: &'a Arc<Backend>,
     /// The soft edges whose waiter must be moved ahead of its blocker.
-    reversed: Vec<Edge>,
+    reversed_edges: Vec<WaitEdge>,
     /// The original order of each modified queue.
-    originals: Vec<(LockTag, Vec<Waiter>)>,
+    original_queues: Vec<(LockTag, Vec<Waiter>)>,
 }
 
-impl Rearrangement<'_, '_> {
+impl QueueReordering<'_, '_> {
     /// Searches for a set of soft edges whose reversal breaks this cycle and any cycles that remain or arise from that.
     /// If there is none, restores the queues and returns false.
-    fn try_break_cycle(&mut self, cycle: &[Edge]) -> bool {
+    fn try_break_cycle(&mut self, cycle: &[WaitEdge]) -> bool {
         // Like PostgreSQL, try the end of the cycle first, so that the backend running the check proceeds last.
-        for edge in cycle.iter().rev().filter(|edge| edge.soft) {
-            self.reversed.push(edge.clone());
+        for edge in cycle.iter().rev().filter(|edge| edge.is_soft) {
+            self.reversed_edges.push(edge.clone());
             if self.reorder_queue(edge.tag)
                 && self.remaining_cycle().is_none_or(|next| self.try_break_cycle(&next))
             {
                 return true;
             }
-            self.reversed.pop();
+            self.reversed_edges.pop();
             let arranged = self.reorder_queue(edge.tag);
             assert!(arranged, "the reversals before the last could be satisfied");
         }
@@ -93,11 +94,11 @@ impl Rearrangement<'_, '_> {
     /// The queue is filled from the end, each time with the last waiter that need not precede another.
     fn reorder_queue(&mut self, tag: LockTag) -> bool {
         let queue = wait_queue_mut(self.shards, tag);
-        let mut left = match self.originals.iter().find(|(touched, _)| *touched == tag) {
+        let mut left = match self.original_queues.iter().find(|(touched, _)| *touched == tag) {
             Some((_, original)) => original.clone(),
             None => {
                 let original: Vec<_> = queue.iter().cloned().collect();
-                self.originals.push((tag, original.clone()));
+                self.original_queues.push((tag, original.clone()));
                 original
             }
         };
@@ -105,7 +106,7 @@ impl Rearrangement<'_, '_> {
         while !left.is_empty() {
             let is_left = |backend| left.iter().any(|waiter| Arc::ptr_eq(&waiter.backend, backend));
             let must_go_before = |waiter: &Waiter| {
-                let mut reversed = self.reversed.iter().filter(|edge| edge.tag == tag);
+                let mut reversed = self.reversed_edges.iter().filter(|edge| edge.tag == tag);
                 reversed.any(|edge| Arc::ptr_eq(&edge.waiter, &waiter.backend) && is_left(&edge.blocker))
             };
             let Some(last) = left.iter().rposition(|waiter| !must_go_before(waiter)) else { return false };
@@ -116,14 +117,14 @@ impl Rearrangement<'_, '_> {
     }
 
     /// Returns a cycle through the caller, or through a backend whose queue position has changed.
-    fn remaining_cycle(&self) -> Option<Vec<Edge>> {
-        let moved = self.reversed.iter().flat_map(|edge| [&edge.waiter, &edge.blocker]);
+    fn remaining_cycle(&self) -> Option<Vec<WaitEdge>> {
+        let moved = self.reversed_edges.iter().flat_map(|edge| [&edge.waiter, &edge.blocker]);
         moved.chain([self.start]).find_map(|backend| find_cycle(self.shards, backend))
     }
 
     /// Grants the locks that the new order allows.
-    fn wake(self) {
-        for (tag, _) in self.originals {
+    fn wake_reordered_queues(self) {
+        for (tag, _) in self.original_queues {
             let lock = self.shards.iter_mut().find_map(|shard| shard.get_mut(&tag));
             lock.expect("the lock is waited for").wake_queue();
         }
@@ -136,7 +137,7 @@ fn wait_queue_mut<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> 
 }
 
 /// Returns the edges of a cycle through `start`, in order.
-fn find_cycle(shards: &[MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<Vec<Edge>> {
+fn find_cycle(shards: &[MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<Vec<WaitEdge>> {
     let mut visited = FxHashSet::default();
     let mut path = Vec::new();
     if find_path_to_start(shards, start, start, &mut visited, &mut path) { Some(path) } else { None }
@@ -147,7 +148,7 @@ fn find_path_to_start(
     from: &Arc<Backend>,
     start: &Arc<Backend>,
     visited: &mut FxHashSet<BackendId>,
-    path: &mut Vec<Edge>,
+    path: &mut Vec<WaitEdge>,
 ) -> bool {
     for edge in outgoing_edges(shards, from, start) {
         let next = edge.blocker.clone();
@@ -168,17 +169,17 @@ fn outgoing_edges(
     shards: &[MutexGuard<'_, Shard>],
     waiter: &Arc<Backend>,
     start: &Arc<Backend>,
-) -> Vec<Edge> {
+) -> Vec<WaitEdge> {
     let Some((tag, mode)) = waiter.awaited_lock() else { return Vec::new() };
     let Some(lock) = shards.iter().find_map(|shard| shard.get(&tag)) else { return Vec::new() };
-    let edge = |blocker: &Arc<Backend>, soft| Edge {
+    let edge = |blocker: &Arc<Backend>, is_soft| WaitEdge {
         waiter: waiter.clone(),
         blocker: blocker.clone(),
         tag,
         mode,
-        soft,
+        is_soft,
     };
-    let mut edges: Vec<Edge> =
+    let mut edges: Vec<WaitEdge> =
         lock.conflicting_holders(waiter, mode).map(|blocker| edge(blocker, false)).collect();
     let ahead = lock.queue.iter().take_while(|other| !Arc::ptr_eq(&other.backend, waiter));
     // A waiter ahead with the same mode has no blockers that this waiter lacks, except this waiter itself as a holder.
@@ -190,8 +191,8 @@ fn outgoing_edges(
     edges
 }
 
-fn deadlock_error(cycle: &[Edge]) -> PgError {
-    let line = |edge: &Edge| {
+fn deadlock_error(cycle: &[WaitEdge]) -> PgError {
+    let line = |edge: &WaitEdge| {
         format!(
             "Process {} waits for {} on {}; blocked by process {}.",
             edge.waiter.pid(),

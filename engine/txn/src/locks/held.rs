@@ -9,36 +9,36 @@ use crate::locks::{LockMode, LockModeSet, LockScope, LockTag};
 pub(crate) struct HeldLocks {
     by_tag: FxHashMap<LockTag, HeldModes>,
     /// Each transaction-scoped lock, listed once with the depth of its (sub)transaction. Deeper ones come last.
-    log: Vec<(u32, LockTag, LockMode)>,
+    acquisition_order: Vec<(u32, LockTag, LockMode)>,
 }
 
 #[derive(Default)]
 struct HeldModes {
     /// The modes held until the end of a (sub)transaction.
-    transaction: LockModeSet,
+    transaction_modes: LockModeSet,
     /// The number of session-level acquisitions of each mode.
-    session: [u32; 9],
+    session_counts: [u32; 9],
     /// The modes with a nonzero session count.
     session_modes: LockModeSet,
     /// The modes that are in the shared table; the others are on the fast path.
-    shared: LockModeSet,
+    shared_table_modes: LockModeSet,
 }
 
 impl HeldModes {
     fn modes(&self) -> LockModeSet {
-        self.transaction.union(self.session_modes)
+        self.transaction_modes.union(self.session_modes)
     }
 
     /// Records that `mode` is held with the given scope. If the scope is a transaction that did not hold the mode yet,
     /// returns its subtransaction depth, for the caller to record in `acquisition_order`.
-    fn add(&mut self, mode: LockMode, life: LockScope) -> Option<u32> {
-        let LockScope::Transaction { depth } = life else {
-            self.session[mode as usize] += 1;
+    fn add(&mut self, mode: LockMode, scope: LockScope) -> Option<u32> {
+        let LockScope::Transaction { depth } = scope else {
+            self.session_counts[mode as usize] += 1;
             self.session_modes = self.session_modes.union(LockModeSet::single(mode));
             return None;
         };
-        let is_new = !self.transaction.contains(mode);
-        self.transaction = self.transaction.union(LockModeSet::single(mode));
+        let is_new = !self.transaction_modes.contains(mode);
+        self.transaction_modes = self.transaction_modes.union(LockModeSet::single(mode));
         is_new.then_some(depth)
     }
 }
@@ -51,44 +51,51 @@ pub(super) enum ReleaseResult {
     /// The lock was on the fast path, so the shared table is unchanged.
     FastPath,
     /// The lock must be removed from the shared table.
-    Shared,
+    SharedTable,
 }
 
 impl HeldLocks {
     /// If the mode is already held, records that it is also held with the given scope, and returns true.
-    pub(super) fn acquire_again(&mut self, tag: LockTag, mode: LockMode, life: LockScope) -> bool {
+    pub(super) fn acquire_if_already_held(&mut self, tag: LockTag, mode: LockMode, scope: LockScope) -> bool {
         let Some(held) = self.by_tag.get_mut(&tag) else { return false };
         if !held.modes().contains(mode) {
             return false;
         }
-        if let Some(depth) = held.add(mode, life) {
-            self.log.push((depth, tag, mode));
+        if let Some(depth) = held.add(mode, scope) {
+            self.acquisition_order.push((depth, tag, mode));
         }
         true
     }
 
     /// Records a newly acquired lock.
-    pub(super) fn record_acquired(&mut self, tag: LockTag, mode: LockMode, life: LockScope, shared: bool) {
+    pub(super) fn record_acquired(
+        &mut self,
+        tag: LockTag,
+        mode: LockMode,
+        scope: LockScope,
+        is_in_shared_table: bool,
+    ) {
         let held = self.by_tag.entry(tag).or_default();
-        if shared {
-            held.shared = held.shared.union(LockModeSet::single(mode));
+        if is_in_shared_table {
+            held.shared_table_modes = held.shared_table_modes.union(LockModeSet::single(mode));
         }
-        if let Some(depth) = held.add(mode, life) {
-            self.log.push((depth, tag, mode));
+        if let Some(depth) = held.add(mode, scope) {
+            self.acquisition_order.push((depth, tag, mode));
         }
     }
 
     /// Releases all locks at once if they are all transaction-scoped and on the fast path. Returns whether it did so.
-    pub(super) fn release_if_all_fast(&mut self) -> bool {
+    pub(super) fn release_if_all_fast_path(&mut self) -> bool {
         /// The maximum ratio of the hash table's capacity to the number of entries used. A larger table is shrunk,
         /// because clearing it takes time proportional to its capacity.
-        const SLACK: usize = 32;
+        const MAX_CAPACITY_FACTOR: usize = 32;
         let used = self.by_tag.len();
-        let is_fast = self.by_tag.values().all(|held| held.shared.union(held.session_modes).is_empty());
+        let is_fast =
+            self.by_tag.values().all(|held| held.shared_table_modes.union(held.session_modes).is_empty());
         if is_fast && used > 0 {
             self.by_tag.clear();
-            self.log.clear();
-            if self.by_tag.capacity() > SLACK * used {
+            self.acquisition_order.clear();
+            if self.by_tag.capacity() > MAX_CAPACITY_FACTOR * used {
                 self.by_tag.shrink_to(used);
             }
         }
@@ -96,29 +103,32 @@ impl HeldLocks {
     }
 
     /// Records that the fast-path locks on `tag` have moved to the shared lock table, and returns their modes.
-    pub(super) fn share_weak(&mut self, tag: LockTag) -> LockModeSet {
+    pub(super) fn move_weak_to_shared_table(&mut self, tag: LockTag) -> LockModeSet {
         let Some(held) = self.by_tag.get_mut(&tag) else { return LockModeSet::default() };
-        let moved = held.modes().intersection(LockModeSet::WEAK).without(held.shared);
-        held.shared = held.shared.union(moved);
+        let moved = held.modes().intersection(LockModeSet::WEAK_MODES).without(held.shared_table_modes);
+        held.shared_table_modes = held.shared_table_modes.union(moved);
         moved
     }
 
     /// Releases the most recent lock that is held by a (sub)transaction deeper than `depth`, and returns it.
-    pub(super) fn pop_above(&mut self, depth: u32) -> Option<(LockTag, LockMode, ReleaseResult)> {
-        let &(at, tag, mode) = self.log.last()?;
+    pub(super) fn release_last_deeper_than(
+        &mut self,
+        depth: u32,
+    ) -> Option<(LockTag, LockMode, ReleaseResult)> {
+        let &(at, tag, mode) = self.acquisition_order.last()?;
         if at <= depth {
             return None;
         }
-        self.log.pop();
+        self.acquisition_order.pop();
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
-        held.transaction = held.transaction.without(LockModeSet::single(mode));
+        held.transaction_modes = held.transaction_modes.without(LockModeSet::single(mode));
         Some((tag, mode, self.finish_release(tag, mode)))
     }
 
     /// Releases one session-level acquisition. Returns `None` if the session does not hold the lock.
     pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
         let held = self.by_tag.get_mut(&tag)?;
-        let count = &mut held.session[mode as usize];
+        let count = &mut held.session_counts[mode as usize];
         *count = count.checked_sub(1)?;
         if *count == 0 {
             held.session_modes = held.session_modes.without(LockModeSet::single(mode));
@@ -128,41 +138,41 @@ impl HeldLocks {
 
     /// Releases one mode before the end of its transaction. The search starts with the most recently acquired lock.
     pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
-        let place = self.log.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
-        self.log.remove(place);
+        let place = self.acquisition_order.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
+        self.acquisition_order.remove(place);
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
-        held.transaction = held.transaction.without(LockModeSet::single(mode));
+        held.transaction_modes = held.transaction_modes.without(LockModeSet::single(mode));
         Some(self.finish_release(tag, mode))
     }
 
     /// Returns all session-level locks, with their counts.
     pub(crate) fn session_locks(&self) -> Vec<(LockTag, LockMode, u32)> {
         let all = self.by_tag.iter().flat_map(|(&tag, held)| {
-            LockMode::ALL.into_iter().map(move |mode| (tag, mode, held.session[mode as usize]))
+            LockMode::ALL.into_iter().map(move |mode| (tag, mode, held.session_counts[mode as usize]))
         });
         all.filter(|&(_, _, count)| count > 0).collect()
     }
 
     /// Returns the transaction's locks, or `None` if the session also holds a lock on one of the same objects.
-    pub(crate) fn transferable(&self) -> Option<Vec<(LockTag, LockMode)>> {
-        let is_free = |tag: &LockTag| self.by_tag[tag].session.iter().all(|count| *count == 0);
-        self.log.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
+    pub(crate) fn transferable_locks(&self) -> Option<Vec<(LockTag, LockMode)>> {
+        let is_free = |tag: &LockTag| self.by_tag[tag].session_counts.iter().all(|count| *count == 0);
+        self.acquisition_order.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
     }
 
     /// Reassigns the locks of a committed subtransaction to its parent at `depth`.
     pub(super) fn reassign_to_parent(&mut self, depth: u32) {
-        let deeper = self.log.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
+        let deeper = self.acquisition_order.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
         deeper.for_each(|(at, _, _)| *at = depth);
     }
 
     /// Returns the locks that are on the fast path.
-    pub(super) fn fast_path(&self) -> Vec<(LockTag, LockMode)> {
-        let fast = |held: &HeldModes| held.modes().without(held.shared);
+    pub(super) fn fast_path_locks(&self) -> Vec<(LockTag, LockMode)> {
+        let fast = |held: &HeldModes| held.modes().without(held.shared_table_modes);
         self.by_tag.iter().flat_map(|(&tag, held)| fast(held).iter().map(move |mode| (tag, mode))).collect()
     }
 
-    pub(super) fn has_fast_path(&self) -> bool {
-        self.by_tag.values().any(|held| !held.modes().without(held.shared).is_empty())
+    pub(super) fn has_fast_path_locks(&self) -> bool {
+        self.by_tag.values().any(|held| !held.modes().without(held.shared_table_modes).is_empty())
     }
 
     /// Returns the relations and other objects that are locked in ACCESS EXCLUSIVE mode.
@@ -172,7 +182,7 @@ impl HeldLocks {
             .filter(|tag| matches!(tag, LockTag::Relation { .. } | LockTag::Object { .. }))
     }
 
-    pub(crate) fn has_relation(&self) -> bool {
+    pub(crate) fn has_relation_lock(&self) -> bool {
         self.by_tag.keys().any(|tag| matches!(tag, LockTag::Relation { .. }))
     }
 
@@ -182,7 +192,7 @@ impl HeldLocks {
     }
 
     /// Returns the strongest mode held on `tag`, if any.
-    pub(super) fn strongest(&self, tag: LockTag) -> Option<LockMode> {
+    pub(super) fn strongest_mode(&self, tag: LockTag) -> Option<LockMode> {
         let highest_bit = self.by_tag.get(&tag)?.modes().0.checked_ilog2()?;
         Some(LockMode::ALL[highest_bit as usize - 1])
     }
@@ -193,11 +203,11 @@ impl HeldLocks {
         if held.modes().contains(mode) {
             return ReleaseResult::StillHeld;
         }
-        let was_shared = held.shared.contains(mode);
-        held.shared = held.shared.without(LockModeSet::single(mode));
+        let was_shared = held.shared_table_modes.contains(mode);
+        held.shared_table_modes = held.shared_table_modes.without(LockModeSet::single(mode));
         if held.modes().is_empty() {
             self.by_tag.remove(&tag);
         }
-        if was_shared { ReleaseResult::Shared } else { ReleaseResult::FastPath }
+        if was_shared { ReleaseResult::SharedTable } else { ReleaseResult::FastPath }
     }
 }

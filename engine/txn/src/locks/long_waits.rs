@@ -8,7 +8,7 @@ use crate::transaction::Txn;
 
 /// The callback that receives reports of long lock waits. It is called on the waiting thread, with no latch or lock
 /// table mutex held.
-pub type WaitLog = Arc<dyn Fn(LongWait) + Send + Sync>;
+pub type LongWaitCallback = Arc<dyn Fn(LongWait) + Send + Sync>;
 
 /// A report about a long wait.
 pub struct LongWait {
@@ -55,17 +55,17 @@ pub enum RowAction {
 
 #[derive(Default)]
 pub(crate) struct WaitLogging {
-    pub(crate) log: Option<WaitLog>,
-    row: Option<RowWait>,
+    pub(crate) callback: Option<LongWaitCallback>,
+    awaited_row: Option<RowWait>,
 }
 
 impl Txn {
     /// Runs `wait`, attributing any long lock waits that it logs to `row`.
     #[cold]
     pub fn with_row_wait<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
-        self.backend().wait_log.lock().row = Some(row);
+        self.backend().wait_log.lock().awaited_row = Some(row);
         let result = wait();
-        self.backend().wait_log.lock().row = None;
+        self.backend().wait_log.lock().awaited_row = None;
         result
     }
 }
@@ -73,14 +73,14 @@ impl Txn {
 impl LockManager {
     /// Reports the backend's current or last lock wait, if `log_lock_waits` is on. `action` is the verb phrase of the
     /// message.
-    pub(super) fn log_wait(&self, backend: &Backend, what: &str, is_granted: bool) {
+    pub(super) fn log_wait(&self, backend: &Backend, action: &str, is_granted: bool) {
         let logging = backend.wait_log.lock();
-        let (Some(log), row) = (logging.log.clone(), logging.row) else { return };
+        let (Some(log), row) = (logging.callback.clone(), logging.awaited_row) else { return };
         drop(logging);
         let LastWait { tag, mode, since, .. } = backend.last_wait();
         let (pid, mode, waited_ms) = (backend.pid(), mode.name(), since.elapsed().as_secs_f64() * 1e3);
         let holders_and_queue = (!is_granted).then(|| {
-            let shard = self.shard(tag);
+            let shard = self.lock_shard(tag);
             let Some(lock) = shard.get(&tag) else { return Default::default() };
             let queue = Vec::from_iter(lock.queue.iter().map(|waiter| waiter.backend.pid()));
             let mut holders = Vec::from_iter(lock.holders().map(|(holder, _)| holder.pid()));
@@ -88,7 +88,7 @@ impl LockManager {
             holders.retain(|holder| !queue.contains(holder));
             (holders, queue)
         });
-        let message = format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms");
+        let message = format!("process {pid} {action} {mode} on {tag} after {waited_ms:.3} ms");
         log(LongWait { message, holders_and_queue, row });
     }
 }

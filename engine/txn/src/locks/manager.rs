@@ -13,18 +13,18 @@ use rustc_hash::{FxHashMap, FxHasher};
 use crate::active::HeldResource;
 use crate::backend::{Backend, Backends};
 use crate::interrupts::Interrupt;
-use crate::locks::contention::Contention;
+use crate::locks::contention::LockContention;
 use crate::locks::held::ReleaseResult;
 use crate::locks::shard::{Lock, start_waiting};
 use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
-use crate::manager::Inner;
+use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-const SHARDS: usize = 64;
+const SHARD_COUNT: usize = 64;
 /// The number of strong-lock counters, indexed by tag hash. A collision only forces the slow path, and is never
 /// incorrect.
-const STRONG_SLOTS: usize = 1024;
+const STRONG_LOCK_SLOT_COUNT: usize = 1024;
 
 pub(super) type Shard = FxHashMap<LockTag, Lock>;
 
@@ -32,27 +32,27 @@ pub(super) type Shard = FxHashMap<LockTag, Lock>;
 pub struct LockManager {
     shards: Box<[Mutex<Shard>]>,
     backends: Arc<Backends>,
-    strong: Box<[StrongSlot]>,
+    strong_lock_slots: Box<[StrongLockSlot]>,
     /// The number of backends that are waiting, or about to wait, for a transaction to end.
-    transaction_waits: AtomicUsize,
-    pub(super) contention: Contention,
+    transaction_waiter_count: AtomicUsize,
+    pub(super) contention: LockContention,
     /// A counter that numbers row waits in arrival order.
-    pub(super) tickets: AtomicU64,
-    last_commit: AtomicU64,
+    pub(super) next_wait_ticket: AtomicU64,
+    last_commit_lsn: AtomicU64,
 }
 
 #[derive(Default)]
-struct StrongSlot {
+struct StrongLockSlot {
     /// The number of strong locks held or requested. While it is nonzero, weak locks use the shared table.
     count: AtomicU32,
     /// The LSN of the latest commit that released a strong lock. Transactions that take the lock afterwards depend on
     /// that commit becoming durable.
-    released_lsn: AtomicU64,
+    strong_release_lsn: AtomicU64,
     /// The LSN of the latest commit that released an ACCESS EXCLUSIVE lock, the only mode that conflicts with a query.
     ///
     /// Queries depend on this instead of `strong_release_lsn`, so that they do not wait for an ANALYZE or a CREATE
     /// INDEX to become durable. Without a write quorum, that wait would never end.
-    access_exclusive_lsn: AtomicU64,
+    access_exclusive_release_lsn: AtomicU64,
 }
 
 /// One row of `pg_locks`.
@@ -75,27 +75,27 @@ pub struct LockInfo {
 impl LockManager {
     pub(crate) fn new(backends: Arc<Backends>) -> Self {
         Self {
-            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            shards: (0..SHARD_COUNT).map(|_| Mutex::default()).collect(),
             backends,
-            strong: (0..STRONG_SLOTS).map(|_| StrongSlot::default()).collect(),
-            transaction_waits: AtomicUsize::new(0),
-            contention: Contention::default(),
-            tickets: AtomicU64::new(0),
-            last_commit: AtomicU64::new(0),
+            strong_lock_slots: (0..STRONG_LOCK_SLOT_COUNT).map(|_| StrongLockSlot::default()).collect(),
+            transaction_waiter_count: AtomicUsize::new(0),
+            contention: LockContention::default(),
+            next_wait_ticket: AtomicU64::new(0),
+            last_commit_lsn: AtomicU64::new(0),
         }
     }
 
-    pub(crate) fn last_commit(&self) -> Lsn {
-        Lsn::new(self.last_commit.load(Ordering::Acquire))
+    pub(crate) fn last_commit_lsn(&self) -> Lsn {
+        Lsn::new(self.last_commit_lsn.load(Ordering::Acquire))
     }
 
     pub(crate) fn record_commit(&self, lsn: Lsn) {
-        self.last_commit.fetch_max(lsn.get(), Ordering::AcqRel);
+        self.last_commit_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
     /// Returns the number of backends waiting in lock queues that make progress, as a measure of contention.
-    pub fn short_wait_count(&self) -> usize {
-        self.contention.waiting()
+    pub fn contended_waiter_count(&self) -> usize {
+        self.contention.waiter_count()
     }
 
     /// Acquires a lock. Not to be called under a latch.
@@ -107,56 +107,56 @@ impl LockManager {
         backend: &Arc<Backend>,
         tag: LockTag,
         mode: LockMode,
-        life: LockScope,
+        scope: LockScope,
         wait: LockWait,
     ) -> PgResult<LockOutcome> {
         {
-            let mut held = backend.held.lock();
-            if held.acquire_again(tag, mode, life) {
+            let mut held = backend.held_locks.lock();
+            if held.acquire_if_already_held(tag, mode, scope) {
                 return Ok(LockOutcome::AlreadyHeld);
             }
             let is_fast = mode.is_weak() && tag.has_fast_path();
-            backend.active.set(HeldResource::FastPathLocks);
-            if is_fast && self.strong_slot(tag).count.load(Ordering::SeqCst) == 0 {
-                held.record_acquired(tag, mode, life, false);
+            backend.active_bits.set(HeldResource::FastPathLocks);
+            if is_fast && self.strong_lock_slot(tag).count.load(Ordering::SeqCst) == 0 {
+                held.record_acquired(tag, mode, scope, false);
                 drop(held);
-                self.inherit_dependency(backend, tag, mode);
+                self.depend_on_releasing_commits(backend, tag, mode);
                 return Ok(LockOutcome::Acquired);
             }
         }
-        let outcome = self.acquire_shared(backend, tag, mode, life, wait);
+        let outcome = self.acquire_in_shared_table(backend, tag, mode, scope, wait);
         if matches!(outcome, Ok(LockOutcome::Acquired)) {
-            self.inherit_dependency(backend, tag, mode);
+            self.depend_on_releasing_commits(backend, tag, mode);
         }
         outcome
     }
 
-    fn acquire_shared(
+    fn acquire_in_shared_table(
         &self,
         backend: &Arc<Backend>,
         tag: LockTag,
         mode: LockMode,
-        life: LockScope,
+        scope: LockScope,
         wait: LockWait,
     ) -> PgResult<LockOutcome> {
         let is_strong = mode.is_strong() && tag.has_fast_path();
         if is_strong {
-            self.strong_slot(tag).count.fetch_add(1, Ordering::SeqCst);
+            self.strong_lock_slot(tag).count.fetch_add(1, Ordering::SeqCst);
         }
         let (granted, is_stuck) = {
-            let mut shard = self.shard(tag);
+            let mut shard = self.lock_shard(tag);
             let lock = shard.entry(tag).or_default();
             if is_strong {
                 // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
                 self.backends.for_each_active(HeldResource::FastPathLocks, |other| {
-                    let mut held = other.held.lock();
-                    held.share_weak(tag).iter().for_each(|weak| lock.grant(other, weak));
-                    if !held.has_fast_path() {
-                        other.active.clear(HeldResource::FastPathLocks);
+                    let mut held = other.held_locks.lock();
+                    held.move_weak_to_shared_table(tag).iter().for_each(|weak| lock.grant(other, weak));
+                    if !held.has_fast_path_locks() {
+                        other.active_bits.clear(HeldResource::FastPathLocks);
                     }
                 });
             }
-            let granted = lock.join_queue(backend, mode);
+            let granted = lock.grant_or_enqueue(backend, mode);
             let is_stuck = !granted && lock.is_upgrade_deadlock(backend, mode);
             if !granted && wait == LockWait::Block {
                 start_waiting(backend, tag, mode, Instant::now());
@@ -168,7 +168,7 @@ impl LockManager {
                 }
             }
             if granted {
-                backend.held.lock().record_acquired(tag, mode, life, true);
+                backend.held_locks.lock().record_acquired(tag, mode, scope, true);
             }
             (granted, is_stuck)
         };
@@ -181,12 +181,12 @@ impl LockManager {
         };
         match waited {
             Ok(true) => {
-                backend.held.lock().record_acquired(tag, mode, life, true);
+                backend.held_locks.lock().record_acquired(tag, mode, scope, true);
                 Ok(LockOutcome::Acquired)
             }
             not_granted => {
                 if is_strong {
-                    self.strong_slot(tag).count.fetch_sub(1, Ordering::SeqCst);
+                    self.strong_lock_slot(tag).count.fetch_sub(1, Ordering::SeqCst);
                 }
                 not_granted.map(|_| LockOutcome::NotAvailable)
             }
@@ -196,24 +196,24 @@ impl LockManager {
     /// Grants a prepared transaction a lock that it held before, regardless of other holders and waiters.
     pub(crate) fn grant(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         if mode.is_strong() && tag.has_fast_path() {
-            self.strong_slot(tag).count.fetch_add(1, Ordering::SeqCst);
+            self.strong_lock_slot(tag).count.fetch_add(1, Ordering::SeqCst);
         }
-        let mut shard = self.shard(tag);
+        let mut shard = self.lock_shard(tag);
         shard.entry(tag).or_default().grant(backend, mode);
-        backend.held.lock().record_acquired(tag, mode, LockScope::Transaction { depth: 1 }, true);
+        backend.held_locks.lock().record_acquired(tag, mode, LockScope::Transaction { depth: 1 }, true);
     }
 
     /// Transfers the lock on `xid` to `backend`, so that its waiters now wait for that backend.
-    pub(crate) fn change_owner(&self, xid: Xid, backend: &Arc<Backend>) {
+    pub(crate) fn transfer_xid_lock(&self, xid: Xid, backend: &Arc<Backend>) {
         let tag = LockTag::Transaction(xid);
-        self.shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
+        self.lock_shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
     }
 
     /// Terminates the sessions that hold a conflicting lock. Used at promotion, because a replica's sessions were not
     /// aware of the locks of prepared transactions.
     pub(crate) fn terminate_conflicting_sessions(&self, tag: LockTag, mode: LockMode) {
         self.backends.for_each(|other| {
-            if other.has_session() && other.held.lock().holds_conflicting_mode(tag, mode) {
+            if other.has_session() && other.held_locks.lock().holds_conflicting_mode(tag, mode) {
                 other.interrupts().raise(Interrupt::RecoveryConflict);
             }
         });
@@ -223,22 +223,22 @@ impl LockManager {
     /// the waiter adds it on the transaction's behalf.
     pub(crate) fn wait_for_transaction(
         &self,
-        inner: &Inner,
+        inner: &TxnManagerState,
         backend: &Arc<Backend>,
         xid: Xid,
     ) -> PgResult<()> {
         let tag = LockTag::Transaction(xid);
-        self.transaction_waits.fetch_add(1, Ordering::SeqCst);
+        self.transaction_waiter_count.fetch_add(1, Ordering::SeqCst);
         // Either the ending transaction sees our count, or we see its end.
         fence(Ordering::SeqCst);
         let waits = {
-            let mut shard = self.shard(tag);
-            match inner.table.state(xid) {
+            let mut shard = self.lock_shard(tag);
+            match inner.commit_table.state(xid) {
                 Some(XidState::Running(owner)) if owner != backend.id() => match inner.backends.find(owner) {
                     Some(owner) => {
                         let lock = shard.entry(tag).or_default();
                         lock.grant(&owner, LockMode::Exclusive);
-                        let granted = lock.join_queue(backend, LockMode::Share);
+                        let granted = lock.grant_or_enqueue(backend, LockMode::Share);
                         assert!(!granted, "a running transaction has itself locked");
                         start_waiting(backend, tag, LockMode::Share, Instant::now());
                         true
@@ -250,7 +250,7 @@ impl LockManager {
             }
         };
         let result = if waits { self.wait(backend, false) } else { Ok(()) };
-        self.transaction_waits.fetch_sub(1, Ordering::SeqCst);
+        self.transaction_waiter_count.fetch_sub(1, Ordering::SeqCst);
         result
     }
 
@@ -260,12 +260,12 @@ impl LockManager {
             return;
         }
         fence(Ordering::SeqCst);
-        if self.transaction_waits.load(Ordering::SeqCst) == 0 {
+        if self.transaction_waiter_count.load(Ordering::SeqCst) == 0 {
             return;
         }
         for &xid in xids {
             let tag = LockTag::Transaction(xid);
-            if let Some(lock) = self.shard(tag).remove(&tag) {
+            if let Some(lock) = self.lock_shard(tag).remove(&tag) {
                 lock.wake_all();
             }
         }
@@ -277,29 +277,29 @@ impl LockManager {
     /// # Errors
     /// Same as [`LockManager::acquire`].
     pub fn wait_for_holders(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> PgResult<()> {
-        self.wait_for_some_holders(backend, (tag, mode), &|_| true)
+        self.wait_for_matching_holders(backend, (tag, mode), &|_| true)
     }
 
     /// Like [`LockManager::wait_for_holders`], but waits only for the backends that pass `filter`.
     ///
     /// # Errors
     /// Same as [`LockManager::acquire`].
-    pub fn wait_for_some_holders(
+    pub fn wait_for_matching_holders(
         &self,
         backend: &Arc<Backend>,
         (tag, mode): (LockTag, LockMode),
-        matters: &dyn Fn(&Backend) -> bool,
+        filter: &dyn Fn(&Backend) -> bool,
     ) -> PgResult<()> {
         if mode == LockMode::AccessExclusive {
             // Holders on read replicas are waited for there, before the next commit becomes visible.
-            backend.effects.lock().locks.push(tag);
+            backend.commit_effects.lock().locks.push(tag);
         }
         // Wait for prepared transactions last, since a session that was waited for may have passed its lock to one.
         for has_session in [true, false] {
             let mut holders = Vec::new();
             self.backends.for_each(|other| {
                 let is_next = other.id() != backend.id() && other.has_session() == has_session;
-                if is_next && matters(other) && other.held.lock().holds_conflicting_mode(tag, mode) {
+                if is_next && filter(other) && other.held_locks.lock().holds_conflicting_mode(tag, mode) {
                     holders.push((other.clone(), other.local_xid()));
                 }
             });
@@ -308,7 +308,7 @@ impl LockManager {
             }
         }
         // Former holders may have commits that are not durable yet, and the next snapshot must see them.
-        backend.depend_on(self.last_commit());
+        backend.depend_on_commit(self.last_commit_lsn());
         Ok(())
     }
 
@@ -317,44 +317,45 @@ impl LockManager {
         backend: &Arc<Backend>,
         (tag, mode): (LockTag, LockMode),
         other: &Arc<Backend>,
-        local: u32,
+        local_xid: u32,
     ) -> PgResult<()> {
-        let ends = LockTag::VirtualTransaction { backend: other.id().get(), local };
-        self.transaction_waits.fetch_add(1, Ordering::SeqCst);
+        let ends = LockTag::VirtualTransaction { backend: other.id().get(), local: local_xid };
+        self.transaction_waiter_count.fetch_add(1, Ordering::SeqCst);
         // Either the ending transaction sees our count, or we see that it has released the lock.
         fence(Ordering::SeqCst);
         let waits = {
-            let mut shard = self.shard(ends);
-            let waits = other.local_xid() == local && other.held.lock().holds_conflicting_mode(tag, mode);
+            let mut shard = self.lock_shard(ends);
+            let waits =
+                other.local_xid() == local_xid && other.held_locks.lock().holds_conflicting_mode(tag, mode);
             if waits {
                 let lock = shard.entry(ends).or_default();
                 lock.grant(other, LockMode::Exclusive);
-                let granted = lock.join_queue(backend, LockMode::Share);
+                let granted = lock.grant_or_enqueue(backend, LockMode::Share);
                 assert!(!granted, "a running transaction has itself locked");
                 start_waiting(backend, ends, LockMode::Share, Instant::now());
             }
             waits
         };
         let result = if waits { self.wait(backend, false) } else { Ok(()) };
-        self.transaction_waits.fetch_sub(1, Ordering::SeqCst);
+        self.transaction_waiter_count.fetch_sub(1, Ordering::SeqCst);
         result
     }
 
     /// Wakes the waiters for the backend's virtual transaction, which has released its locks.
     pub(crate) fn wake_virtual_transaction_waiters(&self, backend: &Backend) {
         fence(Ordering::SeqCst);
-        if self.transaction_waits.load(Ordering::SeqCst) == 0 {
+        if self.transaction_waiter_count.load(Ordering::SeqCst) == 0 {
             return;
         }
         let tag = LockTag::VirtualTransaction { backend: backend.id().get(), local: backend.local_xid() };
-        if let Some(lock) = self.shard(tag).remove(&tag) {
+        if let Some(lock) = self.lock_shard(tag).remove(&tag) {
             lock.wake_all();
         }
     }
 
     /// Releases one acquisition of a session-level lock. Returns whether the session held it.
-    pub fn release_one(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
-        let Some(released) = backend.held.lock().release_session(tag, mode) else { return false };
+    pub fn release_session_lock(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
+        let Some(released) = backend.held_locks.lock().release_session(tag, mode) else { return false };
         self.release_shared_state(backend, tag, mode, released, backend.dependency_lsn());
         true
     }
@@ -362,41 +363,41 @@ impl LockManager {
     /// Releases a lock before the end of its transaction, for speculative insertions and for locks that turned out to
     /// be on the wrong object. The request must have returned [`LockOutcome::Acquired`].
     pub fn release_early(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
-        let released = backend.held.lock().release_early(tag, mode);
+        let released = backend.held_locks.lock().release_early(tag, mode);
         let released = released.expect("what is released early was acquired by this transaction");
         self.release_shared_state(backend, tag, mode, released, Lsn::ZERO);
     }
 
     /// Releases all session-level locks (`pg_advisory_unlock_all`).
-    pub fn release_session(&self, backend: &Arc<Backend>) {
-        let locks = backend.held.lock().session_locks();
+    pub fn release_all_session_locks(&self, backend: &Arc<Backend>) {
+        let locks = backend.held_locks.lock().session_locks();
         for (tag, mode, count) in locks {
-            (0..count).for_each(|_| assert!(self.release_one(backend, tag, mode)));
+            (0..count).for_each(|_| assert!(self.release_session_lock(backend, tag, mode)));
         }
     }
 
     /// Releases the locks of the aborted (sub)transactions deeper than `depth`.
-    pub(crate) fn release_above(&self, backend: &Arc<Backend>, depth: u32) {
-        self.release_all_above(backend, depth, Lsn::ZERO);
+    pub(crate) fn release_aborted_deeper_than(&self, backend: &Arc<Backend>, depth: u32) {
+        self.release_deeper_than(backend, depth, Lsn::ZERO);
     }
 
     /// Releases all locks of a transaction, after its commit was appended at `lsn` or after its abort (`lsn` is zero).
     pub(crate) fn release_transaction(&self, backend: &Arc<Backend>, lsn: Lsn) {
-        if !backend.held.lock().release_if_all_fast() {
-            self.release_all_above(backend, 0, lsn);
+        if !backend.held_locks.lock().release_if_all_fast_path() {
+            self.release_deeper_than(backend, 0, lsn);
         }
     }
 
-    fn release_all_above(&self, backend: &Arc<Backend>, depth: u32, lsn: Lsn) {
+    fn release_deeper_than(&self, backend: &Arc<Backend>, depth: u32, lsn: Lsn) {
         loop {
-            let popped = backend.held.lock().pop_above(depth);
+            let popped = backend.held_locks.lock().release_last_deeper_than(depth);
             let Some((tag, mode, released)) = popped else { return };
             self.release_shared_state(backend, tag, mode, released, lsn);
         }
     }
 
     pub(crate) fn reassign_to_parent(&self, backend: &Backend, depth: u32) {
-        backend.held.lock().reassign_to_parent(depth);
+        backend.held_locks.lock().reassign_to_parent(depth);
     }
 
     /// Updates the shared state after a backend has released a lock locally.
@@ -411,16 +412,16 @@ impl LockManager {
         if released == ReleaseResult::StillHeld {
             return;
         }
-        let slot = self.strong_slot(tag);
+        let slot = self.strong_lock_slot(tag);
         if !mode.is_weak() && lsn > Lsn::ZERO {
             // Record the LSN before releasing the lock, so that the next holder sees it.
-            slot.released_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
+            slot.strong_release_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             if mode == LockMode::AccessExclusive {
-                slot.access_exclusive_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
+                slot.access_exclusive_release_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             }
         }
-        if released == ReleaseResult::Shared {
-            Self::release_in_shard(&mut self.shard(tag), backend, tag, mode);
+        if released == ReleaseResult::SharedTable {
+            Self::release_in_shard(&mut self.lock_shard(tag), backend, tag, mode);
         }
         if mode.is_strong() && tag.has_fast_path() {
             slot.count.fetch_sub(1, Ordering::SeqCst);
@@ -438,26 +439,29 @@ impl LockManager {
     /// Makes a lock's new holder depend on the commits that released the lock, which may not be durable yet: locks are
     /// released as soon as a commit is appended. Releases of weak locks are not tracked, so the holder of a strong lock
     /// depends on all commits so far.
-    fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
-        let slot = self.strong_slot(tag);
-        let released =
-            if mode == LockMode::AccessShare { &slot.access_exclusive_lsn } else { &slot.released_lsn };
-        backend.depend_on(Lsn::new(released.load(Ordering::Acquire)));
+    fn depend_on_releasing_commits(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
+        let slot = self.strong_lock_slot(tag);
+        let released = if mode == LockMode::AccessShare {
+            &slot.access_exclusive_release_lsn
+        } else {
+            &slot.strong_release_lsn
+        };
+        backend.depend_on_commit(Lsn::new(released.load(Ordering::Acquire)));
         if mode.is_strong() {
-            backend.depend_on(self.last_commit());
+            backend.depend_on_commit(self.last_commit_lsn());
         }
     }
 
     /// Returns the strongest mode in which `backend` holds `tag`.
-    pub fn strongest_held(&self, backend: &Backend, tag: LockTag) -> Option<LockMode> {
-        backend.held.lock().strongest(tag)
+    pub fn strongest_held_mode(&self, backend: &Backend, tag: LockTag) -> Option<LockMode> {
+        backend.held_locks.lock().strongest_mode(tag)
     }
 
     /// Returns the backends that block `backend` (`pg_blocking_pids`): first the holders, then the waiters ahead of it
     /// in the queue.
     pub fn blockers(&self, backend: &Backend) -> Vec<Arc<Backend>> {
         let Some((tag, mode)) = backend.awaited_lock() else { return Vec::new() };
-        let shard = self.shard(tag);
+        let shard = self.lock_shard(tag);
         let Some(lock) = shard.get(&tag) else { return Vec::new() };
         let mut found: Vec<_> = lock.conflicting_holders(backend, mode).cloned().collect();
         let ahead = lock.queue.iter().take_while(|waiter| !std::ptr::eq(&*waiter.backend, backend));
@@ -466,9 +470,9 @@ impl LockManager {
     }
 
     /// Lists all held and awaited locks, for `pg_locks`. This includes the locks of transactions on their own IDs.
-    pub fn list(&self) -> Vec<LockInfo> {
+    pub fn list_locks(&self) -> Vec<LockInfo> {
         let mut list = Vec::new();
-        for shard in self.all_shards() {
+        for shard in self.lock_all_shards() {
             for (&tag, lock) in shard.iter().filter(|(tag, _)| !matches!(tag, LockTag::Transaction(_))) {
                 list.extend(
                     lock.holders().map(|(backend, mode)| granted_lock_info(tag, mode, backend, false)),
@@ -484,7 +488,7 @@ impl LockManager {
             }
         }
         self.backends.for_each(|backend| {
-            let fast = backend.held.lock().fast_path();
+            let fast = backend.held_locks.lock().fast_path_locks();
             list.extend(fast.into_iter().map(|(tag, mode)| granted_lock_info(tag, mode, backend, true)));
             if let Some(xid) = backend.top_xid() {
                 list.push(granted_lock_info(LockTag::Transaction(xid), LockMode::Exclusive, backend, false));
@@ -493,28 +497,28 @@ impl LockManager {
         list
     }
 
-    fn strong_slot(&self, tag: LockTag) -> &StrongSlot {
-        &self.strong[hash(tag) as usize % STRONG_SLOTS]
+    fn strong_lock_slot(&self, tag: LockTag) -> &StrongLockSlot {
+        &self.strong_lock_slots[hash(tag) as usize % STRONG_LOCK_SLOT_COUNT]
     }
 
-    pub(super) fn shard(&self, tag: LockTag) -> MutexGuard<'_, Shard> {
+    pub(super) fn lock_shard(&self, tag: LockTag) -> MutexGuard<'_, Shard> {
         self.shards[shard_index(tag)].lock()
     }
 
     /// Locks the shard of `tag`, and that of `other` if it is different, in index order (README, rule 4).
-    pub(super) fn shard_pair(
+    pub(super) fn lock_shard_pair(
         &self,
         tag: LockTag,
         other: LockTag,
     ) -> (MutexGuard<'_, Shard>, Option<MutexGuard<'_, Shard>>) {
-        let lower = (shard_index(other) < shard_index(tag)).then(|| self.shard(other));
-        let shard = self.shard(tag);
-        let higher = (shard_index(other) > shard_index(tag)).then(|| self.shard(other));
+        let lower = (shard_index(other) < shard_index(tag)).then(|| self.lock_shard(other));
+        let shard = self.lock_shard(tag);
+        let higher = (shard_index(other) > shard_index(tag)).then(|| self.lock_shard(other));
         (shard, lower.or(higher))
     }
 
     /// Locks all shards in index order (README, rule 4).
-    pub(super) fn all_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
+    pub(super) fn lock_all_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
         self.shards.iter().map(|shard| shard.lock()).collect()
     }
 }
@@ -524,7 +528,7 @@ fn granted_lock_info(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_
 }
 
 pub(super) fn shard_index(tag: LockTag) -> usize {
-    (hash(tag) >> 32) as usize % SHARDS
+    (hash(tag) >> 32) as usize % SHARD_COUNT
 }
 
 fn hash(tag: LockTag) -> u64 {

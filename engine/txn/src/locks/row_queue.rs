@@ -21,7 +21,7 @@ pub struct TupleLock<'a> {
     /// The number that orders this waiter by arrival. It is assigned at the first wait, and kept when the waiter moves
     /// to a later version of the row.
     ticket: Option<u64>,
-    held: Option<LockTag>,
+    held_tag: Option<LockTag>,
 }
 
 impl<'a> TupleLock<'a> {
@@ -30,14 +30,14 @@ impl<'a> TupleLock<'a> {
     #[inline]
     pub fn new(txn: &'a Txn, mode: LockMode, follows_updates: bool) -> Self {
         let (locks, backend) = (txn.manager().locks(), txn.backend());
-        Self { locks, backend, mode, follows_updates, ticket: None, held: None }
+        Self { locks, backend, mode, follows_updates, ticket: None, held_tag: None }
     }
 
     /// Returns the tag of the tuple lock that is held, if any. Its holder is first in the wait queue for that row
     /// version.
     #[inline]
-    pub fn held(&self) -> Option<LockTag> {
-        self.held
+    pub fn held_tag(&self) -> Option<LockTag> {
+        self.held_tag
     }
 
     /// Waits until this backend is first in the wait queue for the row version `tag`, which other transactions have
@@ -46,19 +46,20 @@ impl<'a> TupleLock<'a> {
     /// # Errors
     /// Same as [`LockManager::acquire`].
     pub fn acquire(&mut self, tag: LockTag) -> PgResult<()> {
-        if self.held == Some(tag) {
+        if self.held_tag == Some(tag) {
             return Ok(());
         }
         let Self { locks, backend, mode, follows_updates, .. } = *self;
-        let ticket = *self.ticket.get_or_insert_with(|| locks.tickets.fetch_add(1, Ordering::Relaxed));
+        let ticket =
+            *self.ticket.get_or_insert_with(|| locks.next_wait_ticket.fetch_add(1, Ordering::Relaxed));
         let own = Waiter { backend: backend.clone(), mode, ticket, follows_updates };
         // A lock that blocks this mode need not block a weaker one, so weaker waiters are woken to check for
         // themselves.
         self.requeue(tag, Some(own), |other| other >= mode);
-        if !backend.granted.load(Ordering::SeqCst) {
+        if !backend.is_lock_granted.load(Ordering::SeqCst) {
             locks.wait(backend, false)?;
         }
-        self.held = Some(backend.last_wait().tag);
+        self.held_tag = Some(backend.last_wait().tag);
         Ok(())
     }
 
@@ -67,7 +68,7 @@ impl<'a> TupleLock<'a> {
     #[inline]
     pub fn release_and_move_waiters(&mut self, tag: LockTag) {
         let mode = self.mode;
-        if self.held.is_some_and(|held| held != tag) {
+        if self.held_tag.is_some_and(|held| held != tag) {
             self.requeue(tag, None, |other| other.conflicts_with(mode));
         }
         self.release();
@@ -76,17 +77,17 @@ impl<'a> TupleLock<'a> {
     /// Releases the tuple lock, so that the next waiter can proceed.
     #[inline]
     pub fn release(&mut self) {
-        if let Some(tag) = self.held.take() {
-            LockManager::release_in_shard(&mut self.locks.shard(tag), self.backend, tag, self.mode);
+        if let Some(tag) = self.held_tag.take() {
+            LockManager::release_in_shard(&mut self.locks.lock_shard(tag), self.backend, tag, self.mode);
         }
     }
 
     /// Releases the held tuple lock, and moves the waiters whose modes pass `is_blocked` from its queue to the queue of
     /// `to`. Also adds `caller_waiter` to that queue. Both shards stay locked throughout, so a waiter is always visible
     /// in some queue.
-    fn requeue(&mut self, to: LockTag, own: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
-        let from = self.held.take();
-        let (mut target, mut source) = self.locks.shard_pair(to, from.unwrap_or(to));
+    fn requeue(&mut self, to: LockTag, caller_waiter: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
+        let from = self.held_tag.take();
+        let (mut target, mut source) = self.locks.lock_shard_pair(to, from.unwrap_or(to));
         let mut moved = Vec::new();
         if let Some(from) = from {
             let source = source.as_deref_mut().unwrap_or(&mut target);
@@ -95,12 +96,12 @@ impl<'a> TupleLock<'a> {
             queue.extend(moved.extract_if(.., |waiter| !(waiter.follows_updates && is_blocked(waiter.mode))));
             LockManager::release_in_shard(source, self.backend, from, self.mode);
         }
-        if own.is_none() && moved.is_empty() {
+        if caller_waiter.is_none() && moved.is_empty() {
             return;
         }
         let (lock, now) = (target.entry(to).or_default(), Instant::now());
         lock.queue.reserve(moved.len() + 1);
-        for waiter in own.into_iter().chain(moved) {
+        for waiter in caller_waiter.into_iter().chain(moved) {
             let has_no_timer = waiter.backend.last_wait().is_deadlock_checked;
             start_waiting(&waiter.backend, to, waiter.mode, now);
             if has_no_timer {

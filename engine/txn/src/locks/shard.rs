@@ -13,7 +13,7 @@ pub(super) struct Lock {
     holders: Vec<Holder>,
     pub(super) queue: VecDeque<Waiter>,
     /// The number of backends that hold each mode.
-    granted: [u32; 9],
+    granted_counts: [u32; 9],
 }
 
 struct Holder {
@@ -55,15 +55,17 @@ impl Lock {
     ) -> impl Iterator<Item = &'a Arc<Backend>> {
         let blocking = move |holder: &&Holder| {
             !std::ptr::eq(&*holder.backend, backend)
-                && !holder.modes.intersection(mode.conflicts()).is_empty()
+                && !holder.modes.intersection(mode.conflicting_modes()).is_empty()
         };
         self.holders.iter().filter(blocking).map(|holder| &holder.backend)
     }
 
     /// Whether another backend holds a mode that conflicts with `mode`.
-    pub(super) fn conflicts(&self, backend: &Backend, mode: LockMode) -> bool {
+    pub(super) fn has_conflicting_holder(&self, backend: &Backend, mode: LockMode) -> bool {
         let own = self.modes_held_by(backend);
-        mode.conflicts().iter().any(|other| self.granted[other as usize] > u32::from(own.contains(other)))
+        mode.conflicting_modes()
+            .iter()
+            .any(|other| self.granted_counts[other as usize] > u32::from(own.contains(other)))
     }
 
     pub(super) fn grant(&mut self, backend: &Arc<Backend>, mode: LockMode) {
@@ -77,13 +79,13 @@ impl Lock {
         let modes = &mut self.holders[place].modes;
         if !modes.contains(mode) {
             *modes = modes.union(LockModeSet::single(mode));
-            self.granted[mode as usize] += 1;
+            self.granted_counts[mode as usize] += 1;
         }
     }
 
     /// Makes `backend` the only holder of a transaction ID lock.
     pub(super) fn change_owner(&mut self, backend: &Arc<Backend>) {
-        (self.holders, self.granted) = Default::default();
+        (self.holders, self.granted_counts) = Default::default();
         self.grant(backend, LockMode::Exclusive);
     }
 
@@ -97,20 +99,20 @@ impl Lock {
         if modes.is_empty() {
             self.holders.swap_remove(place);
         }
-        self.granted[mode as usize] -= 1;
+        self.granted_counts[mode as usize] -= 1;
         self.wake_queue();
     }
 
     /// Grants the lock and returns true, or queues the backend and returns false. As in PostgreSQL's `ProcSleep`, a
     /// backend that already holds a mode that blocks a waiter is queued ahead of that waiter, since the two would
     /// otherwise deadlock.
-    pub(super) fn join_queue(&mut self, backend: &Arc<Backend>, mode: LockMode) -> bool {
+    pub(super) fn grant_or_enqueue(&mut self, backend: &Arc<Backend>, mode: LockMode) -> bool {
         let own = self.modes_held_by(backend);
         let mut ahead = LockModeSet::default();
         let mut place = self.queue.len();
         if !own.is_empty() {
             for (at, waiter) in self.queue.iter().enumerate() {
-                if !waiter.mode.conflicts().intersection(own).is_empty() {
+                if !waiter.mode.conflicting_modes().intersection(own).is_empty() {
                     place = at;
                     break;
                 }
@@ -123,7 +125,9 @@ impl Lock {
                 .iter()
                 .fold(LockModeSet::default(), |modes, waiter| modes.union(LockModeSet::single(waiter.mode)));
         }
-        if mode.conflicts().intersection(ahead).is_empty() && !self.conflicts(backend, mode) {
+        if mode.conflicting_modes().intersection(ahead).is_empty()
+            && !self.has_conflicting_holder(backend, mode)
+        {
             self.grant(backend, mode);
             return true;
         }
@@ -138,8 +142,8 @@ impl Lock {
         let own = self.modes_held_by(backend);
         let mut others = self.queue.iter().filter(|waiter| !std::ptr::eq(&*waiter.backend, backend));
         others.any(|waiter| {
-            !waiter.mode.conflicts().intersection(own).is_empty()
-                && !mode.conflicts().intersection(self.modes_held_by(&waiter.backend)).is_empty()
+            !waiter.mode.conflicting_modes().intersection(own).is_empty()
+                && !mode.conflicting_modes().intersection(self.modes_held_by(&waiter.backend)).is_empty()
         })
     }
 
@@ -148,7 +152,7 @@ impl Lock {
         let place = self.queue.iter().position(|waiter| std::ptr::eq(&*waiter.backend, backend));
         if let Some(place) = place {
             self.queue.remove(place);
-            backend.wait.lock().is_over = true;
+            backend.last_wait.lock().is_over = true;
             self.wake_queue();
         }
     }
@@ -159,7 +163,9 @@ impl Lock {
         let mut at = 0;
         while at < self.queue.len() {
             let Waiter { ref backend, mode, .. } = self.queue[at];
-            if !mode.conflicts().intersection(ahead).is_empty() || self.conflicts(backend, mode) {
+            if !mode.conflicting_modes().intersection(ahead).is_empty()
+                || self.has_conflicting_holder(backend, mode)
+            {
                 ahead = ahead.union(LockModeSet::single(mode));
                 at += 1;
                 continue;
@@ -179,8 +185,8 @@ impl Lock {
 
 /// Records that a backend is waiting for `tag`. The caller must hold the shard's lock.
 pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, since: Instant) {
-    backend.granted.store(false, Ordering::SeqCst);
-    *backend.wait.lock() = LastWait {
+    backend.is_lock_granted.store(false, Ordering::SeqCst);
+    *backend.last_wait.lock() = LastWait {
         tag,
         mode,
         since,
@@ -191,7 +197,7 @@ pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, sin
 }
 
 fn notify_granted(backend: &Backend) {
-    backend.wait.lock().is_over = true;
-    backend.granted.store(true, Ordering::SeqCst);
+    backend.last_wait.lock().is_over = true;
+    backend.is_lock_granted.store(true, Ordering::SeqCst);
     backend.interrupts().wake();
 }

@@ -18,7 +18,7 @@ use crate::xid::Xid;
 const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of waits to follow from one backend to the next, when checking early for a deadlock over rows.
-const MAX_CHAIN: usize = 24;
+const MAX_WAIT_CHAIN_LENGTH: usize = 24;
 
 /// A backend's current or most recent lock wait. It begins and ends under the lock of the tag's shard. Moving to a
 /// later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each version.
@@ -50,7 +50,7 @@ impl Default for LastWait {
 
 impl Backend {
     pub(super) fn last_wait(&self) -> LastWait {
-        *self.wait.lock()
+        *self.last_wait.lock()
     }
 
     pub(crate) fn awaited_lock(&self) -> Option<(LockTag, LockMode)> {
@@ -62,13 +62,13 @@ impl Backend {
 impl LockManager {
     /// Waits until the backend, which must be queued, is granted the lock. Checks for a deadlock immediately if
     /// `is_deadlock_suspected`.
-    pub(super) fn wait(&self, backend: &Arc<Backend>, is_stuck: bool) -> PgResult<()> {
+    pub(super) fn wait(&self, backend: &Arc<Backend>, is_deadlock_suspected: bool) -> PgResult<()> {
         backend.last_waiting_local_xid.store(backend.local_xid(), Ordering::Relaxed);
-        backend.wait.lock().is_deadlock_suspected |= is_stuck;
-        if self.short_wait_count() >= EAGER_DEADLOCK_CHECK_WAITERS
-            && let Some(victim) = self.likely_victim(backend)
+        backend.last_wait.lock().is_deadlock_suspected |= is_deadlock_suspected;
+        if self.contended_waiter_count() >= EAGER_DEADLOCK_CHECK_WAITERS
+            && let Some(victim) = self.likely_deadlock_victim(backend)
         {
-            victim.wait.lock().is_deadlock_suspected = true;
+            victim.last_wait.lock().is_deadlock_suspected = true;
             victim.interrupts().wake();
         }
         let result = blocking(|| self.sleep(backend));
@@ -89,9 +89,9 @@ impl LockManager {
     /// Follows the chain of row waits from `start`. If it leads into a cycle, returns the backend in the cycle whose
     /// `deadlock_timeout` would expire first. The result may be wrong, because only one shard is locked at a time, so
     /// that backend must still run the full deadlock check.
-    fn likely_victim(&self, start: &Arc<Backend>) -> Option<Arc<Backend>> {
+    fn likely_deadlock_victim(&self, start: &Arc<Backend>) -> Option<Arc<Backend>> {
         let mut chain = vec![start.clone()];
-        while chain.len() < MAX_CHAIN {
+        while chain.len() < MAX_WAIT_CHAIN_LENGTH {
             let waiter = chain.last()?;
             let (tag, mode) = waiter.awaited_lock()?;
             let has_defaults =
@@ -99,7 +99,7 @@ impl LockManager {
             if !has_defaults || !matches!(tag, LockTag::Tuple { .. } | LockTag::Transaction(_)) {
                 return None;
             }
-            let holder = self.shard(tag).get(&tag)?.conflicting_holders(waiter, mode).next()?.clone();
+            let holder = self.lock_shard(tag).get(&tag)?.conflicting_holders(waiter, mode).next()?.clone();
             if let Some(first) = chain.iter().position(|member| Arc::ptr_eq(member, &holder)) {
                 let unchecked =
                     chain.into_iter().skip(first).filter(|member| !member.last_wait().is_deadlock_checked);
@@ -114,7 +114,7 @@ impl LockManager {
     fn abandon_wait(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
         let (tag, mut shard) = loop {
             let tag = backend.last_wait().tag;
-            let shard = self.shard(tag);
+            let shard = self.lock_shard(tag);
             if backend.last_wait().tag == tag {
                 break (tag, shard);
             }
@@ -126,8 +126,8 @@ impl LockManager {
     }
 
     fn sleep(&self, backend: &Arc<Backend>) -> PgResult<()> {
-        let is_granted = || backend.granted.load(Ordering::SeqCst);
-        let mut counted = self.contention.count(backend.last_wait().since);
+        let is_granted = || backend.is_lock_granted.load(Ordering::SeqCst);
+        let mut counted = self.contention.register_wait(backend.last_wait().since);
         while !is_granted() {
             if backend.interrupts().is_pending() {
                 // An interrupt is consumed only under the shard's lock, so a simultaneous grant cannot cause it to be
@@ -145,8 +145,8 @@ impl LockManager {
             }
             let check = (!is_deadlock_checked).then(|| since + backend.deadlock_timeout());
             if check.is_some_and(|at| is_deadlock_suspected || at <= now) {
-                let mut shards = self.all_shards();
-                backend.wait.lock().is_deadlock_checked = true;
+                let mut shards = self.lock_all_shards();
+                backend.last_wait.lock().is_deadlock_checked = true;
                 if let Some(deadlock) = find_deadlock(&mut shards, backend) {
                     // Leave the queue before unlocking the shards, or the same cycle could get a second victim.
                     let tag = backend.last_wait().tag;
@@ -193,15 +193,15 @@ mod tests {
         let backends = Arc::<Backends>::default();
         let (locks, start) = (LockManager::new(backends.clone()), Instant::now());
         let all = [0, 1, 2].map(|pid| backends.add(pid));
-        let victim = || locks.likely_victim(&all[0]).map(|victim| victim.pid());
+        let victim = || locks.likely_deadlock_victim(&all[0]).map(|victim| victim.pid());
         for (waiter, holder) in [(0, 2), (1, 2), (2, 1)] {
             assert_eq!(victim(), None);
             let tag = LockTag::Transaction(Xid::new(holder as u64));
-            locks.shard(tag).entry(tag).or_default().grant(&all[holder], LockMode::Exclusive);
+            locks.lock_shard(tag).entry(tag).or_default().grant(&all[holder], LockMode::Exclusive);
             start_waiting(&all[waiter], tag, LockMode::Share, start + Duration::from_millis(waiter as u64));
         }
         assert_eq!(victim(), Some(1));
-        all[1].wait.lock().is_deadlock_checked = true;
+        all[1].last_wait.lock().is_deadlock_checked = true;
         assert_eq!(victim(), Some(2));
         all[1].set_deadlock_timeout(Duration::from_millis(1001));
         assert_eq!(victim(), None);

@@ -7,10 +7,10 @@ use redoubt_buffer::{Lsn, RelNode};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 
-use super::store::Record;
+use super::store::PrepareRecord;
 use crate::backend::Backend;
 use crate::manager::TxnManager;
-use crate::rowlocks::{Bitmap, RowKey, RowLockMode, Tile};
+use crate::rowlocks::{Bitmap, RowKey, RowLockMode, RowTile};
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
@@ -32,7 +32,7 @@ pub struct RowVersion {
 pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
 
 /// Lists the row locks of a transaction that is being prepared. It must hold a snapshot at `horizon`.
-pub(super) fn list(
+pub(super) fn list_row_locks(
     txn: &Txn,
     horizon: Lsn,
     mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
@@ -45,11 +45,11 @@ pub(super) fn list(
             let mut rows = locks.rows_locked_by(backend, tile, mode);
             // The stronger modes block updates, so their versions cannot be removed.
             if mode == RowLockMode::KeyShare {
-                for key in tile.rows(&rows) {
+                for key in tile.row_keys(&rows) {
                     if !version_at(key)?
                         .map_or(Ok(false), |version| is_protected_from_pruning(txns, version, horizon))?
                     {
-                        rows.remove(Tile::locate(key).1);
+                        rows.remove(RowTile::containing_row(key).1);
                     }
                 }
                 // A slot may have been pruned and reused for another row before it was read.
@@ -67,20 +67,20 @@ pub(super) fn list(
 /// Whether a snapshot at `horizon` keeps a row version from being pruned. For every locked row, this is true of at
 /// least one of its locked versions.
 fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
-    Ok(matches!(txns.state_blocking(version.xmin)?, XidState::Committed(_))
-        && !matches!(txns.state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
+    Ok(matches!(txns.xid_state_blocking(version.xmin)?, XidState::Committed(_))
+        && !matches!(txns.xid_state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
 }
 
 /// Whether a prepared transaction's record contains a FOR KEY SHARE row lock.
-pub(super) fn has_key_share(record: &Record) -> bool {
+pub(super) fn has_key_share_lock(record: &PrepareRecord) -> bool {
     locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
 }
 
 /// Reacquires the row locks in a record, for the backend of its transaction.
-pub(super) fn restore(
+pub(super) fn restore_row_locks(
     txns: &TxnManager,
     backend: &Backend,
-    record: &Record,
+    record: &PrepareRecord,
     mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
 ) -> PgResult<()> {
     let (locks, xid) = (txns.row_locks(), record.info.xid);
@@ -89,17 +89,17 @@ pub(super) fn restore(
             locks.grant(backend, xid, tile, &rows, mode);
             continue;
         }
-        for mut key in tile.rows(&rows) {
+        for mut key in tile.row_keys(&rows) {
             // A record in format 6 may list a version that has been removed.
             let mut found = version_at(key)?;
             while let Some(version) = found {
-                let (tile, place) = Tile::locate(key);
+                let (tile, place) = RowTile::containing_row(key);
                 if locks.rows_locked_by(backend, tile, mode).contains(place) {
                     break;
                 }
                 locks.grant(backend, xid, tile, &Bitmap::single(place), mode);
                 let Some(next) = version.next else { break };
-                if txns.state_blocking(version.xmax)? == XidState::Aborted {
+                if txns.xid_state_blocking(version.xmax)? == XidState::Aborted {
                     break;
                 }
                 (key, found) = (next, version_at(next)?.filter(|next| next.xmin == version.xmax));
@@ -111,8 +111,8 @@ pub(super) fn restore(
 
 /// Returns the row locks in a prepared transaction's record, whether they are stored as individual rows (up to
 /// format 6) or as bitmaps.
-fn locked_tiles(record: &Record) -> impl Iterator<Item = (Tile, Bitmap, RowLockMode)> {
-    let tile_of = |node, block, slot| Tile::locate(RowKey { node: RelNode(node), block, slot });
+fn locked_tiles(record: &PrepareRecord) -> impl Iterator<Item = (RowTile, Bitmap, RowLockMode)> {
+    let tile_of = |node, block, slot| RowTile::containing_row(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {
         let (tile, place) = tile_of(node, block, slot);
         (tile, Bitmap::single(place), mode)
@@ -134,11 +134,11 @@ mod tests {
         let json = r#"{"info": {"xid": 9, "gid": "g", "prepared_us": 0, "owner": 10, "database": 5, "changes_catalog": false},
             "xids": [9], "xmin": 8, "locks": [], "row_locks": [[7, 70, 6, "Update"], [7, 0, 1, "KeyShare"]],
             "tables_read": null, "changes": null}"#;
-        let record: Record = serde_json::from_str(json).expect("releases have written such records");
+        let record: PrepareRecord = serde_json::from_str(json).expect("releases have written such records");
         let found: Vec<_> =
-            locked_tiles(&record).map(|(tile, rows, mode)| (tile.rows(&rows), mode)).collect();
+            locked_tiles(&record).map(|(tile, rows, mode)| (tile.row_keys(&rows), mode)).collect();
         let row = |block, slot| vec![RowKey { node: RelNode(7), block, slot }];
         assert_eq!(found, [(row(70, 6), RowLockMode::Update), (row(0, 1), RowLockMode::KeyShare)]);
-        assert!(has_key_share(&record));
+        assert!(has_key_share_lock(&record));
     }
 }

@@ -17,7 +17,7 @@ use crate::rowlocks::RowLockMode;
 use crate::serializable::TableId;
 use crate::xid::Xid;
 
-const KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
+const RELATION_KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
 /// The size of a chunk's header: the transaction ID, the chunk number, and the number of chunks.
 const HEADER_BYTES: usize = 24;
 const CHUNK_BYTES: usize = 8000;
@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 8000;
 /// The state that the next writer needs to recover a prepared transaction. The field names are part of the on-disk
 /// format.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct PrepareRecord {
     pub(super) info: PreparedInfo,
     /// The IDs of the transaction and its subtransactions, in ascending order.
     pub(super) xids: Vec<Xid>,
@@ -45,38 +45,38 @@ pub(super) struct Record {
 }
 
 #[derive(Default)]
-pub(super) struct Store {
-    free: Mutex<Vec<BlockNo>>,
+pub(super) struct PrepareRecordStore {
+    free_blocks: Mutex<Vec<BlockNo>>,
 }
 
-impl Store {
+impl PrepareRecordStore {
     /// Appends a record to the log, and returns its blocks and its end LSN.
-    pub(super) fn write(&self, space: &Space, record: &Record) -> PgResult<(Vec<BlockNo>, Lsn)> {
+    pub(super) fn write(&self, space: &Space, record: &PrepareRecord) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
         let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(CHUNK_BYTES))?, Lsn::ZERO);
-        mark_time(space).inspect_err(|_| self.free(&blocks))?;
+        mark_time(space).inspect_err(|_| self.release_blocks(&blocks))?;
         for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(CHUNK_BYTES))) {
             let header = [record.info.xid.get(), number, blocks.len() as u64].map(u64::to_le_bytes);
-            end = put(space, *block, &[header.as_flattened(), piece].concat())
-                .inspect_err(|_| self.free(&blocks))?;
+            end = write_page(space, *block, &[header.as_flattened(), piece].concat())
+                .inspect_err(|_| self.release_blocks(&blocks))?;
         }
         Ok((blocks, end))
     }
 
     /// Invalidates a record by erasing its first chunk.
-    pub(super) fn cancel(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
+    pub(super) fn invalidate_record(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
         mark_time(space)?;
-        put(space, blocks[0], &[])
+        write_page(space, blocks[0], &[])
     }
 
-    pub(super) fn free(&self, blocks: &[BlockNo]) {
-        self.free.lock().extend(blocks);
+    pub(super) fn release_blocks(&self, blocks: &[BlockNo]) {
+        self.free_blocks.lock().extend(blocks);
     }
 
     /// Reads the complete records of open transactions, each with its blocks, and lists all other blocks as unused.
-    pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<Contents> {
-        let mut contents = Contents::default();
-        let Some(relation) = space.relation(KEY)? else { return Ok(contents) };
+    pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<StoreContents> {
+        let mut contents = StoreContents::default();
+        let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(contents) };
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for block in 0..relation.nblocks() {
             match space.pin(&relation, block)?.read().special().split_at_checked(HEADER_BYTES) {
@@ -84,18 +84,18 @@ impl Store {
                     let [xid, number, count] = [0, 8, 16].map(|at| u64_at(header, at));
                     found.entry((Xid::new(xid), count)).or_default().push((number, block, piece.to_vec()));
                 }
-                None => contents.unused.push(block),
+                None => contents.unused_blocks.push(block),
             }
         }
         for ((xid, count), mut pieces) in found {
             pieces.sort_unstable();
             let blocks: Vec<_> = pieces.iter().map(|(_, block, _)| *block).collect();
             if pieces.len() as u64 != count || !is_open(xid)? {
-                contents.unused.extend(blocks);
+                contents.unused_blocks.extend(blocks);
                 continue;
             }
             let bytes: Vec<u8> = pieces.into_iter().flat_map(|(_, _, piece)| piece).collect();
-            let record = serde_json::from_slice(&bytes).ok().filter(|record: &Record| {
+            let record = serde_json::from_slice(&bytes).ok().filter(|record: &PrepareRecord| {
                 record.info.xid == xid && record.xids.first() == Some(&xid) && record.xids.is_sorted()
             });
             contents.records.push((record.ok_or_else(|| corrupt_record_error(xid))?, blocks));
@@ -104,8 +104,9 @@ impl Store {
     }
 
     fn allocate(&self, space: &Space, count: usize) -> PgResult<Vec<BlockNo>> {
-        let mut free = self.free.lock();
-        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        let mut free = self.free_blocks.lock();
+        let relation =
+            space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
         while free.len() < count {
             free.push(space.extend(&relation, kinds::PREPARED_TRANSACTION, &[])?.0);
         }
@@ -115,18 +116,18 @@ impl Store {
 }
 
 #[derive(Default)]
-pub(super) struct Contents {
+pub(super) struct StoreContents {
     /// The records with their blocks, oldest first.
-    pub(super) records: Vec<(Record, Vec<BlockNo>)>,
-    pub(super) unused: Vec<BlockNo>,
+    pub(super) records: Vec<(PrepareRecord, Vec<BlockNo>)>,
+    pub(super) unused_blocks: Vec<BlockNo>,
 }
 
 pub(super) fn corrupt_record_error(xid: Xid) -> PgError {
     PgError::data_corrupted(format!("the record of prepared transaction {xid} is damaged"))
 }
 
-fn put(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {
-    let pin = space.pin(&*space.existing_relation(KEY)?, block)?;
+fn write_page(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {
+    let pin = space.pin(&*space.existing_relation(RELATION_KEY)?, block)?;
     let mut mtr = space.pool().begin_mtr(1, 64 + special.len())?;
     let page = mtr.latch(&pin);
     mtr.change(page, &Op::Initialise { kind: kinds::PREPARED_TRANSACTION, special });

@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 
 use redoubt_interrupts::memory;
 
-use super::{Bitmap, Holder, Owner, RowKey, RowLockMode, RowLocks, Tile};
+use super::{Bitmap, Holder, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile};
 use crate::backend::Backend;
-use crate::manager::Inner;
+use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::xid::Xid;
 
@@ -22,11 +22,11 @@ const RETAINED_TILE_CAPACITY: usize = 64;
 /// The [`RowTile`]s (groups of row positions) in which a backend has row locks, grouped by ascending transaction ID. A
 /// tile is listed once for each transaction ID and lock mode that the backend holds in it.
 #[derive(Default)]
-pub(crate) struct OwnedTiles(Vec<(Xid, Vec<Tile>)>);
+pub(crate) struct OwnedTiles(Vec<(Xid, Vec<RowTile>)>);
 
 impl OwnedTiles {
     #[inline]
-    pub(super) fn add(&mut self, xid: Xid, tile: Tile) {
+    pub(super) fn add(&mut self, xid: Xid, tile: RowTile) {
         match self.0.binary_search_by_key(&xid, |(xid, _)| *xid) {
             Ok(at) => self.0[at].1.push(tile),
             Err(at) => self.0.insert(at, (xid, vec![tile])),
@@ -36,7 +36,7 @@ impl OwnedTiles {
     /// Removes and returns the last entry, which lists where the highest transaction ID has row locks, if that ID is at
     /// least `first`.
     #[inline]
-    fn pop_from(&mut self, first: Xid) -> Option<(Xid, Vec<Tile>)> {
+    fn pop_if_xid_at_least(&mut self, first: Xid) -> Option<(Xid, Vec<RowTile>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
         if self.0.is_empty() {
             self.0.shrink_to(RETAINED_XID_CAPACITY);
@@ -48,10 +48,10 @@ impl OwnedTiles {
 impl RowLocks {
     /// Releases the row locks that a backend holds under transaction ID `first` or any higher ID. The transaction table
     /// must already record that these transactions have ended.
-    pub(crate) fn release_from(&self, backend: &Backend, first: Xid, inner: &Inner) {
+    pub(crate) fn release_from_xid(&self, backend: &Backend, first: Xid, inner: &TxnManagerState) {
         loop {
-            let Some((xid, tiles)) = backend.row_locks.lock().pop_from(first) else { return };
-            let state = inner.table.state(xid);
+            let Some((xid, tiles)) = backend.row_locks.lock().pop_if_xid_at_least(first) else { return };
+            let state = inner.commit_table.state(xid);
             for tile in tiles {
                 self.release_in_tile(tile, xid, state);
             }
@@ -60,8 +60,8 @@ impl RowLocks {
 
     /// Removes one of the lock bitmaps that `xid` has in a [`RowTile`] (a fixed group of row positions). There is one
     /// bitmap per lock mode.
-    fn release_in_tile(&self, tile: Tile, xid: Xid, state: Option<XidState>) {
-        let mut shard = self.shard(tile);
+    fn release_in_tile(&self, tile: RowTile, xid: Xid, state: Option<XidState>) {
+        let mut shard = self.lock_shard(tile);
         let Entry::Occupied(mut entry) = shard.entry(tile) else { unreachable!("a listed tile is locked") };
         let holders = entry.get_mut();
         let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
@@ -71,7 +71,7 @@ impl RowLocks {
         }
         if holders.is_empty() {
             entry.remove();
-            self.tiles.fetch_sub(1, Ordering::AcqRel);
+            self.tile_count.fetch_sub(1, Ordering::AcqRel);
             let len = shard.len();
             if shard.capacity() > RETAINED_TILE_CAPACITY && shard.capacity() / 8 > len {
                 shard.shrink_to(2 * len);
@@ -80,15 +80,15 @@ impl RowLocks {
     }
 
     /// Reassigns the locks of the committed subtransactions of `parent` to `parent`, so that they share its bitmaps.
-    pub(crate) fn merge_into(&self, backend: &Backend, parent: Xid) {
+    pub(crate) fn merge_into_parent(&self, backend: &Backend, parent: Xid) {
         let mut owned = backend.row_locks.lock();
-        while let Some((xid, tiles)) = owned.pop_from(Xid::new(parent.get() + 1)) {
+        while let Some((xid, tiles)) = owned.pop_if_xid_at_least(Xid::new(parent.get() + 1)) {
             for tile in tiles {
-                let mut shard = self.shard(tile);
+                let mut shard = self.lock_shard(tile);
                 let holders = shard.get_mut(&tile).expect("a listed tile is locked");
                 let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
                 let at = at.expect("a tile is listed once for each holder");
-                let (owner, rows) = (Owner { xid: parent, ..holders[at].owner }, holders[at].rows);
+                let (owner, rows) = (RowLockOwner { xid: parent, ..holders[at].owner }, holders[at].rows);
                 if let Some(merged) = holders.iter_mut().find(|holder| holder.owner == owner) {
                     merged.rows.insert_all(&rows);
                     holders.remove(at);
@@ -104,27 +104,28 @@ impl RowLocks {
     pub(crate) fn transfer(&self, from: &Backend, to: &Backend) {
         let (mut owned, mut adopted) = (from.row_locks.lock(), to.row_locks.lock());
         for &tile in owned.0.iter().flat_map(|(_, tiles)| tiles) {
-            let mut shard = self.shard(tile);
+            let mut shard = self.lock_shard(tile);
             let holders = shard.get_mut(&tile).into_iter().flatten();
             holders
                 .filter(|holder| holder.owner.backend == from.id())
                 .for_each(|holder| holder.owner.backend = to.id());
         }
-        let bytes =
-            |tiles: &Vec<Tile>| tiles.len() * size_of::<Holder>() + tiles.capacity() * size_of::<Tile>();
-        memory::adjust(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
-        memory::uncharged(|| adopted.0.append(&mut owned.0));
+        let bytes = |tiles: &Vec<RowTile>| {
+            tiles.len() * size_of::<Holder>() + tiles.capacity() * size_of::<RowTile>()
+        };
+        memory::adjust_charge(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
+        memory::without_charging(|| adopted.0.append(&mut owned.0));
         owned.0.shrink_to(RETAINED_XID_CAPACITY);
     }
 
     /// Adds locks that are known not to conflict with any other.
-    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, tile: Tile, rows: &Bitmap, mode: RowLockMode) {
-        let owner = Owner { xid, backend: backend.id(), mode };
-        self.add(&mut backend.row_locks.lock(), owner, tile, rows);
+    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, tile: RowTile, rows: &Bitmap, mode: RowLockMode) {
+        let owner = RowLockOwner { xid, backend: backend.id(), mode };
+        self.add_locks(&mut backend.row_locks.lock(), owner, tile, rows);
     }
 
-    fn add(&self, owned: &mut OwnedTiles, owner: Owner, tile: Tile, rows: &Bitmap) {
-        let mut shard = self.shard(tile);
+    fn add_locks(&self, owned: &mut OwnedTiles, owner: RowLockOwner, tile: RowTile, rows: &Bitmap) {
+        let mut shard = self.lock_shard(tile);
         let holders = shard.entry(tile).or_default();
         match holders.iter_mut().find(|holder| holder.owner == owner) {
             Some(holder) => holder.rows.insert_all(rows),
@@ -137,7 +138,13 @@ impl RowLocks {
 
     /// Copies another backend's lock from a row version to its successor. Returns false if the lock has been released
     /// or has changed owner since the caller saw it.
-    pub(super) fn copy_lock(&self, inner: &Inner, owner: Owner, from: RowKey, to: RowKey) -> bool {
+    pub(super) fn copy_lock(
+        &self,
+        inner: &TxnManagerState,
+        owner: RowLockOwner,
+        from: RowKey,
+        to: RowKey,
+    ) -> bool {
         let backend = inner.backends.find(owner.backend);
         // While its list is locked, the backend neither merges nor transfers its locks, nor begins to release them.
         let owned = backend.as_ref().map(|backend| backend.row_locks.lock());
@@ -147,16 +154,16 @@ impl RowLocks {
         if self.is_held(inner, from, owner)
             && let Some(mut owned) = owned
         {
-            let (tile, place) = Tile::locate(to);
+            let (tile, place) = RowTile::containing_row(to);
             // Do not charge the updater, which never frees this memory.
-            memory::uncharged(|| self.add(&mut owned, owner, tile, &Bitmap::single(place)));
+            memory::without_charging(|| self.add_locks(&mut owned, owner, tile, &Bitmap::single(place)));
         }
         true
     }
 
     /// Returns the [`RowTile`]s (groups of row positions) in which a backend has row locks, sorted by table and block.
-    pub(crate) fn tiles_locked_by(&self, backend: &Backend) -> Vec<Tile> {
-        let mut tiles: Vec<Tile> =
+    pub(crate) fn tiles_locked_by(&self, backend: &Backend) -> Vec<RowTile> {
+        let mut tiles: Vec<RowTile> =
             backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
         tiles.sort_unstable_by_key(|tile| {
             let RowKey { node, block, slot } = tile.first_row();
@@ -168,9 +175,9 @@ impl RowLocks {
 
     /// Returns the rows within a [`RowTile`] (a fixed group of row positions) that a backend has locked in the given
     /// mode.
-    pub(crate) fn rows_locked_by(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
+    pub(crate) fn rows_locked_by(&self, backend: &Backend, tile: RowTile, mode: RowLockMode) -> Bitmap {
         let mut rows = Bitmap::default();
-        for holder in self.shard(tile).get(&tile).into_iter().flatten() {
+        for holder in self.lock_shard(tile).get(&tile).into_iter().flatten() {
             if holder.owner.backend == backend.id() && holder.owner.mode == mode {
                 rows.insert_all(&holder.rows);
             }

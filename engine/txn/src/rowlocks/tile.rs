@@ -6,12 +6,12 @@ use redoubt_buffer::RelNode;
 
 use super::RowKey;
 
-const BLOCKS: u32 = u64::BITS;
-const SLOTS: u16 = 4;
+const BLOCKS_PER_TILE: u32 = u64::BITS;
+const SLOTS_PER_TILE_BLOCK: u16 = 4;
 
 /// Identifies a group of row positions in a table: 4 slots on each of 64 consecutive blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Tile {
+pub(crate) struct RowTile {
     node: RelNode,
     first_block: u32,
     first_slot: u16,
@@ -27,14 +27,14 @@ pub(crate) struct TilePosition {
 /// A set of rows within a [`RowTile`] (a group of 4 slots on each of 64 blocks). It has one word per slot, with one bit
 /// per block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Bitmap([u64; SLOTS as usize]);
+pub(crate) struct Bitmap([u64; SLOTS_PER_TILE_BLOCK as usize]);
 
-impl Tile {
+impl RowTile {
     /// Returns the group of row positions that contains a row version, and the row's position in that group's bitmap.
     #[inline]
-    pub(crate) fn locate(key: RowKey) -> (Self, TilePosition) {
+    pub(crate) fn containing_row(key: RowKey) -> (Self, TilePosition) {
         // Slots count from 1.
-        let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS, key.block % BLOCKS);
+        let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS_PER_TILE_BLOCK, key.block % BLOCKS_PER_TILE);
         let tile =
             Self { node: key.node, first_block: key.block - bit, first_slot: key.slot.wrapping_sub(word) };
         (tile, TilePosition { word: word.into(), bit: 1 << bit })
@@ -49,7 +49,7 @@ impl Tile {
     /// Calls `visit` for each row version whose bit is set in `rows`, a bitmap over this group of row positions.
     #[inline]
     pub(crate) fn for_each_row(self, rows: &Bitmap, mut visit: impl FnMut(RowKey)) {
-        for word in 0..SLOTS {
+        for word in 0..SLOTS_PER_TILE_BLOCK {
             let mut bits = rows.0[usize::from(word)];
             while bits != 0 {
                 let block = self.first_block + bits.trailing_zeros();
@@ -60,7 +60,7 @@ impl Tile {
     }
 
     /// Returns the row versions whose bits are set in `rows`, a bitmap over this group of row positions.
-    pub(crate) fn rows(self, rows: &Bitmap) -> Vec<RowKey> {
+    pub(crate) fn row_keys(self, rows: &Bitmap) -> Vec<RowKey> {
         let mut keys = Vec::new();
         self.for_each_row(rows, |key| keys.push(key));
         keys
@@ -69,9 +69,9 @@ impl Tile {
 
 impl Bitmap {
     #[inline]
-    pub(crate) fn single(place: TilePosition) -> Self {
+    pub(crate) fn single(position: TilePosition) -> Self {
         let mut rows = Self::default();
-        rows.insert(place);
+        rows.insert(position);
         rows
     }
 
@@ -80,17 +80,17 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(crate) fn contains(&self, place: TilePosition) -> bool {
-        self.0[place.word] & place.bit != 0
+    pub(crate) fn contains(&self, position: TilePosition) -> bool {
+        self.0[position.word] & position.bit != 0
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, place: TilePosition) {
-        self.0[place.word] |= place.bit;
+    pub(crate) fn insert(&mut self, position: TilePosition) {
+        self.0[position.word] |= position.bit;
     }
 
-    pub(crate) fn remove(&mut self, place: TilePosition) {
-        self.0[place.word] &= !place.bit;
+    pub(crate) fn remove(&mut self, position: TilePosition) {
+        self.0[position.word] &= !position.bit;
     }
 
     pub(crate) fn insert_all(&mut self, other: &Self) {
@@ -111,9 +111,9 @@ mod tests {
         for block in [0, 1, 63, 64, 1000, u32::MAX] {
             for slot in [0, 1, 4, 5, 291, u16::MAX] {
                 let key = RowKey { node: RelNode(7), block, slot };
-                let (tile, place) = Tile::locate(key);
-                assert_eq!(tile.rows(&Bitmap::single(place)), [key]);
-                assert_eq!(Tile::locate(tile.first_row()).0, tile);
+                let (tile, place) = RowTile::containing_row(key);
+                assert_eq!(tile.row_keys(&Bitmap::single(place)), [key]);
+                assert_eq!(RowTile::containing_row(tile.first_row()).0, tile);
             }
         }
     }

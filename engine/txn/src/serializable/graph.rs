@@ -22,30 +22,30 @@ const MAX_COMMITTED_READERS: usize = 512;
 /// summary, which conservatively gives each of them the earliest conflict out of any of them.
 const MAX_COMMITTED_WRITERS: usize = 100_000;
 /// The LSN that represents an event that has not happened.
-const NEVER: Lsn = Lsn::MAX;
+const NEVER_LSN: Lsn = Lsn::MAX;
 
 #[derive(Default)]
 pub(crate) struct ConflictGraph {
-    open: BTreeMap<u64, OpenTxn>,
+    open_txns: BTreeMap<u64, OpenTxn>,
     by_xid: FxHashMap<Xid, u64>,
     /// The committed transactions that still hold predicate locks, ordered by commit LSN, or by snapshot LSN if they
     /// wrote nothing.
-    readers: BTreeMap<(Lsn, u64), Arc<SerializableTxn>>,
+    committed_readers: BTreeMap<(Lsn, u64), Arc<SerializableTxn>>,
     /// A summary of the transactions evicted from `committed_readers`: for each table, the highest commit LSN (or
     /// snapshot LSN, for a transaction that wrote nothing) among those that read it.
-    old_readers: FxHashMap<TableId, Lsn>,
+    summarized_readers: FxHashMap<TableId, Lsn>,
     /// Maps the commit LSN of each committed writing transaction to the earliest commit LSN among the transactions that
     /// overwrote data that it had read (its earliest conflict out).
-    writers: BTreeMap<Lsn, Lsn>,
+    committed_writers: BTreeMap<Lsn, Lsn>,
     /// A summary of the transactions evicted from `committed_writers`: their last commit LSN, and the earliest commit
     /// LSN among the transactions that overwrote data that they had read.
-    old_writers: Option<(Lsn, Lsn)>,
-    last_commit: Lsn,
+    summarized_writers: Option<(Lsn, Lsn)>,
+    last_commit_lsn: Lsn,
     last_id: u64,
 }
 
 struct OpenTxn {
-    serial: Arc<SerializableTxn>,
+    txn: Arc<SerializableTxn>,
     xids: Vec<Xid>,
     /// The lowest LSN that the transaction's commit can have. It is set once the transaction has passed its pre-commit
     /// check, and can no longer be forced to abort.
@@ -65,14 +65,14 @@ impl OpenTxn {
     /// Returns the transaction's position in the serial order: its snapshot LSN if it is read-only, and otherwise
     /// [`NEVER_LSN`], since it has not committed yet. Only a commit at or before this LSN can complete a cycle of
     /// conflicts back to the transaction.
-    fn position(&self) -> Lsn {
-        if self.serial.options.read_only { self.serial.snapshot } else { NEVER }
+    fn serial_order_lsn(&self) -> Lsn {
+        if self.txn.options.read_only { self.txn.snapshot_lsn } else { NEVER_LSN }
     }
 
     /// Whether this transaction can be the pivot (the middle transaction of two consecutive read-write conflicts) for a
     /// read-only transaction with this snapshot.
     fn may_be_pivot_for(&self, snapshot: Lsn) -> bool {
-        !self.serial.options.read_only && self.serial.snapshot < snapshot
+        !self.txn.options.read_only && self.txn.snapshot_lsn < snapshot
     }
 }
 
@@ -82,39 +82,45 @@ impl ConflictGraph {
         self.last_id
     }
 
-    pub(super) fn join(&mut self, serial: &Arc<SerializableTxn>) {
+    pub(super) fn add_txn(&mut self, serial: &Arc<SerializableTxn>) {
         if serial.options.read_only {
             // Commits that are not durable yet are concurrent with the snapshot.
-            let unseen = self.writers.range(serial.snapshot.next()..).map(|(commit, out)| (*commit, *out));
-            if unseen.chain(self.old_writers).any(|(commit, out)| (out..commit).contains(&serial.snapshot)) {
+            let unseen = self
+                .committed_writers
+                .range(serial.snapshot_lsn.next()..)
+                .map(|(commit, out)| (*commit, *out));
+            if unseen
+                .chain(self.summarized_writers)
+                .any(|(commit, out)| (out..commit).contains(&serial.snapshot_lsn))
+            {
                 serial.is_unsafe.store(true, Ordering::SeqCst);
-            } else if self.possible_pivot_pids(serial.snapshot).next().is_none() {
+            } else if self.possible_pivot_pids(serial.snapshot_lsn).next().is_none() {
                 return serial.is_released.store(true, Ordering::SeqCst);
             }
         }
         let (xids, conflicts_in, conflicts_out) = Default::default();
         let member = OpenTxn {
-            serial: serial.clone(),
+            txn: serial.clone(),
             xids,
-            min_commit_lsn: NEVER,
+            min_commit_lsn: NEVER_LSN,
             conflicts_in,
             conflicts_out,
             latest_conflict_in: Lsn::ZERO,
-            earliest_conflict_out: NEVER,
+            earliest_conflict_out: NEVER_LSN,
         };
-        self.open.insert(serial.id, member);
+        self.open_txns.insert(serial.id, member);
     }
 
     /// Assumes the worst conflicts for a prepared transaction, whose actual conflicts were lost with the previous
     /// writer.
-    pub(super) fn assume_worst(&mut self, id: u64) {
+    pub(super) fn assume_worst_conflicts(&mut self, id: u64) {
         self.update_txn(id, |member| {
             (member.min_commit_lsn, member.earliest_conflict_out) = (Lsn::ZERO.next(), Lsn::ZERO)
         });
     }
 
     pub(crate) fn add_xid(&mut self, serial: &SerializableTxn, xid: Xid) {
-        if let Some(member) = self.open.get_mut(&serial.id) {
+        if let Some(member) = self.open_txns.get_mut(&serial.id) {
             member.xids.push(xid);
             self.by_xid.insert(xid, serial.id);
         }
@@ -129,26 +135,30 @@ impl ConflictGraph {
         xid: Xid,
         commit: impl FnOnce() -> Option<Lsn>,
     ) -> PgResult<()> {
-        let Some(own) = self.open.get(&reader.id) else { return Ok(()) };
-        let pivot =
-            || Err(serialization_failure(&format!("conflict out to pivot {}, during read", xid.low_bits())));
+        let Some(own) = self.open_txns.get(&reader.id) else { return Ok(()) };
+        let pivot = || {
+            Err(serialization_failure(&format!("conflict out to pivot {}, during read", xid.low_32_bits())))
+        };
         if let Some(&id) = self.by_xid.get(&xid) {
-            let writer = &self.open[&id];
-            if id == reader.id || writer.serial.is_doomed() || own.conflicts_out.contains(&id) {
+            let writer = &self.open_txns[&id];
+            if id == reader.id || writer.txn.is_doomed() || own.conflicts_out.contains(&id) {
                 return Ok(());
             }
-            if precedes(self.earliest_conflict_out(writer), own.position())
-                || precedes(writer.min_commit_lsn, self.latest_conflict_in(own))
+            if commits_at_or_before(self.earliest_conflict_out(writer), own.serial_order_lsn())
+                || commits_at_or_before(writer.min_commit_lsn, self.latest_conflict_in(own))
             {
-                if writer.min_commit_lsn != NEVER {
+                if writer.min_commit_lsn != NEVER_LSN {
                     return pivot();
                 }
-                writer.serial.doom();
+                writer.txn.doom();
             }
             self.add_edge(reader.id, id);
-        } else if let Some((commit, out)) = commit().and_then(|commit| self.committed_writer(commit, reader))
+        } else if let Some((commit, out)) =
+            commit().and_then(|commit| self.find_committed_writer(commit, reader))
         {
-            if precedes(out, own.position()) || precedes(commit, self.latest_conflict_in(own)) {
+            if commits_at_or_before(out, own.serial_order_lsn())
+                || commits_at_or_before(commit, self.latest_conflict_in(own))
+            {
                 return pivot();
             }
             self.update_txn(reader.id, |own| {
@@ -161,12 +171,12 @@ impl ConflictGraph {
     /// Looks up a committed writing transaction by its commit LSN. Returns that LSN, and the earliest commit LSN among
     /// the transactions that overwrote data that it had read. Returns `None` if the transaction was certainly not
     /// serializable.
-    fn committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
+    fn find_committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
-            return Some((reader.snapshot.next(), Lsn::ZERO));
+            return Some((reader.snapshot_lsn.next(), Lsn::ZERO));
         }
-        let old = self.old_writers.filter(|(last, _)| commit <= *last).map(|(_, out)| out);
-        Some((commit, self.writers.get(&commit).copied().or(old)?))
+        let old = self.summarized_writers.filter(|(last, _)| commit <= *last).map(|(_, out)| out);
+        Some((commit, self.committed_writers.get(&commit).copied().or(old)?))
     }
 
     pub(super) fn record_conflicts_in(
@@ -175,19 +185,20 @@ impl ConflictGraph {
         table: TableId,
         write: WriteTarget<'_>,
     ) -> PgResult<()> {
-        let Some(own) = self.open.get(&writer.id) else { return Ok(()) };
-        let has_read = |serial: &SerializableTxn| serial.reads.lock().covers(table, write);
+        let Some(own) = self.open_txns.get(&writer.id) else { return Ok(()) };
+        let has_read = |serial: &SerializableTxn| serial.predicate_locks.lock().covers(table, write);
         let is_new = |serial: &SerializableTxn| {
             serial.id != writer.id && !own.conflicts_in.contains(&serial.id) && !serial.is_doomed()
         };
-        let open = self.open.values().filter(|other| is_new(&other.serial) && has_read(&other.serial));
-        let open: Vec<_> = open.map(|other| (other.serial.id, other.position())).collect();
-        let known = own.latest_conflict_in.max(writer.snapshot);
-        let committed = self.readers.range((known.next(), 0)..).rev().find(|(_, serial)| has_read(serial));
+        let open = self.open_txns.values().filter(|other| is_new(&other.txn) && has_read(&other.txn));
+        let open: Vec<_> = open.map(|other| (other.txn.id, other.serial_order_lsn())).collect();
+        let known = own.latest_conflict_in.max(writer.snapshot_lsn);
         let committed =
-            committed.map(|((position, _), _)| *position).max(self.old_readers.get(&table).copied());
+            self.committed_readers.range((known.next(), 0)..).rev().find(|(_, serial)| has_read(serial));
+        let committed =
+            committed.map(|((position, _), _)| *position).max(self.summarized_readers.get(&table).copied());
         let last = open.iter().map(|(_, position)| *position).chain(committed).max();
-        if last.is_some_and(|last| precedes(self.earliest_conflict_out(own), last)) {
+        if last.is_some_and(|last| commits_at_or_before(self.earliest_conflict_out(own), last)) {
             return Err(serialization_failure("identification as a pivot, during write"));
         }
         open.iter().for_each(|(reader, _)| self.add_edge(*reader, writer.id));
@@ -197,10 +208,16 @@ impl ConflictGraph {
         Ok(())
     }
 
-    pub(super) fn promote_outdated(&self, writer: &SerializableTxn, table: TableId, current: &[RelNode]) {
-        let committed = self.readers.range((writer.snapshot.next(), 0)..).map(|(_, serial)| serial);
-        for serial in self.open.values().map(|member| &member.serial).chain(committed) {
-            serial.reads.lock().promote_outdated(table, current);
+    pub(super) fn promote_locks_on_old_files(
+        &self,
+        writer: &SerializableTxn,
+        table: TableId,
+        current: &[RelNode],
+    ) {
+        let committed =
+            self.committed_readers.range((writer.snapshot_lsn.next(), 0)..).map(|(_, serial)| serial);
+        for serial in self.open_txns.values().map(|member| &member.txn).chain(committed) {
+            serial.predicate_locks.lock().promote_locks_on_old_files(table, current);
         }
     }
 
@@ -208,18 +225,18 @@ impl ConflictGraph {
     /// among three that are linked by two read-write conflicts, the middle one (the pivot) is marked to abort.
     pub(super) fn pre_commit_check(&mut self, serial: &SerializableTxn, vdl: Lsn) -> PgResult<()> {
         serial.check_not_doomed("commit attempt")?;
-        let Some(own) = self.open.get(&serial.id) else { return Ok(()) };
-        let decided = self.last_commit.max(vdl).next();
+        let Some(own) = self.open_txns.get(&serial.id) else { return Ok(()) };
+        let decided = self.last_commit_lsn.max(vdl).next();
         for pivot in own
             .conflicts_in
             .iter()
-            .map(|id| &self.open[id])
+            .map(|id| &self.open_txns[id])
             .filter(|near| decided <= self.latest_conflict_in(near))
         {
-            if pivot.min_commit_lsn != NEVER {
+            if pivot.min_commit_lsn != NEVER_LSN {
                 return Err(serialization_failure("commit attempt with conflict in from prepared pivot"));
             }
-            pivot.serial.doom();
+            pivot.txn.doom();
         }
         self.update_txn(serial.id, |own| own.min_commit_lsn = decided);
         Ok(())
@@ -228,11 +245,11 @@ impl ConflictGraph {
     pub(super) fn commit(&mut self, serial: &Arc<SerializableTxn>, lsn: Lsn) {
         let Some(own) = self.remove(serial.id) else { return };
         let has_written = serial.has_written.load(Ordering::Relaxed) && lsn > Lsn::ZERO;
-        let position = if has_written { lsn } else { serial.snapshot };
+        let position = if has_written { lsn } else { serial.snapshot_lsn };
         own.conflicts_out.iter().for_each(|id| {
             self.update_txn(*id, |writer| writer.latest_conflict_in = writer.latest_conflict_in.max(position))
         });
-        self.readers.insert((position, serial.id), serial.clone());
+        self.committed_readers.insert((position, serial.id), serial.clone());
         if !has_written {
             return;
         }
@@ -241,100 +258,104 @@ impl ConflictGraph {
                 reader.earliest_conflict_out = reader.earliest_conflict_out.min(lsn)
             })
         });
-        let out = Some(self.earliest_conflict_out(&own)).filter(|out| *out < lsn).unwrap_or(NEVER);
-        self.writers.insert(lsn, out);
-        self.last_commit = self.last_commit.max(lsn);
-        for reader in self.open.values().filter(|other| (out..lsn).contains(&other.position())) {
-            reader.serial.is_unsafe.store(true, Ordering::SeqCst);
-            reader.serial.interrupts.wake();
+        let out = Some(self.earliest_conflict_out(&own)).filter(|out| *out < lsn).unwrap_or(NEVER_LSN);
+        self.committed_writers.insert(lsn, out);
+        self.last_commit_lsn = self.last_commit_lsn.max(lsn);
+        for reader in self.open_txns.values().filter(|other| (out..lsn).contains(&other.serial_order_lsn())) {
+            reader.txn.is_unsafe.store(true, Ordering::SeqCst);
+            reader.txn.interrupts.wake();
         }
     }
 
     pub(super) fn release(&mut self, serial: &SerializableTxn) {
         self.remove(serial.id);
         serial.is_released.store(true, Ordering::SeqCst);
-        *serial.reads.lock() = PredicateLockSet::default();
+        *serial.predicate_locks.lock() = PredicateLockSet::default();
     }
 
     /// Removes state that is no longer needed after a transaction has ended. Stops tracking the read-only transactions
     /// whose snapshots are now safe, and removes or summarizes old commits.
     pub(super) fn clean_up(&mut self, vdl: Lsn) {
-        let open = || self.open.values().map(|member| &member.serial);
+        let open = || self.open_txns.values().map(|member| &member.txn);
         let writers = open().filter(|serial| !serial.options.read_only);
-        let oldest_writer = writers.map(|serial| serial.snapshot).fold(vdl, Lsn::min);
+        let oldest_writer = writers.map(|serial| serial.snapshot_lsn).fold(vdl, Lsn::min);
         let may_be_safe = |serial: &&Arc<SerializableTxn>| {
             serial.options.read_only && !serial.is_unsafe.load(Ordering::SeqCst)
         };
-        let safe: Vec<_> =
-            open().filter(may_be_safe).filter(|serial| serial.snapshot <= oldest_writer).cloned().collect();
-        let oldest = open().map(|serial| serial.snapshot).fold(vdl, Lsn::min);
+        let safe: Vec<_> = open()
+            .filter(may_be_safe)
+            .filter(|serial| serial.snapshot_lsn <= oldest_writer)
+            .cloned()
+            .collect();
+        let oldest = open().map(|serial| serial.snapshot_lsn).fold(vdl, Lsn::min);
         for serial in safe {
             self.release(&serial);
             serial.interrupts.wake();
         }
-        while let Some((&(position, _), serial)) = self.readers.first_key_value()
-            && (position <= oldest_writer || self.readers.len() > MAX_COMMITTED_READERS)
+        while let Some((&(position, _), serial)) = self.committed_readers.first_key_value()
+            && (position <= oldest_writer || self.committed_readers.len() > MAX_COMMITTED_READERS)
         {
-            for table in serial.reads.lock().tables().filter(|_| position > oldest_writer) {
-                let last = self.old_readers.entry(table).or_default();
+            for table in serial.predicate_locks.lock().tables().filter(|_| position > oldest_writer) {
+                let last = self.summarized_readers.entry(table).or_default();
                 *last = position.max(*last);
             }
-            self.readers.pop_first();
+            self.committed_readers.pop_first();
         }
-        self.old_readers.retain(|_, last| *last > oldest_writer);
-        while let Some((&commit, &out)) = self.writers.first_key_value()
-            && (commit <= oldest || self.writers.len() > MAX_COMMITTED_WRITERS)
+        self.summarized_readers.retain(|_, last| *last > oldest_writer);
+        while let Some((&commit, &out)) = self.committed_writers.first_key_value()
+            && (commit <= oldest || self.committed_writers.len() > MAX_COMMITTED_WRITERS)
         {
-            let (last, first_out) = self.old_writers.unwrap_or((commit, out));
-            self.old_writers = Some((last.max(commit), first_out.min(out)));
-            self.writers.pop_first();
+            let (last, first_out) = self.summarized_writers.unwrap_or((commit, out));
+            self.summarized_writers = Some((last.max(commit), first_out.min(out)));
+            self.committed_writers.pop_first();
         }
-        self.old_writers.take_if(|(last, _)| *last <= oldest);
+        self.summarized_writers.take_if(|(last, _)| *last <= oldest);
     }
 
     pub(super) fn safe_snapshot_blockers(&self, pid: i32) -> Vec<i32> {
-        let open = self.open.values().map(|member| &member.serial);
+        let open = self.open_txns.values().map(|member| &member.txn);
         let waiting = open.filter(|serial| {
             serial.pid() == pid && serial.options.waits_for_safe_snapshot() && !serial.is_safety_known()
         });
-        waiting.flat_map(|serial| self.possible_pivot_pids(serial.snapshot)).collect()
+        waiting.flat_map(|serial| self.possible_pivot_pids(serial.snapshot_lsn)).collect()
     }
 
-    pub(super) fn list(&self) -> Vec<PredicateLock> {
+    pub(super) fn list_predicate_locks(&self) -> Vec<PredicateLock> {
         let old = |&relation| PredicateLock {
             relation,
             extent: PredicateLockExtent::Relation,
             pid: 0,
             virtual_xid: (0, 0),
         };
-        let mut list: Vec<_> = self.old_readers.keys().map(old).collect();
-        for serial in self.open.values().map(|member| &member.serial).chain(self.readers.values()) {
+        let mut list: Vec<_> = self.summarized_readers.keys().map(old).collect();
+        for serial in self.open_txns.values().map(|member| &member.txn).chain(self.committed_readers.values())
+        {
             let (pid, virtual_xid) = (serial.pid(), serial.virtual_xid);
-            let locks = serial.reads.lock().list().into_iter();
+            let locks = serial.predicate_locks.lock().list().into_iter();
             list.extend(locks.map(|(relation, extent)| PredicateLock { relation, extent, pid, virtual_xid }));
         }
         list
     }
 
     fn possible_pivot_pids(&self, snapshot: Lsn) -> impl Iterator<Item = i32> {
-        self.open
+        self.open_txns
             .values()
             .filter(move |other| other.may_be_pivot_for(snapshot))
-            .map(|other| other.serial.pid())
+            .map(|other| other.txn.pid())
     }
 
     fn earliest_conflict_out(&self, member: &OpenTxn) -> Lsn {
         member
             .conflicts_out
             .iter()
-            .map(|id| self.open[id].min_commit_lsn)
+            .map(|id| self.open_txns[id].min_commit_lsn)
             .fold(member.earliest_conflict_out, Lsn::min)
     }
 
     fn latest_conflict_in(&self, member: &OpenTxn) -> Lsn {
         let living =
-            member.conflicts_in.iter().map(|id| &self.open[id]).filter(|other| !other.serial.is_doomed());
-        living.map(OpenTxn::position).fold(member.latest_conflict_in, Lsn::max)
+            member.conflicts_in.iter().map(|id| &self.open_txns[id]).filter(|other| !other.txn.is_doomed());
+        living.map(OpenTxn::serial_order_lsn).fold(member.latest_conflict_in, Lsn::max)
     }
 
     fn add_edge(&mut self, reader: u64, writer: u64) {
@@ -343,7 +364,7 @@ impl ConflictGraph {
     }
 
     fn remove(&mut self, id: u64) -> Option<OpenTxn> {
-        let member = self.open.remove(&id)?;
+        let member = self.open_txns.remove(&id)?;
         for xid in &member.xids {
             self.by_xid.remove(xid);
         }
@@ -359,12 +380,12 @@ impl ConflictGraph {
     }
 
     fn update_txn<T>(&mut self, id: u64, change: impl FnOnce(&mut OpenTxn) -> T) {
-        change(self.open.get_mut(&id).expect("edges join open transactions"));
+        change(self.open_txns.get_mut(&id).expect("edges join open transactions"));
     }
 }
 
 /// Whether `commit` has happened at or before `position`, another transaction's LSN in the serial order. Only such a
 /// commit can complete a cycle of conflicts back to that transaction.
-fn precedes(commit: Lsn, position: Lsn) -> bool {
-    commit != NEVER && commit <= position
+fn commits_at_or_before(commit: Lsn, position: Lsn) -> bool {
+    commit != NEVER_LSN && commit <= position
 }

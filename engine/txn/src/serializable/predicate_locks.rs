@@ -12,7 +12,7 @@ use crate::rowlocks::RowKey;
 /// locks the whole index instead.
 const MAX_SEARCH_BYTES: usize = 4096;
 /// The slot number that represents a whole page. Row slots start at 1.
-const WHOLE_PAGE: u16 = 0;
+const WHOLE_PAGE_SLOT: u16 = 0;
 
 /// Identifies a table, independently of its current storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
@@ -65,9 +65,9 @@ pub enum WriteTarget<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockPromotionLimits {
     /// The limit on row locks for one page.
-    pub per_page: usize,
+    pub max_per_page: usize,
     /// The limit on row and page locks for one table, or on searches of one index.
-    pub per_relation: usize,
+    pub max_per_relation: usize,
 }
 
 /// How much of a table or index a predicate lock covers.
@@ -92,11 +92,11 @@ pub(super) struct PredicateLockSet {
 /// The predicate locks on one relation file: rows and pages for a heap, keys for an index.
 #[derive(Default)]
 struct RelationLocks {
-    index: u32,
+    index_oid: u32,
     tids: BTreeSet<(u32, u16)>,
     /// Non-overlapping key ranges, mapping each lower bound to its upper bound.
     ranges: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    tests: Vec<KeyTest>,
+    key_tests: Vec<KeyTest>,
 }
 
 impl PredicateLockSet {
@@ -108,12 +108,12 @@ impl PredicateLockSet {
             ReadTarget::Index(oid, node, keys) => {
                 return parts.entry(node).or_default().add_keys(oid, keys, limits);
             }
-            ReadTarget::Page(node, block) => RowKey { node, block, slot: WHOLE_PAGE },
+            ReadTarget::Page(node, block) => RowKey { node, block, slot: WHOLE_PAGE_SLOT },
             ReadTarget::Row(row) => row,
         };
         let part = parts.entry(place.node).or_default();
         part.add_row(place, limits);
-        if part.tids.len() > limits.per_relation {
+        if part.tids.len() > limits.max_per_relation {
             *entry = None;
         }
     }
@@ -125,12 +125,12 @@ impl PredicateLockSet {
             WriteTarget::Table => true,
             WriteTarget::NewRow => false,
             WriteTarget::Row(row) => parts.get(&row.node).is_some_and(|part| part.covers_row(row)),
-            WriteTarget::Key(node, key) => parts.get(&node).is_some_and(|part| part.has_key(key)),
+            WriteTarget::Key(node, key) => parts.get(&node).is_some_and(|part| part.covers_key(key)),
         }
     }
 
     /// Promotes to a lock on the whole table if any lock is on a relation file that is not in `current`.
-    pub(super) fn promote_outdated(&mut self, table: TableId, current: &[RelNode]) {
+    pub(super) fn promote_locks_on_old_files(&mut self, table: TableId, current: &[RelNode]) {
         if let Some(entry) = self.tables.get_mut(&table) {
             entry.take_if(|parts| parts.keys().any(|node| !current.contains(node)));
         }
@@ -147,16 +147,16 @@ impl PredicateLockSet {
             list.extend(parts.is_none().then_some((table, PredicateLockExtent::Relation)));
             for part in parts.iter().flat_map(FxHashMap::values) {
                 list.extend(part.tids.iter().map(|&(block, slot)| match slot {
-                    WHOLE_PAGE => (table, PredicateLockExtent::Page(block)),
+                    WHOLE_PAGE_SLOT => (table, PredicateLockExtent::Page(block)),
                     _ => (table, PredicateLockExtent::Tuple(block, slot)),
                 }));
-                let index = TableId { relation: part.index, ..table };
-                let extent = if part.has_all_keys() {
+                let index = TableId { relation: part.index_oid, ..table };
+                let extent = if part.covers_all_keys() {
                     PredicateLockExtent::Relation
                 } else {
                     PredicateLockExtent::Range
                 };
-                list.extend(std::iter::repeat_n((index, extent), part.ranges.len() + part.tests.len()));
+                list.extend(std::iter::repeat_n((index, extent), part.ranges.len() + part.key_tests.len()));
             }
         }
         list
@@ -165,56 +165,58 @@ impl PredicateLockSet {
 
 impl RelationLocks {
     fn covers_row(&self, row: RowKey) -> bool {
-        [WHOLE_PAGE, row.slot].iter().any(|&slot| self.tids.contains(&(row.block, slot)))
+        [WHOLE_PAGE_SLOT, row.slot].iter().any(|&slot| self.tids.contains(&(row.block, slot)))
     }
 
     fn add_row(&mut self, row: RowKey, limits: LockPromotionLimits) {
         if self.covers_row(row) {
             return;
         }
-        let page = (row.block, WHOLE_PAGE)..=(row.block, u16::MAX);
-        let is_page = row.slot == WHOLE_PAGE || self.tids.range(page.clone()).count() >= limits.per_page;
+        let page = (row.block, WHOLE_PAGE_SLOT)..=(row.block, u16::MAX);
+        let is_page =
+            row.slot == WHOLE_PAGE_SLOT || self.tids.range(page.clone()).count() >= limits.max_per_page;
         while is_page && let Some(&finer) = self.tids.range(page.clone()).next() {
             self.tids.remove(&finer);
         }
-        self.tids.insert((row.block, if is_page { WHOLE_PAGE } else { row.slot }));
+        self.tids.insert((row.block, if is_page { WHOLE_PAGE_SLOT } else { row.slot }));
     }
 
-    fn has_all_keys(&self) -> bool {
+    fn covers_all_keys(&self) -> bool {
         self.ranges.first_key_value().is_some_and(|(low, high)| low.is_empty() && high.is_none())
     }
 
-    fn has_key(&self, key: &[u8]) -> bool {
-        self.last_range(Some(key)).is_some_and(|(_, high)| high.is_none_or(|high| key < high))
-            || self.tests.iter().any(|test| test(key))
+    fn covers_key(&self, key: &[u8]) -> bool {
+        self.range_starting_at_or_before(Some(key))
+            .is_some_and(|(_, high)| high.is_none_or(|high| key < high))
+            || self.key_tests.iter().any(|test| test(key))
     }
 
     /// Returns the last locked range that starts at or before `key`, or the last range of all if `key` is `None`.
-    fn last_range(&self, key: Option<&[u8]>) -> Option<(&[u8], Option<&[u8]>)> {
+    fn range_starting_at_or_before(&self, key: Option<&[u8]>) -> Option<(&[u8], Option<&[u8]>)> {
         let (low, high) =
             self.ranges.range::<[u8], _>((Unbounded, key.map_or(Unbounded, Included))).next_back()?;
         Some((low, high.as_deref()))
     }
 
     fn add_keys(&mut self, index: u32, keys: IndexKeySet<'_>, limits: LockPromotionLimits) {
-        self.index = index;
+        self.index_oid = index;
         match keys {
-            _ if self.has_all_keys() => return,
+            _ if self.covers_all_keys() => return,
             IndexKeySet::Range(low, high) if low.len() + high.map_or(0, <[u8]>::len) <= MAX_SEARCH_BYTES => {
                 self.add_range(low.to_vec(), high.map(<[u8]>::to_vec));
             }
-            IndexKeySet::Matching(test, ..=MAX_SEARCH_BYTES) => self.tests.push(test),
+            IndexKeySet::Matching(test, ..=MAX_SEARCH_BYTES) => self.key_tests.push(test),
             _ => self.add_range(Vec::new(), None),
         }
-        if self.has_all_keys() || self.ranges.len() + self.tests.len() > limits.per_relation {
-            self.tests.clear();
+        if self.covers_all_keys() || self.ranges.len() + self.key_tests.len() > limits.max_per_relation {
+            self.key_tests.clear();
             self.add_range(Vec::new(), None);
         }
     }
 
     /// Adds a locked key range, merging it with the ranges that it overlaps or touches.
     fn add_range(&mut self, mut low: Vec<u8>, mut high: Option<Vec<u8>>) {
-        while let Some((start, end)) = self.last_range(high.as_deref())
+        while let Some((start, end)) = self.range_starting_at_or_before(high.as_deref())
             && end.is_none_or(|end| end >= &low[..])
         {
             let start = start.to_vec();

@@ -12,11 +12,11 @@ use redoubt_buffer::{
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
 
-use super::summary::Summary;
+use super::summary::StatusSummary;
 use super::{block_for_xid, status_access_error, status_bits};
 use crate::manager::TxnManager;
 
-const KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
+const RELATION_KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
 /// The number of completed status pages that are not truncated, so that salvaging a damaged volume can still find the
 /// time of its last commit.
 const RETAINED_BLOCKS: BlockNo = 2;
@@ -35,8 +35,8 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn truncate_status(&self) -> PgResult<bool> {
-        let (space, status) = (&*self.inner.space, &self.inner.status);
+    pub fn truncate_status_pages(&self) -> PgResult<bool> {
+        let (space, status) = (&*self.inner.space, &self.inner.status_log);
         let _turn = status.history.truncation_lock.lock();
         self.inner.advance_watermark_fully();
         let watermark = block_for_xid(self.settled_watermark())
@@ -46,14 +46,15 @@ impl TxnManager {
         if end <= status.relation.first_block() {
             return Ok(false);
         }
-        let history = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        let history =
+            space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
         // A crash may have left summaries of pages that are not truncated yet.
-        let blocks = next_block(space, &history)?..end;
+        let blocks = first_unsummarized_block(space, &history)?..end;
         space.read_ahead(&status.relation, blocks.clone(), Access::Once);
         for block in blocks {
-            let pin = space.pin_for(&status.relation, block, Access::Once)?;
-            let summary = status_bits(&pin.read(), block).map(Summary::from_bits);
-            append(space, &history, block, &summary.ok_or_else(|| status_access_error(block))?)?;
+            let pin = space.pin_with_hint(&status.relation, block, Access::Once)?;
+            let summary = status_bits(&pin.read(), block).map(StatusSummary::from_bits);
+            append_summary(space, &history, block, &summary.ok_or_else(|| status_access_error(block))?)?;
         }
         space.truncate_front(&status.relation, end)?;
         Ok(end < watermark)
@@ -62,14 +63,14 @@ impl TxnManager {
 
 impl StatusHistory {
     /// Returns the summary of a status block, if its page is in memory. Never blocks.
-    pub(super) fn cached(&self, space: &Space, block: BlockNo) -> Option<Summary> {
+    pub(super) fn cached_summary(&self, space: &Space, block: BlockNo) -> Option<StatusSummary> {
         let id = *self.pages.read().range(..=block).next_back()?.1;
         read_summary(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
     }
 
     /// Finds and loads the page with the summary of `block`, by binary search. May block.
-    pub(super) fn load(&self, space: &Space, block: BlockNo) -> PgResult<()> {
-        let Some(history) = space.relation(KEY)? else {
+    pub(super) fn load_summary_page(&self, space: &Space, block: BlockNo) -> PgResult<()> {
+        let Some(history) = space.relation(RELATION_KEY)? else {
             // A read replica's relation directory briefly lags behind its pages, and the caller will retry.
             return if space.pool().is_replaying() { Ok(()) } else { Err(status_access_error(block)) };
         };
@@ -79,7 +80,7 @@ impl StatusHistory {
             let middle = low.midpoint(high);
             let pin = space.pin(&history, middle)?;
             let page = pin.read();
-            let first = first_block(&page).ok_or_else(|| status_access_error(block))?;
+            let first = first_summarized_block(&page).ok_or_else(|| status_access_error(block))?;
             if read_summary(&page, block).is_some() {
                 self.pages.write().insert(first, pin.id());
                 return Ok(());
@@ -90,26 +91,31 @@ impl StatusHistory {
     }
 }
 
-fn first_block(page: &Page) -> Option<BlockNo> {
+fn first_summarized_block(page: &Page) -> Option<BlockNo> {
     page.special().try_into().ok().map(BlockNo::from_le_bytes)
 }
 
-fn read_summary(page: &Page, block: BlockNo) -> Option<Summary> {
-    let slot = block.checked_sub(first_block(page)?)?.try_into().ok()?;
-    Some(Summary(page.item(slot)?.into()))
+fn read_summary(page: &Page, block: BlockNo) -> Option<StatusSummary> {
+    let slot = block.checked_sub(first_summarized_block(page)?)?.try_into().ok()?;
+    Some(StatusSummary(page.item(slot)?.into()))
 }
 
 /// Returns the first transaction status block that has no summary yet.
-fn next_block(space: &Space, history: &Relation) -> PgResult<BlockNo> {
+fn first_unsummarized_block(space: &Space, history: &Relation) -> PgResult<BlockNo> {
     let Some(last) = history.nblocks().checked_sub(1) else { return Ok(0) };
     let pin = space.pin(history, last)?;
     let page = pin.read();
-    first_block(&page)
+    first_summarized_block(&page)
         .and_then(|first| first.checked_add(page.slot_count().into()))
         .ok_or_else(|| status_access_error(0))
 }
 
-fn append(space: &Space, history: &Relation, block: BlockNo, Summary(bytes): &Summary) -> PgResult<()> {
+fn append_summary(
+    space: &Space,
+    history: &Relation,
+    block: BlockNo,
+    StatusSummary(bytes): &StatusSummary,
+) -> PgResult<()> {
     let last = history.nblocks().checked_sub(1).map(|last| space.pin(history, last)).transpose()?;
     let pin = match last.filter(|pin| pin.read().fits(bytes.len())) {
         Some(pin) => pin,
@@ -118,7 +124,7 @@ fn append(space: &Space, history: &Relation, block: BlockNo, Summary(bytes): &Su
     let mut mtr = space.pool().begin_mtr(1, bytes.len() + 16)?;
     let page = mtr.latch(&pin);
     let slot = mtr.page(page).slot_count();
-    mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
+    mtr.change(page, &Op::InsertItem { slot, bytes, shifts_slots: false });
     mtr.commit();
     Ok(())
 }

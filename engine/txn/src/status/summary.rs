@@ -6,25 +6,25 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::RwLock;
 use redoubt_buffer::BlockNo;
 
-use super::{BITS_BYTES, COMMITTED, XIDS_PER_PAGE, is_committed};
+use super::{STATUS_BITS_BYTES, STATUS_COMMITTED, XIDS_PER_PAGE, is_committed};
 
-const BITMAP_BYTES: usize = BITS_BYTES / 2;
+const BITMAP_BYTES: usize = STATUS_BITS_BYTES / 2;
 /// The number of status page summaries that the cache holds, which covers half a billion transactions. The cache takes
 /// 512 KiB if all of them have committed, and 64 MiB at worst.
 const CACHE_ENTRIES: usize = 16384;
 /// The number of accesses to a status page after which a summary of it is built. Building one costs as much as many
 /// accesses, so it is not done every time.
-const VISITS_PER_SUMMARY: u8 = 32;
+const ACCESSES_PER_SUMMARY_BUILD: u8 = 32;
 
 /// A run-length encoding of a status page: the ascending indexes (`u16`) at which the status switches between committed
 /// and not, starting with committed. If that would not be shorter, it is one bit per transaction instead.
-pub(super) struct Summary(pub(super) Box<[u8]>);
+pub(super) struct StatusSummary(pub(super) Box<[u8]>);
 
-impl Summary {
+impl StatusSummary {
     pub(super) fn from_bits(bits: &[u8]) -> Self {
         let (mut changes, mut has_committed) = (Vec::new(), true);
         for (first, word) in (0..XIDS_PER_PAGE as u16).step_by(32).zip(bits.as_chunks::<8>().0) {
-            if *word == [u8::from(has_committed) * COMMITTED * 0b0101_0101; 8] {
+            if *word == [u8::from(has_committed) * STATUS_COMMITTED * 0b0101_0101; 8] {
                 continue;
             }
             for index in first..first + 32 {
@@ -56,12 +56,12 @@ pub(super) struct SummaryCache(OnceLock<Box<[Slot]>>);
 #[derive(Default)]
 struct Slot {
     entry: RwLock<Option<Entry>>,
-    visits: AtomicU8,
+    access_count: AtomicU8,
 }
 
 struct Entry {
     block: BlockNo,
-    summary: Summary,
+    summary: StatusSummary,
     /// Whether the summary is final, because its status page has been truncated. Until then, more of the page's
     /// transactions may commit.
     is_final: bool,
@@ -76,10 +76,13 @@ impl SummaryCache {
 
     /// Counts an access to a status page that a summary would have avoided, and returns whether to build one now.
     pub(super) fn should_build_summary(&self, block: BlockNo) -> bool {
-        self.slot(block).visits.fetch_add(1, Ordering::Relaxed).is_multiple_of(VISITS_PER_SUMMARY)
+        self.slot(block)
+            .access_count
+            .fetch_add(1, Ordering::Relaxed)
+            .is_multiple_of(ACCESSES_PER_SUMMARY_BUILD)
     }
 
-    pub(super) fn put(&self, block: BlockNo, summary: Summary, is_final: bool) {
+    pub(super) fn put(&self, block: BlockNo, summary: StatusSummary, is_final: bool) {
         *self.slot(block).entry.write() = Some(Entry { block, summary, is_final });
     }
 
@@ -97,11 +100,11 @@ mod tests {
     fn a_summary_matches_its_status_page() {
         for (fails_one_in, bytes) in [(1, 2), (2, 4000), (31, 4000), (32, 3998), (1000, 126), (40_000, 0)] {
             let commits = |index: u16| !(index + 1).is_multiple_of(fails_one_in);
-            let mut bits = [0; BITS_BYTES];
+            let mut bits = [0; STATUS_BITS_BYTES];
             for index in (0..XIDS_PER_PAGE as u16).filter(|index| commits(*index)) {
-                bits[usize::from(index / 4)] |= COMMITTED << (index % 4 * 2);
+                bits[usize::from(index / 4)] |= STATUS_COMMITTED << (index % 4 * 2);
             }
-            let summary = Summary::from_bits(&bits);
+            let summary = StatusSummary::from_bits(&bits);
             assert_eq!(summary.0.len(), bytes);
             assert!((0..XIDS_PER_PAGE as u16).all(|index| summary.has_committed(index) == commits(index)));
         }

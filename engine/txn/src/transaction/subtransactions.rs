@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 
 use redoubt_error::{PgError, PgResult, code};
 
-use super::{Level, State, SubId, Txn};
-use crate::manager::too_many_subtransactions;
+use super::{NestingLevel, SubId, Txn, TxnState};
+use crate::manager::too_many_subtransactions_error;
 use crate::status::fits_one_commit;
 use crate::xid::Xid;
 
@@ -19,43 +19,43 @@ impl Txn {
         let mut state = self.state.lock();
         let numbered = state.levels.iter().rposition(|level| level.xid.is_some()).map_or(0, |at| at + 1);
         for at in numbered..state.levels.len() {
-            state.levels[at].xid = Some(self.next_own_xid(&mut state)?);
+            state.levels[at].xid = Some(self.reuse_or_assign_xid(&mut state)?);
         }
         if for_writing {
             let levels = state.levels.iter_mut().rev();
             levels.take_while(|level| !level.may_write).for_each(|level| level.may_write = true);
         }
         let innermost = state.levels.last().expect("an ended transaction has no number to give");
-        self.make_current(innermost);
+        self.set_current_level(innermost);
         Ok(innermost.xid.expect("every level has a number now"))
     }
 
     /// Returns a transaction ID for a subtransaction: the lowest ID that an earlier subtransaction used only for row
     /// locks, or else a newly assigned one.
-    fn next_own_xid(&self, state: &mut State) -> PgResult<Xid> {
-        if state.spare_xids > 0 {
-            state.spare_xids -= 1;
-            return Ok(state.xids[state.xids.len() - 1 - state.spare_xids]);
+    fn reuse_or_assign_xid(&self, state: &mut TxnState) -> PgResult<Xid> {
+        if state.reusable_xid_count > 0 {
+            state.reusable_xid_count -= 1;
+            return Ok(state.xids[state.xids.len() - 1 - state.reusable_xid_count]);
         }
         let (inner, top) = (&self.txns.inner, self.backend.top_xid());
         if top.is_some_and(|top| {
             !fits_one_commit(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())
         }) {
-            return Err(too_many_subtransactions());
+            return Err(too_many_subtransactions_error());
         }
         let xid = inner.assign_xid(self.backend.id())?;
         if top.is_none() {
             self.backend.top_xid.store(xid.get(), Ordering::Release);
-            inner.changes.begin(&self.backend);
+            inner.change_log.begin(&self.backend);
         }
-        if let Some(serial) = state.serial() {
-            inner.conflicts.lock().add_xid(&serial, xid);
+        if let Some(serial) = state.serializable_txn() {
+            inner.conflict_graph.lock().add_xid(&serial, xid);
         }
         state.xids.push(xid);
         Ok(xid)
     }
 
-    fn make_current(&self, level: &Level) {
+    fn set_current_level(&self, level: &NestingLevel) {
         let xid = level.xid.filter(|_| level.may_write);
         self.current_xid.store(xid.map_or(0, Xid::get), Ordering::Relaxed);
     }
@@ -67,21 +67,21 @@ impl Txn {
     pub fn begin_sub(&self) -> PgResult<SubId> {
         let mut state = self.state.lock();
         let parent = state.levels.last().expect("the transaction has not ended").xid;
-        let sub = SubId(state.next_sub);
-        state.next_sub = state.next_sub.checked_add(1).ok_or_else(|| {
+        let sub_id = SubId(state.next_sub_id);
+        state.next_sub_id = state.next_sub_id.checked_add(1).ok_or_else(|| {
             let message = "cannot have more than 2^32-1 subtransactions in a transaction";
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
         })?;
-        state.levels.push(Level { sub, xid: None, may_write: false });
+        state.levels.push(NestingLevel { sub_id, xid: None, may_write: false });
         self.depth.fetch_add(1, Ordering::Relaxed);
         self.current_xid.store(0, Ordering::Relaxed);
         drop(state);
         // The row locks of earlier subtransactions must pass to the parent before a spare ID is reused. Doing so here,
         // rather than when they commit, moves each lock only once when many nested savepoints are released together.
         if let Some(parent) = parent {
-            self.txns.inner.row_locks.merge_into(&self.backend, parent);
+            self.txns.inner.row_locks.merge_into_parent(&self.backend, parent);
         }
-        Ok(sub)
+        Ok(sub_id)
     }
 
     /// Commits the innermost subtransaction, passing its changes and locks to its parent.
@@ -92,9 +92,9 @@ impl Txn {
         let mut state = self.state.lock();
         let ended = self.pop_level(&mut state);
         // A spare ID remains running, so the waiters for its row locks keep waiting.
-        state.spare_xids += usize::from(ended.xid.is_some() && !ended.may_write);
+        state.reusable_xid_count += usize::from(ended.xid.is_some() && !ended.may_write);
         drop(state);
-        self.txns.inner.locks.reassign_to_parent(&self.backend, self.nesting());
+        self.txns.inner.locks.reassign_to_parent(&self.backend, self.nesting_depth());
     }
 
     /// Rolls back the innermost subtransaction, aborting its changes and releasing its locks.
@@ -108,23 +108,23 @@ impl Txn {
             // The spare IDs are aborted too, since a transaction may be waiting for one because of a lock that is
             // released here.
             let kept = state.xids.partition_point(|&xid| xid < first);
-            (failed, state.spare_xids) = (state.xids.split_off(kept), 0);
+            (failed, state.reusable_xid_count) = (state.xids.split_off(kept), 0);
         }
         drop(state);
         let inner = &self.txns.inner;
-        failed.iter().for_each(|&xid| inner.table.set_aborted(xid));
+        failed.iter().for_each(|&xid| inner.commit_table.set_aborted(xid));
         if let Some(&first) = failed.first() {
-            inner.row_locks.release_from(&self.backend, first, inner);
+            inner.row_locks.release_from_xid(&self.backend, first, inner);
         }
-        inner.locks.release_above(&self.backend, self.nesting());
+        inner.locks.release_aborted_deeper_than(&self.backend, self.nesting_depth());
         inner.locks.wake_transaction_waiters(&failed);
     }
 
-    fn pop_level(&self, state: &mut State) -> Level {
+    fn pop_level(&self, state: &mut TxnState) -> NestingLevel {
         assert!(state.levels.len() > 1, "there is no subtransaction to end");
         let ended = state.levels.pop().expect("the length was checked");
         self.depth.fetch_sub(1, Ordering::Relaxed);
-        self.make_current(state.levels.last().expect("the length was checked"));
+        self.set_current_level(state.levels.last().expect("the length was checked"));
         ended
     }
 }

@@ -23,7 +23,7 @@ fn begin(txns: &TxnManager, pid: i32) -> Txn {
     txns.begin(&backend, Isolation::ReadCommitted)
 }
 
-fn table(relation: u32) -> LockTag {
+fn table_tag(relation: u32) -> LockTag {
     LockTag::Relation { database: 1, relation }
 }
 
@@ -48,14 +48,18 @@ fn conflicting_modes_exclude_each_other() {
         for wanted in LockMode::ALL {
             let txns = open(&MemVolume::new());
             let (a, b) = (begin(&txns, 1), begin(&txns, 2));
-            assert_eq!(lock(&a, table(5), held).unwrap(), LockOutcome::Acquired);
-            assert_eq!(lock(&a, table(5), held).unwrap(), LockOutcome::AlreadyHeld);
-            assert_eq!(try_lock(&b, table(5), wanted), !held.conflicts_with(wanted), "{held:?} {wanted:?}");
-            assert!(try_lock(&a, table(6), LockMode::AccessExclusive));
+            assert_eq!(lock(&a, table_tag(5), held).unwrap(), LockOutcome::Acquired);
+            assert_eq!(lock(&a, table_tag(5), held).unwrap(), LockOutcome::AlreadyHeld);
+            assert_eq!(
+                try_lock(&b, table_tag(5), wanted),
+                !held.conflicts_with(wanted),
+                "{held:?} {wanted:?}"
+            );
+            assert!(try_lock(&a, table_tag(6), LockMode::AccessExclusive));
             a.abort();
-            assert!(try_lock(&b, table(5), wanted));
+            assert!(try_lock(&b, table_tag(5), wanted));
             b.abort();
-            assert!(txns.locks().list().is_empty());
+            assert!(txns.locks().list_locks().is_empty());
         }
     }
 }
@@ -64,21 +68,21 @@ fn conflicting_modes_exclude_each_other() {
 fn locks_end_with_their_subtransaction() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 1), begin(&txns, 2));
-    lock(&a, table(1), LockMode::Share).unwrap();
+    lock(&a, table_tag(1), LockMode::Share).unwrap();
     a.begin_sub().unwrap();
-    lock(&a, table(2), LockMode::AccessExclusive).unwrap();
+    lock(&a, table_tag(2), LockMode::AccessExclusive).unwrap();
     a.begin_sub().unwrap();
-    lock(&a, table(1), LockMode::AccessExclusive).unwrap();
-    lock(&a, table(3), LockMode::RowExclusive).unwrap();
+    lock(&a, table_tag(1), LockMode::AccessExclusive).unwrap();
+    lock(&a, table_tag(3), LockMode::RowExclusive).unwrap();
     a.commit_sub();
-    assert!(!try_lock(&b, table(3), LockMode::Share), "its parent has it");
+    assert!(!try_lock(&b, table_tag(3), LockMode::Share), "its parent has it");
     a.abort_sub();
-    assert!(try_lock(&b, table(3), LockMode::Share));
-    assert!(try_lock(&b, table(2), LockMode::Share));
-    assert!(try_lock(&b, table(1), LockMode::Share));
-    assert!(!try_lock(&b, table(1), LockMode::RowExclusive), "the outer lock stays");
+    assert!(try_lock(&b, table_tag(3), LockMode::Share));
+    assert!(try_lock(&b, table_tag(2), LockMode::Share));
+    assert!(try_lock(&b, table_tag(1), LockMode::Share));
+    assert!(!try_lock(&b, table_tag(1), LockMode::RowExclusive), "the outer lock stays");
     a.abort();
-    assert!(try_lock(&b, table(1), LockMode::RowExclusive));
+    assert!(try_lock(&b, table_tag(1), LockMode::RowExclusive));
 }
 
 #[test]
@@ -91,11 +95,11 @@ fn session_locks_outlive_transactions_and_are_counted() {
         txns.locks().acquire(a.backend(), tag, mode, LockScope::Session, LockWait::Block).unwrap();
     }
     lock(&a, tag, mode).unwrap();
-    assert!(txns.locks().release_one(a.backend(), tag, mode));
+    assert!(txns.locks().release_session_lock(a.backend(), tag, mode));
     a.commit().unwrap();
     assert!(!try_lock(&b, tag, mode));
-    assert!(txns.locks().release_one(a.backend(), tag, mode));
-    assert!(!txns.locks().release_one(a.backend(), tag, mode));
+    assert!(txns.locks().release_session_lock(a.backend(), tag, mode));
+    assert!(!txns.locks().release_session_lock(a.backend(), tag, mode));
     assert!(try_lock(&b, tag, mode));
 }
 
@@ -103,12 +107,12 @@ fn session_locks_outlive_transactions_and_are_counted() {
 fn waiters_are_served_in_order() {
     let txns = open(&MemVolume::new());
     let holder = begin(&txns, 1);
-    lock(&holder, table(1), LockMode::RowExclusive).unwrap();
+    lock(&holder, table_tag(1), LockMode::RowExclusive).unwrap();
     let order = AtomicU64::new(0);
     let (strong, weak) = (begin(&txns, 2), begin(&txns, 3));
     thread::scope(|scope| {
         let first = scope.spawn(|| {
-            lock(&strong, table(1), LockMode::AccessExclusive).unwrap();
+            lock(&strong, table_tag(1), LockMode::AccessExclusive).unwrap();
             let place = order.fetch_add(1, Ordering::SeqCst);
             strong.abort();
             place
@@ -116,13 +120,13 @@ fn waiters_are_served_in_order() {
         wait_until_blocked(&txns, strong.backend());
         // This mode is compatible with the holder's, but not with the first waiter's.
         let second = scope.spawn(|| {
-            lock(&weak, table(1), LockMode::AccessShare).unwrap();
+            lock(&weak, table_tag(1), LockMode::AccessShare).unwrap();
             order.fetch_add(1, Ordering::SeqCst)
         });
         wait_until_blocked(&txns, weak.backend());
-        assert_eq!(txns.locks().list().iter().filter(|lock| !lock.granted).count(), 2);
+        assert_eq!(txns.locks().list_locks().iter().filter(|lock| !lock.granted).count(), 2);
         // A backend that already holds the lock goes ahead of those that wait for it.
-        assert!(try_lock(&holder, table(1), LockMode::AccessShare));
+        assert!(try_lock(&holder, table_tag(1), LockMode::AccessShare));
         holder.commit().unwrap();
         assert_eq!((first.join().unwrap(), second.join().unwrap()), (0, 1));
     });
@@ -132,10 +136,10 @@ fn waiters_are_served_in_order() {
 fn timeouts_and_interrupts_end_a_wait() {
     let txns = open(&MemVolume::new());
     let holder = begin(&txns, 1);
-    lock(&holder, table(1), LockMode::AccessExclusive).unwrap();
+    lock(&holder, table_tag(1), LockMode::AccessExclusive).unwrap();
     let waiter = begin(&txns, 2);
     waiter.backend().set_lock_timeout(Duration::from_millis(1));
-    let error = lock(&waiter, table(1), LockMode::AccessShare).unwrap_err();
+    let error = lock(&waiter, table_tag(1), LockMode::AccessShare).unwrap_err();
     assert_eq!(
         (error.code().as_str(), error.message()),
         ("55P03", "canceling statement due to lock timeout")
@@ -146,7 +150,11 @@ fn timeouts_and_interrupts_end_a_wait() {
         for waits_for_row in [false, true] {
             let (txn, waits_for_row) = (&waiter, waits_for_row);
             let waiting = scope.spawn(move || {
-                if waits_for_row { txn.wait_for(xid) } else { lock(txn, table(1), LockMode::Share).map(drop) }
+                if waits_for_row {
+                    txn.wait_for_xid(xid)
+                } else {
+                    lock(txn, table_tag(1), LockMode::Share).map(drop)
+                }
             });
             wait_until_blocked(&txns, waiter.backend());
             waiter.backend().interrupts().raise(Interrupt::Cancel);
@@ -154,22 +162,22 @@ fn timeouts_and_interrupts_end_a_wait() {
         }
     });
     holder.abort();
-    assert!(try_lock(&waiter, table(1), LockMode::AccessExclusive));
+    assert!(try_lock(&waiter, table_tag(1), LockMode::AccessExclusive));
     waiter.abort();
-    assert!(txns.locks().list().is_empty(), "{:?}", txns.locks().list());
+    assert!(txns.locks().list_locks().is_empty(), "{:?}", txns.locks().list_locks());
 }
 
 #[test]
 fn a_deadlock_ends_one_of_its_members() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 11), begin(&txns, 22));
-    lock(&a, table(1), LockMode::AccessExclusive).unwrap();
-    lock(&b, table(2), LockMode::AccessExclusive).unwrap();
+    lock(&a, table_tag(1), LockMode::AccessExclusive).unwrap();
+    lock(&b, table_tag(2), LockMode::AccessExclusive).unwrap();
     a.backend().set_deadlock_timeout(Duration::from_secs(100));
     thread::scope(|scope| {
-        let patient = scope.spawn(|| lock(&a, table(2), LockMode::RowExclusive));
+        let patient = scope.spawn(|| lock(&a, table_tag(2), LockMode::RowExclusive));
         wait_until_blocked(&txns, a.backend());
-        let error = lock(&b, table(1), LockMode::Share).unwrap_err();
+        let error = lock(&b, table_tag(1), LockMode::Share).unwrap_err();
         assert_eq!((error.code().as_str(), error.message()), ("40P01", "deadlock detected"));
         assert_eq!(
             error.fields().detail.as_deref(),
@@ -191,12 +199,12 @@ fn a_lock_upgrade_deadlock_is_detected_immediately() {
     for txn in [&a, &b] {
         txn.backend().set_deadlock_timeout(Duration::from_secs(3600));
     }
-    lock(&a, table(1), LockMode::AccessShare).unwrap();
-    lock(&b, table(1), LockMode::AccessShare).unwrap();
+    lock(&a, table_tag(1), LockMode::AccessShare).unwrap();
+    lock(&b, table_tag(1), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
-        let first = scope.spawn(|| lock(&a, table(1), LockMode::AccessExclusive));
+        let first = scope.spawn(|| lock(&a, table_tag(1), LockMode::AccessExclusive));
         wait_until_blocked(&txns, a.backend());
-        let error = lock(&b, table(1), LockMode::AccessExclusive).unwrap_err();
+        let error = lock(&b, table_tag(1), LockMode::AccessExclusive).unwrap_err();
         assert_eq!(error.message(), "deadlock detected");
         b.abort();
         assert_eq!(first.join().unwrap().unwrap(), LockOutcome::Acquired);
@@ -208,12 +216,12 @@ fn a_deadlock_over_rows_and_tables() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 11), begin(&txns, 22));
     let (xid_a, _) = (a.xid().unwrap(), b.xid().unwrap());
-    lock(&b, table(2), LockMode::AccessExclusive).unwrap();
+    lock(&b, table_tag(2), LockMode::AccessExclusive).unwrap();
     a.backend().set_deadlock_timeout(Duration::from_secs(100));
     thread::scope(|scope| {
-        let patient = scope.spawn(|| lock(&a, table(2), LockMode::RowExclusive));
+        let patient = scope.spawn(|| lock(&a, table_tag(2), LockMode::RowExclusive));
         wait_until_blocked(&txns, a.backend());
-        let error = b.wait_for(xid_a).unwrap_err();
+        let error = b.wait_for_xid(xid_a).unwrap_err();
         let detail = error.fields().detail.clone().unwrap();
         assert!(detail.starts_with(&format!(
             "Process 22 waits for ShareLock on transaction {xid_a}; blocked by process 11.\n"
@@ -221,7 +229,7 @@ fn a_deadlock_over_rows_and_tables() {
         b.abort();
         patient.join().unwrap().unwrap();
         // Waiting for a transaction that has ended returns immediately.
-        a.wait_for(redoubt_txn::Xid::new(xid_a.get() + 1)).unwrap();
+        a.wait_for_xid(redoubt_txn::Xid::new(xid_a.get() + 1)).unwrap();
     });
 }
 
@@ -233,18 +241,18 @@ fn a_soft_deadlock_is_resolved_by_reordering() {
     for txn in [&d1, &e1, &e2] {
         txn.backend().set_deadlock_timeout(Duration::from_secs(100));
     }
-    lock(&d1, table(1), LockMode::AccessShare).unwrap();
-    lock(&d2, table(2), LockMode::AccessShare).unwrap();
+    lock(&d1, table_tag(1), LockMode::AccessShare).unwrap();
+    lock(&d2, table_tag(2), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
-        let e1_waits = scope.spawn(|| lock(&e1, table(1), LockMode::AccessExclusive));
+        let e1_waits = scope.spawn(|| lock(&e1, table_tag(1), LockMode::AccessExclusive));
         wait_until_blocked(&txns, e1.backend());
-        let e2_waits = scope.spawn(|| lock(&e2, table(2), LockMode::AccessExclusive));
+        let e2_waits = scope.spawn(|| lock(&e2, table_tag(2), LockMode::AccessExclusive));
         wait_until_blocked(&txns, e2.backend());
-        let d1_waits = scope.spawn(|| lock(&d1, table(2), LockMode::AccessShare));
+        let d1_waits = scope.spawn(|| lock(&d1, table_tag(2), LockMode::AccessShare));
         wait_until_blocked(&txns, d1.backend());
         // d2 waits for e1 (ahead of it), e1 for d1, d1 for e2 (ahead of it), e2 for d2. d1 goes first, although d2 runs
         // the check.
-        let d2_waits = scope.spawn(|| lock(&d2, table(1), LockMode::AccessShare));
+        let d2_waits = scope.spawn(|| lock(&d2, table_tag(1), LockMode::AccessShare));
         d1_waits.join().unwrap().unwrap();
         d1.commit().unwrap();
         e1_waits.join().unwrap().unwrap();
@@ -263,16 +271,16 @@ fn a_soft_deadlock_that_takes_two_reversals() {
     for txn in [&s2, &s3, &s4] {
         txn.backend().set_deadlock_timeout(Duration::from_secs(100));
     }
-    lock(&s1, table(1), LockMode::ShareUpdateExclusive).unwrap();
-    lock(&s2, table(2), LockMode::AccessShare).unwrap();
+    lock(&s1, table_tag(1), LockMode::ShareUpdateExclusive).unwrap();
+    lock(&s2, table_tag(2), LockMode::AccessShare).unwrap();
     thread::scope(|scope| {
-        let s2_waits = scope.spawn(|| lock(&s2, table(1), LockMode::ShareUpdateExclusive));
+        let s2_waits = scope.spawn(|| lock(&s2, table_tag(1), LockMode::ShareUpdateExclusive));
         wait_until_blocked(&txns, s2.backend());
-        let s3_waits = scope.spawn(|| lock(&s3, table(2), LockMode::AccessExclusive));
+        let s3_waits = scope.spawn(|| lock(&s3, table_tag(2), LockMode::AccessExclusive));
         wait_until_blocked(&txns, s3.backend());
-        let s4_waits = scope.spawn(|| lock(&s4, table(2), LockMode::AccessExclusive));
+        let s4_waits = scope.spawn(|| lock(&s4, table_tag(2), LockMode::AccessExclusive));
         wait_until_blocked(&txns, s4.backend());
-        lock(&s1, table(2), LockMode::ShareUpdateExclusive).unwrap();
+        lock(&s1, table_tag(2), LockMode::ShareUpdateExclusive).unwrap();
         s1.commit().unwrap();
         s2_waits.join().unwrap().unwrap();
         s2.commit().unwrap();
@@ -290,19 +298,19 @@ fn a_hard_deadlock_behind_a_soft_one() {
     for txn in [&soft, &ahead, &hard] {
         txn.backend().set_deadlock_timeout(Duration::from_secs(100));
     }
-    lock(&soft, table(1), LockMode::AccessShare).unwrap();
-    lock(&hard, table(1), LockMode::AccessShare).unwrap();
-    lock(&last, table(2), LockMode::AccessShare).unwrap();
-    lock(&last, table(3), LockMode::AccessExclusive).unwrap();
+    lock(&soft, table_tag(1), LockMode::AccessShare).unwrap();
+    lock(&hard, table_tag(1), LockMode::AccessShare).unwrap();
+    lock(&last, table_tag(2), LockMode::AccessShare).unwrap();
+    lock(&last, table_tag(3), LockMode::AccessExclusive).unwrap();
     thread::scope(|scope| {
-        let ahead_waits = scope.spawn(|| lock(&ahead, table(2), LockMode::AccessExclusive));
+        let ahead_waits = scope.spawn(|| lock(&ahead, table_tag(2), LockMode::AccessExclusive));
         wait_until_blocked(&txns, ahead.backend());
-        let soft_waits = scope.spawn(|| lock(&soft, table(2), LockMode::AccessShare));
+        let soft_waits = scope.spawn(|| lock(&soft, table_tag(2), LockMode::AccessShare));
         wait_until_blocked(&txns, soft.backend());
-        let hard_waits = scope.spawn(|| lock(&hard, table(3), LockMode::AccessShare));
+        let hard_waits = scope.spawn(|| lock(&hard, table_tag(3), LockMode::AccessShare));
         wait_until_blocked(&txns, hard.backend());
         // last -> soft -> (queued behind) ahead -> last, and last -> hard -> last.
-        let error = lock(&last, table(1), LockMode::AccessExclusive).unwrap_err();
+        let error = lock(&last, table_tag(1), LockMode::AccessExclusive).unwrap_err();
         assert_eq!(error.code().as_str(), "40P01");
         last.abort();
         hard_waits.join().unwrap().unwrap();
@@ -318,15 +326,15 @@ fn acquiring_a_lock_depends_on_the_commit_that_released_it() {
     let txns = open(&volume);
     let (a, b, c) = (begin(&txns, 1), begin(&txns, 2), begin(&txns, 3));
     a.xid().unwrap();
-    lock(&a, table(1), LockMode::AccessExclusive).unwrap();
-    lock(&a, table(2), LockMode::RowExclusive).unwrap();
+    lock(&a, table_tag(1), LockMode::AccessExclusive).unwrap();
+    lock(&a, table_tag(2), LockMode::RowExclusive).unwrap();
     volume.pause_durability();
     let lsn = a.commit().unwrap();
-    lock(&b, table(3), LockMode::AccessShare).unwrap();
+    lock(&b, table_tag(3), LockMode::AccessShare).unwrap();
     assert!(b.backend().dependency_lsn() < lsn);
-    lock(&b, table(1), LockMode::AccessShare).unwrap();
+    lock(&b, table_tag(1), LockMode::AccessShare).unwrap();
     assert_eq!(b.backend().dependency_lsn(), lsn, "after a strong lock");
-    lock(&c, table(2), LockMode::Share).unwrap();
+    lock(&c, table_tag(2), LockMode::Share).unwrap();
     assert_eq!(c.backend().dependency_lsn(), lsn, "a strong lock after a weak one");
 }
 
@@ -368,7 +376,7 @@ fn rows_are_locked_by_mode_and_followed_to_their_successors() {
     assert!(rows.conflicting_lockers(&c, key(1), RowLockMode::NoKeyUpdate).is_empty());
     rows.copy_locks_to_successor(&c, key(1), key(2));
     assert_eq!(rows.conflicting_lockers(&c, key(2), RowLockMode::Update), [xid_a]);
-    assert_eq!(rows.held_by(&a, key(2)), Some(RowLockMode::KeyShare));
+    assert_eq!(rows.strongest_mode_held_by(&a, key(2)), Some(RowLockMode::KeyShare));
     a.begin_sub().unwrap();
     let sub = a.xid().unwrap();
     assert!(rows.try_lock(&a, sub, key(3), RowLockMode::Update).is_empty());
@@ -384,9 +392,9 @@ fn rows_are_locked_by_mode_and_followed_to_their_successors() {
 /// deadlock error.
 #[test]
 fn random_locking_never_grants_conflicting_modes() {
-    const TABLES: u64 = 4;
+    const TABLE_COUNT: u64 = 4;
     let txns = open(&MemVolume::new());
-    let holders: Vec<[AtomicU64; 9]> = (0..TABLES).map(|_| Default::default()).collect();
+    let holders: Vec<[AtomicU64; 9]> = (0..TABLE_COUNT).map(|_| Default::default()).collect();
     thread::scope(|scope| {
         for seed in 1..=6u64 {
             let (txns, holders) = (&txns, &holders);
@@ -404,8 +412,8 @@ fn random_locking_never_grants_conflicting_modes() {
                     let txn = txns.begin(&backend, Isolation::ReadCommitted);
                     let mut held = Vec::new();
                     for _ in 0..=roll(3) {
-                        let (place, mode) = (roll(TABLES), LockMode::ALL[roll(8) as usize]);
-                        match lock(&txn, table(place as u32), mode) {
+                        let (place, mode) = (roll(TABLE_COUNT), LockMode::ALL[roll(8) as usize]);
+                        match lock(&txn, table_tag(place as u32), mode) {
                             Ok(LockOutcome::AlreadyHeld) => continue,
                             Ok(_) => held.push((place as usize, mode)),
                             Err(error) => {
@@ -429,5 +437,5 @@ fn random_locking_never_grants_conflicting_modes() {
             });
         }
     });
-    assert!(txns.locks().list().is_empty());
+    assert!(txns.locks().list_locks().is_empty());
 }

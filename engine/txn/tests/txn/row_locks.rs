@@ -17,7 +17,7 @@ fn begin(txns: &TxnManager, pid: i32) -> Txn {
     txns.begin(&txns.connect(pid), Isolation::ReadCommitted)
 }
 
-fn key(block: u32, slot: u16) -> RowKey {
+fn row_key(block: u32, slot: u16) -> RowKey {
     RowKey { node: RelNode(1), block, slot }
 }
 
@@ -33,23 +33,23 @@ fn blockers(txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
 
 #[test]
 fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
-    const ROWS: u32 = 1_000_000;
+    const ROW_COUNT: u32 = 1_000_000;
     let txns = open(&MemVolume::new());
     for (rows_per_page, has_subtransactions) in [(200, false), (5, false), (1, false), (1, true)] {
         let txn = begin(&txns, 1);
         let first = txn.xid().unwrap();
-        for row in 0..ROWS {
+        for row in 0..ROW_COUNT {
             if has_subtransactions {
                 txn.begin_sub().unwrap();
             }
-            lock(&txn, key(row / rows_per_page, (row % rows_per_page) as u16 + 1), Update);
+            lock(&txn, row_key(row / rows_per_page, (row % rows_per_page) as u16 + 1), Update);
             if has_subtransactions {
                 txn.commit_sub();
             }
         }
         let bytes = txns.row_locks().memory_bytes();
         // A tile that a subtransaction has shared with its parent retains capacity for four holders.
-        let most_bytes = if has_subtransactions { 5 } else { 2 } * ROWS as usize;
+        let most_bytes = if has_subtransactions { 5 } else { 2 } * ROW_COUNT as usize;
         assert!(
             bytes < most_bytes,
             "{bytes} bytes with {rows_per_page} rows on a page, {has_subtransactions}"
@@ -75,7 +75,7 @@ fn subtransactions_keep_and_release_exactly_their_locks() {
         (seed >> 33) % below
     };
     for _ in 0..20_000 {
-        let row = key(random(3) as u32 * 40, random(12) as u16 + 1);
+        let row = row_key(random(3) as u32 * 40, random(12) as u16 + 1);
         match random(8) {
             0 | 1 if levels.len() < 7 => {
                 txn.begin_sub().unwrap();
@@ -91,7 +91,7 @@ fn subtransactions_keep_and_release_exactly_their_locks() {
                 txn.abort_sub();
                 levels.pop();
             }
-            4 if random(3) == 0 => assert!(txn.is_own(txn.xid().unwrap())),
+            4 if random(3) == 0 => assert!(txn.is_current_xid(txn.xid().unwrap())),
             5 | 6 if levels.len() > 1 => {
                 let mode = [KeyShare, Share, NoKeyUpdate, Update][random(4) as usize];
                 lock(&txn, row, mode);
@@ -100,8 +100,8 @@ fn subtransactions_keep_and_release_exactly_their_locks() {
             _ => awaited.extend(blockers(&other, row, Update).into_iter().map(|xid| (row, xid))),
         }
         let strongest = |row| levels.iter().flatten().filter(|lock| lock.0 == row).map(|lock| lock.1).max();
-        assert_eq!(txns.row_locks().held_by(&txn, row), strongest(row));
-        awaited.retain(|&(_, xid)| matches!(txns.state(xid), Ok(XidState::Running(_))));
+        assert_eq!(txns.row_locks().strongest_mode_held_by(&txn, row), strongest(row));
+        awaited.retain(|&(_, xid)| matches!(txns.xid_state(xid), Ok(XidState::Running(_))));
         assert!(awaited.iter().all(|&(row, _)| strongest(row).is_some()), "a waiter sleeps at a free row");
     }
 }
@@ -111,25 +111,25 @@ fn an_xid_used_for_writing_is_not_reused() {
     let txns = open(&MemVolume::new());
     let txn = begin(&txns, 1);
     txn.begin_sub().unwrap();
-    lock(&txn, key(0, 1), Update);
+    lock(&txn, row_key(0, 1), Update);
     let written = txn.xid().unwrap();
     txn.commit_sub();
     txn.begin_sub().unwrap();
-    lock(&txn, key(0, 2), Update);
+    lock(&txn, row_key(0, 2), Update);
     txn.abort_sub();
     txn.commit().unwrap();
-    assert!(matches!(txns.state(written), Ok(XidState::Committed(_))));
+    assert!(matches!(txns.xid_state(written), Ok(XidState::Committed(_))));
 }
 
 #[test]
 fn a_pruned_version_leaves_its_slot_unlocked() {
     let txns = open(&MemVolume::new());
     let (holder, other) = (begin(&txns, 1), begin(&txns, 2));
-    lock(&holder, key(0, 1), KeyShare);
-    txns.row_locks().copy_locks_to_successor(&other, key(0, 1), key(0, 2));
-    txns.row_locks().clear_locks([key(0, 1)].into_iter());
-    assert!(blockers(&other, key(0, 1), Update).is_empty());
-    assert_eq!(blockers(&other, key(0, 2), Update), [holder.xid().unwrap()]);
+    lock(&holder, row_key(0, 1), KeyShare);
+    txns.row_locks().copy_locks_to_successor(&other, row_key(0, 1), row_key(0, 2));
+    txns.row_locks().clear_locks([row_key(0, 1)].into_iter());
+    assert!(blockers(&other, row_key(0, 1), Update).is_empty());
+    assert_eq!(blockers(&other, row_key(0, 2), Update), [holder.xid().unwrap()]);
 }
 
 /// The deletion of a parent row must see a child row whose commit is not durable yet, even if the parent was updated in
@@ -139,13 +139,13 @@ fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (child, parent) = (begin(&txns, 1), begin(&txns, 2));
-    lock(&child, key(0, 1), KeyShare);
+    lock(&child, row_key(0, 1), KeyShare);
     volume.pause_durability();
     let commit = child.commit().unwrap();
-    assert!(blockers(&parent, key(0, 1), NoKeyUpdate).is_empty());
-    txns.row_locks().copy_locks_to_successor(&parent, key(0, 1), key(0, 2));
+    assert!(blockers(&parent, row_key(0, 1), NoKeyUpdate).is_empty());
+    txns.row_locks().copy_locks_to_successor(&parent, row_key(0, 1), row_key(0, 2));
     assert!(parent.backend().dependency_lsn() < commit);
-    assert!(blockers(&parent, key(0, 2), Update).is_empty());
+    assert!(blockers(&parent, row_key(0, 2), Update).is_empty());
     assert_eq!(parent.backend().dependency_lsn(), commit);
 }
 
@@ -154,7 +154,7 @@ fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
 fn locks_follow_a_row_while_their_subtransactions_end() {
     let txns = open(&MemVolume::new());
     let (version, is_done) = (std::sync::Mutex::new(0), AtomicBool::new(false));
-    let row = |version: u32| key(version % 1000 * 16, 1);
+    let row = |version: u32| row_key(version % 1000 * 16, 1);
     thread::scope(|scope| {
         scope.spawn(|| {
             let updater = begin(&txns, 2);
@@ -181,10 +181,10 @@ fn locks_follow_a_row_while_their_subtransactions_end() {
                 txn.abort_sub()
             }
             txn.begin_sub().unwrap();
-            lock(&txn, key(1, 9), KeyShare);
+            lock(&txn, row_key(1, 9), KeyShare);
             txn.abort_sub();
             let latch = version.lock().unwrap();
-            txns.row_locks().held_by(&txn, row(*latch)).is_some() == is_kept
+            txns.row_locks().strongest_mode_held_by(&txn, row(*latch)).is_some() == is_kept
         });
         is_done.store(true, Ordering::Relaxed);
         assert!(held);

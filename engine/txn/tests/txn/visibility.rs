@@ -45,8 +45,8 @@ fn a_snapshot_sees_what_is_durable_and_no_more() {
     // The commit is appended, but a crash could erase it. No snapshot sees it, and its state gives its LSN.
     let in_doubt = reader.statement_snapshot().unwrap();
     assert_eq!(xid_visibility(&txns, &in_doubt, xid), XidVisibility::Invisible);
-    assert_eq!(txns.state(xid), Ok(XidState::Committed(lsn)));
-    assert_eq!(in_doubt.in_progress(), [xid]);
+    assert_eq!(txns.xid_state(xid), Ok(XidState::Committed(lsn)));
+    assert_eq!(in_doubt.in_progress_xids(), [xid]);
     volume.resume_durability(None);
     let after = reader.statement_snapshot().unwrap();
     assert_eq!(xid_visibility(&txns, &after, xid), XidVisibility::Committed);
@@ -71,9 +71,9 @@ fn a_borrowed_snapshot_is_valid_until_its_lsn_is_no_longer_borrowable() {
     assert!(txns.horizon().lsn() >= later, "it holds nothing back");
     assert!(txns.borrow_snapshot(Lsn::MAX, xmin).is_err());
     txns.set_min_borrowable_lsn(lsn);
-    assert!(borrowed.check_borrowed().is_ok());
+    assert!(borrowed.check_borrowed_is_valid().is_ok());
     txns.set_min_borrowable_lsn(later);
-    assert!(borrowed.check_borrowed().is_err() && txns.borrow_snapshot(lsn, xmin).is_err());
+    assert!(borrowed.check_borrowed_is_valid().is_err() && txns.borrow_snapshot(lsn, xmin).is_err());
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_connection_waits_for_the_commits_it_depends_on() {
 }
 
 #[test]
-fn a_dependent_snapshot_waits_for_a_commit_that_is_still_being_appended() {
+fn a_non_durable_snapshot_waits_for_a_commit_still_being_appended() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (writer, reader) = (begin(&txns), begin(&txns));
@@ -135,7 +135,7 @@ fn a_dependent_snapshot_waits_for_a_commit_that_is_still_being_appended() {
     let lsn = writer.commit().unwrap();
     // After fencing, any snapshot that has to wait fails.
     volume.fence();
-    reader.depend_on(xid);
+    reader.depend_on_xid(xid);
     assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
     reader.backend().depend_on_row_commit(lsn.next());
     assert!(reader.statement_snapshot().is_err(), "its subtransactions may not be in the table yet");
@@ -158,7 +158,10 @@ fn visibility_of_own_rows_depends_on_the_command() {
     assert_eq!(txn.command(), CommandId::new(1), "a command that wrote nothing is not counted");
     let next = txn.statement_snapshot().unwrap();
     assert!(sees(&next, &made));
-    assert!(sees(&early.at_command(txn.command()), &made), "an old snapshot recognises its own later number");
+    assert!(
+        sees(&early.with_command(txn.command()), &made),
+        "an old snapshot recognises its own later number"
+    );
     let deleted = MvccHeader { xmax: xid, command: txn.command_for_delete(xid, made.command), ..made };
     assert!(sees(&next, &deleted), "the deleting command still sees the row");
     txn.advance_command().unwrap();
@@ -184,11 +187,11 @@ fn subtransactions_commit_with_their_parent_unless_rolled_back() {
     let own = txn.statement_snapshot().unwrap();
     assert_eq!(
         [top, outer, inner, failed].map(|xid| xid_visibility(&txns, &own, xid)),
-        [XidVisibility::Own; 4]
+        [XidVisibility::CurrentTransaction; 4]
     );
     txn.abort_sub();
     assert_eq!(xid_visibility(&txns, &own, failed), XidVisibility::Invisible);
-    assert!(txn.is_own(inner) && !txn.is_own(failed));
+    assert!(txn.is_current_xid(inner) && !txn.is_current_xid(failed));
     txn.begin_sub().unwrap();
     let open_sub = txn.xid().unwrap();
     txn.commit().unwrap();
@@ -252,7 +255,7 @@ fn a_crash_at_any_point_aborts_uncommitted_transactions_and_reuses_no_xid() {
     }
     assert!(open_ones.len() > 10);
     for cpl in volume.cpls().iter().skip(3).step_by(397).chain([&volume.last_lsn()]) {
-        let crashed = open(&volume.crashed_at(*cpl));
+        let crashed = open(&volume.simulate_crash(*cpl));
         let snapshot = begin(&crashed).statement_snapshot().unwrap();
         for &(xid, committed, given_out) in &history {
             let survives = committed.is_some_and(|lsn| lsn <= *cpl);
@@ -386,7 +389,7 @@ fn relations_created_by_aborted_transactions_are_freed() {
     drop(snapshot);
     txns.sweep_relations().unwrap();
     assert!(!exists(&txns, 101));
-    let crashed = open(&volume.crashed_at(volume.vdl()));
+    let crashed = open(&volume.simulate_crash(volume.vdl()));
     crashed.sweep_relations().unwrap();
     assert!(!exists(&crashed, 103), "the crash ended its creator");
     running.commit().unwrap();

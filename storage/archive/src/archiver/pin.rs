@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use redoubt_client::{Follower, Volume};
+use redoubt_client::{LogFollower, Volume};
 use redoubt_page::Lsn;
 
 use crate::ownership;
@@ -36,17 +36,20 @@ impl LogPin {
     ///
     /// # Errors
     /// When the thread cannot be spawned.
-    pub fn start(volume: &Volume, limit_bytes: usize, log_bytes: usize) -> io::Result<Self> {
-        let (volume, follower) = (volume.clone(), volume.follow(0, || ()));
-        let after =
-            if matches!(follower.metadata().read(ownership::KEY), Ok(None)) { Lsn::MAX } else { Lsn::ZERO };
+    pub fn start(volume: &Volume, max_pinned_bytes: usize, log_bytes: usize) -> io::Result<Self> {
+        let (volume, follower) = (volume.clone(), volume.follow_log(0, || ()));
+        let after = if matches!(follower.metadata().read(ownership::CLAIM_METADATA_KEY), Ok(None)) {
+            Lsn::MAX
+        } else {
+            Lsn::ZERO
+        };
         follower.pin_read_floor(after);
         let pin = Arc::new(AtomicU64::new(after.get()));
         let archived = Arc::downgrade(&pin);
         let thread = std::thread::Builder::new().name("redoubt-pin".into());
         let skipped_lsns = volume.vdl().get()..volume.status().next_lsn.get();
         let room = PinLimits {
-            limit_bytes,
+            max_pinned_bytes,
             max_safe_records: (log_bytes / LOG_BYTES_PER_RECORD) as u64,
             skipped_lsns,
         };
@@ -60,7 +63,7 @@ impl LogPin {
 }
 
 struct PinLimits {
-    limit_bytes: usize,
+    max_pinned_bytes: usize,
     /// The largest number of pinned records that cannot fill a storage node's log. Unlike `max_pinned_bytes`, a record
     /// count also covers padding and the log of earlier writers.
     max_safe_records: u64,
@@ -75,7 +78,7 @@ impl PinLimits {
     }
 }
 
-fn run_pin_loop(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>, limits: &PinLimits) {
+fn run_pin_loop(volume: &Volume, follower: &LogFollower, archived: &Weak<AtomicU64>, limits: &PinLimits) {
     let (mut vdl, mut moved) = (volume.vdl(), Instant::now());
     while let Some(after) = archived.upgrade().map(|after| Lsn::new(after.load(Ordering::Relaxed)))
         && volume.terminal_error().is_none()
@@ -85,7 +88,7 @@ fn run_pin_loop(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>
         }
         follower.release_up_to(after);
         // A clone can detach from its origin only after the read floor has passed all its pages.
-        let must_yield = follower.retained_bytes() >= limits.limit_bytes
+        let must_yield = follower.retained_bytes() >= limits.max_pinned_bytes
             || moved.elapsed() >= STALL_TIMEOUT && limits.may_fill_log(after, vdl)
             || moved.elapsed() >= LONG_STALL_TIMEOUT
             || follower.is_disk_low()

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use redoubt_client::{RECORD_RANGE_BYTES, RecordRange};
 use redoubt_crypto::KeyId;
 use redoubt_page::{Lsn, PageId};
-use redoubt_protocol::Stamp;
+use redoubt_protocol::ClockStamp;
 
-use super::{ArchiveRequest, HEARTBEAT, POLL_INTERVAL, PendingRequest, StopReason, Worker};
+use super::{ArchiveRequest, HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worker};
 use crate::ArchivedConfigFiles;
 use crate::base_backup::{Manifest, PART_PAGES, RunningBackup};
 use crate::error::{ArchiveError, Result};
@@ -22,17 +22,17 @@ use crate::owner::Heartbeat;
 use crate::ownership::OwnedFolder;
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
-use crate::retention::{ArchiveLimits, orphans};
-pub(super) use scrub::Scrub;
+use crate::retention::{ArchiveLimits, orphaned_images};
+pub(super) use scrub::ScrubState;
 
 /// The longest time between two maintenance runs, which delete expired objects and start base backups. Maintenance also
 /// runs whenever the archive has grown by a fixed fraction of its size limit.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RUNS_PER_LIMIT: u32 = 32;
 /// How many objects of a full base backup are read back before an incremental backup is based on it.
-const CHECKED_PARTS: usize = 64;
+const PARENT_PARTS_TO_CHECK: usize = 64;
 /// How many log objects are archived between two checks for objects to merge.
-const MERGE_EVERY: u64 = 16;
+const OBJECTS_PER_MERGE_CHECK: u64 = 16;
 /// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
 /// there is a backlog.
 const MAX_BATCHES_PER_OBJECT: usize = 4;
@@ -46,25 +46,25 @@ pub(super) struct ArchiveSession<'a> {
     worker: &'a Worker,
     folder: OwnedFolder,
     /// The end of the archived log.
-    end: PointInTime,
+    archived_end: PointInTime,
     /// The start of the restorable range that extends to `archived_end`.
     window_start: Option<PointInTime>,
     backup: Option<RunningBackup>,
-    files: Option<ArchivedConfigFiles>,
+    archived_config_files: Option<ArchivedConfigFiles>,
     /// The master key that encrypts all objects needed to restore the latest state. If a base backup is running, this
     /// is true only once it has finished.
-    key: Option<KeyId>,
-    head: HeadUpdater,
+    master_key_id: Option<KeyId>,
+    head_updater: HeadUpdater,
     /// The archiver next looks for log objects to merge when it has archived this many objects in total.
-    merge_at: u64,
-    unmergeable: BTreeSet<ObjectName>,
+    next_merge_check_count: u64,
+    unmergeable_objects: BTreeSet<ObjectName>,
     /// How many record batches the next log object may contain.
     max_batches: usize,
     /// Whether the catalog includes the image objects that no manifest refers to.
     has_listed_orphans: bool,
     /// When the log was last flushed to the archive.
     last_flush: Instant,
-    last_maintenance: (Instant, u64),
+    last_maintenance_time_and_size: (Instant, u64),
     /// When the last heartbeat was sent.
     last_heartbeat: Instant,
 }
@@ -76,36 +76,41 @@ impl<'a> ArchiveSession<'a> {
         worker.status.lock().busy_since = Some(Instant::now());
         worker.host.record_folder(&folder.name)?;
         let OwnedFolder { store, catalog, .. } = &folder;
-        store.clear_incoming()?;
-        let (window, unfinished) = (catalog.windows().pop(), catalog.unfinished_base());
+        store.clear_staging_folder()?;
+        let (window, unfinished) = (catalog.restore_windows().pop(), catalog.unfinished_base_backup());
         let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.to));
-        let end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
-        let files = catalog.of_kind(ObjectKind::Files).next_back().and_then(|name| store.get_json(name).ok());
-        let mut newest = [ObjectKind::Files, ObjectKind::Base]
+        let archived_end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
+        let archived_config_files = catalog
+            .names_of_kind(ObjectKind::ConfigFiles)
+            .next_back()
+            .and_then(|name| store.get_json(name).ok());
+        let mut newest = [ObjectKind::ConfigFiles, ObjectKind::BaseBackup]
             .into_iter()
-            .filter_map(|kind| catalog.of_kind(kind).next_back());
+            .filter_map(|kind| catalog.names_of_kind(kind).next_back());
         let is_current = |name: &ObjectName| {
-            name.kind == ObjectKind::Base && unfinished.is_some()
+            name.kind == ObjectKind::BaseBackup && unfinished.is_some()
                 || store.has_current_key(name).unwrap_or(true)
         };
-        let key = store.current_key()?.filter(|_| newest.all(is_current));
-        let (window_start, now) =
-            (window.filter(|window| window.to.lsn == end.lsn).map(|window| window.from), Instant::now());
+        let master_key_id = store.current_key()?.filter(|_| newest.all(is_current));
+        let (window_start, now) = (
+            window.filter(|window| window.to.lsn == archived_end.lsn).map(|window| window.from),
+            Instant::now(),
+        );
         let mut shift = Self {
             worker,
-            head: HeadUpdater::new(store.location.clone(), commit_time),
+            head_updater: HeadUpdater::new(store.location.clone(), commit_time),
             folder,
-            end,
+            archived_end,
             window_start,
             backup: None,
-            merge_at: 0,
-            unmergeable: BTreeSet::new(),
+            next_merge_check_count: 0,
+            unmergeable_objects: BTreeSet::new(),
             max_batches: 1,
             has_listed_orphans: false,
-            files,
-            key,
+            archived_config_files,
+            master_key_id,
             last_flush: now,
-            last_maintenance: (now, 0),
+            last_maintenance_time_and_size: (now, 0),
             last_heartbeat: now,
         };
         if let Some((name, _)) = unfinished {
@@ -119,28 +124,29 @@ impl<'a> ArchiveSession<'a> {
         }
         flushed.and(shift.run_maintenance(&worker.host.limits()))?;
         worker.host.on_caught_up();
-        tracing::info!(archive = %shift.folder.store.location, up_to = %PgLsn(shift.end.lsn), "archiving");
+        tracing::info!(archive = %shift.folder.store.location, up_to = %PgLsn(shift.archived_end.lsn), "archiving");
         Ok(shift)
     }
 
     /// Performs all work that is due. Returns how long to wait before the next call.
     pub(super) fn poll(&mut self, requests: &mut Vec<PendingRequest>) -> Result<Duration> {
         let (limits, begun) = (self.worker.host.limits(), Instant::now());
-        self.worker.renew_throttle();
-        self.now()?;
-        if self.key != self.folder.store.current_key()? {
-            (self.key, self.backup) = (self.folder.store.current_key()?, None);
-            self.renew()?;
+        self.worker.renew_throttle_lease();
+        self.current_stamp()?;
+        if self.master_key_id != self.folder.store.current_key()? {
+            (self.master_key_id, self.backup) = (self.folder.store.current_key()?, None);
+            self.rearchive_files_and_pages()?;
         }
-        if self.last_flush.elapsed() >= limits.interval || self.has_backlog() {
+        if self.last_flush.elapsed() >= limits.flush_interval || self.has_backlog() {
             self.flush_if_changed()?;
         }
-        if self.last_heartbeat.elapsed() >= HEARTBEAT {
+        if self.last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL {
             self.send_heartbeat(false)?;
         }
-        if self.last_maintenance.0.elapsed() >= maintenance_interval(&limits)
-            || self.folder.catalog.bytes()
-                >= self.last_maintenance.1 + limits.size_bytes / u64::from(MAINTENANCE_RUNS_PER_LIMIT)
+        if self.last_maintenance_time_and_size.0.elapsed() >= maintenance_interval(&limits)
+            || self.folder.catalog.total_bytes()
+                >= self.last_maintenance_time_and_size.1
+                    + limits.max_size_bytes / u64::from(MAINTENANCE_RUNS_PER_LIMIT)
         {
             self.run_maintenance(&limits)?;
         }
@@ -152,10 +158,10 @@ impl<'a> ArchiveSession<'a> {
             self.begin_base_backup(&limits)?;
         }
         self.worker.is_backup_running.set(self.backup.is_some());
-        self.copy_part(&limits)?;
+        self.copy_next_backup_part(&limits)?;
         if self.window_start.is_some() {
             let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
-            self.head.poll(&limits, &self.folder.catalog, are_writers_waiting);
+            self.head_updater.poll(&limits, &self.folder.catalog, are_writers_waiting);
         }
         self.publish_status();
         self.complete_requests(requests)?;
@@ -169,7 +175,7 @@ impl<'a> ArchiveSession<'a> {
             (_, None) => Duration::ZERO,
             // While an older base backup is usable, leave the storage nodes half of their time for other work.
             (Some(_), _) => begun.elapsed().min(look),
-            (None, _) => limits.interval.saturating_sub(self.last_flush.elapsed()).min(look),
+            (None, _) => limits.flush_interval.saturating_sub(self.last_flush.elapsed()).min(look),
         })
     }
 
@@ -179,22 +185,23 @@ impl<'a> ArchiveSession<'a> {
 
     /// Archives the remaining log before the writer stops, including asynchronous commits.
     pub(super) fn finish(&mut self, stop: StopReason) -> Result<()> {
-        self.worker.follower.wait_for_appended()?;
+        self.worker.follower.wait_until_all_durable()?;
         self.flush()?;
         if stop == StopReason::ClusterShutdown {
-            self.folder.put(ObjectName { part: 1, ..self.new_name(ObjectKind::Log) }, &[])?;
+            self.folder.put(ObjectName { part: 1, ..self.new_object_name(ObjectKind::Log) }, &[])?;
         }
         self.publish_status();
         self.send_heartbeat(stop != StopReason::Resign)
     }
 
     fn send_heartbeat(&mut self, is_last: bool) -> Result<()> {
-        let now = self.now()?;
-        if now.lsn == self.end.lsn {
-            self.end.time = Time(now.time_us);
+        let now = self.current_stamp()?;
+        if now.lsn == self.archived_end.lsn {
+            self.archived_end.time = Time(now.time_us);
         }
         self.last_heartbeat = Instant::now();
-        let heartbeat = Heartbeat { lsn: self.end.lsn.get(), time_us: self.end.time.0, is_last };
+        let heartbeat =
+            Heartbeat { lsn: self.archived_end.lsn.get(), time_us: self.archived_end.time.0, is_last };
         self.folder.update_owner(|owner| owner.heartbeat = heartbeat)
     }
 
@@ -204,56 +211,56 @@ impl<'a> ArchiveSession<'a> {
         let is_copying = self.backup.is_some();
         let is_due = |(request, _): &PendingRequest| !(is_copying && request.is_base_backup());
         if self.window_start.is_some() && requests.iter().any(is_due) {
-            self.worker.follower.wait_for_appended()?;
+            self.worker.follower.wait_until_all_durable()?;
             self.flush()?;
             self.publish_status();
         }
         while let (Some(at), Some(_)) = (requests.iter().position(is_due), self.window_start) {
             if let ArchiveRequest::Point(point) = &requests[at].0 {
-                self.folder.put(self.new_name(ObjectKind::Point), point.as_bytes())?;
-                tracing::info!("restore point \"{point}\" created at {}", PgLsn(self.end.lsn));
+                self.folder.put(self.new_object_name(ObjectKind::RestorePoint), point.as_bytes())?;
+                tracing::info!("restore point \"{point}\" created at {}", PgLsn(self.archived_end.lsn));
             }
             if matches!(requests[at].0, ArchiveRequest::Claim) {
-                self.folder.update_owner(|owner| owner.record.departure = None)?;
+                self.folder.update_owner(|owner| owner.record.folder_switch_reason = None)?;
             }
             if matches!(requests[at].0, ArchiveRequest::Renew) {
-                self.renew()?;
+                self.rearchive_files_and_pages()?;
             }
-            let _cancelled = requests.remove(at).1.send(Ok(self.end.lsn));
+            let _cancelled = requests.remove(at).1.send(Ok(self.archived_end.lsn));
         }
         Ok(())
     }
 
     fn publish_status(&self) {
         let mut status = self.worker.status.lock();
-        (status.restorable_from, status.archived) = (self.window_start, self.end);
-        (status.bytes, status.error) = (self.folder.catalog.bytes(), None);
+        (status.restorable_from, status.archived_up_to) = (self.window_start, self.archived_end);
+        (status.archive_bytes, status.error) = (self.folder.catalog.total_bytes(), None);
     }
 
     fn flush_if_changed(&mut self) -> Result<()> {
-        let now = self.now()?;
-        if now.lsn > self.end.lsn {
+        let now = self.current_stamp()?;
+        if now.lsn > self.archived_end.lsn {
             return self.flush();
         }
-        (self.last_flush, self.end.time) = (Instant::now(), Time(now.time_us));
+        (self.last_flush, self.archived_end.time) = (Instant::now(), Time(now.time_us));
         self.archive_config_files()
     }
 
     /// Archives all durable log. If there are no new records, writes an empty log object to record that.
     fn flush(&mut self) -> Result<()> {
         self.last_flush = Instant::now();
-        let now = self.now()?;
-        self.flush_to(now)?;
+        let now = self.current_stamp()?;
+        self.flush_up_to(now)?;
         self.archive_config_files()
     }
 
     /// Reads the clock, and records any clock jumps in the archived log.
-    fn now(&mut self) -> Result<Stamp> {
-        let (now, clock) = (self.worker.read_clock(), &self.worker.clock);
+    fn current_stamp(&mut self) -> Result<ClockStamp> {
+        let (now, clock) = (self.worker.read_clock(), &self.worker.clock_jump_detector);
         let owed = || clock.borrow().next_pending_stamp();
         while let Some(stamp) = owed() {
-            if stamp.lsn >= self.end.lsn {
-                self.flush_to(stamp)?;
+            if stamp.lsn >= self.archived_end.lsn {
+                self.flush_up_to(stamp)?;
             }
             clock.borrow_mut().on_archived();
         }
@@ -262,27 +269,27 @@ impl<'a> ArchiveSession<'a> {
 
     /// Returns the current clock reading or, if a clock jump has not been archived yet, the reading at that jump. Does
     /// not access the object store.
-    fn last_safe_stamp(&self) -> Stamp {
+    fn last_safe_stamp(&self) -> ClockStamp {
         let now = self.worker.read_clock();
-        self.worker.clock.borrow().next_pending_stamp().unwrap_or(now)
+        self.worker.clock_jump_detector.borrow().next_pending_stamp().unwrap_or(now)
     }
 
-    fn flush_to(&mut self, stamp: Stamp) -> Result<()> {
+    fn flush_up_to(&mut self, stamp: ClockStamp) -> Result<()> {
         let (time, vdl) = (Time(stamp.time_us), stamp.lsn);
         loop {
             let begun = Instant::now();
             let Some(stretch) = self.next_records(vdl)? else {
-                self.skip_to(vdl)?;
+                self.record_gap_up_to(vdl)?;
                 continue;
             };
-            let time = if stretch.upto == vdl { time } else { self.end.time };
-            let name = ObjectName { upto: stretch.upto, time, ..self.new_name(ObjectKind::Log) };
+            let time = if stretch.last_lsn == vdl { time } else { self.archived_end.time };
+            let name = ObjectName { upto: stretch.last_lsn, time, ..self.new_object_name(ObjectKind::Log) };
             self.folder.put(name, &stretch.records)?;
-            self.end = name.end();
+            self.archived_end = name.end_point();
             self.worker.pin.on_archived(name.upto);
-            self.head.on_log(&stretch.records);
+            self.head_updater.on_log_archived(&stretch.records);
             self.worker.follower.release_up_to(name.upto);
-            self.worker.renew_throttle();
+            self.worker.renew_throttle_lease();
             let quick_bytes = if begun.elapsed() < FAST_UPLOAD_TIME { stretch.records.len() } else { 0 };
             self.max_batches = (quick_bytes / RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
             let mut status = self.worker.status.lock();
@@ -297,27 +304,29 @@ impl<'a> ArchiveSession<'a> {
 
     /// Returns the records for the next log object, or `None` if its first records are no longer available.
     fn next_records(&self, vdl: Lsn) -> Result<Option<RecordRange>> {
-        let Some(mut all) = self.worker.follower.records(self.end.lsn, vdl)? else { return Ok(None) };
-        while all.upto < vdl
+        let Some(mut all) = self.worker.follower.read_records(self.archived_end.lsn, vdl)? else {
+            return Ok(None);
+        };
+        while all.last_lsn < vdl
             && all.records.len() < self.max_batches * RECORD_RANGE_BYTES
-            && let Some(more) = self.worker.follower.records(all.upto, vdl)?
+            && let Some(more) = self.worker.follower.read_records(all.last_lsn, vdl)?
         {
             all.records.reserve_exact(more.records.len());
             all.records.extend(more.records);
-            all.upto = more.upto;
+            all.last_lsn = more.last_lsn;
         }
         Ok(Some(all))
     }
 
     /// Records a gap in the archived log up to `vdl`. Used when the next records are no longer available anywhere.
-    fn skip_to(&mut self, vdl: Lsn) -> Result<()> {
-        self.folder.put(ObjectName { upto: vdl, ..self.new_name(ObjectKind::Gap) }, &[])?;
+    fn record_gap_up_to(&mut self, vdl: Lsn) -> Result<()> {
+        self.folder.put(ObjectName { upto: vdl, ..self.new_object_name(ObjectKind::Gap) }, &[])?;
         tracing::warn!(
-            after = %self.end,
+            after = %self.archived_end,
             "log records were discarded before they were archived; point-in-time restore resumes at the end of the next base backup"
         );
         self.worker.status.lock().gap_count += 1;
-        (self.end.lsn, self.window_start, self.backup) = (vdl, None, None);
+        (self.archived_end.lsn, self.window_start, self.backup) = (vdl, None, None);
         Ok(())
     }
 
@@ -325,11 +334,13 @@ impl<'a> ArchiveSession<'a> {
     /// long.
     fn merge_log(&mut self) -> Result<()> {
         let count = self.worker.status.lock().archived_count;
-        if count < self.merge_at {
+        if count < self.next_merge_check_count {
             return Ok(());
         }
-        let Some((run, level)) = merge::next_run(&self.folder.catalog, &self.unmergeable) else {
-            self.merge_at = count + MERGE_EVERY;
+        let Some((run, level)) =
+            merge::next_objects_to_merge(&self.folder.catalog, &self.unmergeable_objects)
+        else {
+            self.next_merge_check_count = count + OBJECTS_PER_MERGE_CHECK;
             return Ok(());
         };
         match merge::merge(&self.folder.store, &run, level).and_then(|merged| self.folder.put_merged(&merged))
@@ -338,8 +349,8 @@ impl<'a> ArchiveSession<'a> {
             Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
             Err(error) => {
                 tracing::warn!(%error, "some objects of the log are not merged");
-                self.unmergeable.extend(run);
-                self.merge_at = count + MERGE_EVERY;
+                self.unmergeable_objects.extend(run);
+                self.next_merge_check_count = count + OBJECTS_PER_MERGE_CHECK;
             }
         }
         Ok(())
@@ -347,16 +358,16 @@ impl<'a> ArchiveSession<'a> {
 
     fn archive_config_files(&mut self) -> Result<()> {
         let files = self.worker.host.config_files();
-        if self.files.as_ref() != Some(&files) {
-            self.folder.put_json(self.new_name(ObjectKind::Files), &files)?;
-            self.files = Some(files);
+        if self.archived_config_files.as_ref() != Some(&files) {
+            self.folder.put_json(self.new_object_name(ObjectKind::ConfigFiles), &files)?;
+            self.archived_config_files = Some(files);
         }
         Ok(())
     }
 
     /// Archives the configuration files again, and starts a full base backup unless one is in progress.
-    fn renew(&mut self) -> Result<()> {
-        self.files = None;
+    fn rearchive_files_and_pages(&mut self) -> Result<()> {
+        self.archived_config_files = None;
         self.flush()?;
         self.begin_full_backup()
     }
@@ -370,11 +381,11 @@ impl<'a> ArchiveSession<'a> {
         let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
         let name = ObjectName {
             parent: limits.choose_parent(&self.folder.catalog, parts, Time::now()),
-            ..self.new_name(ObjectKind::Base)
+            ..self.new_object_name(ObjectKind::BaseBackup)
         };
         // After a key rotation, the old key must not be needed for longer than the retention time.
         let is_usable = name
-            .parent_images(0)
+            .parent_image_object_name(0)
             .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
         if is_usable && self.default_if_unreadable(self.is_parent_valid(&name))? {
             self.resume_backup(name)
@@ -386,15 +397,18 @@ impl<'a> ArchiveSession<'a> {
     fn is_parent_valid(&self, base: &ObjectName) -> Result<bool> {
         let parent = base.full_backup();
         let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
-        let (store, parts) = (&self.folder.store, (first..parent.part).chain(0..first).take(CHECKED_PARTS));
-        for read in parallel_map(&parts.collect::<Vec<_>>(), |part| store.get(&parent.images(*part))) {
+        let (store, parts) =
+            (&self.folder.store, (first..parent.part).chain(0..first).take(PARENT_PARTS_TO_CHECK));
+        for read in
+            parallel_map(&parts.collect::<Vec<_>>(), |part| store.get(&parent.image_object_name(*part)))
+        {
             self.worker.status.lock().damaged_count +=
                 u64::from(matches!(read, Err(ArchiveError::Damaged { .. })));
             read?;
         }
         // The catalog takes these names from the manifest, so list the store to check that the objects still exist.
-        let listed = store.list_from(ObjectKind::Images, parent.after)?;
-        Ok(parent.possible_images().all(|images| listed.contains(&images)))
+        let listed = store.list_from_lsn(ObjectKind::Images, parent.after)?;
+        Ok(parent.possible_image_objects().all(|images| listed.contains(&images)))
     }
 
     /// Turns a read error into the default value, so that the caller falls back from an incremental to a full base
@@ -414,7 +428,7 @@ impl<'a> ArchiveSession<'a> {
     fn begin_full_backup(&mut self) -> Result<()> {
         match &self.backup {
             Some(copying) if copying.name.parent.is_none() => Ok(()),
-            _ => self.resume_backup(self.new_name(ObjectKind::Base)),
+            _ => self.resume_backup(self.new_object_name(ObjectKind::BaseBackup)),
         }
     }
 
@@ -432,20 +446,20 @@ impl<'a> ArchiveSession<'a> {
         Ok(self.worker.host.pages_in_use(&self.worker.follower.read_pages(&[PageId::new(0)])?[0]))
     }
 
-    fn copy_part(&mut self, limits: &ArchiveLimits) -> Result<()> {
+    fn copy_next_backup_part(&mut self, limits: &ArchiveLimits) -> Result<()> {
         let Some(copying) = &mut self.backup else { return Ok(()) };
-        if !copying.is_scanned() {
-            let goes_on = copying.scan(&self.folder.store, &self.folder.catalog);
+        if !copying.is_log_scan_complete() {
+            let goes_on = copying.scan_for_changed_pages(&self.folder.store, &self.folder.catalog);
             return if self.default_if_unreadable(goes_on)? { Ok(()) } else { self.begin_full_backup() };
         }
         let Some((name, content, highest)) =
-            copying.next_part(&self.worker.follower, &self.folder.catalog)?
+            copying.read_next_part(&self.worker.follower, &self.folder.catalog)?
         else {
             return self.finish_base_backup(limits);
         };
         // Archive the log first, so that a writer that resumes this backup has that log, and therefore these page
         // versions, in its history.
-        if highest > self.end.lsn {
+        if highest > self.archived_end.lsn {
             self.flush()?;
         }
         self.folder.put(name, &content)
@@ -462,13 +476,14 @@ impl<'a> ArchiveSession<'a> {
             copying.finish(Manifest { format_version, segment_pages }, &self.folder.catalog);
         let name = ObjectName { upto, time, ..name };
         self.folder.put_json(name, &contents)?;
-        self.window_start.get_or_insert(name.end());
+        self.window_start.get_or_insert(name.end_point());
         self.run_maintenance(limits)?;
-        let (bytes, from) = (self.folder.catalog.base_bytes(&name), self.window_start.unwrap_or_default());
+        let (bytes, from) =
+            (self.folder.catalog.base_backup_bytes(&name), self.window_start.unwrap_or_default());
         tracing::info!(target: "event::backup", bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
-        if self.folder.catalog.bytes() > limits.size_bytes {
+        if self.folder.catalog.total_bytes() > limits.max_size_bytes {
             tracing::warn!(
-                bytes = self.folder.catalog.bytes(),
+                bytes = self.folder.catalog.total_bytes(),
                 "redoubt.archive_size is too small for this volume, and is exceeded"
             );
         }
@@ -485,10 +500,11 @@ impl<'a> ArchiveSession<'a> {
                 .location
                 .store_error("its log has changed unexpectedly; listing it again"));
         }
-        let expired =
-            self.expire(limits).and_then(|()| self.folder.save_listing(self.new_name(ObjectKind::Listing)));
-        self.last_maintenance = (Instant::now(), self.folder.catalog.bytes());
-        if limits.is_base_due(&self.folder.catalog, self.last_safe_stamp()) {
+        let expired = self
+            .delete_expired_objects(limits)
+            .and_then(|()| self.folder.save_listing(self.new_object_name(ObjectKind::Listing)));
+        self.last_maintenance_time_and_size = (Instant::now(), self.folder.catalog.total_bytes());
+        if limits.is_base_backup_due(&self.folder.catalog, self.last_safe_stamp()) {
             self.begin_base_backup(limits)?;
         }
         let error = match expired.and(checked).and(self.worker.scrub.borrow().outcome()) {
@@ -503,15 +519,15 @@ impl<'a> ArchiveSession<'a> {
         Ok(())
     }
 
-    fn expire(&mut self, limits: &ArchiveLimits) -> Result<()> {
+    fn delete_expired_objects(&mut self, limits: &ArchiveLimits) -> Result<()> {
         loop {
             let mut others: Vec<_> = self.backup.iter().map(|copying| copying.name).collect();
-            if !orphans(&self.folder.catalog, &others).is_empty() {
-                others.extend(holds::expire(&self.folder.store)?);
+            if !orphaned_images(&self.folder.catalog, &others).is_empty() {
+                others.extend(holds::delete_expired_holds(&self.folder.store)?);
             }
-            let unused = orphans(&self.folder.catalog, &others);
-            self.folder.delete(&[unused, self.folder.garbage.clone()].concat())?;
-            self.folder.garbage.clear();
+            let unused = orphaned_images(&self.folder.catalog, &others);
+            self.folder.delete(&[unused, self.folder.garbage_objects.clone()].concat())?;
+            self.folder.garbage_objects.clear();
             let expired = limits.expired_objects(&self.folder.catalog, self.last_safe_stamp());
             if expired.is_empty() {
                 return Ok(());
@@ -522,14 +538,14 @@ impl<'a> ArchiveSession<'a> {
             }
             self.folder.delete(&expired)?;
             self.window_start =
-                self.window_start.and(self.folder.catalog.windows().pop()).map(|window| window.from);
+                self.window_start.and(self.folder.catalog.restore_windows().pop()).map(|window| window.from);
         }
     }
 
     /// Returns a new, unique object name positioned at the end of the archived log.
-    fn new_name(&self, kind: ObjectKind) -> ObjectName {
-        let serial = self.worker.serial.replace(self.worker.serial.get() + 1);
-        let (PointInTime { lsn, time }, epoch) = (self.end, self.worker.volume.volume_epoch());
+    fn new_object_name(&self, kind: ObjectKind) -> ObjectName {
+        let serial = self.worker.next_object_serial.replace(self.worker.next_object_serial.get() + 1);
+        let (PointInTime { lsn, time }, epoch) = (self.archived_end, self.worker.volume.volume_epoch());
         ObjectName { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time, parent: None }
     }
 }

@@ -25,14 +25,14 @@ use crate::name::ObjectName;
 const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
 /// The maximum number of page ranges loaded concurrently. Each load takes up to 20 MB of memory.
-const MAX_LOADS: usize = 8;
+const MAX_CONCURRENT_LOADS: usize = 8;
 /// How many further page ranges are prefetched once half of a range has been read, which indicates a sequential scan.
 const READ_AHEAD_PARTS: u64 = 3;
 /// How long a failure to load a page range is cached. Otherwise each page of a scan would wait for its own failed
 /// request.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
-static LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
+static CACHE_LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
 /// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
 /// file.
@@ -40,10 +40,10 @@ pub struct CachedOrigin(Arc<Cache>);
 
 struct Cache {
     origin: Origin,
-    objects: BTreeMap<u64, Vec<ObjectName>>,
+    objects_by_part: BTreeMap<u64, Vec<ObjectName>>,
     file: ScratchFile,
     table: Mutex<SlotTable>,
-    load_ended: Condvar,
+    load_finished_condvar: Condvar,
 }
 
 #[derive(Default)]
@@ -51,18 +51,18 @@ struct SlotTable {
     /// The cached parts (page ranges), by number. A slot is reused only when this table holds the last reference to its
     /// part.
     parts: FxHashMap<u64, Arc<CachedPart>>,
-    clock: u64,
-    load_count: usize,
+    lru_clock: u64,
+    running_load_count: usize,
 }
 
 #[derive(Default)]
 struct CachedPart {
     slot: u64,
-    used_at: AtomicU64,
+    last_used_tick: AtomicU64,
     read_count: AtomicU64,
     /// The result of loading the page range: for each page, whether it was ever written. The blocks of unwritten pages
     /// hold stale data from the slot's previous use.
-    loaded: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
+    load_result: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
     is_failure_logged: AtomicBool,
 }
 
@@ -73,26 +73,26 @@ impl CachedOrigin {
     /// As [`Origin::open`].
     pub fn open(directory: &Path) -> Result<Self> {
         let origin = Origin::open(directory)?;
-        let objects = std::mem::take(&mut origin.state.lock().index.parts);
+        let objects_by_part = std::mem::take(&mut origin.state.lock().index.parts);
         let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES);
         Ok(Self(Arc::new(Cache {
             origin,
-            objects,
+            objects_by_part,
             file,
             table: Mutex::default(),
-            load_ended: Condvar::new(),
+            load_finished_condvar: Condvar::new(),
         })))
     }
 
     /// Sets the size limit of the temporary file of each origin that this process reads on demand.
-    pub fn set_limit(bytes: u64) {
-        LIMIT_BYTES.store(bytes, Relaxed);
+    pub fn set_cache_limit(bytes: u64) {
+        CACHE_LIMIT_BYTES.store(bytes, Relaxed);
     }
 
     fn read(&self, id: PageId, logs_failure: bool) -> Result<Page> {
         let (cache, number) = (&self.0, id.get() / PART_PAGES);
-        if !cache.objects.contains_key(&number) {
-            return Ok(Page::absent(id));
+        if !cache.objects_by_part.contains_key(&number) {
+            return Ok(Page::never_written(id));
         }
         let part = cache.pin(number);
         let read = cache.read(&part, id);
@@ -107,7 +107,7 @@ impl CachedOrigin {
     }
 
     fn read_ahead(&self, number: u64) {
-        for (&next, _) in self.0.objects.range(number + 1..=number + READ_AHEAD_PARTS) {
+        for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PARTS) {
             if self.0.origin.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
                 let (cache, part) = (self.0.clone(), self.0.pin(next));
                 let load = move || drop(cache.load(&part, next));
@@ -119,15 +119,15 @@ impl CachedOrigin {
 }
 
 impl CloneOrigin for CachedOrigin {
-    fn lsn(&self) -> Lsn {
+    fn clone_lsn(&self) -> Lsn {
         self.0.origin.lsn()
     }
 
-    fn try_page(&self, page: PageId) -> Option<Page> {
+    fn try_read_page(&self, page: PageId) -> Option<Page> {
         self.read(page, false).ok()
     }
 
-    fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
+    fn read_page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
         self.read(page, true).map_err(|error| volume_error(page, &error))
     }
 }
@@ -135,7 +135,7 @@ impl CloneOrigin for CachedOrigin {
 impl Cache {
     fn pin(&self, number: u64) -> Arc<CachedPart> {
         let (slots, failure_lasts) = match self.origin.source {
-            Some(_) => (MIN_SLOTS.max(LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
+            Some(_) => (MIN_SLOTS.max(CACHE_LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
             None => (u64::MAX, Duration::ZERO),
         };
         self.table.lock().pin(number, slots, failure_lasts)
@@ -144,7 +144,7 @@ impl Cache {
     fn read(&self, part: &CachedPart, id: PageId) -> Result<Page> {
         let within = id.get() % PART_PAGES;
         if !self.load(part, id.get() / PART_PAGES)?[within as usize] {
-            return Ok(Page::absent(id));
+            return Ok(Page::never_written(id));
         }
         let mut bytes = Box::new([0; PAGE_BYTES]);
         self.file.read(part.slot * PART_PAGES + within, &mut *bytes).map_err(scratch_error)?;
@@ -155,22 +155,23 @@ impl Cache {
 
     /// Loads a page range into its cache slot. The first caller does the work, and concurrent callers wait for it.
     fn load<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
-        let loaded = part.loaded.get_or_init(|| {
+        let loaded = part.load_result.get_or_init(|| {
             let mut table = self.table.lock();
-            self.load_ended.wait_while(&mut table, |table| table.load_count >= MAX_LOADS);
-            table.load_count += 1;
+            self.load_finished_condvar
+                .wait_while(&mut table, |table| table.running_load_count >= MAX_CONCURRENT_LOADS);
+            table.running_load_count += 1;
             drop(table);
-            let unpacked = self.unpack(number, part.slot);
-            self.table.lock().load_count -= 1;
-            self.load_ended.notify_one();
+            let unpacked = self.unpack_into_slot(number, part.slot);
+            self.table.lock().running_load_count -= 1;
+            self.load_finished_condvar.notify_one();
             unpacked.map_err(|error| (error, Instant::now()))
         });
         loaded.as_deref().map_err(|(error, _)| error.clone())
     }
 
-    fn unpack(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
+    fn unpack_into_slot(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
         let mut written = vec![false; PART_PAGES as usize];
-        for page in self.origin.assemble(number, &self.objects[&number], &[])? {
+        for page in self.origin.assemble_part(number, &self.objects_by_part[&number], &[])? {
             let within = page.page_id().get() % PART_PAGES;
             self.file.write(slot * PART_PAGES + within, page.bytes()).map_err(scratch_error)?;
             written[within as usize] = true;
@@ -187,7 +188,7 @@ impl SlotTable {
         let new_slot = match self.parts.get(&number) {
             // Threads that still reference the failed entry do not access the slot, so it can be reused.
             Some(part) => {
-                matches!(part.loaded.get(), Some(Err((_, at))) if at.elapsed() >= failure_cache_time)
+                matches!(part.load_result.get(), Some(Err((_, at))) if at.elapsed() >= failure_cache_time)
                     .then_some(part.slot)
             }
             None if count < slots => Some(count),
@@ -195,20 +196,20 @@ impl SlotTable {
         };
         self.parts
             .extend(new_slot.map(|slot| (number, Arc::new(CachedPart { slot, ..CachedPart::default() }))));
-        self.clock += 1;
+        self.lru_clock += 1;
         let part = self.parts[&number].clone();
-        part.used_at.store(self.clock, Relaxed);
+        part.last_used_tick.store(self.lru_clock, Relaxed);
         part
     }
 
     /// Evicts the least recently used page range that is not pinned, and returns its slot.
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
-        let number = *idle.min_by_key(|(_, part)| part.used_at.load(Relaxed))?.0;
+        let number = *idle.min_by_key(|(_, part)| part.last_used_tick.load(Relaxed))?.0;
         self.parts.remove(&number).map(|part| part.slot)
     }
 }
 
 fn scratch_error(error: impl Display) -> ArchiveError {
-    ArchiveError::Scratch(error.to_string())
+    ArchiveError::ScratchFile(error.to_string())
 }

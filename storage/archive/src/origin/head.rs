@@ -17,14 +17,15 @@ use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
 use crate::name::{ObjectKind, ObjectName};
-use crate::owner::Owner;
+use crate::owner::OwnerObject;
 use crate::parallel::parallel_map;
-use crate::restore::{Archive, CommitTime, RestoreTarget};
+use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 use crate::retention::ArchiveLimits;
 use crate::store::Store;
 
-const FOLDER: &str = "head";
-pub(crate) const KINDS: [ObjectKind; 3] = [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
+const HEADS_FOLDER: &str = "head";
+pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
+    [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
 /// The minimum amount of new log, per page range of the volume, that is sorted into a head (the archive's copy of the
 /// log, sorted by page) at once. It applies regardless of the setting, because an update may write one object per page
 /// range.
@@ -53,19 +54,19 @@ const NICE_INCREMENT: i32 = 10;
 /// Returns the location of a base backup's head (the later log, sorted by page). `base` may also be a retention hold on
 /// the backup.
 pub(crate) fn location(archive: &Location, base: &ObjectName) -> Location {
-    archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
+    archive.join(HEADS_FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
 /// Reads every object of every head (a copy of the log, sorted by page), and returns the errors.
 pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
-    for head in heads(archive)? {
+    for head in open_heads(archive)? {
         let failed: Vec<_> = head
-            .list_kinds(&KINDS)?
+            .list_kinds(&HEAD_OBJECT_KINDS)?
             .names()
             .filter_map(|name| Some((*name, head.get(name).err()?)))
             .collect();
-        let now = head.list_kinds(&KINDS)?;
+        let now = head.list_kinds(&HEAD_OBJECT_KINDS)?;
         errors.extend(failed.into_iter().filter(|(name, _)| now.contains(name)).map(|(_, error)| error));
     }
     Ok(errors)
@@ -74,42 +75,45 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
 /// Deletes all heads (copies of the log, sorted by page) except those of the given base backups.
 pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
-    heads(archive)?.iter().filter(|head| !is_kept(head)).try_for_each(|head| prune(archive, head, |_| false))
+    open_heads(archive)?
+        .iter()
+        .filter(|head| !is_kept(head))
+        .try_for_each(|head| prune_checkpoints(archive, head, |_| false))
 }
 
 /// Schedules the updates of heads, which are copies of the archived log sorted by page. The updates run on a separate
 /// thread, so that they never delay archiving of the log.
 pub(crate) struct HeadUpdater {
     archive: Location,
-    commit_time: CommitTime,
+    commit_time: CommitTimeFn,
     /// The amount of log archived since the last update started.
-    behind_bytes: u64,
+    lag_bytes: u64,
     /// The parts (page ranges) changed by the log archived since the last update started. Tracked only when the archive
     /// is in a bucket.
     changed_parts: BTreeSet<u64>,
     /// The base backups for which the log is sorted by page, as of the last update.
-    bases: Option<Vec<ObjectName>>,
+    base_backups: Option<Vec<ObjectName>>,
     /// The damaged objects found in heads (copies of the log, sorted by page), each paired with its head's base backup.
     /// The next update first removes these heads.
-    damaged: Vec<(ObjectName, ObjectName)>,
+    damaged_objects: Vec<(ObjectName, ObjectName)>,
     update_thread: Option<JoinHandle<()>>,
 }
 
 impl HeadUpdater {
-    pub(crate) fn new(archive: Location, commit_time: CommitTime) -> Self {
+    pub(crate) fn new(archive: Location, commit_time: CommitTimeFn) -> Self {
         Self {
             archive,
             commit_time,
-            behind_bytes: 0,
+            lag_bytes: 0,
             changed_parts: BTreeSet::new(),
-            bases: None,
-            damaged: Vec::new(),
+            base_backups: None,
+            damaged_objects: Vec::new(),
             update_thread: None,
         }
     }
 
-    pub(crate) fn on_log(&mut self, content: &[u8]) {
-        self.behind_bytes += content.len() as u64;
+    pub(crate) fn on_log_archived(&mut self, content: &[u8]) {
+        self.lag_bytes += content.len() as u64;
         if self.archive.directory().is_none() {
             let pages = records(content).map_while(|record| Some(record.ok()?.page_id()));
             self.changed_parts.extend(pages.map(|id| id.get() / PART_PAGES));
@@ -117,7 +121,7 @@ impl HeadUpdater {
     }
 
     pub(crate) fn on_damage(&mut self, base: ObjectName, object: ObjectName) {
-        self.damaged.push((base, object));
+        self.damaged_objects.push((base, object));
     }
 
     /// Starts a thread that sorts newly archived log by page, if that is due. The end of the archive must be
@@ -126,41 +130,45 @@ impl HeadUpdater {
         if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
         }
-        let bases: Vec<_> =
-            catalog.of_kind(ObjectKind::Base).filter(|_| limits.head_lag_bytes > 0).copied().collect();
+        let bases: Vec<_> = catalog
+            .names_of_kind(ObjectKind::BaseBackup)
+            .filter(|_| limits.head_lag_bytes > 0)
+            .copied()
+            .collect();
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
         let lags = if are_writers_waiting { THROTTLED_LAG_FACTOR } else { 1 };
         let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
-        let (is_due, has_other_bases) = (self.behind_bytes >= due_bytes, self.bases.as_ref() != Some(&bases));
-        if !is_due && !has_other_bases && self.damaged.is_empty() {
+        let (is_due, has_other_bases) =
+            (self.lag_bytes >= due_bytes, self.base_backups.as_ref() != Some(&bases));
+        if !is_due && !has_other_bases && self.damaged_objects.is_empty() {
             return;
         }
         let next = HeadUpdate {
-            bases: bases.clone(),
-            damaged: std::mem::take(&mut self.damaged),
+            base_backups: bases.clone(),
+            damaged_objects: std::mem::take(&mut self.damaged_objects),
             commit_time: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
             min_log_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION_RATIO },
-            budget_bytes: limits.size_bytes / HEAD_BUDGET_DIVISOR,
-            is_size_check_due: has_other_bases && self.bases.is_some(),
+            max_total_bytes: limits.max_size_bytes / HEAD_BUDGET_DIVISOR,
+            is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let work = move || {
             lower_priority();
             let _alone = UPDATE_LOCK.lock();
             if let Err(error) = Store::open(archive)
-                .map(Store::uncached)
-                .and_then(|store| next.run(&Archive { store, catalog, owner: Owner::default() }))
+                .map(Store::without_page_cache)
+                .and_then(|store| next.run(&Archive { store, catalog, owner: OwnerObject::default() }))
             {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
             }
         };
         self.update_thread = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
-        self.bases = Some(bases);
+        self.base_backups = Some(bases);
         if is_due {
-            self.behind_bytes = 0;
+            self.lag_bytes = 0;
             self.changed_parts.clear();
         }
     }
@@ -174,27 +182,27 @@ fn lower_priority() {
 }
 
 struct HeadUpdate {
-    bases: Vec<ObjectName>,
-    damaged: Vec<(ObjectName, ObjectName)>,
-    commit_time: CommitTime,
+    base_backups: Vec<ObjectName>,
+    damaged_objects: Vec<(ObjectName, ObjectName)>,
+    commit_time: CommitTimeFn,
     /// The minimum stored size of new log that makes this update worthwhile. With less, the log is not applied.
     min_log_bytes: u64,
-    budget_bytes: u64,
+    max_total_bytes: u64,
     is_size_check_due: bool,
 }
 
 impl HeadUpdate {
     fn run(&self, archive: &Archive) -> Result<()> {
-        let mut sound = self.bases.clone();
-        for (base, object) in &self.damaged {
+        let mut sound = self.base_backups.clone();
+        for (base, object) in &self.damaged_objects {
             // After an error, the scrub's next pass reports the object again.
-            if sound.contains(base) && is_replaceable(&archive.store, base, object).unwrap_or(false) {
+            if sound.contains(base) && can_repair_by_removal(&archive.store, base, object).unwrap_or(false) {
                 sound.retain(|other| other != base);
             }
         }
-        let least_bytes = if sound.last() == self.bases.last() { self.min_log_bytes } else { 1 };
+        let least_bytes = if sound.last() == self.base_backups.last() { self.min_log_bytes } else { 1 };
         let removed = remove_all_except(&archive.store, &sound);
-        let Some(newest) = self.bases.last().map(|base| location(archive.location(), base)) else {
+        let Some(newest) = self.base_backups.last().map(|base| location(archive.location(), base)) else {
             return removed;
         };
         let reviews = || -> Result<usize> {
@@ -207,7 +215,7 @@ impl HeadUpdate {
         if let Err(error) = self.advance(archive, least_bytes) {
             // A bucket may only be throttling, but an error in a directory more likely means a full disk.
             if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
-                remove_all_except(&archive.store, &self.bases[..self.bases.len() - 1])?;
+                remove_all_except(&archive.store, &self.base_backups[..self.base_backups.len() - 1])?;
             }
             return Err(error);
         }
@@ -219,11 +227,12 @@ impl HeadUpdate {
 
     fn advance(&self, archive: &Archive, least_bytes: u64) -> Result<()> {
         let plan = archive.plan(&RestoreTarget::Latest)?;
-        let (base, source) = (plan.base(), OriginSource::new(archive.store.clone(), &plan.base()));
+        let (base, source) =
+            (plan.best_base_backup(), OriginSource::new(archive.store.clone(), &plan.best_base_backup()));
         let start = source
-            .checkpoint(&plan)
+            .find_checkpoint(&plan)
             .map_or_else(|| OriginIndex::from_base_backup(&archive.store, base), Ok)?;
-        let log = archive.log_objects_for(&plan, &base);
+        let log = archive.required_log_objects(&plan, &base);
         if log
             .iter()
             .filter(|log| log.upto > start.1)
@@ -233,8 +242,8 @@ impl HeadUpdate {
         {
             return Ok(());
         }
-        let store = Store::create(location(archive.location(), &base))?.uncached();
-        store.clear_incoming()?;
+        let store = Store::create(location(archive.location(), &base))?.without_page_cache();
+        store.clear_staging_folder()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
         let head = Origin::from_index(store, Some(source), start, &scratch)?;
         head.advance_to_target(
@@ -250,25 +259,28 @@ impl HeadUpdate {
     /// Deletes every second checkpoint if the heads (copies of the log, sorted by page) exceed their size budget. The
     /// newest checkpoint is kept.
     fn thin_checkpoints(&self, archive: &Store, newest: &Location) -> Result<()> {
-        let heads = heads(archive)?;
-        if heads.iter().map(|head| Ok(head.list_kinds(&KINDS)?.bytes())).sum::<Result<u64>>()?
-            <= self.budget_bytes
+        let heads = open_heads(archive)?;
+        if heads
+            .iter()
+            .map(|head| Ok(head.list_kinds(&HEAD_OBJECT_KINDS)?.total_bytes()))
+            .sum::<Result<u64>>()?
+            <= self.max_total_bytes
         {
             return Ok(());
         }
         heads.iter().try_for_each(|head| {
-            prune(archive, head, |age| age.is_multiple_of(2) == (head.location == *newest))
+            prune_checkpoints(archive, head, |age| age.is_multiple_of(2) == (head.location == *newest))
         })
     }
 }
 
 /// Whether removing a base backup's head (the later log, sorted by page) would get rid of a damaged object, or of a
 /// checkpoint that needs the object. Objects under a clone's retention hold are never deleted.
-fn is_replaceable(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
+fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
     let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
     if !held.contains(object) {
-        return head.has(object);
+        return head.has_object(object);
     }
     for index in head.list_kinds(&[ObjectKind::Index])?.names() {
         if head.get_json::<OriginIndex>(index)?.objects().any(|needed| needed == *object) {
@@ -280,20 +292,20 @@ fn is_replaceable(archive: &Store, base: &ObjectName, object: &ObjectName) -> Re
 
 /// Opens all heads (copies of the log, sorted by page) of an archive. Format 3 had a single head directly in the
 /// folder; its subfolders are treated as heads without a base backup.
-fn heads(archive: &Store) -> Result<Vec<Store>> {
-    let (folders, all) = (archive.folders(FOLDER)?, archive.location.join(FOLDER));
+fn open_heads(archive: &Store) -> Result<Vec<Store>> {
+    let (folders, all) = (archive.list_subfolders(HEADS_FOLDER)?, archive.location.join(HEADS_FOLDER));
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
 /// Deletes everything in the folder `head` except the checkpoints for which `keep` returns true, given their position
 /// counted from the newest. README, rule 14, explains the order of deletion.
-fn prune(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
+fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
     if held_objects(archive, head)?.is_none() {
         return Ok(());
     }
-    let all = head.list_kinds(&KINDS)?;
+    let all = head.list_kinds(&HEAD_OBJECT_KINDS)?;
     let kept: Vec<_> = all
-        .of_kind(ObjectKind::Index)
+        .names_of_kind(ObjectKind::Index)
         .rev()
         .enumerate()
         .filter(|(age, _)| keep(*age))
@@ -323,8 +335,9 @@ fn prune(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<
 /// Returns the objects in the folder `head` that clones with a retention hold on it read, or `None` if a clone may read
 /// any of its objects.
 fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
-    let holds = holds::expire(archive)?;
+    let holds = holds::delete_expired_holds(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);
-    let objects: Option<Vec<_>> = on_head.map(|hold| published::objects(archive, hold)).collect();
+    let objects: Option<Vec<_>> =
+        on_head.map(|hold| published::objects_read_by_clone(archive, hold)).collect();
     Ok(objects.map(|objects| objects.concat()))
 }

@@ -13,7 +13,7 @@ use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 
 /// When a page range is stored in this many objects, its newest change objects are merged.
-const MAX_OBJECTS: usize = 16;
+const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to its page images, which take no more
 /// space.
 const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
@@ -43,7 +43,7 @@ impl Origin {
     pub(super) fn checkpoint(&self) -> Result<ObjectName> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
-            (state.index.clone(), state.lsn, state.unsaved.keys().copied().collect::<Vec<_>>())
+            (state.index.clone(), state.lsn, state.unsaved_records.keys().copied().collect::<Vec<_>>())
         };
         let name = ObjectName {
             kind: ObjectKind::Index,
@@ -65,23 +65,24 @@ impl Origin {
         self.store.put_json(&name, &index)?;
         let mut state = self.state.lock();
         state.index = index;
-        state.unsaved.clear();
+        state.unsaved_records.clear();
         Ok(name)
     }
 
     /// Saves the unsaved log records of a page range, and returns the range's new list of objects. The `serial` in a
     /// new object's name is the size of its content.
     fn save_part(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
-        let (mut kind, mut content) = (ObjectKind::Changes, self.state.lock().unsaved[&name.part].clone());
+        let (mut kind, mut content) =
+            (ObjectKind::Changes, self.state.lock().unsaved_records[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);
         if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
             >= MAX_CHANGES_BYTES
         {
-            let pages = self.assemble(name.part, &std::mem::take(&mut objects), &content)?;
+            let pages = self.assemble_part(name.part, &std::mem::take(&mut objects), &content)?;
             (kind, content) =
                 (ObjectKind::Images, pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat());
-        } else if objects.len() >= MAX_OBJECTS {
-            let newer = objects.split_off(first_to_merge(&objects));
+        } else if objects.len() >= MAX_OBJECTS_PER_PART {
+            let newer = objects.split_off(first_index_to_merge(&objects));
             content = [self.get_all(&newer)?.concat(), content].concat();
         }
         let name = ObjectName { kind, serial: content.len() as u64, ..name };
@@ -93,10 +94,10 @@ impl Origin {
 
 /// Returns the index of the first change object to merge. An object larger than a quarter of all later ones is left
 /// alone, so that a record is not rewritten in every merge.
-fn first_to_merge(objects: &[ObjectName]) -> usize {
+fn first_index_to_merge(objects: &[ObjectName]) -> usize {
     let later_bytes =
         |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);
     let is_small =
         |at: &usize| objects[*at].kind == ObjectKind::Changes && objects[*at].serial <= later_bytes(*at) / 4;
-    (0..MAX_OBJECTS / 2).find(is_small).unwrap_or(MAX_OBJECTS / 2)
+    (0..MAX_OBJECTS_PER_PART / 2).find(is_small).unwrap_or(MAX_OBJECTS_PER_PART / 2)
 }

@@ -17,7 +17,7 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::store::Store;
 
-const FOLDER: &str = "origins";
+const PUBLISHED_FOLDER: &str = "origins";
 
 /// Describes how an origin (a clone's point-in-time image) is stored in the archive for several machines to read.
 /// Stored in the origin's index.
@@ -29,13 +29,13 @@ pub(super) struct PublishedOrigin {
 }
 
 impl PublishedOrigin {
-    pub(super) fn source(&self) -> Result<OriginSource> {
-        self.source_in(self.held.store()?)
+    pub(super) fn open_source(&self) -> Result<OriginSource> {
+        self.source_in_archive(self.held.open_store()?)
     }
 
-    fn source_in(&self, archive: Store) -> Result<OriginSource> {
+    fn source_in_archive(&self, archive: Store) -> Result<OriginSource> {
         let folder = Store::open_if_exists(location(&archive, &self.held.hold))?;
-        Ok(OriginSource::new(archive, &self.held.hold).with_published(folder, &self.own))
+        Ok(OriginSource::new(archive, &self.held.hold).with_published_objects(folder, &self.own))
     }
 }
 
@@ -50,17 +50,17 @@ impl Origin {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
         let (archive, here) = (
-            held.store()?,
-            self.store.list_kinds(&[ObjectKind::Base, ObjectKind::Images, ObjectKind::Changes])?,
+            held.open_store()?,
+            self.store.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::Images, ObjectKind::Changes])?,
         );
         let folder = Store::create(location(&archive, &held.hold))?;
         let share = |names: &[ObjectName]| {
-            self.store.link_or_copy(names, &folder).and(folder.chown_to_owner_of(&archive, names))
+            self.store.link_or_copy(names, &folder).and(folder.chown_to_archive_owner(&archive, names))
         };
         share(&Vec::from_iter(here.names().copied()))?;
         let own = index.objects().filter(|name| here.contains(name)).collect();
         index.published = Some(PublishedOrigin { held: held.clone(), own });
-        share(&[index.supersede(&self.store)?])?;
+        share(&[index.write_as_newest(&self.store)?])?;
         self.state.lock().index = index;
         holds::confirm(&archive, &held.hold, clone)?;
         fs::remove_file(directory.join(HOLD_FILE))
@@ -75,12 +75,12 @@ impl Origin {
     /// # Errors
     /// When something is missing, or the object store fails.
     pub fn check_published(directory: &Path) -> Result<()> {
-        let (index, _) = OriginIndex::newest(&Store::open(directory.to_owned().into())?)?;
+        let (index, _) = OriginIndex::read_newest(&Store::open(directory.to_owned().into())?)?;
         let Some(published) = &index.published else { return Ok(()) };
-        let (archive, hold) = (published.held.store()?, &published.held.hold);
-        let missing = published.source()?.missing(index.objects())?;
+        let (archive, hold) = (published.held.open_store()?, &published.held.hold);
+        let missing = published.open_source()?.missing_objects(index.objects())?;
         let problem = match missing.as_slice() {
-            [] if archive.has(hold)? => return Ok(()),
+            [] if archive.has_object(hold)? => return Ok(()),
             [] => format!("hold {} is gone, so the clone's objects may expire", hold.time.0),
             [name] => format!("object \"{name}\" is missing"),
             [name, others @ ..] => format!("object \"{name}\" and {} more are missing", others.len()),
@@ -94,11 +94,11 @@ impl HoldRef {
     ///
     /// # Errors
     /// When an object store fails, or that origin no longer exists.
-    pub fn attach(&self, directory: &Path) -> Result<()> {
-        let folder = Store::open(location(&self.store()?, &self.hold))?;
-        OriginIndex::newest(&folder)?;
+    pub fn attach_origin(&self, directory: &Path) -> Result<()> {
+        let folder = Store::open(location(&self.open_store()?, &self.hold))?;
+        OriginIndex::read_newest(&folder)?;
         let names =
-            Vec::from_iter(folder.list_kinds(&[ObjectKind::Base, ObjectKind::Index])?.names().copied());
+            Vec::from_iter(folder.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::Index])?.names().copied());
         folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
 
@@ -106,7 +106,8 @@ impl HoldRef {
     /// readable. A complete local origin also counts, because release 0.4.0 creates one instead, and its instance keeps
     /// reading it across an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
-        let index = Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::newest(&store));
+        let index =
+            Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::read_newest(&store));
         index.is_ok_and(|(index, _)| {
             index.published.map_or(index.held.is_none(), |published| published.held == *self)
         })
@@ -115,7 +116,7 @@ impl HoldRef {
 
 /// Returns the objects that the clone with this retention hold reads, or `None` if the clone has not stored an index in
 /// the archive that this process can read.
-pub(super) fn objects(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
+pub(super) fn objects_read_by_clone(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
     Some(read_index(archive, hold).ok()??.objects().collect())
 }
 
@@ -123,14 +124,14 @@ pub(super) fn objects(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectNa
 pub(crate) fn verify(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
     let Some(index) = read_index(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
-    let (source, objects) = (published.source_in(archive.clone())?, Vec::from_iter(index.objects()));
+    let (source, objects) = (published.source_in_archive(archive.clone())?, Vec::from_iter(index.objects()));
     Ok(parallel_map(&objects, |name| source.get(name).map(drop)).filter_map(Result::err).collect())
 }
 
 /// Deletes the objects that a clone has stored in the archive under this retention hold, starting with the index.
 pub(crate) fn remove(archive: &Store, hold: &ObjectName) -> Result<()> {
     let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(()) };
-    for kind in head::KINDS {
+    for kind in head::HEAD_OBJECT_KINDS {
         folder.delete(&Vec::from_iter(folder.list_kinds(&[kind])?.names().copied()))?;
     }
     folder.destroy()
@@ -142,5 +143,5 @@ fn read_index(archive: &Store, hold: &ObjectName) -> Result<Option<OriginIndex>>
 }
 
 fn location(archive: &Store, hold: &ObjectName) -> Location {
-    archive.location.join(FOLDER).join(&hold.time.0.to_string())
+    archive.location.join(PUBLISHED_FOLDER).join(&hold.time.0.to_string())
 }

@@ -8,13 +8,13 @@ use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
 use super::{Origin, OriginIndex, head};
-use crate::error::{ArchiveError, Result, damaged};
+use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::holds;
 use crate::location::Location;
 use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
-use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
+use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
 
 /// The file that names the retention hold of a clone that reads the archive on demand. It is written before the hold is
@@ -25,9 +25,9 @@ pub(super) const HOLD_FILE: &str = "hold";
 /// later log, sorted by page).
 pub(super) struct OriginSource {
     archive: Store,
-    head: Option<Store>,
+    head_store: Option<Store>,
     /// If the origin is shared through the archive, its folder there and the objects stored in that folder.
-    own: Option<(Store, BTreeSet<ObjectName>)>,
+    published_objects: Option<(Store, BTreeSet<ObjectName>)>,
 }
 
 /// A reference to a retention hold: an archive, and the object in it that keeps a clone's objects from expiring.
@@ -39,7 +39,7 @@ pub struct HoldRef {
 
 impl HoldRef {
     /// Returns when the retention hold was created, which also identifies it.
-    pub fn time(&self) -> Time {
+    pub fn created_at(&self) -> Time {
         self.hold.time
     }
 
@@ -48,15 +48,15 @@ impl HoldRef {
     /// # Errors
     /// When the store fails.
     pub fn release(&self) -> Result<()> {
-        holds::release(&self.store()?, &self.hold)
+        holds::release(&self.open_store()?, &self.hold)
     }
 
-    pub(super) fn store(&self) -> Result<Store> {
-        Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Refused)?)
+    pub(super) fn open_store(&self) -> Result<Store> {
+        Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Unsatisfiable)?)
     }
 
-    pub(super) fn source(&self) -> Result<OriginSource> {
-        Ok(OriginSource::new(self.store()?, &self.hold))
+    pub(super) fn open_source(&self) -> Result<OriginSource> {
+        Ok(OriginSource::new(self.open_store()?, &self.hold))
     }
 }
 
@@ -66,29 +66,38 @@ impl OriginSource {
     }
 
     pub(super) fn new(archive: Store, base: &ObjectName) -> Self {
-        Self { head: Store::open(head::location(&archive.location, base)).ok(), archive, own: None }
+        Self {
+            head_store: Store::open(head::location(&archive.location, base)).ok(),
+            archive,
+            published_objects: None,
+        }
     }
 
-    pub(super) fn with_published(self, folder: Option<Store>, objects: &BTreeSet<ObjectName>) -> Self {
-        Self { own: folder.map(|folder| (folder, objects.clone())), ..self }
+    pub(super) fn with_published_objects(
+        self,
+        folder: Option<Store>,
+        objects: &BTreeSet<ObjectName>,
+    ) -> Self {
+        Self { published_objects: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
     /// Returns the last checkpoint of the sorted log that contains no record or commit beyond the plan's target.
-    pub(super) fn checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
-        let head = self.head.as_ref()?;
-        let is_before = |name: &&ObjectName| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
+    pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
+        let head = self.head_store.as_ref()?;
+        let is_before =
+            |name: &&ObjectName| !plan.is_beyond_target(name.upto, Some(Time(name.serial.cast_signed())));
         let all = head.list_kinds(&[ObjectKind::Index]).ok()?;
         let read = |name: &ObjectName| Some((head.get_json::<OriginIndex>(name).ok()?, name.upto));
-        all.of_kind(ObjectKind::Index)
+        all.names_of_kind(ObjectKind::Index)
             .rev()
             .filter(is_before)
             .find_map(read)
-            .filter(|(index, _)| index.base == Some(plan.base()))
+            .filter(|(index, _)| index.base == Some(plan.best_base_backup()))
     }
 
     /// Whether all objects that a checkpoint needs from the sorted log (the head) exist.
     pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
-        let listed = self.head().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
+        let listed = self.head_or_archive_store().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
             index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
         })
@@ -97,23 +106,26 @@ impl OriginSource {
     /// Checks that the archive lists every base backup object that an index needs. The manifest is not enough, because
     /// it also names lost objects.
     pub(super) fn check_images(&self, index: &OriginIndex, base: &ObjectName) -> Result<()> {
-        let listed = self.archive.list_from(ObjectKind::Images, base.full_backup().after)?;
+        let listed = self.archive.list_from_lsn(ObjectKind::Images, base.full_backup().after)?;
         let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
-        missing.map_or(Ok(()), |name| Err(damaged(&name, "it is missing")))
+        missing.map_or(Ok(()), |name| Err(damaged_object_error(&name, "it is missing")))
     }
 
     pub(super) fn get(&self, name: &ObjectName) -> Result<Vec<u8>> {
-        match &self.own {
+        match &self.published_objects {
             Some((folder, objects)) if objects.contains(name) => folder.get(name),
             _ if name.is_base_backup_images() => self.archive.get(name),
-            _ => self.head().get(name),
+            _ => self.head_or_archive_store().get(name),
         }
     }
 
     /// Returns those of `objects` that are missing from the stores' listings.
-    pub(super) fn missing(&self, objects: impl Iterator<Item = ObjectName>) -> Result<Vec<ObjectName>> {
+    pub(super) fn missing_objects(
+        &self,
+        objects: impl Iterator<Item = ObjectName>,
+    ) -> Result<Vec<ObjectName>> {
         let mut listed = self.archive.list_kinds(&[ObjectKind::Images])?;
-        for store in self.head.iter().chain(self.own.iter().map(|(folder, _)| folder)) {
+        for store in self.head_store.iter().chain(self.published_objects.iter().map(|(folder, _)| folder)) {
             listed.merge_from(store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
         }
         Ok(objects.filter(|name| !listed.contains(name)).collect())
@@ -123,14 +135,14 @@ impl OriginSource {
         objects.sort_unstable();
         let (of_base, of_head): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(ObjectName::is_base_backup_images);
-        self.head().link_or_copy(&of_head, to)?;
+        self.head_or_archive_store().link_or_copy(&of_head, to)?;
         self.archive.link_or_copy(&of_base, to)
     }
 
     /// Returns the store of the head (the log, sorted by page). If there is no head, returns the archive, so that the
     /// head's objects are reported as missing from it.
-    fn head(&self) -> &Store {
-        self.head.as_ref().unwrap_or(&self.archive)
+    fn head_or_archive_store(&self) -> &Store {
+        self.head_store.as_ref().unwrap_or(&self.archive)
     }
 }
 
@@ -140,14 +152,15 @@ impl Origin {
     ///
     /// # Errors
     /// When a store fails, or an object is damaged. The next call resumes from there.
-    pub fn fetch_rest(directory: &Path) -> Result<bool> {
+    pub fn fetch_remaining_objects(directory: &Path) -> Result<bool> {
         let Some(store) = Store::open_if_exists(directory.to_owned().into())? else { return Ok(false) };
-        let (mut index, _) = OriginIndex::newest(&store)?;
+        let (mut index, _) = OriginIndex::read_newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
-        let (source, here) = (held.source()?, store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
+        let (source, here) =
+            (held.open_source()?, store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
         source.link_or_copy(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
         held.release()?;
-        index.supersede(&store).map(|_| true)
+        index.write_as_newest(&store).map(|_| true)
     }
 
     /// Makes the origin's retention hold on `archive` permanent, if it has one. `clone` identifies its owner to
@@ -177,12 +190,12 @@ impl Origin {
         archive: &Archive,
         plan: &RestorePlan,
         uses_head: bool,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        let hold = ObjectName { kind: ObjectKind::Hold, time: Time::now(), ..plan.base() };
-        let held = HoldRef { archive: archive.location().absolute().to_string(), hold };
+        let hold = ObjectName { kind: ObjectKind::Hold, time: Time::now(), ..plan.best_base_backup() };
+        let held = HoldRef { archive: archive.location().to_absolute().to_string(), hold };
         let (store, path) = (Store::create(directory.to_owned().into())?, directory.join(HOLD_FILE));
         fs::write(&path, serde_json::to_vec(&held).expect("texts are JSON"))
             .and_then(|()| {
@@ -191,7 +204,7 @@ impl Origin {
             .map_err(|error| store.location.store_error(error))?;
         archive.store.put(&hold, &[])?;
         // This copy of the manifest shows which master key is needed for the objects that stay in the archive.
-        archive.store.link_or_copy(&[plan.base()], &store)?;
+        archive.store.link_or_copy(&[plan.best_base_backup()], &store)?;
         let origin = Self::create_temporary(archive, plan, uses_head, commit_time, directory, progress)?;
         origin.state.lock().index.held = Some(held);
         origin.save().map(|()| origin)

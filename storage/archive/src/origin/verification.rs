@@ -7,7 +7,7 @@ use super::Origin;
 use crate::error::{ArchiveError, Result};
 use crate::name::ObjectKind;
 use crate::parallel::parallel_map;
-use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
+use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 
 impl Origin {
     /// Like [`Origin::create`], but also reads every object. If one is damaged, retries from the base backup and the
@@ -18,13 +18,13 @@ impl Origin {
     pub fn create_verified(
         archive: &Archive,
         plan: &RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        Self::create_checked(
+        Self::create_with_check(
             archive,
-            plan.clone().on_demand(false),
+            plan.clone().with_on_demand(false),
             commit_time,
             directory,
             progress,
@@ -34,26 +34,27 @@ impl Origin {
 
     /// Creates an origin that passes `check`. If an object is damaged, retries from the base backup and the plain log
     /// instead of the sorted log, and then with older base backups.
-    pub(super) fn create_checked(
+    pub(super) fn create_with_check(
         archive: &Archive,
         mut plan: RestorePlan,
-        commit_time: CommitTime,
+        commit_time: CommitTimeFn,
         directory: &Path,
-        progress: Progress<'_>,
+        progress: ProgressCallback<'_>,
         check: impl Fn(&Self) -> Result<()>,
     ) -> Result<Self> {
         let mut uses_head = true;
         loop {
-            let made = Self::create_from(archive, &plan, uses_head, commit_time, directory, progress);
+            let made =
+                Self::create_with_head_option(archive, &plan, uses_head, commit_time, directory, progress);
             match made.and_then(|origin| check(&origin).map(|()| origin)) {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
-                    if name.kind != ObjectKind::Log && (uses_head || plan.bases.len() > 1) =>
+                    if name.kind != ObjectKind::Log && (uses_head || plan.base_backups.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
                     Self::abandon(directory)?;
                     let _not_made_yet = std::fs::remove_dir_all(directory);
                     if !std::mem::take(&mut uses_head) {
-                        plan.bases.pop();
+                        plan.base_backups.pop();
                     }
                 }
                 made => return made,

@@ -10,9 +10,9 @@ use crate::merge;
 use crate::name::{ObjectKind, ObjectName};
 use crate::store::Store;
 
-const KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::Times];
+const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::MergedTimes];
 /// The number of objects that one list request to a bucket returns.
-const LIST_PAGE_OBJECTS: usize = 1000;
+const OBJECTS_PER_LIST_REQUEST: usize = 1000;
 /// A new listing is saved when the number of unlisted objects reaches the size of the saved listing divided by this, or
 /// `OBJECTS_PER_LIST_REQUEST`.
 const GROWTH_DIVISOR: usize = 8;
@@ -20,13 +20,16 @@ const MIN_NEW_OBJECTS: usize = 4;
 
 /// Builds the catalog from the saved listing and the newer objects in the store. Old orphaned images are not included.
 /// Also returns `saved` if that listing could be read.
-pub(crate) fn list(store: &Store, saved: Option<ObjectName>) -> Result<(Catalog, Option<ObjectName>)> {
+pub(crate) fn load_catalog(
+    store: &Store,
+    saved: Option<ObjectName>,
+) -> Result<(Catalog, Option<ObjectName>)> {
     let mut catalog = store.list_by_manifests()?;
     let read = |name: ObjectName| Some((name, store.get_json::<Vec<(ObjectName, u64)>>(&name).ok()?));
     let (saved, objects) = saved.and_then(read).unzip();
     catalog.extend(objects.into_iter().flatten());
-    for kind in KINDS {
-        catalog.merge_from(store.list_from(kind, saved.map_or(Lsn::ZERO, |saved| saved.after))?);
+    for kind in LISTED_OBJECT_KINDS {
+        catalog.merge_from(store.list_from_lsn(kind, saved.map_or(Lsn::ZERO, |saved| saved.after))?);
     }
     Ok((catalog, saved))
 }
@@ -34,14 +37,18 @@ pub(crate) fn list(store: &Store, saved: Option<ObjectName>) -> Result<(Catalog,
 impl OwnedFolder {
     /// Saves a new list of the older log objects if one is due. Its epoch and serial number are taken from `name`.
     pub(crate) fn save_listing(&mut self, name: ObjectName) -> Result<()> {
-        let Some(end) = merge::settled_end(&self.catalog).filter(|_| self.garbage.is_empty()) else {
+        let Some(end) =
+            merge::fully_merged_end_lsn(&self.catalog).filter(|_| self.garbage_objects.is_empty())
+        else {
             return Ok(());
         };
-        let objects =
-            KINDS.iter().flat_map(|kind| self.catalog.of_kind(*kind)).filter(|name| name.after < end);
+        let objects = LISTED_OBJECT_KINDS
+            .iter()
+            .flat_map(|kind| self.catalog.names_of_kind(*kind))
+            .filter(|name| name.after < end);
         let objects: Vec<_> = objects.map(|name| (*name, self.catalog.object_bytes(name))).collect();
         let saved = objects.iter().filter(|(name, _)| self.is_in_listing(name)).count();
-        if objects.len() - saved < (saved / GROWTH_DIVISOR).clamp(MIN_NEW_OBJECTS, LIST_PAGE_OBJECTS) {
+        if objects.len() - saved < (saved / GROWTH_DIVISOR).clamp(MIN_NEW_OBJECTS, OBJECTS_PER_LIST_REQUEST) {
             return Ok(());
         }
         self.confirm_ownership()?;
@@ -49,25 +56,29 @@ impl OwnedFolder {
             .delete(&Vec::from_iter(self.store.list_kinds(&[ObjectKind::Listing])?.names().copied()))?;
         let name = ObjectName { after: end, upto: end, ..name };
         // A write that reports failure may still have taken effect.
-        self.listing = Some(name);
+        self.saved_listing = Some(name);
         self.store.put_json(&name, &objects)?;
-        self.update_owner(|owner| owner.listing = Some(name))
+        self.update_owner(|owner| owner.saved_listing = Some(name))
     }
 
     /// Compares a random range of the saved listing with the store. If they differ, deletes the listing and returns
     /// false.
     pub(crate) fn check_listing(&mut self) -> Result<bool> {
-        let saved: Vec<ObjectName> =
-            self.catalog.of_kind(ObjectKind::Log).filter(|log| self.is_in_listing(log)).copied().collect();
+        let saved: Vec<ObjectName> = self
+            .catalog
+            .names_of_kind(ObjectKind::Log)
+            .filter(|log| self.is_in_listing(log))
+            .copied()
+            .collect();
         // With chunks of half a list page, one request also reveals unexpected objects between the expected ones.
-        let mut stretches = saved.chunks(LIST_PAGE_OBJECTS / 2);
+        let mut stretches = saved.chunks(OBJECTS_PER_LIST_REQUEST / 2);
         let lot = getrandom::u64().unwrap_or(0) as usize % stretches.len().max(1);
         let Some(expected) = stretches.nth(lot) else { return Ok(true) };
-        let listed = self.store.list_limited(ObjectKind::Log, expected[0].after, LIST_PAGE_OBJECTS)?;
-        let is_known = |log: &ObjectName| self.catalog.contains(log) || self.garbage.contains(log);
+        let listed = self.store.list_limited(ObjectKind::Log, expected[0].after, OBJECTS_PER_LIST_REQUEST)?;
+        let is_known = |log: &ObjectName| self.catalog.contains(log) || self.garbage_objects.contains(log);
         let mut is_right = listed.names().filter(|log| self.is_in_listing(log)).all(is_known);
         for log in expected.iter().filter(|log| !listed.contains(log)) {
-            is_right = is_right && self.store.has(log)?;
+            is_right = is_right && self.store.has_object(log)?;
         }
         if !is_right {
             self.invalidate_listing(expected)?;
@@ -78,13 +89,14 @@ impl OwnedFolder {
     /// Deletes the saved listing if it covers any of these objects. Must be called before they are written or deleted.
     pub(super) fn invalidate_listing(&mut self, changed: &[ObjectName]) -> Result<()> {
         if changed.iter().any(|name| self.is_in_listing(name)) {
-            self.store.delete(self.listing.as_slice())?;
-            self.listing = None;
+            self.store.delete(self.saved_listing.as_slice())?;
+            self.saved_listing = None;
         }
         Ok(())
     }
 
     fn is_in_listing(&self, name: &ObjectName) -> bool {
-        KINDS.contains(&name.kind) && self.listing.is_some_and(|listing| name.after < listing.after)
+        LISTED_OBJECT_KINDS.contains(&name.kind)
+            && self.saved_listing.is_some_and(|listing| name.after < listing.after)
     }
 }

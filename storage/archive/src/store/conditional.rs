@@ -14,51 +14,51 @@ use super::{Backend, Store};
 use crate::error::{ArchiveError, Result};
 
 /// The HTTP status with which a store rejects conditional writes that it does not support.
-const NOT_IMPLEMENTED: u16 = 501;
+const HTTP_NOT_IMPLEMENTED: u16 = 501;
 
 /// The folders whose object store does not support conditional writes. Cached because the client would retry each such
 /// request for seconds.
-static UNCONDITIONAL: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static FOLDERS_WITHOUT_CONDITIONAL_PUT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// An object's version: its ETag in a bucket, or its content in a directory.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Version(Vec<u8>);
+pub(crate) struct ObjectVersion(Vec<u8>);
 
 impl Store {
-    pub(crate) fn read_versioned(&self, name: &str) -> Result<Option<(Vec<u8>, Version)>> {
+    pub(crate) fn read_versioned(&self, name: &str) -> Result<Option<(Vec<u8>, ObjectVersion)>> {
         if let Some(root) = self.location.directory() {
             let content = read_file(&root.join(name)).map_err(|error| self.location.store_error(error))?;
-            return Ok(content.map(|content| (content.clone(), Version(content))));
+            return Ok(content.map(|content| (content.clone(), ObjectVersion(content))));
         }
         self.request(async || {
             let object = match self.objects.get(&self.path(name)).await {
                 Err(Error::NotFound { .. }) => return Ok(None),
                 object => object?,
             };
-            let version = Version(object.meta.e_tag.clone().unwrap_or_default().into());
+            let version = ObjectVersion(object.meta.e_tag.clone().unwrap_or_default().into());
             Ok(Some((object.bytes().await?.into(), version)))
         })
     }
 
     /// Writes an object if its current version is `expected`. With `None`, the object must not exist.
-    pub(crate) fn replace(
+    pub(crate) fn compare_and_set(
         &self,
         name: &str,
-        expected: Option<&Version>,
+        expected: Option<&ObjectVersion>,
         content: Vec<u8>,
-    ) -> Result<Version> {
+    ) -> Result<ObjectVersion> {
         let conflict = || ArchiveError::Conflict(self.location.to_string());
         let client = match &self.backend {
             Backend::Bucket(client, _) => client,
             Backend::Directory(root) => {
                 let is_done = replace_file(root, name, expected, &content)
                     .map_err(|error| self.location.store_error(error))?;
-                return is_done.then_some(Version(content)).ok_or_else(conflict);
+                return is_done.then_some(ObjectVersion(content)).ok_or_else(conflict);
             }
         };
-        let is_conditional = !UNCONDITIONAL.lock().contains(&self.location.to_string());
+        let is_conditional = !FOLDERS_WITHOUT_CONDITIONAL_PUT.lock().contains(&self.location.to_string());
         let mode = if is_conditional {
-            expected.map_or(PutMode::Create, |Version(tag)| {
+            expected.map_or(PutMode::Create, |ObjectVersion(tag)| {
                 PutMode::Update(UpdateVersion {
                     e_tag: Some(String::from_utf8_lossy(tag).into()),
                     version: None,
@@ -69,16 +69,16 @@ impl Store {
         } else {
             return Err(conflict());
         };
-        match self.wait(client.put(&self.path(name), &content.clone().into(), &mode)) {
-            Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
+        match self.block_on(client.put(&self.path(name), &content.clone().into(), &mode)) {
+            Ok(put) => Ok(ObjectVersion(put.e_tag.unwrap_or_default().into())),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
-            Err(error) if is_conditional && http_status(&error) == Some(NOT_IMPLEMENTED) => {
+            Err(error) if is_conditional && http_status(&error) == Some(HTTP_NOT_IMPLEMENTED) => {
                 tracing::warn!(
                     archive = %self.location,
                     "the store does not support conditional writes; two writers could claim the archive at the same time"
                 );
-                UNCONDITIONAL.lock().insert(self.location.to_string());
-                self.replace(name, expected, content)
+                FOLDERS_WITHOUT_CONDITIONAL_PUT.lock().insert(self.location.to_string());
+                self.compare_and_set(name, expected, content)
             }
             Err(error) => Err(self.location.store_error(error)),
         }
@@ -92,7 +92,12 @@ fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[u8]) -> io::Result<bool> {
+fn replace_file(
+    root: &Path,
+    name: &str,
+    expected: Option<&ObjectVersion>,
+    content: &[u8],
+) -> io::Result<bool> {
     let path = root.join(name);
     // The umask decides who may read it, as for the other objects.
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
@@ -100,7 +105,7 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
     let mut staged =
         tempfile::Builder::new().permissions(mode).tempfile_in(super::staging_directory(root)?)?;
     staged.write_all(content)?;
-    super::chown_to_owner_of(root, staged.path())?;
+    super::chown_to_folder_owner(root, staged.path())?;
     staged.as_file().sync_all()?;
     let lock_name = format!("{name}.lock");
     let lock = match DirectoryLock::acquire_named(root, &lock_name) {
@@ -108,7 +113,7 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
         Err(LockError::Held { .. }) => None,
         Err(LockError::Io { source, .. }) => return Err(source),
     };
-    super::chown_to_owner_of(root, &root.join(lock_name))?;
+    super::chown_to_folder_owner(root, &root.join(lock_name))?;
     let Some(lock) = lock else { return Ok(false) };
     if read_file(&path)?.as_ref() != expected.map(|version| &version.0) {
         return Ok(false);
@@ -126,10 +131,13 @@ mod tests {
     fn only_the_expected_version_is_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let store = Store::open(directory.path().to_owned().into()).expect("a store");
-        let first = store.replace("key", None, b"1".into()).expect("it is absent");
-        store.replace("key", Some(&first), b"2".into()).expect("it is unchanged");
+        let first = store.compare_and_set("key", None, b"1".into()).expect("it is absent");
+        store.compare_and_set("key", Some(&first), b"2".into()).expect("it is unchanged");
         for stale in [None, Some(&first)] {
-            assert!(matches!(store.replace("key", stale, b"3".into()), Err(ArchiveError::Conflict(_))));
+            assert!(matches!(
+                store.compare_and_set("key", stale, b"3".into()),
+                Err(ArchiveError::Conflict(_))
+            ));
         }
         assert_eq!(store.read_versioned("key").expect("read").expect("an object").0, b"2");
     }

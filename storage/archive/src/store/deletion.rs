@@ -17,16 +17,16 @@ pub fn destroy(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> 
     let found = Store::open_if_exists(location)?.map(Store::into_single_volume).transpose()?;
     let Some(store) = found.filter(Store::is_volume_folder) else { return Ok(false) };
     ensure_no_holds(&store)?;
-    for name in store.folders(snapshot::FOLDER)? {
-        let kept = Store::open(store.location.join(snapshot::FOLDER).join(&name))?;
+    for name in store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)? {
+        let kept = Store::open(store.location.join(snapshot::SNAPSHOTS_FOLDER).join(&name))?;
         ensure_no_holds(&kept)?;
-        if is_clone_snapshot(&name) && kept.has_objects_in("")? {
-            return Err(ArchiveError::Refused(format!(
+        if is_clone_snapshot(&name) && kept.folder_has_objects("")? {
+            return Err(ArchiveError::Unsatisfiable(format!(
                 "a clone needs snapshot \"{name}\"; detach that clone, or drop the snapshot if the clone is gone"
             )));
         }
     }
-    let had_objects = store.has_objects_in("")?;
+    let had_objects = store.folder_has_objects("")?;
     store.destroy()?;
     if store.location.directory().is_none() {
         let rest = || store.objects.list(Some(&store.prefix)).map_ok(|object| object.location).boxed();
@@ -36,8 +36,8 @@ pub fn destroy(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> 
 }
 
 fn ensure_no_holds(store: &Store) -> Result<()> {
-    holds::expire(store)?.first().map_or(Ok(()), |hold| {
-        Err(ArchiveError::Refused(format!(
+    holds::delete_expired_holds(store)?.first().map_or(Ok(()), |hold| {
+        Err(ArchiveError::Unsatisfiable(format!(
             "a clone still reads from the archive; start and detach that, or delete it and run: redoubt ctl backup release {}",
             hold.time.0
         )))

@@ -22,14 +22,15 @@ impl Store {
         {
             return Ok(object);
         }
-        let fetch = || self.wait(download_all(client, &self.path(&name.to_string())));
+        let fetch = || self.block_on(download_all(client, &self.path(&name.to_string())));
         let object = match fetch() {
             // A repair replaced the object during the download.
             Err(Error::Precondition { .. }) => fetch()?,
             object => object?,
         };
         let may_be_kept = !redoubt_crypto::is_enabled() || object.starts_with(ENCRYPTED_MAGIC);
-        if let Some((folder, path)) = self.downloads.as_ref().zip(kept).filter(|_| may_be_kept) {
+        if let Some((folder, path)) = self.download_cache_directory.as_ref().zip(kept).filter(|_| may_be_kept)
+        {
             // No flush is needed, because the checksum detects an incomplete file.
             let _fetched_again = make_directory(folder)
                 .and_then(|()| check_free_space(folder))
@@ -43,7 +44,7 @@ impl Store {
     fn cache_path(&self, name: &ObjectName) -> Option<PathBuf> {
         let mut folder = DefaultHasher::new();
         self.location.to_string().hash(&mut folder);
-        Some(self.downloads.as_ref()?.join(format!(
+        Some(self.download_cache_directory.as_ref()?.join(format!(
             "{:x}-{}",
             folder.finish(),
             name.to_string().replace('/', "-")

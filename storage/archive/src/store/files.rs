@@ -12,8 +12,8 @@ impl Store {
     /// Makes the store drop its files from the kernel's page cache after use. Meant for the writer's background work,
     /// whose objects would otherwise push out the file cache and the storage nodes' delta files. Clones and standbys
     /// reread their objects, and need the page cache.
-    pub(crate) fn uncached(self) -> Self {
-        Self { is_uncached: true, ..self }
+    pub(crate) fn without_page_cache(self) -> Self {
+        Self { evicts_from_page_cache: true, ..self }
     }
 
     pub(super) fn flush_file(&self, path: &Path) -> io::Result<()> {
@@ -31,7 +31,7 @@ impl Store {
     }
 
     fn close(&self, file: File) {
-        if self.is_uncached {
+        if self.evicts_from_page_cache {
             let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
         }
     }
@@ -43,7 +43,7 @@ mod tests {
     use crate::name::ObjectName;
 
     /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
-    fn read_bytes<T>(work: impl FnOnce() -> T) -> usize {
+    fn count_disk_read_bytes<T>(work: impl FnOnce() -> T) -> usize {
         let so_far = || {
             let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
             counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
@@ -62,14 +62,16 @@ mod tests {
         let plain = File::open(&path).expect("opened");
         plain.sync_all().expect("flushed");
         fadvise(&plain, 0, None, Advice::DontNeed).expect("advised");
-        if read_bytes(|| std::fs::read(&path)) < content.len() / 2 {
+        if count_disk_read_bytes(|| std::fs::read(&path)) < content.len() / 2 {
             println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts");
             return;
         }
-        let store = Store::open(dir.path().to_owned().into()).expect("opened").uncached();
+        let store = Store::open(dir.path().to_owned().into()).expect("opened").without_page_cache();
         store.put(&ObjectName::default(), &content).expect("stored");
         for turn in 0..2 {
-            let bytes = read_bytes(|| assert!(store.get(&ObjectName::default()).expect("read") == content));
+            let bytes = count_disk_read_bytes(|| {
+                assert!(store.get(&ObjectName::default()).expect("read") == content)
+            });
             assert!(bytes >= content.len() / 2, "{bytes} bytes in turn {turn}");
         }
     }

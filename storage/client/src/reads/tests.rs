@@ -5,8 +5,8 @@ use redoubt_protocol::{PageReply, Rejected, SegmentId};
 
 use super::*;
 
-const BEHIND: RejectReason = RejectReason::Behind { scl: Lsn::ZERO };
-const TOO_OLD: RejectReason = RejectReason::BelowReadFloor { floor: Lsn::MAX };
+const BEHIND_REJECTION: RejectReason = RejectReason::Behind { scl: Lsn::ZERO };
+const TOO_OLD_REJECTION: RejectReason = RejectReason::BelowReadFloor { read_floor: Lsn::MAX };
 /// A placeholder that makes the mock drop the request.
 const NO_RESPONSE: RejectReason = RejectReason::LogDead;
 
@@ -19,7 +19,7 @@ struct MockSegments {
 impl Transport for MockSegments {
     fn send(&self, node: NodeId, message: Message) {
         let Message::ReadPage(ReadPage { to: from, request, page, .. }) = message else { return };
-        let mut image = Page::absent(page);
+        let mut image = Page::never_written(page);
         image.set_checksum(page);
         let answer = match self.rejections.lock()[usize::from(node.get())].pop() {
             Some(NO_RESPONSE) => return,
@@ -33,7 +33,7 @@ impl Transport for MockSegments {
 }
 
 impl PageSource for MockSegments {
-    fn reads(&self) -> &ReadTracker {
+    fn read_tracker(&self) -> &ReadTracker {
         &self.reads
     }
 
@@ -54,23 +54,26 @@ impl PageSource for MockSegments {
         let address = |node: u16| Address { pg: PgId::new(0), segment: SegmentId::new(node.into()) };
         let nodes = 0..self.rejections.lock().len() as u16;
         let targets = nodes.map(|node| (address(node), NodeId::new(node), epochs)).collect();
-        Ok(ReadPlan { targets, preferred_count: 1, pg_tail: Lsn::ZERO })
+        Ok(ReadPlan { targets, preferred_target_count: 1, pg_tail: Lsn::ZERO })
     }
 }
 
 #[test]
 fn lagging_or_unresponsive_segments_are_retried() {
-    let (page, at) = (PageId::new(1), Lsn::ZERO);
+    let (page, read_point) = (PageId::new(1), Lsn::ZERO);
     let check = |refusals: &[&[RejectReason]], expect: Result<(), VolumeError>| {
         let lists = refusals.iter().map(|list| list.iter().rev().copied().collect()).collect();
         let segments = MockSegments { reads: ReadTracker::default(), rejections: Mutex::new(lists) };
-        assert_eq!(segments.read_page(page, at).map(drop), expect, "{refusals:?}");
+        assert_eq!(segments.read_page(page, read_point).map(drop), expect, "{refusals:?}");
     };
     let by = VolumeEpoch::new(9);
-    check(&[&[BEHIND, BEHIND], &[RejectReason::NoPages]], Ok(()));
+    check(&[&[BEHIND_REJECTION, BEHIND_REJECTION], &[RejectReason::NoPages]], Ok(()));
     check(&[&[NO_RESPONSE], &[RejectReason::NoPages], &[NO_RESPONSE]], Ok(()));
     // A node's page images may be newer than the read point even though the read floor is not.
-    check(&[&[TOO_OLD], &[BEHIND, BEHIND]], Ok(()));
-    check(&[&[TOO_OLD], &[BEHIND, TOO_OLD]], Err(VolumeError::ReadPointTooOld { page, at, floor: Lsn::MAX }));
-    check(&[&[RejectReason::Fenced { current: by }], &[BEHIND]], Err(VolumeError::Fenced { by }));
+    check(&[&[TOO_OLD_REJECTION], &[BEHIND_REJECTION, BEHIND_REJECTION]], Ok(()));
+    check(
+        &[&[TOO_OLD_REJECTION], &[BEHIND_REJECTION, TOO_OLD_REJECTION]],
+        Err(VolumeError::ReadPointTooOld { page, read_point, read_floor: Lsn::MAX }),
+    );
+    check(&[&[RejectReason::Fenced { current: by }], &[BEHIND_REJECTION]], Err(VolumeError::Fenced { by }));
 }

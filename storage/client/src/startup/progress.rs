@@ -14,13 +14,13 @@ pub(super) struct ProgressTracker {
     /// Each segment's progress: its SCL, and the page that it has requested since reaching that SCL.
     positions: HashMap<SegmentId, (Lsn, Option<PageId>)>,
     /// When any segment last made progress.
-    pub(super) advanced_at: Instant,
-    reported_at: Instant,
+    pub(super) last_progress_at: Instant,
+    last_logged_at: Instant,
 }
 
 impl ProgressTracker {
     pub(super) fn new(now: Instant) -> Self {
-        Self { positions: HashMap::new(), advanced_at: now, reported_at: now }
+        Self { positions: HashMap::new(), last_progress_at: now, last_logged_at: now }
     }
 
     /// Records the progress that a message shows. A repeated response does not count as progress.
@@ -35,9 +35,9 @@ impl ProgressTracker {
         let scl = scl.max(before.unwrap_or_default().0);
         if before < Some((scl, page)) {
             self.positions.insert(segment, (scl, page));
-            self.advanced_at = now;
-            if now >= self.reported_at + REPORT_INTERVAL {
-                self.reported_at = now;
+            self.last_progress_at = now;
+            if now >= self.last_logged_at + REPORT_INTERVAL {
+                self.last_logged_at = now;
                 tracing::info!(segment = segment.get(), %scl, page = page.map(PageId::get), "the volume is being recovered");
             }
         }
@@ -63,7 +63,7 @@ mod tests {
                 &Message::AppendAck(AppendAck { from, volume_epoch: VolumeEpoch::ZERO, scl: Lsn::new(scl) }),
                 now,
             );
-            assert_eq!(headway.advanced_at == now, is_news);
+            assert_eq!(headway.last_progress_at == now, is_news);
         }
     }
 }

@@ -13,7 +13,7 @@ use redoubt_protocol::{
 };
 
 use super::progress::ProgressTracker;
-use super::{OpenOptions, Receiver};
+use super::{MessageReceiver, OpenOptions};
 use crate::core::VolumeCore;
 use crate::error::{OpenError, VolumeError};
 use crate::growth::read_groups;
@@ -23,7 +23,7 @@ use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::transport::Transport;
 
 /// How long recovery must have run before page reads are allowed without waiting for it to finish.
-const EARLY_READS_AFTER: Duration = Duration::from_secs(4);
+const EARLY_READS_DELAY: Duration = Duration::from_secs(4);
 /// How long recovery waits without progress before it reports the volume as unavailable.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -33,7 +33,7 @@ pub(super) struct Recovery {
     epoch: VolumeEpoch,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
-    receiver: Receiver,
+    receiver: MessageReceiver,
     nodes: HashMap<SegmentId, NodeId>,
     progress: ProgressTracker,
     tick_interval: Duration,
@@ -46,16 +46,17 @@ impl Recovery {
         options: &OpenOptions,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: Receiver,
+        receiver: MessageReceiver,
     ) -> Result<Self, OpenError> {
-        let groups: Vec<_> = read_groups(&*metadata, record.groups)?.into_iter().map(Some).collect();
+        let groups: Vec<_> = read_groups(&*metadata, record.group_count)?.into_iter().map(Some).collect();
         if groups.is_empty() {
-            return Err(OpenError::Absent);
+            return Err(OpenError::NotFound);
         }
-        let stored = StoredLayout { counters: record.counters(), active: record.nodes.clone(), groups };
+        let stored = StoredLayout { counters: record.counters(), active_nodes: record.nodes.clone(), groups };
         // Leave the highest bits clear, because they identify the component that owns a request ID.
         let claim = RequestId::new(RandomState::new().hash_one(0) >> 10 | 1);
-        let machine = RecoveryCore::start_checked(claim, record.allocation_limit, &options.nodes, stored);
+        let machine =
+            RecoveryCore::start_with_verification(claim, record.lsn_allocation_limit, &options.nodes, stored);
         let (nodes, now, epoch) = (segment_nodes(&machine), Instant::now(), record.volume_epoch);
         Ok(Self {
             machine,
@@ -65,8 +66,8 @@ impl Recovery {
             receiver,
             nodes,
             progress: ProgressTracker::new(now),
-            tick_interval: resend_interval(record.groups),
-            next_tick: now + resend_interval(record.groups),
+            tick_interval: resend_interval(record.group_count),
+            next_tick: now + resend_interval(record.group_count),
         })
     }
 
@@ -75,7 +76,7 @@ impl Recovery {
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
         while !self.machine.is_readable() {
-            if reads_early && begun.elapsed() >= EARLY_READS_AFTER {
+            if reads_early && begun.elapsed() >= EARLY_READS_DELAY {
                 self.machine.request_early_reads();
             }
             self.step(changes)?;
@@ -85,7 +86,7 @@ impl Recovery {
 
     /// Whether the attempt failed because the metadata store's contents were stale.
     pub(super) fn failed_on_stale_metadata(&self) -> bool {
-        [RecoveryState::Fenced(self.epoch), RecoveryState::Stuck(DecisionError::OtherGroups)]
+        [RecoveryState::Fenced(self.epoch), RecoveryState::Undecidable(DecisionError::LayoutChanged)]
             .contains(self.machine.state())
     }
 
@@ -102,7 +103,7 @@ impl Recovery {
         tracing::warn!("the volume serves reads, and commits wait: {}", describe_stall(&self.machine));
         let (tell, told) = mpsc::channel::<()>();
         let finish = move || {
-            let _no_growth = core.growth.lock();
+            let _no_growth = core.unfinished_group.lock();
             drop(tell);
             match self.finish(&core, read_lease) {
                 Ok(()) => self.enable_writes(&core),
@@ -120,18 +121,18 @@ impl Recovery {
 
     fn finish(&mut self, core: &VolumeCore, read_lease: Duration) -> Result<(), OpenError> {
         let mut sealed_at = Instant::now();
-        self.machine.defer_history(true);
+        self.machine.set_history_deferred(true);
         while !self.is_done() {
             let was_sealed = self.machine.is_sealed();
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(super::into_open_error(error));
             } else if !was_sealed {
                 // Do not time out, because another attempt would wait for the same nodes.
-                self.progress.advanced_at = Instant::now();
+                self.progress.last_progress_at = Instant::now();
             }
             self.step(&core.membership_changes)?;
             match was_sealed {
-                true => self.machine.defer_history(sealed_at.elapsed() < read_lease),
+                true => self.machine.set_history_deferred(sealed_at.elapsed() < read_lease),
                 false => sealed_at = Instant::now(),
             }
         }
@@ -140,13 +141,13 @@ impl Recovery {
 
     fn enable_writes(&self, core: &Arc<VolumeCore>) {
         let mut writing = core.write_state.lock();
-        self.machine.pass_memberships_to(&mut writing.writer);
+        self.machine.update_writer_memberships(&mut writing.writer);
         (0..writing.writer.group_count() as u32).for_each(|pg| writing.connect_group(PgId::new(pg)));
         drop(writing);
         core.is_recovering.store(false, Ordering::SeqCst);
-        self.receiver.sync_unreachable(core);
+        self.receiver.sync_unreachable_nodes(core);
         self.transport.notify_outgoing();
-        membership::start(core);
+        membership::start_membership_thread(core);
         tracing::info!("the volume has its write quorum");
     }
 
@@ -164,11 +165,11 @@ impl Recovery {
         match machine.state() {
             RecoveryState::Fenced(by) => return Err(OpenError::Superseded { by: *by }),
             // The next tick adopts the newer membership.
-            RecoveryState::Stuck(DecisionError::NewerMembership(_)) => {}
-            RecoveryState::Stuck(undecided) => return Err(undecided.clone().into()),
+            RecoveryState::Undecidable(DecisionError::NewerMembership(_)) => {}
+            RecoveryState::Undecidable(undecided) => return Err(undecided.clone().into()),
             _ => {}
         }
-        let is_late = self.progress.advanced_at.elapsed() >= STALL_TIMEOUT;
+        let is_late = self.progress.last_progress_at.elapsed() >= STALL_TIMEOUT;
         if let Some(reason) = receiver.failure().or_else(|| is_late.then(|| describe_stall(machine))) {
             return Err(OpenError::Unavailable(reason));
         }
@@ -185,9 +186,9 @@ impl Recovery {
             }
             None => {
                 machine.on_tick();
-                let unreachable = receiver.shared.unreachable.lock().clone();
+                let unreachable = receiver.shared.unreachable_nodes.lock().clone();
                 if changes.tick_recovery(machine, &unreachable, &*self.metadata, &**transport) {
-                    (self.nodes, self.progress.advanced_at) = (segment_nodes(machine), Instant::now());
+                    (self.nodes, self.progress.last_progress_at) = (segment_nodes(machine), Instant::now());
                 }
                 self.next_tick = Instant::now() + self.tick_interval;
             }
@@ -202,7 +203,7 @@ impl VolumeCore {
     pub(super) fn handle_during_recovery(&self, message: &Message) -> bool {
         if let Message::Status(status) = message {
             let writing = self.write_state.lock();
-            self.confirmation.on_status(status, &writing.writer);
+            self.lease_confirmation.on_status(status, &writing.writer);
             if status.volume_epoch > writing.writer.volume_epoch() {
                 drop(writing);
                 self.terminate(VolumeError::Fenced { by: status.volume_epoch });
@@ -223,10 +224,10 @@ fn describe_stall(opening: &RecoveryCore) -> String {
         return format!("recovery is waiting in state {:?}", opening.state());
     };
     let votes =
-        |segment| group.reports.iter().any(|r| r.from.segment == segment && r.joined && r.is_healthy());
+        |segment| group.reports.iter().any(|r| r.from.segment == segment && r.has_joined && r.is_healthy());
     let missing = group.membership.members().iter().filter(|member| !votes(member.segment));
     let missing: Vec<String> = missing.map(|member| member.node.to_string()).collect();
-    let remedy = match group.membership.read().is_met(votes) {
+    let remedy = match group.membership.read_quorum().is_satisfied(votes) {
         true => "start them with empty disks, or add other nodes and drain these (redoubt ctl node)",
         false => "restore a backup, or see redoubt salvage",
     };

@@ -15,10 +15,12 @@ const BACKLOG_CHUNKS: u64 = 12;
 #[test]
 fn scrubbing_continues_during_a_coalescing_backlog() {
     let (counting, mut model, mut options) = (CountingStorage::default(), Model::default(), small_options());
-    (options.segment_pages, options.shard.log_bytes, options.shard.scrub_period_ticks) = (4096, 32 << 20, 1);
-    let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
+    (options.segment_pages, options.shard_options.log_bytes, options.shard_options.scrub_period_ticks) =
+        (4096, 32 << 20, 1);
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(counting.clone(), options).expect("a new cluster");
     let mut put = |page| {
-        let last = model.put(&volume, &[PageId::new(page)], &[b'x'; 4000]);
+        let last = model.append_text(&volume, &[PageId::new(page)], &[b'x'; 4000]);
         volume.wait_durable_blocking(last).expect("durable");
     };
     // The read floor stays at zero, so nothing is coalesced yet.

@@ -6,29 +6,30 @@ use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, block_on};
 use redoubt_page::PageId;
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 
 use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 
-const CHUNK: &str = "log/chunk-00000";
+const FIRST_CHUNK_PATH: &str = "log/chunk-00000";
 const BLOCK_BYTES: usize = 4096;
 
-type Damage = fn(&CrashSimStorage, u64);
+type DamageFn = fn(&CrashSimStorage, u64);
 
 /// Damages one log block and asserts that no commit is lost. Returns whether the log extends to that block.
-fn check_survives_bad_block(copies: Copies, block: usize, damage: Damage, is_running: bool) -> bool {
+fn check_survives_bad_block(copies: CopyCount, block: usize, damage: DamageFn, is_running: bool) -> bool {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let mut options = EmbeddedOptions { copies, ..small_options() };
-    options.shard.tail_cache_bytes = 0;
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    options.shard_options.tail_cache_bytes = 0;
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     for (pages, bytes) in [(&[0][..], 10), (&[0, 16], 10), (&[1, 16], 600), (&[0], 3000), (&[0], 10)] {
         let pages = Vec::from_iter(pages.iter().copied().map(PageId::new));
-        volume.wait_durable_blocking(model.put(&volume, &pages, &vec![7; bytes])).expect("durable");
+        volume.wait_durable_blocking(model.append_text(&volume, &pages, &vec![7; bytes])).expect("durable");
     }
     let (last, at) = (volume.vdl(), block * BLOCK_BYTES);
-    let is_written =
-        storage.durable_contents(CHUNK).expect("there")[at..][..2 * BLOCK_BYTES] != [0; 2 * BLOCK_BYTES];
+    let is_written = storage.durable_contents(FIRST_CHUNK_PATH).expect("there")[at..][..2 * BLOCK_BYTES]
+        != [0; 2 * BLOCK_BYTES];
     if is_running {
         damage(&storage, at as u64);
         model.check_all(&volume, last);
@@ -37,10 +38,12 @@ fn check_survives_bad_block(copies: Copies, block: usize, damage: Damage, is_run
     drop((volume, cluster));
     damage(&storage, at as u64);
     for _ in 0..2 {
-        let opened = EmbeddedCluster::open_on(storage.clone(), options);
+        let opened = EmbeddedCluster::open_on_storage(storage.clone(), options);
         let (volume, _cluster) = opened.unwrap_or_else(|error| panic!("{copies:?}, block {block}: {error}"));
         assert!(volume.vdl() >= last, "{copies:?}, block {block}");
-        volume.wait_durable_blocking(model.put(&volume, &[PageId::new(0)], b"later")).expect("durable");
+        volume
+            .wait_durable_blocking(model.append_text(&volume, &[PageId::new(0)], b"later"))
+            .expect("durable");
         model.check_all(&volume, volume.vdl());
     }
     is_written
@@ -48,10 +51,10 @@ fn check_survives_bad_block(copies: Copies, block: usize, damage: Damage, is_run
 
 #[test]
 fn no_single_bad_block_loses_a_commit() {
-    let zeroed: Damage = |storage, at| storage.damage(CHUNK, at, &[0; BLOCK_BYTES]);
-    let garbled: Damage = |storage, at| storage.damage(CHUNK, at, &[0x77; BLOCK_BYTES]);
-    let unreadable: Damage = |storage, at| storage.inject_bad_sector(CHUNK, at);
-    for copies in [Copies::Six, Copies::Three] {
+    let zeroed: DamageFn = |storage, at| storage.damage(FIRST_CHUNK_PATH, at, &[0; BLOCK_BYTES]);
+    let garbled: DamageFn = |storage, at| storage.damage(FIRST_CHUNK_PATH, at, &[0x77; BLOCK_BYTES]);
+    let unreadable: DamageFn = |storage, at| storage.inject_bad_sector(FIRST_CHUNK_PATH, at);
+    for copies in [CopyCount::Six, CopyCount::Three] {
         for (damage, is_running) in [(zeroed, false), (garbled, true), (unreadable, false)] {
             assert!(
                 (0..)
@@ -66,17 +69,25 @@ fn no_single_bad_block_loses_a_commit() {
 #[test]
 fn a_single_copy_that_has_lost_a_commit_never_opens() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
-    let options = EmbeddedOptions { copies: Copies::One, ..small_options() };
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let options = EmbeddedOptions { copies: CopyCount::One, ..small_options() };
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     for (page, text) in [(16, b"lost"), (0, b"kept"), (0, b"kept")] {
-        volume.wait_durable_blocking(model.put(&volume, &[PageId::new(page)], text)).expect("durable");
+        volume
+            .wait_durable_blocking(model.append_text(&volume, &[PageId::new(page)], text))
+            .expect("durable");
     }
     storage.kill(0);
     drop((volume, cluster));
-    let at = storage.durable_contents(CHUNK).expect("there").windows(4).position(|bytes| bytes == b"lost");
-    storage.damage(CHUNK, at.expect("logged") as u64, b"gone");
+    let at = storage
+        .durable_contents(FIRST_CHUNK_PATH)
+        .expect("there")
+        .windows(4)
+        .position(|bytes| bytes == b"lost");
+    storage.damage(FIRST_CHUNK_PATH, at.expect("logged") as u64, b"gone");
     for _ in 0..2 {
-        let error = EmbeddedCluster::open_on(storage.clone(), options).err().expect("a refusal").to_string();
+        let error =
+            EmbeddedCluster::open_on_storage(storage.clone(), options).err().expect("a refusal").to_string();
         assert!(error.contains("the only copy is damaged"), "{error}");
     }
 }
@@ -90,17 +101,22 @@ fn write_until_recycled(
 ) {
     let mut random = SeededRng::new(pages);
     while cluster.counters().chunks_recycled < chunks {
-        let (page, len) = (PageId::new(random.below(pages)), [20, 60, 3000][random.below(3) as usize]);
-        let last = model.put(volume, &[page], &Vec::from_iter((0..len).map(|_| random.below(256) as u8)));
+        let (page, len) =
+            (PageId::new(random.random_below(pages)), [20, 60, 3000][random.random_below(3) as usize]);
+        let last = model.append_text(
+            volume,
+            &[page],
+            &Vec::from_iter((0..len).map(|_| random.random_below(256) as u8)),
+        );
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
-    model.prune_below(volume.vdl());
+    model.prune_old_versions(volume.vdl());
 }
 
-async fn copy_of(storage: &CrashSimStorage) -> std::io::Result<CrashSimStorage> {
+async fn copy_storage(storage: &CrashSimStorage) -> std::io::Result<CrashSimStorage> {
     let copy = CrashSimStorage::new();
-    for name in storage.names().await? {
+    for name in storage.list_names().await? {
         match storage.durable_contents(&name) {
             None => {
                 copy.write_control(&name, &storage.read_control(&name).await?.unwrap_or_default()).await?
@@ -124,7 +140,7 @@ async fn copy_of(storage: &CrashSimStorage) -> std::io::Result<CrashSimStorage> 
 /// written blocks of the files with that prefix.
 fn blocks_to_try(storage: &CrashSimStorage) -> Vec<(String, usize)> {
     let (mut chosen, prefix) = (Vec::new(), std::env::var("EVERY_BLOCK").ok());
-    for name in block_on(storage.names()).expect("names") {
+    for name in block_on(storage.list_names()).expect("names") {
         let bytes = storage.durable_contents(&name).unwrap_or_default();
         let wants_all = prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix));
         let last = (bytes.len() / BLOCK_BYTES).saturating_sub(1);
@@ -141,17 +157,17 @@ fn blocks_to_try(storage: &CrashSimStorage) -> Vec<(String, usize)> {
 /// log generations.
 #[test]
 fn no_single_bad_block_loses_a_commit_after_log_wraparound() {
-    for copies in [Copies::Six, Copies::Three] {
+    for copies in [CopyCount::Six, CopyCount::Three] {
         let (sound, mut model) = (CrashSimStorage::new(), Model::default());
         let options = EmbeddedOptions { copies, ..small_options() };
-        let running = EmbeddedCluster::create_on(sound.clone(), options).expect("a new cluster");
+        let running = EmbeddedCluster::create_on_storage(sound.clone(), options).expect("a new cluster");
         write_until_recycled(&mut model, &running, 60, 6);
         let last = running.0.vdl();
         sound.kill(0);
         drop(running);
         for (turn, (name, block)) in blocks_to_try(&sound).into_iter().enumerate() {
             println!("{copies:?}: {name}, block {block}, damage {}", turn % 3);
-            let (storage, mut model) = (block_on(copy_of(&sound)).expect("a copy"), model.clone());
+            let (storage, mut model) = (block_on(copy_storage(&sound)).expect("a copy"), model.clone());
             let at = (block * BLOCK_BYTES) as u64;
             match turn % 3 {
                 0 => storage.inject_bad_sector(&name, at),
@@ -159,7 +175,7 @@ fn no_single_bad_block_loses_a_commit_after_log_wraparound() {
             }
             // The second startup checks the state in which the first one left the damaged chunks.
             for chunks in [3, 0] {
-                let running = EmbeddedCluster::open_on(storage.clone(), options).expect("it opens");
+                let running = EmbeddedCluster::open_on_storage(storage.clone(), options).expect("it opens");
                 assert!(running.0.vdl() >= last);
                 model.check_all(&running.0, running.0.vdl());
                 write_until_recycled(&mut model, &running, 2, chunks);

@@ -14,12 +14,12 @@ fn what_was_appended_is_read_back_after_reopening() {
     let storage = CrashSimStorage::new();
     let mut model = Model::default();
     let (volume, cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
     assert_eq!(volume.vdl(), Lsn::ZERO);
     let mut last = Lsn::ZERO;
     for round in 0_u64..50 {
         let pages = [PageId::new(round % 7), PageId::new(20 + round % 3)];
-        last = model.put(&volume, &pages, format!("round {round}").as_bytes());
+        last = model.append_text(&volume, &pages, format!("round {round}").as_bytes());
     }
     volume.wait_durable_blocking(last).expect("durable");
     assert_eq!(volume.vdl(), last);
@@ -30,11 +30,11 @@ fn what_was_appended_is_read_back_after_reopening() {
     let refused = volume.wait_durable_blocking(last.next());
     assert!(matches!(refused, Err(VolumeError::Unavailable(_))), "{refused:?}");
 
-    let (volume, cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    let (volume, cluster) = EmbeddedCluster::open_on_storage(storage, small_options()).expect("opened again");
     assert!(volume.volume_epoch() > epoch);
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
-    let next = model.put(&volume, &[PageId::new(1)], b"after");
+    let next = model.append_text(&volume, &[PageId::new(1)], b"after");
     assert!(next.get() > last.get() + 10_000, "numbers begin above the voided range");
     volume.wait_durable_blocking(next).expect("durable");
     model.check_all(&volume, next);
@@ -44,8 +44,8 @@ fn what_was_appended_is_read_back_after_reopening() {
 #[test]
 fn small_reservations_do_not_wait_for_an_append() {
     let (volume, cluster) =
-        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
-    Model::default().put(&volume, &[PageId::new(0)], b"first");
+        EmbeddedCluster::create_on_storage(CrashSimStorage::new(), small_options()).expect("a new cluster");
+    Model::default().append_text(&volume, &[PageId::new(0)], b"first");
     let mut record = redoubt_client::PendingRecord { page: PageId::new(1), ..Default::default() };
     record.ops.push(&redoubt_page::Op::Discard);
     let ((sender, receiver), mut reserved) = (std::sync::mpsc::channel(), None);
@@ -64,21 +64,21 @@ fn small_reservations_do_not_wait_for_an_append() {
 fn unawaited_records_are_written_with_the_next_awaited_one() {
     const TRANSACTIONS: u64 = 200;
     let (volume, cluster) =
-        EmbeddedCluster::create_on(CrashSimStorage::new(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on_storage(CrashSimStorage::new(), small_options()).expect("a new cluster");
     let mut model = Model::default();
-    volume.wait_durable_blocking(model.put(&volume, &[PageId::new(9)], b"first")).expect("durable");
+    volume.wait_durable_blocking(model.append_text(&volume, &[PageId::new(9)], b"first")).expect("durable");
     let before = cluster.counters().log_writes;
     for round in 0..TRANSACTIONS {
         let mut last = Lsn::ZERO;
         for page in 0..5 {
-            last = model.put(&volume, &[PageId::new(page)], format!("round {round}").as_bytes());
+            last = model.append_text(&volume, &[PageId::new(page)], format!("round {round}").as_bytes());
         }
         volume.wait_durable_blocking(last).expect("durable");
     }
     // Full chunks, and the sending of unawaited records every 250 ms, add a few writes.
     let writes = cluster.counters().log_writes - before;
     assert!(writes < TRANSACTIONS * 3 / 2, "{writes} writes for {TRANSACTIONS} transactions");
-    let unwaited = model.put(&volume, &[PageId::new(0)], b"nobody waits");
+    let unwaited = model.append_text(&volume, &[PageId::new(0)], b"nobody waits");
     while volume.vdl() < unwaited {
         std::thread::yield_now();
     }
@@ -95,7 +95,7 @@ fn a_directory_is_used_by_one_cluster_at_a_time() {
     let absent = EmbeddedCluster::open(directory.path(), options);
     assert!(absent.is_err(), "there is nothing to open yet");
     let (volume, cluster) = EmbeddedCluster::create(directory.path(), options).expect("a new cluster");
-    let last = model.put(&volume, &[PageId::new(3)], b"on disk");
+    let last = model.append_text(&volume, &[PageId::new(3)], b"on disk");
     volume.wait_durable_blocking(last).expect("durable");
     assert!(matches!(EmbeddedCluster::open(directory.path(), options), Err(ClusterError::Lock(_))));
     cluster.shutdown().expect("a clean end");
@@ -106,40 +106,41 @@ fn a_directory_is_used_by_one_cluster_at_a_time() {
 }
 
 /// Returns the I/O backends available on this machine: only the portable one if the kernel does not allow io_uring.
-fn devices() -> Vec<IoBackend> {
-    let best = IoMethod::Auto.choose().expect("there is always one").device;
+fn available_io_backends() -> Vec<IoBackend> {
+    let best = IoMethod::Auto.choose().expect("there is always one").backend;
     if best == IoBackend::Portable { vec![best] } else { vec![best, IoBackend::Portable] }
 }
 
 #[test]
-fn one_device_opens_what_another_wrote() {
+fn one_io_backend_opens_what_another_wrote() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (mut model, mut last) = (Model::default(), Lsn::ZERO);
-    for (turn, device) in devices().into_iter().chain(devices()).enumerate() {
+    for (turn, io_backend) in available_io_backends().into_iter().chain(available_io_backends()).enumerate() {
         // A cluster in a directory must pass the same option checks as a user's cluster.
-        let shard = ShardOptions { log_bytes: 64 << 20, ..small_options().shard };
-        let options = EmbeddedOptions { device, shard, allocation_limit: 1_000_000, ..small_options() };
+        let shard_options = ShardOptions { log_bytes: 64 << 20, ..small_options().shard_options };
+        let options =
+            EmbeddedOptions { io_backend, shard_options, lsn_allocation_limit: 1_000_000, ..small_options() };
         let opened = match turn {
             0 => EmbeddedCluster::create(directory.path(), options),
             _ => EmbeddedCluster::open(directory.path(), options),
         };
         let (volume, cluster) = opened.expect("a cluster");
-        assert!(volume.vdl() >= last, "by {device:?}: {} is left of {last}", volume.vdl());
+        assert!(volume.vdl() >= last, "by {io_backend:?}: {} is left of {last}", volume.vdl());
         model.check_all(&volume, volume.vdl());
         // Write more than the ring holds, so that chunks are indexed, coalesced into images and reused.
         for step in 0..6000 {
             let pages = [PageId::new(step % 16), PageId::new(16 + step % 30)];
-            last = model.put(&volume, &pages, &[b'a' + (step % 26) as u8; 200]);
+            last = model.append_text(&volume, &pages, &[b'a' + (step % 26) as u8; 200]);
             if step % 16 == 0 {
                 volume.wait_durable_blocking(last).expect("durable");
                 volume.set_read_floor(volume.vdl());
-                model.prune_below(volume.vdl());
+                model.prune_old_versions(volume.vdl());
             }
         }
         volume.wait_durable_blocking(last).expect("durable");
         model.check_all(&volume, last);
         assert!(cluster.counters().chunks_recycled > 0, "{:?}", cluster.counters());
-        assert_eq!(cluster.counters().damage_found, 0);
+        assert_eq!(cluster.counters().damage_found_count, 0);
         cluster.shutdown().expect("a clean end");
     }
 }

@@ -15,15 +15,15 @@ use redoubt_page::{Lsn, PageId};
 use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 
-fn files(storage: &CrashSimStorage, beginning: &str) -> Vec<String> {
-    let names = block_on(storage.names()).expect("names are known");
+fn files_with_prefix(storage: &CrashSimStorage, beginning: &str) -> Vec<String> {
+    let names = block_on(storage.list_names()).expect("names are known");
     names.into_iter().filter(|name| name.starts_with(beginning)).collect()
 }
 
 /// Overwrites every block of the log that belongs to one of these nodes.
 fn damage_log(storage: &CrashSimStorage, nodes: &[u16]) -> usize {
     let mut damaged = 0;
-    for file in files(storage, "log/") {
+    for file in files_with_prefix(storage, "log/") {
         let bytes = storage.durable_contents(&file).expect("there");
         let mut at = 0;
         while at < bytes.len() {
@@ -44,7 +44,7 @@ fn damage_log(storage: &CrashSimStorage, nodes: &[u16]) -> usize {
 
 /// Overwrites a node's page file, except for its `first` superblocks.
 fn damage_pages(storage: &CrashSimStorage, node: u16, first: usize) {
-    let stores = files(storage, &format!("pages/node-{node}-"));
+    let stores = files_with_prefix(storage, &format!("pages/node-{node}-"));
     assert!(!stores.is_empty(), "node {node} keeps no store");
     for file in stores {
         let bytes = storage.durable_contents(&file).expect("there");
@@ -52,10 +52,14 @@ fn damage_pages(storage: &CrashSimStorage, node: u16, first: usize) {
     }
 }
 
-fn start(random: &mut SeededRng, model: &mut Model, steps: u64) -> (CrashSimStorage, Volume, ClusterHandle) {
+fn start_and_write(
+    random: &mut SeededRng,
+    model: &mut Model,
+    steps: u64,
+) -> (CrashSimStorage, Volume, ClusterHandle) {
     let storage = CrashSimStorage::new();
     let (volume, cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
     append(random, model, &volume, steps);
     (storage, volume, cluster)
 }
@@ -63,12 +67,16 @@ fn start(random: &mut SeededRng, model: &mut Model, steps: u64) -> (CrashSimStor
 fn append(random: &mut SeededRng, model: &mut Model, volume: &Volume, steps: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..steps {
-        let text = vec![b'a' + (step % 26) as u8; 1 + random.below(300) as usize];
-        last = model.put(volume, &[PageId::new(random.below(16)), PageId::new(16 + random.below(16))], &text);
+        let text = vec![b'a' + (step % 26) as u8; 1 + random.random_below(300) as usize];
+        last = model.append_text(
+            volume,
+            &[PageId::new(random.random_below(16)), PageId::new(16 + random.random_below(16))],
+            &text,
+        );
         if step % 8 == 0 {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
-            model.prune_below(last);
+            model.prune_old_versions(last);
         }
     }
     volume.wait_durable_blocking(last).expect("durable");
@@ -79,7 +87,7 @@ fn append(random: &mut SeededRng, model: &mut Model, volume: &Volume, steps: u64
 fn wait_until_repaired(cluster: &ClusterHandle, volume: &Volume, model: &Model) {
     for _ in 0..100_000 {
         let counters = cluster.counters();
-        if counters.damage_found > 0 && counters.damage_repaired >= counters.damage_found {
+        if counters.damage_found_count > 0 && counters.damage_repaired >= counters.damage_found_count {
             return;
         }
         // Reads are what detects the damage, and they also let background work run.
@@ -91,7 +99,7 @@ fn wait_until_repaired(cluster: &ClusterHandle, volume: &Volume, model: &Model) 
 #[test]
 fn corrupt_logs_of_two_nodes_are_detected_by_reads_and_repaired() {
     let (mut random, mut model) = (SeededRng::new(1), Model::default());
-    let (storage, volume, cluster) = start(&mut random, &mut model, 150);
+    let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 150);
     assert!(damage_log(&storage, &[0, 1]) > 40);
     wait_until_repaired(&cluster, &volume, &model);
     // The repaired copies of the first two nodes now cover for the next two, and so on.
@@ -108,12 +116,12 @@ fn offline_corruption_of_any_two_nodes_logs_loses_nothing() {
     for first in 0..6 {
         for second in first + 1..6 {
             let (mut random, mut model) = (SeededRng::new(u64::from(first * 6 + second)), Model::default());
-            let (storage, volume, cluster) = start(&mut random, &mut model, 120);
+            let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 120);
             let acknowledged = volume.vdl();
             storage.kill(u64::from(first * 6 + second));
             drop((volume, cluster));
             damage_log(&storage, &[first, second]);
-            let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options())
+            let (volume, cluster) = EmbeddedCluster::open_on_storage(storage.clone(), small_options())
                 .unwrap_or_else(|error| panic!("nodes {first} and {second} rotted: {error}"));
             assert_eq!(volume.vdl(), acknowledged, "nodes {first} and {second} rotted");
             model.check_all(&volume, acknowledged);
@@ -128,21 +136,25 @@ fn offline_corruption_of_any_two_nodes_logs_loses_nothing() {
 fn offline_corruption_of_single_blocks_is_repaired() {
     for seed in 0..30 {
         let (mut random, mut model) = (SeededRng::new(seed), Model::default());
-        let (storage, volume, cluster) = start(&mut random, &mut model, 200);
+        let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 200);
         let acknowledged = volume.vdl();
         storage.kill(seed);
         drop((volume, cluster));
         // Damage one in thirty sectors of nodes 2 and 5.
-        for file in files(&storage, "log/") {
+        for file in files_with_prefix(&storage, "log/") {
             let bytes = storage.durable_contents(&file).expect("there");
             for at in (0..bytes.len()).step_by(SECTOR_BYTES) {
                 let of = BlockHeader::decode(&bytes[at..]).map(|(header, _)| header.node.get());
-                if matches!(of, Ok(2 | 5)) && random.below(30) == 0 {
-                    storage.damage(&file, at as u64 + random.below(512), &[random.below(256) as u8]);
+                if matches!(of, Ok(2 | 5)) && random.random_below(30) == 0 {
+                    storage.damage(
+                        &file,
+                        at as u64 + random.random_below(512),
+                        &[random.random_below(256) as u8],
+                    );
                 }
             }
         }
-        let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options())
+        let (volume, cluster) = EmbeddedCluster::open_on_storage(storage.clone(), small_options())
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(volume.vdl(), acknowledged, "seed {seed}");
         model.check_all(&volume, acknowledged);
@@ -150,7 +162,7 @@ fn offline_corruption_of_single_blocks_is_repaired() {
         append(&mut random, &mut model, &volume, 6000);
         assert!(cluster.counters().chunks_recycled > 5, "seed {seed}: {:?}", cluster.counters());
         model.check_all(&volume, volume.vdl());
-        let ready = volume.status().groups.iter().all(|group| group.segments.iter().all(|s| s.view.ready));
+        let ready = volume.status().groups.iter().all(|group| group.segments.iter().all(|s| s.view.is_ready));
         assert!(ready, "seed {seed}: {:?}", volume.status());
         cluster.shutdown().expect("a clean end");
     }
@@ -159,13 +171,13 @@ fn offline_corruption_of_single_blocks_is_repaired() {
 #[test]
 fn corrupt_page_images_are_repaired_from_the_other_nodes() {
     let (mut random, mut model) = (SeededRng::new(7), Model::default());
-    let (storage, volume, cluster) = start(&mut random, &mut model, 6000);
+    let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 6000);
     assert!(cluster.counters().images_written > 0, "{:?}", cluster.counters());
     // Damage both images and index nodes in two of the three stores, but leave their superblocks intact.
     damage_pages(&storage, 0, 2);
     damage_pages(&storage, 1, 2);
     model.check_all(&volume, volume.vdl());
-    assert!(cluster.counters().damage_found > 0);
+    assert!(cluster.counters().damage_found_count > 0);
     append(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
     let last = volume.vdl();
@@ -178,7 +190,8 @@ fn corrupt_page_images_are_repaired_from_the_other_nodes() {
     cluster.shutdown().expect("a clean end");
     damage_pages(&storage, 1, 0);
     damage_pages(&storage, 2, 0);
-    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    let (volume, cluster) =
+        EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
     append(&mut random, &mut model, &volume, 6000);
@@ -189,17 +202,17 @@ fn corrupt_page_images_are_repaired_from_the_other_nodes() {
 #[test]
 fn page_store_reverted_to_an_old_state_is_not_trusted() {
     let (mut random, mut model) = (SeededRng::new(8), Model::default());
-    let (storage, volume, cluster) = start(&mut random, &mut model, 3000);
-    model.put(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"before");
+    let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 3000);
+    model.append_text(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"before");
     append(&mut random, &mut model, &volume, 6000);
-    let old: Vec<(String, Vec<u8>)> = files(&storage, "pages/node-1-")
+    let old: Vec<(String, Vec<u8>)> = files_with_prefix(&storage, "pages/node-1-")
         .into_iter()
         .map(|name| (name.clone(), storage.durable_contents(&name).expect("there")))
         .collect();
-    assert_eq!((old.len(), files(&storage, "pages/").len()), (1, 3));
+    assert_eq!((old.len(), files_with_prefix(&storage, "pages/").len()), (1, 3));
     // These pages are changed once and then exist only as images, so nothing in the log contradicts an older image.
     let quiet: Vec<PageId> = (32..48).map(PageId::new).collect();
-    model.put(&volume, &quiet, b"since then");
+    model.append_text(&volume, &quiet, b"since then");
     append(&mut random, &mut model, &volume, 8000);
     let last = volume.vdl();
     cluster.shutdown().expect("a clean end");
@@ -207,7 +220,8 @@ fn page_store_reverted_to_an_old_state_is_not_trusted() {
     for (name, bytes) in &old {
         storage.damage(name, 0, bytes);
     }
-    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    let (volume, cluster) =
+        EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     model.check_all(&volume, last);
     append(&mut random, &mut model, &volume, 3000);
     model.check_all(&volume, volume.vdl());
@@ -215,60 +229,70 @@ fn page_store_reverted_to_an_old_state_is_not_trusted() {
 }
 
 /// Returns the offsets of the page images in a file.
-fn images_in(storage: &CrashSimStorage, file: &str) -> Vec<u64> {
+fn page_image_offsets(storage: &CrashSimStorage, file: &str) -> Vec<u64> {
     block_on(image_offsets(storage, file)).expect("a whole index").into_iter().map(|(_, at)| at).collect()
 }
 
 #[test]
 fn unreadable_sectors_are_treated_as_corruption() {
     let (mut random, mut model) = (SeededRng::new(9), Model::default());
-    let (storage, volume, cluster) = start(&mut random, &mut model, 3000);
+    let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 3000);
     let last = volume.vdl();
     cluster.shutdown().expect("a clean end");
     // Start a new generation, so that no chunk's last block is adjacent to its last write.
-    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    let (volume, cluster) =
+        EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     model.check_all(&volume, last);
     cluster.shutdown().expect("a clean end");
-    let stores = files(&storage, "pages/node-");
-    images_in(&storage, &stores[0]).into_iter().for_each(|at| storage.inject_bad_sector(&stores[0], at + 20));
+    let stores = files_with_prefix(&storage, "pages/node-");
+    page_image_offsets(&storage, &stores[0])
+        .into_iter()
+        .for_each(|at| storage.inject_bad_sector(&stores[0], at + 20));
     [0, 8192].into_iter().for_each(|superblock| storage.inject_bad_sector(&stores[1], superblock));
-    files(&storage, "log/").iter().for_each(|chunk| storage.inject_bad_sector(chunk, (1 << 20) - 1));
-    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    files_with_prefix(&storage, "log/")
+        .iter()
+        .for_each(|chunk| storage.inject_bad_sector(chunk, (1 << 20) - 1));
+    let (volume, cluster) =
+        EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
     append(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
-    assert!(cluster.counters().damage_found > 0);
+    assert!(cluster.counters().damage_found_count > 0);
     cluster.shutdown().expect("a clean end");
 }
 
 #[test]
 fn unreadable_last_write_is_not_mistaken_for_a_torn_tail() {
     let (mut random, mut model) = (SeededRng::new(10), Model::default());
-    let (storage, _volume, cluster) = start(&mut random, &mut model, 20);
+    let (storage, _volume, cluster) = start_and_write(&mut random, &mut model, 20);
     cluster.shutdown().expect("a clean end");
-    let chunk = &files(&storage, "log/")[0];
+    let chunk = &files_with_prefix(&storage, "log/")[0];
     let end =
         storage.durable_contents(chunk).expect("there").iter().rposition(|byte| *byte != 0).expect("written");
     // Damage both ends of the last write, because either could substitute for the other.
     [end - 4096, end].into_iter().for_each(|at| storage.inject_bad_sector(chunk, at as u64));
-    let error = EmbeddedCluster::open_on(storage, small_options()).err().expect("a refusal").to_string();
+    let error =
+        EmbeddedCluster::open_on_storage(storage, small_options()).err().expect("a refusal").to_string();
     assert!(error.contains(&format!("{chunk} has a bad sector")), "{error}");
 }
 
 #[test]
 fn scrubbing_repairs_pages_that_are_never_read() {
     let (mut random, mut model) = (SeededRng::new(11), Model::default());
-    let (storage, volume, cluster) = start(&mut random, &mut model, 10);
-    model.put(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"never again");
+    let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 10);
+    model.append_text(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"never again");
     append(&mut random, &mut model, &volume, 8000);
     cluster.shutdown().expect("a clean end");
     let mut options = small_options();
-    options.shard.scrub_period_ticks = 40;
+    options.shard_options.scrub_period_ticks = 40;
     // Damage each copy in turn.
-    for store in files(&storage, "pages/node-") {
-        images_in(&storage, &store).into_iter().for_each(|at| storage.damage(&store, at + 20, b"rot"));
-        let (_volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");
+    for store in files_with_prefix(&storage, "pages/node-") {
+        page_image_offsets(&storage, &store)
+            .into_iter()
+            .for_each(|at| storage.damage(&store, at + 20, b"rot"));
+        let (_volume, cluster) =
+            EmbeddedCluster::open_on_storage(storage.clone(), options).expect("opened again");
         let begun = Instant::now();
         while cluster.counters().images_scrubbed < 4 * 3 * 48 {
             assert!(begun.elapsed().as_secs() < 60, "{:?}", cluster.counters());
@@ -277,6 +301,7 @@ fn scrubbing_repairs_pages_that_are_never_read() {
         }
         cluster.shutdown().expect("a clean end");
     }
-    let (volume, _cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    let (volume, _cluster) =
+        EmbeddedCluster::open_on_storage(storage, small_options()).expect("opened again");
     model.check_all(&volume, volume.vdl());
 }

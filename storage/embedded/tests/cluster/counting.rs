@@ -21,7 +21,7 @@ pub struct CountingStorage {
 
 pub struct CountingDevice<D> {
     device: D,
-    counting: CountingStorage,
+    counters: CountingStorage,
 }
 
 impl Storage for CountingStorage {
@@ -30,12 +30,12 @@ impl Storage for CountingStorage {
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
         let device = self.storage.open_log(name, len_bytes).await?;
-        Ok(CountingDevice { device, counting: self.clone() })
+        Ok(CountingDevice { device, counters: self.clone() })
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<Self::Pages> {
         let device = self.storage.open_pages(name).await?;
-        Ok(CountingDevice { device, counting: self.clone() })
+        Ok(CountingDevice { device, counters: self.clone() })
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -50,8 +50,8 @@ impl Storage for CountingStorage {
         self.storage.remove(name).await
     }
 
-    async fn names(&self) -> io::Result<Vec<String>> {
-        self.storage.names().await
+    async fn list_names(&self) -> io::Result<Vec<String>> {
+        self.storage.list_names().await
     }
 }
 
@@ -65,7 +65,7 @@ impl LogDevice for CountingDevice<CrashSimLog> {
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.counting.log_bytes.fetch_add(len as u64, Ordering::Relaxed);
+        self.counters.log_bytes.fetch_add(len as u64, Ordering::Relaxed);
         self.device.read_at(offset, len).await
     }
 
@@ -80,14 +80,14 @@ impl PageDevice for CountingDevice<CrashSimPages> {
     }
 
     async fn flush(&self) -> io::Result<()> {
-        if let Some(hook) = self.counting.on_page_flush.get() {
+        if let Some(hook) = self.counters.on_page_flush.get() {
             hook();
         }
         self.device.flush().await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.counting.page_bytes.fetch_add(len as u64, Ordering::Relaxed);
+        self.counters.page_bytes.fetch_add(len as u64, Ordering::Relaxed);
         self.device.read_at(offset, len).await
     }
 

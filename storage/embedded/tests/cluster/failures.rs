@@ -13,18 +13,18 @@ use crate::storage_size;
 fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let (volume, cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
-    let first = model.put(&volume, &[PageId::new(1)], b"durable");
+        EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
+    let first = model.append_text(&volume, &[PageId::new(1)], b"durable");
     volume.wait_durable_blocking(first).expect("durable");
     // Two chunks have been used; creating the volume used the first, since the cluster was not reopened. Make flushes
     // fail in all of them.
     for place in 0..3 {
         let name = format!("log/chunk-{place:05}");
         if storage.durable_contents(&name).is_some() {
-            storage.inject(&name, Fault::Flush);
+            storage.inject_fault(&name, Fault::Flush);
         }
     }
-    let second = model.put(&volume, &[PageId::new(1)], b"lost");
+    let second = model.append_text(&volume, &[PageId::new(1)], b"lost");
     let refused = volume.wait_durable_blocking(second);
     assert!(matches!(refused, Err(VolumeError::Unavailable(_))), "{refused:?}");
     assert_eq!(volume.vdl(), first);
@@ -33,7 +33,7 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
     assert!(cluster.shutdown().is_err());
     // After a restart, only the data that has reached the medium counts.
     storage.kill(1);
-    let (volume, cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    let (volume, cluster) = EmbeddedCluster::open_on_storage(storage, small_options()).expect("opened again");
     assert_eq!(volume.vdl(), first);
     model.roll_back_to(first);
     model.check_all(&volume, first);
@@ -44,9 +44,10 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
 fn full_device_blocks_writers_until_it_has_space() {
     let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(4));
     let mut options = small_options();
-    options.shard.log_bytes = 24 << 20;
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
-    let mut last = model.put(&volume, &[PageId::new(0), PageId::new(20)], b"first");
+    options.shard_options.log_bytes = 24 << 20;
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
+    let mut last = model.append_text(&volume, &[PageId::new(0), PageId::new(20)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
     let floor = last;
     // Limit the capacity to the current size, so that no further chunk or image fits.
@@ -55,8 +56,12 @@ fn full_device_blocks_writers_until_it_has_space() {
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for _ in 0..3000 {
-                let text = vec![b'y'; 1 + random.below(900) as usize];
-                last = model.put(&volume, &[PageId::new(random.below(16)), PageId::new(16)], &text);
+                let text = vec![b'y'; 1 + random.random_below(900) as usize];
+                last = model.append_text(
+                    &volume,
+                    &[PageId::new(random.random_below(16)), PageId::new(16)],
+                    &text,
+                );
             }
         });
         while volume.reserve_unless_stalled(1, 1).expect("it is not overdue").is_some() {
@@ -70,7 +75,7 @@ fn full_device_blocks_writers_until_it_has_space() {
             std::thread::yield_now();
         }
     });
-    for cpl in model.mtrs.keys() {
+    for cpl in model.pages_by_mtr.keys() {
         volume.set_read_floor(volume.vdl());
         volume.wait_durable_blocking(*cpl).expect("durable");
     }
@@ -82,15 +87,15 @@ fn full_device_blocks_writers_until_it_has_space() {
 fn control_files_are_written_on_a_full_device() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let (volume, cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
-    let last = model.put(&volume, &[PageId::new(0)], b"first");
+        EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
+    let last = model.append_text(&volume, &[PageId::new(0)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
     cluster.shutdown().expect("a clean end");
     // Startup must write the next epoch to the metadata, and epoch promises to a new generation of the log.
     storage.set_capacity_bytes(Some(storage_size(&storage) as u64));
     for _ in 0..6 {
-        let (volume, cluster) =
-            EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened on a full device");
+        let (volume, cluster) = EmbeddedCluster::open_on_storage(storage.clone(), small_options())
+            .expect("opened on a full device");
         assert_eq!(volume.vdl(), last);
         model.check_all(&volume, last);
         cluster.shutdown().expect("a clean end");

@@ -15,45 +15,45 @@ use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 
 const PAGES: u64 = 45;
-const STORES: u64 = 3;
-const LAZY_CHUNKS: u64 = 8;
+const PAGE_STORE_COUNT: u64 = 3;
+const COALESCE_THRESHOLD_CHUNKS: u64 = 8;
 
 fn start() -> (Volume, ClusterHandle) {
-    let shard = ShardOptions {
+    let shard_options = ShardOptions {
         log_bytes: 32 << 20,
-        coalesce_threshold_chunks: LAZY_CHUNKS as usize,
+        coalesce_threshold_chunks: COALESCE_THRESHOLD_CHUNKS as usize,
         tail_cache_bytes: 256 << 10,
-        ..small_options().shard
+        ..small_options().shard_options
     };
-    let options = EmbeddedOptions { shard, segment_pages: 64, ..small_options() };
-    EmbeddedCluster::create_on(CrashSimStorage::new(), options).expect("a new cluster")
+    let options = EmbeddedOptions { shard_options, segment_pages: 64, ..small_options() };
+    EmbeddedCluster::create_on_storage(CrashSimStorage::new(), options).expect("a new cluster")
 }
 
-fn change_all(model: &mut Model, volume: &Volume) {
+fn change_all_pages(model: &mut Model, volume: &Volume) {
     for page in 0..PAGES {
-        let last = model.put(volume, &[PageId::new(page)], &[page as u8; 900]);
+        let last = model.append_text(volume, &[PageId::new(page)], &[page as u8; 900]);
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
-    model.prune_below(volume.vdl());
+    model.prune_old_versions(volume.vdl());
 }
 
 #[test]
-fn a_page_with_records_in_every_chunk_is_written_once_a_round_to_three_stores() {
+fn a_hot_page_is_written_to_three_stores_once_per_coalescing_round() {
     let ((volume, cluster), mut model) = (start(), Model::default());
-    while cluster.counters().chunks_recycled < 3 * LAZY_CHUNKS {
-        change_all(&mut model, &volume);
+    while cluster.counters().chunks_recycled < 3 * COALESCE_THRESHOLD_CHUNKS {
+        change_all_pages(&mut model, &volume);
     }
     let counters = cluster.counters();
-    let rounds = counters.chunks_recycled / LAZY_CHUNKS + 1;
-    assert!(counters.images_written <= rounds * PAGES * STORES, "{counters:?}");
+    let rounds = counters.chunks_recycled / COALESCE_THRESHOLD_CHUNKS + 1;
+    assert!(counters.images_written <= rounds * PAGES * PAGE_STORE_COUNT, "{counters:?}");
     model.check_all(&volume, volume.vdl());
 }
 
 #[test]
 fn pages_that_are_read_again_and_again_get_images() {
     let ((volume, cluster), mut model) = (start(), Model::default());
-    change_all(&mut model, &volume);
+    change_all_pages(&mut model, &volume);
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let before = cluster.counters().records_applied;
@@ -71,7 +71,7 @@ fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
     let ((volume, cluster), mut model) = (start(), Model::default());
     let pages: Vec<PageId> = (0..PAGES).map(PageId::new).collect();
     for turn in 0..40 {
-        let last = model.put(&volume, &pages, &[turn; 40]);
+        let last = model.append_text(&volume, &pages, &[turn; 40]);
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
@@ -88,27 +88,27 @@ fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
     model.check_all(&volume, volume.vdl());
 }
 
-fn noise(random: &mut SeededRng, len: usize) -> Vec<u8> {
-    (0..len).map(|_| random.below(256) as u8).collect()
+fn random_bytes(random: &mut SeededRng, len: usize) -> Vec<u8> {
+    (0..len).map(|_| random.random_below(256) as u8).collect()
 }
 
 #[test]
 fn reads_combine_image_delta_and_records() {
-    const MANY: u64 = 400;
+    const PAGE_COUNT: u64 = 400;
     let (mut random, mut model) = (SeededRng::new(1), Model::default());
     let options = EmbeddedOptions { segment_pages: 512, ..small_options() };
     let (volume, cluster) =
-        EmbeddedCluster::create_on(CrashSimStorage::new(), options).expect("a new cluster");
-    let pages = Vec::from_iter((0..MANY).map(PageId::new));
+        EmbeddedCluster::create_on_storage(CrashSimStorage::new(), options).expect("a new cluster");
+    let pages = Vec::from_iter((0..PAGE_COUNT).map(PageId::new));
     for round in 0..5 {
         for page in &pages {
             // The deltas of even pages are worth compressing.
             let text = match (round, page.get() % 2) {
-                (0, _) => noise(&mut random, 5000),
+                (0, _) => random_bytes(&mut random, 5000),
                 (_, 0) => vec![round; 300],
-                _ => noise(&mut random, 30),
+                _ => random_bytes(&mut random, 30),
             };
-            let last = model.put(&volume, &[*page], &text);
+            let last = model.append_text(&volume, &[*page], &text);
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
         }
@@ -119,40 +119,45 @@ fn reads_combine_image_delta_and_records() {
     }
     let after = cluster.counters();
     assert!(before.deltas_written > 0 && after.records_applied > before.records_applied, "{after:?}");
-    assert!(after.pages_served_in_parts - before.pages_served_in_parts >= MANY, "{after:?}");
+    assert!(after.pages_served_in_parts - before.pages_served_in_parts >= PAGE_COUNT, "{after:?}");
     model.check_all(&volume, at);
 }
 
 #[test]
 fn small_changes_to_many_pages_are_stored_as_deltas() {
-    const MANY: u64 = 1500;
+    const PAGE_COUNT: u64 = 1500;
     let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(1), Model::default());
     let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let mut round = |len: usize| {
-        for page in 0..MANY {
-            let last = model.put(&volume, &[PageId::new(page * 7 % MANY)], &noise(&mut random, len));
+        for page in 0..PAGE_COUNT {
+            let last = model.append_text(
+                &volume,
+                &[PageId::new(page * 7 % PAGE_COUNT)],
+                &random_bytes(&mut random, len),
+            );
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
         }
-        model.prune_below(volume.vdl());
+        model.prune_old_versions(volume.vdl());
         cluster.counters()
     };
     let [_, before, _, after] = [5000, 60, 60, 60].map(&mut round);
-    assert!(after.deltas_written - before.deltas_written > MANY, "{after:?}");
-    assert!(after.images_written <= MANY * STORES, "{after:?}");
+    assert!(after.deltas_written - before.deltas_written > PAGE_COUNT, "{after:?}");
+    assert!(after.images_written <= PAGE_COUNT * PAGE_STORE_COUNT, "{after:?}");
     storage.kill(1);
     drop((volume, cluster));
     // Two stores are rebuilt from the images and deltas of the third.
-    let names = block_on(storage.names()).expect("names");
+    let names = block_on(storage.list_names()).expect("names");
     names
         .iter()
         .filter(|name| name.starts_with("pages/"))
         .take(2)
         .for_each(|name| storage.damage(name, 0, &[7; 16384]));
-    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
-    for page in (0..MANY).map(PageId::new) {
-        let last = model.put(&volume, &[page], b"the stores differ in form");
+    let (volume, _cluster) = EmbeddedCluster::open_on_storage(storage, options).expect("opened again");
+    for page in (0..PAGE_COUNT).map(PageId::new) {
+        let last = model.append_text(&volume, &[page], b"the stores differ in form");
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
@@ -163,14 +168,15 @@ fn small_changes_to_many_pages_are_stored_as_deltas() {
 fn idle_log_releases_its_files_and_grows_again() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let mut options = small_options();
-    (options.shard.log_bytes, options.shard.coalesce_threshold_chunks) = (32 << 20, 12);
+    (options.shard_options.log_bytes, options.shard_options.coalesce_threshold_chunks) = (32 << 20, 12);
     let (mut volume, mut cluster) =
-        EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
-    let files =
-        || block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("log/")).count();
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
+    let files = || {
+        block_on(storage.list_names()).expect("names").iter().filter(|name| name.starts_with("log/")).count()
+    };
     for seed in 0..2 {
         while files() < 14 {
-            change_all(&mut model, &volume);
+            change_all_pages(&mut model, &volume);
         }
         let deadline = Instant::now() + Duration::from_secs(60);
         while files() > 5 {
@@ -181,7 +187,7 @@ fn idle_log_releases_its_files_and_grows_again() {
         let last = volume.vdl();
         storage.kill(seed);
         drop((volume, cluster));
-        (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");
+        (volume, cluster) = EmbeddedCluster::open_on_storage(storage.clone(), options).expect("opened again");
         assert_eq!(volume.vdl(), last);
         model.check_all(&volume, last);
     }
@@ -189,21 +195,22 @@ fn idle_log_releases_its_files_and_grows_again() {
 
 #[test]
 fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
-    const MANY: u64 = 1500;
+    const PAGE_COUNT: u64 = 1500;
     let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
     let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
-    for page in (0..MANY).map(PageId::new) {
-        let last = model.put(&volume, &[page], &noise(&mut random, 7500));
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
+    for page in (0..PAGE_COUNT).map(PageId::new) {
+        let last = model.append_text(&volume, &[page], &random_bytes(&mut random, 7500));
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
     let before = volume.vdl();
     // Every extent keeps a page, so that the cleaner has to run. One page is used again.
-    for page in (0..MANY).filter(|page| page % 8 != 0) {
+    for page in (0..PAGE_COUNT).filter(|page| page % 8 != 0) {
         model.discard(&volume, PageId::new(page));
     }
-    let last = model.put(&volume, &[PageId::new(1)], b"again");
+    let last = model.append_text(&volume, &[PageId::new(1)], b"again");
     volume.wait_durable_blocking(last).expect("durable");
     let (full, begun) = (storage.used_bytes(), Instant::now());
     storage.set_capacity_bytes(Some(full));
@@ -219,15 +226,16 @@ fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
     }
     storage.kill(2);
     drop((volume, cluster));
-    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    let (volume, _cluster) = EmbeddedCluster::open_on_storage(storage, options).expect("opened again");
     model.check_all(&volume, last);
 }
 
 #[test]
 fn one_busy_group_uses_all_shards() {
     let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
-    let options = EmbeddedOptions { shards: 3, segment_pages: 256, ..small_options() };
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let options = EmbeddedOptions { shard_count: 3, segment_pages: 256, ..small_options() };
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let (shards, deadline) = (cluster.shards(), Instant::now() + Duration::from_secs(60));
     while cluster.counters().chunks_recycled < 4
         || shards[1..].iter().any(|shard| shard.counters().page_jobs_stolen == 0)
@@ -235,18 +243,22 @@ fn one_busy_group_uses_all_shards() {
         assert!(Instant::now() < deadline, "a shard has taken no work");
         // Page 0 gets more records than one job applies.
         for step in 0..400 {
-            model.put(&volume, &[0, 1 + step % 200].map(PageId::new), &noise(&mut random, 100));
+            model.append_text(
+                &volume,
+                &[0, 1 + step % 200].map(PageId::new),
+                &random_bytes(&mut random, 100),
+            );
         }
-        let last = model.put(&volume, &[PageId::new(0)], b"last");
+        let last = model.append_text(&volume, &[PageId::new(0)], b"last");
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
-        model.prune_below(last);
+        model.prune_old_versions(last);
         model.check_all(&volume, last);
     }
     assert!(shards[1..].iter().all(|shard| shard.counters().writer_record_bytes == 0), "the log stays");
     storage.kill(1);
     drop((volume, cluster));
-    let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    let (volume, _cluster) = EmbeddedCluster::open_on_storage(storage, options).expect("opened again");
     model.check_all(&volume, volume.vdl());
 }
 
@@ -254,29 +266,32 @@ fn one_busy_group_uses_all_shards() {
 fn bulk_load_is_stored_without_reading_its_log_back() {
     const LOADED_PAGES: u64 = 1500;
     const PAGES_IN_MEMORY: u64 = 128;
-    let shard = ShardOptions {
+    let shard_options = ShardOptions {
         log_bytes: 32 << 20,
-        coalesce_threshold_chunks: LAZY_CHUNKS as usize,
+        coalesce_threshold_chunks: COALESCE_THRESHOLD_CHUNKS as usize,
         tail_cache_bytes: PAGES_IN_MEMORY as usize * redoubt_page::PAGE_BYTES,
-        ..small_options().shard
+        ..small_options().shard_options
     };
-    let (options, storage) =
-        (EmbeddedOptions { shard, segment_pages: 512, ..small_options() }, CountingStorage::default());
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (options, storage) = (
+        EmbeddedOptions { shard_options, segment_pages: 512, ..small_options() },
+        CountingStorage::default(),
+    );
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let (mut model, before) = (Model::default(), storage.log_bytes.load(Ordering::Relaxed));
     for page in 0..LOADED_PAGES {
-        let last = model.put(&volume, &[PageId::new(page)], &[page as u8; 7800]);
+        let last = model.append_text(&volume, &[PageId::new(page)], &[page as u8; 7800]);
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
         let deadline = Instant::now() + Duration::from_secs(60);
-        while cluster.counters().images_written / STORES + PAGES_IN_MEMORY * 3 / 4 < page {
+        while cluster.counters().images_written / PAGE_STORE_COUNT + PAGES_IN_MEMORY * 3 / 4 < page {
             assert!(Instant::now() < deadline, "at page {page}: {:?}", cluster.counters());
             std::thread::yield_now();
         }
     }
     let (counters, read_bytes) = (cluster.counters(), storage.log_bytes.load(Ordering::Relaxed) - before);
-    assert!(counters.chunks_recycled > 3 * LAZY_CHUNKS, "{counters:?}");
-    assert!(counters.images_written <= LOADED_PAGES * STORES, "{counters:?}");
+    assert!(counters.chunks_recycled > 3 * COALESCE_THRESHOLD_CHUNKS, "{counters:?}");
+    assert!(counters.images_written <= LOADED_PAGES * PAGE_STORE_COUNT, "{counters:?}");
     assert!(read_bytes < LOADED_PAGES * 7800 / 8, "{read_bytes} bytes are more than the chunks' indexes");
     model.check_all(&volume, volume.vdl());
 }
@@ -285,24 +300,27 @@ fn bulk_load_is_stored_without_reading_its_log_back() {
 fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     const RECORDS: u64 = 24_000;
     const RECORD_BYTES: u64 = 100;
-    let shard = ShardOptions {
+    let shard_options = ShardOptions {
         log_bytes: 64 << 20,
         prefetch_bytes: 8 << 20,
         cached_blocks: 16,
-        ..small_options().shard
+        ..small_options().shard_options
     };
-    let (options, storage) =
-        (EmbeddedOptions { shard, segment_pages: 2048, ..small_options() }, CountingStorage::default());
-    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (options, storage) = (
+        EmbeddedOptions { shard_options, segment_pages: 2048, ..small_options() },
+        CountingStorage::default(),
+    );
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let (mut model, mut random) = (Model::default(), SeededRng::new(3));
     // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
     // coalescing back meanwhile.
     for record in 0..RECORDS {
-        let page = PageId::new(random.below(200 + record / 60) * 7919 % 2048);
-        let last = model.put(&volume, &[page], &noise(&mut random, RECORD_BYTES as usize));
+        let page = PageId::new(random.random_below(200 + record / 60) * 7919 % 2048);
+        let last = model.append_text(&volume, &[page], &random_bytes(&mut random, RECORD_BYTES as usize));
         if record % 200 == 199 {
             volume.wait_durable_blocking(last).expect("durable");
-            model.prune_below(last);
+            model.prune_old_versions(last);
         }
     }
     let (before, deadline) =

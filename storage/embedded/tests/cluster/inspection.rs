@@ -15,14 +15,14 @@ use crate::model::{Model, small_options};
 fn inspector_describes_a_page_and_a_log_range() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let (volume, cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
     let page = PageId::new(20);
-    let first = model.put(&volume, &[PageId::new(3), page], b"first");
-    let second = model.put(&volume, &[page], b"second");
+    let first = model.append_text(&volume, &[PageId::new(3), page], b"first");
+    let second = model.append_text(&volume, &[page], b"second");
     volume.wait_durable_blocking(second).expect("durable");
     cluster.shutdown().expect("a clean end");
 
-    let before = contents(&storage);
+    let before = durable_file_contents(&storage);
     let mut inspector = block_on(Inspector::open(Rc::new(storage.clone()), None)).expect("it opens");
     let nodes: Vec<NodeId> = inspector.nodes().collect();
     assert_eq!(nodes.len(), 6);
@@ -49,11 +49,11 @@ fn inspector_describes_a_page_and_a_log_range() {
     let nothing =
         block_on(inspector.describe_log(NodeId::new(0), Lsn::new(1 << 40), Lsn::new(1 << 41))).expect("read");
     assert!(nothing.contains("holds no record from"), "{nothing}");
-    assert!(contents(&storage) == before, "looking changed something");
+    assert!(durable_file_contents(&storage) == before, "looking changed something");
 }
 
 /// Returns the name and durable content of every file.
-fn contents(storage: &CrashSimStorage) -> Vec<(String, Option<Vec<u8>>)> {
-    let names = block_on(storage.names()).expect("names are known");
+fn durable_file_contents(storage: &CrashSimStorage) -> Vec<(String, Option<Vec<u8>>)> {
+    let names = block_on(storage.list_names()).expect("names are known");
     names.into_iter().map(|name| (name.clone(), storage.durable_contents(&name))).collect()
 }

@@ -15,7 +15,7 @@ impl SeededRng {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn random_below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -25,49 +25,50 @@ impl SeededRng {
 
 /// Writes mini-transactions that span two or three groups, kills the machine repeatedly, and checks all pages after
 /// each kill.
-fn run(seed: u64, max_steps: u64, max_text_bytes: u64, tail_cache_bytes: usize) {
+fn run_crash_test(seed: u64, max_steps: u64, max_text_bytes: u64, tail_cache_bytes: usize) {
     let mut random = SeededRng::new(seed);
     let storage = CrashSimStorage::new();
     let mut model = Model::default();
     // For every other seed, the number of shards changes at each start.
     let options = |start: u64| EmbeddedOptions {
-        shards: 1 + (seed % 2 * (seed + start) % 3) as usize,
-        shard: ShardOptions { tail_cache_bytes, ..small_options().shard },
+        shard_count: 1 + (seed % 2 * (seed + start) % 3) as usize,
+        shard_options: ShardOptions { tail_cache_bytes, ..small_options().shard_options },
         ..small_options()
     };
     let (mut volume, mut cluster) =
-        EmbeddedCluster::create_on(storage.clone(), options(0)).expect("a new cluster");
+        EmbeddedCluster::create_on_storage(storage.clone(), options(0)).expect("a new cluster");
     for kill in 0..4 {
         let mut acknowledged = volume.vdl();
-        for step in 0..random.below(max_steps) {
-            let text = vec![b'a' + (step % 26) as u8; 1 + random.below(max_text_bytes) as usize];
+        for step in 0..random.random_below(max_steps) {
+            let text = vec![b'a' + (step % 26) as u8; 1 + random.random_below(max_text_bytes) as usize];
             // Always change one page in group 0 and one in group 1, so that a partly applied mini-transaction would be
             // detected.
-            let mut pages = vec![PageId::new(random.below(16)), PageId::new(16 + random.below(16))];
-            if random.below(4) == 0 {
-                pages.push(PageId::new(32 + random.below(16)));
+            let mut pages =
+                vec![PageId::new(random.random_below(16)), PageId::new(16 + random.random_below(16))];
+            if random.random_below(4) == 0 {
+                pages.push(PageId::new(32 + random.random_below(16)));
             }
-            let cpl = model.put(&volume, &pages, &text);
-            if random.below(3) == 0 {
+            let cpl = model.append_text(&volume, &pages, &text);
+            if random.random_below(3) == 0 {
                 volume.wait_durable_blocking(cpl).expect("durable");
                 acknowledged = acknowledged.max(volume.vdl());
-                let page = PageId::new(random.below(32));
+                let page = PageId::new(random.random_below(32));
                 let read = volume.read_page(page, cpl).expect("readable");
                 assert!(read == model.page_at(page, cpl), "seed {seed}: page {page} as of {cpl}");
-                if random.below(2) == 0 {
+                if random.random_below(2) == 0 {
                     volume.set_read_floor(cpl);
-                    model.prune_below(cpl);
+                    model.prune_old_versions(cpl);
                 }
             }
         }
         acknowledged = acknowledged.max(volume.vdl());
         storage.kill(seed * 16 + kill);
         drop(cluster);
-        (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options(kill + 1))
+        (volume, cluster) = EmbeddedCluster::open_on_storage(storage.clone(), options(kill + 1))
             .unwrap_or_else(|error| panic!("seed {seed}: not opened after kill {kill}: {error}"));
         let vdl = volume.vdl();
         assert!(vdl >= acknowledged, "seed {seed}: {acknowledged} was acknowledged, {vdl} is left");
-        let is_consistent = vdl == Lsn::ZERO || model.mtrs.contains_key(&vdl);
+        let is_consistent = vdl == Lsn::ZERO || model.pages_by_mtr.contains_key(&vdl);
         assert!(is_consistent, "seed {seed}: {vdl} ends no mini-transaction");
         model.roll_back_to(vdl);
         model.check_all(&volume, vdl);
@@ -78,7 +79,7 @@ fn run(seed: u64, max_steps: u64, max_text_bytes: u64, tail_cache_bytes: usize) 
 #[test]
 fn kills_lose_no_acknowledged_write_and_leave_no_partial_mtr() {
     for seed in 0..100 {
-        run(seed, 60, 700, 1024);
+        run_crash_test(seed, 60, 700, 1024);
     }
 }
 
@@ -87,7 +88,7 @@ fn kills_lose_no_acknowledged_write_and_leave_no_partial_mtr() {
 #[test]
 fn kills_during_log_wraparound_lose_nothing() {
     for seed in 100..112 {
-        run(seed, 3000, 700, 1024);
+        run_crash_test(seed, 3000, 700, 1024);
     }
 }
 
@@ -96,6 +97,6 @@ fn kills_during_log_wraparound_lose_nothing() {
 #[test]
 fn kills_during_a_bulk_load_lose_nothing() {
     for seed in 200..208 {
-        run(seed, 300, 7800, 512 << 10);
+        run_crash_test(seed, 300, 7800, 512 << 10);
     }
 }

@@ -20,6 +20,6 @@ use redoubt_io::{Storage, block_on};
 
 /// Bytes of all logs and page files.
 pub fn storage_size(storage: &CrashSimStorage) -> usize {
-    let names = block_on(storage.names()).expect("names are known");
+    let names = block_on(storage.list_names()).expect("names are known");
     names.iter().filter_map(|name| storage.durable_contents(name)).map(|bytes| bytes.len()).sum()
 }

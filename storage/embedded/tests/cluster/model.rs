@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use redoubt_client::{PendingRecord, Volume};
-use redoubt_embedded::{EmbeddedOptions, OnFailure};
+use redoubt_embedded::{EmbeddedOptions, FailureAction};
 use redoubt_node::ShardOptions;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, finish};
+use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, finish_record};
 
 /// Options with small segments and chunks, so that a short test uses many of both.
 pub fn small_options() -> EmbeddedOptions {
     EmbeddedOptions {
         segment_pages: 16,
-        allocation_limit: 10_000,
-        shard: ShardOptions {
+        lsn_allocation_limit: 10_000,
+        shard_options: ShardOptions {
             log_bytes: 8 << 20,
             chunk_bytes: 1 << 20,
             coalesce_threshold_chunks: 1,
@@ -24,7 +24,7 @@ pub fn small_options() -> EmbeddedOptions {
             scrub_period_ticks: 0,
             cipher: None,
         },
-        on_failure: OnFailure::FailVolume,
+        on_failure: FailureAction::FailVolume,
         ..EmbeddedOptions::default()
     }
 }
@@ -32,15 +32,15 @@ pub fn small_options() -> EmbeddedOptions {
 /// The expected pages: the newest version of each, as in the engine's memory, and every version by LSN.
 #[derive(Clone, Default)]
 pub struct Model {
-    pub newest: BTreeMap<PageId, Page>,
+    pub newest_pages: BTreeMap<PageId, Page>,
     pub versions: BTreeMap<PageId, BTreeMap<Lsn, Page>>,
     /// The pages changed by each mini-transaction, keyed by the LSN of its last record.
-    pub mtrs: BTreeMap<Lsn, Vec<PageId>>,
+    pub pages_by_mtr: BTreeMap<Lsn, Vec<PageId>>,
 }
 
 impl Model {
     /// Appends one mini-transaction that puts this text into each of these pages, as a new first item.
-    pub fn put(&mut self, volume: &Volume, pages: &[PageId], text: &[u8]) -> Lsn {
+    pub fn append_text(&mut self, volume: &Volume, pages: &[PageId], text: &[u8]) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
         volume.reserve_pages(*highest).expect("the volume grows");
         let mut records: Vec<PendingRecord> = pages.iter().map(|page| self.change(*page, text)).collect();
@@ -49,11 +49,11 @@ impl Model {
         let mut changed = Vec::new();
         let appended = volume.append(reservation, &mut records, |at, lsn| changed.push((pages[at], lsn)));
         for (page, lsn) in changed {
-            let image = self.newest.get_mut(&page).expect("a changed page is known");
-            finish(image, lsn);
+            let image = self.newest_pages.get_mut(&page).expect("a changed page is known");
+            finish_record(image, lsn);
             self.versions.entry(page).or_default().insert(lsn, image.clone());
         }
-        self.mtrs.insert(appended.cpl, pages.to_vec());
+        self.pages_by_mtr.insert(appended.cpl, pages.to_vec());
         appended.cpl
     }
 
@@ -65,15 +65,15 @@ impl Model {
         let lsn = volume
             .append(reservation, &mut [PendingRecord { page, prev_page_lsn: Lsn::ZERO, ops }], |_, _| {})
             .cpl;
-        self.newest.insert(page, Page::blank(page, lsn));
+        self.newest_pages.insert(page, Page::blank(page, lsn));
         self.versions.entry(page).or_default().insert(lsn, Page::blank(page, lsn));
-        self.mtrs.insert(lsn, vec![page]);
+        self.pages_by_mtr.insert(lsn, vec![page]);
         lsn
     }
 
     /// Changes a page in the model and returns the change's record.
     fn change(&mut self, page: PageId, text: &[u8]) -> PendingRecord {
-        let image = self.newest.entry(page).or_insert_with(|| Page::absent(page));
+        let image = self.newest_pages.entry(page).or_insert_with(|| Page::never_written(page));
         let mut ops = OpsBuf::new();
         let mut record = |op: Op<'_>, image: &mut Page| {
             apply_op(image, &op).expect("the operation fits");
@@ -83,7 +83,7 @@ impl Model {
         if !image.is_initialised() || !image.fits(text.len()) {
             record(Op::Initialise { kind: PageKind::new(7), special: b"special" }, image);
         }
-        record(Op::InsertItem { slot: 0, bytes: text, shift: true }, image);
+        record(Op::InsertItem { slot: 0, bytes: text, shifts_slots: true }, image);
         PendingRecord { page, prev_page_lsn, ops }
     }
 
@@ -91,7 +91,7 @@ impl Model {
     pub fn page_at(&self, page: PageId, at: Lsn) -> Page {
         let versions = self.versions.get(&page);
         let version = versions.and_then(|versions| versions.range(..=at).next_back());
-        version.map_or_else(|| Page::absent(page), |(_, image)| image.clone())
+        version.map_or_else(|| Page::never_written(page), |(_, image)| image.clone())
     }
 
     /// Checks every page as of a read point, reading it both singly and in one batch with all others.
@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// Removes the page versions that are no longer needed for reads at or above `floor`.
-    pub fn prune_below(&mut self, floor: Lsn) {
+    pub fn prune_old_versions(&mut self, floor: Lsn) {
         for versions in self.versions.values_mut() {
             if let Some((newest, _)) = versions.range(..=floor).next_back() {
                 let newest = *newest;
@@ -117,11 +117,11 @@ impl Model {
 
     /// Rolls the model back to its state after a crash that kept everything up to `vdl`.
     pub fn roll_back_to(&mut self, vdl: Lsn) {
-        self.mtrs.retain(|cpl, _| *cpl <= vdl);
+        self.pages_by_mtr.retain(|cpl, _| *cpl <= vdl);
         for (page, versions) in &mut self.versions {
             versions.retain(|lsn, _| *lsn <= vdl);
             let newest = versions.values().next_back().cloned();
-            self.newest.insert(*page, newest.unwrap_or_else(|| Page::absent(*page)));
+            self.newest_pages.insert(*page, newest.unwrap_or_else(|| Page::never_written(*page)));
         }
     }
 }

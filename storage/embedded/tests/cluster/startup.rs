@@ -28,20 +28,20 @@ const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_READ_PER_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
 
 /// Returns options under which `coalesce_threshold_chunks` chunks may fill up before they are coalesced into images.
-fn lazy_options(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
-    let shard = ShardOptions {
+fn options_with_threshold(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
+    let shard_options = ShardOptions {
         log_bytes: 4 * (coalesce_threshold_chunks * CHUNK_BYTES) as u64,
         chunk_bytes: CHUNK_BYTES,
         coalesce_threshold_chunks,
-        ..small_options().shard
+        ..small_options().shard_options
     };
-    EmbeddedOptions { shard, ..small_options() }
+    EmbeddedOptions { shard_options, ..small_options() }
 }
 
 /// Waits until the indexes of `chunks` chunks are durable. They are written in the background.
 fn wait_until_indexed(storage: &CrashSimStorage, chunks: usize) {
     let deadline = Instant::now() + INDEXING_TIMEOUT;
-    let mut waiting: Vec<String> = block_on(storage.names()).expect("lists");
+    let mut waiting: Vec<String> = block_on(storage.list_names()).expect("lists");
     waiting.retain(|name| name.starts_with("log/"));
     let free = waiting.len() - chunks;
     let has_index = |name: &String| {
@@ -62,7 +62,7 @@ fn wait_until_indexed(storage: &CrashSimStorage, chunks: usize) {
 /// the lowest such number.
 fn wait_for_superblock_commit(storage: &CrashSimStorage, beyond: Option<u64>) -> Option<u64> {
     let deadline = Instant::now() + INDEXING_TIMEOUT;
-    let mut stores = block_on(storage.names()).expect("lists");
+    let mut stores = block_on(storage.list_names()).expect("lists");
     stores.retain(|name| name.starts_with("pages/"));
     let sequence = |name: &String| {
         read_le_integer(&newer_superblock(&storage.durable_contents(name).expect("there"))[24..32])
@@ -89,18 +89,19 @@ struct StartupCost {
 
 /// Fills `chunks` chunks, kills the machine, and measures the cost of restarting.
 fn measure_startup(chunks: u64) -> StartupCost {
-    let options = lazy_options(chunks as usize + 8);
+    let options = options_with_threshold(chunks as usize + 8);
     let (counting, mut model) = (CountingStorage::default(), Model::default());
-    let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(counting.clone(), options).expect("a new cluster");
     let (mut step, mut image_due) = (0, CHUNKS_PER_IMAGE + 1);
     let mut switched = wait_for_superblock_commit(&counting.storage, None);
     while cluster.counters().chunks_in_use < chunks {
         let pages = [BUSY_PAGE, PageId::new(1 + step % 45)];
-        let last = model.put(&volume, &pages, &[b'a' + (step % 26) as u8; 700]);
+        let last = model.append_text(&volume, &pages, &[b'a' + (step % 26) as u8; 700]);
         if step % 16 == 0 {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
-            model.prune_below(last);
+            model.prune_old_versions(last);
         }
         // Images are made in the background, which a writer to memory can outrun.
         if cluster.counters().chunks_in_use >= image_due {
@@ -116,7 +117,8 @@ fn measure_startup(chunks: u64) -> StartupCost {
     drop(cluster);
     counting.log_bytes.store(0, Ordering::Relaxed);
     counting.page_bytes.store(0, Ordering::Relaxed);
-    let (volume, cluster) = EmbeddedCluster::open_on(counting.clone(), options).expect("opened again");
+    let (volume, cluster) =
+        EmbeddedCluster::open_on_storage(counting.clone(), options).expect("opened again");
     let read = |bytes: &AtomicU64| bytes.load(Ordering::Relaxed);
     let (log_bytes, page_bytes) = (read(&counting.log_bytes), read(&counting.page_bytes));
     assert!(volume.vdl() >= acknowledged);
@@ -155,10 +157,11 @@ fn startup_does_not_read_the_image_index() {
     }
     let options = EmbeddedOptions { segment_pages: 1 << 20, ..small_options() };
     let (counting, mut model) = (CountingStorage::default(), Model::default());
-    let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(counting.clone(), options).expect("a new cluster");
     // Each page has a node of the index to itself, and the journal gets long enough for a checkpoint.
     for step in (0..).take_while(|_| cluster.counters().chunks_recycled < 12) {
-        let last = model.put(&volume, &[PageId::new(step % 100 * 1024)], b"row");
+        let last = model.append_text(&volume, &[PageId::new(step % 100 * 1024)], b"row");
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
@@ -166,12 +169,12 @@ fn startup_does_not_read_the_image_index() {
     counting.page_bytes.store(0, Ordering::Relaxed);
     let shard = redoubt_node::Shard::open(
         counting.clone().into(),
-        options.shard,
+        options.shard_options,
         Default::default(),
         Box::new(NullOutbound),
     );
     block_on(shard).expect("opened again");
-    let names = block_on(counting.storage.names()).expect("lists");
+    let names = block_on(counting.storage.list_names()).expect("lists");
     let stores = names.iter().filter(|name| name.starts_with("pages/"));
     let expected =
         stores.map(|name| store_metadata_bytes(&counting.storage.durable_contents(name).expect("there")));

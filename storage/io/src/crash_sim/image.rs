@@ -16,29 +16,29 @@ pub(super) struct SimulatedFile {
     len_bytes: u64,
     durable_len_bytes: u64,
     /// The file contents that reads return.
-    current: Vec<u8>,
+    current_contents: Vec<u8>,
     /// The contents that are guaranteed to be on the medium.
-    durable: Vec<u8>,
+    durable_contents: Vec<u8>,
     /// The successive versions of each unflushed sector, with their times, oldest first.
-    unflushed: BTreeMap<usize, Vec<(u64, Box<Sector>)>>,
+    unflushed_versions: BTreeMap<usize, Vec<(u64, Box<Sector>)>>,
     /// The lengths that the file has grown to since the last flush, with their times.
-    growths: Vec<(u64, u64)>,
+    unflushed_lengths: Vec<(u64, u64)>,
     /// The sectors that have been deallocated.
-    holes: BTreeSet<u64>,
+    hole_sectors: BTreeSet<u64>,
 }
 
 impl SimulatedFile {
     pub(super) fn new(name: &str, len_bytes: u64) -> Self {
-        let blank = vec![0; padded(len_bytes)];
+        let blank = vec![0; round_up_to_sectors(len_bytes)];
         Self {
             name: name.to_owned(),
             len_bytes,
             durable_len_bytes: len_bytes,
-            current: blank.clone(),
-            durable: blank,
-            unflushed: BTreeMap::new(),
-            growths: Vec::new(),
-            holes: BTreeSet::new(),
+            current_contents: blank.clone(),
+            durable_contents: blank,
+            unflushed_versions: BTreeMap::new(),
+            unflushed_lengths: Vec::new(),
+            hole_sectors: BTreeSet::new(),
         }
     }
 
@@ -56,7 +56,7 @@ impl SimulatedFile {
 
     pub(super) fn read(&self, offset: u64, len: usize) -> Option<&[u8]> {
         // The range is within an in-memory buffer, so its offset fits in a `usize`.
-        self.contains(offset, len).then(|| &self.current[offset as usize..][..len])
+        self.contains(offset, len).then(|| &self.current_contents[offset as usize..][..len])
     }
 
     /// Writes bytes to a range that must lie within the file.
@@ -65,48 +65,48 @@ impl SimulatedFile {
             return;
         }
         let (start, end) = (offset as usize, offset as usize + bytes.len());
-        self.current[start..end].copy_from_slice(bytes);
+        self.current_contents[start..end].copy_from_slice(bytes);
         for sector in start / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES) {
-            let contents = Box::new(sector_of(&self.current, sector));
-            self.unflushed.entry(sector).or_default().push((time, contents));
+            let contents = Box::new(read_sector(&self.current_contents, sector));
+            self.unflushed_versions.entry(sector).or_default().push((time, contents));
         }
     }
 
     /// Deallocates a range. Until the next flush, a kill may restore its old contents.
     pub(super) fn punch_hole(&mut self, time: u64, offset: u64, len: u64) {
         self.write(time, offset, &vec![0; len as usize]);
-        self.holes.extend(sectors(offset, len));
+        self.hole_sectors.extend(sector_range(offset, len));
     }
 
     pub(super) fn fill_hole(&mut self, offset: u64, len: u64) {
-        while let Some(&sector) = self.holes.range(sectors(offset, len)).next() {
-            self.holes.remove(&sector);
+        while let Some(&sector) = self.hole_sectors.range(sector_range(offset, len)).next() {
+            self.hole_sectors.remove(&sector);
         }
     }
 
     pub(super) fn hole_bytes(&self, offset: u64, len: u64) -> u64 {
-        (self.holes.range(sectors(offset, len)).count() * SECTOR_BYTES) as u64
+        (self.hole_sectors.range(sector_range(offset, len)).count() * SECTOR_BYTES) as u64
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
-        self.len_bytes.saturating_sub((self.holes.len() * SECTOR_BYTES) as u64)
+        self.len_bytes.saturating_sub((self.hole_sectors.len() * SECTOR_BYTES) as u64)
     }
 
     pub(super) fn grow(&mut self, time: u64, len_bytes: u64) {
         self.len_bytes = len_bytes;
-        self.current.resize(padded(len_bytes), 0);
-        self.growths.push((time, len_bytes));
+        self.current_contents.resize(round_up_to_sectors(len_bytes), 0);
+        self.unflushed_lengths.push((time, len_bytes));
     }
 
     /// Makes the writes up to time `up_to` durable, and no later ones.
     pub(super) fn flush(&mut self, up_to: u64) {
         self.update_and_check(|image| {
-            if let Some((_, len_bytes)) = take_last_before(&mut image.growths, up_to) {
+            if let Some((_, len_bytes)) = take_last_up_to(&mut image.unflushed_lengths, up_to) {
                 image.set_durable_len(len_bytes);
             }
-            image.unflushed.retain(|&sector, versions| {
-                if let Some((_, contents)) = take_last_before(versions, up_to) {
-                    put_sector(&mut image.durable, sector, &contents);
+            image.unflushed_versions.retain(|&sector, versions| {
+                if let Some((_, contents)) = take_last_up_to(versions, up_to) {
+                    put_sector(&mut image.durable_contents, sector, &contents);
                 }
                 !versions.is_empty()
             });
@@ -115,9 +115,9 @@ impl SimulatedFile {
 
     /// Marks all data clean without storing it, as the kernel does when write-back fails.
     pub(super) fn lose_unflushed(&mut self) {
-        self.unflushed.clear();
+        self.unflushed_versions.clear();
         // The length is in the file system's journal, and not lost with the data.
-        if let Some((_, len_bytes)) = std::mem::take(&mut self.growths).pop() {
+        if let Some((_, len_bytes)) = std::mem::take(&mut self.unflushed_lengths).pop() {
             self.set_durable_len(len_bytes);
         }
     }
@@ -125,13 +125,13 @@ impl SimulatedFile {
     pub(super) fn damage(&mut self, offset: u64, bytes: &[u8]) {
         assert!(self.contains(offset, bytes.len()), "damage beyond the end of {:?}", self.name);
         let start = offset as usize;
-        self.current[start..start + bytes.len()].copy_from_slice(bytes);
+        self.current_contents[start..start + bytes.len()].copy_from_slice(bytes);
         // The file may have grown since its last flush.
-        self.durable.iter_mut().skip(start).zip(bytes).for_each(|(stored, byte)| *stored = *byte);
+        self.durable_contents.iter_mut().skip(start).zip(bytes).for_each(|(stored, byte)| *stored = *byte);
     }
 
-    pub(super) fn durable(&self) -> Vec<u8> {
-        self.durable[..self.durable_len_bytes as usize].to_vec()
+    pub(super) fn copy_durable_contents(&self) -> Vec<u8> {
+        self.durable_contents[..self.durable_len_bytes as usize].to_vec()
     }
 
     /// Simulates a crash at time `now`, randomly choosing which unflushed data survives.
@@ -140,46 +140,53 @@ impl SimulatedFile {
         // never be lost or kept together, and those are the cases that a log must distinguish.
         let fate =
             [LossMode::AllLost, LossMode::AllKept, LossMode::PrefixKept, LossMode::Mixed, LossMode::Torn]
-                [random.below(5)];
-        let first =
-            self.unflushed.values().filter_map(|versions| Some(versions.first()?.0)).min().unwrap_or(now);
-        let cut = first + random.below((now - first) as usize + 1) as u64;
+                [random.next_below(5)];
+        let first = self
+            .unflushed_versions
+            .values()
+            .filter_map(|versions| Some(versions.first()?.0))
+            .min()
+            .unwrap_or(now);
+        let cut = first + random.next_below((now - first) as usize + 1) as u64;
         self.update_and_check(|image| {
-            let mut growths = std::mem::take(&mut image.growths);
+            let mut growths = std::mem::take(&mut image.unflushed_lengths);
             let kept = match fate {
                 LossMode::AllLost => None,
                 LossMode::AllKept => growths.pop(),
-                LossMode::PrefixKept => take_last_before(&mut growths, cut),
-                LossMode::Mixed | LossMode::Torn => growths.into_iter().nth(random.below(4)),
+                LossMode::PrefixKept => take_last_up_to(&mut growths, cut),
+                LossMode::Mixed | LossMode::Torn => growths.into_iter().nth(random.next_below(4)),
             };
             if let Some((_, len_bytes)) = kept {
                 image.set_durable_len(len_bytes);
             }
-            for (sector, mut versions) in std::mem::take(&mut image.unflushed) {
-                if (sector + 1) * SECTOR_BYTES > image.durable.len() {
+            for (sector, mut versions) in std::mem::take(&mut image.unflushed_versions) {
+                if (sector + 1) * SECTOR_BYTES > image.durable_contents.len() {
                     break;
                 }
-                let old = sector_of(&image.durable, sector);
+                let old = read_sector(&image.durable_contents, sector);
                 let contents = match fate {
                     LossMode::AllLost => None,
                     LossMode::AllKept => versions.pop().map(|(_, contents)| *contents),
                     LossMode::PrefixKept => {
-                        take_last_before(&mut versions, cut).map(|(_, contents)| *contents)
+                        take_last_up_to(&mut versions, cut).map(|(_, contents)| *contents)
                     }
-                    LossMode::Mixed => pick(random, &versions, old),
+                    LossMode::Mixed => pick_sector_version(random, &versions, old),
                     LossMode::Torn => {
-                        let (one, other) = (pick(random, &versions, old), pick(random, &versions, old));
-                        Some(tear(random, one.unwrap_or(old), other.unwrap_or(old)))
+                        let (one, other) = (
+                            pick_sector_version(random, &versions, old),
+                            pick_sector_version(random, &versions, old),
+                        );
+                        Some(tear_sector(random, one.unwrap_or(old), other.unwrap_or(old)))
                     }
                 };
                 if let Some(contents) = contents {
-                    put_sector(&mut image.durable, sector, &contents);
+                    put_sector(&mut image.durable_contents, sector, &contents);
                 }
             }
         });
         self.len_bytes = self.durable_len_bytes;
         self.fill_hole(self.len_bytes, u64::MAX);
-        self.current.clone_from(&self.durable);
+        self.current_contents.clone_from(&self.durable_contents);
     }
 
     /// Runs `step`, and then checks the invariants between the current and durable contents.
@@ -190,12 +197,12 @@ impl SimulatedFile {
             "the durable part of {:?} is no longer than it",
             self.name
         );
-        assert_eq!(self.durable.len(), padded(self.durable_len_bytes));
+        assert_eq!(self.durable_contents.len(), round_up_to_sectors(self.durable_len_bytes));
     }
 
     fn set_durable_len(&mut self, len_bytes: u64) {
         self.durable_len_bytes = len_bytes;
-        self.durable.resize(padded(len_bytes), 0);
+        self.durable_contents.resize(round_up_to_sectors(len_bytes), 0);
     }
 }
 
@@ -212,27 +219,31 @@ enum LossMode {
 }
 
 /// Removes all entries at or before time `up_to`, and returns the last of them.
-fn take_last_before<T>(entries: &mut Vec<(u64, T)>, up_to: u64) -> Option<(u64, T)> {
+fn take_last_up_to<T>(entries: &mut Vec<(u64, T)>, up_to: u64) -> Option<(u64, T)> {
     let count = entries.partition_point(|(time, _)| *time <= up_to);
     entries.drain(..count).next_back()
 }
 
-fn pick(random: &mut SplitMix64, versions: &[(u64, Box<Sector>)], old: Sector) -> Option<Sector> {
-    Some(versions.get(random.below(versions.len() + 1)).map_or(old, |(_, contents)| **contents))
+fn pick_sector_version(
+    random: &mut SplitMix64,
+    versions: &[(u64, Box<Sector>)],
+    old: Sector,
+) -> Option<Sector> {
+    Some(versions.get(random.next_below(versions.len() + 1)).map_or(old, |(_, contents)| **contents))
 }
 
-fn tear(random: &mut SplitMix64, one: Sector, other: Sector) -> Sector {
+fn tear_sector(random: &mut SplitMix64, one: Sector, other: Sector) -> Sector {
     let mut torn = one;
-    let at = random.below(SECTOR_BYTES);
+    let at = random.next_below(SECTOR_BYTES);
     torn[at..].copy_from_slice(&other[at..]);
     torn
 }
 
-fn sectors(offset: u64, len: u64) -> Range<u64> {
+fn sector_range(offset: u64, len: u64) -> Range<u64> {
     offset / SECTOR_BYTES as u64..offset.saturating_add(len).div_ceil(SECTOR_BYTES as u64)
 }
 
-fn sector_of(bytes: &[u8], sector: usize) -> Sector {
+fn read_sector(bytes: &[u8], sector: usize) -> Sector {
     let mut contents = [0; SECTOR_BYTES];
     contents.copy_from_slice(&bytes[sector * SECTOR_BYTES..][..SECTOR_BYTES]);
     contents
@@ -243,7 +254,7 @@ fn put_sector(bytes: &mut [u8], sector: usize, contents: &Sector) {
 }
 
 /// Rounds a length up to whole sectors.
-fn padded(len_bytes: u64) -> usize {
+fn round_up_to_sectors(len_bytes: u64) -> usize {
     usize::try_from(len_bytes).expect("a simulated file fits into memory").next_multiple_of(SECTOR_BYTES)
 }
 
@@ -257,7 +268,7 @@ impl SplitMix64 {
     }
 
     /// Returns a random number below `bound`, which must not be zero.
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn next_below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -22,9 +22,9 @@ struct GlommioFileInner {
     core: Arc<FileCore>,
     /// The glommio handle for I/O through the page cache. All flushes use it, because the kernel reports a failed
     /// write-back once per descriptor.
-    cached: BufferedFile,
+    buffered_file: BufferedFile,
     /// The handle for direct I/O. Only logs have one.
-    direct: Option<DmaFile>,
+    direct_file: Option<DmaFile>,
     /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
     /// its writes were lost.
     flush_lock: Semaphore,
@@ -40,12 +40,12 @@ impl GlommioFile {
         threads: Arc<IoThreadPool>,
     ) -> io::Result<Self> {
         // The portable backend has already probed whether this file system supports direct I/O.
-        let (core, is_direct) = core.without_direct();
+        let (core, is_direct) = core.close_direct_file();
         let direct = match is_direct {
             true => Some(OpenOptions::new().read(true).write(true).dma_open(path).await?),
             false => None,
         };
-        Self::open_with(path, core, direct, threads).await
+        Self::open_with_direct_file(path, core, direct, threads).await
     }
 
     /// Opens an existing page file.
@@ -54,18 +54,24 @@ impl GlommioFile {
         core: FileCore,
         threads: Arc<IoThreadPool>,
     ) -> io::Result<Self> {
-        Self::open_with(path, core, None, threads).await
+        Self::open_with_direct_file(path, core, None, threads).await
     }
 
-    async fn open_with(
+    async fn open_with_direct_file(
         path: &Path,
         core: FileCore,
-        direct: Option<DmaFile>,
+        direct_file: Option<DmaFile>,
         threads: Arc<IoThreadPool>,
     ) -> io::Result<Self> {
-        let cached = OpenOptions::new().read(true).write(true).buffered_open(path).await?;
+        let buffered_file = OpenOptions::new().read(true).write(true).buffered_open(path).await?;
         let flush_lock = Semaphore::new(1);
-        Ok(Self(Rc::new(GlommioFileInner { core: Arc::new(core), cached, direct, flush_lock, threads })))
+        Ok(Self(Rc::new(GlommioFileInner {
+            core: Arc::new(core),
+            buffered_file,
+            direct_file,
+            flush_lock,
+            threads,
+        })))
     }
 
     pub(crate) fn core(&self) -> &FileCore {
@@ -93,7 +99,7 @@ impl GlommioFile {
                 buffer.as_bytes_mut().copy_from_slice(&bytes);
                 file.write_at(buffer, offset).await?
             }
-            None => self.0.cached.write_at(bytes.to_vec(), offset).await?,
+            None => self.0.buffered_file.write_at(bytes.to_vec(), offset).await?,
         };
         Ok((written, bytes))
     }
@@ -101,7 +107,7 @@ impl GlommioFile {
     pub(crate) async fn flush(&self) -> io::Result<()> {
         let _one_at_a_time = self.0.flush_lock.acquire_permit(1).await?;
         self.0.core.check_not_failed()?;
-        let flushed = self.0.cached.fdatasync().await.map_err(io::Error::from);
+        let flushed = self.0.buffered_file.fdatasync().await.map_err(io::Error::from);
         // Mark the file as failed before another flush can start, and before any caller sees the error.
         flushed.inspect_err(|error| self.0.core.mark_failed(error))
     }
@@ -125,7 +131,7 @@ impl GlommioFile {
             let (at, missing) = (offset + bytes.len() as u64, len - bytes.len());
             let part = match direct {
                 Some(file) => file.read_at(at, missing).await?,
-                None => self.0.cached.read_at(at, missing).await?,
+                None => self.0.buffered_file.read_at(at, missing).await?,
             };
             if part.is_empty() {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, self.0.core.name().to_owned()));
@@ -153,6 +159,6 @@ impl GlommioFile {
     /// Returns the direct I/O handle, if the transfer is aligned and can use it.
     fn direct_handle(&self, offset: u64, len: usize) -> Option<&DmaFile> {
         let is_aligned = offset.is_multiple_of(IO_ALIGNMENT as u64) && len.is_multiple_of(IO_ALIGNMENT);
-        self.0.direct.as_ref().filter(|_| is_aligned && len > 0)
+        self.0.direct_file.as_ref().filter(|_| is_aligned && len > 0)
     }
 }

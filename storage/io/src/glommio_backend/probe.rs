@@ -13,7 +13,7 @@ const MEMLOCK_BYTES: u64 = 512 << 10;
 /// is a whole executor created and dropped.
 pub(crate) fn unavailable_reason() -> Option<String> {
     io_uring_unavailable_reason().or_else(memlock_limit_error).or_else(|| {
-        let made = super::executor();
+        let made = super::new_executor();
         made.err().map(|error| format!("glommio cannot start: {error}"))
     })
 }

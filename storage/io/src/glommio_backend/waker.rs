@@ -24,7 +24,7 @@ const SHORTEST_WAIT: Duration = Duration::from_micros(1);
 
 thread_local! {
     /// The waker whose future this thread is currently polling, or null.
-    static POLLED: Cell<*const TaskWaker> = const { Cell::new(ptr::null()) };
+    static CURRENT_WAKER: Cell<*const TaskWaker> = const { Cell::new(ptr::null()) };
 }
 
 /// The waker given to the executor's single future.
@@ -35,12 +35,12 @@ struct TaskWaker {
     /// Whether the future woke itself during the current poll. Accessed only by its own thread.
     woke_itself: AtomicBool,
     /// The task's waker, until the future has ended. It is cloned and dropped by the task's thread only.
-    task: Mutex<Option<Waker>>,
+    task_waker: Mutex<Option<Waker>>,
 }
 
 impl TaskWaker {
-    fn set_task(&self, task: Option<Waker>) {
-        *self.task.lock().unwrap_or_else(PoisonError::into_inner) = task;
+    fn set_task_waker(&self, task: Option<Waker>) {
+        *self.task_waker.lock().unwrap_or_else(PoisonError::into_inner) = task;
     }
 
     /// Polls the future once. Afterwards, `woke_itself` shows whether it woke itself.
@@ -62,11 +62,11 @@ impl Wake for TaskWaker {
         if self.is_woken.swap(true, Ordering::AcqRel) {
             return;
         }
-        if ptr::eq(POLLED.get(), Arc::as_ptr(self)) {
+        if ptr::eq(CURRENT_WAKER.get(), Arc::as_ptr(self)) {
             self.woke_itself.store(true, Ordering::Relaxed);
             return;
         }
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let task = self.task_waker.lock().unwrap_or_else(PoisonError::into_inner);
         task.iter().for_each(Waker::wake_by_ref);
     }
 }
@@ -76,14 +76,14 @@ struct PollingGuard;
 
 impl PollingGuard {
     fn enter(bell: &Arc<TaskWaker>) -> Self {
-        POLLED.set(Arc::as_ptr(bell));
+        CURRENT_WAKER.set(Arc::as_ptr(bell));
         Self
     }
 }
 
 impl Drop for PollingGuard {
     fn drop(&mut self) {
-        POLLED.set(ptr::null());
+        CURRENT_WAKER.set(ptr::null());
     }
 }
 
@@ -92,7 +92,7 @@ struct ClearWakerGuard(Arc<TaskWaker>);
 
 impl Drop for ClearWakerGuard {
     fn drop(&mut self) {
-        self.0.set_task(None);
+        self.0.set_task_waker(None);
     }
 }
 
@@ -110,7 +110,7 @@ pub(super) async fn run<F: Future>(future: F) -> F::Output {
     poll_fn(move |context| {
         let bell = &silence.0;
         if std::mem::take(&mut is_first) {
-            bell.set_task(Some(context.waker().clone()));
+            bell.set_task_waker(Some(context.waker().clone()));
         }
         drop(turn.take());
         for _ in 0..MAX_CONSECUTIVE_POLLS {

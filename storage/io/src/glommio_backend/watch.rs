@@ -11,7 +11,7 @@ use glommio::timer::Timer;
 
 pub(crate) struct GlommioWatch {
     socket: Rc<UdpSocket>,
-    peeking: Option<LocalBoxFuture<'static, ()>>,
+    peek_future: Option<LocalBoxFuture<'static, ()>>,
     timer: Option<Timer>,
 }
 
@@ -20,18 +20,18 @@ impl GlommioWatch {
     pub(crate) fn new(socket: std::net::UdpSocket) -> Self {
         // SAFETY: the descriptor is an open UDP socket, and `into_raw_fd` has given up its only owner.
         let socket = unsafe { UdpSocket::from_raw_fd(socket.into_raw_fd()) };
-        Self { socket: Rc::new(socket), peeking: None, timer: None }
+        Self { socket: Rc::new(socket), peek_future: None, timer: None }
     }
 
     pub(crate) fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
-        self.peeking.take_if(|peeking| peeking.poll_unpin(context).is_ready());
-        self.peeking.is_none()
+        self.peek_future.take_if(|peeking| peeking.poll_unpin(context).is_ready());
+        self.peek_future.is_none()
     }
 
     pub(crate) fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
         let socket = Rc::clone(&self.socket);
         // Errors are ignored here, because the actual receive call will report them.
-        self.peeking
+        self.peek_future
             .get_or_insert_with(|| async move { drop(socket.peek_from(&mut [0]).await) }.boxed_local());
         let timer = self.timer.insert(Timer::new(deadline.saturating_duration_since(Instant::now())));
         if timer.poll_unpin(context).is_ready() | self.take_readable(context) {

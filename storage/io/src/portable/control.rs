@@ -22,7 +22,7 @@ const MAGIC: [u8; 8] = *b"RDBTCTL\x01";
 const HEADER_BYTES: usize = 20;
 /// Space kept allocated for writing control files on a full disk. Several times the size of the largest control file.
 const RESERVE_BYTES: u64 = 256 * 1024;
-const RESERVE_NAME: &str = ".reserve";
+const RESERVE_FILE_NAME: &str = ".reserve";
 
 /// Writes the control files of one directory.
 #[derive(Debug)]
@@ -34,9 +34,9 @@ pub(super) struct ControlFiles {
 impl ControlFiles {
     /// Allocates the reserve file in `root`, unless the disk is full.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
-        let mut reserve = ReserveFile { path: root.join(RESERVE_NAME), is_allocated: false };
+        let mut reserve = ReserveFile { path: root.join(RESERVE_FILE_NAME), is_allocated: false };
         match reserve.refill() {
-            Err(error) if !is_full(&error) => Err(error),
+            Err(error) if !is_disk_full(&error) => Err(error),
             _ => Ok(Self { reserve: Mutex::new(reserve) }),
         }
     }
@@ -103,16 +103,18 @@ pub fn add_second_copy_to_control_files(directory: &Path) -> io::Result<()> {
 fn read_copy(file: &File, offset: u64, len_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len_bytes as usize];
     file.read_exact_at(&mut bytes, offset)?;
-    payload(&bytes).map(<[u8]>::to_vec).map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
+    decode_payload(&bytes)
+        .map(<[u8]>::to_vec)
+        .map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
 fn padded_frame(payload: &[u8]) -> Vec<u8> {
-    let mut bytes = frame(payload);
+    let mut bytes = encode_frame(payload);
     bytes.resize(bytes.len().next_multiple_of(crate::IO_ALIGNMENT), 0);
     bytes
 }
 
-fn frame(payload: &[u8]) -> Vec<u8> {
+fn encode_frame(payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + payload.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&(payload.len() as u64).to_le_bytes());
@@ -121,7 +123,7 @@ fn frame(payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn payload(bytes: &[u8]) -> Result<&[u8], &'static str> {
+fn decode_payload(bytes: &[u8]) -> Result<&[u8], &'static str> {
     let (header, payload) = bytes.split_at_checked(HEADER_BYTES).ok_or("shorter than its header")?;
     if header[..8] != MAGIC {
         return Err("not a control file of a known version");
@@ -154,7 +156,7 @@ fn with_reserve(
     mut write: impl FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
     let mut result = write();
-    if result.as_ref().is_err_and(is_full) {
+    if result.as_ref().is_err_and(is_disk_full) {
         reserve.release()?;
         result = write();
     }
@@ -198,7 +200,7 @@ impl ReservedSpace for ReserveFile {
     }
 }
 
-fn is_full(error: &io::Error) -> bool {
+fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
@@ -258,16 +260,16 @@ mod tests {
 
     #[test]
     fn a_damaged_control_file_is_an_error() {
-        let sound = frame(b"epoch 7");
-        assert_eq!(payload(&sound), Ok(&b"epoch 7"[..]));
+        let sound = encode_frame(b"epoch 7");
+        assert_eq!(decode_payload(&sound), Ok(&b"epoch 7"[..]));
         for bit in 0..sound.len() * 8 {
             let mut damaged = sound.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(payload(&damaged).is_err(), "bit {bit}");
+            assert!(decode_payload(&damaged).is_err(), "bit {bit}");
         }
         for len in 0..sound.len() {
-            assert!(payload(&sound[..len]).is_err(), "{len} bytes");
+            assert!(decode_payload(&sound[..len]).is_err(), "{len} bytes");
         }
-        assert_eq!(payload(&frame(b"")), Ok(&b""[..]));
+        assert_eq!(decode_payload(&encode_frame(b"")), Ok(&b""[..]));
     }
 }

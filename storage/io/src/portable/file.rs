@@ -19,7 +19,7 @@ use crate::device::{LogDevice, PageDevice};
 use crate::reserve::{FileKind, can_grow};
 
 /// How much is written at a time while a log file is filled with zeroes.
-const FILL_BYTES: usize = 1024 * 1024;
+const ZERO_FILL_STEP_BYTES: usize = 1024 * 1024;
 /// How much of a log is brought into the page cache when a read misses it.
 const READ_AROUND_BYTES: u64 = 256 << 10;
 /// How much of the start of a page file is dropped from the page cache when it is opened. This is far more than the
@@ -136,9 +136,9 @@ pub(crate) struct FileCore {
     name: String,
     /// The descriptor for I/O through the page cache. All flushes use it, because the kernel reports a failed
     /// write-back once per descriptor, and the report must not go to one that is never flushed.
-    cached: File,
+    buffered_file: File,
     /// The descriptor for direct I/O, if that is enabled and supported.
-    direct: Option<File>,
+    direct_file: Option<File>,
     len_bytes: AtomicU64,
     /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
     /// its writes were lost.
@@ -178,25 +178,25 @@ impl FileCore {
     /// is `None`.
     fn from_files(
         path: &Path,
-        cached: File,
-        direct: Option<File>,
+        buffered_file: File,
+        direct_file: Option<File>,
         stale_bytes: Option<NonZeroU64>,
     ) -> io::Result<Self> {
         // Flush whatever a killed process left unflushed, because it is about to be read and trusted. Dirty pages would
         // also survive the cache drop below.
-        let len_bytes = cached.metadata()?.len();
+        let len_bytes = buffered_file.metadata()?.len();
         if len_bytes > 0 {
-            cached.sync_data()?;
+            buffered_file.sync_data()?;
         }
         // After a failed write-back, the page cache may hold data that never reached the medium but appears clean. Drop
         // what the previous process left there, so that recovery reads what is really stored. Some file systems do not
         // support this.
-        let _ = fadvise(&cached, 0, stale_bytes, Advice::DontNeed);
+        let _ = fadvise(&buffered_file, 0, stale_bytes, Advice::DontNeed);
         Ok(Self {
             name: path.display().to_string(),
             len_bytes: AtomicU64::new(len_bytes),
-            cached,
-            direct,
+            buffered_file,
+            direct_file,
             flush_lock: Mutex::new(()),
             grow_lock: Mutex::new(()),
             flush_error: OnceLock::new(),
@@ -205,16 +205,16 @@ impl FileCore {
 
     /// Closes the direct I/O descriptor, for a backend that does direct I/O itself. Also returns whether direct I/O is
     /// available.
-    pub(crate) fn without_direct(self) -> (Self, bool) {
-        let is_direct = self.direct.is_some();
-        (Self { direct: None, ..self }, is_direct)
+    pub(crate) fn close_direct_file(self) -> (Self, bool) {
+        let is_direct = self.direct_file.is_some();
+        (Self { direct_file: None, ..self }, is_direct)
     }
 
     /// Checks that these ranges are readable, and returns a duplicate descriptor for reading them through the page
     /// cache.
     pub(crate) fn clone_for_reading(&self, ranges: &[FileRange]) -> io::Result<File> {
         ranges.iter().try_for_each(|stretch| self.check_readable(stretch.offset, stretch.len))?;
-        self.cached.try_clone()
+        self.buffered_file.try_clone()
     }
 
     /// Returns the file's name for error messages.
@@ -235,13 +235,13 @@ impl FileCore {
         let _one_at_a_time = self.flush_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.check_not_failed()?;
         // Mark the file as failed under the lock, before any caller sees the error.
-        self.cached.sync_data().inspect_err(|error| self.mark_failed(error))
+        self.buffered_file.sync_data().inspect_err(|error| self.mark_failed(error))
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         self.check_readable(offset, len)?;
         let mut bytes = IoBuf::zeroed(len);
-        self.cached.read_exact_at(&mut bytes, offset)?;
+        self.buffered_file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
     }
 
@@ -249,11 +249,13 @@ impl FileCore {
     pub(crate) fn read_if_cached(&self, offset: u64, len: usize) -> io::Result<Option<IoBuf>> {
         self.check_readable(offset, len)?;
         let mut bytes = IoBuf::unaligned(len);
-        let read = preadv2(&self.cached, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
-        if read != Ok(len) && self.direct.is_some() {
+        let read =
+            preadv2(&self.buffered_file, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
+        if read != Ok(len) && self.direct_file.is_some() {
             // Log writes bypass the page cache, so prefetch the surrounding records, which other pages will need.
             let around = offset - offset % READ_AROUND_BYTES;
-            let _ = fadvise(&self.cached, around, NonZeroU64::new(READ_AROUND_BYTES), Advice::WillNeed);
+            let _ =
+                fadvise(&self.buffered_file, around, NonZeroU64::new(READ_AROUND_BYTES), Advice::WillNeed);
         }
         // A partial read, or any error, is left to the blocking call.
         Ok((read == Ok(len)).then_some(bytes))
@@ -266,9 +268,9 @@ impl FileCore {
         if len_bytes <= old_bytes {
             return Ok(());
         }
-        if let Err(error) = allocate(&self.cached, FileKind::Pages, old_bytes, len_bytes - old_bytes) {
+        if let Err(error) = allocate(&self.buffered_file, FileKind::Pages, old_bytes, len_bytes - old_bytes) {
             // Undo any partial allocation. If that fails too, the original error matters more than the excess length.
-            let _ = self.cached.set_len(old_bytes);
+            let _ = self.buffered_file.set_len(old_bytes);
             return Err(error);
         }
         self.len_bytes.store(len_bytes, Ordering::Release);
@@ -277,7 +279,12 @@ impl FileCore {
 
     pub(crate) fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
         self.check_writable(offset, len as usize)?;
-        match fallocate(&self.cached, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len) {
+        match fallocate(
+            &self.buffered_file,
+            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+            offset,
+            len,
+        ) {
             Ok(()) => Ok(true),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
             Err(errno) => Err(errno.into()),
@@ -286,36 +293,36 @@ impl FileCore {
 
     pub(crate) fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         self.check_writable(offset, len as usize)?;
-        allocate(&self.cached, FileKind::Pages, offset, len).map(drop)
+        allocate(&self.buffered_file, FileKind::Pages, offset, len).map(drop)
     }
 
     /// Returns the descriptor for a write: the direct one if offset, length and memory address are all aligned.
     pub(crate) fn write_handle(&self, offset: u64, bytes: &[u8]) -> &File {
         let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
-        self.direct.as_ref().filter(|_| is_aligned).unwrap_or(&self.cached)
+        self.direct_file.as_ref().filter(|_| is_aligned).unwrap_or(&self.buffered_file)
     }
 
     /// Returns the descriptor for reads and flushes, which goes through the page cache.
-    pub(crate) fn cached(&self) -> &File {
-        &self.cached
+    pub(crate) fn buffered_file(&self) -> &File {
+        &self.buffered_file
     }
 
     /// Drops the file from the page cache on another thread. Otherwise each direct write would have to invalidate its
     /// own range.
-    pub(crate) fn drop_cached(&self, threads: &IoThreadPool) {
-        if let Ok(file) = self.cached.try_clone() {
+    pub(crate) fn drop_from_page_cache(&self, threads: &IoThreadPool) {
+        if let Ok(file) = self.buffered_file.try_clone() {
             drop(threads.run(move || Ok(fadvise(&file, 0, None, Advice::DontNeed)?)));
         }
     }
 
-    fn contains(&self, offset: u64, len: usize) -> bool {
+    fn contains_range(&self, offset: u64, len: usize) -> bool {
         offset.checked_add(len as u64).is_some_and(|end| end <= self.len_bytes())
     }
 
     /// Fails if a write would extend beyond the end of the file, or if a flush has failed.
     pub(crate) fn check_writable(&self, offset: u64, len: usize) -> io::Result<()> {
         self.check_not_failed()?;
-        if self.contains(offset, len) {
+        if self.contains_range(offset, len) {
             return Ok(());
         }
         let text = format!("{}: write of {len} bytes at {offset} beyond the end", self.name);
@@ -329,7 +336,7 @@ impl FileCore {
     }
 
     pub(crate) fn check_readable(&self, offset: u64, len: usize) -> io::Result<()> {
-        if self.contains(offset, len) {
+        if self.contains_range(offset, len) {
             return Ok(());
         }
         let text = format!("{}: read of {len} bytes at {offset} beyond the end", self.name);
@@ -349,8 +356,8 @@ impl FileCore {
 /// Creates a log file with `make`, unless it exists.
 fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) -> io::Result<()> {
     // Concurrent attempts to create the same file must end up with the same file.
-    static CREATING: Mutex<()> = Mutex::new(());
-    let _one_at_a_time = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    static CREATION_LOCK: Mutex<()> = Mutex::new(());
+    let _one_at_a_time = CREATION_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
 }
 
@@ -377,10 +384,10 @@ fn fill_with_zeroes(file: &File, path: &Path, len_bytes: u64, direct: bool) -> i
         allocate(file, FileKind::Log, 0, len_bytes)?;
     }
     let direct = if direct { open_direct(path)? } else { None };
-    let zeroes = IoBuf::zeroed(FILL_BYTES);
+    let zeroes = IoBuf::zeroed(ZERO_FILL_STEP_BYTES);
     let mut offset = 0;
     while offset < len_bytes {
-        let len = (len_bytes - offset).min(FILL_BYTES as u64) as usize;
+        let len = (len_bytes - offset).min(ZERO_FILL_STEP_BYTES as u64) as usize;
         let handle = if len.is_multiple_of(IO_ALIGNMENT) { direct.as_ref().unwrap_or(file) } else { file };
         handle.write_all_at(&zeroes[..len], offset)?;
         offset += len as u64;
@@ -415,7 +422,7 @@ mod tests {
     use super::*;
 
     /// Returns a file whose flush fails on any machine: `/dev/null` accepts writes but cannot be flushed.
-    fn unflushable() -> FileCore {
+    fn unflushable_file() -> FileCore {
         let path = Path::new("/dev/null");
         let core = FileCore::from_files(
             path,
@@ -430,7 +437,7 @@ mod tests {
 
     #[test]
     fn a_failed_flush_makes_the_file_unwritable() {
-        let core = unflushable();
+        let core = unflushable_file();
         core.write(0, &[1; 10]).expect("alive");
         assert_eq!(core.flush().expect_err("refused").kind(), io::ErrorKind::InvalidInput);
         // All further operations are rejected without reaching the device.

@@ -20,13 +20,13 @@ pub(crate) struct IoThreadPool {
 #[derive(Default)]
 struct Queue {
     state: Mutex<State>,
-    changed: Condvar,
+    changed_condvar: Condvar,
 }
 
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Job>,
-    closed: bool,
+    is_closed: bool,
 }
 
 impl IoThreadPool {
@@ -37,7 +37,7 @@ impl IoThreadPool {
             let queue = Arc::clone(&threads.queue);
             let builder = thread::Builder::new().name(format!("{name}-{number}"));
             // On error, dropping the pool stops the threads that were already started.
-            threads.handles.push(builder.spawn(move || queue.work())?);
+            threads.handles.push(builder.spawn(move || queue.run_jobs())?);
         }
         Ok(Arc::new(threads))
     }
@@ -67,20 +67,20 @@ impl Queue {
 
     fn push(&self, job: Job) {
         self.state().jobs.push_back(job);
-        self.changed.notify_one();
+        self.changed_condvar.notify_one();
     }
 
-    fn work(&self) {
+    fn run_jobs(&self) {
         loop {
             let mut state = self.state();
             let job = loop {
                 if let Some(job) = state.jobs.pop_front() {
                     break job;
                 }
-                if state.closed {
+                if state.is_closed {
                     return;
                 }
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.changed_condvar.wait(state).unwrap_or_else(PoisonError::into_inner);
             };
             drop(state);
             // A panic fails only this call's future. The thread survives, because other jobs depend on it.
@@ -91,8 +91,8 @@ impl Queue {
 
 impl Drop for IoThreadPool {
     fn drop(&mut self) {
-        self.queue.state().closed = true;
-        self.queue.changed.notify_all();
+        self.queue.state().is_closed = true;
+        self.queue.changed_condvar.notify_all();
         for handle in self.handles.drain(..) {
             // Joining prevents a late write from landing after the directory has been reopened and read. The last owner
             // may be a task that was woken and dropped on one of the pool's own threads, which cannot join itself.

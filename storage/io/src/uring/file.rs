@@ -24,7 +24,7 @@ struct UringFileInner {
     /// its writes were lost.
     flush_lock: Mutex<()>,
     /// Whether a write has completed since the last flush began.
-    has_unflushed: Cell<bool>,
+    has_unflushed_writes: Cell<bool>,
     /// The thread pool for growing the file, which can be slow.
     threads: Arc<IoThreadPool>,
 }
@@ -36,7 +36,7 @@ impl UringFile {
             ring,
             core: Arc::new(core),
             flush_lock: Mutex::new(()),
-            has_unflushed: true.into(),
+            has_unflushed_writes: true.into(),
             threads,
         }))
     }
@@ -52,15 +52,15 @@ impl UringFile {
     pub(crate) async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         self.0.core.check_writable(offset, bytes.len())?;
         let written = self.write(offset, bytes, ReadWriteFlags::empty()).await;
-        self.0.has_unflushed.set(true);
+        self.0.has_unflushed_writes.set(true);
         written
     }
 
     pub(crate) async fn flush(&self) -> io::Result<()> {
-        let UringFileInner { ring, core, flush_lock, has_unflushed, .. } = &*self.0;
+        let UringFileInner { ring, core, flush_lock, has_unflushed_writes, .. } = &*self.0;
         let _one_at_a_time = flush_lock.lock().await;
         core.check_not_failed()?;
-        has_unflushed.set(false);
+        has_unflushed_writes.set(false);
         ring.run(core, Operation::Flush, IoBuf::default())
             .await
             .map(drop)
@@ -71,7 +71,7 @@ impl UringFile {
     /// only the write's own bytes durable.
     pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         let one_at_a_time = self.0.flush_lock.lock().await;
-        if self.0.has_unflushed.get() {
+        if self.0.has_unflushed_writes.get() {
             drop(one_at_a_time);
             self.write_at(offset, bytes).await?;
             return self.flush().await;
@@ -93,13 +93,13 @@ impl UringFile {
         if let Some(bytes) = core.read_if_cached(offset, len)? {
             return Ok(bytes);
         }
-        let (mut bytes, mut filled) = (IoBuf::zeroed(len), 0);
-        while filled < len {
-            let (read, back) = ring.run(core, Operation::Read { offset, filled }, bytes).await?;
+        let (mut bytes, mut filled_bytes) = (IoBuf::zeroed(len), 0);
+        while filled_bytes < len {
+            let (read, back) = ring.run(core, Operation::Read { offset, filled_bytes }, bytes).await?;
             if read == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, core.name().to_owned()));
             }
-            (bytes, filled) = (back, filled + read);
+            (bytes, filled_bytes) = (back, filled_bytes + read);
         }
         Ok(bytes)
     }

@@ -121,11 +121,11 @@ async fn check_control_files<S: Storage>(storage: &S) {
 
 async fn check_names<S: Storage>(storage: &S) {
     let expected = ["empty", "node-1/epoch", "node-1/log", "node-1/segment.pages"];
-    assert_eq!(storage.names().await.expect("lists"), expected);
+    assert_eq!(storage.list_names().await.expect("lists"), expected);
     storage.remove("node-1/log").await.expect("removes");
     storage.remove("node-1/log").await.expect("nothing to remove");
     storage.remove("never/there").await.expect("nothing to remove");
-    assert_eq!(storage.names().await.expect("lists"), [expected[0], expected[1], expected[3]]);
+    assert_eq!(storage.list_names().await.expect("lists"), [expected[0], expected[1], expected[3]]);
     storage.remove("node-1/epoch").await.expect("removes");
     assert_eq!(storage.read_control("node-1/epoch").await.expect("reads"), None);
     let log = storage.open_log("node-1/log", 10).await.expect("creates");

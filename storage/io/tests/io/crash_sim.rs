@@ -19,7 +19,7 @@ fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
 
 /// Returns a storage with a log whose sectors durably hold 1. Every sector was then overwritten with 2, and the odd
 /// ones with 3, without a flush.
-fn half_flushed() -> CrashSimStorage {
+fn storage_with_unflushed_writes() -> CrashSimStorage {
     let storage = CrashSimStorage::new();
     block_on(async {
         let log = storage.open_log("log", LOG_BYTES as u64).await.expect("creates");
@@ -48,7 +48,7 @@ fn meets_the_storage_contract() {
 fn a_kill_can_lose_keep_mix_or_tear_unflushed_sectors() {
     let (mut lost, mut kept, mut cut, mut mixed, mut torn) = (0, 0, 0, 0, 0);
     for seed in 0..200 {
-        let storage = half_flushed();
+        let storage = storage_with_unflushed_writes();
         storage.kill(seed);
         let found = read_log(&storage);
         let sectors: Vec<BTreeSet<u8>> =
@@ -83,7 +83,7 @@ fn a_kill_can_lose_keep_mix_or_tear_unflushed_sectors() {
 fn the_same_seed_loses_the_same_data() {
     let outcomes: Vec<_> = [7, 7, 8]
         .map(|seed| {
-            let storage = half_flushed();
+            let storage = storage_with_unflushed_writes();
             storage.kill(seed);
             read_log(&storage)
         })
@@ -91,7 +91,7 @@ fn the_same_seed_loses_the_same_data() {
     assert_eq!(outcomes[0], outcomes[1]);
     let distinct: BTreeSet<_> = (0..50)
         .map(|seed| {
-            let storage = half_flushed();
+            let storage = storage_with_unflushed_writes();
             storage.kill(seed);
             read_log(&storage)
         })
@@ -102,7 +102,7 @@ fn the_same_seed_loses_the_same_data() {
 #[test]
 fn flushed_data_is_never_lost() {
     for seed in 0..100 {
-        let storage = half_flushed();
+        let storage = storage_with_unflushed_writes();
         block_on(async {
             let log = storage.open_log("log", 0).await.expect("opens");
             log.flush().await.expect("flushes");
@@ -156,13 +156,13 @@ fn a_flush_covers_only_what_was_written_before_it_began() {
     block_on(async {
         let log = storage.open_log("log", 1024).await.expect("creates");
         log.write_at(0, IoBuf::from_slice(&[1; 512])).await.expect("writes");
-        storage.hold_flushes();
+        storage.pause_flushes();
         let mut flush = pin!(log.flush());
         assert!(poll(flush.as_mut()).is_pending());
         log.write_at(0, IoBuf::from_slice(&[2; 512])).await.expect("writes");
         log.write_at(512, IoBuf::from_slice(&[2; 512])).await.expect("writes");
-        assert_eq!((storage.held_flushes(), storage.durable_contents("log")), (1, Some(vec![0; 1024])));
-        storage.release_flushes();
+        assert_eq!((storage.paused_flush_count(), storage.durable_contents("log")), (1, Some(vec![0; 1024])));
+        storage.resume_flushes();
         assert!(matches!(poll(flush.as_mut()), Poll::Ready(Ok(()))));
         let durable = storage.durable_contents("log").expect("is there");
         assert_eq!((&durable[..512], &durable[512..]), (&[1; 512][..], &[0; 512][..]));
@@ -180,7 +180,7 @@ fn a_kill_during_a_flush_fails_it() {
         block_on(async {
             storage.write_control("epoch", b"old").await.expect("writes");
             let log = storage.open_log("log", 1024).await.expect("opens");
-            storage.hold_flushes();
+            storage.pause_flushes();
             let (mut flush, mut control) = (pin!(log.flush()), pin!(storage.write_control("epoch", b"new")));
             assert!(poll(flush.as_mut()).is_pending() && poll(control.as_mut()).is_pending());
             assert_eq!(storage.read_control("epoch").await.expect("reads").as_deref(), Some(&b"old"[..]));
@@ -201,7 +201,7 @@ fn a_flush_that_failed_cannot_be_repaired_by_another() {
             let log = storage.open_log("log", 512).await.expect("creates");
             log.write_at_and_flush(0, IoBuf::from_slice(&[1; 512])).await.expect("writes");
             log.write_at(0, IoBuf::from_slice(&[2; 512])).await.expect("writes");
-            storage.inject("log", Fault::Flush);
+            storage.inject_fault("log", Fault::Flush);
             assert_eq!(log.flush().await.expect_err("injected").raw_os_error(), Some(5));
             assert_eq!(*log.read_at(0, 512).await.expect("reads"), [2; 512], "it looks written");
             log.flush().await.expect("and the next flush even succeeds");
@@ -216,14 +216,14 @@ fn injected_faults_happen_once() {
     let storage = CrashSimStorage::new();
     block_on(async {
         let log = storage.open_log("log", 1024).await.expect("creates");
-        storage.inject("log", Fault::Write);
-        storage.inject("log", Fault::Read);
+        storage.inject_fault("log", Fault::Write);
+        storage.inject_fault("log", Fault::Read);
         assert!(log.write_at(0, IoBuf::from_slice(&[1; 1024])).await.is_err());
         assert!(log.read_at(0, 1).await.is_err());
         let bytes = log.read_at(0, 1024).await.expect("reads");
         assert_eq!((&bytes[..512], &bytes[512..]), (&[1; 512][..], &[0; 512][..]), "half of it was written");
         log.write_at(0, IoBuf::from_slice(&[1; 1024])).await.expect("writes");
-        storage.inject("epoch", Fault::Write);
+        storage.inject_fault("epoch", Fault::Write);
         assert!(storage.write_control("epoch", b"1").await.is_err());
         assert_eq!(storage.read_control("epoch").await.expect("reads"), None);
         log.flush().await.expect("flushes");

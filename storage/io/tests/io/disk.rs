@@ -16,7 +16,7 @@ fn open(root: &std::path::Path, device: IoBackend) -> DiskStorage {
 /// Returns the I/O backends available on this machine: only the portable one if io_uring is denied.
 pub fn available_backends() -> Vec<IoBackend> {
     let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
-    methods.into_iter().filter_map(|method| Some(method.choose().ok()?.device)).collect()
+    methods.into_iter().filter_map(|method| Some(method.choose().ok()?.backend)).collect()
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn every_backend_meets_the_contract() {
 }
 
 /// Counts this process's threads that have this name.
-fn threads_named(name: &str) -> usize {
+fn count_threads_named(name: &str) -> usize {
     let tasks = std::fs::read_dir("/proc/self/task").expect("a list of threads");
     let names = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
     names.filter(|found| found.trim_end() == name).count()
@@ -47,7 +47,7 @@ fn bulk_reads_use_their_own_ring_with_every_backend() {
             let pages = used.open_pages("pages").await.expect("opens");
             pages.grow(8192).await.expect("grows");
             pages.read_ranges(&[FileRange { offset: 0, len: 8192 }]).await.expect("reads");
-            threads_named("redoubt-ship")
+            count_threads_named("redoubt-ship")
         };
         let threads = storage.drive(read).expect("an executor");
         if !is_refused {
@@ -99,7 +99,7 @@ fn io_method_names_are_parsed() {
     check("glommio", Some(IoMethod::Glommio));
     check("portable", Some(IoMethod::Portable));
     check("worker", None);
-    let portable = BackendChoice { device: IoBackend::Portable, fallback_reason: None };
+    let portable = BackendChoice { backend: IoBackend::Portable, fallback_reason: None };
     assert_eq!(IoMethod::Portable.choose().expect("always there"), portable);
     let instead = BackendChoice { fallback_reason: Some("io_uring is refused".into()), ..portable };
     assert_eq!(instead.to_string(), "portable, because io_uring is refused");

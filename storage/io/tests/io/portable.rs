@@ -16,10 +16,10 @@ fn open(root: &Path) -> PortableStorage {
 
 #[test]
 fn meets_the_storage_contract() {
-    for direct_log in [true, false] {
+    for uses_direct_io_for_log in [true, false] {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let root = directory.path().join("made/by/opening");
-        let options = PortableOptions { direct_log, log_threads: 1, page_threads: 1 };
+        let options = PortableOptions { uses_direct_io_for_log, log_threads: 1, page_threads: 1 };
         block_on(contract::check_all(&PortableStorage::open(&root, options).expect("opens")));
     }
 }
@@ -61,7 +61,7 @@ fn temporary_files_left_by_a_crash_are_removed() {
     assert!(!root.join("node/.tmp-log").exists() && !root.join(".tmp-epoch").exists());
     assert!(root.join("lost+found/.tmp-x").exists());
     block_on(async {
-        assert_eq!(storage.names().await.expect("lists"), [""; 0]);
+        assert_eq!(storage.list_names().await.expect("lists"), [""; 0]);
         let log = storage.open_log("node/log", 200_000).await.expect("creates");
         assert_eq!(log.len_bytes(), 200_000);
     });

@@ -32,7 +32,7 @@ fn falls_back_to_a_working_portable_backend_and_reports_why() {
         let limited = thread::spawn(move || {
             deny_io_uring(errno);
             let choice = IoMethod::Auto.choose().expect("there is always one");
-            assert_eq!(choice.device, IoBackend::Portable);
+            assert_eq!(choice.backend, IoBackend::Portable);
             let said = choice.to_string();
             let expected = format!("portable, because io_uring is refused: {reason}");
             assert!(said.starts_with(&expected), "{said}");
@@ -41,7 +41,7 @@ fn falls_back_to_a_working_portable_backend_and_reports_why() {
             assert!(refused.to_string().starts_with(&format!("io_uring is refused: {reason}")), "{refused}");
             let directory = tempfile::tempdir().expect("a temporary directory");
             let options = PortableOptions::default();
-            let storage = DiskStorage::open(directory.path(), choice.device, options).expect("opens");
+            let storage = DiskStorage::open(directory.path(), choice.backend, options).expect("opens");
             let checked = storage.clone();
             let reader = storage.describe_bulk_reader();
             assert!(reader.starts_with(&expected), "{reader}");

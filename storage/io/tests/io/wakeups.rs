@@ -45,7 +45,7 @@ struct Inbox {
 }
 
 impl Inbox {
-    fn put(inbox: &Mutex<Self>, change: impl FnOnce(&mut Self)) {
+    fn update_and_wake(inbox: &Mutex<Self>, change: impl FnOnce(&mut Self)) {
         let mut open = inbox.lock().expect("nobody panics");
         change(&mut open);
         let waiter = open.waiter.take();
@@ -85,7 +85,7 @@ fn every_request_of_many_threads_is_answered() {
                     let (answer, answered) = mpsc::channel();
                     for request in 0..REQUESTS {
                         let answer = answer.clone();
-                        Inbox::put(&inbox, |inbox| inbox.requests.push_back(answer));
+                        Inbox::update_and_wake(&inbox, |inbox| inbox.requests.push_back(answer));
                         let heard = answered.recv_timeout(LOST_WAKEUP_TIMEOUT);
                         assert!(heard.is_ok(), "{device:?}: request {request} of thread {number} is lost");
                     }
@@ -95,7 +95,7 @@ fn every_request_of_many_threads_is_answered() {
         let closing = Arc::clone(&inbox);
         let closer = thread::spawn(move || {
             let ended: Vec<_> = asking.into_iter().map(|thread| thread.join().is_ok()).collect();
-            Inbox::put(&closing, |inbox| inbox.is_closed = true);
+            Inbox::update_and_wake(&closing, |inbox| inbox.is_closed = true);
             assert!(ended.into_iter().all(|is_ok| is_ok), "{device:?} loses wakes");
         });
         let (done, wait_done) = mpsc::channel();
@@ -113,7 +113,7 @@ fn every_request_of_many_threads_is_answered() {
 
 #[test]
 fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
-    const TURNS: usize = 20_000;
+    const POLL_COUNT: usize = 20_000;
     for device in available_backends() {
         let (give, taken) = mpsc::channel::<Waker>();
         let waking = thread::spawn(move || {
@@ -128,7 +128,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
             kept
         });
         let turned = drive(device, |_| async move {
-            for _ in 0..TURNS {
+            for _ in 0..POLL_COUNT {
                 let mut is_first = true;
                 poll_fn(|context| {
                     if !std::mem::take(&mut is_first) {
@@ -143,7 +143,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
         });
         turned.unwrap_or_else(|| panic!("{device:?} loses wakes"));
         let late = waking.join().expect("no panic");
-        assert_eq!(late.len(), 3 * TURNS);
+        assert_eq!(late.len(), 3 * POLL_COUNT);
         late.iter().for_each(Waker::wake_by_ref);
     }
 }

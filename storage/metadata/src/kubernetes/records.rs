@@ -7,15 +7,15 @@
 //!
 //! The store counts its own revisions, because a `resourceVersion` is opaque and applies to the whole object.
 
-use redoubt_client::{MetadataError, RevisedValue};
+use redoubt_client::{MetadataError, ValueWithRevision};
 use std::collections::BTreeMap;
 use std::io::Read;
 
-const FORMAT: u8 = 1;
-const MAX_RECEIPTS: usize = 32;
+const FORMAT_VERSION: u8 = 1;
+const MAX_WRITE_IDS: usize = 32;
 /// Kubernetes' size limit for a Secret.
-const MAX_PACKED_BYTES: usize = 1 << 20;
-const MAX_PLAIN_BYTES: usize = 32 << 20;
+const MAX_COMPRESSED_BYTES: usize = 1 << 20;
+const MAX_UNCOMPRESSED_BYTES: usize = 32 << 20;
 /// The maximum size of an existing value that can still be updated when the store is nearly full. The last eighth of
 /// the compressed and uncompressed size limits is reserved for such updates, so that elections keep working.
 const SMALL_VALUE_BYTES: usize = 1024;
@@ -26,47 +26,48 @@ pub(super) struct Records {
     revision: u64,
     /// The random IDs of the most recent writes, newest first. A writer whose response was lost looks for its ID here.
     /// The value cannot identify the write, because two processes may write the same value.
-    receipts: Vec<u64>,
-    values: BTreeMap<String, RevisedValue>,
+    recent_write_ids: Vec<u64>,
+    values: BTreeMap<String, ValueWithRevision>,
 }
 
 impl Records {
-    pub(super) fn get(&self, key: &str) -> Option<&RevisedValue> {
+    pub(super) fn get(&self, key: &str) -> Option<&ValueWithRevision> {
         self.values.get(key)
     }
 
-    pub(super) fn last_receipt(&self) -> Option<u64> {
-        self.receipts.first().copied()
+    pub(super) fn last_write_id(&self) -> Option<u64> {
+        self.recent_write_ids.first().copied()
     }
 
-    pub(super) fn revision_of(&self, receipt: u64) -> Option<u64> {
-        self.revision.checked_sub(self.receipts.iter().position(|kept| *kept == receipt)? as u64)
+    pub(super) fn revision_of_write(&self, receipt: u64) -> Option<u64> {
+        self.revision.checked_sub(self.recent_write_ids.iter().position(|kept| *kept == receipt)? as u64)
     }
 
-    pub(super) fn has_receipts_from(&self, revision: u64) -> bool {
-        self.revision.saturating_sub(self.receipts.len() as u64) < revision
+    pub(super) fn has_write_ids_since(&self, revision: u64) -> bool {
+        self.revision.saturating_sub(self.recent_write_ids.len() as u64) < revision
     }
 
     /// Returns the revision that one more write would get, and the encoded records including that write.
-    pub(super) fn encode_with(
+    pub(super) fn encode_with_write(
         &self,
         key: &str,
         value: &[u8],
         receipt: u64,
     ) -> Result<(u64, Vec<u8>), MetadataError> {
         let mut next = Self { revision: self.revision + 1, ..self.clone() };
-        next.receipts.insert(0, receipt);
-        next.receipts.truncate(MAX_RECEIPTS);
-        let before =
-            next.values.insert(key.into(), RevisedValue { revision: next.revision, value: value.into() });
-        let (plain, mut packed) = (next.encode_uncompressed(), vec![FORMAT]);
+        next.recent_write_ids.insert(0, receipt);
+        next.recent_write_ids.truncate(MAX_WRITE_IDS);
+        let before = next
+            .values
+            .insert(key.into(), ValueWithRevision { revision: next.revision, value: value.into() });
+        let (plain, mut packed) = (next.encode_uncompressed(), vec![FORMAT_VERSION]);
         packed.extend(
             zstd::bulk::compress(&plain, 0).map_err(|error| MetadataError::Failed(error.to_string()))?,
         );
         let may_use_reserve =
             before.is_some_and(|before| value.len() <= before.value.len().max(SMALL_VALUE_BYTES));
         let allowed = |limit: usize| if may_use_reserve { limit } else { limit - limit / 8 };
-        if packed.len() > allowed(MAX_PACKED_BYTES) || plain.len() > allowed(MAX_PLAIN_BYTES) {
+        if packed.len() > allowed(MAX_COMPRESSED_BYTES) || plain.len() > allowed(MAX_UNCOMPRESSED_BYTES) {
             return Err(MetadataError::Failed(format!("{key} does not fit: a Secret holds at most 1 MiB")));
         }
         Ok((next.revision, packed))
@@ -77,28 +78,29 @@ impl Records {
         if bytes.is_empty() {
             return Some(Self::default());
         }
-        let (frame, mut plain) = (zstd::Decoder::new(bytes.strip_prefix(&[FORMAT])?).ok()?, Vec::new());
+        let (frame, mut plain) =
+            (zstd::Decoder::new(bytes.strip_prefix(&[FORMAT_VERSION])?).ok()?, Vec::new());
         frame
-            .take(MAX_PLAIN_BYTES as u64 + 1)
+            .take(MAX_UNCOMPRESSED_BYTES as u64 + 1)
             .read_to_end(&mut plain)
             .ok()
-            .filter(|read| *read <= MAX_PLAIN_BYTES)?;
+            .filter(|read| *read <= MAX_UNCOMPRESSED_BYTES)?;
         let rest = &mut plain.as_slice();
         let revision = take_number(rest).filter(|revision| *revision < u64::MAX)?;
-        let receipts = (0..take_number(rest)?).map(|_| take_number(rest)).collect::<Option<_>>()?;
+        let recent_write_ids = (0..take_number(rest)?).map(|_| take_number(rest)).collect::<Option<_>>()?;
         let mut values = BTreeMap::new();
         while !rest.is_empty() {
             let key = String::from_utf8(take_bytes(rest)?).ok()?;
-            values.insert(key, RevisedValue { revision: take_number(rest)?, value: take_bytes(rest)? });
+            values.insert(key, ValueWithRevision { revision: take_number(rest)?, value: take_bytes(rest)? });
         }
-        Some(Self { revision, receipts, values })
+        Some(Self { revision, recent_write_ids, values })
     }
 
     fn encode_uncompressed(&self) -> Vec<u8> {
-        let head = [self.revision, self.receipts.len() as u64];
+        let head = [self.revision, self.recent_write_ids.len() as u64];
         let mut out: Vec<u8> =
-            head.iter().chain(&self.receipts).flat_map(|number| number.to_le_bytes()).collect();
-        for (key, RevisedValue { revision, value }) in &self.values {
+            head.iter().chain(&self.recent_write_ids).flat_map(|number| number.to_le_bytes()).collect();
+        for (key, ValueWithRevision { revision, value }) in &self.values {
             out.extend_from_slice(&(key.len() as u64).to_le_bytes());
             out.extend_from_slice(key.as_bytes());
             out.extend_from_slice(&revision.to_le_bytes());

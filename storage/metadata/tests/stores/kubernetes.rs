@@ -4,7 +4,7 @@ use super::check_store;
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore};
 use redoubt_conformance::report_skipped;
-use redoubt_metadata::{Kubernetes, ServiceAccount};
+use redoubt_metadata::{KubernetesStore, ServiceAccount};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -15,18 +15,22 @@ use std::{fs, thread};
 const URL: &str = "kubernetes://default/store";
 
 /// Fills a store to the limit of a Secret.
-fn check_limit(store: &Kubernetes) {
+fn check_size_limit(store: &KubernetesStore) {
     let election = store.compare_and_set("election", None, b"1").expect("set");
     let mut keys = (0..).map(|number| format!("group-{number}"));
     for bytes in [256 << 10, 32 << 10, 4096, 512] {
-        let refusal =
-            keys.by_ref().take(20).find_map(|key| store.compare_and_set(&key, None, &noise(bytes)).err());
+        let refusal = keys
+            .by_ref()
+            .take(20)
+            .find_map(|key| store.compare_and_set(&key, None, &random_bytes(bytes)).err());
         assert!(refusal.expect("it is full").to_string().contains("at most 1 MiB"));
     }
-    store.compare_and_set("election", Some(election), &noise(1000)).expect("there can still be a failover");
+    store
+        .compare_and_set("election", Some(election), &random_bytes(1000))
+        .expect("there can still be a failover");
 }
 
-fn noise(bytes: usize) -> Vec<u8> {
+fn random_bytes(bytes: usize) -> Vec<u8> {
     let mut noise = vec![0; bytes];
     getrandom::fill(&mut noise).expect("random");
     noise
@@ -49,8 +53,8 @@ fn store_works_on_a_real_api_server() {
          kubectl create role store --verb get,update --resource secrets --resource-name store"
     ));
     let account = ServiceAccount { server: "10.96.0.1:443".into(), folder: folder.path().into() };
-    let store = Kubernetes::new(URL, &account).expect("a URL");
-    assert!(matches!(store.probe(), Err(MetadataError::Denied(_))));
+    let store = KubernetesStore::new(URL, &account).expect("a URL");
+    assert!(matches!(store.check_writable(), Err(MetadataError::Denied(_))));
     shell("kubectl create rolebinding store --role store --serviceaccount default:store");
     super::wait_until(|| store.read("a").is_err_and(|error| error.to_string().contains("not found")));
     shell("kubectl create secret generic store; kubectl label secret store kept=yes");
@@ -59,8 +63,8 @@ fn store_works_on_a_real_api_server() {
     shell("kubectl delete serviceaccount store");
     super::wait_until(|| matches!(store.read("a"), Err(MetadataError::Denied(_))));
     shell(new_account);
-    super::wait_until(|| store.probe().is_ok());
-    check_limit(&store);
+    super::wait_until(|| store.check_writable().is_ok());
+    check_size_limit(&store);
     shell(&format!("kubectl get secrets -l kept=yes | grep -q store; {clear}"));
 }
 
@@ -68,16 +72,16 @@ fn store_works_on_a_real_api_server() {
 struct LostResponse {
     is_stored: bool,
     /// A callback that runs before the client notices that the response is lost.
-    meanwhile: Box<dyn FnOnce() + Send>,
+    before_timeout: Box<dyn FnOnce() + Send>,
 }
 
 struct MockApiServer {
     account: ServiceAccount,
     token: Mutex<&'static str>,
     secret: Mutex<Value>,
-    loss: Mutex<Option<LostResponse>>,
+    next_lost_response: Mutex<Option<LostResponse>>,
     /// One element for each upcoming request that is rejected with 429.
-    throttled: Mutex<std::ops::Range<u32>>,
+    rate_limited_requests: Mutex<std::ops::Range<u32>>,
 }
 
 impl MockApiServer {
@@ -99,8 +103,8 @@ impl MockApiServer {
             account: ServiceAccount { server, folder: folder.path().into() },
             token: Mutex::new("first"),
             secret: Mutex::new(json!({ "metadata": { "resourceVersion": "v" } })),
-            loss: Mutex::default(),
-            throttled: Mutex::default(),
+            next_lost_response: Mutex::default(),
+            rate_limited_requests: Mutex::default(),
         });
         let (served, tls) = (model.clone(), Arc::new(tls.expect("valid")));
         thread::spawn(move || {
@@ -114,8 +118,8 @@ impl MockApiServer {
         (model, folder)
     }
 
-    fn connect(&self) -> Kubernetes {
-        Kubernetes::new(URL, &self.account).expect("a URL")
+    fn connect(&self) -> KubernetesStore {
+        KubernetesStore::new(URL, &self.account).expect("a URL")
     }
 
     fn handle_request(&self, stream: &mut BufReader<impl Read + Write>) -> io::Result<()> {
@@ -125,12 +129,12 @@ impl MockApiServer {
             vec![0; header("content-length: ").map_or(0, |bytes| bytes.parse().expect("a number"))];
         stream.read_exact(&mut body)?;
         let is_write = head.first().ok_or(io::ErrorKind::UnexpectedEof)?.starts_with("PUT");
-        if self.throttled.lock().next().is_some() {
+        if self.rate_limited_requests.lock().next().is_some() {
             return stream
                 .get_mut()
                 .write_all(b"HTTP/1.1 429 \r\nretry-after: 1\r\ncontent-length: 0\r\n\r\n");
         }
-        let loss = self.loss.lock().take_if(|_| is_write);
+        let loss = self.next_lost_response.lock().take_if(|_| is_write);
         let status = match header("authorization: Bearer ") == Some(*self.token.lock()) {
             true if is_write && loss.as_ref().is_none_or(|loss| loss.is_stored) => {
                 self.update(serde_json::from_slice(&body)?)
@@ -139,7 +143,7 @@ impl MockApiServer {
             false => 401,
         };
         if let Some(loss) = loss {
-            (loss.meanwhile)();
+            (loss.before_timeout)();
             return Err(io::ErrorKind::ConnectionReset.into());
         }
         let body = self.secret.lock().to_string();
@@ -153,7 +157,7 @@ impl MockApiServer {
         if *version != secret["metadata"]["resourceVersion"] {
             return 409;
         }
-        *version = format!("{:?}", noise(8)).into();
+        *version = format!("{:?}", random_bytes(8)).into();
         *secret = new;
         200
     }
@@ -167,7 +171,7 @@ fn store_works_on_the_mock_api_server() {
     *model.token.lock() = "second";
     assert!(matches!(store.read("a"), Err(MetadataError::Denied(_))));
     fs::write(folder.path().join("token"), "second").expect("written");
-    check_limit(&store);
+    check_size_limit(&store);
 }
 
 #[test]
@@ -175,13 +179,13 @@ fn write_with_a_lost_response_determines_its_outcome() {
     let outcome = |is_stored, rival_writes| {
         let (model, _folder) = MockApiServer::start();
         let rival = model.connect();
-        let meanwhile = Box::new(move || {
+        let before_timeout = Box::new(move || {
             for _ in 0..rival_writes {
                 let revision = rival.read("a").expect("read").map(|found| found.revision);
                 rival.compare_and_set("a", revision, b"same").expect("set");
             }
         });
-        *model.loss.lock() = Some(LostResponse { is_stored, meanwhile });
+        *model.next_lost_response.lock() = Some(LostResponse { is_stored, before_timeout });
         model.connect().compare_and_set("a", None, b"same")
     };
     assert_eq!([outcome(true, 0), outcome(false, 0), outcome(true, 31)], [Ok(1), Ok(1), Ok(1)]);
@@ -192,7 +196,7 @@ fn write_with_a_lost_response_determines_its_outcome() {
 #[test]
 fn rate_limited_requests_are_retried() {
     let (model, _folder) = MockApiServer::start();
-    *model.throttled.lock() = 0..2;
+    *model.rate_limited_requests.lock() = 0..2;
     assert_eq!(model.connect().compare_and_set("a", None, b"value"), Ok(1));
 }
 
@@ -213,6 +217,6 @@ fn corrupt_secret_is_not_treated_as_an_empty_store() {
         assert!(matches!(store.compare_and_set("a", None, b""), Err(MetadataError::Failed(_))));
     }
     for wrong in ["a", "a/", "/b", "a/b/c", "a/..", "a/b?c", "A/b"] {
-        assert!(Kubernetes::new(&format!("kubernetes://{wrong}"), &model.account).is_err(), "{wrong}");
+        assert!(KubernetesStore::new(&format!("kubernetes://{wrong}"), &model.account).is_err(), "{wrong}");
     }
 }

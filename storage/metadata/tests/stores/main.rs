@@ -2,8 +2,8 @@
 
 mod kubernetes;
 
-use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, RevisedValue};
-use redoubt_conformance::{etcd, unused_port};
+use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, ValueWithRevision};
+use redoubt_conformance::{etcd_path, unused_port};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_metadata::{Etcd, EtcdCredentials, SetupError};
 use std::process::{Child, Command};
@@ -20,11 +20,12 @@ fn check_store(store: &dyn MetadataStore) {
     for value in [vec![0, 255], vec![], vec![0]] {
         let next = store.compare_and_set("a", revision, &value).expect("set");
         assert_eq!(store.compare_and_set("a", revision, b"late"), Err(MetadataError::Conflict));
-        assert_eq!(store.read("a"), Ok(Some(RevisedValue { revision: next, value })));
+        assert_eq!(store.read("a"), Ok(Some(ValueWithRevision { revision: next, value })));
         assert!(revision.replace(next) < Some(next));
     }
     let read = || store.read("a").expect("read").expect("there");
-    let count = |seen: RevisedValue| store.compare_and_set("a", Some(seen.revision), &[seen.value[0] + 1]);
+    let count =
+        |seen: ValueWithRevision| store.compare_and_set("a", Some(seen.revision), &[seen.value[0] + 1]);
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| (0..10).for_each(|_| while count(read()) == Err(MetadataError::Conflict) {}));
@@ -62,7 +63,7 @@ fn wait_until(condition: impl Fn() -> bool) {
 fn store_works_on_a_real_etcd() {
     let (home, port) = (tempfile::tempdir().expect("a directory"), unused_port());
     let clients = format!("http://127.0.0.1:{port}");
-    let mut command = Command::new(etcd());
+    let mut command = Command::new(etcd_path());
     command.args([
         "--listen-client-urls",
         &clients,

@@ -9,7 +9,7 @@ use super::entry::IndexEntry;
 use super::page_hash::PageHash;
 
 /// Marks the end of a page's linked list of entries.
-const NONE: u32 = u32::MAX;
+const END_OF_LIST: u32 = u32::MAX;
 const LINKS_PER_STEP: usize = 8192;
 
 /// The lowest and highest LSN of each protection group in a chunk. An ordered map, so that iteration is deterministic.
@@ -20,8 +20,8 @@ pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
-    links: RefCell<PageLists>,
-    ranges: LsnRanges,
+    page_lists: RefCell<PageLists>,
+    lsn_ranges: LsnRanges,
     /// The records that discard a page, until the shard collects them.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
@@ -31,9 +31,9 @@ pub struct ActiveIndex {
 #[derive(Debug, Default)]
 struct PageLists {
     /// The newest entry of each page.
-    newest: HashMap<PageId, u32, PageHash>,
+    newest_entry: HashMap<PageId, u32, PageHash>,
     /// For each entry, the previous entry of the same page.
-    previous: Vec<u32>,
+    previous_entry: Vec<u32>,
 }
 
 impl ActiveIndex {
@@ -46,7 +46,7 @@ impl ActiveIndex {
     /// Adds an entry whose record is durable.
     pub fn add(&mut self, pg: PgId, entry: IndexEntry) {
         self.entries.push(entry);
-        extend_range(&mut self.ranges, pg, entry.lsn);
+        extend_range(&mut self.lsn_ranges, pg, entry.lsn);
     }
 
     /// Remembers a durable record if it discards a page, so that the shard can free the page's space.
@@ -63,32 +63,32 @@ impl ActiveIndex {
 
     /// Returns the number of protection groups that have records in this chunk.
     pub fn group_count(&self) -> usize {
-        self.ranges.len()
+        self.lsn_ranges.len()
     }
 
     /// Returns the lowest and highest LSN of each protection group.
-    pub fn ranges(&self) -> &LsnRanges {
-        &self.ranges
+    pub fn lsn_ranges(&self) -> &LsnRanges {
+        &self.lsn_ranges
     }
 
     /// Links another batch of entries into the per-page lists. Returns whether unlinked entries remain.
     pub fn link_next_batch(&self) -> bool {
-        let PageLists { newest, previous } = &mut *self.links.borrow_mut();
-        for entry in self.entries[previous.len()..].iter().take(LINKS_PER_STEP) {
-            let place = u32::try_from(previous.len()).expect("a chunk has fewer than 2^32 records");
-            previous.push(newest.insert(entry.page, place).unwrap_or(NONE));
+        let PageLists { newest_entry, previous_entry } = &mut *self.page_lists.borrow_mut();
+        for entry in self.entries[previous_entry.len()..].iter().take(LINKS_PER_STEP) {
+            let place = u32::try_from(previous_entry.len()).expect("a chunk has fewer than 2^32 records");
+            previous_entry.push(newest_entry.insert(entry.page, place).unwrap_or(END_OF_LIST));
         }
-        previous.len() < self.entries.len()
+        previous_entry.len() < self.entries.len()
     }
 
     /// Calls `visit` for each entry of the page, newest first.
     pub fn for_each_page_entry(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
         while self.link_next_batch() {}
-        let PageLists { newest, previous } = &*self.links.borrow();
-        let mut place = newest.get(&page).copied().unwrap_or(NONE);
-        while place != NONE {
+        let PageLists { newest_entry, previous_entry } = &*self.page_lists.borrow();
+        let mut place = newest_entry.get(&page).copied().unwrap_or(END_OF_LIST);
+        while place != END_OF_LIST {
             visit(&self.entries[place as usize]);
-            place = previous[place as usize];
+            place = previous_entry[place as usize];
         }
     }
 
@@ -98,20 +98,20 @@ impl ActiveIndex {
     }
 
     /// Returns the entries sorted by page and then by LSN.
-    pub fn sorted(&self) -> Vec<IndexEntry> {
+    pub fn sorted_entries(&self) -> Vec<IndexEntry> {
         let mut entries: Vec<IndexEntry> = self.entries.clone();
-        entries.sort_unstable_by_key(index_order);
+        entries.sort_unstable_by_key(index_sort_key);
         entries
     }
 
     /// Returns the entries for a range of pages, unsorted.
-    pub fn entries_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
+    pub fn entries_for_pages(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
         self.entries.iter().copied().filter(|entry| pages.contains(&entry.page.get())).collect()
     }
 }
 
 /// The key by which an index is sorted.
-pub fn index_order(entry: &IndexEntry) -> (PageId, Lsn, u32) {
+pub fn index_sort_key(entry: &IndexEntry) -> (PageId, Lsn, u32) {
     (entry.page, entry.lsn, entry.first_sector)
 }
 

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{Positions, SegmentId};
+use redoubt_protocol::{LogPositions, SegmentId};
 
 use super::block::{BlockHeader, MAX_NODES};
 use super::bytes::u64_at;
@@ -21,7 +21,7 @@ pub struct BlockBatch {
     /// The segment that the records belong to on each node, by the node's slot (index) in the log.
     pub segments: [SegmentId; MAX_NODES],
     /// The VDL, read floor and other log positions that the writer sent with the records.
-    pub positions: Positions,
+    pub positions: LogPositions,
     /// The byte range of the records in the uncompressed payload. Empty if the batch only updates log positions such as
     /// the VDL.
     pub records: Range<usize>,
@@ -39,7 +39,7 @@ pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
         out.push(number as u8);
     };
     for group in groups {
-        let Positions { volume_epoch, vdl, pg_tail, read_floor } =
+        let LogPositions { volume_epoch, vdl, pg_tail, read_floor } =
             group.positions.expect("records have positions");
         let (vdl, mut before) = (vdl.get(), 0);
         [group.body.len() as u64, volume_epoch.get(), vdl, vdl ^ pg_tail.get(), vdl ^ read_floor.get()]
@@ -66,7 +66,7 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
     let mut at = records_offset(header, payload);
     let directory = payload.get(..at)?;
     if header.holders.is_empty() {
-        let positions = positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
+        let positions = decode_positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
         let segments = [SegmentId::new(header.copy_layout); MAX_NODES];
         return Some(vec![BlockBatch { segments, positions, records: at..payload.len() }]);
     }
@@ -74,7 +74,7 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
     while !rest.is_empty() {
         let mut next = || read_leb128(&mut rest);
         let (end, epoch, vdl) = (at.checked_add(next()? as usize)?, next()?, next()?);
-        let positions = positions([epoch, vdl, vdl ^ next()?, vdl ^ next()?]);
+        let positions = decode_positions([epoch, vdl, vdl ^ next()?, vdl ^ next()?]);
         let (mut segments, mut segment) = ([SegmentId::new(0); MAX_NODES], 0);
         for slot in header.holders.slots() {
             segment ^= next()?;
@@ -86,9 +86,9 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
     (at == payload.len()).then_some(parts)
 }
 
-fn positions([epoch, lsns @ ..]: [u64; 4]) -> Positions {
+fn decode_positions([epoch, lsns @ ..]: [u64; 4]) -> LogPositions {
     let [vdl, pg_tail, read_floor] = lsns.map(Lsn::new);
-    Positions { volume_epoch: VolumeEpoch::new(epoch), vdl, pg_tail, read_floor }
+    LogPositions { volume_epoch: VolumeEpoch::new(epoch), vdl, pg_tail, read_floor }
 }
 
 /// Reads an unsigned LEB128 integer from the front of `bytes`.

@@ -19,26 +19,26 @@ pub const MAX_NODES: usize = 8;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"RdLg");
 const CRC_OFFSET: usize = 4;
-const CHECKSUMMED_FROM: usize = 8;
+const CHECKSUMMED_START_OFFSET: usize = 8;
 
 /// What a block's payload holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BlockKind {
     /// Part of a node's state at the time that the chunk was started. These are a node's first blocks in every chunk.
-    State = 1,
+    NodeState = 1,
     /// Redo records, with the positions (VDL, read floor) that were sent with them.
     Records = 2,
     /// Changes to a node's state since the chunk was started, such as a segment's epochs.
-    Items = 3,
+    StateChanges = 3,
 }
 
 impl BlockKind {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
-            1 => Self::State,
+            1 => Self::NodeState,
             2 => Self::Records,
-            3 => Self::Items,
+            3 => Self::StateChanges,
             _ => return None,
         })
     }
@@ -55,7 +55,7 @@ pub struct BlockHeader {
     /// The byte offset at which the block was meant to be written, used to detect misdirected writes.
     pub offset: u64,
     /// Everything below this log position was already flushed when the block was created.
-    pub flushed: LogPosition,
+    pub flushed_position: LogPosition,
     /// Where the block's copies lie; the same in all copies. The low 32 bits are the first copy's sector in the chunk,
     /// and the high bits are the stride between copies, in sectors. If `holders` is empty, this is the records' segment
     /// ID instead.
@@ -67,7 +67,7 @@ pub struct BlockHeader {
     /// The type of the payload.
     pub kind: BlockKind,
     /// The payload's size in bytes, including the cipher's trailer if it is encrypted.
-    pub length: u32,
+    pub payload_bytes: u32,
     /// The number of blocks that this node wrote earlier in this chunk.
     pub sequence: u32,
     /// The uncompressed size of the records, or zero if the payload is not compressed. See `compression`.
@@ -107,26 +107,26 @@ pub fn trailer_bytes(cipher: Option<&Cipher>) -> usize {
 pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
     let (header, payload) = block.split_at_mut(HEADER_BYTES);
     let Some(cipher) = cipher else { return Some(payload.len()) };
-    cipher.decrypt(&header[CHECKSUMMED_FROM..], payload).ok().map(|plain| plain.len())
+    cipher.decrypt(&header[CHECKSUMMED_START_OFFSET..], payload).ok().map(|plain| plain.len())
 }
 
 impl BlockHeader {
     /// Returns the offset of the first copy in its chunk, and the stride between copies, in bytes.
-    pub(super) fn first_and_stride(&self) -> (usize, usize) {
+    pub(super) fn first_copy_offset_and_stride(&self) -> (usize, usize) {
         (self.copy_layout as u32 as usize * SECTOR_BYTES, (self.copy_layout >> 32) as usize * SECTOR_BYTES)
     }
 
     /// Writes the header fields that are the same in all copies. [`Self::finish_copy`] writes the rest.
-    pub(super) fn encode_common(&self, out: &mut [u8]) {
+    pub(super) fn encode_common_fields(&self, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
         out[16..24].copy_from_slice(&self.generation.get().to_le_bytes());
-        out[32..40].copy_from_slice(&self.flushed.get().to_le_bytes());
+        out[32..40].copy_from_slice(&self.flushed_position.get().to_le_bytes());
         out[40..48].copy_from_slice(&self.copy_layout.to_le_bytes());
         out[50] = self.kind as u8;
         out[51] = self.holders.get();
-        out[52..56].copy_from_slice(&self.length.to_le_bytes());
+        out[52..56].copy_from_slice(&self.payload_bytes.to_le_bytes());
         out[60..64].copy_from_slice(&self.uncompressed_bytes.to_le_bytes());
         for (at, count) in self.flushed_blocks.iter().enumerate() {
             out[64 + 4 * at..68 + 4 * at].copy_from_slice(&count.to_le_bytes());
@@ -137,16 +137,16 @@ impl BlockHeader {
     /// encrypting, and computing the checksum.
     #[inline]
     pub(super) fn finish_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
-        let out = &mut out[..HEADER_BYTES + self.length as usize];
+        let out = &mut out[..HEADER_BYTES + self.payload_bytes as usize];
         out[24..32].copy_from_slice(&self.offset.to_le_bytes());
         out[48..50].copy_from_slice(&self.node.get().to_le_bytes());
         out[56..60].copy_from_slice(&self.sequence.to_le_bytes());
         if let Some(cipher) = cipher {
             let (header, payload) = out.split_at_mut(HEADER_BYTES);
-            cipher.encrypt(&header[CHECKSUMMED_FROM..], payload);
+            cipher.encrypt(&header[CHECKSUMMED_START_OFFSET..], payload);
         }
-        let crc = crc32c::crc32c(&out[CHECKSUMMED_FROM..]);
-        out[CRC_OFFSET..CHECKSUMMED_FROM].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32c::crc32c(&out[CHECKSUMMED_START_OFFSET..]);
+        out[CRC_OFFSET..CHECKSUMMED_START_OFFSET].copy_from_slice(&crc.to_le_bytes());
     }
 
     /// Decodes the block at the start of `bytes`, which may extend beyond it.
@@ -157,12 +157,12 @@ impl BlockHeader {
         if bytes.len() < HEADER_BYTES || u32_at(bytes, 0) != MAGIC {
             return Err(BlockError::NotABlock);
         }
-        let length = u32_at(bytes, 52);
-        let end = HEADER_BYTES + length as usize;
+        let payload_bytes = u32_at(bytes, 52);
+        let end = HEADER_BYTES + payload_bytes as usize;
         if end > bytes.len() {
             return Err(BlockError::Damaged);
         }
-        if crc32c::crc32c(&bytes[CHECKSUMMED_FROM..end]) != u32_at(bytes, CRC_OFFSET) {
+        if crc32c::crc32c(&bytes[CHECKSUMMED_START_OFFSET..end]) != u32_at(bytes, CRC_OFFSET) {
             return Err(BlockError::Damaged);
         }
         let kind = BlockKind::from_byte(bytes[50]).ok_or(BlockError::NotABlock)?;
@@ -174,12 +174,12 @@ impl BlockHeader {
             log_id: LogId::new(u64_at(bytes, 8)),
             generation: LogGeneration::new(u64_at(bytes, 16)),
             offset: u64_at(bytes, 24),
-            flushed: LogPosition::new(u64_at(bytes, 32)),
+            flushed_position: LogPosition::new(u64_at(bytes, 32)),
             copy_layout: u64_at(bytes, 40),
             holders: CopySet::new(bytes[51]),
             node: NodeId::new(u16_at(bytes, 48)),
             kind,
-            length,
+            payload_bytes,
             sequence: u32_at(bytes, 56),
             uncompressed_bytes: u32_at(bytes, 60),
             flushed_blocks,

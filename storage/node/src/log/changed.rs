@@ -51,12 +51,12 @@ impl<S: Storage> Log<S> {
                 ChunkIndex::Open(_) => None,
             };
             let Some(blocks) = blocks else {
-                let entries = self.entries_in(&chunk, &changed.range).await?;
+                let entries = self.index_entries_for_pages(&chunk, &changed.range).await?;
                 changed.add(entries.iter().filter(&filter), limit);
                 continue;
             };
             for block in blocks {
-                let entries = self.index_block(&chunk, block).await?;
+                let entries = self.load_index_block(&chunk, block).await?;
                 changed.add(entries.iter().filter(&filter), limit);
                 blocks_read += 1;
                 if blocks_read.is_multiple_of(BLOCKS_PER_YIELD) {

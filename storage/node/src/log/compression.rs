@@ -14,7 +14,7 @@ use zstd::bulk::{Compressor, Decompressor};
 use super::ring::{MAX_BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Blocks with fewer bytes of records are stored uncompressed.
-pub const MIN_COMPRESSED_BYTES: usize = 8 * 1024;
+pub const MIN_BYTES_TO_COMPRESS: usize = 8 * 1024;
 /// The fastest zstd level that also compresses non-repeating text and digits.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
@@ -28,26 +28,26 @@ pub struct BlockCompressor {
     compressor: Compressor<'static>,
     scratch: Vec<u8>,
     /// Blocks that were compressed in advance, each with its compressed form.
-    precompressed: VecDeque<(SharedBytes, Option<SharedBytes>)>,
+    precompressed_blocks: VecDeque<(SharedBytes, Option<SharedBytes>)>,
 }
 
 impl Default for BlockCompressor {
     fn default() -> Self {
         let compressor = Compressor::new(ZSTD_LEVEL).expect("zstd has this level");
-        Self { compressor, scratch: Vec::new(), precompressed: VecDeque::new() }
+        Self { compressor, scratch: Vec::new(), precompressed_blocks: VecDeque::new() }
     }
 }
 
 impl BlockCompressor {
     /// Returns the compressed records, or `None` if compression saves less than an eighth.
     pub fn compress(&mut self, records: &[u8]) -> Option<SharedBytes> {
-        if records.len() < MIN_COMPRESSED_BYTES {
+        if records.len() < MIN_BYTES_TO_COMPRESS {
             return None;
         }
         if let Some(at) =
-            self.precompressed.iter().position(|(body, _)| std::ptr::eq(body.as_slice(), records))
+            self.precompressed_blocks.iter().position(|(body, _)| std::ptr::eq(body.as_slice(), records))
         {
-            return self.precompressed.remove(at)?.1;
+            return self.precompressed_blocks.remove(at)?.1;
         }
         self.scratch.resize(records.len() / 8 * 7, 0);
         // The only possible error is that the output does not fit.
@@ -58,12 +58,12 @@ impl BlockCompressor {
     /// Compresses a block in advance, so that [`BlockCompressor::split_and_compress`] can reuse the result.
     pub(crate) fn precompress(&mut self, body: SharedBytes) {
         let packed = self.compress(&body);
-        self.precompressed.push_back((body, packed));
+        self.precompressed_blocks.push_back((body, packed));
     }
 
     /// Drops the precompressed blocks that have not been used.
     pub(crate) fn clear_precompressed(&mut self) {
-        self.precompressed.clear();
+        self.precompressed_blocks.clear();
     }
 
     /// Splits a batch into blocks, and yields each block's records, record count and compressed form. Blocks that
@@ -72,7 +72,7 @@ impl BlockCompressor {
         &mut self,
         batch: &RecordBatch,
     ) -> impl Iterator<Item = (SharedBytes, u32, Option<SharedBytes>)> {
-        let mut sent = batch.packed().cloned();
+        let mut sent = batch.compressed_blocks().cloned();
         split_batch(batch).map(move |(body, count)| {
             let packed = match sent.as_mut().and_then(take_block) {
                 Some((plain_bytes, stored)) if plain_bytes == body.len() => {
@@ -116,7 +116,7 @@ pub fn decompress_batch(blocks: SharedBytes) -> Option<RecordBatch> {
             decompress_into(&stored, &mut records[start..])?;
         }
     }
-    Some(RecordBatch::parse(records.into()).ok()?.with_packed(blocks))
+    Some(RecordBatch::parse(records.into()).ok()?.with_compressed_blocks(blocks))
 }
 
 fn take_block(blocks: &mut SharedBytes) -> Option<(usize, SharedBytes)> {
@@ -139,7 +139,7 @@ pub(crate) fn split_batch(batch: &RecordBatch) -> impl Iterator<Item = (SharedBy
         let (len_bytes, count) = match &bytes[start..] {
             [] => return None,
             rest if rest.len() <= MAX_BLOCK_PAYLOAD_BYTES => (rest.len(), records_left),
-            rest => first_block(rest),
+            rest => first_block_size(rest),
         };
         let part = bytes.slice(start..start + len_bytes);
         (start, records_left) = (start + len_bytes, records_left - count);
@@ -148,7 +148,7 @@ pub(crate) fn split_batch(batch: &RecordBatch) -> impl Iterator<Item = (SharedBy
 }
 
 /// Returns the total length and count of the leading records that fit in one block. At least one record is included.
-fn first_block(records: &[u8]) -> (usize, u32) {
+fn first_block_size(records: &[u8]) -> (usize, u32) {
     let (mut len_bytes, mut count) = (0, 0);
     for record in redoubt_page::record_summaries(records) {
         if count > 0 && len_bytes + record.len_bytes > MAX_BLOCK_PAYLOAD_BYTES {
@@ -197,7 +197,7 @@ mod tests {
         for count in [1000, 2000, 4000_u32] {
             let records: Vec<u8> = (0..count).flat_map(|at| [at.to_le_bytes(), *b"row "].concat()).collect();
             let packed = packer.compress(&records);
-            assert_eq!(packed.is_some(), records.len() >= MIN_COMPRESSED_BYTES, "{count}");
+            assert_eq!(packed.is_some(), records.len() >= MIN_BYTES_TO_COMPRESS, "{count}");
             let Some(packed) = packed else { continue };
             assert!(packed.len() < records.len() / 2, "{} of {}", packed.len(), records.len());
             let payload = stored_payload(positions, &packed);
@@ -227,7 +227,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (state >> 56) as u8
         };
-        let noise: Vec<u8> = (0..2 * MIN_COMPRESSED_BYTES).map(|_| random()).collect();
+        let noise: Vec<u8> = (0..2 * MIN_BYTES_TO_COMPRESS).map(|_| random()).collect();
         assert_eq!(BlockCompressor::default().compress(&noise).map(|packed| packed.len()), None);
     }
 }

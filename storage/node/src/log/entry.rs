@@ -42,7 +42,7 @@ impl CopySet {
     }
 
     /// Returns the position of a node's copy among all copies of the block, in on-disk order.
-    pub const fn rank(self, slot: usize) -> usize {
+    pub const fn copy_index(self, slot: usize) -> usize {
         (self.0 & ((1 << slot) - 1)).count_ones() as usize
     }
 
@@ -86,7 +86,8 @@ impl IndexEntry {
     /// Where this node's copy of the block begins, in bytes from the chunk's start.
     pub fn block_offset(&self, slot: usize) -> usize {
         assert!(self.copies.contains(slot), "asked for a copy that was not written");
-        (self.first_sector as usize + self.copies.rank(slot) * self.stride_sectors as usize) * SECTOR_BYTES
+        (self.first_sector as usize + self.copies.copy_index(slot) * self.stride_sectors as usize)
+            * SECTOR_BYTES
     }
 
     /// Encodes the entry in its on-disk format.

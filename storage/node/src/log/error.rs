@@ -8,10 +8,10 @@ pub enum LogError {
     /// A write or flush failed. It is unknown what is durable, so the log is unusable from now on and nothing is
     /// retried.
     #[error("the log failed: {0}")]
-    Failed(io::Error),
+    WriteFailed(io::Error),
     /// The log is unusable because of an earlier failure.
     #[error("the log is unusable after a failed flush")]
-    Dead,
+    FailedEarlier,
     /// No chunk is free, and the log is at its size limit or the device is full.
     #[error("no space left in the log")]
     Full,
@@ -23,7 +23,7 @@ pub enum LogError {
     Corrupt,
     /// Reading from the device failed.
     #[error("reading the log failed: {0}")]
-    Unreadable(io::Error),
+    ReadFailed(io::Error),
 }
 
 impl LogError {
@@ -31,7 +31,7 @@ impl LogError {
     pub(super) fn from_grow_error(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,
-            _ => Self::Failed(error),
+            _ => Self::WriteFailed(error),
         }
     }
 }

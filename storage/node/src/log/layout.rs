@@ -21,17 +21,17 @@ const BATCH_OVERHEAD_BYTES: usize = 64;
 #[derive(Default)]
 pub(super) struct BlockPlacement {
     /// The indexes of the write groups (record batches or state items) that the block contains.
-    pub(super) groups: Range<usize>,
+    pub(super) write_groups: Range<usize>,
     /// The range of the block's directory in `WriteLayout::directories`.
     pub(super) directory: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) offset: usize,
     pub(super) stride: usize,
-    pub(super) lanes: usize,
+    pub(super) copy_count: usize,
 }
 
 /// Returns the number of copies of a block that are written in a log shared by `nodes` nodes.
-pub(super) fn lane_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
+pub(super) fn copy_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
@@ -43,7 +43,7 @@ pub(super) struct WriteLayout {
     directories: Vec<u8>,
     /// The end offset of the write. It is aligned to a device block, so that no later write touches a block that holds
     /// durable data.
-    pub(super) end: usize,
+    pub(super) end_offset: usize,
 }
 
 impl WriteLayout {
@@ -53,7 +53,7 @@ impl WriteLayout {
         self.directories.clear();
         let holders = |group: &WriteGroup| (group.kind == BlockKind::Records).then_some(group.copies);
         for run in groups.chunk_by(|a, b| config.nodes.len() == 1 || holders(a) == holders(b)) {
-            let lanes = lane_count(run[0].kind, run[0].copies, config.nodes.len());
+            let lanes = copy_count(run[0].kind, run[0].copies, config.nodes.len());
             let (first_block, run_at) = (self.blocks.len(), at);
             for block in split_into_blocks(run) {
                 at += self.push_block(config, block, at, lanes);
@@ -64,11 +64,17 @@ impl WriteLayout {
             self.blocks[first_block..].iter_mut().for_each(|block| block.stride = stride);
             at = (at + (lanes - 1) * stride).next_multiple_of(IO_ALIGNMENT);
         }
-        self.end = at;
+        self.end_offset = at;
     }
 
     /// Adds a block to the layout, and returns the space that one copy of it takes.
-    fn push_block(&mut self, config: &LogConfig, block: &[WriteGroup], offset: usize, lanes: usize) -> usize {
+    fn push_block(
+        &mut self,
+        config: &LogConfig,
+        block: &[WriteGroup],
+        offset: usize,
+        copy_count: usize,
+    ) -> usize {
         let directory_at = self.directories.len();
         if block[0].kind == BlockKind::Records {
             encode_directory(block, &mut self.directories);
@@ -77,14 +83,14 @@ impl WriteLayout {
         let payload_bytes = directory.len()
             + block.iter().map(|group| stored_body(group).len()).sum::<usize>()
             + trailer_bytes(config.cipher.as_ref());
-        let first = self.blocks.last().map_or(0, |before| before.groups.end);
+        let first = self.blocks.last().map_or(0, |before| before.write_groups.end);
         self.blocks.push(BlockPlacement {
-            groups: first..first + block.len(),
+            write_groups: first..first + block.len(),
             directory,
             payload_bytes,
             offset,
             stride: 0,
-            lanes,
+            copy_count,
         });
         block_bytes(payload_bytes)
     }
@@ -93,7 +99,7 @@ impl WriteLayout {
     pub(super) fn put_payload(&self, block: &BlockPlacement, groups: &[WriteGroup], out: &mut [u8]) {
         let mut at = block.directory.len();
         out[..at].copy_from_slice(&self.directories[block.directory.clone()]);
-        for body in groups[block.groups.clone()].iter().map(stored_body) {
+        for body in groups[block.write_groups.clone()].iter().map(stored_body) {
             out[at..][..body.len()].copy_from_slice(body);
             at += body.len();
         }

@@ -11,14 +11,14 @@ use redoubt_io::{FileRange, IoBuf, LogDevice, Storage, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
-use super::active::{ActiveIndex, LsnRanges, index_order};
+use super::active::{ActiveIndex, LsnRanges, index_sort_key};
 use super::batch_directory::{BlockBatch, decode_batches, records_offset};
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
 use super::compression::decompress_payload;
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::position::{LogGeneration, LogId};
-use super::ring::{CONCURRENT_CHUNK_READS, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
+use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
 use crate::time_slice::{radix_sort, sort_by_key, yield_if_due};
 
@@ -67,7 +67,7 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails. A damaged index is not an error: it is rebuilt from the records.
-    pub async fn find(
+    pub async fn find_page_records(
         &self,
         pg: PgId,
         page: PageId,
@@ -77,7 +77,7 @@ impl<S: Storage> Log<S> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
         for chunk in self.chunks_overlapping(pg, above, upto) {
-            while chunk.open_index().is_some_and(|index| index.link_next_batch()) {
+            while chunk.active_index().is_some_and(|index| index.link_next_batch()) {
                 yield_if_due().await;
             }
             match &*chunk.index.borrow() {
@@ -91,7 +91,8 @@ impl<S: Storage> Log<S> {
                 }
             }
         }
-        let read = async |(chunk, block): (Rc<Chunk>, usize)| (self.index_block(&chunk, block).await, chunk);
+        let read =
+            async |(chunk, block): (Rc<Chunk>, usize)| (self.load_index_block(&chunk, block).await, chunk);
         let mut reading = stream::iter(blocks).map(read).buffered(CONCURRENT_CHUNK_READS);
         while let Some((entries, chunk)) = reading.next().await {
             let entries = entries?;
@@ -115,27 +116,27 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn entries(&self, chunk: &Rc<Chunk>) -> Result<Vec<IndexEntry>, LogError> {
-        self.entries_in(chunk, &(0..u64::MAX)).await
+    pub async fn index_entries(&self, chunk: &Rc<Chunk>) -> Result<Vec<IndexEntry>, LogError> {
+        self.index_entries_for_pages(chunk, &(0..u64::MAX)).await
     }
 
     /// Returns a chunk's index entries for a range of pages.
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn entries_in(
+    pub async fn index_entries_for_pages(
         &self,
         chunk: &Rc<Chunk>,
         pages: &Range<u64>,
     ) -> Result<Vec<IndexEntry>, LogError> {
         let (mut entries, blocks) = match &*chunk.index.borrow() {
-            ChunkIndex::Open(index) => (index.entries_in(pages), 0..0),
+            ChunkIndex::Open(index) => (index.entries_for_pages(pages), 0..0),
             ChunkIndex::Sealed(index) => (Vec::new(), index.blocks_for_range(pages)),
         };
-        sort_by_key(&mut entries, index_order).await;
+        sort_by_key(&mut entries, index_sort_key).await;
         for block in blocks {
             yield_if_due().await;
-            let all = self.index_block(chunk, block).await?;
+            let all = self.load_index_block(chunk, block).await?;
             entries.extend(all.iter().filter(|entry| pages.contains(&entry.page.get())));
         }
         Ok(entries)
@@ -143,7 +144,7 @@ impl<S: Storage> Log<S> {
 
     /// Returns the entries of one block of a chunk's on-disk index. If the block is damaged, they are rebuilt by
     /// scanning the chunk.
-    pub(super) async fn index_block(
+    pub(super) async fn load_index_block(
         &self,
         chunk: &Rc<Chunk>,
         block: usize,
@@ -163,7 +164,7 @@ impl<S: Storage> Log<S> {
         // Return the whole chunk's entries. They are sorted like those of one block, and the caller filters them.
         let (bytes, scan) =
             self.scan_chunk(chunk.file_number, chunk.generation, chunk.data_end.get()).await?;
-        Ok(Rc::new(self.index_from_scan(&bytes, &scan).sorted()))
+        Ok(Rc::new(self.index_from_scan(&bytes, &scan).sorted_entries()))
     }
 
     /// Returns a slice that starts with the record, if this node holds it and it is in the cache of recently appended
@@ -191,13 +192,13 @@ impl<S: Storage> Log<S> {
         yield_if_due().await;
         let (written, device) = (self.expected_block(chunk, entry, slot), self.device(chunk));
         let (at, len) = (entry.block_offset(slot), HEADER_BYTES + entry.payload_bytes as usize);
-        let read = async move { written.check(device.read_at(at as u64, len).await.ok()?).ok() };
+        let read = async move { written.verify(device.read_at(at as u64, len).await.ok()?).ok() };
         if let Some(copy) = self.block_cache.get((chunk.generation, at), read).await {
             return Ok(copy);
         }
         // Read again to get the error. If the failure was transient, this succeeds.
         let (buffer, _) = self.read(chunk.file_number, at, len).await?;
-        written.check(buffer).map(Rc::new)
+        written.verify(buffer).map(Rc::new)
     }
 
     /// Like `read_copy`, for several entries of one chunk, with a separate result for each. They are read in one
@@ -223,13 +224,13 @@ impl<S: Storage> Log<S> {
                     .collect()
                     .await);
             }
-            read => read.map_err(LogError::Unreadable)?,
+            read => read.map_err(LogError::ReadFailed)?,
         };
         let mut copies = Vec::with_capacity(entries.len());
         for (entry, bytes) in entries.iter().zip(read) {
             yield_if_due().await;
             copies
-                .push(self.expected_block(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new));
+                .push(self.expected_block(chunk, entry, slot).verify(IoBuf::from_slice(&bytes)).map(Rc::new));
         }
         Ok(copies)
     }
@@ -261,7 +262,7 @@ struct ExpectedBlock {
 }
 
 impl ExpectedBlock {
-    fn check(self, mut buffer: IoBuf) -> Result<BlockCopy, LogError> {
+    fn verify(self, mut buffer: IoBuf) -> Result<BlockCopy, LogError> {
         let (header, payload) = match BlockHeader::decode(&buffer) {
             Ok(block) => block,
             Err(BlockError::NotABlock | BlockError::Damaged) => return Err(LogError::Corrupt),
@@ -293,7 +294,7 @@ impl Chunk {
         matches!(&*self.index.borrow(), ChunkIndex::Sealed(_))
     }
 
-    fn open_index(&self) -> Option<Ref<'_, ActiveIndex>> {
+    fn active_index(&self) -> Option<Ref<'_, ActiveIndex>> {
         let open = Ref::filter_map(self.index.borrow(), |index| match index {
             ChunkIndex::Open(index) => Some(index),
             ChunkIndex::Sealed(_) => None,
@@ -302,42 +303,46 @@ impl Chunk {
     }
 
     /// An empty index for the chunk that follows this one.
-    pub(super) fn next_index(&self) -> Option<ActiveIndex> {
-        Some(self.open_index()?.empty_with_similar_capacity())
+    pub(super) fn empty_successor_index(&self) -> Option<ActiveIndex> {
+        Some(self.active_index()?.empty_with_similar_capacity())
     }
 
     /// Returns the sorted index entries and the LSN ranges of a full chunk, or `None` if its index is already on disk.
-    pub(super) async fn sort_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
-        const STEP: usize = COPY_STEP_BYTES / size_of::<IndexEntry>();
-        let count = self.open_index()?.entry_count();
+    pub(super) async fn sort_active_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
+        const ENTRIES_PER_STEP: usize = INDEX_COPY_STEP_BYTES / size_of::<IndexEntry>();
+        let count = self.active_index()?.entry_count();
         let mut order = Vec::with_capacity(count);
-        for first in (0..count).step_by(STEP) {
+        for first in (0..count).step_by(ENTRIES_PER_STEP) {
             yield_if_due().await;
-            let index = self.open_index()?;
+            let index = self.active_index()?;
             order.extend(
-                index.entries()[first..].iter().take(STEP).map(|entry| entry.page.get()).zip(first..),
+                index.entries()[first..]
+                    .iter()
+                    .take(ENTRIES_PER_STEP)
+                    .map(|entry| entry.page.get())
+                    .zip(first..),
             );
         }
         radix_sort(&mut order).await;
         let (mut entries, mut sorted) = (Vec::<IndexEntry>::with_capacity(count), true);
-        for some in order.chunks(STEP) {
+        for some in order.chunks(ENTRIES_PER_STEP) {
             yield_if_due().await;
-            let (index, last) = (self.open_index()?, entries.len().saturating_sub(1));
+            let (index, last) = (self.active_index()?, entries.len().saturating_sub(1));
             entries.extend(some.iter().map(|(_, place)| index.entries()[*place]));
-            sorted &= entries[last..].is_sorted_by_key(index_order);
+            sorted &= entries[last..].is_sorted_by_key(index_sort_key);
         }
         // A page's records are out of order only if a gap was filled late.
         if !sorted {
-            sort_by_key(&mut entries, index_order).await;
+            sort_by_key(&mut entries, index_sort_key).await;
         }
-        Some((entries, self.open_index()?.ranges().clone()))
+        Some((entries, self.active_index()?.lsn_ranges().clone()))
     }
 
     /// Returns the lowest and highest LSN of a protection group in the chunk.
     pub fn lsn_range(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
         match &*self.index.borrow() {
-            ChunkIndex::Open(index) => index.ranges().get(&pg).copied(),
-            ChunkIndex::Sealed(index) => index.ranges().get(&pg).copied(),
+            ChunkIndex::Open(index) => index.lsn_ranges().get(&pg).copied(),
+            ChunkIndex::Sealed(index) => index.lsn_ranges().get(&pg).copied(),
         }
     }
 
@@ -345,8 +350,8 @@ impl Chunk {
     pub fn lsn_ranges(&self) -> Vec<(PgId, Lsn, Lsn)> {
         let list = |ranges: &LsnRanges| ranges.iter().map(|(pg, (low, high))| (*pg, *low, *high)).collect();
         match &*self.index.borrow() {
-            ChunkIndex::Open(index) => list(index.ranges()),
-            ChunkIndex::Sealed(index) => list(index.ranges()),
+            ChunkIndex::Open(index) => list(index.lsn_ranges()),
+            ChunkIndex::Sealed(index) => list(index.lsn_ranges()),
         }
     }
 }

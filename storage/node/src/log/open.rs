@@ -25,10 +25,10 @@ use super::tail_cache::TailCache;
 use crate::bad_sectors::read_tolerating_bad_sectors;
 
 /// How many bytes at the start of a chunk are read to find its generation number.
-const HEAD_BYTES: usize = 4096;
+const CHUNK_HEAD_BYTES: usize = 4096;
 /// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share.
 /// This covers two state blocks, in case the write of the first was lost.
-const SHARED_HEAD_BYTES: usize = 40 << 10;
+const SHARED_CHUNK_HEAD_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
 const INDEX_CACHE_FACTOR: usize = 4;
 /// How much of an apparently unused chunk is read to confirm that it is blank.
@@ -75,7 +75,7 @@ impl<S: Storage> Log<S> {
                     scanned.extend(scan);
                     ring.chunks.push_back(Rc::new(chunk));
                 }
-                None => ring.free.push(place),
+                None => ring.free_files.push(place),
             }
         }
         drop(opening);
@@ -102,7 +102,7 @@ impl<S: Storage> Log<S> {
         }
         let (bytes, scan) = self.scan_chunk(file_number, generation, self.config.chunk_bytes).await?;
         let index = ChunkIndex::Open(self.index_from_scan(&bytes, &scan));
-        let chunk = self.scanned_chunk(generation, file_number, &scan, index);
+        let chunk = self.chunk_from_scan(generation, file_number, &scan, index);
         Ok((file_number, Some((chunk, Some(ScannedChunk { generation, bytes, scan })))))
     }
 
@@ -112,13 +112,13 @@ impl<S: Storage> Log<S> {
         assert!(config.nodes.len() <= super::block::MAX_NODES, "a log has room for its nodes' counters");
         let ring = ChunkRing {
             chunks: std::collections::VecDeque::new(),
-            free: Vec::new(),
+            free_files: Vec::new(),
             devices: Default::default(),
-            growing_count: 0,
+            file_creation_count: 0,
             next_generation: LogGeneration::new(0),
             cursor: WriteCursor::default(),
-            writable: false,
-            dead: false,
+            is_writable: false,
+            has_failed: false,
             is_device_full: false,
         };
         Self {
@@ -135,7 +135,7 @@ impl<S: Storage> Log<S> {
 
     /// Opens every chunk file there is.
     async fn open_files(&self) -> Result<(), LogError> {
-        let names = self.storage.names().await.map_err(LogError::Unreadable)?;
+        let names = self.storage.list_names().await.map_err(LogError::ReadFailed)?;
         let place_of =
             |name: &String| name.rsplit('-').next()?.parse().ok().filter(|place| chunk_name(*place) == *name);
         let bytes = self.config.chunk_bytes as u64;
@@ -145,7 +145,7 @@ impl<S: Storage> Log<S> {
         let mut opening =
             stream::iter(names.iter().filter_map(place_of)).map(open).buffered(CONCURRENT_CHUNK_READS);
         while let Some((place, device)) = opening.next().await {
-            self.ring.borrow_mut().devices.insert(place, Rc::new(device.map_err(LogError::Unreadable)?));
+            self.ring.borrow_mut().devices.insert(place, Rc::new(device.map_err(LogError::ReadFailed)?));
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl<S: Storage> Log<S> {
     /// Returns the generation number under which a chunk file was last used, or `None` if it was never used. Reads only
     /// one block if possible.
     async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
-        let head_bytes = if self.config.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
+        let head_bytes = if self.config.nodes.len() > 1 { SHARED_CHUNK_HEAD_BYTES } else { CHUNK_HEAD_BYTES };
         let mut head = self.read(file_number, 0, head_bytes).await?.0;
         // A node with segments of many protection groups starts a generation with a larger block.
         if let Some(bytes) = declared_block_bytes(&head)
@@ -217,7 +217,7 @@ impl<S: Storage> Log<S> {
         let device = Rc::clone(&self.ring.borrow().devices[&file_number]);
         read_tolerating_bad_sectors(at as u64, len, async |at, len| device.read_at(at, len).await)
             .await
-            .map_err(LogError::Unreadable)
+            .map_err(LogError::ReadFailed)
     }
 
     /// Reads and scans a chunk up to `end`.
@@ -237,9 +237,14 @@ impl<S: Storage> Log<S> {
             },
         );
         // No later block records that the last write was flushed, so losing it would look like a torn tail.
-        let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
+        let last = scan
+            .blocks
+            .iter()
+            .rev()
+            .take_while(|block| block.header.flushed_position == scan.flushed_position)
+            .count();
         let before = scan.blocks.iter().rev().nth(last).map_or(0, |block| block.payload.end);
-        let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end.next_multiple_of(IO_ALIGNMENT);
+        let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end_offset.next_multiple_of(IO_ALIGNMENT);
         // A write can be lost completely only if two device blocks are bad.
         let is_covered = |at: &usize| {
             self.has_redundant_copies(&scan)
@@ -271,8 +276,8 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn rescan_above(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<ScannedChunk, LogError> {
-        let (entries, end) = (self.entries(chunk).await?, chunk.data_end.get());
+    pub async fn rescan_above_lsn(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<ScannedChunk, LogError> {
+        let (entries, end) = (self.index_entries(chunk).await?, chunk.data_end.get());
         let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
         let from = from - from % IO_ALIGNMENT;
@@ -295,7 +300,7 @@ impl<S: Storage> Log<S> {
         self.config.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
     }
 
-    fn scanned_chunk(
+    fn chunk_from_scan(
         &self,
         generation: LogGeneration,
         file_number: u32,
@@ -304,7 +309,7 @@ impl<S: Storage> Log<S> {
     ) -> Chunk {
         let mut node_blocks = [0; super::block::MAX_NODES];
         for block in &scan.blocks {
-            if let Some(slot) = self.slot_of(block.header.node) {
+            if let Some(slot) = self.slot_of_node(block.header.node) {
                 node_blocks[slot] = node_blocks[slot].max(block.header.sequence + 1);
             }
         }
@@ -312,14 +317,14 @@ impl<S: Storage> Log<S> {
             generation,
             file_number,
             index: RefCell::new(index),
-            data_end: Cell::new(scan.end),
-            node_blocks: Cell::new(node_blocks),
+            data_end: Cell::new(scan.end_offset),
+            blocks_per_node: Cell::new(node_blocks),
             is_seal_started: Cell::new(false),
         }
     }
 
     /// Returns a node's slot: its index in the log's node list.
-    pub fn slot_of(&self, node: NodeId) -> Option<usize> {
+    pub fn slot_of_node(&self, node: NodeId) -> Option<usize> {
         self.config.nodes.iter().position(|member| *member == node)
     }
 
@@ -346,16 +351,16 @@ impl<S: Storage> Log<S> {
         if !first.header.holders.is_empty() {
             return (
                 first.header.holders,
-                if first.lacks_copies { 0 } else { first.header.first_and_stride().1 },
+                if first.lacks_copies { 0 } else { first.header.first_copy_offset_and_stride().1 },
             );
         }
         let mut copies = CopySet::default();
-        let Some(slot) = self.slot_of(first.header.node) else { return (copies, 0) };
+        let Some(slot) = self.slot_of_node(first.header.node) else { return (copies, 0) };
         copies.insert(slot);
-        let stride = super::block::block_bytes(first.header.length as usize);
+        let stride = super::block::block_bytes(first.header.payload_bytes as usize);
         let mut last_slot = slot;
         for (step, block) in blocks.iter().enumerate().skip(1) {
-            let Some(slot) = self.slot_of(block.header.node) else { break };
+            let Some(slot) = self.slot_of_node(block.header.node) else { break };
             let continues = slot > last_slot
                 && block.offset == first.offset + step * stride
                 && bytes[block.payload.clone()] == bytes[first.payload.clone()];
@@ -372,7 +377,7 @@ impl<S: Storage> Log<S> {
 fn possible_lost_write_error(file_number: u32) -> LogError {
     let reason =
         format!("{} has a bad sector where its last acknowledged write may be", chunk_name(file_number));
-    LogError::Unreadable(std::io::Error::other(reason))
+    LogError::ReadFailed(std::io::Error::other(reason))
 }
 
 fn chunk_from_footer(
@@ -386,7 +391,7 @@ fn chunk_from_footer(
         file_number,
         index: RefCell::new(index),
         data_end: Cell::new(footer.data_end as usize),
-        node_blocks: Cell::new(footer.node_blocks),
+        blocks_per_node: Cell::new(footer.blocks_per_node),
         is_seal_started: Cell::new(true),
     }
 }
@@ -399,12 +404,13 @@ fn index_block_copies(
     stride: usize,
 ) {
     let Some(contents) = block.contents(bytes) else { return };
-    let (start, payload_bytes) = (records_offset(&block.header, &contents), block.header.length as usize);
+    let (start, payload_bytes) =
+        (records_offset(&block.header, &contents), block.header.payload_bytes as usize);
     let placed = BlockPlacement {
         payload_bytes,
         offset: block.offset,
         stride,
-        lanes: copies.len(),
+        copy_count: copies.len(),
         ..BlockPlacement::default()
     };
     placed.add_to_index(index, copies, contents.get(start..).unwrap_or_default(), start);

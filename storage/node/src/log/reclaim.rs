@@ -27,13 +27,14 @@ impl<S: Storage> Log<S> {
         let place = {
             let mut ring = self.ring.borrow_mut();
             // A task that is creating a file may be about to add this same file.
-            let Some(place) = ring.free.iter().max().copied().filter(|_| ring.growing_count == 0) else {
+            let Some(place) = ring.free_files.iter().max().copied().filter(|_| ring.file_creation_count == 0)
+            else {
                 return Ok(false);
             };
-            ring.free.retain(|free| *free != place);
+            ring.free_files.retain(|free| *free != place);
             place
         };
-        self.storage.remove(&chunk_name(place)).await.map_err(LogError::Failed)?;
+        self.storage.remove(&chunk_name(place)).await.map_err(LogError::WriteFailed)?;
         // The file's number can be reused only after the removal.
         self.ring.borrow_mut().devices.remove(&place);
         Ok(true)

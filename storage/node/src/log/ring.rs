@@ -11,7 +11,7 @@ use std::rc::Rc;
 use redoubt_crypto::Cipher;
 use redoubt_io::{IoBuf, IoBufPool, LogDevice, Storage};
 use redoubt_page::{PageId, PgId};
-use redoubt_protocol::{NodeId, Positions, SegmentId, SharedBytes};
+use redoubt_protocol::{LogPositions, NodeId, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
 use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES};
@@ -22,7 +22,7 @@ use super::layout::WriteLayout;
 use super::lookup::BlockCopy;
 use super::position::{LogGeneration, LogId, LogPosition};
 use super::sealed::{Footer, SealedIndex, build, max_index_bytes};
-use super::state_block::state_groups;
+use super::state_block::state_write_groups;
 use super::tail_cache::TailCache;
 use crate::time_slice::yield_if_due;
 
@@ -34,14 +34,14 @@ pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
 /// How many chunks are read concurrently by an operation that visits many. On a busy machine each read has to queue.
 pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
-pub(crate) const MAX_RETAINED_CAPACITY: usize = 1024;
+pub(crate) const MAX_REUSED_VEC_CAPACITY: usize = 1024;
 
 /// The average write size at and above which new chunk files are not filled with zeroes first. The file system then has
 /// to update its metadata for each write, which for large writes costs less than writing everything twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
 
 /// How much of an index is copied between two yield points.
-pub(super) const COPY_STEP_BYTES: usize = 64 << 10;
+pub(super) const INDEX_COPY_STEP_BYTES: usize = 64 << 10;
 
 /// The parameters of a log. They never change after it is created, except for the size limit.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ pub struct WriteGroup {
     /// The protection group of the records. Unused for other kinds.
     pub pg: PgId,
     /// The VDL, read floor and other log positions that the writer sent with the records.
-    pub positions: Option<Positions>,
+    pub positions: Option<LogPositions>,
     /// The encoded log records or node state items.
     pub body: SharedBytes,
     /// The compressed body, if it is stored compressed.
@@ -95,7 +95,7 @@ pub struct Chunk {
     pub(super) index: RefCell<ChunkIndex>,
     /// The end offset of the chunk's last block, once the chunk is full.
     pub(super) data_end: Cell<usize>,
-    pub(super) node_blocks: Cell<[u32; MAX_NODES]>,
+    pub(super) blocks_per_node: Cell<[u32; MAX_NODES]>,
     pub(super) is_seal_started: Cell<bool>,
 }
 
@@ -111,13 +111,13 @@ pub enum ChunkIndex {
 /// The log's write position, and how much is durable before it.
 #[derive(Debug, Default)]
 pub(super) struct WriteCursor {
-    pub end: usize,
+    pub end_offset: usize,
     /// A moving average of the size of recent writes, including those in earlier chunks.
     pub average_write_bytes: usize,
     /// The bytes appended since the log was opened, before compression and counting only one copy.
     pub appended_bytes: u64,
-    pub flushed: LogPosition,
-    pub node_blocks: [u32; MAX_NODES],
+    pub flushed_position: LogPosition,
+    pub blocks_per_node: [u32; MAX_NODES],
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
@@ -126,16 +126,16 @@ pub(super) struct ChunkRing<D> {
     /// was opened.
     pub chunks: VecDeque<Rc<Chunk>>,
     /// The numbers of the files that are free for reuse.
-    pub free: Vec<u32>,
+    pub free_files: Vec<u32>,
     /// The files, by number.
     pub devices: BTreeMap<u32, Rc<D>>,
     /// The number of tasks that are creating a file.
-    pub growing_count: usize,
+    pub file_creation_count: usize,
     pub next_generation: LogGeneration,
     pub cursor: WriteCursor,
     /// Whether the last chunk was started since the log was opened, and so can be appended to.
-    pub writable: bool,
-    pub dead: bool,
+    pub is_writable: bool,
+    pub has_failed: bool,
     /// Whether the last attempt to create a file failed for lack of space.
     pub(super) is_device_full: bool,
 }
@@ -176,14 +176,14 @@ impl<S: Storage> Log<S> {
         let mut layout = self.layout.take();
         let (count, at, buffer) = {
             let mut ring = self.ring.borrow_mut();
-            if ring.dead {
-                return Err(LogError::Dead);
+            if ring.has_failed {
+                return Err(LogError::FailedEarlier);
             }
-            let count = self.count_fitting(&ring, groups, self.config.chunk_bytes, &mut layout);
+            let count = self.count_groups_that_fit(&ring, groups, self.config.chunk_bytes, &mut layout);
             if count == 0 {
                 return Ok(0);
             }
-            let at = ring.cursor.end;
+            let at = ring.cursor.end_offset;
             (count, at, self.encode(&mut ring, groups, &layout))
         };
         self.write_and_flush(at, buffer).await?;
@@ -194,10 +194,10 @@ impl<S: Storage> Log<S> {
             panic!("the chunk being written has its index in memory");
         };
         for block in
-            layout.blocks.iter().filter(|block| groups[block.groups.start].kind == BlockKind::Records)
+            layout.blocks.iter().filter(|block| groups[block.write_groups.start].kind == BlockKind::Records)
         {
             let mut records_at = block.directory.len();
-            for group in &groups[block.groups.clone()] {
+            for group in &groups[block.write_groups.clone()] {
                 block.add_to_index(index, group.copies, &group.body, records_at);
                 self.tail_cache.borrow_mut().add(
                     chunk.generation,
@@ -208,15 +208,15 @@ impl<S: Storage> Log<S> {
                 records_at += group.body.len();
             }
         }
-        if groups.len() <= MAX_RETAINED_CAPACITY {
+        if groups.len() <= MAX_REUSED_VEC_CAPACITY {
             self.layout.set(layout);
         }
         Ok(count)
     }
 
     /// Returns how many of the write groups fit while leaving a quarter of the current chunk free.
-    pub fn count_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
-        self.count_fitting(
+    pub fn groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
+        self.count_groups_that_fit(
             &self.ring.borrow(),
             groups,
             self.config.chunk_bytes / 4 * 3,
@@ -226,14 +226,14 @@ impl<S: Storage> Log<S> {
 
     /// Returns how many of the write groups fit within `limit_bytes`, allowing for the chunk's index. If any fit,
     /// `layout` is set to their layout.
-    fn count_fitting(
+    fn count_groups_that_fit(
         &self,
         ring: &ChunkRing<S::Log>,
         groups: &[WriteGroup],
         limit_bytes: usize,
         layout: &mut WriteLayout,
     ) -> usize {
-        if !ring.writable {
+        if !ring.is_writable {
             return 0;
         }
         let chunk = ring.chunks.back().expect("a chunk is being written");
@@ -245,14 +245,14 @@ impl<S: Storage> Log<S> {
                 index.entry_count() + records.clone().sum::<usize>(),
                 index.group_count() + records.count(),
             );
-            layout.lay_out(&self.config, &groups[..*count], ring.cursor.end);
-            layout.end + room <= limit_bytes
+            layout.lay_out(&self.config, &groups[..*count], ring.cursor.end_offset);
+            layout.end_offset + room <= limit_bytes
         };
         if fit(&groups.len()) {
             return groups.len();
         }
         let count = Vec::from_iter(1..groups.len()).partition_point(fit);
-        layout.lay_out(&self.config, &groups[..count], ring.cursor.end);
+        layout.lay_out(&self.config, &groups[..count], ring.cursor.end_offset);
         count
     }
 
@@ -261,43 +261,44 @@ impl<S: Storage> Log<S> {
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let (chunk_at, generation, cursor) =
             (self.chunk_offset(chunk.file_number), chunk.generation, &mut ring.cursor);
-        let mut buffer = self.buffers.take(layout.end - cursor.end);
+        let mut buffer = self.buffers.take(layout.end_offset - cursor.end_offset);
         buffer.fill(0);
         for block in &layout.blocks {
-            let (group, out) = (&groups[block.groups.start], &mut buffer[block.offset - cursor.end..]);
+            let (group, out) =
+                (&groups[block.write_groups.start], &mut buffer[block.offset - cursor.end_offset..]);
             let mut header = BlockHeader {
                 log_id: self.config.log_id,
                 generation,
                 offset: chunk_at + block.offset as u64,
-                flushed: cursor.flushed,
+                flushed_position: cursor.flushed_position,
                 copy_layout: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
                 holders: group.copies,
                 node: NodeId::default(),
                 kind: group.kind,
-                length: block.payload_bytes as u32,
+                payload_bytes: block.payload_bytes as u32,
                 sequence: 0,
                 uncompressed_bytes: group.compressed.as_ref().map_or(0, |_| group.body.len() as u32),
                 flushed_blocks: cursor.flushed_blocks,
             };
-            header.encode_common(out);
+            header.encode_common_fields(out);
             layout.put_payload(block, groups, &mut out[HEADER_BYTES..]);
-            for lane in 1..block.lanes {
+            for lane in 1..block.copy_count {
                 out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * block.stride);
             }
             let mut slots = group.copies.slots();
-            for lane in 0..block.lanes {
+            for lane in 0..block.copy_count {
                 // State and item blocks have a single holder, which is the same in all their lanes.
                 if let Some(slot) = slots.next() {
-                    (header.node, header.sequence) = (self.config.nodes[slot], cursor.node_blocks[slot]);
-                    cursor.node_blocks[slot] += 1;
+                    (header.node, header.sequence) = (self.config.nodes[slot], cursor.blocks_per_node[slot]);
+                    cursor.blocks_per_node[slot] += 1;
                 }
                 header.finish_copy(self.config.cipher.as_ref(), &mut out[lane * block.stride..]);
                 header.offset += block.stride as u64;
             }
-            slots.for_each(|slot| cursor.node_blocks[slot] += 1);
+            slots.for_each(|slot| cursor.blocks_per_node[slot] += 1);
         }
-        ring.cursor.end += buffer.len();
-        let count = layout.blocks.last().map_or(0, |block| block.groups.end);
+        ring.cursor.end_offset += buffer.len();
+        let count = layout.blocks.last().map_or(0, |block| block.write_groups.end);
         let plain_bytes: usize = groups[..count].iter().map(|group| group.body.len()).sum();
         ring.cursor.appended_bytes += plain_bytes as u64;
         // Uncompressed bytes count too, so that the small, highly compressed writes of a bulk load still skip
@@ -317,12 +318,12 @@ impl<S: Storage> Log<S> {
         let flushed = device.write_at_and_flush(at as u64, buffer).await;
         let mut ring = self.ring.borrow_mut();
         if let Err(error) = flushed {
-            ring.dead = true;
-            return Err(LogError::Failed(error));
+            ring.has_failed = true;
+            return Err(LogError::WriteFailed(error));
         }
         let cursor = &mut ring.cursor;
-        cursor.flushed = self.position(generation, cursor.end);
-        cursor.flushed_blocks = cursor.node_blocks;
+        cursor.flushed_position = self.position(generation, cursor.end_offset);
+        cursor.flushed_blocks = cursor.blocks_per_node;
         Ok(())
     }
 
@@ -333,46 +334,46 @@ impl<S: Storage> Log<S> {
     /// `Full` when no chunk is free and the log cannot grow. Otherwise as `append`.
     pub async fn begin_generation(&self, states: &[Vec<Vec<u8>>]) -> Result<(), LogError> {
         assert_eq!(states.len(), self.config.nodes.len(), "every node states where it stands");
-        if self.ring.borrow().dead {
-            return Err(LogError::Dead);
+        if self.ring.borrow().has_failed {
+            return Err(LogError::FailedEarlier);
         }
-        if self.ring.borrow().free.is_empty() {
+        if self.ring.borrow().free_files.is_empty() {
             self.grow().await?;
         }
         let groups = {
             let ring = self.ring.borrow();
             let counts =
-                if ring.writable { ring.cursor.node_blocks } else { self.newest_block_counts(&ring) };
-            state_groups(states, &counts)
+                if ring.is_writable { ring.cursor.blocks_per_node } else { self.newest_block_counts(&ring) };
+            state_write_groups(states, &counts)
         };
         let mut layout = WriteLayout::default();
         layout.lay_out(&self.config, &groups, 0);
-        if layout.end + max_index_bytes(0, 0) > self.config.chunk_bytes / 2 {
-            return Err(LogError::ChunkTooSmall(layout.end));
+        if layout.end_offset + max_index_bytes(0, 0) > self.config.chunk_bytes / 2 {
+            return Err(LogError::ChunkTooSmall(layout.end_offset));
         }
         let buffer = {
             let mut ring = self.ring.borrow_mut();
             let ring = &mut *ring;
-            if ring.writable {
+            if ring.is_writable {
                 let full = ring.chunks.back().expect("a chunk is being written");
-                full.data_end.set(ring.cursor.end);
-                full.node_blocks.set(ring.cursor.node_blocks);
+                full.data_end.set(ring.cursor.end_offset);
+                full.blocks_per_node.set(ring.cursor.blocks_per_node);
             }
-            let file_number = ring.free.pop().ok_or(LogError::Full)?;
+            let file_number = ring.free_files.pop().ok_or(LogError::Full)?;
             ring.next_generation = ring.next_generation.next();
-            let index = ring.chunks.back().and_then(|full| full.next_index()).unwrap_or_default();
+            let index = ring.chunks.back().and_then(|full| full.empty_successor_index()).unwrap_or_default();
             ring.chunks.push_back(Rc::new(Chunk {
                 generation: ring.next_generation,
                 file_number,
                 index: RefCell::new(ChunkIndex::Open(index)),
                 data_end: Cell::new(0),
-                node_blocks: Cell::default(),
+                blocks_per_node: Cell::default(),
                 is_seal_started: Cell::new(false),
             }));
-            ring.writable = true;
+            ring.is_writable = true;
             let WriteCursor { average_write_bytes, appended_bytes, .. } = ring.cursor;
             ring.cursor = WriteCursor {
-                flushed: self.position(ring.next_generation, 0),
+                flushed_position: self.position(ring.next_generation, 0),
                 average_write_bytes,
                 appended_bytes,
                 ..WriteCursor::default()
@@ -384,7 +385,7 @@ impl<S: Storage> Log<S> {
 
     /// How many blocks each node has in the newest chunk.
     fn newest_block_counts(&self, ring: &ChunkRing<S::Log>) -> [u32; MAX_NODES] {
-        ring.chunks.back().map_or([0; MAX_NODES], |chunk| chunk.node_blocks.get())
+        ring.chunks.back().map_or([0; MAX_NODES], |chunk| chunk.blocks_per_node.get())
     }
 
     /// Adds a file for one more chunk.
@@ -396,11 +397,11 @@ impl<S: Storage> Log<S> {
             let mut ring = self.ring.borrow_mut();
             let unused = (0..self.config.max_chunks).find(|place| !ring.devices.contains_key(place));
             let place = unused.filter(|_| ring.devices.len() < self.config.max_chunks as usize);
-            ring.growing_count += usize::from(place.is_some());
+            ring.file_creation_count += usize::from(place.is_some());
             place.ok_or(LogError::Full)?
         };
         let device = self.create_chunk_file(place).await.map_err(LogError::from_grow_error);
-        self.ring.borrow_mut().growing_count -= 1;
+        self.ring.borrow_mut().file_creation_count -= 1;
         let is_full = matches!(device, Err(LogError::Full));
         if is_full && !self.ring.borrow().is_device_full {
             tracing::error!(
@@ -414,7 +415,7 @@ impl<S: Storage> Log<S> {
         // Two tasks may have grown the log concurrently, in which case they created the same file.
         if let btree_map::Entry::Vacant(unused) = ring.devices.entry(place) {
             unused.insert(Rc::new(device));
-            ring.free.push(place);
+            ring.free_files.push(place);
         }
         Ok(())
     }
@@ -432,18 +433,18 @@ impl<S: Storage> Log<S> {
     ///
     /// # Errors
     /// When the device fails. The index then stays in memory.
-    pub async fn seal_one(&self) -> Result<Option<Vec<(PageId, u32)>>, LogError> {
-        let Some(chunk) = self.next_to_seal() else { return Ok(None) };
+    pub async fn seal_oldest_chunk(&self) -> Result<Option<Vec<(PageId, u32)>>, LogError> {
+        let Some(chunk) = self.next_chunk_to_seal() else { return Ok(None) };
         let footer = Footer {
             log_id: self.config.log_id,
             generation: chunk.generation,
             data_end: chunk.data_end.get() as u32,
             index_offset: 0,
-            index_blocks: 0,
+            index_block_count: 0,
             summary_bytes: 0,
-            node_blocks: chunk.node_blocks.get(),
+            blocks_per_node: chunk.blocks_per_node.get(),
         };
-        let Some((entries, ranges)) = chunk.sort_open_index().await else { return Ok(Some(Vec::new())) };
+        let Some((entries, ranges)) = chunk.sort_active_index().await else { return Ok(Some(Vec::new())) };
         let built = build(entries, ranges, self.config.chunk_bytes, &footer).await;
         // After damage, a scan may find more entries than fit in the space left for the index. Such a chunk keeps its
         // index in memory until it is recycled.
@@ -451,41 +452,41 @@ impl<S: Storage> Log<S> {
         let device = self.device(&chunk);
         let at = (self.config.chunk_bytes - built.bytes.len()) as u64;
         let mut buffer = IoBuf::with_capacity(built.bytes.len());
-        for part in built.bytes.chunks(COPY_STEP_BYTES) {
+        for part in built.bytes.chunks(INDEX_COPY_STEP_BYTES) {
             yield_if_due().await;
             buffer.extend_from_slice(part);
         }
-        device.write_at_and_flush(at, buffer).await.map_err(LogError::Failed)?;
+        device.write_at_and_flush(at, buffer).await.map_err(LogError::WriteFailed)?;
         *chunk.index.borrow_mut() = ChunkIndex::Sealed(built.index);
         Ok(Some(built.hot_pages))
     }
 
-    fn next_to_seal(&self) -> Option<Rc<Chunk>> {
+    fn next_chunk_to_seal(&self) -> Option<Rc<Chunk>> {
         let ring = self.ring.borrow();
-        let full = ring.chunks.len() - usize::from(ring.writable);
+        let full = ring.chunks.len() - usize::from(ring.is_writable);
         let chunk = ring.chunks.iter().take(full).find(|chunk| !chunk.is_seal_started.get())?;
         chunk.is_seal_started.set(true);
         Some(Rc::clone(chunk))
     }
 
     /// How many full chunks still have their index in memory.
-    pub fn unsealed_chunks(&self) -> usize {
+    pub fn unsealed_chunk_count(&self) -> usize {
         let ring = self.ring.borrow();
-        let full = ring.chunks.len() - usize::from(ring.writable);
+        let full = ring.chunks.len() - usize::from(ring.is_writable);
         ring.chunks.iter().take(full).filter(|chunk| !chunk.is_sealed()).count()
     }
 
     /// Returns the full chunks, oldest first.
     pub fn full_chunks(&self) -> Vec<Rc<Chunk>> {
         let ring = self.ring.borrow();
-        let full = ring.chunks.len() - usize::from(ring.writable);
+        let full = ring.chunks.len() - usize::from(ring.is_writable);
         ring.chunks.iter().take(full).map(Rc::clone).collect()
     }
 
     /// How many chunks are full.
     pub fn full_chunk_count(&self) -> usize {
         let ring = self.ring.borrow();
-        ring.chunks.len() - usize::from(ring.writable)
+        ring.chunks.len() - usize::from(ring.is_writable)
     }
 
     /// Returns the bytes appended since the log was opened, before compression and counting only one copy.
@@ -505,14 +506,14 @@ impl<S: Storage> Log<S> {
 
     /// Returns how many more chunks could be started: the free ones, plus those that the log may grow by if the device
     /// has space.
-    pub fn chunks_left(&self) -> usize {
+    pub fn available_chunk_count(&self) -> usize {
         let ring = self.ring.borrow();
-        ring.free.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())
+        ring.free_files.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())
     }
 
     /// Returns how many chunks can be started without creating a file, regardless of free disk space.
-    pub fn free_chunks(&self) -> usize {
-        self.ring.borrow().free.len()
+    pub fn free_chunk_count(&self) -> usize {
+        self.ring.borrow().free_files.len()
     }
 
     /// Whether the last attempt to create a file failed for lack of space.
@@ -522,7 +523,7 @@ impl<S: Storage> Log<S> {
 
     /// Whether the current chunk is full enough that a file for the next one should be prepared.
     pub fn should_prepare_next_chunk(&self) -> bool {
-        self.ring.borrow().cursor.end >= self.config.chunk_bytes / 8
+        self.ring.borrow().cursor.end_offset >= self.config.chunk_bytes / 8
     }
 
     /// Creates files until `count` chunks are free. Returns false if the log reaches its size limit or the device is
@@ -531,7 +532,7 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// When the device fails.
     pub async fn ensure_free_chunks(&self, count: usize) -> Result<bool, LogError> {
-        while self.free_chunks() < count {
+        while self.free_chunk_count() < count {
             match self.grow().await {
                 Ok(()) => {}
                 Err(LogError::Full) => return Ok(false),
@@ -545,15 +546,15 @@ impl<S: Storage> Log<S> {
     /// durable images contain all its records. Returns whether the chunk was freed.
     pub fn recycle(&self, generation: LogGeneration) -> bool {
         let mut ring = self.ring.borrow_mut();
-        let full = ring.chunks.len() - usize::from(ring.writable);
+        let full = ring.chunks.len() - usize::from(ring.is_writable);
         let found = ring.chunks.iter().take(full).position(|chunk| chunk.generation == generation);
         let Some(at) = found else { return false };
         if Rc::strong_count(&ring.chunks[at]) > 1 {
             return false;
         }
         let chunk = ring.chunks.remove(at).expect("it was just found");
-        ring.devices[&chunk.file_number].discard();
-        ring.free.push(chunk.file_number);
+        ring.devices[&chunk.file_number].discard_cached_data();
+        ring.free_files.push(chunk.file_number);
         true
     }
 

@@ -20,7 +20,7 @@ use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes, decrypt};
 use super::bytes::u32_at;
 use super::compression::decompress_payload;
-use super::layout::lane_count;
+use super::layout::copy_count;
 use super::position::{LogGeneration, LogId, LogPosition};
 use super::state_block::STATE_HEADER_BYTES;
 
@@ -62,11 +62,11 @@ pub struct ChunkScan {
     /// The accepted blocks, in the order in which they were made.
     pub blocks: Vec<ScannedBlock>,
     /// Where the last accepted block ends, in bytes from the chunk's start.
-    pub end: usize,
+    pub end_offset: usize,
     /// Ranges before `end` in which no block could be read.
-    pub unreadable: Vec<Range<usize>>,
+    pub unreadable_ranges: Vec<Range<usize>>,
     /// The highest flushed position any block recorded.
-    pub flushed: LogPosition,
+    pub flushed_position: LogPosition,
     /// Per node of the log, the highest number of flushed blocks any block recorded.
     pub flushed_blocks: [u32; MAX_NODES],
 }
@@ -81,10 +81,10 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
             continue;
         };
         // Lanes and writes are padded with zeroes.
-        if bytes[found.end..offset].iter().any(|byte| *byte != 0) {
-            found.unreadable.push(found.end..offset);
+        if bytes[found.end_offset..offset].iter().any(|byte| *byte != 0) {
+            found.unreadable_ranges.push(found.end_offset..offset);
         }
-        found.flushed = found.flushed.max(header.flushed);
+        found.flushed_position = found.flushed_position.max(header.flushed_position);
         for (most, count) in found.flushed_blocks.iter_mut().zip(header.flushed_blocks) {
             *most = (*most).max(count);
         }
@@ -96,7 +96,7 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
             lacks_copies: false,
         });
         offset += block_bytes(payload_bytes);
-        found.end = offset;
+        found.end_offset = offset;
     }
     found
 }
@@ -128,14 +128,14 @@ impl ChunkScan {
             return;
         }
         let mut found = std::mem::take(&mut self.blocks);
-        found.sort_by_key(|block| block.header.first_and_stride());
-        for write in found.chunk_by(|a, b| a.header.flushed == b.header.flushed) {
+        found.sort_by_key(|block| block.header.first_copy_offset_and_stride());
+        for write in found.chunk_by(|a, b| a.header.flushed_position == b.header.flushed_position) {
             // If all copies of a block are lost, the write's last sequence number will be missing.
             let mut sequences = write[0].header.flushed_blocks;
             for copies in write.chunk_by(|a, b| a.header.copy_layout == b.header.copy_layout) {
                 let header = copies[0].header;
-                let lacks_copies = header.first_and_stride().0 >= from
-                    && copies.len() < lane_count(header.kind, header.holders, nodes.len());
+                let lacks_copies = header.first_copy_offset_and_stride().0 >= from
+                    && copies.len() < copy_count(header.kind, header.holders, nodes.len());
                 for slot in header.holders.slots().filter(|slot| *slot < nodes.len()) {
                     let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
                     self.blocks.push(ScannedBlock { header, lacks_copies, ..copies[0].clone() });
@@ -162,7 +162,7 @@ impl ChunkScan {
 
     /// Returns the parts of the node's state that the chunk begins with, or `None` if any part is missing.
     pub fn node_state_parts<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
-        let blocks = self.blocks_of(node).filter(|block| block.header.kind == BlockKind::State);
+        let blocks = self.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::NodeState);
         let payloads: Vec<&[u8]> = blocks.map(|block| &bytes[block.payload.clone()]).collect();
         let count = payloads.first()?.first_chunk::<4>().map(|count| u32::from_le_bytes(*count))?;
         let parts: Option<Vec<&[u8]>> =
@@ -173,13 +173,13 @@ impl ChunkScan {
     /// Returns each node's block count in the previous chunk of the log, if any node's state is still readable. All
     /// those blocks were flushed before this chunk was started.
     pub fn previous_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
-        let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::State)?;
+        let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::NodeState)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;
         Some(std::array::from_fn(|at| u32_at(counts, 4 * at)))
     }
 
     /// The blocks of one node, in order.
-    pub fn blocks_of(&self, node: NodeId) -> impl Iterator<Item = &ScannedBlock> {
+    pub fn blocks_of_node(&self, node: NodeId) -> impl Iterator<Item = &ScannedBlock> {
         self.blocks.iter().filter(move |block| block.header.node == node)
     }
 }

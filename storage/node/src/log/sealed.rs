@@ -36,11 +36,11 @@ pub struct Footer {
     /// Where the index begins, in bytes from the chunk's start.
     pub index_offset: u32,
     /// How many index blocks there are.
-    pub index_blocks: u32,
+    pub index_block_count: u32,
     /// The size of the index summary, which follows the index blocks.
     pub summary_bytes: u32,
     /// How many blocks each node has in the chunk.
-    pub node_blocks: [u32; MAX_NODES],
+    pub blocks_per_node: [u32; MAX_NODES],
 }
 
 /// The in-memory summary of a chunk's on-disk index.
@@ -48,9 +48,9 @@ pub struct Footer {
 pub struct SealedIndex {
     index_offset: u32,
     /// The first page of each index block.
-    fences: Vec<PageId>,
-    filter: Vec<u64>,
-    ranges: LsnRanges,
+    fence_keys: Vec<PageId>,
+    bloom_filter: Vec<u64>,
+    lsn_ranges: LsnRanges,
 }
 
 /// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
@@ -89,7 +89,7 @@ pub const HOT_PAGE_RECORDS: u32 = 8;
 /// Builds the index of a full chunk from its sorted entries. Returns `None` if it does not fit after the blocks.
 pub async fn build(
     entries: Vec<IndexEntry>,
-    ranges: LsnRanges,
+    lsn_ranges: LsnRanges,
     chunk_bytes: usize,
     footer: &Footer,
 ) -> Option<BuiltIndex> {
@@ -103,24 +103,24 @@ pub async fn build(
             hot_pages.push((records[0].page, records.len() as u32));
         }
     }
-    let mut filter = vec![0_u64; filter_bytes(pages) / 8];
-    let mut fences = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_BLOCK));
-    let mut bytes = Vec::with_capacity(max_index_bytes(entries.len(), ranges.len()));
+    let mut bloom_filter = vec![0_u64; filter_bytes(pages) / 8];
+    let mut fence_keys = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_BLOCK));
+    let mut bytes = Vec::with_capacity(max_index_bytes(entries.len(), lsn_ranges.len()));
     for block in entries.chunks(ENTRIES_PER_BLOCK) {
         yield_if_due().await;
-        fences.push(block[0].page);
+        fence_keys.push(block[0].page);
         for records in block.chunk_by(|a, b| a.page == b.page) {
-            filter_add(&mut filter, records[0].page);
+            add_to_filter(&mut bloom_filter, records[0].page);
         }
         push_index_block(&mut bytes, block, footer);
     }
-    let sealed = SealedIndex { index_offset: 0, fences, filter, ranges };
+    let sealed = SealedIndex { index_offset: 0, fence_keys, bloom_filter, lsn_ranges };
     let summary = sealed.encode_summary(footer);
     let used = bytes.len() + summary.len() + SECTOR_BYTES;
     let index_at = chunk_bytes.checked_sub(used)?;
     let footer = Footer {
         index_offset: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
-        index_blocks: sealed.fences.len() as u32,
+        index_block_count: sealed.fence_keys.len() as u32,
         summary_bytes: summary.len() as u32,
         ..*footer
     };
@@ -165,7 +165,7 @@ fn filter_bit_positions(page: PageId, bits: usize) -> impl Iterator<Item = usize
     (0..FILTER_PROBES as usize).map(move |probe| first.wrapping_add(probe.wrapping_mul(step)) % bits)
 }
 
-fn filter_add(filter: &mut [u64], page: PageId) {
+fn add_to_filter(filter: &mut [u64], page: PageId) {
     for place in filter_bit_positions(page, filter.len() * 64) {
         filter[place / 64] |= 1 << (place % 64);
     }
@@ -173,13 +173,13 @@ fn filter_add(filter: &mut [u64], page: PageId) {
 
 impl SealedIndex {
     /// Returns the lowest and highest LSN of each protection group in the chunk.
-    pub fn ranges(&self) -> &LsnRanges {
-        &self.ranges
+    pub fn lsn_ranges(&self) -> &LsnRanges {
+        &self.lsn_ranges
     }
 
     /// Returns the index blocks that may contain entries for this range of pages.
     pub fn blocks_for_range(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
-        let below = |page: u64| self.fences.partition_point(|fence| fence.get() < page);
+        let below = |page: u64| self.fence_keys.partition_point(|fence| fence.get() < page);
         // A page's entries may start in the last block whose first page is lower.
         below(pages.start).saturating_sub(1)..below(pages.end)
     }
@@ -191,8 +191,8 @@ impl SealedIndex {
 
     /// Returns the index blocks that may contain the page's entries. Empty if the Bloom filter rules the page out.
     pub fn blocks_for_page(&self, page: PageId) -> std::ops::Range<usize> {
-        let places = filter_bit_positions(page, self.filter.len() * 64);
-        if places.into_iter().any(|place| self.filter[place / 64] & (1 << (place % 64)) == 0) {
+        let places = filter_bit_positions(page, self.bloom_filter.len() * 64);
+        if places.into_iter().any(|place| self.bloom_filter[place / 64] & (1 << (place % 64)) == 0) {
             return 0..0;
         }
         self.blocks_for_range(&(page.get()..page.get().saturating_add(1)))
@@ -201,12 +201,12 @@ impl SealedIndex {
     fn encode_summary(&self, footer: &Footer) -> Vec<u8> {
         let mut out = vec![0; 32];
         out[4..8].copy_from_slice(&SUMMARY_MAGIC.to_le_bytes());
-        out[8..12].copy_from_slice(&(self.fences.len() as u32).to_le_bytes());
-        out[12..16].copy_from_slice(&(self.filter.len() as u32).to_le_bytes());
-        out[16..20].copy_from_slice(&(self.ranges.len() as u32).to_le_bytes());
-        self.fences.iter().for_each(|fence| out.extend_from_slice(&fence.get().to_le_bytes()));
-        self.filter.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
-        for (pg, (low, high)) in &self.ranges {
+        out[8..12].copy_from_slice(&(self.fence_keys.len() as u32).to_le_bytes());
+        out[12..16].copy_from_slice(&(self.bloom_filter.len() as u32).to_le_bytes());
+        out[16..20].copy_from_slice(&(self.lsn_ranges.len() as u32).to_le_bytes());
+        self.fence_keys.iter().for_each(|fence| out.extend_from_slice(&fence.get().to_le_bytes()));
+        self.bloom_filter.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
+        for (pg, (low, high)) in &self.lsn_ranges {
             out.extend_from_slice(&pg.get().to_le_bytes());
             out.extend_from_slice(&low.get().to_le_bytes());
             out.extend_from_slice(&high.get().to_le_bytes());
@@ -234,9 +234,9 @@ impl SealedIndex {
         let ranges_at = filter_at + words * 8;
         Some(Self {
             index_offset: footer.index_offset,
-            fences: (0..fences).map(|at| PageId::new(u64_at(bytes, 32 + at * 8))).collect(),
-            filter: (0..words).map(|at| u64_at(bytes, filter_at + at * 8)).collect(),
-            ranges: (0..groups)
+            fence_keys: (0..fences).map(|at| PageId::new(u64_at(bytes, 32 + at * 8))).collect(),
+            bloom_filter: (0..words).map(|at| u64_at(bytes, filter_at + at * 8)).collect(),
+            lsn_ranges: (0..groups)
                 .map(|at| ranges_at + at * 20)
                 .map(|at| {
                     let pg = PgId::new(u32_at(bytes, at));
@@ -253,8 +253,8 @@ impl Footer {
         out[4..8].copy_from_slice(&FOOTER_MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
         out[16..24].copy_from_slice(&self.generation.get().to_le_bytes());
-        let numbers = [self.data_end, self.index_offset, self.index_blocks, self.summary_bytes];
-        for (at, number) in numbers.iter().chain(&self.node_blocks).enumerate() {
+        let numbers = [self.data_end, self.index_offset, self.index_block_count, self.summary_bytes];
+        for (at, number) in numbers.iter().chain(&self.blocks_per_node).enumerate() {
             out[24 + at * 4..28 + at * 4].copy_from_slice(&number.to_le_bytes());
         }
         let crc = crc32c::crc32c(&out[4..]);
@@ -270,8 +270,8 @@ impl Footer {
         if crc32c::crc32c(&bytes[4..]) != u32_at(bytes, 0) {
             return None;
         }
-        let mut node_blocks = [0; MAX_NODES];
-        for (at, count) in node_blocks.iter_mut().enumerate() {
+        let mut blocks_per_node = [0; MAX_NODES];
+        for (at, count) in blocks_per_node.iter_mut().enumerate() {
             *count = u32_at(bytes, 40 + at * 4);
         }
         let footer = Self {
@@ -279,17 +279,17 @@ impl Footer {
             generation: LogGeneration::new(u64_at(bytes, 16)),
             data_end: u32_at(bytes, 24),
             index_offset: u32_at(bytes, 28),
-            index_blocks: u32_at(bytes, 32),
+            index_block_count: u32_at(bytes, 32),
             summary_bytes: u32_at(bytes, 36),
-            node_blocks,
+            blocks_per_node,
         };
-        let index = u64::from(footer.index_blocks) * INDEX_BLOCK_BYTES as u64;
+        let index = u64::from(footer.index_block_count) * INDEX_BLOCK_BYTES as u64;
         let end = u64::from(footer.index_offset) + index + u64::from(footer.summary_bytes);
         (end <= (chunk_bytes - SECTOR_BYTES) as u64).then_some(footer)
     }
 
     /// Where the summary begins, in bytes from the chunk's start.
     pub fn summary_offset(&self) -> usize {
-        self.index_offset as usize + self.index_blocks as usize * INDEX_BLOCK_BYTES
+        self.index_offset as usize + self.index_block_count as usize * INDEX_BLOCK_BYTES
     }
 }

@@ -11,7 +11,10 @@ use redoubt_protocol::{SegmentId, SharedBytes};
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
 
 /// Returns one write group for each part of each node's state.
-pub(super) fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<WriteGroup> {
+pub(super) fn state_write_groups(
+    states: &[Vec<Vec<u8>>],
+    counts_before: &[u32; MAX_NODES],
+) -> Vec<WriteGroup> {
     let mut groups = Vec::new();
     for (slot, parts) in states.iter().enumerate() {
         let count = u32::try_from(parts.len()).expect("a state has few parts");
@@ -23,7 +26,7 @@ pub(super) fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NO
             counts_before.iter().for_each(|count| body.extend_from_slice(&count.to_le_bytes()));
             body.extend_from_slice(part);
             groups.push(WriteGroup {
-                kind: BlockKind::State,
+                kind: BlockKind::NodeState,
                 copies,
                 segments: [SegmentId::new(0); MAX_NODES],
                 pg: PgId::new(0),

@@ -13,23 +13,23 @@ use super::position::LogGeneration;
 use super::ring::{Log, WriteGroup};
 
 /// The number of buffers that the cache is divided into. When all are full, the oldest is reused.
-const BUFFERS: usize = 8;
+const BUFFER_COUNT: usize = 8;
 /// The minimum buffer size. A small cache uses fewer buffers instead.
 const MIN_BUFFER_BYTES: usize = 2048;
 /// A record of at least this size is assumed to fill its page. A bulk load may use two such records per page.
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
 /// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
-const MAX_LOAD_RECORDS: u32 = 64;
+const MAX_BULK_LOAD_BLOCK_RECORDS: u32 = 64;
 /// How many newer cache buffers must have been started before the pages that a bulk load filled in a buffer are stored
 /// as images. Smaller loads leave their pages to normal coalescing.
-const DUE_AFTER_BUFFERS: usize = 3;
+const STORE_DELAY_BUFFERS: usize = 3;
 /// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. They could be reused
 /// before the pages are materialised.
-const EXPIRING_BUFFERS: usize = 1;
+const SKIPPED_OLDEST_BUFFERS: usize = 1;
 
 /// A page filled by a bulk load, and the record that filled it.
 #[derive(Clone, Copy, Debug)]
-pub struct FilledPage {
+pub struct BulkLoadedPage {
     /// The page's protection group.
     pub pg: PgId,
     /// The page's ID.
@@ -50,22 +50,22 @@ struct Buffer {
     records: Vec<u8>,
     /// For each batch, in ascending order: its generation, first sector and payload offset, and its offset in
     /// `records`.
-    blocks: Vec<((LogGeneration, u32, u32), usize)>,
+    batch_offsets: Vec<((LogGeneration, u32, u32), usize)>,
     /// The pages that a bulk load has filled, until `take_bulk_loaded_pages` returns them.
-    filled: Vec<FilledPage>,
+    bulk_loaded_pages: Vec<BulkLoadedPage>,
 }
 
 impl Buffer {
     /// Whether the buffer consists mostly of page-filling records. Occasional index page splits among ordinary changes
     /// do not count as a bulk load.
     fn is_bulk_load(&self) -> bool {
-        self.filled.len() * PAGE_BYTES * 2 > self.records.len()
+        self.bulk_loaded_pages.len() * PAGE_BYTES * 2 > self.records.len()
     }
 }
 
 impl TailCache {
     pub(super) fn new(max_bytes: usize) -> Self {
-        let max_buffers = (max_bytes / MIN_BUFFER_BYTES).clamp(2, BUFFERS);
+        let max_buffers = (max_bytes / MIN_BUFFER_BYTES).clamp(2, BUFFER_COUNT);
         Self { buffer_bytes: max_bytes / max_buffers, max_buffers, buffers: [Buffer::default()].into() }
     }
 
@@ -84,19 +84,19 @@ impl TailCache {
         if self.buffers[0].records.len() + records.len() > self.buffer_bytes {
             let mut next = self.buffers.remove(self.max_buffers - 1).unwrap_or_default();
             next.records.clear();
-            next.blocks.clear();
-            next.filled.clear();
+            next.batch_offsets.clear();
+            next.bulk_loaded_pages.clear();
             self.buffers.push_front(next);
         }
         let buffer = &mut self.buffers[0];
         buffer.records.reserve_exact(self.buffer_bytes - buffer.records.len());
-        buffer.blocks.push(((generation, first_sector, records_at), buffer.records.len()));
+        buffer.batch_offsets.push(((generation, first_sector, records_at), buffer.records.len()));
         buffer.records.extend_from_slice(records);
-        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_LOAD_RECORDS {
+        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_BULK_LOAD_BLOCK_RECORDS {
             let filling =
                 record_summaries(records).filter(|record| record.len_bytes >= PAGE_FILLING_RECORD_BYTES);
             let headers = filling.map(|record| record.header);
-            buffer.filled.extend(headers.map(|header| FilledPage {
+            buffer.bulk_loaded_pages.extend(headers.map(|header| BulkLoadedPage {
                 pg: header.pg,
                 page: header.page_id,
                 lsn: header.lsn,
@@ -110,10 +110,10 @@ impl TailCache {
         let buffer = self
             .buffers
             .iter()
-            .find(|buffer| buffer.blocks.first().is_some_and(|(first, _)| *first <= wanted))?;
-        let next = buffer.blocks.partition_point(|(batch, _)| *batch <= wanted);
-        let ((found_lap, sector, records_at), start) = buffer.blocks[next - 1];
-        let end = buffer.blocks.get(next).map_or(buffer.records.len(), |(_, start)| *start);
+            .find(|buffer| buffer.batch_offsets.first().is_some_and(|(first, _)| *first <= wanted))?;
+        let next = buffer.batch_offsets.partition_point(|(batch, _)| *batch <= wanted);
+        let ((found_lap, sector, records_at), start) = buffer.batch_offsets[next - 1];
+        let end = buffer.batch_offsets.get(next).map_or(buffer.records.len(), |(_, start)| *start);
         let record =
             buffer.records[start..end].get(entry.record_offset.checked_sub(records_at)? as usize..)?;
         ((found_lap, sector) == (generation, entry.first_sector) && !record.is_empty()).then_some(record)
@@ -121,24 +121,24 @@ impl TailCache {
 
     /// Returns the index of the oldest buffer whose bulk-loaded pages should be stored as images now.
     fn next_buffer_to_store(&self) -> Option<usize> {
-        (DUE_AFTER_BUFFERS..self.buffers.len().min(BUFFERS - EXPIRING_BUFFERS))
+        (STORE_DELAY_BUFFERS..self.buffers.len().min(BUFFER_COUNT - SKIPPED_OLDEST_BUFFERS))
             .rfind(|at| self.buffers[*at].is_bulk_load())
     }
 }
 
 impl<S: Storage> Log<S> {
     /// Returns the last of the pages that [`Log::take_bulk_loaded_pages`] would return.
-    pub fn last_filled_page(&self) -> Option<FilledPage> {
+    pub fn last_bulk_loaded_page(&self) -> Option<BulkLoadedPage> {
         let fresh = self.tail_cache.borrow();
-        fresh.buffers[fresh.next_buffer_to_store()?].filled.last().copied()
+        fresh.buffers[fresh.next_buffer_to_store()?].bulk_loaded_pages.last().copied()
     }
 
     /// Takes the next pages of a bulk load whose records are about to be evicted from the cache.
-    pub fn take_filled_pages(&self) -> Vec<FilledPage> {
+    pub fn take_bulk_loaded_pages(&self) -> Vec<BulkLoadedPage> {
         let mut fresh = self.tail_cache.borrow_mut();
         fresh
             .next_buffer_to_store()
-            .map(|at| std::mem::take(&mut fresh.buffers[at].filled))
+            .map(|at| std::mem::take(&mut fresh.buffers[at].bulk_loaded_pages))
             .unwrap_or_default()
     }
 }

@@ -11,7 +11,7 @@ use crate::log::compression::ZSTD_LEVEL;
 /// The size of a blob reference in a superblock.
 pub(super) const REF_BYTES: usize = 16;
 /// Blobs smaller than this are not compressed.
-const MIN_COMPRESSED_BYTES: usize = 256;
+const MIN_BYTES_TO_COMPRESS: usize = 256;
 
 thread_local! {
     static COMPRESSOR: RefCell<Compressor<'static>> = Compressor::new(ZSTD_LEVEL).expect("zstd has this level").into();
@@ -26,13 +26,13 @@ pub enum Encoding {
     /// The contents are compressed with zstd. Their uncompressed size is at most one page.
     Zstd = 2,
     /// An 8 KiB slot of format version 1, which starts with its own checksum.
-    Slot = 3,
+    Version1Slot = 3,
 }
 
 impl Encoding {
     /// Decodes an encoding tag. Zero means that there is no blob.
     pub(super) fn from_bits(bits: u8) -> Option<Self> {
-        [Self::Plain, Self::Zstd, Self::Slot].into_iter().find(|encoding| *encoding as u8 == bits)
+        [Self::Plain, Self::Zstd, Self::Version1Slot].into_iter().find(|encoding| *encoding as u8 == bits)
     }
 }
 
@@ -51,7 +51,7 @@ pub struct BlobRef {
 }
 
 impl BlobRef {
-    pub(super) fn end(self) -> u64 {
+    pub(super) fn end_offset(self) -> u64 {
         self.offset.saturating_add(self.len.into())
     }
 
@@ -110,7 +110,7 @@ pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize
 }
 
 fn compress(contents: &[u8]) -> Option<Vec<u8>> {
-    if contents.len() < MIN_COMPRESSED_BYTES {
+    if contents.len() < MIN_BYTES_TO_COMPRESS {
         return None;
     }
     COMPRESSOR.with_borrow_mut(|zstd| {

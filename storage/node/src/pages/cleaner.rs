@@ -19,9 +19,9 @@ use crate::signal::yield_now;
 
 /// The maximum number of index scans, of `ENTRIES_PER_SCAN` entries each, in one step of garbage collection.
 const SCANS_PER_STEP: usize = 256;
-const SCAN_ENTRIES: usize = 256;
+const ENTRIES_PER_SCAN: usize = 256;
 /// One step of garbage collection ends once it has found this many extents' worth of live data to copy.
-const STEP_EXTENTS: u64 = 16;
+const EXTENTS_PER_STEP: u64 = 16;
 /// The maximum number of runs of free extents that one call returns to the file system.
 const MAX_HOLES_PER_CALL: usize = 64;
 
@@ -29,15 +29,15 @@ impl<D: PageDevice> PageStore<D> {
     /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). That is when
     /// garbage exceeds half of the live data, or an eighth if `is_eager`, or a small minimum if the disk is full.
     pub fn needs_sweep(&self, is_eager: bool) -> bool {
-        self.release_retired();
+        self.release_retired_blobs();
         let extents = self.file.extents.borrow();
         let least = 4 * extents.extent_bytes;
-        let tolerated = match self.file.is_full.get() {
+        let tolerated = match self.file.is_disk_full.get() {
             true => least,
             false => least.max(extents.live_bytes / if is_eager { 8 } else { 2 }),
         };
         // Do not retry for garbage that the last sweep could not free, until the store has changed.
-        let is_news = self.last_empty_sweep.get() != Some(self.sequence());
+        let is_news = self.last_empty_sweep_sequence.get() != Some(self.commit_sequence());
         is_news && (self.is_migrating() || extents.garbage_bytes() > tolerated)
     }
 
@@ -50,7 +50,7 @@ impl<D: PageDevice> PageStore<D> {
     /// or the disk is full.
     pub fn is_sweep_urgent(&self) -> bool {
         let extents = self.file.extents.borrow();
-        self.is_sweeping() && (self.file.is_full.get() || extents.garbage_bytes() > extents.live_bytes)
+        self.is_sweeping() && (self.file.is_disk_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
     /// Performs one step of a sweep (a garbage collection pass). If none is running, starts one that copies at most
@@ -67,7 +67,7 @@ impl<D: PageDevice> PageStore<D> {
         };
         let mut staged = StagedUpdates::default();
         let stepped = match self.copy_next_batch(&mut sweep, &mut staged).await {
-            Ok(damaged) if staged.is_empty() && !self.has_list_in_victim() => Ok(damaged),
+            Ok(damaged) if staged.is_empty() && !self.has_list_in_victim_extent() => Ok(damaged),
             Ok(damaged) => self.commit_staged(staged, &[]).await.map(|()| damaged),
             Err(error) => {
                 self.abandon(staged);
@@ -78,16 +78,16 @@ impl<D: PageDevice> PageStore<D> {
             self.sweep.set(Some(sweep));
         } else {
             self.file.extents.borrow_mut().clear_victims();
-            let is_fruitless = stepped.is_ok() && sweep.sequence == self.sequence();
-            self.last_empty_sweep.set(is_fruitless.then_some(sweep.sequence));
+            let is_fruitless = stepped.is_ok() && sweep.start_commit_sequence == self.commit_sequence();
+            self.last_empty_sweep_sequence.set(is_fruitless.then_some(sweep.start_commit_sequence));
         }
         stepped
     }
 
     /// Whether there are surplus free extents for [`PageStore::punch_holes`] to return to the file system.
     pub fn has_surplus_extents(&self) -> bool {
-        self.release_retired();
-        self.can_punch.get() && !self.is_sweeping() && self.file.extents.borrow().surplus_count() > 0
+        self.release_retired_blobs();
+        self.can_punch_holes.get() && !self.is_sweeping() && self.file.extents.borrow().surplus_count() > 0
     }
 
     /// Gives some of the surplus free extents back to the file system.
@@ -96,23 +96,23 @@ impl<D: PageDevice> PageStore<D> {
     /// When the device fails.
     pub async fn punch_holes(&self) -> Result<(), StoreError> {
         for _ in (0..MAX_HOLES_PER_CALL).take_while(|_| self.has_surplus_extents()) {
-            let Some(run) = self.file.extents.borrow_mut().take_surplus() else { break };
+            let Some(run) = self.file.extents.borrow_mut().take_surplus_extents() else { break };
             let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extent_bytes());
             let len = end.min(self.file.device.len_bytes()) - start;
             if !self.file.device.punch_hole(start, len).await? {
-                self.can_punch.set(false);
+                self.can_punch_holes.set(false);
                 self.file.extents.borrow_mut().mark_allocated(run);
             }
         }
         Ok(())
     }
 
-    pub(super) fn is_in_victim(&self, blob: BlobRef) -> bool {
-        self.file.extents.borrow().is_in_victim(blob)
+    pub(super) fn is_in_victim_extent(&self, blob: BlobRef) -> bool {
+        self.file.extents.borrow().is_in_victim_extent(blob)
     }
 
-    fn has_list_in_victim(&self) -> bool {
-        self.current.borrow().list_blobs().any(|blob| self.is_in_victim(blob))
+    fn has_list_in_victim_extent(&self) -> bool {
+        self.current_superblock.borrow().table_and_journal_blobs().any(|blob| self.is_in_victim_extent(blob))
     }
 
     fn extent_bytes(&self) -> u64 {
@@ -124,12 +124,12 @@ impl<D: PageDevice> PageStore<D> {
     async fn begin_sweep(&self, max_copy_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =
-            (self.live_bytes() / 8).min(max_copy_bytes).max(4 * STEP_EXTENTS * self.extent_bytes());
+            (self.live_bytes() / 8).min(max_copy_bytes).max(4 * EXTENTS_PER_STEP * self.extent_bytes());
         let mut moving_bytes = extents.borrow_mut().choose_victims(budget_bytes);
         let wanted = (moving_bytes / self.extent_bytes()) as usize + SPARE_EXTENTS;
-        self.file.is_full.set(false);
-        while extents.borrow().free_count() < wanted && !self.file.is_full.get() {
-            match self.file.allocate().await {
+        self.file.is_disk_full.set(false);
+        while extents.borrow().free_count() < wanted && !self.file.is_disk_full.get() {
+            match self.file.allocate_extents().await {
                 Err(StoreError::Full) => {
                     let room_bytes = extents.borrow().free_count().max(1) as u64 * self.extent_bytes();
                     moving_bytes = extents.borrow_mut().choose_victims(room_bytes / 2);
@@ -137,7 +137,10 @@ impl<D: PageDevice> PageStore<D> {
                 other => other?,
             }
         }
-        Ok(Sweep { next_page: (moving_bytes > 0).then_some(0), sequence: self.sequence() })
+        Ok(Sweep {
+            next_page: (moving_bytes > 0).then_some(0),
+            start_commit_sequence: self.commit_sequence(),
+        })
     }
 
     async fn copy_next_batch(
@@ -167,11 +170,11 @@ impl<D: PageDevice> PageStore<D> {
                 Err(error) => return Err(error),
             }
             if bytes >= self.extent_bytes() {
-                self.stage_keeping_spare(0, staged, &std::mem::take(&mut updates)).await?;
+                self.stage_with_spare_extents(0, staged, &std::mem::take(&mut updates)).await?;
                 bytes = 0;
             }
         }
-        self.stage_keeping_spare(0, staged, &updates).await?;
+        self.stage_with_spare_extents(0, staged, &updates).await?;
         Ok(damaged)
     }
 
@@ -184,15 +187,16 @@ impl<D: PageDevice> PageStore<D> {
     ) -> Result<Vec<(PageId, PageEntry)>, StoreError> {
         let (mut moving, mut bytes) = (Vec::new(), 0);
         for _ in 0..SCANS_PER_STEP {
-            let Some(first) = sweep.next_page.filter(|_| bytes < STEP_EXTENTS * self.extent_bytes()) else {
+            let Some(first) = sweep.next_page.filter(|_| bytes < EXTENTS_PER_STEP * self.extent_bytes())
+            else {
                 break;
             };
-            let (entries, nodes) = self.scan(first..u64::MAX, SCAN_ENTRIES).await?;
-            sweep.next_page = entries.get(SCAN_ENTRIES - 1).map(|(last, _)| last.get() + 1);
-            let nodes = nodes.iter().filter(|at| self.is_in_victim(at.blob));
-            staged.nodes.extend(nodes.map(|at| (at.level, at.number)));
+            let (entries, nodes) = self.scan(first..u64::MAX, ENTRIES_PER_SCAN).await?;
+            sweep.next_page = entries.get(ENTRIES_PER_SCAN - 1).map(|(last, _)| last.get() + 1);
+            let nodes = nodes.iter().filter(|at| self.is_in_victim_extent(at.blob));
+            staged.nodes_to_move.extend(nodes.map(|at| (at.level, at.number)));
             for (page, entry) in entries {
-                let blobs = entry.blobs().filter(|blob| self.is_in_victim(*blob));
+                let blobs = entry.blobs().filter(|blob| self.is_in_victim_extent(*blob));
                 let len: u64 = blobs.map(|blob| u64::from(blob.len)).sum();
                 moving.extend((len > 0).then_some((page, entry)));
                 bytes += len;
@@ -203,12 +207,12 @@ impl<D: PageDevice> PageStore<D> {
 
     async fn copy_page(&self, page: PageId, entry: PageEntry) -> Result<PageUpdate, StoreError> {
         let Some(lsn) = entry.lsn() else {
-            let mut image = self.read_entry(crate::PageWork::INLINE, page, entry).await?;
+            let mut image = self.read_entry(crate::PageJobPool::INLINE, page, entry).await?;
             image.set_checksum(page);
             return Ok(PageUpdate::image(&image));
         };
-        let image = self.read_blob(page, entry.image.filter(|blob| self.is_in_victim(*blob))).await?;
-        let delta = self.read_blob(page, entry.delta.filter(|blob| self.is_in_victim(*blob))).await?;
+        let image = self.read_blob(page, entry.image.filter(|blob| self.is_in_victim_extent(*blob))).await?;
+        let delta = self.read_blob(page, entry.delta.filter(|blob| self.is_in_victim_extent(*blob))).await?;
         Ok(PageUpdate { page, action: UpdateAction::Amend(lsn), lsn, image, delta })
     }
 }
@@ -219,5 +223,5 @@ pub(super) struct Sweep {
     /// The next page to examine, or `None` when the garbage collection pass has finished.
     next_page: Option<u64>,
     /// The store's commit sequence number when the garbage collection pass started.
-    sequence: u64,
+    start_commit_sequence: u64,
 }

@@ -16,11 +16,11 @@ use super::index::{Edit, FANOUT, NodesToMove};
 use super::injected_bugs::StoreBug;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
-use super::superblock::{MAX_REFS, Superblock};
+use super::superblock::{MAX_BLOB_REFS, Superblock};
 use crate::signal::yield_now;
 
 /// The maximum number of entries in one journal blob.
-const JOURNAL_BLOB_ENTRIES: usize = 512;
+const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
 /// The number of blobs in the page store's journal above which its entries are written into the index tree. This bounds
 /// the store's memory use, and how much is read when it is opened.
 const MAX_JOURNAL_BLOBS: usize = 256;
@@ -48,33 +48,33 @@ impl<D: PageDevice> PageStore<D> {
         staged: StagedUpdates,
         applied: &[(SegmentId, Lsn)],
     ) -> Result<(), StoreError> {
-        self.release_retired();
+        self.release_retired_blobs();
         self.file.ensure_spare_extents().await?;
         let mut change = CommitBlobs::default();
         let prepared = async {
             self.migrate_index().await?;
-            let (edits, counts) = self.resolve(&staged, &mut change).await?;
-            let mut next = self.current.borrow().clone();
-            self.write_table(&mut next, applied, &mut change).await?;
-            self.write_index(&mut next, &edits, &staged.nodes, &mut change).await?;
+            let (edits, counts) = self.resolve_staged_entries(&staged, &mut change).await?;
+            let mut next = self.current_superblock.borrow().clone();
+            self.write_applied_lsn_table(&mut next, applied, &mut change).await?;
+            self.write_index(&mut next, &edits, &staged.nodes_to_move, &mut change).await?;
             Ok((next, edits, counts))
         };
         let (next, edits, counts) = match prepared.await {
             Ok(prepared) => prepared,
             Err(error) => {
-                self.undo(change);
+                self.release_written_blobs(change);
                 self.abandon(staged);
                 return Err(error);
             }
         };
         self.install_superblock(next, change).await?;
         // There is no await from here on, so readers see the tree, journal and table change atomically.
-        if self.current.borrow().journal.is_empty() {
+        if self.current_superblock.borrow().journal.is_empty() {
             self.journal.borrow_mut().clear();
         } else {
-            self.journal.borrow_mut().extend(non_removals(&edits));
+            self.journal.borrow_mut().extend(inserted_entries(&edits));
         }
-        self.applied.borrow_mut().extend(applied.iter().copied());
+        self.applied_lsns.borrow_mut().extend(applied.iter().copied());
         self.counts.set(counts);
         Ok(())
     }
@@ -94,17 +94,17 @@ impl<D: PageDevice> PageStore<D> {
         self.file.write_superblock((next.sequence % 2) as u32, &next.encode(self.store_id())).await?;
         self.file.flush().await?;
         self.file.extents.borrow_mut().retire(next.sequence, change.obsolete);
-        *self.current.borrow_mut() = next;
-        self.release_retired();
+        *self.current_superblock.borrow_mut() = next;
+        self.release_retired_blobs();
         Ok(())
     }
 
-    pub(super) fn undo(&self, change: CommitBlobs) {
+    pub(super) fn release_written_blobs(&self, change: CommitBlobs) {
         let is_wrong = self.has_bug(StoreBug::FailedCommitFreesLiveBlobs);
         self.file.extents.borrow_mut().release(if is_wrong { change.obsolete } else { change.written });
     }
 
-    pub(super) async fn append_lists(
+    pub(super) async fn append_entry_lists(
         &self,
         lists: Vec<Blob>,
         change: &mut CommitBlobs,
@@ -116,7 +116,7 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// Returns the new entries of the staged pages, and the store's page counts after they are committed.
-    async fn resolve(
+    async fn resolve_staged_entries(
         &self,
         staged: &StagedUpdates,
         change: &mut CommitBlobs,
@@ -142,7 +142,7 @@ impl<D: PageDevice> PageStore<D> {
                 };
                 let goes = |blob: &BlobRef| new.iter().flat_map(PageEntry::blobs).all(|kept| kept != *blob);
                 change.obsolete.extend(old.iter().flat_map(PageEntry::blobs).filter(goes));
-                counts.replace(old, new);
+                counts.replace_entry(old, new);
                 edits.push((*page, new));
             }
             yield_now().await;
@@ -150,22 +150,23 @@ impl<D: PageDevice> PageStore<D> {
         Ok((edits, counts))
     }
 
-    async fn write_table(
+    async fn write_applied_lsn_table(
         &self,
         next: &mut Superblock,
         applied: &[(SegmentId, Lsn)],
         change: &mut CommitBlobs,
     ) -> Result<(), StoreError> {
-        if applied.is_empty() && !next.table.iter().any(|blob| self.is_in_victim(*blob)) {
+        if applied.is_empty() && !next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob)) {
             return Ok(());
         }
-        let mut all = self.applied.borrow().clone();
+        let mut all = self.applied_lsns.borrow().clone();
         all.extend(applied.iter().copied());
         let rows: EntryList =
             all.into_iter().map(|(segment, lsn)| (segment.get(), PageEntry::from_lsn(lsn))).collect();
-        change.obsolete.append(&mut next.table);
-        next.table =
-            self.append_lists(rows.chunks(TABLE_BLOB_ENTRIES).map(encode_list).collect(), change).await?;
+        change.obsolete.append(&mut next.applied_lsn_table);
+        next.applied_lsn_table = self
+            .append_entry_lists(rows.chunks(TABLE_BLOB_ENTRIES).map(encode_list).collect(), change)
+            .await?;
         Ok(())
     }
 
@@ -176,8 +177,8 @@ impl<D: PageDevice> PageStore<D> {
         moved: &NodesToMove,
         change: &mut CommitBlobs,
     ) -> Result<(), StoreError> {
-        let blobs = next.journal.len() + edits.len().div_ceil(JOURNAL_BLOB_ENTRIES);
-        let can_journal = next.table.len() + blobs <= MAX_REFS
+        let blobs = next.journal.len() + edits.len().div_ceil(MAX_JOURNAL_BLOB_ENTRIES);
+        let can_journal = next.applied_lsn_table.len() + blobs <= MAX_BLOB_REFS
             && edits.iter().all(|(_, entry)| entry.is_some())
             && self.move_journal(next, change).await?;
         // A journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a small tree.
@@ -186,7 +187,7 @@ impl<D: PageDevice> PageStore<D> {
             let (written, superfluous) = (change.written.len(), change.obsolete.len());
             match self.checkpoint(next, edits, moved, change).await {
                 // On a full disk, let the journal keep growing, because these edits may be the ones that free space.
-                Err(StoreError::Full) if can_journal => self.undo(CommitBlobs {
+                Err(StoreError::Full) if can_journal => self.release_written_blobs(CommitBlobs {
                     written: change.written.split_off(written),
                     obsolete: change.obsolete.split_off(superfluous),
                 }),
@@ -194,9 +195,9 @@ impl<D: PageDevice> PageStore<D> {
             }
         }
         for some in edits.chunks(ENTRIES_PER_YIELD) {
-            let entries: EntryList = non_removals(some).collect();
-            let lists = entries.chunks(JOURNAL_BLOB_ENTRIES).map(encode_list).collect();
-            next.journal.extend(self.append_lists(lists, change).await?);
+            let entries: EntryList = inserted_entries(some).collect();
+            let lists = entries.chunks(MAX_JOURNAL_BLOB_ENTRIES).map(encode_list).collect();
+            next.journal.extend(self.append_entry_lists(lists, change).await?);
         }
         let leaves = self.rewrite_level(next.tree, 1, &[], moved, change).await?;
         next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
@@ -211,10 +212,10 @@ impl<D: PageDevice> PageStore<D> {
         change: &mut CommitBlobs,
     ) -> Result<bool, StoreError> {
         let moving: Vec<&mut BlobRef> =
-            next.journal.iter_mut().filter(|at| self.is_in_victim(**at)).collect();
+            next.journal.iter_mut().filter(|at| self.is_in_victim_extent(**at)).collect();
         let read = try_join_all(moving.iter().map(|at| self.file.read(**at))).await?;
         let Some(blobs) = read.into_iter().collect() else { return Ok(false) };
-        for (at, copy) in moving.into_iter().zip(self.append_lists(blobs, change).await?) {
+        for (at, copy) in moving.into_iter().zip(self.append_entry_lists(blobs, change).await?) {
             change.obsolete.push(std::mem::replace(at, copy));
         }
         Ok(true)
@@ -246,6 +247,6 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-fn non_removals(edits: &[Edit]) -> impl Iterator<Item = (u64, PageEntry)> {
+fn inserted_entries(edits: &[Edit]) -> impl Iterator<Item = (u64, PageEntry)> {
     edits.iter().filter_map(|(page, entry)| Some((*page, (*entry)?)))
 }

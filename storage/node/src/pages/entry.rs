@@ -24,7 +24,7 @@ impl PageEntry {
     /// Returns the page's LSN with its delta applied, or `None` for a version 1 slot, whose LSN is stored only in the
     /// image.
     pub fn lsn(&self) -> Option<Lsn> {
-        self.image.is_none_or(|image| image.encoding != Encoding::Slot).then_some(self.lsn)
+        self.image.is_none_or(|image| image.encoding != Encoding::Version1Slot).then_some(self.lsn)
     }
 
     /// Returns a value that is equal in two stores when they have the same image and delta.
@@ -42,7 +42,7 @@ impl PageEntry {
         self.image.into_iter().chain(self.delta)
     }
 
-    pub(super) fn pointing_to(blob: BlobRef) -> Self {
+    pub(super) fn from_blob_ref(blob: BlobRef) -> Self {
         Self { image: Some(blob), ..Self::default() }
     }
 
@@ -123,8 +123,11 @@ mod tests {
     fn a_list_round_trips_and_damaged_input_does_not_panic() {
         let blob = BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd };
         let both = PageEntry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
-        let list =
-            vec![(0, PageEntry::from_lsn(Lsn::new(3))), (1, PageEntry::pointing_to(blob)), (u64::MAX, both)];
+        let list = vec![
+            (0, PageEntry::from_lsn(Lsn::new(3))),
+            (1, PageEntry::from_blob_ref(blob)),
+            (u64::MAX, both),
+        ];
         let bytes = encode_list(&list).bytes;
         assert_eq!(decode_list(&bytes).as_ref(), Some(&list));
         for at in 0..bytes.len() {

@@ -29,7 +29,7 @@ struct Extent {
     /// The total size of the extent's blobs that are current, written but not yet committed, or still visible to a
     /// reader.
     live_bytes: u32,
-    has_slots: bool,
+    has_version_1_slots: bool,
     /// Whether garbage collection is emptying this extent.
     is_victim: bool,
 }
@@ -38,96 +38,100 @@ struct Extent {
 #[derive(Default)]
 pub(super) struct ExtentAllocator {
     pub extent_bytes: u64,
-    all: Vec<Extent>,
+    extents: Vec<Extent>,
     /// Empty extents whose disk space is allocated.
-    free: BTreeSet<usize>,
+    free_extents: BTreeSet<usize>,
     /// Empty extents whose disk space has been returned to the file system.
     holes: BTreeSet<usize>,
     /// Extents that were free when the store was opened, and so may be holes.
     pub possible_holes: BTreeSet<usize>,
     /// For each kind of blob, the extent being filled and the bytes used in it.
-    open: [Option<(usize, u64)>; 3],
+    open_extents: [Option<(usize, u64)>; 3],
     /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
     /// commit may still use them.
-    retired: VecDeque<(u64, Vec<BlobRef>)>,
+    retired_blobs: VecDeque<(u64, Vec<BlobRef>)>,
     pub live_bytes: u64,
     /// The part of `live_bytes` that is still in the uncompressed 8 KiB slots of format version 1.
-    pub slot_bytes: u64,
+    pub version_1_slot_bytes: u64,
 }
 
 impl ExtentAllocator {
-    /// Creates the allocator. No extent is free until [`Self::free_unmarked`] is called.
+    /// Creates the allocator. No extent is free until [`Self::free_unmarked_extents`] is called.
     pub fn new(extent_bytes: u64, file_bytes: u64) -> Self {
-        let all = vec![Extent::default(); file_bytes.div_ceil(extent_bytes).max(1) as usize];
-        Self { extent_bytes, all, ..Self::default() }
+        let extents = vec![Extent::default(); file_bytes.div_ceil(extent_bytes).max(1) as usize];
+        Self { extent_bytes, extents, ..Self::default() }
     }
 
-    pub fn free_unmarked(&mut self) {
-        (0..self.all.len()).for_each(|extent| self.free_if_empty(extent));
-        self.possible_holes = self.free.clone();
+    pub fn free_unmarked_extents(&mut self) {
+        (0..self.extents.len()).for_each(|extent| self.free_if_empty(extent));
+        self.possible_holes = self.free_extents.clone();
     }
 
     /// Returns the next extent that may lack disk space (be a hole in the file) although it is in use or about to be.
     /// Extents are used lowest first.
     pub fn next_possible_hole(&self) -> Option<usize> {
-        let is_near = |extent: &usize| self.free.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
-        self.possible_holes.first().copied().filter(|extent| !self.free.contains(extent) || is_near(extent))
+        let is_near = |extent: &usize| self.free_extents.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
+        self.possible_holes
+            .first()
+            .copied()
+            .filter(|extent| !self.free_extents.contains(extent) || is_near(extent))
     }
 
     pub fn file_bytes(&self) -> u64 {
-        self.all.len() as u64 * self.extent_bytes
+        self.extents.len() as u64 * self.extent_bytes
     }
 
     pub fn free_count(&self) -> usize {
-        self.free.len()
+        self.free_extents.len()
     }
 
     /// Returns a lower bound on the bytes that only garbage collection can free.
     pub fn garbage_bytes(&self) -> u64 {
-        let closed = self.used_count().saturating_sub(1 + self.open.len());
+        let closed = self.used_count().saturating_sub(1 + self.open_extents.len());
         (closed as u64 * self.extent_bytes).saturating_sub(self.live_bytes)
     }
 
     /// Marks a blob as live. It must lie within the file.
     pub fn mark_live(&mut self, blob: BlobRef) {
-        let is_slot = blob.encoding == Encoding::Slot;
+        let is_slot = blob.encoding == Encoding::Version1Slot;
         for (extent, bytes) in self.extents_of_blob(blob) {
-            self.all[extent].live_bytes += bytes;
-            self.all[extent].has_slots |= is_slot;
+            self.extents[extent].live_bytes += bytes;
+            self.extents[extent].has_version_1_slots |= is_slot;
         }
         self.live_bytes += u64::from(blob.len);
-        self.slot_bytes += u64::from(blob.len) * u64::from(is_slot);
+        self.version_1_slot_bytes += u64::from(blob.len) * u64::from(is_slot);
     }
 
     /// Frees blobs that no reader can access any more.
     pub fn release(&mut self, blobs: impl IntoIterator<Item = BlobRef>) {
         for blob in blobs {
             for (extent, bytes) in self.extents_of_blob(blob) {
-                let live_bytes = &mut self.all[extent].live_bytes;
+                let live_bytes = &mut self.extents[extent].live_bytes;
                 *live_bytes = live_bytes.checked_sub(bytes).expect("a blob is freed once");
                 self.free_if_empty(extent);
             }
             self.live_bytes -= u64::from(blob.len);
-            self.slot_bytes -= u64::from(blob.len) * u64::from(blob.encoding == Encoding::Slot);
+            self.version_1_slot_bytes -=
+                u64::from(blob.len) * u64::from(blob.encoding == Encoding::Version1Slot);
         }
     }
 
     pub fn retire(&mut self, sequence: u64, blobs: Vec<BlobRef>) {
-        self.retired.push_back((sequence, blobs));
+        self.retired_blobs.push_back((sequence, blobs));
     }
 
     /// Frees the blobs that commits up to `sequence` made obsolete.
     pub fn release_retired(&mut self, sequence: u64) {
-        while self.retired.front().is_some_and(|(switch, _)| *switch <= sequence) {
-            let (_, blobs) = self.retired.pop_front().expect("the queue has a front");
+        while self.retired_blobs.front().is_some_and(|(switch, _)| *switch <= sequence) {
+            let (_, blobs) = self.retired_blobs.pop_front().expect("the queue has a front");
             self.release(blobs);
         }
     }
 
     /// Advances the write position for one kind of blob to the next device block, so that no write touches a block that
     /// holds durable data.
-    pub fn align(&mut self, stream: BlobStream) {
-        if let Some((_, taken)) = &mut self.open[stream as usize] {
+    pub fn align_stream(&mut self, stream: BlobStream) {
+        if let Some((_, taken)) = &mut self.open_extents[stream as usize] {
             *taken = taken.next_multiple_of(IO_ALIGNMENT as u64);
         }
     }
@@ -135,51 +139,52 @@ impl ExtentAllocator {
     /// Allocates `len` bytes for a blob of the given kind and returns their offset, or `None` if fewer than `spare`
     /// extents would stay free.
     pub fn allocate(&mut self, stream: BlobStream, len: u64, spare: usize) -> Option<u64> {
-        let open = self.open[stream as usize];
+        let open = self.open_extents[stream as usize];
         let (extent, taken) = match open.filter(|(_, taken)| taken + len <= self.extent_bytes) {
             Some(open) => open,
             None => {
-                self.open[stream as usize] = None;
+                self.open_extents[stream as usize] = None;
                 open.into_iter().for_each(|(full, _)| self.free_if_empty(full));
-                if self.free.len() <= spare {
+                if self.free_extents.len() <= spare {
                     return None;
                 }
-                (self.free.pop_first()?, 0)
+                (self.free_extents.pop_first()?, 0)
             }
         };
-        self.open[stream as usize] = Some((extent, taken + len));
+        self.open_extents[stream as usize] = Some((extent, taken + len));
         Some(extent as u64 * self.extent_bytes + taken)
     }
 
     /// Returns how many extents to allocate from the file system at a time.
-    pub fn growth_step(&self) -> usize {
+    pub fn extents_per_allocation(&self) -> usize {
         (self.used_count() / 8).clamp(4, MAX_RUN_EXTENTS)
     }
 
     /// Returns up to `limit` extents to allocate from the file system next: the first hole, or new extents at the end.
-    pub fn next_to_allocate(&self, limit: usize) -> Range<usize> {
-        let Some(&first) = self.holes.first() else { return self.all.len()..self.all.len() + limit };
+    pub fn next_extents_to_allocate(&self, limit: usize) -> Range<usize> {
+        let Some(&first) = self.holes.first() else { return self.extents.len()..self.extents.len() + limit };
         first..first + (first..first + limit).take_while(|extent| self.holes.contains(extent)).count()
     }
 
     pub fn mark_allocated(&mut self, run: Range<usize>) {
-        self.all.resize(self.all.len().max(run.end), Extent::default());
+        self.extents.resize(self.extents.len().max(run.end), Extent::default());
         for extent in run {
             self.holes.remove(&extent);
-            self.free.insert(extent);
+            self.free_extents.insert(extent);
         }
     }
 
     /// Returns the number of free extents beyond those that will soon be needed again.
     pub fn surplus_count(&self) -> usize {
-        self.free.len().saturating_sub(SPARE_EXTENTS + 2 * self.growth_step())
+        self.free_extents.len().saturating_sub(SPARE_EXTENTS + 2 * self.extents_per_allocation())
     }
 
     /// Removes and returns the last run of surplus extents, which is treated as a hole from now on.
-    pub fn take_surplus(&mut self) -> Option<Range<usize>> {
-        let (end, most) = (self.free.last()? + 1, self.surplus_count().min(MAX_RUN_EXTENTS));
-        let start = (0..end).rev().take(most).take_while(|extent| self.free.contains(extent)).last()?;
-        for extent in self.free.split_off(&start) {
+    pub fn take_surplus_extents(&mut self) -> Option<Range<usize>> {
+        let (end, most) = (self.free_extents.last()? + 1, self.surplus_count().min(MAX_RUN_EXTENTS));
+        let start =
+            (0..end).rev().take(most).take_while(|extent| self.free_extents.contains(extent)).last()?;
+        for extent in self.free_extents.split_off(&start) {
             self.possible_holes.remove(&extent);
             self.holes.insert(extent);
         }
@@ -187,7 +192,7 @@ impl ExtentAllocator {
     }
 
     pub fn clear_victims(&mut self) {
-        self.all.iter_mut().for_each(|extent| extent.is_victim = false);
+        self.extents.iter_mut().for_each(|extent| extent.is_victim = false);
     }
 
     /// Chooses the emptiest extents for garbage collection, with up to `budget_bytes` of live data to move. Returns the
@@ -196,9 +201,9 @@ impl ExtentAllocator {
         self.clear_victims();
         let is_worthwhile = |(at, extent): &(usize, &Extent)| {
             let is_sparse = (1..self.extent_bytes / 4 * 3).contains(&extent.live_bytes.into());
-            (is_sparse || extent.has_slots) && !self.is_open(*at)
+            (is_sparse || extent.has_version_1_slots) && !self.is_open(*at)
         };
-        let worthwhile = self.all.iter().enumerate().filter(is_worthwhile);
+        let worthwhile = self.extents.iter().enumerate().filter(is_worthwhile);
         let mut candidates: Vec<_> = worthwhile.map(|(at, extent)| (extent.live_bytes, at)).collect();
         candidates.sort_unstable();
         let mut moving_bytes = 0;
@@ -207,27 +212,27 @@ impl ExtentAllocator {
                 break;
             }
             moving_bytes += u64::from(live_bytes);
-            self.all[at].is_victim = true;
+            self.extents[at].is_victim = true;
         }
         moving_bytes
     }
 
-    pub fn is_in_victim(&self, blob: BlobRef) -> bool {
-        self.extents_of_blob(blob).any(|(extent, _)| self.all[extent].is_victim)
+    pub fn is_in_victim_extent(&self, blob: BlobRef) -> bool {
+        self.extents_of_blob(blob).any(|(extent, _)| self.extents[extent].is_victim)
     }
 
     fn used_count(&self) -> usize {
-        self.all.len() - self.free.len() - self.holes.len()
+        self.extents.len() - self.free_extents.len() - self.holes.len()
     }
 
     fn is_open(&self, extent: usize) -> bool {
-        self.open.iter().flatten().any(|(open, _)| *open == extent)
+        self.open_extents.iter().flatten().any(|(open, _)| *open == extent)
     }
 
     fn free_if_empty(&mut self, extent: usize) {
-        if self.all[extent].live_bytes == 0 && !self.is_open(extent) {
-            self.all[extent] = Extent::default();
-            self.free.extend(Some(extent).filter(|extent| *extent > 0));
+        if self.extents[extent].live_bytes == 0 && !self.is_open(extent) {
+            self.extents[extent] = Extent::default();
+            self.free_extents.extend(Some(extent).filter(|extent| *extent > 0));
         }
     }
 
@@ -235,7 +240,7 @@ impl ExtentAllocator {
     /// may span two.
     fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
-        let bytes = move |at: u64| blob.end().min((at + 1) * size) - blob.offset.max(at * size);
-        (blob.offset / size..blob.end().div_ceil(size)).map(move |at| (at as usize, bytes(at) as u32))
+        let bytes = move |at: u64| blob.end_offset().min((at + 1) * size) - blob.offset.max(at * size);
+        (blob.offset / size..blob.end_offset().div_ceil(size)).map(move |at| (at as usize, bytes(at) as u32))
     }
 }

@@ -17,7 +17,7 @@ use crate::log::block::{SECTOR_BYTES, trailer_bytes};
 use crate::log::bytes::u32_at;
 
 /// The file is flushed after this many bytes, so that a commit never queues behind much data on the device.
-const FLUSH_BYTES: usize = 1 << 20;
+const FLUSH_INTERVAL_BYTES: usize = 1 << 20;
 
 pub(super) struct BlobFile<D> {
     pub device: D,
@@ -26,13 +26,13 @@ pub(super) struct BlobFile<D> {
     pub extents: RefCell<ExtentAllocator>,
     pub unflushed_bytes: Cell<usize>,
     /// Whether the last request for space from the file system failed.
-    pub is_full: Cell<bool>,
+    pub is_disk_full: Cell<bool>,
 }
 
 impl<D: PageDevice> BlobFile<D> {
     /// Reads a blob. Returns `None` if it is damaged.
     pub async fn read(&self, at: BlobRef) -> Result<Option<Blob>, StoreError> {
-        Ok(self.check(at, self.read_stored(at).await?))
+        Ok(self.decrypt_and_verify(at, self.read_stored_bytes(at).await?))
     }
 
     /// Reads several blobs through the device's bulk read path, which is meant for peers that are catching up.
@@ -40,7 +40,9 @@ impl<D: PageDevice> BlobFile<D> {
         let ranges: Vec<_> = blobs.iter().map(|at| self.file_range(*at)).collect::<Result<_, _>>()?;
         match self.device.read_ranges(&ranges).await {
             Err(error) if is_bad_sector(&error) => try_join_all(blobs.iter().map(|at| self.read(*at))).await,
-            read => Ok(blobs.iter().zip(read?).map(|(at, stored)| self.check(*at, stored)).collect()),
+            read => {
+                Ok(blobs.iter().zip(read?).map(|(at, stored)| self.decrypt_and_verify(*at, stored)).collect())
+            }
         }
     }
 
@@ -53,7 +55,7 @@ impl<D: PageDevice> BlobFile<D> {
         spare: usize,
     ) -> Result<Vec<BlobRef>, StoreError> {
         let mut places = Vec::with_capacity(blobs.len());
-        self.extents.borrow_mut().align(stream);
+        self.extents.borrow_mut().align_stream(stream);
         let written = async {
             for blob in blobs {
                 places.push(self.allocate_blob(stream, blob, spare).await?);
@@ -74,44 +76,49 @@ impl<D: PageDevice> BlobFile<D> {
 
     /// Returns a reference to one of the file's fixed 8 KiB slots, which hold the superblocks and the pages of format
     /// version 1. An encrypted slot has an extra sector for the cipher's trailer.
-    pub fn slot(&self, number: u32, checksum: u32) -> BlobRef {
+    pub fn fixed_slot_ref(&self, number: u32, checksum: u32) -> BlobRef {
         let len = (PAGE_BYTES + self.cipher.map_or(0, |_| SECTOR_BYTES)) as u16;
-        BlobRef { offset: u64::from(number) * u64::from(len), len, checksum, encoding: Encoding::Slot }
+        BlobRef {
+            offset: u64::from(number) * u64::from(len),
+            len,
+            checksum,
+            encoding: Encoding::Version1Slot,
+        }
     }
 
     /// Reads one of the two superblocks. Returns `None` if it cannot be decrypted.
     pub async fn read_superblock(&self, index: u32) -> Result<Option<Vec<u8>>, StoreError> {
-        let at = self.slot(index, 0);
-        Ok(self.decrypt(at, self.read_stored(at).await?))
+        let at = self.fixed_slot_ref(index, 0);
+        Ok(self.decrypt(at, self.read_stored_bytes(at).await?))
     }
 
     pub async fn write_superblock(&self, index: u32, contents: &[u8]) -> Result<(), StoreError> {
-        let at = self.slot(index, 0);
+        let at = self.fixed_slot_ref(index, 0);
         let mut buffer = IoBuf::zeroed(at.len.into());
         self.encrypt(at, contents, &mut buffer);
         Ok(self.device.write_at(at.offset, buffer).await?)
     }
 
     pub fn file_range(&self, at: BlobRef) -> Result<FileRange, StoreError> {
-        if at.end() > self.device.len_bytes() {
+        if at.end_offset() > self.device.len_bytes() {
             return Err(StoreError::Lost("a reference leads past the end of the page file"));
         }
         Ok(FileRange { offset: at.offset, len: at.len.into() })
     }
 
     /// Allocates more free extents from the file system, or a single one if there is no space for the usual number.
-    pub async fn allocate(&self) -> Result<(), StoreError> {
-        let growth = self.extents.borrow().growth_step();
-        let allocated = match self.allocate_up_to(growth).await {
-            Err(StoreError::Full) => self.allocate_up_to(1).await,
+    pub async fn allocate_extents(&self) -> Result<(), StoreError> {
+        let growth = self.extents.borrow().extents_per_allocation();
+        let allocated = match self.allocate_extents_up_to(growth).await {
+            Err(StoreError::Full) => self.allocate_extents_up_to(1).await,
             other => other,
         };
-        self.is_full.set(allocated.is_err());
+        self.is_disk_full.set(allocated.is_err());
         allocated
     }
 
-    async fn allocate_up_to(&self, limit: usize) -> Result<(), StoreError> {
-        let run = self.extents.borrow().next_to_allocate(limit);
+    async fn allocate_extents_up_to(&self, limit: usize) -> Result<(), StoreError> {
+        let run = self.extents.borrow().next_extents_to_allocate(limit);
         self.allocate_run(run.clone()).await?;
         self.extents.borrow_mut().mark_allocated(run);
         Ok(())
@@ -127,7 +134,7 @@ impl<D: PageDevice> BlobFile<D> {
                 Some(extent) => self.allocate_run(extent..extent + 1).await.map(|()| {
                     self.extents.borrow_mut().possible_holes.remove(&extent);
                 }),
-                None if is_short => self.allocate().await,
+                None if is_short => self.allocate_extents().await,
                 None => return Ok(()),
             };
             match allocated {
@@ -155,7 +162,7 @@ impl<D: PageDevice> BlobFile<D> {
         blob: &Blob,
         spare: usize,
     ) -> Result<BlobRef, StoreError> {
-        assert_ne!(blob.encoding, Encoding::Slot, "slots are only read");
+        assert_ne!(blob.encoding, Encoding::Version1Slot, "slots are only read");
         let len = blob.bytes.len() + trailer_bytes(self.cipher.as_ref());
         let len = u16::try_from(len).expect("a blob is shorter than the smallest extent");
         loop {
@@ -166,15 +173,15 @@ impl<D: PageDevice> BlobFile<D> {
                 self.extents.borrow_mut().mark_live(at);
                 return Ok(at);
             }
-            self.allocate().await?;
+            self.allocate_extents().await?;
         }
     }
 
     async fn write(&self, refs: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
         let (mut blobs, mut writes) = (blobs.iter(), Vec::new());
-        for run in refs.chunk_by(|one, next| one.end() == next.offset) {
+        for run in refs.chunk_by(|one, next| one.end_offset() == next.offset) {
             let (start, end) =
-                (run[0].offset, run[run.len() - 1].end().next_multiple_of(IO_ALIGNMENT as u64));
+                (run[0].offset, run[run.len() - 1].end_offset().next_multiple_of(IO_ALIGNMENT as u64));
             if end > self.device.len_bytes() {
                 // A version 1 file may end in the middle of an extent.
                 let file_bytes = self.extents.borrow().file_bytes();
@@ -189,10 +196,10 @@ impl<D: PageDevice> BlobFile<D> {
         }
         // Wait for all writes even if one fails, so that none is in flight when its space is freed.
         join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
-        if self.unflushed_bytes.get() >= FLUSH_BYTES { self.flush().await } else { Ok(()) }
+        if self.unflushed_bytes.get() >= FLUSH_INTERVAL_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    async fn read_stored(&self, at: BlobRef) -> Result<Vec<u8>, StoreError> {
+    async fn read_stored_bytes(&self, at: BlobRef) -> Result<Vec<u8>, StoreError> {
         let FileRange { offset, len } = self.file_range(at)?;
         let (stored, _) =
             read_tolerating_bad_sectors(offset, len, async |at, len| self.device.read_at(at, len).await)
@@ -200,11 +207,11 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(stored.into_vec())
     }
 
-    fn check(&self, at: BlobRef, stored: Vec<u8>) -> Option<Blob> {
+    fn decrypt_and_verify(&self, at: BlobRef, stored: Vec<u8>) -> Option<Blob> {
         let bytes = self.decrypt(at, stored)?;
         let checksum = match at.encoding {
             // The code that decodes a slot verifies this checksum against its contents.
-            Encoding::Slot => u32_at(bytes.get(..PAGE_BYTES)?, 0),
+            Encoding::Version1Slot => u32_at(bytes.get(..PAGE_BYTES)?, 0),
             Encoding::Plain | Encoding::Zstd => crc32c::crc32c(&bytes),
         };
         (checksum == at.checksum).then_some(Blob { bytes, encoding: at.encoding })
@@ -220,7 +227,7 @@ impl<D: PageDevice> BlobFile<D> {
 
     fn decrypt(&self, at: BlobRef, mut stored: Vec<u8>) -> Option<Vec<u8>> {
         if let Some(cipher) = &self.cipher {
-            if at.encoding == Encoding::Slot {
+            if at.encoding == Encoding::Version1Slot {
                 stored.truncate(PAGE_BYTES + TRAILER_BYTES);
             }
             let len = cipher.decrypt(self.cipher_context(at).as_flattened(), &mut stored).ok()?.len();
@@ -231,7 +238,7 @@ impl<D: PageDevice> BlobFile<D> {
 
     fn cipher_context(&self, at: BlobRef) -> [[u8; 8]; 2] {
         let place = match at.encoding {
-            Encoding::Slot => at.offset / self.slot(1, 0).offset,
+            Encoding::Version1Slot => at.offset / self.fixed_slot_ref(1, 0).offset,
             Encoding::Plain | Encoding::Zstd => at.offset | 1 << 63,
         };
         [self.store_id, place].map(u64::to_le_bytes)

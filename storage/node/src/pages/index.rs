@@ -15,7 +15,7 @@ use super::blob::{BlobRef, Encoding};
 use super::commit::CommitBlobs;
 use super::entry::{EntryList, PageEntry, encode_list};
 use super::error::StoreError;
-use super::migration::SLOT_FANOUT;
+use super::migration::VERSION_1_FANOUT;
 use super::store::{MAX_CONCURRENT_READS, PageStore};
 use crate::signal::yield_now;
 
@@ -37,7 +37,11 @@ pub(super) struct Tree {
 
 impl Tree {
     pub fn fanout(self) -> u64 {
-        if self.root.is_some_and(|root| root.encoding == Encoding::Slot) { SLOT_FANOUT } else { FANOUT }
+        if self.root.is_some_and(|root| root.encoding == Encoding::Version1Slot) {
+            VERSION_1_FANOUT
+        } else {
+            FANOUT
+        }
     }
 }
 
@@ -53,13 +57,13 @@ pub(super) struct NodeRef {
 pub(super) struct TreeWalk {
     tree: Tree,
     pages: Range<u64>,
-    pending: Vec<NodeRef>,
+    pending_nodes: Vec<NodeRef>,
 }
 
 impl TreeWalk {
     pub fn new(tree: Tree, pages: Range<u64>) -> Self {
         let root = tree.root.map(|blob| NodeRef { level: tree.height, number: 0, blob });
-        Self { tree, pages, pending: root.into_iter().collect() }
+        Self { tree, pages, pending_nodes: root.into_iter().collect() }
     }
 
     /// Returns the next inner node, or the next leaves covering about `page_count` pages, which are read concurrently.
@@ -70,19 +74,19 @@ impl TreeWalk {
     ) -> Result<Option<Vec<(NodeRef, Rc<EntryList>)>>, StoreError> {
         let (tree, fanout) = (self.tree, self.tree.fanout());
         let most = page_count.div_ceil(fanout as usize).min(MAX_CONCURRENT_READS);
-        let leaves = self.pending.iter().rev().take(most).take_while(|at| at.level == 1).count();
-        let Some(first) = self.pending.len().checked_sub(leaves.max(1)) else { return Ok(None) };
+        let leaves = self.pending_nodes.iter().rev().take(most).take_while(|at| at.level == 1).count();
+        let Some(first) = self.pending_nodes.len().checked_sub(leaves.max(1)) else { return Ok(None) };
         if leaves > 0 {
             yield_now().await;
         }
         let read = async |at: NodeRef| store.read_node(tree, at, at.level > 1).await.map(|node| (at, node));
-        let nodes = try_join_all(self.pending.drain(first..).rev().map(read)).await?;
+        let nodes = try_join_all(self.pending_nodes.drain(first..).rev().map(read)).await?;
         for (at, node) in nodes.iter().filter(|(at, _)| at.level > 1) {
             let level = at.level - 1;
             let first_page = |number: u64| number.saturating_mul(fanout.saturating_pow(level));
             for &(number, child) in node.iter().rev() {
                 if first_page(number) < self.pages.end && first_page(number + 1) > self.pages.start {
-                    self.pending.extend(child.image.map(|blob| NodeRef { level, number, blob }));
+                    self.pending_nodes.extend(child.image.map(|blob| NodeRef { level, number, blob }));
                 }
             }
         }
@@ -92,7 +96,7 @@ impl TreeWalk {
 
 impl<D: PageDevice> PageStore<D> {
     /// Looks up the entry of an index node, or of a page if `level` is 0.
-    pub(super) async fn descend(
+    pub(super) async fn find_entry(
         &self,
         tree: Tree,
         level: u32,
@@ -102,7 +106,7 @@ impl<D: PageDevice> PageStore<D> {
         if level > tree.height || number_at(tree.height) > 0 {
             return Ok(None);
         }
-        let mut entry = tree.root.map(PageEntry::pointing_to);
+        let mut entry = tree.root.map(PageEntry::from_blob_ref);
         for above in (level + 1..=tree.height).rev() {
             let Some(blob) = entry.and_then(|entry| entry.image) else { return Ok(None) };
             let node =
@@ -133,11 +137,11 @@ impl<D: PageDevice> PageStore<D> {
             let edited = batch.iter().map(|(number, edits)| self.edit_node(tree, level, *number, edits));
             let edited = try_join_all(edited).await?;
             let lists = edited.iter().filter(|(_, list)| !list.is_empty()).map(|(_, list)| encode_list(list));
-            let mut written = self.append_lists(lists.collect(), change).await?.into_iter();
+            let mut written = self.append_entry_lists(lists.collect(), change).await?.into_iter();
             for ((number, _), (old, list)) in batch.iter().zip(edited) {
                 change.obsolete.extend(old);
                 parents
-                    .push((*number, list.first().and_then(|_| written.next()).map(PageEntry::pointing_to)));
+                    .push((*number, list.first().and_then(|_| written.next()).map(PageEntry::from_blob_ref)));
             }
             yield_now().await;
         }
@@ -156,7 +160,7 @@ impl<D: PageDevice> PageStore<D> {
         while height < tree.height || edits.last().is_some_and(|(number, _)| *number > 0) {
             if height == tree.height && edits[0].0 > 0 {
                 // The tree grows by a level, and its unchanged root becomes the first child.
-                edits.insert(0, (0, tree.root.map(PageEntry::pointing_to)));
+                edits.insert(0, (0, tree.root.map(PageEntry::from_blob_ref)));
             }
             height += 1;
             edits = self.rewrite_level(tree, height, &edits, moved, change).await?;
@@ -176,7 +180,7 @@ impl<D: PageDevice> PageStore<D> {
         number: u64,
         edits: &[Edit],
     ) -> Result<(Option<BlobRef>, EntryList), StoreError> {
-        let old = self.descend(tree, level, number).await?.and_then(|entry| entry.image);
+        let old = self.find_entry(tree, level, number).await?.and_then(|entry| entry.image);
         let mut entries: BTreeMap<u64, PageEntry> = match old {
             Some(blob) => {
                 self.read_node(tree, NodeRef { level, number, blob }, false).await?.iter().copied().collect()
@@ -203,7 +207,7 @@ impl<D: PageDevice> PageStore<D> {
         }
         let belongs =
             |(key, _): &(u64, PageEntry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
-        let node = self.read_list(at.blob).await?.filter(|node| node.iter().all(belongs));
+        let node = self.read_entry_list(at.blob).await?.filter(|node| node.iter().all(belongs));
         let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
         // Do not cache a version 1 leaf, which takes sixteen times as much memory.
         if should_cache && (at.level > 1 || tree.fanout() == FANOUT) {

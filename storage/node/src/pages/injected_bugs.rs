@@ -23,10 +23,10 @@ impl<D> PageStore<D> {
     /// Injects a bug into this store, or removes it.
     #[cfg(feature = "injected-bugs")]
     pub fn inject_bug(&mut self, bug: Option<StoreBug>) {
-        self.bug = bug;
+        self.injected_bug = bug;
     }
 
     pub(super) fn has_bug(&self, bug: StoreBug) -> bool {
-        cfg!(feature = "injected-bugs") && self.bug == Some(bug)
+        cfg!(feature = "injected-bugs") && self.injected_bug == Some(bug)
     }
 }

@@ -20,12 +20,12 @@ use super::superblock::{Superblock, is_valid_slot};
 use crate::log::bytes::{u32_at, u64_at};
 
 /// The number of references in a version 1 index node.
-pub(super) const SLOT_FANOUT: u64 = 1016;
+pub(super) const VERSION_1_FANOUT: u64 = 1016;
 
 impl<D: PageDevice> BlobFile<D> {
     /// Decodes the slot reference at the start of `bytes`.
-    pub(super) fn slot_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
-        (u32_at(bytes, 0) != 0).then(|| self.slot(u32_at(bytes, 0), u32_at(bytes, 4)))
+    pub(super) fn decode_slot_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
+        (u32_at(bytes, 0) != 0).then(|| self.fixed_slot_ref(u32_at(bytes, 0), u32_at(bytes, 4)))
     }
 
     /// Decodes a version 1 index node, or a page of the table of applied LSNs.
@@ -36,11 +36,14 @@ impl<D: PageDevice> BlobFile<D> {
                 rows.map(|row| (u64_at(row, 0), PageEntry::from_lsn(Lsn::new(u64_at(row, 8))))).collect(),
             );
         }
-        let first = is_valid_slot(bytes, b"RdIx").then(|| u64_at(bytes, 16))?.checked_mul(SLOT_FANOUT)?;
+        let first =
+            is_valid_slot(bytes, b"RdIx").then(|| u64_at(bytes, 16))?.checked_mul(VERSION_1_FANOUT)?;
         let refs = (first..=u64::MAX).zip(bytes[64..].chunks(8));
         Some(
-            refs.filter_map(|(key, bytes)| Some((key, PageEntry::pointing_to(self.slot_ref(bytes)?))))
-                .collect(),
+            refs.filter_map(|(key, bytes)| {
+                Some((key, PageEntry::from_blob_ref(self.decode_slot_ref(bytes)?)))
+            })
+            .collect(),
         )
     }
 }
@@ -48,12 +51,12 @@ impl<D: PageDevice> BlobFile<D> {
 impl<D: PageDevice> PageStore<D> {
     /// Whether any pages are still stored in the 8 KiB slots of format version 1.
     pub fn is_migrating(&self) -> bool {
-        self.file.extents.borrow().slot_bytes > 0
+        self.file.extents.borrow().version_1_slot_bytes > 0
     }
 
     /// Rewrites the index in the current format, if it still has format version 1.
     pub(super) async fn migrate_index(&self) -> Result<(), StoreError> {
-        let old = self.current.borrow().clone();
+        let old = self.current_superblock.borrow().clone();
         if old.tree.fanout() == FANOUT {
             return Ok(());
         }
@@ -61,7 +64,7 @@ impl<D: PageDevice> PageStore<D> {
         match self.copy_index(old.tree, &mut change).await {
             Ok(tree) => self.install_superblock(Superblock { tree, ..old }, change).await,
             Err(error) => {
-                self.undo(change);
+                self.release_written_blobs(change);
                 Err(error)
             }
         }

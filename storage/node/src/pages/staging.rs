@@ -70,13 +70,13 @@ impl PageUpdate {
 pub struct StagedUpdates {
     /// The staged pages. Each entry has only the blobs that were newly written for it.
     pub(super) pages: BTreeMap<u64, (UpdateAction, PageEntry)>,
-    pub(super) nodes: NodesToMove,
+    pub(super) nodes_to_move: NodesToMove,
 }
 
 impl StagedUpdates {
     /// Whether nothing was staged.
     pub fn is_empty(&self) -> bool {
-        self.pages.is_empty() && self.nodes.is_empty()
+        self.pages.is_empty() && self.nodes_to_move.is_empty()
     }
 }
 
@@ -122,7 +122,7 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// As [`PageStore::stage_updates`].
-    pub async fn stage(&self, staged: &mut StagedUpdates, images: &[Page]) -> Result<(), StoreError> {
+    pub async fn stage_images(&self, staged: &mut StagedUpdates, images: &[Page]) -> Result<(), StoreError> {
         let mut updates = Vec::with_capacity(images.len());
         for image in images {
             updates.push(PageUpdate::image(image));
@@ -143,7 +143,7 @@ impl<D: PageDevice> PageStore<D> {
         staged: &mut StagedUpdates,
         updates: &[PageUpdate],
     ) -> Result<(), StoreError> {
-        self.stage_keeping_spare(SPARE_EXTENTS, staged, updates).await
+        self.stage_with_spare_extents(SPARE_EXTENTS, staged, updates).await
     }
 
     /// Discards staged updates and frees their space.
@@ -154,13 +154,13 @@ impl<D: PageDevice> PageStore<D> {
             .release(staged.pages.into_values().flat_map(|(_, entry)| entry.blobs()));
     }
 
-    pub(super) async fn stage_keeping_spare(
+    pub(super) async fn stage_with_spare_extents(
         &self,
         spare: usize,
         staged: &mut StagedUpdates,
         updates: &[PageUpdate],
     ) -> Result<(), StoreError> {
-        self.release_retired();
+        self.release_retired_blobs();
         let images: Vec<&Blob> = updates.iter().filter_map(|update| update.image.as_ref()).collect();
         let deltas: Vec<&Blob> = updates.iter().filter_map(|update| update.delta.as_ref()).collect();
         let mut images = self.file.append(BlobStream::Images, &images, spare).await?.into_iter();

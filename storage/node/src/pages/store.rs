@@ -25,7 +25,7 @@ use super::index::{NodeRef, TreeWalk};
 use super::injected_bugs::StoreBug;
 use super::superblock::Superblock;
 use crate::lru::Lru;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 
 /// The number of reads that background work keeps in flight.
 pub(crate) const MAX_CONCURRENT_READS: usize = 64;
@@ -36,7 +36,7 @@ const MAX_EXTENT_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreOptions {
     /// How many nodes of the index are kept in memory.
-    pub cached_nodes: usize,
+    pub cached_index_nodes: usize,
     /// The unit in which space is allocated and freed. Rounded to a power of two from 64 to 256 KiB.
     pub extent_bytes: usize,
     /// The cipher for the file, if it is encrypted.
@@ -53,7 +53,7 @@ pub struct PageCounts {
 }
 
 impl PageCounts {
-    pub(super) fn replace(&mut self, old: Option<PageEntry>, new: Option<PageEntry>) {
+    pub(super) fn replace_entry(&mut self, old: Option<PageEntry>, new: Option<PageEntry>) {
         let images = |entry: Option<PageEntry>| u64::from(entry.is_some_and(|entry| entry.image.is_some()));
         self.pages = self.pages + u64::from(new.is_some()) - u64::from(old.is_some());
         self.images = self.images + images(new) - images(old);
@@ -63,8 +63,8 @@ impl PageCounts {
 /// The store of one node's pages. One task changes it, and any number read it.
 pub struct PageStore<D> {
     pub(super) file: BlobFile<D>,
-    pub(super) current: RefCell<Superblock>,
-    pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
+    pub(super) current_superblock: RefCell<Superblock>,
+    pub(super) applied_lsns: RefCell<BTreeMap<SegmentId, Lsn>>,
     /// The index entries that are in the journal and not yet in the index tree, by page. The tree's entry for such a
     /// page may refer to freed space.
     pub(super) journal: RefCell<BTreeMap<u64, PageEntry>>,
@@ -73,26 +73,26 @@ pub struct PageStore<D> {
     pub(super) counts: Cell<PageCounts>,
     pub(super) sweep: Cell<Option<Sweep>>,
     /// The commit sequence number at which garbage collection last found nothing to move.
-    pub(super) last_empty_sweep: Cell<Option<u64>>,
+    pub(super) last_empty_sweep_sequence: Cell<Option<u64>>,
     /// Whether holes can be punched in the file. False once the file system has reported that it does not support them.
-    pub(super) can_punch: Cell<bool>,
-    pub(super) bug: Option<StoreBug>,
-    readers: Rc<RefCell<BTreeMap<u64, u32>>>,
+    pub(super) can_punch_holes: Cell<bool>,
+    pub(super) injected_bug: Option<StoreBug>,
+    reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
 /// A read guard. The blobs that were current when it was created are not overwritten until it is dropped.
 pub struct StoreReadGuard {
-    sequence: u64,
-    readers: Rc<RefCell<BTreeMap<u64, u32>>>,
+    commit_sequence: u64,
+    reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
 impl Drop for StoreReadGuard {
     fn drop(&mut self) {
-        let mut readers = self.readers.borrow_mut();
-        let count = readers.get_mut(&self.sequence).expect("a reader was counted when it began");
+        let mut readers = self.reader_counts.borrow_mut();
+        let count = readers.get_mut(&self.commit_sequence).expect("a reader was counted when it began");
         *count -= 1;
         if *count == 0 {
-            readers.remove(&self.sequence);
+            readers.remove(&self.commit_sequence);
         }
     }
 }
@@ -104,7 +104,7 @@ impl<D: PageDevice> PageStore<D> {
     /// When the device fails or is full.
     pub async fn create(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
         let store = Self::empty(device, store_id, options);
-        store.file.device.grow(store.file.slot(1, 0).end()).await?;
+        store.file.device.grow(store.file.fixed_slot_ref(1, 0).end_offset()).await?;
         // The other superblock may be left over from an earlier use of the file, and must not be chosen.
         store.file.write_superblock(1, &[0; PAGE_BYTES]).await?;
         store.file.write_superblock(0, &Superblock::default().encode(store_id)).await?;
@@ -124,12 +124,17 @@ impl<D: PageDevice> PageStore<D> {
         let whole = both.iter().flatten().filter_map(|bytes| Superblock::decode(bytes, &store.file));
         let newest = whole.max_by_key(|superblock| superblock.sequence);
         let newest = newest.ok_or(StoreError::Lost("neither superblock can be read"))?;
-        for rows in try_join_all(newest.table.iter().map(|blob| store.read_list(*blob))).await? {
+        for rows in
+            try_join_all(newest.applied_lsn_table.iter().map(|blob| store.read_entry_list(*blob))).await?
+        {
             let rows = rows.ok_or(StoreError::Lost("the table of applied records"))?;
-            store.applied.borrow_mut().extend(rows.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)));
+            store
+                .applied_lsns
+                .borrow_mut()
+                .extend(rows.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)));
         }
         for blobs in newest.journal.chunks(MAX_CONCURRENT_READS) {
-            for list in try_join_all(blobs.iter().map(|blob| store.read_list(*blob))).await? {
+            for list in try_join_all(blobs.iter().map(|blob| store.read_entry_list(*blob))).await? {
                 let list = list.filter(|list| list.iter().all(|(page, _)| PageId::try_new(*page).is_some()));
                 store
                     .journal
@@ -137,26 +142,33 @@ impl<D: PageDevice> PageStore<D> {
                     .extend(list.ok_or(StoreError::Lost("the journal of the page index"))?);
             }
         }
-        *store.current.borrow_mut() = newest;
+        *store.current_superblock.borrow_mut() = newest;
         Ok(store)
     }
 
     fn empty(device: D, store_id: u64, options: StoreOptions) -> Self {
         let extent_bytes = options.extent_bytes.clamp(MIN_EXTENT_BYTES, MAX_EXTENT_BYTES).next_power_of_two();
         let extents = ExtentAllocator::new(extent_bytes as u64, device.len_bytes()).into();
-        let (unflushed_bytes, is_full) = Default::default();
+        let (unflushed_bytes, is_disk_full) = Default::default();
         Self {
-            file: BlobFile { device, store_id, cipher: options.cipher, extents, unflushed_bytes, is_full },
-            current: RefCell::default(),
-            applied: RefCell::default(),
+            file: BlobFile {
+                device,
+                store_id,
+                cipher: options.cipher,
+                extents,
+                unflushed_bytes,
+                is_disk_full,
+            },
+            current_superblock: RefCell::default(),
+            applied_lsns: RefCell::default(),
             journal: RefCell::default(),
-            node_cache: Lru::new(options.cached_nodes).into(),
+            node_cache: Lru::new(options.cached_index_nodes).into(),
             counts: Cell::default(),
             sweep: Cell::default(),
-            last_empty_sweep: Cell::default(),
-            can_punch: Cell::new(true),
-            bug: None,
-            readers: Rc::default(),
+            last_empty_sweep_sequence: Cell::default(),
+            can_punch_holes: Cell::new(true),
+            injected_bug: None,
+            reader_counts: Rc::default(),
         }
     }
 
@@ -174,7 +186,7 @@ impl<D: PageDevice> PageStore<D> {
         let mut pages: Vec<PageId> = Vec::new();
         loop {
             let more = self
-                .page_ids_in(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, BATCH_PAGES)
+                .page_ids_in_range(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, BATCH_PAGES)
                 .await?;
             pages.extend(&more);
             if more.len() < BATCH_PAGES {
@@ -187,7 +199,11 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Lost` when an index node cannot be read.
-    pub async fn page_ids_in(&self, range: Range<u64>, limit: usize) -> Result<Vec<PageId>, StoreError> {
+    pub async fn page_ids_in_range(
+        &self,
+        range: Range<u64>,
+        limit: usize,
+    ) -> Result<Vec<PageId>, StoreError> {
         Ok(self.scan(range, limit).await?.0.into_iter().map(|(page, _)| page).collect())
     }
 
@@ -206,7 +222,7 @@ impl<D: PageDevice> PageStore<D> {
             .map(|(page, entry)| (*page, *entry))
             .collect();
         entries.retain(|(page, _)| *page < range.end);
-        let mut walk = TreeWalk::new(self.current.borrow().tree, range.clone());
+        let mut walk = TreeWalk::new(self.current_superblock.borrow().tree, range.clone());
         let (enough, mut visited) = (limit.saturating_add(entries.len()), Vec::new());
         while entries.len() < enough
             && let Some(nodes) = walk.next(self, enough - entries.len()).await?
@@ -226,29 +242,32 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// Returns the sequence number of the latest durable commit.
-    pub fn sequence(&self) -> u64 {
-        self.current.borrow().sequence
+    pub fn commit_sequence(&self) -> u64 {
+        self.current_superblock.borrow().sequence
     }
 
     /// Returns the LSN up to which a segment's records are applied to the stored pages, or zero for an unknown segment.
     pub fn applied_lsn(&self, segment: SegmentId) -> Lsn {
-        self.applied.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
+        self.applied_lsns.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
     /// Whether a segment keeps only its log. Such a tail segment drops old records without applying them, so its
     /// applied LSN advances although its page images do not contain those records.
     pub fn is_log_only(&self, segment: SegmentId) -> bool {
-        self.applied.borrow().get(&trim_key(segment)).is_some_and(|shed| *shed >= self.applied_lsn(segment))
+        self.applied_lsns
+            .borrow()
+            .get(&trimmed_lsn_key(segment))
+            .is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
 
     /// Returns the page counts, which are zero until `find_free_space` has run.
-    pub fn counts(&self) -> PageCounts {
+    pub fn page_counts(&self) -> PageCounts {
         self.counts.get()
     }
 
     /// Returns the total size of the blobs that are current, written but not yet committed, or retained for a reader.
     pub fn live_bytes(&self) -> u64 {
-        self.release_retired();
+        self.release_retired_blobs();
         self.file.extents.borrow().live_bytes
     }
 
@@ -258,11 +277,15 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Corrupt` when the stored data is damaged. That is never reported as a missing page.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
-        self.read_with(PageWork::INLINE, page).await
+        self.read_using_pool(PageJobPool::INLINE, page).await
     }
 
     /// Like [`PageStore::read`], but uses `work` to decompress the page.
-    pub(crate) async fn read_with(&self, work: &PageWork, page: PageId) -> Result<Option<Page>, StoreError> {
+    pub(crate) async fn read_using_pool(
+        &self,
+        work: &PageJobPool,
+        page: PageId,
+    ) -> Result<Option<Page>, StoreError> {
         let _reading = self.read_guard();
         let Some(entry) = self.entry(page).await? else { return Ok(None) };
         self.read_entry(work, page, entry).await.map(Some)
@@ -276,33 +299,38 @@ impl<D: PageDevice> PageStore<D> {
         if let Some(entry) = self.journal.borrow().get(&page.get()) {
             return Ok(Some(*entry));
         }
-        let (_reading, tree) = (self.read_guard(), self.current.borrow().tree);
-        self.descend(tree, 0, page.get()).await
+        let (_reading, tree) = (self.read_guard(), self.current_superblock.borrow().tree);
+        self.find_entry(tree, 0, page.get()).await
     }
 
     /// Returns a guard that keeps all currently live blobs from being overwritten.
     pub fn read_guard(&self) -> StoreReadGuard {
-        let sequence = self.sequence();
-        *self.readers.borrow_mut().entry(sequence).or_insert(0) += 1;
-        StoreReadGuard { sequence, readers: Rc::clone(&self.readers) }
+        let commit_sequence = self.commit_sequence();
+        *self.reader_counts.borrow_mut().entry(commit_sequence).or_insert(0) += 1;
+        StoreReadGuard { commit_sequence, reader_counts: Rc::clone(&self.reader_counts) }
     }
 
     /// Frees the blobs made obsolete by commits that are older than all active readers.
-    pub(super) fn release_retired(&self) {
-        let oldest =
-            self.readers.borrow().keys().next().copied().filter(|_| !self.has_bug(StoreBug::ReadersIgnored));
+    pub(super) fn release_retired_blobs(&self) {
+        let oldest = self
+            .reader_counts
+            .borrow()
+            .keys()
+            .next()
+            .copied()
+            .filter(|_| !self.has_bug(StoreBug::ReadersIgnored));
         self.file.extents.borrow_mut().release_retired(oldest.unwrap_or(u64::MAX));
     }
 
     pub(super) async fn read_entry(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         page: PageId,
         entry: PageEntry,
     ) -> Result<Page, StoreError> {
         let (image, delta) = join(self.read_blob(page, entry.image), self.read_blob(page, entry.delta)).await;
         let (image, delta) = (image?, delta?);
-        work.run(move || assemble(page, entry, image, delta)).await
+        work.run(move || assemble_page(page, entry, image, delta)).await
     }
 
     /// Reads a page's image or delta blob, if `at` refers to one.
@@ -316,9 +344,9 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// Reads a list of entries. Returns `None` if it is damaged.
-    pub(super) async fn read_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
+    pub(super) async fn read_entry_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
         Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
-            Encoding::Slot => self.file.decode_slot_list(&blob.bytes),
+            Encoding::Version1Slot => self.file.decode_slot_list(&blob.bytes),
             Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
         }))
     }
@@ -333,24 +361,24 @@ impl<D: PageDevice> PageStore<D> {
             ExtentAllocator::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
         let mut mark = |blob: BlobRef| self.file.file_range(blob).map(|_| extents.mark_live(blob));
         let mut counts = PageCounts::default();
-        self.current.borrow().list_blobs().try_for_each(&mut mark)?;
+        self.current_superblock.borrow().table_and_journal_blobs().try_for_each(&mut mark)?;
         for entry in self.journal.borrow().values() {
-            counts.replace(None, Some(*entry));
+            counts.replace_entry(None, Some(*entry));
             entry.blobs().try_for_each(&mut mark)?;
         }
-        let mut walk = TreeWalk::new(self.current.borrow().tree, 0..u64::MAX);
+        let mut walk = TreeWalk::new(self.current_superblock.borrow().tree, 0..u64::MAX);
         while let Some(nodes) = walk.next(self, usize::MAX).await? {
             let journal = self.journal.borrow();
             for (at, node) in nodes {
                 mark(at.blob)?;
                 for (_, entry) in node.iter().filter(|(page, _)| at.level == 1 && !journal.contains_key(page))
                 {
-                    counts.replace(None, Some(*entry));
+                    counts.replace_entry(None, Some(*entry));
                     entry.blobs().try_for_each(&mut mark)?;
                 }
             }
         }
-        extents.free_unmarked();
+        extents.free_unmarked_extents();
         *self.file.extents.borrow_mut() = extents;
         self.counts.set(counts);
         Ok(())
@@ -358,7 +386,7 @@ impl<D: PageDevice> PageStore<D> {
 }
 
 /// Builds a page in its in-memory form from its stored image and the log records stored with it.
-pub(super) fn assemble(
+pub(super) fn assemble_page(
     id: PageId,
     entry: PageEntry,
     image: Option<Blob>,
@@ -380,6 +408,6 @@ pub(super) fn assemble(
 
 /// Returns the key for a segment's trimmed LSN, up to which its records were dropped without being applied. That LSN is
 /// stored in the table of applied LSNs.
-pub(crate) fn trim_key(segment: SegmentId) -> SegmentId {
+pub(crate) fn trimmed_lsn_key(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

@@ -15,7 +15,7 @@ const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
 const REFS_OFFSET: usize = 64;
 /// The maximum number of table and journal blobs that a superblock can refer to.
-pub(super) const MAX_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / REF_BYTES;
+pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / REF_BYTES;
 
 /// The root of a page store's state as of one commit.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Superblock {
     pub sequence: u64,
     pub tree: Tree,
     /// The blobs that hold the table of each segment's applied LSN.
-    pub table: Vec<BlobRef>,
+    pub applied_lsn_table: Vec<BlobRef>,
     /// The journal's blobs, oldest first. Their entries take precedence over the tree's.
     pub journal: Vec<BlobRef>,
 }
@@ -36,7 +36,7 @@ impl Superblock {
     /// When there are more than a million segments in one store.
     pub fn encode(&self, store_id: u64) -> Vec<u8> {
         assert!(
-            self.table.len() + self.journal.len() <= MAX_REFS,
+            self.applied_lsn_table.len() + self.journal.len() <= MAX_BLOB_REFS,
             "a superblock has room for its references"
         );
         let mut out = vec![0; 4];
@@ -44,9 +44,13 @@ impl Superblock {
         out.extend([VERSION, self.tree.height].map(u32::to_le_bytes).as_flattened());
         out.extend([store_id, self.sequence].map(u64::to_le_bytes).as_flattened());
         out.extend(self.tree.root.map_or([0; REF_BYTES], BlobRef::encode));
-        out.extend([&self.table, &self.journal].map(|refs| (refs.len() as u32).to_le_bytes()).as_flattened());
+        out.extend(
+            [&self.applied_lsn_table, &self.journal]
+                .map(|refs| (refs.len() as u32).to_le_bytes())
+                .as_flattened(),
+        );
         out.resize(REFS_OFFSET, 0);
-        out.extend(self.list_blobs().flat_map(BlobRef::encode));
+        out.extend(self.table_and_journal_blobs().flat_map(BlobRef::encode));
         out.resize(PAGE_BYTES, 0);
         let checksum = crc32c::crc32c(&out[4..]);
         out[..4].copy_from_slice(&checksum.to_le_bytes());
@@ -59,10 +63,10 @@ impl Superblock {
             return None;
         }
         let count = |at: usize| u32_at(bytes, at) as usize;
-        let (root, table, journal) = match u32_at(bytes, 8) {
+        let (root, applied_lsn_table, journal) = match u32_at(bytes, 8) {
             1 => {
-                let refs = bytes[REFS_OFFSET..].chunks(8).map(|bytes| file.slot_ref(bytes));
-                (file.slot_ref(&bytes[32..]), refs.take(count(44)).collect::<Option<_>>()?, Vec::new())
+                let refs = bytes[REFS_OFFSET..].chunks(8).map(|bytes| file.decode_slot_ref(bytes));
+                (file.decode_slot_ref(&bytes[32..]), refs.take(count(44)).collect::<Option<_>>()?, Vec::new())
             }
             VERSION => {
                 let mut refs = bytes[REFS_OFFSET..].chunks(REF_BYTES).map(BlobRef::decode);
@@ -73,12 +77,12 @@ impl Superblock {
         };
         let tree = Tree { root, height: u32_at(bytes, 12) };
         let is_sound = tree.height <= MAX_HEIGHT && root.is_some() == (tree.height > 0);
-        is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, table, journal })
+        is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, applied_lsn_table, journal })
     }
 
     /// Returns the blobs of the table of applied LSNs and of the journal.
-    pub fn list_blobs(&self) -> impl Iterator<Item = BlobRef> {
-        self.table.iter().chain(&self.journal).copied()
+    pub fn table_and_journal_blobs(&self) -> impl Iterator<Item = BlobRef> {
+        self.applied_lsn_table.iter().chain(&self.journal).copied()
     }
 }
 

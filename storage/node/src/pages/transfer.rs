@@ -10,7 +10,7 @@ use super::blob::{Blob, BlobRef, Encoding};
 use super::entry::PageEntry;
 use super::error::StoreError;
 use super::staging::PageUpdate;
-use super::store::{PageStore, assemble};
+use super::store::{PageStore, assemble_page};
 
 impl<D: PageDevice> PageStore<D> {
     /// Reads, in their stored form and in the given order, those of `pages` whose LSN is above `above`. Uses the
@@ -18,7 +18,11 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// As [`PageStore::read`], for the first page that fails.
-    pub async fn read_stored(&self, pages: &[PageId], above: Lsn) -> Result<Vec<StoredPage>, StoreError> {
+    pub async fn read_stored_pages(
+        &self,
+        pages: &[PageId],
+        above: Lsn,
+    ) -> Result<Vec<StoredPage>, StoreError> {
         let _reading = self.read_guard();
         let mut entries = Vec::with_capacity(pages.len());
         for page in pages {
@@ -41,7 +45,7 @@ impl<D: PageDevice> PageStore<D> {
                         image: image.map(to_wire_blob),
                         delta: delta.map(to_wire_blob),
                     },
-                    None => to_stored_page(assemble(page, entry, image, delta)?),
+                    None => to_stored_page(assemble_page(page, entry, image, delta)?),
                 });
             }
         }
@@ -52,7 +56,7 @@ impl<D: PageDevice> PageStore<D> {
     /// Returns a page in parts for the reader to assemble: its stored image and delta, and the `later` records up to
     /// `lsn`, encoded as [`PageParts`]. The caller must have held a `StoreReadGuard` since before it looked up `entry`.
     /// Returns `None` if a blob is damaged, or if the whole page would be no larger than its parts.
-    pub(crate) async fn read_parts(
+    pub(crate) async fn read_page_parts(
         &self,
         page: PageId,
         entry: PageEntry,
@@ -101,7 +105,7 @@ impl PageUpdate {
 fn assemble_and_verify(stored: &StoredPage) -> Option<Page> {
     match from_wire_blobs(stored) {
         [None, Some(_)] => None,
-        [image, delta] => assemble(stored.page, PageEntry::from_lsn(stored.lsn), image, delta).ok(),
+        [image, delta] => assemble_page(stored.page, PageEntry::from_lsn(stored.lsn), image, delta).ok(),
     }
 }
 
@@ -124,7 +128,7 @@ mod tests {
     use super::*;
     use crate::pages::blob::decompress;
     use redoubt_page::{
-        Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
+        Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish_record,
     };
     use redoubt_protocol::decode_served_page;
 
@@ -161,11 +165,11 @@ mod tests {
     #[test]
     fn a_delta_is_applied_in_every_page_representation() {
         let (id, before, lsn) = (PageId::new(4), Lsn::new(8), Lsn::new(9));
-        let mut page = Page::absent(id);
+        let mut page = Page::never_written(id);
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
-        finish(&mut page, before);
+        finish_record(&mut page, before);
         let (mut ops, mut record) = (OpsBuf::new(), Vec::new());
-        ops.push(&Op::InsertItem { slot: 0, bytes: b"row", shift: true });
+        ops.push(&Op::InsertItem { slot: 0, bytes: b"row", shifts_slots: true });
         let header = RecordHeader {
             lsn,
             page_id: id,
@@ -180,8 +184,8 @@ mod tests {
             StoredPage { lsn, delta: Some(to_wire_blob(Blob::plain(record))), ..to_stored_page(page) };
         check_parts(&stored);
         let update = PageUpdate::from_peer(&stored).expect("sound");
-        let taken =
-            assemble(id, PageEntry::from_lsn(update.lsn), update.image, update.delta).expect("it reads back");
+        let taken = assemble_page(id, PageEntry::from_lsn(update.lsn), update.image, update.delta)
+            .expect("it reads back");
         for page in [taken, to_sealed_page(&stored).expect("sound")] {
             assert_eq!((page.lsn(), page.item(0)), (lsn, Some(&b"row"[..])));
         }

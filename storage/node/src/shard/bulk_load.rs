@@ -9,13 +9,13 @@ use super::Shard;
 use super::pacing::Priority;
 use super::page_updates::ImageTarget;
 use crate::error::ShardError;
-use crate::log::tail_cache::FilledPage;
+use crate::log::tail_cache::BulkLoadedPage;
 
 impl<S: Storage> Shard<S> {
     /// Whether a bulk load has filled pages whose images can be written now, because their records may already be
     /// coalesced.
-    pub(super) fn are_filled_pages_due(&self) -> bool {
-        let Some(last) = self.log.last_filled_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
+    pub(super) fn has_bulk_loaded_pages_to_store(&self) -> bool {
+        let Some(last) = self.log.last_bulk_loaded_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
             return false;
         };
         let is_ready = self.current_image_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
@@ -27,16 +27,16 @@ impl<S: Storage> Shard<S> {
         is_ready
     }
 
-    pub(super) async fn store_filled_pages(&self) -> Result<(), ShardError> {
-        if !self.are_filled_pages_due() || self.closed.get() {
+    pub(super) async fn store_bulk_loaded_pages(&self) -> Result<(), ShardError> {
+        if !self.has_bulk_loaded_pages_to_store() || self.is_closed.get() {
             return Ok(());
         }
         let mut limits = BTreeMap::new();
-        let with_limit = |FilledPage { pg, page, lsn }| {
-            let limit = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
-            (lsn <= limit).then_some((page, ImageTarget { pg, needed: lsn, limit }))
+        let with_limit = |BulkLoadedPage { pg, page, lsn }| {
+            let max_lsn = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
+            (lsn <= max_lsn).then_some((page, ImageTarget { pg, min_lsn: lsn, max_lsn }))
         };
-        let pages = self.log.take_filled_pages().into_iter().filter_map(with_limit).collect();
+        let pages = self.log.take_bulk_loaded_pages().into_iter().filter_map(with_limit).collect();
         self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Low).await?;
         self.background_signal.set();
         Ok(())

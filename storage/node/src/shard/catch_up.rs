@@ -16,7 +16,7 @@ use super::donor::DonorReadAhead;
 use super::listing::ListingCache;
 use super::read_loop::ReadJob;
 use super::receiver::{StagedPages, StagingJob};
-use super::{LOCAL_PEERS, Shard};
+use super::{LOCAL_PEERS_ADDRESS, Shard};
 
 /// Segment statuses are published less often on a large shard: the interval grows by one gossip round per this many
 /// protection groups.
@@ -29,28 +29,28 @@ pub(super) struct TransferBuffers {
     pub(super) read_ahead: RefCell<BTreeMap<TransferId, DonorReadAhead>>,
     pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
     /// The received but uncommitted pages of incoming transfers, by node slot and segment.
-    pub(super) staged: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
+    pub(super) staged_pages: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
 }
 
 impl<S: Storage> LocalSegments for Shard<S> {
     fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore)) {
         for node in &self.nodes {
-            let (by_group, mut segments) = (node.by_group.borrow(), node.segments.borrow_mut());
+            let (by_group, mut segments) = (node.segment_by_group.borrow(), node.segments.borrow_mut());
             if let Some(core) = by_group.get(&pg).and_then(|segment| segments.get_mut(segment)) {
                 visit(core);
             }
         }
     }
 
-    fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId> {
-        let groups = self.nodes[0].by_group.borrow();
+    fn groups_starting_at(&self, first: PgId, count: usize) -> Vec<PgId> {
+        let groups = self.nodes[0].segment_by_group.borrow();
         groups.range(first..).chain(groups.range(..first)).take(count).map(|(pg, _)| *pg).collect()
     }
 
     fn route(&self, node: NodeId, pg: PgId) -> Option<Route> {
-        match self.log.slot_of(node) {
-            Some(_) => Some(Route::Local(LOCAL_PEERS)),
-            None => self.outbound.peer(node, pg).map(Route::Remote),
+        match self.log.slot_of_node(node) {
+            Some(_) => Some(Route::Local(LOCAL_PEERS_ADDRESS)),
+            None => self.outbound.peer_connection(node, pg).map(Route::Remote),
         }
     }
 }
@@ -68,8 +68,8 @@ impl<S: Storage> Shard<S> {
     /// Runs the catch-up timers. Called at the end of each iteration of the write loop.
     pub(super) fn tick_catch_up(&self) {
         self.handle_catch_up_event(CatchUpEvent::Tick);
-        let has_pins = self.catch_up.borrow().has_pins();
-        if has_pins && self.is_waiting_for_space.get() && self.could_unpinning_free_space() {
+        let has_pins = self.catch_up.borrow().has_pinned_lsns();
+        if has_pins && self.is_waiting_for_space.get() && self.could_aborting_transfers_free_space() {
             self.handle_catch_up_event(CatchUpEvent::OutOfSpace);
         }
         self.transfers.listings.borrow_mut().expire(self.handle.now_ms());
@@ -79,8 +79,8 @@ impl<S: Storage> Shard<S> {
     fn perform_catch_up_action(&self, action: CatchUpAction) {
         match action {
             CatchUpAction::Send(to, message) => self.outgoing.borrow_mut().push(to, message),
-            CatchUpAction::RequestFromNeighbour(ask) => {
-                self.handle_message(LOCAL_PEERS, Message::GapRequest(ask))
+            CatchUpAction::RequestFromLocalPeer(ask) => {
+                self.handle_message(LOCAL_PEERS_ADDRESS, Message::GapRequest(ask))
             }
             CatchUpAction::ServePages { to, request } => self.queue_read(ReadJob::Images { to, request }),
             CatchUpAction::DropReadAhead(id) => {
@@ -91,19 +91,19 @@ impl<S: Storage> Shard<S> {
                     self.process_outputs(slot, &mut core);
                 }
             }
-            CatchUpAction::TryTrimming(pg) => {
+            CatchUpAction::TryTrimmingTail(pg) => {
                 self.visit_group(pg, &mut |core| self.schedule_trim_if_useful(core))
             }
             CatchUpAction::GossipRound(round) => {
                 if round.is_multiple_of(
-                    1 + self.nodes[0].by_group.borrow().len() as u64 / GROUPS_PER_PUBLISH_ROUND,
+                    1 + self.nodes[0].segment_by_group.borrow().len() as u64 / GROUPS_PER_PUBLISH_ROUND,
                 ) {
                     self.publish_statuses();
                 }
                 self.request_repair_pages(round);
                 self.reset_if_safe();
             }
-            CatchUpAction::WakeBackground => self.background_signal.set(),
+            CatchUpAction::WakeBackgroundWorker => self.background_signal.set(),
         }
     }
 
@@ -115,26 +115,27 @@ impl<S: Storage> Shard<S> {
         };
         let taken_by = |node: &super::Node<S>| {
             let segments = node.segments.borrow();
-            let progress = segments.iter().map(|(segment, core)| Some((*segment, core.image_progress()?)));
+            let progress =
+                segments.iter().map(|(segment, core)| Some((*segment, core.page_transfer_progress()?)));
             progress.flatten().collect::<Vec<_>>()
         };
         let taking = self.nodes.iter().flat_map(taken_by).collect();
-        self.handle.publish(self.nodes.iter().flat_map(of_node).collect(), taking);
+        self.handle.publish_status(self.nodes.iter().flat_map(of_node).collect(), taking);
     }
 
     /// Updates the counters of record bytes received from writers and from peers.
-    pub(super) fn count_records(&self, messages: &[Message]) {
+    pub(super) fn count_received_bytes(&self, messages: &[Message]) {
         self.update_counters(|counters| {
             for message in messages {
                 match message {
                     Message::Append(Append { batch: Some(batch), .. }) => {
                         let bytes = batch.bytes().len() as u64;
                         counters.writer_record_bytes += bytes;
-                        if let Some(packed) = batch.packed() {
-                            counters.writer_saved_bytes += bytes.saturating_sub(packed.len() as u64);
+                        if let Some(packed) = batch.compressed_blocks() {
+                            counters.compression_saved_bytes += bytes.saturating_sub(packed.len() as u64);
                         }
                     }
-                    Message::Fill(fill) if fill.source == FillSource::Peer => {
+                    Message::GapFill(fill) if fill.source == FillSource::Peer => {
                         counters.peer_record_bytes += fill.batch.bytes().len() as u64;
                     }
                     _ => {}

@@ -18,7 +18,7 @@ use crate::error::ShardError;
 use crate::log::ring::Chunk;
 use crate::pages::error::StoreError;
 use crate::signal::yield_now;
-use crate::state::put_store;
+use crate::state::put_store_item;
 use crate::time_slice::yield_if_due;
 
 /// For each protection group in a chunk, the highest LSN that may be coalesced into images.
@@ -43,11 +43,11 @@ pub(super) enum CoalesceReason {
 /// The reason why the oldest chunk cannot be coalesced yet.
 pub(super) enum CoalesceBlocker {
     /// The VDL and the read floor are not yet known to have reached this LSN.
-    Positions(Lsn),
+    AwaitingPositions(Lsn),
     /// Every segment of a protection group is missing records.
-    Gap,
+    MissingRecords,
     /// A page transfer to a peer needs pages as of an LSN below the one that the images would have to reach.
-    Pin,
+    PinnedByTransfer,
 }
 
 /// The state of out-of-order records, which are waiting for a gap to be filled.
@@ -65,17 +65,17 @@ impl<S: Storage> Shard<S> {
         self.find_free_space().await?;
         self.handle_lost_stores().await?;
         self.are_stores_checked.set(true);
-        while !self.closed.get() {
+        while !self.is_closed.get() {
             self.background_signal.wait().await;
             self.seal_and_preallocate().await?;
             self.run_staging_jobs().await?;
             self.repair().await?;
-            self.handle_catch_up_event(CatchUpEvent::BackgroundPassDone);
-            self.deliver();
-            self.trim_tails().await?;
+            self.handle_catch_up_event(CatchUpEvent::BackgroundPassFinished);
+            self.deliver_outgoing();
+            self.trim_tail_segments().await?;
             self.recycle_obsolete_chunks();
             self.reclaim_space().await?;
-            self.store_filled_pages().await?;
+            self.store_bulk_loaded_pages().await?;
             self.coalesce_if_due().await?;
             self.store_hot_pages().await?;
             self.scrub_step().await?;
@@ -86,10 +86,10 @@ impl<S: Storage> Shard<S> {
     /// Coalesces at most one chunk, because a backlog can last as long as a bulk load, and repair must not wait for it
     /// to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
-        let urge = self.coalesce_reason().filter(|_| !self.closed.get());
+        let urge = self.coalesce_reason().filter(|_| !self.is_closed.get());
         self.reclaim.is_coalescing.set(urge.is_some());
         let Some(urge) = urge else { return Ok(()) };
-        if self.coalesce_oldest(urge).await? {
+        if self.coalesce_oldest_chunk(urge).await? {
             self.background_signal.set();
         } else {
             self.reclaim.is_coalescing.set(false);
@@ -102,9 +102,9 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn seal_and_preallocate(&self) -> Result<(), ShardError> {
         loop {
             self.collect_discards();
-            let Some(busy) = self.log.seal_one().await? else { break };
+            let Some(busy) = self.log.seal_oldest_chunk().await? else { break };
             let imaged = busy.into_iter().filter(|(page, _)| !self.is_in_log_only_segment(*page));
-            imaged.for_each(|(page, records)| self.hot_pages.borrow_mut().add(page, records));
+            imaged.for_each(|(page, records)| self.hot_pages.borrow_mut().add_records(page, records));
             yield_now().await;
         }
         // Do not preallocate immediately after startup, when zero-filling a file would delay recovery's flushes.
@@ -183,12 +183,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
-    pub(super) async fn coalesce_oldest(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
+    pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
         let mut limits = self.coalesce_limits(&chunk, OutOfOrderRecords::Retained);
-        if matches!(limits, Err(CoalesceBlocker::Gap)) && self.is_waiting_for_space.get() {
+        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.is_waiting_for_space.get() {
             self.drop_out_of_order_records();
-            let is_finished = Some(chunk.generation) < self.partial_batch_from.get();
+            let is_finished = Some(chunk.generation) < self.partial_batch_generation.get();
             limits = self.coalesce_limits(
                 &chunk,
                 if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
@@ -196,9 +196,9 @@ impl<S: Storage> Shard<S> {
         }
         let mut limits = match limits {
             Ok(limits) => limits,
-            Err(CoalesceBlocker::Positions(lsn)) => {
+            Err(CoalesceBlocker::AwaitingPositions(lsn)) => {
                 // A newer VDL or read floor is needed. Coalescing is retried once it has been persisted.
-                self.awaits_progress.set(true);
+                self.is_background_blocked.set(true);
                 self.handle.request_positions(lsn);
                 if self.is_waiting_for_space.get() {
                     self.persist_received_positions();
@@ -206,13 +206,13 @@ impl<S: Storage> Shard<S> {
                 return Ok(false);
             }
             // Coalescing is retried when the pin is released.
-            Err(CoalesceBlocker::Pin) => return Ok(false),
-            Err(CoalesceBlocker::Gap) => {
-                self.awaits_progress.set(true);
+            Err(CoalesceBlocker::PinnedByTransfer) => return Ok(false),
+            Err(CoalesceBlocker::MissingRecords) => {
+                self.is_background_blocked.set(true);
                 return Ok(false);
             }
         };
-        if !self.exclude_log_only(&chunk, &mut limits, reason) {
+        if !self.exclude_log_only_segments(&chunk, &mut limits, reason) {
             return Ok(false);
         }
         let most_images = if let CoalesceReason::Opportunistic(most) = reason { most } else { usize::MAX };
@@ -229,15 +229,18 @@ impl<S: Storage> Shard<S> {
             self.on_chunk_recycled();
         } else {
             // A read is still using the chunk. The next write triggers a retry.
-            self.awaits_progress.set(true);
+            self.is_background_blocked.set(true);
         }
         Ok(is_free)
     }
 
     /// Whether aborting all page transfers might free space. It does not if writes are merely outpacing coalescing.
-    pub(super) fn could_unpinning_free_space(&self) -> bool {
+    pub(super) fn could_aborting_transfers_free_space(&self) -> bool {
         let is_pinned = |chunk: &Chunk| {
-            matches!(self.coalesce_limits(chunk, OutOfOrderRecords::Dropped), Err(CoalesceBlocker::Pin))
+            matches!(
+                self.coalesce_limits(chunk, OutOfOrderRecords::Dropped),
+                Err(CoalesceBlocker::PinnedByTransfer)
+            )
         };
         self.reclaim.is_disk_low.get()
             || self.is_store_full.get()
@@ -246,12 +249,17 @@ impl<S: Storage> Shard<S> {
 
     /// Removes from `limits` the segments that keep only their log and get no page images. Returns whether those
     /// segments have dropped all their valid records in the chunk.
-    fn exclude_log_only(&self, chunk: &Chunk, limits: &mut CoalesceLimits, reason: CoalesceReason) -> bool {
+    fn exclude_log_only_segments(
+        &self,
+        chunk: &Chunk,
+        limits: &mut CoalesceLimits,
+        reason: CoalesceReason,
+    ) -> bool {
         let mut is_shed = true;
         for (pg, _, high) in chunk
             .lsn_ranges()
             .into_iter()
-            .filter(|(pg, ..)| self.is_log_only(*pg) && !self.nodes[0].has_retired(*pg))
+            .filter(|(pg, ..)| self.is_log_only(*pg) && !self.nodes[0].is_segment_retired(*pg))
         {
             if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.applied_lsn(0, pg)) {
                 is_shed = false;
@@ -272,7 +280,7 @@ impl<S: Storage> Shard<S> {
                 self.process_outputs(slot, core);
             }
         }
-        if self.pending.borrow().has_urgent_writes() {
+        if self.pending_writes.borrow().has_urgent_writes() {
             self.write_signal.set();
         }
     }
@@ -282,14 +290,16 @@ impl<S: Storage> Shard<S> {
     fn drop_out_of_order_records(&self) {
         let mut any = false;
         for node in &self.nodes {
-            node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_waiting());
+            node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_records_above_gap());
         }
         self.is_rejecting_out_of_order.set(self.is_rejecting_out_of_order.get() || any);
     }
 
     /// Accepts out-of-order records again once half of the log is free.
     fn resume_out_of_order_records(&self) {
-        if self.is_rejecting_out_of_order.get() && self.log.chunks_left() >= self.log.full_chunks().len() {
+        if self.is_rejecting_out_of_order.get()
+            && self.log.available_chunk_count() >= self.log.full_chunks().len()
+        {
             self.is_rejecting_out_of_order.set(false);
             for node in &self.nodes {
                 node.segments.borrow_mut().values_mut().for_each(SegmentCore::allow_gaps);
@@ -315,14 +325,14 @@ impl<S: Storage> Shard<S> {
             for node in &self.nodes {
                 let Some(known) = self.stable_lsn(node, pg) else { continue };
                 if known < needed {
-                    return Err(CoalesceBlocker::Positions(needed));
+                    return Err(CoalesceBlocker::AwaitingPositions(needed));
                 }
                 let lowest = limits.entry(pg).or_insert(best);
                 *lowest = (*lowest).min(known);
             }
             if let Some(pin) = self.pinned_lsn(pg) {
                 if pin < needed {
-                    return Err(CoalesceBlocker::Pin);
+                    return Err(CoalesceBlocker::PinnedByTransfer);
                 }
                 limits.entry(pg).and_modify(|lowest| *lowest = (*lowest).min(pin));
             }
@@ -339,8 +349,8 @@ impl<S: Storage> Shard<S> {
         waiting: OutOfOrderRecords,
     ) -> Result<Option<Lsn>, CoalesceBlocker> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
-        for node in self.nodes.iter().filter(|node| !node.has_retired(pg)) {
-            let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
+        for node in self.nodes.iter().filter(|node| !node.is_segment_retired(pg)) {
+            let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
             let waits = core
                 .waiting_extents()
@@ -352,7 +362,7 @@ impl<S: Storage> Shard<S> {
         }
         match best {
             _ if top > best.unwrap_or_default() && high > best.unwrap_or_default() => {
-                Err(CoalesceBlocker::Gap)
+                Err(CoalesceBlocker::MissingRecords)
             }
             best => Ok(best),
         }
@@ -362,7 +372,7 @@ impl<S: Storage> Shard<S> {
     /// can truncate records up to it, and no reader needs an older page version. Returns `None` if the node's segment
     /// is absent, retired or behind the existing images.
     pub(super) fn stable_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
-        let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
+        let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
         if core.is_retired() || core.scl() < self.max_applied_lsn(pg) {
             // The segment is behind the images, and serves nothing of the group until it has caught up completely.
@@ -375,9 +385,11 @@ impl<S: Storage> Shard<S> {
         // During a recovery no read points remain: reads from older epochs are rejected, and the next writer starts at
         // or above this VDL. Waiting for that writer to raise the floor would deadlock if the space is needed for its
         // own copies. While there is space the floor still applies, because it also retains unarchived log.
-        let is_short =
-            || self.is_waiting_for_space.get() || self.log.chunks_left() <= self.log.full_chunks().len();
-        let is_recovering = core.control().volume_epoch > core.control().history.epoch();
+        let is_short = || {
+            self.is_waiting_for_space.get()
+                || self.log.available_chunk_count() <= self.log.full_chunks().len()
+        };
+        let is_recovering = core.control_state().volume_epoch > core.control_state().history.epoch();
         Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
 
@@ -393,27 +405,26 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(BTreeMap<PageId, ImageTarget>, BTreeMap<PgId, Lsn>), ShardError> {
         let mut applied: BTreeMap<PgId, Lsn> = BTreeMap::new();
         let mut pages = BTreeMap::new();
-        let mut want = |page: PageId, pg: PgId, needed: Lsn| {
-            let wanted = pages.entry(page).or_insert(ImageTarget { pg, needed, limit: limits[&pg] });
-            wanted.needed = wanted.needed.max(needed);
+        let mut want = |page: PageId, pg: PgId, min_lsn: Lsn| {
+            let wanted = pages.entry(page).or_insert(ImageTarget { pg, min_lsn, max_lsn: limits[&pg] });
+            wanted.min_lsn = wanted.min_lsn.max(min_lsn);
         };
-        let group_of = |page: PageId| self.pg_of(page).filter(|pg| limits.contains_key(pg));
+        let group_of = |page: PageId| self.pg_of_page(page).filter(|pg| limits.contains_key(pg));
         // A record that becomes valid after this point has been written again, to a later chunk.
         let scls: BTreeMap<PgId, Vec<Lsn>> = limits
             .keys()
-            .map(|pg| (*pg, (0..self.nodes.len()).map(|slot| self.scl_of(slot, *pg)).collect()))
+            .map(|pg| (*pg, (0..self.nodes.len()).map(|slot| self.segment_scl(slot, *pg)).collect()))
             .collect();
-        for (count, entry) in (1_usize..).zip(self.log.entries(chunk).await?) {
+        for (count, entry) in (1_usize..).zip(self.log.index_entries(chunk).await?) {
             if count.is_multiple_of(ENTRIES_PER_YIELD) {
                 yield_now().await;
             }
             let Some(pg) = group_of(entry.page) else { continue };
             if entry.lsn > limits[&pg] {
                 // Recycling the chunk would lose this record.
-                let is_counted = entry
-                    .copies
-                    .slots()
-                    .any(|slot| entry.lsn <= scls[&pg][slot] && !self.is_truncated(slot, pg, entry.lsn));
+                let is_counted = entry.copies.slots().any(|slot| {
+                    entry.lsn <= scls[&pg][slot] && !self.is_record_truncated(slot, pg, entry.lsn)
+                });
                 assert!(!is_counted, "record {} counts and is above the limit", entry.lsn);
                 continue;
             }
@@ -430,7 +441,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             yield_now().await;
-            for (count, entry) in (1_usize..).zip(self.log.entries(&later).await?) {
+            for (count, entry) in (1_usize..).zip(self.log.index_entries(&later).await?) {
                 if count.is_multiple_of(ENTRIES_PER_YIELD) {
                     yield_if_due().await;
                 }
@@ -444,9 +455,9 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns a node's SCL for a protection group: the LSN up to which its segment is guaranteed to have every record.
-    fn scl_of(&self, slot: usize, pg: PgId) -> Lsn {
+    fn segment_scl(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
-        let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
+        let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
         core.map_or(Lsn::ZERO, SegmentCore::scl)
     }
@@ -455,28 +466,29 @@ impl<S: Storage> Shard<S> {
     /// chunk is recycled, so that a store that later falls back to an older superblock is detected as lacking that
     /// chunk's records.
     pub(super) async fn log_store_commits(&self) {
-        if !self.is_running.get() || self.closed.get() {
+        if !self.is_running.get() || self.is_closed.get() {
             // The state at the start of the next generation will record them.
             return;
         }
         for (slot, node) in self.nodes.iter().enumerate() {
             let store = node.store.borrow();
             let mut items = Vec::new();
-            put_store(&mut items, (store.store_id(), store.sequence()));
-            self.pending.borrow_mut().push_store_commit(slot, items);
+            put_store_item(&mut items, (store.store_id(), store.commit_sequence()));
+            self.pending_writes.borrow_mut().push_store_commit(slot, items);
         }
         self.write_signal.set();
-        self.store_commit_logged.wait().await;
+        self.store_commit_logged_signal.wait().await;
     }
 
-    pub(super) fn pg_of(&self, page: PageId) -> Option<PgId> {
-        let of_node =
-            |node: &Node<S>| Some(node.segments.borrow().values().next()?.control().geometry.pg_of(page));
+    pub(super) fn pg_of_page(&self, page: PageId) -> Option<PgId> {
+        let of_node = |node: &Node<S>| {
+            Some(node.segments.borrow().values().next()?.control_state().geometry.pg_of(page))
+        };
         self.nodes.iter().find_map(of_node)
     }
 
     /// Whether a record is in a truncated LSN range according to any node that holds its protection group.
     pub(super) fn is_truncated_on_any_node(&self, pg: PgId, lsn: Lsn) -> bool {
-        (0..self.nodes.len()).any(|slot| self.is_truncated(slot, pg, lsn))
+        (0..self.nodes.len()).any(|slot| self.is_record_truncated(slot, pg, lsn))
     }
 }

@@ -13,7 +13,7 @@ use redoubt_protocol::{CopyReport, Message, Origin, PageCopy, PageReplay, RangeR
 use super::Shard;
 use super::materialise::MaterialiseError;
 use crate::error::ShardError;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::signal::yield_now;
 use crate::time_slice::yield_if_due;
 
@@ -21,42 +21,49 @@ use crate::time_slice::yield_if_due;
 const CONCURRENT_PAGES: usize = 4;
 
 impl<S: Storage> Shard<S> {
-    pub(super) async fn report_copies(
+    pub(super) async fn report_page_copies(
         &self,
         slot: usize,
         to: Origin,
         range: ReadRange,
     ) -> Result<(), ShardError> {
-        let ReadRange { first, page_mask, form, .. } = range;
-        let (pg, mut report, mut last) = (first.to.pg, CopyReport::default(), first.page);
-        let replay =
-            async |page: PageId| (page, self.replay_own_copy(slot, pg, page, first.read_point).await);
+        let ReadRange { first_read, page_mask, reply_format, .. } = range;
+        let (pg, mut report, mut last) = (first_read.to.pg, CopyReport::default(), first_read.page);
+        let replay = async |page: PageId| {
+            (page, self.replay_local_page_copy(slot, pg, page, first_read.read_point).await)
+        };
         let mut pages =
-            stream::iter(ReadRange::pages(first.page, page_mask)).map(replay).buffered(CONCURRENT_PAGES);
+            stream::iter(ReadRange::pages(first_read.page, page_mask)).map(replay).buffered(CONCURRENT_PAGES);
         while let Some((page, replayed)) = pages.next().await {
             match replayed {
-                Ok(replay) => report.copies.push(Some(PageCopy::new(replay, form))),
+                Ok(replay) => report.copies.push(Some(PageCopy::new(replay, reply_format))),
                 Err(rot @ (MaterialiseError::DamagedImage | MaterialiseError::DamagedBlock(_))) => {
                     self.record_damage(slot, pg, page, rot);
                     report.copies.push(None);
                 }
-                Err(error) => return self.reject_failed_read(slot, to, ReadPage { page, ..first }, error),
+                Err(error) => {
+                    return self.reject_failed_read(slot, to, ReadPage { page, ..first_read }, error);
+                }
             }
             last = page;
             // Yield to commits and readers.
             yield_now().await;
         }
         match self.next_stored_page(slot, pg, last).await {
-            Ok(next) => report.next_stored = next,
-            Err(error) => return self.reject_failed_read(slot, to, first, error),
+            Ok(next) => report.next_stored_page = next,
+            Err(error) => return self.reject_failed_read(slot, to, first_read, error),
         }
-        let reply = RangeReply { from: first.to, request: first.request, parts: report.encode().into() };
+        let reply = RangeReply {
+            from: first_read.to,
+            request: first_read.request,
+            encoded_pages: report.encode().into(),
+        };
         self.outgoing.borrow_mut().push(to, Message::RangeReply(reply));
         Ok(())
     }
 
     /// Replays the node's records up to `upto` on its stored image, as far as they apply.
-    async fn replay_own_copy(
+    async fn replay_local_page_copy(
         &self,
         slot: usize,
         pg: PgId,
@@ -64,12 +71,12 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
     ) -> Result<PageReplay, MaterialiseError> {
         let attempt = async || {
-            let image = self.stored_image(PageWork::INLINE, slot, page).await?;
+            let image = self.stored_image(PageJobPool::INLINE, slot, page).await?;
             if image.lsn() > upto {
                 return Err(MaterialiseError::NewerImage(image.lsn()));
             }
             let found = self.find_records(pg, page, image.lsn(), upto).await?;
-            Ok(self.replay_records_at(PageWork::INLINE, slot, pg, image, &found).await?.0)
+            Ok(self.replay_records_at(PageJobPool::INLINE, slot, pg, image, &found).await?.0)
         };
         loop {
             yield_if_due().await;
@@ -80,7 +87,7 @@ impl<S: Storage> Shard<S> {
                 return Err(MaterialiseError::LostStore);
             }
             if self.is_log_only(pg) {
-                return Err(MaterialiseError::Trimmed);
+                return Err(MaterialiseError::RecordsTrimmed);
             }
             if self.applied_lsn(slot, pg) == contained {
                 return replayed;
@@ -95,8 +102,8 @@ impl<S: Storage> Shard<S> {
         after: PageId,
     ) -> Result<Option<PageId>, MaterialiseError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let next = store.page_ids_in(after.get() + 1..u64::MAX, 1).await;
+        let next = store.page_ids_in_range(after.get() + 1..u64::MAX, 1).await;
         let next = next.map_err(|error| self.handle_store_error(slot, error))?;
-        Ok(next.first().copied().filter(|page| self.pg_of(*page) == Some(pg)))
+        Ok(next.first().copied().filter(|page| self.pg_of_page(*page) == Some(pg)))
     }
 }

@@ -16,7 +16,7 @@ use crate::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES};
 use crate::lru::Lru;
 use crate::pages::store::PageStore;
 
-pub(super) const IDENTITY_NAME: &str = "shard";
+pub(super) const IDENTITY_FILE_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
 /// The identity's format version. Version 1 has no store count after the nodes, because each node has its own store.
 const VERSION: u32 = 2;
@@ -32,7 +32,7 @@ pub struct ShardIdentity {
     /// file is never mistaken for the new one.
     pub nodes: Vec<(NodeId, u64)>,
     /// The number of page stores. The first nodes have one each, and the others share these round-robin.
-    pub stores: usize,
+    pub store_count: usize,
 }
 
 impl ShardIdentity {
@@ -46,28 +46,28 @@ impl ShardIdentity {
             out.extend_from_slice(&node.get().to_le_bytes());
             out.extend_from_slice(&store_id.to_le_bytes());
         }
-        out.push(self.stores as u8);
+        out.push(self.store_count as u8);
         out
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (head, nodes) = bytes.split_at_checked(24)?;
         let (nodes, rest) = nodes.as_chunks::<10>();
-        let stores = match (u32_at(head, 4), rest) {
+        let store_count = match (u32_at(head, 4), rest) {
             (1, []) => nodes.len(),
             (VERSION, [stores]) => usize::from(*stores),
             _ => return None,
         };
         let chunk_bytes = usize::try_from(u64_at(head, 16)).ok()?;
         let sound = u32_at(head, 0) == MAGIC
-            && (1..=nodes.len()).contains(&stores)
+            && (1..=nodes.len()).contains(&store_count)
             && (1..=MAX_NODES).contains(&nodes.len())
             && (MIN_CHUNK_BYTES..1 << 32).contains(&chunk_bytes)
             && chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT);
         sound.then(|| Self {
             log_id: u64_at(head, 8),
             chunk_bytes,
-            stores,
+            store_count,
             nodes: nodes.iter().map(|node| (NodeId::new(u16_at(node, 0)), u64_at(node, 2))).collect(),
         })
     }
@@ -77,13 +77,13 @@ impl ShardIdentity {
     /// # Errors
     /// When the storage fails, or the identity is damaged.
     pub async fn read<S: Storage>(storage: &S) -> Result<Option<Self>, ShardError> {
-        let Some(bytes) = storage.read_control(IDENTITY_NAME).await? else { return Ok(None) };
+        let Some(bytes) = storage.read_control(IDENTITY_FILE_NAME).await? else { return Ok(None) };
         let identity = Self::decode(&bytes);
         identity.map(Some).ok_or_else(|| ShardError::Unusable("its identity cannot be read".into()))
     }
 
     pub(super) async fn write<S: Storage>(&self, storage: &S) -> Result<(), ShardError> {
-        Ok(storage.write_control(IDENTITY_NAME, &self.encode()).await?)
+        Ok(storage.write_control(IDENTITY_FILE_NAME, &self.encode()).await?)
     }
 
     pub(crate) fn log_config(&self, options: &ShardOptions) -> LogConfig {
@@ -101,7 +101,7 @@ impl ShardIdentity {
 
     /// Returns the file name and ID of the page store that the node in `slot` uses.
     pub(crate) fn store_file_and_id(&self, slot: usize) -> (String, u64) {
-        let (keeper, store_id) = self.nodes[slot % self.stores];
+        let (keeper, store_id) = self.nodes[slot % self.store_count];
         (store_file_name(keeper, store_id), store_id)
     }
 }
@@ -129,11 +129,11 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Self, ShardError> {
         assert!((1..=MAX_NODES).contains(&identity.nodes.len()), "a shard has one to {MAX_NODES} nodes");
         if ShardIdentity::read(&*storage).await?.is_some() {
-            return Err(ShardError::Exists);
+            return Err(ShardError::AlreadyExists);
         }
         let log = Log::create(Rc::clone(&storage), identity.log_config(&options)).await?;
         let mut nodes = Vec::new();
-        for (id, store_id) in &identity.nodes[..identity.stores] {
+        for (id, store_id) in &identity.nodes[..identity.store_count] {
             let device = storage.open_pages(&store_file_name(*id, *store_id)).await?;
             let store = PageStore::create(device, *store_id, options.store_options()).await?;
             let node = Node::new(*id, nodes.len(), store);
@@ -171,10 +171,10 @@ impl<S: Storage> Shard<S> {
             handle,
             outbound,
             outgoing: Default::default(),
-            pending: Default::default(),
-            creating: Default::default(),
-            reads: Default::default(),
-            cache: Lru::new(options.cached_pages).into(),
+            pending_writes: Default::default(),
+            pending_creations: Default::default(),
+            read_queue: Default::default(),
+            page_cache: Lru::new(options.cached_pages).into(),
             damage: Default::default(),
             peer_repairs: Default::default(),
             healthy_peers: Default::default(),
@@ -182,30 +182,30 @@ impl<S: Storage> Shard<S> {
             reclaim: Default::default(),
             scrub: Default::default(),
             hot_pages: Default::default(),
-            reads_waiting: Default::default(),
+            read_signal: Default::default(),
             background_signal: Default::default(),
             has_background_yielded: Default::default(),
             write_signal: Default::default(),
             is_store_full: Default::default(),
-            disk_full_reported_at: Default::default(),
-            prefetched: Default::default(),
+            disk_full_report_tick: Default::default(),
+            prefetched_records: Default::default(),
             pacing: Default::default(),
-            fill_report: Default::default(),
-            disk_checked_at: Default::default(),
+            last_fill_report: Default::default(),
+            disk_check_tick: Default::default(),
             are_stores_checked: Default::default(),
             is_waiting_for_space: Default::default(),
-            partial_batch_from: Default::default(),
+            partial_batch_generation: Default::default(),
             is_rejecting_out_of_order: Default::default(),
-            store_commit_logged: Default::default(),
+            store_commit_logged_signal: Default::default(),
             checkpoint: Default::default(),
             is_running: Default::default(),
-            awaits_progress: Default::default(),
+            is_background_blocked: Default::default(),
             slot_hints: std::array::from_fn(|_| Default::default()),
             is_trim_due: Default::default(),
             are_all_segments_clean: Default::default(),
             bulk_load_requested_lsn: Default::default(),
             idle_coalesce_budget: Default::default(),
-            closed: Default::default(),
+            is_closed: Default::default(),
             #[cfg(feature = "injected-bugs")]
             injected_bug: Default::default(),
         }
@@ -216,10 +216,10 @@ impl<S: Storage> Node<S> {
     pub(super) fn new(id: NodeId, slot: usize, store: PageStore<S::Pages>) -> Self {
         Self {
             id,
-            store_owner: slot,
+            store_owner_slot: slot,
             store: Rc::new(Rc::new(store).into()),
             segments: Default::default(),
-            by_group: Default::default(),
+            segment_by_group: Default::default(),
             logged_histories: Default::default(),
             needs_rebuild: Default::default(),
             is_free_space_known: Default::default(),
@@ -228,14 +228,14 @@ impl<S: Storage> Node<S> {
 
     /// Appends the nodes that share a page store with one of the nodes already in `nodes`.
     pub(super) fn add_nodes_sharing_stores(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
-        for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.stores) {
-            let keeper = &nodes[slot % identity.stores];
+        for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.store_count) {
+            let keeper = &nodes[slot % identity.store_count];
             nodes.push(Self {
                 id: *id,
-                store_owner: keeper.store_owner,
+                store_owner_slot: keeper.store_owner_slot,
                 store: Rc::clone(&keeper.store),
                 segments: Default::default(),
-                by_group: Default::default(),
+                segment_by_group: Default::default(),
                 logged_histories: Default::default(),
                 needs_rebuild: Rc::clone(&keeper.needs_rebuild),
                 is_free_space_known: Rc::clone(&keeper.is_free_space_known),
@@ -244,8 +244,8 @@ impl<S: Storage> Node<S> {
     }
 
     /// Whether the node's segment has left its protection group, so that its records need not be kept.
-    pub(super) fn has_retired(&self, pg: redoubt_page::PgId) -> bool {
-        let segment = self.by_group.borrow().get(&pg).copied();
+    pub(super) fn is_segment_retired(&self, pg: redoubt_page::PgId) -> bool {
+        let segment = self.segment_by_group.borrow().get(&pg).copied();
         segment
             .is_some_and(|segment| self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_retired))
     }
@@ -253,8 +253,8 @@ impl<S: Storage> Node<S> {
     /// Adds a segment to the node. It replaces any earlier segment of the same protection group, which the group has
     /// since dropped.
     pub(super) fn insert_segment(&self, core: SegmentCore) {
-        let address = core.control().address;
-        let before = self.by_group.borrow_mut().insert(address.pg, address.segment);
+        let address = core.control_state().address;
+        let before = self.segment_by_group.borrow_mut().insert(address.pg, address.segment);
         let mut segments = self.segments.borrow_mut();
         segments.insert(address.segment, core);
         if let Some(before) = before.filter(|before| *before != address.segment) {

@@ -2,8 +2,8 @@
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
-    Address, DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, RejectReason, Rejected, RequestId,
-    USE_RESERVE_DURATION, USE_RESERVE_REQUEST,
+    Address, DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, Message, RejectReason, Rejected, RequestId,
+    USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
 };
 
 use super::Shard;
@@ -12,29 +12,29 @@ impl<S: Storage> Shard<S> {
     /// Reports a full disk immediately, and again after every periodic tick for as long as it stays full.
     pub(super) fn report_disk_full(&self) {
         let ticks = self.handle.periodic_ticks();
-        if self.disk_checked_at.replace(Some(ticks)) != Some(ticks) {
+        if self.disk_check_tick.replace(Some(ticks)) != Some(ticks) {
             self.reclaim
                 .is_disk_low
-                .set(self.storage.reserve().is_some_and(|reserve| reserve.is_space_low()));
+                .set(self.storage.disk_reserve().is_some_and(|reserve| reserve.is_space_low()));
             if self.reclaim.is_disk_low.get() {
-                self.notify_out_of_space(DISK_LOW_NOTICE);
+                self.notify_out_of_space(DISK_LOW_NOTICE_ID);
             }
         }
         let is_full = self.log.is_device_full()
             || self.is_store_full.get()
-            || self.is_waiting_for_space.get() && self.is_reserve_overdrawn();
-        if !is_full && self.disk_full_reported_at.take().is_some() {
+            || self.is_waiting_for_space.get() && self.is_reserved_disk_space_in_use();
+        if !is_full && self.disk_full_report_tick.take().is_some() {
             tracing::info!("the disk has free space again");
         }
         if !is_full || !self.is_waiting_for_space.get() || self.will_space_be_freed() {
             return;
         }
-        match self.disk_full_reported_at.replace(Some(ticks)) {
+        match self.disk_full_report_tick.replace(Some(ticks)) {
             Some(told_at) if told_at == ticks => return,
             Some(_) => {}
             None => tracing::error!("the disk is full; writes wait until space is freed"),
         }
-        self.notify_out_of_space(DISK_FULL_NOTICE);
+        self.notify_out_of_space(DISK_FULL_NOTICE_ID);
     }
 
     /// Allows the use of reserved space if the message requests it. While that is allowed, the writer sends only
@@ -43,16 +43,16 @@ impl<S: Storage> Shard<S> {
     /// The log's reserved chunks are used first. The disk's reserved space may be shared with other nodes, and could
     /// run out before a quorum has stored the records.
     pub(super) fn unlock_reserve_if_requested(&self, message: &Message) {
-        if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST) {
+        if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST_ID) {
             return;
         }
         let (was_open, now) = (self.is_log_reserve_unlocked(), Some(self.handle.periodic_ticks()));
-        if self.reclaim.reserve_requested_at.replace(now) != now
+        if self.reclaim.reserve_request_tick.replace(now) != now
             && was_open
             && self.is_waiting_for_space.get()
-            && let Some(reserve) = self.storage.reserve()
+            && let Some(reserve) = self.storage.disk_reserve()
         {
-            reserve.unlock_for(USE_RESERVE_DURATION);
+            reserve.unlock_temporarily(USE_RESERVE_DURATION);
             self.background_signal.set();
         }
     }
@@ -60,20 +60,20 @@ impl<S: Storage> Shard<S> {
     /// Whether a writer has recently requested the use of reserved space, so that its records may use most of one of
     /// the log's reserved chunks.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
-        let asked_at = self.reclaim.reserve_requested_at.get();
+        let asked_at = self.reclaim.reserve_request_tick.get();
         asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
     }
 
     /// Whether the page files have grown into the disk space that is normally kept free. No new chunk is then started
     /// for writers' records, not even a free one, because free chunks must be deleted to restore that space.
-    pub(super) fn is_reserve_overdrawn(&self) -> bool {
-        self.storage.reserve().is_some_and(|reserve| reserve.is_overdrawn())
+    pub(super) fn is_reserved_disk_space_in_use(&self) -> bool {
+        self.storage.disk_reserve().is_some_and(|reserve| reserve.is_used_while_locked())
     }
 
     fn will_space_be_freed(&self) -> bool {
         // Coalescing ends with a write to the log, which may need a free chunk.
-        let can_finish = !self.is_store_full.get() && self.log.free_chunks() > 0;
-        self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log()
+        let can_finish = !self.is_store_full.get() && self.log.free_chunk_count() > 0;
+        self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log_files()
     }
 
     fn notify_out_of_space(&self, request: RequestId) {
@@ -88,7 +88,7 @@ impl<S: Storage> Shard<S> {
         let any_segment = |node: &super::Node<S>| {
             let segments = node.segments.borrow();
             let member = segments.values().find(|core| !core.is_retired());
-            member.or_else(|| segments.values().next()).map(|core| core.control().address)
+            member.or_else(|| segments.values().next()).map(|core| core.control_state().address)
         };
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };
         for origin in self.handle.connected_senders() {

@@ -37,10 +37,10 @@ const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
 #[derive(Default)]
 pub(super) struct DonorReadAhead {
     /// The message after the one that was sent last.
-    message: Option<Images>,
+    next_message: Option<Images>,
     /// The next pages to send that have log records which are not in their images yet, and the LSN up to which the log
     /// was searched.
-    in_log: Option<(Lsn, Rc<ChangedPages>)>,
+    changed_pages_in_log: Option<(Lsn, Rc<ChangedPages>)>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -62,7 +62,7 @@ impl<S: Storage> Shard<S> {
 
     /// Whether a peer that is missing the records above `above` should be sent pages instead of records. That is when
     /// the missing records that have already been coalesced span many log chunks.
-    pub(super) fn is_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
+    pub(super) fn is_peer_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced
             && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
     }
@@ -78,20 +78,20 @@ impl<S: Storage> Shard<S> {
     }
 
     async fn send_and_read_ahead(&self, slot: usize, to: Origin, request: Images) -> Result<(), ShardError> {
-        let ahead = self.with_read_ahead(&request, |ahead| ahead.message.take());
-        let position = |message: &Images| (message.at, message.above, message.first_page);
+        let ahead = self.with_read_ahead(&request, |ahead| ahead.next_message.take());
+        let position = |message: &Images| (message.read_point, message.changed_after, message.first_page);
         let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {
             Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..request.clone() }),
-            None => self.make_message(slot, request.clone()).await?,
+            None => self.make_images_message(slot, request.clone()).await?,
         };
         let Some(message) = made.filter(|_| !self.is_log_only(request.to.pg)) else { return Ok(()) };
         let next_page = message.next_page;
         self.outgoing.borrow_mut().push(to, Message::Images(message));
         self.handle_catch_up_event(CatchUpEvent::PagesSent(TransferId::from_message(&request)));
-        self.deliver();
+        self.deliver_outgoing();
         if let Some(first_page) = next_page {
-            let next = self.make_message(slot, Images { first_page, ..request.clone() }).await?;
-            self.with_read_ahead(&request, |ahead| ahead.message = next);
+            let next = self.make_images_message(slot, Images { first_page, ..request.clone() }).await?;
+            self.with_read_ahead(&request, |ahead| ahead.next_message = next);
         }
         Ok(())
     }
@@ -100,9 +100,13 @@ impl<S: Storage> Shard<S> {
         change(self.transfers.read_ahead.borrow_mut().entry(TransferId::from_message(request)).or_default())
     }
 
-    async fn make_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
+    async fn make_images_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
         let made = self.collect_images(slot, &offer).await?;
-        Ok(made.map(|(images, next_page)| Images { images: PageImages::Stored(images), next_page, ..offer }))
+        Ok(made.map(|(images, next_page)| Images {
+            images: PageImages::StoredForm(images),
+            next_page,
+            ..offer
+        }))
     }
 
     /// Returns the page images for one message of a transfer, and the page at which the next message starts. Returns
@@ -114,14 +118,15 @@ impl<S: Storage> Shard<S> {
         offer: &Images,
     ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
         let (pg, node) = (offer.to.pg, &self.nodes[slot]);
-        let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control().pages().end) else {
+        let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control_state().pages().end)
+        else {
             return Ok(None);
         };
-        let changed = self.changed_in_log(slot, offer, end).await?;
+        let changed = self.find_pages_changed_in_log(slot, offer, end).await?;
         let (in_log, known_end) = (&changed.pages, changed.range.end);
         let store = Rc::clone(&node.store.borrow());
         let first = offer.first_page.get();
-        let stored = match store.page_ids_in(first..known_end, MAX_SCANNED_PAGES).await {
+        let stored = match store.page_ids_in_range(first..known_end, MAX_SCANNED_PAGES).await {
             Ok(stored) => stored,
             Err(StoreError::Lost(_)) => {
                 self.mark_store_lost(slot);
@@ -151,7 +156,7 @@ impl<S: Storage> Shard<S> {
             made_count = made_count.min(MAX_MATERIALISED_PAGES);
             let made = self.read_transfer_pages(slot, offer, some, in_log).await;
             // Images may have advanced past the transfer's LSN while it was not pinned.
-            if self.applied_lsn(slot, pg) > offer.at {
+            if self.applied_lsn(slot, pg) > offer.read_point {
                 return Ok(None);
             }
             let made = match made {
@@ -180,7 +185,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Vec<StoredPage>, (PageId, MaterialiseError)> {
         let stored: Vec<PageId> = pages.iter().filter(|page| !in_log.contains(page)).copied().collect();
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let mut images = match store.read_stored(&stored, offer.above).await {
+        let mut images = match store.read_stored_pages(&stored, offer.changed_after).await {
             Ok(read) => read,
             Err(StoreError::Corrupt(page)) => return Err((page, MaterialiseError::DamagedImage)),
             Err(StoreError::Lost(_)) => {
@@ -189,13 +194,13 @@ impl<S: Storage> Shard<S> {
             }
             Err(error) => return Err((pages[0], MaterialiseError::Shard(error.into()))),
         };
-        let work = &self.handle.work;
+        let work = &self.handle.page_work;
         let make = async |page: &PageId| {
             let made = self
-                .materialise_page(work, slot, offer.to.pg, *page, offer.at)
+                .materialise_page(work, slot, offer.to.pg, *page, offer.read_point)
                 .await
                 .map_err(|error| (*page, error))?;
-            Ok(if made.lsn() > offer.above {
+            Ok(if made.lsn() > offer.changed_after {
                 Some(work.run(move || to_stored_page(made)).await)
             } else {
                 None
@@ -210,32 +215,35 @@ impl<S: Storage> Shard<S> {
 
     /// Returns the pages that have log records above the applied LSN and at or below the transfer's LSN, starting at
     /// the first page of `offer`. Looks up enough for several messages.
-    async fn changed_in_log(
+    async fn find_pages_changed_in_log(
         &self,
         slot: usize,
         offer: &Images,
         end: u64,
     ) -> Result<Rc<ChangedPages>, ShardError> {
         let (pg, first) = (offer.to.pg, offer.first_page.get());
-        let known = self.with_read_ahead(offer, |ahead| ahead.in_log.clone());
-        if let Some((_, known)) = known.filter(|(at, known)| *at == offer.at && known.range.contains(&first))
+        let known = self.with_read_ahead(offer, |ahead| ahead.changed_pages_in_log.clone());
+        if let Some((_, known)) =
+            known.filter(|(at, known)| *at == offer.read_point && known.range.contains(&first))
         {
             return Ok(known);
         }
         let (contained, most) =
             (self.applied_lsn(slot, pg), (self.options.cached_pages / 4).clamp(1, MAX_SCANNED_PAGES));
-        let chunks = self.log.chunks_overlapping(pg, contained, offer.at);
+        let chunks = self.log.chunks_overlapping(pg, contained, offer.read_point);
         let found = self.log.changed_pages(chunks, first..end, most, |entry| {
-            entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
+            entry.lsn > contained && entry.lsn <= offer.read_point && entry.copies.contains(slot)
         });
         let pages = Rc::new(found.await?);
-        self.with_read_ahead(offer, |ahead| ahead.in_log = Some((offer.at, Rc::clone(&pages))));
+        self.with_read_ahead(offer, |ahead| {
+            ahead.changed_pages_in_log = Some((offer.read_point, Rc::clone(&pages)))
+        });
         Ok(pages)
     }
 
     /// Returns the lowest LSN pinned by any outgoing page transfer of a protection group. Images must stay at or below
     /// it.
     pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
-        self.catch_up.borrow().pin(pg)
+        self.catch_up.borrow().pinned_lsn(pg)
     }
 }

@@ -21,13 +21,13 @@ use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
 
 /// A page gets a new image when it has this many log records that are newer than its stored image.
-const LONG_CHAIN: u32 = 512;
+const LONG_CHAIN_RECORDS: u32 = 512;
 /// When a page has this many log records that are newer than its stored image, a new image is urgent, and coalescing
 /// does not pause until it is written.
-const OVERDUE_CHAIN: u32 = 16 * LONG_CHAIN;
+const URGENT_CHAIN_RECORDS: u32 = 16 * LONG_CHAIN_RECORDS;
 /// While writes are arriving, a read must apply at least this many records to justify storing an image. Fewer are
 /// cheaper to apply again.
-const MIN_READ_CHAIN: usize = 32;
+const MIN_READ_RECORDS_FOR_IMAGE: usize = 32;
 /// Pages materialised by reads are stored once this many have accumulated, or at the next periodic tick.
 const IMAGE_BATCH_PAGES: usize = 1024;
 
@@ -35,51 +35,55 @@ const IMAGE_BATCH_PAGES: usize = 1024;
 /// records in the log, which bounds its size.
 #[derive(Debug, Default)]
 pub(super) struct HotPages {
-    records: HashMap<PageId, u32, PageHash>,
+    record_counts: HashMap<PageId, u32, PageHash>,
     /// The pages that have at least `LONG_CHAIN_RECORDS` log records newer than their images.
-    long: Vec<PageId>,
+    long_chain_pages: Vec<PageId>,
     /// Whether any page has at least [`URGENT_CHAIN_RECORDS`] log records newer than its image.
-    pub(super) is_overdue: bool,
+    pub(super) has_urgent_page: bool,
     /// The pages to which one read has had to apply log records since their last image was written.
-    read_once: HashSet<PageId, PageHash>,
+    pages_read_once: HashSet<PageId, PageHash>,
     /// The pages to which a second read has had to apply log records. They are kept as that read built them, ready to
     /// be stored as images.
-    materialised: BTreeMap<PageId, Page>,
+    materialised_pages: BTreeMap<PageId, Page>,
 }
 
 impl HotPages {
     /// Adds to a page's record count.
-    pub(super) fn add(&mut self, page: PageId, records: u32) {
-        let counted = self.records.entry(page).or_insert(0);
-        let was_long = *counted >= LONG_CHAIN;
+    pub(super) fn add_records(&mut self, page: PageId, records: u32) {
+        let counted = self.record_counts.entry(page).or_insert(0);
+        let was_long = *counted >= LONG_CHAIN_RECORDS;
         *counted = counted.saturating_add(records);
-        self.is_overdue |= *counted >= OVERDUE_CHAIN;
-        if *counted >= LONG_CHAIN && !was_long {
-            self.long.push(page);
+        self.has_urgent_page |= *counted >= URGENT_CHAIN_RECORDS;
+        if *counted >= LONG_CHAIN_RECORDS && !was_long {
+            self.long_chain_pages.push(page);
         }
     }
 
-    pub(super) fn has_materialised(&self) -> bool {
-        !self.materialised.is_empty()
+    pub(super) fn has_materialised_pages(&self) -> bool {
+        !self.materialised_pages.is_empty()
     }
 
     /// Removes and returns the version of a page that a read has built, if its LSN makes it usable as the new image.
-    pub(super) fn take_materialised(&mut self, page: PageId, target: ImageTarget) -> Option<Page> {
-        self.materialised.remove(&page).filter(|made| (target.needed..=target.limit).contains(&made.lsn()))
+    pub(super) fn take_materialised_page(&mut self, page: PageId, target: ImageTarget) -> Option<Page> {
+        self.materialised_pages
+            .remove(&page)
+            .filter(|made| (target.min_lsn..=target.max_lsn).contains(&made.lsn()))
     }
 
     /// Stops tracking a page, because it has a new image.
     pub(super) fn remove(&mut self, page: PageId) {
-        self.records.remove(&page);
-        self.read_once.remove(&page);
+        self.record_counts.remove(&page);
+        self.pages_read_once.remove(&page);
     }
 
     /// Returns the pages that have many log records newer than their images, and resets their counts.
-    fn take_long_chains(&mut self) -> Vec<PageId> {
-        let mut long = std::mem::take(&mut self.long);
-        self.is_overdue = false;
+    fn take_long_chain_pages(&mut self) -> Vec<PageId> {
+        let mut long = std::mem::take(&mut self.long_chain_pages);
+        self.has_urgent_page = false;
         // Skip the pages that have since got an image.
-        long.retain(|page| self.records.remove(page).is_some_and(|records| records >= LONG_CHAIN));
+        long.retain(|page| {
+            self.record_counts.remove(page).is_some_and(|records| records >= LONG_CHAIN_RECORDS)
+        });
         long
     }
 }
@@ -90,15 +94,16 @@ impl<S: Storage> Shard<S> {
     pub(super) fn on_page_materialised(&self, image: &Page, records: usize) {
         let page = image.page_id();
         self.update_counters(|counters| counters.records_applied += records as u64);
-        if records >= LONG_CHAIN as usize {
-            self.hot_pages.borrow_mut().add(page, records as u32);
+        if records >= LONG_CHAIN_RECORDS as usize {
+            self.hot_pages.borrow_mut().add_records(page, records as u32);
             self.background_signal.set();
-        } else if records >= MIN_READ_CHAIN || !self.handle.has_recent_writes() {
+        } else if records >= MIN_READ_RECORDS_FOR_IMAGE || !self.handle.has_recent_writes() {
             let mut chains = self.hot_pages.borrow_mut();
-            if !chains.read_once.insert(page) && chains.materialised.len() < 2 * IMAGE_BATCH_PAGES {
-                chains.materialised.insert(page, image.clone());
+            if !chains.pages_read_once.insert(page) && chains.materialised_pages.len() < 2 * IMAGE_BATCH_PAGES
+            {
+                chains.materialised_pages.insert(page, image.clone());
             }
-            if chains.materialised.len() >= IMAGE_BATCH_PAGES {
+            if chains.materialised_pages.len() >= IMAGE_BATCH_PAGES {
                 self.background_signal.set();
             }
         }
@@ -106,32 +111,37 @@ impl<S: Storage> Shard<S> {
 
     /// Whether the node should apply `records` log records to a page itself, rather than send them to the reader. It
     /// should if the result will be stored as a new image.
-    pub(super) fn should_apply_for_read(&self, page: PageId, records: usize) -> bool {
-        records >= MIN_READ_CHAIN
-            || self.hot_pages.borrow().read_once.contains(&page) && !self.handle.has_recent_writes()
+    pub(super) fn should_materialise_for_read(&self, page: PageId, records: usize) -> bool {
+        records >= MIN_READ_RECORDS_FOR_IMAGE
+            || self.hot_pages.borrow().pages_read_once.contains(&page) && !self.handle.has_recent_writes()
     }
 
     /// Records that a page's reader was sent `records` records to apply itself.
     pub(super) fn on_records_served(&self, page: PageId, records: usize) {
         self.update_counters(|counters| counters.records_applied += records as u64);
         if records > 0 && !self.handle.has_recent_writes() {
-            self.hot_pages.borrow_mut().read_once.insert(page);
+            self.hot_pages.borrow_mut().pages_read_once.insert(page);
         }
     }
 
     /// Writes new images of the pages that have many log records, up to the highest LSN that may be coalesced.
     pub(super) async fn store_hot_pages(&self) -> Result<(), ShardError> {
-        let long = self.hot_pages.borrow_mut().take_long_chains();
-        let made: Vec<(PageId, Lsn)> =
-            self.hot_pages.borrow().materialised.iter().map(|(page, made)| (*page, made.lsn())).collect();
+        let long = self.hot_pages.borrow_mut().take_long_chain_pages();
+        let made: Vec<(PageId, Lsn)> = self
+            .hot_pages
+            .borrow()
+            .materialised_pages
+            .iter()
+            .map(|(page, made)| (*page, made.lsn()))
+            .collect();
         if long.is_empty() && made.is_empty() {
             return Ok(());
         }
         let mut limits = BTreeMap::new();
         let with_limit = |(page, needed): (PageId, Lsn)| {
-            let pg = self.pg_of(page)?;
-            let limit = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
-            Some((page, ImageTarget { pg, needed: needed.min(limit), limit }))
+            let pg = self.pg_of_page(page)?;
+            let max_lsn = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
+            Some((page, ImageTarget { pg, min_lsn: needed.min(max_lsn), max_lsn }))
         };
         let pages: BTreeMap<PageId, ImageTarget> = made
             .iter()
@@ -141,7 +151,7 @@ impl<S: Storage> Shard<S> {
             .collect();
         // It does not matter here if the images cannot be written, because the log still has the records.
         self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Normal).await?;
-        made.iter().for_each(|(page, _)| drop(self.hot_pages.borrow_mut().materialised.remove(page)));
+        made.iter().for_each(|(page, _)| drop(self.hot_pages.borrow_mut().materialised_pages.remove(page)));
         Ok(())
     }
 
@@ -164,15 +174,15 @@ mod tests {
     #[test]
     fn a_long_chain_is_reported_once_until_the_next_image() {
         let (mut chains, page) = (HotPages::default(), PageId::new(7));
-        chains.add(page, LONG_CHAIN - 1);
-        assert!(chains.take_long_chains().is_empty());
-        chains.add(page, 1);
-        chains.add(page, LONG_CHAIN);
-        assert_eq!(chains.take_long_chains(), [page]);
-        assert!(chains.take_long_chains().is_empty());
-        chains.add(page, LONG_CHAIN);
+        chains.add_records(page, LONG_CHAIN_RECORDS - 1);
+        assert!(chains.take_long_chain_pages().is_empty());
+        chains.add_records(page, 1);
+        chains.add_records(page, LONG_CHAIN_RECORDS);
+        assert_eq!(chains.take_long_chain_pages(), [page]);
+        assert!(chains.take_long_chain_pages().is_empty());
+        chains.add_records(page, LONG_CHAIN_RECORDS);
         chains.remove(page);
-        chains.add(page, 1);
-        assert!(chains.take_long_chains().is_empty(), "what its image contains does not count");
+        chains.add_records(page, 1);
+        assert!(chains.take_long_chain_pages().is_empty(), "what its image contains does not count");
     }
 }

@@ -50,7 +50,7 @@ impl RecordListing {
 /// A list of record locations, cached between two requests of a peer. It does not keep its chunks from being recycled.
 struct CachedListing {
     segment: SegmentId,
-    after: Lsn,
+    after_lsn: Lsn,
     cached_at_ms: u64,
     chunks: Vec<Weak<Chunk>>,
     entries: VecDeque<(usize, IndexEntry)>,
@@ -62,14 +62,14 @@ struct CachedListing {
 pub(super) struct ListingCache(VecDeque<CachedListing>);
 
 impl ListingCache {
-    pub(super) fn insert(&mut self, segment: SegmentId, after: Lsn, rest: RecordListing, now_ms: u64) {
+    pub(super) fn insert(&mut self, segment: SegmentId, after_lsn: Lsn, rest: RecordListing, now_ms: u64) {
         if rest.entries.is_empty() {
             return;
         }
         let chunks = rest.chunks.iter().map(Rc::downgrade).collect();
         self.0.push_back(CachedListing {
             segment,
-            after,
+            after_lsn,
             cached_at_ms: now_ms,
             chunks,
             entries: rest.entries,
@@ -87,10 +87,11 @@ impl ListingCache {
     pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<RecordListing> {
         let covers = |kept: &CachedListing| {
             kept.segment == segment
-                && kept.after <= after
+                && kept.after_lsn <= after
                 && kept.entries.back().is_some_and(|(_, last)| last.lsn > after)
         };
-        let at = (0..self.0.len()).filter(|at| covers(&self.0[*at])).max_by_key(|at| self.0[*at].after)?;
+        let at =
+            (0..self.0.len()).filter(|at| covers(&self.0[*at])).max_by_key(|at| self.0[*at].after_lsn)?;
         let CachedListing { chunks, mut entries, .. } = self.0.remove(at)?;
         entries.drain(..entries.partition_point(|(_, entry)| entry.lsn <= after));
         Some(RecordListing { chunks: chunks.iter().map(Weak::upgrade).collect::<Option<_>>()?, entries })
@@ -120,8 +121,8 @@ impl<S: Storage> Shard<S> {
             |entry: &IndexEntry| entry.lsn > after && entry.lsn <= upto && entry.copies.contains(slot);
         let mut entries: Vec<(usize, IndexEntry)> = Vec::new();
         for (at, chunk) in chunks.iter().enumerate() {
-            let all = self.log.entries_in(chunk, pages).await?;
-            self.update_counters(|counters| counters.records_listed += all.len() as u64);
+            let all = self.log.index_entries_for_pages(chunk, pages).await?;
+            self.update_counters(|counters| counters.index_entries_read += all.len() as u64);
             entries.extend(all.into_iter().filter(is_wanted).map(|entry| (at, entry)));
             // The next chunk's first records may sort before some of these.
             let complete_below = chunks.get(at + 1).map_or(Lsn::MAX, low);

@@ -17,7 +17,7 @@ use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, RecordLocation};
 use crate::log::position::LogGeneration;
 use crate::log::ring::CONCURRENT_CHUNK_READS;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::pages::error::StoreError;
 use crate::signal::yield_now;
 
@@ -45,7 +45,7 @@ pub(super) enum MaterialiseError {
     /// The node's page store is damaged beyond use, and is being rebuilt.
     LostStore,
     /// The segment is a tail (log-only) segment, and has dropped the needed records in the meantime.
-    Trimmed,
+    RecordsTrimmed,
     /// A shard-wide error that is not specific to this page.
     Shard(ShardError),
 }
@@ -63,7 +63,7 @@ impl<S: Storage> Shard<S> {
     /// When this node's copies are unusable. Another node's copies may still work.
     pub(super) async fn materialise_page(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         pg: PgId,
         page: PageId,
@@ -77,7 +77,7 @@ impl<S: Storage> Shard<S> {
                 return Err(MaterialiseError::LostStore);
             }
             if self.is_log_only(pg) {
-                return Err(MaterialiseError::Trimmed);
+                return Err(MaterialiseError::RecordsTrimmed);
             }
             // If the applied LSN advanced, the coalesced records may have been recycled during the search, and the page
             // could be missing some. In that case retry from the newer image.
@@ -98,23 +98,23 @@ impl<S: Storage> Shard<S> {
     /// log.
     pub(super) fn applied_lsn(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
-        let segment = node.by_group.borrow().get(&pg).copied();
+        let segment = node.segment_by_group.borrow().get(&pg).copied();
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied_lsn(segment))
     }
 
     /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than the
     /// applied LSN is unusable, because the records that it needs may have been recycled.
     pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
-        self.cache
+        self.page_cache
             .borrow_mut()
             .get(page)
-            .filter(|cached| (contained..=upto).contains(&cached.complete_to))
+            .filter(|cached| (contained..=upto).contains(&cached.complete_lsn))
             .cloned()
     }
 
     async fn try_materialise_page(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         pg: PgId,
         page: PageId,
@@ -122,11 +122,11 @@ impl<S: Storage> Shard<S> {
         applied_lsn: Lsn,
     ) -> Result<(Page, usize), MaterialiseError> {
         if let Some(cached) = self.cached_page(page, applied_lsn, upto) {
-            if cached.complete_to == upto {
+            if cached.complete_lsn == upto {
                 return Ok((cached.page.clone(), 0));
             }
             let made =
-                self.apply_records(work, slot, pg, cached.page.clone(), cached.complete_to, upto).await;
+                self.apply_records(work, slot, pg, cached.page.clone(), cached.complete_lsn, upto).await;
             if made.is_ok() {
                 return made;
             }
@@ -144,14 +144,14 @@ impl<S: Storage> Shard<S> {
     /// applied.
     pub(super) async fn stored_image(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         page: PageId,
     ) -> Result<Page, MaterialiseError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let image =
-            store.read_with(work, page).await.map_err(|error| self.handle_store_error(slot, error))?;
-        Ok(image.unwrap_or_else(|| Page::absent(page)))
+            store.read_using_pool(work, page).await.map_err(|error| self.handle_store_error(slot, error))?;
+        Ok(image.unwrap_or_else(|| Page::never_written(page)))
     }
 
     pub(super) fn handle_store_error(&self, slot: usize, error: StoreError) -> MaterialiseError {
@@ -165,11 +165,11 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    fn cache_page(&self, page: PageId, image: &Page, complete_to: Lsn) {
-        let mut cache = self.cache.borrow_mut();
-        let newer = cache.get(page).is_some_and(|cached| cached.complete_to > complete_to);
+    fn cache_page(&self, page: PageId, image: &Page, complete_lsn: Lsn) {
+        let mut cache = self.page_cache.borrow_mut();
+        let newer = cache.get(page).is_some_and(|cached| cached.complete_lsn > complete_lsn);
         if !newer {
-            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_to }));
+            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_lsn }));
         }
     }
 
@@ -178,7 +178,7 @@ impl<S: Storage> Shard<S> {
     /// lost.
     pub(super) async fn apply_records(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         pg: PgId,
         page: Page,
@@ -192,7 +192,7 @@ impl<S: Storage> Shard<S> {
     /// Applies the given records, except truncated ones, and also returns how many were applied.
     pub(super) async fn apply_records_at(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         pg: PgId,
         page: Page,
@@ -205,7 +205,7 @@ impl<S: Storage> Shard<S> {
     /// Like `apply_records_at`, but a record that does not apply is not an error.
     pub(super) async fn replay_records_at(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         pg: PgId,
         page: Page,
@@ -257,7 +257,10 @@ impl<S: Storage> Shard<S> {
         above: Lsn,
         upto: Lsn,
     ) -> Result<Vec<RecordLocation>, MaterialiseError> {
-        self.log.find(pg, page, above, upto).await.map_err(|error| MaterialiseError::Shard(error.into()))
+        self.log
+            .find_page_records(pg, page, above, upto)
+            .await
+            .map_err(|error| MaterialiseError::Shard(error.into()))
     }
 
     /// Visits the node's copies of the given records in order, skipping truncated ones, and returns how many were
@@ -269,14 +272,15 @@ impl<S: Storage> Shard<S> {
         found: &[RecordLocation],
         mut visit: impl FnMut(&RecordRef<'_>) -> Result<(), ApplyError>,
     ) -> Result<usize, MaterialiseError> {
-        let is_wanted = |lsn: Lsn| !self.is_truncated(slot, pg, lsn);
+        let is_wanted = |lsn: Lsn| !self.is_record_truncated(slot, pg, lsn);
         let wanted: Vec<&[RecordLocation]> =
             found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).filter(|c| is_wanted(c[0].entry.lsn)).collect();
         let count = wanted.len();
         let on_disk =
             wanted.iter().take_while(|copies| self.log.cached_record(&copies[0], slot).is_none()).count();
-        let is_unread =
-            |copies: &&[RecordLocation]| self.prefetched.borrow().record(copies[0].entry.lsn, slot).is_none();
+        let is_unread = |copies: &&[RecordLocation]| {
+            self.prefetched_records.borrow().record(copies[0].entry.lsn, slot).is_none()
+        };
         let mut ahead = BlockReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
         for (done, copies) in (1_usize..).zip(wanted) {
             if done.is_multiple_of(RECORDS_PER_YIELD) {
@@ -287,7 +291,7 @@ impl<S: Storage> Shard<S> {
                 visit(&record)?;
                 continue;
             }
-            if let Some(bytes) = self.prefetched.borrow().record(copies[0].entry.lsn, slot) {
+            if let Some(bytes) = self.prefetched_records.borrow().record(copies[0].entry.lsn, slot) {
                 let (record, _) = decode_record_prefix(bytes).map_err(|_| MaterialiseError::BrokenChain)?;
                 visit(&record)?;
                 continue;
@@ -334,7 +338,7 @@ impl<S: Storage> Shard<S> {
         location: &RecordLocation,
         ahead: &mut BlockReadAhead,
     ) -> Result<(), LogError> {
-        let window = ahead.window(location, slot);
+        let window = ahead.blocks_to_read(location, slot);
         let read = async |places: &[RecordLocation]| {
             if places.len() <= MAX_INDIVIDUAL_READS {
                 // Read these through the block cache, because neighbouring pages will need them too.
@@ -361,12 +365,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether a record was truncated by a recovery, according to the node's segment.
-    pub(super) fn is_truncated(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
+    pub(super) fn is_record_truncated(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
         let node = &self.nodes[slot];
-        let by_group = node.by_group.borrow();
+        let by_group = node.segment_by_group.borrow();
         let segments = node.segments.borrow();
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
-        core.is_some_and(|core| core.control().history.is_truncated(lsn))
+        core.is_some_and(|core| core.control_state().history.is_truncated(lsn))
     }
 }
 
@@ -381,9 +385,9 @@ fn block_address(location: &RecordLocation, slot: usize) -> BlockAddress {
 /// each in a different block.
 struct BlockReadAhead {
     /// One record location in each block, in the order in which the blocks are needed.
-    planned: Vec<RecordLocation>,
+    planned_reads: Vec<RecordLocation>,
     /// The index in `planned_reads` of the first block that has not been read.
-    next: usize,
+    next_read_index: usize,
     /// The most recently read blocks, with `None` for those that were damaged.
     blocks: BTreeMap<BlockAddress, Option<Rc<BlockCopy>>>,
 }
@@ -394,15 +398,15 @@ impl BlockReadAhead {
         let first = |places: &[RecordLocation]| {
             places.iter().find(|place| place.entry.copies.contains(slot)).cloned()
         };
-        let mut planned: Vec<RecordLocation> = records.filter_map(first).collect();
-        planned.dedup_by_key(|place| block_address(place, slot));
-        Self { planned, next: 0, blocks: BTreeMap::new() }
+        let mut planned_reads: Vec<RecordLocation> = records.filter_map(first).collect();
+        planned_reads.dedup_by_key(|place| block_address(place, slot));
+        Self { planned_reads, next_read_index: 0, blocks: BTreeMap::new() }
     }
 
     /// Returns the blocks to read when the block at `location` is needed: that one and the next planned ones, grouped
     /// by chunk.
-    fn window(&mut self, location: &RecordLocation, slot: usize) -> Vec<RecordLocation> {
-        let rest = &self.planned[self.next..];
+    fn blocks_to_read(&mut self, location: &RecordLocation, slot: usize) -> Vec<RecordLocation> {
+        let rest = &self.planned_reads[self.next_read_index..];
         let Some(skipped) =
             rest.iter().position(|next| block_address(next, slot) == block_address(location, slot))
         else {
@@ -418,7 +422,7 @@ impl BlockReadAhead {
         if window.is_empty() {
             window.push(location.clone());
         }
-        self.next += skipped + window.len();
+        self.next_read_index += skipped + window.len();
         window
     }
 }

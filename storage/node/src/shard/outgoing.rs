@@ -14,11 +14,11 @@ impl OutgoingMessages {
     /// Adds a message.
     #[inline(always)]
     pub fn push(&mut self, to: Origin, message: Message) {
-        self.messages_to(to).push(message);
+        self.queue_for_destination(to).push(message);
     }
 
     #[inline]
-    fn messages_to(&mut self, to: Origin) -> &mut Vec<Message> {
+    fn queue_for_destination(&mut self, to: Origin) -> &mut Vec<Message> {
         let at = self
             .by_destination
             .iter()

@@ -13,13 +13,13 @@ use super::Shard;
 use crate::error::ShardError;
 
 /// How long coalescing runs between two pauses.
-const RUN_TIME: Duration = Duration::from_millis(1);
+const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(1);
 /// The longest pause of coalescing, used while the log has no backlog of chunks to coalesce.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// Coalescing no longer pauses for other threads when the log is this full, in thousandths.
-const UNPACED_PERMILLE: u16 = 500;
+const NO_PAUSE_FILL_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
-const PERIOD: Duration = Duration::from_millis(50);
+const MEASUREMENT_PERIOD: Duration = Duration::from_millis(50);
 /// The CPUs count as contended if the thread spent at least one part in this many of a measurement period waiting for a
 /// CPU.
 const CONTENTION_DIVISOR: u32 = 8;
@@ -46,11 +46,11 @@ pub(super) enum Priority {
 #[derive(Default)]
 pub(super) struct Pacing {
     /// When coalescing may pause next.
-    run_until: Duration,
+    next_pause_at: Duration,
     /// The start of the current period over which CPU contention is measured.
     period_start: Duration,
-    run_queue_time: Duration,
-    appended_bytes: u64,
+    run_queue_time_at_start: Duration,
+    appended_bytes_at_start: u64,
     /// Whether records arrived and the CPUs were contended in the last period.
     is_contended: bool,
 }
@@ -58,15 +58,15 @@ pub(super) struct Pacing {
 impl Pacing {
     fn is_pause_due(&mut self, scheduler: &dyn Scheduler, appended_bytes: u64) -> bool {
         let now = scheduler.now();
-        if now >= self.period_start + PERIOD {
+        if now >= self.period_start + MEASUREMENT_PERIOD {
             let run_queue_time = scheduler.run_queue_time();
-            let waited = run_queue_time.saturating_sub(self.run_queue_time);
-            self.is_contended = appended_bytes > self.appended_bytes
+            let waited = run_queue_time.saturating_sub(self.run_queue_time_at_start);
+            self.is_contended = appended_bytes > self.appended_bytes_at_start
                 && waited * CONTENTION_DIVISOR >= now - self.period_start;
-            (self.period_start, self.run_queue_time, self.appended_bytes) =
+            (self.period_start, self.run_queue_time_at_start, self.appended_bytes_at_start) =
                 (now, run_queue_time, appended_bytes);
         }
-        self.is_contended && now >= self.run_until
+        self.is_contended && now >= self.next_pause_at
     }
 }
 
@@ -80,24 +80,24 @@ impl<S: Storage> Shard<S> {
         if !self.pacing.borrow_mut().is_pause_due(scheduler, self.log.appended_bytes()) {
             return Ok(());
         }
-        let room_permille = UNPACED_PERMILLE.saturating_sub(self.log_fill_permille());
+        let room_permille = NO_PAUSE_FILL_PERMILLE.saturating_sub(self.log_fill_permille());
         if room_permille > 0 && !self.is_background_urgent() {
-            scheduler.sleep(MAX_PAUSE * room_permille.into() / UNPACED_PERMILLE.into()).await;
+            scheduler.sleep(MAX_PAUSE * room_permille.into() / NO_PAUSE_FILL_PERMILLE.into()).await;
             self.seal_and_preallocate().await?;
         }
-        self.pacing.borrow_mut().run_until = scheduler.now() + RUN_TIME;
+        self.pacing.borrow_mut().next_pause_at = scheduler.now() + TIME_BETWEEN_PAUSES;
         Ok(())
     }
 
     /// Whether a shutdown, a repair, a hot page or a shortage of space is waiting for the background loop.
     fn is_background_urgent(&self) -> bool {
-        self.closed.get()
+        self.is_closed.get()
             || !self.is_running.get()
             || self.reclaim.is_disk_low.get()
             || self.log.is_device_full()
             || !self.are_all_segments_clean.get()
             || !self.transfers.staging_jobs.borrow().is_empty()
-            || self.hot_pages.borrow().is_overdue
+            || self.hot_pages.borrow().has_urgent_page
             || !self.peer_repairs.borrow().is_empty()
             || !self.damage.borrow().is_empty()
     }

@@ -13,7 +13,7 @@ use super::materialise::MaterialiseError;
 use super::pacing::Priority;
 use super::{Node, Shard};
 use crate::error::ShardError;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, StagedUpdates};
 use crate::pages::store::MAX_CONCURRENT_READS;
@@ -21,8 +21,8 @@ use crate::signal::yield_now;
 use crate::time_slice::yield_if_due;
 
 /// Pending page updates are written to the page stores when they reach this size, or `STAGE_BATCH_PAGES` pages.
-const STAGE_BYTES: usize = 128 << 10;
-const STAGE_PAGES: usize = 1024;
+const STAGE_BATCH_BYTES: usize = 128 << 10;
+const STAGE_BATCH_PAGES: usize = 1024;
 /// A page with more new log records than this gets a new image, instead of having the records stored with its old image
 /// as a delta.
 const MAX_DELTA_RECORDS: usize = 32;
@@ -34,7 +34,7 @@ const PAGES_PER_YIELD: usize = 8;
 const LOOK_AHEAD_CHUNKS: usize = 16;
 /// When the log is this full, in thousandths, coalescing a chunk no longer includes pages from later chunks, because
 /// commits may be waiting for the chunk to be freed.
-const MAX_FILL_TO_LOOK_AHEAD: u16 = 950;
+const LOOK_AHEAD_MAX_FILL_PERMILLE: u16 = 950;
 
 /// The result of writing page images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,20 +51,20 @@ pub(super) enum UpdateOutcome {
 pub(super) struct ImageTarget {
     pub pg: PgId,
     /// An existing image is sufficient if it contains the record with this LSN.
-    pub needed: Lsn,
+    pub min_lsn: Lsn,
     /// A new image includes all records up to this LSN.
-    pub limit: Lsn,
+    pub max_lsn: Lsn,
 }
 
 /// The state of one pass of writing page updates to the stores.
 struct UpdatePass {
     /// The written but uncommitted updates of each node, or `None` if its page store is unusable or is updated by
     /// another node.
-    staged: Vec<Option<StagedUpdates>>,
-    updates: Vec<PageUpdate>,
-    bytes: usize,
+    staged_updates: Vec<Option<StagedUpdates>>,
+    pending_updates: Vec<PageUpdate>,
+    pending_bytes: usize,
     /// How many more pages may be updated in this pass.
-    images_left: usize,
+    remaining_page_budget: usize,
     /// Whether some page has no undamaged copy.
     has_unrecoverable_page: bool,
 }
@@ -81,20 +81,20 @@ impl<S: Storage> Shard<S> {
         priority: Priority,
     ) -> Result<UpdateOutcome, ShardError> {
         let has_store = |(slot, node): (usize, &Node<S>)| {
-            (node.store_owner == slot && !node.needs_rebuild.get()).then(StagedUpdates::default)
+            (node.store_owner_slot == slot && !node.needs_rebuild.get()).then(StagedUpdates::default)
         };
         let mut imaging = UpdatePass {
-            staged: self.nodes.iter().enumerate().map(has_store).collect(),
-            updates: Vec::new(),
-            bytes: 0,
-            images_left: max_images,
+            staged_updates: self.nodes.iter().enumerate().map(has_store).collect(),
+            pending_updates: Vec::new(),
+            pending_bytes: 0,
+            remaining_page_budget: max_images,
             has_unrecoverable_page: false,
         };
         // Only the first batch looks ahead. It has space for that only if it is also the last, so no page is updated
         // twice.
         let is_for_room = !applied.is_empty()
             && max_images == usize::MAX
-            && self.log_fill_permille() < MAX_FILL_TO_LOOK_AHEAD
+            && self.log_fill_permille() < LOOK_AHEAD_MAX_FILL_PERMILLE
             && !self.reclaim.is_disk_low.get()
             && !self.is_store_full.get();
         let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
@@ -103,30 +103,35 @@ impl<S: Storage> Shard<S> {
             0
         }));
         let (mut pages, mut outcome) = (pages.into_iter(), UpdateOutcome::Complete);
-        while outcome == UpdateOutcome::Complete && imaging.images_left > 0 && pages.len() > 0 {
+        while outcome == UpdateOutcome::Complete && imaging.remaining_page_budget > 0 && pages.len() > 0 {
             let batch = self
-                .prefetch_records(&mut pages, imaging.images_left, &std::mem::take(&mut ahead), priority)
+                .prefetch_records(
+                    &mut pages,
+                    imaging.remaining_page_budget,
+                    &std::mem::take(&mut ahead),
+                    priority,
+                )
                 .await?;
             let made = self.update_batch(batch, &mut imaging, priority).await;
-            self.prefetched.take();
+            self.prefetched_records.take();
             outcome = made?;
         }
         if outcome == UpdateOutcome::Complete {
-            outcome = self.stage(&mut imaging).await?;
+            outcome = self.stage_pending_updates(&mut imaging).await?;
         }
         if outcome == UpdateOutcome::Incomplete {
-            for (node, staged) in self.nodes.iter().zip(imaging.staged) {
+            for (node, staged) in self.nodes.iter().zip(imaging.staged_updates) {
                 staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
             }
             return Ok(outcome);
         }
-        if imaging.images_left == 0 || imaging.has_unrecoverable_page {
+        if imaging.remaining_page_budget == 0 || imaging.has_unrecoverable_page {
             return self
-                .commit_stores(imaging.staged, &BTreeMap::new())
+                .commit_stores(imaging.staged_updates, &BTreeMap::new())
                 .await
                 .map(|_| UpdateOutcome::Incomplete);
         }
-        self.commit_stores(imaging.staged, &applied).await
+        self.commit_stores(imaging.staged_updates, &applied).await
     }
 
     /// Computes the updates for a batch of pages, and stages them whenever enough have accumulated.
@@ -142,9 +147,9 @@ impl<S: Storage> Shard<S> {
             yield_if_due().await;
             (page, self.compute_update(page, wanted).await)
         };
-        let work = &self.handle.work;
+        let work = &self.handle.page_work;
         let compress = async |(page, made): (PageId, Result<ComputedUpdate, ShardError>)| {
-            Ok::<_, ShardError>((page, made?.compressed(work, page).await))
+            Ok::<_, ShardError>((page, made?.compress(work, page).await))
         };
         let mut making = stream::iter(pages)
             .map(make)
@@ -153,7 +158,7 @@ impl<S: Storage> Shard<S> {
             .buffered(work.concurrency())
             .enumerate();
         while outcome == UpdateOutcome::Complete
-            && pass.images_left > 0
+            && pass.remaining_page_budget > 0
             && let Some((count, made)) = making.next().await
         {
             let (page, made) = made?;
@@ -167,11 +172,11 @@ impl<S: Storage> Shard<S> {
             let (ComputedUpdate::Image(update) | ComputedUpdate::Delta(update)) = made else { continue };
             self.hot_pages.borrow_mut().remove(page);
             self.idle_coalesce_budget.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
-            pass.images_left -= 1;
-            pass.bytes += update.stored_bytes();
-            pass.updates.push(update);
-            if pass.bytes >= STAGE_BYTES || pass.updates.len() == STAGE_PAGES {
-                outcome = self.stage(pass).await?;
+            pass.remaining_page_budget -= 1;
+            pass.pending_bytes += update.stored_bytes();
+            pass.pending_updates.push(update);
+            if pass.pending_bytes >= STAGE_BATCH_BYTES || pass.pending_updates.len() == STAGE_BATCH_PAGES {
+                outcome = self.stage_pending_updates(pass).await?;
             }
         }
         Ok(outcome)
@@ -181,18 +186,18 @@ impl<S: Storage> Shard<S> {
     /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to
     /// date does not imply that the others are: a crash may have come between their commits, or one may have been full.
     async fn compute_update(&self, page: PageId, target: ImageTarget) -> Result<ComputedUpdate, ShardError> {
-        let ImageTarget { pg, limit, .. } = target;
+        let ImageTarget { pg, max_lsn, .. } = target;
         let mut any_damage = false;
         for slot in 0..self.nodes.len() {
-            if self.nodes[slot].needs_rebuild.get() || !self.has_records_upto(slot, pg, limit) {
+            if self.nodes[slot].needs_rebuild.get() || !self.has_records_upto(slot, pg, max_lsn) {
                 continue;
             }
             // If the stores differ, one may be ahead of this node's, and only a full image at the limit can safely
             // replace its page.
             let made = if !any_damage && self.is_same_in_all_stores(page).await? {
-                self.compute_update_from(slot, page, target).await
+                self.compute_update_from_node(slot, page, target).await
             } else {
-                self.image_from(slot, page, target).await.map(ComputedUpdate::Image)
+                self.image_from_node(slot, page, target).await.map(ComputedUpdate::Image)
             };
             match made {
                 // This store was lost meanwhile, so the others were not compared with it.
@@ -212,7 +217,7 @@ impl<S: Storage> Shard<S> {
     /// Whether a node's segment has every record of a protection group up to `upto`.
     fn has_records_upto(&self, slot: usize, pg: PgId, upto: Lsn) -> bool {
         let node = &self.nodes[slot];
-        let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
+        let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
         core.is_some_and(|core| {
             // `upto` may be another group's LSN, above this one's last record.
@@ -237,7 +242,7 @@ impl<S: Storage> Shard<S> {
 
     /// Computes a page's update from one node's data. All page stores must have the same version of the page. The old
     /// image is read only if a new one is needed.
-    async fn compute_update_from(
+    async fn compute_update_from_node(
         &self,
         slot: usize,
         page: PageId,
@@ -248,45 +253,49 @@ impl<S: Storage> Shard<S> {
         let entry = store.entry(page).await.map_err(failed)?.unwrap_or_default();
         let stored = match entry.lsn() {
             Some(lsn) => lsn,
-            None => self.stored_image(&self.handle.work, slot, page).await?.lsn(),
+            None => self.stored_image(&self.handle.page_work, slot, page).await?.lsn(),
         };
-        if stored >= target.needed {
+        if stored >= target.min_lsn {
             return Ok(ComputedUpdate::UpToDate);
         }
-        if let Some(made) = self.hot_pages.borrow_mut().take_materialised(page, target) {
+        if let Some(made) = self.hot_pages.borrow_mut().take_materialised_page(page, target) {
             return Ok(ComputedUpdate::Image(made));
         }
-        let found = self.find_records(target.pg, page, stored, target.limit).await?;
+        let found = self.find_records(target.pg, page, stored, target.max_lsn).await?;
         if found.len() <= MAX_DELTA_RECORDS && entry.max_delta_bytes() > 0 {
             let (records, _) = self.gather_records(slot, target.pg, &found).await?;
             if let Some(update) = store.merge_delta(page, entry, &records).await.map_err(failed)? {
                 return Ok(ComputedUpdate::Delta(update));
             }
         }
-        let image = self.stored_image(&self.handle.work, slot, page).await?;
-        let (image, count) = self.apply_records_at(&self.handle.work, slot, target.pg, image, &found).await?;
+        let image = self.stored_image(&self.handle.page_work, slot, page).await?;
+        let (image, count) =
+            self.apply_records_at(&self.handle.page_work, slot, target.pg, image, &found).await?;
         Ok(if count > 0 { ComputedUpdate::Image(image) } else { ComputedUpdate::UpToDate })
     }
 
     /// Materialises a page as of `target.max_lsn` from one node's image and log records.
-    async fn image_from(
+    async fn image_from_node(
         &self,
         slot: usize,
         page: PageId,
         target: ImageTarget,
     ) -> Result<Page, MaterialiseError> {
-        let image = self.stored_image(&self.handle.work, slot, page).await?;
-        Ok(self.apply_records(&self.handle.work, slot, target.pg, image, Lsn::ZERO, target.limit).await?.0)
+        let image = self.stored_image(&self.handle.page_work, slot, page).await?;
+        Ok(self
+            .apply_records(&self.handle.page_work, slot, target.pg, image, Lsn::ZERO, target.max_lsn)
+            .await?
+            .0)
     }
 
     /// Stages the pending updates in all stores, where they stay invisible until the commit.
-    async fn stage(&self, pass: &mut UpdatePass) -> Result<UpdateOutcome, ShardError> {
-        let updates = &std::mem::take(&mut pass.updates);
-        pass.bytes = 0;
+    async fn stage_pending_updates(&self, pass: &mut UpdatePass) -> Result<UpdateOutcome, ShardError> {
+        let updates = &std::mem::take(&mut pass.pending_updates);
+        pass.pending_bytes = 0;
         if updates.is_empty() {
             return Ok(UpdateOutcome::Complete);
         }
-        let work = self.nodes.iter().zip(&mut pass.staged).map(async |(node, staged)| {
+        let work = self.nodes.iter().zip(&mut pass.staged_updates).map(async |(node, staged)| {
             let store = Rc::clone(&node.store.borrow());
             let Some(staged) = staged else { return Ok(0) };
             store.stage_updates(staged, updates).await.map(|()| 1)
@@ -315,8 +324,8 @@ impl<S: Storage> Shard<S> {
             // A store that was lost meanwhile may lack the images that the deltas build on.
             let staged = staged.filter(|_| !node.needs_rebuild.get());
             let applied: Vec<_> = self
-                .nodes_sharing_store(node.store_owner)
-                .flat_map(|(_, node)| node.newly_applied(applied, &contained))
+                .nodes_sharing_store(node.store_owner_slot)
+                .flat_map(|(_, node)| node.advanced_applied_lsns(applied, &contained))
                 .collect();
             async move {
                 match staged {
@@ -329,14 +338,14 @@ impl<S: Storage> Shard<S> {
             }
         });
         let (outcome, done) = self.combine_store_results(join_all(work).await)?;
-        done.into_iter().flatten().for_each(|applied| self.notify_applied(applied));
-        self.deliver();
+        done.into_iter().flatten().for_each(|applied| self.notify_applied_lsns(applied));
+        self.deliver_outgoing();
         Ok(outcome)
     }
 
     /// Notifies segments of the LSNs up to which their durable page images now contain all records, whether the images
     /// were built from their own records or from another node's.
-    pub(super) fn notify_applied(&self, applied: Vec<(SegmentId, Lsn)>) {
+    pub(super) fn notify_applied_lsns(&self, applied: Vec<(SegmentId, Lsn)>) {
         for (segment, lsn) in applied {
             let Some(slot) = self.slot_of_segment(segment) else { continue };
             let mut segments = self.nodes[slot].segments.borrow_mut();
@@ -344,7 +353,7 @@ impl<S: Storage> Shard<S> {
             core.on_coalesced(lsn);
             self.process_outputs(slot, core);
         }
-        if !self.pending.borrow().is_empty() {
+        if !self.pending_writes.borrow().is_empty() {
             self.write_signal.set();
         }
     }
@@ -354,7 +363,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn max_applied_lsn(&self, pg: PgId) -> Lsn {
         let whole = self.nodes.iter().filter(|node| !node.needs_rebuild.get());
         let contained = whole.filter_map(|node| {
-            let segment = node.by_group.borrow().get(&pg).copied()?;
+            let segment = node.segment_by_group.borrow().get(&pg).copied()?;
             Some(node.store.borrow().applied_lsn(segment))
         });
         contained.max().unwrap_or(Lsn::ZERO)
@@ -401,15 +410,18 @@ impl<S: Storage> Shard<S> {
         tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
         // During startup, leave this decision to `handle_lost_stores`.
         for (_, node) in self.nodes_sharing_store(slot).filter(|_| self.are_stores_checked.get()) {
-            node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
+            node.segments
+                .borrow_mut()
+                .values_mut()
+                .for_each(|core: &mut SegmentCore| core.set_undamaged(false));
         }
-        self.update_counters(|counters| counters.damage_found += 1);
-        self.count_lost_stores();
+        self.update_counters(|counters| counters.damage_found_count += 1);
+        self.update_lost_store_count();
         self.background_signal.set();
     }
 
-    pub(super) fn count_lost_stores(&self) {
-        let lost = self.nodes[..self.identity.borrow().stores]
+    pub(super) fn update_lost_store_count(&self) {
+        let lost = self.nodes[..self.identity.borrow().store_count]
             .iter()
             .filter(|node| node.needs_rebuild.get())
             .count() as u64;
@@ -428,7 +440,7 @@ enum ComputedUpdate<Image = Page> {
 }
 
 impl ComputedUpdate {
-    async fn compressed(self, work: &PageWork, page: PageId) -> ComputedUpdate<PageUpdate> {
+    async fn compress(self, work: &PageJobPool, page: PageId) -> ComputedUpdate<PageUpdate> {
         match self {
             Self::Image(mut image) => {
                 let job = move || {
@@ -447,13 +459,13 @@ impl ComputedUpdate {
 impl<S: Storage> Node<S> {
     /// Returns the new applied LSN of each of the node's segments for which it advances. `contained` is each protection
     /// group's previous highest applied LSN on any node.
-    fn newly_applied(
+    fn advanced_applied_lsns(
         &self,
         applied: &BTreeMap<PgId, Lsn>,
         contained: &BTreeMap<PgId, Lsn>,
     ) -> Vec<(SegmentId, Lsn)> {
         let (store, by_group, segments) =
-            (self.store.borrow(), self.by_group.borrow(), self.segments.borrow());
+            (self.store.borrow(), self.segment_by_group.borrow(), self.segments.borrow());
         let newer = |(pg, lsn): (&PgId, &Lsn)| {
             let segment = *by_group.get(pg)?;
             let is_adrift = segments.get(&segment)?.scl() < contained[pg];

@@ -30,16 +30,16 @@ pub(super) type PeerRepairs = BTreeMap<PageId, PageRepair>;
 pub(super) struct PageRepair {
     pg: PgId,
     /// The peer's page must contain every record up to this LSN.
-    needed: Lsn,
+    min_lsn: Lsn,
     /// The page received from a peer, in its stored form, and the LSN up to which it is complete.
-    received: Option<(Page, Lsn)>,
+    received_page: Option<(Page, Lsn)>,
 }
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn queue_peer_repair(&self, pg: PgId, page: PageId, needed: Lsn) {
+    pub(super) fn queue_peer_repair(&self, pg: PgId, page: PageId, min_lsn: Lsn) {
         let mut mending = self.peer_repairs.borrow_mut();
-        let wanted = mending.entry(page).or_insert(PageRepair { pg, needed, received: None });
-        wanted.needed = wanted.needed.max(needed);
+        let wanted = mending.entry(page).or_insert(PageRepair { pg, min_lsn, received_page: None });
+        wanted.min_lsn = wanted.min_lsn.max(min_lsn);
     }
 
     /// Queues a repair from peers for every page that has a record in a block.
@@ -48,10 +48,10 @@ impl<S: Storage> Shard<S> {
         pg: PgId,
         block: &RecordLocation,
     ) -> Result<(), ShardError> {
-        let geometry = self.with_single_node_segment(pg, |core| core.control().geometry);
-        for entry in self.log.entries(&block.chunk).await? {
+        let geometry = self.with_single_node_segment(pg, |core| core.control_state().geometry);
+        for entry in self.log.index_entries(&block.chunk).await? {
             let pg = geometry.map_or(pg, |geometry| geometry.pg_of(entry.page));
-            if entry.first_sector == block.entry.first_sector && !self.is_truncated(0, pg, entry.lsn) {
+            if entry.first_sector == block.entry.first_sector && !self.is_record_truncated(0, pg, entry.lsn) {
                 self.queue_peer_repair(pg, entry.page, entry.lsn);
             }
         }
@@ -61,16 +61,16 @@ impl<S: Storage> Shard<S> {
     /// Requests the damaged pages from the peers of this gossip round. The request ID carries the LSN up to which the
     /// response must be complete.
     pub(super) fn request_repair_pages(&self, round: u64) {
-        let (by_group, segments) = (self.nodes[0].by_group.borrow(), self.nodes[0].segments.borrow());
+        let (by_group, segments) = (self.nodes[0].segment_by_group.borrow(), self.nodes[0].segments.borrow());
         for (page, wanted) in self.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
             let Some(core) = by_group.get(&wanted.pg).and_then(|segment| segments.get(segment)) else {
                 continue;
             };
-            if wanted.received.is_some() {
+            if wanted.received_page.is_some() {
                 self.background_signal.set();
             } else if let Some((origin, to)) = select_peer(core, round, self) {
-                let pg_tail = wanted.needed.max(self.applied_lsn(0, wanted.pg));
-                let (request, epochs) = (RequestId::new(pg_tail.get()), core.control().epochs());
+                let pg_tail = wanted.min_lsn.max(self.applied_lsn(0, wanted.pg));
+                let (request, epochs) = (RequestId::new(pg_tail.get()), core.control_state().epochs());
                 let read = ReadPage { to, request, epochs, page: *page, read_point: Lsn::MAX, pg_tail };
                 self.outgoing.borrow_mut().push(origin, Message::ReadPage(read));
             }
@@ -81,7 +81,7 @@ impl<S: Storage> Shard<S> {
     /// tries another node.
     pub(super) fn serve_repair_page(&self, slot: usize, to: Origin, core: &SegmentCore, read: ReadPage) {
         let read_point = core.coalesce_limit();
-        if read_point >= read.pg_tail && core.admit_read(&read).is_ok() {
+        if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
             self.queue_read(ReadJob::Page { slot, to, read: ReadPage { read_point, ..read } });
         }
     }
@@ -90,7 +90,7 @@ impl<S: Storage> Shard<S> {
         let Some(mut image) = decode_served_page(None, &reply.image, decompress) else { return };
         if let Some(wanted) = self.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
             image.set_checksum(image.page_id());
-            wanted.received.get_or_insert((image, Lsn::new(reply.request.get())));
+            wanted.received_page.get_or_insert((image, Lsn::new(reply.request.get())));
             self.background_signal.set();
         }
     }
@@ -104,13 +104,13 @@ impl<S: Storage> Shard<S> {
         let mut ready = Vec::new();
         self.peer_repairs.borrow_mut().retain(|_, wanted| {
             // The log may have dropped records since the page was requested.
-            wanted.received.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
+            wanted.received_page.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
             let given = wanted
-                .received
+                .received_page
                 .take_if(|(image, _)| self.current_image_limit(wanted.pg) >= Some(image.lsn()));
             let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_log_only(wanted.pg);
             ready.extend(given.map(|(image, _)| image));
-            !is_done && !self.is_truncated(0, wanted.pg, wanted.needed)
+            !is_done && !self.is_record_truncated(0, wanted.pg, wanted.min_lsn)
         });
         let (store, mut images) = (Rc::clone(&self.nodes[0].store.borrow()), Vec::new());
         for image in ready {

@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 
 use redoubt_page::PgId;
-use redoubt_protocol::{ControlToken, PersistToken, Positions, RecordBatch, SegmentId, SharedBytes};
+use redoubt_protocol::{ControlToken, LogPositions, PersistToken, RecordBatch, SegmentId, SharedBytes};
 
 use crate::log::block::{BlockKind, MAX_NODES};
 use crate::log::compression::BlockCompressor;
 use crate::log::entry::CopySet;
-use crate::log::ring::{MAX_RETAINED_CAPACITY, WriteGroup};
+use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 
 /// How many of the most recently queued log writes are searched for an identical write from another node, with which a
 /// new write can be merged.
-const LOOK_BACK: usize = 8;
+const DUPLICATE_SEARCH_DEPTH: usize = 8;
 
 /// A write requested by segment state machines, and the nodes that share it.
 #[derive(Clone, Debug)]
@@ -37,20 +37,20 @@ pub enum WriteContent {
         /// The log records, or `None` if only positions such as the VDL are written.
         batch: Option<RecordBatch>,
         /// The VDL, read floor and other positions that are logged with the records.
-        positions: Positions,
+        positions: LogPositions,
     },
     /// Node state: a segment's control state, possibly with its truncation history, or the state of the page store.
-    Items {
+    StateItems {
         /// The encoded node state items.
         items: Vec<u8>,
         /// The reason for writing the items.
-        reason: ItemsReason,
+        reason: StateWriteReason,
     },
 }
 
 /// The reason for writing node state items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ItemsReason {
+pub enum StateWriteReason {
     /// A segment is being created.
     NewSegment,
     /// A segment's control state has changed, and must be persisted.
@@ -63,7 +63,7 @@ pub enum ItemsReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CompletedWrite {
     /// A new segment's initial state is durable.
-    Created(usize, SegmentId),
+    SegmentCreated(usize, SegmentId),
     /// A segment's VDL and other positions, written without records, are durable.
     Positions(usize, SegmentId, PersistToken),
     /// A segment's log records are durable.
@@ -80,7 +80,7 @@ impl CompletedWrite {
     pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
             Self::StoreCommit(slot) => (slot, SegmentId::new(0)),
-            Self::Created(slot, segment)
+            Self::SegmentCreated(slot, segment)
             | Self::Positions(slot, segment, _)
             | Self::Records(slot, segment, _)
             | Self::Control(slot, segment, _) => (slot, segment),
@@ -101,12 +101,12 @@ impl CompletedWrite {
 #[derive(Default)]
 pub struct PendingWrites {
     /// Pending writes of control state, and of positions such as the VDL without records. They are written first.
-    urgent: VecDeque<PendingWrite>,
+    urgent_writes: VecDeque<PendingWrite>,
     /// Pending writes of log records, with the VDL and other positions that they came with.
-    records: VecDeque<PendingWrite>,
+    record_writes: VecDeque<PendingWrite>,
     /// The writes that an earlier attempt had no space for. They go before other records. Some records of a write may
     /// already be in the log.
-    deferred: WriteBatch,
+    deferred_batch: WriteBatch,
     pub(super) compressor: BlockCompressor,
 }
 
@@ -116,16 +116,21 @@ pub struct WriteBatch {
     /// The write groups, in order.
     pub groups: Vec<WriteGroup>,
     /// For each write group, the pending write that it completes, if it is that write's last group.
-    completes: Vec<Option<PendingWrite>>,
+    completed_by_group: Vec<Option<PendingWrite>>,
     /// How many write groups at the front are urgent, and so may use the log space that is reserved from ordinary
     /// records.
-    urgent_count: usize,
+    urgent_group_count: usize,
     /// Whether the start of the first record batch is already in the log.
     pub is_partly_written: bool,
 }
 
 #[inline]
-fn same_records(intent: &PendingWrite, pg: PgId, batch: Option<&RecordBatch>, positions: &Positions) -> bool {
+fn has_same_records(
+    intent: &PendingWrite,
+    pg: PgId,
+    batch: Option<&RecordBatch>,
+    positions: &LogPositions,
+) -> bool {
     let WriteContent::Records { pg: other_pg, batch: other, positions: other_positions } = &intent.content
     else {
         return false;
@@ -148,17 +153,17 @@ impl PendingWrites {
         pg: PgId,
         token: PersistToken,
         batch: Option<RecordBatch>,
-        positions: Positions,
+        positions: LogPositions,
     ) {
         // Positions without records are as small as control writes, and may be exactly what frees space for records.
-        let queue = if batch.is_none() { &mut self.urgent } else { &mut self.records };
-        for at in (queue.len().saturating_sub(LOOK_BACK)..queue.len()).rev() {
+        let queue = if batch.is_none() { &mut self.urgent_writes } else { &mut self.record_writes };
+        for at in (queue.len().saturating_sub(DUPLICATE_SEARCH_DEPTH)..queue.len()).rev() {
             let intent = &mut queue[at];
             if intent.copies.contains(slot) && intent.segments[slot] == segment {
                 break;
             }
-            if !intent.copies.contains(slot) && same_records(intent, pg, batch.as_ref(), &positions) {
-                intent.add(slot, segment, token.get());
+            if !intent.copies.contains(slot) && has_same_records(intent, pg, batch.as_ref(), &positions) {
+                intent.add_node(slot, segment, token.get());
                 return;
             }
         }
@@ -168,26 +173,26 @@ impl PendingWrites {
 
     /// Queues a write of a segment's control state.
     pub fn push_control(&mut self, slot: usize, segment: SegmentId, token: ControlToken, items: Vec<u8>) {
-        let content = WriteContent::Items { items, reason: ItemsReason::ControlState };
-        self.urgent.push_back(PendingWrite::new(slot, segment, token.get(), content));
+        let content = WriteContent::StateItems { items, reason: StateWriteReason::ControlState };
+        self.urgent_writes.push_back(PendingWrite::new(slot, segment, token.get(), content));
     }
 
     /// Queues a write that records a commit of a node's page store.
     pub fn push_store_commit(&mut self, slot: usize, items: Vec<u8>) {
-        let content = WriteContent::Items { items, reason: ItemsReason::StoreCommit };
-        self.urgent.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
+        let content = WriteContent::StateItems { items, reason: StateWriteReason::StoreCommit };
+        self.urgent_writes.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
     }
 
     /// Queues a write of a new segment's initial state.
     pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, items: Vec<u8>) {
-        let content = WriteContent::Items { items, reason: ItemsReason::NewSegment };
-        self.urgent.push_back(PendingWrite::new(slot, segment, 0, content));
+        let content = WriteContent::StateItems { items, reason: StateWriteReason::NewSegment };
+        self.urgent_writes.push_back(PendingWrite::new(slot, segment, 0, content));
     }
 
     /// Cancels a queued write of records, unless it has already started. A partial write is harmless, because it
     /// belongs to a superseded epoch.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
-        for intent in self.records.iter_mut().chain(&mut self.urgent) {
+        for intent in self.record_writes.iter_mut().chain(&mut self.urgent_writes) {
             let names = intent.copies.contains(slot)
                 && intent.segments[slot] == segment
                 && intent.tokens[slot] == token.get()
@@ -196,35 +201,37 @@ impl PendingWrites {
                 intent.copies = CopySet::new(intent.copies.get() & !(1 << slot));
             }
         }
-        self.records.retain(|intent| !intent.copies.is_empty());
-        self.urgent.retain(|intent| !intent.copies.is_empty());
+        self.record_writes.retain(|intent| !intent.copies.is_empty());
+        self.urgent_writes.retain(|intent| !intent.copies.is_empty());
     }
 
     /// Whether there is nothing to write.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.urgent.is_empty() && self.records.is_empty() && self.deferred.groups.is_empty()
+        self.urgent_writes.is_empty()
+            && self.record_writes.is_empty()
+            && self.deferred_batch.groups.is_empty()
     }
 
     /// Whether a write of control state, or of positions such as the VDL, is pending. Such writes may use reserved log
     /// space.
     pub fn has_urgent_writes(&self) -> bool {
-        !self.urgent.is_empty() || self.deferred.urgent_count > 0
+        !self.urgent_writes.is_empty() || self.deferred_batch.urgent_group_count > 0
     }
 
     /// Removes all pending writes, and returns them as one batch.
     pub fn take(&mut self) -> WriteBatch {
-        let mut load = std::mem::take(&mut self.deferred);
-        if !self.urgent.is_empty() {
+        let mut load = std::mem::take(&mut self.deferred_batch);
+        if !self.urgent_writes.is_empty() {
             // Control writes keep their order, because a restart uses the last one in the log.
-            let mut groups = load.groups.split_off(load.urgent_count);
-            let mut completes = load.completes.split_off(load.urgent_count);
-            self.urgent.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
-            load.urgent_count = load.groups.len();
+            let mut groups = load.groups.split_off(load.urgent_group_count);
+            let mut completes = load.completed_by_group.split_off(load.urgent_group_count);
+            self.urgent_writes.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
+            load.urgent_group_count = load.groups.len();
             load.groups.append(&mut groups);
-            load.completes.append(&mut completes);
+            load.completed_by_group.append(&mut completes);
         }
-        while let Some(intent) = self.records.pop_front() {
+        while let Some(intent) = self.record_writes.pop_front() {
             load.add(intent, &mut self.compressor);
         }
         self.compressor.clear_precompressed();
@@ -233,10 +240,10 @@ impl PendingWrites {
 
     /// Puts back the unwritten part of a batch, to be written before other records.
     pub fn defer(&mut self, batch: WriteBatch) {
-        assert!(self.deferred.groups.is_empty(), "what was carried before was taken first");
-        self.deferred = batch;
-        self.deferred.groups.shrink_to(MAX_RETAINED_CAPACITY);
-        self.deferred.completes.shrink_to(MAX_RETAINED_CAPACITY);
+        assert!(self.deferred_batch.groups.is_empty(), "what was carried before was taken first");
+        self.deferred_batch = batch;
+        self.deferred_batch.groups.shrink_to(MAX_REUSED_VEC_CAPACITY);
+        self.deferred_batch.completed_by_group.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 }
 
@@ -248,22 +255,22 @@ impl PendingWrite {
             segments: [SegmentId::new(0); MAX_NODES],
             tokens: [0; MAX_NODES],
         };
-        intent.add(slot, segment, token);
+        intent.add_node(slot, segment, token);
         intent
     }
 
     #[inline]
-    fn add(&mut self, slot: usize, segment: SegmentId, token: u64) {
+    fn add_node(&mut self, slot: usize, segment: SegmentId, token: u64) {
         self.copies.insert(slot);
         self.segments[slot] = segment;
         self.tokens[slot] = token;
     }
 
-    fn group(
+    fn to_write_group(
         &self,
         kind: BlockKind,
         pg: PgId,
-        positions: Option<Positions>,
+        positions: Option<LogPositions>,
         body: SharedBytes,
     ) -> WriteGroup {
         let (copies, segments) = (self.copies, self.segments);
@@ -274,40 +281,40 @@ impl PendingWrite {
 impl WriteBatch {
     /// Returns how many write groups at the front are urgent, and so may use the log space that is reserved from
     /// ordinary records.
-    pub fn urgent_count(&self) -> usize {
-        self.urgent_count
+    pub fn urgent_group_count(&self) -> usize {
+        self.urgent_group_count
     }
 
     fn add(&mut self, intent: PendingWrite, packer: &mut BlockCompressor) {
         match &intent.content {
-            WriteContent::Items { items, .. } => {
+            WriteContent::StateItems { items, .. } => {
                 let body = SharedBytes::from(items.clone());
-                self.groups.push(intent.group(BlockKind::Items, PgId::new(0), None, body));
+                self.groups.push(intent.to_write_group(BlockKind::StateChanges, PgId::new(0), None, body));
             }
             WriteContent::Records { pg, batch: None, positions } => {
                 let body = SharedBytes::from(Vec::new());
-                self.groups.push(intent.group(BlockKind::Records, *pg, Some(*positions), body));
+                self.groups.push(intent.to_write_group(BlockKind::Records, *pg, Some(*positions), body));
             }
             WriteContent::Records { pg, batch: Some(batch), positions } => {
                 for (body, record_count, compressed) in packer.split_and_compress(batch) {
-                    let group = intent.group(BlockKind::Records, *pg, Some(*positions), body);
+                    let group = intent.to_write_group(BlockKind::Records, *pg, Some(*positions), body);
                     self.groups.push(WriteGroup { compressed, record_count, ..group });
                 }
             }
         }
-        self.completes.resize_with(self.groups.len() - 1, || None);
-        self.completes.push(Some(intent));
+        self.completed_by_group.resize_with(self.groups.len() - 1, || None);
+        self.completed_by_group.push(Some(intent));
     }
 
     /// Removes the first `count` write groups, which are now durable, and adds the writes that they finish to
     /// `completed`.
-    pub fn complete(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
+    pub fn complete_groups(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
-        if count > self.urgent_count {
-            self.is_partly_written = self.completes[count - 1].is_none();
+        if count > self.urgent_group_count {
+            self.is_partly_written = self.completed_by_group[count - 1].is_none();
         }
-        self.urgent_count = self.urgent_count.saturating_sub(count);
-        for intent in self.completes[..count].iter().flatten() {
+        self.urgent_group_count = self.urgent_group_count.saturating_sub(count);
+        for intent in self.completed_by_group[..count].iter().flatten() {
             for slot in intent.copies.slots() {
                 let (segment, token) = (intent.segments[slot], intent.tokens[slot]);
                 completed.push(match intent.content {
@@ -317,19 +324,19 @@ impl WriteBatch {
                     WriteContent::Records { .. } => {
                         CompletedWrite::Records(slot, segment, PersistToken::new(token))
                     }
-                    WriteContent::Items { reason: ItemsReason::NewSegment, .. } => {
-                        CompletedWrite::Created(slot, segment)
+                    WriteContent::StateItems { reason: StateWriteReason::NewSegment, .. } => {
+                        CompletedWrite::SegmentCreated(slot, segment)
                     }
-                    WriteContent::Items { reason: ItemsReason::ControlState, .. } => {
+                    WriteContent::StateItems { reason: StateWriteReason::ControlState, .. } => {
                         CompletedWrite::Control(slot, segment, ControlToken::new(token))
                     }
-                    WriteContent::Items { reason: ItemsReason::StoreCommit, .. } => {
+                    WriteContent::StateItems { reason: StateWriteReason::StoreCommit, .. } => {
                         CompletedWrite::StoreCommit(slot)
                     }
                 });
             }
         }
-        self.completes.drain(..count);
+        self.completed_by_group.drain(..count);
     }
 }
 
@@ -346,7 +353,7 @@ mod tests {
         pending.push_control(0, segment, ControlToken::new(2), vec![2]);
         let load = pending.take();
         assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
-        assert_eq!(load.urgent_count(), 2);
+        assert_eq!(load.urgent_group_count(), 2);
     }
 
     #[test]
@@ -356,16 +363,20 @@ mod tests {
             0,
             segment,
             1,
-            WriteContent::Items { items: Vec::new(), reason: ItemsReason::ControlState },
+            WriteContent::StateItems { items: Vec::new(), reason: StateWriteReason::ControlState },
         );
-        let group = || intent.group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
+        let group = || intent.to_write_group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];
-        pending.defer(WriteBatch { groups, completes: vec![None, Some(intent)], ..WriteBatch::default() });
+        pending.defer(WriteBatch {
+            groups,
+            completed_by_group: vec![None, Some(intent)],
+            ..WriteBatch::default()
+        });
         // Each batch starts with a control write.
         for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
             pending.push_store_commit(0, vec![1]);
             let mut load = pending.take();
-            load.complete(1 + record_groups, &mut Vec::new());
+            load.complete_groups(1 + record_groups, &mut Vec::new());
             assert_eq!(load.is_partly_written, expected);
             pending.defer(load);
         }

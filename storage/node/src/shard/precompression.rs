@@ -33,7 +33,7 @@ impl<S: Storage> Shard<S> {
         groups.len() >= MIN_BULK_LOAD_BLOCKS
             && self.nodes.len() > 1
             && groups.iter().filter(|group| group.compressed.is_some()).count() >= MIN_BULK_LOAD_BLOCKS
-            && self.log.chunks_left() > RESERVED_CHUNKS + 1
+            && self.log.available_chunk_count() > RESERVED_CHUNKS + 1
             && !self.reclaim.is_disk_low.get()
             && !self.log.is_device_full()
     }
@@ -61,7 +61,8 @@ impl<S: Storage> Shard<S> {
         yield_now().await;
         loop {
             let (known, max_bytes) = (next.messages.len(), self.bytes_left_to_fetch(next));
-            if max_bytes == 0 || !poll_fn(|context| self.handle.poll_changes(context, max_bytes, next)).await
+            if max_bytes == 0
+                || !poll_fn(|context| self.handle.poll_write_messages(context, max_bytes, next)).await
             {
                 return pending().await;
             }
@@ -74,7 +75,7 @@ impl<S: Storage> Shard<S> {
             let mut distinct: Vec<_> = batches(&next.messages[known..]).collect();
             distinct.dedup_by(|a, b| a.shares_bytes_with(b));
             for (count, (body, _)) in (1_usize..).zip(distinct.into_iter().flat_map(split_batch)) {
-                self.pending.borrow_mut().compressor.precompress(body);
+                self.pending_writes.borrow_mut().compressor.precompress(body);
                 if count.is_multiple_of(BLOCKS_PER_YIELD) {
                     yield_now().await;
                 }

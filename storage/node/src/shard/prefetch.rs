@@ -22,10 +22,10 @@ use crate::log::ring::Chunk;
 use crate::time_slice::{radix_sort, yield_if_due};
 
 /// A page's log records count as scattered, and are prefetched, if they are in at least this many blocks.
-const SCATTERED_BLOCKS: usize = 8;
+const MIN_SCATTERED_BLOCKS: usize = 8;
 /// How many pages are skipped without an index lookup after finding a page whose records are not worth prefetching.
 /// Applies only while few such lookups succeed.
-const SKIPPED_PAGES: usize = 7;
+const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
 /// The number of record locations processed between two checks of the time slice.
@@ -38,21 +38,21 @@ const BLOCKS_PER_READ: usize = 32;
 pub(super) struct PrefetchedRecords {
     slot: usize,
     /// Where each record begins in `bytes`, by LSN.
-    starts: HashMap<Lsn, usize, PageHash>,
+    offset_by_lsn: HashMap<Lsn, usize, PageHash>,
     bytes: Vec<u8>,
 }
 
 impl PrefetchedRecords {
     /// Returns a slice that starts with the record, if it was prefetched from this node's copy.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
-        let start = self.starts.get(&lsn).filter(|_| slot == self.slot)?;
+        let start = self.offset_by_lsn.get(&lsn).filter(|_| slot == self.slot)?;
         Some(&self.bytes[*start..])
     }
 
     /// Stores the record at the start of `bytes`, unless it cannot be decoded.
     fn insert(&mut self, lsn: Lsn, bytes: &[u8]) {
         if let Ok((record, _)) = decode_record_prefix(bytes) {
-            self.starts.insert(lsn, self.bytes.len());
+            self.offset_by_lsn.insert(lsn, self.bytes.len());
             self.bytes.extend_from_slice(record.bytes());
         }
     }
@@ -76,7 +76,7 @@ impl<S: Storage> Shard<S> {
         ahead: &[Rc<Chunk>],
         priority: Priority,
     ) -> Result<Vec<(PageId, ImageTarget)>, ShardError> {
-        self.prefetched.take();
+        self.prefetched_records.take();
         let Some(slot) = self.nodes.iter().position(|node| !node.needs_rebuild.get()) else {
             return Ok(pages.collect());
         };
@@ -88,20 +88,20 @@ impl<S: Storage> Shard<S> {
             yield_if_due().await;
             self.pause_if_contended(priority).await?;
             batch.pages.push((page, wanted));
-            let Some(stored) = self.outdated_lsn(slot, page, wanted).await else { continue };
+            let Some(stored) = self.stored_lsn_if_outdated(slot, page, wanted).await else { continue };
             if let Some(found) = self.scattered_records(slot, page, stored, wanted).await {
                 batch.locations.extend(found);
                 max_pages -= 1;
             } else {
                 misses += 1;
-                let skipped = if misses > batch.locations.len() { SKIPPED_PAGES } else { 0 };
+                let skipped = if misses > batch.locations.len() { PAGES_SKIPPED_PER_MISS } else { 0 };
                 batch.pages.extend(pages.by_ref().take(skipped));
             }
         }
-        self.add_pages_ahead(slot, &mut batch, ahead, priority).await?;
+        self.add_pages_of_later_chunks(slot, &mut batch, ahead, priority).await?;
         let prefetched =
             self.read_in_log_order(slot, batch.locations, self.prefetch_bytes(), priority).await?;
-        self.prefetched.replace(prefetched);
+        self.prefetched_records.replace(prefetched);
         Ok(batch.pages)
     }
 
@@ -116,7 +116,7 @@ impl<S: Storage> Shard<S> {
     /// Adds the pages of later chunks whose records are scattered over many blocks, if the batch already has to read
     /// more than a chunk's worth of blocks. Otherwise coalescing each later chunk would reread the same blocks for only
     /// a few more pages.
-    async fn add_pages_ahead(
+    async fn add_pages_of_later_chunks(
         &self,
         slot: usize,
         batch: &mut PrefetchBatch,
@@ -126,7 +126,7 @@ impl<S: Storage> Shard<S> {
         let chunk_bytes = self.identity.borrow().chunk_bytes / self.nodes.len();
         let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageHash>::default());
         let exceeds_chunk = |place: &RecordLocation| {
-            if blocks.insert(block_number(place, slot)) {
+            if blocks.insert(block_sort_key(place, slot)) {
                 read_bytes += place.entry.payload_bytes as usize;
             }
             read_bytes > chunk_bytes
@@ -135,7 +135,7 @@ impl<S: Storage> Shard<S> {
             return Ok(());
         }
         let mut limits = BTreeMap::new();
-        limits.extend(batch.pages.iter().map(|(_, wanted)| (wanted.pg, wanted.limit)));
+        limits.extend(batch.pages.iter().map(|(_, wanted)| (wanted.pg, wanted.max_lsn)));
         let mut seen: HashSet<_, PageHash> = batch.pages.iter().map(|(page, _)| *page).collect();
         let mut examined = 0;
         for chunk in ahead {
@@ -143,7 +143,7 @@ impl<S: Storage> Shard<S> {
             if !self.has_prefetch_capacity(batch) || examined > batch.locations.len() {
                 break;
             }
-            let Ok(entries) = self.log.entries(chunk).await else { break };
+            let Ok(entries) = self.log.index_entries(chunk).await else { break };
             for entry in entries.chunk_by(|a, b| a.page == b.page).map(|of_page| of_page[0]) {
                 yield_if_due().await;
                 if !self.has_prefetch_capacity(batch) || !seen.insert(entry.page) {
@@ -151,13 +151,14 @@ impl<S: Storage> Shard<S> {
                 }
                 examined += 1;
                 self.pause_if_contended(priority).await?;
-                let Some((&pg, &limit)) = self.pg_of(entry.page).and_then(|pg| limits.get_key_value(&pg))
+                let Some((&pg, &max_lsn)) =
+                    self.pg_of_page(entry.page).and_then(|pg| limits.get_key_value(&pg))
                 else {
                     continue;
                 };
-                let wanted = ImageTarget { pg, needed: entry.lsn, limit };
-                if entry.lsn <= limit
-                    && let Some(stored) = self.outdated_lsn(slot, entry.page, wanted).await
+                let wanted = ImageTarget { pg, min_lsn: entry.lsn, max_lsn };
+                if entry.lsn <= max_lsn
+                    && let Some(stored) = self.stored_lsn_if_outdated(slot, entry.page, wanted).await
                     && let Some(found) = self.scattered_records(slot, entry.page, stored, wanted).await
                 {
                     batch.pages.push((entry.page, wanted));
@@ -169,10 +170,10 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns the LSN of the node's stored version of a page, if that version is older than `target` requires.
-    async fn outdated_lsn(&self, slot: usize, page: PageId, target: ImageTarget) -> Option<Lsn> {
+    async fn stored_lsn_if_outdated(&self, slot: usize, page: PageId, target: ImageTarget) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
-        (stored < target.needed).then_some(stored)
+        (stored < target.min_lsn).then_some(stored)
     }
 
     /// Returns the locations of the log records that a page needs on this node, if they are spread over many blocks and
@@ -184,7 +185,7 @@ impl<S: Storage> Shard<S> {
         stored: Lsn,
         target: ImageTarget,
     ) -> Option<Vec<RecordLocation>> {
-        let mut found = self.log.find(target.pg, page, stored, target.limit).await.ok()?;
+        let mut found = self.log.find_page_records(target.pg, page, stored, target.max_lsn).await.ok()?;
         found.retain(|place| place.entry.copies.contains(slot));
         if self.log.cached_record(found.first()?, slot).is_some() {
             return None;
@@ -193,7 +194,7 @@ impl<S: Storage> Shard<S> {
             (a.chunk.generation, a.entry.block_offset(slot))
                 == (b.chunk.generation, b.entry.block_offset(slot))
         });
-        (blocks.count() >= SCATTERED_BLOCKS).then_some(found)
+        (blocks.count() >= MIN_SCATTERED_BLOCKS).then_some(found)
     }
 
     /// Reads each block once, and collects the records at these locations, up to about `max_bytes`.
@@ -204,12 +205,12 @@ impl<S: Storage> Shard<S> {
         max_bytes: usize,
         priority: Priority,
     ) -> Result<PrefetchedRecords, ShardError> {
-        let starts = HashMap::with_capacity_and_hasher(locations.len(), PageHash::default());
-        let mut prefetched = PrefetchedRecords { slot, starts, bytes: Vec::new() };
+        let offset_by_lsn = HashMap::with_capacity_and_hasher(locations.len(), PageHash::default());
+        let mut prefetched = PrefetchedRecords { slot, offset_by_lsn, bytes: Vec::new() };
         let mut order = Vec::with_capacity(locations.len());
         for some in locations.chunks(LOCATIONS_PER_STEP) {
             yield_if_due().await;
-            order.extend(some.iter().map(|place| (block_number(place, slot), place)));
+            order.extend(some.iter().map(|place| (block_sort_key(place, slot), place)));
         }
         radix_sort(&mut order).await;
         let mut blocks = Vec::new();
@@ -261,6 +262,6 @@ impl<S: Storage> Shard<S> {
 
 /// Returns a sort key for a log block. The low 32 bits of the generation are enough to distinguish all chunks in the
 /// log at one time.
-fn block_number(location: &RecordLocation, slot: usize) -> u64 {
+fn block_sort_key(location: &RecordLocation, slot: usize) -> u64 {
     location.chunk.generation.get() << 32 | (location.entry.block_offset(slot) / SECTOR_BYTES) as u64
 }

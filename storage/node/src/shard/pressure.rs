@@ -3,20 +3,20 @@
 use std::time::{Duration, Instant};
 
 use redoubt_io::Storage;
-use redoubt_protocol::log_fill_notice;
+use redoubt_protocol::log_usage_notice;
 
 use super::{RESERVED_CHUNKS, Shard};
 use crate::signal::yield_now;
-use crate::time_slice::Slicing;
+use crate::time_slice::SliceMeasure;
 
 /// The longest pause of the write loop for coalescing, used when the log is full.
 const MAX_PAUSE: Duration = Duration::from_millis(8);
 /// The size of a log write after which the write loop pauses for the full time to let coalescing run. A smaller write
 /// is followed by a proportionally shorter pause.
-const FULL_PAUSE_BYTES: usize = 64 << 10;
+const WRITE_BYTES_FOR_FULL_PAUSE: usize = 64 << 10;
 /// How full the log must be, in thousandths, before the write loop pauses for coalescing. Below this, coalescing gets
 /// only the time that writes leave free.
-const PAUSE_FROM_PERMILLE: u16 = 500;
+const PAUSE_START_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
 /// The change in how full the log is, in thousandths, that is reported to writers immediately. A smaller change waits
 /// for the next periodic tick.
@@ -25,18 +25,18 @@ const REPORTED_CHANGE_PERMILLE: u16 = 20;
 /// How full the log was when that was last reported to writers, and the periodic tick of the report.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FillReport {
-    permille: u16,
+    fill_permille: u16,
     tick: u64,
 }
 
 impl FillReport {
     /// Whether this report should be sent, given the last one. A report expires at the writer, so a non-zero one is
     /// repeated after each periodic tick.
-    fn is_due_after(self, last: Self) -> bool {
-        match self.permille {
-            0 => last.permille > 0,
+    fn should_send(self, last: Self) -> bool {
+        match self.fill_permille {
+            0 => last.fill_permille > 0,
             permille => {
-                permille.abs_diff(last.permille) >= REPORTED_CHANGE_PERMILLE || self.tick != last.tick
+                permille.abs_diff(last.fill_permille) >= REPORTED_CHANGE_PERMILLE || self.tick != last.tick
             }
         }
     }
@@ -49,7 +49,11 @@ impl<S: Storage> Shard<S> {
         if self.is_waiting_for_space.get() {
             return FULL_PERMILLE;
         }
-        fill_permille(self.log.full_chunk_count(), self.log.chunks_left(), self.coalesce_threshold())
+        fill_permille(
+            self.log.full_chunk_count(),
+            self.log.available_chunk_count(),
+            self.coalesce_threshold(),
+        )
     }
 
     /// Reports to writers how full the log is. It reports zero while throttling them would not help, because coalescing
@@ -59,24 +63,26 @@ impl<S: Storage> Shard<S> {
             && !self.reclaim.is_disk_low.get()
             && !self.is_store_full.get()
             && !self.log.is_device_full();
-        let permille = if can_catch_up { self.log_fill_permille() } else { 0 };
-        let report = FillReport { permille, tick: self.handle.periodic_ticks() };
-        if report.is_due_after(self.fill_report.get()) {
-            self.fill_report.set(report);
-            self.send_notice(|from| log_fill_notice(from, permille));
+        let fill_permille = if can_catch_up { self.log_fill_permille() } else { 0 };
+        let report = FillReport { fill_permille, tick: self.handle.periodic_ticks() };
+        if report.should_send(self.last_fill_report.get()) {
+            self.last_fill_report.set(report);
+            self.send_notice(|from| log_usage_notice(from, fill_permille));
         }
     }
 
     /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
     /// low, because it may have to wait for a VDL that a writer has not sent yet.
     pub(super) fn coalesce_threshold(&self) -> usize {
-        self.options.coalesce_threshold_chunks.min((self.log.full_chunk_count() + self.log.chunks_left()) / 2)
+        self.options
+            .coalesce_threshold_chunks
+            .min((self.log.full_chunk_count() + self.log.available_chunk_count()) / 2)
     }
 
     /// Pauses the write loop after a write, so that coalescing can use the thread for as long as it has CPU work. Reads
     /// and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
-        if !self.is_coalescing_runnable() || self.handle.slicing != Slicing::Time {
+        if !self.is_coalescing_runnable() || self.handle.slicing != SliceMeasure::Time {
             return;
         }
         let end = Instant::now() + pause_duration(self.log_fill_permille(), written_bytes);
@@ -87,7 +93,7 @@ impl<S: Storage> Shard<S> {
 
     fn is_coalescing_runnable(&self) -> bool {
         self.reclaim.is_coalescing.get()
-            && (self.has_background_yielded.get() || self.handle.work.waiting_jobs() > 0)
+            && (self.has_background_yielded.get() || self.handle.page_work.waiting_job_count() > 0)
     }
 }
 
@@ -100,9 +106,12 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
 /// Returns how long the write loop pauses for coalescing. The pause grows quadratically as the log fills beyond
 /// `PAUSE_START_PERMILLE`, so that a small backlog barely affects commits.
 fn pause_duration(fill_permille: u16, written_bytes: usize) -> Duration {
-    let fill = f64::from(fill_permille.saturating_sub(PAUSE_FROM_PERMILLE))
-        / f64::from(FULL_PERMILLE - PAUSE_FROM_PERMILLE);
-    MAX_PAUSE.mul_f64(fill * fill * written_bytes.min(FULL_PAUSE_BYTES) as f64 / FULL_PAUSE_BYTES as f64)
+    let fill = f64::from(fill_permille.saturating_sub(PAUSE_START_PERMILLE))
+        / f64::from(FULL_PERMILLE - PAUSE_START_PERMILLE);
+    MAX_PAUSE.mul_f64(
+        fill * fill * written_bytes.min(WRITE_BYTES_FOR_FULL_PAUSE) as f64
+            / WRITE_BYTES_FOR_FULL_PAUSE as f64,
+    )
 }
 
 #[cfg(test)]
@@ -118,8 +127,8 @@ mod tests {
 
     #[test]
     fn large_changes_are_reported_at_once_and_a_backlog_at_each_tick() {
-        let is_due = |(permille, tick), last| {
-            FillReport { permille, tick }.is_due_after(FillReport { permille: last, tick: 0 })
+        let is_due = |(fill_permille, tick), last| {
+            FillReport { fill_permille, tick }.should_send(FillReport { fill_permille: last, tick: 0 })
         };
         assert_eq!(
             [(0, 0), (0, 1), (10, 0), (10, 1), (20, 0)].map(|now| is_due(now, 0)),
@@ -133,7 +142,7 @@ mod tests {
         assert_eq!(pause_duration(500, 1 << 20), Duration::ZERO);
         assert_eq!(pause_duration(1000, 0), Duration::ZERO);
         assert_eq!(pause_duration(750, 1 << 20), MAX_PAUSE / 4);
-        assert_eq!(pause_duration(1000, FULL_PAUSE_BYTES / 16), MAX_PAUSE / 16);
+        assert_eq!(pause_duration(1000, WRITE_BYTES_FOR_FULL_PAUSE / 16), MAX_PAUSE / 16);
         assert_eq!(pause_duration(1000, 1 << 20), MAX_PAUSE);
     }
 }

@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
-use redoubt_protocol::{Message, Origin, RangeForm, RangeReply, ReadPage, ReadRange, RejectReason};
+use redoubt_protocol::{Message, Origin, RangeReply, RangeReplyFormat, ReadPage, ReadRange, RejectReason};
 
 use super::Shard;
 use super::read_loop::ReadJob;
@@ -20,14 +20,15 @@ const PAGES_PER_YIELD: u64 = 8;
 
 impl<S: Storage> Shard<S> {
     pub(super) fn admit_range_read(&self, from: Origin, range: ReadRange) {
-        let ReadPage { to, request, .. } = range.first;
-        let admit =
-            |slot: usize| self.nodes[slot].segments.borrow()[&to.segment].admit_range(&range).map(|()| slot);
+        let ReadPage { to, request, .. } = range.first_read;
+        let admit = |slot: usize| {
+            self.nodes[slot].segments.borrow()[&to.segment].check_range_read(&range).map(|()| slot)
+        };
         match self.slot_of_segment(to.segment).ok_or(RejectReason::UnknownSegment).and_then(admit) {
             Ok(slot) => self.queue_read(ReadJob::Range { slot, to: from, range }),
             Err(reason) => self.reject(from, to, request, reason),
         }
-        self.deliver();
+        self.deliver_outgoing();
     }
 
     pub(super) async fn serve_range(
@@ -36,27 +37,30 @@ impl<S: Storage> Shard<S> {
         to: Origin,
         range: ReadRange,
     ) -> Result<(), ShardError> {
-        if range.form != RangeForm::Pages {
+        if range.reply_format != RangeReplyFormat::Pages {
             // Boxed, so that its size does not add to every read.
-            return Box::pin(self.report_copies(slot, to, range)).await;
+            return Box::pin(self.report_page_copies(slot, to, range)).await;
         }
-        let ReadRange { first, page_mask, filter, .. } = range;
-        let work = &self.handle.work;
+        let ReadRange { first_read, page_mask, filter, .. } = range;
+        let work = &self.handle.page_work;
         let part_of = async |page| match filter.clone() {
             Some(filter) => {
-                let image = self.materialise_page(work, slot, first.to.pg, page, first.read_point).await?;
+                let image =
+                    self.materialise_page(work, slot, first_read.to.pg, page, first_read.read_point).await?;
                 Ok(work.run(move || apply_row_filter(page, image, &filter)).await)
             }
-            None => self.page_to_serve(work, slot, to, ReadPage { page, ..first }).await,
+            None => self.page_to_serve(work, slot, to, ReadPage { page, ..first_read }).await,
         };
-        let pages = stream::iter(ReadRange::pages(first.page, page_mask));
+        let pages = stream::iter(ReadRange::pages(first_read.page, page_mask));
         let mut pages = pages.map(async |page| (page, part_of(page).await)).buffered(CONCURRENT_PAGES);
         let whole_pages = if filter.is_some() { 1 } else { page_mask.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {
             let part = match made {
                 Ok(part) => part,
-                Err(error) => return self.reject_failed_read(slot, to, ReadPage { page, ..first }, error),
+                Err(error) => {
+                    return self.reject_failed_read(slot, to, ReadPage { page, ..first_read }, error);
+                }
             };
             parts.extend((part.len() as u16).to_le_bytes());
             parts.extend_from_slice(&part);
@@ -65,13 +69,17 @@ impl<S: Storage> Shard<S> {
                 yield_now().await;
             }
         }
-        self.count_served(count, if filter.is_some() { parts.len() } else { whole_pages * (2 + PAGE_BYTES) });
-        let reply = RangeReply { from: first.to, request: first.request, parts: parts.into() };
+        self.count_served_pages(
+            count,
+            if filter.is_some() { parts.len() } else { whole_pages * (2 + PAGE_BYTES) },
+        );
+        let reply =
+            RangeReply { from: first_read.to, request: first_read.request, encoded_pages: parts.into() };
         self.outgoing.borrow_mut().push(to, Message::RangeReply(reply));
         Ok(())
     }
 
-    pub(super) fn count_served(&self, pages: u64, bytes: usize) {
+    pub(super) fn count_served_pages(&self, pages: u64, bytes: usize) {
         self.update_counters(|counters| {
             counters.reads_served += 1;
             counters.pages_served += pages;

@@ -8,7 +8,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES};
 use redoubt_protocol::{
-    Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch,
+    Address, Epochs, GapFill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch,
     RecordRequester, Records, RejectReason, Rejected, RequestId, SharedBytes,
 };
 
@@ -18,7 +18,7 @@ use crate::error::ShardError;
 use crate::inbox::ReadWork;
 use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, RecordLocation};
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 
 /// The maximum number of reads in progress.
 const CONCURRENT_READS: usize = 128;
@@ -45,7 +45,7 @@ pub(super) enum ReadJob {
         /// The connection to which the response is sent.
         to: Origin,
         /// Who the records are for, which determines the type of the response.
-        purpose: RecordRequester,
+        requester_kind: RecordRequester,
         /// The epochs to include in the response.
         epochs: Epochs,
         /// The start of the LSN range (exclusive).
@@ -66,8 +66,8 @@ pub(super) enum ReadJob {
 
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_read(&self, job: ReadJob) {
-        self.reads.borrow_mut().push_back(job);
-        self.reads_waiting.set();
+        self.read_queue.borrow_mut().push_back(job);
+        self.read_signal.set();
     }
 
     /// Serves reads until the handle is closed and none is left.
@@ -76,7 +76,7 @@ impl<S: Storage> Shard<S> {
         let mut is_closed = false;
         loop {
             while running.len() < CONCURRENT_READS {
-                let Some(job) = self.reads.borrow_mut().pop_front() else { break };
+                let Some(job) = self.read_queue.borrow_mut().pop_front() else { break };
                 running.push(self.serve(job));
             }
             if is_closed && running.is_empty() {
@@ -87,7 +87,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             let questions = self.handle.next_reads();
-            let queued = self.reads_waiting.wait();
+            let queued = self.read_signal.wait();
             futures_util::pin_mut!(questions, queued);
             let news = select(questions, queued);
             let news = if running.is_empty() {
@@ -129,7 +129,7 @@ impl<S: Storage> Shard<S> {
             None => self.reject(from, to, read.request, RejectReason::UnknownSegment),
         }
         // Send any rejection immediately.
-        self.deliver();
+        self.deliver_outgoing();
     }
 
     pub(super) fn reject(&self, to: Origin, from: Address, request: RequestId, reason: RejectReason) {
@@ -139,22 +139,23 @@ impl<S: Storage> Shard<S> {
     async fn serve(&self, job: ReadJob) -> Result<(), ShardError> {
         match job {
             ReadJob::Page { slot, to, read } => self.serve_page(slot, to, read).await?,
-            ReadJob::Records { slot, address, to, purpose, epochs, after, upto, max_bytes } => {
-                let batch = self.collect_records(slot, address, purpose, (after, upto), max_bytes).await?;
-                self.send_records(slot, address, to, purpose, epochs, (after, batch));
+            ReadJob::Records { slot, address, to, requester_kind, epochs, after, upto, max_bytes } => {
+                let batch =
+                    self.collect_records(slot, address, requester_kind, (after, upto), max_bytes).await?;
+                self.send_records(slot, address, to, requester_kind, epochs, (after, batch));
             }
             ReadJob::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
             ReadJob::Images { to, request } => self.serve_images(to, request).await?,
         }
-        self.deliver();
+        self.deliver_outgoing();
         Ok(())
     }
 
     async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
         // Materialise inline: the reader is waiting for this single page, and queueing would cost more than the work.
-        match self.page_to_serve(PageWork::INLINE, slot, to, read).await {
+        match self.page_to_serve(PageJobPool::INLINE, slot, to, read).await {
             Ok(image) => {
-                self.count_served(1, PAGE_BYTES);
+                self.count_served_pages(1, PAGE_BYTES);
                 let reply = PageReply { from: read.to, request: read.request, image: image.into() };
                 self.outgoing.borrow_mut().push(to, Message::PageReply(reply));
             }
@@ -171,13 +172,13 @@ impl<S: Storage> Shard<S> {
         error: MaterialiseError,
     ) -> Result<(), ShardError> {
         let reason = match error {
-            MaterialiseError::Trimmed => RejectReason::NoPages,
-            MaterialiseError::NewerImage(floor) => RejectReason::BelowReadFloor { floor },
+            MaterialiseError::RecordsTrimmed => RejectReason::NoPages,
+            MaterialiseError::NewerImage(read_floor) => RejectReason::BelowReadFloor { read_floor },
             _ => RejectReason::Damaged,
         };
         match error {
             // A read error may affect only this location, so just reject the request. The reader will try another node.
-            MaterialiseError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}
+            MaterialiseError::Shard(ShardError::Log(LogError::ReadFailed(_))) => {}
             MaterialiseError::Shard(error) => return Err(error),
             damage => self.record_damage(slot, read.to.pg, read.page, damage),
         }
@@ -200,11 +201,11 @@ impl<S: Storage> Shard<S> {
             let Some(core) = segments.get(&address.segment) else {
                 return Ok(Err(RejectReason::UnknownSegment));
             };
-            (core.control().pages(), core.status(RequestId::new(0)).coalesced)
+            (core.control_state().pages(), core.status(RequestId::new(0)).coalesced_lsn)
         };
         let is_for_peer = matches!(purpose, RecordRequester::Peer(_));
-        if is_for_peer && self.is_far_behind(address.pg, after, coalesced) {
-            return Ok(Err(RejectReason::RecordsCollected { floor: coalesced }));
+        if is_for_peer && self.is_peer_far_behind(address.pg, after, coalesced) {
+            return Ok(Err(RejectReason::RecordsGarbageCollected { collected_lsn: coalesced }));
         }
         let kept = is_for_peer.then(|| self.transfers.listings.borrow_mut().take(address.segment, after));
         let mut listing = match kept.flatten() {
@@ -216,7 +217,7 @@ impl<S: Storage> Shard<S> {
         while let Some(RecordLocation { chunk, entry }) =
             listing.first().filter(|found| found.entry.lsn <= upto)
         {
-            if self.is_truncated(slot, address.pg, entry.lsn) {
+            if self.is_record_truncated(slot, address.pg, entry.lsn) {
                 listing.advance();
                 continue;
             }
@@ -227,7 +228,7 @@ impl<S: Storage> Shard<S> {
             if !at_hand {
                 let copy = match self.log.read_copy(&chunk, &entry, slot).await {
                     Ok(copy) => copy,
-                    Err(LogError::Corrupt | LogError::Unreadable(_)) => {
+                    Err(LogError::Corrupt | LogError::ReadFailed(_)) => {
                         let page = entry.page;
                         let damage =
                             MaterialiseError::DamagedBlock(Box::new(RecordLocation { chunk, entry }));
@@ -261,7 +262,7 @@ impl<S: Storage> Shard<S> {
                 Ok(Some(batch))
             }
             // There is a hole before the first record found. Records that have been coalesced may have been recycled.
-            _ if after < coalesced => Err(RejectReason::RecordsCollected { floor: coalesced }),
+            _ if after < coalesced => Err(RejectReason::RecordsGarbageCollected { collected_lsn: coalesced }),
             _ => Err(RejectReason::Damaged),
         })
     }
@@ -277,7 +278,7 @@ impl<S: Storage> Shard<S> {
     ) {
         let (after, batch) = found;
         match (purpose, batch) {
-            (RecordRequester::Recovery(request), Err(RejectReason::RecordsCollected { .. }))
+            (RecordRequester::Recovery(request), Err(RejectReason::RecordsGarbageCollected { .. }))
                 if self.is_log_only(address.pg) =>
             {
                 self.reject(to, address, request, RejectReason::NoPages);
@@ -288,9 +289,11 @@ impl<S: Storage> Shard<S> {
             }
             (RecordRequester::Recovery(request), Err(reason)) => self.reject(to, address, request, reason),
             (RecordRequester::Peer(peer), Ok(Some(batch))) => {
-                self.outgoing.borrow_mut().push(to, Message::Fill(Fill::from_peer(peer, epochs, batch)));
+                self.outgoing
+                    .borrow_mut()
+                    .push(to, Message::GapFill(GapFill::from_peer(peer, epochs, batch)));
             }
-            (RecordRequester::Peer(peer), Err(RejectReason::RecordsCollected { .. })) => {
+            (RecordRequester::Peer(peer), Err(RejectReason::RecordsGarbageCollected { .. })) => {
                 self.offer_images(slot, to, peer, epochs, (address.segment, after));
             }
             // There is nothing to send. The peer's request will time out.

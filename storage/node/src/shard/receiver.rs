@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use super::Shard;
 use crate::error::ShardError;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, StagedUpdates};
 use crate::signal::yield_now;
@@ -46,7 +46,7 @@ pub(super) enum StagingJob {
         /// The token to report when the commit is durable.
         token: ControlToken,
         /// The LSN up to which the pages contain the segment's records.
-        linked: Lsn,
+        complete_lsn: Lsn,
     },
 }
 
@@ -54,7 +54,7 @@ pub(super) enum StagingJob {
 pub(super) struct StagedPages {
     /// The ID of the page store to which the uncommitted pages were written.
     store_id: u64,
-    staged: StagedUpdates,
+    updates: StagedUpdates,
 }
 
 impl<S: Storage> Shard<S> {
@@ -72,52 +72,53 @@ impl<S: Storage> Shard<S> {
             match job {
                 StagingJob::Stage { slot, segment, is_first, pages, upto, images } => {
                     if is_first {
-                        self.drop_staged(slot, segment);
+                        self.drop_staged_pages(slot, segment);
                         let store_id = self.nodes[slot].store.borrow().store_id();
-                        self.transfers.staged.borrow_mut().insert(
+                        self.transfers.staged_pages.borrow_mut().insert(
                             (slot, segment),
-                            StagedPages { store_id, staged: StagedUpdates::default() },
+                            StagedPages { store_id, updates: StagedUpdates::default() },
                         );
                     }
-                    let updates = verify_received_pages(&self.handle.work, images, pages, upto).await;
-                    self.stage_received(slot, segment, updates).await?;
+                    let updates = verify_received_pages(&self.handle.page_work, images, pages, upto).await;
+                    self.stage_received_pages(slot, segment, updates).await?;
                 }
-                StagingJob::Commit { slot, segment, token, linked } => {
-                    self.commit_staged(slot, segment, token, linked).await?;
+                StagingJob::Commit { slot, segment, token, complete_lsn } => {
+                    self.commit_staged_pages(slot, segment, token, complete_lsn).await?;
                 }
             }
         }
-        self.drop_orphaned_staging();
+        self.drop_orphaned_staged_pages();
         Ok(())
     }
 
     /// Removes and returns the uncommitted pages that a segment has received. Returns `None` if its page store has been
     /// replaced since they were written.
-    fn take_staged(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
-        let StagedPages { store_id, staged } = self.transfers.staged.borrow_mut().remove(&(slot, segment))?;
+    fn take_staged_pages(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
+        let StagedPages { store_id, updates } =
+            self.transfers.staged_pages.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
         let is_usable = !node.needs_rebuild.get() && node.is_free_space_known.get();
-        (is_usable && node.store.borrow().store_id() == store_id).then_some(staged)
+        (is_usable && node.store.borrow().store_id() == store_id).then_some(updates)
     }
 
-    fn drop_staged(&self, slot: usize, segment: SegmentId) {
-        if let Some(staged) = self.take_staged(slot, segment) {
+    fn drop_staged_pages(&self, slot: usize, segment: SegmentId) {
+        if let Some(staged) = self.take_staged_pages(slot, segment) {
             self.nodes[slot].store.borrow().abandon(staged);
         }
     }
 
     /// Stages received pages. `updates` is `None` if they were damaged, which aborts the transfer.
-    async fn stage_received(
+    async fn stage_received_pages(
         &self,
         slot: usize,
         segment: SegmentId,
         updates: Option<Vec<PageUpdate>>,
     ) -> Result<(), ShardError> {
-        let Some(mut staged) = self.take_staged(slot, segment) else {
+        let Some(mut staged) = self.take_staged_pages(slot, segment) else {
             return self.abort_transfer(slot, segment, None);
         };
         let Some(updates) = updates else {
-            self.update_counters(|counters| counters.damage_found += 1);
+            self.update_counters(|counters| counters.damage_found_count += 1);
             return self.abort_transfer(slot, segment, Some(staged));
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
@@ -127,13 +128,13 @@ impl<S: Storage> Shard<S> {
             Err(StoreError::Full) => return self.abort_transfer(slot, segment, Some(staged)),
             Err(error) => return Err(error.into()),
         }
-        self.update_counters(|counters| counters.peer_images += count);
+        self.update_counters(|counters| counters.peer_images_received += count);
         self.transfers
-            .staged
+            .staged_pages
             .borrow_mut()
-            .insert((slot, segment), StagedPages { store_id: store.store_id(), staged });
+            .insert((slot, segment), StagedPages { store_id: store.store_id(), updates: staged });
         self.report_segment_event(slot, segment, CatchUpEvent::PagesStaged);
-        self.deliver();
+        self.deliver_outgoing();
         Ok(())
     }
 
@@ -143,18 +144,19 @@ impl<S: Storage> Shard<S> {
     fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
-        Some(self.store_applied_lsn(slot, status.from.pg)).filter(|stored_to| *stored_to >= status.coalesced)
+        Some(self.store_applied_lsn(slot, status.from.pg))
+            .filter(|stored_to| *stored_to >= status.coalesced_lsn)
     }
 
     /// Commits the staged pages, together with the segment's new applied LSN.
-    async fn commit_staged(
+    async fn commit_staged_pages(
         &self,
         slot: usize,
         segment: SegmentId,
         token: ControlToken,
         linked: Lsn,
     ) -> Result<(), ShardError> {
-        let Some(mut staged) = self.take_staged(slot, segment) else {
+        let Some(mut staged) = self.take_staged_pages(slot, segment) else {
             return self.abort_transfer(slot, segment, None);
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
@@ -183,7 +185,7 @@ impl<S: Storage> Shard<S> {
         self.report_segment_event(slot, segment, |address| CatchUpEvent::PagesCommitted(address, token));
         self.write_signal.set();
         self.background_signal.set();
-        self.deliver();
+        self.deliver_outgoing();
         Ok(())
     }
 
@@ -207,28 +209,29 @@ impl<S: Storage> Shard<S> {
         segment: SegmentId,
         event: impl FnOnce(Address) -> CatchUpEvent,
     ) {
-        let address = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address);
+        let address =
+            self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control_state().address);
         if let Some(address) = address {
             self.handle_catch_up_event(event(address));
         }
     }
 
     /// Drops the uncommitted pages of transfers whose sender stopped responding, or whose segment was removed.
-    pub(super) fn drop_orphaned_staging(&self) {
+    pub(super) fn drop_orphaned_staged_pages(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();
-            segments.get(segment).is_some_and(|core| core.is_receiving())
+            segments.get(segment).is_some_and(|core| core.is_receiving_pages())
         };
         let unwanted: Vec<(usize, SegmentId)> =
-            self.transfers.staged.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
-        unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged(slot, segment));
+            self.transfers.staged_pages.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
+        unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged_pages(slot, segment));
     }
 }
 
 /// Verifies a message's pages, and returns updates for those in `pages`. Returns `None` unless all are valid, in
 /// ascending order, not before the range, and not newer than `upto`.
 async fn verify_received_pages(
-    work: &PageWork,
+    work: &PageJobPool,
     images: Vec<StoredPage>,
     pages: Range<u64>,
     upto: Lsn,
@@ -256,13 +259,13 @@ async fn verify_received_pages(
 mod tests {
     use super::*;
     use crate::pages::transfer::{to_sealed_page, to_stored_page};
-    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, finish};
+    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, finish_record};
     use redoubt_protocol::StoredBlob;
 
     fn page(number: u64, lsn: u64) -> StoredPage {
-        let mut page = Page::absent(PageId::new(number));
+        let mut page = Page::never_written(PageId::new(number));
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
-        finish(&mut page, Lsn::new(lsn));
+        finish_record(&mut page, Lsn::new(lsn));
         to_stored_page(page)
     }
 
@@ -276,7 +279,7 @@ mod tests {
         let with = |image, delta| [StoredPage { image, delta, ..page(4, 9) }];
         let check = |images: &[StoredPage], taken: Option<usize>, why: &str| {
             let found = redoubt_io::block_on(verify_received_pages(
-                PageWork::INLINE,
+                PageJobPool::INLINE,
                 images.to_vec(),
                 3..6,
                 Lsn::new(10),

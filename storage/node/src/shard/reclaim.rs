@@ -18,7 +18,7 @@ use super::{RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, StagedUpdates};
-use crate::pages::store::{PageStore, trim_key};
+use crate::pages::store::{PageStore, trimmed_lsn_key};
 use crate::signal::yield_now;
 
 /// The maximum number of pages discarded or removed in one commit.
@@ -27,9 +27,9 @@ const PAGES_PER_COMMIT: usize = 16 << 10;
 const PAGES_PER_YIELD: usize = 256;
 /// The maximum number of queued records that discard a page. Further ones wait for their chunk to be coalesced, like
 /// any other record.
-const MAX_DISCARDS: usize = 4 << 20;
+const MAX_QUEUED_DISCARDS: usize = 4 << 20;
 /// How long a page store commit that frees space may use the reserved space of a full disk.
-const RESERVE_TIME: Duration = Duration::from_secs(1);
+const RESERVE_UNLOCK_TIME: Duration = Duration::from_secs(1);
 /// Limits the extra space that a page store's garbage collection may use to the free disk space divided by this,
 /// because other stores may share the disk.
 const SWEEP_SPACE_DIVISOR: u64 = 16;
@@ -40,57 +40,57 @@ pub(super) struct ReclaimState {
     /// the cost of extra writes.
     pub(super) is_disk_low: Cell<bool>,
     /// The periodic tick at which a writer last requested reserved space for records that free space.
-    pub(super) reserve_requested_at: Cell<Option<u64>>,
+    pub(super) reserve_request_tick: Cell<Option<u64>>,
     /// Whether a chunk is being coalesced, or the next one is about to be.
     pub(super) is_coalescing: Cell<bool>,
     /// The log records that discard a page and may not have been applied to the page stores yet, by protection group.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// The segments that have left their protection group and whose pages have been removed.
-    emptied: RefCell<BTreeSet<SegmentId>>,
+    emptied_segments: RefCell<BTreeSet<SegmentId>>,
     /// The periodic tick at which the write loop last checked for space to reclaim.
-    checked_at: Cell<u64>,
+    last_check_tick: Cell<u64>,
     /// The periodic tick and the count of recycled chunks when space reclamation last started. Failed work is retried
     /// only after one of the two has changed.
-    started_at: Cell<(u64, u64)>,
+    last_start_tick_and_chunks: Cell<(u64, u64)>,
 }
 
 impl<S: Storage> Shard<S> {
     /// Whether the background loop has space to reclaim. Checks at most once per periodic tick.
     pub(super) fn is_reclaim_due(&self) -> bool {
         let ticks = self.handle.periodic_ticks();
-        if self.reclaim.checked_at.replace(ticks) == ticks || !self.are_stores_checked.get() {
+        if self.reclaim.last_check_tick.replace(ticks) == ticks || !self.are_stores_checked.get() {
             return false;
         }
         self.collect_discards();
         !self.reclaim.discards.borrow().is_empty()
-            || self.has_surplus_log()
+            || self.has_surplus_log_files()
             || self.reclaim.is_disk_low.get() && !self.log.full_chunks().is_empty()
-            || self.next_retired().is_some()
+            || self.next_retired_segment().is_some()
             || self.usable_stores().any(|(_, store)| store.has_surplus_extents() || self.needs_sweep(&store))
     }
 
     /// Performs one step of each kind of space reclamation.
     pub(super) async fn reclaim_space(&self) -> Result<(), ShardError> {
         let now = (self.handle.periodic_ticks(), self.handle.counters().chunks_recycled);
-        let before = self.reclaim.started_at.replace(now);
+        let before = self.reclaim.last_start_tick_and_chunks.replace(now);
         if now != before {
             self.store_discards().await?;
-            self.remove_retired().await?;
+            self.remove_retired_pages().await?;
         }
         if now.0 != before.0 {
-            while self.has_surplus_log() && self.log.remove_free_file().await? {}
+            while self.has_surplus_log_files() && self.log.remove_free_file().await? {}
         }
         for (slot, store) in self.usable_stores() {
             if now.0 != before.0 {
                 self.tolerate_store_error(slot, store.punch_holes().await)?;
             }
             let mut is_due = store.is_sweeping() || now != before && self.needs_sweep(&store);
-            while is_due && !self.closed.get() {
-                let free_bytes = self.storage.reserve().and_then(|reserve| reserve.free_bytes());
+            while is_due && !self.is_closed.get() {
+                let free_bytes = self.storage.disk_reserve().and_then(|reserve| reserve.free_bytes());
                 let swept = store.sweep_step(free_bytes.unwrap_or(u64::MAX) / SWEEP_SPACE_DIVISOR).await;
                 for page in self.tolerate_store_error(slot, swept)?.unwrap_or_default() {
                     let note = |pg| self.record_damage(slot, pg, page, MaterialiseError::DamagedImage);
-                    self.pg_of(page).into_iter().for_each(note);
+                    self.pg_of_page(page).into_iter().for_each(note);
                 }
                 self.seal_and_preallocate().await?;
                 is_due = store.is_sweep_urgent();
@@ -106,7 +106,7 @@ impl<S: Storage> Shard<S> {
     /// index is written.
     pub(super) fn collect_discards(&self) {
         let mut discards = self.reclaim.discards.borrow_mut();
-        let room = MAX_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
+        let room = MAX_QUEUED_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
         for (pg, page, lsn) in self.log.take_discards().into_iter().take(room) {
             discards.entry(pg).or_default().push_back((page, lsn));
         }
@@ -118,7 +118,7 @@ impl<S: Storage> Shard<S> {
             .nodes
             .iter()
             .enumerate()
-            .filter(|(slot, node)| node.store_owner == *slot && !node.needs_rebuild.get());
+            .filter(|(slot, node)| node.store_owner_slot == *slot && !node.needs_rebuild.get());
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
@@ -128,14 +128,15 @@ impl<S: Storage> Shard<S> {
         self.collect_discards();
         // Discards that arrive meanwhile wait until the other background work has run.
         let mut left: usize = self.reclaim.discards.borrow().values().map(VecDeque::len).sum();
-        while !self.closed.get()
+        while !self.is_closed.get()
             && left > 0
             && let Some((pg, pages)) = self.next_discards()
         {
             left = left.saturating_sub(pages.len());
             let mut is_stored = true;
             for (slot, store) in self.usable_stores() {
-                let stored = self.with_reserve(async || self.discard_pages(&store, pg, &pages).await).await;
+                let stored =
+                    self.with_disk_reserve(async || self.discard_pages(&store, pg, &pages).await).await;
                 is_stored &= self.tolerate_store_error(slot, stored)?.is_some();
             }
             if !is_stored {
@@ -159,7 +160,8 @@ impl<S: Storage> Shard<S> {
         discards.iter().find_map(|(pg, queue)| {
             let limit = self.current_image_limit(*pg)?;
             #[cfg(feature = "injected-bugs")]
-            let limit = if self.injected_bug.get() == InjectedBug::DiscardedEarly { Lsn::MAX } else { limit };
+            let limit =
+                if self.injected_bug.get() == InjectedBug::PageDiscardedEarly { Lsn::MAX } else { limit };
             let ready = queue.iter().take(PAGES_PER_COMMIT).take_while(|(_, lsn)| *lsn <= limit);
             let ready: Vec<_> = ready.copied().collect();
             if ready.is_empty() {
@@ -205,22 +207,22 @@ impl<S: Storage> Shard<S> {
 
     /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Nodes
     /// that share a shard also share page images, so they never remove such pages.
-    fn next_retired(&self) -> Option<(SegmentId, Range<u64>)> {
+    fn next_retired_segment(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
-        let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied.borrow());
+        let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied_segments.borrow());
         let (id, core) = segments.iter().find(|(id, core)| core.is_retired() && !emptied.contains(id))?;
-        (!node.needs_rebuild.get()).then(|| (*id, core.control().pages()))
+        (!node.needs_rebuild.get()).then(|| (*id, core.control_state().pages()))
     }
 
-    async fn remove_retired(&self) -> Result<(), ShardError> {
+    async fn remove_retired_pages(&self) -> Result<(), ShardError> {
         let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.periodic_ticks());
         while self.handle.periodic_ticks() == begun
-            && let Some((segment, range)) = self.next_retired()
+            && let Some((segment, range)) = self.next_retired_segment()
         {
             let remove = async || {
-                let pages = store.page_ids_in(range.clone(), PAGES_PER_COMMIT).await?;
+                let pages = store.page_ids_in_range(range.clone(), PAGES_PER_COMMIT).await?;
                 if pages.is_empty() {
-                    self.reclaim.emptied.borrow_mut().insert(segment);
+                    self.reclaim.emptied_segments.borrow_mut().insert(segment);
                     return Ok(());
                 }
                 let (mut staged, updates) =
@@ -228,11 +230,13 @@ impl<S: Storage> Shard<S> {
                 store.stage_updates(&mut staged, &updates.collect::<Vec<_>>()).await?;
                 // Record in the store itself that it lacks pages, in case log corruption loses the record of the
                 // retirement.
-                store.commit_staged(staged, &[(trim_key(segment), store.applied_lsn(segment))]).await?;
+                store
+                    .commit_staged(staged, &[(trimmed_lsn_key(segment), store.applied_lsn(segment))])
+                    .await?;
                 self.update_counters(|counters| counters.pages_removed += pages.len() as u64);
                 Ok(())
             };
-            if self.tolerate_store_error(0, self.with_reserve(remove).await)?.is_none() {
+            if self.tolerate_store_error(0, self.with_disk_reserve(remove).await)?.is_none() {
                 break;
             }
         }
@@ -242,18 +246,18 @@ impl<S: Storage> Shard<S> {
     /// Whether the log has more free chunk files than it should keep. Some are kept, because recreating a file costs as
     /// much as writing it once more. A busy log keeps twice the coalescing threshold. An idle log keeps no more than
     /// the threshold, and no more than the stored pages would fill.
-    pub(super) fn has_surplus_log(&self) -> bool {
+    pub(super) fn has_surplus_log_files(&self) -> bool {
         let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
         } else if self.handle.is_idle() {
-            let images = self.usable_stores().map(|(_, store)| store.counts().images).max().unwrap_or(0);
+            let images = self.usable_stores().map(|(_, store)| store.page_counts().images).max().unwrap_or(0);
             self.options
                 .coalesce_threshold_chunks
                 .min(images as usize * PAGE_BYTES / self.identity.borrow().chunk_bytes)
         } else {
             2 * self.options.coalesce_threshold_chunks + RESERVED_CHUNKS
         };
-        self.log.free_chunks() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
+        self.log.free_chunk_count() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
     }
 
     fn needs_sweep(&self, store: &PageStore<S::Pages>) -> bool {
@@ -262,10 +266,13 @@ impl<S: Storage> Shard<S> {
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk
     /// space allowed.
-    async fn with_reserve(&self, change: impl AsyncFn() -> Result<(), StoreError>) -> Result<(), StoreError> {
-        match (change().await, self.storage.reserve()) {
+    async fn with_disk_reserve(
+        &self,
+        change: impl AsyncFn() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        match (change().await, self.storage.disk_reserve()) {
             (Err(StoreError::Full), Some(reserve)) => {
-                reserve.unlock_for(RESERVE_TIME);
+                reserve.unlock_temporarily(RESERVE_UNLOCK_TIME);
                 change().await
             }
             (done, _) => done,

@@ -23,7 +23,7 @@ use crate::log::position::LogGeneration;
 use crate::log::ring::Log;
 use crate::pages::error::StoreError;
 use crate::pages::store::PageStore;
-use crate::state::{MISSING_HISTORY, NodeState, SegmentState};
+use crate::state::{MISSING_HISTORY_ERROR, NodeState, SegmentState};
 
 /// A node's state, as far as it could be recovered from the log.
 pub(crate) struct RecoveredNode {
@@ -48,7 +48,7 @@ impl<S: Storage> Shard<S> {
         outbound: Box<dyn Outbound>,
     ) -> Result<Self, ShardError> {
         let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
-        shard.check_sole_copies()?;
+        shard.check_unreplicated_segments()?;
         shard.free_chunk_for_startup(oldest_needed).await?;
         shard.begin_generation().await?;
         shard.handle_lost_stores().await?;
@@ -64,7 +64,7 @@ impl<S: Storage> Shard<S> {
         handle: ShardHandle,
         outbound: Box<dyn Outbound>,
     ) -> Result<(Self, LogGeneration), ShardError> {
-        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
+        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
         let checkpoint = Checkpoint::read(&*storage, identity.log_id, options.cipher).await?;
         let mut memories = Vec::new();
@@ -76,17 +76,17 @@ impl<S: Storage> Shard<S> {
         };
         restore_lost_control_state(&mut memories, &identity);
         let mut nodes = Vec::new();
-        for slot in 0..identity.stores {
+        for slot in 0..identity.store_count {
             nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
-        scan_tails(&log, &mut scanned, &nodes, &memories).await?;
+        scan_above_restore_points(&log, &mut scanned, &nodes, &memories).await?;
         for (slot, (node, memory)) in nodes.iter().zip(&memories).enumerate() {
             restore_segments(&scanned, node, slot, memory);
         }
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
         for node in &shard.nodes {
-            node.by_group
+            node.segment_by_group
                 .borrow()
                 .keys()
                 .for_each(|pg| shard.handle_catch_up_event(CatchUpEvent::GroupChanged(*pg)));
@@ -98,18 +98,18 @@ impl<S: Storage> Shard<S> {
 
     /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new log chunk would
     /// hide the loss from the next startup.
-    fn check_sole_copies(&self) -> Result<(), ShardError> {
+    fn check_unreplicated_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
         let vdl = segments.values().map(|core| core.persisted_positions().vdl).max().unwrap_or_default();
         let is_sole =
-            |core: &&SegmentCore| core.control().membership.members().len() == 1 && !core.is_retired();
+            |core: &&SegmentCore| core.control_state().membership.members().len() == 1 && !core.is_retired();
         let is_damaged = |core: &SegmentCore| {
-            let (pg, history) = (core.control().address.pg, &core.control().history);
+            let (pg, history) = (core.control_state().address.pg, &core.control_state().history);
             let unlinked = self.log.chunks_overlapping(pg, core.scl(), vdl);
             let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
             node.needs_rebuild.get()
-                || !core.status(RequestId::new(0)).clean
+                || !core.status(RequestId::new(0)).is_undamaged
                 || core.scl() < core.persisted_positions().pg_tail
                 || lasts.any(|last| last <= vdl && !history.is_truncated(last))
         };
@@ -127,11 +127,11 @@ impl<S: Storage> Shard<S> {
         let mut rotten = 0;
         for block in blocks.filter(|block| block.lacks_copies) {
             // Missing copies in the last write may just be a torn write, not corruption.
-            rotten += u64::from(block.header.flushed < chunk.scan.flushed);
+            rotten += u64::from(block.header.flushed_position < chunk.scan.flushed_position);
             if block.header.kind == BlockKind::Records
                 && let Some(contents) = block.contents(&chunk.bytes)
             {
-                self.append_again(
+                self.reappend_block_records(
                     block.header.holders,
                     decode_batches(&block.header, &contents).unwrap_or_default(),
                     &contents,
@@ -145,7 +145,7 @@ impl<S: Storage> Shard<S> {
                 "copies in the log are damaged; rewriting them"
             );
             self.update_counters(|counters| {
-                counters.damage_found += rotten;
+                counters.damage_found_count += rotten;
                 counters.damage_repaired += rotten;
             });
         }
@@ -154,11 +154,11 @@ impl<S: Storage> Shard<S> {
     /// Marks the segments of nodes whose page store is unusable as damaged. A store that several nodes share is rebuilt
     /// first, before any request is served, because a recovery might find no quorum without those nodes.
     pub(super) async fn handle_lost_stores(&self) -> Result<(), ShardError> {
-        if self.identity.borrow().stores < self.nodes.len() {
+        if self.identity.borrow().store_count < self.nodes.len() {
             self.rebuild_lost_stores().await?;
         }
         for node in self.nodes.iter().filter(|node| node.needs_rebuild.get()) {
-            node.segments.borrow_mut().values_mut().for_each(|core| core.set_clean(false));
+            node.segments.borrow_mut().values_mut().for_each(|core| core.set_undamaged(false));
         }
         Ok(())
     }
@@ -174,11 +174,11 @@ impl<S: Storage> Shard<S> {
                 self.log.recycle(generation);
             }
         }
-        while self.log.chunks_left() == 0 {
+        while self.log.available_chunk_count() == 0 {
             self.find_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
             if !oldest.is_some_and(|chunk| may_go(&chunk))
-                || !self.coalesce_oldest(CoalesceReason::LogPressure).await?
+                || !self.coalesce_oldest_chunk(CoalesceReason::LogPressure).await?
             {
                 return Err(ShardError::Unusable("its log is full and nothing can be freed".into()));
             }
@@ -189,10 +189,12 @@ impl<S: Storage> Shard<S> {
     /// Whether every record of a chunk is contained in durable images on every node.
     pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
         chunk.lsn_ranges().iter().all(|(pg, _, high)| {
-            self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.has_retired(*pg)).all(|node| {
-                let segment = node.by_group.borrow().get(pg).copied();
-                segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= *high)
-            })
+            self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(*pg)).all(
+                |node| {
+                    let segment = node.segment_by_group.borrow().get(pg).copied();
+                    segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= *high)
+                },
+            )
         })
     }
 }
@@ -235,20 +237,20 @@ pub(crate) async fn recover_node_state<S: Storage>(
             for part in chunk.scan.node_state_parts(&chunk.bytes, node).unwrap_or_default() {
                 state.apply_items(part)?;
             }
-            if state.checkpoint > checkpoint.number {
+            if state.checkpoint_number > checkpoint.number {
                 return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
             }
             for (segment, kept) in checkpoint.nodes.get(slot).iter().flat_map(|node| &node.segments) {
                 state.segments.entry(*segment).or_insert_with(|| kept.clone());
             }
         }
-        for block in chunk.scan.blocks_of(node) {
-            if block.header.kind == BlockKind::Items {
+        for block in chunk.scan.blocks_of_node(node) {
+            if block.header.kind == BlockKind::StateChanges {
                 // A history is written once per generation. A torn write may lose it but keep an item that refers to
                 // it.
-                let may_be_torn = block.header.flushed == chunk.scan.flushed;
+                let may_be_torn = block.header.flushed_position == chunk.scan.flushed_position;
                 let taken = state.apply_items(&chunk.bytes[block.payload.clone()]);
-                has_corruption |= taken.is_err_and(|error| error != MISSING_HISTORY || !may_be_torn);
+                has_corruption |= taken.is_err_and(|error| error != MISSING_HISTORY_ERROR || !may_be_torn);
             }
         }
     }
@@ -285,8 +287,10 @@ fn restore_lost_control_state(recovered: &mut [RecoveredNode], identity: &ShardI
             let members = peer.control.membership.members();
             let Some(own) = members.iter().find(|member| member.node == *id) else { continue };
             let address = Address { segment: own.segment, ..peer.control.address };
-            let told =
-                SegmentState { control: ControlState { address, ..peer.control.clone() }, point: peer.point };
+            let told = SegmentState {
+                control: ControlState { address, ..peer.control.clone() },
+                restore_point: peer.restore_point,
+            };
             let state = memory.state.segments.entry(own.segment).or_insert_with(|| told.clone());
             if state.control.volume_epoch < told.control.volume_epoch {
                 state.control.volume_epoch = told.control.volume_epoch;
@@ -306,11 +310,15 @@ async fn open_node<S: Storage>(
     let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&store_file_name(id, store_id)).await?;
     let opened = PageStore::open(device, store_id, options.store_options()).await;
-    let known = recovered.iter().skip(slot).step_by(identity.stores).map(|memory| memory.state.store);
+    let known = recovered
+        .iter()
+        .skip(slot)
+        .step_by(identity.store_count)
+        .map(|memory| memory.state.store_id_and_sequence);
     let known_sequence =
         known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
     match opened {
-        Ok(store) if Some(store.sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
+        Ok(store) if Some(store.commit_sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {
             // This is only a placeholder. The real replacement is copied from a peer's store, under a new ID.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
@@ -325,7 +333,7 @@ async fn open_node<S: Storage>(
 
 /// Scans the parts of indexed chunks that hold records newer than a segment's saved LSN positions (its restore point),
 /// and adds them to `scanned`.
-async fn scan_tails<S: Storage>(
+async fn scan_above_restore_points<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
     nodes: &[Node<S>],
@@ -334,7 +342,8 @@ async fn scan_tails<S: Storage>(
     let mut wanted = BTreeMap::new();
     for (node, memory) in nodes.iter().zip(recovered) {
         for (segment, state) in &memory.state.segments {
-            let linked = adjust_restore_point(state.point, node.store.borrow().applied_lsn(*segment)).linked;
+            let linked = adjust_restore_point(state.restore_point, node.store.borrow().applied_lsn(*segment))
+                .complete_lsn;
             for chunk in log.chunks_overlapping(state.control.address.pg, linked, Lsn::MAX) {
                 let (_, above) = wanted.entry(chunk.generation).or_insert((chunk, linked));
                 *above = linked.min(*above);
@@ -343,7 +352,7 @@ async fn scan_tails<S: Storage>(
     }
     for (lap, (chunk, above)) in wanted {
         if let Err(at) = scanned.binary_search_by_key(&lap, |other| other.generation) {
-            scanned.insert(at, log.rescan_above(&chunk, above).await?);
+            scanned.insert(at, log.rescan_above_lsn(&chunk, above).await?);
         }
     }
     Ok(())
@@ -358,18 +367,18 @@ fn restore_segments<S: Storage>(
 ) {
     let mut cores = BTreeMap::new();
     for (segment, state) in &recovered.state.segments {
-        let applied = node.store.borrow().applied_lsn(*segment);
-        let point = adjust_restore_point(state.point, applied);
+        let applied_lsn = node.store.borrow().applied_lsn(*segment);
+        let point = adjust_restore_point(state.restore_point, applied_lsn);
         let core = SegmentCore::restore(state.control.clone(), point);
-        cores.insert(*segment, RestoringSegment { core, applied, is_valid: !recovered.has_corruption });
+        cores.insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
     }
     for chunk in scanned.iter() {
         restore_records(&mut cores, chunk, node.id, slot);
     }
-    for RestoringSegment { mut core, applied, is_valid } in cores.into_values() {
+    for RestoringSegment { mut core, applied_lsn: applied, is_valid } in cores.into_values() {
         core.on_coalesced(applied.min(core.coalesce_limit()));
-        core.set_clean(is_valid);
-        core.set_log_only(node.store.borrow().is_log_only(core.control().address.segment));
+        core.set_undamaged(is_valid);
+        core.set_log_only(node.store.borrow().is_log_only(core.control_state().address.segment));
         while core.poll_output().is_some() {}
         node.insert_segment(core);
     }
@@ -379,7 +388,7 @@ fn restore_segments<S: Storage>(
 struct RestoringSegment {
     core: SegmentCore,
     /// The LSN up to which the segment's records are in page images.
-    applied: Lsn,
+    applied_lsn: Lsn,
     /// Whether everything read so far was valid.
     is_valid: bool,
 }
@@ -387,17 +396,17 @@ struct RestoringSegment {
 /// Adjusts a segment's saved LSN positions to the page store's applied LSN, which may have advanced since the positions
 /// were written.
 fn adjust_restore_point(point: RestorePoint, applied: Lsn) -> RestorePoint {
-    if applied <= point.linked {
+    if applied <= point.complete_lsn {
         // Only a store that was lost can have an applied LSN below the collected one.
-        return RestorePoint { coalesced: applied, collected: point.collected.min(applied), ..point };
+        return RestorePoint { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };
     }
     RestorePoint {
-        linked: applied,
+        complete_lsn: applied,
         persisted_vdl: point.persisted_vdl.max(applied),
         pg_tail: point.pg_tail.max(applied),
-        coalesced: applied,
+        coalesced_lsn: applied,
         // The images may have come from a page transfer, in which case no older page versions exist.
-        collected: applied,
+        gc_lsn: applied,
         ..point
     }
 }
@@ -409,7 +418,7 @@ fn restore_records(
     node: NodeId,
     slot: usize,
 ) {
-    for block in chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
+    for block in chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records) {
         let contents = block.contents(&chunk.bytes).unwrap_or_default();
         let Some(parts) = decode_batches(&block.header, &contents) else {
             cores.values_mut().for_each(|restoring| restoring.is_valid = false);

@@ -21,17 +21,17 @@ use crate::pages::staging::StagedUpdates;
 use crate::pages::store::PageStore;
 
 /// The number of images copied per batch while a store is rebuilt.
-const COPY_PAGES: usize = 64;
+const PAGES_PER_COPY_BATCH: usize = 64;
 const MAX_DAMAGE_WARNINGS: u64 = 100;
 
 /// The damaged page images and log blocks that have not been repaired yet.
 #[derive(Default)]
-pub(super) struct Damage {
+pub(super) struct UnrepairedDamage {
     images: BTreeSet<(usize, PgId, PageId)>,
     blocks: Vec<(usize, PgId, RecordLocation)>,
 }
 
-impl Damage {
+impl UnrepairedDamage {
     pub(super) fn is_empty(&self) -> bool {
         self.images.is_empty() && self.blocks.is_empty()
     }
@@ -65,18 +65,18 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
-            MaterialiseError::NewerImage(_) | MaterialiseError::Trimmed => false,
+            MaterialiseError::NewerImage(_) | MaterialiseError::RecordsTrimmed => false,
             // A lost store was already counted when it was marked lost.
             MaterialiseError::LostStore | MaterialiseError::Shard(_) => false,
         };
         drop(noted);
         if is_new {
             // Log the first occurrences, and later ones exponentially less often.
-            let count = self.handle.counters().damage_found + 1;
+            let count = self.handle.counters().damage_found_count + 1;
             if count <= MAX_DAMAGE_WARNINGS || count.is_power_of_two() {
                 tracing::warn!(node = self.nodes[slot].id.get(), file, %page, count, "a copy is damaged or unreadable");
             }
-            self.update_counters(|counters| counters.damage_found += 1);
+            self.update_counters(|counters| counters.damage_found_count += 1);
             self.background_signal.set();
         }
     }
@@ -104,10 +104,10 @@ impl<S: Storage> Shard<S> {
         for other in found.entry.copies.slots().filter(|other| *other != slot) {
             let copy = match self.log.read_copy(&found.chunk, &found.entry, other).await {
                 Ok(copy) => copy,
-                Err(LogError::Corrupt | LogError::Unreadable(_)) => continue,
+                Err(LogError::Corrupt | LogError::ReadFailed(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            self.append_again(CopySet::new(1 << slot), copy.batches(), copy.payload());
+            self.reappend_block_records(CopySet::new(1 << slot), copy.batches(), copy.payload());
             self.update_counters(|counters| counters.damage_repaired += 1);
             return Ok(());
         }
@@ -115,20 +115,22 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Queues a block's records to be appended again, for those of `holders` whose segments still need them.
-    pub(super) fn append_again(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
+    pub(super) fn reappend_block_records(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
         for BlockBatch { positions, records, .. } in batches {
             let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
                 continue;
             };
             let (pg, first, last) = (batch.summary().pg(), batch.summary().first(), batch.summary().last());
             for (slot, node) in self.nodes.iter().enumerate().filter(|(slot, _)| holders.contains(*slot)) {
-                let is_needed = last > self.applied_lsn(slot, pg) && !self.is_truncated(slot, pg, first);
-                let Some(segment) = node.by_group.borrow().get(&pg).copied().filter(|_| is_needed) else {
+                let is_needed =
+                    last > self.applied_lsn(slot, pg) && !self.is_record_truncated(slot, pg, first);
+                let Some(segment) = node.segment_by_group.borrow().get(&pg).copied().filter(|_| is_needed)
+                else {
                     continue;
                 };
                 // No state machine is waiting for this write, so the token is a dummy.
                 let token = PersistToken::new(0);
-                self.pending.borrow_mut().push_records(
+                self.pending_writes.borrow_mut().push_records(
                     slot,
                     segment,
                     pg,
@@ -174,7 +176,7 @@ impl<S: Storage> Shard<S> {
             return Ok(());
         }
         let (store, mut staged) = (Rc::clone(&self.nodes[slot].store.borrow()), StagedUpdates::default());
-        let done = match store.stage(&mut staged, images).await {
+        let done = match store.stage_images(&mut staged, images).await {
             Ok(()) => store.commit_staged(staged, &[]).await,
             failed => {
                 store.abandon(staged);
@@ -192,7 +194,7 @@ impl<S: Storage> Shard<S> {
 
     /// Rebuilds unusable page stores from a node whose store is intact.
     pub(super) async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
-        let stores = self.identity.borrow().stores;
+        let stores = self.identity.borrow().store_count;
         for slot in 0..stores {
             if !self.nodes[slot].needs_rebuild.get() {
                 continue;
@@ -232,32 +234,34 @@ impl<S: Storage> Shard<S> {
             self.mark_store_lost(from);
         }
         for page in pages? {
-            images.push(self.sealed_image(from, page).await?);
-            if images.len() == COPY_PAGES {
-                store.stage(&mut staged, &images).await?;
+            images.push(self.read_sealed_image(from, page).await?);
+            if images.len() == PAGES_PER_COPY_BATCH {
+                store.stage_images(&mut staged, &images).await?;
                 images.clear();
             }
         }
-        store.stage(&mut staged, &images).await?;
-        let applied: Vec<_> =
-            self.nodes_sharing_store(slot).flat_map(|(slot, _)| self.applied_lsns_from(slot, from)).collect();
+        store.stage_images(&mut staged, &images).await?;
+        let applied: Vec<_> = self
+            .nodes_sharing_store(slot)
+            .flat_map(|(slot, _)| self.applied_lsns_in_store(slot, from))
+            .collect();
         store.commit_staged(staged, &applied).await?;
         identity.write(&*self.storage).await?;
         *self.identity.borrow_mut() = identity;
         *self.nodes[slot].store.borrow_mut() = Rc::new(store);
-        self.notify_applied(applied);
-        self.deliver();
+        self.notify_applied_lsns(applied);
+        self.deliver_outgoing();
         self.nodes[slot].needs_rebuild.set(false);
         self.are_all_segments_clean.set(false);
         self.nodes[slot].is_free_space_known.set(true);
         self.update_counters(|counters| counters.damage_repaired += 1);
-        self.count_lost_stores();
+        self.update_lost_store_count();
         Ok(self.storage.remove(&old_name).await?)
     }
 
     /// Returns a page's image in its stored form from the node in slot `from`, or from another node if that copy is
     /// damaged.
-    async fn sealed_image(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
+    async fn read_sealed_image(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
         let others = (0..self.nodes.len()).filter(|other| *other != from);
         for slot in std::iter::once(from).chain(others) {
             if self.nodes[slot].needs_rebuild.get() {
@@ -284,13 +288,13 @@ impl<S: Storage> Shard<S> {
     /// image from a store that is behind, because the records that the image lacks may no longer be in the log.
     fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
-        self.nodes_sharing_store(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
+        self.nodes_sharing_store(other).all(|(_, node)| node.segment_by_group.borrow().keys().all(is_as_new))
     }
 
     /// Returns the applied LSN that each segment of the node in `slot` has in the store of the node in `from`.
-    fn applied_lsns_from(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
+    fn applied_lsns_in_store(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
         self.nodes[slot]
-            .by_group
+            .segment_by_group
             .borrow()
             .iter()
             .map(|(pg, segment)| (*segment, self.store_applied_lsn(from, *pg)))
@@ -311,12 +315,12 @@ impl<S: Storage> Shard<S> {
         }
         for node in self.nodes.iter().filter(|node| !node.needs_rebuild.get()) {
             let mut segments = node.segments.borrow_mut();
-            for core in segments.values_mut().filter(|core| !core.status(RequestId::new(0)).clean) {
-                let pg = core.control().address.pg;
-                let is_current = core.control().history.epoch() == core.control().volume_epoch;
+            for core in segments.values_mut().filter(|core| !core.status(RequestId::new(0)).is_undamaged) {
+                let pg = core.control_state().address.pg;
+                let is_current = core.control_state().history.epoch() == core.control_state().volume_epoch;
                 let mut others = self.nodes.iter().filter(|other| other.id != node.id);
                 let behind = others.any(|other| {
-                    let (by_group, segments) = (other.by_group.borrow(), other.segments.borrow());
+                    let (by_group, segments) = (other.segment_by_group.borrow(), other.segments.borrow());
                     by_group
                         .get(&pg)
                         .and_then(|segment| segments.get(segment))
@@ -326,11 +330,11 @@ impl<S: Storage> Shard<S> {
                 // Peers in other shards cannot be inspected, so compare with the LSN that the writer reports must
                 // exist.
                 let positions = core.persisted_positions();
-                let is_told = positions.volume_epoch == core.control().volume_epoch;
+                let is_told = positions.volume_epoch == core.control_state().volume_epoch;
                 let is_complete = is_told && core.scl() >= positions.pg_tail;
-                let is_alone = self.nodes.len() == 1 && core.control().membership.members().len() > 1;
+                let is_alone = self.nodes.len() == 1 && core.control_state().membership.members().len() > 1;
                 if is_current && !behind && !core.has_gap() && (is_complete || !is_alone) {
-                    core.set_clean(true);
+                    core.set_undamaged(true);
                     self.update_counters(|counters| counters.damage_repaired += 1);
                 }
             }

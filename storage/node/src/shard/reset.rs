@@ -10,7 +10,7 @@ use redoubt_io::Storage;
 use redoubt_protocol::{Address, Message, RequestId, SegmentCore, SegmentId, Status, StatusRequest};
 
 use super::Shard;
-use super::create::IDENTITY_NAME;
+use super::create::IDENTITY_FILE_NAME;
 use crate::error::ShardError;
 
 /// The peers that have reported being undamaged since the last gossip round.
@@ -22,7 +22,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn record_healthy_peer(&self, status: &Status) {
-        if status.clean && self.has_lost_all_pages() {
+        if status.is_undamaged && self.has_lost_all_pages() {
             self.healthy_peers.borrow_mut().insert(status.from.segment);
         }
     }
@@ -35,15 +35,16 @@ impl<S: Storage> Shard<S> {
             return;
         }
         let (sound, segments) = (self.healthy_peers.take(), self.nodes[0].segments.borrow());
-        let is_spared =
-            |core: &SegmentCore| core.control().membership.write().is_met(|peer| sound.contains(&peer));
+        let is_spared = |core: &SegmentCore| {
+            core.control_state().membership.write_quorum().is_satisfied(|peer| sound.contains(&peer))
+        };
         if segments.values().filter(|core| !core.is_retired()).all(is_spared) {
             return self.reset_signal.set();
         }
-        for control in segments.values().map(SegmentCore::control) {
+        for control in segments.values().map(SegmentCore::control_state) {
             let Address { pg, segment: own } = control.address;
             for peer in control.membership.members().iter().filter(|member| member.segment != own) {
-                let Some(origin) = self.outbound.peer(peer.node, pg) else { continue };
+                let Some(origin) = self.outbound.peer_connection(peer.node, pg) else { continue };
                 let ask =
                     StatusRequest { to: Address { pg, segment: peer.segment }, request: RequestId::new(0) };
                 self.outgoing.borrow_mut().push(origin, Message::StatusRequest(ask));
@@ -61,9 +62,9 @@ impl<S: Storage> Shard<S> {
             node = identity.nodes[0].0.get(),
             "resetting a shard that has lost its pages; its segments will be replaced"
         );
-        let names = storage.names().await?;
+        let names = storage.list_names().await?;
         let within = |folder| names.iter().map(String::as_str).filter(move |name| name.starts_with(folder));
-        for name in within("pages/").chain([IDENTITY_NAME]).chain(within("log/")) {
+        for name in within("pages/").chain([IDENTITY_FILE_NAME]).chain(within("log/")) {
             storage.remove(name).await?;
         }
         identity.log_id = identity.log_id.wrapping_add(1);

@@ -12,7 +12,8 @@ use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Page, PageId, PgId, decode_record_prefix};
 use redoubt_protocol::{
-    Membership, Message, NodeId, Origin, Positions, RequestId, SegmentId, TruncationHistory, VolumeGeometry,
+    LogPositions, Membership, Message, NodeId, Origin, RequestId, SegmentId, TruncationHistory,
+    VolumeGeometry,
 };
 
 use super::{Shard, ShardOptions};
@@ -63,7 +64,7 @@ struct SalvageSegment<S: Storage> {
     /// The segment's applied LSN. Its log has the records above this, up to `scl`.
     applied_lsn: Lsn,
     scl: Lsn,
-    persisted: Positions,
+    persisted_positions: LogPositions,
     segment: SegmentId,
     membership: Arc<Membership>,
     /// Whether there is no sign that the segment has lost a record.
@@ -76,7 +77,10 @@ struct SalvageGroup<S: Storage>(Vec<SalvageSegment<S>>);
 impl<S: Storage> SalvageGroup<S> {
     /// Returns `base`, a segment with page images, followed by the segments whose logs continue from there. A tail
     /// (log-only) segment may be ahead of the one with the images.
-    fn chain<'a>(&'a self, base: &'a SalvageSegment<S>) -> impl Iterator<Item = &'a SalvageSegment<S>> {
+    fn continuing_segments<'a>(
+        &'a self,
+        base: &'a SalvageSegment<S>,
+    ) -> impl Iterator<Item = &'a SalvageSegment<S>> {
         let mut reached = base.scl;
         std::iter::once(base).chain(self.0.iter().filter(move |next| {
             let goes_on = next.applied_lsn <= reached && reached < next.scl;
@@ -85,40 +89,41 @@ impl<S: Storage> SalvageGroup<S> {
         }))
     }
 
-    fn reachable_lsn_from(&self, base: &SalvageSegment<S>) -> Option<Lsn> {
-        self.chain(base).last().filter(|_| base.has_pages).map(|last| last.scl)
+    fn reachable_lsn_from_base(&self, base: &SalvageSegment<S>) -> Option<Lsn> {
+        self.continuing_segments(base).last().filter(|_| base.has_pages).map(|last| last.scl)
     }
 
     /// Returns the highest LSN that the group's pages can be brought to, or `None` if no segment has pages.
     fn reachable_lsn(&self) -> Option<Lsn> {
-        self.0.iter().filter_map(|base| self.reachable_lsn_from(base)).max()
+        self.0.iter().filter_map(|base| self.reachable_lsn_from_base(base)).max()
     }
 
     /// Returns the segments from whose images the highest reachable LSN can be reached.
-    fn bases(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
+    fn best_base_segments(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
         let reach = self.reachable_lsn();
-        self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from(base) == reach)
+        self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from_base(base) == reach)
     }
 
     /// Whether every member of the group is present and intact, and none has evidence of a record above `reach`.
-    fn ends_at(&self, reach: Lsn) -> bool {
-        let vouches = |s: &SalvageSegment<S>| s.is_intact && s.scl.max(s.persisted.pg_tail) <= reach;
+    fn is_known_to_end_at(&self, reach: Lsn) -> bool {
+        let vouches =
+            |s: &SalvageSegment<S>| s.is_intact && s.scl.max(s.persisted_positions.pg_tail) <= reach;
         let mut members = self.0.iter().flat_map(|source| source.membership.members());
         members.all(|member| self.0.iter().any(|s| s.segment == member.segment && vouches(s)))
     }
 
     /// Returns the LSN up to which the group is known to have every record.
-    fn complete_to(&self, known_durable: Lsn) -> Option<Lsn> {
+    fn complete_lsn(&self, known_durable: Lsn) -> Option<Lsn> {
         let reach = self.reachable_lsn()?;
         // An idle protection group is not sent the VDL.
-        if self.ends_at(reach) {
+        if self.is_known_to_end_at(reach) {
             return Some(reach.max(known_durable));
         }
         Some(
             self.0
                 .iter()
-                .filter(|s| s.persisted.pg_tail <= reach)
-                .map(|s| s.persisted.vdl)
+                .filter(|s| s.persisted_positions.pg_tail <= reach)
+                .map(|s| s.persisted_positions.vdl)
                 .fold(reach, Lsn::max),
         )
     }
@@ -131,11 +136,11 @@ pub struct Salvage<S: Storage> {
     /// The division of the volume's pages into protection groups.
     pub geometry: VolumeGeometry,
     /// The LSN as of which pages are returned, for the protection groups that are complete up to it.
-    pub point: Lsn,
+    pub target_lsn: Lsn,
     /// The highest VDL that any segment has persisted.
-    pub known_durable: Lsn,
+    pub known_durable_lsn: Lsn,
     /// The LSN up to which every protection group that has pages is complete.
-    complete_to: Lsn,
+    complete_lsn: Lsn,
 }
 
 impl<S: Storage> Salvage<S> {
@@ -143,10 +148,10 @@ impl<S: Storage> Salvage<S> {
     ///
     /// # Errors
     /// When they hold no volume, or several.
-    pub async fn survey(shards: &[SalvagedShard<S>]) -> Result<Self, SalvageError> {
+    pub async fn from_shards(shards: &[SalvagedShard<S>]) -> Result<Self, SalvageError> {
         let mut controls = Vec::new();
         for node in shards.iter().flat_map(|shard| &shard.0.nodes) {
-            controls.extend(node.segments.borrow().values().map(|core| core.control().clone()));
+            controls.extend(node.segments.borrow().values().map(|core| core.control_state().clone()));
         }
         let newest =
             controls.iter().max_by_key(|control| control.history.epoch()).ok_or(SalvageError::NoSegments)?;
@@ -156,23 +161,34 @@ impl<S: Storage> Salvage<S> {
         let (history, geometry) = (Arc::clone(&newest.history), newest.geometry);
         let groups = collect_groups(shards, &history);
         let vdls: Vec<Lsn> =
-            groups.values().flat_map(|group| &group.0).map(|source| source.persisted.vdl).collect();
-        let known_durable = vdls.iter().copied().max().unwrap_or_default();
-        let complete_to =
-            groups.values().filter_map(|group| group.complete_to(known_durable)).min().unwrap_or_default();
-        let imaged =
-            groups.values().filter_map(|group| group.bases().map(|base| base.applied_lsn).min()).max();
-        let mut salvage =
-            Self { groups, history, geometry, point: known_durable, known_durable, complete_to };
-        salvage.complete_to = salvage.last_contiguous_lsn().await;
+            groups.values().flat_map(|group| &group.0).map(|source| source.persisted_positions.vdl).collect();
+        let known_durable_lsn = vdls.iter().copied().max().unwrap_or_default();
+        let complete_lsn = groups
+            .values()
+            .filter_map(|group| group.complete_lsn(known_durable_lsn))
+            .min()
+            .unwrap_or_default();
+        let imaged = groups
+            .values()
+            .filter_map(|group| group.best_base_segments().map(|base| base.applied_lsn).min())
+            .max();
+        let mut salvage = Self {
+            groups,
+            history,
+            geometry,
+            target_lsn: known_durable_lsn,
+            known_durable_lsn,
+            complete_lsn,
+        };
+        salvage.complete_lsn = salvage.last_contiguous_lsn().await;
         let consistent =
-            vdls.into_iter().filter(|vdl| *vdl <= salvage.complete_to).max().max(salvage.last_cpl().await);
-        salvage.point = consistent.filter(|_| consistent >= imaged).unwrap_or(known_durable);
+            vdls.into_iter().filter(|vdl| *vdl <= salvage.complete_lsn).max().max(salvage.last_cpl().await);
+        salvage.target_lsn = consistent.filter(|_| consistent >= imaged).unwrap_or(known_durable_lsn);
         Ok(salvage)
     }
 
     /// The nodes that have a segment of a group.
-    pub fn nodes_of(&self, pg: PgId) -> Vec<NodeId> {
+    pub fn nodes_of_group(&self, pg: PgId) -> Vec<NodeId> {
         let sources = self.groups.get(&pg).into_iter().flat_map(|group| &group.0);
         let mut nodes: Vec<_> = sources.map(|source| source.shard.nodes[source.slot].id).collect();
         nodes.sort_unstable();
@@ -181,32 +197,50 @@ impl<S: Storage> Salvage<S> {
 
     /// Returns the LSN, at most `target_lsn`, up to which a protection group is known to be complete. Returns `None` if
     /// no segment has its pages.
-    pub fn complete_to(&self, pg: PgId) -> Option<Lsn> {
-        Some(self.groups.get(&pg)?.complete_to(self.known_durable)?.max(self.complete_to).min(self.point))
+    pub fn group_complete_lsn(&self, pg: PgId) -> Option<Lsn> {
+        Some(
+            self.groups
+                .get(&pg)?
+                .complete_lsn(self.known_durable_lsn)?
+                .max(self.complete_lsn)
+                .min(self.target_lsn),
+        )
     }
 
     /// Returns a page as of `target_lsn`, or a later version if every image is already past it. Returns `None` if no
     /// copy is readable.
-    pub async fn page(&self, id: PageId) -> Option<Page> {
+    pub async fn read_page(&self, id: PageId) -> Option<Page> {
         let pg = self.geometry.pg_of(id);
         let (group, mut newer) = (self.groups.get(&pg)?, None);
-        for base in group.bases() {
-            match self.page_from(group, base, id).await {
-                Some(page) if page.lsn() <= self.point => return Some(page),
+        for base in group.best_base_segments() {
+            match self.read_page_from_base(group, base, id).await {
+                Some(page) if page.lsn() <= self.target_lsn => return Some(page),
                 page => newer = newer.or(page),
             }
         }
         newer
     }
 
-    async fn page_from(&self, group: &SalvageGroup<S>, base: &SalvageSegment<S>, id: PageId) -> Option<Page> {
-        let mut page = base.shard.stored_image(crate::PageWork::INLINE, base.slot, id).await.ok()?;
+    async fn read_page_from_base(
+        &self,
+        group: &SalvageGroup<S>,
+        base: &SalvageSegment<S>,
+        id: PageId,
+    ) -> Option<Page> {
+        let mut page = base.shard.stored_image(crate::PageJobPool::INLINE, base.slot, id).await.ok()?;
         let mut above = page.lsn();
-        for SalvageSegment { shard, slot, scl, .. } in group.chain(base) {
-            let upto = self.point.min(*scl);
+        for SalvageSegment { shard, slot, scl, .. } in group.continuing_segments(base) {
+            let upto = self.target_lsn.min(*scl);
             if above < upto {
                 (page, _) = shard
-                    .apply_records(crate::PageWork::INLINE, *slot, self.geometry.pg_of(id), page, above, upto)
+                    .apply_records(
+                        crate::PageJobPool::INLINE,
+                        *slot,
+                        self.geometry.pg_of(id),
+                        page,
+                        above,
+                        upto,
+                    )
                     .await
                     .ok()?;
                 above = upto;
@@ -218,11 +252,11 @@ impl<S: Storage> Salvage<S> {
     /// Follows the log from `complete_lsn`, and returns the last LSN before the first missing record. LSNs are
     /// consecutive, except for truncated ranges.
     async fn last_contiguous_lsn(&self) -> Lsn {
-        let (mut held, mut reached) = (Vec::new(), self.complete_to);
+        let (mut held, mut reached) = (Vec::new(), self.complete_lsn);
         self.for_each_record(reached, Lsn::MAX, |_, found| held.push(found.entry.lsn)).await;
         held.sort_unstable();
         for lsn in held {
-            if lsn.checked_sub(1).map(|before| self.history.clamp_to_live(before)) == Some(reached) {
+            if lsn.checked_sub(1).map(|before| self.history.clamp_to_untruncated(before)) == Some(reached) {
                 reached = lsn;
             }
         }
@@ -232,8 +266,8 @@ impl<S: Storage> Salvage<S> {
     /// Returns the end of the last whole mini-transaction at or below `complete_lsn`, if a log still has it.
     async fn last_cpl(&self) -> Option<Lsn> {
         let (above, mut last) =
-            (self.complete_to.checked_sub(MAX_MTR_PAGES as u64).unwrap_or_default(), Vec::new());
-        self.for_each_record(above, self.complete_to, |source, found| last.push((source, found))).await;
+            (self.complete_lsn.checked_sub(MAX_MTR_PAGES as u64).unwrap_or_default(), Vec::new());
+        self.for_each_record(above, self.complete_lsn, |source, found| last.push((source, found))).await;
         let mut cpl = None;
         for (source, RecordLocation { chunk, entry }) in last {
             let Ok(copy) = source.shard.log.read_copy(&chunk, &entry, source.slot).await else { continue };
@@ -260,7 +294,7 @@ impl<S: Storage> Salvage<S> {
             for source in &group.0 {
                 let upto = upto.min(source.scl).min(group.reachable_lsn().unwrap_or_default());
                 for chunk in source.shard.log.chunks_overlapping(*pg, above, upto) {
-                    for entry in source.shard.log.entries(&chunk).await.unwrap_or_default() {
+                    for entry in source.shard.log.index_entries(&chunk).await.unwrap_or_default() {
                         let is_own =
                             entry.copies.contains(source.slot) && self.geometry.pg_of(entry.page) == *pg;
                         if is_own
@@ -286,21 +320,25 @@ fn collect_groups<S: Storage>(
         // Without its page store, it is unknown where a node's log starts.
         for (slot, node) in shard.nodes.iter().enumerate().filter(|(_, node)| !node.needs_rebuild.get()) {
             for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
-                let (pg, Some(scl)) = (core.control().address.pg, core.scl_under(history)) else { continue };
-                let (applied_lsn, persisted) = (shard.applied_lsn(slot, pg), core.persisted_positions());
+                let (pg, Some(scl)) = (core.control_state().address.pg, core.scl_after_truncation(history))
+                else {
+                    continue;
+                };
+                let (applied_lsn, persisted_positions) =
+                    (shard.applied_lsn(slot, pg), core.persisted_positions());
                 let unlinked = shard.log.chunks_overlapping(pg, scl, Lsn::MAX);
                 let mut lasts = unlinked.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
-                let is_intact =
-                    core.status(RequestId::new(0)).clean && lasts.all(|last| history.is_truncated(last));
+                let is_intact = core.status(RequestId::new(0)).is_undamaged
+                    && lasts.all(|last| history.is_truncated(last));
                 let source = SalvageSegment {
                     shard: Rc::clone(shard),
                     slot,
                     has_pages: !core.is_log_only(),
                     applied_lsn,
                     scl,
-                    persisted,
-                    segment: core.control().address.segment,
-                    membership: Arc::clone(&core.control().membership),
+                    persisted_positions,
+                    segment: core.control_state().address.segment,
+                    membership: Arc::clone(&core.control_state().membership),
                     is_intact,
                 };
                 groups.entry(pg).or_insert_with(|| SalvageGroup(Vec::new())).0.push(source);

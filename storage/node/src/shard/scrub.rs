@@ -19,7 +19,7 @@ const MAX_PAGES_PER_STEP: u64 = 1024;
 
 /// The progress of the current scrub pass. All stores of a shard hold the same pages.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Scrub {
+pub(super) struct ScrubProgress {
     /// The next page to read, or `None` before the first step.
     next_page: Option<u64>,
     /// The periodic tick at which the last step ran.
@@ -29,8 +29,9 @@ pub(super) struct Scrub {
 impl<S: Storage> Shard<S> {
     /// Returns how many pages are due to be scrubbed now.
     pub(super) fn pages_to_scrub(&self) -> u64 {
-        let earned =
-            self.stored_pages().saturating_mul(self.handle.periodic_ticks() - self.scrub.get().last_tick);
+        let earned = self
+            .stored_page_count()
+            .saturating_mul(self.handle.periodic_ticks() - self.scrub.get().last_tick);
         earned
             .checked_div(self.options.scrub_period_ticks)
             .filter(|pages| *pages > 0)
@@ -45,12 +46,15 @@ impl<S: Storage> Shard<S> {
         // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
         // still cover everything.
         let generation = self.log.chunks().last().map_or(0, |chunk| chunk.generation.get());
-        let first =
-            self.scrub.get().next_page.unwrap_or(generation.wrapping_mul(0x9E37_79B9) % self.stored_pages());
-        let (stores, mut next_page) = (self.identity.borrow().stores, None);
+        let first = self
+            .scrub
+            .get()
+            .next_page
+            .unwrap_or(generation.wrapping_mul(0x9E37_79B9) % self.stored_page_count());
+        let (stores, mut next_page) = (self.identity.borrow().store_count, None);
         for slot in (0..stores).filter(|slot| !self.nodes[*slot].needs_rebuild.get()) {
             let store = Rc::clone(&self.nodes[slot].store.borrow());
-            match store.page_ids_in(first..u64::MAX, count).await {
+            match store.page_ids_in_range(first..u64::MAX, count).await {
                 Ok(pages) => {
                     next_page =
                         next_page.into_iter().chain(pages.get(count - 1).map(|last| last.get() + 1)).min();
@@ -60,14 +64,16 @@ impl<S: Storage> Shard<S> {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.scrub.set(Scrub { next_page: next_page.or(Some(0)), last_tick: self.handle.periodic_ticks() });
+        self.scrub
+            .set(ScrubProgress { next_page: next_page.or(Some(0)), last_tick: self.handle.periodic_ticks() });
         Ok(())
     }
 
     async fn scrub_pages(&self, slot: usize, pages: &[PageId]) -> Result<(), ShardError> {
-        let geometry = self.nodes[slot].segments.borrow().values().next().map(|core| core.control().geometry);
+        let geometry =
+            self.nodes[slot].segments.borrow().values().next().map(|core| core.control_state().geometry);
         for page in pages {
-            match (self.stored_image(crate::PageWork::INLINE, slot, *page).await, geometry) {
+            match (self.stored_image(crate::PageJobPool::INLINE, slot, *page).await, geometry) {
                 (Err(MaterialiseError::Shard(error)), _) => return Err(error),
                 (Err(damage), Some(geometry)) => {
                     self.record_damage(slot, geometry.pg_of(*page), *page, damage)
@@ -80,7 +86,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    fn stored_pages(&self) -> u64 {
-        self.nodes.iter().map(|node| node.store.borrow().counts().pages).fold(1, u64::max)
+    fn stored_page_count(&self) -> u64 {
+        self.nodes.iter().map(|node| node.store.borrow().page_counts().pages).fold(1, u64::max)
     }
 }

@@ -9,20 +9,23 @@ use redoubt_protocol::{
 use super::Shard;
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn send_held_segment(&self, from: Origin, lookup: SegmentLookup) {
-        let held = SegmentLookupReply { lookup, segment: self.held_segment(lookup.node, lookup.to.pg) };
+    pub(super) fn send_segment_info(&self, from: Origin, lookup: SegmentLookup) {
+        let held = SegmentLookupReply { lookup, segment: self.segment_info(lookup.node, lookup.to.pg) };
         self.outgoing.borrow_mut().push(from, Message::SegmentLookupReply(Box::new(held)));
     }
 
     /// Whether creating the segment would replace one that must be kept.
     pub(super) fn is_creation_blocked(&self, create: &CreateSegment) -> bool {
         let member = create.membership.member(create.to.segment);
-        let held = member.and_then(|member| self.held_segment(member.node, create.to.pg));
+        let held = member.and_then(|member| self.segment_info(member.node, create.to.pg));
         held.is_some_and(|held| held.blocks_creation(create))
     }
 
-    fn held_segment(&self, node: NodeId, pg: PgId) -> Option<SegmentLayoutInfo> {
-        let node = &self.nodes[self.log.slot_of(node)?];
-        node.segments.borrow().get(node.by_group.borrow().get(&pg)?).map(SegmentLayoutInfo::from_segment)
+    fn segment_info(&self, node: NodeId, pg: PgId) -> Option<SegmentLayoutInfo> {
+        let node = &self.nodes[self.log.slot_of_node(node)?];
+        node.segments
+            .borrow()
+            .get(node.segment_by_group.borrow().get(&pg)?)
+            .map(SegmentLayoutInfo::from_segment)
     }
 }

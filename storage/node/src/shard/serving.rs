@@ -9,14 +9,14 @@ use redoubt_protocol::{Origin, ReadPage};
 
 use super::Shard;
 use super::materialise::MaterialiseError;
-use crate::page_work::PageWork;
+use crate::page_work::PageJobPool;
 use crate::pages::blob::Encoding;
 
 impl<S: Storage> Shard<S> {
     /// Returns a page in the format that [`redoubt_protocol::decode_served_page`] decodes.
     pub(super) async fn page_to_serve(
         &self,
-        work: &PageWork,
+        work: &PageJobPool,
         slot: usize,
         to: Origin,
         read: ReadPage,
@@ -44,7 +44,7 @@ impl<S: Storage> Shard<S> {
         entry.image.filter(|image| image.encoding == Encoding::Zstd)?;
         let mut lsn = entry.lsn().filter(|lsn| *lsn <= upto)?;
         let found = self.find_records(pg, page, lsn, upto).await.ok()?;
-        if !found.is_empty() && self.should_apply_for_read(page, found.len()) {
+        if !found.is_empty() && self.should_materialise_for_read(page, found.len()) {
             return None;
         }
         let (mut later, mut is_linked) = (Vec::new(), true);
@@ -59,7 +59,7 @@ impl<S: Storage> Shard<S> {
         if !is_linked || stored_bytes + later.len() >= PAGE_BYTES {
             return None;
         }
-        let parts = store.read_parts(page, entry, &later, lsn).await?;
+        let parts = store.read_page_parts(page, entry, &later, lsn).await?;
         // Check that no records were recycled during the read (README, rule 21).
         let is_complete = !self.nodes[slot].needs_rebuild.get()
             && !self.is_log_only(pg)

@@ -9,10 +9,10 @@ use redoubt_protocol::SegmentCore;
 use super::{Node, Shard};
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
-use crate::state::{NodeState, SegmentState, encode_state, put_history};
+use crate::state::{NodeState, SegmentState, encode_state, put_history_item};
 
 /// The approximate size of one segment's state.
-const STATE_BYTES: usize = 400;
+const SEGMENT_STATE_BYTES: usize = 400;
 /// No checkpoint is written while the segment states that changed since the last one take less than the chunk size
 /// divided by this.
 const MIN_CHECKPOINT_DIVISOR: usize = 256;
@@ -24,12 +24,12 @@ impl<S: Storage> Shard<S> {
     /// Returns the encoded parts of every node's current state, for the start of a new log chunk. First writes a
     /// checkpoint if repeating the changed states in each chunk has cost more than the checkpoint would.
     pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
-        let (states, changed) = self.changed_states();
+        let (states, changed) = self.encode_changed_states();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
         let (room, log_id) =
-            (self.identity.borrow().chunk_bytes / STATE_BYTES, self.identity.borrow().log_id);
-        self.checkpoint.borrow_mut().states_rewritten += changed;
-        let has_paid = self.checkpoint.borrow().states_rewritten > 2 * all;
+            (self.identity.borrow().chunk_bytes / SEGMENT_STATE_BYTES, self.identity.borrow().log_id);
+        self.checkpoint.borrow_mut().rewritten_state_count += changed;
+        let has_paid = self.checkpoint.borrow().rewritten_state_count > 2 * all;
         if changed <= room / if has_paid { MIN_CHECKPOINT_DIVISOR } else { FORCED_CHECKPOINT_DIVISOR } {
             return Ok(states);
         }
@@ -37,53 +37,55 @@ impl<S: Storage> Shard<S> {
         let next = Checkpoint {
             number,
             nodes: self.nodes.iter().map(full_node_state).collect(),
-            states_rewritten: 0,
+            rewritten_state_count: 0,
         };
         match next.write(&*self.storage, log_id, self.options.cipher).await {
             Ok(()) => *self.checkpoint.borrow_mut() = next,
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
             Err(error) => return Err(error.into()),
         }
-        Ok(self.changed_states().0)
+        Ok(self.encode_changed_states().0)
     }
 
     /// Records which truncation histories a new log chunk starts with. Pending control writes may refer to any history
     /// of the previous chunk, so those are added to `states`.
-    pub(super) fn carry_histories(&self, states: &mut [Vec<Vec<u8>>]) {
+    pub(super) fn carry_over_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());
-            for history in node.segments.borrow().values().map(|core| &core.control().history) {
+            for history in node.segments.borrow().values().map(|core| &core.control_state().history) {
                 known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
             }
-            if self.pending.borrow().has_urgent_writes() {
+            if self.pending_writes.borrow().has_urgent_writes() {
                 earlier.retain(|epoch, _| !known.contains_key(epoch));
-                earlier.values().for_each(|history| put_history(&mut parts[0], history));
+                earlier.values().for_each(|history| put_history_item(&mut parts[0], history));
                 known.append(&mut earlier);
             }
         }
     }
 
     /// Encodes each node's state relative to the checkpoint. Also returns the number of segments that differ from it.
-    fn changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
+    fn encode_changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {
             let (store, segments) = (node.store.borrow(), node.segments.borrow());
             let items = segments.iter().map(|(segment, core)| {
                 let kept = checkpoint.nodes.get(slot).and_then(|node| node.segments.get(segment));
-                let (control, point) = (core.control(), core.restore_point());
-                let differs = kept.is_none_or(|kept| kept.point != point || kept.control != *control);
+                let (control, point) = (core.control_state(), core.restore_point());
+                let differs = kept.is_none_or(|kept| kept.restore_point != point || kept.control != *control);
                 changed += usize::from(differs);
                 (control, differs.then_some(point))
             });
-            encode_state((store.store_id(), store.sequence()), checkpoint.number, items)
+            encode_state((store.store_id(), store.commit_sequence()), checkpoint.number, items)
         };
         (self.nodes.iter().enumerate().map(state).collect(), changed)
     }
 }
 
 fn full_node_state<S: Storage>(node: &Node<S>) -> NodeState {
-    let state =
-        |core: &SegmentCore| SegmentState { control: core.control().clone(), point: core.restore_point() };
+    let state = |core: &SegmentCore| SegmentState {
+        control: core.control_state().clone(),
+        restore_point: core.restore_point(),
+    };
     let segments = node.segments.borrow().iter().map(|(segment, core)| (*segment, state(core))).collect();
     NodeState { segments, ..NodeState::default() }
 }

@@ -13,7 +13,7 @@ use super::Shard;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
-use crate::pages::store::trim_key;
+use crate::pages::store::trimmed_lsn_key;
 
 impl<S: Storage> Shard<S> {
     /// Runs `act` on the segment of a protection group, if the shard has only one node.
@@ -24,9 +24,9 @@ impl<S: Storage> Shard<S> {
     ) -> Option<T> {
         let [node] = self.nodes.as_slice() else { return None };
         let mut segments = node.segments.borrow_mut();
-        let core = segments.get_mut(node.by_group.borrow().get(&pg)?)?;
+        let core = segments.get_mut(node.segment_by_group.borrow().get(&pg)?)?;
         let done = act(core);
-        if core.is_stuck() {
+        if core.is_tail_stalled() {
             self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
         }
         Some(done)
@@ -37,7 +37,8 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn is_in_log_only_segment(&self, page: PageId) -> bool {
-        let geometry = self.nodes[0].segments.borrow().values().next().map(|core| core.control().geometry);
+        let geometry =
+            self.nodes[0].segments.borrow().values().next().map(|core| core.control_state().geometry);
         geometry.is_some_and(|geometry| self.is_log_only(geometry.pg_of(page)))
     }
 
@@ -49,7 +50,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn schedule_trim_if_useful(&self, core: &SegmentCore) {
-        if self.trim_target(core).is_some() {
+        if self.trim_target_lsn(core).is_some() {
             self.is_trim_due.set(true);
             self.background_signal.set();
         }
@@ -57,7 +58,7 @@ impl<S: Storage> Shard<S> {
 
     /// Drops the old records of tail (log-only) segments by durably advancing their applied LSNs. Their chunks are then
     /// recycled like coalesced ones.
-    pub(super) async fn trim_tails(&self) -> Result<(), ShardError> {
+    pub(super) async fn trim_tail_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         if !self.is_trim_due.take() {
             return Ok(());
@@ -66,7 +67,7 @@ impl<S: Storage> Shard<S> {
             .segments
             .borrow()
             .iter()
-            .filter_map(|(id, core)| Some((*id, self.trim_target(core)?)))
+            .filter_map(|(id, core)| Some((*id, self.trim_target_lsn(core)?)))
             .collect();
         if shed.is_empty() || node.needs_rebuild.get() {
             return Ok(());
@@ -78,15 +79,15 @@ impl<S: Storage> Shard<S> {
         };
         set_bare(&|_| true);
         let entries: Vec<_> =
-            shed.iter().flat_map(|&(id, upto)| [(id, upto), (trim_key(id), upto)]).collect();
+            shed.iter().flat_map(|&(id, upto)| [(id, upto), (trimmed_lsn_key(id), upto)]).collect();
         let store = Rc::clone(&node.store.borrow());
         match store.commit_staged(StagedUpdates::default(), &entries).await {
             Ok(()) => {
                 self.is_store_full.set(false);
                 self.log_store_commits().await;
-                self.notify_applied(shed);
-                self.drop_orphaned_staging();
-                self.deliver();
+                self.notify_applied_lsns(shed);
+                self.drop_orphaned_staged_pages();
+                self.deliver_outgoing();
             }
             Err(StoreError::Full) => {
                 self.is_store_full.set(true);
@@ -101,10 +102,10 @@ impl<S: Storage> Shard<S> {
 
     /// Returns the LSN up to which a tail (log-only) segment should drop its old records now, if any. Dropping them
     /// costs flushes, so it waits until a chunk is full or the segment cannot proceed without it.
-    fn trim_target(&self, core: &SegmentCore) -> Option<Lsn> {
-        let (upto, pg) = (core.trimmable_lsn()?, core.control().address.pg);
+    fn trim_target_lsn(&self, core: &SegmentCore) -> Option<Lsn> {
+        let (upto, pg) = (core.trimmable_lsn()?, core.control_state().address.pg);
         let contained = self.applied_lsn(0, pg);
         let highest = self.log.full_chunks().iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1)).max();
-        (upto > contained && (core.is_stuck() || highest > Some(contained))).then_some(upto)
+        (upto > contained && (core.is_tail_stalled() || highest > Some(contained))).then_some(upto)
     }
 }

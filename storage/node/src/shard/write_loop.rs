@@ -6,18 +6,18 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, Output,
-    RejectReason, Rejected, RequestId, RestorePoint, SegmentCore, SegmentId,
+    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, RejectReason,
+    Rejected, RequestId, RestorePoint, SegmentCore, SegmentId, SegmentOutput,
 };
 
 use super::pending::CompletedWrite;
 use super::read_loop::ReadJob;
 use super::receiver::StagingJob;
-use super::{LOCAL_PEERS, RESERVED_CHUNKS, Shard};
+use super::{LOCAL_PEERS_ADDRESS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::inbox::WriteMessages;
-use crate::log::ring::MAX_RETAINED_CAPACITY;
-use crate::state::{put_history, put_segment};
+use crate::log::ring::MAX_REUSED_VEC_CAPACITY;
+use crate::state::{put_history_item, put_segment_item};
 
 /// A segment whose initial state is being written to the log.
 pub(super) struct PendingCreation {
@@ -30,7 +30,7 @@ impl<S: Storage> Shard<S> {
     /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (WriteMessages::default(), Vec::new());
-        self.partial_batch_from.set(self.log.newest_generation());
+        self.partial_batch_generation.set(self.log.newest_generation());
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes =
@@ -38,7 +38,7 @@ impl<S: Storage> Shard<S> {
             // Wake up for messages, and also when space is freed or a repair has to be written. Control writes and
             // responses never wait for those.
             let is_open =
-                poll_fn(|context| match self.handle.poll_changes(context, max_bytes, &mut changes) {
+                poll_fn(|context| match self.handle.poll_write_messages(context, max_bytes, &mut changes) {
                     Poll::Pending => self.write_signal.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
@@ -49,27 +49,27 @@ impl<S: Storage> Shard<S> {
             let is_tick = changes.messages.is_empty();
             self.handle_messages(&mut changes);
             let appended_before = self.log.appended_bytes();
-            if let Err(error) = self.persist(&mut completed, &mut changes).await {
+            if let Err(error) = self.persist_pending_writes(&mut completed, &mut changes).await {
                 self.fail_all_segments();
                 return Err(error);
             }
             self.tick_catch_up();
             self.report_disk_full();
             self.report_log_fill();
-            self.deliver();
+            self.deliver_outgoing();
             let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
-                || is_tick && (self.hot_pages.borrow().has_materialised() || self.pages_to_scrub() > 0);
-            if self.awaits_progress.take() | self.is_waiting_for_space.get() | is_idle {
+                || is_tick && (self.hot_pages.borrow().has_materialised_pages() || self.pages_to_scrub() > 0);
+            if self.is_background_blocked.take() | self.is_waiting_for_space.get() | is_idle {
                 self.background_signal.set();
             }
-            if self.is_reclaim_due() || self.are_filled_pages_due() {
+            if self.is_reclaim_due() || self.has_bulk_loaded_pages_to_store() {
                 self.background_signal.set();
             }
             self.pause_for_coalescing((self.log.appended_bytes() - appended_before) as usize).await;
         }
-        self.closed.set(true);
+        self.is_closed.set(true);
         self.background_signal.set();
-        self.store_commit_logged.set();
+        self.store_commit_logged_signal.set();
         Ok(())
     }
 
@@ -86,18 +86,18 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Delivers the buffered outgoing messages. Those addressed to this shard's own nodes go back into its inbox.
-    pub(super) fn deliver(&self) {
+    pub(super) fn deliver_outgoing(&self) {
         let mut outgoing = self.outgoing.borrow_mut();
-        for message in outgoing.take(LOCAL_PEERS) {
-            if matches!(message, Message::Fill(_) | Message::Images(_) | Message::ImageRequest(_)) {
-                self.handle.send(LOCAL_PEERS, message);
+        for message in outgoing.take(LOCAL_PEERS_ADDRESS) {
+            if matches!(message, Message::GapFill(_) | Message::Images(_) | Message::ImageRequest(_)) {
+                self.handle.send(LOCAL_PEERS_ADDRESS, message);
             }
         }
         outgoing.deliver(&*self.outbound);
     }
 
     fn handle_messages(&self, changes: &mut WriteMessages) {
-        self.count_records(&changes.messages);
+        self.count_received_bytes(&changes.messages);
         let mut woken = None;
         for (at, message) in changes.messages.drain(..).enumerate() {
             match message {
@@ -106,8 +106,8 @@ impl<S: Storage> Shard<S> {
             }
         }
         changes.senders.clear();
-        changes.messages.shrink_to(MAX_RETAINED_CAPACITY);
-        changes.senders.shrink_to(MAX_RETAINED_CAPACITY);
+        changes.messages.shrink_to(MAX_REUSED_VEC_CAPACITY);
+        changes.senders.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
     /// Handles an append message. `woken` is the protection group that was last reported to `CatchUp` as changed. It
@@ -117,7 +117,7 @@ impl<S: Storage> Shard<S> {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
             return self.handle_message_without_segment(from, Message::Append(append));
         };
-        let pg = core.control().address.pg;
+        let pg = core.control_state().address.pg;
         if woken.replace(pg) != Some(pg) {
             self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
         }
@@ -130,9 +130,9 @@ impl<S: Storage> Shard<S> {
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
             return self.handle_message_without_segment(from, message);
         };
-        let pg = core.control().address.pg;
+        let pg = core.control_state().address.pg;
         match message {
-            Message::Fill(_) => self.handle_catch_up_event(CatchUpEvent::RecordsReceived),
+            Message::GapFill(_) => self.handle_catch_up_event(CatchUpEvent::RecordsReceived),
             Message::Images(_) => self.handle_catch_up_event(CatchUpEvent::PagesReceived(pg)),
             _ => {}
         }
@@ -153,7 +153,7 @@ impl<S: Storage> Shard<S> {
     fn handle_message_without_segment(&self, from: Origin, message: Message) {
         let to = message.address();
         match message {
-            Message::SegmentLookup(ask) => self.send_held_segment(from, ask),
+            Message::SegmentLookup(ask) => self.send_segment_info(from, ask),
             Message::CreateSegment(create) if self.is_creation_blocked(&create) => {
                 self.reject_unknown_segment(from, to)
             }
@@ -165,7 +165,7 @@ impl<S: Storage> Shard<S> {
             }
             // The segment is being created, so ignore the message; the sender will retry. A rejection would start a
             // replacement, which the segment would block once it exists.
-            _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
+            _ if self.pending_creations.borrow().iter().any(|creation| creation.create.to == to) => {}
             message if message.is_to_segment() => self.reject_unknown_segment(from, to),
             _ => {}
         }
@@ -180,22 +180,22 @@ impl<S: Storage> Shard<S> {
     /// response, only once the segment's state is durable.
     fn create_segment(&self, from: Origin, create: CreateSegment) {
         let segment = create.to.segment;
-        let mut creating = self.creating.borrow_mut();
+        let mut creating = self.pending_creations.borrow_mut();
         if let Some(creation) = creating.iter_mut().find(|creation| creation.create.to.segment == segment) {
             creation.requesters.push(from);
             return;
         }
         let node = create.membership.member(segment).map(|member| member.node);
-        let slot = node.and_then(|node| self.log.slot_of(node));
+        let slot = node.and_then(|node| self.log.slot_of_node(node));
         let (Some(slot), Ok(control)) = (slot, ControlState::for_new_segment(&create)) else {
             return self.reject_unknown_segment(from, create.to);
         };
         // A node has one segment per protection group. A segment that the group has dropped is replaced. One that is
         // still a member is not, because both would have pages in one store. Nor is a segment replaced by a request
         // older than itself.
-        let held = self.nodes[slot].by_group.borrow().get(&create.to.pg).copied();
+        let held = self.nodes[slot].segment_by_group.borrow().get(&create.to.pg).copied();
         let stays = |core: &SegmentCore| {
-            let held = core.control();
+            let held = core.control_state();
             let is_member = !core.is_retired() && create.membership.member(held.address.segment).is_some();
             is_member || held.address.segment > segment || held.volume_epoch > create.volume_epoch
         };
@@ -209,14 +209,14 @@ impl<S: Storage> Shard<S> {
         {
             return self.reject_unknown_segment(from, create.to);
         }
-        let items = self.control_items(slot, &RestorePoint::default(), &control);
-        self.pending.borrow_mut().push_new_segment(slot, segment, items);
+        let items = self.encode_control_items(slot, &RestorePoint::default(), &control);
+        self.pending_writes.borrow_mut().push_new_segment(slot, segment, items);
         creating.push(PendingCreation { create, control, requesters: vec![from] });
     }
 
     /// Activates a new segment once its state is durable.
-    fn finish_creating(&self, slot: usize, segment: SegmentId) {
-        let mut creating = self.creating.borrow_mut();
+    fn finish_segment_creation(&self, slot: usize, segment: SegmentId) {
+        let mut creating = self.pending_creations.borrow_mut();
         let at = creating.iter().position(|creation| creation.create.to.segment == segment);
         let creation = creating.swap_remove(at.expect("what was persisted was being created"));
         drop(creating);
@@ -232,11 +232,11 @@ impl<S: Storage> Shard<S> {
 
     /// Processes the outputs of a segment's state machine, handling those that need no waiting and queueing the rest.
     pub(super) fn process_outputs(&self, slot: usize, core: &mut SegmentCore) {
-        let address = core.control().address;
+        let address = core.control_state().address;
         while let Some(output) = core.poll_compact_output() {
             match output {
                 CompactOutput::PersistRecords { token, batch, positions } => {
-                    let mut pending = self.pending.borrow_mut();
+                    let mut pending = self.pending_writes.borrow_mut();
                     pending.push_records(slot, address.segment, address.pg, token, batch, positions);
                 }
                 CompactOutput::Ack { to, ack } => {
@@ -248,61 +248,64 @@ impl<S: Storage> Shard<S> {
     }
 
     #[inline(never)]
-    fn process_output(&self, slot: usize, core: &SegmentCore, output: Output) {
-        let address = core.control().address;
+    fn process_output(&self, slot: usize, core: &SegmentCore, output: SegmentOutput) {
+        let address = core.control_state().address;
         match output {
-            Output::PersistRecords { token, batch, positions } => self.pending.borrow_mut().push_records(
-                slot,
-                address.segment,
-                address.pg,
-                token,
-                batch,
-                positions,
-            ),
-            Output::PersistControl { token, control } => {
-                let items = self.control_items(slot, &core.restore_point(), &control);
-                self.pending.borrow_mut().push_control(slot, address.segment, token, items);
+            SegmentOutput::PersistRecords { token, batch, positions } => self
+                .pending_writes
+                .borrow_mut()
+                .push_records(slot, address.segment, address.pg, token, batch, positions),
+            SegmentOutput::PersistControl { token, control } => {
+                let items = self.encode_control_items(slot, &core.restore_point(), &control);
+                self.pending_writes.borrow_mut().push_control(slot, address.segment, token, items);
             }
-            Output::Discard { token } => {
-                self.pending.borrow_mut().discard(slot, address.segment, token);
+            SegmentOutput::DiscardRecords { token } => {
+                self.pending_writes.borrow_mut().discard(slot, address.segment, token);
             }
-            Output::HistoryInstalled { .. } => {
+            SegmentOutput::HistoryInstalled { .. } => {
                 // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
                 // may have.
-                self.cache.borrow_mut().retain(|_, _| false);
+                self.page_cache.borrow_mut().retain(|_, _| false);
                 self.background_signal.set();
             }
-            Output::ServePage { to, read } => self.queue_read(ReadJob::Page { slot, to, read }),
-            Output::ServeRecords { to, requester, epochs, after, upto, max_bytes } => {
+            SegmentOutput::ServePage { to, read } => self.queue_read(ReadJob::Page { slot, to, read }),
+            SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, max_bytes } => {
                 self.queue_read(ReadJob::Records {
                     slot,
                     address,
                     to,
-                    purpose: requester,
+                    requester_kind: requester,
                     epochs,
-                    after,
-                    upto,
+                    after: after_lsn,
+                    upto: upto_lsn,
                     max_bytes,
                 });
             }
-            Output::ServeImages { to, offer } => {
-                self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, request: offer })
+            SegmentOutput::ServeImages { to, response } => {
+                self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, request: response })
             }
-            Output::StageImages { is_first, pages, upto, images } => {
+            SegmentOutput::StageImages { is_first, pages, max_lsn, images } => {
                 let segment = address.segment;
-                self.queue_staging(StagingJob::Stage { slot, segment, is_first, pages, upto, images });
+                self.queue_staging(StagingJob::Stage {
+                    slot,
+                    segment,
+                    is_first,
+                    pages,
+                    upto: max_lsn,
+                    images,
+                });
             }
-            Output::CommitImages { token, point } => {
-                let (segment, linked) = (address.segment, point.linked);
-                self.queue_staging(StagingJob::Commit { slot, segment, token, linked });
+            SegmentOutput::CommitImages { token, restore_point } => {
+                let (segment, complete_lsn) = (address.segment, restore_point.complete_lsn);
+                self.queue_staging(StagingJob::Commit { slot, segment, token, complete_lsn });
             }
-            Output::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
+            SegmentOutput::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
         }
     }
 
     /// Encodes a segment's control state for the log, with its truncation history unless that is already in the current
     /// chunk.
-    fn control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
+    fn encode_control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]
             .logged_histories
@@ -310,36 +313,37 @@ impl<S: Storage> Shard<S> {
             .insert(control.history.epoch(), control.history.clone())
             .is_none()
         {
-            put_history(&mut items, &control.history);
+            put_history_item(&mut items, &control.history);
         }
-        put_segment(&mut items, control, point);
+        put_segment_item(&mut items, control, point);
         items
     }
 
     /// Writes everything that is pending, as far as there is space for it.
-    async fn persist(
+    async fn persist_pending_writes(
         &self,
         completed: &mut Vec<CompletedWrite>,
         next: &mut WriteMessages,
     ) -> Result<(), ShardError> {
         // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
-        let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
-        let may_go_on =
-            !self.is_waiting_for_space.get() || is_reserve_whole || self.pending.borrow().has_urgent_writes();
+        let is_reserve_whole = self.log.free_chunk_count() >= RESERVED_CHUNKS;
+        let may_go_on = !self.is_waiting_for_space.get()
+            || is_reserve_whole
+            || self.pending_writes.borrow().has_urgent_writes();
         if !may_go_on && !self.is_log_reserve_unlocked() && !self.try_start_next_chunk(false).await? {
             return Ok(());
         }
         self.is_waiting_for_space.set(false);
-        while !self.pending.borrow().is_empty() {
-            let mut load = self.pending.borrow_mut().take();
+        while !self.pending_writes.borrow().is_empty() {
+            let mut load = self.pending_writes.borrow_mut().take();
             // A chunk that was started from the reserve is not for records, because the writes that free space must
             // still fit.
-            let wanted = match self.log.free_chunks() {
+            let wanted = match self.log.free_chunk_count() {
                 RESERVED_CHUNKS.. => load.groups.len(),
                 1.. if self.is_log_reserve_unlocked() => {
-                    self.log.count_fitting_with_reserve(&load.groups).max(load.urgent_count())
+                    self.log.groups_fitting_with_reserve(&load.groups).max(load.urgent_group_count())
                 }
-                _ => load.urgent_count(),
+                _ => load.urgent_group_count(),
             };
             let was_well_begun = self.log.should_prepare_next_chunk();
             let groups = &load.groups[..wanted];
@@ -351,14 +355,14 @@ impl<S: Storage> Shard<S> {
                 self.background_signal.set();
             }
             self.update_counters(|counters| counters.log_writes += u64::from(count > 0));
-            load.complete(count, completed);
+            load.complete_groups(count, completed);
             if !load.is_partly_written
                 || completed.iter().any(|done| matches!(done, CompletedWrite::Records(..)))
             {
-                self.partial_batch_from.set(self.log.newest_generation());
+                self.partial_batch_generation.set(self.log.newest_generation());
             }
-            let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_count() > 0);
-            self.pending.borrow_mut().defer(load);
+            let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_group_count() > 0);
+            self.pending_writes.borrow_mut().defer(load);
             self.complete_writes(completed);
             if !is_done && (count == wanted && count > 0 || !self.try_start_next_chunk(is_urgent).await?) {
                 self.is_waiting_for_space.set(true);
@@ -378,14 +382,14 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             match completed[at] {
-                CompletedWrite::Created(..) => {
-                    self.finish_creating(slot, segment);
+                CompletedWrite::SegmentCreated(..) => {
+                    self.finish_segment_creation(slot, segment);
                     continue;
                 }
                 CompletedWrite::StoreCommit(slot) => {
                     // These are written in node order, so the last node's completes them all.
                     if slot + 1 == self.nodes.len() {
-                        self.store_commit_logged.set();
+                        self.store_commit_logged_signal.set();
                     }
                     continue;
                 }
@@ -397,12 +401,12 @@ impl<S: Storage> Shard<S> {
                 CompletedWrite::Positions(_, _, token) => core.on_positions_persisted(token),
                 CompletedWrite::Records(_, _, token) => core.on_persisted(token),
                 CompletedWrite::Control(_, _, token) => core.on_control_persisted(token),
-                CompletedWrite::Created(..) | CompletedWrite::StoreCommit(_) => {}
+                CompletedWrite::SegmentCreated(..) | CompletedWrite::StoreCommit(_) => {}
             }
             self.process_outputs(slot, core);
         }
         completed.clear();
-        completed.shrink_to(MAX_RETAINED_CAPACITY);
+        completed.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
     /// Starts a new log chunk, and returns whether there is space now. The reserved chunks are used only for urgent
@@ -410,10 +414,10 @@ impl<S: Storage> Shard<S> {
     async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
         self.background_signal.set();
         let is_urgent =
-            is_urgent || self.is_log_reserve_unlocked() && self.log.free_chunks() >= RESERVED_CHUNKS;
+            is_urgent || self.is_log_reserve_unlocked() && self.log.free_chunk_count() >= RESERVED_CHUNKS;
         // The reserve consists of existing files, so that a full device cannot take it away.
         let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
-        if !is_urgent && self.is_reserve_overdrawn() || !self.log.ensure_free_chunks(wanted).await? {
+        if !is_urgent && self.is_reserved_disk_space_in_use() || !self.log.ensure_free_chunks(wanted).await? {
             return Ok(false);
         }
         self.begin_generation().await?;

@@ -20,7 +20,7 @@ fn run_and_kill(storage: &CrashSimStorage, batches: Vec<Vec<Message>>) -> Vec<Me
     let (handle, said, chunk_bytes) = (ShardHandle::new(), CollectingOutbound::default(), 1 << 20);
     let (files, outbound) = (Rc::new(storage.clone()), Box::new(said.clone()));
     let options = ShardOptions { chunk_bytes, ..ShardOptions::default() };
-    let identity = ShardIdentity { log_id: 5, stores: 1, chunk_bytes, nodes: vec![(NodeId::new(0), 1)] };
+    let identity = ShardIdentity { log_id: 5, store_count: 1, chunk_bytes, nodes: vec![(NodeId::new(0), 1)] };
     let shard = match storage.used_bytes() {
         0 => expect_ready(Shard::create(files, identity, options, handle.clone(), outbound)),
         _ => expect_ready(Shard::open(files, options, handle.clone(), outbound)),
@@ -38,10 +38,10 @@ fn address(pg: u32) -> Address {
     Address { pg: PgId::new(pg), segment: SegmentId::new(u64::from(pg) + 1) }
 }
 
-fn create(pg: u32) -> Message {
+fn create_segment_message(pg: u32) -> Message {
     let to = address(pg);
     let member =
-        Member { segment: to.segment, node: NodeId::new(0), zone: Zone::new(0), join_point: Lsn::ZERO };
+        Member { segment: to.segment, node: NodeId::new(0), zone: Zone::new(0), join_lsn: Lsn::ZERO };
     Message::CreateSegment(Box::new(CreateSegment {
         to,
         request: RequestId::new(0),
@@ -53,7 +53,7 @@ fn create(pg: u32) -> Message {
     }))
 }
 
-fn history(pg: u32, epoch: u64) -> Message {
+fn history_message(pg: u32, epoch: u64) -> Message {
     let volume_epoch = VolumeEpoch::new(epoch);
     let history = Arc::new(TruncationHistory::new(volume_epoch));
     Message::WriteHistory(WriteHistory { to: address(pg), request: RequestId::new(0), volume_epoch, history })
@@ -64,7 +64,7 @@ fn check_history(storage: &CrashSimStorage, pg: u32, epoch: u64) {
     let ask = Message::StatusRequest(StatusRequest { to: address(pg), request: RequestId::new(0) });
     let said = run_and_kill(storage, vec![vec![ask]]);
     assert!(
-        matches!(&said[..], [Message::Status(s)] if s.clean && s.history_epoch.get() == epoch),
+        matches!(&said[..], [Message::Status(s)] if s.is_undamaged && s.history_epoch.get() == epoch),
         "{said:?}"
     );
 }
@@ -72,7 +72,13 @@ fn check_history(storage: &CrashSimStorage, pg: u32, epoch: u64) {
 #[test]
 fn a_torn_write_that_loses_a_history_is_not_treated_as_damage() {
     let (storage, chunk) = (CrashSimStorage::new(), "log/chunk-00000");
-    run_and_kill(&storage, vec![vec![create(0), create(1)], vec![history(0, 2), history(1, 2)]]);
+    run_and_kill(
+        &storage,
+        vec![
+            vec![create_segment_message(0), create_segment_message(1)],
+            vec![history_message(0, 2), history_message(1, 2)],
+        ],
+    );
     let end =
         storage.durable_contents(chunk).expect("there").iter().rposition(|byte| *byte != 0).expect("written");
     storage.damage(chunk, (end - end % 4096) as u64, &[0; 512]);
@@ -82,7 +88,17 @@ fn a_torn_write_that_loses_a_history_is_not_treated_as_damage() {
 #[test]
 fn a_control_write_deferred_to_the_next_generation_keeps_its_history() {
     let storage = CrashSimStorage::new();
-    let overlong = [history(0, 3)].into_iter().chain((2..2100).map(create)).chain([history(1, 2)]);
-    run_and_kill(&storage, vec![vec![create(0), create(1)], vec![history(0, 2)], overlong.collect()]);
+    let overlong = [history_message(0, 3)]
+        .into_iter()
+        .chain((2..2100).map(create_segment_message))
+        .chain([history_message(1, 2)]);
+    run_and_kill(
+        &storage,
+        vec![
+            vec![create_segment_message(0), create_segment_message(1)],
+            vec![history_message(0, 2)],
+            overlong.collect(),
+        ],
+    );
     check_history(&storage, 1, 2);
 }

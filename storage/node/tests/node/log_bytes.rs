@@ -12,7 +12,7 @@ use redoubt_node::log::open::ScannedChunk;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES, WriteGroup};
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch};
-use redoubt_protocol::{BatchBuilder, NodeId, Positions, SegmentId};
+use redoubt_protocol::{BatchBuilder, LogPositions, NodeId, SegmentId};
 
 use crate::poll::{expect_ready, poll_once};
 use crate::rng::XorShiftRng;
@@ -36,7 +36,7 @@ fn chunk_file(file_number: u32) -> String {
 }
 
 /// Returns a write group of records with LSNs from `first` on, spread round-robin over the pages.
-fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGroup {
+fn write_group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGroup {
     let mut builder = BatchBuilder::default();
     for lsn in first..first + count {
         let header = RecordHeader {
@@ -50,11 +50,11 @@ fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGroup {
         };
         let mut ops = OpsBuf::new();
         ops.push(&Op::Initialise { kind: PageKind::new(1), special: &[] });
-        ops.push(&Op::InsertItem { slot: 0, bytes: &vec![lsn as u8; item_bytes], shift: true });
+        ops.push(&Op::InsertItem { slot: 0, bytes: &vec![lsn as u8; item_bytes], shifts_slots: true });
         builder.push(&header, ops.as_bytes());
     }
     let batch = builder.take().expect("there are records");
-    let positions = Positions {
+    let positions = LogPositions {
         volume_epoch: VolumeEpoch::new(1),
         vdl: Lsn::new(first - 1),
         pg_tail: Lsn::new(first - 1),
@@ -72,13 +72,13 @@ fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGroup {
     }
 }
 
-fn states() -> Vec<Vec<Vec<u8>>> {
+fn node_states() -> Vec<Vec<Vec<u8>>> {
     (0..NODES).map(|slot| vec![vec![slot as u8; 20], vec![slot as u8; 700]]).collect()
 }
 
 fn create(storage: &CrashSimStorage) -> Log<CrashSimStorage> {
     let log = expect_ready(Log::create(Rc::new(storage.clone()), log_config())).expect("created");
-    expect_ready(log.begin_generation(&states())).expect("begun");
+    expect_ready(log.begin_generation(&node_states())).expect("begun");
     log
 }
 
@@ -91,9 +91,9 @@ fn fill(log: &Log<CrashSimStorage>, first: u64, count: u64) {
     let (mut next, end) = (first, first + count);
     while next < end {
         let records = (1 + next % 7).min(end - next);
-        let wanted = group(next, records, 50 + (next % 900) as usize, 0b11_1111);
+        let wanted = write_group(next, records, 50 + (next % 900) as usize, 0b11_1111);
         if expect_ready(log.append(std::slice::from_ref(&wanted))).expect("appended") == 0 {
-            expect_ready(log.begin_generation(&states())).expect("begun");
+            expect_ready(log.begin_generation(&node_states())).expect("begun");
             continue;
         }
         next += records;
@@ -105,7 +105,9 @@ fn readable_lsns(log: &Log<CrashSimStorage>, slot: usize) -> BTreeSet<u64> {
     let mut lsns = BTreeSet::new();
     for page in 0..10 {
         let page = PageId::new(page);
-        for found in expect_ready(log.find(PgId::new(0), page, Lsn::ZERO, Lsn::MAX)).expect("found") {
+        for found in
+            expect_ready(log.find_page_records(PgId::new(0), page, Lsn::ZERO, Lsn::MAX)).expect("found")
+        {
             if !found.entry.copies.contains(slot) {
                 continue;
             }
@@ -138,8 +140,8 @@ fn records_are_found_while_scanned_and_when_sealed() {
     let (log, scanned) = reopen(&storage);
     assert_eq!(scanned.len(), log.full_chunks().len(), "no index was written");
     (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
-    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
-    assert_eq!(log.unsealed_chunks(), 0);
+    while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
+    assert_eq!(log.unsealed_chunk_count(), 0);
     (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
     drop(log);
     let (log, scanned) = reopen(&storage);
@@ -153,15 +155,19 @@ fn records_are_found_while_scanned_and_when_sealed() {
 fn compressed_records_are_found_like_others() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
-    let groups = [group(1, 3, 400, 0b11_1111), group(4, 15, 900, 0b11_1111), group(19, 2, 400, 0b11_1111)];
+    let groups = [
+        write_group(1, 3, 400, 0b11_1111),
+        write_group(4, 15, 900, 0b11_1111),
+        write_group(19, 2, 400, 0b11_1111),
+    ];
     assert_eq!(groups.each_ref().map(|group| group.compressed.is_some()), [false, true, false]);
     assert_eq!(expect_ready(log.append(&groups)).expect("appended"), 3);
     (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20), "while it is written"));
     drop(log);
     let (log, scanned) = reopen(&storage);
-    assert!(scanned[0].scan.end < 2 * 6 * 8192, "{} bytes are not packed", scanned[0].scan.end);
+    assert!(scanned[0].scan.end_offset < 2 * 6 * 8192, "{} bytes are not packed", scanned[0].scan.end_offset);
     (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20), "after a scan"));
-    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
+    while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
     drop(log);
     let (log, scanned) = reopen(&storage);
     assert!(scanned.is_empty(), "the chunk has its index");
@@ -173,13 +179,13 @@ fn a_damaged_index_is_rebuilt() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 1500);
-    while expect_ready(log.seal_one()).expect("sealed").is_some() {}
+    while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
     drop(log);
     // Damage random bytes near the end of the chunks, where the index blocks, summaries and footers are.
     let mut random = XorShiftRng::new(5);
     for round in 0..40 {
-        let place = random.below(3) as u32;
-        let at = MIN_CHUNK_BYTES as u64 - 1 - random.below(20_000);
+        let place = random.next_below(3) as u32;
+        let at = MIN_CHUNK_BYTES as u64 - 1 - random.next_below(20_000);
         storage.damage(&chunk_file(place), at, &[0x5a]);
         let (log, _) = reopen(&storage);
         for slot in 0..NODES {
@@ -193,7 +199,7 @@ fn a_damaged_index_is_rebuilt() {
 }
 
 /// Returns the offset, length and node of each block in a chunk, in on-disk order.
-fn blocks_in(bytes: &[u8]) -> Vec<(usize, usize, NodeId)> {
+fn blocks_in_chunk(bytes: &[u8]) -> Vec<(usize, usize, NodeId)> {
     let mut blocks = Vec::new();
     let mut at = 0;
     while at < bytes.len() {
@@ -218,7 +224,7 @@ fn damage_to_any_two_nodes_loses_nothing() {
             fill(&log, 1, 300);
             drop(log);
             let bytes = storage.durable_contents(&chunk_file(0)).expect("there");
-            for (at, len, node) in blocks_in(&bytes) {
+            for (at, len, node) in blocks_in_chunk(&bytes) {
                 if [first, second].contains(&usize::from(node.get())) {
                     storage.damage(&chunk_file(0), at as u64, &vec![0x77; len]);
                 }
@@ -235,7 +241,7 @@ fn damage_to_any_two_nodes_loses_nothing() {
                     assert_eq!(readable_lsns(&log, slot), lsns_upto(300));
                     assert!(!chunk.scan.has_corruption(node, slot, 0));
                     let state = chunk.scan.node_state_parts(&chunk.bytes, node).expect("whole");
-                    assert_eq!(state, states()[slot].iter().map(Vec::as_slice).collect::<Vec<_>>());
+                    assert_eq!(state, node_states()[slot].iter().map(Vec::as_slice).collect::<Vec<_>>());
                 }
             }
         }
@@ -252,7 +258,7 @@ fn a_block_is_corrupt_only_when_all_its_copies_are_damaged() {
     fill(&log, 121, 1);
     drop(log);
     let bytes = storage.durable_contents(&chunk_file(0)).expect("there");
-    let blocks = blocks_in(&bytes);
+    let blocks = blocks_in_chunk(&bytes);
     let mut random = XorShiftRng::new(9);
     let header = |at: usize| BlockHeader::decode(&bytes[at..]).expect("a block").0;
     let origins: BTreeSet<u64> =
@@ -261,8 +267,8 @@ fn a_block_is_corrupt_only_when_all_its_copies_are_damaged() {
         let copies: Vec<usize> =
             blocks.iter().map(|(at, ..)| *at).filter(|at| header(*at).copy_layout == origin).collect();
         for at in &copies {
-            let hit = at + random.below(96 + u64::from(header(*at).length)) as usize;
-            storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.below(8))]);
+            let hit = at + random.next_below(96 + u64::from(header(*at).payload_bytes)) as usize;
+            storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.next_below(8))]);
             let (log, scanned) = reopen(&storage);
             for slot in 0..NODES {
                 let is_lost = Some(at) == copies.last() && header(*at).holders.contains(slot);
@@ -283,11 +289,11 @@ fn small_batches_share_a_block_and_two_device_blocks() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     let before = reopen(&storage).1.remove(0).scan;
-    let groups = Vec::from_iter((1..=8).map(|lsn| group(lsn, 1, 60, 0b11_1111)));
+    let groups = Vec::from_iter((1..=8).map(|lsn| write_group(lsn, 1, 60, 0b11_1111)));
     assert_eq!(expect_ready(log.append(&groups)).expect("appended"), 8);
     let (again, scanned) = reopen(&storage);
     assert_eq!(scanned[0].scan.blocks.len() - before.blocks.len(), NODES);
-    assert_eq!(scanned[0].scan.end.div_ceil(4096) - before.end.div_ceil(4096), 2);
+    assert_eq!(scanned[0].scan.end_offset.div_ceil(4096) - before.end_offset.div_ceil(4096), 2);
     (0..NODES).for_each(|slot| {
         assert_eq!([readable_lsns(&log, slot), readable_lsns(&again, slot)], [lsns_upto(8), lsns_upto(8)])
     });
@@ -299,8 +305,8 @@ fn a_torn_tail_is_not_corruption_and_loses_no_flushed_data() {
         let storage = CrashSimStorage::new();
         let log = create(&storage);
         fill(&log, 1, 40);
-        storage.hold_flushes();
-        let groups = [group(41, 5, 300, 0b11_1111), group(46, 9, 700, 0b11_1111)];
+        storage.pause_flushes();
+        let groups = [write_group(41, 5, 300, 0b11_1111), write_group(46, 9, 700, 0b11_1111)];
         let mut append = Box::pin(log.append(&groups));
         assert!(poll_once(append.as_mut()).is_pending());
         assert_eq!(readable_lsns(&log, 0), lsns_upto(40), "what is not durable is not found");
@@ -316,7 +322,7 @@ fn a_torn_tail_is_not_corruption_and_loses_no_flushed_data() {
             assert!(!scanned[0].scan.has_corruption(NodeId::new(slot as u16), slot, 0), "seed {seed}");
         }
         // Nothing is ever written after a torn tail: the next generation starts in another chunk.
-        expect_ready(log.begin_generation(&states())).expect("begun");
+        expect_ready(log.begin_generation(&node_states())).expect("begun");
         assert_eq!(log.chunks().len(), 2);
     }
 }
@@ -333,7 +339,7 @@ fn a_reused_chunk_exposes_no_old_records() {
     drop(old);
     assert!(log.recycle(generation));
     // Start a generation in the same file, and stop after one record.
-    expect_ready(log.begin_generation(&states())).expect("begun");
+    expect_ready(log.begin_generation(&node_states())).expect("begun");
     assert_eq!(log.chunks().last().expect("a chunk").file_number, place);
     fill(&log, 601, 1);
     drop(log);
@@ -352,16 +358,16 @@ fn a_torn_index_is_not_mixed_with_an_earlier_generations_index() {
         let storage = CrashSimStorage::new();
         let log = create(&storage);
         fill(&log, 1, 600);
-        while expect_ready(log.seal_one()).expect("sealed").is_some() {}
+        while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
         let oldest = log.full_chunks()[0].generation;
         assert!(log.recycle(oldest), "nobody reads in it");
-        expect_ready(log.begin_generation(&states())).expect("begun");
-        while expect_ready(log.seal_one()).expect("sealed").is_some() {}
+        expect_ready(log.begin_generation(&node_states())).expect("begun");
+        while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
         // Write as many records again, on the same pages, so that the new index is about as long as the old one.
         fill(&log, 601, 600);
         let known = readable_lsns(&log, 0);
-        storage.hold_flushes();
-        let mut sealing = Box::pin(log.seal_one());
+        storage.pause_flushes();
+        let mut sealing = Box::pin(log.seal_oldest_chunk());
         assert!(poll_once(sealing.as_mut()).is_pending());
         drop(sealing);
         storage.kill(seed);
@@ -375,11 +381,14 @@ fn a_failed_flush_makes_the_log_unusable() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 10);
-    storage.inject(&chunk_file(0), redoubt_io::crash_sim::Fault::Flush);
-    let wanted = [group(11, 1, 100, 0b11_1111)];
-    assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::Failed(_))));
-    assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::Dead)), "nothing is tried again");
-    assert!(matches!(expect_ready(log.begin_generation(&states())), Err(LogError::Dead)));
+    storage.inject_fault(&chunk_file(0), redoubt_io::crash_sim::Fault::Flush);
+    let wanted = [write_group(11, 1, 100, 0b11_1111)];
+    assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::WriteFailed(_))));
+    assert!(
+        matches!(expect_ready(log.append(&wanted)), Err(LogError::FailedEarlier)),
+        "nothing is tried again"
+    );
+    assert!(matches!(expect_ready(log.begin_generation(&node_states())), Err(LogError::FailedEarlier)));
     assert_eq!(readable_lsns(&log, 0), lsns_upto(10));
 }
 
@@ -389,7 +398,7 @@ fn each_node_sees_only_the_records_written_for_it() {
     let log = create(&storage);
     // Write one record for all nodes, then one for three of them, and later that same record for two others.
     for (first, copies) in [(1, 0b11_1111), (2, 0b01_0101), (2, 0b00_1010)] {
-        assert_eq!(expect_ready(log.append(&[group(first, 1, 80, copies)])).expect("appended"), 1);
+        assert_eq!(expect_ready(log.append(&[write_group(first, 1, 80, copies)])).expect("appended"), 1);
     }
     drop(log);
     let (log, _) = reopen(&storage);
@@ -398,7 +407,7 @@ fn each_node_sees_only_the_records_written_for_it() {
         assert_eq!(readable_lsns(&log, slot), lsns_upto(expected), "node {slot}");
     }
     let counts: [u32; MAX_NODES] = {
-        expect_ready(log.begin_generation(&states())).expect("begun");
+        expect_ready(log.begin_generation(&node_states())).expect("begun");
         let (_, scanned) = reopen(&storage);
         let newest = scanned.last().expect("scanned");
         newest.scan.previous_block_counts(&newest.bytes).expect("a state is whole")

@@ -19,9 +19,9 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     let five = &all_nodes()[..5];
     nodes.seal(3, &all_nodes());
     nodes.write_history(five);
-    nodes.put(7, 100, five, false);
+    nodes.append_record(7, 100, five, false);
     for n in 0..200 {
-        nodes.put(n % 3, LONG_ITEM_BYTES, five, true);
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, five, true);
     }
     nodes.send_positions(five);
     assert_eq!(nodes.counters().chunks_recycled, 0);
@@ -30,7 +30,7 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     nodes.write_history(&[5]);
     nodes.send_positions(&all_nodes());
     for n in 0..200 {
-        nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
     }
     nodes.send_positions(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
@@ -44,13 +44,13 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
 /// were dropped.
 #[test]
 fn a_store_that_missed_a_commit_gets_the_images() {
-    check_after_restart(with_a_missed_commit());
+    check_after_restart(harness_with_missed_commit());
 }
 
 /// An unusable page store is rebuilt from node 1's store, which has missed a commit and so is behind.
 #[test]
 fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
-    let nodes = with_a_missed_commit();
+    let nodes = harness_with_missed_commit();
     let store = store_file(&nodes, 0);
     let len_bytes = nodes.storage.durable_contents(&store).expect("it exists").len();
     nodes.storage.damage(&store, 0, &vec![0x77; len_bytes]);
@@ -58,18 +58,18 @@ fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
 }
 
 fn store_file(nodes: &ShardHarness, node: usize) -> String {
-    let names = expect_ready(nodes.storage.names()).expect("names are known");
+    let names = expect_ready(nodes.storage.list_names()).expect("names are known");
     names.into_iter().find(|name| name.starts_with(&format!("pages/node-{node}-"))).expect("it has a store")
 }
 
-fn with_a_missed_commit() -> ShardHarness {
+fn harness_with_missed_commit() -> ShardHarness {
     let mut nodes = ShardHarness::new(12);
-    nodes.put(7, 100, &all_nodes(), false);
+    nodes.append_record(7, 100, &all_nodes(), false);
     while nodes.counters().chunks_in_use < 3 {
-        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
     // Node 1's commit fails while the others succeed.
-    nodes.storage.inject(&store_file(&nodes, 1), Fault::Flush);
+    nodes.storage.inject_fault(&store_file(&nodes, 1), Fault::Flush);
     nodes.send_positions(&all_nodes());
     nodes.send_positions(&all_nodes());
     assert!(nodes.exit_error.is_some(), "no store was switched");
@@ -81,7 +81,7 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
     nodes.seal(3, &all_nodes());
     nodes.write_history(&all_nodes());
     for n in 0..400 {
-        nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
     }
     nodes.send_positions(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
@@ -100,12 +100,12 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     nodes.seal(3, &all_nodes());
     nodes.write_history(five);
     // None of these records may be coalesced, and the sixth node receives none of them.
-    nodes.put(7, 100, five, false);
+    nodes.append_record(7, 100, five, false);
     for n in 0..600 {
-        nodes.put(n % 3, LONG_ITEM_BYTES, five, false);
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, five, false);
     }
     let durable = nodes.scl(0);
-    assert!(durable < nodes.last, "the log is full");
+    assert!(durable < nodes.last_lsn, "the log is full");
     nodes.write_history(&[5]);
     assert!(nodes.scl(5) < durable, "the sixth is behind");
     // The records are durable on five nodes, and the writer now reports that to all.
@@ -114,7 +114,7 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     for node in all_nodes() {
-        assert_eq!(nodes.scl(node), nodes.last, "node {node}");
+        assert_eq!(nodes.scl(node), nodes.last_lsn, "node {node}");
     }
     nodes.send_positions(&all_nodes());
     for node in all_nodes() {
@@ -128,16 +128,16 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
 fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
     let mut nodes = ShardHarness::new(6);
     nodes.omits_vdl = true;
-    while nodes.scl(0) == nodes.last {
-        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    while nodes.scl(0) == nodes.last_lsn {
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.omits_vdl = false;
     for _ in 0..40 {
         // The effects of one iteration are handled in the next.
-        nodes.put(3, 10, &all_nodes(), true);
+        nodes.append_record(3, 10, &all_nodes(), true);
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
-    assert_eq!(nodes.scl(0), nodes.last);
+    assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
 
 /// Regression test. The log is full of records that a write quorum has, no writer is left to report that, and a
@@ -146,12 +146,12 @@ fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
 fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     let mut nodes = ShardHarness::new(6);
     nodes.omits_vdl = true;
-    while nodes.scl(0) == nodes.last {
-        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    while nodes.scl(0) == nodes.last_lsn {
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
     let durable = nodes.scl(0);
     for _ in 0..40 {
-        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.restart(1);
     nodes.seal(3, &all_nodes());
@@ -159,7 +159,7 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
         nodes.copy_missing_record(durable);
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
-    assert_eq!(nodes.scl(0), nodes.last);
+    assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
 
 /// The oldest chunk holds records that arrived after a gap, and the records that fill the gap take up the rest of the
@@ -167,13 +167,13 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
     let mut nodes = ShardHarness::new(6);
-    (0..400).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &[], true));
-    (0..100).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[], true));
+    (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
     for _ in 0..1000 {
         nodes.copy_missing_record(nodes.vdl());
         nodes.send_positions(&all_nodes());
     }
-    assert_eq!(nodes.scl(0), nodes.last, "{:?}", nodes.counters());
+    assert_eq!(nodes.scl(0), nodes.last_lsn, "{:?}", nodes.counters());
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
@@ -182,8 +182,8 @@ fn a_gap_longer_than_the_log_is_filled() {
 #[test]
 fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
-    nodes.put(0, LONG_ITEM_BYTES, &all_nodes(), true);
-    nodes.put_batch(400, LONG_ITEM_BYTES);
+    nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), true);
+    nodes.append_batch(400, LONG_ITEM_BYTES);
     (0..20).for_each(|_| nodes.send_positions(&all_nodes()));
     let counters = nodes.counters();
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
@@ -194,10 +194,10 @@ fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
 #[test]
 fn a_restarted_transfer_releases_its_old_pin() {
     let mut nodes = ShardHarness::new(12);
-    (0..3).for_each(|page| nodes.put(page, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &all_nodes(), true));
     let peers = [1, 2];
     peers.iter().for_each(|peer| nodes.begin_transfer(0, *peer));
-    (0..250).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..250).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
     for peer in peers {
         assert_eq!(nodes.counters().chunks_recycled, 0, "peer {peer} needs the old point");
         nodes.begin_transfer(0, peer);
@@ -212,15 +212,15 @@ fn a_restarted_transfer_releases_its_old_pin() {
 #[test]
 fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
     let mut nodes = ShardHarness::new(12);
-    (0..150).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), false));
+    (0..150).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), false));
     let chunks_before = nodes.counters().chunks_in_use;
     nodes.begin_transfer(0, 1);
-    while nodes.scl(0) == nodes.last {
-        nodes.put(nodes.last.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    while nodes.scl(0) == nodes.last_lsn {
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
     (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
     assert!((1..=chunks_before).contains(&nodes.counters().chunks_recycled), "{:?}", nodes.counters());
-    (0..400).for_each(|n| nodes.put(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
     (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
-    assert_eq!(nodes.scl(0), nodes.last);
+    assert_eq!(nodes.scl(0), nodes.last_lsn);
 }

@@ -17,12 +17,12 @@ use redoubt_node::pages::blob::decompress;
 use redoubt_node::{Outbound, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
-    apply_op, finish,
+    apply_op, finish_record,
 };
 use redoubt_protocol::{
-    Address, Append, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, ImageRequest, Images, Member,
-    Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange, RecordBatch, RequestId,
-    Seal, SegmentId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
+    Address, Append, BatchBuilder, CreateSegment, Epochs, FillSource, GapFill, ImageRequest, Images, Member,
+    Membership, Message, NodeId, Origin, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch,
+    RequestId, Seal, SegmentId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -31,7 +31,7 @@ use crate::poll::{expect_ready, poll_once};
 pub const NODES: u16 = 6;
 const PG: PgId = PgId::new(0);
 const WRITER: Origin = Origin::new(1);
-const OLD_READER: Origin = Origin::new(2);
+const OLD_RELEASE_READER: Origin = Origin::new(2);
 
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
@@ -44,7 +44,7 @@ impl Outbound for CollectingOutbound {
     }
 
     fn supports_page_parts(&self, to: Origin) -> bool {
-        to != OLD_READER
+        to != OLD_RELEASE_READER
     }
 }
 
@@ -54,7 +54,7 @@ pub struct ShardHarness {
     options: ShardOptions,
     handle: ShardHandle,
     outbound: CollectingOutbound,
-    running: ShardFuture,
+    shard_future: ShardFuture,
     membership: Arc<Membership>,
     epoch: VolumeEpoch,
     /// The writer's version of every page.
@@ -62,7 +62,7 @@ pub struct ShardHarness {
     /// Every record appended, as it was sent.
     records: Vec<RecordBatch>,
     /// The LSN of the last record appended.
-    pub last: Lsn,
+    pub last_lsn: Lsn,
     /// Whether the writer omits the VDL from its messages.
     pub omits_vdl: bool,
     /// The SCL that each segment has acknowledged.
@@ -101,7 +101,7 @@ impl ShardHarness {
             segment: address(usize::from(node)).segment,
             node: NodeId::new(node),
             zone: Zone::new((node % 3) as u8),
-            join_point: Lsn::ZERO,
+            join_lsn: Lsn::ZERO,
         });
         let membership = Membership::uniform(MembershipEpoch::new(1), members.collect());
         let mut nodes = ShardHarness {
@@ -109,12 +109,12 @@ impl ShardHarness {
             options,
             handle: ShardHandle::new(),
             outbound: CollectingOutbound::default(),
-            running: Box::pin(async { Ok(()) }),
+            shard_future: Box::pin(async { Ok(()) }),
             membership: Arc::new(membership.expect("six equal members")),
             epoch: VolumeEpoch::new(1),
             pages: BTreeMap::new(),
             records: Vec::new(),
-            last: Lsn::ZERO,
+            last_lsn: Lsn::ZERO,
             omits_vdl: false,
             scls: [Lsn::ZERO; NODES as usize],
             responses: Vec::new(),
@@ -144,11 +144,11 @@ impl ShardHarness {
         let outbound = Box::new(self.outbound.clone());
         let identity = ShardIdentity {
             log_id: 5,
-            stores: 3,
+            store_count: 3,
             chunk_bytes: options.chunk_bytes,
             nodes: (0..NODES).map(|node| (NodeId::new(node), 100 * u64::from(node + 1))).collect(),
         };
-        self.running = Box::pin(async move {
+        self.shard_future = Box::pin(async move {
             let shard = match is_new {
                 true => Shard::create(storage, identity, options, handle, outbound).await?,
                 false => Shard::open(storage, options, handle, outbound).await?,
@@ -170,7 +170,7 @@ impl ShardHarness {
         // The waker is a no-op, so just poll a few more times than any work can need.
         for _ in 0..300 {
             if self.exit_error.is_none()
-                && let Poll::Ready(ended) = poll_once(self.running.as_mut())
+                && let Poll::Ready(ended) = poll_once(self.shard_future.as_mut())
             {
                 self.exit_error = Some(ended.expect_err("nobody closed the nodes"));
             }
@@ -246,13 +246,13 @@ impl ShardHarness {
 
     /// Appends one record to these nodes that adds `bytes` bytes to a page. Without `has_floor` no read floor is sent,
     /// so the nodes cannot coalesce.
-    pub fn put(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
-        self.add_record(page, &vec![b'a' + (self.last.get() % 26) as u8; bytes]);
+    pub fn append_record(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
+        self.add_record(page, &vec![b'a' + (self.last_lsn.get() % 26) as u8; bytes]);
         self.append(nodes, has_floor, self.records.last().cloned());
     }
 
     /// Appends `count` records to all nodes, in one incompressible batch.
-    pub fn put_batch(&mut self, count: usize, bytes: usize) {
+    pub fn append_batch(&mut self, count: usize, bytes: usize) {
         let mut batch = Vec::new();
         for record in 0..count {
             let noise =
@@ -265,27 +265,27 @@ impl ShardHarness {
 
     fn add_record(&mut self, page: u64, text: &[u8]) {
         let page = PageId::new(page);
-        let image = self.pages.entry(page).or_insert_with(|| Page::absent(page));
+        let image = self.pages.entry(page).or_insert_with(|| Page::never_written(page));
         let (prev_page_lsn, mut ops) = (image.lsn(), OpsBuf::new());
         let begin = Op::Initialise { kind: PageKind::new(7), special: &[] };
-        for op in [begin, Op::InsertItem { slot: 0, bytes: text, shift: true }] {
+        for op in [begin, Op::InsertItem { slot: 0, bytes: text, shifts_slots: true }] {
             apply_op(image, &op).expect("the operation fits");
             ops.push(&op);
         }
-        let lsn = self.last.next();
-        finish(image, lsn);
+        let lsn = self.last_lsn.next();
+        finish_record(image, lsn);
         let header = RecordHeader {
             lsn,
             page_id: page,
             pg: PG,
-            prev_pg_lsn: self.last,
+            prev_pg_lsn: self.last_lsn,
             prev_page_lsn,
-            prev_volume_lsn: self.last,
+            prev_volume_lsn: self.last_lsn,
             flags: RecordFlags::CPL,
         };
         let mut batch = BatchBuilder::default();
         batch.push(&header, ops.as_bytes());
-        self.last = lsn;
+        self.last_lsn = lsn;
         self.records.extend(batch.take());
     }
 
@@ -296,7 +296,7 @@ impl ShardHarness {
             let Some(batch) = self.records.get(self.scl(node).get() as usize).cloned() else { continue };
             let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
             let (to, source) = (address(node), FillSource::Recovery);
-            self.send(Message::Fill(Fill { to, epochs, source, vdl, pg_tail: vdl, batch }));
+            self.send(Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail: vdl, batch }));
         }
     }
 
@@ -312,9 +312,9 @@ impl ShardHarness {
             from: address(peer).segment,
             epochs: Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) },
             source: FillSource::Peer,
-            at: Lsn::ZERO,
+            read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            above: Lsn::ZERO,
+            changed_after: Lsn::ZERO,
             first_page: PageId::new(0),
         }));
     }
@@ -368,7 +368,7 @@ fn a_segment_being_created_is_not_rejected_as_unknown() {
 #[test]
 fn a_sealed_newest_chunk_is_not_treated_as_damage() {
     let mut nodes = ShardHarness::new(6);
-    nodes.put(1, 100, &all_nodes(), false);
+    nodes.append_record(1, 100, &all_nodes(), false);
     nodes.seal(3, &all_nodes());
     // Simulate a crash after this index was written but before the next generation started.
     let shape = LogConfig {
@@ -381,19 +381,22 @@ fn a_sealed_newest_chunk_is_not_treated_as_damage() {
         tail_cache_bytes: 0,
     };
     let (log, _) = expect_ready(Log::open(Rc::new(nodes.storage.clone()), shape)).expect("opened");
-    assert!(expect_ready(log.seal_one()).expect("sealed").is_some());
+    assert!(expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some());
     nodes.restart(0);
     for node in all_nodes() {
         nodes.send(Message::StatusRequest(StatusRequest { to: address(node), request: RequestId::new(0) }));
         let [Message::Status(status)] = &nodes.responses[..] else { panic!("{:?}", nodes.responses) };
-        assert_eq!((status.clean, status.volume_epoch, status.scl), (true, VolumeEpoch::new(3), nodes.last));
+        assert_eq!(
+            (status.is_undamaged, status.volume_epoch, status.scl),
+            (true, VolumeEpoch::new(3), nodes.last_lsn)
+        );
     }
 }
 
 #[test]
 fn a_new_group_does_not_replace_one_with_records() {
     let mut nodes = ShardHarness::new(6);
-    nodes.put(1, 100, &all_nodes(), false);
+    nodes.append_record(1, 100, &all_nodes(), false);
     let member = Member { segment: SegmentId::new(99), ..nodes.membership.members()[0] };
     nodes.send(Message::CreateSegment(Box::new(CreateSegment {
         to: Address { pg: PG, segment: member.segment },
@@ -410,12 +413,12 @@ fn a_new_group_does_not_replace_one_with_records() {
 #[test]
 fn a_reader_of_an_older_release_gets_whole_pages() {
     let mut nodes = ShardHarness::new(12);
-    nodes.put(7, 100, &all_nodes(), true);
+    nodes.append_record(7, 100, &all_nodes(), true);
     while nodes.counters().chunks_recycled == 0 {
-        nodes.put(0, 2500, &all_nodes(), true);
+        nodes.append_record(0, 2500, &all_nodes(), true);
     }
     let (epochs, at) = (Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) }, nodes.vdl());
-    let first = ReadPage {
+    let first_read = ReadPage {
         to: address(0),
         request: RequestId::new(9),
         epochs,
@@ -423,25 +426,30 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
         read_point: at,
         pg_tail: at,
     };
-    for from in [WRITER, OLD_READER] {
+    for from in [WRITER, OLD_RELEASE_READER] {
         for read in [
-            Message::ReadPage(first),
-            Message::ReadRange(ReadRange { first, page_mask: 1, filter: None, form: RangeForm::Pages }),
+            Message::ReadPage(first_read),
+            Message::ReadRange(ReadRange {
+                first_read,
+                page_mask: 1,
+                filter: None,
+                reply_format: RangeReplyFormat::Pages,
+            }),
         ] {
             nodes.handle.send(from, read);
             nodes.run_until_idle();
             let bytes = match &nodes.responses[..] {
                 [Message::PageReply(reply)] => reply.image.len(),
-                [Message::RangeReply(reply)] => reply.parts.len() - size_of::<u16>(),
+                [Message::RangeReply(reply)] => reply.encoded_pages.len() - size_of::<u16>(),
                 other => panic!("{other:?}"),
             };
-            assert_eq!(bytes == redoubt_page::PAGE_BYTES, from == OLD_READER, "{bytes} bytes");
+            assert_eq!(bytes == redoubt_page::PAGE_BYTES, from == OLD_RELEASE_READER, "{bytes} bytes");
         }
     }
 }
 
 /// Returns a harness in which node 0 has received the first message of a transfer whose donor has stopped responding.
-fn with_a_stalled_transfer() -> ShardHarness {
+fn harness_with_stalled_transfer() -> ShardHarness {
     let mut nodes = ShardHarness::new(8);
     nodes.seal(3, &all_nodes());
     nodes.send(Message::Images(Images {
@@ -449,21 +457,21 @@ fn with_a_stalled_transfer() -> ShardHarness {
         from: address(1).segment,
         epochs: Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) },
         source: FillSource::Recovery,
-        at: Lsn::new(9),
+        read_point: Lsn::new(9),
         pg_tail: Lsn::new(9),
-        above: Lsn::ZERO,
+        changed_after: Lsn::ZERO,
         first_page: PageId::new(0),
         next_page: Some(PageId::new(4)),
-        images: PageImages::Stored(Vec::new()),
+        images: PageImages::StoredForm(Vec::new()),
     }));
     nodes
 }
 
 #[test]
 fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
-    let mut nodes = with_a_stalled_transfer();
+    let mut nodes = harness_with_stalled_transfer();
     nodes.write_history(&all_nodes());
-    nodes.put(0, 100, &all_nodes()[1..], false);
+    nodes.append_record(0, 100, &all_nodes()[1..], false);
     for second in 1..=12 {
         nodes.handle.tick(Duration::from_secs(second), Duration::default);
         nodes.run_until_idle();
@@ -473,7 +481,7 @@ fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
 
 #[test]
 fn a_request_for_pages_is_retried_without_gossip() {
-    let mut nodes = with_a_stalled_transfer();
+    let mut nodes = harness_with_stalled_transfer();
     let asked = nodes.responses.clone();
     assert!(matches!(asked[..], [Message::ImageRequest(_)]), "{asked:?}");
     nodes.handle.tick(Duration::from_secs(2), Duration::default);

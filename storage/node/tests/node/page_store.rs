@@ -8,36 +8,36 @@ use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_node::pages::transfer::to_sealed_page;
-use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, finish};
+use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, finish_record};
 use redoubt_protocol::SegmentId;
 
 use crate::poll::poll_once;
 use crate::rng::XorShiftRng;
 
-const NAME: &str = "pages";
-const STORE: u64 = 77;
+const STORE_FILE_NAME: &str = "pages";
+const STORE_ID: u64 = 77;
 
 /// The expected contents of a store: each page's version, and one segment's applied LSN.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model {
     pages: BTreeMap<PageId, Lsn>,
-    applied: Lsn,
+    applied_lsn: Lsn,
 }
 
 /// Returns a page whose contents are derived from its number and version.
 fn image(page: PageId, version: Lsn) -> Page {
-    let mut image = Page::absent(page);
+    let mut image = Page::never_written(page);
     let text = format!("page {page} version {version}").repeat(20);
     apply_op(&mut image, &Op::Initialise { kind: PageKind::new(1), special: &[] }).expect("initialised");
-    let item = Op::InsertItem { slot: 0, bytes: text.as_bytes(), shift: true };
+    let item = Op::InsertItem { slot: 0, bytes: text.as_bytes(), shifts_slots: true };
     apply_op(&mut image, &item).expect("it fits");
-    finish(&mut image, version);
+    finish_record(&mut image, version);
     image.set_checksum(page);
     image
 }
 
-fn options(cached_nodes: usize) -> StoreOptions {
-    StoreOptions { cached_nodes, ..StoreOptions::default() }
+fn options(cached_index_nodes: usize) -> StoreOptions {
+    StoreOptions { cached_index_nodes, ..StoreOptions::default() }
 }
 
 fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<usize> {
@@ -47,14 +47,14 @@ fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<u
 }
 
 fn open(storage: &CrashSimStorage) -> PageStore<CrashSimPages> {
-    let device = block_on(storage.open_pages(NAME)).expect("the file is there");
-    let store = block_on(PageStore::open(device, STORE, options(4))).expect("a superblock is whole");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("the file is there");
+    let store = block_on(PageStore::open(device, STORE_ID, options(4))).expect("a superblock is whole");
     block_on(store.find_free_space()).expect("the index is whole");
     store
 }
 
 fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
-    let mut found = Model { pages: BTreeMap::new(), applied: store.applied_lsn(SegmentId::new(9)) };
+    let mut found = Model { pages: BTreeMap::new(), applied_lsn: store.applied_lsn(SegmentId::new(9)) };
     for page in block_on(store.page_ids()).expect("the index is whole") {
         let read = block_on(store.read(page)).expect("undamaged").expect("it has an image");
         let mut expected = image(page, read.lsn());
@@ -66,7 +66,7 @@ fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
         (found.pages.keys().copied().collect(), PageId::new((1 << 47) + 1));
     let asked: Vec<PageId> = stored.iter().rev().copied().chain([absent]).collect();
     for above in [Lsn::ZERO].into_iter().chain(found.pages.values().min().copied()) {
-        let many = block_on(store.read_stored(&asked, above)).expect("undamaged");
+        let many = block_on(store.read_stored_pages(&asked, above)).expect("undamaged");
         let newer = found.pages.iter().rev().filter(|(_, lsn)| **lsn > above);
         assert!(
             many.iter().map(to_sealed_page).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
@@ -82,52 +82,52 @@ fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
 
 /// Returns a random page ID. Some are close together, and some so far apart that the index gains levels.
 fn random_page(random: &mut XorShiftRng) -> PageId {
-    PageId::new(match random.below(4) {
-        0 => random.below(40),
-        1 => random.below(4000),
-        2 => 1_000_000 + random.below(3000),
-        _ => random.below(1 << 24) << random.below(20),
+    PageId::new(match random.next_below(4) {
+        0 => random.next_below(40),
+        1 => random.next_below(4000),
+        2 => 1_000_000 + random.next_below(3000),
+        _ => random.next_below(1 << 24) << random.next_below(20),
     })
 }
 
-fn change(random: &mut XorShiftRng, model: &Model, version: u64) -> (Vec<Page>, Model) {
+fn random_change(random: &mut XorShiftRng, model: &Model, version: u64) -> (Vec<Page>, Model) {
     let mut next = model.clone();
-    for _ in 0..1 + random.below(8) {
+    for _ in 0..1 + random.next_below(8) {
         next.pages.insert(random_page(random), Lsn::new(version));
     }
-    next.applied = Lsn::new(version);
+    next.applied_lsn = Lsn::new(version);
     let changed = next.pages.iter().filter(|(_, lsn)| lsn.get() == version);
     (changed.map(|(page, lsn)| image(*page, *lsn)).collect(), next)
 }
 
 fn run(seed: u64) {
     let (mut random, storage) = (XorShiftRng::new(seed), CrashSimStorage::new());
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let mut store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let mut store = block_on(PageStore::create(device, STORE_ID, options(4))).expect("created");
     let mut model = Model::default();
     for version in 1..30 {
-        let (images, next) = change(&mut random, &model, version);
-        let applied = [(SegmentId::new(9), next.applied)];
+        let (images, next) = random_change(&mut random, &model, version);
+        let applied = [(SegmentId::new(9), next.applied_lsn)];
         let mut staged = StagedUpdates::default();
         for part in images.chunks(7) {
-            block_on(store.stage(&mut staged, part)).expect("staged");
+            block_on(store.stage_images(&mut staged, part)).expect("staged");
         }
         assert_eq!(read_model(&store, &next), model, "seed {seed}: what is staged is not seen");
-        if random.below(4) > 0 {
+        if random.next_below(4) > 0 {
             block_on(store.commit_staged(staged, &applied)).expect("switched");
             model = next;
             assert_eq!(read_model(&store, &model), model, "seed {seed}: what was switched is seen");
             continue;
         }
         // Crash in the middle of the commit: either all of the change or none of it must be there.
-        storage.hold_flushes();
+        storage.pause_flushes();
         let mut switch = Box::pin(store.commit_staged(staged, &applied));
-        while storage.held_flushes() == 0 {
+        while storage.paused_flush_count() == 0 {
             assert!(poll_once(switch.as_mut()).is_pending());
         }
-        if random.below(2) == 0 {
-            storage.release_flushes();
-            storage.hold_flushes();
+        if random.next_below(2) == 0 {
+            storage.resume_flushes();
+            storage.pause_flushes();
             assert!(poll_once(switch.as_mut()).is_pending(), "the superblock is flushed after the images");
         }
         drop(switch);
@@ -150,13 +150,13 @@ fn a_commit_is_atomic() {
 #[test]
 fn the_file_stops_growing() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(4))).expect("created");
     let mut sizes = Vec::new();
     for version in 1..200_u64 {
         let pages = (0..100).map(|page| image(PageId::new(page * 37 % 500), Lsn::new(version)));
         let mut staged = StagedUpdates::default();
-        block_on(store.stage(&mut staged, &pages.collect::<Vec<_>>())).expect("staged");
+        block_on(store.stage_images(&mut staged, &pages.collect::<Vec<_>>())).expect("staged");
         block_on(store.commit_staged(staged, &[])).expect("switched");
         sizes.push(storage.used_bytes());
     }
@@ -167,11 +167,12 @@ fn the_file_stops_growing() {
 #[test]
 fn space_is_not_reused_while_it_is_being_read() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(0))).expect("created");
     let put = |version: u64| {
         let mut staged = StagedUpdates::default();
-        block_on(store.stage(&mut staged, &[image(PageId::new(5), Lsn::new(version))])).expect("staged");
+        block_on(store.stage_images(&mut staged, &[image(PageId::new(5), Lsn::new(version))]))
+            .expect("staged");
         block_on(store.commit_staged(staged, &[])).expect("switched");
     };
     put(1);
@@ -188,21 +189,21 @@ fn space_is_not_reused_while_it_is_being_read() {
 #[test]
 fn corruption_is_detected_and_not_reported_as_a_missing_page() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(0))).expect("created");
     let mut staged = StagedUpdates::default();
     let images: Vec<Page> = (0..20).map(|page| image(PageId::new(page), Lsn::new(1))).collect();
-    block_on(store.stage(&mut staged, &images)).expect("staged");
+    block_on(store.stage_images(&mut staged, &images)).expect("staged");
     block_on(store.commit_staged(staged, &[])).expect("switched");
     // Removing a page writes the journal into the tree.
     let mut staged = StagedUpdates::default();
     block_on(store.stage_updates(&mut staged, &[PageUpdate::remove(PageId::new(20))])).expect("staged");
     block_on(store.commit_staged(staged, &[])).expect("switched");
-    let bytes = storage.durable_contents(NAME).expect("there");
+    let bytes = storage.durable_contents(STORE_FILE_NAME).expect("there");
     let (mut of_pages, mut of_index) = (0, 0);
     let leaf = bytes.windows(4).rposition(|magic| magic == b"RdLs").expect("there is an index");
     for at in (0..20).map(|page| image_range(&store, page).start + 3 * page as usize).chain([leaf + 9]) {
-        storage.damage(NAME, at as u64, &[bytes[at] ^ 0x10]);
+        storage.damage(STORE_FILE_NAME, at as u64, &[bytes[at] ^ 0x10]);
         for page in 0..20 {
             match block_on(store.read(PageId::new(page))) {
                 Ok(Some(read)) => assert_eq!(read.lsn(), Lsn::new(1)),
@@ -212,7 +213,7 @@ fn corruption_is_detected_and_not_reported_as_a_missing_page() {
                 Err(error) => panic!("{error}"),
             }
         }
-        storage.damage(NAME, at as u64, &[bytes[at]]);
+        storage.damage(STORE_FILE_NAME, at as u64, &[bytes[at]]);
     }
     assert_eq!((of_pages, of_index), (20, 20), "each page rots alone, the index for all");
 }
@@ -220,58 +221,58 @@ fn corruption_is_detected_and_not_reported_as_a_missing_page() {
 #[test]
 fn a_lost_write_is_detected() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let store = block_on(PageStore::create(device, STORE, options(0))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(0))).expect("created");
     let put = |page: u64, version: u64| {
         let mut staged = StagedUpdates::default();
         let image = image(PageId::new(page), Lsn::new(version));
-        block_on(store.stage(&mut staged, std::slice::from_ref(&image))).expect("staged");
+        block_on(store.stage_images(&mut staged, std::slice::from_ref(&image))).expect("staged");
         block_on(store.commit_staged(staged, &[])).expect("switched");
         image_range(&store, page)
     };
     let old = put(3, 2);
     let new =
         (3..10).map(|version| put(3, version)).find(|new| new.len() == old.len()).expect("one is as long");
-    let bytes = storage.durable_contents(NAME).expect("there");
+    let bytes = storage.durable_contents(STORE_FILE_NAME).expect("there");
     // Simulate a lost write: the new image's location holds an older, valid image of the same page.
-    storage.damage(NAME, new.start as u64, &bytes[old]);
+    storage.damage(STORE_FILE_NAME, new.start as u64, &bytes[old]);
     assert!(matches!(block_on(store.read(PageId::new(3))), Err(StoreError::Corrupt(_))));
-    let many = block_on(store.read_stored(&[PageId::new(2), PageId::new(3)], Lsn::ZERO));
+    let many = block_on(store.read_stored_pages(&[PageId::new(2), PageId::new(3)], Lsn::ZERO));
     assert!(matches!(many, Err(StoreError::Corrupt(page)) if page.get() == 3));
 }
 
 #[test]
 fn without_superblocks_a_store_is_lost_and_not_empty() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    drop(block_on(PageStore::create(device, STORE, options(0))).expect("created"));
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    drop(block_on(PageStore::create(device, STORE_ID, options(0))).expect("created"));
     let open = |store_id: u64| {
-        let device = block_on(storage.open_pages(NAME)).expect("there");
-        block_on(PageStore::open(device, store_id, options(0))).map(|store| store.sequence())
+        let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("there");
+        block_on(PageStore::open(device, store_id, options(0))).map(|store| store.commit_sequence())
     };
-    assert_eq!(open(STORE).expect("whole"), 0);
-    assert!(matches!(open(STORE + 1), Err(StoreError::Lost(_))), "it is another store");
-    storage.damage(NAME, 20, &[0xff]);
-    assert!(matches!(open(STORE), Err(StoreError::Lost(_))));
+    assert_eq!(open(STORE_ID).expect("whole"), 0);
+    assert!(matches!(open(STORE_ID + 1), Err(StoreError::Lost(_))), "it is another store");
+    storage.damage(STORE_FILE_NAME, 20, &[0xff]);
+    assert!(matches!(open(STORE_ID), Err(StoreError::Lost(_))));
 }
 
 #[test]
 fn a_full_device_leaves_the_store_unchanged() {
     let storage = CrashSimStorage::new();
-    let device = block_on(storage.open_pages(NAME)).expect("created");
-    let store = block_on(PageStore::create(device, STORE, options(4))).expect("created");
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(4))).expect("created");
     let images = |count: u64, version: u64| -> Vec<Page> {
         (0..count).map(|page| image(PageId::new(page * 3000), Lsn::new(version))).collect()
     };
     let mut staged = StagedUpdates::default();
-    block_on(store.stage(&mut staged, &images(20, 1))).expect("staged");
+    block_on(store.stage_images(&mut staged, &images(20, 1))).expect("staged");
     block_on(store.commit_staged(staged, &[])).expect("switched");
-    storage.set_capacity_bytes(Some(storage.durable_contents(NAME).expect("there").len() as u64));
+    storage.set_capacity_bytes(Some(storage.durable_contents(STORE_FILE_NAME).expect("there").len() as u64));
     let mut staged = StagedUpdates::default();
     let mut version = 2;
     // At some point either the images or the index nodes that refer to them no longer fit.
     let full = loop {
-        match block_on(store.stage(&mut staged, &images(8, version))) {
+        match block_on(store.stage_images(&mut staged, &images(8, version))) {
             Ok(()) => {}
             Err(error) => break error,
         }
@@ -282,7 +283,7 @@ fn a_full_device_leaves_the_store_unchanged() {
         assert!(version < 100, "space is reused: the device never becomes full");
         if version > 20 {
             // Small changes keep fitting, so try a large one that does not.
-            match block_on(store.stage(&mut staged, &images(5000, version))) {
+            match block_on(store.stage_images(&mut staged, &images(5000, version))) {
                 Ok(()) => panic!("five thousand images fit"),
                 Err(error) => break error,
             }
@@ -296,7 +297,7 @@ fn a_full_device_leaves_the_store_unchanged() {
         assert!(read.lsn().get() == 1 || read.lsn().get() == version - 1);
     }
     let mut staged = StagedUpdates::default();
-    block_on(store.stage(&mut staged, &images(200, version + 1))).expect("there is room again");
+    block_on(store.stage_images(&mut staged, &images(200, version + 1))).expect("there is room again");
     block_on(store.commit_staged(staged, &[])).expect("switched");
     assert!(matches!(block_on(store.read(PageId::new(199 * 3000))), Ok(Some(_))));
 }
@@ -305,8 +306,8 @@ fn a_full_device_leaves_the_store_unchanged() {
 fn a_change_costs_the_same_in_a_store_ten_times_as_large() {
     let [small, large] = [20_000, 200_000].map(|pages: u64| {
         let (storage, mut random) = (CrashSimStorage::new(), XorShiftRng::new(1));
-        let device = block_on(storage.open_pages(NAME)).expect("created");
-        let store = block_on(PageStore::create(device, STORE, options(4096))).expect("created");
+        let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+        let store = block_on(PageStore::create(device, STORE_ID, options(4096))).expect("created");
         let switch = |pages: &mut dyn Iterator<Item = u64>| {
             let updates: Vec<_> =
                 pages.map(|page| PageUpdate::discard(PageId::new(page), Lsn::MAX)).collect();
@@ -316,8 +317,8 @@ fn a_change_costs_the_same_in_a_store_ten_times_as_large() {
         };
         switch(&mut (0..pages));
         let before = storage.written_bytes();
-        (0..300).for_each(|_| switch(&mut (0..500).map(|_| random.below(pages))));
-        assert_eq!(open(&storage).counts().pages, pages);
+        (0..300).for_each(|_| switch(&mut (0..500).map(|_| random.next_below(pages))));
+        assert_eq!(open(&storage).page_counts().pages, pages);
         (storage.written_bytes() - before) / (300 * 500)
     });
     assert!(large < 100 && large * 2 <= small * 3, "{small} and {large} bytes of index for a change");

@@ -4,7 +4,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::codec::{take, take_u16};
+use super::codec::{take_array, take_u16};
 use super::compare::{decode_decimal, decode_signed};
 use super::{LENGTH_PREFIXED, RowFilter, Verdict};
 use crate::{PAGE_BYTES, Page, SLOT_BYTES};
@@ -12,31 +12,32 @@ use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 /// Marks a response as aggregated. It appears where the first slot number would be.
 pub(super) const AGGREGATED_MARKER: [u8; 2] = [0xff; 2];
 /// The maximum number of fields that a filter program can sum up.
-pub const MAX_TOTALS: usize = 64;
+pub const MAX_SUMMED_FIELDS: usize = 64;
 const MAX_ROWS: usize = PAGE_BYTES / SLOT_BYTES;
 /// The largest absolute value that is summed, chosen so that the sum over a page fits in 64 bits.
-const MAX_UNITS: i64 = i64::MAX / MAX_ROWS as i64;
+const MAX_SUMMED_VALUE: i64 = i64::MAX / MAX_ROWS as i64;
 const MAX_SCALE: u8 = 18;
-const TOTAL_BYTES: usize = 27;
+const FIELD_TOTAL_BYTES: usize = 27;
 
 /// How aggregation treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldRole {
     /// The field is not aggregated: the first row's value represents the whole group. This applies only to rows whose
     /// filter tests could all be evaluated.
-    Any,
+    AnyValue,
     /// A grouping key: rows are only grouped if their values are equal.
-    Key,
+    GroupKey,
     /// The field is summed as a little-endian signed integer. Any other value is treated as a grouping key.
-    Signed,
+    IntegerTotal,
     /// The field is summed as a decimal number, separately for each scale. Any other value is treated as a grouping
     /// key.
-    Decimal,
+    DecimalTotal,
 }
 
 impl FieldRole {
     /// All roles, in the order of their encoded values.
-    pub(super) const ALL: [Self; 4] = [Self::Any, Self::Key, Self::Signed, Self::Decimal];
+    pub(super) const ALL: [Self; 4] =
+        [Self::AnyValue, Self::GroupKey, Self::IntegerTotal, Self::DecimalTotal];
 }
 
 /// Specifies which pages are aggregated, and how.
@@ -44,7 +45,7 @@ impl FieldRole {
 pub struct PageAggregation {
     /// The flag bits that allow a page to be aggregated. The first byte of the page's special area must have one of
     /// them, which indicates that its row headers can be ignored.
-    pub flag: u8,
+    pub page_flag_mask: u8,
     /// The role of each field. Fields beyond the end have [`FieldRole::AnyValue`].
     pub roles: Vec<FieldRole>,
 }
@@ -53,7 +54,7 @@ pub struct PageAggregation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FieldTotal {
     /// The zero-based field number.
-    pub field: u16,
+    pub field_index: u16,
     scale: u8,
     min: i64,
     max: i64,
@@ -66,7 +67,7 @@ pub struct Group<Row> {
     /// The group's first row.
     pub row: Row,
     /// The number of rows in the group.
-    pub count: u16,
+    pub row_count: u16,
     /// The minimum, maximum and sum of each aggregated field, in field order. Empty for a group of one row.
     pub totals: Vec<FieldTotal>,
 }
@@ -93,10 +94,10 @@ impl FieldTotal {
             (self.min.min(other.min), self.max.max(other.max), self.sum + other.sum);
     }
 
-    fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let (field, [scale]) = (take_u16(bytes)?, take(bytes)?);
-        let [min, max, sum] = [(); 3].map(|()| take(bytes).map(i64::from_le_bytes));
-        (scale <= MAX_SCALE).then_some(Self { field, scale, min: min?, max: max?, sum: sum? })
+    fn decode(bytes: &mut &[u8]) -> Option<Self> {
+        let (field_index, [scale]) = (take_u16(bytes)?, take_array(bytes)?);
+        let [min, max, sum] = [(); 3].map(|()| take_array(bytes).map(i64::from_le_bytes));
+        (scale <= MAX_SCALE).then_some(Self { field_index, scale, min: min?, max: max?, sum: sum? })
     }
 }
 
@@ -109,24 +110,24 @@ impl<'a> Group<&'a [u8]> {
     /// Decodes an item of an aggregated page.
     pub fn decode(item: &'a [u8]) -> Option<Self> {
         let (rest, &[totals, low, high]) = item.split_last_chunk()?;
-        let (row, mut rest) = rest.split_at(rest.len().checked_sub(usize::from(totals) * TOTAL_BYTES)?);
-        let totals = (0..totals).map(|_| FieldTotal::take(&mut rest)).collect::<Option<_>>()?;
-        let count = u16::from_le_bytes([low, high]);
-        (usize::from(count) <= MAX_ROWS).then_some(Self { row, count, totals })
+        let (row, mut rest) = rest.split_at(rest.len().checked_sub(usize::from(totals) * FIELD_TOTAL_BYTES)?);
+        let totals = (0..totals).map(|_| FieldTotal::decode(&mut rest)).collect::<Option<_>>()?;
+        let row_count = u16::from_le_bytes([low, high]);
+        (usize::from(row_count) <= MAX_ROWS).then_some(Self { row, row_count, totals })
     }
 }
 
 impl Group<Vec<u8>> {
-    fn put(&self, slot: u16, out: &mut Vec<u8>) {
-        let totals = if self.count > 1 { self.totals.as_slice() } else { &[] };
-        let length = (self.row.len() + totals.len() * TOTAL_BYTES + 3) as u16;
+    fn encode(&self, slot: u16, out: &mut Vec<u8>) {
+        let totals = if self.row_count > 1 { self.totals.as_slice() } else { &[] };
+        let length = (self.row.len() + totals.len() * FIELD_TOTAL_BYTES + 3) as u16;
         out.extend(slot.to_le_bytes().into_iter().chain(length.to_le_bytes()));
         out.extend_from_slice(&self.row);
         for total in totals {
-            out.extend(total.field.to_le_bytes().into_iter().chain([total.scale]));
+            out.extend(total.field_index.to_le_bytes().into_iter().chain([total.scale]));
             out.extend([total.min, total.max, total.sum].into_iter().flat_map(i64::to_le_bytes));
         }
-        out.extend([totals.len() as u8].into_iter().chain(self.count.to_le_bytes()));
+        out.extend([totals.len() as u8].into_iter().chain(self.row_count.to_le_bytes()));
     }
 }
 
@@ -134,9 +135,11 @@ impl RowFilter {
     /// Adds aggregation to the filter program. Returns `None` if more than [`MAX_SUMMED_FIELDS`] fields are to be
     /// summed.
     pub fn with_aggregation(self, folding: PageAggregation) -> Option<Self> {
-        let numbers =
-            folding.roles.iter().filter(|role| matches!(role, FieldRole::Signed | FieldRole::Decimal));
-        let fits = numbers.count() <= MAX_TOTALS && u16::try_from(folding.roles.len()).is_ok();
+        let numbers = folding
+            .roles
+            .iter()
+            .filter(|role| matches!(role, FieldRole::IntegerTotal | FieldRole::DecimalTotal));
+        let fits = numbers.count() <= MAX_SUMMED_FIELDS && u16::try_from(folding.roles.len()).is_ok();
         fits.then_some(Self { aggregation: Some(folding), ..self })
     }
 
@@ -152,24 +155,24 @@ impl RowFilter {
             if verdict == Verdict::Fails {
                 continue;
             }
-            self.classify(roles, fields, verdict, (&mut key, &mut totals))?;
+            self.extract_key_and_totals(roles, fields, verdict, (&mut key, &mut totals))?;
             if let Some(group) = places.get(&key).map(|place| &mut groups[*place]) {
-                group.count += 1;
+                group.row_count += 1;
                 group.totals.iter_mut().zip(&totals).for_each(|(total, one)| total.add(one));
                 continue;
             }
             let mut row = header.to_vec();
             self.put_requested_fields(fields, &mut row)?;
             places.insert(key.clone(), groups.len());
-            groups.push(Group { row, count: 1, totals: totals.clone() });
+            groups.push(Group { row, row_count: 1, totals: totals.clone() });
         }
         out.extend(AGGREGATED_MARKER);
-        (0..).zip(&groups).for_each(|(slot, group)| group.put(slot, out));
+        (0..).zip(&groups).for_each(|(slot, group)| group.encode(slot, out));
         Some(())
     }
 
     /// Computes a row's grouping key, and the values that it contributes to the totals.
-    fn classify(
+    fn extract_key_and_totals(
         &self,
         roles: &[FieldRole],
         mut fields: &[u8],
@@ -179,25 +182,27 @@ impl RowFilter {
         key.clear();
         totals.clear();
         key.push(verdict as u8);
-        for (field, role) in (0..).zip(roles) {
+        for (field_index, role) in (0..).zip(roles) {
             if fields.is_empty() {
                 break;
             }
             let before = fields;
             let (tag, value) = self.layout.take_field(&mut fields)?;
-            let is_counted = self.layout.lengths[usize::from(tag)] == LENGTH_PREFIXED;
+            let is_counted = self.layout.value_lengths[usize::from(tag)] == LENGTH_PREFIXED;
             let number = match role {
-                FieldRole::Signed if tag != 0 && !is_counted => decode_signed(value).map(|units| (units, 0)),
-                FieldRole::Decimal if is_counted => decimal_to_units(value),
+                FieldRole::IntegerTotal if tag != 0 && !is_counted => {
+                    decode_signed(value).map(|units| (units, 0))
+                }
+                FieldRole::DecimalTotal if is_counted => decimal_to_units(value),
                 _ => None,
             };
-            match number.filter(|(units, _)| (-MAX_UNITS..=MAX_UNITS).contains(units)) {
+            match number.filter(|(units, _)| (-MAX_SUMMED_VALUE..=MAX_SUMMED_VALUE).contains(units)) {
                 Some((units, scale)) => {
                     key.extend([0, scale]);
-                    totals.push(FieldTotal { field, scale, min: units, max: units, sum: units });
+                    totals.push(FieldTotal { field_index, scale, min: units, max: units, sum: units });
                 }
-                None if *role == FieldRole::Any
-                    && (verdict == Verdict::Passes || !self.is_field_requested(field.into())) =>
+                None if *role == FieldRole::AnyValue
+                    && (verdict == Verdict::Passes || !self.is_field_requested(field_index.into())) =>
                 {
                     key.push(1)
                 }

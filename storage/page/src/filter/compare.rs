@@ -2,7 +2,7 @@
 
 use core::cmp::Ordering;
 
-use super::{EQUAL, FieldTest, GREATER, LESS, NULL};
+use super::{FieldTest, OUTCOME_EQUAL, OUTCOME_GREATER, OUTCOME_LESS, OUTCOME_NULL};
 
 /// How a field and an operand are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum Comparison {
     /// Compares byte by byte.
     Bytes,
     /// Compares byte by byte, ignoring trailing spaces.
-    Padded,
+    BlankPadded,
     /// Compares little-endian IEEE 754 doubles. A comparison with NaN is undecided.
     Float,
     /// Compares decimals: a sign byte, a weight byte, then big-endian digits in base 10000.
@@ -24,20 +24,20 @@ pub enum Comparison {
 impl Comparison {
     /// All comparison methods, in the order of their encoded values.
     pub(super) const ALL: [Self; 6] =
-        [Self::Tag, Self::Signed, Self::Bytes, Self::Padded, Self::Float, Self::Decimal];
+        [Self::Tag, Self::Signed, Self::Bytes, Self::BlankPadded, Self::Float, Self::Decimal];
 }
 
 impl FieldTest {
     /// Compares a field with the operand and returns the outcome bit, or `None` if they cannot be compared.
-    pub(super) fn outcome(&self, tag: u8, value: &[u8]) -> Option<u8> {
+    pub(super) fn compare_field(&self, tag: u8, value: &[u8]) -> Option<u8> {
         let operand = self.operand.as_slice();
         let order = match self.comparison {
-            _ if tag == 0 => return Some(NULL),
-            _ if !self.tags.contains(&tag) => return None,
+            _ if tag == 0 => return Some(OUTCOME_NULL),
+            _ if !self.comparable_tags.contains(&tag) => return None,
             Comparison::Tag => tag.cmp(operand.first()?),
             Comparison::Signed => decode_signed(value)?.cmp(&decode_signed(operand)?),
             Comparison::Bytes => value.cmp(operand),
-            Comparison::Padded => trim_padding(value, b' ').cmp(trim_padding(operand, b' ')),
+            Comparison::BlankPadded => trim_padding(value, b' ').cmp(trim_padding(operand, b' ')),
             Comparison::Float => decode_float(value)?.partial_cmp(&decode_float(operand)?)?,
             Comparison::Decimal => match (decode_decimal(value)?, decode_decimal(operand)?) {
                 (a @ (-1, ..), b @ (-1, ..)) => b.cmp(&a),
@@ -45,9 +45,9 @@ impl FieldTest {
             },
         };
         Some(match order {
-            Ordering::Less => LESS,
-            Ordering::Equal => EQUAL,
-            Ordering::Greater => GREATER,
+            Ordering::Less => OUTCOME_LESS,
+            Ordering::Equal => OUTCOME_EQUAL,
+            Ordering::Greater => OUTCOME_GREATER,
         })
     }
 }

@@ -1,40 +1,40 @@
 //! Tests the output of row filters, and that no program or response causes a panic.
 
 use redoubt_page::filter::{
-    Comparison, DROP, FieldRole, FieldTest, Group, KEEP, LENGTH_PREFIXED, LESS, PageAggregation, RowFilter,
-    RowLayout,
+    Comparison, DROP_ROW, FieldRole, FieldTest, Group, KEEP_ROW, LENGTH_PREFIXED, OUTCOME_LESS,
+    PageAggregation, RowFilter, RowLayout,
 };
 use redoubt_page::{Op, Page, PageId, PageKind, apply_op};
 
 use crate::seeded::SeededRng;
 
-const KIND: PageKind = PageKind::new(7);
+const PAGE_KIND: PageKind = PageKind::new(7);
 
 /// A filter that keeps rows whose first field is below five, and omits their second field. Each tag equals its field's
 /// length.
-fn below_five(on_pass: u8) -> Option<RowFilter> {
-    let lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED });
+fn below_five_filter(pass_target: u8) -> Option<RowFilter> {
+    let value_lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED });
     let test = FieldTest {
-        field: 0,
-        tags: 1..=8,
+        field_index: 0,
+        comparable_tags: 1..=8,
         comparison: Comparison::Signed,
         operand: vec![5],
-        passing: LESS,
-        on_pass,
-        on_fail: DROP,
+        passing_outcomes: OUTCOME_LESS,
+        pass_target,
+        fail_target: DROP_ROW,
     };
-    RowFilter::new(RowLayout { kind: KIND, header_bytes: 2, lengths }, vec![test], vec![1])
+    RowFilter::new(RowLayout { kind: PAGE_KIND, header_bytes: 2, value_lengths }, vec![test], vec![1])
 }
 
 fn page(items: &[&[u8]]) -> Page {
-    page_with(&[], items)
+    page_with_special(&[], items)
 }
 
-fn page_with(special: &[u8], items: &[&[u8]]) -> Page {
-    let mut page = Page::absent(PageId::new(1));
-    apply_op(&mut page, &Op::Initialise { kind: KIND, special }).expect("a page");
+fn page_with_special(special: &[u8], items: &[&[u8]]) -> Page {
+    let mut page = Page::never_written(PageId::new(1));
+    apply_op(&mut page, &Op::Initialise { kind: PAGE_KIND, special }).expect("a page");
     for (slot, bytes) in (0..).zip(items) {
-        apply_op(&mut page, &Op::InsertItem { slot, bytes, shift: false }).expect("it fits");
+        apply_op(&mut page, &Op::InsertItem { slot, bytes, shifts_slots: false }).expect("it fits");
     }
     page
 }
@@ -45,30 +45,30 @@ const ITEMS: [&[u8]; 6] =
 
 #[test]
 fn rows_are_dropped_only_if_they_definitely_fail() {
-    let (filter, mut rows) = (below_five(KEEP).expect("sound"), Vec::new());
+    let (filter, mut rows) = (below_five_filter(KEEP_ROW).expect("sound"), Vec::new());
     assert!(!filter.run(&page(&[ITEMS[0], &[8, 8, 4, 1]]), &mut rows), "a field is cut short");
-    assert!(!filter.run(&Page::absent(PageId::new(1)), &mut rows));
+    assert!(!filter.run(&Page::never_written(PageId::new(1)), &mut rows));
     assert!(filter.run(&page(&ITEMS), &mut rows));
     let left = page(&[&[8, 8, 1, 0xff, 0], &[0], &[0], &[0], ITEMS[4], ITEMS[5]]);
     assert!(filter.build_page(PageId::new(1), &rows) == Some(left));
-    assert_eq!([0, 1].map(below_five), [None, None], "a loop, and a jump beyond the end");
+    assert_eq!([0, 1].map(below_five_filter), [None, None], "a loop, and a jump beyond the end");
 }
 
 #[test]
 fn damaged_programs_and_responses_never_panic() {
     let (mut seeded, mut program, page) = (SeededRng::new(1), Vec::new(), page(&ITEMS));
-    below_five(KEEP).expect("sound").encode(&mut program);
-    assert_eq!(RowFilter::decode(&program), below_five(KEEP));
+    below_five_filter(KEEP_ROW).expect("sound").encode(&mut program);
+    assert_eq!(RowFilter::decode(&program), below_five_filter(KEEP_ROW));
     for _ in 0..20_000 {
         let (mut bytes, mut rows) = (program.clone(), Vec::new());
-        for at in [seeded.below(12), program.len() - 1 - seeded.below(13)] {
-            bytes[at] = seeded.next() as u8 >> seeded.below(8);
+        for at in [seeded.random_below(12), program.len() - 1 - seeded.random_below(13)] {
+            bytes[at] = seeded.next() as u8 >> seeded.random_below(8);
         }
         let Some(filter) = RowFilter::decode(&bytes).filter(|filter| filter.run(&page, &mut rows)) else {
             continue;
         };
         assert!(filter.build_page(page.page_id(), &rows).is_some());
-        rows.insert(seeded.below(rows.len()), seeded.next() as u8);
+        rows.insert(seeded.random_below(rows.len()), seeded.next() as u8);
         filter.build_page(page.page_id(), &rows);
     }
 }
@@ -77,21 +77,24 @@ fn damaged_programs_and_responses_never_panic() {
 /// its tag.
 fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
     let layout = RowLayout {
-        kind: KIND,
+        kind: PAGE_KIND,
         header_bytes: 0,
-        lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED }),
+        value_lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED }),
     };
     let filter = RowFilter::new(layout, Vec::new(), vec![1])?
-        .with_aggregation(PageAggregation { flag: 2, roles: vec![role] })?;
+        .with_aggregation(PageAggregation { page_flag_mask: 2, roles: vec![role] })?;
     let (mut program, mut rows) = (Vec::new(), Vec::new());
     filter.encode(&mut program);
-    assert!(RowFilter::decode(&program)?.run(&page_with(&[flags], fields), &mut rows));
+    assert!(RowFilter::decode(&program)?.run(&page_with_special(&[flags], fields), &mut rows));
     let page = filter.build_page(PageId::new(1), &rows).filter(Group::is_aggregated_page)?;
     let stand_ins = |group: Group<&[u8]>| {
         let value = |at| {
-            group.totals.first().map_or(group.row[0].into(), |total| total.synthetic_value(at, group.count))
+            group
+                .totals
+                .first()
+                .map_or(group.row[0].into(), |total| total.synthetic_value(at, group.row_count))
         };
-        (0..group.count).map(value).collect()
+        (0..group.row_count).map(value).collect()
     };
     page.items().map(|(_, item)| Group::decode(item).map(stand_ins)).collect()
 }
@@ -103,12 +106,12 @@ fn groups_keep_count_sum_minimum_and_maximum() {
         assert_eq!(aggregate_rows(role, 1, fields), None, "without the flag");
     };
     check(
-        FieldRole::Signed,
+        FieldRole::IntegerTotal,
         &[&[1, 0xfd], &[0], &[1, 9], &[1, 0xfe], &[0], &[1, 0xff], &[1, 0xfe]],
         &[&[-3, 9, -1, -2, -2], &[0, 0]],
     );
-    check(FieldRole::Signed, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
-    check(FieldRole::Key, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
+    check(FieldRole::IntegerTotal, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
+    check(FieldRole::GroupKey, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
     // 12.50, -0.01, 20000.00 and 0.00; then 1.0, and NaN.
     let decimals: [&[u8]; 6] = [
         &[9, 6, 0x10, 0, 0, 12, 0x13, 0x88],
@@ -118,7 +121,7 @@ fn groups_keep_count_sum_minimum_and_maximum() {
         &[9, 4, 0x08, 0, 0, 1],
         &[9, 2, 2, 0],
     ];
-    check(FieldRole::Decimal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
+    check(FieldRole::DecimalTotal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
 }
 
 #[test]
@@ -126,12 +129,12 @@ fn aggregating_random_fields_never_panics() {
     let mut seeded = SeededRng::new(2);
     for _ in 0..20_000 {
         let mut field = || {
-            let length = seeded.below(14);
-            let bytes = Vec::from_iter((0..length).map(|_| seeded.next() as u8 >> seeded.below(8)));
+            let length = seeded.random_below(14);
+            let bytes = Vec::from_iter((0..length).map(|_| seeded.next() as u8 >> seeded.random_below(8)));
             [if length < 9 { vec![length as u8] } else { vec![9, length as u8] }, bytes].concat()
         };
         let fields = [(); 4].map(|()| field());
-        for role in [FieldRole::Signed, FieldRole::Decimal] {
+        for role in [FieldRole::IntegerTotal, FieldRole::DecimalTotal] {
             let groups = aggregate_rows(role, 2, &fields.each_ref().map(Vec::as_slice)).expect("folded");
             assert_eq!(groups.concat().len(), 4);
         }

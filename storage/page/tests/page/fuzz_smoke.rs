@@ -2,7 +2,7 @@
 
 use redoubt_page::fuzz::{fuzz_damaged_page, fuzz_decode_and_apply};
 use redoubt_page::{
-    Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
+    Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish_record,
 };
 
 use crate::random_ops::OpGenerator;
@@ -11,7 +11,7 @@ use crate::seeded::SeededRng;
 /// Generates a valid log for one page, and the page that results from it.
 fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
     let mut generator = OpGenerator::new(seed);
-    let (mut page, mut log) = (Page::absent(PageId::new(0)), Vec::new());
+    let (mut page, mut log) = (Page::never_written(PageId::new(0)), Vec::new());
     for lsn in (1..=records).map(Lsn::new) {
         let mut ops = OpsBuf::new();
         generator.push_op(&page, &mut ops);
@@ -20,7 +20,7 @@ fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
         if apply_op(&mut page, &op).is_err() {
             continue;
         }
-        finish(&mut page, lsn);
+        finish_record(&mut page, lsn);
         let header = RecordHeader {
             lsn,
             page_id: page.page_id(),
@@ -36,16 +36,16 @@ fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
 }
 
 fn mutate(random: &mut SeededRng, bytes: &mut Vec<u8>, within: usize) {
-    for _ in 0..=random.below(4) {
-        let at = random.below(within.min(bytes.len()));
-        match random.below(8) {
+    for _ in 0..=random.random_below(4) {
+        let at = random.random_below(within.min(bytes.len()));
+        match random.random_below(8) {
             0 => bytes.truncate(at),
             1 => bytes.insert(at, random.next() as u8),
             2 => {
                 bytes.remove(at);
             }
-            3 => bytes[at] ^= 1 << random.below(8),
-            _ => bytes[at] = [0, 1, 0x7f, 0x80, 0xff, random.next() as u8][random.below(6)],
+            3 => bytes[at] ^= 1 << random.random_below(8),
+            _ => bytes[at] = [0, 1, 0x7f, 0x80, 0xff, random.next() as u8][random.random_below(6)],
         }
         if bytes.is_empty() {
             return;
@@ -57,8 +57,8 @@ fn mutate(random: &mut SeededRng, bytes: &mut Vec<u8>, within: usize) {
 fn random_bytes_never_panic() {
     let mut random = SeededRng::new(1);
     for _ in 0..20_000 {
-        let len = random.below(60);
-        let mut bytes = random.bytes(len);
+        let len = random.random_below(60);
+        let mut bytes = random.random_bytes(len);
         // Use small values, because most random bytes fail at the first length or tag.
         bytes.iter_mut().for_each(|byte| *byte %= [10, 32, 255][len % 3]);
         fuzz_decode_and_apply(&bytes);
@@ -91,9 +91,9 @@ fn mutated_pages_never_panic() {
             let mut ops = OpsBuf::new();
             (0..20).for_each(|_| generator.push_op(&page, &mut ops));
             let mut image = page.bytes().to_vec();
-            for _ in 0..random.below(4) {
-                let within = if random.chance(3) { 8192 } else { 60 };
-                let at = random.below(within);
+            for _ in 0..random.random_below(4) {
+                let within = if random.one_in(3) { 8192 } else { 60 };
+                let at = random.random_below(within);
                 image[at] = random.next() as u8;
             }
             image.extend_from_slice(ops.as_bytes());

@@ -5,7 +5,7 @@
 use expect_test::{Expect, expect};
 use redoubt_page::{
     Lsn, Op, OpsBuf, Page, PageId, PageKind, PatchTarget, PgId, RecordFlags, RecordHeader, apply_op,
-    decode_record, describe, describe_page, encode_record, encoded_len, finish,
+    decode_record, describe, describe_page, encode_record, encoded_len, finish_record,
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -33,11 +33,11 @@ fn operation_encoding_is_stable() {
         assert_eq!(ops.iter().collect::<Vec<_>>(), [op]);
     };
     check(Op::Initialise { kind: PageKind::new(7), special: b"\x01\x02" }, expect!["0107020102"]);
-    check(Op::InsertItem { slot: 1, bytes: b"abc", shift: false }, expect!["020103616263"]);
-    check(Op::InsertItem { slot: 300, bytes: b"", shift: true }, expect!["12ac0200"]);
+    check(Op::InsertItem { slot: 1, bytes: b"abc", shifts_slots: false }, expect!["020103616263"]);
+    check(Op::InsertItem { slot: 300, bytes: b"", shifts_slots: true }, expect!["12ac0200"]);
     check(Op::ReplaceItem { slot: 2, bytes: b"xyz" }, expect!["03020378797a"]);
-    check(Op::DeleteItem { slot: 4, shift: false }, expect!["0404"]);
-    check(Op::DeleteItem { slot: 4, shift: true }, expect!["1404"]);
+    check(Op::DeleteItem { slot: 4, shifts_slots: false }, expect!["0404"]);
+    check(Op::DeleteItem { slot: 4, shifts_slots: true }, expect!["1404"]);
     check(Op::PatchBytes { target: PatchTarget::Slot(5), offset: 200, bytes: b"p" }, expect!["0505c8010170"]);
     check(Op::PatchBytes { target: PatchTarget::Special, offset: 8, bytes: b"q" }, expect!["15080171"]);
     check(Op::TruncateItems { from_slot: 9 }, expect!["0609"]);
@@ -45,13 +45,13 @@ fn operation_encoding_is_stable() {
     check(Op::Discard, expect!["09"]);
     let mut delta = Vec::new();
     redoubt_page::encode_delta(b"a12345678", b"bc12345678", &mut delta);
-    check(Op::CopyItem { slot: 3, source: 1, delta: &delta }, expect!["0a0301050262630108"]);
+    check(Op::CopyItem { slot: 3, source_slot: 1, delta: &delta }, expect!["0a0301050262630108"]);
 }
 
 #[test]
 fn record_encoding_is_stable() {
     let mut ops = OpsBuf::new();
-    ops.push(&Op::InsertItem { slot: 1, bytes: b"abc", shift: false });
+    ops.push(&Op::InsertItem { slot: 1, bytes: b"abc", shifts_slots: false });
     ops.push(&Op::PatchBytes { target: PatchTarget::Special, offset: 8, bytes: b"q" });
     let mut bytes = Vec::new();
     encode_record(&header(), ops.as_bytes(), &mut bytes);
@@ -68,18 +68,18 @@ fn record_encoding_is_stable() {
 
 #[test]
 fn page_encoding_is_stable() {
-    let mut page = Page::absent(PageId::new(70_000));
+    let mut page = Page::never_written(PageId::new(70_000));
     for op in [
         Op::Initialise { kind: PageKind::new(7), special: b"SPECIAL!" },
-        Op::InsertItem { slot: 0, bytes: b"first", shift: false },
-        Op::InsertItem { slot: 0, bytes: b"before it", shift: true },
-        Op::InsertItem { slot: 2, bytes: b"last", shift: false },
-        Op::DeleteItem { slot: 1, shift: false },
+        Op::InsertItem { slot: 0, bytes: b"first", shifts_slots: false },
+        Op::InsertItem { slot: 0, bytes: b"before it", shifts_slots: true },
+        Op::InsertItem { slot: 2, bytes: b"last", shifts_slots: false },
+        Op::DeleteItem { slot: 1, shifts_slots: false },
         Op::ReplaceItem { slot: 0, bytes: b"be" },
     ] {
         apply_op(&mut page, &op).expect("the operation fits");
     }
-    finish(&mut page, Lsn::new(700));
+    finish_record(&mut page, Lsn::new(700));
     page.set_checksum(PageId::new(70_000));
     expect![[r#"
         49fc7fdc01070000bc02000000000000701101000000000003003400e61ff81f0c00010000000000ea1f020000000000e61f040000000000

@@ -68,7 +68,9 @@ impl Model {
             return Err(ModelError::NotInitialised);
         }
         match *op {
-            Op::InsertItem { slot, bytes, shift } => self.insert(usize::from(slot), bytes, shift)?,
+            Op::InsertItem { slot, bytes, shifts_slots } => {
+                self.insert(usize::from(slot), bytes, shifts_slots)?
+            }
             Op::ReplaceItem { slot, bytes } => {
                 let old_len = self.item(slot)?.len();
                 if bytes.len() > old_len + self.free_bytes() {
@@ -76,7 +78,7 @@ impl Model {
                 }
                 *self.item(slot)? = bytes.to_vec();
             }
-            Op::DeleteItem { slot, shift } => {
+            Op::DeleteItem { slot, shifts_slots: shift } => {
                 self.item(slot)?;
                 if shift {
                     self.slots.remove(usize::from(slot));

@@ -3,7 +3,8 @@
 use expect_test::expect;
 use redoubt_page::{
     ApplyError, ApplyOutcome, Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PageKind, PatchTarget, PgId,
-    RecordFlags, RecordHeader, apply, apply_op, decode_record, encode_record, finish, page_checksum, records,
+    RecordFlags, RecordHeader, apply, apply_op, decode_record, encode_record, finish_record, page_checksum,
+    records,
 };
 
 use crate::model::{Model, ModelError};
@@ -16,17 +17,17 @@ const PAGE_ID: PageId = PageId::new(12);
 pub struct OpGenerator {
     pub random: SeededRng,
     item_bytes_max: usize,
-    delete_one_in: usize,
-    shifts: bool,
+    delete_odds: usize,
+    shifts_slots: bool,
 }
 
 impl OpGenerator {
     pub fn new(seed: u64) -> Self {
         let mut random = SeededRng::new(seed);
         Self {
-            item_bytes_max: [1, 8, 60, 400, 3000][random.below(5)],
-            delete_one_in: [2, 4, 9][random.below(3)],
-            shifts: random.chance(2),
+            item_bytes_max: [1, 8, 60, 400, 3000][random.random_below(5)],
+            delete_odds: [2, 4, 9][random.random_below(3)],
+            shifts_slots: random.one_in(2),
             random,
         }
     }
@@ -35,46 +36,46 @@ impl OpGenerator {
     pub fn push_op(&mut self, page: &Page, ops: &mut OpsBuf) {
         let random = &mut self.random;
         let slot_count = usize::from(page.slot_count());
-        let beyond = usize::from(random.chance(20));
-        let any_slot = random.below(slot_count + beyond) as u16;
-        let len = random.below(self.item_bytes_max + 1);
-        let item = random.bytes(len);
-        if !page.is_initialised() || random.chance(400) {
-            let len = [0, 16, 24, 300][random.below(4)];
-            let special = random.bytes(len);
+        let beyond = usize::from(random.one_in(20));
+        let any_slot = random.random_below(slot_count + beyond) as u16;
+        let len = random.random_below(self.item_bytes_max + 1);
+        let item = random.random_bytes(len);
+        if !page.is_initialised() || random.one_in(400) {
+            let len = [0, 16, 24, 300][random.random_below(4)];
+            let special = random.random_bytes(len);
             return ops.push(&Op::Initialise { kind: PageKind::new(random.next() as u8), special: &special });
         }
-        let shift = self.shifts ^ random.chance(30);
-        if random.chance(self.delete_one_in) {
-            return ops.push(&Op::DeleteItem { slot: any_slot, shift });
+        let shifts_slots = self.shifts_slots ^ random.one_in(30);
+        if random.one_in(self.delete_odds) {
+            return ops.push(&Op::DeleteItem { slot: any_slot, shifts_slots });
         }
-        match random.below(24) {
+        match random.random_below(24) {
             0..12 => {
                 let slot = match page.first_unused_slot() {
-                    Some(unused) if !shift && !random.chance(3) => unused,
-                    _ if shift => random.below(slot_count + 1) as u16,
-                    _ => slot_count as u16 + u16::from(random.chance(50)),
+                    Some(unused) if !shifts_slots && !random.one_in(3) => unused,
+                    _ if shifts_slots => random.random_below(slot_count + 1) as u16,
+                    _ => slot_count as u16 + u16::from(random.one_in(50)),
                 };
-                ops.push(&Op::InsertItem { slot, bytes: &item, shift });
+                ops.push(&Op::InsertItem { slot, bytes: &item, shifts_slots });
             }
             12..18 => ops.push(&Op::ReplaceItem { slot: any_slot, bytes: &item }),
             18..21 => {
                 let target =
-                    if random.chance(3) { PatchTarget::Special } else { PatchTarget::Slot(any_slot) };
+                    if random.one_in(3) { PatchTarget::Special } else { PatchTarget::Slot(any_slot) };
                 let len = match target {
                     PatchTarget::Special => page.special().len(),
                     PatchTarget::Slot(slot) => page.item(slot).map_or(4, <[u8]>::len),
                 };
-                let offset = random.below(len + 1);
-                let beyond = usize::from(random.chance(20));
-                let patch_len = random.below(len - offset + 1 + beyond);
-                let patch = random.bytes(patch_len);
+                let offset = random.random_below(len + 1);
+                let beyond = usize::from(random.one_in(20));
+                let patch_len = random.random_below(len - offset + 1 + beyond);
+                let patch = random.random_bytes(patch_len);
                 ops.push(&Op::PatchBytes { target, offset: offset as u16, bytes: &patch });
             }
-            21 if random.chance(10) => {
-                ops.push(&Op::TruncateItems { from_slot: random.below(slot_count + 2) as u16 });
+            21 if random.one_in(10) => {
+                ops.push(&Op::TruncateItems { from_slot: random.random_below(slot_count + 2) as u16 });
             }
-            22 if random.chance(20) => ops.push(&Op::FullImage { bytes: page.bytes() }),
+            22 if random.one_in(20) => ops.push(&Op::FullImage { bytes: page.bytes() }),
             _ => ops.push(&Op::Compact),
         }
     }
@@ -105,7 +106,7 @@ fn pages_match_the_model() {
     let (mut refused, mut full) = (0, 0);
     for seed in 0..150 {
         let mut generator = OpGenerator::new(seed);
-        let (mut page, mut model) = (Page::absent(PAGE_ID), Model::default());
+        let (mut page, mut model) = (Page::never_written(PAGE_ID), Model::default());
         for _ in 0..400 {
             let mut ops = OpsBuf::new();
             generator.push_op(&page, &mut ops);
@@ -124,14 +125,14 @@ fn pages_match_the_model() {
 /// Builds records as the writer does: it applies each operation to its own page, then sets the LSN.
 fn write_records(seed: u64, count: u64) -> (Page, Vec<u8>) {
     let mut generator = OpGenerator::new(seed);
-    let mut page = Page::absent(PAGE_ID);
+    let mut page = Page::never_written(PAGE_ID);
     let mut log = Vec::new();
     let mut ops = OpsBuf::new();
     let mut lsn = Lsn::ZERO;
     for _ in 0..count {
         ops.clear();
         let prev_page_lsn = page.lsn();
-        for _ in 0..=generator.random.below(4) {
+        for _ in 0..=generator.random.random_below(4) {
             let mut next = OpsBuf::new();
             generator.push_op(&page, &mut next);
             for op in &next {
@@ -143,8 +144,8 @@ fn write_records(seed: u64, count: u64) -> (Page, Vec<u8>) {
         if ops.is_empty() {
             continue;
         }
-        lsn = lsn.checked_add(1 + generator.random.below(300) as u64).expect("far from the end");
-        finish(&mut page, lsn);
+        lsn = lsn.checked_add(1 + generator.random.random_below(300) as u64).expect("far from the end");
+        finish_record(&mut page, lsn);
         encode_record(&header(lsn, prev_page_lsn), ops.as_bytes(), &mut log);
     }
     (page, log)
@@ -166,14 +167,14 @@ fn header(lsn: Lsn, prev_page_lsn: Lsn) -> RecordHeader {
 fn replaying_records_reproduces_the_written_page() {
     for seed in 0..60 {
         let (written, log) = write_records(seed, 200);
-        let mut redone = Page::absent(PAGE_ID);
+        let mut redone = Page::never_written(PAGE_ID);
         let mut lsn = Lsn::ZERO;
         for record in records(&log) {
             let record = record.expect("what was encoded decodes");
             assert_eq!(record.header(), &header(record.lsn(), lsn), "the header round trips");
             assert_eq!(decode_record(record.bytes()), Ok(record));
             lsn = record.lsn();
-            assert_eq!(apply(&mut redone, &record), Ok(ApplyOutcome::Done));
+            assert_eq!(apply(&mut redone, &record), Ok(ApplyOutcome::Applied));
             assert_eq!(redone.lsn(), lsn);
             // A duplicate record, as from gossip or after a reconnection, has no effect.
             let before = redone.clone();
@@ -189,13 +190,13 @@ fn a_missing_record_is_detected() {
     let (_, log) = write_records(3, 50);
     let all: Vec<_> = records(&log).map(|record| record.expect("what was encoded decodes")).collect();
     for left_out in 0..all.len() - 1 {
-        let mut page = Page::absent(PAGE_ID);
+        let mut page = Page::never_written(PAGE_ID);
         for record in &all[..left_out] {
-            assert_eq!(apply(&mut page, record), Ok(ApplyOutcome::Done));
+            assert_eq!(apply(&mut page, record), Ok(ApplyOutcome::Applied));
         }
         let before = page.clone();
         let refused = apply(&mut page, &all[left_out + 1]);
-        assert!(matches!(refused, Err(ApplyError::ChainBroken { .. })), "{refused:?}");
+        assert!(matches!(refused, Err(ApplyError::WrongPageVersion { .. })), "{refused:?}");
         assert!(page == before);
     }
 }
@@ -206,7 +207,7 @@ fn a_record_that_fails_midway_changes_nothing() {
     let mut ops = OpsBuf::new();
     ops.push(&Op::Compact);
     ops.push(&Op::TruncateItems { from_slot: 0 });
-    ops.push(&Op::DeleteItem { slot: 9, shift: false });
+    ops.push(&Op::DeleteItem { slot: 9, shifts_slots: false });
     let mut bytes = Vec::new();
     encode_record(&header(page.lsn().next(), page.lsn()), ops.as_bytes(), &mut bytes);
     let mut changed = page.clone();
@@ -217,8 +218,8 @@ fn a_record_that_fails_midway_changes_nothing() {
 
 #[test]
 fn a_record_whose_last_patch_fails_changes_nothing() {
-    let mut page = Page::absent(PAGE_ID);
-    let insert = |slot, bytes: &'static [u8], shift| Op::InsertItem { slot, bytes, shift };
+    let mut page = Page::never_written(PAGE_ID);
+    let insert = |slot, bytes: &'static [u8], shifts_slots| Op::InsertItem { slot, bytes, shifts_slots };
     let patch = |bytes: &'static [u8]| Op::PatchBytes { target: PatchTarget::Slot(0), offset: 0, bytes };
     for op in [Op::Discard, insert(0, b"four", false)] {
         apply_op(&mut page, &op).expect("it fits");
@@ -240,7 +241,7 @@ fn a_record_whose_last_patch_fails_changes_nothing() {
 /// Item placement is part of the format, because nodes running different versions must produce identical bytes. This
 /// checksum over many pages changes if placement, packing or zeroing does.
 #[test]
-fn placement_and_packing_are_part_of_the_format() {
+fn item_placement_and_compaction_are_stable() {
     let mut sums = Vec::new();
     for seed in 1000..1040 {
         let (page, log) = write_records(seed, 300);

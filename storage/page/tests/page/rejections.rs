@@ -2,7 +2,7 @@
 
 use redoubt_page::{
     ApplyError, DecodeError, Lsn, MAX_ITEM_BYTES, MAX_RECORD_BYTES, MAX_SPECIAL_BYTES, Op, PAGE_BYTES, Page,
-    PageError, PageId, PageKind, apply_op, decode_record, finish, records,
+    PageError, PageId, PageKind, apply_op, decode_record, finish_record, records,
 };
 
 use crate::seeded::SeededRng;
@@ -10,13 +10,13 @@ use crate::seeded::SeededRng;
 const PAGE_ID: PageId = PageId::new(77);
 
 fn checksummed_page() -> Page {
-    let mut page = Page::absent(PAGE_ID);
+    let mut page = Page::never_written(PAGE_ID);
     apply_op(&mut page, &Op::Initialise { kind: PageKind::new(1), special: b"special" }).expect("it fits");
     for slot in 0..100 {
         let item = [slot as u8; 60];
-        apply_op(&mut page, &Op::InsertItem { slot, bytes: &item, shift: false }).expect("it fits");
+        apply_op(&mut page, &Op::InsertItem { slot, bytes: &item, shifts_slots: false }).expect("it fits");
     }
-    finish(&mut page, Lsn::new(5));
+    finish_record(&mut page, Lsn::new(5));
     page.set_checksum(PAGE_ID);
     page
 }
@@ -34,8 +34,8 @@ fn every_flipped_bit_is_detected() {
     let mut random = SeededRng::new(1);
     for _ in 0..20_000 {
         let mut image = *page.bytes();
-        for _ in 0..=random.below(40) {
-            let bit = random.below(PAGE_BYTES * 8);
+        for _ in 0..=random.random_below(40) {
+            let bit = random.random_below(PAGE_BYTES * 8);
             image[bit / 8] ^= 1 << (bit % 8);
         }
         let flipped = Page::from_slice(&image).expect("a page's length");
@@ -54,8 +54,8 @@ fn torn_misdirected_and_blank_images_are_detected() {
     for sector in 0..PAGE_BYTES / 512 {
         assert!(matches!(torn_at(sector * 512), Err(PageError::Checksum { .. })), "torn at sector {sector}");
     }
-    let wanted = PageId::new(78);
-    assert_eq!(page.verify(wanted), Err(PageError::WrongPage { wanted, found: 77 }));
+    let expected = PageId::new(78);
+    assert_eq!(page.verify(expected), Err(PageError::WrongPage { expected, found: 77 }));
     assert_eq!(Page::from_slice(&[0; 100]).err(), Some(PageError::Length(100)));
 
     let mut unsealed = page.clone();
@@ -65,7 +65,7 @@ fn torn_misdirected_and_blank_images_are_detected() {
         "in memory there is no checksum"
     );
 
-    let mut absent = Page::absent(PAGE_ID);
+    let mut absent = Page::never_written(PAGE_ID);
     absent.set_checksum(PAGE_ID);
     assert_eq!(absent.verify(PAGE_ID), Ok(()), "an absent page can be sent as well");
 }
@@ -83,8 +83,8 @@ fn inconsistent_pages_are_rejected_and_not_changed() {
         // Operations must reject the page or leave it no worse, and must not panic.
         let before = page.clone();
         for op in [
-            Op::InsertItem { slot: 0, bytes: &[1; 2000], shift: true },
-            Op::DeleteItem { slot: 3, shift: false },
+            Op::InsertItem { slot: 0, bytes: &[1; 2000], shifts_slots: true },
+            Op::DeleteItem { slot: 3, shifts_slots: false },
             Op::TruncateItems { from_slot: 1 },
             Op::Compact,
             Op::FullImage { bytes: &image },
@@ -153,7 +153,7 @@ fn damaged_records_are_rejected() {
 
 #[test]
 fn operations_at_the_limits() {
-    let mut page = Page::absent(PAGE_ID);
+    let mut page = Page::never_written(PAGE_ID);
     assert!(!page.fits(0));
     assert_eq!(apply_op(&mut page, &Op::Compact), Err(ApplyError::NotInitialised));
     let special = vec![5; MAX_SPECIAL_BYTES];
@@ -166,21 +166,21 @@ fn operations_at_the_limits() {
     apply_op(&mut page, &Op::Initialise { kind: PageKind::new(1), special: &[] }).expect("it fits");
     assert!(page.fits(MAX_ITEM_BYTES) && !page.fits(MAX_ITEM_BYTES + 1));
     let item = vec![6; MAX_ITEM_BYTES];
-    assert_eq!(apply_op(&mut page, &Op::InsertItem { slot: 0, bytes: &item, shift: false }), Ok(()));
+    assert_eq!(apply_op(&mut page, &Op::InsertItem { slot: 0, bytes: &item, shifts_slots: false }), Ok(()));
     assert_eq!((page.item(0), page.free_bytes(), page.fits(0)), (Some(&item[..]), 0, false));
-    let refused = apply_op(&mut page, &Op::InsertItem { slot: 1, bytes: &[], shift: false });
+    let refused = apply_op(&mut page, &Op::InsertItem { slot: 1, bytes: &[], shifts_slots: false });
     assert_eq!(refused, Err(ApplyError::NoSpace { needed_bytes: 4, available_bytes: 0 }));
     assert_eq!(page.validate(), Ok(()));
 
     let mut image = *page.bytes();
     image[16] ^= 1;
     let refused = apply_op(&mut page, &Op::FullImage { bytes: &image });
-    assert_eq!(refused, Err(ApplyError::Damaged(PageError::WrongPage { wanted: PAGE_ID, found: 76 })));
-    let mut other = Page::absent(PageId::new(76));
+    assert_eq!(refused, Err(ApplyError::Damaged(PageError::WrongPage { expected: PAGE_ID, found: 76 })));
+    let mut other = Page::never_written(PageId::new(76));
     let copy = page.with_page_id(PageId::new(76));
     assert_eq!(apply_op(&mut other, &Op::FullImage { bytes: copy.bytes() }), Ok(()));
     assert!(other == copy);
-    let absent = Page::absent(PAGE_ID);
+    let absent = Page::never_written(PAGE_ID);
     assert_eq!(
         apply_op(&mut page, &Op::FullImage { bytes: absent.bytes() }),
         Err(ApplyError::NotInitialised)

@@ -16,15 +16,15 @@ impl SeededRng {
     }
 
     /// A random number below `bound`, or zero if `bound` is zero.
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub fn random_below(&mut self, bound: usize) -> usize {
         if bound == 0 { 0 } else { (self.next() % bound as u64) as usize }
     }
 
-    pub fn chance(&mut self, one_in: usize) -> bool {
-        self.below(one_in) == 0
+    pub fn one_in(&mut self, one_in: usize) -> bool {
+        self.random_below(one_in) == 0
     }
 
-    pub fn bytes(&mut self, len: usize) -> Vec<u8> {
+    pub fn random_bytes(&mut self, len: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(len + 8);
         while bytes.len() < len {
             bytes.extend_from_slice(&self.next().to_le_bytes());

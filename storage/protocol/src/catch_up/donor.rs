@@ -51,8 +51,8 @@ enum DonorState {
 struct OutgoingTransfer {
     state: DonorState,
     /// The LSN as of which the newest request needs the pages.
-    at: Lsn,
-    above: Lsn,
+    read_point: Lsn,
+    changed_after: Lsn,
     expires_at_ms: u64,
     /// The first page that the receiver requested at the current read point.
     first_page: PageId,
@@ -60,7 +60,7 @@ struct OutgoingTransfer {
     last_sent: Option<(Origin, PageId)>,
     /// The backoff for resending the last message, which may still be in flight. It counts the receiver's repeated
     /// requests (rule 30).
-    resend: Backoff,
+    resend_backoff: Backoff,
 }
 
 impl Donor {
@@ -68,8 +68,8 @@ impl Donor {
         self.transfers.is_empty()
     }
 
-    pub(super) fn pin(&self, pg: PgId) -> Option<Lsn> {
-        self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pin()).min()
+    pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
+        self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pinned_lsn()).min()
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
@@ -87,8 +87,8 @@ impl Donor {
             .transfers
             .entry(TransferId::from_message(&request))
             .or_insert(OutgoingTransfer::new(&request));
-        let pin = donation.pin();
-        if (donation.at, donation.above) != (request.at, request.above) {
+        let pin = donation.pinned_lsn();
+        if (donation.read_point, donation.changed_after) != (request.read_point, request.changed_after) {
             let state = core::mem::replace(&mut donation.state, DonorState::Waiting);
             *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
         }
@@ -100,14 +100,14 @@ impl Donor {
                 DonorState::ReadingAhead { queued, .. } => *queued = Some((to, request)),
             }
         }
-        if donation.pin() > pin {
-            actions.push(CatchUpAction::WakeBackground);
+        if donation.pinned_lsn() > pin {
+            actions.push(CatchUpAction::WakeBackgroundWorker);
         }
     }
 
     /// Restarts the timeout of a page transfer between two segments of this shard. Has no effect if the donor is in
     /// another shard.
-    pub(super) fn renew(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
+    pub(super) fn renew_timeout(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
         let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
         if let Some(donation) = self.transfers.get_mut(&id) {
             donation.expires_at_ms = now_ms + TIMEOUT_MS;
@@ -124,13 +124,13 @@ impl Donor {
 
     pub(super) fn on_serving_ended(&mut self, id: TransferId, actions: &mut Vec<CatchUpAction>) {
         let Some(donation) = self.transfers.get_mut(&id) else { return };
-        let pin = donation.pin();
+        let pin = donation.pinned_lsn();
         let ended = core::mem::replace(&mut donation.state, DonorState::Waiting);
         if let DonorState::ReadingAhead { queued: Some((to, request)), .. } = ended {
             donation.serve(to, request, actions);
         }
-        if donation.pin() > pin {
-            actions.push(CatchUpAction::WakeBackground);
+        if donation.pinned_lsn() > pin {
+            actions.push(CatchUpAction::WakeBackgroundWorker);
         }
     }
 
@@ -139,7 +139,7 @@ impl Donor {
         self.transfers.retain(|id, donation| {
             let has_expired = donation.deadline().is_some_and(|at_ms| at_ms <= now_ms);
             if has_expired {
-                actions.extend([CatchUpAction::DropReadAhead(*id), CatchUpAction::WakeBackground]);
+                actions.extend([CatchUpAction::DropReadAhead(*id), CatchUpAction::WakeBackgroundWorker]);
             }
             !has_expired
         });
@@ -150,21 +150,21 @@ impl OutgoingTransfer {
     fn new(request: &Images) -> Self {
         Self {
             state: DonorState::Waiting,
-            at: request.at,
-            above: request.above,
+            read_point: request.read_point,
+            changed_after: request.changed_after,
             expires_at_ms: 0,
             first_page: request.first_page,
             last_sent: None,
-            resend: Backoff::default(),
+            resend_backoff: Backoff::default(),
         }
     }
 
     /// The oldest LSN whose page versions this transfer needs. Pages that are still being read may be as of an earlier
     /// LSN than the newest request.
-    fn pin(&self) -> Lsn {
+    fn pinned_lsn(&self) -> Lsn {
         match self.state {
-            DonorState::Waiting => self.at,
-            DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(self.at),
+            DonorState::Waiting => self.read_point,
+            DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(self.read_point),
         }
     }
 
@@ -177,13 +177,13 @@ impl OutgoingTransfer {
     /// first pages is always served, because the receiver may have ignored them when they arrived.
     fn should_serve(&mut self, to: Origin, first_page: PageId) -> bool {
         if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
-            self.resend.on_response();
+            self.resend_backoff.on_response();
         }
-        self.last_sent.is_none() || first_page <= self.first_page || self.resend.on_tick()
+        self.last_sent.is_none() || first_page <= self.first_page || self.resend_backoff.on_tick()
     }
 
     fn serve(&mut self, to: Origin, request: Images, actions: &mut Vec<CatchUpAction>) {
-        self.state = DonorState::Reading { at: request.at, to, first_page: request.first_page };
+        self.state = DonorState::Reading { at: request.read_point, to, first_page: request.first_page };
         actions.push(CatchUpAction::ServePages { to, request });
     }
 }

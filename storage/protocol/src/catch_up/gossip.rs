@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PgId};
 
-use super::{CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, Route, invite_donors, route_to};
+use super::{CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, Route, invite_donors, route_to_peer};
 use crate::backoff::Backoff;
 use crate::ids::{Origin, SegmentId};
 use crate::message::{Address, Message};
@@ -15,9 +15,9 @@ use crate::segment::SegmentCore;
 
 /// The interval between probes, in which a segment without a known gap checks whether a peer has records that it
 /// missed.
-const PROBE_MS: u64 = 1_600;
+const PROBE_INTERVAL_MS: u64 = 1_600;
 /// A group is idle when it has had no activity for this long.
-const IDLE_AFTER_MS: u64 = 3 * PROBE_MS;
+const IDLE_AFTER_MS: u64 = 3 * PROBE_INTERVAL_MS;
 /// The maximum interval between requests that are not expected to return records.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
 /// The number of idle groups that check their peers for missed records at a time.
@@ -27,11 +27,11 @@ const GROUPS_PER_PROBE: usize = 16;
 pub(super) struct Gossip {
     next_round_ms: u64,
     next_probe_ms: u64,
-    rounds: u64,
+    round_count: u64,
     /// The active groups, each with the time at which it becomes idle.
     active_until_ms: BTreeMap<PgId, u64>,
     /// The first idle group to check its peers for missed records in the next probe.
-    next_probed: PgId,
+    next_probed_group: PgId,
     /// Each segment's SCL when it was last due to check its peers for missed records.
     probed_scls: BTreeMap<SegmentId, Lsn>,
     requests: BTreeMap<SegmentId, RecordRequest>,
@@ -54,9 +54,9 @@ impl Gossip {
         Self {
             next_round_ms: CATCH_UP_TICK_MS,
             next_probe_ms: 0,
-            rounds: 0,
+            round_count: 0,
             active_until_ms: BTreeMap::new(),
-            next_probed: PgId::new(0),
+            next_probed_group: PgId::new(0),
             probed_scls: BTreeMap::new(),
             requests: BTreeMap::new(),
         }
@@ -66,7 +66,7 @@ impl Gossip {
         self.next_round_ms
     }
 
-    pub(super) fn wake(&mut self, now_ms: u64, pg: PgId) {
+    pub(super) fn mark_group_active(&mut self, now_ms: u64, pg: PgId) {
         self.active_until_ms.insert(pg, now_ms + CATCH_UP_TICK_MS + IDLE_AFTER_MS);
     }
 
@@ -76,21 +76,21 @@ impl Gossip {
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
     ) {
-        actions.push(CatchUpAction::GossipRound(self.rounds));
-        self.rounds += 1;
+        actions.push(CatchUpAction::GossipRound(self.round_count));
+        self.round_count += 1;
         self.next_round_ms = now_ms + CATCH_UP_TICK_MS;
         let is_probe_due = self.next_probe_ms <= now_ms;
         if is_probe_due {
-            self.next_probe_ms = now_ms + PROBE_MS;
-            for pg in local.groups_from(self.next_probed, GROUPS_PER_PROBE) {
+            self.next_probe_ms = now_ms + PROBE_INTERVAL_MS;
+            for pg in local.groups_starting_at(self.next_probed_group, GROUPS_PER_PROBE) {
                 self.active_until_ms.entry(pg).or_insert(now_ms);
-                self.next_probed = pg;
+                self.next_probed_group = pg;
             }
         }
-        self.visit_active(now_ms, local, |gossip, core| {
+        self.visit_active_segments(now_ms, local, |gossip, core| {
             invite_donors(core, local, actions);
             send_tail_requests(now_ms, core, local, actions);
-            if may_request(core) {
+            if may_request_records(core) {
                 let is_probe = is_probe_due && gossip.is_scl_unchanged(core);
                 if is_probe || is_behind(core) {
                     gossip.request_records(now_ms, core, local, actions);
@@ -110,16 +110,16 @@ impl Gossip {
     ) {
         // Count these requests as part of the next round, which might otherwise repeat them right away.
         let round_ms = self.next_round_ms;
-        self.visit_active(round_ms, local, |gossip, core| {
+        self.visit_active_segments(round_ms, local, |gossip, core| {
             invite_donors(core, local, actions);
-            if may_request(core) && is_behind(core) {
+            if may_request_records(core) && is_behind(core) {
                 gossip.request_records(round_ms, core, local, actions);
             }
         });
     }
 
     /// Visits the segments of the active groups. A group stays active while one of its segments needs its peers.
-    fn visit_active(
+    fn visit_active_segments(
         &mut self,
         now_ms: u64,
         local: &dyn LocalSegments,
@@ -129,7 +129,7 @@ impl Gossip {
         for (pg, until_ms) in &mut active {
             local.visit_group(*pg, &mut |core| {
                 if !core.is_retired()
-                    && (is_behind(core) || core.is_receiving() || core.awaits_full_segments())
+                    && (is_behind(core) || core.is_receiving_pages() || core.must_query_full_segments())
                 {
                     *until_ms = now_ms + IDLE_AFTER_MS;
                 }
@@ -142,7 +142,7 @@ impl Gossip {
     /// Whether a segment's SCL is unchanged since the last call. A segment whose SCL advances is receiving appends, and
     /// need not check its peers for missed records.
     fn is_scl_unchanged(&mut self, core: &SegmentCore) -> bool {
-        let before = self.probed_scls.insert(core.control().address.segment, core.scl());
+        let before = self.probed_scls.insert(core.control_state().address.segment, core.scl());
         before.is_none_or(|before| before == core.scl())
     }
 
@@ -153,12 +153,12 @@ impl Gossip {
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
     ) {
-        let request = self.requests.entry(core.control().address.segment).or_default();
+        let request = self.requests.entry(core.control_state().address.segment).or_default();
         let Some(turn) = request.next_peer_index(now_ms, core.scl()) else { return };
         let peer = select_peer(core, turn, local);
         let for_gap = peer.and_then(|(_, peer)| core.gap_request(peer));
         if for_gap.is_none() || !is_behind(core) {
-            request.backoff.limit((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
+            request.backoff.cap_interval((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
         }
         let Some((origin, peer)) = peer else { return };
         if let Some(question) = for_gap.or_else(|| core.membership_probe(peer)) {
@@ -189,9 +189,11 @@ impl RecordRequest {
 
 /// Selects a connected peer in another shard by round-robin index.
 pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
-    let own = core.control().address;
+    let own = core.control_state().address;
     let mut connected = Vec::new();
-    for member in core.control().membership.members().iter().filter(|member| member.segment != own.segment) {
+    for member in
+        core.control_state().membership.members().iter().filter(|member| member.segment != own.segment)
+    {
         if let Some(Route::Remote(origin)) = local.route(member.node, own.pg) {
             connected.push((origin, Address { pg: own.pg, segment: member.segment }));
         }
@@ -208,11 +210,11 @@ fn send_tail_requests(
     local: &dyn LocalSegments,
     actions: &mut Vec<CatchUpAction>,
 ) {
-    if core.is_stuck() {
-        actions.push(CatchUpAction::TryTrimming(core.control().address.pg));
+    if core.is_tail_stalled() {
+        actions.push(CatchUpAction::TryTrimmingTail(core.control_state().address.pg));
     }
-    for (by_way_of, question) in core.tail_requests(now_ms) {
-        let route = by_way_of.map(Route::Remote).or_else(|| route_to(core, question.address(), local));
+    for (by_way_of, question) in core.take_tail_requests(now_ms) {
+        let route = by_way_of.map(Route::Remote).or_else(|| route_to_peer(core, question.address(), local));
         if let Some(Route::Remote(origin)) = route {
             actions.push(CatchUpAction::Send(origin, question));
         }
@@ -221,8 +223,8 @@ fn send_tail_requests(
 
 /// Whether a segment may request missing records from its peers. It must first wait for the records being flushed,
 /// which may close the gap.
-fn may_request(core: &SegmentCore) -> bool {
-    core.unflushed_count() == 0 && !core.is_retired()
+fn may_request_records(core: &SegmentCore) -> bool {
+    core.unflushed_write_count() == 0 && !core.is_retired()
 }
 
 /// Whether a segment is known to be missing records.

@@ -14,15 +14,15 @@ use crate::message::{Address, Epochs, FillSource, ImageRequest, Images};
 
 /// The maximum number of received messages whose pages may be waiting to be written to the staging area. At this limit,
 /// no more pages are requested.
-const MAX_STAGING: u32 = 4;
+const MAX_UNSTAGED_MESSAGES: u32 = 4;
 
 /// The progress of a page transfer to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ImageProgress {
+pub struct PageTransferProgress {
     /// The first of the segments that supply the pages.
-    pub source: SegmentId,
+    pub first_donor: SegmentId,
     /// The VDL as of which the pages are sent.
-    pub at: Lsn,
+    pub read_point: Lsn,
     /// The lowest page that has not arrived, or `None` once all have arrived and are being committed.
     pub next_page: Option<PageId>,
 }
@@ -34,9 +34,9 @@ pub(crate) struct ReceivingSegment {
     pub(crate) epochs: Epochs,
     pub(crate) pages: Range<u64>,
     pub(crate) scl: Lsn,
-    pub(crate) coalesced: Lsn,
+    pub(crate) coalesced_lsn: Lsn,
     pub(crate) is_tail: bool,
-    pub(crate) must_substitute: bool,
+    pub(crate) must_replace_full_segment: bool,
     pub(crate) bugs: BugInjection,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum PagesAction {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferTarget {
     /// The VDL as of which the pages are sent.
-    pub(crate) at: Lsn,
+    pub(crate) read_point: Lsn,
     /// The group's last record at or below `read_point`.
     pub(crate) pg_tail: Lsn,
 }
@@ -93,10 +93,10 @@ struct IncomingTransfer {
     state: ReceiverState,
     target: TransferTarget,
     /// The transfer includes only the pages that have a record above this LSN.
-    above: Lsn,
-    on_behalf_of: FillSource,
-    sources: DonorRanges,
-    has_invited: bool,
+    changed_after: Lsn,
+    fill_source: FillSource,
+    donors: DonorRanges,
+    has_invited_donors: bool,
     /// The sender of the most recent pages, to which the result is acknowledged.
     sender: Origin,
     /// The number of messages that have arrived but are not staged yet.
@@ -113,33 +113,44 @@ impl TransferReceiver {
 
     /// The target position of the page transfer, if it is being committed and so can no longer be abandoned.
     pub(crate) fn committing_target(&self) -> Option<TransferTarget> {
-        self.transfer.as_ref().filter(|transfer| !transfer.is_open()).map(|transfer| transfer.target)
+        self.transfer
+            .as_ref()
+            .filter(|transfer| !transfer.expects_more_pages())
+            .map(|transfer| transfer.target)
     }
 
-    pub(crate) fn progress(&self) -> Option<ImageProgress> {
-        let IncomingTransfer { sources, target, .. } = self.transfer.as_ref()?;
-        let next_page = sources.first_missing().and_then(PageId::try_new);
-        Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
+    pub(crate) fn progress(&self) -> Option<PageTransferProgress> {
+        let IncomingTransfer { donors, target, .. } = self.transfer.as_ref()?;
+        let next_page = donors.first_missing_page().and_then(PageId::try_new);
+        Some(PageTransferProgress {
+            first_donor: donors.donors().first()?.segment,
+            read_point: target.read_point,
+            next_page,
+        })
     }
 
     /// The segments that are supplying pages for an unfinished transfer and have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
-        let Some(transfer) = self.transfer.as_ref().filter(|t| t.is_open()) else { return Vec::new() };
-        let sources = transfer.sources.all().iter();
-        sources.filter(|source| source.timeouts == 0).map(|source| source.segment).collect()
+        let Some(transfer) = self.transfer.as_ref().filter(|t| t.expects_more_pages()) else {
+            return Vec::new();
+        };
+        let sources = transfer.donors.donors().iter();
+        sources.filter(|source| source.timeout_count == 0).map(|source| source.segment).collect()
     }
 
     /// Handles a message with pages that the segment has validated.
     pub(crate) fn on_pages(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
         let is_first = message.first_page.get() == own.pages.start;
         // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
-        if !is_first || !own.is_tail && message.above <= own.coalesced && message.above < own.scl {
+        if !is_first
+            || !own.is_tail && message.changed_after <= own.coalesced_lsn && message.changed_after < own.scl
+        {
             self.retry_limit.on_response(message.from);
         }
-        if is_first && self.handle_other_offer(from, message) {
+        if is_first && self.handle_additional_offer(from, message) {
             return PagesAction::RequestNext;
         }
-        if !self.transfer.as_ref().is_some_and(|transfer| transfer.continues_with(message)) {
+        if !self.transfer.as_ref().is_some_and(|transfer| transfer.matches_message(message)) {
             if !is_first || !self.should_accept_offer(own, message) {
                 return match own.is_tail {
                     _ if message.pg_tail <= own.scl => PagesAction::Acknowledge,
@@ -150,13 +161,15 @@ impl TransferReceiver {
             let transfer = self.transfer.insert(IncomingTransfer::new(message, from, own.pages.clone()));
             // An offer omits the pages without a record above SCL. But the commit releases the log, which has the only
             // local copy of the records that are not coalesced, so the transfer must include those pages too.
-            if message.above > own.coalesced && !own.bugs.has(InjectedBug::PagesAboveSclSuffice) {
-                transfer.above = own.coalesced;
-                let request = transfer.request(own, message.from, own.pages.start);
+            if message.changed_after > own.coalesced_lsn
+                && !own.bugs.has(InjectedBug::TransferOmitsUncoalescedPages)
+            {
+                transfer.changed_after = own.coalesced_lsn;
+                let request = transfer.build_request(own, message.from, own.pages.start);
                 return request.map_or(PagesAction::Ignore, PagesAction::Request);
             }
         }
-        let open = self.transfer.as_mut().filter(|transfer| transfer.is_open());
+        let open = self.transfer.as_mut().filter(|transfer| transfer.expects_more_pages());
         open.map_or(PagesAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
@@ -165,19 +178,24 @@ impl TransferReceiver {
     ///
     /// An offer from a new peer shows that the peer has all records up to the target, so it can become a donor. An
     /// offer from a current donor means that it can no longer serve the target.
-    fn handle_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
+    fn handle_additional_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
-            t.has_invited && t.on_behalf_of == offer.source && !t.sources.are_unresponsive(retry_limit)
+            t.has_invited_donors
+                && t.fill_source == offer.source
+                && !t.donors.are_all_unresponsive(retry_limit)
         };
-        let Some(IncomingTransfer { sources, target, above, .. }) = self.transfer.as_mut().filter(is_shared)
+        let Some(IncomingTransfer { donors, target, changed_after, .. }) =
+            self.transfer.as_mut().filter(is_shared)
         else {
             return false;
         };
-        match sources.contains(offer.from) {
-            false if offer.pg_tail >= target.pg_tail => sources.add(offer.from, from),
-            true if sources.all().len() == 1 => return false,
-            true if offer.at != target.at && offer.above == *above => sources.remove(offer.from),
+        match donors.contains(offer.from) {
+            false if offer.pg_tail >= target.pg_tail => donors.add(offer.from, from),
+            true if donors.donors().len() == 1 => return false,
+            true if offer.read_point != target.read_point && offer.changed_after == *changed_after => {
+                donors.remove(offer.from)
+            }
             _ => {}
         }
         true
@@ -187,17 +205,19 @@ impl TransferReceiver {
     /// transfer.
     fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
-            let is_later = offer.at > transfer.target.at && offer.above <= own.coalesced;
-            transfer.is_open() && (is_later || transfer.sources.are_unresponsive(self.retry_limit))
+            let is_later =
+                offer.read_point > transfer.target.read_point && offer.changed_after <= own.coalesced_lsn;
+            transfer.expects_more_pages()
+                && (is_later || transfer.donors.are_all_unresponsive(self.retry_limit))
         });
         if own.is_tail {
             // A tail segment needs all pages. It cannot build on its own images, which it may trim at any time.
-            return own.must_substitute
-                && offer.above == Lsn::ZERO
-                && offer.pg_tail > own.coalesced
+            return own.must_replace_full_segment
+                && offer.changed_after == Lsn::ZERO
+                && offer.pg_tail > own.coalesced_lsn
                 && is_better;
         }
-        offer.above <= own.scl && offer.pg_tail > own.scl && is_better
+        offer.changed_after <= own.scl && offer.pg_tail > own.scl && is_better
     }
 
     /// Returns the page requests that are due. Each comes with the connection handle on which its donor's last message
@@ -206,11 +226,12 @@ impl TransferReceiver {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.can_request_more()) else {
             return Vec::new();
         };
-        let due = transfer.sources.take_due();
+        let due = transfer.donors.take_due_donors();
         // Limit retries of the first message: a donor serves every one, which would fill a slow link (rule 30).
-        let may_ask = |source: &&DonorRange| source.pages.start > own.pages.start || source.timeouts <= 1;
+        let may_ask =
+            |source: &&DonorRange| source.pages.start > own.pages.start || source.timeout_count <= 1;
         let request = |source: &DonorRange| {
-            Some((source.origin, transfer.request(own, source.segment, source.pages.start)?))
+            Some((source.connection, transfer.build_request(own, source.segment, source.pages.start)?))
         };
         due.iter().filter(may_ask).filter_map(request).collect()
     }
@@ -223,14 +244,14 @@ impl TransferReceiver {
     ) -> Vec<ImageRequest> {
         // The first message starts the staging, so no other message may overtake it.
         let is_due = |t: &&mut IncomingTransfer| {
-            t.state == ReceiverState::Receiving && !t.has_invited && t.on_behalf_of == FillSource::Peer
+            t.state == ReceiverState::Receiving && !t.has_invited_donors && t.fill_source == FillSource::Peer
         };
         let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
-        transfer.has_invited = true;
+        transfer.has_invited_donors = true;
         full_segments
-            .filter(|peer| *peer != own.address.segment && !transfer.sources.contains(*peer))
-            .filter_map(|peer| transfer.request(own, peer, 0))
-            .map(|request| ImageRequest { at: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
+            .filter(|peer| *peer != own.address.segment && !transfer.donors.contains(*peer))
+            .filter_map(|peer| transfer.build_request(own, peer, 0))
+            .map(|request| ImageRequest { read_point: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
             .collect()
     }
 
@@ -238,17 +259,17 @@ impl TransferReceiver {
     /// abandoned.
     pub(crate) fn on_timeout(&mut self) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.can_request_more()) {
-            transfer.sources.on_timeout(&mut self.retry_limit);
+            transfer.donors.on_timeout(&mut self.retry_limit);
         }
-        self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
+        self.transfer.take_if(|transfer| transfer.donors.donors().is_empty());
     }
 
     /// Handles the loss of the connection to a donor. The other donors take over its range, or the transfer ends.
-    pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
-        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.is_open()) {
-            transfer.sources.remove(source);
+    pub(crate) fn on_donor_disconnected(&mut self, source: SegmentId) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.expects_more_pages()) {
+            transfer.donors.remove(source);
         }
-        self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
+        self.transfer.take_if(|transfer| transfer.donors.donors().is_empty());
     }
 
     /// Records that the pages of the oldest message have been written to the staging area. Returns whether the transfer
@@ -272,7 +293,7 @@ impl TransferReceiver {
         // Skip the assertion for these injected bugs, so that the simulator must detect them from the pages that it
         // reads.
         let bugs = [
-            InjectedBug::PagesAboveSclSuffice,
+            InjectedBug::TransferOmitsUncoalescedPages,
             InjectedBug::TransferCommittedEarly,
             InjectedBug::TransferCommittedAfterOneRange,
         ];
@@ -291,7 +312,7 @@ impl TransferReceiver {
     }
 
     /// Ends a transfer whose commit is durable. Returns its target and the sender to acknowledge.
-    pub(crate) fn take_committed(&mut self) -> Option<(TransferTarget, Origin)> {
+    pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, Origin)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = RetryLimit::default();
         Some((done.target, done.sender))
@@ -304,13 +325,13 @@ impl TransferReceiver {
     /// Handles a tail segment's dropping of its records up to `upto`. If the pages being transferred are no newer than
     /// that, the transfer ends.
     pub(crate) fn on_trimmed(&mut self, upto: Lsn) {
-        self.transfer.take_if(|transfer| transfer.is_open() && transfer.target.pg_tail <= upto);
+        self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.target.pg_tail <= upto);
     }
 
     /// Handles a decrease of the LSN up to which the segment's page images are valid. If the transfer omits pages that
     /// changed after that LSN, it could not be complete, so it ends.
-    pub(crate) fn on_coalesced_lowered(&mut self, coalesced: Lsn) {
-        self.transfer.take_if(|transfer| transfer.is_open() && transfer.above > coalesced);
+    pub(crate) fn on_coalesced_lsn_lowered(&mut self, coalesced: Lsn) {
+        self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.changed_after > coalesced);
     }
 }
 
@@ -318,11 +339,11 @@ impl IncomingTransfer {
     fn new(offer: &Images, from: Origin, pages: Range<u64>) -> Self {
         Self {
             state: ReceiverState::Requesting,
-            target: TransferTarget { at: offer.at, pg_tail: offer.pg_tail },
-            above: offer.above,
-            on_behalf_of: offer.source,
-            sources: DonorRanges::new(offer.from, from, pages),
-            has_invited: false,
+            target: TransferTarget { read_point: offer.read_point, pg_tail: offer.pg_tail },
+            changed_after: offer.changed_after,
+            fill_source: offer.source,
+            donors: DonorRanges::new(offer.from, from, pages),
+            has_invited_donors: false,
             sender: from,
             unstaged_messages: 0,
             covered_pages: 0,
@@ -330,45 +351,50 @@ impl IncomingTransfer {
     }
 
     /// Whether more pages are expected.
-    fn is_open(&self) -> bool {
+    fn expects_more_pages(&self) -> bool {
         matches!(self.state, ReceiverState::Requesting | ReceiverState::Receiving)
     }
 
     fn can_request_more(&self) -> bool {
-        self.is_open() && self.unstaged_messages < MAX_STAGING
+        self.expects_more_pages() && self.unstaged_messages < MAX_UNSTAGED_MESSAGES
     }
 
-    fn continues_with(&self, message: &Images) -> bool {
-        self.sources.contains(message.from)
-            && (self.on_behalf_of, self.target.at, self.target.pg_tail, self.above)
-                == (message.source, message.at, message.pg_tail, message.above)
+    fn matches_message(&self, message: &Images) -> bool {
+        self.donors.contains(message.from)
+            && (self.fill_source, self.target.read_point, self.target.pg_tail, self.changed_after)
+                == (message.source, message.read_point, message.pg_tail, message.changed_after)
     }
 
     fn accept(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
         let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
         // A message that was not expected is a duplicate.
-        let Some(pages) = self.sources.on_pages(message.from, from, sent) else { return PagesAction::Ignore };
+        let Some(pages) = self.donors.on_pages(message.from, from, sent) else { return PagesAction::Ignore };
         self.unstaged_messages += 1;
         self.sender = from;
         self.covered_pages += pages.end - pages.start;
         if self.covered_pages > 0 {
             self.state = ReceiverState::Receiving;
         }
-        let is_last = self.sources.first_missing().is_none()
+        let is_last = self.donors.first_missing_page().is_none()
             || own.bugs.has(InjectedBug::TransferCommittedEarly)
             || own.bugs.has(InjectedBug::TransferCommittedAfterOneRange) && message.next_page.is_none();
         PagesAction::Stage { pages, is_last }
     }
 
-    fn request(&self, own: &ReceivingSegment, donor: SegmentId, first_page: u64) -> Option<ImageRequest> {
+    fn build_request(
+        &self,
+        own: &ReceivingSegment,
+        donor: SegmentId,
+        first_page: u64,
+    ) -> Option<ImageRequest> {
         Some(ImageRequest {
             to: Address { segment: donor, ..own.address },
             from: own.address.segment,
             epochs: own.epochs,
-            source: self.on_behalf_of,
-            at: self.target.at,
+            source: self.fill_source,
+            read_point: self.target.read_point,
             pg_tail: self.target.pg_tail,
-            above: self.above,
+            changed_after: self.changed_after,
             first_page: PageId::try_new(first_page)?,
         })
     }
@@ -379,10 +405,10 @@ impl IncomingTransfer {
         let (address, count) = (own.address, own.pages.end - own.pages.start);
         assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
         assert!(
-            self.above <= own.coalesced,
+            self.changed_after <= own.coalesced_lsn,
             "the transfer to {address:?} leaves out changes up to {}, but the images end at {}",
-            self.above,
-            own.coalesced
+            self.changed_after,
+            own.coalesced_lsn
         );
     }
 }
@@ -395,15 +421,15 @@ mod tests {
     use crate::stored_page::PageImages;
 
     /// Commits a transfer to a segment of 100 pages whose images end at LSN 5.
-    fn commit(above: u64, next_page: Option<u64>) {
+    fn commit_transfer(above: u64, next_page: Option<u64>) {
         let own = ReceivingSegment {
             address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
             epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
             pages: 0..100,
             scl: Lsn::new(9),
-            coalesced: Lsn::new(5),
+            coalesced_lsn: Lsn::new(5),
             is_tail: false,
-            must_substitute: false,
+            must_replace_full_segment: false,
             bugs: BugInjection::default(),
         };
         let message = Images {
@@ -411,12 +437,12 @@ mod tests {
             from: SegmentId::new(2),
             epochs: own.epochs,
             source: FillSource::Peer,
-            at: Lsn::new(40),
+            read_point: Lsn::new(40),
             pg_tail: Lsn::new(30),
-            above: Lsn::new(above),
+            changed_after: Lsn::new(above),
             first_page: PageId::new(0),
             next_page: next_page.map(PageId::new),
-            images: PageImages::Stored(Vec::new()),
+            images: PageImages::StoredForm(Vec::new()),
         };
         let mut transfer = IncomingTransfer::new(&message, Origin::new(1), 0..100);
         transfer.accept(&own, Origin::new(1), &message);
@@ -430,7 +456,7 @@ mod tests {
         for (above, next_page, is_complete) in
             [(0, None, true), (5, None, true), (6, None, false), (5, Some(99), false)]
         {
-            let committed = std::panic::catch_unwind(|| commit(above, next_page));
+            let committed = std::panic::catch_unwind(|| commit_transfer(above, next_page));
             assert_eq!(committed.is_ok(), is_complete, "{above} {next_page:?}");
         }
     }

@@ -7,11 +7,11 @@ use core::ops::Range;
 use crate::ids::{Origin, SegmentId};
 
 /// How many consecutive page requests to the only donor segment may time out before another donor is sought.
-const MAX_TIMEOUTS: u32 = 4;
+const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
 /// How many consecutive page requests may time out when a transfer has several donor segments. It is low because the
 /// other donors retain the page versions only while they get requests.
-const MAX_TIMEOUTS_SHARED: u32 = 1;
-const MAX_DOUBLINGS: u32 = 16;
+const MAX_MULTI_DONOR_TIMEOUTS: u32 = 1;
+const MAX_LIMIT_DOUBLINGS: u32 = 16;
 /// The minimum number of pages in each half when a donor's page range is split. For a small segment it is a sixteenth
 /// of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
@@ -22,61 +22,67 @@ const MIN_RANGE_PAGES: u64 = 256;
 pub(super) struct RetryLimit {
     doublings: u32,
     /// The donor segment that last exceeded the limit on timeouts.
-    overdue: Option<SegmentId>,
+    timed_out_donor: Option<SegmentId>,
 }
 
 impl RetryLimit {
     pub(super) fn on_response(&mut self, from: SegmentId) {
-        if self.overdue.take_if(|overdue| *overdue == from).is_some() {
-            self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
+        if self.timed_out_donor.take_if(|overdue| *overdue == from).is_some() {
+            self.doublings = MAX_LIMIT_DOUBLINGS.min(self.doublings + 1);
         }
     }
 
     fn max_timeouts(self) -> u32 {
-        MAX_TIMEOUTS << self.doublings
+        MAX_SOLE_DONOR_TIMEOUTS << self.doublings
     }
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct DonorRange {
     pub(super) segment: SegmentId,
-    pub(super) origin: Origin,
+    pub(super) connection: Origin,
     /// The pages that this donor has yet to send.
     pub(super) pages: Range<u64>,
     is_requested: bool,
-    pub(super) timeouts: u32,
+    pub(super) timeout_count: u32,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct DonorRanges {
-    sources: Vec<DonorRange>,
+    donors: Vec<DonorRange>,
     /// Ranges of missing pages that are not assigned to any donor.
-    unassigned: Vec<Range<u64>>,
+    unassigned_ranges: Vec<Range<u64>>,
     min_range_pages: u64,
 }
 
 impl DonorRanges {
-    pub(super) fn new(segment: SegmentId, origin: Origin, pages: Range<u64>) -> Self {
-        let min_range_pages = (length(&pages) / 16).clamp(1, MIN_RANGE_PAGES);
-        let first = DonorRange { segment, origin, pages, is_requested: true, timeouts: 0 };
-        Self { sources: alloc::vec![first], unassigned: Vec::new(), min_range_pages }
+    pub(super) fn new(segment: SegmentId, connection: Origin, pages: Range<u64>) -> Self {
+        let min_range_pages = (page_count(&pages) / 16).clamp(1, MIN_RANGE_PAGES);
+        let first = DonorRange { segment, connection, pages, is_requested: true, timeout_count: 0 };
+        Self { donors: alloc::vec![first], unassigned_ranges: Vec::new(), min_range_pages }
     }
 
-    pub(super) fn all(&self) -> &[DonorRange] {
-        &self.sources
+    pub(super) fn donors(&self) -> &[DonorRange] {
+        &self.donors
     }
 
     pub(super) fn contains(&self, segment: SegmentId) -> bool {
-        self.sources.iter().any(|source| source.segment == segment)
+        self.donors.iter().any(|source| source.segment == segment)
     }
 
-    pub(super) fn add(&mut self, segment: SegmentId, origin: Origin) {
-        self.sources.push(DonorRange { segment, origin, pages: 0..0, is_requested: false, timeouts: 0 });
+    pub(super) fn add(&mut self, segment: SegmentId, connection: Origin) {
+        self.donors.push(DonorRange {
+            segment,
+            connection,
+            pages: 0..0,
+            is_requested: false,
+            timeout_count: 0,
+        });
     }
 
     pub(super) fn remove(&mut self, segment: SegmentId) {
-        let removed = self.sources.extract_if(.., |source| source.segment == segment);
-        self.unassigned.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
+        let removed = self.donors.extract_if(.., |source| source.segment == segment);
+        self.unassigned_ranges.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
     }
 
     /// Records that a donor has sent these pages. Returns the part of them that was expected from it.
@@ -88,28 +94,30 @@ impl DonorRanges {
     ) -> Option<Range<u64>> {
         let is_next =
             |s: &&mut DonorRange| s.segment == segment && s.pages.start == sent.start && !s.pages.is_empty();
-        let source = self.sources.iter_mut().find(is_next)?;
+        let source = self.donors.iter_mut().find(is_next)?;
         source.pages.start = sent.end.clamp(sent.start, source.pages.end);
-        (source.origin, source.is_requested, source.timeouts) = (origin, false, 0);
+        (source.connection, source.is_requested, source.timeout_count) = (origin, false, 0);
         Some(sent.start..source.pages.start)
     }
 
     /// The lowest page that has not arrived.
-    pub(super) fn first_missing(&self) -> Option<u64> {
-        let ranges = self.sources.iter().map(|source| &source.pages).chain(&self.unassigned);
+    pub(super) fn first_missing_page(&self) -> Option<u64> {
+        let ranges = self.donors.iter().map(|source| &source.pages).chain(&self.unassigned_ranges);
         ranges.filter(|pages| !pages.is_empty()).map(|pages| pages.start).min()
     }
 
     /// Assigns ranges to idle donors, and returns the donors to send a request to now.
-    pub(super) fn take_due(&mut self) -> Vec<DonorRange> {
+    pub(super) fn take_due_donors(&mut self) -> Vec<DonorRange> {
         let mut due = Vec::new();
-        for at in 0..self.sources.len() {
-            if self.sources[at].pages.is_empty() {
-                let Some(pages) = self.unassigned.pop().or_else(|| self.split_largest()) else { continue };
-                self.sources[at].pages = pages;
+        for at in 0..self.donors.len() {
+            if self.donors[at].pages.is_empty() {
+                let Some(pages) = self.unassigned_ranges.pop().or_else(|| self.split_largest_range()) else {
+                    continue;
+                };
+                self.donors[at].pages = pages;
             }
-            if !core::mem::replace(&mut self.sources[at].is_requested, true) {
-                due.push(self.sources[at].clone());
+            if !core::mem::replace(&mut self.donors[at].is_requested, true) {
+                due.push(self.donors[at].clone());
             }
         }
         due
@@ -117,27 +125,27 @@ impl DonorRanges {
 
     /// Makes every request due again, and abandons a donor that remains unresponsive.
     pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
-        for source in &mut self.sources {
-            source.timeouts += u32::from(core::mem::take(&mut source.is_requested));
+        for source in &mut self.donors {
+            source.timeout_count += u32::from(core::mem::take(&mut source.is_requested));
         }
-        if self.are_unresponsive(*retry_limit) {
-            retry_limit.overdue = self.sources.first().map(|source| source.segment);
+        if self.are_all_unresponsive(*retry_limit) {
+            retry_limit.timed_out_donor = self.donors.first().map(|source| source.segment);
         }
-        let limit = if self.sources.len() > 1 { MAX_TIMEOUTS_SHARED } else { retry_limit.max_timeouts() };
-        if let Some(silent) = self.sources.iter().rfind(|source| source.timeouts > limit) {
+        let limit = if self.donors.len() > 1 { MAX_MULTI_DONOR_TIMEOUTS } else { retry_limit.max_timeouts() };
+        if let Some(silent) = self.donors.iter().rfind(|source| source.timeout_count > limit) {
             self.remove(silent.segment);
         }
     }
 
     /// Whether all donors are unresponsive, so that another peer may restart the transfer.
-    pub(super) fn are_unresponsive(&self, retry_limit: RetryLimit) -> bool {
-        self.sources.iter().all(|source| source.timeouts >= retry_limit.max_timeouts())
+    pub(super) fn are_all_unresponsive(&self, retry_limit: RetryLimit) -> bool {
+        self.donors.iter().all(|source| source.timeout_count >= retry_limit.max_timeouts())
     }
 
-    fn split_largest(&mut self) -> Option<Range<u64>> {
+    fn split_largest_range(&mut self) -> Option<Range<u64>> {
         let largest =
-            self.sources.iter_mut().map(|source| &mut source.pages).max_by_key(|pages| length(pages))?;
-        let half = length(largest) / 2;
+            self.donors.iter_mut().map(|source| &mut source.pages).max_by_key(|pages| page_count(pages))?;
+        let half = page_count(largest) / 2;
         (half >= self.min_range_pages).then(|| {
             largest.end -= half;
             largest.end..largest.end + half
@@ -145,6 +153,6 @@ impl DonorRanges {
     }
 }
 
-fn length(pages: &Range<u64>) -> u64 {
+fn page_count(pages: &Range<u64>) -> u64 {
     pages.end.saturating_sub(pages.start)
 }

@@ -9,7 +9,7 @@ use super::*;
 use crate::ids::Zone;
 
 /// The number of groups whose membership is compared with the metadata store during each period of `timeout_ms`.
-const AUDITS_PER_TIMEOUT: u64 = 10;
+const STORE_CHECKS_PER_TIMEOUT: u64 = 10;
 
 /// A request to the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum LayoutRequest {
         count: u64,
         /// The lowest acceptable segment ID. A metadata store that was rolled back would otherwise hand out some IDs
         /// again.
-        at_least: u64,
+        min_id: u64,
     },
     /// Read a group's membership. The response is `Group`.
     ReadGroup(PgId),
@@ -29,9 +29,9 @@ pub enum LayoutRequest {
     /// Replace the group's membership if it is at this revision. The response is `Written`.
     WriteGroup(PgId, u64, Arc<Membership>),
     /// Make a spare node active. The response is `Written`.
-    Activate(NodeId, Zone),
+    ActivateNode(NodeId, Zone),
     /// Make an active node a spare. The response is `Written`.
-    Deactivate(NodeId),
+    DeactivateNode(NodeId),
 }
 
 /// The result of a [`LayoutRequest`].
@@ -58,22 +58,24 @@ pub(super) enum StoreJob {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PublishStage {
     Read,
-    CheckBefore { revision: u64 },
+    CheckEpochBeforeWrite { revision: u64 },
     Write { revision: u64 },
-    CheckAfter,
+    CheckEpochAfterWrite,
 }
 
 impl MembershipCore {
     /// The next request to the metadata store. Returns `None` until the previous result was passed to `on_response`.
     pub fn poll_request(&mut self) -> Option<LayoutRequest> {
-        let job = self.jobs.front().filter(|_| !self.is_request_outstanding && !self.is_deposed)?;
+        let job = self.store_jobs.front().filter(|_| !self.is_request_outstanding && !self.is_deposed)?;
         self.is_request_outstanding = true;
         Some(match job {
             StoreJob::Single(request) => request.clone(),
             StoreJob::Publish(pg, _, PublishStage::Read) => LayoutRequest::ReadGroup(*pg),
-            StoreJob::Publish(_, _, PublishStage::CheckBefore { .. } | PublishStage::CheckAfter) => {
-                LayoutRequest::ReadEpoch
-            }
+            StoreJob::Publish(
+                _,
+                _,
+                PublishStage::CheckEpochBeforeWrite { .. } | PublishStage::CheckEpochAfterWrite,
+            ) => LayoutRequest::ReadEpoch,
             StoreJob::Publish(pg, next, PublishStage::Write { revision }) => {
                 LayoutRequest::WriteGroup(*pg, *revision, Arc::clone(next))
             }
@@ -83,26 +85,30 @@ impl MembershipCore {
     /// Handles the result of the last request.
     pub fn on_response(&mut self, answer: LayoutResponse) {
         self.is_request_outstanding = false;
-        match (self.jobs.pop_front(), answer) {
+        match (self.store_jobs.pop_front(), answer) {
             (Some(StoreJob::Publish(pg, next, stage)), answer) => {
                 self.continue_publishing(pg, next, stage, answer)
             }
-            // A store that was rolled back may meanwhile have given the same IDs to `GrowthCore`.
-            (_, LayoutResponse::SegmentIds(identities)) if identities.start >= self.lowest_unreserved() => {
-                self.reserve_segments_below(identities.end);
+            // A store that was rolled back may meanwhile have given the same IDs to `AddGroupCore`.
+            (_, LayoutResponse::SegmentIds(identities))
+                if identities.start >= self.lowest_unreserved_id() =>
+            {
+                self.reserve_segment_ids(identities.end);
                 self.segment_ids = identities;
             }
-            (Some(StoreJob::Single(LayoutRequest::Activate(node, zone))), LayoutResponse::Written) => {
-                self.pool.iter_mut().for_each(|pool| _ = pool.active.insert(node, zone));
-                self.activated.insert(node);
+            (Some(StoreJob::Single(LayoutRequest::ActivateNode(node, zone))), LayoutResponse::Written) => {
+                self.node_pool.iter_mut().for_each(|pool| _ = pool.active_nodes.insert(node, zone));
+                self.activated_spares.insert(node);
             }
-            (Some(StoreJob::Single(LayoutRequest::Deactivate(node))), LayoutResponse::Written) => {
-                self.pool.iter_mut().for_each(|pool| _ = pool.active.remove(&node));
-                self.activated.remove(&node);
+            (Some(StoreJob::Single(LayoutRequest::DeactivateNode(node))), LayoutResponse::Written) => {
+                self.node_pool.iter_mut().for_each(|pool| _ = pool.active_nodes.remove(&node));
+                self.activated_spares.remove(&node);
             }
             // Retry the activation, or the segment would be moved off the inactive node again. Ticks retry the other
             // requests.
-            (Some(job @ StoreJob::Single(LayoutRequest::Activate(..))), _) => self.jobs.push_front(job),
+            (Some(job @ StoreJob::Single(LayoutRequest::ActivateNode(..))), _) => {
+                self.store_jobs.push_front(job)
+            }
             _ => {}
         }
     }
@@ -122,28 +128,28 @@ impl MembershipCore {
                 return;
             }
             (PublishStage::Read, LayoutResponse::Group(_, stored)) if stored == next => {
-                PublishStage::CheckAfter
+                PublishStage::CheckEpochAfterWrite
             }
             (PublishStage::Read, LayoutResponse::Group(revision, _)) => {
-                PublishStage::CheckBefore { revision }
+                PublishStage::CheckEpochBeforeWrite { revision }
             }
-            (PublishStage::CheckBefore { revision }, LayoutResponse::Epoch(_)) => {
+            (PublishStage::CheckEpochBeforeWrite { revision }, LayoutResponse::Epoch(_)) => {
                 PublishStage::Write { revision }
             }
-            (PublishStage::Write { .. }, LayoutResponse::Written) => PublishStage::CheckAfter,
+            (PublishStage::Write { .. }, LayoutResponse::Written) => PublishStage::CheckEpochAfterWrite,
             (PublishStage::Write { .. }, _) if self.bugs.has(InjectedBug::TimeoutTreatedAsPublished) => {
-                PublishStage::CheckAfter
+                PublishStage::CheckEpochAfterWrite
             }
-            (PublishStage::CheckAfter, LayoutResponse::Epoch(_)) => return self.on_published(pg),
+            (PublishStage::CheckEpochAfterWrite, LayoutResponse::Epoch(_)) => return self.on_published(pg),
             _ => PublishStage::Read,
         };
-        self.jobs.push_front(StoreJob::Publish(pg, next, stage));
+        self.store_jobs.push_front(StoreJob::Publish(pg, next, stage));
     }
 
     fn on_published(&mut self, pg: PgId) {
         // A change waits for the group's last job. An earlier job may have been an audit.
         let is_last =
-            !self.jobs.iter().any(|job| matches!(job, StoreJob::Publish(other, ..) if *other == pg));
+            !self.store_jobs.iter().any(|job| matches!(job, StoreJob::Publish(other, ..) if *other == pg));
         let waiting =
             self.changes.get_mut(&pg).filter(|change| is_last && change.step == ChangeStep::Publishing);
         match waiting.map(|change| &mut change.kind) {
@@ -154,21 +160,21 @@ impl MembershipCore {
     }
 
     pub(super) fn publish(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
+        self.store_jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
     }
 
     /// Starts writing a change's next membership to the metadata store, unless that is in progress. A spare node is
     /// activated once it has created its segment.
     pub(super) fn publish_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
         for (_, Member { node, zone, .. }) in
-            change.swaps.iter().filter(|_| change.step == ChangeStep::Creating)
+            change.replacements.iter().filter(|_| change.step == ChangeStep::Creating)
         {
             if self
-                .pool
+                .node_pool
                 .as_ref()
-                .is_some_and(|pool| pool.spares.contains_key(node) && !pool.active.contains_key(node))
+                .is_some_and(|pool| pool.spares.contains_key(node) && !pool.active_nodes.contains_key(node))
             {
-                self.request(LayoutRequest::Activate(*node, *zone));
+                self.queue_request(LayoutRequest::ActivateNode(*node, *zone));
             }
         }
         if change.step != ChangeStep::Publishing {
@@ -176,9 +182,9 @@ impl MembershipCore {
         }
     }
 
-    pub(super) fn request(&mut self, request: LayoutRequest) {
-        if !self.jobs.iter().any(|job| matches!(job, StoreJob::Single(queued) if *queued == request)) {
-            self.jobs.push_back(StoreJob::Single(request));
+    pub(super) fn queue_request(&mut self, request: LayoutRequest) {
+        if !self.store_jobs.iter().any(|job| matches!(job, StoreJob::Single(queued) if *queued == request)) {
+            self.store_jobs.push_back(StoreJob::Single(request));
         }
     }
 
@@ -187,8 +193,8 @@ impl MembershipCore {
         self.segment_ids.clone()
     }
 
-    fn lowest_unreserved(&self) -> u64 {
-        if self.bugs.has(InjectedBug::RepairReusesSegmentIds) { 0 } else { self.next_segment }
+    fn lowest_unreserved_id(&self) -> u64 {
+        if self.bugs.has(InjectedBug::RepairReusesSegmentIds) { 0 } else { self.min_segment_id }
     }
 
     /// Takes `count` segment IDs and returns the first, or `None` until the metadata store has allocated them.
@@ -208,16 +214,17 @@ impl MembershipCore {
         self.segment_ids = 0..0;
         let count = core::mem::take(&mut self.segment_ids_needed);
         let is_ordered = self
-            .jobs
+            .store_jobs
             .iter()
             .any(|job| matches!(job, StoreJob::Single(LayoutRequest::AllocateSegmentIds { .. })));
         if count > 0 && !is_ordered {
-            let joining = self.changes.values().flat_map(|change| &change.swaps).map(|(_, member)| member);
+            let joining =
+                self.changes.values().flat_map(|change| &change.replacements).map(|(_, member)| member);
             let highest =
                 groups.iter().flat_map(|group| group.members()).chain(joining).map(|m| m.segment.get()).max();
-            self.request(LayoutRequest::AllocateSegmentIds {
+            self.queue_request(LayoutRequest::AllocateSegmentIds {
                 count,
-                at_least: highest.unwrap_or(0).saturating_add(1).max(self.lowest_unreserved()),
+                min_id: highest.unwrap_or(0).saturating_add(1).max(self.lowest_unreserved_id()),
             });
         }
     }
@@ -225,12 +232,12 @@ impl MembershipCore {
     /// Checks one group's membership in the metadata store, in round-robin order, and rewrites it if it is wrong.
     /// Readers rely on the stored value. It can only be wrong if a deposed writer's request took effect late or the
     /// store was rolled back.
-    pub(super) fn audit(&mut self, writer: &WriterCore) {
-        let (last, at_ms) = self.last_audit;
-        let is_due = self.now_ms >= at_ms + self.timeout_ms / AUDITS_PER_TIMEOUT;
-        if is_due && self.pool.is_some() && self.jobs.is_empty() {
+    pub(super) fn check_stored_memberships(&mut self, writer: &WriterCore) {
+        let (last, at_ms) = self.last_store_check;
+        let is_due = self.now_ms >= at_ms + self.timeout_ms / STORE_CHECKS_PER_TIMEOUT;
+        if is_due && self.node_pool.is_some() && self.store_jobs.is_empty() {
             let next = (last + 1) % writer.group_count().max(1) as u32;
-            self.last_audit = (next, self.now_ms);
+            self.last_store_check = (next, self.now_ms);
             let pg = PgId::new(next);
             if let Some(membership) = writer.newest_membership(pg).filter(|_| !self.changes.contains_key(&pg))
             {

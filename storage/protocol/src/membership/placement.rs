@@ -7,7 +7,7 @@ use crate::ids::Zone;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodePool {
     /// The active nodes. The segments of each zone are spread over its active nodes.
-    pub active: BTreeMap<NodeId, Zone>,
+    pub active_nodes: BTreeMap<NodeId, Zone>,
     /// The spare nodes, which become active to replace a node that stays unreachable.
     pub spares: BTreeMap<NodeId, Zone>,
     /// How long a node may be unreachable before its segments are replaced. `None` means forever.
@@ -28,20 +28,20 @@ impl NodeLoads {
         self.0.entry(node).or_default()[usize::from(is_full)] += count;
     }
 
-    fn count_of_kind(&self, node: NodeId, is_full: bool) -> i64 {
+    fn segment_count_of_kind(&self, node: NodeId, is_full: bool) -> i64 {
         self.0.get(&node).map_or(0, |kinds| kinds[usize::from(is_full)])
     }
 
-    fn total(&self, node: NodeId) -> i64 {
-        self.count_of_kind(node, false) + self.count_of_kind(node, true)
+    fn segment_count(&self, node: NodeId) -> i64 {
+        self.segment_count_of_kind(node, false) + self.segment_count_of_kind(node, true)
     }
 }
 
 impl MembershipCore {
-    pub(super) fn loads(&self, groups: &[Arc<Membership>]) -> NodeLoads {
+    pub(super) fn node_loads(&self, groups: &[Arc<Membership>]) -> NodeLoads {
         let mut loads = NodeLoads::default();
         for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
-            let swaps = self.changes.get(&pg).map_or(&[][..], |change| &change.swaps);
+            let swaps = self.changes.get(&pg).map_or(&[][..], |change| &change.replacements);
             for member in group.members() {
                 let is_full = group.is_full(member.segment);
                 loads.add(member.node, is_full, 1);
@@ -58,14 +58,14 @@ impl MembershipCore {
     }
 
     pub(super) fn is_drained(&self, node: NodeId) -> bool {
-        self.pool.as_ref().is_some_and(|pool| !pool.active.contains_key(&node))
+        self.node_pool.as_ref().is_some_and(|pool| !pool.active_nodes.contains_key(&node))
     }
 
     fn is_unreachable_too_long(&self, node: NodeId) -> bool {
-        self.pool
+        self.node_pool
             .as_ref()
             .and_then(|pool| pool.replace_after_ms)
-            .is_some_and(|ms| self.is_unreachable_for(node, ms))
+            .is_some_and(|ms| self.has_been_unreachable(node, ms))
     }
 
     fn has_failed_recently(&self, node: NodeId) -> bool {
@@ -74,7 +74,7 @@ impl MembershipCore {
 
     pub(super) fn reason_to_leave(&self, pg: PgId, member: &Member) -> Option<ChangeReason> {
         (self.is_lost(pg, member).then_some(ChangeReason::Lost))
-            .or(self.is_unreachable_too_long(member.node).then_some(ChangeReason::Away))
+            .or(self.is_unreachable_too_long(member.node).then_some(ChangeReason::Unreachable))
             .or(self.is_drained(member.node).then_some(ChangeReason::Drained))
     }
 
@@ -90,16 +90,16 @@ impl MembershipCore {
     ) -> Option<NodeId> {
         let is_free = |node: &NodeId| {
             let holds_one = group.members().iter().any(|m| m.node == *node && !self.is_lost(pg, m));
-            !holds_one && !taken.contains(node) && !self.is_unreachable_for(*node, 0)
+            !holds_one && !taken.contains(node) && !self.has_been_unreachable(*node, 0)
         };
-        let Some(pool) = &self.pool else { return Some(leaving.node).filter(is_free) };
+        let Some(pool) = &self.node_pool else { return Some(leaving.node).filter(is_free) };
         let spares = pool.spares.iter().filter(|_| self.is_unreachable_too_long(leaving.node));
-        let in_zone = pool.active.iter().chain(spares).filter(|(_, zone)| **zone == leaving.zone);
+        let in_zone = pool.active_nodes.iter().chain(spares).filter(|(_, zone)| **zone == leaving.zone);
         in_zone.map(|(node, _)| *node).filter(is_free).min_by_key(|node| {
             // Always prefer the newest spare: one is enough to replace one node, and an older one may have been drained
             // because of a fault.
             let spare = self.is_drained(*node).then_some(core::cmp::Reverse(*node));
-            (self.has_failed_recently(*node), *node != leaving.node, spare, loads.total(*node))
+            (self.has_failed_recently(*node), *node != leaving.node, spare, loads.segment_count(*node))
         })
     }
 
@@ -112,17 +112,19 @@ impl MembershipCore {
         groups: &[Arc<Membership>],
         loads: &mut NodeLoads,
     ) {
-        let Some(pool) = self.pool.as_ref().filter(|_| self.may_begin(ChangeReason::Rebalanced)) else {
+        let Some(pool) = self.node_pool.as_ref().filter(|_| self.may_begin_change(ChangeReason::Rebalanced))
+        else {
             return;
         };
         let is_short = |(node, zone): &(&NodeId, &Zone)| {
-            pool.active.iter().any(|(other, of)| of == *zone && loads.total(*other) > loads.total(**node) + 1)
-                && !self.is_unreachable_for(**node, 0)
+            pool.active_nodes.iter().any(|(other, of)| {
+                of == *zone && loads.segment_count(*other) > loads.segment_count(**node) + 1
+            }) && !self.has_been_unreachable(**node, 0)
                 && !self.has_failed_recently(**node)
-                && (!self.activated.contains(node) || loads.total(**node) > 0)
+                && (!self.activated_spares.contains(node) || loads.segment_count(**node) > 0)
         };
         let mut moves = Vec::new();
-        for (&to, zone) in pool.active.iter().filter(is_short) {
+        for (&to, zone) in pool.active_nodes.iter().filter(is_short) {
             for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
                 let serves = |m: &Member| {
                     m.node != to
@@ -135,8 +137,9 @@ impl MembershipCore {
                 }
                 for from in group.members().iter().filter(|member| member.zone == *zone) {
                     let is_full = group.is_full(from.segment);
-                    let excess = loads.total(from.node) - loads.total(to);
-                    let of_kind = loads.count_of_kind(from.node, is_full) - loads.count_of_kind(to, is_full);
+                    let excess = loads.segment_count(from.node) - loads.segment_count(to);
+                    let of_kind = loads.segment_count_of_kind(from.node, is_full)
+                        - loads.segment_count_of_kind(to, is_full);
                     moves.extend((excess > 1).then_some(((excess, of_kind, is_full), pg, *from, to)));
                 }
             }
@@ -149,15 +152,15 @@ impl MembershipCore {
 
     /// Deactivates a node that is still unreachable and has no segments left, so that it gets no new groups and returns
     /// as a spare. Also deactivates a spare that turned out not to be needed.
-    pub(super) fn release_absent_nodes(&mut self, loads: &NodeLoads, per_zone: usize) {
-        let Some(NodePool { active, .. }) = &self.pool else { return };
+    pub(super) fn deactivate_unneeded_nodes(&mut self, loads: &NodeLoads, per_zone: usize) {
+        let Some(NodePool { active_nodes, .. }) = &self.node_pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {
-            (self.is_unreachable_too_long(**node) || self.activated.contains(node))
+            (self.is_unreachable_too_long(**node) || self.activated_spares.contains(node))
                 && !loads.0.contains_key(node)
-                && active.values().filter(|other| other == zone).count() > per_zone
+                && active_nodes.values().filter(|other| other == zone).count() > per_zone
         };
-        if let Some((&node, _)) = active.iter().find(is_dispensable) {
-            self.request(LayoutRequest::Deactivate(node));
+        if let Some((&node, _)) = active_nodes.iter().find(is_dispensable) {
+            self.queue_request(LayoutRequest::DeactivateNode(node));
         }
     }
 }

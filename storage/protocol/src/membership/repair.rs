@@ -8,29 +8,29 @@
 use super::*;
 use crate::geometry::QuorumPair;
 use crate::history::TruncationHistory;
-use crate::recovery_decision::{GroupReports, voters};
+use crate::recovery_decision::{GroupReports, voting_reports};
 use crate::volume_recovery::RecoveryCore;
 
 /// The divisor of `timeout_ms` that gives the grace period for slow segments. After it, a recovery repairs the group
 /// without them.
-const GRACE_DIVISOR: u64 = 5;
+const GRACE_PERIOD_DIVISOR: u64 = 5;
 
 #[derive(Debug)]
 pub(super) struct Repair {
     target: Arc<Membership>,
-    pub(super) uncreated: Vec<Member>,
+    pub(super) members_to_create: Vec<Member>,
     pub(super) is_published: bool,
 }
 
 /// The remaining segments of a group that needs repair.
 struct GroupHealth {
     /// The segments that accept records.
-    present: Vec<SegmentId>,
+    available_segments: Vec<SegmentId>,
     /// The available segments that count in a read quorum.
-    voters: Vec<SegmentId>,
+    voting_segments: Vec<SegmentId>,
     /// The unavailable segments that are no longer waited for.
-    abandoned: Vec<SegmentId>,
-    join_point: Lsn,
+    abandoned_segments: Vec<SegmentId>,
+    join_lsn: Lsn,
 }
 
 enum RepairProgress {
@@ -52,10 +52,10 @@ impl MembershipCore {
             }
             self.changes.remove(&pg);
             self.publish(pg, Arc::clone(&newer));
-            self.outputs.push_back(MembershipOutput::Wake(pg, newer));
+            self.outputs.push_back(MembershipOutput::SendPending(pg, newer));
         }
         let groups: Vec<_> = opening.reports().iter().map(|group| Arc::clone(&group.membership)).collect();
-        let mut loads = self.loads(&groups);
+        let mut loads = self.node_loads(&groups);
         for (pg, group) in (0_u32..).map(PgId::new).zip(opening.reports()) {
             if let Some(survey) = self.assess_reports(pg, group).filter(|_| opening.has_all_groups()) {
                 self.begin_repair(pg, &group.membership, &survey, &mut loads);
@@ -67,9 +67,9 @@ impl MembershipCore {
             RepairProgress::Waiting => true,
             RepairProgress::Abandoned => false,
             RepairProgress::Published(target) => {
-                self.outputs.push_back(MembershipOutput::Wake(*pg, Arc::clone(&target)));
+                self.outputs.push_back(MembershipOutput::SendPending(*pg, Arc::clone(&target)));
                 opening.change_membership(*pg, Arc::clone(&target));
-                self.finish(*pg, target);
+                self.finish_change(*pg, target);
                 false
             }
         });
@@ -83,24 +83,27 @@ impl MembershipCore {
     /// Segments that are merely unresponsive do not justify a repair (rule 21). The responding ones may be those that
     /// an earlier repair abandoned, and the metadata store may have lost that repair.
     fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
-        let present: Vec<_> =
+        let available_segments: Vec<_> =
             group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
         let is_given_up = |m: &Member| {
             self.is_lost(pg, m)
                 || self.is_drained(m.node)
                 || self.bugs.has(InjectedBug::UnresponsiveTreatedAsLost)
         };
-        let abandoned =
-            segments_where(&group.membership, |m| !present.contains(&m.segment) && is_given_up(m));
-        let write = group.membership.write();
+        let abandoned_segments = matching_segments(&group.membership, |m| {
+            !available_segments.contains(&m.segment) && is_given_up(m)
+        });
+        let write = group.membership.write_quorum();
         let is_due = !self.changes.contains_key(&pg)
-            && self.now_ms >= self.timeout_ms / GRACE_DIVISOR
-            && !write.is_met(|segment| present.contains(&segment))
-            && write.is_met(|segment| present.contains(&segment) || abandoned.contains(&segment));
+            && self.now_ms >= self.timeout_ms / GRACE_PERIOD_DIVISOR
+            && !write.is_satisfied(|segment| available_segments.contains(&segment))
+            && write.is_satisfied(|segment| {
+                available_segments.contains(&segment) || abandoned_segments.contains(&segment)
+            });
         // The recovery copies the records above this to a write quorum before any new segment can join (rule 8).
-        let join_point = voters(group, self.bugs).map(|report| report.chain_base).max()?;
-        let voters = voters(group, self.bugs).map(|report| report.from.segment).collect();
-        is_due.then_some(GroupHealth { present, voters, abandoned, join_point })
+        let join_lsn = voting_reports(group, self.bugs).map(|report| report.chain_base).max()?;
+        let voting_segments = voting_reports(group, self.bugs).map(|report| report.from.segment).collect();
+        is_due.then_some(GroupHealth { available_segments, voting_segments, abandoned_segments, join_lsn })
     }
 
     /// Starts a repair of a group in an open volume. The repair supersedes a segment replacement that has lost its
@@ -119,15 +122,17 @@ impl MembershipCore {
             return;
         }
         let survey = GroupHealth {
-            present: segments_where(newest, |m| self.is_available(pg, m)),
-            voters: segments_where(newest, |m| self.is_available(pg, m) && writer.has_joined(pg, m)),
-            abandoned: segments_where(newest, |m| {
+            available_segments: matching_segments(newest, |m| self.is_available(pg, m)),
+            voting_segments: matching_segments(newest, |m| {
+                self.is_available(pg, m) && writer.has_joined(pg, m)
+            }),
+            abandoned_segments: matching_segments(newest, |m| {
                 !self.is_available(pg, m) && self.reason_to_leave(pg, m).is_some()
             }),
-            join_point: writer.pgcl(pg).unwrap_or_default(),
+            join_lsn: writer.pgcl(pg).unwrap_or_default(),
         };
         if let Some(target) = self.begin_repair(pg, newest, &survey, loads) {
-            writer.expect_membership(pg, Some(target));
+            writer.set_expected_membership(pg, Some(target));
         }
     }
 
@@ -139,25 +144,26 @@ impl MembershipCore {
         loads: &mut NodeLoads,
     ) -> Option<Arc<Membership>> {
         let plans = base
-            .alternatives()
+            .quorum_alternatives()
             .iter()
             .filter_map(|pair| Some((pair, self.plan_repair(pg, base, pair, survey, loads)?)));
-        let (pair, moves) = plans
-            .max_by_key(|(pair, _)| survey.present.iter().filter(|s| pair.write.contains(**s)).count())?;
+        let (pair, moves) = plans.max_by_key(|(pair, _)| {
+            survey.available_segments.iter().filter(|s| pair.write.contains(**s)).count()
+        })?;
         moves.iter().for_each(|(old, node)| loads.move_segment(old.node, *node, base.is_full(old.segment)));
         let identities = (self.take_segment_ids(moves.len() as u64)?..).map(SegmentId::new);
-        let join_point = match self.bugs.has(InjectedBug::RepairedSegmentsVoteEarly) {
+        let join_lsn = match self.bugs.has(InjectedBug::RepairedSegmentsVoteEarly) {
             true => Lsn::ZERO,
-            false => survey.join_point.max(Lsn::ZERO.next()),
+            false => survey.join_lsn.max(Lsn::ZERO.next()),
         };
         let swap = |((old, node), segment): ((Member, NodeId), _)| {
-            (old.segment, Member { segment, node, join_point, ..old })
+            (old.segment, Member { segment, node, join_lsn, ..old })
         };
         let swaps: Vec<_> = moves.into_iter().zip(identities).map(swap).collect();
-        let target = Arc::new(base.repaired(self.highest_epoch(pg, base).next(), pair, &swaps).ok()?);
-        let uncreated: Vec<Member> = swaps.iter().map(|(_, new)| *new).collect();
-        self.outputs.push_back(MembershipOutput::Repairing(pg, uncreated.clone()));
-        let repair = Repair { target: Arc::clone(&target), uncreated, is_published: false };
+        let target = Arc::new(base.with_repair(self.highest_epoch(pg, base).next(), pair, &swaps).ok()?);
+        let members_to_create: Vec<Member> = swaps.iter().map(|(_, new)| *new).collect();
+        self.outputs.push_back(MembershipOutput::RepairStarted(pg, members_to_create.clone()));
+        let repair = Repair { target: Arc::clone(&target), members_to_create, is_published: false };
         self.add_change(pg, ChangeKind::Repair(repair), swaps, ChangeStep::Creating);
         Some(target)
     }
@@ -173,7 +179,7 @@ impl MembershipCore {
         loads: &NodeLoads,
     ) -> Option<Vec<(Member, NodeId)>> {
         let mut given_up: Vec<&Member> = survey
-            .abandoned
+            .abandoned_segments
             .iter()
             .filter(|s| pair.write.contains(**s))
             .filter_map(|s| base.member(*s))
@@ -187,10 +193,11 @@ impl MembershipCore {
                 taken.push(node);
             }
         }
-        let will_serve = |s| survey.present.contains(&s) || moves.iter().any(|(old, _)| old.segment == s);
-        let is_readable = pair.read.is_met(|s| survey.voters.contains(&s))
+        let will_serve =
+            |s| survey.available_segments.contains(&s) || moves.iter().any(|(old, _)| old.segment == s);
+        let is_readable = pair.read.is_satisfied(|s| survey.voting_segments.contains(&s))
             || self.bugs.has(InjectedBug::RepairWithoutReadQuorum);
-        (is_readable && pair.write.is_met(will_serve)).then_some(moves)
+        (is_readable && pair.write.is_satisfied(will_serve)).then_some(moves)
     }
 
     /// Advances a repair: creates the new segments, then publishes the membership (rule 13).
@@ -200,17 +207,18 @@ impl MembershipCore {
         if repair.is_published {
             return RepairProgress::Published(target);
         }
-        if repair.uncreated.is_empty() {
+        if repair.members_to_create.is_empty() {
             self.publish_once(pg, change, target);
             change.step = ChangeStep::Publishing;
             return RepairProgress::Waiting;
         }
         if self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms) {
-            self.overdue.extend(repair.uncreated.iter().map(|new| (new.node, new.segment)));
-            self.failed_at_ms.extend(repair.uncreated.iter().map(|new| (new.node, self.now_ms)));
+            self.timed_out_creations
+                .extend(repair.members_to_create.iter().map(|new| (new.node, new.segment)));
+            self.failed_at_ms.extend(repair.members_to_create.iter().map(|new| (new.node, self.now_ms)));
             return RepairProgress::Abandoned;
         }
-        for new in &repair.uncreated {
+        for new in &repair.members_to_create {
             let create = CreateSegment {
                 to: Address { pg, segment: new.segment },
                 request: self.new_segment.request,
@@ -220,7 +228,7 @@ impl MembershipCore {
                 history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                 membership: Arc::clone(&target),
             };
-            self.create(new.node, Box::new(create));
+            self.queue_segment_creation(new.node, Box::new(create));
         }
         RepairProgress::Waiting
     }
@@ -235,17 +243,17 @@ impl MembershipCore {
         match self.step_repair(pg, change) {
             RepairProgress::Waiting => {}
             RepairProgress::Abandoned => {
-                writer.expect_membership(pg, None);
+                writer.set_expected_membership(pg, None);
                 return false;
             }
             RepairProgress::Published(target) if writer.membership(pg) == Some(&target) => {
-                self.finish(pg, target);
+                self.finish_change(pg, target);
                 return false;
             }
             RepairProgress::Published(target) => {
-                if core::mem::replace(&mut change.step, ChangeStep::Settling) == ChangeStep::Publishing {
+                if core::mem::replace(&mut change.step, ChangeStep::Installing) == ChangeStep::Publishing {
                     writer.repair_membership(pg, target);
-                    self.wake(writer, pg);
+                    self.queue_send_pending(writer, pg);
                 }
             }
         }
@@ -253,6 +261,6 @@ impl MembershipCore {
     }
 }
 
-fn segments_where(membership: &Membership, is_wanted: impl Fn(&Member) -> bool) -> Vec<SegmentId> {
+fn matching_segments(membership: &Membership, is_wanted: impl Fn(&Member) -> bool) -> Vec<SegmentId> {
     membership.members().iter().filter(|member| is_wanted(member)).map(|member| member.segment).collect()
 }

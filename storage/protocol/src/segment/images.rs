@@ -4,7 +4,7 @@
 
 use super::*;
 
-use crate::catch_up::ImageProgress;
+use crate::catch_up::PageTransferProgress;
 use crate::catch_up::receiver::{PagesAction, ReceivingSegment, TransferTarget};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
@@ -15,63 +15,80 @@ impl SegmentCore {
     /// Offers a peer all pages with records above `above`, when the log no longer has the records that it requested.
     /// `epochs` are those under which its request was accepted (rule 7).
     pub fn offer_images(&mut self, to: Origin, peer: Address, epochs: Epochs, above: Lsn) {
-        self.offer(to, peer.segment, epochs, FillSource::Peer, above);
+        self.offer_transfer(to, peer.segment, epochs, FillSource::Peer, above);
     }
 
-    fn offer(&mut self, to: Origin, from: SegmentId, epochs: Epochs, source: FillSource, above: Lsn) {
-        let (at, pg_tail) = (self.persisted.vdl, self.persisted.pg_tail);
+    fn offer_transfer(
+        &mut self,
+        to: Origin,
+        from: SegmentId,
+        epochs: Epochs,
+        source: FillSource,
+        changed_after: Lsn,
+    ) {
+        let (read_point, pg_tail) = (self.persisted_positions.vdl, self.persisted_positions.pg_tail);
         // Pages as of an LSN that the peer has already passed would be of no use to it.
-        if !self.clean
+        if !self.is_undamaged
             || self.is_log_only()
             || self.links.scl() < pg_tail
-            || pg_tail <= above
-            || self.admit_fill(epochs, source).is_err()
+            || pg_tail <= changed_after
+            || self.check_gap_fill_epochs(epochs, source).is_err()
         {
             return;
         }
-        let Some(first_page) = PageId::try_new(self.durable.pages().start) else { return };
-        let ask =
-            ImageRequest { to: self.durable.address, from, epochs, source, at, pg_tail, above, first_page };
+        let Some(first_page) = PageId::try_new(self.durable_control.pages().start) else { return };
+        let ask = ImageRequest {
+            to: self.durable_control.address,
+            from,
+            epochs,
+            source,
+            read_point,
+            pg_tail,
+            changed_after,
+            first_page,
+        };
         self.serve_images(to, &ask);
     }
 
     fn serve_images(&mut self, to: Origin, ask: &ImageRequest) {
-        let offer = Images {
-            to: Address { pg: self.durable.address.pg, segment: ask.from },
-            from: self.durable.address.segment,
+        let response = Images {
+            to: Address { pg: self.durable_control.address.pg, segment: ask.from },
+            from: self.durable_control.address.segment,
             epochs: ask.epochs,
             source: ask.source,
-            at: ask.at,
+            read_point: ask.read_point,
             pg_tail: ask.pg_tail,
-            above: ask.above,
+            changed_after: ask.changed_after,
             first_page: ask.first_page,
             next_page: None,
-            images: PageImages::Stored(Vec::new()),
+            images: PageImages::StoredForm(Vec::new()),
         };
-        self.queue(Output::ServeImages { to, offer });
+        self.queue_output(SegmentOutput::ServeImages { to, response });
     }
 
     /// Continues a transfer from the peer's position, or restarts it if page versions as old as the requested LSN may
     /// be gone.
     pub(super) fn on_image_request(&mut self, from: Origin, ask: &ImageRequest) {
-        if let Err(reason) = self.admit_fill(ask.epochs, ask.source) {
+        if let Err(reason) = self.check_gap_fill_epochs(ask.epochs, ask.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
         // In an idle group, the requested LSN may be a later VDL than this segment has received.
-        let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.at };
-        let is_known = needed <= self.persisted.vdl && ask.pg_tail <= ask.at.min(self.links.scl());
+        let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.read_point };
+        let is_known =
+            needed <= self.persisted_positions.vdl && ask.pg_tail <= ask.read_point.min(self.links.scl());
         // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
-        let is_served = ask.at >= self.coalesced.max(self.collected);
-        let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
-        if !self.clean || self.is_log_only() || !is_known || !is_served || !is_here {
-            return self.offer(from, ask.from, ask.epochs, ask.source, ask.above);
+        let is_served = ask.read_point >= self.coalesced_lsn.max(self.gc_lsn);
+        let is_here =
+            ask.read_point > Lsn::ZERO && self.durable_control.pages().contains(&ask.first_page.get());
+        if !self.is_undamaged || self.is_log_only() || !is_known || !is_served || !is_here {
+            return self.offer_transfer(from, ask.from, ask.epochs, ask.source, ask.changed_after);
         }
         self.serve_images(from, ask);
     }
 
     /// Handles page images that replace missing records.
     pub(super) fn on_images(&mut self, from: Origin, message: Images) {
-        if let Err(reason) = self.admit_fill(message.epochs, message.source) {
+        if let Err(reason) = self.check_gap_fill_epochs(message.epochs, message.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
         let Some(images) =
@@ -79,19 +96,24 @@ impl SegmentCore {
         else {
             return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         };
-        if self.out_of_space {
+        if self.is_out_of_space {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
         let own = self.receiving_segment();
-        match self.receiver.on_pages(&own, from, &message) {
+        match self.transfer_receiver.on_pages(&own, from, &message) {
             PagesAction::Ignore => {}
             PagesAction::Acknowledge => self.send_ack(from),
-            PagesAction::MarkTailStuck => self.mark_stuck(from),
+            PagesAction::MarkTailStuck => self.mark_tail_stalled(from),
             PagesAction::Request(request) => self.send(from, Message::ImageRequest(request)),
             PagesAction::RequestNext => self.request_next_images(),
             PagesAction::Stage { pages, is_last } => {
                 let is_first = pages.start == own.pages.start;
-                self.queue(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
+                self.queue_output(SegmentOutput::StageImages {
+                    is_first,
+                    pages,
+                    max_lsn: message.pg_tail,
+                    images,
+                });
                 if is_last {
                     self.commit_images(&own);
                 }
@@ -103,13 +125,13 @@ impl SegmentCore {
 
     fn receiving_segment(&self) -> ReceivingSegment {
         ReceivingSegment {
-            address: self.durable.address,
-            epochs: Epochs { volume: self.promised.volume_epoch, ..self.durable.epochs() },
-            pages: self.durable.pages(),
+            address: self.durable_control.address,
+            epochs: Epochs { volume: self.newest_control.volume_epoch, ..self.durable_control.epochs() },
+            pages: self.durable_control.pages(),
             scl: self.links.scl(),
-            coalesced: self.coalesced,
+            coalesced_lsn: self.coalesced_lsn,
             is_tail: self.is_tail(),
-            must_substitute: self.must_substitute(),
+            must_replace_full_segment: self.must_replace_full_segment(),
             bugs: self.bugs,
         }
     }
@@ -117,142 +139,155 @@ impl SegmentCore {
     /// Returns requests that invite the other full segments to join a transfer from a peer. They are returned once per
     /// transfer.
     pub(crate) fn image_invitations(&mut self) -> Vec<ImageRequest> {
-        if !self.is_receiving() {
+        if !self.is_receiving_pages() {
             return Vec::new();
         }
-        let (own, membership) = (self.receiving_segment(), &self.durable.membership);
+        let (own, membership) = (self.receiving_segment(), &self.durable_control.membership);
         let members = membership.members().iter().map(|member| member.segment);
-        self.receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
+        self.transfer_receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
     }
 
     /// Reports that the pages of the oldest `StageImages` request have been written to the staging area.
     pub(crate) fn on_images_staged(&mut self) {
-        if self.receiver.on_staged() {
+        if self.transfer_receiver.on_staged() {
             self.request_next_images();
         }
     }
 
     fn request_next_images(&mut self) {
         let own = self.receiving_segment();
-        for (origin, request) in self.receiver.take_requests(&own) {
+        for (origin, request) in self.transfer_receiver.take_requests(&own) {
             self.send(origin, Message::ImageRequest(request));
         }
     }
 
     /// Whether a page transfer to this segment is in progress.
-    pub fn is_receiving(&self) -> bool {
-        self.receiver.target().is_some()
+    pub fn is_receiving_pages(&self) -> bool {
+        self.transfer_receiver.target().is_some()
     }
 
     /// The segments that are supplying pages for the incoming transfer and have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
-        self.receiver.responsive_donors()
+        self.transfer_receiver.responsive_donors()
     }
 
     /// The progress of the incoming page transfer, if any.
-    pub fn image_progress(&self) -> Option<ImageProgress> {
-        self.receiver.progress()
+    pub fn page_transfer_progress(&self) -> Option<PageTransferProgress> {
+        self.transfer_receiver.progress()
     }
 
     /// Whether the message and its images are valid, as a correct peer would send them.
     fn are_images_valid(&self, message: &Images, images: &[StoredPage]) -> bool {
-        let pages = self.durable.pages();
+        let pages = self.durable_control.pages();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
         let are_inside = images.iter().all(|image| image.page.get() < end);
         // Also check a history that is still being flushed, so that LSNs which it truncates do not become the segment's
         // base.
-        let histories = [&self.durable.history, &self.promised.history];
+        let histories = [&self.durable_control.history, &self.newest_control.history];
         let is_dead = |lsn| histories.iter().any(|h| h.is_truncated(lsn));
-        let voided = is_dead(message.at) || is_dead(message.pg_tail) || message.at == Lsn::MAX;
-        in_range && are_inside && !voided && message.pg_tail <= message.at
+        let voided =
+            is_dead(message.read_point) || is_dead(message.pg_tail) || message.read_point == Lsn::MAX;
+        in_range && are_inside && !voided && message.pg_tail <= message.read_point
     }
 
     /// Whether the page images being committed include records that this history truncates. A correct peer never sends
     /// such images, because it only sends pages as of a durable LSN.
     pub(super) fn commits_truncated_records(&self, history: &TruncationHistory) -> bool {
-        let target = self.receiver.committing_target();
-        target.is_some_and(|target| history.is_truncated(target.pg_tail) || history.is_truncated(target.at))
+        let target = self.transfer_receiver.committing_target();
+        target.is_some_and(|target| {
+            history.is_truncated(target.pg_tail) || history.is_truncated(target.read_point)
+        })
     }
 
     /// Whether a batch lies above a gap that a page transfer is closing. Such a batch need not be stored, because it
     /// can be fetched from peers after the transfer.
     #[inline]
-    pub(super) fn is_beyond_images(&self, batch: &RecordBatch) -> bool {
-        let held = || if self.is_tail() { self.links.highest() } else { self.links.scl() };
-        self.waits_for_images() && batch.summary().prev_pg_lsn() > held()
+    pub(super) fn is_above_transfer_gap(&self, batch: &RecordBatch) -> bool {
+        let held = || if self.is_tail() { self.links.highest_lsn() } else { self.links.scl() };
+        self.is_transfer_closing_gap() && batch.summary().prev_pg_lsn() > held()
     }
 
     /// Whether a page transfer is in progress to close a gap in the segment's records. A tail segment may also receive
     /// pages without having a gap, when it temporarily replaces a full segment.
     #[inline]
-    pub(super) fn waits_for_images(&self) -> bool {
-        self.receiver.target().is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
+    pub(super) fn is_transfer_closing_gap(&self) -> bool {
+        self.transfer_receiver
+            .target()
+            .is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
     }
 
     fn commit_images(&mut self, own: &ReceivingSegment) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
-        let Some(TransferTarget { at, pg_tail }) = self.receiver.begin_commit(own, token) else { return };
-        let point = RestorePoint {
-            linked: pg_tail,
-            persisted_vdl: self.persisted.vdl.max(at),
-            pg_tail: if at >= self.persisted.vdl { pg_tail } else { self.persisted.pg_tail },
-            read_floor: self.persisted.read_floor,
-            coalesced: pg_tail,
-            collected: pg_tail,
+        let Some(TransferTarget { read_point, pg_tail }) = self.transfer_receiver.begin_commit(own, token)
+        else {
+            return;
         };
-        self.queue(Output::CommitImages { token, point });
+        let restore_point = RestorePoint {
+            complete_lsn: pg_tail,
+            persisted_vdl: self.persisted_positions.vdl.max(read_point),
+            pg_tail: if read_point >= self.persisted_positions.vdl {
+                pg_tail
+            } else {
+                self.persisted_positions.pg_tail
+            },
+            read_floor: self.persisted_positions.read_floor,
+            coalesced_lsn: pg_tail,
+            gc_lsn: pg_tail,
+        };
+        self.queue_output(SegmentOutput::CommitImages { token, restore_point });
     }
 
     /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. If a recovery relays the
     /// pages, each request comes with that recovery's connection handle. Otherwise it goes directly to the donor
     /// segment.
     pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<Origin>, ImageRequest)> {
-        self.receiver.on_timeout();
+        self.transfer_receiver.on_timeout();
         let routed = |(origin, ask): (Origin, ImageRequest)| {
             ((ask.source == FillSource::Recovery).then_some(origin), ask)
         };
         let own = self.receiving_segment();
-        self.receiver.take_requests(&own).into_iter().map(routed).collect()
+        self.transfer_receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
     /// Reports that there is no connection to a segment that supplies pages.
-    pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
-        self.receiver.on_source_gone(source);
+    pub(crate) fn on_donor_disconnected(&mut self, source: SegmentId) {
+        self.transfer_receiver.on_donor_disconnected(source);
     }
 
     /// Abandons the transfer because received pages cannot be used or staged. A new transfer must start.
-    pub(crate) fn abandon_images(&mut self) {
-        self.receiver.abandon();
+    pub(crate) fn abandon_page_transfer(&mut self) {
+        self.transfer_receiver.abandon();
     }
 
     /// Reports that the pages and positions of a `CommitImages` have atomically become durable.
     pub(crate) fn on_images_committed(&mut self, token: ControlToken) {
-        self.receiver.on_committed(token);
+        self.transfer_receiver.on_committed(token);
         self.apply_committed_images();
     }
 
     /// Advances the segment's LSNs after received pages were committed. It waits while a truncation history is being
     /// flushed, because that history was validated against the old LSNs.
     pub(super) fn apply_committed_images(&mut self) {
-        let is_settled = self.promised.history == self.durable.history && self.health == Health::Running;
+        let is_settled =
+            self.newest_control.history == self.durable_control.history && self.health == Health::Running;
         if !is_settled {
             return;
         }
-        let Some((done, sender)) = self.receiver.take_committed() else { return };
-        for positions in [&mut self.received, &mut self.persisted] {
-            if done.at > positions.vdl {
-                positions.vdl = done.at;
+        let Some((done, sender)) = self.transfer_receiver.take_committed_transfer() else { return };
+        for positions in [&mut self.received_positions, &mut self.persisted_positions] {
+            if done.read_point > positions.vdl {
+                positions.vdl = done.read_point;
                 positions.pg_tail = done.pg_tail;
             }
         }
-        self.links.jump_to(done.pg_tail, self.persisted.vdl);
-        self.coalesced = self.coalesced.max(done.pg_tail);
-        self.collected = self.collected.max(done.pg_tail);
+        self.links.skip_to_lsn(done.pg_tail, self.persisted_positions.vdl);
+        self.coalesced_lsn = self.coalesced_lsn.max(done.pg_tail);
+        self.gc_lsn = self.gc_lsn.max(done.pg_tail);
         self.send_ack(sender);
-        self.writer.into_iter().filter(|w| *w != sender).for_each(|w| self.send_ack(w));
-        self.join_if_reached();
+        self.writer_connection.into_iter().filter(|w| *w != sender).for_each(|w| self.send_ack(w));
+        self.join_if_caught_up();
         self.check_order();
     }
 }

@@ -14,24 +14,24 @@ impl SegmentCore {
     /// Whether the segment has been removed from its group. It then never serves anything again, and its node need not
     /// keep its records. It still reports the membership that removed it (rule 24).
     pub fn is_retired(&self) -> bool {
-        self.durable.join_point().is_none()
+        self.durable_control.join_lsn().is_none()
     }
 
     /// Builds a request with which the segment checks whether a peer still considers it a member of the group. It is
     /// sent instead of `gap_request` while the segment waits for a recovery.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
-        let (from, epochs) = (self.durable.address.segment, self.durable.epochs());
-        let is_waiting = self.durable.history.epoch() < epochs.volume && !self.is_retired();
-        is_waiting.then_some(GapRequest { to: peer, from, epochs, scl: self.scl(), upto: self.scl() })
+        let (from, epochs) = (self.durable_control.address.segment, self.durable_control.epochs());
+        let is_waiting = self.durable_control.history.epoch() < epochs.volume && !self.is_retired();
+        is_waiting.then_some(GapRequest { to: peer, from, epochs, scl: self.scl(), gap_end: self.scl() })
     }
 
     /// Builds the response that notifies a peer that it has been removed from the group, if the peer is not aware of
     /// that.
     pub(super) fn retirement_notice(&self, ask: &GapRequest) -> Option<Message> {
-        let membership = &self.durable.membership;
+        let membership = &self.durable_control.membership;
         (ask.epochs.membership < membership.epoch() && membership.member(ask.from).is_none()).then(|| {
             Message::WriteMembership(WriteMembership {
-                to: Address { segment: ask.from, ..self.durable.address },
+                to: Address { segment: ask.from, ..self.durable_control.address },
                 request: RequestId::new(0),
                 volume_epoch: ask.epochs.volume,
                 membership: Arc::clone(membership),
@@ -44,23 +44,25 @@ impl SegmentCore {
     /// This is deferred during a recovery. More records may have become durable without the segment, and they are only
     /// known to be on a write quorum of its membership once the recovery's truncation history arrives.
     #[inline]
-    pub(super) fn join_if_reached(&mut self) {
-        if !self.promised.joined {
+    pub(super) fn join_if_caught_up(&mut self) {
+        if !self.newest_control.has_joined {
             self.try_to_join();
         }
     }
 
     #[cold]
     fn try_to_join(&mut self) {
-        let control = &self.promised;
-        if self.health == Health::LogDead || self.durable.history.epoch() < control.volume_epoch {
+        let control = &self.newest_control;
+        if self.health == Health::LogFailed || self.durable_control.history.epoch() < control.volume_epoch {
             return;
         }
-        let durable = self.writer.map(|_| (self.received.vdl, self.received.pg_tail));
+        let durable =
+            self.writer_connection.map(|_| (self.received_positions.vdl, self.received_positions.pg_tail));
         let own = control.membership.member(control.address.segment);
-        if own.is_some_and(|own| own.has_reached_join_point(self.links.scl(), &self.durable.history, durable))
-        {
-            self.promised.joined = true;
+        if own.is_some_and(|own| {
+            own.has_reached_join_lsn(self.links.scl(), &self.durable_control.history, durable)
+        }) {
+            self.newest_control.has_joined = true;
             self.persist_control(None);
         }
     }

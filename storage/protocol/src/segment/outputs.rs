@@ -15,7 +15,7 @@ use crate::stored_page::StoredPage;
 
 /// The writer's VDL and read floor, which a segment persists with every batch of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Positions {
+pub struct LogPositions {
     /// The volume epoch under which the batch was received.
     pub volume_epoch: VolumeEpoch,
     /// The highest VDL received.
@@ -31,7 +31,7 @@ pub struct Positions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestorePoint {
     /// The LSN up to which the segment durably has every record, without a gap. It is at or below `persisted_vdl`.
-    pub linked: Lsn,
+    pub complete_lsn: Lsn,
     /// The highest VDL persisted.
     pub persisted_vdl: Lsn,
     /// The last record of the protection group at or below `persisted_vdl`.
@@ -39,9 +39,9 @@ pub struct RestorePoint {
     /// The persisted read floor.
     pub read_floor: Lsn,
     /// The LSN up to which the durable page images include all records.
-    pub coalesced: Lsn,
+    pub coalesced_lsn: Lsn,
     /// Page versions below this LSN may have been garbage-collected.
-    pub collected: Lsn,
+    pub gc_lsn: Lsn,
 }
 
 /// The requester of records, which determines the form of the response.
@@ -55,7 +55,7 @@ pub enum RecordRequester {
 
 /// An action that the driver must perform for a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
+pub enum SegmentOutput {
     /// Write the records, the VDL and the read floor to the log, flush, and call `on_persisted`. Requests must be
     /// logged in token order. A request without records may overtake others, and then completes with
     /// `on_positions_persisted`.
@@ -65,7 +65,7 @@ pub enum Output {
         /// The records, or `None` if only the VDL or read floor is new.
         batch: Option<RecordBatch>,
         /// The VDL and read floor to log with the records.
-        positions: Positions,
+        positions: LogPositions,
     },
     /// Durably replace the stored control state, then call `on_control_persisted`.
     PersistControl {
@@ -76,7 +76,7 @@ pub enum Output {
     },
     /// Ignore the records of this persist request even if they reach the log, because the epoch changed before they
     /// were durable. They must not be applied or sent to a peer. This is output before the flush completes.
-    Discard {
+    DiscardRecords {
         /// The persist request whose records are discarded.
         token: PersistToken,
     },
@@ -107,9 +107,9 @@ pub enum Output {
         /// The epochs in effect now.
         epochs: Epochs,
         /// The start of the LSN range, exclusive.
-        after: Lsn,
+        after_lsn: Lsn,
         /// The end of the LSN range, inclusive.
-        upto: Lsn,
+        upto_lsn: Lsn,
         /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
     },
@@ -120,7 +120,7 @@ pub enum Output {
         /// The driver's handle for the sender of the request.
         to: Origin,
         /// The message to send, without its pages and `next_page`.
-        offer: Images,
+        response: Images,
     },
     /// Write these received pages to a staging area, durably or not. They become part of the segment all at once with
     /// `CommitImages`.
@@ -130,7 +130,7 @@ pub enum Output {
         /// The range of page numbers to stage. Pages beyond it are supplied by another segment.
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
-        upto: Lsn,
+        max_lsn: Lsn,
         /// The pages, not validated yet. Report the result to `CatchUp` as `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
@@ -140,7 +140,7 @@ pub enum Output {
         /// Identifies this commit request.
         token: ControlToken,
         /// The segment's LSNs once the images are committed.
-        point: RestorePoint,
+        restore_point: RestorePoint,
     },
     /// Send a message.
     Send {
@@ -162,7 +162,7 @@ pub enum CompactOutput {
         /// The records, or `None` if only the VDL or read floor is new.
         batch: Option<RecordBatch>,
         /// The VDL and read floor to log with the records.
-        positions: Positions,
+        positions: LogPositions,
     },
     /// Send an acknowledgement, as for [`SegmentOutput::Send`].
     Ack {
@@ -172,16 +172,16 @@ pub enum CompactOutput {
         ack: AppendAck,
     },
     /// Any other output, boxed.
-    Other(Box<Output>),
+    Other(Box<SegmentOutput>),
 }
 
-impl From<CompactOutput> for Output {
-    fn from(compact: CompactOutput) -> Output {
+impl From<CompactOutput> for SegmentOutput {
+    fn from(compact: CompactOutput) -> SegmentOutput {
         match compact {
             CompactOutput::PersistRecords { token, batch, positions } => {
-                Output::PersistRecords { token, batch, positions }
+                SegmentOutput::PersistRecords { token, batch, positions }
             }
-            CompactOutput::Ack { to, ack } => Output::Send { to, message: Message::AppendAck(ack) },
+            CompactOutput::Ack { to, ack } => SegmentOutput::Send { to, message: Message::AppendAck(ack) },
             CompactOutput::Other(output) => *output,
         }
     }

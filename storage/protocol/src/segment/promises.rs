@@ -6,18 +6,18 @@ impl SegmentCore {
     /// Handles a recovery's seal request: promises to reject older epochs, and responds with a report taken after that
     /// promise is flushed (rules 3 and 4).
     pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
-        if let Err(reason) = self.check_promise(seal.volume_epoch) {
+        if let Err(reason) = self.check_epoch_not_fenced(seal.volume_epoch) {
             return self.reject(from, seal.request, reason);
         }
-        if seal.volume_epoch > self.promised.volume_epoch {
+        if seal.volume_epoch > self.newest_control.volume_epoch {
             self.first_seal = Some(seal);
         }
         let first = self.first_seal.filter(|first| first.volume_epoch == seal.volume_epoch);
         seal.request = first.map_or(RequestId::new(0), |first| first.request);
-        if seal.volume_epoch == self.durable.volume_epoch {
+        if seal.volume_epoch == self.durable_control.volume_epoch {
             // The promise is already durable. Any later flush under an older epoch is discarded, so a report taken now
             // is as good as one taken then.
-            let report = self.report(seal.request);
+            let report = self.seal_report(seal.request);
             return self.send(from, Message::SealReport(report.into()));
         }
         if self.bugs.has(InjectedBug::ReportBeforeSeal) {
@@ -35,55 +35,56 @@ impl SegmentCore {
     /// older history that it starts from. Otherwise the valid records that it copies here would be rejected as
     /// truncated.
     pub(super) fn on_write_history(&mut self, from: Origin, write: &WriteHistory) {
-        if let Err(reason) = self.admit_history(write) {
+        if let Err(reason) = self.check_history_write(write) {
             return self.reject(from, write.request, reason);
         }
         self.promise_epoch(write.volume_epoch);
-        if self.promised.is_superseded_by(&write.history, write.volume_epoch) {
-            self.promised.history = Arc::clone(&write.history);
-            self.promised.history_writer = write.volume_epoch;
+        if self.newest_control.is_superseded_by(&write.history, write.volume_epoch) {
+            self.newest_control.history = Arc::clone(&write.history);
+            self.newest_control.history_writer_epoch = write.volume_epoch;
         }
-        if self.promised == self.durable {
+        if self.newest_control == self.durable_control {
             return self.send_history_written(from, write.request);
         }
         self.persist_control(Some((from, write.request, ControlReply::History)));
         self.check_order();
     }
 
-    fn admit_history(&self, write: &WriteHistory) -> Result<(), RejectReason> {
-        self.check_promise(write.volume_epoch)?;
+    fn check_history_write(&self, write: &WriteHistory) -> Result<(), RejectReason> {
+        self.check_epoch_not_fenced(write.volume_epoch)?;
         if write.history.epoch() > write.volume_epoch {
             return Err(RejectReason::BadRecords);
         }
-        let newer = self.promised.is_superseded_by(&write.history, write.volume_epoch);
+        let newer = self.newest_control.is_superseded_by(&write.history, write.volume_epoch);
         let is_too_deep = self.links.check_can_truncate(&write.history).is_err()
             || self.commits_truncated_records(&write.history);
         if newer && is_too_deep {
-            return Err(RejectReason::HistoryTooDeep { linked: self.links.base() });
+            return Err(RejectReason::TruncationTooDeep { untracked_lsn: self.links.chain_base() });
         }
         Ok(())
     }
 
-    fn check_promise(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
+    fn check_epoch_not_fenced(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
-        let current = self.promised.volume_epoch;
+        let current = self.newest_control.volume_epoch;
         if epoch < current { Err(RejectReason::Fenced { current }) } else { Ok(()) }
     }
 
     /// Installs a membership if it is newer.
     pub(super) fn on_write_membership(&mut self, from: Origin, write: &WriteMembership) {
-        if let Err(reason) = self.admit_recovery(write.volume_epoch) {
+        if let Err(reason) = self.check_recovery_epoch(write.volume_epoch) {
             return self.reject(from, write.request, reason);
         }
-        if write.membership.epoch() > self.promised.membership_epoch() {
-            if self.promised.join_point().is_none() && write.membership.member(write.to.segment).is_some() {
+        if write.membership.epoch() > self.newest_control.membership_epoch() {
+            if self.newest_control.join_lsn().is_none() && write.membership.member(write.to.segment).is_some()
+            {
                 // A retired segment cannot rejoin, because its records may be gone (rule 24).
                 return self.reject(from, write.request, RejectReason::UnknownSegment);
             }
-            self.promised.membership = Arc::clone(&write.membership);
+            self.newest_control.membership = Arc::clone(&write.membership);
         }
         let then = (!write.is_retirement_notice()).then_some((from, write.request, ControlReply::Membership));
-        if self.promised != self.durable {
+        if self.newest_control != self.durable_control {
             self.persist_control(then);
         } else if then.is_some() {
             self.send_membership_written(from, write.request);
@@ -93,11 +94,11 @@ impl SegmentCore {
     /// Handles a creation request for a segment that exists. It changes nothing, and gets a response once the segment's
     /// state is durable.
     pub(super) fn on_duplicate_create(&mut self, from: Origin, create: &CreateSegment) {
-        let same = create.volume == self.durable.volume
+        let same = create.volume == self.durable_control.volume
             && create.membership.member(create.to.segment)
-                == self.durable.membership.member(create.to.segment)
-            && create.to == self.durable.address
-            && create.segment_pages == self.durable.geometry.segment_pages();
+                == self.durable_control.membership.member(create.to.segment)
+            && create.to == self.durable_control.address
+            && create.segment_pages == self.durable_control.geometry.segment_pages();
         if !same {
             return self.reject(from, create.request, RejectReason::UnknownSegment);
         }
@@ -110,20 +111,20 @@ impl SegmentCore {
     pub(super) fn persist_control(&mut self, reply: Option<(Origin, RequestId, ControlReply)>) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
-        let control = self.promised.clone();
+        let control = self.newest_control.clone();
         let early_report = None;
-        self.queue(Output::PersistControl { token, control: control.clone() });
+        self.queue_output(SegmentOutput::PersistControl { token, control: control.clone() });
         self.unflushed_control.push_back(UnflushedControl { token, control, reply, early_report });
     }
 
     /// Implements the injected bug `ReportBeforeSeal`.
     fn report_before_seal(&mut self, from: Origin, seal: &Seal) {
-        let before = self.promised.clone();
-        let mut report = self.report(seal.request);
+        let before = self.newest_control.clone();
+        let mut report = self.seal_report(seal.request);
         report.volume_epoch = seal.volume_epoch;
-        self.promised.volume_epoch = seal.volume_epoch;
+        self.newest_control.volume_epoch = seal.volume_epoch;
         self.persist_control(Some((from, seal.request, ControlReply::Seal)));
-        self.promised = before;
+        self.newest_control = before;
         if let Some(last) = self.unflushed_control.back_mut() {
             last.early_report = Some(report);
         }
@@ -132,7 +133,7 @@ impl SegmentCore {
     /// Reports that every control state up to and including `upto` is durable. Each takes effect, and its response is
     /// sent.
     pub fn on_control_persisted(&mut self, upto: ControlToken) {
-        if self.health == Health::LogDead {
+        if self.health == Health::LogFailed {
             return;
         }
         while let Some(front) = self.unflushed_control.front() {
@@ -140,15 +141,15 @@ impl SegmentCore {
                 break;
             }
             let Some(done) = self.unflushed_control.pop_front() else { break };
-            let new_history = done.control.history != self.durable.history;
-            self.durable = done.control;
+            let new_history = done.control.history != self.durable_control.history;
+            self.durable_control = done.control;
             if self.bugs.has(InjectedBug::ReportBeforeSeal) {
-                self.promise_epoch(self.durable.volume_epoch.max(self.promised.volume_epoch));
+                self.promise_epoch(self.durable_control.volume_epoch.max(self.newest_control.volume_epoch));
             }
             if new_history {
                 self.install_history();
             }
-            if self.health == Health::LogDead {
+            if self.health == Health::LogFailed {
                 return;
             }
             if let Some((from, request, then)) = done.reply {
@@ -160,25 +161,25 @@ impl SegmentCore {
     }
 
     fn install_history(&mut self) {
-        let history = Arc::clone(&self.durable.history);
+        let history = Arc::clone(&self.durable_control.history);
         if self.links.check_can_truncate(&history).is_err() {
             // The history was valid when it arrived. Since then, records that it truncates were linked at or below the
             // persisted VDL, which a correct history never does. The segment is now unusable and must not respond.
             return self.on_flush_failed();
         }
         self.links.apply_history(&history);
-        for positions in [&mut self.received, &mut self.persisted] {
-            positions.vdl = history.clamp_to_live(positions.vdl);
-            positions.pg_tail = history.clamp_to_live(positions.pg_tail);
+        for positions in [&mut self.received_positions, &mut self.persisted_positions] {
+            positions.vdl = history.clamp_to_untruncated(positions.vdl);
+            positions.pg_tail = history.clamp_to_untruncated(positions.pg_tail);
             positions.read_floor = positions.read_floor.min(positions.vdl);
         }
         // There was no record between the last linked one and the old persisted VDL, so nothing is undone.
         let limit = self.coalesce_limit();
-        self.coalesced = self.coalesced.min(limit);
-        self.receiver.on_coalesced_lowered(self.coalesced);
-        self.collected = self.collected.min(limit);
+        self.coalesced_lsn = self.coalesced_lsn.min(limit);
+        self.transfer_receiver.on_coalesced_lsn_lowered(self.coalesced_lsn);
+        self.gc_lsn = self.gc_lsn.min(limit);
         let scl = self.links.scl();
-        self.queue(Output::HistoryInstalled { history, scl });
+        self.queue_output(SegmentOutput::HistoryInstalled { history, scl });
     }
 
     fn send_control_reply(
@@ -190,12 +191,12 @@ impl SegmentCore {
     ) {
         match then {
             // A newer promise has superseded this one, so the report would be of no use to the requester.
-            ControlReply::Seal if self.promised.volume_epoch != self.durable.volume_epoch => {
-                let current = self.promised.volume_epoch;
+            ControlReply::Seal if self.newest_control.volume_epoch != self.durable_control.volume_epoch => {
+                let current = self.newest_control.volume_epoch;
                 self.reject(from, request, RejectReason::Fenced { current });
             }
             ControlReply::Seal => {
-                let report = early_report.unwrap_or_else(|| self.report(request));
+                let report = early_report.unwrap_or_else(|| self.seal_report(request));
                 self.send(from, Message::SealReport(report.into()));
             }
             ControlReply::History => self.send_history_written(from, request),
@@ -206,25 +207,25 @@ impl SegmentCore {
 
     /// The SCL that the segment would have after applying a later truncation history, or `None` if that history
     /// truncates records that cannot be undone here.
-    pub fn scl_under(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
-        crate::recovery_decision::live_scl(&self.report(RequestId::new(0)), history)
+    pub fn scl_after_truncation(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
+        crate::recovery_decision::untruncated_scl(&self.seal_report(RequestId::new(0)), history)
     }
 
     /// The segment's current state, as reported to a recovery.
-    fn report(&self, request: RequestId) -> SealReport {
-        let (chain, cpls) = self.links.chain();
+    fn seal_report(&self, request: RequestId) -> SealReport {
+        let (chain, cpls) = self.links.linked_runs_and_cpls();
         SealReport {
-            from: self.durable.address,
+            from: self.durable_control.address,
             request,
-            volume_epoch: self.promised.volume_epoch,
-            membership: Arc::clone(&self.durable.membership),
-            joined: self.durable.joined,
-            clean: self.clean,
-            history: Arc::clone(&self.durable.history),
+            volume_epoch: self.newest_control.volume_epoch,
+            membership: Arc::clone(&self.durable_control.membership),
+            has_joined: self.durable_control.has_joined,
+            is_undamaged: self.is_undamaged,
+            history: Arc::clone(&self.durable_control.history),
             scl: self.links.scl(),
-            persisted_vdl: self.persisted.vdl,
-            read_floor: self.persisted.read_floor,
-            chain_base: self.links.base(),
+            persisted_vdl: self.persisted_positions.vdl,
+            read_floor: self.persisted_positions.read_floor,
+            chain_base: self.links.chain_base(),
             chain,
             cpls,
         }

@@ -8,8 +8,8 @@ const GAP_FILL_BYTES: u32 = 1024 * 1024;
 impl SegmentCore {
     /// Accepts a page read, or rejects it with a reason.
     pub fn on_read(&mut self, from: Origin, read: ReadPage) {
-        match self.admit_read(&read) {
-            Ok(()) => self.queue(Output::ServePage { to: from, read }),
+        match self.check_page_read(&read) {
+            Ok(()) => self.queue_output(SegmentOutput::ServePage { to: from, read }),
             Err(reason) => self.reject(from, read.request, reason),
         }
     }
@@ -22,27 +22,27 @@ impl SegmentCore {
     ///
     /// # Errors
     /// Returns why the requester must try another segment, or must first refresh its epochs.
-    pub fn admit_read(&self, read: &ReadPage) -> Result<(), RejectReason> {
-        match self.admit(read.epochs) {
+    pub fn check_page_read(&self, read: &ReadPage) -> Result<(), RejectReason> {
+        match self.check_epochs(read.epochs) {
             Err(RejectReason::NeedHistory { .. }) if self.can_serve_early_read(read) => {}
             admitted => admitted?,
         }
         if self.is_log_only() {
             return Err(RejectReason::NoPages);
         }
-        if !self.clean {
+        if !self.is_undamaged {
             return Err(RejectReason::Damaged);
         }
-        if !self.durable.pages().contains(&read.page.get()) {
+        if !self.durable_control.pages().contains(&read.page.get()) {
             return Err(RejectReason::WrongPage);
         }
         // Images that replaced records contain no older versions of their pages.
-        let floor = self.received.read_floor.max(self.collected);
-        if read.read_point < floor {
-            return Err(RejectReason::BelowReadFloor { floor });
+        let read_floor = self.received_positions.read_floor.max(self.gc_lsn);
+        if read.read_point < read_floor {
+            return Err(RejectReason::BelowReadFloor { read_floor });
         }
         let scl = self.links.scl();
-        if scl < read.read_point.min(read.pg_tail) && !self.bugs.has(InjectedBug::ReadsBehind) {
+        if scl < read.read_point.min(read.pg_tail) && !self.bugs.has(InjectedBug::LaggingSegmentServesReads) {
             return Err(RejectReason::Behind { scl });
         }
         Ok(())
@@ -51,40 +51,41 @@ impl SegmentCore {
     /// Whether a page read can be served while a recovery is still running (rule 28). The page must not depend on any
     /// record above the group's recovered last record, because the recovery may still truncate those.
     fn can_serve_early_read(&self, read: &ReadPage) -> bool {
-        let ControlState { history, history_writer, joined, .. } = &self.durable;
-        let has_base = *history_writer == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
-        let linked = self.links.chain().0.into_iter().map(|run| (run.first, run.last));
+        let ControlState { history, history_writer_epoch, has_joined, .. } = &self.durable_control;
+        let has_base = *history_writer_epoch == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
+        let linked = self.links.linked_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
         let mut held = linked.chain(self.waiting_extents().map(|(first, last, _)| (first, last)));
         let is_in_doubt = read.pg_tail < read.read_point
             && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)
-            && !self.bugs.has(InjectedBug::EarlyReadOfTruncated);
-        has_base && *joined && !self.is_retired() && !is_in_doubt
+            && !self.bugs.has(InjectedBug::EarlyReadSeesTruncatedRecords);
+        has_base && *has_joined && !self.is_retired() && !is_in_doubt
     }
 
     /// Checks that every page of a range can be served.
     ///
     /// # Errors
     /// Same as [`SegmentCore::check_page_read`].
-    pub fn admit_range(&self, range: &ReadRange) -> Result<(), RejectReason> {
+    pub fn check_range_read(&self, range: &ReadRange) -> Result<(), RejectReason> {
         let page =
-            ReadRange::pages(range.first.page, range.page_mask).last().ok_or(RejectReason::WrongPage)?;
-        self.admit_read(&range.first).and(self.admit_read(&ReadPage { page, ..range.first }))
+            ReadRange::pages(range.first_read.page, range.page_mask).last().ok_or(RejectReason::WrongPage)?;
+        self.check_page_read(&range.first_read)
+            .and(self.check_page_read(&ReadPage { page, ..range.first_read }))
     }
 
     pub(super) fn on_fetch(&mut self, from: Origin, fetch: FetchRecords) {
         let scl = self.links.scl();
         let admitted = self
-            .admit_recovery(fetch.volume_epoch)
+            .check_recovery_epoch(fetch.volume_epoch)
             .and_then(|()| if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) })
-            .and_then(|()| if fetch.upto > scl { Err(RejectReason::Behind { scl }) } else { Ok(()) });
+            .and_then(|()| if fetch.upto_lsn > scl { Err(RejectReason::Behind { scl }) } else { Ok(()) });
         match admitted {
             Err(reason) => self.reject(from, fetch.request, reason),
-            Ok(()) => self.queue(Output::ServeRecords {
+            Ok(()) => self.queue_output(SegmentOutput::ServeRecords {
                 to: from,
                 requester: RecordRequester::Recovery(fetch.request),
-                epochs: self.durable.epochs(),
-                after: fetch.after,
-                upto: fetch.upto,
+                epochs: self.durable_control.epochs(),
+                after_lsn: fetch.after_lsn,
+                upto_lsn: fetch.upto_lsn,
                 max_bytes: fetch.max_bytes,
             }),
         }
@@ -94,20 +95,23 @@ impl SegmentCore {
         if let Some(notice) = self.retirement_notice(&ask) {
             return self.send(from, notice);
         }
-        if let Err(reason) = self.admit(ask.epochs) {
+        if let Err(reason) = self.check_epochs(ask.epochs) {
             return self.reject(from, RequestId::new(0), reason);
         }
-        let upto = ask.upto.min(self.links.scl());
-        if upto <= ask.scl {
+        let upto_lsn = ask.gap_end.min(self.links.scl());
+        if upto_lsn <= ask.scl {
             // There is nothing to send, and the requester gets no response.
             return;
         }
-        self.queue(Output::ServeRecords {
+        self.queue_output(SegmentOutput::ServeRecords {
             to: from,
-            requester: RecordRequester::Peer(Address { pg: self.durable.address.pg, segment: ask.from }),
-            epochs: self.durable.epochs(),
-            after: ask.scl,
-            upto,
+            requester: RecordRequester::Peer(Address {
+                pg: self.durable_control.address.pg,
+                segment: ask.from,
+            }),
+            epochs: self.durable_control.epochs(),
+            after_lsn: ask.scl,
+            upto_lsn,
             max_bytes: GAP_FILL_BYTES,
         });
     }
@@ -116,17 +120,17 @@ impl SegmentCore {
     /// else for any records above SCL. `CatchUp` decides when and where to send it. Returns `None` during a page
     /// transfer.
     pub fn gap_request(&self, peer: Address) -> Option<GapRequest> {
-        let epochs = self.durable.epochs();
-        self.admit(epochs).ok()?;
-        if self.waits_for_images() {
+        let epochs = self.durable_control.epochs();
+        self.check_epochs(epochs).ok()?;
+        if self.is_transfer_closing_gap() {
             return None;
         }
         Some(GapRequest {
             to: peer,
-            from: self.durable.address.segment,
+            from: self.durable_control.address.segment,
             epochs,
             scl: self.links.scl(),
-            upto: self.links.gap_end().unwrap_or(Lsn::MAX),
+            gap_end: self.links.gap_end().unwrap_or(Lsn::MAX),
         })
     }
 

@@ -12,9 +12,9 @@ use crate::ids::SegmentId;
 
 /// How long a stalled tail segment waits for the full segments to catch up. After that it fetches all pages, to
 /// temporarily act as a full segment itself.
-const SUBSTITUTE_AFTER_MS: u64 = 1_800;
+const SUBSTITUTION_DELAY_MS: u64 = 1_800;
 /// How long a tail segment that is fetching all pages waits for a response before it tries the next peer.
-const NEXT_PEER_MS: u64 = 400;
+const NEXT_PEER_INTERVAL_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct TailState {
@@ -26,16 +26,16 @@ pub(super) struct TailState {
     awaited_lsn: Lsn,
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
-    stuck: Option<StuckTail>,
+    stall: Option<TailStall>,
     /// The driver's handle for the newest recovery. While that recovery runs, peers send pages only through it.
-    recovery: Option<Origin>,
+    recovery_connection: Option<Origin>,
 }
 
 /// A tail segment's LSNs at the time that it stalled, because it lacked either log space or records that its peers no
 /// longer have.
 #[derive(Clone, Copy, Debug)]
-struct StuckTail {
-    coalesced: Lsn,
+struct TailStall {
+    coalesced_lsn: Lsn,
     /// The segment's SCL if it stalled because of missing records, or `None` if it stalled for lack of log space.
     scl: Option<Lsn>,
     substitution: SubstitutionState,
@@ -57,14 +57,14 @@ impl SubstitutionState {
     fn advance(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             SubstitutionState::TimerNotStarted => {
-                *self = SubstitutionState::Waiting { until_ms: now_ms + SUBSTITUTE_AFTER_MS };
+                *self = SubstitutionState::Waiting { until_ms: now_ms + SUBSTITUTION_DELAY_MS };
                 return None;
             }
             SubstitutionState::Waiting { until_ms } if until_ms <= now_ms => 0,
             SubstitutionState::Requesting { next_ms, peer_index } if next_ms <= now_ms => peer_index + 1,
             SubstitutionState::Waiting { .. } | SubstitutionState::Requesting { .. } => return None,
         };
-        *self = SubstitutionState::Requesting { next_ms: now_ms + NEXT_PEER_MS, peer_index: turn };
+        *self = SubstitutionState::Requesting { next_ms: now_ms + NEXT_PEER_INTERVAL_MS, peer_index: turn };
         Some(turn)
     }
 }
@@ -72,42 +72,43 @@ impl SubstitutionState {
 impl SegmentCore {
     /// Whether this is a tail segment, which need not store page images.
     pub fn is_tail(&self) -> bool {
-        !self.durable.membership.is_full(self.durable.address.segment) && !self.is_retired()
+        !self.durable_control.membership.is_full(self.durable_control.address.segment) && !self.is_retired()
     }
 
     /// Whether the segment has only a log and cannot build pages, because it has dropped records or was removed from
     /// its group.
     pub fn is_log_only(&self) -> bool {
-        self.tail.is_log_only || self.is_retired()
+        self.tail_state.is_log_only || self.is_retired()
     }
 
     /// Sets whether the segment has only a log and cannot build pages. Set this before dropping records and after a
     /// restart, and clear it once a peer's pages are committed.
     pub fn set_log_only(&mut self, is_log_only: bool) {
-        self.tail.is_log_only = is_log_only && !self.bugs.has(InjectedBug::ImagesUsedAfterTrimming);
+        self.tail_state.is_log_only = is_log_only && !self.bugs.has(InjectedBug::ImagesUsedAfterTrimming);
     }
 
     /// The LSN up to which this tail segment may drop its records, or `None` if that is not above the coalesced LSN.
     /// The segment need not have a record with that LSN. Call `on_coalesced` once the records are durably dropped.
     pub fn trimmable_lsn(&self) -> Option<Lsn> {
-        Some(self.tail.trimmable_lsn).filter(|upto| *upto > self.coalesced)
+        Some(self.tail_state.trimmable_lsn).filter(|upto| *upto > self.coalesced_lsn)
     }
 
     /// Whether this tail segment cannot continue until it may drop records or receives pages.
-    pub fn is_stuck(&self) -> bool {
+    pub fn is_tail_stalled(&self) -> bool {
         let stands =
-            |s: StuckTail| s.coalesced == self.coalesced && s.scl.is_none_or(|scl| scl == self.scl());
-        self.tail.stuck.is_some_and(stands)
+            |s: TailStall| s.coalesced_lsn == self.coalesced_lsn && s.scl.is_none_or(|scl| scl == self.scl());
+        self.tail_state.stall.is_some_and(stands)
     }
 
     /// Reports that this tail segment's log is out of space, but its records may not be dropped yet.
     pub fn on_log_full(&mut self) {
         let substitution = self
-            .tail
-            .stuck
-            .filter(|_| self.is_stuck())
+            .tail_state
+            .stall
+            .filter(|_| self.is_tail_stalled())
             .map_or(SubstitutionState::TimerNotStarted, |stuck| stuck.substitution);
-        self.tail.stuck = Some(StuckTail { coalesced: self.coalesced, scl: None, substitution });
+        self.tail_state.stall =
+            Some(TailStall { coalesced_lsn: self.coalesced_lsn, scl: None, substitution });
     }
 
     /// Handles a full segment's response to this tail segment's status request.
@@ -115,38 +116,42 @@ impl SegmentCore {
         if !self.is_tail() || !self.full_segments().any(|full| full == status.from.segment) {
             return;
         }
-        let held = if status.clean { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
-        self.tail.full_segment_lsns.insert(status.from.segment, held);
+        let held = if status.is_undamaged { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
+        self.tail_state.full_segment_lsns.insert(status.from.segment, held);
         let all = self
             .full_segments()
-            .map(|full| self.tail.full_segment_lsns.get(&full).copied().unwrap_or_default());
+            .map(|full| self.tail_state.full_segment_lsns.get(&full).copied().unwrap_or_default());
         let held = if self.bugs.has(InjectedBug::TrimAfterOneFullSegment) { all.max() } else { all.min() }
             .unwrap_or_default();
         // A later writer's record must not be acknowledged to an earlier writer.
-        let imaged = (status.history_epoch <= self.durable.history.epoch()).then_some(status.coalesced);
-        let records = [self.tail.awaited_lsn, self.received.pg_tail].into_iter().chain(imaged);
-        self.tail.trimmable_lsn = records.filter(|lsn| *lsn <= held).fold(self.tail.trimmable_lsn, Lsn::max);
-        if self.tail.awaited_lsn <= held {
-            self.tail.awaited_lsn = self.received.pg_tail;
+        let imaged =
+            (status.history_epoch <= self.durable_control.history.epoch()).then_some(status.coalesced_lsn);
+        let records =
+            [self.tail_state.awaited_lsn, self.received_positions.pg_tail].into_iter().chain(imaged);
+        self.tail_state.trimmable_lsn =
+            records.filter(|lsn| *lsn <= held).fold(self.tail_state.trimmable_lsn, Lsn::max);
+        if self.tail_state.awaited_lsn <= held {
+            self.tail_state.awaited_lsn = self.received_positions.pg_tail;
         }
     }
 
     /// Whether this is a tail segment that needs to query the full segments.
-    pub fn awaits_full_segments(&self) -> bool {
+    pub fn must_query_full_segments(&self) -> bool {
         self.is_tail()
-            && (self.is_stuck() || self.tail.trimmable_lsn.max(self.coalesced) < self.received.pg_tail)
+            && (self.is_tail_stalled()
+                || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
 
     /// Returns the requests that a tail segment sends in each gossip round. A request that comes with a connection
     /// handle is relayed by a recovery. The others go directly to the segment that they address.
-    pub(crate) fn tail_requests(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
-        self.tail.stuck = self.tail.stuck.filter(|_| self.is_stuck());
-        let turn = self.tail.stuck.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));
-        if !self.awaits_full_segments() {
+    pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
+        self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_stalled());
+        let turn = self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));
+        if !self.must_query_full_segments() {
             return Vec::new();
         }
         let ask = |segment| StatusRequest {
-            to: Address { segment, ..self.durable.address },
+            to: Address { segment, ..self.durable_control.address },
             request: RequestId::new(0),
         };
         self.full_segments()
@@ -157,10 +162,10 @@ impl SegmentCore {
 
     /// Marks this tail segment as stalled. It is called when a peer offers pages, which means that the records that the
     /// segment lacks no longer exist.
-    pub(super) fn mark_stuck(&mut self, from: Origin) {
-        if !self.is_stuck() {
-            self.tail.stuck = Some(StuckTail {
-                coalesced: self.coalesced,
+    pub(super) fn mark_tail_stalled(&mut self, from: Origin) {
+        if !self.is_tail_stalled() {
+            self.tail_state.stall = Some(TailStall {
+                coalesced_lsn: self.coalesced_lsn,
                 scl: Some(self.scl()),
                 substitution: SubstitutionState::TimerNotStarted,
             });
@@ -169,49 +174,52 @@ impl SegmentCore {
         self.send_ack(from);
     }
 
-    pub(super) fn must_substitute(&self) -> bool {
-        self.is_stuck()
+    pub(super) fn must_replace_full_segment(&self) -> bool {
+        self.is_tail_stalled()
             && self
-                .tail
-                .stuck
+                .tail_state
+                .stall
                 .is_some_and(|stuck| matches!(stuck.substitution, SubstitutionState::Requesting { .. }))
     }
 
     pub(super) fn track_recovery_sender(&mut self, from: Origin, message: &Message) {
         let epoch = match message {
             Message::Seal(seal) => seal.volume_epoch,
-            Message::Fill(Fill { source: FillSource::Recovery, epochs, .. })
+            Message::GapFill(GapFill { source: FillSource::Recovery, epochs, .. })
             | Message::Images(Images { source: FillSource::Recovery, epochs, .. }) => epochs.volume,
             _ => return,
         };
-        if epoch >= self.promised.volume_epoch {
-            self.tail.recovery = Some(from);
+        if epoch >= self.newest_control.volume_epoch {
+            self.tail_state.recovery_connection = Some(from);
         }
     }
 
     fn full_segments(&self) -> impl Iterator<Item = SegmentId> {
-        let membership = &self.durable.membership;
+        let membership = &self.durable_control.membership;
         membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full(*segment))
     }
 
     fn request_all_pages(&self, turn: usize) -> Option<(Option<Origin>, Message)> {
-        if self.is_receiving() {
+        if self.is_receiving_pages() {
             return None;
         }
-        let (own, epochs) = (self.durable.address, self.durable.epochs());
-        let members = self.durable.membership.members().iter();
+        let (own, epochs) = (self.durable_control.address, self.durable_control.epochs());
+        let members = self.durable_control.membership.members().iter();
         let mut peers: Vec<SegmentId> =
             members.map(|m| m.segment).filter(|peer| *peer != own.segment).collect();
-        peers.sort_by_key(|peer| core::cmp::Reverse(self.tail.full_segment_lsns.get(peer)));
-        let by_way_of = self.tail.recovery.filter(|_| self.durable.history.epoch() < epochs.volume);
+        peers.sort_by_key(|peer| core::cmp::Reverse(self.tail_state.full_segment_lsns.get(peer)));
+        let by_way_of = self
+            .tail_state
+            .recovery_connection
+            .filter(|_| self.durable_control.history.epoch() < epochs.volume);
         let ask = ImageRequest {
             to: Address { segment: peers[turn.checked_rem(peers.len())?], ..own },
             from: own.segment,
             epochs,
             source: by_way_of.map_or(FillSource::Peer, |_| FillSource::Recovery),
-            at: Lsn::ZERO,
+            read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            above: Lsn::ZERO,
+            changed_after: Lsn::ZERO,
             first_page: PageId::new(0),
         };
         Some((by_way_of, Message::ImageRequest(ask)))

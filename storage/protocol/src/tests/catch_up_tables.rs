@@ -7,7 +7,9 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::segment_tables::{OTHER, address, append, complete_flush, create, describe_outputs, segment};
+use super::segment_tables::{
+    OTHER_SENDER, address, append, complete_flush, create_request, describe_outputs, segment,
+};
 use super::{lsn, six_members};
 use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, Route, TransferId};
 use crate::control::ControlState;
@@ -17,7 +19,7 @@ use crate::segment::{RestorePoint, SegmentCore};
 use crate::stored_page::PageImages;
 
 const PG: PgId = PgId::new(0);
-const LOCAL: Origin = Origin::new(9);
+const LOCAL_SENDER: Origin = Origin::new(9);
 
 /// A mock shard with some segments of a group of six. Each is on the node with its own number, and the first is
 /// segment 1.
@@ -31,28 +33,28 @@ impl LocalSegments for Shard {
         self.segments.borrow_mut().iter_mut().for_each(visit);
     }
 
-    fn groups_from(&self, _: PgId, _: usize) -> Vec<PgId> {
+    fn groups_starting_at(&self, _: PgId, _: usize) -> Vec<PgId> {
         vec![PG]
     }
 
     fn route(&self, node: NodeId, _: PgId) -> Option<Route> {
         match node.get() {
             _ if self.is_connected => Some(Route::Remote(Origin::new(node.get().into()))),
-            1..=3 => Some(Route::Local(LOCAL)),
+            1..=3 => Some(Route::Local(LOCAL_SENDER)),
             _ => None,
         }
     }
 }
 
 /// Creates the state of a separate node process that stores segment 1.
-fn node_process() -> (CatchUp, Shard) {
+fn networked_shard() -> (CatchUp, Shard) {
     (CatchUp::new(1, true), Shard { segments: vec![segment()].into(), is_connected: true })
 }
 
 /// An embedded shard in which segment 1 is empty, and segment 3 holds records up to 30.
-fn embedded() -> (CatchUp, Shard) {
+fn embedded_shard() -> (CatchUp, Shard) {
     let to = Address { segment: SegmentId::new(3), ..address() };
-    let control = ControlState::for_new_segment(&CreateSegment { to, ..create(3, six_members(1)) });
+    let control = ControlState::for_new_segment(&CreateSegment { to, ..create_request(3, six_members(1)) });
     let mut ahead = SegmentCore::restore(control.expect("a member"), RestorePoint::default());
     append(&mut ahead, 0, 1, 30);
     complete_flush(&mut ahead, 1);
@@ -71,34 +73,36 @@ enum Step {
 const TICK: Step = Step::Event(CatchUpEvent::Tick);
 
 /// Builds a message with pages from the segment `donor` to segment 1.
-fn pages(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images {
+fn pages_message(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images {
     Images {
         to: address(),
         from: SegmentId::new(donor),
-        epochs: segment().control().epochs(),
+        epochs: segment().control_state().epochs(),
         source: FillSource::Peer,
-        at: lsn(at),
+        read_point: lsn(at),
         pg_tail: lsn(30),
-        above: Lsn::ZERO,
+        changed_after: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
-        images: PageImages::Stored(Vec::new()),
+        images: PageImages::StoredForm(Vec::new()),
     }
 }
 
 fn describe(action: CatchUpAction, shard: &Shard) -> String {
     match action {
         CatchUpAction::Send(to, Message::GapRequest(ask)) => format!("records@{to} above {}", ask.scl),
-        CatchUpAction::Send(to, Message::ImageRequest(ask)) if ask.at == Lsn::ZERO => format!("invite@{to}"),
+        CatchUpAction::Send(to, Message::ImageRequest(ask)) if ask.read_point == Lsn::ZERO => {
+            format!("invite@{to}")
+        }
         CatchUpAction::Send(to, Message::ImageRequest(ask)) => format!("pages@{to} from {}", ask.first_page),
-        CatchUpAction::RequestFromNeighbour(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
+        CatchUpAction::RequestFromLocalPeer(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
         CatchUpAction::ServePages { request, .. } => {
-            format!("serve {} at {}", request.first_page, request.at)
+            format!("serve {} at {}", request.first_page, request.read_point)
         }
         CatchUpAction::DropReadAhead(_) => "drop".to_string(),
         CatchUpAction::PollSegment(_) => describe_outputs(&mut shard.segments.borrow_mut()[0]),
         CatchUpAction::GossipRound(_) => String::new(),
-        CatchUpAction::WakeBackground => "wake".to_string(),
+        CatchUpAction::WakeBackgroundWorker => "wake".to_string(),
         other => format!("{other:?}"),
     }
 }
@@ -110,7 +114,7 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
         let events = match step {
             Step::Event(event) => vec![event],
             Step::Pages(message) => {
-                shard.segments.borrow_mut()[0].on_message(OTHER, Message::Images(message));
+                shard.segments.borrow_mut()[0].on_message(OTHER_SENDER, Message::Images(message));
                 vec![CatchUpEvent::PagesReceived(PG), CatchUpEvent::GroupChanged(PG)]
             }
             Step::Records(after, last) => {
@@ -126,7 +130,7 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
             let actions = machine.handle(now_ms, event, &*shard);
             words.extend(actions.into_iter().map(|action| describe(action, shard)));
         }
-        words.extend(machine.pin(PG).map(|pin| format!("pin {pin}")));
+        words.extend(machine.pinned_lsn(PG).map(|pin| format!("pin {pin}")));
         words.retain(|word| !word.is_empty());
         assert_eq!(words.join(", "), expected, "row {row}, at {now_ms} ms");
     }
@@ -149,28 +153,28 @@ fn a_gap_is_requested_from_peers_round_robin_with_backoff() {
         (60_000, TICK, "records@6 above 15"),
         (60_400, TICK, "records@2 above 15"),
     ];
-    run_table(&mut node_process(), table);
+    run_table(&mut networked_shard(), table);
 }
 
 #[test]
 fn an_idle_node_process_probes_and_an_idle_embedded_shard_sleeps() {
-    let mut process = node_process();
+    let mut process = networked_shard();
     run_table(
         &mut process,
         vec![(200, TICK, "records@4 above 0"), (1_600, TICK, ""), (1_800, TICK, "records@5 above 0")],
     );
     assert_eq!(process.0.next_deadline(), Some(2_000));
-    let mut shard = embedded();
+    let mut shard = embedded_shard();
     run_table(&mut shard, vec![(200, TICK, ""), (60_000, TICK, "")]);
     assert_eq!(shard.0.next_deadline(), None);
 }
 
 #[test]
-fn neighbours_are_queried_until_the_group_is_in_sync() {
-    let mut shard = embedded();
+fn local_peers_are_queried_until_the_group_is_in_sync() {
+    let mut shard = embedded_shard();
     let table = vec![
         (0, Step::Event(CatchUpEvent::GroupChanged(PG)), ""),
-        (0, Step::Event(CatchUpEvent::BackgroundPassDone), "neighbour 3 above 0"),
+        (0, Step::Event(CatchUpEvent::BackgroundPassFinished), "neighbour 3 above 0"),
         (1_000, TICK, ""),
         (2_000, TICK, "neighbour 3 above 0"),
         (2_000, Step::Records(0, 30), ""),
@@ -183,8 +187,8 @@ fn neighbours_are_queried_until_the_group_is_in_sync() {
 #[test]
 fn an_embedded_transfer_is_retried_and_then_replaced() {
     let table = vec![
-        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
-        (0, Step::Event(CatchUpEvent::BackgroundPassDone), ""),
+        (0, Step::Pages(pages_message(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Event(CatchUpEvent::BackgroundPassFinished), ""),
         (1_000, TICK, ""),
         (2_000, TICK, "pages@9 from 50"),
         (4_000, TICK, "pages@9 from 50"),
@@ -192,90 +196,93 @@ fn an_embedded_transfer_is_retried_and_then_replaced() {
         (8_000, TICK, "pages@9 from 50"),
         (10_000, TICK, "wake, neighbour 3 above 0"),
     ];
-    run_table(&mut embedded(), table);
+    run_table(&mut embedded_shard(), table);
 }
 
 #[test]
 fn a_donor_without_a_connection_is_abandoned_at_once() {
     let table = vec![
-        (0, Step::Pages(pages(4, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Pages(pages_message(4, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
         (2_000, TICK, "wake, neighbour 3 above 0"),
     ];
-    run_table(&mut embedded(), table);
+    run_table(&mut embedded_shard(), table);
 }
 
 #[test]
 fn a_transfer_counts_once_its_commit_is_durable() {
     let committed = |token| Step::Event(CatchUpEvent::PagesCommitted(address(), ControlToken::new(token)));
-    let mut process = node_process();
+    let mut process = networked_shard();
     let table = vec![
-        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Pages(pages_message(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
         (0, Step::Event(CatchUpEvent::StagingFailed(address())), ""),
-        (0, Step::Pages(pages(3, 40, 50, None)), ""),
-        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Pages(pages_message(3, 40, 50, None)), ""),
+        (0, Step::Pages(pages_message(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
         (200, TICK, "invite@2, invite@4, invite@5, invite@6"),
         (400, TICK, ""),
-        (400, Step::Pages(pages(3, 40, 50, None)), "stage 0, commit 1: 30 at 40"),
+        (400, Step::Pages(pages_message(3, 40, 50, None)), "stage 0, commit 1: 30 at 40"),
         // A commit does not time out.
         (60_000, TICK, ""),
         (60_000, committed(2), ""),
         (60_000, committed(1), "ack@2 30"),
     ];
     run_table(&mut process, table);
-    assert!(!process.1.segments.borrow()[0].is_receiving());
+    assert!(!process.1.segments.borrow()[0].is_receiving_pages());
 }
 
-fn pages_requested(at: u64, first_page: u64) -> Step {
-    Step::Event(CatchUpEvent::PagesRequested { to: OTHER, request: pages(3, at, first_page, None) })
+fn pages_requested_step(at: u64, first_page: u64) -> Step {
+    Step::Event(CatchUpEvent::PagesRequested {
+        to: OTHER_SENDER,
+        request: pages_message(3, at, first_page, None),
+    })
 }
 
-fn pages_sent() -> Step {
-    Step::Event(CatchUpEvent::PagesSent(TransferId::from_message(&pages(3, 0, 0, None))))
+fn pages_sent_step() -> Step {
+    Step::Event(CatchUpEvent::PagesSent(TransferId::from_message(&pages_message(3, 0, 0, None))))
 }
 
-fn serving_ended() -> Step {
-    Step::Event(CatchUpEvent::ServingEnded(TransferId::from_message(&pages(3, 0, 0, None))))
+fn serving_ended_step() -> Step {
+    Step::Event(CatchUpEvent::ServingEnded(TransferId::from_message(&pages_message(3, 0, 0, None))))
 }
 
 #[test]
 fn a_donor_serves_one_message_at_a_time_and_resends_with_backoff() {
     let table = vec![
-        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, pages_requested(40, 0), "pin 40"),
-        (0, pages_sent(), "pin 40"),
-        (0, serving_ended(), "pin 40"),
+        (0, pages_requested_step(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_requested_step(40, 0), "pin 40"),
+        (0, pages_sent_step(), "pin 40"),
+        (0, serving_ended_step(), "pin 40"),
         // The first message is always resent.
-        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, pages_sent(), "pin 40"),
-        (0, pages_requested(40, 10), "pin 40"),
-        (0, serving_ended(), "serve 10 at 40, pin 40"),
-        (0, pages_sent(), "pin 40"),
-        (0, serving_ended(), "pin 40"),
-        (2_000, pages_requested(40, 10), "serve 10 at 40, pin 40"),
-        (2_000, pages_sent(), "pin 40"),
-        (2_000, serving_ended(), "pin 40"),
-        (4_000, pages_requested(40, 10), "pin 40"),
-        (6_000, pages_requested(40, 10), "serve 10 at 40, pin 40"),
+        (0, pages_requested_step(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent_step(), "pin 40"),
+        (0, pages_requested_step(40, 10), "pin 40"),
+        (0, serving_ended_step(), "serve 10 at 40, pin 40"),
+        (0, pages_sent_step(), "pin 40"),
+        (0, serving_ended_step(), "pin 40"),
+        (2_000, pages_requested_step(40, 10), "serve 10 at 40, pin 40"),
+        (2_000, pages_sent_step(), "pin 40"),
+        (2_000, serving_ended_step(), "pin 40"),
+        (4_000, pages_requested_step(40, 10), "pin 40"),
+        (6_000, pages_requested_step(40, 10), "serve 10 at 40, pin 40"),
     ];
-    run_table(&mut embedded(), table);
+    run_table(&mut embedded_shard(), table);
 }
 
 #[test]
 fn a_pin_lasts_while_pages_are_requested_or_read() {
     let out_of_space = || Step::Event(CatchUpEvent::OutOfSpace);
-    let mut shard = embedded();
+    let mut shard = embedded_shard();
     let table = vec![
-        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, pages_sent(), "pin 40"),
+        (0, pages_requested_step(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent_step(), "pin 40"),
         // The transfer restarts while pages as of the old LSN are being read.
-        (0, pages_requested(50, 0), "pin 40"),
-        (0, serving_ended(), "serve 0 at 50, wake, pin 50"),
+        (0, pages_requested_step(50, 0), "pin 40"),
+        (0, serving_ended_step(), "serve 0 at 50, wake, pin 50"),
         (9_000, TICK, "pin 50"),
         (9_000, out_of_space(), "pin 50"),
-        (9_000, serving_ended(), "pin 50"),
+        (9_000, serving_ended_step(), "pin 50"),
         (9_000, out_of_space(), "drop, wake"),
-        (9_000, pages_requested(60, 0), "serve 0 at 60, pin 60"),
-        (9_000, serving_ended(), "pin 60"),
+        (9_000, pages_requested_step(60, 0), "serve 0 at 60, pin 60"),
+        (9_000, serving_ended_step(), "pin 60"),
         (14_800, TICK, "pin 60"),
     ];
     run_table(&mut shard, table);
@@ -284,15 +291,15 @@ fn a_pin_lasts_while_pages_are_requested_or_read() {
 }
 
 #[test]
-fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
+fn a_local_donor_keeps_its_lsn_pinned_while_pages_are_staged() {
     let table = vec![
-        (0, pages_requested(40, 0), "serve 0 at 40, pin 40"),
-        (0, pages_sent(), "pin 40"),
-        (0, serving_ended(), "pin 40"),
-        (0, Step::Pages(pages(3, 40, 0, Some(10))), "stage anew 0, ask@2 0..10 at 40, pin 40"),
-        (0, Step::Pages(pages(3, 40, 10, Some(20))), "stage 0, ask@2 0..20 at 40, pin 40"),
-        (0, Step::Pages(pages(3, 40, 20, Some(30))), "stage 0, ask@2 0..30 at 40, pin 40"),
-        (0, Step::Pages(pages(3, 40, 30, Some(40))), "stage 0, pin 40"),
+        (0, pages_requested_step(40, 0), "serve 0 at 40, pin 40"),
+        (0, pages_sent_step(), "pin 40"),
+        (0, serving_ended_step(), "pin 40"),
+        (0, Step::Pages(pages_message(3, 40, 0, Some(10))), "stage anew 0, ask@2 0..10 at 40, pin 40"),
+        (0, Step::Pages(pages_message(3, 40, 10, Some(20))), "stage 0, ask@2 0..20 at 40, pin 40"),
+        (0, Step::Pages(pages_message(3, 40, 20, Some(30))), "stage 0, ask@2 0..30 at 40, pin 40"),
+        (0, Step::Pages(pages_message(3, 40, 30, Some(40))), "stage 0, pin 40"),
         (6_000, TICK, "pin 40"),
         (60_000, TICK, "pin 40"),
         (60_000, Step::Event(CatchUpEvent::PagesStaged(address())), "ask@2 0..40 at 40, pin 40"),
@@ -301,5 +308,5 @@ fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
         (64_000, TICK, "pages@9 from 40, pin 40"),
         (68_000, TICK, "pages@9 from 40, drop, wake"),
     ];
-    run_table(&mut embedded(), table);
+    run_table(&mut embedded_shard(), table);
 }

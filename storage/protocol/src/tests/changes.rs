@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::world::{GROUPS, Node, Party, SEGMENT_PAGES, World};
+use super::world::{GROUPS, Node, Participant, SEGMENT_PAGES, World};
 use crate::control::ControlState;
 use crate::geometry::{Member, Membership};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
@@ -15,7 +15,7 @@ impl World {
     /// Partitions a recovery from some segments, which the writer that it fences can still reach. The worst case is to
     /// cut it off from the segments that are up to date.
     pub(crate) fn partition_recovery(&mut self, recovery: usize) {
-        let mode = self.rng.below(10);
+        let mode = self.rng.random_below(10);
         if mode < 3 {
             return;
         }
@@ -26,15 +26,15 @@ impl World {
             let most = members.len() - if group == 0 { 4 } else { 3 };
             let mut order = members;
             for at in (1..order.len()).rev() {
-                order.swap(at, self.rng.below(at + 1));
+                order.swap(at, self.rng.random_below(at + 1));
             }
             if mode >= 6 {
                 order.sort_by_key(|s| self.is_slow(*s));
             }
-            let count = if mode >= 6 { most } else { self.rng.below(most + 1) };
+            let count = if mode >= 6 { most } else { self.rng.random_below(most + 1) };
             for segment in &order[..count] {
-                let pairs: Vec<_> = self.link_directions(Party::Recovery(recovery), *segment).collect();
-                self.blocked.extend(pairs);
+                let pairs: Vec<_> = self.link_directions(Participant::Recovery(recovery), *segment).collect();
+                self.blocked_links.extend(pairs);
             }
             self.hide_recovery_from_writer(&order[count..]);
         }
@@ -43,44 +43,45 @@ impl World {
     /// Keeps the old writer from learning that it is fenced. Its links to the segments that the recovery reaches are
     /// cut, either both ways or only towards the segments.
     fn hide_recovery_from_writer(&mut self, reached: &[SegmentId]) {
-        let mode = self.rng.below(4);
+        let mode = self.rng.random_below(4);
         let Some(writer) = self.writers.len().checked_sub(1).filter(|_| mode > 0) else { return };
         for segment in reached {
-            let pairs: Vec<_> = self.link_directions(Party::Writer(writer), *segment).collect();
+            let pairs: Vec<_> = self.link_directions(Participant::Writer(writer), *segment).collect();
             // The first of a pair is the direction to the segment.
-            self.blocked.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
+            self.blocked_links.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
         }
     }
 
     fn is_slow(&self, segment: SegmentId) -> bool {
-        self.nodes.iter().any(|n| n.address.segment == segment && n.slow)
+        self.nodes.iter().any(|n| n.address.segment == segment && n.is_slow)
     }
 
     fn link_directions(
         &self,
-        party: Party,
+        party: Participant,
         segment: SegmentId,
-    ) -> impl Iterator<Item = (Party, Party)> + use<> {
+    ) -> impl Iterator<Item = (Participant, Participant)> + use<> {
         let at = self.nodes.iter().position(|n| n.address.segment == segment);
-        at.into_iter()
-            .flat_map(move |at| [(party, Party::Segment(at)), (Party::Segment(at), party)].into_iter())
+        at.into_iter().flat_map(move |at| {
+            [(party, Participant::Segment(at)), (Participant::Segment(at), party)].into_iter()
+        })
     }
 
     /// Cuts one direction between a writer and a node, or restores one, or restores all links.
-    pub(crate) fn block(&mut self, writer: usize, node: usize) {
-        if self.rng.percent(15) {
-            return self.blocked.clear();
+    pub(crate) fn change_partitions(&mut self, writer: usize, node: usize) {
+        if self.rng.percent_chance(15) {
+            return self.blocked_links.clear();
         }
-        if self.rng.percent(50) && !self.blocked.is_empty() {
-            let at = self.rng.below(self.blocked.len());
-            let mended = self.blocked.iter().nth(at).copied();
-            mended.into_iter().for_each(|pair| _ = self.blocked.remove(&pair));
+        if self.rng.percent_chance(50) && !self.blocked_links.is_empty() {
+            let at = self.rng.random_below(self.blocked_links.len());
+            let mended = self.blocked_links.iter().nth(at).copied();
+            mended.into_iter().for_each(|pair| _ = self.blocked_links.remove(&pair));
             return;
         }
-        let (a, b) = (Party::Writer(writer), Party::Segment(node));
-        let pair = if self.rng.percent(50) { (a, b) } else { (b, a) };
-        if !self.blocked.remove(&pair) {
-            self.blocked.insert(pair);
+        let (a, b) = (Participant::Writer(writer), Participant::Segment(node));
+        let pair = if self.rng.percent_chance(50) { (a, b) } else { (b, a) };
+        if !self.blocked_links.remove(&pair) {
+            self.blocked_links.insert(pair);
         }
     }
 
@@ -88,11 +89,12 @@ impl World {
     pub(crate) fn fail_log(&mut self, node: usize) {
         let pg = self.nodes[node].address.pg;
         let members = self.memberships[pg.get() as usize].members();
-        let dead = |m: &&Member| self.nodes.iter().any(|n| n.address.segment == m.segment && n.log_dead);
+        let dead =
+            |m: &&Member| self.nodes.iter().any(|n| n.address.segment == m.segment && n.has_log_failed);
         if members.iter().filter(dead).count() > 0 {
             return;
         }
-        self.nodes[node].log_dead = true;
+        self.nodes[node].has_log_failed = true;
         self.with_node(node, |core| core.on_flush_failed());
         self.nodes[node].log_writes.clear();
         self.nodes[node].control_writes.clear();
@@ -103,12 +105,12 @@ impl World {
     /// membership.
     fn current_writer(&mut self) -> Option<usize> {
         let epoch = self.epoch;
-        self.writers.iter().position(|w| w.alive && w.core.volume_epoch() == epoch)
+        self.writers.iter().position(|w| w.is_alive && w.core.volume_epoch() == epoch)
     }
 
     /// Advances a group's replacement by one step, or starts one.
     pub(crate) fn change_membership(&mut self) {
-        let group = self.rng.below(GROUPS);
+        let group = self.rng.random_below(GROUPS);
         let pg = PgId::new(group as u32);
         let Some(writer) = self.current_writer() else { return };
         let known = Arc::clone(&self.memberships[group]);
@@ -122,16 +124,17 @@ impl World {
                 // A membership may be final in the store but not in effect yet.
                 let in_force = self.writers[writer].core.membership(pg).map(|m| m.epoch());
                 if in_force != Some(known.epoch()) {
-                    return self.install(writer, pg, known);
+                    return self.install_membership(writer, pg, known);
                 }
                 let members = known.members();
-                let dead = |s: SegmentId| self.nodes.iter().any(|n| n.address.segment == s && n.log_dead);
-                let any = self.rng.below(members.len());
+                let dead =
+                    |s: SegmentId| self.nodes.iter().any(|n| n.address.segment == s && n.has_log_failed);
+                let any = self.rng.random_below(members.len());
                 let failed = members.iter().find(|m| dead(m.segment)).unwrap_or(&members[any]).segment;
                 self.begin_replacement(writer, pg, failed)
             }
         };
-        if self.rng.percent(5) {
+        if self.rng.percent_chance(5) {
             machine.abandon();
         }
         let step = machine.next_step(&mut self.writers[writer].core).expect("quorums overlap");
@@ -161,17 +164,17 @@ impl World {
                     return true;
                 }
                 self.memberships[group] = next;
-                self.changes += 1;
+                self.membership_change_count += 1;
                 machine.on_published();
             }
-            ReplacementState::Install(next) => self.install(writer, pg, next),
-            ReplacementState::Settling | ReplacementState::Filling => {}
+            ReplacementState::Install(next) => self.install_membership(writer, pg, next),
+            ReplacementState::WaitingForQuorum | ReplacementState::CatchingUp => {}
             ReplacementState::Done(_) | ReplacementState::Superseded => return true,
         }
         false
     }
 
-    fn install(&mut self, writer: usize, pg: PgId, next: Arc<Membership>) {
+    fn install_membership(&mut self, writer: usize, pg: PgId, next: Arc<Membership>) {
         self.writers[writer].core.change_membership(pg, next);
         self.connect_all(writer);
     }
@@ -185,7 +188,7 @@ impl World {
     ) -> ReplacementCore {
         let segment = SegmentId::new(self.nodes.len() as u64 + 1);
         let (node, zone) = (NodeId::new(segment.get() as u16), Zone::new(0));
-        let joining = Member { segment, node, zone, join_point: Lsn::ZERO };
+        let joining = Member { segment, node, zone, join_lsn: Lsn::ZERO };
         let new = NewSegmentParams {
             volume: VolumeId::new([7; 16]),
             segment_pages: SEGMENT_PAGES,
@@ -205,30 +208,31 @@ impl World {
     }
 
     /// Coalesces the records that recovery can no longer need from a node's log into its images.
-    pub(crate) fn trim(&mut self, at: usize) {
+    pub(crate) fn coalesce_log(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
-        let limit = core.coalesce_limit().min(self.nodes[at].pin.unwrap_or(Lsn::MAX));
-        let limit = limit.min(core.restore_point().linked);
-        if self.rng.percent(40) {
-            self.nodes[at].pin = None;
+        let limit = core.coalesce_limit().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
+        let limit = limit.min(core.restore_point().complete_lsn);
+        if self.rng.percent_chance(40) {
+            self.nodes[at].pinned_lsn = None;
         }
-        if limit <= self.nodes[at].disk.images_up_to {
+        if limit <= self.nodes[at].disk.coalesced_lsn {
             return;
         }
         self.with_node(at, |core| core.on_coalesced(limit));
         self.checkpoint(at);
         let disk = &mut self.nodes[at].disk;
-        disk.images_up_to = limit;
+        disk.coalesced_lsn = limit;
         disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last() > limit));
     }
 
     /// Sends a peer pages instead of records, in two messages.
-    pub(crate) fn send_images(&mut self, at: usize, to: Party, offer: Images) {
-        self.truth.check_image_offer(&self.nodes[at], &offer);
-        self.nodes[at].pin = Some(self.nodes[at].pin.map_or(offer.at, |pin| pin.min(offer.at)));
+    pub(crate) fn send_images(&mut self, at: usize, to: Participant, offer: Images) {
+        self.ground_truth.check_image_offer(&self.nodes[at], &offer);
+        self.nodes[at].pinned_lsn =
+            Some(self.nodes[at].pinned_lsn.map_or(offer.read_point, |pin| pin.min(offer.read_point)));
         let middle = offer.first_page.get() / SEGMENT_PAGES * SEGMENT_PAGES + SEGMENT_PAGES / 2;
         let next_page = (offer.first_page.get() < middle).then(|| PageId::new(middle));
-        self.send(Party::Segment(at), to, Message::Images(Images { next_page, ..offer }));
+        self.send(Participant::Segment(at), to, Message::Images(Images { next_page, ..offer }));
     }
 
     /// Commits a segment's staged images.
@@ -236,7 +240,7 @@ impl World {
         let Some((token, point)) = self.nodes[at].image_commits.pop_front() else { return };
         self.nodes[at].disk.checkpoint = point;
         let disk = &mut self.nodes[at].disk;
-        disk.images_up_to = disk.images_up_to.max(point.linked);
+        disk.coalesced_lsn = disk.coalesced_lsn.max(point.complete_lsn);
         self.page_transfers += 1;
         self.with_node(at, |core| core.on_images_committed(token));
     }

@@ -4,11 +4,11 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use redoubt_page::filter::{Comparison, DROP, FieldTest, KEEP, RowFilter, RowLayout};
+use redoubt_page::filter::{Comparison, DROP_ROW, FieldTest, KEEP_ROW, RowFilter, RowLayout};
 use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PageKind, PgId, VolumeEpoch};
 
 use super::rng::Rng;
-use super::{lsn, member, run_of, six_members};
+use super::{consecutive_batch, lsn, member, six_members};
 use crate::batch::LsnRun;
 use crate::bytes::SharedBytes;
 use crate::codec::DecodeError;
@@ -26,7 +26,7 @@ fn address() -> Address {
     Address { pg: PgId::new(3), segment: SegmentId::new(0x0102_0304_0506_0708) }
 }
 
-fn request() -> RequestId {
+fn request_id() -> RequestId {
     RequestId::new(77)
 }
 
@@ -35,7 +35,8 @@ fn epoch(raw: u64) -> VolumeEpoch {
 }
 
 fn history() -> Arc<TruncationHistory> {
-    let range = |after, upto, by| TruncatedRange { after: lsn(after), upto: lsn(upto), epoch: epoch(by) };
+    let range =
+        |after, upto, by| TruncatedRange { start_lsn: lsn(after), end_lsn: lsn(upto), epoch: epoch(by) };
     Arc::new(
         TruncationHistory::from_ranges(epoch(9), vec![range(10, 20, 2), range(30, 40, 5)])
             .expect("a history"),
@@ -49,7 +50,7 @@ fn reject_reasons() -> Vec<RejectReason> {
         RejectReason::StaleMembership { current: MembershipEpoch::new(2) },
         RejectReason::NeedMembership { installed: MembershipEpoch::new(1) },
         RejectReason::Behind { scl: lsn(5) },
-        RejectReason::BelowReadFloor { floor: lsn(6) },
+        RejectReason::BelowReadFloor { read_floor: lsn(6) },
         RejectReason::UnknownSegment,
         RejectReason::WrongPage,
         RejectReason::BadRecords,
@@ -57,46 +58,46 @@ fn reject_reasons() -> Vec<RejectReason> {
         RejectReason::LogDead,
         RejectReason::Damaged,
         RejectReason::OutOfSpace,
-        RejectReason::RecordsCollected { floor: lsn(8) },
-        RejectReason::HistoryTooDeep { linked: lsn(9) },
+        RejectReason::RecordsGarbageCollected { collected_lsn: lsn(8) },
+        RejectReason::TruncationTooDeep { untracked_lsn: lsn(9) },
         RejectReason::NoPages,
     ]
 }
 
-fn report() -> SealReport {
+fn seal_report() -> SealReport {
     SealReport {
         from: address(),
-        request: request(),
+        request: request_id(),
         volume_epoch: epoch(12),
         membership: six_members(1),
-        joined: true,
-        clean: false,
+        has_joined: true,
+        is_undamaged: false,
         history: history(),
         scl: lsn(70),
         persisted_vdl: lsn(50),
         read_floor: lsn(45),
         chain_base: lsn(48),
         chain: vec![
-            LsnRun { prev_volume: lsn(50), first: lsn(51), last: lsn(60) },
-            LsnRun { prev_volume: lsn(64), first: lsn(65), last: lsn(70) },
+            LsnRun { prev_volume_lsn: lsn(50), first: lsn(51), last: lsn(60) },
+            LsnRun { prev_volume_lsn: lsn(64), first: lsn(65), last: lsn(70) },
         ],
         cpls: vec![lsn(52), lsn(60), lsn(69)],
     }
 }
 
-fn messages() -> Vec<Message> {
+fn sample_messages() -> Vec<Message> {
     let epochs = Epochs { volume: epoch(12), membership: MembershipEpoch::new(2) };
-    let nested = six_members(1).replacing(SegmentId::new(6), member(7, 100)).expect("a change");
-    let nested = nested.replacing(SegmentId::new(5), member(8, 120)).expect("a nested change");
+    let nested = six_members(1).with_replacement(SegmentId::new(6), member(7, 100)).expect("a change");
+    let nested = nested.with_replacement(SegmentId::new(5), member(8, 120)).expect("a nested change");
     let (to, from) = (address(), address());
-    let (request, volume_epoch) = (request(), epoch(12));
+    let (request, volume_epoch) = (request_id(), epoch(12));
     let append = Append {
         to,
         epochs,
         vdl: lsn(9),
         pg_tail: lsn(8),
         read_floor: lsn(7),
-        batch: Some(run_of(9, 10, 19)),
+        batch: Some(consecutive_batch(9, 10, 19)),
     };
     let create = CreateSegment {
         to,
@@ -121,8 +122,8 @@ fn messages() -> Vec<Message> {
         }),
         Message::PageReply(PageReply { from, request, image: SharedBytes::from(vec![3; PAGE_BYTES]) }),
         Message::Seal(Seal { to, request, volume_epoch }),
-        Message::SealReport(Box::new(report())),
-        Message::SealReport(Box::new(SealReport { chain: vec![], cpls: vec![], ..report() })),
+        Message::SealReport(Box::new(seal_report())),
+        Message::SealReport(Box::new(SealReport { chain: vec![], cpls: vec![], ..seal_report() })),
         Message::WriteHistory(WriteHistory { to, request, volume_epoch, history: history() }),
         Message::HistoryWritten(HistoryWritten {
             from,
@@ -142,13 +143,19 @@ fn messages() -> Vec<Message> {
             to,
             request,
             volume_epoch,
-            after: lsn(3),
-            upto: lsn(30),
+            after_lsn: lsn(3),
+            upto_lsn: lsn(30),
             max_bytes: 1 << 20,
         }),
-        Message::Records(Records { from, request, batch: Some(run_of(0, 1, 2)) }),
+        Message::Records(Records { from, request, batch: Some(consecutive_batch(0, 1, 2)) }),
         Message::Records(Records { from, request, batch: None }),
-        Message::GapRequest(GapRequest { to, from: SegmentId::new(4), epochs, scl: lsn(3), upto: Lsn::MAX }),
+        Message::GapRequest(GapRequest {
+            to,
+            from: SegmentId::new(4),
+            epochs,
+            scl: lsn(3),
+            gap_end: Lsn::MAX,
+        }),
         Message::StatusRequest(StatusRequest { to, request }),
         Message::Status(Status {
             from,
@@ -157,23 +164,23 @@ fn messages() -> Vec<Message> {
             history_epoch: epoch(9),
             membership_epoch: MembershipEpoch::new(3),
             scl: lsn(5),
-            highest_received: lsn(9),
+            highest_received_lsn: lsn(9),
             persisted_vdl: lsn(4),
-            coalesced: lsn(3),
+            coalesced_lsn: lsn(3),
             read_floor: lsn(2),
-            joined: false,
-            clean: true,
+            has_joined: false,
+            is_undamaged: true,
         }),
     ];
-    let (at, pg_tail, above) = (lsn(90), lsn(88), lsn(5));
+    let (read_point, pg_tail, changed_after) = (lsn(90), lsn(88), lsn(5));
     all.push(Message::ImageRequest(ImageRequest {
         to,
         from: SegmentId::new(4),
         epochs,
         source: FillSource::Recovery,
-        at,
+        read_point,
         pg_tail,
-        above,
+        changed_after,
         first_page: PageId::new(17),
     }));
     for (next_page, count) in [(Some(PageId::MAX), 2), (None, 0)] {
@@ -182,34 +189,34 @@ fn messages() -> Vec<Message> {
             from: SegmentId::new(4),
             epochs,
             source: FillSource::Peer,
-            at,
+            read_point,
             pg_tail,
-            above,
+            changed_after,
             first_page: PageId::new(17),
             next_page,
-            images: PageImages::Whole(SharedBytes::from(vec![9; count * PAGE_BYTES])),
+            images: PageImages::FullImages(SharedBytes::from(vec![9; count * PAGE_BYTES])),
         }));
     }
     for source in [FillSource::Recovery, FillSource::Peer] {
-        let batch = run_of(9, 10, 12);
-        all.push(Message::Fill(Fill { to, epochs, source, vdl: lsn(8), pg_tail: lsn(7), batch }));
+        let batch = consecutive_batch(9, 10, 12);
+        all.push(Message::GapFill(GapFill { to, epochs, source, vdl: lsn(8), pg_tail: lsn(7), batch }));
     }
     let refused = |reason| Message::Rejected(Rejected { from, request, reason });
     all.extend(reject_reasons().into_iter().map(refused));
-    all.extend(all.iter().flat_map(longer_forms).collect::<Vec<_>>());
+    all.extend(all.iter().flat_map(extended_messages).collect::<Vec<_>>());
     all.extend(survey_messages());
     all
 }
 
 fn survey_messages() -> [Message; 3] {
-    let lookup = SegmentLookup { to: address(), request: request(), node: NodeId::new(5) };
+    let lookup = SegmentLookup { to: address(), request: request_id(), node: NodeId::new(5) };
     let segment = SegmentLayoutInfo {
         id: SegmentId::new(4),
         volume: VolumeId::new([7; 16]),
         segment_pages: 1024,
         volume_epoch: epoch(9),
         history_epoch: epoch(8),
-        joined: true,
+        has_joined: true,
         has_records: false,
         membership: six_members(1),
     };
@@ -217,37 +224,40 @@ fn survey_messages() -> [Message; 3] {
     [Message::SegmentLookup(lookup), held(None), held(Some(segment))]
 }
 
-fn longer_forms(message: &Message) -> Vec<Message> {
-    let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, lengths: [1; 256] };
+fn extended_messages(message: &Message) -> Vec<Message> {
+    let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, value_lengths: [1; 256] };
     let test = FieldTest {
-        field: 2,
-        tags: 3..=4,
+        field_index: 2,
+        comparable_tags: 3..=4,
         comparison: Comparison::Decimal,
         operand: vec![6],
-        passing: 1,
-        on_pass: KEEP,
-        on_fail: DROP,
+        passing_outcomes: 1,
+        pass_target: KEEP_ROW,
+        fail_target: DROP_ROW,
     };
     let filter = Arc::new(RowFilter::new(layout, vec![test], vec![5]).expect("sound"));
     let bytes = SharedBytes::from(vec![1, 0, 9]);
     match message.clone() {
-        Message::ReadPage(first) => {
-            use crate::RangeForm::{Digests, Images, Pages};
+        Message::ReadPage(first_read) => {
+            use crate::RangeReplyFormat::{Digests, Images, Pages};
             [(None, Pages), (Some(filter), Pages), (None, Digests), (None, Images)]
-                .map(|(filter, form)| Message::ReadRange(ReadRange { first, page_mask: 5, filter, form }))
+                .map(|(filter, reply_format)| {
+                    Message::ReadRange(ReadRange { first_read, page_mask: 5, filter, reply_format })
+                })
                 .into()
         }
         Message::PageReply(PageReply { from, request, .. }) => {
-            vec![Message::RangeReply(RangeReply { from, request, parts: bytes })]
+            vec![Message::RangeReply(RangeReply { from, request, encoded_pages: bytes })]
         }
-        Message::Append(head @ Append { batch: None, .. }) => {
-            vec![Message::PackedAppend(Box::new(PackedAppend { head, blocks: bytes }))]
+        Message::Append(header @ Append { batch: None, .. }) => {
+            vec![Message::CompressedAppend(Box::new(CompressedAppend { header, compressed_blocks: bytes }))]
         }
         Message::Images(head @ Images { next_page: None, .. }) => {
             let blob = |is_compressed| Some(StoredBlob { bytes: bytes.clone(), is_compressed });
             let page =
                 |number, image, delta| StoredPage { page: PageId::new(number), lsn: lsn(6), image, delta };
-            let images = PageImages::Stored(vec![page(17, blob(true), blob(false)), page(19, None, None)]);
+            let images =
+                PageImages::StoredForm(vec![page(17, blob(true), blob(false)), page(19, None, None)]);
             vec![Message::Images(Images { images, ..head })]
         }
         _ => Vec::new(),
@@ -257,7 +267,7 @@ fn longer_forms(message: &Message) -> Vec<Message> {
 #[test]
 fn messages_round_trip() {
     let mut kinds = Vec::new();
-    for message in messages() {
+    for message in sample_messages() {
         let frame = message.to_bytes();
         kinds.push(frame[1]);
         let header = frame.first_chunk().expect("a header");
@@ -281,8 +291,11 @@ fn encoding_matches_golden_bytes() {
         0x0b, 0x0a, 0, 0, 0, 0, 0, 0, // SCL
     ];
     assert_eq!(Message::AppendAck(ack).to_bytes(), expected);
-    let refused =
-        Rejected { from: address(), request: request(), reason: RejectReason::Fenced { current: epoch(4) } };
+    let refused = Rejected {
+        from: address(),
+        request: request_id(),
+        reason: RejectReason::Fenced { current: epoch(4) },
+    };
     let expected = [
         3, 3, 0, 0, 29, 0, 0, 0, 3, 0, 0, 0, 8, 7, 6, 5, 4, 3, 2, 1, //
         77, 0, 0, 0, 0, 0, 0, 0, 1, 4, 0, 0, 0, 0, 0, 0, 0,
@@ -299,13 +312,13 @@ fn digest(bytes: &[u8]) -> u32 {
 #[test]
 fn every_message_kind_matches_its_golden_digest() {
     let found: Vec<(u8, usize, u32)> =
-        messages().iter().map(Message::to_bytes).map(|b| (b[1], b.len(), digest(&b))).collect();
-    assert_eq!(found[..], GOLDEN[..]);
+        sample_messages().iter().map(Message::to_bytes).map(|b| (b[1], b.len(), digest(&b))).collect();
+    assert_eq!(found[..], GOLDEN_DIGESTS[..]);
 }
 
 #[test]
-fn the_head_and_the_shared_tail_make_the_frame() {
-    for message in messages() {
+fn a_frame_is_its_header_followed_by_the_shared_bytes() {
+    for message in sample_messages() {
         let mut head = vec![0xee; 3];
         let tail = message.encode(&mut head);
         let mut frame = head.split_off(3);
@@ -318,7 +331,7 @@ fn the_head_and_the_shared_tail_make_the_frame() {
 #[test]
 fn frames_are_checked() {
     let frame = |bytes: &[u8]| Message::decode(&SharedBytes::from(bytes.to_vec())).map(|_| ());
-    let good = Message::StatusRequest(StatusRequest { to: address(), request: request() }).to_bytes();
+    let good = Message::StatusRequest(StatusRequest { to: address(), request: request_id() }).to_bytes();
     let changed = |at: usize, to: u8| {
         let mut bytes = good.clone();
         bytes[at] = to;
@@ -342,7 +355,7 @@ fn frames_are_checked() {
 /// A message cut off at any point is rejected, even if its length field is adjusted to match.
 #[test]
 fn truncated_messages_are_rejected() {
-    for message in messages() {
+    for message in sample_messages() {
         let whole = message.to_bytes();
         let mut bytes = whole.clone();
         // A message that ends in records or an image may still be valid when cut, as a shorter message.
@@ -362,19 +375,19 @@ fn truncated_messages_are_rejected() {
 #[test]
 fn damaged_messages_never_panic() {
     let mut rng = Rng::new(5);
-    let originals: Vec<Vec<u8>> = messages().iter().map(Message::to_bytes).collect();
+    let originals: Vec<Vec<u8>> = sample_messages().iter().map(Message::to_bytes).collect();
     for round in 0..40_000 {
         let mut bytes = originals[round % originals.len()].clone();
-        for _ in 0..1 + rng.below(4) {
-            let at = rng.below(bytes.len());
-            match rng.below(4) {
+        for _ in 0..1 + rng.random_below(4) {
+            let at = rng.random_below(bytes.len());
+            match rng.random_below(4) {
                 0 => bytes[at] = rng.next() as u8,
                 1 => bytes[at] = 0xff,
-                2 => bytes[at] ^= 1 << rng.below(8),
+                2 => bytes[at] ^= 1 << rng.random_below(8),
                 _ => bytes.truncate(at.max(1)),
             }
         }
-        if bytes.len() > FRAME_HEADER_BYTES && rng.percent(70) {
+        if bytes.len() > FRAME_HEADER_BYTES && rng.percent_chance(70) {
             let length = (bytes.len() - FRAME_HEADER_BYTES) as u32;
             bytes[4..8].copy_from_slice(&length.to_le_bytes());
         }
@@ -385,14 +398,14 @@ fn damaged_messages_never_panic() {
 #[test]
 fn control_states_round_trip() {
     let Some(Message::CreateSegment(create)) =
-        messages().into_iter().find(|m| matches!(m, Message::CreateSegment(_)))
+        sample_messages().into_iter().find(|m| matches!(m, Message::CreateSegment(_)))
     else {
         panic!("the table has one")
     };
     assert!(ControlState::for_new_segment(&create).is_err(), "the segment is not of the membership");
     let to = Address { pg: PgId::new(3), segment: SegmentId::new(7) };
     let state = ControlState::for_new_segment(&CreateSegment { to, ..*create.clone() }).expect("a member");
-    assert!(!state.joined, "a joiner does not count yet");
+    assert!(!state.has_joined, "a joiner does not count yet");
     let mut bytes = Vec::new();
     state.encode(&mut bytes);
     assert_eq!(ControlState::decode(&bytes), Ok(state.clone()));
@@ -408,13 +421,13 @@ fn control_states_round_trip() {
     assert_eq!(ControlState::decode(&bytes), Err(DecodeError::Version(9)));
     let founder = Address { pg: PgId::new(3), segment: SegmentId::new(1) };
     let state = ControlState::for_new_segment(&CreateSegment { to: founder, ..*create.clone() });
-    assert!(state.expect("a member").joined, "a founder counts from the start");
+    assert!(state.expect("a member").has_joined, "a founder counts from the start");
     let early = CreateSegment { to: founder, volume_epoch: epoch(8), ..*create };
     assert!(ControlState::for_new_segment(&early).is_err(), "a history from the future");
 }
 
 /// The expected kind, length and digest of each message's encoding, in the order of `sample_messages`.
-const GOLDEN: [(u8, usize, u32); 50] = [
+const GOLDEN_DIGESTS: [(u8, usize, u32); 50] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),
     (2, 36, 0x81ca0958),

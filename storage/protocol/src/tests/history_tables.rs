@@ -12,7 +12,7 @@ fn epoch(raw: u64) -> VolumeEpoch {
 }
 
 fn range(after: u64, upto: u64, by: u64) -> TruncatedRange {
-    TruncatedRange { after: lsn(after), upto: lsn(upto), epoch: epoch(by) }
+    TruncatedRange { start_lsn: lsn(after), end_lsn: lsn(upto), epoch: epoch(by) }
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn ranges_are_checked() {
 fn truncated_lsns_are_identified() {
     let history = TruncationHistory::from_ranges(epoch(5), alloc::vec![range(10, 20, 2), range(30, 40, 5)])
         .expect("a history");
-    assert_eq!(history.end(), lsn(40));
+    assert_eq!(history.end_lsn(), lsn(40));
     // Each case has an LSN, whether it is truncated, and the highest live LSN at or below it.
     let table = [
         (0, false, 0),
@@ -55,7 +55,7 @@ fn truncated_lsns_are_identified() {
     ];
     for (number, voided, clipped) in table {
         assert_eq!(history.is_truncated(lsn(number)), voided, "{number}");
-        assert_eq!(history.clamp_to_live(lsn(number)), lsn(clipped), "{number}");
+        assert_eq!(history.clamp_to_untruncated(lsn(number)), lsn(clipped), "{number}");
     }
 }
 
@@ -90,17 +90,17 @@ fn extensions_agree_with_a_model() {
         let mut history = TruncationHistory::new(epoch(1));
         let mut dead = [false; 400];
         for by in 2..12 {
-            let end = history.end().get();
+            let end = history.end_lsn().get();
             let live: Vec<u64> = (0..=end + 20).filter(|n| !dead[*n as usize]).collect();
-            let after = live[rng.below(live.len())];
-            let upto = end.max(after) + 1 + rng.below(20) as u64;
+            let after = live[rng.random_below(live.len())];
+            let upto = end.max(after) + 1 + rng.random_below(20) as u64;
             history = history.with_truncation(epoch(by), lsn(after), lsn(upto)).expect("an extension");
             (after + 1..=upto).for_each(|n| dead[n as usize] = true);
             for number in 0..=upto + 5 {
                 assert_eq!(history.is_truncated(lsn(number)), dead[number as usize], "{number} {history:?}");
-                let first = rng.below(400) as u64;
+                let first = rng.random_below(400) as u64;
                 let found = (first..=number).find(|n| dead[*n as usize]).map(lsn);
-                assert_eq!(history.first_truncated_in(lsn(first), lsn(number)), found, "{first}..{number}");
+                assert_eq!(history.first_truncated_lsn(lsn(first), lsn(number)), found, "{first}..{number}");
                 assert_eq!(history.truncates_any(lsn(first), lsn(number)), found.is_some());
             }
         }

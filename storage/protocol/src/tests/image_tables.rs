@@ -15,64 +15,69 @@ use crate::message::*;
 use crate::segment::{RestorePoint, SegmentCore};
 
 /// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
-fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
+fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
     Message::Images(Images {
         to: address(),
         from: SegmentId::new(3),
         epochs: Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) },
         source: FillSource::Peer,
-        at: lsn(40),
+        read_point: lsn(40),
         pg_tail: lsn(30),
-        above: Lsn::ZERO,
+        changed_after: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
-        images: crate::PageImages::Whole(SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES])),
+        images: crate::PageImages::FullImages(SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES])),
     })
 }
 
 #[test]
 fn images_are_staged_four_messages_at_a_time_and_committed_atomically() {
     let mut core = segment();
-    core.on_message(OTHER, images_of(0, Some(1)));
-    check(&mut core, "stage anew 8192, ask@2 0..1 at 40");
-    core.on_message(OTHER, images_of(1, Some(2)));
-    core.on_message(OTHER, images_of(2, Some(3)));
-    check(&mut core, "stage 8192, ask@2 0..2 at 40, stage 8192, ask@2 0..3 at 40");
-    core.on_message(OTHER, images_of(3, Some(4)));
-    check(&mut core, "stage 8192");
+    core.on_message(OTHER_SENDER, images_message(0, Some(1)));
+    assert_outputs(&mut core, "stage anew 8192, ask@2 0..1 at 40");
+    core.on_message(OTHER_SENDER, images_message(1, Some(2)));
+    core.on_message(OTHER_SENDER, images_message(2, Some(3)));
+    assert_outputs(&mut core, "stage 8192, ask@2 0..2 at 40, stage 8192, ask@2 0..3 at 40");
+    core.on_message(OTHER_SENDER, images_message(3, Some(4)));
+    assert_outputs(&mut core, "stage 8192");
     assert_eq!(core.retry_image_requests(), [], "nothing is asked for while four are put aside");
     core.on_images_staged();
-    check(&mut core, "ask@2 0..4 at 40");
+    assert_outputs(&mut core, "ask@2 0..4 at 40");
     (0..3).for_each(|_| core.on_images_staged());
-    core.on_message(OTHER, images_of(0, Some(1)));
-    check(&mut core, "");
+    core.on_message(OTHER_SENDER, images_message(0, Some(1)));
+    assert_outputs(&mut core, "");
     // Records that would only wait for the images are rejected, and records that link are accepted.
     append(&mut core, 30, 31, 33);
-    check(&mut core, "no@1 TooManyGaps");
+    assert_outputs(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
-    check(&mut core, "log 1: 1..5");
-    core.on_message(OTHER, images_of(4, None));
+    assert_outputs(&mut core, "log 1: 1..5");
+    core.on_message(OTHER_SENDER, images_message(4, None));
     core.on_images_staged();
-    check(&mut core, "stage 8192, commit 1: 30 at 40");
+    assert_outputs(&mut core, "stage 8192, commit 1: 30 at 40");
     // The last message may also arrive twice.
-    core.on_message(OTHER, images_of(4, None));
-    check(&mut core, "");
+    core.on_message(OTHER_SENDER, images_message(4, None));
+    assert_outputs(&mut core, "");
     assert_eq!(
-        (core.scl(), core.status(REQUEST).coalesced),
+        (core.scl(), core.status(REQUEST).coalesced_lsn),
         (Lsn::ZERO, Lsn::ZERO),
         "not before it is durable"
     );
     core.on_images_committed(ControlToken::new(1));
-    check(&mut core, "ack@2 30, ack@1 30");
-    assert_eq!((core.scl(), core.image_progress()), (lsn(30), None));
+    assert_outputs(&mut core, "ack@2 30, ack@1 30");
+    assert_eq!((core.scl(), core.page_transfer_progress()), (lsn(30), None));
 }
 
-fn offer(from: u64, above: u64, at: u64) -> Message {
-    let Message::Images(images) = images_of(0, Some(1)) else { unreachable!() };
-    Message::Images(Images { from: SegmentId::new(from), above: lsn(above), at: lsn(at), ..images })
+fn offer_message(from: u64, above: u64, at: u64) -> Message {
+    let Message::Images(images) = images_message(0, Some(1)) else { unreachable!() };
+    Message::Images(Images {
+        from: SegmentId::new(from),
+        changed_after: lsn(above),
+        read_point: lsn(at),
+        ..images
+    })
 }
 
-fn coalesced_to_5_of_9() -> SegmentCore {
+fn partly_coalesced_segment() -> SegmentCore {
     let mut core = segment();
     append(&mut core, 0, 1, 9);
     complete_flush(&mut core, 1);
@@ -83,62 +88,62 @@ fn coalesced_to_5_of_9() -> SegmentCore {
 
 #[test]
 fn a_late_first_message_gives_the_next_source_more_time() {
-    let mut core = coalesced_to_5_of_9();
-    core.on_message(OTHER, offer(3, 9, 40));
+    let mut core = partly_coalesced_segment();
+    core.on_message(OTHER_SENDER, offer_message(3, 9, 40));
     (0..6).for_each(|_| drop(core.retry_image_requests()));
-    assert_eq!(core.image_progress(), None);
-    core.on_message(WRITER, offer(4, 9, 50));
-    core.on_message(OTHER, offer(3, 5, 40));
+    assert_eq!(core.page_transfer_progress(), None);
+    core.on_message(WRITER, offer_message(4, 9, 50));
+    core.on_message(OTHER_SENDER, offer_message(3, 5, 40));
     (0..6).for_each(|_| drop(core.retry_image_requests()));
-    assert_eq!(core.image_progress().map(|progress| progress.at), Some(lsn(50)));
+    assert_eq!(core.page_transfer_progress().map(|progress| progress.read_point), Some(lsn(50)));
 }
 
 #[test]
 fn a_transfer_includes_every_page_that_is_not_coalesced() {
-    let mut core = coalesced_to_5_of_9();
-    core.on_message(OTHER, offer(3, 9, 40));
-    check(&mut core, "ask@2 5..0 at 40");
-    core.on_message(OTHER, offer(4, 9, 50));
-    check(&mut core, "");
+    let mut core = partly_coalesced_segment();
+    core.on_message(OTHER_SENDER, offer_message(3, 9, 40));
+    assert_outputs(&mut core, "ask@2 5..0 at 40");
+    core.on_message(OTHER_SENDER, offer_message(4, 9, 50));
+    assert_outputs(&mut core, "");
     assert_eq!((core.image_invitations().len(), core.retry_image_requests().len()), (0, 1));
     assert_eq!(core.retry_image_requests(), [], "it is repeated only once");
     core.on_coalesced(lsn(7));
-    core.on_message(OTHER, offer(3, 5, 40));
-    check(&mut core, "stage anew 8192, ask@2 5..1 at 40");
+    core.on_message(OTHER_SENDER, offer_message(3, 5, 40));
+    assert_outputs(&mut core, "stage anew 8192, ask@2 5..1 at 40");
     assert_eq!(core.image_invitations().len(), 4);
-    core.on_message(WRITER, offer(4, 9, 50));
-    check(&mut core, "ask@1 5..51 at 40");
-    core.on_message(WRITER, offer(4, 9, 50));
+    core.on_message(WRITER, offer_message(4, 9, 50));
+    assert_outputs(&mut core, "ask@1 5..51 at 40");
+    core.on_message(WRITER, offer_message(4, 9, 50));
     assert_eq!(core.retry_image_requests().len(), 2, "a late offer costs no source");
 }
 
 #[test]
 fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
-    let of_helper = |at, first_page, next_page| match images_of(first_page, next_page) {
+    let of_helper = |at, first_page, next_page| match images_message(first_page, next_page) {
         Message::Images(images) => Message::Images(Images {
             from: SegmentId::new(4),
-            at: lsn(at),
+            read_point: lsn(at),
             pg_tail: lsn(at).min(images.pg_tail),
             ..images
         }),
         other => other,
     };
     let mut core = segment();
-    core.on_message(OTHER, images_of(0, Some(20)));
+    core.on_message(OTHER_SENDER, images_message(0, Some(20)));
     core.on_images_staged();
     describe_outputs(&mut core);
     assert_eq!((core.image_invitations().len(), core.image_invitations().len()), (4, 0));
     core.on_message(WRITER, of_helper(29, 0, Some(20)));
-    check(&mut core, "");
+    assert_outputs(&mut core, "");
     core.on_message(WRITER, of_helper(35, 0, Some(20)));
-    check(&mut core, "ask@1 0..60 at 40");
+    assert_outputs(&mut core, "ask@1 0..60 at 40");
     core.on_message(WRITER, of_helper(40, 60, None));
-    check(&mut core, "stage 8192, ask@1 0..40 at 40");
+    assert_outputs(&mut core, "stage 8192, ask@1 0..40 at 40");
     assert_eq!((core.retry_image_requests().len(), core.retry_image_requests().len()), (2, 1));
-    core.on_message(OTHER, images_of(20, Some(45)));
-    check(&mut core, "stage 8192, ask@2 0..40 at 40");
-    core.on_message(OTHER, images_of(40, Some(70)));
-    check(&mut core, "stage 8192, commit 1: 30 at 40");
+    core.on_message(OTHER_SENDER, images_message(20, Some(45)));
+    assert_outputs(&mut core, "stage 8192, ask@2 0..40 at 40");
+    core.on_message(OTHER_SENDER, images_message(40, Some(70)));
+    assert_outputs(&mut core, "stage 8192, commit 1: 30 at 40");
 }
 
 #[test]
@@ -146,17 +151,17 @@ fn waiting_records_are_dropped_to_make_space_for_the_gap() {
     let mut core = segment();
     append(&mut core, 5, 6, 9);
     complete_flush(&mut core, 1);
-    check(&mut core, "log 1: 6..9, ack@1 0");
-    assert!(core.drop_waiting());
-    assert!(!core.drop_waiting(), "there is nothing left");
+    assert_outputs(&mut core, "log 1: 6..9, ack@1 0");
+    assert!(core.drop_records_above_gap());
+    assert!(!core.drop_records_above_gap(), "there is nothing left");
     append(&mut core, 5, 6, 9);
-    check(&mut core, "no@1 TooManyGaps");
+    assert_outputs(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
-    check(&mut core, "log 2: 1..5, log 3: 6..9");
+    assert_outputs(&mut core, "log 2: 1..5, log 3: 6..9");
     core.allow_gaps();
     append(&mut core, 12, 13, 14);
-    check(&mut core, "log 4: 13..14");
+    assert_outputs(&mut core, "log 4: 13..14");
     complete_flush(&mut core, 4);
     assert_eq!(core.scl(), lsn(9));
 }
@@ -169,7 +174,7 @@ fn a_gap_closes_even_when_the_waiting_list_is_full() {
     describe_outputs(&mut core);
     append(&mut core, 9 + most, 10 + most, 10 + most);
     append(&mut core, 4, 5, 9);
-    check(&mut core, "no@1 TooManyGaps, no@1 TooManyGaps");
+    assert_outputs(&mut core, "no@1 TooManyGaps, no@1 TooManyGaps");
     append(&mut core, 0, 1, 4);
     complete_flush(&mut core, most + 1);
     append(&mut core, 4, 5, 9);
@@ -182,7 +187,7 @@ fn a_partial_transfer_is_not_committed() {
     let said_by = |bug| {
         let mut core = segment();
         core.inject_bug(bug);
-        core.on_message(OTHER, images_of(0, Some(2)));
+        core.on_message(OTHER_SENDER, images_message(0, Some(2)));
         describe_outputs(&mut core)
     };
     assert_eq!(said_by(InjectedBug::None), "stage anew 8192, ask@2 0..2 at 40");
@@ -190,77 +195,78 @@ fn a_partial_transfer_is_not_committed() {
 }
 
 #[test]
-fn an_older_lsn_is_served_until_an_image_passes_it() {
+fn an_older_lsn_is_served_until_the_page_images_are_newer() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     complete_flush(&mut core, 1);
-    core.on_append(WRITER, append_at(3, 5, None));
+    core.on_append(WRITER, append_message(3, 5, None));
     core.on_positions_persisted(PersistToken::new(2));
     describe_outputs(&mut core);
     core.offer_images(
-        OTHER,
+        OTHER_SENDER,
         Address { segment: SegmentId::new(3), ..address() },
-        core.control().epochs(),
+        core.control_state().epochs(),
         Lsn::ZERO,
     );
-    check(&mut core, "images@2 0..5 at 5 from 0");
+    assert_outputs(&mut core, "images@2 0..5 at 5 from 0");
     append(&mut core, 5, 6, 9);
     complete_flush(&mut core, 3);
-    let positions = Append { read_floor: lsn(9), ..append_at(3, 9, None) };
+    let positions = Append { read_floor: lsn(9), ..append_message(3, 9, None) };
     core.on_append(WRITER, positions);
     core.on_positions_persisted(PersistToken::new(4));
     describe_outputs(&mut core);
     let ask = |core: &mut SegmentCore| {
-        let epochs = core.control().epochs();
+        let epochs = core.control_state().epochs();
         let (from, source) = (SegmentId::new(3), FillSource::Peer);
-        let (at, pg_tail, above, first_page) = (lsn(5), lsn(5), Lsn::ZERO, PageId::new(2));
+        let (read_point, pg_tail, changed_after, first_page) = (lsn(5), lsn(5), Lsn::ZERO, PageId::new(2));
         let to = address();
-        let ask = ImageRequest { to, from, epochs, source, at, pg_tail, above, first_page };
-        core.on_message(OTHER, Message::ImageRequest(ask));
+        let ask = ImageRequest { to, from, epochs, source, read_point, pg_tail, changed_after, first_page };
+        core.on_message(OTHER_SENDER, Message::ImageRequest(ask));
     };
     ask(&mut core);
-    check(&mut core, "images@2 0..5 at 5 from 2");
+    assert_outputs(&mut core, "images@2 0..5 at 5 from 2");
     core.on_coalesced(lsn(9));
     ask(&mut core);
-    check(&mut core, "images@2 0..9 at 9 from 0");
+    assert_outputs(&mut core, "images@2 0..9 at 9 from 0");
 }
 
 #[test]
 fn a_donor_that_responds_late_gets_a_longer_timeout() {
     let mut core = segment();
     let is_committed = |_: &u32| {
-        core.on_message(OTHER, images_of(0, Some(1)));
+        core.on_message(OTHER_SENDER, images_message(0, Some(1)));
         core.on_images_staged();
         (0..25).for_each(|_| drop(core.retry_image_requests()));
-        core.on_message(OTHER, images_of(1, None));
+        core.on_message(OTHER_SENDER, images_message(1, None));
         describe_outputs(&mut core).contains("commit")
     };
     assert_eq!((1..10).find(is_committed), Some(4));
 }
 
-fn tail() -> SegmentCore {
+fn tail_segment() -> SegmentCore {
     let members =
         (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
-    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
-    let control = ControlState::for_new_segment(&create(3, Arc::new(membership))).expect("a member");
+    let membership =
+        Membership::with_tail_segments(MembershipEpoch::new(1), members.collect()).expect("overlaps");
+    let control = ControlState::for_new_segment(&create_request(3, Arc::new(membership))).expect("a member");
     let core = SegmentCore::restore(control, RestorePoint::default());
     assert!(core.is_tail());
     core
 }
 
 #[test]
-fn a_tail_ends_a_transfer_once_it_has_trimmed_to_its_target() {
+fn a_tail_segment_ends_a_transfer_once_trimmed_to_its_target() {
     // Each case has whether the last message has arrived, how far the tail trims, and whether the transfer continues.
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
-        let mut core = tail();
+        let mut core = tail_segment();
         core.on_log_full();
         let asks_for_pages = |now_ms| {
-            core.tail_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
+            core.take_tail_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
         };
         assert_eq!([0, 1_600, 1_800, 2_000, 2_200].map(asks_for_pages), [false, false, true, false, true]);
-        core.on_message(OTHER, images_of(0, (!is_complete).then_some(1)));
-        assert!(core.image_progress().is_some(), "it stands in");
+        core.on_message(OTHER_SENDER, images_message(0, (!is_complete).then_some(1)));
+        assert!(core.page_transfer_progress().is_some(), "it stands in");
         core.on_coalesced(lsn(shed));
-        assert_eq!(core.image_progress().is_some(), goes_on, "{is_complete} {shed}");
+        assert_eq!(core.page_transfer_progress().is_some(), goes_on, "{is_complete} {shed}");
     }
 }

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::PgId;
 
-use super::writer_tables::{connect, start, status};
+use super::writer_tables::{connect, status, writer_start};
 use super::{member, six_members};
 use crate::ids::{NodeId, RequestId, VolumeId};
 use crate::membership::*;
@@ -24,7 +24,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(active: &[u64], spares: &[u64]) -> Self {
-        let mut start = start();
+        let mut start = writer_start();
         start.groups.truncate(1);
         let mut writer = WriterCore::open(start);
         (1..=6).for_each(|segment| connect(&mut writer, segment, 9));
@@ -43,22 +43,26 @@ impl Cluster {
     }
 
     fn set_pool(&mut self, active: &[u64], spares: &[u64]) {
-        let [active, spares] = [active, spares]
+        let [active_nodes, spares] = [active, spares]
             .map(|ids| ids.iter().map(|id| member(*id, 0)).map(|m| (m.node, m.zone)).collect());
-        self.core.set_pool(Some(NodePool { active, spares, replace_after_ms: Some(REPLACE_AFTER_MS) }));
+        self.core.set_node_pool(Some(NodePool {
+            active_nodes,
+            spares,
+            replace_after_ms: Some(REPLACE_AFTER_MS),
+        }));
     }
 
     /// Ticks until nothing more happens, and returns the group's nodes.
-    fn nodes_at(&mut self, now_ms: u64, away: &[u16]) -> Vec<u16> {
+    fn tick_and_list_nodes(&mut self, now_ms: u64, away: &[u16]) -> Vec<u16> {
         let newest = |writer: &WriterCore| Arc::clone(writer.newest_membership(PG).expect("a group"));
         for _ in 0..20 {
-            self.core.observe(now_ms, away.iter().copied().map(NodeId::new));
+            self.core.update_reachability(now_ms, away.iter().copied().map(NodeId::new));
             self.core.tick_writer(&mut self.writer);
             while let Some(request) = self.core.poll_request() {
                 self.requests.push(request.clone());
                 self.core.on_response(match request {
-                    LayoutRequest::AllocateSegmentIds { count, at_least } => {
-                        LayoutResponse::SegmentIds(at_least..at_least + count)
+                    LayoutRequest::AllocateSegmentIds { count, min_id } => {
+                        LayoutResponse::SegmentIds(min_id..min_id + count)
                     }
                     LayoutRequest::ReadGroup(_) => LayoutResponse::Group(1, six_members(1)),
                     LayoutRequest::ReadEpoch => LayoutResponse::Epoch(self.writer.volume_epoch()),
@@ -66,7 +70,7 @@ impl Cluster {
                 });
             }
             while let Some(output) = self.core.poll_output() {
-                if let MembershipOutput::Create(_, create) = output {
+                if let MembershipOutput::CreateSegment(_, create) = output {
                     self.core.on_message(&Message::Status(Status { from: create.to, ..status(1, 0, 3, 1) }));
                 }
             }
@@ -82,41 +86,41 @@ impl Cluster {
 #[test]
 fn the_newest_spare_is_chosen() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
-    assert_eq!(cluster.nodes_at(0, &[1]), [1, 2, 3, 4, 5, 6]);
-    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 10]);
+    assert_eq!(cluster.tick_and_list_nodes(0, &[1]), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 10]);
 }
 
 #[test]
 fn a_node_that_returns_keeps_its_segment() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
-    cluster.nodes_at(0, &[1]);
-    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS + 100, &[]), [1, 2, 3, 4, 5, 6]);
-    assert!(cluster.requests.contains(&LayoutRequest::Deactivate(NodeId::new(7))));
+    cluster.tick_and_list_nodes(0, &[1]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS + 100, &[]), [1, 2, 3, 4, 5, 6]);
+    assert!(cluster.requests.contains(&LayoutRequest::DeactivateNode(NodeId::new(7))));
 }
 
 #[test]
 fn few_segments_of_an_absent_node_are_replaced_at_a_time() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
     (1..40).for_each(|_| _ = cluster.writer.add_group(six_members(1)));
-    cluster.nodes_at(0, &[1]);
-    cluster.nodes_at(REPLACE_AFTER_MS, &[1]);
+    cluster.tick_and_list_nodes(0, &[1]);
+    cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1]);
     assert_eq!((0..40).filter_map(|pg| cluster.core.change_status(PgId::new(pg))).count(), 16);
 }
 
 #[test]
 fn time_in_which_the_writer_is_partitioned_does_not_count() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
-    cluster.nodes_at(0, &[1, 2, 3, 4, 5, 6, 7]);
-    cluster.nodes_at(REPLACE_AFTER_MS, &[1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(cluster.nodes_at(REPLACE_AFTER_MS + 100, &[1]), [1, 2, 3, 4, 5, 6]);
-    assert_eq!(cluster.nodes_at(2 * REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
+    cluster.tick_and_list_nodes(0, &[1, 2, 3, 4, 5, 6, 7]);
+    cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS + 100, &[1]), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(cluster.tick_and_list_nodes(2 * REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6, 7]);
 }
 
 #[test]
 fn draining_the_destination_reverts_a_move() {
     let mut cluster = Cluster::new(&[2, 3, 4, 5, 6, 7], &[]);
-    assert_eq!(cluster.nodes_at(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(cluster.tick_and_list_nodes(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
     cluster.set_pool(&[1, 2, 3, 4, 5, 6], &[]);
-    assert_eq!(cluster.nodes_at(100, &[]), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(cluster.tick_and_list_nodes(100, &[]), [1, 2, 3, 4, 5, 6]);
 }

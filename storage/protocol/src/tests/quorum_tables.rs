@@ -10,17 +10,17 @@ use crate::geometry::{Membership, QuorumPair, VolumeGeometry};
 use crate::ids::SegmentId;
 use crate::quorum::{QuorumError, QuorumSet, overlaps};
 
-fn ids(numbers: &[u64]) -> Vec<SegmentId> {
+fn segment_ids(numbers: &[u64]) -> Vec<SegmentId> {
     numbers.iter().map(|n| SegmentId::new(*n)).collect()
 }
 
 fn at_least(k: u8, numbers: &[u64]) -> QuorumSet {
-    QuorumSet::at_least(k, &ids(numbers))
+    QuorumSet::at_least(k, &segment_ids(numbers))
 }
 
 /// Whether the segments whose bits are set meet an expression. Segment n is bit n - 1.
 fn is_met_by(quorum: &QuorumSet, subset: u32) -> bool {
-    quorum.is_met(|s| subset & 1 << (s.get() - 1) != 0)
+    quorum.is_satisfied(|s| subset & 1 << (s.get() - 1) != 0)
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn every_subset_meets_the_expected_quorums() {
 }
 
 /// A brute-force version of `overlaps`: checks that every two sets that meet the two expressions share a segment.
-fn overlaps_by_pairs(first: &QuorumSet, second: &QuorumSet, segments: u32) -> bool {
+fn overlaps_brute_force(first: &QuorumSet, second: &QuorumSet, segments: u32) -> bool {
     let meeting = |q: &QuorumSet| (0_u32..1 << segments).filter(|s| is_met_by(q, *s)).collect::<Vec<_>>();
     let (firsts, seconds) = (meeting(first), meeting(second));
     firsts.iter().all(|a| seconds.iter().all(|b| a & b != 0))
@@ -88,7 +88,7 @@ fn overlap_agrees_with_brute_force() {
     ];
     for first in &expressions {
         for second in &expressions {
-            let expected = overlaps_by_pairs(first, second, 8);
+            let expected = overlaps_brute_force(first, second, 8);
             assert_eq!(overlaps(first, second, &[]), Ok(expected), "{first:?} {second:?}");
         }
     }
@@ -105,8 +105,8 @@ fn overlap_is_checked_when_a_membership_is_made() {
         (6, at_least(4, &all), at_least(3, &all), Ok(())),
         (6, at_least(4, &all), at_least(2, &all), Err(QuorumError::ReadMissesWrite)),
         (6, at_least(3, &all), at_least(4, &all), Err(QuorumError::WritesDisjoint)),
-        (7, at_least(4, &all), at_least(3, &all), Err(QuorumError::MembersDiffer)),
-        (5, at_least(4, &all), at_least(3, &all), Err(QuorumError::MembersDiffer)),
+        (7, at_least(4, &all), at_least(3, &all), Err(QuorumError::MembersMismatch)),
+        (5, at_least(4, &all), at_least(3, &all), Err(QuorumError::MembersMismatch)),
         (1, at_least(1, &[1]), at_least(1, &[1]), Ok(())),
     ];
     for (n, write, read, expected) in table {
@@ -121,8 +121,10 @@ fn uniform_memberships_are_majorities() {
     for n in 1_u64..=12 {
         let members = (1..=n).map(|s| member(s, 0)).collect();
         let membership = Membership::uniform(MembershipEpoch::new(1), members).expect("a majority overlaps");
-        let QuorumSet::AtLeast { k: write, .. } = membership.write() else { panic!("one term") };
-        let QuorumSet::AtLeast { k: read, .. } = membership.read() else { panic!("one term") };
+        let QuorumSet::AtLeast { min_count: write, .. } = membership.write_quorum() else {
+            panic!("one term")
+        };
+        let QuorumSet::AtLeast { min_count: read, .. } = membership.read_quorum() else { panic!("one term") };
         assert_eq!(u64::from(*write) + u64::from(*read), n + 1, "{n} members");
         assert!(u64::from(*write) * 2 > n, "{n} members");
     }
@@ -131,14 +133,16 @@ fn uniform_memberships_are_majorities() {
 #[test]
 fn full_and_tail_segments() {
     let members = (1..=6).map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
-    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
-    assert_eq!(membership.write(), six_members(1).write(), "a commit has four copies");
-    assert!(!is_met_by(membership.read(), 0b111_000), "three tails cannot be read from");
+    let membership =
+        Membership::with_tail_segments(MembershipEpoch::new(1), members.collect()).expect("overlaps");
+    assert_eq!(membership.write_quorum(), six_members(1).write_quorum(), "a commit has four copies");
+    assert!(!is_met_by(membership.read_quorum(), 0b111_000), "three tails cannot be read from");
     for (failed, is_full) in [(2, true), (5, false)] {
-        let next = membership.replacing(SegmentId::new(failed), member(7, 50)).expect("it is replaced");
+        let next =
+            membership.with_replacement(SegmentId::new(failed), member(7, 50)).expect("it is replaced");
         assert_eq!([failed, 7].map(|s| next.is_full(SegmentId::new(s))), [is_full; 2]);
     }
-    assert!(membership.has_tails() && !six_members(1).has_tails());
+    assert!(membership.has_tail_segments() && !six_members(1).has_tail_segments());
 }
 
 /// A joining segment must not count in read quorums. Suppose that a record is written to segments A, B, C and F, and
@@ -146,50 +150,50 @@ fn full_and_tail_segments() {
 #[test]
 fn counting_a_joining_segment_would_make_reads_miss_writes() {
     let old = six_members(1);
-    let next = old.replacing(SegmentId::new(6), member(7, 100)).expect("one replacement");
+    let next = old.with_replacement(SegmentId::new(6), member(7, 100)).expect("one replacement");
     assert_eq!(next.epoch(), MembershipEpoch::new(2));
     let joiner = [SegmentId::new(7)];
-    assert_eq!(overlaps(next.read(), old.write(), &[]), Ok(false), "with G, DEG misses ABCF");
-    assert_eq!(overlaps(next.read(), old.write(), &joiner), Ok(true));
+    assert_eq!(overlaps(next.read_quorum(), old.write_quorum(), &[]), Ok(false), "with G, DEG misses ABCF");
+    assert_eq!(overlaps(next.read_quorum(), old.write_quorum(), &joiner), Ok(true));
     // Writes must reach a quorum of both outcomes, for each of the 128 subsets.
     for subset in 0_u32..128 {
         let (common, f, g) = ((subset & 0b11111).count_ones(), subset >> 5 & 1, subset >> 6 & 1);
-        assert_eq!(is_met_by(next.write(), subset), common + f >= 4 && common + g >= 4, "{subset:b}");
-        assert_eq!(is_met_by(next.read(), subset), common + f >= 3 || common + g >= 3, "{subset:b}");
+        assert_eq!(is_met_by(next.write_quorum(), subset), common + f >= 4 && common + g >= 4, "{subset:b}");
+        assert_eq!(is_met_by(next.read_quorum(), subset), common + f >= 3 || common + g >= 3, "{subset:b}");
     }
 }
 
 #[test]
 fn replacements_can_nest_and_complete_or_revert() {
     let old = six_members(1);
-    let one = old.replacing(SegmentId::new(6), member(7, 100)).expect("F by G");
-    let two = one.replacing(SegmentId::new(5), member(8, 100)).expect("E by H, nested");
-    assert_eq!(two.alternatives().len(), 4, "a four-way and");
-    assert_eq!(overlaps(two.read(), two.write(), &[]), Ok(true));
-    assert!(overlaps_by_pairs(two.read(), two.write(), 8));
-    assert!(overlaps_by_pairs(two.write(), two.write(), 8));
-    let three = two.replacing(SegmentId::new(4), member(9, 100)).expect("and a third");
-    assert_eq!(three.alternatives().len(), 8);
+    let one = old.with_replacement(SegmentId::new(6), member(7, 100)).expect("F by G");
+    let two = one.with_replacement(SegmentId::new(5), member(8, 100)).expect("E by H, nested");
+    assert_eq!(two.quorum_alternatives().len(), 4, "a four-way and");
+    assert_eq!(overlaps(two.read_quorum(), two.write_quorum(), &[]), Ok(true));
+    assert!(overlaps_brute_force(two.read_quorum(), two.write_quorum(), 8));
+    assert!(overlaps_brute_force(two.write_quorum(), two.write_quorum(), 8));
+    let three = two.with_replacement(SegmentId::new(4), member(9, 100)).expect("and a third");
+    assert_eq!(three.quorum_alternatives().len(), 8);
     let table: [(&[u64], &[u64]); 3] =
         [(&[6, 5], &[1, 2, 3, 4, 7, 8]), (&[7, 8], &[1, 2, 3, 4, 5, 6]), (&[6, 8], &[1, 2, 3, 4, 5, 7])];
     for (leaving, left) in table {
         let mut membership = two.clone();
         for segment in leaving {
-            membership = membership.without(SegmentId::new(*segment)).expect("an outcome");
+            membership = membership.without_segment(SegmentId::new(*segment)).expect("an outcome");
         }
-        assert_eq!(membership.alternatives().len(), 1);
-        assert_eq!(*membership.write(), at_least_sorted(4, membership.write(), left));
+        assert_eq!(membership.quorum_alternatives().len(), 1);
+        assert_eq!(*membership.write_quorum(), at_least_in_same_order(4, membership.write_quorum(), left));
         assert_eq!(membership.epoch(), MembershipEpoch::new(5), "every step is a new epoch");
     }
 }
 
 /// Builds the expected expression, with its segments in the same order as in `found`.
-fn at_least_sorted(k: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
+fn at_least_in_same_order(min_count: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
     let QuorumSet::AtLeast { segments, .. } = found else { panic!("one term, not {found:?}") };
     let mut sorted = segments.clone();
     sorted.sort_unstable();
-    assert_eq!(sorted, ids(expected));
-    QuorumSet::AtLeast { k, segments: segments.clone() }
+    assert_eq!(sorted, segment_ids(expected));
+    QuorumSet::AtLeast { min_count, segments: segments.clone() }
 }
 
 #[test]
@@ -197,10 +201,10 @@ fn impossible_changes_are_rejected() {
     let old = six_members(1);
     let table = [(9, 10), (6, 3)];
     for (failed, joining) in table {
-        let changed = old.replacing(SegmentId::new(failed), member(joining, 0));
+        let changed = old.with_replacement(SegmentId::new(failed), member(joining, 0));
         assert_eq!(changed, Err(QuorumError::NotReplaceable), "{failed} by {joining}");
     }
-    assert_eq!(old.without(SegmentId::new(1)), Err(QuorumError::NoQuorumLeft));
+    assert_eq!(old.without_segment(SegmentId::new(1)), Err(QuorumError::NoQuorumLeft));
 }
 
 /// Checks `quorum_lsn` against its definition: the highest LSN such that the segments that reached it meet the
@@ -209,24 +213,24 @@ fn impossible_changes_are_rejected() {
 fn quorum_lsn_is_the_highest_lsn_that_meets_the_quorum() {
     let all = [1, 2, 3, 4, 5, 6];
     let old = six_members(1);
-    let change = old.replacing(SegmentId::new(6), member(7, 0)).expect("a change");
-    let nested = change.replacing(SegmentId::new(5), member(8, 0)).expect("a nested change");
+    let change = old.with_replacement(SegmentId::new(6), member(7, 0)).expect("a change");
+    let nested = change.with_replacement(SegmentId::new(5), member(8, 0)).expect("a nested change");
     let expressions = [
         at_least(1, &all),
         at_least(4, &all),
         at_least(6, &all),
         QuorumSet::Or(vec![at_least(4, &all), at_least(3, &[1, 2, 3])]),
-        change.write().clone(),
-        change.read().clone(),
-        nested.write().clone(),
-        nested.read().clone(),
+        change.write_quorum().clone(),
+        change.read_quorum().clone(),
+        nested.write_quorum().clone(),
+        nested.read_quorum().clone(),
     ];
     let mut rng = Rng::new(11);
     for _ in 0..2_000 {
-        let scls: Vec<u64> = (0..8).map(|_| rng.below(6) as u64).collect();
+        let scls: Vec<u64> = (0..8).map(|_| rng.random_below(6) as u64).collect();
         let scl = |s: SegmentId| lsn(scls[s.get() as usize - 1]);
         for quorum in &expressions {
-            let is_met = |l: u64| quorum.is_met(|s| scl(s) >= lsn(l));
+            let is_met = |l: u64| quorum.is_satisfied(|s| scl(s) >= lsn(l));
             let expected = (0..6).rev().find(|l| is_met(*l)).map_or(Lsn::ZERO, lsn);
             assert_eq!(quorum.quorum_lsn(scl), expected, "{scls:?} {quorum:?}");
             let enough = scls.iter().filter(|scl| lsn(**scl) >= expected).count();

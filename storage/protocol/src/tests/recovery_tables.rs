@@ -12,15 +12,15 @@ use crate::geometry::Membership;
 use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{RequestId, SegmentId};
 use crate::message::{Address, SealReport};
-use crate::recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide};
+use crate::recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide_recovery};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(9);
-const LIMIT: u64 = 100;
+const ALLOCATION_LIMIT: u64 = 100;
 
 fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<TruncationHistory> {
     let range = |&(after, upto, by): &(u64, u64, u64)| TruncatedRange {
-        after: lsn(after),
-        upto: lsn(upto),
+        start_lsn: lsn(after),
+        end_lsn: lsn(upto),
         epoch: VolumeEpoch::new(by),
     };
     let ranges = ranges.iter().map(range).collect();
@@ -31,18 +31,24 @@ fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<TruncationHistory> {
 type Runs<'a> = &'a [(u64, u64, u64)];
 
 /// Builds the report of a segment that has these runs (previous LSN in the volume, first, last) above a persisted VDL.
-fn report(segment: u64, persisted_vdl: u64, base: u64, runs: &[(u64, u64, u64)], cpls: &[u64]) -> SealReport {
+fn seal_report(
+    segment: u64,
+    persisted_vdl: u64,
+    base: u64,
+    runs: &[(u64, u64, u64)],
+    cpls: &[u64],
+) -> SealReport {
     let chain: Vec<LsnRun> = runs
         .iter()
-        .map(|&(prev, first, last)| LsnRun { prev_volume: lsn(prev), first: lsn(first), last: lsn(last) })
+        .map(|&(prev, first, last)| LsnRun { prev_volume_lsn: lsn(prev), first: lsn(first), last: lsn(last) })
         .collect();
     SealReport {
         from: Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) },
         request: RequestId::new(1),
         volume_epoch: EPOCH,
         membership: six_members((segment - 1) / 6 * 6 + 1),
-        joined: true,
-        clean: true,
+        has_joined: true,
+        is_undamaged: true,
         history: history(1, &[]),
         scl: chain.last().map_or(lsn(base), |r| r.last),
         persisted_vdl: lsn(persisted_vdl),
@@ -53,23 +59,23 @@ fn report(segment: u64, persisted_vdl: u64, base: u64, runs: &[(u64, u64, u64)],
     }
 }
 
-fn group(pg: u64, reports: Vec<SealReport>) -> GroupReports {
+fn group_reports(pg: u64, reports: Vec<SealReport>) -> GroupReports {
     GroupReports { membership: six_members(pg * 6 + 1), reports }
 }
 
 fn expect_decision(groups: &[GroupReports]) -> RecoveryDecision {
-    decide(EPOCH, LIMIT, groups).expect("enough is known")
+    decide_recovery(EPOCH, ALLOCATION_LIMIT, groups).expect("enough is known")
 }
 
 /// Decides for one group. Each report is (persisted VDL, chain base, last record), and every third record ends an MTR.
-fn decide_one(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
+fn decide_for_one_group(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
     let reports = (1..).zip(reports).map(|(segment, &(persisted, base, last))| {
         let cpls: Vec<u64> = (persisted + 1..=last).filter(|l| l % 3 == 0).collect();
         let runs = [(persisted, persisted + 1, last)];
         let runs = if last > persisted { &runs[..] } else { &[] };
-        report(segment, persisted, base, runs, &cpls)
+        seal_report(segment, persisted, base, runs, &cpls)
     });
-    expect_decision(&[group(0, reports.collect())])
+    expect_decision(&[group_reports(0, reports.collect())])
 }
 
 #[test]
@@ -85,16 +91,17 @@ fn the_highest_scl_of_a_group_counts() {
         (&[(9, 4, 4), (0, 0, 9), (0, 0, 4), (0, 0, 4)], 9, 9),
     ];
     for (reports, vcl, vdl) in table {
-        let decision = decide_one(reports);
+        let decision = decide_for_one_group(reports);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{reports:?}");
-        assert_eq!(decision.tails, [lsn(vdl)], "{reports:?}");
-        let expected = TruncatedRange { after: lsn(vdl), upto: lsn(vdl + LIMIT), epoch: EPOCH };
+        assert_eq!(decision.group_tails, [lsn(vdl)], "{reports:?}");
+        let expected =
+            TruncatedRange { start_lsn: lsn(vdl), end_lsn: lsn(vdl + ALLOCATION_LIMIT), epoch: EPOCH };
         assert_eq!(decision.history.ranges(), [expected], "{reports:?}");
     }
 }
 
 /// Four copies of a report, from consecutive segments.
-fn four_copies(first: SealReport) -> Vec<SealReport> {
+fn four_identical_reports(first: SealReport) -> Vec<SealReport> {
     let at = first.from.segment.get();
     let copy = |n: u64| SealReport {
         from: Address { segment: SegmentId::new(at + n), ..first.from },
@@ -105,7 +112,7 @@ fn four_copies(first: SealReport) -> Vec<SealReport> {
 
 #[test]
 fn the_volume_chain_is_walked_across_groups() {
-    let one = report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
+    let one = seal_report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
     // Each case has the other group's records, then the expected VCL, VDL and tails.
     type Row<'a> = (Runs<'a>, &'a [u64], u64, u64, [u64; 2]);
     let table: [Row<'_>; 4] = [
@@ -115,10 +122,13 @@ fn the_volume_chain_is_walked_across_groups() {
         (&[], &[], 2, 2, [2, 0]),
     ];
     for (runs, cpls, vcl, vdl, tails) in table {
-        let other = report(7, 0, 0, runs, cpls);
-        let decision = expect_decision(&[group(0, four_copies(one.clone())), group(1, four_copies(other))]);
+        let other = seal_report(7, 0, 0, runs, cpls);
+        let decision = expect_decision(&[
+            group_reports(0, four_identical_reports(one.clone())),
+            group_reports(1, four_identical_reports(other)),
+        ]);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{runs:?}");
-        assert_eq!(decision.tails, tails.map(lsn), "{runs:?}");
+        assert_eq!(decision.group_tails, tails.map(lsn), "{runs:?}");
     }
 }
 
@@ -127,17 +137,20 @@ fn the_volume_chain_is_walked_across_groups() {
 fn the_persisted_vdl_is_final_before_the_copies_finish() {
     // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
     // expected tails at it.
-    let one = report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
+    let one = seal_report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
     for (persisted, base, runs, tails) in [
         (0, 0, &[(2, 3, 4), (6, 7, 8)][..], [0, 0]),
         (4, 4, &[(6, 7, 8)], [2, 4]),
         (6, 4, &[(6, 7, 8)], [6, 4]),
     ] {
-        let other = report(7, persisted, base, runs, &[8]);
-        let decision = expect_decision(&[group(0, four_copies(one.clone())), group(1, four_copies(other))]);
+        let other = seal_report(7, persisted, base, runs, &[8]);
+        let decision = expect_decision(&[
+            group_reports(0, four_identical_reports(one.clone())),
+            group_reports(1, four_identical_reports(other)),
+        ]);
         assert_eq!(decision.vdl, lsn(8), "{persisted}");
         assert_eq!(decision.persisted_vdl, lsn(persisted));
-        assert_eq!(decision.persisted_tails, tails.map(lsn), "{persisted}");
+        assert_eq!(decision.persisted_group_tails, tails.map(lsn), "{persisted}");
     }
 }
 
@@ -149,45 +162,49 @@ fn the_chain_crosses_truncated_ranges() {
         r.history = Arc::clone(&lived);
         r
     };
-    let one = with(report(1, 0, 0, &[(0, 1, 5), (5, 51, 53)], &[5, 53]));
-    let decision = expect_decision(&[group(0, four_copies(one))]);
+    let one = with(seal_report(1, 0, 0, &[(0, 1, 5), (5, 51, 53)], &[5, 53]));
+    let decision = expect_decision(&[group_reports(0, four_identical_reports(one))]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(53), lsn(53)));
     let expected = [
-        TruncatedRange { after: lsn(5), upto: lsn(50), epoch: VolumeEpoch::new(2) },
-        TruncatedRange { after: lsn(53), upto: lsn(153), epoch: EPOCH },
+        TruncatedRange { start_lsn: lsn(5), end_lsn: lsn(50), epoch: VolumeEpoch::new(2) },
+        TruncatedRange { start_lsn: lsn(53), end_lsn: lsn(153), epoch: EPOCH },
     ];
     assert_eq!(decision.history.ranges(), expected);
     // Nothing was written since the last recovery, so the limit counts from the end of the truncated range, not from
     // VDL.
-    let quiet = with(report(1, 5, 5, &[], &[]));
-    let decision = expect_decision(&[group(0, four_copies(quiet))]);
-    assert_eq!(decision.history.ranges(), [TruncatedRange { after: lsn(5), upto: lsn(150), epoch: EPOCH }]);
+    let quiet = with(seal_report(1, 5, 5, &[], &[]));
+    let decision = expect_decision(&[group_reports(0, four_identical_reports(quiet))]);
+    assert_eq!(
+        decision.history.ranges(),
+        [TruncatedRange { start_lsn: lsn(5), end_lsn: lsn(150), epoch: EPOCH }]
+    );
 }
 
 /// A segment that missed a recovery still has records that the recovery truncated, including consistency points.
 #[test]
 fn truncated_records_of_an_absent_segment_do_not_count() {
     let lived = history(2, &[(5, 50, 2)]);
-    let mut absent = report(1, 0, 0, &[(0, 1, 9)], &[5, 8, 9]);
+    let mut absent = seal_report(1, 0, 0, &[(0, 1, 9)], &[5, 8, 9]);
     absent.from.segment = SegmentId::new(6);
-    let mut present = report(1, 0, 0, &[(0, 1, 5), (5, 51, 51)], &[5]);
+    let mut present = seal_report(1, 0, 0, &[(0, 1, 5), (5, 51, 51)], &[5]);
     present.history = Arc::clone(&lived);
-    let mut reports = four_copies(present.clone());
+    let mut reports = four_identical_reports(present.clone());
     reports.push(absent.clone());
-    let decision = expect_decision(&[group(0, reports)]);
+    let decision = expect_decision(&[group_reports(0, reports)]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(51), lsn(5)));
     // The same applies if the absent segment has the most live records.
     present.chain.truncate(0);
     (present.scl, present.cpls) = (lsn(0), vec![]);
-    let mut reports = four_copies(present);
+    let mut reports = four_identical_reports(present);
     reports.push(absent);
-    let decision = expect_decision(&[group(0, reports.clone())]);
-    assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(5), lsn(5), vec![lsn(5)]));
+    let decision = expect_decision(&[group_reports(0, reports.clone())]);
+    assert_eq!((decision.vcl, decision.vdl, decision.group_tails), (lsn(5), lsn(5), vec![lsn(5)]));
     // It also applies if the volume continues in another group, past the truncated consistency points.
-    let mut other = report(7, 0, 0, &[(5, 51, 51)], &[]);
+    let mut other = seal_report(7, 0, 0, &[(5, 51, 51)], &[]);
     other.history = Arc::clone(&lived);
-    let decision = expect_decision(&[group(0, reports), group(1, four_copies(other))]);
-    assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
+    let decision =
+        expect_decision(&[group_reports(0, reports), group_reports(1, four_identical_reports(other))]);
+    assert_eq!((decision.vcl, decision.vdl, decision.group_tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
 }
 
 /// A recovery starts from the truncation history whose epoch is the lowest among the groups' newest ones.
@@ -195,16 +212,16 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
 fn the_history_of_an_incomplete_recovery_is_ignored() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));
     let groups = |in_second: &Arc<TruncationHistory>| {
-        let mut first = four_copies(report(1, 0, 0, &[(0, 11, 15)], &[12, 15]));
+        let mut first = four_identical_reports(seal_report(1, 0, 0, &[(0, 11, 15)], &[12, 15]));
         first.iter_mut().for_each(|r| r.history = Arc::clone(&opened));
         first[1].history = Arc::clone(&unopened);
         (first[1].scl, first[1].cpls) = (lsn(12), vec![lsn(12)]);
         first[1].chain[0].last = lsn(12);
-        let mut second = four_copies(report(7, 0, 0, &[], &[]));
+        let mut second = four_identical_reports(seal_report(7, 0, 0, &[], &[]));
         second.iter_mut().for_each(|r| r.history = Arc::clone(in_second));
         // An empty last group is ignored, because writers may have opened the volume without it.
-        let third = four_copies(report(13, 0, 0, &[], &[]));
-        [group(0, first), group(1, second), group(2, third)]
+        let third = four_identical_reports(seal_report(13, 0, 0, &[], &[]));
+        [group_reports(0, first), group_reports(1, second), group_reports(2, third)]
     };
     let decision = expect_decision(&groups(&opened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(2), lsn(15)));
@@ -217,11 +234,11 @@ fn the_history_of_an_incomplete_recovery_is_ignored() {
 
 #[test]
 fn insufficient_reports_give_no_decision() {
-    let whole = || four_copies(report(1, 0, 0, &[(0, 1, 3)], &[3]));
+    let whole = || four_identical_reports(seal_report(1, 0, 0, &[(0, 1, 3)], &[3]));
     let spoiled = |spoil: fn(&mut SealReport), count: usize| {
         let mut reports = whole();
         reports.iter_mut().take(count).for_each(spoil);
-        decide(EPOCH, LIMIT, &[group(0, reports)]).map(|d| d.vdl)
+        decide_recovery(EPOCH, ALLOCATION_LIMIT, &[group_reports(0, reports)]).map(|d| d.vdl)
     };
     let pg = PgId::new(0);
     let few = Err(DecisionError::TooFewReports(pg));
@@ -230,9 +247,9 @@ fn insufficient_reports_give_no_decision() {
     type Row = (fn(&mut SealReport), usize, Result<u64, DecisionError>);
     let table: [Row; 9] = [
         (|_| {}, 0, Ok(3)),
-        (|r| r.clean = false, 1, Ok(3)),
-        (|r| r.clean = false, 2, few.clone()),
-        (|r| r.joined = false, 2, few),
+        (|r| r.is_undamaged = false, 1, Ok(3)),
+        (|r| r.is_undamaged = false, 2, few.clone()),
+        (|r| r.has_joined = false, 2, few),
         (|r| r.volume_epoch = VolumeEpoch::new(8), 1, contradiction.clone()),
         (|r| r.from.pg = PgId::new(1), 1, contradiction.clone()),
         (|r| r.chain_base = lsn(1), 4, contradiction.clone()),
@@ -244,13 +261,21 @@ fn insufficient_reports_give_no_decision() {
     }
     let mut reports = whole();
     reports.truncate(3);
-    let three = decide(EPOCH, LIMIT, &[group(0, reports)]);
+    let three = decide_recovery(EPOCH, ALLOCATION_LIMIT, &[group_reports(0, reports)]);
     assert_eq!(three, Err(DecisionError::TooFewReports(pg)), "group 0 needs a write quorum of promises");
-    let mut second = four_copies(report(7, 0, 0, &[], &[]));
+    let mut second = four_identical_reports(seal_report(7, 0, 0, &[], &[]));
     second.truncate(3);
-    assert!(decide(EPOCH, LIMIT, &[group(0, whole()), group(1, second.clone())]).is_ok());
+    assert!(
+        decide_recovery(
+            EPOCH,
+            ALLOCATION_LIMIT,
+            &[group_reports(0, whole()), group_reports(1, second.clone())]
+        )
+        .is_ok()
+    );
     second.truncate(2);
-    let two = decide(EPOCH, LIMIT, &[group(0, whole()), group(1, second)]);
+    let two =
+        decide_recovery(EPOCH, ALLOCATION_LIMIT, &[group_reports(0, whole()), group_reports(1, second)]);
     assert_eq!(two, Err(DecisionError::TooFewReports(PgId::new(1))));
 }
 
@@ -258,21 +283,25 @@ fn insufficient_reports_give_no_decision() {
 #[test]
 fn lsn_exhaustion_is_rejected() {
     for (persisted_vdl, decided) in [(u64::MAX - 101, true), (u64::MAX - 100, false), (u64::MAX, false)] {
-        let reports = four_copies(report(1, persisted_vdl, 0, &[], &[]));
-        assert_eq!(decide(EPOCH, LIMIT, &[group(0, reports)]).is_ok(), decided, "{persisted_vdl}");
+        let reports = four_identical_reports(seal_report(1, persisted_vdl, 0, &[], &[]));
+        assert_eq!(
+            decide_recovery(EPOCH, ALLOCATION_LIMIT, &[group_reports(0, reports)]).is_ok(),
+            decided,
+            "{persisted_vdl}"
+        );
     }
 }
 
 #[test]
 fn a_newer_membership_requires_a_restart() {
     let next: Arc<Membership> =
-        Arc::new(six_members(1).replacing(SegmentId::new(6), member(20, 0)).expect("a change"));
-    let mut reports = four_copies(report(1, 0, 0, &[], &[]));
+        Arc::new(six_members(1).with_replacement(SegmentId::new(6), member(20, 0)).expect("a change"));
+    let mut reports = four_identical_reports(seal_report(1, 0, 0, &[], &[]));
     reports[2].membership = Arc::clone(&next);
-    let decision = decide(EPOCH, LIMIT, &[group(0, reports.clone())]);
+    let decision = decide_recovery(EPOCH, ALLOCATION_LIMIT, &[group_reports(0, reports.clone())]);
     assert_eq!(decision, Err(DecisionError::NewerMembership(PgId::new(0))));
     // Once the recovery has the new membership, it needs a read quorum of either outcome, not counting the joining
     // segment.
     let known = GroupReports { membership: next, reports };
-    assert!(decide(EPOCH, LIMIT, &[known]).is_ok());
+    assert!(decide_recovery(EPOCH, ALLOCATION_LIMIT, &[known]).is_ok());
 }

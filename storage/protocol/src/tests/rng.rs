@@ -18,12 +18,12 @@ impl Rng {
     }
 
     /// A random number below `limit`.
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn random_below(&mut self, limit: usize) -> usize {
         (self.next() % limit as u64) as usize
     }
 
     /// Returns true with a probability of `percent` percent.
-    pub(crate) fn percent(&mut self, percent: u64) -> bool {
+    pub(crate) fn percent_chance(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }
 }

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use redoubt_page::{PageId, PgId};
 
-use super::world::{Party, SEGMENT_PAGES, World};
+use super::world::{Participant, SEGMENT_PAGES, World};
 use crate::ids::SegmentId;
 use crate::injected_bugs::InjectedBug;
 use crate::message::Message;
@@ -13,54 +13,57 @@ use crate::replacement::{ReplacementCore, ReplacementState};
 use crate::volume_recovery::RecoveryState;
 
 /// The node index of segment A, the first of group 1's six segments A to F.
-const A: usize = 6;
-const B: usize = 7;
-const C: usize = 8;
-const D: usize = 9;
-const E: usize = 10;
-const F: usize = 11;
+const NODE_A: usize = 6;
+const NODE_B: usize = 7;
+const NODE_C: usize = 8;
+const NODE_D: usize = 9;
+const NODE_E: usize = 10;
+const NODE_F: usize = 11;
 
 /// Creates an idle world with one writer that is connected to every segment.
 fn world(bug: InjectedBug) -> World {
     let mut world = World::new(1, bug, false);
     for node in 0..world.nodes.len() {
-        world.pump(0, node);
+        world.send_from_writer(0, node);
     }
-    run_until_idle(&mut world, &[A, B, C, D, E, F]);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     world
 }
 
-fn may_pass(party: Party, nodes: &[usize]) -> bool {
-    !matches!(party, Party::Segment(at) if at >= A && !nodes.contains(&at))
+fn is_reachable(party: Participant, nodes: &[usize]) -> bool {
+    !matches!(party, Participant::Segment(at) if at >= NODE_A && !nodes.contains(&at))
 }
 
 /// Delivers and flushes all messages for group 0 and for the given nodes of group 1, until there are no more.
 fn run_until_idle(world: &mut World, nodes: &[usize]) {
     loop {
-        let at =
-            world.network.iter().position(|(from, to, _)| may_pass(*from, nodes) && may_pass(*to, nodes));
+        let at = world
+            .messages_in_flight
+            .iter()
+            .position(|(from, to, _)| is_reachable(*from, nodes) && is_reachable(*to, nodes));
         let Some(at) = at else { return };
         world.deliver(at, false);
-        for node in (0..world.nodes.len()).filter(|n| may_pass(Party::Segment(*n), nodes)) {
+        for node in (0..world.nodes.len()).filter(|n| is_reachable(Participant::Segment(*n), nodes)) {
             world.flush(node, 100);
             world.flush_control(node);
-            world.serve(node);
+            world.serve_requests(node);
         }
     }
 }
 
 /// Appends one record to group 1 and delivers it to these nodes, where it stays unflushed.
 fn append_and_deliver(world: &mut World, writer: usize, nodes: &[usize]) {
-    world.append_to(writer, &[PageId::new(SEGMENT_PAGES)]);
+    world.append_to_pages(writer, &[PageId::new(SEGMENT_PAGES)]);
     send_and_deliver(world, writer, nodes);
 }
 
 fn send_and_deliver(world: &mut World, writer: usize, nodes: &[usize]) {
     for node in nodes {
-        world.pump(writer, *node);
-        let arrived =
-            |m: &(Party, Party, Message)| (m.0, m.1) == (Party::Writer(writer), Party::Segment(*node));
-        while let Some(at) = world.network.iter().position(arrived) {
+        world.send_from_writer(writer, *node);
+        let arrived = |m: &(Participant, Participant, Message)| {
+            (m.0, m.1) == (Participant::Writer(writer), Participant::Segment(*node))
+        };
+        while let Some(at) = world.messages_in_flight.iter().position(arrived) {
             world.deliver(at, false);
         }
     }
@@ -71,9 +74,9 @@ fn flush(world: &mut World, nodes: &[usize]) {
 }
 
 /// Starts a recovery that reaches only these nodes of group 1, and lets it decide.
-fn take_over(world: &mut World, nodes: &[usize]) {
+fn run_partial_recovery(world: &mut World, nodes: &[usize]) {
     world.start_recovery();
-    world.blocked.clear();
+    world.blocked_links.clear();
     run_until_idle(world, nodes);
     tick_recoveries(world);
 }
@@ -86,160 +89,170 @@ fn tick_recoveries(world: &mut World) {
 }
 
 /// Makes everything reachable again, so that the volume opens and all segments converge.
-fn finish(world: &mut World) {
+fn heal_and_converge(world: &mut World) {
     for _ in 0..40 {
-        run_until_idle(world, &[A, B, C, D, E, F, 12]);
+        run_until_idle(world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F, 12]);
         tick_recoveries(world);
         let writer = world.writers.len() - 1;
         world.writers[writer].core.on_tick();
         for node in 0..world.nodes.len() {
             world.gossip(node);
-            world.pump(writer, node);
+            world.send_from_writer(writer, node);
         }
     }
     let opened = world.recoveries.iter().all(|o| *o.core.state() == RecoveryState::Open);
     let states: alloc::vec::Vec<_> = world.recoveries.iter().map(|o| o.core.state().clone()).collect();
     assert!(opened, "the volume did not open: {states:?} {:?}", world.recoveries[0].core.decision());
-    world.truth.check_converged(&world.nodes, &world.memberships);
+    world.ground_truth.check_converged(&world.nodes, &world.memberships);
 }
 
 /// Scenario: a record is on segments D, E and F, and in A's flush queue, when a recovery that reaches A, B and C seals
 /// A. If A's flush still counted, the old writer would have its write quorum without the recovery seeing the record.
 fn flush_completes_after_seal(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[A, D, E, F]);
-    flush(&mut world, &[D, E, F]);
+    append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
+    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
     world.start_recovery();
-    world.blocked.clear();
-    for node in [A, B, C] {
-        let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(node) && m.0 == Party::Recovery(0);
-        let at = world.network.iter().position(seal).expect("a seal is under way");
+    world.blocked_links.clear();
+    for node in [NODE_A, NODE_B, NODE_C] {
+        let seal = |m: &(Participant, Participant, Message)| {
+            m.1 == Participant::Segment(node) && m.0 == Participant::Recovery(0)
+        };
+        let at = world.messages_in_flight.iter().position(seal).expect("a seal is under way");
         world.deliver(at, false);
         world.flush_control(node);
     }
-    run_until_idle(&mut world, &[B, C]);
-    let report = |m: &(Party, Party, Message)| m.0 == Party::Segment(A) && m.1 == Party::Recovery(0);
-    let at = world.network.iter().position(report).expect("A has reported");
+    run_until_idle(&mut world, &[NODE_B, NODE_C]);
+    let report = |m: &(Participant, Participant, Message)| {
+        m.0 == Participant::Segment(NODE_A) && m.1 == Participant::Recovery(0)
+    };
+    let at = world.messages_in_flight.iter().position(report).expect("A has reported");
     world.deliver(at, false);
     tick_recoveries(&mut world);
-    flush(&mut world, &[A]);
-    run_until_idle(&mut world, &[A, B, C, D, E, F]);
-    finish(&mut world);
+    flush(&mut world, &[NODE_A]);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: segments A, B and C have promised to reject the old writer's epoch. A restarts, and then the old writer
 /// reaches A, D, E and F.
 fn promise_survives_restart(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[D, E, F]);
-    flush(&mut world, &[D, E, F]);
-    take_over(&mut world, &[A, B, C]);
-    world.kill(A);
-    world.restart(A);
+    append_and_deliver(&mut world, 0, &[NODE_D, NODE_E, NODE_F]);
+    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    run_partial_recovery(&mut world, &[NODE_A, NODE_B, NODE_C]);
+    world.kill(NODE_A);
+    world.restart(NODE_A);
     // The writer reconnects, queries A's positions, and sends the records that A lacks.
     for _ in 0..3 {
-        send_and_deliver(&mut world, 0, &[A]);
-        flush(&mut world, &[A]);
-        let answer = |m: &(Party, Party, Message)| m.0 == Party::Segment(A) && m.1 == Party::Writer(0);
-        while let Some(at) = world.network.iter().position(answer) {
+        send_and_deliver(&mut world, 0, &[NODE_A]);
+        flush(&mut world, &[NODE_A]);
+        let answer = |m: &(Participant, Participant, Message)| {
+            m.0 == Participant::Segment(NODE_A) && m.1 == Participant::Writer(0)
+        };
+        while let Some(at) = world.messages_in_flight.iter().position(answer) {
             world.deliver(at, false);
         }
     }
-    run_until_idle(&mut world, &[D, E, F]);
-    finish(&mut world);
+    run_until_idle(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: like `flush_completes_after_seal`, but segment A's log is flushed before its new epoch. A must report its
 /// state as of the time that the epoch is durable, and must not acknowledge a record that the report omits.
 fn report_is_taken_after_promise(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[A, D, E, F]);
-    flush(&mut world, &[D, E, F]);
+    append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
+    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
     world.start_recovery();
-    world.blocked.clear();
-    let seal = |m: &(Party, Party, Message)| m.1 == Party::Segment(A) && m.0 == Party::Recovery(0);
-    let at = world.network.iter().position(seal).expect("a seal is under way");
+    world.blocked_links.clear();
+    let seal = |m: &(Participant, Participant, Message)| {
+        m.1 == Participant::Segment(NODE_A) && m.0 == Participant::Recovery(0)
+    };
+    let at = world.messages_in_flight.iter().position(seal).expect("a seal is under way");
     world.deliver(at, false);
-    flush(&mut world, &[A]);
-    world.flush_control(A);
-    run_until_idle(&mut world, &[A, B, C]);
+    flush(&mut world, &[NODE_A]);
+    world.flush_control(NODE_A);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C]);
     tick_recoveries(&mut world);
-    run_until_idle(&mut world, &[A, B, C, D, E, F]);
-    finish(&mut world);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: a recovery that includes segment B truncates a record that only segment A had. Then B receives a copy of
 /// the record, which A had sent earlier in response to B's gossip.
-fn late_gossip_revives_nothing(bug: InjectedBug) {
+fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[A]);
-    flush(&mut world, &[A]);
-    let question = world.nodes[B].core.as_ref().and_then(|c| c.gap_request(world.nodes[A].address));
+    append_and_deliver(&mut world, 0, &[NODE_A]);
+    flush(&mut world, &[NODE_A]);
+    let question = world.nodes[NODE_B].core.as_ref().and_then(|c| c.gap_request(world.nodes[NODE_A].address));
     let question = question.expect("B may ask");
-    world.with_node(A, |core| core.on_message(Party::Segment(B).origin(), Message::GapRequest(question)));
-    world.serve(A);
-    let fill = |m: &(Party, Party, Message)| matches!(m.2, Message::Fill(_));
-    let at = world.network.iter().position(fill).expect("A answers");
-    let late = world.network.remove(at);
-    take_over(&mut world, &[B, C, D, E, F]);
+    world.with_node(NODE_A, |core| {
+        core.on_message(Participant::Segment(NODE_B).sender_handle(), Message::GapRequest(question))
+    });
+    world.serve_requests(NODE_A);
+    let fill = |m: &(Participant, Participant, Message)| matches!(m.2, Message::GapFill(_));
+    let at = world.messages_in_flight.iter().position(fill).expect("A answers");
+    let late = world.messages_in_flight.remove(at);
+    run_partial_recovery(&mut world, &[NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     for _ in 0..3 {
-        run_until_idle(&mut world, &[B, C, D, E, F]);
+        run_until_idle(&mut world, &[NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
         tick_recoveries(&mut world);
     }
     assert_eq!(*world.recoveries[0].core.state(), RecoveryState::Open);
-    world.network.insert(0, late);
+    world.messages_in_flight.insert(0, late);
     world.deliver(0, false);
-    flush(&mut world, &[B]);
-    world.append_to(1, &[PageId::new(SEGMENT_PAGES)]);
-    finish(&mut world);
+    flush(&mut world, &[NODE_B]);
+    world.append_to_pages(1, &[PageId::new(SEGMENT_PAGES)]);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: segments A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery
 /// reaches only D, E and G.
-fn joiner_counts_late(bug: InjectedBug) {
+fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[A, B, C, F]);
-    flush(&mut world, &[A, B, C, F]);
-    run_until_idle(&mut world, &[A, B, C, F]);
-    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + F as u64));
+    append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + NODE_F as u64));
     advance_replacement(&mut world, &mut machine);
     let g = world.nodes.len() - 1;
-    take_over(&mut world, &[D, E, g]);
-    finish(&mut world);
+    run_partial_recovery(&mut world, &[NODE_D, NODE_E, g]);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: segment G is about to replace F, and must catch up to the current PGCL. Before the change is installed, A,
 /// B, C and F accept another record. G catches up to the old PGCL from D and E, and so counts in the quorum when the
 /// next recovery reaches these three.
-fn nothing_passes_the_join_point(bug: InjectedBug) {
+fn record_written_during_replacement(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[A, B, C, D, E, F]);
-    flush(&mut world, &[A, B, C, D, E, F]);
-    run_until_idle(&mut world, &[A, B, C, D, E, F]);
-    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + F as u64));
-    append_and_deliver(&mut world, 0, &[A, B, C, F]);
-    flush(&mut world, &[A, B, C, F]);
-    run_until_idle(&mut world, &[A, B, C, F]);
-    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::Settling);
+    append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + NODE_F as u64));
+    append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::WaitingForQuorum);
     let g = world.nodes.len() - 1;
     for _ in 0..10 {
-        for node in [D, E, g] {
-            world.pump(0, node);
+        for node in [NODE_D, NODE_E, g] {
+            world.send_from_writer(0, node);
         }
         // They receive the membership, but not the record.
-        world.network.retain(|(_, to, m)| {
-            !matches!((to, m), (Party::Segment(at), Message::Append(_)) if [D, E, g].contains(at))
+        world.messages_in_flight.retain(|(_, to, m)| {
+            !matches!((to, m), (Participant::Segment(at), Message::Append(_)) if [NODE_D, NODE_E, g].contains(at))
         });
         world.gossip(g);
-        world.network.retain(|(_, to, _)| may_pass(*to, &[D, E, g]));
-        run_until_idle(&mut world, &[D, E, g]);
+        world.messages_in_flight.retain(|(_, to, _)| is_reachable(*to, &[NODE_D, NODE_E, g]));
+        run_until_idle(&mut world, &[NODE_D, NODE_E, g]);
         world.writers[0].core.on_tick();
     }
-    let joined = world.nodes[g].core.as_ref().is_some_and(|core| core.control().joined);
+    let joined = world.nodes[g].core.as_ref().is_some_and(|core| core.control_state().has_joined);
     assert!(joined, "it did not get to its join point");
-    world.network.clear();
-    take_over(&mut world, &[D, E, g]);
-    finish(&mut world);
+    world.messages_in_flight.clear();
+    run_partial_recovery(&mut world, &[NODE_D, NODE_E, g]);
+    heal_and_converge(&mut world);
 }
 
 /// Advances a replacement as far as it can go without any messages being sent.
@@ -247,7 +260,7 @@ fn advance_replacement(world: &mut World, machine: &mut ReplacementCore) -> Repl
     loop {
         let step = machine.next_step(&mut world.writers[0].core).expect("quorums overlap");
         let is_over = world.execute_step(0, machine, step.clone());
-        if is_over || matches!(step, ReplacementState::Settling | ReplacementState::Filling) {
+        if is_over || matches!(step, ReplacementState::WaitingForQuorum | ReplacementState::CatchingUp) {
             return step;
         }
     }
@@ -256,10 +269,10 @@ fn advance_replacement(world: &mut World, machine: &mut ReplacementCore) -> Repl
 /// Scenario: segments A, B, C and D acknowledge records while E and F lag. A's disk is wiped, and it returns as the
 /// empty G. Its peers' logs do not go back far enough, so G needs pages. A recovery that reaches only E, F and G must
 /// wait while G is empty, and must find everything once G is complete.
-fn wiped_while_two_lag(is_filled: bool) {
+fn wipe_segment_while_two_lag(is_filled: bool) {
     let mut world = world(InjectedBug::None);
-    let up = [A, B, C, D];
-    for node in [E, F] {
+    let up = [NODE_A, NODE_B, NODE_C, NODE_D];
+    for node in [NODE_E, NODE_F] {
         // The writer retains nothing for disconnected segments, so they must get the missing records from their peers.
         let address = world.nodes[node].address;
         world.writers[0].core.on_disconnected(address);
@@ -274,54 +287,57 @@ fn wiped_while_two_lag(is_filled: bool) {
     flush(&mut world, &up);
     run_until_idle(&mut world, &up);
     let acknowledged = world.writers[0].core.vdl();
-    up.iter().for_each(|n| world.trim(*n));
-    world.nodes[A].core = None;
-    world.nodes[A].log_dead = true;
-    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + A as u64));
-    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::Settling);
+    up.iter().for_each(|n| world.coalesce_log(*n));
+    world.nodes[NODE_A].core = None;
+    world.nodes[NODE_A].has_log_failed = true;
+    let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + NODE_A as u64));
+    assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::WaitingForQuorum);
     let g = world.nodes.len() - 1;
     if is_filled {
         for _ in 0..40 {
             // E and F receive the membership, but no records.
-            for node in [B, C, D, E, F, g] {
-                world.pump(0, node);
+            for node in [NODE_B, NODE_C, NODE_D, NODE_E, NODE_F, g] {
+                world.send_from_writer(0, node);
             }
-            world.network.retain(|(_, to, m)| {
-                !matches!((to, m), (Party::Segment(E | F), Message::Append(_) | Message::Fill(_)))
+            world.messages_in_flight.retain(|(_, to, m)| {
+                !matches!(
+                    (to, m),
+                    (Participant::Segment(NODE_E | NODE_F), Message::Append(_) | Message::GapFill(_))
+                )
             });
             world.gossip(g);
-            run_until_idle(&mut world, &[B, C, D, E, F, g]);
+            run_until_idle(&mut world, &[NODE_B, NODE_C, NODE_D, NODE_E, NODE_F, g]);
             world.writers[0].core.on_tick();
         }
         assert!(world.page_transfers > 0, "the peers' logs do not reach back");
         let step = advance_replacement(&mut world, &mut machine);
         assert_eq!(
             step,
-            ReplacementState::Settling,
+            ReplacementState::WaitingForQuorum,
             "{:?}",
             world.writers[0].core.segments(PgId::new(1)).collect::<alloc::vec::Vec<_>>()
         );
     }
-    world.network.clear();
-    take_over(&mut world, &[E, F, g]);
+    world.messages_in_flight.clear();
+    run_partial_recovery(&mut world, &[NODE_E, NODE_F, g]);
     tick_recoveries(&mut world);
     let decision = world.recoveries[0].core.decision().cloned();
     assert_eq!(decision.is_some(), is_filled, "an empty voter counted, or a full one did not");
     assert!(decision.is_none_or(|d| d.vdl >= acknowledged));
-    finish(&mut world);
+    heal_and_converge(&mut world);
 }
 
 /// Scenario: a record is only on segments D, E and F, and the next recovery reaches only A, B and C.
 fn three_acks_are_not_a_write_quorum(bug: InjectedBug) {
     let mut world = world(bug);
-    append_and_deliver(&mut world, 0, &[D, E, F]);
-    flush(&mut world, &[D, E, F]);
-    run_until_idle(&mut world, &[D, E, F]);
-    take_over(&mut world, &[A, B, C]);
-    finish(&mut world);
+    append_and_deliver(&mut world, 0, &[NODE_D, NODE_E, NODE_F]);
+    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    run_until_idle(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    run_partial_recovery(&mut world, &[NODE_A, NODE_B, NODE_C]);
+    heal_and_converge(&mut world);
 }
 
-fn check(bug: InjectedBug, script: fn(InjectedBug)) {
+fn check_scenario_detects_bug(bug: InjectedBug, script: fn(InjectedBug)) {
     script(InjectedBug::None);
     let noticed = catch_unwind(AssertUnwindSafe(|| script(bug))).is_err();
     assert!(noticed, "{bug:?} was not noticed");
@@ -329,41 +345,41 @@ fn check(bug: InjectedBug, script: fn(InjectedBug)) {
 
 #[test]
 fn a_read_quorum_of_acknowledgements_is_too_few() {
-    check(InjectedBug::AckAtReadQuorum, three_acks_are_not_a_write_quorum);
+    check_scenario_detects_bug(InjectedBug::AckAtReadQuorum, three_acks_are_not_a_write_quorum);
 }
 
 #[test]
 fn flushes_after_a_seal_do_not_count() {
-    check(InjectedBug::EpochCheckedOnlyAtReceipt, flush_completes_after_seal);
+    check_scenario_detects_bug(InjectedBug::EpochCheckedOnlyAtReceipt, flush_completes_after_seal);
 }
 
 #[test]
 fn promises_survive_restarts() {
-    check(InjectedBug::VolatileEpoch, promise_survives_restart);
+    check_scenario_detects_bug(InjectedBug::EpochNotPersisted, promise_survives_restart);
 }
 
 #[test]
 fn reports_are_taken_after_the_promise() {
-    check(InjectedBug::ReportBeforeSeal, report_is_taken_after_promise);
+    check_scenario_detects_bug(InjectedBug::ReportBeforeSeal, report_is_taken_after_promise);
 }
 
 #[test]
 fn late_gossip_is_rejected() {
-    check(InjectedBug::StaleGossipAccepted, late_gossip_revives_nothing);
+    check_scenario_detects_bug(InjectedBug::StaleGossipAccepted, late_gossip_restores_no_truncated_record);
 }
 
 #[test]
 fn a_joining_segment_does_not_vote() {
-    check(InjectedBug::JoinerCountsEarly, joiner_counts_late);
+    check_scenario_detects_bug(InjectedBug::JoiningSegmentCountsEarly, joining_segment_counts_after_catch_up);
 }
 
 #[test]
 fn records_past_the_join_point_need_the_new_write_quorum() {
-    check(InjectedBug::JoinPointPassed, nothing_passes_the_join_point);
+    check_scenario_detects_bug(InjectedBug::PgclPassesJoinLsn, record_written_during_replacement);
 }
 
 #[test]
 fn wiping_one_segment_while_two_lag_loses_nothing() {
-    wiped_while_two_lag(false);
-    wiped_while_two_lag(true);
+    wipe_segment_while_two_lag(false);
+    wipe_segment_while_two_lag(true);
 }

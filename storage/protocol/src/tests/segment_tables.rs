@@ -8,7 +8,7 @@ use core::fmt::Write as _;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use super::rng::Rng;
-use super::{lsn, member, run_of, six_members};
+use super::{consecutive_batch, lsn, member, six_members};
 use crate::batch::RecordBatch;
 use crate::control::ControlState;
 use crate::geometry::Membership;
@@ -16,10 +16,10 @@ use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId, SegmentId, VolumeId};
 use crate::message::*;
 use crate::rejection::RejectReason;
-use crate::segment::{Output, RestorePoint, SegmentCore};
+use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
 
 pub(super) const WRITER: Origin = Origin::new(1);
-pub(super) const OTHER: Origin = Origin::new(2);
+pub(super) const OTHER_SENDER: Origin = Origin::new(2);
 pub(super) const REQUEST: RequestId = RequestId::new(40);
 
 pub(super) fn address() -> Address {
@@ -30,7 +30,7 @@ pub(super) fn epoch(raw: u64) -> VolumeEpoch {
     VolumeEpoch::new(raw)
 }
 
-pub(super) fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSegment {
+pub(super) fn create_request(volume_epoch: u64, membership: Arc<Membership>) -> CreateSegment {
     CreateSegment {
         to: address(),
         request: REQUEST,
@@ -44,11 +44,11 @@ pub(super) fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSe
 
 /// A new segment under volume epoch 3.
 pub(super) fn segment() -> SegmentCore {
-    let control = ControlState::for_new_segment(&create(3, six_members(1))).expect("a member");
+    let control = ControlState::for_new_segment(&create_request(3, six_members(1))).expect("a member");
     SegmentCore::restore(control, RestorePoint::default())
 }
 
-pub(super) fn append_at(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Append {
+pub(super) fn append_message(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Append {
     Append {
         to: address(),
         epochs: Epochs { volume: epoch(volume), membership: MembershipEpoch::new(1) },
@@ -60,7 +60,7 @@ pub(super) fn append_at(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Ap
 }
 
 pub(super) fn append(core: &mut SegmentCore, prev: u64, first: u64, last: u64) {
-    core.on_append(WRITER, append_at(3, 0, Some(run_of(prev, first, last))));
+    core.on_append(WRITER, append_message(3, 0, Some(consecutive_batch(prev, first, last))));
 }
 
 /// Drains the segment's outputs and describes each briefly: `log 1: 5..9`, `control 1`, `ack@1 9`, `no@2 Behind...`.
@@ -69,31 +69,38 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
     while let Some(output) = core.poll_output() {
         let separator = if words.is_empty() { "" } else { ", " };
         let written = match output {
-            Output::PersistRecords { token, batch: Some(b), .. } => {
+            SegmentOutput::PersistRecords { token, batch: Some(b), .. } => {
                 write!(words, "{separator}log {token}: {}..{}", b.summary().first(), b.summary().last())
             }
-            Output::PersistRecords { token, batch: None, positions } => {
+            SegmentOutput::PersistRecords { token, batch: None, positions } => {
                 write!(words, "{separator}log {token}: VDL {}", positions.vdl)
             }
-            Output::PersistControl { token, .. } => write!(words, "{separator}control {token}"),
-            Output::Discard { token } => write!(words, "{separator}discard {token}"),
-            Output::HistoryInstalled { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
-            Output::ServePage { to, .. } => write!(words, "{separator}page@{to}"),
-            Output::ServeRecords { to, after, upto, .. } => {
-                write!(words, "{separator}records@{to} {after}..{upto}")
+            SegmentOutput::PersistControl { token, .. } => write!(words, "{separator}control {token}"),
+            SegmentOutput::DiscardRecords { token } => write!(words, "{separator}discard {token}"),
+            SegmentOutput::HistoryInstalled { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
+            SegmentOutput::ServePage { to, .. } => write!(words, "{separator}page@{to}"),
+            SegmentOutput::ServeRecords { to, after_lsn, upto_lsn, .. } => {
+                write!(words, "{separator}records@{to} {after_lsn}..{upto_lsn}")
             }
-            Output::ServeImages { to, offer } => {
-                let Images { at, pg_tail, above, first_page, .. } = offer;
-                write!(words, "{separator}images@{to} {above}..{pg_tail} at {at} from {first_page}")
+            SegmentOutput::ServeImages { to, response } => {
+                let Images { read_point, pg_tail, changed_after, first_page, .. } = response;
+                write!(
+                    words,
+                    "{separator}images@{to} {changed_after}..{pg_tail} at {read_point} from {first_page}"
+                )
             }
-            Output::StageImages { is_first, images, .. } => {
+            SegmentOutput::StageImages { is_first, images, .. } => {
                 let bytes: usize = images.iter().map(crate::StoredPage::len_bytes).sum();
                 write!(words, "{separator}stage {}{bytes}", if is_first { "anew " } else { "" })
             }
-            Output::CommitImages { token, point } => {
-                write!(words, "{separator}commit {token}: {} at {}", point.linked, point.persisted_vdl)
+            SegmentOutput::CommitImages { token, restore_point } => {
+                write!(
+                    words,
+                    "{separator}commit {token}: {} at {}",
+                    restore_point.complete_lsn, restore_point.persisted_vdl
+                )
             }
-            Output::Send { to, message } => {
+            SegmentOutput::Send { to, message } => {
                 write!(words, "{separator}{}@{to} {}", message_name(&message), message_details(&message))
             }
         };
@@ -123,12 +130,14 @@ fn message_details(message: &Message) -> String {
         Message::HistoryWritten(m) => alloc::format!("{} of {}", m.scl, m.history_epoch),
         Message::MembershipWritten(m) => alloc::format!("{}", m.membership_epoch),
         Message::Status(m) => alloc::format!("{}", m.scl),
-        Message::ImageRequest(m) => alloc::format!("{}..{} at {}", m.above, m.first_page, m.at),
+        Message::ImageRequest(m) => {
+            alloc::format!("{}..{} at {}", m.changed_after, m.first_page, m.read_point)
+        }
         _ => String::new(),
     }
 }
 
-pub(super) fn check(core: &mut SegmentCore, expected: &str) {
+pub(super) fn assert_outputs(core: &mut SegmentCore, expected: &str) {
     assert_eq!(describe_outputs(core), expected);
 }
 
@@ -142,7 +151,7 @@ pub(super) fn complete_control_flush(core: &mut SegmentCore, token: u64) {
 
 pub(super) fn seal(core: &mut SegmentCore, volume_epoch: u64) {
     let seal = Seal { to: address(), request: REQUEST, volume_epoch: epoch(volume_epoch) };
-    core.on_message(OTHER, Message::Seal(seal));
+    core.on_message(OTHER_SENDER, Message::Seal(seal));
 }
 
 pub(super) fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: &TruncationHistory) {
@@ -152,22 +161,22 @@ pub(super) fn write_history(core: &mut SegmentCore, volume_epoch: u64, history: 
         volume_epoch: epoch(volume_epoch),
         history: Arc::new(history.clone()),
     };
-    core.on_message(OTHER, Message::WriteHistory(write));
+    core.on_message(OTHER_SENDER, Message::WriteHistory(write));
 }
 
 #[test]
 fn an_acknowledgement_follows_the_flush() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    check(&mut core, "log 1: 1..5");
+    assert_outputs(&mut core, "log 1: 1..5");
     append(&mut core, 5, 6, 9);
-    check(&mut core, "log 2: 6..9");
+    assert_outputs(&mut core, "log 2: 6..9");
     assert_eq!(core.scl(), Lsn::ZERO);
     complete_flush(&mut core, 1);
-    check(&mut core, "ack@1 5");
+    assert_outputs(&mut core, "ack@1 5");
     append(&mut core, 9, 10, 12);
     complete_flush(&mut core, 3);
-    check(&mut core, "log 3: 10..12, ack@1 12");
+    assert_outputs(&mut core, "log 3: 10..12, ack@1 12");
 }
 
 #[test]
@@ -177,19 +186,22 @@ fn scl_does_not_advance_over_gaps() {
     append(&mut core, 9, 10, 12);
     append(&mut core, 20, 21, 22);
     complete_flush(&mut core, 3);
-    check(&mut core, "log 1: 1..5, log 2: 10..12, log 3: 21..22, ack@1 5");
+    assert_outputs(&mut core, "log 1: 1..5, log 2: 10..12, log 3: 21..22, ack@1 5");
     assert!(core.has_gap());
     let question = core.gap_request(address()).expect("it may ask");
-    assert_eq!((question.scl, question.upto), (lsn(5), lsn(9)));
+    assert_eq!((question.scl, question.gap_end), (lsn(5), lsn(9)));
     // A peer sends more than the gap. Only the missing records go to the log.
     let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) };
-    core.on_message(OTHER, Message::Fill(Fill::from_peer(address(), epochs, run_of(3, 4, 15))));
-    check(&mut core, "log 4: 6..9, log 5: 13..15");
+    core.on_message(
+        OTHER_SENDER,
+        Message::GapFill(GapFill::from_peer(address(), epochs, consecutive_batch(3, 4, 15))),
+    );
+    assert_outputs(&mut core, "log 4: 6..9, log 5: 13..15");
     complete_flush(&mut core, 5);
-    check(&mut core, "ack@2 15, ack@1 15");
+    assert_outputs(&mut core, "ack@2 15, ack@1 15");
     append(&mut core, 15, 16, 20);
     complete_flush(&mut core, 6);
-    check(&mut core, "log 6: 16..20, ack@1 22");
+    assert_outputs(&mut core, "log 6: 16..20, ack@1 22");
     assert!(!core.has_gap());
 }
 
@@ -198,11 +210,11 @@ fn duplicate_records_are_acknowledged_but_not_logged() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 0, 1, 5);
-    check(&mut core, "log 1: 1..5, ack@1 0");
+    assert_outputs(&mut core, "log 1: 1..5, ack@1 0");
     complete_flush(&mut core, 1);
     append(&mut core, 0, 1, 5);
     append(&mut core, 2, 3, 8);
-    check(&mut core, "ack@1 5, ack@1 5, log 2: 6..8");
+    assert_outputs(&mut core, "ack@1 5, ack@1 5, log 2: 6..8");
 }
 
 #[test]
@@ -210,20 +222,20 @@ fn conflicting_records_are_rejected() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 8, 9, 10);
-    check(&mut core, "log 1: 1..5, log 2: 9..10");
+    assert_outputs(&mut core, "log 1: 1..5, log 2: 9..10");
     // Each case is (previous, first, last). A batch conflicts if it gives a stored record a second successor, or ends
     // inside stored records.
     for (prev, first, last) in [(3, 6, 7), (7, 11, 12), (5, 6, 8)] {
         append(&mut core, prev, first, last);
         let expected = if (prev, first) == (5, 6) { "log 3: 6..8" } else { "no@1 BadRecords" };
-        check(&mut core, expected);
+        assert_outputs(&mut core, expected);
     }
-    let foreign = super::batch_of(1, 10, &[(11, 10, true)]);
-    core.on_append(WRITER, append_at(3, 0, Some(foreign)));
-    check(&mut core, "no@1 BadRecords");
-    let floor_above_vdl = Append { read_floor: lsn(5), ..append_at(3, 4, None) };
+    let foreign = super::batch_from_records(1, 10, &[(11, 10, true)]);
+    core.on_append(WRITER, append_message(3, 0, Some(foreign)));
+    assert_outputs(&mut core, "no@1 BadRecords");
+    let floor_above_vdl = Append { read_floor: lsn(5), ..append_message(3, 4, None) };
     core.on_append(WRITER, floor_above_vdl);
-    check(&mut core, "no@1 BadRecords");
+    assert_outputs(&mut core, "no@1 BadRecords");
 }
 
 #[test]
@@ -232,14 +244,14 @@ fn positions_without_records_are_persisted_only_if_new() {
     append(&mut core, 0, 1, 5);
     complete_flush(&mut core, 1);
     describe_outputs(&mut core);
-    core.on_append(WRITER, append_at(3, 5, None));
-    check(&mut core, "log 2: VDL 5");
+    core.on_append(WRITER, append_message(3, 5, None));
+    assert_outputs(&mut core, "log 2: VDL 5");
     assert_eq!(core.coalesce_limit(), Lsn::ZERO);
     complete_flush(&mut core, 2);
-    check(&mut core, "ack@1 5");
+    assert_outputs(&mut core, "ack@1 5");
     assert_eq!(core.coalesce_limit(), lsn(5));
-    core.on_append(WRITER, append_at(3, 5, None));
-    check(&mut core, "ack@1 5");
+    core.on_append(WRITER, append_message(3, 5, None));
+    assert_outputs(&mut core, "ack@1 5");
 }
 
 #[test]
@@ -248,22 +260,22 @@ fn a_seal_fences_records_that_are_not_durable_yet() {
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
     complete_flush(&mut core, 1);
-    check(&mut core, "log 1: 1..5, log 2: 6..9, ack@1 5");
+    assert_outputs(&mut core, "log 1: 1..5, log 2: 6..9, ack@1 5");
     seal(&mut core, 4);
-    check(&mut core, "discard 2, control 1");
+    assert_outputs(&mut core, "discard 2, control 1");
     append(&mut core, 9, 10, 11);
-    check(&mut core, "no@1 Fenced { current: VolumeEpoch(4) }");
+    assert_outputs(&mut core, "no@1 Fenced { current: VolumeEpoch(4) }");
     complete_flush(&mut core, 2);
-    check(&mut core, "");
+    assert_outputs(&mut core, "");
     complete_control_flush(&mut core, 1);
-    check(&mut core, "report@2 5 of 4");
+    assert_outputs(&mut core, "report@2 5 of 4");
     seal(&mut core, 4);
-    check(&mut core, "report@2 5 of 4");
+    assert_outputs(&mut core, "report@2 5 of 4");
     seal(&mut core, 3);
-    check(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
+    assert_outputs(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
     // A seal is not enough: appends are rejected until the epoch's history is installed.
-    core.on_append(WRITER, append_at(4, 0, Some(run_of(5, 6, 9))));
-    check(&mut core, "no@1 NeedHistory { installed: VolumeEpoch(3) }");
+    core.on_append(WRITER, append_message(4, 0, Some(consecutive_batch(5, 6, 9))));
+    assert_outputs(&mut core, "no@1 NeedHistory { installed: VolumeEpoch(3) }");
 }
 
 #[test]
@@ -272,29 +284,29 @@ fn a_superseded_promise_is_not_reported() {
     seal(&mut core, 4);
     seal(&mut core, 5);
     complete_control_flush(&mut core, 1);
-    check(&mut core, "control 1, control 2, no@2 Fenced { current: VolumeEpoch(5) }");
+    assert_outputs(&mut core, "control 1, control 2, no@2 Fenced { current: VolumeEpoch(5) }");
     complete_control_flush(&mut core, 2);
-    check(&mut core, "report@2 0 of 5");
+    assert_outputs(&mut core, "report@2 0 of 5");
 }
 
 #[test]
 fn reports_list_the_chain_above_the_persisted_vdl() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    core.on_append(WRITER, append_at(3, 3, Some(run_of(5, 6, 9))));
+    core.on_append(WRITER, append_message(3, 3, Some(consecutive_batch(5, 6, 9))));
     append(&mut core, 12, 13, 14);
     complete_flush(&mut core, 3);
     seal(&mut core, 4);
     complete_control_flush(&mut core, 1);
     let mut report = None;
     while let Some(output) = core.poll_output() {
-        if let Output::Send { message: Message::SealReport(found), .. } = output {
+        if let SegmentOutput::Send { message: Message::SealReport(found), .. } = output {
             report = Some(found);
         }
     }
     let report = report.expect("a report");
     assert_eq!((report.scl, report.persisted_vdl, report.chain_base), (lsn(9), lsn(3), lsn(3)));
-    let runs: Vec<_> = report.chain.iter().map(|r| (r.prev_volume, r.first, r.last)).collect();
+    let runs: Vec<_> = report.chain.iter().map(|r| (r.prev_volume_lsn, r.first, r.last)).collect();
     assert_eq!(runs, [(lsn(3), lsn(4), lsn(9))]);
     assert_eq!(report.cpls, [lsn(5), lsn(9)]);
 }
@@ -310,20 +322,20 @@ fn a_history_truncates_the_records_in_its_ranges() {
     let history =
         TruncationHistory::new(epoch(3)).with_truncation(epoch(4), lsn(7), lsn(100)).expect("a history");
     write_history(&mut core, 4, &history);
-    check(&mut core, "control 1");
+    assert_outputs(&mut core, "control 1");
     assert_eq!(core.scl(), lsn(9), "nothing happens before it is durable");
     complete_control_flush(&mut core, 1);
-    check(&mut core, "history, SCL 7, history@2 7 of 4");
+    assert_outputs(&mut core, "history, SCL 7, history@2 7 of 4");
     assert!(!core.has_gap());
-    core.on_append(WRITER, append_at(4, 0, Some(run_of(7, 8, 9))));
-    check(&mut core, "no@1 BadRecords");
-    let live = super::batch_of(0, 7, &[(101, 7, true)]);
-    core.on_append(WRITER, append_at(4, 0, Some(live)));
-    check(&mut core, "log 4: 101..101");
+    core.on_append(WRITER, append_message(4, 0, Some(consecutive_batch(7, 8, 9))));
+    assert_outputs(&mut core, "no@1 BadRecords");
+    let live = super::batch_from_records(0, 7, &[(101, 7, true)]);
+    core.on_append(WRITER, append_message(4, 0, Some(live)));
+    assert_outputs(&mut core, "log 4: 101..101");
     write_history(&mut core, 3, &TruncationHistory::new(epoch(3)));
-    check(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
+    assert_outputs(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
     write_history(&mut core, 4, &history);
-    check(&mut core, "history@2 7 of 4");
+    assert_outputs(&mut core, "history@2 7 of 4");
 }
 
 /// A recovery may roll back the history of a recovery that never completed. No other rollback is allowed.
@@ -341,65 +353,65 @@ fn histories_are_ordered_by_their_writer_first() {
         write_history(&mut core, writer, history);
         complete_control_flush(&mut core, at);
         describe_outputs(&mut core);
-        assert_eq!(core.control().history.epoch(), epoch(expected), "row {at}");
+        assert_eq!(core.control_state().history.epoch(), epoch(expected), "row {at}");
     }
     write_history(&mut core, 5, &TruncationHistory::new(epoch(6)));
-    check(&mut core, "no@2 BadRecords");
+    assert_outputs(&mut core, "no@2 BadRecords");
 }
 
 /// A VDL and read floor that arrive with records are persisted with them, or ahead of them if there is no space for
 /// records.
 #[test]
-fn positions_do_not_wait_for_the_records_they_came_with() {
+fn the_vdl_is_persisted_even_without_space_for_its_records() {
     let mut core = segment();
-    core.on_append(WRITER, append_at(3, 0, Some(run_of(0, 1, 5))));
+    core.on_append(WRITER, append_message(3, 0, Some(consecutive_batch(0, 1, 5))));
     complete_flush(&mut core, 1);
-    core.on_append(WRITER, append_at(3, 5, Some(run_of(5, 6, 9))));
-    check(&mut core, "log 1: 1..5, ack@1 5, log 2: 6..9");
+    core.on_append(WRITER, append_message(3, 5, Some(consecutive_batch(5, 6, 9))));
+    assert_outputs(&mut core, "log 1: 1..5, ack@1 5, log 2: 6..9");
     assert_eq!(core.coalesce_limit(), lsn(0));
     core.persist_received_positions();
     core.persist_received_positions();
-    check(&mut core, "log 3: VDL 5");
+    assert_outputs(&mut core, "log 3: VDL 5");
     core.on_positions_persisted(PersistToken::new(3));
-    check(&mut core, "ack@1 5");
+    assert_outputs(&mut core, "ack@1 5");
     assert_eq!(core.coalesce_limit(), lsn(5));
     core.persist_received_positions();
-    check(&mut core, "");
+    assert_outputs(&mut core, "");
     // A recovery sends positions with its copies, under its promised epoch.
     seal(&mut core, 4);
     complete_control_flush(&mut core, 1);
     describe_outputs(&mut core);
-    let fill = Fill {
+    let fill = GapFill {
         to: address(),
         epochs: Epochs { volume: epoch(4), membership: MembershipEpoch::new(1) },
         source: FillSource::Recovery,
         vdl: lsn(8),
         pg_tail: lsn(7),
-        batch: run_of(5, 6, 9),
+        batch: consecutive_batch(5, 6, 9),
     };
-    core.on_message(OTHER, Message::Fill(fill.clone()));
+    core.on_message(OTHER_SENDER, Message::GapFill(fill.clone()));
     core.persist_received_positions();
-    check(&mut core, "log 4: 6..9, log 5: VDL 8");
+    assert_outputs(&mut core, "log 4: 6..9, log 5: VDL 8");
     core.on_positions_persisted(PersistToken::new(5));
     assert_eq!((core.persisted_positions().vdl, core.persisted_positions().pg_tail), (lsn(8), lsn(7)));
     describe_outputs(&mut core);
-    core.on_message(OTHER, Message::Fill(Fill { pg_tail: lsn(9), ..fill }));
-    check(&mut core, "no@2 BadRecords");
+    core.on_message(OTHER_SENDER, Message::GapFill(GapFill { pg_tail: lsn(9), ..fill }));
+    assert_outputs(&mut core, "no@2 BadRecords");
 }
 
 #[test]
-fn recovery_copies_need_the_promise_only() {
+fn records_copied_by_a_recovery_need_only_the_sealed_epoch() {
     let mut core = segment();
     seal(&mut core, 4);
     complete_control_flush(&mut core, 1);
     describe_outputs(&mut core);
-    let fill = |volume: u64, source| Fill {
+    let fill = |volume: u64, source| GapFill {
         to: address(),
         epochs: Epochs { volume: epoch(volume), membership: MembershipEpoch::new(1) },
         source,
         vdl: Lsn::ZERO,
         pg_tail: Lsn::ZERO,
-        batch: run_of(0, 1, 3),
+        batch: consecutive_batch(0, 1, 3),
     };
     let table = [
         (3, FillSource::Recovery, "no@2 Fenced { current: VolumeEpoch(4) }"),
@@ -408,17 +420,17 @@ fn recovery_copies_need_the_promise_only() {
         (4, FillSource::Recovery, "log 1: 1..3"),
     ];
     for (volume, source, expected) in table {
-        core.on_message(OTHER, Message::Fill(fill(volume, source)));
-        check(&mut core, expected);
+        core.on_message(OTHER_SENDER, Message::GapFill(fill(volume, source)));
+        assert_outputs(&mut core, expected);
     }
     complete_flush(&mut core, 1);
-    check(&mut core, "ack@2 3");
+    assert_outputs(&mut core, "ack@2 3");
     let fetch = |volume: u64, upto: u64| FetchRecords {
         to: address(),
         request: REQUEST,
         volume_epoch: epoch(volume),
-        after: lsn(0),
-        upto: lsn(upto),
+        after_lsn: lsn(0),
+        upto_lsn: lsn(upto),
         max_bytes: 100,
     };
     for (volume, upto, expected) in [
@@ -426,8 +438,8 @@ fn recovery_copies_need_the_promise_only() {
         (4, 4, "no@2 Behind { scl: Lsn(3) }"),
         (3, 3, "no@2 Fenced { current: VolumeEpoch(4) }"),
     ] {
-        core.on_message(OTHER, Message::FetchRecords(fetch(volume, upto)));
-        check(&mut core, expected);
+        core.on_message(OTHER_SENDER, Message::FetchRecords(fetch(volume, upto)));
+        assert_outputs(&mut core, expected);
     }
 }
 
@@ -435,7 +447,7 @@ fn recovery_copies_need_the_promise_only() {
 fn reads_are_checked_against_epochs_and_positions() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
-    core.on_append(WRITER, Append { read_floor: lsn(3), ..append_at(3, 5, None) });
+    core.on_append(WRITER, Append { read_floor: lsn(3), ..append_message(3, 5, None) });
     complete_flush(&mut core, 2);
     describe_outputs(&mut core);
     let epochs = |volume: u64, membership: u64| Epochs {
@@ -449,7 +461,7 @@ fn reads_are_checked_against_epochs_and_positions() {
         (epochs(3, 1), 7, 900, 5, None),
         (epochs(3, 1), 7, 4, 900, None),
         (epochs(3, 1), 7, 900, 6, Some(RejectReason::Behind { scl: lsn(5) })),
-        (epochs(3, 1), 7, 2, 2, Some(RejectReason::BelowReadFloor { floor: lsn(3) })),
+        (epochs(3, 1), 7, 2, 2, Some(RejectReason::BelowReadFloor { read_floor: lsn(3) })),
         (epochs(3, 1), 100, 5, 5, Some(RejectReason::WrongPage)),
         (epochs(2, 1), 7, 5, 5, Some(RejectReason::Fenced { current: epoch(3) })),
         (epochs(4, 1), 7, 5, 5, Some(RejectReason::NeedHistory { installed: epoch(3) })),
@@ -465,7 +477,7 @@ fn reads_are_checked_against_epochs_and_positions() {
             read_point: lsn(read_point),
             pg_tail: lsn(pg_tail),
         };
-        assert_eq!(core.admit_read(&read).err(), refusal, "{read:?}");
+        assert_eq!(core.check_page_read(&read).err(), refusal, "{read:?}");
     }
     let read = ReadPage {
         to: address(),
@@ -475,11 +487,11 @@ fn reads_are_checked_against_epochs_and_positions() {
         read_point: lsn(5),
         pg_tail: lsn(5),
     };
-    core.on_message(OTHER, Message::ReadPage(read));
-    check(&mut core, "page@2");
-    core.set_clean(false);
-    core.on_message(OTHER, Message::ReadPage(read));
-    check(&mut core, "no@2 Damaged");
+    core.on_message(OTHER_SENDER, Message::ReadPage(read));
+    assert_outputs(&mut core, "page@2");
+    core.set_undamaged(false);
+    core.on_message(OTHER_SENDER, Message::ReadPage(read));
+    assert_outputs(&mut core, "no@2 Damaged");
 }
 
 #[test]
@@ -489,11 +501,11 @@ fn a_failed_flush_disables_the_segment() {
     describe_outputs(&mut core);
     core.on_flush_failed();
     complete_flush(&mut core, 1);
-    check(&mut core, "");
+    assert_outputs(&mut core, "");
     assert_eq!(core.scl(), Lsn::ZERO);
     append(&mut core, 0, 1, 5);
     seal(&mut core, 4);
-    check(&mut core, "no@1 LogDead, no@2 LogDead");
+    assert_outputs(&mut core, "no@1 LogDead, no@2 LogDead");
 }
 
 #[test]
@@ -502,38 +514,41 @@ fn a_full_disk_rejects_records_but_still_persists_promises() {
     core.set_out_of_space(true);
     append(&mut core, 0, 1, 5);
     seal(&mut core, 4);
-    check(&mut core, "no@1 OutOfSpace, control 1");
+    assert_outputs(&mut core, "no@1 OutOfSpace, control 1");
     core.set_out_of_space(false);
     complete_control_flush(&mut core, 1);
-    check(&mut core, "report@2 0 of 4");
+    assert_outputs(&mut core, "report@2 0 of 4");
 }
 
 #[test]
 fn a_joining_segment_counts_once_it_has_caught_up() {
-    let next = six_members(1).replacing(SegmentId::new(6), member(7, 5)).expect("a change");
+    let next = six_members(1).with_replacement(SegmentId::new(6), member(7, 5)).expect("a change");
     let to = Address { segment: SegmentId::new(7), ..address() };
-    let create = CreateSegment { to, ..create(3, Arc::new(next)) };
+    let create = CreateSegment { to, ..create_request(3, Arc::new(next)) };
     let control = ControlState::for_new_segment(&create).expect("a member");
     let mut core = SegmentCore::restore(control, RestorePoint::default());
     let send = |core: &mut SegmentCore, prev, first, last| {
         let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(2) };
-        core.on_message(OTHER, Message::Fill(Fill::from_peer(to, epochs, run_of(prev, first, last))));
+        core.on_message(
+            OTHER_SENDER,
+            Message::GapFill(GapFill::from_peer(to, epochs, consecutive_batch(prev, first, last))),
+        );
     };
     send(&mut core, 0, 1, 4);
     complete_flush(&mut core, 1);
-    assert!(!core.status(REQUEST).joined);
+    assert!(!core.status(REQUEST).has_joined);
     send(&mut core, 4, 5, 5);
     complete_flush(&mut core, 2);
-    check(&mut core, "log 1: 1..4, ack@2 4, log 2: 5..5, ack@2 5, control 1");
-    assert!(!core.status(REQUEST).joined, "not before it is durable");
+    assert_outputs(&mut core, "log 1: 1..4, ack@2 4, log 2: 5..5, ack@2 5, control 1");
+    assert!(!core.status(REQUEST).has_joined, "not before it is durable");
     complete_control_flush(&mut core, 1);
-    assert!(core.status(REQUEST).joined);
+    assert!(core.status(REQUEST).has_joined);
 }
 
 #[test]
 fn only_newer_memberships_are_installed() {
     let mut core = segment();
-    let next = six_members(1).replacing(SegmentId::new(6), member(7, 0)).expect("a change");
+    let next = six_members(1).with_replacement(SegmentId::new(6), member(7, 0)).expect("a change");
     for (membership, expected) in
         [(next.clone(), "control 1, membership@2 2"), ((*six_members(1)).clone(), "membership@2 2")]
     {
@@ -543,12 +558,12 @@ fn only_newer_memberships_are_installed() {
             volume_epoch: epoch(3),
             membership: Arc::new(membership),
         };
-        core.on_message(OTHER, Message::WriteMembership(write));
+        core.on_message(OTHER_SENDER, Message::WriteMembership(write));
         complete_control_flush(&mut core, 1);
-        check(&mut core, expected);
+        assert_outputs(&mut core, expected);
     }
     append(&mut core, 0, 1, 5);
-    check(&mut core, "no@1 StaleMembership { current: MembershipEpoch(2) }");
+    assert_outputs(&mut core, "no@1 StaleMembership { current: MembershipEpoch(2) }");
 }
 
 /// Restoring from any log, in any order and from any restore point, recovers everything that was durable.
@@ -559,25 +574,25 @@ fn a_restart_recovers_all_durable_records() {
         let mut core = segment();
         let mut log = Vec::new();
         let (mut at, mut vdl) = (0, 0);
-        for _ in 0..1 + rng.below(30) {
-            let last = at + 1 + rng.below(5) as u64;
-            if rng.percent(80) {
-                vdl = if rng.percent(50) { at.min(core.scl().get()).max(vdl) } else { vdl };
-                core.on_append(WRITER, append_at(3, vdl, Some(run_of(at, at + 1, last))));
+        for _ in 0..1 + rng.random_below(30) {
+            let last = at + 1 + rng.random_below(5) as u64;
+            if rng.percent_chance(80) {
+                vdl = if rng.percent_chance(50) { at.min(core.scl().get()).max(vdl) } else { vdl };
+                core.on_append(WRITER, append_message(3, vdl, Some(consecutive_batch(at, at + 1, last))));
             }
             at = last;
         }
         let mut last = None;
         while let Some(output) = core.poll_output() {
-            let Output::PersistRecords { token, batch, positions } = output else { continue };
+            let SegmentOutput::PersistRecords { token, batch, positions } = output else { continue };
             last = Some(token);
             log.push((batch, positions));
         }
         last.into_iter().for_each(|t| core.on_persisted(t));
-        let point = if rng.percent(50) { core.restore_point() } else { RestorePoint::default() };
-        let mut again = SegmentCore::restore(core.control().clone(), point);
+        let point = if rng.percent_chance(50) { core.restore_point() } else { RestorePoint::default() };
+        let mut again = SegmentCore::restore(core.control_state().clone(), point);
         for (batch, positions) in &log {
-            let batch = batch.as_ref().filter(|b| b.summary().last() > point.linked);
+            let batch = batch.as_ref().filter(|b| b.summary().last() > point.complete_lsn);
             again.restore_batch(batch, *positions).expect("a sound log");
         }
         assert_eq!(again.status(REQUEST), core.status(REQUEST));
@@ -590,7 +605,7 @@ fn a_restart_recovers_all_durable_records() {
         for core in [&mut core, &mut again] {
             while let Some(output) = core.poll_output() {
                 reports.extend(match output {
-                    Output::Send { message: Message::SealReport(report), .. } => Some(report),
+                    SegmentOutput::Send { message: Message::SealReport(report), .. } => Some(report),
                     _ => None,
                 });
             }

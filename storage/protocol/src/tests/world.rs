@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, PageId, PgId, VolumeEpoch};
 
 use super::checkers::GroundTruth;
 use super::rng::Rng;
-use super::{six_members, some_ops};
+use super::{sample_ops, six_members};
 use crate::batch::RecordBatch;
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
@@ -20,7 +20,7 @@ use crate::message::*;
 use crate::recovery_decision::DecisionError;
 use crate::rejection::RejectReason;
 use crate::replacement::ReplacementCore;
-use crate::segment::{Output, Positions, RecordRequester, RestorePoint, SegmentCore};
+use crate::segment::{LogPositions, RecordRequester, RestorePoint, SegmentCore, SegmentOutput};
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
 use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart};
 
@@ -30,27 +30,27 @@ pub(crate) const SEGMENT_PAGES: u64 = 16;
 pub(crate) const ALLOCATION_LIMIT: u64 = 120;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Party {
+pub(crate) enum Participant {
     Segment(usize),
     Writer(usize),
     Recovery(usize),
 }
 
-impl Party {
-    pub(crate) fn origin(self) -> Origin {
+impl Participant {
+    pub(crate) fn sender_handle(self) -> Origin {
         Origin::new(match self {
-            Party::Segment(at) => at as u64,
-            Party::Writer(at) => 1_000_000 + at as u64,
-            Party::Recovery(at) => 2_000_000 + at as u64,
+            Participant::Segment(at) => at as u64,
+            Participant::Writer(at) => 1_000_000 + at as u64,
+            Participant::Recovery(at) => 2_000_000 + at as u64,
         })
     }
 
-    fn from_origin(origin: Origin) -> Party {
+    fn from_sender_handle(origin: Origin) -> Participant {
         let raw = origin.get();
         match raw / 1_000_000 {
-            0 => Party::Segment(raw as usize),
-            1 => Party::Writer((raw - 1_000_000) as usize),
-            _ => Party::Recovery((raw - 2_000_000) as usize),
+            0 => Participant::Segment(raw as usize),
+            1 => Participant::Writer((raw - 1_000_000) as usize),
+            _ => Participant::Recovery((raw - 2_000_000) as usize),
         }
     }
 }
@@ -59,11 +59,11 @@ impl Party {
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     pub(crate) control: ControlState,
-    pub(crate) log: Vec<(Option<RecordBatch>, Positions)>,
+    pub(crate) log: Vec<(Option<RecordBatch>, LogPositions)>,
     /// The index checkpoint: the restore point from which the log must be read again.
     pub(crate) checkpoint: RestorePoint,
     /// The LSN up to which records are in page images, so that the log need not have them.
-    pub(crate) images_up_to: Lsn,
+    pub(crate) coalesced_lsn: Lsn,
 }
 
 #[derive(Debug)]
@@ -72,17 +72,17 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) core: Option<SegmentCore>,
     /// The log writes that are not flushed yet, in order.
-    pub(crate) log_writes: VecDeque<(PersistToken, Option<RecordBatch>, Positions)>,
+    pub(crate) log_writes: VecDeque<(PersistToken, Option<RecordBatch>, LogPositions)>,
     pub(crate) control_writes: VecDeque<(crate::ids::ControlToken, ControlState)>,
     /// The commits of staged images that are not durable yet.
     pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, RestorePoint)>,
     /// Accepted requests for records that have not been read from the log yet.
-    pub(crate) serving: VecDeque<Output>,
+    pub(crate) requests_to_serve: VecDeque<SegmentOutput>,
     /// The lowest LSN as of which the node has sent pages. Its images do not advance beyond it.
-    pub(crate) pin: Option<Lsn>,
-    pub(crate) log_dead: bool,
+    pub(crate) pinned_lsn: Option<Lsn>,
+    pub(crate) has_log_failed: bool,
     /// Whether the node's flushes are slow.
-    pub(crate) slow: bool,
+    pub(crate) is_slow: bool,
 }
 
 impl Node {
@@ -93,16 +93,16 @@ impl Node {
                 control,
                 log: Vec::new(),
                 checkpoint: RestorePoint::default(),
-                images_up_to: Lsn::ZERO,
+                coalesced_lsn: Lsn::ZERO,
             },
             core: None,
             log_writes: VecDeque::new(),
             control_writes: VecDeque::new(),
             image_commits: VecDeque::new(),
-            serving: VecDeque::new(),
-            pin: None,
-            log_dead: false,
-            slow: false,
+            requests_to_serve: VecDeque::new(),
+            pinned_lsn: None,
+            has_log_failed: false,
+            is_slow: false,
         }
     }
 }
@@ -110,15 +110,15 @@ impl Node {
 #[derive(Debug)]
 pub(crate) struct Writer {
     pub(crate) core: WriterCore,
-    pub(crate) alive: bool,
+    pub(crate) is_alive: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct RecoveringWriter {
     pub(crate) core: RecoveryCore,
     pub(crate) epoch: VolumeEpoch,
-    pub(crate) alive: bool,
-    pub(crate) decided: bool,
+    pub(crate) is_alive: bool,
+    pub(crate) has_decided: bool,
 }
 
 #[derive(Debug)]
@@ -131,13 +131,13 @@ pub(crate) struct World {
     pub(crate) memberships: Vec<Arc<Membership>>,
     /// The newest volume epoch handed out.
     pub(crate) epoch: VolumeEpoch,
-    pub(crate) network: Vec<(Party, Party, Message)>,
+    pub(crate) messages_in_flight: Vec<(Participant, Participant, Message)>,
     /// Messages that will arrive very late.
-    pub(crate) delayed: Vec<(Party, Party, Message)>,
-    pub(crate) blocked: BTreeSet<(Party, Party)>,
-    pub(crate) truth: GroundTruth,
+    pub(crate) delayed_messages: Vec<(Participant, Participant, Message)>,
+    pub(crate) blocked_links: BTreeSet<(Participant, Participant)>,
+    pub(crate) ground_truth: GroundTruth,
     /// The number of membership change steps started.
-    pub(crate) changes: usize,
+    pub(crate) membership_change_count: usize,
     /// For each group, the replacement in progress and its writer's epoch.
     pub(crate) replacements: [Option<(VolumeEpoch, ReplacementCore)>; GROUPS],
     /// How often a segment received page images instead of records.
@@ -160,11 +160,11 @@ impl World {
             recoveries: Vec::new(),
             memberships,
             epoch,
-            network: Vec::new(),
-            delayed: Vec::new(),
-            blocked: BTreeSet::new(),
-            truth: GroundTruth::new(per_node_checks),
-            changes: 0,
+            messages_in_flight: Vec::new(),
+            delayed_messages: Vec::new(),
+            blocked_links: BTreeSet::new(),
+            ground_truth: GroundTruth::new(per_node_checks),
+            membership_change_count: 0,
             replacements: [None, None],
             page_transfers: 0,
             last_group_percent: 0,
@@ -186,16 +186,16 @@ impl World {
                 world.nodes.push(Node::new(address, control));
             }
         }
-        let slow_percent = 10 * world.rng.below(6) as u64;
+        let slow_percent = 10 * world.rng.random_below(6) as u64;
         for at in 0..world.nodes.len() {
-            world.nodes[at].slow = world.rng.percent(slow_percent);
+            world.nodes[at].is_slow = world.rng.percent_chance(slow_percent);
             world.restart(at);
         }
-        world.last_group_percent = 20 * world.rng.below(5) as u64;
+        world.last_group_percent = 20 * world.rng.random_below(5) as u64;
         let groups = world
             .memberships
             .iter()
-            .map(|membership| GroupStart { membership: Arc::clone(membership), tail: Lsn::ZERO });
+            .map(|membership| GroupStart { membership: Arc::clone(membership), tail_lsn: Lsn::ZERO });
         let start = WriterStart {
             volume_epoch: epoch,
             geometry: VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry"),
@@ -203,11 +203,11 @@ impl World {
             vdl: Lsn::ZERO,
             read_floor: Lsn::ZERO,
             groups: groups.collect(),
-            allocation_limit: ALLOCATION_LIMIT,
+            lsn_allocation_limit: ALLOCATION_LIMIT,
             max_unacked_bytes: MIN_UNACKED_BYTES,
             max_straggler_bytes: 2_000,
         };
-        world.truth.on_opened(&start);
+        world.ground_truth.on_volume_opened(&start);
         world.spawn_writer(start);
         world
     }
@@ -218,35 +218,41 @@ impl World {
         for node in &self.nodes {
             core.on_connected(node.address);
         }
-        self.writers.push(Writer { core, alive: true });
+        self.writers.push(Writer { core, is_alive: true });
     }
 
     pub(crate) fn start_recovery(&mut self) {
         self.epoch = self.epoch.next();
         let mut core = RecoveryCore::start(self.epoch, ALLOCATION_LIMIT, self.memberships.clone());
         core.inject_bug(self.injected_bug);
-        self.recoveries.push(RecoveringWriter { core, epoch: self.epoch, alive: true, decided: false });
+        self.recoveries.push(RecoveringWriter {
+            core,
+            epoch: self.epoch,
+            is_alive: true,
+            has_decided: false,
+        });
         let at = self.recoveries.len() - 1;
         self.partition_recovery(at);
         self.drain_recovery(at);
     }
 
-    pub(crate) fn node_at(&self, address: Address) -> usize {
+    pub(crate) fn node_index(&self, address: Address) -> usize {
         let found = self.nodes.iter().position(|n| n.address == address);
         found.expect("every segment named has a node")
     }
 
-    pub(crate) fn send(&mut self, from: Party, to: Party, message: Message) {
-        self.network.push((from, to, message));
+    pub(crate) fn send(&mut self, from: Participant, to: Participant, message: Message) {
+        self.messages_in_flight.push((from, to, message));
     }
 
     /// Delivers one message, sometimes after encoding and decoding it.
     pub(crate) fn deliver(&mut self, at: usize, keep: bool) {
-        let (from, to, message) = if keep { self.network[at].clone() } else { self.network.remove(at) };
-        if self.blocked.contains(&(from, to)) {
+        let (from, to, message) =
+            if keep { self.messages_in_flight[at].clone() } else { self.messages_in_flight.remove(at) };
+        if self.blocked_links.contains(&(from, to)) {
             return;
         }
-        let message = if self.rng.percent(20) {
+        let message = if self.rng.percent_chance(20) {
             let frame = SharedBytes::from(message.to_bytes());
             let decoded = Message::decode(&frame).expect("what was encoded decodes");
             assert_eq!(decoded, message);
@@ -255,10 +261,12 @@ impl World {
             message
         };
         match to {
-            Party::Segment(at) => self.with_node(at, |core| core.on_message(from.origin(), message)),
-            Party::Writer(at) => self.deliver_to_writer(at, &message),
-            Party::Recovery(at) => {
-                if self.recoveries[at].alive {
+            Participant::Segment(at) => {
+                self.with_node(at, |core| core.on_message(from.sender_handle(), message))
+            }
+            Participant::Writer(at) => self.deliver_to_writer(at, &message),
+            Participant::Recovery(at) => {
+                if self.recoveries[at].is_alive {
                     self.recoveries[at].core.on_message(&message);
                     self.drain_recovery(at);
                 }
@@ -267,14 +275,14 @@ impl World {
     }
 
     fn deliver_to_writer(&mut self, at: usize, message: &Message) {
-        if !self.writers[at].alive {
+        if !self.writers[at].is_alive {
             return;
         }
         let event = self.writers[at].core.on_message(message);
-        assert!(!matches!(event, WriterEvent::Contradiction(_)), "a segment contradicts: {message:?}");
+        assert!(!matches!(event, WriterEvent::ImpossibleReport(_)), "a segment contradicts: {message:?}");
         if event == WriterEvent::VdlAdvanced {
             let core = &self.writers[at].core;
-            self.truth.on_acknowledged(core.volume_epoch(), core.vdl());
+            self.ground_truth.on_acknowledged(core.volume_epoch(), core.vdl());
         }
     }
 
@@ -282,30 +290,34 @@ impl World {
     pub(crate) fn with_node(&mut self, at: usize, event: impl FnOnce(&mut SegmentCore)) {
         let Some(core) = &mut self.nodes[at].core else { return };
         event(core);
-        let me = Party::Segment(at);
+        let me = Participant::Segment(at);
         while let Some(output) = self.nodes[at].core.as_mut().and_then(SegmentCore::poll_output) {
             match output {
-                Output::PersistRecords { token, batch, positions } => {
+                SegmentOutput::PersistRecords { token, batch, positions } => {
                     self.nodes[at].log_writes.push_back((token, batch, positions));
                 }
-                Output::PersistControl { token, control } => {
+                SegmentOutput::PersistControl { token, control } => {
                     self.nodes[at].control_writes.push_back((token, control));
                 }
-                Output::Discard { .. } | Output::HistoryInstalled { .. } => {}
-                Output::ServePage { to: _, read } => self.truth.check_served_read(&self.nodes[at], &read),
-                Output::ServeRecords { .. } => self.nodes[at].serving.push_back(output),
-                Output::ServeImages { to, offer } => self.send_images(at, Party::from_origin(to), offer),
-                Output::StageImages { .. } => {
+                SegmentOutput::DiscardRecords { .. } | SegmentOutput::HistoryInstalled { .. } => {}
+                SegmentOutput::ServePage { to: _, read } => {
+                    self.ground_truth.check_served_read(&self.nodes[at], &read)
+                }
+                SegmentOutput::ServeRecords { .. } => self.nodes[at].requests_to_serve.push_back(output),
+                SegmentOutput::ServeImages { to, response } => {
+                    self.send_images(at, Participant::from_sender_handle(to), response)
+                }
+                SegmentOutput::StageImages { .. } => {
                     self.nodes[at].core.iter_mut().for_each(SegmentCore::on_images_staged);
                 }
-                Output::CommitImages { token, point } => {
-                    self.nodes[at].image_commits.push_back((token, point));
+                SegmentOutput::CommitImages { token, restore_point } => {
+                    self.nodes[at].image_commits.push_back((token, restore_point));
                 }
-                Output::Send { to, message } => {
+                SegmentOutput::Send { to, message } => {
                     if let Message::AppendAck(ack) = &message {
-                        self.truth.check_segment_ack(&self.nodes[at], ack);
+                        self.ground_truth.check_segment_ack(&self.nodes[at], ack);
                     }
-                    self.send(me, Party::from_origin(to), message);
+                    self.send(me, Participant::from_sender_handle(to), message);
                 }
             }
         }
@@ -313,45 +325,46 @@ impl World {
 
     pub(crate) fn drain_recovery(&mut self, at: usize) {
         while let Some((to, message)) = self.recoveries[at].core.poll_output() {
-            let node = self.node_at(to);
-            self.send(Party::Recovery(at), Party::Segment(node), message);
+            let node = self.node_index(to);
+            self.send(Participant::Recovery(at), Participant::Segment(node), message);
         }
         let opener = &mut self.recoveries[at];
-        if let Some(decision) = opener.core.decision().filter(|_| !opener.decided) {
-            self.truth.on_decided(opener.epoch, decision);
-            opener.decided = true;
+        if let Some(decision) = opener.core.decision().filter(|_| !opener.has_decided) {
+            self.ground_truth.on_recovery_decision(opener.epoch, decision);
+            opener.has_decided = true;
         }
-        if matches!(opener.core.state(), RecoveryState::Stuck(DecisionError::NewerMembership(_))) {
+        if matches!(opener.core.state(), RecoveryState::Undecidable(DecisionError::NewerMembership(_))) {
             // A real recovery would reread the metadata store and start again.
-            opener.alive = false;
-        } else if let RecoveryState::Stuck(why) = opener.core.state() {
+            opener.is_alive = false;
+        } else if let RecoveryState::Undecidable(why) = opener.core.state() {
             panic!("recovery of {:?} is stuck: {why}: {:?}", opener.epoch, opener.core.reports());
         }
-        if opener.alive && *opener.core.state() == RecoveryState::Open {
-            opener.alive = false;
+        if opener.is_alive && *opener.core.state() == RecoveryState::Open {
+            opener.is_alive = false;
             let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
             let start = opener.core.writer_start(geometry, MIN_UNACKED_BYTES, 2_000);
             let start = start.expect("an open volume has a start");
-            self.truth.on_opened(&start);
+            self.ground_truth.on_volume_opened(&start);
             self.spawn_writer(start);
         }
     }
 
     /// Makes a writer append a random mini-transaction, if it has capacity.
     pub(crate) fn append(&mut self, at: usize) {
-        let count = 1 + self.rng.below(4);
-        let lowest = if self.rng.percent(self.last_group_percent) { GROUPS - 1 } else { 0 };
+        let count = 1 + self.rng.random_below(4);
+        let lowest = if self.rng.percent_chance(self.last_group_percent) { GROUPS - 1 } else { 0 };
         let first_page = lowest * SEGMENT_PAGES as usize;
         let page_count = GROUPS * SEGMENT_PAGES as usize - first_page;
-        let pages: Vec<PageId> =
-            (0..count).map(|_| PageId::new((first_page + self.rng.below(page_count)) as u64)).collect();
-        self.append_to(at, &pages);
+        let pages: Vec<PageId> = (0..count)
+            .map(|_| PageId::new((first_page + self.rng.random_below(page_count)) as u64))
+            .collect();
+        self.append_to_pages(at, &pages);
     }
 
     /// Makes a writer append a mini-transaction that changes these pages, if it has capacity.
-    pub(crate) fn append_to(&mut self, at: usize, pages: &[PageId]) {
+    pub(crate) fn append_to_pages(&mut self, at: usize, pages: &[PageId]) {
         let count = pages.len();
-        let ops = some_ops();
+        let ops = sample_ops();
         let core = &mut self.writers[at].core;
         let bytes = ops.as_bytes().len() as u64 * count as u64;
         let Some(budget) = core.reserve(count as u32, bytes) else { return };
@@ -363,29 +376,29 @@ impl World {
         let epoch = core.volume_epoch();
         let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
         let records = numbers.iter().zip(pages).map(|(lsn, page)| (*lsn, geometry.pg_of(*page)));
-        self.truth.on_appended(epoch, mtr.cpl, records);
+        self.ground_truth.on_appended(epoch, mtr.cpl, records);
     }
 
     /// Makes a writer send to a node, as when their connection has capacity.
-    pub(crate) fn pump(&mut self, at: usize, node: usize) {
+    pub(crate) fn send_from_writer(&mut self, at: usize, node: usize) {
         let to = self.nodes[node].address;
-        if !self.writers[at].alive {
+        if !self.writers[at].is_alive {
             return;
         }
         let core = &self.writers[at].core;
-        let pending = core.has_pending(to);
-        assert!(!pending || core.has_any_pending(to.pg), "the group hides what a segment waits for");
+        let pending = core.has_pending_message(to);
+        assert!(!pending || core.has_any_pending_message(to.pg), "the group hides what a segment waits for");
         let is_due = |segment| {
             let to = crate::Address { segment, ..to };
-            core.has_pending(to) && core.is_due(to, crate::Pace::Leading)
+            core.has_pending_message(to) && core.is_send_due(to, crate::SendPacing::FastestQuorum)
         };
-        let due = core.due_segments(to.pg, crate::Pace::Leading, |_| true);
+        let due = core.due_segments(to.pg, crate::SendPacing::FastestQuorum, |_| true);
         assert_eq!(due.is_empty(), !core.segments(to.pg).any(|view| is_due(view.segment)));
         let message = self.writers[at].core.poll_send(to);
         let fenced = self.writers[at].core.fenced_by().is_some();
         assert!(message.is_none() || pending || fenced, "something was sent that was not pending");
         if let Some(message) = message {
-            self.send(Party::Writer(at), Party::Segment(node), message);
+            self.send(Participant::Writer(at), Participant::Segment(node), message);
         }
     }
 
@@ -398,7 +411,7 @@ impl World {
         let request = RequestId::new(self.next_request);
         self.next_request += 1;
         let read = ReadPage { to, request, epochs, page, read_point: core.vdl(), pg_tail };
-        self.send(Party::Writer(at), Party::Segment(node), Message::ReadPage(read));
+        self.send(Participant::Writer(at), Participant::Segment(node), Message::ReadPage(read));
     }
 
     /// Completes a prefix of a node's log writes.
@@ -423,37 +436,39 @@ impl World {
     }
 
     /// Reads the records for an accepted request from the log, and sends them.
-    pub(crate) fn serve(&mut self, at: usize) {
-        let Some(Output::ServeRecords { to, requester, epochs, after, upto, .. }) =
-            self.nodes[at].serving.pop_front()
+    pub(crate) fn serve_requests(&mut self, at: usize) {
+        let Some(SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, .. }) =
+            self.nodes[at].requests_to_serve.pop_front()
         else {
             return;
         };
         let (disk, from) = (self.nodes[at].disk.clone(), self.nodes[at].address);
-        let mut after = after;
+        let mut after = after_lsn;
         for _ in 0..16 {
-            let batch = linked_part(&disk, after, upto);
+            let batch = first_batch_in_range(&disk, after, upto_lsn);
             let last = batch.as_ref().map(|b| b.summary().last());
             let message = match (requester, batch) {
-                (RecordRequester::Recovery(request), None) if after < disk.images_up_to => {
-                    let reason = RejectReason::RecordsCollected { floor: disk.images_up_to };
+                (RecordRequester::Recovery(request), None) if after < disk.coalesced_lsn => {
+                    let reason = RejectReason::RecordsGarbageCollected { collected_lsn: disk.coalesced_lsn };
                     Message::Rejected(Rejected { from, request, reason })
                 }
                 (RecordRequester::Recovery(request), batch) => {
                     Message::Records(Records { from, request, batch })
                 }
-                (RecordRequester::Peer(to), Some(batch)) => Message::Fill(Fill::from_peer(to, epochs, batch)),
+                (RecordRequester::Peer(to), Some(batch)) => {
+                    Message::GapFill(GapFill::from_peer(to, epochs, batch))
+                }
                 (RecordRequester::Peer(peer), None) => {
-                    let is_collected = after < disk.images_up_to;
+                    let is_collected = after < disk.coalesced_lsn;
                     if is_collected {
                         self.with_node(at, |core| core.offer_images(to, peer, epochs, after));
                     }
                     return;
                 }
             };
-            self.send(Party::Segment(at), Party::from_origin(to), message);
+            self.send(Participant::Segment(at), Participant::from_sender_handle(to), message);
             match (requester, last) {
-                (RecordRequester::Peer(_), Some(last)) if last < upto => after = last,
+                (RecordRequester::Peer(_), Some(last)) if last < upto_lsn => after = last,
                 _ => return,
             }
         }
@@ -463,24 +478,28 @@ impl World {
     pub(crate) fn gossip(&mut self, at: usize) {
         let pg = self.nodes[at].address.pg;
         let peers: Vec<usize> = (0..self.nodes.len()).filter(|n| self.nodes[*n].address.pg == pg).collect();
-        let peer = peers[self.rng.below(peers.len())];
+        let peer = peers[self.rng.random_below(peers.len())];
         let to = self.nodes[peer].address;
         if let Some((_, ask)) =
             self.nodes[at].core.as_mut().and_then(|core| core.retry_image_requests().pop())
         {
-            let source = self.node_at(ask.to);
-            return self.send(Party::Segment(at), Party::Segment(source), Message::ImageRequest(ask));
+            let source = self.node_index(ask.to);
+            return self.send(
+                Participant::Segment(at),
+                Participant::Segment(source),
+                Message::ImageRequest(ask),
+            );
         }
         let Some(core) = self.nodes[at].core.as_ref().filter(|_| peer != at) else { return };
         if let Some(ask) = core.gap_request(to) {
-            self.send(Party::Segment(at), Party::Segment(peer), Message::GapRequest(ask));
+            self.send(Participant::Segment(at), Participant::Segment(peer), Message::GapRequest(ask));
         }
     }
 
     /// Kills a segment's process. Unflushed writes are partly or wholly lost.
     pub(crate) fn kill(&mut self, at: usize) {
-        let kept = self.rng.below(self.nodes[at].log_writes.len() + 1);
-        let control_kept = self.rng.below(self.nodes[at].control_writes.len() + 1);
+        let kept = self.rng.random_below(self.nodes[at].log_writes.len() + 1);
+        let control_kept = self.rng.random_below(self.nodes[at].control_writes.len() + 1);
         let node = &mut self.nodes[at];
         node.core = None;
         for (_, batch, positions) in node.log_writes.drain(..).take(kept) {
@@ -489,38 +508,38 @@ impl World {
         if let Some((_, control)) = node.control_writes.drain(..).take(control_kept).next_back() {
             node.disk.control = control;
         }
-        node.serving.clear();
-        node.pin = None;
+        node.requests_to_serve.clear();
+        node.pinned_lsn = None;
         if let Some((_, point)) = node.image_commits.pop_front().filter(|_| control_kept > 0) {
             node.disk.checkpoint = point;
-            node.disk.images_up_to = point.linked;
+            node.disk.coalesced_lsn = point.complete_lsn;
         }
         node.image_commits.clear();
         let address = node.address;
-        if self.rng.percent(50) {
+        if self.rng.percent_chance(50) {
             self.writers.iter_mut().for_each(|w| w.core.on_disconnected(address));
         }
     }
 
     pub(crate) fn restart(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        if node.core.is_some() || node.log_dead {
+        if node.core.is_some() || node.has_log_failed {
             return;
         }
         let mut control = node.disk.control.clone();
-        if self.injected_bug == InjectedBug::VolatileEpoch {
+        if self.injected_bug == InjectedBug::EpochNotPersisted {
             control.volume_epoch = control.history.epoch();
         }
         let checkpoint = node.disk.checkpoint;
         let mut core = SegmentCore::restore(control, checkpoint);
         core.inject_bug(self.injected_bug);
         for (batch, positions) in &node.disk.log {
-            let needed = batch.as_ref().filter(|b| b.summary().last() > checkpoint.linked);
+            let needed = batch.as_ref().filter(|b| b.summary().last() > checkpoint.complete_lsn);
             core.restore_batch(needed, *positions).expect("the log is sound");
         }
         node.core = Some(core);
         let address = node.address;
-        for writer in self.writers.iter_mut().filter(|w| w.alive) {
+        for writer in self.writers.iter_mut().filter(|w| w.is_alive) {
             writer.core.on_connected(address);
         }
     }
@@ -535,11 +554,11 @@ impl World {
 }
 
 /// The first untruncated records of an LSN range that follow each other without a gap within one log frame.
-fn linked_part(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
+fn first_batch_in_range(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {
         let part = batch.slice(after, upto).filter(|p| p.summary().prev_pg_lsn() == after)?;
-        match history.first_truncated_in(part.summary().first(), part.summary().last()) {
+        match history.first_truncated_lsn(part.summary().first(), part.summary().last()) {
             None => Some(part),
             Some(voided) => part.slice(Lsn::ZERO, voided.checked_sub(1)?),
         }

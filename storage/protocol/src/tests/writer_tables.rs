@@ -6,21 +6,23 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch, records};
 
 use super::rng::Rng;
-use super::{lsn, member, six_members, some_ops};
+use super::{lsn, member, sample_ops, six_members};
 use crate::geometry::VolumeGeometry;
 use crate::history::TruncationHistory;
 use crate::ids::{RequestId, SegmentId};
 use crate::message::*;
 use crate::rejection::RejectReason;
-use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, Pace, WriterCore, WriterEvent, WriterStart};
+use crate::writer::{
+    GroupStart, MIN_UNACKED_BYTES, NewRecord, SendPacing, WriterCore, WriterEvent, WriterStart,
+};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 
 /// The initial state of a writer with two groups of 100 pages, recovered at VDL 9 with LSNs 10 to 50 truncated.
-pub(super) fn start() -> WriterStart {
+pub(super) fn writer_start() -> WriterStart {
     let history = TruncationHistory::new(VolumeEpoch::new(1));
     let history = history.with_truncation(EPOCH, lsn(9), lsn(50)).expect("a history");
-    let group = |first, tail| GroupStart { membership: six_members(first), tail: lsn(tail) };
+    let group = |first, tail| GroupStart { membership: six_members(first), tail_lsn: lsn(tail) };
     WriterStart {
         volume_epoch: EPOCH,
         geometry: VolumeGeometry::new(100).expect("a geometry"),
@@ -28,42 +30,42 @@ pub(super) fn start() -> WriterStart {
         vdl: lsn(9),
         read_floor: lsn(4),
         groups: vec![group(1, 9), group(7, 6)],
-        allocation_limit: 100,
+        lsn_allocation_limit: 100,
         max_unacked_bytes: MIN_UNACKED_BYTES,
         max_straggler_bytes: 0,
     }
 }
 
-fn address_of(segment: u64) -> Address {
+fn segment_address(segment: u64) -> Address {
     Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) }
 }
 
 /// Connects a segment that has the history and all records up to `scl`.
 pub(super) fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
-    core.on_connected(address_of(segment));
-    assert!(matches!(core.poll_send(address_of(segment)), Some(Message::StatusRequest(_))));
+    core.on_connected(segment_address(segment));
+    assert!(matches!(core.poll_send(segment_address(segment)), Some(Message::StatusRequest(_))));
     core.on_message(&Message::Status(status(segment, scl, 3, 1)));
 }
 
 pub(super) fn status(segment: u64, scl: u64, history: u64, membership: u64) -> Status {
     Status {
-        from: address_of(segment),
+        from: segment_address(segment),
         request: RequestId::new(1),
         volume_epoch: VolumeEpoch::new(history),
         history_epoch: VolumeEpoch::new(history),
         membership_epoch: MembershipEpoch::new(membership),
         scl: lsn(scl),
-        highest_received: lsn(scl),
+        highest_received_lsn: lsn(scl),
         persisted_vdl: lsn(0),
-        coalesced: lsn(0),
+        coalesced_lsn: lsn(0),
         read_floor: lsn(0),
-        joined: true,
-        clean: true,
+        has_joined: true,
+        is_undamaged: true,
     }
 }
 
 fn writer() -> WriterCore {
-    let mut core = WriterCore::open(start());
+    let mut core = WriterCore::open(writer_start());
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     (7..=12).for_each(|s| connect(&mut core, s, 6));
     core
@@ -71,7 +73,7 @@ fn writer() -> WriterCore {
 
 /// Appends one mini-transaction that changes these pages. Returns its first and last LSN.
 fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
-    let ops = some_ops();
+    let ops = sample_ops();
     let budget = core.reserve(pages.len() as u32, (ops.as_bytes().len() * pages.len()) as u64);
     let records = pages.iter().map(|page| NewRecord {
         page: PageId::new(*page),
@@ -84,19 +86,19 @@ fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
 
 fn ack(core: &mut WriterCore, segment: u64, scl: u64) -> WriterEvent {
     core.on_message(&Message::AppendAck(AppendAck {
-        from: address_of(segment),
+        from: segment_address(segment),
         volume_epoch: EPOCH,
         scl: lsn(scl),
     }))
 }
 
-fn acks(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u64) {
+fn ack_from_segments(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u64) {
     segments.for_each(|s| _ = ack(core, s, scl));
 }
 
-fn appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
+fn sent_appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
     let mut sent = Vec::new();
-    while let Some(message) = core.poll_send(address_of(segment)) {
+    while let Some(message) = core.poll_send(segment_address(segment)) {
         let Message::Append(append) = message else { panic!("not an append: {message:?}") };
         sent.push(append);
     }
@@ -105,7 +107,7 @@ fn appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
 
 /// The first and last LSN of each batch that is sent to the segment.
 fn sent_ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
-    let batches = appends(core, segment).into_iter().filter_map(|a| a.batch);
+    let batches = sent_appends(core, segment).into_iter().filter_map(|a| a.batch);
     batches.map(|b| (b.summary().first().get(), b.summary().last().get())).collect()
 }
 
@@ -116,7 +118,7 @@ fn records_are_numbered_and_linked() {
     assert_eq!(append(&mut core, &[160]), (54, 54));
     let (mut links, mut cpls) = (Vec::new(), Vec::new());
     for segment in [1, 7] {
-        let [append] = &appends(&mut core, segment)[..] else { panic!("one batch each") };
+        let [append] = &sent_appends(&mut core, segment)[..] else { panic!("one batch each") };
         assert_eq!((append.vdl, append.read_floor), (lsn(9), lsn(4)));
         let batch = append.batch.as_ref().expect("records");
         for record in records(batch.bytes()) {
@@ -148,8 +150,8 @@ fn vcl_and_vdl_follow_pgcls() {
         append(&mut core, &[1, 150, 2]);
         append(&mut core, &[160]);
         append(&mut core, &[1, 2, 3]);
-        acks(&mut core, 1..=4, zero);
-        acks(&mut core, 7..=10, one);
+        ack_from_segments(&mut core, 1..=4, zero);
+        ack_from_segments(&mut core, 7..=10, one);
         assert_eq!((core.vcl(), core.vdl()), (lsn(vcl), lsn(vdl)), "{zero} {one}");
         let found = [0, 1].map(|pg| core.pg_tail(PgId::new(pg)).expect("a group").get());
         assert_eq!(found, tails, "{zero} {one}");
@@ -157,32 +159,32 @@ fn vcl_and_vdl_follow_pgcls() {
 }
 
 #[test]
-fn four_of_six_are_needed() {
+fn a_write_needs_four_of_six_acknowledgements() {
     let mut core = writer();
     append(&mut core, &[1]);
     let events: Vec<WriterEvent> = [1, 2, 2, 3, 4, 5].map(|s| ack(&mut core, s, 51)).to_vec();
     let nothing = WriterEvent::Nothing;
     assert_eq!(events, [nothing, nothing, nothing, nothing, WriterEvent::VdlAdvanced, nothing]);
     assert_eq!(core.pgcl(PgId::new(0)), Some(lsn(51)));
-    assert_eq!(core.complete_segments(PgId::new(0), lsn(51)).count(), 5);
-    assert_eq!(core.complete_segments(PgId::new(1), lsn(51)).count(), 6, "an idle group is complete");
+    assert_eq!(core.up_to_date_segments(PgId::new(0), lsn(51)).count(), 5);
+    assert_eq!(core.up_to_date_segments(PgId::new(1), lsn(51)).count(), 6, "an idle group is complete");
 }
 
 #[test]
 fn invalid_acknowledgements_are_not_counted() {
     let mut core = writer();
     append(&mut core, &[1]);
-    let from = address_of(1);
+    let from = segment_address(1);
     let old = AppendAck { from, volume_epoch: VolumeEpoch::new(2), scl: lsn(51) };
     assert_eq!(core.on_ack(&old), WriterEvent::Nothing);
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(lsn(9)));
-    assert_eq!(ack(&mut core, 1, 52), WriterEvent::Contradiction(from), "more than was written");
+    assert_eq!(ack(&mut core, 1, 52), WriterEvent::ImpossibleReport(from), "more than was written");
     let stranger = Address { segment: SegmentId::new(99), ..from };
     let ack = AppendAck { from: stranger, volume_epoch: EPOCH, scl: lsn(51) };
     assert_eq!(core.on_ack(&ack), WriterEvent::Nothing);
     let newer = AppendAck { from, volume_epoch: VolumeEpoch::new(4), scl: lsn(51) };
     assert_eq!(core.on_ack(&newer), WriterEvent::Fenced { by: VolumeEpoch::new(4) });
-    acks(&mut core, 1..=6, 51);
+    ack_from_segments(&mut core, 1..=6, 51);
     assert_eq!(core.vdl(), lsn(9), "a fenced writer acknowledges nothing more");
     assert!(core.poll_send(from).is_none());
 }
@@ -201,7 +203,7 @@ fn allocation_is_limited() {
         core.release(b);
         true
     }));
-    acks(&mut core, 1..=4, 110);
+    ack_from_segments(&mut core, 1..=4, 110);
     assert_eq!((core.vdl(), core.can_allocate(100, 0), core.can_allocate(101, 0)), (lsn(110), true, false));
 }
 
@@ -216,10 +218,10 @@ fn unacknowledged_bytes_are_limited() {
     assert!(unacked > 0);
     assert!(core.can_allocate(1, MIN_UNACKED_BYTES - unacked));
     assert!(!core.can_allocate(1, MIN_UNACKED_BYTES - unacked + 1));
-    (1..=12).for_each(|s| _ = appends(&mut core, s));
-    acks(&mut core, 1..=4, 51);
+    (1..=12).for_each(|s| _ = sent_appends(&mut core, s));
+    ack_from_segments(&mut core, 1..=4, 51);
     assert_eq!(core.unacked_bytes(), unacked, "they count until VDL has passed them");
-    acks(&mut core, 7..=10, 52);
+    ack_from_segments(&mut core, 7..=10, 52);
     assert_eq!(core.unacked_bytes(), 0);
 }
 
@@ -233,7 +235,7 @@ fn a_batch_fills_until_it_is_sent() {
     append(&mut core, &[4]);
     assert_eq!(sent_ranges(&mut core, 2), [(51, 52), (53, 54)]);
     assert_eq!(sent_ranges(&mut core, 1), [(53, 54)]);
-    assert!(!core.has_pending(address_of(1)) && core.has_pending(address_of(3)));
+    assert!(!core.has_pending_message(segment_address(1)) && core.has_pending_message(segment_address(3)));
 }
 
 #[test]
@@ -248,7 +250,7 @@ fn lost_batches_are_resent() {
     core.on_tick();
     assert_eq!(sent_ranges(&mut core, 1), [(51, 51), (52, 52)]);
     ack(&mut core, 1, 51);
-    core.on_disconnected(address_of(1));
+    core.on_disconnected(segment_address(1));
     append(&mut core, &[3]);
     assert_eq!(sent_ranges(&mut core, 1), []);
     connect(&mut core, 1, 51);
@@ -259,8 +261,8 @@ fn lost_batches_are_resent() {
 fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
     let mut core = writer();
     append(&mut core, &[1]);
-    (1..=6).for_each(|s| _ = appends(&mut core, s));
-    acks(&mut core, 1..=5, 51);
+    (1..=6).for_each(|s| _ = sent_appends(&mut core, s));
+    ack_from_segments(&mut core, 1..=5, 51);
     append(&mut core, &[2]);
     assert_eq!(sent_ranges(&mut core, 6), [(52, 52)]);
     (0..2).for_each(|_| core.on_tick());
@@ -273,11 +275,11 @@ fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
 #[test]
 fn batches_wait_for_slower_segments_within_bounds() {
     for (max_straggler_bytes, expected) in [(0, vec![]), (1 << 20, vec![(51, 51)])] {
-        let mut core = WriterCore::open(WriterStart { max_straggler_bytes, ..start() });
+        let mut core = WriterCore::open(WriterStart { max_straggler_bytes, ..writer_start() });
         (1..=6).for_each(|s| connect(&mut core, s, 9));
         append(&mut core, &[1]);
-        (1..=4).for_each(|s| _ = appends(&mut core, s));
-        acks(&mut core, 1..=4, 51);
+        (1..=4).for_each(|s| _ = sent_appends(&mut core, s));
+        ack_from_segments(&mut core, 1..=4, 51);
         assert_eq!(core.unacked_bytes(), 0, "they count no longer");
         assert_eq!(sent_ranges(&mut core, 5), expected, "{max_straggler_bytes}");
     }
@@ -285,29 +287,38 @@ fn batches_wait_for_slower_segments_within_bounds() {
 
 #[test]
 fn a_segment_that_missed_the_recovery_gets_the_history_first() {
-    let mut core = WriterCore::open(start());
-    core.on_connected(address_of(1));
-    core.poll_send(address_of(1));
+    let mut core = WriterCore::open(writer_start());
+    core.on_connected(segment_address(1));
+    core.poll_send(segment_address(1));
     append(&mut core, &[1]);
     // The segment's SCL includes truncated records, so it is ignored for now.
-    assert_eq!(core.on_message(&Message::Status(status(1, 30, 2, 1))), WriterEvent::Wake(address_of(1)));
+    assert_eq!(
+        core.on_message(&Message::Status(status(1, 30, 2, 1))),
+        WriterEvent::ReadyToSend(segment_address(1))
+    );
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(Lsn::ZERO));
-    let Some(Message::WriteHistory(write)) = core.poll_send(address_of(1)) else {
+    let Some(Message::WriteHistory(write)) = core.poll_send(segment_address(1)) else {
         panic!("the history is due")
     };
-    assert_eq!((write.volume_epoch, write.history.end()), (EPOCH, lsn(50)));
-    assert!(core.poll_send(address_of(1)).is_none(), "nothing else before it is durable");
+    assert_eq!((write.volume_epoch, write.history.end_lsn()), (EPOCH, lsn(50)));
+    assert!(core.poll_send(segment_address(1)).is_none(), "nothing else before it is durable");
     core.on_tick();
-    assert!(matches!(core.poll_send(address_of(1)), Some(Message::WriteHistory(_))), "asked again when lost");
+    assert!(
+        matches!(core.poll_send(segment_address(1)), Some(Message::WriteHistory(_))),
+        "asked again when lost"
+    );
     let written = HistoryWritten {
-        from: address_of(1),
+        from: segment_address(1),
         request: write.request,
         volume_epoch: EPOCH,
         history_epoch: EPOCH,
         scl: lsn(9),
     };
-    assert_eq!(core.on_message(&Message::HistoryWritten(written)), WriterEvent::Wake(address_of(1)));
-    assert!(matches!(core.poll_send(address_of(1)), Some(Message::StatusRequest(_))));
+    assert_eq!(
+        core.on_message(&Message::HistoryWritten(written)),
+        WriterEvent::ReadyToSend(segment_address(1))
+    );
+    assert!(matches!(core.poll_send(segment_address(1)), Some(Message::StatusRequest(_))));
     core.on_message(&Message::Status(status(1, 9, 3, 1)));
     assert_eq!(sent_ranges(&mut core, 1), [(51, 51)]);
 }
@@ -315,7 +326,7 @@ fn a_segment_that_missed_the_recovery_gets_the_history_first() {
 #[test]
 fn rejections_are_handled() {
     let refused =
-        |reason| Message::Rejected(Rejected { from: address_of(1), request: RequestId::new(0), reason });
+        |reason| Message::Rejected(Rejected { from: segment_address(1), request: RequestId::new(0), reason });
     let table = [
         (
             RejectReason::Fenced { current: VolumeEpoch::new(4) },
@@ -325,28 +336,28 @@ fn rejections_are_handled() {
         (RejectReason::Fenced { current: EPOCH }, WriterEvent::Nothing, true),
         (
             RejectReason::NeedHistory { installed: VolumeEpoch::new(1) },
-            WriterEvent::Wake(address_of(1)),
+            WriterEvent::ReadyToSend(segment_address(1)),
             true,
         ),
         (
             RejectReason::NeedMembership { installed: MembershipEpoch::new(0) },
-            WriterEvent::Wake(address_of(1)),
+            WriterEvent::ReadyToSend(segment_address(1)),
             true,
         ),
-        (RejectReason::LogDead, WriterEvent::SegmentFailed(address_of(1), RejectReason::LogDead), false),
+        (RejectReason::LogDead, WriterEvent::SegmentFailed(segment_address(1), RejectReason::LogDead), false),
         (
             RejectReason::UnknownSegment,
-            WriterEvent::SegmentFailed(address_of(1), RejectReason::UnknownSegment),
+            WriterEvent::SegmentFailed(segment_address(1), RejectReason::UnknownSegment),
             false,
         ),
-        (RejectReason::BadRecords, WriterEvent::Contradiction(address_of(1)), true),
+        (RejectReason::BadRecords, WriterEvent::ImpossibleReport(segment_address(1)), true),
         (RejectReason::OutOfSpace, WriterEvent::Nothing, true),
     ];
     for (reason, expected, goes_on) in table {
         let mut core = writer();
         append(&mut core, &[1]);
         assert_eq!(core.on_message(&refused(reason)), expected, "{reason}");
-        assert_eq!(core.has_pending(address_of(1)), goes_on, "{reason}");
+        assert_eq!(core.has_pending_message(segment_address(1)), goes_on, "{reason}");
     }
 }
 
@@ -354,11 +365,11 @@ fn rejections_are_handled() {
 fn positions_are_announced_without_records() {
     let mut core = writer();
     append(&mut core, &[1]);
-    (1..=6).for_each(|s| _ = appends(&mut core, s));
-    acks(&mut core, 1..=4, 51);
+    (1..=6).for_each(|s| _ = sent_appends(&mut core, s));
+    ack_from_segments(&mut core, 1..=4, 51);
     core.set_read_floor(lsn(51));
     core.announce_positions();
-    let [only] = &appends(&mut core, 1)[..] else { panic!("one notice") };
+    let [only] = &sent_appends(&mut core, 1)[..] else { panic!("one notice") };
     assert_eq!(
         (only.vdl, only.pg_tail, only.read_floor, only.batch.is_none()),
         (lsn(51), lsn(51), lsn(51), true)
@@ -371,16 +382,16 @@ fn positions_are_announced_without_records() {
 fn a_membership_change_needs_both_write_quorums() {
     let pg = PgId::new(0);
     let mut core = writer();
-    let next = six_members(1).replacing(SegmentId::new(6), member(20, 9)).expect("a change");
+    let next = six_members(1).with_replacement(SegmentId::new(6), member(20, 9)).expect("a change");
     core.change_membership(pg, Arc::new(next.clone()));
     let g = Address { pg, segment: SegmentId::new(20) };
     append(&mut core, &[1]);
     for segment in 1..=6 {
-        let sent = core.poll_send(address_of(segment));
+        let sent = core.poll_send(segment_address(segment));
         assert!(matches!(sent, Some(Message::WriteMembership(_))), "{sent:?}");
         if segment != 2 {
             core.on_message(&Message::MembershipWritten(MembershipWritten {
-                from: address_of(segment),
+                from: segment_address(segment),
                 request: RequestId::new(1),
                 membership_epoch: MembershipEpoch::new(2),
             }));
@@ -395,11 +406,11 @@ fn a_membership_change_needs_both_write_quorums() {
     core.poll_send(g);
     core.on_message(&Message::Status(Status { from: g, ..status(1, 51, 3, 2) }));
     assert_eq!(core.vdl(), lsn(51));
-    core.change_membership(pg, Arc::new(next.without(SegmentId::new(6)).expect("complete")));
+    core.change_membership(pg, Arc::new(next.without_segment(SegmentId::new(6)).expect("complete")));
     for segment in [1, 3, 4, 5] {
-        core.poll_send(address_of(segment));
+        core.poll_send(segment_address(segment));
         core.on_message(&Message::MembershipWritten(MembershipWritten {
-            from: address_of(segment),
+            from: segment_address(segment),
             request: RequestId::new(1),
             membership_epoch: MembershipEpoch::new(3),
         }));
@@ -415,8 +426,8 @@ fn a_volume_grows() {
     (13..=18).for_each(|s| connect(&mut core, s, 0));
     append(&mut core, &[250, 1]);
     assert_eq!(sent_ranges(&mut core, 13), [(51, 51)]);
-    acks(&mut core, 13..=16, 51);
-    acks(&mut core, 1..=4, 52);
+    ack_from_segments(&mut core, 13..=16, 51);
+    ack_from_segments(&mut core, 1..=4, 52);
     assert_eq!(core.vdl(), lsn(52));
 }
 
@@ -430,17 +441,18 @@ fn positions_agree_with_their_definitions() {
         let (mut written, mut cpls) = (Vec::new(), vec![9]);
         let mut scls = [9, 9, 9, 9, 9, 9, 6, 6, 6, 6, 6, 6];
         for _ in 0..60 {
-            if rng.percent(40) && core.can_allocate(8, 1000) {
-                let pages: Vec<u64> = (0..1 + rng.below(4)).map(|_| rng.below(200) as u64).collect();
+            if rng.percent_chance(40) && core.can_allocate(8, 1000) {
+                let pages: Vec<u64> =
+                    (0..1 + rng.random_below(4)).map(|_| rng.random_below(200) as u64).collect();
                 let (first, cpl) = append(&mut core, &pages);
                 written.extend((first..).zip(&pages).map(|(l, page)| (l, page / 100)));
                 cpls.push(cpl);
             }
-            let segment = rng.below(12);
+            let segment = rng.random_below(12);
             let group = segment as u64 / 6;
             let mine: Vec<u64> = written.iter().filter(|w| w.1 == group).map(|w| w.0).collect();
             if !mine.is_empty() {
-                let scl = mine[rng.below(mine.len())];
+                let scl = mine[rng.random_below(mine.len())];
                 scls[segment] = scls[segment].max(scl);
                 ack(&mut core, segment as u64 + 1, scl);
             }
@@ -465,51 +477,64 @@ fn positions_agree_with_their_definitions() {
 
 #[test]
 fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
-    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..start() });
+    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..writer_start() });
     (1..=6).for_each(|s| connect(&mut core, s, 9));
-    let check = |core: &mut WriterCore, pace: Pace, expect: [usize; 6], why: &str| {
+    let check = |core: &mut WriterCore, pace: SendPacing, expect: [usize; 6], why: &str| {
         let sent = [1, 2, 3, 4, 5, 6].map(|s| {
-            core::iter::from_fn(|| core.is_due(address_of(s), pace).then(|| core.poll_send(address_of(s)))?)
-                .count()
+            core::iter::from_fn(|| {
+                core.is_send_due(segment_address(s), pace).then(|| core.poll_send(segment_address(s)))?
+            })
+            .count()
         });
         assert_eq!(sent, expect, "{why}");
     };
     append(&mut core, &[1]);
-    check(&mut core, Pace::Leading, [1; 6], "nobody is known to be faster");
+    check(&mut core, SendPacing::FastestQuorum, [1; 6], "nobody is known to be faster");
     append(&mut core, &[1]);
     append(&mut core, &[1]);
-    check(&mut core, Pace::Leading, [0; 6], "a batch is under way");
-    check(&mut core, Pace::Trailing, [0; 6], "the next one goes on filling");
-    acks(&mut core, 3..=6, 51);
-    acks(&mut core, 1..=2, 51);
-    check(&mut core, Pace::Leading, [0, 0, 1, 1, 1, 1], "the first four to answer lead");
-    acks(&mut core, 3..=6, 53);
+    check(&mut core, SendPacing::FastestQuorum, [0; 6], "a batch is under way");
+    check(&mut core, SendPacing::RemainingSegments, [0; 6], "the next one goes on filling");
+    ack_from_segments(&mut core, 3..=6, 51);
+    ack_from_segments(&mut core, 1..=2, 51);
+    check(&mut core, SendPacing::FastestQuorum, [0, 0, 1, 1, 1, 1], "the first four to answer lead");
+    ack_from_segments(&mut core, 3..=6, 53);
     append(&mut core, &[1]);
-    check(&mut core, Pace::Leading, [0, 0, 1, 1, 1, 1], "and go on leading");
-    acks(&mut core, 3..=5, 54);
+    check(&mut core, SendPacing::FastestQuorum, [0, 0, 1, 1, 1, 1], "and go on leading");
+    ack_from_segments(&mut core, 3..=5, 54);
     assert_eq!(core.vdl(), lsn(53), "three are no quorum");
-    check(&mut core, Pace::Trailing, [2, 2, 0, 0, 0, 0], "the others get what they have missed");
+    check(
+        &mut core,
+        SendPacing::RemainingSegments,
+        [2, 2, 0, 0, 0, 0],
+        "the others get what they have missed",
+    );
     ack(&mut core, 2, 54);
     append(&mut core, &[1]);
-    check(&mut core, Pace::Leading, [0, 1, 1, 1, 1, 0], "a slow one is overtaken");
-    core.on_disconnected(address_of(3));
-    check(&mut core, Pace::Leading, [1, 0, 0, 0, 0, 1], "without a leading quorum everybody is needed");
+    check(&mut core, SendPacing::FastestQuorum, [0, 1, 1, 1, 1, 0], "a slow one is overtaken");
+    core.on_disconnected(segment_address(3));
+    check(
+        &mut core,
+        SendPacing::FastestQuorum,
+        [1, 0, 0, 0, 0, 1],
+        "without a leading quorum everybody is needed",
+    );
 }
 
 #[test]
 fn several_batches_go_to_all_segments_and_count_in_order() {
-    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..start() });
+    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..writer_start() });
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     let commit = |core: &mut WriterCore| {
         append(core, &[1]);
         (1..=6)
             .filter(|s| {
-                core.is_due(address_of(*s), Pace::Pipelined(3)) && core.poll_send(address_of(*s)).is_some()
+                core.is_send_due(segment_address(*s), SendPacing::Pipelined(3))
+                    && core.poll_send(segment_address(*s)).is_some()
             })
             .count()
     };
     assert_eq!([(); 4].map(|()| commit(&mut core)), [6, 6, 6, 0]);
-    acks(&mut core, 4..=6, 53);
+    ack_from_segments(&mut core, 4..=6, 53);
     ack(&mut core, 3, 51);
     assert_eq!(core.vdl(), lsn(51));
     assert_eq!([(); 2].map(|()| commit(&mut core)), [6, 0]);

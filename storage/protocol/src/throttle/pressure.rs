@@ -3,16 +3,16 @@
 use core::num::NonZeroU64;
 use core::ops::Range;
 
-use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
+use super::{BULK_THRESHOLD_BYTES_PER_MS, ThrottleCause};
 
 const MAX_PERMILLE: u64 = 1000;
 /// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths of the log
 /// space above the coalescing threshold.
-const LOG_FILL: Range<u64> = 750..950;
+const LOG_USAGE_PERMILLE_RANGE: Range<u64> = 750..950;
 const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
 /// The range of a reader's lag over which writers are increasingly slowed down. It is lowered if the reader would
 /// otherwise be evicted first.
-const READER_LAG_BYTES: Range<u64> = (4 << 20)..(36 << 20);
+const READER_LAG_BYTES_RANGE: Range<u64> = (4 << 20)..(36 << 20);
 const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
 /// A limit on the write rate, caused by a lagging reader, archive or node.
@@ -23,27 +23,32 @@ const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not 
 pub struct Pressure {
     /// The component that is lagging.
     pub cause: ThrottleCause,
-    permille: u64,
+    severity_permille: u64,
     min_bytes_per_s: NonZeroU64,
 }
 
 impl Pressure {
     fn new(cause: ThrottleCause, lag: u64, range: Range<u64>, min_bytes_per_s: NonZeroU64) -> Option<Self> {
         let above = lag.min(range.end).checked_sub(range.start)?;
-        let permille = (above * MAX_PERMILLE).checked_div(range.end - range.start)?;
-        (permille > 0).then_some(Self { cause, permille, min_bytes_per_s })
+        let severity_permille = (above * MAX_PERMILLE).checked_div(range.end - range.start)?;
+        (severity_permille > 0).then_some(Self { cause, severity_permille, min_bytes_per_s })
     }
 
     /// The write rate limit caused by a node that has reported this log usage, if any.
-    pub fn from_log_fill(fill_permille: u16) -> Option<Self> {
-        Self::new(ThrottleCause::Coalescing, fill_permille.into(), LOG_FILL, LOG_MIN_BYTES_PER_S)
+    pub fn from_log_usage(fill_permille: u16) -> Option<Self> {
+        Self::new(
+            ThrottleCause::Coalescing,
+            fill_permille.into(),
+            LOG_USAGE_PERMILLE_RANGE,
+            LOG_MIN_BYTES_PER_S,
+        )
     }
 
     /// The write rate limit caused by a lagging reader, if any. The reader is evicted when it is `max_lag_bytes`
     /// behind.
     pub fn from_reader_lag(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
-        let end = READER_LAG_BYTES.end.min(max_lag_bytes / 2);
-        let range = READER_LAG_BYTES.start.min(end / 2)..end;
+        let end = READER_LAG_BYTES_RANGE.end.min(max_lag_bytes / 2);
+        let range = READER_LAG_BYTES_RANGE.start.min(end / 2)..end;
         Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
     }
 
@@ -55,28 +60,30 @@ impl Pressure {
 
     /// The limit that allows the lowest write rate.
     pub fn strongest(all: impl IntoIterator<Item = Self>) -> Option<Self> {
-        all.into_iter().max_by_key(|pressure| pressure.time_us(1 << 20))
+        all.into_iter().max_by_key(|pressure| pressure.write_time_us(1 << 20))
     }
 
     /// How long it takes to write `bytes` at the allowed rate.
-    pub(super) fn time_us(self, bytes: u32) -> u64 {
+    pub(super) fn write_time_us(self, bytes: u32) -> u64 {
         // The two per-mille factors convert seconds to microseconds.
-        u64::from(bytes) * self.permille * self.permille / self.min_bytes_per_s
+        u64::from(bytes) * self.severity_permille * self.severity_permille / self.min_bytes_per_s
     }
 
     /// The write rate above which a session counts as writing in bulk. It falls to a sixteenth as a node's log fills,
     /// because many slower sessions can fill it too.
-    pub(super) fn light_bytes_per_ms(self) -> u32 {
+    pub(super) fn bulk_threshold_bytes_per_ms(self) -> u32 {
         match self.cause {
-            ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / MAX_PERMILLE),
-            _ => LIGHT_BYTES_PER_MS,
+            ThrottleCause::Coalescing => {
+                BULK_THRESHOLD_BYTES_PER_MS >> (4 * self.severity_permille / MAX_PERMILLE)
+            }
+            _ => BULK_THRESHOLD_BYTES_PER_MS,
         }
     }
 
     /// Whether all sessions are slowed down, and not only those that write in bulk. Only the archive does that, when it
     /// is about to lose records.
-    pub(super) fn slows_light_sessions(self) -> bool {
-        self.cause == ThrottleCause::Archive && self.permille == MAX_PERMILLE
+    pub(super) fn slows_all_sessions(self) -> bool {
+        self.cause == ThrottleCause::Archive && self.severity_permille == MAX_PERMILLE
     }
 }
 
@@ -88,7 +95,7 @@ mod tests {
     fn the_rate_falls_gradually_to_its_minimum() {
         let rate = NonZeroU64::new(4 << 20).expect("not zero");
         let time_us = |lag_mb: u64| {
-            Pressure::from_archive_lag(lag_mb << 20, 64 << 20, rate).map(|p| p.time_us(4 << 20))
+            Pressure::from_archive_lag(lag_mb << 20, 64 << 20, rate).map(|p| p.write_time_us(4 << 20))
         };
         assert_eq!([0, 32].map(time_us), [None, None]);
         assert_eq!([36, 40, 48, 640].map(time_us), [62_500, 250_000, 1_000_000, 1_000_000].map(Some));

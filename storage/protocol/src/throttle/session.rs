@@ -1,14 +1,14 @@
 //! Tracks a session's recent writes, and whether they count as bulk writes.
 
 /// The number of bytes that a session may append between two requests for admission by the write throttle.
-pub const PORTION_BYTES: u32 = 64 << 10;
+pub const BYTES_PER_ADMISSION: u32 = 64 << 10;
 /// The mask for times, which are stored as milliseconds in 31 bits. When they wrap, a slow session may be mistaken for
 /// a bulk writer once.
 const TIME_MASK: u32 = u32::MAX >> 1;
 
 /// A summary of what a session has appended since the write throttle last admitted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Portion {
+pub struct UnadmittedWrites {
     /// The number of bytes appended.
     pub bytes: u32,
     elapsed_ms: u32,
@@ -16,8 +16,8 @@ pub struct Portion {
     pub(super) is_in_large_transaction: bool,
 }
 
-impl Portion {
-    pub(super) fn is_heavy(self, light_bytes_per_ms: u32) -> bool {
+impl UnadmittedWrites {
+    pub(super) fn is_bulk_write(self, light_bytes_per_ms: u32) -> bool {
         self.is_in_large_transaction || self.elapsed_ms < self.bytes / light_bytes_per_ms
     }
 }
@@ -29,12 +29,12 @@ pub struct RecentWrites {
     unadmitted_bytes: u32,
     /// The time at which the throttle last admitted the session, shifted left by one. The low bit is set if that was
     /// within the current transaction.
-    last_admission: u32,
+    last_admission_bits: u32,
 }
 
 impl RecentWrites {
     /// The counters of a session that has written nothing.
-    pub const NONE: Self = Self { unadmitted_bytes: 0, last_admission: 0 };
+    pub const NONE: Self = Self { unadmitted_bytes: 0, last_admission_bits: 0 };
 
     /// Returns the counters after appending a mini-transaction of `bytes` bytes.
     #[inline]
@@ -51,31 +51,31 @@ impl RecentWrites {
 
     /// Whether the session must request admission from the write throttle now, even in the middle of a transaction.
     #[inline]
-    pub fn is_due(self) -> bool {
-        self.unadmitted_bytes >= PORTION_BYTES
+    pub fn needs_admission(self) -> bool {
+        self.unadmitted_bytes >= BYTES_PER_ADMISSION
     }
 
     /// Whether the session must request admission from the write throttle between two transactions. The threshold is
     /// half as high there, because the session holds no locks. A transaction of less than half of
     /// [`BYTES_PER_ADMISSION`] thus never waits.
     #[inline]
-    pub fn is_due_between_transactions(self) -> bool {
-        self.unadmitted_bytes >= PORTION_BYTES / 2
+    pub fn needs_admission_between_transactions(self) -> bool {
+        self.unadmitted_bytes >= BYTES_PER_ADMISSION / 2
     }
 
     /// Summarizes the writes for which the session requests admission from the throttle.
-    pub fn portion(self, now_us: u64) -> Portion {
-        let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.last_admission >> 1) & TIME_MASK;
-        Portion {
+    pub fn unadmitted_writes(self, now_us: u64) -> UnadmittedWrites {
+        let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.last_admission_bits >> 1) & TIME_MASK;
+        UnadmittedWrites {
             bytes: self.unadmitted_bytes,
             elapsed_ms,
-            is_in_large_transaction: self.last_admission & 1 == 1,
+            is_in_large_transaction: self.last_admission_bits & 1 == 1,
         }
     }
 
     /// Returns a session's counters right after the throttle has admitted it.
     pub fn after_admission(now_us: u64) -> Self {
-        Self { unadmitted_bytes: 0, last_admission: ((now_us / 1000) as u32) << 1 | 1 }
+        Self { unadmitted_bytes: 0, last_admission_bits: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
     /// Returns the counters after a transaction ends. If enough bytes are counted to need admission, the count is
@@ -83,20 +83,21 @@ impl RecentWrites {
     #[inline]
     #[must_use]
     pub fn after_transaction(self) -> Self {
-        let unadmitted_bytes = if self.is_due_between_transactions() { 0 } else { self.unadmitted_bytes };
-        Self { unadmitted_bytes, last_admission: self.last_admission & !1 }
+        let unadmitted_bytes =
+            if self.needs_admission_between_transactions() { 0 } else { self.unadmitted_bytes };
+        Self { unadmitted_bytes, last_admission_bits: self.last_admission_bits & !1 }
     }
 
     /// Packs the counters for [`RecentWrites::from_bits`].
     #[inline]
     pub fn to_bits(self) -> u64 {
-        u64::from(self.last_admission) << 32 | u64::from(self.unadmitted_bytes)
+        u64::from(self.last_admission_bits) << 32 | u64::from(self.unadmitted_bytes)
     }
 
     /// Unpacks the counters. Zero gives [`RecentWrites::NONE`].
     #[inline]
     pub fn from_bits(bits: u64) -> Self {
-        Self { unadmitted_bytes: bits as u32, last_admission: (bits >> 32) as u32 }
+        Self { unadmitted_bytes: bits as u32, last_admission_bits: (bits >> 32) as u32 }
     }
 }
 
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_heavy_when_it_writes_fast_or_in_a_large_transaction() {
+    fn fast_writes_and_large_transactions_count_as_bulk_writes() {
         let wrap_us = (u64::from(TIME_MASK) + 1) * 1000;
         for (admitted_us, has_committed, after_ms, is_heavy) in [
             (5_000_000, true, 10, true),
@@ -117,9 +118,9 @@ mod tests {
         ] {
             let writes = RecentWrites::after_admission(admitted_us);
             let writes = if has_committed { writes.after_transaction() } else { writes };
-            let writes = RecentWrites::from_bits(writes.after_append(PORTION_BYTES).to_bits());
-            let portion = writes.portion(admitted_us + after_ms * 1000);
-            assert_eq!(portion.is_heavy(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
+            let writes = RecentWrites::from_bits(writes.after_append(BYTES_PER_ADMISSION).to_bits());
+            let portion = writes.unadmitted_writes(admitted_us + after_ms * 1000);
+            assert_eq!(portion.is_bulk_write(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
         }
     }
 }

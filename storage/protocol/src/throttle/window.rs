@@ -15,31 +15,31 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The commit delay that bulk writes may cause while other sessions are committing. It is the greater of a fixed time
 /// in microseconds and a multiple of the unloaded write latency.
-const SHARED_TARGET: (u64, u64) = (7_000, 3);
+const CONTENDED_TARGET_DELAY: (u64, u64) = (7_000, 3);
 /// The commit delay that bulk writes may cause while no other session is committing: a fixed time in microseconds, and
 /// a multiple of the unloaded write latency. It is long, because larger writes use the disks more efficiently.
-const ALONE_TARGET: (u64, u64) = (60_000, 24);
+const UNCONTENDED_TARGET_DELAY: (u64, u64) = (60_000, 24);
 /// How long `CONTENDED_TARGET_DELAY` applies after another session has committed during a bulk write.
-const SHARED_FOR_US: u64 = 1_000_000;
+const CONTENTION_DURATION_US: u64 = 1_000_000;
 /// The interval between measurements of the base delay, which is the write latency without bulk records ahead. The
 /// lower of the last two measurements is used.
-const BASE_PERIOD_US: u64 = 2_000_000;
+const BASE_DELAY_PERIOD_US: u64 = 2_000_000;
 /// The number of commits that are timed to measure the unloaded write latency. Bulk writers are paused until then, or
 /// for `MAX_SAMPLING_US` at most.
-const BASE_SAMPLES: u32 = 4;
-const SAMPLING_US: u64 = 20_000;
+const BASE_DELAY_SAMPLES: u32 = 4;
+const MAX_SAMPLING_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
 /// The smoothing of the write rate estimate. Each measurement moves the estimate by its difference from the estimate,
 /// divided by this.
-const SMOOTHING: u64 = 4;
+const RATE_SMOOTHING_DIVISOR: u64 = 4;
 const US_PER_S: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug)]
-struct Probe {
+struct DelayProbe {
     started_us: u64,
     backlog: Backlog,
     /// Whether this probe measures the unloaded write latency, because no earlier bulk records were ahead of it.
-    measures_base: bool,
+    measures_base_delay: bool,
 }
 
 /// The phase of the periodic measurement of the unloaded write latency.
@@ -54,88 +54,91 @@ enum Phase {
 }
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct BulkWriteWindow {
     max_bytes: u64,
-    probes: VecDeque<Probe>,
+    probes: VecDeque<DelayProbe>,
     bytes_per_s: u64,
     /// The lowest unloaded write latency measured in the previous period and in the current one.
-    base_us: [Option<u64>; 2],
+    base_delays_us: [Option<u64>; 2],
     phase: Phase,
-    shared_until_us: u64,
+    contended_until_us: u64,
 }
 
-impl Window {
+impl BulkWriteWindow {
     pub(super) fn new(max_bytes: u64) -> Self {
         Self {
             max_bytes,
             probes: VecDeque::new(),
             bytes_per_s: INITIAL_BYTES_PER_S,
-            base_us: [None; 2],
+            base_delays_us: [None; 2],
             phase: Phase::Open { until_us: 0 },
-            shared_until_us: 0,
+            contended_until_us: 0,
         }
     }
 
     /// The window size in bytes. A session that writes in bulk may continue only while the records that are not durable
     /// yet fit in the window.
-    pub(super) fn bytes(&self, now_us: u64, bugs: BugInjection) -> u64 {
+    pub(super) fn size_bytes(&self, now_us: u64, bugs: BugInjection) -> u64 {
         match self.phase {
-            _ if bugs.has(InjectedBug::WindowInBytes) => self.max_bytes,
+            _ if bugs.has(InjectedBug::FixedThrottleWindow) => self.max_bytes,
             Phase::Draining { .. } => 0,
-            _ => (self.bytes_per_s.saturating_mul(self.target_us(now_us)) / US_PER_S).min(self.max_bytes),
+            _ => {
+                (self.bytes_per_s.saturating_mul(self.target_delay_us(now_us)) / US_PER_S).min(self.max_bytes)
+            }
         }
     }
 
     /// The time until which bulk writers are paused because other sessions' commits are being timed, if they are.
     pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
         match self.phase {
-            Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_SAMPLES => {
+            Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_DELAY_SAMPLES => {
                 Some(until_us)
             }
             _ => None,
         }
     }
 
-    fn target_us(&self, now_us: u64) -> u64 {
-        let (fixed_us, multiple) = if now_us < self.shared_until_us { SHARED_TARGET } else { ALONE_TARGET };
-        fixed_us.max(multiple * self.base_us.into_iter().flatten().min().unwrap_or(0))
+    fn target_delay_us(&self, now_us: u64) -> u64 {
+        let (fixed_us, multiple) =
+            if now_us < self.contended_until_us { CONTENDED_TARGET_DELAY } else { UNCONTENDED_TARGET_DELAY };
+        fixed_us.max(multiple * self.base_delays_us.into_iter().flatten().min().unwrap_or(0))
     }
 
     /// Records that a session has waited for a commit while another was writing in bulk.
     pub(super) fn on_concurrent_commit(&mut self, now_us: u64) {
-        self.shared_until_us = now_us + SHARED_FOR_US;
+        self.contended_until_us = now_us + CONTENTION_DURATION_US;
     }
 
     /// Records that a session that writes in bulk has requested admission for its latest writes.
-    pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
-        let mut measures_base = self.probes.is_empty();
+    pub(super) fn on_bulk_write(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
+        let mut measures_base_delay = self.probes.is_empty();
         match self.phase {
             Phase::Open { until_us }
-                if now_us >= until_us && !bugs.has(InjectedBug::BaseDelayNeverRenewed) =>
+                if now_us >= until_us && !bugs.has(InjectedBug::BaseDelayNeverRemeasured) =>
             {
-                self.phase = Phase::Draining { upto: backlog.last };
+                self.phase = Phase::Draining { upto: backlog.last_lsn };
                 if backlog.bytes == 0 {
                     self.begin_sampling(now_us);
                 }
             }
             Phase::Sampling { .. } if self.sampling_until_us(now_us).is_none() => {
-                self.phase = Phase::Open { until_us: now_us + BASE_PERIOD_US };
-                measures_base = true;
+                self.phase = Phase::Open { until_us: now_us + BASE_DELAY_PERIOD_US };
+                measures_base_delay = true;
             }
             _ => {}
         }
-        self.start_probe(Probe { started_us: now_us, backlog, measures_base });
+        self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay });
     }
 
     /// Records that the records which are not durable yet are being sent.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
-            self.start_probe(Probe { started_us: now_us, backlog, measures_base: true });
+            self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay: true });
         }
     }
 
-    fn start_probe(&mut self, probe: Probe) {
-        let is_new = self.probes.back().is_none_or(|last| last.backlog.last < probe.backlog.last);
+    fn start_probe(&mut self, probe: DelayProbe) {
+        let is_new = self.probes.back().is_none_or(|last| last.backlog.last_lsn < probe.backlog.last_lsn);
         if is_new && probe.backlog.bytes > 0 {
             self.probes.push_back(probe);
         }
@@ -146,16 +149,17 @@ impl Window {
         !self.probes.is_empty()
     }
 
-    pub(super) fn backlog_us(&self, now_us: u64) -> u64 {
+    pub(super) fn backlog_age_us(&self, now_us: u64) -> u64 {
         self.probes.front().map_or(0, |probe| now_us.saturating_sub(probe.started_us))
     }
 
     pub(super) fn on_durable(&mut self, now_us: u64, vdl: Lsn) {
-        let delay_us = |probe: &Probe| now_us.saturating_sub(probe.started_us).max(1);
+        let delay_us = |probe: &DelayProbe| now_us.saturating_sub(probe.started_us).max(1);
         let mut newest = None;
-        while let Some(probe) = self.probes.pop_front_if(|probe| probe.backlog.last <= vdl) {
-            if probe.measures_base {
-                self.base_us[1] = Some(delay_us(&probe).min(self.base_us[1].unwrap_or(u64::MAX)));
+        while let Some(probe) = self.probes.pop_front_if(|probe| probe.backlog.last_lsn <= vdl) {
+            if probe.measures_base_delay {
+                self.base_delays_us[1] =
+                    Some(delay_us(&probe).min(self.base_delays_us[1].unwrap_or(u64::MAX)));
             }
             newest = Some(probe);
         }
@@ -166,22 +170,23 @@ impl Window {
             Phase::Open { .. } => self.update_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
             Phase::Draining { upto } if vdl >= *upto => self.begin_sampling(now_us),
             Phase::Draining { .. } => {}
-            Phase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base),
+            Phase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base_delay),
         }
     }
 
     fn begin_sampling(&mut self, now_us: u64) {
-        let sampling_us = if now_us < self.shared_until_us { SAMPLING_US } else { 0 };
+        let sampling_us = if now_us < self.contended_until_us { MAX_SAMPLING_US } else { 0 };
         self.phase = Phase::Sampling { until_us: now_us + sampling_us, samples: 0 };
-        self.base_us = [self.base_us[1].or(self.base_us[0]), None];
+        self.base_delays_us = [self.base_delays_us[1].or(self.base_delays_us[0]), None];
     }
 
     fn update_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
         let measured = bytes * US_PER_S / delay_us;
         // A queue that drained within the target does not rule out a higher rate, and one that missed it does not rule
         // out a lower rate.
-        if (delay_us > self.target_us(now_us)) == (measured < self.bytes_per_s) {
-            self.bytes_per_s = (self.bytes_per_s * (SMOOTHING - 1) + measured) / SMOOTHING;
+        if (delay_us > self.target_delay_us(now_us)) == (measured < self.bytes_per_s) {
+            self.bytes_per_s =
+                (self.bytes_per_s * (RATE_SMOOTHING_DIVISOR - 1) + measured) / RATE_SMOOTHING_DIVISOR;
         }
     }
 }
@@ -193,12 +198,12 @@ mod tests {
     #[test]
     fn the_window_reopens_with_and_without_a_backlog() {
         for bytes in [1000, 0] {
-            let (mut window, bugs) = (Window::new(1 << 20), BugInjection::default());
+            let (mut window, bugs) = (BulkWriteWindow::new(1 << 20), BugInjection::default());
             for step in 1..10 {
-                window.on_portion(step * 1000, Backlog { last: Lsn::new(step), bytes }, bugs);
+                window.on_bulk_write(step * 1000, Backlog { last_lsn: Lsn::new(step), bytes }, bugs);
                 window.on_durable(step * 1000, Lsn::new(step - 1));
             }
-            assert!(window.bytes(10_000, bugs) > 0, "{window:?}");
+            assert!(window.size_bytes(10_000, bugs) > 0, "{window:?}");
         }
     }
 }

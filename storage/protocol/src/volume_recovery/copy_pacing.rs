@@ -9,21 +9,21 @@ const INITIAL_COPY_BYTES: u32 = 128 << 10;
 const MIN_COPY_BYTES: u32 = 32 << 10;
 const MAX_COPY_BYTES: u32 = 1 << 20;
 /// A copy that takes more ticks than this counts as slow.
-const QUICK_TICKS: u32 = 8;
+const SLOW_COPY_THRESHOLD_TICKS: u32 = 8;
 /// The minimum number of ticks to wait for the next message with page images.
-const IMAGE_TICKS: u32 = 4;
+const IMAGE_WAIT_TICKS: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct CopyPacer {
     /// Whether a response is outstanding.
-    pub(super) is_busy: bool,
+    pub(super) is_awaiting_response: bool,
     /// The outstanding request for records. Retries use the same ID, so the first response to any of them is accepted.
     pub(super) request: Option<RequestId>,
     pub(super) max_bytes: u32,
     /// The number of retries. Each goes to a different source.
     pub(super) retries: usize,
     /// For how many more ticks page images are expected.
-    image_ticks: u32,
+    image_wait_ticks: u32,
     backoff: Backoff,
 }
 
@@ -31,19 +31,19 @@ impl CopyPacer {
     pub(super) fn new() -> Self {
         let backoff = Backoff::default();
         Self {
-            is_busy: false,
+            is_awaiting_response: false,
             request: None,
             max_bytes: INITIAL_COPY_BYTES,
             retries: 0,
-            image_ticks: 0,
+            image_wait_ticks: 0,
             backoff,
         }
     }
 
     pub(super) fn on_tick(&mut self) {
-        self.image_ticks = self.image_ticks.saturating_sub(1);
-        if self.is_busy && self.image_ticks == 0 && self.backoff.on_tick() {
-            self.is_busy = false;
+        self.image_wait_ticks = self.image_wait_ticks.saturating_sub(1);
+        if self.is_awaiting_response && self.image_wait_ticks == 0 && self.backoff.on_tick() {
+            self.is_awaiting_response = false;
             self.retries += 1;
         }
     }
@@ -51,14 +51,14 @@ impl CopyPacer {
     /// Records that the segment has received more records or a different truncation history, and adapts the request
     /// size to how long that took.
     pub(super) fn on_progress(&mut self) {
-        let is_quick = self.backoff.on_response() <= QUICK_TICKS;
+        let is_quick = self.backoff.on_response() <= SLOW_COPY_THRESHOLD_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };
         self.max_bytes = bytes.clamp(MIN_COPY_BYTES, MAX_COPY_BYTES);
-        (self.is_busy, self.request, self.image_ticks) = (false, None, 0);
+        (self.is_awaiting_response, self.request, self.image_wait_ticks) = (false, None, 0);
     }
 
     pub(super) fn expect_images(&mut self) {
-        (self.is_busy, self.image_ticks) = (true, IMAGE_TICKS);
+        (self.is_awaiting_response, self.image_wait_ticks) = (true, IMAGE_WAIT_TICKS);
     }
 
     pub(super) fn on_images(&mut self) {

@@ -20,13 +20,14 @@ impl RecoveryCore {
         let Some(decision) = &self.decision else { return false };
         let serves = |(group, tail): (&GroupProgress, &Lsn)| {
             group.has_read_quorum(self.bugs, |c| {
-                c.serves_reads && (c.scl >= Some(*tail) || self.bugs.has(InjectedBug::ReadBeforeCopied))
+                c.can_serve_reads
+                    && (c.scl >= Some(*tail) || self.bugs.has(InjectedBug::ReadBeforeRecordsCopied))
             })
         };
         match self.state {
             RecoveryState::Open => true,
             RecoveryState::Copying | RecoveryState::Truncating => {
-                self.has_early_reads && self.groups.iter().zip(&decision.tails).all(serves)
+                self.is_serving_early_reads && self.groups.iter().zip(&decision.group_tails).all(serves)
             }
             _ => false,
         }
@@ -34,22 +35,22 @@ impl RecoveryCore {
 
     /// Sets whether writing the new truncation history is deferred, which also delays the first commit. A previous
     /// writer may still have a read lease from the unreachable segments, and must stop serving before that commit.
-    pub fn defer_history(&mut self, is_held: bool) {
+    pub fn set_history_deferred(&mut self, is_held: bool) {
         self.is_history_deferred = is_held;
     }
 
     /// Passes the final memberships to a writer that was created before the recovery finished and has sent nothing yet.
-    pub fn pass_memberships_to(&self, writer: &mut WriterCore) {
+    pub fn update_writer_memberships(&self, writer: &mut WriterCore) {
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             writer.reset_membership(pg, Arc::clone(&group.reports.membership));
         }
     }
 
     pub(super) fn try_early_reads(&mut self) {
-        let is_due = self.early_reads_requested && !self.has_early_reads && self.has_all_groups();
+        let is_due = self.early_reads_requested && !self.is_serving_early_reads && self.has_all_groups();
         if !is_due || !matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying) {
             return;
         }
-        self.has_early_reads = self.is_sealed || self.decide(RequiredPromises::ReadQuorum);
+        self.is_serving_early_reads = self.is_sealed || self.decide(RequiredSealQuorum::ReadQuorum);
     }
 }

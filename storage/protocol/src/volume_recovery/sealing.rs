@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::injected_bugs::InjectedBug;
-use crate::recovery_decision::voters;
+use crate::recovery_decision::voting_reports;
 
 impl RecoveryCore {
     /// Whether this recovery's memberships are final, and it has begun to act on its decision.
@@ -31,8 +31,8 @@ impl RecoveryCore {
 
     /// Continues under a membership that segments have reported. Returns whether that is possible.
     pub(crate) fn adopt_membership(&mut self, pg: PgId, membership: Arc<Membership>) -> bool {
-        if self.has_early_reads {
-            self.state = RecoveryState::Stuck(DecisionError::OtherGroups);
+        if self.is_serving_early_reads {
+            self.state = RecoveryState::Undecidable(DecisionError::LayoutChanged);
             return false;
         }
         self.reset_survey();
@@ -42,7 +42,10 @@ impl RecoveryCore {
 
     /// Whether this recovery has failed permanently.
     pub(crate) fn has_failed(&self) -> bool {
-        matches!(self.state, RecoveryState::Fenced(_) | RecoveryState::Stuck(DecisionError::OtherGroups))
+        matches!(
+            self.state,
+            RecoveryState::Fenced(_) | RecoveryState::Undecidable(DecisionError::LayoutChanged)
+        )
     }
 
     /// Continues under another membership, and repeats the decision. The reports of the remaining segments stay valid.
@@ -57,7 +60,7 @@ impl RecoveryCore {
             }
         }
         group.reports.membership = membership;
-        if !self.has_failed() && !self.has_early_reads {
+        if !self.has_failed() && !self.is_serving_early_reads {
             (self.state, self.decision) = (RecoveryState::Sealing, None);
         }
     }
@@ -72,13 +75,16 @@ impl RecoveryCore {
     pub(super) fn try_end_sealing(&mut self) -> bool {
         if !self.is_sealed {
             match self.newer_membership() {
-                Some((pg, _)) => self.state = RecoveryState::Stuck(DecisionError::NewerMembership(pg)),
+                Some((pg, _)) => self.state = RecoveryState::Undecidable(DecisionError::NewerMembership(pg)),
                 None if self.is_paused
                     || !self.has_all_groups()
                     || self.groups_without_quorum().next().is_some() => {}
                 // Decide again from write quorums, which include any record that an earlier recovery has served to
                 // reads (rule 28).
-                None => self.is_sealed = self.has_early_reads || self.decide(RequiredPromises::WriteQuorum),
+                None => {
+                    self.is_sealed =
+                        self.is_serving_early_reads || self.decide(RequiredSealQuorum::WriteQuorum)
+                }
             }
         }
         self.is_sealed
@@ -89,7 +95,7 @@ impl RecoveryCore {
         let lacks = |g: &GroupProgress, c: &SegmentProgress| {
             g.has_reported(c.segment) && c.membership_epoch < g.reports.membership.epoch()
         };
-        for to in self.addresses_where(lacks) {
+        for to in self.matching_addresses(lacks) {
             let membership = Arc::clone(&self.groups[to.pg.get() as usize].reports.membership);
             let write =
                 WriteMembership { to, request: self.next_request_id(), volume_epoch: self.epoch, membership };
@@ -110,7 +116,7 @@ impl GroupProgress {
     /// segments has the membership.
     fn is_sealed(&self, bugs: BugInjection) -> bool {
         let GroupReports { membership, reports } = &self.reports;
-        let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.clean);
+        let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.is_undamaged);
         // A store that was rolled back may have published two memberships with the same epoch.
         let is_rival =
             |r: &&SealReport| r.membership.epoch() == membership.epoch() && r.membership != *membership;
@@ -118,7 +124,7 @@ impl GroupProgress {
             c.membership_epoch >= membership.epoch()
                 && reports.iter().filter(is_rival).all(|r| r.from.segment != c.segment)
         };
-        membership.write().is_met(is_sound) && self.has_read_quorum(bugs, holds)
+        membership.write_quorum().is_satisfied(is_sound) && self.has_read_quorum(bugs, holds)
     }
 
     /// Whether the undamaged, caught-up segments for which `counts` is true form a read quorum.
@@ -127,9 +133,9 @@ impl GroupProgress {
         bugs: BugInjection,
         counts: impl Fn(&SegmentProgress) -> bool,
     ) -> bool {
-        self.reports.membership.read().is_met(|segment| {
+        self.reports.membership.read_quorum().is_satisfied(|segment| {
             self.segments.iter().any(|c| c.segment == segment && counts(c))
-                && voters(&self.reports, bugs).any(|report| report.from.segment == segment)
+                && voting_reports(&self.reports, bugs).any(|report| report.from.segment == segment)
         })
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 use crate::ids::{NodeId, Zone};
 use crate::injected_bugs::InjectedBug;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
-use crate::survey::{StoredLayout, SurveyCore};
+use crate::survey::{LayoutSurveyCore, StoredLayout};
 
 /// The number of ticks that a layout survey with a tentative result waits for the remaining nodes.
 const STRAGGLER_TICKS: usize = 2;
@@ -15,9 +15,9 @@ pub(super) struct Verification {
     /// The request ID used for all of this recovery's seal requests.
     pub(super) seal_request: RequestId,
     nodes: Vec<(NodeId, Zone)>,
-    stored: StoredLayout,
+    stored_layout: StoredLayout,
     /// The layout survey in progress, and the tick at which it began.
-    survey: Option<(SurveyCore, usize)>,
+    survey: Option<(LayoutSurveyCore, usize)>,
     survey_count: u64,
     has_passed: bool,
 }
@@ -29,18 +29,18 @@ impl RecoveryCore {
     ///
     /// # Panics
     /// Panics if there is no group.
-    pub fn start_checked(
+    pub fn start_with_verification(
         seal_request: RequestId,
         allocation_limit: u64,
         nodes: &[(NodeId, Zone)],
-        stored: StoredLayout,
+        stored_layout: StoredLayout,
     ) -> Self {
-        let groups = stored.groups.iter().map_while(Clone::clone).collect();
-        let mut core = Self::new(stored.counters.volume_epoch, allocation_limit, groups);
-        core.check = Some(Verification {
+        let groups = stored_layout.groups.iter().map_while(Clone::clone).collect();
+        let mut core = Self::new(stored_layout.counters.volume_epoch, allocation_limit, groups);
+        core.verification = Some(Verification {
             seal_request,
             nodes: nodes.into(),
-            stored,
+            stored_layout,
             survey: None,
             survey_count: 0,
             has_passed: false,
@@ -51,29 +51,32 @@ impl RecoveryCore {
 
     /// The segment lookups to send to nodes, in addition to the messages from [`RecoveryCore::poll_output`].
     pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
-        self.survey().map(SurveyCore::poll_lookups).unwrap_or_default()
+        self.survey().map(LayoutSurveyCore::poll_lookups).unwrap_or_default()
     }
 
     /// Whether the recovery has verified that the volume has no groups other than those that it started with.
     pub fn has_all_groups(&self) -> bool {
-        self.check.as_ref().is_none_or(|check| check.has_passed)
+        self.verification.as_ref().is_none_or(|check| check.has_passed)
             || self.bugs.has(InjectedBug::NoSurveyAfterSealing)
     }
 
     /// Whether a segment's report shows that it may have promised this epoch to another recovery.
-    pub(super) fn is_contested_by(&self, report: &SealReport) -> bool {
-        let is_foreign = self.check.as_ref().is_some_and(|check| check.seal_request != report.request);
-        is_foreign && report.joined && !self.is_sealed && !self.bugs.has(InjectedBug::EpochShared)
+    pub(super) fn shows_epoch_conflict(&self, report: &SealReport) -> bool {
+        let is_foreign = self.verification.as_ref().is_some_and(|check| check.seal_request != report.request);
+        is_foreign
+            && report.has_joined
+            && !self.is_sealed
+            && !self.bugs.has(InjectedBug::RecoveriesShareEpoch)
     }
 
-    pub(super) fn survey(&mut self) -> Option<&mut SurveyCore> {
-        self.check.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
+    pub(super) fn survey(&mut self) -> Option<&mut LayoutSurveyCore> {
+        self.verification.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
     }
 
     /// Discards the layout survey after a membership change. It must be repeated, because the segments sealed so far
     /// may not be those that an earlier writer uses.
     pub(super) fn reset_survey(&mut self) {
-        if let Some(check) = &mut self.check {
+        if let Some(check) = &mut self.verification {
             (check.survey, check.has_passed) = (None, false);
         }
     }
@@ -92,17 +95,17 @@ impl RecoveryCore {
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {
             return;
         }
-        let Some(check) = &mut self.check else { return };
+        let Some(check) = &mut self.verification else { return };
         let own = || self.groups.iter().map(|group| Arc::clone(&group.reports.membership));
         let (survey, begun) = check.survey.get_or_insert_with(|| {
             check.survey_count += 1;
             let request = RequestId::new(check.seal_request.get().wrapping_add(check.survey_count));
-            let stored = StoredLayout { groups: own().map(Some).collect(), ..check.stored.clone() };
-            (SurveyCore::from_last_group(request, &check.nodes, stored, self.bugs), self.ticks)
+            let stored = StoredLayout { groups: own().map(Some).collect(), ..check.stored_layout.clone() };
+            (LayoutSurveyCore::from_last_group(request, &check.nodes, stored, self.bugs), self.tick_count)
         });
-        match survey.confirms_stored_groups(self.ticks >= *begun + STRAGGLER_TICKS) {
+        match survey.confirms_stored_groups(self.tick_count >= *begun + STRAGGLER_TICKS) {
             None => {}
-            Some(false) => self.state = RecoveryState::Stuck(DecisionError::OtherGroups),
+            Some(false) => self.state = RecoveryState::Undecidable(DecisionError::LayoutChanged),
             Some(true) => {
                 (check.survey, check.has_passed) = (None, true);
                 if self.state == RecoveryState::Copying {

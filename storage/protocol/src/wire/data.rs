@@ -23,10 +23,10 @@ pub(super) fn write_page_request(w: &mut Encoder<'_>, m: &ReadPage) {
 }
 
 pub(super) fn write_range_request(w: &mut Encoder<'_>, m: &ReadRange) -> Option<SharedBytes> {
-    write_page_request(w, &m.first);
+    write_page_request(w, &m.first_read);
     w.u64(m.page_mask);
-    if m.form != RangeForm::Pages {
-        w.bool(m.form == RangeForm::Images);
+    if m.reply_format != RangeReplyFormat::Pages {
+        w.bool(m.reply_format == RangeReplyFormat::Images);
         return None;
     }
     let mut program = Vec::new();
@@ -54,19 +54,19 @@ pub(super) fn read_append(
     Ok(Message::Append(Append { batch: read_batch(r, body)?, ..head }))
 }
 
-pub(super) fn read_packed(
+pub(super) fn read_compressed_append(
     to: Address,
     r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    Ok(Message::PackedAppend(Box::new(PackedAppend {
-        head: read_append_header(to, r)?,
-        blocks: read_rest(r, body)?,
+    Ok(Message::CompressedAppend(Box::new(CompressedAppend {
+        header: read_append_header(to, r)?,
+        compressed_blocks: read_rest(r, body)?,
     })))
 }
 
 pub(super) fn read_page_request(to: Address, r: &mut Decoder<'_>) -> Result<ReadPage, DecodeError> {
-    let (request, epochs, page) = (r.request()?, read_epochs(r)?, read_page_id(r)?);
+    let (request, epochs, page) = (r.request_id()?, read_epochs(r)?, read_page_id(r)?);
     Ok(ReadPage { to, request, epochs, page, read_point: r.lsn()?, pg_tail: r.lsn()? })
 }
 
@@ -76,21 +76,22 @@ pub(super) fn read_range_request(
     r: &mut Decoder<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    let (first, page_mask) = (read_page_request(to, r)?, r.u64()?);
+    let (first_read, page_mask) = (read_page_request(to, r)?, r.u64()?);
     if page_mask & 1 == 0 {
         return Err(DecodeError::OutOfRange { field: "wanted pages", value: page_mask });
     }
     if kind == 27 {
-        let form = if r.bool("with images")? { RangeForm::Images } else { RangeForm::Digests };
-        return Ok(Message::ReadRange(ReadRange { first, page_mask, filter: None, form }));
+        let reply_format =
+            if r.bool("with images")? { RangeReplyFormat::Images } else { RangeReplyFormat::Digests };
+        return Ok(Message::ReadRange(ReadRange { first_read, page_mask, filter: None, reply_format }));
     }
     let program = read_rest(r, body)?;
     let unsound = DecodeError::OutOfRange { field: "row filter", value: program.len() as u64 };
     let filter = (!program.is_empty()).then(|| RowFilter::decode(&program).map(Arc::new).ok_or(unsound));
     Ok(Message::ReadRange(ReadRange {
-        first,
+        first_read,
         page_mask,
         filter: filter.transpose()?,
-        form: RangeForm::Pages,
+        reply_format: RangeReplyFormat::Pages,
     }))
 }

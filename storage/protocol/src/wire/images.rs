@@ -4,14 +4,14 @@ use super::*;
 use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
 
 /// The flag in a blob's length field that marks it as compressed.
-const COMPRESSED: u16 = 1 << 15;
+const COMPRESSED_FLAG: u16 = 1 << 15;
 /// The minimum encoded size of a stored page: its ID, LSN and two lengths.
 const MIN_STORED_PAGE_BYTES: usize = 20;
 
-pub(super) fn write(w: &mut Encoder<'_>, images: &PageImages) -> Option<SharedBytes> {
+pub(super) fn write_page_images(w: &mut Encoder<'_>, images: &PageImages) -> Option<SharedBytes> {
     let pages = match images {
-        PageImages::Stored(pages) => pages,
-        PageImages::Whole(bytes) => return Some(bytes.clone()),
+        PageImages::StoredForm(pages) => pages,
+        PageImages::FullImages(bytes) => return Some(bytes.clone()),
     };
     w.count(pages.len());
     for page in pages {
@@ -21,22 +21,22 @@ pub(super) fn write(w: &mut Encoder<'_>, images: &PageImages) -> Option<SharedBy
             let (bytes, is_compressed) =
                 blob.as_ref().map_or((&[][..], false), |blob| (&blob.bytes[..], blob.is_compressed));
             assert!(bytes.len() <= PAGE_BYTES, "no blob is longer than a page");
-            w.u16(bytes.len() as u16 | if is_compressed { COMPRESSED } else { 0 });
+            w.u16(bytes.len() as u16 | if is_compressed { COMPRESSED_FLAG } else { 0 });
             w.bytes(bytes);
         }
     }
     None
 }
 
-pub(super) fn read_whole(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+pub(super) fn read_full_images(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
     let images = read_rest(r, body)?;
     if !images.len().is_multiple_of(PAGE_BYTES) {
         return Err(DecodeError::OutOfRange { field: "page images length", value: images.len() as u64 });
     }
-    Ok(PageImages::Whole(images))
+    Ok(PageImages::FullImages(images))
 }
 
-pub(super) fn read_stored(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+pub(super) fn read_stored_pages(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
     let count = r.count("stored pages", MIN_STORED_PAGE_BYTES)?;
     if count > MAX_STORED_PAGES {
         return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
@@ -49,16 +49,18 @@ pub(super) fn read_stored(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Pag
             delta: read_blob(r, body)?,
         })
     };
-    (0..count).map(page).collect::<Result<_, _>>().map(PageImages::Stored)
+    (0..count).map(page).collect::<Result<_, _>>().map(PageImages::StoredForm)
 }
 
 fn read_blob(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<StoredBlob>, DecodeError> {
     let head = r.u16()?;
-    let (start, len) = (r.position(), usize::from(head & !COMPRESSED));
-    if head == COMPRESSED || len > PAGE_BYTES {
+    let (start, len) = (r.position(), usize::from(head & !COMPRESSED_FLAG));
+    if head == COMPRESSED_FLAG || len > PAGE_BYTES {
         return Err(DecodeError::OutOfRange { field: "blob length", value: head.into() });
     }
     r.take(len)?;
-    Ok((len > 0)
-        .then(|| StoredBlob { bytes: body.slice(start..start + len), is_compressed: head & COMPRESSED != 0 }))
+    Ok((len > 0).then(|| StoredBlob {
+        bytes: body.slice(start..start + len),
+        is_compressed: head & COMPRESSED_FLAG != 0,
+    }))
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-use super::link::{Link, LinkState, SendContext};
+use super::link::{LinkState, SegmentLink, SendContext};
 use super::positions::SegmentView;
 use crate::batch::{BatchBuilder, RecordBatch};
 use crate::ids::SegmentId;
@@ -14,72 +14,72 @@ pub(super) struct Group {
     pg: PgId,
     membership: Arc<Membership>,
     /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
-    pending: Option<Arc<Membership>>,
+    pending_membership: Option<Arc<Membership>>,
     /// A membership that is about to be written to the metadata store. PGCL may only advance past its new segment's
     /// join LSN with its write quorum.
-    expected: Option<Arc<Membership>>,
+    expected_membership: Option<Arc<Membership>>,
     /// During a repair, the quorum of surviving segments that must store the pending membership for it to take effect.
-    survivors: Option<QuorumSet>,
-    links: Vec<Link>,
+    repair_quorum: Option<QuorumSet>,
+    segment_links: Vec<SegmentLink>,
     /// The records that have not been sent yet.
     open_batch: BatchBuilder,
     /// The batches that may still have to be sent to some segment, oldest first.
-    retained: VecDeque<RecordBatch>,
+    retained_batches: VecDeque<RecordBatch>,
     /// The sequence number of the oldest retained batch, counted from the writer's start.
-    first_seq: u64,
+    first_batch_seq: u64,
     /// The number of retained batches that a write quorum has acknowledged. They are retained only for slow segments.
-    covered_batches: usize,
-    covered_bytes: u64,
+    acked_batch_count: usize,
+    acked_batch_bytes: u64,
     /// The group's last record.
-    last: Lsn,
+    last_lsn: Lsn,
     pgcl: Lsn,
     /// The group's last record at or below VDL.
-    tail: Lsn,
+    tail_lsn: Lsn,
     /// An LSN range, exclusive at both ends, in which the group has no record. A read floor within it need not be
     /// announced.
-    idle_range: (Lsn, Lsn),
-    pub(super) is_awake: bool,
+    empty_lsn_range: (Lsn, Lsn),
+    pub(super) is_active: bool,
 }
 
 impl Group {
     pub(super) fn open(pg: PgId, start: GroupStart) -> Group {
         let epoch = start.membership.epoch();
-        let links = start.membership.members().iter().map(|m| Link::new(m, epoch));
+        let links = start.membership.members().iter().map(|m| SegmentLink::new(m, epoch));
         Group {
             pg,
-            links: links.collect(),
+            segment_links: links.collect(),
             membership: start.membership,
-            pending: None,
-            expected: None,
-            survivors: None,
+            pending_membership: None,
+            expected_membership: None,
+            repair_quorum: None,
             open_batch: BatchBuilder::default(),
-            retained: VecDeque::new(),
-            first_seq: 0,
-            covered_batches: 0,
-            covered_bytes: 0,
-            last: start.tail,
-            pgcl: start.tail,
-            tail: start.tail,
-            idle_range: (Lsn::ZERO, Lsn::ZERO),
-            is_awake: false,
+            retained_batches: VecDeque::new(),
+            first_batch_seq: 0,
+            acked_batch_count: 0,
+            acked_batch_bytes: 0,
+            last_lsn: start.tail_lsn,
+            pgcl: start.tail_lsn,
+            tail_lsn: start.tail_lsn,
+            empty_lsn_range: (Lsn::ZERO, Lsn::ZERO),
+            is_active: false,
         }
     }
 
-    pub(super) fn last(&self) -> Lsn {
-        self.last
+    pub(super) fn last_lsn(&self) -> Lsn {
+        self.last_lsn
     }
 
     pub(super) fn pgcl(&self) -> Lsn {
         self.pgcl
     }
 
-    pub(super) fn tail(&self) -> Lsn {
-        self.tail
+    pub(super) fn tail_lsn(&self) -> Lsn {
+        self.tail_lsn
     }
 
-    pub(super) fn set_tail(&mut self, tail: Lsn) {
-        assert!(tail > self.tail && tail <= self.pgcl, "tail {tail} is out of order");
-        self.tail = tail;
+    pub(super) fn set_tail_lsn(&mut self, tail: Lsn) {
+        assert!(tail > self.tail_lsn && tail <= self.pgcl, "tail {tail} is out of order");
+        self.tail_lsn = tail;
     }
 
     pub(super) fn membership(&self) -> &Arc<Membership> {
@@ -87,20 +87,24 @@ impl Group {
     }
 
     pub(super) fn newest_membership(&self) -> &Arc<Membership> {
-        self.pending.as_ref().unwrap_or(&self.membership)
+        self.pending_membership.as_ref().unwrap_or(&self.membership)
     }
 
     pub(super) fn segments(&self) -> impl Iterator<Item = SegmentView> {
-        self.links.iter().map(|l| SegmentView { segment: l.segment, scl: l.scl, ready: l.is_ready() })
+        self.segment_links.iter().map(|l| SegmentView {
+            segment: l.segment,
+            scl: l.scl,
+            is_ready: l.is_ready(),
+        })
     }
 
-    pub(super) fn membership_epoch_of(&self, segment: SegmentId) -> Option<MembershipEpoch> {
-        self.links.iter().find(|l| l.segment == segment).map(|l| l.membership_epoch)
+    pub(super) fn segment_membership_epoch(&self, segment: SegmentId) -> Option<MembershipEpoch> {
+        self.segment_links.iter().find(|l| l.segment == segment).map(|l| l.membership_epoch)
     }
 
     #[inline]
-    fn link(&mut self, segment: SegmentId) -> Option<&mut Link> {
-        self.links.iter_mut().find(|l| l.segment == segment)
+    fn link(&mut self, segment: SegmentId) -> Option<&mut SegmentLink> {
+        self.segment_links.iter_mut().find(|l| l.segment == segment)
     }
 
     /// Appends a record to the open batch, and returns its encoded length.
@@ -111,40 +115,43 @@ impl Group {
         }
         let before_bytes = self.open_batch.len_bytes();
         self.open_batch.push(header, ops);
-        self.last = header.lsn;
+        self.last_lsn = header.lsn;
         self.open_batch.len_bytes() - before_bytes
     }
 
     fn close_batch(&mut self) {
         if let Some(batch) = self.open_batch.take() {
-            self.retained.push_back(batch);
+            self.retained_batches.push_back(batch);
         }
     }
 
     #[inline]
-    fn end_seq(&self) -> u64 {
-        self.first_seq + self.retained.len() as u64
+    fn end_batch_seq(&self) -> u64 {
+        self.first_batch_seq + self.retained_batches.len() as u64
     }
 
-    pub(super) fn has_pending(&self, segment: SegmentId) -> bool {
-        self.links.iter().any(|link| link.segment == segment && self.link_has_pending(link))
+    pub(super) fn has_pending_message(&self, segment: SegmentId) -> bool {
+        self.segment_links.iter().any(|link| link.segment == segment && self.link_has_pending_message(link))
     }
 
-    pub(super) fn has_any_pending(&self) -> bool {
-        self.links.iter().any(|link| self.link_has_pending(link))
+    pub(super) fn has_any_pending_message(&self) -> bool {
+        self.segment_links.iter().any(|link| self.link_has_pending_message(link))
     }
 
     /// A bit mask of the segments that have a message due to be sent, by index. Two memberships together have fewer
     /// than 64 segments.
-    pub(super) fn due_links(
+    pub(super) fn due_link_mask(
         &self,
-        pace: Pace,
+        pace: SendPacing,
         bugs: BugInjection,
         accepts_node: impl Fn(NodeId) -> bool,
     ) -> u64 {
         let mut due = 0;
-        for (at, link) in self.links.iter().enumerate() {
-            if self.link_has_pending(link) && self.link_is_due(link, pace, bugs) && accepts_node(link.node) {
+        for (at, link) in self.segment_links.iter().enumerate() {
+            if self.link_has_pending_message(link)
+                && self.is_link_send_due(link, pace, bugs)
+                && accepts_node(link.node)
+            {
                 due |= 1 << at;
             }
         }
@@ -152,51 +159,60 @@ impl Group {
     }
 
     pub(super) fn link_bit(&self, segment: SegmentId) -> u64 {
-        self.links.iter().position(|link| link.segment == segment).map_or(0, |at| 1 << at)
+        self.segment_links.iter().position(|link| link.segment == segment).map_or(0, |at| 1 << at)
     }
 
     #[inline]
-    fn link_has_pending(&self, link: &Link) -> bool {
-        let records = link.next_seq < self.end_seq()
+    fn link_has_pending_message(&self, link: &SegmentLink) -> bool {
+        let records = link.next_batch_seq < self.end_batch_seq()
             || !self.open_batch.is_empty()
-            || link.must_announce
-            || link.must_probe;
+            || link.must_send_positions
+            || link.must_query_positions;
         if link.is_ready() { records } else { link.has_handshake_request() }
     }
 
-    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace, bugs: BugInjection) -> bool {
-        self.links.iter().any(|link| link.segment == segment && self.link_is_due(link, pace, bugs))
+    pub(super) fn is_send_due(&self, segment: SegmentId, pace: SendPacing, bugs: BugInjection) -> bool {
+        self.segment_links
+            .iter()
+            .any(|link| link.segment == segment && self.is_link_send_due(link, pace, bugs))
     }
 
     #[inline]
-    fn link_is_due(&self, link: &Link, pace: Pace, bugs: BugInjection) -> bool {
-        let is_behind = link.next_seq.max(self.first_seq) < self.end_seq();
+    fn is_link_send_due(&self, link: &SegmentLink, pace: SendPacing, bugs: BugInjection) -> bool {
+        let is_behind = link.next_batch_seq.max(self.first_batch_seq) < self.end_batch_seq();
         match pace {
             _ if bugs.has(InjectedBug::TrailingSegmentsSkipped)
                 && link.is_ready()
-                && !link.is_leading
-                && self.leaders_suffice() =>
+                && !link.is_in_fastest_quorum
+                && self.do_fastest_form_quorum() =>
             {
                 false
             }
-            _ if !link.is_ready() || link.must_announce || link.must_probe => true,
-            Pace::All => true,
-            Pace::Trailing => is_behind,
-            Pace::Leading => (is_behind || self.may_close(1)) && (link.is_leading || !self.leaders_suffice()),
-            Pace::Pipelined(batches) => is_behind || self.may_close(batches),
+            _ if !link.is_ready() || link.must_send_positions || link.must_query_positions => true,
+            SendPacing::All => true,
+            SendPacing::RemainingSegments => is_behind,
+            SendPacing::FastestQuorum => {
+                (is_behind || self.may_send_open_batch(1))
+                    && (link.is_in_fastest_quorum || !self.do_fastest_form_quorum())
+            }
+            SendPacing::Pipelined(batches) => is_behind || self.may_send_open_batch(batches),
         }
     }
 
     /// Whether the batch being filled may be sent now, given that up to `batches` may be in flight.
-    fn may_close(&self, batches: usize) -> bool {
-        self.retained.len() - self.covered_batches < batches || self.open_batch.len_bytes() >= BULK_BYTES
+    fn may_send_open_batch(&self, batches: usize) -> bool {
+        self.retained_batches.len() - self.acked_batch_count < batches
+            || self.open_batch.len_bytes() >= IMMEDIATE_SEND_BYTES
     }
 
     /// Whether the segments that were fastest with the last batch still form a write quorum by themselves.
-    fn leaders_suffice(&self) -> bool {
-        let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.is_leading && l.is_ready());
-        let mut memberships = [&self.membership].into_iter().chain(&self.pending).chain(&self.expected);
-        memberships.all(|membership| membership.write().is_met(leads))
+    fn do_fastest_form_quorum(&self) -> bool {
+        let leads = |s: SegmentId| {
+            self.segment_links.iter().any(|l| l.segment == s && l.is_in_fastest_quorum && l.is_ready())
+        };
+        let mut memberships =
+            [&self.membership].into_iter().chain(&self.pending_membership).chain(&self.expected_membership);
+        memberships.all(|membership| membership.write_quorum().is_satisfied(leads))
     }
 
     /// Passes the next message for the segment at index `at` to `send`, if there is one.
@@ -207,32 +223,32 @@ impl Group {
         context: &SendContext<'_>,
         send: &mut impl FnMut(NodeId, Message),
     ) {
-        let link = &mut self.links[at];
+        let link = &mut self.segment_links[at];
         let (node, to) = (link.node, Address { pg: self.pg, segment: link.segment });
         if !link.is_ready() {
-            let newest = self.pending.as_ref().unwrap_or(&self.membership);
+            let newest = self.pending_membership.as_ref().unwrap_or(&self.membership);
             return link
                 .take_handshake_request(to, context, newest)
                 .into_iter()
                 .for_each(|question| send(node, question));
         }
         let batch = self.next_batch(at);
-        let link = &mut self.links[at];
-        if batch.is_none() && !link.must_announce {
-            if core::mem::take(&mut link.must_probe) {
+        let link = &mut self.segment_links[at];
+        if batch.is_none() && !link.must_send_positions {
+            if core::mem::take(&mut link.must_query_positions) {
                 send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
             }
             return;
         }
         link.sent_positions = Some((context.vdl, context.read_floor));
-        link.must_announce = false;
+        link.must_send_positions = false;
         send(
             node,
             Message::Append(Append {
                 to,
                 epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
                 vdl: context.vdl,
-                pg_tail: self.tail,
+                pg_tail: self.tail_lsn,
                 read_floor: context.read_floor,
                 batch,
             }),
@@ -244,15 +260,16 @@ impl Group {
     #[inline]
     fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
         loop {
-            if self.links[at].next_seq >= self.end_seq() {
+            if self.segment_links[at].next_batch_seq >= self.end_batch_seq() {
                 self.close_batch();
             }
-            let link = &mut self.links[at];
+            let link = &mut self.segment_links[at];
             // Batches dropped in the meantime are durable on a write quorum, and the segment gets them from its peers.
-            link.next_seq = link.next_seq.max(self.first_seq);
-            let index = usize::try_from(link.next_seq - self.first_seq).expect("batches fit in memory");
-            let batch = self.retained.get(index)?;
-            link.next_seq += 1;
+            link.next_batch_seq = link.next_batch_seq.max(self.first_batch_seq);
+            let index =
+                usize::try_from(link.next_batch_seq - self.first_batch_seq).expect("batches fit in memory");
+            let batch = self.retained_batches.get(index)?;
+            link.next_batch_seq += 1;
             if batch.summary().last() > link.scl {
                 return Some(batch.clone());
             }
@@ -273,67 +290,68 @@ impl Group {
     }
 
     pub(super) fn on_tick(&mut self) {
-        let (first_seq, last) = (self.first_seq, self.last);
-        let released = self.retained.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
-        for link in &mut self.links {
+        let (first_seq, last) = (self.first_batch_seq, self.last_lsn);
+        let released = self.retained_batches.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
+        for link in &mut self.segment_links {
             if link.on_tick() {
                 // Resend from the segment's SCL, since `next_batch` skips what it has. Not if it has a gap that only
                 // peers can close, because that would uselessly resend all retained batches every other tick.
                 if link.scl >= released {
-                    link.next_seq = first_seq;
+                    link.next_batch_seq = first_seq;
                 }
                 // The writer may no longer have the missing records. Announce positions, so that the segment knows
                 // where to acknowledge once a peer has filled the gap.
-                link.must_announce |= link.scl < last;
+                link.must_send_positions |= link.scl < last;
             }
         }
     }
 
     /// Updates the LSN range in which the group has no record, before the record `next` is appended. The range starts
     /// at `truncated_upto` or later, because the segments' logs may contain truncated records up to there.
-    pub(super) fn update_idle_range(&mut self, read_floor: Lsn, truncated_upto: Lsn, next: Lsn) {
-        if self.last <= read_floor {
-            self.idle_range = (self.last.max(truncated_upto), next);
+    pub(super) fn update_empty_lsn_range(&mut self, read_floor: Lsn, truncated_upto: Lsn, next: Lsn) {
+        if self.last_lsn <= read_floor {
+            self.empty_lsn_range = (self.last_lsn.max(truncated_upto), next);
         }
     }
 
     /// Schedules sending the VDL and read floor to the segments that need them. Returns whether the group stays active,
     /// rather than becoming idle.
     pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: BugInjection) -> bool {
-        let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last };
-        let useful_floor = floor.min(if floor < self.idle_range.1 { self.idle_range.0 } else { last });
+        let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last_lsn };
+        let useful_floor =
+            floor.min(if floor < self.empty_lsn_range.1 { self.empty_lsn_range.0 } else { last });
         let suffices = |known: Option<(Lsn, Lsn)>| {
             known.is_some_and(|known| known.0 >= vdl.min(last) && known.1 >= useful_floor)
         };
-        let mut is_awake = floor < last || self.pending.is_some();
-        for link in self.links.iter_mut().filter(|link| link.state != LinkState::Down) {
+        let mut is_awake = floor < last || self.pending_membership.is_some();
+        for link in self.segment_links.iter_mut().filter(|link| link.state != LinkState::Down) {
             let is_told = suffices(link.sent_positions);
-            let is_confirmed =
-                suffices(link.confirmed_positions) || is_told && bugs.has(InjectedBug::QuiescentUnconfirmed);
-            link.must_announce |= !is_told && link.is_ready();
-            link.must_probe = is_told && !is_confirmed;
-            is_awake |= !link.is_ready() || link.must_announce || !is_confirmed || link.scl < last;
+            let is_confirmed = suffices(link.confirmed_positions)
+                || is_told && bugs.has(InjectedBug::QuiescentBeforeConfirmation);
+            link.must_send_positions |= !is_told && link.is_ready();
+            link.must_query_positions = is_told && !is_confirmed;
+            is_awake |= !link.is_ready() || link.must_send_positions || !is_confirmed || link.scl < last;
         }
         if !is_awake && self.open_batch.is_empty() {
             // Free the builder, which keeps capacity for a batch as large as the last.
             self.open_batch = BatchBuilder::default();
-            self.release_stragglers(0);
-            self.retained.shrink_to_fit();
+            self.drop_acked_batches(0);
+            self.retained_batches.shrink_to_fit();
         }
         is_awake
     }
 
     pub(super) fn refresh_positions(&mut self, vdl: Lsn) {
-        self.links
-            .iter_mut()
-            .for_each(|link| link.must_announce |= link.sent_positions.is_some_and(|told| told.0 < vdl));
+        self.segment_links.iter_mut().for_each(|link| {
+            link.must_send_positions |= link.sent_positions.is_some_and(|told| told.0 < vdl)
+        });
     }
 
     /// Records the VDL and read floor that a segment has reported. A restart may have lowered them.
     pub(super) fn update_positions(&mut self, status: &Status) {
         if let Some(link) = self.link(status.from.segment) {
-            link.confirmed_positions =
-                (status.joined && status.clean).then_some((status.persisted_vdl, status.read_floor));
+            link.confirmed_positions = (status.has_joined && status.is_undamaged)
+                .then_some((status.persisted_vdl, status.read_floor));
             link.sent_positions = link.confirmed_positions;
         }
     }
@@ -349,36 +367,36 @@ impl Group {
     #[inline]
     pub(super) fn raise_pgcl(&mut self, bugs: BugInjection) -> bool {
         // Of a batch's acknowledgements, only the one that completes a quorum can advance PGCL.
-        let ahead = self.links.iter().filter(|link| link.scl > self.pgcl).count();
-        (ahead >= self.membership.write().min_segments() || bugs.has(InjectedBug::AckAtReadQuorum))
+        let ahead = self.segment_links.iter().filter(|link| link.scl > self.pgcl).count();
+        (ahead >= self.membership.write_quorum().min_segments() || bugs.has(InjectedBug::AckAtReadQuorum))
             && self.evaluate_quorums(bugs)
     }
 
     fn evaluate_quorums(&mut self, bugs: BugInjection) -> bool {
-        let links = &self.links;
+        let links = &self.segment_links;
         let scl = |s: SegmentId| links.iter().find(|l| l.segment == s).map_or(Lsn::ZERO, |l| l.scl);
-        let mut reached = self.membership.write().quorum_lsn(scl);
-        let expected = self.expected.iter().filter(|_| !bugs.has(InjectedBug::JoinPointPassed));
-        for next in self.pending.iter().chain(expected) {
-            reached = reached.min(next.write().quorum_lsn(scl));
+        let mut reached = self.membership.write_quorum().quorum_lsn(scl);
+        let expected = self.expected_membership.iter().filter(|_| !bugs.has(InjectedBug::PgclPassesJoinLsn));
+        for next in self.pending_membership.iter().chain(expected) {
+            reached = reached.min(next.write_quorum().quorum_lsn(scl));
         }
         if bugs.has(InjectedBug::AckAtReadQuorum) {
-            reached = self.membership.read().quorum_lsn(scl);
+            reached = self.membership.read_quorum().quorum_lsn(scl);
         }
         if reached <= self.pgcl {
             return false;
         }
-        if bugs.has(InjectedBug::FirstBatchCoversAll) {
-            reached = self.retained.back().map_or(reached, |batch| batch.summary().last());
+        if bugs.has(InjectedBug::FirstAckCoversAllBatches) {
+            reached = self.retained_batches.back().map_or(reached, |batch| batch.summary().last());
         }
         self.pgcl = reached;
-        self.links.iter_mut().for_each(|l| l.is_leading = l.scl >= reached);
-        while let Some(batch) = self.retained.get(self.covered_batches) {
+        self.segment_links.iter_mut().for_each(|l| l.is_in_fastest_quorum = l.scl >= reached);
+        while let Some(batch) = self.retained_batches.get(self.acked_batch_count) {
             if batch.summary().last() > reached {
                 break;
             }
-            self.covered_bytes += batch.bytes().len() as u64;
-            self.covered_batches += 1;
+            self.acked_batch_bytes += batch.bytes().len() as u64;
+            self.acked_batch_count += 1;
         }
         true
     }
@@ -386,18 +404,19 @@ impl Group {
     /// Drops the batches that a write quorum has, unless a connected segment still needs them and they fit in
     /// `max_bytes`.
     #[inline]
-    pub(super) fn release_stragglers(&mut self, max_bytes: u64) {
-        while self.covered_batches > 0 {
-            let Some(batch) = self.retained.front() else { break };
-            let (seq, last) = (self.first_seq, batch.summary().last());
-            let awaited = |l: &Link| l.state != LinkState::Down && l.next_seq <= seq && l.scl < last;
-            if self.covered_bytes <= max_bytes && self.links.iter().any(awaited) {
+    pub(super) fn drop_acked_batches(&mut self, max_bytes: u64) {
+        while self.acked_batch_count > 0 {
+            let Some(batch) = self.retained_batches.front() else { break };
+            let (seq, last) = (self.first_batch_seq, batch.summary().last());
+            let awaited =
+                |l: &SegmentLink| l.state != LinkState::Down && l.next_batch_seq <= seq && l.scl < last;
+            if self.acked_batch_bytes <= max_bytes && self.segment_links.iter().any(awaited) {
                 break;
             }
-            self.covered_bytes -= batch.bytes().len() as u64;
-            self.covered_batches -= 1;
-            self.first_seq += 1;
-            self.retained.pop_front();
+            self.acked_batch_bytes -= batch.bytes().len() as u64;
+            self.acked_batch_count -= 1;
+            self.first_batch_seq += 1;
+            self.retained_batches.pop_front();
         }
     }
 
@@ -407,7 +426,7 @@ impl Group {
             return WriterEvent::Nothing;
         }
         link.state = LinkState::WritingHistory { sent: false };
-        WriterEvent::Wake(from)
+        WriterEvent::ReadyToSend(from)
     }
 
     /// Records that the truncation history is durable on the segment. The segment's membership may still have to be
@@ -418,7 +437,7 @@ impl Group {
             return WriterEvent::Nothing;
         }
         link.state = LinkState::Querying { sent: false };
-        WriterEvent::Wake(from)
+        WriterEvent::ReadyToSend(from)
     }
 
     /// Records the membership epoch that a segment has reported. The segment is known to have the truncation history.
@@ -427,10 +446,10 @@ impl Group {
         from: Address,
         membership: MembershipEpoch,
     ) -> WriterEvent {
-        let newest = self.pending.as_ref().unwrap_or(&self.membership).epoch();
-        let first_seq = self.first_seq;
+        let newest = self.pending_membership.as_ref().unwrap_or(&self.membership).epoch();
+        let first_seq = self.first_batch_seq;
         let is_newcomer =
-            self.newest_membership().member(from.segment).is_some_and(|m| m.join_point > Lsn::ZERO);
+            self.newest_membership().member(from.segment).is_some_and(|m| m.join_lsn > Lsn::ZERO);
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if link.state == LinkState::Down {
             return WriterEvent::Nothing;
@@ -448,12 +467,12 @@ impl Group {
             return WriterEvent::Nothing;
         } else {
             link.state = LinkState::Ready;
-            link.next_seq = first_seq;
+            link.next_batch_seq = first_seq;
             // In an idle group, nothing else informs the new segment of the positions that it must reach.
-            link.must_announce |= is_newcomer;
-            self.settle_membership();
+            link.must_send_positions |= is_newcomer;
+            self.activate_pending_membership();
         }
-        WriterEvent::Wake(from)
+        WriterEvent::ReadyToSend(from)
     }
 
     /// Handles a segment's rejection, according to its reason.
@@ -464,54 +483,56 @@ impl Group {
             RejectReason::NeedHistory { .. } => self.on_history_missing(from),
             RejectReason::NeedMembership { .. } | RejectReason::StaleMembership { .. } if link.is_ready() => {
                 link.state = LinkState::Querying { sent: false };
-                WriterEvent::Wake(from)
+                WriterEvent::ReadyToSend(from)
             }
             RejectReason::UnknownSegment
             | RejectReason::LogDead
             | RejectReason::Damaged
-            | RejectReason::HistoryTooDeep { .. } => {
+            | RejectReason::TruncationTooDeep { .. } => {
                 link.state = LinkState::Down;
                 WriterEvent::SegmentFailed(from, refused.reason)
             }
-            RejectReason::BadRecords | RejectReason::WrongPage => WriterEvent::Contradiction(from),
+            RejectReason::BadRecords | RejectReason::WrongPage => WriterEvent::ImpossibleReport(from),
             // A later tick resends. The segment has no space right now, or the rejection was for another request.
             _ => WriterEvent::Nothing,
         }
     }
 
-    pub(super) fn expect_membership(&mut self, expected: Option<Arc<Membership>>) {
-        self.expected = expected;
+    pub(super) fn set_expected_membership(&mut self, expected: Option<Arc<Membership>>) {
+        self.expected_membership = expected;
     }
 
     pub(super) fn change_membership(&mut self, membership: Arc<Membership>) {
-        self.expected = self.expected.take().filter(|expected| expected.epoch() > membership.epoch());
-        let newest = self.pending.as_ref().unwrap_or(&self.membership);
+        self.expected_membership =
+            self.expected_membership.take().filter(|expected| expected.epoch() > membership.epoch());
+        let newest = self.pending_membership.as_ref().unwrap_or(&self.membership);
         if membership.epoch() <= newest.epoch() {
             return;
         }
-        assert!(self.pending.is_none(), "{} changes membership one step at a time", self.pg);
+        assert!(self.pending_membership.is_none(), "{} changes membership one step at a time", self.pg);
         for member in membership.members() {
             if self.link(member.segment).is_none() {
-                self.links.push(Link::new(member, self.membership.epoch()));
+                self.segment_links.push(SegmentLink::new(member, self.membership.epoch()));
             }
         }
-        self.send_pending(membership);
+        self.begin_membership_install(membership);
     }
 
     pub(super) fn repair_membership(&mut self, membership: Arc<Membership>) {
-        self.survivors = Some(self.newest_membership().read().clone());
-        self.expected = None;
-        self.send_pending(membership);
+        self.repair_quorum = Some(self.newest_membership().read_quorum().clone());
+        self.expected_membership = None;
+        self.begin_membership_install(membership);
     }
 
     pub(super) fn reset_membership(&mut self, membership: Arc<Membership>) {
-        self.links = membership.members().iter().map(|m| Link::new(m, membership.epoch())).collect();
+        self.segment_links =
+            membership.members().iter().map(|m| SegmentLink::new(m, membership.epoch())).collect();
         self.membership = membership;
     }
 
-    fn send_pending(&mut self, membership: Arc<Membership>) {
-        self.pending = Some(membership);
-        for link in &mut self.links {
+    fn begin_membership_install(&mut self, membership: Arc<Membership>) {
+        self.pending_membership = Some(membership);
+        for link in &mut self.segment_links {
             if link.is_ready() {
                 link.state = LinkState::WritingMembership { sent: false };
             }
@@ -520,28 +541,30 @@ impl Group {
 
     /// Makes the pending membership take effect once enough segments have stored it. That takes a write quorum of both
     /// the old and the new membership, or for a repair a read quorum of the old one.
-    fn settle_membership(&mut self) {
-        let Some(pending) = &self.pending else { return };
-        let links = &self.links;
+    fn activate_pending_membership(&mut self) {
+        let Some(pending) = &self.pending_membership else { return };
+        let links = &self.segment_links;
         let has =
             |s: SegmentId| links.iter().any(|l| l.segment == s && l.membership_epoch >= pending.epoch());
-        let is_settled = match &self.survivors {
-            Some(survivors) => survivors.is_met(has),
-            None => self.membership.write().is_met(has) && pending.write().is_met(has),
+        let is_settled = match &self.repair_quorum {
+            Some(survivors) => survivors.is_satisfied(has),
+            None => {
+                self.membership.write_quorum().is_satisfied(has) && pending.write_quorum().is_satisfied(has)
+            }
         };
         if is_settled {
             let settled = Arc::clone(pending);
-            self.links.retain(|l| settled.member(l.segment).is_some());
+            self.segment_links.retain(|l| settled.member(l.segment).is_some());
             // The writer connects to a repair's new segments only now.
             for member in settled.members() {
                 if self.link(member.segment).is_none() {
-                    self.links.push(Link::new(member, settled.epoch()));
+                    self.segment_links.push(SegmentLink::new(member, settled.epoch()));
                     self.on_connected(member.segment);
                 }
             }
-            self.survivors = None;
+            self.repair_quorum = None;
             self.membership = settled;
-            self.pending = None;
+            self.pending_membership = None;
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) enum LinkState {
 }
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct SegmentLink {
     pub(super) segment: SegmentId,
     pub(super) node: NodeId,
     pub(super) state: LinkState,
@@ -41,36 +41,36 @@ pub(super) struct Link {
     /// The newest membership epoch that the segment has reported as durable.
     pub(super) membership_epoch: MembershipEpoch,
     /// The sequence number of the next batch to send, counted from the group's first.
-    pub(super) next_seq: u64,
+    pub(super) next_batch_seq: u64,
     /// Whether the VDL and read floor must be sent to the segment even without records.
-    pub(super) must_announce: bool,
+    pub(super) must_send_positions: bool,
     /// The VDL and read floor that the segment should have, unless a message was lost.
     pub(super) sent_positions: Option<(Lsn, Lsn)>,
     /// The VDL and read floor that the segment last reported. It is `None` while a joining segment still needs them in
     /// order to count in quorums.
     pub(super) confirmed_positions: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
-    pub(super) must_probe: bool,
+    pub(super) must_query_positions: bool,
     /// Whether the segment was in the write quorum that last advanced PGCL.
-    pub(super) is_leading: bool,
+    pub(super) is_in_fastest_quorum: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
     pub(super) scl_at_last_tick: Option<Lsn>,
 }
 
-impl Link {
-    pub(super) fn new(member: &Member, membership_epoch: MembershipEpoch) -> Link {
-        Link {
+impl SegmentLink {
+    pub(super) fn new(member: &Member, membership_epoch: MembershipEpoch) -> SegmentLink {
+        SegmentLink {
             segment: member.segment,
             node: member.node,
             state: LinkState::Down,
             scl: Lsn::ZERO,
             membership_epoch,
-            next_seq: 0,
-            must_announce: false,
+            next_batch_seq: 0,
+            must_send_positions: false,
             sent_positions: None,
             confirmed_positions: None,
-            must_probe: false,
-            is_leading: true,
+            must_query_positions: false,
+            is_in_fastest_quorum: true,
             scl_at_last_tick: None,
         }
     }

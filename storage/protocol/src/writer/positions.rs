@@ -14,7 +14,7 @@ pub struct SegmentView {
     /// The segment's SCL, as last reported under the writer's epoch.
     pub scl: Lsn,
     /// Whether the segment is connected and has the current truncation history and membership.
-    pub ready: bool,
+    pub is_ready: bool,
 }
 
 impl WriterCore {
@@ -55,8 +55,8 @@ impl WriterCore {
 
     /// The LSN from which the limit on LSN allocation is measured: VDL, or the end of the last truncated range if that
     /// is higher.
-    pub fn allocation_base(&self) -> Lsn {
-        self.vdl.max(self.history.end())
+    pub fn lsn_allocation_base(&self) -> Lsn {
+        self.vdl.max(self.history.end_lsn())
     }
 
     /// The total size of the records above VDL. It includes records that a write quorum of their group has already
@@ -67,7 +67,7 @@ impl WriterCore {
 
     /// The records above VDL.
     pub fn backlog(&self) -> Backlog {
-        Backlog { last: self.last_lsn, bytes: self.unacked_bytes }
+        Backlog { last_lsn: self.last_lsn, bytes: self.unacked_bytes }
     }
 
     /// The limit on [`WriterCore::unacked_bytes`].
@@ -88,7 +88,7 @@ impl WriterCore {
     /// The group's last record at or below the current VDL. It can be used with any read point up to that VDL. So
     /// obtain it *after* the read point, never before (rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
-        self.groups.get(pg.get() as usize).map(Group::tail)
+        self.groups.get(pg.get() as usize).map(Group::tail_lsn)
     }
 
     /// The group's membership that is currently in effect.
@@ -108,9 +108,9 @@ impl WriterCore {
 
     /// The segments that are known to be complete up to a read point at or below VDL. Other segments may still be
     /// tried, and reject the read if they are behind.
-    pub fn complete_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
+    pub fn up_to_date_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
         let needed = self.pg_tail(pg).map_or(Lsn::MAX, |tail| tail.min(read_point));
-        self.segments(pg).filter(move |s| s.ready && s.scl >= needed).map(|s| s.segment)
+        self.segments(pg).filter(move |s| s.is_ready && s.scl >= needed).map(|s| s.segment)
     }
 
     /// Whether a member accepts records, and has everything that was durable when it joined (rule 8).
@@ -118,14 +118,14 @@ impl WriterCore {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {
             s.segment == member.segment
-                && s.ready
-                && member.has_reached_join_point(s.scl, &self.history, durable)
+                && s.is_ready
+                && member.has_reached_join_lsn(s.scl, &self.history, durable)
         })
     }
 
     /// The epochs to send with requests to a segment.
     pub fn epochs(&self, to: Address) -> Option<Epochs> {
-        let membership = self.groups.get(to.pg.get() as usize)?.membership_epoch_of(to.segment)?;
+        let membership = self.groups.get(to.pg.get() as usize)?.segment_membership_epoch(to.segment)?;
         Some(Epochs { volume: self.volume_epoch, membership })
     }
 
@@ -135,8 +135,8 @@ impl WriterCore {
         assert!(floor <= vdl, "the read floor {floor} is above VDL {vdl}");
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");
         assert!(vcl < next, "VCL {vcl} is not below the next LSN {next}");
-        let above = next.records_since(self.allocation_base());
-        assert!(above <= self.allocation_limit + 1, "LSN {next} is {above} above the base");
+        let above = next.records_since(self.lsn_allocation_base());
+        assert!(above <= self.lsn_allocation_limit + 1, "LSN {next} is {above} above the base");
         assert!(self.last_lsn < next, "the last LSN {} is not below the next {next}", self.last_lsn);
     }
 }

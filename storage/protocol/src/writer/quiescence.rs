@@ -8,24 +8,24 @@ use super::*;
 
 impl WriterCore {
     /// The groups that are not idle. No other group has anything to send.
-    pub fn awake_groups(&self) -> &[PgId] {
-        &self.awake_groups
+    pub fn active_groups(&self) -> &[PgId] {
+        &self.active_groups
     }
 
     /// Resends to each segment that has made no progress since the last call, so that lost messages are recovered. Call
     /// this every few round trips.
     pub fn on_tick(&mut self) {
-        self.awake_groups.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
+        self.active_groups.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
     }
 
     /// Sends the VDL, tail and read floor to the segments that need them, even if no record follows, and requests
     /// confirmation from those that were already sent them. A driver that can lose messages must call this
     /// periodically.
     pub fn announce_positions(&mut self) {
-        self.awake_groups.retain(|pg| {
+        self.active_groups.retain(|pg| {
             let group = &mut self.groups[pg.get() as usize];
-            group.is_awake = group.announce_positions(self.vdl, self.read_floor, self.bugs);
-            group.is_awake
+            group.is_active = group.announce_positions(self.vdl, self.read_floor, self.bugs);
+            group.is_active
         });
     }
 
@@ -33,14 +33,14 @@ impl WriterCore {
     /// evidence for `redoubt salvage` that its segments lack no records.
     pub fn refresh_positions(&mut self, pg: PgId) {
         let vdl = self.vdl;
-        self.wake(pg).into_iter().for_each(|group| group.refresh_positions(vdl));
+        self.activate_group(pg).into_iter().for_each(|group| group.refresh_positions(vdl));
     }
 
     #[inline]
-    pub(super) fn wake(&mut self, pg: PgId) -> Option<&mut Group> {
+    pub(super) fn activate_group(&mut self, pg: PgId) -> Option<&mut Group> {
         let group = self.groups.get_mut(pg.get() as usize)?;
-        if !core::mem::replace(&mut group.is_awake, true) {
-            self.awake_groups.push(pg);
+        if !core::mem::replace(&mut group.is_active, true) {
+            self.active_groups.push(pg);
         }
         Some(group)
     }

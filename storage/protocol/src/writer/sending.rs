@@ -9,34 +9,34 @@ use crate::ids::RequestId;
 #[derive(Clone, Copy, Debug)]
 pub struct DueSegments {
     pg: PgId,
-    links: u64,
+    segment_mask: u64,
 }
 
 impl DueSegments {
     /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
-        self.links == 0
+        self.segment_mask == 0
     }
 }
 
 impl WriterCore {
     /// The next message for a segment, if any. Call this while its connection has capacity, until it returns `None`.
     pub fn poll_send(&mut self, to: Address) -> Option<Message> {
-        let (links, mut next) = (self.groups.get(to.pg.get() as usize)?.link_bit(to.segment), None);
-        self.send_next(DueSegments { pg: to.pg, links }, |_, message| next = Some(message));
+        let (segment_mask, mut next) = (self.groups.get(to.pg.get() as usize)?.link_bit(to.segment), None);
+        self.send_next(DueSegments { pg: to.pg, segment_mask }, |_, message| next = Some(message));
         next
     }
 
     /// Passes the next message for each of these segments to `send`, if it has one.
     pub fn send_next(
         &mut self,
-        DueSegments { pg, mut links }: DueSegments,
+        DueSegments { pg, mut segment_mask }: DueSegments,
         mut send: impl FnMut(NodeId, Message),
     ) {
         let Some(group) = self.groups.get_mut(pg.get() as usize).filter(|_| self.fenced_by.is_none()) else {
             return;
         };
-        while links != 0 {
+        while segment_mask != 0 {
             let context = link::SendContext {
                 request: RequestId::new(self.next_request),
                 volume_epoch: self.volume_epoch,
@@ -44,38 +44,52 @@ impl WriterCore {
                 vdl: self.vdl,
                 read_floor: self.read_floor,
             };
-            group.send_next(links.trailing_zeros() as usize, &context, &mut send);
+            group.send_next(segment_mask.trailing_zeros() as usize, &context, &mut send);
             self.next_request += 1;
-            links &= links - 1;
+            segment_mask &= segment_mask - 1;
         }
-        group.release_stragglers(self.max_straggler_bytes);
+        group.drop_acked_batches(self.max_straggler_bytes);
     }
 
     /// The segments of a group that have a message which `pace` allows to be sent now, on nodes that pass
     /// `accepts_node`.
-    pub fn due_segments(&self, pg: PgId, pace: Pace, accepts_node: impl Fn(NodeId) -> bool) -> DueSegments {
+    pub fn due_segments(
+        &self,
+        pg: PgId,
+        pace: SendPacing,
+        accepts_node: impl Fn(NodeId) -> bool,
+    ) -> DueSegments {
         let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
-        DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, accepts_node)) }
+        DueSegments {
+            pg,
+            segment_mask: group.map_or(0, |group| group.due_link_mask(pace, self.bugs, accepts_node)),
+        }
     }
 
     /// The segments in `due` that still have a message which `pace` allows to be sent now.
-    pub fn still_due(&self, due: DueSegments, pace: Pace) -> DueSegments {
-        DueSegments { links: due.links & self.due_segments(due.pg, pace, |_| true).links, ..due }
+    pub fn still_due_segments(&self, due: DueSegments, pace: SendPacing) -> DueSegments {
+        DueSegments {
+            segment_mask: due.segment_mask & self.due_segments(due.pg, pace, |_| true).segment_mask,
+            ..due
+        }
     }
 
     /// Whether this pacing allows sending a message to the segment now.
-    pub fn is_due(&self, to: Address, pace: Pace) -> bool {
-        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
+    pub fn is_send_due(&self, to: Address, pace: SendPacing) -> bool {
+        self.groups
+            .get(to.pg.get() as usize)
+            .is_some_and(|group| group.is_send_due(to.segment, pace, self.bugs))
     }
 
     /// Whether there is a message waiting to be sent to the segment.
-    pub fn has_pending(&self, to: Address) -> bool {
+    pub fn has_pending_message(&self, to: Address) -> bool {
         let group = self.groups.get(to.pg.get() as usize);
-        self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
+        self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending_message(to.segment))
     }
 
     /// Whether there is a message waiting to be sent to any segment of a group.
-    pub fn has_any_pending(&self, pg: PgId) -> bool {
-        self.fenced_by.is_none() && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending)
+    pub fn has_any_pending_message(&self, pg: PgId) -> bool {
+        self.fenced_by.is_none()
+            && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending_message)
     }
 }

@@ -3,29 +3,29 @@
 use std::net::UdpSocket;
 use std::sync::Arc;
 
-use redoubt_client::Receiver;
+use redoubt_client::MessageReceiver;
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, Identity, MemberAllowlist, MemberName, QuicTransport, tls};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, all, eventually};
+use crate::nodes::{Nodes, all_node_ids, eventually};
 
 /// A transport with another cluster's certificates cannot connect to any node, and the nodes keep serving.
 #[test]
 fn foreign_certificates_and_malformed_data_are_rejected() {
     let nodes = Nodes::start();
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let foreign = tempfile::tempdir().expect("a temporary directory");
-    tls::issue(foreign.path(), &[MemberName::Writer]).expect("certificates");
+    tls::issue_certificates(foreign.path(), &[MemberName::Writer]).expect("certificates");
     let identity = Identity::load(foreign.path(), MemberName::Writer).expect("issued");
-    let receiver = Receiver::new();
-    let addresses = Arc::new(nodes.listening.clone());
-    let stranger = QuicTransport::start(&identity, &all(), addresses, &receiver).expect("sockets");
+    let receiver = MessageReceiver::new();
+    let addresses = Arc::new(nodes.addresses.clone());
+    let stranger = QuicTransport::start(&identity, &all_node_ids(), addresses, &receiver).expect("sockets");
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    for node in all() {
-        let address = nodes.listening.address(node).expect("it listens").shards[0];
+    for node in all_node_ids() {
+        let address = nodes.addresses.address(node).expect("it listens").shards[0];
         for length in [0, 1, 20, 1200, 1500] {
             let bytes: Vec<u8> = (0..length).map(|at| (at * 37 + length) as u8 | 0xc0).collect();
             socket.send_to(&bytes, address).expect("sent");
@@ -33,7 +33,7 @@ fn foreign_certificates_and_malformed_data_are_rejected() {
     }
     let mut last = None;
     for round in 0..20 {
-        last = Some(model.put(&volume, &[PageId::new(1)], format!("round {round}").as_bytes()));
+        last = Some(model.append_text(&volume, &[PageId::new(1)], format!("round {round}").as_bytes()));
     }
     volume.wait_durable_blocking(last.expect("written")).expect("durable");
     assert!(!stranger.is_connected(NodeId::new(1)), "a stranger was let in");
@@ -44,16 +44,16 @@ fn member_removed_from_the_allowlist_is_disconnected() {
     let (nodes, mut model) = (Nodes::start(), Model::default());
     let admit = |members: &[MemberName]| {
         let listed = members.iter().map(|member| nodes.identity(*member).fingerprint());
-        nodes.admitted.set(listed.collect(), std::thread::current());
+        nodes.allowlist.set(listed.collect(), std::thread::current());
     };
     let mut members = vec![MemberName::Writer];
-    members.extend(all().into_iter().map(MemberName::Node));
+    members.extend(all_node_ids().into_iter().map(MemberName::Node));
     admit(&members);
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     admit(&members[1..]);
-    eventually("no node answers it", || volume.unconfirmed_for().as_secs() >= 2);
+    eventually("no node answers it", || volume.time_since_confirmation().as_secs() >= 2);
     admit(&members);
-    volume.wait_durable_blocking(model.put(&volume, &[PageId::new(1)], b"back")).expect("durable");
+    volume.wait_durable_blocking(model.append_text(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
 
 /// A node that is missing from the allowlist is not used, even though the cluster's authority has signed its
@@ -62,11 +62,14 @@ fn member_removed_from_the_allowlist_is_disconnected() {
 fn node_missing_from_the_allowlist_is_not_used() {
     let (nodes, admitted, last) = (Nodes::start(), MemberAllowlist::default(), NodeId::new(6));
     let identity = nodes.identity(MemberName::Writer).with_allowlist(admitted.clone());
-    let addresses = Arc::new(nodes.listening.clone());
-    let transport = QuicTransport::start(&identity, &all(), addresses, &Receiver::new()).expect("sockets");
+    let addresses = Arc::new(nodes.addresses.clone());
+    let transport = QuicTransport::start(&identity, &all_node_ids(), addresses, &MessageReceiver::new())
+        .expect("sockets");
     for count in [6, 5, 6] {
-        let listed =
-            all().into_iter().take(count).map(|node| nodes.identity(MemberName::Node(node)).fingerprint());
+        let listed = all_node_ids()
+            .into_iter()
+            .take(count)
+            .map(|node| nodes.identity(MemberName::Node(node)).fingerprint());
         admitted.set(listed.collect(), std::thread::current());
         eventually("it follows the list", || transport.is_connected(last) == (count == 6));
     }
@@ -76,11 +79,11 @@ fn node_missing_from_the_allowlist_is_not_used() {
 #[test]
 fn a_node_cannot_write() {
     let nodes = Nodes::start();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let identity = nodes.identity(MemberName::Node(NodeId::new(2)));
-    let receiver = Receiver::new();
-    let addresses = Arc::new(nodes.listening.clone());
-    let transport = QuicTransport::start(&identity, &all(), addresses, &receiver).expect("sockets");
+    let receiver = MessageReceiver::new();
+    let addresses = Arc::new(nodes.addresses.clone());
+    let transport = QuicTransport::start(&identity, &all_node_ids(), addresses, &receiver).expect("sockets");
     let (metadata, failing) = (Arc::clone(&nodes.metadata), receiver.clone());
     let opening = std::thread::spawn(move || {
         let options = redoubt_client::WriterOptions::default();
@@ -88,7 +91,7 @@ fn a_node_cannot_write() {
     });
     let mut model = Model::default();
     for round in 0..20 {
-        let last = model.put(&volume, &[PageId::new(1)], format!("round {round}").as_bytes());
+        let last = model.append_text(&volume, &[PageId::new(1)], format!("round {round}").as_bytes());
         volume.wait_durable_blocking(last).expect("nobody has sealed anything");
     }
     failing.fail("enough".into());

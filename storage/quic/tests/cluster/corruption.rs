@@ -8,7 +8,7 @@ use redoubt_page::{PAGE_BYTES, PageId};
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, all, eventually};
+use crate::nodes::{Nodes, all_node_ids, eventually};
 use crate::wiped::{is_caught_up, segment_ids_on_node, write};
 
 const DAMAGED_NODE: NodeId = NodeId::new(3);
@@ -19,14 +19,15 @@ fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &Nodes, chunk
     let (wanted, mut round) = (recycled() + chunks, 0_u64);
     eventually("its log goes round", || {
         round += 1;
-        let last = model.put(volume, &[round % 16, 16 + round % 13].map(PageId::new), &[round as u8; 2500]);
+        let last =
+            model.append_text(volume, &[round % 16, 16 + round % 13].map(PageId::new), &[round as u8; 2500]);
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
-        model.prune_below(last);
+        model.prune_old_versions(last);
         // Let the node keep up. If it fell too far behind, it would be sent all pages anyway.
         eventually("it keeps up", || {
             let groups = volume.status().groups;
-            groups.iter().all(|g| g.segments.iter().all(|s| s.view.scl.get() + 100 > g.tail.get()))
+            groups.iter().all(|g| g.segments.iter().all(|s| s.view.scl.get() + 100 > g.tail_lsn.get()))
                 || round < 60
         });
         recycled() >= wanted
@@ -41,7 +42,12 @@ fn start() -> Nodes {
         coalesce_threshold_chunks: 2,
         ..ShardOptions::default()
     };
-    Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, tail_cache_bytes: 1024, ..small })
+    Nodes::start_with_options(ShardOptions {
+        cached_pages: 1,
+        cached_blocks: 1,
+        tail_cache_bytes: 1024,
+        ..small
+    })
 }
 
 /// Makes the damaged node's image of every eighth page unreadable, and returns their number.
@@ -49,7 +55,7 @@ fn damage_images(nodes: &Nodes) -> usize {
     let storage = &nodes.storages[&DAMAGED_NODE];
     // The node's page store stops changing once the log is within its window.
     eventually("it has made its images", || nodes.shard(DAMAGED_NODE).counters().chunks_in_use <= 3);
-    let names = block_on(storage.names()).expect("names");
+    let names = block_on(storage.list_names()).expect("names");
     let file = names.iter().find(|name| name.starts_with("pages/")).expect("a store");
     let mut images = block_on(image_offsets(storage, file)).expect("a whole index");
     images.retain(|(page, _)| page.get().is_multiple_of(8));
@@ -61,11 +67,11 @@ fn damage_images(nodes: &Nodes) -> usize {
 fn damaged_pages_do_not_need_a_repair_pass_each() {
     const PAGES: u64 = 256;
     let nodes = start();
-    let (volume, mut model) = (nodes.create(), Model::default());
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
     let change_all = |model: &mut Model| {
         for page in (0..PAGES).map(PageId::new) {
             // This change is too long for a delta. With a delta, the image would not be read.
-            model.put(&volume, &[page], &[7; 200]);
+            model.append_text(&volume, &[page], &[7; 200]);
         }
     };
     change_all(&mut model);
@@ -82,13 +88,14 @@ fn damaged_pages_do_not_need_a_repair_pass_each() {
 }
 
 #[test]
-fn images_and_blocks_are_replaced_by_pages_of_peers() {
+fn damaged_images_and_log_blocks_are_repaired_from_peers() {
     let mut nodes = start();
-    let (volume, mut model) = (nodes.create(), Model::default());
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
     write_until_recycled(&mut model, &volume, &nodes, 2);
     let storage = nodes.storages[&DAMAGED_NODE].clone();
     let (images, mut blocks) = (damage_images(&nodes), 0);
-    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("log/")) {
+    for name in block_on(storage.list_names()).expect("names").iter().filter(|name| name.starts_with("log/"))
+    {
         storage.damage(name, (64 << 10) + 100, &[0x77; 8192]);
         storage.inject_bad_sector(name, (128 << 10) + 100);
         blocks += 1;
@@ -96,28 +103,30 @@ fn images_and_blocks_are_replaced_by_pages_of_peers() {
     assert!(images >= 4 && blocks >= 3, "{images} images, {blocks} blocks");
     write_until_recycled(&mut model, &volume, &nodes, 5);
     let counters = nodes.shard(DAMAGED_NODE).counters();
-    assert!(counters.damage_repaired >= 4 && counters.peer_images == 0, "{counters:?}");
+    assert!(counters.damage_repaired >= 4 && counters.peer_images_received == 0, "{counters:?}");
     eventually("all have all", || {
         volume
             .status()
             .groups
             .iter()
-            .all(|group| group.segments.iter().all(|segment| segment.view.scl >= group.tail))
+            .all(|group| group.segments.iter().all(|segment| segment.view.scl >= group.tail_lsn))
     });
-    all().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
+    all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
     model.check_all(&volume, volume.vdl());
 }
 
 #[test]
 fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
     let mut nodes = start();
-    let (volume, mut model) = (nodes.create(), Model::default());
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
     write_until_recycled(&mut model, &volume, &nodes, 2);
     write(&mut model, &volume, 0..10);
     let (before, away) = (segment_ids_on_node(&volume, DAMAGED_NODE), [5, 6].map(NodeId::new));
     away.into_iter().chain([DAMAGED_NODE]).for_each(|node| nodes.kill(node));
     let storage = nodes.storages[&DAMAGED_NODE].clone();
-    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("pages/")) {
+    for name in
+        block_on(storage.list_names()).expect("names").iter().filter(|name| name.starts_with("pages/"))
+    {
         storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]);
     }
     nodes.restart(DAMAGED_NODE);
@@ -134,6 +143,6 @@ fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
             && is_caught_up(&volume, DAMAGED_NODE, last)
     });
     assert_eq!(nodes.shard(DAMAGED_NODE).counters().stores_lost, 0);
-    all().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
+    all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
     model.check_all(&volume, last);
 }

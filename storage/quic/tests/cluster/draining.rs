@@ -8,16 +8,16 @@ use redoubt_page::PageId;
 use redoubt_protocol::{NodeId, Zone};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SPARE, eventually};
+use crate::nodes::{Nodes, SPARE_NODE, eventually};
 use crate::wiped::write;
 
 #[test]
 fn segments_return_to_a_node_that_they_have_left() {
     let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
-    let (mut nodes, mut model, home) = (Nodes::start_with(options), Model::default(), NodeId::new(2));
-    nodes.start_empty(SPARE);
-    let volume = nodes.create();
-    for (from, to) in [(home, SPARE), (SPARE, home)] {
+    let (mut nodes, mut model, home) = (Nodes::start_with_options(options), Model::default(), NodeId::new(2));
+    nodes.start_empty(SPARE_NODE);
+    let volume = nodes.create_volume();
+    for (from, to) in [(home, SPARE_NODE), (SPARE_NODE, home)] {
         // Make the logs wrap around, so that the node has page images when it leaves and must be sent images when it
         // returns.
         let written = volume.status().redo_bytes;
@@ -25,14 +25,14 @@ fn segments_return_to_a_node_that_they_have_left() {
             let pages = [0, 1, 17, 18, 33, 34].map(PageId::new);
             let noise: Vec<u8> =
                 (0..500).flat_map(|at| RandomState::new().hash_one(at).to_le_bytes()).collect();
-            volume.wait_durable_blocking(model.put(&volume, &pages, &noise)).expect("durable");
+            volume.wait_durable_blocking(model.append_text(&volume, &pages, &noise)).expect("durable");
             volume.set_read_floor(volume.vdl());
         }
-        Placement::add(&*nodes.metadata, to, Zone::new(0)).expect("added");
-        Placement::drain(&*nodes.metadata, from).expect("drained");
+        Placement::add_node(&*nodes.metadata, to, Zone::new(0)).expect("added");
+        Placement::drain_node(&*nodes.metadata, from).expect("drained");
         eventually("the segments have moved", || {
-            volume.follow_placement().expect("read");
-            !Placement::read(&*nodes.metadata).expect("read").segments.contains_key(&from)
+            volume.reload_placement().expect("read");
+            !Placement::read(&*nodes.metadata).expect("read").segment_counts.contains_key(&from)
         });
     }
     (1..=7).for_each(|node| nodes.kill(NodeId::new(node)));
@@ -43,15 +43,15 @@ fn segments_return_to_a_node_that_they_have_left() {
 #[test]
 fn a_zone_may_be_lost_as_soon_as_a_dead_node_is_drained() {
     let (mut nodes, mut model, dead) = (Nodes::start(), Model::default(), NodeId::new(2));
-    nodes.start_empty(SPARE);
-    let volume = nodes.create();
+    nodes.start_empty(SPARE_NODE);
+    let volume = nodes.create_volume();
     volume.wait_durable_blocking(write(&mut model, &volume, 0..40)).expect("durable");
     nodes.kill(dead);
-    Placement::add(&*nodes.metadata, SPARE, Zone::new(0)).expect("added");
-    Placement::drain(&*nodes.metadata, dead).expect("drained");
+    Placement::add_node(&*nodes.metadata, SPARE_NODE, Zone::new(0)).expect("added");
+    Placement::drain_node(&*nodes.metadata, dead).expect("drained");
     eventually("the node is not needed", || {
-        volume.follow_placement().expect("read");
-        !Placement::read(&*nodes.metadata).expect("read").segments.contains_key(&dead)
+        volume.reload_placement().expect("read");
+        !Placement::read(&*nodes.metadata).expect("read").segment_counts.contains_key(&dead)
     });
     [5, 6].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
     let last = write(&mut model, &volume, 40..80);

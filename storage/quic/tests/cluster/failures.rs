@@ -7,13 +7,13 @@ use redoubt_protocol::NodeId;
 use crate::model::Model;
 use crate::nodes::{Nodes, eventually};
 
-fn pages(round: u64) -> [PageId; 2] {
+fn pages_for_round(round: u64) -> [PageId; 2] {
     [PageId::new(round % 7), PageId::new(20 + round % 3)]
 }
 
 fn write(model: &mut Model, volume: &redoubt_client::Volume, rounds: std::ops::Range<u64>) -> Lsn {
     rounds
-        .map(|round| model.put(volume, &pages(round), format!("round {round}").as_bytes()))
+        .map(|round| model.append_text(volume, &pages_for_round(round), format!("round {round}").as_bytes()))
         .last()
         .expect("some")
 }
@@ -22,11 +22,11 @@ fn write(model: &mut Model, volume: &redoubt_client::Volume, rounds: std::ops::R
 fn what_was_written_is_read_back_and_survives_another_writer() {
     let nodes = Nodes::start();
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let last = write(&mut model, &volume, 0..200);
     volume.wait_durable_blocking(last).expect("durable");
     model.check_all(&volume, last);
-    let second = nodes.open();
+    let second = nodes.open_volume();
     assert_eq!(second.vdl(), last);
     model.check_all(&second, last);
     // The first writer detects that it is fenced even though it writes nothing.
@@ -41,10 +41,10 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
 }
 
 #[test]
-fn a_zone_may_fail_and_a_third_node_stops_writes_only() {
+fn losing_a_zone_is_tolerated_and_a_third_node_stops_only_writes() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let last = write(&mut model, &volume, 0..50);
     volume.wait_durable_blocking(last).expect("durable");
     nodes.kill(NodeId::new(3));
@@ -72,7 +72,7 @@ fn a_zone_may_fail_and_a_third_node_stops_writes_only() {
         groups.clone().count() > 0
             && groups.clone().all(|group| {
                 let there = group.segments.iter().find(|segment| segment.node == NodeId::new(4));
-                there.is_some_and(|segment| segment.view.scl >= group.tail)
+                there.is_some_and(|segment| segment.view.scl >= group.tail_lsn)
             })
     });
 }
@@ -81,13 +81,13 @@ fn a_zone_may_fail_and_a_third_node_stops_writes_only() {
 fn a_volume_opens_while_a_zone_is_gone() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let last = write(&mut model, &volume, 0..20);
     volume.wait_durable_blocking(last).expect("durable");
     drop(volume);
     nodes.kill(NodeId::new(1));
     nodes.kill(NodeId::new(2));
-    let volume = nodes.open();
+    let volume = nodes.open_volume();
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
     let last = write(&mut model, &volume, 20..40);

@@ -10,19 +10,19 @@ use crate::nodes::{Nodes, eventually};
 fn missed_records_come_from_peers() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let page = PageId::new(3);
-    let first = model.put(&volume, &[page], b"seen by all");
+    let first = model.append_text(&volume, &[page], b"seen by all");
     volume.wait_durable_blocking(first).expect("durable");
     let absent = NodeId::new(6);
     nodes.kill(absent);
     eventually("the writer knows", || {
         let status = volume.status();
-        status.groups[0].segments.iter().any(|segment| segment.node == absent && !segment.view.ready)
+        status.groups[0].segments.iter().any(|segment| segment.node == absent && !segment.view.is_ready)
     });
     let mut last = first;
     for round in 0..300 {
-        last = model.put(&volume, &[page], format!("missed {round}").as_bytes());
+        last = model.append_text(&volume, &[page], format!("missed {round}").as_bytes());
     }
     volume.wait_durable_blocking(last).expect("durable");
     // Wait until the other nodes have all records, so that the writer no longer retains them.
@@ -40,7 +40,7 @@ fn missed_records_come_from_peers() {
     // The writer is notified without having sent a request.
     eventually("the writer knows that it is complete", || {
         let status = volume.status();
-        status.groups[0].segments.iter().all(|segment| segment.view.ready && segment.view.scl >= last)
+        status.groups[0].segments.iter().all(|segment| segment.view.is_ready && segment.view.scl >= last)
     });
 }
 
@@ -48,22 +48,23 @@ fn missed_records_come_from_peers() {
 fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
     const RECORDS: u64 = 8000;
     let (mut nodes, mut model, absent) = (Nodes::start(), Model::default(), NodeId::new(6));
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let pages = Vec::from_iter((1..=8).map(PageId::new));
-    volume.wait_durable_blocking(model.put(&volume, &pages, b"seen by all")).expect("durable");
+    volume.wait_durable_blocking(model.append_text(&volume, &pages, b"seen by all")).expect("durable");
     nodes.kill(absent);
     let segments = || volume.status().groups.remove(0).segments;
     eventually("the writer knows", || {
-        segments().iter().any(|segment| segment.node == absent && !segment.view.ready)
+        segments().iter().any(|segment| segment.node == absent && !segment.view.is_ready)
     });
     // This makes fifty messages, which fit in a chunk or two when packed.
-    let last = (0..RECORDS / 8).map(|_| model.put(&volume, &pages, &[b'x'; 6500])).max().expect("records");
+    let last =
+        (0..RECORDS / 8).map(|_| model.append_text(&volume, &pages, &[b'x'; 6500])).max().expect("records");
     volume.wait_durable_blocking(last).expect("durable");
     eventually("five have everything", || {
         segments().iter().filter(|segment| segment.view.scl >= last).count() == 5
     });
     let listed = |nodes: &Nodes| {
-        (1..6).map(|node| nodes.shard(NodeId::new(node)).counters().records_listed).sum::<u64>()
+        (1..6).map(|node| nodes.shard(NodeId::new(node)).counters().index_entries_read).sum::<u64>()
     };
     let before = listed(&nodes);
     nodes.restart(absent);

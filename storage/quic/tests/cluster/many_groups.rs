@@ -8,11 +8,11 @@ use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, all};
+use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids};
 use crate::wiped::{is_caught_up, segment_ids_on_node};
 
 /// Runs one step of the test and prints the resources that it used, summed over all seven members.
-fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
+fn run_measured_step<T>(name: &str, work: impl FnOnce() -> T) -> T {
     let stat = || {
         let text = std::fs::read_to_string("/proc/self/stat").expect("Linux");
         let field =
@@ -38,12 +38,12 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
 }
 
 fn commit(model: &mut Model, volume: &Volume, groups: impl Iterator<Item = u64>) {
-    let last = groups.map(|pg| model.put(volume, &[PageId::new(pg * SEGMENT_PAGES)], b"row")).max();
+    let last = groups.map(|pg| model.append_text(volume, &[PageId::new(pg * SEGMENT_PAGES)], b"row")).max();
     volume.wait_durable_blocking(last.expect("some")).expect("durable");
     volume.set_read_floor(volume.vdl());
 }
 
-fn take_over(nodes: &Nodes, model: &mut Model) -> Volume {
+fn fail_over(nodes: &Nodes, model: &mut Model) -> Volume {
     let (receiver, transport) = nodes.connect();
     Volume::verify_layout(&[], &*nodes.metadata, &*transport, &receiver).expect("surveyed");
     let volume =
@@ -56,13 +56,17 @@ fn take_over(nodes: &Nodes, model: &mut Model) -> Volume {
 fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     let groups: u64 = std::env::var("REDOUBT_GROUPS").map_or(300, |text| text.parse().expect("a number"));
     let chunk_bytes = if groups > 1000 { 16 << 20 } else { 1 << 20 };
-    let mut nodes = Nodes::start_with(ShardOptions { chunk_bytes, ..ShardOptions::default() });
-    nodes.has_tails = true;
-    let (first, mut model) = (nodes.create(), Model::default());
-    step("2,000 commits, one group", || (0..2000).for_each(|_| commit(&mut model, &first, 0..1)));
-    step("growth", || first.reserve_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown"));
-    let full = Placement::read(&*nodes.metadata).expect("read").full_segments;
-    assert!(all().iter().all(|node| full[node].abs_diff(groups as usize / 2) <= 1), "{full:?}");
+    let mut nodes = Nodes::start_with_options(ShardOptions { chunk_bytes, ..ShardOptions::default() });
+    nodes.has_tail_segments = true;
+    let (first, mut model) = (nodes.create_volume(), Model::default());
+    run_measured_step("2,000 commits, one group", || {
+        (0..2000).for_each(|_| commit(&mut model, &first, 0..1))
+    });
+    run_measured_step("growth", || {
+        first.reserve_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown")
+    });
+    let full = Placement::read(&*nodes.metadata).expect("read").full_segment_counts;
+    assert!(all_node_ids().iter().all(|node| full[node].abs_diff(groups as usize / 2) <= 1), "{full:?}");
     for group in first.status().groups {
         let full = group.segments.iter().filter(|segment| segment.is_full);
         let odd = full.filter(|segment| segment.node.get() % 2 == 1).count();
@@ -71,30 +75,32 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     let even = first.status().groups.into_iter().step_by(2).flat_map(|group| group.segments);
     let share = even.filter(|segment| segment.is_full && segment.node.get() == 1).count() as u64;
     assert!((groups / 6..=groups / 3).contains(&share), "one of two shards would have {share} full segments");
-    step("a change in every group, until all are idle", || {
+    run_measured_step("a change in every group, until all are idle", || {
         commit(&mut model, &first, 0..groups);
-        wait_until("groups are quiescent", || first.status().awake_groups < 10);
+        wait_until("groups are quiescent", || first.status().active_group_count < 10);
     });
-    step("2,000 commits, all groups", || (0..2000).for_each(|_| commit(&mut model, &first, 0..1)));
+    run_measured_step("2,000 commits, all groups", || {
+        (0..2000).for_each(|_| commit(&mut model, &first, 0..1))
+    });
 
-    let second = step("failover", || take_over(&nodes, &mut model));
+    let second = run_measured_step("failover", || fail_over(&nodes, &mut model));
     wait_until("the first writer is fenced", || first.terminal_error().is_some());
     let (lost, names) = (NodeId::new(1), segment_ids_on_node(&second, NodeId::new(1)));
     nodes.kill(lost);
-    let third = step("failover without a node", || take_over(&nodes, &mut model));
-    step("repair of that node", || {
+    let third = run_measured_step("failover without a node", || fail_over(&nodes, &mut model));
+    run_measured_step("repair of that node", || {
         nodes.start_empty(lost);
         let is_replaced =
             || segment_ids_on_node(&third, lost).iter().zip(&names).all(|(new, old)| new != old);
         wait_until("it is whole", || is_replaced() && is_caught_up(&third, lost, third.vdl()));
     });
-    all().into_iter().for_each(|node| nodes.kill(node));
-    step("start of four killed nodes, one by one", || {
+    all_node_ids().into_iter().for_each(|node| nodes.kill(node));
+    run_measured_step("start of four killed nodes, one by one", || {
         (1..=4).for_each(|node| nodes.restart(NodeId::new(node)))
     });
-    let fourth = step("opening", || take_over(&nodes, &mut model));
+    let fourth = run_measured_step("opening", || fail_over(&nodes, &mut model));
     [3, 4].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
-    let is_down = |segment: &redoubt_client::SegmentStatus| segment.node.get() <= 2 || !segment.view.ready;
+    let is_down = |segment: &redoubt_client::SegmentStatus| segment.node.get() <= 2 || !segment.view.is_ready;
     wait_until("only the repaired zone is left", || fourth.status().groups[0].segments.iter().all(is_down));
-    step("reading every group", || model.check_all(&fourth, fourth.vdl()));
+    run_measured_step("reading every group", || model.check_all(&fourth, fourth.vdl()));
 }

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redoubt_client::{
-    MemoryMetadata, MetadataStore, Receiver, Transport, Volume, VolumeParameters, WriterOptions,
+    MemoryMetadata, MessageReceiver, MetadataStore, Transport, Volume, VolumeParameters, WriterOptions,
 };
-use redoubt_embedded::{ShardPlan, Shards};
+use redoubt_embedded::{Shards, ShardsConfig};
 use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
@@ -34,29 +34,29 @@ impl AddressDirectory for NodeAddresses {
 
 /// The test cluster's nodes, whether running or stopped.
 pub struct Nodes {
-    tls: tempfile::TempDir,
-    pub listening: NodeAddresses,
+    tls_directory: tempfile::TempDir,
+    pub addresses: NodeAddresses,
     pub storages: HashMap<NodeId, CrashSimStorage>,
-    running: HashMap<NodeId, Shards>,
+    running_shards: HashMap<NodeId, Shards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
-    pub admitted: MemberAllowlist,
+    pub allowlist: MemberAllowlist,
     /// The number of shards for the next node that starts.
-    pub shards: usize,
+    pub shard_count: usize,
     /// Whether the next volume has tail segments. Those of its first group are on nodes 2, 4 and 6.
-    pub has_tails: bool,
+    pub has_tail_segments: bool,
     pub segment_pages: u64,
 }
 
-pub fn all() -> Vec<NodeId> {
+pub fn all_node_ids() -> Vec<NodeId> {
     (1..=6).map(NodeId::new).collect()
 }
 
 /// A seventh node, which runs only if a test starts it.
-pub const SPARE: NodeId = NodeId::new(7);
+pub const SPARE_NODE: NodeId = NodeId::new(7);
 
-fn with_spare() -> Vec<NodeId> {
-    [all(), vec![SPARE]].concat()
+fn node_ids_with_spare() -> Vec<NodeId> {
+    [all_node_ids(), vec![SPARE_NODE]].concat()
 }
 
 /// Pages in each segment of the volume.
@@ -69,33 +69,35 @@ fn options() -> ShardOptions {
 impl Nodes {
     /// Starts six new nodes.
     pub fn start() -> Self {
-        Self::start_with(options())
+        Self::start_with_options(options())
     }
 
     /// Starts six new nodes with the given options, such as another log size.
-    pub fn start_with(options: ShardOptions) -> Self {
-        let tls = tempfile::tempdir().expect("a temporary directory");
+    pub fn start_with_options(options: ShardOptions) -> Self {
+        let tls_directory = tempfile::tempdir().expect("a temporary directory");
         let mut members = vec![MemberName::Writer];
-        members.extend(with_spare().into_iter().map(MemberName::Node));
-        tls::issue(tls.path(), &members).expect("certificates");
+        members.extend(node_ids_with_spare().into_iter().map(MemberName::Node));
+        tls::issue_certificates(tls_directory.path(), &members).expect("certificates");
         let mut nodes = Self {
-            tls,
-            listening: NodeAddresses::default(),
+            tls_directory,
+            addresses: NodeAddresses::default(),
             storages: HashMap::new(),
-            running: HashMap::new(),
+            running_shards: HashMap::new(),
             metadata: Arc::new(MemoryMetadata::default()),
             options,
-            admitted: MemberAllowlist::default(),
-            shards: 1,
-            has_tails: false,
+            allowlist: MemberAllowlist::default(),
+            shard_count: 1,
+            has_tail_segments: false,
             segment_pages: SEGMENT_PAGES,
         };
-        all().into_iter().for_each(|node| nodes.start_empty(node));
+        all_node_ids().into_iter().for_each(|node| nodes.start_empty(node));
         nodes
     }
 
     pub fn identity(&self, name: MemberName) -> Identity {
-        Identity::load(self.tls.path(), name).expect("it was issued").with_allowlist(self.admitted.clone())
+        Identity::load(self.tls_directory.path(), name)
+            .expect("it was issued")
+            .with_allowlist(self.allowlist.clone())
     }
 
     /// Starts a node on an empty disk.
@@ -107,60 +109,65 @@ impl Nodes {
     /// Starts a node again on its disk.
     pub fn restart(&mut self, node: NodeId) {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let (identity, addresses) = (self.identity(MemberName::Node(node)), Arc::new(self.listening.clone()));
-        let mut server = NodeServer::new(identity, listen, &with_spare(), addresses).expect("a thread");
-        let plan =
-            ShardPlan { nodes: vec![node], executors: self.shards, is_pinned: false, options: self.options };
+        let (identity, addresses) = (self.identity(MemberName::Node(node)), Arc::new(self.addresses.clone()));
+        let mut server =
+            NodeServer::new(identity, listen, &node_ids_with_spare(), addresses).expect("a thread");
+        let plan = ShardsConfig {
+            nodes: vec![node],
+            executor_count: self.shard_count,
+            is_pinned: false,
+            options: self.options,
+        };
         let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));
         let shards = Shards::start(&self.storages[&node], &plan, connect, |_| {}).expect("the node starts");
-        self.listening.set(node, server.into_address(shards.placement()));
-        self.running.insert(node, shards);
+        self.addresses.set(node, server.into_address(shards.placement()));
+        self.running_shards.insert(node, shards);
     }
 
     /// Kills a node, losing its unflushed data.
     pub fn kill(&mut self, node: NodeId) {
-        let running = self.running.remove(&node).expect("it runs");
+        let running = self.running_shards.remove(&node).expect("it runs");
         self.storages[&node].kill(u64::from(node.get()));
         // The node can no longer flush, so its shard ends with an error unless it was idle.
         let _ = running.stop();
     }
 
     pub fn shard(&self, node: NodeId) -> &ShardHandle {
-        &self.shards_of(node)[0]
+        &self.node_shards(node)[0]
     }
 
-    pub fn shards_of(&self, node: NodeId) -> &[ShardHandle] {
-        self.running[&node].handles()
+    pub fn node_shards(&self, node: NodeId) -> &[ShardHandle] {
+        self.running_shards[&node].handles()
     }
 
-    pub fn connect(&self) -> (Receiver, Arc<dyn Transport>) {
-        let receiver = Receiver::new();
+    pub fn connect(&self) -> (MessageReceiver, Arc<dyn Transport>) {
+        let receiver = MessageReceiver::new();
         let identity = self.identity(MemberName::Writer);
-        let addresses = Arc::new(self.listening.clone());
+        let addresses = Arc::new(self.addresses.clone());
         let transport =
-            QuicTransport::start(&identity, &with_spare(), addresses, &receiver).expect("sockets");
+            QuicTransport::start(&identity, &node_ids_with_spare(), addresses, &receiver).expect("sockets");
         (receiver, transport)
     }
 
     /// Creates a new volume.
-    pub fn create(&self) -> Volume {
+    pub fn create_volume(&self) -> Volume {
         let (receiver, transport) = self.connect();
         let zone = |node: NodeId| Zone::new(((node.get() - 1) / 2) as u8);
         let shape = VolumeParameters {
-            has_tails: self.has_tails,
+            has_tail_segments: self.has_tail_segments,
             volume: VolumeId::new([7; 16]),
             segment_pages: self.segment_pages,
-            copies: redoubt_protocol::Copies::Six,
-            allocation_limit: 1_000_000,
+            copies: redoubt_protocol::CopyCount::Six,
+            lsn_allocation_limit: 1_000_000,
             base_lsn: redoubt_page::Lsn::ZERO,
-            nodes: all().into_iter().map(|node| (node, zone(node))).collect(),
+            nodes: all_node_ids().into_iter().map(|node| (node, zone(node))).collect(),
         };
         Volume::create(&shape, WriterOptions::default(), Arc::clone(&self.metadata), transport, &receiver)
             .expect("a new volume")
     }
 
     /// Opens the existing volume as a new writer.
-    pub fn open(&self) -> Volume {
+    pub fn open_volume(&self) -> Volume {
         let (receiver, transport) = self.connect();
         Volume::open(WriterOptions::default(), Arc::clone(&self.metadata), transport, &receiver)
             .expect("it opens")

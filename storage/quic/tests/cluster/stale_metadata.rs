@@ -9,7 +9,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES};
 
 /// Copies the metadata of a volume with one group.
-fn backup(nodes: &Nodes) -> Arc<dyn MetadataStore> {
+fn copy_metadata(nodes: &Nodes) -> Arc<dyn MetadataStore> {
     let copy = MemoryMetadata::default();
     for key in ["volume", "group-00000000"] {
         let stored = nodes.metadata.read(key).expect("read").expect(key);
@@ -21,11 +21,11 @@ fn backup(nodes: &Nodes) -> Arc<dyn MetadataStore> {
 #[test]
 fn recovery_finds_a_group_missing_from_the_metadata_store() {
     let (mut nodes, mut model) = (Nodes::start(), Model::default());
-    let first = nodes.create();
-    nodes.metadata = backup(&nodes);
-    let last = model.put(&first, &[PageId::new(SEGMENT_PAGES)], b"in the second group");
+    let first = nodes.create_volume();
+    nodes.metadata = copy_metadata(&nodes);
+    let last = model.append_text(&first, &[PageId::new(SEGMENT_PAGES)], b"in the second group");
     first.wait_durable_blocking(last).expect("durable");
-    let second = nodes.open();
+    let second = nodes.open_volume();
     assert_eq!((second.status().groups.len(), second.vdl()), (2, last));
     model.check_all(&second, last);
 }
@@ -33,9 +33,9 @@ fn recovery_finds_a_group_missing_from_the_metadata_store() {
 #[test]
 fn epoch_reissued_by_a_stale_store_is_not_used() {
     let mut nodes = Nodes::start();
-    drop(nodes.create());
-    let before = backup(&nodes);
-    let first = nodes.open();
+    drop(nodes.create_volume());
+    let before = copy_metadata(&nodes);
+    let first = nodes.open_volume();
     nodes.metadata = before;
-    assert!(nodes.open().volume_epoch() > first.volume_epoch());
+    assert!(nodes.open_volume().volume_epoch() > first.volume_epoch());
 }

@@ -6,13 +6,14 @@ use redoubt_protocol::NodeId;
 
 use crate::model::Model;
 use crate::nodes::{Nodes, eventually};
-use crate::wiped::{is_caught_up, small_logs, write, write_until_logs_wrap};
+use crate::wiped::{is_caught_up, small_log_options, write, write_until_logs_wrap};
 
 #[test]
 fn tail_segments_neither_build_nor_receive_page_images() {
-    let mut nodes = Nodes::start_with(ShardOptions { coalesce_threshold_chunks: 4, ..small_logs() });
-    (nodes.has_tails, nodes.segment_pages) = (true, 64);
-    let (volume, mut model) = (nodes.create(), Model::default());
+    let mut nodes =
+        Nodes::start_with_options(ShardOptions { coalesce_threshold_chunks: 4, ..small_log_options() });
+    (nodes.has_tail_segments, nodes.segment_pages) = (true, 64);
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
     let [full, tail] = [1, 6].map(NodeId::new);
     // Until it has trimmed its log for the first time, a tail segment that is short of space builds images.
     write_until_logs_wrap(&mut model, &volume, &nodes, tail);
@@ -30,7 +31,7 @@ fn tail_segments_neither_build_nor_receive_page_images() {
     let last = write(&mut model, &volume, 10..20);
     volume.wait_durable_blocking(last).expect("durable");
     eventually("it is replaced", || is_caught_up(&volume, tail, last));
-    assert_eq!(nodes.shard(tail).counters().peer_images, 0);
+    assert_eq!(nodes.shard(tail).counters().peer_images_received, 0);
     // Only one full segment is left, which may be behind.
     let last = write(&mut model, &volume, 20..30);
     volume.wait_durable_blocking(last).expect("durable");

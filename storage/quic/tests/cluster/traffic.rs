@@ -4,24 +4,24 @@ use redoubt_node::ShardCounters;
 use redoubt_page::PageId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, all};
+use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids};
 
 #[test]
-fn batches_are_packed_and_pages_come_in_ranges() {
+fn batches_are_compressed_and_pages_come_in_ranges() {
     let mut nodes = Nodes::start();
-    let (volume, mut model) = (nodes.create(), Model::default());
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
     let pages: Vec<PageId> = (0..2 * SEGMENT_PAGES).map(PageId::new).collect();
-    let last = pages.chunks(8).map(|some| model.put(&volume, some, &[7; 2500])).max().expect("some");
+    let last = pages.chunks(8).map(|some| model.append_text(&volume, some, &[7; 2500])).max().expect("some");
     volume.wait_durable_blocking(last).expect("durable");
     assert!(volume.read_pages(&pages, last).iter().all(Result::is_ok));
-    let counters: ShardCounters = all().into_iter().map(|node| nodes.shard(node).counters()).sum();
-    assert!(counters.writer_saved_bytes * 2 > counters.writer_record_bytes, "{counters:?}");
+    let counters: ShardCounters = all_node_ids().into_iter().map(|node| nodes.shard(node).counters()).sum();
+    assert!(counters.compression_saved_bytes * 2 > counters.writer_record_bytes, "{counters:?}");
     assert_eq!(counters.pages_served, counters.reads_served * SEGMENT_PAGES);
     // The nodes' logs store the blocks as the writer packed them.
     drop(volume);
-    for node in all() {
+    for node in all_node_ids() {
         nodes.kill(node);
         nodes.restart(node);
     }
-    model.check_all(&nodes.open(), last);
+    model.check_all(&nodes.open_volume(), last);
 }

@@ -10,7 +10,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, eventually};
 
 /// Options with logs small enough to wrap around within a test.
-pub fn small_logs() -> ShardOptions {
+pub fn small_log_options() -> ShardOptions {
     ShardOptions {
         log_bytes: 12 << 20,
         chunk_bytes: 1 << 20,
@@ -24,7 +24,7 @@ pub fn small_logs() -> ShardOptions {
 pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Lsn {
     let put = |round: u64| {
         let page = |group: u64| PageId::new(group * SEGMENT_PAGES + round % 11);
-        model.put(volume, &[page(0), page(1), page(2)], format!("round {round}").as_bytes())
+        model.append_text(volume, &[page(0), page(1), page(2)], format!("round {round}").as_bytes())
     };
     rounds.map(put).last().expect("some")
 }
@@ -35,7 +35,7 @@ pub fn write_until_logs_wrap(model: &mut Model, volume: &Volume, nodes: &Nodes, 
     let before = recycled();
     let text = vec![b'x'; 2500];
     for round in 0_u64.. {
-        let last = model.put(volume, &[PageId::new(round % 40)], &text);
+        let last = model.append_text(volume, &[PageId::new(round % 40)], &text);
         if round.is_multiple_of(100) {
             volume.wait_durable_blocking(last).expect("durable");
             volume.set_read_floor(last);
@@ -59,17 +59,17 @@ pub fn segment_ids_on_node(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
 pub fn is_caught_up(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     let has_all = |group: &GroupStatus| {
         let view = segment_on_node(group, node).view;
-        group.change.is_none() && view.ready && view.scl >= upto.min(group.tail)
+        group.change.is_none() && view.is_ready && view.scl >= upto.min(group.tail_lsn)
     };
     volume.status().groups.iter().all(has_all)
 }
 
 /// Two nodes lag, and one of the up-to-date nodes loses its disk, so it is a quorum member without any data.
-fn one_wiped_while_two_lag(options: ShardOptions, wraps_logs: bool) {
-    let mut nodes = Nodes::start_with(options);
+fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
+    let mut nodes = Nodes::start_with_options(options);
     let [first, second, fourth, fifth, sixth] = [1, 2, 4, 5, 6].map(NodeId::new);
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let last = write(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
     let before = segment_ids_on_node(&volume, sixth);
@@ -85,7 +85,9 @@ fn one_wiped_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     // Three nodes have the acknowledged records. The new segments become the fourth copy once they have caught up.
     let waiting = write(&mut model, &volume, 140..150);
     volume.wait_durable_blocking(waiting).expect("the groups are repaired");
-    assert!(volume.status().groups.iter().all(|group| segment_on_node(group, sixth).view.scl >= group.tail));
+    assert!(
+        volume.status().groups.iter().all(|group| segment_on_node(group, sixth).view.scl >= group.tail_lsn)
+    );
     nodes.restart(fourth);
     nodes.restart(fifth);
     eventually("the new segments are complete", || is_caught_up(&volume, sixth, waiting));
@@ -95,9 +97,9 @@ fn one_wiped_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     assert!(before.iter().zip(&after).all(|(before, after)| before < after), "{before:?} {after:?}");
     eventually("the new segments vote", || {
         let statuses = nodes.shard(sixth).statuses();
-        after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.joined))
+        after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.has_joined))
     });
-    let images = nodes.shard(sixth).counters().peer_images;
+    let images = nodes.shard(sixth).counters().peer_images_received;
     assert_eq!(images > 0, wraps_logs, "{images} pages came in the place of records");
     // Now every four-of-six quorum must include the new segments, for writing, recovery and reading.
     eventually("the fifth has everything", || is_caught_up(&volume, fifth, waiting));
@@ -106,27 +108,27 @@ fn one_wiped_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     let last = write(&mut model, &volume, 150..170);
     volume.wait_durable_blocking(last).expect("the new segments count");
     drop(volume);
-    let volume = nodes.open();
+    let volume = nodes.open_volume();
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
 }
 
 #[test]
 fn a_wiped_node_while_two_lag_loses_nothing() {
-    one_wiped_while_two_lag(small_logs(), false);
+    wipe_one_node_while_two_lag(small_log_options(), false);
 }
 
 #[test]
 fn wiped_node_gets_page_images_after_log_wraparound() {
-    one_wiped_while_two_lag(small_logs(), true);
+    wipe_one_node_while_two_lag(small_log_options(), true);
 }
 
 #[test]
 fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
-    let mut nodes = Nodes::start_with(small_logs());
+    let mut nodes = Nodes::start_with_options(small_log_options());
     let [first, second, sixth] = [1, 2, 6].map(NodeId::new);
     let mut model = Model::default();
-    let volume = nodes.create();
+    let volume = nodes.create_volume();
     let last = write(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
     let before = segment_ids_on_node(&volume, sixth);
@@ -136,7 +138,7 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     volume.wait_durable_blocking(last).expect("durable");
     nodes.restart(sixth);
     eventually("it has everything", || is_caught_up(&volume, sixth, last));
-    assert!(nodes.shard(sixth).counters().peer_images > 0, "{:?}", nodes.shard(sixth).counters());
+    assert!(nodes.shard(sixth).counters().peer_images_received > 0, "{:?}", nodes.shard(sixth).counters());
     assert_eq!(segment_ids_on_node(&volume, sixth), before, "what is behind is not lost");
     nodes.kill(first);
     nodes.kill(second);
@@ -146,7 +148,7 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     nodes.kill(sixth);
     nodes.restart(sixth);
     drop(volume);
-    let volume = nodes.open();
+    let volume = nodes.open_volume();
     model.check_all(&volume, last);
 }
 
@@ -154,18 +156,18 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
 /// that have not changed since it went down.
 #[test]
 fn node_receiving_page_images_keeps_changes_held_only_in_its_log() {
-    let mut nodes = Nodes::start_with(small_logs());
+    let mut nodes = Nodes::start_with_options(small_log_options());
     nodes.segment_pages = 64;
     let [first, sixth] = [1, 6].map(NodeId::new);
-    let (volume, mut model) = (nodes.create(), Model::default());
-    let last = model.put(&volume, &[PageId::new(45)], b"written once");
+    let (volume, mut model) = (nodes.create_volume(), Model::default());
+    let last = model.append_text(&volume, &[PageId::new(45)], b"written once");
     volume.wait_durable_blocking(last).expect("durable");
     eventually("it has the record", || is_caught_up(&volume, sixth, last));
     nodes.kill(sixth);
     write_until_logs_wrap(&mut model, &volume, &nodes, first);
     nodes.restart(sixth);
     eventually("it has caught up", || is_caught_up(&volume, sixth, Lsn::MAX));
-    assert!(nodes.shard(sixth).counters().peer_images > 0);
+    assert!(nodes.shard(sixth).counters().peer_images_received > 0);
     write_until_logs_wrap(&mut model, &volume, &nodes, sixth);
     eventually("it has everything", || is_caught_up(&volume, sixth, Lsn::MAX));
     (1..=5).map(NodeId::new).for_each(|node| nodes.kill(node));

@@ -3,25 +3,25 @@
 
 use redoubt_protocol::{Epochs, ReadPage, StoredLayout, WriterCore};
 
-use super::process::groups_of;
+use super::process::writer_groups;
 use super::*;
 
 /// The state that a writer found when it opened the volume.
 pub(super) struct RecoveredState {
     history: Arc<TruncationHistory>,
-    tails: Vec<Lsn>,
+    tail_lsns: Vec<Lsn>,
 }
 
 impl RecoveredState {
     fn contains(&self, lsn: Lsn, pg: PgId) -> bool {
-        !self.history.is_truncated(lsn) && self.tails.get(pg.get() as usize) >= Some(&lsn)
+        !self.history.is_truncated(lsn) && self.tail_lsns.get(pg.get() as usize) >= Some(&lsn)
     }
 }
 
 impl World {
     /// Checks the volume layout that a process has rebuilt by querying the nodes. Recovery would detect errors in it
     /// too, but would then be stuck.
-    pub(super) fn check_surveyed(
+    pub(super) fn check_discovered_layout(
         &self,
         stored: &StoredLayout,
         (epoch, count): (VolumeEpoch, usize),
@@ -37,31 +37,31 @@ impl World {
 
     pub(super) fn record_used_segments(&mut self, writer: &WriterCore) {
         self.used_segments
-            .extend(groups_of(writer).iter().flat_map(|group| group.members()).map(|m| m.segment));
+            .extend(writer_groups(writer).iter().flat_map(|group| group.members()).map(|m| m.segment));
     }
 
-    pub(super) fn check_opened(&mut self, writer: &WriterCore) -> Result<(), String> {
-        let (epoch, tails) =
+    pub(super) fn check_opened_volume(&mut self, writer: &WriterCore) -> Result<(), String> {
+        let (epoch, tail_lsns) =
             (writer.volume_epoch(), (0..).map_while(|pg| writer.pg_tail(PgId::new(pg))).collect());
-        self.trace(format_args!("epoch {epoch} has opened with {tails:?}"));
-        let opened = RecoveredState { history: Arc::clone(writer.history()), tails };
-        let mut earlier = self.acknowledged.iter().filter(|(_, (by, _))| *by < epoch);
+        self.trace(format_args!("epoch {epoch} has opened with {tail_lsns:?}"));
+        let opened = RecoveredState { history: Arc::clone(writer.history()), tail_lsns };
+        let mut earlier = self.acknowledged_records.iter().filter(|(_, (by, _))| *by < epoch);
         ensure(earlier.all(|(lsn, (_, pg))| opened.contains(*lsn, *pg)), "an opening loses a commit")?;
         let is_void = |lsn| opened.history.is_truncated(lsn);
-        for (_, before) in self.opened.range(..epoch) {
+        for (_, before) in self.recovered_by_epoch.range(..epoch) {
             ensure(
-                before.history.ranges().iter().all(|r| is_void(r.after.next()) && is_void(r.upto)),
+                before.history.ranges().iter().all(|r| is_void(r.start_lsn.next()) && is_void(r.end_lsn)),
                 "an opening revives records",
             )?;
         }
         ensure(
-            self.group_counts.range(..epoch).all(|(_, count)| *count <= opened.tails.len()),
+            self.group_counts.range(..epoch).all(|(_, count)| *count <= opened.tail_lsns.len()),
             "an opening loses a group",
         )?;
-        self.group_counts.insert(epoch, opened.tails.len());
+        self.group_counts.insert(epoch, opened.tail_lsns.len());
         self.record_used_segments(writer);
-        self.opened_at = self.now;
-        ensure(self.opened.insert(epoch, opened).is_none(), "two writers have one epoch")
+        self.last_open_tick = self.now;
+        ensure(self.recovered_by_epoch.insert(epoch, opened).is_none(), "two writers have one epoch")
     }
 
     pub(super) fn check_acknowledged(
@@ -70,48 +70,48 @@ impl World {
         lsn: Lsn,
         pg: PgId,
     ) -> Result<(), String> {
-        self.committed_at = self.now;
-        ensure(self.acknowledged.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
+        self.last_commit_tick = self.now;
+        ensure(self.acknowledged_records.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
         ensure(
-            self.opened.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
+            self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
             "a deposed writer commits",
         )
     }
 
-    pub(super) fn check_grown(&mut self, writer: &WriterCore) -> Result<(), String> {
+    pub(super) fn check_added_groups(&mut self, writer: &WriterCore) -> Result<(), String> {
         let (epoch, count) = (writer.volume_epoch(), writer.group_count());
         self.trace(format_args!("epoch {epoch} has {count} groups"));
         self.record_used_segments(writer);
-        self.grown_at = self.now;
+        self.last_growth_tick = self.now;
         self.group_counts.insert(epoch, count);
         ensure(
-            self.opened.range(epoch.next()..).all(|(_, later)| later.tails.len() >= count),
+            self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.tail_lsns.len() >= count),
             "a deposed writer adds a group",
         )
     }
 
     /// Checks that all readable records are on a read quorum, unless a disk was lost or a later recovery has
     /// interfered.
-    pub(super) fn check_readable(&self, writer: &WriterCore) -> Result<(), String> {
-        for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
+    pub(super) fn check_read_quorums(&self, writer: &WriterCore) -> Result<(), String> {
+        for (pg, group) in (0..).map(PgId::new).zip(writer_groups(writer)) {
             let holds = |segment| {
                 self.segment(pg, &group, segment).is_none_or(|held| {
                     Some(held.core.scl()) >= writer.pg_tail(pg)
-                        || held.core.control().volume_epoch > writer.volume_epoch()
+                        || held.core.control_state().volume_epoch > writer.volume_epoch()
                 })
             };
-            ensure(group.read().is_met(holds), "reads see records that no read quorum holds")?;
+            ensure(group.read_quorum().is_satisfied(holds), "reads see records that no read quorum holds")?;
         }
         Ok(())
     }
 
     /// Checks that every segment that accepts a read at the VDL serves exactly the records up to its group's tail.
     pub(super) fn check_reads(&self, writer: &WriterCore) -> Result<(), String> {
-        for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
+        for (pg, group) in (0..).map(PgId::new).zip(writer_groups(writer)) {
             let epochs = Epochs { volume: writer.volume_epoch(), membership: group.epoch() };
             let (page, pg_tail) = (PageId::new(pg.get().into()), writer.pg_tail(pg).unwrap_or_default());
             for held in group.members().iter().filter_map(|member| self.segment(pg, &group, member.segment)) {
-                let (to, request) = (held.core.control().address, RequestId::new(0));
+                let (to, request) = (held.core.control_state().address, RequestId::new(0));
                 let served =
                     held.read(&ReadPage { to, request, epochs, page, read_point: writer.vdl(), pg_tail });
                 ensure(served.is_none_or(|last| last == pg_tail), "a page is of another time")?;

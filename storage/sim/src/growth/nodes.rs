@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, ControlState, CreateSegment, Fill, Message, NodeId, Origin, Output, ReadPage, RecordBatch,
+    Address, ControlState, CreateSegment, GapFill, Message, NodeId, Origin, ReadPage, RecordBatch,
     RecordRequester, Records, RejectReason, Rejected, RequestId, RestorePoint, SegmentCore,
-    SegmentLayoutInfo, SegmentLookupReply,
+    SegmentLayoutInfo, SegmentLookupReply, SegmentOutput,
 };
 
 use crate::rng::Rng;
@@ -47,7 +47,8 @@ impl Node {
             message if !message.is_to_segment() => return Vec::new(),
             _ => {}
         }
-        let Some(segment) = self.segments.get_mut(&to.pg).filter(|held| held.core.control().address == to)
+        let Some(segment) =
+            self.segments.get_mut(&to.pg).filter(|held| held.core.control_state().address == to)
         else {
             let refused =
                 Rejected { from: to, request: RequestId::new(0), reason: RejectReason::UnknownSegment };
@@ -60,7 +61,7 @@ impl Node {
     /// Returns each segment's gossip request to a random peer.
     pub(super) fn gossip(&self, rng: &mut Rng) -> Vec<(NodeId, Message)> {
         let ask = |(pg, Segment { core, .. }): (&PgId, &Segment)| {
-            let peer = rng.pick(core.control().membership.members())?;
+            let peer = rng.pick(core.control_state().membership.members())?;
             let to = Address { pg: *pg, segment: peer.segment };
             Some((
                 peer.node,
@@ -90,7 +91,7 @@ impl Node {
 impl Segment {
     /// Returns the LSN of the last record in the page that this segment would serve, or `None` if it rejects the read.
     pub(super) fn read(&self, read: &ReadPage) -> Option<Lsn> {
-        self.core.admit_read(read).ok()?;
+        self.core.check_page_read(read).ok()?;
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))
     }
 
@@ -98,8 +99,10 @@ impl Segment {
         let mut sent = Vec::new();
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::PersistRecords { token, batch: None, .. } => self.core.on_positions_persisted(token),
-                Output::PersistRecords { token, batch: Some(batch), .. } => {
+                SegmentOutput::PersistRecords { token, batch: None, .. } => {
+                    self.core.on_positions_persisted(token)
+                }
+                SegmentOutput::PersistRecords { token, batch: Some(batch), .. } => {
                     for lsn in batch.summary().runs().iter().flat_map(|run| run.first.get()..=run.last.get())
                     {
                         self.records.extend(
@@ -108,24 +111,26 @@ impl Segment {
                     }
                     self.core.on_persisted(token);
                 }
-                Output::PersistControl { token, .. } => self.core.on_control_persisted(token),
-                Output::HistoryInstalled { history, .. } => {
+                SegmentOutput::PersistControl { token, .. } => self.core.on_control_persisted(token),
+                SegmentOutput::HistoryInstalled { history, .. } => {
                     self.records.retain(|lsn, _| !history.is_truncated(*lsn))
                 }
-                Output::ServeRecords { to, requester, epochs, after, upto, .. } => {
-                    let wanted = self.records.range(after.next()..=upto);
+                SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, .. } => {
+                    let wanted = self.records.range(after_lsn.next()..=upto_lsn);
                     let bytes: Vec<u8> = wanted.flat_map(|(_, one)| one.bytes().iter().copied()).collect();
                     let batch = RecordBatch::parse(bytes.into()).expect("linked records");
-                    let from = self.core.control().address;
+                    let from = self.core.control_state().address;
                     let message = match requester {
                         RecordRequester::Recovery(request) => {
                             Message::Records(Records { from, request, batch: Some(batch) })
                         }
-                        RecordRequester::Peer(peer) => Message::Fill(Fill::from_peer(peer, epochs, batch)),
+                        RecordRequester::Peer(peer) => {
+                            Message::GapFill(GapFill::from_peer(peer, epochs, batch))
+                        }
                     };
                     sent.push((to, message));
                 }
-                Output::Send { to, message } => sent.push((to, message)),
+                SegmentOutput::Send { to, message } => sent.push((to, message)),
                 _ => {}
             }
         }

@@ -3,12 +3,12 @@
 
 use redoubt_page::{Op, OpsBuf, PageKind};
 use redoubt_protocol::{
-    DecisionError, GrowthCore, GrowthError, LayoutResponse, MIN_UNACKED_BYTES, MembershipCore,
-    MembershipOutput, NewRecord, NewSegmentParams, NodePool, RecoveryCore, RecoveryState, SurveyCore,
+    AddGroupCore, AddGroupError, DecisionError, LayoutResponse, LayoutSurveyCore, MIN_UNACKED_BYTES,
+    MembershipCore, MembershipOutput, NewRecord, NewSegmentParams, NodePool, RecoveryCore, RecoveryState,
     VolumeGeometry, VolumeLayout, WriterCore,
 };
 
-use super::store::{VOLUME_KEY, counters_in, membership_in};
+use super::store::{VOLUME_KEY, stored_counters, stored_membership};
 use super::*;
 
 const ALLOCATION_LIMIT: u64 = 100;
@@ -24,33 +24,36 @@ pub(super) struct Process {
     pub(super) id: u32,
     pub(super) paused_until: u64,
     pub(super) inbox: Vec<Message>,
-    pub(super) store_response: Option<(GrowthStep, StoreResponse<StoredValue>)>,
-    pub(super) frozen: Option<(u64, StoreBackup<StoredValue>)>,
+    pub(super) store_response: Option<(AddGroupStep, StoreResponse<StoredValue>)>,
+    pub(super) frozen_until_and_store: Option<(u64, StoreBackup<StoredValue>)>,
     /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
     previous_writer: (VolumeEpoch, usize),
     recovery_started_at: u64,
     /// The running query of the nodes for the volume's layout, with the volume counters that it started from.
-    survey: Option<(SurveyCore, VolumeCounters)>,
+    survey: Option<(LayoutSurveyCore, VolumeCounters)>,
     pub(super) recovery: Option<RecoveryCore>,
-    members: Option<MembershipCore>,
+    membership_core: Option<MembershipCore>,
     pub(super) writer: Option<WriterCore>,
-    pub(super) growth: Option<GrowthCore>,
+    pub(super) growth: Option<AddGroupCore>,
     is_awaiting_store: bool,
     volume_revision: Option<u64>,
     group_revision: Option<u64>,
-    unacknowledged: BTreeMap<Lsn, PgId>,
+    unacknowledged_records: BTreeMap<Lsn, PgId>,
     pub(super) has_ended: bool,
 }
 
-pub(super) fn groups_of(writer: &WriterCore) -> Vec<Arc<Membership>> {
+pub(super) fn writer_groups(writer: &WriterCore) -> Vec<Arc<Membership>> {
     (0..).map_while(|pg| writer.membership(PgId::new(pg)).cloned()).collect()
 }
 
-fn layout_of(writer: &WriterCore) -> VolumeLayout {
-    let groups = groups_of(writer);
-    let next_segment = groups.iter().map(|group| group.max_segment_id()).max().unwrap_or(0) + 1;
-    let counters =
-        VolumeCounters { volume_epoch: writer.volume_epoch(), next_segment, groups: groups.len() as u32 };
+fn writer_layout(writer: &WriterCore) -> VolumeLayout {
+    let groups = writer_groups(writer);
+    let next_segment_id = groups.iter().map(|group| group.max_segment_id()).max().unwrap_or(0) + 1;
+    let counters = VolumeCounters {
+        volume_epoch: writer.volume_epoch(),
+        next_segment_id,
+        group_count: groups.len() as u32,
+    };
     VolumeLayout { volume: VOLUME, segment_pages: 1, counters, groups }
 }
 
@@ -63,7 +66,7 @@ fn connect(writer: &mut WriterCore, pg: PgId) {
 impl Process {
     fn handle_messages(&mut self) {
         for message in self.inbox.drain(..) {
-            self.members.iter_mut().for_each(|members| members.on_message(&message));
+            self.membership_core.iter_mut().for_each(|members| members.on_message(&message));
             self.growth.iter_mut().for_each(|growth| growth.on_message(&message));
             match (&mut self.survey, &mut self.recovery, &mut self.writer, message) {
                 (Some((survey, _)), .., Message::SegmentLookupReply(held)) => survey.on_lookup_reply(*held),
@@ -75,16 +78,16 @@ impl Process {
         let Some((answer, growth)) = self.store_response.take().zip(self.growth.as_mut()) else { return };
         self.is_awaiting_store = false;
         match answer {
-            (GrowthStep::ReadVolume, StoreResponse::Read(found)) => {
+            (AddGroupStep::ReadVolume, StoreResponse::Read(found)) => {
                 self.volume_revision = found.as_ref().map(|(revision, _)| *revision);
-                growth.on_volume(counters_in(found.as_ref().map(|(_, value)| value)));
+                growth.on_volume_read(stored_counters(found.as_ref().map(|(_, value)| value)));
             }
-            (GrowthStep::ReadGroup, StoreResponse::Read(found)) => {
+            (AddGroupStep::ReadGroup, StoreResponse::Read(found)) => {
                 self.group_revision = found.as_ref().map(|(revision, _)| *revision);
-                growth.on_group(membership_in(found.as_ref().map(|(_, value)| value)).as_deref());
+                growth.on_group_read(stored_membership(found.as_ref().map(|(_, value)| value)).as_deref());
             }
-            (GrowthStep::ReadVolume | GrowthStep::ReadGroup, _) => {}
-            (_, answer) => growth.on_written(matches!(answer, StoreResponse::Written(_))),
+            (AddGroupStep::ReadVolume | AddGroupStep::ReadGroup, _) => {}
+            (_, answer) => growth.on_write_result(matches!(answer, StoreResponse::Written(_))),
         }
     }
 }
@@ -93,10 +96,13 @@ impl World {
     pub(super) fn start_process(&mut self) {
         let stored = self.stored_layout();
         let counters = stored.counters;
-        let survey = with_injected_bug!(SurveyCore::new(RequestId::new(1), &self.joined, stored), self.bugs);
-        self.last_process += 1;
+        let survey = with_injected_bug!(
+            LayoutSurveyCore::new(RequestId::new(1), &self.joined_nodes, stored),
+            self.bugs
+        );
+        self.last_process_id += 1;
         self.processes.push(Process {
-            id: self.last_process,
+            id: self.last_process_id,
             previous_writer: self
                 .group_counts
                 .last_key_value()
@@ -108,30 +114,30 @@ impl World {
 
     pub(super) fn step(&mut self, process: &mut Process) -> Result<(), String> {
         process.handle_messages();
-        if self.is_tick() {
+        if self.is_tick_due() {
             self.tick_members(process)?;
         }
         match (&process.survey, &process.recovery) {
-            (Some(_), _) => self.survey(process)?,
-            (_, Some(_)) => self.open(process)?,
+            (Some(_), _) => self.step_survey(process)?,
+            (_, Some(_)) => self.step_recovery(process)?,
             _ => {
-                self.write(process)?;
-                self.grow(process)?;
+                self.step_writer(process)?;
+                self.step_growth(process)?;
             }
         }
         Ok(())
     }
 
-    fn is_tick(&self) -> bool {
+    fn is_tick_due(&self) -> bool {
         self.now.is_multiple_of(12)
     }
 
-    fn survey(&mut self, process: &mut Process) -> Result<(), String> {
+    fn step_survey(&mut self, process: &mut Process) -> Result<(), String> {
         let Some((survey, began_from)) = process.survey.as_mut().filter(|_| self.now.is_multiple_of(3))
         else {
             return Ok(());
         };
-        if self.is_tick() {
+        if self.is_tick_due() {
             survey.on_tick();
         }
         survey
@@ -147,37 +153,37 @@ impl World {
         self.set_counters(self.counters().for_next_writer());
         let stored = self.stored_layout();
         self.trace(format_args!("process {} opens with {:?}", process.id, stored.counters));
-        self.check_surveyed(&stored, process.previous_writer)?;
+        self.check_discovered_layout(&stored, process.previous_writer)?;
         let new = NewSegmentParams { volume: VOLUME, segment_pages: 1, request: RequestId::new(0) };
         let mut members = with_injected_bug!(
             MembershipCore::new(stored.counters.volume_epoch, new, MEMBERSHIP_TIMEOUT_TICKS),
             self.bugs
         );
-        members.reserve_segments_below(stored.counters.next_segment);
+        members.reserve_segment_ids(stored.counters.next_segment_id);
         process.has_ended = stored.groups.contains(&None);
-        process.frozen =
+        process.frozen_until_and_store =
             self.maybe_freeze(if stored.groups.len() > process.previous_writer.1 { 900 } else { 250 });
-        if let Some((until, _)) = process.frozen {
+        if let Some((until, _)) = process.frozen_until_and_store {
             self.fast_growth_until = until;
             self.backups.push(self.store.backup());
             self.store.restore(before);
         }
         let claim = RequestId::new(self.rng.next() | 1);
         let opening = with_injected_bug!(
-            RecoveryCore::start_checked(claim, ALLOCATION_LIMIT, &self.joined, stored),
+            RecoveryCore::start_with_verification(claim, ALLOCATION_LIMIT, &self.joined_nodes, stored),
             self.bugs
         );
-        (process.survey, process.recovery, process.members, process.recovery_started_at) =
+        (process.survey, process.recovery, process.membership_core, process.recovery_started_at) =
             (None, Some(opening), Some(members), self.now);
         Ok(())
     }
 
-    fn open(&mut self, process: &mut Process) -> Result<(), String> {
+    fn step_recovery(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(opening) = &mut process.recovery else { return Ok(()) };
         if self.now >= process.recovery_started_at + EARLY_READS_AFTER_TICKS {
             opening.request_early_reads();
         }
-        if self.is_tick() {
+        if self.is_tick_due() {
             opening.on_tick();
         }
         opening
@@ -192,58 +198,62 @@ impl World {
         if process.writer.is_none() {
             let start = opening.writer_start(VolumeGeometry::new(1).expect("a page"), MIN_UNACKED_BYTES, 0);
             process.writer = start.map(WriterCore::open);
-            process.writer.iter().try_for_each(|writer| self.check_readable(writer))?;
+            process.writer.iter().try_for_each(|writer| self.check_read_quorums(writer))?;
         }
         match (opening.state(), &mut process.writer) {
             (RecoveryState::Open, Some(writer)) => {
-                opening.pass_memberships_to(writer);
+                opening.update_writer_memberships(writer);
                 (0..writer.group_count() as u32).for_each(|pg| connect(writer, PgId::new(pg)));
                 process.recovery = None;
-                self.check_opened(writer)?;
+                self.check_opened_volume(writer)?;
             }
-            (RecoveryState::Stuck(DecisionError::NewerMembership(_)), _) => {}
-            (RecoveryState::Fenced(_) | RecoveryState::Stuck(_), _) => process.has_ended = true,
+            (RecoveryState::Undecidable(DecisionError::NewerMembership(_)), _) => {}
+            (RecoveryState::Fenced(_) | RecoveryState::Undecidable(_), _) => process.has_ended = true,
             _ => process.has_ended = self.now > process.recovery_started_at + RECOVERY_TIMEOUT_TICKS,
         }
         Ok(())
     }
 
     fn tick_members(&mut self, process: &mut Process) -> Result<(), String> {
-        let Some(members) = &mut process.members else { return Ok(()) };
-        let active: BTreeMap<_, _> = self.active_nodes().into_iter().collect();
-        let spares = self.joined.iter().copied().filter(|(node, _)| !active.contains_key(node)).collect();
-        members.set_pool(Some(NodePool {
-            active,
+        let Some(members) = &mut process.membership_core else { return Ok(()) };
+        let active_nodes: BTreeMap<_, _> = self.active_nodes().into_iter().collect();
+        let spares =
+            self.joined_nodes.iter().copied().filter(|(node, _)| !active_nodes.contains_key(node)).collect();
+        members.set_node_pool(Some(NodePool {
+            active_nodes,
             spares,
             replace_after_ms: process.recovery.is_none().then_some(200),
         }));
-        let nodes = self.joined.iter().map(|(node, _)| *node);
-        members.observe(self.now - process.recovery_started_at, nodes.filter(|node| !self.is_up(*node)));
+        let nodes = self.joined_nodes.iter().map(|(node, _)| *node);
+        members.update_reachability(
+            self.now - process.recovery_started_at,
+            nodes.filter(|node| !self.is_up(*node)),
+        );
         match (&mut process.recovery, &mut process.writer) {
             (Some(opening), _) => members.tick_recovery(opening),
             (_, writer) => writer.iter_mut().for_each(|writer| members.tick_writer(writer)),
         }
         while let Some(output) = members.poll_output() {
             match output {
-                MembershipOutput::Create(node, create) => {
+                MembershipOutput::CreateSegment(node, create) => {
                     self.send_to_node(process.id, node, Message::CreateSegment(create))
                 }
-                MembershipOutput::Wake(..) | MembershipOutput::Done(..) => {}
+                MembershipOutput::SendPending(..) | MembershipOutput::ChangeFinished(..) => {}
                 begun => self.trace(format_args!("process {}: {begun:?}", process.id)),
             }
         }
         while let Some(request) = members.poll_request() {
             let answer = self.execute(request);
-            let reserved = members.reserve_segments_below(0);
+            let reserved = members.reserve_segment_ids(0);
             members.on_response(answer.clone());
             // A store that was rolled back may hand out any segment IDs. Only the IDs that the state machine keeps are
             // checked.
             if let (LayoutResponse::SegmentIds(_), Some(growth)) = (&answer, &process.growth) {
                 let is_reserving =
-                    process.is_awaiting_store || growth.known_counters().next_segment > reserved;
+                    process.is_awaiting_store || growth.known_counters().next_segment_id > reserved;
                 ensure(
                     is_reserving
-                        || members.segment_ids().all(|kept| kept >= growth.known_counters().next_segment),
+                        || members.segment_ids().all(|kept| kept >= growth.known_counters().next_segment_id),
                     "a repair takes the numbers of a new group",
                 )?;
             }
@@ -256,32 +266,34 @@ impl World {
 
     /// Runs the writer for one tick. Most records go to the last protection group, so that a replaced writer may remain
     /// unaware of its successor.
-    fn write(&mut self, process: &mut Process) -> Result<(), String> {
+    fn step_writer(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(writer) = &mut process.writer else { return Ok(()) };
-        for (lsn, pg) in process.unacknowledged.extract_if(..=writer.vdl(), |_, _| true) {
+        for (lsn, pg) in process.unacknowledged_records.extract_if(..=writer.vdl(), |_, _| true) {
             self.check_acknowledged(writer.volume_epoch(), lsn, pg)?;
         }
         process.has_ended = writer.fenced_by().is_some();
         let count = writer.group_count();
-        if let Some(budget) = self.rng.permille(25).then(|| writer.reserve(1, 64)).flatten() {
-            let (pg, mut ops) =
-                (if self.rng.permille(700) { count - 1 } else { self.rng.below(count) }, OpsBuf::new());
+        if let Some(budget) = self.rng.chance_permille(25).then(|| writer.reserve(1, 64)).flatten() {
+            let (pg, mut ops) = (
+                if self.rng.chance_permille(700) { count - 1 } else { self.rng.next_below(count) },
+                OpsBuf::new(),
+            );
             ops.push(&Op::Initialise { kind: PageKind::new(7), special: &[] });
             let record =
                 NewRecord { page: PageId::new(pg as u64), prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() };
             process
-                .unacknowledged
+                .unacknowledged_records
                 .insert(writer.append(budget, [record].into_iter(), |_, _| ()).cpl, PgId::new(pg as u32));
         }
-        if self.is_tick() {
+        if self.is_tick_due() {
             writer.on_tick();
             self.check_reads(writer)?;
             self.record_used_segments(writer);
         }
-        if self.rng.permille(if self.is_faulty() { 4 } else { 50 }) {
-            connect(writer, PgId::new(self.rng.below(count) as u32));
-            let layout = layout_of(writer);
-            process.has_ended |= !self.restore_if_behind(layout.counters, &layout.groups);
+        if self.rng.chance_permille(if self.are_faults_enabled() { 4 } else { 50 }) {
+            connect(writer, PgId::new(self.rng.next_below(count) as u32));
+            let layout = writer_layout(writer);
+            process.has_ended |= !self.correct_store_if_behind(layout.counters, &layout.groups);
         }
         for pg in (0..count as u32).map(PgId::new) {
             let (old, new) = (writer.membership(pg).cloned(), writer.newest_membership(pg).cloned());
@@ -296,27 +308,32 @@ impl World {
 
     /// Corrects the metadata store if its counters are behind the writer's. Returns true unless the store has a newer
     /// writer's epoch.
-    fn restore_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
+    fn correct_store_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
-            self.correct_layout(Some(stored.raised_to(known)), groups);
+            self.correct_layout(Some(stored.advanced_past(known)), groups);
         }
         stored.volume_epoch <= known.volume_epoch
     }
 
-    fn grow(&mut self, process: &mut Process) -> Result<(), String> {
-        let Some((writer, members)) = process.writer.as_mut().zip(process.members.as_mut()) else {
+    fn step_growth(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some((writer, members)) = process.writer.as_mut().zip(process.membership_core.as_mut()) else {
             return Ok(());
         };
-        let permille = match self.is_faulty() {
+        let permille = match self.are_faults_enabled() {
             true if self.now < self.fast_growth_until => 100,
             true => 8,
-            false => 50 * u64::from(self.grown_at < self.opened_at),
+            false => 50 * u64::from(self.last_growth_tick < self.last_open_tick),
         };
-        if process.growth.is_none() && self.rng.permille(permille) {
+        if process.growth.is_none() && self.rng.chance_permille(permille) {
             let (nodes, request) = (self.newest_nodes(), RequestId::new(self.rng.next()));
-            let growth =
-                GrowthCore::new(&layout_of(writer), Arc::clone(writer.history()), request, nodes, false);
+            let growth = AddGroupCore::new(
+                &writer_layout(writer),
+                Arc::clone(writer.history()),
+                request,
+                nodes,
+                false,
+            );
             process.growth = Some(with_injected_bug!(growth, self.bugs));
         }
         let Some(growth) = process.growth.as_mut().filter(|_| !process.is_awaiting_store) else {
@@ -328,53 +345,57 @@ impl World {
             ((process.id, step.clone()), writer.group_count().to_string(), &mut self.store);
         process.is_awaiting_store = !matches!(
             step,
-            GrowthStep::Wait(_) | GrowthStep::Send(_) | GrowthStep::RestoreLayout | GrowthStep::Done(_)
+            AddGroupStep::Wait(_)
+                | AddGroupStep::Send(_)
+                | AddGroupStep::RestoreLayout
+                | AddGroupStep::Done(_)
         );
         match step {
-            GrowthStep::ReadVolume => store.read(now, tag, VOLUME_KEY),
-            GrowthStep::ReadGroup => store.read(now, tag, &key),
-            GrowthStep::WriteVolume(counters) => {
+            AddGroupStep::ReadVolume => store.read(now, tag, VOLUME_KEY),
+            AddGroupStep::ReadGroup => store.read(now, tag, &key),
+            AddGroupStep::WriteVolume(counters) => {
                 ensure(
                     counters.volume_epoch <= writer.volume_epoch(),
                     "a deposed writer changes the volume's record",
                 )?;
                 ensure(
                     counters.volume_epoch == writer.volume_epoch()
-                        && counters.groups as usize >= writer.group_count(),
+                        && counters.group_count as usize >= writer.group_count(),
                     "growth builds on a record that has gone back",
                 )?;
                 let value = StoredValue::Volume(counters);
                 store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, value);
             }
-            GrowthStep::WriteGroup(group) => {
+            AddGroupStep::WriteGroup(group) => {
                 store.compare_and_set(now, tag, &key, process.group_revision, StoredValue::Group(group))
             }
-            GrowthStep::Wait(_) => {}
-            GrowthStep::Send(messages) => {
-                process.frozen = self.maybe_freeze(60);
+            AddGroupStep::Wait(_) => {}
+            AddGroupStep::Send(messages) => {
+                process.frozen_until_and_store = self.maybe_freeze(60);
                 messages.into_iter().for_each(|(node, message)| self.send_to_node(process.id, node, message))
             }
-            GrowthStep::RestoreLayout => {
-                process.has_ended |= !self.restore_if_behind(growth.known_counters(), &groups_of(writer))
+            AddGroupStep::RestoreLayout => {
+                process.has_ended |=
+                    !self.correct_store_if_behind(growth.known_counters(), &writer_groups(writer))
             }
-            GrowthStep::Done(Ok(group)) => {
+            AddGroupStep::Done(Ok(group)) => {
                 let is_used = |other: &Arc<Membership>| {
                     group.members().iter().any(|m| other.member(m.segment).is_some())
                 };
-                ensure(!groups_of(writer).iter().any(is_used), "a segment number is used twice")?;
+                ensure(!writer_groups(writer).iter().any(is_used), "a segment number is used twice")?;
                 let pg = writer.add_group(group);
                 connect(writer, pg);
                 process.growth = None;
-                self.check_grown(writer)?;
+                self.check_added_groups(writer)?;
             }
-            GrowthStep::Done(Err(error)) => {
+            AddGroupStep::Done(Err(error)) => {
                 ensure(
-                    error != GrowthError::Conflict || store.rollbacks() > 0,
+                    error != AddGroupError::Conflict || store.rollback_count() > 0,
                     "the newest writer cannot grow",
                 )?;
                 process.growth = None;
-                process.has_ended |= error != GrowthError::TooFewNodes;
-                if self.is_faulty() {
+                process.has_ended |= error != AddGroupError::TooFewNodes;
+                if self.are_faults_enabled() {
                     self.start_process();
                 }
             }

@@ -10,26 +10,26 @@ use redoubt_protocol::{
 use super::World;
 
 pub(super) const VOLUME_KEY: &str = "volume";
-const ACTIVE_KEY: &str = "active";
+const ACTIVE_NODES_KEY: &str = "active";
 
 #[derive(Clone)]
 pub(super) enum StoredValue {
     Volume(VolumeCounters),
     Group(Arc<Membership>),
-    Active(Vec<(NodeId, Zone)>),
+    ActiveNodes(Vec<(NodeId, Zone)>),
 }
 
-pub(super) fn counters_in(value: Option<&StoredValue>) -> VolumeCounters {
+pub(super) fn stored_counters(value: Option<&StoredValue>) -> VolumeCounters {
     if let Some(StoredValue::Volume(counters)) = value { *counters } else { VolumeCounters::NONE }
 }
 
-pub(super) fn membership_in(value: Option<&StoredValue>) -> Option<Arc<Membership>> {
+pub(super) fn stored_membership(value: Option<&StoredValue>) -> Option<Arc<Membership>> {
     if let Some(StoredValue::Group(group)) = value { Some(Arc::clone(group)) } else { None }
 }
 
 impl World {
     pub(super) fn counters(&self) -> VolumeCounters {
-        counters_in(self.store.peek(VOLUME_KEY))
+        stored_counters(self.store.peek(VOLUME_KEY))
     }
 
     pub(super) fn set_counters(&mut self, counters: VolumeCounters) {
@@ -37,28 +37,29 @@ impl World {
     }
 
     pub(super) fn active_nodes(&self) -> Vec<(NodeId, Zone)> {
-        if let Some(StoredValue::Active(nodes)) = self.store.peek(ACTIVE_KEY) {
+        if let Some(StoredValue::ActiveNodes(nodes)) = self.store.peek(ACTIVE_NODES_KEY) {
             nodes.clone()
         } else {
-            self.joined[..6].into()
+            self.joined_nodes[..6].into()
         }
     }
 
     pub(super) fn set_active(&mut self, node: NodeId, is_active: bool) {
         let before = self.active_nodes();
-        let active = self.joined.iter().filter(|n| if n.0 == node { is_active } else { before.contains(n) });
-        self.store.put(ACTIVE_KEY, StoredValue::Active(active.copied().collect()));
+        let active =
+            self.joined_nodes.iter().filter(|n| if n.0 == node { is_active } else { before.contains(n) });
+        self.store.put(ACTIVE_NODES_KEY, StoredValue::ActiveNodes(active.copied().collect()));
     }
 
     pub(super) fn stored_layout(&self) -> StoredLayout {
         let counters = self.counters();
-        let groups = (0..counters.groups).map(|pg| membership_in(self.store.peek(&pg.to_string())));
-        StoredLayout { counters, active: self.active_nodes(), groups: groups.collect() }
+        let groups = (0..counters.group_count).map(|pg| stored_membership(self.store.peek(&pg.to_string())));
+        StoredLayout { counters, active_nodes: self.active_nodes(), groups: groups.collect() }
     }
 
     pub(super) fn correct_layout(&mut self, counters: Option<VolumeCounters>, groups: &[Arc<Membership>]) {
         for (pg, group) in groups.iter().enumerate() {
-            if membership_in(self.store.peek(&pg.to_string()))
+            if stored_membership(self.store.peek(&pg.to_string()))
                 .is_none_or(|stored| group.should_replace_stored(&stored))
             {
                 self.store.put(&pg.to_string(), StoredValue::Group(Arc::clone(group)));
@@ -72,21 +73,21 @@ impl World {
         let counters = self.counters();
         match request {
             _ if counters == VolumeCounters::NONE => return LayoutResponse::Failed,
-            LayoutRequest::AllocateSegmentIds { count, at_least } => {
-                let first = counters.next_segment.max(at_least);
-                self.set_counters(VolumeCounters { next_segment: first + count, ..counters });
+            LayoutRequest::AllocateSegmentIds { count, min_id } => {
+                let first = counters.next_segment_id.max(min_id);
+                self.set_counters(VolumeCounters { next_segment_id: first + count, ..counters });
                 return LayoutResponse::SegmentIds(first..first + count);
             }
             LayoutRequest::ReadGroup(pg) => {
-                let stored = membership_in(self.store.peek(&pg.to_string()));
+                let stored = stored_membership(self.store.peek(&pg.to_string()));
                 return stored.map_or(LayoutResponse::Failed, |stored| LayoutResponse::Group(0, stored));
             }
             LayoutRequest::ReadEpoch => return LayoutResponse::Epoch(counters.volume_epoch),
             LayoutRequest::WriteGroup(pg, _, next) => {
                 _ = self.store.put(&pg.to_string(), StoredValue::Group(next))
             }
-            LayoutRequest::Activate(node, _) => self.set_active(node, true),
-            LayoutRequest::Deactivate(node) => self.set_active(node, false),
+            LayoutRequest::ActivateNode(node, _) => self.set_active(node, true),
+            LayoutRequest::DeactivateNode(node) => self.set_active(node, false),
         }
         LayoutResponse::Written
     }

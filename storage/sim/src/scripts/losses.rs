@@ -4,12 +4,12 @@
 use redoubt_page::PgId;
 use redoubt_protocol::ChangeStep;
 
-use crate::layout::node_of;
+use crate::layout::node_of_host;
 use crate::metadata_store::StoreFaults;
-use crate::party::Party;
-use crate::world::{NODES, World};
+use crate::party::Endpoint;
+use crate::world::{NODE_COUNT, World};
 
-const INITIAL_HOSTS: usize = NODES as usize;
+const INITIAL_HOSTS: usize = NODE_COUNT as usize;
 /// The timeout for any event that must happen.
 const TIMEOUT_US: u64 = 15_000_000;
 
@@ -17,27 +17,27 @@ impl World {
     /// Randomly splits the six hosts into two sets: one zone plus one more host, and the remaining three. The first of
     /// the remaining three is the host that has the full segments in the zone that keeps both its hosts.
     fn pick_zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
-        let (zone, step) = (self.fault_rng.below(3), 1 + self.fault_rng.below(2));
-        let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.below(2), (zone + 2 * step) % 3);
+        let (zone, step) = (self.fault_rng.next_below(3), 1 + self.fault_rng.next_below(2));
+        let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.next_below(2), (zone + 2 * step) % 3);
         ([zone, zone + 3, more], [intact, intact + 3, (more + 3) % INITIAL_HOSTS])
     }
 
-    fn run_for_up_to(&mut self, max_us: u64) {
-        let for_us = self.fault_rng.between(0, max_us);
-        self.run_for(for_us);
+    fn run_for_random_duration(&mut self, max_us: u64) {
+        let for_us = self.fault_rng.next_between(0, max_us);
+        self.run_for_duration(for_us);
     }
 
     fn expect_eventually(&mut self, what: &str, condition: impl Fn(&World) -> bool) {
         let end_us = self.now_us + TIMEOUT_US;
         while !condition(self) {
             assert!(self.now_us < end_us, "{what} does not come about");
-            self.run_for(5_000);
+            self.run_for_duration(5_000);
         }
     }
 
-    fn partition_hosts(&mut self, id: u64, hosts: &[usize], others: impl IntoIterator<Item = Party>) {
+    fn partition_hosts(&mut self, id: u64, hosts: &[usize], others: impl IntoIterator<Item = Endpoint>) {
         for other in others {
-            hosts.iter().for_each(|host| self.network.block(id, Party::Host(*host), other, None));
+            hosts.iter().for_each(|host| self.network.block(id, Endpoint::Host(*host), other, None));
         }
     }
 
@@ -47,7 +47,7 @@ impl World {
         self.partition_hosts(
             id,
             hosts,
-            (0..self.host_states.len()).filter(|host| !hosts.contains(host)).map(Party::Host),
+            (0..self.host_states.len()).filter(|host| !hosts.contains(host)).map(Endpoint::Host),
         );
         id
     }
@@ -55,93 +55,95 @@ impl World {
     /// Abandons a host as an administrator would: adds another host in its zone and drains this one.
     fn drain_host(&mut self, host: usize) {
         self.trace_major(&"operator", format_args!("drains host {host}"));
-        self.metadata.pool.active.extend([node_of(host + INITIAL_HOSTS)]);
-        self.metadata.pool.active.remove(&node_of(host).0);
+        self.metadata.pool.active_nodes.extend([node_of_host(host + INITIAL_HOSTS)]);
+        self.metadata.pool.active_nodes.remove(&node_of_host(host).0);
     }
 
     /// Cuts `hosts` off and runs briefly, so that only the other four hosts have the newly acknowledged records.
     /// Returns the ID of the block rules.
     fn make_hosts_lag(&mut self, hosts: &[usize]) -> u64 {
         let id = self.isolate(hosts);
-        self.partition_hosts(id, hosts, [Party::Compute(self.metadata.epoch)]);
-        self.run_for(30_000);
+        self.partition_hosts(id, hosts, [Endpoint::Compute(self.metadata.epoch)]);
+        self.run_for_duration(30_000);
         id
     }
 
     fn are_drained(&self, hosts: &[usize]) -> bool {
-        let is_changing =
-            |pg| self.computes.last().is_some_and(|c| c.members.change_status(PgId::new(pg)).is_some());
-        hosts.iter().all(|host| self.addresses_on(*host).is_empty())
-            && !(0..self.config.groups).any(is_changing)
+        let is_changing = |pg| {
+            self.computes.last().is_some_and(|c| c.membership_core.change_status(PgId::new(pg)).is_some())
+        };
+        hosts.iter().all(|host| self.segments_on_host(*host).is_empty())
+            && !(0..self.config.group_count).any(is_changing)
     }
 
     pub(super) fn zone_plus_one_lost(&mut self) {
         let (lost, mut left) = self.pick_zone_plus_one();
-        left.rotate_left(self.fault_rng.below(3));
+        left.rotate_left(self.fault_rng.next_below(3));
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
         // A replacement may be in progress at any step, either of a host that is about to be lost or of one that
         // survives.
-        match self.fault_rng.below(4) {
-            0 => self.lose_disk(lost[2]),
+        match self.fault_rng.next_below(4) {
+            0 => self.wipe_disk(lost[2]),
             1 => self.drain_host(lost[0]),
             2 => self.drain_host(left[2]),
             _ => {}
         }
-        self.run_for_up_to(150_000);
+        self.run_for_random_duration(150_000);
         let lag = self.make_hosts_lag(&left[1..]);
         for host in lost {
-            self.lose_disk(host);
-            if self.fault_rng.permille(400) {
+            self.wipe_disk(host);
+            if self.fault_rng.chance_permille(400) {
                 self.host_states[host].is_dead = true;
                 self.drain_host(host);
             }
         }
         self.network.unblock(lag);
         self.interrupt_repair(left);
-        for _ in 0..self.fault_rng.below(3) {
-            self.run_for_up_to(200_000);
-            if self.fault_rng.permille(500) {
+        for _ in 0..self.fault_rng.next_below(3) {
+            self.run_for_random_duration(200_000);
+            if self.fault_rng.chance_permille(500) {
                 self.kill_writer();
             }
-            if self.fault_rng.permille(500) {
+            if self.fault_rng.chance_permille(500) {
                 // The only host with all acknowledged records comes up late.
-                self.kill_for(left[0], 250_000, "host killed");
+                self.kill_host_temporarily(left[0], 250_000, "host killed");
             }
             self.start_compute();
         }
         self.expect_commit(TIMEOUT_US);
-        self.run_for(50_000);
+        self.run_for_duration(50_000);
     }
 
     /// Runs until one of the writer's membership changes reaches `step`, or for at most half a second.
     fn run_until_change_step(&mut self, step: ChangeStep) {
         for _ in 0..500 {
-            let mut changes = (0..self.config.groups)
-                .filter_map(|pg| self.computes.last()?.members.change_status(PgId::new(pg)));
+            let mut changes = (0..self.config.group_count)
+                .filter_map(|pg| self.computes.last()?.membership_core.change_status(PgId::new(pg)));
             if changes.any(|change| change.step == step) {
                 return;
             }
-            self.run_for(1_000);
+            self.run_for_duration(1_000);
         }
     }
 
     /// Randomly injects a fault at one of the most critical steps of a repair, or does nothing.
     fn interrupt_repair(&mut self, [ahead, lagging @ ..]: [usize; 3]) {
         let (id, writer) = (self.network.new_block_id(), self.metadata.epoch);
-        match self.fault_rng.below(5) {
+        match self.fault_rng.next_below(5) {
             // The repair is published, and the next recovery reaches only segments that lack acknowledged records.
             0 => {
-                for pg in (0..self.config.groups).map(PgId::new) {
-                    for other in (0..self.host_states.len()).map(Party::Host).chain([Party::Compute(writer)])
+                for pg in (0..self.config.group_count).map(PgId::new) {
+                    for other in
+                        (0..self.host_states.len()).map(Endpoint::Host).chain([Endpoint::Compute(writer)])
                     {
                         lagging
                             .into_iter()
                             .chain([ahead])
-                            .for_each(|host| self.network.block_bulk(id, Party::Host(host), other, pg));
+                            .for_each(|host| self.network.block_bulk(id, Endpoint::Host(host), other, pg));
                     }
                 }
-                self.run_for(400_000);
-                self.partition_hosts(id, &[ahead], [Party::Compute(writer.next())]);
+                self.run_for_duration(400_000);
+                self.partition_hosts(id, &[ahead], [Endpoint::Compute(writer.next())]);
                 self.start_compute();
             }
             // The writer is deposed while it publishes the repair, and no segment notifies it.
@@ -150,110 +152,115 @@ impl World {
                 self.partition_hosts(
                     id,
                     &Vec::from_iter(0..self.host_states.len()),
-                    [Party::Compute(writer.next())],
+                    [Endpoint::Compute(writer.next())],
                 );
                 self.start_compute();
             }
             2 => {
                 self.run_until_change_step(ChangeStep::Publishing);
-                self.metadata.store.faults.lost_request = 300;
+                self.metadata.store.faults.lost_request_permille = 300;
             }
             _ => return,
         }
-        self.run_for(250_000);
+        self.run_for_duration(250_000);
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
         self.network.unblock(id);
     }
 
-    pub(super) fn given_up_come_back(&mut self) {
+    pub(super) fn three_abandoned_nodes_return(&mut self) {
         let (away, left) = self.pick_zone_plus_one();
         let (backup, pool) = (self.metadata.store.backup(), self.metadata.pool.clone());
         let apart = self.isolate(&away);
         let others: Vec<usize> = (0..self.host_states.len()).filter(|host| !away.contains(host)).collect();
-        if self.fault_rng.permille(500) {
+        if self.fault_rng.chance_permille(500) {
             // The old writer keeps running, connected to the abandoned hosts.
-            self.partition_hosts(apart, &others, [Party::Compute(self.metadata.epoch)]);
-            self.partition_hosts(apart, &away, [Party::Compute(self.metadata.epoch.next())]);
+            self.partition_hosts(apart, &others, [Endpoint::Compute(self.metadata.epoch)]);
+            self.partition_hosts(apart, &away, [Endpoint::Compute(self.metadata.epoch.next())]);
             self.start_compute();
         } else {
-            self.partition_hosts(apart, &away, [Party::Compute(self.metadata.epoch)]);
+            self.partition_hosts(apart, &away, [Endpoint::Compute(self.metadata.epoch)]);
         }
         away.into_iter().for_each(|host| self.drain_host(host));
         self.expect_eventually("the repair", |world| world.are_drained(&away));
         self.expect_commit(TIMEOUT_US);
-        self.run_for_up_to(100_000);
-        if self.fault_rng.permille(750) {
+        self.run_for_random_duration(100_000);
+        if self.fault_rng.chance_permille(750) {
             self.trace_major(&"store", format_args!("goes back"));
             self.metadata.store.restore(backup);
             self.metadata.sync_from_store();
             // Provide enough nodes for a second repair, which would start from the wrong three segments.
-            self.metadata.pool.active =
-                pool.active.into_iter().chain(left.map(|host| node_of(host + INITIAL_HOSTS))).collect();
+            self.metadata.pool.active_nodes = pool
+                .active_nodes
+                .into_iter()
+                .chain(left.map(|host| node_of_host(host + INITIAL_HOSTS)))
+                .collect();
         }
         // The next recovery reaches the abandoned hosts first, and later one survivor as well.
-        let (next, hidden) = (Party::Compute(self.metadata.epoch.next()), self.network.new_block_id());
+        let (next, hidden) = (Endpoint::Compute(self.metadata.epoch.next()), self.network.new_block_id());
         self.partition_hosts(apart, &left[1..], [next]);
         self.partition_hosts(hidden, &left[..1], [next]);
         self.start_compute();
         for id in [hidden, apart] {
-            self.run_for(250_000);
+            self.run_for_duration(250_000);
             self.network.unblock(id);
         }
         self.expect_commit(TIMEOUT_US);
-        self.run_for(200_000);
+        self.run_for_duration(200_000);
     }
 
     pub(super) fn deposed_while_replacing(&mut self) {
-        self.lose_disk(0);
+        self.wipe_disk(0);
         self.run_until_change_step(ChangeStep::Creating);
-        self.run_for_up_to(20_000);
-        let (hidden, next) = (self.network.new_block_id(), Party::Compute(self.metadata.epoch.next()));
+        self.run_for_random_duration(20_000);
+        let (hidden, next) = (self.network.new_block_id(), Endpoint::Compute(self.metadata.epoch.next()));
         self.partition_hosts(hidden, &Vec::from_iter(0..INITIAL_HOSTS), [next]);
         self.start_compute();
-        self.run_for(100_000);
+        self.run_for_duration(100_000);
         self.network.unblock(hidden);
         self.expect_commit(TIMEOUT_US);
     }
 
-    pub(super) fn too_many_given_up(&mut self) {
+    pub(super) fn four_abandoned_nodes_return(&mut self) {
         let (away, [fourth, left @ ..]) = self.pick_zone_plus_one();
         let lag = self.make_hosts_lag(&left);
         self.kill_writer();
         for host in away.into_iter().chain([fourth]) {
-            self.kill_for(host, 400_000, "host killed");
+            self.kill_host_temporarily(host, 400_000, "host killed");
             self.drain_host(host);
         }
         self.network.unblock(lag);
-        self.run_for(400_000);
+        self.run_for_duration(400_000);
         self.expect_commit(TIMEOUT_US);
     }
 
     pub(super) fn spares_take_over(&mut self) {
         let (away, _) = self.pick_zone_plus_one();
-        let away = &away[self.fault_rng.below(3)..];
+        let away = &away[self.fault_rng.next_below(3)..];
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
-        self.metadata.pool.spares = (INITIAL_HOSTS..2 * INITIAL_HOSTS).map(node_of).collect();
+        self.metadata.pool.spares = (INITIAL_HOSTS..2 * INITIAL_HOSTS).map(node_of_host).collect();
         self.metadata.pool.replace_after_ms = Some(50);
         away.iter().for_each(|host| self.kill_host(*host));
         self.expect_eventually("the replacement", |world| {
             world.are_drained(away)
-                && away.iter().all(|host| !world.metadata.pool.active.contains_key(&node_of(*host).0))
+                && away
+                    .iter()
+                    .all(|host| !world.metadata.pool.active_nodes.contains_key(&node_of_host(*host).0))
         });
         self.expect_commit(TIMEOUT_US);
         // The hosts return with their old segments, and get their share of segments again.
         self.metadata.pool.replace_after_ms = None;
         self.metadata.store.faults = StoreFaults::default();
         away.iter().for_each(|host| self.start_host(*host));
-        self.metadata.pool.active.extend(away.iter().copied().map(node_of));
+        self.metadata.pool.active_nodes.extend(away.iter().copied().map(node_of_host));
         self.expect_eventually("the balance", World::is_balanced);
-        self.run_for(300_000);
+        self.run_for_duration(300_000);
     }
 
     /// Whether no two active nodes of a zone differ by more than one segment.
     pub(crate) fn is_balanced(&self) -> bool {
         let members = || self.metadata.memberships.iter().flat_map(|membership| membership.members());
         let load = |node| members().filter(|member| member.node == node).count();
-        let active = &self.metadata.pool.active;
+        let active = &self.metadata.pool.active_nodes;
         members().all(|member| active.contains_key(&member.node))
             && self.are_drained(&[])
             && active

@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::{Address, Epochs, FillSource, ImageRequest, Message};
 
 use super::TARGET_GROUP;
-use crate::party::Party;
+use crate::party::Endpoint;
 use crate::world::World;
 
 /// The time allowed for catching up, by the host's clock. It covers a transfer's timeout and one more attempt.
@@ -19,10 +19,10 @@ impl World {
     pub(super) fn stall_transfer(&mut self, source: FillSource) {
         // Stop the writer's workload.
         self.config.mtr_interval_us = 1_000_000_000;
-        self.run_for(100_000);
-        let group = Vec::from_iter(self.addresses_on(0).into_iter().filter(|to| to.pg == TARGET_GROUP));
-        let (donor, lagging) = (group[0], group[1 + self.fault_rng.below(group.len() - 1)]);
-        self.network.drops_records_to = Some(lagging.segment);
+        self.run_for_duration(100_000);
+        let group = Vec::from_iter(self.segments_on_host(0).into_iter().filter(|to| to.pg == TARGET_GROUP));
+        let (donor, lagging) = (group[0], group[1 + self.fault_rng.next_below(group.len() - 1)]);
+        self.network.segment_denied_records = Some(lagging.segment);
         // Retry, because the neighbours may fill the gap before the pages arrive.
         let last = (0..20).find_map(|_| self.begin_transfer(donor, lagging, source));
         let last = last.expect("no transfer begins");
@@ -32,9 +32,9 @@ impl World {
                 self.host_states[0].host.clock() < deadline,
                 "{lagging:?} still lags behind its neighbours"
             );
-            self.run_for(10_000);
+            self.run_for_duration(10_000);
         }
-        self.network.drops_records_to = None;
+        self.network.segment_denied_records = None;
     }
 
     /// Commits records that one segment does not receive, and has `donor` offer it pages instead. Returns the LSN of
@@ -44,13 +44,13 @@ impl World {
         // Change more pages than fit in one message.
         let first = self.geometry.pages_of(TARGET_GROUP).start;
         let pages = [0, 1, 2].map(|page| PageId::new(first + page));
-        assert!(self.computes[at].append(&pages, 10, &mut self.truth), "an idle writer has no room");
+        assert!(self.computes[at].append(&pages, 10, &mut self.ground_truth), "an idle writer has no room");
         let last = Lsn::new(self.computes[at].writer.as_ref()?.next_lsn().get() - 1);
         self.send_writer_messages(epoch);
         let end_us = self.now_us + 1_000_000;
         while self.statuses[&donor.segment].persisted_vdl < last {
             assert!(self.now_us < end_us, "{donor:?} does not learn that {last} is durable");
-            self.run_for(1_000);
+            self.run_for_duration(1_000);
         }
         let status = self.statuses[&donor.segment];
         let ask = ImageRequest {
@@ -58,14 +58,14 @@ impl World {
             from: lagging.segment,
             epochs: Epochs { volume: status.volume_epoch, membership: status.membership_epoch },
             source,
-            at: Lsn::ZERO,
+            read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            above: Lsn::ZERO,
+            changed_after: Lsn::ZERO,
             first_page: pages[0],
         };
-        let received = self.host_states[0].host.counters().peer_images;
-        self.send(Party::Probe(0), Party::Host(0), Message::ImageRequest(ask));
-        self.run_for(30_000);
-        (self.host_states[0].host.counters().peer_images > received).then_some(last)
+        let received = self.host_states[0].host.counters().peer_images_received;
+        self.send(Endpoint::RecordChecker(0), Endpoint::Host(0), Message::ImageRequest(ask));
+        self.run_for_duration(30_000);
+        (self.host_states[0].host.counters().peer_images_received > received).then_some(last)
     }
 }

@@ -13,7 +13,7 @@ use redoubt_io::{IoBuf, PageDevice};
 pub struct Machine {
     pub storage: CrashSimStorage,
     /// The number of modifying operations left before the kill, and the seed for the kill.
-    pub kill_after: Cell<Option<(usize, u64)>>,
+    pub kill_countdown_and_seed: Cell<Option<(usize, u64)>>,
     pub is_killed: Cell<bool>,
     /// While this is set, reads block.
     pub blocks_reads: Cell<bool>,
@@ -23,12 +23,12 @@ pub struct Device(pub Rc<Machine>, pub CrashSimPages);
 
 impl Device {
     fn before_modification(&self) -> &CrashSimPages {
-        match self.0.kill_after.take() {
+        match self.0.kill_countdown_and_seed.take() {
             Some((0, seed)) => {
                 self.0.storage.kill(seed);
                 self.0.is_killed.set(true);
             }
-            later => self.0.kill_after.set(later.map(|(left, seed)| (left - 1, seed))),
+            later => self.0.kill_countdown_and_seed.set(later.map(|(left, seed)| (left - 1, seed))),
         }
         &self.1
     }

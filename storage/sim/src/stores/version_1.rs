@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_page::PAGE_BYTES;
 
-use super::{Model, SEGMENT, STORE_ID, sealed};
+use super::{Model, SEGMENT, STORE_ID, sealed_copy};
 use crate::rng::Rng;
 
 const FANOUT: u64 = 1016;
@@ -15,13 +15,13 @@ const HEIGHT: u32 = 4;
 pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u8> {
     let mut slots = vec![Vec::new(); 2];
     let mut put = |contents: Vec<u8>| {
-        slots.resize(slots.len() + usize::from(rng.permille(200)), Vec::new());
+        slots.resize(slots.len() + usize::from(rng.chance_permille(200)), Vec::new());
         let reference = [&(slots.len() as u32).to_le_bytes(), &contents[..4]].concat();
         slots.push(contents);
         reference
     };
     let mut children: Vec<_> =
-        model.pages.iter().map(|(id, page)| (id.get(), put(sealed(page).bytes().to_vec()))).collect();
+        model.pages.iter().map(|(id, page)| (id.get(), put(sealed_copy(page).bytes().to_vec()))).collect();
     for level in 1..=HEIGHT {
         let mut nodes = BTreeMap::new();
         for (key, reference) in children {
@@ -29,13 +29,13 @@ pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u
             node[(key % FANOUT) as usize * 8..][..8].copy_from_slice(&reference);
         }
         let write = |(number, refs): (u64, Vec<u8>)| {
-            (number, put(slot(b"RdIx", &[level.into(), number], &[&[0; 40], &refs])))
+            (number, put(encode_slot(b"RdIx", &[level.into(), number], &[&[0; 40], &refs])))
         };
         children = nodes.into_iter().map(write).collect();
     }
-    let table = put(slot(b"RdAp", &[1, SEGMENT.get(), model.applied.get()], &[]));
+    let table = put(encode_slot(b"RdAp", &[1, SEGMENT.get(), model.applied_lsn.get()], &[]));
     let counts = (slots.len() as u64 | 1 << 32).to_le_bytes();
-    slots[1] = slot(
+    slots[1] = encode_slot(
         b"RdSb",
         &[1 | u64::from(HEIGHT) << 32, STORE_ID, 7],
         &[&children[0].1, &counts, &[0; 16], &table],
@@ -52,7 +52,7 @@ pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u
     slots.concat()
 }
 
-fn slot(magic: &[u8; 4], words: &[u64], rest: &[&[u8]]) -> Vec<u8> {
+fn encode_slot(magic: &[u8; 4], words: &[u64], rest: &[&[u8]]) -> Vec<u8> {
     let mut body = magic.to_vec();
     body.extend(words.iter().flat_map(|word| word.to_le_bytes()).chain(rest.concat()));
     body.resize(PAGE_BYTES - 4, 0);

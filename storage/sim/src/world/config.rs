@@ -1,6 +1,6 @@
 //! Chooses the cluster and workload parameters of a seed.
 
-use super::{NODES, ZONES};
+use super::{NODE_COUNT, ZONE_COUNT};
 use crate::faults::{Fault, FaultPlan};
 use crate::rng::Rng;
 use redoubt_protocol::NodeId;
@@ -17,17 +17,17 @@ const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
 #[derive(Clone, Debug)]
 pub struct WorldConfig {
     /// The nodes of each host.
-    pub hosts: Vec<Vec<NodeId>>,
+    pub nodes_by_host: Vec<Vec<NodeId>>,
     /// The number of protection groups.
-    pub groups: u32,
+    pub group_count: u32,
     /// The number of pages in each segment.
     pub segment_pages: u64,
     /// The LSN allocation limit: how far a writer's LSNs may run ahead of the durable ones.
     pub allocation_limit: u64,
     /// The number of chunks in each log.
-    pub chunks: u64,
+    pub log_chunk_count: u64,
     /// The maximum number of padding bytes added to a page item.
-    pub padding: usize,
+    pub max_padding_bytes: usize,
     /// The mean interval between two MTRs.
     pub mtr_interval_us: u64,
     /// The duration of a flush on a host that is not slowed down.
@@ -35,49 +35,51 @@ pub struct WorldConfig {
     /// How many recent read points remain readable.
     pub retained_read_points: usize,
     /// The number of bytes that a writer retains for slow segments.
-    pub straggler_bytes: u64,
+    pub slow_segment_buffer_bytes: u64,
 }
 
 impl WorldConfig {
     pub(super) fn from_seed(seed: u64, plan: &FaultPlan) -> WorldConfig {
         let mut rng = Rng::new(seed, 3);
         let node = NodeId::new;
-        let is_apart = plan.is_scripted || plan.has_tails || plan.strength(Fault::Wipe) > 0;
-        let layout = if is_apart { 0 } else { rng.below(10) };
+        let is_apart = plan.is_scripted || plan.has_tail_segments || plan.strength(Fault::Wipe) > 0;
+        let layout = if is_apart { 0 } else { rng.next_below(10) };
         // Nodes that share a log have no spares, as in the real server.
         let copies = plan.copies.count() as u16;
-        let hosts = match layout {
+        let nodes_by_host = match layout {
             _ if plan.shares_log => vec![(0..copies).map(node).collect()],
-            _ if plan.has_spares => (0..2 * NODES).map(|n| vec![node(n)]).collect(),
-            0..=6 => (0..NODES).map(|n| vec![node(n)]).collect(),
-            7..=8 if copies == NODES => (0..ZONES).map(|z| vec![node(z), node(z + ZONES)]).collect(),
+            _ if plan.has_spares => (0..2 * NODE_COUNT).map(|n| vec![node(n)]).collect(),
+            0..=6 => (0..NODE_COUNT).map(|n| vec![node(n)]).collect(),
+            7..=8 if copies == NODE_COUNT => {
+                (0..ZONE_COUNT).map(|z| vec![node(z), node(z + ZONE_COUNT)]).collect()
+            }
             _ => vec![(0..copies).map(node).collect()],
         };
         let is_tight = plan.has_small_logs;
         let is_busy = is_tight && plan.strength(Fault::DiskFull) == 0;
         WorldConfig {
-            hosts,
-            groups: rng.between(1 + u64::from(plan.is_scripted), 4) as u32,
-            segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.below(3)] },
+            nodes_by_host,
+            group_count: rng.next_between(1 + u64::from(plan.is_scripted), 4) as u32,
+            segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.next_below(3)] },
             allocation_limit: if plan.shares_log {
                 SHARED_LOG_ALLOCATION_LIMIT
             } else {
-                [150, 600, 5000][rng.below(3)]
+                [150, 600, 5000][rng.next_below(3)]
             },
-            chunks: match is_tight {
+            log_chunk_count: match is_tight {
                 // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is
                 // freed.
-                true if plan.shares_log => [8, 10, 12][rng.below(3)],
+                true if plan.shares_log => [8, 10, 12][rng.next_below(3)],
                 // A real log never has fewer than eight chunks. In runs where no host is killed, fewer must suffice.
-                true if plan.is_scripted || plan.has_tails => [8, 10, 12][rng.below(3)],
-                true => [5, 8, 12][rng.below(3)],
+                true if plan.is_scripted || plan.has_tail_segments => [8, 10, 12][rng.next_below(3)],
+                true => [5, 8, 12][rng.next_below(3)],
                 false => LARGE_LOG_CHUNKS,
             },
-            padding: if is_busy { 3500 } else { [20, 400][rng.below(2)] },
-            mtr_interval_us: if is_busy { 400 } else { [500, 1000, 3000][rng.below(3)] },
-            flush_us: [100, 300, 1000][rng.below(3)] * plan.slowdown,
-            retained_read_points: [2, 6, 20][rng.below(3)],
-            straggler_bytes: [2_000, 200_000, 64 << 20][rng.below(3)],
+            max_padding_bytes: if is_busy { 3500 } else { [20, 400][rng.next_below(2)] },
+            mtr_interval_us: if is_busy { 400 } else { [500, 1000, 3000][rng.next_below(3)] },
+            flush_us: [100, 300, 1000][rng.next_below(3)] * plan.slowdown_factor,
+            retained_read_points: [2, 6, 20][rng.next_below(3)],
+            slow_segment_buffer_bytes: [2_000, 200_000, 64 << 20][rng.next_below(3)],
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use redoubt_protocol::Copies;
+use redoubt_protocol::CopyCount;
 use redoubt_sim::{Coverage, Options, REQUIRED_EVENTS, Script, Trace, run};
 
 /// Runs a few seeds of each kind of simulation. `make test` runs this instead of the long seed ranges.
@@ -11,11 +11,11 @@ fn a_few_seeds_of_each_kind_pass() {
     for seed in 0..2 {
         for options in [
             Options::default(),
-            Options { has_tails: true, ..Options::default() },
+            Options { has_tail_segments: true, ..Options::default() },
             Options { has_discards: true, has_cold_pages: seed == 0, ..Options::default() },
             Options { is_pipelined: true, ..Options::default() },
-            Options { copies: Copies::One, ..Options::default() },
-            Options { copies: Copies::Three, ..Options::default() },
+            Options { copies: CopyCount::One, ..Options::default() },
+            Options { copies: CopyCount::Three, ..Options::default() },
             Options {
                 shares_log: true,
                 offloads_page_work: seed == 0,
@@ -79,7 +79,7 @@ fn check_seeds(seeds: Range<u64>) {
 fn a_seed_replays_deterministically() {
     for seed in [3, 8] {
         let [first, again] = [(); 2].map(|()| run(seed, &Options::default(), Trace::in_memory(100_000)));
-        assert_eq!(first.events, again.events, "seed {seed}");
+        assert_eq!(first.event_count, again.event_count, "seed {seed}");
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
     }
 }
@@ -89,7 +89,8 @@ fn tail_segments_lose_nothing() {
     let mut total = Coverage::default();
     let wiped = (0..4).map(|seed| (seed, Some(Script::WipedWhileTwoLag)));
     for (seed, script) in (0..20).map(|seed| (seed, None)).chain(wiped) {
-        let outcome = run(seed, &Options { has_tails: true, script, ..Options::default() }, Trace::Off);
+        let outcome =
+            run(seed, &Options { has_tail_segments: true, script, ..Options::default() }, Trace::Off);
         assert_eq!(outcome.failure, None, "redoubt-sim --tails --seed {seed}, script {script:?}");
         total.merge(&outcome.coverage);
     }
@@ -101,9 +102,10 @@ fn tail_segments_lose_nothing() {
 #[test]
 fn discards_lose_no_other_data() {
     let mut total = Coverage::default();
-    for (seed, has_tails) in (0..60).map(|seed| (seed, seed >= 50)) {
-        let outcome = run(seed, &Options { has_discards: true, has_tails, ..Options::default() }, Trace::Off);
-        assert_eq!(outcome.failure, None, "redoubt-sim --discards --seed {seed}, tails: {has_tails}");
+    for (seed, has_tail_segments) in (0..60).map(|seed| (seed, seed >= 50)) {
+        let outcome =
+            run(seed, &Options { has_discards: true, has_tail_segments, ..Options::default() }, Trace::Off);
+        assert_eq!(outcome.failure, None, "redoubt-sim --discards --seed {seed}, tails: {has_tail_segments}");
         total.merge(&outcome.coverage);
     }
     for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
@@ -113,7 +115,7 @@ fn discards_lose_no_other_data() {
 
 #[test]
 fn volumes_with_one_or_three_copies_lose_no_data() {
-    for copies in [Copies::One, Copies::Three] {
+    for copies in [CopyCount::One, CopyCount::Three] {
         for seed in 0..20 {
             let outcome = run(seed, &Options { copies, ..Options::default() }, Trace::Off);
             assert_eq!(outcome.failure, None, "redoubt-sim --copies {} --seed {seed}", copies.count());
@@ -124,7 +126,7 @@ fn volumes_with_one_or_three_copies_lose_no_data() {
 #[test]
 fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
     let mut total = Coverage::default();
-    for copies in [Copies::One, Copies::Three, Copies::Six] {
+    for copies in [CopyCount::One, CopyCount::Three, CopyCount::Six] {
         for seed in 0..8 {
             let options = Options {
                 copies,

@@ -41,7 +41,7 @@ fn images_for_peers_use_the_bulk_read_path() {
 
 #[test]
 fn survives_a_three_three_partition() {
-    assert_eq!(first_failure(Script::ThreeAndThree, 0..20), None);
+    assert_eq!(first_failure(Script::ThreeThreePartition, 0..20), None);
 }
 
 #[test]
@@ -56,24 +56,24 @@ fn survives_a_replacement_while_a_node_is_paused() {
 
 #[test]
 fn survives_two_full_segments_being_down() {
-    assert_eq!(first_failure(Script::FullSegmentsAway, 0..20), None);
+    assert_eq!(first_failure(Script::FullSegmentsDown, 0..20), None);
 }
 
 #[test]
 fn nodes_catch_up_after_the_log_wraps_around() {
-    assert_eq!(first_failure(Script::AwayForARound, 0..20), None);
+    assert_eq!(first_failure(Script::DownWhileLogsWrap, 0..20), None);
 }
 
 #[test]
 fn stalled_transfers_resume_in_an_embedded_cluster() {
-    for script in Script::EMBEDDED {
+    for script in Script::EMBEDDED_SCRIPTS {
         assert_eq!(first_failure(script, 0..6), None);
     }
 }
 
 #[test]
 fn commits_continue_when_leading_segments_stop_responding() {
-    assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
+    assert_eq!(first_failure(Script::FastestSegmentsUnresponsive, 0..20), None);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn survives_the_loss_of_a_zone_plus_one_node() {
 
 #[test]
 fn survives_the_return_of_three_abandoned_nodes() {
-    assert_eq!(first_failure(Script::GivenUpComeBack, 0..8), None);
+    assert_eq!(first_failure(Script::ThreeAbandonedNodesReturn, 0..8), None);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn survives_a_writer_deposed_during_a_replacement() {
 
 #[test]
 fn survives_the_return_of_four_abandoned_nodes() {
-    assert_eq!(first_failure(Script::TooManyGivenUp, 0..4), None);
+    assert_eq!(first_failure(Script::FourAbandonedNodesReturn, 0..4), None);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_script_replays_deterministically() {
     let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
     for seed in [0, 1] {
         let [first, again] = [(); 2].map(|()| run(seed, &options, Trace::in_memory(200_000)));
-        assert_eq!(first.events, again.events, "seed {seed}");
+        assert_eq!(first.event_count, again.event_count, "seed {seed}");
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
     }
 }

@@ -1,8 +1,8 @@
 //! An etcd cluster with one member on each machine, which shares that machine's disk, power and network.
 
-use super::{Site, wait_for};
-use crate::network::{MACHINES, address, output};
-use redoubt_conformance::etcd;
+use super::{ThreeMachineCluster, retry_until_ok};
+use crate::network::{MACHINES, address, command_output};
+use redoubt_conformance::etcd_path;
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -12,19 +12,19 @@ pub fn url() -> String {
 
 pub fn wait_until_serving() {
     for machine in MACHINES {
-        wait_for("etcd serves", || member_request(machine, "list", &json!({})));
+        retry_until_ok("etcd serves", || member_request(machine, "list", &json!({})));
     }
 }
 
-impl Site {
+impl ThreeMachineCluster {
     /// Starts the etcd members that are not running. The member of a lost machine is replaced as etcd's manual
     /// describes.
     pub fn start_etcd(&mut self) {
         self.signal_etcd("CONT", &MACHINES);
-        let lost = self.lost_etcd.take();
+        let lost = self.lost_etcd_machine.take();
         MACHINES.into_iter().filter(|at| Some(*at) != lost).for_each(|at| self.start_member(at, "new"));
         if let Some(machine) = lost {
-            wait_for("etcd takes a new member", || {
+            retry_until_ok("etcd takes a new member", || {
                 let ask = |method, request| member_request(machine % 3 + 1, method, &request);
                 let (listed, urls) = (ask("list", json!({}))?, json!([peer_url(machine)]));
                 for old in
@@ -36,7 +36,7 @@ impl Site {
             });
             // The new member exits immediately if the member that it contacts has not learned of it yet.
             for other in MACHINES.into_iter().filter(|at| *at != machine) {
-                wait_for("etcd's members agree", || {
+                retry_until_ok("etcd's members agree", || {
                     let lists = [other, machine % 3 + 1].map(|at| member_request(at, "list", &json!({})));
                     let [own, first] = lists.map(|list| list.map(|list| list["members"].clone()));
                     (own? == first?).then_some(()).ok_or(String::new())
@@ -48,21 +48,22 @@ impl Site {
     }
 
     pub fn kill_etcd(&mut self, machines: &[usize]) {
-        machines.iter().for_each(|machine| self.kill(&member(*machine)));
+        machines.iter().for_each(|machine| self.kill(&member_dir(*machine)));
     }
 
     pub fn signal_etcd(&self, signal: &str, machines: &[usize]) {
-        for child in machines.iter().filter_map(|machine| self.running.get(&member(*machine))) {
-            self.shell(&format!("kill -{signal} {}", child.id()));
+        for child in machines.iter().filter_map(|machine| self.processes.get(&member_dir(*machine))) {
+            self.run_shell(&format!("kill -{signal} {}", child.id()));
         }
     }
 
     /// Copies all members' directories at a single point in time.
     pub fn back_up_etcd(&self) {
         self.signal_etcd("STOP", &MACHINES);
-        let threads =
-            MACHINES.map(|at| format!("/proc/{}/task/*/stat", self.running[&member(at)].id())).join(" ");
-        self.shell(&format!(
+        let threads = MACHINES
+            .map(|at| format!("/proc/{}/task/*/stat", self.processes[&member_dir(at)].id()))
+            .join(" ");
+        self.run_shell(&format!(
             "rm -rf etcd.backup; mkdir etcd.backup; while grep -qv ') T ' {threads}; do :; done
              cp -a --sparse=always --parents m?/etcd etcd.backup"
         ));
@@ -73,24 +74,24 @@ impl Site {
     pub fn reset_etcd(&mut self, is_restored: bool) {
         self.kill_etcd(&MACHINES);
         let restore = if is_restored { "cp -a etcd.backup/$m/etcd $m;" } else { "" };
-        self.shell(&format!("for m in m?; do rm -rf $m/etcd; {restore} sync -f $m; done"));
-        self.lost_etcd = None;
+        self.run_shell(&format!("for m in m?; do rm -rf $m/etcd; {restore} sync -f $m; done"));
+        self.lost_etcd_machine = None;
         self.start_etcd();
     }
 
     fn start_member(&mut self, machine: usize, state: &str) {
-        let (name, clients, peers) = (member(machine), address(machine, 2379), peer_url(machine));
+        let (name, clients, peers) = (member_dir(machine), address(machine, 2379), peer_url(machine));
         let all = MACHINES.map(|at| format!("m{at}={}", peer_url(at))).join(",");
         let words = format!(
             "--name m{machine} --data-dir {name} --listen-client-urls http://{clients} --advertise-client-urls http://{clients}
              --listen-peer-urls {peers} --initial-advertise-peer-urls {peers} --initial-cluster {all}
              --initial-cluster-state {state} --strict-reconfig-check=false --pre-vote"
         );
-        self.spawn(machine, &name, &etcd(), &words);
+        self.spawn(machine, &name, &etcd_path(), &words);
     }
 }
 
-fn member(machine: usize) -> String {
+fn member_dir(machine: usize) -> String {
     format!("m{machine}/etcd")
 }
 
@@ -100,7 +101,13 @@ fn peer_url(machine: usize) -> String {
 
 fn member_request(machine: usize, method: &str, request: &Value) -> Result<Value, String> {
     let url = format!("http://{}/v3/cluster/member/{method}", address(machine, 2379));
-    let answer =
-        output(Command::new("curl").args(["-sSfgm10", "--noproxy", "*", &url, "-d", &request.to_string()]))?;
+    let answer = command_output(Command::new("curl").args([
+        "-sSfgm10",
+        "--noproxy",
+        "*",
+        &url,
+        "-d",
+        &request.to_string(),
+    ]))?;
     serde_json::from_str(&answer).map_err(|error| error.to_string())
 }

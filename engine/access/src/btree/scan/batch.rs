@@ -13,21 +13,21 @@ pub(super) struct Batch {
     pub(super) tids: Vec<Tid>,
     pub(super) bytes: Vec<u8>,
     /// The location of each entry's key and payload in `bytes`.
-    pub(super) spans: Vec<Span>,
+    pub(super) spans: Vec<EntrySpan>,
     /// Whether the batch omits the entries' keys. If so, only the first entry's key is stored, because the scan needs
     /// it to find the leaf again.
     pub(super) omits_keys: bool,
     /// The number of times the batch has been refilled.
     pub(super) generation: u64,
     /// The TIDs for which the caller found no visible row, and which have not yet been checked for being dead.
-    pub(super) missing: Vec<Tid>,
+    pub(super) invisible_tids: Vec<Tid>,
     /// The number of TIDs in this batch that have been checked for being dead.
-    pub(super) checked_count: usize,
-    pub(super) cycle: VacuumCycle,
+    pub(super) dead_check_count: usize,
+    pub(super) vacuum_cycle: VacuumCycle,
 }
 
 #[derive(Clone)]
-pub(super) struct Span {
+pub(super) struct EntrySpan {
     pub(super) key: std::ops::Range<usize>,
     pub(super) payload: std::ops::Range<usize>,
 }
@@ -42,14 +42,14 @@ impl Batch {
         self.bytes.clear();
         self.spans.clear();
         self.generation += 1;
-        self.missing.clear();
-        self.checked_count = 0;
+        self.invisible_tids.clear();
+        self.dead_check_count = 0;
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {
-        (self.tids.capacity() + self.missing.capacity()) * size_of::<Tid>()
+        (self.tids.capacity() + self.invisible_tids.capacity()) * size_of::<Tid>()
             + self.bytes.capacity()
-            + self.spans.capacity() * size_of::<Span>()
+            + self.spans.capacity() * size_of::<EntrySpan>()
     }
 
     /// Adds the entries in `slots`. Single entries must be within `bounds`, but a posting list may cross them. If it
@@ -88,7 +88,7 @@ impl Batch {
         let start = self.bytes.len();
         let payload = start + usize::from(u16::from_le_bytes([*low, *high]));
         self.bytes.extend_from_slice(entry);
-        self.spans.push(Span { key: start..payload - TID_BYTES, payload: payload..self.bytes.len() });
+        self.spans.push(EntrySpan { key: start..payload - TID_BYTES, payload: payload..self.bytes.len() });
         self.tids.push(tid);
     }
 
@@ -96,8 +96,8 @@ impl Batch {
     fn push_list(&mut self, item: &[u8], (low, high): Bounds<'_>, direction: Direction) {
         let Some(item) = LeafItem::parse(item) else { return };
         let before = self.tids.len();
-        let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_below(high)));
-        below_high.skip(item.count_below(low)).for_each(|tid| self.tids.push(tid));
+        let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_entries_below(high)));
+        below_high.skip(item.count_entries_below(low)).for_each(|tid| self.tids.push(tid));
         if direction == Direction::Backward {
             self.tids[before..].reverse();
         }
@@ -111,7 +111,7 @@ impl Batch {
             let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());
             self.bytes.extend_from_slice(key);
             self.bytes.extend_from_slice(payload);
-            self.spans.resize(entries, Span { key: start..key_end, payload: key_end..self.bytes.len() });
+            self.spans.resize(entries, EntrySpan { key: start..key_end, payload: key_end..self.bytes.len() });
         }
     }
 
@@ -122,7 +122,7 @@ impl Batch {
 
     #[inline]
     pub(super) fn entry(&self, at: usize) -> IndexEntry<'_> {
-        let Span { key, payload } = self.spans[at].clone();
+        let EntrySpan { key, payload } = self.spans[at].clone();
         IndexEntry { tid: self.tids[at], key: &self.bytes[key], payload: &self.bytes[payload] }
     }
 }

@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::memory;
 
 use super::{BTreeScan, Continuation, KeyRange, prefix_successor};
-use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, key_head};
+use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, KEY_HEAD_BYTES, key_head};
 use crate::btree::tid_bytes;
 use crate::heap::Direction;
 use crate::tuple::Tid;
@@ -14,25 +14,25 @@ impl KeyRange {
     /// Widens each bound that is a long key so that the range includes all keys with the same head (stored prefix). The
     /// original bounds are retained to filter those keys.
     #[cold]
-    pub(super) fn widened(self) -> Self {
+    pub(super) fn widen_long_bounds(self) -> Self {
         let high = match &self.high {
-            Some(high) if high.len() > HEAD_BYTES => prefix_successor(key_head(high)),
+            Some(high) if high.len() > KEY_HEAD_BYTES => prefix_successor(key_head(high)),
             short => short.clone(),
         };
         let low = self.low.as_deref().map(|low| key_head(low).to_vec());
-        Self { low, high, is_empty: self.is_empty, exact: Some(Box::new(self)) }
+        Self { low, high, is_empty: self.is_empty, original_range: Some(Box::new(self)) }
     }
 
     #[inline]
-    pub(super) fn exact(&self) -> &Self {
-        self.exact.as_deref().unwrap_or(self)
+    pub(super) fn original_range(&self) -> &Self {
+        self.original_range.as_deref().unwrap_or(self)
     }
 
     /// Returns the exclusive upper bound. If the range has none, returns the prefix of the entries that store the
     /// digests and chunks of long keys, so that scans end before those.
     #[inline]
     pub(crate) fn end(&self) -> &[u8] {
-        self.high.as_deref().unwrap_or(AUXILIARY)
+        self.high.as_deref().unwrap_or(AUXILIARY_KEY_PREFIX)
     }
 }
 
@@ -40,22 +40,22 @@ impl BTreeScan {
     /// Fills the batch with the long keys in the range that start with `head` and come after `position` (a complete key
     /// and a TID) in scan order.
     #[cold]
-    pub(super) fn load_long(
+    pub(super) fn load_long_keys(
         &mut self,
         head: &[u8],
         direction: Direction,
         position: Option<&[u8]>,
     ) -> PgResult<Continuation> {
         self.batch.clear();
-        self.batch.cycle = self.tree.vacuum_cycle();
-        let (range, is_forward) = (self.range.exact(), direction == Direction::Forward);
+        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
+        let (range, is_forward) = (self.range.original_range(), direction == Direction::Forward);
         if is_forward {
             // The scan can encounter a new entry with an earlier head, if its leaf has taken over the range of a
             // deleted leaf.
-            if *head <= *self.last_head {
-                return Ok(self.after_last_head());
+            if *head <= *self.last_long_key_head {
+                return Ok(self.continuation_after_long_keys());
             }
-            head.clone_into(&mut self.last_head);
+            head.clone_into(&mut self.last_long_key_head);
         }
         let wanted = |key: &[u8], tid: Tid| {
             let full = &[key, &tid_bytes(tid)].concat()[..];
@@ -63,20 +63,22 @@ impl BTreeScan {
                 && full < range.end()
                 && position.is_none_or(|position| if is_forward { full > position } else { full < position })
         };
-        for (key, tids) in self.tree.long_keys(head, wanted)? {
+        for (key, tids) in self.tree.long_keys_with_head(head, wanted)? {
             memory::check()?;
             self.batch.tids.extend(tids);
             self.batch.extend_spans(self.batch.tids.len(), &key, &[]);
         }
         if is_forward {
-            return Ok(self.after_last_head());
+            return Ok(self.continuation_after_long_keys());
         }
         self.batch.tids.reverse();
         self.batch.spans.reverse();
         Ok(Continuation::Backward(Some(head.to_vec())))
     }
 
-    fn after_last_head(&self) -> Continuation {
-        Continuation::ForwardFrom(prefix_successor(&self.last_head).unwrap_or_else(|| AUXILIARY.to_vec()))
+    fn continuation_after_long_keys(&self) -> Continuation {
+        Continuation::ForwardFrom(
+            prefix_successor(&self.last_long_key_head).unwrap_or_else(|| AUXILIARY_KEY_PREFIX.to_vec()),
+        )
     }
 }

@@ -5,10 +5,10 @@
 //! from the root. So a column with many distinct values costs about as many pages as a plain scan, and a column with
 //! few costs up to two searches per value.
 
-use super::{BTreeScan, Continuation, KeyRange, State, prefix_successor};
+use super::{BTreeScan, Continuation, KeyRange, ScanState, prefix_successor};
 use crate::btree::node::NO_SIBLING;
 use crate::heap::Direction;
-use redoubt_functions::key::Layout;
+use redoubt_functions::key::KeyLayout;
 use std::ops::Bound;
 
 /// The condition on one index column. A filter has one of these for each column, up to the last column with a
@@ -17,7 +17,7 @@ pub struct ColumnFilter {
     /// The allowed ranges for the part of the key that starts at this column. They are sorted and disjoint.
     pub ranges: Vec<KeyRange>,
     /// How to find where this column ends in a key, and thus where the next column starts.
-    pub end: ColumnEnd,
+    pub column_end: ColumnEnd,
 }
 
 /// How to find where a column ends.
@@ -26,7 +26,7 @@ pub enum ColumnEnd {
     FromValue,
     /// The column's length follows from the key layout of its type and whether it is descending. If there is no layout,
     /// later columns are not checked.
-    FromType(Option<Layout>, bool),
+    FromType(Option<KeyLayout>, bool),
 }
 
 /// The action taken by [`BTreeScan::skip`].
@@ -37,28 +37,28 @@ pub enum SkipAction {
     /// Entries were skipped within the current batch.
     WithinBatch,
     /// The next entry will be searched from the root.
-    Search,
+    SearchFromRoot,
 }
 
 /// Returns `None` if `key` passes the filter. Otherwise returns the offset of the failing column in the key, and that
 /// column's next allowed range in scan direction.
-pub(super) fn mismatch<'f>(
+pub(super) fn find_failing_column<'f>(
     filter: &'f [ColumnFilter],
     key: &[u8],
     is_forward: bool,
 ) -> Option<(usize, Option<&'f KeyRange>)> {
     let mut start = 0;
-    for ColumnFilter { ranges, end } in filter {
+    for ColumnFilter { ranges, column_end } in filter {
         let rest = key.get(start..)?;
-        let at =
-            ranges.partition_point(|range| range.exact().high.as_deref().is_some_and(|high| high <= rest));
-        let low = ranges.get(at).map(|range| range.exact().low.as_deref().unwrap_or_default());
+        let at = ranges
+            .partition_point(|range| range.original_range().high.as_deref().is_some_and(|high| high <= rest));
+        let low = ranges.get(at).map(|range| range.original_range().low.as_deref().unwrap_or_default());
         let Some(low) = low.filter(|low| *low <= rest) else {
             return Some((start, if is_forward { ranges.get(at) } else { ranges[..at].last() }));
         };
-        start += match *end {
+        start += match *column_end {
             ColumnEnd::FromValue => low.len(),
-            ColumnEnd::FromType(layout, descending) => layout?.column_bytes(descending, rest)?,
+            ColumnEnd::FromType(layout, descending) => layout?.first_column_len(descending, rest)?,
         };
     }
     None
@@ -69,11 +69,13 @@ impl BTreeScan {
     /// cannot change direction after that.
     pub fn skip(&mut self, filter: &[ColumnFilter], direction: Direction) -> SkipAction {
         let (key, is_forward) = (self.entry().key, direction == Direction::Forward);
-        let Some((start, next)) = mismatch(filter, key, is_forward) else { return SkipAction::None };
+        let Some((start, next)) = find_failing_column(filter, key, is_forward) else {
+            return SkipAction::None;
+        };
         let prefix = &key[..start];
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();
         // The scan resumes at this key, or below it if scanning backward.
-        let bound = match next.map(KeyRange::exact) {
+        let bound = match next.map(KeyRange::original_range) {
             Some(range) => within(if is_forward { &range.low } else { &range.high }),
             None if is_forward => prefix_successor(prefix).unwrap_or_else(|| self.range.end().to_vec()),
             None => prefix.to_vec(),
@@ -84,12 +86,12 @@ impl BTreeScan {
         self.position += passed;
         let is_last = matches!(
             self.state,
-            State::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+            ScanState::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
         );
         if self.position < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
             return SkipAction::WithinBatch;
         }
-        let KeyRange { low, high, .. } = self.range.exact();
+        let KeyRange { low, high, .. } = self.range.original_range();
         let (low, high) =
             if is_forward { (Some(&*bound), high.as_deref()) } else { (low.as_deref(), Some(&*bound)) };
         let rest = KeyRange::new(
@@ -97,6 +99,6 @@ impl BTreeScan {
             high.map_or(Bound::Unbounded, Bound::Excluded),
         );
         self.rescan(rest);
-        if self.range.is_empty { SkipAction::WithinBatch } else { SkipAction::Search }
+        if self.range.is_empty { SkipAction::WithinBatch } else { SkipAction::SearchFromRoot }
     }
 }

@@ -5,11 +5,14 @@
 //! of workers.
 
 use super::graph::Graph;
-use super::{FULLY_LINKED, ROW, VECTOR, entry_point_key, hash_vector, key, links_key, node_level};
+use super::{
+    FULLY_LINKED_KEY_TAG, ROW_KEY_TAG, VECTOR_KEY_TAG, entry_point_key, hash_vector, links_key, node_key,
+    node_level,
+};
 use crate::btree::BulkBuilder;
 use crate::nearest::{DUMMY_TID, VectorIndex, vector_chunks};
 use crate::tuple::Tid;
-use crate::workers::Workers;
+use crate::workers::WorkerCount;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::VectorClass;
 use redoubt_functions::interrupts;
@@ -23,15 +26,15 @@ const MAX_BATCH_NODES: usize = 1024;
 /// The minimum batch size that justifies starting threads.
 const MIN_PARALLEL_BATCH_NODES: usize = 16;
 /// The memory overhead of a node, in addition to its coordinates, links and rows.
-const NODE_BYTES: usize = 256;
+const NODE_OVERHEAD_BYTES: usize = 256;
 
 /// Bulk-loads a new HNSW index. The index must not be used concurrently.
 pub struct GraphBuilder<'a> {
     index: &'a VectorIndex,
     m: usize,
-    width: usize,
+    ef_construction: usize,
     nodes: BTreeMap<u64, Node>,
-    bytes: usize,
+    used_bytes: usize,
 }
 
 struct Node {
@@ -73,12 +76,12 @@ impl<'a> Graph for InMemoryGraph<'a> {
 impl<'a> GraphBuilder<'a> {
     /// Creates a builder that may use as much memory as the index's cache.
     pub fn new(index: &'a VectorIndex, m: usize, ef_construction: usize) -> Self {
-        Self { index, m, width: ef_construction, nodes: BTreeMap::new(), bytes: 0 }
+        Self { index, m, ef_construction: ef_construction, nodes: BTreeMap::new(), used_bytes: 0 }
     }
 
     /// Whether the memory limit is reached. Further rows must be inserted normally, after [`GraphBuilder::finish`].
     pub fn is_full(&self) -> bool {
-        self.bytes >= self.index.cache_bytes
+        self.used_bytes >= self.index.cache_bytes
     }
 
     /// Adds a row. Rows with equal keys must be added in TID order.
@@ -88,26 +91,28 @@ impl<'a> GraphBuilder<'a> {
             number = number.wrapping_add(1);
         }
         let node = self.nodes.entry(number).or_insert_with(|| {
-            self.bytes += NODE_BYTES + key.len() + 2 * self.m * size_of::<u64>();
+            self.used_bytes += NODE_OVERHEAD_BYTES + key.len() + 2 * self.m * size_of::<u64>();
             Node { vector: key.to_vec(), rows: Vec::new() }
         });
         node.rows.push(row);
-        self.bytes += size_of::<Tid>();
+        self.used_bytes += size_of::<Tid>();
     }
 
     /// Links the nodes and writes them to the index.
     ///
     /// # Errors
     /// An interrupt, or an error from the distance function or the volume.
-    pub fn finish(self, workers: Workers) -> PgResult<()> {
+    pub fn finish(self, workers: WorkerCount) -> PgResult<()> {
         let numbers: Vec<u64> = self.nodes.keys().copied().collect();
         let Some(&entrance) = numbers.first() else { return Ok(()) };
-        let links = self.link(&numbers, workers)?;
+        let links = self.compute_links(&numbers, workers)?;
         let mut tree = BulkBuilder::new(self.index.tree.clone(), Some(100))?;
         let mut add =
             |key: &[u8], row, payload: &[u8]| interrupts::check().and_then(|()| tree.add(key, row, payload));
         add(&entry_point_key(entrance, node_level(entrance, self.m)), DUMMY_TID, &[])?;
-        numbers.iter().try_for_each(|number| add(&key(FULLY_LINKED, *number, &[]), DUMMY_TID, &[]))?;
+        numbers
+            .iter()
+            .try_for_each(|number| add(&node_key(FULLY_LINKED_KEY_TAG, *number, &[]), DUMMY_TID, &[]))?;
         for (number, levels) in numbers.iter().zip(&links) {
             for (level, links) in (0..).zip(levels) {
                 let payload =
@@ -116,17 +121,17 @@ impl<'a> GraphBuilder<'a> {
             }
         }
         for (number, node) in &self.nodes {
-            node.rows.iter().try_for_each(|row| add(&key(ROW, *number, &[]), *row, &[]))?;
+            node.rows.iter().try_for_each(|row| add(&node_key(ROW_KEY_TAG, *number, &[]), *row, &[]))?;
         }
         for (number, node) in &self.nodes {
-            let name = key(VECTOR, *number, &[]);
+            let name = node_key(VECTOR_KEY_TAG, *number, &[]);
             vector_chunks(&name, &node.vector).try_for_each(|(key, piece)| add(&key, DUMMY_TID, piece))?;
         }
         tree.finish()
     }
 
-    fn link(&self, numbers: &[u64], workers: Workers) -> PgResult<Vec<Vec<Vec<u64>>>> {
-        let (class, m, width) = (self.index.class, self.m, self.width);
+    fn compute_links(&self, numbers: &[u64], workers: WorkerCount) -> PgResult<Vec<Vec<Vec<u64>>>> {
+        let (class, m, width) = (self.index.class, self.m, self.ef_construction);
         let vectors: Vec<&[u8]> = self.nodes.values().map(|node| &node.vector[..]).collect();
         let mut links = vec![vec![Vec::new(); usize::from(node_level(numbers[0], m)) + 1]];
         while links.len() < numbers.len() {
@@ -134,11 +139,11 @@ impl<'a> GraphBuilder<'a> {
                 ..numbers
                     .len()
                     .min(links.len() + (links.len() / BATCH_SIZE_DIVISOR).clamp(1, MAX_BATCH_NODES));
-            let workers = if batch.len() < MIN_PARALLEL_BATCH_NODES { Workers(0) } else { workers };
+            let workers = if batch.len() < MIN_PARALLEL_BATCH_NODES { WorkerCount(0) } else { workers };
             let graph = InMemoryGraph { class, vectors: &vectors, links: &links };
             let own: Vec<Vec<Vec<u64>>> = workers.map(batch.clone(), |node| {
                 let mut graph = graph;
-                let levels = graph.descend(vectors[node], node_level(numbers[node], m), width)?;
+                let levels = graph.search_all_levels(vectors[node], node_level(numbers[node], m), width)?;
                 (0..)
                     .zip(levels)
                     .map(|(level, candidates)| graph.select_neighbours(candidates, level, m))
@@ -170,7 +175,7 @@ mod tests {
     use super::*;
     use redoubt_functions::extension::VectorFormat;
 
-    static LINE: VectorClass = VectorClass {
+    static ONE_DIMENSIONAL_CLASS: VectorClass = VectorClass {
         format: &VectorFormat {
             encode: |_| Ok(Vec::new()),
             max_dimensions: 1,
@@ -178,13 +183,13 @@ mod tests {
             coordinates: None,
         },
         distance: |a, b| Ok(a[0].abs_diff(b[0]).into()),
-        by_direction: false,
+        clusters_by_direction: false,
     };
 
     #[test]
     fn links_go_in_all_directions_and_then_to_the_nearest() {
         let vectors = Vec::from_iter([50, 51, 52, 53, 54, 55, 56, 57, 58, 0].chunks(1));
-        let mut graph = InMemoryGraph { class: &LINE, vectors: &vectors, links: &[] };
+        let mut graph = InMemoryGraph { class: &ONE_DIMENSIONAL_CLASS, vectors: &vectors, links: &[] };
         let mut kept = |level| graph.prune_links(0, level, (1..10).collect(), 4).expect("no error");
         assert_eq!(kept(0), [1, 9, 2, 3, 4, 5]);
         assert_eq!(kept(1), [1, 9, 2]);

@@ -1,7 +1,7 @@
 //! Graph search and neighbour selection, shared by stored graphs and graphs being built in memory.
 
 use crate::nearest::Distance;
-use redoubt_buffer::ColdReads;
+use redoubt_buffer::ColdReadCount;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::VectorClass;
 use redoubt_functions::interrupts;
@@ -39,7 +39,7 @@ pub(super) trait Graph {
     fn read_ahead(&self, _vectors: impl Iterator<Item = u64>, _links: impl Iterator<Item = u64>, _level: u8) {
     }
 
-    fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
+    fn make_candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         self.vector(node)?
             .map(|vector| Ok((Distance::between(self.class(), &vector, query)?, node)))
             .transpose()
@@ -47,9 +47,9 @@ pub(super) trait Graph {
 
     /// Returns the `width` nearest nodes on each level from 0 to `top`, or to the graph's highest level if that is
     /// lower.
-    fn descend(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
+    fn search_all_levels(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
         let Some((entrance, highest)) = self.entry_point()? else { return Ok(Vec::new()) };
-        let (mut nearest, mut levels) = (Vec::from_iter(self.candidate(entrance, query)?), Vec::new());
+        let (mut nearest, mut levels) = (Vec::from_iter(self.make_candidate(entrance, query)?), Vec::new());
         for level in (0..=highest).rev() {
             nearest = self.search_level(query, nearest, level, if level > top { 1 } else { width })?;
             levels.extend((level <= top).then(|| nearest.clone()));
@@ -69,13 +69,13 @@ pub(super) trait Graph {
         seen.extend(starts.iter().map(|start| start.1));
         let mut open: BinaryHeap<_> = starts.iter().copied().map(Reverse).collect();
         let mut best = BinaryHeap::from(starts);
-        let mut cold_reads = ColdReads::now();
+        let mut cold_reads = ColdReadCount::now();
         while let Some(Reverse(next)) =
             open.pop().filter(|next| best.len() < width || Some(&next.0) <= best.peek())
         {
             interrupts::check()?;
             let links = self.links(next.1, level)?;
-            if std::mem::replace(&mut cold_reads, ColdReads::now()).has_increased() {
+            if std::mem::replace(&mut cold_reads, ColdReadCount::now()).has_increased() {
                 // The first elements of a binary heap are among its best.
                 let likely_next = open.iter().take(LINK_PREFETCH_COUNT).map(|candidate| candidate.0.1);
                 self.read_ahead(
@@ -85,7 +85,7 @@ pub(super) trait Graph {
                 );
             }
             for &node in links.iter().filter(|node| seen.insert(**node)) {
-                let Some(candidate) = self.candidate(node, query)? else { continue };
+                let Some(candidate) = self.make_candidate(node, query)? else { continue };
                 if best.len() < width || Some(&candidate) < best.peek() {
                     open.push(Reverse(candidate));
                     if !self.is_being_removed(node) {
@@ -139,7 +139,7 @@ pub(super) trait Graph {
         let own = self.vector(node)?.ok_or_else(crate::nearest::corrupt_entry_error)?;
         let candidates = links
             .iter()
-            .filter_map(|link| self.candidate(*link, &own).transpose())
+            .filter_map(|link| self.make_candidate(*link, &own).transpose())
             .collect::<PgResult<_>>()?;
         self.select_neighbours(candidates, level, m)
     }

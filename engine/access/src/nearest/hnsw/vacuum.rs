@@ -1,18 +1,21 @@
 //! Removes the nodes that no longer have rows, concurrently with insertions and searches. See rule 4 of the README.
 
 use super::graph::Graph;
-use super::{FULLY_LINKED, LINKS, ROW, RemovalSet, VECTOR, entry_point_key, key, node_level};
+use super::{
+    FULLY_LINKED_KEY_TAG, LINKS_KEY_TAG, ROW_KEY_TAG, RemovalSet, VECTOR_KEY_TAG, entry_point_key, node_key,
+    node_level,
+};
 use crate::heap::Direction;
 use crate::nearest::{DUMMY_TID, VectorIndex, corrupt_entry_error};
 use redoubt_error::PgResult;
-use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::extension::VectorIndexMethod;
 use redoubt_functions::interrupts;
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Nodes are removed only if at least one in this many is unused, since removal has to read all links.
-const MIN_UNUSED_DIVISOR: usize = 20;
+const MIN_UNUSED_NODES_DIVISOR: usize = 20;
 /// The memory needed per removed node, including its neighbours.
 const BYTES_PER_REMOVED_NODE: usize = 128;
 
@@ -23,16 +26,16 @@ impl VectorIndex {
     /// # Errors
     /// Same as [`VectorIndex::insert`], or an interrupt.
     pub fn remove_unused_nodes(&mut self) -> PgResult<usize> {
-        let NearestMethod::Hnsw { m, ef_construction } = self.method else { return Ok(0) };
+        let VectorIndexMethod::Hnsw { m, ef_construction } = self.method else { return Ok(0) };
         let (most, mut removed) = ((self.cache_bytes / BYTES_PER_REMOVED_NODE).max(2), 0);
         loop {
-            let unused = self.unused_nodes(most)?;
+            let unused = self.find_unused_nodes(most)?;
             if unused.is_empty() {
                 break;
             }
             let is_all = unused.len() < most;
             let done = self.remove_nodes(unused, m, ef_construction);
-            *self.tree.graph_locks.exclusive() = Arc::default();
+            *self.tree.graph_locks.lock_exclusive() = Arc::default();
             removed += done?;
             if is_all {
                 break;
@@ -45,18 +48,19 @@ impl VectorIndex {
     }
 
     /// Returns up to `max_nodes` nodes without rows, or none if there are too few to be worth removing.
-    fn unused_nodes(&self, most: usize) -> PgResult<RemovalSet> {
-        let (mut scan, mut unused, mut last) = (self.scan(&[VECTOR]), RemovalSet::default(), None);
+    fn find_unused_nodes(&self, max_nodes: usize) -> PgResult<RemovalSet> {
+        let (mut scan, mut unused, mut last) =
+            (self.scan_prefix(&[VECTOR_KEY_TAG]), RemovalSet::default(), None);
         let mut nodes = 0;
-        while let Some(entry) = scan.next(Direction::Forward)?.filter(|_| unused.len() < most) {
+        while let Some(entry) = scan.next(Direction::Forward)?.filter(|_| unused.len() < max_nodes) {
             interrupts::check()?;
             let node = node_from_key(entry.key)?;
             if last.replace(node) != Some(node) {
                 nodes += 1;
-                unused.extend((!self.has_entry(ROW, node)?).then_some(node));
+                unused.extend((!self.has_entry(ROW_KEY_TAG, node)?).then_some(node));
             }
         }
-        Ok(if unused.len() * MIN_UNUSED_DIVISOR < nodes { RemovalSet::default() } else { unused })
+        Ok(if unused.len() * MIN_UNUSED_NODES_DIVISOR < nodes { RemovalSet::default() } else { unused })
     }
 
     fn remove_nodes(&mut self, unused: RemovalSet, m: usize, width: usize) -> PgResult<usize> {
@@ -64,13 +68,13 @@ impl VectorIndex {
         let mut confirmed = RemovalSet::default();
         for &node in self.mark_for_removal(unused)?.iter() {
             interrupts::check()?;
-            if !self.has_entry(ROW, node)? {
-                self.tree.remove(&key(FULLY_LINKED, node, &[]), DUMMY_TID)?;
+            if !self.has_entry(ROW_KEY_TAG, node)? {
+                self.tree.remove(&node_key(FULLY_LINKED_KEY_TAG, node, &[]), DUMMY_TID)?;
                 confirmed.insert(node);
             }
         }
         let doomed = self.mark_for_removal(confirmed)?;
-        let (mut scan, mut neighbours) = (self.scan(&[LINKS]), Vec::new());
+        let (mut scan, mut neighbours) = (self.scan_prefix(&[LINKS_KEY_TAG]), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
             interrupts::check()?;
             let (node, level) =
@@ -79,7 +83,7 @@ impl VectorIndex {
             if doomed.contains(&node) {
                 neighbours.extend(links.filter(|link| level == 0 && !doomed.contains(link)));
             } else if links.any(|link| doomed.contains(&link)) {
-                self.relink_around_removed(node, level, m, width)?;
+                self.relink_around_removed_nodes(node, level, m, width)?;
             }
         }
         neighbours.sort_unstable();
@@ -87,15 +91,15 @@ impl VectorIndex {
         for node in neighbours {
             // This node may have been reachable only through the removed nodes.
             let Some(vector) = self.vector(node)? else { continue };
-            if !self.descend(&vector, 0, m)?.iter().flatten().any(|found| found.1 == node) {
-                self.link(node, &vector, m, width)?;
+            if !self.search_all_levels(&vector, 0, m)?.iter().flatten().any(|found| found.1 == node) {
+                self.link_node(node, &vector, m, width)?;
             }
         }
         for &node in doomed.iter() {
             interrupts::check()?;
             self.tree.remove(&entry_point_key(node, node_level(node, m)), DUMMY_TID)?;
-            for kind in [LINKS, VECTOR] {
-                let mut scan = self.scan(&key(kind, node, &[]));
+            for kind in [LINKS_KEY_TAG, VECTOR_KEY_TAG] {
+                let mut scan = self.scan_prefix(&node_key(kind, node, &[]));
                 while let Some(entry) = scan.next(Direction::Forward)? {
                     self.tree.remove(entry.key, DUMMY_TID)?;
                 }
@@ -106,17 +110,17 @@ impl VectorIndex {
 
     /// Waits for in-progress insertions, and makes later ones avoid these nodes. The entry point is never marked.
     fn mark_for_removal(&mut self, mut nodes: RemovalSet) -> PgResult<Arc<RemovalSet>> {
-        let mut doomed = self.tree.graph_locks.exclusive();
+        let mut doomed = self.tree.graph_locks.lock_exclusive();
         if let Some((entrance, _)) = self.entry_point()? {
             nodes.remove(&entrance);
         }
         *doomed = Arc::new(nodes);
-        self.being_removed = doomed.clone();
+        self.nodes_being_removed = doomed.clone();
         Ok(doomed.clone())
     }
 
     /// Replaces a node's links to nodes being removed with links to the best nodes reachable through them.
-    fn relink_around_removed(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
+    fn relink_around_removed_nodes(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
         let Some(vector) = self.vector(node)? else { return Ok(()) };
         let (mut open, mut seen, mut candidates) =
             (VecDeque::from([node]), FxHashSet::from_iter([node]), Vec::new());
@@ -125,7 +129,7 @@ impl VectorIndex {
             for link in self.links(through, level)?.into_iter().filter(|link| seen.insert(*link)) {
                 match self.is_being_removed(link) {
                     true => open.push_back(link),
-                    false => candidates.extend(self.candidate(link, &vector)?),
+                    false => candidates.extend(self.make_candidate(link, &vector)?),
                 }
             }
         }

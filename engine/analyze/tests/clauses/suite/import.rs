@@ -49,14 +49,14 @@ pub fn read_server_state(client: &mut Client) -> Option<ServerState> {
     // Deparsed text must qualify all names. The same session is used, because only it sees its uncommitted changes.
     client.query("set search_path = ''").ok()?;
     for (name, key) in IMPORTED_CATALOGS {
-        import(client, &catalog, name, key)?;
+        import_catalog(client, &catalog, name, key)?;
     }
     client.query(&format!("set search_path = {before}")).ok()?;
-    let settings = Settings { date_order: date_order(client)?, ..Settings::default() };
+    let settings = Settings { date_order: read_date_order(client)?, ..Settings::default() };
     Some(ServerState { catalog, path, settings })
 }
 
-fn date_order(client: &mut Client) -> Option<DateOrder> {
+fn read_date_order(client: &mut Client) -> Option<DateOrder> {
     let style = client.query("show datestyle").ok()?[0][0].clone();
     Some(match style.rsplit(' ').next() {
         Some("YMD") => DateOrder::Ymd,
@@ -65,7 +65,7 @@ fn date_order(client: &mut Client) -> Option<DateOrder> {
     })
 }
 
-fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -> Option<()> {
+fn import_catalog(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -> Option<()> {
     let columns = CATALOGS.iter().find(|catalog| catalog.name == name).unwrap();
     let system = system_catalog(columns.oid).unwrap();
     let columns = system.columns;
@@ -82,7 +82,7 @@ fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -
             .iter()
             .zip(columns.columns)
             .map(|(value, (_, oid))| match value.strip_prefix('=') {
-                Some(value) => parse(value, *oid),
+                Some(value) => parse_datum(value, *oid),
                 None => Datum::Null,
             })
             .collect();
@@ -115,7 +115,7 @@ fn column_expression(catalog: &str, column: &str, oid: Oid) -> String {
     format!("coalesce('=' || {value}, '')")
 }
 
-fn parse(text: &str, oid: Oid) -> Datum {
+fn parse_datum(text: &str, oid: Oid) -> Datum {
     let element = |oid| match oid {
         t::OIDVECTOR | t::OID_ARRAY => t::OID,
         t::INT2VECTOR | t::INT2_ARRAY => t::INT2,
@@ -133,12 +133,12 @@ fn parse(text: &str, oid: Oid) -> Datum {
         t::OID | t::XID | t::REGPROC => Datum::Oid(text.parse().unwrap()),
         t::OIDVECTOR | t::INT2VECTOR => {
             let element = element(oid);
-            let elems = text.split_whitespace().map(|item| parse(item, element)).collect();
+            let elems = text.split_whitespace().map(|item| parse_datum(item, element)).collect();
             Datum::Array(Arc::new(ArrayValue::vector(element, elems)))
         }
         t::OID_ARRAY | t::INT2_ARRAY | t::CHAR_ARRAY | t::TEXT_ARRAY | t::FLOAT4_ARRAY => {
             let element = element(oid);
-            let elems = array_elements(text).iter().map(|item| parse(item, element)).collect();
+            let elems = parse_array_elements(text).iter().map(|item| parse_datum(item, element)).collect();
             Datum::Array(Arc::new(ArrayValue::from_elems(element, elems)))
         }
         _ => Datum::text(text),
@@ -146,7 +146,7 @@ fn parse(text: &str, oid: Oid) -> Datum {
 }
 
 /// Splits an array's text form into its elements.
-fn array_elements(text: &str) -> Vec<String> {
+fn parse_array_elements(text: &str) -> Vec<String> {
     let inner = text.trim_start_matches(|c| c != '{').trim_start_matches('{').trim_end_matches('}');
     if inner.is_empty() {
         return Vec::new();

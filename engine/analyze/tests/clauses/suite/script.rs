@@ -2,7 +2,7 @@
 //! omitted.
 
 /// The statements of a script, without their semicolons.
-pub fn statements(text: &str) -> Vec<String> {
+pub fn split_statements(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut current = String::new();
     let mut lines = text.lines();
@@ -13,7 +13,7 @@ pub fn statements(text: &str) -> Vec<String> {
         current.push_str(line);
         current.push('\n');
         while let Some(end) = statement_end(&current) {
-            let statement = strip_leading(&current[..end]).to_owned();
+            let statement = strip_leading_comments(&current[..end]).to_owned();
             current.drain(..=end);
             let lower = statement.to_lowercase();
             if lower.starts_with("copy") && lower.contains("from stdin") {
@@ -28,7 +28,7 @@ pub fn statements(text: &str) -> Vec<String> {
         }
         // `\gset` and the like end a statement, too.
         if let Some(at) = current.find("\n\\").or_else(|| current.find(" \\g")) {
-            found.push(strip_leading(&current[..at]).to_owned());
+            found.push(strip_leading_comments(&current[..at]).to_owned());
             current.clear();
         }
     }
@@ -38,7 +38,7 @@ pub fn statements(text: &str) -> Vec<String> {
 
 /// Strips leading comments and whitespace from a statement, to keep reports readable. The comparison is unaffected,
 /// because the server and the analyzer get the same text.
-fn strip_leading(text: &str) -> &str {
+fn strip_leading_comments(text: &str) -> &str {
     let mut text = text.trim();
     while let Some(comment) = text.strip_prefix("--") {
         text = comment.split_once('\n').map_or("", |(_, rest)| rest).trim_start();

@@ -54,7 +54,7 @@ n type s.e -> schema s
 n view s.v -> schema s";
     let mut expect: Vec<&str> = expect.lines().collect();
     expect.sort_unstable();
-    assert_eq!(dependencies(&create_sample_schema()), expect);
+    assert_eq!(describe_dependencies(&create_sample_schema()), expect);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn drop_errors_match_postgresql() {
     };
     let cascade = "Use DROP ... CASCADE to drop the dependent objects too.";
     check(
-        ObjectAddress::relation(made.t),
+        ObjectAddress::relation(made.table_t),
         "cannot drop table s.t because other objects depend on it",
         Some(
             "constraint u_r_fkey on table s.u depends on table s.t\n\
@@ -92,7 +92,7 @@ fn drop_errors_match_postgresql() {
         ),
         cascade,
     );
-    let table = made.relation(made.t);
+    let table = made.relation(made.table_t);
     check(
         ObjectAddress::relation(table.primary_key.unwrap()),
         "cannot drop index s.t_pkey because constraint t_pkey on table s.t requires it",
@@ -135,14 +135,15 @@ fn drop_errors_match_postgresql() {
         "cannot drop function int4pl(integer,integer) because it is required by the database system",
     );
     // None of the failed drops changed anything.
-    assert_eq!(dependencies(&made), dependencies(&create_sample_schema()));
+    assert_eq!(describe_dependencies(&made), describe_dependencies(&create_sample_schema()));
 }
 
 #[test]
 fn drop_cascade_drops_dependent_objects() {
     let made = create_sample_schema();
     let ddl = made.ddl();
-    let dropped = ddl.drop_objects(&[ObjectAddress::relation(made.t)], DeletionBehavior::Cascade).unwrap();
+    let dropped =
+        ddl.drop_objects(&[ObjectAddress::relation(made.table_t)], DeletionBehavior::Cascade).unwrap();
     let notice = &dropped.notices[0];
     assert_eq!(notice.message(), "drop cascades to 2 other objects");
     assert_eq!(
@@ -150,20 +151,20 @@ fn drop_cascade_drops_dependent_objects() {
         Some("drop cascades to constraint u_r_fkey on table s.u\ndrop cascades to view s.v")
     );
     let view = made.catalog.view();
-    assert!(view.relation_by_oid(made.t).unwrap().is_none());
+    assert!(view.relation_by_oid(made.table_t).unwrap().is_none());
     assert!(view.relation_by_name(made.schema, "v").unwrap().is_none());
     assert!(view.relation_by_name(made.schema, "t_pkey").unwrap().is_none());
-    let u = made.relation(made.u);
+    let u = made.relation(made.table_u);
     assert!(u.triggers.is_empty() && u.constraints.is_empty());
     // The remaining objects depend only on objects that still exist.
-    dependencies(&made);
+    describe_dependencies(&made);
 }
 
 #[test]
 fn dropping_the_schema_leaves_nothing() {
     let made = create_sample_schema();
     let ddl = made.ddl();
-    ddl.set_comment(ObjectAddress::column(made.t, 1), Some("first")).unwrap();
+    ddl.set_comment(ObjectAddress::column(made.table_t, 1), Some("first")).unwrap();
     let schema = ObjectAddress::new(class::NAMESPACE, made.schema);
     let dropped = ddl.drop_objects(&[schema], DeletionBehavior::Cascade).unwrap();
     assert_eq!(dropped.notices[0].message(), "drop cascades to 7 other objects");

@@ -9,7 +9,7 @@ use redoubt_catalog::{MemoryCatalog, POSTGRES, Store, TEMPLATE0, TEMPLATE1, syst
 use std::time::{Duration, Instant};
 
 /// All rows of all catalogs, one line each, sorted.
-fn contents(store: &dyn Store) -> Vec<String> {
+fn dump_catalog_rows(store: &dyn Store) -> Vec<String> {
     let mut lines = Vec::new();
     for catalog in CATALOGS {
         let catalog = system_catalog(catalog.oid).unwrap();
@@ -25,12 +25,12 @@ fn contents(store: &dyn Store) -> Vec<String> {
 }
 
 fn assert_has_initial_data(server: &Server) {
-    let expect = contents(&MemoryCatalog::new());
+    let expect = dump_catalog_rows(&MemoryCatalog::new());
     for database in [TEMPLATE1, TEMPLATE0, POSTGRES] {
         let mut session = server.connect(database);
         session.begin(Isolation::ReadCommitted);
-        session.read(|store| {
-            let found = contents(store);
+        session.run_read(|store| {
+            let found = dump_catalog_rows(store);
             assert_eq!(found.len(), expect.len());
             for (found, expect) in found.iter().zip(&expect) {
                 assert_eq!(found, expect);
@@ -55,7 +55,7 @@ fn every_database_has_the_initial_data() {
 #[test]
 fn catalogs_are_rebuilt_from_the_log_alone() {
     let server = Server::new();
-    assert_has_initial_data(&server.crash());
+    assert_has_initial_data(&server.crash_and_restart());
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn an_interrupted_bootstrap_starts_over() {
     // Crash while writing the rows, while copying the databases, and before each of the commit, the checksum and the
     // version.
     for at in [whole / 5, whole / 2, whole - 4, whole - 3, whole - 2] {
-        assert_has_initial_data(&Server::open(volume.crashed_at(cpls[at])));
+        assert_has_initial_data(&Server::open(volume.simulate_crash(cpls[at])));
     }
 }
 
@@ -84,19 +84,20 @@ fn unsupported_catalog_version_is_rejected() {
 
 /// Removes built-in objects from a database and changes a view, as if an earlier release had created it.
 fn simulate_earlier_release(server: &Server, database: Oid) {
-    server.connect(database).run(|ddl| {
-        let view = |name| ddl.view().relation_by_name(11, name).unwrap().unwrap();
+    server.connect(database).run_and_commit(|ddl| {
+        let view = |name| ddl.catalog_view().relation_by_name(11, name).unwrap().unwrap();
         ddl.drop_objects(&[ObjectAddress::relation(view("pg_tables").oid)], DeletionBehavior::Cascade)
             .unwrap();
         let rule = view("pg_views").rules[0].oid;
-        ddl.change::<PgRewrite>(index::REWRITE_OID, rule, |row| row.ev_action = "SELECT".into()).unwrap();
-        let (id, row) = ddl.find_oid::<PgProc>(index::PROC_OID, LOWER).unwrap();
+        ddl.update_by_oid::<PgRewrite>(index::REWRITE_OID, rule, |row| row.ev_action = "SELECT".into())
+            .unwrap();
+        let (id, row) = ddl.find_by_oid::<PgProc>(index::PROC_OID, LOWER_FUNCTION_OID).unwrap();
         ddl.remove(id, &row).unwrap();
     });
 }
 
 /// `pg_proc.oid` of `lower(text)`.
-const LOWER: Oid = 870;
+const LOWER_FUNCTION_OID: Oid = 870;
 
 #[test]
 fn new_initial_data_is_applied_to_every_database() {
@@ -110,10 +111,10 @@ fn new_initial_data_is_applied_to_every_database() {
     assert_eq!(server.volume.log_bytes(), before);
 
     server.engine.space().set_register(ControlRegister::BootstrapChecksum, 0).unwrap();
-    let upgraded = server.crash();
+    let upgraded = server.crash_and_restart();
     assert_has_initial_data(&upgraded);
     let cpls = upgraded.volume.cpls();
-    assert_has_initial_data(&Server::open(upgraded.volume.crashed_at(cpls[cpls.len() - 10])));
+    assert_has_initial_data(&Server::open(upgraded.volume.simulate_crash(cpls[cpls.len() - 10])));
 }
 
 #[test]
@@ -122,21 +123,21 @@ fn user_changes_survive_an_initial_data_update() {
     let all_rows = |server: &Server| {
         let mut session = server.connect(POSTGRES);
         session.begin(Isolation::ReadCommitted);
-        session.read(|store| contents(store))
+        session.run_read(|store| dump_catalog_rows(store))
     };
-    server.connect(POSTGRES).run(|ddl| {
+    server.connect(POSTGRES).run_and_commit(|ddl| {
         for name in ["public", "information_schema"] {
-            let schema = ddl.view().namespace_by_name(name).unwrap().unwrap().oid;
+            let schema = ddl.catalog_view().namespace_by_name(name).unwrap().unwrap().oid;
             ddl.drop_objects(&[ObjectAddress::new(class::NAMESPACE, schema)], DeletionBehavior::Cascade)
                 .unwrap();
         }
-        ddl.change::<PgProc>(index::PROC_OID, LOWER, |row| row.procost = 7.0).unwrap();
+        ddl.update_by_oid::<PgProc>(index::PROC_OID, LOWER_FUNCTION_OID, |row| row.procost = 7.0).unwrap();
         // A user-defined cast for the same types as a built-in cast.
         let by_oid = system_catalog(class::CAST).unwrap().oid_index().unwrap().oid;
-        let cast = ddl.view().cast(20, 21).unwrap().unwrap().oid;
-        ddl.change::<PgCast>(by_oid, cast, |row| row.oid = 20_000).unwrap();
+        let cast = ddl.catalog_view().cast(20, 21).unwrap().unwrap().oid;
+        ddl.update_by_oid::<PgCast>(by_oid, cast, |row| row.oid = 20_000).unwrap();
     });
     let before = all_rows(&server);
     server.engine.space().set_register(ControlRegister::BootstrapChecksum, 0).unwrap();
-    assert!(all_rows(&server.crash()) == before);
+    assert!(all_rows(&server.crash_and_restart()) == before);
 }

@@ -8,13 +8,13 @@ use redoubt_catalog::{POSTGRES, WriteStore};
 fn cached_name_lookup_reads_no_pages() {
     let server = Server::new();
     let mut a = server.connect(POSTGRES);
-    a.run(|ddl| create(ddl, "t"));
+    a.run_and_commit(|ddl| create_table(ddl, "t"));
     let mut b = server.connect(POSTGRES);
     b.begin(Isolation::ReadCommitted);
-    b.read(|store| {
+    b.run_read(|store| {
         let view = store.view();
         let look = || {
-            let table = view.relation_in_path(&[11, PUBLIC], "t").unwrap().unwrap();
+            let table = view.relation_in_path(&[11, PUBLIC_SCHEMA], "t").unwrap().unwrap();
             view.procs_by_name("lower").unwrap();
             view.operators_by_name("=").unwrap();
             view.role_by_name("postgres").unwrap();
@@ -25,7 +25,7 @@ fn cached_name_lookup_reads_no_pages() {
         let second = look();
         assert_eq!(server.engine.pool().stats().pages_fetched, fetched);
         assert!(Arc::ptr_eq(&first, &second));
-        assert!(view.is_current(&first).unwrap());
+        assert!(view.is_descriptor_current(&first).unwrap());
     });
     b.abort();
     // Another session of the database uses the entries cached by the first.
@@ -51,7 +51,7 @@ fn catalog_version_detects_stale_plans() {
     let (mut a, mut b) = (server.connect(POSTGRES), server.connect(POSTGRES));
     let version = |session: &mut Session<'_>| {
         session.begin(Isolation::ReadCommitted);
-        let version = session.read(|store| store.view().version());
+        let version = session.run_read(|store| store.view().version());
         session.abort();
         version
     };
@@ -59,18 +59,18 @@ fn catalog_version_detects_stale_plans() {
     assert!(first.is_some());
     assert_eq!(version(&mut b), first);
     a.begin(Isolation::ReadCommitted);
-    let oid = a.change(|ddl| create(ddl, "t"));
-    assert_eq!(a.read(|store| store.view().version()), None, "its own changes are nobody else's");
+    let oid = a.run_ddl(|ddl| create_table(ddl, "t"));
+    assert_eq!(a.run_read(|store| store.view().version()), None, "its own changes are nobody else's");
     assert_eq!(version(&mut b), first);
     b.begin(Isolation::RepeatableRead);
-    b.read(|store| assert_eq!(store.view().version(), first));
+    b.run_read(|store| assert_eq!(store.view().version(), first));
     a.commit();
-    b.read(|store| assert_eq!(store.view().version(), None, "an old snapshot keeps to itself"));
+    b.run_read(|store| assert_eq!(store.view().version(), None, "an old snapshot keeps to itself"));
     b.abort();
     let second = version(&mut b);
     assert!(second > first);
     a.begin(Isolation::ReadCommitted);
-    a.change(|ddl| drop_table(ddl, oid));
+    a.run_ddl(|ddl| drop_table(ddl, oid));
     a.abort();
     assert_eq!(version(&mut b), second, "nothing happened");
 }
@@ -93,7 +93,7 @@ fn uncached_tables(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
 /// every session's lookups are compared with the rows visible to its own snapshot.
 #[test]
 fn lookups_always_agree_with_the_pages() {
-    const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+    const TABLE_NAMES: [&str; 4] = ["a", "b", "c", "d"];
     let server = Server::new();
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
     let mut draw = move |bound: u64| {
@@ -123,14 +123,14 @@ fn lookups_always_agree_with_the_pages() {
             && busy.is_none_or(|owner| owner == me)
         {
             busy = Some(me);
-            let name = NAMES[draw(4) as usize];
-            let other = NAMES[draw(4) as usize];
+            let name = TABLE_NAMES[draw(4) as usize];
+            let other = TABLE_NAMES[draw(4) as usize];
             let what = draw(3);
-            session.change(|ddl| {
-                let known = ddl.view().relation_by_name(PUBLIC, name).unwrap();
+            session.run_ddl(|ddl| {
+                let known = ddl.catalog_view().relation_by_name(PUBLIC_SCHEMA, name).unwrap();
                 match known {
                     None => {
-                        create(ddl, name);
+                        create_table(ddl, name);
                     }
                     Some(known) if what == 0 => drop_table(ddl, known.oid),
                     Some(known) if what == 1 => {
@@ -143,15 +143,15 @@ fn lookups_always_agree_with_the_pages() {
             });
         }
         for session in sessions.iter().filter(|session| session.txn.is_some()) {
-            session.read(|store| {
+            session.run_read(|store| {
                 if step % 100 == 99 {
                     assert_indexes_agree(store);
                 }
                 let view = store.view();
                 let truth = uncached_tables(store);
-                for name in NAMES {
+                for name in TABLE_NAMES {
                     let expect = truth.iter().find(|row| row.0 == name);
-                    let found = view.relation_by_name(PUBLIC, name).unwrap();
+                    let found = view.relation_by_name(PUBLIC_SCHEMA, name).unwrap();
                     let found = found.map(|found| (name.to_string(), found.oid, found.desc.len() as i16));
                     assert_eq!(found.as_ref(), expect);
                 }
@@ -165,13 +165,13 @@ fn lookups_always_agree_with_the_pages() {
 #[test]
 fn lookups_agree_with_the_pages_under_concurrency() {
     use std::sync::atomic::{AtomicBool, Ordering};
-    const CHANGES: usize = 60;
+    const CHANGE_COUNT: usize = 60;
     let server = Server::new();
-    let oid = server.connect(POSTGRES).run(|ddl| create(ddl, "t"));
+    let oid = server.connect(POSTGRES).run_and_commit(|ddl| create_table(ddl, "t"));
     let done = AtomicBool::new(false);
     let compare = |session: &mut Session<'_>| {
         session.begin(Isolation::ReadCommitted);
-        let columns = session.read(|store| {
+        let columns = session.run_read(|store| {
             let found = store.view().relation_by_oid(oid).unwrap().unwrap();
             let truth = uncached_tables(store);
             assert_eq!((&*found.name, found.desc.len() as i16), (&*truth[0].0, truth[0].2));
@@ -183,8 +183,8 @@ fn lookups_agree_with_the_pages_under_concurrency() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut writer = server.connect(POSTGRES);
-            for n in 0..CHANGES {
-                writer.run(|ddl| {
+            for n in 0..CHANGE_COUNT {
+                writer.run_and_commit(|ddl| {
                     ddl.add_column(oid, &NewColumn::new(format!("c{n}"), t::INT4, -1, 0)).unwrap();
                     ddl.rename_relation(oid, &format!("t{n}")).unwrap();
                 });
@@ -210,13 +210,13 @@ fn lookups_agree_with_the_pages_under_concurrency() {
 fn relation_size_updates_are_immediate_and_not_rolled_back() {
     let server = Server::new();
     let mut a = server.connect(POSTGRES);
-    a.run(|ddl| create(ddl, "t"));
-    let table = a.table("t").unwrap();
+    a.run_and_commit(|ddl| create_table(ddl, "t"));
+    let table = a.find_table("t").unwrap();
     a.begin(Isolation::ReadCommitted);
-    a.read(|store| store.set_relation_size(table.oid, 10, 500.0, 3).unwrap());
+    a.run_read(|store| store.set_relation_size(table.oid, 10, 500.0, 3).unwrap());
     a.abort();
     let sizes = |table: &Relation| (table.class.relpages, table.class.reltuples, table.class.relallvisible);
-    assert_eq!(sizes(&a.table("t").unwrap()), (10, 500.0, 3));
-    let after = server.crash();
-    assert_eq!(sizes(&after.connect(POSTGRES).table("t").unwrap()), (10, 500.0, 3));
+    assert_eq!(sizes(&a.find_table("t").unwrap()), (10, 500.0, 3));
+    let after = server.crash_and_restart();
+    assert_eq!(sizes(&after.connect(POSTGRES).find_table("t").unwrap()), (10, 500.0, 3));
 }

@@ -18,7 +18,7 @@ fn create_database(session: &mut Session<'_>, name: &str, template: Oid) -> Oid 
     session.begin(Isolation::ReadCommitted);
     let snapshot = session.txn().latest_snapshot().unwrap();
     let store = session.store(&snapshot);
-    let oid = Ddl::new(&store, PATH).create_database(&new_database(name, template)).unwrap();
+    let oid = Ddl::new(&store, SEARCH_PATH).create_database(&new_database(name, template)).unwrap();
     copy_database(&store, template, oid).unwrap();
     session.commit();
     oid
@@ -28,11 +28,11 @@ fn create_database(session: &mut Session<'_>, name: &str, template: Oid) -> Oid 
 fn databases_are_isolated() {
     let server = Server::new();
     let (mut one, mut two) = (server.connect(POSTGRES), server.connect(TEMPLATE1));
-    one.run(|ddl| create(ddl, "t"));
-    assert!(one.table("t").is_some() && two.table("t").is_none());
-    let role = one.run(|ddl| ddl.create_role(&NewRole::new("shared")).unwrap());
+    one.run_and_commit(|ddl| create_table(ddl, "t"));
+    assert!(one.find_table("t").is_some() && two.find_table("t").is_none());
+    let role = one.run_and_commit(|ddl| ddl.create_role(&NewRole::new("shared")).unwrap());
     two.begin(Isolation::ReadCommitted);
-    two.read(|store| {
+    two.run_read(|store| {
         use redoubt_catalog::WriteStore;
         assert_eq!(store.view().role_by_name("shared").unwrap().unwrap().oid, role);
     });
@@ -42,22 +42,22 @@ fn databases_are_isolated() {
 fn a_new_database_is_a_copy_with_pages_of_its_own() {
     let server = Server::new();
     let mut postgres = server.connect(POSTGRES);
-    let table = postgres.run(|ddl| create(ddl, "t"));
+    let table = postgres.run_and_commit(|ddl| create_table(ddl, "t"));
     let oid = create_database(&mut postgres, "d", POSTGRES);
     let mut d = server.connect(oid);
-    let (old, new) = (postgres.table("t").unwrap(), d.table("t").unwrap());
+    let (old, new) = (postgres.find_table("t").unwrap(), d.find_table("t").unwrap());
     assert_eq!((old.oid, new.oid), (table, table));
     assert_ne!(old.node, new.node);
-    postgres.run(|ddl| drop_table(ddl, table));
-    d.run(|ddl| {
-        create(ddl, "own");
+    postgres.run_and_commit(|ddl| drop_table(ddl, table));
+    d.run_and_commit(|ddl| {
+        create_table(ddl, "own");
     });
-    assert!(postgres.table("t").is_none() && postgres.table("own").is_none());
-    assert!(d.table("t").is_some() && d.table("own").is_some());
+    assert!(postgres.find_table("t").is_none() && postgres.find_table("own").is_none());
+    assert!(d.find_table("t").is_some() && d.find_table("own").is_some());
 
-    let after = server.crash();
+    let after = server.crash_and_restart();
     let mut d = after.connect(oid);
-    assert!(d.table("t").is_some() && d.table("own").is_some());
+    assert!(d.find_table("t").is_some() && d.find_table("own").is_some());
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn aborted_or_dropped_database_frees_its_pages() {
     postgres.begin(Isolation::ReadCommitted);
     let snapshot = postgres.txn().latest_snapshot().unwrap();
     let store = postgres.store(&snapshot);
-    let oid = Ddl::new(&store, PATH).create_database(&new_database("d", TEMPLATE1)).unwrap();
+    let oid = Ddl::new(&store, SEARCH_PATH).create_database(&new_database("d", TEMPLATE1)).unwrap();
     copy_database(&store, TEMPLATE1, oid).unwrap();
     drop(store);
     drop(snapshot);
@@ -82,7 +82,7 @@ fn aborted_or_dropped_database_frees_its_pages() {
     postgres.begin(Isolation::ReadCommitted);
     let snapshot = postgres.txn().latest_snapshot().unwrap();
     let store = postgres.store(&snapshot);
-    Ddl::new(&store, PATH).drop_database(oid).unwrap();
+    Ddl::new(&store, SEARCH_PATH).drop_database(oid).unwrap();
     drop_database_storage(&store, oid).unwrap();
     // The pages are retained while a snapshot from before the drop exists.
     drop(store);
@@ -96,38 +96,39 @@ fn aborted_or_dropped_database_frees_its_pages() {
 fn oids_wrap_around_and_skip_those_in_use() {
     let server = Server::new();
     let mut session = server.connect(POSTGRES);
-    let gap = session.run(|ddl| ddl.allocate_oid().unwrap());
-    let dropped = session.run(|ddl| ddl.allocate_oid().unwrap());
-    let listed = redoubt_access::sequence_list::Sequence {
+    let gap = session.run_and_commit(|ddl| ddl.allocate_oid().unwrap());
+    let dropped = session.run_and_commit(|ddl| ddl.allocate_oid().unwrap());
+    let listed = redoubt_access::sequence_list::ListedSequence {
         node: redoubt_buffer::RelNode(dropped),
         table: redoubt_access::TableId { database: POSTGRES, relation: dropped },
         increment: 1,
     };
-    redoubt_access::sequence_list::set(server.engine.space(), 0, listed).unwrap();
-    let table = session.run(|ddl| create(ddl, "old"));
-    let role = session.run(|ddl| ddl.create_role(&NewRole::new("old")).unwrap());
+    redoubt_access::sequence_list::set_entry(server.engine.space(), 0, listed).unwrap();
+    let table = session.run_and_commit(|ddl| create_table(ddl, "old"));
+    let role = session.run_and_commit(|ddl| ddl.create_role(&NewRole::new("old")).unwrap());
     let database = create_database(&mut session, "old", POSTGRES);
-    let elsewhere = server.connect(database).run(|ddl| create(ddl, "elsewhere"));
+    let elsewhere = server.connect(database).run_and_commit(|ddl| create_table(ddl, "elsewhere"));
     server
         .engine
         .space()
         .raise_reserved_limit(redoubt_buffer::ReservedLimit::Oid, u64::from(Oid::MAX) - 8192)
         .unwrap();
 
-    let server = server.crash();
+    let server = server.crash_and_restart();
     let mut session = server.connect(POSTGRES);
-    assert!(session.run(|ddl| create(ddl, "high")) > 1 << 31);
-    let given: Vec<Oid> = session.run(|ddl| (0..8200).map(|_| ddl.allocate_oid().unwrap()).collect());
+    assert!(session.run_and_commit(|ddl| create_table(ddl, "high")) > 1 << 31);
+    let given: Vec<Oid> =
+        session.run_and_commit(|ddl| (0..8200).map(|_| ddl.allocate_oid().unwrap()).collect());
     assert_eq!(given.iter().min(), Some(&gap));
     // The table's row type and array type have the next two OIDs.
     let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere, dropped];
     assert!(in_use.iter().all(|oid| !given.contains(oid)), "{:?}", &given[8180..]);
 
     server.engine.space().raise_reserved_limit(redoubt_buffer::ReservedLimit::Oid, (2 << 32) - 5).unwrap();
-    let server = server.crash();
+    let server = server.crash_and_restart();
     let copy = create_database(&mut server.connect(POSTGRES), "new", database);
     assert!((elsewhere + 1..elsewhere + 5).contains(&copy));
     let mut session = server.connect(copy);
-    session.run(|ddl| create(ddl, "new"));
-    assert!(["old", "elsewhere", "new"].iter().all(|name| session.table(name).is_some()));
+    session.run_and_commit(|ddl| create_table(ddl, "new"));
+    assert!(["old", "elsewhere", "new"].iter().all(|name| session.find_table(name).is_some()));
 }

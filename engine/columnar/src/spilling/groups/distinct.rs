@@ -1,7 +1,7 @@
 //! Spilling for `count(DISTINCT x)`. Values that do not fit in memory go to buckets together with their group numbers.
 //! At the end, these pairs are deduplicated by an ordinary aggregation, and counted.
 
-use super::{BUCKETS, GroupTable, SpillingAggregator};
+use super::{GroupTable, SPILL_BUCKET_COUNT, SpillingAggregator};
 use crate::accumulate_distinct::DistinctCounts;
 use crate::spilling::OperatorContext;
 use crate::spilling::buckets::BucketWriter;
@@ -25,23 +25,23 @@ struct SpilledPairs {
 }
 
 fn distinct_accumulators(table: &mut GroupTable) -> impl Iterator<Item = &mut DistinctCounts> {
-    table.calls.iter_mut().filter_map(|(call, _)| (call.as_mut() as &mut dyn Any).downcast_mut())
+    table.accumulators.iter_mut().filter_map(|(call, _)| (call.as_mut() as &mut dyn Any).downcast_mut())
 }
 
 impl DistinctSpills {
     /// Spills the values seen so far, unless they take little memory.
-    pub(super) fn spill(&mut self, run: &OperatorContext, table: &mut GroupTable) -> Result<()> {
-        if distinct_accumulators(table).map(|counts| counts.seen_bytes()).sum::<usize>()
-            <= run.small_table_bytes()
+    pub(super) fn spill(&mut self, operator: &OperatorContext, table: &mut GroupTable) -> Result<()> {
+        if distinct_accumulators(table).map(|counts| counts.seen_pairs_bytes()).sum::<usize>()
+            <= operator.small_hash_table_limit()
         {
             return Ok(());
         }
         self.0.resize_with(distinct_accumulators(table).count(), || None);
         for (counts, pairs) in distinct_accumulators(table).zip(&mut self.0) {
-            for batch in counts.take_seen() {
+            for batch in counts.take_seen_pairs() {
                 let pairs = match &mut *pairs {
                     Some(pairs) => pairs,
-                    none => none.insert(SpilledPairs::new(run, batch.schema())?),
+                    none => none.insert(SpilledPairs::new(operator, batch.schema())?),
                 };
                 pairs.buckets.write(&batch)?;
             }
@@ -54,9 +54,9 @@ impl DistinctSpills {
         let calls: Vec<_> = distinct_accumulators(table).zip(std::mem::take(&mut self.0)).collect();
         for (counts, pairs) in calls {
             let Some(SpilledPairs { aggregator, buckets }) = pairs else { continue };
-            counts.take_seen().try_for_each(|batch| buckets.write(&batch))?;
-            let mut distinct =
-                aggregator.results(buckets.finish()?.into_iter().map(|bucket| (bucket.read(), 1)).collect());
+            counts.take_seen_pairs().try_for_each(|batch| buckets.write(&batch))?;
+            let mut distinct = aggregator
+                .into_result_stream(buckets.finish()?.into_iter().map(|bucket| (bucket.read(), 1)).collect());
             while let Some(batch) = distinct.try_next().await? {
                 counts.increment_counts(batch.column(0).as_primitive());
             }
@@ -66,12 +66,16 @@ impl DistinctSpills {
 }
 
 impl SpilledPairs {
-    fn new(run: &OperatorContext, schema: SchemaRef) -> Result<SpilledPairs> {
+    fn new(operator: &OperatorContext, schema: SchemaRef) -> Result<SpilledPairs> {
         let key = |at: usize| (Arc::new(Column::new(schema.field(at).name(), at)) as _, format!("g{at}"));
         let (by, input) = (PhysicalGroupBy::new_single(vec![key(0), key(1)]), EmptyExec::new(schema.clone()));
         let node =
             AggregateExec::try_new(AggregateMode::Single, by, vec![], vec![], Arc::new(input), schema)?;
-        let aggregator = SpillingAggregator::new(OperatorContext { node: Arc::new(node), ..run.clone() })?;
-        Ok(SpilledPairs { buckets: BucketWriter::new(aggregator.state_spec.clone(), 0, BUCKETS), aggregator })
+        let aggregator =
+            SpillingAggregator::new(OperatorContext { node: Arc::new(node), ..operator.clone() })?;
+        Ok(SpilledPairs {
+            buckets: BucketWriter::new(aggregator.state_spec.clone(), 0, SPILL_BUCKET_COUNT),
+            aggregator,
+        })
     }
 }

@@ -3,7 +3,7 @@
 //! aggregated separately in the same way.
 
 use super::distinct::DistinctSpills;
-use super::{BUCKETS, GroupTable, as_aggregate, split_batch};
+use super::{GroupTable, SPILL_BUCKET_COUNT, as_aggregate, split_batch};
 use crate::spilling::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
 use crate::spilling::{OperatorContext, with_reservation};
 use arrow::array::{BooleanArray, RecordBatch};
@@ -16,24 +16,25 @@ use futures_util::{StreamExt, TryStreamExt, future, stream};
 use hashbrown::HashSet;
 use std::sync::Arc;
 
-const SEED: u64 = 0x6b6e_6f77_6e00_0000;
+const HASH_SEED: u64 = 0x6b6e_6f77_6e00_0000;
 
-pub(super) fn execute(input: BatchStream, run: OperatorContext) -> BatchStream {
-    stream::once(results(input, run)).try_flatten().boxed()
+pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> BatchStream {
+    stream::once(aggregate_all(input, operator)).try_flatten().boxed()
 }
 
 /// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
 /// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
-async fn results(input: BatchStream, run: OperatorContext) -> Result<BatchStream> {
-    let time = run.compute_time();
-    let (groups, mut waiting) = AggregationPass::new(&run, &time, 0)?.aggregate_input(input).await?;
+async fn aggregate_all(input: BatchStream, operator: OperatorContext) -> Result<BatchStream> {
+    let time = operator.compute_time();
+    let (groups, mut waiting) = AggregationPass::new(&operator, &time, 0)?.aggregate_input(input).await?;
     if waiting.is_empty() {
         return Ok(groups);
     }
-    let file = BucketWriter::single(run.context.runtime_env(), run.node.schema(), time.clone());
+    let file = BucketWriter::single(operator.context.runtime_env(), operator.node.schema(), time.clone());
     file.add(groups, 0).await?;
     while let Some((bucket, level)) = waiting.pop() {
-        let (groups, more) = AggregationPass::new(&run, &time, level)?.aggregate_input(bucket.read()).await?;
+        let (groups, more) =
+            AggregationPass::new(&operator, &time, level)?.aggregate_input(bucket.read()).await?;
         file.add(groups, 0).await?;
         waiting.extend(more);
     }
@@ -47,35 +48,35 @@ struct AggregationPass {
     distinct_spills: DistinctSpills,
     row_spec: BucketSpec,
     /// The number of times the input has been partitioned.
-    level: u64,
+    partition_depth: u64,
     /// The key hash of each group in the table, recorded while there is memory for new groups. After that, a row is
     /// aggregated in memory if its key has one of these hashes, even if it starts a new group.
-    hashes: Vec<u64>,
+    group_hashes: Vec<u64>,
     memory: MemoryReservation,
 }
 
 impl AggregationPass {
-    fn new(run: &OperatorContext, time: &Time, level: u64) -> Result<AggregationPass> {
-        let (groups, mut table) = (as_aggregate(&run.node), GroupTable::new(&run.node)?);
-        for (call, _) in &mut table.calls {
+    fn new(operator: &OperatorContext, time: &Time, partition_depth: u64) -> Result<AggregationPass> {
+        let (groups, mut table) = (as_aggregate(&operator.node), GroupTable::new(&operator.node)?);
+        for (call, _) in &mut table.accumulators {
             call.update_batch(&[], &[], None, table.keys.len())?;
         }
         let row_spec = BucketSpec {
-            env: run.context.runtime_env(),
+            env: operator.context.runtime_env(),
             schema: groups.input().schema(),
             keys: groups.group_expr().input_exprs(),
-            spreads_nulls: false,
-            time: time.clone(),
+            nulls_go_to_any_bucket: false,
+            compute_time: time.clone(),
         };
-        let memory = MemoryConsumer::new("groups").register(run.context.memory_pool());
+        let memory = MemoryConsumer::new("groups").register(operator.context.memory_pool());
         let distinct_spills = DistinctSpills::default();
         Ok(AggregationPass {
-            operator: run.clone(),
+            operator: operator.clone(),
             table,
             distinct_spills,
             row_spec,
-            level,
-            hashes: Vec::new(),
+            partition_depth,
+            group_hashes: Vec::new(),
             memory,
         })
     }
@@ -91,23 +92,23 @@ impl AggregationPass {
             }
         }
         self.distinct_spills.finish(&mut self.table).await?;
-        let timer = self.row_spec.time.timer();
+        let timer = self.row_spec.compute_time.timer();
         let all = self.table.take_results(&self.operator.node)?;
         timer.done();
         self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
         let others = others.into_iter().filter(|bucket| bucket.rows > 0);
-        let others = others.map(|bucket| (bucket, self.level + 1)).collect();
+        let others = others.map(|bucket| (bucket, self.partition_depth + 1)).collect();
         Ok((with_reservation(split_batch(all), Arc::new(self.memory)), others))
     }
 
     /// Adds a batch, creating groups as needed. Returns whether there is memory for more groups.
     fn add_with_new_groups(&mut self, batch: &RecordBatch) -> Result<bool> {
-        let timer = self.row_spec.time.timer();
+        let timer = self.row_spec.compute_time.timer();
         self.table.add_rows(as_aggregate(&self.operator.node), batch)?;
-        if self.hashes.len() < self.table.keys.len() {
-            self.hashes.resize(self.table.keys.len(), 0);
-            for (group, hash) in self.table.group_indices.iter().zip(self.hashes_of(batch)?) {
-                self.hashes[*group] = hash;
+        if self.group_hashes.len() < self.table.keys.len() {
+            self.group_hashes.resize(self.table.keys.len(), 0);
+            for (group, hash) in self.table.group_indices.iter().zip(self.key_hashes(batch)?) {
+                self.group_hashes[*group] = hash;
             }
         }
         timer.done();
@@ -116,30 +117,32 @@ impl AggregationPass {
 
     /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
     fn try_reserve_table(&mut self) -> Result<bool> {
-        if self.bytes() <= self.operator.small_table_bytes() {
+        if self.bytes() <= self.operator.small_hash_table_limit() {
             self.memory.resize(self.bytes());
             return Ok(true);
         }
-        if self.operator.try_reserve_table(&self.memory, self.bytes()) {
+        if self.operator.try_reserve_hash_table(&self.memory, self.bytes()) {
             return Ok(true);
         }
         self.distinct_spills.spill(&self.operator, &mut self.table)?;
-        Ok(self.operator.try_reserve_table(&self.memory, self.bytes()))
+        Ok(self.operator.try_reserve_hash_table(&self.memory, self.bytes()))
     }
 
     /// Returns the hash table's size, including the set of group hashes that would have to be built if it spilled.
     fn bytes(&self) -> usize {
-        self.table.bytes() + 3 * size_of_val(&*self.hashes)
+        self.table.bytes() + 3 * size_of_val(&*self.group_hashes)
     }
 
     /// Processes the rest of the input without creating new groups, and returns the spilled rows.
     async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<Bucket>> {
-        let known: HashSet<u64> = self.hashes.iter().copied().collect();
+        let known: HashSet<u64> = self.group_hashes.iter().copied().collect();
         // This much is granted even if memory is exhausted.
-        let granted_bytes = 2 * self.bytes() + self.operator.small_table_bytes();
+        let granted_bytes = 2 * self.bytes() + self.operator.small_hash_table_limit();
         self.memory.resize(self.bytes());
-        let (buckets, buffer_bytes) =
-            (BucketWriter::new(self.row_spec.clone(), self.level, BUCKETS), self.operator.buffer_bytes());
+        let (buckets, buffer_bytes) = (
+            BucketWriter::new(self.row_spec.clone(), self.partition_depth, SPILL_BUCKET_COUNT),
+            self.operator.buffer_bytes(),
+        );
         let others = rest.map(|batch| self.add_to_existing_groups(&batch?, &known, granted_bytes));
         buckets.add(others.try_filter(|batch| future::ready(batch.num_rows() > 0)), buffer_bytes).await?;
         buckets.finish()
@@ -152,8 +155,8 @@ impl AggregationPass {
         known: &HashSet<u64>,
         granted_bytes: usize,
     ) -> Result<RecordBatch> {
-        let timer = self.row_spec.time.timer();
-        let are_known: Vec<_> = self.hashes_of(batch)?.iter().map(|hash| known.contains(hash)).collect();
+        let timer = self.row_spec.compute_time.timer();
+        let are_known: Vec<_> = self.key_hashes(batch)?.iter().map(|hash| known.contains(hash)).collect();
         let are_known = BooleanArray::from(are_known);
         self.table.add_rows(as_aggregate(&self.operator.node), &filter_record_batch(batch, &are_known)?)?;
         let others = filter_record_batch(batch, &not(&are_known)?)?;
@@ -167,9 +170,13 @@ impl AggregationPass {
         Ok(others)
     }
 
-    fn hashes_of(&self, batch: &RecordBatch) -> Result<Vec<u64>> {
+    fn key_hashes(&self, batch: &RecordBatch) -> Result<Vec<u64>> {
         let mut hashes = vec![0; batch.num_rows()];
-        create_hashes(&evaluate(&self.row_spec.keys, batch)?, &RandomState::with_seed(SEED), &mut hashes)?;
+        create_hashes(
+            &evaluate(&self.row_spec.keys, batch)?,
+            &RandomState::with_seed(HASH_SEED),
+            &mut hashes,
+        )?;
         Ok(hashes)
     }
 }

@@ -1,10 +1,10 @@
 //! Semi and anti joins that stop at a row's first match. DataFusion's own examine all pairs of rows with equal keys.
 
 use super::as_join;
-use super::table::keys_of;
-use crate::repr::widen;
+use super::table::join_side_keys;
+use crate::repr::widen_to_int64;
 use crate::run::BATCH_ROWS;
-use crate::spilling::Exec;
+use crate::spilling::ExecPlanRef;
 use crate::spilling::buckets::{BatchStream, evaluate, non_null_keys_mask};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::buffer::BooleanBuffer;
@@ -31,22 +31,22 @@ pub(super) fn is_semi_or_anti(kind: JoinType) -> bool {
 
 /// The chains of a hash table: rows with the same key hash, linked in row order.
 struct HashChains {
-    first: HashMap<u64, u32>,
-    next: Vec<AtomicU32>,
+    first_row_by_hash: HashMap<u64, u32>,
+    next_in_chain: Vec<AtomicU32>,
 }
 
 impl HashChains {
-    fn build(tags: impl DoubleEndedIterator<Item = (u32, u64)>, rows: usize) -> HashChains {
-        let mut first = HashMap::with_capacity(rows);
-        let mut next: Vec<_> = (0..rows).map(|_| AtomicU32::new(CHAIN_END)).collect();
-        for (row, tag) in tags.rev() {
-            *next[row as usize].get_mut() = first.insert(tag, row).unwrap_or(CHAIN_END);
+    fn build(hashes: impl DoubleEndedIterator<Item = (u32, u64)>, rows: usize) -> HashChains {
+        let mut first_row_by_hash = HashMap::with_capacity(rows);
+        let mut next_in_chain: Vec<_> = (0..rows).map(|_| AtomicU32::new(CHAIN_END)).collect();
+        for (row, tag) in hashes.rev() {
+            *next_in_chain[row as usize].get_mut() = first_row_by_hash.insert(tag, row).unwrap_or(CHAIN_END);
         }
-        HashChains { first, next }
+        HashChains { first_row_by_hash, next_in_chain }
     }
 
     fn next_row(&self, row: u32) -> u32 {
-        self.next[row as usize].load(Relaxed)
+        self.next_in_chain[row as usize].load(Relaxed)
     }
 }
 
@@ -58,17 +58,17 @@ struct KeyedRows {
 
 impl KeyedRows {
     /// Whether the join key is a single integer. The key then serves as its own hash, so equal hashes imply equal keys.
-    fn is_exact(&self) -> bool {
+    fn has_single_integer_key(&self) -> bool {
         matches!(&self.keys[..], [key] if key.data_type().is_signed_integer())
     }
 
     /// Returns the rows that can match (those without a NULL key), each with the hash of its keys. A single integer key
     /// is its own hash.
-    fn tags(&self) -> Result<impl DoubleEndedIterator<Item = (u32, u64)> + use<>> {
+    fn row_hashes(&self) -> Result<impl DoubleEndedIterator<Item = (u32, u64)> + use<>> {
         let mut tags = vec![0; self.rows.num_rows()];
-        if self.is_exact() {
+        if self.has_single_integer_key() {
             tags.iter_mut()
-                .zip(widen(&self.keys[0]).values())
+                .zip(widen_to_int64(&self.keys[0]).values())
                 .for_each(|(tag, key)| *tag = key.cast_unsigned());
         } else {
             create_hashes(&self.keys, &RandomState::with_seed(CHAIN_END.into()), &mut tags)?;
@@ -81,7 +81,7 @@ impl KeyedRows {
 }
 
 struct SemiAntiJoin {
-    join: Exec,
+    join: ExecPlanRef,
     build_side: KeyedRows,
     chains: HashChains,
     /// If the join returns build-side rows, whether each of them has a match.
@@ -94,7 +94,7 @@ struct SemiAntiJoin {
 /// Returns the output stream for each probe input. If the join returns build-side rows, the last input to end returns
 /// all of them.
 pub(super) fn semi_anti_join(
-    join: &Exec,
+    join: &ExecPlanRef,
     rows: RecordBatch,
     probes: Vec<BatchStream>,
     time: Time,
@@ -104,11 +104,11 @@ pub(super) fn semi_anti_join(
     if count == 0 && kind != JoinType::RightAnti {
         return Ok(probes.iter().map(|_| stream::empty().boxed()).collect());
     }
-    let build_side = KeyedRows { keys: evaluate(&keys_of(described, 0), &rows)?, rows };
+    let build_side = KeyedRows { keys: evaluate(&join_side_keys(described, 0), &rows)?, rows };
     let is_left = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti);
     let shared = Arc::new(SemiAntiJoin {
         join: join.clone(),
-        chains: HashChains::build(build_side.tags()?, count),
+        chains: HashChains::build(build_side.row_hashes()?, count),
         build_side,
         matched: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
         active_probes: AtomicUsize::new(probes.len()),
@@ -130,11 +130,11 @@ impl SemiAntiJoin {
         (0..count).step_by(BATCH_ROWS).map(move |start| {
             let (found, rows) = (self.matched.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
             let matched = BooleanBuffer::collect_bool(rows, |row| found[start + row].load(Relaxed));
-            self.result(&self.build_side.rows.slice(start, rows), matched)
+            self.output_batch(&self.build_side.rows.slice(start, rows), matched)
         })
     }
 
-    fn result(&self, rows: &RecordBatch, matched: BooleanBuffer) -> Result<RecordBatch> {
+    fn output_batch(&self, rows: &RecordBatch, matched: BooleanBuffer) -> Result<RecordBatch> {
         let join = as_join(&self.join);
         let is_semi = matches!(join.join_type(), JoinType::LeftSemi | JoinType::RightSemi);
         let wanted = BooleanArray::from(if is_semi { matched } else { !&matched });
@@ -145,16 +145,22 @@ impl SemiAntiJoin {
 
     async fn probe(self: Arc<Self>, rows: RecordBatch) -> Result<Option<RecordBatch>> {
         let (join, timer) = (as_join(&self.join), self.time.timer());
-        let probe = KeyedRows { keys: evaluate(&keys_of(join, 1), &rows)?, rows };
-        let hits =
-            probe.tags()?.filter_map(|(row, tag)| Some((row, *self.chains.first.get(&tag)?))).collect();
+        let probe = KeyedRows { keys: evaluate(&join_side_keys(join, 1), &rows)?, rows };
+        let hits = probe
+            .row_hashes()?
+            .filter_map(|(row, tag)| Some((row, *self.chains.first_row_by_hash.get(&tag)?)))
+            .collect();
         timer.done();
-        let is_decided = probe.is_exact() && join.filter().is_none();
+        let is_decided = probe.has_single_integer_key() && join.filter().is_none();
         let Some(found) = &self.matched else {
             let mut matched = vec![false; probe.rows.num_rows()];
-            let searched = if is_decided { hits } else { self.search(&probe, 1, hits, &self.chains).await? };
+            let searched = if is_decided {
+                hits
+            } else {
+                self.find_matching_rows(&probe, 1, hits, &self.chains).await?
+            };
             searched.into_iter().for_each(|(row, _)| matched[row as usize] = true);
-            return self.result(&probe.rows, matched.into()).map(Some);
+            return self.output_batch(&probe.rows, matched.into()).map(Some);
         };
         let heads = hits.iter().map(|&(row, head)| (row, u64::from(head)));
         if is_decided {
@@ -164,11 +170,11 @@ impl SemiAntiJoin {
             return Ok(None);
         }
         let (candidates, mut askers) = (HashChains::build(heads, probe.rows.num_rows()), Vec::new());
-        for (&head, &first) in &candidates.first {
+        for (&head, &first) in &candidates.first_row_by_hash {
             self.for_each_unmatched(found, head as u32, |row| askers.push((row, first)));
         }
         for askers in askers.chunks(BATCH_ROWS) {
-            for (row, _) in self.search(&probe, 0, askers.to_vec(), &candidates).await? {
+            for (row, _) in self.find_matching_rows(&probe, 0, askers.to_vec(), &candidates).await? {
                 found[row as usize].store(true, Relaxed);
             }
         }
@@ -185,7 +191,7 @@ impl SemiAntiJoin {
                 visit(row);
                 kept = row;
             } else if row != head {
-                self.chains.next[kept as usize].store(next, Relaxed);
+                self.chains.next_in_chain[kept as usize].store(next, Relaxed);
             }
             row = next;
         }
@@ -193,7 +199,7 @@ impl SemiAntiJoin {
 
     /// Takes rows of one side, each with its first candidate on the other side, and returns those that have a match.
     /// Each round tries twice as many candidates as the previous one.
-    async fn search(
+    async fn find_matching_rows(
         &self,
         probe: &KeyedRows,
         side: usize,
@@ -214,7 +220,8 @@ impl SemiAntiJoin {
                 }
             }
             let [of_table, of_probe] = pairs;
-            let passing = self.matching_labels(probe, [of_table, of_probe, places].map(UInt32Array::from))?;
+            let passing =
+                self.ids_of_matching_pairs(probe, [of_table, of_probe, places].map(UInt32Array::from))?;
             for place in passing.values().chunk_by(PartialEq::eq).map(|same| same[0] as usize) {
                 matched.push(pending[place]);
                 pending[place].1 = CHAIN_END;
@@ -232,11 +239,13 @@ impl SemiAntiJoin {
 
     /// Takes three parallel arrays that describe candidate pairs: the build row, the probe row, and an ID chosen by the
     /// caller. Returns the IDs of the pairs that match.
-    fn matching_labels(&self, probe: &KeyedRows, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
+    fn ids_of_matching_pairs(&self, probe: &KeyedRows, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
         let those = |rows: &UInt32Array, wanted: &BooleanArray| -> Result<UInt32Array> {
             Ok(filter(rows, wanted)?.as_primitive().clone())
         };
-        for (left, right) in self.build_side.keys.iter().zip(&probe.keys).filter(|_| !probe.is_exact()) {
+        for (left, right) in
+            self.build_side.keys.iter().zip(&probe.keys).filter(|_| !probe.has_single_integer_key())
+        {
             let equal = eq(&take(left, &pairs[0], None)?, &take(right, &pairs[1], None)?)?;
             for rows in &mut pairs {
                 *rows = those(rows, &equal)?;

@@ -3,9 +3,9 @@
 //! chunks and the other is scanned once per chunk.
 
 use super::as_join;
-use super::table::{BuildBuffer, BuildSize};
+use super::table::{BuildBuffer, BuildSideSize};
 use crate::spilling::buckets::{BatchStream, Bucket};
-use crate::spilling::{Exec, OperatorContext};
+use crate::spilling::{ExecPlanRef, OperatorContext};
 use arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion_common::{JoinType, Result};
 use datafusion_execution::memory_pool::MemoryReservation;
@@ -22,21 +22,21 @@ const MAX_BUCKETS: usize = 32;
 /// The buckets of both sides for the same hash range, build side first.
 struct BucketPair {
     sides: [Bucket; 2],
-    level: u64,
+    partition_depth: u64,
     /// Whether repartitioning is worth trying: the last partitioning made the pair much smaller.
     can_repartition: bool,
 }
 
 /// Returns the index of the smaller side, and its size as a hash table.
 fn smaller_side(sides: &[Bucket; 2]) -> (usize, usize) {
-    let [table, probe] = [0, 1].map(|side| BuildSize::from_buckets(&sides[side..=side]).table_bytes());
+    let [table, probe] = [0, 1].map(|side| BuildSideSize::from_buckets(&sides[side..=side]).table_bytes());
     if probe < table { (1, probe) } else { (0, table) }
 }
 
 /// The state of one partition, which takes bucket pairs from a shared list and joins them.
 struct BucketJoinWorker {
     operator: Arc<OperatorContext>,
-    pairs: Arc<Mutex<Vec<BucketPair>>>,
+    pending_pairs: Arc<Mutex<Vec<BucketPair>>>,
     /// The memory for this worker's hash table. It stays reserved between pairs, since the nodes above would otherwise
     /// take it.
     reservation: MemoryReservation,
@@ -48,13 +48,16 @@ impl OperatorContext {
         tables: Vec<Bucket>,
         probes: Vec<Bucket>,
     ) -> Vec<BatchStream> {
-        let pair =
-            |sides: (Bucket, Bucket)| BucketPair { sides: sides.into(), level: 1, can_repartition: true };
+        let pair = |sides: (Bucket, Bucket)| BucketPair {
+            sides: sides.into(),
+            partition_depth: 1,
+            can_repartition: true,
+        };
         let pairs = Arc::new(Mutex::new(tables.into_iter().zip(probes).map(pair).collect()));
         let work = |_| {
             let worker = BucketJoinWorker {
                 operator: self.clone(),
-                pairs: Arc::clone(&pairs),
+                pending_pairs: Arc::clone(&pairs),
                 reservation: self.reserve_for_worker(),
             };
             let next = |worker: BucketJoinWorker| async {
@@ -62,12 +65,12 @@ impl OperatorContext {
             };
             stream::try_unfold(worker, next).try_flatten().boxed()
         };
-        (0..self.partitions()).map(work).collect()
+        (0..self.partition_count()).map(work).collect()
     }
 
     /// Reserves memory for one worker. All partitions together get a quarter of the limit, if that much is free.
     fn reserve_for_worker(&self) -> MemoryReservation {
-        let (room, mut bytes) = (self.reservation(), self.limit_bytes() / 4 / self.partitions());
+        let (room, mut bytes) = (self.new_reservation(), self.limit_bytes() / 4 / self.partition_count());
         while bytes > MIN_RESERVATION_BYTES && room.try_resize(bytes).is_err() {
             bytes /= 2;
         }
@@ -75,7 +78,12 @@ impl OperatorContext {
         room
     }
 
-    async fn join_with_bucket(&self, join: &Exec, table: BatchStream, probe: Bucket) -> Result<BatchStream> {
+    async fn join_with_bucket(
+        &self,
+        join: &ExecPlanRef,
+        table: BatchStream,
+        probe: Bucket,
+    ) -> Result<BatchStream> {
         Ok(self.join_with_table(join, table, vec![probe.read()]).await?.swap_remove(0))
     }
 }
@@ -84,7 +92,7 @@ impl BucketJoinWorker {
     /// Joins the next pair and returns its rows, or `None` if no pairs remain.
     async fn next(&self) -> Result<Option<BatchStream>> {
         loop {
-            let Some(pair) = self.pairs.lock().pop() else { return Ok(None) };
+            let Some(pair) = self.pending_pairs.lock().pop() else { return Ok(None) };
             let (side, bytes) = smaller_side(&pair.sides);
             if bytes <= self.reservation.size() {
                 let (join, [table, probe]) = with_build_side(&self.operator.node, pair.sides, side)?;
@@ -98,17 +106,22 @@ impl BucketJoinWorker {
     }
 
     async fn repartition(&self, pair: BucketPair, side: usize) -> Result<()> {
-        let size = BuildSize::from_buckets(&pair.sides[side..=side]);
+        let size = BuildSideSize::from_buckets(&pair.sides[side..=side]);
         let count = (2 * size.table_bytes() / self.reservation.size()).clamp(4, MAX_BUCKETS);
-        let [tables, probes] = [0, 1].map(|side| self.operator.new_buckets(side, pair.level, count));
+        let [tables, probes] =
+            [0, 1].map(|side| self.operator.new_buckets(side, pair.partition_depth, count));
         for (buckets, bucket) in [&tables, &probes].into_iter().zip(pair.sides) {
             buckets.add(bucket.read(), self.operator.buffer_bytes()).await?;
         }
         let pairs = tables.finish()?.into_iter().zip(probes.finish()?).map(|sides| {
             let sides: [Bucket; 2] = sides.into();
-            BucketPair { can_repartition: sides[side].rows * 4 < size.rows * 3, sides, level: pair.level + 1 }
+            BucketPair {
+                can_repartition: sides[side].rows * 4 < size.rows * 3,
+                sides,
+                partition_depth: pair.partition_depth + 1,
+            }
         });
-        self.pairs.lock().extend(pairs);
+        self.pending_pairs.lock().extend(pairs);
         Ok(())
     }
 
@@ -149,7 +162,7 @@ impl BucketJoinWorker {
             .boxed())
     }
 
-    fn join_in_chunks(&self, join: &Exec, sides: [Bucket; 2], side: usize) -> Result<BatchStream> {
+    fn join_in_chunks(&self, join: &ExecPlanRef, sides: [Bucket; 2], side: usize) -> Result<BatchStream> {
         let (join, [table, probe]) = with_build_side(join, sides, side)?;
         let (run, room_bytes) = (self.operator.clone(), self.reservation.size());
         let next = move |mut rest: stream::Fuse<BatchStream>| {
@@ -172,7 +185,11 @@ impl BucketJoinWorker {
 }
 
 /// Returns the equivalent join that has `side` as its build side, with the buckets in matching order.
-fn with_build_side(join: &Exec, [first, second]: [Bucket; 2], side: usize) -> Result<(Exec, [Bucket; 2])> {
+fn with_build_side(
+    join: &ExecPlanRef,
+    [first, second]: [Bucket; 2],
+    side: usize,
+) -> Result<(ExecPlanRef, [Bucket; 2])> {
     Ok(match side {
         0 => (join.clone(), [first, second]),
         _ => (as_join(join).swap_inputs(PartitionMode::CollectLeft)?, [second, first]),

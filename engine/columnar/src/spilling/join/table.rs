@@ -2,10 +2,10 @@
 
 use super::as_join;
 use super::existence::{is_semi_or_anti, semi_anti_join};
-use crate::repr::widen;
+use crate::repr::widen_to_int64;
 use crate::spilling::buckets::{BatchStream, Bucket};
-use crate::spilling::{Exec, OperatorContext, stream_source};
-use crate::views::compact;
+use crate::spilling::{ExecPlanRef, OperatorContext, stream_source};
+use crate::views::compact_if_wasteful;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat_batches, max, min};
 use arrow::datatypes::SchemaRef;
@@ -17,31 +17,31 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// The ratio of key range to row count below which DataFusion's hash join uses an array indexed by key instead of a
 /// hash table.
-const MAX_SPAN_PER_ROW: u64 = 6;
+const MAX_KEY_RANGE_PER_ROW: u64 = 6;
 
 /// Returns the key expressions of the build side (`side` 0) or the probe side (`side` 1).
-pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> {
+pub(super) fn join_side_keys(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> {
     join.on().iter().map(|(left, right)| [left, right][side].clone()).collect()
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct BuildSize {
+pub(super) struct BuildSideSize {
     pub rows: usize,
     column_bytes: usize,
     /// The minimum and maximum key, if the key could be used as an array index.
-    bounds: Option<(i64, i64)>,
+    key_bounds: Option<(i64, i64)>,
 }
 
-impl BuildSize {
-    pub(super) fn from_buckets(buckets: &[Bucket]) -> BuildSize {
+impl BuildSideSize {
+    pub(super) fn from_buckets(buckets: &[Bucket]) -> BuildSideSize {
         let rows = buckets.iter().map(|bucket| bucket.rows).sum();
-        BuildSize { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), bounds: None }
+        BuildSideSize { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), key_bounds: None }
     }
 
     /// Estimates the hash table's size, including the index and each row's link to the next row with the same key.
     pub(super) fn table_bytes(self) -> usize {
-        let span = self.bounds.map(|(least, greatest)| greatest.abs_diff(least));
-        let index_bytes = match span.filter(|span| span / MAX_SPAN_PER_ROW < self.rows as u64) {
+        let span = self.key_bounds.map(|(least, greatest)| greatest.abs_diff(least));
+        let index_bytes = match span.filter(|span| span / MAX_KEY_RANGE_PER_ROW < self.rows as u64) {
             Some(span) => span as usize * size_of::<u32>(),
             None => (self.rows * 8 / 7).next_power_of_two() * (size_of::<(u64, u32)>() + 1),
         };
@@ -52,10 +52,10 @@ impl BuildSize {
 /// The build-side rows collected so far.
 pub(super) struct BuildBuffer {
     batches: Vec<RecordBatch>,
-    pub size: BuildSize,
-    counter: RecordBatchMemoryCounter,
+    pub size: BuildSideSize,
+    memory_counter: RecordBatchMemoryCounter,
     /// The single integer key, if there is one, whose bounds are tracked.
-    key: Option<PhysicalExprRef>,
+    integer_key: Option<PhysicalExprRef>,
 }
 
 impl BuildBuffer {
@@ -67,21 +67,21 @@ impl BuildBuffer {
         let is_integer = |key: &PhysicalExprRef| {
             key.data_type(&join.left().schema()).is_ok_and(|data_type| data_type.is_signed_integer())
         };
-        let (size, counter) = (BuildSize::default(), RecordBatchMemoryCounter::new());
-        BuildBuffer { batches: Vec::new(), size, counter, key: key.filter(is_integer) }
+        let (size, memory_counter) = (BuildSideSize::default(), RecordBatchMemoryCounter::new());
+        BuildBuffer { batches: Vec::new(), size, memory_counter, integer_key: key.filter(is_integer) }
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        if let Some(key) = &self.key {
-            let keys = widen(&key.evaluate(&batch)?.into_array(batch.num_rows())?);
-            let bounds = min(&keys).zip(max(&keys)).into_iter().chain(self.size.bounds);
-            self.size.bounds = bounds.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        if let Some(key) = &self.integer_key {
+            let keys = widen_to_int64(&key.evaluate(&batch)?.into_array(batch.num_rows())?);
+            let bounds = min(&keys).zip(max(&keys)).into_iter().chain(self.size.key_bounds);
+            self.size.key_bounds = bounds.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
         }
         self.size.rows += batch.num_rows();
-        self.size.column_bytes += self.counter.count_batch(&batch);
+        self.size.column_bytes += self.memory_counter.count_batch(&batch);
         self.batches.push(batch);
         Ok(())
     }
@@ -95,7 +95,7 @@ impl OperatorContext {
     /// Joins each probe input with a build side whose memory has been reserved.
     pub(super) async fn join_with_table(
         &self,
-        join: &Exec,
+        join: &ExecPlanRef,
         table: BatchStream,
         probes: Vec<BatchStream>,
     ) -> Result<Vec<BatchStream>> {
@@ -117,7 +117,7 @@ impl OperatorContext {
         let time = self.compute_time();
         let (_timer, whole) = (time.timer(), concat_batches(schema, &batches)?);
         drop(batches);
-        let columns = whole.into_parts().1.into_iter().map(compact);
+        let columns = whole.into_parts().1.into_iter().map(compact_if_wasteful);
         Ok(RecordBatch::try_new(schema.clone(), columns.collect())?)
     }
 }

@@ -1,17 +1,17 @@
 //! ALTER TABLE subcommands: ADD COLUMN, DROP COLUMN, DROP CONSTRAINT, and ALTER COLUMN for defaults and NOT NULL.
 
 use super::identity::add_identities;
-use super::inherited_columns::drop_column_of_tree;
+use super::inherited_columns::drop_column_in_tree;
 use super::new_column::{CollectedConstraints, add_defaults, new_column};
 use super::serial::add_serials;
-use crate::ddl::constraints::check_constraint::add_checks;
+use crate::ddl::constraints::check_constraint::add_check_constraints;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
-use crate::ddl::constraints::inherited_constraints::drop_constraint_of_tree;
+use crate::ddl::constraints::inherited_constraints::drop_constraint_in_tree;
 use crate::ddl::constraints::key_constraint::add_key;
-use crate::ddl::constraints::not_null::{allow_nulls, store_local};
+use crate::ddl::constraints::not_null::{clear_attnotnull, store_local_not_null};
 use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::rewrite::{RewriteVersions, evaluate_constant, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_not_self_containing;
 use crate::ddl::tables::toast;
@@ -25,7 +25,7 @@ use redoubt_exec::Relations;
 use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree::{ColumnDef, DropBehavior, Expr, Ident};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_generated, with_analyze_context};
+use redoubt_statement::stored_text::{read_generation_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 
 /// Implements ADD COLUMN. Existing rows are not changed, and read as the default's current value. The table is
@@ -60,7 +60,7 @@ pub(crate) fn add_table_column(
     {
         computed = is_volatile(&expr);
         if has_rows && !computed {
-            new.missing = Some(evaluate(&scope, &expr)?).filter(|value| !value.is_null());
+            new.missing_value = Some(evaluate_constant(&scope, &expr)?).filter(|value| !value.is_null());
         }
     }
     check_not_self_containing(&scope, &relation, new.type_oid)?;
@@ -68,7 +68,7 @@ pub(crate) fn add_table_column(
     let may_need_toast =
         relation.class.reltoastrelid == 0 && scope.catalog().require_type_info(new.type_oid)?.len < 0;
     let attnum = super::reshape::with_row_type_update(tx, &[table], || {
-        Ddl::new(scope.store(), &scope.path).add_column(table, &new)
+        Ddl::new(scope.store(), &scope.search_path).add_column(table, &new)
     })?;
     drop(scope);
     add_serials(tx, table, &constraints.serials, &[])?;
@@ -76,13 +76,13 @@ pub(crate) fn add_table_column(
     add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
     crate::ddl::tables::row_type::check_default_with_stored_row_type(tx, table, attnum)?;
     if has_rows && computed {
-        fill_column(tx, table, attnum)?;
-    } else if new.not_null && new.missing.is_none() {
+        fill_new_column(tx, table, attnum)?;
+    } else if new.not_null && new.missing_value.is_none() {
         check_no_nulls(tx, &*load_relation(tx, table)?, name)?;
     }
-    add_checks(tx, table, &constraints.checks, true)?;
+    add_check_constraints(tx, table, &constraints.checks, true)?;
     for spec in &constraints.not_nulls {
-        store_local(tx, table, spec)?;
+        store_local_not_null(tx, table, spec)?;
     }
     for key in &constraints.keys {
         add_key(tx, table, key, true)?;
@@ -91,24 +91,26 @@ pub(crate) fn add_table_column(
         add_foreign_key(tx, table, key, true)?;
     }
     if computed {
-        toast::after_rewrite(tx, table)?;
+        toast::drop_unneeded_toast_table(tx, table)?;
     }
     if may_need_toast { toast::sync_toast_table(tx, table, &[], false) } else { Ok(()) }
 }
 
 /// Rewrites the table to compute a new column's value for each existing row.
-pub(crate) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
+pub(crate) fn fill_new_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let attribute = &relation.desc.attrs[attnum as usize - 1];
-    let value = match (attribute.generated, relation.default_of(attnum)) {
+    let value = match (attribute.generated, relation.column_default(attnum)) {
         (0, _) => with_analyze_context(&scope, |context| analyze_column_default(&relation, attnum, context))?,
-        (_, Some(stored)) => Some(read_generated(&scope, &stored.expression, attribute, &relation)?),
+        (_, Some(stored)) => {
+            Some(read_generation_expression(&scope, &stored.expression, attribute, &relation)?)
+        }
         _ => None,
     };
     let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
     drop(scope);
-    crate::ddl::event_trigger::before_rewrite(
+    crate::ddl::event_trigger::fire_table_rewrite_triggers(
         tx,
         &relation,
         crate::ddl::event_trigger::RewriteReason::NewColumn,
@@ -132,7 +134,7 @@ pub(crate) fn drop_column(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     match column_number(&relation, name) {
-        Ok(_) => drop_column_of_tree(tx, table, name, behavior, only),
+        Ok(_) => drop_column_in_tree(tx, table, name, behavior, only),
         Err(error) if if_exists && error.code() == code::UNDEFINED_COLUMN => {
             tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             Ok(())
@@ -152,7 +154,7 @@ pub(crate) fn drop_constraint(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    let found = Ddl::new(scope.store(), &scope.path).find_constraint(table, 0, name.as_str())?;
+    let found = Ddl::new(scope.store(), &scope.search_path).find_constraint(table, 0, name.as_str())?;
     let Some(constraint) = found else {
         let message =
             format!("constraint \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
@@ -163,7 +165,7 @@ pub(crate) fn drop_constraint(
         return Ok(());
     };
     drop(scope);
-    drop_constraint_of_tree(tx, &relation, &constraint, behavior, only)
+    drop_constraint_in_tree(tx, &relation, &constraint, behavior, only)
 }
 
 fn drop_subobject(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
@@ -220,7 +222,7 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
     }
     check_no_nulls(tx, &relation, name.as_str())?;
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = true)
+    Ddl::new(scope.store(), &scope.search_path).change_column(table, attnum, |row| row.attnotnull = true)
 }
 
 /// Implements DROP NOT NULL. If NOT NULL is a named constraint, the children's copies are dropped too. If it is only a
@@ -228,7 +230,7 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
 pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     if only {
-        crate::ddl::constraints::inherited_constraints::check_may_drop_from_only(tx, &relation)?;
+        crate::ddl::constraints::inherited_constraints::check_may_drop_with_only(tx, &relation)?;
     }
     let column = &relation.attributes[column_number(&relation, name)? as usize - 1];
     if !column.attnotnull {
@@ -250,8 +252,8 @@ pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only:
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
     match relation.not_null_constraint(name.as_str()) {
-        Some(row) => drop_constraint_of_tree(tx, &relation, row, DropBehavior::Restrict, only),
-        None => allow_nulls(tx, &relation, column),
+        Some(row) => drop_constraint_in_tree(tx, &relation, row, DropBehavior::Restrict, only),
+        None => clear_attnotnull(tx, &relation, column),
     }
 }
 
@@ -272,8 +274,8 @@ fn new_column_default(
         has_default: true,
         identity: 0,
         generated: 0,
-        missing: None,
-        read_as: None,
+        missing_value: None,
+        conversion_on_read: None,
     };
     with_analyze_context(scope, |context| match raw {
         Some(raw) => analyze_default(raw, &attribute, context).map(Some),

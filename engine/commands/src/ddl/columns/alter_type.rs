@@ -4,14 +4,14 @@ use super::alter_column::column_number;
 use super::identity::identity_sequence;
 use super::new_column::column_collation;
 use super::recreate::ObjectsToRecreate;
-use super::type_compatibility::{Conversion, have_same_keys, required_conversion};
+use super::type_compatibility::{Conversion, have_same_index_keys, required_conversion};
 use crate::ddl::sequences::sequence::redefine_sequence;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::rewrite::{RewriteVersions, evaluate_constant, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_type::{check_not_self_containing, check_row_type_not_stored};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{
-    analyze_default_as, analyze_generated, analyze_transform, references_of, resolve_type_name,
+    analyze_column_conversion, analyze_default_as_type, analyze_generated, expr_references, resolve_type_name,
 };
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
@@ -22,7 +22,9 @@ use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns, with_analyze_context};
+use redoubt_statement::stored_text::{
+    expression_to_stored, table_shape, virtual_columns, with_analyze_context,
+};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -30,23 +32,23 @@ use std::sync::Arc;
 /// each table is rewritten once.
 #[derive(Default)]
 pub(crate) struct TypeChanges {
-    tables: Vec<(Arc<Relation>, Vec<Change>)>,
+    tables: Vec<(Arc<Relation>, Vec<ColumnTypeChange>)>,
 }
 
-struct Change {
+struct ColumnTypeChange {
     attnum: i16,
-    new: NewColumn,
+    new_column: NewColumn,
     /// The expression that computes the new value; `None` for a generated column.
-    cast: Option<Analyzed>,
+    conversion: Option<Analyzed>,
 }
 
-impl Change {
+impl ColumnTypeChange {
     /// Whether the change leaves the column's index keys and operator classes unchanged.
     fn preserves_index_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
-        let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
-        let Some(cast) = &self.cast else { return Ok(false) };
+        let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new_column);
+        let Some(cast) = &self.conversion else { return Ok(false) };
         Ok(old.collation == new.collation
-            && have_same_keys(scope, old.type_oid, new.type_oid)?
+            && have_same_index_keys(scope, old.type_oid, new.type_oid)?
             && required_conversion(scope, cast, self.attnum)? == Conversion::None)
     }
 }
@@ -64,27 +66,33 @@ impl TypeChanges {
         let AlterTableCommand::AlterType { name, type_name, collation, using } = command else {
             return Ok(false);
         };
-        if self.tables.iter().flat_map(|(_, changes)| changes).any(|change| change.new.name == name.name) {
+        if self
+            .tables
+            .iter()
+            .flat_map(|(_, changes)| changes)
+            .any(|change| change.new_column.name == name.name)
+        {
             return Ok(false);
         }
         let trees = roots
             .iter()
-            .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
+            .map(|root| super::inherited_columns::tables_to_retype(tx, *root, name, only))
             .collect::<PgResult<Vec<_>>>()
-            .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))))?;
+            .map_err(|error| crate::ddl::strip_position_unless_enabled(error.at(Some(name.pos))))?;
         // A whole-row reference uses the parent's name, which cannot be resolved in its children.
         let mut reads_row = false;
         for (at, table) in trees.concat().into_iter().enumerate() {
             crate::ddl::objects::lookup::check_child_owner(tx, table)?;
-            let change =
-                prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref()).map_err(|error| {
+            let change = prepare_type_change(tx, table, name, type_name, collation.as_ref(), using.as_ref())
+                .map_err(|error| {
                     if !reads_row || error.class() != ErrorClass::SyntaxOrAccessRule {
                         return error;
                     }
                     PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot convert whole-row table reference")
                         .detail("USING expression contains a whole-row table reference.")
                 })?;
-            reads_row |= change.cast.as_ref().is_some_and(|cast| references_of(cast).columns.contains(&0));
+            reads_row |=
+                change.conversion.as_ref().is_some_and(|cast| expr_references(cast).columns.contains(&0));
             match self.tables.get_mut(at) {
                 Some((_, changes)) => changes.push(change),
                 None => self.tables.push((load_relation(tx, table)?, vec![change])),
@@ -105,22 +113,27 @@ impl TypeChanges {
                 .try_for_each(|change| collect_column_dependents(&scope, table, change, &mut parts))?;
         }
         parts.drop_all(tx)?;
-        self.tables.into_iter().try_for_each(|(table, changes)| convert(tx, &table, changes))?;
+        self.tables.into_iter().try_for_each(|(table, changes)| apply_type_changes(tx, &table, changes))?;
         parts.recreate_all(tx).map_err(redoubt_analyze::without_position)
     }
 }
 
-fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgResult<()> {
+fn apply_type_changes(
+    tx: Transaction<'_>,
+    before: &Relation,
+    changes: Vec<ColumnTypeChange>,
+) -> PgResult<()> {
     let (scope, relation) = (StatementScope::current(tx)?, load_relation(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
     let mut needed = Conversion::None;
-    for Change { attnum, mut new, cast } in changes {
+    for ColumnTypeChange { attnum, mut new_column, conversion } in changes {
         // The same statement may have dropped the column.
-        column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
-        let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
-        let default = cast_default(&scope, &relation, attnum, &new, &shown)?;
-        let value = cast
+        column_number(&relation, &Ident { name: new_column.name.clone(), pos: 0 })?;
+        let shown =
+            scope.catalog().format_type(new_column.type_oid, Some(new_column.typmod), &scope.search_path)?;
+        let default = cast_default(&scope, &relation, attnum, &new_column, &shown)?;
+        let value = conversion
             .or_else(|| default.clone())
             .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
         let is_stored = !desc.attrs[attnum as usize - 1].is_virtual();
@@ -128,20 +141,21 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
             needed = needed.max(required_conversion(&scope, &value, attnum)?);
         }
         if needed == Conversion::None
-            && let Some(missing) = &desc.attrs[attnum as usize - 1].missing
+            && let Some(missing) = &desc.attrs[attnum as usize - 1].missing_value
         {
-            new.missing = Some(evaluate(&scope, &substitute_value(value.clone(), missing))?);
+            new_column.missing_value =
+                Some(evaluate_constant(&scope, &substitute_value(value.clone(), missing))?);
         }
         // If one column needs a rewrite, compute all changed columns, so that new rows contain no value of an old type.
         values.extend(is_stored.then_some((attnum, value)));
-        desc = with_type(&desc, attnum, &new);
-        adopted.push((attnum, new, default));
+        desc = with_column_type(&desc, attnum, &new_column);
+        adopted.push((attnum, new_column, default));
     }
     let rewrites = needed != Conversion::None;
     if rewrites {
         let versions =
-            if needed == Conversion::Value { RewriteVersions::Latest } else { RewriteVersions::All };
-        crate::ddl::event_trigger::before_rewrite(
+            if needed == Conversion::ComputeOrCheck { RewriteVersions::Latest } else { RewriteVersions::All };
+        crate::ddl::event_trigger::fire_table_rewrite_triggers(
             tx,
             &relation,
             crate::ddl::event_trigger::RewriteReason::ColumnType,
@@ -149,25 +163,25 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         rewrite_table(tx, relation.oid, &values, [&before.desc, &desc], versions)?;
     }
     for (attnum, mut new, default) in adopted {
-        new.missing = new.missing.filter(|_| !rewrites);
+        new.missing_value = new.missing_value.filter(|_| !rewrites);
         store_new_type(tx, &relation, attnum, &new, default)?;
     }
     if rewrites {
         rebuild_indexes(tx, relation.oid)?;
-        crate::ddl::tables::toast::after_rewrite(tx, relation.oid)?;
+        crate::ddl::tables::toast::drop_unneeded_toast_table(tx, relation.oid)?;
     }
-    super::reshape::rebuild_row_indexes(tx, relation.oid)?;
+    super::reshape::rebuild_row_type_indexes(tx, relation.oid)?;
     crate::ddl::tables::statistics::retype_expressions(tx, relation.oid, &columns)
 }
 
-fn prepare(
+fn prepare_type_change(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
     type_name: &TypeName,
     collation: Option<&ObjectName>,
     using: Option<&Expr>,
-) -> PgResult<Change> {
+) -> PgResult<ColumnTypeChange> {
     let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
@@ -176,30 +190,30 @@ fn prepare(
         let message = "cannot specify USING when altering type of generated column";
         let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message)
             .detail(format!("Column \"{}\" is a generated column.", name.name));
-        return Err(crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))));
+        return Err(crate::ddl::strip_position_unless_enabled(error.at(Some(name.pos))));
     }
-    let new = retyped_column(&scope, &relation, attnum, type_name, collation)?;
-    let target = (new.type_oid, new.typmod);
-    let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
-    check_not_self_containing(&scope, &relation, new.type_oid)?;
-    let shape = shape_of(&relation);
+    let new_column = retyped_column(&scope, &relation, attnum, type_name, collation)?;
+    let target = (new_column.type_oid, new_column.typmod);
+    let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.search_path)?;
+    check_not_self_containing(&scope, &relation, new_column.type_oid)?;
+    let shape = table_shape(&relation);
     if relation.kind == 'f' && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
     }
-    let cast = match generated {
+    let conversion = match generated {
         true => None,
         // There are no rows to convert.
         false if matches!(relation.kind, 'f' | 'c') => {
             let ty = redoubt_analyze::query::ColumnType {
-                type_oid: new.type_oid,
-                typmod: new.typmod,
-                collation: new.collation,
+                type_oid: new_column.type_oid,
+                typmod: new_column.typmod,
+                collation: new_column.collation,
             };
             Some(Analyzed::Const { value: redoubt_functions::Datum::Null, ty })
         }
         false => {
             let cast = with_analyze_context(&scope, |context| {
-                analyze_transform(using, attnum, target, &shape, context)
+                analyze_column_conversion(using, attnum, target, &shape, context)
             })?;
             let cast = cast.ok_or_else(|| cannot_cast_error(name, using.is_some(), &shown))?;
             Some(virtual_columns(&scope, &relation)?.expand(cast))
@@ -207,7 +221,7 @@ fn prepare(
     };
     check_row_type_not_stored(&scope, &relation)?;
     crate::ddl::tables::row_type::check_row_type_not_indexed(&scope, &relation)?;
-    Ok(Change { attnum, new, cast })
+    Ok(ColumnTypeChange { attnum, new_column, conversion })
 }
 
 /// Returns the column's definition with its new type.
@@ -236,16 +250,16 @@ fn cast_default(
     new: &NewColumn,
     shown: &str,
 ) -> PgResult<Option<Analyzed>> {
-    let Some(default) = relation.default_of(attnum) else { return Ok(None) };
+    let Some(default) = relation.column_default(attnum) else { return Ok(None) };
     let raw = redoubt_sql::parse_expression(&default.expression)?;
-    let column = &with_type(&relation.desc, attnum, new).attrs[attnum as usize - 1];
+    let column = &with_column_type(&relation.desc, attnum, new).attrs[attnum as usize - 1];
     if column.generated != 0 {
-        let shape = shape_of(relation);
+        let shape = table_shape(relation);
         return with_analyze_context(scope, |context| analyze_generated(&raw, column, &shape, context))
             .map(Some);
     }
     let target = (new.type_oid, new.typmod);
-    let cast = with_analyze_context(scope, |context| analyze_default_as(&raw, target, context))?;
+    let cast = with_analyze_context(scope, |context| analyze_default_as_type(&raw, target, context))?;
     let message =
         format!("default for column \"{}\" cannot be cast automatically to type {shown}", column.name);
     cast.map(Some).ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))
@@ -258,17 +272,17 @@ fn cast_default(
 fn collect_column_dependents(
     scope: &StatementScope<'_>,
     relation: &Relation,
-    change: &Change,
+    change: &ColumnTypeChange,
     parts: &mut ObjectsToRecreate,
 ) -> PgResult<()> {
     let (attnum, keeps_keys) = (change.attnum, change.preserves_index_keys(scope, relation)?);
     let is_kept = |index: &Index| {
         keeps_keys && index.predicate.is_none() && index.columns.iter().all(|column| column.attnum != 0)
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let column = &relation.attributes[attnum as usize - 1].attname;
-    for row in ddl.dependents_of(ObjectAddress::column(relation.oid, attnum))? {
-        let object = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
+    for row in ddl.find_dependents(ObjectAddress::column(relation.oid, attnum))? {
+        let object = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
         let refuse = |what: &str| -> PgResult<()> {
             let message = format!("cannot alter type of a column used {what}");
             let described = ddl.describe(object)?;
@@ -297,7 +311,7 @@ fn collect_column_dependents(
                 }
             }
             class::ATTRDEF => {
-                let (_, default) = ddl.find_oid::<PgAttrdef>(index_oids::ATTRDEF_OID, row.objid)?;
+                let (_, default) = ddl.find_by_oid::<PgAttrdef>(index_oids::ATTRDEF_OID, row.objid)?;
                 if default.adrelid == relation.oid && default.adnum != attnum {
                     let other = &relation.attributes[default.adnum as usize - 1].attname;
                     let message = "cannot alter type of a column used by a generated column";
@@ -325,11 +339,11 @@ fn store_new_type(
     default: Option<Analyzed>,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     super::generated::remove_expression(&ddl, relation, attnum)?;
     ddl.change_column_type(relation.oid, attnum, new)?;
     let old_type = relation.desc.attrs[attnum as usize - 1].type_oid;
-    for index in scope.catalog().indexes_of(relation)? {
+    for index in scope.catalog().relation_indexes(relation)? {
         for (place, _) in (1..).zip(&index.columns).filter(|(_, column)| column.attnum == attnum) {
             // An operator class may store another type.
             ddl.change_column(index.oid, place, |row| {
@@ -340,11 +354,11 @@ fn store_new_type(
         }
     }
     if let Some(expr) = default {
-        let references = references_of(&expr);
+        let references = expr_references(&expr);
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);
         objects.extend(columns.map(|attnum| ObjectAddress::column(relation.oid, attnum)));
-        let text = store_expression(&scope, &expr)?;
+        let text = expression_to_stored(&scope, &expr)?;
         ddl.add_default(relation.oid, attnum, &text, &objects)?;
     }
     if let Some(sequence) = identity_sequence(&scope, relation, attnum)? {
@@ -380,12 +394,12 @@ fn substitute_value(mut transform: Analyzed, value: &redoubt_functions::Datum) -
     transform
 }
 
-fn with_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
+fn with_column_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
     let mut columns: Vec<Attribute> = desc.attrs.to_vec();
     let column = &mut columns[attnum as usize - 1];
     column.type_oid = new.type_oid;
     column.typmod = new.typmod;
     column.collation = new.collation;
-    column.missing = None;
+    column.missing_value = None;
     TupleDesc::new(columns)
 }

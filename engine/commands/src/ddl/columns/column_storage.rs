@@ -29,10 +29,10 @@ pub(crate) fn storage_code(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ide
 
 pub(crate) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, mode: &Ident) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.search_path), scope.relation(table)?);
     let attnum = column_number(&relation, column)?;
     let letter = storage_code(&scope, relation.attributes[attnum as usize - 1].atttypid, mode)?;
-    for index in scope.catalog().indexes_of(&relation)? {
+    for index in scope.catalog().relation_indexes(&relation)? {
         if let Some(at) = index.columns.iter().position(|key| key.attnum == attnum) {
             ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;
         }
@@ -51,7 +51,8 @@ pub(crate) fn set_compression(
     let relation = scope.relation(table)?;
     let attnum = column_number(&relation, column)?;
     let letter = compression_code(&scope, relation.attributes[attnum as usize - 1].atttypid, Some(method))?;
-    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attcompression = letter)
+    Ddl::new(scope.store(), &scope.search_path)
+        .change_column(table, attnum, |row| row.attcompression = letter)
 }
 
 /// Converts a compression method's name to its `pg_attribute.attcompression` code.
@@ -99,9 +100,9 @@ fn check_toastable(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -
     let input = scope.catalog().proc_by_oid(base.row.typinput)?;
     let is_of_extension =
         input.is_some_and(|input| redoubt_functions::extension::lookup_symbol(&input.prosrc).is_some());
-    if is_of_extension && !scope.tx.rejects(Leniency::StorageOfPlainTypes) {
+    if is_of_extension && !scope.tx.rejects_leniency(Leniency::StorageOfPlainTypes) {
         return Ok(());
     }
-    let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
+    let shown = scope.catalog().format_type(type_oid, None, &scope.search_path)?;
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("column data type {shown} {otherwise}")))
 }

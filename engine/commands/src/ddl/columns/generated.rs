@@ -1,11 +1,11 @@
 //! Generated columns: SET EXPRESSION, their inheritance rules, and checks for contexts that do not allow them.
 
-use super::alter_column::{column_number, fill_column};
+use super::alter_column::{column_number, fill_new_column};
 use super::new_column::add_defaults;
 use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::indexes::index_columns::IndexColumns;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::inheritance::{lock_children, lock_inheritors};
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
 use crate::ddl::tables::row_check::{check_no_nulls, check_rows_satisfy};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{visit, without_position};
@@ -30,7 +30,7 @@ pub(crate) fn set_expression(
     only: bool,
 ) -> PgResult<()> {
     let mut keys = BTreeSet::new();
-    for (oid, _) in lock_inheritors(tx, table, only)? {
+    for (oid, _) in lock_inheritance_tree(tx, table, only)? {
         let relation = load_relation(tx, oid)?;
         let attnum = column_number(&relation, name)?;
         let column = &relation.desc.attrs[attnum as usize - 1];
@@ -43,15 +43,15 @@ pub(crate) fn set_expression(
             check_may_redefine(&scope, &relation, name)?;
         }
         keys.extend(lock_foreign_keys(&scope, ObjectAddress::column(oid, attnum))?);
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         remove_expression(&ddl, &relation, attnum)?;
         ddl.remove_statistics(ObjectAddress::column(oid, attnum))?;
         add_defaults(tx, oid, &[(attnum as usize - 1, expr.clone())]).map_err(without_position)?;
         if column.is_virtual() && relation.is_never_null(attnum) {
             check_no_nulls(tx, &*load_relation(tx, oid)?, name.as_str())?;
         } else if !column.is_virtual() && relation.has_storage() {
-            fill_column(tx, oid, attnum)?;
-            for check in relation.checks().filter(|check| check.convalidated) {
+            fill_new_column(tx, oid, attnum)?;
+            for check in relation.check_constraints().filter(|check| check.convalidated) {
                 check_rows_satisfy(
                     tx,
                     &relation,
@@ -67,7 +67,7 @@ pub(crate) fn set_expression(
 /// Locks both tables of each validated foreign key that involves a column, and returns the keys' OIDs.
 fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgResult<Vec<Oid>> {
     let mut keys = Vec::new();
-    let dependents = Ddl::new(scope.store(), &scope.path).dependents_of(column)?;
+    let dependents = Ddl::new(scope.store(), &scope.search_path).find_dependents(column)?;
     for row in dependents.iter().filter(|row| row.classid == class::CONSTRAINT) {
         let is_valid_key = |key: &PgConstraint| key.contype == 'f' && key.convalidated;
         let Some(mut key) = scope.catalog().constraint_by_oid(row.objid)?.filter(|key| is_valid_key(key))
@@ -81,7 +81,7 @@ fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgRes
             key = whole;
         }
         for table in [key.conrelid, key.confrelid] {
-            crate::ddl::tables::inheritance::lock_inheritors_in_mode(
+            crate::ddl::tables::inheritance::lock_inheritance_tree_in_mode(
                 scope.tx,
                 table,
                 false,
@@ -96,7 +96,7 @@ fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgRes
 fn check_may_redefine(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<()> {
     let published: Vec<PgPublicationRel> =
         scope.catalog().probe(index_oids::PUBLICATION_REL_PRRELID, &[Datum::Oid(table.oid)])?;
-    let place = match table.checks().next() {
+    let place = match table.check_constraints().next() {
         Some(_) => " in tables with check constraints",
         None if published.is_empty() => return Ok(()),
         None => " in tables that are part of a publication",
@@ -111,7 +111,7 @@ pub(crate) fn check_may_drop_expression(
     name: &Ident,
     only: bool,
 ) -> PgResult<()> {
-    if !tx.rejects(Leniency::PartialDropExpression) {
+    if !tx.rejects_leniency(Leniency::PartialDropExpression) {
         return Ok(());
     }
     if only && !lock_children(tx, table)?.is_empty() {
@@ -129,7 +129,7 @@ pub(crate) fn check_may_drop_expression(
 /// Drops a column's default or generation expression. A generation expression has an internal dependency on its column,
 /// which must be removed first.
 pub(crate) fn remove_expression(ddl: &Ddl<'_>, table: &Relation, attnum: i16) -> PgResult<()> {
-    let Some(expression) = table.default_of(attnum) else { return Ok(()) };
+    let Some(expression) = table.column_default(attnum) else { return Ok(()) };
     let expression = ObjectAddress::new(class::ATTRDEF, expression.oid);
     ddl.delete_dependencies(expression, Some(DependencyKind::Internal), None)?;
     ddl.drop_objects(&[expression], ddl::DeletionBehavior::Restrict).map(drop)
@@ -197,7 +197,7 @@ pub(crate) fn check_child_column_generation(
         (true, false, _) if own.identity != '\0' => return specifies("identity"),
         (_, false, _) | (false, true, false) => return Ok(()),
         (true, true, true) => {
-            return check_same_kind(
+            return check_same_generation_kind(
                 name,
                 [inherited.generated, own.generated],
                 code::INVALID_COLUMN_DEFINITION,
@@ -219,7 +219,7 @@ pub(crate) fn check_existing_column_generation(parent: &PgAttribute, own: &PgAtt
         (false, true) if Behavior::VirtualColumns.is_on() => "must not",
         (false, _) => return Ok(()),
         (true, true) => {
-            return check_same_kind(
+            return check_same_generation_kind(
                 &own.attname,
                 [parent.attgenerated, own.attgenerated],
                 code::DATATYPE_MISMATCH,
@@ -230,7 +230,7 @@ pub(crate) fn check_existing_column_generation(parent: &PgAttribute, own: &PgAtt
     Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-fn check_same_kind(name: &str, kinds: [char; 2], code: SqlState) -> PgResult<()> {
+fn check_same_generation_kind(name: &str, kinds: [char; 2], code: SqlState) -> PgResult<()> {
     let [parent, child] = kinds.map(|kind| if kind == 's' { "STORED" } else { "VIRTUAL" });
     if parent == child {
         return Ok(());

@@ -4,7 +4,7 @@ use super::alter_column::column_number;
 use super::serial::{OwnedSequence, make_owned_sequence};
 use crate::ddl::sequences::sequence::redefine_sequence;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::inheritance::lock_inheritors;
+use crate::ddl::tables::inheritance::lock_inheritance_tree;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
@@ -26,7 +26,7 @@ pub(crate) struct IdentitySpec {
 
 impl IdentitySpec {
     /// Splits the options into the sequence's name, if given, and the rest.
-    fn split(&self) -> (Option<&ObjectName>, Vec<SequenceOption>) {
+    fn split_name_and_options(&self) -> (Option<&ObjectName>, Vec<SequenceOption>) {
         let mut name = None;
         let mut others = Vec::with_capacity(self.options.len());
         for option in &self.options {
@@ -42,7 +42,7 @@ impl IdentitySpec {
 /// Creates the sequences for identity columns that have already been added to the table.
 pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentitySpec]) -> PgResult<()> {
     for spec in specs {
-        let (name, options) = spec.split();
+        let (name, options) = spec.split_name_and_options();
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
         let type_oid = relation.attributes[spec.column_index].atttypid;
@@ -52,7 +52,7 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
             name,
             options: &options,
             type_oid,
-            for_identity: true,
+            is_for_identity: true,
         };
         make_owned_sequence(&scope, &relation, &sequence)?;
     }
@@ -60,7 +60,7 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
 }
 
 /// Whether a table's identity columns are shared with its partitions.
-pub(crate) fn shares_identities(table: &Relation) -> bool {
+pub(crate) fn shares_identities_with_partitions(table: &Relation) -> bool {
     table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_on()
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn change_identity_in_tree(
     let relation = load_relation(tx, table)?;
     let refusal =
         |of: &str| PgError::new(code::INVALID_TABLE_DEFINITION, format!("cannot {action} column of {of}"));
-    if only && shares_identities(&relation) {
+    if only && shares_identities_with_partitions(&relation) {
         return Err(refusal("only the partitioned table").hint("Do not specify the ONLY keyword."));
     }
     if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_on() {
@@ -89,18 +89,18 @@ pub(crate) fn change_identity_in_tree(
         }
     }
     change()?;
-    update_identities(tx, table)
+    sync_identities_with_parents(tx, table)
 }
 
 /// Updates the identity columns of a table and its partitions to match their parents'.
-pub(crate) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+pub(crate) fn sync_identities_with_parents(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
         return Ok(());
     }
-    let tree = lock_inheritors(tx, table, load_relation(tx, table)?.kind != 'p')?;
+    let tree = lock_inheritance_tree(tx, table, load_relation(tx, table)?.kind != 'p')?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    tree.iter().try_for_each(|(oid, _)| ddl.inherit_identities(*oid))
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    tree.iter().try_for_each(|(oid, _)| ddl.inherit_identity_columns(*oid))
 }
 
 /// Returns the table and column that own an identity column's sequence: the column itself or, for a partition, an
@@ -146,17 +146,17 @@ pub(crate) fn add_identity(
     if !attribute.attnotnull {
         return unfit("must be declared NOT NULL before identity can be added");
     }
-    crate::ddl::constraints::not_null::check_valid(&relation, name.as_str())?;
+    crate::ddl::constraints::not_null::check_not_null_is_valid(&relation, name.as_str())?;
     if attribute.attidentity != '\0' {
         return unfit("is already an identity column");
     }
     if attribute.atthasdef {
         return unfit("already has a default value");
     }
-    if shares_identities(&relation) {
-        for (oid, _) in &lock_inheritors(tx, table, false)?[1..] {
+    if shares_identities_with_partitions(&relation) {
+        for (oid, _) in &lock_inheritance_tree(tx, table, false)?[1..] {
             let partition = load_relation(tx, *oid)?;
-            if partition.default_of(column_number(&partition, name)?).is_some() {
+            if partition.column_default(column_number(&partition, name)?).is_some() {
                 let message = format!(
                     "column \"{}\" of relation \"{}\" already has a default value",
                     name.name, partition.name
@@ -208,21 +208,21 @@ pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_ex
         return Ok(());
     };
     set_attidentity(tx, table, attnum, '\0')?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let sequence = ObjectAddress::relation(sequence);
     // Remove the internal dependency first, or the sequence could not be dropped on its own.
     ddl.delete_dependencies(sequence, Some(DependencyKind::Internal), None)?;
     ddl.drop_objects(&[sequence], DeletionBehavior::Restrict)?;
     // As in PostgreSQL, the dropped sequence is not reported to event triggers.
     if let Some(journal) = &mut *tx.catalog.journal().lock() {
-        journal.dropped.retain(|object| object.address != sequence);
+        journal.dropped_objects.retain(|object| object.address != sequence);
     }
     Ok(())
 }
 
 fn set_attidentity(tx: Transaction<'_>, table: Oid, attnum: i16, letter: char) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_column(table, attnum, |row| row.attidentity = letter)
 }
 
@@ -240,7 +240,7 @@ pub(crate) fn identity_sequence(
     if relation.attributes[attnum as usize - 1].attidentity == '\0' {
         return Ok(None);
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let owned = ddl.sequences_of_column(relation.oid, attnum)?;
     Ok(owned.into_iter().find(|(_, is_identity)| *is_identity).map(|(oid, _)| oid))
 }

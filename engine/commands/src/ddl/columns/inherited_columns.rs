@@ -1,19 +1,19 @@
 //! Propagates ADD COLUMN, DROP COLUMN, ALTER TYPE and RENAME COLUMN to the tables that inherit the column.
 
-use super::alter_column::{add_table_column, column_number, fill_column};
-use super::identity::{shares_identities, update_identities};
+use super::alter_column::{add_table_column, column_number, fill_new_column};
+use super::identity::{shares_identities_with_partitions, sync_identities_with_parents};
 use crate::ddl::constraints::not_null::{NotNullSpec, propagate_not_null};
 use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_table::load_relation;
-use redoubt_statement::stored_text::copied_expression;
+use redoubt_statement::stored_text::parse_expression_for_copy;
 use redoubt_version::Behavior;
 
 use super::recreate::synthetic_name;
-use crate::ddl::constraints::inherited_constraints::propagate_check;
+use crate::ddl::constraints::inherited_constraints::propagate_check_constraint;
 use crate::ddl::objects::drop::drop_and_report;
 use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
-use crate::ddl::partitions::partition_key::check_not_in_key;
-use crate::ddl::tables::inheritance::{lock_children, lock_inheritors};
+use crate::ddl::partitions::partition_key::check_not_in_partition_key;
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
 use redoubt_catalog::rows::PgAttribute;
@@ -49,7 +49,7 @@ pub(crate) fn add_column_to_tree(
     if only {
         return refuse("column must be added to child tables too");
     }
-    if column.constraints.iter().any(identity) && !shares_identities(&before) {
+    if column.constraints.iter().any(identity) && !shares_identities_with_partitions(&before) {
         return refuse("cannot recursively add identity column to table that has child tables");
     }
     add_table_column(tx, table, column, if_not_exists)?;
@@ -61,7 +61,7 @@ pub(crate) fn add_column_to_tree(
         inherit_column(tx, child.oid, row, &definition)?;
     }
     if row.attidentity != '\0' {
-        fill_partitions(tx, table, &column.name)?;
+        fill_identity_in_partitions(tx, table, &column.name)?;
     }
     if let Some(spec) = relation
         .not_null_constraint(&row.attname)
@@ -69,9 +69,9 @@ pub(crate) fn add_column_to_tree(
     {
         propagate_not_null(tx, table, &spec)?;
     }
-    for check in relation.checks() {
+    for check in relation.check_constraints() {
         if !check.connoinherit && before.constraints.iter().all(|known| known.oid != check.oid) {
-            propagate_check(tx, check, true)?;
+            propagate_check_constraint(tx, check, true)?;
         }
     }
     for key in relation.foreign_keys() {
@@ -83,12 +83,12 @@ pub(crate) fn add_column_to_tree(
 }
 
 /// Fills a new identity column in the existing rows of all partitions.
-fn fill_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
-    update_identities(tx, table)?;
-    for (oid, _) in lock_inheritors(tx, table, false)? {
+fn fill_identity_in_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
+    sync_identities_with_parents(tx, table)?;
+    for (oid, _) in lock_inheritance_tree(tx, table, false)? {
         let partition = load_relation(tx, oid)?;
         if partition.has_storage() {
-            fill_column(tx, oid, column_number(&partition, column)?)?;
+            fill_new_column(tx, oid, column_number(&partition, column)?)?;
         }
     }
     Ok(())
@@ -115,7 +115,7 @@ fn inherit_column(
             return Err(PgError::new(code::COLLATION_MISMATCH, differs("collation")));
         }
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         ddl.change_column(table, own.attnum, |own| own.attinhcount += 1)?;
         let message = format!("merging definition of column \"{name}\" for child \"{}\"", relation.name);
         tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
@@ -125,7 +125,7 @@ fn inherit_column(
     add_table_column(tx, table, definition, false)?;
     let attnum = load_relation(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
+    Ddl::new(scope.store(), &scope.search_path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
         (own.attstorage, own.attndims) = (row.attstorage, row.attndims);
         // Every row reads as the non-null default, so no scan is needed to verify NOT NULL.
@@ -156,8 +156,8 @@ pub(crate) fn definition_of_column(
     if row.attnotnull && !Behavior::NamedNotNull.is_on() {
         kinds.push(ColumnConstraintKind::NotNull);
     }
-    if let Some(default) = table.default_of(row.attnum) {
-        let expr = copied_expression(&default.expression, table.oid)?;
+    if let Some(default) = table.column_default(row.attnum) {
+        let expr = parse_expression_for_copy(&default.expression, table.oid)?;
         kinds.push(match row.attgenerated {
             '\0' => ColumnConstraintKind::Default(expr),
             kind => ColumnConstraintKind::Generated { expr, stored: kind == 's' },
@@ -178,7 +178,7 @@ pub(crate) fn definition_of_column(
 }
 
 /// Drops an existing column from a table and from every descendant that only inherits it from that table.
-pub(crate) fn drop_column_of_tree(
+pub(crate) fn drop_column_in_tree(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
@@ -197,11 +197,11 @@ pub(crate) fn drop_column_of_tree(
         );
     }
     let mut columns = Vec::new();
-    columns_to_drop(tx, table, name, only, &mut columns)?;
+    collect_columns_to_drop(tx, table, name, only, &mut columns)?;
     drop_and_report(&StatementScope::current(tx)?, &columns, behavior)
 }
 
-fn columns_to_drop(
+fn collect_columns_to_drop(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
@@ -210,24 +210,24 @@ fn columns_to_drop(
 ) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
-    check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "drop")?;
+    check_not_in_partition_key(&StatementScope::current(tx)?, &relation, attnum, "drop")?;
     for child in lock_children(tx, table)? {
         let own = &child.attributes[column_number(&child, name)? as usize - 1];
         if !only && own.attinhcount == 1 && !own.attislocal {
             check_child_owner(tx, child.oid)?;
-            columns_to_drop(tx, child.oid, name, only, found)?;
+            collect_columns_to_drop(tx, child.oid, name, only, found)?;
             continue;
         }
         // The child keeps the column, because it has it from another source too or because of ONLY.
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).change_column(child.oid, own.attnum, |row| {
+        Ddl::new(scope.store(), &scope.search_path).change_column(child.oid, own.attnum, |row| {
             row.attinhcount -= 1;
             row.attislocal |= only;
         })?;
         if let Some(own) =
             child.not_null_constraint(name.as_str()).filter(|_| relation.has_inheritable_not_null(attnum))
         {
-            Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
+            Ddl::new(scope.store(), &scope.search_path).change_constraint(own.oid, |row| {
                 row.coninhcount -= 1;
                 row.conislocal |= row.coninhcount == 0;
             })?;
@@ -238,18 +238,18 @@ fn columns_to_drop(
 }
 
 /// Returns the tables in which a column's type must change along with its type in `table`.
-pub(crate) fn tree_to_retype(
+pub(crate) fn tables_to_retype(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
     only: bool,
 ) -> PgResult<Vec<Oid>> {
-    let tree = lock_inheritors(tx, table, false)?;
+    let tree = lock_inheritance_tree(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     for (oid, parents) in &tree {
         let relation = load_relation(tx, *oid)?;
         let attnum = column_number(&relation, name)?;
-        check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
+        check_not_in_partition_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
         if relation.attributes[attnum as usize - 1].attinhcount > *parents {
             let message = format!("cannot alter inherited column \"{}\"", name.name);
             return refuse(match *oid == table {
@@ -273,7 +273,7 @@ pub(crate) fn rename_column_in_tree(
     new_name: &str,
     only: bool,
 ) -> PgResult<()> {
-    let tree = lock_inheritors(tx, table, false)?;
+    let tree = lock_inheritance_tree(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     if only && tree.len() > 1 {
         return refuse(format!("inherited column \"{}\" must be renamed in child tables too", name.name));
@@ -286,7 +286,7 @@ pub(crate) fn rename_column_in_tree(
         if relation.attributes[attnum as usize - 1].attinhcount > *parents {
             return refuse(format!("cannot rename inherited column \"{}\"", name.name));
         }
-        Ddl::new(scope.store(), &scope.path).rename_column(*oid, attnum, new_name)?;
+        Ddl::new(scope.store(), &scope.search_path).rename_column(*oid, attnum, new_name)?;
     }
     Ok(())
 }

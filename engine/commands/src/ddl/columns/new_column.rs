@@ -7,7 +7,7 @@ use crate::ddl::constraints::foreign_key::ForeignKeySpec;
 use crate::ddl::constraints::key_constraint::KeySpec;
 use crate::ddl::constraints::not_null::{self, NotNullSpec};
 use redoubt_analyze::{
-    analyze_default, analyze_generated, references_of, resolve_collation, resolve_type_name,
+    analyze_default, analyze_generated, expr_references, resolve_collation, resolve_type_name,
 };
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,7 +16,7 @@ use redoubt_sql::tree::{
     ColumnConstraint, ColumnConstraintKind, ColumnDef, Expr, ObjectName, TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
@@ -65,7 +65,7 @@ pub(crate) fn new_column(
         .map(|mode| super::column_storage::storage_code(scope, type_oid, mode))
         .transpose()?;
     new.dimensions = type_name.array_bounds.len() as i32;
-    let mut said = SeenColumnClauses { serial: serial.is_some(), ..SeenColumnClauses::default() };
+    let mut said = SeenColumnClauses { is_serial: serial.is_some(), ..SeenColumnClauses::default() };
     for constraint in &column.constraints {
         said.add_clause(&mut new, column, constraint, at, table, constraints)?;
     }
@@ -78,7 +78,7 @@ pub(crate) fn new_column(
         && let Some(spec) = not_null::not_null_from_column_def(column, serial.is_some())?
     {
         if said.not_null == Some(false) {
-            return Err(conflicting_null(column, table));
+            return Err(conflicting_null_error(column, table));
         }
         new.not_null = true;
         constraints.not_nulls.push(spec);
@@ -92,7 +92,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
         let attribute = &relation.desc.attrs[*at];
-        let shape = shape_of(&relation);
+        let shape = table_shape(&relation);
         let expr = with_analyze_context(&scope, |context| match attribute.generated {
             0 => analyze_default(raw, attribute, context),
             _ => analyze_generated(raw, attribute, &shape, context),
@@ -103,12 +103,12 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
             continue;
         }
         scope.check_expression_types(raw, &expr)?;
-        let references = references_of(&expr);
+        let references = expr_references(&expr);
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);
         objects.extend(columns.map(|attnum| ObjectAddress::column(table, attnum)));
-        let text = store_expression(&scope, &expr)?;
-        Ddl::new(scope.store(), &scope.path).add_default(table, *at as i16 + 1, &text, &objects)?;
+        let text = expression_to_stored(&scope, &expr)?;
+        Ddl::new(scope.store(), &scope.search_path).add_default(table, *at as i16 + 1, &text, &objects)?;
     }
     Ok(())
 }
@@ -127,7 +127,7 @@ pub(crate) fn column_collation(
     if own == 0 {
         // The parse tree does not record the COLLATE keyword's position; it is usually just before the name.
         let position = name.pos().checked_sub("COLLATE ".len());
-        let name = scope.catalog().format_type(type_oid, None, &scope.path)?;
+        let name = scope.catalog().format_type(type_oid, None, &scope.search_path)?;
         let message = format!("collations are not supported by type {name}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(position));
     }
@@ -137,10 +137,10 @@ pub(crate) fn column_collation(
 /// The clauses seen so far in a column definition, used to detect conflicts.
 #[derive(Default)]
 struct SeenColumnClauses {
-    serial: bool,
+    is_serial: bool,
     not_null: Option<bool>,
-    default: bool,
-    identity: bool,
+    has_default: bool,
+    has_identity: bool,
 }
 
 impl SeenColumnClauses {
@@ -154,7 +154,7 @@ impl SeenColumnClauses {
         constraints: &mut CollectedConstraints,
     ) -> PgResult<()> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
-        let serial = self.serial;
+        let serial = self.is_serial;
         let again = |what: &str| {
             let message = format!("multiple {what} for column \"{}\" of table \"{table}\"", column.name.name);
             // A serial column's implicit clauses have no position in the statement.
@@ -165,10 +165,10 @@ impl SeenColumnClauses {
             ColumnConstraintKind::NotNull => self.set_nullability(true, column, constraint, table)?,
             ColumnConstraintKind::Null => self.set_nullability(false, column, constraint, table)?,
             ColumnConstraintKind::Default(expr) => {
-                if self.default || self.serial {
+                if self.has_default || self.is_serial {
                     return again("default values specified");
                 }
-                self.default = true;
+                self.has_default = true;
                 constraints.defaults.push((column_index, expr.clone()));
             }
             ColumnConstraintKind::Generated { expr, stored } => {
@@ -183,10 +183,10 @@ impl SeenColumnClauses {
                     return again("identity specifications");
                 }
                 if self.not_null == Some(false) {
-                    return Err(conflicting_null(column, table).at(Some(constraint.pos)));
+                    return Err(conflicting_null_error(column, table).at(Some(constraint.pos)));
                 }
                 new.identity = super::identity::identity_code(*always);
-                self.identity = true;
+                self.has_identity = true;
                 constraints.identities.push(IdentitySpec { column_index, options: options.clone() });
             }
             ColumnConstraintKind::Check { expr, no_inherit } => constraints.checks.push(CheckSpec {
@@ -200,7 +200,7 @@ impl SeenColumnClauses {
             ColumnConstraintKind::Unique(index) | ColumnConstraintKind::PrimaryKey(index) => {
                 constraints.keys.push(KeySpec {
                     name,
-                    primary: matches!(constraint.kind, ColumnConstraintKind::PrimaryKey(_)),
+                    is_primary: matches!(constraint.kind, ColumnConstraintKind::PrimaryKey(_)),
                     columns: vec![column.name.clone()],
                     index: index.clone(),
                     attributes: constraint.attributes,
@@ -219,7 +219,7 @@ impl SeenColumnClauses {
 
     /// Checks that a column has at most one of a default, an identity and a generation expression.
     fn check_single_value_source(&self, new: &NewColumn, column: &ColumnDef, table: &str) -> PgResult<()> {
-        let has_default = self.default || self.serial;
+        let has_default = self.has_default || self.is_serial;
         let both = match (has_default, new.identity != '\0', new.generated != '\0') {
             (true, true, _) => "default and identity",
             (true, _, true) => "default and generation expression",
@@ -244,17 +244,17 @@ impl SeenColumnClauses {
         at: &ColumnConstraint,
         table: &str,
     ) -> PgResult<()> {
-        let must_have_values = self.serial || self.identity;
+        let must_have_values = self.is_serial || self.has_identity;
         if self.not_null.is_some_and(|said| said != not_null) || (must_have_values && !not_null) {
-            let position = (!self.serial).then_some(at.pos);
-            return Err(conflicting_null(column, table).at(position));
+            let position = (!self.is_serial).then_some(at.pos);
+            return Err(conflicting_null_error(column, table).at(position));
         }
         self.not_null = Some(not_null);
         Ok(())
     }
 }
 
-fn conflicting_null(column: &ColumnDef, table: &str) -> PgError {
+fn conflicting_null_error(column: &ColumnDef, table: &str) -> PgError {
     let message = format!(
         "conflicting NULL/NOT NULL declarations for column \"{}\" of table \"{table}\"",
         column.name.name
@@ -296,7 +296,7 @@ impl CollectedConstraints {
             TableConstraintKind::Unique { columns, index }
             | TableConstraintKind::PrimaryKey { columns, index } => self.keys.push(KeySpec {
                 name,
-                primary: matches!(constraint.kind, TableConstraintKind::PrimaryKey { .. }),
+                is_primary: matches!(constraint.kind, TableConstraintKind::PrimaryKey { .. }),
                 columns: columns.clone(),
                 index: index.clone(),
                 attributes,

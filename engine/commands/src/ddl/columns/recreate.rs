@@ -2,9 +2,9 @@
 //! the statements that create them (PostgreSQL's `ATPostAlterTypeCleanup`).
 
 use crate::ddl::constraints::add_constraint::add_constraint;
-use crate::ddl::indexes::create_index::make_index;
+use crate::ddl::indexes::create_index::create_index_in_transaction;
 use crate::ddl::tables::replica_identity::set_replica_identity;
-use redoubt_analyze::{TableShape, domain_value_table, references_of};
+use redoubt_analyze::{TableShape, domain_value_table, expr_references};
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgConstraint, PgDescription};
@@ -17,8 +17,8 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    canonical_sql, copied_expression, definition_of_constraint, definition_of_index,
-    read_standalone_expression, store_expression,
+    canonical_sql, definition_of_constraint, definition_of_index, expression_to_stored,
+    parse_expression_for_copy, read_standalone_expression,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -45,7 +45,7 @@ impl ObjectsToRecreate {
             return Ok(());
         }
         // The definition is saved as text, so lock both tables to keep them from being renamed.
-        scope.lock_listed(redoubt_txn::LockMode::AccessExclusive, || {
+        scope.lock_listed_relations(redoubt_txn::LockMode::AccessExclusive, || {
             let key = scope.catalog().constraint_by_oid(oid)?.filter(|row| row.contype == 'f');
             Ok(key.map_or_else(Vec::new, |row| vec![row.conrelid, row.confrelid]))
         })?;
@@ -68,7 +68,7 @@ impl ObjectsToRecreate {
         }
         let constraint = reparse_constraint(scope, &row)?;
 
-        self.constraints.push(((*row).clone(), constraint, comment_on(scope, address)?));
+        self.constraints.push(((*row).clone(), constraint, find_comment(scope, address)?));
         self.addresses.push(address);
         Ok(())
     }
@@ -92,7 +92,7 @@ impl ObjectsToRecreate {
 
     fn save_old_index(&mut self, scope: &StatementScope<'_>, index: Oid) -> PgResult<()> {
         if let Some(found) = scope.catalog().index_by_oid(index)? {
-            self.old_indexes.push((found, comment_on(scope, ObjectAddress::relation(index))?));
+            self.old_indexes.push((found, find_comment(scope, ObjectAddress::relation(index))?));
         }
         Ok(())
     }
@@ -117,16 +117,16 @@ impl ObjectsToRecreate {
             _ => 1,
         });
         // Create the indexes first, because a foreign key may depend on a unique index.
-        self.indexes
-            .iter()
-            .try_for_each(|create| tx.while_recreating(|| make_index(tx, create)).map(drop))?;
+        self.indexes.iter().try_for_each(|create| {
+            tx.run_recreating_definition(|| create_index_in_transaction(tx, create)).map(drop)
+        })?;
         for (row, constraint, comment) in &self.constraints {
-            tx.while_recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
+            tx.run_recreating_definition(|| add_constraint(tx, row.conrelid, constraint, false))?;
             if row.contype == 'c' && row.conislocal && row.coninhcount > 0 {
                 crate::ddl::constraints::check_constraint::report_constraint_merge(tx, &row.conname);
             }
             let scope = StatementScope::current(tx)?;
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             if let Some(made) = ddl.find_constraint(row.conrelid, 0, &row.conname)?
                 && (made.conislocal, made.coninhcount) != (row.conislocal, row.coninhcount)
             {
@@ -140,7 +140,7 @@ impl ObjectsToRecreate {
         }
         for (old, comment) in &self.old_indexes {
             let scope = StatementScope::current(tx)?;
-            let indexes = scope.catalog().indexes_of(&*scope.relation(old.table)?)?;
+            let indexes = scope.catalog().relation_indexes(&*scope.relation(old.table)?)?;
             // A partition's index gets a newly generated name, so it may have to be matched by definition.
             let is_like = |new: &&Arc<Index>| {
                 new.row.indkey == old.row.indkey
@@ -152,7 +152,7 @@ impl ObjectsToRecreate {
             else {
                 continue;
             };
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             ddl.set_comment(ObjectAddress::relation(new.oid), comment.as_deref())?;
             ddl.change_index(new.oid, |row| row.indisclustered = old.row.indisclustered)?;
             if old.row.indisreplident {
@@ -166,12 +166,13 @@ impl ObjectsToRecreate {
         for (oid, shape, sql) in &self.domain_checks {
             let scope = StatementScope::current(tx)?;
             let expr = read_standalone_expression(&scope, sql, Some(shape))?;
-            let (ddl, text) = (Ddl::new(scope.store(), &scope.path), store_expression(&scope, &expr)?);
+            let (ddl, text) =
+                (Ddl::new(scope.store(), &scope.search_path), expression_to_stored(&scope, &expr)?);
             ddl.change_constraint(*oid, |row| row.conbin = Some(text))?;
             crate::ddl::upgrades::bind_texts::add_dependencies(
                 &ddl,
                 ObjectAddress::new(class::CONSTRAINT, *oid),
-                references_of(&expr).objects,
+                expr_references(&expr).objects,
             )?;
         }
         Ok(())
@@ -208,12 +209,13 @@ fn copy_expressions<'a>(
 ) -> PgResult<()> {
     for ((element, column), attribute) in elements.zip(&index.columns).zip(index.desc.attrs.iter()) {
         let Some(text) = &column.expression else { continue };
-        element.expr = copied_expression(text, index.table)?;
+        element.expr = parse_expression_for_copy(text, index.table)?;
         if let Expr::Stored(stored) = &mut element.expr {
             stored.column_name = Some(attribute.name.clone());
         }
     }
-    *predicate = index.predicate.as_ref().map(|text| copied_expression(text, index.table)).transpose()?;
+    *predicate =
+        index.predicate.as_ref().map(|text| parse_expression_for_copy(text, index.table)).transpose()?;
     Ok(())
 }
 
@@ -274,8 +276,8 @@ pub(crate) fn synthetic_name(schema: &str, relation: &str) -> ObjectName {
 }
 
 /// Returns the comment on an object.
-pub fn comment_on(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<Option<Arc<str>>> {
-    let key = [Datum::Oid(object.object), Datum::Oid(object.class), Datum::Int4(object.sub)];
+pub fn find_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<Option<Arc<str>>> {
+    let key = [Datum::Oid(object.object), Datum::Oid(object.class), Datum::Int4(object.sub_id)];
     let rows = scope.catalog().probe::<PgDescription>(index_oids::DESCRIPTION_OBJECT, &key)?;
     Ok(rows.into_iter().next().map(|row| row.description))
 }

@@ -4,7 +4,7 @@
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_index, rebuild_indexes, rewrite_rows};
 use crate::ddl::tables::row_type::{
-    constraint_indexes_on_text_form, indexes_on_row_type, lock_row_types, stored_columns,
+    columns_storing_row_type, constraint_indexes_on_text_form, indexes_on_row_type, lock_row_types,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -24,47 +24,48 @@ pub(crate) fn with_row_type_update<T>(
 ) -> PgResult<T> {
     let before = relations.iter().map(|oid| load_relation(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
     let result = change()?;
-    before.iter().try_for_each(|relation| conform_tables(tx, relation))?;
+    before.iter().try_for_each(|relation| convert_stored_row_values(tx, relation))?;
     Ok(result)
 }
 
 /// Converts stored values of row types after objects were dropped. A cascade may drop columns of any relation.
-pub(crate) fn after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
-    let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub > 0);
+pub(crate) fn convert_row_values_after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
+    let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub_id > 0);
     for oid in BTreeSet::from_iter(columns.map(|column| column.object)) {
         let relation = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
-        relation.map_or(Ok(()), |relation| conform_tables(tx, &relation))?;
+        relation.map_or(Ok(()), |relation| convert_stored_row_values(tx, &relation))?;
     }
     Ok(())
 }
 
-fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
+fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     lock_row_types(tx, before)?;
     let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
-    scope.lock_listed(LockMode::AccessExclusive, || {
-        Ok(stored_columns(&scope, before)?.iter().map(|(table, _)| table.oid).collect())
+    scope.lock_listed_relations(LockMode::AccessExclusive, || {
+        Ok(columns_storing_row_type(&scope, before)?.iter().map(|(table, _)| table.oid).collect())
     })?;
-    for (table, attnum) in stored_columns(&scope, before)? {
+    for (table, attnum) in columns_storing_row_type(&scope, before)? {
         crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
-        Ddl::new(scope.store(), &scope.path).remove_statistics(ObjectAddress::column(table.oid, attnum))?;
+        Ddl::new(scope.store(), &scope.search_path)
+            .remove_statistics(ObjectAddress::column(table.oid, attnum))?;
         tables.insert(table.oid);
     }
     for table in tables {
         let (desc, shape) = (load_relation(tx, table)?.desc.clone(), &*load_relation(tx, before.oid)?);
         rewrite_rows(tx, table, [&desc, &desc], RewriteVersions::All, |row| {
-            row.iter_mut().for_each(|value| conform_to_row_type(value, shape));
+            row.iter_mut().for_each(|value| convert_to_row_type(value, shape));
             Ok(())
         })?;
         rebuild_indexes(tx, table)?;
     }
-    rebuild_row_indexes(tx, before.oid)
+    rebuild_row_type_indexes(tx, before.oid)
 }
 
 /// Rebuilds the indexes whose keys are of the row type of a relation whose columns have changed.
-pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
+pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || indexes_on_row_type(&scope, &*scope.relation(relation)?);
-    scope.lock_listed(LockMode::AccessExclusive, || {
+    scope.lock_listed_relations(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
     for index in indexes()? {
@@ -78,16 +79,16 @@ pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResul
 }
 
 /// Rebuilds the indexes that enforce a constraint on an enum's text form, after one of its labels was renamed.
-pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
+pub(crate) fn rebuild_enum_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || constraint_indexes_on_text_form(&scope, enum_type);
-    scope.lock_listed(LockMode::AccessExclusive, || {
+    scope.lock_listed_relations(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
     for index in indexes()? {
         let table = scope.relation(index.table)?;
         // No rows move, so this conflicts only with statements that still have to write to or check this index.
-        if tx.is_writing_to(table.oid) || !index.row.indimmediate {
+        if tx.is_writing_table(table.oid) || !index.row.indimmediate {
             crate::ddl::tables::truncate::check_not_in_use(tx, &table, "REINDEX TABLE")?;
         }
         if table.kind != 'p' && index.row.indisready {
@@ -97,10 +98,10 @@ pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgRe
     Ok(())
 }
 
-fn conform_to_row_type(value: &mut Datum, shape: &Relation) {
+fn convert_to_row_type(value: &mut Datum, shape: &Relation) {
     match value {
         Datum::Array(array) => {
-            Arc::make_mut(array).elems.iter_mut().for_each(|element| conform_to_row_type(element, shape))
+            Arc::make_mut(array).elems.iter_mut().for_each(|element| convert_to_row_type(element, shape))
         }
         Datum::Record(row) if row.type_oid == shape.class.reltype => {
             let fields = shape.desc.attrs.iter().enumerate().map(|(at, column)| {
@@ -113,10 +114,10 @@ fn conform_to_row_type(value: &mut Datum, shape: &Relation) {
             });
         }
         Datum::Record(row) => {
-            Arc::make_mut(row).fields.iter_mut().for_each(|field| conform_to_row_type(field, shape))
+            Arc::make_mut(row).fields.iter_mut().for_each(|field| convert_to_row_type(field, shape))
         }
         Datum::Range(range) | Datum::Multirange(range) => {
-            Arc::make_mut(range).bounds_mut().for_each(|bound| conform_to_row_type(bound, shape))
+            Arc::make_mut(range).bounds_mut().for_each(|bound| convert_to_row_type(bound, shape))
         }
         _ => {}
     }

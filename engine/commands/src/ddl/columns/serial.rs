@@ -2,7 +2,7 @@
 
 use super::new_column::add_defaults;
 use crate::ddl::sequences::sequence::{SequenceSpec, make_sequence};
-use crate::ddl::tables::row_check::schema_of;
+use crate::ddl::tables::row_check::schema_name;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::names::quote_qualified;
@@ -20,7 +20,7 @@ pub(crate) fn serial_type(name: &TypeName) -> PgResult<Option<Oid>> {
     if name.name.schema().is_some() || name.setof || name.pct_type {
         return Ok(None);
     }
-    let found = match name.name.last().as_str() {
+    let found = match name.name.last_part().as_str() {
         "smallserial" | "serial2" => types::INT2,
         "serial" | "serial4" => types::INT4,
         "bigserial" | "serial8" => types::INT8,
@@ -43,7 +43,7 @@ pub(crate) struct OwnedSequence<'a> {
     pub options: &'a [SequenceOption],
     pub type_oid: Oid,
     /// Whether the sequence belongs to an identity column.
-    pub for_identity: bool,
+    pub is_for_identity: bool,
 }
 
 /// Creates the sequences and defaults of serial columns, which are given by position and type.
@@ -62,10 +62,10 @@ pub(crate) fn add_serials(
             name: None,
             options: &[],
             type_oid,
-            for_identity: false,
+            is_for_identity: false,
         };
         let name = make_owned_sequence(&scope, &relation, &sequence)?;
-        let qualified = quote_qualified(Some(&schema_of(tx, &relation)?), &name);
+        let qualified = quote_qualified(Some(&schema_name(tx, &relation)?), &name);
         let default = nextval_expr(&qualified)?;
         add_defaults(tx, table, &[(column_index, default)])?;
     }
@@ -82,11 +82,11 @@ pub(crate) fn make_owned_sequence(
     new.name.map_or(Ok(()), |name| scope.check_database_qualifier(name))?;
     let schema = new.name.and_then(|name| name.schema());
     let namespace = match schema {
-        Some(schema) => scope.schema_named(schema.as_str())?,
+        Some(schema) => scope.require_schema_by_name(schema.as_str())?,
         None => relation.namespace,
     };
     let name = match new.name {
-        Some(name) => name.last().name.to_string(),
+        Some(name) => name.last_part().name.to_string(),
         None => {
             scope.catalog().choose_relation_name(&relation.name, Some(column), "seq", namespace, false)?
         }
@@ -101,12 +101,12 @@ pub(crate) fn make_owned_sequence(
             persistence: relation.persistence,
             options: new.options,
             type_oid: new.type_oid,
-            for_identity: new.for_identity,
+            is_for_identity: new.is_for_identity,
         },
     )?;
     let owner = Some((relation.oid, new.column_index as i16 + 1));
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.set_sequence_owner_column(sequence, owner, new.for_identity)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    ddl.set_sequence_owner_column(sequence, owner, new.is_for_identity)?;
     Ok(name)
 }
 

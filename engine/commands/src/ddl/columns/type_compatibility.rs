@@ -11,12 +11,12 @@ const LENGTH_COERCIONS: [Oid; 2] = [669, 1687];
 /// The OIDs of the functions that apply the precision of `timestamp`, `timestamptz`, `time` and `timetz`.
 const PRECISION_COERCIONS: [Oid; 4] = [1961, 1967, 1968, 1969];
 const MAX_PRECISION: i32 = 6;
-const NUMERIC_LENGTH: Oid = 1703;
-const INTERVAL_LENGTH: Oid = 1200;
+const NUMERIC_TYPMOD_COERCION: Oid = 1703;
+const INTERVAL_TYPMOD_COERCION: Oid = 1200;
 /// The casts between `timestamp` and `timestamptz`.
 const TIME_ZONE_CASTS: [Oid; 2] = [2027, 2028];
-const CITEXT_CASTS: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"];
-const CASTS_FROM_CITEXT: &str = "citext:citext_to_";
+const CASTS_TO_CITEXT: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"];
+const CAST_FROM_CITEXT_PREFIX: &str = "citext:citext_to_";
 
 /// The effect of a type change on a column's stored values, ordered from least to most work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,9 +24,9 @@ pub(crate) enum Conversion {
     /// The stored values can be read as the new type without change.
     None,
     /// The values are the same but are stored differently. PostgreSQL needs no rewrite in this case.
-    Representation,
+    ChangeRepresentation,
     /// The values must be computed or checked.
-    Value,
+    ComputeOrCheck,
 }
 
 /// Returns the kind of conversion needed to give a column the values that `transform` computes.
@@ -36,35 +36,35 @@ pub(crate) fn required_conversion(
     attnum: i16,
 ) -> PgResult<Conversion> {
     let stored_as = |expr: &Expr| -> PgResult<Oid> {
-        let base = scope.catalog().require_type_info(base_type_of(scope, expr.ty().type_oid)?)?;
-        Ok(if base.representation == 0 { base.oid } else { base.representation })
+        let base = scope.catalog().require_type_info(base_type(scope, expr.ty().type_oid)?)?;
+        Ok(if base.representation_type == 0 { base.oid } else { base.representation_type })
     };
     let is_from_citext = |call: &Call| -> PgResult<bool> {
         Ok(scope
             .catalog()
             .proc_by_oid(call.proc_oid)?
-            .is_some_and(|row| row.prosrc.starts_with(CASTS_FROM_CITEXT)))
+            .is_some_and(|row| row.prosrc.starts_with(CAST_FROM_CITEXT_PREFIX)))
     };
     let (own, argument) = match transform {
         Expr::Var(var) if var.attno == attnum => return Ok(Conversion::None),
         // An `integer` and an `oid` are stored with different tags, as may be the types of a user's cast.
-        Expr::Relabel { arg, ty, .. } if !has_constraints(scope, ty.type_oid)? => {
+        Expr::Relabel { arg, ty, .. } if !is_constrained_domain(scope, ty.type_oid)? => {
             match redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?) {
                 true => (Conversion::None, &**arg),
-                false => (Conversion::Representation, &**arg),
+                false => (Conversion::ChangeRepresentation, &**arg),
             }
         }
         Expr::Call(call) if is_noop_coercion(scope, call)? => (Conversion::None, &call.args[0]),
-        Expr::Call(call) if is_from_citext(call)? => (Conversion::Representation, &call.args[0]),
-        _ => return Ok(Conversion::Value),
+        Expr::Call(call) if is_from_citext(call)? => (Conversion::ChangeRepresentation, &call.args[0]),
+        _ => return Ok(Conversion::ComputeOrCheck),
     };
     Ok(own.max(required_conversion(scope, argument, attnum)?))
 }
 
 /// Whether two types have the same index keys, operator classes and equality.
-pub(crate) fn have_same_keys(scope: &StatementScope<'_>, old: Oid, new: Oid) -> PgResult<bool> {
+pub(crate) fn have_same_index_keys(scope: &StatementScope<'_>, old: Oid, new: Oid) -> PgResult<bool> {
     let key_type = |type_oid| {
-        base_type_of(scope, type_oid).map(|base| match base {
+        base_type(scope, type_oid).map(|base| match base {
             types::VARCHAR => types::TEXT,
             types::CIDR => types::INET,
             other => other,
@@ -73,7 +73,7 @@ pub(crate) fn have_same_keys(scope: &StatementScope<'_>, old: Oid, new: Oid) -> 
     Ok(key_type(old)? == key_type(new)?)
 }
 
-fn base_type_of(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Oid> {
+fn base_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Oid> {
     Ok(scope.catalog().base_type(type_oid, -1)?.0)
 }
 
@@ -83,15 +83,15 @@ fn is_noop_coercion(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
     let has_more_room = (0..=new).contains(&old);
     Ok(match call.proc_oid {
         // The scale is in the low 16 bits of the type modifier.
-        NUMERIC_LENGTH => has_more_room && old as u16 == new as u16,
-        INTERVAL_LENGTH => new >= 0 && interval_resolution(new) >= interval_resolution(old),
+        NUMERIC_TYPMOD_COERCION => has_more_room && old as u16 == new as u16,
+        INTERVAL_TYPMOD_COERCION => new >= 0 && interval_resolution(new) >= interval_resolution(old),
         oid if PRECISION_COERCIONS.contains(&oid) => has_more_room || new == MAX_PRECISION,
         oid if LENGTH_COERCIONS.contains(&oid) => has_more_room,
-        // After these last two kinds of cast, stored values keep their old tags; see `ReadAs`.
+        // After these last two kinds of cast, stored values keep their old tags; see `ReadConversion`.
         oid if TIME_ZONE_CASTS.contains(&oid) => {
             scope.env().settings().timezone.constant_offset_s() == Some(0)
         }
-        oid => scope.catalog().proc_by_oid(oid)?.is_some_and(|row| CITEXT_CASTS.contains(&&*row.prosrc)),
+        oid => scope.catalog().proc_by_oid(oid)?.is_some_and(|row| CASTS_TO_CITEXT.contains(&&*row.prosrc)),
     })
 }
 
@@ -104,10 +104,10 @@ fn interval_resolution(typmod: i32) -> (Option<usize>, i32) {
 }
 
 /// Whether a type is a domain with constraints, either its own or those of an underlying domain.
-fn has_constraints(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
+fn is_constrained_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
     let row = &scope.catalog().require_type(type_oid)?.row;
     Ok(row.typtype == 'd'
         && (row.typnotnull
             || !scope.catalog().domain_constraints(type_oid)?.is_empty()
-            || has_constraints(scope, row.typbasetype)?))
+            || is_constrained_domain(scope, row.typbasetype)?))
 }

@@ -1,7 +1,7 @@
 //! ALTER TABLE ... ADD CONSTRAINT.
 
-use super::check_constraint::add_checks;
-use super::exclusion_constraint::add_exclusion;
+use super::check_constraint::add_check_constraints;
+use super::exclusion_constraint::add_exclusion_constraint;
 use super::foreign_key::add_foreign_key;
 use super::key_constraint::add_key;
 use crate::ddl::columns::new_column::CollectedConstraints;
@@ -30,7 +30,7 @@ pub(crate) fn add_constraint(
     // Skip the name check for a CHECK constraint, which may be merged with an inherited one.
     if let Some(name) = constraint.name.as_ref().filter(|_| constraints.checks.is_empty()) {
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         if !constraints.exclusions.is_empty()
             || constraints.keys.iter().any(|key| key.index.existing_index.is_none())
         {
@@ -38,7 +38,7 @@ pub(crate) fn add_constraint(
         }
         ddl.check_constraint_name(table, 0, name.as_str())?;
     }
-    add_checks(tx, table, &constraints.checks, true).map_err(|error| {
+    add_check_constraints(tx, table, &constraints.checks, true).map_err(|error| {
         if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
     })?;
     let fill = !only || load_relation(tx, table)?.kind != 'p';
@@ -46,7 +46,7 @@ pub(crate) fn add_constraint(
         add_key(tx, table, key, fill)?;
     }
     for exclusion in &constraints.exclusions {
-        add_exclusion(tx, table, exclusion, fill)?;
+        add_exclusion_constraint(tx, table, exclusion, fill)?;
     }
     for key in &constraints.foreign_keys {
         let made = add_foreign_key(tx, table, key, true)?;

@@ -61,7 +61,7 @@ pub(crate) fn alter_constraint(
     lock_with_partitions(tx, table.oid, LockMode::AccessExclusive)?;
     if sets_timing {
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         for part in constraint_with_descendants(&scope, row.oid)? {
             ddl.set_deferrability(
                 part.oid,
@@ -87,7 +87,8 @@ pub(crate) fn validate_foreign_key(tx: Transaction<'_>, key: &PgConstraint) -> P
             check_references(tx, part.oid)?;
         }
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).change_constraint(part.oid, |row| row.convalidated = true)?;
+        Ddl::new(scope.store(), &scope.search_path)
+            .change_constraint(part.oid, |row| row.convalidated = true)?;
     }
     Ok(())
 }
@@ -97,14 +98,14 @@ fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> P
     let mode = if enforced { LockMode::ShareRowExclusive } else { LockMode::AccessExclusive };
     lock_with_partitions(tx, key.confrelid, mode)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for part in constraint_with_descendants(&scope, key.oid)? {
         ddl.change_constraint(part.oid, |row| (row.conenforced, row.convalidated) = (enforced, false))?;
         if !enforced {
             for table in [part.conrelid, part.confrelid] {
                 tx.check_no_pending_events(&*scope.relation(table)?, "ALTER TABLE")?;
             }
-            ddl.drop_key_triggers(part.oid, |_| true)?;
+            ddl.drop_foreign_key_triggers(part.oid, |_| true)?;
             continue;
         }
         if part.conrelid == key.conrelid {

@@ -1,14 +1,16 @@
 //! CHECK constraints.
 
 use crate::ddl::tables::row_check::check_rows_satisfy;
-use redoubt_analyze::{analyze_check, references_of};
+use redoubt_analyze::{analyze_check, expr_references};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewConstraint};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Expr};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{comparable_sql, shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{
+    comparable_sql, expression_to_stored, table_shape, with_analyze_context,
+};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -31,7 +33,12 @@ pub(crate) struct CheckSpec {
 
 /// Adds CHECK constraints to a table that the transaction has locked. If `check` is set, existing rows are verified,
 /// except for NOT VALID constraints.
-pub(crate) fn add_checks(tx: Transaction<'_>, table: Oid, specs: &[CheckSpec], check: bool) -> PgResult<()> {
+pub(crate) fn add_check_constraints(
+    tx: Transaction<'_>,
+    table: Oid,
+    specs: &[CheckSpec],
+    check: bool,
+) -> PgResult<()> {
     let own = specs.iter().filter(|spec| spec.inherited_count == 0);
     let mut named: Vec<String> = own.filter_map(|spec| Some(spec.name.as_ref()?.to_string())).collect();
     for (at, name) in named.iter().enumerate() {
@@ -41,13 +48,13 @@ pub(crate) fn add_checks(tx: Transaction<'_>, table: Oid, specs: &[CheckSpec], c
         }
     }
     for spec in specs {
-        let name = add_check(tx, table, spec, &named, check)?;
+        let name = add_check_constraint(tx, table, spec, &named, check)?;
         named.push(name);
     }
     Ok(())
 }
 
-fn add_check(
+fn add_check_constraint(
     tx: Transaction<'_>,
     table: Oid,
     spec: &CheckSpec,
@@ -64,14 +71,14 @@ fn add_check(
         let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    let shape = shape_of(&relation);
+    let shape = table_shape(&relation);
     let expr = with_analyze_context(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
     scope.check_expression_types(&spec.expr, &expr)?;
-    let references = references_of(&expr);
+    let references = expr_references(&expr);
     let name = match &spec.name {
         Some(name) => name.to_string(),
         None => {
-            let reads_system_column = redoubt_analyze::visit::any(
+            let reads_system_column = redoubt_analyze::visit::any_node(
                 &expr,
                 &mut |node, _| matches!(node, redoubt_analyze::query::Expr::Var(var) if var.attno < 0),
             );
@@ -86,13 +93,13 @@ fn add_check(
             catalog.choose_constraint_name(&relation.name, column, "check", relation.namespace, &taken)?
         }
     };
-    let text = store_expression(&scope, &expr)?;
-    if merge_check(&scope, &relation, &name, &text, spec)? {
+    let text = expression_to_stored(&scope, &expr)?;
+    if merge_check_constraint(&scope, &relation, &name, &text, spec)? {
         return Ok(name);
     }
     let enforced = spec.attributes.is_enforced();
     let validate = check && enforced && !spec.attributes.not_valid;
-    Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
+    Ddl::new(scope.store(), &scope.search_path).create_constraint(&NewConstraint {
         columns: referenced_columns_in_order(&expr),
         no_inherit: spec.no_inherit || spec.attributes.no_inherit,
         // A new, empty table satisfies any constraint.
@@ -101,7 +108,7 @@ fn add_check(
         is_local: spec.inherited_count == 0,
         inherited_count: spec.inherited_count,
         expression: Some(text.clone()),
-        referenced: references.objects,
+        referenced_objects: references.objects,
         ..NewConstraint::new('c', relation.namespace, table, name.as_str())
     })?;
     if validate {
@@ -112,14 +119,14 @@ fn add_check(
 
 /// Merges a CHECK constraint with an existing one of the same name, when one of them is inherited (PostgreSQL's
 /// `MergeWithExistingConstraint`). Returns false if no constraint has that name.
-fn merge_check(
+fn merge_check_constraint(
     scope: &StatementScope<'_>,
     table: &Relation,
     name: &str,
     text: &str,
     spec: &CheckSpec,
 ) -> PgResult<bool> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let Some(old) = ddl.find_constraint(table.oid, 0, name)? else { return Ok(false) };
     let from_parent = spec.inherited_count > 0;
     let same = old.contype == 'c'

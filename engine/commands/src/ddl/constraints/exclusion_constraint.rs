@@ -1,10 +1,11 @@
 //! Exclusion constraints: their operators, and the index used to search for conflicting rows.
 
 use crate::ddl::indexes::create_index::{
-    check_column_count, check_indexable, method_unsupported_error, new_index, resolve_index_method,
+    btree_index_definition, check_column_count, check_indexable, method_unsupported_error,
+    resolve_index_method,
 };
 use crate::ddl::indexes::index_columns::IndexColumns;
-use crate::ddl::partitions::partition_index::{check_key_covers_partitions, fill_new_index};
+use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fill_new_index};
 use crate::ddl::tables::storage_options::index_options;
 use redoubt_analyze::resolve_operator;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex, NewIndexColumn};
@@ -22,7 +23,7 @@ use redoubt_version::Behavior;
 
 /// Adds an exclusion constraint to a table that the transaction has locked. If `fill` is set, existing rows are indexed
 /// and must satisfy it.
-pub(crate) fn add_exclusion(
+pub(crate) fn add_exclusion_constraint(
     tx: Transaction<'_>,
     table: Oid,
     constraint: &TableConstraint,
@@ -41,7 +42,7 @@ pub(crate) fn add_exclusion(
     }
     let create = build_index_statement(constraint, &relation);
     check_column_count(create.columns.len() + create.include.len())?;
-    check_columns(&create, &relation)?;
+    check_columns_exist(&create, &relation)?;
     let name = create.method.as_ref().map_or("btree", Ident::as_str);
     let row = scope.catalog().access_method_by_name(name)?;
     if row.and_then(|row| IndexMethod::by_oid(row.oid)).is_some_and(|method| !method.supports_index_scan) {
@@ -57,7 +58,7 @@ pub(crate) fn add_exclusion(
     let name = match &constraint.name {
         Some(name) => name.name.to_string(),
         None => {
-            let (addition, schema) = (columns.name_addition(), relation.namespace);
+            let (addition, schema) = (columns.column_names_for_index_name(), relation.namespace);
             scope.catalog().choose_relation_name(&relation.name, Some(&addition), "excl", schema, true)?
         }
     };
@@ -66,16 +67,16 @@ pub(crate) fn add_exclusion(
         immediate: !deferrable,
         method: method.oid,
         options: index_options(method.oid, None, &create.options)?,
-        ..new_index(name.clone(), table, columns)
+        ..btree_index_definition(name.clone(), table, columns)
     };
-    check_key_covers_partitions(&scope, &relation, &new, Some(&operators), "EXCLUDE")?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    check_key_covers_partition_key(&scope, &relation, &new, Some(&operators), "EXCLUDE")?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.check_relation_name(relation.namespace, &name)?;
     let constraint = ddl.create_constraint(&NewConstraint {
-        columns: new.columns[..new.key_columns].iter().map(|column| column.attnum).collect(),
+        columns: new.columns[..new.key_column_count].iter().map(|column| column.attnum).collect(),
         exclusion_operators: Some(operators),
         deferrable,
-        deferred: constraint.attributes.initially_deferred == Some(true),
+        initially_deferred: constraint.attributes.initially_deferred == Some(true),
         ..NewConstraint::new('x', relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
@@ -116,7 +117,7 @@ fn build_index_statement(constraint: &TableConstraint, table: &Relation) -> Crea
 }
 
 /// Checks that the key columns exist, with the same error message as for other key constraints.
-fn check_columns(create: &CreateIndex, table: &Relation) -> PgResult<()> {
+fn check_columns_exist(create: &CreateIndex, table: &Relation) -> PgResult<()> {
     for element in &create.columns {
         if let Expr::Column(column) = &element.expr
             && let [name] = &column.parts[..]
@@ -143,7 +144,8 @@ fn resolve_exclusion_operator(
     let operator = with_analyze_context(scope, |context| resolve_operator(name, type_oid, context))?;
     let catalog = scope.catalog();
     let refuse = |what: String, detail: &str| -> PgResult<Oid> {
-        let shown = catalog.reg_name(RegKind::Operator, operator.oid, &scope.path)?.unwrap_or_default();
+        let shown =
+            catalog.format_reg_name(RegKind::Operator, operator.oid, &scope.search_path)?.unwrap_or_default();
         let message = format!("operator {shown} is not {what}");
         Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
     };

@@ -1,9 +1,9 @@
 //! Foreign keys (PostgreSQL's `ATAddForeignKeyConstraint`).
 
 use super::temporal_key::check_periods;
-use crate::ddl::objects::lookup::{check_not_system, lock_existing};
+use crate::ddl::objects::lookup::{check_not_system, lock_existing_relation};
 use crate::ddl::partitions::referenced_partition::add_referenced_partitions;
-use crate::ddl::tables::row_check::{qualified_table_name, query_latest, schema_of};
+use crate::ddl::tables::row_check::{qualified_table_name, query_with_latest_snapshot, schema_name};
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewForeignKey};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
@@ -35,9 +35,9 @@ const BT_EQUAL_STRATEGY: i16 = 3;
 
 /// The equality operators for one column of a foreign key and the column that it references.
 struct KeyEqualityOperators {
-    referenced_referencing: Oid,
-    referenced: Oid,
-    referencing: Oid,
+    pk_eq_fk: Oid,
+    pk_eq_pk: Oid,
+    fk_eq_fk: Oid,
 }
 
 /// Adds a foreign key to a table that the transaction has locked, and returns its OID. If `check` is set, existing rows
@@ -53,11 +53,11 @@ pub(crate) fn add_foreign_key(
     let own = scope.find_relation(&spec.references.table)?;
     let referenced = match own.filter(|found| found.oid == table) {
         Some(own) => own,
-        None => lock_existing(tx, &spec.references.table, LockMode::ShareRowExclusive)?,
+        None => lock_existing_relation(tx, &spec.references.table, LockMode::ShareRowExclusive)?,
     };
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    check_tables(&relation, &referenced)?;
+    check_may_reference_table(&relation, &referenced)?;
     if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_on() {
         return Err(partitioned_foreign_key_error(&relation, "add NOT VALID foreign key", &referenced.name)
             .detail("This feature is not yet supported on partitioned tables."));
@@ -72,7 +72,7 @@ pub(crate) fn add_foreign_key(
         return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
     }
     let name = choose_foreign_key_name(&scope.catalog(), &relation, spec)?;
-    check_generated(&relation, &columns, &spec.references)?;
+    check_generated_columns(&relation, &columns, &spec.references)?;
     let mut foreign = NewForeignKey {
         table: referenced.oid,
         columns: target.clone(),
@@ -86,23 +86,23 @@ pub(crate) fn add_foreign_key(
     };
     for (own, other) in columns.iter().zip(&target) {
         let operators = find_equality_operators(&scope, &name, &relation, *own, &referenced, *other, &index)?;
-        foreign.pk_fk_operators.push(operators.referenced_referencing);
-        foreign.pk_pk_operators.push(operators.referenced);
-        foreign.fk_fk_operators.push(operators.referencing);
+        foreign.pk_fk_operators.push(operators.pk_eq_fk);
+        foreign.pk_pk_operators.push(operators.pk_eq_pk);
+        foreign.fk_fk_operators.push(operators.fk_eq_fk);
     }
     let enforced = spec.attributes.is_enforced();
     let validate = check && enforced && !spec.attributes.not_valid;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let deferred = spec.attributes.initially_deferred == Some(true);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let initially_deferred = spec.attributes.initially_deferred == Some(true);
     let constraint = ddl.create_constraint(&NewConstraint {
         index: index.oid,
         columns,
-        deferrable: spec.attributes.deferrable == Some(true) || deferred,
-        deferred,
+        deferrable: spec.attributes.deferrable == Some(true) || initially_deferred,
+        initially_deferred,
         validated: enforced && (validate || !check),
         enforced,
-        period: spec.references.from_period,
-        foreign: Some(foreign),
+        has_period: spec.references.from_period,
+        foreign_key: Some(foreign),
         no_inherit: relation.kind != 'p',
         ..NewConstraint::new('f', relation.namespace, table, name)
     })?;
@@ -137,30 +137,36 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
     let (table, referenced) =
         (scope.relation(row.conrelid)?, scope.open_relation(row.confrelid, LockMode::RowShare)?);
-    for index in [scope.catalog().indexes_of(&table)?, scope.catalog().indexes_of(&referenced)?].concat() {
+    for index in
+        [scope.catalog().relation_indexes(&table)?, scope.catalog().relation_indexes(&referenced)?].concat()
+    {
         tx.lock_relation(&scope, index.oid, LockMode::AccessShare)?;
     }
-    let text = key_query(&scope, &row, false)?;
-    let found = query_latest(tx, &text, 1)?;
+    let text = referencing_keys_query(&scope, &row, false)?;
+    let found = query_with_latest_snapshot(tx, &text, 1)?;
     let Some(values) = found.first() else { return Ok(()) };
     let message = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
         table.name, row.conname
     );
     let error = PgError::new(code::FOREIGN_KEY_VIOLATION, message)
-        .table(schema_of(tx, &table)?, &*table.name)
+        .table(schema_name(tx, &table)?, &*table.name)
         .constraint(&*row.conname);
     if values.iter().any(Datum::is_null) {
         return Err(error.detail("MATCH FULL does not allow mixing of null and nonnull key values."));
     }
-    let key = key_text(&scope, &row, values)?;
+    let key = format_key(&scope, &row, values)?;
     Err(error.detail(format!("Key {key}is not present in table \"{}\".", referenced.name)))
 }
 
 /// Formats the referencing columns as `(a, b)=(1, 2) `. Returns an empty string if the user may not read them.
-pub(crate) fn key_text(scope: &StatementScope<'_>, row: &PgConstraint, values: &[Datum]) -> PgResult<String> {
+pub(crate) fn format_key(
+    scope: &StatementScope<'_>,
+    row: &PgConstraint,
+    values: &[Datum],
+) -> PgResult<String> {
     let (table, columns) = (scope.relation(row.conrelid)?, row.conkey.as_deref().unwrap_or_default());
-    if !scope.tx.may_read(scope, table.oid, columns)? {
+    if !scope.tx.may_read_columns(scope, table.oid, columns)? {
         return Ok(String::new());
     }
     let (mut names, mut texts) = (Vec::new(), Vec::new());
@@ -174,7 +180,11 @@ pub(crate) fn key_text(scope: &StatementScope<'_>, row: &PgConstraint, values: &
 
 /// Builds a query for the referencing keys that have a match in the referenced table or, if `present` is false, that
 /// have none.
-pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present: bool) -> PgResult<String> {
+pub(crate) fn referencing_keys_query(
+    scope: &StatementScope<'_>,
+    row: &PgConstraint,
+    present: bool,
+) -> PgResult<String> {
     let (table, referenced) = (&*scope.relation(row.conrelid)?, &*scope.relation(row.confrelid)?);
     let only = |relation: &Relation| if relation.kind == 'p' { "" } else { "ONLY " };
     let name =
@@ -187,7 +197,7 @@ pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
         let (left, right) = (format!("pk.{}", name(referenced, *other)), format!("fk.{}", name(table, *own)));
         let (other, own) =
             (&referenced.desc.attrs[*other as usize - 1], &table.desc.attrs[*own as usize - 1]);
-        pairs.push(scope.catalog().key_comparison(*operator, (&left, other), (&right, own))?);
+        pairs.push(scope.catalog().key_comparison_sql(*operator, (&left, other), (&right, own))?);
     }
     let list: Vec<String> = own.iter().map(|attnum| format!("fk.{}", name(table, *attnum))).collect();
     let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();
@@ -221,7 +231,7 @@ pub(crate) fn partitioned_foreign_key_error(table: &Relation, what: &str, refere
     PgError::new(code::WRONG_OBJECT_TYPE, message)
 }
 
-fn check_tables(table: &Relation, referenced: &Relation) -> PgResult<()> {
+fn check_may_reference_table(table: &Relation, referenced: &Relation) -> PgResult<()> {
     if !matches!(referenced.kind, 'r' | 'p') {
         let message = format!("referenced relation \"{}\" is not a table", referenced.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -286,7 +296,7 @@ fn referenced_key(
         if !index.row.indimmediate {
             return deferrable("primary key");
         }
-        let columns = index.columns[..index.key_columns].iter().map(|column| column.attnum).collect();
+        let columns = index.columns[..index.key_column_count].iter().map(|column| column.attnum).collect();
         return Ok((index, columns));
     }
     let columns = key_columns(table, names)?;
@@ -295,18 +305,18 @@ fn referenced_key(
         return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
     }
     let mut found_deferrable = false;
-    let mut indexes = catalog.indexes_of(table)?;
+    let mut indexes = catalog.relation_indexes(table)?;
     indexes.sort_by_key(|index| index.row.indisexclusion);
     for index in indexes {
-        let has_period =
-            index.row.indisexclusion && columns.last() == Some(&index.columns[index.key_columns - 1].attnum);
+        let has_period = index.row.indisexclusion
+            && columns.last() == Some(&index.columns[index.key_column_count - 1].attnum);
         let fits = index.row.indisunique
             && (has_period || !references.to_period)
             && index.row.indisvalid
             && index.predicate.is_none()
-            && index.key_columns == columns.len()
+            && index.key_column_count == columns.len()
             && index.columns.iter().all(|column| column.expression.is_none())
-            && index.columns[..index.key_columns].iter().all(|column| columns.contains(&column.attnum));
+            && index.columns[..index.key_column_count].iter().all(|column| columns.contains(&column.attnum));
         if fits && index.row.indimmediate {
             return Ok((index, columns));
         }
@@ -369,20 +379,12 @@ fn find_equality_operators(
     let across = catalog.family_operator(family, input, own_type, strategy)?;
     let own_own = catalog.family_operator(family, own_type, own_type, strategy)?;
     if across != 0 && own_own != 0 {
-        return Ok(KeyEqualityOperators {
-            referenced_referencing: across,
-            referenced: same,
-            referencing: own_own,
-        });
+        return Ok(KeyEqualityOperators { pk_eq_fk: across, pk_eq_pk: same, fk_eq_fk: own_own });
     }
     if coerces_implicitly(&catalog, own_type, other_attr.type_oid, input)? {
-        return Ok(KeyEqualityOperators {
-            referenced_referencing: same,
-            referenced: same,
-            referencing: same,
-        });
+        return Ok(KeyEqualityOperators { pk_eq_fk: same, pk_eq_pk: same, fk_eq_fk: same });
     }
-    let type_name = |oid| catalog.format_type(oid, None, &scope.path);
+    let type_name = |oid| catalog.format_type(oid, None, &scope.search_path);
     let (from, to) = (type_name(own_attr.type_oid)?, type_name(other_attr.type_oid)?);
     refuse(code::DATATYPE_MISMATCH, format!("are of incompatible types: {from} and {to}"))
 }
@@ -417,7 +419,7 @@ fn action_code(action: ReferentialAction) -> char {
 }
 
 /// Rejects referential actions that would modify a generated column, and foreign keys on virtual columns.
-fn check_generated(table: &Relation, columns: &[i16], references: &References) -> PgResult<()> {
+fn check_generated_columns(table: &Relation, columns: &[i16], references: &References) -> PgResult<()> {
     if columns.iter().all(|attnum| table.desc.attrs[*attnum as usize - 1].generated == 0) {
         return Ok(());
     }

@@ -1,12 +1,12 @@
 //! Propagates ALTER TABLE's changes to CHECK and NOT NULL constraints to the tables that inherit them.
 
 use super::add_constraint::add_constraint;
-use super::check_constraint::{CheckSpec, add_checks};
+use super::check_constraint::{CheckSpec, add_check_constraints};
 use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_settings::validate_constraint;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::inheritance::{lock_children, lock_inheritors, lock_inheritors_in_mode};
+use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree, lock_inheritance_tree_in_mode};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstraint, TableConstraintKind};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::copied_expression;
+use redoubt_statement::stored_text::parse_expression_for_copy;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
@@ -52,8 +52,8 @@ pub(crate) fn add_constraint_to_tree(
     add_constraint(tx, table, constraint, only)?;
     let after = load_relation(tx, table)?;
     let is_new = |row: &PgConstraint| before.constraints.iter().all(|known| known.oid != row.oid);
-    match after.checks().find(|row| is_new(row)) {
-        Some(row) => propagate_check(tx, row, true),
+    match after.check_constraints().find(|row| is_new(row)) {
+        Some(row) => propagate_check_constraint(tx, row, true),
         // The constraint was merged with an inherited one, which the children already have.
         None => Ok(()),
     }
@@ -61,11 +61,15 @@ pub(crate) fn add_constraint_to_tree(
 
 /// Adds a table's CHECK constraint to its descendants. If `check` is set, their rows are verified, unless the
 /// constraint is NOT VALID.
-pub(crate) fn propagate_check(tx: Transaction<'_>, row: &PgConstraint, check: bool) -> PgResult<()> {
+pub(crate) fn propagate_check_constraint(
+    tx: Transaction<'_>,
+    row: &PgConstraint,
+    check: bool,
+) -> PgResult<()> {
     let text = row.conbin.as_deref().unwrap_or_default();
     let spec = CheckSpec {
         name: Some(row.conname.clone()),
-        expr: copied_expression(text, row.conrelid)?,
+        expr: parse_expression_for_copy(text, row.conrelid)?,
         no_inherit: false,
         attributes: ConstraintAttributes {
             not_valid: !row.convalidated,
@@ -77,19 +81,20 @@ pub(crate) fn propagate_check(tx: Transaction<'_>, row: &PgConstraint, check: bo
     };
     for child in lock_children(tx, row.conrelid)? {
         check_child_owner(tx, child.oid)?;
-        let known = child.checks().any(|own| own.conname == row.conname);
-        add_checks(tx, child.oid, std::slice::from_ref(&spec), check)?;
+        let known = child.check_constraints().any(|own| own.conname == row.conname);
+        add_check_constraints(tx, child.oid, std::slice::from_ref(&spec), check)?;
         let child = load_relation(tx, child.oid)?;
         // If the child already had the constraint, so do its descendants.
-        if let Some(own) = child.checks().find(|own| own.conname == row.conname).filter(|_| !known) {
-            propagate_check(tx, own, check)?;
+        if let Some(own) = child.check_constraints().find(|own| own.conname == row.conname).filter(|_| !known)
+        {
+            propagate_check_constraint(tx, own, check)?;
         }
     }
     Ok(())
 }
 
 /// Drops an existing constraint, along with the copies that descendants inherit only from it.
-pub(crate) fn drop_constraint_of_tree(
+pub(crate) fn drop_constraint_in_tree(
     tx: Transaction<'_>,
     table: &Relation,
     constraint: &PgConstraint,
@@ -108,10 +113,10 @@ pub(crate) fn drop_constraint_of_tree(
         tx.check_no_pending_events(&*load_relation(tx, constraint.confrelid)?, "ALTER TABLE")?;
     }
     if only && constraint.contype == 'c' {
-        check_may_drop_from_only(tx, table)?;
+        check_may_drop_with_only(tx, table)?;
     }
     let mut found = Vec::new();
-    constraints_to_drop(tx, constraint, only, &mut found)?;
+    collect_constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
     // Drop the children's copies explicitly, because no dependency cascades to them.
     let dropped = crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
@@ -122,10 +127,10 @@ pub(crate) fn drop_constraint_of_tree(
 }
 
 /// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
-pub(crate) fn check_may_drop_from_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+pub(crate) fn check_may_drop_with_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if table.kind != 'p'
-        || !tx.rejects(Leniency::DropFromOnlyPartitioned)
-        || StatementScope::current(tx)?.catalog().children_of(table.oid)?.is_empty()
+        || !tx.rejects_leniency(Leniency::DropFromOnlyPartitioned)
+        || StatementScope::current(tx)?.catalog().direct_children(table.oid)?.is_empty()
     {
         return Ok(());
     }
@@ -133,7 +138,7 @@ pub(crate) fn check_may_drop_from_only(tx: Transaction<'_>, table: &Relation) ->
     Err(PgError::new(code::INVALID_TABLE_DEFINITION, message).hint("Do not specify the ONLY keyword."))
 }
 
-fn constraints_to_drop(
+fn collect_constraints_to_drop(
     tx: Transaction<'_>,
     constraint: &PgConstraint,
     only: bool,
@@ -142,7 +147,7 @@ fn constraints_to_drop(
     found.push(ObjectAddress::new(class::CONSTRAINT, constraint.oid));
     let table = load_relation(tx, constraint.conrelid)?;
     if let Some(column) = table.not_null_column(constraint) {
-        super::not_null::allow_nulls(tx, &table, column)?;
+        super::not_null::clear_attnotnull(tx, &table, column)?;
     }
     if !constraint.is_inheritable() {
         return Ok(());
@@ -159,11 +164,11 @@ fn constraints_to_drop(
         })?;
         if !only && own.coninhcount == 1 && !own.conislocal {
             check_child_owner(tx, child.oid)?;
-            constraints_to_drop(tx, own, only, found)?;
+            collect_constraints_to_drop(tx, own, only, found)?;
             continue;
         }
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
+        Ddl::new(scope.store(), &scope.search_path).change_constraint(own.oid, |row| {
             row.coninhcount -= 1;
             row.conislocal |= only && (row.coninhcount == 0 || !Behavior::NamedNotNull.is_on());
         })?;
@@ -172,12 +177,17 @@ fn constraints_to_drop(
 }
 
 /// Implements VALIDATE CONSTRAINT for a table and all tables that inherit the constraint.
-pub(crate) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+pub(crate) fn validate_constraint_in_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    only: bool,
+) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     let inherited =
         relation.inheritable_constraints().find(|row| row.conname == name.name && !row.convalidated);
     let Some(row) = inherited else { return validate_constraint(tx, table, name) };
-    let tree = lock_inheritors_in_mode(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
+    let tree = lock_inheritance_tree_in_mode(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
     if only && tree.len() > 1 {
         let message = "constraint must be validated on child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -198,13 +208,13 @@ pub(crate) fn rename_check_in_tree(
     only: bool,
 ) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
-    let tree = lock_inheritors(tx, table, false)?;
+    let tree = lock_inheritance_tree(tx, table, false)?;
     if only && tree.len() > 1 {
         return refuse(format!("inherited constraint \"{}\" must be renamed in child tables too", name.name));
     }
     for (oid, parents) in tree.iter().rev() {
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         let found = ddl.find_constraint(*oid, 0, name.as_str())?;
         let Some(row) = found else {
             let message = format!(

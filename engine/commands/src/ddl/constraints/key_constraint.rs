@@ -1,11 +1,11 @@
 //! PRIMARY KEY and UNIQUE constraints, and the indexes that enforce them.
 
-use super::not_null::{NotNullSpec, check_supports_primary_key, propagate_not_null, store_local};
+use super::not_null::{NotNullSpec, check_supports_primary_key, propagate_not_null, store_local_not_null};
 use super::temporal_key;
 use crate::ddl::index_builds::index_build::build_index;
-use crate::ddl::indexes::create_index::{check_column_count, new_index};
+use crate::ddl::indexes::create_index::{btree_index_definition, check_column_count};
 use crate::ddl::indexes::index_columns::IndexColumns;
-use crate::ddl::partitions::partition_index::{check_key_covers_partitions, fill_new_index};
+use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fill_new_index};
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::storage_options::index_options;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex};
@@ -24,7 +24,7 @@ pub(crate) struct KeySpec {
     /// The name from the CONSTRAINT clause, if any.
     pub name: Option<Arc<str>>,
     /// Whether this is a PRIMARY KEY.
-    pub primary: bool,
+    pub is_primary: bool,
     /// The key's columns.
     pub columns: Vec<Ident>,
     /// The options for the constraint's index.
@@ -37,11 +37,11 @@ pub(crate) struct KeySpec {
 
 impl KeySpec {
     fn kind_name(&self) -> &'static str {
-        if self.primary { "primary key" } else { "unique" }
+        if self.is_primary { "primary key" } else { "unique" }
     }
 
     /// Whether two constraints need identical indexes, so that one index suffices.
-    fn is_same_index(&self, other: &KeySpec) -> bool {
+    fn needs_same_index(&self, other: &KeySpec) -> bool {
         let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
         names(&self.columns) == names(&other.columns)
             && names(&self.index.include) == names(&other.index.include)
@@ -58,14 +58,14 @@ impl KeySpec {
 /// `42P16` for two primary keys.
 pub(crate) fn deduplicate_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeySpec>> {
     let mut settled: Vec<KeySpec> = Vec::with_capacity(specs.len());
-    let (primary, others): (Vec<KeySpec>, Vec<KeySpec>) = specs.into_iter().partition(|spec| spec.primary);
+    let (primary, others): (Vec<KeySpec>, Vec<KeySpec>) = specs.into_iter().partition(|spec| spec.is_primary);
     if let Some(second) = primary.get(1) {
         let message = format!("multiple primary keys for table \"{table}\" are not allowed");
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message).at(Some(second.pos)));
     }
     settled.extend(primary);
     for spec in others {
-        match settled.iter_mut().find(|known| known.is_same_index(&spec)) {
+        match settled.iter_mut().find(|known| known.needs_same_index(&spec)) {
             Some(known) if known.name.is_none() => known.name = spec.name,
             // Two named constraints are kept separate only if their names differ.
             Some(known) if spec.name.is_none() || spec.name == known.name => {}
@@ -81,7 +81,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     crate::ddl::indexes::create_index::check_indexable(&relation)?;
-    if spec.primary && relation.primary_key.is_some() {
+    if spec.is_primary && relation.primary_key.is_some() {
         let message = format!("multiple primary keys for table \"{}\" are not allowed", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
@@ -89,29 +89,30 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         return add_key_using_index(&scope, &relation, spec);
     }
     check_key_columns(&relation, spec, fill)?;
-    let period = spec.index.without_overlaps;
-    if period {
-        temporal_key::check_key(&scope.catalog(), &relation, spec)?;
+    let has_period = spec.index.without_overlaps;
+    if has_period {
+        temporal_key::check_temporal_key(&scope.catalog(), &relation, spec)?;
     }
-    let nullable = match spec.primary {
+    let nullable = match spec.is_primary {
         true => set_key_columns_not_null(&scope, &relation, &spec.columns)?,
         false => Vec::new(),
     };
     // Reload the table, because setting NOT NULL has changed its descriptor.
     let relation = scope.relation(table)?;
-    let (name, new) = key_index(&scope, &relation, spec)?;
-    let exclusion_operators = period.then(|| temporal_key::operators(&scope, &new)).transpose()?;
-    let word = if spec.primary { "PRIMARY KEY" } else { "UNIQUE" };
-    check_key_covers_partitions(&scope, &relation, &new, exclusion_operators.as_deref(), word)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (name, new) = key_index_definition(&scope, &relation, spec)?;
+    let exclusion_operators =
+        has_period.then(|| temporal_key::temporal_key_operators(&scope, &new)).transpose()?;
+    let word = if spec.is_primary { "PRIMARY KEY" } else { "UNIQUE" };
+    check_key_covers_partition_key(&scope, &relation, &new, exclusion_operators.as_deref(), word)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.check_relation_name(relation.namespace, &name)?;
     let constraint = ddl.create_constraint(&NewConstraint {
-        columns: new.columns[..new.key_columns].iter().map(|column| column.attnum).collect(),
-        period,
+        columns: new.columns[..new.key_column_count].iter().map(|column| column.attnum).collect(),
+        has_period,
         exclusion_operators,
         deferrable: spec.attributes.deferrable == Some(true),
-        deferred: spec.attributes.initially_deferred == Some(true),
-        ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, relation.namespace, table, name)
+        initially_deferred: spec.attributes.initially_deferred == Some(true),
+        ..NewConstraint::new(if spec.is_primary { 'p' } else { 'u' }, relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
     crate::ddl::databases::tablespace::assign_tablespace(tx, index, spec.index.tablespace.as_ref())?;
@@ -131,7 +132,7 @@ fn set_key_columns_not_null(
     table: &Relation,
     columns: &[Ident],
 ) -> PgResult<Vec<Arc<str>>> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let mut changed = Vec::new();
     for column in columns {
         // System columns are rejected when the index is created.
@@ -142,7 +143,7 @@ fn set_key_columns_not_null(
         }
         changed.push(column.name.clone());
         if Behavior::NamedNotNull.is_on() {
-            let stored = store_local(scope.tx, table.oid, &NotNullSpec::unnamed(&column.name))?;
+            let stored = store_local_not_null(scope.tx, table.oid, &NotNullSpec::unnamed(&column.name))?;
             propagate_not_null(scope.tx, table.oid, &stored)?;
         } else {
             ddl.change_column(table.oid, at as i16 + 1, |row| row.attnotnull = true)?;
@@ -154,17 +155,17 @@ fn set_key_columns_not_null(
 /// Implements USING INDEX: attaches an existing index to the new constraint.
 fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
-    let index = usable_index(scope, table, wanted, spec)?;
-    if table.kind == 'p' && scope.tx.rejects(Leniency::PartitionedUsingIndex) {
+    let index = find_usable_index(scope, table, wanted, spec)?;
+    if table.kind == 'p' && scope.tx.rejects_leniency(Leniency::PartitionedUsingIndex) {
         let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let columns: Vec<Ident> = index.columns[..index.key_columns]
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let columns: Vec<Ident> = index.columns[..index.key_column_count]
         .iter()
         .map(|column| Ident { name: table.desc.attrs[column.attnum as usize - 1].name.clone(), pos: 0 })
         .collect();
-    if spec.primary {
+    if spec.is_primary {
         if index.row.indnullsnotdistinct && Behavior::PrimaryKeysNeedDistinctNulls.is_on() {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
@@ -188,15 +189,15 @@ fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeyS
     };
     let deferrable = spec.attributes.deferrable == Some(true);
     let constraint = ddl.create_constraint(&NewConstraint {
-        columns: index.columns[..index.key_columns].iter().map(|column| column.attnum).collect(),
+        columns: index.columns[..index.key_column_count].iter().map(|column| column.attnum).collect(),
         index: index.oid,
         deferrable,
-        deferred: spec.attributes.initially_deferred == Some(true),
-        ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, table.namespace, table.oid, name)
+        initially_deferred: spec.attributes.initially_deferred == Some(true),
+        ..NewConstraint::new(if spec.is_primary { 'p' } else { 'u' }, table.namespace, table.oid, name)
     })?;
     ddl.attach_index_to_constraint(index.oid, constraint)?;
     ddl.change_index(index.oid, |row| {
-        row.indisprimary = spec.primary;
+        row.indisprimary = spec.is_primary;
         row.indimmediate = !deferrable;
     })
 }
@@ -208,7 +209,7 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
     for (at, column) in spec.columns.iter().chain(&spec.index.include).enumerate() {
         let is_system = redoubt_catalog::ddl::system_column(column.as_str()).is_some();
         if table.desc.position(column.as_str()).is_none() && !is_system {
-            let place = if altering && spec.primary {
+            let place = if altering && spec.is_primary {
                 format!("of relation \"{}\"", table.name)
             } else {
                 "named in key".into()
@@ -226,7 +227,11 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
 }
 
 /// Returns the constraint's name and the definition of its index.
-fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<(String, NewIndex)> {
+fn key_index_definition(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    spec: &KeySpec,
+) -> PgResult<(String, NewIndex)> {
     let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
     let method = if spec.index.without_overlaps { GIST } else { BTREE };
     let columns = IndexColumns::for_constraint(
@@ -237,31 +242,31 @@ fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> Pg
         &names(&spec.index.include),
     )?;
     columns
-        .reject_virtual_columns(table, if spec.primary { "primary keys" } else { "unique constraints" })?;
+        .reject_virtual_columns(table, if spec.is_primary { "primary keys" } else { "unique constraints" })?;
     let catalog = scope.catalog();
-    let name = match (&spec.name, spec.primary) {
+    let name = match (&spec.name, spec.is_primary) {
         (Some(name), _) => name.to_string(),
         (None, true) => catalog.choose_relation_name(&table.name, None, "pkey", table.namespace, true)?,
         (None, false) => {
-            let addition = columns.name_addition();
+            let addition = columns.column_names_for_index_name();
             catalog.choose_relation_name(&table.name, Some(&addition), "key", table.namespace, true)?
         }
     };
     let new = NewIndex {
         unique: true,
-        primary: spec.primary,
+        primary: spec.is_primary,
         nulls_not_distinct: spec.index.nulls_not_distinct,
         immediate: spec.attributes.deferrable != Some(true),
         method,
         exclusion: spec.index.without_overlaps,
         options: index_options(method, None, &spec.index.options)?,
-        ..new_index(name.clone(), table.oid, columns)
+        ..btree_index_definition(name.clone(), table.oid, columns)
     };
     Ok((name, new))
 }
 
 /// Returns the index named by USING INDEX, after checking that it can back a constraint.
-fn usable_index(
+fn find_usable_index(
     scope: &StatementScope<'_>,
     table: &Relation,
     index_name: &Ident,
@@ -279,7 +284,7 @@ fn usable_index(
     };
     let refuse = |code, message: String| Err(PgError::new(code, message).at(Some(spec.pos)));
     let wrong = code::WRONG_OBJECT_TYPE;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if ddl.constraint_of_index(index.oid)?.is_some() {
         let message = format!("index \"{name}\" is already associated with a constraint");
         return refuse(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
@@ -305,7 +310,7 @@ fn usable_index(
     if index.method != BTREE {
         return refuse(wrong, format!("index \"{name}\" is not a btree"));
     }
-    for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+    for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
         let default = catalog.default_opclass(BTREE, column.type_oid)?;
         let own = table.desc.attrs[column.attnum as usize - 1].collation;
         let plain = default.is_some_and(|class| class.oid == column.opclass)

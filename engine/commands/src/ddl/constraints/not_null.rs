@@ -4,7 +4,7 @@
 //! The code for dropping, validating, renaming and attaching is shared with CHECK constraints
 //! (`inherited_constraints.rs`, `inheritance.rs`).
 
-use super::inherited_constraints::validate_in_tree;
+use super::inherited_constraints::validate_constraint_in_tree;
 use crate::ddl::columns::alter_column::column_number;
 use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::objects::lookup::check_child_owner;
@@ -116,8 +116,8 @@ pub(crate) fn define_not_nulls(
     constraints: &CollectedConstraints,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
-    let in_key = constraints.keys.iter().filter(|key| key.primary).flat_map(|key| &key.columns);
+    let (ddl, table) = (Ddl::new(scope.store(), &scope.search_path), scope.relation(table)?);
+    let in_key = constraints.keys.iter().filter(|key| key.is_primary).flat_map(|key| &key.columns);
     // Unknown columns are reported when the key is created.
     let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some());
     let mut specs: Vec<NotNullSpec> = Vec::new();
@@ -130,14 +130,14 @@ pub(crate) fn define_not_nulls(
         }
     }
     for spec in &specs {
-        let parents = ddl.inherited_not_nulls(&table, &spec.column)?.len();
+        let parents = ddl.inherited_not_null_names(&table, &spec.column)?.len();
         if spec.no_inherit && parents > 0 {
             let message =
                 format!("cannot define not-null constraint with NO INHERIT on column \"{}\"", spec.column);
             return Err(PgError::new(code::DATATYPE_MISMATCH, message)
                 .detail("The column has an inherited not-null constraint."));
         }
-        store(tx, &table, spec, ConstraintSource::Local, parents as i32)?;
+        store_not_null(tx, &table, spec, ConstraintSource::Local, parents as i32)?;
     }
     for column in table.attributes.iter().filter(|column| column.attnotnull) {
         if specs.iter().all(|spec| spec.column != column.attname) {
@@ -148,7 +148,7 @@ pub(crate) fn define_not_nulls(
 }
 
 /// Stores the constraint and sets the column's `attnotnull`. Returns the specification with the name filled in.
-fn store(
+fn store_not_null(
     tx: Transaction<'_>,
     table: &Relation,
     spec: &NotNullSpec,
@@ -156,7 +156,7 @@ fn store(
     inherited_count: i32,
 ) -> PgResult<NotNullSpec> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, column) = (Ddl::new(scope.store(), &scope.path), spec.resolve_column(table)?);
+    let (ddl, column) = (Ddl::new(scope.store(), &scope.search_path), spec.resolve_column(table)?);
     let new = NewConstraint {
         no_inherit: spec.no_inherit,
         validated: !spec.not_valid,
@@ -173,8 +173,12 @@ fn store(
 
 /// Adds a constraint to one table. The caller must check the table's rows, and call [`propagate_not_null`] with the
 /// result.
-pub(crate) fn store_local(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<NotNullSpec> {
-    store(tx, &*load_relation(tx, table)?, spec, ConstraintSource::Local, 0)
+pub(crate) fn store_local_not_null(
+    tx: Transaction<'_>,
+    table: Oid,
+    spec: &NotNullSpec,
+) -> PgResult<NotNullSpec> {
+    store_not_null(tx, &*load_relation(tx, table)?, spec, ConstraintSource::Local, 0)
 }
 
 /// Adds a table's new constraint to its descendants.
@@ -184,7 +188,7 @@ pub(crate) fn propagate_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNull
     }
     lock_children(tx, table)?
         .iter()
-        .try_for_each(|child| add_recursively(tx, child.oid, spec, ConstraintSource::Parent))
+        .try_for_each(|child| add_not_null_recursively(tx, child.oid, spec, ConstraintSource::Parent))
 }
 
 /// Implements `ADD CONSTRAINT ... NOT NULL`.
@@ -193,10 +197,10 @@ pub(crate) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, 
     if only && is_new && !spec.no_inherit && !lock_children(tx, table)?.is_empty() {
         return Err(must_add_to_children_error());
     }
-    add_recursively(tx, table, spec, ConstraintSource::Local)
+    add_not_null_recursively(tx, table, spec, ConstraintSource::Local)
 }
 
-fn add_recursively(
+fn add_not_null_recursively(
     tx: Transaction<'_>,
     table: Oid,
     spec: &NotNullSpec,
@@ -209,7 +213,7 @@ fn add_recursively(
         if !spec.not_valid && !table.is_never_null(attnum) {
             check_no_nulls(tx, &table, &spec.column)?;
         }
-        let stored = store(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
+        let stored = store_not_null(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
         return propagate_not_null(tx, table.oid, &stored);
     };
     if old.connoinherit != spec.no_inherit {
@@ -218,7 +222,7 @@ fn add_recursively(
         );
     }
     if !spec.not_valid {
-        check_valid(&table, &spec.column)?;
+        check_not_null_is_valid(&table, &spec.column)?;
     }
     if let Some(name) =
         spec.name.as_ref().filter(|name| origin == ConstraintSource::Local && **name != old.conname)
@@ -240,7 +244,7 @@ fn record_constraint_source(
     origin: ConstraintSource,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_constraint(row.oid, |row| match origin {
+    Ddl::new(scope.store(), &scope.search_path).change_constraint(row.oid, |row| match origin {
         ConstraintSource::Local => row.conislocal = true,
         ConstraintSource::Parent => row.coninhcount += 1,
     })
@@ -254,7 +258,7 @@ pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
     if no_inherit && relation.kind == 'p' && relation.not_null_constraint(column.as_str()).is_none() {
         return Err(must_add_to_children_error().hint("Do not specify the ONLY keyword."));
     }
-    set_recursively(
+    set_not_null_recursively(
         tx,
         table,
         &NotNullSpec { no_inherit, ..NotNullSpec::unnamed(&column.name) },
@@ -265,7 +269,7 @@ pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
 
 /// Sets NOT NULL on a table and its descendants. Unlike [`add_not_null_recursively`], it validates a constraint that
 /// already exists.
-fn set_recursively(
+fn set_not_null_recursively(
     tx: Transaction<'_>,
     table: Oid,
     spec: &NotNullSpec,
@@ -279,16 +283,21 @@ fn set_recursively(
             return Err(no_inherit_mismatch_error(code::FEATURE_NOT_SUPPORTED, &table, old));
         }
         record_constraint_source(tx, old, origin)?;
-        return validate_in_tree(tx, table.oid, &Ident { name: old.conname.clone(), pos: 0 }, only);
+        return validate_constraint_in_tree(
+            tx,
+            table.oid,
+            &Ident { name: old.conname.clone(), pos: 0 },
+            only,
+        );
     }
     check_no_nulls(tx, &table, &spec.column)?;
-    let stored = store(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
+    let stored = store_not_null(tx, &table, spec, origin, i32::from(origin == ConstraintSource::Parent))?;
     if only {
         return Ok(());
     }
-    lock_children(tx, table.oid)?
-        .iter()
-        .try_for_each(|child| set_recursively(tx, child.oid, &stored, ConstraintSource::Parent, false))
+    lock_children(tx, table.oid)?.iter().try_for_each(|child| {
+        set_not_null_recursively(tx, child.oid, &stored, ConstraintSource::Parent, false)
+    })
 }
 
 /// Implements `ALTER CONSTRAINT ... INHERIT` and `NO INHERIT`.
@@ -317,12 +326,12 @@ pub(crate) fn set_inheritance(
     }
     let children = lock_children(tx, table.oid)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_constraint(row.oid, |row| row.connoinherit = no_inherit)?;
     let spec = NotNullSpec { name: Some(name.clone()), ..NotNullSpec::unnamed(&column.attname) };
     for child in children {
         if !no_inherit {
-            set_recursively(tx, child.oid, &spec, ConstraintSource::Parent, false)?;
+            set_not_null_recursively(tx, child.oid, &spec, ConstraintSource::Parent, false)?;
         } else if let Some(own) = scope.relation(child.oid)?.not_null_constraint(&spec.column) {
             ddl.change_constraint(own.oid, |own| {
                 (own.coninhcount, own.conislocal) = (own.coninhcount - 1, true)
@@ -333,7 +342,7 @@ pub(crate) fn set_inheritance(
 }
 
 /// Fails if the column's NOT NULL constraint is NOT VALID.
-pub(crate) fn check_valid(table: &Relation, column: &str) -> PgResult<()> {
+pub(crate) fn check_not_null_is_valid(table: &Relation, column: &str) -> PgResult<()> {
     let Some(row) = table.not_null_constraint(column).filter(|row| !row.convalidated) else { return Ok(()) };
     let message =
         format!("incompatible NOT VALID constraint \"{}\" on relation \"{}\"", row.conname, table.name);
@@ -379,15 +388,15 @@ pub(crate) fn check_children_support_primary_key(
 }
 
 /// Clears `attnotnull`. Fails if the column is in a primary key or replica identity index, or is an identity column.
-pub(crate) fn allow_nulls(tx: Transaction<'_>, table: &Relation, column: &PgAttribute) -> PgResult<()> {
+pub(crate) fn clear_attnotnull(tx: Transaction<'_>, table: &Relation, column: &PgAttribute) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    for index in scope.catalog().indexes_of(table)? {
+    for index in scope.catalog().relation_indexes(table)? {
         let purpose = match &index.row {
             row if row.indisprimary => "a primary key",
             row if row.indisreplident => "index used as replica identity",
             _ => continue,
         };
-        if index.columns[..index.key_columns].iter().any(|key| key.attnum == column.attnum) {
+        if index.columns[..index.key_column_count].iter().any(|key| key.attnum == column.attnum) {
             let message = format!("column \"{}\" is in {purpose}", column.attname);
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
@@ -397,7 +406,8 @@ pub(crate) fn allow_nulls(tx: Transaction<'_>, table: &Relation, column: &PgAttr
             format!("column \"{}\" of relation \"{}\" is an identity column", column.attname, table.name);
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    Ddl::new(scope.store(), &scope.path).change_column(table.oid, column.attnum, |row| row.attnotnull = false)
+    Ddl::new(scope.store(), &scope.search_path)
+        .change_column(table.oid, column.attnum, |row| row.attnotnull = false)
 }
 
 fn must_add_to_children_error() -> PgError {

@@ -10,7 +10,11 @@ use redoubt_sql::tree::{References, ReferentialAction};
 use redoubt_statement::scope::StatementScope;
 
 /// Checks that a key's columns are suitable for WITHOUT OVERLAPS. The columns must already be known to exist.
-pub(crate) fn check_key(catalog: &CatalogView<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
+pub(crate) fn check_temporal_key(
+    catalog: &CatalogView<'_>,
+    table: &Relation,
+    spec: &KeySpec,
+) -> PgResult<()> {
     let period = spec.columns[spec.columns.len() - 1].as_str();
     let is_range = match table.desc.position(period) {
         Some(at) => {
@@ -36,14 +40,14 @@ pub(crate) fn check_key(catalog: &CatalogView<'_>, table: &Relation, spec: &KeyS
 }
 
 /// Returns the exclusion operator for each column of a temporal key.
-pub(crate) fn operators(scope: &StatementScope<'_>, index: &NewIndex) -> PgResult<Vec<Oid>> {
+pub(crate) fn temporal_key_operators(scope: &StatementScope<'_>, index: &NewIndex) -> PgResult<Vec<Oid>> {
     let catalog = scope.catalog();
     let operator = |at: usize| {
         let class = catalog.opclass_by_oid(index.columns[at].opclass)?;
         let class = class.ok_or_else(|| PgError::internal("a key column has no operator class"))?;
         // Look the operators up by name, because GiST has no fixed strategy numbers.
         let (name, meaning) =
-            if at + 1 == index.key_columns { ("&&", "overlaps") } else { ("=", "equality") };
+            if at + 1 == index.key_column_count { ("&&", "overlaps") } else { ("=", "equality") };
         for member in catalog.operators_of_family(class.opcfamily)?.iter() {
             if [member.amoplefttype, member.amoprighttype] == [class.opcintype; 2]
                 && catalog.operator_by_oid(member.amopopr)?.is_some_and(|row| *row.oprname == *name)
@@ -51,13 +55,13 @@ pub(crate) fn operators(scope: &StatementScope<'_>, index: &NewIndex) -> PgResul
                 return Ok(member.amopopr);
             }
         }
-        let shown = catalog.format_type(class.opcintype, None, &scope.path)?;
+        let shown = catalog.format_type(class.opcintype, None, &scope.search_path)?;
         Err(PgError::new(
             code::UNDEFINED_OBJECT,
             format!("could not identify an {meaning} operator for type {shown}"),
         ))
     };
-    (0..index.key_columns).map(operator).collect()
+    (0..index.key_column_count).map(operator).collect()
 }
 
 /// Checks that either both sides of a foreign key use PERIOD or neither does. `index` is the referenced key's index, if
@@ -75,13 +79,13 @@ pub(crate) fn check_periods(references: &References, index: Option<&Index>) -> P
         (false, _) if is_temporal == Some(true) => {
             "foreign key must use PERIOD when referencing a primary key using WITHOUT OVERLAPS"
         }
-        (true, _) if index.is_some() => return check_actions(references),
+        (true, _) if index.is_some() => return check_referential_actions(references),
         _ => return Ok(()),
     };
     Err(PgError::new(code::INVALID_FOREIGN_KEY, message))
 }
 
-fn check_actions(references: &References) -> PgResult<()> {
+fn check_referential_actions(references: &References) -> PgResult<()> {
     for (event, action) in [("UPDATE", references.on_update), ("DELETE", references.on_delete)] {
         if action != ReferentialAction::NoAction {
             let message = format!("unsupported ON {event} action for foreign key constraint using PERIOD");

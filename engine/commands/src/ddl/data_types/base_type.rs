@@ -4,7 +4,7 @@
 //! know a new representation.
 
 use crate::ddl::creation_target;
-use crate::ddl::objects::definition::{Definition, function_name, requires_value_error};
+use crate::ddl::objects::definition::{DefinitionAttributes, function_name, requires_value_error};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,7 +20,7 @@ const DEFAULT_COLLATION: Oid = 100;
 /// `pg_proc.oid` of `raw_array_subscript_handler`.
 const RAW_ARRAY_SUBSCRIPT: Oid = 6180;
 
-fn invalid_definition(message: impl Into<String>) -> PgError {
+fn invalid_definition_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
@@ -30,7 +30,7 @@ struct SupportFunctionSpec {
     description: &'static str,
     /// The accepted lists of argument types.
     signatures: Vec<Vec<Oid>>,
-    result: Oid,
+    result_type: Oid,
 }
 
 /// Implements `CREATE TYPE name`, which creates a shell type, and `CREATE TYPE name (INPUT = ...)`, which completes
@@ -40,12 +40,12 @@ pub(crate) fn create_base_type(
     name: &ObjectName,
     options: Option<&[DefElem]>,
 ) -> PgResult<()> {
-    if !scope.session_info().superuser() {
+    if !scope.session_info().is_superuser() {
         let message = "must be superuser to create a base type";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
     let place = creation_target(scope, name, Persistence::Permanent)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let Some(options) = options else {
         return ddl
             .create_shell_type(place.namespace, &place.name, scope.session_info().user_oid())
@@ -62,7 +62,7 @@ pub(crate) fn create_base_type(
         let message = format!("type \"{}\" already exists", place.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
-    let said = BaseTypeOptions(Definition::read(scope.tx, options, "type", ATTRIBUTES)?);
+    let said = BaseTypeOptions(DefinitionAttributes::read(scope.tx, options, "type", ATTRIBUTE_NAMES)?);
     let mut row = shell.row.clone();
     said.apply_layout(scope, &mut row)?;
     said.apply_functions(scope, &mut row)?;
@@ -71,7 +71,7 @@ pub(crate) fn create_base_type(
 }
 
 /// The attributes allowed in a type definition, each with its canonical name.
-const ATTRIBUTES: &[(&str, &str)] = &[
+const ATTRIBUTE_NAMES: &[(&str, &str)] = &[
     ("like", "like"),
     ("internallength", "internallength"),
     ("input", "input"),
@@ -95,7 +95,7 @@ const ATTRIBUTES: &[(&str, &str)] = &[
 ];
 
 /// The attributes given in a base type's definition.
-struct BaseTypeOptions<'a>(Definition<'a>);
+struct BaseTypeOptions<'a>(DefinitionAttributes<'a>);
 
 impl BaseTypeOptions<'_> {
     fn apply_storage(&self, row: &mut PgType) -> PgResult<()> {
@@ -105,7 +105,7 @@ impl BaseTypeOptions<'_> {
                 "external" => 'e',
                 "extended" => 'x',
                 "main" => 'm',
-                _ => return Err(not_recognized("storage", &storage)),
+                _ => return Err(not_recognized_error("storage", &storage)),
             };
         }
         Ok(())
@@ -114,7 +114,7 @@ impl BaseTypeOptions<'_> {
     fn apply_optional_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         use types::{BOOL, BYTEA, CSTRING, CSTRING_ARRAY, INT4, INTERNAL, OID};
         let own = row.oid;
-        for (name, description, signatures, result, function) in [
+        for (name, description, signatures, result_type, function) in [
             (
                 "receive",
                 "type receive",
@@ -129,10 +129,15 @@ impl BaseTypeOptions<'_> {
             ("subscript", "type subscripting", vec![vec![INTERNAL]], INTERNAL, &mut row.typsubscript),
         ] {
             let Some(option) = self.0.get(name) else { continue };
-            *function = if option.string().as_deref() == Some("none") {
+            *function = if option.value_text().as_deref() == Some("none") {
                 0
             } else {
-                type_function(scope, option, &SupportFunctionSpec { description, signatures, result })?.oid
+                resolve_support_function(
+                    scope,
+                    option,
+                    &SupportFunctionSpec { description, signatures, result_type },
+                )?
+                .oid
             };
         }
         let [input, output, receive, send] = [row.typinput, row.typoutput, row.typreceive, row.typsend]
@@ -143,13 +148,13 @@ impl BaseTypeOptions<'_> {
     /// Sets all attributes in `row` except the support functions.
     fn apply_layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
-        if let Some(like) = self.0.type_name("like", scope)? {
+        if let Some(like) = self.0.resolve_type("like", scope)? {
             let like = scope.catalog().require_type(like)?;
             (row.typlen, row.typbyval) = (like.typlen, like.typbyval);
             (row.typalign, row.typstorage) = (like.typalign, like.typstorage);
         }
         if let Some(length) = self.0.get("internallength") {
-            row.typlen = internal_length(length)?;
+            row.typlen = parse_internal_length(length)?;
         }
         row.typcategory = 'U';
         if let Some(category) = self.0.text("category")? {
@@ -161,9 +166,9 @@ impl BaseTypeOptions<'_> {
         }
         row.typispreferred = self.0.boolean("preferred")?;
         row.typdelim = self.0.text("delimiter")?.and_then(|text| text.chars().next()).unwrap_or(',');
-        if let Some(element) = self.0.type_name("element", scope)? {
+        if let Some(element) = self.0.resolve_type("element", scope)? {
             if scope.catalog().require_type_info(element)?.typtype == 'p' {
-                let shown = scope.catalog().format_type(element, None, &scope.path)?;
+                let shown = scope.catalog().format_type(element, None, &scope.search_path)?;
                 let message = format!("array element type cannot be {shown}");
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message));
             }
@@ -179,7 +184,7 @@ impl BaseTypeOptions<'_> {
                 "int4" => 'i',
                 "int2" => 's',
                 "char" | "bpchar" => 'c',
-                _ => return Err(not_recognized("alignment", &alignment)),
+                _ => return Err(not_recognized_error("alignment", &alignment)),
             };
         }
         self.apply_storage(row)?;
@@ -188,25 +193,32 @@ impl BaseTypeOptions<'_> {
     }
 
     fn apply_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
-        let missing = |what: &str| invalid_definition(format!("type {what} function must be specified"));
+        let missing =
+            |what: &str| invalid_definition_error(format!("type {what} function must be specified"));
         let required = |name| self.0.get(name).ok_or_else(|| missing(name));
         let (input, output) = (required("input")?, required("output")?);
         let (modin, modout) = (self.0.get("typmod_in"), self.0.get("typmod_out"));
         if modin.is_none() && modout.is_some() {
             let message = "type modifier output function is useless without a type modifier input function";
-            return Err(invalid_definition(message));
+            return Err(invalid_definition_error(message));
         }
         let own = row.oid;
-        let role = |description, signatures, result| SupportFunctionSpec { description, signatures, result };
+        let role = |description, signatures, result_type| SupportFunctionSpec {
+            description,
+            signatures,
+            result_type,
+        };
         let reading = |first| vec![vec![first], vec![first, types::OID, types::INT4]];
-        let input = type_function(scope, input, &role("type input", reading(types::CSTRING), own))?;
-        let output = type_function(scope, output, &role("type output", vec![vec![own]], types::CSTRING))?;
+        let input =
+            resolve_support_function(scope, input, &role("type input", reading(types::CSTRING), own))?;
+        let output =
+            resolve_support_function(scope, output, &role("type output", vec![vec![own]], types::CSTRING))?;
         (row.typinput, row.typoutput) = (input.oid, output.oid);
         self.apply_optional_functions(scope, row)?;
         if row.typelem != 0 && row.typsubscript == 0 {
             let element = scope.catalog().require_type(row.typelem)?;
             if row.typlen <= 0 || row.typbyval || element.typlen <= 0 {
-                return Err(invalid_definition(
+                return Err(invalid_definition_error(
                     "element type cannot be specified without a subscripting function",
                 ));
             }
@@ -225,11 +237,11 @@ pub(crate) fn find_function_by_signature(
     name: &ObjectName,
     arguments: &[Oid],
 ) -> PgResult<Option<Arc<PgProc>>> {
-    let schemas = match scope.schema_of(name)? {
-        None => scope.catalog().routine_path(&scope.path),
+    let schemas = match scope.resolve_schema_qualifier(name)? {
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
         Some(schema) => vec![schema],
     };
-    let procs = scope.catalog().procs_by_name(name.last().as_str())?;
+    let procs = scope.catalog().procs_by_name(name.last_part().as_str())?;
     let found = schemas.iter().find_map(|schema| {
         procs.iter().find(|row| row.pronamespace == *schema && row.proargtypes == arguments)
     });
@@ -237,7 +249,7 @@ pub(crate) fn find_function_by_signature(
 }
 
 /// Looks up and validates a support function named in a type definition.
-fn type_function(
+fn resolve_support_function(
     scope: &StatementScope<'_>,
     option: &DefElem,
     role: &SupportFunctionSpec,
@@ -249,21 +261,26 @@ fn type_function(
     }
     let function = match found.as_slice() {
         [] => {
-            let arguments =
-                crate::ddl::routines::function_parameters::type_names(scope, &role.signatures[0], ", ")?;
-            let message = format!("function {}({arguments}) does not exist", name.dotted());
+            let arguments = crate::ddl::routines::function_parameters::format_type_list(
+                scope,
+                &role.signatures[0],
+                ", ",
+            )?;
+            let message = format!("function {}({arguments}) does not exist", name.to_dotted_string());
             return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
         }
         [only] => only.clone(),
         _ => {
-            let message = format!("{} function {} has multiple matches", role.description, name.dotted());
+            let message =
+                format!("{} function {} has multiple matches", role.description, name.to_dotted_string());
             return Err(PgError::new(code::AMBIGUOUS_FUNCTION, message));
         }
     };
-    if function.prorettype != role.result {
-        let shown = scope.catalog().format_type(role.result, None, &scope.path)?;
-        let message = format!("{} function {} must return type {shown}", role.description, name.dotted());
-        return Err(invalid_definition(message));
+    if function.prorettype != role.result_type {
+        let shown = scope.catalog().format_type(role.result_type, None, &scope.search_path)?;
+        let message =
+            format!("{} function {} must return type {shown}", role.description, name.to_dotted_string());
+        return Err(invalid_definition_error(message));
     }
     Ok(function)
 }
@@ -293,7 +310,7 @@ fn check_same_representation(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()>
 fn check_layout(row: &PgType) -> PgResult<()> {
     let (length, align) = (row.typlen, row.typalign);
     if length < -2 || length == 0 {
-        return Err(invalid_definition(format!("invalid type internal size {length}")));
+        return Err(invalid_definition_error(format!("invalid type internal size {length}")));
     }
     if row.typbyval {
         let fitting = match length {
@@ -303,29 +320,31 @@ fn check_layout(row: &PgType) -> PgResult<()> {
             8 => 'd',
             _ => {
                 let message = format!("internal size {length} is invalid for passed-by-value type");
-                return Err(invalid_definition(message));
+                return Err(invalid_definition_error(message));
             }
         };
         if align != fitting {
-            return Err(invalid_definition(format!(
+            return Err(invalid_definition_error(format!(
                 "alignment \"{align}\" is invalid for passed-by-value type of size {length}"
             )));
         }
     } else if (length == -1 && !matches!(align, 'i' | 'd')) || (length == -2 && align != 'c') {
-        return Err(invalid_definition(format!("alignment \"{align}\" is invalid for variable-length type")));
+        return Err(invalid_definition_error(format!(
+            "alignment \"{align}\" is invalid for variable-length type"
+        )));
     }
     if row.typstorage != 'p' && length != -1 {
-        return Err(invalid_definition("fixed-size types must have storage PLAIN"));
+        return Err(invalid_definition_error("fixed-size types must have storage PLAIN"));
     }
     Ok(())
 }
 
-fn not_recognized(what: &str, text: &str) -> PgError {
+fn not_recognized_error(what: &str, text: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("{what} \"{text}\" not recognized"))
 }
 
 /// Parses INTERNALLENGTH: a size in bytes, or -1 for `variable` (PostgreSQL's `defGetTypeLength`).
-fn internal_length(option: &DefElem) -> PgResult<i16> {
+fn parse_internal_length(option: &DefElem) -> PgResult<i16> {
     let refuse = |text: &str| {
         let message = format!("invalid argument for {}: \"{text}\"", option.name.name);
         Err(PgError::new(code::SYNTAX_ERROR, message))
@@ -342,39 +361,45 @@ fn internal_length(option: &DefElem) -> PgResult<i16> {
 }
 
 /// Implements `ALTER TYPE ... SET (...)`.
-pub(crate) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+pub(crate) fn alter_base_type(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
     use redoubt_sql::tree::{ObjectRef, ObjectType};
-    const CHANGEABLE: [&str; 7] =
+    const ALTERABLE_ATTRIBUTES: [&str; 7] =
         ["storage", "receive", "send", "typmod_in", "typmod_out", "analyze", "subscript"];
-    let (scope, address) =
-        crate::ddl::text_search::lock_owned_object(tx, ObjectType::Type, &ObjectRef::named(name.clone()))?;
+    let (scope, address) = crate::ddl::text_search::lock_owned_object(
+        tx,
+        ObjectType::Type,
+        &ObjectRef::from_name(name.clone()),
+    )?;
     crate::ddl::indexes::operator_class::check_superuser(&scope, "alter a type")?;
     let old = scope.catalog().require_type(address.object)?;
     if !old.typisdefined {
         return Err(PgError::new(
             code::UNDEFINED_OBJECT,
-            format!("type \"{}\" is only a shell", name.dotted()),
+            format!("type \"{}\" is only a shell", name.to_dotted_string()),
         ));
     }
     if old.typtype != 'b' || old.typarray == 0 {
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{} is not a base type", name.dotted())));
+        return Err(PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("{} is not a base type", name.to_dotted_string()),
+        ));
     }
     if address.is_pinned() {
         return Err(PgError::unsupported("ALTER TYPE SET of a built-in type"));
     }
-    if let Some(fixed) = options.iter().find(|option| !CHANGEABLE.contains(&option.name.as_str())) {
+    if let Some(fixed) = options.iter().find(|option| !ALTERABLE_ATTRIBUTES.contains(&option.name.as_str())) {
         return Err(PgError::new(
             code::SYNTAX_ERROR,
             format!("type attribute \"{}\" cannot be changed", fixed.name.name),
         ));
     }
     let (said, mut row) =
-        (BaseTypeOptions(Definition::read(tx, options, "type", ATTRIBUTES)?), old.row.clone());
+        (BaseTypeOptions(DefinitionAttributes::read(tx, options, "type", ATTRIBUTE_NAMES)?), old.row.clone());
     said.apply_storage(&mut row)?;
     if row.typstorage == 'p' && old.typstorage != 'p' {
-        return Err(invalid_definition("cannot change type's storage to PLAIN"));
+        return Err(invalid_definition_error("cannot change type's storage to PLAIN"));
     }
     said.apply_optional_functions(&scope, &mut row)?;
     check_layout(&row)?;
-    Ddl::new(scope.store(), &scope.path).redefine_base_type(&row)
+    Ddl::new(scope.store(), &scope.search_path).redefine_base_type(&row)
 }

@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-fn invalid_definition(message: impl Into<String>) -> PgError {
+fn invalid_definition_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
@@ -29,7 +29,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     let (from, to) = (catalog.require_type(source)?, catalog.require_type(target)?);
     for (info, side, name) in [(&from, "source", &create.source), (&to, "target", &create.target)] {
         if info.typtype == 'p' {
-            let message = format!("{side} data type {} is a pseudo-type", name.name.dotted());
+            let message = format!("{side} data type {} is a pseudo-type", name.name.to_dotted_string());
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
     }
@@ -44,7 +44,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         }
     }
     let function = match &create.method {
-        CastMethod::Function(function) => Some(cast_function(&scope, function, source, target)?),
+        CastMethod::Function(function) => Some(resolve_cast_function(&scope, function, source, target)?),
         CastMethod::Binary => {
             check_binary_cast(tx, &from, &to)?;
             None
@@ -53,10 +53,10 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     };
     // A cast from a type to itself is allowed only as a length coercion, whose function has more than one argument.
     if source == target && function.as_ref().is_none_or(|function| function.pronargs < 2) {
-        return Err(invalid_definition("source data type and target data type are the same"));
+        return Err(invalid_definition_error("source data type and target data type are the same"));
     }
     if catalog.cast(source, target)?.is_some() {
-        let shown = |oid| catalog.format_type(oid, None, &scope.path);
+        let shown = |oid| catalog.format_type(oid, None, &scope.search_path);
         let message = format!("cast from type {} to type {} already exists", shown(source)?, shown(target)?);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
@@ -69,7 +69,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         }
     }
     let function = function.map_or(0, |function| function.oid);
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let row = PgCast {
         oid: ddl.allocate_oid()?,
         castsource: source,
@@ -104,14 +104,14 @@ pub fn drop_cast(
         .and_then(|from| Ok((from, resolve_type_oid(target, &scope)?)))
         .and_then(|(from, to)| Ok((from, to, find_cast(&scope, from, to)?)));
     let (from, to, cast) = match found {
-        Err(error) if if_exists && crate::ddl::objects::drop::is_missing(error.code()) => {
+        Err(error) if if_exists && crate::ddl::objects::drop::is_missing_object_error(error.code()) => {
             tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             return Ok(());
         }
         other => other?,
     };
     check_cast_owner(&scope, from, to)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let dropped = ddl.drop_objects(&[cast], to_catalog_behavior(behavior))?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
@@ -123,12 +123,12 @@ fn check_cast_owner(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgR
     if owns(source) || owns(target) {
         return Ok(());
     }
-    let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
+    let shown = |oid| scope.catalog().format_type(oid, None, &scope.search_path);
     let message = format!("must be owner of type {} or type {}", shown(source)?, shown(target)?);
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-fn cast_function(
+fn resolve_cast_function(
     scope: &StatementScope<'_>,
     function: &ObjectRef,
     source: Oid,
@@ -140,56 +140,57 @@ fn cast_function(
     let found = found.ok_or_else(|| PgError::internal("a function that was found is gone"))?;
     let arguments = &found.proargtypes;
     if !(1..=3).contains(&arguments.len()) {
-        return Err(invalid_definition("cast function must take one to three arguments"));
+        return Err(invalid_definition_error("cast function must take one to three arguments"));
     }
     if !catalog.is_binary_coercible(source, arguments[0])? {
         let message = "argument of cast function must match or be binary-coercible from source data type";
-        return Err(invalid_definition(message));
+        return Err(invalid_definition_error(message));
     }
     if arguments.get(1).is_some_and(|oid| *oid != types::INT4) {
-        return Err(invalid_definition("second argument of cast function must be type integer"));
+        return Err(invalid_definition_error("second argument of cast function must be type integer"));
     }
     if arguments.get(2).is_some_and(|oid| *oid != types::BOOL) {
-        return Err(invalid_definition("third argument of cast function must be type boolean"));
+        return Err(invalid_definition_error("third argument of cast function must be type boolean"));
     }
     if !catalog.is_binary_coercible(found.prorettype, target)? {
         let message =
             "return data type of cast function must match or be binary-coercible to target data type";
-        return Err(invalid_definition(message));
+        return Err(invalid_definition_error(message));
     }
     if found.prokind != 'f' {
-        return Err(invalid_definition("cast function must be a normal function"));
+        return Err(invalid_definition_error("cast function must be a normal function"));
     }
     if found.proretset {
-        return Err(invalid_definition("cast function must not return a set"));
+        return Err(invalid_definition_error("cast function must not return a set"));
     }
     Ok(found)
 }
 
 /// Checks that a cast WITHOUT FUNCTION is allowed: the user is a superuser and the types are binary-compatible.
 fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()> {
-    if !tx.session_info.superuser() {
+    if !tx.session_info.is_superuser() {
         let message = "must be superuser to create a cast WITHOUT FUNCTION";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
     if (from.typlen, from.typbyval, from.typalign) != (to.typlen, to.typbyval, to.typalign) {
-        return Err(invalid_definition("source and target data types are not physically compatible"));
+        return Err(invalid_definition_error("source and target data types are not physically compatible"));
     }
     let either = |test: fn(&Type) -> bool| test(from) || test(to);
     if either(|row| row.typtype == 'c') {
-        return Err(invalid_definition("composite data types are not binary-compatible"));
+        return Err(invalid_definition_error("composite data types are not binary-compatible"));
     }
     if either(|row| row.typtype == 'e') {
-        return Err(invalid_definition("enum data types are not binary-compatible"));
+        return Err(invalid_definition_error("enum data types are not binary-compatible"));
     }
     if either(|row| row.typelem != 0 && row.typlen == -1) {
-        return Err(invalid_definition("array data types are not binary-compatible"));
+        return Err(invalid_definition_error("array data types are not binary-compatible"));
     }
     if either(|row| row.typtype == 'd') {
-        return Err(invalid_definition("domain data types must not be marked binary-compatible"));
+        return Err(invalid_definition_error("domain data types must not be marked binary-compatible"));
     }
-    let kept_as =
-        |found: &Type| if found.info.representation == 0 { found.oid } else { found.info.representation };
+    let kept_as = |found: &Type| {
+        if found.info.representation_type == 0 { found.oid } else { found.info.representation_type }
+    };
     if !can_relabel(kept_as(from), kept_as(to)) {
         let what = "a cast without a function between types that are stored differently";
         return Err(PgError::unsupported(what));
@@ -206,7 +207,7 @@ pub(crate) fn find_cast(scope: &StatementScope<'_>, source: Oid, target: Oid) ->
     if let Some(cast) = catalog.cast(source, target)? {
         return Ok(ObjectAddress::new(class::CAST, cast.oid));
     }
-    let shown = |oid| catalog.format_type(oid, None, &scope.path);
+    let shown = |oid| catalog.format_type(oid, None, &scope.search_path);
     let message = format!("cast from type {} to type {} does not exist", shown(source)?, shown(target)?);
     Err(PgError::new(code::UNDEFINED_OBJECT, message))
 }

@@ -3,7 +3,7 @@
 use crate::ddl::creation_target;
 use crate::ddl::databases::database::undefined_database_error;
 use crate::ddl::objects::comment::resolve_object_by_name;
-use crate::ddl::objects::definition::{Definition, function_name};
+use crate::ddl::objects::definition::{DefinitionAttributes, function_name};
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgCollation, PgOpclass};
@@ -17,10 +17,10 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-const OPTIONS: [&str; 8] =
+const OPTION_NAMES: [&str; 8] =
     ["from", "locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version", "rules"];
 
-pub(crate) fn create(
+pub(crate) fn create_collation(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     if_not_exists: bool,
@@ -32,7 +32,7 @@ pub(crate) fn create(
         Some(source) => find_collation(scope, &function_name(source)?)?,
         None => collation_from_options(scope, &definition)?,
     };
-    if row.oid == collation::DEFAULT {
+    if row.oid == collation::DEFAULT_OID {
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
     }
     row.collversion = definition.text("version")?.map(Arc::from).or(row.collation()?.version());
@@ -49,7 +49,7 @@ pub(crate) fn create(
         scope.tx.send_notice(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.allocate_oid()?;
     let row = PgCollation {
         oid,
@@ -68,31 +68,31 @@ pub(crate) fn configured_version(scope: &StatementScope<'_>) -> Option<Version> 
 
 /// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
 /// collations.
-fn new_version(scope: &StatementScope<'_>) -> PgResult<Version> {
-    let built_in = scope.catalog().collation_by_oid(collation::ENGLISH[0])?;
+fn version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<Version> {
+    let built_in = scope.catalog().collation_by_oid(collation::EN_US_OIDS[0])?;
     let built_in = built_in.and_then(|row| Version::from_libc_name(row.collversion.as_deref()?));
     Ok(configured_version(scope).or(built_in).unwrap_or(Version::Glibc228))
 }
 
-pub(crate) fn refresh(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {
+pub(crate) fn refresh_collation_version(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {
     let row = find_collation(scope, name)?;
     let address = ObjectAddress::new(class::COLLATION, row.oid);
     check_object_owner(scope, address, false)?;
     let version = row.collation()?.version();
     report_version_change(scope.tx, row.collversion.as_deref(), version.as_deref());
-    Ddl::new(scope.store(), &scope.path).set_object_column(
+    Ddl::new(scope.store(), &scope.search_path).set_object_column(
         address,
         "collversion",
         version.map_or(Datum::Null, Datum::Text),
     )
 }
 
-pub(crate) fn refresh_database(scope: &StatementScope<'_>, name: &str) -> PgResult<()> {
+pub(crate) fn refresh_database_version(scope: &StatementScope<'_>, name: &str) -> PgResult<()> {
     let row = scope.catalog().database_by_name(name)?.ok_or_else(|| undefined_database_error(name))?;
     check_object_owner(scope, ObjectAddress::new(class::DATABASE, row.oid), false)?;
     let version = row.collation()?.version();
     report_version_change(scope.tx, row.datcollversion.as_deref(), version.as_deref());
-    Ddl::new(scope.store(), &scope.path).change_database(row.oid, |row| row.datcollversion = version)
+    Ddl::new(scope.store(), &scope.search_path).change_database(row.oid, |row| row.datcollversion = version)
 }
 
 /// Converts a provider's name to its `collprovider` or `datlocprovider` code. `of` is `collation` or `locale`, for the
@@ -143,7 +143,7 @@ pub(crate) fn canonical_locale(scope: &StatementScope<'_>, provider: char, name:
 }
 
 /// Rejects ICU tailoring rules, which ICU4X cannot compile.
-pub(crate) fn check_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
+pub(crate) fn reject_icu_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
     match rules {
         None => Ok(()),
         Some(_) if provider == 'i' => Err(PgError::unsupported("a collation with ICU rules")),
@@ -164,7 +164,7 @@ pub(crate) fn check_opclass_supports_collation(
     let follows =
         matches!(class.opcmethod, redoubt_catalog::BTREE | redoubt_catalog::HASH | redoubt_catalog::BRIN)
             && !collation::is_pattern_family(class.opcfamily);
-    if follows || collation::for_equality(&scope.env(), collation)?.is_none() {
+    if follows || collation::equality_collator(&scope.env(), collation)?.is_none() {
         return Ok(());
     }
     let message =
@@ -186,10 +186,10 @@ fn find_collation(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<PgC
     row.map(Arc::unwrap_or_clone).ok_or_else(|| PgError::internal("a collation that was found is gone"))
 }
 
-fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<'a>> {
+fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<DefinitionAttributes<'a>> {
     let conflict = || PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options");
     for (at, option) in options.iter().enumerate() {
-        if !OPTIONS.contains(&option.name.as_str())
+        if !OPTION_NAMES.contains(&option.name.as_str())
             || option.name.as_str() == "rules" && !Behavior::ExtendedCollations.is_on()
         {
             let message = format!("collation attribute \"{}\" not recognized", option.name.name);
@@ -199,7 +199,8 @@ fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<De
             return Err(conflict().at(Some(option.pos)));
         }
     }
-    let definition = Definition::read(tx, options, "collation", &OPTIONS.map(|name| (name, name)))?;
+    let definition =
+        DefinitionAttributes::read(tx, options, "collation", &OPTION_NAMES.map(|name| (name, name)))?;
     let has = |name| definition.get(name).is_some();
     if has("locale") && (has("lc_collate") || has("lc_ctype")) {
         return Err(conflict().detail("LOCALE cannot be specified together with LC_COLLATE or LC_CTYPE."));
@@ -211,7 +212,10 @@ fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<De
 }
 
 /// Builds a `pg_collation` row from the options, without its OID, name, owner and version.
-fn collation_from_options(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResult<PgCollation> {
+fn collation_from_options(
+    scope: &StatementScope<'_>,
+    definition: &DefinitionAttributes<'_>,
+) -> PgResult<PgCollation> {
     let provider = provider_code(definition.text("provider")?.as_deref().unwrap_or("libc"), "collation")?;
     let locale = |name: &str, of: char| match definition.text(name)?.or(definition.text("locale")?) {
         _ if of != provider => Ok(None),
@@ -223,7 +227,7 @@ fn collation_from_options(scope: &StatementScope<'_>, definition: &Definition<'_
     };
     let own_locale = locale("locale", 'i')?.or(locale("locale", 'b')?);
     let own_locale = own_locale.map(|name| canonical_locale(scope, provider, &name)).transpose()?;
-    check_rules(provider, definition.text("rules")?.as_deref())?;
+    reject_icu_rules(provider, definition.text("rules")?.as_deref())?;
     let row = PgCollation {
         oid: 0,
         collname: "".into(),
@@ -241,7 +245,11 @@ fn collation_from_options(scope: &StatementScope<'_>, definition: &Definition<'_
         collctype: locale("lc_ctype", 'c')?,
         colllocale: own_locale,
         collicurules: None,
-        collversion: if provider == 'c' { Some(new_version(scope)?.name().into()) } else { None },
+        collversion: if provider == 'c' {
+            Some(version_for_new_collation(scope)?.name().into())
+        } else {
+            None
+        },
     };
     if !row.collisdeterministic && provider != 'i' {
         return Err(PgError::new(

@@ -7,7 +7,7 @@ use crate::ddl::objects::find_object::find_type_object;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    analyze_check, analyze_default, domain_value_table, references_of, resolve_collation, resolve_type_name,
+    analyze_check, analyze_default, domain_value_table, expr_references, resolve_collation, resolve_type_name,
 };
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, NewConstraint, NewDomain, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -19,7 +19,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    canonical_sql, read_standalone_expression, store_expression, with_analyze_context,
+    canonical_sql, expression_to_stored, read_standalone_expression, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Leniency;
@@ -38,12 +38,13 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     let place = creation_target(&scope, &create.name, Persistence::Permanent)?;
     let (base, typmod) =
         with_analyze_context(&scope, |context| resolve_type_name(&create.type_name, context))
-            .map_err(crate::ddl::keep_position_if_enabled)?;
+            .map_err(crate::ddl::strip_position_unless_enabled)?;
     let catalog = scope.catalog();
     let base_type = catalog.require_type(base)?;
     if !matches!(base_type.row.typtype, 'b' | 'c' | 'd' | 'e' | 'r' | 'm') {
-        let message = format!("\"{}\" is not a valid base type for a domain", create.type_name.name.dotted());
-        return Err(crate::ddl::keep_position_if_enabled(
+        let message =
+            format!("\"{}\" is not a valid base type for a domain", create.type_name.name.to_dotted_string());
+        return Err(crate::ddl::strip_position_unless_enabled(
             PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
         ));
     }
@@ -51,9 +52,9 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     let mut collation = base_type.row.typcollation;
     if let Some(name) = &create.collation {
         if collation == 0 {
-            let shown = catalog.format_type(base, None, &scope.path)?;
+            let shown = catalog.format_type(base, None, &scope.search_path)?;
             let message = format!("collations are not supported by type {shown}");
-            return Err(crate::ddl::keep_position_if_enabled(
+            return Err(crate::ddl::strip_position_unless_enabled(
                 PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
             ));
         }
@@ -71,16 +72,16 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
                 let literal = Expr::Const { value, ty };
                 let ty = ColumnType { type_oid: base, typmod, collation };
                 let value = Expr::CoerceViaIo { arg: Box::new(literal), ty, explicit: true };
-                Some((store_expression(&scope, &value)?, canonical_sql(&scope, &value, None)?))
+                Some((expression_to_stored(&scope, &value)?, canonical_sql(&scope, &value, None)?))
             }
             (Some(text), sql) => {
-                objects = references_of(&read_standalone_expression(&scope, text, None)?).objects;
+                objects = expr_references(&read_standalone_expression(&scope, text, None)?).objects;
                 Some((text.clone(), sql.clone().unwrap_or_default()))
             }
             (None, None) => None,
         },
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let new = NewDomain {
         name: place.name.as_str().into(),
         namespace: place.namespace,
@@ -107,7 +108,7 @@ fn add_named_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ide
         return Ok(());
     }
     let (domain, name) = (scope.catalog().require_type(domain)?, name.map(|name| name.name.clone()));
-    Ddl::new(scope.store(), &scope.path).create_domain_not_null(&domain.row, name)
+    Ddl::new(scope.store(), &scope.search_path).create_domain_not_null(&domain.row, name)
 }
 
 fn set_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
@@ -116,11 +117,11 @@ fn set_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -
     }
     check_rows_of_domain(scope.tx, domain, &Violation::Null)?;
     add_named_not_null(scope, domain, name)?;
-    Ddl::new(scope.store(), &scope.path).change_type(domain, |row| row.typnotnull = true)
+    Ddl::new(scope.store(), &scope.search_path).change_type(domain, |row| row.typnotnull = true)
 }
 
 fn drop_not_null(ddl: &Ddl<'_>, domain: Oid) -> PgResult<()> {
-    if let Some(row) = ddl.view().domain_constraints(domain)?.iter().find(|row| row.contype == 'n') {
+    if let Some(row) = ddl.catalog_view().domain_constraints(domain)?.iter().find(|row| row.contype == 'n') {
         ddl.drop_objects(&[ObjectAddress::new(class::CONSTRAINT, row.oid)], DeletionBehavior::Restrict)?;
     }
     ddl.change_type(domain, |row| row.typnotnull = false)
@@ -142,15 +143,18 @@ fn domain_default(
         return Ok(None);
     }
     scope.check_expression_types(raw, &expr)?;
-    objects.extend(references_of(&expr).objects);
+    objects.extend(expr_references(&expr).objects);
     let env = scope.env();
     let context = redoubt_analyze::DeparseContext {
         catalog: scope.catalog(),
         env: &env,
-        path: &scope.path,
+        search_path: &scope.search_path,
         pretty: false,
     };
-    Ok(Some((store_expression(scope, &expr)?, redoubt_analyze::deparse_expr(&expr, None, context)?.into())))
+    Ok(Some((
+        expression_to_stored(scope, &expr)?,
+        redoubt_analyze::deparse_expr(&expr, None, context)?.into(),
+    )))
 }
 
 /// Adds a CHECK constraint to a domain, and returns its name and stored expression.
@@ -177,15 +181,15 @@ fn add_domain_check(
     let expr = match analyzed(row.row.typbasetype) {
         Err(error)
             if error.code() == code::UNDEFINED_FUNCTION
-                && !scope.tx.rejects(Leniency::NestedEnumDomainOperators) =>
+                && !scope.tx.rejects_leniency(Leniency::NestedEnumDomainOperators) =>
         {
             analyzed(shape.desc.attrs[0].type_oid)
         }
         other => other,
     }?;
     scope.check_expression_types(check.expr, &expr)?;
-    let references = references_of(&expr);
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let references = expr_references(&expr);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let name: Arc<str> = match &check.name {
         Some(name) => {
             ddl.check_constraint_name(0, domain, name)?;
@@ -195,13 +199,13 @@ fn add_domain_check(
             catalog.choose_constraint_name(&row.row.typname, None, "check", row.row.typnamespace, &[])?.into()
         }
     };
-    let text = store_expression(&scope, &expr)?;
+    let text = expression_to_stored(&scope, &expr)?;
     let constraint = NewConstraint {
         domain,
         validated,
         no_inherit: false,
         expression: Some(text.clone()),
-        referenced: references.objects,
+        referenced_objects: references.objects,
         ..NewConstraint::new('c', row.row.typnamespace, 0, name.clone())
     };
     ddl.create_constraint(&constraint)?;
@@ -217,7 +221,7 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
     check_object_owner(&scope, address, false)?;
     let domain = address.object;
     let row = scope.catalog().require_type(domain)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     match command {
         AlterDomainCommand::SetDefault(raw) => {
             let (base, typmod) = (row.row.typbasetype, row.row.typtypmod);
@@ -278,12 +282,12 @@ pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomai
 }
 
 fn missing_constraint_message(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<String> {
-    let shown = scope.catalog().format_type(domain, None, &scope.path)?;
+    let shown = scope.catalog().format_type(domain, None, &scope.search_path)?;
     Ok(format!("constraint \"{name}\" of domain \"{shown}\" does not exist"))
 }
 
 fn domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<PgConstraint> {
-    match Ddl::new(scope.store(), &scope.path).find_constraint(0, domain, name)? {
+    match Ddl::new(scope.store(), &scope.search_path).find_constraint(0, domain, name)? {
         Some(found) => Ok(found),
         None => {
             let message = missing_constraint_message(scope, domain, name)?;
@@ -303,13 +307,13 @@ pub(crate) fn rename_domain_constraint(
     let scope = StatementScope::current(tx)?;
     let address = find_type_object(&scope, ObjectType::Domain, name)?;
     check_object_owner(&scope, address, false)?;
-    let found = Ddl::new(scope.store(), &scope.path).find_constraint(0, address.object, old)?;
+    let found = Ddl::new(scope.store(), &scope.search_path).find_constraint(0, address.object, old)?;
     let Some(found) = found else {
-        let shown = scope.catalog().format_type(address.object, None, &scope.path)?;
+        let shown = scope.catalog().format_type(address.object, None, &scope.search_path)?;
         let message = format!("constraint \"{old}\" for domain {shown} does not exist");
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.check_constraint_name(0, address.object, new)?;
     ddl.change_constraint(found.oid, |row| row.conname = new.into())
 }
@@ -329,7 +333,7 @@ impl<'a> DomainClauses<'a> {
         let mut said = DomainClauses::default();
         for constraint in constraints {
             said.add_clause(constraint)
-                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(constraint.pos))))?;
+                .map_err(|error| crate::ddl::strip_position_unless_enabled(error.at(Some(constraint.pos))))?;
         }
         Ok(said)
     }

@@ -1,6 +1,8 @@
 //! Verifies that existing values of a domain satisfy a new constraint (PostgreSQL's `validateDomainConstraint`).
 
-use crate::ddl::tables::row_check::{any_row_fails, qualified_table_name, query_latest, schema_of};
+use crate::ddl::tables::row_check::{
+    any_row_fails, qualified_table_name, query_with_latest_snapshot, schema_name,
+};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::has_storage;
 use redoubt_catalog::names::quote_identifier;
@@ -19,7 +21,7 @@ pub(crate) enum Violation<'a> {
 }
 
 /// A table column whose type is the domain.
-struct Column {
+struct DomainColumn {
     table: Oid,
     attnum: i16,
 }
@@ -32,10 +34,10 @@ pub(crate) fn check_rows_of_domain(
 ) -> PgResult<()> {
     let mut columns = Vec::new();
     let scope = StatementScope::current(tx)?;
-    let shown = scope.catalog().format_type(domain, None, &scope.path)?;
-    scope.lock_listed(LockMode::Share, || {
+    let shown = scope.catalog().format_type(domain, None, &scope.search_path)?;
+    scope.lock_listed_relations(LockMode::Share, || {
         columns.clear();
-        columns_of_type(&scope, domain, false, &shown, &mut columns)?;
+        collect_columns_of_type(&scope, domain, false, &shown, &mut columns)?;
         Ok(columns.iter().map(|column| column.table).collect())
     })?;
     for column in columns {
@@ -49,7 +51,7 @@ pub(crate) fn check_rows_of_domain(
         let base = scope.catalog().format_type(base, Some(-1), &[11])?;
         let (is_violated, what, code) = match violation {
             Violation::Null => (
-                !query_latest(
+                !query_with_latest_snapshot(
                     tx,
                     &format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NOT DISTINCT FROM NULL"),
                     1,
@@ -72,7 +74,7 @@ pub(crate) fn check_rows_of_domain(
             continue;
         }
         let message = format!("column \"{}\" of table \"{}\" {what}", attribute.name, table.name);
-        let error = PgError::new(code, message).table(schema_of(tx, &table)?, &*table.name);
+        let error = PgError::new(code, message).table(schema_name(tx, &table)?, &*table.name);
         return Err(error.column(&*attribute.name));
     }
     Ok(())
@@ -80,19 +82,19 @@ pub(crate) fn check_rows_of_domain(
 
 /// Collects the columns of a type and of domains over it. `inside` means that the domain is nested in a composite or
 /// array type; such columns cannot be checked and cause an error.
-fn columns_of_type(
+fn collect_columns_of_type(
     scope: &StatementScope<'_>,
     type_oid: Oid,
     inside: bool,
     domain: &str,
-    found: &mut Vec<Column>,
+    found: &mut Vec<DomainColumn>,
 ) -> PgResult<()> {
     let catalog = scope.catalog();
-    for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(type_oid))? {
+    for row in Ddl::new(scope.store(), &scope.search_path).find_dependents(ObjectAddress::type_(type_oid))? {
         if row.classid == class::TYPE {
             let dependent = catalog.require_type(row.objid)?;
             let through = inside || dependent.row.typtype != 'd';
-            columns_of_type(scope, row.objid, through, domain, found)?;
+            collect_columns_of_type(scope, row.objid, through, domain, found)?;
             continue;
         }
         if row.classid != class::RELATION || row.objsubid == 0 {
@@ -101,7 +103,7 @@ fn columns_of_type(
         let Some(table) = catalog.relation_by_oid(row.objid)? else { continue };
         let attribute = &table.desc.attrs[row.objsubid as usize - 1];
         if table.kind == 'c' || inside && table.kind == 'v' {
-            columns_of_type(scope, table.class.reltype, true, domain, found)?;
+            collect_columns_of_type(scope, table.class.reltype, true, domain, found)?;
         } else if inside {
             let message = format!(
                 "cannot alter type \"{domain}\" because column \"{}.{}\" uses it",
@@ -109,7 +111,7 @@ fn columns_of_type(
             );
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         } else {
-            found.push(Column { table: row.objid, attnum: row.objsubid as i16 });
+            found.push(DomainColumn { table: row.objid, attnum: row.objsubid as i16 });
         }
     }
     Ok(())

@@ -19,11 +19,11 @@ use redoubt_version::Behavior;
 #[derive(Default)]
 struct RangeTypeOptions {
     subtype: Option<TypeName>,
-    class: Option<ObjectName>,
+    subtype_opclass: Option<ObjectName>,
     collation: Option<ObjectName>,
     canonical: Option<ObjectName>,
-    difference: Option<ObjectName>,
-    multirange: Option<ObjectName>,
+    subtype_diff: Option<ObjectName>,
+    multirange_name: Option<ObjectName>,
 }
 
 impl RangeTypeOptions {
@@ -32,20 +32,20 @@ impl RangeTypeOptions {
         for option in options {
             let place = match option.name.as_str() {
                 "subtype" => {
-                    set_once(&mut definition.subtype, type_name(option)?, option)?;
+                    set_once(&mut definition.subtype, option_type_name(option)?, option)?;
                     continue;
                 }
-                "subtype_opclass" => &mut definition.class,
+                "subtype_opclass" => &mut definition.subtype_opclass,
                 "collation" => &mut definition.collation,
                 "canonical" => &mut definition.canonical,
-                "subtype_diff" => &mut definition.difference,
-                "multirange_type_name" => &mut definition.multirange,
+                "subtype_diff" => &mut definition.subtype_diff,
+                "multirange_type_name" => &mut definition.multirange_name,
                 other => {
                     let message = format!("type attribute \"{other}\" not recognized");
                     return Err(PgError::new(code::SYNTAX_ERROR, message));
                 }
             };
-            set_once(place, type_name(option)?.name, option)?;
+            set_once(place, option_type_name(option)?.name, option)?;
         }
         Ok(definition)
     }
@@ -62,7 +62,7 @@ fn set_once<T>(slot: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()>
 }
 
 /// Returns an option's value as a type name. The grammar parses every name in these options as a type name.
-fn type_name(option: &DefElem) -> PgResult<TypeName> {
+fn option_type_name(option: &DefElem) -> PgResult<TypeName> {
     let syntax = |message: String| PgError::new(code::SYNTAX_ERROR, message);
     match &option.value {
         None => Err(syntax(format!("{} requires a parameter", option.name.as_str()))),
@@ -101,14 +101,14 @@ pub(crate) fn create_range(
         let message = "type attribute \"subtype\" is required";
         return Err(PgError::new(code::SYNTAX_ERROR, message));
     };
-    let multirange = match &definition.multirange {
+    let multirange = match &definition.multirange_name {
         None => None,
         Some(name) => {
             // A duplicate name is reported before missing privileges on the schema.
-            if let Some(schema) = scope.schema_of(name)? {
-                let found = catalog.type_by_name(schema, name.last().as_str())?;
+            if let Some(schema) = scope.resolve_schema_qualifier(name)? {
+                let found = catalog.type_by_name(schema, name.last_part().as_str())?;
                 if found.is_some_and(|found| found.row.typelem == 0) {
-                    let message = format!("type \"{}\" already exists", name.last().as_str());
+                    let message = format!("type \"{}\" already exists", name.last_part().as_str());
                     return Err(PgError::new(code::DUPLICATE_OBJECT, message));
                 }
             }
@@ -123,7 +123,7 @@ pub(crate) fn create_range(
     }
     let info = catalog.require_type_info(subtype)?;
     if info.typtype == 'p' {
-        let shown = catalog.format_type(subtype, None, &scope.path)?;
+        let shown = catalog.format_type(subtype, None, &scope.search_path)?;
         let message = format!("range subtype cannot be {shown}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
@@ -139,9 +139,9 @@ pub(crate) fn create_range(
         rngsubtype: subtype,
         rngmultitypid: 0,
         rngcollation: range_collation(scope, definition.collation.as_ref(), info.collation)?,
-        rngsubopc: range_opclass(scope, definition.class.as_ref(), subtype)?,
+        rngsubopc: range_opclass(scope, definition.subtype_opclass.as_ref(), subtype)?,
         rngcanonical: 0,
-        rngsubdiff: match &definition.difference {
+        rngsubdiff: match &definition.subtype_diff {
             None => 0,
             Some(name) => difference_function(scope, name, subtype)?,
         },
@@ -154,23 +154,23 @@ pub(crate) fn create_range(
         multirange,
         range,
     };
-    Ddl::new(scope.store(), &scope.path).create_range(&new).map(|_| ())
+    Ddl::new(scope.store(), &scope.search_path).create_range(&new).map(|_| ())
 }
 
 /// Looks up and validates the `subtype_diff` function, which computes the distance between two bounds.
 fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: Oid) -> PgResult<Oid> {
     let catalog = scope.catalog();
-    let schemas = match scope.schema_of(name)? {
+    let schemas = match scope.resolve_schema_qualifier(name)? {
         Some(schema) => vec![schema],
-        None => scope.catalog().routine_path(&scope.path),
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
     };
     let arguments = [subtype, subtype];
-    let rows = catalog.procs_by_name(name.last().as_str())?;
+    let rows = catalog.procs_by_name(name.last_part().as_str())?;
     let found = schemas.iter().find_map(|schema| {
         rows.iter().find(|row| row.pronamespace == *schema && row.proargtypes == arguments)
     });
-    let shown = catalog.format_type(subtype, None, &scope.path)?;
-    let signature = format!("{}({shown}, {shown})", name.dotted());
+    let shown = catalog.format_type(subtype, None, &scope.search_path)?;
+    let signature = format!("{}({shown}, {shown})", name.to_dotted_string());
     let Some(row) = found else {
         let message = format!("function {signature} does not exist");
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
@@ -182,7 +182,7 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     if !row.properties().is_immutable() {
         return refuse(format!("range subtype diff function {signature} must be immutable"));
     }
-    if !scope.session_info().superuser() {
+    if !scope.session_info().is_superuser() {
         check_execute(&catalog, scope.session_info().user_oid(), row.oid)?;
     }
     Ok(row.oid)
@@ -221,7 +221,7 @@ fn range_opclass(scope: &StatementScope<'_>, name: Option<&ObjectName>, subtype:
     if let Some(class) = scope.catalog().default_opclass(BTREE, subtype)? {
         return Ok(class.oid);
     }
-    let shown = scope.catalog().format_type(subtype, None, &scope.path)?;
+    let shown = scope.catalog().format_type(subtype, None, &scope.search_path)?;
     let message = format!("data type {shown} has no default operator class for access method \"btree\"");
     Err(PgError::new(code::UNDEFINED_OBJECT, message).hint(
         "You must specify an operator class for the range type or define a default operator class for the subtype.",

@@ -1,7 +1,7 @@
 //! CREATE and DROP TRANSFORM. The functions would be called only by a language handler, and as in PostgreSQL the
 //! handlers for SQL and PL/pgSQL do not use transforms.
 
-use crate::ddl::objects::drop::{is_missing, to_catalog_behavior};
+use crate::ddl::objects::drop::{is_missing_object_error, to_catalog_behavior};
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::objects::named_object::find_row_by_name;
 use crate::ddl::roles::owner::check_object_owner;
@@ -16,7 +16,7 @@ use redoubt_statement::privileges::check_execute;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-pub(crate) fn create(
+pub(crate) fn create_transform(
     tx: Transaction<'_>,
     name: &TransformName,
     or_replace: bool,
@@ -26,7 +26,7 @@ pub(crate) fn create(
     let trftype = resolve_type_oid(&name.type_name, &scope)?;
     if let kind @ ('p' | 'd') = scope.catalog().require_type_info(trftype)?.typtype {
         let kind = if kind == 'p' { "pseudo-type" } else { "domain" };
-        let message = format!("data type {} is a {kind}", name.type_name.name.dotted());
+        let message = format!("data type {} is a {kind}", name.type_name.name.to_dotted_string());
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_object_owner(&scope, ObjectAddress::type_(trftype), false)?;
@@ -44,8 +44,8 @@ pub(crate) fn create(
         (class::PROC, trftosql),
     ];
     let needs = needs.map(|(class, oid)| ObjectAddress::new(class, oid));
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    match look_up(&scope, trftype, &language)? {
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    match look_up_transform(&scope, trftype, &language)? {
         (None, _) => {
             let oid = ddl.allocate_oid()?;
             ddl.create_object(
@@ -56,7 +56,9 @@ pub(crate) fn create(
         }
         (Some(old), _) if or_replace => {
             ddl.check_may_replace(old)?;
-            ddl.change::<PgTransform>(index::TRANSFORM_OID, old.object, |kept| *kept = row(old.object))?;
+            ddl.update_by_oid::<PgTransform>(index::TRANSFORM_OID, old.object, |kept| {
+                *kept = row(old.object)
+            })?;
             ddl.delete_dependencies(old, Some(DependencyKind::Normal), None)?;
             ddl.record_dependencies(old, &needs, DependencyKind::Normal)
         }
@@ -64,28 +66,28 @@ pub(crate) fn create(
     }
 }
 
-pub(crate) fn remove(
+pub(crate) fn drop_transform(
     tx: Transaction<'_>,
     name: &TransformName,
     if_exists: bool,
     behavior: DropBehavior,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let transform = match find(&scope, name) {
-        Err(error) if if_exists && is_missing(error.code()) => {
+    let transform = match find_transform(&scope, name) {
+        Err(error) if if_exists && is_missing_object_error(error.code()) => {
             tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             return Ok(());
         }
         other => other?,
     };
     check_object_owner(&scope, transform, false)?;
-    let dropped =
-        Ddl::new(scope.store(), &scope.path).drop_objects(&[transform], to_catalog_behavior(behavior))?;
+    let dropped = Ddl::new(scope.store(), &scope.search_path)
+        .drop_objects(&[transform], to_catalog_behavior(behavior))?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }
 
-pub(crate) fn find(scope: &StatementScope<'_>, name: &TransformName) -> PgResult<ObjectAddress> {
+pub(crate) fn find_transform(scope: &StatementScope<'_>, name: &TransformName) -> PgResult<ObjectAddress> {
     require_transform(
         scope,
         resolve_type_oid(&name.type_name, scope)?,
@@ -94,7 +96,7 @@ pub(crate) fn find(scope: &StatementScope<'_>, name: &TransformName) -> PgResult
 }
 
 /// Records the types of TRANSFORM FOR TYPE in a new function's `pg_proc` row, and returns their transforms.
-pub(crate) fn apply(
+pub(crate) fn record_function_transforms(
     scope: &StatementScope<'_>,
     types: &[TypeName],
     language: &PgLanguage,
@@ -115,19 +117,19 @@ fn require_transform(
     type_oid: Oid,
     language: &PgLanguage,
 ) -> PgResult<ObjectAddress> {
-    let (found, words) = look_up(scope, type_oid, language)?;
+    let (found, words) = look_up_transform(scope, type_oid, language)?;
     found.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("{words} does not exist")))
 }
 
 /// Returns the transform, if it exists, and its description for error messages.
-fn look_up(
+fn look_up_transform(
     scope: &StatementScope<'_>,
     type_oid: Oid,
     language: &PgLanguage,
 ) -> PgResult<(Option<ObjectAddress>, String)> {
     let key = [type_oid, language.oid];
     let found = scope.catalog().probe::<PgTransform>(index::TRANSFORM_TYPE, &key.map(Datum::Oid))?.pop();
-    let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
+    let shown = scope.catalog().format_type(type_oid, None, &scope.search_path)?;
     let words = format!("transform for type {shown} language \"{}\"", language.lanname);
     Ok((found.map(|row| ObjectAddress::new(class::TRANSFORM, row.oid)), words))
 }

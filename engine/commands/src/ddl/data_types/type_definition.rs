@@ -8,7 +8,7 @@ use crate::ddl::objects::find_object::find_type_object;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::role_oid;
 use redoubt_analyze::{resolve_collation, resolve_type_name};
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{Ddl, EnumLabelPosition, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -28,9 +28,9 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
     match create {
         CreateType::Enum { name, labels } => {
             let place = creation_target(&scope, name, Persistence::Permanent)?;
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             let oid = ddl.create_enum(place.namespace, &place.name, tx.session_info.user_oid(), labels)?;
-            if tx.subtransactions() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
+            if tx.subtransaction_depth() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
                 tx.catalog.record_new_enum(oid);
             }
             Ok(())
@@ -52,14 +52,14 @@ fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[Co
     }
     let mut relation = NewRelation::new('c', place.namespace, &*place.name, scope.session_info().user_oid());
     for column in columns {
-        relation.columns.push(attribute(scope, column)?);
+        relation.columns.push(composite_attribute(scope, column)?);
     }
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
-    Ddl::new(scope.store(), &scope.path).create_relation(&relation).map(|_| ())
+    Ddl::new(scope.store(), &scope.search_path).create_relation(&relation).map(|_| ())
 }
 
 /// Interprets the definition of a composite type's attribute.
-fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColumn> {
+fn composite_attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColumn> {
     let type_name = column.type_name.as_ref();
     let type_name = type_name.ok_or_else(|| PgError::internal("an attribute has a type"))?;
     let (oid, typmod) = with_analyze_context(scope, |context| resolve_type_name(type_name, context))
@@ -67,7 +67,7 @@ fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColu
     let mut collation = scope.catalog().require_type_info(oid)?.collation;
     if let Some(name) = &column.collation {
         if collation == 0 {
-            let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+            let shown = scope.catalog().format_type(oid, None, &scope.search_path)?;
             let message = format!("collations are not supported by type {shown}");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(name.pos())));
         }
@@ -88,18 +88,18 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
     let address = find_type_object(&scope, ObjectType::Type, name)?;
     let found = scope.catalog().require_type(address.object)?;
     if found.row.typtype != 'e' {
-        let shown = scope.catalog().format_type(address.object, None, &scope.path)?;
+        let shown = scope.catalog().format_type(address.object, None, &scope.search_path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not an enum")));
     }
     check_object_owner(&scope, address, false)?;
     if crate::ddl::objects::lookup::lock_object(tx, address, LockMode::Exclusive)? {
         return alter_enum(tx, alter);
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     match alter {
         AlterEnum::RenameValue { old, new, .. } => {
             ddl.rename_enum_label(address.object, old, new)?;
-            crate::ddl::columns::reshape::rebuild_label_indexes(tx, address.object)
+            crate::ddl::columns::reshape::rebuild_enum_label_indexes(tx, address.object)
         }
         AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
             if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
@@ -115,7 +115,7 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
             ddl.add_enum_label(address.object, label, place)?;
             // If the label can only be rolled back together with its type, no index can outlive it, so it needs no
             // tracking.
-            let ends_with_type = tx.subtransactions() == 0 && tx.catalog.is_new_enum(address.object);
+            let ends_with_type = tx.subtransaction_depth() == 0 && tx.catalog.is_new_enum(address.object);
             if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
                 tx.catalog.record_new_label(added.oid);
             }
@@ -131,13 +131,13 @@ fn find_owned_type(scope: &StatementScope<'_>, object: ObjectType, name: &Object
     check_object_owner(scope, address, false)?;
     let catalog = scope.catalog();
     let found = catalog.require_type(address.object)?;
-    let shown = catalog.format_type(address.object, None, &scope.path)?;
+    let shown = catalog.format_type(address.object, None, &scope.search_path)?;
     let refuse =
         |message: String, hint: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(hint));
     if found.row.typelem != 0 && found.row.typlen == -1 {
         let element = catalog.require_type(found.row.typelem)?;
         if element.row.typarray == address.object {
-            let element = catalog.format_type(found.row.typelem, None, &scope.path)?;
+            let element = catalog.format_type(found.row.typelem, None, &scope.search_path)?;
             let hint = format!("You can alter type {element}, which will alter the array type as well.");
             return refuse(format!("cannot alter array type {shown}"), hint);
         }
@@ -178,7 +178,7 @@ fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: 
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let oid = find_owned_type(&scope, object, name)?;
-    Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())
+    Ddl::new(scope.store(), &scope.search_path).rename_type(oid, new.as_str())
 }
 
 /// Implements OWNER TO for types and domains.
@@ -194,7 +194,7 @@ pub fn alter_type_owner(
     let oid = find_owned_type(&scope, object, name)?;
     let found = scope.catalog().require_type(oid)?;
     if let Some(range) = scope.catalog().owning_range_type(oid)? {
-        let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.path));
+        let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.search_path));
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot alter multirange type {}", own?))
             .hint(format!("You can alter type {}, which will alter the multirange type as well.", range?)));
     }
@@ -203,23 +203,24 @@ pub fn alter_type_owner(
     }
     crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if Behavior::MultirangesFollowRanges.is_on()
         && let Some(range) = scope.catalog().range_type(oid)?
     {
-        ddl.change_type_owner(range.multirange, owner)?;
+        ddl.change_type_owner(range.multirange_oid, owner)?;
     }
     ddl.change_type_owner(oid, owner)
 }
 
 /// Checks that an object's new owner has the CREATE privilege on its schema.
 pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, schema: Oid) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         return Ok(());
     }
     let catalog = scope.catalog();
     let Some(row) = catalog.namespace_by_oid(schema)? else { return Ok(()) };
-    let held = catalog.privileges(owner, AclObject::Schema, row.nspowner, row.nspacl.as_ref())?;
+    let held =
+        catalog.privileges_on_object(owner, AclObjectKind::Schema, row.nspowner, row.nspacl.as_ref())?;
     if held.contains(Privileges::CREATE) {
         return Ok(());
     }
@@ -232,13 +233,13 @@ pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, sch
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let oid = find_owned_type(&scope, object, name)?;
-    let schema = scope.schema_named(schema.as_str())?;
+    let schema = scope.require_schema_by_name(schema.as_str())?;
     scope.check_may_create_in(schema)?;
     let found = scope.catalog().require_type(oid)?;
     if found.row.typnamespace == schema {
         return Ok(());
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.move_type(oid, schema)
 }
 
@@ -263,7 +264,7 @@ fn rename_attribute(
         let message = format!("column \"{}\" of relation \"{}\" already exists", new.name, relation.name);
         return Err(PgError::new(code::DUPLICATE_COLUMN, message));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for table in crate::ddl::tables::typed_table::lock_typed_tables(tx, &relation, cascade)? {
         crate::ddl::columns::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
     }

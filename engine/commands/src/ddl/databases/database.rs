@@ -4,9 +4,9 @@
 //! copies (`Share`) or drops (`AccessExclusive`) the database checks the registry while holding the lock. So no session
 //! can connect between the check and the command.
 
-use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_version};
+use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_collation_version};
 use super::tablespace;
-use crate::ddl::roles::role::{permission_denied, role_named, role_oid};
+use crate::ddl::roles::role::{permission_denied_error, role_oid, role_oid_by_name};
 use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_catalog::{copy_database, drop_database_storage, set_collation_version};
@@ -32,7 +32,7 @@ pub trait OtherSessions {
 }
 
 /// Returns the lock tag for a database.
-pub fn database_lock(database: Oid) -> LockTag {
+pub fn database_lock_tag(database: Oid) -> LockTag {
     LockTag::Object { database: 0, class: class::DATABASE, object: database, sub: 0 }
 }
 
@@ -53,11 +53,11 @@ pub fn create_database(
     let (owner, template) = {
         let scope = StatementScope::current(tx)?;
         let owner = match &options.owner {
-            Some(owner) => role_named(&scope, owner)?,
+            Some(owner) => role_oid_by_name(&scope, owner)?,
             None => tx.session_info.user_oid(),
         };
         if !may_create_databases(&scope)? {
-            return Err(permission_denied("permission denied to create database".into()));
+            return Err(permission_denied_error("permission denied to create database".into()));
         }
         crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
         (owner, lock_template(tx, options.template.as_deref().unwrap_or("template1"))?)
@@ -70,12 +70,12 @@ pub fn create_database(
         format!("source database \"{}\" is being accessed by other users", template.datname)
     })?;
     // The template's sessions have left, but their last commits may not be durable, and so not visible, yet.
-    tx.session_info.backend.depend_on(tx.session_info.shared.engine.txns().last_commit());
+    tx.session_info.backend.depend_on_commit(tx.session_info.shared.engine.txns().last_commit_lsn());
     let scope = StatementScope::current(tx)?;
     let is_empty = redoubt_catalog::is_empty_database(scope.store(), template.oid)?;
-    let locale = options.locale(&scope, &template, is_empty)?;
-    let version = built_in_version(&scope, &locale, &template)?.filter(|_| is_empty);
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let locale = options.resolve_locale(&scope, &template, is_empty)?;
+    let version = built_in_collation_version(&scope, &locale, &template)?.filter(|_| is_empty);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.create_database(&NewDatabase {
         name: name.as_str().into(),
         owner,
@@ -108,10 +108,10 @@ fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     if !row.datistemplate
-        && !tx.session_info.superuser()
+        && !tx.session_info.is_superuser()
         && !catalog.has_privileges_of(tx.session_info.user_oid(), row.datdba)?
     {
-        return Err(permission_denied(format!("permission denied to copy database \"{name}\"")));
+        return Err(permission_denied_error(format!("permission denied to copy database \"{name}\"")));
     }
     Ok(row)
 }
@@ -129,7 +129,7 @@ pub(crate) fn lock_database(
         if row.oid == locked {
             return Ok(Some(row));
         }
-        tx.txn().lock(database_lock(row.oid), mode, LockWait::Block)?;
+        tx.txn().lock(database_lock_tag(row.oid), mode, LockWait::Block)?;
         locked = row.oid;
     }
 }
@@ -196,13 +196,13 @@ pub fn drop_database(
     ensure_no_other_sessions(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
-    tx.session_info.backend.depend_on(tx.session_info.shared.engine.txns().last_commit());
+    tx.session_info.backend.depend_on_commit(tx.session_info.shared.engine.txns().last_commit_lsn());
     let scope = StatementScope::current(tx)?;
     let txns = scope.engine().txns();
-    for slot in txns.slots().iter().filter(|slot| slot.definition.database == row.oid) {
+    for slot in txns.replication_slots().iter().filter(|slot| slot.definition.database == row.oid) {
         txns.acquire_slot(&slot.definition.name, tx.session_info.backend.pid())?.remove()?;
     }
-    Ddl::new(scope.store(), &scope.path).drop_database(row.oid)?;
+    Ddl::new(scope.store(), &scope.search_path).drop_database(row.oid)?;
     redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
 }
 
@@ -218,7 +218,7 @@ pub fn alter_database(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) ->
         let message = "cannot disallow connections for current database";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    Ddl::new(scope.store(), &scope.path).change_database(row.oid, |row| {
+    Ddl::new(scope.store(), &scope.search_path).change_database(row.oid, |row| {
         row.datistemplate = options.is_template.unwrap_or(row.datistemplate);
         row.datallowconn = options.allow_connections.unwrap_or(row.datallowconn);
         row.datconnlimit = options.connection_limit.unwrap_or(row.datconnlimit);
@@ -238,7 +238,7 @@ pub fn rename_database(
     let scope = StatementScope::current(tx)?;
     check_database_owner(&scope, &row)?;
     if !may_create_databases(&scope)? {
-        return Err(permission_denied("permission denied to rename database".into()));
+        return Err(permission_denied_error("permission denied to rename database".into()));
     }
     if scope.catalog().database_by_name(new_name.as_str())?.is_some() {
         let message = format!("database \"{}\" already exists", new_name.name);
@@ -250,7 +250,7 @@ pub fn rename_database(
     ensure_no_other_sessions(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
-    Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
+    Ddl::new(scope.store(), &scope.search_path).rename_database(row.oid, new_name.as_str())
 }
 
 /// Implements `ALTER DATABASE ... SET TABLESPACE`. No pages are moved, but other sessions must not create relations at
@@ -276,7 +276,7 @@ pub fn move_database(
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path)
+    Ddl::new(scope.store(), &scope.search_path)
         .set_database_tablespace(row.oid, tablespace::resolve_database_tablespace(&scope, to, &row)?)
 }
 
@@ -293,22 +293,22 @@ pub fn alter_database_owner(tx: Transaction<'_>, name: &Ident, owner: &RoleSpec)
     check_database_owner(&scope, &row)?;
     crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     if !may_create_databases(&scope)? {
-        return Err(permission_denied("permission denied to change owner of database".into()));
+        return Err(permission_denied_error("permission denied to change owner of database".into()));
     }
-    Ddl::new(scope.store(), &scope.path).change_database_owner(row.oid, owner)
+    Ddl::new(scope.store(), &scope.search_path).change_database_owner(row.oid, owner)
 }
 
 pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase) -> PgResult<()> {
-    if scope.session_info().superuser()
+    if scope.session_info().is_superuser()
         || scope.catalog().has_privileges_of(scope.session_info().user_oid(), row.datdba)?
     {
         return Ok(());
     }
-    Err(permission_denied(format!("must be owner of database {}", row.datname)))
+    Err(permission_denied_error(format!("must be owner of database {}", row.datname)))
 }
 
 /// Whether the current role is an administrator or has CREATEDB.
 fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
-    Ok(row.is_some_and(|row| row.rolcreatedb) || scope.tx.is_administrator()?)
+    Ok(row.is_some_and(|row| row.rolcreatedb) || scope.tx.is_rds_administrator()?)
 }

@@ -1,6 +1,8 @@
 //! The options of CREATE and ALTER DATABASE.
 
-use crate::ddl::data_types::collation::{canonical_locale, check_rules, configured_version, provider_code};
+use crate::ddl::data_types::collation::{
+    canonical_locale, configured_version, provider_code, reject_icu_rules,
+};
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
@@ -27,19 +29,19 @@ pub(crate) struct NewDatabaseOptions {
     pub template: Option<String>,
     pub tablespace: Option<String>,
     /// The `LC_COLLATE` option.
-    collate: Option<String>,
-    ctype: Option<String>,
+    lc_collate: Option<String>,
+    lc_ctype: Option<String>,
     /// The `datlocprovider` code.
-    provider: Option<char>,
+    locale_provider: Option<char>,
     icu_locale: Option<String>,
     icu_rules: Option<String>,
     builtin_locale: Option<String>,
     /// The LOCALE option, in versions where it also sets the ICU or builtin provider's locale.
     locale: Option<String>,
-    version: Option<String>,
+    collation_version: Option<String>,
 }
 
-fn not_recognized(option: &DefElem) -> PgError {
+fn unrecognized_option_error(option: &DefElem) -> PgError {
     let message = format!("option \"{}\" not recognized", option.name.name);
     PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos))
 }
@@ -64,7 +66,7 @@ impl DatabaseOptions {
                 return Err(PgError::unsupported("ALTER DATABASE ... TABLESPACE without SET"));
             }
             if !read.apply_option(option)? {
-                return Err(not_recognized(option));
+                return Err(unrecognized_option_error(option));
             }
         }
         Ok(read)
@@ -106,29 +108,29 @@ impl NewDatabaseOptions {
             if read.common.apply_option(option)? {
                 continue;
             }
-            let text = option.string();
+            let text = option.value_text();
             match option.name.as_str() {
                 "owner" => read.owner = text,
                 "template" => read.template = text,
                 "encoding" => check_encoding(text.as_deref()).map_err(|error| error.at(Some(option.pos)))?,
                 "locale" => {
                     read.locale = text.clone().filter(|_| Behavior::ExtendedCollations.is_on());
-                    read.collate = read.collate.or(text.clone());
-                    read.ctype = read.ctype.or(text);
+                    read.lc_collate = read.lc_collate.or(text.clone());
+                    read.lc_ctype = read.lc_ctype.or(text);
                 }
-                "lc_collate" => read.collate = text.or(read.collate),
-                "lc_ctype" => read.ctype = text.or(read.ctype),
+                "lc_collate" => read.lc_collate = text.or(read.lc_collate),
+                "lc_ctype" => read.lc_ctype = text.or(read.lc_ctype),
                 "locale_provider" => {
-                    read.provider = text.map(|name| provider_code(&name, "locale")).transpose()?
+                    read.locale_provider = text.map(|name| provider_code(&name, "locale")).transpose()?
                 }
                 "tablespace" => read.tablespace = text,
                 "strategy" => check_strategy(text.as_deref())?,
                 "icu_locale" => read.icu_locale = text,
                 "icu_rules" if Behavior::ExtendedCollations.is_on() => read.icu_rules = text,
                 "builtin_locale" if Behavior::ExtendedCollations.is_on() => read.builtin_locale = text,
-                "collation_version" => read.version = text,
+                "collation_version" => read.collation_version = text,
                 "oid" => return Err(PgError::unsupported("CREATE DATABASE with an OID")),
-                _ => return Err(not_recognized(option)),
+                _ => return Err(unrecognized_option_error(option)),
             }
         }
         Ok(read)
@@ -137,7 +139,7 @@ impl NewDatabaseOptions {
     /// Returns a copy of the template's `pg_database` row with the new database's locale. A different locale could
     /// invalidate the order of the template's indexes, so it is allowed only if `is_empty` says that the template is
     /// empty.
-    pub(crate) fn locale(
+    pub(crate) fn resolve_locale(
         &self,
         scope: &StatementScope<'_>,
         template: &PgDatabase,
@@ -160,8 +162,8 @@ impl NewDatabaseOptions {
             )))
         };
         let mut row = template.clone();
-        row.datcollate = choose(&self.collate, &template.datcollate, "collation")?;
-        row.datctype = choose(&self.ctype, &template.datctype, "LC_CTYPE")?;
+        row.datcollate = choose(&self.lc_collate, &template.datcollate, "collation")?;
+        row.datctype = choose(&self.lc_ctype, &template.datctype, "LC_CTYPE")?;
         Collation::libc(&row.datcollate, &row.datctype, None)
             .map_err(|error| PgError::new(code::WRONG_OBJECT_TYPE, error.message().to_string()))?;
         let word = |provider| match provider {
@@ -169,7 +171,7 @@ impl NewDatabaseOptions {
             'b' => "builtin",
             _ => "libc",
         };
-        row.datlocprovider = self.provider.unwrap_or(template.datlocprovider);
+        row.datlocprovider = self.locale_provider.unwrap_or(template.datlocprovider);
         choose(
             &Some(word(row.datlocprovider).into()),
             &word(template.datlocprovider).into(),
@@ -182,7 +184,7 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        if is_empty && (configured_version(scope).is_some() || !shares_collator(&row, template)?) {
+        if is_empty && (configured_version(scope).is_some() || !has_same_collator(&row, template)?) {
             let version = match configured_version(scope) {
                 Some(Version::Icu) => Version::Icu,
                 _ if row.datlocprovider == 'i' => Version::IcuAllTypes,
@@ -191,7 +193,7 @@ impl NewDatabaseOptions {
             row.datcollversion = Some(version.name().into());
             row.datcollversion = row.collation()?.version();
         }
-        row.datcollversion = self.version.as_deref().map(Arc::from).or(row.datcollversion);
+        row.datcollversion = self.collation_version.as_deref().map(Arc::from).or(row.datcollversion);
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
             // Release 0.5.0 accepted any version and kept the template's sort order. It had no glibc sort orders.
@@ -219,7 +221,7 @@ impl NewDatabaseOptions {
         if self.icu_locale.is_some() && provider != 'i' {
             return invalid("ICU locale cannot be specified unless locale provider is ICU");
         }
-        check_rules(provider, self.icu_rules.as_deref())?;
+        reject_icu_rules(provider, self.icu_rules.as_deref())?;
         match self.icu_locale.as_ref().or(self.builtin_locale.as_ref()).or(self.locale.as_ref()) {
             _ if provider == 'c' => Ok(None),
             Some(name) => canonical_locale(scope, provider, name).map(Some),
@@ -238,19 +240,19 @@ impl NewDatabaseOptions {
 
 /// Whether a new database uses the same linguistic collator as its template. If so, it keeps the template's sort order
 /// even if the template is empty.
-fn shares_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
+fn has_same_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
     let collator = template.collation()?.collator;
     Ok(collator.is_some() && row.collation()?.collator == collator)
 }
 
 /// Returns the version for the built-in `libc` collations in a copy of an empty template, or `None` if they keep their
 /// version.
-pub(crate) fn built_in_version(
+pub(crate) fn built_in_collation_version(
     scope: &StatementScope<'_>,
     row: &PgDatabase,
     template: &PgDatabase,
 ) -> PgResult<Option<Version>> {
-    if shares_collator(row, template)? {
+    if has_same_collator(row, template)? {
         return Ok(None);
     }
     let own = row.collation()?.version().filter(|_| row.datlocprovider == 'c');
@@ -263,10 +265,10 @@ pub(crate) fn built_in_version(
 /// Checks that the encoding, given by name or number, is UTF-8, the only one supported.
 fn check_encoding(encoding: Option<&str>) -> PgResult<()> {
     let Some(name) = encoding else { return Ok(()) };
-    let known = Encoding::named(name).map(Encoding::number);
-    const UTF8: i32 = 6;
+    let known = Encoding::from_name(name).map(Encoding::number);
+    const UTF8_ENCODING_ID: i32 = 6;
     match (name.parse::<i32>(), known) {
-        (Ok(UTF8), _) | (_, Some(UTF8)) => Ok(()),
+        (Ok(UTF8_ENCODING_ID), _) | (_, Some(UTF8_ENCODING_ID)) => Ok(()),
         (Err(_), None) => {
             Err(PgError::new(code::UNDEFINED_OBJECT, format!("{name} is not a valid encoding name")))
         }

@@ -2,7 +2,7 @@
 //! `pg_db_role_setting.c`).
 
 use super::database::{check_database_owner, lock_database, undefined_database_error};
-use crate::ddl::roles::role::{may_create_roles, permission_denied, role_oid};
+use crate::ddl::roles::role::{may_create_roles, permission_denied_error, role_oid};
 use crate::options::setting_text;
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::ddl::Ddl;
@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{Ident, RoleSpec, SetAction, SetStatement};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::{Parameter, Source};
+use redoubt_statement::settings::{Parameter, SettingSource};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The name of the setting that marks a role as created by `redoubt import`. The import may recreate such a role with
 /// all the privileges that the role of the same name has on the source server. For that reason only a superuser may set
 /// it.
-pub const UNFINISHED_IMPORT: &str = "redoubt_import.unfinished";
+pub const UNFINISHED_IMPORT_SETTING: &str = "redoubt_import.unfinished";
 
 /// Implements `ALTER DATABASE ... SET` and `RESET`.
 pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatement) -> PgResult<()> {
@@ -60,8 +60,8 @@ pub fn alter_role_set(
     if role.is_none() {
         match &database {
             Some(row) => check_database_owner(&scope, row)?,
-            None if !tx.session_info.superuser() => {
-                return Err(permission_denied("must be superuser to alter settings globally".into()));
+            None if !tx.session_info.is_superuser() => {
+                return Err(permission_denied_error("must be superuser to alter settings globally".into()));
             }
             None => {}
         }
@@ -75,13 +75,13 @@ fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()>
         crate::ddl::roles::role_authority::check_may_manage(scope, &row, "alter")?;
     }
     if row.rolsuper {
-        return match scope.session_info().superuser() {
+        return match scope.session_info().is_superuser() {
             true => Ok(()),
-            false => Err(permission_denied("must be superuser to alter superusers".into())),
+            false => Err(permission_denied_error("must be superuser to alter superusers".into())),
         };
     }
     if !may_create_roles(scope)? && role != scope.session_info().user_oid() {
-        return Err(permission_denied("permission denied".into()));
+        return Err(permission_denied_error("permission denied".into()));
     }
     Ok(())
 }
@@ -101,10 +101,10 @@ fn store_setting(
         return Ok(());
     }
     let kept = apply_to_settings_list(scope.tx, kept, setting)?;
-    if database == 0 && !RdsRole::is_set_in(&kept) {
+    if database == 0 && !RdsRole::has_marker_setting(&kept) {
         crate::ddl::roles::rds_roles::check_may_remove_rds_role(scope, role)?;
     }
-    Ddl::new(scope.store(), &scope.path).set_settings(database, role, &kept)
+    Ddl::new(scope.store(), &scope.search_path).set_settings(database, role, &kept)
 }
 
 /// Applies a SET or RESET to a `name=value` list, as stored in `pg_db_role_setting` and `pg_proc.proconfig`, and
@@ -122,7 +122,9 @@ pub(crate) fn apply_to_settings_list(
             // Keep the settings that the current role may not set, because it may not reset them either.
             let stays = |assignment: &Arc<str>| {
                 let name = assignment.split_once('=').map_or(&**assignment, |(name, _)| name);
-                tx.may_set_restricted(name).and_then(|may| tx.settings.check_may_set(name, may)).is_err()
+                tx.is_superuser_for_parameter(name)
+                    .and_then(|may| tx.settings.check_may_set(name, may))
+                    .is_err()
             };
             list.retain(stays);
             return Ok(list);
@@ -146,19 +148,24 @@ pub(crate) fn apply_to_settings_list(
             format!("invalid configuration parameter name \"{name}\""),
         ));
     }
-    tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
+    tx.settings.check_may_set(name, tx.is_superuser_for_parameter(name)?)?;
     let known = Parameter::by_name(name);
     if let Some(value) = &value {
         known.map_or_else(
-            || tx.check_custom_name(name),
+            || tx.check_custom_setting_name(name),
             |parameter| tx.check_stored_setting(parameter, value),
         )?;
-        tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
-        crate::unknown_settings::warning(name).into_iter().for_each(|warning| tx.notice(warning));
+        tx.settings.borrow().clone().set_base_value(name, value, SettingSource::Database)?;
+        crate::unknown_settings::unknown_setting_warning(name)
+            .into_iter()
+            .for_each(|warning| tx.notice(warning));
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
-    if value.is_some() && name.eq_ignore_ascii_case(UNFINISHED_IMPORT) && !tx.session_info.superuser() {
-        return Err(permission_denied(format!("permission denied to set parameter \"{name}\"")));
+    if value.is_some()
+        && name.eq_ignore_ascii_case(UNFINISHED_IMPORT_SETTING)
+        && !tx.session_info.is_superuser()
+    {
+        return Err(permission_denied_error(format!("permission denied to set parameter \"{name}\"")));
     }
     let is_it = |assignment: &Arc<str>| {
         // The parameter may be stored under the name that it had before an upgrade.

@@ -34,12 +34,12 @@ pub fn create_schema(
     if create.if_not_exists
         && let Some(found) = scope.catalog().namespace_by_name(&name)?
     {
-        Ddl::new(scope.store(), &scope.path)
-            .check_may_skip(ObjectAddress::new(class::NAMESPACE, found.oid))?;
+        Ddl::new(scope.store(), &scope.search_path)
+            .check_if_not_exists_member(ObjectAddress::new(class::NAMESPACE, found.oid))?;
         tx.send_notice(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
         return Ok(());
     }
-    let schema = Ddl::new(scope.store(), &scope.path).create_schema(&name, owner, false)?;
+    let schema = Ddl::new(scope.store(), &scope.search_path).create_schema(&name, owner, false)?;
     drop(scope);
     if create.elements.is_empty() {
         return Ok(());
@@ -62,7 +62,7 @@ fn create_elements(
             return Err(PgError::internal("an element of a schema is a utility statement"));
         };
         check_element_schema(utility, name)?;
-        if is_temporary(utility) && tx.rejects(Leniency::TemporarySchemaElements) {
+        if is_temporary(utility) && tx.rejects_leniency(Leniency::TemporarySchemaElements) {
             let message = "cannot create temporary relation in non-temporary schema";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
@@ -79,7 +79,7 @@ fn create_elements(
     });
     tx.txn().advance_command()?;
     let outer = tx.state.schema_being_created.replace(Some(schema));
-    let result = tx.as_user(owner, || elements.into_iter().try_for_each(run));
+    let result = tx.run_as_user(owner, || elements.into_iter().try_for_each(run));
     tx.state.schema_being_created.set(outer);
     result
 }

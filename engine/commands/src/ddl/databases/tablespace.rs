@@ -21,10 +21,10 @@ use redoubt_txn::LockMode;
 use redoubt_txn::{LockOutcome, LockTag, LockWait};
 use redoubt_version::{Leniency, is_built_in};
 
-const PG_DEFAULT: Oid = 1663;
-const PG_GLOBAL: Oid = 1664;
+const DEFAULT_TABLESPACE_OID: Oid = 1663;
+const GLOBAL_TABLESPACE_OID: Oid = 1664;
 
-pub(crate) fn create(
+pub(crate) fn create_tablespace(
     tx: Transaction<'_>,
     name: &Ident,
     owner: Option<&RoleSpec>,
@@ -44,7 +44,7 @@ pub(crate) fn create(
     let scope = StatementScope::current(tx)?;
     let owner = owner.map_or(Ok(tx.session_info.user_oid()), |role| role_oid(&scope, role))?;
     check_name_available(&scope, class::TABLESPACE, None, name, false)?;
-    let (ddl, spcoptions) = (Ddl::new(scope.store(), &scope.path), tablespace_options(None, options)?);
+    let (ddl, spcoptions) = (Ddl::new(scope.store(), &scope.search_path), tablespace_options(None, options)?);
     let row = PgTablespace {
         oid: ddl.allocate_oid()?,
         spcname: name.name.clone(),
@@ -85,14 +85,14 @@ pub(crate) fn set_options(
     } else {
         tablespace_options(before.as_deref(), options)?
     };
-    Ddl::new(scope.store(), &scope.path).change::<PgTablespace>(
+    Ddl::new(scope.store(), &scope.search_path).update_by_oid::<PgTablespace>(
         index::TABLESPACE_OID,
         address.object,
         |row| row.spcoptions = after,
     )
 }
 
-pub(crate) fn remove(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgResult<()> {
+pub(crate) fn drop_tablespace(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgResult<()> {
     tx.check_outside_block("DROP TABLESPACE")?;
     let removed =
         lock_owned_object(tx, ObjectType::Tablespace, &unqualified_ref(name)).and_then(|(scope, address)| {
@@ -101,7 +101,7 @@ pub(crate) fn remove(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgRe
                 let message = format!("tablespace \"{}\" is not empty", name.name);
                 return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             ddl.set_comment(address, None)?;
             ddl.drop_objects(&[address], DeletionBehavior::Restrict).map(drop)
         });
@@ -132,10 +132,10 @@ pub(crate) fn assign_tablespace(
     if stored == relation.class.reltablespace {
         return Ok(());
     }
-    if stored != 0 && !tx.state.is_recreating.get() {
+    if stored != 0 && !tx.state.is_recreating_definition.get() {
         check_may_use(&scope, tx.session_info.user_oid(), class::TABLESPACE, stored)?;
     }
-    Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
+    Ddl::new(scope.store(), &scope.search_path).set_tablespace(relation.oid, stored)
 }
 
 /// Assigns a new table to a tablespace, like [`assign_tablespace`]. Naming the default tablespace may be rejected for a
@@ -145,7 +145,7 @@ pub(crate) fn assign_table_tablespace(
     table: Oid,
     specified: Option<&Ident>,
 ) -> PgResult<()> {
-    if let Some(name) = specified.filter(|_| tx.rejects(Leniency::PartitionedDefaultTablespace)) {
+    if let Some(name) = specified.filter(|_| tx.rejects_leniency(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
         if scope.relation(table)?.kind == 'p'
             && find_row_by_name::<PgTablespace>(&scope, name)?.oid == database_tablespace(&scope)?
@@ -165,7 +165,7 @@ pub(crate) fn tablespace_clause(scope: &StatementScope<'_>, index: Oid) -> PgRes
     Ok(scope.catalog().tablespace_by_oid(oid)?.map(|row| Ident { name: row.spcname.clone(), pos: 0 }))
 }
 
-pub(crate) fn move_all(
+pub(crate) fn move_all_relations(
     tx: Transaction<'_>,
     object: ObjectType,
     [from, to]: [&Ident; 2],
@@ -232,7 +232,7 @@ pub(crate) fn resolve_database_tablespace(
         return Ok(oid);
     }
     check_may_use(scope, scope.session_info().user_oid(), class::TABLESPACE, oid)?;
-    if oid == PG_GLOBAL {
+    if oid == GLOBAL_TABLESPACE_OID {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             "pg_global cannot be used as default tablespace",
@@ -255,14 +255,14 @@ fn database_tablespace(scope: &StatementScope<'_>) -> PgResult<Oid> {
     Ok(scope
         .catalog()
         .database_by_oid(scope.session_info().database)?
-        .map_or(PG_DEFAULT, |row| row.dattablespace))
+        .map_or(DEFAULT_TABLESPACE_OID, |row| row.dattablespace))
 }
 
 /// Returns the `pg_class.reltablespace` value for a tablespace, which is 0 for the database's default.
 fn to_reltablespace(scope: &StatementScope<'_>, tablespace: Oid) -> PgResult<Oid> {
     match tablespace {
         _ if tablespace == database_tablespace(scope)? => Ok(0),
-        PG_GLOBAL => Err(PgError::new(
+        GLOBAL_TABLESPACE_OID => Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             "only shared relations can be placed in pg_global tablespace",
         )),

@@ -10,7 +10,7 @@ use redoubt_version::Behavior;
 
 /// The parameters of an extension, or of one of its versions.
 #[derive(Clone)]
-pub struct Control {
+pub struct ControlParameters {
     /// The version to install when none is specified.
     pub default_version: Option<String>,
     /// The comment set on the extension when it is installed.
@@ -22,7 +22,7 @@ pub struct Control {
     /// Whether SET SCHEMA is allowed.
     pub relocatable: bool,
     /// Whether only a superuser may run the extension's scripts.
-    pub superuser: bool,
+    pub requires_superuser: bool,
     /// Whether any role with CREATE on the database may install the extension. Its scripts then run as a superuser.
     pub trusted: bool,
     /// The required extensions that must stay in their schemas.
@@ -34,19 +34,19 @@ pub struct Control {
 
 /// The kind of control file. A version's secondary file overrides the extension's primary one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ControlFile {
+pub(super) enum ControlFileKind {
     Primary,
     Secondary,
 }
 
-impl Control {
-    pub(super) const DEFAULT: Control = Control {
+impl ControlParameters {
+    pub(super) const DEFAULT: ControlParameters = ControlParameters {
         default_version: None,
         comment: None,
         schema: None,
         requires: Vec::new(),
         relocatable: false,
-        superuser: true,
+        requires_superuser: true,
         trusted: false,
         no_relocate: Vec::new(),
         directory: None,
@@ -55,9 +55,14 @@ impl Control {
     };
 
     /// Applies the settings in a control file's text, and returns the result.
-    pub(super) fn read(mut self, text: &str, file: &str, kind: ControlFile) -> PgResult<Control> {
+    pub(super) fn apply_file(
+        mut self,
+        text: &str,
+        file: &str,
+        kind: ControlFileKind,
+    ) -> PgResult<ControlParameters> {
         let syntax = |message| PgError::new(code::SYNTAX_ERROR, message);
-        for Assignment { name, value } in includes::assignments(text, file.as_ref(), 0)? {
+        for Assignment { name, value } in includes::parse_assignments(text, file.as_ref(), 0)? {
             let invalid =
                 |what| PgError::new(code::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" {what}"));
             let boolean =
@@ -65,7 +70,7 @@ impl Control {
             let names =
                 || split_identifiers(&value).ok_or_else(|| invalid("must be a list of extension names"));
             match &*name {
-                "directory" | "default_version" if kind == ControlFile::Secondary => {
+                "directory" | "default_version" if kind == ControlFileKind::Secondary => {
                     return Err(syntax(format!(
                         "parameter \"{name}\" cannot be set in a secondary extension control file"
                     )));
@@ -76,7 +81,7 @@ impl Control {
                 "comment" => self.comment = Some(value),
                 "schema" => self.schema = Some(value),
                 "relocatable" => self.relocatable = boolean()?,
-                "superuser" => self.superuser = boolean()?,
+                "superuser" => self.requires_superuser = boolean()?,
                 "trusted" => self.trusted = boolean()?,
                 "requires" => self.requires = names()?,
                 "no_relocate" if Behavior::RequiredExtensionSchemas.is_on() => self.no_relocate = names()?,
@@ -87,7 +92,7 @@ impl Control {
                             format!("\"{value}\" is not a valid encoding name"),
                         )
                     };
-                    self.encoding = Some(Encoding::named(&value).ok_or_else(unknown)?);
+                    self.encoding = Some(Encoding::from_name(&value).ok_or_else(unknown)?);
                 }
                 _ => return Err(syntax(format!("unrecognized parameter \"{name}\" in file \"{file}\""))),
             }

@@ -1,10 +1,11 @@
 //! Installs and updates extensions, installing the extensions that they require first.
 
-use super::control::{Control, check_version};
-use super::package::{Package, Source};
+use super::control::{ControlParameters, check_version};
+use super::package::{ExtensionPackage, Source};
 use super::script::{RunUtility, Script};
 use super::{
-    address, find_installed, find_owned, install_declared, require_permanent_schema, with_bound_texts,
+    create_and_bind_definitions, extension_address, find_installed_extension, find_owned_extension,
+    install_declared_objects, require_permanent_schema,
 };
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::role::BOOTSTRAP_SUPERUSER;
@@ -26,47 +27,48 @@ pub(super) struct Installation<'a> {
     pub schema: Option<&'a str>,
     pub cascade: bool,
     /// The chain of extensions being created, each required by the previous one. Empty in an update.
-    pub creating: &'a [&'a str],
+    pub extensions_being_created: &'a [&'a str],
 }
 
 impl Installation<'_> {
     pub(super) fn create(self, name: &str, version: Option<&str>) -> PgResult<()> {
-        let creating = [self.creating, &[name]].concat();
-        Installation { creating: &creating, ..self }.install(&Package::find(self.tx, name)?, version)
+        let creating = [self.extensions_being_created, &[name]].concat();
+        Installation { extensions_being_created: &creating, ..self }
+            .install(&ExtensionPackage::find(self.tx, name)?, version)
     }
 
-    fn install(self, package: &Package, version: Option<&str>) -> PgResult<()> {
+    fn install(self, package: &ExtensionPackage, version: Option<&str>) -> PgResult<()> {
         let version = target_version(package, version)?;
         let path =
             package.versions.install_path(version).ok_or_else(|| package.no_path_error(None, version))?;
         let control = package.control_for_version(path[0])?;
         let schema = self.target_schema(package, &control)?;
-        let required = self.resolve_required(&control)?;
-        let objects_owner = self.script_user(package, &control, "create")?;
+        let required = self.resolve_required_extensions(&control)?;
+        let objects_owner = self.resolve_script_role(package, &control, "create")?;
         // The scheduler reads pg_cron's tables as a superuser, so no other role may be able to drop and replace them.
         let owner = if package.name == "pg_cron" { objects_owner } else { self.tx.session_info.user_oid() };
         let scope = StatementScope::current(self.tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
-        if !control.trusted && self.installs_as_administrator(package, &control)? {
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
+        if !control.trusted && self.may_install_as_administrator(package, &control)? {
             protect_schema(ddl, schema)?;
         }
         if let Source::Declared(extension) = package.source {
-            install_declared(
+            install_declared_objects(
                 &scope,
                 extension,
-                package.built_version(version),
+                package.implementing_version(version),
                 InstallTarget { schema, owner, objects_owner },
             )?;
-            let installed = find_owned(&scope, &package.name)?;
+            let installed = find_owned_extension(&scope, &package.name)?;
             set_version(ddl, &installed, version)?;
             if extension.script().is_empty() {
-                return record_required(ddl, &installed, &required);
+                return record_required_extensions(ddl, &installed, &required);
             }
             drop(scope);
             return self.run_script(package, installed.oid, None, version);
         }
-        let initial =
-            Ddl::initial_extension(&package.name).filter(|_| !matches!(package.source, Source::Directory(_)));
+        let initial = Ddl::preinstalled_extension_oid(&package.name)
+            .filter(|_| !matches!(package.source, Source::Directory(_)));
         let row = PgExtension {
             oid: initial.map_or_else(|| ddl.allocate_oid(), Ok)?,
             extname: package.name.as_str().into(),
@@ -84,7 +86,7 @@ impl Installation<'_> {
         )?;
         match initial {
             Some(oid) => ddl.restore_initial_members(oid)?,
-            None => ddl.set_comment(address(&row), control.comment.as_deref())?,
+            None => ddl.set_comment(extension_address(&row), control.comment.as_deref())?,
         }
         drop(scope);
         self.run_script(package, row.oid, None, path[0])?;
@@ -92,13 +94,14 @@ impl Installation<'_> {
     }
 
     pub(super) fn update(self, extension: &PgExtension, version: Option<&str>) -> PgResult<()> {
-        let (package, from) = (&Package::find(self.tx, &extension.extname)?, &*extension.extversion);
+        let (package, from) = (&ExtensionPackage::find(self.tx, &extension.extname)?, &*extension.extversion);
         let to = target_version(package, version)?;
-        let before = PgExtension { extversion: package.built_version(from).into(), ..extension.clone() };
+        let before =
+            PgExtension { extversion: package.implementing_version(from).into(), ..extension.clone() };
         if to == from {
             let scope = StatementScope::current(self.tx)?;
             if let Source::Declared(built) = package.source
-                && built.add_missing_members(Ddl::new(scope.store(), &scope.path), &before)?
+                && built.add_missing_members(Ddl::new(scope.store(), &scope.search_path), &before)?
             {
                 return Ok(());
             }
@@ -112,10 +115,10 @@ impl Installation<'_> {
             .remove(to)
             .ok_or_else(|| package.no_path_error(Some(from), to))?;
         if let Source::Declared(built) = package.source {
-            let owner = self.script_user(package, &package.control, "update")?;
-            return with_bound_texts(&StatementScope::current(self.tx)?, |ddl| {
-                if *before.extversion != *package.built_version(to) {
-                    built.update_to(ddl, &before, package.built_version(to), owner)?;
+            let owner = self.resolve_script_role(package, &package.control, "update")?;
+            return create_and_bind_definitions(&StatementScope::current(self.tx)?, |ddl| {
+                if *before.extversion != *package.implementing_version(to) {
+                    built.update_to_version(ddl, &before, package.implementing_version(to), owner)?;
                 }
                 set_version(ddl, extension, to)
             });
@@ -124,22 +127,23 @@ impl Installation<'_> {
     }
 
     /// Runs one installation or update script, using the control parameters of its target version.
-    fn run_script(self, package: &Package, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
+    fn run_script(self, package: &ExtensionPackage, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
         let (tx, control) = (self.tx, package.control_for_version(to)?);
-        let required = self.resolve_required(&control)?;
-        let user = self.script_user(package, &control, if from.is_some() { "update" } else { "create" })?;
+        let required = self.resolve_required_extensions(&control)?;
+        let user =
+            self.resolve_script_role(package, &control, if from.is_some() { "update" } else { "create" })?;
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
-        ddl.change::<PgExtension>(EXTENSION_OID, oid, |row| {
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
+        ddl.update_by_oid::<PgExtension>(EXTENSION_OID, oid, |row| {
             (row.extversion, row.extrelocatable) = (to.into(), control.relocatable);
         })?;
-        let extension = ddl.view().row_by_oid::<PgExtension>(oid)?;
-        record_required(ddl, &extension, &required)?;
-        if from.is_some_and(|from| package.built_version(from) == package.built_version(to)) {
+        let extension = ddl.catalog_view().row_by_oid::<PgExtension>(oid)?;
+        record_required_extensions(ddl, &extension, &required)?;
+        if from.is_some_and(|from| package.implementing_version(from) == package.implementing_version(to)) {
             return Ok(());
         }
         let file = package.script_name(from, to);
-        let text = package.script(&file, &control)?;
+        let text = package.read_script(&file, &control)?;
         let script = Script::new(&scope, (file, text), &extension, &required)?;
         if user == tx.session_info.user_oid() {
             // Without USAGE, the search path would skip the schema and the objects would be created as temporary.
@@ -147,12 +151,12 @@ impl Installation<'_> {
         }
         drop(scope);
         let run = || script.run(tx, self.run_utility);
-        if user == tx.session_info.user_oid() { run() } else { tx.as_owner(user, run) }
+        if user == tx.session_info.user_oid() { run() } else { tx.run_as_owner(user, run) }
     }
 
-    fn target_schema(self, package: &Package, control: &Control) -> PgResult<Oid> {
+    fn target_schema(self, package: &ExtensionPackage, control: &ControlParameters) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
-        let named = self.schema.map(|name| scope.schema_named(name)).transpose()?;
+        let named = self.schema.map(|name| scope.require_schema_by_name(name)).transpose()?;
         let Some(fixed) = &control.schema else {
             return require_permanent_schema(
                 &scope,
@@ -167,49 +171,62 @@ impl Installation<'_> {
             return require_permanent_schema(&scope, Some(found.oid));
         }
         check_may_create_in_database(&scope)?;
-        Ddl::new(scope.store(), &scope.path).create_schema(fixed, self.tx.session_info.user_oid(), false)
+        Ddl::new(scope.store(), &scope.search_path).create_schema(
+            fixed,
+            self.tx.session_info.user_oid(),
+            false,
+        )
     }
 
-    fn resolve_required(self, control: &Control) -> PgResult<Vec<PgExtension>> {
-        control.requires.iter().map(|name| self.require(name)).collect()
+    fn resolve_required_extensions(self, control: &ControlParameters) -> PgResult<Vec<PgExtension>> {
+        control.requires.iter().map(|name| self.require_extension(name)).collect()
     }
 
-    fn require(self, name: &str) -> PgResult<PgExtension> {
-        if let Some(found) = find_installed(&StatementScope::current(self.tx)?, name)? {
+    fn require_extension(self, name: &str) -> PgResult<PgExtension> {
+        if let Some(found) = find_installed_extension(&StatementScope::current(self.tx)?, name)? {
             return Ok(found);
         }
         let missing =
             PgError::new(code::UNDEFINED_OBJECT, format!("required extension \"{name}\" is not installed"));
-        let Some(dependent) = self.creating.last() else { return Err(missing) };
+        let Some(dependent) = self.extensions_being_created.last() else { return Err(missing) };
         if !self.cascade {
             return Err(missing.hint("Use CREATE EXTENSION ... CASCADE to install required extensions too."));
         }
-        if self.creating.contains(&name) {
+        if self.extensions_being_created.contains(&name) {
             let message =
                 format!("cyclic dependency detected between extensions \"{name}\" and \"{dependent}\"");
             return Err(PgError::new(code::INVALID_RECURSION, message));
         }
         self.tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("installing required extension \"{name}\""));
         self.create(name, None)?;
-        find_installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
+        find_installed_extension(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
     }
 
     /// Whether the current role may install the extension through the privileges of `rds_superuser`. That excludes
     /// untrusted extensions loaded from files, whose scripts could do anything.
-    fn installs_as_administrator(self, package: &Package, control: &Control) -> PgResult<bool> {
+    fn may_install_as_administrator(
+        self,
+        package: &ExtensionPackage,
+        control: &ControlParameters,
+    ) -> PgResult<bool> {
         let is_built_in = !matches!(package.source, Source::Directory(_));
         let is_offered = control.trusted || is_built_in && package.name != "file_fdw";
-        Ok(is_offered && !self.tx.session_info.superuser() && self.tx.is_administrator()?)
+        Ok(is_offered && !self.tx.session_info.is_superuser() && self.tx.is_rds_administrator()?)
     }
 
     /// Checks that the current role may run the script, and returns the role that runs it and owns the objects that it
     /// creates.
-    fn script_user(self, package: &Package, control: &Control, verb: &str) -> PgResult<Oid> {
+    fn resolve_script_role(
+        self,
+        package: &ExtensionPackage,
+        control: &ControlParameters,
+        verb: &str,
+    ) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
-        if !control.superuser || self.tx.session_info.superuser() {
+        if !control.requires_superuser || self.tx.session_info.is_superuser() {
             return Ok(self.tx.session_info.user_oid());
         }
-        if self.installs_as_administrator(package, control)? {
+        if self.may_install_as_administrator(package, control)? {
             return Ok(BOOTSTRAP_SUPERUSER);
         }
         let needed = match check_may_create_in_database(&scope) {
@@ -228,30 +245,38 @@ impl Installation<'_> {
 /// Prevents a schema from being replaced while a superuser's script looks it up by name. It updates the schema's
 /// catalog row, which blocks concurrent changes by its owner.
 fn protect_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
-    ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
+    ddl.update_by_oid::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
     // In a search path, `$user` refers to a different schema.
-    if &*ddl.view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {
+    if &*ddl.catalog_view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {
         let message = "must be superuser to create this extension in schema \"$user\"";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
     Ok(())
 }
 
-fn target_version<'a>(package: &'a Package, requested: Option<&'a str>) -> PgResult<&'a str> {
+fn target_version<'a>(package: &'a ExtensionPackage, requested: Option<&'a str>) -> PgResult<&'a str> {
     let unknown = || PgError::new(code::INVALID_PARAMETER_VALUE, "version to install must be specified");
     let version = requested.or(package.control.default_version.as_deref()).ok_or_else(unknown)?;
     check_version(version).map(|()| version)
 }
 
 fn set_version(ddl: Ddl<'_>, extension: &PgExtension, version: &str) -> PgResult<()> {
-    ddl.change::<PgExtension>(EXTENSION_OID, extension.oid, |row| row.extversion = version.into())
+    ddl.update_by_oid::<PgExtension>(EXTENSION_OID, extension.oid, |row| row.extversion = version.into())
 }
 
-fn record_required(ddl: Ddl<'_>, extension: &PgExtension, required: &[PgExtension]) -> PgResult<()> {
-    ddl.delete_dependencies(address(extension), Some(DependencyKind::Normal), Some(class::EXTENSION))?;
+fn record_required_extensions(
+    ddl: Ddl<'_>,
+    extension: &PgExtension,
+    required: &[PgExtension],
+) -> PgResult<()> {
+    ddl.delete_dependencies(
+        extension_address(extension),
+        Some(DependencyKind::Normal),
+        Some(class::EXTENSION),
+    )?;
     ddl.record_dependencies(
-        address(extension),
-        &Vec::from_iter(required.iter().map(address)),
+        extension_address(extension),
+        &Vec::from_iter(required.iter().map(extension_address)),
         DependencyKind::Normal,
     )
 }

@@ -1,10 +1,10 @@
 //! Finds extensions, first among the built-in ones and then in `redoubt.extension_path`.
 
-use super::control::{Control, ControlFile, check_name};
+use super::control::{ControlFileKind, ControlParameters, check_name};
 use super::versions::Versions;
 use crate::ddl::routines::library::is_available_to_extensions;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_extensions::{Extension, SCRIPTED, ScriptedExtension, later_versions};
+use redoubt_extensions::{Extension, SCRIPTED_EXTENSIONS, ScriptedExtension, later_versions};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
@@ -12,11 +12,11 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// An extension that is available for installation.
-pub struct Package {
+pub struct ExtensionPackage {
     /// The extension's name.
     pub name: String,
     /// The parameters from the primary control file.
-    pub control: Control,
+    pub control: ControlParameters,
     /// The available versions and update scripts.
     pub versions: Versions,
     pub(super) source: Source,
@@ -34,14 +34,14 @@ pub(super) enum Source {
     Directory(PathBuf),
 }
 
-impl Package {
+impl ExtensionPackage {
     /// Finds an extension by name.
     ///
     /// # Errors
     /// `0A000` if there is none, or an error from reading its control file.
-    pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<Package> {
+    pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<ExtensionPackage> {
         check_name(name)?;
-        if let Some((mut control, source)) = built_in(name)? {
+        if let Some((mut control, source)) = find_built_in(name)? {
             let mut versions = Versions::default();
             let mut built = Vec::from_iter(control.default_version.as_deref());
             built.append(&mut later_versions(name).collect::<Vec<&'static str>>());
@@ -51,11 +51,12 @@ impl Package {
                 .windows(2)
                 .for_each(|step| versions.add(&format!("{}--{}", step[0].0, step[1].0)));
             control.default_version = version_aliases.last().map(|(last, _)| last.clone());
-            return Ok(Package { name: name.into(), control, versions, source, version_aliases });
+            return Ok(ExtensionPackage { name: name.into(), control, versions, source, version_aliases });
         }
-        for home in directories(tx) {
+        for home in search_directories(tx) {
             let file = home.join(format!("{name}.control"));
-            let Some(control) = read_control(Control::DEFAULT, &file, ControlFile::Primary)? else {
+            let Some(control) = read_control(ControlParameters::DEFAULT, &file, ControlFileKind::Primary)?
+            else {
                 continue;
             };
             let directory =
@@ -65,7 +66,7 @@ impl Package {
                 .iter()
                 .filter_map(|stem| stem.strip_prefix(&prefix))
                 .for_each(|script| versions.add(script));
-            return Ok(Package {
+            return Ok(ExtensionPackage {
                 name: name.into(),
                 control,
                 versions,
@@ -73,33 +74,36 @@ impl Package {
                 version_aliases: Vec::new(),
             });
         }
-        Err(not_available(name).detail(format!(
+        Err(not_available_error(name).detail(format!(
             "It is not built in, and no directory of redoubt.extension_path has \"{name}.control\"."
         )))
     }
 
     /// Returns all available extensions except those that need a shared library. An extension with invalid files is
     /// skipped with a warning.
-    pub fn available(tx: Transaction<'_>) -> Vec<Package> {
+    pub fn list_available(tx: Transaction<'_>) -> Vec<ExtensionPackage> {
         let warn = |error: PgError| tx.warn(error.code(), error.message().into());
-        let built = Extension::all().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
+        let built =
+            Extension::all().map(|one| one.name).chain(SCRIPTED_EXTENSIONS.iter().map(|one| one.name));
         let mut names: BTreeSet<String> = built.map(String::from).collect();
-        for directory in directories(tx) {
+        for directory in search_directories(tx) {
             names.extend(file_stems(&directory, ".control").map_err(warn).unwrap_or_default());
         }
-        let usable = |name: &String| match Package::find(tx, name).and_then(Package::with_readable_scripts) {
+        let usable = |name: &String| match ExtensionPackage::find(tx, name)
+            .and_then(ExtensionPackage::check_scripts_readable)
+        {
             Err(error) if error.code() == code::FEATURE_NOT_SUPPORTED => None,
             other => other.map_err(warn).ok(),
         };
         names.iter().filter(|name| !name.contains("--")).filter_map(usable).collect()
     }
 
-    fn with_readable_scripts(self) -> PgResult<Package> {
+    fn check_scripts_readable(self) -> PgResult<ExtensionPackage> {
         let path =
             self.control.default_version.as_ref().and_then(|version| self.versions.install_path(version));
         let mut from = None;
         for to in path.unwrap_or_default() {
-            self.script(&self.script_name(from.replace(to), to), &self.control_for_version(to)?)?;
+            self.read_script(&self.script_name(from.replace(to), to), &self.control_for_version(to)?)?;
         }
         Ok(self)
     }
@@ -108,26 +112,26 @@ impl Package {
     ///
     /// # Errors
     /// Fails if its secondary control file cannot be read.
-    pub fn control_for_version(&self, version: &str) -> PgResult<Control> {
+    pub fn control_for_version(&self, version: &str) -> PgResult<ControlParameters> {
         let Source::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
         let file = directory.join(format!("{}--{version}.control", self.name));
-        Ok(read_control(self.control.clone(), &file, ControlFile::Secondary)?
+        Ok(read_control(self.control.clone(), &file, ControlFileKind::Secondary)?
             .unwrap_or_else(|| self.control.clone()))
     }
 
     /// Returns the version that supplies the objects of `version`. This differs from `version` only for older versions
     /// of a built-in extension.
-    pub(super) fn built_version<'a>(&'a self, version: &'a str) -> &'a str {
+    pub(super) fn implementing_version<'a>(&'a self, version: &'a str) -> &'a str {
         self.version_aliases.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
     }
 
     pub(super) fn script_name(&self, from: Option<&str>, to: &str) -> String {
-        let (from, to) = (from.map(|from| self.built_version(from)), self.built_version(to));
+        let (from, to) = (from.map(|from| self.implementing_version(from)), self.implementing_version(to));
         format!("{}--{}{to}.sql", self.name, from.map_or(String::new(), |from| format!("{from}--")))
     }
 
     /// Returns a script's text, without the `\echo` lines meant for psql.
-    pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
+    pub(super) fn read_script(&self, name: &str, control: &ControlParameters) -> PgResult<String> {
         let file = match &self.source {
             Source::Declared(built) => return Ok(built.script()),
             Source::Script(built) => return Ok(built.script_for_file(name).into()),
@@ -145,9 +149,11 @@ impl Package {
         if let Some(module) = &control.module_pathname {
             text = text.replace("MODULE_PATHNAME", module);
         }
-        if let Some(library) = libraries(&text).find(|library| !is_available_to_extensions(library)) {
+        if let Some(library) =
+            referenced_libraries(&text).find(|library| !is_available_to_extensions(library))
+        {
             let detail = format!("It needs the shared library \"{library}\", and none can be loaded.");
-            return Err(not_available(&self.name).detail(detail));
+            return Err(not_available_error(&self.name).detail(detail));
         }
         Ok(text)
     }
@@ -174,26 +180,27 @@ impl Package {
     }
 }
 
-fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
-    if let Some(found) = SCRIPTED.iter().find(|one| one.name == name) {
-        let control = Control::DEFAULT.read(found.control, name, ControlFile::Primary)?;
+fn find_built_in(name: &str) -> PgResult<Option<(ControlParameters, Source)>> {
+    if let Some(found) = SCRIPTED_EXTENSIONS.iter().find(|one| one.name == name) {
+        let control =
+            ControlParameters::DEFAULT.apply_file(found.control_file, name, ControlFileKind::Primary)?;
         return Ok(Some((control, Source::Script(found))));
     }
     Ok(Extension::by_name(name).map(|found| {
-        let control = Control {
+        let control = ControlParameters {
             default_version: Some(found.version.into()),
             comment: Some(found.comment.into()),
             relocatable: found.script().is_empty(),
-            requires: found.requires().iter().map(ToString::to_string).collect(),
+            requires: found.required_extensions().iter().map(ToString::to_string).collect(),
             trusted: found.trusted,
-            ..Control::DEFAULT
+            ..ControlParameters::DEFAULT
         };
         (control, Source::Declared(found))
     }))
 }
 
 /// Returns the libraries that a script names in `AS '$libdir/NAME'` clauses.
-fn libraries(script: &str) -> impl Iterator<Item = &str> {
+fn referenced_libraries(script: &str) -> impl Iterator<Item = &str> {
     script.match_indices("'$libdir/").filter_map(|(at, _)| {
         let line = script[..at].trim_end().lines().next_back()?;
         let is_body = !line.contains("--") && line.split_whitespace().next_back()?.eq_ignore_ascii_case("as");
@@ -201,7 +208,7 @@ fn libraries(script: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
+fn search_directories(tx: Transaction<'_>) -> Vec<PathBuf> {
     let (path, home) =
         (tx.settings.text(Parameter::ExtensionPath), tx.settings.text(Parameter::DataDirectory));
     let (home, mut found) = (Path::new(&*home), Vec::new());
@@ -219,19 +226,25 @@ fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
 /// Returns the names of the files in a directory that end in `suffix`, with the suffix removed.
 fn file_stems(directory: &Path, suffix: &str) -> PgResult<Vec<String>> {
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let entries = if_found(directory, entries)?.unwrap_or_default();
+    let entries = none_if_not_found(directory, entries)?.unwrap_or_default();
     Ok(entries
         .iter()
         .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(suffix)?.into()))
         .collect())
 }
 
-fn read_control(base: Control, file: &Path, kind: ControlFile) -> PgResult<Option<Control>> {
-    let bytes = if_found(file, std::fs::read(file))?;
-    bytes.map(|bytes| base.read(&String::from_utf8_lossy(&bytes), &file.to_string_lossy(), kind)).transpose()
+fn read_control(
+    base: ControlParameters,
+    file: &Path,
+    kind: ControlFileKind,
+) -> PgResult<Option<ControlParameters>> {
+    let bytes = none_if_not_found(file, std::fs::read(file))?;
+    bytes
+        .map(|bytes| base.apply_file(&String::from_utf8_lossy(&bytes), &file.to_string_lossy(), kind))
+        .transpose()
 }
 
-fn if_found<T>(path: &Path, result: io::Result<T>) -> PgResult<Option<T>> {
+fn none_if_not_found<T>(path: &Path, result: io::Result<T>) -> PgResult<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(|error| read_error(path, &error)),
@@ -242,7 +255,7 @@ fn read_error(path: &Path, error: &io::Error) -> PgError {
     PgError::new(code::IO_ERROR, format!("could not read \"{}\": {error}", path.display()))
 }
 
-fn not_available(name: &str) -> PgError {
+fn not_available_error(name: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
         .hint("The view pg_available_extensions lists those that are.")
 }

@@ -19,7 +19,7 @@ pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
 
 /// Characters not allowed in substituted names, because no quoting of them is correct both inside and outside string
 /// literals.
-const UNQUOTABLE: &str = "\"$'\\";
+const UNQUOTABLE_CHARS: &str = "\"$'\\";
 
 /// A script with its placeholders filled in.
 pub(super) struct Script {
@@ -38,13 +38,23 @@ impl Script {
     ) -> PgResult<Script> {
         let schema_of = |row: &PgExtension| scope.catalog().row_by_oid::<PgNamespace>(row.extnamespace);
         let schema = schema_of(extension)?.nspname;
-        text = substitute(&text, "@extowner@", &scope.session_info().current_user(), "owner")?;
+        text = substitute_placeholder(&text, "@extowner@", &scope.session_info().current_user(), "owner")?;
         if !extension.extrelocatable {
-            text = substitute(&text, "@extschema@", &schema, &format!("\"{}\" schema", extension.extname))?;
+            text = substitute_placeholder(
+                &text,
+                "@extschema@",
+                &schema,
+                &format!("\"{}\" schema", extension.extname),
+            )?;
         }
         for other in required.iter().filter(|_| Behavior::RequiredExtensionSchemas.is_on()) {
             let (name, schema) = (&other.extname, schema_of(other)?.nspname);
-            text = substitute(&text, &format!("@extschema:{name}@"), &schema, &format!("\"{name}\" schema"))?;
+            text = substitute_placeholder(
+                &text,
+                &format!("@extschema:{name}@"),
+                &schema,
+                &format!("\"{name}\" schema"),
+            )?;
         }
         let mut path = vec![quote_identifier(&schema)];
         // Leave `pg_catalog` out, so that it is implicitly searched first.
@@ -97,8 +107,8 @@ impl Script {
                 other => run_utility(other, &self.text),
             }?;
         } else if let Some(dml) = statement.kind.as_dml() {
-            let plan = tx.plan(&dml, &Params::fixed(Vec::new()))?.plan;
-            StatementScope::current(tx)?.run(
+            let plan = tx.plan(&dml, &Params::with_fixed_types(Vec::new()))?.plan;
+            StatementScope::current(tx)?.run_plan_with_callback(
                 &plan,
                 &[],
                 StatementOwner::Client,
@@ -108,7 +118,7 @@ impl Script {
         }
         tx.txn().advance_command()?;
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).record_new_members()
+        Ddl::new(scope.store(), &scope.search_path).record_new_members()
     }
 
     /// Replaces an error's position with a script line number, because the client does not have the script's text.
@@ -120,10 +130,10 @@ impl Script {
     }
 }
 
-fn substitute(text: &str, placeholder: &str, name: &str, what: &str) -> PgResult<String> {
-    if text.contains(placeholder) && name.contains(|letter: char| UNQUOTABLE.contains(letter)) {
+fn substitute_placeholder(text: &str, placeholder: &str, name: &str, what: &str) -> PgResult<String> {
+    if text.contains(placeholder) && name.contains(|letter: char| UNQUOTABLE_CHARS.contains(letter)) {
         let message =
-            format!("invalid character in extension {what}: must not contain any of \"{UNQUOTABLE}\"");
+            format!("invalid character in extension {what}: must not contain any of \"{UNQUOTABLE_CHARS}\"");
         return Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message));
     }
     Ok(text.replace(placeholder, &quote_identifier(name)))

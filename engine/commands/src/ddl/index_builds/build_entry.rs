@@ -11,11 +11,11 @@ use std::cmp::Ordering;
 #[derive(Clone)]
 pub(crate) struct BuildEntry {
     /// The key's first eight bytes as a big-endian number, which decides most comparisons.
-    prefix: u64,
+    key_prefix: u64,
     bytes: SmallVec<[u8; 16]>,
-    key_bytes: u32,
+    key_len: u32,
     pub tid: Tid,
-    pub live: bool,
+    pub is_live: bool,
     /// Whether any key column is NULL.
     pub has_null: bool,
 }
@@ -33,16 +33,19 @@ impl BuildEntry {
 
     /// Adds this entry to a sort. With `as_stored`, a long key is split into the several entries that a B-tree stores
     /// for it. Only the one with the key's digest is then checked for duplicates.
-    pub(crate) fn sort_into(self, sort: &mut ExternalSort<BuildEntry>, as_stored: bool) -> PgResult<()> {
+    pub(crate) fn add_to_sort(self, sort: &mut ExternalSort<BuildEntry>, as_stored: bool) -> PgResult<()> {
         let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
-            return sort.push(self, &mut BuildEntry::order);
+            return sort.push(self, &mut BuildEntry::try_compare);
         };
-        for (key, payload) in long.parts(self.tid) {
-            sort.push(BuildEntry::new(&key, &payload, self.tid, (false, false)), &mut BuildEntry::order)?;
+        for (key, payload) in long.chunk_and_head_entries(self.tid) {
+            sort.push(
+                BuildEntry::new(&key, &payload, self.tid, (false, false)),
+                &mut BuildEntry::try_compare,
+            )?;
         }
         sort.push(
-            BuildEntry::new(&long.digest(), &[], self.tid, (self.live, self.has_null)),
-            &mut BuildEntry::order,
+            BuildEntry::new(&long.digest_key(), &[], self.tid, (self.is_live, self.has_null)),
+            &mut BuildEntry::try_compare,
         )
     }
 
@@ -70,50 +73,46 @@ impl BuildEntry {
         bytes: SmallVec<[u8; 16]>,
         key_bytes: usize,
         tid: Tid,
-        (live, has_null): (bool, bool),
+        (is_live, has_null): (bool, bool),
     ) -> Self {
         let mut first = [0; 8];
         let shared = key_bytes.min(8);
         first[..shared].copy_from_slice(&bytes[..shared]);
         // Longer keys have already been rejected, so the cast cannot truncate.
         BuildEntry {
-            prefix: u64::from_be_bytes(first),
+            key_prefix: u64::from_be_bytes(first),
             bytes,
-            key_bytes: key_bytes as u32,
+            key_len: key_bytes as u32,
             tid,
-            live,
+            is_live,
             has_null,
         }
     }
 
     pub(crate) fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_bytes as usize]
+        &self.bytes[..self.key_len as usize]
     }
 
     pub(crate) fn payload(&self) -> &[u8] {
-        &self.bytes[self.key_bytes as usize..]
+        &self.bytes[self.key_len as usize..]
     }
 
     /// Compares in B-tree order: by key, then by TID.
-    pub(crate) fn order(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
-        Ok(BuildEntry::total_order(a, b))
+    pub(crate) fn try_compare(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
+        Ok(BuildEntry::compare(a, b))
     }
 
     #[inline]
-    pub(crate) fn total_order(a: &BuildEntry, b: &BuildEntry) -> Ordering {
+    pub(crate) fn compare(a: &BuildEntry, b: &BuildEntry) -> Ordering {
         // Short keys with equal prefixes differ at most in trailing zeros.
         let rest = || {
-            if a.key_bytes.max(b.key_bytes) <= 8 {
-                a.key_bytes.cmp(&b.key_bytes)
-            } else {
-                a.key().cmp(b.key())
-            }
+            if a.key_len.max(b.key_len) <= 8 { a.key_len.cmp(&b.key_len) } else { a.key().cmp(b.key()) }
         };
-        a.prefix.cmp(&b.prefix).then_with(|| rest().then(a.tid.cmp(&b.tid)))
+        a.key_prefix.cmp(&b.key_prefix).then_with(|| rest().then(a.tid.cmp(&b.tid)))
     }
 
-    pub(crate) fn key_order(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
-        Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())))
+    pub(crate) fn compare_keys(a: &BuildEntry, b: &BuildEntry) -> PgResult<Ordering> {
+        Ok(a.key_prefix.cmp(&b.key_prefix).then_with(|| a.key().cmp(b.key())))
     }
 }
 
@@ -121,7 +120,7 @@ impl super::index_build::SortedKeys {
     /// Returns the first row whose key duplicates an earlier row's.
     pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
         let mut seen = super::index_build::DuplicateDetector::new(nulls_not_distinct);
-        while let Some(pair) = self.entries.next(&mut BuildEntry::order)? {
+        while let Some(pair) = self.entries.next(&mut BuildEntry::try_compare)? {
             redoubt_functions::interrupts::check()?;
             if seen.is_duplicate(pair) {
                 return Ok(Some(pair.tid));
@@ -131,8 +130,8 @@ impl super::index_build::SortedKeys {
     }
 
     /// Returns the first row whose entry is missing from a B-tree.
-    pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
-        while let Some(pair) = self.entries.next(&mut BuildEntry::order)? {
+    pub(crate) fn first_missing_from_tree(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
+        while let Some(pair) = self.entries.next(&mut BuildEntry::try_compare)? {
             redoubt_functions::interrupts::check()?;
             if !tree.contains(pair.key(), pair.tid)? {
                 return Ok(Some(pair.tid));
@@ -148,8 +147,8 @@ impl Sortable for BuildEntry {
     fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
         out.extend(self.tid.block.to_le_bytes());
         out.extend(self.tid.slot.to_le_bytes());
-        out.extend([u8::from(self.live), u8::from(self.has_null)]);
-        out.extend(self.key_bytes.to_le_bytes());
+        out.extend([u8::from(self.is_live), u8::from(self.has_null)]);
+        out.extend(self.key_len.to_le_bytes());
         out.extend_from_slice(&self.bytes);
         Ok(())
     }
@@ -166,7 +165,7 @@ impl Sortable for BuildEntry {
         Ok(Self::from_bytes(SmallVec::from_slice(rest), key_bytes, tid, (live != 0, has_null != 0)))
     }
 
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         /// The allocator's overhead per allocation.
         const ALLOCATION_OVERHEAD_BYTES: usize = 16;
         if self.bytes.spilled() { ALLOCATION_OVERHEAD_BYTES + self.bytes.len() } else { 0 }

@@ -5,14 +5,14 @@
 //! index is marked `indcheckxmin`, and transactions with older snapshots do not use it.
 
 use super::build_entry::BuildEntry;
-use super::index_gaps::fill_gaps;
+use super::index_gaps::insert_missing_entries;
 use super::index_nearest::fill_vector_index;
-use super::index_postings::Postings;
-use super::progress::{BUILDING, IndexBuildCommand, report_scanned, start_build_progress};
+use super::index_postings::PostingListBuilder;
+use super::progress::{IndexBuildCommand, PHASE_BUILDING, report_row_scanned, start_build_progress};
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowVersions,
-    Tid, TupleRef, VectorIndex, deform, gist_position,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowVersionScan,
+    Tid, TupleRef, VectorIndex, deform, gist_curve_position,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{properties, visit};
@@ -25,10 +25,10 @@ use redoubt_exec::{
 };
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettings};
-use redoubt_plan::{CatalogReader, PlanCatalog, plan_row};
+use redoubt_plan::{CatalogReader, PlanCatalog, compile_row_program};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ const GIST_FILLFACTOR: u8 = 90;
 const PAGE_BYTES: usize = 8192;
 
 /// The number of rows processed between checks for interrupts.
-const ROWS_PER_CHECK: u64 = 1024;
+const ROWS_PER_INTERRUPT_CHECK: u64 = 1024;
 
 /// The entries for an index, sorted in index order.
 pub(crate) struct SortedKeys {
@@ -49,8 +49,8 @@ pub(crate) struct SortedKeys {
 
 impl SortedKeys {
     /// Returns the root TID of the next entry's row.
-    pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
-        Ok(self.entries.next(&mut BuildEntry::key_order)?.map(|pair| pair.tid))
+    pub(crate) fn next_tid(&mut self) -> PgResult<Option<Tid>> {
+        Ok(self.entries.next(&mut BuildEntry::compare_keys)?.map(|pair| pair.tid))
     }
 }
 
@@ -59,26 +59,28 @@ impl SortedKeys {
 /// # Errors
 /// `23505` if a unique index would have duplicates, or an error from evaluating the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    fill_index(tx, table, index, FillMode::Whole)
+    fill_index(tx, table, index, FillMode::AllEntries)
 }
 
 /// Adds the entries that `fill` selects to an index, which may already have some. See [`build_index`].
 pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
-    tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
+    tx.run_as_table_owner(table, || redoubt_buffer::blocking(|| add_index_entries(tx, table, index, fill)))
 }
 
-fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
+fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
     let _shown = start_build_progress(tx, IndexBuildCommand::Create, table, index);
-    tx.session_info.backend.progress.set(Param::INDEX_PHASE, BUILDING);
-    tx.session_info.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
+    tx.session_info.backend.progress.set(ProgressParam::INDEX_PHASE, PHASE_BUILDING);
+    tx.session_info.backend.progress.set(ProgressParam::INDEX_BLOCKS_TOTAL, heap.nblocks());
     let rows = match fill {
-        FillMode::Whole => RowVersions::new(heap.clone(), tx.txn()),
-        FillMode::Missing => RowVersions::visible_to(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
-        FillMode::MissingForAll => {
-            RowVersions::created_before(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
+        FillMode::AllEntries => RowVersionScan::new(heap.clone(), tx.txn()),
+        FillMode::MissingForNewSnapshot => {
+            RowVersionScan::visible_to_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
+        }
+        FillMode::MissingForAllSnapshots => {
+            RowVersionScan::created_before_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
         }
     };
     let catalog_index = scope.catalog().index_by_oid(index)?;
@@ -103,10 +105,10 @@ fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> 
             IndexForm::Brin(layout) => {
                 let (brin, mut entries) =
                     (Brin { tree: scope.engine().btree(catalog_index.node)?, layout: layout.clone() }, 0);
-                brin.set_summary(&brin.range_for_block(0), &layout.empty())?;
-                while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+                brin.set_summary(&brin.range_for_block(0), &layout.empty_summary())?;
+                while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
                     brin.set_summary(&brin.range_for_block(pair.tid.block), pair.payload())?;
-                    count_entry(tx, &mut entries)?;
+                    report_entry_added(tx, &mut entries)?;
                 }
                 (brin.tree.nblocks(), entries)
             }
@@ -114,16 +116,18 @@ fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> 
                 let tree = scope.engine().btree(catalog_index.node)?;
                 tree.set_deduplication(keys.index_info.deduplicates);
                 let entries = match fill {
-                    FillMode::Whole => fill_btree(tx, &tree, fillfactor, keys),
-                    FillMode::Missing | FillMode::MissingForAll => fill_gaps(tx, &heap, &tree, keys),
+                    FillMode::AllEntries => fill_btree(tx, &tree, fillfactor, keys),
+                    FillMode::MissingForNewSnapshot | FillMode::MissingForAllSnapshots => {
+                        insert_missing_entries(tx, &heap, &tree, keys)
+                    }
                 };
                 let entries = entries?.map_err(|tid| duplicate_key_error(ctx, &scope, &relation, keys, tid));
                 (tree.nblocks(), entries?)
             }
         };
-        if !keys.index_info.exclusion.is_empty() {
+        if !keys.index_info.exclusion_operators.is_empty() {
             let table = scope.open(keys.key_builder.table)?;
-            let rows = RowVersions::new(table.heap.clone(), tx.txn());
+            let rows = RowVersionScan::new(table.heap.clone(), tx.txn());
             check_exclusion(ctx, &table, rows, &mut keys.key_builder)?;
         }
         update_build_statistics(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.scan_stats)
@@ -139,16 +143,18 @@ pub(crate) fn with_sorted_keys<R>(
     scope: &StatementScope<'_>,
     relation: &Relation,
     index: Oid,
-    rows: RowVersions<'_>,
+    rows: RowVersionScan<'_>,
     fill: Option<FillMode>,
     with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
 ) -> PgResult<R> {
     let env = scope.env();
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
     let wanted = facts.indexes(relation.oid)?.into_iter().find(|facts| facts.oid == index);
     let index_facts =
         wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
-    if fill.is_none() && matches!(&index_facts.form, IndexForm::Gist(columns) if columns[0].curve().is_none())
+    if fill.is_none()
+        && matches!(&index_facts.form, IndexForm::Gist(columns) if columns[0].space_filling_curve().is_none())
     {
         return Err(PgError::unsupported("CLUSTER by a GiST index"));
     }
@@ -160,17 +166,19 @@ pub(crate) fn with_sorted_keys<R>(
     let mut key_builder = IndexKeyBuilder::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
     key_builder.evaluate_constant_predicate(scope)?;
-    let (mut entries, workers) =
-        (ExternalSort::new(&storage.work, maintenance_memory_bytes(scope.tx)), maintenance_workers(scope.tx));
+    let (mut entries, workers) = (
+        ExternalSort::new(&storage.work_limits, maintenance_memory_bytes(scope.tx)),
+        maintenance_workers(scope.tx),
+    );
     if fill.is_some() {
         entries
-            .sort_runs_by(Box::new(move |run: &mut [BuildEntry]| workers.sort(run, BuildEntry::total_order)));
+            .set_run_sorter(Box::new(move |run: &mut [BuildEntry]| workers.sort(run, BuildEntry::compare)));
     }
     let scan_stats = collect_keys(scope, &ctx, rows, fill, &mut key_builder, &mut entries)?;
     if fill.is_some() {
-        entries.finish(&mut BuildEntry::order)?;
+        entries.finish(&mut BuildEntry::try_compare)?;
     } else {
-        entries.finish(&mut BuildEntry::key_order)?;
+        entries.finish(&mut BuildEntry::compare_keys)?;
     }
     with(&ctx, &mut SortedKeys { index_info: index_facts, key_builder, entries, scan_stats })
 }
@@ -190,16 +198,17 @@ fn fill_gist(
     entered.sort_unstable();
     let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILLFACTOR).clamp(10, 100)) / 100;
     let mut entries = 0_u64;
-    let has_curve = columns[0].curve().is_some();
-    let mut builder = (has_curve && fill == FillMode::Whole).then(|| GistBuilder::new(tree, columns, spare));
-    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+    let has_curve = columns[0].space_filling_curve().is_some();
+    let mut builder =
+        (has_curve && fill == FillMode::AllEntries).then(|| GistBuilder::new(tree, columns, spare));
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         match &mut builder {
             Some(builder) => builder.add(pair.payload(), pair.tid)?,
             None if entered.binary_search(&pair.tid).is_ok() => {}
             None if has_curve => tree.insert(columns, pair.payload(), pair.tid, spare)?,
             None => tree.insert(columns, &[pair.key(), pair.payload()].concat(), pair.tid, spare)?,
         }
-        count_entry(tx, &mut entries)?;
+        report_entry_added(tx, &mut entries)?;
     }
     builder.map(GistBuilder::finish).transpose()?;
     Ok(entries)
@@ -216,14 +225,14 @@ fn fill_btree(
     let mut unique =
         keys.index_info.unique.then(|| DuplicateDetector::new(keys.index_info.nulls_not_distinct));
     let mut entries = 0_u64;
-    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
             return Ok(Err(pair.tid));
         }
         for (tid, payload) in pair.entries(matches!(keys.index_info.form, IndexForm::Gin(_))) {
             builder.add(pair.key(), tid, payload)?;
             if !LongKey::is_auxiliary(pair.key()) {
-                count_entry(tx, &mut entries)?;
+                report_entry_added(tx, &mut entries)?;
             }
         }
     }
@@ -231,10 +240,10 @@ fn fill_btree(
     Ok(Ok(entries))
 }
 
-pub(crate) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
+pub(crate) fn report_entry_added(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
     *entries += 1;
-    tx.session_info.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
-    if entries.is_multiple_of(ROWS_PER_CHECK) {
+    tx.session_info.backend.progress.set(ProgressParam::INDEX_TUPLES_DONE, *entries);
+    if entries.is_multiple_of(ROWS_PER_INTERRUPT_CHECK) {
         tx.session_info.backend.check_for_interrupts()
     } else {
         Ok(())
@@ -254,8 +263,8 @@ fn duplicate_key_error(
         let table = scope.open(relation.oid)?;
         let mut buf = FetchBuf::default();
         table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)?;
-        let text = keys.key_builder.key_text(ctx, buf.tuple())?;
-        Ok(unique_violation(&keys.index_info.name, &text).table(&*table.schema, &*relation.name))
+        let text = keys.key_builder.format_key(ctx, buf.tuple())?;
+        Ok(unique_violation_error(&keys.index_info.name, &text).table(&*table.schema, &*relation.name))
     };
     let told: PgResult<PgError> = tell();
     told.unwrap_or_else(|error| error)
@@ -268,7 +277,7 @@ fn update_build_statistics(
     (index, index_pages, entries): (Oid, u32, u64),
     counted: &BuildScanStats,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if counted.has_broken_hot_chain {
         ddl.change_index(index, |row| row.indcheckxmin = true)?;
     }
@@ -279,8 +288,8 @@ fn update_build_statistics(
     ddl.update_relation_in_place(table, |row| {
         row.relpages = pages as i32;
         // Leave `reltuples` unknown for an empty table that has never been counted, since it may be about to be loaded.
-        if counted.live > 0 || row.reltuples >= 0.0 {
-            row.reltuples = counted.live as f32;
+        if counted.live_rows > 0 || row.reltuples >= 0.0 {
+            row.reltuples = counted.live_rows as f32;
         }
     })
 }
@@ -288,19 +297,21 @@ fn update_build_statistics(
 fn collect_keys(
     scope: &StatementScope<'_>,
     ctx: &ExecContext<'_>,
-    mut rows: RowVersions<'_>,
+    mut rows: RowVersionScan<'_>,
     fill: Option<FillMode>,
     maker: &mut IndexKeyBuilder,
     keys: &mut ExternalSort<BuildEntry>,
 ) -> PgResult<BuildScanStats> {
-    let (tx, mut counted) = (scope.tx, BuildScanStats { live: 0, has_broken_hot_chain: false });
+    let (tx, mut counted) = (scope.tx, BuildScanStats { live_rows: 0, has_broken_hot_chain: false });
     let (mut seen, progress) = (0_u64, &tx.session_info.backend.progress);
     // For a BRIN index: the summary of the block range being read.
     let mut range: Option<BuildEntry> = None;
     let mut postings = match &maker.index.form {
-        IndexForm::Gin(classes) => {
-            Some(Postings::new(classes.clone(), maintenance_workers(tx), maintenance_memory_bytes(tx)))
-        }
+        IndexForm::Gin(classes) => Some(PostingListBuilder::new(
+            classes.clone(),
+            maintenance_workers(tx),
+            maintenance_memory_bytes(tx),
+        )),
         _ => None,
     };
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
@@ -309,25 +320,28 @@ fn collect_keys(
             scope.check_may_evaluate(redoubt_statement::privileges::index_expressions(&maker.index))?;
         }
         seen += 1;
-        if seen.is_multiple_of(ROWS_PER_CHECK) {
+        if seen.is_multiple_of(ROWS_PER_INTERRUPT_CHECK) {
             tx.session_info.backend.check_for_interrupts()?;
         }
-        counted.live += u64::from(row.live);
-        report_scanned(progress, &row);
+        counted.live_rows += u64::from(row.is_live);
+        report_row_scanned(progress, &row);
         let (last, before) = row.versions.split_last().expect("a row has a version");
         // For an inverted index, worker threads extract the keys.
         let needs_key = postings.is_none() || !before.is_empty();
-        let made = if needs_key { maker.key(ctx, as_tuple(last)?, &mut newest)? } else { None };
+        let made = if needs_key { maker.encode_key(ctx, as_tuple(last)?, &mut newest)? } else { None };
         if postings.is_none() {
-            maker.payload(&newest, &mut payload)?;
+            maker.encode_payload(&newest, &mut payload)?;
         }
         for version in before {
-            let other = maker.key(ctx, as_tuple(version)?, &mut older)?;
+            let other = maker.encode_key(ctx, as_tuple(version)?, &mut older)?;
             counted.has_broken_hot_chain |= (other, &older) != (made, &newest);
         }
         if let Some(postings) = &mut postings {
             if let Some(values) = maker.values(ctx, as_tuple(last)?)? {
-                progress.add(Param::INDEX_TUPLES_TOTAL, postings.add(row.root, values, last.len(), keys)?);
+                progress.add(
+                    ProgressParam::INDEX_TUPLES_TOTAL,
+                    postings.add(row.root, values, last.len(), keys)?,
+                );
             }
             continue;
         }
@@ -339,27 +353,27 @@ fn collect_keys(
                     Some(same) if same.tid.block / pages == row.root.block / pages => {
                         newest = layout.merge_summaries(same.payload(), &newest, false)?
                     }
-                    Some(ended) => keys.push(ended, &mut BuildEntry::order)?,
+                    Some(ended) => keys.push(ended, &mut BuildEntry::try_compare)?,
                     None => {}
                 }
                 range = Some(BuildEntry::new(&[], &newest, row.root, (true, false)));
             }
             _ => {
-                progress.add(Param::INDEX_TUPLES_TOTAL, 1);
+                progress.add(ProgressParam::INDEX_TUPLES_TOTAL, 1);
                 if let IndexForm::Gist(columns) = &maker.index.form
-                    && let Some(position) = gist_position(columns, &newest)
+                    && let Some(position) = gist_curve_position(columns, &newest)
                 {
                     // Sort by position on the curve: make that the key, and move the whole entry to the payload.
                     payload.splice(..0, newest.drain(..));
                     newest.extend(position.to_be_bytes());
                 }
-                let pair = BuildEntry::new(&newest, &payload, row.root, (row.live, has_null));
-                pair.sort_into(keys, fill == Some(FillMode::Whole) && maker.index.is_ordered())?;
+                let pair = BuildEntry::new(&newest, &payload, row.root, (row.is_live, has_null));
+                pair.add_to_sort(keys, fill == Some(FillMode::AllEntries) && maker.index.is_ordered())?;
             }
         }
     }
-    progress.add(Param::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
-    range.map(|last| keys.push(last, &mut BuildEntry::order)).transpose()?;
+    progress.add(ProgressParam::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
+    range.map(|last| keys.push(last, &mut BuildEntry::try_compare)).transpose()?;
     Ok(counted)
 }
 
@@ -367,17 +381,17 @@ fn collect_keys(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FillMode {
     /// The build adds all entries. The index is empty and there are no concurrent writers.
-    Whole,
+    AllEntries,
     /// The build adds the missing entries for rows that are visible to a new snapshot. Writers have been inserting
     /// entries since the index became ready.
-    Missing,
+    MissingForNewSnapshot,
     /// The build adds the missing entries for rows that are visible to any snapshot, including older ones.
-    MissingForAll,
+    MissingForAllSnapshots,
 }
 
 struct BuildScanStats {
     /// The number of live rows.
-    live: u64,
+    live_rows: u64,
     /// Whether the versions in some HOT chain have different keys.
     has_broken_hot_chain: bool,
 }
@@ -392,7 +406,7 @@ pub(crate) struct IndexKeyBuilder {
     index: Arc<IndexInfo>,
     desc: TupleDesc,
     /// The number of leading table columns to deform; the later ones are not needed.
-    read_columns: usize,
+    deformed_column_count: usize,
     predicate: Option<RowEvaluator>,
     /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
     /// predicate excludes.
@@ -408,17 +422,19 @@ impl IndexKeyBuilder {
     ) -> PgResult<IndexKeyBuilder> {
         let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
         let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
-            (!exprs.is_empty()).then(|| plan_row(exprs, &table.desc, planner).map(RowEvaluator::new))
+            (!exprs.is_empty())
+                .then(|| compile_row_program(exprs, &table.desc, planner).map(RowEvaluator::new))
         });
         let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
         let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
-        let read_columns = if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
+        let deformed_column_count =
+            if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
         let desc = table.desc.clone();
         Ok(IndexKeyBuilder {
             table: table.oid,
             index,
             desc,
-            read_columns,
+            deformed_column_count,
             predicate,
             evaluator,
             row: Vec::new(),
@@ -429,10 +445,10 @@ impl IndexKeyBuilder {
     /// true, it is not evaluated again.
     fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
-            && scope.tx.rejects(Leniency::FailingConstantPredicate)
+            && scope.tx.rejects_leniency(Leniency::FailingConstantPredicate)
             && properties::is_immutable(predicate)
-            && !visit::any(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
-            && matches!(crate::ddl::tables::rewrite::evaluate(scope, predicate)?, Datum::Bool(true))
+            && !visit::any_node(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
+            && matches!(crate::ddl::tables::rewrite::evaluate_constant(scope, predicate)?, Datum::Bool(true))
         {
             self.predicate = None;
         }
@@ -441,14 +457,14 @@ impl IndexKeyBuilder {
 
     /// Encodes a row's key into `out` and returns whether any key column is NULL. Returns `None` if the index excludes
     /// the row.
-    pub(crate) fn key(
+    pub(crate) fn encode_key(
         &mut self,
         ctx: &ExecContext<'_>,
         tuple: TupleRef<'_>,
         out: &mut Vec<u8>,
     ) -> PgResult<Option<bool>> {
         out.clear();
-        if !self.load(ctx, tuple)? {
+        if !self.load_row(ctx, tuple)? {
             return Ok(None);
         }
         let IndexKeyBuilder { index, evaluator, row, .. } = self;
@@ -456,15 +472,15 @@ impl IndexKeyBuilder {
     }
 
     /// Encodes the payload stored with the most recently computed key.
-    pub(crate) fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
+    pub(crate) fn encode_payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
         encode_payload(&self.index, values, key, out)
     }
 
     /// Deforms a row and evaluates the index's expressions. Returns false if the predicate excludes the row.
-    fn load(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
+    fn load_row(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
         self.row.clear();
-        deform(tuple, &self.desc, self.read_columns, &mut self.row)?;
+        deform(tuple, &self.desc, self.deformed_column_count, &mut self.row)?;
         if let Some(predicate) = &mut self.predicate {
             predicate.evaluate(ctx, &self.row)?;
             if !matches!(predicate.output(0), Datum::Bool(true)) {
@@ -481,20 +497,20 @@ impl IndexKeyBuilder {
         ctx: &ExecContext<'_>,
         tuple: TupleRef<'_>,
     ) -> PgResult<Option<Vec<Datum>>> {
-        if !self.load(ctx, tuple)? {
+        if !self.load_row(ctx, tuple)? {
             return Ok(None);
         }
         Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
     }
 
     /// Formats a row's key as `(a, b)=(1, 2)`.
-    fn key_text(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
-        self.load(ctx, tuple)?;
+    fn format_key(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
+        self.load_row(ctx, tuple)?;
         let IndexKeyBuilder { index, evaluator, row, desc, .. } = self;
         let (mut names, mut texts) = (Vec::new(), Vec::new());
-        let columns = index.columns[..index.key_columns].iter();
+        let columns = index.columns[..index.key_column_count].iter();
         for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
-            names.push(match &column.text {
+            names.push(match &column.expr_text {
                 Some(text) => text.to_string(),
                 None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),
             });
@@ -526,14 +542,14 @@ fn column_values<'v>(
 fn check_exclusion(
     ctx: &ExecContext<'_>,
     table: &OpenTable,
-    mut rows: RowVersions<'_>,
+    mut rows: RowVersionScan<'_>,
     maker: &mut IndexKeyBuilder,
 ) -> PgResult<()> {
     let index = maker.index.clone();
     while let Some(row) = rows.next_row()? {
         ctx.storage.txn.backend().check_for_interrupts()?;
         let newest = as_tuple(row.versions.last().expect("a row has a version"))?;
-        if !row.live {
+        if !row.is_live {
             continue;
         }
         let Some(values) = maker.values(ctx, newest)? else { continue };
@@ -543,8 +559,8 @@ fn check_exclusion(
         })?;
         let Some(rival) = rival else { continue };
         let mut buf = FetchBuf::default();
-        table.heap.fetch_any(rival.tid, &mut buf)?;
-        let (new, old) = (maker.key_text(ctx, newest)?, maker.key_text(ctx, buf.tuple())?);
+        table.heap.fetch_ignoring_visibility(rival.tid, &mut buf)?;
+        let (new, old) = (maker.format_key(ctx, newest)?, maker.format_key(ctx, buf.tuple())?);
         let message = format!("could not create exclusion constraint \"{}\"", index.name);
         return Err(PgError::new(code::EXCLUSION_VIOLATION, message)
             .detail(format!("Key {new} conflicts with key {old}."))
@@ -555,7 +571,7 @@ fn check_exclusion(
 }
 
 /// Builds the `23505` error for a duplicate key. The caller adds the table's name.
-fn unique_violation(index: &str, key: &str) -> PgError {
+fn unique_violation_error(index: &str, key: &str) -> PgError {
     PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
         .detail(format!("Key {key} is duplicated."))
         .constraint(index)
@@ -575,7 +591,7 @@ impl DuplicateDetector {
 
     /// Whether an earlier live row has the same key. Keys with NULLs count as duplicates only under NULLS NOT DISTINCT.
     pub(crate) fn is_duplicate(&mut self, pair: &BuildEntry) -> bool {
-        if !pair.live || pair.has_null && !self.nulls_not_distinct {
+        if !pair.is_live || pair.has_null && !self.nulls_not_distinct {
             return false;
         }
         let before = self.previous_key.get_or_insert_with(Vec::new);

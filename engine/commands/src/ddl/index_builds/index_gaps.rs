@@ -1,7 +1,7 @@
 //! Adds the missing entries to a B-tree while other transactions write to it.
 
 use super::build_entry::BuildEntry;
-use super::index_build::{SortedKeys, count_entry};
+use super::index_build::{SortedKeys, report_entry_added};
 use redoubt_access::{BTree, Heap, IndexInsertResult, Liveness, Tid, UniqueCheckMode};
 use redoubt_error::PgResult;
 use redoubt_plan::metadata::{IndexForm, IndexInfo};
@@ -9,20 +9,20 @@ use redoubt_statement::transaction::Transaction;
 
 /// Inserts the entries missing from a B-tree that has concurrent writers. Returns the number of entries that it should
 /// have, or the TID of a row with a duplicate key.
-pub(crate) fn fill_gaps(
+pub(crate) fn insert_missing_entries(
     tx: Transaction<'_>,
     heap: &Heap,
     tree: &BTree,
     keys: &mut SortedKeys,
 ) -> PgResult<Result<u64, Tid>> {
     let mut entries = 0_u64;
-    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         for (tid, payload) in pair.entries(matches!(keys.index_info.form, IndexForm::Gin(_))) {
-            let single = BuildEntry::new(pair.key(), payload, tid, (pair.live, pair.has_null));
+            let single = BuildEntry::new(pair.key(), payload, tid, (pair.is_live, pair.has_null));
             if !add_entry(tx, heap, tree, &keys.index_info, &single)? {
                 return Ok(Err(tid));
             }
-            count_entry(tx, &mut entries)?;
+            report_entry_added(tx, &mut entries)?;
         }
     }
     Ok(Ok(entries))
@@ -40,7 +40,7 @@ fn add_entry(
         return Ok(true);
     }
     let insert_unchecked = || tree.insert(pair.key(), pair.tid, pair.payload()).map(|()| true);
-    if !index.unique || !pair.live || pair.has_null && !index.nulls_not_distinct {
+    if !index.unique || !pair.is_live || pair.has_null && !index.nulls_not_distinct {
         return insert_unchecked();
     }
     let txn = tx.txn();
@@ -49,7 +49,7 @@ fn add_entry(
     {
         match heap.liveness(txn, pair.tid)? {
             Liveness::Live(_) => return Ok(false),
-            Liveness::InProgress(xid, _) => txn.wait_for(xid)?,
+            Liveness::InProgress(xid, _) => txn.wait_for_xid(xid)?,
             // The row has been deleted since, but some snapshots may still see it.
             Liveness::Dead => return insert_unchecked(),
         }

@@ -1,14 +1,14 @@
 //! Builds and vacuums HNSW and IVFFlat indexes.
 
 use super::build_entry::BuildEntry;
-use super::index_build::{FillMode, SortedKeys, count_entry};
+use super::index_build::{FillMode, SortedKeys, report_entry_added};
 use crate::maintenance::maintenance_workers;
 use redoubt_access::{GraphBuilder, VectorIndex};
 use redoubt_analyze::query::ColumnType;
 use redoubt_buffer::RelNode;
 use redoubt_catalog::rows::PgOpclass;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{self, ExtensionSymbol, NearestMethod};
+use redoubt_functions::extension::{self, ExtensionSymbol, VectorIndexMethod};
 use redoubt_functions::{Oid, types};
 use redoubt_plan::metadata::IndexForm;
 use redoubt_plan::{CatalogReader, PlanCatalog};
@@ -49,54 +49,60 @@ pub(crate) fn check_dimensions(
 pub(crate) fn fill_vector_index(
     tx: Transaction<'_>,
     mut index: VectorIndex,
-    method: NearestMethod,
+    method: VectorIndexMethod,
     fill: FillMode,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
     let mut entries = 0_u64;
     match method {
-        NearestMethod::Hnsw { m, ef_construction } if ef_construction < 2 * m => {
+        VectorIndexMethod::Hnsw { m, ef_construction } if ef_construction < 2 * m => {
             return Err(PgError::new(
                 code::INVALID_PARAMETER_VALUE,
                 "ef_construction must be greater than or equal to 2 * m",
             ));
         }
-        NearestMethod::Hnsw { m, ef_construction } if fill == FillMode::Whole => {
+        VectorIndexMethod::Hnsw { m, ef_construction } if fill == FillMode::AllEntries => {
             let mut graph = GraphBuilder::new(&index, m, ef_construction);
             while !graph.is_full()
-                && let Some(pair) = keys.entries.next(&mut BuildEntry::order)?
+                && let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)?
             {
                 graph.add(pair.key(), pair.tid);
-                count_entry(tx, &mut entries)?;
+                report_entry_added(tx, &mut entries)?;
             }
             graph.finish(maintenance_workers(tx))?;
         }
-        NearestMethod::Hnsw { .. } => {}
-        NearestMethod::IvfFlat { lists } => {
+        VectorIndexMethod::Hnsw { .. } => {}
+        VectorIndexMethod::IvfFlat { lists } => {
             let next = || {
-                Some(keys.entries.next(&mut BuildEntry::order).transpose()?.map(|pair| pair.key().to_vec()))
+                Some(
+                    keys.entries
+                        .next(&mut BuildEntry::try_compare)
+                        .transpose()?
+                        .map(|pair| pair.key().to_vec()),
+                )
             };
             index.train(lists, std::iter::from_fn(next))?;
-            keys.entries.rewind(&mut BuildEntry::order)?;
+            keys.entries.rewind(&mut BuildEntry::try_compare)?;
         }
     }
-    while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
+    while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         index.insert(pair.key(), pair.tid)?;
-        count_entry(tx, &mut entries)?;
+        report_entry_added(tx, &mut entries)?;
     }
     Ok(entries)
 }
 
 /// Removes the nodes that no longer have rows from the HNSW graphs of a table that has just been vacuumed.
-pub(crate) fn vacuum_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize) -> PgResult<()> {
-    let indexes = tx.as_owner_of(table, || {
+pub(crate) fn vacuum_hnsw_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize) -> PgResult<()> {
+    let indexes = tx.run_as_table_owner(table, || {
         let scope = StatementScope::current(tx)?;
         let env = scope.env();
-        CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope }.indexes(table)
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: &scope }
+            .indexes(table)
     })?;
     for facts in indexes {
         if let IndexForm::Vector { method, class, .. } = facts.form {
-            let tree = tx.session_info.shared.engine.btree(RelNode(facts.storage))?;
+            let tree = tx.session_info.shared.engine.btree(RelNode(facts.file_number))?;
             redoubt_buffer::blocking(|| {
                 VectorIndex::new(tree, method, class, memory_bytes).remove_unused_nodes()
             })?;

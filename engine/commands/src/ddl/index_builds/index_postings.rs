@@ -1,7 +1,7 @@
 //! Groups rows by key during an inverted index build, so that posting lists are sorted rather than single entries.
 
 use super::build_entry::BuildEntry;
-use redoubt_access::{Tid, Workers, gin_entries, gin_keys};
+use redoubt_access::{Tid, WorkerCount, encode_gin_keys, split_gin_keys};
 use redoubt_error::PgResult;
 use redoubt_exec::ExternalSort;
 use redoubt_functions::{Datum, GinClass, interrupts};
@@ -9,23 +9,27 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The maximum stored size of the rows that one thread processes in a batch.
-const TASK_BYTES: usize = 2 << 20;
+const MAX_BYTES_PER_TASK: usize = 2 << 20;
 /// The approximate ratio of the memory used by a row's values and keys to its stored size.
 const MEMORY_EXPANSION_FACTOR: usize = 16;
 
 /// A buffer of rows, in TID order, whose keys have not been extracted yet.
-pub(crate) struct Postings {
+pub(crate) struct PostingListBuilder {
     classes: Arc<[&'static dyn GinClass]>,
-    workers: Workers,
+    workers: WorkerCount,
     rows: Vec<(Tid, Vec<Datum>)>,
-    bytes: usize,
+    buffered_bytes: usize,
     limit_bytes: usize,
 }
 
-impl Postings {
-    pub(crate) fn new(classes: Arc<[&'static dyn GinClass]>, workers: Workers, memory_bytes: usize) -> Self {
-        let limit_bytes = (memory_bytes / MEMORY_EXPANSION_FACTOR).min(TASK_BYTES * (workers.0 + 1));
-        Self { classes, workers, rows: Vec::new(), bytes: 0, limit_bytes }
+impl PostingListBuilder {
+    pub(crate) fn new(
+        classes: Arc<[&'static dyn GinClass]>,
+        workers: WorkerCount,
+        memory_bytes: usize,
+    ) -> Self {
+        let limit_bytes = (memory_bytes / MEMORY_EXPANSION_FACTOR).min(MAX_BYTES_PER_TASK * (workers.0 + 1));
+        Self { classes, workers, rows: Vec::new(), buffered_bytes: 0, limit_bytes }
     }
 
     /// Adds a row, and flushes if the buffer is full. Returns the number of entries flushed.
@@ -37,8 +41,8 @@ impl Postings {
         sort: &mut ExternalSort<BuildEntry>,
     ) -> PgResult<usize> {
         self.rows.push((row, values));
-        self.bytes += stored_bytes;
-        if self.bytes >= self.limit_bytes { self.flush(sort) } else { Ok(0) }
+        self.buffered_bytes += stored_bytes;
+        if self.buffered_bytes >= self.limit_bytes { self.flush(sort) } else { Ok(0) }
     }
 
     /// Extracts the buffered rows' keys, adds them to the sort, and returns the number of entries. Each thread
@@ -50,10 +54,10 @@ impl Postings {
             self.workers.map(tasks, |rows| build_posting_lists(&self.classes, rows))?.into_iter().flatten()
         {
             entries += pair.entries(true).count();
-            sort.push(pair, &mut BuildEntry::order)?;
+            sort.push(pair, &mut BuildEntry::try_compare)?;
         }
         self.rows.clear();
-        self.bytes = 0;
+        self.buffered_bytes = 0;
         Ok(entries)
     }
 }
@@ -63,8 +67,8 @@ fn build_posting_lists(classes: &[&dyn GinClass], rows: &[(Tid, Vec<Datum>)]) ->
     for (row, values) in rows {
         interrupts::check()?;
         keys.clear();
-        gin_keys(classes, values.iter(), &mut keys)?;
-        for key in gin_entries(&keys) {
+        encode_gin_keys(classes, values.iter(), &mut keys)?;
+        for key in split_gin_keys(&keys) {
             match lists.get_mut(key) {
                 Some((_, further)) => further.push(*row),
                 None => drop(lists.insert(key.to_vec(), (*row, Vec::new()))),

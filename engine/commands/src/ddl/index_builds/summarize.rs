@@ -2,7 +2,7 @@
 
 use super::build_entry::BuildEntry;
 use super::index_build::{FillMode, with_sorted_keys};
-use redoubt_access::{Brin, RowVersions};
+use redoubt_access::{Brin, RowVersionScan};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Index;
 use redoubt_error::PgResult;
@@ -22,20 +22,27 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
     let Some(brin) = lock_and_open_brin(tx, index)? else { return Ok(0) };
     let mut ranges = brin.provisional_ranges()?;
     ranges.retain(|blocks| block.is_none_or(|block| blocks.contains(&block)));
-    tx.as_owner_of(index.table, || {
+    tx.run_as_table_owner(index.table, || {
         let scope = StatementScope::current(tx)?;
         let (table, heap) = (scope.relation(index.table)?, scope.open(index.table)?.heap);
         ranges.iter().try_for_each(|blocks| {
             tx.session_info.backend.check_for_interrupts()?;
             brin.desummarize(blocks)?;
-            let rows = RowVersions::new(heap.clone(), tx.txn()).within(blocks);
-            with_sorted_keys(&scope, &table, index.oid, rows, Some(FillMode::Missing), |_, keys| {
-                let mut all = brin.layout.empty();
-                while let Some(pair) = keys.entries.next(&mut BuildEntry::order)? {
-                    all = brin.layout.merge_summaries(&all, pair.payload(), false)?;
-                }
-                brin.set_summary(blocks, &all)
-            })
+            let rows = RowVersionScan::new(heap.clone(), tx.txn()).with_block_range(blocks);
+            with_sorted_keys(
+                &scope,
+                &table,
+                index.oid,
+                rows,
+                Some(FillMode::MissingForNewSnapshot),
+                |_, keys| {
+                    let mut all = brin.layout.empty_summary();
+                    while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
+                        all = brin.layout.merge_summaries(&all, pair.payload(), false)?;
+                    }
+                    brin.set_summary(blocks, &all)
+                },
+            )
         })
     })?;
     Ok(ranges.len())
@@ -58,14 +65,15 @@ fn lock_and_open_brin(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Bri
         return Ok(None);
     }
     let env = scope.env();
-    for facts in (CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope })
-        .indexes(index.table)?
+    for facts in
+        (CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: &scope })
+            .indexes(index.table)?
     {
         if let IndexForm::Brin(layout) = &facts.form
             && facts.oid == index.oid
         {
             return Ok(Some(Brin {
-                tree: scope.engine().btree(RelNode(facts.storage))?,
+                tree: scope.engine().btree(RelNode(facts.file_number))?,
                 layout: layout.clone(),
             }));
         }

@@ -1,6 +1,6 @@
 //! User-defined access methods, which are aliases for the heap or for GiST.
 
-use crate::ddl::event_trigger::{RewriteReason, before_rewrite};
+use crate::ddl::event_trigger::{RewriteReason, fire_table_rewrite_triggers};
 use crate::ddl::objects::named_object::{check_name_available, check_superuser, find_row_by_name};
 use crate::ddl::routines::handler::{self, find_function};
 use crate::ddl::tables::alter_table::load_relation;
@@ -16,7 +16,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
-pub(crate) fn create(
+pub(crate) fn create_access_method(
     tx: Transaction<'_>,
     name: &Ident,
     for_tables: bool,
@@ -36,7 +36,7 @@ pub(crate) fn create(
     if &*function.prosrc != if for_tables { "heap_tableam_handler" } else { "gisthandler" } {
         return Err(PgError::unsupported(format!("an access method with the handler {}", function.proname)));
     }
-    handler::create(&scope, (0, 0), &[function.oid], |oid| PgAm {
+    handler::create_with_dependencies(&scope, (0, 0), &[function.oid], |oid| PgAm {
         oid,
         amname: name.name.clone(),
         amhandler: function.oid,
@@ -59,18 +59,18 @@ pub(crate) fn resolve_table_method(scope: &StatementScope<'_>, specified: Option
 }
 
 /// Implements SET ACCESS METHOD. As in PostgreSQL, changing the method rewrites the table.
-pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
+pub(crate) fn set_access_method(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let method = method_for_relkind(&scope, relation.kind, name, None)?;
     drop(scope);
     if relation.has_storage() && relation.class.relam != method {
-        before_rewrite(tx, &relation, RewriteReason::AccessMethod)?;
+        fire_table_rewrite_triggers(tx, &relation, RewriteReason::AccessMethod)?;
         rewrite_rows(tx, table, [&load_relation(tx, table)?.desc; 2], RewriteVersions::All, |_| Ok(()))?;
         rebuild_indexes(tx, table)?;
     }
     let scope = StatementScope::current(tx)?;
-    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table));
+    let (ddl, address) = (Ddl::new(scope.store(), &scope.search_path), ObjectAddress::relation(table));
     ddl.delete_dependencies(address, None, Some(class::ACCESS_METHOD))?;
     ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
     ddl.change_relation(table, |row| row.relam = method)
@@ -112,7 +112,7 @@ pub(crate) fn method_for_relkind(
             resolve_table_method(scope, specified)
         }
         None => Ok(0),
-        Some("heap") if !scope.tx.rejects(Leniency::PartitionedAccessMethod) => Ok(0),
+        Some("heap") if !scope.tx.rejects_leniency(Leniency::PartitionedAccessMethod) => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "specifying a table access method is not supported on a partitioned table",

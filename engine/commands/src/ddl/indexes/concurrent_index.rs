@@ -2,16 +2,16 @@
 //!
 //! This module resolves and checks the objects that the statements name. The steps are in `index_states.rs`.
 
-use super::create_index::{make_index, make_replacement_index};
-use super::index_states::{Operation, SessionTableLock, update_index_row};
+use super::create_index::{create_index_in_transaction, create_replacement_index};
+use super::index_states::{ConcurrentOperation, SessionTableLock, update_index_row};
 use super::reindex::tables_to_reindex;
 use crate::ddl::columns::recreate::{clone_index_definition, synthetic_name};
 use crate::ddl::index_builds::progress::{IndexBuildCommand, start_build_progress};
 use crate::ddl::objects::drop::{check_may_drop, drop_objects};
 use crate::ddl::objects::find_object::find_object;
-use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
+use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::tables::rewrite::rebuild_index;
-use crate::ddl::tables::row_check::schema_of;
+use crate::ddl::tables::row_check::schema_name;
 use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
@@ -26,20 +26,24 @@ use redoubt_version::is_built_in;
 pub fn create_index_concurrently(steps: &mut dyn TransactionSteps, create: &CreateIndex) -> PgResult<()> {
     steps.tx().check_outside_block("CREATE INDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
-    let table = lock_existing(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
+    let table = lock_existing_relation(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
     if table.kind == 'p' {
         let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     if table.class.relpersistence == 't' {
         // No other session can see a temporary table, so build the index normally.
-        return make_index(steps.tx(), &CreateIndex { concurrently: false, ..create.clone() }).map(drop);
+        return create_index_in_transaction(
+            steps.tx(),
+            &CreateIndex { concurrently: false, ..create.clone() },
+        )
+        .map(drop);
     }
 
-    let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
+    let Some(index) = create_index_in_transaction(steps.tx(), create)? else { return Ok(()) };
     let _shown = start_build_progress(steps.tx(), IndexBuildCommand::CreateConcurrently, table.oid, index);
     let held = SessionTableLock::acquire(steps.tx(), &table)?;
-    held.run(steps, index, Operation::Create)
+    held.run(steps, index, ConcurrentOperation::Create)
 }
 
 /// Implements DROP INDEX CONCURRENTLY.
@@ -79,8 +83,8 @@ pub fn drop_index_concurrently(steps: &mut dyn TransactionSteps, statement: &Dro
         // Another session dropped the index first.
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
-    check_droppable(steps.tx(), address)?;
-    held.run(steps, index.oid, Operation::Drop)
+    check_no_dependents(steps.tx(), address)?;
+    held.run(steps, index.oid, ConcurrentOperation::Drop)
 }
 
 /// Implements the CONCURRENTLY forms of REINDEX.
@@ -107,11 +111,11 @@ pub fn reindex_concurrently(
     if kind == ReindexKind::System {
         return Err(of_catalogs());
     }
-    if crate::ddl::tables::toast::reindex(steps.tx(), kind, name, options)? {
+    if crate::ddl::tables::toast::reindex_toast(steps.tx(), kind, name, options)? {
         return Ok(());
     }
     let scope = StatementScope::current(steps.tx())?;
-    let found = scope.relation_named(name)?;
+    let found = scope.require_relation_by_name(name)?;
     let indexes = match kind {
         ReindexKind::Index if found.kind == 'i' => vec![found.oid],
         ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
@@ -150,7 +154,7 @@ pub fn reindex_concurrently(
             steps.tx().ensure_transaction()?;
         }
         replace_index(steps, index)?;
-        options.finish(steps.tx(), index)?;
+        options.finish_reindex(steps.tx(), index)?;
     }
     Ok(())
 }
@@ -172,7 +176,7 @@ fn reindex_all_concurrently(
         let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
         for index in filter_reindexable(steps.tx(), &indexes)? {
             replace_index(steps, index)?;
-            options.finish(steps.tx(), index)?;
+            options.finish_reindex(steps.tx(), index)?;
             steps.commit()?;
             steps.tx().ensure_transaction()?;
         }
@@ -192,7 +196,7 @@ fn filter_reindexable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>
             continue;
         }
         let kind = if index.row.indisvalid { "exclusion constraint" } else { "invalid" };
-        let name = format!("{}.{}", schema_of(tx, &table)?, index.name);
+        let name = format!("{}.{}", schema_name(tx, &table)?, index.name);
         tx.warn(
             code::FEATURE_NOT_SUPPORTED,
             format!("cannot reindex {kind} index \"{name}\" concurrently, skipping"),
@@ -227,18 +231,18 @@ fn replace_index(steps: &mut dyn TransactionSteps, index: Oid) -> PgResult<()> {
     (create.concurrently, create.if_not_exists) = (true, false);
     let name = scope.catalog().choose_relation_name(&old.name, None, "ccnew", table.namespace, false)?;
     create.name = Some(Ident { name: name.into(), pos: 0 });
-    create.relation.name = synthetic_name(&schema_of(steps.tx(), &table)?, &table.name);
+    create.relation.name = synthetic_name(&schema_name(steps.tx(), &table)?, &table.name);
     drop(scope);
-    let made = make_replacement_index(steps.tx(), &create)?;
+    let made = create_replacement_index(steps.tx(), &create)?;
     let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
     let _shown = start_build_progress(steps.tx(), IndexBuildCommand::ReindexConcurrently, table.oid, new);
     // A deferrable uniqueness check must be deferrable in both indexes.
     update_index_row(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
-    held.run(steps, new, Operation::Replace(&old))
+    held.run(steps, new, ConcurrentOperation::Replace(&old))
 }
 
 /// Fails if another object depends on the index. Called before the index is changed.
-fn check_droppable(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
+fn check_no_dependents(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).check_droppable(index)
+    Ddl::new(scope.store(), &scope.search_path).check_droppable(index)
 }

@@ -1,8 +1,8 @@
 //! CREATE INDEX.
 
 use super::index_columns::IndexColumns;
-use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::partitions::partition_index::{check_key_covers_partitions, fill_new_index};
+use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
+use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fill_new_index};
 use crate::ddl::tables::storage_options::index_options;
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewIndex};
@@ -24,18 +24,21 @@ pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
         return Err(not_top_level_error("CREATE INDEX CONCURRENTLY"));
     }
     tx.ensure_transaction()?;
-    let table = lock_existing(tx, &create.relation.name, LockMode::Share)?;
+    let table = lock_existing_relation(tx, &create.relation.name, LockMode::Share)?;
     check_not_in_use(tx, &table, "CREATE INDEX")?;
-    make_index(tx, create).map(|_| ())
+    create_index_in_transaction(tx, create).map(|_| ())
 }
 
 /// Creates an index in the current transaction and returns its OID, or `None` if IF NOT EXISTS found an existing one.
 /// An index created concurrently is empty and not yet maintained by writers.
-pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
+pub(crate) fn create_index_in_transaction(
+    tx: Transaction<'_>,
+    create: &CreateIndex,
+) -> PgResult<Option<Oid>> {
     // Readers are not blocked. Writers wait until the index is committed, except in a concurrent build, where they help
     // to maintain it.
     let mode = if create.concurrently { LockMode::ShareUpdateExclusive } else { LockMode::Share };
-    let table = lock_existing(tx, &create.relation.name, mode)?;
+    let table = lock_existing_relation(tx, &create.relation.name, mode)?;
     let scope = StatementScope::current(tx)?;
     check_indexable(&table)?;
     check_owner(&scope, &table)?;
@@ -44,8 +47,12 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
 
 /// Creates the replacement index for REINDEX CONCURRENTLY. Unlike [`create_index_in_transaction`], it leaves the
 /// privilege checks to the caller.
-pub(crate) fn make_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
-    define_index(tx, lock_existing(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?, create)
+pub(crate) fn create_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
+    define_index(
+        tx,
+        lock_existing_relation(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?,
+        create,
+    )
 }
 
 fn define_index(
@@ -61,7 +68,7 @@ fn define_index(
     let name = match &create.name {
         Some(name) => name.name.to_string(),
         None => {
-            let addition = columns.name_addition();
+            let addition = columns.column_names_for_index_name();
             let catalog = scope.catalog();
             catalog.choose_relation_name(&table.name, Some(&addition), "idx", table.namespace, false)?
         }
@@ -77,12 +84,12 @@ fn define_index(
         options: index_options(method.oid, None, &create.options)?,
         valid: !create.concurrently,
         ready: !create.concurrently,
-        ..new_index(name, table.oid, columns)
+        ..btree_index_definition(name, table.oid, columns)
     };
     if create.unique {
-        check_key_covers_partitions(&scope, &table, &new, None, "UNIQUE")?;
+        check_key_covers_partition_key(&scope, &table, &new, None, "UNIQUE")?;
     }
-    let oid = Ddl::new(scope.store(), &scope.path).create_index(&new, None)?;
+    let oid = Ddl::new(scope.store(), &scope.search_path).create_index(&new, None)?;
     crate::ddl::databases::tablespace::assign_tablespace(tx, oid, create.tablespace.as_ref())?;
     if !create.concurrently {
         fill_new_index(tx, &table, oid, create.relation.inherit)?;
@@ -139,12 +146,12 @@ pub(crate) fn method_unsupported_error(name: &str, what: &str) -> PgError {
 }
 
 /// Returns the definition of a plain B-tree index on resolved columns. The caller may change the method.
-pub(crate) fn new_index(name: String, table: Oid, columns: IndexColumns) -> NewIndex {
+pub(crate) fn btree_index_definition(name: String, table: Oid, columns: IndexColumns) -> NewIndex {
     NewIndex {
-        key_columns: columns.key_columns,
+        key_column_count: columns.key_column_count,
         predicate: columns.predicate,
         expression_columns: columns.references.columns,
-        referenced: columns.references.objects,
+        referenced_objects: columns.references.objects,
         ..NewIndex::btree(name, table, columns.columns)
     }
 }

@@ -2,10 +2,10 @@
 //! `ComputeIndexAttrs`).
 
 use super::create_index::method_unsupported_error;
-use redoubt_analyze::properties::has_varying_cast;
+use redoubt_analyze::properties::has_mutable_text_cast;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    References, analyze_index_expression, analyze_index_predicate, index_column_name, references_of,
+    References, analyze_index_expression, analyze_index_predicate, expr_references, index_column_name,
     resolve_collation,
 };
 use redoubt_catalog::ddl::NewIndexColumn;
@@ -16,7 +16,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) struct IndexColumns {
     /// Key columns, then included ones.
     pub columns: Vec<NewIndexColumn>,
     /// The number of key columns.
-    pub key_columns: usize,
+    pub key_column_count: usize,
     /// The columns and objects that the expressions and the predicate reference.
     pub references: References,
     /// The predicate of a partial index, as canonical text.
@@ -52,21 +52,21 @@ impl IndexColumns {
         method: &IndexMethod,
         create: &CreateIndex,
     ) -> PgResult<IndexColumns> {
-        let mut index = IndexColumns { key_columns: create.columns.len(), ..IndexColumns::default() };
+        let mut index = IndexColumns { key_column_count: create.columns.len(), ..IndexColumns::default() };
         if let Some(condition) = &create.where_clause {
-            let shape = shape_of(table);
+            let shape = table_shape(table);
             let expr =
                 with_analyze_context(scope, |context| analyze_index_predicate(condition, &shape, context))?;
             scope.check_expression_types(condition, &expr)?;
-            warn_of_varying_cast(scope, condition, &expr)?;
-            index.references.add(references_of(&expr));
-            index.predicate = Some(store_expression(scope, &expr)?);
+            warn_if_cast_can_vary(scope, condition, &expr)?;
+            index.references.add(expr_references(&expr));
+            index.predicate = Some(expression_to_stored(scope, &expr)?);
         }
         for element in &create.columns {
             index.add_key(scope, table, method, element)?;
         }
         for element in &create.include {
-            index.add_included(table, element)?;
+            index.add_included_column(table, element)?;
         }
         Ok(index)
     }
@@ -79,7 +79,7 @@ impl IndexColumns {
         keys: &[Arc<str>],
         include: &[Arc<str>],
     ) -> PgResult<IndexColumns> {
-        let mut index = IndexColumns { key_columns: keys.len(), ..IndexColumns::default() };
+        let mut index = IndexColumns { key_column_count: keys.len(), ..IndexColumns::default() };
         for name in keys {
             let attnum = column_number(table, name)?;
             let ty = redoubt_plan::metadata::column_type(&table.desc, attnum);
@@ -135,7 +135,7 @@ impl IndexColumns {
         }
         crate::ddl::data_types::collation::check_opclass_supports_collation(scope, &class, collation)?;
         if !method.can_order {
-            check_no_order(scope, method, element)?;
+            reject_ordering_options(scope, method, element)?;
         }
         let descending = element.direction == SortDirection::Desc;
         self.columns.push(NewIndexColumn {
@@ -158,12 +158,12 @@ impl IndexColumns {
         table: &Relation,
         element: &IndexElement,
     ) -> PgResult<KeySource> {
-        if let Some(name) = plain_column(&element.expr) {
+        if let Some(name) = plain_column_name(&element.expr) {
             let attnum = column_number(table, name)?;
             let ty = redoubt_plan::metadata::column_type(&table.desc, attnum);
             return Ok(KeySource { name: name.into(), attnum, expression: None, ty });
         }
-        let shape = shape_of(table);
+        let shape = table_shape(table);
         let expr =
             with_analyze_context(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
         let (ty, mut expr) = (expr.ty(), expr);
@@ -178,22 +178,22 @@ impl IndexColumns {
             return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
         }
         scope.check_expression_types(&element.expr, &expr)?;
-        warn_of_varying_cast(scope, &element.expr, &expr)?;
-        self.references.add(references_of(&expr));
+        warn_if_cast_can_vary(scope, &element.expr, &expr)?;
+        self.references.add(expr_references(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        if scope.tx.rejects(Leniency::PseudoTypeIndexKeys)
+        if scope.tx.rejects_leniency(Leniency::PseudoTypeIndexKeys)
             && !matches!(element.expr, ast::Expr::Stored(_))
             && scope.catalog().require_type_info(ty.type_oid)?.typtype == 'p'
         {
-            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.search_path)?;
             let message = format!("column \"{name}\" has pseudo-type {shown}");
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
-        let expression = Some(store_expression(scope, &expr)?);
+        let expression = Some(expression_to_stored(scope, &expr)?);
         Ok(KeySource { name, attnum: 0, expression, ty })
     }
 
-    fn add_included(&mut self, table: &Relation, element: &IndexElement) -> PgResult<()> {
+    fn add_included_column(&mut self, table: &Relation, element: &IndexElement) -> PgResult<()> {
         let unsupported = |what: &str| {
             let message = format!("including column does not support {what}");
             Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
@@ -210,7 +210,7 @@ impl IndexColumns {
         if element.nulls_first.is_some() {
             return unsupported("NULLS FIRST/LAST options");
         }
-        let Some(name) = plain_column(&element.expr) else {
+        let Some(name) = plain_column_name(&element.expr) else {
             let message = "expressions are not supported in included columns";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         };
@@ -232,7 +232,7 @@ impl IndexColumns {
 
     /// Returns the part of a generated index name that comes from the column names (PostgreSQL's
     /// `ChooseIndexNameAddition`).
-    pub(crate) fn name_addition(&self) -> String {
+    pub(crate) fn column_names_for_index_name(&self) -> String {
         let mut name = String::new();
         for column in &self.columns {
             if !name.is_empty() {
@@ -281,7 +281,7 @@ fn included_column(name: Arc<str>, attnum: i16) -> NewIndexColumn {
 }
 
 /// Returns the column's name if the expression is a bare column reference.
-pub(crate) fn plain_column(expr: &ast::Expr) -> Option<&str> {
+pub(crate) fn plain_column_name(expr: &ast::Expr) -> Option<&str> {
     match expr {
         ast::Expr::Column(column) if column.parts.len() == 1 && !column.star => {
             Some(column.parts[0].as_str())
@@ -328,13 +328,13 @@ pub(crate) fn key_collation(
     let collatable = info.collation != 0;
     if let Some(name) = &element.collation {
         if !collatable {
-            let name = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let name = scope.catalog().format_type(ty.type_oid, None, &scope.search_path)?;
             let message = format!("collations are not supported by type {name}");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
         return with_analyze_context(scope, |context| resolve_collation(name, context));
     }
-    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
+    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_OID) {
         let message = "could not determine which collation to use for index expression";
         return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
             .hint("Use the COLLATE clause to set the collation explicitly."));
@@ -348,7 +348,11 @@ fn method_name(scope: &StatementScope<'_>, method: Oid) -> PgResult<Arc<str>> {
 }
 
 /// Rejects ASC, DESC and NULLS FIRST or LAST, for an access method that is not ordered.
-fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &IndexElement) -> PgResult<()> {
+fn reject_ordering_options(
+    scope: &StatementScope<'_>,
+    method: &IndexMethod,
+    element: &IndexElement,
+) -> PgResult<()> {
     let refuse = |what| Err(method_unsupported_error(&method_name(scope, method.oid)?, what));
     if element.direction != SortDirection::Default {
         return refuse("ASC/DESC options");
@@ -367,7 +371,7 @@ pub(crate) fn resolve_opclass(
     type_oid: Oid,
 ) -> PgResult<Arc<PgOpclass>> {
     let catalog = scope.catalog();
-    let type_name = || catalog.format_type(type_oid, None, &scope.path);
+    let type_name = || catalog.format_type(type_oid, None, &scope.search_path);
     let Some(name) = name else {
         let Some(class) = catalog.default_opclass(method, type_oid)? else {
             let message = format!(
@@ -382,14 +386,16 @@ pub(crate) fn resolve_opclass(
         };
         return Ok(class);
     };
-    let wanted = name.last().as_str();
-    let schemas = scope.schema_of(name)?.map_or_else(|| scope.path.clone(), |schema| vec![schema]);
-    let classes = catalog.opclasses_of(method)?;
+    let wanted = name.last_part().as_str();
+    let schemas = scope
+        .resolve_schema_qualifier(name)?
+        .map_or_else(|| scope.search_path.clone(), |schema| vec![schema]);
+    let classes = catalog.opclasses_of_method(method)?;
     let found = schemas.iter().find_map(|schema| {
         classes.iter().find(|class| class.opcnamespace == *schema && &*class.opcname == wanted)
     });
     let Some(class) = found else {
-        let (class, method) = (name.dotted(), method_name(scope, method)?);
+        let (class, method) = (name.to_dotted_string(), method_name(scope, method)?);
         let message = format!("operator class \"{class}\" does not exist for access method \"{method}\"");
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
@@ -406,8 +412,8 @@ pub(crate) fn resolve_opclass(
     Ok(class.clone())
 }
 
-fn warn_of_varying_cast(scope: &StatementScope<'_>, raw: &ast::Expr, expr: &Expr) -> PgResult<()> {
-    if !matches!(raw, ast::Expr::Stored(_)) && has_varying_cast(expr, &scope.env())? {
+fn warn_if_cast_can_vary(scope: &StatementScope<'_>, raw: &ast::Expr, expr: &Expr) -> PgResult<()> {
+    if !matches!(raw, ast::Expr::Stored(_)) && has_mutable_text_cast(expr, &scope.env())? {
         scope.tx.notice(
             PgError::report(Severity::Warning, code::WARNING, "queries will not use this index")
                 .detail("It casts a value whose text form can change.")

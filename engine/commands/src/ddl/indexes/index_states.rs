@@ -5,7 +5,9 @@
 //! state. The crate's README compares these steps with PostgreSQL's.
 
 use crate::ddl::index_builds::index_build::{FillMode, fill_index};
-use crate::ddl::index_builds::progress::{WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD};
+use crate::ddl::index_builds::progress::{
+    PHASE_WAITING_FOR_WRITERS, PHASE_WAITING_TO_DROP, PHASE_WAITING_TO_MARK_DEAD,
+};
 use crate::steps::TransactionSteps;
 use redoubt_access::Engine;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
@@ -15,13 +17,13 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 use redoubt_txn::{Backend, LockMode, LockScope, LockTag, LockWait};
 use std::sync::Arc;
 
 /// A concurrent operation on an index.
 #[derive(Clone, Copy)]
-pub(crate) enum Operation<'a> {
+pub(crate) enum ConcurrentOperation<'a> {
     Create,
     /// Rebuilds the given index: builds a new one, swaps the storage of the two, and drops the new one, which then has
     /// the old storage.
@@ -44,51 +46,51 @@ enum IndexState {
 
 #[derive(Clone, Copy)]
 enum Step<'a> {
-    Raise(IndexState),
+    RaiseState(IndexState),
     /// Lowers the index's state to this one, unless a failed command has already left it lower.
-    Lower(IndexState),
+    LowerState(IndexState),
     /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
     /// Commits, then waits for all transactions that use the table, including those on reader instances. The value is
     /// the phase shown in `pg_stat_progress_create_index`.
-    WaitForUsers(u32),
+    WaitForAllTransactions(u32),
     Fill(FillMode),
-    ExchangeWith(&'a Index),
+    SwapStorage(&'a Index),
     Remove,
 }
 
-impl<'a> Operation<'a> {
+impl<'a> ConcurrentOperation<'a> {
     fn steps(self) -> Vec<Step<'a>> {
         let build = |fill| {
             [
                 Step::WaitForWriters,
-                Step::Raise(IndexState::Ready),
+                Step::RaiseState(IndexState::Ready),
                 Step::WaitForWriters,
                 Step::Fill(fill),
-                Step::Raise(IndexState::Valid),
+                Step::RaiseState(IndexState::Valid),
             ]
         };
         let retire = [
-            Step::Lower(IndexState::Ready),
-            Step::WaitForUsers(WAITING_TO_MARK_DEAD),
-            Step::Lower(IndexState::Dead),
-            Step::WaitForUsers(WAITING_TO_DROP),
+            Step::LowerState(IndexState::Ready),
+            Step::WaitForAllTransactions(PHASE_WAITING_TO_MARK_DEAD),
+            Step::LowerState(IndexState::Dead),
+            Step::WaitForAllTransactions(PHASE_WAITING_TO_DROP),
             Step::Remove,
         ];
         match self {
-            Operation::Create => build(FillMode::Missing).into(),
-            Operation::Replace(old) => {
+            ConcurrentOperation::Create => build(FillMode::MissingForNewSnapshot).into(),
+            ConcurrentOperation::Replace(old) => {
                 // Older snapshots that used the old storage must be able to use the new one, so index their rows too,
                 // unless the expressions might fail on dead rows that the old index never had.
                 let computes = old.predicate.is_some() || old.columns.iter().any(|column| column.attnum == 0);
                 let fill = if old.row.indisvalid && !(computes && old.row.indcheckxmin) {
-                    FillMode::MissingForAll
+                    FillMode::MissingForAllSnapshots
                 } else {
-                    FillMode::Missing
+                    FillMode::MissingForNewSnapshot
                 };
-                [&build(fill)[..], &[Step::ExchangeWith(old)], &retire].concat()
+                [&build(fill)[..], &[Step::SwapStorage(old)], &retire].concat()
             }
-            Operation::Drop => retire.into(),
+            ConcurrentOperation::Drop => retire.into(),
         }
     }
 }
@@ -103,7 +105,7 @@ impl IndexState {
         }
     }
 
-    fn store(self, row: &mut PgIndex) {
+    fn write_flags(self, row: &mut PgIndex) {
         (row.indislive, row.indisready, row.indisvalid) =
             (self >= IndexState::Live, self >= IndexState::Ready, self == IndexState::Valid);
     }
@@ -137,59 +139,63 @@ impl SessionTableLock {
         &self,
         steps: &mut dyn TransactionSteps,
         index: Oid,
-        operation: Operation<'_>,
+        operation: ConcurrentOperation<'_>,
     ) -> PgResult<()> {
         operation.steps().into_iter().try_for_each(|step| self.run_step(steps, index, step))
     }
 
     fn run_step(&self, steps: &mut dyn TransactionSteps, index: Oid, step: Step<'_>) -> PgResult<()> {
         match step {
-            Step::Raise(state) => update_index_row(steps.tx(), index, |row| state.store(row)),
-            Step::Lower(state) => {
-                update_index_row(steps.tx(), index, |row| state.min(IndexState::from_row(row)).store(row))
+            Step::RaiseState(state) => update_index_row(steps.tx(), index, |row| state.write_flags(row)),
+            Step::LowerState(state) => update_index_row(steps.tx(), index, |row| {
+                state.min(IndexState::from_row(row)).write_flags(row)
+            }),
+            Step::WaitForWriters => self.commit_and_wait(steps, LockMode::Share, PHASE_WAITING_FOR_WRITERS),
+            Step::WaitForAllTransactions(phase) => {
+                self.commit_and_wait(steps, LockMode::AccessExclusive, phase)
             }
-            Step::WaitForWriters => self.wait(steps, LockMode::Share, WAITING_FOR_WRITERS),
-            Step::WaitForUsers(phase) => self.wait(steps, LockMode::AccessExclusive, phase),
-            Step::Fill(fill) => self.fill(steps, index, fill),
-            Step::ExchangeWith(old) => swap_storage(steps.tx(), old, index),
-            Step::Remove => self.remove(steps.tx(), index),
+            Step::Fill(fill) => self.add_entries(steps, index, fill),
+            Step::SwapStorage(old) => swap_storage(steps.tx(), old, index),
+            Step::Remove => self.drop_index(steps.tx(), index),
         }
     }
 
-    fn wait(&self, steps: &mut dyn TransactionSteps, mode: LockMode, phase: u32) -> PgResult<()> {
-        self.backend.progress.set(Param::INDEX_PHASE, phase);
+    fn commit_and_wait(&self, steps: &mut dyn TransactionSteps, mode: LockMode, phase: u32) -> PgResult<()> {
+        self.backend.progress.set(ProgressParam::INDEX_PHASE, phase);
         steps.commit()?;
         steps.tx().ensure_transaction()?;
         wait_for_lockers(steps.tx(), self.table, mode)
     }
 
-    fn fill(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: FillMode) -> PgResult<()> {
+    fn add_entries(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: FillMode) -> PgResult<()> {
         let Err(error) = fill_index(steps.tx(), self.table, index, fill) else {
-            return update_index_row(steps.tx(), index, |row| row.indcheckxmin |= fill == FillMode::Missing);
+            return update_index_row(steps.tx(), index, |row| {
+                row.indcheckxmin |= fill == FillMode::MissingForNewSnapshot
+            });
         };
         // The build failed. Lower the state so that writers no longer maintain the index or fail because of it.
         steps.abort();
         steps.tx().ensure_transaction()?;
-        self.run_step(steps, index, Step::Lower(IndexState::Live))?;
+        self.run_step(steps, index, Step::LowerState(IndexState::Live))?;
         steps.commit()?;
         Err(error)
     }
 
     /// Drops the index. The transactions on this instance that used it have already ended. Those on reader instances
     /// are waited for through the table lock.
-    fn remove(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+    fn drop_index(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         tx.txn().lock(self.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).drop_unlocked(ObjectAddress::relation(index))?;
-        tx.txn().lock_on_readers(self.tag);
+        Ddl::new(scope.store(), &scope.search_path).drop_without_locks(ObjectAddress::relation(index))?;
+        tx.txn().lock_on_replicas(self.tag);
         Ok(())
     }
 }
 
 impl Drop for SessionTableLock {
     fn drop(&mut self) {
-        self.engine.locks().release_one(&self.backend, self.tag, LockMode::ShareUpdateExclusive);
+        self.engine.locks().release_session_lock(&self.backend, self.tag, LockMode::ShareUpdateExclusive);
     }
 }
 
@@ -211,7 +217,7 @@ pub(crate) fn update_index_row(
     change: impl FnOnce(&mut PgIndex),
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_index(index, change)
+    Ddl::new(scope.store(), &scope.search_path).change_index(index, change)
 }
 
 /// Swaps the storage of two indexes, and the flags that describe it. This is safe with concurrent writers, because they
@@ -223,11 +229,11 @@ fn swap_storage(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
     }
     let scope = StatementScope::current(tx)?;
     let new = scope.catalog().index_by_oid(new)?.ok_or_else(|| PgError::internal("an index has gone"))?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for (to, from) in [(old, &*new), (&*new, old)] {
         ddl.change_relation(to.oid, |row| row.relfilenode = from.node.0)?;
         ddl.change_index(to.oid, |row| {
-            IndexState::from_row(&from.row).store(row);
+            IndexState::from_row(&from.row).write_flags(row);
             row.indcheckxmin = from.row.indcheckxmin;
         })?;
     }

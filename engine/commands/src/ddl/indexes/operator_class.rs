@@ -22,16 +22,19 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::is_built_in;
 
 /// Executes a DDL statement for a collation, an operator class or an operator family.
-pub fn define_ordering(tx: Transaction<'_>, statement: &CollationOrOpclassStatement) -> PgResult<()> {
+pub fn execute_collation_or_opclass_ddl(
+    tx: Transaction<'_>,
+    statement: &CollationOrOpclassStatement,
+) -> PgResult<()> {
     use CollationOrOpclassStatement as S;
     tx.ensure_transaction()?;
     let scope = &StatementScope::current(tx)?;
     match statement {
         S::CreateCollation { name, if_not_exists, options } => {
-            collation::create(scope, name, *if_not_exists, options)
+            collation::create_collation(scope, name, *if_not_exists, options)
         }
-        S::RefreshCollation(name) => collation::refresh(scope, name),
-        S::RefreshDatabase(name) => collation::refresh_database(scope, name.as_str()),
+        S::RefreshCollation(name) => collation::refresh_collation_version(scope, name),
+        S::RefreshDatabase(name) => collation::refresh_database_version(scope, name.as_str()),
         S::CreateClass(create) => create_class(scope, create),
         S::CreateFamily(target) => {
             let (namespace, method) = (
@@ -42,13 +45,17 @@ pub fn define_ordering(tx: Transaction<'_>, statement: &CollationOrOpclassStatem
             check_name_unused(scope, class::OPFAMILY, method, namespace, &target.name)?;
             create_family(scope, method, namespace, &target.name).map(drop)
         }
-        S::AddToFamily(target, members) => family_to_alter(scope, target)?.add(members),
-        S::DropFromFamily(target, members) => family_to_alter(scope, target)?.remove(members),
+        S::AddToFamily(target, members) => family_to_alter(scope, target)?.add_members(members),
+        S::DropFromFamily(target, members) => family_to_alter(scope, target)?.remove_members(members),
     }
 }
 
 /// Finds the operator class or family that a statement names. `catalog` selects which of the two.
-pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef) -> PgResult<ObjectAddress> {
+pub(crate) fn find_class_or_family(
+    scope: &StatementScope<'_>,
+    catalog: Oid,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
     find_by_name(scope, catalog, resolve_method(scope, target)?, &target.name)
         .map(|oid| ObjectAddress::new(catalog, oid))
 }
@@ -60,7 +67,7 @@ pub(crate) fn check_usable_for_keys(
     class: &PgOpclass,
     may_be_reversed: bool,
 ) -> PgResult<()> {
-    if is_built_in(class.oid) || class.opcmethod != BTREE || is_native(scope, class)? {
+    if is_built_in(class.oid) || class.opcmethod != BTREE || is_natively_implemented(scope, class)? {
         return Ok(());
     }
     let order = scope.catalog().derived_order(class.opcfamily, class.opcintype)?;
@@ -72,18 +79,18 @@ pub(crate) fn check_usable_for_keys(
 }
 
 #[derive(Clone, Copy)]
-struct Method<'a> {
+struct AccessMethodRef<'a> {
     oid: Oid,
     name: &'a str,
 }
 
-fn resolve_method<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<Method<'a>> {
-    let name = target.parent.as_ref().map_or("", |method| method.last().as_str());
+fn resolve_method<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<AccessMethodRef<'a>> {
+    let name = target.parent.as_ref().map_or("", |method| method.last_part().as_str());
     let row = scope
         .catalog()
         .access_method_by_name(name)?
         .filter(|row| row.amtype == 'i' && IndexMethod::by_oid(row.oid).is_some());
-    row.map(|row| Method { oid: row.oid, name }).ok_or_else(|| {
+    row.map(|row| AccessMethodRef { oid: row.oid, name }).ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))
     })
 }
@@ -95,13 +102,13 @@ fn object_kind_name(catalog: Oid) -> &'static str {
 fn find_in_schemas(
     scope: &StatementScope<'_>,
     catalog: Oid,
-    method: Method<'_>,
+    method: AccessMethodRef<'_>,
     schemas: &[Oid],
     name: &ObjectName,
 ) -> PgResult<Option<Oid>> {
-    let name = &name.last().name;
+    let name = &name.last_part().name;
     let found: Vec<(Oid, Oid)> = if catalog == class::OPCLASS {
-        let classes = scope.catalog().opclasses_of(method.oid)?;
+        let classes = scope.catalog().opclasses_of_method(method.oid)?;
         classes.iter().filter(|row| row.opcname == *name).map(|row| (row.opcnamespace, row.oid)).collect()
     } else {
         let families = scope.catalog().scan::<PgOpfamily>()?.into_iter();
@@ -116,18 +123,18 @@ fn find_in_schemas(
 fn find_by_name(
     scope: &StatementScope<'_>,
     catalog: Oid,
-    method: Method<'_>,
+    method: AccessMethodRef<'_>,
     name: &ObjectName,
 ) -> PgResult<Oid> {
-    let schemas = match scope.schema_of(name)? {
+    let schemas = match scope.resolve_schema_qualifier(name)? {
         Some(schema) => vec![schema],
-        None => scope.path.clone(),
+        None => scope.search_path.clone(),
     };
     find_in_schemas(scope, catalog, method, &schemas, name)?.ok_or_else(|| {
         let message = format!(
             "{} \"{}\" does not exist for access method \"{}\"",
             object_kind_name(catalog),
-            name.dotted(),
+            name.to_dotted_string(),
             method.name
         );
         PgError::new(code::UNDEFINED_OBJECT, message)
@@ -137,7 +144,7 @@ fn find_by_name(
 fn check_name_unused(
     scope: &StatementScope<'_>,
     catalog: Oid,
-    method: Method<'_>,
+    method: AccessMethodRef<'_>,
     schema: Oid,
     name: &ObjectName,
 ) -> PgResult<()> {
@@ -147,14 +154,14 @@ fn check_name_unused(
     let message = format!(
         "{} \"{}\" for access method \"{}\" already exists",
         object_kind_name(catalog),
-        name.last().name,
+        name.last_part().name,
         method.name
     );
     Err(PgError::new(code::DUPLICATE_OBJECT, message))
 }
 
 pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         Ok(())
     } else {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {action}")))
@@ -163,26 +170,26 @@ pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgRes
 
 fn family_to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
     let method = resolve_method(scope, target)?;
-    if let Some(schema) = scope.schema_of(&target.name)? {
+    if let Some(schema) = scope.resolve_schema_qualifier(&target.name)? {
         scope.check_schema_usage(schema)?;
     }
     let oid = find_by_name(scope, class::OPFAMILY, method, &target.name)?;
     check_superuser(scope, "alter an operator family")?;
-    Ok(Family { scope, oid, name: &target.name, method, class: None })
+    Ok(Family { scope, oid, name: &target.name, method, new_class: None })
 }
 
 fn create_family(
     scope: &StatementScope<'_>,
-    method: Method<'_>,
+    method: AccessMethodRef<'_>,
     namespace: Oid,
     name: &ObjectName,
 ) -> PgResult<Oid> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, owner) = (ddl.allocate_oid()?, scope.session_info().user_oid());
     let row = PgOpfamily {
         oid,
         opfmethod: method.oid,
-        opfname: name.last().name.clone(),
+        opfname: name.last_part().name.clone(),
         opfnamespace: namespace,
         opfowner: owner,
     };
@@ -215,14 +222,14 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
             format!("storage type cannot be different from data type for access method \"{}\"", method.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
-    let classes = scope.catalog().opclasses_of(method.oid)?;
+    let classes = scope.catalog().opclasses_of_method(method.oid)?;
     if let Some(other) =
         classes.iter().find(|row| create.is_default && row.opcdefault && row.opcintype == input)
     {
         let message = format!(
             "could not make operator class \"{}\" be default for type {}",
-            name.last().name,
-            create.input.name.dotted()
+            name.last_part().name,
+            create.input.name.to_dotted_string()
         );
         return Err(PgError::new(code::DUPLICATE_OBJECT, message)
             .detail(format!("Operator class \"{}\" already is the default.", other.opcname)));
@@ -233,12 +240,12 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         (None, Some(namesake)) => namesake,
         (None, None) => create_family(scope, method, namespace, name)?,
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, owner) = (ddl.allocate_oid()?, scope.session_info().user_oid());
     let row = PgOpclass {
         oid,
         opcmethod: method.oid,
-        opcname: name.last().name.clone(),
+        opcname: name.last_part().name.clone(),
         opcnamespace: namespace,
         opcowner: owner,
         opcfamily: family,
@@ -248,15 +255,25 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     };
     let (normal, automatic) =
         (&[input, row.opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
-    ddl.create_object(&row, oid, &ObjectDependencies { namespace, owner, normal, automatic, part_of: None })?;
-    Family { scope, oid: family, name: create.family.as_ref().unwrap_or(name), method, class: Some(&row) }
-        .add(&create.members)?;
+    ddl.create_object(
+        &row,
+        oid,
+        &ObjectDependencies { namespace, owner, normal, automatic, internal_owner: None },
+    )?;
+    Family {
+        scope,
+        oid: family,
+        name: create.family.as_ref().unwrap_or(name),
+        method,
+        new_class: Some(&row),
+    }
+    .add_members(&create.members)?;
     // A domain is sorted and hashed with its base type's operator class, so its own default class is never used.
     let is_consulted = create.is_default && scope.catalog().base_type(input, -1)?.0 == input;
     if is_consulted
         && matches!(method.oid, BTREE | HASH)
-        && !is_native(scope, &row)?
-        && !is_for_keys_only(scope, &row)?
+        && !is_natively_implemented(scope, &row)?
+        && !has_non_default_equality(scope, &row)?
     {
         return Err(PgError::unsupported(format!(
             "a default {} operator class with a custom function",
@@ -268,13 +285,13 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
 
 /// Whether a hash operator class has a different equality operator from the one that GROUP BY uses for its type. Such a
 /// class is used only by indexes and partition keys, which call its functions.
-fn is_for_keys_only(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
+fn has_non_default_equality(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
     let (catalog, input) = (scope.catalog(), class.opcintype);
     let (own, grouping) =
         (catalog.family_operator(class.opcfamily, input, input, 1)?, catalog.sort_operators(input)?);
     Ok(class.opcmethod == HASH && own != 0 && grouping.btree_family != 0 && own != grouping.equal)
 }
 
-fn is_native(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
+fn is_natively_implemented(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
     scope.catalog().is_native_family(class.opcmethod, class.opcfamily, class.opcintype)
 }

@@ -2,7 +2,7 @@
 
 use crate::ddl::index_builds::index_build::{FillMode, fill_index};
 use crate::ddl::index_builds::progress::{IndexBuildCommand, start_build_progress};
-use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
+use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::rewrite::rebuild_index;
 use crate::ddl::tables::truncate::in_use_error;
@@ -32,7 +32,7 @@ pub fn reindex(
     let name = &name_or_current_database(tx, name);
     if matches!(kind, ReindexKind::Index | ReindexKind::Table) {
         tx.ensure_transaction()?;
-        if crate::ddl::tables::toast::reindex(tx, kind, name, options)? {
+        if crate::ddl::tables::toast::reindex_toast(tx, kind, name, options)? {
             return Ok(());
         }
     }
@@ -48,7 +48,7 @@ pub fn reindex(
             check_may_maintain(&scope, &table)?;
             if table.kind == 'p' {
                 tx.check_outside_block("REINDEX TABLE")?;
-                return reindex_each(
+                return reindex_each_table(
                     tx,
                     options,
                     scope.catalog().all_inheritors(table.oid)?.into_iter().map(|(oid, _)| oid),
@@ -63,7 +63,7 @@ pub fn reindex(
                 _ => "REINDEX DATABASE",
             })?;
             tx.ensure_transaction()?;
-            reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
+            reindex_each_table(tx, options, tables_to_reindex(tx, kind, name)?)
         }
     }
 }
@@ -72,12 +72,12 @@ pub fn reindex(
 /// locks would deadlock.
 fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
-    let seen = scope.relation_named(name)?;
+    let seen = scope.require_relation_by_name(name)?;
     if !matches!(seen.kind, 'r' | 'm') {
-        return lock_existing(tx, name, LockMode::Share);
+        return lock_existing_relation(tx, name, LockMode::Share);
     }
     check_may_maintain(&scope, &seen)?;
-    lock_existing(tx, name, reindex_lock_mode(seen.oid))
+    lock_existing_relation(tx, name, reindex_lock_mode(seen.oid))
 }
 
 /// Returns the name given to REINDEX, or the current database's name if there is none.
@@ -88,7 +88,7 @@ pub(crate) fn name_or_current_database(tx: Transaction<'_>, name: Option<&Object
 
 fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectName) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let seen = scope.relation_named(name)?;
+    let seen = scope.require_relation_by_name(name)?;
     let Some(index) = scope.catalog().index_by_oid(seen.oid)? else {
         let message = format!("\"{}\" is not an index", seen.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -102,17 +102,17 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
                 && scope.relation(oid)?.kind == 'i'
             {
                 tx.lock_relation(&scope, part.table, LockMode::AccessExclusive)?;
-                options.rebuild(tx, part.table, oid)?;
+                options.rebuild_one_index(tx, part.table, oid)?;
             }
         }
         return Ok(());
     }
     // Lock the table too, because queries that use an index lock only its table.
     tx.lock_relation(&scope, index.table, reindex_lock_mode(index.table))?;
-    if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
+    if lock_existing_relation(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
         return reindex_index(tx, options, name);
     }
-    options.rebuild(tx, index.table, index.oid)
+    options.rebuild_one_index(tx, index.table, index.oid)
 }
 
 fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
@@ -127,12 +127,12 @@ fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation
         );
         return Ok(());
     }
-    table.indexes.iter().try_for_each(|index| options.rebuild(tx, table.oid, *index))
+    table.indexes.iter().try_for_each(|index| options.rebuild_one_index(tx, table.oid, *index))
 }
 
 /// Reindexes each table in its own transaction, so that only one is locked at a time. Skips tables that have been
 /// dropped.
-fn reindex_each(
+fn reindex_each_table(
     tx: Transaction<'_>,
     options: &ReindexOptions,
     tables: impl IntoIterator<Item = Oid>,
@@ -143,7 +143,7 @@ fn reindex_each(
         if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
             reindex_table(tx, options, &table)?;
         }
-        tx.host.end_in_procedure(true, false)?;
+        tx.host.end_transaction_in_procedure(true, false)?;
     }
     Ok(())
 }
@@ -154,10 +154,10 @@ pub(crate) fn tables_to_reindex(
     kind: ReindexKind,
     name: &ObjectName,
 ) -> PgResult<Vec<Oid>> {
-    let (scope, name) = (StatementScope::current(tx)?, name.last().as_str());
+    let (scope, name) = (StatementScope::current(tx)?, name.last_part().as_str());
     let mut classes = scope.catalog().scan::<PgClass>()?;
     let whole = if kind == ReindexKind::Schema {
-        let schema = scope.schema_named(name)?;
+        let schema = scope.require_schema_by_name(name)?;
         classes.retain(|class| class.relnamespace == schema);
         ObjectAddress::new(class::NAMESPACE, schema)
     } else if name == scope.database_name() {
@@ -170,14 +170,14 @@ pub(crate) fn tables_to_reindex(
         ));
     };
     let may_all =
-        tx.session_info.superuser() || scope.catalog().has_pg_maintain(tx.session_info.user_oid())?;
+        tx.session_info.is_superuser() || scope.catalog().has_pg_maintain(tx.session_info.user_oid())?;
     if !may_all {
         check_object_owner(&scope, whole, false)?;
     }
     classes.retain(|class| {
         matches!(class.relkind, 'r' | 'm')
             && (!class.relisshared || may_all)
-            && (class.relpersistence != 't' || scope.own_temporary_schema() == Some(class.relnamespace))
+            && (class.relpersistence != 't' || scope.session_temp_schema() == Some(class.relnamespace))
     });
     classes.sort_by_key(|class| class.oid);
     Ok(classes.into_iter().map(|class| class.oid).collect())
@@ -211,7 +211,7 @@ impl ReindexOptions {
                 "verbose" => options.verbose = option_boolean(option)?,
                 "tablespace" => {
                     options.tablespace =
-                        Some(crate::ddl::objects::definition::function_name(option)?.last().clone())
+                        Some(crate::ddl::objects::definition::function_name(option)?.last_part().clone())
                 }
                 other => {
                     return Err(PgError::new(
@@ -225,8 +225,8 @@ impl ReindexOptions {
         Ok(options)
     }
 
-    fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-        if tx.is_writing_to(table) {
+    fn rebuild_one_index(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        if tx.is_writing_table(table) {
             return Err(in_use_error("REINDEX INDEX", &StatementScope::current(tx)?.relation(index)?.name));
         }
         let _shown = start_build_progress(tx, IndexBuildCommand::Reindex, table, index);
@@ -241,19 +241,19 @@ impl ReindexOptions {
         } else {
             // A system index's storage is located by a fixed number before any catalog can be read, so it cannot be
             // replaced. Only add the missing entries.
-            fill_index(tx, table, index, FillMode::Missing)?;
+            fill_index(tx, table, index, FillMode::MissingForNewSnapshot)?;
         }
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).change_index(index, |row| {
+        Ddl::new(scope.store(), &scope.search_path).change_index(index, |row| {
             (row.indisvalid, row.indisready, row.indislive) = (true, true, true)
         })?;
-        self.finish(tx, index)
+        self.finish_reindex(tx, index)
     }
 
-    pub(crate) fn finish(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+    pub(crate) fn finish_reindex(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         let Some(found) = StatementScope::current(tx)?.catalog().index_by_oid(index)? else { return Ok(()) };
         if let Some(journal) = &mut *tx.catalog.journal().lock() {
-            journal.reindexed.push(ObjectAddress::relation(index));
+            journal.rebuilt_indexes.push(ObjectAddress::relation(index));
         }
         self.tablespace.iter().try_for_each(|name| {
             crate::ddl::databases::tablespace::assign_tablespace(tx, index, Some(name))

@@ -1,10 +1,10 @@
 //! COMMENT ON.
 
 use super::find_object::find_object;
-use super::lookup::lock_existing;
+use super::lookup::lock_existing_relation;
 use crate::ddl::data_types::cast::find_cast;
-use crate::ddl::roles::owner::{check_object_owner, owner_of};
-use crate::ddl::roles::role::{may_create_roles, role_named};
+use crate::ddl::roles::owner::{check_object_owner, object_owner_info};
+use crate::ddl::roles::role::{may_create_roles, role_oid_by_name};
 use redoubt_analyze::resolve_type_name;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -30,7 +30,7 @@ pub fn comment_on(
     let scope = StatementScope::current(tx)?;
     let address = match target {
         CommentTarget::Object(named) if object == ObjectType::Database => {
-            let name = named.name.last().as_str();
+            let name = named.name.last_part().as_str();
             let Some(row) = scope.catalog().database_by_name(name)? else {
                 // Only warn, because a dump may be restored into a database with a different name.
                 let message = format!("database \"{name}\" does not exist");
@@ -48,7 +48,7 @@ pub fn comment_on(
     {
         return comment_on(tx, object, target, text);
     }
-    Ddl::new(scope.store(), &scope.path).set_comment(address, text)
+    Ddl::new(scope.store(), &scope.search_path).set_comment(address, text)
 }
 
 /// Resolves the object named in COMMENT or ALTER EXTENSION.
@@ -68,10 +68,10 @@ pub(crate) fn resolve_comment_target(
         CommentTarget::DomainConstraint { constraint, domain } => {
             let domain = resolve_type_target(scope, ObjectType::Domain, domain)?;
             check_object_owner(scope, domain, false)?;
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             let found = ddl.find_constraint(0, domain.object, constraint.as_str())?;
             let row = found.ok_or_else(|| {
-                let shown = scope.catalog().format_type(domain.object, None, &scope.path);
+                let shown = scope.catalog().format_type(domain.object, None, &scope.search_path);
                 let message = format!(
                     "constraint \"{}\" for domain {} does not exist",
                     constraint.name,
@@ -81,7 +81,7 @@ pub(crate) fn resolve_comment_target(
             })?;
             ObjectAddress::new(class::CONSTRAINT, row.oid)
         }
-        CommentTarget::Transform(name) => crate::ddl::data_types::transform::find(scope, name)?,
+        CommentTarget::Transform(name) => crate::ddl::data_types::transform::find_transform(scope, name)?,
         CommentTarget::LargeObject(number) => super::named_object::find_large_object(scope, number)?,
     })
 }
@@ -93,7 +93,7 @@ fn resolve_type_target(
 ) -> PgResult<ObjectAddress> {
     let oid = crate::ddl::routines::function_parameters::resolve_type_oid(name, scope)?;
     if object == ObjectType::Domain && !crate::ddl::is_domain(scope, oid)? {
-        let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+        let shown = scope.catalog().format_type(oid, None, &scope.search_path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a domain")));
     }
     Ok(ObjectAddress::type_(oid))
@@ -114,7 +114,7 @@ fn resolve_object_target(
         O::TableConstraint | O::Rule | O::Trigger | O::Policy => {
             resolve_subobject_target(scope, object, target)?
         }
-        O::Role => ObjectAddress::new(class::ROLE, role_named(scope, name.last().as_str())?),
+        O::Role => ObjectAddress::new(class::ROLE, role_oid_by_name(scope, name.last_part().as_str())?),
         O::Extension => resolve_object_by_name(scope, class::EXTENSION, name)?,
         other => find_object(scope, other, target)?,
     })
@@ -125,7 +125,7 @@ fn resolve_relation_target(
     object: ObjectType,
     name: &ObjectName,
 ) -> PgResult<Arc<Relation>> {
-    let relation = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+    let relation = lock_existing_relation(tx, name, LockMode::ShareUpdateExclusive)?;
     let (what, kinds) = match object {
         ObjectType::Table => ("a table", "rp"),
         ObjectType::Index => ("an index", "iI"),
@@ -150,7 +150,7 @@ fn resolve_column_target(tx: Transaction<'_>, name: &ObjectName) -> PgResult<Obj
         return Err(PgError::new(code::SYNTAX_ERROR, message));
     }
     let table = ObjectName { parts: qualifiers.to_vec() };
-    let relation = lock_existing(tx, &table, LockMode::ShareUpdateExclusive)?;
+    let relation = lock_existing_relation(tx, &table, LockMode::ShareUpdateExclusive)?;
     let found = relation.attributes.iter().find(|row| !row.attisdropped && *row.attname == *column.name);
     let system = redoubt_catalog::ddl::system_column(column.as_str()).filter(|_| relation.kind == 'r');
     let attnum = found.map(|row| row.attnum).or(system.map(|(attnum, _)| attnum)).ok_or_else(|| {
@@ -173,8 +173,8 @@ fn resolve_subobject_target(
     target: &ObjectRef,
 ) -> PgResult<ObjectAddress> {
     let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a part of a relation names it"))?;
-    let relation = lock_existing(scope.tx, of, LockMode::AccessShare)?;
-    let name = target.name.last().as_str();
+    let relation = lock_existing_relation(scope.tx, of, LockMode::AccessShare)?;
+    let name = target.name.last_part().as_str();
     let (class, word, whose, oid) = match object {
         ObjectType::Rule => {
             let found = relation.rules.iter().find(|row| *row.rulename == *name);
@@ -197,7 +197,7 @@ fn resolve_subobject_target(
         let message = format!("{word} \"{name}\" for {whose} \"{}\" does not exist", relation.name);
         PgError::new(code::UNDEFINED_OBJECT, message)
     })?;
-    if !scope.session_info().superuser()
+    if !scope.session_info().is_superuser()
         && !scope.catalog().has_privileges_of(scope.session_info().user_oid(), relation.owner)?
     {
         return Err(PgError::new(
@@ -213,12 +213,12 @@ pub(crate) fn resolve_object_by_name(
     class: Oid,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
-    let schema = scope.schema_of(name)?;
-    let path = match scope.tx.rejects(Leniency::UnqualifiedTemporaryObjects) {
-        true => scope.catalog().routine_path(&scope.path),
-        false => scope.path.clone(),
+    let schema = scope.resolve_schema_qualifier(name)?;
+    let path = match scope.tx.rejects_leniency(Leniency::UnqualifiedTemporaryObjects) {
+        true => scope.catalog().path_without_temp_schema(&scope.search_path),
+        false => scope.search_path.clone(),
     };
-    let found = scope.catalog().object_named(class, schema, &path, name.last().as_str())?;
+    let found = scope.catalog().find_object_by_name(class, schema, &path, name.last_part().as_str())?;
     let (oid, word) = found;
     let shown = relation_display_name(name);
     let message = match class {
@@ -232,7 +232,7 @@ pub(crate) fn resolve_object_by_name(
 /// Checks that the current role may comment on an object. That requires ownership, or superuser for objects that have
 /// no owner.
 pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         return Ok(());
     }
     match object.class {
@@ -242,12 +242,12 @@ pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
                 "SUPERUSER attribute".into()
             } else if !may_create_roles(scope)? {
                 "CREATEROLE attribute".into()
-            } else if !scope.catalog().is_admin_of(scope.session_info().user_oid(), role.oid)? {
+            } else if !scope.catalog().is_admin_of_role(scope.session_info().user_oid(), role.oid)? {
                 format!("ADMIN option on role \"{}\"", role.rolname)
             } else {
                 return Ok(());
             };
-            Err(crate::ddl::roles::role::permission_denied("permission denied".into())
+            Err(crate::ddl::roles::role::permission_denied_error("permission denied".into())
                 .detail(format!("The current user must have the {needed}.")))
         }
         class::ROLE if may_create_roles(scope)? => Ok(()),
@@ -256,9 +256,9 @@ pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
             Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
         }
         class::CONSTRAINT | class::REWRITE | class::TRIGGER | class::POLICY => Ok(()),
-        _ if owner_of(scope, object)?.is_some() => check_object_owner(scope, object, false),
+        _ if object_owner_info(scope, object)?.is_some() => check_object_owner(scope, object, false),
         _ => {
-            let described = scope.catalog().describe_object(object, &scope.path)?;
+            let described = scope.catalog().describe_object(object, &scope.search_path)?;
             let owner = scope.catalog().object_owner(object)?;
             if let Some(owner) = owner
                 && scope.catalog().has_privileges_of(scope.session_info().user_oid(), owner)?

@@ -9,9 +9,9 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// The `name = value` attributes that define a type, an aggregate or an operator, by canonical name.
-pub(crate) struct Definition<'a>(Vec<(&'static str, &'a DefElem)>);
+pub(crate) struct DefinitionAttributes<'a>(Vec<(&'static str, &'a DefElem)>);
 
-impl<'a> Definition<'a> {
+impl<'a> DefinitionAttributes<'a> {
     /// Collects the attributes. `known` maps each accepted name to its canonical name; other attributes are ignored
     /// with a warning. `what` is the kind of object being defined. For a type, a repeated attribute is an error; for
     /// other objects, the last one wins.
@@ -20,9 +20,9 @@ impl<'a> Definition<'a> {
         options: &'a [DefElem],
         what: &str,
         known: &[(&str, &'static str)],
-    ) -> PgResult<Definition<'a>> {
+    ) -> PgResult<DefinitionAttributes<'a>> {
         let is_type = what == "type";
-        let mut read = Definition(Vec::new());
+        let mut read = DefinitionAttributes(Vec::new());
         for option in options {
             let Some((_, name)) = known.iter().find(|(name, _)| *name == option.name.as_str()) else {
                 let message = format!("{what} attribute \"{}\" not recognized", option.name.name);
@@ -49,7 +49,7 @@ impl<'a> Definition<'a> {
 
     pub(crate) fn text(&self, name: &str) -> PgResult<Option<String>> {
         let Some(option) = self.get(name) else { return Ok(None) };
-        option.string().map(Some).ok_or_else(|| requires_value_error(option, "a parameter"))
+        option.value_text().map(Some).ok_or_else(|| requires_value_error(option, "a parameter"))
     }
 
     pub(crate) fn boolean(&self, name: &str) -> PgResult<bool> {
@@ -64,15 +64,15 @@ impl<'a> Definition<'a> {
         }
     }
 
-    pub(crate) fn type_name(&self, name: &str, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
+    pub(crate) fn resolve_type(&self, name: &str, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
             Some(DefValue::Type(like)) if name == "like" => resolve_type_oid(like, scope)
                 .map(Some)
-                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(like.pos)))),
+                .map_err(|error| crate::ddl::strip_position_unless_enabled(error.at(Some(like.pos)))),
             Some(DefValue::Type(name)) => resolve_type_oid(name, scope).map(Some),
             Some(DefValue::String(text)) => {
-                resolve_type_oid(&TypeName::plain(unqualified_name(text, option.pos), Vec::new()), scope)
+                resolve_type_oid(&TypeName::from_name(unqualified_name(text, option.pos), Vec::new()), scope)
                     .map(Some)
             }
             None => Err(requires_value_error(option, "a parameter")),
@@ -84,17 +84,17 @@ impl<'a> Definition<'a> {
     }
 
     /// Returns an attribute's value as a function name.
-    pub(crate) fn function(&self, name: &str) -> PgResult<Option<ObjectName>> {
+    pub(crate) fn function_name(&self, name: &str) -> PgResult<Option<ObjectName>> {
         self.get(name).map(function_name).transpose()
     }
 
     /// Returns an attribute's value as an operator name.
-    pub(crate) fn operator(&self, name: &str) -> PgResult<Option<OpName>> {
+    pub(crate) fn operator_name(&self, name: &str) -> PgResult<Option<OpName>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
             None => Err(requires_value_error(option, "a parameter")),
             Some(DefValue::Operator(name)) => Ok(Some(name.clone())),
-            Some(other) => Ok(Some(OpName::bare(&other.text()))),
+            Some(other) => Ok(Some(OpName::unqualified(&other.text()))),
         }
     }
 }

@@ -24,7 +24,7 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
             Ok(address) => addresses.push(address),
             Err(error)
                 if drop.if_exists
-                    && is_missing(error.code())
+                    && is_missing_object_error(error.code())
                     && (drop.object == ObjectType::AccessMethod
                         || !error.message().starts_with("access method")) =>
             {
@@ -63,7 +63,7 @@ pub(crate) fn drop_and_report(
     let dropped =
         drop_checking_not_in_use(scope, |ddl| ddl.drop_objects(objects, to_catalog_behavior(behavior)))?;
     dropped.notices.into_iter().for_each(|notice| scope.tx.notice(notice));
-    crate::ddl::columns::reshape::after_drop(scope.tx, &dropped.objects)
+    crate::ddl::columns::reshape::convert_row_values_after_drop(scope.tx, &dropped.objects)
 }
 
 /// Runs a drop, and fails if it included a table or index that a query of this session is still using.
@@ -72,10 +72,10 @@ pub(crate) fn drop_checking_not_in_use(
     drop: impl FnOnce(Ddl<'_>) -> PgResult<DropResult>,
 ) -> PgResult<DropResult> {
     let mut used = Vec::new();
-    for oid in scope.tx.storage_in_use() {
+    for oid in scope.tx.relations_in_use() {
         used.extend(scope.catalog().relation_by_oid(oid)?);
     }
-    let dropped = drop(Ddl::new(scope.store(), &scope.path))?;
+    let dropped = drop(Ddl::new(scope.store(), &scope.search_path))?;
     let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
     match dropped.objects.iter().find_map(find) {
         Some(used) => {
@@ -88,10 +88,11 @@ pub(crate) fn drop_checking_not_in_use(
 /// Builds the "does not exist" message for a routine or operator, with the argument types as written in the statement.
 fn missing_routine_message(object: ObjectType, target: &ObjectRef) -> String {
     let types = target.args.iter().flatten().map(|arg| &arg.type_name);
-    let types: Vec<String> =
-        types.map(|ty| ty.name.dotted() + if ty.array_bounds.is_empty() { "" } else { "[]" }).collect();
+    let types: Vec<String> = types
+        .map(|ty| ty.name.to_dotted_string() + if ty.array_bounds.is_empty() { "" } else { "[]" })
+        .collect();
     let list = if object == ObjectType::Operator { String::new() } else { format!("({})", types.join(",")) };
-    format!("{} {}{list} does not exist", object.tag_name().to_lowercase(), target.name.dotted())
+    format!("{} {}{list} does not exist", object.tag_name().to_lowercase(), target.name.to_dotted_string())
 }
 
 /// Finds and locks the object to drop. The lookup is repeated after locking, because the name may refer to a different
@@ -103,13 +104,13 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
         let address = find_object(&scope, drop.object, target)?;
         if drop.if_exists
             && address.class == class::PROC
-            && redoubt_catalog::rows::PgProc::is_displaceable(address.object)
+            && redoubt_catalog::rows::PgProc::is_overridable_built_in(address.object)
         {
             // Treat this built-in function as absent: the script means its own function of that name, which it is about
             // to create.
             return Err(PgError::new(
                 code::UNDEFINED_FUNCTION,
-                format!("function {} does not exist", target.name.dotted()),
+                format!("function {} does not exist", target.name.to_dotted_string()),
             ));
         }
         if locked == Some(address) {
@@ -121,10 +122,10 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             return Ok(address);
         }
         check_may_drop(&scope, address)?;
-        if let Some((_, schema, _)) = crate::ddl::roles::owner::owner_of(&scope, address)?
-            && scope.own_temporary_schema() == Some(schema)
+        if let Some((_, schema, _)) = crate::ddl::roles::owner::object_owner_info(&scope, address)?
+            && scope.session_temp_schema() == Some(schema)
         {
-            tx.txn().mark_used_temporary();
+            tx.txn().mark_used_temp_objects();
         }
         scope.store().lock_for_drop(address)?;
         locked = Some(address);
@@ -150,7 +151,7 @@ pub(crate) fn to_catalog_behavior(behavior: DropBehavior) -> DeletionBehavior {
 }
 
 /// Whether an error code is one that IF EXISTS turns into a notice.
-pub(crate) fn is_missing(code: SqlState) -> bool {
+pub(crate) fn is_missing_object_error(code: SqlState) -> bool {
     [
         code::UNDEFINED_TABLE,
         code::UNDEFINED_OBJECT,

@@ -1,7 +1,7 @@
 //! Resolves the object named in a DROP, ALTER, COMMENT or GRANT.
 
 use super::comment::resolve_object_by_name;
-use crate::ddl::routines::operator::operator_named;
+use crate::ddl::routines::operator::find_named_operator;
 use crate::ddl::tables::trigger::find_trigger;
 use redoubt_catalog::Type;
 use redoubt_catalog::ddl::{ObjectAddress, class};
@@ -27,22 +27,26 @@ pub(crate) fn find_object(
             find_relation_object(scope, object, &target.name)
         }
         O::Schema => {
-            let oid = scope.schema_named(target.name.last().as_str())?;
+            let oid = scope.require_schema_by_name(target.name.last_part().as_str())?;
             Ok(ObjectAddress::new(class::NAMESPACE, oid))
         }
         O::Type | O::Domain => find_type_object(scope, object, &target.name),
         O::Function | O::Procedure | O::Routine | O::Aggregate => find_function_object(scope, object, target),
         O::Collation => resolve_object_by_name(scope, class::COLLATION, &target.name),
-        O::OperatorClass => crate::ddl::indexes::operator_class::find(scope, class::OPCLASS, target),
-        O::OperatorFamily => crate::ddl::indexes::operator_class::find(scope, class::OPFAMILY, target),
-        O::Operator => operator_named(scope, target),
+        O::OperatorClass => {
+            crate::ddl::indexes::operator_class::find_class_or_family(scope, class::OPCLASS, target)
+        }
+        O::OperatorFamily => {
+            crate::ddl::indexes::operator_class::find_class_or_family(scope, class::OPFAMILY, target)
+        }
+        O::Operator => find_named_operator(scope, target),
         O::TextSearchConfiguration => resolve_object_by_name(scope, class::TS_CONFIG, &target.name),
         O::TextSearchDictionary => resolve_object_by_name(scope, class::TS_DICT, &target.name),
         O::Policy => crate::ddl::tables::policy::find_policy(scope, target),
         O::Trigger => find_trigger(scope, target),
-        O::Extension => crate::ddl::extension::find_extension(scope, target.name.last().as_str()),
-        O::Rule => crate::ddl::views::rule::find(scope, target),
-        other => super::named_object::find(scope, other, &target.name),
+        O::Extension => crate::ddl::extension::find_extension(scope, target.name.last_part().as_str()),
+        O::Rule => crate::ddl::views::rule::find_rule(scope, target),
+        other => super::named_object::find_named_object(scope, other, &target.name),
     }
 }
 
@@ -61,19 +65,19 @@ fn find_relation_object(
     };
     let Some(relation) = scope.find_relation(name)? else {
         if let Some(schema) = name.schema() {
-            scope.schema_named(schema.as_str())?;
+            scope.require_schema_by_name(schema.as_str())?;
         }
-        let message = format!("{word} \"{}\" does not exist", name.last().name);
+        let message = format!("{word} \"{}\" does not exist", name.last_part().name);
         let code = if word == "index" { code::UNDEFINED_OBJECT } else { code::UNDEFINED_TABLE };
         return Err(PgError::new(code, message));
     };
     if !kinds.contains(&relation.kind) {
-        let message = format!("\"{}\" is not {} {word}", relation.name, article(word));
+        let message = format!("\"{}\" is not {} {word}", relation.name, indefinite_article(word));
         let actual = relkind_name(relation.kind);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(format!(
             "Use DROP {} to remove {} {actual}.",
             actual.to_uppercase(),
-            article(actual)
+            indefinite_article(actual)
         )));
     }
     Ok(ObjectAddress::relation(relation.oid))
@@ -86,12 +90,12 @@ pub(crate) fn find_type_object(
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
-    let Some(found) = type_named(scope, name)? else {
-        let message = format!("type \"{}\" does not exist", name.dotted());
+    let Some(found) = find_type_by_name(scope, name)? else {
+        let message = format!("type \"{}\" does not exist", name.to_dotted_string());
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
     if object == ObjectType::Domain && found.row.typtype != 'd' {
-        let shown = catalog.format_type(found.row.oid, None, &scope.path)?;
+        let shown = catalog.format_type(found.row.oid, None, &scope.search_path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not a domain")));
     }
     Ok(ObjectAddress::type_(found.row.oid))
@@ -115,14 +119,14 @@ fn find_function_object(
         ObjectType::Aggregate => &['a'],
         _ => &['f', 'w', 'a', 'p'],
     };
-    let schemas = match scope.schema_of(&target.name)? {
-        None => scope.catalog().routine_path(&scope.path),
+    let schemas = match scope.resolve_schema_qualifier(&target.name)? {
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
         Some(schema) => vec![schema],
     };
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
     // A procedure's argument list may also include the types of its output parameters.
     let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
-    let rows = catalog.procs_for_path(target.name.last().as_str(), &schemas)?;
+    let rows = catalog.procs_for_path(target.name.last_part().as_str(), &schemas)?;
     let mut found = Vec::new();
     for schema in schemas {
         let fits = |row: &&Arc<redoubt_catalog::rows::PgProc>| {
@@ -132,7 +136,7 @@ fn find_function_object(
         };
         found.extend(rows.iter().filter(fits).cloned());
     }
-    let name = target.name.dotted();
+    let name = target.name.to_dotted_string();
     match found.as_slice() {
         [] => {
             let message = match &arguments {
@@ -141,7 +145,7 @@ fn find_function_object(
                 }
                 Some(types) => {
                     let shown: PgResult<Vec<String>> =
-                        types.iter().map(|oid| catalog.format_type(*oid, None, &scope.path)).collect();
+                        types.iter().map(|oid| catalog.format_type(*oid, None, &scope.search_path)).collect();
                     format!("{word} {name}({}) does not exist", shown?.join(", "))
                 }
                 None => format!("could not find a {word} named \"{name}\""),
@@ -152,9 +156,9 @@ fn find_function_object(
             if rest.is_empty() || arguments.is_some() && rest[0].pronamespace != row.pronamespace =>
         {
             if !kinds.contains(&row.prokind) {
-                let signature = catalog.function_signature(row, &scope.path)?.replace(',', ", ");
+                let signature = catalog.function_signature(row, &scope.search_path)?.replace(',', ", ");
                 let kind = if object == ObjectType::Aggregate { "function " } else { "" };
-                let message = format!("{kind}{signature} is not {} {word}", article(word));
+                let message = format!("{kind}{signature} is not {} {word}", indefinite_article(word));
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
             Ok(ObjectAddress::new(class::PROC, row.oid))
@@ -190,13 +194,16 @@ fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Ve
 ///
 /// # Errors
 /// `3F000` if the schema does not exist, or an error from reading the catalogs.
-pub(crate) fn type_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Option<Arc<Type>>> {
-    match scope.schema_of(name)? {
-        None => scope.catalog().type_in_path(&scope.path, name.last().as_str()),
-        Some(namespace) => scope.catalog().type_by_name(namespace, name.last().as_str()),
+pub(crate) fn find_type_by_name(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+) -> PgResult<Option<Arc<Type>>> {
+    match scope.resolve_schema_qualifier(name)? {
+        None => scope.catalog().type_in_path(&scope.search_path, name.last_part().as_str()),
+        Some(namespace) => scope.catalog().type_by_name(namespace, name.last_part().as_str()),
     }
 }
 
-fn article(word: &str) -> &'static str {
+fn indefinite_article(word: &str) -> &'static str {
     if word.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" }
 }

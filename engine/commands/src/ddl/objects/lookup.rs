@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Finds a relation by name and locks it. Returns `None` if it does not exist and `missing_ok` is set. The lookup is
 /// repeated once the lock is held, because the relation may have been dropped in the meantime.
-pub(crate) fn lock_by_name(
+pub(crate) fn lock_relation_by_name(
     tx: Transaction<'_>,
     name: &ObjectName,
     mode: LockMode,
@@ -25,7 +25,7 @@ pub(crate) fn lock_by_name(
         let scope = StatementScope::current(tx)?;
         let found = match missing_ok {
             true => scope.find_relation(name)?,
-            false => Some(scope.relation_named(name)?),
+            false => Some(scope.require_relation_by_name(name)?),
         };
         let Some(found) = found else { return Ok(None) };
         if found.oid == locked {
@@ -37,12 +37,12 @@ pub(crate) fn lock_by_name(
 }
 
 /// Finds a relation by name and locks it. Fails if it does not exist.
-pub(crate) fn lock_existing(
+pub(crate) fn lock_existing_relation(
     tx: Transaction<'_>,
     name: &ObjectName,
     mode: LockMode,
 ) -> PgResult<Arc<Relation>> {
-    let found = lock_by_name(tx, name, mode, false)?;
+    let found = lock_relation_by_name(tx, name, mode, false)?;
     found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 /// Checks that the current role owns a child table that ALTER TABLE reaches through its parent. The check is skipped if
 /// `Leniency::AlterOthersChildren` allows it.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !tx.rejects(Leniency::AlterOthersChildren) {
+    if !tx.rejects_leniency(Leniency::AlterOthersChildren) {
         return Ok(());
     }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
@@ -87,7 +87,7 @@ pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation
     }
     if Behavior::MaintainPrivilege.is_on() {
         let kind = redoubt_statement::object_names::relkind_name(relation.kind);
-        return Err(crate::ddl::roles::role::permission_denied(format!(
+        return Err(crate::ddl::roles::role::permission_denied_error(format!(
             "permission denied for {kind} {}",
             relation.name
         )));

@@ -60,7 +60,7 @@ pub fn set_schema(
             &table,
         ));
     }
-    let schema = scope.schema_named(new_schema)?;
+    let schema = scope.require_schema_by_name(new_schema)?;
     scope.check_may_create_in(schema)?;
     if scope.is_temporary_schema(schema)? || scope.is_temporary_schema(relation.namespace)? {
         let message = "cannot move objects into or out of temporary schemas";
@@ -74,7 +74,7 @@ pub fn set_schema(
 
 /// Moves a relation to another schema, along with its indexes, constraints and owned sequences.
 pub(crate) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let sequences = lock_owned_sequences(scope, &ddl, relation)?;
     ddl.move_relation(relation.oid, schema)?;
     for oid in relation.indexes.iter().chain(&sequences) {
@@ -113,7 +113,7 @@ pub fn alter_owner(
         return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_name())));
     }
     let scope = StatementScope::current(tx)?;
-    let oid = scope.schema_named(target.name.last().as_str())?;
+    let oid = scope.require_schema_by_name(target.name.last_part().as_str())?;
     let owner = role_oid(&scope, new_owner)?;
     let current = scope.catalog().namespace_by_oid(oid)?.map(|row| row.nspowner);
     if current == Some(owner) {
@@ -122,11 +122,11 @@ pub fn alter_owner(
     check_object_owner(&scope, ObjectAddress::new(class::NAMESPACE, oid), false)?;
     check_can_set_role(&scope, owner)?;
     check_may_create_in_database(&scope)?;
-    Ddl::new(scope.store(), &scope.path).change_schema_owner(oid, owner)
+    Ddl::new(scope.store(), &scope.search_path).change_schema_owner(oid, owner)
 }
 
 /// Implements OWNER TO for a relation. It must already be locked and be owned by the current role.
-pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleSpec) -> PgResult<()> {
+pub(crate) fn alter_relation_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleSpec) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(relation)?;
     let owner = role_oid(&scope, new_owner)?;
@@ -146,7 +146,7 @@ pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleS
         let message = format!("cannot change owner of sequence \"{}\"", relation.name);
         return Err(linked_sequence_error(&message, &relation, &table));
     }
-    if !tx.session_info.superuser() {
+    if !tx.session_info.is_superuser() {
         check_can_set_role(&scope, owner)?;
         // The new owner must have the CREATE privilege on the relation's schema.
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
@@ -165,8 +165,8 @@ pub(crate) fn set_relation_owner(
     relation: &Relation,
     owner: Oid,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    scope.lock_listed(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    scope.lock_listed_relations(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
     ddl.change_relation_owner(relation.oid, owner)?;
     for sequence in lock_owned_sequences(scope, &ddl, relation)? {
         ddl.change_relation_owner(sequence, owner)?;
@@ -194,8 +194,8 @@ fn table_of_sequence(
     if sequence.kind != 'S' {
         return Ok(None);
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let rows = ddl.dependencies_of(ObjectAddress::relation(sequence.oid))?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let rows = ddl.find_dependencies(ObjectAddress::relation(sequence.oid))?;
     let owned = rows.iter().find(|row| row.refclassid == class::RELATION && matches!(row.deptype, 'a' | 'i'));
     owned.map(|row| scope.relation(row.refobjid)).transpose()
 }
@@ -211,12 +211,12 @@ pub(crate) fn lock_owned_sequences(
     ddl: &Ddl<'_>,
     table: &Relation,
 ) -> PgResult<Vec<Oid>> {
-    scope.lock_listed(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
+    scope.lock_listed_relations(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
 }
 
 fn owned_sequences(scope: &StatementScope<'_>, ddl: &Ddl<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
-    for row in ddl.dependents_of(ObjectAddress::relation(table.oid))? {
+    for row in ddl.find_dependents(ObjectAddress::relation(table.oid))? {
         let is_owned = row.classid == class::RELATION
             && row.objsubid == 0
             && row.refobjsubid != 0

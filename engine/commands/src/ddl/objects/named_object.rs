@@ -10,7 +10,7 @@ use crate::ddl::tables::statistics;
 use crate::ddl::text_search::lock_owned_object;
 use crate::ddl::views::rule;
 use crate::ddl::{event_trigger, foreign, publication};
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{PgConversion, PgTsParser, PgTsTemplate};
 use redoubt_catalog::rows::{PgForeignServer, PgPublication, PgRewrite, PgStatisticExt};
@@ -26,32 +26,34 @@ pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement
     use ObjectStatement as S;
     tx.ensure_transaction()?;
     match statement {
-        S::CreateRule(create) => rule::create(tx, create),
+        S::CreateRule(create) => rule::create_rule(tx, create),
         S::CreateEventTrigger { name, event, filters, function } => {
-            event_trigger::create(tx, name, event, filters, function)
+            event_trigger::create_event_trigger(tx, name, event, filters, function)
         }
-        S::AlterEventTrigger { name, state } => event_trigger::enable(tx, name, *state),
+        S::AlterEventTrigger { name, state } => event_trigger::set_enabled_state(tx, name, *state),
         S::CreatePublication { name, all_tables, members, options } => {
-            publication::create(tx, name, *all_tables, members, options)
+            publication::create_publication(tx, name, *all_tables, members, options)
         }
         S::AlterPublicationOptions { name, options } => publication::set_options(tx, name, options),
-        S::AlterPublication { name, action, members } => publication::alter(tx, name, *action, members),
+        S::AlterPublication { name, action, members } => {
+            publication::alter_publication_members(tx, name, *action, members)
+        }
         S::CreateWrapper(wrapper) => foreign::create_wrapper(tx, wrapper).map(drop),
         S::AlterWrapper(wrapper) => foreign::alter_wrapper(tx, wrapper),
         S::CreateServer { if_not_exists, kind, wrapper, server } => {
             foreign::create_server(tx, server, kind.as_deref(), wrapper, *if_not_exists)
         }
         S::AlterServer(server) => foreign::alter_server(tx, server),
-        S::UserMapping(mapping) => foreign::user_mapping(tx, mapping),
+        S::UserMapping(mapping) => foreign::execute_user_mapping_statement(tx, mapping),
         S::CreateForeignTable { table, server, options } => {
-            crate::ddl::tables::foreign_table::create(tx, table, server, options)
+            crate::ddl::tables::foreign_table::create_foreign_table(tx, table, server, options)
         }
         S::ImportForeignSchema(import) => foreign::import_schema(tx, import),
         S::Subscription { name, action, options } => {
             crate::ddl::subscription::execute_statement(tx, name, action, options)
         }
         S::CreateAccessMethod { name, for_tables, handler } => {
-            crate::ddl::indexes::access_method::create(tx, name, *for_tables, handler)
+            crate::ddl::indexes::access_method::create_access_method(tx, name, *for_tables, handler)
         }
         S::CreateConversion { name, default, encodings, function } => {
             crate::ddl::routines::handler::create_conversion(tx, name, *default, encodings, function)
@@ -59,22 +61,26 @@ pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement
         S::CreateLanguage { name, or_replace, trusted, functions } => {
             crate::ddl::routines::handler::create_language(tx, name, *or_replace, *trusted, functions)
         }
-        S::AlterBaseType { name, options } => crate::ddl::data_types::base_type::alter(tx, name, options),
-        S::CreateStatistics(create) => statistics::create(tx, create).map(drop),
+        S::AlterBaseType { name, options } => {
+            crate::ddl::data_types::base_type::alter_base_type(tx, name, options)
+        }
+        S::CreateStatistics(create) => statistics::create_statistics(tx, create).map(drop),
         S::AlterStatistics { name, if_exists, target } => {
-            statistics::set_target(tx, name, *if_exists, *target)
+            statistics::set_statistics_target(tx, name, *if_exists, *target)
         }
         S::CreateTablespace { name, owner, location, options } => {
-            tablespace::create(tx, name, owner.as_ref(), location, options)
+            tablespace::create_tablespace(tx, name, owner.as_ref(), location, options)
         }
         S::AlterTablespace { name, options, reset } => tablespace::set_options(tx, name, options, *reset),
-        S::DropTablespace { name, if_exists } => tablespace::remove(tx, name, *if_exists),
+        S::DropTablespace { name, if_exists } => tablespace::drop_tablespace(tx, name, *if_exists),
         S::CreateTransform { name, or_replace, functions } => {
-            transform::create(tx, name, *or_replace, functions)
+            transform::create_transform(tx, name, *or_replace, functions)
         }
-        S::DropTransform { name, if_exists, behavior } => transform::remove(tx, name, *if_exists, *behavior),
+        S::DropTransform { name, if_exists, behavior } => {
+            transform::drop_transform(tx, name, *if_exists, *behavior)
+        }
         S::MoveAllInTablespace { object, from, owners, to, nowait } => {
-            tablespace::move_all(tx, *object, [from, to], owners, *nowait)
+            tablespace::move_all_relations(tx, *object, [from, to], owners, *nowait)
         }
     }
 }
@@ -99,14 +105,14 @@ pub(crate) fn catalog_for_object_type(object: ObjectType) -> Option<Oid> {
     OBJECT_CATALOGS.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
 }
 
-pub(crate) fn find(
+pub(crate) fn find_named_object(
     scope: &StatementScope<'_>,
     object: ObjectType,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     match catalog_for_object_type(object) {
         None => Err(PgError::unsupported(format!("{} as the object of a statement", object.tag_name()))),
-        Some(class::LARGE_OBJECT) => find_large_object(scope, name.last().as_str()),
+        Some(class::LARGE_OBJECT) => find_large_object(scope, name.last_part().as_str()),
         Some(class) => resolve_object_by_name(scope, class, name),
     }
 }
@@ -117,7 +123,7 @@ pub(crate) fn find_large_object(scope: &StatementScope<'_>, number: &str) -> PgR
 }
 
 pub(crate) fn unqualified_ref(name: &Ident) -> ObjectRef {
-    ObjectRef::named(ObjectName { parts: vec![name.clone()] })
+    ObjectRef::from_name(ObjectName { parts: vec![name.clone()] })
 }
 
 /// Finds the catalog row of an object that is not in a schema, by name.
@@ -139,7 +145,7 @@ pub(crate) fn check_name_available(
     name: &Ident,
     may_skip: bool,
 ) -> PgResult<bool> {
-    let (Some(found), word) = scope.catalog().object_named(class, schema, &[], name.as_str())? else {
+    let (Some(found), word) = scope.catalog().find_object_by_name(class, schema, &[], name.as_str())? else {
         return Ok(true);
     };
     if may_skip {
@@ -170,7 +176,7 @@ pub(crate) fn skip_with_notice(tx: Transaction<'_>, may_skip: bool, result: PgRe
 
 /// Checks that the current role is a superuser. `what` is the object type with its article, such as "an event trigger".
 pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
-    if tx.session_info.superuser() {
+    if tx.session_info.is_superuser() {
         return Ok(());
     }
     let word = what.split_once(' ').map_or(what, |(_, word)| word);
@@ -182,12 +188,12 @@ pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name:
 /// Checks that the current role is a superuser or has the privileges of `rds_superuser`. `what` is the object type with
 /// its article.
 pub(crate) fn check_administrator(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
-    if tx.is_administrator()? { Ok(()) } else { check_superuser(tx, verb, what, name) }
+    if tx.is_rds_administrator()? { Ok(()) } else { check_superuser(tx, verb, what, name) }
 }
 
 /// Returns the owner, schema and description of a rule, an event trigger, a publication or one of the other object
 /// types that share this module's code.
-pub(crate) fn owner_of(
+pub(crate) fn object_owner_info(
     scope: &StatementScope<'_>,
     address: ObjectAddress,
 ) -> PgResult<Option<(Oid, Oid, String)>> {
@@ -203,7 +209,7 @@ pub(crate) fn owner_of(
     let nobody =
         matches!(address.class, class::ACCESS_METHOD | class::TS_PARSER | class::TS_TEMPLATE).then_some(0);
     let Some(owner) = catalog.object_owner(address)?.or(nobody) else { return Ok(None) };
-    let words = catalog.describe_object(address, &scope.path)?;
+    let words = catalog.describe_object(address, &scope.search_path)?;
     Ok(Some(match address.class {
         class::STATISTIC_EXT => {
             (owner, catalog.row_by_oid::<PgStatisticExt>(address.object)?.stxnamespace, words)
@@ -221,23 +227,25 @@ pub(crate) fn owner_of(
 /// Checks that a role has USAGE on a foreign data wrapper or server, or CREATE on a tablespace.
 pub(crate) fn check_may_use(scope: &StatementScope<'_>, role: Oid, class: Oid, oid: Oid) -> PgResult<()> {
     let (catalog, address) = (scope.catalog(), ObjectAddress::new(class, oid));
-    let (Some((owner, _, words)), Some(kind)) = (owner_of(scope, address)?, acl_kind(class)) else {
+    let (Some((owner, _, words)), Some(kind)) = (object_owner_info(scope, address)?, acl_kind(class)) else {
         return Err(PgError::internal(format!("cache lookup failed for object {oid}")));
     };
     if catalog.is_superuser(role)?
-        || catalog.privileges(role, kind, owner, catalog.object_acl(address)?.as_ref())?.contains(kind.all())
+        || catalog
+            .privileges_on_object(role, kind, owner, catalog.object_acl(address)?.as_ref())?
+            .contains(kind.all_privileges())
     {
         return Ok(());
     }
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for {words}")))
 }
 
-pub(crate) fn acl_kind(class: Oid) -> Option<AclObject> {
+pub(crate) fn acl_kind(class: Oid) -> Option<AclObjectKind> {
     match class {
-        class::FOREIGN_DATA_WRAPPER => Some(AclObject::ForeignDataWrapper),
-        class::FOREIGN_SERVER => Some(AclObject::ForeignServer),
-        class::LARGE_OBJECT => Some(AclObject::LargeObject),
-        class::TABLESPACE => Some(AclObject::Tablespace),
+        class::FOREIGN_DATA_WRAPPER => Some(AclObjectKind::ForeignDataWrapper),
+        class::FOREIGN_SERVER => Some(AclObjectKind::ForeignServer),
+        class::LARGE_OBJECT => Some(AclObjectKind::LargeObject),
+        class::TABLESPACE => Some(AclObjectKind::Tablespace),
         _ => None,
     }
 }
@@ -249,11 +257,11 @@ pub(crate) fn set_owner(
     owner: &RoleSpec,
 ) -> PgResult<()> {
     if object == ObjectType::ForeignDataWrapper {
-        check_superuser(tx, "change owner of", "a foreign-data wrapper", target.name.last())?;
+        check_superuser(tx, "change owner of", "a foreign-data wrapper", target.name.last_part())?;
     }
     let (scope, address) = lock_owned_object(tx, object, target)?;
     let new = role_oid(&scope, owner)?;
-    let Some((_, schema, _)) = owner_of(&scope, address)?.filter(|(old, ..)| *old != new) else {
+    let Some((_, schema, _)) = object_owner_info(&scope, address)?.filter(|(old, ..)| *old != new) else {
         return Ok(());
     };
     check_can_set_role(&scope, new)?;
@@ -275,7 +283,7 @@ pub(crate) fn transfer_ownership(
         class::SUBSCRIPTION => Some("a subscription"),
         class::EVENT_TRIGGER => Some("an event trigger"),
         class::FOREIGN_DATA_WRAPPER => Some("a foreign-data wrapper"),
-        _ if scope.session_info().superuser() => None,
+        _ if scope.session_info().is_superuser() => None,
         class::FOREIGN_SERVER => {
             let wrapper = catalog.row_by_oid::<PgForeignServer>(address.object)?.srvfdw;
             check_may_use(scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper).map(|()| None)?
@@ -283,8 +291,12 @@ pub(crate) fn transfer_ownership(
         class::PUBLICATION => {
             let database =
                 catalog.row_by_oid::<redoubt_catalog::rows::PgDatabase>(scope.session_info().database)?;
-            let held =
-                catalog.privileges(owner, AclObject::Database, database.datdba, database.datacl.as_ref())?;
+            let held = catalog.privileges_on_object(
+                owner,
+                AclObjectKind::Database,
+                database.datdba,
+                database.datacl.as_ref(),
+            )?;
             if !held.contains(Privileges::CREATE) {
                 let message = format!("permission denied for database {}", database.datname);
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -293,7 +305,7 @@ pub(crate) fn transfer_ownership(
                 .row_by_oid::<PgPublication>(address.object)?
                 .puballtables
                 .then_some("a FOR ALL TABLES publication");
-            all.or(publication::schemas_of(scope, address.object)?
+            all.or(publication::publication_schemas(scope, address.object)?
                 .first()
                 .map(|_| "a FOR TABLES IN SCHEMA publication"))
         }
@@ -301,13 +313,13 @@ pub(crate) fn transfer_ownership(
     };
     if let Some(what) = reserved
         && !catalog.is_superuser(owner)?
-        && (address.class == class::FOREIGN_DATA_WRAPPER || !catalog.is_administrator(owner)?)
+        && (address.class == class::FOREIGN_DATA_WRAPPER || !catalog.is_rds_administrator(owner)?)
     {
-        let identity = catalog.identify(address)?.unwrap_or_default();
+        let identity = catalog.identify_object(address)?.unwrap_or_default();
         let message =
             format!("permission denied to change owner of {} \"{}\"", identity.kind, identity.names.concat());
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
             .hint(format!("The owner of {what} must be a superuser.")));
     }
-    Ddl::new(scope.store(), &scope.path).change_object_owner(address, owner)
+    Ddl::new(scope.store(), &scope.search_path).change_object_owner(address, owner)
 }

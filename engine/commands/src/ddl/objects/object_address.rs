@@ -19,7 +19,7 @@ use redoubt_version::Behavior;
 
 /// Converts an object type's name to an `ObjectType`, for the types that statements can also name. Most names match the
 /// command tags.
-fn object_type(kind: &str) -> PgResult<ObjectType> {
+fn parse_object_type(kind: &str) -> PgResult<ObjectType> {
     use ObjectType::*;
     const TYPES_NAMED_BY_TAG: &[ObjectType] = &[
         AccessMethod,
@@ -66,11 +66,11 @@ fn object_type(kind: &str) -> PgResult<ObjectType> {
         "foreign-data wrapper" => ForeignDataWrapper,
         "statistics object" => Statistics,
         _ if kind.ends_with(" column") || matches!(kind, "toast table" | "composite type") => {
-            return Err(invalid_parameter(format!("unsupported object type \"{kind}\"")));
+            return Err(invalid_parameter_error(format!("unsupported object type \"{kind}\"")));
         }
         _ => {
             let found = TYPES_NAMED_BY_TAG.iter().find(|object| object.tag_name().to_lowercase() == kind);
-            *found.ok_or_else(|| invalid_parameter(format!("unrecognized object type \"{kind}\"")))?
+            *found.ok_or_else(|| invalid_parameter_error(format!("unrecognized object type \"{kind}\"")))?
         }
     })
 }
@@ -85,11 +85,14 @@ pub fn object_address(
     let catalog = scope.catalog();
     let (class, oid, what) = match kind {
         "operator of access method" | "function of access method" => {
-            return family_member(scope, &kind[..8], names, args);
+            return resolve_opfamily_member(scope, &kind[..8], names, args);
         }
         "default value" => {
             let column = resolve_named_object(scope, ObjectType::Column, names, args)?;
-            let oid = scope.relation(column.object)?.default_of(column.sub as i16).map(|default| default.oid);
+            let oid = scope
+                .relation(column.object)?
+                .column_default(column.sub_id as i16)
+                .map(|default| default.oid);
             (class::ATTRDEF, oid, format!("default value for column \"{}\"", names.join(".")))
         }
         "user mapping" => {
@@ -98,8 +101,8 @@ pub fn object_address(
                 if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
             let mut found = Vec::<PgUserMapping>::new();
             if let Some(role) = role {
-                let key =
-                    [role, find_row_by_name::<PgForeignServer>(scope, &ident(server))?.oid].map(Datum::Oid);
+                let key = [role, find_row_by_name::<PgForeignServer>(scope, &synthetic_ident(server))?.oid]
+                    .map(Datum::Oid);
                 found = catalog.probe(index::USER_MAPPING_USER, &key)?;
             }
             (
@@ -112,11 +115,13 @@ pub fn object_address(
             let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
             let letter = objects.chars().next().unwrap_or(' ');
             if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
-                return Err(invalid_parameter(format!("unrecognized default ACL object type \"{letter}\"")));
+                return Err(invalid_parameter_error(format!(
+                    "unrecognized default ACL object type \"{letter}\""
+                )));
             }
             let key = (
-                find_row_by_name::<PgAuthid>(scope, &ident(user))?.oid,
-                names.get(1).map_or(Ok(0), |name| scope.schema_named(name))?,
+                find_row_by_name::<PgAuthid>(scope, &synthetic_ident(user))?.oid,
+                names.get(1).map_or(Ok(0), |name| scope.require_schema_by_name(name))?,
                 letter,
             );
             let found = catalog
@@ -130,25 +135,26 @@ pub fn object_address(
                 expect_length::<1>(names, "name")?;
             }
             let ([name], names) = (expect_length(args, "argument")?, expect_min_length(names, 1)?);
-            let publication = || find_row_by_name::<PgPublication>(scope, &ident(name)).map(|row| row.oid);
+            let publication =
+                || find_row_by_name::<PgPublication>(scope, &synthetic_ident(name)).map(|row| row.oid);
             let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
             if kind == "publication relation" {
-                let table = scope.relation_named(&object_name(names))?.oid;
+                let table = scope.require_relation_by_name(&object_name(names))?.oid;
                 (
                     class::PUBLICATION_REL,
-                    catalog.published_table(publication()?, table)?.map(|row| row.oid),
+                    catalog.publication_rel_row(publication()?, table)?.map(|row| row.oid),
                     what,
                 )
             } else {
-                let schema = scope.schema_named(names[0])?;
+                let schema = scope.require_schema_by_name(names[0])?;
                 (
                     class::PUBLICATION_NAMESPACE,
-                    catalog.published_schema(publication()?, schema)?.map(|row| row.oid),
+                    catalog.publication_namespace_row(publication()?, schema)?.map(|row| row.oid),
                     what,
                 )
             }
         }
-        _ => return resolve_named_object(scope, object_type(kind)?, names, args),
+        _ => return resolve_named_object(scope, parse_object_type(kind)?, names, args),
     };
     require_found(class, oid, &what)
 }
@@ -164,7 +170,7 @@ fn resolve_named_object(
         || expect_length(names, "name").map(|[name]| name),
         || expect_length(args, "argument").map(|[arg]| arg),
     );
-    let mut target = ObjectRef::named(object_name(expect_min_length(names, 1)?));
+    let mut target = ObjectRef::from_name(object_name(expect_min_length(names, 1)?));
     let special =
         |target| resolve_comment_target(scope, object, &target).map_err(redoubt_analyze::without_position);
     match object {
@@ -176,25 +182,25 @@ fn resolve_named_object(
             });
         }
         O::Transform => {
-            let (type_name, language) = (parse_type_name(name()?)?, ident(argument()?));
+            let (type_name, language) = (parse_type_name(name()?)?, synthetic_ident(argument()?));
             return special(CommentTarget::Transform(TransformName { type_name, language }));
         }
         O::DomainConstraint => {
             return special(CommentTarget::DomainConstraint {
                 domain: parse_type_name(name()?)?,
-                constraint: ident(argument()?),
+                constraint: synthetic_ident(argument()?),
             });
         }
         O::Database => {
             return Ok(ObjectAddress::new(
                 class::DATABASE,
-                find_row_by_name::<PgDatabase>(scope, &ident(name()?))?.oid,
+                find_row_by_name::<PgDatabase>(scope, &synthetic_ident(name()?))?.oid,
             ));
         }
         O::Extension => {
             return Ok(ObjectAddress::new(
                 class::EXTENSION,
-                find_row_by_name::<PgExtension>(scope, &ident(name()?))?.oid,
+                find_row_by_name::<PgExtension>(scope, &synthetic_ident(name()?))?.oid,
             ));
         }
         O::AccessMethod
@@ -212,7 +218,7 @@ fn resolve_named_object(
             if object == O::Operator {
                 expect_length::<2>(args, "argument")?;
             }
-            target.args = Some(args.iter().copied().map(parameter).collect::<PgResult<_>>()?);
+            target.args = Some(args.iter().copied().map(parameter_of_type).collect::<PgResult<_>>()?);
         }
         O::OperatorClass | O::OperatorFamily => {
             let (method, name) = expect_min_length(names, 2)?.split_at(1);
@@ -230,7 +236,7 @@ fn resolve_named_object(
     special(CommentTarget::Object(target))
 }
 
-fn family_member(
+fn resolve_opfamily_member(
     scope: &StatementScope<'_>,
     word: &str,
     names: &[&str],
@@ -245,8 +251,10 @@ fn family_member(
         resolve_named_object(scope, ObjectType::Type, &[name], &[]).map(|found| Datum::Oid(found.object))
     };
     let key = [Datum::Oid(family.object), type_of(left)?, type_of(right)?, Datum::Int2(number)];
-    let what =
-        format!("{word} {number} ({left}, {right}) of {}", catalog.describe_object(family, &scope.path)?);
+    let what = format!(
+        "{word} {number} ({left}, {right}) of {}",
+        catalog.describe_object(family, &scope.search_path)?
+    );
     match word {
         "operator" => require_found(
             class::AMOP,
@@ -267,30 +275,30 @@ fn require_found(class: Oid, oid: Option<Oid>, what: &str) -> PgResult<ObjectAdd
 }
 
 fn expect_length<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
-    list.try_into().map_err(|_| invalid_parameter(format!("{of} list length must be exactly {N}")))
+    list.try_into().map_err(|_| invalid_parameter_error(format!("{of} list length must be exactly {N}")))
 }
 
 fn expect_min_length<'a>(names: &'a [&'a str], count: usize) -> PgResult<&'a [&'a str]> {
     if names.len() < count {
-        Err(invalid_parameter(format!("name list length must be at least {count}")))
+        Err(invalid_parameter_error(format!("name list length must be at least {count}")))
     } else {
         Ok(names)
     }
 }
 
-fn parameter(type_name: &str) -> PgResult<FunctionParameter> {
+fn parameter_of_type(type_name: &str) -> PgResult<FunctionParameter> {
     let type_name = parse_type_name(type_name)?;
     Ok(FunctionParameter { pos: 0, name: None, mode: ParameterMode::Default, type_name, default: None })
 }
 
-fn ident(name: &str) -> Ident {
+fn synthetic_ident(name: &str) -> Ident {
     Ident { name: name.into(), pos: 0 }
 }
 
 fn object_name(parts: &[&str]) -> ObjectName {
-    ObjectName { parts: parts.iter().copied().map(ident).collect() }
+    ObjectName { parts: parts.iter().copied().map(synthetic_ident).collect() }
 }
 
-fn invalid_parameter(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

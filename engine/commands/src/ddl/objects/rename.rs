@@ -1,7 +1,7 @@
 //! ALTER ... RENAME of relations, their columns and constraints, and of schemas (PostgreSQL's `RenameRelation`,
 //! `renameatt`, `RenameConstraint`, `RenameSchema`).
 
-use super::lookup::{check_owner, lock_by_name};
+use super::lookup::{check_owner, lock_relation_by_name};
 use crate::ddl::columns::inherited_columns::rename_column_in_tree;
 use crate::ddl::constraints::inherited_constraints::rename_check_in_tree;
 use crate::ddl::databases::schema::check_may_create_in_database;
@@ -26,7 +26,7 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     match rename.object {
         O::Role => {
             let scope = StatementScope::current(tx)?;
-            rename_role(&scope, rename.target.name.last().as_str(), rename.new_name.as_str())
+            rename_role(&scope, rename.target.name.last_part().as_str(), rename.new_name.as_str())
         }
         O::Table | O::View | O::MaterializedView | O::Index | O::ForeignTable | O::Sequence => {
             rename_relation(tx, rename)
@@ -42,8 +42,8 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         | O::TextSearchDictionary => {
             crate::ddl::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())
         }
-        O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
-        O::Rule => crate::ddl::views::rule::rename(tx, &rename.target, rename.new_name.as_str()),
+        O::Schema => rename_schema(tx, rename.target.name.last_part().as_str(), rename.new_name.as_str()),
+        O::Rule => crate::ddl::views::rule::rename_rule(tx, &rename.target, rename.new_name.as_str()),
         other if super::named_object::catalog_for_object_type(other).is_some() => {
             if other == O::Tablespace {
                 crate::ddl::databases::tablespace::check_name(rename.new_name.as_str())?;
@@ -75,17 +75,17 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         tx.lock_relation(&scope, relation.oid, LockMode::AccessExclusive)?;
     }
     scope.check_may_create_in(relation.namespace)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.rename_relation(relation.oid, rename.new_name.as_str())
 }
 
 fn rename_toast(tx: Transaction<'_>, name: &ObjectName, new_name: &str) -> PgResult<()> {
-    crate::ddl::tables::toast::lock_owner(tx, name, LockMode::ShareUpdateExclusive)?;
+    crate::ddl::tables::toast::lock_owning_table(tx, name, LockMode::ShareUpdateExclusive)?;
     let scope = StatementScope::current(tx)?;
-    let toast = scope.relation_named(name)?;
+    let toast = scope.require_relation_by_name(name)?;
     check_object_owner(&scope, ObjectAddress::relation(toast.oid), false)?;
     scope.check_may_create_in(toast.namespace)?;
-    Ddl::new(scope.store(), &scope.path).rename_relation(toast.oid, new_name)
+    Ddl::new(scope.store(), &scope.search_path).rename_relation(toast.oid, new_name)
 }
 
 fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
@@ -119,7 +119,7 @@ fn rename_constraint(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let found = relation_to_alter(tx, name, ObjectType::Table, LockMode::AccessExclusive, rename.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let Some(constraint) = ddl.find_constraint(relation.oid, 0, old.as_str())? else {
         let message = format!("constraint \"{}\" for table \"{}\" does not exist", old.name, relation.name);
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
@@ -133,8 +133,8 @@ fn rename_constraint(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
 
 fn rename_schema(tx: Transaction<'_>, name: &str, new_name: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let oid = scope.schema_named(name)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let oid = scope.require_schema_by_name(name)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if scope.catalog().namespace_by_name(new_name)?.is_some() {
         let message = format!("schema \"{new_name}\" already exists");
         return Err(PgError::new(code::DUPLICATE_SCHEMA, message));
@@ -162,8 +162,8 @@ pub(crate) fn relation_to_alter(
         check_alterable(&scope, &seen, object)?;
     }
     drop(scope);
-    let Some(relation) = lock_by_name(tx, name, mode, missing_ok)? else {
-        let message = format!("relation \"{}\" does not exist, skipping", name.last().name);
+    let Some(relation) = lock_relation_by_name(tx, name, mode, missing_ok)? else {
+        let message = format!("relation \"{}\" does not exist, skipping", name.last_part().name);
         tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
         return Ok(None);
     };

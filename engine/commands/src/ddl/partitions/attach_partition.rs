@@ -8,12 +8,13 @@ use super::partition_bound::{check_new_bound, resolve_bound};
 use super::partition_foreign_key::{detach_foreign_keys, inherit_foreign_keys};
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::{drop_cloned_triggers, inherit_triggers};
-use super::referenced_partition::detach_references;
-use crate::ddl::columns::identity::{shares_identities, update_identities};
-use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use super::referenced_partition::detach_referencing_keys;
+use crate::ddl::columns::identity::{shares_identities_with_partitions, sync_identities_with_parents};
+use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::{
-    check_no_row_transitions, lock_inheritors, merge_columns_into_existing, merge_constraints_into_existing,
+    check_no_transition_row_triggers, lock_inheritance_tree, merge_columns_into_existing,
+    merge_constraints_into_existing,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -31,11 +32,11 @@ pub(crate) fn attach_partition(
     name: &ObjectName,
     bound: &PartitionBound,
 ) -> PgResult<()> {
-    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     check_attachable(&scope, parent, &table)?;
-    lock_inheritors(tx, table.oid, false)?;
+    lock_inheritance_tree(tx, table.oid, false)?;
     // Queries on the parent are not blocked. Lock its default partition to wait for those that rely on that partition's
     // current bound.
     if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
@@ -46,14 +47,14 @@ pub(crate) fn attach_partition(
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
     let parent = scope.relation(parent.oid)?;
-    check_no_row_transitions(tx, &table, "a partition", "on partitions")?;
+    check_no_transition_row_triggers(tx, &table, "a partition", "on partitions")?;
     merge_columns_into_existing(&scope, &table, &parent)?;
     merge_constraints_into_existing(&scope, &table, &parent)?;
     record_partition(&scope, table.oid, &parent, &others, &resolved)?;
     drop(scope);
     mark_as_inherited(tx, table.oid)?;
-    update_identities(tx, table.oid)?;
-    crate::ddl::tables::foreign_table::check_partition(tx, table.oid, &parent, false)?;
+    sync_identities_with_parents(tx, table.oid)?;
+    crate::ddl::tables::foreign_table::check_may_be_partition(tx, table.oid, &parent, false)?;
     inherit_indexes(tx, table.oid, &parent)?;
     inherit_triggers(tx, table.oid, parent.oid)?;
     inherit_foreign_keys(tx, table.oid, parent.oid, true)?;
@@ -84,7 +85,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
     if !table.parents.is_empty() {
         return wrong("cannot attach inheritance child as partition".into());
     }
-    if table.kind == 'r' && !scope.catalog().children_of(table.oid)?.is_empty() {
+    if table.kind == 'r' && !scope.catalog().direct_children(table.oid)?.is_empty() {
         return wrong("cannot attach inheritance parent as partition".into());
     }
     if scope.catalog().all_inheritors(table.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
@@ -106,7 +107,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
         }
         _ => {}
     }
-    if shares_identities(parent)
+    if shares_identities_with_partitions(parent)
         && let Some(column) = table.desc.attrs.iter().find(|column| column.identity != 0)
     {
         let message = format!(
@@ -133,7 +134,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
 /// Marks the columns and constraints that a partition shares with its parent as purely inherited.
 fn mark_as_inherited(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let relation = scope.relation(table)?;
     for row in relation.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
         ddl.change_column(table, row.attnum, |row| row.attislocal = false)?;
@@ -150,9 +151,9 @@ pub(crate) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &Ob
     if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&StatementScope::current(tx)?, row.partdefid, LockMode::AccessExclusive)?;
     }
-    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     super::concurrent_detach::check_no_pending_detach(tx, &table)?;
-    remove_partition(tx, parent, &table)
+    detach_locked_partition(tx, parent, &table)
 }
 
 pub(crate) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResult<()> {
@@ -165,13 +166,17 @@ pub(crate) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResul
 }
 
 /// Detaches a partition that is already locked.
-pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+pub(crate) fn detach_locked_partition(
+    tx: Transaction<'_>,
+    parent: &Relation,
+    table: &Relation,
+) -> PgResult<()> {
     check_is_partition(parent, table)?;
     crate::ddl::tables::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
     drop_cloned_triggers(tx, table)?;
-    detach_references(tx, table)?;
+    detach_referencing_keys(tx, table)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
     if is_default {
         set_default_partition(&ddl, parent.oid, 0)?;
@@ -189,14 +194,14 @@ pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &R
         ddl.change_constraint(row.oid, |row| (row.conislocal, row.coninhcount) = (true, 0))?;
     }
     table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
-    update_identities(tx, table.oid)?;
+    sync_identities_with_parents(tx, table.oid)?;
     detach_foreign_keys(tx, table)
 }
 
 /// Makes an index of a detached partition, and its constraint, independent of the parent's index.
 fn detach_index(ddl: &Ddl<'_>, index: Oid) -> PgResult<()> {
     let kinds = [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary];
-    for row in ddl.parents_of(index)? {
+    for row in ddl.find_parents(index)? {
         ddl.remove_inheritance(index, row.inhparent)?;
         ddl.change_relation(index, |row| row.relispartition = false)?;
         let constraint = ddl.constraint_of_index(index)?;

@@ -2,15 +2,15 @@
 //! longer see it in its parent. The second waits for transactions that may still use it as a partition, and then
 //! detaches it. FINALIZE runs only the second.
 
-use super::attach_partition::{check_is_partition, remove_partition};
+use super::attach_partition::{check_is_partition, detach_locked_partition};
 use super::partition::load_partitions;
 use super::referenced_partition::check_not_referenced;
-use crate::ddl::constraints::check_constraint::{CheckSpec, add_checks};
-use crate::ddl::constraints::inherited_constraints::propagate_check;
+use crate::ddl::constraints::check_constraint::{CheckSpec, add_check_constraints};
+use crate::ddl::constraints::inherited_constraints::propagate_check_constraint;
 use crate::ddl::indexes::index_states::wait_for_lockers;
-use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::lookup::lock_existing_relation;
 use crate::ddl::objects::rename::relation_to_alter;
-use crate::ddl::tables::row_check::{constraints_imply, schema_of};
+use crate::ddl::tables::row_check::{constraints_imply, schema_name};
 use crate::steps::TransactionSteps;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, deparse_expr};
@@ -21,11 +21,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::CatalogReader;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_env, shape_of};
+use redoubt_statement::stored_text::{canonical_env, table_shape};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag};
 
-pub(crate) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
+pub(crate) const STATEMENT_NAME: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
 const FINALIZE_HINT: &str =
     "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.";
 
@@ -37,14 +37,14 @@ pub fn detach_concurrently(steps: &mut dyn TransactionSteps, alter: &AlterTable)
         return Ok(false);
     };
     let (tx, mode) = (steps.tx(), LockMode::ShareUpdateExclusive);
-    tx.check_outside_block(STATEMENT)?;
+    tx.check_outside_block(STATEMENT_NAME)?;
     tx.ensure_transaction()?;
     let Some(parent) = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
     else {
         return Ok(true);
     };
-    crate::ddl::tables::alter_actions::check_kind(command, &parent)?;
-    let table = lock_existing(tx, partition, mode)?;
+    crate::ddl::tables::alter_actions::check_relkind(command, &parent)?;
+    let table = lock_existing_relation(tx, partition, mode)?;
     mark_detach_pending(tx, &parent, &table)?;
     keep_bound_as_check(tx, &table)?;
     steps.commit()?;
@@ -69,20 +69,20 @@ fn complete_detach(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> 
     }
     let table = lock_again(table, LockMode::AccessExclusive, "partition")?;
     // Another session may have finalized the detach in the meantime, and even attached the table again.
-    check_pending(tx, &parent, &table)?;
-    remove_partition(tx, &parent, &table)
+    check_detach_is_pending(tx, &parent, &table)?;
+    detach_locked_partition(tx, &parent, &table)
 }
 
 /// Implements `DETACH PARTITION ... FINALIZE`.
 pub(crate) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
-    let table = lock_existing(tx, name, LockMode::AccessShare)?;
-    check_pending(tx, parent, &table)?;
+    let table = lock_existing_relation(tx, name, LockMode::AccessShare)?;
+    check_detach_is_pending(tx, parent, &table)?;
     // Wait only for lock holders that have a snapshot. The others will see the pending-detach mark.
     let held = (
         LockTag::Relation { database: tx.session_info.database, relation: parent.oid },
         LockMode::AccessExclusive,
     );
-    tx.session_info.shared.engine.locks().wait_for_some_holders(
+    tx.session_info.shared.engine.locks().wait_for_matching_holders(
         &tx.session_info.backend,
         held,
         &|other| other.xmin().is_some(),
@@ -90,7 +90,7 @@ pub(crate) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &Obj
     complete_detach(tx, parent, &table)
 }
 
-fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+fn check_detach_is_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     check_is_partition(parent, table)?;
     if StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
         return Ok(());
@@ -117,16 +117,17 @@ fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation)
     }
     check_is_partition(parent, table)?;
     let scope = StatementScope::current(tx)?;
-    if let Some(other) = scope.catalog().all_children_of(parent.oid)?.iter().find(|row| row.inhdetachpending)
+    if let Some(other) =
+        scope.catalog().children_including_detaching(parent.oid)?.iter().find(|row| row.inhdetachpending)
     {
-        let (other, schema) = (scope.relation(other.inhrelid)?, schema_of(tx, parent)?);
+        let (other, schema) = (scope.relation(other.inhrelid)?, schema_name(tx, parent)?);
         let message = format!(
             "partition \"{}\" already pending detach in partitioned table \"{schema}.{}\"",
             other.name, parent.name
         );
         return Err(prerequisite_error(message).hint(FINALIZE_HINT));
     }
-    Ddl::new(scope.store(), &scope.path).change(
+    Ddl::new(scope.store(), &scope.search_path).update_by_oid(
         redoubt_catalog::index_oids::INHERITS_RELID,
         table.oid,
         |row: &mut PgInherits| {
@@ -141,7 +142,8 @@ fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation)
 fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let env = canonical_env(&scope);
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: &scope };
     let mut parts = Vec::new();
     for condition in facts.partition_conditions(table)? {
         match condition {
@@ -153,9 +155,14 @@ fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if constraints_imply(&scope, table, &parts)? {
         return Ok(());
     }
-    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: &scope.path, pretty: false };
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        search_path: &scope.search_path,
+        pretty: false,
+    };
     let expr =
-        redoubt_sql::parse_expression(&deparse_expr(&Expr::And(parts), Some(&shape_of(table)), context)?)?;
+        redoubt_sql::parse_expression(&deparse_expr(&Expr::And(parts), Some(&table_shape(table)), context)?)?;
     let spec = CheckSpec {
         name: None,
         expr,
@@ -164,12 +171,12 @@ fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         pos: 0,
         inherited_count: 0,
     };
-    add_checks(tx, table.oid, &[spec], false)?;
+    add_check_constraints(tx, table.oid, &[spec], false)?;
     let after = StatementScope::current(tx)?.relation(table.oid)?;
     after
-        .checks()
-        .filter(|row| table.checks().all(|old| old.oid != row.oid))
-        .try_for_each(|row| propagate_check(tx, row, false))
+        .check_constraints()
+        .filter(|row| table.check_constraints().all(|old| old.oid != row.oid))
+        .try_for_each(|row| propagate_check_constraint(tx, row, false))
 }
 
 fn prerequisite_error(message: String) -> PgError {

@@ -1,16 +1,16 @@
 //! `CREATE TABLE ... PARTITION OF`: creates a partition with the columns, constraints and indexes of its partitioned
 //! table.
 
-use super::partition_bound::{check_new_bound, resolve_bound, store_bound};
+use super::partition_bound::{check_new_bound, resolve_bound, serialize_bound};
 use super::partition_foreign_key::inherit_foreign_keys;
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::inherit_triggers;
 use crate::ddl::columns::inherited_columns::definition_of_column;
 use crate::ddl::columns::new_column::{CollectedConstraints, new_column};
-use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::lookup::lock_existing_relation;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::merge_parents::merge_parents;
-use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified_table_name, schema_of};
+use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified_table_name, schema_name};
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgPartitionedTable;
@@ -21,7 +21,7 @@ use redoubt_plan::partition::PartitionBound;
 use redoubt_plan::{CatalogReader, Partitions};
 use redoubt_sql::tree::{self as ast, ColumnDef, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::store_expression;
+use redoubt_statement::stored_text::expression_to_stored;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -37,18 +37,22 @@ pub(crate) struct NewPartition<'c> {
 ///
 /// # Errors
 /// `42809` if the table is not partitioned, or if only one of it and the partition is temporary.
-pub(crate) fn lock_partitioned(
+pub(crate) fn lock_partitioned_table(
     tx: Transaction<'_>,
     name: &ObjectName,
     persistence: char,
 ) -> PgResult<Arc<Relation>> {
-    let parent = lock_existing(tx, name, LockMode::AccessExclusive)?;
-    check_partitioned(tx, &parent, persistence)?;
+    let parent = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
+    check_is_partitioned(tx, &parent, persistence)?;
     check_not_in_use(tx, &parent, "CREATE TABLE .. PARTITION OF")?;
     Ok(parent)
 }
 
-pub(crate) fn check_partitioned(tx: Transaction<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
+pub(crate) fn check_is_partitioned(
+    tx: Transaction<'_>,
+    parent: &Relation,
+    persistence: char,
+) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     if parent.kind != 'p' {
         let message = format!("\"{}\" is not partitioned", parent.name);
@@ -100,7 +104,7 @@ pub(crate) fn columns_of_partition(
             let message = "identity columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if new.generated != '\0' && scope.tx.rejects(Leniency::ChildGenerationExpression) {
+        if new.generated != '\0' && scope.tx.rejects_leniency(Leniency::ChildGenerationExpression) {
             let message = "generated columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
@@ -135,8 +139,8 @@ pub(crate) fn attach_new_partition(
         check_default_partition(tx, &others.tables[default], false)?;
     }
     drop(scope);
-    crate::ddl::tables::foreign_table::check_partition(tx, table, &new.parent, true)?;
-    crate::ddl::columns::identity::update_identities(tx, table)?;
+    crate::ddl::tables::foreign_table::check_may_be_partition(tx, table, &new.parent, true)?;
+    crate::ddl::columns::identity::sync_identities_with_parents(tx, table)?;
     inherit_indexes(tx, table, &new.parent)?;
     inherit_triggers(tx, table, new.parent.oid)?;
     inherit_foreign_keys(tx, table, new.parent.oid, false)
@@ -145,8 +149,9 @@ pub(crate) fn attach_new_partition(
 /// Returns a table's partitions as currently recorded in the catalogs.
 pub(crate) fn load_partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
     let env = scope.env();
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
-    facts.partitions_of(&*scope.relation(table.oid)?)
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
+    facts.read_partitions(&*scope.relation(table.oid)?)
 }
 
 /// Records in the catalogs that a table is a partition.
@@ -157,8 +162,8 @@ pub(crate) fn record_partition(
     others: &Partitions,
     bound: &PartitionBound,
 ) -> PgResult<()> {
-    let text = store_bound(scope, &others.key, bound)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let text = serialize_bound(scope, &others.key, bound)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_relation(table, |row| {
         row.relispartition = true;
         row.relpartbound = Some(text);
@@ -171,7 +176,9 @@ pub(crate) fn record_partition(
 }
 
 pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> PgResult<()> {
-    ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| row.partdefid = table)
+    ddl.update_by_oid::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| {
+        row.partdefid = table
+    })
 }
 
 /// Fails if the default partition has a row that now belongs in another partition. With `names_leaf`, the message names
@@ -205,7 +212,8 @@ pub(crate) fn check_rows_within_bound(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: &scope };
     let relation = scope.relation(partition.oid)?;
     // An attached table must also satisfy the bounds of its new ancestors.
     let levels = facts.partition_conditions(&relation)?.len();
@@ -222,9 +230,9 @@ pub(crate) fn check_rows_within_bound(
             continue;
         }
         let condition = redoubt_analyze::query::Expr::And(bounds);
-        if any_row_fails(tx, &qualified_table_name(tx, &leaf)?, &store_expression(&scope, &condition)?)? {
+        if any_row_fails(tx, &qualified_table_name(tx, &leaf)?, &expression_to_stored(&scope, &condition)?)? {
             let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
-            return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
+            return Err(error.table(schema_name(tx, &leaf)?, &*leaf.name));
         }
     }
     Ok(())

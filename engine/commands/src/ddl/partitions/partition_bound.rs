@@ -1,7 +1,7 @@
 //! FOR VALUES: resolves a new partition's bound and checks it against the existing ones (PostgreSQL's
 //! `transformPartitionBound` and `check_new_partition_bound`).
 
-use crate::ddl::tables::rewrite::evaluate;
+use crate::ddl::tables::rewrite::evaluate_constant;
 use redoubt_analyze::analyze_partition_value;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::stored::{RangeBoundValue, StoredBound};
@@ -52,7 +52,7 @@ pub(crate) fn resolve_bound(
         (Kind::In(values), PartitionStrategy::List) => {
             let mut list: Vec<Datum> = Vec::with_capacity(values.len());
             for value in values {
-                let value = bound_value(scope, &key.columns[0], value)?;
+                let value = evaluate_bound_value(scope, &key.columns[0], value)?;
                 let known = |other: &Datum| match (other, &value) {
                     (Datum::Null, Datum::Null) => true,
                     (Datum::Null, _) | (_, Datum::Null) => false,
@@ -73,13 +73,20 @@ pub(crate) fn resolve_bound(
                     return Err(refuse(message));
                 }
             }
-            Ok(PartitionBound::Range { from: range_end(scope, key, from)?, to: range_end(scope, key, to)? })
+            Ok(PartitionBound::Range {
+                from: resolve_range_bound(scope, key, from)?,
+                to: resolve_range_bound(scope, key, to)?,
+            })
         }
         _ => Err(mismatch()),
     }
 }
 
-fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) -> PgResult<Vec<RangeDatum>> {
+fn resolve_range_bound(
+    scope: &StatementScope<'_>,
+    key: &PartitionKey,
+    raw: &[ast::Expr],
+) -> PgResult<Vec<RangeDatum>> {
     let mut end: Vec<RangeDatum> = Vec::with_capacity(raw.len());
     for (column, raw) in key.columns.iter().zip(raw) {
         let word = match raw {
@@ -89,7 +96,7 @@ fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) 
         let next = match word {
             "minvalue" => RangeDatum::Min,
             "maxvalue" => RangeDatum::Max,
-            _ => match bound_value(scope, column, raw)? {
+            _ => match evaluate_bound_value(scope, column, raw)? {
                 Datum::Null => {
                     let message = "cannot specify NULL in range bound";
                     return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
@@ -111,15 +118,19 @@ fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) 
     Ok(end)
 }
 
-fn bound_value(scope: &StatementScope<'_>, column: &PartitionColumn, raw: &ast::Expr) -> PgResult<Datum> {
+fn evaluate_bound_value(
+    scope: &StatementScope<'_>,
+    column: &PartitionColumn,
+    raw: &ast::Expr,
+) -> PgResult<Datum> {
     let target = (column.type_oid, column.typmod);
     let value = with_analyze_context(scope, |context| analyze_partition_value(raw, target, context))?;
     let Some(value) = value else {
-        let name = scope.catalog().format_type(column.type_oid, None, &scope.path)?;
+        let name = scope.catalog().format_type(column.type_oid, None, &scope.search_path)?;
         let message = format!("specified value cannot be cast to type {name} for column \"{}\"", column.text);
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
     };
-    evaluate(scope, &value)
+    evaluate_constant(scope, &value)
 }
 
 /// Checks that a new partition's bound is not empty and does not overlap an existing partition.
@@ -138,7 +149,7 @@ pub(crate) fn check_new_bound(
         Cow::Owned([&others.bounds[..], std::slice::from_ref(bound)].concat());
     let count = others.bounds.len();
     let table = PartitionLookup::for_key(&scope.env(), &others.key, &mut all, count)?;
-    let (types, comparable) = (table.orders(), &all[count]);
+    let (types, comparable) = (table.key_orders(), &all[count]);
     if let PartitionBound::Range { from, to } = bound
         && let PartitionBound::Range { from: low, to: high } = comparable
         && compare_range_bounds(types, low, high).is_ge()
@@ -159,7 +170,7 @@ pub(crate) fn check_new_bound(
     if let PartitionBound::Hash { modulus, .. } = bound {
         check_modulus(others, *modulus)?;
     }
-    let Some(other) = table.overlapping(comparable) else { return Ok(()) };
+    let Some(other) = table.find_overlapping_partition(comparable) else { return Ok(()) };
     let known = &others.tables[other].name;
     if bound.is_default() {
         let message = format!("partition \"{name}\" conflicts with existing default partition \"{known}\"");
@@ -200,7 +211,7 @@ fn first_differing_column(types: &[ValueOrder], a: &[RangeDatum], b: &[RangeDatu
 }
 
 /// Serializes a bound for storage in the catalogs.
-pub(crate) fn store_bound(
+pub(crate) fn serialize_bound(
     scope: &StatementScope<'_>,
     key: &PartitionKey,
     bound: &PartitionBound,
@@ -238,14 +249,18 @@ fn format_range_bound(
         texts.push(match end {
             RangeDatum::Min => "MINVALUE".to_owned(),
             RangeDatum::Max => "MAXVALUE".to_owned(),
-            RangeDatum::Value(value) => print_value(scope, column, value)?,
+            RangeDatum::Value(value) => format_bound_value(scope, column, value)?,
         });
     }
     Ok(format!("({})", texts.join(", ")))
 }
 
 /// Formats a constant without a type cast. Numbers and Booleans are unquoted; everything else is quoted.
-fn print_value(scope: &StatementScope<'_>, column: &PartitionColumn, value: &Datum) -> PgResult<String> {
+fn format_bound_value(
+    scope: &StatementScope<'_>,
+    column: &PartitionColumn,
+    value: &Datum,
+) -> PgResult<String> {
     if value.is_null() {
         return Ok("NULL".to_owned());
     }

@@ -4,7 +4,9 @@
 //! Rows are checked by their partition's constraint. The action triggers that fire when a referenced row is removed
 //! belong only to the partitioned table's constraint.
 
-use super::referenced_partition::{add_referenced_partitions, drop_child_constraint, inherit_references};
+use super::referenced_partition::{
+    add_referenced_partitions, drop_child_constraint, inherit_referencing_keys,
+};
 use crate::ddl::constraints::alter_constraint::validate_foreign_key;
 use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::tables::alter_table::load_relation;
@@ -36,7 +38,7 @@ pub(crate) fn inherit_foreign_keys(
         );
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if tx.rejects(Leniency::AttachReferencedPartitions) {
+    if tx.rejects_leniency(Leniency::AttachReferencedPartitions) {
         let tree = StatementScope::current(tx)?.catalog().all_inheritors(partition)?;
         if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid))
         {
@@ -49,7 +51,7 @@ pub(crate) fn inherit_foreign_keys(
     // Do this first, so that an existing key that gets attached to the parent's does not get a child constraint whose
     // name would then go unused.
     parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))?;
-    inherit_references(tx, partition, &parent)
+    inherit_referencing_keys(tx, partition, &parent)
 }
 
 /// Adds a table's new foreign key to all its partitions.
@@ -87,7 +89,7 @@ fn inherit_foreign_key(
         lock_descendants(tx, key.confrelid, LockMode::ShareRowExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let columns = map_attnums(&table, parent, key.conkey.as_deref())?;
     let similar = || table.foreign_keys().filter(|own| has_same_columns(own, key, &columns));
     if let Some(own) = similar().find(|own| own.conparentid == 0 && own.conenforced != key.conenforced) {
@@ -98,7 +100,7 @@ fn inherit_foreign_key(
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
     if let Some(own) = similar().find(|own| is_attachable(own, key)) {
-        ddl.drop_key_triggers(own.oid, PgTrigger::is_foreign_key_action)?;
+        ddl.drop_foreign_key_triggers(own.oid, PgTrigger::is_foreign_key_action)?;
         for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
             drop_child_constraint(&ddl, part.oid)?;
         }
@@ -124,7 +126,7 @@ fn inherit_foreign_key(
 /// Makes the inherited foreign keys of a detached partition independent.
 pub(crate) fn detach_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for key in table.foreign_keys().filter(|key| key.conparentid != 0) {
         // Lock the referenced table, because it gets new triggers that a running statement would not fire.
         tx.lock_relation(&scope, key.confrelid, LockMode::ShareRowExclusive)?;
@@ -169,24 +171,29 @@ pub(crate) fn clone_foreign_key(
     let is_taken = ddl.find_constraint(table.oid, 0, name)?.is_some();
     let mut name = name.to_string();
     if is_taken && Behavior::ExtendedPartitioning.is_on() {
-        name = ddl.view().choose_constraint_name(&name, None, "", table.namespace, &[])?;
+        name = ddl.catalog_view().choose_constraint_name(&name, None, "", table.namespace, &[])?;
     } else if is_taken {
         let names: Vec<&str> =
             columns.iter().map(|attnum| &*table.desc.attrs[*attnum as usize - 1].name).collect();
         let addition = names.join("_");
-        name =
-            ddl.view().choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])?;
+        name = ddl.catalog_view().choose_constraint_name(
+            &table.name,
+            Some(&addition),
+            "fkey",
+            table.namespace,
+            &[],
+        )?;
     }
     Ok(NewConstraint {
         index: key.conindid,
         columns,
         deferrable: key.condeferrable,
-        deferred: key.condeferred,
+        initially_deferred: key.condeferred,
         validated: key.convalidated,
         enforced: key.conenforced,
-        period: key.conperiod,
+        has_period: key.conperiod,
         no_inherit: false,
-        foreign: Some(foreign),
+        foreign_key: Some(foreign),
         ..NewConstraint::new('f', table.namespace, table.oid, name)
     })
 }

@@ -5,11 +5,11 @@ use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::columns::recreate::{clone_constraint_definition, clone_index_definition, synthetic_name};
 use crate::ddl::constraints::key_constraint::add_key;
 use crate::ddl::index_builds::index_build::build_index;
-use crate::ddl::indexes::create_index::make_index;
-use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::indexes::create_index::create_index_in_transaction;
+use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_children_in_mode;
-use crate::ddl::tables::row_check::schema_of;
+use crate::ddl::tables::row_check::schema_name;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewIndex, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Ensures that a partition has an index for each of its parent's, attaching a matching one or creating it.
 pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let indexes = scope.catalog().indexes_of(&*scope.relation(parent.oid)?)?;
+    let indexes = scope.catalog().relation_indexes(&*scope.relation(parent.oid)?)?;
     drop(scope);
     indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
 }
@@ -43,9 +43,9 @@ pub(crate) fn fill_new_index(
         return build_index(tx, table.oid, index);
     }
     let scope = StatementScope::current(tx)?;
-    let partitions = scope.catalog().children_of(table.oid)?;
+    let partitions = scope.catalog().direct_children(table.oid)?;
     if !with_partitions {
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         return match partitions.is_empty() {
             true => Ok(()),
             false => ddl.change_index(index, |row| row.indisvalid = false),
@@ -61,7 +61,8 @@ pub(crate) fn fill_new_index(
     let scope = StatementScope::current(tx)?;
     for (part, _) in scope.catalog().all_inheritors(index)? {
         if scope.catalog().index_by_oid(part)?.is_some_and(|part| !part.row.indisvalid) {
-            return Ddl::new(scope.store(), &scope.path).change_index(index, |row| row.indisvalid = false);
+            return Ddl::new(scope.store(), &scope.search_path)
+                .change_index(index, |row| row.indisvalid = false);
         }
     }
     Ok(())
@@ -90,10 +91,10 @@ pub(crate) fn inherit_index(
         .detail(format!("Table \"{name}\" contains partitions that are foreign tables."));
         return if parent.row.indisunique || parent.row.indisexclusion { Err(error) } else { Ok(()) };
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let constraint = ddl.constraint_of_index(parent.oid)?;
-    for own in scope.catalog().indexes_of(&table)? {
-        let free = (is_new || own.row.indisvalid) && ddl.parents_of(own.oid)?.is_empty();
+    for own in scope.catalog().relation_indexes(&table)? {
+        let free = (is_new || own.row.indisvalid) && ddl.find_parents(own.oid)?.is_empty();
         let as_key = ddl.constraint_of_index(own.oid)?;
         let is_as_strict = own.row.indisprimary || !parent.row.indisprimary;
         if free
@@ -101,10 +102,10 @@ pub(crate) fn inherit_index(
             && (constraint.is_none() || as_key.is_some())
             && indexes_match(&scope, parent, &own)?
         {
-            return attach_index(tx, own.oid, parent.oid);
+            return set_parent_index(tx, own.oid, parent.oid);
         }
     }
-    let schema = schema_of(tx, &table)?;
+    let schema = schema_name(tx, &table)?;
     let made = match constraint {
         Some(constraint) => {
             let row = scope.catalog().constraint_by_oid(constraint)?;
@@ -119,7 +120,9 @@ pub(crate) fn inherit_index(
                 add_key(tx, partition, key, true)?;
             }
             for exclusion in &constraints.exclusions {
-                crate::ddl::constraints::exclusion_constraint::add_exclusion(tx, partition, exclusion, true)?;
+                crate::ddl::constraints::exclusion_constraint::add_exclusion_constraint(
+                    tx, partition, exclusion, true,
+                )?;
             }
             load_relation(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
         }
@@ -129,22 +132,22 @@ pub(crate) fn inherit_index(
             create.relation.name = synthetic_name(&schema, &table.name);
             create.relation.inherit = true;
             drop(scope);
-            make_index(tx, &create)?
+            create_index_in_transaction(tx, &create)?
         }
     };
     let made = made.ok_or_else(|| PgError::internal("no index was made for a partition"))?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if let Some(key) = ddl.constraint_of_index(made)? {
         ddl.change_constraint(key, |row| row.connoinherit = false)?;
     }
-    attach_index(tx, made, parent.oid)
+    set_parent_index(tx, made, parent.oid)
 }
 
 /// Makes a partition's index, and the constraint that it enforces, a child of the partitioned table's.
-pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgResult<()> {
+pub(crate) fn set_parent_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let table = scope.catalog().index_by_oid(index)?;
     let table = table.ok_or_else(|| PgError::internal("the partition's index has gone"))?.table;
     ddl.attach_partition_index(index, parent, table)?;
@@ -163,15 +166,15 @@ pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgRe
 
 /// Implements `ALTER INDEX ... ATTACH PARTITION` (PostgreSQL's `ATExecAttachPartitionIdx`).
 pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
-    let own = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let own = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     if !matches!(own.kind, 'i' | 'I') {
         let message = format!("\"{}\" is not an index", own.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &own)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let parents = ddl.parents_of(own.oid)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let parents = ddl.find_parents(own.oid)?;
     if parents.iter().any(|row| row.inhparent == parent.oid) {
         return validate_partitioned_index(tx, parent.oid);
     }
@@ -187,8 +190,8 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
         Err(PgError::new(code, message).detail(why))
     };
     let state = code::OBJECT_NOT_IN_PREREQUISITE_STATE;
-    for other in scope.catalog().indexes_of(&table)? {
-        if ddl.parents_of(other.oid)?.iter().any(|row| row.inhparent == parent.oid) {
+    for other in scope.catalog().relation_indexes(&table)? {
+        if ddl.find_parents(other.oid)?.iter().any(|row| row.inhparent == parent.oid) {
             let why = format!("Another index is already attached for partition \"{}\".", table.name);
             return refuse(state, why);
         }
@@ -205,7 +208,7 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
         ddl.constraint_of_index(parent.oid)?.is_some() && ddl.constraint_of_index(own.oid)?.is_none();
     let is_not_null = |attnum: i16| attnum > 0 && table.desc.attrs[attnum as usize - 1].not_null;
     let is_as_strict = !whole.row.indisprimary
-        || index.columns[..index.key_columns].iter().all(|column| is_not_null(column.attnum));
+        || index.columns[..index.key_column_count].iter().all(|column| is_not_null(column.attnum));
     if !(lacks_key && index.row.indisunique || is_as_strict && indexes_match(&scope, &whole, &index)?) {
         return refuse(code::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".into());
     }
@@ -217,7 +220,7 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
         return refuse(code::INVALID_OBJECT_DEFINITION, why);
     }
     drop(scope);
-    attach_index(tx, own.oid, parent.oid)?;
+    set_parent_index(tx, own.oid, parent.oid)?;
     validate_partitioned_index(tx, parent.oid)
 }
 
@@ -227,26 +230,26 @@ fn validate_partitioned_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
     let mut next = Some(index);
     while let Some(index) = next {
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         let found = scope.catalog().index_by_oid(index)?;
         let found = found.ok_or_else(|| PgError::internal("a locked index has gone"))?;
         let mut usable = 0;
-        for part in scope.catalog().children_of(index)?.iter() {
+        for part in scope.catalog().direct_children(index)?.iter() {
             let part = scope.catalog().index_by_oid(part.inhrelid)?;
             usable += usize::from(part.is_some_and(|part| part.row.indisvalid));
         }
-        if found.row.indisvalid || usable < scope.catalog().children_of(found.table)?.len() {
+        if found.row.indisvalid || usable < scope.catalog().direct_children(found.table)?.len() {
             return Ok(());
         }
         ddl.change_index(index, |row| row.indisvalid = true)?;
-        next = ddl.parents_of(index)?.first().map(|row| row.inhparent);
+        next = ddl.find_parents(index)?.first().map(|row| row.inhparent);
     }
     Ok(())
 }
 
 /// Checks that a key on a partitioned table includes all partition key columns. Only then can each partition enforce it
 /// independently.
-pub(crate) fn check_key_covers_partitions(
+pub(crate) fn check_key_covers_partition_key(
     scope: &StatementScope<'_>,
     table: &Relation,
     index: &NewIndex,
@@ -257,7 +260,8 @@ pub(crate) fn check_key_covers_partitions(
         return Ok(());
     }
     let env = scope.env();
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
     for column in facts.partition_key(table)?.columns {
         if column.attno == 0 {
             let message = format!("unsupported {word} constraint with partition key definition");
@@ -265,9 +269,10 @@ pub(crate) fn check_key_covers_partitions(
                 "{word} constraints cannot be used when partition keys include expressions."
             )));
         }
-        let found = index.columns[..index.key_columns].iter().position(|own| {
+        let found = index.columns[..index.key_column_count].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation || !scope.tx.rejects(Leniency::UniqueKeyCollation))
+                && (own.collation == column.collation
+                    || !scope.tx.rejects_leniency(Leniency::UniqueKeyCollation))
         });
         let found = match found {
             Some(at)
@@ -288,7 +293,12 @@ pub(crate) fn check_key_covers_partitions(
         let Some(operator) = exclusion_operators.map(|operators| operators[at]) else { continue };
         let equal = if table.partitioned.as_ref().is_some_and(|row| row.partstrat == 'h') { 1 } else { 3 };
         if operator
-            != scope.catalog().family_operator(column.family, column.class_type, column.class_type, equal)?
+            != scope.catalog().family_operator(
+                column.family,
+                column.opclass_input_type,
+                column.opclass_input_type,
+                equal,
+            )?
         {
             let name =
                 scope.catalog().operator_by_oid(operator)?.map(|row| row.oprname.clone()).unwrap_or_default();
@@ -324,7 +334,7 @@ fn indexes_match(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgR
     };
     Ok(columns
         && parent.method == own.method
-        && parent.key_columns == own.key_columns
+        && parent.key_column_count == own.key_column_count
         && parent.row.indisunique == own.row.indisunique
         && one.exclusion_operators(parent.oid) == other.exclusion_operators(own.oid)
         && parent.row.indimmediate == own.row.indimmediate
@@ -344,5 +354,5 @@ fn equality_matches_partition_key(
         return Ok(true);
     };
     let equality = |family, input| catalog.family_operator(family, input, input, BT_EQUAL_STRATEGY);
-    Ok(equality(class.opcfamily, class.opcintype)? == equality(column.family, column.class_type)?)
+    Ok(equality(class.opcfamily, class.opcintype)? == equality(column.family, column.opclass_input_type)?)
 }

@@ -1,9 +1,9 @@
 //! PARTITION BY: resolves and stores a table's partition key (PostgreSQL's `ComputePartitionAttrs`).
 
-use crate::ddl::indexes::index_columns::{key_collation, plain_column, resolve_opclass};
+use crate::ddl::indexes::index_columns::{key_collation, plain_column_name, resolve_opclass};
 use redoubt_analyze::properties::is_valid_in_new_definition;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{ParseExprKind, References, analyze_expression, references_of, without_position};
+use redoubt_analyze::{ParseExprKind, References, analyze_expression, expr_references, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::{PgOpclass, PgPartitionedTable};
 use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};
@@ -13,28 +13,28 @@ use redoubt_plan::metadata::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 /// The maximum number of columns in a partition key (PostgreSQL's `PARTITION_MAX_KEYS`).
-const MAX_KEYS: usize = 32;
+const MAX_KEY_COLUMNS: usize = 32;
 
 /// One column or expression of a partition key.
-struct KeyPart {
+struct KeyElement {
     attnum: i16,
     expression: Option<Arc<str>>,
     ty: redoubt_analyze::query::ColumnType,
-    objects: Vec<ObjectAddress>,
+    referenced_objects: Vec<ObjectAddress>,
     /// The table columns that this key element references.
-    columns: Vec<i16>,
+    referenced_columns: Vec<i16>,
 }
 
 /// Stores the partition key of a new partitioned table.
 pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &PartitionSpec) -> PgResult<()> {
-    let strategy = strategy_of(spec)?;
-    if spec.keys.len() > MAX_KEYS {
-        let message = format!("cannot partition using more than {MAX_KEYS} columns");
+    let strategy = parse_strategy(spec)?;
+    if spec.keys.len() > MAX_KEY_COLUMNS {
+        let message = format!("cannot partition using more than {MAX_KEY_COLUMNS} columns");
         return Err(PgError::new(code::TOO_MANY_COLUMNS, message));
     }
     if strategy == PartitionStrategy::List && spec.keys.len() > 1 {
@@ -57,24 +57,24 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     let mut expressions: Vec<Arc<str>> = Vec::new();
     let (mut objects, mut columns) = (Vec::new(), Vec::new());
     for (at, element) in spec.keys.iter().enumerate() {
-        let part = key_part(&scope, &relation, element)?;
+        let part = resolve_key_element(&scope, &relation, element)?;
         if scope.catalog().require_type_info(part.ty.type_oid)?.typtype == 'p' {
-            let name = scope.catalog().format_type(part.ty.type_oid, None, &scope.path)?;
+            let name = scope.catalog().format_type(part.ty.type_oid, None, &scope.search_path)?;
             let message = format!("partition key column {} has pseudo-type {name}", at + 1);
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
-        if part.columns.is_empty() {
+        if part.referenced_columns.is_empty() {
             let message = "cannot use constant expression as partition key";
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
         let opclass = resolve_opclass(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
             .map_err(|error| with_partition_opclass_hint(error, method))?;
-        objects.extend(comparison_member(&scope, &opclass)?);
+        objects.extend(comparison_function_address(&scope, &opclass)?);
         let collation = key_collation(&scope, element, part.ty)?;
         objects.push(ObjectAddress::new(class::OPCLASS, opclass.oid));
         objects.push(ObjectAddress::new(class::COLLATION, collation));
-        objects.extend(part.objects);
-        columns.extend(part.columns);
+        objects.extend(part.referenced_objects);
+        columns.extend(part.referenced_columns);
         row.partattrs.push(part.attnum);
         row.partclass.push(opclass.oid);
         row.partcollation.push(collation);
@@ -83,7 +83,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     if !expressions.is_empty() {
         row.partexprs = Some(join_expressions(&expressions).into());
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.insert(&row)?;
     // The key's columns can only be dropped together with the table.
     columns.sort_unstable();
@@ -100,7 +100,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
 ///
 /// # Errors
 /// `42P16` if it is.
-pub(crate) fn check_not_in_key(
+pub(crate) fn check_not_in_partition_key(
     scope: &StatementScope<'_>,
     table: &Relation,
     attnum: i16,
@@ -110,7 +110,7 @@ pub(crate) fn check_not_in_key(
     let mut used = row.partattrs.contains(&attnum);
     for text in row.partexprs.as_deref().map(split_expressions).unwrap_or_default() {
         let expr = redoubt_statement::stored_text::read_expression(scope, &text, table)?;
-        used |= references_of(&expr).columns.iter().any(|column| *column == attnum || *column == 0);
+        used |= expr_references(&expr).columns.iter().any(|column| *column == attnum || *column == 0);
     }
     if !used {
         return Ok(());
@@ -125,7 +125,10 @@ pub(crate) fn check_not_in_key(
 
 /// Returns the address of the `pg_amproc` row for the comparison function of a user-defined B-tree operator class. That
 /// row must not be dropped, because tuple routing needs the function.
-fn comparison_member(scope: &StatementScope<'_>, opclass: &PgOpclass) -> PgResult<Option<ObjectAddress>> {
+fn comparison_function_address(
+    scope: &StatementScope<'_>,
+    opclass: &PgOpclass,
+) -> PgResult<Option<ObjectAddress>> {
     let (catalog, input) = (scope.catalog(), opclass.opcintype);
     if opclass.opcmethod != BTREE
         || redoubt_version::is_built_in(opclass.oid)
@@ -138,32 +141,36 @@ fn comparison_member(scope: &StatementScope<'_>, opclass: &PgOpclass) -> PgResul
             return Ok(Some(ObjectAddress::new(class::AMPROC, row.oid)));
         }
     }
-    let (name, input) = (&opclass.opcname, catalog.format_type(input, None, &scope.path)?);
+    let (name, input) = (&opclass.opcname, catalog.format_type(input, None, &scope.search_path)?);
     let message = format!(
         "operator class \"{name}\" of access method btree is missing support function 1 for type {input}"
     );
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
 }
 
-fn strategy_of(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
+fn parse_strategy(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
     match spec.strategy.as_str() {
         "list" => Ok(PartitionStrategy::List),
         "range" => Ok(PartitionStrategy::Range),
         "hash" => Ok(PartitionStrategy::Hash),
         other => {
             let message = format!("unrecognized partitioning strategy \"{other}\"");
-            Err(crate::ddl::keep_position_if_enabled(
+            Err(crate::ddl::strip_position_unless_enabled(
                 PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(spec.pos)),
             ))
         }
     }
 }
 
-fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement) -> PgResult<KeyPart> {
+fn resolve_key_element(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    element: &IndexElement,
+) -> PgResult<KeyElement> {
     let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
     let position = Some(element.expr.location());
     let is_row = |name: &&str| table.desc.position(name).is_none() && **name == *table.name;
-    if let Some(name) = plain_column(&element.expr).filter(|name| !is_row(name)) {
+    if let Some(name) = plain_column_name(&element.expr).filter(|name| !is_row(name)) {
         let Some(at) = table.desc.position(name) else {
             if redoubt_catalog::ddl::system_column(name).is_some() {
                 let message = format!("cannot use system column \"{name}\" in partition key");
@@ -175,9 +182,15 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         check_not_generated(table, element, at)?;
         let attnum = at as i16 + 1;
         let ty = column_type(&table.desc, attnum);
-        return Ok(KeyPart { attnum, expression: None, ty, objects: Vec::new(), columns: vec![attnum] });
+        return Ok(KeyElement {
+            attnum,
+            expression: None,
+            ty,
+            referenced_objects: Vec::new(),
+            referenced_columns: vec![attnum],
+        });
     }
-    let shape = shape_of(table);
+    let shape = table_shape(table);
     let expr = with_analyze_context(scope, |context| {
         analyze_expression(&element.expr, ParseExprKind::PartitionKey, Some(&shape), context)
     })
@@ -192,10 +205,16 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         && var.attno > 0
     {
         check_not_generated(table, element, var.attno as usize - 1)?;
-        let (objects, columns) = (Vec::new(), vec![var.attno]);
-        return Ok(KeyPart { attnum: var.attno, expression: None, ty, objects, columns });
+        let (referenced_objects, referenced_columns) = (Vec::new(), vec![var.attno]);
+        return Ok(KeyElement {
+            attnum: var.attno,
+            expression: None,
+            ty,
+            referenced_objects,
+            referenced_columns,
+        });
     }
-    let references = references_of(&expr);
+    let references = expr_references(&expr);
     scope.check_referenced_types(&references.objects)?;
     for attno in &references.columns {
         if *attno < 0 {
@@ -210,9 +229,15 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     if !is_valid_in_new_definition(&expr, &scope.env())? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
     }
-    let text = store_expression(scope, &expr)?;
+    let text = expression_to_stored(scope, &expr)?;
     let References { columns, objects } = references;
-    Ok(KeyPart { attnum: 0, expression: Some(text), ty, objects, columns })
+    Ok(KeyElement {
+        attnum: 0,
+        expression: Some(text),
+        ty,
+        referenced_objects: objects,
+        referenced_columns: columns,
+    })
 }
 
 fn check_not_generated(table: &Relation, element: &IndexElement, at: usize) -> PgResult<()> {

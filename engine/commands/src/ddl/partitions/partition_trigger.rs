@@ -13,7 +13,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::DropBehavior;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::store_expression;
+use redoubt_statement::stored_text::expression_to_stored;
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::read_condition;
 use redoubt_txn::LockMode;
@@ -21,7 +21,7 @@ use redoubt_txn::LockMode;
 /// Clones a parent's row triggers to a new partition.
 pub(crate) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
     let parent = load_relation(tx, parent)?;
-    let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row() && !trigger.tgisinternal);
+    let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row_level() && !trigger.tgisinternal);
     triggers.into_iter().try_for_each(|trigger| inherit_trigger(tx, partition, &parent, trigger))
 }
 
@@ -45,7 +45,7 @@ fn inherit_trigger(
         return Err(duplicate_trigger_error(&trigger.tgname, &table));
     }
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let column = |attno: &i16| {
         let name = &parent.desc.attrs[*attno as usize - 1].name;
         let at = table.desc.position(name);
@@ -61,7 +61,7 @@ fn inherit_trigger(
         tgrelid: table.oid,
         tgparentid: trigger.oid,
         tgattr: columns,
-        tgqual: condition.map(|expr| store_expression(&scope, &expr)).transpose()?,
+        tgqual: condition.map(|expr| expression_to_stored(&scope, &expr)).transpose()?,
         tgconstraint: 0,
         ..trigger.clone()
     };
@@ -69,7 +69,7 @@ fn inherit_trigger(
         let new = NewConstraint::new('t', table.namespace, table.oid, trigger.tgname.clone());
         own.tgconstraint = ddl.create_constraint(&NewConstraint {
             deferrable: trigger.tgdeferrable,
-            deferred: trigger.tginitdeferred,
+            initially_deferred: trigger.tginitdeferred,
             parent: trigger.tgconstraint,
             ..new
         })?;
@@ -101,7 +101,7 @@ pub(crate) fn for_each_clone(
 /// Drops the cloned triggers of a detached partition.
 pub(crate) fn drop_cloned_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for trigger in table.triggers.iter().filter(|trigger| trigger.tgparentid != 0 && !trigger.tgisinternal) {
         let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
         for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {

@@ -4,9 +4,9 @@
 //! on the referencing table, whose triggers fire when a row of that partition is removed.
 
 use super::partition_foreign_key::{clone_foreign_key, foreign_key_definition, map_attnums};
-use crate::ddl::constraints::foreign_key::{key_query, key_text};
-use crate::ddl::tables::inheritance::lock_inheritors;
-use crate::ddl::tables::row_check::{query_latest, schema_of};
+use crate::ddl::constraints::foreign_key::{format_key, referencing_keys_query};
+use crate::ddl::tables::inheritance::lock_inheritance_tree;
+use crate::ddl::tables::row_check::{query_with_latest_snapshot, schema_name};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{
     Ddl, DeletionBehavior, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
@@ -36,7 +36,7 @@ fn add_child_constraints(tx: Transaction<'_>, constraint: Oid, name: Option<&str
     }
     let partitions = crate::ddl::partitions::partition::load_partitions(&scope, &referenced)?;
     // The child constraints are numbered in bound order.
-    for partition in partitions.lookup.in_order().iter().map(|at| &partitions.tables[*at]) {
+    for partition in partitions.lookup.ordered_partitions().iter().map(|at| &partitions.tables[*at]) {
         tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
         add_child_constraint(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
     }
@@ -44,7 +44,11 @@ fn add_child_constraints(tx: Transaction<'_>, constraint: Oid, name: Option<&str
 }
 
 /// For each foreign key that references a table, creates the child constraint for the table's new partition.
-pub(crate) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
+pub(crate) fn inherit_referencing_keys(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Relation,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     for key in referencing_keys(&scope, parent)? {
         tx.lock_relation(&scope, key.conrelid, LockMode::ShareRowExclusive)?;
@@ -55,9 +59,9 @@ pub(crate) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &R
 
 fn add_child_constraint(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, name: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (table, partition) = (scope.relation(key.conrelid)?, scope.relation(partition)?);
-    let indexes = scope.catalog().children_of(key.conindid)?;
+    let indexes = scope.catalog().direct_children(key.conindid)?;
     let index = indexes.iter().map(|row| row.inhrelid).find(|index| partition.indexes.contains(index));
     let columns = map_attnums(&partition, &*scope.relation(key.confrelid)?, key.confkey.as_deref())?;
     let foreign = NewForeignKey { table: partition.oid, columns, ..foreign_key_definition(key) };
@@ -79,17 +83,17 @@ fn add_child_constraint(tx: Transaction<'_>, key: &PgConstraint, partition: Oid,
 ///
 /// # Errors
 /// `23503` if one of its rows is still referenced.
-pub(crate) fn detach_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
+pub(crate) fn detach_referencing_keys(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
     check_not_referenced(tx, partition, LockMode::AccessExclusive)?;
     for part in
         referencing_keys(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0)
     {
         // Reject pending trigger events, because the deferred check of a deleted row would be lost with the child
         // constraint's triggers.
-        lock_inheritors(tx, partition.oid, false)?;
+        lock_inheritance_tree(tx, partition.oid, false)?;
         tx.check_no_pending_events(partition, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
-        drop_child_constraint(&Ddl::new(scope.store(), &scope.path), part.oid)?;
+        drop_child_constraint(&Ddl::new(scope.store(), &scope.search_path), part.oid)?;
     }
     Ok(())
 }
@@ -105,15 +109,17 @@ pub(crate) fn check_not_referenced(
     {
         tx.lock_relation(&StatementScope::current(tx)?, part.conrelid, mode)?;
         let scope = StatementScope::current(tx)?;
-        if let Some(values) = query_latest(tx, &key_query(&scope, part, true)?, 1)?.first() {
-            let (table, key) = (scope.relation(part.conrelid)?, key_text(&scope, part, values)?);
+        if let Some(values) =
+            query_with_latest_snapshot(tx, &referencing_keys_query(&scope, part, true)?, 1)?.first()
+        {
+            let (table, key) = (scope.relation(part.conrelid)?, format_key(&scope, part, values)?);
             let message = format!(
                 "removing partition \"{}\" violates foreign key constraint \"{}\"",
                 partition.name, part.conname
             );
             return Err(PgError::new(code::FOREIGN_KEY_VIOLATION, message)
                 .detail(format!("Key {key}is still referenced from table \"{}\".", table.name))
-                .table(schema_of(tx, &table)?, &*table.name)
+                .table(schema_name(tx, &table)?, &*table.name)
                 .constraint(&*part.conname));
         }
     }
@@ -122,7 +128,7 @@ pub(crate) fn check_not_referenced(
 
 /// Returns the foreign keys that reference a table, including child constraints.
 fn referencing_keys(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
-    Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)
+    Ddl::new(scope.store(), &scope.search_path).referencing_foreign_keys(table.oid)
 }
 
 /// Drops a child constraint and its descendants, but not the foreign key that it belongs to.

@@ -9,7 +9,7 @@ use redoubt_functions::Oid;
 ///
 /// # Errors
 /// `0LP01` if grant options would be granted back to their own grantor.
-pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult<()> {
+pub(crate) fn add_privileges(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult<()> {
     if !item.grant_options.is_empty() {
         check_circularity(acl, &item, owner)?;
     }
@@ -25,14 +25,19 @@ pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult
 ///
 /// # Errors
 /// `2BP01` if such dependent privileges exist and `cascade` is false.
-pub(crate) fn remove(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid, cascade: bool) -> PgResult<()> {
+pub(crate) fn remove_privileges(
+    acl: &mut Vec<AclItem>,
+    item: AclItem,
+    owner: Oid,
+    cascade: bool,
+) -> PgResult<()> {
     let known = find_or_insert(acl, &item);
     let before = acl[known].grant_options;
     acl[known].privileges = acl[known].privileges.minus(item.privileges);
     acl[known].grant_options = before.minus(item.grant_options);
     let lost = before.minus(acl[known].grant_options);
     remove_if_empty(acl, known);
-    if lost.is_empty() { Ok(()) } else { revoke_dependent(acl, item.grantee, lost, owner, cascade) }
+    if lost.is_empty() { Ok(()) } else { revoke_dependent_grants(acl, item.grantee, lost, owner, cascade) }
 }
 
 fn find_or_insert(acl: &mut Vec<AclItem>, item: &AclItem) -> usize {
@@ -51,13 +56,13 @@ fn remove_if_empty(acl: &mut Vec<AclItem>, at: usize) {
 }
 
 /// Returns the grant options that the ACL gives directly to a role.
-fn grant_options_of(acl: &[AclItem], role: Oid) -> Privileges {
+fn direct_grant_options(acl: &[AclItem], role: Oid) -> Privileges {
     acl.iter()
         .filter(|item| item.grantee == role)
         .fold(Privileges::NONE, |all, item| all.union(item.grant_options))
 }
 
-fn revoke_dependent(
+fn revoke_dependent_grants(
     acl: &mut Vec<AclItem>,
     grantor: Oid,
     lost: Privileges,
@@ -68,7 +73,7 @@ fn revoke_dependent(
     if grantor == owner {
         return Ok(());
     }
-    let lost = lost.minus(grant_options_of(acl, grantor));
+    let lost = lost.minus(direct_grant_options(acl, grantor));
     while !lost.is_empty() {
         let depends =
             |item: &AclItem| item.grantor == grantor && !item.privileges.intersection(lost).is_empty();
@@ -78,7 +83,7 @@ fn revoke_dependent(
                 .hint("Use CASCADE to revoke them too."));
         }
         let item = AclItem { privileges: lost, grant_options: lost, ..found };
-        remove(acl, item, owner, cascade)?;
+        remove_privileges(acl, item, owner, cascade)?;
     }
     Ok(())
 }
@@ -94,9 +99,9 @@ fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()
         rest.iter().find(|other| other.grantee == item.grantee && !other.grant_options.is_empty())
     {
         let held = AclItem { privileges: held.grant_options, ..*held };
-        remove(&mut rest, held, owner, true)?;
+        remove_privileges(&mut rest, held, owner, true)?;
     }
-    if item.grant_options.minus(grant_options_of(&rest, item.grantor)).is_empty() {
+    if item.grant_options.minus(direct_grant_options(&rest, item.grantor)).is_empty() {
         return Ok(());
     }
     Err(PgError::new(
@@ -120,7 +125,7 @@ pub(crate) fn select_best_grantor(
     }
     let mut best = (roles[0], Privileges::NONE);
     for role in roles {
-        let may = grant_options_of(&acl.0, *role).intersection(requested);
+        let may = direct_grant_options(&acl.0, *role).intersection(requested);
         if may == requested {
             return (*role, may);
         }
@@ -135,19 +140,24 @@ pub(crate) fn select_best_grantor(
 mod tests {
     use super::*;
 
-    fn items(text: &str) -> Vec<AclItem> {
+    fn parse_items(text: &str) -> Vec<AclItem> {
         text.split_whitespace().map(|item| AclItem::from_stored(item).unwrap()).collect()
     }
 
-    fn show(acl: &[AclItem]) -> String {
+    fn format_acl(acl: &[AclItem]) -> String {
         acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
     }
 
-    fn check(change: fn(&mut Vec<AclItem>, AclItem) -> PgResult<()>, before: &str, item: &str, expect: &str) {
-        let mut acl = items(before);
-        let change = change(&mut acl, items(item)[0]);
+    fn assert_acl_change(
+        change: fn(&mut Vec<AclItem>, AclItem) -> PgResult<()>,
+        before: &str,
+        item: &str,
+        expect: &str,
+    ) {
+        let mut acl = parse_items(before);
+        let change = change(&mut acl, parse_items(item)[0]);
         let found = match change {
-            Ok(()) => show(&acl),
+            Ok(()) => format_acl(&acl),
             Err(error) => error.message().to_string(),
         };
         assert_eq!(found, expect, "{before} with {item}");
@@ -155,11 +165,11 @@ mod tests {
 
     #[test]
     fn privileges_are_added_to_the_grantees_item() {
-        let add_owned = |acl: &mut Vec<AclItem>, item| add(acl, item, 10);
-        check(add_owned, "10=arwdDxt/10", "11=r/10", "10=arwdDxt/10 11=r/10");
-        check(add_owned, "10=r/10 11=r/10", "11=w/10", "10=r/10 11=rw/10");
-        check(add_owned, "10=r/10 11=r/10", "11=r*/10", "10=r/10 11=r*/10");
-        check(
+        let add_owned = |acl: &mut Vec<AclItem>, item| add_privileges(acl, item, 10);
+        assert_acl_change(add_owned, "10=arwdDxt/10", "11=r/10", "10=arwdDxt/10 11=r/10");
+        assert_acl_change(add_owned, "10=r/10 11=r/10", "11=w/10", "10=r/10 11=rw/10");
+        assert_acl_change(add_owned, "10=r/10 11=r/10", "11=r*/10", "10=r/10 11=r*/10");
+        assert_acl_change(
             add_owned,
             "11=r*/10 12=r*/11",
             "11=r*/12",
@@ -169,18 +179,18 @@ mod tests {
 
     #[test]
     fn revoking_a_grant_option_revokes_dependent_grants() {
-        let restrict = |acl: &mut Vec<AclItem>, item| remove(acl, item, 10, false);
-        let cascade = |acl: &mut Vec<AclItem>, item| remove(acl, item, 10, true);
-        check(restrict, "10=r/10 11=rw/10", "11=w/10", "10=r/10 11=r/10");
-        check(restrict, "10=r/10 11=r/10", "11=r/10", "10=r/10");
-        check(restrict, "11=r*/10 12=r/11", "11=r*/10", "dependent privileges exist");
-        check(cascade, "11=r*/10 12=r*/11 13=r/12", "11=r*/10", "");
-        check(cascade, "11=r*w/10 12=r/11", "11=r*/10", "11=w/10");
+        let restrict = |acl: &mut Vec<AclItem>, item| remove_privileges(acl, item, 10, false);
+        let cascade = |acl: &mut Vec<AclItem>, item| remove_privileges(acl, item, 10, true);
+        assert_acl_change(restrict, "10=r/10 11=rw/10", "11=w/10", "10=r/10 11=r/10");
+        assert_acl_change(restrict, "10=r/10 11=r/10", "11=r/10", "10=r/10");
+        assert_acl_change(restrict, "11=r*/10 12=r/11", "11=r*/10", "dependent privileges exist");
+        assert_acl_change(cascade, "11=r*/10 12=r*/11 13=r/12", "11=r*/10", "");
+        assert_acl_change(cascade, "11=r*w/10 12=r/11", "11=r*/10", "11=w/10");
     }
 
     #[test]
     fn the_owners_members_grant_as_the_owner() {
-        let acl = Acl(items("10=rw/10 11=r*/10 12=r*w*/10").into());
+        let acl = Acl(parse_items("10=rw/10 11=r*/10 12=r*w*/10").into());
         let wanted = Privileges::SELECT.union(Privileges::UPDATE);
         assert_eq!(select_best_grantor(&acl, 10, &[13, 11], true, wanted), (10, wanted));
         assert_eq!(select_best_grantor(&acl, 10, &[13, 11], false, wanted), (11, Privileges::SELECT));

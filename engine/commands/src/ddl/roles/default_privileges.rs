@@ -1,11 +1,11 @@
 //! ALTER DEFAULT PRIVILEGES.
 
-use super::acl_update::{add, remove};
+use super::acl_update::{add_privileges, remove_privileges};
 use super::privilege_names::parse_privileges;
 use super::role::role_oid;
 use crate::ddl::objects::move_object::check_can_set_role;
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
-use redoubt_catalog::ddl::{Ddl, same_items};
+use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, Privileges};
+use redoubt_catalog::ddl::{Ddl, have_same_items};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{AlterDefaultPrivileges, DropBehavior, ObjectType, RoleSpec};
@@ -20,12 +20,12 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     let invalid = |message: &str| PgError::new(code::INVALID_GRANT_OPERATION, message);
     let grant = &alter.action;
     let (letter, kind) = match grant.object {
-        ObjectType::Table => ('r', AclObject::Table),
-        ObjectType::Sequence => ('S', AclObject::Sequence),
-        ObjectType::LargeObject => ('L', AclObject::LargeObject),
-        ObjectType::Type => ('T', AclObject::Type),
-        ObjectType::Schema => ('n', AclObject::Schema),
-        ObjectType::Function | ObjectType::Routine => ('f', AclObject::Function),
+        ObjectType::Table => ('r', AclObjectKind::Table),
+        ObjectType::Sequence => ('S', AclObjectKind::Sequence),
+        ObjectType::LargeObject => ('L', AclObjectKind::LargeObject),
+        ObjectType::Type => ('T', AclObjectKind::Type),
+        ObjectType::Schema => ('n', AclObjectKind::Schema),
+        ObjectType::Function | ObjectType::Routine => ('f', AclObjectKind::Function),
         other => {
             let what = format!("ALTER DEFAULT PRIVILEGES ON {}S", other.tag_name());
             return Err(PgError::unsupported(what));
@@ -36,11 +36,15 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
         return Err(invalid(&format!("cannot use IN SCHEMA clause when using GRANT/REVOKE ON {kind}S")));
     }
     let wanted = parse_privileges(grant)?;
-    if !wanted.columns.is_empty() {
+    if !wanted.column_privileges.is_empty() {
         return Err(invalid("default privileges cannot be set for columns"));
     }
-    let privileges = if wanted.all { kind.all_for(grant.is_grant) } else { wanted.privileges };
-    if !kind.all_in_any_version().contains(privileges) {
+    let privileges = if wanted.is_all_privileges {
+        kind.all_for_grant_or_revoke(grant.is_grant)
+    } else {
+        wanted.privileges
+    };
+    if !kind.privileges_in_any_version().contains(privileges) {
         return Err(invalid("invalid privilege type USAGE for relation"));
     }
     let mut grantees = Vec::with_capacity(grant.grantees.len());
@@ -56,7 +60,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
         if !Behavior::MembershipsByGrantor.is_on() {
             check_can_set_role(&scope, role)?;
         } else if !scope.catalog().has_privileges_of(tx.session_info.user_oid(), role)? {
-            return Err(super::role::permission_denied(
+            return Err(super::role::permission_denied_error(
                 "permission denied to change default privileges".into(),
             ));
         }
@@ -67,7 +71,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     }
     let mut schemas = Vec::new();
     for schema in &alter.schemas {
-        schemas.push(scope.schema_named(schema.as_str())?);
+        schemas.push(scope.require_schema_by_name(schema.as_str())?);
     }
     if schemas.is_empty() {
         schemas.push(0);
@@ -75,15 +79,15 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     for role in roles {
         for schema in &schemas {
             let scope = StatementScope::current(tx)?;
-            let ddl = Ddl::new(scope.store(), &scope.path);
+            let ddl = Ddl::new(scope.store(), &scope.search_path);
             let default = match schema {
-                0 => Acl::default_for(kind, role),
+                0 => Acl::default_for_kind(kind, role),
                 _ => Acl(Vec::new().into()),
             };
             let known = ddl.find_default_acl(role, *schema, letter)?;
             let old = known.map_or_else(|| default.clone(), |(_, row)| row.defaclacl);
             let new = updated_default_acl(&old, role, privileges, &grantees, alter)?;
-            let kept = (!same_items(&new, &default)).then_some(new);
+            let kept = (!have_same_items(&new, &default)).then_some(new);
             ddl.set_default_acl(role, *schema, letter, kept)?;
         }
     }
@@ -113,8 +117,8 @@ fn updated_default_acl(
             grant_options: only(!grant.is_grant || grant.grant_option),
         };
         match grant.is_grant {
-            true => add(&mut items, item, role)?,
-            false => remove(&mut items, item, role, grant.behavior == DropBehavior::Cascade)?,
+            true => add_privileges(&mut items, item, role)?,
+            false => remove_privileges(&mut items, item, role, grant.behavior == DropBehavior::Cascade)?,
         }
     }
     items.sort_by_key(|item| (item.grantee, item.grantor));

@@ -1,11 +1,11 @@
 //! GRANT and REVOKE on objects (PostgreSQL's src/backend/catalog/aclchk.c).
 
-use super::acl_update::{add, remove, select_best_grantor};
+use super::acl_update::{add_privileges, remove_privileges, select_best_grantor};
 use super::privilege_names::{RequestedPrivileges, object_type_name, parse_privileges};
-use super::role::{permission_denied, role_oid};
+use super::role::{permission_denied_error, role_oid};
 use crate::ddl::objects::find_object::find_object;
 use redoubt_catalog::Relation;
-use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, PARAMETER_OWNER, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{PgClass, PgParameterAcl, PgProc};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
@@ -27,7 +27,7 @@ struct AclChange {
 /// An object whose ACL is being changed.
 struct AclTarget {
     name: String,
-    kind: AclObject,
+    kind: AclObjectKind,
     owner: Oid,
     /// The current ACL; `None` means the default for the object's type.
     acl: Option<Acl>,
@@ -66,7 +66,7 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
                 objects.iter().map(|object| resolve_grant_target(&scope, grant.object, object)).collect();
             found?
         }
-        GrantTarget::AllInSchema(schemas) => all_in_schemas(&scope, grant.object, schemas)?,
+        GrantTarget::AllInSchema(schemas) => all_objects_in_schemas(&scope, grant.object, schemas)?,
     };
     for address in addresses {
         let scope = StatementScope::current(tx)?;
@@ -77,7 +77,7 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
             }
             _ if super::rds_roles::may_grant_as_owner(&scope, address, wanted.privileges)? => {
                 let run = || grant_on_object(&StatementScope::current(tx)?, address, &wanted, &change);
-                tx.as_user(super::role::BOOTSTRAP_SUPERUSER, run)?;
+                tx.run_as_user(super::role::BOOTSTRAP_SUPERUSER, run)?;
             }
             _ => grant_on_object(&scope, address, &wanted, &change)?,
         }
@@ -91,11 +91,11 @@ fn resolve_grant_target(
     object: ObjectType,
     target: &ObjectRef,
 ) -> PgResult<ObjectAddress> {
-    let name = target.name.last().as_str();
+    let name = target.name.last_part().as_str();
     let catalog = scope.catalog();
     Ok(match object {
         ObjectType::Table | ObjectType::Sequence => {
-            let relation = scope.relation_named(&target.name)?;
+            let relation = scope.require_relation_by_name(&target.name)?;
             let wrong = |what: &str| {
                 let message = format!("\"{}\" is {what}", relation.name);
                 Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
@@ -127,14 +127,14 @@ fn resolve_grant_target(
     })
 }
 
-fn all_in_schemas(
+fn all_objects_in_schemas(
     scope: &StatementScope<'_>,
     object: ObjectType,
     schemas: &[Ident],
 ) -> PgResult<Vec<ObjectAddress>> {
     let mut found = Vec::new();
     for schema in schemas {
-        let schema = scope.schema_named(schema.as_str())?;
+        let schema = scope.require_schema_by_name(schema.as_str())?;
         match object {
             ObjectType::Table | ObjectType::Sequence => {
                 let sequences = object == ObjectType::Sequence;
@@ -176,8 +176,8 @@ fn candidate_relations(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let dependents = ddl.dependents_of(ObjectAddress::new(class::NAMESPACE, schema))?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let dependents = ddl.find_dependents(ObjectAddress::new(class::NAMESPACE, schema))?;
     let relations = dependents.iter().filter(|row| row.classid == class::RELATION).map(|row| row.objid);
     BTreeSet::from_iter(relations).into_iter().map(|oid| scope.catalog().row_by_oid(oid)).collect()
 }
@@ -190,34 +190,38 @@ fn grant_on_relation(
     change: &AclChange,
 ) -> PgResult<()> {
     let is_sequence = row.relkind == 'S';
-    let kind = if is_sequence { AclObject::Sequence } else { AclObject::Table };
-    let mut privileges = if wanted.all { kind.all_for(change.is_grant) } else { wanted.privileges };
-    if object_type == ObjectType::Table && !wanted.all {
-        if is_sequence && !kind.all().contains(privileges) {
+    let kind = if is_sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
+    let mut privileges = if wanted.is_all_privileges {
+        kind.all_for_grant_or_revoke(change.is_grant)
+    } else {
+        wanted.privileges
+    };
+    if object_type == ObjectType::Table && !wanted.is_all_privileges {
+        if is_sequence && !kind.all_privileges().contains(privileges) {
             let message =
                 format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", row.relname);
-            warn_of_privileges(scope.tx, code::INVALID_GRANT_OPERATION, message);
-            privileges = privileges.intersection(kind.all());
-        } else if !is_sequence && !kind.all_in_any_version().contains(privileges) {
+            send_privilege_warning(scope.tx, code::INVALID_GRANT_OPERATION, message);
+            privileges = privileges.intersection(kind.all_privileges());
+        } else if !is_sequence && !kind.privileges_in_any_version().contains(privileges) {
             let message = "invalid privilege type USAGE for table";
             return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
         }
     }
     let target = AclTarget { name: row.relname.to_string(), kind, owner: row.relowner, acl: row.relacl };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if !privileges.is_empty() {
-        let new = updated_acl(scope, &target, None, privileges, wanted.all, change)?;
+        let new = updated_acl(scope, &target, None, privileges, wanted.is_all_privileges, change)?;
         ddl.set_relation_acl(row.oid, Some(new))?;
         ddl.record_extension_privileges(ObjectAddress::relation(row.oid))?;
     }
-    if change.is_grant && wanted.columns.is_empty() {
+    if change.is_grant && wanted.column_privileges.is_empty() {
         return Ok(());
     }
     let relation = scope.relation_by_oid(row.oid)?;
     let system = scope.catalog().system_columns(relation.oid)?;
     for column in system.iter().chain(&relation.attributes).filter(|column| !column.attisdropped) {
         let mut on_column = Privileges::NONE;
-        for (privilege, names) in &wanted.columns {
+        for (privilege, names) in &wanted.column_privileges {
             if names.iter().any(|name| *name.name == *column.attname) {
                 on_column = on_column.union(*privilege);
             }
@@ -231,11 +235,11 @@ fn grant_on_relation(
         }
         let own = AclTarget {
             name: column.attname.to_string(),
-            kind: AclObject::Column,
+            kind: AclObjectKind::Column,
             owner: relation.owner,
             acl: column.attacl.clone(),
         };
-        let new = updated_acl(scope, &own, Some(&target), on_column, wanted.all, change)?;
+        let new = updated_acl(scope, &own, Some(&target), on_column, wanted.is_all_privileges, change)?;
         ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
         ddl.record_extension_privileges(ObjectAddress::column(relation.oid, column.attnum))?;
     }
@@ -254,15 +258,15 @@ fn grant_on_object(
     let (kind, name, owner, acl) = match address.class {
         class::DATABASE => {
             let row = catalog.database_by_oid(oid)?.ok_or_else(gone)?;
-            (AclObject::Database, row.datname.to_string(), row.datdba, row.datacl.clone())
+            (AclObjectKind::Database, row.datname.to_string(), row.datdba, row.datacl.clone())
         }
         class::NAMESPACE => {
             let row = catalog.namespace_by_oid(oid)?.ok_or_else(gone)?;
-            (AclObject::Schema, row.nspname.to_string(), row.nspowner, row.nspacl.clone())
+            (AclObjectKind::Schema, row.nspname.to_string(), row.nspowner, row.nspacl.clone())
         }
         class::PROC => {
             let row = catalog.proc_by_oid(oid)?.ok_or_else(gone)?;
-            (AclObject::Function, row.proname.to_string(), row.proowner, row.proacl.clone())
+            (AclObjectKind::Function, row.proname.to_string(), row.proowner, row.proacl.clone())
         }
         class::LANGUAGE => {
             let row = catalog.language_by_oid(oid)?.ok_or_else(gone)?;
@@ -272,7 +276,7 @@ fn grant_on_object(
                               because only superusers can use untrusted languages.";
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
             }
-            (AclObject::Language, row.lanname.to_string(), row.lanowner, row.lanacl.clone())
+            (AclObjectKind::Language, row.lanname.to_string(), row.lanowner, row.lanacl.clone())
         }
         class::TYPE => {
             let row = catalog.type_by_oid(oid)?.ok_or_else(gone)?;
@@ -288,19 +292,19 @@ fn grant_on_object(
                 return Err(PgError::new(code::INVALID_GRANT_OPERATION, message)
                     .hint("Set the privileges of the range type instead."));
             }
-            (AclObject::Type, row.row.typname.to_string(), row.row.typowner, row.row.typacl.clone())
+            (AclObjectKind::Type, row.row.typname.to_string(), row.row.typowner, row.row.typacl.clone())
         }
         class => {
             let kind = crate::ddl::objects::named_object::acl_kind(class)
                 .ok_or_else(|| PgError::unsupported("privileges on objects of this kind"))?;
-            let name = catalog.identify(address)?.ok_or_else(gone)?.names.concat();
+            let name = catalog.identify_object(address)?.ok_or_else(gone)?.names.concat();
             (kind, name, catalog.object_owner(address)?.ok_or_else(gone)?, catalog.object_acl(address)?)
         }
     };
-    let privileges = if wanted.all { kind.all() } else { wanted.privileges };
+    let privileges = if wanted.is_all_privileges { kind.all_privileges() } else { wanted.privileges };
     let target = AclTarget { name, kind, owner, acl };
-    let new = updated_acl(scope, &target, None, privileges, wanted.all, change)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let new = updated_acl(scope, &target, None, privileges, wanted.is_all_privileges, change)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     match address.class {
         class::DATABASE => ddl.set_database_acl(oid, Some(new)),
         class::NAMESPACE => ddl.set_schema_acl(oid, Some(new)),
@@ -318,7 +322,7 @@ fn grant_on_parameter(
 ) -> PgResult<()> {
     let name = Vec::from_iter(object.name.parts.iter().map(Ident::as_str)).join(".").to_ascii_lowercase();
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let row = match scope.catalog().parameter_acl(&name)? {
         Some(row) => row,
         None if !change.is_grant => return Ok(()),
@@ -332,9 +336,9 @@ fn grant_on_parameter(
             row
         }
     };
-    let target = AclTarget { name, kind: AclObject::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
-    let privileges = if wanted.all { target.kind.all() } else { wanted.privileges };
-    let new = updated_acl(&scope, &target, None, privileges, wanted.all, change)?;
+    let target = AclTarget { name, kind: AclObjectKind::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
+    let privileges = if wanted.is_all_privileges { target.kind.all_privileges() } else { wanted.privileges };
+    let new = updated_acl(&scope, &target, None, privileges, wanted.is_all_privileges, change)?;
     ddl.set_object_acl(ObjectAddress::new(class::PARAMETER_ACL, row.oid), Some(new))?;
     tx.txn().advance_command()
 }
@@ -350,7 +354,7 @@ fn updated_acl(
     change: &AclChange,
 ) -> PgResult<Acl> {
     let current = |target: &AclTarget| {
-        target.acl.clone().unwrap_or_else(|| Acl::default_for(target.kind, target.owner))
+        target.acl.clone().unwrap_or_else(|| Acl::default_for_kind(target.kind, target.owner))
     };
     let old = current(target);
     let mut considered = old.0.to_vec();
@@ -359,7 +363,7 @@ fn updated_acl(
     }
     let considered = Acl(considered.into());
     let catalog = scope.catalog();
-    let roles = catalog.roles_of(scope.session_info().user_oid(), true)?;
+    let roles = catalog.role_and_memberships(scope.session_info().user_oid(), true)?;
     let as_owner = catalog.has_privileges_of(scope.session_info().user_oid(), target.owner)?;
     let (grantor, may) = select_best_grantor(&considered, target.owner, &roles, as_owner, wanted);
     if may.is_empty() {
@@ -367,12 +371,12 @@ fn updated_acl(
         for item in considered.0.iter().filter(|item| item.grantee == 0 || roles.contains(&item.grantee)) {
             held = held.union(item.privileges).union(item.grant_options);
         }
-        if held.intersection(target.kind.all_in_any_version()).is_empty() {
+        if held.intersection(target.kind.privileges_in_any_version()).is_empty() {
             let name = match table {
                 Some(table) => format!("column \"{}\" of relation \"{}\"", target.name, table.name),
                 None => format!("{} {}", object_type_name(target.kind), target.name),
             };
-            return Err(permission_denied(format!("permission denied for {name}")));
+            return Err(permission_denied_error(format!("permission denied for {name}")));
         }
     }
     let name = &target.name;
@@ -389,9 +393,9 @@ fn updated_acl(
         ),
     };
     if may.is_empty() {
-        warn_of_privileges(scope.tx, code, format!("{none} for {}", describe_target(table, name)));
+        send_privilege_warning(scope.tx, code, format!("{none} for {}", describe_target(table, name)));
     } else if !all && may != wanted {
-        warn_of_privileges(scope.tx, code, format!("{some} for {}", describe_target(table, name)));
+        send_privilege_warning(scope.tx, code, format!("{some} for {}", describe_target(table, name)));
     }
     let mut items = old.0.to_vec();
     for grantee in &change.grantees {
@@ -407,15 +411,15 @@ fn updated_acl(
             grant_options: only(!change.is_grant || change.grant_option),
         };
         if change.is_grant {
-            add(&mut items, item, target.owner)?;
+            add_privileges(&mut items, item, target.owner)?;
         } else {
-            remove(&mut items, item, target.owner, change.cascade)?;
+            remove_privileges(&mut items, item, target.owner, change.cascade)?;
         }
     }
     Ok(Acl(items.into()))
 }
 
-fn warn_of_privileges(tx: Transaction<'_>, code: SqlState, message: String) {
+fn send_privilege_warning(tx: Transaction<'_>, code: SqlState, message: String) {
     tx.notice(PgError::report(Severity::Warning, code, message));
 }
 
@@ -431,7 +435,7 @@ fn check_columns_exist(
     system: &[redoubt_catalog::rows::PgAttribute],
     wanted: &RequestedPrivileges,
 ) -> PgResult<()> {
-    for name in wanted.columns.iter().flat_map(|(_, names)| names) {
+    for name in wanted.column_privileges.iter().flat_map(|(_, names)| names) {
         let known =
             |row: &&redoubt_catalog::rows::PgAttribute| !row.attisdropped && *row.attname == *name.name;
         if relation.attributes.iter().chain(system).find(known).is_none() {

@@ -1,6 +1,6 @@
 //! Role membership: GRANT and REVOKE of roles, and ALTER GROUP.
 
-use super::role::{may_create_roles, permission_denied, role_named, role_oid};
+use super::role::{may_create_roles, permission_denied_error, role_oid, role_oid_by_name};
 use super::role_grants::{self, RoleGrantOptions};
 use redoubt_catalog::ddl::{Ddl, MembershipOption};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -11,7 +11,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// The OID of `pg_database_owner`, whose only member is implicitly the database's owner.
-pub(crate) const DATABASE_OWNER: Oid = 6171;
+pub(crate) const PG_DATABASE_OWNER_OID: Oid = 6171;
 
 /// Implements GRANT and REVOKE of roles.
 pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
@@ -26,7 +26,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
         members.push(role_oid(&scope, grantee)?);
     }
     for role in &grant.roles {
-        let role = role_named(&scope, role.as_str())?;
+        let role = role_oid_by_name(&scope, role.as_str())?;
         if Behavior::MembershipsByGrantor.is_on() {
             let terms = RoleGrantOptions {
                 grantor: grant.granted_by.as_ref().map(|_| grantor),
@@ -35,8 +35,8 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
                 set: grant.set_option,
             };
             match grant.is_grant {
-                true => role_grants::grant(tx, role, &members, terms)?,
-                false => role_grants::revoke(tx, role, &members, terms, grant.behavior)?,
+                true => role_grants::grant_membership(tx, role, &members, terms)?,
+                false => role_grants::revoke_membership(tx, role, &members, terms, grant.behavior)?,
             }
             continue;
         }
@@ -46,7 +46,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
             tx.txn().advance_command()?;
         }
     }
-    tx.refresh_role()
+    tx.refresh_superuser_status()
 }
 
 /// Grants or revokes one membership, or changes the options that the statement names.
@@ -58,7 +58,7 @@ fn change_membership(
     grantor: Oid,
 ) -> PgResult<()> {
     check_may_administer(scope, role)?;
-    let known = scope.catalog().memberships_of(member)?.iter().find(|row| row.roleid == role).cloned();
+    let known = scope.catalog().direct_memberships(member)?.iter().find(|row| row.roleid == role).cloned();
     let mut changed = Vec::new();
     for (option, value) in
         [(MembershipOption::Inherit, grant.inherit_option), (MembershipOption::Set, grant.set_option)]
@@ -76,7 +76,7 @@ fn change_membership(
         (Some(old), new) if new.is_none_or(|new| new == old) && (!grant.is_grant || !changed.is_empty()) => {}
         (_, new) => add_member(scope, role, member, grantor, new == Some(true))?,
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     changed.into_iter().try_for_each(|(option, value)| ddl.set_membership_option(role, member, option, value))
 }
 
@@ -86,15 +86,15 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
     let scope = StatementScope::current(tx)?;
     let group = role_oid(&scope, group)?;
     if Behavior::MembershipsByGrantor.is_on() {
-        if !scope.catalog().is_admin_of(tx.session_info.user_oid(), group)? {
+        if !scope.catalog().is_admin_of_role(tx.session_info.user_oid(), group)? {
             let who_may = format!(
                 "the ADMIN option on role \"{}\" may add or drop members",
                 tx.role_name(&scope, group)?
             );
-            return Err(redoubt_statement::privileges::permission_denied_to("alter role", &who_may));
+            return Err(redoubt_statement::privileges::action_denied_error("alter role", &who_may));
         }
     } else if !may_create_roles(&scope)? {
-        return Err(permission_denied("permission denied".into()));
+        return Err(permission_denied_error("permission denied".into()));
     }
     for member in members {
         let scope = StatementScope::current(tx)?;
@@ -102,7 +102,13 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
         if add {
             add_member(&scope, group, member, tx.session_info.user_oid(), false)?;
         } else if Behavior::MembershipsByGrantor.is_on() {
-            role_grants::revoke(tx, group, &[member], RoleGrantOptions::default(), DropBehavior::Restrict)?;
+            role_grants::revoke_membership(
+                tx,
+                group,
+                &[member],
+                RoleGrantOptions::default(),
+                DropBehavior::Restrict,
+            )?;
         } else {
             remove_member(&scope, group, member, false, DropBehavior::Restrict)?;
         }
@@ -120,7 +126,7 @@ pub(crate) fn add_member(
     admin: bool,
 ) -> PgResult<()> {
     if Behavior::MembershipsByGrantor.is_on() {
-        return role_grants::grant(
+        return role_grants::grant_membership(
             scope.tx,
             role,
             &[member],
@@ -128,20 +134,20 @@ pub(crate) fn add_member(
         );
     }
     check_may_administer(scope, role)?;
-    if grantor != scope.session_info().user_oid() && !scope.session_info().superuser() {
-        return Err(permission_denied("must be superuser to set grantor".into()));
+    if grantor != scope.session_info().user_oid() && !scope.session_info().is_superuser() {
+        return Err(permission_denied_error("must be superuser to set grantor".into()));
     }
     let name = scope.tx.role_name(scope, role)?;
     let member_name = scope.tx.role_name(scope, member)?;
-    if role == DATABASE_OWNER {
+    if role == PG_DATABASE_OWNER_OID {
         let message = format!("role \"{name}\" cannot have explicit members");
         return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
     }
-    if member == DATABASE_OWNER {
+    if member == PG_DATABASE_OWNER_OID {
         let message = format!("role \"{member_name}\" cannot be a member of any role");
         return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
     }
-    let known = scope.catalog().memberships_of(member)?;
+    let known = scope.catalog().direct_memberships(member)?;
     if known.iter().any(|row| row.roleid == role && (!admin || row.admin_option)) {
         scope.tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
@@ -149,7 +155,7 @@ pub(crate) fn add_member(
         );
         return Ok(());
     }
-    Ddl::new(scope.store(), &scope.path).grant_role(role, member, grantor, admin)
+    Ddl::new(scope.store(), &scope.search_path).grant_role(role, member, grantor, admin)
 }
 
 fn remove_member(
@@ -160,7 +166,7 @@ fn remove_member(
     _: DropBehavior,
 ) -> PgResult<()> {
     check_may_administer(scope, role)?;
-    let removed = Ddl::new(scope.store(), &scope.path).revoke_role(role, member, only_admin)?;
+    let removed = Ddl::new(scope.store(), &scope.search_path).revoke_role(role, member, only_admin)?;
     if !removed {
         let (name, member) = (scope.tx.role_name(scope, role)?, scope.tx.role_name(scope, member)?);
         let message = format!("role \"{member}\" is not a member of role \"{name}\"");
@@ -172,16 +178,16 @@ fn remove_member(
 /// Checks that the current role may grant or revoke `role`. A superuser role requires a superuser; other roles require
 /// CREATEROLE or the ADMIN option.
 fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         return Ok(());
     }
     if scope.catalog().is_superuser(role)? {
-        return Err(permission_denied("must be superuser to alter superusers".into()));
+        return Err(permission_denied_error("must be superuser to alter superusers".into()));
     }
     super::rds_roles::check_no_privilege_escalation(scope, role, "administer")?;
-    if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.session_info().user_oid(), role)? {
+    if may_create_roles(scope)? || scope.catalog().is_admin_of_role(scope.session_info().user_oid(), role)? {
         return Ok(());
     }
     let name = scope.tx.role_name(scope, role)?;
-    Err(permission_denied(format!("must have admin option on role \"{name}\"")))
+    Err(permission_denied_error(format!("must have admin option on role \"{name}\"")))
 }

@@ -17,7 +17,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
 /// The OID of `pg_default_acl_oid_index`.
-const DEFAULT_ACL_OID: Oid = 828;
+const DEFAULT_ACL_OID_INDEX: Oid = 828;
 /// The `pg_shdepend.deptype` for an object's owner.
 const DEPTYPE_OWNER: char = 'o';
 /// The `pg_shdepend.deptype` for a role that appears in an ACL.
@@ -33,7 +33,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     let scope = StatementScope::current(tx)?;
     let new_owner = role_oid(&scope, new_role)?;
     if !scope.catalog().has_privileges_of(tx.session_info.user_oid(), new_owner)? {
-        return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
+        return Err(permission_denied_error("reassign", &tx.role_name(&scope, new_owner)?, "to"));
     }
     for role in roles.into_iter().filter(|role| *role != new_owner) {
         let owned = shared_dependents(&scope, role, DEPTYPE_OWNER)?;
@@ -79,11 +79,11 @@ fn resolve_and_lock_roles(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: 
     for role in roles {
         let oid = role_oid(scope, role)?;
         if !scope.catalog().has_privileges_of(scope.session_info().user_oid(), oid)? {
-            return Err(denied(verb, &scope.tx.role_name(scope, oid)?, "owned by"));
+            return Err(permission_denied_error(verb, &scope.tx.role_name(scope, oid)?, "owned by"));
         }
         let address = ObjectAddress::new(class::ROLE, oid);
         if address.is_pinned() {
-            let described = scope.catalog().describe_object(address, &scope.path)?;
+            let described = scope.catalog().describe_object(address, &scope.search_path)?;
             let (verb, objects) = match verb {
                 "drop" => ("drop", "objects owned by"),
                 _ => ("reassign ownership of", "objects owned by"),
@@ -109,7 +109,7 @@ fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgRes
 
 /// Changes an object's owner. As in PostgreSQL, relations and types skip the checks that OWNER TO performs.
 fn reassign_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     match object.class {
         class::RELATION => {
             // A column's sequence may already have been reassigned with its table.
@@ -140,7 +140,7 @@ fn reassign_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid
         class::USER_MAPPING => Ok(()),
         _ => {
             check_can_set_role(scope, owner)?;
-            if let Some((_, schema, _)) = super::owner::owner_of(scope, object)? {
+            if let Some((_, schema, _)) = super::owner::object_owner_info(scope, object)? {
                 crate::ddl::data_types::type_definition::check_owner_may_create(scope, owner, schema)?;
             }
             crate::ddl::objects::named_object::transfer_ownership(scope, object, owner)
@@ -155,16 +155,16 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
             acl.0.iter().filter(|item| item.grantee != role && item.grantor != role).copied().collect();
         Some(Acl(items.into()))
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     match object.class {
         class::RELATION => {
             let relation = scope.relation(object.object)?;
-            if object.sub == 0 {
+            if object.sub_id == 0 {
                 return ddl.set_relation_acl(relation.oid, relation.class.relacl.as_ref().and_then(without));
             }
             let system = scope.catalog().system_columns(relation.oid)?;
             let Some(column) =
-                system.iter().chain(&relation.attributes).find(|row| i32::from(row.attnum) == object.sub)
+                system.iter().chain(&relation.attributes).find(|row| i32::from(row.attnum) == object.sub_id)
             else {
                 return Ok(());
             };
@@ -181,7 +181,7 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
         }
         class::MEMBERSHIP => ddl.remove_role_grant(object.object),
         class::DEFAULT_ACL => {
-            let (_, row) = ddl.find_oid::<PgDefaultAcl>(DEFAULT_ACL_OID, object.object)?;
+            let (_, row) = ddl.find_by_oid::<PgDefaultAcl>(DEFAULT_ACL_OID_INDEX, object.object)?;
             let left = without(&row.defaclacl).filter(|acl| !acl.0.is_empty());
             ddl.set_default_acl(row.defaclrole, row.defaclnamespace, row.defaclobjtype, left)
         }
@@ -190,10 +190,10 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
 }
 
 fn dependent_address(row: &PgShdepend) -> ObjectAddress {
-    ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid }
+    ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid }
 }
 
-fn denied(verb: &str, role: &str, relation: &str) -> PgError {
+fn permission_denied_error(verb: &str, role: &str, relation: &str) -> PgError {
     let action = format!("{verb} objects");
     versioned_permission_error(
         format!("permission denied to {action}"),

@@ -17,10 +17,10 @@ pub(crate) fn check_object_owner(
     address: ObjectAddress,
     or_its_schema: bool,
 ) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         return Ok(());
     }
-    let Some((owner, schema, words)) = owner_of(scope, address)? else { return Ok(()) };
+    let Some((owner, schema, words)) = object_owner_info(scope, address)? else { return Ok(()) };
     let catalog = scope.catalog();
     let role = scope.session_info().user_oid();
     if catalog.has_privileges_of(role, owner)? {
@@ -36,7 +36,7 @@ pub(crate) fn check_object_owner(
 }
 
 /// Returns an object's owner, its schema (0 for none) and its description for error messages.
-pub(crate) fn owner_of(
+pub(crate) fn object_owner_info(
     scope: &StatementScope<'_>,
     address: ObjectAddress,
 ) -> PgResult<Option<(Oid, Oid, String)>> {
@@ -48,7 +48,7 @@ pub(crate) fn owner_of(
             .map(|row| (row.owner, row.namespace, format!("{} {}", relkind_name(row.kind), row.name))),
         class::TYPE => match catalog.type_by_oid(oid)? {
             Some(found) => {
-                let shown = catalog.format_type(oid, None, &scope.path)?;
+                let shown = catalog.format_type(oid, None, &scope.search_path)?;
                 Some((found.row.typowner, found.row.typnamespace, format!("type {shown}")))
             }
             None => None,
@@ -86,7 +86,7 @@ pub(crate) fn owner_of(
             catalog.database_by_oid(oid)?.map(|row| (row.datdba, 0, format!("database {}", row.datname)))
         }
         class::TRANSFORM => {
-            owner_of(scope, ObjectAddress::type_(catalog.row_by_oid::<PgTransform>(oid)?.trftype))?
+            object_owner_info(scope, ObjectAddress::type_(catalog.row_by_oid::<PgTransform>(oid)?.trftype))?
         }
         class::POLICY => {
             let rows: Vec<PgPolicy> = catalog.probe(index_oids::POLICY_OID, &[Datum::Oid(oid)])?;
@@ -101,6 +101,6 @@ pub(crate) fn owner_of(
             };
             table.map(|table| (table.owner, 0, format!("relation {}", table.name)))
         }
-        _ => crate::ddl::objects::named_object::owner_of(scope, address)?,
+        _ => crate::ddl::objects::named_object::object_owner_info(scope, address)?,
     })
 }

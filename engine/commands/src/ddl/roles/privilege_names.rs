@@ -1,17 +1,17 @@
 //! The privilege names in GRANT and REVOKE, and which privileges apply to each object type.
 
-use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{Grant, Ident, ObjectType};
 
 /// The privileges listed in a GRANT or REVOKE.
 pub(crate) struct RequestedPrivileges {
     /// Whether ALL PRIVILEGES was specified.
-    pub all: bool,
+    pub is_all_privileges: bool,
     /// The privileges on the objects as a whole.
     pub privileges: Privileges,
     /// Column privileges, each with the names of its columns.
-    pub columns: Vec<(Privileges, Vec<Ident>)>,
+    pub column_privileges: Vec<(Privileges, Vec<Ident>)>,
 }
 
 const PRIVILEGE_NAMES: &[(&str, Privileges)] = &[
@@ -39,9 +39,9 @@ const PRIVILEGE_NAMES: &[(&str, Privileges)] = &[
 /// `42601` for an unknown privilege, `0LP01` for one that does not apply to the object type.
 pub(crate) fn parse_privileges(grant: &Grant) -> PgResult<RequestedPrivileges> {
     let mut wanted = RequestedPrivileges {
-        all: grant.privileges.is_empty(),
+        is_all_privileges: grant.privileges.is_empty(),
         privileges: Privileges::NONE,
-        columns: Vec::new(),
+        column_privileges: Vec::new(),
     };
     let (allowed, word) = applicable_privileges(grant.object)?;
     for privilege in &grant.privileges {
@@ -68,7 +68,7 @@ pub(crate) fn parse_privileges(grant: &Grant) -> PgResult<RequestedPrivileges> {
         if !Privileges::ALL_COLUMN.contains(one) {
             return Err(invalid(shown, "column"));
         }
-        wanted.columns.push((one, privilege.columns.clone()));
+        wanted.column_privileges.push((one, privilege.columns.clone()));
     }
     Ok(wanted)
 }
@@ -85,7 +85,7 @@ fn applicable_privileges(object: ObjectType) -> PgResult<(Privileges, &'static s
     Ok(match object {
         // GRANT ON TABLE also accepts sequences.
         ObjectType::Table => {
-            (AclObject::Table.all_in_any_version().union(Privileges::ALL_SEQUENCE), "relation")
+            (AclObjectKind::Table.privileges_in_any_version().union(Privileges::ALL_SEQUENCE), "relation")
         }
         ObjectType::Sequence => (Privileges::ALL_SEQUENCE, "sequence"),
         ObjectType::Database => (Privileges::ALL_DATABASE, "database"),
@@ -94,32 +94,32 @@ fn applicable_privileges(object: ObjectType) -> PgResult<(Privileges, &'static s
         ObjectType::Procedure => (Privileges::EXECUTE, "procedure"),
         ObjectType::Routine => (Privileges::EXECUTE, "routine"),
         ObjectType::Language => (Privileges::USAGE, "language"),
-        ObjectType::Parameter => (AclObject::Parameter.all(), "parameter"),
+        ObjectType::Parameter => (AclObjectKind::Parameter.all_privileges(), "parameter"),
         ObjectType::Schema => (Privileges::ALL_SCHEMA, "schema"),
         ObjectType::Tablespace => (Privileges::CREATE, "tablespace"),
         ObjectType::Type => (Privileges::USAGE, "type"),
         ObjectType::ForeignDataWrapper => (Privileges::USAGE, "foreign-data wrapper"),
         ObjectType::ForeignServer => (Privileges::USAGE, "foreign server"),
-        ObjectType::LargeObject => (AclObject::LargeObject.all(), "large object"),
+        ObjectType::LargeObject => (AclObjectKind::LargeObject.all_privileges(), "large object"),
         other => return Err(PgError::unsupported(format!("GRANT ON {}", other.tag_name()))),
     })
 }
 
 /// Returns the name of an object type for error messages.
-pub(crate) fn object_type_name(kind: AclObject) -> &'static str {
+pub(crate) fn object_type_name(kind: AclObjectKind) -> &'static str {
     match kind {
-        AclObject::Table => "table",
-        AclObject::Column => "column",
-        AclObject::Sequence => "sequence",
-        AclObject::Database => "database",
-        AclObject::Function => "function",
-        AclObject::Language => "language",
-        AclObject::LargeObject => "large object",
-        AclObject::Schema => "schema",
-        AclObject::Tablespace => "tablespace",
-        AclObject::ForeignDataWrapper => "foreign-data wrapper",
-        AclObject::ForeignServer => "foreign server",
-        AclObject::Type => "type",
-        AclObject::Parameter => "parameter",
+        AclObjectKind::Table => "table",
+        AclObjectKind::Column => "column",
+        AclObjectKind::Sequence => "sequence",
+        AclObjectKind::Database => "database",
+        AclObjectKind::Function => "function",
+        AclObjectKind::Language => "language",
+        AclObjectKind::LargeObject => "large object",
+        AclObjectKind::Schema => "schema",
+        AclObjectKind::Tablespace => "tablespace",
+        AclObjectKind::ForeignDataWrapper => "foreign-data wrapper",
+        AclObjectKind::ForeignServer => "foreign server",
+        AclObjectKind::Type => "type",
+        AclObjectKind::Parameter => "parameter",
     }
 }

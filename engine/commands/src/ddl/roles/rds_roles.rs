@@ -2,7 +2,7 @@
 //! (`engine/catalog/src/view/rds_roles.rs`).
 
 use super::membership::add_member;
-use super::role::{BOOTSTRAP_SUPERUSER, permission_denied};
+use super::role::{BOOTSTRAP_SUPERUSER, permission_denied_error};
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewRole, ObjectAddress, class};
@@ -12,14 +12,14 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     AlterDefaultPrivileges, AlterTableCommand, RoleOptionKind, RoleSpec, UtilityStatement,
 };
-use redoubt_statement::privileges::permission_denied_to;
+use redoubt_statement::privileges::action_denied_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
 /// The predefined roles granted to `rds_superuser`, as far as they exist in the cluster's version.
-const PREDEFINED_ROLES: [&str; 8] = [
+const RDS_SUPERUSER_MEMBERSHIPS: [&str; 8] = [
     "pg_checkpoint",
     "pg_create_subscription",
     "pg_maintain",
@@ -33,16 +33,16 @@ const PREDEFINED_ROLES: [&str; 8] = [
 /// Creates the missing RDS roles that an administrator's statement refers to. A new cluster has none of them, so that
 /// its dumps match PostgreSQL's and scripts can create their own.
 pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<()> {
-    for role in needed_roles(statement).into_iter().filter_map(RdsRole::from_name) {
+    for role in referenced_role_names(statement).into_iter().filter_map(RdsRole::from_name) {
         tx.ensure_transaction()?;
         let is_missing =
             || StatementScope::current(tx)?.catalog().role_by_name(role.name()).map(|row| row.is_none());
-        if is_missing()? && tx.is_administrator()? {
+        if is_missing()? && tx.is_rds_administrator()? {
             // Serialize concurrent creation, so that the second of two scripts finds the role that the first created.
             let tag = LockTag::Object { database: 0, class: class::ROLE, object: 0, sub: 0 };
             tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
             if is_missing()? {
-                create(tx, role)?;
+                create_rds_role(tx, role)?;
             }
         }
     }
@@ -56,23 +56,23 @@ pub(super) fn check_no_privilege_escalation(
     role: Oid,
     verb: &str,
 ) -> PgResult<()> {
-    if scope.session_info().superuser() {
+    if scope.session_info().is_superuser() {
         return Ok(());
     }
     let (catalog, user) = (scope.catalog(), scope.session_info().user_oid());
     let refuse = |who_may: String| {
-        Err(permission_denied_to(&format!("{verb} role \"{}\"", scope.tx.role_name(scope, role)?), &who_may))
+        Err(action_denied_error(&format!("{verb} role \"{}\"", scope.tx.role_name(scope, role)?), &who_may))
     };
-    if catalog.has_administrators()? && catalog.would_grant_server_access(role, user)? {
+    if catalog.has_rds_superuser_role()? && catalog.would_grant_server_access(role, user)? {
         return refuse(format!(
             "the SUPERUSER attribute may {verb} roles that lead to a superuser or to the server's files"
         ));
     }
     for which in [RdsRole::Superuser, RdsRole::Replication, RdsRole::Password] {
         if let Some(guarded) = catalog.rds_role(which)?
-            && catalog.roles_of(role, false)?.contains(&guarded)
-            && !catalog.may_act_as(user, guarded)?
-            && !catalog.is_administrator(user)?
+            && catalog.role_and_memberships(role, false)?.contains(&guarded)
+            && !catalog.may_act_as_role(user, guarded)?
+            && !catalog.is_rds_administrator(user)?
         {
             return refuse(format!("privileges of the \"{}\" role may {verb} this role", which.name()));
         }
@@ -82,10 +82,10 @@ pub(super) fn check_no_privilege_escalation(
 
 /// Checks the RDS restrictions for ALTER ROLE and DROP ROLE. Only a superuser may change the RDS roles themselves,
 /// because removing `rds_superuser` would also remove its restrictions.
-pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
-    if !scope.session_info().superuser() && scope.catalog().has_rds_setting(role.oid)? {
+pub(super) fn check_may_change_role(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
+    if !scope.session_info().is_superuser() && scope.catalog().has_rds_setting(role.oid)? {
         let who_may = format!("the SUPERUSER attribute may {verb} the roles of RDS");
-        return Err(permission_denied_to(&format!("{verb} role \"{}\"", role.rolname), &who_may));
+        return Err(action_denied_error(&format!("{verb} role \"{}\"", role.rolname), &who_may));
     }
     if role.oid == scope.session_info().user_oid() {
         Ok(())
@@ -118,12 +118,12 @@ pub(crate) fn check_may_remove_rds_role(scope: &StatementScope<'_>, role: Oid) -
 /// clear a password.
 pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult<()> {
     if !scope.tx.settings.bool(Parameter::RdsRestrictPasswordCommands)
-        || scope.tx.is_administrator()?
+        || scope.tx.is_rds_administrator()?
         || scope.catalog().inherits_rds_role(scope.session_info().user_oid(), RdsRole::Password)?
     {
         return Ok(());
     }
-    Err(permission_denied("must be a member of rds_password to alter passwords".into()))
+    Err(permission_denied_error("must be a member of rds_password to alter passwords".into()))
 }
 
 /// Whether the current role is an administrator who may grant these privileges on the owner's behalf. This is needed
@@ -134,12 +134,12 @@ pub(super) fn may_grant_as_owner(
     privileges: Privileges,
 ) -> PgResult<bool> {
     let catalog = scope.catalog();
-    if scope.session_info().superuser() || !scope.tx.is_administrator()? {
+    if scope.session_info().is_superuser() || !scope.tx.is_rds_administrator()? {
         return Ok(false);
     }
     Ok(match object.class {
         class::FOREIGN_DATA_WRAPPER => true,
-        class::PROC => catalog.row_by_oid::<PgProc>(object.object)?.is_administrative(),
+        class::PROC => catalog.row_by_oid::<PgProc>(object.object)?.is_rds_admin_function(),
         class::NAMESPACE if privileges == Privileges::USAGE => {
             matches!(
                 &*catalog.row_by_oid::<PgNamespace>(object.object)?.nspname,
@@ -151,45 +151,47 @@ pub(super) fn may_grant_as_owner(
 }
 
 /// Returns the names of the roles that a statement grants, or grants privileges or ownership to.
-fn needed_roles(statement: &UtilityStatement) -> Vec<&str> {
+fn referenced_role_names(statement: &UtilityStatement) -> Vec<&str> {
     use UtilityStatement as U;
     match statement {
         U::GrantRole(grant) if grant.is_grant => {
-            grant.roles.iter().map(|role| role.as_str()).chain(names(&grant.grantees)).collect()
+            grant.roles.iter().map(|role| role.as_str()).chain(role_names(&grant.grantees)).collect()
         }
         U::Grant(grant) | U::AlterDefaultPrivileges(AlterDefaultPrivileges { action: grant, .. })
             if grant.is_grant =>
         {
-            names(&grant.grantees)
+            role_names(&grant.grantees)
         }
-        U::CreateRole { options, .. } => names(options.iter().flat_map(|option| match &option.kind {
+        U::CreateRole { options, .. } => role_names(options.iter().flat_map(|option| match &option.kind {
             RoleOptionKind::InRole(roles) => &roles[..],
             _ => &[],
         })),
-        U::AlterTable(alter) => names(alter.commands.iter().filter_map(|command| match command {
+        U::AlterTable(alter) => role_names(alter.commands.iter().filter_map(|command| match command {
             AlterTableCommand::OwnerTo(role) => Some(role),
             _ => None,
         })),
-        U::AlterGroup { group: role, add: true, .. } | U::AlterOwner { new_owner: role, .. } => names([role]),
-        U::CreateSchema(schema) => names(&schema.authorization),
-        U::CreatePolicy(create) => names(&create.policy.roles),
+        U::AlterGroup { group: role, add: true, .. } | U::AlterOwner { new_owner: role, .. } => {
+            role_names([role])
+        }
+        U::CreateSchema(schema) => role_names(&schema.authorization),
+        U::CreatePolicy(create) => role_names(&create.policy.roles),
         _ => Vec::new(),
     }
 }
 
-fn names<'a>(roles: impl IntoIterator<Item = &'a RoleSpec>) -> Vec<&'a str> {
+fn role_names<'a>(roles: impl IntoIterator<Item = &'a RoleSpec>) -> Vec<&'a str> {
     roles
         .into_iter()
         .filter_map(|role| if let RoleSpec::Name(name) = role { Some(name.as_str()) } else { None })
         .collect()
 }
 
-fn create(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
+fn create_rds_role(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.create_role(&NewRole::new(role.name()))?;
-    ddl.set_settings(0, oid, &[format!("{}=on", RdsRole::SETTING).into()])?;
-    for name in PREDEFINED_ROLES.iter().filter(|_| role == RdsRole::Superuser) {
+    ddl.set_settings(0, oid, &[format!("{}=on", RdsRole::MARKER_SETTING).into()])?;
+    for name in RDS_SUPERUSER_MEMBERSHIPS.iter().filter(|_| role == RdsRole::Superuser) {
         let scope = StatementScope::current(tx)?;
         if let Some(predefined) = scope.catalog().role_by_name(name)? {
             add_member(&scope, predefined.oid, oid, BOOTSTRAP_SUPERUSER, true)?;

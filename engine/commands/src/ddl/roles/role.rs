@@ -41,8 +41,8 @@ pub fn create_role(
     new.row.rolcanlogin = kind == RoleKind::User;
     apply_role_options(&scope, &mut new.row, options)?;
     check_may_create(&scope, &new.row, options)?;
-    let oid = Ddl::new(scope.store(), &scope.path).create_role(&new)?;
-    if Behavior::MembershipsByGrantor.is_on() && !tx.session_info.superuser() {
+    let oid = Ddl::new(scope.store(), &scope.search_path).create_role(&new)?;
+    if Behavior::MembershipsByGrantor.is_on() && !tx.session_info.is_superuser() {
         role_grants::grant_to_creator(tx, oid)?;
     }
     let grantor = tx.session_info.user_oid();
@@ -81,7 +81,7 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
     let oid = role_oid(&scope, role)?;
     let old = tx.role_row(&scope, oid)?;
     check_may_alter(&scope, &old, options)?;
-    rds_roles::check_may_change(&scope, &old, "alter")?;
+    rds_roles::check_may_change_role(&scope, &old, "alter")?;
     let mut new = (*old).clone();
     apply_role_options(&scope, &mut new, options)?;
     if oid == BOOTSTRAP_SUPERUSER && !new.rolsuper {
@@ -90,32 +90,32 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
             "permission denied: bootstrap user must be superuser",
         ));
     }
-    Ddl::new(scope.store(), &scope.path).change_role(oid, |row| *row = new)?;
+    Ddl::new(scope.store(), &scope.search_path).change_role(oid, |row| *row = new)?;
     for option in options {
         if let Kind::RoleMembers(members) = &option.kind {
             super::membership::alter_group(tx, role, true, members)?;
         }
     }
-    tx.refresh_role()
+    tx.refresh_superuser_status()
 }
 
 fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
     if Behavior::MembershipsByGrantor.is_on() {
         return role_authority::check_may_create(scope, options);
     }
-    let administrator = scope.tx.is_administrator()?;
+    let administrator = scope.tx.is_rds_administrator()?;
     let superuser_for = [
         (row.rolsuper, "superusers"),
         (row.rolreplication && !administrator, "replication users"),
         (row.rolbypassrls && !administrator, "bypassrls users"),
     ];
     if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
-        && !scope.session_info().superuser()
+        && !scope.session_info().is_superuser()
     {
-        return Err(permission_denied(format!("must be superuser to create {what}")));
+        return Err(permission_denied_error(format!("must be superuser to create {what}")));
     }
     if !may_create_roles(scope)? {
-        return Err(permission_denied("permission denied to create role".into()));
+        return Err(permission_denied_error("permission denied to create role".into()));
     }
     Ok(())
 }
@@ -125,22 +125,22 @@ fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOp
         return role_authority::check_may_alter(scope, old, options);
     }
     let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
-    let (superuser, administrator) = (scope.session_info().superuser(), scope.tx.is_administrator()?);
+    let (superuser, administrator) = (scope.session_info().is_superuser(), scope.tx.is_rds_administrator()?);
     if (old.rolsuper || says(|kind| matches!(kind, Kind::Superuser(_)))) && !superuser {
         let message = "must be superuser to alter superuser roles or change superuser attribute";
-        return Err(permission_denied(message.into()));
+        return Err(permission_denied_error(message.into()));
     }
     if (old.rolreplication || says(|kind| matches!(kind, Kind::Replication(_)))) && !administrator {
         let message = "must be superuser to alter replication roles or change replication attribute";
-        return Err(permission_denied(message.into()));
+        return Err(permission_denied_error(message.into()));
     }
     if says(|kind| matches!(kind, Kind::BypassRls(_))) && !administrator {
-        return Err(permission_denied("must be superuser to change bypassrls attribute".into()));
+        return Err(permission_denied_error("must be superuser to change bypassrls attribute".into()));
     }
     let own_password = old.oid == scope.session_info().user_oid()
         && options.iter().all(|option| matches!(option.kind, Kind::Password(_)));
     if !may_create_roles(scope)? && !own_password {
-        return Err(permission_denied("permission denied".into()));
+        return Err(permission_denied_error("permission denied".into()));
     }
     Ok(())
 }
@@ -157,7 +157,7 @@ fn apply_role_options(
         }
         match &option.kind {
             Kind::Password(password) => {
-                row.rolpassword = self::password(scope.tx, &row.rolname, password.as_deref())?
+                row.rolpassword = self::password_to_store(scope.tx, &row.rolname, password.as_deref())?
             }
             Kind::Superuser(on) => row.rolsuper = *on,
             Kind::CreateDb(on) => row.rolcreatedb = *on,
@@ -187,7 +187,7 @@ fn apply_role_options(
     Ok(())
 }
 
-fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
+fn password_to_store(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
     match text {
         None => Ok(None),
         Some(text) if crate::scram::is_empty_password(text, role) => {
@@ -198,21 +198,21 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
         Some(text) => {
             /// The maximum length of a stored password. It must fit in the `pg_authid` row itself, because that row is
             /// read before a database is selected.
-            const MAX_STORED_BYTES: usize = 512;
+            const MAX_STORED_PASSWORD_BYTES: usize = 512;
             let by_md5 = &*tx.settings.text(Parameter::PasswordEncryption) == "md5";
             let stored = stored_password(
                 text,
                 by_md5.then_some(role),
                 tx.settings.int(Parameter::ScramIterations) as u32,
             )?;
-            if stored.len() > MAX_STORED_BYTES && Behavior::PasswordLengthLimit.is_on() {
+            if stored.len() > MAX_STORED_PASSWORD_BYTES && Behavior::PasswordLengthLimit.is_on() {
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
                     .detail(format!(
-                        "Encrypted passwords must be no longer than {MAX_STORED_BYTES} bytes."
+                        "Encrypted passwords must be no longer than {MAX_STORED_PASSWORD_BYTES} bytes."
                     )));
             }
             let warnings = Parameter::Md5PasswordWarnings;
-            if crate::scram::is_md5(&stored) && warnings.exists() && tx.settings.bool(warnings) {
+            if crate::scram::is_md5_hash(&stored) && warnings.exists() && tx.settings.bool(warnings) {
                 let detail = "MD5 password support is deprecated and will be removed in a future release of PostgreSQL.";
                 let hint = "Refer to the PostgreSQL documentation for details about migrating to another password type.";
                 let warning = PgError::report(
@@ -260,22 +260,22 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
             return Err(PgError::new(code::OBJECT_IN_USE, "session user cannot be dropped"));
         }
         role_authority::check_may_manage(&scope, &row, "drop")?;
-        if row.rolsuper && !tx.session_info.superuser() {
-            return Err(permission_denied("must be superuser to drop superusers".into()));
+        if row.rolsuper && !tx.session_info.is_superuser() {
+            return Err(permission_denied_error("must be superuser to drop superusers".into()));
         }
         rds_roles::check_may_remove_rds_role(&scope, row.oid)?;
         role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
         let scope = StatementScope::current(tx)?;
         if !Behavior::MembershipsByGrantor.is_on() {
-            Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
+            Ddl::new(scope.store(), &scope.search_path).drop_role(row.oid)?;
         } else if !last.contains(&row.oid) {
-            Ddl::new(scope.store(), &scope.path).remove_memberships(row.oid)?;
+            Ddl::new(scope.store(), &scope.search_path).remove_memberships(row.oid)?;
             last.push(row.oid);
         }
         tx.txn().advance_command()?;
     }
     let scope = StatementScope::current(tx)?;
-    last.into_iter().try_for_each(|role| Ddl::new(scope.store(), &scope.path).drop_role(role))
+    last.into_iter().try_for_each(|role| Ddl::new(scope.store(), &scope.search_path).drop_role(role))
 }
 
 /// Implements `ALTER ROLE ... RENAME TO`.
@@ -292,18 +292,18 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
         return Err(reserved_name_error(name).detail("Role names starting with \"pg_\" are reserved."));
     }
     role_authority::check_may_manage(scope, &row, "rename")?;
-    if row.rolsuper && !scope.session_info().superuser() {
-        return Err(permission_denied("must be superuser to rename superusers".into()));
+    if row.rolsuper && !scope.session_info().is_superuser() {
+        return Err(permission_denied_error("must be superuser to rename superusers".into()));
     }
     if !may_create_roles(scope)? {
-        return Err(permission_denied("permission denied to rename role".into()));
+        return Err(permission_denied_error("permission denied to rename role".into()));
     }
     rds_roles::check_may_change_passwords(scope)?;
     rds_roles::check_may_remove_rds_role(scope, row.oid)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.rename_role(row.oid, new_name)?;
     // An MD5 password hash is salted with the role's name.
-    if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5) {
+    if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5_hash) {
         ddl.change_role(row.oid, |row| row.rolpassword = None)?;
         scope
             .tx
@@ -315,7 +315,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
 /// Whether the current role is an administrator or has CREATEROLE.
 pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
-    Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_administrator()?)
+    Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_rds_administrator()?)
 }
 
 /// Returns the OID of the role that a statement names.
@@ -324,7 +324,7 @@ pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
 /// `42704` if there is no such role. PUBLIC does not count as a role.
 pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<Oid> {
     match role {
-        RoleSpec::Name(name) => role_named(scope, name.as_str()),
+        RoleSpec::Name(name) => role_oid_by_name(scope, name.as_str()),
         RoleSpec::CurrentRole | RoleSpec::CurrentUser => Ok(scope.session_info().user_oid()),
         RoleSpec::SessionUser => Ok(scope.session_info().session_user_oid()),
         RoleSpec::Public => Err(undefined_role_error("public")),
@@ -332,7 +332,7 @@ pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<
 }
 
 /// Returns the OID of the role with this name.
-pub(crate) fn role_named(scope: &StatementScope<'_>, name: &str) -> PgResult<Oid> {
+pub(crate) fn role_oid_by_name(scope: &StatementScope<'_>, name: &str) -> PgResult<Oid> {
     let row = scope.catalog().role_by_name(name)?;
     row.map(|row| row.oid).ok_or_else(|| undefined_role_error(name))
 }
@@ -365,6 +365,6 @@ fn reserved_name_error(name: &str) -> PgError {
     PgError::new(code::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
 }
 
-pub(crate) fn permission_denied(message: String) -> PgError {
+pub(crate) fn permission_denied_error(message: String) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
 }

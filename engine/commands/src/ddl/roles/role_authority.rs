@@ -5,16 +5,16 @@ use super::role::may_create_roles;
 use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::PgResult;
 use redoubt_sql::tree::{RoleOption, RoleOptionKind as Kind};
-use redoubt_statement::privileges::permission_denied_to;
+use redoubt_statement::privileges::action_denied_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
 pub(crate) fn check_may_create(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<()> {
     if !may_create_roles(scope)? {
-        return Err(permission_denied_to("create role", "the CREATEROLE attribute may create roles"));
+        return Err(action_denied_error("create role", "the CREATEROLE attribute may create roles"));
     }
     match missing_attributes(scope, options)?.iter().find(|(_, is_on)| *is_on) {
-        Some((name, _)) => Err(permission_denied_to(
+        Some((name, _)) => Err(action_denied_error(
             "create role",
             &format!("the {name} attribute may create roles with the {name} attribute"),
         )),
@@ -41,7 +41,7 @@ pub(crate) fn check_may_alter(
         check_may_manage(scope, role, "alter")?;
     }
     lacked.map_or(Ok(()), |name| {
-        Err(permission_denied_to(
+        Err(action_denied_error(
             "alter role",
             &format!("the {name} attribute may change the {name} attribute"),
         ))
@@ -51,16 +51,18 @@ pub(crate) fn check_may_alter(
 /// Checks that the current role has CREATEROLE and the ADMIN option on `role`, in versions that have this rule. The RDS
 /// restrictions apply in all versions.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
-    super::rds_roles::check_may_change(scope, role, verb)?;
+    super::rds_roles::check_may_change_role(scope, role, verb)?;
     if !Behavior::MembershipsByGrantor.is_on() {
         return Ok(());
     }
     let (action, name) = (format!("{verb} role"), &role.rolname);
     check_superuser_target(scope, role, verb, &action)?;
-    if may_create_roles(scope)? && scope.catalog().is_admin_of(scope.session_info().user_oid(), role.oid)? {
+    if may_create_roles(scope)?
+        && scope.catalog().is_admin_of_role(scope.session_info().user_oid(), role.oid)?
+    {
         return Ok(());
     }
-    Err(permission_denied_to(
+    Err(action_denied_error(
         &action,
         &format!("the CREATEROLE attribute and the ADMIN option on role \"{name}\" may {verb} this role"),
     ))
@@ -73,10 +75,10 @@ pub(crate) fn check_superuser_target(
     verb: &str,
     action: &str,
 ) -> PgResult<()> {
-    if !role.rolsuper || scope.session_info().superuser() {
+    if !role.rolsuper || scope.session_info().is_superuser() {
         return Ok(());
     }
-    Err(permission_denied_to(
+    Err(action_denied_error(
         action,
         &format!("the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute"),
     ))
@@ -89,7 +91,7 @@ fn missing_attributes(
     options: &[RoleOption],
 ) -> PgResult<Vec<(&'static str, bool)>> {
     let own = scope.tx.role_row(scope, scope.session_info().user_oid())?;
-    let (mut found, is_administrator) = ([None; 4], scope.tx.is_administrator()?);
+    let (mut found, is_administrator) = ([None; 4], scope.tx.is_rds_administrator()?);
     for option in options.iter().filter(|_| !own.rolsuper) {
         match option.kind {
             Kind::Superuser(on) => found[0] = Some(("SUPERUSER", on)),

@@ -2,7 +2,7 @@
 //! option. Grants by the bootstrap superuser, which is recorded as the grantor for all superusers, have no such
 //! dependency.
 
-use super::membership::DATABASE_OWNER;
+use super::membership::PG_DATABASE_OWNER_OID;
 use super::role::BOOTSTRAP_SUPERUSER;
 use super::role_authority::check_superuser_target;
 use redoubt_catalog::ddl::{Ddl, class};
@@ -11,7 +11,7 @@ use redoubt_catalog::rows::PgAuthMembers;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::DropBehavior;
-use redoubt_statement::privileges::permission_denied_to;
+use redoubt_statement::privileges::action_denied_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -29,26 +29,26 @@ pub(crate) struct RoleGrantOptions {
 impl RoleGrantOptions {
     /// Applies the options to a membership row and returns whether anything changed.
     fn apply(self, row: &mut PgAuthMembers) -> bool {
-        let old = options_of(row);
+        let old = membership_options(row);
         let new = (self.admin.unwrap_or(old.0), self.inherit.unwrap_or(old.1), self.set.unwrap_or(old.2));
         (row.admin_option, row.inherit_option, row.set_option) = new;
         new != old
     }
 }
 
-pub(crate) fn grant(
+pub(crate) fn grant_membership(
     tx: Transaction<'_>,
     role: Oid,
     members: &[Oid],
     terms: RoleGrantOptions,
 ) -> PgResult<()> {
-    if role == DATABASE_OWNER {
+    if role == PG_DATABASE_OWNER_OID {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "role \"pg_database_owner\" cannot have explicit members",
         ));
     }
-    if members.contains(&DATABASE_OWNER) {
+    if members.contains(&PG_DATABASE_OWNER_OID) {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "role \"pg_database_owner\" cannot be a member of any role",
@@ -58,18 +58,18 @@ pub(crate) fn grant(
     if terms.admin == Some(true) && grantor != BOOTSTRAP_SUPERUSER {
         others.retain(|row| !members.contains(&row.member));
         remove_dependent_grants(&mut others, members);
-        if members.contains(&BOOTSTRAP_SUPERUSER) || !has_admin(&others, grantor) {
+        if members.contains(&BOOTSTRAP_SUPERUSER) || !has_admin_option(&others, grantor) {
             return Err(PgError::new(
                 code::INVALID_GRANT_OPERATION,
                 "ADMIN option cannot be granted back to your own grantor",
             ));
         }
     }
-    members.iter().try_for_each(|member| store(tx, [*member, role, grantor], terms))
+    members.iter().try_for_each(|member| store_membership(tx, [*member, role, grantor], terms))
 }
 
 /// Revokes the option named in `terms`, or the whole membership if none is named.
-pub(crate) fn revoke(
+pub(crate) fn revoke_membership(
     tx: Transaction<'_>,
     role: Oid,
     members: &[Oid],
@@ -85,16 +85,19 @@ pub(crate) fn revoke(
             Some(at) => _ = terms.apply(&mut after[at]),
         }
     }
-    let admins: Vec<Oid> = members.iter().copied().filter(|member| has_admin(&before, *member)).collect();
+    let admins: Vec<Oid> =
+        members.iter().copied().filter(|member| has_admin_option(&before, *member)).collect();
     if remove_dependent_grants(&mut after, &admins) && behavior != DropBehavior::Cascade {
         return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .hint("Use CASCADE to revoke them too."));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for old in &before {
         match after.iter().find(|new| new.oid == old.oid) {
             None => ddl.remove_role_grant(old.oid)?,
-            Some(new) if options_of(new) != options_of(old) => ddl.store_role_grant(new.clone())?,
+            Some(new) if membership_options(new) != membership_options(old) => {
+                ddl.store_role_grant(new.clone())?
+            }
             Some(_) => {}
         }
     }
@@ -110,12 +113,12 @@ pub(crate) fn grant_to_creator(tx: Transaction<'_>, role: Oid) -> PgResult<()> {
         inherit: Some(inherit),
         set: Some(set),
     };
-    store(tx, [user, role, BOOTSTRAP_SUPERUSER], terms(true, false, false))?;
+    store_membership(tx, [user, role, BOOTSTRAP_SUPERUSER], terms(true, false, false))?;
     match ["inherit", "set"]
         .map(|word| tx.settings.borrow().list_includes(Parameter::CreateroleSelfGrant, word))
     {
         [false, false] => Ok(()),
-        [inherit, set] => store(tx, [user, role, user], terms(false, inherit, set)),
+        [inherit, set] => store_membership(tx, [user, role, user], terms(false, inherit, set)),
     }
 }
 
@@ -159,29 +162,32 @@ fn choose_grantor(
         (format!("{verb} role \"{}\"", row.rolname), format!("the ADMIN option on role \"{}\"", row.rolname));
     check_superuser_target(scope, &row, verb, &action)?;
     super::rds_roles::check_no_privilege_escalation(scope, role, "administer")?;
-    let own = match scope.session_info().superuser() {
+    let own = match scope.session_info().is_superuser() {
         true => Some(BOOTSTRAP_SUPERUSER),
         false => catalog
-            .first_admin(&catalog.roles_of(user, true)?, role)?
-            .or(catalog.is_administrator(user)?.then_some(BOOTSTRAP_SUPERUSER)),
+            .first_role_with_admin_option(&catalog.role_and_memberships(user, true)?, role)?
+            .or(catalog.is_rds_administrator(user)?.then_some(BOOTSTRAP_SUPERUSER)),
     };
-    let own = own.ok_or_else(|| permission_denied_to(&action, &format!("{option} may {verb} this role")))?;
+    let own = own.ok_or_else(|| action_denied_error(&action, &format!("{option} may {verb} this role")))?;
     let Some(named) = named else { return Ok(own) };
     let (name, action) = (scope.tx.role_name(scope, named)?, format!("{verb} privileges {as_or_by}"));
-    let refusal = permission_denied_to(
+    let refusal = action_denied_error(
         &format!("{action} role \"{name}\""),
         &format!("privileges of role \"{name}\" may {action} this role"),
     );
     if !catalog.has_privileges_of(user, named)? {
         return Err(refusal);
     }
-    if is_grant && named != BOOTSTRAP_SUPERUSER && catalog.first_admin(&[named], role)?.is_none() {
+    if is_grant
+        && named != BOOTSTRAP_SUPERUSER
+        && catalog.first_role_with_admin_option(&[named], role)?.is_none()
+    {
         return Err(refusal.detail(format!("The grantor must have {option}.")));
     }
     Ok(named)
 }
 
-fn store(
+fn store_membership(
     tx: Transaction<'_>,
     who @ [member, roleid, grantor]: [Oid; 3],
     terms: RoleGrantOptions,
@@ -205,18 +211,18 @@ fn store(
         .pop()
         .unwrap_or(new);
     if terms.apply(&mut row) || row.oid == 0 {
-        Ddl::new(scope.store(), &scope.path).store_role_grant(row)?;
+        Ddl::new(scope.store(), &scope.search_path).store_role_grant(row)?;
     } else {
         tx.send_notice(code::SUCCESSFUL_COMPLETION, describe_grant(&scope, "already", who)?);
     }
     tx.txn().advance_command()
 }
 
-fn options_of(row: &PgAuthMembers) -> (bool, bool, bool) {
+fn membership_options(row: &PgAuthMembers) -> (bool, bool, bool) {
     (row.admin_option, row.inherit_option, row.set_option)
 }
 
-fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {
+fn has_admin_option(grants: &[PgAuthMembers], member: Oid) -> bool {
     grants.iter().any(|row| row.member == member && row.admin_option)
 }
 
@@ -225,7 +231,7 @@ fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {
 fn remove_dependent_grants(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
     let (mut pending, count) = (roles.to_vec(), grants.len());
     while let Some(role) = pending.pop() {
-        if role != BOOTSTRAP_SUPERUSER && !has_admin(grants, role) {
+        if role != BOOTSTRAP_SUPERUSER && !has_admin_option(grants, role) {
             pending.extend(grants.extract_if(.., |row| row.grantor == role).map(|row| row.member));
         }
     }

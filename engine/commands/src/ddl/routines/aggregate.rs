@@ -1,10 +1,10 @@
 //! CREATE AGGREGATE (PostgreSQL's `DefineAggregate` and `AggregateCreate`).
 
-use super::create_function::{INTERNAL_LANGUAGE, check_may_replace, new_row};
-use super::function_parameters::{Parameters, invalid_function_definition, type_names};
+use super::create_function::{INTERNAL_LANGUAGE, check_may_replace, new_proc_row};
+use super::function_parameters::{Parameters, format_type_list, invalid_function_definition};
 use super::operator::find_exact_operator;
 use crate::ddl::creation_target;
-use crate::ddl::objects::definition::Definition;
+use crate::ddl::objects::definition::DefinitionAttributes;
 use redoubt_analyze::{ResolvedFunction, is_polymorphic, resolve_function};
 use redoubt_catalog::ddl::{Ddl, NewFunction};
 use redoubt_catalog::rows::{PgAggregate, PgProc};
@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 
-const ATTRIBUTES: &[(&str, &str)] = &[
+const ATTRIBUTE_NAMES: &[(&str, &str)] = &[
     ("sfunc", "sfunc"),
     ("sfunc1", "sfunc"),
     ("finalfunc", "finalfunc"),
@@ -44,24 +44,24 @@ const ATTRIBUTES: &[(&str, &str)] = &[
 ];
 
 /// The arguments of an aggregate.
-struct Arguments {
+struct AggregateArguments {
     /// Types of all arguments.
-    all: Vec<Oid>,
+    all_types: Vec<Oid>,
     /// The number of direct arguments of an ordered-set aggregate.
-    direct: usize,
+    direct_count: usize,
     kind: char,
 }
 
-impl Arguments {
+impl AggregateArguments {
     /// Returns the argument types that the transition function takes after the state.
-    fn aggregated(&self) -> &[Oid] {
+    fn aggregated_types(&self) -> &[Oid] {
         // A single VARIADIC parameter may serve as both a direct and an aggregated argument.
-        &self.all[self.direct.min(self.all.len().saturating_sub(1))..]
+        &self.all_types[self.direct_count.min(self.all_types.len().saturating_sub(1))..]
     }
 
     /// Returns the argument types that the final function takes after the state.
     fn final_function_args(&self, extra: bool) -> &[Oid] {
-        if extra { &self.all } else { &self.all[..self.direct] }
+        if extra { &self.all_types } else { &self.all_types[..self.direct_count] }
     }
 }
 
@@ -72,7 +72,7 @@ struct AggregateFunctions {
     transition: Oid,
     inverse: Oid,
     finalizer: Oid,
-    result: Oid,
+    result_type: Oid,
 }
 
 /// Implements CREATE AGGREGATE.
@@ -80,10 +80,10 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let place = creation_target(&scope, &create.name, Persistence::Permanent)?;
-    let definition = Definition::read(tx, &create.definition, "aggregate", ATTRIBUTES)?;
-    let mut arguments = Arguments {
-        all: Vec::new(),
-        direct: create.direct_arg_count.unwrap_or(0),
+    let definition = DefinitionAttributes::read(tx, &create.definition, "aggregate", ATTRIBUTE_NAMES)?;
+    let mut arguments = AggregateArguments {
+        all_types: Vec::new(),
+        direct_count: create.direct_arg_count.unwrap_or(0),
         kind: if create.direct_arg_count.is_some() { 'o' } else { 'n' },
     };
     if definition.boolean("hypothetical")? {
@@ -92,23 +92,26 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
         }
         arguments.kind = 'h';
     }
-    check_completeness(&definition)?;
-    let parameters = self::parameters(&scope, create, &definition)?;
-    arguments.all = parameters.inputs.clone();
+    check_required_attributes(&definition)?;
+    let parameters = self::aggregate_parameters(&scope, create, &definition)?;
+    arguments.all_types = parameters.input_types.clone();
     let state = state_type(&scope, &definition, "stype")?;
     let moving = definition.get("mstype").map(|_| state_type(&scope, &definition, "mstype")).transpose()?;
     check_initial_value(&scope, &definition, "initcond", state)?;
     if let Some(moving) = moving {
         check_initial_value(&scope, &definition, "minitcond", moving)?;
     }
-    if is_polymorphic(state) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
-        let shown = scope.catalog().format_type(state, None, &scope.path)?;
+    if is_polymorphic(state) && !arguments.all_types.iter().any(|oid| is_polymorphic(*oid)) {
+        let shown = scope.catalog().format_type(state, None, &scope.search_path)?;
         return Err(invalid_function_definition("cannot determine transition data type").detail(format!(
             "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, \
              anyenum, anyrange, or anymultirange."
         )));
     }
-    if arguments.kind != 'n' && parameters.variadic != 0 && parameters.variadic != types::ANY {
+    if arguments.kind != 'n'
+        && parameters.variadic_element_type != 0
+        && parameters.variadic_element_type != types::ANY
+    {
         let message = "a variadic ordered-set aggregate must use VARIADIC type ANY";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -116,24 +119,36 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     let second =
         moving.map(|state| resolve_functions(&scope, &definition, &arguments, state, "m")).transpose()?;
     let second = second.unwrap_or_default();
-    if moving.is_some() && second.result != plain.result {
-        let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
+    if moving.is_some() && second.result_type != plain.result_type {
+        let shown = |oid| scope.catalog().format_type(oid, None, &scope.search_path);
         return Err(invalid_function_definition(format!(
             "moving-aggregate implementation returns type {}, but plain implementation returns type {}",
-            shown(second.result)?,
-            shown(plain.result)?
+            shown(second.result_type)?,
+            shown(plain.result_type)?
         )));
     }
-    let modify = |name| finalizer_modifies(&definition, name, arguments.kind);
+    let modify = |name| final_modify_code(&definition, name, arguments.kind);
     let aggregate = PgAggregate {
         aggfnoid: 0,
         aggkind: arguments.kind,
-        aggnumdirectargs: arguments.direct as i16,
+        aggnumdirectargs: arguments.direct_count as i16,
         aggtransfn: plain.transition,
         aggfinalfn: plain.finalizer,
         aggcombinefn: combine_function(&scope, &definition, state)?,
-        aggserialfn: serial_function(&scope, &definition, "serialfunc", types::INTERNAL, types::BYTEA)?,
-        aggdeserialfn: serial_function(&scope, &definition, "deserialfunc", types::BYTEA, types::INTERNAL)?,
+        aggserialfn: serialization_function(
+            &scope,
+            &definition,
+            "serialfunc",
+            types::INTERNAL,
+            types::BYTEA,
+        )?,
+        aggdeserialfn: serialization_function(
+            &scope,
+            &definition,
+            "deserialfunc",
+            types::BYTEA,
+            types::INTERNAL,
+        )?,
         aggmtransfn: second.transition,
         aggminvtransfn: second.inverse,
         aggmfinalfn: second.finalizer,
@@ -149,7 +164,7 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
         agginitval: definition.text("initcond")?.map(Into::into),
         aggminitval: definition.text("minitcond")?.map(Into::into),
     };
-    check_result(&scope, plain.result, &arguments)?;
+    check_result_type(&scope, plain.result_type, &arguments)?;
     let parallel = match definition.text("parallel")?.as_deref() {
         None | Some("unsafe") => 'u',
         Some("safe") => 's',
@@ -161,37 +176,38 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     };
     let row = PgProc {
         prokind: 'a',
-        prorettype: plain.result,
+        prorettype: plain.result_type,
         provolatile: 'i',
         proparallel: parallel,
         prosrc: "aggregate_dummy".into(),
-        ..new_row(tx, 'a', &place.name, place.namespace, &parameters, INTERNAL_LANGUAGE)
+        ..new_proc_row(tx, 'a', &place.name, place.namespace, &parameters, INTERNAL_LANGUAGE)
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.inputs)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.input_types)?;
     if let Some(oid) = replaced {
         check_may_replace(&scope, oid, &row, create.or_replace)?;
         check_same_kind(&scope, oid, &aggregate)?;
     }
-    let new = NewFunction { row, aggregate: Some(aggregate), referenced: parameters.referenced };
+    let new =
+        NewFunction { row, aggregate: Some(aggregate), referenced_objects: parameters.referenced_objects };
     ddl.create_function(&new, replaced).map(|_| ())
 }
 
 /// Returns the parameters of a new aggregate. The old CREATE AGGREGATE syntax allows at most one.
-fn parameters(
+fn aggregate_parameters(
     scope: &StatementScope<'_>,
     create: &CreateAggregate,
-    definition: &Definition<'_>,
+    definition: &DefinitionAttributes<'_>,
 ) -> PgResult<Parameters> {
     let Some(params) = &create.params else {
         let Some(base) = definition.text("basetype")? else {
             return Err(invalid_function_definition("aggregate input type must be specified"));
         };
-        let inputs = match base.eq_ignore_ascii_case("any") {
+        let input_types = match base.eq_ignore_ascii_case("any") {
             true => Vec::new(),
-            false => definition.type_name("basetype", scope)?.into_iter().collect(),
+            false => definition.resolve_type("basetype", scope)?.into_iter().collect(),
         };
-        return Ok(Parameters { inputs, ..Parameters::default() });
+        return Ok(Parameters { input_types, ..Parameters::default() });
     };
     if definition.get("basetype").is_some() {
         return Err(invalid_function_definition(
@@ -219,20 +235,24 @@ fn parameters(
     Parameters::read(&like, scope)
 }
 
-fn state_type(scope: &StatementScope<'_>, definition: &Definition<'_>, name: &str) -> PgResult<Oid> {
+fn state_type(
+    scope: &StatementScope<'_>,
+    definition: &DefinitionAttributes<'_>,
+    name: &str,
+) -> PgResult<Oid> {
     let oid = definition
-        .type_name(name, scope)?
+        .resolve_type(name, scope)?
         .ok_or_else(|| invalid_function_definition("aggregate stype must be specified"))?;
     let is_pseudo = scope.catalog().require_type_info(oid)?.typtype == 'p';
-    if is_pseudo && !is_polymorphic(oid) && !(oid == types::INTERNAL && scope.session_info().superuser()) {
-        let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+    if is_pseudo && !is_polymorphic(oid) && !(oid == types::INTERNAL && scope.session_info().is_superuser()) {
+        let shown = scope.catalog().format_type(oid, None, &scope.search_path)?;
         return Err(invalid_function_definition(format!("aggregate transition data type cannot be {shown}")));
     }
     Ok(oid)
 }
 
 /// Checks that required attributes are present and that related ones are specified together.
-fn check_completeness(definition: &Definition<'_>) -> PgResult<()> {
+fn check_required_attributes(definition: &DefinitionAttributes<'_>) -> PgResult<()> {
     for (name, what) in [("stype", "stype"), ("sfunc", "sfunc")] {
         if definition.get(name).is_none() {
             return Err(invalid_function_definition(format!("aggregate {what} must be specified")));
@@ -261,7 +281,7 @@ fn check_completeness(definition: &Definition<'_>) -> PgResult<()> {
 /// Checks that an initial value is valid input for the state type.
 fn check_initial_value(
     scope: &StatementScope<'_>,
-    definition: &Definition<'_>,
+    definition: &DefinitionAttributes<'_>,
     name: &str,
     state: Oid,
 ) -> PgResult<()> {
@@ -273,7 +293,7 @@ fn check_initial_value(
 }
 
 /// Returns the code for how a final function modifies the state: `r` (read-only), `s` (shareable) or `w` (read-write).
-fn finalizer_modifies(definition: &Definition<'_>, name: &str, kind: char) -> PgResult<char> {
+fn final_modify_code(definition: &DefinitionAttributes<'_>, name: &str, kind: char) -> PgResult<char> {
     match definition.text(name)?.as_deref() {
         None => Ok(if kind == 'n' { 'r' } else { 'w' }),
         Some("read_only") => Ok('r'),
@@ -286,15 +306,19 @@ fn finalizer_modifies(definition: &Definition<'_>, name: &str, kind: char) -> Pg
     }
 }
 
-fn check_result(scope: &StatementScope<'_>, result: Oid, arguments: &Arguments) -> PgResult<()> {
-    if is_polymorphic(result) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
-        let shown = scope.catalog().format_type(result, None, &scope.path)?;
+fn check_result_type(
+    scope: &StatementScope<'_>,
+    result: Oid,
+    arguments: &AggregateArguments,
+) -> PgResult<()> {
+    if is_polymorphic(result) && !arguments.all_types.iter().any(|oid| is_polymorphic(*oid)) {
+        let shown = scope.catalog().format_type(result, None, &scope.search_path)?;
         return Err(invalid_function_definition("cannot determine result data type").detail(format!(
             "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, anyenum, \
              anyrange, or anymultirange."
         )));
     }
-    if result == types::INTERNAL && !arguments.all.contains(&types::INTERNAL) {
+    if result == types::INTERNAL && !arguments.all_types.contains(&types::INTERNAL) {
         return Err(invalid_function_definition("unsafe use of pseudo-type \"internal\"")
             .detail("A function returning \"internal\" must have at least one \"internal\" argument."));
     }
@@ -325,21 +349,21 @@ fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> P
 /// moving-aggregate implementation.
 fn resolve_functions(
     scope: &StatementScope<'_>,
-    definition: &Definition<'_>,
-    arguments: &Arguments,
+    definition: &DefinitionAttributes<'_>,
+    arguments: &AggregateArguments,
     state: Oid,
     prefix: &str,
 ) -> PgResult<AggregateFunctions> {
-    let named = |part: &str| definition.function(&format!("{prefix}{part}"));
+    let named = |part: &str| definition.function_name(&format!("{prefix}{part}"));
     let is_moving = prefix == "m";
-    let takes: Vec<Oid> = [&[state], arguments.aggregated()].concat();
+    let takes: Vec<Oid> = [&[state], arguments.aggregated_types()].concat();
     let name =
         named("sfunc")?.ok_or_else(|| invalid_function_definition("aggregate sfunc must be specified"))?;
     let transition = support_function(scope, &name, &takes)?;
-    check_returns(scope, &transition, &name, state, "transition")?;
+    check_return_type(scope, &transition, &name, state, "transition")?;
     let initial = if is_moving { "minitcond" } else { "initcond" };
     if transition.proc.proisstrict && definition.get(initial).is_none() {
-        let first = arguments.aggregated().first();
+        let first = arguments.aggregated_types().first();
         let fits = first.map(|oid| scope.catalog().is_binary_coercible(*oid, state)).transpose()?;
         if fits != Some(true) {
             return Err(invalid_function_definition(
@@ -350,14 +374,14 @@ fn resolve_functions(
     }
     let mut way = AggregateFunctions {
         transition: transition.proc.oid,
-        result: state,
+        result_type: state,
         ..AggregateFunctions::default()
     };
     if is_moving {
         let name = named("invfunc")?
             .ok_or_else(|| invalid_function_definition("aggregate minvfunc must be specified"))?;
         let inverse = support_function(scope, &name, &takes)?;
-        check_returns(scope, &inverse, &name, state, "inverse transition")?;
+        check_return_type(scope, &inverse, &name, state, "inverse transition")?;
         if inverse.proc.proisstrict != transition.proc.proisstrict {
             let message = "strictness of aggregate's forward and inverse transition functions must match";
             return Err(invalid_function_definition(message));
@@ -373,7 +397,7 @@ fn resolve_functions(
                 "final function with extra arguments must not be declared STRICT",
             ));
         }
-        (way.finalizer, way.result) = (finalizer.proc.oid, finalizer.result);
+        (way.finalizer, way.result_type) = (finalizer.proc.oid, finalizer.result_type);
     }
     Ok(way)
 }
@@ -384,8 +408,9 @@ fn support_function(
     name: &ObjectName,
     takes: &[Oid],
 ) -> PgResult<ResolvedFunction> {
-    let signature =
-        || -> PgResult<String> { Ok(format!("{}({})", name.dotted(), type_names(scope, takes, ", ")?)) };
+    let signature = || -> PgResult<String> {
+        Ok(format!("{}({})", name.to_dotted_string(), format_type_list(scope, takes, ", ")?))
+    };
     let found = with_analyze_context(scope, |context| resolve_function(name, takes, context))?;
     let Some(found) = found.filter(|found| found.proc.prokind == 'f') else {
         let message = format!("function {} does not exist", signature()?);
@@ -395,10 +420,11 @@ fn support_function(
         let message = format!("function {} returns a set", signature()?);
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
-    for (given, declared) in takes.iter().zip(&found.parameters) {
+    for (given, declared) in takes.iter().zip(&found.parameter_types) {
         if !scope.catalog().is_binary_coercible(*given, *declared)? {
-            let declared = type_names(scope, &found.parameters, ", ")?;
-            let message = format!("function {}({declared}) requires run-time type coercion", name.dotted());
+            let declared = format_type_list(scope, &found.parameter_types, ", ")?;
+            let message =
+                format!("function {}({declared}) requires run-time type coercion", name.to_dotted_string());
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
     }
@@ -411,25 +437,29 @@ fn support_function(
     Ok(found)
 }
 
-fn check_returns(
+fn check_return_type(
     scope: &StatementScope<'_>,
     function: &ResolvedFunction,
     name: &ObjectName,
     wanted: Oid,
     what: &str,
 ) -> PgResult<()> {
-    if function.result == wanted {
+    if function.result_type == wanted {
         return Ok(());
     }
-    let shown = scope.catalog().format_type(wanted, None, &scope.path)?;
-    let message = format!("return type of {what} function {} is not {shown}", name.dotted());
+    let shown = scope.catalog().format_type(wanted, None, &scope.search_path)?;
+    let message = format!("return type of {what} function {} is not {shown}", name.to_dotted_string());
     Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-fn combine_function(scope: &StatementScope<'_>, definition: &Definition<'_>, state: Oid) -> PgResult<Oid> {
-    let Some(name) = definition.function("combinefunc")? else { return Ok(0) };
+fn combine_function(
+    scope: &StatementScope<'_>,
+    definition: &DefinitionAttributes<'_>,
+    state: Oid,
+) -> PgResult<Oid> {
+    let Some(name) = definition.function_name("combinefunc")? else { return Ok(0) };
     let found = support_function(scope, &name, &[state, state])?;
-    check_returns(scope, &found, &name, state, "combine")?;
+    check_return_type(scope, &found, &name, state, "combine")?;
     if state == types::INTERNAL && found.proc.proisstrict {
         let message = "combine function with transition type internal must not be declared STRICT";
         return Err(invalid_function_definition(message));
@@ -437,15 +467,15 @@ fn combine_function(scope: &StatementScope<'_>, definition: &Definition<'_>, sta
     Ok(found.proc.oid)
 }
 
-fn serial_function(
+fn serialization_function(
     scope: &StatementScope<'_>,
-    definition: &Definition<'_>,
+    definition: &DefinitionAttributes<'_>,
     part: &str,
     from: Oid,
     to: Oid,
 ) -> PgResult<Oid> {
-    let Some(name) = definition.function(part)? else { return Ok(0) };
-    if definition.type_name("stype", scope)? != Some(types::INTERNAL) {
+    let Some(name) = definition.function_name(part)? else { return Ok(0) };
+    if definition.resolve_type("stype", scope)? != Some(types::INTERNAL) {
         let message = "serialization functions may be specified only when the aggregate transition data type is \
                            internal";
         return Err(invalid_function_definition(message));
@@ -453,17 +483,17 @@ fn serial_function(
     let takes: &[Oid] = if part == "serialfunc" { &[from] } else { &[from, types::INTERNAL] };
     let found = support_function(scope, &name, takes)?;
     let what = if part == "serialfunc" { "serialization" } else { "deserialization" };
-    check_returns(scope, &found, &name, to, what)?;
+    check_return_type(scope, &found, &name, to, what)?;
     Ok(found.proc.oid)
 }
 
 fn sort_operator(
     scope: &StatementScope<'_>,
-    definition: &Definition<'_>,
-    arguments: &Arguments,
+    definition: &DefinitionAttributes<'_>,
+    arguments: &AggregateArguments,
 ) -> PgResult<Oid> {
-    let Some(name) = definition.operator("sortop")? else { return Ok(0) };
-    let [argument] = arguments.all[..] else {
+    let Some(name) = definition.operator_name("sortop")? else { return Ok(0) };
+    let [argument] = arguments.all_types[..] else {
         return Err(invalid_function_definition(
             "sort operator can only be specified for single-argument aggregates",
         ));

@@ -1,7 +1,7 @@
 //! ALTER FUNCTION, PROCEDURE and ROUTINE.
 
 use super::function_options::FunctionOptions;
-use super::function_parameters::type_names;
+use super::function_parameters::format_type_list;
 use crate::ddl::data_types::type_definition::check_owner_may_create;
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
@@ -43,12 +43,12 @@ pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()
     let options = FunctionOptions::read(&alter.options, row.prokind == 'p')?;
     let mut new = (*row).clone();
     options.apply(tx, &mut new)?;
-    Ddl::new(scope.store(), &scope.path).change_function(row.oid, |row| *row = new)
+    Ddl::new(scope.store(), &scope.search_path).change_function(row.oid, |row| *row = new)
 }
 
 /// Checks that the schema has no function with this name and these argument types.
 fn check_signature_unused(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if ddl.find_function(schema, name, &row.proargtypes)?.is_none() {
         return Ok(());
     }
@@ -56,7 +56,7 @@ fn check_signature_unused(scope: &StatementScope<'_>, row: &PgProc, schema: Oid,
     let namespace = catalog.namespace_by_oid(schema)?;
     let message = format!(
         "function {name}({}) already exists in schema \"{}\"",
-        type_names(scope, &row.proargtypes, ", ")?,
+        format_type_list(scope, &row.proargtypes, ", ")?,
         namespace.map_or_else(String::new, |namespace| namespace.nspname.to_string())
     );
     Err(PgError::new(code::DUPLICATE_FUNCTION, message))
@@ -74,7 +74,7 @@ pub fn rename_function(
     let row = find_owned_function(&scope, object, target)?;
     check_signature_unused(&scope, &row, row.pronamespace, new.as_str())?;
     scope.check_may_create_in(row.pronamespace)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_function(row.oid, |row| row.proname = new.name.clone())
 }
 
@@ -94,7 +94,7 @@ pub fn alter_function_owner(
     }
     crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     check_owner_may_create(&scope, owner, row.pronamespace)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_function(row.oid, |row| {
         row.proacl = row.proacl.as_ref().map(|acl| acl.with_owner(row.proowner, owner));
         row.proowner = owner;
@@ -112,13 +112,13 @@ pub fn move_function(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let row = find_owned_function(&scope, object, target)?;
-    let schema = scope.schema_named(schema.as_str())?;
+    let schema = scope.require_schema_by_name(schema.as_str())?;
     scope.check_may_create_in(schema)?;
     if row.pronamespace == schema {
         return Ok(());
     }
     check_signature_unused(&scope, &row, schema, &row.proname)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_function(row.oid, |row| row.pronamespace = schema)?;
     let namespace = |oid| ObjectAddress::new(class::NAMESPACE, oid);
     ddl.move_dependency(

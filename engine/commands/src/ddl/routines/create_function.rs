@@ -1,23 +1,23 @@
 //! CREATE FUNCTION and CREATE PROCEDURE (PostgreSQL's src/backend/commands/functioncmds.c and pg_proc.c).
 
 use super::function_options::FunctionOptions;
-use super::function_parameters::{Parameters, TypeUsage, invalid_function_definition, type_names};
+use super::function_parameters::{Parameters, TypeUsage, format_type_list, invalid_function_definition};
 use super::library::check_c_function;
 use crate::ddl::creation_target;
-use crate::ddl::objects::find_object::type_named;
+use crate::ddl::objects::find_object::find_type_by_name;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::is_polymorphic;
-use redoubt_analyze::{AnalyzeContext, Params, RoutineBody, references_of_query};
+use redoubt_analyze::{AnalyzeContext, Params, RoutineBody, query_references};
 use redoubt_catalog::ddl::{Ddl, NewFunction, ObjectAddress, class};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Oid, types};
 use redoubt_routines::plpgsql;
-use redoubt_routines::routine::{self, PLPGSQL};
+use redoubt_routines::routine::{self, PLPGSQL_LANGUAGE_NAME};
 use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::stored_text::{store_body, with_analyze_context};
+use redoubt_statement::stored_text::{routine_body_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -28,11 +28,11 @@ pub(crate) const SQL_LANGUAGE: Oid = 14;
 /// A function's body as stored in `pg_proc`, with the objects that it references. The fields used depend on the
 /// language.
 #[derive(Default)]
-struct Body {
+struct FunctionBody {
     source: Arc<str>,
     library: Option<Arc<str>>,
-    sql: Option<Arc<str>>,
-    referenced: Vec<ObjectAddress>,
+    sql_body: Option<Arc<str>>,
+    referenced_objects: Vec<ObjectAddress>,
 }
 
 /// Implements CREATE FUNCTION and CREATE PROCEDURE.
@@ -49,25 +49,31 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     let language = scope
         .catalog()
         .language_by_name(&language_name)?
-        .ok_or_else(|| routine::missing_language(&language_name))?;
+        .ok_or_else(|| routine::missing_language_error(&language_name))?;
     scope.check_language_usage(&language)?;
     let is_plpgsql = language.lanispl;
     if !is_plpgsql && !matches!(language.oid, INTERNAL_LANGUAGE | C_LANGUAGE | SQL_LANGUAGE) {
         return Err(PgError::unsupported(format!("language {language_name}")));
     }
-    let makes_shell = define_result_shell(&scope, create, language.oid)?;
+    let makes_shell = create_shell_result_type(&scope, create, language.oid)?;
     let scope = if makes_shell { StatementScope::current(tx)? } else { scope };
     let mut parameters = Parameters::read(create, &scope)?;
     scope.check_type_usage(
-        parameters.all.as_ref().unwrap_or(&parameters.inputs).iter().copied().chain([parameters.result]),
+        parameters
+            .all_types
+            .as_ref()
+            .unwrap_or(&parameters.input_types)
+            .iter()
+            .copied()
+            .chain([parameters.result_type]),
     )?;
     if makes_shell {
         // A notice about the new shell result type was just sent, so do not send another.
-        parameters.shells.retain(|(used, ..)| *used == TypeUsage::Argument);
+        parameters.shell_types.retain(|(used, ..)| *used == TypeUsage::Argument);
     }
     report_shell_types(&scope, &parameters, language.oid)?;
 
-    check_result(&scope, &parameters)?;
+    check_polymorphic_result(&scope, &parameters)?;
     let kind = if create.is_procedure {
         'p'
     } else if options.is_window {
@@ -75,26 +81,26 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     } else {
         'f'
     };
-    let mut row = new_row(tx, kind, &place.name, place.namespace, &parameters, language.oid);
+    let mut row = new_proc_row(tx, kind, &place.name, place.namespace, &parameters, language.oid);
     options.apply(tx, &mut row)?;
-    let body = self::body(&scope, create, &options, &row, language.oid)?;
+    let body = self::resolve_body(&scope, create, &options, &row, language.oid)?;
     row.prosrc = body.source;
     row.probin = body.library;
-    row.prosqlbody = body.sql;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.inputs)?;
+    row.prosqlbody = body.sql_body;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.input_types)?;
     if let Some(oid) = replaced {
         check_may_replace(&scope, oid, &row, create.or_replace)?;
     }
-    let mut referenced = parameters.referenced;
-    referenced.extend(body.referenced);
-    referenced.extend(crate::ddl::data_types::transform::apply(
+    let mut referenced_objects = parameters.referenced_objects;
+    referenced_objects.extend(body.referenced_objects);
+    referenced_objects.extend(crate::ddl::data_types::transform::record_function_transforms(
         &scope,
         options.transforms,
         &language,
         &mut row,
     )?);
-    ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced }, replaced)?;
+    ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced_objects }, replaced)?;
     // Always check a function with an `unknown` argument. The check rejects it, because it would match a literal better
     // than a built-in function does.
     let is_checked =
@@ -126,16 +132,20 @@ fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Optio
 
 /// Creates a shell type for a result type that does not exist, if the function could be that type's input function.
 /// Returns whether one was created.
-fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, language: Oid) -> PgResult<bool> {
+fn create_shell_result_type(
+    scope: &StatementScope<'_>,
+    create: &CreateFunction,
+    language: Oid,
+) -> PgResult<bool> {
     let Some(name) = &create.returns else { return Ok(false) };
     if !matches!(language, INTERNAL_LANGUAGE | C_LANGUAGE)
         || name.pct_type
         || !name.array_bounds.is_empty()
-        || type_named(scope, &name.name)?.is_some()
+        || find_type_by_name(scope, &name.name)?.is_some()
     {
         return Ok(false);
     }
-    let shown = name.name.dotted();
+    let shown = name.name.to_dotted_string();
     if !name.typmods.is_empty() {
         let message = format!("type modifier cannot be specified for shell type \"{shown}\"");
         return Err(PgError::new(code::SYNTAX_ERROR, message));
@@ -144,7 +154,7 @@ fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, lang
     let notice = PgError::report(Severity::Notice, code::UNDEFINED_OBJECT, message);
     scope.tx.notice(notice.detail("Creating a shell type definition."));
     let place = creation_target(scope, &name.name, Persistence::Permanent)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.create_shell_type(place.namespace, &place.name, scope.session_info().user_oid())?;
     scope.tx.txn().advance_command()?;
     Ok(true)
@@ -152,8 +162,8 @@ fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, lang
 
 /// Reports shell types in the signature: an error for an SQL function, a notice otherwise.
 fn report_shell_types(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
-    for (used, oid, pos) in &parameters.shells {
-        let shown = scope.catalog().format_type(*oid, None, &scope.path)?;
+    for (used, oid, pos) in &parameters.shell_types {
+        let shown = scope.catalog().format_type(*oid, None, &scope.search_path)?;
         if language == SQL_LANGUAGE {
             let does = if *used == TypeUsage::Argument { "accept" } else { "return" };
             return Err(invalid_function_definition(format!(
@@ -173,7 +183,7 @@ fn report_shell_types(scope: &StatementScope<'_>, parameters: &Parameters, langu
 }
 
 /// Builds the `pg_proc` row of a new routine, without its body.
-pub(crate) fn new_row(
+pub(crate) fn new_proc_row(
     tx: Transaction<'_>,
     kind: char,
     name: &str,
@@ -190,7 +200,7 @@ pub(crate) fn new_row(
         prolang: language,
         procost: usual_cost,
         prorows: if parameters.returns_set { 1000.0 } else { 0.0 },
-        provariadic: parameters.variadic,
+        provariadic: parameters.variadic_element_type,
         prosupport: 0,
         prokind: kind,
         prosecdef: false,
@@ -199,11 +209,11 @@ pub(crate) fn new_row(
         proretset: parameters.returns_set,
         provolatile: 'v',
         proparallel: 'u',
-        pronargs: parameters.inputs.len() as i16,
+        pronargs: parameters.input_types.len() as i16,
         pronargdefaults: parameters.default_count,
-        prorettype: parameters.result,
-        proargtypes: parameters.inputs.clone(),
-        proallargtypes: parameters.all.clone(),
+        prorettype: parameters.result_type,
+        proargtypes: parameters.input_types.clone(),
+        proallargtypes: parameters.all_types.clone(),
         proargmodes: parameters.modes.clone(),
         proargnames: parameters.names.clone(),
         proargdefaults: parameters.defaults.clone(),
@@ -216,13 +226,13 @@ pub(crate) fn new_row(
     }
 }
 
-fn body(
+fn resolve_body(
     scope: &StatementScope<'_>,
     create: &CreateFunction,
     options: &FunctionOptions,
     row: &PgProc,
     language: Oid,
-) -> PgResult<Body> {
+) -> PgResult<FunctionBody> {
     if let Some(sql) = &create.sql_body {
         if language != SQL_LANGUAGE {
             return Err(invalid_function_definition("inline SQL function body only valid for language SQL"));
@@ -230,7 +240,7 @@ fn body(
         if options.body.is_some() {
             return Err(invalid_function_definition("duplicate function body specified"));
         }
-        return sql_body(scope, sql, row);
+        return analyze_sql_body(scope, sql, row);
     }
     let Some(parts) = &options.body else {
         return Err(invalid_function_definition("no function body specified"));
@@ -242,13 +252,13 @@ fn body(
             Some(symbol) => symbol.into(),
         };
         check_c_function(scope, &first, &symbol)?;
-        return Ok(Body { source: symbol, library: Some(first), ..Body::default() });
+        return Ok(FunctionBody { source: symbol, library: Some(first), ..FunctionBody::default() });
     }
     if parts.len() > 1 {
         let name = match language {
             SQL_LANGUAGE => "sql",
             INTERNAL_LANGUAGE => "internal",
-            _ => PLPGSQL,
+            _ => PLPGSQL_LANGUAGE_NAME,
         };
         return Err(invalid_function_definition(format!("only one AS item needed for language \"{name}\"")));
     }
@@ -256,8 +266,8 @@ fn body(
     // `lag`.
     let name = first.strip_prefix("window_").and_then(|rest| rest.split("_with_").next()).unwrap_or(&first);
     if language == INTERNAL_LANGUAGE
-        && scope.tx.host.function(&first).is_none()
-        && scope.tx.host.set_function(&first).is_none()
+        && scope.tx.host.find_scalar_function(&first).is_none()
+        && scope.tx.host.find_set_function(&first).is_none()
         && !scope
             .catalog()
             .procs_by_name(name)?
@@ -268,14 +278,14 @@ fn body(
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
     }
     if language == INTERNAL_LANGUAGE && row.prorettype != types::VOID {
-        check_returns_a_value(scope, &first)?;
+        check_builtin_returns_value(scope, &first)?;
     }
-    Ok(Body { source: first, ..Body::default() })
+    Ok(FunctionBody { source: first, ..FunctionBody::default() })
 }
 
 /// Rejects declaring a non-void result for a built-in `void` function. PostgreSQL would read its result as a zero of
 /// the declared type.
-fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<()> {
+fn check_builtin_returns_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<()> {
     let is_void = |row: &PgProc| {
         ObjectAddress::new(class::PROC, row.oid).is_pinned()
             && &*row.prosrc == symbol
@@ -292,12 +302,12 @@ fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<(
 }
 
 /// Analyzes an SQL-standard function body. Its names are resolved at creation time.
-fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult<Body> {
+fn analyze_sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult<FunctionBody> {
     if row.proargtypes.iter().any(|oid| is_polymorphic(*oid)) {
         let message = "SQL function with unquoted function body cannot have polymorphic arguments";
         return Err(invalid_function_definition(message));
     }
-    let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
+    let params = Params::with_named_types(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
     loop {
         let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
         let analyze = || {
@@ -305,12 +315,16 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
                 RoutineBody::analyze(sql, AnalyzeContext { params, ..context })
             })
         };
-        let Some(body) = scope.analyze_unlocked(analyze)? else { continue };
-        let referenced: Vec<_> =
-            body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
-        if !crate::ddl::views::view::lock_referenced(scope, &referenced)? {
-            scope.check_referenced_types(&referenced)?;
-            return Ok(Body { sql: Some(store_body(scope, &body)?), referenced, ..Body::default() });
+        let Some(body) = scope.analyze_before_locking(analyze)? else { continue };
+        let referenced_objects: Vec<_> =
+            body.statements.iter().flat_map(|(query, _)| query_references(query)).collect();
+        if !crate::ddl::views::view::lock_referenced_relations(scope, &referenced_objects)? {
+            scope.check_referenced_types(&referenced_objects)?;
+            return Ok(FunctionBody {
+                sql_body: Some(routine_body_to_stored(scope, &body)?),
+                referenced_objects,
+                ..FunctionBody::default()
+            });
         }
     }
 }
@@ -344,7 +358,7 @@ pub(crate) fn check_may_replace(
         'a' => "AGGREGATE",
         _ => "FUNCTION",
     };
-    let signature = format!("{}({})", old.proname, type_names(scope, &old.proargtypes, ",")?);
+    let signature = format!("{}({})", old.proname, format_type_list(scope, &old.proargtypes, ",")?);
     let hint = format!("Use DROP {kind} {signature} first.");
     if old.prorettype != new.prorettype || old.proretset != new.proretset {
         let message = match old.prokind {
@@ -388,15 +402,15 @@ pub(crate) fn check_may_replace(
 }
 
 /// Checks that each polymorphic result type can be determined from a polymorphic argument.
-fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult<()> {
-    let outputs = parameters.all.iter().flatten().zip(parameters.modes.iter().flatten());
+fn check_polymorphic_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult<()> {
+    let outputs = parameters.all_types.iter().flatten().zip(parameters.modes.iter().flatten());
     let outputs = outputs.filter(|(_, mode)| matches!(mode, 'o' | 't')).map(|(oid, _)| *oid);
-    for result in std::iter::once(parameters.result).chain(outputs) {
-        let Some((sources, named)) = polymorphic_sources(result) else { continue };
-        if parameters.inputs.iter().any(|oid| sources.contains(oid)) {
+    for result in std::iter::once(parameters.result_type).chain(outputs) {
+        let Some((sources, named)) = determining_argument_types(result) else { continue };
+        if parameters.input_types.iter().any(|oid| sources.contains(oid)) {
             continue;
         }
-        let shown = scope.catalog().format_type(result, None, &scope.path)?;
+        let shown = scope.catalog().format_type(result, None, &scope.search_path)?;
         return Err(invalid_function_definition("cannot determine result data type")
             .detail(format!("A result of type {shown} requires at least one input of type {named}.")));
     }
@@ -406,10 +420,10 @@ fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult
 /// Returns the argument types that can determine a polymorphic result type, and their list for error messages; `None`
 /// if the result is not polymorphic. Several range types can share a subtype, so only a range or multirange argument
 /// can determine a range result.
-fn polymorphic_sources(result: Oid) -> Option<(&'static [Oid], &'static str)> {
+fn determining_argument_types(result: Oid) -> Option<(&'static [Oid], &'static str)> {
     use types::*;
-    const SIMPLE: &[Oid] = &[ANYRANGE, ANYMULTIRANGE, ANYELEMENT, ANYARRAY, ANYNONARRAY, ANYENUM];
-    const COMPATIBLE: &[Oid] = &[
+    const ANYELEMENT_FAMILY: &[Oid] = &[ANYRANGE, ANYMULTIRANGE, ANYELEMENT, ANYARRAY, ANYNONARRAY, ANYENUM];
+    const ANYCOMPATIBLE_FAMILY: &[Oid] = &[
         ANYCOMPATIBLERANGE,
         ANYCOMPATIBLEMULTIRANGE,
         ANYCOMPATIBLE,
@@ -417,15 +431,15 @@ fn polymorphic_sources(result: Oid) -> Option<(&'static [Oid], &'static str)> {
         ANYCOMPATIBLENONARRAY,
     ];
     Some(match result {
-        ANYRANGE | ANYMULTIRANGE => (&SIMPLE[..2], "anyrange or anymultirange"),
+        ANYRANGE | ANYMULTIRANGE => (&ANYELEMENT_FAMILY[..2], "anyrange or anymultirange"),
         ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE => {
-            (&COMPATIBLE[..2], "anycompatiblerange or anycompatiblemultirange")
+            (&ANYCOMPATIBLE_FAMILY[..2], "anycompatiblerange or anycompatiblemultirange")
         }
-        _ if SIMPLE.contains(&result) => {
-            (SIMPLE, "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange")
+        _ if ANYELEMENT_FAMILY.contains(&result) => {
+            (ANYELEMENT_FAMILY, "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange")
         }
-        _ if COMPATIBLE.contains(&result) => (
-            COMPATIBLE,
+        _ if ANYCOMPATIBLE_FAMILY.contains(&result) => (
+            ANYCOMPATIBLE_FAMILY,
             "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange",
         ),
         _ => return None,

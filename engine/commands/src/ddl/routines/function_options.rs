@@ -92,7 +92,7 @@ impl<'a> FunctionOptions<'a> {
         row.proparallel = self.parallel.unwrap_or(row.proparallel);
         row.procost = self.cost.unwrap_or(row.procost);
         if let Some(leakproof) = self.leakproof {
-            if leakproof && !tx.session_info.superuser() {
+            if leakproof && !tx.session_info.is_superuser() {
                 let message = "only superuser can define a leakproof function";
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
             }

@@ -1,9 +1,9 @@
 //! The parameters and the result of a new function (PostgreSQL's `interpret_function_parameter_list`).
 
 use crate::ddl::data_types::type_definition::strip_position;
-use crate::ddl::objects::find_object::type_named;
+use crate::ddl::objects::find_object::find_type_by_name;
 use redoubt_analyze::{
-    AnalyzeContext, Params, ParseExprKind, analyze_expression, is_polymorphic, references_of,
+    AnalyzeContext, Params, ParseExprKind, analyze_expression, expr_references, is_polymorphic,
     resolve_type_name,
 };
 use redoubt_catalog::ddl::ObjectAddress;
@@ -11,29 +11,29 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{CreateFunction, ParameterMode, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{expression_to_stored, with_analyze_context};
 use std::sync::Arc;
 
 /// A routine's parameters and result, in the form stored in `pg_proc`.
 #[derive(Debug, Default)]
 pub(crate) struct Parameters {
     /// The types of the input parameters.
-    pub inputs: Vec<Oid>,
+    pub input_types: Vec<Oid>,
     /// The types of all parameters. Like `modes` and `names`, it is set only if `pg_proc` needs it.
-    pub all: Option<Vec<Oid>>,
+    pub all_types: Option<Vec<Oid>>,
     pub modes: Option<Vec<char>>,
     pub names: Option<Vec<Arc<str>>>,
     pub defaults: Option<Arc<str>>,
     pub default_count: i16,
     /// Element type of a VARIADIC parameter, or 0.
-    pub variadic: Oid,
+    pub variadic_element_type: Oid,
     /// The result type.
-    pub result: Oid,
+    pub result_type: Oid,
     pub returns_set: bool,
     /// The objects that the default expressions reference.
-    pub referenced: Vec<ObjectAddress>,
+    pub referenced_objects: Vec<ObjectAddress>,
     /// The shell types in the signature, each with its usage and its position in the statement.
-    pub shells: Vec<(TypeUsage, Oid, usize)>,
+    pub shell_types: Vec<(TypeUsage, Oid, usize)>,
 }
 
 /// Whether a type is used for an argument or for the result.
@@ -48,7 +48,7 @@ pub(crate) fn shell_type(name: &TypeName, scope: &StatementScope<'_>) -> PgResul
     if name.pct_type {
         return Ok(None);
     }
-    let found = type_named(scope, &name.name)?;
+    let found = find_type_by_name(scope, &name.name)?;
     Ok(found.filter(|found| !found.typisdefined && name.array_bounds.is_empty()).map(|found| found.oid))
 }
 
@@ -63,7 +63,8 @@ impl Parameters {
         let mut outputs = Vec::new();
         let mut defaults: Vec<Arc<str>> = Vec::new();
         for parameter in &create.params {
-            let placed = |error: PgError| crate::ddl::keep_position_if_enabled(error.at(Some(parameter.pos)));
+            let placed =
+                |error: PgError| crate::ddl::strip_position_unless_enabled(error.at(Some(parameter.pos)));
             let invalid = |message| placed(invalid_function_definition(message));
             if parameter.type_name.setof {
                 return Err(match create.is_procedure {
@@ -71,7 +72,7 @@ impl Parameters {
                     false => invalid("functions cannot accept set arguments"),
                 });
             }
-            let oid = read.type_or_shell(&parameter.type_name, TypeUsage::Argument, scope)?;
+            let oid = read.resolve_type_or_shell(&parameter.type_name, TypeUsage::Argument, scope)?;
             let mode = match parameter.mode {
                 ParameterMode::Default | ParameterMode::In => 'i',
                 ParameterMode::Out => 'o',
@@ -80,14 +81,14 @@ impl Parameters {
                 ParameterMode::Table => 't',
             };
             let is_input = matches!(mode, 'i' | 'b' | 'v');
-            if is_input && read.variadic != 0 {
+            if is_input && read.variadic_element_type != 0 {
                 return Err(invalid("VARIADIC parameter must be the last input parameter"));
             }
-            if create.is_procedure && read.variadic != 0 {
+            if create.is_procedure && read.variadic_element_type != 0 {
                 return Err(invalid("VARIADIC parameter must be the last parameter"));
             }
             if mode == 'v' {
-                read.variadic = match oid {
+                read.variadic_element_type = match oid {
                     types::ANY => types::ANY,
                     types::ANYARRAY => types::ANYELEMENT,
                     types::ANYCOMPATIBLEARRAY => types::ANYCOMPATIBLE,
@@ -98,7 +99,7 @@ impl Parameters {
                 };
             }
             if is_input {
-                read.inputs.push(oid);
+                read.input_types.push(oid);
             } else if create.is_procedure && !defaults.is_empty() && mode == 'o' {
                 return Err(invalid("procedure OUT parameters cannot appear after one with a default value"));
             }
@@ -114,7 +115,7 @@ impl Parameters {
                 Some(_) if !is_input => {
                     return Err(invalid("only input parameters can have default values"));
                 }
-                Some(raw) => defaults.push(read.default_text(raw, oid, scope)?),
+                Some(raw) => defaults.push(read.analyze_default(raw, oid, scope)?),
                 None if is_input && !defaults.is_empty() => {
                     let message = "input parameters after one with a default value must also have defaults";
                     return Err(invalid(message));
@@ -131,34 +132,37 @@ impl Parameters {
             read.names = Some(names);
         }
         if modes.iter().any(|mode| *mode != 'i') {
-            (read.all, read.modes) = (Some(all), Some(modes));
+            (read.all_types, read.modes) = (Some(all), Some(modes));
         }
         Ok(read)
     }
 
     /// Resolves a type name, allowing a shell type, because a type's I/O functions are created before the type is
     /// complete.
-    fn type_or_shell(
+    fn resolve_type_or_shell(
         &mut self,
         name: &TypeName,
         used: TypeUsage,
         scope: &StatementScope<'_>,
     ) -> PgResult<Oid> {
         if let Some(shell) = shell_type(name, scope)? {
-            self.shells.push((used, shell, name.pos));
+            self.shell_types.push((used, shell, name.pos));
             return Ok(shell);
         }
         resolve_type_oid(name, scope).map_err(|error| match used {
             TypeUsage::Argument if error.code() == code::UNDEFINED_OBJECT => {
                 let array = if name.array_bounds.is_empty() { "" } else { "[]" };
-                PgError::new(error.code(), format!("type {}{array} does not exist", name.name.dotted()))
+                PgError::new(
+                    error.code(),
+                    format!("type {}{array} does not exist", name.name.to_dotted_string()),
+                )
             }
             _ => error,
         })
     }
 
     /// Analyzes a parameter's default, casts it to the parameter's type, and returns it in stored form.
-    fn default_text(
+    fn analyze_default(
         &mut self,
         raw: &redoubt_sql::tree::Expr,
         oid: Oid,
@@ -185,8 +189,8 @@ impl Parameters {
             (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
         }
         scope.check_expression_types(raw, &expr)?;
-        self.referenced.extend(references_of(&expr).objects);
-        store_expression(scope, &expr)
+        self.referenced_objects.extend(expr_references(&expr).objects);
+        expression_to_stored(scope, &expr)
     }
 
     fn resolve_result_type(
@@ -203,10 +207,11 @@ impl Parameters {
         };
         self.returns_set = create.returns_table || create.returns.as_ref().is_some_and(|name| name.setof);
         let declared = create.returns.as_ref();
-        let declared = declared.map(|name| self.type_or_shell(name, TypeUsage::Result, scope)).transpose()?;
-        self.result = match (declared, by_outputs) {
+        let declared =
+            declared.map(|name| self.resolve_type_or_shell(name, TypeUsage::Result, scope)).transpose()?;
+        self.result_type = match (declared, by_outputs) {
             (Some(declared), Some(required)) if declared != required => {
-                let shown = scope.catalog().format_type(required, None, &scope.path)?;
+                let shown = scope.catalog().format_type(required, None, &scope.search_path)?;
                 let message = format!("function result type must be {shown} because of OUT parameters");
                 return Err(invalid_function_definition(message));
             }
@@ -238,9 +243,13 @@ fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgR
 }
 
 /// Formats a list of types as in a signature.
-pub(crate) fn type_names(scope: &StatementScope<'_>, types: &[Oid], separator: &str) -> PgResult<String> {
+pub(crate) fn format_type_list(
+    scope: &StatementScope<'_>,
+    types: &[Oid],
+    separator: &str,
+) -> PgResult<String> {
     let names: PgResult<Vec<String>> =
-        types.iter().map(|oid| scope.catalog().format_type(*oid, None, &scope.path)).collect();
+        types.iter().map(|oid| scope.catalog().format_type(*oid, None, &scope.search_path)).collect();
     Ok(names?.join(separator))
 }
 
@@ -249,8 +258,8 @@ pub(crate) fn resolve_type_oid(name: &TypeName, scope: &StatementScope<'_>) -> P
     let context = AnalyzeContext {
         catalog: scope.catalog(),
         env: &env,
-        path: &scope.path,
-        params: Params::fixed(Vec::new()),
+        search_path: &scope.search_path,
+        params: Params::with_fixed_types(Vec::new()),
     };
     let single = TypeName { setof: false, ..name.clone() };
     Ok(resolve_type_name(&single, context).map_err(strip_position)?.0)

@@ -31,7 +31,7 @@ pub(crate) fn create_conversion(
     let (namespace, conowner) =
         (creation_target(&scope, name, Persistence::Permanent)?.namespace, tx.session_info.user_oid());
     let encoding = |side, name: &str| {
-        Encoding::named(name).ok_or_else(|| {
+        Encoding::from_name(name).ok_or_else(|| {
             PgError::new(code::UNDEFINED_OBJECT, format!("{side} encoding \"{name}\" does not exist"))
         })
     };
@@ -43,17 +43,20 @@ pub(crate) fn create_conversion(
     let mut others = scope.catalog().scan::<PgConversion>()?;
     others.retain(|row| (row.conforencoding, row.contoencoding) == (conforencoding, contoencoding));
     if others.iter().all(|row| row.conproc != conproc) {
-        return Err(PgError::unsupported(format!("converting {pair} by function {}", function.dotted())));
+        return Err(PgError::unsupported(format!(
+            "converting {pair} by function {}",
+            function.to_dotted_string()
+        )));
     }
-    check_name_available(&scope, class::CONVERSION, Some(namespace), name.last(), false)?;
+    check_name_available(&scope, class::CONVERSION, Some(namespace), name.last_part(), false)?;
     if condefault && others.iter().any(|row| row.condefault && row.connamespace == namespace) {
         return Err(PgError::new(
             code::DUPLICATE_OBJECT,
             format!("default conversion for {pair} already exists"),
         ));
     }
-    let conname = name.last().name.clone();
-    create(&scope, (namespace, conowner), &[conproc], |oid| PgConversion {
+    let conname = name.last_part().name.clone();
+    create_with_dependencies(&scope, (namespace, conowner), &[conproc], |oid| PgConversion {
         oid,
         conname,
         connamespace: namespace,
@@ -73,14 +76,14 @@ pub(crate) fn create_language(
     lanpltrusted: bool,
     functions: &[Option<ObjectName>; 3],
 ) -> PgResult<()> {
-    const HANDLERS: [HandlerSpec; 3] = [
+    const TEMPLATE_HANDLERS: [HandlerSpec; 3] = [
         ("handler", &[], "plpgsql_call_handler"),
         ("inline", &[INTERNAL], "plpgsql_inline_handler"),
         ("validator", &[OID], "plpgsql_validator"),
     ];
     let scope = require_superuser_scope(tx, "custom procedural language")?;
     let mut found = [0; 3];
-    for ((oid, name), part) in found.iter_mut().zip(functions).zip(&HANDLERS) {
+    for ((oid, name), part) in found.iter_mut().zip(functions).zip(&TEMPLATE_HANDLERS) {
         *oid = name.as_ref().map_or(Ok(0), |name| resolve_handler(&scope, name, part))?;
     }
     let ([lanplcallfoid, laninline, lanvalidator], lanowner) = (found, tx.session_info.user_oid());
@@ -98,11 +101,12 @@ pub(crate) fn create_language(
     let Some(old) = scope.catalog().language_by_name(name.as_str())?.filter(|old| or_replace && old.lanispl)
     else {
         check_name_available(&scope, class::LANGUAGE, None, name, false)?;
-        return create(&scope, (0, lanowner), &found, |oid| PgLanguage { oid, ..new });
+        return create_with_dependencies(&scope, (0, lanowner), &found, |oid| PgLanguage { oid, ..new });
     };
-    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::LANGUAGE, old.oid));
+    let (ddl, address) =
+        (Ddl::new(scope.store(), &scope.search_path), ObjectAddress::new(class::LANGUAGE, old.oid));
     ddl.check_may_replace(address)?;
-    ddl.change(index_oids::LANGUAGE_OID, old.oid, |row| {
+    ddl.update_by_oid(index_oids::LANGUAGE_OID, old.oid, |row| {
         *row = PgLanguage { oid: old.oid, lanowner: old.lanowner, lanacl: old.lanacl.clone(), ..new }
     })?;
     ddl.delete_dependencies(address, None, Some(class::PROC))?;
@@ -114,7 +118,7 @@ pub(crate) fn create_language(
 }
 
 pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const HANDLERS: [HandlerSpec; 5] = [
+    const TEMPLATE_HANDLERS: [HandlerSpec; 5] = [
         ("headline", &[INTERNAL, INTERNAL, TSQUERY], "prsd_headline"),
         ("start", &[INTERNAL, INT4], "prsd_start"),
         ("gettoken", &[INTERNAL; 3], "prsd_nexttoken"),
@@ -123,10 +127,10 @@ pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[D
     ];
     let scope = require_superuser_scope(tx, "text search parsers")?;
     let (prsname, prsnamespace) =
-        (name.last().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
+        (name.last_part().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
     let found @ [prsheadline, prsstart, prstoken, prsend, prslextype] =
-        resolve_handlers(&scope, "parser", options, &HANDLERS)?;
-    create(&scope, (prsnamespace, 0), &found, |oid| PgTsParser {
+        resolve_handlers(&scope, "parser", options, &TEMPLATE_HANDLERS)?;
+    create_with_dependencies(&scope, (prsnamespace, 0), &found, |oid| PgTsParser {
         oid,
         prsname,
         prsnamespace,
@@ -139,13 +143,13 @@ pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[D
 }
 
 pub(crate) fn create_template(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const HANDLERS: [HandlerSpec; 2] =
+    const TEMPLATE_HANDLERS: [HandlerSpec; 2] =
         [("init", &[INTERNAL], "_init"), ("lexize", &[INTERNAL; 4], "_lexize")];
     let scope = require_superuser_scope(tx, "text search templates")?;
     let (tmplname, tmplnamespace) =
-        (name.last().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
-    let found @ [tmplinit, tmpllexize] = resolve_handlers(&scope, "template", options, &HANDLERS)?;
-    create(&scope, (tmplnamespace, 0), &found, |oid| PgTsTemplate {
+        (name.last_part().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
+    let found @ [tmplinit, tmpllexize] = resolve_handlers(&scope, "template", options, &TEMPLATE_HANDLERS)?;
+    create_with_dependencies(&scope, (tmplnamespace, 0), &found, |oid| PgTsTemplate {
         oid,
         tmplname,
         tmplnamespace,
@@ -159,20 +163,23 @@ pub(crate) fn find_function(
     name: &ObjectName,
     arguments: &[Oid],
 ) -> PgResult<Arc<PgProc>> {
-    let shown = super::function_parameters::type_names(scope, arguments, ", ")?;
+    let shown = super::function_parameters::format_type_list(scope, arguments, ", ")?;
     find_function_by_signature(scope, name, arguments)?.ok_or_else(|| {
-        PgError::new(code::UNDEFINED_FUNCTION, format!("function {}({shown}) does not exist", name.dotted()))
+        PgError::new(
+            code::UNDEFINED_FUNCTION,
+            format!("function {}({shown}) does not exist", name.to_dotted_string()),
+        )
     })
 }
 
 /// Creates a catalog object with dependencies on its functions.
-pub(crate) fn create<R: CatalogRow>(
+pub(crate) fn create_with_dependencies<R: CatalogRow>(
     scope: &StatementScope<'_>,
     (namespace, owner): (Oid, Oid),
     functions: &[Oid],
     row: impl FnOnce(Oid) -> R,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, normal) = (
         ddl.allocate_oid()?,
         &Vec::from_iter(functions.iter().map(|oid| ObjectAddress::new(class::PROC, *oid))),
@@ -220,7 +227,7 @@ fn resolve_handler(
     if found.prosrc.ends_with(symbol) {
         Ok(found.oid)
     } else {
-        Err(PgError::unsupported(format!("{} as the {part} function", name.dotted())))
+        Err(PgError::unsupported(format!("{} as the {part} function", name.to_dotted_string())))
     }
 }
 

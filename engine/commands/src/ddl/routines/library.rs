@@ -29,29 +29,29 @@ const FUNCTION_LIBRARIES: &[&str] = &[
 
 /// Implements LOAD.
 pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
-    if !tx.session_info.superuser() {
+    if !tx.session_info.is_superuser() {
         return Err(PgError::new(
             code::INSUFFICIENT_PRIVILEGE,
             format!("access to library \"{library}\" is not allowed"),
         ));
     }
-    if check_built_in(library, &["auto_explain"]).is_ok() {
+    if check_library_is_built_in(library, &["auto_explain"]).is_ok() {
         tx.state.has_loaded_auto_explain.set(true);
         return Ok(());
     }
-    if check_built_in(library, &["pg_hint_plan"]).is_ok() {
+    if check_library_is_built_in(library, &["pg_hint_plan"]).is_ok() {
         tx.load_hint_plan();
         return Ok(());
     }
-    if check_built_in(library, &["plpgsql"]).is_ok() {
+    if check_library_is_built_in(library, &["plpgsql"]).is_ok() {
         tx.load_plpgsql();
         return Ok(());
     }
-    check_built_in(library, &["regress"])
+    check_library_is_built_in(library, &["regress"])
 }
 
 /// Builds the error that SECURITY LABEL always returns, since label providers come from libraries.
-pub fn no_label_provider(provider: Option<&str>) -> PgError {
+pub fn no_label_provider_error(provider: Option<&str>) -> PgError {
     let message = match provider {
         Some(name) => format!("security label provider \"{name}\" is not loaded"),
         None => "no security label providers have been loaded".into(),
@@ -60,10 +60,10 @@ pub fn no_label_provider(provider: Option<&str>) -> PgError {
 }
 
 pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    check_built_in(library, FUNCTION_LIBRARIES)?;
+    check_library_is_built_in(library, FUNCTION_LIBRARIES)?;
     if !redoubt_routines::routine::is_library_trigger(symbol)
-        && scope.tx.host.function(symbol).is_none()
-        && scope.tx.host.set_function(symbol).is_none()
+        && scope.tx.host.find_scalar_function(symbol).is_none()
+        && scope.tx.host.find_set_function(symbol).is_none()
     {
         return Err(PgError::new(
             code::UNDEFINED_FUNCTION,
@@ -76,10 +76,11 @@ pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
 /// Whether an extension's script may name this library. `refint` is excluded because its cascading differs from
 /// PostgreSQL's.
 pub(crate) fn is_available_to_extensions(library: &str) -> bool {
-    check_built_in(library, FUNCTION_LIBRARIES).is_ok() && check_built_in(library, &["refint"]).is_err()
+    check_library_is_built_in(library, FUNCTION_LIBRARIES).is_ok()
+        && check_library_is_built_in(library, &["refint"]).is_err()
 }
 
-fn check_built_in(library: &str, known: &[&str]) -> PgResult<()> {
+fn check_library_is_built_in(library: &str, known: &[&str]) -> PgResult<()> {
     let file = library.rsplit('/').next().unwrap_or(library);
     if known.contains(&file.strip_suffix(".so").unwrap_or(file)) {
         return Ok(());

@@ -1,9 +1,9 @@
 //! CREATE, ALTER and DROP OPERATOR (PostgreSQL's operatorcmds.c).
 
-use super::function_parameters::{invalid_function_definition, resolve_type_oid, type_names};
+use super::function_parameters::{format_type_list, invalid_function_definition, resolve_type_oid};
 use crate::ddl::creation_target;
 use crate::ddl::data_types::base_type::find_function_by_signature;
-use crate::ddl::objects::definition::Definition;
+use crate::ddl::objects::definition::DefinitionAttributes;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::ddl::{Ddl, NewOperator, ObjectAddress, OperatorKey, class};
 use redoubt_catalog::rows::{PgOperator, PgProc};
@@ -15,7 +15,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-const ATTRIBUTES: &[(&str, &str)] = &[
+const ATTRIBUTE_NAMES: &[(&str, &str)] = &[
     ("leftarg", "leftarg"),
     ("rightarg", "rightarg"),
     ("function", "function"),
@@ -40,7 +40,7 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
     let mut parts = create.name.schema.clone();
     parts.push(redoubt_sql::tree::Ident { name: create.name.symbol.clone(), pos: create.pos });
     let place = creation_target(&scope, &ObjectName { parts }, Persistence::Permanent)?;
-    let attributes = Definition::read(tx, &create.definition, "operator", ATTRIBUTES)?;
+    let attributes = DefinitionAttributes::read(tx, &create.definition, "operator", ATTRIBUTE_NAMES)?;
     for side in ["leftarg", "rightarg"] {
         if let Some(DefElem { value: Some(DefValue::Type(name)), .. }) = attributes.get(side)
             && name.setof
@@ -48,35 +48,37 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
             return Err(invalid_function_definition("SETOF type not allowed for operator argument"));
         }
     }
-    let Some(function) = attributes.function("function")? else {
+    let Some(function) = attributes.function_name("function")? else {
         return Err(invalid_function_definition("operator function must be specified"));
     };
-    let (left, right) =
-        (attributes.type_name("leftarg", &scope)?.unwrap_or(0), attributes.type_name("rightarg", &scope)?);
-    let Some(right) = right else {
-        return Err(match left {
+    let (left_type, right) = (
+        attributes.resolve_type("leftarg", &scope)?.unwrap_or(0),
+        attributes.resolve_type("rightarg", &scope)?,
+    );
+    let Some(right_type) = right else {
+        return Err(match left_type {
             0 => invalid_function_definition("operator argument types must be specified"),
             _ => invalid_function_definition("operator right argument type must be specified")
                 .detail("Postfix operators are not supported."),
         });
     };
-    let arguments: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
+    let arguments: Vec<Oid> = [left_type, right_type].into_iter().filter(|oid| *oid != 0).collect();
     scope.check_type_usage(arguments.iter().copied())?;
-    let function = exact_function(&scope, &function, &arguments)?;
+    let function = find_exact_function(&scope, &function, &arguments)?;
     redoubt_statement::privileges::check_execute(&scope.catalog(), tx.session_info.user_oid(), function.oid)?;
     scope.check_type_usage([function.prorettype])?;
-    let restrict = attributes.function("restrict")?;
-    let join = attributes.function("join")?;
+    let restrict = attributes.function_name("restrict")?;
+    let join = attributes.function_name("join")?;
     let row = PgOperator {
         oid: 0,
         oprname: place.name.as_str().into(),
         oprnamespace: place.namespace,
         oprowner: tx.session_info.user_oid(),
-        oprkind: if left == 0 { 'l' } else { 'b' },
+        oprkind: if left_type == 0 { 'l' } else { 'b' },
         oprcanmerge: attributes.boolean("merges")? || attributes.get("sorts").is_some(),
         oprcanhash: attributes.boolean("hashes")?,
-        oprleft: left,
-        oprright: right,
+        oprleft: left_type,
+        oprright: right_type,
         oprresult: function.prorettype,
         oprcom: 0,
         oprnegate: 0,
@@ -84,25 +86,31 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
         oprrest: restrict.map(|name| find_estimator(&scope, &name, false)).transpose()?.unwrap_or(0),
         oprjoin: join.map(|name| find_estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
     };
-    let (commutator, negator) = (attributes.operator("commutator")?, attributes.operator("negator")?);
+    let (commutator, negator) =
+        (attributes.operator_name("commutator")?, attributes.operator_name("negator")?);
     check_properties(&row, commutator.is_some(), negator.is_some())?;
     let key = |name: OpName, left, right| -> PgResult<OperatorKey> {
         operator_key(&scope, &name, left, right, place.namespace)
     };
     let new = NewOperator {
-        key: OperatorKey { namespace: place.namespace, name: place.name.as_str().into(), left, right },
+        key: OperatorKey {
+            namespace: place.namespace,
+            name: place.name.as_str().into(),
+            left_type,
+            right_type,
+        },
         row,
-        commutator: commutator.map(|name| key(name, right, left)).transpose()?,
-        negator: negator.map(|name| key(name, left, right)).transpose()?,
+        commutator: commutator.map(|name| key(name, right_type, left_type)).transpose()?,
+        negator: negator.map(|name| key(name, left_type, right_type)).transpose()?,
     };
-    Ddl::new(scope.store(), &scope.path).create_operator(&new).map(|_| ())
+    Ddl::new(scope.store(), &scope.search_path).create_operator(&new).map(|_| ())
 }
 
 /// Implements `ALTER OPERATOR ... SET`.
 pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefElem]) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let address = operator_named(&scope, target)?;
+    let address = find_named_operator(&scope, target)?;
     check_object_owner(&scope, address, false)?;
     let found = scope.catalog().operator_by_oid(address.object)?;
     let found = found.ok_or_else(|| PgError::internal("an operator that was found is gone"))?;
@@ -132,15 +140,15 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
         }
     }
     let mut row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
-    add_properties(&scope, &Definition::read(tx, options, "operator", ATTRIBUTES)?, &mut row)?;
+    add_properties(&scope, &DefinitionAttributes::read(tx, options, "operator", ATTRIBUTE_NAMES)?, &mut row)?;
     check_properties(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
-    Ddl::new(scope.store(), &scope.path).alter_operator(&row)
+    Ddl::new(scope.store(), &scope.search_path).alter_operator(&row)
 }
 
 /// Sets an operator's commutator, negator, HASHES and MERGES. Plans may rely on these, so each can be set only once.
 fn add_properties(
     scope: &StatementScope<'_>,
-    attributes: &Definition<'_>,
+    attributes: &DefinitionAttributes<'_>,
     row: &mut PgOperator,
 ) -> PgResult<()> {
     let fixed = |name| {
@@ -152,12 +160,12 @@ fn add_properties(
         ("commutator", &mut row.oprcom, row.oprright, row.oprleft),
         ("negator", &mut row.oprnegate, row.oprleft, row.oprright),
     ] {
-        let Some(named) = attributes.operator(name)? else { continue };
+        let Some(named) = attributes.operator_name(name)? else { continue };
         let key = operator_key(scope, &named, left, right, row.oprnamespace)?;
-        let found = Ddl::new(scope.store(), &scope.path).find_operator(&key)?;
+        let found = Ddl::new(scope.store(), &scope.search_path).find_operator(&key)?;
         let Some(other) = found.filter(|other| other.oprcode != 0) else {
             let operands: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
-            let shown = type_names(scope, &operands, &format!(" {} ", key.name))?;
+            let shown = format_type_list(scope, &operands, &format!(" {} ", key.name))?;
             return Err(PgError::new(code::UNDEFINED_FUNCTION, format!("operator does not exist: {shown}")));
         };
         check_object_owner(scope, ObjectAddress::new(class::OPERATOR, other.oid), false)?;
@@ -221,7 +229,7 @@ fn check_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResu
 ///
 /// # Errors
 /// `42883` if there is none.
-pub(crate) fn exact_function(
+pub(crate) fn find_exact_function(
     scope: &StatementScope<'_>,
     name: &ObjectName,
     arguments: &[Oid],
@@ -229,8 +237,8 @@ pub(crate) fn exact_function(
     if let Some(found) = find_function_by_signature(scope, name, arguments)? {
         return Ok(found);
     }
-    let arguments = type_names(scope, arguments, ", ")?;
-    let message = format!("function {}({arguments}) does not exist", name.dotted());
+    let arguments = format_type_list(scope, arguments, ", ")?;
+    let message = format!("function {}({arguments}) does not exist", name.to_dotted_string());
     Err(PgError::new(code::UNDEFINED_FUNCTION, message))
 }
 
@@ -250,12 +258,13 @@ fn find_estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> 
     }
     let found = match found {
         Some(found) => found,
-        None => exact_function(scope, name, forms[0])?,
+        None => find_exact_function(scope, name, forms[0])?,
     };
     if found.prorettype == types::FLOAT8 {
         return Ok(found.oid);
     }
-    let message = format!("{what} estimator function {} must return type double precision", name.dotted());
+    let message =
+        format!("{what} estimator function {} must return type double precision", name.to_dotted_string());
     Err(invalid_function_definition(message))
 }
 
@@ -264,17 +273,17 @@ fn find_estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> 
 fn operator_key(
     scope: &StatementScope<'_>,
     name: &OpName,
-    left: Oid,
-    right: Oid,
+    left_type: Oid,
+    right_type: Oid,
     own: Oid,
 ) -> PgResult<OperatorKey> {
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
     let schemas = match scope.schema_of_operator(name)? {
         Some(schema) => vec![schema],
-        None => scope.catalog().routine_path(&scope.path),
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
     };
     let fits = |row: &&Arc<PgOperator>, schema| {
-        row.oprnamespace == schema && row.oprleft == left && row.oprright == right
+        row.oprnamespace == schema && row.oprleft == left_type && row.oprright == right_type
     };
     let found = schemas.iter().copied().find(|schema| rows.iter().any(|row| fits(&row, *schema)));
     let namespace = match (found, name.schema.is_empty()) {
@@ -285,18 +294,18 @@ fn operator_key(
     if found.is_none() {
         scope.check_may_create_in(namespace)?;
     }
-    Ok(OperatorKey { namespace, name: name.symbol.clone(), left, right })
+    Ok(OperatorKey { namespace, name: name.symbol.clone(), left_type, right_type })
 }
 
 /// Finds the operator that a statement names together with its operand types.
 ///
 /// # Errors
 /// `42883` if there is none, or an error from resolving the types.
-pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
+pub(crate) fn find_named_operator(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let mut sides = [0, 0];
     for (side, argument) in sides.iter_mut().zip(target.args.iter().flatten()) {
         let name = &argument.type_name.name;
-        let is_none = name.parts.len() == 1 && name.last().as_str() == "none";
+        let is_none = name.parts.len() == 1 && name.last_part().as_str() == "none";
         *side = if is_none { 0 } else { resolve_type_oid(&argument.type_name, scope)? };
     }
     let [left, right] = sides;
@@ -322,7 +331,7 @@ pub(crate) fn find_exact_operator(
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
     let schemas = match scope.schema_of_operator(name)? {
         Some(schema) => vec![schema],
-        None => scope.catalog().routine_path(&scope.path),
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
     };
     let found = schemas.iter().find_map(|schema| {
         let fits = |row: &&Arc<PgOperator>| {
@@ -333,7 +342,7 @@ pub(crate) fn find_exact_operator(
     if let Some(found) = found {
         return Ok(found.clone());
     }
-    let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
+    let shown = |oid| scope.catalog().format_type(oid, None, &scope.search_path);
     let schema = name.schema.iter().map(|part| format!("{}.", part.name)).collect::<String>();
     let name = format!("{schema}{}", name.symbol);
     let signature = match left {

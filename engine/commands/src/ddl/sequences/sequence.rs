@@ -1,6 +1,6 @@
 //! CREATE and ALTER SEQUENCE.
 
-use super::sequence_options::{SequenceDefinition, define};
+use super::sequence_options::{SequenceDefinition, apply_sequence_options};
 use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::sequence::{SEQUENCE_ROW_TID, SequenceRow};
@@ -31,7 +31,7 @@ pub(crate) struct SequenceSpec<'a> {
     pub options: &'a [SequenceOption],
     /// The data type to use unless the options specify one.
     pub type_oid: Oid,
-    pub for_identity: bool,
+    pub is_for_identity: bool,
 }
 
 /// Implements CREATE SEQUENCE.
@@ -55,7 +55,7 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
         persistence: place.persistence,
         options: &create.options,
         type_oid: types::INT8,
-        for_identity: false,
+        is_for_identity: false,
     };
     let (oid, owned_by) = make_sequence(&scope, &new)?;
     if let Some(column) = owned_by {
@@ -72,11 +72,13 @@ pub(crate) fn make_sequence(
     new: &SequenceSpec<'_>,
 ) -> PgResult<(Oid, Option<ObjectName>)> {
     let SequenceDefinition { parameters, row, owned_by } =
-        define(new.options, None, new.type_oid, new.for_identity, |name| sequence_type(scope, name))?;
+        apply_sequence_options(new.options, None, new.type_oid, new.is_for_identity, |name| {
+            sequence_type(scope, name)
+        })?;
     let mut relation = NewRelation::new('S', new.namespace, new.name, new.owner);
     relation.persistence = new.persistence;
     relation.oid = new.oid;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.create_sequence(&NewSequence { relation, parameters })?;
     let row = row.expect("a new sequence has a row to write");
     write_sequence_row(scope, oid, row)?;
@@ -86,8 +88,11 @@ pub(crate) fn make_sequence(
 /// Writes a sequence's data row into new storage. The row is frozen so that all snapshots see it, just as they all see
 /// later changes to it.
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
-    let tid =
-        scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
+    let tid = scope.open(oid)?.heap.insert_frozen(
+        scope.tx.txn(),
+        &mut row.to_tuple()?,
+        InsertOptions::default(),
+    )?;
     assert_eq!(tid, SEQUENCE_ROW_TID, "a sequence's row is the first of its storage");
     Ok(())
 }
@@ -101,7 +106,7 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
         tx.send_notice(code::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
         return Ok(());
     }
-    let sequence = scope.relation_named(&alter.name)?;
+    let sequence = scope.require_relation_by_name(&alter.name)?;
     if sequence.kind != 'S' {
         return Err(cannot_open_error(&sequence.name, sequence.kind, "is not a sequence"));
     }
@@ -123,10 +128,11 @@ pub(crate) fn redefine_sequence(
 ) -> PgResult<()> {
     let sequence = scope.open_relation(oid, LockMode::ShareRowExclusive)?;
     let old = sequence.sequence.as_ref().ok_or_else(|| PgError::internal(format!("{oid} is no sequence")))?;
-    let row = sequence_row(scope, &sequence)?;
-    let new =
-        define(options, Some((old, row)), old.seqtypid, for_identity, |name| sequence_type(scope, name))?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let row = read_sequence_row(scope, &sequence)?;
+    let new = apply_sequence_options(options, Some((old, row)), old.seqtypid, for_identity, |name| {
+        sequence_type(scope, name)
+    })?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     if let Some(row) = new.row {
         ddl.replace_storage(oid)?;
         ddl.change_relation(oid, |class| {
@@ -145,14 +151,14 @@ pub(crate) fn redefine_sequence(
 /// Resets a sequence to its start value, for `TRUNCATE ... RESTART IDENTITY`.
 pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) -> PgResult<()> {
     let start = sequence.sequence.as_ref().map_or(1, |parameters| parameters.seqstart);
-    Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
+    Ddl::new(scope.store(), &scope.search_path).replace_storage(sequence.oid)?;
     write_sequence_row(scope, sequence.oid, SequenceRow::starting_at(start))
 }
 
-fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
-    let heap = scope.heap_of(sequence)?;
+fn read_sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
+    let heap = scope.open_heap(sequence)?;
     let mut found = FetchBuf::default();
-    if !heap.fetch_any(SEQUENCE_ROW_TID, &mut found)? {
+    if !heap.fetch_ignoring_visibility(SEQUENCE_ROW_TID, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
         return Err(PgError::data_corrupted(message));
     }
@@ -161,11 +167,11 @@ fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResu
 
 /// Implements OWNED BY: links the sequence to a column, or unlinks it for NONE.
 fn set_owned_by(scope: &StatementScope<'_>, oid: Oid, column: &ObjectName) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let gone = || PgError::internal(format!("could not open relation with OID {oid}"));
     let sequence = scope.catalog().relation_by_oid(oid)?.ok_or_else(gone)?;
     let target = owning_column(scope, &sequence, column)?;
-    for row in ddl.dependencies_of(ObjectAddress::relation(oid))? {
+    for row in ddl.find_dependencies(ObjectAddress::relation(oid))? {
         if row.deptype == 'i' && row.refclassid == redoubt_catalog::ddl::class::RELATION {
             let table = scope.catalog().relation_by_oid(row.refobjid)?.ok_or_else(gone)?;
             return Err(PgError::new(
@@ -193,7 +199,7 @@ fn owning_column(
         return Err(PgError::new(code::SYNTAX_ERROR, "invalid OWNED BY option")
             .hint("Specify OWNED BY table.column or OWNED BY NONE."));
     }
-    let table: Arc<Relation> = crate::ddl::objects::lookup::lock_existing(
+    let table: Arc<Relation> = crate::ddl::objects::lookup::lock_existing_relation(
         scope.tx,
         &ObjectName { parts: qualifiers.to_vec() },
         LockMode::AccessShare,
@@ -224,7 +230,8 @@ fn owning_column(
 /// Resolves the type in the AS clause.
 fn sequence_type(scope: &StatementScope<'_>, name: &TypeName) -> PgResult<Oid> {
     let env = scope.env();
-    let params = Params::fixed(Vec::new());
-    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    let params = Params::with_fixed_types(Vec::new());
+    let context =
+        AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
     Ok(resolve_type_name(name, context)?.0)
 }

@@ -36,14 +36,14 @@ struct RawSequenceOptions<'a> {
 ///
 /// # Errors
 /// `42601` for a repeated option, `22023` for inconsistent values, or an error from resolving the type.
-pub(crate) fn define(
+pub(crate) fn apply_sequence_options(
     options: &[SequenceOption],
     old: Option<(&PgSequence, SequenceRow)>,
     type_oid: Oid,
     for_identity: bool,
     mut resolve: impl FnMut(&TypeName) -> PgResult<Oid>,
 ) -> PgResult<SequenceDefinition> {
-    let mut raw = collect(options, &mut resolve)?;
+    let mut raw = collect_options(options, &mut resolve)?;
     let is_new = old.is_none();
     if is_new {
         raw.type_oid.get_or_insert(type_oid);
@@ -55,7 +55,7 @@ pub(crate) fn define(
     let (mut reset_max, mut reset_min) = (false, false);
     if let Some(type_oid) = raw.type_oid {
         let Some(bounds) = type_bounds(type_oid) else {
-            return Err(invalid_parameter(if for_identity {
+            return Err(invalid_parameter_error(if for_identity {
                 "identity column type must be smallint, integer, or bigint".into()
             } else {
                 "sequence type must be smallint, integer, or bigint".into()
@@ -73,7 +73,7 @@ pub(crate) fn define(
     if let Some(text) = raw.increment {
         of.seqincrement = parse_bigint(text)?;
         if of.seqincrement == 0 {
-            return Err(invalid_parameter("INCREMENT must not be zero".into()));
+            return Err(invalid_parameter_error("INCREMENT must not be zero".into()));
         }
         row.log_cnt = 0;
     }
@@ -111,7 +111,10 @@ pub(crate) fn define(
     if let Some(text) = raw.cache {
         of.seqcache = parse_bigint(text)?;
         if of.seqcache <= 0 {
-            return Err(invalid_parameter(format!("CACHE ({}) must be greater than zero", of.seqcache)));
+            return Err(invalid_parameter_error(format!(
+                "CACHE ({}) must be greater than zero",
+                of.seqcache
+            )));
         }
         row.log_cnt = 0;
     }
@@ -133,7 +136,7 @@ fn default_parameters() -> PgSequence {
     }
 }
 
-fn collect<'a>(
+fn collect_options<'a>(
     options: &'a [SequenceOption],
     resolve: &mut dyn FnMut(&TypeName) -> PgResult<Oid>,
 ) -> PgResult<RawSequenceOptions<'a>> {
@@ -171,25 +174,25 @@ fn check_bounds(of: &PgSequence, type_min: i64, type_max: i64) -> PgResult<()> {
     for (word, value) in [("MAXVALUE", of.seqmax), ("MINVALUE", of.seqmin)] {
         if !(type_min..=type_max).contains(&value) {
             let message = format!("{word} ({value}) is out of range for sequence data type {type_name}");
-            return Err(invalid_parameter(message));
+            return Err(invalid_parameter_error(message));
         }
     }
     if of.seqmin >= of.seqmax {
         let (min, max) = (of.seqmin, of.seqmax);
-        return Err(invalid_parameter(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+        return Err(invalid_parameter_error(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
     }
     Ok(())
 }
 
 fn check_within_bounds(word: &str, value: i64, of: &PgSequence) -> PgResult<()> {
     if value < of.seqmin {
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "{word} value ({value}) cannot be less than MINVALUE ({})",
             of.seqmin
         )));
     }
     if value > of.seqmax {
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "{word} value ({value}) cannot be greater than MAXVALUE ({})",
             of.seqmax
         )));
@@ -219,6 +222,6 @@ fn parse_bigint(text: &str) -> PgResult<i64> {
     })
 }
 
-fn invalid_parameter(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }

@@ -7,9 +7,9 @@ use redoubt_sql::tree::DefElem;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-pub(super) struct Options<'a>(&'a [DefElem]);
+pub(super) struct SubscriptionOptions<'a>(&'a [DefElem]);
 
-impl<'a> Options<'a> {
+impl<'a> SubscriptionOptions<'a> {
     pub(super) fn read(options: &'a [DefElem], known: &[&str]) -> PgResult<Self> {
         for (at, option) in options.iter().enumerate() {
             if !known.contains(&option.name.as_str()) {
@@ -18,11 +18,11 @@ impl<'a> Options<'a> {
                     option.name.name
                 )));
             }
-            if Options(&options[..at]).find(option.name.as_str()).is_some() {
+            if SubscriptionOptions(&options[..at]).find(option.name.as_str()).is_some() {
                 return Err(syntax_error("conflicting or redundant options".into()).at(Some(option.pos)));
             }
         }
-        Ok(Options(options))
+        Ok(SubscriptionOptions(options))
     }
 
     pub(super) fn flag(&self, name: &str) -> PgResult<Option<bool>> {
@@ -31,7 +31,9 @@ impl<'a> Options<'a> {
 
     pub(super) fn text(&self, name: &str) -> PgResult<Option<String>> {
         self.find(name)
-            .map(|option| option.string().ok_or_else(|| syntax_error(format!("{name} requires a parameter"))))
+            .map(|option| {
+                option.value_text().ok_or_else(|| syntax_error(format!("{name} requires a parameter")))
+            })
             .transpose()
     }
 
@@ -52,7 +54,7 @@ impl<'a> Options<'a> {
     }
 
     /// Copies the options that ALTER SUBSCRIPTION can set into `row`.
-    pub(super) fn store(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
+    pub(super) fn apply_to_row(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
         for (name, field) in [
             ("binary", &mut row.subbinary),
             ("disable_on_error", &mut row.subdisableonerr),
@@ -62,7 +64,7 @@ impl<'a> Options<'a> {
         ] {
             *field = self.flag(name)?.unwrap_or(*field);
         }
-        row.substream = self.find("streaming").map_or(Ok(row.substream), streaming)?;
+        row.substream = self.find("streaming").map_or(Ok(row.substream), parse_streaming_option)?;
         if let Some(is_on) = self.flag("two_phase")? {
             row.subtwophasestate = if is_on { 'p' } else { 'd' };
         }
@@ -95,11 +97,11 @@ impl<'a> Options<'a> {
     }
 }
 
-fn streaming(option: &DefElem) -> PgResult<char> {
+fn parse_streaming_option(option: &DefElem) -> PgResult<char> {
     match option_boolean(option) {
         Ok(is_on) => Ok(if is_on { 't' } else { 'f' }),
         Err(error) if !Behavior::ParallelStreaming.is_on() => Err(error),
-        Err(_) if option.string().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
+        Err(_) if option.value_text().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
         Err(_) => Err(syntax_error("streaming requires a Boolean value or \"parallel\"".into())),
     }
 }

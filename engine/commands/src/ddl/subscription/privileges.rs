@@ -13,7 +13,7 @@ use redoubt_version::Behavior;
 const PG_CREATE_SUBSCRIPTION: Oid = 6304;
 
 pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
-    if scope.tx.is_administrator()? || !Behavior::UnprivilegedSubscriptions.is_on() {
+    if scope.tx.is_rds_administrator()? || !Behavior::UnprivilegedSubscriptions.is_on() {
         return super::check_administrator(scope.tx, "create subscriptions");
     }
     if !scope.catalog().has_privileges_of(scope.session_info().user_oid(), PG_CREATE_SUBSCRIPTION)? {
@@ -26,7 +26,7 @@ pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
 }
 
 pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<()> {
-    if row.subpasswordrequired || tx.session_info.superuser() {
+    if row.subpasswordrequired || tx.session_info.is_superuser() {
         return Ok(());
     }
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "password_required=false is superuser-only").hint(
@@ -51,13 +51,12 @@ pub(super) fn needs_password(row: &PgSubscription, owner_is_superuser: bool) -> 
 pub(super) fn connection_info(row: &PgSubscription, owner_is_superuser: bool) -> PgResult<ConnectionInfo> {
     let info = ConnectionInfo::parse(&row.subconninfo)?;
     if needs_password(row, owner_is_superuser) && info.get("password").is_none() {
-        return Err(
-            password_required().detail("Non-superusers must provide a password in the connection string.")
-        );
+        return Err(password_required_error()
+            .detail("Non-superusers must provide a password in the connection string."));
     }
     Ok(info)
 }
 
-pub(super) fn password_required() -> PgError {
+pub(super) fn password_required_error() -> PgError {
     PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required")
 }

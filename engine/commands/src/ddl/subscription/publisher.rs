@@ -1,6 +1,6 @@
 //! Connects to a subscription's publisher and queries it.
 
-use super::privileges::{connection_info, needs_password, password_required};
+use super::privileges::{connection_info, needs_password, password_required_error};
 use crate::ddl::columns::recreate::synthetic_name;
 use crate::remote::RemoteConnection;
 use redoubt_catalog::Relation;
@@ -36,7 +36,7 @@ pub fn connect(
             .ensure_transaction()
             .and_then(|()| StatementScope::latest(tx))?
             .catalog()
-            .has_administrators()?
+            .has_rds_superuser_role()?
     {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
     }
@@ -50,7 +50,7 @@ pub fn connect(
         PgError::new(error.code(), format!("{who}could not connect to the publisher: {}", error.message()))
     })?;
     if needs_password(row, owner_is_superuser) && !remote.used_password {
-        return Err(password_required()
+        return Err(password_required_error()
             .detail("Non-superuser cannot connect if the server does not request a password."));
     }
     Ok(remote)
@@ -65,13 +65,18 @@ pub(super) fn connect_in_statement(
 }
 
 /// Returns the subscription's publication names as a list of literals for an IN clause.
-pub fn name_list(row: &PgSubscription) -> String {
+pub fn publication_names_sql(row: &PgSubscription) -> String {
     row.subpublications.iter().map(|name| quote_literal(name)).collect::<Vec<_>>().join(", ")
 }
 
 /// Finds and locks the local table that receives the rows of the publisher's table with this name.
-pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode) -> PgResult<Arc<Relation>> {
-    let table = crate::ddl::objects::lookup::lock_existing(tx, &synthetic_name(schema, name), mode)?;
+pub fn lock_local_table(
+    tx: Transaction<'_>,
+    schema: &str,
+    name: &str,
+    mode: LockMode,
+) -> PgResult<Arc<Relation>> {
+    let table = crate::ddl::objects::lookup::lock_existing_relation(tx, &synthetic_name(schema, name), mode)?;
     if matches!(table.kind, 'r' | 'p') {
         return crate::ddl::objects::lookup::check_not_system(&table).map(|()| table);
     }
@@ -88,7 +93,7 @@ pub(super) fn refresh_tables(
     row: &PgSubscription,
     copies: bool,
 ) -> PgResult<()> {
-    let existing = remote.query("SELECT pubname FROM pg_publication")?.texts::<1>()?;
+    let existing = remote.query("SELECT pubname FROM pg_publication")?.into_text_rows::<1>()?;
     for name in row.subpublications.iter().filter(|name| existing.iter().all(|[other]| **other != ***name)) {
         scope
             .tx
@@ -96,13 +101,14 @@ pub(super) fn refresh_tables(
     }
     let sql = format!(
         "SELECT DISTINCT schemaname, tablename FROM pg_publication_tables WHERE pubname IN ({})",
-        name_list(row)
+        publication_names_sql(row)
     );
-    let (ddl, mut new) = (Ddl::new(scope.store(), &scope.path), BTreeSet::new());
-    for [schema, name] in remote.query(&sql)?.texts()? {
-        new.insert(local_table(scope.tx, &schema, &name, LockMode::AccessShare)?.oid);
+    let (ddl, mut new) = (Ddl::new(scope.store(), &scope.search_path), BTreeSet::new());
+    for [schema, name] in remote.query(&sql)?.into_text_rows()? {
+        new.insert(lock_local_table(scope.tx, &schema, &name, LockMode::AccessShare)?.oid);
     }
-    for gone in super::tables_of(scope, row.oid)?.iter().filter(|known| !new.remove(&known.srrelid)) {
+    for gone in super::subscription_tables(scope, row.oid)?.iter().filter(|known| !new.remove(&known.srrelid))
+    {
         super::remove_table(&ddl, gone)?;
     }
     if redoubt_sql::replication::origin_is_none(&row.suborigin)? {
@@ -119,11 +125,14 @@ pub(super) fn check_collation_version(
     scope: &StatementScope<'_>,
     remote: &mut RemoteConnection,
 ) -> PgResult<()> {
-    let Some(own) = scope.catalog().collation(collation::DEFAULT)?.version() else { return Ok(()) };
+    let Some(own) = scope.catalog().collation(collation::DEFAULT_OID)?.version() else { return Ok(()) };
     let query =
         "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
-    let theirs =
-        remote.query(query)?.texts::<1>()?.pop().and_then(|[name]| Version::from_remote_version(&name));
+    let theirs = remote
+        .query(query)?
+        .into_text_rows::<1>()?
+        .pop()
+        .and_then(|[name]| Version::from_remote_version(&name));
     if let Some(theirs) = theirs.map(Version::name).filter(|theirs| *theirs != &*own) {
         let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
         scope.tx.notice(
@@ -151,7 +160,7 @@ fn check_origins(
     let subscribed = format!(
         "SELECT 1 FROM pg_publication_tables, pg_subscription_rel, pg_class c, pg_namespace n
          WHERE pubname IN ({}) AND c.oid = srrelid AND n.oid = relnamespace AND relname = tablename AND nspname = schemaname LIMIT 1",
-        name_list(row)
+        publication_names_sql(row)
     );
     if copies && !remote.query(&subscribed)?.rows.is_empty() {
         let message = format!(

@@ -11,39 +11,39 @@ use redoubt_version::Behavior;
 /// The order in which a statement's subcommands are executed, regardless of the order in which they are written
 /// (PostgreSQL's `AlterTablePass`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Pass {
+pub(crate) enum AlterTablePass {
     Drop,
     AlterType,
     AddColumn,
     SetExpression,
     ColumnAttributes,
     AddKey,
-    AddOther,
-    Rest,
+    AddOtherConstraint,
+    Miscellaneous,
 }
 
 /// Returns the pass in which a subcommand is executed.
-pub(crate) fn pass_of(command: &C) -> Pass {
+pub(crate) fn pass_for_command(command: &C) -> AlterTablePass {
     match command {
         C::DropColumn { .. }
         | C::DropConstraint { .. }
         | C::DropNotNull { .. }
         | C::DropDefault { .. }
         | C::DropIdentity { .. }
-        | C::DropExpression { .. } => Pass::Drop,
-        C::AlterType { .. } => Pass::AlterType,
-        C::AddColumn { .. } => Pass::AddColumn,
-        C::SetExpression { .. } => Pass::SetExpression,
-        C::SetNotNull { .. } => Pass::ColumnAttributes,
+        | C::DropExpression { .. } => AlterTablePass::Drop,
+        C::AlterType { .. } => AlterTablePass::AlterType,
+        C::AddColumn { .. } => AlterTablePass::AddColumn,
+        C::SetExpression { .. } => AlterTablePass::SetExpression,
+        C::SetNotNull { .. } => AlterTablePass::ColumnAttributes,
         C::AddConstraint(constraint) => match constraint.kind {
             TableConstraintKind::Unique { .. }
             | TableConstraintKind::PrimaryKey { .. }
-            | TableConstraintKind::Exclude { .. } => Pass::AddKey,
-            TableConstraintKind::NotNull { .. } => Pass::ColumnAttributes,
-            _ => Pass::AddOther,
+            | TableConstraintKind::Exclude { .. } => AlterTablePass::AddKey,
+            TableConstraintKind::NotNull { .. } => AlterTablePass::ColumnAttributes,
+            _ => AlterTablePass::AddOtherConstraint,
         },
-        C::SetDefault { .. } | C::AddIdentity { .. } => Pass::AddOther,
-        _ => Pass::Rest,
+        C::SetDefault { .. } | C::AddIdentity { .. } => AlterTablePass::AddOtherConstraint,
+        _ => AlterTablePass::Miscellaneous,
     }
 }
 
@@ -81,12 +81,12 @@ pub(crate) fn required_lock_mode(command: &C) -> LockMode {
 ///
 /// # Errors
 /// `42809` if it does not.
-pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
+pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
     let (name, kinds) = name_and_relkinds(command);
     if kinds.is_empty() || kinds.contains(relation.kind) {
         return match relation.kind {
-            'f' => super::foreign_table::check_command(command),
-            _ if relation.class.reloftype != 0 => super::typed_table::check_command(command),
+            'f' => super::foreign_table::check_command_supported(command),
+            _ if relation.class.reloftype != 0 => super::typed_table::check_command_allowed(command),
             _ => Ok(()),
         };
     }

@@ -2,7 +2,7 @@
 //! and DROP EXPRESSION.
 
 use super::alter_table::load_relation;
-use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
+use super::row_check::{check_no_nulls, check_rows_satisfy, schema_name};
 use super::storage_options::{column_options, index_options, remove_options, table_options};
 use crate::ddl::columns::alter_column::column_number;
 use crate::ddl::columns::generated::{not_generated_error, remove_expression, unsupported_for_virtual_error};
@@ -57,7 +57,7 @@ pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident)
         _ => return validate_foreign_key(tx, constraint),
     }
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_constraint(constraint.oid, |row| row.convalidated = true)
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn drop_expression(
         _ => return Err(not_generated_error(&relation, name)),
     }
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     remove_expression(&ddl, &relation, attnum)?;
     ddl.change_column(table, attnum, |row| row.attgenerated = '\0')
 }
@@ -102,7 +102,7 @@ pub(crate) fn set_statistics_target(
         let message = "cannot refer to non-index column by number";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let target = statistics_target(tx, target)?;
+    let target = validate_statistics_target(tx, target)?;
     let attnum = match (name, number) {
         (Some(name), _) => column_number(&relation, name)?,
         (None, number) => number.unwrap_or(0) as i16,
@@ -115,7 +115,7 @@ pub(crate) fn set_statistics_target(
     if is_index {
         let index = scope.catalog().index_by_oid(table)?;
         let column = index.as_ref().map(|index| &index.columns[attnum as usize - 1]);
-        let is_key = index.as_ref().is_some_and(|index| attnum as usize <= index.key_columns);
+        let is_key = index.as_ref().is_some_and(|index| attnum as usize <= index.key_column_count);
         let shown = &relation.attributes[attnum as usize - 1].attname;
         let refuse = |what: &str, index: &str| {
             let message = format!("cannot alter statistics on {what}column \"{shown}\" of index \"{index}\"");
@@ -130,12 +130,12 @@ pub(crate) fn set_statistics_target(
             );
         }
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_column(table, attnum, |row| row.attstattarget = target)
 }
 
 /// Validates a statistics target, lowering it to the maximum if necessary.
-pub(crate) fn statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i32> {
+pub(crate) fn validate_statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i32> {
     if target < -1 {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
@@ -162,7 +162,7 @@ pub(crate) fn set_column_options(
     let attnum = column_number(&relation, name)?;
     let before = relation.attributes[attnum as usize - 1].attoptions.as_deref();
     let after = if reset { remove_options(before, options) } else { column_options(before, options)? };
-    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attoptions = after)
+    Ddl::new(scope.store(), &scope.search_path).change_column(table, attnum, |row| row.attoptions = after)
 }
 
 /// Implements `SET (...)` and `RESET (...)` for a relation's storage parameters.
@@ -193,22 +193,21 @@ pub(crate) fn set_relation_options(
             all.extend(view_options(options, None)?);
             Some(all)
         }
-        (false, 'p') => {
-            super::storage_options::check_for_partitioned(options).and(table_options(before, options))?
-        }
+        (false, 'p') => super::storage_options::check_partitioned_table_options(options)
+            .and(table_options(before, options))?,
         (false, _) => table_options(before, options)?,
     };
     if matches!(relation.kind, 'r' | 'm') {
         // Touch the table's change counters so that autovacuum reconsiders it, since its thresholds may have changed.
         tx.count_changes(relation.oid, redoubt_exec::ChangeCounts::default());
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_relation(relation.oid, |row| row.reloptions = after)
 }
 
 /// Checks that a view is automatically updatable, as WITH CHECK OPTION requires.
 fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> {
-    let query = redoubt_statement::stored_text::read_query(scope, view)?;
+    let query = redoubt_statement::stored_text::read_view_query(scope, view)?;
     match redoubt_analyze::not_updatable_reason(&query) {
         None => Ok(()),
         Some(reason) => {
@@ -232,10 +231,10 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
-    crate::ddl::publication::check_unpublished(&scope, &relation)?;
+    crate::ddl::publication::check_not_published(&scope, &relation)?;
     let own = relation.foreign_keys().map(|row| (row.confrelid, "references"));
     let mut others: Vec<(Oid, &str)> = own.collect();
-    let keys = Ddl::new(scope.store(), &scope.path).foreign_keys_to(table)?;
+    let keys = Ddl::new(scope.store(), &scope.search_path).referencing_foreign_keys(table)?;
     others.extend(keys.iter().map(|key| (key.conrelid, "is referenced by")));
     for (oid, how) in others {
         let other = scope.relation(oid)?;
@@ -253,10 +252,10 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
                 relation.name, other.name
             );
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message)
-                .table(schema_of(tx, &relation)?, &*relation.name));
+                .table(schema_name(tx, &relation)?, &*relation.name));
         }
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let sequences = lock_owned_sequences(&scope, &ddl, &relation)?;
     for oid in std::iter::once(&relation.oid).chain(&relation.indexes).chain(&sequences) {
         ddl.change_relation(*oid, |row| row.relpersistence = persistence)?;

@@ -1,11 +1,11 @@
 //! ALTER TABLE, and the subcommands that ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
 
-use super::alter_actions::Pass;
-use super::alter_actions::{check_kind, name_and_relkinds, pass_of, required_lock_mode};
+use super::alter_actions::AlterTablePass;
+use super::alter_actions::{check_relkind, name_and_relkinds, pass_for_command, required_lock_mode};
 use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
-use super::inheritance::{add_parent, lock_inheritors, lock_inheritors_in_mode, remove_parent};
+use super::inheritance::{add_parent, lock_inheritance_tree, lock_inheritance_tree_in_mode, remove_parent};
 use super::policy::set_row_security;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
@@ -19,14 +19,14 @@ use crate::ddl::columns::column_storage;
 use crate::ddl::columns::identity::{add_identity, change_identity_in_tree, drop_identity, set_identity};
 use crate::ddl::columns::inherited_columns::add_column_to_tree;
 use crate::ddl::constraints::alter_constraint::alter_constraint;
-use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
+use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_constraint_in_tree};
 use crate::ddl::constraints::not_null;
-use crate::ddl::objects::move_object::change_owner;
+use crate::ddl::objects::move_object::alter_relation_owner;
 use crate::ddl::objects::rename::relation_to_alter;
 use crate::ddl::partitions::attach_partition::{attach_partition, detach_partition};
 use crate::ddl::partitions::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use crate::ddl::partitions::partition_index::attach_named_index;
-use crate::vacuum::cluster::set_clustered;
+use crate::vacuum::cluster::set_cluster_index;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -50,7 +50,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
     check_not_in_use(tx, &relation, "ALTER TABLE")?;
     check_no_pending_detach(tx, &relation)?;
-    alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
+    alter.commands.iter().try_for_each(|command| check_relkind(command, &relation))?;
 
     if alter
         .commands
@@ -65,7 +65,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
         ));
     }
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
-    commands.sort_by_key(|command| pass_of(command));
+    commands.sort_by_key(|command| pass_for_command(command));
     let typed = if relation.kind == 'c' {
         typed_table::lock_typed_tables(tx, &relation, alter.cascade)?
     } else {
@@ -84,12 +84,14 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
             .iter()
             .try_for_each(|table| execute_subcommand(tx, &*load_relation(tx, *table)?, command, false))
     };
-    let (drops, rest) = others.split_at(others.partition_point(|command| pass_of(command) == Pass::Drop));
+    let (drops, rest) =
+        others.split_at(others.partition_point(|command| pass_for_command(command) == AlterTablePass::Drop));
     drops.iter().try_for_each(run)?;
     types.execute(tx)?;
     rest.iter().try_for_each(run)?;
     // ADD COLUMN takes care of the TOAST table itself.
-    let only_adds = alter.commands.iter().all(|command| pass_of(command) == Pass::AddColumn);
+    let only_adds =
+        alter.commands.iter().all(|command| pass_for_command(command) == AlterTablePass::AddColumn);
     if mode == LockMode::AccessExclusive && !only_adds {
         super::toast::sync_toast_table(tx, relation.oid, &[], false)
     } else {
@@ -120,7 +122,7 @@ fn execute_subcommand(
         C::DropConstraint { name, if_exists, behavior } => {
             drop_constraint(tx, oid, name, *if_exists, *behavior, only)
         }
-        C::ValidateConstraint { name } => validate_in_tree(tx, oid, name, only),
+        C::ValidateConstraint { name } => validate_constraint_in_tree(tx, oid, name, only),
         C::AttachPartition { bound: Some(_), .. } if relation.kind == 'I' => Err(PgError::new(
             code::INVALID_OBJECT_DEFINITION,
             format!("\"{}\" is not a partitioned table", relation.name),
@@ -132,7 +134,7 @@ fn execute_subcommand(
             attach_named_index(tx, relation, partition)
         }
         C::DetachPartition { concurrently: true, .. } => {
-            Err(not_top_level_error(concurrent_detach::STATEMENT))
+            Err(not_top_level_error(concurrent_detach::STATEMENT_NAME))
         }
         C::DetachPartition { partition, finalize: true, .. } => finalize_detach(tx, relation, partition),
         C::DetachPartition { partition, .. } => detach_partition(tx, relation, partition),
@@ -150,7 +152,7 @@ fn execute_subcommand(
             for_each_in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
         C::SetStatistics { name, number, target } => {
-            lock_inheritors_in_mode(tx, oid, only, required_lock_mode(command))?
+            lock_inheritance_tree_in_mode(tx, oid, only, required_lock_mode(command))?
                 .into_iter()
                 .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
         }
@@ -159,7 +161,7 @@ fn execute_subcommand(
             again.add(tx, &[oid], command, only)?;
             again.execute(tx)
         }
-        C::OwnerTo(role) => change_owner(tx, oid, role),
+        C::OwnerTo(role) => alter_relation_owner(tx, oid, role),
         C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
         C::ResetColumnOptions { name, options } => set_column_options(tx, oid, name, options, true),
         C::SetOptions(options) | C::ResetOptions(options) => {
@@ -212,13 +214,15 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         }
         C::NotOf => typed_table::set_type(tx, oid, None),
         C::Rule { name, state } => {
-            crate::ddl::views::rule::enable(tx, &*load_relation(tx, oid)?, name.as_str(), *state)
+            crate::ddl::views::rule::set_rule_enabled(tx, &*load_relation(tx, oid)?, name.as_str(), *state)
         }
-        C::SetAccessMethod(name) => crate::ddl::indexes::access_method::set(tx, oid, name.as_ref()),
+        C::SetAccessMethod(name) => {
+            crate::ddl::indexes::access_method::set_access_method(tx, oid, name.as_ref())
+        }
         C::Trigger { name, state } => enable_triggers(tx, &*load_relation(tx, oid)?, name, *state, only),
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
-        C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
-        C::SetWithoutCluster => set_clustered(tx, oid, None),
+        C::ClusterOn { index } => set_cluster_index(tx, oid, Some(index)),
+        C::SetWithoutCluster => set_cluster_index(tx, oid, None),
         C::RowSecurity { enable } => set_row_security(tx, oid, |row| row.relrowsecurity = *enable),
         C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
         C::SetLogged => set_persistence(tx, oid, 'p'),
@@ -234,7 +238,7 @@ fn for_each_in_tree(
     only: bool,
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
-    lock_inheritors(tx, table, only)?.iter().try_for_each(|(oid, _)| {
+    lock_inheritance_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| {
         crate::ddl::objects::lookup::check_child_owner(tx, *oid)?;
         change(*oid)
     })
@@ -279,9 +283,9 @@ fn add_constraint_with_not_null(
     let had_key = load_relation(tx, table)?.primary_key.is_some();
     add_constraint_to_tree(tx, table, constraint, only)?;
     let relation = load_relation(tx, table)?;
-    let indexes = StatementScope::current(tx)?.catalog().indexes_of(&relation)?;
+    let indexes = StatementScope::current(tx)?.catalog().relation_indexes(&relation)?;
     let Some(key) = indexes.iter().find(|index| index.row.indisprimary && !had_key) else { return Ok(()) };
-    key.columns[..key.key_columns].iter().try_for_each(|column| {
+    key.columns[..key.key_column_count].iter().try_for_each(|column| {
         let name = relation.desc.attrs[column.attnum as usize - 1].name.clone();
         set_not_null_in_tree(tx, table, &Ident { name, pos: 0 }, only)
     })

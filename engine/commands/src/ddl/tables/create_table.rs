@@ -1,19 +1,19 @@
 //! CREATE TABLE.
 
-use super::like::{PendingLikeObjects, expand_like_clause, finish_like};
+use super::like::{PendingLikeObjects, add_pending_like_objects, expand_like_clause};
 use super::merge_parents::{lock_parents, merge_parents};
 use super::storage_options::table_options;
 use super::typed_table;
 use crate::ddl::columns::identity::add_identities;
 use crate::ddl::columns::new_column::{CollectedConstraints, add_defaults, new_column};
 use crate::ddl::columns::serial::add_serials;
-use crate::ddl::constraints::check_constraint::add_checks;
-use crate::ddl::constraints::exclusion_constraint::add_exclusion;
+use crate::ddl::constraints::check_constraint::add_check_constraints;
+use crate::ddl::constraints::exclusion_constraint::add_exclusion_constraint;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
 use crate::ddl::constraints::key_constraint::{add_key, deduplicate_keys};
 use crate::ddl::indexes::access_method;
 use crate::ddl::partitions::partition::{
-    NewPartition, attach_new_partition, columns_of_partition, lock_partitioned,
+    NewPartition, attach_new_partition, columns_of_partition, lock_partitioned_table,
 };
 use crate::ddl::partitions::partition_key::set_partition_key;
 use crate::ddl::relation_creation_target;
@@ -27,11 +27,11 @@ use redoubt_version::Behavior;
 
 /// Creates a table with its constraints and indexes.
 pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
-    make_table(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
+    create_table_of_kind(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
 }
 
 /// Creates a table of the given kind. `register` is called as soon as the table and its columns exist.
-pub(crate) fn make_table(
+pub(crate) fn create_table_of_kind(
     tx: Transaction<'_>,
     create: &CreateTable,
     kind: char,
@@ -52,7 +52,7 @@ pub(crate) fn make_table(
     }
     let partition = match &create.partition_of {
         Some((parent, bound)) => {
-            Some(NewPartition { parent: lock_partitioned(tx, parent, place.persistence)?, bound })
+            Some(NewPartition { parent: lock_partitioned_table(tx, parent, place.persistence)?, bound })
         }
         None => None,
     };
@@ -80,8 +80,10 @@ pub(crate) fn make_table(
     }
 
     let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.session_info.user_oid());
-    if let Some(of) = create.of_type.as_ref().map(|name| typed_table::lock_type(tx, name)).transpose()? {
-        columns = typed_table::columns_of(&scope, &of, &column_options, &mut constraints)?;
+    if let Some(of) =
+        create.of_type.as_ref().map(|name| typed_table::lock_composite_type(tx, name)).transpose()?
+    {
+        columns = typed_table::typed_table_columns(&scope, &of, &column_options, &mut constraints)?;
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;
@@ -91,7 +93,7 @@ pub(crate) fn make_table(
     relation.persistence = place.persistence;
     check_definition(create, place.persistence)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     // Allocate the sequences' OIDs first, so that object lists, which are ordered by OID, show them before their table.
     let sequences = constraints.serials.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
     let table = ddl.create_relation(&relation)?;
@@ -99,7 +101,7 @@ pub(crate) fn make_table(
     for (at, parent) in parents.iter().enumerate() {
         ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
     }
-    tx.state.temporary.register_on_commit(table, create.on_commit);
+    tx.state.temporary_objects.register_on_commit(table, create.on_commit);
     if let Some(spec) = &create.partition_by {
         set_partition_key(tx, table, spec)?;
     }
@@ -109,7 +111,7 @@ pub(crate) fn make_table(
     apply_storage_settings(tx, table, create, kind)?;
     add_serials(tx, table, &constraints.serials, &sequences)?;
     add_defaults_and_constraints(tx, table, &place.name, constraints, &after)?;
-    finish_like(tx, table, after)
+    add_pending_like_objects(tx, table, after)
 }
 
 fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
@@ -117,7 +119,7 @@ fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
         if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_on() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
         }
-        super::storage_options::check_for_partitioned(&create.options)?;
+        super::storage_options::check_partitioned_table_options(&create.options)?;
     }
     if create.on_commit != OnCommit::None && persistence != 't' {
         let message = "ON COMMIT can only be used on temporary tables";
@@ -136,7 +138,7 @@ fn add_defaults_and_constraints(
 ) -> PgResult<()> {
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
-    add_checks(tx, table, &constraints.checks, false)?;
+    add_check_constraints(tx, table, &constraints.checks, false)?;
     if Behavior::NamedNotNull.is_on() {
         crate::ddl::constraints::not_null::define_not_nulls(tx, table, &constraints)?;
     }
@@ -144,7 +146,7 @@ fn add_defaults_and_constraints(
         add_key(tx, table, &key, false)?;
     }
     for exclusion in &constraints.exclusions {
-        add_exclusion(tx, table, exclusion, false)?;
+        add_exclusion_constraint(tx, table, exclusion, false)?;
     }
     super::like::add_like_keys(tx, table, like)?;
     for key in &constraints.foreign_keys {

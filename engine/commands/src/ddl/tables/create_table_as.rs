@@ -30,9 +30,9 @@ use std::sync::Arc;
 /// The EXPLAIN ANALYZE settings and results for the query that fills a new relation.
 pub struct ExplainCapture {
     /// Whether to time the plan nodes.
-    pub timing: bool,
+    pub measures_timing: bool,
     /// The query's plan and its measurements, set once it has run.
-    pub measured: Option<(Arc<Plan>, Measurements)>,
+    pub plan_and_measurements: Option<(Arc<Plan>, Measurements)>,
 }
 
 /// Creates the table and returns the command tag, which is `SELECT n` if the table was filled. `bind` returns the plan
@@ -44,7 +44,7 @@ pub fn create_table_as(
     explained: Option<&mut ExplainCapture>,
     bind: impl FnOnce(&Execute) -> PgResult<(PlannedStatement, Vec<Datum>)>,
 ) -> PgResult<String> {
-    const TAG: &str = "CREATE TABLE AS";
+    const COMMAND_TAG: &str = "CREATE TABLE AS";
     tx.ensure_transaction()?;
     let into = &create.into;
 
@@ -53,27 +53,31 @@ pub fn create_table_as(
         return create_materialized_view(tx, create, explained);
     }
     if skip_if_exists(tx, create)? {
-        return Ok(TAG.into());
+        return Ok(COMMAND_TAG.into());
     }
     let (planned, values) = match &create.source {
-        CreateTableAsSource::Query(query) => {
-            (tx.plan(&DmlStatement::Select(query.clone()), &bound.params())?, bound.values.to_vec())
-        }
+        CreateTableAsSource::Query(query) => (
+            tx.plan(&DmlStatement::Select(query.clone()), &bound.to_analyzer_params())?,
+            bound.values.to_vec(),
+        ),
         CreateTableAsSource::Execute(execute) => bind(execute)?,
     };
     // Take the snapshot first, so that a query on the catalogs does not see the table that it is filling.
     let before = Some(StatementScope::current(tx)?.snapshot.clone()).filter(|_| planned.plan.read_only);
-    let table = make_table_for(tx, into, &planned)?;
+    let table = create_table_for_plan(tx, into, &planned)?;
     if !create.with_data {
-        return Ok(
-            if matches!(create.source, CreateTableAsSource::Execute(_)) { "SELECT 0" } else { TAG }.into()
-        );
+        return Ok(if matches!(create.source, CreateTableAsSource::Execute(_)) {
+            "SELECT 0"
+        } else {
+            COMMAND_TAG
+        }
+        .into());
     }
     let scope = StatementScope::current(tx)?;
     let (relation, target) = (scope.relation(table)?, scope.open(table)?);
-    let mut buffer = InsertBuffer::new(&target.heap, tx.txn(), target.insert_options().appending());
+    let mut buffer = InsertBuffer::new(&target.heap, tx.txn(), target.insert_options().with_append_only());
     let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
-    let may_gather = redoubt_exec::is_self_contained(&planned.plan, &scope)?;
+    let may_gather = redoubt_exec::cannot_see_inserted_rows(&planned.plan, &scope)?;
     let rows = fill_from_plan(tx, table, &planned, &values, before, explained, &mut |row| {
         buffer.push(&relation.desc, row)?;
         if !may_gather {
@@ -81,7 +85,7 @@ pub fn create_table_as(
         }
         scope.log_row(table, None, Some(row))
     })?;
-    tx.count_changes(table, redoubt_exec::ChangeCounts::inserted(rows));
+    tx.count_changes(table, redoubt_exec::ChangeCounts::for_inserts(rows));
     buffer.flush()?;
     Ok(format!("SELECT {rows}"))
 }
@@ -106,7 +110,11 @@ pub fn skip_if_exists(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<b
     Ok(true)
 }
 
-fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &PlannedStatement) -> PgResult<Oid> {
+fn create_table_for_plan(
+    tx: Transaction<'_>,
+    into: &IntoClause,
+    planned: &PlannedStatement,
+) -> PgResult<Oid> {
     let found = planned.plan.columns.iter().map(|column| (column.name.clone(), column.ty));
     let columns = new_columns(&into.columns, found)?;
     let scope = StatementScope::current(tx)?;
@@ -122,10 +130,10 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &PlannedState
         crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
-    let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    let table = Ddl::new(scope.store(), &scope.search_path).create_relation(&relation)?;
     super::toast::sync_toast_table(tx, table, &into.options, false)?;
     crate::ddl::databases::tablespace::assign_tablespace(tx, table, into.tablespace.as_ref())?;
-    tx.state.temporary.register_on_commit(table, into.on_commit);
+    tx.state.temporary_objects.register_on_commit(table, into.on_commit);
     Ok(table)
 }
 
@@ -143,14 +151,19 @@ pub(crate) fn fill_from_plan(
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let mut audit =
-        tx.audit_plan(&planned.plan, None, BoundParams::numbered(&planned.param_types, params))?;
+        tx.audit_plan(&planned.plan, None, BoundParams::from_numbered(&planned.param_types, params))?;
     let mut statement = match &explained {
-        Some(explained) => tx.start_measured(&planned.plan, params, StatementOwner::Nested, explained.timing),
-        None => tx.start_new(&planned.plan, params, StatementOwner::Nested),
+        Some(explained) => tx.start_for_explain_analyze(
+            &planned.plan,
+            params,
+            StatementOwner::Nested,
+            explained.measures_timing,
+        ),
+        None => tx.start_with_new_execution(&planned.plan, params, StatementOwner::Nested),
     };
     statement.set_target_table(table);
     if let Some(snapshot) = snapshot {
-        statement.read_as_of(snapshot);
+        statement.set_read_snapshot(snapshot);
     }
     if explained.is_none() {
         statement.begin_auto_explain(tx);
@@ -163,7 +176,7 @@ pub(crate) fn fill_from_plan(
             store(&row)
         })?;
         if let Some(explained) = explained {
-            explained.measured = Some((planned.plan.clone(), statement.measurements()));
+            explained.plan_and_measurements = Some((planned.plan.clone(), statement.measurements()));
         }
         let rows = statement.finish(&scope)?;
         audit.finish(rows);
@@ -202,14 +215,14 @@ fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound
         })
         .is_ok()
     };
-    if is_valid(Params::default()) || !is_valid(bound.params()) {
+    if is_valid(Params::default()) || !is_valid(bound.to_analyzer_params()) {
         return Ok(());
     }
-    let names = bound.params().names().unwrap_or_default();
-    for (at, (table, _)) in names.tables.iter().enumerate() {
+    let names = bound.to_analyzer_params().names().unwrap_or_default();
+    for (at, (table, _)) in names.transition_tables.iter().enumerate() {
         let mut others = (*names).clone();
-        others.tables.remove(at);
-        if !is_valid(Params::named(bound.types.to_vec(), Arc::new(others))) {
+        others.transition_tables.remove(at);
+        if !is_valid(Params::with_named_types(bound.types.to_vec(), Arc::new(others))) {
             let message = format!("transition table \"{table}\" cannot be referenced in a persistent object");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

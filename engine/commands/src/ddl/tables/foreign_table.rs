@@ -1,6 +1,6 @@
 //! The parts of CREATE and ALTER that are specific to foreign tables.
 
-use crate::ddl::foreign::{apply_server_option_changes, usable_server};
+use crate::ddl::foreign::{apply_server_option_changes, find_usable_server};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgForeignTable;
@@ -14,7 +14,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-pub(crate) fn create(
+pub(crate) fn create_foreign_table(
     tx: Transaction<'_>,
     create: &CreateTable,
     server: &Ident,
@@ -29,9 +29,10 @@ pub(crate) fn create(
             "LIKE is not supported for creating foreign tables",
         )),
     })?;
-    super::create_table::make_table(tx, create, 'f', |table| {
+    super::create_table::create_table_of_kind(tx, create, 'f', |table| {
         let scope = StatementScope::current(tx)?;
-        let (ddl, ftserver) = (Ddl::new(scope.store(), &scope.path), usable_server(&scope, server)?);
+        let (ddl, ftserver) =
+            (Ddl::new(scope.store(), &scope.search_path), find_usable_server(&scope, server)?);
         let ftoptions = apply_server_option_changes(&scope, ftserver, class::FOREIGN_TABLE, None, options)?;
         ddl.insert(&PgForeignTable { ftrelid: table, ftserver, ftoptions })?;
         let server = ObjectAddress::new(class::FOREIGN_SERVER, ftserver);
@@ -50,15 +51,16 @@ pub(crate) fn set_options(
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
-    let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.search_path), scope.relation(table)?);
     let command = AlterTableCommand::ForeignOptions { column: column.cloned(), options: Vec::new() };
-    super::alter_actions::check_kind(&command, &relation)?;
+    super::alter_actions::check_relkind(&command, &relation)?;
     let row = scope.catalog().foreign_table(table)?;
     let Some(column) = column else {
         let options =
             apply_server_option_changes(&scope, row.ftserver, class::FOREIGN_TABLE, row.ftoptions, changes)?;
-        return ddl
-            .change::<PgForeignTable>(index::FOREIGN_TABLE_RELID, table, |row| row.ftoptions = options);
+        return ddl.update_by_oid::<PgForeignTable>(index::FOREIGN_TABLE_RELID, table, |row| {
+            row.ftoptions = options
+        });
     };
     let attnum = crate::ddl::columns::alter_column::column_number(&relation, column)?;
     let before = relation.attributes[attnum as usize - 1].attfdwoptions.clone();
@@ -68,7 +70,7 @@ pub(crate) fn set_options(
 
 /// Rejects a foreign table as a partition of a table with unique, exclusion or foreign key constraints, which cannot be
 /// enforced on remote rows.
-pub(crate) fn check_partition(
+pub(crate) fn check_may_be_partition(
     tx: Transaction<'_>,
     table: Oid,
     parent: &redoubt_catalog::Relation,
@@ -81,7 +83,7 @@ pub(crate) fn check_partition(
     }
     let (message, detail) = match scope
         .catalog()
-        .indexes_of(parent)?
+        .relation_indexes(parent)?
         .iter()
         .any(|index| index.row.indisunique || index.row.indisexclusion)
     {
@@ -102,7 +104,7 @@ pub(crate) fn check_partition(
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
 }
 
-pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
+pub(crate) fn check_command_supported(command: &AlterTableCommand) -> PgResult<()> {
     match command {
         AlterTableCommand::AddColumn { column, .. } => check_column(column),
         AlterTableCommand::AddConstraint(constraint) => check_constraint(constraint),

@@ -3,7 +3,7 @@
 
 use super::merge_parents::{check_parent, duplicate_parent_error};
 use super::truncate::check_not_in_use;
-use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::lookup::lock_existing_relation;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
@@ -18,13 +18,17 @@ use std::sync::Arc;
 
 /// Locks a table's descendants exclusively, and returns the table and its descendants, each with its number of parents
 /// in that set. With `only`, returns just the table.
-pub(crate) fn lock_inheritors(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
-    lock_inheritors_in_mode(tx, table, only, LockMode::AccessExclusive)
+pub(crate) fn lock_inheritance_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+) -> PgResult<Vec<(Oid, i32)>> {
+    lock_inheritance_tree_in_mode(tx, table, only, LockMode::AccessExclusive)
 }
 
 /// Locks a table's descendants in the given mode, and returns the table and its descendants. See
 /// [`lock_inheritance_tree`].
-pub(crate) fn lock_inheritors_in_mode(
+pub(crate) fn lock_inheritance_tree_in_mode(
     tx: Transaction<'_>,
     table: Oid,
     only: bool,
@@ -44,18 +48,18 @@ pub(crate) fn lock_inheritors_in_mode(
 /// Locks all descendants of an already locked table. Returns the tree as it is once the locks are held, because tables
 /// may be attached or detached further down during a wait.
 pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
-    lock_tree(tx, mode, |scope| scope.catalog().all_inheritors(table))
+    lock_listed_tables(tx, mode, |scope| scope.catalog().all_inheritors(table))
 }
 
 /// Locks the tables of an inheritance tree that `list` returns, and returns the list as it is once the locks are held.
 /// The root must come first.
-pub(crate) fn lock_tree(
+pub(crate) fn lock_listed_tables(
     tx: Transaction<'_>,
     mode: LockMode,
     list: impl Fn(&StatementScope<'_>) -> PgResult<Vec<(Oid, i32)>>,
 ) -> PgResult<Vec<(Oid, i32)>> {
     let scope = StatementScope::current(tx)?;
-    scope.lock_listed(mode, || Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect()))?;
+    scope.lock_listed_relations(mode, || Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect()))?;
     list(&scope)
 }
 
@@ -75,8 +79,8 @@ pub(crate) fn lock_children_in_mode(
         return Ok(Vec::new());
     }
     let mut children = Vec::new();
-    let list = || Ok(scope.catalog().children_of(table)?.iter().map(|row| row.inhrelid).collect());
-    for oid in scope.lock_listed(mode, list)? {
+    let list = || Ok(scope.catalog().direct_children(table)?.iter().map(|row| row.inhrelid).collect());
+    for oid in scope.lock_listed_relations(mode, list)? {
         let child = scope.relation(oid)?;
         check_not_in_use(tx, &child, "ALTER TABLE")?;
         children.push(child);
@@ -87,7 +91,7 @@ pub(crate) fn lock_children_in_mode(
 /// Implements INHERIT.
 pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
     check_may_change_parents(child)?;
-    let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+    let parent = lock_existing_relation(tx, name, LockMode::ShareUpdateExclusive)?;
     let scope = StatementScope::current(tx)?;
     if parent.class.relispartition && parent.kind != 'p' {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot inherit from a partition"));
@@ -101,11 +105,11 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     if child.parents.contains(&parent.oid) {
         return Err(duplicate_parent_error(&parent));
     }
-    check_no_row_transitions(tx, &child, "an inheritance child", "in inheritance hierarchies")?;
+    check_no_transition_row_triggers(tx, &child, "an inheritance child", "in inheritance hierarchies")?;
     merge_columns_into_existing(&scope, &child, &parent)?;
     merge_constraints_into_existing(&scope, &child, &parent)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let last = ddl.parents_of(child.oid)?.iter().map(|row| row.inhseqno).max().unwrap_or(0);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let last = ddl.find_parents(child.oid)?.iter().map(|row| row.inhseqno).max().unwrap_or(0);
     ddl.add_inheritance(child.oid, parent.oid, last + 1, false)
 }
 
@@ -115,7 +119,7 @@ pub(crate) fn merge_columns_into_existing(
     child: &Relation,
     parent: &Relation,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
         let name = &row.attname;
         let own = child.attributes.iter().find(|own| !own.attisdropped && own.attname == *name);
@@ -139,8 +143,9 @@ pub(crate) fn merge_columns_into_existing(
         }
         crate::ddl::columns::generated::check_existing_column_generation(row, own)?;
         if row.attgenerated != '\0'
-            && scope.tx.rejects(Leniency::ChildGenerationExpression)
-            && let (Some(ours), Some(theirs)) = (child.default_of(own.attnum), parent.default_of(row.attnum))
+            && scope.tx.rejects_leniency(Leniency::ChildGenerationExpression)
+            && let (Some(ours), Some(theirs)) =
+                (child.column_default(own.attnum), parent.column_default(row.attnum))
             && comparable_sql(scope, &ours.expression, child)?
                 != comparable_sql(scope, &theirs.expression, parent)?
         {
@@ -159,7 +164,7 @@ pub(crate) fn merge_constraints_into_existing(
     child: &Relation,
     parent: &Relation,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for row in parent.inheritable_constraints() {
         let name = &row.conname;
         let Some(own) = child.matching_constraint(parent, row) else {
@@ -199,14 +204,14 @@ pub(crate) fn merge_constraints_into_existing(
 /// Implements NO INHERIT. Columns and constraints inherited only from this parent become local to the child.
 pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
     check_may_change_parents(child)?;
-    let parent = lock_existing(tx, name, LockMode::AccessShare)?;
+    let parent = lock_existing_relation(tx, name, LockMode::AccessShare)?;
     let scope = StatementScope::current(tx)?;
     let child = scope.relation(child.oid)?;
     if !child.parents.contains(&parent.oid) {
         let message = format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name);
         return Err(PgError::new(code::UNDEFINED_TABLE, message));
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.remove_inheritance(child.oid, parent.oid)?;
     for row in child.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
         if parent.desc.position(&row.attname).is_some() {
@@ -239,15 +244,17 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
 
 /// Rejects a child table that has row triggers with transition tables, because a statement on the parent does not
 /// collect transition rows for the child.
-pub(crate) fn check_no_row_transitions(
+pub(crate) fn check_no_transition_row_triggers(
     tx: Transaction<'_>,
     child: &Relation,
     role: &str,
     place: &str,
 ) -> PgResult<()> {
-    let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row());
+    let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row_level());
     let found = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some());
-    let Some(trigger) = found.filter(|_| tx.rejects(Leniency::ChildTransitionTables)) else { return Ok(()) };
+    let Some(trigger) = found.filter(|_| tx.rejects_leniency(Leniency::ChildTransitionTables)) else {
+        return Ok(());
+    };
     let message =
         format!("trigger \"{}\" prevents table \"{}\" from becoming {role}", trigger.tgname, child.name);
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)

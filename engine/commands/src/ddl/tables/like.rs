@@ -2,17 +2,17 @@
 //! (PostgreSQL's `transformTableLikeClause` and `expandTableLikeClause`).
 
 use super::alter_table::load_relation;
-use super::row_check::schema_of;
+use super::row_check::schema_name;
 use crate::ddl::columns::identity::{IdentitySpec, identity_owner, identity_sequence};
 use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::columns::recreate::{
-    clone_constraint_definition, clone_index_definition, comment_on, synthetic_name,
+    clone_constraint_definition, clone_index_definition, find_comment, synthetic_name,
 };
 use crate::ddl::constraints::check_constraint::CheckSpec;
 use crate::ddl::constraints::not_null::NotNullSpec;
-use crate::ddl::indexes::create_index::make_index;
-use crate::ddl::objects::lookup::lock_existing;
-use redoubt_analyze::references_of;
+use crate::ddl::indexes::create_index::create_index_in_transaction;
+use crate::ddl::objects::lookup::lock_existing_relation;
+use redoubt_analyze::expr_references;
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
@@ -23,7 +23,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::object_names::{relkind_name, unsupported_relkind_detail};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{copied_expression, read_expression};
+use redoubt_statement::stored_text::{parse_expression_for_copy, read_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use std::sync::Arc;
 pub(crate) struct PendingLikeObjects {
     /// The tables whose statistics objects are copied, each with a flag for whether the objects' comments are copied as
     /// well.
-    statistics: Vec<(Arc<Relation>, bool)>,
+    statistics_sources: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
     column_comments: Vec<(Arc<str>, Arc<str>)>,
     /// Index-backed constraints, each with its index's comment.
@@ -50,7 +50,7 @@ pub(crate) fn expand_like_clause(
     constraints: &mut CollectedConstraints,
     after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
-    let source = lock_existing(tx, &like.source, LockMode::AccessShare)
+    let source = lock_existing_relation(tx, &like.source, LockMode::AccessShare)
         .map_err(|error| error.at(Some(like.source.pos())))?;
     let scope = StatementScope::current(tx)?;
     check_like_source(&scope, &source, like)?;
@@ -69,13 +69,15 @@ pub(crate) fn expand_like_clause(
             new.compression = row.attcompression;
         }
         let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
-        if let Some(default) = source.default_of(row.attnum).filter(|_| including.contains(&wanted)) {
+        if let Some(default) = source.column_default(row.attnum).filter(|_| including.contains(&wanted)) {
             if redoubt_version::Behavior::ReferencedTypesNeedUsage.is_on() {
                 let expr = read_expression(&scope, &default.expression, &source)?;
-                scope.check_referenced_types(&references_of(&expr).objects)?;
+                scope.check_referenced_types(&expr_references(&expr).objects)?;
             }
             new.generated = row.attgenerated;
-            constraints.defaults.push((column_index, copied_expression(&default.expression, source.oid)?));
+            constraints
+                .defaults
+                .push((column_index, parse_expression_for_copy(&default.expression, source.oid)?));
         }
         if including.contains(&LikeOption::Identity)
             && let (owner, attnum) = identity_owner(&scope, &source, row.attnum)?
@@ -86,7 +88,7 @@ pub(crate) fn expand_like_clause(
             constraints.identities.push(IdentitySpec { column_index, options });
         }
         if including.contains(&LikeOption::Comments)
-            && let Some(text) = comment_on(&scope, ObjectAddress::column(source.oid, row.attnum))?
+            && let Some(text) = find_comment(&scope, ObjectAddress::column(source.oid, row.attnum))?
         {
             after.column_comments.push((row.attname.clone(), text));
         }
@@ -96,7 +98,7 @@ pub(crate) fn expand_like_clause(
         let Some(spec) = NotNullSpec::from_constraint(&source, row) else { continue };
         constraints.not_nulls.push(spec);
         if including.contains(&LikeOption::Comments)
-            && let Some(text) = comment_on(&scope, ObjectAddress::new(class::CONSTRAINT, row.oid))?
+            && let Some(text) = find_comment(&scope, ObjectAddress::new(class::CONSTRAINT, row.oid))?
         {
             after.constraint_comments.push((row.conname.clone(), text));
         }
@@ -105,7 +107,7 @@ pub(crate) fn expand_like_clause(
         copy_checks(&scope, &source, &including, constraints, after)?;
     }
     if including.contains(&LikeOption::Statistics) {
-        after.statistics.push((source.clone(), including.contains(&LikeOption::Comments)));
+        after.statistics_sources.push((source.clone(), including.contains(&LikeOption::Comments)));
     }
     if including.contains(&LikeOption::Indexes) {
         copy_indexes(&scope, &source, &including, after)?;
@@ -121,7 +123,7 @@ fn check_like_source(scope: &StatementScope<'_>, source: &Relation, like: &LikeC
             .at(Some(like.source.pos())));
     }
     let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), source)?;
-    if !held.contains(Privileges::SELECT) && !scope.session_info().superuser() {
+    if !held.contains(Privileges::SELECT) && !scope.session_info().is_superuser() {
         let message = format!("permission denied for {} {}", relkind_name(source.kind), source.name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
@@ -135,9 +137,9 @@ fn copy_checks(
     constraints: &mut CollectedConstraints,
     after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
-    for row in source.checks() {
+    for row in source.check_constraints() {
         let text = row.conbin.as_deref().unwrap_or_default();
-        let references = references_of(&read_expression(scope, text, source)?);
+        let references = expr_references(&read_expression(scope, text, source)?);
         scope.check_referenced_types(&references.objects)?;
         if references.columns.contains(&0) {
             let message = "cannot convert whole-row table reference";
@@ -148,7 +150,7 @@ fn copy_checks(
         }
         constraints.checks.push(CheckSpec {
             name: Some(row.conname.clone()),
-            expr: copied_expression(text, source.oid)?,
+            expr: parse_expression_for_copy(text, source.oid)?,
             no_inherit: row.connoinherit,
             attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
@@ -156,7 +158,7 @@ fn copy_checks(
         });
         let address = ObjectAddress::new(class::CONSTRAINT, row.oid);
         if including.contains(&LikeOption::Comments)
-            && let Some(text) = comment_on(scope, address)?
+            && let Some(text) = find_comment(scope, address)?
         {
             after.constraint_comments.push((row.conname.clone(), text));
         }
@@ -170,10 +172,10 @@ fn copy_indexes(
     including: &[LikeOption],
     after: &mut PendingLikeObjects,
 ) -> PgResult<()> {
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    for index in scope.catalog().indexes_of(source)? {
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    for index in scope.catalog().relation_indexes(source)? {
         let comment = match including.contains(&LikeOption::Comments) {
-            true => comment_on(scope, ObjectAddress::relation(index.oid))?,
+            true => find_comment(scope, ObjectAddress::relation(index.oid))?,
             false => None,
         };
         let constraint = match ddl.constraint_of_index(index.oid)? {
@@ -197,41 +199,45 @@ fn copy_indexes(
 }
 
 /// Adds the indexes, statistics objects and comments that LIKE clauses requested.
-pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: PendingLikeObjects) -> PgResult<()> {
+pub(crate) fn add_pending_like_objects(
+    tx: Transaction<'_>,
+    table: Oid,
+    after: PendingLikeObjects,
+) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
-    let schema = schema_of(tx, &relation)?;
+    let schema = schema_name(tx, &relation)?;
     for (mut create, comment) in after.indexes {
         create.relation.name = synthetic_name(&schema, &relation.name);
-        let made = make_index(tx, &create)?;
+        let made = create_index_in_transaction(tx, &create)?;
         if let (Some(oid), Some(text)) = (made, comment) {
-            self::comment(tx, ObjectAddress::relation(oid), &text)?;
+            self::set_comment(tx, ObjectAddress::relation(oid), &text)?;
         }
     }
-    for (source, with_comments) in after.statistics {
-        super::statistics::copy_all(tx, &source, &relation, with_comments)?;
+    for (source, with_comments) in after.statistics_sources {
+        super::statistics::copy_statistics_objects(tx, &source, &relation, with_comments)?;
     }
     // Look the columns up by name, because inherited columns may have shifted their positions.
     for (name, text) in after.column_comments {
         let attnum = crate::ddl::indexes::index_columns::column_number(&relation, &name)?;
-        self::comment(tx, ObjectAddress::column(table, attnum), &text)?;
+        self::set_comment(tx, ObjectAddress::column(table, attnum), &text)?;
     }
     let relation = load_relation(tx, table)?;
     for (name, text) in after.constraint_comments {
         if let Some(row) = relation.constraints.iter().find(|row| row.conname == name) {
-            self::comment(tx, ObjectAddress::new(class::CONSTRAINT, row.oid), &text)?;
+            self::set_comment(tx, ObjectAddress::new(class::CONSTRAINT, row.oid), &text)?;
         }
     }
     Ok(())
 }
 
-fn comment(tx: Transaction<'_>, object: ObjectAddress, text: &str) -> PgResult<()> {
+fn set_comment(tx: Transaction<'_>, object: ObjectAddress, text: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).set_comment(object, Some(text))
+    Ddl::new(scope.store(), &scope.search_path).set_comment(object, Some(text))
 }
 
 /// Returns the LIKE options in effect. Later options override earlier ones.
 fn effective_options(like: &LikeClause) -> Vec<LikeOption> {
-    const ALL: [LikeOption; 9] = [
+    const ALL_LIKE_OPTIONS: [LikeOption; 9] = [
         LikeOption::Comments,
         LikeOption::Compression,
         LikeOption::Constraints,
@@ -245,7 +251,7 @@ fn effective_options(like: &LikeClause) -> Vec<LikeOption> {
     let mut including = Vec::new();
     for (option, include) in &like.options {
         let these: &[LikeOption] =
-            if *option == LikeOption::All { &ALL } else { std::slice::from_ref(option) };
+            if *option == LikeOption::All { &ALL_LIKE_OPTIONS } else { std::slice::from_ref(option) };
         including.retain(|known| !these.contains(known));
         if *include {
             including.extend_from_slice(these);
@@ -275,7 +281,7 @@ pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &PendingLike
         crate::ddl::constraints::add_constraint::add_constraint(tx, table, key, false)
             .map_err(redoubt_analyze::without_position)?;
         if let Some((index, text)) = load_relation(tx, table)?.indexes.last().zip(text.as_ref()) {
-            comment(tx, ObjectAddress::relation(*index), text)?;
+            set_comment(tx, ObjectAddress::relation(*index), text)?;
         }
     }
     Ok(())

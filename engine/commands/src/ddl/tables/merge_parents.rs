@@ -3,7 +3,7 @@
 
 use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::constraints::check_constraint::CheckSpec;
-use crate::ddl::objects::lookup::{check_not_system, lock_existing};
+use crate::ddl::objects::lookup::{check_not_system, lock_existing_relation};
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{NewColumn, ObjectAddress};
@@ -11,7 +11,7 @@ use redoubt_catalog::rows::PgAttribute;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{comparable_sql, copied_expression};
+use redoubt_statement::stored_text::{comparable_sql, parse_expression_for_copy};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) fn lock_parents(
 ) -> PgResult<Vec<Arc<Relation>>> {
     let mut parents: Vec<Arc<Relation>> = Vec::with_capacity(names.len());
     for name in names {
-        let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+        let parent = lock_existing_relation(tx, name, LockMode::ShareUpdateExclusive)?;
         if parents.iter().any(|known| known.oid == parent.oid) {
             return Err(duplicate_parent_error(&parent));
         }
@@ -71,7 +71,7 @@ pub(crate) fn check_parent(scope: &StatementScope<'_>, parent: &Relation, persis
     if parent.persistence == 't' && persistence != 't' {
         return wrong(format!("cannot inherit from temporary relation \"{}\"", parent.name));
     }
-    if parent.persistence == 't' && scope.own_temporary_schema() != Some(parent.namespace) {
+    if parent.persistence == 't' && scope.session_temp_schema() != Some(parent.namespace) {
         return wrong("cannot inherit from temporary relation of another session".to_owned());
     }
     check_object_owner(scope, ObjectAddress::relation(parent.oid), false)?;
@@ -99,15 +99,15 @@ pub(crate) fn merge_parents(
     let mut merged: Vec<MergedColumn> = Vec::new();
     for parent in parents {
         for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
-            let stored = match parent.default_of(row.attnum).map(|default| &default.expression) {
+            let stored = match parent.column_default(row.attnum).map(|default| &default.expression) {
                 Some(text) => InheritedDefault::Expression(
-                    copied_expression(text, parent.oid)?.into(),
+                    parse_expression_for_copy(text, parent.oid)?.into(),
                     comparable_sql(&scope, text, parent)?,
                 ),
                 None => InheritedDefault::None,
             };
             let row = &PgAttribute { attnotnull: parent.has_inheritable_not_null(row.attnum), ..row.clone() };
-            merge_inherited(&scope, &mut merged, row, stored)?;
+            merge_inherited_column(&scope, &mut merged, row, stored)?;
         }
     }
     let mut places = Vec::with_capacity(own.len());
@@ -118,7 +118,7 @@ pub(crate) fn merge_parents(
             Some(known) => {
                 let has_default = constraints.defaults.iter().any(|(of, _)| *of == at)
                     || constraints.serials.iter().any(|(of, _)| *of == at);
-                merge_local(&scope, &mut merged[known], column, (at, known), has_default)?;
+                merge_local_column(&scope, &mut merged[known], column, (at, known), has_default)?;
             }
             None => merged.push(MergedColumn { column, default: InheritedDefault::None }),
         }
@@ -133,7 +133,7 @@ pub(crate) fn merge_parents(
         match &column.default {
             InheritedDefault::None => {}
             InheritedDefault::Expression(raw, _) => constraints.defaults.push((at, (**raw).clone())),
-            InheritedDefault::Conflict => return Err(conflicting_defaults(&column.column)),
+            InheritedDefault::Conflict => return Err(conflicting_defaults_error(&column.column)),
         }
     }
     let checks = inherited_checks(&scope, parents)?;
@@ -142,7 +142,7 @@ pub(crate) fn merge_parents(
 }
 
 /// Merges a parent's column into the list.
-fn merge_inherited(
+fn merge_inherited_column(
     scope: &StatementScope<'_>,
     merged: &mut Vec<MergedColumn>,
     row: &PgAttribute,
@@ -185,7 +185,7 @@ fn merge_inherited(
 
 /// Merges one of the table's own columns with an inherited column of the same name. `positions` are its position as
 /// written and its final position.
-fn merge_local(
+fn merge_local_column(
     scope: &StatementScope<'_>,
     merged: &mut MergedColumn,
     own: NewColumn,
@@ -226,7 +226,7 @@ fn merge_local(
 /// Returns the parents' inheritable CHECK constraints, merging those with the same name and expression.
 fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
     let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
-    for row in parents.iter().flat_map(|parent| parent.checks()).filter(|row| !row.connoinherit) {
+    for row in parents.iter().flat_map(|parent| parent.check_constraints()).filter(|row| !row.connoinherit) {
         let stored = row.conbin.as_deref().unwrap_or_default();
         let text = comparable_sql(scope, stored, &*scope.relation(row.conrelid)?)?;
         let known = found.iter_mut().find(|(_, spec)| spec.name.as_ref() == Some(&row.conname));
@@ -244,7 +244,7 @@ fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> Pg
         }
         let spec = CheckSpec {
             name: Some(row.conname.clone()),
-            expr: copied_expression(stored, row.conrelid)?,
+            expr: parse_expression_for_copy(stored, row.conrelid)?,
             no_inherit: false,
             attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
             pos: 0,
@@ -263,7 +263,7 @@ fn check_same_type(
 ) -> PgResult<()> {
     let catalog = scope.catalog();
     if (column.type_oid, column.typmod) != (type_oid, typmod) {
-        let shown = |oid, typmod| catalog.format_type(oid, Some(typmod), &scope.path);
+        let shown = |oid, typmod| catalog.format_type(oid, Some(typmod), &scope.search_path);
         let detail =
             format!("{} versus {}", shown(column.type_oid, column.typmod)?, shown(type_oid, typmod)?);
         let message = format!("{what} \"{}\" has a type conflict", column.name);
@@ -296,7 +296,7 @@ fn check_same_storage(column: &NewColumn, storage: char, what: &str) -> PgResult
     )))
 }
 
-fn conflicting_defaults(column: &NewColumn) -> PgError {
+fn conflicting_defaults_error(column: &NewColumn) -> PgError {
     let (what, hint) = match column.generated {
         '\0' => ("default values", "To resolve the conflict, specify a default explicitly."),
         _ => {

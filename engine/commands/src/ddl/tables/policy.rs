@@ -1,8 +1,8 @@
 //! Row-level security policies, and enabling row-level security on a table.
 
-use crate::ddl::objects::lookup::{check_not_system, check_owner, lock_existing};
+use crate::ddl::objects::lookup::{check_not_system, check_owner, lock_existing_relation};
 use crate::ddl::roles::role::role_oid;
-use redoubt_analyze::{ParseExprKind, analyze_condition, references_of_policy};
+use redoubt_analyze::{ParseExprKind, analyze_condition, policy_references};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids::POLICY_OID;
 use redoubt_catalog::rows::{PgClass, PgPolicy};
@@ -11,29 +11,31 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_expression, shape_of, store_expression, with_analyze_context};
+use redoubt_statement::stored_text::{
+    expression_to_stored, read_expression, table_shape, with_analyze_context,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// The OID that represents PUBLIC in `pg_policy.polroles`.
-const PUBLIC: Oid = 0;
+const PUBLIC_ROLE_OID: Oid = 0;
 
 /// Implements CREATE POLICY.
 pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()> {
     let policy = &create.policy;
     check_clauses(policy, create.command, "WITH CHECK cannot be applied to SELECT or DELETE")?;
     let (scope, table) = lock_table(tx, &policy.target)?;
-    let name = &policy.target.name.last().name;
+    let name = &policy.target.name.last_part().name;
     check_name_is_free(&table, name)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let mut row = PgPolicy {
         oid: ddl.allocate_oid()?,
         polname: name.clone(),
         polrelid: table.oid,
         polcmd: create.command,
         polpermissive: create.permissive,
-        polroles: vec![PUBLIC],
+        polroles: vec![PUBLIC_ROLE_OID],
         polqual: None,
         polwithcheck: None,
     };
@@ -45,25 +47,26 @@ pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()>
 /// Implements ALTER POLICY for changes to roles or conditions.
 pub fn alter_policy(tx: Transaction<'_>, policy: &Policy) -> PgResult<()> {
     let (scope, table) = lock_table(tx, &policy.target)?;
-    let mut row = policy_named(&table, &policy.target)?.clone();
+    let mut row = find_policy_by_name(&table, &policy.target)?.clone();
     check_clauses(policy, row.polcmd, "only USING expression allowed for SELECT, DELETE")?;
     apply_clauses(&scope, &table, policy, &mut row)?;
     record_dependencies(&scope, &table, &row)?;
-    Ddl::new(scope.store(), &scope.path).change(POLICY_OID, row.oid, |old| *old = row)
+    Ddl::new(scope.store(), &scope.search_path).update_by_oid(POLICY_OID, row.oid, |old| *old = row)
 }
 
 /// Implements `ALTER POLICY ... RENAME TO`.
 pub(crate) fn rename_policy(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgResult<()> {
     let (scope, table) = lock_table(tx, target)?;
     check_name_is_free(&table, name)?;
-    let oid = policy_named(&table, target)?.oid;
-    Ddl::new(scope.store(), &scope.path).change::<PgPolicy>(POLICY_OID, oid, |row| row.polname = name.into())
+    let oid = find_policy_by_name(&table, target)?.oid;
+    Ddl::new(scope.store(), &scope.search_path)
+        .update_by_oid::<PgPolicy>(POLICY_OID, oid, |row| row.polname = name.into())
 }
 
 /// Finds the policy that a statement names together with its table.
 pub(crate) fn find_policy(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
-    let table = scope.relation_named(table_name(target)?)?;
-    Ok(ObjectAddress::new(class::POLICY, policy_named(&table, target)?.oid))
+    let table = scope.require_relation_by_name(table_name(target)?)?;
+    Ok(ObjectAddress::new(class::POLICY, find_policy_by_name(&table, target)?.oid))
 }
 
 /// Implements `ALTER TABLE ... ROW LEVEL SECURITY`.
@@ -73,7 +76,7 @@ pub(crate) fn set_row_security(
     set: impl FnOnce(&mut PgClass),
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change_relation(table, set)
+    Ddl::new(scope.store(), &scope.search_path).change_relation(table, set)
 }
 
 /// Removes a role from a policy, for DROP OWNED. Returns false if it is the policy's last role, in which case the
@@ -81,14 +84,14 @@ pub(crate) fn set_row_security(
 pub(crate) fn remove_role(tx: Transaction<'_>, policy: ObjectAddress, role: Oid) -> PgResult<bool> {
     StatementScope::current(tx)?.store().lock_for_drop(policy)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let mut roles = ddl.find_oid::<PgPolicy>(POLICY_OID, policy.object)?.1.polroles;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let mut roles = ddl.find_by_oid::<PgPolicy>(POLICY_OID, policy.object)?.1.polroles;
     roles.retain(|named| *named != role);
     if roles.is_empty() {
         return Ok(false);
     }
     ddl.record_policy_roles(policy, &roles)?;
-    ddl.change::<PgPolicy>(POLICY_OID, policy.object, |row| row.polroles = roles)?;
+    ddl.update_by_oid::<PgPolicy>(POLICY_OID, policy.object, |row| row.polroles = roles)?;
     Ok(true)
 }
 
@@ -98,7 +101,7 @@ pub(crate) fn table_name(target: &ObjectRef) -> PgResult<&ObjectName> {
 
 fn lock_table<'a>(tx: Transaction<'a>, target: &ObjectRef) -> PgResult<(StatementScope<'a>, Arc<Relation>)> {
     tx.ensure_transaction()?;
-    let table = lock_existing(tx, table_name(target)?, LockMode::AccessExclusive)?;
+    let table = lock_existing_relation(tx, table_name(target)?, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     check_not_system(&table)?;
@@ -108,8 +111,8 @@ fn lock_table<'a>(tx: Transaction<'a>, target: &ObjectRef) -> PgResult<(Statemen
     Ok((scope, table))
 }
 
-fn policy_named<'t>(table: &'t Relation, target: &ObjectRef) -> PgResult<&'t PgPolicy> {
-    let name = &target.name.last().name;
+fn find_policy_by_name<'t>(table: &'t Relation, target: &ObjectRef) -> PgResult<&'t PgPolicy> {
+    let name = &target.name.last_part().name;
     table.policies.iter().map(Arc::as_ref).find(|row| row.polname == *name).ok_or_else(|| {
         let message = format!("policy \"{name}\" for table \"{}\" does not exist", table.name);
         PgError::new(code::UNDEFINED_OBJECT, message)
@@ -147,11 +150,11 @@ fn apply_clauses(
             let warning = PgError::report(Severity::Warning, code::INVALID_PARAMETER_VALUE, message);
             scope.tx.notice(warning.hint("All roles are members of the PUBLIC role."));
         }
-        row.polroles = vec![PUBLIC];
+        row.polroles = vec![PUBLIC_ROLE_OID];
     } else if !policy.roles.is_empty() {
         row.polroles = policy.roles.iter().map(|role| role_oid(scope, role)).collect::<PgResult<_>>()?;
     }
-    let shape = shape_of(table);
+    let shape = table_shape(table);
     for (raw, text) in [(&policy.using, &mut row.polqual), (&policy.with_check, &mut row.polwithcheck)] {
         let Some(raw) = raw else { continue };
         *text = loop {
@@ -162,11 +165,13 @@ fn apply_clauses(
                 })
                 .map_err(redoubt_analyze::without_position)
             };
-            let Some(condition) = scope.analyze_unlocked(analyze)? else { continue };
-            if !crate::ddl::views::view::lock_referenced(scope, &references_of_policy(&condition, table.oid))?
-            {
+            let Some(condition) = scope.analyze_before_locking(analyze)? else { continue };
+            if !crate::ddl::views::view::lock_referenced_relations(
+                scope,
+                &policy_references(&condition, table.oid),
+            )? {
                 scope.check_expression_types(raw, &condition)?;
-                break Some(store_expression(scope, &condition)?);
+                break Some(expression_to_stored(scope, &condition)?);
             }
         };
     }
@@ -178,9 +183,10 @@ fn record_dependencies(scope: &StatementScope<'_>, table: &Relation, row: &PgPol
     let scope = &StatementScope::current(scope.tx)?;
     let mut needs = Vec::new();
     for text in row.polqual.iter().chain(&row.polwithcheck) {
-        needs.extend(references_of_policy(&read_expression(scope, text, table)?, table.oid));
+        needs.extend(policy_references(&read_expression(scope, text, table)?, table.oid));
     }
-    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::POLICY, row.oid));
+    let (ddl, address) =
+        (Ddl::new(scope.store(), &scope.search_path), ObjectAddress::new(class::POLICY, row.oid));
     ddl.delete_dependencies(address, None, None)?;
     ddl.record_dependency(address, ObjectAddress::relation(table.oid), DependencyKind::Auto)?;
     ddl.record_dependencies(address, &needs, DependencyKind::Normal)?;

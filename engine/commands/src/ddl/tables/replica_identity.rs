@@ -21,11 +21,11 @@ pub(crate) fn set_replica_identity(
         ReplicaIdentity::Default => ('d', None),
         ReplicaIdentity::Full => ('f', None),
         ReplicaIdentity::Nothing => ('n', None),
-        ReplicaIdentity::Index(name) => ('i', Some(identifying_index(&scope, &relation, name)?)),
+        ReplicaIdentity::Index(name) => ('i', Some(find_replica_identity_index(&scope, &relation, name)?)),
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_relation(table, |class| class.relreplident = letter)?;
-    for index in scope.catalog().indexes_of(&relation)? {
+    for index in scope.catalog().relation_indexes(&relation)? {
         let is_chosen = chosen == Some(index.oid);
         if index.row.indisreplident != is_chosen {
             ddl.change_index(index.oid, |row| row.indisreplident = is_chosen)?;
@@ -35,7 +35,7 @@ pub(crate) fn set_replica_identity(
 }
 
 /// Finds the named index and checks that it uniquely identifies every row of the table.
-fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Oid> {
+fn find_replica_identity_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Oid> {
     let shown = &name.name;
     let refuse = |code: SqlState, message: String| Err(PgError::new(code, message));
     let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
@@ -60,7 +60,7 @@ fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident)
     if index.predicate.is_some() {
         return refuse(code::FEATURE_NOT_SUPPORTED, unfit("partial"));
     }
-    if let Some(column) = nullable_column(table, &index) {
+    if let Some(column) = first_nullable_column(table, &index) {
         let message = format!(
             "index \"{shown}\" cannot be used as replica identity because column \"{column}\" is nullable"
         );
@@ -69,8 +69,8 @@ fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident)
     Ok(index.oid)
 }
 
-fn nullable_column<'a>(table: &'a Relation, index: &Index) -> Option<&'a str> {
-    let mut keys = index.columns[..index.key_columns].iter();
+fn first_nullable_column<'a>(table: &'a Relation, index: &Index) -> Option<&'a str> {
+    let mut keys = index.columns[..index.key_column_count].iter();
     let nullable = keys.find_map(|key| {
         let column = &table.desc.attrs[key.attnum as usize - 1];
         (!table.is_never_null(key.attnum)).then_some(column)

@@ -2,12 +2,12 @@
 //! old when the transaction commits. The indexes are then rebuilt (PostgreSQL's `ATRewriteTable`).
 
 use super::alter_table::load_relation;
-use super::row_check::schema_of;
+use super::row_check::schema_name;
 use super::row_type::check_row_type_not_stored;
 use super::truncate::check_not_scanned;
 use crate::ddl::index_builds::index_build::{as_tuple, build_index};
 use redoubt_access::{
-    Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersions, TupleRef, deform, form_tuple,
+    Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersionScan, TupleRef, deform, form_tuple,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
@@ -16,11 +16,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
-use redoubt_plan::{CatalogReader, plan_row};
+use redoubt_plan::{CatalogReader, compile_row_program};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 
 /// Which row versions a table rewrite copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,25 +34,26 @@ pub(crate) enum RewriteVersions {
 }
 
 /// Evaluates an expression that references no table.
-pub(crate) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
+pub(crate) fn evaluate_constant(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
     let columns = TupleDesc::new(Vec::new());
-    let mut evaluator = self::evaluator(scope, std::slice::from_ref(expr), &columns)?;
+    let mut evaluator = self::build_row_evaluator(scope, std::slice::from_ref(expr), &columns)?;
     scope.with_executor(|context| evaluator.evaluate(context, &[]))?;
     Ok(evaluator.output(0).clone())
 }
 
-pub(crate) fn evaluator(
+pub(crate) fn build_row_evaluator(
     scope: &StatementScope<'_>,
     exprs: &[Expr],
     desc: &TupleDesc,
 ) -> PgResult<RowEvaluator> {
     let env = scope.env();
-    let facts = CatalogReader { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let facts =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
     let settings = PlannerSettings::default();
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
     scope.check_may_evaluate(exprs)?;
-    Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
+    Ok(RowEvaluator::new(compile_row_program(exprs, desc, &planner)?))
 }
 
 /// Rewrites a table that the transaction has locked. `values` gives, by attribute number, the expression over the old
@@ -69,8 +70,9 @@ pub(crate) fn rewrite_table(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_row_type_not_stored(&scope, &*scope.relation(table)?)?;
-    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| with_tableoid(expr.clone(), table)).collect();
-    let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
+    let exprs: Vec<Expr> =
+        values.iter().map(|(_, expr)| with_constant_tableoid(expr.clone(), table)).collect();
+    let mut evaluator = self::build_row_evaluator(&scope, &exprs, descs[0])?;
     scope.with_executor(|context| {
         rewrite_rows(tx, table, descs, versions, |row| {
             evaluator.evaluate(context, row)?;
@@ -83,7 +85,7 @@ pub(crate) fn rewrite_table(
 }
 
 /// Replaces `tableoid` with a constant, since it is the same for all rewritten rows.
-fn with_tableoid(mut expr: Expr, table: Oid) -> Expr {
+fn with_constant_tableoid(mut expr: Expr, table: Oid) -> Expr {
     const TABLEOID: i16 = -6;
     redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
         if matches!(node, Expr::Var(var) if var.attno == TABLEOID) {
@@ -108,10 +110,10 @@ pub(crate) fn rewrite_rows(
         return Ok(());
     }
     check_not_scanned(tx, &*load_relation(tx, table)?, "ALTER TABLE")?;
-    redoubt_buffer::blocking(|| move_rows(tx, table, descs, versions, change))
+    redoubt_buffer::blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
 }
 
-fn move_rows(
+fn copy_rows_to_new_storage(
     tx: Transaction<'_>,
     table: Oid,
     [before, desc]: [&TupleDesc; 2],
@@ -121,9 +123,9 @@ fn move_rows(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let old = scope.open(table)?;
-    let options = old.insert_options().appending();
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let heap = scope.new_heap_for(table)?;
+    let options = old.insert_options().with_append_only();
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let heap = scope.create_new_heap(table)?;
     let (mut row, mut tuple) = (Vec::with_capacity(desc.len()), Vec::new());
     let mut convert = |found: TupleRef<'_>, is_live: bool, tuple: &mut Vec<u8>| {
         tx.session_info.backend.check_for_interrupts()?;
@@ -131,7 +133,7 @@ fn move_rows(
         deform(found, before, before.len(), &mut row)?;
         change(&mut row)?;
         if is_live {
-            check_values(tx, &relation, desc, &row)?;
+            check_not_null_values(tx, &relation, desc, &row)?;
         }
         form_tuple(desc, &row, tuple)
     };
@@ -146,19 +148,19 @@ fn move_rows(
             buffer.flush()?;
         }
         RewriteVersions::All => {
-            let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
+            let mut rows = RowVersionScan::new(old.heap.clone(), tx.txn());
             let mut rewrite = HeapRewrite::new(&heap, tx.txn(), options);
             while let Some(chain) = rows.next_row()? {
                 for (at, bytes) in chain.versions.iter().enumerate() {
                     let found = as_tuple(bytes)?;
-                    convert(found, chain.live && at + 1 == chain.versions.len(), &mut tuple)?;
+                    convert(found, chain.is_live && at + 1 == chain.versions.len(), &mut tuple)?;
                     rewrite.insert(chain.version_tid(at), found, &mut tuple)?;
                 }
             }
             rewrite.finish()?;
         }
     }
-    ddl.adopt_storage(table, heap.node())?;
+    ddl.switch_to_storage(table, heap.rel_node())?;
     // Every row now stores all its columns, so the missing values are no longer needed.
     for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
         ddl.change_column(table, attribute.attnum, |row| {
@@ -169,14 +171,19 @@ fn move_rows(
     Ok(())
 }
 
-fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row: &[Datum]) -> PgResult<()> {
+fn check_not_null_values(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    desc: &TupleDesc,
+    row: &[Datum],
+) -> PgResult<()> {
     let mut columns = desc.attrs.iter().zip(row).zip(1..).filter(|((column, _), _)| !column.is_virtual());
     let lacking = columns.find(|((_, value), attnum)| value.is_null() && relation.is_never_null(*attnum));
     let Some(((column, _), _)) = lacking else { return Ok(()) };
     let message =
         format!("column \"{}\" of relation \"{}\" contains null values", column.name, relation.name);
     Err(PgError::new(code::NOT_NULL_VIOLATION, message)
-        .table(schema_of(tx, relation)?, &*relation.name)
+        .table(schema_name(tx, relation)?, &*relation.name)
         .column(&*column.name))
 }
 
@@ -202,9 +209,9 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
             // The index was left by a failed concurrent build. It is not maintained and the rows may violate it, so
             // just give it empty storage.
             tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
-            Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
+            Ddl::new(scope.store(), &scope.search_path).replace_storage(*index)?;
         }
-        tx.session_info.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
+        tx.session_info.backend.progress.add(ProgressParam::CLUSTER_INDEX_REBUILD_COUNT, 1);
     }
     Ok(())
 }
@@ -215,7 +222,7 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 /// The same as [`rebuild_indexes`].
 pub(crate) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     tx.lock_relation(&scope, index, LockMode::AccessExclusive)?;
     check_not_scanned(tx, &*scope.relation(index)?, "REINDEX INDEX")?;
     ddl.replace_storage(index)?;

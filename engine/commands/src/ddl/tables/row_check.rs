@@ -16,8 +16,12 @@ use redoubt_statement::transaction::Transaction;
 
 /// Runs an internal query against the latest snapshot and returns up to `limit` rows. Names in the text must be
 /// qualified unless they are in `pg_catalog`.
-pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
-    run_latest(tx, &|_| parse_internal_query(text), limit)
+pub(crate) fn query_with_latest_snapshot(
+    tx: Transaction<'_>,
+    text: &str,
+    limit: usize,
+) -> PgResult<Vec<Vec<Datum>>> {
+    run_with_latest_snapshot(tx, &|_| parse_internal_query(text), limit)
 }
 
 /// Calls a function with arguments of exactly its declared types. Its name is formatted and resolved under one
@@ -28,7 +32,7 @@ pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str)
         let name = scope.catalog().quote_in_schema(Some(row.pronamespace), &row.proname)?;
         parse_internal_query(&format!("SELECT {name}({arguments})"))
     };
-    run_latest(tx, &call, 1).map(drop)
+    run_with_latest_snapshot(tx, &call, 1).map(drop)
 }
 
 /// Whether a stored condition is false for any current row of a FROM item.
@@ -40,7 +44,7 @@ pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) ->
         select.where_clause =
             Some(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(condition)?), pos: 0 });
     }
-    Ok(!run_latest(tx, &|_| Ok(dml.clone()), 1)?.is_empty())
+    Ok(!run_with_latest_snapshot(tx, &|_| Ok(dml.clone()), 1)?.is_empty())
 }
 
 pub(crate) fn parse_internal_query(text: &str) -> PgResult<DmlStatement> {
@@ -51,7 +55,7 @@ pub(crate) fn parse_internal_query(text: &str) -> PgResult<DmlStatement> {
     statement.kind.as_dml().ok_or_else(|| PgError::internal("an internal query reads rows"))
 }
 
-fn run_latest(
+fn run_with_latest_snapshot(
     tx: Transaction<'_>,
     statement: &dyn Fn(&StatementScope<'_>) -> PgResult<DmlStatement>,
     limit: usize,
@@ -59,12 +63,12 @@ fn run_latest(
     const PG_CATALOG: Oid = 11;
     let (scope, planned) = loop {
         let mut scope = StatementScope::latest(tx)?;
-        scope.path = vec![PG_CATALOG];
-        scope.is_validating = true;
+        scope.search_path = vec![PG_CATALOG];
+        scope.is_validating_constraints = true;
         let planned = tx.plan_in_scope(
             &scope,
             &statement(&scope)?,
-            &Params::fixed(Vec::new()),
+            &Params::with_fixed_types(Vec::new()),
             StatementOrigin::Server,
         )?;
         // Partitions of a referenced table may not be locked yet.
@@ -72,10 +76,10 @@ fn run_latest(
             break (scope, planned);
         }
     };
-    scope.check_may_call(&planned.guarded_functions)?;
+    scope.check_may_call(&planned.restricted_functions)?;
     let mut rows = Vec::new();
     redoubt_buffer::blocking(|| {
-        scope.run(&planned.plan, &[], StatementOwner::Nested, limit as u64, &mut |row| {
+        scope.run_plan_with_callback(&planned.plan, &[], StatementOwner::Nested, limit as u64, &mut |row| {
             rows.push(row.to_vec());
             Ok(())
         })
@@ -94,30 +98,32 @@ pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str
         quote_identifier(column)
     );
     // Constraints on a foreign table are assumed to hold.
-    if table.kind == 'f' || is_checked_not_null(tx, table, column)? || query_latest(tx, &text, 1)?.is_empty()
+    if table.kind == 'f'
+        || is_not_null_by_check_constraint(tx, table, column)?
+        || query_with_latest_snapshot(tx, &text, 1)?.is_empty()
     {
         return Ok(());
     }
     let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
     Err(PgError::new(code::NOT_NULL_VIOLATION, message)
-        .table(schema_of(tx, table)?, &*table.name)
+        .table(schema_name(tx, table)?, &*table.name)
         .column(column))
 }
 
 /// Whether a validated CHECK constraint proves that the column has no NULLs. The column's own NOT NULL flag is ignored,
 /// because it may already have been set.
-fn is_checked_not_null(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<bool> {
+fn is_not_null_by_check_constraint(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let is_column = |expr: &Analyzed| matches!(expr, Analyzed::Var(var) if table.desc.position(column).is_some_and(|at| at as i16 + 1 == var.attno));
-    Ok(valid_checks(&scope, table)?
+    Ok(validated_check_conjuncts(&scope, table)?
         .iter()
         .any(|known| matches!(known, Analyzed::IsNull { arg, negated: true, .. } if is_column(arg))))
 }
 
 /// Returns the conjuncts of a table's validated CHECK constraints. None of them is false for any row.
-fn valid_checks(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
+fn validated_check_conjuncts(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
     let mut known = Vec::new();
-    for row in table.checks().filter(|row| row.convalidated) {
+    for row in table.check_constraints().filter(|row| row.convalidated) {
         let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
             context.catalog.table_write_info(table.oid)
         })?;
@@ -141,12 +147,12 @@ pub(crate) fn constraints_imply(
     table: &Relation,
     bound: &[Analyzed],
 ) -> PgResult<bool> {
-    let (known, mut parts) = (valid_checks(scope, table)?, Vec::new());
+    let (known, mut parts) = (validated_check_conjuncts(scope, table)?, Vec::new());
     add_conjuncts(Analyzed::And(bound.to_vec()), &mut parts);
     let is_never_null = |expr: &Analyzed| {
         matches!(expr, Analyzed::Var(var) if table.is_never_null(var.attno))
             || known.iter().any(|known| {
-                matches!(known, Analyzed::IsNull { arg, negated: true, .. } if equal::same(arg, expr))
+                matches!(known, Analyzed::IsNull { arg, negated: true, .. } if equal::exprs_equal(arg, expr))
             })
     };
     let conditions = Vec::from_iter(&known);
@@ -158,7 +164,7 @@ pub(crate) fn constraints_imply(
                 && match part {
                     // A CHECK passes when a comparison yields NULL, so no comparison proves IS NOT NULL.
                     Analyzed::IsNull { arg, negated: true, .. } => is_never_null(arg),
-                    _ => redoubt_plan::is_implied(query.clone(), &conditions, part, context)?,
+                    _ => redoubt_plan::is_predicate_implied(query.clone(), &conditions, part, context)?,
                 })
         })
     })
@@ -182,17 +188,17 @@ pub(crate) fn check_rows_satisfy(
     let message =
         format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", table.name);
     Err(PgError::new(code::CHECK_VIOLATION, message)
-        .table(schema_of(tx, table)?, &*table.name)
+        .table(schema_name(tx, table)?, &*table.name)
         .constraint(constraint))
 }
 
 /// Returns a table's quoted, schema-qualified name.
 pub(crate) fn qualified_table_name(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
-    Ok(quote_qualified(Some(&schema_of(tx, table)?), &table.name))
+    Ok(quote_qualified(Some(&schema_name(tx, table)?), &table.name))
 }
 
 /// Returns the name of a table's schema.
-pub(crate) fn schema_of(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
+pub(crate) fn schema_name(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
     let scope = StatementScope::current(tx)?;
     let schema = scope.catalog().namespace_by_oid(table.namespace)?;
     Ok(schema.map_or_else(String::new, |schema| schema.nspname.to_string()))

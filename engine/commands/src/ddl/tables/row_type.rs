@@ -8,7 +8,7 @@ use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_standalone_expression, shape_of};
+use redoubt_statement::stored_text::{read_standalone_expression, table_shape};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -19,19 +19,21 @@ use std::collections::BTreeSet;
 /// # Errors
 /// `0A000` if there is such a column, including one of an array or domain of the row type.
 pub(crate) fn check_row_type_not_stored(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
-    Err(row_type_in_use(table, &other, attnum as usize - 1))
+    let Some((other, attnum)) = columns_storing_row_type(scope, table)?.into_iter().next() else {
+        return Ok(());
+    };
+    Err(row_type_in_use_error(table, &other, attnum as usize - 1))
 }
 
 /// Rejects changing a column's type if an index of another table stores the table's row type.
 pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    if !scope.tx.rejects(Leniency::RetypeIndexedRowType) {
+    if !scope.tx.rejects_leniency(Leniency::RetypeIndexedRowType) {
         return Ok(());
     }
     let types = row_type_dependents(scope, table)?.types;
     for index in indexes_on_row_type(scope, table)?.iter().filter(|index| index.table != table.oid) {
         if let Some(at) = index.columns.iter().position(|column| types.contains(&column.type_oid)) {
-            return Err(row_type_in_use(table, &*scope.relation(index.oid)?, at));
+            return Err(row_type_in_use_error(table, &*scope.relation(index.oid)?, at));
         }
     }
     Ok(())
@@ -44,19 +46,19 @@ pub(crate) fn check_default_with_stored_row_type(
     table: Oid,
     attnum: i16,
 ) -> PgResult<()> {
-    if !tx.rejects(Leniency::DefaultInStoredRowType) {
+    if !tx.rejects_leniency(Leniency::DefaultInStoredRowType) {
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     let is_stored = table.has_storage() && !table.desc.attrs[attnum as usize - 1].is_virtual();
-    if is_stored && table.default_of(attnum).is_some() {
+    if is_stored && table.column_default(attnum).is_some() {
         check_row_type_not_stored(&scope, &table)?;
     }
     Ok(())
 }
 
-fn row_type_in_use(table: &Relation, other: &Relation, at: usize) -> PgError {
+fn row_type_in_use_error(table: &Relation, other: &Relation, at: usize) -> PgError {
     let (what, used) = (
         redoubt_statement::object_names::relkind_name(table.kind),
         if table.kind == 'c' { "it" } else { "its row type" },
@@ -78,7 +80,7 @@ pub(crate) fn check_domain_with_stored_row_type(
 ) -> PgResult<()> {
     if !table.has_storage()
         || scope.catalog().require_type_info(type_oid)?.typtype != 'd'
-        || stored_columns(scope, table)?.is_empty()
+        || columns_storing_row_type(scope, table)?.is_empty()
     {
         return Ok(());
     }
@@ -109,7 +111,7 @@ pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<
 }
 
 /// Returns the table columns whose type is or contains `table`'s row type.
-pub(crate) fn stored_columns(
+pub(crate) fn columns_storing_row_type(
     scope: &StatementScope<'_>,
     table: &Relation,
 ) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
@@ -146,7 +148,7 @@ pub(crate) fn constraint_indexes_on_text_form(
         let mut prints = false;
         for text in index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate) {
             let expr =
-                read_standalone_expression(scope, text, Some(&shape_of(&*scope.relation(index.table)?)))?;
+                read_standalone_expression(scope, text, Some(&table_shape(&*scope.relation(index.table)?)))?;
             prints |= types_cast_to_text(&expr).any(|printed| types.contains(&printed));
         }
         found.extend(prints.then_some(index));
@@ -169,25 +171,25 @@ fn row_type_dependents(scope: &StatementScope<'_>, table: &Relation) -> PgResult
 
 fn type_dependents(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<TypeDependents> {
     let mut relations = BTreeSet::new();
-    let (ddl, mut open) = (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(type_oid)]);
+    let (ddl, mut open) = (Ddl::new(scope.store(), &scope.search_path), vec![ObjectAddress::type_(type_oid)]);
     let (mut seen, mut found) = (BTreeSet::from([0]), Vec::new());
     while let Some(object) = open.pop() {
         match object.class {
             class::TYPE if seen.insert(object.object) => {
-                open.extend(ddl.dependents_of(object)?.iter().rev().map(|row| ObjectAddress {
+                open.extend(ddl.find_dependents(object)?.iter().rev().map(|row| ObjectAddress {
                     class: row.classid,
                     object: row.objid,
-                    sub: row.objsubid,
+                    sub_id: row.objsubid,
                 }))
             }
-            class::RELATION if object.sub > 0 => {
+            class::RELATION if object.sub_id > 0 => {
                 let other = scope.relation(object.object)?;
                 open.push(ObjectAddress::type_(other.class.reltype));
-                found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub as i16)));
+                found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub_id as i16)));
             }
             class::RELATION => relations.extend([object.object]),
             class::PROC => relations.extend(
-                ddl.dependents_of(object)?
+                ddl.find_dependents(object)?
                     .iter()
                     .filter(|row| row.classid == class::RELATION)
                     .map(|row| row.objid),
@@ -213,7 +215,7 @@ pub(crate) fn check_not_self_containing(
     while let Some(one) = types.get(done).copied() {
         done += 1;
         if one == table.class.reltype && one != 0 {
-            let shown = catalog.format_type(one, None, &scope.path)?;
+            let shown = catalog.format_type(one, None, &scope.search_path)?;
             let message = format!("composite type {shown} cannot be made a member of itself");
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }

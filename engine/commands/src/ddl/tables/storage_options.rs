@@ -12,69 +12,70 @@ use std::sync::Arc;
 
 /// The type and allowed range of a parameter's value.
 #[derive(Clone, Copy)]
-enum Kind {
+enum ValueKind {
     Bool,
     Int(i64, i64),
     Real(f64, f64),
     OneOf(&'static [&'static str]),
 }
 
-const CLEANUP: Kind = Kind::OneOf(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"]);
+const INDEX_CLEANUP_VALUES: ValueKind =
+    ValueKind::OneOf(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"]);
 
-const TABLE_OPTIONS: &[(&str, Kind)] = &[
-    ("fillfactor", Kind::Int(10, 100)),
-    ("toast_tuple_target", Kind::Int(128, 8160)),
-    ("parallel_workers", Kind::Int(0, 1024)),
-    ("user_catalog_table", Kind::Bool),
-    ("vacuum_index_cleanup", CLEANUP),
-    ("vacuum_truncate", Kind::Bool),
-    ("autovacuum_enabled", Kind::Bool),
-    ("autovacuum_vacuum_threshold", Kind::Int(0, i32::MAX as i64)),
-    ("autovacuum_vacuum_insert_threshold", Kind::Int(-1, i32::MAX as i64)),
-    ("autovacuum_analyze_threshold", Kind::Int(0, i32::MAX as i64)),
-    ("autovacuum_vacuum_cost_limit", Kind::Int(1, 10000)),
-    ("autovacuum_vacuum_cost_delay", Kind::Real(0.0, 100.0)),
-    ("autovacuum_vacuum_scale_factor", Kind::Real(0.0, 100.0)),
-    ("autovacuum_vacuum_insert_scale_factor", Kind::Real(0.0, 100.0)),
-    ("autovacuum_analyze_scale_factor", Kind::Real(0.0, 100.0)),
-    ("autovacuum_freeze_min_age", Kind::Int(0, 1_000_000_000)),
-    ("autovacuum_freeze_max_age", Kind::Int(100_000, 2_000_000_000)),
-    ("autovacuum_freeze_table_age", Kind::Int(0, 2_000_000_000)),
-    ("autovacuum_multixact_freeze_min_age", Kind::Int(0, 1_000_000_000)),
-    ("autovacuum_multixact_freeze_max_age", Kind::Int(10_000, 2_000_000_000)),
-    ("autovacuum_multixact_freeze_table_age", Kind::Int(0, 2_000_000_000)),
-    ("log_autovacuum_min_duration", Kind::Int(-1, i32::MAX as i64)),
+const TABLE_OPTIONS: &[(&str, ValueKind)] = &[
+    ("fillfactor", ValueKind::Int(10, 100)),
+    ("toast_tuple_target", ValueKind::Int(128, 8160)),
+    ("parallel_workers", ValueKind::Int(0, 1024)),
+    ("user_catalog_table", ValueKind::Bool),
+    ("vacuum_index_cleanup", INDEX_CLEANUP_VALUES),
+    ("vacuum_truncate", ValueKind::Bool),
+    ("autovacuum_enabled", ValueKind::Bool),
+    ("autovacuum_vacuum_threshold", ValueKind::Int(0, i32::MAX as i64)),
+    ("autovacuum_vacuum_insert_threshold", ValueKind::Int(-1, i32::MAX as i64)),
+    ("autovacuum_analyze_threshold", ValueKind::Int(0, i32::MAX as i64)),
+    ("autovacuum_vacuum_cost_limit", ValueKind::Int(1, 10000)),
+    ("autovacuum_vacuum_cost_delay", ValueKind::Real(0.0, 100.0)),
+    ("autovacuum_vacuum_scale_factor", ValueKind::Real(0.0, 100.0)),
+    ("autovacuum_vacuum_insert_scale_factor", ValueKind::Real(0.0, 100.0)),
+    ("autovacuum_analyze_scale_factor", ValueKind::Real(0.0, 100.0)),
+    ("autovacuum_freeze_min_age", ValueKind::Int(0, 1_000_000_000)),
+    ("autovacuum_freeze_max_age", ValueKind::Int(100_000, 2_000_000_000)),
+    ("autovacuum_freeze_table_age", ValueKind::Int(0, 2_000_000_000)),
+    ("autovacuum_multixact_freeze_min_age", ValueKind::Int(0, 1_000_000_000)),
+    ("autovacuum_multixact_freeze_max_age", ValueKind::Int(10_000, 2_000_000_000)),
+    ("autovacuum_multixact_freeze_table_age", ValueKind::Int(0, 2_000_000_000)),
+    ("log_autovacuum_min_duration", ValueKind::Int(-1, i32::MAX as i64)),
 ];
 
-const NEWER_TABLE_OPTIONS: &[(&str, Kind)] = &[
-    ("autovacuum_vacuum_max_threshold", Kind::Int(-1, i32::MAX as i64)),
-    ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
+const VERSION_DEPENDENT_TABLE_OPTIONS: &[(&str, ValueKind)] = &[
+    ("autovacuum_vacuum_max_threshold", ValueKind::Int(-1, i32::MAX as i64)),
+    ("vacuum_max_eager_freeze_failure_rate", ValueKind::Real(0.0, 1.0)),
 ];
 
 /// The storage parameters of a B-tree. `vacuum_cleanup_index_scale_factor` is accepted for old dumps and has no effect,
 /// as in PostgreSQL.
-const BTREE_OPTIONS: &[(&str, Kind)] = &[
-    ("fillfactor", Kind::Int(10, 100)),
-    ("deduplicate_items", Kind::Bool),
-    ("vacuum_cleanup_index_scale_factor", Kind::Real(0.0, 1e10)),
+const BTREE_OPTIONS: &[(&str, ValueKind)] = &[
+    ("fillfactor", ValueKind::Int(10, 100)),
+    ("deduplicate_items", ValueKind::Bool),
+    ("vacuum_cleanup_index_scale_factor", ValueKind::Real(0.0, 1e10)),
 ];
 /// GiST parameters. `buffering` affects only how the index is built, not the result.
-const GIST_OPTIONS: &[(&str, Kind)] =
-    &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
+const GIST_OPTIONS: &[(&str, ValueKind)] =
+    &[("fillfactor", ValueKind::Int(10, 100)), ("buffering", ValueKind::OneOf(&["on", "off", "auto"]))];
 /// The storage parameters of a GIN index. Entries go directly into the tree, so the pending list is always empty and
 /// its limit has no effect.
-const GIN_OPTIONS: &[(&str, Kind)] =
-    &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
+const GIN_OPTIONS: &[(&str, ValueKind)] =
+    &[("fastupdate", ValueKind::Bool), ("gin_pending_list_limit", ValueKind::Int(64, i32::MAX as i64))];
 /// BRIN parameters. Every range is always summarized, regardless of `autosummarize`.
-const BRIN_OPTIONS: &[(&str, Kind)] =
-    &[("pages_per_range", Kind::Int(1, 131_072)), ("autosummarize", Kind::Bool)];
-const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
+const BRIN_OPTIONS: &[(&str, ValueKind)] =
+    &[("pages_per_range", ValueKind::Int(1, 131_072)), ("autosummarize", ValueKind::Bool)];
+const FILLFACTOR_ONLY_OPTIONS: &[(&str, ValueKind)] = &[("fillfactor", ValueKind::Int(10, 100))];
 
 /// Whether a table parameter also applies to TOAST tables.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
         || Behavior::VacuumCapParameters.is_on()
-            && NEWER_TABLE_OPTIONS.iter().any(|(known, _)| *known == name)
+            && VERSION_DEPENDENT_TABLE_OPTIONS.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
 
@@ -89,12 +90,12 @@ pub(crate) fn table_options(
     merge_options(
         before,
         options,
-        &[TABLE_OPTIONS, Behavior::VacuumCapParameters.choose(NEWER_TABLE_OPTIONS, &[])].concat(),
+        &[TABLE_OPTIONS, Behavior::VacuumCapParameters.choose(VERSION_DEPENDENT_TABLE_OPTIONS, &[])].concat(),
     )
 }
 
 /// Rejects storage parameters on a partitioned table, which has no storage.
-pub(crate) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
+pub(crate) fn check_partitioned_table_options(options: &[DefElem]) -> PgResult<()> {
     if !Behavior::NoPartitionedStorageParameters.is_on() || table_options(None, options)?.is_none() {
         return Ok(());
     }
@@ -112,17 +113,17 @@ pub(crate) fn index_options(
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known = match redoubt_catalog::IndexMethod::implementation_oid(method) {
-        HASH | SPGIST => FILL_OPTION,
+        HASH | SPGIST => FILLFACTOR_ONLY_OPTIONS,
         BRIN => BRIN_OPTIONS,
-        HNSW => &[("m", Kind::Int(2, 100)), ("ef_construction", Kind::Int(4, 1000))],
-        IVFFLAT => &[("lists", Kind::Int(1, 32768))],
+        HNSW => &[("m", ValueKind::Int(2, 100)), ("ef_construction", ValueKind::Int(4, 1000))],
+        IVFFLAT => &[("lists", ValueKind::Int(1, 32768))],
         BLOOM => {
             let names = Vec::from_iter((1..=32).map(|column| format!("col{column}")));
-            let columns = names.iter().map(|name| (name.as_str(), Kind::Int(1, 4095)));
+            let columns = names.iter().map(|name| (name.as_str(), ValueKind::Int(1, 4095)));
             return merge_options(
                 before,
                 options,
-                &Vec::from_iter(columns.chain([("length", Kind::Int(1, 4096))])),
+                &Vec::from_iter(columns.chain([("length", ValueKind::Int(1, 4096))])),
             );
         }
         GIN => GIN_OPTIONS,
@@ -140,8 +141,12 @@ pub(crate) fn column_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    const DISTINCT: Kind = Kind::Real(-1.0, f64::MAX);
-    merge_options(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
+    const N_DISTINCT_RANGE: ValueKind = ValueKind::Real(-1.0, f64::MAX);
+    merge_options(
+        before,
+        options,
+        &[("n_distinct", N_DISTINCT_RANGE), ("n_distinct_inherited", N_DISTINCT_RANGE)],
+    )
 }
 
 /// Returns `reloptions` with the given parameters removed.
@@ -161,14 +166,14 @@ fn has_name(option: &str, name: &str) -> bool {
 fn merge_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
-    known: &[(&str, Kind)],
+    known: &[(&str, ValueKind)],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let mut all = remove_options(before, options).unwrap_or_default();
     let mut given: Vec<&str> = Vec::new();
     for option in options {
         let name = option.name.as_str();
         if let Some(space) = &option.namespace {
-            check_toast(space.as_str(), name)?;
+            check_toast_option(space.as_str(), name)?;
 
             continue;
         }
@@ -178,35 +183,35 @@ fn merge_options(
         }
         given.push(name);
         if name == "oids" {
-            if option.string().is_some_and(|value| value == "false") {
+            if option.value_text().is_some_and(|value| value == "false") {
                 continue;
             }
             let message = "tables declared WITH OIDS are not supported";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         let Some((_, kind)) = known.iter().find(|(known, _)| *known == name) else {
-            return Err(unrecognized(name));
+            return Err(unrecognized_parameter_error(name));
         };
-        let value = option.string().unwrap_or_else(|| "true".into());
+        let value = option.value_text().unwrap_or_else(|| "true".into());
         check_value(name, &value, *kind)?;
         all.push(format!("{name}={value}").into());
     }
     Ok((!all.is_empty()).then_some(all))
 }
 
-fn check_toast(space: &str, name: &str) -> PgResult<()> {
+fn check_toast_option(space: &str, name: &str) -> PgResult<()> {
     if space != "toast" {
         let message = format!("unrecognized parameter namespace \"{space}\"");
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    if is_toast_option(name) { Ok(()) } else { Err(unrecognized(name)) }
+    if is_toast_option(name) { Ok(()) } else { Err(unrecognized_parameter_error(name)) }
 }
 
-fn unrecognized(name: &str) -> PgError {
+fn unrecognized_parameter_error(name: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\""))
 }
 
-fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
+fn check_value(name: &str, value: &str, kind: ValueKind) -> PgResult<()> {
     let invalid = |what: &str| {
         let message = format!("invalid value for {what} option \"{name}\": {value}");
         PgError::new(code::INVALID_PARAMETER_VALUE, message)
@@ -216,9 +221,9 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
         PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail)
     };
     match kind {
-        Kind::Bool if parse_bool(value).is_some() => Ok(()),
-        Kind::Bool => Err(invalid("boolean")),
-        Kind::Int(low, high) => {
+        ValueKind::Bool if parse_bool(value).is_some() => Ok(()),
+        ValueKind::Bool => Err(invalid("boolean")),
+        ValueKind::Int(low, high) => {
             let number = value
                 .parse()
                 .ok()
@@ -229,16 +234,16 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
             }
             Err(out_of_range(format!("Valid values are between \"{low}\" and \"{high}\".")))
         }
-        Kind::Real(low, high) => {
+        ValueKind::Real(low, high) => {
             let number: f64 = value.parse().map_err(|_| invalid("floating point"))?;
             if (low..=high).contains(&number) {
                 return Ok(());
             }
             Err(out_of_range(format!("Valid values are between \"{low:.6}\" and \"{high:.6}\".")))
         }
-        Kind::OneOf(values) if values.contains(&value.to_lowercase().as_str()) => Ok(()),
+        ValueKind::OneOf(values) if values.contains(&value.to_lowercase().as_str()) => Ok(()),
         // PostgreSQL's message lists only the canonical values of an enum parameter.
-        Kind::OneOf(_) => Err(invalid("enum").detail("Valid values are \"on\", \"off\", and \"auto\".")),
+        ValueKind::OneOf(_) => Err(invalid("enum").detail("Valid values are \"on\", \"off\", and \"auto\".")),
     }
 }
 
@@ -247,16 +252,16 @@ pub(crate) fn tablespace_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    const COST: Kind = Kind::Real(0.0, f64::MAX);
-    const READS: Kind = Kind::Int(0, 1000);
+    const PAGE_COST_RANGE: ValueKind = ValueKind::Real(0.0, f64::MAX);
+    const IO_CONCURRENCY_RANGE: ValueKind = ValueKind::Int(0, 1000);
     merge_options(
         before,
         options,
         &[
-            ("seq_page_cost", COST),
-            ("random_page_cost", COST),
-            ("effective_io_concurrency", READS),
-            ("maintenance_io_concurrency", READS),
+            ("seq_page_cost", PAGE_COST_RANGE),
+            ("random_page_cost", PAGE_COST_RANGE),
+            ("effective_io_concurrency", IO_CONCURRENCY_RANGE),
+            ("maintenance_io_concurrency", IO_CONCURRENCY_RANGE),
         ],
     )
 }
@@ -274,7 +279,7 @@ pub(crate) fn toast_options(
         .map(|option| DefElem { namespace: None, ..option.clone() })
         .collect();
     let set = own.iter().filter(|_| !reset).map(|option| {
-        format!("{}={}", option.name.name, option.string().as_deref().unwrap_or("true")).into()
+        format!("{}={}", option.name.name, option.value_text().as_deref().unwrap_or("true")).into()
     });
     Some(Vec::from_iter(remove_options(before, &own).into_iter().flatten().chain(set)))
         .filter(|all| !all.is_empty())
@@ -287,13 +292,13 @@ pub(crate) fn opclass_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known: &[_] = match class.opcmethod {
         _ if options.is_empty() => &[],
-        GIST if &*class.opcname == "gist__int_ops" => &[("numranges", Kind::Int(1, 252))],
-        GIST if &*class.opcname == "gist_ltree_ops" => &[("siglen", Kind::Int(4, 2024))],
-        GIST => &[("siglen", Kind::Int(1, 2024))],
-        BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", Kind::Int(8, 256))],
+        GIST if &*class.opcname == "gist__int_ops" => &[("numranges", ValueKind::Int(1, 252))],
+        GIST if &*class.opcname == "gist_ltree_ops" => &[("siglen", ValueKind::Int(4, 2024))],
+        GIST => &[("siglen", ValueKind::Int(1, 2024))],
+        BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", ValueKind::Int(8, 256))],
         BRIN if class.opcname.ends_with("_bloom_ops") => &[
-            ("n_distinct_per_range", Kind::Real(-1.0, i32::MAX as f64)),
-            ("false_positive_rate", Kind::Real(0.0001, 0.25)),
+            ("n_distinct_per_range", ValueKind::Real(-1.0, i32::MAX as f64)),
+            ("false_positive_rate", ValueKind::Real(0.0001, 0.25)),
         ],
         _ => {
             return Err(PgError::new(
@@ -304,7 +309,7 @@ pub(crate) fn opclass_options(
     };
     let all = merge_options(None, options, known)?;
     let is_odd = |option: &DefElem| {
-        option.string().and_then(|text| text.parse::<u32>().ok()).is_some_and(|bytes| bytes % 4 != 0)
+        option.value_text().and_then(|text| text.parse::<u32>().ok()).is_some_and(|bytes| bytes % 4 != 0)
     };
     if &*class.opcname == "gist_ltree_ops" && options.iter().any(is_odd) {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "siglen value must be a multiple of 4"));

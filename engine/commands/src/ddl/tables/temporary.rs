@@ -9,7 +9,7 @@ use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::OnCommit;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::temporary::PREFIX;
+use redoubt_statement::temporary::TEMP_SCHEMA_PREFIX;
 use redoubt_statement::transaction::Transaction;
 
 /// Runs the ON COMMIT actions, as the last step before the transaction commits.
@@ -17,11 +17,11 @@ use redoubt_statement::transaction::Transaction;
 /// # Errors
 /// Fails if dropping a table or writing pages fails.
 pub fn run_on_commit_actions(tx: Transaction<'_>) -> PgResult<()> {
-    let actions = tx.state.temporary.on_commit.borrow().clone();
+    let actions = tx.state.temporary_objects.on_commit_actions.borrow().clone();
     if actions.is_empty() || tx.txn.get().is_none() {
         return Ok(());
     }
-    check_emptied_together(tx, &actions)?;
+    check_truncated_together(tx, &actions)?;
     let mut left = Vec::with_capacity(actions.len());
     let mut dropped = Vec::new();
     for (table, action) in actions {
@@ -40,14 +40,14 @@ pub fn run_on_commit_actions(tx: Transaction<'_>) -> PgResult<()> {
     }
     if !dropped.is_empty() {
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).drop_objects(&dropped, DeletionBehavior::Cascade)?;
+        Ddl::new(scope.store(), &scope.search_path).drop_objects(&dropped, DeletionBehavior::Cascade)?;
     }
-    *tx.state.temporary.on_commit.borrow_mut() = left;
+    *tx.state.temporary_objects.on_commit_actions.borrow_mut() = left;
     Ok(())
 }
 
 /// Checks that a table truncated at commit is referenced only by tables that are truncated with it.
-fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
+fn check_truncated_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
     let is_emptied = |oid| actions.contains(&(oid, OnCommit::DeleteRows));
     for (oid, _) in actions.iter().filter(|(_, action)| *action == OnCommit::DeleteRows) {
         let scope = StatementScope::current(tx)?;
@@ -72,22 +72,22 @@ fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> P
 /// # Errors
 /// Fails if an object cannot be dropped.
 pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
-    let Some(name) = tx.state.temporary.schema_name() else { return Ok(()) };
+    let Some(name) = tx.state.temporary_objects.schema_name() else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
     let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
     let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
     let dropped =
         drop_checking_not_in_use(&scope, |ddl| ddl.drop_dependents(schema, DeletionBehavior::Cascade))?;
-    crate::ddl::columns::reshape::after_drop(tx, &dropped.objects)
+    crate::ddl::columns::reshape::convert_row_values_after_drop(tx, &dropped.objects)
 }
 
 /// Drops the contents of every temporary schema in the database.
 pub fn clean_temporary_schemas(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let schemas = scope.catalog().scan::<PgNamespace>()?;
-    for schema in schemas.iter().filter(|schema| schema.nspname.starts_with(PREFIX)) {
+    for schema in schemas.iter().filter(|schema| schema.nspname.starts_with(TEMP_SCHEMA_PREFIX)) {
         let address = ObjectAddress::new(class::NAMESPACE, schema.oid);
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         let dropped = ddl.drop_dependents(address, DeletionBehavior::Cascade)?;
         if !dropped.objects.is_empty() {
             let objects = dropped.objects.len();

@@ -27,7 +27,7 @@ pub(crate) fn sync_toast_table(
     reset: bool,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let (ddl, table) = (Ddl::new(scope.store(), &scope.search_path), scope.relation(table)?);
     let (persistence, method) = (table.persistence, table.class.relam);
     if table.class.reltoastrelid != 0 {
         if !options.is_empty() {
@@ -55,13 +55,13 @@ pub(crate) fn has_unneeded_toast_table(table: &Relation) -> bool {
 }
 
 /// Drops an unneeded TOAST table if a rewrite has left it empty.
-pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+pub(crate) fn drop_unneeded_toast_table(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
-    if has_unneeded_toast_table(&table) && scope.overflow_blocks_of(&table)? == 0 {
+    if has_unneeded_toast_table(&table) && scope.overflow_block_count(&table)? == 0 {
         // Hide the drop from event triggers, because the user did not request it.
         let journal = tx.catalog.journal().lock().take();
-        let dropped = Ddl::new(scope.store(), &scope.path).drop_toast_table(&table);
+        let dropped = Ddl::new(scope.store(), &scope.search_path).drop_toast_table(&table);
         *tx.catalog.journal().lock() = journal;
         dropped?;
     }
@@ -69,13 +69,17 @@ pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 }
 
 /// If the name refers to a TOAST table or its index, locks and returns the table that owns the storage.
-pub(crate) fn lock_owner(tx: Transaction<'_>, name: &ObjectName, mode: LockMode) -> PgResult<Option<Oid>> {
+pub(crate) fn lock_owning_table(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    mode: LockMode,
+) -> PgResult<Option<Oid>> {
     let scope = StatementScope::current(tx)?;
-    let owners = scope.lock_listed(mode, || {
-        let named = scope.relation_named(name)?;
+    let owners = scope.lock_listed_relations(mode, || {
+        let named = scope.require_relation_by_name(name)?;
         let Some(owner) = scope.catalog().owner_of_toast(&named)? else { return Ok(Vec::new()) };
         check_may_maintain(&scope, &named)?;
-        tx.check_not_others_temporary(&scope, &owner)?;
+        tx.check_not_other_session_temp(&scope, &owner)?;
         Ok(vec![owner.oid])
     })?;
     Ok(owners.first().copied())
@@ -83,17 +87,17 @@ pub(crate) fn lock_owner(tx: Transaction<'_>, name: &ObjectName, mode: LockMode)
 
 /// Implements REINDEX of a TOAST table or its index. Returns false if the statement names something else. TOAST chunks
 /// are linked to each other directly, so there is no index to build; the links are verified instead.
-pub(crate) fn reindex(
+pub(crate) fn reindex_toast(
     tx: Transaction<'_>,
     kind: ReindexKind,
     name: &ObjectName,
     options: &ReindexOptions,
 ) -> PgResult<bool> {
-    let named = StatementScope::current(tx)?.relation_named(name)?;
+    let named = StatementScope::current(tx)?.require_relation_by_name(name)?;
     if !named.class.is_toast() || (named.kind == 'i') != (kind == ReindexKind::Index) {
         return Ok(false);
     }
-    let Some(owner) = lock_owner(tx, name, LockMode::AccessShare)? else { return Ok(true) };
+    let Some(owner) = lock_owning_table(tx, name, LockMode::AccessShare)? else { return Ok(true) };
     let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     if options.concurrently && named.is_built_in() {
         return refuse("cannot reindex system catalogs concurrently".into());
@@ -104,7 +108,7 @@ pub(crate) fn reindex(
     }
     let heap = StatementScope::current(tx)?.open(owner)?.heap;
     redoubt_buffer::blocking(|| heap.verify_toast_chunks(tx.txn(), true))?;
-    options.finish(tx, index.oid).map(|()| true)
+    options.finish_reindex(tx, index.oid).map(|()| true)
 }
 
 fn needs_toast_table(table: &Relation) -> bool {

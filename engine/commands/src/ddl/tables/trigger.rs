@@ -1,10 +1,10 @@
 //! CREATE TRIGGER, and renaming, enabling and disabling triggers (PostgreSQL's src/backend/commands/trigger.c).
 
-use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::partitions::partition_trigger::{for_each_clone, propagate_trigger};
 use crate::ddl::tables::inheritance::lock_children_in_mode;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{DeparseContext, deparse_with_row_params, references_of, visit};
+use redoubt_analyze::{DeparseContext, deparse_with_row_params, expr_references, visit};
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, ObjectAddress, class};
 use redoubt_catalog::rows::{PgProc, PgTrigger};
@@ -15,34 +15,34 @@ use redoubt_sql::tree::{
     CreateTrigger, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget, TriggerTiming,
 };
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
-use redoubt_statement::stored_text::{canonical_env, store_expression};
+use redoubt_statement::stored_text::{canonical_env, expression_to_stored};
 use redoubt_statement::transaction::Transaction;
-use redoubt_statement::triggers::{ROWS, analyze_when};
+use redoubt_statement::triggers::{ROW_PARAMETER_NAMES, analyze_when_condition};
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-fn invalid_definition(message: impl Into<String>) -> PgError {
+fn invalid_definition_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
 /// Implements CREATE TRIGGER.
 pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<()> {
     tx.ensure_transaction()?;
-    let table = lock_existing(tx, &create.relation, LockMode::ShareRowExclusive)?;
+    let table = lock_existing_relation(tx, &create.relation, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
-    check_table(create, &table)?;
+    check_table_allows_trigger(create, &table)?;
     check_may_trigger(&scope, &table)?;
-    let referenced = match &create.referenced {
+    let referenced = match &create.referenced_relation {
         None => 0,
         Some(name) => {
-            let other = lock_existing(tx, name, LockMode::AccessShare)?;
+            let other = lock_existing_relation(tx, name, LockMode::AccessShare)?;
             check_may_trigger(&scope, &other)?;
             other.oid
         }
     };
     let (tgtype, columns) = trigger_type(create, &table)?;
-    let [old_table, new_table] = transition_names(create, tgtype, &columns)?;
+    let [old_table, new_table] = transition_table_names(create, tgtype, &columns)?;
     let (condition, mut depends) = match &create.condition {
         None => (None, Vec::new()),
         Some(raw) => {
@@ -73,11 +73,15 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
         tgoldtable: old_table,
         tgnewtable: new_table,
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    drop_replaced(tx, create, &table)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    drop_replaced_trigger(tx, create, &table)?;
     if create.is_constraint {
         let new = NewConstraint::new('t', table.namespace, table.oid, create.name.name.clone());
-        let new = NewConstraint { deferrable: create.deferrable, deferred: create.initially_deferred, ..new };
+        let new = NewConstraint {
+            deferrable: create.deferrable,
+            initially_deferred: create.initially_deferred,
+            ..new
+        };
         row.tgconstraint = ddl.create_constraint(&new)?;
     }
     row.oid = ddl.create_trigger(&row, &depends)?;
@@ -92,7 +96,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
 fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::objects::lookup::check_not_system(table)?;
     let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), table)?;
-    if scope.session_info().superuser() || held.contains(Privileges::TRIGGER) {
+    if scope.session_info().is_superuser() || held.contains(Privileges::TRIGGER) {
         return Ok(());
     }
     let word = if table.kind == 'v' { "view" } else { "table" };
@@ -159,22 +163,25 @@ pub(crate) fn trigger_function(
     name: &ObjectName,
     result: Oid,
 ) -> PgResult<Arc<PgProc>> {
-    let schemas = match scope.schema_of(name)? {
-        None => scope.catalog().routine_path(&scope.path),
+    let schemas = match scope.resolve_schema_qualifier(name)? {
+        None => scope.catalog().path_without_temp_schema(&scope.search_path),
         Some(schema) => vec![schema],
     };
-    let rows = scope.catalog().procs_by_name(name.last().as_str())?;
+    let rows = scope.catalog().procs_by_name(name.last_part().as_str())?;
     let fits = |schema: &Oid| {
         rows.iter().find(|row| row.pronamespace == *schema && row.proargtypes.is_empty()).cloned()
     };
     let Some(row) = schemas.iter().find_map(fits) else {
-        let message = format!("function {}() does not exist", name.dotted());
+        let message = format!("function {}() does not exist", name.to_dotted_string());
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
     };
     redoubt_statement::privileges::check_execute(&scope.catalog(), scope.session_info().user_oid(), row.oid)?;
     if row.prorettype != result {
-        let result = scope.catalog().format_type(result, None, &scope.path)?;
-        return Err(invalid_definition(format!("function {} must return type {result}", name.dotted())));
+        let result = scope.catalog().format_type(result, None, &scope.search_path)?;
+        return Err(invalid_definition_error(format!(
+            "function {} must return type {result}",
+            name.to_dotted_string()
+        )));
     }
     Ok(row)
 }
@@ -182,8 +189,8 @@ pub(crate) fn trigger_function(
 /// Finds the trigger that a statement names together with its table.
 pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
-    let table = scope.relation_named(of)?;
-    let name = target.name.last();
+    let table = scope.require_relation_by_name(of)?;
+    let name = target.name.last_part();
     match table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) {
         Some(trigger) => Ok(ObjectAddress::new(class::TRIGGER, trigger.oid)),
         None => Err(undefined_trigger_error(name.as_str(), &table)),
@@ -193,10 +200,10 @@ pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> Pg
 /// Implements `ALTER TRIGGER ... RENAME TO`.
 pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: &str) -> PgResult<()> {
     let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
-    let table = lock_existing(tx, of, LockMode::AccessExclusive)?;
+    let table = lock_existing_relation(tx, of, LockMode::AccessExclusive)?;
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
-    let name = target.name.last();
+    let name = target.name.last_part();
     let Some(trigger) = table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) else {
         return Err(undefined_trigger_error(name.as_str(), &table));
     };
@@ -212,7 +219,7 @@ pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: 
             return Err(duplicate_trigger_error(new_name, table));
         }
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
         ddl.change_trigger(trigger.oid, |row| row.tgname = new_name.into())
     };
     rename(&table, trigger)?;
@@ -227,14 +234,14 @@ pub(crate) fn enable_triggers(
     state: TriggerState,
     only: bool,
 ) -> PgResult<()> {
-    let letter = state.letter();
+    let letter = state.catalog_code();
     let mut chosen = Vec::new();
     for trigger in &table.triggers {
         // The table's owner may enable a deferrable key's recheck trigger, but not disable it.
         let is_tolerated = matches!(target, TriggerTarget::All)
-            && trigger.rechecks_key()
-            && !tx.session_info.superuser()
-            && !tx.rejects(Leniency::OwnerSwitchesAllTriggers);
+            && trigger.is_unique_key_recheck()
+            && !tx.session_info.is_superuser()
+            && !tx.rejects_leniency(Leniency::OwnerSwitchesAllTriggers);
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
             TriggerTarget::All => !is_tolerated || letter == 'O' && trigger.tgenabled != 'A',
@@ -243,7 +250,7 @@ pub(crate) fn enable_triggers(
         if !wanted {
             continue;
         }
-        if trigger.tgisinternal && !tx.session_info.superuser() && !is_tolerated {
+        if trigger.tgisinternal && !tx.session_info.is_superuser() && !is_tolerated {
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -267,7 +274,7 @@ fn set_enabled(
 ) -> PgResult<()> {
     // Take a new scope, because a partition may have been attached during a lock wait.
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     triggers.iter().try_for_each(|oid| ddl.change_trigger(*oid, |row| row.tgenabled = letter))?;
     drop(scope);
     if only || triggers.is_empty() {
@@ -292,13 +299,13 @@ pub(crate) fn duplicate_trigger_error(name: &str, table: &Relation) -> PgError {
 }
 
 /// Checks that the relation can have this kind of trigger.
-fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
+fn check_table_allows_trigger(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     let wrong =
         |message: String, detail: &str| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
     let name = &table.name;
     let truncates = create.events.iter().any(|event| matches!(event, TriggerEvent::Truncate));
     let collects_rows =
-        create.for_each_row && create.transitions.iter().any(|transition| transition.is_table);
+        create.for_each_row && create.transition_tables.iter().any(|transition| transition.is_table);
     match table.kind {
         'r' | 'p' if create.timing == TriggerTiming::InsteadOf => {
             wrong(format!("\"{name}\" is a table"), "Tables cannot have INSTEAD OF triggers.")
@@ -318,7 +325,7 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
             wrong(format!("\"{name}\" is a view"), "Views cannot have row-level BEFORE or AFTER triggers.")
         }
         'v' if truncates => wrong(format!("\"{name}\" is a view"), "Views cannot have TRUNCATE triggers."),
-        'v' if !create.transitions.is_empty() => {
+        'v' if !create.transition_tables.is_empty() => {
             wrong(format!("\"{name}\" is a view"), "Triggers on views cannot have transition tables.")
         }
         'v' => Ok(()),
@@ -329,7 +336,7 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
                 }
                 () if truncates => "Foreign tables cannot have TRUNCATE triggers.",
                 () if create.is_constraint => "Foreign tables cannot have constraint triggers.",
-                () if !create.transitions.is_empty() => {
+                () if !create.transition_tables.is_empty() => {
                     "Triggers on foreign tables cannot have transition tables."
                 }
                 () => return Ok(()),
@@ -365,10 +372,14 @@ fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) 
 }
 
 /// Validates the REFERENCING clause and returns the names of the old and new transition tables.
-fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgResult<[Option<Arc<str>>; 2]> {
+fn transition_table_names(
+    create: &CreateTrigger,
+    tgtype: i16,
+    columns: &[i16],
+) -> PgResult<[Option<Arc<str>>; 2]> {
     let mut names: [Option<Arc<str>>; 2] = [None, None];
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-    for transition in &create.transitions {
+    for transition in &create.transition_tables {
         let word = if transition.is_new { "NEW" } else { "OLD" };
         if !transition.is_table {
             return Err(PgError::new(
@@ -378,7 +389,7 @@ fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgR
             .hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
         }
         if create.timing != TriggerTiming::After {
-            return Err(invalid_definition(
+            return Err(invalid_definition_error(
                 "transition table name can only be specified for an AFTER trigger",
             ));
         }
@@ -394,18 +405,18 @@ fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgR
         let other = if transition.is_new { Event::Delete } else { Event::Insert };
         if tgtype & other as i16 != 0 {
             let events = if transition.is_new { "an INSERT or UPDATE" } else { "a DELETE or UPDATE" };
-            return Err(invalid_definition(format!(
+            return Err(invalid_definition_error(format!(
                 "{word} TABLE can only be specified for {events} trigger"
             )));
         }
         let slot = &mut names[usize::from(transition.is_new)];
         if slot.is_some() {
-            return Err(invalid_definition(format!("{word} TABLE cannot be specified multiple times")));
+            return Err(invalid_definition_error(format!("{word} TABLE cannot be specified multiple times")));
         }
         *slot = Some(transition.name.name.clone());
     }
     if names[0].is_some() && names[0] == names[1] {
-        return Err(invalid_definition("OLD TABLE name and NEW TABLE name cannot be the same"));
+        return Err(invalid_definition_error("OLD TABLE name and NEW TABLE name cannot be the same"));
     }
     Ok(names)
 }
@@ -419,9 +430,9 @@ fn analyze_trigger_condition(
     tgtype: i16,
 ) -> PgResult<(Arc<str>, Vec<ObjectAddress>)> {
     let env = scope.env();
-    let expr = analyze_when(raw, table, &env, &scope.path)?;
+    let expr = analyze_when_condition(raw, table, &env, &scope.search_path)?;
     if expr.ty().type_oid != types::BOOL {
-        let shown = scope.catalog().format_type(expr.ty().type_oid, None, &scope.path)?;
+        let shown = scope.catalog().format_type(expr.ty().type_oid, None, &scope.search_path)?;
         let message = format!("argument of WHEN must be type boolean, not type {shown}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
     }
@@ -429,8 +440,8 @@ fn analyze_trigger_condition(
     visit::visit(&expr, 0, &mut |node, _| {
         let (Expr::Param { number, .. }, false) = (node, is_final) else { return true };
         let is_new = number.is_multiple_of(2);
-        let written = create.row_references.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
-        let refuse = |message: &str| Some(invalid_definition(message).at(written));
+        let written = create.old_new_references.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
+        let refuse = |message: &str| Some(invalid_definition_error(message).at(written));
         error = match (create.for_each_row, is_new) {
             (false, _) => refuse("statement trigger's WHEN condition cannot reference column values"),
             (true, true) if tgtype & Event::Delete as i16 != 0 => {
@@ -439,7 +450,7 @@ fn analyze_trigger_condition(
             (true, false) if tgtype & Event::Insert as i16 != 0 => {
                 refuse("INSERT trigger's WHEN condition cannot reference OLD values")
             }
-            _ if *number == ROWS.len() && create.timing == TriggerTiming::Before => {
+            _ if *number == ROW_PARAMETER_NAMES.len() && create.timing == TriggerTiming::Before => {
                 let message = "BEFORE trigger's WHEN condition cannot reference NEW system columns";
                 Some(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(written))
             }
@@ -449,29 +460,29 @@ fn analyze_trigger_condition(
         // fire when the missing row is NULL.
         is_final = error.as_ref().is_some_and(|error| {
             error.code() == code::FEATURE_NOT_SUPPORTED
-                || needs_row(&expr, *number)
-                || scope.tx.rejects(Leniency::MissingRowInTriggerCondition)
+                || rejects_null_row(&expr, *number)
+                || scope.tx.rejects_leniency(Leniency::MissingRowInTriggerCondition)
         });
         true
     });
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before && scope.tx.rejects(Leniency::EarlyGeneratedColumns) {
-        let written = create.row_references.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
+    if create.timing == TriggerTiming::Before && scope.tx.rejects_leniency(Leniency::EarlyGeneratedColumns) {
+        let written = create.old_new_references.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
         crate::ddl::columns::generated::check_before_trigger_condition(&expr, table)
             .map_err(|error| error.at(written))?;
     }
     let references = condition_references(&expr, table.oid);
     scope.check_referenced_types(&references)?;
-    Ok((store_expression(scope, &expr)?, references))
+    Ok((expression_to_stored(scope, &expr)?, references))
 }
 
 /// Whether a condition can never be true when the given row parameter (OLD or NEW) is NULL.
-fn needs_row(condition: &Expr, row: usize) -> bool {
+fn rejects_null_row(condition: &Expr, row: usize) -> bool {
     match condition {
-        Expr::And(parts) => parts.iter().any(|part| needs_row(part, row)),
-        Expr::Or(parts) => parts.iter().all(|part| needs_row(part, row)),
+        Expr::And(parts) => parts.iter().any(|part| rejects_null_row(part, row)),
+        Expr::Or(parts) => parts.iter().all(|part| rejects_null_row(part, row)),
         _ => {
             let mut over_rows = condition.clone();
             visit::rewrite(&mut over_rows, 0, &mut |node, _| {
@@ -491,14 +502,18 @@ fn needs_row(condition: &Expr, row: usize) -> bool {
 /// Deparses a trigger condition to canonical SQL.
 pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     let printing = canonical_env(scope);
-    let context =
-        DeparseContext { catalog: scope.catalog(), env: &printing, path: &[PG_CATALOG], pretty: false };
-    Ok(deparse_with_row_params(expr, ROWS, context)?.into())
+    let context = DeparseContext {
+        catalog: scope.catalog(),
+        env: &printing,
+        search_path: &[PG_CATALOG],
+        pretty: false,
+    };
+    Ok(deparse_with_row_params(expr, ROW_PARAMETER_NAMES, context)?.into())
 }
 
 /// Returns the objects that a condition references, including the table's columns.
 pub(crate) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
-    let mut objects = references_of(expr).objects;
+    let mut objects = expr_references(expr).objects;
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::FieldSelect { arg, field, .. } = node
             && matches!(**arg, Expr::Param { number: ..=2, .. })
@@ -512,23 +527,23 @@ pub(crate) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress
 
 /// For OR REPLACE, drops the existing trigger with the same name, including same-named triggers defined directly on
 /// partitions.
-fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
+fn drop_replaced_trigger(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
         check_replaceable(create, old, table)?;
         // Only writers fire a trigger or its clones, so it is enough to block those.
-        super::inheritance::lock_inheritors_in_mode(
+        super::inheritance::lock_inheritance_tree_in_mode(
             tx,
             table.oid,
             table.kind != 'p',
             LockMode::ShareRowExclusive,
         )?;
         let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
-        Ddl::new(scope.store(), &scope.path).drop_unlocked(old)?;
+        Ddl::new(scope.store(), &scope.search_path).drop_without_locks(old)?;
     }
     if create.or_replace && create.for_each_row && table.kind == 'p' {
         super::inheritance::lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)?
             .iter()
-            .try_for_each(|partition| drop_replaced(tx, create, partition))?;
+            .try_for_each(|partition| drop_replaced_trigger(tx, create, partition))?;
     }
     Ok(())
 }

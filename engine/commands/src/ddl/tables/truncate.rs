@@ -1,7 +1,7 @@
 //! TRUNCATE, which gives a table new, empty storage. The old storage is kept if the transaction aborts (PostgreSQL's
 //! `ExecuteTruncate`).
 
-use crate::ddl::objects::lookup::{check_not_system, lock_existing};
+use crate::ddl::objects::lookup::{check_not_system, lock_existing_relation};
 use crate::ddl::objects::move_object::lock_owned_sequences;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::sequences::sequence::restart_sequence;
@@ -31,8 +31,8 @@ pub fn truncate(
     for relation in relations {
         // Check privileges before locking, so that an unprivileged role cannot queue for the lock.
         let scope = StatementScope::current(tx)?;
-        check_may_truncate(&scope, &*scope.relation_named(&relation.name)?)?;
-        let table = lock_existing(tx, &relation.name, LockMode::AccessExclusive)?;
+        check_may_truncate(&scope, &*scope.require_relation_by_name(&relation.name)?)?;
+        let table = lock_existing_relation(tx, &relation.name, LockMode::AccessExclusive)?;
         if tables.iter().any(|known| known.oid == table.oid) {
             continue;
         }
@@ -47,25 +47,29 @@ pub fn truncate(
         add_descendants(tx, &table, only, &mut tables)?;
     }
     match behavior {
-        DropBehavior::Cascade => add_referencing(tx, &mut tables)?,
+        DropBehavior::Cascade => add_referencing_tables(tx, &mut tables)?,
         DropBehavior::Restrict => check_no_outside_references(tx, &tables)?,
     }
-    fire_truncate(tx, &tables, TriggerTiming::Before)?;
+    fire_truncate_triggers(tx, &tables, TriggerTiming::Before)?;
     let cascades = matches!(behavior, DropBehavior::Cascade);
     crate::postgres_fdw::truncate(&StatementScope::current(tx)?, &tables, cascades, restart_identity)?;
     for table in tables.iter().filter(|table| table.kind != 'f') {
         truncate_storage(tx, table.oid)?;
         tx.txn().record_serializable_write(table.table_id(), WriteTarget::Table)?;
         if restart_identity {
-            restart_sequences_of(tx, table)?;
+            restart_owned_sequences(tx, table)?;
         }
     }
     tx.log_truncation(&tables, cascades, restart_identity)?;
-    fire_truncate(tx, &tables, TriggerTiming::After)
+    fire_truncate_triggers(tx, &tables, TriggerTiming::After)
 }
 
 /// Fires the TRUNCATE triggers of the tables.
-fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerTiming) -> PgResult<()> {
+fn fire_truncate_triggers(
+    tx: Transaction<'_>,
+    tables: &[Arc<Relation>],
+    timing: TriggerTiming,
+) -> PgResult<()> {
     let event = TriggerEvent::Truncate;
     for table in tables {
         let fires = |trigger: &&Arc<PgTrigger>| {
@@ -84,9 +88,9 @@ fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerT
 
 /// Implements RESTART IDENTITY: restarts the sequences owned by a table's columns. This is undone if the transaction
 /// aborts.
-fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+fn restart_owned_sequences(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for sequence in lock_owned_sequences(&scope, &ddl, table)? {
         let address = redoubt_catalog::ddl::ObjectAddress::relation(sequence);
         check_object_owner(&scope, address, false)?;
@@ -107,7 +111,7 @@ fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
     check_not_system(table)?;
     let catalog = scope.catalog();
     let held = catalog.privileges_on_relation(scope.session_info().user_oid(), table)?;
-    if !scope.session_info().superuser() && held.intersection(Privileges::TRUNCATE).is_empty() {
+    if !scope.session_info().is_superuser() && held.intersection(Privileges::TRUNCATE).is_empty() {
         let message = format!("permission denied for table {}", table.name);
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
     }
@@ -117,7 +121,7 @@ fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
 fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_may_truncate(&scope, table)?;
-    if table.persistence == 't' && scope.own_temporary_schema() != Some(table.namespace) {
+    if table.persistence == 't' && scope.session_temp_schema() != Some(table.namespace) {
         let message = "cannot truncate temporary tables of other sessions";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -134,12 +138,12 @@ fn add_descendants(
     if only || !table.class.relhassubclass {
         return Ok(());
     }
-    let tree = super::inheritance::lock_tree(tx, LockMode::AccessExclusive, |scope| {
+    let tree = super::inheritance::lock_listed_tables(tx, LockMode::AccessExclusive, |scope| {
         let mut reached = Vec::new();
         for member in scope.catalog().all_inheritors(table.oid)? {
             let child = scope.relation(member.0)?;
             // Skip other sessions' temporary tables, which this session cannot access.
-            if child.persistence != 't' || scope.own_temporary_schema() == Some(child.namespace) {
+            if child.persistence != 't' || scope.session_temp_schema() == Some(child.namespace) {
                 reached.push(member);
             }
         }
@@ -161,7 +165,7 @@ fn add_descendants(
 }
 
 /// Implements CASCADE: adds every table that references a listed table.
-fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgResult<()> {
+fn add_referencing_tables(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgResult<()> {
     let mut done = 0;
     while done < tables.len() {
         let scope = StatementScope::current(tx)?;
@@ -206,7 +210,7 @@ fn check_no_outside_references(tx: Transaction<'_>, tables: &[Arc<Relation>]) ->
 /// Returns the tables that have foreign keys to a table, in OID order.
 pub(crate) fn referencing_tables(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
-    for row in Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)? {
+    for row in Ddl::new(scope.store(), &scope.search_path).referencing_foreign_keys(table.oid)? {
         match scope.relation(row.conrelid)?.kind {
             'p' => found.extend(scope.catalog().all_inheritors(row.conrelid)?.iter().map(|(oid, _)| *oid)),
             _ => found.push(row.conrelid),
@@ -224,7 +228,7 @@ pub(crate) fn truncate_storage(tx: Transaction<'_>, table: Oid) -> PgResult<()> 
     if !relation.has_storage() {
         return Ok(());
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.replace_storage(table)?;
     tx.count_truncate(table);
     for index in &relation.indexes {
@@ -239,10 +243,10 @@ pub(crate) fn truncate_storage(tx: Transaction<'_>, table: Oid) -> PgResult<()> 
 /// Checks that a table about to be changed is not in use by an open portal of this session, or by a statement that
 /// called the function making the change.
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
-    if tx.is_in_use(table.oid) {
+    if tx.is_table_in_use(table.oid) {
         return Err(in_use_error(statement, &table.name));
     }
-    if tx.rejects(Leniency::DdlUnderInnerQuery) {
+    if tx.rejects_leniency(Leniency::DdlUnderInnerQuery) {
         check_not_scanned(tx, table, statement)?;
     }
     tx.check_no_pending_events(table, statement)
@@ -261,7 +265,7 @@ pub(crate) fn check_storage_not_in_use(
 
 /// Checks that no unfinished query of this session is using a table's or index's storage.
 pub(crate) fn check_not_scanned(tx: Transaction<'_>, relation: &Relation, statement: &str) -> PgResult<()> {
-    if tx.storage_in_use().contains(&relation.oid) {
+    if tx.relations_in_use().contains(&relation.oid) {
         Err(in_use_error(statement, &relation.name))
     } else {
         Ok(())

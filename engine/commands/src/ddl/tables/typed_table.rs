@@ -15,14 +15,14 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Locks the relation that holds a composite type's attributes against changes, and returns it.
-pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
+pub(crate) fn lock_composite_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let found = with_analyze_context(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
-    let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::keep_position_if_enabled)?.0);
+    let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::strip_position_unless_enabled)?.0);
     let Some(relation) =
         catalog.relation_by_oid(catalog.require_type(oid)?.typrelid)?.filter(|found| found.kind == 'c')
     else {
-        let shown = catalog.format_type(oid, None, &scope.path)?;
+        let shown = catalog.format_type(oid, None, &scope.search_path)?;
         if catalog.require_type(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
@@ -39,7 +39,7 @@ pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Re
 }
 
 /// Returns a typed table's columns: the type's attributes, with the statement's column options applied.
-pub(crate) fn columns_of(
+pub(crate) fn typed_table_columns(
     scope: &StatementScope<'_>,
     of: &Arc<Relation>,
     column_options: &[&ColumnDef],
@@ -64,7 +64,7 @@ pub(crate) fn columns_of(
 
 /// Implements `ALTER TABLE ... OF`, or `NOT OF` if `name` is `None`.
 pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>) -> PgResult<()> {
-    let of = name.map(|name| lock_type(tx, name)).transpose()?;
+    let of = name.map(|name| lock_composite_type(tx, name)).transpose()?;
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     match &of {
@@ -80,7 +80,7 @@ pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>)
         }
         None => {}
     }
-    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table.oid));
+    let (ddl, address) = (Ddl::new(scope.store(), &scope.search_path), ObjectAddress::relation(table.oid));
     let new = of.map_or(0, |of| of.class.reltype);
     ddl.delete_dependency(address, ObjectAddress::type_(table.class.reloftype))?;
     ddl.record_dependency(address, ObjectAddress::type_(new), DependencyKind::Normal)?;
@@ -114,7 +114,9 @@ fn check_same_columns(table: &Relation, of: &Relation) -> PgResult<()> {
 /// Locks and returns the typed tables that a change to a composite type must be applied to.
 pub(crate) fn lock_typed_tables(tx: Transaction<'_>, of: &Relation, cascade: bool) -> PgResult<Vec<Oid>> {
     let (scope, mut tables) = (StatementScope::current(tx)?, Vec::new());
-    for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(of.class.reltype))? {
+    for row in
+        Ddl::new(scope.store(), &scope.search_path).find_dependents(ObjectAddress::type_(of.class.reltype))?
+    {
         if (row.classid, row.objsubid) != (class::RELATION, 0)
             || scope.relation(row.objid)?.class.reloftype != of.class.reltype
         {
@@ -135,13 +137,13 @@ pub(crate) fn lock_typed_tables(tx: Transaction<'_>, of: &Relation, cascade: boo
     Ok(tables)
 }
 
-pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
+pub(crate) fn check_command_allowed(command: &AlterTableCommand) -> PgResult<()> {
     reject_for_typed_table(match command {
         AlterTableCommand::AddColumn { .. } => "add column to",
         AlterTableCommand::DropColumn { .. } => "drop column from",
         AlterTableCommand::AlterType { name, .. } => {
             return reject_for_typed_table("alter column type of")
-                .map_err(|error| crate::ddl::keep_position_if_enabled(error.at(Some(name.pos))));
+                .map_err(|error| crate::ddl::strip_position_unless_enabled(error.at(Some(name.pos))));
         }
         _ => return Ok(()),
     })

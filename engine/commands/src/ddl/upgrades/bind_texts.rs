@@ -4,8 +4,8 @@
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
     AnalyzeContext, ParseExprKind, RoutineBody, Rule, TableShape, analyze_default, analyze_expression,
-    analyze_for_names, analyze_generated, analyze_parameter_defaults, domain_value_table,
-    references_of_query, stored,
+    analyze_generated, analyze_parameter_defaults, analyze_to_resolve_names, domain_value_table,
+    query_references, stored,
 };
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
 use redoubt_catalog::rows::{
@@ -17,9 +17,9 @@ use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{shape_of, store_expression, with_analyze_context_in_path};
+use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context_in_path};
 use redoubt_statement::transaction::Transaction;
-use redoubt_statement::triggers::analyze_when;
+use redoubt_statement::triggers::analyze_when_condition;
 use redoubt_version::is_built_in;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -30,20 +30,20 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read or written.
-pub fn bind_texts(tx: Transaction<'_>, first: Oid) -> PgResult<bool> {
+pub fn bind_sql_definitions(tx: Transaction<'_>, first_oid: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let binder = Binder {
         scope: &scope,
-        ddl: Ddl::new(scope.store(), &scope.path),
-        first,
-        is_complete: Cell::new(true),
+        ddl: Ddl::new(scope.store(), &scope.search_path),
+        first_oid,
+        has_bound_all: Cell::new(true),
     };
     binder.bind_routines()?;
     binder.bind_defaults_and_checks()?;
     binder.bind_conditions()?;
     binder.bind_indexes_and_partitions()?;
     binder.bind_rules()?;
-    Ok(binder.is_complete.get())
+    Ok(binder.has_bound_all.get())
 }
 
 /// Records the missing dependencies on functions, operators, types and collations, so that they cannot be dropped while
@@ -53,10 +53,10 @@ pub(crate) fn add_dependencies(
     holder: ObjectAddress,
     mut needs: Vec<ObjectAddress>,
 ) -> PgResult<()> {
-    let known = ddl.dependencies_of(holder)?;
+    let known = ddl.find_dependencies(holder)?;
     needs.retain(|need| {
         need.class != class::RELATION
-            && need.sub == 0
+            && need.sub_id == 0
             && !known.iter().any(|row| (row.refclassid, row.refobjid) == (need.class, need.object))
     });
     ddl.record_dependencies(holder, &needs, DependencyKind::Normal)
@@ -65,26 +65,26 @@ pub(crate) fn add_dependencies(
 struct Binder<'a> {
     scope: &'a StatementScope<'a>,
     ddl: Ddl<'a>,
-    first: Oid,
-    is_complete: Cell<bool>,
+    first_oid: Oid,
+    has_bound_all: Cell<bool>,
 }
 
 /// One definition stored as SQL text.
 struct SqlDefinition<'a> {
     binder: &'a Binder<'a>,
-    holder: ObjectAddress,
+    owning_object: ObjectAddress,
     sql: &'a str,
-    path: &'a [Oid],
+    search_path: &'a [Oid],
     /// Whether to reject functions and operators that `pg_depend` does not list for this definition.
-    only_recorded: bool,
+    allows_only_recorded_objects: bool,
 }
 
 /// The search path that storage formats 2 and 3 used to resolve a definition's names at run time.
 #[derive(Clone, Copy, PartialEq)]
 enum LegacySearchPath {
-    Catalog,
+    PgCatalogOnly,
     /// The path is `pg_catalog` and the relation's schema. Used for views and column defaults.
-    OwnSchema,
+    PgCatalogAndRelationSchema,
 }
 
 /// Whether an error is caused by the definition rather than by the server. Most error classes count, because a domain
@@ -103,14 +103,15 @@ impl Binder<'_> {
         sql: Option<&str>,
         bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        self.bind_if_sql_with_path(LegacySearchPath::Catalog, holder, table, sql, bind)
+        self.bind_if_sql_with_path(LegacySearchPath::PgCatalogOnly, holder, table, sql, bind)
     }
 
     /// Returns the schemas of the `=` operators that a definition depends on. SQL cannot qualify the operator in USING,
     /// NULLIF, CASE and IS DISTINCT FROM.
     fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
         let mut schemas = Vec::new();
-        for row in self.ddl.dependencies_of(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR) {
+        for row in self.ddl.find_dependencies(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR)
+        {
             let operator = self.scope.catalog().operator_by_oid(row.refobjid)?;
             schemas.extend(operator.filter(|one| &*one.oprname == "=").map(|one| one.oprnamespace));
         }
@@ -125,16 +126,26 @@ impl Binder<'_> {
         sql: Option<&str>,
         mut bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        let Some(sql) = sql.filter(|sql| oid >= self.first && !is_stored_tree(sql)) else { return Ok(()) };
-        let holder = ObjectAddress::new(class, oid);
+        let Some(sql) = sql.filter(|sql| oid >= self.first_oid && !is_stored_tree(sql)) else {
+            return Ok(());
+        };
+        let owning_object = ObjectAddress::new(class, oid);
         let schema = self.scope.catalog().relation_by_oid(table)?.map(|table| table.namespace);
         // Prefer the path under which rows were indexed, routed and checked, because another schema may have a
         // better-matching overload.
-        let used: Vec<Oid> =
-            [PG_CATALOG].into_iter().chain(schema.filter(|_| path == LegacySearchPath::OwnSchema)).collect();
-        let mut wider = [used.clone(), self.equality_schemas(holder)?].concat();
-        let mut attempt = |path: &[Oid], only_recorded| {
-            bind(&SqlDefinition { binder: self, holder, sql, path, only_recorded })
+        let used: Vec<Oid> = [PG_CATALOG]
+            .into_iter()
+            .chain(schema.filter(|_| path == LegacySearchPath::PgCatalogAndRelationSchema))
+            .collect();
+        let mut wider = [used.clone(), self.equality_schemas(owning_object)?].concat();
+        let mut attempt = |search_path: &[Oid], allows_only_recorded_objects| {
+            bind(&SqlDefinition {
+                binder: self,
+                owning_object,
+                sql,
+                search_path,
+                allows_only_recorded_objects,
+            })
         };
         let mut result = attempt(&wider, wider != used);
         if wider != used && result.as_ref().is_err_and(is_definition_error) {
@@ -146,13 +157,13 @@ impl Binder<'_> {
         }
         match result {
             Err(error) if is_definition_error(&error) => {
-                let object = self.ddl.describe(holder)?;
+                let object = self.ddl.describe(owning_object)?;
                 tracing::warn!(
                     object,
                     error = error.message(),
                     "could not analyze a definition; keeping it as SQL text"
                 );
-                self.is_complete.set(false);
+                self.has_bound_all.set(false);
                 Ok(())
             }
             result => result,
@@ -163,16 +174,16 @@ impl Binder<'_> {
         for row in self.scope.catalog().scan::<PgProc>()? {
             self.bind_if_sql((class::PROC, row.oid), 0, row.proargdefaults.as_deref(), |text| {
                 let defaults = text.analyze_with(|context| analyze_parameter_defaults(&row, context))?;
-                text.set("proargdefaults", text.store_expressions(&defaults)?)
+                text.write_catalog_column("proargdefaults", text.store_expressions(&defaults)?)
             })?;
             self.bind_if_sql((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
                 let Some(body) = text.analyze_with(|context| RoutineBody::read(&row, context))? else {
                     return Ok(());
                 };
                 text.record_dependencies(
-                    body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect(),
+                    body.statements.iter().flat_map(|(query, _)| query_references(query)).collect(),
                 )?;
-                text.set("prosqlbody", body.serialize(self.scope.catalog())?)
+                text.write_catalog_column("prosqlbody", body.serialize(self.scope.catalog())?)
             })?;
         }
         Ok(())
@@ -182,18 +193,21 @@ impl Binder<'_> {
         let catalog = self.scope.catalog();
         for row in catalog.scan::<PgType>()? {
             self.bind_if_sql((class::TYPE, row.oid), 0, row.typdefaultbin.as_deref(), |text| {
-                text.set("typdefaultbin", text.bind_expressions(None)?)
+                text.write_catalog_column("typdefaultbin", text.bind_expressions(None)?)
             })?;
         }
         for row in catalog
             .scan::<PgAttrdef>()?
             .iter()
-            .filter(|row| row.oid >= self.first && !is_stored_tree(&row.adbin))
+            .filter(|row| row.oid >= self.first_oid && !is_stored_tree(&row.adbin))
         {
             let table = self.scope.relation(row.adrelid)?;
             let column = &table.desc.attrs[row.adnum as usize - 1];
-            let path =
-                if column.generated == 0 { LegacySearchPath::OwnSchema } else { LegacySearchPath::Catalog };
+            let path = if column.generated == 0 {
+                LegacySearchPath::PgCatalogAndRelationSchema
+            } else {
+                LegacySearchPath::PgCatalogOnly
+            };
             self.bind_if_sql_with_path(
                 path,
                 (class::ATTRDEF, row.oid),
@@ -203,9 +217,9 @@ impl Binder<'_> {
                     let raw = parse_expression(text.sql)?;
                     let expr = text.analyze_with(|context| match column.generated {
                         0 => analyze_default(&raw, column, context),
-                        _ => analyze_generated(&raw, column, &shape_of(&table), context),
+                        _ => analyze_generated(&raw, column, &table_shape(&table), context),
                     })?;
-                    text.set("adbin", text.store_expressions(&[expr])?)
+                    text.write_catalog_column("adbin", text.store_expressions(&[expr])?)
                 },
             )?;
         }
@@ -218,7 +232,7 @@ impl Binder<'_> {
                     )?))?,
                     table => text.bind_for_table(table)?,
                 };
-                text.set("conbin", stored)
+                text.write_catalog_column("conbin", stored)
             })?;
         }
         Ok(())
@@ -228,7 +242,7 @@ impl Binder<'_> {
         let catalog = self.scope.catalog();
         let bind = |holder, table, column: &str, sql: Option<Arc<str>>| {
             self.bind_if_sql(holder, table, sql.as_deref(), |text| {
-                text.set(column, text.bind_for_table(table)?)
+                text.write_catalog_column(column, text.bind_for_table(table)?)
             })
         };
         for row in catalog.scan::<PgPolicy>()? {
@@ -244,9 +258,14 @@ impl Binder<'_> {
         for row in catalog.scan::<PgTrigger>()? {
             self.bind_if_sql((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
                 let (table, raw) = (self.scope.relation(row.tgrelid)?, parse_expression(text.sql)?);
-                text.set(
+                text.write_catalog_column(
                     "tgqual",
-                    text.store_expressions(&[analyze_when(&raw, &table, &self.scope.env(), text.path)?])?,
+                    text.store_expressions(&[analyze_when_condition(
+                        &raw,
+                        &table,
+                        &self.scope.env(),
+                        text.search_path,
+                    )?])?,
                 )
             })?;
         }
@@ -269,12 +288,18 @@ impl Binder<'_> {
             let (table, mut known) = (row.partrelid, None);
             self.bind_if_sql((class::RELATION, table), table, row.partexprs.as_deref(), |text| {
                 let stored = Some(text.bind_for_table(table)?);
-                self.ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
-                    row.partexprs = stored
-                })
+                self.ddl.update_by_oid::<PgPartitionedTable>(
+                    index_oids::PARTITIONED_PARTRELID,
+                    table,
+                    |row| row.partexprs = stored,
+                )
             })?;
-            for child in
-                self.scope.catalog().children_of(table)?.iter().filter(|child| child.inhrelid >= self.first)
+            for child in self
+                .scope
+                .catalog()
+                .direct_children(table)?
+                .iter()
+                .filter(|child| child.inhrelid >= self.first_oid)
             {
                 let child = self.scope.relation(child.inhrelid)?;
                 self.bind_if_sql(
@@ -293,9 +318,9 @@ impl Binder<'_> {
                         let Some(at) = all.tables.iter().position(|one| one.oid == child.oid) else {
                             return Ok(());
                         };
-                        text.set(
+                        text.write_catalog_column(
                             "relpartbound",
-                            crate::ddl::partitions::partition_bound::store_bound(
+                            crate::ddl::partitions::partition_bound::serialize_bound(
                                 self.scope,
                                 &all.key,
                                 &all.bounds[at],
@@ -310,8 +335,11 @@ impl Binder<'_> {
 
     fn bind_rules(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgRewrite>()? {
-            let path =
-                if row.ev_type == '1' { LegacySearchPath::OwnSchema } else { LegacySearchPath::Catalog };
+            let path = if row.ev_type == '1' {
+                LegacySearchPath::PgCatalogAndRelationSchema
+            } else {
+                LegacySearchPath::PgCatalogOnly
+            };
             self.bind_if_sql_with_path(
                 path,
                 (class::REWRITE, row.oid),
@@ -320,16 +348,19 @@ impl Binder<'_> {
                 |text| {
                     if row.ev_type == '1' {
                         let query = text.analyze_with(|context| {
-                            analyze_for_names(&parse_stored_query(text.sql)?, context)
+                            analyze_to_resolve_names(&parse_stored_query(text.sql)?, context)
                         })?;
-                        text.record_dependencies(references_of_query(&query))?;
-                        return text.set("ev_action", stored::serialize_view(&query, self.scope.catalog())?);
+                        text.record_dependencies(query_references(&query))?;
+                        return text.write_catalog_column(
+                            "ev_action",
+                            stored::serialize_view(&query, self.scope.catalog())?,
+                        );
                     }
                     let table = self.scope.relation(row.ev_class)?;
                     let rule = text.analyze_with(|context| Rule::read(&row, &table, context))?;
-                    let texts = crate::ddl::views::rule::texts_of(self.scope, &rule, &table)?;
+                    let texts = crate::ddl::views::rule::qual_and_action_texts(self.scope, &rule, &table)?;
                     text.record_dependencies(rule.references(table.oid))?;
-                    self.ddl.change::<PgRewrite>(index_oids::REWRITE_OID, row.oid, |row| {
+                    self.ddl.update_by_oid::<PgRewrite>(index_oids::REWRITE_OID, row.oid, |row| {
                         (row.ev_qual, row.ev_action) = texts
                     })
                 },
@@ -341,11 +372,11 @@ impl Binder<'_> {
 
 impl SqlDefinition<'_> {
     fn analyze_with<T>(&self, analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>) -> PgResult<T> {
-        with_analyze_context_in_path(self.binder.scope, self.path, analyze)
+        with_analyze_context_in_path(self.binder.scope, self.search_path, analyze)
     }
 
     fn bind_for_table(&self, table: Oid) -> PgResult<Arc<str>> {
-        self.bind_expressions(Some(&shape_of(&*self.binder.scope.relation(table)?)))
+        self.bind_expressions(Some(&table_shape(&*self.binder.scope.relation(table)?)))
     }
 
     /// Analyzes the definition's expressions against `shape` and returns their stored form.
@@ -360,15 +391,15 @@ impl SqlDefinition<'_> {
 
     fn store_expressions(&self, exprs: &[Expr]) -> PgResult<Arc<str>> {
         self.record_dependencies(
-            exprs.iter().flat_map(|expr| redoubt_analyze::references_of_policy(expr, 0)).collect(),
+            exprs.iter().flat_map(|expr| redoubt_analyze::policy_references(expr, 0)).collect(),
         )?;
-        let texts = exprs.iter().map(|expr| store_expression(self.binder.scope, expr));
+        let texts = exprs.iter().map(|expr| expression_to_stored(self.binder.scope, expr));
         Ok(join_expressions(&texts.collect::<PgResult<Vec<_>>>()?).into())
     }
 
     fn record_dependencies(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
-        if self.only_recorded {
-            let known = self.binder.ddl.dependencies_of(self.holder)?;
+        if self.allows_only_recorded_objects {
+            let known = self.binder.ddl.find_dependencies(self.owning_object)?;
             let is_new = |need: &ObjectAddress| {
                 [class::PROC, class::OPERATOR].contains(&need.class)
                     && !is_built_in(need.object)
@@ -381,10 +412,10 @@ impl SqlDefinition<'_> {
                 ));
             }
         }
-        add_dependencies(&self.binder.ddl, self.holder, objects)
+        add_dependencies(&self.binder.ddl, self.owning_object, objects)
     }
 
-    fn set(&self, column: &str, stored: Arc<str>) -> PgResult<()> {
-        self.binder.ddl.set_object_column(self.holder, column, Datum::Text(stored))
+    fn write_catalog_column(&self, column: &str, stored: Arc<str>) -> PgResult<()> {
+        self.binder.ddl.set_object_column(self.owning_object, column, Datum::Text(stored))
     }
 }

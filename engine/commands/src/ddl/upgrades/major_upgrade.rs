@@ -9,7 +9,7 @@ mod results;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
     DeparseContext, RoutineBody, Rule, deparse_query, deparse_with_row_params, domain_value_table,
-    references_of_policy, references_of_query, stored,
+    policy_references, query_references, stored,
 };
 use redoubt_catalog::ddl::{ObjectAddress, PG_CATALOG, class};
 use redoubt_catalog::rows::*;
@@ -23,16 +23,16 @@ use redoubt_sql::{is_stored_tree, parse_expression};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::{Flag, Parameter};
 use redoubt_statement::stored_text::{
-    canonical_env, canonical_sql, read_query, read_standalone_expression, shape_of,
+    canonical_env, canonical_sql, read_standalone_expression, read_view_query, table_shape,
     with_analyze_context_in_path,
 };
 use redoubt_statement::transaction::Transaction;
-use redoubt_statement::triggers::{ROWS, analyze_when};
+use redoubt_statement::triggers::{ROW_PARAMETER_NAMES, analyze_when_condition};
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const PATH: &[Oid] = &[PG_CATALOG];
+const SEARCH_PATH: &[Oid] = &[PG_CATALOG];
 
 /// The catalogs that contain definitions. Each entry has the catalog, the object class of its first column, and the
 /// column with the table's OID.
@@ -58,34 +58,34 @@ const DEFINITION_CATALOGS: &[(Oid, Oid, Option<&str>)] = &[
 pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
     let scope = StatementScope::current(tx)?;
     let mut blockers = upgrade.convert_rows(scope.store())?;
-    blockers.extend(results::blockers(&scope, upgrade)?);
+    blockers.extend(results::blockers_from_changed_functions(&scope, upgrade)?);
     let mut before = BTreeMap::new();
     for holder in scan_definition_rows(&scope, |holder| holder.is_affected(upgrade))? {
-        match holder.read(&scope, upgrade) {
+        match holder.summarize(&scope, upgrade) {
             Ok(meaning) => _ = before.insert(holder.object, (holder, meaning)),
-            Err(error) => blockers.push(holder.blocker(&scope, error.message())?),
+            Err(error) => blockers.push(holder.describe_blocker(&scope, error.message())?),
         }
     }
     for (holder, meaning) in before.values() {
-        scope.store().update(holder.catalog, holder.id, &holder.row, &meaning.as_sql)?;
+        scope.store().update(holder.catalog, holder.id, &holder.row, &meaning.deparsed_row)?;
     }
     blockers.extend(upgrade.apply_initial_data(scope.store())?);
-    blockers.extend(removed_settings(&scope)?);
+    blockers.extend(blockers_from_removed_settings(&scope)?);
     for is_bound in [false, true] {
         if before.is_empty() || is_bound && !blockers.is_empty() {
             break;
         }
         if is_bound {
-            crate::ddl::bind_texts(tx, FIRST_NORMAL_OID)?;
+            crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID)?;
         }
         for holder in scan_definition_rows(&scope, |holder| {
             !is_built_in(holder.object.object) && before.contains_key(&holder.object)
         })? {
-            let reason = match holder.read(&scope, upgrade) {
-                Ok(now) => before[&holder.object].1.difference(&now, &scope, upgrade)?,
+            let reason = match holder.summarize(&scope, upgrade) {
+                Ok(now) => before[&holder.object].1.describe_difference(&now, &scope, upgrade)?,
                 Err(error) => Some(error.message().to_owned()),
             };
-            blockers.extend(reason.map(|reason| holder.blocker(&scope, &reason)).transpose()?);
+            blockers.extend(reason.map(|reason| holder.describe_blocker(&scope, &reason)).transpose()?);
         }
     }
     Ok(blockers)
@@ -93,7 +93,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
 
 /// Reports the functions whose SET clause names a parameter that no longer exists or cannot be reset. They could not be
 /// called after the upgrade.
-fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
+fn blockers_from_removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     let mut blockers = Vec::new();
     for row in scope.catalog().scan::<PgProc>()? {
         for (name, _) in row.proconfig.iter().flatten().filter_map(|setting| setting.split_once('=')) {
@@ -101,7 +101,7 @@ fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
                 && Parameter::by_name(name).is_none_or(|found| found.has_flag(Flag::NoReset))
             {
                 let function =
-                    scope.catalog().describe_object(ObjectAddress::new(class::PROC, row.oid), PATH)?;
+                    scope.catalog().describe_object(ObjectAddress::new(class::PROC, row.oid), SEARCH_PATH)?;
                 blockers.push(format!(
                     "{function}: it sets \"{name}\", which no function can in the new version"
                 ));
@@ -124,12 +124,12 @@ struct DefinitionRow {
 #[derive(Default)]
 struct DefinitionSummary {
     /// The catalog row, with its definitions deparsed to SQL.
-    as_sql: Vec<Datum>,
+    deparsed_row: Vec<Datum>,
     references: BTreeSet<ObjectAddress>,
     /// The columns that the definitions read from relations that the upgrade changes.
-    columns: BTreeSet<(Oid, Arc<str>)>,
+    changed_relation_columns: BTreeSet<(Oid, Arc<str>)>,
     /// A view's columns and their types.
-    results: Vec<(Arc<str>, Oid)>,
+    view_columns: Vec<(Arc<str>, Oid)>,
 }
 
 fn scan_definition_rows(
@@ -139,7 +139,7 @@ fn scan_definition_rows(
     let mut found = Vec::new();
     for (catalog, class, table) in DEFINITION_CATALOGS {
         let catalog = system_catalog(*catalog).ok_or_else(|| PgError::internal("unknown catalog"))?;
-        let table = table.map(|name| catalog.column(name));
+        let table = table.map(|name| catalog.column_position(name));
         scope.store().scan(catalog, &mut |id, row| {
             let (object, table) =
                 (ObjectAddress::new(*class, row[0].as_oid()?), table.map_or(Ok(0), |at| row[at].as_oid())?);
@@ -154,7 +154,7 @@ fn scan_definition_rows(
 
 impl DefinitionRow {
     /// Returns the row's definitions, each with the name of its column.
-    fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    fn definition_texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.catalog.columns.columns.iter().zip(&self.row).filter_map(|((name, type_oid), value)| match value
         {
             Datum::Text(text) if *type_oid == types::PG_NODE_TREE => Some((*name, &**text)),
@@ -163,33 +163,38 @@ impl DefinitionRow {
     }
 
     fn is_affected(&self, upgrade: &MajorUpgrade) -> bool {
-        self.texts().filter(|(_, text)| is_stored_tree(text)).any(|(_, text)| {
+        self.definition_texts().filter(|(_, text)| is_stored_tree(text)).any(|(_, text)| {
             stored::referenced_objects(text)
                 .chain([ObjectAddress::relation(self.table)])
                 .any(|object| upgrade.changes_object(object))
         })
     }
 
-    fn blocker(&self, scope: &StatementScope<'_>, reason: &str) -> PgResult<String> {
+    fn describe_blocker(&self, scope: &StatementScope<'_>, reason: &str) -> PgResult<String> {
         let is_view =
             self.object.class == class::REWRITE && PgRewrite::from_datums(&self.row)?.ev_type == '1';
         let object = if is_view { ObjectAddress::relation(self.table) } else { self.object };
-        Ok(format!("{}: {reason}", scope.catalog().describe_object(object, PATH)?))
+        Ok(format!("{}: {reason}", scope.catalog().describe_object(object, SEARCH_PATH)?))
     }
 
-    fn read(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<DefinitionSummary> {
+    fn summarize(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<DefinitionSummary> {
         let (env, mut meaning) = (
             canonical_env(scope),
-            DefinitionSummary { as_sql: self.row.clone(), ..DefinitionSummary::default() },
+            DefinitionSummary { deparsed_row: self.row.clone(), ..DefinitionSummary::default() },
         );
-        let printer = || DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
-        for (column, text) in self.texts() {
+        let printer = || DeparseContext {
+            catalog: scope.catalog(),
+            env: &env,
+            search_path: SEARCH_PATH,
+            pretty: false,
+        };
+        for (column, text) in self.definition_texts() {
             let sql = match column {
                 "ev_qual" => continue,
-                "ev_action" => self.read_rule(scope, printer(), &mut meaning)?,
+                "ev_action" => self.summarize_rule(scope, printer(), &mut meaning)?,
                 "prosqlbody" => {
                     let row = PgProc::from_datums(&self.row)?;
-                    let Some(body) = with_analyze_context_in_path(scope, PATH, |context| {
+                    let Some(body) = with_analyze_context_in_path(scope, SEARCH_PATH, |context| {
                         RoutineBody::read(&row, context)
                     })?
                     else {
@@ -205,34 +210,37 @@ impl DefinitionRow {
                     }
                     meaning
                         .references
-                        .extend(body.statements.iter().flat_map(|(query, _)| references_of_query(query)));
-                    printer().routine_body(&body, None)?
+                        .extend(body.statements.iter().flat_map(|(query, _)| query_references(query)));
+                    printer().deparse_routine_body(&body, None)?
                 }
                 "tgqual" => {
-                    let expr = analyze_when(
+                    let expr = analyze_when_condition(
                         &parse_expression(text)?,
                         &*scope.relation(self.table)?,
                         &scope.env(),
-                        PATH,
+                        SEARCH_PATH,
                     )?;
-                    meaning.references.extend(references_of_policy(&expr, 0));
-                    deparse_with_row_params(&expr, ROWS, printer())?
+                    meaning.references.extend(policy_references(&expr, 0));
+                    deparse_with_row_params(&expr, ROW_PARAMETER_NAMES, printer())?
                 }
-                _ => self.read_expressions(scope, text, &mut meaning)?,
+                _ => self.summarize_expressions(scope, text, &mut meaning)?,
             };
-            meaning.as_sql[self.catalog.column(column)] = Datum::text(sql);
+            meaning.deparsed_row[self.catalog.column_position(column)] = Datum::text(sql);
         }
-        for used in meaning.references.iter().filter(|used| used.class == class::RELATION && used.sub > 0) {
+        for used in meaning.references.iter().filter(|used| used.class == class::RELATION && used.sub_id > 0)
+        {
             if upgrade.changes_object(ObjectAddress::relation(used.object)) {
                 let relation = scope.relation(used.object)?;
-                let column = relation.desc.attrs.get(used.sub as usize - 1);
-                meaning.columns.extend(column.map(|column| (used.object, column.name.clone())));
+                let column = relation.desc.attrs.get(used.sub_id as usize - 1);
+                meaning
+                    .changed_relation_columns
+                    .extend(column.map(|column| (used.object, column.name.clone())));
             }
         }
         Ok(meaning)
     }
 
-    fn read_rule(
+    fn summarize_rule(
         &self,
         scope: &StatementScope<'_>,
         printer: DeparseContext<'_>,
@@ -240,27 +248,28 @@ impl DefinitionRow {
     ) -> PgResult<String> {
         let (row, table) = (PgRewrite::from_datums(&self.row)?, scope.relation(self.table)?);
         if row.ev_type == '1' {
-            let query = read_query(scope, &table)?;
+            let query = read_view_query(scope, &table)?;
             let names: Vec<Arc<str>> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
             let types = query
                 .target_list
                 .iter()
                 .filter(|target| !target.junk)
                 .map(|target| target.expr.ty().type_oid);
-            meaning.results.extend(names.iter().cloned().zip(types));
-            meaning.references.extend(references_of_query(&query));
+            meaning.view_columns.extend(names.iter().cloned().zip(types));
+            meaning.references.extend(query_references(&query));
             return deparse_query(&query, Some(&names), printer);
         }
-        let rule = with_analyze_context_in_path(scope, PATH, |context| Rule::read(&row, &table, context))?;
+        let rule =
+            with_analyze_context_in_path(scope, SEARCH_PATH, |context| Rule::read(&row, &table, context))?;
         meaning.references.extend(rule.references(table.oid));
-        let (condition, actions) = printer.rule_parts(&rule, &table)?;
+        let (condition, actions) = printer.deparse_condition_and_actions(&rule, &table)?;
         if let Some(condition) = condition {
-            meaning.as_sql[self.catalog.column("ev_qual")] = Datum::text(condition);
+            meaning.deparsed_row[self.catalog.column_position("ev_qual")] = Datum::text(condition);
         }
         Ok(actions.join(";"))
     }
 
-    fn read_expressions(
+    fn summarize_expressions(
         &self,
         scope: &StatementScope<'_>,
         text: &str,
@@ -273,12 +282,12 @@ impl DefinitionRow {
                 Some(domain_value_table(&domain.row, &catalog)?)
             }
             (0, _) => None,
-            (table, _) => Some(shape_of(&*scope.relation(table)?)),
+            (table, _) => Some(table_shape(&*scope.relation(table)?)),
         };
         let mut printed = Vec::new();
         for text in split_expressions(text) {
             let expr: Expr = read_standalone_expression(scope, &text, shape.as_ref())?;
-            meaning.references.extend(references_of_policy(&expr, self.table));
+            meaning.references.extend(policy_references(&expr, self.table));
             printed.push(canonical_sql(scope, &expr, shape.as_ref())?);
         }
         Ok(join_expressions(&printed))
@@ -287,13 +296,13 @@ impl DefinitionRow {
 
 impl DefinitionSummary {
     /// Describes how `now` differs from this summary, or returns `None` if it does not.
-    fn difference(
+    fn describe_difference(
         &self,
         now: &Self,
         scope: &StatementScope<'_>,
         upgrade: &MajorUpgrade,
     ) -> PgResult<Option<String>> {
-        let describe = |object: &ObjectAddress| scope.catalog().describe_object(*object, PATH);
+        let describe = |object: &ObjectAddress| scope.catalog().describe_object(*object, SEARCH_PATH);
         let is_reordered =
             |used: &&ObjectAddress| used.class == class::PROC && upgrade.reorders_results(used.object);
         let is_users = |used: &&ObjectAddress| {
@@ -306,13 +315,15 @@ impl DefinitionSummary {
                 "its SQL does not distinguish {} from another object of the same name",
                 describe(other)?
             ))
-        } else if let Some((relation, column)) = self.columns.difference(&now.columns).next() {
+        } else if let Some((relation, column)) =
+            self.changed_relation_columns.difference(&now.changed_relation_columns).next()
+        {
             Some(format!(
                 "it would no longer read column {column} of {}",
                 describe(&ObjectAddress::relation(*relation))?
             ))
         } else if let Some((_, (column, type_oid))) =
-            self.results.iter().zip(&now.results).find(|(old, new)| old != new)
+            self.view_columns.iter().zip(&now.view_columns).find(|(old, new)| old != new)
         {
             Some(format!("column {column} would be of {}", describe(&ObjectAddress::type_(*type_oid))?))
         } else {

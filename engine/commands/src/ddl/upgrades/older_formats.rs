@@ -7,18 +7,18 @@ use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
 use redoubt_plan::CatalogReader;
-use redoubt_plan::partition::{FORMAT_4_HASH, JSONB_HASH_FUNCTIONS};
+use redoubt_plan::partition::{FORMAT_4_HASH_FUNCTION, JSONB_HASH_FUNCTIONS};
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::older_formats::{Migration, type_contains};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::stored_text::read_query;
+use redoubt_statement::stored_text::read_view_query;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 
 /// The name of the schema for the operator classes that use the `jsonb` hash function of storage format 4.
-const SCHEMA: &str = "redoubt_format_4";
+const FORMAT_4_SCHEMA: &str = "redoubt_format_4";
 
 /// Applies a migration's catalog changes and returns whether they are complete.
 ///
@@ -26,12 +26,12 @@ const SCHEMA: &str = "redoubt_format_4";
 /// Fails if the catalogs cannot be read or written.
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
-        Migration::BoundDefinitions => crate::ddl::bind_texts(tx, FIRST_NORMAL_OID),
+        Migration::BoundDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
         Migration::JsonbPartitions => keep_partition_hashes(tx).map(|()| true),
-        Migration::ViewOrigins => show_view_origins(tx).map(|()| true),
+        Migration::ViewOrigins => record_view_column_origins(tx).map(|()| true),
         Migration::ToastIndexes => {
             let scope = StatementScope::current(tx)?;
-            Ddl::new(scope.store(), &scope.path).complete_toast_tables().map(|()| true)
+            Ddl::new(scope.store(), &scope.search_path).upgrade_old_toast_tables().map(|()| true)
         }
         Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
     }
@@ -49,7 +49,7 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
             && class.relpersistence != 't'
             && let Some(index) = scope.catalog().index_by_oid(class.oid)?
             && index.row.indisready
-            && migration.changes_keys(&scope, &index)?
+            && migration.changes_index_keys(&scope, &index)?
         {
             found.push((index.table, index.oid));
         }
@@ -61,12 +61,12 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
 ///
 /// # Errors
 /// `23505` if its old keys allowed duplicates to be inserted.
-pub fn rebuild_outdated(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+pub fn rebuild_outdated_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
     crate::ddl::tables::rewrite::rebuild_index(tx, table, index)
 }
 
-fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
+fn record_view_column_origins(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     for rule in scope
         .catalog()
@@ -75,12 +75,12 @@ fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
         .filter(|rule| redoubt_sql::is_stored_tree(&rule.ev_action))
     {
         let targets = match rule.ev_type {
-            '1' => read_query(&scope, &*scope.relation(rule.ev_class)?)?.target_list,
+            '1' => read_view_query(&scope, &*scope.relation(rule.ev_class)?)?.target_list,
             _ => Vec::new(),
         };
         let text = stored::wrap_in_envelope(&rule.ev_action, &targets);
         if text != rule.ev_action {
-            Ddl::new(scope.store(), &scope.path).change::<PgRewrite>(
+            Ddl::new(scope.store(), &scope.search_path).update_by_oid::<PgRewrite>(
                 index_oids::REWRITE_OID,
                 rule.oid,
                 |row| row.ev_action = text,
@@ -108,10 +108,10 @@ pub(crate) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult
 
 fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     for (at, class_type) in columns_hashing_jsonb(tx, table)? {
-        let kept = format_4_class(tx, class_type)?;
+        let kept = format_4_hash_opclass(tx, class_type)?;
         let scope = StatementScope::current(tx)?;
-        let ddl = Ddl::new(scope.store(), &scope.path);
-        ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
+        ddl.update_by_oid::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
             row.partclass[at] = kept
         })?;
         ddl.record_dependency(
@@ -128,14 +128,18 @@ fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize, Oid)>> {
     let scope = StatementScope::current(tx)?;
     let (catalog, env, mut found) = (scope.catalog(), scope.env(), Vec::new());
-    let facts = CatalogReader { view: catalog, env: &env, path: &scope.path, host: &scope };
+    let facts = CatalogReader { view: catalog, env: &env, search_path: &scope.search_path, host: &scope };
     for (at, column) in facts.partition_key(&*scope.relation(table)?)?.columns.iter().enumerate() {
-        if let Some((_, function)) =
-            redoubt_plan::PlanCatalog::extended_hash(&facts, column.family, column.class_type)?
-            && catalog.proc_by_oid(function)?.is_some_and(|row| JSONB_HASH_FUNCTIONS.contains(&&*row.prosrc))
+        if let Some((_, function)) = redoubt_plan::PlanCatalog::extended_hash_function(
+            &facts,
+            column.family,
+            column.opclass_input_type,
+        )? && catalog
+            .proc_by_oid(function)?
+            .is_some_and(|row| JSONB_HASH_FUNCTIONS.contains(&&*row.prosrc))
             && type_contains(&scope, column.type_oid, types::JSONB)?
         {
-            found.push((at, column.class_type));
+            found.push((at, column.opclass_input_type));
         }
     }
     Ok(found)
@@ -143,17 +147,21 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
 
 /// Returns the hash operator class that hashes as storage format 4 did, for `jsonb` or for all arrays, records or
 /// ranges. Creates it on first use.
-fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
+fn format_4_hash_opclass(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     let scope = StatementScope::current(tx)?;
-    let schema = match scope.catalog().namespace_by_name(SCHEMA)? {
+    let schema = match scope.catalog().namespace_by_name(FORMAT_4_SCHEMA)? {
         Some(found) if scope.catalog().is_superuser(found.nspowner)? => found.oid,
-        _ => Ddl::new(scope.store(), &scope.path).create_schema(SCHEMA, tx.session_info.user_oid(), false)?,
+        _ => Ddl::new(scope.store(), &scope.search_path).create_schema(
+            FORMAT_4_SCHEMA,
+            tx.session_info.user_oid(),
+            false,
+        )?,
     };
     let unknown = || PgError::internal(format!("type {class_type} has no hash of format 4"));
     let name = &redoubt_functions::builtin_type(class_type).ok_or_else(unknown)?.name;
     let class_name = format!("{name}_ops");
     let find = || -> PgResult<Option<Oid>> {
-        let classes = StatementScope::current(tx)?.catalog().opclasses_of(HASH)?;
+        let classes = StatementScope::current(tx)?.catalog().opclasses_of_method(HASH)?;
         Ok(classes
             .iter()
             .find(|row| row.opcnamespace == schema && *row.opcname == *class_name)
@@ -162,10 +170,10 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     if let Some(found) = find()? {
         return Ok(found);
     }
-    let function = format!("{SCHEMA}.hash(pg_catalog.{name}, bigint)");
+    let function = format!("{FORMAT_4_SCHEMA}.hash(pg_catalog.{name}, bigint)");
     let script = format!(
-        "CREATE FUNCTION {function} RETURNS bigint LANGUAGE internal IMMUTABLE STRICT PARALLEL SAFE AS '{FORMAT_4_HASH}';
-         CREATE OPERATOR CLASS {SCHEMA}.{class_name} FOR TYPE pg_catalog.{name} USING hash
+        "CREATE FUNCTION {function} RETURNS bigint LANGUAGE internal IMMUTABLE STRICT PARALLEL SAFE AS '{FORMAT_4_HASH_FUNCTION}';
+         CREATE OPERATOR CLASS {FORMAT_4_SCHEMA}.{class_name} FOR TYPE pg_catalog.{name} USING hash
              AS OPERATOR 1 pg_catalog.=, FUNCTION 2 {function}"
     );
     // Run the statements directly, because going through the session would fire event triggers.
@@ -173,7 +181,9 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
         let StatementKind::Utility(utility) = statement.kind else { return Err(unknown()) };
         match &*utility {
             UtilityStatement::CreateFunction(create) => crate::ddl::create_function(tx, create)?,
-            UtilityStatement::CollationOrOpclass(create) => crate::ddl::define_ordering(tx, create)?,
+            UtilityStatement::CollationOrOpclass(create) => {
+                crate::ddl::execute_collation_or_opclass_ddl(tx, create)?
+            }
             _ => return Err(unknown()),
         }
     }

@@ -28,16 +28,16 @@ use std::sync::Arc;
 /// The result rows of a view's query.
 pub(super) struct NewRows {
     rows: TupleStore,
-    by_digest: Sort,
+    entries_by_digest: DigestSort,
 }
 
 /// The rows to insert into and delete from a view.
 pub(super) struct RefreshDiff {
-    rows: TupleStore,
+    new_rows: TupleStore,
     /// The view's rows to delete, sorted by TID.
-    removed: Sort,
+    entries_to_delete: DigestSort,
     /// The entries of the `new_rows` that must be inserted, sorted by row number.
-    added: Sort,
+    entries_to_insert: DigestSort,
 }
 
 impl NewRows {
@@ -47,15 +47,16 @@ impl NewRows {
         view: &Relation,
         planned: &PlannedStatement,
     ) -> PgResult<NewRows> {
-        let work = StatementScope::current(tx)?.storage().work;
-        let (mut rows, mut by_digest) = (TupleStore::new(&work, view.desc.len()), Sort::by_digest(&work));
+        let work = StatementScope::current(tx)?.storage().work_limits;
+        let (mut rows, mut entries_by_digest) =
+            (TupleStore::new(&work, view.desc.len()), DigestSort::by_digest(&work));
         let (mut place, mut tuple) = (0, Vec::new());
         fill_from_plan(tx, view.oid, planned, &[], None, None, &mut |row| {
-            by_digest.push(Entry::from_row(&view.desc, row, place, &mut tuple)?)?;
+            entries_by_digest.push(RowDigest::from_row(&view.desc, row, place, &mut tuple)?)?;
             place += 1;
             rows.push_result(&work, row.iter().cloned())
         })?;
-        Ok(NewRows { rows, by_digest })
+        Ok(NewRows { rows, entries_by_digest })
     }
 
     /// Compares the new rows with the view's current rows.
@@ -63,22 +64,28 @@ impl NewRows {
     /// # Errors
     /// `21000` if two new rows are identical and have no NULLs, `40001` if the transaction sees outdated rows of the
     /// view.
-    pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<RefreshDiff> {
-        let NewRows { mut rows, by_digest: mut new } = self;
+    pub(super) fn diff_against_view(self, tx: Transaction<'_>, view: &Relation) -> PgResult<RefreshDiff> {
+        let NewRows { rows: mut new_rows, entries_by_digest: mut new } = self;
         let scope = StatementScope::current(tx)?;
-        let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work);
-        let (mut removed, mut added) = (Sort::by_position(&work), Sort::by_position(&work));
+        let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work_limits);
+        let (mut entries_to_delete, mut entries_to_insert) =
+            (DigestSort::by_position(&work), DigestSort::by_position(&work));
         let duplicate = redoubt_buffer::blocking(|| {
-            let mut old = Sort::by_digest(&work);
+            let mut old = DigestSort::by_digest(&work);
             // Replace the rows that this transaction cannot see, or its own later queries would miss them.
             let may_stay =
                 tx.txn().isolation() == Isolation::ReadCommitted || sees_latest_rows(&heap, tx.txn())?;
-            add_old_rows(&heap, tx.txn(), &view.desc, if may_stay { &mut old } else { &mut removed })?;
-            merge(&mut old, &mut new, &mut removed, &mut added)
+            add_old_rows(
+                &heap,
+                tx.txn(),
+                &view.desc,
+                if may_stay { &mut old } else { &mut entries_to_delete },
+            )?;
+            match_rows(&mut old, &mut new, &mut entries_to_delete, &mut entries_to_insert)
         })?;
         match duplicate {
-            Some(place) => Err(duplicate_row(&scope, view, rows.row(place as usize)?)?),
-            None => Ok(RefreshDiff { rows, removed, added }),
+            Some(place) => Err(duplicate_row_error(&scope, view, new_rows.row(place as usize)?)?),
+            None => Ok(RefreshDiff { new_rows, entries_to_delete, entries_to_insert }),
         }
     }
 }
@@ -87,24 +94,24 @@ impl RefreshDiff {
     /// Applies the changes to the view. Deletions come first, because they free the keys of changed rows.
     pub(super) fn apply(mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let txn = tx.txn();
-        self.delete_removed(tx, view)?;
+        self.delete_old_rows(tx, view)?;
         txn.advance_command()?;
-        if !self.added.is_empty {
-            self.added.finish()?;
-            self.insert_added(tx, view)?;
+        if !self.entries_to_insert.is_empty {
+            self.entries_to_insert.finish()?;
+            self.insert_new_rows(tx, view)?;
         }
         txn.advance_command().map(drop)
     }
 
-    fn delete_removed(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+    fn delete_old_rows(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let scope = StatementScope::current(tx)?;
         let (heap, mut fetched, mut row) = (scope.open(view.oid)?.heap, FetchBuf::default(), Vec::new());
-        self.removed.finish()?;
-        while let Some(entry) = self.removed.next()? {
+        self.entries_to_delete.finish()?;
+        while let Some(entry) = self.entries_to_delete.next()? {
             let tid = decode_tid(entry.position);
             heap.delete(tx.txn(), tid, LockWait::Block)?;
-            tx.count_changes(view.oid, ChangeCounts::deleted(1));
-            if scope.logs_rows_of(view.oid)? && heap.fetch_any(tid, &mut fetched)? {
+            tx.count_changes(view.oid, ChangeCounts::for_deletes(1));
+            if scope.should_log_rows(view.oid)? && heap.fetch_ignoring_visibility(tid, &mut fetched)? {
                 row.clear();
                 deform(fetched.tuple(), &view.desc, view.desc.len(), &mut row)?;
                 scope.log_row(view.oid, Some(&row), None)?;
@@ -113,23 +120,24 @@ impl RefreshDiff {
         Ok(())
     }
 
-    fn insert_added(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+    fn insert_new_rows(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let scope = StatementScope::current(tx)?;
         let env = scope.env();
-        let params = Params::fixed(view.desc.attrs.iter().map(|column| column.type_oid).collect());
-        let analysis = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let params = Params::with_fixed_types(view.desc.attrs.iter().map(|column| column.type_oid).collect());
+        let analysis =
+            AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
         let (query, settings) = (analyze_refresh_insert(view, analysis)?, tx.planner_settings());
         let plan =
             tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy(query, None, context))?;
         let plan = Arc::new(plan);
         // Check the privileges on the functions that the indexes call.
-        tx.check_permissions(&scope, &plan)?;
+        tx.check_relation_privileges(&scope, &plan)?;
         // The view's own lock has blocked all DDL, so the plan remains valid.
         tx.lock_tables(&scope, &plan)?;
         let storage = scope.storage();
         let context = ExecContext { env: &env, storage: &storage };
         let feed = BulkInsert::new(plan.clone(), (0..view.desc.len()).collect())?;
-        let mut statement = tx.start_new(&plan, &[], StatementOwner::Nested);
+        let mut statement = tx.start_with_new_execution(&plan, &[], StatementOwner::Nested);
         statement.with_execution(|execution| feed.run(execution, &context, self))?;
         statement.finish(&scope).map(drop)
     }
@@ -141,8 +149,8 @@ impl RowSource for RefreshDiff {
     }
 
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        let Some(entry) = self.added.next()? else { return Ok(None) };
-        params.extend_from_slice(self.rows.row(entry.position as usize)?);
+        let Some(entry) = self.entries_to_insert.next()? else { return Ok(None) };
+        params.extend_from_slice(self.new_rows.row(entry.position as usize)?);
         Ok(Some(entry.position))
     }
 
@@ -154,23 +162,28 @@ impl RowSource for RefreshDiff {
 
 /// Adds the view's current rows to a sort. The view's lock blocks writers, so the latest snapshot sees all its live
 /// rows.
-fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Sort) -> PgResult<()> {
+fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut DigestSort) -> PgResult<()> {
     let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
     let (mut row, mut tuple) = (Vec::new(), Vec::new());
     while let Some((tid, found)) = scan.next(Direction::Forward)? {
         row.clear();
         deform(found, desc, desc.len(), &mut row)?;
-        sort.push(Entry::from_row(desc, &row, encode_tid(tid), &mut tuple)?)?;
+        sort.push(RowDigest::from_row(desc, &row, encode_tid(tid), &mut tuple)?)?;
     }
     Ok(())
 }
 
 /// Matches equal rows, and adds unmatched old rows to `gone` and unmatched new rows to `added`. Returns the number of
 /// the first new row that has no NULLs and occurs twice.
-fn merge(old: &mut Sort, new: &mut Sort, gone: &mut Sort, added: &mut Sort) -> PgResult<Option<u64>> {
+fn match_rows(
+    old: &mut DigestSort,
+    new: &mut DigestSort,
+    gone: &mut DigestSort,
+    added: &mut DigestSort,
+) -> PgResult<Option<u64>> {
     old.finish()?;
     new.finish()?;
-    let (mut next_old, mut before, mut duplicate) = (old.next()?, None::<Entry>, None::<u64>);
+    let (mut next_old, mut before, mut duplicate) = (old.next()?, None::<RowDigest>, None::<u64>);
     while let Some(entry) = new.next()? {
         if let Some(first) =
             before.replace(entry).filter(|first| first.digest == entry.digest && !entry.has_null)
@@ -194,7 +207,7 @@ fn merge(old: &mut Sort, new: &mut Sort, gone: &mut Sort, added: &mut Sort) -> P
     Ok(duplicate)
 }
 
-fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> PgResult<PgError> {
+fn duplicate_row_error(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> PgResult<PgError> {
     let record = RecordValue { type_oid: types::RECORD, desc: view.desc.clone(), fields: row.into() };
     let text = io::output_string(&Datum::Record(Arc::new(record)), types::RECORD, &scope.env())?;
     let message = format!(
@@ -213,7 +226,9 @@ fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> 
 fn sees_latest_rows(heap: &Arc<Heap>, txn: &Txn) -> PgResult<bool> {
     let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
     let mut latest = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
-    let next = |scan: &mut HeapScan| scan.next_partial(Direction::Forward).map(|row| row.map(|(tid, _)| tid));
+    let next = |scan: &mut HeapScan| {
+        scan.next_without_detoasting(Direction::Forward).map(|row| row.map(|(tid, _)| tid))
+    };
     let mut sees_any = false;
     loop {
         interrupts::check_periodically()?;
@@ -239,17 +254,17 @@ fn decode_tid(position: u64) -> Tid {
 
 /// The digest and position of one row, by which old and new rows are sorted and matched.
 #[derive(Clone, Copy)]
-struct Entry {
+struct RowDigest {
     digest: [u8; 32],
     /// The encoded TID of an old row, or the row number of a new one.
     position: u64,
     has_null: bool,
 }
 
-impl Entry {
-    fn from_row(desc: &TupleDesc, row: &[Datum], position: u64, tuple: &mut Vec<u8>) -> PgResult<Entry> {
+impl RowDigest {
+    fn from_row(desc: &TupleDesc, row: &[Datum], position: u64, tuple: &mut Vec<u8>) -> PgResult<RowDigest> {
         form_tuple(desc, row, tuple)?;
-        Ok(Entry {
+        Ok(RowDigest {
             digest: Sha256::digest(&tuple).into(),
             position,
             has_null: row.iter().any(Datum::is_null),
@@ -257,7 +272,7 @@ impl Entry {
     }
 }
 
-impl Sortable for Entry {
+impl Sortable for RowDigest {
     type Format = ();
 
     fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
@@ -271,37 +286,37 @@ impl Sortable for Entry {
         let damaged = || PgError::new(code::DATA_CORRUPTED, "a row's digest in a temporary file is damaged");
         let (digest, rest) = bytes.split_first_chunk().ok_or_else(damaged)?;
         let (place, has_null) = rest.split_first_chunk().ok_or_else(damaged)?;
-        Ok(Entry { digest: *digest, position: u64::from_le_bytes(*place), has_null: has_null != [0] })
+        Ok(RowDigest { digest: *digest, position: u64::from_le_bytes(*place), has_null: has_null != [0] })
     }
 
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         0
     }
 }
 
 /// An external sort of entries, with its comparison function.
-struct Sort {
-    entries: ExternalSort<Entry>,
-    order: fn(&Entry, &Entry) -> PgResult<Ordering>,
+struct DigestSort {
+    entries: ExternalSort<RowDigest>,
+    order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>,
     is_empty: bool,
 }
 
-impl Sort {
-    fn by_digest(work: &WorkLimits) -> Sort {
-        Sort::new(work, |a, b| Ok((&a.digest, a.position).cmp(&(&b.digest, b.position))))
+impl DigestSort {
+    fn by_digest(work: &WorkLimits) -> DigestSort {
+        DigestSort::new(work, |a, b| Ok((&a.digest, a.position).cmp(&(&b.digest, b.position))))
     }
 
-    fn by_position(work: &WorkLimits) -> Sort {
-        Sort::new(work, |a, b| Ok(a.position.cmp(&b.position)))
+    fn by_position(work: &WorkLimits) -> DigestSort {
+        DigestSort::new(work, |a, b| Ok(a.position.cmp(&b.position)))
     }
 
-    fn new(work: &WorkLimits, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
+    fn new(work: &WorkLimits, order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>) -> DigestSort {
         // The query did not request these sorts, so apply the temporary file limit for stored results.
         let work = &WorkLimits { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
-        Sort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
+        DigestSort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 
-    fn push(&mut self, entry: Entry) -> PgResult<()> {
+    fn push(&mut self, entry: RowDigest) -> PgResult<()> {
         interrupts::check_periodically()?;
         self.is_empty = false;
         self.entries.push(entry, &mut self.order)
@@ -311,7 +326,7 @@ impl Sort {
         self.entries.finish(&mut self.order)
     }
 
-    fn next(&mut self) -> PgResult<Option<Entry>> {
+    fn next(&mut self) -> PgResult<Option<RowDigest>> {
         interrupts::check_periodically()?;
         Ok(self.entries.next(&mut self.order)?.copied())
     }

@@ -2,18 +2,18 @@
 //! src/backend/commands/matview.c).
 
 use super::concurrent_refresh::NewRows;
-use super::view::{lock_referenced, uses_temporary};
-use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
+use super::view::{lock_referenced_relations, references_temporary_relation};
+use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::relation_creation_target;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::create_table_as::{ExplainCapture, fill_from_plan, new_columns, skip_if_exists};
-use crate::ddl::tables::rewrite::{evaluate, rebuild_indexes};
+use crate::ddl::tables::rewrite::{evaluate_constant, rebuild_indexes};
 use crate::ddl::tables::row_check::qualified_table_name;
 use crate::ddl::tables::storage_options::table_options;
 use crate::ddl::tables::truncate::{check_storage_not_in_use, truncate_storage};
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::{Expr, Query};
-use redoubt_analyze::{Params, analyze_statement, references_of, references_of_query};
+use redoubt_analyze::{Params, analyze_statement, expr_references, query_references};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
@@ -22,7 +22,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_expression, store_view, with_analyze_context};
+use redoubt_statement::stored_text::{read_expression, view_query_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, WriteTarget};
 use redoubt_version::Behavior;
@@ -34,10 +34,10 @@ pub(crate) fn create_materialized_view(
     create: &CreateTableAs,
     explained: Option<&mut ExplainCapture>,
 ) -> PgResult<String> {
-    const TAG: &str = "CREATE MATERIALIZED VIEW";
+    const COMMAND_TAG: &str = "CREATE MATERIALIZED VIEW";
     let into = &create.into;
     if skip_if_exists(tx, create)? {
-        return Ok(TAG.into());
+        return Ok(COMMAND_TAG.into());
     }
     let CreateTableAsSource::Query(raw) = &create.source else {
         return Err(PgError::internal("a materialized view has a query"));
@@ -46,15 +46,15 @@ pub(crate) fn create_materialized_view(
     let query: Query = loop {
         let scope = StatementScope::current(tx)?;
         let analyze = || with_analyze_context(&scope, |context| analyze_statement(&dml, context));
-        let Some((query, _)) = scope.analyze_unlocked(analyze)? else { continue };
-        if !lock_referenced(&scope, &references_of_query(&query))? {
+        let Some((query, _)) = scope.analyze_before_locking(analyze)? else { continue };
+        if !lock_referenced_relations(&scope, &query_references(&query))? {
             break query;
         }
     };
     let scope = StatementScope::current(tx)?;
-    let references = references_of_query(&query);
+    let references = query_references(&query);
     scope.check_referenced_types(&references)?;
-    if uses_temporary(&scope, &references)? {
+    if references_temporary_relation(&scope, &references)? {
         let message = "materialized views must not use temporary tables or views";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -68,8 +68,8 @@ pub(crate) fn create_materialized_view(
     relation.method =
         crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
-    let text = store_view(&scope, &query, &names)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let text = view_query_to_stored(&scope, &query, &names)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let view = ddl.create_relation(&relation)?;
     crate::ddl::tables::toast::sync_toast_table(tx, view, &into.options, false)?;
@@ -78,11 +78,11 @@ pub(crate) fn create_materialized_view(
     drop(scope);
     if !create.with_data {
         set_populated(tx, view, false)?;
-        return Ok(TAG.into());
+        return Ok(COMMAND_TAG.into());
     }
     // To apply the safe search path, PostgreSQL fills a new view by a refresh, whose rows logical decoding does not see.
     let logs_rows = !Behavior::MaintainPrivilege.is_on();
-    Ok(format!("SELECT {}", refill(tx, view, logs_rows, explained)?))
+    Ok(format!("SELECT {}", replace_view_rows(tx, view, logs_rows, explained)?))
 }
 
 /// Implements REFRESH MATERIALIZED VIEW.
@@ -93,8 +93,11 @@ pub fn refresh_materialized_view(
     with_data: bool,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    let view =
-        lock_existing(tx, name, if concurrently { LockMode::Exclusive } else { LockMode::AccessExclusive })?;
+    let view = lock_existing_relation(
+        tx,
+        name,
+        if concurrently { LockMode::Exclusive } else { LockMode::AccessExclusive },
+    )?;
     if view.kind != 'm' {
         let message = format!("\"{}\" is not a materialized view", view.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -105,40 +108,41 @@ pub fn refresh_materialized_view(
     drop(scope);
     if concurrently {
         check_concurrent_refresh(tx, &view, with_data)?;
-        return tx.as_owner_of(view.oid, || refresh_concurrently(tx, &view));
+        return tx.run_as_table_owner(view.oid, || refresh_concurrently(tx, &view));
     }
     set_populated(tx, view.oid, with_data)?;
     if !with_data {
         return truncate_storage(tx, view.oid);
     }
-    refill(tx, view.oid, false, None).map(|_| ())
+    replace_view_rows(tx, view.oid, false, None).map(|_| ())
 }
 
 /// Runs the query as the view's owner and replaces the view's rows with the result. The query may still read the old
 /// rows. The new rows are frozen, because the old ones are dropped with their storage and older snapshots must not see
 /// an empty view. Logical decoding sees the new rows only with `logs_rows`.
-fn refill(
+fn replace_view_rows(
     tx: Transaction<'_>,
     view: Oid,
     logs_rows: bool,
     explained: Option<&mut ExplainCapture>,
 ) -> PgResult<u64> {
-    tx.as_owner_of(view, || {
+    tx.run_as_table_owner(view, || {
         let relation = load_relation(tx, view)?;
-        let planned = plan_of_view(tx, &relation)?;
+        let planned = plan_view_query(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
-        let (old, heap) = (scope.open(view)?, scope.new_heap_for(view)?);
+        let (old, heap) = (scope.open(view)?, scope.create_new_heap(view)?);
         let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
-        let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
+        let mut buffer =
+            InsertBuffer::new(&heap, tx.txn(), old.insert_options().with_append_only()).with_frozen_rows();
         let rows = fill_from_plan(tx, view, &planned, &[], None, explained, &mut |row| {
             buffer.push(&relation.desc, row)?;
             if logs_rows { scope.log_row(view, None, Some(row)) } else { Ok(()) }
         })?;
         buffer.flush()?;
-        tx.count_changes(view, ChangeCounts::inserted(rows));
+        tx.count_changes(view, ChangeCounts::for_inserts(rows));
         tx.txn().record_serializable_write(relation.table_id(), WriteTarget::Table)?;
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).adopt_storage(view, heap.node())?;
+        Ddl::new(scope.store(), &scope.search_path).switch_to_storage(view, heap.rel_node())?;
         rebuild_indexes(tx, view)?;
         Ok(rows)
     })
@@ -167,10 +171,10 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
 /// Refreshes a view by deleting obsolete rows and inserting new ones, so that readers are not blocked.
 fn refresh_concurrently(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query's functions may read the view, so leave it unchanged until the query has finished.
-    let new_rows = NewRows::from_query(tx, view, &plan_of_view(tx, view)?)?;
+    let new_rows = NewRows::from_query(tx, view, &plan_view_query(tx, view)?)?;
     // Reload the view, because the query may have dropped its unique index.
     let view = load_relation(tx, view.oid)?;
-    let difference = new_rows.compare_with(tx, &view)?;
+    let difference = new_rows.diff_against_view(tx, &view)?;
     if !has_usable_unique_index(tx, &view)? {
         let name = Behavior::LostRefreshKeyNamesView.choose(format!(" \"{}\"", view.name), String::new());
         return Err(PgError::new(
@@ -182,13 +186,13 @@ fn refresh_concurrently(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
 }
 
 fn has_usable_unique_index(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
-    let indexes = StatementScope::current(tx)?.catalog().indexes_of(view)?;
+    let indexes = StatementScope::current(tx)?.catalog().relation_indexes(view)?;
     for index in indexes
         .iter()
         .filter(|index| index.row.indisunique && index.row.indisvalid && index.row.indexprs.is_none())
     {
         let Some(predicate) = &index.predicate else { return Ok(true) };
-        let has_all_rows = tx.as_owner_of(view.oid, || {
+        let has_all_rows = tx.run_as_table_owner(view.oid, || {
             let scope = StatementScope::current(tx)?;
             is_always_true(&scope, &read_expression(&scope, predicate, view)?)
         })?;
@@ -204,18 +208,18 @@ fn is_always_true(scope: &StatementScope<'_>, predicate: &Expr) -> PgResult<bool
     match predicate {
         Expr::And(parts) => parts.iter().try_fold(true, |all, part| Ok(all && is_always_true(scope, part)?)),
         Expr::Or(parts) => parts.iter().try_fold(false, |any, part| Ok(any || is_always_true(scope, part)?)),
-        _ => Ok(references_of(predicate).columns.is_empty()
-            && matches!(evaluate(scope, predicate)?, Datum::Bool(true))),
+        _ => Ok(expr_references(predicate).columns.is_empty()
+            && matches!(evaluate_constant(scope, predicate)?, Datum::Bool(true))),
     }
 }
 
-fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<PlannedStatement> {
+fn plan_view_query(tx: Transaction<'_>, view: &Relation) -> PgResult<PlannedStatement> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
-    tx.plan(&dml, &Params::fixed(Vec::new()))
+    tx.plan(&dml, &Params::with_fixed_types(Vec::new()))
 }
 
 fn set_populated(tx: Transaction<'_>, view: Oid, populated: bool) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.change_relation(view, |row| row.relispopulated = populated)
 }

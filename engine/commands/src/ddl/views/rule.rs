@@ -1,8 +1,8 @@
 //! CREATE RULE, and renaming, enabling and disabling rules. The analyzer's rewriter applies them.
 
-use super::view::lock_referenced;
-use crate::ddl::objects::lookup::{check_owner, lock_existing};
-use crate::ddl::tables::row_check::{qualified_table_name, query_latest};
+use super::view::lock_referenced_relations;
+use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
+use crate::ddl::tables::row_check::{qualified_table_name, query_with_latest_snapshot};
 use redoubt_analyze::query::{CommandType, TargetEntry};
 use redoubt_analyze::{DeparseContext, Rule};
 use redoubt_catalog::Relation;
@@ -14,31 +14,31 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
 use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_env, store_view, with_analyze_context};
+use redoubt_statement::stored_text::{canonical_env, view_query_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-const ON_SELECT: char = '1';
-const RETURN_RULE: &str = "_RETURN";
+const EV_TYPE_SELECT: char = '1';
+const VIEW_RULE_NAME: &str = "_RETURN";
 
-pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
+pub(crate) fn create_rule(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     let table = lock_table(tx, &create.relation)?;
     let (scope, rule, references) = loop {
         let scope = StatementScope::current(tx)?;
         let analyze = || with_analyze_context(&scope, |context| Rule::analyze(create, &table, context));
-        let Some(rule) = scope.analyze_unlocked(analyze)? else { continue };
+        let Some(rule) = scope.analyze_before_locking(analyze)? else { continue };
         let references = rule.references(table.oid);
-        if !lock_referenced(&scope, &references)? {
+        if !lock_referenced_relations(&scope, &references)? {
             scope.check_referenced_types(&references)?;
             break (scope, rule, references);
         }
     };
-    if create.event == ON_SELECT {
+    if create.event == EV_TYPE_SELECT {
         return define_view(&scope, create, &table, &rule);
     }
     check_returning(&scope, create, &table, &rule)?;
-    let (ev_qual, ev_action) = texts_of(&scope, &rule, &table)?;
+    let (ev_qual, ev_action) = qual_and_action_texts(&scope, &rule, &table)?;
     let rulename = create.name.name.clone();
     let row = PgRewrite {
         oid: 0,
@@ -50,15 +50,16 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
         ev_qual,
         ev_action,
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    let old =
-        rule_named(&table, &row.rulename).ok().filter(|old| create.or_replace && old.ev_type != ON_SELECT);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let old = find_rule_by_name(&table, &row.rulename)
+        .ok()
+        .filter(|old| create.or_replace && old.ev_type != EV_TYPE_SELECT);
     let Some(old) = old else {
         check_name(&table, &row.rulename)?;
         return ddl.create_rule(&row, &references).map(drop);
     };
     let address = ObjectAddress::new(class::REWRITE, old.oid);
-    ddl.change(index::REWRITE_OID, old.oid, |new| {
+    ddl.update_by_oid(index::REWRITE_OID, old.oid, |new| {
         *new = PgRewrite { oid: old.oid, ev_enabled: old.ev_enabled, ..row }
     })?;
     ddl.delete_dependencies(address, Some(DependencyKind::Normal), None)?;
@@ -66,45 +67,50 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
 }
 
 /// Returns the `ev_qual` and `ev_action` texts of a rule.
-pub(crate) fn texts_of(
+pub(crate) fn qual_and_action_texts(
     scope: &StatementScope<'_>,
     rule: &Rule,
     table: &Relation,
 ) -> PgResult<(Arc<str>, Arc<str>)> {
     let env = canonical_env(scope);
-    DeparseContext { catalog: scope.catalog(), env: &env, path: env.path, pretty: false }
+    DeparseContext { catalog: scope.catalog(), env: &env, search_path: env.search_path, pretty: false }
         .serialize_rule(rule, table)
 }
 
-pub(crate) fn find(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
-    let table = scope.relation_named(crate::ddl::tables::policy::table_name(target)?)?;
-    Ok(ObjectAddress::new(class::REWRITE, rule_named(&table, target.name.last().as_str())?.oid))
+pub(crate) fn find_rule(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    let table = scope.require_relation_by_name(crate::ddl::tables::policy::table_name(target)?)?;
+    Ok(ObjectAddress::new(class::REWRITE, find_rule_by_name(&table, target.name.last_part().as_str())?.oid))
 }
 
-pub(crate) fn rename(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgResult<()> {
+pub(crate) fn rename_rule(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgResult<()> {
     let table = lock_table(tx, crate::ddl::tables::policy::table_name(target)?)?;
-    let rule = rule_named(&table, target.name.last().as_str())?;
-    if rule_named(&table, name).is_ok() {
+    let rule = find_rule_by_name(&table, target.name.last_part().as_str())?;
+    if find_rule_by_name(&table, name).is_ok() {
         return Err(duplicate_rule_error(&table, name));
     }
-    if rule.ev_type == ON_SELECT {
-        return Err(invalid_definition("renaming an ON SELECT rule is not allowed".into()));
+    if rule.ev_type == EV_TYPE_SELECT {
+        return Err(invalid_definition_error("renaming an ON SELECT rule is not allowed".into()));
     }
     check_name(&table, name)?;
-    change(tx, rule.oid, |row| row.rulename = name.into())
+    update_rule_row(tx, rule.oid, |row| row.rulename = name.into())
 }
 
-pub(crate) fn enable(tx: Transaction<'_>, table: &Relation, name: &str, state: TriggerState) -> PgResult<()> {
-    change(tx, rule_named(table, name)?.oid, |row| row.ev_enabled = state.letter())
+pub(crate) fn set_rule_enabled(
+    tx: Transaction<'_>,
+    table: &Relation,
+    name: &str,
+    state: TriggerState,
+) -> PgResult<()> {
+    update_rule_row(tx, find_rule_by_name(table, name)?.oid, |row| row.ev_enabled = state.catalog_code())
 }
 
-fn change(tx: Transaction<'_>, rule: Oid, edit: impl FnOnce(&mut PgRewrite)) -> PgResult<()> {
+fn update_rule_row(tx: Transaction<'_>, rule: Oid, edit: impl FnOnce(&mut PgRewrite)) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    Ddl::new(scope.store(), &scope.path).change(index::REWRITE_OID, rule, edit)
+    Ddl::new(scope.store(), &scope.search_path).update_by_oid(index::REWRITE_OID, rule, edit)
 }
 
 fn lock_table(tx: Transaction<'_>, name: &redoubt_sql::tree::ObjectName) -> PgResult<Arc<Relation>> {
-    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     match table.kind {
         'r' | 'p' | 'v' => check_owner(&StatementScope::current(tx)?, &table).map(|()| table),
         'm' => Err(not_supported_error("rules on materialized views are not supported")),
@@ -115,7 +121,7 @@ fn lock_table(tx: Transaction<'_>, name: &redoubt_sql::tree::ObjectName) -> PgRe
     }
 }
 
-fn rule_named<'t>(table: &'t Relation, name: &str) -> PgResult<&'t PgRewrite> {
+fn find_rule_by_name<'t>(table: &'t Relation, name: &str) -> PgResult<&'t PgRewrite> {
     table.rules.iter().map(Arc::as_ref).find(|row| *row.rulename == *name).ok_or_else(|| {
         PgError::new(
             code::UNDEFINED_OBJECT,
@@ -125,13 +131,13 @@ fn rule_named<'t>(table: &'t Relation, name: &str) -> PgResult<&'t PgRewrite> {
 }
 
 fn check_name(table: &Relation, name: &str) -> PgResult<()> {
-    if name == RETURN_RULE {
-        return Err(invalid_definition(format!(
+    if name == VIEW_RULE_NAME {
+        return Err(invalid_definition_error(format!(
             "non-view rule for \"{}\" must not be named \"{name}\"",
             table.name
         )));
     }
-    if rule_named(table, name).is_ok() { Err(duplicate_rule_error(table, name)) } else { Ok(()) }
+    if find_rule_by_name(table, name).is_ok() { Err(duplicate_rule_error(table, name)) } else { Ok(()) }
 }
 
 fn check_returning(
@@ -163,8 +169,9 @@ fn check_result_list(
     };
     let mut columns = table.desc.attrs.iter();
     for (entry, number) in list.iter().filter(|entry| !entry.junk).zip(1..) {
-        let column =
-            columns.next().ok_or_else(|| invalid_definition(format!("{whole} has too many entries")))?;
+        let column = columns
+            .next()
+            .ok_or_else(|| invalid_definition_error(format!("{whole} has too many entries")))?;
         if column.dropped {
             return Err(not_supported_error(match selects {
                 true => "cannot convert relation containing dropped columns to view",
@@ -172,7 +179,10 @@ fn check_result_list(
             }));
         }
         let differs = |what| {
-            invalid_definition(format!("{one} {number} has different {what} from column \"{}\"", column.name))
+            invalid_definition_error(format!(
+                "{one} {number} has different {what} from column \"{}\"",
+                column.name
+            ))
         };
         if selects && entry.name != column.name {
             return Err(differs("column name").detail(format!("{short} is named \"{}\".", entry.name)));
@@ -180,14 +190,15 @@ fn check_result_list(
         let ty = entry.expr.ty();
         let same_type = ty.type_oid == column.type_oid;
         if !same_type || ty.typmod != column.typmod && ty.typmod.min(column.typmod) >= 0 {
-            let shown =
-                |oid, typmod| scope.catalog().format_type(oid, same_type.then_some(typmod), &scope.path);
+            let shown = |oid, typmod| {
+                scope.catalog().format_type(oid, same_type.then_some(typmod), &scope.search_path)
+            };
             let (given, wanted) = (shown(ty.type_oid, ty.typmod)?, shown(column.type_oid, column.typmod)?);
             let detail = format!("{short} has type {given}, but column has type {wanted}.");
             return Err(differs(if same_type { "size" } else { "type" }).detail(detail));
         }
     }
-    columns.next().map_or(Ok(()), |_| Err(invalid_definition(format!("{whole} has too few entries"))))
+    columns.next().map_or(Ok(()), |_| Err(invalid_definition_error(format!("{whole} has too few entries"))))
 }
 
 /// Handles an ON SELECT rule. Older dumps create a view that is part of a dependency cycle as a table first, and then
@@ -224,22 +235,23 @@ fn define_view(
             format!("\"{}\" is already a view", table.name),
         ));
     }
-    if create.name.as_str() != RETURN_RULE {
-        return Err(invalid_definition(format!(
-            "view rule for \"{}\" must be named \"{RETURN_RULE}\"",
+    if create.name.as_str() != VIEW_RULE_NAME {
+        return Err(invalid_definition_error(format!(
+            "view rule for \"{}\" must be named \"{VIEW_RULE_NAME}\"",
             table.name
         )));
     }
     let names: Vec<_> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
-    let (text, ddl) = (store_view(scope, query, &names)?, Ddl::new(scope.store(), &scope.path));
+    let (text, ddl) =
+        (view_query_to_stored(scope, query, &names)?, Ddl::new(scope.store(), &scope.search_path));
     if table.kind != 'v' {
-        check_convertible(scope, table)?;
+        check_convertible_to_view(scope, table)?;
         ddl.turn_into_view(table)?;
     }
     ddl.set_view_query(table.oid, &text, &rule.references(table.oid))
 }
 
-fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+fn check_convertible_to_view(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::tables::truncate::check_storage_not_in_use(scope.tx, table, "CREATE RULE")?;
     if table.kind == 'p' || table.class.relispartition {
         let what = if table.kind == 'p' { "partitioned table" } else { "partition" };
@@ -248,8 +260,11 @@ fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
             format!("cannot convert {what} \"{}\" to a view", table.name),
         ));
     }
-    let rows =
-        query_latest(scope.tx, &format!("SELECT FROM ONLY {}", qualified_table_name(scope.tx, table)?), 1)?;
+    let rows = query_with_latest_snapshot(
+        scope.tx,
+        &format!("SELECT FROM ONLY {}", qualified_table_name(scope.tx, table)?),
+        1,
+    )?;
     let reason = match () {
         () if !rows.is_empty() => "is not empty",
         () if !table.triggers.is_empty() => "has triggers",
@@ -271,7 +286,7 @@ fn duplicate_rule_error(table: &Relation, name: &str) -> PgError {
     )
 }
 
-fn invalid_definition(message: String) -> PgError {
+fn invalid_definition_error(message: String) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 

@@ -4,7 +4,7 @@
 use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{Query, TargetEntry};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, references_of_query};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_to_resolve_names, query_references};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
@@ -13,7 +13,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, parse_bool, types};
 use redoubt_sql::tree::{CheckOption, CreateView, DefElem, DmlStatement, Persistence, StatementKind};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::store_view;
+use redoubt_statement::stored_text::view_query_to_stored;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
     let query = loop {
         let scope = StatementScope::current(tx)?;
-        let Some(query) = scope.analyze_unlocked(|| analyze_view_query(&scope, raw.clone()))? else {
+        let Some(query) = scope.analyze_before_locking(|| analyze_view_query(&scope, raw.clone()))? else {
             continue;
         };
         // The referenced relations must not be renamed or dropped before the view's dependencies are recorded. If a new
         // lock was taken, it may have involved a wait after which names resolve differently, so analyze again.
-        if !lock_referenced(&scope, &references_of_query(&query))? {
+        if !lock_referenced_relations(&scope, &query_references(&query))? {
             break query;
         }
     };
@@ -50,13 +50,13 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(reason));
     }
     let options = (!options.is_empty()).then_some(options);
-    let references = references_of_query(&query);
+    let references = query_references(&query);
     scope.check_referenced_types(&references)?;
     let mut persistence = create.persistence;
-    if persistence != Persistence::Temporary && uses_temporary(&scope, &references)? {
+    if persistence != Persistence::Temporary && references_temporary_relation(&scope, &references)? {
         tx.send_notice(
             code::SUCCESSFUL_COMPLETION,
-            format!("view \"{}\" will be a temporary view", create.name.last().name),
+            format!("view \"{}\" will be a temporary view", create.name.last_part().name),
         );
         persistence = Persistence::Temporary;
     }
@@ -65,14 +65,14 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         true => {
             let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
             scope
-                .lock_listed(LockMode::AccessExclusive, find)?
+                .lock_listed_relations(LockMode::AccessExclusive, find)?
                 .pop()
                 .map(|oid| scope.relation(oid))
                 .transpose()?
         }
         false => None,
     };
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let view = match existing {
         Some(view) => {
             replace_view(&scope, &view, &columns, options)?;
@@ -89,26 +89,32 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         }
     };
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
-    let text = store_view(&scope, &query, &names)?;
+    let text = view_query_to_stored(&scope, &query, &names)?;
     ddl.set_view_query(view, &text, &references)
 }
 
 /// Locks the relations that a query references, and returns whether any lock was newly acquired.
-pub(crate) fn lock_referenced(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
+pub(crate) fn lock_referenced_relations(
+    scope: &StatementScope<'_>,
+    references: &[ObjectAddress],
+) -> PgResult<bool> {
     let mut any_new = false;
-    for object in references.iter().filter(|object| object.class == class::RELATION && object.sub == 0) {
+    for object in references.iter().filter(|object| object.class == class::RELATION && object.sub_id == 0) {
         any_new |= scope.tx.lock_relation(scope, object.object, LockMode::AccessShare)?;
     }
     // The definition will also depend on these fields of row types.
-    for field in references.iter().filter(|object| object.class == class::TYPE && object.sub > 0) {
+    for field in references.iter().filter(|object| object.class == class::TYPE && object.sub_id > 0) {
         let Some(info) = scope.catalog().type_info(field.object)? else { return Ok(true) };
-        any_new |= info.relation != 0 && scope.await_row_types(&[info.relation])?;
+        any_new |= info.relation_oid != 0 && scope.wait_for_row_type_changes(&[info.relation_oid])?;
     }
     Ok(any_new)
 }
 
 /// Whether a query references a temporary relation.
-pub(crate) fn uses_temporary(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
+pub(crate) fn references_temporary_relation(
+    scope: &StatementScope<'_>,
+    references: &[ObjectAddress],
+) -> PgResult<bool> {
     for object in references.iter().filter(|object| object.class == class::RELATION) {
         let relation = scope.catalog().relation_by_oid(object.object)?;
         if relation.is_some_and(|relation| relation.persistence == 't') {
@@ -129,7 +135,7 @@ fn replace_view(
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", view.name)));
     }
     check_object_owner(scope, ObjectAddress::relation(view.oid), false)?;
-    Ddl::new(scope.store(), &scope.path).check_may_replace(ObjectAddress::relation(view.oid))?;
+    Ddl::new(scope.store(), &scope.search_path).check_may_replace(ObjectAddress::relation(view.oid))?;
     let fixed = |message: String| PgError::new(code::INVALID_TABLE_DEFINITION, message);
     if columns.len() < view.attributes.len() {
         return Err(fixed("cannot drop columns from view".into()));
@@ -142,7 +148,8 @@ fn replace_view(
                 .hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
         }
         if (old.atttypid, old.atttypmod) != (new.type_oid, new.typmod) {
-            let shown = |type_oid, typmod| scope.catalog().format_type(type_oid, Some(typmod), &scope.path);
+            let shown =
+                |type_oid, typmod| scope.catalog().format_type(type_oid, Some(typmod), &scope.search_path);
             return Err(fixed(format!(
                 "cannot change data type of view column \"{}\" from {} to {}",
                 old.attname,
@@ -152,7 +159,7 @@ fn replace_view(
         }
         // The first release gave a cast from `name` the default collation instead of C, so allow that change.
         if old.attcollation != new.collation
-            && (old.attcollation, new.collation) != (collation::DEFAULT, collation::C)
+            && (old.attcollation, new.collation) != (collation::DEFAULT_OID, collation::C_OID)
         {
             let name = |oid| -> PgResult<String> {
                 let row = scope.catalog().collation_by_oid(oid)?;
@@ -166,7 +173,7 @@ fn replace_view(
             )));
         }
     }
-    let ddl = Ddl::new(scope.store(), &scope.path);
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     for column in &columns[view.attributes.len()..] {
         scope.check_type_usage([column.type_oid])?;
         crate::ddl::columns::reshape::with_row_type_update(scope.tx, &[view.oid], || {
@@ -178,14 +185,15 @@ fn replace_view(
 
 fn analyze_view_query(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> PgResult<Query> {
     let env = scope.env();
-    let params = Params::fixed(Vec::new());
-    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-    analyze_for_names(&DmlStatement::Select(raw), context)
+    let params = Params::with_fixed_types(Vec::new());
+    let context =
+        AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
+    analyze_to_resolve_names(&DmlStatement::Select(raw), context)
 }
 
 /// Expands `CREATE RECURSIVE VIEW v (a, b) AS q` to the query `WITH RECURSIVE v (a, b) AS (q) SELECT a, b FROM v`.
 fn recursive_query(create: &CreateView) -> PgResult<Box<redoubt_sql::tree::Query>> {
-    let name = quote_identifier(create.name.last().as_str());
+    let name = quote_identifier(create.name.last_part().as_str());
     let columns: Vec<String> =
         create.columns.iter().map(|column| quote_identifier(column.as_str())).collect();
     let columns = columns.join(", ");
@@ -216,7 +224,7 @@ fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) 
         let ty = entry.expr.ty();
         let type_oid: Oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
         let collatable = scope.catalog().require_type_info(type_oid)?.collation != 0;
-        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
+        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_OID) {
             let message = format!("could not determine which collation to use for view column \"{name}\"");
             return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
                 .hint("Use the COLLATE clause to set the collation explicitly."));
@@ -236,7 +244,7 @@ pub(crate) fn view_options(options: &[DefElem], check: Option<CheckOption>) -> P
             let message = format!("unrecognized parameter namespace \"{}\"", space.name);
             return Err(invalid(message));
         }
-        let value = option.string().unwrap_or_else(|| "true".into());
+        let value = option.value_text().unwrap_or_else(|| "true".into());
         match name {
             "security_barrier" | "security_invoker" if parse_bool(&value).is_none() => {
                 let message = format!("invalid value for boolean option \"{name}\": {value}");

@@ -5,10 +5,10 @@
 //! hash of their keys, and aggregated after the groups in memory have been returned (PostgreSQL's nodeAgg.c).
 
 use super::spilled::{AggregateSpill, SpilledBatch};
-use super::{aggregation, write_groupings};
-use crate::aggregates::CallState;
+use super::{aggregation_plan, write_grouping_results};
+use crate::aggregates::AggCallState;
 use crate::exec::Exec;
-use crate::keys::{hash_collated, same_key};
+use crate::keys::{hash_collated, is_same_group_key};
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
@@ -29,7 +29,7 @@ pub(super) struct HashedGroups {
     id: NodeId,
     tables: Option<Vec<GroupHashTable>>,
     /// The index of the hash table, and of the group within it, to return next.
-    position: (usize, usize),
+    output_position: (usize, usize),
     reservation: Option<Reservation>,
     /// The spilled rows of groups that did not fit in memory.
     spill: Option<Box<AggregateSpill>>,
@@ -47,9 +47,9 @@ struct GroupHashTable {
     /// The stored values of all groups, concatenated. Each group has its keys, followed by the other input columns that
     /// the output needs.
     values: Vec<Datum>,
-    width: usize,
+    values_per_group: usize,
     /// For each group in turn, one state per aggregate call.
-    states: Vec<CallState>,
+    states: Vec<AggCallState>,
 }
 
 impl HashAggregateState {
@@ -59,14 +59,14 @@ impl HashAggregateState {
 
     /// Aggregates the whole input.
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = aggregation(x, self.groups.id);
+        let node = aggregation_plan(x, self.groups.id);
         let sets = self.groups.start(x);
         while self.child.next(x)? {
             for set in 0..sets {
                 self.groups.add_row(x, node, set, 0)?;
             }
         }
-        self.groups.finish(x)
+        self.groups.finish_input(x)
     }
 }
 
@@ -75,7 +75,7 @@ impl HashedGroups {
         HashedGroups {
             id,
             tables: None,
-            position: (0, 0),
+            output_position: (0, 0),
             reservation: None,
             spill: None,
             peak_bytes: 0,
@@ -85,15 +85,15 @@ impl HashedGroups {
 
     /// Creates the empty hash tables and returns their number.
     pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
-        let node = aggregation(x, self.id);
-        let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed.len());
+        let node = aggregation_plan(x, self.id);
+        let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed_sets.len());
         self.tables = Some((0..sets).map(|set| GroupHashTable::new(node, set)).collect());
-        self.reservation = Some(x.ctx.storage.work.reserve());
+        self.reservation = Some(x.ctx.storage.work_limits.reserve());
         sets
     }
 
     /// Ends the input phase, after all rows have been added.
-    pub(super) fn finish(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
+    pub(super) fn finish_input(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         if let Some(spilled) = &mut self.spill {
             spilled.finish_pass()?;
         }
@@ -104,21 +104,21 @@ impl HashedGroups {
     /// Writes the next group to the output slots. Returns false at the end.
     #[inline]
     pub(super) fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = aggregation(x, self.id);
+        let node = aggregation_plan(x, self.id);
         loop {
             let tables = self.tables.as_mut().expect("built");
-            let Some(table) = tables.get_mut(self.position.0) else {
+            let Some(table) = tables.get_mut(self.output_position.0) else {
                 if self.next_batch(x)? {
                     continue;
                 }
                 return Ok(false);
             };
-            let (set, group) = self.position;
+            let (set, group) = self.output_position;
             if group >= table.group_count {
-                self.position = (set + 1, 0);
+                self.output_position = (set + 1, 0);
                 continue;
             }
-            self.position.1 += 1;
+            self.output_position.1 += 1;
             emit_group(x, node, set, table, group)?;
             return Ok(true);
         }
@@ -135,17 +135,17 @@ impl HashedGroups {
     ) -> PgResult<()> {
         let held = self.reservation.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
-        let work = &x.ctx.storage.work;
+        let work = &x.ctx.storage.work_limits;
         let hash =
             hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full =
             || held.bytes() > work.hash_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled());
-        let group = match table.find(x, hash)? {
+        let group = match table.find_group(x, hash)? {
             Some(group) => group,
             // The first group is always admitted, so that every pass makes progress.
             None if !is_full() || table.group_count == 0 || !AggregateSpill::can_repartition(depth) => {
-                table.add(x, node, hash, held)?
+                table.add_group(x, node, hash, held)?
             }
             None => {
                 let spilled = match &mut self.spill {
@@ -166,27 +166,27 @@ impl HashedGroups {
         let Some(mut part) = self.spill.as_mut().and_then(|spilled| spilled.next_batch()) else {
             return Ok(false);
         };
-        let node = aggregation(x, self.id);
+        let node = aggregation_plan(x, self.id);
         let tables = self.tables.as_mut().expect("built");
         tables.iter_mut().enumerate().for_each(|(set, table)| *table = GroupHashTable::new(node, set));
         self.reservation.as_mut().expect("built").clear();
-        self.position = (part.set, 0);
+        self.output_position = (part.set_index, 0);
         self.batch_count += 1;
-        let SpilledBatch { set, depth, .. } = part;
-        while self.spill.as_mut().expect("parts are there").load(x, &mut part)? {
+        let SpilledBatch { set_index, depth, .. } = part;
+        while self.spill.as_mut().expect("parts are there").load_next_row(x, &mut part)? {
             x.ctx.check_for_interrupts()?;
-            self.add_row(x, node, set, depth + 1)?;
+            self.add_row(x, node, set_index, depth + 1)?;
         }
-        self.finish(x)?;
+        self.finish_input(x)?;
         Ok(true)
     }
 
     fn record_stats(&mut self, x: &mut Exec<'_>) {
         self.peak_bytes = self.peak_bytes.max(self.reservation.as_ref().map_or(0, Reservation::bytes));
-        let (batches, kib) = (self.batch_count, (self.peak_bytes as u64).div_ceil(1024));
+        let (batches, memory_kib) = (self.batch_count, (self.peak_bytes as u64).div_ceil(1024));
         let disk_kib = self.spill.as_ref().map_or(0, |spilled| spilled.disk_kib());
         x.update_stats(self.id, |stats| {
-            stats.detail = Some(NodeDetail::HashAggregate { batches, kib, disk_kib })
+            stats.detail = Some(NodeDetail::HashAggregate { batches, memory_kib, disk_kib })
         });
     }
 }
@@ -197,26 +197,27 @@ impl GroupHashTable {
             .keys
             .iter()
             .enumerate()
-            .filter(|(at, _)| set_members(node, set).is_none_or(|members| members[*at]));
+            .filter(|(at, _)| grouping_set_keys(node, set).is_none_or(|members| members[*at]));
         let keys = Vec::from_iter(keys.map(|(_, key)| (key.slot, key.equality.clone())));
-        let width = keys.len() + node.carried.len();
+        let values_per_group = keys.len() + node.dependent_columns.len();
         GroupHashTable {
             keys,
             index: HashTable::new(),
             group_count: 0,
             values: Vec::new(),
-            width,
+            values_per_group,
             states: Vec::new(),
         }
     }
 
     /// Finds the current row's group.
     #[inline(always)]
-    fn find(&self, x: &Exec<'_>, hash: u64) -> PgResult<Option<usize>> {
+    fn find_group(&self, x: &Exec<'_>, hash: u64) -> PgResult<Option<usize>> {
         'groups: for &(_, group) in self.index.iter_hash(hash).filter(|(known, _)| *known == hash) {
-            for ((slot, equality), value) in self.keys.iter().zip(&self.values[group as usize * self.width..])
+            for ((slot, equality), value) in
+                self.keys.iter().zip(&self.values[group as usize * self.values_per_group..])
             {
-                if !same_key(x, equality, x.get(*slot), value)? {
+                if !is_same_group_key(x, equality, x.get(*slot), value)? {
                     continue 'groups;
                 }
             }
@@ -227,22 +228,26 @@ impl GroupHashTable {
 
     /// Creates a group for the current row.
     #[inline(never)]
-    fn add(
+    fn add_group(
         &mut self,
         x: &Exec<'_>,
         node: &Aggregation,
         hash: u64,
-        held: &mut Reservation,
+        reservation: &mut Reservation,
     ) -> PgResult<usize> {
         /// The overhead per group: its hash table entry and its share of the vectors' spare capacity.
-        const FIXED_BYTES: usize = 18 + 96;
+        const GROUP_OVERHEAD_BYTES: usize = 18 + 96;
         let (group, start) = (self.group_count, self.values.len());
         self.values.extend(self.keys.iter().map(|(slot, _)| x.get(*slot).clone()));
-        self.values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
-        self.states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
+        self.values.extend(node.dependent_columns.iter().map(|(from, _)| x.get(*from).clone()));
+        self.states.extend(node.calls.iter().map(|call| AggCallState::new(call, x)));
         self.group_count += 1;
         self.index.insert_unique(hash, (hash, group as u32), |&(hash, _)| hash);
-        held.add(FIXED_BYTES + row_bytes(&self.values[start..]) + node.calls.len() * size_of::<CallState>())?;
+        reservation.add(
+            GROUP_OVERHEAD_BYTES
+                + row_bytes(&self.values[start..])
+                + node.calls.len() * size_of::<AggCallState>(),
+        )?;
         Ok(group)
     }
 }
@@ -269,8 +274,8 @@ impl Node for HashAggregateState {
 }
 
 /// Returns which keys belong to a hashed grouping set, or `None` if there are no grouping sets.
-fn set_members(node: &Aggregation, set: usize) -> Option<&[bool]> {
-    node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed[set].0])
+fn grouping_set_keys(node: &Aggregation, set: usize) -> Option<&[bool]> {
+    node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed_sets[set].0])
 }
 
 /// Writes a group's keys and results to their slots.
@@ -281,18 +286,18 @@ fn emit_group<'a>(
     table: &mut GroupHashTable,
     group: usize,
 ) -> PgResult<()> {
-    let members = set_members(node, set);
-    let mut values = table.values[group * table.width..].iter();
-    for (at, slot) in node.key_outs.iter().enumerate() {
+    let members = grouping_set_keys(node, set);
+    let mut values = table.values[group * table.values_per_group..].iter();
+    for (at, slot) in node.key_output_slots.iter().enumerate() {
         let in_set = members.is_none_or(|members| members[at]);
         let value = if in_set { values.next() } else { None };
         x.frame[slot.index()].set_copy(value.unwrap_or(&Datum::Null));
     }
-    for ((_, slot), value) in node.carried.iter().zip(values) {
+    for ((_, slot), value) in node.dependent_columns.iter().zip(values) {
         x.frame[slot.index()].set_copy(value);
     }
     if let (Some(sets), Some(members)) = (&node.sets, members) {
-        write_groupings(x, sets, members);
+        write_grouping_results(x, sets, members);
     }
     for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
         x.finish_call(call, state)?;

@@ -5,10 +5,10 @@
 //! phase passes its rows to the next phase's sort, so at most two sorts exist at a time.
 
 use super::hashed::HashedGroups;
-use super::{aggregation, write_groupings};
-use crate::aggregates::{CallState, new_states};
+use super::{aggregation_plan, write_grouping_results};
+use crate::aggregates::{AggCallState, new_states};
 use crate::exec::Exec;
-use crate::keys::{same_key, sort_prefix};
+use crate::keys::{is_same_group_key, sort_prefix};
 use crate::node::{Node, PlanState};
 use crate::nodes::sort::{compare_rows, stored_slots};
 use crate::spill::sorted_row::SortedRow;
@@ -28,18 +28,18 @@ pub(crate) struct RollupState {
 struct RollupProgress {
     phase: usize,
     /// The sorted input of this phase. `None` in the first phase.
-    source: Option<PhaseInput>,
+    current_input: Option<PhaseInput>,
     /// The sort that collects the input of the next phase.
-    sink: Option<PhaseInput>,
-    hashed: HashedGroups,
+    next_phase_input: Option<PhaseInput>,
+    hashed_groups: HashedGroups,
     /// The groups that are currently being aggregated, at most one for each grouping set of this phase, starting with
     /// the set that has the fewest keys.
-    open: Vec<OpenGroup>,
+    open_groups: Vec<OpenGroup>,
     /// A row that has been read but not yet added to any group, with the number of leading keys it shares with the
     /// previous row.
-    pending: Option<(Vec<Datum>, usize)>,
+    pending_row: Option<(Vec<Datum>, usize)>,
     /// Whether the phase has read its last row.
-    done: bool,
+    is_phase_done: bool,
 }
 
 struct PhaseInput {
@@ -48,10 +48,10 @@ struct PhaseInput {
 }
 
 struct OpenGroup {
-    set: usize,
+    set_index: usize,
     keys: Vec<Datum>,
-    carried: Vec<Datum>,
-    states: Box<[CallState]>,
+    carried_columns: Vec<Datum>,
+    states: Box<[AggCallState]>,
     reservation: Reservation,
 }
 
@@ -63,23 +63,23 @@ impl RollupState {
 
 impl Node for RollupState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let (id, node) = (self.id, aggregation(x, self.id));
+        let (id, node) = (self.id, aggregation_plan(x, self.id));
         let run = self.progress.get_or_insert_with(|| RollupProgress::new(x, id));
-        while let Some(round) = grouping_sets(node).sorted.get(run.phase) {
+        while let Some(round) = grouping_sets(node).sorted_passes.get(run.phase) {
             let has_ended = run
-                .open
+                .open_groups
                 .last()
-                .zip(run.pending.as_ref())
+                .zip(run.pending_row.as_ref())
                 .is_some_and(|(group, (_, shared))| group.keys.len() > *shared);
-            if !run.done && !has_ended {
+            if !run.is_phase_done && !has_ended {
                 run.read_until_group_end(x, node, &mut self.child)?;
             }
-            match run.open.pop() {
+            match run.open_groups.pop() {
                 Some(group) => return group.emit(x, node, &round.keys).map(|()| true),
                 None => run.next_phase(x, node)?,
             }
         }
-        run.hashed.next_group(x)
+        run.hashed_groups.next_group(x)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
@@ -90,19 +90,29 @@ impl Node for RollupState {
 
 impl RollupProgress {
     fn new(x: &Exec<'_>, id: NodeId) -> RollupProgress {
-        let (sink, mut hashed) = (PhaseInput::for_phase(x, aggregation(x, id), 1), HashedGroups::new(id));
-        hashed.start(x);
-        RollupProgress { phase: 0, source: None, sink, hashed, open: Vec::new(), pending: None, done: false }
+        let (next_phase_input, mut hashed_groups) =
+            (PhaseInput::for_phase(x, aggregation_plan(x, id), 1), HashedGroups::new(id));
+        hashed_groups.start(x);
+        RollupProgress {
+            phase: 0,
+            current_input: None,
+            next_phase_input,
+            hashed_groups,
+            open_groups: Vec::new(),
+            pending_row: None,
+            is_phase_done: false,
+        }
     }
 
     fn next_phase(&mut self, x: &mut Exec<'_>, node: &Aggregation) -> PgResult<()> {
-        if self.phase == 0 && !grouping_sets(node).hashed.is_empty() {
-            self.hashed.finish(x)?;
+        if self.phase == 0 && !grouping_sets(node).hashed_sets.is_empty() {
+            self.hashed_groups.finish_input(x)?;
         }
-        (self.phase, self.done) = (self.phase + 1, false);
-        self.source = std::mem::replace(&mut self.sink, PhaseInput::for_phase(x, node, self.phase + 1));
-        let Some(rows) = &mut self.source else { return Ok(()) };
-        let keys = &grouping_sets(node).sorted[self.phase].sort;
+        (self.phase, self.is_phase_done) = (self.phase + 1, false);
+        self.current_input =
+            std::mem::replace(&mut self.next_phase_input, PhaseInput::for_phase(x, node, self.phase + 1));
+        let Some(rows) = &mut self.current_input else { return Ok(()) };
+        let keys = &grouping_sets(node).sorted_passes[self.phase].sort;
         rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
     }
 
@@ -114,20 +124,20 @@ impl RollupProgress {
         child: &mut PlanState,
     ) -> PgResult<bool> {
         let sets = grouping_sets(node);
-        if let Some(PhaseInput { slots, sort }) = &mut self.source {
+        if let Some(PhaseInput { slots, sort }) = &mut self.current_input {
             x.ctx.check_for_interrupts()?;
-            let keys = &sets.sorted[self.phase].sort;
+            let keys = &sets.sorted_passes[self.phase].sort;
             let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
             row.load(x, slots);
         } else if child.next(x)? {
-            for set in 0..sets.hashed.len() {
-                self.hashed.add_row(x, node, set, 0)?;
+            for set in 0..sets.hashed_sets.len() {
+                self.hashed_groups.add_row(x, node, set, 0)?;
             }
         } else {
             return Ok(false);
         }
-        if let Some(PhaseInput { slots, sort }) = &mut self.sink {
-            let keys = &sets.sorted[self.phase + 1].sort;
+        if let Some(PhaseInput { slots, sort }) = &mut self.next_phase_input {
+            let keys = &sets.sorted_passes[self.phase + 1].sort;
             let row = SortedRow::from_slots(x, sort_prefix(x, keys), slots);
             sort.push(row, &mut |a, b| compare_rows(x, keys, a, b))?;
         }
@@ -141,34 +151,38 @@ impl RollupProgress {
         node: &'a Aggregation,
         child: &mut PlanState,
     ) -> PgResult<()> {
-        let round = &grouping_sets(node).sorted[self.phase];
+        let round = &grouping_sets(node).sorted_passes[self.phase];
         let keys = round.keys.iter().map(|key| &node.keys[*key]);
-        match self.pending.take() {
+        match self.pending_row.take() {
             Some((row, _)) => x.restore_live_slots(child.id(), row),
-            None => self.done = !self.fetch(x, node, child)?,
+            None => self.is_phase_done = !self.fetch(x, node, child)?,
         }
         // The empty grouping set has a group even if there are no rows.
-        let closed = round.sets.iter().rev().skip(self.open.len());
-        for &(set, width) in closed.filter(|(_, width)| !self.done || *width == 0) {
-            self.open.push(OpenGroup {
-                set,
+        let closed = round.sets.iter().rev().skip(self.open_groups.len());
+        for &(set_index, width) in closed.filter(|(_, width)| !self.is_phase_done || *width == 0) {
+            self.open_groups.push(OpenGroup {
+                set_index,
                 keys: keys.clone().take(width).map(|key| x.get(key.slot).clone()).collect(),
-                carried: node.carried.iter().map(|(from, _)| x.get(*from).clone()).collect(),
+                carried_columns: node
+                    .dependent_columns
+                    .iter()
+                    .map(|(from, _)| x.get(*from).clone())
+                    .collect(),
                 states: new_states(&node.calls, x),
-                reservation: x.ctx.storage.work.reserve(),
+                reservation: x.ctx.storage.work_limits.reserve(),
             });
         }
-        while !self.done {
-            for group in &mut self.open {
+        while !self.is_phase_done {
+            for group in &mut self.open_groups {
                 for (call, state) in node.calls.iter().zip(group.states.iter_mut()) {
                     x.accumulate(call, state, &mut group.reservation)?;
                 }
             }
-            self.done = !self.fetch(x, node, child)?;
-            let Some(last) = self.open.last().filter(|_| !self.done) else { break };
+            self.is_phase_done = !self.fetch(x, node, child)?;
+            let Some(last) = self.open_groups.last().filter(|_| !self.is_phase_done) else { break };
             for (shared, (key, value)) in keys.clone().zip(&last.keys).enumerate() {
-                if !same_key(x, &key.equality, x.get(key.slot), value)? {
-                    self.pending = Some((x.save_live_slots(child.id()), shared));
+                if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
+                    self.pending_row = Some((x.save_live_slots(child.id()), shared));
                     return Ok(());
                 }
             }
@@ -179,8 +193,8 @@ impl RollupProgress {
 
 impl PhaseInput {
     /// Creates the sort for a phase. Returns `None` after the last phase.
-    fn for_phase(x: &Exec<'_>, node: &Aggregation, round: usize) -> Option<PhaseInput> {
-        let (keys, work) = (&grouping_sets(node).sorted.get(round)?.sort, &x.ctx.storage.work);
+    fn for_phase(x: &Exec<'_>, node: &Aggregation, phase: usize) -> Option<PhaseInput> {
+        let (keys, work) = (&grouping_sets(node).sorted_passes.get(phase)?.sort, &x.ctx.storage.work_limits);
         Some(PhaseInput {
             slots: stored_slots(x, keys, node.child),
             sort: ExternalSort::new(work, work.sort_bytes),
@@ -192,10 +206,13 @@ impl OpenGroup {
     /// Writes the group's keys and results to their slots. `order` lists the indices of its phase's keys.
     fn emit<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
         let sets = grouping_sets(node);
-        node.key_outs.iter().for_each(|slot| x.set(*slot, Datum::Null));
-        order.iter().zip(self.keys).for_each(|(key, value)| x.set(node.key_outs[*key], value));
-        node.carried.iter().zip(self.carried).for_each(|((_, slot), value)| x.set(*slot, value));
-        write_groupings(x, sets, &sets.sets[self.set]);
+        node.key_output_slots.iter().for_each(|slot| x.set(*slot, Datum::Null));
+        order.iter().zip(self.keys).for_each(|(key, value)| x.set(node.key_output_slots[*key], value));
+        node.dependent_columns
+            .iter()
+            .zip(self.carried_columns)
+            .for_each(|((_, slot), value)| x.set(*slot, value));
+        write_grouping_results(x, sets, &sets.sets[self.set_index]);
         for (call, state) in node.calls.iter().zip(self.states.iter_mut()) {
             x.finish_call(call, state)?;
         }

@@ -1,9 +1,9 @@
 //! Aggregation over sorted input, one group at a time, or over all rows as a single group.
 
-use super::aggregation;
-use crate::aggregates::CallState;
+use super::aggregation_plan;
+use crate::aggregates::AggCallState;
 use crate::exec::Exec;
-use crate::keys::same_key;
+use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -15,54 +15,61 @@ pub(crate) struct SortedAggregateState {
     child: PlanState,
     /// A copy of the next group's first row. It must be saved because finalising the current group, and evaluating
     /// expressions on it, overwrite the input's slots.
-    pending: Option<Vec<Datum>>,
+    next_group_row: Option<Vec<Datum>>,
     /// A reusable buffer for a group's keys and the other input columns that the output needs.
     values: Vec<Datum>,
-    states: Vec<CallState>,
-    done: bool,
+    states: Vec<AggCallState>,
+    is_done: bool,
 }
 
 impl SortedAggregateState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        SortedAggregateState { id, child, pending: None, values: Vec::new(), states: Vec::new(), done: false }
+        SortedAggregateState {
+            id,
+            child,
+            next_group_row: None,
+            values: Vec::new(),
+            states: Vec::new(),
+            is_done: false,
+        }
     }
 }
 
 impl Node for SortedAggregateState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.done {
+        if self.is_done {
             return Ok(false);
         }
-        let node = aggregation(x, self.id);
+        let node = aggregation_plan(x, self.id);
         let plain = node.strategy == AggStrategy::Plain;
         let mut found = true;
-        match self.pending.take() {
+        match self.next_group_row.take() {
             Some(row) => x.restore_live_slots(self.child.id(), row),
             None => found = self.child.next(x)?,
         }
         if !found {
-            self.done = true;
+            self.is_done = true;
             if !plain {
                 return Ok(false);
             }
         }
         let (mut values, mut states) = (std::mem::take(&mut self.values), std::mem::take(&mut self.states));
         values.extend(node.keys.iter().map(|key| x.get(key.slot).clone()));
-        values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
-        states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
-        let mut held = x.ctx.storage.work.reserve();
+        values.extend(node.dependent_columns.iter().map(|(from, _)| x.get(*from).clone()));
+        states.extend(node.calls.iter().map(|call| AggCallState::new(call, x)));
+        let mut held = x.ctx.storage.work_limits.reserve();
         while found {
             for (call, state) in node.calls.iter().zip(states.iter_mut()) {
                 x.accumulate(call, state, &mut held)?;
             }
             if !self.child.next(x)? {
-                (found, self.done) = (false, true);
-            } else if !same_group(x, node, &values)? {
-                self.pending = Some(x.save_live_slots(self.child.id()));
+                (found, self.is_done) = (false, true);
+            } else if !is_in_group(x, node, &values)? {
+                self.next_group_row = Some(x.save_live_slots(self.child.id()));
                 break;
             }
         }
-        let outs = node.key_outs.iter().chain(node.carried.iter().map(|(_, to)| to));
+        let outs = node.key_output_slots.iter().chain(node.dependent_columns.iter().map(|(_, to)| to));
         outs.zip(values.iter()).for_each(|(slot, value)| x.frame[slot.index()].set_copy(value));
         for (call, state) in node.calls.iter().zip(states.iter_mut()) {
             x.finish_call(call, state)?;
@@ -74,21 +81,21 @@ impl Node for SortedAggregateState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.pending, self.done) = (None, false);
+        (self.next_group_row, self.is_done) = (None, false);
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.pending, self.done) = (None, false);
+        (self.next_group_row, self.is_done) = (None, false);
         self.child.rescan(x, changed)
     }
 }
 
 /// Whether the current input row belongs to the group with these keys.
-fn same_group(x: &Exec<'_>, node: &Aggregation, keys: &[Datum]) -> PgResult<bool> {
+fn is_in_group(x: &Exec<'_>, node: &Aggregation, keys: &[Datum]) -> PgResult<bool> {
     for (key, value) in node.keys.iter().zip(keys) {
-        if !same_key(x, &key.equality, x.get(key.slot), value)? {
+        if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
             return Ok(false);
         }
     }

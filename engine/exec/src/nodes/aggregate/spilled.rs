@@ -19,11 +19,11 @@ pub(super) struct AggregateSpill {
     format: RowFormat,
     /// The input slots that are saved for each row.
     slots: Box<[Slot]>,
-    bits: u32,
+    partition_bits: u32,
     /// For each grouping set, the batches being written.
-    open: Vec<Option<Vec<RecordStream>>>,
+    open_batches: Vec<Option<Vec<RecordStream>>>,
     depth: u32,
-    pending: Vec<SpilledBatch>,
+    pending_batches: Vec<SpilledBatch>,
     reservation: Reservation,
     scratch: Vec<u8>,
     row: Vec<Datum>,
@@ -31,7 +31,7 @@ pub(super) struct AggregateSpill {
 
 /// A spilled batch: rows of one grouping set whose key hashes have some bits in common.
 pub(super) struct SpilledBatch {
-    pub set: usize,
+    pub set_index: usize,
     pub depth: u32,
     stream: RecordStream,
     cursor: StreamCursor,
@@ -44,11 +44,11 @@ impl AggregateSpill {
         Ok(AggregateSpill {
             file: BlockFile::new(work)?,
             format: RowFormat::default(),
-            slots: x.plan.nodes[child.index()].live.clone(),
-            bits: streams.ilog2().clamp(*PARTITION_BITS.start(), *PARTITION_BITS.end()),
-            open: Vec::new(),
+            slots: x.plan.nodes[child.index()].live_slots.clone(),
+            partition_bits: streams.ilog2().clamp(*PARTITION_BITS.start(), *PARTITION_BITS.end()),
+            open_batches: Vec::new(),
             depth: 0,
-            pending: Vec::new(),
+            pending_batches: Vec::new(),
             reservation: work.reserve(),
             scratch: Vec::new(),
             row: Vec::new(),
@@ -62,38 +62,38 @@ impl AggregateSpill {
 
     /// Whether the current pass has spilled any row.
     pub(super) fn has_spilled(&self) -> bool {
-        self.open.iter().any(Option::is_some)
+        self.open_batches.iter().any(Option::is_some)
     }
 
     /// Spills the current row.
     pub(super) fn spill_row(&mut self, x: &Exec<'_>, set: usize, depth: u32, hash: u64) -> PgResult<()> {
         self.depth = depth;
-        if self.open.len() <= set {
-            self.open.resize_with(set + 1, || None);
+        if self.open_batches.len() <= set {
+            self.open_batches.resize_with(set + 1, || None);
         }
-        if self.open[set].is_none() {
+        if self.open_batches[set].is_none() {
             let mut streams = Vec::new();
-            streams.resize_with(1 << self.bits, RecordStream::default);
-            self.open[set] = Some(streams);
-            self.reservation.add(BLOCK_BYTES << self.bits)?;
+            streams.resize_with(1 << self.partition_bits, RecordStream::default);
+            self.open_batches[set] = Some(streams);
+            self.reservation.add(BLOCK_BYTES << self.partition_bits)?;
         }
-        let streams = self.open[set].as_mut().expect("just opened");
+        let streams = self.open_batches[set].as_mut().expect("just opened");
         // Remix the hash, since the hash table uses its bits directly.
-        let part = hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (64 - self.bits * (depth + 1));
+        let part = hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (64 - self.partition_bits * (depth + 1));
         let part = part as usize & (streams.len() - 1);
         self.scratch.clear();
         self.format.write(self.slots.iter().map(|slot| x.get(*slot)), &mut self.scratch)?;
-        streams[part].put(&mut self.file, &self.scratch)
+        streams[part].append_record(&mut self.file, &self.scratch)
     }
 
     /// Ends the current pass, and queues its batches to be read.
     pub(super) fn finish_pass(&mut self) -> PgResult<()> {
-        for (set, streams) in self.open.iter_mut().enumerate() {
+        for (set_index, streams) in self.open_batches.iter_mut().enumerate() {
             for mut stream in streams.take().into_iter().flatten() {
-                if stream.records() > 0 {
-                    stream.seal(&mut self.file)?;
-                    self.pending.push(SpilledBatch {
-                        set,
+                if stream.record_count() > 0 {
+                    stream.flush_tail(&mut self.file)?;
+                    self.pending_batches.push(SpilledBatch {
+                        set_index,
                         depth: self.depth,
                         stream,
                         cursor: StreamCursor::default(),
@@ -107,12 +107,12 @@ impl AggregateSpill {
 
     /// Removes and returns the next batch to aggregate.
     pub(super) fn next_batch(&mut self) -> Option<SpilledBatch> {
-        self.pending.pop()
+        self.pending_batches.pop()
     }
 
     /// Loads a batch's next row into its slots. Returns false at the end.
-    pub(super) fn load(&mut self, x: &mut Exec<'_>, part: &mut SpilledBatch) -> PgResult<bool> {
-        let Some(bytes) = part.cursor.next(&mut self.file, &part.stream, true)? else { return Ok(false) };
+    pub(super) fn load_next_row(&mut self, x: &mut Exec<'_>, batch: &mut SpilledBatch) -> PgResult<bool> {
+        let Some(bytes) = batch.cursor.next(&mut self.file, &batch.stream, true)? else { return Ok(false) };
         self.row.clear();
         self.format.read(bytes, self.slots.len(), &mut self.row)?;
         for (slot, value) in self.slots.iter().zip(self.row.drain(..)) {
@@ -123,6 +123,6 @@ impl AggregateSpill {
 
     /// Returns the disk space used, in KiB.
     pub(super) fn disk_kib(&self) -> u64 {
-        self.file.kib()
+        self.file.disk_kib()
     }
 }

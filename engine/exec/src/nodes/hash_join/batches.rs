@@ -17,7 +17,7 @@ pub(super) struct JoinBatches {
     format: RowFormat,
     inner: Vec<RecordStream>,
     outer: Vec<RecordStream>,
-    current: usize,
+    current_batch: usize,
     /// The read position in the current batch's outer rows.
     cursor: StreamCursor,
     /// Whether the number of batches may still be doubled. Cleared when doubling fails to split the table, as when all
@@ -42,7 +42,7 @@ impl JoinBatches {
             format: RowFormat::default(),
             inner: vec![RecordStream::default()],
             outer: vec![RecordStream::default()],
-            current: 0,
+            current_batch: 0,
             cursor: StreamCursor::default(),
             can_grow: true,
             reservation: work.reserve(),
@@ -51,36 +51,36 @@ impl JoinBatches {
     }
 
     /// Returns the number of batches.
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn batch_count(&self) -> usize {
         self.inner.len()
     }
 
     /// Whether the current batch is the first, which is joined while the inputs are read.
-    pub(super) fn is_first(&self) -> bool {
-        self.current == 0
+    pub(super) fn is_first_batch(&self) -> bool {
+        self.current_batch == 0
     }
 
     /// Returns the table size from which doubling the batches is worth the extra write buffers.
     pub(super) fn min_bytes_to_split(&self) -> usize {
-        self.count() * 4 * BLOCK_BYTES
+        self.batch_count() * 4 * BLOCK_BYTES
     }
 
     /// Doubles the number of batches.
-    pub(super) fn double(&mut self) -> PgResult<()> {
-        let count = self.count() * 2;
+    pub(super) fn double_batch_count(&mut self) -> PgResult<()> {
+        let count = self.batch_count() * 2;
         self.inner.resize_with(count, RecordStream::default);
         self.outer.resize_with(count, RecordStream::default);
         self.reservation.set(count * 2 * BLOCK_BYTES)
     }
 
     /// Whether a row with this hash belongs to the current batch.
-    pub(super) fn is_current(&self, hash: u64) -> bool {
-        self.batch_for_hash(hash) == self.current
+    pub(super) fn is_in_current_batch(&self, hash: u64) -> bool {
+        self.batch_for_hash(hash) == self.current_batch
     }
 
     fn batch_for_hash(&self, hash: u64) -> usize {
         // Remix the hash, since the hash table uses its bits directly.
-        (hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as usize & (self.count() - 1)
+        (hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as usize & (self.batch_count() - 1)
     }
 
     /// Writes a row to the file of its batch.
@@ -91,35 +91,37 @@ impl JoinBatches {
         values: impl IntoIterator<Item = &'d Datum>,
     ) -> PgResult<()> {
         let part = self.batch_for_hash(hash);
-        assert!(part > self.current, "rows move to later parts only");
+        assert!(part > self.current_batch, "rows move to later parts only");
         self.scratch.clear();
         self.scratch.extend(hash.to_le_bytes());
         self.format.write(values, &mut self.scratch)?;
         let streams = if side == Side::Inner { &mut self.inner } else { &mut self.outer };
-        streams[part].put(&mut self.file, &self.scratch)
+        streams[part].append_record(&mut self.file, &self.scratch)
     }
 
     /// Advances to the next non-empty batch. Returns false if there is none.
-    pub(super) fn advance(&mut self) -> PgResult<bool> {
+    pub(super) fn advance_to_next_batch(&mut self) -> PgResult<bool> {
         loop {
             // Blocks that were read have been freed already, and unread ones are not needed.
-            self.inner[self.current] = RecordStream::default();
-            self.outer[self.current] = RecordStream::default();
+            self.inner[self.current_batch] = RecordStream::default();
+            self.outer[self.current_batch] = RecordStream::default();
             self.cursor = StreamCursor::default();
-            self.current += 1;
-            if self.current == self.count() {
-                self.current -= 1;
+            self.current_batch += 1;
+            if self.current_batch == self.batch_count() {
+                self.current_batch -= 1;
                 return Ok(false);
             }
-            if self.inner[self.current].records() + self.outer[self.current].records() > 0 {
+            if self.inner[self.current_batch].record_count() + self.outer[self.current_batch].record_count()
+                > 0
+            {
                 return Ok(true);
             }
         }
     }
 
     /// Takes the current batch's inner rows, so that they can be read while the number of batches changes.
-    pub(super) fn take_inner(&mut self) -> (RecordStream, StreamCursor) {
-        (std::mem::take(&mut self.inner[self.current]), StreamCursor::default())
+    pub(super) fn take_inner_rows(&mut self) -> (RecordStream, StreamCursor) {
+        (std::mem::take(&mut self.inner[self.current_batch]), StreamCursor::default())
     }
 
     /// Reads a batch's next inner row, of `width` keys and values, into `row`. Returns its hash.
@@ -137,7 +139,7 @@ impl JoinBatches {
 
     /// Reads the current batch's next outer row, of `width` keys and values, into `row`. Returns its hash.
     pub(super) fn next_outer(&mut self, width: usize, row: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        match self.cursor.next(&mut self.file, &self.outer[self.current], true)? {
+        match self.cursor.next(&mut self.file, &self.outer[self.current_batch], true)? {
             Some(bytes) => decode(&self.format, bytes, width, row).map(Some),
             None => Ok(None),
         }

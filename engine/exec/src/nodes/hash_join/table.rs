@@ -13,7 +13,7 @@ pub(super) const NO_ROW: u32 = u32::MAX;
 /// A hash table of inner rows, indexed by the hash of their keys.
 pub(super) struct JoinHashTable {
     /// Maps each hash to the most recently inserted row with that hash.
-    heads: HashTable<(u64, u32)>,
+    chain_heads: HashTable<(u64, u32)>,
     /// For each row, the previously inserted row with the same hash.
     chain_links: Vec<u32>,
     hashes: Vec<u64>,
@@ -26,7 +26,7 @@ pub(super) struct JoinHashTable {
 impl JoinHashTable {
     pub(super) fn new(work: &WorkLimits, keys: usize, width: usize) -> Self {
         JoinHashTable {
-            heads: HashTable::new(),
+            chain_heads: HashTable::new(),
             chain_links: Vec::new(),
             hashes: Vec::new(),
             rows: RowStore::new(width),
@@ -47,7 +47,7 @@ impl JoinHashTable {
     }
 
     /// Returns the number of buckets that PostgreSQL would report.
-    pub(super) fn buckets(&self) -> usize {
+    pub(super) fn bucket_count(&self) -> usize {
         self.len().next_power_of_two().max(1024)
     }
 
@@ -64,10 +64,10 @@ impl JoinHashTable {
         self.chain_links.push(NO_ROW);
         let keys = self.keys.row(row);
         if !keys.iter().any(Datum::is_null) {
-            match self.heads.find_mut(hash, |(known, _)| *known == hash) {
+            match self.chain_heads.find_mut(hash, |(known, _)| *known == hash) {
                 Some((_, head)) => self.chain_links[row] = std::mem::replace(head, row as u32),
                 None => {
-                    self.heads.insert_unique(hash, (hash, row as u32), |(hash, _)| *hash);
+                    self.chain_heads.insert_unique(hash, (hash, row as u32), |(hash, _)| *hash);
                 }
             }
         }
@@ -76,7 +76,7 @@ impl JoinHashTable {
 
     /// Returns the most recently inserted row with this hash, or `NO_ROW`.
     pub(super) fn find(&self, hash: u64) -> u32 {
-        self.heads.find(hash, |(known, _)| *known == hash).map_or(NO_ROW, |(_, row)| *row)
+        self.chain_heads.find(hash, |(known, _)| *known == hash).map_or(NO_ROW, |(_, row)| *row)
     }
 
     /// Whether the most recently inserted row with this hash has identical keys.

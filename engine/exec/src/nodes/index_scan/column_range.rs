@@ -10,11 +10,11 @@ use redoubt_plan::scan::{IndexCondition, IndexTest};
 use std::ops::{Bound, Range};
 
 /// The B-tree strategy number of `<`.
-const LESS: u8 = 1;
-const AT_MOST: u8 = 2;
-const EQUAL: u8 = 3;
-const AT_LEAST: u8 = 4;
-const GREATER: u8 = 5;
+const LESS_STRATEGY: u8 = 1;
+const LESS_EQUAL_STRATEGY: u8 = 2;
+const EQUAL_STRATEGY: u8 = 3;
+const GREATER_EQUAL_STRATEGY: u8 = 4;
+const GREATER_STRATEGY: u8 = 5;
 
 #[derive(Default)]
 pub(super) struct ColumnRange {
@@ -22,11 +22,11 @@ pub(super) struct ColumnRange {
     bytes: Vec<u8>,
     /// The values that equality conditions allow for the column (NULL for IS NULL), in ascending order, as ranges of
     /// `bytes`. Empty if there is no such condition.
-    points: Vec<Range<usize>>,
+    equal_values: Vec<Range<usize>>,
     /// The bound at which the range starts, in index order. In a descending column that is the greater value.
-    first: Option<ColumnBound>,
-    last: Option<ColumnBound>,
-    not_null: bool,
+    start_bound: Option<ColumnBound>,
+    end_bound: Option<ColumnBound>,
+    excludes_null: bool,
     /// Whether the range is wider than some condition, so that rows need a recheck.
     is_lossy: bool,
     /// Whether no value satisfies the conditions.
@@ -53,28 +53,29 @@ impl ColumnRange {
         conditions: &'a [IndexCondition],
     ) -> PgResult<usize> {
         self.bytes.clear();
-        self.points.clear();
-        (self.first, self.last, self.not_null, self.is_lossy, self.is_empty) = Default::default();
+        self.equal_values.clear();
+        (self.start_bound, self.end_bound, self.excludes_null, self.is_lossy, self.is_empty) =
+            Default::default();
         let mut used = 0;
         for condition in conditions.iter().filter(|condition| condition.column == at) {
-            self.restrict(x, &index.columns[at..], condition)?;
+            self.apply_condition(x, &index.columns[at..], condition)?;
             used += 1;
         }
         Ok(used)
     }
 
-    pub(super) fn points(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.points.iter().map(|point| &self.bytes[point.clone()])
+    pub(super) fn equal_values(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.equal_values.iter().map(|point| &self.bytes[point.clone()])
     }
 
     /// Whether the list of allowed values alone (or, without such a list, the two bounds) expresses all of the
     /// conditions.
     pub(super) fn is_exact(&self) -> bool {
-        !self.is_lossy && (self.points.is_empty() || !self.not_null)
+        !self.is_lossy && (self.equal_values.is_empty() || !self.excludes_null)
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {
-        self.bytes.capacity() + self.points.capacity() * size_of::<Range<usize>>()
+        self.bytes.capacity() + self.equal_values.capacity() * size_of::<Range<usize>>()
     }
 
     /// Sets `range` to the keys that start with `prefix` and lie between the bounds.
@@ -85,8 +86,8 @@ impl ColumnRange {
         range: &mut KeyRange,
     ) -> PgResult<()> {
         let kept = self.bytes.len();
-        let low = self.append_bound(prefix, self.first, column, column.nulls_first)?;
-        let high = self.append_bound(prefix, self.last, column, !column.nulls_first)?;
+        let low = self.append_bound(prefix, self.start_bound, column, column.nulls_first)?;
+        let high = self.append_bound(prefix, self.end_bound, column, !column.nulls_first)?;
         range.set(low.map(|key| &self.bytes[key]), high.map(|key| &self.bytes[key]));
         self.bytes.truncate(kept);
         Ok(())
@@ -100,7 +101,7 @@ impl ColumnRange {
         column: &IndexColumn,
         has_nulls: bool,
     ) -> PgResult<Bound<Range<usize>>> {
-        let (start, excludes_nulls) = (self.bytes.len(), has_nulls && self.not_null);
+        let (start, excludes_nulls) = (self.bytes.len(), has_nulls && self.excludes_null);
         self.bytes.extend_from_slice(prefix);
         match end {
             Some(end) => self.bytes.extend_from_within(end.start..end.end),
@@ -116,76 +117,77 @@ impl ColumnRange {
     }
 
     #[inline]
-    fn restrict<'a>(
+    fn apply_condition<'a>(
         &mut self,
         x: &mut Exec<'a>,
         columns: &[IndexColumn],
         condition: &'a IndexCondition,
     ) -> PgResult<()> {
-        let (column, env, known) = (&columns[0], x.ctx.env, self.points.len());
+        let (column, env, known) = (&columns[0], x.ctx.env, self.equal_values.len());
         match &condition.test {
-            IndexTest::Compare { strategy: EQUAL, value, .. } => {
-                self.add_equals(column, x.value(value)?, env)?
+            IndexTest::Compare { strategy: EQUAL_STRATEGY, value, .. } => {
+                self.add_equals(column, x.eval_value(value)?, env)?
             }
             IndexTest::AnyOf { array, .. } => {
-                if let Datum::Array(array) = x.value(array)? {
+                if let Datum::Array(array) = x.eval_value(array)? {
                     array.elems.iter().try_for_each(|value| self.add_equals(column, value, env))?;
                 }
             }
-            IndexTest::IsNull => self.add_point(column, &Datum::Null)?,
+            IndexTest::IsNull => self.add_equal_value(column, &Datum::Null)?,
             IndexTest::NotNull => {
-                self.not_null = true;
+                self.excludes_null = true;
                 return Ok(());
             }
             IndexTest::Compare { strategy, value, .. } => {
                 let mut further = Vec::new();
-                self.is_lossy |= !condition.following_values.is_empty();
-                for (column, value) in columns[1..].iter().zip(&condition.following_values) {
-                    let value = x.value(value)?;
-                    match coerce_to_column(column, value, EQUAL, env) {
+                self.is_lossy |= !condition.later_column_values.is_empty();
+                for (column, value) in columns[1..].iter().zip(&condition.later_column_values) {
+                    let value = x.eval_value(value)?;
+                    match coerce_to_column(column, value, EQUAL_STRATEGY, env) {
                         CoercedValue::Unchanged => encode_column(column, value, &mut further)?,
                         CoercedValue::Value(value) => encode_column(column, &value, &mut further)?,
                         _ => break,
                     }
                 }
-                return self.add_inequality(column, *strategy, x.value(value)?, &further, env);
+                return self.add_inequality(column, *strategy, x.eval_value(value)?, &further, env);
             }
         }
-        if known > 0 || self.points.len() > 1 {
-            self.intersect_points(known);
+        if known > 0 || self.equal_values.len() > 1 {
+            self.intersect_equal_values(known);
         }
-        self.is_empty |= self.points.is_empty();
+        self.is_empty |= self.equal_values.is_empty();
         Ok(())
     }
 
     fn add_equals(&mut self, column: &IndexColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
-        match coerce_to_column(column, value, EQUAL, env) {
-            CoercedValue::Unchanged => self.add_point(column, value),
-            CoercedValue::Value(value) => self.add_point(column, &value),
-            CoercedValue::Neighbours(values) => {
+        match coerce_to_column(column, value, EQUAL_STRATEGY, env) {
+            CoercedValue::Unchanged => self.add_equal_value(column, value),
+            CoercedValue::Value(value) => self.add_equal_value(column, &value),
+            CoercedValue::NearestValues(values) => {
                 self.is_lossy = true;
-                values.iter().try_for_each(|value| self.add_point(column, value))
+                values.iter().try_for_each(|value| self.add_equal_value(column, value))
             }
             CoercedValue::NeverTrue | CoercedValue::AlwaysTrue => Ok(()),
         }
     }
 
-    fn add_point(&mut self, column: &IndexColumn, value: &Datum) -> PgResult<()> {
+    fn add_equal_value(&mut self, column: &IndexColumn, value: &Datum) -> PgResult<()> {
         let start = self.bytes.len();
         encode_column(column, value, &mut self.bytes)?;
-        self.points.push(start..self.bytes.len());
+        self.equal_values.push(start..self.bytes.len());
         Ok(())
     }
 
     /// Sorts the values that the last equality condition allows. If earlier conditions had already allowed some (the
     /// first `earlier_count` in the list), keeps only the values that both allow.
     #[inline(never)]
-    fn intersect_points(&mut self, known: usize) {
+    fn intersect_equal_values(&mut self, earlier_count: usize) {
         let key = |point: &Range<usize>| &self.bytes[point.clone()];
-        let earlier = Vec::from_iter(self.points.drain(..known));
-        self.points.sort_unstable_by_key(key);
-        self.points.dedup_by(|a, b| key(a) == key(b));
-        self.points.retain(|point| known == 0 || earlier.binary_search_by_key(&key(point), key).is_ok());
+        let earlier = Vec::from_iter(self.equal_values.drain(..earlier_count));
+        self.equal_values.sort_unstable_by_key(key);
+        self.equal_values.dedup_by(|a, b| key(a) == key(b));
+        self.equal_values
+            .retain(|point| earlier_count == 0 || earlier.binary_search_by_key(&key(point), key).is_ok());
     }
 
     fn add_inequality(
@@ -193,20 +195,22 @@ impl ColumnRange {
         column: &IndexColumn,
         strategy: u8,
         value: &Datum,
-        further: &[u8],
+        key_suffix: &[u8],
         env: &dyn Env,
     ) -> PgResult<()> {
-        self.not_null = true;
+        self.excludes_null = true;
         match coerce_to_column(column, value, strategy, env) {
             CoercedValue::NeverTrue => self.is_empty = true,
             CoercedValue::AlwaysTrue => {}
-            CoercedValue::Unchanged => self.narrow(column, strategy, value, further)?,
-            CoercedValue::Value(value) => self.narrow(column, strategy, &value, further)?,
-            CoercedValue::Neighbours(values) => {
+            CoercedValue::Unchanged => self.tighten_bound(column, strategy, value, key_suffix)?,
+            CoercedValue::Value(value) => self.tighten_bound(column, strategy, &value, key_suffix)?,
+            CoercedValue::NearestValues(values) => {
                 self.is_lossy = true;
                 match strategy {
-                    LESS | AT_MOST => self.narrow(column, AT_MOST, &values[values.len() - 1], &[])?,
-                    _ => self.narrow(column, AT_LEAST, &values[0], &[])?,
+                    LESS_STRATEGY | LESS_EQUAL_STRATEGY => {
+                        self.tighten_bound(column, LESS_EQUAL_STRATEGY, &values[values.len() - 1], &[])?
+                    }
+                    _ => self.tighten_bound(column, GREATER_EQUAL_STRATEGY, &values[0], &[])?,
                 }
             }
         }
@@ -214,17 +218,24 @@ impl ColumnRange {
     }
 
     /// Adds a bound, keeping the tighter one if that side already has a bound.
-    fn narrow(&mut self, column: &IndexColumn, strategy: u8, value: &Datum, further: &[u8]) -> PgResult<()> {
-        let (start, inclusive) = (self.bytes.len(), matches!(strategy, AT_MOST | AT_LEAST));
+    fn tighten_bound(
+        &mut self,
+        column: &IndexColumn,
+        strategy: u8,
+        value: &Datum,
+        key_suffix: &[u8],
+    ) -> PgResult<()> {
+        let (start, inclusive) =
+            (self.bytes.len(), matches!(strategy, LESS_EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY));
         encode_column(column, value, &mut self.bytes)?;
-        let (value_end, is_first) = (self.bytes.len(), (strategy > EQUAL) != column.descending);
-        let end = if is_first { &mut self.first } else { &mut self.last };
+        let (value_end, is_first) = (self.bytes.len(), (strategy > EQUAL_STRATEGY) != column.descending);
+        let end = if is_first { &mut self.start_bound } else { &mut self.end_bound };
         let is_tighter = end.is_none_or(|old| {
             let order = self.bytes[start..].cmp(&self.bytes[old.start..old.value_end]);
             if order.is_eq() { !inclusive } else { order.is_gt() == is_first }
         });
         if is_tighter {
-            self.bytes.extend_from_slice(further);
+            self.bytes.extend_from_slice(key_suffix);
             *end = Some(ColumnBound { start, value_end, end: self.bytes.len(), inclusive });
         }
         Ok(())
@@ -238,7 +249,7 @@ enum CoercedValue {
     Value(Datum),
     /// The values of the column's type that are nearest to the comparison value ([`cross_type_bounds`]). Searching for
     /// them may match more rows than the condition does.
-    Neighbours(Vec<Datum>),
+    NearestValues(Vec<Datum>),
     /// The comparison is false for every value.
     NeverTrue,
     /// The comparison is true for every non-NULL value.
@@ -249,7 +260,7 @@ enum CoercedValue {
 /// the column's range.
 #[inline(always)]
 fn coerce_to_column(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn Env) -> CoercedValue {
-    let wide = match (value, column.class_type) {
+    let wide = match (value, column.opclass_input_type) {
         (Datum::Int4(_), types::INT4) | (Datum::Int8(_), types::INT8) => return CoercedValue::Unchanged,
         (Datum::Null, _) => return CoercedValue::NeverTrue,
         (Datum::Int2(value), _) => i64::from(*value),
@@ -257,19 +268,19 @@ fn coerce_to_column(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn
         (Datum::Int8(value), _) => *value,
         _ => {
             return cross_type_bounds(value, key_type(column), env)
-                .map_or(CoercedValue::Unchanged, CoercedValue::Neighbours);
+                .map_or(CoercedValue::Unchanged, CoercedValue::NearestValues);
         }
     };
     let Some((low, high)) = integer_range(key_type(column)) else { return CoercedValue::Unchanged };
     if wide < low {
-        return if matches!(strategy, AT_LEAST | GREATER) {
+        return if matches!(strategy, GREATER_EQUAL_STRATEGY | GREATER_STRATEGY) {
             CoercedValue::AlwaysTrue
         } else {
             CoercedValue::NeverTrue
         };
     }
     if wide > high {
-        return if matches!(strategy, LESS | AT_MOST) {
+        return if matches!(strategy, LESS_STRATEGY | LESS_EQUAL_STRATEGY) {
             CoercedValue::AlwaysTrue
         } else {
             CoercedValue::NeverTrue

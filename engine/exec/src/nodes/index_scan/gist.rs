@@ -24,7 +24,7 @@ pub(in crate::nodes) fn comparison_operand<'a>(
     element: CurrentElement<'_>,
 ) -> PgResult<Option<(u8, Datum)>> {
     Ok(match (&condition.test, element) {
-        (IndexTest::Compare { strategy, value, .. }, _) => Some((*strategy, x.value(value)?.clone())),
+        (IndexTest::Compare { strategy, value, .. }, _) => Some((*strategy, x.eval_value(value)?.clone())),
         (IndexTest::AnyOf { strategy, .. }, Some((list, value))) if std::ptr::eq(list, condition) => {
             Some((*strategy, value.clone()))
         }
@@ -52,7 +52,7 @@ pub(in crate::nodes) fn search_conditions<'a>(
                     return Ok(None);
                 }
                 let mut query = Vec::new();
-                columns[column].query(&value, strategy.into(), env, &mut query)?;
+                columns[column].encode_query(&value, strategy.into(), env, &mut query)?;
                 GistTest::Operator { strategy: strategy.into(), query }
             }
         };
@@ -97,16 +97,16 @@ impl IndexScanState {
         node: &'a IndexScan,
         columns: &Arc<GistColumns>,
     ) -> PgResult<bool> {
-        if !self.started {
-            self.search = self.start_search(x, node, columns)?;
-            self.started = true;
+        if !self.is_started {
+            self.gist_scan = self.start_search(x, node, columns)?;
+            self.is_started = true;
         }
-        while let Some(state) = &mut self.search {
+        while let Some(state) = &mut self.gist_scan {
             x.ctx.check_for_interrupts()?;
             let is_held = state
                 .reorder_queue
                 .peek()
-                .is_some_and(|Reverse((_, first))| first.rank <= state.min_remaining_rank);
+                .is_some_and(|Reverse((_, first))| first.distance_rank <= state.min_remaining_rank);
             let next = if is_held {
                 state.reorder_queue.pop().map(|Reverse((_, first))| first)
             } else {
@@ -114,19 +114,19 @@ impl IndexScanState {
             };
             let Some(entry) = next else {
                 state.min_remaining_rank = u64::MAX;
-                self.search.take_if(|state| state.reorder_queue.is_empty());
+                self.gist_scan.take_if(|state| state.reorder_queue.is_empty());
                 continue;
             };
-            state.min_remaining_rank = state.min_remaining_rank.max(entry.rank);
+            state.min_remaining_rank = state.min_remaining_rank.max(entry.distance_rank);
             let distance = node.distance.as_ref().filter(|_| state.is_ordered && !is_held);
-            self.counters.returned += u64::from(!is_held);
+            self.counters.tuples_returned += u64::from(!is_held);
             if !self.load_gist_entry(x, node, &entry)? {
                 continue;
             }
-            let (Some(distance), Some(state)) = (distance, &mut self.search) else { return Ok(true) };
-            let exact = exact_distance(x.value(&distance.exact)?);
+            let (Some(distance), Some(state)) = (distance, &mut self.gist_scan) else { return Ok(true) };
+            let exact = exact_distance(x.eval_value(&distance.exact_distance)?);
             redoubt_functions::memory::check()?;
-            state.reorder_queue.push(Reverse((exact, GistEntry { rank: exact.0, ..entry })));
+            state.reorder_queue.push(Reverse((exact, GistEntry { distance_rank: exact.0, ..entry })));
         }
         self.record_heap_fetches(x);
         Ok(false)
@@ -149,16 +149,19 @@ impl IndexScanState {
         };
         let mut origin = None;
         if let Some(distance) = &node.distance
-            && let from = x.value(&distance.origin)?.clone()
+            && let from = x.eval_value(&distance.query_point)?.clone()
             && !from.is_null()
         {
             let (_, query) = origin.insert((distance.column, Vec::new()));
-            columns[distance.column].query(&from, distance.strategy, x.ctx.env, query)?;
+            columns[distance.column].encode_query(&from, distance.strategy, x.ctx.env, query)?;
         }
-        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.lock_gist_search(columns, &conditions);
-        let (tree, is_ordered) = (x.ctx.storage.open_gist(node.index.storage)?, origin.is_some());
-        let search =
-            GistSearch::new(tree, columns.clone(), conditions).for_scan(origin, self.index_only.is_some());
+        x.ctx
+            .storage
+            .index_predicate_locker(node.scan.relid, &node.index)?
+            .lock_gist_search(columns, &conditions);
+        let (tree, is_ordered) = (x.ctx.storage.open_gist(node.index.file_number)?, origin.is_some());
+        let search = GistSearch::new(tree, columns.clone(), conditions)
+            .with_scan_options(origin, self.index_only.is_some());
         Ok(Some(Box::new(GistScanState {
             search,
             reorder_queue: BinaryHeap::new(),
@@ -180,17 +183,17 @@ impl IndexScanState {
         if let Some(only) = &mut self.index_only
             && only.load_from_entry(heap, snapshot, &node.index, &entry, &mut x.frame)?
         {
-            table.last.set(Some((node.scan.relid, entry.tid)));
+            table.last_row.set(Some((node.scan.relid, entry.tid)));
         } else {
             self.index_only.iter_mut().for_each(|only| only.heap_fetches += 1);
             let Some(tid) = heap.fetch_partial_from_index(entry.tid, snapshot, &mut self.buf)? else {
                 return Ok(false);
             };
-            self.counters.fetched += 1;
+            self.counters.tuples_fetched += 1;
             table.load_row(&node.scan, tid, self.buf.tuple(), x)?;
         }
         let holds = x.run(&node.recheck.program)?;
-        x.update_stats(self.id, |stats| stats.recheck_filtered += u64::from(!holds));
+        x.update_stats(self.id, |stats| stats.removed_by_recheck += u64::from(!holds));
         self.record_heap_fetches(x);
         Ok(holds)
     }

@@ -5,7 +5,7 @@
 //! was read ([`redoubt_access::Heap::visibility_map_generation`]). PostgreSQL instead blocks vacuum by keeping the leaf
 //! pinned.
 
-use crate::index_key::{columns_in_key, decode_entry};
+use crate::index_key::{decodable_key_column_count, decode_entry};
 use redoubt_access::{Heap, IndexEntry, VisibilityMapPin};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -19,13 +19,13 @@ pub(super) struct IndexOnlyState {
     /// The slot for each index column that is needed, up to the last such column.
     slots: Vec<Option<Slot>>,
     /// The number of leading index columns that can be decoded from the key; see [`decodable_key_column_count`].
-    in_key: usize,
+    decodable_key_columns: usize,
     /// The scan's batch generation, which identifies the leaf that entries currently come from.
-    leaf: u64,
-    marks: u64,
+    leaf_generation: u64,
+    map_generation: u64,
     /// The last block checked and whether it is all-visible. Valid only for the current leaf.
     last_block: Option<(u32, bool)>,
-    map: VisibilityMapPin,
+    visibility_map_pin: VisibilityMapPin,
     /// The number of rows that had to be fetched from the heap.
     pub heap_fetches: u64,
 }
@@ -34,16 +34,16 @@ impl IndexOnlyState {
     /// Creates the state for an index-only scan. Returns `None` for other scans, and if a column is needed that the
     /// index cannot return.
     pub(super) fn new(node: &IndexScan) -> Option<Self> {
-        if !node.index_only || !node.scan.system.is_empty() || node.scan.whole_row.is_some() {
+        if !node.index_only || !node.scan.system_columns.is_empty() || node.scan.whole_row_slot.is_some() {
             return None;
         }
         Some(IndexOnlyState {
             slots: index_column_slots(node, &node.scan.columns)?,
-            in_key: columns_in_key(&node.index),
-            leaf: u64::MAX,
-            marks: 0,
+            decodable_key_columns: decodable_key_column_count(&node.index),
+            leaf_generation: u64::MAX,
+            map_generation: 0,
             last_block: None,
-            map: VisibilityMapPin::default(),
+            visibility_map_pin: VisibilityMapPin::default(),
             heap_fetches: 0,
         })
     }
@@ -63,19 +63,20 @@ impl IndexOnlyState {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.map, self.heap_fetches) = (VisibilityMapPin::default(), 0);
+        (self.visibility_map_pin, self.heap_fetches) = (VisibilityMapPin::default(), 0);
     }
 
     /// Clears the per-leaf state, because the scan restarts and numbers its leaves from the beginning.
     pub(super) fn restart(&mut self) {
-        (self.leaf, self.last_block) = (u64::MAX, None);
+        (self.leaf_generation, self.last_block) = (u64::MAX, None);
     }
 
     /// Records that an entry was read from the leaf that `leaf_generation` identifies. `map_generation` is the table's
     /// [`redoubt_access::Heap::visibility_map_generation`] from before the read.
-    pub(super) fn record_entry_read(&mut self, leaf: u64, marks: u64) {
-        if self.leaf != leaf {
-            (self.leaf, self.marks, self.last_block) = (leaf, marks, None);
+    pub(super) fn record_entry_read(&mut self, leaf_generation: u64, map_generation: u64) {
+        if self.leaf_generation != leaf_generation {
+            (self.leaf_generation, self.map_generation, self.last_block) =
+                (leaf_generation, map_generation, None);
         }
     }
 
@@ -93,25 +94,25 @@ impl IndexOnlyState {
         let visible = match self.last_block {
             Some((known, visible)) if known == block => visible,
             _ => {
-                let mut visible = heap.is_all_visible_cached(block, &mut self.map)?;
-                if visible && let Some(reader) = snapshot.serializable_reader(heap.table()) {
-                    reader.lock(ReadTarget::Page(heap.node(), block));
+                let mut visible = heap.is_all_visible_cached(block, &mut self.visibility_map_pin)?;
+                if visible && let Some(reader) = snapshot.serializable_reader(heap.table_id()) {
+                    reader.lock(ReadTarget::Page(heap.rel_node(), block));
                     // A transaction that changed the block before the predicate lock was taken has cleared its
                     // all-visible bit.
-                    visible = heap.is_all_visible_cached(block, &mut self.map)?;
+                    visible = heap.is_all_visible_cached(block, &mut self.visibility_map_pin)?;
                 }
-                visible &= heap.visibility_map_generation() == self.marks;
+                visible &= heap.visibility_map_generation() == self.map_generation;
                 self.last_block = Some((block, visible));
                 visible
             }
         };
-        Ok(visible && decode_entry(index, self.in_key, entry, &self.slots, frame)?)
+        Ok(visible && decode_entry(index, self.decodable_key_columns, entry, &self.slots, frame)?)
     }
 }
 
 fn index_column_slots(node: &IndexScan, columns: &[(i16, Slot)]) -> Option<Vec<Option<Slot>>> {
     let (index, mut slots) = (&node.index, Vec::new());
-    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.unread.contains(attno)) {
+    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.unneeded_columns.contains(attno)) {
         let at =
             (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.can_return(*at))?;
         slots.resize(slots.len().max(at + 1), None);

@@ -5,7 +5,7 @@ use crate::context::OpenIndex;
 use crate::exec::Exec;
 use redoubt_access::NearestSearch;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::extension::VectorIndexMethod;
 use redoubt_plan::scan::{IndexScan, IndexTest};
 
 impl IndexScanState {
@@ -13,40 +13,44 @@ impl IndexScanState {
         &mut self,
         x: &mut Exec<'a>,
         node: &'a IndexScan,
-        method: NearestMethod,
+        method: VectorIndexMethod,
     ) -> PgResult<bool> {
-        if !self.started {
+        if !self.is_started {
             self.open_table(x, node)?;
             let (OpenIndex::Vector(index), IndexTest::Compare { value, .. }) =
                 (x.ctx.storage.open_for_insert(&node.index)?, &node.conditions[0].test)
             else {
                 return Err(PgError::internal("a scan by distance has no value to start from"));
             };
-            x.ctx.storage.index_locks(node.scan.relid, &node.index)?.lock_all();
+            x.ctx.storage.index_predicate_locker(node.scan.relid, &node.index)?.lock_all_keys();
             let (width, iterative, limit) = match method {
-                NearestMethod::Hnsw { .. } => {
+                VectorIndexMethod::Hnsw { .. } => {
                     ("hnsw.ef_search", "hnsw.iterative_scan", "hnsw.max_scan_tuples")
                 }
-                NearestMethod::IvfFlat { .. } => {
+                VectorIndexMethod::IvfFlat { .. } => {
                     ("ivfflat.probes", "ivfflat.iterative_scan", "ivfflat.max_probes")
                 }
             };
             let env = x.ctx.env;
             let limit = if &*env.text_parameter(iterative)? == "off" { width } else { limit };
             let (width, limit) = (env.real_parameter(width)?, env.real_parameter(limit)?);
-            self.nearest =
-                Some(Box::new(NearestSearch::new(*index, x.value(value)?, width as usize, limit as usize)?));
-            self.started = true;
+            self.nearest_search = Some(Box::new(NearestSearch::new(
+                *index,
+                x.eval_value(value)?,
+                width as usize,
+                limit as usize,
+            )?));
+            self.is_started = true;
         }
         let (search, table) =
-            self.nearest.as_mut().zip(self.table.as_ref()).expect("both are made at the start");
+            self.nearest_search.as_mut().zip(self.table.as_ref()).expect("both are made at the start");
         while let Some(root) = search.next_tid()? {
-            self.counters.returned += 1;
+            self.counters.tuples_returned += 1;
             x.ctx.check_for_interrupts()?;
             if let Some(tid) =
                 table.table.heap.fetch_partial_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
             {
-                self.counters.fetched += 1;
+                self.counters.tuples_fetched += 1;
                 table.load_row(&node.scan, tid, self.buf.tuple(), x)?;
                 return Ok(true);
             }

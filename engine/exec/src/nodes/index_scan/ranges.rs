@@ -16,11 +16,11 @@ use std::ops::Range;
 /// The key ranges of one search. Their buffers are reused for the next.
 #[derive(Default)]
 pub(crate) struct KeyRanges {
-    all: Vec<KeyRange>,
+    ranges: Vec<KeyRange>,
     /// The indices of the ranges that have not been read yet.
     remaining: Range<usize>,
     are_exact: bool,
-    column: ColumnRange,
+    column_range: ColumnRange,
     /// All combinations of values of the leading equality columns, concatenated.
     prefixes: Vec<u8>,
     /// The end offset of each prefix except the last.
@@ -42,29 +42,32 @@ impl KeyRanges {
         if let IndexForm::Hash(functions) = &index.form {
             for code in hash_codes(x, functions, &index.columns[0], conditions)? {
                 let key = &code.to_be_bytes()[..];
-                push_range(&mut self.all, &mut self.remaining).set(Included(key), Included(key));
+                push_range(&mut self.ranges, &mut self.remaining).set(Included(key), Included(key));
             }
             return Ok(());
         }
         let (mut unused, mut bounded) = (conditions.len(), None);
-        for at in 0..index.key_columns {
+        for at in 0..index.key_column_count {
             if unused == 0 {
                 break;
             }
-            let used = self.column.compute(x, index, at, conditions)?;
-            if self.column.is_empty {
+            let used = self.column_range.compute(x, index, at, conditions)?;
+            if self.column_range.is_empty {
                 return Ok(());
             }
-            self.are_exact &= self.column.is_exact();
+            self.are_exact &= self.column_range.is_exact();
             // A wider range would also be a wider predicate lock.
-            if self.column.points().len() > 1
-                && redoubt_plan::uses_skipping(self.prefix_ends.len() + 1, self.column.points().len())
+            if self.column_range.equal_values().len() > 1
+                && redoubt_plan::skips_through_array(
+                    self.prefix_ends.len() + 1,
+                    self.column_range.equal_values().len(),
+                )
                 && x.ctx.storage.txn.isolation() != Isolation::Serializable
             {
                 break;
             }
             unused -= used;
-            if self.column.points().len() == 0 {
+            if self.column_range.equal_values().len() == 0 {
                 bounded = Some(&index.columns[at]);
                 break;
             }
@@ -74,10 +77,10 @@ impl KeyRanges {
         for at in 0..self.prefix_ends.len() + 1 {
             let (prefix, range) = (
                 prefix_at(&self.prefixes, &self.prefix_ends, at),
-                push_range(&mut self.all, &mut self.remaining),
+                push_range(&mut self.ranges, &mut self.remaining),
             );
             match bounded {
-                Some(column) => self.column.fill_key_range(prefix, column, range)?,
+                Some(column) => self.column_range.fill_key_range(prefix, column, range)?,
                 None => range.set(Included(prefix), Included(prefix)),
             }
             self.are_exact &= !range.is_widened();
@@ -89,14 +92,14 @@ impl KeyRanges {
     /// lists are in ascending order, so the result is too.
     #[inline]
     fn extend_prefixes(&mut self) {
-        if self.prefix_ends.is_empty() && self.column.points().len() == 1 {
-            return self.column.points().for_each(|point| self.prefixes.extend_from_slice(point));
+        if self.prefix_ends.is_empty() && self.column_range.equal_values().len() == 1 {
+            return self.column_range.equal_values().for_each(|point| self.prefixes.extend_from_slice(point));
         }
         let (shorter, ends) = (self.prefixes.clone(), self.prefix_ends.clone());
         self.prefixes.clear();
         self.prefix_ends.clear();
         for at in 0..=ends.len() {
-            for point in self.column.points() {
+            for point in self.column_range.equal_values() {
                 self.prefixes.extend_from_slice(prefix_at(&shorter, &ends, at));
                 self.prefixes.extend_from_slice(point);
                 self.prefix_ends.push(self.prefixes.len());
@@ -112,16 +115,16 @@ impl KeyRanges {
 
     /// Returns the ranges that have not been read yet.
     pub(crate) fn remaining(&self) -> &[KeyRange] {
-        &self.all[self.remaining.clone()]
+        &self.ranges[self.remaining.clone()]
     }
 
     /// Returns the next range to read. The caller may take it by swapping it with another [`KeyRange`].
     pub(crate) fn take_next(&mut self) -> Option<&mut KeyRange> {
-        self.remaining.next().map(|at| &mut self.all[at])
+        self.remaining.next().map(|at| &mut self.ranges[at])
     }
 
     pub(crate) fn reverse(&mut self) {
-        self.all[self.remaining.clone()].reverse();
+        self.ranges[self.remaining.clone()].reverse();
     }
 
     pub(crate) fn clear(&mut self) {
@@ -131,8 +134,8 @@ impl KeyRanges {
     /// Frees the buffers if they are large.
     pub(crate) fn reset(&mut self) {
         let ranges: usize =
-            self.all.iter().map(|range| size_of::<KeyRange>() + range.allocated_bytes()).sum();
-        if ranges + self.prefixes.capacity() + self.column.allocated_bytes() > MAX_RETAINED_BYTES {
+            self.ranges.iter().map(|range| size_of::<KeyRange>() + range.allocated_bytes()).sum();
+        if ranges + self.prefixes.capacity() + self.column_range.allocated_bytes() > MAX_RETAINED_BYTES {
             *self = Self::default();
         }
     }
@@ -140,12 +143,12 @@ impl KeyRanges {
 
 /// Appends a range, reusing an old one if possible, for the caller to set.
 #[inline]
-fn push_range<'r>(all: &'r mut Vec<KeyRange>, left: &mut Range<usize>) -> &'r mut KeyRange {
-    if all.len() == left.end {
+fn push_range<'r>(all: &'r mut Vec<KeyRange>, remaining: &mut Range<usize>) -> &'r mut KeyRange {
+    if all.len() == remaining.end {
         all.push(KeyRange::all());
     }
-    left.end += 1;
-    &mut all[left.end - 1]
+    remaining.end += 1;
+    &mut all[remaining.end - 1]
 }
 
 #[inline]
@@ -164,8 +167,8 @@ fn hash_codes<'a>(
     let mut left: Option<Vec<u32>> = None;
     for condition in conditions {
         let (type_oid, values) = match &condition.test {
-            IndexTest::Compare { value, type_oid, .. } => (*type_oid, vec![x.value(value)?.clone()]),
-            IndexTest::AnyOf { array, type_oid, .. } => match x.value(array)? {
+            IndexTest::Compare { value, type_oid, .. } => (*type_oid, vec![x.eval_value(value)?.clone()]),
+            IndexTest::AnyOf { array, type_oid, .. } => match x.eval_value(array)? {
                 Datum::Array(array) => (*type_oid, array.elems.to_vec()),
                 _ => (*type_oid, Vec::new()),
             },

@@ -20,7 +20,7 @@ impl RecheckMode {
     pub(in crate::nodes) fn for_search(exact: &Option<ExactSearch>, are_ranges_exact: bool) -> Self {
         match exact.as_ref().filter(|_| are_ranges_exact) {
             None => RecheckMode::Needed,
-            Some(exact) if exact.is_verified => RecheckMode::Verified,
+            Some(exact) if exact.verifies_with_recheck => RecheckMode::Verified,
             Some(_) => RecheckMode::Skipped,
         }
     }
@@ -34,7 +34,7 @@ impl RecheckMode {
     ) -> &'p [(i16, Slot)] {
         match (self, exact) {
             (RecheckMode::Skipped, Some(exact)) => &exact.columns,
-            _ => scan.before_filter(),
+            _ => scan.columns_before_filter(),
         }
     }
 
@@ -52,9 +52,9 @@ impl RecheckMode {
         }
         let holds = x.run(&conditions.program)?;
         if self == RecheckMode::Verified {
-            verify(x, holds, scan, RecheckMode::Skipped.columns(scan, exact))?;
+            verify_exact_search(x, holds, scan, RecheckMode::Skipped.columns(scan, exact))?;
         }
-        x.update_stats(id, |stats| stats.recheck_filtered += u64::from(!holds));
+        x.update_stats(id, |stats| stats.removed_by_recheck += u64::from(!holds));
         Ok(holds)
     }
 }
@@ -62,11 +62,16 @@ impl RecheckMode {
 /// Fails if an exact search returned a row that fails its conditions. Also sets to NULL the columns that would not have
 /// been decoded, so that any use of them gives a visibly wrong result.
 #[cold]
-fn verify(x: &mut Exec<'_>, holds: bool, scan: &ScanColumns, kept: &[(i16, Slot)]) -> PgResult<()> {
-    if !holds {
+fn verify_exact_search(
+    x: &mut Exec<'_>,
+    passes_conditions: bool,
+    scan: &ScanColumns,
+    decoded_columns: &[(i16, Slot)],
+) -> PgResult<()> {
+    if !passes_conditions {
         return Err(PgError::internal("an exact index search has found a row that fails its conditions"));
     }
-    for (_, slot) in scan.columns.iter().filter(|column| kept.binary_search(column).is_err()) {
+    for (_, slot) in scan.columns.iter().filter(|column| decoded_columns.binary_search(column).is_err()) {
         x.set(*slot, Datum::Null);
     }
     Ok(())

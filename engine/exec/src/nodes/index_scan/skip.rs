@@ -52,13 +52,16 @@ fn column_filters<'a>(
             ranges.clear();
             break;
         }
-        filter.push(if range.points().len() == 0 {
+        filter.push(if range.equal_values().len() == 0 {
             ColumnFilter {
                 ranges: vec![between],
-                end: ColumnEnd::FromType(column.key_layout(), column.descending),
+                column_end: ColumnEnd::FromType(column.key_layout(), column.descending),
             }
         } else {
-            ColumnFilter { ranges: range.points().map(KeyRange::prefix).collect(), end: ColumnEnd::FromValue }
+            ColumnFilter {
+                ranges: range.equal_values().map(KeyRange::prefix).collect(),
+                column_end: ColumnEnd::FromValue,
+            }
         });
     }
     Ok(filter)

@@ -4,16 +4,16 @@
 //! INSERT. Rows are then written to the heap and indexes in batches, so that a page is latched and logged once for all
 //! the rows that go to it.
 
-use super::formed_rows::FormedRows;
+use super::formed_rows::CopyTupleCompleter;
 use super::gin_batch::GinBatch;
 use super::routing::route_and_insert;
-use super::{TargetTable, exclusion, index_entries, modify_table};
+use super::{TargetTable, exclusion, index_entries, modify_table_plan};
 use crate::context::{ExecContext, OpenIndex};
 use crate::counters::ChangeCounts;
 use crate::exec::{Exec, Execution};
 use crate::interpret::is_true;
 use crate::node::PlanState;
-use crate::referential::{RowChangeKind, row_changed};
+use crate::referential::{RowChangeKind, record_row_change};
 use crate::table::deform_into;
 use redoubt_access::{Heap, IndexPrefetcher, InsertOptions, NewEntry, Tid, TupleRef, form_tuple};
 use redoubt_buffer::{ReadAhead, RelKey, RelNode};
@@ -22,15 +22,15 @@ use redoubt_functions::Datum;
 use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
-use redoubt_txn::progress::Param;
+use redoubt_txn::progress::ProgressParam;
 use redoubt_txn::{WriteTarget, Xid};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// The maximum number of rows in a batch (PostgreSQL's MAX_BUFFERED_TUPLES).
-const BATCH_ROWS: usize = 1000;
+const MAX_BATCH_ROWS: usize = 1000;
 /// The maximum size of a batch in bytes (PostgreSQL's MAX_BUFFERED_BYTES).
-const BATCH_BYTES: usize = 65_535;
+const MAX_BATCH_BYTES: usize = 65_535;
 
 /// The source of the rows to insert.
 pub trait RowSource {
@@ -46,7 +46,7 @@ pub trait RowSource {
     /// Returns the current row as a ready-made heap tuple, instead of as parameters. Allowed only if
     /// [`BulkInsert::accepts_heap_tuples`]. The source must check NOT NULL for the columns that it provides, and leave
     /// the others NULL.
-    fn formed_row(&self) -> Option<&[u8]> {
+    fn row_as_heap_tuple(&self) -> Option<&[u8]> {
         None
     }
 
@@ -62,7 +62,7 @@ pub trait RowSource {
 pub struct BulkInsert {
     plan: Arc<Plan>,
     columns: Vec<usize>,
-    freezes: bool,
+    freezes_rows: bool,
 }
 
 impl BulkInsert {
@@ -73,8 +73,8 @@ impl BulkInsert {
     /// `XX000` for any other plan.
     pub fn new(plan: Arc<Plan>, columns: Vec<usize>) -> PgResult<BulkInsert> {
         match &plan.nodes[plan.root.index()].kind {
-            NodeKind::ModifyTable(node) if node.conflict.is_none() && !node.reads_modified_rows() => {
-                Ok(BulkInsert { plan, columns, freezes: false })
+            NodeKind::ModifyTable(node) if node.on_conflict.is_none() && !node.reads_modified_rows() => {
+                Ok(BulkInsert { plan, columns, freezes_rows: false })
             }
             _ => Err(PgError::internal("only a plain INSERT can be fed")),
         }
@@ -82,17 +82,17 @@ impl BulkInsert {
 
     /// Enables or disables COPY FREEZE. It may be enabled only if nothing else that the session has started, such as a
     /// cursor, can still read the table.
-    pub fn with_freeze(self, freezes: bool) -> BulkInsert {
-        BulkInsert { freezes, ..self }
+    pub fn with_freeze(self, freezes_rows: bool) -> BulkInsert {
+        BulkInsert { freezes_rows, ..self }
     }
 
     /// Whether the source may supply ready-made heap tuples. It may if rows go unchanged into a single table, with
     /// nothing that modifies or filters them.
-    pub fn accepts_formed_rows(&self) -> bool {
+    pub fn accepts_heap_tuples(&self) -> bool {
         let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
         node.write_info.relation.kind == 'r'
-            && node.condition.is_none()
-            && node.write_info.generated.is_empty()
+            && node.copy_condition.is_none()
+            && node.write_info.generated_columns.is_empty()
             && node.write_info.triggers.iter().all(|trigger| {
                 trigger.timing() != TriggerTiming::Before || !trigger.fires_on(TriggerEvent::Insert)
             })
@@ -108,12 +108,12 @@ impl BulkInsert {
         ctx: &ExecContext<'_>,
         source: &mut dyn RowSource,
     ) -> PgResult<u64> {
-        execution.drive_to_end(ctx, |x, _| self.insert_all(x, source))
+        execution.with_nodes_then_finish(ctx, |x, _| self.insert_all(x, source))
     }
 
     fn insert_all(&self, x: &mut Exec<'_>, source: &mut dyn RowSource) -> PgResult<u64> {
         let (plan, ctx) = (x.plan, x.ctx);
-        let node = modify_table(x, plan.root);
+        let node = modify_table_plan(x, plan.root);
         let mut child = PlanState::new(plan, node.child);
         x.fire_before_statement(node)?;
         if node.routing.is_some() || matches!(node.write_info.relation.kind, 'v' | 'f') {
@@ -123,36 +123,36 @@ impl BulkInsert {
         target.gin_batch = GinBatch::for_target(node, &target);
         // Freezing would erase the command IDs that a trigger's queries rely on, and the transaction ID that a foreign
         // key check does.
-        let freezes = self.freezes && !has_insert_trigger(node);
+        let freezes_rows = self.freezes_rows && !has_insert_trigger(node);
         let mut batch = InsertBatch {
-            freezes,
-            appends: is_new_storage(x, &target.table.table.heap),
+            freezes_rows,
+            is_append_only: is_new_storage(x, &target.table.table.heap),
             ..InsertBatch::default()
         };
         let mut params = Vec::new();
-        let formed = FormedRows::new(node, &self.columns);
+        let formed = CopyTupleCompleter::new(node, &self.columns);
         loop {
             ctx.check_for_interrupts()?;
             params.clear();
             let Some(line) = source.next_row(&mut params)? else { break };
             let desc = &target.table.desc;
-            if let Some(tuple) = source.formed_row() {
-                formed.complete(x, &mut child, &target, tuple, batch.next_tuple())?;
+            if let Some(tuple) = source.row_as_heap_tuple() {
+                formed.complete_tuple(x, &mut child, &target, tuple, batch.next_tuple_buffer())?;
             } else {
                 if !compute_row(x, node, &mut child, &mut params)?
                     || !x.fire_before_row(node, TriggerEvent::Insert, Tid::INVALID)?
                 {
                     continue;
                 }
-                x.run(&node.generated)?;
+                x.run(&node.generated_columns_program)?;
                 x.check_row(node, &target.table.table)?;
-                form_tuple(desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple())?;
+                form_tuple(desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple_buffer())?;
             }
             batch.push(x, node, &mut target, line)?;
-            ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
+            ctx.storage.txn.backend().progress.add(ProgressParam::COPY_TUPLES_PROCESSED, 1);
             // Rows that a trigger or a default expression might read must be stored first.
             if batch.is_full()
-                || node.reads_earlier_rows
+                || node.may_read_copied_rows
                 || source.reads_earlier_rows()
                 || x.has_before_row_trigger(node, TriggerEvent::Insert)
             {
@@ -162,32 +162,32 @@ impl BulkInsert {
         batch.flush(x, node, &mut target, source)?;
         source.on_all_rows_stored();
         x.run_events()?;
-        Ok(x.processed)
+        Ok(x.rows_processed)
     }
 }
 
 /// Whether this transaction has created or truncated the table.
 fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
-    let creator = x.ctx.storage.engine.space().creator(RelKey::main(heap.node()));
-    x.ctx.storage.txn.is_own(Xid::new(creator))
+    let creator = x.ctx.storage.engine.space().creating_xid(RelKey::main(heap.rel_node()));
+    x.ctx.storage.txn.is_current_xid(Xid::new(creator))
 }
 
 /// A batch of checked rows that are waiting to be inserted. The vectors are reused from batch to batch.
 #[derive(Default)]
 struct InsertBatch {
-    rows: usize,
+    row_count: usize,
     bytes: usize,
     /// The tuple buffers, of which the first `row_count` are in use.
     tuples: Vec<Vec<u8>>,
-    lines: Vec<u64>,
+    line_numbers: Vec<u64>,
     /// The index keys and payloads of all rows, concatenated.
     key_bytes: Vec<u8>,
     /// The location of each row's key for each index, or `None` where a partial index excludes the row.
     keys: Vec<Option<BatchedKey>>,
     tids: Vec<Tid>,
-    ahead: ReadAhead,
-    appends: bool,
-    freezes: bool,
+    read_ahead: ReadAhead,
+    is_append_only: bool,
+    freezes_rows: bool,
 }
 
 /// The location of one index key and its payload in `key_bytes`, and whether any key column is NULL.
@@ -199,14 +199,14 @@ struct BatchedKey {
 
 impl InsertBatch {
     fn is_full(&self) -> bool {
-        self.rows == BATCH_ROWS || self.bytes >= BATCH_BYTES
+        self.row_count == MAX_BATCH_ROWS || self.bytes >= MAX_BATCH_BYTES
     }
 
-    fn next_tuple(&mut self) -> &mut Vec<u8> {
-        if self.tuples.len() == self.rows {
+    fn next_tuple_buffer(&mut self) -> &mut Vec<u8> {
+        if self.tuples.len() == self.row_count {
             self.tuples.push(Vec::new());
         }
-        &mut self.tuples[self.rows]
+        &mut self.tuples[self.row_count]
     }
 
     /// Adds the row formed in [`InsertBatch::next_tuple_buffer`], whose indexed columns must be in their slots.
@@ -217,32 +217,32 @@ impl InsertBatch {
         target: &mut TargetTable,
         line: u64,
     ) -> PgResult<()> {
-        self.bytes += self.tuples[self.rows].len();
-        let TargetTable { key, payload, .. } = target;
+        self.bytes += self.tuples[self.row_count].len();
+        let TargetTable { key_buf, payload_buf, .. } = target;
         for index in &node.indexes {
-            let Some(has_null) = index_entries::make_key(x, index, key)? else {
+            let Some(has_null) = index_entries::make_key(x, index, key_buf)? else {
                 self.keys.push(None);
                 continue;
             };
-            index_entries::make_payload(x, index, key, payload)?;
+            index_entries::make_payload(x, index, key_buf, payload_buf)?;
             let start = self.key_bytes.len();
-            let end = start + key.len();
-            self.key_bytes.extend_from_slice(key);
-            self.key_bytes.extend_from_slice(payload);
+            let end = start + key_buf.len();
+            self.key_bytes.extend_from_slice(key_buf);
+            self.key_bytes.extend_from_slice(payload_buf);
             self.keys.push(Some(BatchedKey {
                 key: start..end,
                 payload: end..self.key_bytes.len(),
                 has_null,
             }));
         }
-        self.lines.push(line);
-        self.rows += 1;
+        self.line_numbers.push(line);
+        self.row_count += 1;
         Ok(())
     }
 
     /// Inserts the B-tree entries of consecutive rows, starting at row `first`, as long as they certainly belong on the
     /// same leaf. Returns the number inserted.
-    fn insert_leaf_run(
+    fn insert_entries_on_one_leaf(
         &self,
         x: &Exec<'_>,
         index: &IndexMaintenance,
@@ -251,18 +251,19 @@ impl InsertBatch {
         first: usize,
     ) -> PgResult<usize> {
         let facts = &index.index;
-        let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion.is_empty()) else {
+        let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion_operators.is_empty())
+        else {
             return Ok(0);
         };
-        let entries = (first..self.rows).map_while(|row| {
+        let entries = (first..self.row_count).map_while(|row| {
             let BatchedKey { key, payload, .. } = self.keys[row * target.indexes.len() + at].as_ref()?;
             Some((&self.key_bytes[key.clone()], self.tids[row], &self.key_bytes[payload.clone()]))
         });
         let count = tree.insert_batch_on_leaf(entries.clone(), facts.unique)?;
         for (key, ..) in entries.take(count) {
             x.ctx.storage.txn.record_serializable_write(
-                target.table.table.heap.table(),
-                WriteTarget::Key(RelNode(facts.storage), key),
+                target.table.table.heap.table_id(),
+                WriteTarget::Key(RelNode(facts.file_number), key),
             )?;
         }
         Ok(count)
@@ -270,18 +271,23 @@ impl InsertBatch {
 
     /// Starts prefetching the index leaves for a range of rows.
     #[cold]
-    fn read_ahead(&mut self, target: &TargetTable, rows: Range<usize>) {
+    fn prefetch_index_leaves(&mut self, target: &TargetTable, rows: Range<usize>) {
         let (mut lookups, mut added) = (IndexPrefetcher::default(), 0);
         while added < rows.len() && !lookups.is_full() {
             let keys = &self.keys[(rows.start + added) * target.indexes.len()..];
             for (index, made) in
                 target.indexes.iter().zip(keys).filter_map(|(index, key)| Some((index, key.as_ref()?)))
             {
-                super::prefetch::add_for_key(index, &self.key_bytes[made.key.clone()], None, &mut lookups);
+                super::prefetch::add_lookup_for_key(
+                    index,
+                    &self.key_bytes[made.key.clone()],
+                    None,
+                    &mut lookups,
+                );
             }
             added += 1;
         }
-        self.ahead.end_window_after(added);
+        self.read_ahead.shorten_window(added);
         lookups.start();
     }
 
@@ -295,23 +301,24 @@ impl InsertBatch {
     ) -> PgResult<()> {
         let heap = target.table.table.heap.clone();
         self.tids.clear();
-        let rows = &mut self.tuples[..self.rows];
-        let options = InsertOptions { append_only: self.appends, ..target.insert_options() };
-        let insert = if self.freezes { Heap::multi_insert_frozen } else { Heap::multi_insert };
+        let rows = &mut self.tuples[..self.row_count];
+        let options = InsertOptions { append_only: self.is_append_only, ..target.insert_options() };
+        let insert = if self.freezes_rows { Heap::multi_insert_frozen } else { Heap::multi_insert };
         insert(&heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
-        x.count_changes(&heap, ChangeCounts::inserted(self.rows as u64));
+        x.count_changes(&heap, ChangeCounts::for_inserts(self.row_count as u64));
         // For each index, the first row that has no entry yet.
         let mut next = vec![0; node.indexes.len()];
-        for row in 0..self.rows {
-            if let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool()) {
-                self.read_ahead(target, row..self.rows.min(row + window));
+        for row in 0..self.row_count {
+            if let window @ 1.. = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
+                self.prefetch_index_leaves(target, row..self.row_count.min(row + window));
             }
             for (at, index) in node.indexes.iter().enumerate() {
                 let made = &self.keys[row * node.indexes.len() + at];
                 let Some(BatchedKey { key, payload, has_null }) = made else { continue };
                 if next[at] <= row {
-                    let entered = self.insert_leaf_run(x, index, target, at, row);
-                    next[at] = row + entered.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                    let entered = self.insert_entries_on_one_leaf(x, index, target, at, row);
+                    next[at] =
+                        row + entered.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
                 }
                 if next[at] > row {
                     continue;
@@ -323,36 +330,43 @@ impl InsertBatch {
                 );
                 let entered = index_entries::insert_entry(x, index, target, at, entry, *has_null, true);
                 match entered {
-                    Ok(None) if index.index.exclusion.is_empty() => {}
+                    Ok(None) if index.index.exclusion_operators.is_empty() => {}
                     Ok(None) => {
-                        load(x, node, target, &self.tuples[row])?;
+                        load_tuple_into_slots(x, node, target, &self.tuples[row])?;
                         x.run(&index.program)?;
-                        let checked = exclusion::check(x, node, index, target, self.tids[row], false);
-                        checked.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                        let checked = exclusion::check_exclusion_constraint(
+                            x,
+                            node,
+                            index,
+                            target,
+                            self.tids[row],
+                            false,
+                        );
+                        checked.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
                     }
                     Ok(Some(_)) => {
-                        load(x, node, target, &self.tuples[row])?;
+                        load_tuple_into_slots(x, node, target, &self.tuples[row])?;
                         x.run(&index.program)?;
                         let met = index_entries::handle_duplicate(x, node, index, self.tids[row]);
-                        met.inspect_err(|_| source.set_error_line(self.lines[row]))?;
+                        met.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
                     }
                     Err(error) => {
-                        source.set_error_line(self.lines[row]);
+                        source.set_error_line(self.line_numbers[row]);
                         return Err(error);
                     }
                 }
             }
             if x.ctx.storage.txn.logs_changes() || has_insert_trigger(node) {
-                load(x, node, target, &self.tuples[row])?;
-                row_changed(x, node, RowChangeKind::Inserted(self.tids[row]))?;
+                load_tuple_into_slots(x, node, target, &self.tuples[row])?;
+                record_row_change(x, node, RowChangeKind::Inserted(self.tids[row]))?;
             }
         }
         target.flush_gin_batch(x, node)?;
-        if node.sets_tag {
-            x.processed += self.rows as u64;
+        if node.sets_command_tag {
+            x.rows_processed += self.row_count as u64;
         }
-        (self.rows, self.bytes) = (0, 0);
-        self.lines.clear();
+        (self.row_count, self.bytes) = (0, 0);
+        self.line_numbers.clear();
         self.key_bytes.clear();
         self.keys.clear();
         Ok(())
@@ -360,7 +374,12 @@ impl InsertBatch {
 }
 
 /// Loads a row of the batch back into the new row's slots.
-fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &TargetTable, tuple: &[u8]) -> PgResult<()> {
+fn load_tuple_into_slots(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    target: &TargetTable,
+    tuple: &[u8],
+) -> PgResult<()> {
     deform_into(as_tuple_ref(tuple)?, &target.table.desc, &new_row_slots(node, |_| true), &mut x.frame)
 }
 
@@ -372,7 +391,7 @@ pub(super) fn as_tuple_ref(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
 pub(super) fn new_row_slots(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
     (0..node.write_info.desc.len())
         .filter(|at| is_wanted(*at))
-        .map(|at| (at as i16 + 1, node.new_row.plus(at)))
+        .map(|at| (at as i16 + 1, node.new_row.column_slot(at)))
         .collect()
 }
 
@@ -383,7 +402,7 @@ pub(super) fn compute_row<'a>(
     child: &mut PlanState,
     params: &mut Vec<Datum>,
 ) -> PgResult<bool> {
-    for (slot, value) in x.plan.params.iter().zip(params.drain(..)) {
+    for (slot, value) in x.plan.param_slots.iter().zip(params.drain(..)) {
         if let Some(slot) = slot {
             x.set(*slot, value);
         }
@@ -392,9 +411,9 @@ pub(super) fn compute_row<'a>(
     if !child.next(x)? {
         return Err(PgError::internal("a row of parameters is always one row"));
     }
-    let Some(condition) = &node.condition else { return Ok(true) };
-    let passes = is_true(x.value(condition)?);
-    x.ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_EXCLUDED, usize::from(!passes));
+    let Some(condition) = &node.copy_condition else { return Ok(true) };
+    let passes = is_true(x.eval_value(condition)?);
+    x.ctx.storage.txn.backend().progress.add(ProgressParam::COPY_TUPLES_EXCLUDED, usize::from(!passes));
     Ok(passes)
 }
 
@@ -410,7 +429,7 @@ fn insert_row_by_row<'a>(
     loop {
         x.ctx.check_for_interrupts()?;
         params.clear();
-        x.ctx.storage.txn.backend().progress.set(Param::COPY_TUPLES_PROCESSED, x.processed);
+        x.ctx.storage.txn.backend().progress.set(ProgressParam::COPY_TUPLES_PROCESSED, x.rows_processed);
         if source.next_row(&mut params)?.is_none() {
             break;
         }
@@ -425,13 +444,13 @@ fn insert_row_by_row<'a>(
             // COPY counts a row whatever the trigger returns.
             None => super::view::fire_instead_of_triggers(x, node, node.operation).map(|_| true)?,
         };
-        if counts && node.sets_tag {
-            x.processed += 1;
+        if counts && node.sets_command_tag {
+            x.rows_processed += 1;
         }
     }
     source.on_all_rows_stored();
     x.run_events()?;
-    Ok(x.processed)
+    Ok(x.rows_processed)
 }
 
 /// Whether a user trigger or a foreign key fires for inserted rows.
@@ -440,5 +459,5 @@ fn has_insert_trigger(node: &ModifyTable) -> bool {
         .relation
         .triggers
         .iter()
-        .any(|trigger| trigger.fires_on(TriggerEvent::Insert) && !trigger.rechecks_key())
+        .any(|trigger| trigger.fires_on(TriggerEvent::Insert) && !trigger.is_unique_key_recheck())
 }

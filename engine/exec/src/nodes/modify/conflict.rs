@@ -11,20 +11,20 @@ use crate::RowTids;
 use crate::context::OpenIndex;
 use crate::counters::ChangeCounts;
 use crate::exec::Exec;
-use crate::referential::{RowChangeKind, row_changed};
+use crate::referential::{RowChangeKind, record_row_change};
 use crate::table::{deform_into, system_column};
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::metadata::TriggerEvent;
-use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
+use redoubt_plan::modify::{ConflictUpdate, ModifyTable, OnConflictPlan};
 use redoubt_txn::{Isolation, LockWait, RowAction};
 
 /// Inserts the new row, or applies the ON CONFLICT action to the row that it conflicts with.
-pub(super) fn insert<'a>(
+pub(super) fn insert_on_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
-    conflict: &'a Conflict,
+    conflict: &'a OnConflictPlan,
     target: &mut TargetTable,
 ) -> PgResult<bool> {
     loop {
@@ -32,10 +32,10 @@ pub(super) fn insert<'a>(
         if let Some(other) = find_conflict(x, node, conflict, target)? {
             match &conflict.update {
                 None => {
-                    check_visible(x, target, other)?;
+                    check_conflict_is_visible(x, target, other)?;
                     return Ok(false);
                 }
-                Some(update) => match update_existing(x, node, update, target, other)? {
+                Some(update) => match update_conflicting_row(x, node, update, target, other)? {
                     Some(changed) => return Ok(changed),
                     None => continue,
                 },
@@ -43,7 +43,7 @@ pub(super) fn insert<'a>(
         }
         let speculation = x.ctx.storage.txn.begin_speculative_insertion()?;
         let tid = insert::insert_into_heap(x, node, target)?;
-        match index_entries::insert_all(
+        match index_entries::insert_index_entries(
             x,
             node,
             target,
@@ -56,7 +56,7 @@ pub(super) fn insert<'a>(
                 return Ok(true);
             }
             Some(index_entries::IndexConflict) => {
-                x.count_changes(&target.table.table.heap, ChangeCounts::deleted(1));
+                x.count_changes(&target.table.table.heap, ChangeCounts::for_deletes(1));
                 target.table.table.heap.abort_speculative(x.ctx.storage.txn, tid)?;
             }
         }
@@ -67,11 +67,11 @@ pub(super) fn insert<'a>(
 fn find_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
-    conflict: &Conflict,
+    conflict: &OnConflictPlan,
     target: &mut TargetTable,
 ) -> PgResult<Option<Tid>> {
     for (at, index) in node.indexes.iter().enumerate() {
-        let excludes = !index.index.exclusion.is_empty();
+        let excludes = !index.index.exclusion_operators.is_empty();
         let arbitrates = conflict.arbiters.contains(&at)
             || conflict.arbiters.is_empty() && (index.index.unique || excludes);
         if !arbitrates {
@@ -83,7 +83,7 @@ fn find_conflict<'a>(
                 "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
             ));
         }
-        let Some(has_null) = index_entries::make_key(x, index, &mut target.key)? else { continue };
+        let Some(has_null) = index_entries::make_key(x, index, &mut target.key_buf)? else { continue };
         if has_null && !index.index.nulls_not_distinct {
             continue;
         }
@@ -92,7 +92,7 @@ fn find_conflict<'a>(
                 match conflicting.in_progress_xid {
                     Some(xid) => {
                         let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                        txn.with_row_wait(heap.row_wait(conflicting.tid, RowAction::Exclude), || {
+                        txn.with_row_wait(heap.row_wait_info(conflicting.tid, RowAction::Exclude), || {
                             txn.wait_for_insertion(xid)
                         })?;
                     }
@@ -118,19 +118,19 @@ fn find_unique_conflict<'a>(
 ) -> PgResult<Option<Tid>> {
     let (txn, heap, index) = (x.ctx.storage.txn, &target.table.table.heap, &node.indexes[at]);
     let OpenIndex::BTree(tree) = &target.indexes[at] else { return Ok(None) };
-    while let Some((tid, undecided)) = tree.find_conflict_nowait(txn, heap, &target.key, Tid::INVALID)? {
+    while let Some((tid, undecided)) = tree.find_conflict_nowait(txn, heap, &target.key_buf, Tid::INVALID)? {
         if index.index.columns.iter().any(|column| column.attno == 0) {
             // PostgreSQL evaluates the index expressions for each row that it finds here, and their side effects are
             // observable.
             let mut buf = FetchBuf::default();
-            if heap.fetch_any(tid, &mut buf)? {
+            if heap.fetch_ignoring_visibility(tid, &mut buf)? {
                 exclusion::index_values_for_tuple(x, node, index, &target.table.desc, buf.tuple())?;
             }
         }
         match undecided {
             None => return Ok(Some(tid)),
             Some(xid) => {
-                let row = heap.row_wait(tid, RowAction::Insert { index_file: None });
+                let row = heap.row_wait_info(tid, RowAction::Insert { index_file: None });
                 txn.with_row_wait(row, || txn.wait_for_insertion(xid))?;
             }
         }
@@ -139,7 +139,7 @@ fn find_unique_conflict<'a>(
 }
 
 /// Fails at REPEATABLE READ and above if the conflicting row is not visible to the snapshot.
-fn check_visible(x: &Exec<'_>, target: &TargetTable, tid: Tid) -> PgResult<()> {
+fn check_conflict_is_visible(x: &Exec<'_>, target: &TargetTable, tid: Tid) -> PgResult<()> {
     let txn = x.ctx.storage.txn;
     if txn.isolation() == Isolation::ReadCommitted {
         return Ok(());
@@ -150,13 +150,13 @@ fn check_visible(x: &Exec<'_>, target: &TargetTable, tid: Tid) -> PgResult<()> {
         return Ok(());
     }
     // A row that this command itself inserted still counts as a conflict.
-    let own = heap.fetch_any(tid, &mut buf)? && txn.is_own(buf.tuple().xmin());
+    let own = heap.fetch_ignoring_visibility(tid, &mut buf)? && txn.is_current_xid(buf.tuple().xmin());
     if own { Ok(()) } else { Err(serialization_failure("update")) }
 }
 
 /// Performs DO UPDATE. Returns `None` if the row was changed or deleted concurrently, in which case the insertion must
 /// be retried.
-fn update_existing<'a>(
+fn update_conflicting_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     update: &'a ConflictUpdate,
@@ -165,8 +165,8 @@ fn update_existing<'a>(
 ) -> PgResult<Option<bool>> {
     let txn = x.ctx.storage.txn;
     let heap = &target.table.table.heap;
-    let mode = update_lock_mode(node, &update.assigned);
-    match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.locked)? {
+    let mode = update_lock_mode(node, &update.assigned_columns);
+    match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.locked_tuple_buf)? {
         TmResult::Ok => {}
         TmResult::Invisible | TmResult::SelfModified { .. } => return Err(affected_twice_error()),
         TmResult::Updated { .. } | TmResult::Deleted { .. }
@@ -177,14 +177,14 @@ fn update_existing<'a>(
         TmResult::Updated { .. } | TmResult::Deleted { .. } => return Ok(None),
         TmResult::WouldBlock => unreachable!("the lock is waited for"),
     }
-    check_visible(x, target, tid)?;
+    check_conflict_is_visible(x, target, tid)?;
     let count = target.table.desc.len();
     copy_row(x, node.new_row, update.excluded, count);
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
-    deform_into(target.locked.tuple(), &target.table.desc, &target.old_columns, &mut x.frame)?;
-    super::returning::set_old_columns(x, node, Some((tid, target.locked.tuple().into())));
-    for &(attno, slot) in &update.system {
-        let value = system_column(attno, node.relid, tid, target.locked.tuple().into());
+    deform_into(target.locked_tuple_buf.tuple(), &target.table.desc, &target.old_columns, &mut x.frame)?;
+    super::returning::set_old_columns(x, node, Some((tid, target.locked_tuple_buf.tuple().into())));
+    for &(attno, slot) in &update.system_columns {
+        let value = system_column(attno, node.relid, tid, target.locked_tuple_buf.tuple().into());
         x.set(slot, value);
     }
     if let Some(condition) = &update.condition
@@ -193,7 +193,7 @@ fn update_existing<'a>(
         return Ok(Some(false));
     }
     x.check_policies(node, CheckedRow::Conflicting)?;
-    x.run(&update.set)?;
+    x.run(&update.assignment_program)?;
     // A WITH query or a function in SET may have changed the row. Then no trigger fires for it.
     if x.has_before_row_trigger(node, TriggerEvent::Update)
         && let TmResult::SelfModified { cmax } =
@@ -202,9 +202,9 @@ fn update_existing<'a>(
         return check_self_modified(node, cmax, txn.command()).map(|()| Some(false));
     }
     copy_row(x, old, node.new_row, count);
-    for &(attno, slot) in &update.assigned {
+    for &(attno, slot) in &update.assigned_columns {
         let value = x.get(slot).clone();
-        x.set(node.new_row.plus(attno as usize - 1), value);
+        x.set(node.new_row.column_slot(attno as usize - 1), value);
     }
     update_locked_row(x, node, target, tid).map(Some)
 }
@@ -219,16 +219,21 @@ fn update_locked_row<'a>(
     if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
         return Ok(false);
     }
-    x.run(&node.generated)?;
+    x.run(&node.generated_columns_program)?;
     // `shown` is set only for rows that were routed here from a partitioned table.
     if !node.error_columns.is_empty() && !x.belongs_to_partition(node)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }
-    let options =
-        form_updated_tuple(x, node, &target.table, target.locked.tuple().into(), &mut target.tuple)?;
+    let options = form_updated_tuple(
+        x,
+        node,
+        &target.table,
+        target.locked_tuple_buf.tuple().into(),
+        &mut target.tuple_buf,
+    )?;
     let heap = &target.table.table.heap;
-    let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
+    let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple_buf, options, LockWait::Block)?;
     match updated.result {
         TmResult::Ok => {}
         TmResult::SelfModified { cmax } => {
@@ -236,16 +241,20 @@ fn update_locked_row<'a>(
         }
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
-    x.count_changes(heap, ChangeCounts::update(updated.hot, updated.tid.block != tid.block));
-    if !updated.hot {
-        index_entries::insert_all(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
+    x.count_changes(heap, ChangeCounts::for_one_update(updated.is_hot, updated.tid.block != tid.block));
+    if !updated.is_hot {
+        index_entries::insert_index_entries(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
     }
-    row_changed(
+    record_row_change(
         x,
         node,
-        RowChangeKind::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.locked.tuple().xmin() },
+        RowChangeKind::Updated {
+            tid: updated.tid,
+            old_tid: tid,
+            old_xmin: target.locked_tuple_buf.tuple().xmin(),
+        },
     )?;
-    set_returning_system_columns(x, node, updated.tid, &target.tuple)?;
+    set_returning_system_columns(x, node, updated.tid, &target.tuple_buf)?;
     Ok(true)
 }
 

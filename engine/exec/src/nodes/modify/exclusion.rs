@@ -19,13 +19,13 @@ pub(super) fn find_conflict<'a>(
     node: &'a ModifyTable,
     index: &'a IndexMaintenance,
     target: &TargetTable,
-    own: Tid,
+    new_row_tid: Tid,
 ) -> PgResult<Option<ConflictingRow>> {
     let values = index_values(x, index);
     let (heap, desc) = (target.table.table.heap.clone(), target.table.desc.clone());
     let ctx = x.ctx;
     let read = &mut |tuple: TupleRef<'_>| index_values_for_tuple(x, node, index, &desc, tuple);
-    find_conflicting_row(ctx, &index.index, &heap, &values, own, read)
+    find_conflicting_row(ctx, &index.index, &heap, &values, new_row_tid, read)
 }
 
 /// Computes the index's columns for an existing row. This uses the new row's slots, which are restored afterwards.
@@ -36,7 +36,8 @@ pub(super) fn index_values_for_tuple<'a>(
     desc: &TupleDesc,
     tuple: TupleRef<'_>,
 ) -> PgResult<Vec<Datum>> {
-    let row: Vec<(i16, Slot)> = (0..desc.len()).map(|at| (at as i16 + 1, node.new_row.plus(at))).collect();
+    let row: Vec<(i16, Slot)> =
+        (0..desc.len()).map(|at| (at as i16 + 1, node.new_row.column_slot(at))).collect();
     let slots = || row.iter().map(|(_, slot)| *slot).chain(index.columns.iter().copied());
     let new: Vec<Datum> = slots().map(|slot| x.get(slot).clone()).collect();
     deform_into(tuple, desc, &row, &mut x.frame)?;
@@ -53,23 +54,26 @@ pub(super) fn index_values_for_tuple<'a>(
 ///
 /// If the index is an ON CONFLICT arbiter, the conflict is reported at once instead, so that the new row does not block
 /// other transactions during the wait.
-pub(super) fn check<'a>(
+pub(super) fn check_exclusion_constraint<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     index: &'a IndexMaintenance,
     target: &TargetTable,
-    own: Tid,
-    arbitrates: bool,
+    new_row_tid: Tid,
+    is_arbiter: bool,
 ) -> PgResult<Option<IndexConflict>> {
-    while let Some(conflicting) = find_conflict(x, node, index, target, own)? {
+    while let Some(conflicting) = find_conflict(x, node, index, target, new_row_tid)? {
         match conflicting.in_progress_xid {
-            _ if arbitrates => return Ok(Some(IndexConflict)),
-            _ if !index.index.immediate => return queue_deferred_check(x, node, index, own).map(|()| None),
+            _ if is_arbiter => return Ok(Some(IndexConflict)),
+            _ if !index.index.immediate => {
+                return queue_deferred_check(x, node, index, new_row_tid).map(|()| None);
+            }
             Some(xid) => {
                 let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                txn.with_row_wait(heap.row_wait(conflicting.tid, redoubt_txn::RowAction::Exclude), || {
-                    txn.wait_for(xid)
-                })?;
+                txn.with_row_wait(
+                    heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::Exclude),
+                    || txn.wait_for_xid(xid),
+                )?;
             }
             None => {
                 return Err(exclusion_violation(

@@ -2,8 +2,8 @@
 
 use super::returning;
 use crate::exec::Exec;
-use crate::foreign::{ForeignChange, permission_for};
-use crate::referential::{RowChangeKind, row_changed};
+use crate::foreign::{ForeignChange, permission_for_range};
+use crate::referential::{RowChangeKind, record_row_change};
 use redoubt_access::Tid;
 use redoubt_access::value::ValueReader;
 use redoubt_analyze::query::{CheckedRow, CommandType};
@@ -21,7 +21,7 @@ pub(super) fn change_row<'a>(
     operation: CommandType,
 ) -> PgResult<bool> {
     if node.operation == CommandType::Merge
-        || node.conflict.as_ref().is_some_and(|conflict| conflict.update.is_some())
+        || node.on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some())
     {
         return Err(PgError::unsupported("MERGE or ON CONFLICT DO UPDATE in a foreign table"));
     }
@@ -42,32 +42,32 @@ pub(super) fn change_row<'a>(
         ),
         _ => (TriggerEvent::Delete, RowChangeKind::Deleted(Tid::INVALID), None),
     };
-    returning::clear_old(x, node);
+    returning::clear_old_columns(x, node);
     let remote_row_id =
-        if event == TriggerEvent::Insert { [Datum::Null, Datum::Null] } else { unpack(x, node)? };
+        if event == TriggerEvent::Insert { [Datum::Null, Datum::Null] } else { unpack_scanned_row(x, node)? };
     if !x.fire_before_row(node, event, Tid::INVALID)? {
         return Ok(false);
     }
-    let mut written = vec![
-        checked.is_some()
-            && (event == TriggerEvent::Insert || x.has_before_row_trigger(node, event));
-        node.write_info.desc.len()
-    ];
+    let mut written_columns =
+        vec![
+            checked.is_some() && (event == TriggerEvent::Insert || x.has_before_row_trigger(node, event));
+            node.write_info.desc.len()
+        ];
     if let Some(checked) = checked {
-        x.run(&node.generated)?;
+        x.run(&node.generated_columns_program)?;
         x.check_policies(node, checked)?;
         x.check_partition(node, &node.write_info.relation.name)?;
-        node.assigned.iter().for_each(|(attno, _)| written[*attno as usize - 1] = true);
+        node.assigned_columns.iter().for_each(|(attno, _)| written_columns[*attno as usize - 1] = true);
     }
     let needs_returning = node.reads_modified_rows() || node.has_triggers();
-    let stored = x.ctx.storage.relations.change_foreign(&ForeignChange {
+    let stored = x.ctx.storage.relations.modify_foreign_row(&ForeignChange {
         relid: node.relid,
-        user: permission_for(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
+        user: permission_for_range(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
         operation,
         remote_row_id,
         row: &x.detoasted_row(node, node.new_row)?,
-        written,
-        ignores_conflicts: node.conflict.is_some(),
+        written_columns,
+        ignores_conflicts: node.on_conflict.is_some(),
         is_moved_row: x.is_moving_row,
         needs_returning,
     })?;
@@ -76,23 +76,23 @@ pub(super) fn change_row<'a>(
         x.set_row(node.new_row, &stored);
     }
     returning::set_unstored_system_columns(x, node);
-    row_changed(x, node, change).map(|()| true)
+    record_row_change(x, node, change).map(|()| true)
 }
 
 /// Fills the old and new rows from the encoded row that the scan put in the ctid column, and returns the remote
 /// `tableoid` and `ctid`.
-fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
+fn unpack_scanned_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
     let (ctid, old) = node.ctid.zip(node.old_row).expect("UPDATE and DELETE keep the old row");
     let packed = x.get(ctid).clone();
     let mut values = ValueReader::new(packed.as_bytes()?);
     for at in 0..node.write_info.desc.len() {
         let value = values.read()?;
-        x.set(old.plus(at), value.clone());
-        x.set(node.new_row.plus(at), value);
+        x.set(old.column_slot(at), value.clone());
+        x.set(node.new_row.column_slot(at), value);
     }
-    for &(attno, slot) in &node.assigned {
+    for &(attno, slot) in &node.assigned_columns {
         let value = x.get(slot).clone();
-        x.set(node.new_row.plus(attno as usize - 1), value);
+        x.set(node.new_row.column_slot(attno as usize - 1), value);
     }
     returning::set_old_columns(x, node, None);
     Ok([values.read()?, values.read()?])

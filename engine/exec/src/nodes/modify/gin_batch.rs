@@ -4,7 +4,7 @@
 use super::TargetTable;
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use redoubt_access::{Tid, gin_entries};
+use redoubt_access::{Tid, split_gin_keys};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_plan::metadata::TriggerTiming;
@@ -13,7 +13,7 @@ use redoubt_txn::WriteTarget;
 use std::ops::Range;
 
 /// The size at which a batch of GIN entries is flushed. It is small enough that the batch needs no memory accounting.
-const MAX_BYTES: usize = 512 * 1024;
+const MAX_BATCH_BYTES: usize = 512 * 1024;
 
 /// GIN entries that have not been inserted yet.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct GinBatch {
 
 struct PendingGinEntry {
     /// The position of the index among the target's indexes.
-    index: usize,
+    index_position: usize,
     key: Range<usize>,
     tid: Tid,
 }
@@ -38,10 +38,10 @@ impl GinBatch {
         is_of_use.then(GinBatch::default)
     }
 
-    pub(super) fn add(&mut self, index: usize, keys: &[u8], tid: Tid) {
-        for key in gin_entries(keys) {
+    pub(super) fn add(&mut self, index_position: usize, keys: &[u8], tid: Tid) {
+        for key in split_gin_keys(keys) {
             self.entries.push(PendingGinEntry {
-                index,
+                index_position,
                 key: self.keys.len()..self.keys.len() + key.len(),
                 tid,
             });
@@ -50,7 +50,7 @@ impl GinBatch {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.keys.len() + size_of_val(&self.entries[..]) >= MAX_BYTES
+        self.keys.len() + size_of_val(&self.entries[..]) >= MAX_BATCH_BYTES
     }
 }
 
@@ -59,9 +59,9 @@ impl TargetTable {
     pub(super) fn flush_gin_batch(&mut self, x: &Exec<'_>, node: &ModifyTable) -> PgResult<()> {
         let Some(GinBatch { keys, entries }) = &mut self.gin_batch else { return Ok(()) };
         let (heap, key) = (&self.table.table.heap, |entry: &PendingGinEntry| &keys[entry.key.clone()]);
-        entries.sort_by_key(|entry| (entry.index, key(entry)));
-        for own in entries.chunk_by(|a, b| a.index == b.index) {
-            let OpenIndex::Gin(tree) = &self.indexes[own[0].index] else {
+        entries.sort_by_key(|entry| (entry.index_position, key(entry)));
+        for own in entries.chunk_by(|a, b| a.index_position == b.index_position) {
+            let OpenIndex::Gin(tree) = &self.indexes[own[0].index_position] else {
                 unreachable!("only GIN adds entries")
             };
             let mut rest = own;
@@ -74,12 +74,12 @@ impl TargetTable {
                 }
                 rest = &rest[count.max(1)..];
             }
-            let storage = RelNode(node.indexes[own[0].index].index.storage);
+            let storage = RelNode(node.indexes[own[0].index_position].index.file_number);
             for equal in own.chunk_by(|a, b| key(a) == key(b)) {
                 x.ctx
                     .storage
                     .txn
-                    .record_serializable_write(heap.table(), WriteTarget::Key(storage, key(&equal[0])))?;
+                    .record_serializable_write(heap.table_id(), WriteTarget::Key(storage, key(&equal[0])))?;
             }
         }
         keys.clear();

@@ -7,7 +7,7 @@ use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
 use crate::referential::{EventSource, RowEvent, unique_violation};
-use redoubt_access::{IndexInsertResult, NewEntry, Tid, UniqueCheckMode, gin_entries};
+use redoubt_access::{IndexInsertResult, NewEntry, Tid, UniqueCheckMode, split_gin_keys};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -21,31 +21,32 @@ pub(super) struct IndexConflict;
 /// Inserts the new row's entries into all indexes. A duplicate in an arbiter index (one of `arbiters`, or any unique
 /// index if that is empty) is returned to the caller; in other indexes it is an error. `tids` has the TIDs of the new
 /// version and of the one that it replaces.
-pub(super) fn insert_all<'a>(
+pub(super) fn insert_index_entries<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     target: &mut TargetTable,
-    places: RowTids,
+    tids: RowTids,
     arbiters: Option<&[usize]>,
 ) -> PgResult<Option<IndexConflict>> {
     let arbitrates =
         |at: usize| arbiters.is_some_and(|arbiters| arbiters.is_empty() || arbiters.contains(&at));
-    let (tid, mut refused) = (places.new, None);
+    let (tid, mut refused) = (tids.new, None);
     for (at, index) in node.indexes.iter().enumerate() {
-        let Some(has_null) = make_key(x, index, &mut target.key)? else { continue };
-        let (key, mut payload) = (std::mem::take(&mut target.key), std::mem::take(&mut target.payload));
+        let Some(has_null) = make_key(x, index, &mut target.key_buf)? else { continue };
+        let (key, mut payload) =
+            (std::mem::take(&mut target.key_buf), std::mem::take(&mut target.payload_buf));
         make_payload(x, index, &key, &mut payload)?;
         let waits = !arbitrates(at);
-        let entry = NewEntry { key: &key, tid, payload: &payload, replaced: places.old };
+        let entry = NewEntry { key: &key, tid, payload: &payload, replaced_tid: tids.old };
         let entered = insert_entry(x, index, target, at, entry, has_null, waits);
-        (target.key, target.payload) = (key, payload);
+        (target.key_buf, target.payload_buf) = (key, payload);
         match entered? {
             Some(IndexConflict) if arbitrates(at) => refused = Some(IndexConflict),
             Some(IndexConflict) => handle_duplicate(x, node, index, tid)?,
             None => {}
         }
-        if !index.index.exclusion.is_empty()
-            && exclusion::check(x, node, index, target, tid, arbitrates(at))?.is_some()
+        if !index.index.exclusion_operators.is_empty()
+            && exclusion::check_exclusion_constraint(x, node, index, target, tid, arbitrates(at))?.is_some()
         {
             refused = Some(IndexConflict);
         }
@@ -64,12 +65,13 @@ pub(super) fn insert_entry(
     at: usize,
     entry: NewEntry<'_>,
     has_null: bool,
-    waits: bool,
+    may_wait: bool,
 ) -> PgResult<Option<IndexConflict>> {
     let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
     let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-    let note =
-        |key| txn.record_serializable_write(heap.table(), WriteTarget::Key(RelNode(facts.storage), key));
+    let note = |key| {
+        txn.record_serializable_write(heap.table_id(), WriteTarget::Key(RelNode(facts.file_number), key))
+    };
     let mut inserted = IndexInsertResult::Done;
     match &mut target.indexes[at] {
         OpenIndex::Vector(index) => index.insert(key, tid)?,
@@ -80,7 +82,7 @@ pub(super) fn insert_entry(
             return Ok(None);
         }
         OpenIndex::Gin(tree) => {
-            for key in gin_entries(key) {
+            for key in split_gin_keys(key) {
                 x.ctx.check_for_interrupts()?;
                 tree.insert_row(heap, key, tid, &[])?;
                 note(key)?;
@@ -91,8 +93,11 @@ pub(super) fn insert_entry(
             tree.insert_with_hint(Some(heap), entry, &mut target.leaf_hints[at])?;
         }
         OpenIndex::BTree(tree) => {
-            let unique =
-                if facts.immediate && waits { UniqueCheckMode::Immediate } else { UniqueCheckMode::Deferred };
+            let unique = if facts.immediate && may_wait {
+                UniqueCheckMode::Immediate
+            } else {
+                UniqueCheckMode::Deferred
+            };
             inserted = tree.insert_unique_with_hint(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
         }
     }
@@ -128,14 +133,25 @@ pub(super) fn queue_deferred_check(
     // Replicated changes arrive row by row, and the publisher has checked their final result. A constraint from an
     // earlier release has no trigger.
     let (relations, mut triggers) = (&x.ctx.storage.relations, node.write_info.relation.triggers.iter());
-    let trigger = triggers.find(|trigger| trigger.rechecks_key() && trigger.tgconstrindid == index.index.oid);
-    if trigger.map_or_else(|| relations.is_replica(), |trigger| !relations.is_enabled(trigger)) {
+    let trigger =
+        triggers.find(|trigger| trigger.is_unique_key_recheck() && trigger.tgconstrindid == index.index.oid);
+    if trigger.map_or_else(
+        || relations.is_replication_role_replica(),
+        |trigger| !relations.is_trigger_enabled(trigger),
+    ) {
         return Ok(());
     }
-    let (source, new) = (EventSource::Index(index.index.oid), Some(index_values(x, index)));
+    let (source, new_values) = (EventSource::Index(index.index.oid), Some(index_values(x, index)));
     let tids = RowTids { old: Tid::INVALID, new: tid };
-    let user = x.ctx.storage.relations.user();
-    x.queue_event(RowEvent { rules: node.write_info.clone(), source, user, tids, old: None, new })
+    let user = x.ctx.storage.relations.current_user();
+    x.queue_event(RowEvent {
+        write_info: node.write_info.clone(),
+        source,
+        user,
+        tids,
+        old_values: None,
+        new_values,
+    })
 }
 
 /// Builds the new row's key for an index, and returns whether any key column is NULL. Returns `None` if the index has
@@ -146,7 +162,7 @@ pub(super) fn make_key<'a>(
     key: &mut Vec<u8>,
 ) -> PgResult<Option<bool>> {
     if let Some(predicate) = &index.predicate
-        && !is_true(x.value(predicate)?)
+        && !is_true(x.eval_value(predicate)?)
     {
         return Ok(None);
     }

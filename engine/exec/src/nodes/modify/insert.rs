@@ -4,7 +4,7 @@ use super::{TargetTable, conflict, index_entries, set_returning_system_columns};
 use crate::RowTids;
 use crate::counters::ChangeCounts;
 use crate::exec::Exec;
-use crate::referential::{RowChangeKind, row_changed};
+use crate::referential::{RowChangeKind, record_row_change};
 use redoubt_access::{Tid, form_tuple};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::PgResult;
@@ -20,15 +20,15 @@ pub(super) fn insert<'a>(
     if !x.fire_before_row(node, TriggerEvent::Insert, redoubt_access::Tid::INVALID)? {
         return Ok(false);
     }
-    super::returning::clear_old(x, node);
-    x.run(&node.generated)?;
+    super::returning::clear_old_columns(x, node);
+    x.run(&node.generated_columns_program)?;
     x.check_policies(node, if x.is_moving_row { CheckedRow::Updated } else { CheckedRow::Inserted })?;
     x.check_row(node, &target.table.table)?;
-    if let Some(conflict) = &node.conflict {
-        return conflict::insert(x, node, conflict, target);
+    if let Some(conflict) = &node.on_conflict {
+        return conflict::insert_on_conflict(x, node, conflict, target);
     }
     let tid = insert_into_heap(x, node, target)?;
-    index_entries::insert_all(x, node, target, RowTids { new: tid, ..RowTids::NONE }, None)?;
+    index_entries::insert_index_entries(x, node, target, RowTids { new: tid, ..RowTids::NONE }, None)?;
     after_insert(x, node, target, tid)?;
     Ok(true)
 }
@@ -40,10 +40,10 @@ pub(super) fn insert_into_heap(
     target: &mut TargetTable,
 ) -> PgResult<Tid> {
     let desc = &target.table.desc;
-    form_tuple(desc, &x.detoasted_row(node, node.new_row)?, &mut target.tuple)?;
-    x.count_changes(&target.table.table.heap, ChangeCounts::inserted(1));
+    form_tuple(desc, &x.detoasted_row(node, node.new_row)?, &mut target.tuple_buf)?;
+    x.count_changes(&target.table.table.heap, ChangeCounts::for_inserts(1));
     let options = target.table.table.insert_options();
-    target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple, options)
+    target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple_buf, options)
 }
 
 /// Does the work that follows once a row and all its index entries have been inserted.
@@ -53,6 +53,6 @@ pub(super) fn after_insert<'a>(
     target: &TargetTable,
     tid: Tid,
 ) -> PgResult<()> {
-    row_changed(x, node, RowChangeKind::Inserted(tid))?;
-    set_returning_system_columns(x, node, tid, &target.tuple)
+    record_row_change(x, node, RowChangeKind::Inserted(tid))?;
+    set_returning_system_columns(x, node, tid, &target.tuple_buf)
 }

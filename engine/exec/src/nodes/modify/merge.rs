@@ -1,9 +1,9 @@
 //! MERGE: for each row of the join of source and target, executes the first WHEN clause that applies.
 
-use super::{ModifyTableState, TargetTable, finish_action, modify_table};
+use super::{ModifyTableState, TargetTable, finish_action, modify_table_plan};
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use crate::recheck::Candidate;
+use crate::recheck::RecheckRow;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CheckedRow, CommandType, MatchKind, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
@@ -15,14 +15,14 @@ use redoubt_plan::modify::{MergeWhen, ModifyTable};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MergeFailure {
     /// The row was updated concurrently, and its newest version is now in the slots.
-    Changed,
+    ConcurrentlyUpdated,
     /// The row was deleted or no longer matches.
-    Gone,
+    DeletedOrUnmatched,
 }
 
 impl ModifyTableState {
     /// Processes the child's rows up to the next one that RETURNING outputs. Returns false at the end.
-    pub(super) fn next_merged<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+    pub(super) fn next_merged_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         loop {
             self.match_kind = if std::mem::take(&mut self.has_unmatched_source) {
                 MatchKind::NotMatchedByTarget
@@ -31,7 +31,7 @@ impl ModifyTableState {
             } else {
                 return Ok(false);
             };
-            let action = self.merge(x, node)?;
+            let action = self.merge_row(x, node)?;
             x.update_stats(self.id, |stats| count_action(stats, action));
             if let Some(action) = action
                 && finish_action(x, node, action)?
@@ -53,12 +53,12 @@ impl ModifyTableState {
         tid: Tid,
         newest: &FetchBuf,
     ) -> PgResult<bool> {
-        let node = modify_table(x, self.id);
+        let node = modify_table_plan(x, self.id);
         let joined = x.save_live_slots(node.child);
-        self.original.get_or_insert_with(|| joined.clone());
+        self.original_row.get_or_insert_with(|| joined.clone());
         if self.match_kind == MatchKind::Matched {
-            let newer = vec![Candidate::from_version(node.range, table.relid, tid, newest)];
-            if !x.recheck(node.child, &node.recheck, newer, &mut self.original)? {
+            let newer = vec![RecheckRow::from_version(node.range, table.relid, tid, newest)];
+            if !x.recheck(node.child, &node.recheck, newer, &mut self.original_row)? {
                 return Ok(false);
             }
             if match_kind(x, node)? == MatchKind::Matched {
@@ -77,13 +77,15 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         action: CommandType,
     ) -> PgResult<bool> {
-        match (&node.routing, &node.tree) {
+        match (&node.routing, &node.target_tree) {
             _ if node.write_info.relation.kind == 'v' => {
                 super::view::fire_instead_of_triggers(x, node, action)
             }
             _ if node.write_info.relation.kind == 'f' => super::foreign::change_row(x, node, action),
             (Some(routing), _) if action == CommandType::Insert => self.route_and_insert(x, node, routing),
-            (_, Some(tree)) if action != CommandType::Insert => self.change_in_tree(x, node, tree, action),
+            (_, Some(tree)) if action != CommandType::Insert => {
+                self.change_inheritance_row(x, node, tree, action)
+            }
             _ => {
                 let mut target = self.target.take().map_or_else(|| TargetTable::open(x, node), Ok)?;
                 let changed = self.change_row(x, node, &mut target, action);
@@ -94,9 +96,9 @@ impl ModifyTableState {
     }
 
     /// Executes the applicable WHEN clause for the child's current row. Returns the action if a row was changed.
-    fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<Option<CommandType>> {
+    fn merge_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<Option<CommandType>> {
         loop {
-            let Some(when) = clause_for(x, node, self.match_kind)? else { return Ok(None) };
+            let Some(when) = find_when_clause(x, node, self.match_kind)? else { return Ok(None) };
             self.merge_failure = None;
             let changed = match when.command {
                 MergeCommand::Nothing => false,
@@ -106,7 +108,7 @@ impl ModifyTableState {
                 }
                 MergeCommand::Update => {
                     x.check_policies(node, CheckedRow::MatchedForUpdate)?;
-                    x.run(&when.set)?;
+                    x.run(&when.assignment_program)?;
                     self.perform_action(x, node, CommandType::Update)?
                 }
                 MergeCommand::Delete => {
@@ -116,8 +118,8 @@ impl ModifyTableState {
             };
             match self.merge_failure {
                 None => return Ok(when.command.as_command().filter(|_| changed)),
-                Some(MergeFailure::Changed) => {}
-                Some(MergeFailure::Gone) => {
+                Some(MergeFailure::ConcurrentlyUpdated) => {}
+                Some(MergeFailure::DeletedOrUnmatched) => {
                     self.has_unmatched_source |= self.match_kind == MatchKind::Matched;
                     return Ok(None);
                 }
@@ -127,8 +129,8 @@ impl ModifyTableState {
 }
 
 fn count_action(stats: &mut NodeStats, action: Option<CommandType>) {
-    if let NodeDetail::Merged([inserted, updated, deleted, skipped]) =
-        stats.detail.get_or_insert(NodeDetail::Merged([0; 4]))
+    if let NodeDetail::MergeCounts([inserted, updated, deleted, skipped]) =
+        stats.detail.get_or_insert(NodeDetail::MergeCounts([0; 4]))
     {
         let count = match action {
             Some(CommandType::Insert) => inserted,
@@ -149,22 +151,22 @@ pub(super) fn affected_twice_error() -> PgError {
 /// Returns whether the child's row has both a source and a target row, or only one of them.
 fn match_kind<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<MatchKind> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("MERGE knows its rows by ctid"))?;
-    Ok(match &node.has_source {
+    Ok(match &node.source_row_test {
         _ if x.get(slot).is_null() => MatchKind::NotMatchedByTarget,
-        Some(has_source) if !is_true(x.value(has_source)?) => MatchKind::NotMatchedBySource,
+        Some(has_source) if !is_true(x.eval_value(has_source)?) => MatchKind::NotMatchedBySource,
         _ => MatchKind::Matched,
     })
 }
 
 /// Returns the first WHEN clause of this kind whose condition is true.
-fn clause_for<'a>(
+fn find_when_clause<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     kind: MatchKind,
 ) -> PgResult<Option<&'a MergeWhen>> {
-    for when in node.merge.iter().filter(|when| when.kind == kind) {
+    for when in node.merge_clauses.iter().filter(|when| when.kind == kind) {
         let holds = match &when.condition {
-            Some(condition) => is_true(x.value(condition)?),
+            Some(condition) => is_true(x.eval_value(condition)?),
             None => true,
         };
         if holds {
@@ -176,13 +178,13 @@ fn clause_for<'a>(
 
 /// Builds the row that an INSERT clause inserts.
 fn build_inserted_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, when: &'a MergeWhen) -> PgResult<()> {
-    x.run(&when.set)?;
+    x.run(&when.assignment_program)?;
     for at in 0..node.write_info.desc.len() {
-        x.set(node.new_row.plus(at), Datum::Null);
+        x.set(node.new_row.column_slot(at), Datum::Null);
     }
-    for &(attno, slot) in &when.assigned {
+    for &(attno, slot) in &when.assigned_columns {
         let value = x.get(slot).clone();
-        x.set(node.new_row.plus(attno as usize - 1), value);
+        x.set(node.new_row.column_slot(attno as usize - 1), value);
     }
     Ok(())
 }

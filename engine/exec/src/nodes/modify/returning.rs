@@ -8,9 +8,9 @@ use redoubt_functions::Datum;
 use redoubt_plan::modify::ModifyTable;
 
 /// Sets the OLD columns to NULL before an insert. A row moved from another partition keeps its old values.
-pub(super) fn clear_old(x: &mut Exec<'_>, node: &ModifyTable) {
+pub(super) fn clear_old_columns(x: &mut Exec<'_>, node: &ModifyTable) {
     if !x.is_moving_row {
-        node.returned.old.iter().for_each(|(_, slot)| x.set(*slot, Datum::Null));
+        node.returning_slots.old.iter().for_each(|(_, slot)| x.set(*slot, Datum::Null));
     }
 }
 
@@ -21,9 +21,9 @@ pub(super) fn set_old_columns(
     version: Option<(Tid, PartialTuple<'_>)>,
 ) {
     let Some(first) = node.old_row else { return };
-    for &(attno, slot) in &node.returned.old {
+    for &(attno, slot) in &node.returning_slots.old {
         let value = match (usize::try_from(attno - 1), version) {
-            (Ok(at), _) => x.get(first.plus(at)).clone(),
+            (Ok(at), _) => x.get(first.column_slot(at)).clone(),
             (_, Some((tid, tuple))) => system_column(attno, node.relid, tid, tuple),
             (_, None) => unstored_system_column(node, attno),
         };
@@ -32,11 +32,11 @@ pub(super) fn set_old_columns(
 }
 
 pub(super) fn set_new_columns(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) {
-    for &(from, to) in &node.returned.new {
+    for &(from, to) in &node.returning_slots.new {
         let value = if action == CommandType::Delete { Datum::Null } else { x.get(from).clone() };
         x.set(to, value);
     }
-    if let Some(slot) = node.returned.action {
+    if let Some(slot) = node.returning_slots.merge_action {
         let word = match action {
             CommandType::Insert => "INSERT",
             CommandType::Update => "UPDATE",
@@ -48,12 +48,12 @@ pub(super) fn set_new_columns(x: &mut Exec<'_>, node: &ModifyTable, action: Comm
 
 /// Sets the system columns for a changed row of a view or foreign table.
 pub(super) fn set_unstored_system_columns(x: &mut Exec<'_>, node: &ModifyTable) {
-    for &(attno, slot) in &node.returning_system {
+    for &(attno, slot) in &node.returning_system_columns {
         x.set(slot, unstored_system_column(node, attno));
     }
 }
 
 fn unstored_system_column(node: &ModifyTable, attno: i16) -> Datum {
-    const TABLEOID: i16 = -6;
-    if attno == TABLEOID { Datum::Oid(node.relid) } else { Datum::Null }
+    const TABLEOID_ATTNO: i16 = -6;
+    if attno == TABLEOID_ATTNO { Datum::Oid(node.relid) } else { Datum::Null }
 }

@@ -13,7 +13,7 @@ use redoubt_version::Leniency;
 
 impl ModifyTableState {
     /// Inserts the child's rows up to the next one that RETURNING outputs. Returns false at the end.
-    pub(super) fn next_routed<'a>(
+    pub(super) fn next_routed_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
@@ -23,11 +23,11 @@ impl ModifyTableState {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
             redoubt_functions::memory::check()?;
             if !self.child.next(x)? {
-                self.done = true;
+                self.is_done = true;
                 return Ok(false);
             }
-            if let Some(condition) = &node.condition
-                && !is_true(x.value(condition)?)
+            if let Some(condition) = &node.copy_condition
+                && !is_true(x.eval_value(condition)?)
             {
                 continue;
             }
@@ -45,7 +45,7 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         routing: &'a Routing,
     ) -> PgResult<bool> {
-        route_and_insert(x, node, routing, &mut self.leaves)
+        route_and_insert(x, node, routing, &mut self.leaf_partitions)
     }
 }
 
@@ -59,24 +59,24 @@ pub(super) fn route_and_insert<'a>(
     // The table may itself be a partition.
     x.check_partition(node, &routing.router.name)?;
     leaves.resize_with(routing.leaves.len(), || None);
-    let at = find_leaf(x, &routing.router)?;
+    let at = find_leaf_partition(x, &routing.router)?;
     let leaf = &routing.leaves[at];
     if leaf.node.write_info.relation.kind == 'f' {
         copy_slots(x, &leaf.input_slots);
         return super::foreign::change_row(x, &leaf.node, CommandType::Insert)
-            .inspect(|_| copy_slots(x, &leaf.returned));
+            .inspect(|_| copy_slots(x, &leaf.returning_copies));
     }
     let mut target = match leaves[at].take() {
         Some(target) => target,
         None => {
-            x.enter_table(&leaf.node);
+            x.register_trigger_table(&leaf.node);
             TargetTable::open(x, &leaf.node)?
         }
     };
     copy_slots(x, &leaf.input_slots);
     let inserted = insert::insert(x, &leaf.node, &mut target)?;
     leaves[at] = Some(target);
-    copy_slots(x, &leaf.returned);
+    copy_slots(x, &leaf.returning_copies);
     Ok(inserted)
 }
 
@@ -93,9 +93,9 @@ pub(super) fn check_system_columns<'a>(
     from: Option<&ModifyTable>,
 ) -> PgResult<()> {
     /// The attribute numbers of the system columns in the tuple header, `cmax` to `xmin`.
-    const IN_HEADER: std::ops::RangeInclusive<i16> = -5..=-2;
-    if !node.returning_system.iter().any(|(attno, _)| IN_HEADER.contains(attno))
-        || !x.ctx.env.rejects(Leniency::RoutedSystemColumns)
+    const HEADER_COLUMN_ATTNOS: std::ops::RangeInclusive<i16> = -5..=-2;
+    if !node.returning_system_columns.iter().any(|(attno, _)| HEADER_COLUMN_ATTNOS.contains(attno))
+        || !x.ctx.env.rejects_leniency(Leniency::RoutedSystemColumns)
     {
         return Ok(());
     }
@@ -104,20 +104,21 @@ pub(super) fn check_system_columns<'a>(
             [partition, node].map(|table| table.write_info.desc.attrs.iter().map(|column| &column.name));
         own.eq(whole)
     };
-    if from.is_some_and(is_alike) || !is_alike(&routing.leaves[find_leaf(x, &routing.router)?].node) {
+    if from.is_some_and(is_alike) || !is_alike(&routing.leaves[find_leaf_partition(x, &routing.router)?].node)
+    {
         return Ok(());
     }
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context"))
 }
 
 /// Finds the leaf partition for the new row, descending through all levels.
-pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
+pub(super) fn find_leaf_partition<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
     loop {
         x.run(&router.program)?;
         let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
         key.iter_mut().try_for_each(|value| value.upgrade_composites(x.ctx.env))?;
         let hash = partition_hash(x, router, &key)?;
-        match router.lookup.route(x.ctx.env, &key, hash)?.map(|place| &router.targets[place]) {
+        match router.lookup.route_key(x.ctx.env, &key, hash)?.map(|place| &router.targets[place]) {
             Some(RouterTarget::Leaf(at)) => return Ok(*at),
             Some(RouterTarget::Subpartitioned(further)) => router = further,
             None => return Err(no_partition_error(x, router, &key)),

@@ -10,14 +10,14 @@ use redoubt_plan::modify::{ModifyTable, TargetTree};
 
 impl ModifyTableState {
     /// Processes the child's rows up to the next one that RETURNING outputs. Returns false at the end.
-    pub(super) fn next_in_tree<'a>(
+    pub(super) fn next_inheritance_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         tree: &'a TargetTree,
     ) -> PgResult<bool> {
         while self.next_source_row(x)? {
-            if self.change_in_tree(x, node, tree, node.operation)? && finish_row(x, node)? {
+            if self.change_inheritance_row(x, node, tree, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
@@ -25,34 +25,34 @@ impl ModifyTableState {
     }
 
     /// Updates or deletes the child's current row. Returns whether it was changed.
-    pub(super) fn change_in_tree<'a>(
+    pub(super) fn change_inheritance_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         tree: &'a TargetTree,
         operation: CommandType,
     ) -> PgResult<bool> {
-        self.tables.resize_with(tree.tables.len(), || None);
-        let at = table_of_row(x, tree)?;
+        self.inheritance_tables.resize_with(tree.tables.len(), || None);
+        let at = table_index_for_row(x, tree)?;
         let table = &tree.tables[at];
         if table.node.write_info.relation.kind == 'f' {
-            if self.foreign_tables.insert(at) {
-                x.enter_table(&table.node);
+            if self.reached_foreign_tables.insert(at) {
+                x.register_trigger_table(&table.node);
             }
             return super::foreign::change_row(x, &table.node, operation)
-                .inspect(|_| copy_slots(x, &table.returned));
+                .inspect(|_| copy_slots(x, &table.returning_copies));
         }
-        let mut target = match self.tables[at].take() {
+        let mut target = match self.inheritance_tables[at].take() {
             Some(target) => target,
             None => {
-                x.enter_table(&table.node);
+                x.register_trigger_table(&table.node);
                 TargetTable::open(x, &table.node)?
             }
         };
         let changed = self.change_row(x, &table.node, &mut target, operation)?;
-        self.tables[at] = Some(target);
+        self.inheritance_tables[at] = Some(target);
         if x.is_moving_row {
-            copy_slots(x, &table.returned);
+            copy_slots(x, &table.returning_copies);
             let routing = node.routing.as_ref();
             let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
             let arrived = self.route_and_insert(x, node, routing)?;
@@ -60,17 +60,17 @@ impl ModifyTableState {
             if arrived {
                 super::routing::check_system_columns(x, node, routing, Some(&table.node))?;
             }
-            crate::referential::row_moved(x, node, &table.node, arrived)?;
+            crate::referential::record_row_move(x, node, &table.node, arrived)?;
             return Ok(arrived);
         }
         if changed && node.reads_modified_rows() {
-            copy_slots(x, &table.returned);
+            copy_slots(x, &table.returning_copies);
         }
         Ok(changed)
     }
 }
 
-pub(super) fn table_of_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
+pub(super) fn table_index_for_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
     let Datum::Oid(relid) = x.get(tree.tableoid) else {
         return Err(PgError::internal("a row to be changed has no tableoid"));
     };

@@ -2,16 +2,16 @@
 
 use super::merge::MergeFailure;
 use super::{
-    ModifyTableState, TargetTable, index_entries, modify_table, set_returning_system_columns,
+    ModifyTableState, TargetTable, index_entries, modify_table_plan, set_returning_system_columns,
     set_system_columns_from_tuple, target_tid,
 };
 use crate::RowTids;
 use crate::counters::ChangeCounts;
 use crate::exec::Exec;
-use crate::recheck::Candidate;
-use crate::referential::{RowChangeKind, row_changed};
+use crate::recheck::RecheckRow;
+use crate::referential::{RowChangeKind, record_row_change};
 use crate::table::TableReader;
-use redoubt_access::{FetchBuf, Heap, PartialTuple, RowQueue, Tid, TmResult, UpdateOptions};
+use redoubt_access::{FetchBuf, Heap, PartialTuple, RowQueueEntry, Tid, TmResult, UpdateOptions};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -47,7 +47,7 @@ impl ModifyTableState {
                     continue;
                 }
             }
-            self.fetch_old(x, node, target, tid)?;
+            self.fetch_old_row(x, node, target, tid)?;
             if !self.build_updated_row(x, node, target, tid)? {
                 return Ok(false);
             }
@@ -64,13 +64,14 @@ impl ModifyTableState {
                     return Ok(false);
                 }
                 let heap = &target.table.table.heap;
-                let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                let mut queue =
+                    RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
                 let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
                 if result == TmResult::Ok {
-                    crosscheck(x, heap, tid)?;
-                    x.count_changes(heap, ChangeCounts::deleted(1));
+                    check_crosscheck_snapshot(x, heap, tid)?;
+                    x.count_changes(heap, ChangeCounts::for_deletes(1));
                     x.is_moving_row = true;
-                    row_changed(x, node, RowChangeKind::MovedAway(tid))?;
+                    record_row_change(x, node, RowChangeKind::MovedAway(tid))?;
                     return Ok(true);
                 }
                 match self.handle_failure(x, node, heap, queue, result)? {
@@ -79,20 +80,41 @@ impl ModifyTableState {
                 }
                 continue;
             }
-            let options = form_updated_tuple(x, node, &target.table, target.old.tuple(), &mut target.tuple)?;
+            let options = form_updated_tuple(
+                x,
+                node,
+                &target.table,
+                target.old_tuple_buf.tuple(),
+                &mut target.tuple_buf,
+            )?;
             let heap = &target.table.table.heap;
-            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, options.lock_mode());
-            let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
+            let mut queue =
+                RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
+            let updated =
+                heap.update_with_queue_entry(&mut queue, &mut target.tuple_buf, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
                 drop(queue);
-                crosscheck(x, heap, tid)?;
-                x.count_changes(heap, ChangeCounts::update(updated.hot, updated.tid.block != tid.block));
-                if !updated.hot {
-                    index_entries::insert_all(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
+                check_crosscheck_snapshot(x, heap, tid)?;
+                x.count_changes(
+                    heap,
+                    ChangeCounts::for_one_update(updated.is_hot, updated.tid.block != tid.block),
+                );
+                if !updated.is_hot {
+                    index_entries::insert_index_entries(
+                        x,
+                        node,
+                        target,
+                        RowTids { old: tid, new: updated.tid },
+                        None,
+                    )?;
                 }
-                let old_xmin = target.old.tuple().mvcc_header().xmin;
-                row_changed(x, node, RowChangeKind::Updated { tid: updated.tid, old_tid: tid, old_xmin })?;
-                set_returning_system_columns(x, node, updated.tid, &target.tuple)?;
+                let old_xmin = target.old_tuple_buf.tuple().mvcc_header().xmin;
+                record_row_change(
+                    x,
+                    node,
+                    RowChangeKind::Updated { tid: updated.tid, old_tid: tid, old_xmin },
+                )?;
+                set_returning_system_columns(x, node, updated.tid, &target.tuple_buf)?;
                 return Ok(true);
             }
             match self.handle_failure(x, node, heap, queue, updated.result)? {
@@ -120,33 +142,34 @@ impl ModifyTableState {
                 }
             }
             if x.has_before_row_trigger(node, TriggerEvent::Delete) {
-                self.fetch_old(x, node, target, tid)?;
+                self.fetch_old_row(x, node, target, tid)?;
                 if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
             }
             let heap = &target.table.table.heap;
-            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
-            let result = heap.delete_in_queue(&mut queue, LockWait::Block)?;
+            let mut queue =
+                RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+            let result = heap.delete_with_queue_entry(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
                 drop(queue);
-                crosscheck(x, heap, tid)?;
-                x.count_changes(heap, ChangeCounts::deleted(1));
-                if node.returning
+                check_crosscheck_snapshot(x, heap, tid)?;
+                x.count_changes(heap, ChangeCounts::for_deletes(1));
+                if node.has_returning
                     || node.has_triggers()
                     || !node.write_info.referenced_by.is_empty()
                     || x.ctx.storage.txn.logs_changes()
                     || node.write_info.relation.is_built_in()
                 {
-                    self.fetch_old(x, node, target, tid)?;
+                    self.fetch_old_row(x, node, target, tid)?;
                 }
-                row_changed(x, node, RowChangeKind::Deleted(tid))?;
+                record_row_change(x, node, RowChangeKind::Deleted(tid))?;
                 // MERGE has slots for both the old and the new row, and returns the old one here.
-                if let Some(old) = node.old_row.filter(|old| node.returning && *old != node.new_row) {
+                if let Some(old) = node.old_row.filter(|old| node.has_returning && *old != node.new_row) {
                     copy_row(x, old, node.new_row, target.table.desc.len());
                 }
-                if node.returning {
-                    set_system_columns_from_tuple(x, node, tid, target.old.tuple());
+                if node.has_returning {
+                    set_system_columns_from_tuple(x, node, tid, target.old_tuple_buf.tuple());
                 }
                 return Ok(true);
             }
@@ -173,17 +196,17 @@ impl ModifyTableState {
         let mode = if event == TriggerEvent::Delete {
             RowLockMode::Update
         } else {
-            update_lock_mode(node, &node.assigned)
+            update_lock_mode(node, &node.assigned_columns)
         };
         let heap = &target.table.table.heap;
-        let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, mode);
-        match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
+        let mut queue = RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, mode);
+        match heap.lock_with_queue_entry(&mut queue, LockWait::Block, &mut target.locked_tuple_buf)? {
             TmResult::Ok => Ok(None),
             // PostgreSQL's message says "updated" for both events here.
             TmResult::SelfModified { cmax }
                 if node.operation == CommandType::Delete && cmax != x.ctx.storage.txn.command() =>
             {
-                Err(already_modified("updated"))
+                Err(already_modified_error("updated"))
             }
             other => self.handle_failure(x, node, heap, queue, other).map(Some),
         }
@@ -191,7 +214,7 @@ impl ModifyTableState {
 
     /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::unread`] columns are not
     /// fetched.
-    fn fetch_old(
+    fn fetch_old_row(
         &self,
         x: &mut Exec<'_>,
         node: &ModifyTable,
@@ -199,12 +222,16 @@ impl ModifyTableState {
         tid: Tid,
     ) -> PgResult<()> {
         let (heap, desc) = (&target.table.table.heap, &target.table.desc);
-        if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
+        if !heap.fetch_partially_detoasted(
+            tid,
+            |column| node.is_column_unread.get(column) != Some(&true),
+            &mut target.old_tuple_buf,
+        )? {
             return Err(PgError::data_corrupted(format!("there is no row at {tid}")));
         }
         node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
-        x.deform_partial((heap, desc), target.old.tuple(), &target.old_columns, &|_| true)?;
-        super::returning::set_old_columns(x, node, Some((tid, target.old.tuple())));
+        x.deform_partial((heap, desc), target.old_tuple_buf.tuple(), &target.old_columns, &|_| true)?;
+        super::returning::set_old_columns(x, node, Some((tid, target.old_tuple_buf.tuple())));
         Ok(())
     }
 
@@ -218,9 +245,9 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         let old = node.old_row.expect("UPDATE keeps the old row");
         copy_row(x, old, node.new_row, target.table.desc.len());
-        for &(attno, slot) in &node.assigned {
+        for &(attno, slot) in &node.assigned_columns {
             let value = x.get(slot).clone();
-            x.set(node.new_row.plus(attno as usize - 1), value);
+            x.set(node.new_row.column_slot(attno as usize - 1), value);
         }
         if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
             return Ok(false);
@@ -236,7 +263,7 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         heap: &Heap,
-        queue: RowQueue<'_>,
+        queue: RowQueueEntry<'_>,
         result: TmResult,
     ) -> PgResult<FailureAction> {
         let next = self.resolve_failure(x, node, heap, queue, result)?;
@@ -244,9 +271,9 @@ impl ModifyTableState {
             return Ok(next);
         }
         self.merge_failure = Some(if matches!(next, FailureAction::Retry(_)) {
-            MergeFailure::Changed
+            MergeFailure::ConcurrentlyUpdated
         } else {
-            MergeFailure::Gone
+            MergeFailure::DeletedOrUnmatched
         });
         Ok(FailureAction::Skip)
     }
@@ -256,7 +283,7 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         heap: &Heap,
-        queue: RowQueue<'_>,
+        queue: RowQueueEntry<'_>,
         result: TmResult,
     ) -> PgResult<FailureAction> {
         let txn = x.ctx.storage.txn;
@@ -280,7 +307,7 @@ impl ModifyTableState {
             }
             TmResult::Updated { .. } => {
                 let mut newest = FetchBuf::default();
-                let locked = heap.lock_latest_in_queue(queue, LockWait::Block, &mut newest)?;
+                let locked = heap.lock_latest_with_queue_entry(queue, LockWait::Block, &mut newest)?;
                 match locked.result {
                     TmResult::Ok => self.recheck_row(x, node, locked.tid, &newest),
                     TmResult::SelfModified { cmax }
@@ -308,12 +335,12 @@ impl ModifyTableState {
         tid: Tid,
         newest: &FetchBuf,
     ) -> PgResult<FailureAction> {
-        let root = modify_table(x, self.id);
+        let root = modify_table_plan(x, self.id);
         let holds = if root.operation == CommandType::Merge {
             self.recheck_match(x, node, tid, newest)?
         } else {
-            let newer = vec![Candidate::from_version(root.range, node.relid, tid, newest)];
-            x.recheck(root.child, &root.recheck, newer, &mut self.original)?
+            let newer = vec![RecheckRow::from_version(root.range, node.relid, tid, newest)];
+            x.recheck(root.child, &root.recheck, newer, &mut self.original_row)?
         };
         Ok(if holds { FailureAction::Retry(tid) } else { FailureAction::Skip })
     }
@@ -329,39 +356,40 @@ pub(super) fn form_updated_tuple<'a, 't>(
 ) -> PgResult<UpdateOptions<'t>> {
     x.check_policies(node, CheckedRow::Updated)?;
     x.check_row(node, &table.table)?;
-    let values = (0..table.desc.len()).map(|at| x.get(node.new_row.plus(at)));
+    let values = (0..table.desc.len()).map(|at| x.get(node.new_row.column_slot(at)));
     table.table.heap.form_updated_tuple(&table.desc, values, out)?;
     let new = super::bulk_insert::as_tuple_ref(out)?.into();
     let differs = |columns: &[bool]| -> PgResult<bool> {
         let Some(last) = columns.iter().rposition(|is_marked| *is_marked) else { return Ok(false) };
-        Ok(!old.same_columns(new, &node.write_info.desc, &columns[..=last])?)
+        Ok(!old.has_same_column_values(new, &node.write_info.desc, &columns[..=last])?)
     };
-    let indexed_changed = differs(&node.indexed)?;
+    let indexed_column_changed = differs(&node.is_column_indexed)?;
     Ok(UpdateOptions {
         // Every column that a foreign key can reference is indexed.
-        key_changed: indexed_changed && differs(&node.referenceable)?,
-        indexed_changed,
-        insert: table.table.insert_options(),
+        key_changed: indexed_column_changed && differs(&node.is_column_referenceable)?,
+        indexed_column_changed,
+        insert_options: table.table.insert_options(),
     })
 }
 
 /// Whether the values of a changed row cannot affect anything else: no result, no trigger and no index conflict.
 pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
-    let is_indexed = |&(attno, _): &(i16, Slot)| node.indexed.get(attno as usize - 1) == Some(&true);
+    let is_indexed =
+        |&(attno, _): &(i16, Slot)| node.is_column_indexed.get(attno as usize - 1) == Some(&true);
     node.operation != CommandType::Merge
-        && !node.returning
+        && !node.has_returning
         && !node.has_triggers()
-        && !node.assigned.iter().any(is_indexed)
+        && !node.assigned_columns.iter().any(is_indexed)
 }
 
 /// Fails if a row is not visible to the crosscheck snapshot, if there is one. A foreign key action finds the latest
 /// rows, but at REPEATABLE READ and above it may change only those that the transaction can see.
-fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
-    match &x.crosscheck {
+fn check_crosscheck_snapshot(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
+    match &x.crosscheck_snapshot {
         Some(snapshot)
             if !heap.fetch(
                 tid,
-                &snapshot.at_command(x.ctx.storage.snapshot.command()),
+                &snapshot.with_command(x.ctx.storage.snapshot.command()),
                 &mut FetchBuf::default(),
             )? =>
         {
@@ -375,14 +403,14 @@ fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
 /// unless the columns that it is computed from may have changed.
 #[inline]
 fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
-    x.run(&node.generated)?;
-    for (attno, inputs) in &node.write_info.mutable_generated {
+    x.run(&node.generated_columns_program)?;
+    for (attno, inputs) in &node.write_info.mutable_generated_columns {
         if let Some(old) = node.old_row
-            && !node.assigned.iter().any(|(column, _)| inputs.contains(column))
+            && !node.assigned_columns.iter().any(|(column, _)| inputs.contains(column))
             && !node.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update))
         {
-            let value = x.get(old.plus(*attno as usize - 1)).clone();
-            x.set(node.new_row.plus(*attno as usize - 1), value);
+            let value = x.get(old.column_slot(*attno as usize - 1)).clone();
+            x.set(node.new_row.column_slot(*attno as usize - 1), value);
         }
     }
     Ok(())
@@ -390,7 +418,7 @@ fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<
 
 /// Returns the lock mode to use before a row's new values are known, assuming that every assigned column changes.
 pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> RowLockMode {
-    let assigns_key = assigned.iter().any(|(attno, _)| node.referenceable[*attno as usize - 1]);
+    let assigns_key = assigned.iter().any(|(attno, _)| node.is_column_referenceable[*attno as usize - 1]);
     if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 
@@ -405,10 +433,10 @@ pub(super) fn check_self_modified(node: &ModifyTable, cmax: CommandId, command: 
         CommandType::Merge => "updated or deleted",
         _ => "updated",
     };
-    Err(already_modified(what))
+    Err(already_modified_error(what))
 }
 
-fn already_modified(what: &str) -> PgError {
+fn already_modified_error(what: &str) -> PgError {
     PgError::new(
         code::TRIGGERED_DATA_CHANGE_VIOLATION,
         format!("tuple to be {what} was already modified by an operation triggered by the current command"),
@@ -427,7 +455,7 @@ pub(super) fn serialization_failure(what: &str) -> PgError {
 /// Copies the columns of a row from one range of slots to another.
 pub(super) fn copy_row(x: &mut Exec<'_>, from: RowSlots, to: RowSlots, count: usize) {
     for at in 0..count {
-        let value: Datum = x.get(from.plus(at)).clone();
-        x.set(to.plus(at), value);
+        let value: Datum = x.get(from.column_slot(at)).clone();
+        x.set(to.column_slot(at), value);
     }
 }

@@ -10,13 +10,13 @@ use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::ModifyTable;
 
 impl ModifyTableState {
-    pub(super) fn next_in_view<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+    pub(super) fn next_view_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         while self.child.next(x)? {
             if fire_instead_of_triggers(x, node, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
-        self.done = true;
+        self.is_done = true;
         Ok(false)
     }
 }
@@ -38,19 +38,19 @@ pub(super) fn fire_instead_of_triggers(
         _ => None,
     };
     let mut row = old.unwrap_or(&x.detoasted_row(node, node.new_row)?).to_vec();
-    for &(attno, slot) in node.assigned.iter().filter(|_| action == CommandType::Update) {
+    for &(attno, slot) in node.assigned_columns.iter().filter(|_| action == CommandType::Update) {
         row[attno as usize - 1] = x.get(slot).clone();
     }
     let (relations, has_new) = (x.ctx.storage.relations, event != TriggerEvent::Delete);
     for trigger in &node.write_info.triggers {
         if trigger.timing() != TriggerTiming::InsteadOf
             || !trigger.fires_on(event)
-            || !relations.is_enabled(trigger)
+            || !relations.is_trigger_enabled(trigger)
         {
             continue;
         }
         let new = has_new.then_some(&row[..]);
-        match relations.fire(&TriggerFiring { old, new, ..TriggerFiring::new(trigger, event) })? {
+        match relations.fire_trigger(&TriggerFiring { old, new, ..TriggerFiring::new(trigger, event) })? {
             None => return Ok(false),
             Some(returned) if has_new => row = returned,
             Some(_) => {}
@@ -61,7 +61,7 @@ pub(super) fn fire_instead_of_triggers(
             x.set_row(first, &old);
             returning::set_old_columns(x, node, None);
         }
-        None => returning::clear_old(x, node),
+        None => returning::clear_old_columns(x, node),
     }
     returning::set_unstored_system_columns(x, node);
     x.set_row(node.new_row, &row);

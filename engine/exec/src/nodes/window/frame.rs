@@ -7,36 +7,42 @@ use crate::interpret::is_true;
 use redoubt_analyze::query::{FrameExclude, FrameMode};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, ScalarFn};
-use redoubt_plan::program::SiteId;
-use redoubt_plan::window::Bound;
+use redoubt_plan::program::CallSiteId;
+use redoubt_plan::window::CompiledFrameBound;
 
 impl<'a> WindowContext<'a, '_> {
     /// Returns the start and exclusive end of a row's frame, before EXCLUDE is applied.
-    pub(super) fn frame(
+    pub(super) fn frame_for_row(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
         row: usize,
     ) -> PgResult<(usize, usize)> {
-        let start = self.bound(x, partition, row, true)?;
-        let end = self.bound(x, partition, row, false)?;
-        partition.frame = (start, end);
+        let start = self.frame_bound(x, partition, row, true)?;
+        let end = self.frame_bound(x, partition, row, false)?;
+        partition.previous_frame = (start, end);
         Ok((start, end.max(start)))
     }
 
-    fn bound(&self, x: &mut Exec<'a>, partition: &mut Partition, row: usize, start: bool) -> PgResult<usize> {
+    fn frame_bound(
+        &self,
+        x: &mut Exec<'a>,
+        partition: &mut Partition,
+        row: usize,
+        is_start: bool,
+    ) -> PgResult<usize> {
         let frame = &self.node.frame;
         let (bound, offset) =
-            if start { (&frame.start, &self.offsets.0) } else { (&frame.end, &self.offsets.1) };
+            if is_start { (&frame.start, &self.offsets.0) } else { (&frame.end, &self.offsets.1) };
         let rows = partition.len();
-        let (peers_start, peers_end) = partition.peers(row);
-        let preceding = matches!(bound, Bound::Preceding(_));
+        let (peers_start, peers_end) = partition.peer_group_range(row);
+        let preceding = matches!(bound, CompiledFrameBound::Preceding(_));
         Ok(match (bound, frame.mode) {
-            (Bound::UnboundedPreceding, _) => 0,
-            (Bound::UnboundedFollowing, _) => rows,
-            (Bound::CurrentRow, FrameMode::Rows) => row + usize::from(!start),
-            (Bound::CurrentRow, _) => {
-                if start {
+            (CompiledFrameBound::UnboundedPreceding, _) => 0,
+            (CompiledFrameBound::UnboundedFollowing, _) => rows,
+            (CompiledFrameBound::CurrentRow, FrameMode::Rows) => row + usize::from(!is_start),
+            (CompiledFrameBound::CurrentRow, _) => {
+                if is_start {
                     peers_start
                 } else {
                     peers_end
@@ -45,16 +51,16 @@ impl<'a> WindowContext<'a, '_> {
             (_, FrameMode::Rows) => {
                 let at = offset_position(row, offset, preceding);
                 // The end is one past the last row.
-                let at = if start { at } else { at + 1 };
+                let at = if is_start { at } else { at + 1 };
                 at.clamp(0, rows as i64) as usize
             }
             (_, FrameMode::Groups) => {
                 let groups = partition.group_starts.len() - 1;
-                let at = offset_position(partition.group_of[row] as usize, offset, preceding);
-                let at = if start { at } else { at + 1 };
+                let at = offset_position(partition.peer_group_by_row[row] as usize, offset, preceding);
+                let at = if is_start { at } else { at + 1 };
                 partition.group_starts[at.clamp(0, groups as i64) as usize]
             }
-            (_, FrameMode::Range) => self.range_bound(x, partition, row, start, preceding)?,
+            (_, FrameMode::Range) => self.range_bound(x, partition, row, is_start, preceding)?,
         })
     }
 
@@ -64,27 +70,27 @@ impl<'a> WindowContext<'a, '_> {
         x: &mut Exec<'a>,
         partition: &mut Partition,
         row: usize,
-        start: bool,
+        is_start: bool,
         preceding: bool,
     ) -> PgResult<usize> {
         let key = &self.node.order_keys[0];
         let column = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
         let in_range = self.node.frame.in_range.as_ref().expect("planned for RANGE with an offset");
-        let (function, offset) = if start {
+        let (function, offset) = if is_start {
             (in_range.start.expect("the start has an offset"), &self.offsets.0)
         } else {
             (in_range.end.expect("the end has an offset"), &self.offsets.1)
         };
         let subtract = preceding != key.descending;
-        let less = start == key.descending;
+        let less = is_start == key.descending;
         let current = partition.rows.row(row)?[column].clone();
-        let mut at = if start { partition.frame.0 } else { partition.frame.1 };
+        let mut at = if is_start { partition.previous_frame.0 } else { partition.previous_frame.1 };
         while at < partition.len() {
             x.ctx.check_for_interrupts()?;
             let value = &partition.rows.row(at)?[column];
             let (value_null, current_null) = (value.is_null(), current.is_null());
             let moves_on = if value_null || current_null {
-                match (start, key.nulls_first) {
+                match (is_start, key.nulls_first) {
                     (true, true) => value_null && !current_null,
                     (true, false) => !value_null && current_null,
                     (false, true) => value_null || !current_null,
@@ -92,7 +98,7 @@ impl<'a> WindowContext<'a, '_> {
                 }
             } else {
                 let within = self.is_in_range(x, function, [value, &current, offset], subtract, less)?;
-                within != start
+                within != is_start
             };
             if !moves_on {
                 break;
@@ -105,7 +111,7 @@ impl<'a> WindowContext<'a, '_> {
     fn is_in_range(
         &self,
         x: &mut Exec<'a>,
-        (function, site): (ScalarFn, SiteId),
+        (function, site): (ScalarFn, CallSiteId),
         [value, base, offset]: [&Datum; 3],
         subtract: bool,
         less: bool,
@@ -119,8 +125,10 @@ impl<'a> WindowContext<'a, '_> {
         match self.node.frame.exclude {
             FrameExclude::NoOthers => false,
             FrameExclude::CurrentRow => row == current,
-            FrameExclude::Group => partition.group_of[row] == partition.group_of[current],
-            FrameExclude::Ties => row != current && partition.group_of[row] == partition.group_of[current],
+            FrameExclude::Group => partition.peer_group_by_row[row] == partition.peer_group_by_row[current],
+            FrameExclude::Ties => {
+                row != current && partition.peer_group_by_row[row] == partition.peer_group_by_row[current]
+            }
         }
     }
 }

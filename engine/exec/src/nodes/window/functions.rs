@@ -1,7 +1,7 @@
 //! Computes the results of window functions for one row.
 
 use super::{Partition, RunningAggregate};
-use crate::aggregates::CallState;
+use crate::aggregates::AggCallState;
 use crate::exec::Exec;
 use redoubt_analyze::query::FrameExclude;
 use redoubt_error::{PgError, PgResult, code};
@@ -31,7 +31,7 @@ pub(super) fn uses_frame(function: &WindowFunction) -> bool {
 
 impl<'a> WindowContext<'a, '_> {
     /// Returns the exclusive end of the rows that this row's functions read, apart from its frame.
-    pub(super) fn rows_needed(
+    pub(super) fn end_of_needed_rows(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
@@ -43,7 +43,9 @@ impl<'a> WindowContext<'a, '_> {
             if matches!(call.function, WindowFunction::Extension { .. }) {
                 return Ok(usize::MAX);
             }
-            let WindowFunction::Builtin { kind, arg_programs, args, .. } = &call.function else { continue };
+            let WindowFunction::Builtin { kind, arg_programs, first_arg, .. } = &call.function else {
+                continue;
+            };
             match (kind, arg_programs.get(1)) {
                 (Lead, None) => ahead = ahead.max(1),
                 // A computed offset might have a different value when it is evaluated again.
@@ -52,7 +54,7 @@ impl<'a> WindowContext<'a, '_> {
                 {
                     partition.rows.load(x, self.slots, row)?;
                     x.run(offset)?;
-                    if let Datum::Int4(offset) = x.get(args.plus(1)) {
+                    if let Datum::Int4(offset) = x.get(first_arg.plus(1)) {
                         ahead = ahead.max(offset.unsigned_abs() as usize);
                     }
                 }
@@ -65,40 +67,40 @@ impl<'a> WindowContext<'a, '_> {
 
     /// Computes an aggregate over the frame. Rows that enter the frame are added, and rows that leave it are removed if
     /// the aggregate has an inverse function.
-    pub(super) fn aggregate(
+    pub(super) fn compute_aggregate(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
         call: usize,
         aggregate: &'a AggCall,
         row: usize,
-        (from, to): (usize, usize),
+        (start_row, to): (usize, usize),
     ) -> PgResult<Datum> {
         let excludes = self.node.frame.exclude != FrameExclude::NoOthers;
         if let Some(running) = &mut partition.aggregates[call]
             && aggregate.inverse.is_some()
         {
-            while running.from < from && from < running.upto {
+            while running.start_row < start_row && start_row < running.end_row {
                 x.ctx.check_for_interrupts()?;
-                partition.rows.load(x, self.slots, running.from)?;
-                if !x.retract(aggregate, &mut running.state)? {
+                partition.rows.load(x, self.slots, running.start_row)?;
+                if !x.retract_row(aggregate, &mut running.state)? {
                     break;
                 }
-                running.from += 1;
+                running.start_row += 1;
             }
         }
         let mut running = match partition.aggregates[call].take() {
-            Some(running) if !excludes && running.from == from && running.upto <= to => running,
+            Some(running) if !excludes && running.start_row == start_row && running.end_row <= to => running,
             used => {
                 if let Some(used) = used {
                     used.state.release(&mut partition.reservation)?;
                 }
-                RunningAggregate { state: CallState::new(aggregate, x), from, upto: from }
+                RunningAggregate { state: AggCallState::new(aggregate, x), start_row, end_row: start_row }
             }
         };
-        while running.upto < to {
-            let at = running.upto;
-            running.upto += 1;
+        while running.end_row < to {
+            let at = running.end_row;
+            running.end_row += 1;
             if self.is_excluded(partition, row, at) {
                 continue;
             }
@@ -112,7 +114,7 @@ impl<'a> WindowContext<'a, '_> {
     }
 
     /// Returns a call's arguments for every row of the partition.
-    pub(super) fn all_arguments(
+    pub(super) fn arguments_for_all_rows(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
@@ -132,7 +134,7 @@ impl<'a> WindowContext<'a, '_> {
     }
 
     /// Computes a built-in window function that is not an aggregate.
-    pub(super) fn builtin(
+    pub(super) fn compute_builtin(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
@@ -141,33 +143,33 @@ impl<'a> WindowContext<'a, '_> {
         row: usize,
         frame: (usize, usize),
     ) -> PgResult<Datum> {
-        let WindowFunction::Builtin { kind, program, arg_programs, args, .. } = function else {
+        let WindowFunction::Builtin { kind, program, arg_programs, first_arg, .. } = function else {
             unreachable!("aggregates are computed elsewhere")
         };
-        let (peers_start, peers_end) = partition.peers(row);
+        let (peers_start, peers_end) = partition.peer_group_range(row);
         let rows = partition.len();
         Ok(match kind {
             BuiltinWindow::RowNumber => Datum::Int8(row as i64 + 1),
             BuiltinWindow::Rank => Datum::Int8(peers_start as i64 + 1),
-            BuiltinWindow::DenseRank => Datum::Int8(i64::from(partition.group_of[row]) + 1),
+            BuiltinWindow::DenseRank => Datum::Int8(i64::from(partition.peer_group_by_row[row]) + 1),
             BuiltinWindow::PercentRank if rows <= 1 => Datum::Float8(0.0),
             BuiltinWindow::PercentRank => Datum::Float8(peers_start as f64 / (rows - 1) as f64),
             BuiltinWindow::CumeDist => Datum::Float8(peers_end as f64 / rows as f64),
-            BuiltinWindow::Ntile => self.ntile(x, partition, call, program, *args, row)?,
-            BuiltinWindow::Lag => self.lag_or_lead(x, partition, arg_programs, *args, row, -1)?,
-            BuiltinWindow::Lead => self.lag_or_lead(x, partition, arg_programs, *args, row, 1)?,
+            BuiltinWindow::Ntile => self.ntile(x, partition, call, program, *first_arg, row)?,
+            BuiltinWindow::Lag => self.lag_or_lead(x, partition, arg_programs, *first_arg, row, -1)?,
+            BuiltinWindow::Lead => self.lag_or_lead(x, partition, arg_programs, *first_arg, row, 1)?,
             BuiltinWindow::FirstValue => {
                 let found = (frame.0..frame.1).find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, &arg_programs[0], *args, found)?
+                self.argument_at_row(x, partition, &arg_programs[0], *first_arg, found)?
             }
             BuiltinWindow::LastValue => {
                 let found = (frame.0..frame.1).rev().find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, &arg_programs[0], *args, found)?
+                self.argument_at_row(x, partition, &arg_programs[0], *first_arg, found)?
             }
             BuiltinWindow::NthValue => {
                 partition.rows.load(x, self.slots, row)?;
                 x.run(&arg_programs[1])?;
-                let nth = match x.get(args.plus(1)) {
+                let nth = match x.get(first_arg.plus(1)) {
                     Datum::Int4(nth) => *nth,
                     _ => return Ok(Datum::Null),
                 };
@@ -182,13 +184,13 @@ impl<'a> WindowContext<'a, '_> {
                     FrameExclude::NoOthers => (frame.0..frame.1).nth(nth as usize - 1),
                     _ => included.nth(nth as usize - 1),
                 };
-                self.value_at(x, partition, &arg_programs[0], *args, found)?
+                self.argument_at_row(x, partition, &arg_programs[0], *first_arg, found)?
             }
         })
     }
 
     /// Returns an argument's value at a row, or NULL if there is no such row.
-    fn value_at(
+    fn argument_at_row(
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
@@ -207,22 +209,22 @@ impl<'a> WindowContext<'a, '_> {
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
-        each: &'a [Program],
+        arg_programs: &'a [Program],
         args: Slot,
         row: usize,
         direction: i64,
     ) -> PgResult<Datum> {
         partition.rows.load(x, self.slots, row)?;
         let mut offset = 1;
-        if let Some(program) = each.get(1) {
+        if let Some(program) = arg_programs.get(1) {
             x.run(program)?;
             let Datum::Int4(given) = x.get(args.plus(1)) else { return Ok(Datum::Null) };
             offset = i64::from(*given);
         }
         let at = usize::try_from(row as i64 + direction * offset).ok().filter(|at| *at < partition.len());
-        match (at, each.get(2)) {
-            (None, Some(default)) => self.value_at(x, partition, default, args.plus(2), Some(row)),
-            _ => self.value_at(x, partition, &each[0], args, at),
+        match (at, arg_programs.get(2)) {
+            (None, Some(default)) => self.argument_at_row(x, partition, default, args.plus(2), Some(row)),
+            _ => self.argument_at_row(x, partition, &arg_programs[0], args, at),
         }
     }
 
@@ -236,15 +238,15 @@ impl<'a> WindowContext<'a, '_> {
         args: Slot,
         row: usize,
     ) -> PgResult<Datum> {
-        if row == 0 || partition.ntile[call].is_none() {
+        if row == 0 || partition.ntile_states[call].is_none() {
             partition.rows.load(x, self.slots, row)?;
             x.run(program)?;
-            partition.ntile[call] = match x.get(args) {
+            partition.ntile_states[call] = match x.get(args) {
                 Datum::Int4(buckets) => Some((i64::from(*buckets), row)),
                 _ => None,
             };
         }
-        let Some((buckets, first)) = partition.ntile[call] else { return Ok(Datum::Null) };
+        let Some((buckets, first)) = partition.ntile_states[call] else { return Ok(Datum::Null) };
         if buckets <= 0 {
             return Err(PgError::new(
                 code::INVALID_ARGUMENT_FOR_NTILE,

@@ -4,41 +4,41 @@ use crate::pgcrypto::cipher::{Cipher, aes, blowfish, cast5, triple_des};
 use crate::pgcrypto::pgcrypto_error;
 use redoubt_error::{PgError, PgResult};
 
-pub(super) struct Algorithm {
-    pub number: u8,
+pub(super) struct CipherAlgorithm {
+    pub id: u8,
     names: &'static [&'static str],
     pub key_bytes: usize,
-    pub with_key: fn(&[u8]) -> Box<dyn Cipher>,
+    pub new_cipher: fn(&[u8]) -> Box<dyn Cipher>,
 }
 
-static CIPHERS: [Algorithm; 6] = [
-    Algorithm { number: 7, names: &["aes", "aes128"], key_bytes: 16, with_key: aes },
-    Algorithm { number: 8, names: &["aes192"], key_bytes: 24, with_key: aes },
-    Algorithm { number: 9, names: &["aes256"], key_bytes: 32, with_key: aes },
-    Algorithm { number: 4, names: &["bf", "blowfish"], key_bytes: 16, with_key: blowfish },
-    Algorithm { number: 2, names: &["3des"], key_bytes: 24, with_key: triple_des },
-    Algorithm { number: 3, names: &["cast5"], key_bytes: 16, with_key: cast5 },
+static CIPHERS: [CipherAlgorithm; 6] = [
+    CipherAlgorithm { id: 7, names: &["aes", "aes128"], key_bytes: 16, new_cipher: aes },
+    CipherAlgorithm { id: 8, names: &["aes192"], key_bytes: 24, new_cipher: aes },
+    CipherAlgorithm { id: 9, names: &["aes256"], key_bytes: 32, new_cipher: aes },
+    CipherAlgorithm { id: 4, names: &["bf", "blowfish"], key_bytes: 16, new_cipher: blowfish },
+    CipherAlgorithm { id: 2, names: &["3des"], key_bytes: 24, new_cipher: triple_des },
+    CipherAlgorithm { id: 3, names: &["cast5"], key_bytes: 16, new_cipher: cast5 },
 ];
 
 pub(super) const DIGESTS: [(u8, &str); 5] =
     [(2, "sha1"), (1, "md5"), (8, "sha256"), (9, "sha384"), (10, "sha512")];
 
-impl Algorithm {
-    pub(super) fn by_number(number: u8) -> PgResult<&'static Algorithm> {
-        CIPHERS.iter().find(|cipher| cipher.number == number).ok_or_else(unknown_cipher)
+impl CipherAlgorithm {
+    pub(super) fn by_id(number: u8) -> PgResult<&'static CipherAlgorithm> {
+        CIPHERS.iter().find(|cipher| cipher.id == number).ok_or_else(unknown_cipher_error)
     }
 
-    fn by_name(name: &str) -> PgResult<&'static Algorithm> {
-        CIPHERS.iter().find(|cipher| cipher.names.contains(&name)).ok_or_else(unknown_cipher)
+    fn by_name(name: &str) -> PgResult<&'static CipherAlgorithm> {
+        CIPHERS.iter().find(|cipher| cipher.names.contains(&name)).ok_or_else(unknown_cipher_error)
     }
 }
 
-fn unknown_cipher() -> PgError {
+fn unknown_cipher_error() -> PgError {
     pgcrypto_error("Unsupported cipher algorithm")
 }
 
 /// The options that can be checked with `expect-NAME` when decrypting, as (option name, name used in notices).
-const EXPECTABLE: [(&str, &str); 8] = [
+const EXPECT_OPTIONS: [(&str, &str); 8] = [
     ("cipher-algo", "cipher_algo"),
     ("s2k-mode", "s2k_mode"),
     ("s2k-count", "s2k_count"),
@@ -50,14 +50,14 @@ const EXPECTABLE: [(&str, &str); 8] = [
 ];
 
 pub(super) struct Options {
-    pub cipher: &'static Algorithm,
+    pub cipher: &'static CipherAlgorithm,
     pub compression: u8,
     pub compression_level: u8,
     pub convert_crlf: bool,
-    pub unicode: bool,
+    pub is_unicode_mode: bool,
     /// Whether the password encrypts a random session key instead of encrypting the data directly.
     pub uses_session_key: bool,
-    pub s2k_cipher: Option<&'static Algorithm>,
+    pub s2k_cipher: Option<&'static CipherAlgorithm>,
     pub s2k_mode: u8,
     pub s2k_digest: u8,
     /// The number of bytes that are hashed to derive a key.
@@ -65,7 +65,7 @@ pub(super) struct Options {
     /// Whether the data has no SHA-1 integrity check (`disable-mdc`).
     pub is_unprotected: bool,
     /// The values that the `expect-NAME` options require, in the order of [`EXPECT_OPTIONS`].
-    expected: [Option<usize>; EXPECTABLE.len()],
+    expected_values: [Option<usize>; EXPECT_OPTIONS.len()],
 }
 
 impl Options {
@@ -75,14 +75,14 @@ impl Options {
             compression: 0,
             compression_level: 6,
             convert_crlf: false,
-            unicode: false,
+            is_unicode_mode: false,
             uses_session_key: false,
             s2k_cipher: None,
             s2k_mode: 3,
             s2k_digest: DIGESTS[0].0,
             s2k_count: 1 << 17,
             is_unprotected: false,
-            expected: [None; EXPECTABLE.len()],
+            expected_values: [None; EXPECT_OPTIONS.len()],
         };
         for option in text.to_ascii_lowercase().split_terminator(',') {
             let (name, value) = option.split_once('=').ok_or_else(illegal_argument_error)?;
@@ -93,8 +93,8 @@ impl Options {
 
     /// Returns a notice text for each `expect-` option that differs from `found`, the options that the message was
     /// encrypted with.
-    pub(super) fn mismatches(&self, found: &Options) -> impl Iterator<Item = String> {
-        EXPECTABLE.iter().zip(self.expected).zip(found.expectable_values()).filter_map(
+    pub(super) fn mismatch_notices(&self, found: &Options) -> impl Iterator<Item = String> {
+        EXPECT_OPTIONS.iter().zip(self.expected_values).zip(found.values_for_expect_options()).filter_map(
             |(((_, name), expected), got)| {
                 let expected = expected.filter(|expected| *expected != got)?;
                 Some(format!("pgp_decrypt: unexpected {name}: expected {expected} got {got}"))
@@ -102,28 +102,30 @@ impl Options {
         )
     }
 
-    fn expectable_values(&self) -> [usize; EXPECTABLE.len()] {
+    fn values_for_expect_options(&self) -> [usize; EXPECT_OPTIONS.len()] {
         [
-            self.cipher.number.into(),
+            self.cipher.id.into(),
             self.s2k_mode.into(),
             self.s2k_count,
             self.s2k_digest.into(),
             self.uses_session_key.into(),
             self.is_unprotected.into(),
             self.compression.into(),
-            self.unicode.into(),
+            self.is_unicode_mode.into(),
         ]
     }
 
     fn set(&mut self, name: &str, value: &str) -> PgResult<()> {
-        if let Some(at) = EXPECTABLE.iter().position(|known| name.strip_prefix("expect-") == Some(known.0)) {
-            let other = Options::parse(&format!("{}={value}", EXPECTABLE[at].0))?;
-            self.expected[at] = Some(other.expectable_values()[at]);
+        if let Some(at) =
+            EXPECT_OPTIONS.iter().position(|known| name.strip_prefix("expect-") == Some(known.0))
+        {
+            let other = Options::parse(&format!("{}={value}", EXPECT_OPTIONS[at].0))?;
+            self.expected_values[at] = Some(other.values_for_expect_options()[at]);
             return Ok(());
         }
         match (name, value.parse::<usize>()) {
-            ("cipher-algo", _) => self.cipher = Algorithm::by_name(value)?,
-            ("s2k-cipher-algo", _) => self.s2k_cipher = Some(Algorithm::by_name(value)?),
+            ("cipher-algo", _) => self.cipher = CipherAlgorithm::by_name(value)?,
+            ("s2k-cipher-algo", _) => self.s2k_cipher = Some(CipherAlgorithm::by_name(value)?),
             ("s2k-digest-algo", _) => {
                 let digest = DIGESTS.iter().find(|digest| digest.1 == value);
                 self.s2k_digest = digest.ok_or_else(|| pgcrypto_error("Unsupported digest algorithm"))?.0;
@@ -133,7 +135,7 @@ impl Options {
             ("compress-algo", Ok(number @ 0..=2)) => self.compression = number as u8,
             ("compress-level", Ok(level @ 0..=9)) => self.compression_level = level as u8,
             ("convert-crlf", Ok(flag)) => self.convert_crlf = flag != 0,
-            ("unicode-mode", Ok(flag)) => self.unicode = flag != 0,
+            ("unicode-mode", Ok(flag)) => self.is_unicode_mode = flag != 0,
             ("sess-key", Ok(flag)) => self.uses_session_key = flag != 0,
             ("disable-mdc", Ok(flag)) => self.is_unprotected = flag != 0,
             ("debug", _) => return Err(PgError::unsupported("the option debug of OpenPGP functions")),

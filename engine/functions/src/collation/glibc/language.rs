@@ -3,7 +3,7 @@
 use super::Release;
 
 /// Languages that have additional letters. ICU's rules for the language give the position of those letters.
-const WITH_OWN_ALPHABET: [&str; 30] = [
+const LANGUAGES_WITH_EXTRA_LETTERS: [&str; 30] = [
     "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb", "hu", "ig",
     "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
 ];
@@ -36,7 +36,7 @@ impl Language {
             "th" | "lo" | "km" if is_old => "th",
             "ru" if is_old => "ru",
             "zh" if matches!(locale, "zh_CN" | "zh_SG") => "zh",
-            _ => WITH_OWN_ALPHABET.into_iter().find(|known| *known == language).unwrap_or("und"),
+            _ => LANGUAGES_WITH_EXTRA_LETTERS.into_iter().find(|known| *known == language).unwrap_or("und"),
         };
         let has_backward_accents = locale == "fr_CA" || is_old && !matches!(language, "de" | "lb" | "tr");
         let has_upper_case_first = matches!(locale, "en_CA" | "fr_CA" | "iu_CA")
@@ -50,7 +50,7 @@ impl Language {
 
     /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored
     /// in comparisons.
-    pub(super) fn repertoire(self) -> &'static str {
+    pub(super) fn defined_chars_class(self) -> &'static str {
         if self.is_before_2_28() && self.alphabet != "th" {
             r"[[\p{L}\p{N}\p{M}&&\p{Age=5.1}&&[
                 0-z\xAA-\xFF\u0100-\u017F\u01C4-\u021F\u0224-\u0233\u1E00-\u1E9B\u1EA0-\u1EF9
@@ -65,7 +65,7 @@ impl Language {
     }
 
     /// Returns the rank of a letter's script in the order before glibc 2.28. Digits and Latin letters have rank 0.
-    pub(super) fn old_script_position(letter: char) -> u8 {
+    pub(super) fn script_rank_before_2_28(letter: char) -> u8 {
         match letter {
             '\u{2D30}'..='\u{2D7F}' => 1,                           // Tifinagh
             '\u{600}'..='\u{6FF}' | '\u{FE70}'..='\u{FEFF}' => 2,   // Arabic

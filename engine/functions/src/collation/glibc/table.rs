@@ -1,6 +1,6 @@
 //! A language's collation elements, with their weights encoded as bytes. The table is computed on first use.
 
-use super::weights::{Accent, HAN, Letter, WeightCalculator, Weights};
+use super::weights::{AccentWeight, HAN_CHARS, LetterWeight, WeightCalculator, Weights};
 use super::{Language, Release};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use regex_syntax::hir::{Class, HirKind};
@@ -9,24 +9,24 @@ use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Punctuation and symbols in the order of glibc before 2.28.
-const OLD_PUNCTUATION: &str =
+const PUNCTUATION_BEFORE_2_28: &str =
     "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
 /// The punctuation characters that have one-byte weights since glibc 2.28, which sorts punctuation by code point.
-const PUNCTUATION: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
+const PUNCTUATION_SINCE_2_28: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
 /// This constant and the following ones are the first bytes of fourth-level weights, by class of character. The
 /// one-byte weights of punctuation lie between `FIRST_PUNCTUATION_WEIGHT` and `SYMBOL_WEIGHT`.
-pub(super) const BLANK: u8 = 0x01;
-const UNKNOWN: u8 = 0x02;
-const CONTROL: u8 = 0x03;
-const FIRST_PUNCTUATION: u8 = 0x04;
-const SYMBOL: u8 = 0x5C;
-const MARK: u8 = 0x5D;
-const OLD_UNKNOWN: u8 = 0x5E;
-const OLD_CONTROL: u8 = 0x5F;
+pub(super) const BLANK_WEIGHT: u8 = 0x01;
+const UNKNOWN_CHAR_WEIGHT: u8 = 0x02;
+const CONTROL_CHAR_WEIGHT: u8 = 0x03;
+const FIRST_PUNCTUATION_WEIGHT: u8 = 0x04;
+const SYMBOL_WEIGHT: u8 = 0x5C;
+const COMBINING_MARK_WEIGHT: u8 = 0x5D;
+const UNKNOWN_WEIGHT_2_26: u8 = 0x5E;
+const CONTROL_WEIGHT_2_26: u8 = 0x5F;
 /// The lowest byte value in a letter's weight.
 const MIN_WEIGHT_BYTE: u8 = 2;
 /// A placeholder for the case weight of letters that have only a first-level weight.
-const NO_CASE: u8 = 1;
+const NO_CASE_WEIGHT: u8 = 1;
 
 /// A collation element's weight on the fourth level, which is compared after letters, accents and case.
 #[derive(Clone, Default)]
@@ -38,142 +38,162 @@ pub(super) enum FourthLevelWeight {
     /// The weight of a letter that its letter, accent and case weights do not identify uniquely.
     Variant,
     /// A weight that sorts below the common weight of letters, such as that of a punctuation character.
-    Lower(SmallVec<[u8; 8]>),
+    BelowCommon(SmallVec<[u8; 8]>),
 }
 
 /// One or more characters that sort as a unit.
 #[derive(Clone, Default)]
 pub(super) struct Element {
-    pub letters: SmallVec<[u8; 8]>,
+    pub letter_weights: SmallVec<[u8; 8]>,
     /// The ranks of the element's accents; 0 means no accent.
-    pub accents: SmallVec<[u16; 4]>,
-    pub cases: SmallVec<[u8; 8]>,
-    pub fourth: FourthLevelWeight,
+    pub accent_ranks: SmallVec<[u16; 4]>,
+    pub case_weights: SmallVec<[u8; 8]>,
+    pub fourth_level: FourthLevelWeight,
     /// Whether the element's accents are compared from the end of the string.
-    pub is_backward: bool,
+    pub has_backward_accents: bool,
     /// Whether the element can be reconstructed from its weights.
     pub is_decodable: bool,
     /// Whether the element appears in a contraction at a position other than the last.
-    may_continue: bool,
+    may_continue_contraction: bool,
 }
 
 /// The weight table that defines one language's sort order.
-pub(crate) struct Table {
+pub(crate) struct WeightTable {
     pub(super) release: Release,
     /// All collation elements. Element 0 is used once for each byte of a character that the locale does not define.
     elements: Vec<Element>,
     /// Indexes into `elements`, by code point.
-    by_char: Vec<u32>,
+    element_index_by_char: Vec<u32>,
     /// The index in `elements` of each contraction: two or three characters that sort as a unit.
     contractions: FxHashMap<Box<str>, u32>,
     /// The length of a letter's weight, by its first byte.
-    letter_bytes: [u8; 256],
+    weight_len_by_first_byte: [u8; 256],
     /// The letters that can be recovered from a sort key, by first-level weight and case weight.
     decodable_letters: FxHashMap<(u32, u8), char>,
     punctuation: Vec<char>,
 }
 
-impl Table {
-    pub(crate) fn new(language: Language) -> Table {
-        let punctuation = if language.is_before_2_28() { OLD_PUNCTUATION } else { PUNCTUATION };
-        let unknown = FourthLevelWeight::Lower(smallvec![if language.is_before_2_28() {
-            OLD_UNKNOWN
+impl WeightTable {
+    pub(crate) fn new(language: Language) -> WeightTable {
+        let punctuation =
+            if language.is_before_2_28() { PUNCTUATION_BEFORE_2_28 } else { PUNCTUATION_SINCE_2_28 };
+        let unknown = FourthLevelWeight::BelowCommon(smallvec![if language.is_before_2_28() {
+            UNKNOWN_WEIGHT_2_26
         } else {
-            UNKNOWN
+            UNKNOWN_CHAR_WEIGHT
         }]);
-        let mut table = Table {
+        let mut table = WeightTable {
             release: language.release,
-            elements: vec![Element { fourth: unknown, is_backward: true, ..Element::default() }],
-            by_char: vec![0; 128],
+            elements: vec![Element {
+                fourth_level: unknown,
+                has_backward_accents: true,
+                ..Element::default()
+            }],
+            element_index_by_char: vec![0; 128],
             contractions: FxHashMap::default(),
-            letter_bytes: [1; 256],
+            weight_len_by_first_byte: [1; 256],
             decodable_letters: FxHashMap::default(),
             punctuation: punctuation.chars().collect(),
         };
         let weighed = match language.alphabet {
             "ja" => weights_in_listed_order(japanese_characters()),
             "ko" => weights_in_listed_order('\u{1}'..='\u{FFFF}'),
-            _ => weigh_all(language),
+            _ => compute_element_weights(language),
         };
-        let letters = table.assign_letter_bytes(&weighed);
+        let letters = table.encode_letter_weights(&weighed);
         let accents =
             weighed.iter().flat_map(|(_, weights)| weights.accents.iter().chain(&weights.second_accent));
-        let accents: Vec<&Accent> = BTreeSet::from_iter(accents).into_iter().collect();
+        let accents: Vec<&AccentWeight> = BTreeSet::from_iter(accents).into_iter().collect();
         for (text, weights) in &weighed {
-            let rank = |accent: &Accent| accents.partition_point(|other| *other < accent) as u16;
+            let rank = |accent: &AccentWeight| accents.partition_point(|other| *other < accent) as u16;
             let element = Element {
-                letters: weights.letters.iter().flat_map(|letter| letters[letter].iter().copied()).collect(),
-                accents: weights.accents.iter().map(rank).collect(),
-                cases: weights.cases[..].into(),
-                is_backward: weights.is_backward,
+                letter_weights: weights
+                    .letters
+                    .iter()
+                    .flat_map(|letter| letters[letter].iter().copied())
+                    .collect(),
+                accent_ranks: weights.accents.iter().map(rank).collect(),
+                case_weights: weights.cases[..].into(),
+                has_backward_accents: weights.has_backward_accents,
                 ..Element::default()
             };
-            table.add(text, element, weights, weights.second_accent.as_ref().map(rank));
+            table.add_element(text, element, weights, weights.second_accent.as_ref().map(rank));
         }
         if matches!(language.alphabet, "ja" | "ko") {
             let letter =
                 if language.alphabet == "ja" { smallvec![MIN_WEIGHT_BYTE] } else { smallvec![u8::MAX; 3] };
-            table.elements[0] = Element { letters: letter, ..Element::default() };
+            table.elements[0] = Element { letter_weights: letter, ..Element::default() };
         }
         table
     }
 
     /// Assigns byte strings to the first-level weights: one byte for ASCII letters and digits, and for other letters
     /// two bytes, or three once the two-byte values are used up.
-    fn assign_letter_bytes<'w>(
+    fn encode_letter_weights<'w>(
         &mut self,
         weighed: &'w [(String, Weights)],
-    ) -> BTreeMap<&'w Letter, SmallVec<[u8; 8]>> {
-        const VALUES: usize = 256 - MIN_WEIGHT_BYTE as usize;
+    ) -> BTreeMap<&'w LetterWeight, SmallVec<[u8; 8]>> {
+        const USABLE_BYTE_VALUES: usize = 256 - MIN_WEIGHT_BYTE as usize;
         let letters_of = |(_, weights): &'w (String, Weights)| &weights.letters;
         let short: BTreeSet<_> =
             weighed.iter().filter(|(text, _)| text.len() == 1).flat_map(letters_of).collect();
-        let (mut lead, mut used) = (MIN_WEIGHT_BYTE, VALUES);
-        let digit = |value: usize| MIN_WEIGHT_BYTE + (value % VALUES) as u8;
-        let number = |letter: &'w Letter| {
+        let (mut lead, mut used) = (MIN_WEIGHT_BYTE, USABLE_BYTE_VALUES);
+        let digit = |value: usize| MIN_WEIGHT_BYTE + (value % USABLE_BYTE_VALUES) as u8;
+        let number = |letter: &'w LetterWeight| {
             let is_short = short.contains(letter);
-            if lead < u8::MAX && (is_short || used >= VALUES) {
+            if lead < u8::MAX && (is_short || used >= USABLE_BYTE_VALUES) {
                 (lead, used) = (lead + 1, 0);
             }
             let bytes: SmallVec<[u8; 8]> = match lead {
-                u8::MAX => smallvec![lead, digit(used / VALUES), digit(used)],
+                u8::MAX => smallvec![lead, digit(used / USABLE_BYTE_VALUES), digit(used)],
                 _ if is_short => smallvec![lead],
                 _ => smallvec![lead, digit(used)],
             };
-            used = if bytes.len() == 1 { VALUES } else { used + 1 };
-            self.letter_bytes[usize::from(lead)] = bytes.len() as u8;
+            used = if bytes.len() == 1 { USABLE_BYTE_VALUES } else { used + 1 };
+            self.weight_len_by_first_byte[usize::from(lead)] = bytes.len() as u8;
             (letter, bytes)
         };
         BTreeSet::from_iter(weighed.iter().flat_map(letters_of)).into_iter().map(number).collect()
     }
 
     /// Adds an element to the table. Single characters must be added before contractions, and in code point order.
-    fn add(&mut self, text: &str, mut element: Element, weights: &Weights, second_accent: Option<u16>) {
+    fn add_element(
+        &mut self,
+        text: &str,
+        mut element: Element,
+        weights: &Weights,
+        second_accent: Option<u16>,
+    ) {
         let letter_count = weights.letters.len();
         let (first, position) = (text.chars().next().unwrap_or_default(), self.elements.len() as u32);
         let is_single = text.len() == first.len_utf8();
         if letter_count == 0 {
             let listed = self.punctuation.iter().position(|listed| *listed == first);
             element.is_decodable = listed.is_some();
-            element.fourth = FourthLevelWeight::Lower(match listed {
-                Some(at) => smallvec![FIRST_PUNCTUATION + at as u8],
-                None => self.unlisted_weight(first, element.accents.first().copied()),
+            element.fourth_level = FourthLevelWeight::BelowCommon(match listed {
+                Some(at) => smallvec![FIRST_PUNCTUATION_WEIGHT + at as u8],
+                None => self.symbol_or_mark_weight(first, element.accent_ranks.first().copied()),
             });
         } else {
-            let is_plain = letter_count == 1 && matches!(element.accents[..], [] | [0]);
+            let is_plain = letter_count == 1 && matches!(element.accent_ranks[..], [] | [0]);
             if is_single && is_plain && second_accent.is_none() {
-                let case = element.cases.first().copied().unwrap_or(NO_CASE);
-                element.is_decodable =
-                    *self.decodable_letters.entry((bytes_to_u32(&element.letters), case)).or_insert(first)
-                        == first;
+                let case = element.case_weights.first().copied().unwrap_or(NO_CASE_WEIGHT);
+                element.is_decodable = *self
+                    .decodable_letters
+                    .entry((bytes_to_u32(&element.letter_weights), case))
+                    .or_insert(first)
+                    == first;
             }
-            element.fourth = match second_accent {
-                Some(rank) => FourthLevelWeight::Lower(ranked_weight(CONTROL, rank)),
+            element.fourth_level = match second_accent {
+                Some(rank) => FourthLevelWeight::BelowCommon(ranked_weight(CONTROL_CHAR_WEIGHT, rank)),
                 // A space that sorts as a letter has weights only on the first and fourth levels.
-                None if first == ' ' && element.cases.is_empty() => {
-                    FourthLevelWeight::Lower(smallvec![BLANK])
+                None if first == ' ' && element.case_weights.is_empty() => {
+                    FourthLevelWeight::BelowCommon(smallvec![BLANK_WEIGHT])
                 }
-                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => {
+                None if self.release == Release::V2_26
+                    || element.case_weights.is_empty()
+                    || weights.is_tailored =>
+                {
                     FourthLevelWeight::None
                 }
                 None if element.is_decodable || is_plain && !is_single => FourthLevelWeight::Common,
@@ -182,36 +202,36 @@ impl Table {
         }
         self.elements.push(element);
         if is_single {
-            self.by_char.resize(self.by_char.len().max(first as usize + 1), 0);
-            self.by_char[first as usize] = position;
+            self.element_index_by_char.resize(self.element_index_by_char.len().max(first as usize + 1), 0);
+            self.element_index_by_char[first as usize] = position;
             return;
         }
         for c in text.chars().rev().skip(1) {
-            let at = self.position(c);
-            self.elements[at].may_continue = at != 0;
+            let at = self.element_index(c);
+            self.elements[at].may_continue_contraction = at != 0;
         }
         self.contractions.insert(text.into(), position);
     }
 
-    fn unlisted_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
+    fn symbol_or_mark_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
         let class = match (self.release, accent) {
-            (Release::V2_26, _) if c.is_control() => OLD_CONTROL,
-            (Release::V2_28, Some(rank)) => return ranked_weight(MARK, rank),
-            (Release::V2_28, None) if WeightCalculator::is_control(c) => CONTROL,
-            _ => SYMBOL,
+            (Release::V2_26, _) if c.is_control() => CONTROL_WEIGHT_2_26,
+            (Release::V2_28, Some(rank)) => return ranked_weight(COMBINING_MARK_WEIGHT, rank),
+            (Release::V2_28, None) if WeightCalculator::is_completely_ignorable(c) => CONTROL_CHAR_WEIGHT,
+            _ => SYMBOL_WEIGHT,
         };
         [class].into_iter().chain(c.to_string().bytes()).collect()
     }
 
     #[inline]
-    fn position(&self, c: char) -> usize {
-        self.by_char.get(c as usize).map_or(0, |at| *at as usize)
+    fn element_index(&self, c: char) -> usize {
+        self.element_index_by_char.get(c as usize).map_or(0, |at| *at as usize)
     }
 
     /// Whether this byte always ends an element, regardless of what follows it.
     #[inline]
     pub(super) fn ends_element(&self, byte: u8) -> bool {
-        byte.is_ascii() && !self.elements[self.position(byte.into())].may_continue
+        byte.is_ascii() && !self.elements[self.element_index(byte.into())].may_continue_contraction
     }
 
     #[inline]
@@ -224,11 +244,11 @@ impl Table {
             }
             let rest = chars.as_str();
             let c = chars.next()?;
-            let mut at = self.position(c);
+            let mut at = self.element_index(c);
             if at == 0 {
                 unknown_bytes = c.len_utf8() - 1;
-            } else if self.elements[at].may_continue
-                && let Some((position, bytes)) = self.contraction(rest)
+            } else if self.elements[at].may_continue_contraction
+                && let Some((position, bytes)) = self.longest_contraction(rest)
             {
                 (at, chars) = (position, rest[bytes..].chars());
             }
@@ -237,7 +257,7 @@ impl Table {
     }
 
     /// Returns the element index and byte length of the longest contraction at the start of `text`.
-    fn contraction(&self, text: &str) -> Option<(usize, usize)> {
+    fn longest_contraction(&self, text: &str) -> Option<(usize, usize)> {
         let ends = text.char_indices().skip(1).take(2).map(|(at, c)| at + c.len_utf8());
         ends.filter_map(|end| Some((*self.contractions.get(&text[..end])? as usize, end))).last()
     }
@@ -249,18 +269,18 @@ impl Table {
         cases: &mut impl Iterator<Item = u8>,
     ) -> Option<char> {
         let (bytes, rest) =
-            letters.split_at_checked(self.letter_bytes[usize::from(*letters.first()?)].into())?;
+            letters.split_at_checked(self.weight_len_by_first_byte[usize::from(*letters.first()?)].into())?;
         *letters = rest;
         let letter = bytes_to_u32(bytes);
         self.decodable_letters
-            .get(&(letter, NO_CASE))
+            .get(&(letter, NO_CASE_WEIGHT))
             .or_else(|| self.decodable_letters.get(&(letter, cases.next()?)))
             .copied()
     }
 
     /// Returns the punctuation character that has this one-byte fourth-level weight.
-    pub(super) fn punctuation(&self, weight: u8) -> Option<char> {
-        self.punctuation.get(usize::from(weight.checked_sub(FIRST_PUNCTUATION)?)).copied()
+    pub(super) fn punctuation_for_weight(&self, weight: u8) -> Option<char> {
+        self.punctuation.get(usize::from(weight.checked_sub(FIRST_PUNCTUATION_WEIGHT)?)).copied()
     }
 }
 
@@ -273,28 +293,30 @@ fn ranked_weight(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
 }
 
 /// Computes the weights of all of a language's elements.
-fn weigh_all(language: Language) -> Vec<(String, Weights)> {
-    let (weigher, mut known) =
-        (WeightCalculator::new(language), BTreeSet::from_iter(characters(language.repertoire())));
+fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
+    let (weigher, mut known) = (
+        WeightCalculator::new(language),
+        BTreeSet::from_iter(chars_in_class(language.defined_chars_class())),
+    );
     if language.is_before_2_28() {
-        known.extend(characters(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
-        known.extend(OLD_PUNCTUATION.chars());
+        known.extend(chars_in_class(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
+        known.extend(PUNCTUATION_BEFORE_2_28.chars());
     }
     let weigh = |c: char| match c {
         _ if language.is_before_2_28()
             && (c != ' ' || language.alphabet != "pl")
-            && OLD_PUNCTUATION.contains(c) =>
+            && PUNCTUATION_BEFORE_2_28.contains(c) =>
         {
-            Weights { is_backward: true, ..Weights::default() }
+            Weights { has_backward_accents: true, ..Weights::default() }
         }
-        _ => weigher.weigh(&c.to_string()),
+        _ => weigher.element_weights(&c.to_string()),
     };
     let mut all: Vec<_> = known.iter().map(|c| (c.to_string(), weigh(*c))).collect();
     let mut contractions = Vec::new();
     if !language.is_before_2_28() {
         // A character that the language treats as a separate letter may also be written as a base letter and a
         // combining mark.
-        for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN.contains(&c))) {
+        for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN_CHARS.contains(&c))) {
             let parts = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
             if parts.chars().count() == 2 && weights.letters.len() == 1 && weights.accents.len() == 1 {
                 contractions.push((parts.into_owned(), weights.clone()));
@@ -314,7 +336,7 @@ fn weigh_all(language: Language) -> Vec<(String, Weights)> {
         }
     }
     if language.alphabet != "und" {
-        contractions.extend(digraphs(&weigher).map(|text| (text.clone(), weigher.weigh(&text))));
+        contractions.extend(digraphs(&weigher).map(|text| (text.clone(), weigher.element_weights(&text))));
     }
     all.extend(contractions);
     all
@@ -329,7 +351,7 @@ fn digraphs(weigher: &WeightCalculator) -> impl Iterator<Item = String> {
         .flat_map(|text| [text[..1].to_uppercase() + &text[1..], text.to_uppercase(), text])
 }
 
-fn characters(class: &str) -> Vec<char> {
+fn chars_in_class(class: &str) -> Vec<char> {
     match regex_syntax::parse(&format!("(?x){class}")).map(|hir| hir.into_kind()) {
         Ok(HirKind::Class(Class::Unicode(class))) => {
             class.iter().flat_map(|range| range.start()..=range.end()).collect()

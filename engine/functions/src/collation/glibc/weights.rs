@@ -1,6 +1,6 @@
 //! The weights of single characters, derived from ICU's sort keys for them.
 
-use super::{COMMON, Language};
+use super::{COMMON_WEIGHT, Language};
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CollatorOptions, MaxVariable, Strength};
 use icu_locale_core::Locale;
@@ -9,37 +9,37 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 /// The Chinese characters that glibc's locales define.
-pub(super) const HAN: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
+pub(super) const HAN_CHARS: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
 /// On the second level of ICU's keys, bytes up to this value encode runs of common weights.
-const ICU_LAST_ACCENT_RUN: u8 = 0x45;
+const ICU_MAX_ACCENT_RUN_BYTE: u8 = 0x45;
 /// On the third level of ICU's keys, bytes up to this value encode runs of common weights. A single common weight is
 /// [`ICU_COMMON_WEIGHT`].
-const ICU_LAST_CASE_RUN: u8 = 0xC5;
-const ICU_COMMON: u8 = 0x05;
+const ICU_MAX_CASE_RUN_BYTE: u8 = 0xC5;
+const ICU_COMMON_WEIGHT: u8 = 0x05;
 /// This constant and the next two are accent weights that sort after all others: the horn diacritic and a letter's
 /// special form (both only before glibc 2.28), and the ligature marker.
-const HORN: [u8; 2] = [0xFF, 0];
-const SPECIAL_FORM: [u8; 2] = [0xFF, 1];
-const LIGATURE: [u8; 2] = [0xFF, 2];
+const HORN_ACCENT_WEIGHT: [u8; 2] = [0xFF, 0];
+const SPECIAL_FORM_WEIGHT: [u8; 2] = [0xFF, 1];
+const LIGATURE_WEIGHT: [u8; 2] = [0xFF, 2];
 /// Marks that repeat or lengthen a syllable. ICU treats them as symbols, and glibc as letters that sort before the
 /// digits.
-const EXTENDERS: &str = "ːˑๆໆ々〻〱〳〵ゝーヽ";
-const LAST_SCRIPT: u8 = u8::MAX;
+const EXTENDER_CHARS: &str = "ːˑๆໆ々〻〱〳〵ゝーヽ";
+const LAST_SCRIPT_RANK: u8 = u8::MAX;
 
 /// A first-level weight: the rank of a script, and bytes that order the letters within it.
-pub(super) type Letter = (u8, Vec<u8>);
+pub(super) type LetterWeight = (u8, Vec<u8>);
 /// A second-level weight; empty for no accent.
-pub(super) type Accent = Vec<u8>;
+pub(super) type AccentWeight = Vec<u8>;
 
 /// An element's weights, before they are encoded as sort key bytes.
 #[derive(Clone, Default)]
 pub(super) struct Weights {
-    pub letters: Vec<Letter>,
-    pub accents: Vec<Accent>,
+    pub letters: Vec<LetterWeight>,
+    pub accents: Vec<AccentWeight>,
     pub cases: Vec<u8>,
     /// A letter's second accent, which before 2.28 is compared on the fourth level.
-    pub second_accent: Option<Accent>,
-    pub is_backward: bool,
+    pub second_accent: Option<AccentWeight>,
+    pub has_backward_accents: bool,
     /// Whether this is a Latin letter that the language's own rules reposition. Such a letter has no fourth-level
     /// weight.
     pub is_tailored: bool,
@@ -48,51 +48,56 @@ pub(super) struct Weights {
 /// Computes the weights of elements for one language.
 pub(super) struct WeightCalculator {
     language: Language,
-    tailored: CollatorBorrowed<'static>,
-    root: CollatorBorrowed<'static>,
+    language_collator: CollatorBorrowed<'static>,
+    root_collator: CollatorBorrowed<'static>,
     /// The first-level keys of the ASCII digits and letters.
-    ascii: Vec<Vec<u8>>,
+    ascii_keys: Vec<Vec<u8>>,
     /// The first-level keys of `a` and of the first letters of Greek, Cyrillic and Georgian, in ICU's root order.
-    script_starts: [Vec<u8>; 4],
-    upper_case: u8,
+    script_start_keys: [Vec<u8>; 4],
+    upper_case_weight: u8,
 }
 
 impl WeightCalculator {
     pub(super) fn new(language: Language) -> WeightCalculator {
-        let root = collator("und");
+        let root_collator = icu_collator("und");
         let mut weigher = WeightCalculator {
             language,
             // Use the root order for Russian: ICU's Russian orders scripts differently from glibc, and the language has
             // no additional letters.
-            tailored: collator(if language.alphabet == "ru" { "und" } else { language.alphabet }),
-            ascii: Vec::new(),
-            script_starts: ["a", "α", "а", "ა"].map(|first| first_level(&root, first)),
-            upper_case: levels(&root, "A")[2][0],
-            root,
+            language_collator: icu_collator(if language.alphabet == "ru" {
+                "und"
+            } else {
+                language.alphabet
+            }),
+            ascii_keys: Vec::new(),
+            script_start_keys: ["a", "α", "а", "ა"].map(|first| first_level_key(&root_collator, first)),
+            upper_case_weight: sort_key_levels(&root_collator, "A")[2][0],
+            root_collator,
         };
-        weigher.ascii = ('0'..='9').chain('a'..='z').map(|c| weigher.first_level(&c.to_string())).collect();
+        weigher.ascii_keys =
+            ('0'..='9').chain('a'..='z').map(|c| weigher.first_level_key(&c.to_string())).collect();
         weigher
     }
 
     /// Whether a character is completely ignorable, that is, has no weight even when punctuation is significant.
-    pub(super) fn is_control(c: char) -> bool {
-        static PLAIN: LazyLock<CollatorBorrowed<'static>> = LazyLock::new(|| {
+    pub(super) fn is_completely_ignorable(c: char) -> bool {
+        static IGNORABLE_TEST_COLLATOR: LazyLock<CollatorBorrowed<'static>> = LazyLock::new(|| {
             CollatorBorrowed::try_new(Default::default(), Default::default())
                 .expect("the root order is compiled in")
         });
-        PLAIN.compare(c.encode_utf8(&mut [0; 4]), "").is_eq()
+        IGNORABLE_TEST_COLLATOR.compare(c.encode_utf8(&mut [0; 4]), "").is_eq()
     }
 
     /// Whether the language treats `text` as a single letter, as Czech treats `ch`.
     pub(super) fn is_one_letter(&self, text: &str) -> bool {
-        let apart: Vec<u8> = text.chars().flat_map(|c| self.first_level(&c.to_string())).collect();
-        self.first_level(text) != apart
+        let apart: Vec<u8> = text.chars().flat_map(|c| self.first_level_key(&c.to_string())).collect();
+        self.first_level_key(text) != apart
     }
 
     /// Returns the weights of one element.
-    pub(super) fn weigh(&self, text: &str) -> Weights {
+    pub(super) fn element_weights(&self, text: &str) -> Weights {
         let first = text.chars().next().unwrap_or_default();
-        if HAN.contains(&first) {
+        if HAN_CHARS.contains(&first) {
             return Weights { letters: vec![self.han_weight(first)], ..Weights::default() };
         }
         let mut weights = match first {
@@ -106,7 +111,7 @@ impl WeightCalculator {
             _ => self.decomposed_weights(text),
         };
         let script = weights.letters.first().map_or(0, |letter| letter.0);
-        weights.is_backward = match script {
+        weights.has_backward_accents = match script {
             _ if weights.letters.is_empty() => true,
             0 | 1 if self.language.is_before_2_28() => script == 1 || self.language.has_backward_accents,
             _ if self.language.is_before_2_28() => script == 4,
@@ -114,27 +119,29 @@ impl WeightCalculator {
             2 => self.language.has_backward_accents,
             _ => false,
         };
-        let is_moved = |text| self.first_level(text) != first_level(&self.root, text);
+        let is_moved = |text| self.first_level_key(text) != first_level_key(&self.root_collator, text);
         weights.is_tailored =
             script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
         if self.language.has_upper_case_first || self.language.is_before_2_28() && script == 4 {
             // Upper case comes first.
             match weights.cases.first_mut() {
-                Some(case) if first.is_uppercase() => *case = COMMON,
-                Some(case) if first.is_lowercase() && *case == COMMON => *case = self.upper_case,
+                Some(case) if first.is_uppercase() => *case = COMMON_WEIGHT,
+                Some(case) if first.is_lowercase() && *case == COMMON_WEIGHT => {
+                    *case = self.upper_case_weight
+                }
                 _ => {}
             }
         }
-        weights.letters.iter_mut().for_each(|letter| self.reorder(letter));
+        weights.letters.iter_mut().for_each(|letter| self.apply_script_reordering(letter));
         weights
     }
 
     /// Applies language-specific reordering: Czech sorts digits after the Latin letters, and Ukrainian sorts Cyrillic
     /// before them.
-    fn reorder(&self, (script, bytes): &mut Letter) {
+    fn apply_script_reordering(&self, (script, bytes): &mut LetterWeight) {
         let is_old = self.language.is_before_2_28();
         match self.language.alphabet {
-            "cs" if self.ascii[..10].contains(bytes) => {
+            "cs" if self.ascii_keys[..10].contains(bytes) => {
                 *script = if is_old { 0 } else { 2 };
                 bytes.insert(0, u8::MAX);
             }
@@ -143,31 +150,31 @@ impl WeightCalculator {
         }
     }
 
-    fn han_weight(&self, c: char) -> Letter {
+    fn han_weight(&self, c: char) -> LetterWeight {
         match self.language.alphabet {
             "zh" => (
-                if self.language.is_before_2_28() { LAST_SCRIPT } else { 1 },
-                self.first_level(&c.to_string()),
+                if self.language.is_before_2_28() { LAST_SCRIPT_RANK } else { 1 },
+                self.first_level_key(&c.to_string()),
             ),
-            _ => (LAST_SCRIPT, c.to_string().into_bytes()),
+            _ => (LAST_SCRIPT_RANK, c.to_string().into_bytes()),
         }
     }
 
-    fn first_level(&self, text: &str) -> Vec<u8> {
-        first_level(&self.tailored, text)
+    fn first_level_key(&self, text: &str) -> Vec<u8> {
+        first_level_key(&self.language_collator, text)
     }
 
     /// Returns the rank of a letter's script. Since 2.28, digits have rank 0, Latin 2, Greek 3 and Cyrillic 4. ICU puts
     /// a language's own script first, but glibc does not.
-    fn script(&self, text: &str) -> u8 {
-        self.script_by_key(text, &first_level(&self.root, text))
+    fn script_rank(&self, text: &str) -> u8 {
+        self.script_rank_from_key(text, &first_level_key(&self.root_collator, text))
     }
 
-    fn script_by_key(&self, text: &str, root_key: &[u8]) -> u8 {
-        match self.script_starts.iter().filter(|start| start[..] <= *root_key).count() as u8 {
+    fn script_rank_from_key(&self, text: &str, root_key: &[u8]) -> u8 {
+        match self.script_start_keys.iter().filter(|start| start[..] <= *root_key).count() as u8 {
             0 => 0,
             _ if self.language.is_before_2_28() => {
-                text.chars().next().map_or(0, Language::old_script_position)
+                text.chars().next().map_or(0, Language::script_rank_before_2_28)
             }
             started => started + 1,
         }
@@ -180,11 +187,11 @@ impl WeightCalculator {
         let mut whole = self.undecomposed_weights(text);
         if matches!(text, "ſ" | "ŀ" | "Ŀ") || matches!(text, "ð" | "Ð" | "ґ" | "Ґ") && whole.accents.len() > 1
         {
-            whole.accents = vec![Accent::new(), LIGATURE.into()];
-            whole.cases.resize(2, COMMON);
+            whole.accents = vec![AccentWeight::new(), LIGATURE_WEIGHT.into()];
+            whole.cases.resize(2, COMMON_WEIGHT);
             return whole;
         }
-        let is_extender = parts.starts_with(|c| EXTENDERS.contains(c));
+        let is_extender = parts.starts_with(|c| EXTENDER_CHARS.contains(c));
         if parts == text || whole.accents.is_empty() && !is_extender {
             return whole;
         }
@@ -200,7 +207,8 @@ impl WeightCalculator {
         if DecomposingNormalizerBorrowed::new_nfd().normalize(text) == parts {
             return if joined.letters == whole.letters { joined } else { whole };
         }
-        let is_expansion = joined.letters.len() > 1 && self.first_level(&parts) == self.first_level(text);
+        let is_expansion =
+            joined.letters.len() > 1 && self.first_level_key(&parts) == self.first_level_key(text);
         if !is_expansion && joined.letters != whole.letters {
             return whole;
         }
@@ -209,39 +217,42 @@ impl WeightCalculator {
     }
 
     fn undecomposed_weights(&self, text: &str) -> Weights {
-        if let Some(at) = EXTENDERS.find(text) {
-            return letter_weights((0, vec![1, at as u8]), COMMON);
+        if let Some(at) = EXTENDER_CHARS.find(text) {
+            return letter_weights((0, vec![1, at as u8]), COMMON_WEIGHT);
         }
-        let [first, second, third] = levels(&self.tailored, text);
+        let [first, second, third] = sort_key_levels(&self.language_collator, text);
         let case = match third.first() {
-            Some(&case) if case > ICU_LAST_CASE_RUN => case,
+            Some(&case) if case > ICU_MAX_CASE_RUN_BYTE => case,
             // Small hiragana have a weight below ICU's common one, which this key format cannot represent.
-            Some(&case) if case >= ICU_COMMON && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => {
-                ICU_LAST_CASE_RUN
+            Some(&case) if case >= ICU_COMMON_WEIGHT && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => {
+                ICU_MAX_CASE_RUN_BYTE
             }
-            _ => COMMON,
+            _ => COMMON_WEIGHT,
         };
-        let accent =
-            second.iter().copied().skip_while(|byte| *byte <= ICU_LAST_ACCENT_RUN).collect::<Accent>();
+        let accent = second
+            .iter()
+            .copied()
+            .skip_while(|byte| *byte <= ICU_MAX_ACCENT_RUN_BYTE)
+            .collect::<AccentWeight>();
         let is_root = first.is_empty() || self.language.alphabet == "und";
-        let script = if is_root { self.script_by_key(text, &first) } else { self.script(text) };
-        let letters: Vec<Letter> =
-            self.split(&first).into_iter().map(|bytes| (script, bytes.to_vec())).collect();
-        let (mut accents, mut cases) = (vec![Accent::new(); letters.len()], vec![case; letters.len()]);
+        let script = if is_root { self.script_rank_from_key(text, &first) } else { self.script_rank(text) };
+        let letters: Vec<LetterWeight> =
+            self.split_into_ascii_keys(&first).into_iter().map(|bytes| (script, bytes.to_vec())).collect();
+        let (mut accents, mut cases) = (vec![AccentWeight::new(); letters.len()], vec![case; letters.len()]);
         if !accent.is_empty() {
             let at = letters.len().min(1);
-            accents.insert(at, if letters.len() > 1 { LIGATURE.into() } else { accent });
-            cases.insert(at, if letters.len() == 1 { COMMON } else { case });
+            accents.insert(at, if letters.len() > 1 { LIGATURE_WEIGHT.into() } else { accent });
+            cases.insert(at, if letters.len() == 1 { COMMON_WEIGHT } else { case });
         }
         Weights { letters, accents, cases, ..Weights::default() }
     }
 
     /// Splits a first-level key into the keys of ASCII letters, as for `æ`. A key that cannot be split this way is
     /// returned whole.
-    fn split<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
+    fn split_into_ascii_keys<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
         let (mut letters, mut rest) = (Vec::new(), key);
         while !rest.is_empty() {
-            let Some(known) = self.ascii.iter().find(|known| rest.starts_with(known)) else {
+            let Some(known) = self.ascii_keys.iter().find(|known| rest.starts_with(known)) else {
                 return vec![key];
             };
             letters.push(&rest[..known.len()]);
@@ -250,26 +261,29 @@ impl WeightCalculator {
         letters
     }
 
-    fn accent(&self, mark: char) -> Accent {
-        let [_, second, _] = levels(&self.root, &mark.to_string());
+    fn accent_weight(&self, mark: char) -> AccentWeight {
+        let [_, second, _] = sort_key_levels(&self.root_collator, &mark.to_string());
         second
     }
 
     /// Returns an element's weights before glibc 2.28, when each letter had one weight per level and some letters
     /// sorted in different positions.
     fn weights_before_2_28(&self, text: &str, first: char) -> Weights {
-        let case = if first.is_uppercase() { self.upper_case } else { COMMON };
+        let case = if first.is_uppercase() { self.upper_case_weight } else { COMMON_WEIGHT };
         let after = |other: &str| {
-            letter_weights((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case)
+            letter_weights(
+                (self.script_rank(other), [self.first_level_key(other), vec![0xFF]].concat()),
+                case,
+            )
         };
         let variant = |base: &str, accent: &[u8]| Weights {
             accents: vec![accent.to_vec()],
-            ..letter_weights((self.script(base), self.first_level(base)), case)
+            ..letter_weights((self.script_rank(base), self.first_level_key(base)), case)
         };
-        let stroke = |base| variant(base, &self.accent('\u{338}'));
+        let stroke = |base| variant(base, &self.accent_weight('\u{338}'));
         match (&*text.to_lowercase(), self.language.alphabet) {
             ("\u{A0}", _) => {
-                return letter_weights((Language::old_script_position(first), Vec::new()), COMMON);
+                return letter_weights((Language::script_rank_before_2_28(first), Vec::new()), COMMON_WEIGHT);
             }
             ("ё", _) => return after("є"),
             ("ї", _) => return after("і"),
@@ -278,48 +292,51 @@ impl WeightCalculator {
             ("ќ", _) => return after("ҭ"),
             ("ў", _) => return after("ұ"),
             ("ؤ", _) => return after("ه"),
-            ("ى", _) => return variant("ي", &SPECIAL_FORM),
+            ("ى", _) => return variant("ي", &SPECIAL_FORM_WEIGHT),
             ("ئ", _) => return after("ے"),
             _ if ('א'..='ת').contains(&first) => {
-                return letter_weights((self.script(text), text.into()), COMMON);
+                return letter_weights((self.script_rank(text), text.into()), COMMON_WEIGHT);
             }
-            ("ŀ", _) => return variant("l", &self.accent('\u{307}')),
-            ("ș", "und") => return variant("s", &self.accent('\u{327}')),
-            ("ț", "und") => return variant("t", &self.accent('\u{327}')),
+            ("ŀ", _) => return variant("l", &self.accent_weight('\u{307}')),
+            ("ș", "und") => return variant("s", &self.accent_weight('\u{327}')),
+            ("ț", "und") => return variant("t", &self.accent_weight('\u{327}')),
             ("ґ", "ru") => return after("ԁ"),
             ("w", "sv" | "fi") => {
-                return Weights { second_accent: Some(LIGATURE.into()), ..variant("v", &[]) };
+                return Weights { second_accent: Some(LIGATURE_WEIGHT.into()), ..variant("v", &[]) };
             }
             (_, "tr" | "az") if matches!(first, 'ı' | 'İ') => {}
-            ("ı" | "i\u{307}", _) => return variant("i", &SPECIAL_FORM),
-            ("ª", _) => return variant("a", &SPECIAL_FORM),
-            ("º", _) => return variant("o", &SPECIAL_FORM),
-            ("ς", _) => return variant("σ", &SPECIAL_FORM),
-            ("ſ", _) => return variant("s", &SPECIAL_FORM),
-            ("ð", "und") => return variant("d", &SPECIAL_FORM),
+            ("ı" | "i\u{307}", _) => return variant("i", &SPECIAL_FORM_WEIGHT),
+            ("ª", _) => return variant("a", &SPECIAL_FORM_WEIGHT),
+            ("º", _) => return variant("o", &SPECIAL_FORM_WEIGHT),
+            ("ς", _) => return variant("σ", &SPECIAL_FORM_WEIGHT),
+            ("ſ", _) => return variant("s", &SPECIAL_FORM_WEIGHT),
+            ("ð", "und") => return variant("d", &SPECIAL_FORM_WEIGHT),
             ("đ", "und") => return stroke("d"),
             ("ł", "und") => return stroke("l"),
             ("ŧ", "und") => return stroke("t"),
             _ => {}
         }
         let mut weights = self.decomposed_weights(text);
-        let mut marks: Vec<Accent> =
+        let mut marks: Vec<AccentWeight> =
             weights.accents.iter().filter(|mark| !mark.is_empty()).cloned().collect();
-        marks.sort_by_key(|mark| *mark == self.accent('\u{323}'));
-        marks.iter_mut().filter(|mark| **mark == self.accent('\u{31B}')).for_each(|mark| *mark = HORN.into());
+        marks.sort_by_key(|mark| *mark == self.accent_weight('\u{323}'));
+        marks
+            .iter_mut()
+            .filter(|mark| **mark == self.accent_weight('\u{31B}'))
+            .for_each(|mark| *mark = HORN_ACCENT_WEIGHT.into());
         let (count, mut marks) = (weights.letters.len(), marks.into_iter());
-        weights.accents = vec![Accent::new(); count];
+        weights.accents = vec![AccentWeight::new(); count];
         weights.cases = vec![
             if count > 1 || first.is_uppercase() || first.is_lowercase() {
                 case
             } else {
-                weights.cases.first().copied().unwrap_or(COMMON)
+                weights.cases.first().copied().unwrap_or(COMMON_WEIGHT)
             };
             count
         ];
         match (marks.next(), weights.accents.last_mut()) {
             (Some(_), _) if count > 1 && !matches!(first, 'Ǆ'..='ǆ') => {
-                weights.accents.fill(LIGATURE.into())
+                weights.accents.fill(LIGATURE_WEIGHT.into())
             }
             (Some(mark), Some(last)) => *last = mark,
             _ => {}
@@ -329,12 +346,17 @@ impl WeightCalculator {
     }
 }
 
-fn letter_weights(letter: Letter, case: u8) -> Weights {
-    Weights { letters: vec![letter], accents: vec![Accent::new()], cases: vec![case], ..Weights::default() }
+fn letter_weights(letter: LetterWeight, case: u8) -> Weights {
+    Weights {
+        letters: vec![letter],
+        accents: vec![AccentWeight::new()],
+        cases: vec![case],
+        ..Weights::default()
+    }
 }
 
 /// Returns ICU's collator for a language, with lower case first and with punctuation and symbols ignored.
-fn collator(language: &str) -> CollatorBorrowed<'static> {
+fn icu_collator(language: &str) -> CollatorBorrowed<'static> {
     let locale =
         Locale::try_from_str(&format!("{language}-u-kf-false")).expect("our languages are well-formed");
     let mut options = CollatorOptions::default();
@@ -344,14 +366,14 @@ fn collator(language: &str) -> CollatorBorrowed<'static> {
     CollatorBorrowed::try_new((&locale).into(), options).expect("the orders are compiled in")
 }
 
-fn levels(collator: &CollatorBorrowed<'static>, text: &str) -> [Vec<u8>; 3] {
+fn sort_key_levels(collator: &CollatorBorrowed<'static>, text: &str) -> [Vec<u8>; 3] {
     let mut key = Vec::with_capacity(16);
     let Ok(()) = collator.write_sort_key_to(text, &mut key);
     let mut levels = key.split(|byte| *byte == 1);
     std::array::from_fn(|_| levels.next().unwrap_or_default().to_vec())
 }
 
-fn first_level(collator: &CollatorBorrowed<'static>, text: &str) -> Vec<u8> {
-    let [first, ..] = levels(collator, text);
+fn first_level_key(collator: &CollatorBorrowed<'static>, text: &str) -> Vec<u8> {
+    let [first, ..] = sort_key_levels(collator, text);
     first
 }

@@ -1,10 +1,10 @@
 //! Assembles parsed fields into a calendar date and a time of day.
 
-use super::{ParsedFields, bad_format};
+use super::{ParsedFields, bad_format_error};
 use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
 use redoubt_error::PgResult;
 
-pub(super) fn set_clock(read: &ParsedFields, civil: &mut CivilTime) -> PgResult<()> {
+pub(super) fn set_time_of_day(read: &ParsedFields, civil: &mut CivilTime) -> PgResult<()> {
     if read.seconds_of_day != 0 {
         civil.hour = read.seconds_of_day / 3600;
         civil.minute = read.seconds_of_day / 60 % 60;
@@ -20,11 +20,13 @@ pub(super) fn set_clock(read: &ParsedFields, civil: &mut CivilTime) -> PgResult<
     if read.is_12_hour_clock {
         if !(1..=12).contains(&civil.hour) {
             let message = format!("hour \"{}\" is invalid for the 12-hour clock", civil.hour);
-            return Err(bad_format(message).hint("Use the 24-hour clock, or give an hour between 1 and 12."));
+            return Err(
+                bad_format_error(message).hint("Use the 24-hour clock, or give an hour between 1 and 12.")
+            );
         }
-        if read.pm && civil.hour < 12 {
+        if read.is_pm && civil.hour < 12 {
             civil.hour += 12;
-        } else if !read.pm && civil.hour == 12 {
+        } else if !read.is_pm && civil.hour == 12 {
             civil.hour = 0;
         }
     }
@@ -34,7 +36,7 @@ pub(super) fn set_clock(read: &ParsedFields, civil: &mut CivilTime) -> PgResult<
 /// Sets the year. If a century was given, a two-digit year is a year of that century (the 21st is 2001 to 2100).
 /// Returns `None` if the year overflows.
 pub(super) fn set_year(read: &ParsedFields, civil: &mut CivilTime) -> Option<()> {
-    let signed = |value: i32| if read.bc { -i64::from(value) } else { i64::from(value) };
+    let signed = |value: i32| if read.is_bc { -i64::from(value) } else { i64::from(value) };
     let century = signed(read.century);
     let year = match read.year {
         0 if century == 0 => return Some(()),
@@ -54,9 +56,9 @@ pub(super) fn set_year(read: &ParsedFields, civil: &mut CivilTime) -> Option<()>
 }
 
 /// Returns the Julian day of a one-based day of an ISO week, or `None` if it is far out of range.
-pub(super) fn iso_day(year: i32, week: i32, day: i32) -> Option<i32> {
-    const LAST_YEAR: u32 = 5_874_898;
-    let first = (year.unsigned_abs() <= LAST_YEAR).then(|| iso_week_to_julian(year, 1))?;
+pub(super) fn iso_week_day_to_julian(year: i32, week: i32, day: i32) -> Option<i32> {
+    const MAX_YEAR: u32 = 5_874_898;
+    let first = (year.unsigned_abs() <= MAX_YEAR).then(|| iso_week_to_julian(year, 1))?;
     (i64::from(first) + (i64::from(week) - 1) * 7 + i64::from(day) - 1).try_into().ok()
 }
 

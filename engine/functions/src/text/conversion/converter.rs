@@ -1,22 +1,22 @@
 //! Conversion from one encoding to another, character by character.
 
-use super::recoding::{base_in_mule, euc_to_shift_jis, from_mule, shift_jis_to_euc, to_mule};
-use super::tables::{ByteStructure, bytes_of, code_of};
-use super::{Encoding, no_equivalent};
+use super::recoding::{euc_to_shift_jis, from_mule, mule_base_encoding, shift_jis_to_euc, to_mule};
+use super::tables::{ByteStructure, bytes_to_code, code_to_bytes};
+use super::{Encoding, no_equivalent_error};
 use redoubt_error::{PgError, PgResult, code};
 
 /// A conversion between two encodings. If they are the same, it only validates the input.
 pub struct Converter {
     from: Encoding,
     to: Encoding,
-    shape: ByteStructure,
-    route: Route,
+    byte_structure: ByteStructure,
+    method: ConversionMethod,
 }
 
 #[derive(Clone, Copy)]
-enum Route {
-    Recoded(fn(u32) -> Option<u32>),
-    Unicode,
+enum ConversionMethod {
+    DirectMapping(fn(u32) -> Option<u32>),
+    ViaUnicode,
     /// Converts to MULE_INTERNAL by way of the given encoding.
     ToMule(Encoding),
     FromMule(Encoding),
@@ -28,17 +28,21 @@ impl Converter {
     /// # Errors
     /// `42883` if there is none; `0A000` for an encoding without a conversion table.
     pub fn new(from: Encoding, to: Encoding) -> PgResult<Converter> {
-        let shape = from.shape()?;
-        to.shape()?;
+        let byte_structure = from.byte_structure()?;
+        to.byte_structure()?;
         let route = match (from, to) {
-            _ if from == to => Some(Route::Recoded(Some)),
-            (Encoding::EUC_JIS_2004, Encoding::SHIFT_JIS_2004) => Some(Route::Recoded(euc_to_shift_jis)),
-            (Encoding::SHIFT_JIS_2004, Encoding::EUC_JIS_2004) => Some(Route::Recoded(shift_jis_to_euc)),
-            (_, Encoding::MULE_INTERNAL) => base_in_mule(from).map(Route::ToMule),
-            (Encoding::MULE_INTERNAL, _) => base_in_mule(to).map(Route::FromMule),
-            _ => Some(Route::Unicode),
+            _ if from == to => Some(ConversionMethod::DirectMapping(Some)),
+            (Encoding::EUC_JIS_2004, Encoding::SHIFT_JIS_2004) => {
+                Some(ConversionMethod::DirectMapping(euc_to_shift_jis))
+            }
+            (Encoding::SHIFT_JIS_2004, Encoding::EUC_JIS_2004) => {
+                Some(ConversionMethod::DirectMapping(shift_jis_to_euc))
+            }
+            (_, Encoding::MULE_INTERNAL) => mule_base_encoding(from).map(ConversionMethod::ToMule),
+            (Encoding::MULE_INTERNAL, _) => mule_base_encoding(to).map(ConversionMethod::FromMule),
+            _ => Some(ConversionMethod::ViaUnicode),
         };
-        route.map(|route| Converter { from, to, shape, route }).ok_or_else(|| {
+        route.map(|method| Converter { from, to, byte_structure, method }).ok_or_else(|| {
             let (from, to) = (from.name(), to.name());
             let message =
                 format!("default conversion function for encoding \"{from}\" to \"{to}\" does not exist");
@@ -55,10 +59,12 @@ impl Converter {
         let mut text = String::new();
         while !bytes.is_empty() {
             let rest = *bytes;
-            let own = self.first_unit(rest)?;
+            let own = self.next_source_chars(rest)?;
             match own {
                 [ascii @ 1..=0x7F] => out.push(*ascii),
-                _ => self.put(own, &mut text, out).ok_or_else(|| no_equivalent(own, self.from, self.to))?,
+                _ => self
+                    .convert_non_ascii(own, &mut text, out)
+                    .ok_or_else(|| no_equivalent_error(own, self.from, self.to))?,
             }
             *bytes = &rest[own.len()..];
         }
@@ -67,23 +73,25 @@ impl Converter {
 
     /// Returns the bytes to convert next: the first character, together with the second if the destination encoding has
     /// a single code for both.
-    fn first_unit<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
+    fn next_source_chars<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
         // When converting MULE_INTERNAL to a single-byte encoding, anything outside that character set is reported as
         // having no equivalent, without being validated first.
-        if matches!(self.route, Route::FromMule(base) if base.max_char_bytes() == 1)
-            && let Some(own @ [0x80..=0xFF, ..]) = bytes.get(..self.shape.length(bytes))
+        if matches!(self.method, ConversionMethod::FromMule(base) if base.max_char_bytes() == 1)
+            && let Some(own @ [0x80..=0xFF, ..]) = bytes.get(..self.byte_structure.char_len(bytes))
         {
             return Ok(own);
         }
-        let own = self.from.first_character(self.shape, bytes)?;
-        if self.shape == ByteStructure::Utf8
+        let own = self.from.first_character(self.byte_structure, bytes)?;
+        if self.byte_structure == ByteStructure::Utf8
             && self.to.needs_conversion()
             && !own.is_ascii()
             && own.len() < bytes.len()
         {
-            let pairs = self.to.table()?.pairs.iter().map(|(_, pair)| pair.as_bytes());
+            let pairs = self.to.table()?.two_char_codes.iter().map(|(_, pair)| pair.as_bytes());
             for pair in pairs.filter(|pair| pair.starts_with(own)) {
-                if pair[own.len()..] == *self.from.first_character(self.shape, &bytes[own.len()..])? {
+                if pair[own.len()..]
+                    == *self.from.first_character(self.byte_structure, &bytes[own.len()..])?
+                {
                     return Ok(pair);
                 }
             }
@@ -93,28 +101,28 @@ impl Converter {
 
     /// Converts one non-ASCII character, or a pair that has a single code in the destination encoding, and appends the
     /// result. `text` is a scratch buffer.
-    fn put(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
-        let code = match self.route {
-            Route::Recoded(recode) => recode(code_of(own))?,
-            Route::Unicode => return by_unicode((self.from, self.to), own, text, out),
-            Route::ToMule(base) => {
+    fn convert_non_ascii(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
+        let code = match self.method {
+            ConversionMethod::DirectMapping(recode) => recode(bytes_to_code(own))?,
+            ConversionMethod::ViaUnicode => return convert_via_unicode((self.from, self.to), own, text, out),
+            ConversionMethod::ToMule(base) => {
                 let mut in_base = Vec::new();
-                by_unicode((self.from, base), own, text, &mut in_base)?;
-                to_mule(base, code_of(&in_base))?
+                convert_via_unicode((self.from, base), own, text, &mut in_base)?;
+                to_mule(base, bytes_to_code(&in_base))?
             }
-            Route::FromMule(base) => {
-                let in_base = Vec::from_iter(bytes_of(from_mule(base, code_of(own))?));
-                return by_unicode((base, self.to), &in_base, text, out);
+            ConversionMethod::FromMule(base) => {
+                let in_base = Vec::from_iter(code_to_bytes(from_mule(base, bytes_to_code(own))?));
+                return convert_via_unicode((base, self.to), &in_base, text, out);
             }
         };
-        out.extend(bytes_of(code));
+        out.extend(code_to_bytes(code));
         Some(())
     }
 }
 
 /// Converts one character (or a pair with a single code) by way of Unicode. Returns `None`, and writes nothing, if it
 /// has no equivalent.
-fn by_unicode(
+fn convert_via_unicode(
     (from, to): (Encoding, Encoding),
     own: &[u8],
     text: &mut String,
@@ -126,9 +134,9 @@ fn by_unicode(
     }
     text.clear();
     match from.needs_conversion() {
-        true => from.table().ok()?.read(own, text)?,
+        true => from.table().ok()?.decode_char(own, text)?,
         false => text.push_str(std::str::from_utf8(own).ok()?),
     }
     let start = out.len();
-    to.encode_part(&mut text.as_str(), out).inspect_err(|_| out.truncate(start)).ok()
+    to.encode_prefix(&mut text.as_str(), out).inspect_err(|_| out.truncate(start)).ok()
 }

@@ -8,20 +8,22 @@ use super::Encoding;
 use std::sync::LazyLock;
 
 /// The rows of the second plane of JIS X 0213, in the order in which Shift JIS has them after the first plane.
-const SECOND_PLANE: [u8; 26] =
+const SECOND_PLANE_ROWS: [u8; 26] =
     [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
 /// The number of rows in a plane of the JIS X 0213 character set, and also of cells in a row.
-const SIDE: u8 = 94;
+const ROWS_PER_PLANE: u8 = 94;
 
 /// A range of consecutive codes: the first, the last, and the code that the first maps to in MULE_INTERNAL or BIG5.
-type Run = [u32; 3];
+type CodeRange = [u32; 3];
 
-static BIG5_TO_MULE: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("big5_to_mule.txt")));
-static MULE_TO_BIG5: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("mule_to_big5.txt")));
+static BIG5_TO_MULE: LazyLock<Vec<CodeRange>> =
+    LazyLock::new(|| parse_code_ranges(include_str!("big5_to_mule.txt")));
+static MULE_TO_BIG5: LazyLock<Vec<CodeRange>> =
+    LazyLock::new(|| parse_code_ranges(include_str!("mule_to_big5.txt")));
 
 /// The character sets of MULE_INTERNAL other than those for BIG5. Each entry has an encoding's name and the range of
 /// its codes that the set covers.
-const CHARACTER_SETS: [(&str, Run); 10] = [
+const MULE_CHARACTER_SETS: [(&str, CodeRange); 10] = [
     ("LATIN1", [0x80, 0xFF, 0x8180]),
     ("LATIN2", [0x80, 0xFF, 0x8280]),
     ("LATIN3", [0x80, 0xFF, 0x8380]),
@@ -35,26 +37,27 @@ const CHARACTER_SETS: [(&str, Run); 10] = [
 ];
 
 /// Returns the encoding whose codes MULE_INTERNAL uses for the characters of `encoding`.
-pub(super) fn base_in_mule(encoding: Encoding) -> Option<Encoding> {
+pub(super) fn mule_base_encoding(encoding: Encoding) -> Option<Encoding> {
     match encoding.name() {
-        "ISO_8859_5" | "WIN1251" | "WIN866" => Encoding::named("KOI8R"),
-        "WIN1250" => Encoding::named("LATIN2"),
-        "SJIS" => Encoding::named("EUC_JP"),
-        _ => (encoding == Encoding::BIG5 || sets_of(encoding).next().is_some()).then_some(encoding),
+        "ISO_8859_5" | "WIN1251" | "WIN866" => Encoding::from_name("KOI8R"),
+        "WIN1250" => Encoding::from_name("LATIN2"),
+        "SJIS" => Encoding::from_name("EUC_JP"),
+        _ => (encoding == Encoding::BIG5 || mule_code_ranges(encoding).next().is_some()).then_some(encoding),
     }
 }
 
 pub(super) fn to_mule(base: Encoding, code: u32) -> Option<u32> {
     match base {
-        Encoding::BIG5 => search(&BIG5_TO_MULE, code),
-        _ => sets_of(base).find_map(|run| apply(run, code)),
+        Encoding::BIG5 => map_code(&BIG5_TO_MULE, code),
+        _ => mule_code_ranges(base).find_map(|run| map_code_in_range(run, code)),
     }
 }
 
 pub(super) fn from_mule(base: Encoding, code: u32) -> Option<u32> {
     match base {
-        Encoding::BIG5 => search(&MULE_TO_BIG5, code),
-        _ => sets_of(base).find_map(|[first, last, own]| apply([own, own + last - first, first], code)),
+        Encoding::BIG5 => map_code(&MULE_TO_BIG5, code),
+        _ => mule_code_ranges(base)
+            .find_map(|[first, last, own]| map_code_in_range([own, own + last - first, first], code)),
     }
 }
 
@@ -64,10 +67,10 @@ pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
         [_, 0, 0x8E, kana] => return Some(kana.into()),
         [_, 0, row, cell] => (row - 0xA1, cell - 0xA1),
         [_, _, row, cell] => {
-            (SIDE + SECOND_PLANE.iter().position(|own| *own == row - 0xA0)? as u8, cell - 0xA1)
+            (ROWS_PER_PLANE + SECOND_PLANE_ROWS.iter().position(|own| *own == row - 0xA0)? as u8, cell - 0xA1)
         }
     };
-    let (first, second) = (0x81 + row / 2, 0x40 + row % 2 * SIDE + cell);
+    let (first, second) = (0x81 + row / 2, 0x40 + row % 2 * ROWS_PER_PLANE + cell);
     // The first byte skips the half-width kana range, and the second byte skips DEL.
     Some(u32::from_be_bytes([
         0,
@@ -84,27 +87,29 @@ pub(super) fn shift_jis_to_euc(code: u32) -> Option<u32> {
         return Some(0x8E00 | code);
     }
     let place = second - 0x40 - u8::from(second > 0x7F);
-    let (row, cell) =
-        ((first - 0x81 - 0x40 * u8::from(first >= 0xE0)) * 2 + place / SIDE, 0xA1 + place % SIDE);
-    Some(u32::from_be_bytes(match row.checked_sub(SIDE) {
+    let (row, cell) = (
+        (first - 0x81 - 0x40 * u8::from(first >= 0xE0)) * 2 + place / ROWS_PER_PLANE,
+        0xA1 + place % ROWS_PER_PLANE,
+    );
+    Some(u32::from_be_bytes(match row.checked_sub(ROWS_PER_PLANE) {
         None => [0, 0, 0xA1 + row, cell],
-        Some(at) => [0, 0x8F, 0xA0 + *SECOND_PLANE.get(usize::from(at))?, cell],
+        Some(at) => [0, 0x8F, 0xA0 + *SECOND_PLANE_ROWS.get(usize::from(at))?, cell],
     }))
 }
 
-fn sets_of(base: Encoding) -> impl Iterator<Item = Run> {
-    CHARACTER_SETS.into_iter().filter(move |(name, _)| *name == base.name()).map(|(_, run)| run)
+fn mule_code_ranges(base: Encoding) -> impl Iterator<Item = CodeRange> {
+    MULE_CHARACTER_SETS.into_iter().filter(move |(name, _)| *name == base.name()).map(|(_, run)| run)
 }
 
-fn runs(text: &str) -> Vec<Run> {
+fn parse_code_ranges(text: &str) -> Vec<CodeRange> {
     let mut numbers = text.split_whitespace().filter_map(|word| u32::from_str_radix(word, 16).ok());
     std::iter::from_fn(|| Some([numbers.next()?, numbers.next()?, numbers.next()?])).collect()
 }
 
-fn search(runs: &[Run], code: u32) -> Option<u32> {
-    apply(*runs.get(runs.partition_point(|[_, last, _]| *last < code))?, code)
+fn map_code(runs: &[CodeRange], code: u32) -> Option<u32> {
+    map_code_in_range(*runs.get(runs.partition_point(|[_, last, _]| *last < code))?, code)
 }
 
-fn apply([first, last, target]: Run, code: u32) -> Option<u32> {
+fn map_code_in_range([first, last, target]: CodeRange, code: u32) -> Option<u32> {
     (first..=last).contains(&code).then(|| target + (code - first))
 }

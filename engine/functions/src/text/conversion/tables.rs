@@ -15,7 +15,7 @@ pub(super) struct EncodingInfo {
     /// Alternative names, in lower case and without punctuation.
     pub aliases: &'static [&'static str],
     pub max_char_bytes: u8,
-    pub form: TableSource,
+    pub table_source: TableSource,
 }
 
 /// The source of an encoding's character table.
@@ -23,12 +23,12 @@ pub(super) enum TableSource {
     /// The bytes are treated as UTF-8, without conversion.
     Unconverted,
     /// A part of ISO 8859, by its WHATWG label. 0x80 to 0x9F are control characters.
-    Iso(&'static str),
+    Iso8859(&'static str),
     /// The table of the WHATWG encoding with this label. Control characters and private use characters are left out,
     /// except in GB18030.
-    Web(&'static str, &'static Differences),
+    Whatwg(&'static str, &'static WhatwgDifferences),
     /// The table of the Japanese character set JIS X 0213.
-    Jis2004(&'static Differences),
+    Jis2004(&'static WhatwgDifferences),
     /// MULE_INTERNAL, which consists of the codes of other encodings, each preceded by a byte that identifies its
     /// character set. It cannot be converted to Unicode.
     Mule,
@@ -39,7 +39,7 @@ pub(super) enum TableSource {
 /// The byte structure of an encoding's characters: their length and the allowed bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ByteStructure {
-    Single,
+    SingleByte,
     /// A non-ASCII character is two bytes, each from 0xA1 to 0xFE.
     Euc,
     /// A non-ASCII character is two bytes as in `Euc`, or 0x8E followed by one byte, or 0x8F followed by two.
@@ -47,7 +47,7 @@ pub(super) enum ByteStructure {
     /// A non-ASCII character is two bytes, except that a half-width kana has one.
     ShiftJis,
     /// A non-ASCII character is any two bytes.
-    Double,
+    DoubleByte,
     /// A non-ASCII character is two bytes, or four of which the second and the last are digits.
     Gb18030,
     /// The first byte determines the length, and the other bytes are non-ASCII.
@@ -56,36 +56,49 @@ pub(super) enum ByteStructure {
 }
 
 /// The differences between PostgreSQL's table and the WHATWG one. A code is a character's bytes as a big-endian number.
-pub(super) struct Differences {
-    shape: ByteStructure,
-    unassigned: &'static [RangeInclusive<u32>],
+pub(super) struct WhatwgDifferences {
+    byte_structure: ByteStructure,
+    unassigned_codes: &'static [RangeInclusive<u32>],
     /// Ranges of codes that are mapped differently, each with the character of its first code.
-    assigned: &'static [(RangeInclusive<u32>, char)],
+    remapped_codes: &'static [(RangeInclusive<u32>, char)],
     /// Ranges of characters that are encoded starting at the given code, regardless of how those codes are decoded.
     encode_overrides: &'static [(RangeInclusive<char>, u32)],
 }
 
-const PLAIN: Differences =
-    Differences { shape: ByteStructure::Single, unassigned: &[], assigned: &[], encode_overrides: &[] };
-const WIN1255: Differences = Differences { unassigned: &[0xCA..=0xCA], ..PLAIN };
-const KOI8U: Differences =
-    Differences { assigned: &[(0xAE..=0xAE, '\u{255D}'), (0xBE..=0xBE, '\u{256C}')], ..PLAIN };
-const EUC_KR: Differences =
-    Differences { shape: ByteStructure::Euc, assigned: &[(0xA2E8..=0xA2E8, '\u{327E}')], ..PLAIN };
-const UHC: Differences = Differences {
-    shape: ByteStructure::Double,
-    assigned: &[(0xA2E8..=0xA2E8, '\u{327E}'), (0xC9A1..=0xC9FE, '\u{E000}'), (0xFEA1..=0xFEFE, '\u{E05E}')],
-    ..PLAIN
-};
-const EUC_CN: Differences = Differences {
-    shape: ByteStructure::Euc,
-    unassigned: &[0xA2A1..=0xA2AA, 0xA2E3..=0xA2E3, 0xA6D9..=0xA6F5, 0xA8BB..=0xA8C0],
-    assigned: &[(0xA1A4..=0xA1A4, '\u{30FB}'), (0xA1AA..=0xA1AA, '\u{2015}')],
+const NO_DIFFERENCES: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::SingleByte,
+    unassigned_codes: &[],
+    remapped_codes: &[],
     encode_overrides: &[],
 };
-const GBK: Differences = Differences {
-    shape: ByteStructure::Double,
-    unassigned: &[
+const WIN1255: WhatwgDifferences = WhatwgDifferences { unassigned_codes: &[0xCA..=0xCA], ..NO_DIFFERENCES };
+const KOI8U: WhatwgDifferences = WhatwgDifferences {
+    remapped_codes: &[(0xAE..=0xAE, '\u{255D}'), (0xBE..=0xBE, '\u{256C}')],
+    ..NO_DIFFERENCES
+};
+const EUC_KR: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::Euc,
+    remapped_codes: &[(0xA2E8..=0xA2E8, '\u{327E}')],
+    ..NO_DIFFERENCES
+};
+const UHC: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::DoubleByte,
+    remapped_codes: &[
+        (0xA2E8..=0xA2E8, '\u{327E}'),
+        (0xC9A1..=0xC9FE, '\u{E000}'),
+        (0xFEA1..=0xFEFE, '\u{E05E}'),
+    ],
+    ..NO_DIFFERENCES
+};
+const EUC_CN: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::Euc,
+    unassigned_codes: &[0xA2A1..=0xA2AA, 0xA2E3..=0xA2E3, 0xA6D9..=0xA6F5, 0xA8BB..=0xA8C0],
+    remapped_codes: &[(0xA1A4..=0xA1A4, '\u{30FB}'), (0xA1AA..=0xA1AA, '\u{2015}')],
+    encode_overrides: &[],
+};
+const GBK: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::DoubleByte,
+    unassigned_codes: &[
         0xA2E3..=0xA2E3,
         0xA3A0..=0xA3A0,
         0xA6D9..=0xA6DF,
@@ -96,19 +109,19 @@ const GBK: Differences = Differences {
         0xA989..=0xA995,
         0xFE50..=0xFEA0,
     ],
-    assigned: &[],
+    remapped_codes: &[],
     encode_overrides: &[('€'..='€', 0x80)],
 };
 /// How PostgreSQL's EUC_JP differs from the WHATWG table. IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG
 /// table, and so are not supported.
-const EUC_JP: Differences = Differences {
-    shape: ByteStructure::EucJp,
-    unassigned: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
-    assigned: &[(0x8FA2C3..=0x8FA2C3, '\u{FFE4}')],
+const EUC_JP: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::EucJp,
+    unassigned_codes: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
+    remapped_codes: &[(0x8FA2C3..=0x8FA2C3, '\u{FFE4}')],
     encode_overrides: &[('¦'..='¦', 0x8FA2C3)],
 };
-const SJIS: Differences = Differences {
-    shape: ByteStructure::ShiftJis,
+const SJIS: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::ShiftJis,
     encode_overrides: &[
         ('¢'..='£', 0x8191),
         ('¥'..='¥', 0x5C),
@@ -122,12 +135,12 @@ const SJIS: Differences = Differences {
         ('\u{301C}'..='\u{301C}', 0x8160),
         ('㈱'..='㈱', 0xFA58),
     ],
-    ..PLAIN
+    ..NO_DIFFERENCES
 };
-const BIG5: Differences = Differences {
-    shape: ByteStructure::Double,
-    unassigned: &[0x8740..=0xA0FE, 0xA3C0..=0xA3E1, 0xC7FD..=0xC8FE, 0xF9DD..=0xFEFE],
-    assigned: &[
+const BIG5: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::DoubleByte,
+    unassigned_codes: &[0x8740..=0xA0FE, 0xA3C0..=0xA3E1, 0xC7FD..=0xC8FE, 0xF9DD..=0xFEFE],
+    remapped_codes: &[
         (0xA145..=0xA145, '\u{2022}'),
         (0xA14E..=0xA14E, '\u{FF64}'),
         (0xA15A..=0xA15A, '\u{FFFD}'),
@@ -165,9 +178,9 @@ const BIG5: Differences = Differences {
 };
 /// How PostgreSQL's GB18030 differs from the WHATWG table. PostgreSQL implements the 2000 version of the standard, and
 /// WHATWG the 2022 version.
-const GB18030: Differences = Differences {
-    shape: ByteStructure::Gb18030,
-    assigned: &[
+const GB18030: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::Gb18030,
+    remapped_codes: &[
         (0xA3A0..=0xA3A0, '\u{E5E5}'),
         (0xA6D9..=0xA6DF, '\u{E78D}'),
         (0xA6EC..=0xA6ED, '\u{E794}'),
@@ -182,14 +195,17 @@ const GB18030: Differences = Differences {
         (0xFEA0..=0xFEA0, '\u{E864}'),
         (0x8135F437..=0x8135F437, '\u{1E3F}'),
     ],
-    ..PLAIN
+    ..NO_DIFFERENCES
 };
-const EUC_JIS_2004: Differences =
-    Differences { shape: ByteStructure::EucJp, encode_overrides: &[('\u{80}'..='\u{9F}', 0x80)], ..PLAIN };
-const SHIFT_JIS_2004: Differences = Differences {
-    shape: ByteStructure::ShiftJis,
-    unassigned: &[],
-    assigned: &[
+const EUC_JIS_2004: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::EucJp,
+    encode_overrides: &[('\u{80}'..='\u{9F}', 0x80)],
+    ..NO_DIFFERENCES
+};
+const SHIFT_JIS_2004: WhatwgDifferences = WhatwgDifferences {
+    byte_structure: ByteStructure::ShiftJis,
+    unassigned_codes: &[],
+    remapped_codes: &[
         (0x8150..=0x8150, '\u{FFE3}'),
         (0x815F..=0x815F, '\\'),
         (0x818F..=0x818F, '\u{FFE5}'),
@@ -199,9 +215,9 @@ const SHIFT_JIS_2004: Differences = Differences {
 };
 
 /// A byte pair that is invalid in every multibyte encoding.
-const NO_CHARACTER: [u8; 2] = [0x8D, b' '];
+const INVALID_BYTE_PAIR: [u8; 2] = [0x8D, b' '];
 /// The number of GB18030's four-byte codes that map to the Basic Multilingual Plane.
-const GB18030_BASIC_CODES: u32 = 39_420;
+const GB18030_BMP_CODE_COUNT: u32 = 39_420;
 /// The index of GB18030's four-byte code for U+10000. The supplementary planes follow without a gap.
 const GB18030_FIRST_SUPPLEMENTARY: u32 = 189_000;
 
@@ -209,81 +225,88 @@ const fn encoding_info(
     name: &'static str,
     aliases: &'static [&'static str],
     max_char_bytes: u8,
-    form: TableSource,
+    table_source: TableSource,
 ) -> EncodingInfo {
-    EncodingInfo { name, aliases, max_char_bytes, form }
+    EncodingInfo { name, aliases, max_char_bytes, table_source }
 }
 
 /// All encodings, indexed by their number in `pg_database.encoding`.
 pub(super) static ENCODINGS: [EncodingInfo; 42] = [
     encoding_info("SQL_ASCII", &[], 1, TableSource::Unconverted),
-    encoding_info("EUC_JP", &[], 3, TableSource::Web("euc-jp", &EUC_JP)),
-    encoding_info("EUC_CN", &[], 2, TableSource::Web("gbk", &EUC_CN)),
-    encoding_info("EUC_KR", &[], 3, TableSource::Web("euc-kr", &EUC_KR)),
+    encoding_info("EUC_JP", &[], 3, TableSource::Whatwg("euc-jp", &EUC_JP)),
+    encoding_info("EUC_CN", &[], 2, TableSource::Whatwg("gbk", &EUC_CN)),
+    encoding_info("EUC_KR", &[], 3, TableSource::Whatwg("euc-kr", &EUC_KR)),
     encoding_info("EUC_TW", &[], 4, TableSource::Missing),
     encoding_info("EUC_JIS_2004", &[], 3, TableSource::Jis2004(&EUC_JIS_2004)),
     encoding_info("UTF8", &["unicode"], 4, TableSource::Unconverted),
     encoding_info("MULE_INTERNAL", &[], 4, TableSource::Mule),
-    encoding_info("LATIN1", &["iso88591"], 1, TableSource::Iso("iso-8859-1")),
-    encoding_info("LATIN2", &["iso88592"], 1, TableSource::Iso("iso-8859-2")),
-    encoding_info("LATIN3", &["iso88593"], 1, TableSource::Iso("iso-8859-3")),
-    encoding_info("LATIN4", &["iso88594"], 1, TableSource::Iso("iso-8859-4")),
-    encoding_info("LATIN5", &["iso88599"], 1, TableSource::Iso("iso-8859-9")),
-    encoding_info("LATIN6", &["iso885910"], 1, TableSource::Iso("iso-8859-10")),
-    encoding_info("LATIN7", &["iso885913"], 1, TableSource::Iso("iso-8859-13")),
-    encoding_info("LATIN8", &["iso885914"], 1, TableSource::Iso("iso-8859-14")),
-    encoding_info("LATIN9", &["iso885915"], 1, TableSource::Iso("iso-8859-15")),
-    encoding_info("LATIN10", &["iso885916"], 1, TableSource::Iso("iso-8859-16")),
-    encoding_info("WIN1256", &["windows1256"], 1, TableSource::Web("windows-1256", &PLAIN)),
+    encoding_info("LATIN1", &["iso88591"], 1, TableSource::Iso8859("iso-8859-1")),
+    encoding_info("LATIN2", &["iso88592"], 1, TableSource::Iso8859("iso-8859-2")),
+    encoding_info("LATIN3", &["iso88593"], 1, TableSource::Iso8859("iso-8859-3")),
+    encoding_info("LATIN4", &["iso88594"], 1, TableSource::Iso8859("iso-8859-4")),
+    encoding_info("LATIN5", &["iso88599"], 1, TableSource::Iso8859("iso-8859-9")),
+    encoding_info("LATIN6", &["iso885910"], 1, TableSource::Iso8859("iso-8859-10")),
+    encoding_info("LATIN7", &["iso885913"], 1, TableSource::Iso8859("iso-8859-13")),
+    encoding_info("LATIN8", &["iso885914"], 1, TableSource::Iso8859("iso-8859-14")),
+    encoding_info("LATIN9", &["iso885915"], 1, TableSource::Iso8859("iso-8859-15")),
+    encoding_info("LATIN10", &["iso885916"], 1, TableSource::Iso8859("iso-8859-16")),
+    encoding_info("WIN1256", &["windows1256"], 1, TableSource::Whatwg("windows-1256", &NO_DIFFERENCES)),
     encoding_info(
         "WIN1258",
         &["abc", "tcvn", "tcvn5712", "vscii", "windows1258"],
         1,
-        TableSource::Web("windows-1258", &PLAIN),
+        TableSource::Whatwg("windows-1258", &NO_DIFFERENCES),
     ),
-    encoding_info("WIN866", &["alt", "windows866"], 1, TableSource::Web("ibm866", &PLAIN)),
-    encoding_info("WIN874", &["windows874"], 1, TableSource::Web("windows-874", &PLAIN)),
-    encoding_info("KOI8R", &["koi8"], 1, TableSource::Web("koi8-r", &PLAIN)),
-    encoding_info("WIN1251", &["win", "windows1251"], 1, TableSource::Web("windows-1251", &PLAIN)),
-    encoding_info("WIN1252", &["windows1252"], 1, TableSource::Web("windows-1252", &PLAIN)),
-    encoding_info("ISO_8859_5", &[], 1, TableSource::Iso("iso-8859-5")),
-    encoding_info("ISO_8859_6", &[], 1, TableSource::Iso("iso-8859-6")),
-    encoding_info("ISO_8859_7", &[], 1, TableSource::Iso("iso-8859-7")),
-    encoding_info("ISO_8859_8", &[], 1, TableSource::Iso("iso-8859-8")),
-    encoding_info("WIN1250", &["windows1250"], 1, TableSource::Web("windows-1250", &PLAIN)),
-    encoding_info("WIN1253", &["windows1253"], 1, TableSource::Web("windows-1253", &PLAIN)),
-    encoding_info("WIN1254", &["windows1254"], 1, TableSource::Web("windows-1254", &PLAIN)),
-    encoding_info("WIN1255", &["windows1255"], 1, TableSource::Web("windows-1255", &WIN1255)),
-    encoding_info("WIN1257", &["windows1257"], 1, TableSource::Web("windows-1257", &PLAIN)),
-    encoding_info("KOI8U", &[], 1, TableSource::Web("koi8-u", &KOI8U)),
+    encoding_info("WIN866", &["alt", "windows866"], 1, TableSource::Whatwg("ibm866", &NO_DIFFERENCES)),
+    encoding_info("WIN874", &["windows874"], 1, TableSource::Whatwg("windows-874", &NO_DIFFERENCES)),
+    encoding_info("KOI8R", &["koi8"], 1, TableSource::Whatwg("koi8-r", &NO_DIFFERENCES)),
+    encoding_info(
+        "WIN1251",
+        &["win", "windows1251"],
+        1,
+        TableSource::Whatwg("windows-1251", &NO_DIFFERENCES),
+    ),
+    encoding_info("WIN1252", &["windows1252"], 1, TableSource::Whatwg("windows-1252", &NO_DIFFERENCES)),
+    encoding_info("ISO_8859_5", &[], 1, TableSource::Iso8859("iso-8859-5")),
+    encoding_info("ISO_8859_6", &[], 1, TableSource::Iso8859("iso-8859-6")),
+    encoding_info("ISO_8859_7", &[], 1, TableSource::Iso8859("iso-8859-7")),
+    encoding_info("ISO_8859_8", &[], 1, TableSource::Iso8859("iso-8859-8")),
+    encoding_info("WIN1250", &["windows1250"], 1, TableSource::Whatwg("windows-1250", &NO_DIFFERENCES)),
+    encoding_info("WIN1253", &["windows1253"], 1, TableSource::Whatwg("windows-1253", &NO_DIFFERENCES)),
+    encoding_info("WIN1254", &["windows1254"], 1, TableSource::Whatwg("windows-1254", &NO_DIFFERENCES)),
+    encoding_info("WIN1255", &["windows1255"], 1, TableSource::Whatwg("windows-1255", &WIN1255)),
+    encoding_info("WIN1257", &["windows1257"], 1, TableSource::Whatwg("windows-1257", &NO_DIFFERENCES)),
+    encoding_info("KOI8U", &[], 1, TableSource::Whatwg("koi8-u", &KOI8U)),
     encoding_info(
         "SJIS",
         &["shiftjis", "mskanji", "win932", "windows932"],
         2,
-        TableSource::Web("shift_jis", &SJIS),
+        TableSource::Whatwg("shift_jis", &SJIS),
     ),
-    encoding_info("BIG5", &["win950", "windows950"], 2, TableSource::Web("big5", &BIG5)),
-    encoding_info("GBK", &["win936", "windows936"], 2, TableSource::Web("gbk", &GBK)),
-    encoding_info("UHC", &["win949", "windows949"], 2, TableSource::Web("euc-kr", &UHC)),
-    encoding_info("GB18030", &[], 4, TableSource::Web("gb18030", &GB18030)),
+    encoding_info("BIG5", &["win950", "windows950"], 2, TableSource::Whatwg("big5", &BIG5)),
+    encoding_info("GBK", &["win936", "windows936"], 2, TableSource::Whatwg("gbk", &GBK)),
+    encoding_info("UHC", &["win949", "windows949"], 2, TableSource::Whatwg("euc-kr", &UHC)),
+    encoding_info("GB18030", &[], 4, TableSource::Whatwg("gb18030", &GB18030)),
     encoding_info("JOHAB", &[], 3, TableSource::Missing),
     encoding_info("SHIFT_JIS_2004", &[], 2, TableSource::Jis2004(&SHIFT_JIS_2004)),
 ];
 
 impl TableSource {
     pub(super) fn ascii_aliases(&self) -> Vec<(char, char)> {
-        let (TableSource::Web(_, differences) | TableSource::Jis2004(differences)) = self else {
+        let (TableSource::Whatwg(_, differences) | TableSource::Jis2004(differences)) = self else {
             return Vec::new();
         };
         let written = differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..));
         written.filter_map(|(c, code)| Some((c, char::from_u32(code).filter(char::is_ascii)?))).collect()
     }
 
-    pub(super) fn shape(&self) -> Option<ByteStructure> {
+    pub(super) fn byte_structure(&self) -> Option<ByteStructure> {
         match self {
             TableSource::Unconverted => Some(ByteStructure::Utf8),
-            TableSource::Iso(_) => Some(ByteStructure::Single),
-            TableSource::Web(_, differences) | TableSource::Jis2004(differences) => Some(differences.shape),
+            TableSource::Iso8859(_) => Some(ByteStructure::SingleByte),
+            TableSource::Whatwg(_, differences) | TableSource::Jis2004(differences) => {
+                Some(differences.byte_structure)
+            }
             TableSource::Mule => Some(ByteStructure::Mule),
             TableSource::Missing => None,
         }
@@ -292,10 +315,10 @@ impl TableSource {
 
 impl ByteStructure {
     /// Returns the length of the character that these bytes begin with, which may exceed the bytes available.
-    pub(super) fn length(self, bytes: &[u8]) -> usize {
+    pub(super) fn char_len(self, bytes: &[u8]) -> usize {
         match (self, bytes) {
             (_, [0..=0x7F, ..])
-            | (ByteStructure::Single, _)
+            | (ByteStructure::SingleByte, _)
             | (ByteStructure::ShiftJis, [0xA1..=0xDF, ..]) => 1,
             (ByteStructure::Utf8, [first, ..]) => crate::io::binary::utf8_sequence_len(*first),
             (ByteStructure::EucJp, [0x8F, ..]) | (ByteStructure::Mule, [0x90..=0x9B, ..]) => 3,
@@ -309,7 +332,7 @@ impl ByteStructure {
     pub(super) fn is_well_formed(self, bytes: &[u8]) -> bool {
         let are_high = |bytes: &[u8]| bytes.iter().all(|byte| (0xA1..=0xFE).contains(byte));
         match (self, bytes) {
-            _ if bytes.len() != self.length(bytes) => false,
+            _ if bytes.len() != self.char_len(bytes) => false,
             (ByteStructure::Utf8, [0x80..=0xFF, ..]) => std::str::from_utf8(bytes).is_ok(),
             (ByteStructure::Mule, _) => !bytes.iter().any(u8::is_ascii),
             (ByteStructure::Gb18030, _) => matches!(
@@ -322,83 +345,86 @@ impl ByteStructure {
             (ByteStructure::ShiftJis, [first, second]) => {
                 matches!((first, second), (0x81..=0x9F | 0xE0..=0xFC, 0x40..=0x7E | 0x80..=0xFC))
             }
-            _ => !bytes.contains(&0) && *bytes != NO_CHARACTER,
+            _ => !bytes.contains(&0) && *bytes != INVALID_BYTE_PAIR,
         }
     }
 }
 
 /// The mappings between one encoding's non-ASCII codes and Unicode, in both directions.
-pub(super) struct Table {
-    pub shape: ByteStructure,
-    characters: FxHashMap<u32, char>,
-    codes: FxHashMap<char, u32>,
+pub(super) struct CodeTable {
+    pub byte_structure: ByteStructure,
+    char_by_code: FxHashMap<u32, char>,
+    code_by_char: FxHashMap<char, u32>,
     /// Codes that map to two Unicode characters, such as a letter and its accent.
-    pub pairs: Vec<(u32, &'static str)>,
+    pub two_char_codes: Vec<(u32, &'static str)>,
 }
 
-pub(super) fn code_of(bytes: &[u8]) -> u32 {
+pub(super) fn bytes_to_code(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0, |code, byte| code << 8 | u32::from(*byte))
 }
 
-pub(super) fn bytes_of(code: u32) -> impl Iterator<Item = u8> {
+pub(super) fn code_to_bytes(code: u32) -> impl Iterator<Item = u8> {
     code.to_be_bytes().into_iter().skip_while(|byte| *byte == 0)
 }
 
-impl Table {
-    pub(super) fn from_source(form: &TableSource) -> Option<Table> {
-        const ISO: Differences = Differences { assigned: &[(0x80..=0x9F, '\u{80}')], ..PLAIN };
+impl CodeTable {
+    pub(super) fn from_source(form: &TableSource) -> Option<CodeTable> {
+        const ISO_8859_DIFFERENCES: WhatwgDifferences =
+            WhatwgDifferences { remapped_codes: &[(0x80..=0x9F, '\u{80}')], ..NO_DIFFERENCES };
         let of_web = |label: &str| encoding_rs::Encoding::for_label(label.as_bytes());
         let (web, differences) = match form {
-            TableSource::Iso(label) => (Some(of_web(label)?), &ISO),
-            TableSource::Web(label, differences) => (Some(of_web(label)?), *differences),
+            TableSource::Iso8859(label) => (Some(of_web(label)?), &ISO_8859_DIFFERENCES),
+            TableSource::Whatwg(label, differences) => (Some(of_web(label)?), *differences),
             TableSource::Jis2004(differences) => (None, *differences),
             TableSource::Unconverted | TableSource::Mule | TableSource::Missing => return None,
         };
-        let (shape, mut pairs) = (differences.shape, Vec::new());
-        let mut characters = match web {
-            Some(web) => web_characters(web, differences),
-            None => jis_2004_characters(shape, &mut pairs)?,
+        let (byte_structure, mut two_char_codes) = (differences.byte_structure, Vec::new());
+        let mut char_by_code = match web {
+            Some(web) => whatwg_characters(web, differences),
+            None => jis_2004_characters(byte_structure, &mut two_char_codes)?,
         };
-        characters.extend(differences.assigned.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
-        let mut codes = FxHashMap::default();
-        for (&code, &c) in &characters {
+        char_by_code
+            .extend(differences.remapped_codes.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
+        let mut code_by_char = FxHashMap::default();
+        for (&code, &c) in &char_by_code {
             // If several codes map to one character, encode it as the WHATWG encoder does.
-            if !codes.contains_key(&c)
-                || web.is_some_and(|web| code_of(&web.encode(&c.to_string()).0) == code)
+            if !code_by_char.contains_key(&c)
+                || web.is_some_and(|web| bytes_to_code(&web.encode(&c.to_string()).0) == code)
             {
-                codes.insert(c, code);
+                code_by_char.insert(c, code);
             }
         }
-        codes.extend(differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
-        Some(Table { shape, characters, codes, pairs })
+        code_by_char
+            .extend(differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
+        Some(CodeTable { byte_structure, char_by_code, code_by_char, two_char_codes })
     }
 
     /// Decodes one well-formed character and appends it to `text`.
-    pub(super) fn read(&self, bytes: &[u8], text: &mut String) -> Option<()> {
-        let code = code_of(bytes);
-        match self.characters.get(&code) {
+    pub(super) fn decode_char(&self, bytes: &[u8], text: &mut String) -> Option<()> {
+        let code = bytes_to_code(bytes);
+        match self.char_by_code.get(&code) {
             Some(c) => text.push(*c),
             None if bytes.len() == 4 => {
                 let [a, b, c, d] = code.checked_sub(gb18030_code(0))?.to_be_bytes().map(u32::from);
                 let number = ((a * 10 + b) * 126 + c) * 10 + d;
                 text.push(char::from_u32(number.checked_sub(GB18030_FIRST_SUPPLEMENTARY)? + 0x10000)?);
             }
-            None => text.push_str(self.pairs.iter().find(|(own, _)| *own == code)?.1),
+            None => text.push_str(self.two_char_codes.iter().find(|(own, _)| *own == code)?.1),
         }
         Some(())
     }
 
     /// Returns the code for the start of a text, and the number of the text's bytes that it encodes.
-    pub(super) fn code_for(&self, text: &str) -> Option<(u32, usize)> {
-        if let Some((code, pair)) = self.pairs.iter().find(|(_, pair)| text.starts_with(*pair)) {
+    pub(super) fn code_for_prefix(&self, text: &str) -> Option<(u32, usize)> {
+        if let Some((code, pair)) = self.two_char_codes.iter().find(|(_, pair)| text.starts_with(*pair)) {
             return Some((*code, pair.len()));
         }
         let c = text.chars().next()?;
         let code = match u32::from(c).checked_sub(0x10000) {
-            Some(offset) if self.shape == ByteStructure::Gb18030 => {
+            Some(offset) if self.byte_structure == ByteStructure::Gb18030 => {
                 gb18030_code(GB18030_FIRST_SUPPLEMENTARY + offset)
             }
-            _ => *self.codes.get(&c)?,
+            _ => *self.code_by_char.get(&c)?,
         };
         Some((code, c.len_utf8()))
     }
@@ -410,19 +436,22 @@ fn gb18030_code(number: u32) -> u32 {
     0x8130_8130 + u32::from_be_bytes(digits.map(|digit| digit as u8))
 }
 
-fn web_characters(web: &'static encoding_rs::Encoding, differences: &Differences) -> FxHashMap<u32, char> {
-    let is_gb18030 = differences.shape == ByteStructure::Gb18030;
+fn whatwg_characters(
+    web: &'static encoding_rs::Encoding,
+    differences: &WhatwgDifferences,
+) -> FxHashMap<u32, char> {
+    let is_gb18030 = differences.byte_structure == ByteStructure::Gb18030;
     let read = |code: u32| {
         let bytes = &code.to_be_bytes()[code.leading_zeros() as usize / 8..];
-        if !differences.shape.is_well_formed(bytes)
-            || differences.unassigned.iter().any(|run| run.contains(&code))
+        if !differences.byte_structure.is_well_formed(bytes)
+            || differences.unassigned_codes.iter().any(|run| run.contains(&code))
         {
             return None;
         }
         let c = web.decode_without_bom_handling_and_without_replacement(bytes)?.parse::<char>().ok()?;
         (is_gb18030 || !matches!(c, '\u{80}'..='\u{9F}' | '\u{E000}'..='\u{F8FF}')).then_some((code, c))
     };
-    let long = (0..GB18030_BASIC_CODES).take_while(|_| is_gb18030).map(gb18030_code);
+    let long = (0..GB18030_BMP_CODE_COUNT).take_while(|_| is_gb18030).map(gb18030_code);
     (0x80..=0xFF).chain(0x8100..=0xFEFE).chain(0x8FA1A1..=0x8FFEFE).chain(long).filter_map(read).collect()
 }
 

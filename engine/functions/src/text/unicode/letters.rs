@@ -8,14 +8,14 @@ use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
 use std::sync::OnceLock;
 
-static ASSIGNED_CHARS: CharSet = CharSet::new(r"\p{Any}");
-static ASSIGNED: CharSet = CharSet::new(r"\p{Assigned}");
-static ALPHABETIC: CharSet = CharSet::new(r"\p{Alphabetic}");
-static ALPHANUMERIC: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
-static CASED: CharSet = CharSet::new(r"\p{Changes_When_Casemapped}");
+static CHARS_IN_VERSION: CharSet = CharSet::new(r"\p{Any}");
+static ASSIGNED_CODE_POINTS: CharSet = CharSet::new(r"\p{Assigned}");
+static ALPHABETIC_CHARS: CharSet = CharSet::new(r"\p{Alphabetic}");
+static ALPHANUMERIC_CHARS: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
+static CASED_CHARS: CharSet = CharSet::new(r"\p{Changes_When_Casemapped}");
 
 /// The Unicode version of the provider `builtin`.
-pub(super) const BUILTIN_UNICODE: &str = "16.0";
+pub(super) const BUILTIN_UNICODE_VERSION: &str = "16.0";
 
 /// A set of characters, computed lazily for each supported Unicode version: 14.0, and 16.0 for the provider `builtin`.
 struct CharSet {
@@ -29,7 +29,7 @@ impl CharSet {
     }
 
     fn class_for(&self, letters: CtypeRules) -> &ClassUnicode {
-        self.classes[usize::from(letters.is_builtin())].get_or_init(|| class_of(self.definition, letters))
+        self.classes[usize::from(letters.is_builtin())].get_or_init(|| build_class(self.definition, letters))
     }
 }
 
@@ -57,7 +57,7 @@ impl CtypeRules {
     }
 
     pub(crate) fn is_assigned(self, c: char) -> bool {
-        c.is_ascii() || contains(ASSIGNED.class_for(self), c)
+        c.is_ascii() || contains(ASSIGNED_CODE_POINTS.class_for(self), c)
     }
 
     /// Applies a case mapping to a text, skipping characters whose upper or lower case is not in the supported Unicode
@@ -68,7 +68,7 @@ impl CtypeRules {
                 && !c
                     .to_lowercase()
                     .chain(c.to_uppercase())
-                    .all(|c| contains(ASSIGNED_CHARS.class_for(self), c))
+                    .all(|c| contains(CHARS_IN_VERSION.class_for(self), c))
         };
         let runs = text.split_inclusive(is_newer).map(|run| {
             let known = run.trim_end_matches(is_newer);
@@ -118,25 +118,25 @@ impl CtypeRules {
 
     /// Whether a character is a letter or a digit.
     pub fn is_alphanumeric(self, c: char) -> bool {
-        let set = if self == CtypeRules::BuiltinPosix { &ALPHABETIC } else { &ALPHANUMERIC };
+        let set = if self == CtypeRules::BuiltinPosix { &ALPHABETIC_CHARS } else { &ALPHANUMERIC_CHARS };
         c.is_ascii_alphanumeric() || self != CtypeRules::Ascii && contains(set.class_for(self), c)
     }
 
     /// Returns the characters of a class that may have another case.
-    pub(crate) fn cased_chars_in(self, class: &ClassUnicode) -> Vec<char> {
+    pub(crate) fn cased_chars_in_class(self, class: &ClassUnicode) -> Vec<char> {
         if self == CtypeRules::Ascii {
             return class.iter().flat_map(|range| range.start().max('A')..=range.end().min('z')).collect();
         }
         let mut cased = class.clone();
-        cased.intersect(CASED.class_for(self));
+        cased.intersect(CASED_CHARS.class_for(self));
         cased.iter().flat_map(|range| range.start()..=range.end()).collect()
     }
 }
 
 /// Builds a character class from the contents of a bracket expression, limited to the supported Unicode version.
-pub(crate) fn class_of(set: &'static str, letters: CtypeRules) -> ClassUnicode {
+pub(crate) fn build_class(set: &'static str, letters: CtypeRules) -> ClassUnicode {
     if letters.is_builtin() {
-        return class_in(set, BUILTIN_UNICODE);
+        return build_class_for_version(set, BUILTIN_UNICODE_VERSION);
     }
     // Later Unicode versions gave these properties to some older characters, so exclude those.
     let set = set
@@ -145,10 +145,10 @@ pub(crate) fn class_of(set: &'static str, letters: CtypeRules) -> ClassUnicode {
             r"[\p{Alphabetic}--\u0363-\u036F\u0C04\u0F82\u0F83\u1DD3-\u1DE6\x{11080}\x{11081}]",
         )
         .replace(r"\p{Lowercase}", r"[\p{Lowercase}--\u10FC\uA7F2-\uA7F4\uAB69]");
-    class_in(&set, "14.0")
+    build_class_for_version(&set, "14.0")
 }
 
-fn class_in(set: &str, version: &str) -> ClassUnicode {
+fn build_class_for_version(set: &str, version: &str) -> ClassUnicode {
     match regex_syntax::parse(&format!(r"[[{set}]&&\p{{Age={version}}}]")).map(|hir| hir.into_kind()) {
         Ok(HirKind::Class(Class::Unicode(class))) => class,
         _ => unreachable!("{set} is a set of characters"),
@@ -161,6 +161,6 @@ fn contains(class: &ClassUnicode, c: char) -> bool {
 }
 
 fn mapping_if_supported(letters: CtypeRules, c: char, other: Option<char>) -> char {
-    let known = ASSIGNED_CHARS.class_for(letters);
+    let known = CHARS_IN_VERSION.class_for(letters);
     other.filter(|other| *other != c && contains(known, c) && contains(known, *other)).unwrap_or(c)
 }

@@ -1,8 +1,8 @@
 //! Minimal covers: ranges of a text that satisfy a query and cannot be shortened at either end.
 
 use super::HeadlineToken;
-use crate::text_search::matching::{MatchPositions, PhraseMatch, find, matches};
-use crate::text_search::tsquery::{Join, Node};
+use crate::text_search::matching::{MatchPositions, PhraseMatch, match_in_phrase, matches};
+use crate::text_search::tsquery::{BinaryOperator, Node};
 use redoubt_error::PgResult;
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ pub(super) fn minimal_covers(
     while let Some((first, last)) = next_span(&terms, from) {
         crate::interrupts::check()?;
         let [start, end] =
-            [first, last + 1].map(|at| matched.partition_point(|piece| i32::from(piece.at) < at));
+            [first, last + 1].map(|at| matched.partition_point(|piece| i32::from(piece.position) < at));
         if start < end && matches(&&matched[start..end], query) {
             covers.push(token_indexes[start]..token_indexes[end - 1] + 1);
         }
@@ -44,24 +44,24 @@ fn required_positions(text: &[HeadlineToken<'_>], node: &Node) -> PgResult<Optio
     crate::interrupts::check()?;
     Ok(match node {
         Node::Not(operand) => (!matches(&text, operand)).then(Vec::new),
-        Node::Join(join @ (Join::And | Join::Or), left, right) => {
+        Node::Binary(join @ (BinaryOperator::And | BinaryOperator::Or), left, right) => {
             match (join, required_positions(text, left)?, required_positions(text, right)?) {
-                (Join::Or, Some(left), Some(right)) if !left.is_empty() && !right.is_empty() => {
-                    Some(unions(&left, &right)?)
+                (BinaryOperator::Or, Some(left), Some(right)) if !left.is_empty() && !right.is_empty() => {
+                    Some(pairwise_unions(&left, &right)?)
                 }
                 (_, Some(left), Some(right)) => Some(left.into_iter().chain(right).collect()),
-                (Join::Or, left, right) => left.or(right),
+                (BinaryOperator::Or, left, right) => left.or(right),
                 _ => None,
             }
         }
-        _ => match find(&text, node) {
+        _ => match match_in_phrase(&text, node) {
             PhraseMatch::Yes(places) => Some(Vec::from_iter((!places.negated).then_some(places))),
             PhraseMatch::No | PhraseMatch::Maybe => None,
         },
     })
 }
 
-fn unions(left: &[MatchPositions], right: &[MatchPositions]) -> PgResult<Vec<MatchPositions>> {
+fn pairwise_unions(left: &[MatchPositions], right: &[MatchPositions]) -> PgResult<Vec<MatchPositions>> {
     let bytes = |terms: &[MatchPositions]| {
         size_of_val(terms) + terms.iter().map(|term| size_of_val(&term.positions[..])).sum::<usize>()
     };

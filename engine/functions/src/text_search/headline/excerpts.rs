@@ -1,29 +1,29 @@
 //! Chooses the tokens that a headline shows. The ranges of tokens that satisfy the query (covers) are shortened or
 //! extended to fit the length limits, and those with the most query matches are picked.
 
-use super::{HeadlineToken, Kind, Limits};
+use super::{ExcerptLimits, HeadlineToken, Kind};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-pub(super) struct Excerpts<'a> {
-    pieces: &'a [HeadlineToken<'a>],
-    limits: Limits,
+pub(super) struct ExcerptSelector<'a> {
+    tokens: &'a [HeadlineToken<'a>],
+    limits: ExcerptLimits,
     /// Prefix sums: the number of words before each token and before the end. `hits_before` does the same for query
     /// matches.
     words_before: Vec<usize>,
     hits_before: Vec<usize>,
 }
 
-impl<'a> Excerpts<'a> {
-    pub(super) fn new(pieces: &'a [HeadlineToken<'a>], limits: Limits) -> Self {
+impl<'a> ExcerptSelector<'a> {
+    pub(super) fn new(tokens: &'a [HeadlineToken<'a>], limits: ExcerptLimits) -> Self {
         let sums = |counts: fn(&HeadlineToken<'a>) -> bool| {
             let mut sums = vec![0];
-            pieces.iter().for_each(|piece| sums.push(sums[sums.len() - 1] + usize::from(counts(piece))));
+            tokens.iter().for_each(|piece| sums.push(sums[sums.len() - 1] + usize::from(counts(piece))));
             sums
         };
-        Excerpts {
-            pieces,
+        ExcerptSelector {
+            tokens,
             limits,
             words_before: sums(HeadlineToken::is_word),
             hits_before: sums(HeadlineToken::is_hit),
@@ -31,40 +31,50 @@ impl<'a> Excerpts<'a> {
     }
 
     /// Returns, for each token, whether it is shown.
-    pub(super) fn choose(&self, covers: &[Range<usize>]) -> Vec<bool> {
-        let mut shown = vec![false; self.pieces.len()];
+    pub(super) fn choose_shown_tokens(&self, covers: &[Range<usize>]) -> Vec<bool> {
+        let mut shown = vec![false; self.tokens.len()];
         if self.limits.max_fragments > 0 && !covers.is_empty() {
             self.show_fragments(covers, &mut shown);
             return shown;
         }
         let best =
             covers.iter().map(|cover| (self.fit_cover(cover), cover)).min_by_key(|(excerpt, cover)| {
-                Reverse((excerpt.end >= cover.end, self.hits(excerpt), self.is_good_edge(excerpt.end - 1)))
+                Reverse((
+                    excerpt.end >= cover.end,
+                    self.hit_count(excerpt),
+                    self.is_good_endpoint(excerpt.end - 1),
+                ))
             });
-        shown[best.map_or(0..self.forward(0, self.limits.min_words), |(excerpt, _)| excerpt)].fill(true);
+        shown[best.map_or(0..self.skip_words_forward(0, self.limits.min_words), |(excerpt, _)| excerpt)]
+            .fill(true);
         shown
     }
 
     /// Adjusts a range of tokens that satisfies the query to the headline's length limits, when it is the only excerpt.
     /// The range is extended at its end, and at its start only if the text ends too soon.
     fn fit_cover(&self, cover: &Range<usize>) -> Range<usize> {
-        let Limits { min_words, max_words, .. } = self.limits;
-        let (least, most) = (self.forward(cover.start, min_words), self.forward(cover.start, max_words));
-        if self.words(cover) >= max_words {
+        let ExcerptLimits { min_words, max_words, .. } = self.limits;
+        let (least, most) = (
+            self.skip_words_forward(cover.start, min_words),
+            self.skip_words_forward(cover.start, max_words),
+        );
+        if self.word_count(cover) >= max_words {
             // As in PostgreSQL, a cut point is judged by the token after it.
             let (mut end, mut judged, mut words) = (most, most.min(cover.end - 1), max_words);
-            while words > min_words && !self.is_good_edge(judged) {
-                words -= usize::from(self.pieces[judged].is_word());
+            while words > min_words && !self.is_good_endpoint(judged) {
+                words -= usize::from(self.tokens[judged].is_word());
                 (end, judged) = (judged, judged - 1);
             }
             return cover.start..end;
         }
-        let end = (least.max(cover.end)..most).find(|end| self.is_good_edge(end - 1)).unwrap_or(most);
-        if self.words(&(cover.start..end)) >= min_words {
+        let end = (least.max(cover.end)..most).find(|end| self.is_good_endpoint(end - 1)).unwrap_or(most);
+        if self.word_count(&(cover.start..end)) >= min_words {
             return cover.start..end;
         }
-        let earliest = self.backward(end, max_words);
-        (earliest..=self.backward(end, min_words)).rfind(|at| self.is_good_edge(*at)).unwrap_or(earliest)..end
+        let earliest = self.skip_words_backward(end, max_words);
+        (earliest..=self.skip_words_backward(end, min_words))
+            .rfind(|at| self.is_good_endpoint(*at))
+            .unwrap_or(earliest)..end
     }
 
     fn show_fragments(&self, covers: &[Range<usize>], shown: &mut [bool]) {
@@ -77,7 +87,7 @@ impl<'a> Excerpts<'a> {
                 fragments.push(fragment);
             }
         }
-        fragments.sort_by_key(|fragment| Reverse((fragment.hits, fragment.spare_words)));
+        fragments.sort_by_key(|fragment| Reverse((fragment.hit_count, fragment.remaining_word_budget)));
         let mut left = self.limits.max_fragments;
         for fragment in fragments {
             if left > 0 && !shown[fragment.range.clone()].contains(&true) {
@@ -91,56 +101,62 @@ impl<'a> Excerpts<'a> {
     /// Returns the longest leading part of the token range `rest` that fits in one headline fragment, and that starts
     /// and ends at a query match.
     fn first_fragment(&self, rest: Range<usize>) -> Fragment {
-        let is_hit = |at: &usize| self.pieces[*at].is_hit();
+        let is_hit = |at: &usize| self.tokens[*at].is_hit();
         let start = rest.clone().find(is_hit).unwrap_or(rest.end - 1);
-        let counted = start..self.forward(start, self.limits.max_words).min(rest.end);
-        let (hits, spare_words) = (self.hits(&counted), self.limits.max_words - self.words(&counted));
+        let counted = start..self.skip_words_forward(start, self.limits.max_words).min(rest.end);
+        let (hit_count, remaining_word_budget) =
+            (self.hit_count(&counted), self.limits.max_words - self.word_count(&counted));
         if counted.end + 1 >= rest.end {
-            return Fragment { range: start..rest.end, hits, spare_words };
+            return Fragment { range: start..rest.end, hit_count, remaining_word_budget };
         }
         let end = (start..=counted.end).rfind(is_hit).unwrap_or(start) + 1;
-        Fragment { range: start..end, hits, spare_words: spare_words + self.words(&(end..counted.end + 1)) }
+        Fragment {
+            range: start..end,
+            hit_count,
+            remaining_word_budget: remaining_word_budget + self.word_count(&(end..counted.end + 1)),
+        }
     }
 
     /// Extends a headline fragment with surrounding words, as far as the word limit allows. Up to half of the added
     /// words come before it, and the others after it.
     fn extend_fragment(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
-        let (Range { start, end }, spare) = (fragment.range.clone(), fragment.spare_words);
-        let is_free = |at: &usize| !shown[*at] || self.pieces[*at].is_repeat;
+        let (Range { start, end }, spare) = (fragment.range.clone(), fragment.remaining_word_budget);
+        let is_free = |at: &usize| !shown[*at] || self.tokens[*at].is_repeat;
         let farthest = |outwards: &mut dyn Iterator<Item = usize>| {
-            outwards.take_while(is_free).filter(|at| self.is_good_edge(*at)).last()
+            outwards.take_while(is_free).filter(|at| self.is_good_endpoint(*at)).last()
         };
-        let first = farthest(&mut (self.backward(start, spare / 2)..start).rev()).unwrap_or(start);
-        let last = farthest(&mut (end..self.forward(end, spare - self.words(&(first..start)))));
+        let first = farthest(&mut (self.skip_words_backward(start, spare / 2)..start).rev()).unwrap_or(start);
+        let last =
+            farthest(&mut (end..self.skip_words_forward(end, spare - self.word_count(&(first..start)))));
         first..last.map_or(end, |last| last + 1)
     }
 
     /// Whether an excerpt may begin or end with this token. Short words, numbers and punctuation are avoided, unless
     /// they match the query.
-    fn is_good_edge(&self, at: usize) -> bool {
+    fn is_good_endpoint(&self, at: usize) -> bool {
         use Kind::*;
-        let piece = &self.pieces[at];
+        let piece = &self.tokens[at];
         let says_little =
             matches!(piece.kind, Scientific | Version | Decimal | Signed | Unsigned | Protocol | Entity);
-        piece.is_hit() || piece.is_word() && !says_little && piece.text.len() > self.limits.short_bytes
+        piece.is_hit() || piece.is_word() && !says_little && piece.text.len() > self.limits.short_word_bytes
     }
 
-    fn words(&self, range: &Range<usize>) -> usize {
+    fn word_count(&self, range: &Range<usize>) -> usize {
         self.words_before[range.end] - self.words_before[range.start]
     }
 
-    fn hits(&self, range: &Range<usize>) -> usize {
+    fn hit_count(&self, range: &Range<usize>) -> usize {
         self.hits_before[range.end] - self.hits_before[range.start]
     }
 
     /// Returns the index just past `words` words from `start`, or the end of the text.
-    fn forward(&self, start: usize, words: usize) -> usize {
+    fn skip_words_forward(&self, start: usize, words: usize) -> usize {
         let wanted = self.words_before[start] + words;
-        self.words_before.partition_point(|before| *before < wanted).clamp(start, self.pieces.len())
+        self.words_before.partition_point(|before| *before < wanted).clamp(start, self.tokens.len())
     }
 
     /// Returns the index `words` words before `end`, or the start of the text.
-    fn backward(&self, end: usize, words: usize) -> usize {
+    fn skip_words_backward(&self, end: usize, words: usize) -> usize {
         self.words_before[..=end]
             .partition_point(|before| before + words <= self.words_before[end])
             .saturating_sub(1)
@@ -149,6 +165,6 @@ impl<'a> Excerpts<'a> {
 
 struct Fragment {
     range: Range<usize>,
-    hits: usize,
-    spare_words: usize,
+    hit_count: usize,
+    remaining_word_budget: usize,
 }

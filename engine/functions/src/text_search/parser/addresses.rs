@@ -1,90 +1,90 @@
 //! Hosts, URLs, e-mail addresses and file names. All are ASCII.
 
-use super::{Kind, TokenMatch, Tokens};
+use super::{Kind, TokenMatch, Tokenizer};
 
 /// A scanned host name: runs of letters and digits separated by a single `.`, `-` or `_`.
-struct Labels {
+struct HostLabels {
     end: usize,
     /// The offset after the last label that can end a host name (two or more letters after a dot), or after its port.
     host_end: Option<usize>,
 }
 
-impl Tokens<'_> {
-    pub(super) fn address(&mut self) -> Option<TokenMatch> {
-        if self.at < self.no_host_before {
+impl Tokenizer<'_> {
+    pub(super) fn scan_address(&mut self) -> Option<TokenMatch> {
+        if self.offset < self.min_host_offset {
             return None;
         }
-        let labels = self.labels(self.at)?;
-        if let Some(email) = self.email(labels.end) {
+        let labels = self.scan_host_labels(self.offset)?;
+        if let Some(email) = self.scan_email_host(labels.end) {
             return Some(email);
         }
-        self.no_host_before = labels.end;
+        self.min_host_offset = labels.end;
         let host_end = labels.host_end?;
         let in_url = |c: char| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(c);
-        let Some(end) = self.after_prefix(host_end, "/").and_then(|at| self.skip_at_least_one(at, in_url))
+        let Some(end) = self.skip_literal(host_end, "/").and_then(|at| self.skip_at_least_one(at, in_url))
         else {
             return Some((Kind::Host, host_end));
         };
-        self.parts.extend([(Kind::Host, host_end), (Kind::UrlPath, end)]);
+        self.pending_url_parts.extend([(Kind::Host, host_end), (Kind::UrlPath, end)]);
         Some((Kind::Url, end))
     }
 
     /// Scans an `@` followed by a host.
-    pub(super) fn email(&self, at: usize) -> Option<TokenMatch> {
-        Some((Kind::Email, self.labels(self.after_prefix(at, "@")?)?.host_end?))
+    pub(super) fn scan_email_host(&self, at: usize) -> Option<TokenMatch> {
+        Some((Kind::Email, self.scan_host_labels(self.skip_literal(at, "@")?)?.host_end?))
     }
 
-    fn labels(&self, start: usize) -> Option<Labels> {
-        if self.digits(start).and_then(|end| self.exponent(end)).is_some() {
+    fn scan_host_labels(&self, start: usize) -> Option<HostLabels> {
+        if self.skip_digits(start).and_then(|end| self.scan_exponent(end)).is_some() {
             return None;
         }
         let label = |at| self.skip_at_least_one(at, |c| c.is_ascii_alphanumeric());
         let (mut end, mut host_end) = (label(start)?, None);
-        while let joint @ (b'.' | b'-' | b'_') = self.byte(end)
+        while let joint @ (b'.' | b'-' | b'_') = self.byte_at(end)
             && let Some(further) = label(end + 1)
         {
             let name = &self.text.as_bytes()[end + 1..further];
             end = further;
             if joint == b'.' && name.len() > 1 && name.iter().all(u8::is_ascii_alphabetic) {
-                host_end = self.after_prefix(end, ":").and_then(|at| self.digits(at)).or(Some(end));
+                host_end = self.skip_literal(end, ":").and_then(|at| self.skip_digits(at)).or(Some(end));
             }
         }
-        Some(Labels { end, host_end })
+        Some(HostLabels { end, host_end })
     }
 
     /// Scans a file path whose first `/`, `.` or `~` is at `start`, which is either the start of the token or the end
     /// of a word.
-    pub(super) fn file(&mut self, start: usize) -> Option<TokenMatch> {
-        let (mut at, mut is_whole) = match self.byte(start) {
+    pub(super) fn scan_file_path(&mut self, start: usize) -> Option<TokenMatch> {
+        let (mut at, mut is_whole) = match self.byte_at(start) {
             b'/' => (start, false),
-            b'.' if start > self.at => (self.file_name(start + 1)?, true),
-            b'.' if !matches!(self.byte(start + 1), b'.' | b'/') => return None,
-            _ => self.path_step(start)?,
+            b'.' if start > self.offset => (self.scan_file_name(start + 1)?, true),
+            b'.' if !matches!(self.byte_at(start + 1), b'.' | b'/') => return None,
+            _ => self.scan_path_component(start)?,
         };
         let mut end = is_whole.then_some(at);
-        while self.byte(at) == b'/'
-            && at >= self.no_file_before
-            && let Some(step) = self.path_step(at + 1)
+        while self.byte_at(at) == b'/'
+            && at >= self.min_file_offset
+            && let Some(step) = self.scan_path_component(at + 1)
         {
             (at, is_whole) = step;
             end = is_whole.then_some(at).or(end);
         }
-        self.no_file_before = self.no_file_before.max(at);
+        self.min_file_offset = self.min_file_offset.max(at);
         Some((Kind::File, end?))
     }
 
     /// Scans one path component. Returns its end and whether a path may end with it.
-    fn path_step(&self, at: usize) -> Option<(usize, bool)> {
-        if let Some(end) = self.after_prefix(at, "..") {
-            return self.char(end).is_none_or(|c| c == '/' || self.is_space(c)).then_some((end, true));
+    fn scan_path_component(&self, at: usize) -> Option<(usize, bool)> {
+        if let Some(end) = self.skip_literal(at, "..") {
+            return self.char_at(end).is_none_or(|c| c == '/' || self.is_space(c)).then_some((end, true));
         }
-        let name = at + usize::from(matches!(self.byte(at), b'.' | b'~'));
-        self.file_name(name).map(|end| (end, true)).or((name > at).then_some((name, false)))
+        let name = at + usize::from(matches!(self.byte_at(at), b'.' | b'~'));
+        self.scan_file_name(name).map(|end| (end, true)).or((name > at).then_some((name, false)))
     }
 
-    fn file_name(&self, start: usize) -> Option<usize> {
+    fn scan_file_name(&self, start: usize) -> Option<usize> {
         let in_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-        let piece = |at| (self.byte(at) != b'-').then(|| self.skip_at_least_one(at, in_name))?;
-        std::iter::successors(piece(start), |end| piece(self.after_prefix(*end, ".")?)).last()
+        let piece = |at| (self.byte_at(at) != b'-').then(|| self.skip_at_least_one(at, in_name))?;
+        std::iter::successors(piece(start), |end| piece(self.skip_literal(*end, ".")?)).last()
     }
 }

@@ -1,21 +1,23 @@
 //! XPath's functions and conversions.
 
-use super::{EvalContext, Evaluator, Value, failure};
-use crate::xml::tree::{Item, Kind};
+use super::{EvalContext, Evaluator, Value, xpath_error};
+use crate::xml::tree::{Kind, XPathNode};
 use redoubt_error::{PgError, PgResult};
 use std::collections::HashMap;
 
 impl Evaluator<'_> {
     pub(in crate::xml) fn string(&self, value: &Value) -> String {
         match value {
-            Value::Nodes(items) => items.first().map(|item| self.document.string(*item)).unwrap_or_default(),
+            Value::Nodes(items) => {
+                items.first().map(|item| self.document.string_value(*item)).unwrap_or_default()
+            }
             Value::Bool(value) => value.to_string(),
             Value::Number(number) => number_to_string(*number),
             Value::Text(text) => text.clone(),
         }
     }
 
-    pub(super) fn number(&self, value: &Value) -> f64 {
+    pub(super) fn to_number(&self, value: &Value) -> f64 {
         match value {
             Value::Bool(value) => (*value).into(),
             Value::Number(number) => *number,
@@ -23,10 +25,10 @@ impl Evaluator<'_> {
         }
     }
 
-    pub(super) fn call(&self, name: &str, args: &[Value], focus: EvalContext) -> PgResult<Value> {
+    pub(super) fn call_function(&self, name: &str, args: &[Value], focus: EvalContext) -> PgResult<Value> {
         let here = Value::Nodes(vec![focus.item]);
         let arg = |at: usize| args.get(at).unwrap_or(&here);
-        let (text, number) = (|at| self.string(arg(at)), |at| self.number(arg(at)));
+        let (text, number) = (|at| self.string(arg(at)), |at| self.to_number(arg(at)));
         let node =
             || arg(0).nodes().map(|items| self.document.node(items.first().copied().unwrap_or(0.into())));
         Ok(match (name, args.len()) {
@@ -35,7 +37,7 @@ impl Evaluator<'_> {
             ("count", 1) => Value::Number(arg(0).nodes()?.len() as f64),
             ("name", 0 | 1) => Value::Text(node()?.name.clone()),
             ("local-name", 0 | 1) => Value::Text(node()?.local_name().into()),
-            ("namespace-uri", 0 | 1) => Value::Text(self.document.namespace(node()?).into()),
+            ("namespace-uri", 0 | 1) => Value::Text(self.document.namespace_uri(node()?).into()),
             ("string", 0 | 1) => Value::Text(text(0)),
             ("concat", count @ 2..) => {
                 let mut all = String::new();
@@ -70,21 +72,23 @@ impl Evaluator<'_> {
                 arg(0)
                     .nodes()?
                     .iter()
-                    .fold(0.0, |sum, item| sum + string_to_number(&self.document.string(*item))),
+                    .fold(0.0, |sum, item| sum + string_to_number(&self.document.string_value(*item))),
             ),
             ("floor", 1) => Value::Number(number(0).floor()),
             ("ceiling", 1) => Value::Number(number(0).ceil()),
             ("round", 1) => Value::Number(round(number(0))),
             ("id", 1) => return Err(PgError::unsupported("the XPath function id")),
-            (_, count) => return Err(failure(&format!("There is no function {name} of {count} arguments."))),
+            (_, count) => {
+                return Err(xpath_error(&format!("There is no function {name} of {count} arguments.")));
+            }
         })
     }
 
-    fn is_in_language(&self, item: Item, wanted: &str) -> bool {
+    fn is_in_language(&self, item: XPathNode, wanted: &str) -> bool {
         let attributes = self
             .document
-            .self_and_ancestors(item.at)
-            .flat_map(|at| self.document.attached_nodes(at, Kind::Attribute));
+            .self_and_ancestors(item.node_index)
+            .flat_map(|at| self.document.attributes_or_namespaces(at, Kind::Attribute));
         let found = attributes.map(|at| &self.document.nodes[at]).find(|node| node.name == "xml:lang");
         found.is_some_and(|node| {
             (node.value.to_ascii_lowercase() + "-").starts_with(&(wanted.to_ascii_lowercase() + "-"))

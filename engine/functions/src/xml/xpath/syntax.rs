@@ -67,18 +67,18 @@ const NODE_TYPES: [(&str, Option<Kind>); 4] = [
     ("node", None),
     ("text", Some(Kind::Text)),
     ("comment", Some(Kind::Comment)),
-    ("processing-instruction", Some(Kind::Instruction)),
+    ("processing-instruction", Some(Kind::ProcessingInstruction)),
 ];
 
 pub(in crate::xml) fn parse(text: &str) -> PgResult<Expr> {
     crate::memory::check_allocation(text.len().saturating_mul(size_of::<Step>()))?;
     let mut parser = Parser { rest: text.trim_ascii_start(), depth: 0 };
-    let expr = parser.chain(0).filter(|_| parser.rest.is_empty());
+    let expr = parser.parse_operator_chain(0).filter(|_| parser.rest.is_empty());
     let detail = if parser.depth > MAX_NESTING { "Recursion limit exceeded" } else { "Invalid expression" };
     expr.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "invalid XPath expression").detail(detail))
 }
 
-fn any_node(axis: Axis) -> Step {
+fn any_node_step(axis: Axis) -> Step {
     Step { axis, kind: None, prefix: None, name: None, predicates: Vec::new() }
 }
 
@@ -100,58 +100,62 @@ impl<'t> Parser<'t> {
         self.rest.starts_with(token) && !self.take(token.len()).is_empty()
     }
 
-    fn name(&mut self) -> Option<&'t str> {
+    fn parse_name(&mut self) -> Option<&'t str> {
         let name = self.rest.split(|c| c == ':' || !is_name_char(c)).next()?;
         is_name(name).then(|| self.take(name.len()))
     }
 
     /// Parses a name if `token` follows it, and then consumes both.
-    fn name_before(&mut self, token: &str) -> Option<&'t str> {
+    fn parse_name_followed_by(&mut self, token: &str) -> Option<&'t str> {
         let mut ahead = *self;
-        ahead.name().filter(|_| ahead.eat(token)).inspect(|_| *self = ahead)
+        ahead.parse_name().filter(|_| ahead.eat(token)).inspect(|_| *self = ahead)
     }
 
-    fn literal(&mut self) -> Option<String> {
+    fn parse_literal(&mut self) -> Option<String> {
         let quote = self.rest.chars().next().filter(|c| matches!(c, '"' | '\''))?;
         let bytes = self.rest[1..].find(quote)?;
         Some(self.take(bytes + 2)[1..=bytes].into())
     }
 
     #[recursive::recursive]
-    fn nested(&mut self, level: usize) -> Option<Expr> {
+    fn parse_nested_expr(&mut self, level: usize) -> Option<Expr> {
         self.depth += 1;
-        if self.depth > MAX_NESTING { None } else { self.chain(level).inspect(|_| self.depth -= 1) }
+        if self.depth > MAX_NESTING {
+            None
+        } else {
+            self.parse_operator_chain(level).inspect(|_| self.depth -= 1)
+        }
     }
 
-    fn chain(&mut self, level: usize) -> Option<Expr> {
-        let Some(operators) = OPERATORS.get(level) else { return self.path() };
+    fn parse_operator_chain(&mut self, level: usize) -> Option<Expr> {
+        let Some(operators) = OPERATORS.get(level) else { return self.parse_path() };
         if level + 1 == OPERATORS.len() && self.eat("-") {
-            return Some(Expr::Chain(Expr::Number(-1.0).into(), vec![("*", self.nested(level)?)]));
+            return Some(Expr::Chain(Expr::Number(-1.0).into(), vec![("*", self.parse_nested_expr(level)?)]));
         }
-        let (first, mut rest) = (self.chain(level + 1)?, Vec::new());
+        let (first, mut rest) = (self.parse_operator_chain(level + 1)?, Vec::new());
         while let Some(operator) = operators.iter().find(|operator| self.eat(operator)) {
-            rest.push((*operator, self.chain(level + 1)?));
+            rest.push((*operator, self.parse_operator_chain(level + 1)?));
         }
         Some(if rest.is_empty() { first } else { Expr::Chain(first.into(), rest) })
     }
 
-    fn path(&mut self) -> Option<Expr> {
-        let (start, mut steps) = (self.start()?, Vec::new());
+    fn parse_path(&mut self) -> Option<Expr> {
+        let (start, mut steps) = (self.parse_path_start()?, Vec::new());
         if matches!(start, Expr::Context) {
-            steps.push(self.step()?);
+            steps.push(self.parse_step()?);
         }
-        let predicates = self.predicates()?;
+        let predicates = self.parse_predicates()?;
         loop {
             if self.eat("//") {
-                steps.push(any_node(Axis::DescendantOrSelf));
+                steps.push(any_node_step(Axis::DescendantOrSelf));
             } else if !self.eat("/") {
                 break;
             }
-            let has_step = self.rest.starts_with(['.', '@', '*']) || { *self }.name().is_some();
+            let has_step = self.rest.starts_with(['.', '@', '*']) || { *self }.parse_name().is_some();
             if !has_step && steps.is_empty() && matches!(start, Expr::Root) {
                 break;
             }
-            steps.push(self.step()?);
+            steps.push(self.parse_step()?);
         }
         Some(if steps.is_empty() && predicates.is_empty() {
             start
@@ -160,14 +164,14 @@ impl<'t> Parser<'t> {
         })
     }
 
-    fn start(&mut self) -> Option<Expr> {
+    fn parse_path_start(&mut self) -> Option<Expr> {
         if self.eat("(") {
             return self
-                .nested(0)
+                .parse_nested_expr(0)
                 .filter(|_| self.eat(")"))
                 .map(|inner| Expr::Chain(inner.into(), Vec::new()));
         }
-        if let Some(text) = self.literal() {
+        if let Some(text) = self.parse_literal() {
             return Some(Expr::Text(text));
         }
         let digits = self.rest.split(|c| !matches!(c, '0'..='9' | '.')).next()?;
@@ -177,7 +181,7 @@ impl<'t> Parser<'t> {
         }
         let mut ahead = *self;
         let Some(name) =
-            ahead.name_before("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name))
+            ahead.parse_name_followed_by("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name))
         else {
             return Some(if self.rest.starts_with('/') { Expr::Root } else { Expr::Context });
         };
@@ -185,25 +189,26 @@ impl<'t> Parser<'t> {
         let mut args = Vec::new();
         while !self.eat(")") {
             (args.is_empty() || self.eat(",")).then_some(())?;
-            args.push(self.nested(0)?);
+            args.push(self.parse_nested_expr(0)?);
         }
         Some(Expr::Call(name.into(), args))
     }
 
-    fn step(&mut self) -> Option<Step> {
+    fn parse_step(&mut self) -> Option<Step> {
         if self.eat("..") {
-            return Some(any_node(Axis::Parent));
+            return Some(any_node_step(Axis::Parent));
         } else if self.eat(".") {
-            return Some(any_node(Axis::Itself));
+            return Some(any_node_step(Axis::Itself));
         }
-        let mut step = any_node(match self.name_before("::") {
+        let mut step = any_node_step(match self.parse_name_followed_by("::") {
             Some(name) => AXES.iter().find(|known| known.0 == name)?.1,
             None if self.eat("@") => Axis::Attribute,
             None => Axis::Child,
         });
-        if let Some(name) = self.name_before("(") {
+        if let Some(name) = self.parse_name_followed_by("(") {
             step.kind = NODE_TYPES.iter().find(|known| known.0 == name)?.1;
-            step.name = if step.kind == Some(Kind::Instruction) { self.literal() } else { None };
+            step.name =
+                if step.kind == Some(Kind::ProcessingInstruction) { self.parse_literal() } else { None };
             self.eat(")").then_some(())?;
         } else {
             step.kind = Some(match step.axis {
@@ -211,19 +216,19 @@ impl<'t> Parser<'t> {
                 Axis::Namespace => Kind::Namespace,
                 _ => Kind::Element,
             });
-            step.prefix = self.name_before(":").map(String::from);
+            step.prefix = self.parse_name_followed_by(":").map(String::from);
             if !self.eat("*") {
-                step.name = Some(self.name()?.into());
+                step.name = Some(self.parse_name()?.into());
                 step.prefix.get_or_insert_default();
             }
         }
-        Some(Step { predicates: self.predicates()?, ..step })
+        Some(Step { predicates: self.parse_predicates()?, ..step })
     }
 
-    fn predicates(&mut self) -> Option<Vec<Expr>> {
+    fn parse_predicates(&mut self) -> Option<Vec<Expr>> {
         let mut predicates = Vec::new();
         while self.eat("[") {
-            predicates.push(self.nested(0).filter(|_| self.eat("]"))?);
+            predicates.push(self.parse_nested_expr(0).filter(|_| self.eat("]"))?);
         }
         Some(predicates)
     }

@@ -1,12 +1,15 @@
 //! Aggregates and set-returning functions against the reference server.
 
 use super::client::Client;
-use super::{Report, concrete_type, connect, env, pools, quote, show_ours, show_server, text_pool};
+use super::{
+    Report, concrete_type, connect, env, format_local_result, format_server_result, pools, quote,
+    sample_texts,
+};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::aggregate::{final_function, transition};
+use redoubt_functions::aggregate::{final_function, transition_function};
 use redoubt_functions::random::Prng;
 use redoubt_functions::{
-    AggState, CallContext, Datum, PlainEnv, builtin, builtin_type, io, set_returning, types,
+    AggState, CallContext, Datum, PlainEnv, builtin, builtin_srf, builtin_type, io, types,
 };
 
 /// The columns of a `pg_aggregate` row that a plain aggregate needs.
@@ -14,15 +17,15 @@ struct Aggregate {
     name: String,
     args: Vec<u32>,
     result: u32,
-    transition: String,
-    strict: bool,
-    finalize: String,
-    final_strict: bool,
+    transition_symbol: String,
+    is_transition_strict: bool,
+    final_symbol: String,
+    is_final_strict: bool,
     state_type: u32,
-    initial: Option<String>,
+    initial_value: Option<String>,
 }
 
-fn aggregates(client: &mut Client) -> Vec<Aggregate> {
+fn load_aggregates(client: &mut Client) -> Vec<Aggregate> {
     let only = std::env::var("REDOUBT_REFERENCE_ONLY").unwrap_or_default();
     let rows = client
         .query(
@@ -43,12 +46,12 @@ fn aggregates(client: &mut Client) -> Vec<Aggregate> {
                     .map(|oid| oid.parse().unwrap())
                     .collect(),
                 result: text(2).parse().unwrap(),
-                transition: text(3),
-                strict: text(4) == "t",
-                finalize: text(5),
-                final_strict: text(6) == "t",
+                transition_symbol: text(3),
+                is_transition_strict: text(4) == "t",
+                final_symbol: text(5),
+                is_final_strict: text(6) == "t",
                 state_type: text(7).parse().unwrap(),
-                initial: row[8].clone(),
+                initial_value: row[8].clone(),
             }
         })
         .filter(|aggregate| aggregate.name.contains(&only))
@@ -64,13 +67,13 @@ fn run(
     env: &PlainEnv,
 ) -> PgResult<Datum> {
     let ctx = CallContext::new(env).with_types(arg_types, result);
-    let initial = match &aggregate.initial {
+    let initial = match &aggregate.initial_value {
         Some(text) => io::input(aggregate.state_type, -1, text, env)?,
         None => Datum::Null,
     };
     let mut state = AggState::Value(initial);
     for row in rows {
-        if aggregate.strict {
+        if aggregate.is_transition_strict {
             if row.iter().any(Datum::is_null) {
                 continue;
             }
@@ -79,11 +82,11 @@ fn run(
                 continue;
             }
         }
-        match transition(&aggregate.transition) {
+        match transition_function(&aggregate.transition_symbol) {
             Some(step) => step(&ctx, &mut state, row)?,
             None => {
-                let step = builtin(&aggregate.transition)
-                    .ok_or_else(|| PgError::unsupported(&aggregate.transition))?;
+                let step = builtin(&aggregate.transition_symbol)
+                    .ok_or_else(|| PgError::unsupported(&aggregate.transition_symbol))?;
                 let mut args = vec![state.to_datum().expect("an SQL value")];
                 args.extend_from_slice(row);
                 let mut types = vec![result];
@@ -92,17 +95,17 @@ fn run(
             }
         }
     }
-    if aggregate.finalize.is_empty() {
+    if aggregate.final_symbol.is_empty() {
         return Ok(state.to_datum().expect("an SQL value"));
     }
-    if aggregate.final_strict && state.is_null() {
+    if aggregate.is_final_strict && state.is_null() {
         return Ok(Datum::Null);
     }
-    match final_function(&aggregate.finalize) {
+    match final_function(&aggregate.final_symbol) {
         Some(finish) => finish(&ctx, &state, &[]),
         None => {
-            let finish =
-                builtin(&aggregate.finalize).ok_or_else(|| PgError::unsupported(&aggregate.finalize))?;
+            let finish = builtin(&aggregate.final_symbol)
+                .ok_or_else(|| PgError::unsupported(&aggregate.final_symbol))?;
             finish(&ctx, &[state.to_datum().expect("an SQL value")])
         }
     }
@@ -113,8 +116,9 @@ fn aggregate_calls() {
     let Some(mut client) = connect() else { return };
     let env = env();
     let mut report = Report::default();
-    for aggregate in aggregates(&mut client) {
-        let known = transition(&aggregate.transition).is_some() || builtin(&aggregate.transition).is_some();
+    for aggregate in load_aggregates(&mut client) {
+        let known = transition_function(&aggregate.transition_symbol).is_some()
+            || builtin(&aggregate.transition_symbol).is_some();
         for (element, array) in [(types::INT4, types::INT4_ARRAY), (types::TEXT, types::TEXT_ARRAY)] {
             let polymorphic =
                 aggregate.args.iter().any(|&oid| builtin_type(oid).is_some_and(|info| info.typtype == 'p'));
@@ -127,7 +131,7 @@ fn aggregate_calls() {
                 types::ANYARRAY if aggregate.args[0] == types::ANYNONARRAY => array,
                 other => concrete_type(other, element, array),
             };
-            let pools: Vec<Vec<&str>> = args.iter().map(|&oid| pools::pool(oid)).collect();
+            let pools: Vec<Vec<&str>> = args.iter().map(|&oid| pools::sample_inputs(oid)).collect();
             if pools.iter().all(|pool| !pool.is_empty()) {
                 compare(&mut client, &mut report, &aggregate, &args, result, &pools, &env);
             }
@@ -155,7 +159,7 @@ fn compare(
                 pools.iter().map(|pool| (draw(6) > 0).then(|| pool[draw(pool.len().min(reach))])).collect()
             })
             .collect();
-        let sql = sql(aggregate, args, &rows);
+        let sql = aggregate_query_sql(aggregate, args, &rows);
         let answer = client.query(&sql);
         let parsed: PgResult<Vec<Vec<Datum>>> = rows
             .iter()
@@ -167,17 +171,17 @@ fn compare(
             })
             .collect();
         let ours = parsed.and_then(|rows| run(aggregate, args, result, &rows, env));
-        let ours = show_ours(ours, result, env);
+        let ours = format_local_result(ours, result, env);
         report.compare(
-            &format!("{} {}", aggregate.name, aggregate.transition),
+            &format!("{} {}", aggregate.name, aggregate.transition_symbol),
             || sql.clone(),
             &ours,
-            &show_server(&answer),
+            &format_server_result(&answer),
         );
     }
 }
 
-fn sql(aggregate: &Aggregate, args: &[u32], rows: &[Vec<Option<&str>>]) -> String {
+fn aggregate_query_sql(aggregate: &Aggregate, args: &[u32], rows: &[Vec<Option<&str>>]) -> String {
     let columns: Vec<String> = (0..args.len()).map(|at| format!("c{at}")).collect();
     let literal = |text: &Option<&str>, oid: u32| {
         let name = &builtin_type(oid).unwrap().name;
@@ -222,7 +226,7 @@ fn set_returning_calls() {
             // The server lists zones in the order of its directories.
             continue;
         }
-        let Some(function) = set_returning(&text(0)) else { continue };
+        let Some(function) = builtin_srf(&text(0)) else { continue };
         let args: Vec<u32> = text(2)
             .split(',')
             .filter(|oid| !oid.is_empty())
@@ -232,7 +236,11 @@ fn set_returning_calls() {
         let pools: Vec<Vec<&str>> = args
             .iter()
             .enumerate()
-            .map(|(at, &oid)| if oid == types::TEXT { text_pool(&text(0), at) } else { pools::pool(oid) })
+            .map(
+                |(at, &oid)| {
+                    if oid == types::TEXT { sample_texts(&text(0), at) } else { pools::sample_inputs(oid) }
+                },
+            )
             .collect();
         if pools.iter().any(Vec::is_empty) {
             continue;
@@ -260,12 +268,12 @@ fn set_returning_calls() {
             let ours = match ours {
                 Ok(rows) => rows
                     .into_iter()
-                    .map(|row| show_ours(Ok(row), result, &env))
+                    .map(|row| format_local_result(Ok(row), result, &env))
                     .collect::<Vec<_>>()
                     .join(" | "),
-                Err(error) => show_ours(Err(error), result, &env),
+                Err(error) => format_local_result(Err(error), result, &env),
             };
-            report.compare(&text(0), || sql.clone(), &ours, &show_server(&answer));
+            report.compare(&text(0), || sql.clone(), &ours, &format_server_result(&answer));
         }
     }
     report.finish();

@@ -15,22 +15,22 @@ pub type QueryResult = Result<Vec<Vec<Option<String>>>, ServerError>;
 
 /// A connection to the reference PostgreSQL server.
 pub struct Client {
-    write: TcpStream,
-    read: BufReader<TcpStream>,
+    writer: TcpStream,
+    reader: BufReader<TcpStream>,
 }
 
 impl Client {
     /// Connects to `host:port` as user `postgres`, database `postgres`.
     pub fn connect(address: &str) -> Self {
-        let write = TcpStream::connect(address).expect("the reference server answers");
-        write.set_nodelay(true).unwrap();
-        let read = BufReader::with_capacity(1 << 16, write.try_clone().unwrap());
-        let mut client = Client { write, read };
+        let writer = TcpStream::connect(address).expect("the reference server answers");
+        writer.set_nodelay(true).unwrap();
+        let reader = BufReader::with_capacity(1 << 16, writer.try_clone().unwrap());
+        let mut client = Client { writer, reader };
         let mut body = 196_608i32.to_be_bytes().to_vec();
         body.extend_from_slice(b"user\0postgres\0database\0postgres\0client_encoding\0UTF8\0\0");
         let mut packet = ((body.len() + 4) as i32).to_be_bytes().to_vec();
         packet.extend(body);
-        client.write.write_all(&packet).unwrap();
+        client.writer.write_all(&packet).unwrap();
         client.read_result().expect("the reference server accepts the connection");
         client
     }
@@ -51,7 +51,7 @@ impl Client {
                 packet.extend_from_slice(sql.as_bytes());
                 packet.push(0);
             }
-            self.write.write_all(&packet).unwrap();
+            self.writer.write_all(&packet).unwrap();
             for _ in chunk {
                 answers.push(self.read_result());
             }
@@ -59,12 +59,12 @@ impl Client {
         answers
     }
 
-    fn message(&mut self) -> (u8, Vec<u8>) {
+    fn read_message(&mut self) -> (u8, Vec<u8>) {
         let mut head = [0u8; 5];
-        self.read.read_exact(&mut head).expect("the reference server stays");
+        self.reader.read_exact(&mut head).expect("the reference server stays");
         let len = i32::from_be_bytes(head[1..].try_into().unwrap()) as usize - 4;
         let mut body = vec![0; len];
-        self.read.read_exact(&mut body).unwrap();
+        self.reader.read_exact(&mut body).unwrap();
         (head[0], body)
     }
 
@@ -72,10 +72,10 @@ impl Client {
         let mut rows = Vec::new();
         let mut error = None;
         loop {
-            let (kind, body) = self.message();
+            let (kind, body) = self.read_message();
             match kind {
-                b'D' => rows.push(data_row(&body)),
-                b'E' => error = Some(error_fields(&body)),
+                b'D' => rows.push(parse_data_row(&body)),
+                b'E' => error = Some(parse_error_fields(&body)),
                 b'Z' => return error.map_or(Ok(rows), Err),
                 _ => {}
             }
@@ -83,7 +83,7 @@ impl Client {
     }
 }
 
-fn data_row(body: &[u8]) -> Vec<Option<String>> {
+fn parse_data_row(body: &[u8]) -> Vec<Option<String>> {
     let count = i16::from_be_bytes(body[..2].try_into().unwrap());
     let mut at = 2;
     let mut row = Vec::new();
@@ -101,7 +101,7 @@ fn data_row(body: &[u8]) -> Vec<Option<String>> {
     row
 }
 
-fn error_fields(body: &[u8]) -> ServerError {
+fn parse_error_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError { code: String::new(), message: String::new() };
     for field in body.split(|byte| *byte == 0).filter(|field| !field.is_empty()) {
         let text = String::from_utf8_lossy(&field[1..]).into_owned();

@@ -108,7 +108,7 @@ const INTERVALS: &[&str] = &[
 ];
 
 /// Text inputs of a type; empty when the type is not tested.
-pub fn pool(type_oid: u32) -> Vec<&'static str> {
+pub fn sample_inputs(type_oid: u32) -> Vec<&'static str> {
     let list = |parts: &[&[&'static str]]| parts.concat();
     match type_oid {
         types::BOOL => vec!["t", "f"],
@@ -122,8 +122,8 @@ pub fn pool(type_oid: u32) -> Vec<&'static str> {
         types::OID => vec!["0", "1", "23", "1259", "4294967295", "2147483648"],
         types::XID | types::CID => vec!["0", "1", "100", "4294967295"],
         types::XID8 => vec!["0", "1", "100", "4294967296", "18446744073709551615"],
-        types::FLOAT4 | types::FLOAT8 => floats(type_oid),
-        types::NUMERIC => numerics(),
+        types::FLOAT4 | types::FLOAT8 => float_samples(type_oid),
+        types::NUMERIC => numeric_samples(),
         types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN => TEXTS.to_vec(),
         types::NAME => TEXTS[..20].to_vec(),
         types::BYTEA => vec![
@@ -164,11 +164,11 @@ pub fn pool(type_oid: u32) -> Vec<&'static str> {
         types::BIT | types::VARBIT => {
             vec!["0", "1", "101", "11110000", "1010101010101", "0000000000000001", ""]
         }
-        _ => composites(type_oid),
+        _ => container_samples(type_oid),
     }
 }
 
-fn floats(type_oid: u32) -> Vec<&'static str> {
+fn float_samples(type_oid: u32) -> Vec<&'static str> {
     let mut pool = vec![
         "0",
         "-0",
@@ -217,7 +217,7 @@ fn floats(type_oid: u32) -> Vec<&'static str> {
     pool
 }
 
-fn numerics() -> Vec<&'static str> {
+fn numeric_samples() -> Vec<&'static str> {
     vec![
         "0",
         "0.00",
@@ -262,7 +262,7 @@ fn numerics() -> Vec<&'static str> {
     ]
 }
 
-fn composites(type_oid: u32) -> Vec<&'static str> {
+fn container_samples(type_oid: u32) -> Vec<&'static str> {
     match type_oid {
         types::OIDVECTOR => vec!["", "1", "1 2 3", "23 25", "2 1"],
         types::INT2VECTOR => vec!["", "1", "1 2 3", "-5 7"],

@@ -255,7 +255,7 @@ pub const FLAGS: &[&str] =
 
 pub const REPLACEMENTS: &[&str] = &["", "X", "[\\1]", "\\&\\&", "\\2-\\1", "\\\\", "\\", "\\0", "é", "\\9"];
 
-pub const SIMILAR: &[&str] = &[
+pub const SIMILAR_TO_PATTERNS: &[&str] = &[
     "",
     "abc",
     "a%",

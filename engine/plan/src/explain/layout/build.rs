@@ -4,10 +4,10 @@
 //! A node's projections are processed in reverse order. Most only substitute their expressions for their columns. A
 //! subquery's projection gets its own line, unless the subquery's row is exactly the requested one.
 
-use super::columns::{all_columns, column, is_column, substitute};
-use super::inputs::keys_of;
+use super::columns::{all_columns, display_column, is_column, substitute};
+use super::inputs::node_keys;
 use super::{ColumnSource, Layout, Line, LineRole, is_append};
-use crate::explain::range_of;
+use crate::explain::node_range;
 use crate::node::{NodeId, NodeKind, children};
 use crate::planner::prep::copies::{self, ColumnUses};
 use crate::projection::{Projection, ProjectionKind};
@@ -20,34 +20,34 @@ use redoubt_error::PgResult;
 #[derive(Clone)]
 pub(super) struct OutputRequest {
     pub row: Vec<Expr>,
-    pub fit: RowFit,
+    pub requirement: RowRequirement,
     /// For an input of a join, the columns that the query level returns. They come first in the output row, in this
     /// order.
-    pub leading: Option<Vec<Expr>>,
+    pub leading_columns: Option<Vec<Expr>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RowFit {
+pub(super) enum RowRequirement {
     /// The row must have exactly the requested columns, because it is stored or sent.
     Exact,
     /// The row must have exactly the requested columns, and comes from one member table of a Merge Append. Such a
     /// member is shown as computing its values before any sort.
-    Member,
+    MergeAppendMember,
     /// The parent selects the columns that it needs, so a scan may return all of its columns.
-    Loose,
+    ExtraColumnsAllowed,
     /// The parent is the scan node of this subquery.
     SubqueryScan(usize),
 }
 
 impl OutputRequest {
-    pub(super) fn new(row: Vec<Expr>, fit: RowFit) -> Self {
-        OutputRequest { row, fit, leading: None }
+    pub(super) fn new(row: Vec<Expr>, requirement: RowRequirement) -> Self {
+        OutputRequest { row, requirement, leading_columns: None }
     }
 }
 
 /// A plan node with its first few projections applied.
 #[derive(Clone, Copy)]
-struct Stage<'a> {
+struct ProjectedNode<'a> {
     node: NodeId,
     projections: &'a [Projection],
 }
@@ -59,7 +59,7 @@ impl<'a> Layout<'a> {
         if is_assignment && let [Expr::Row { fields, .. }] = &row[..] {
             row = fields.clone();
         }
-        self.add_level(self.full_stage(node), row)
+        self.add_query_level(self.with_all_projections(node), row)
     }
 
     /// Returns the node's last projection. For a Material or Offload node that was added after planning, returns that
@@ -67,27 +67,27 @@ impl<'a> Layout<'a> {
     pub(super) fn last_projection(&self, node: NodeId) -> Option<&'a Projection> {
         let node = &self.plan.nodes[node.index()];
         match node.kind {
-            NodeKind::Material(child) | NodeKind::Offload { child, .. } if node.output.is_empty() => {
+            NodeKind::Material(child) | NodeKind::Offload { child, .. } if node.projections.is_empty() => {
                 self.last_projection(child)
             }
-            _ => node.output.last(),
+            _ => node.projections.last(),
         }
     }
 
-    fn full_stage(&self, node: NodeId) -> Stage<'a> {
-        Stage { node, projections: &self.plan.nodes[node.index()].output }
+    fn with_all_projections(&self, node: NodeId) -> ProjectedNode<'a> {
+        ProjectedNode { node, projections: &self.plan.nodes[node.index()].projections }
     }
 
-    fn add_level(&mut self, stage: Stage<'a>, mut row: Vec<Expr>) -> PgResult<usize> {
+    fn add_query_level(&mut self, stage: ProjectedNode<'a>, mut row: Vec<Expr>) -> PgResult<usize> {
         self.extend_row(&mut row, self.visible_junk_columns(stage));
-        let top = self.add_stage(stage, OutputRequest::new(row, RowFit::Exact))?;
-        self.lines[top].starts_level = true;
+        let top = self.add_projected_node(stage, OutputRequest::new(row, RowRequirement::Exact))?;
+        self.lines[top].starts_query_level = true;
         Ok(top)
     }
 
     /// Returns the node's junk columns (row marks or a set operation's flag). The list is empty if a subquery ends at
     /// the node, because they are not visible outside it.
-    fn visible_junk_columns(&self, stage: Stage<'a>) -> Vec<Expr> {
+    fn visible_junk_columns(&self, stage: ProjectedNode<'a>) -> Vec<Expr> {
         if stage.projections.iter().any(Projection::ends_subquery) {
             Vec::new()
         } else {
@@ -95,36 +95,38 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn add_stage(&mut self, stage: Stage<'a>, request: OutputRequest) -> PgResult<usize> {
+    fn add_projected_node(&mut self, stage: ProjectedNode<'a>, request: OutputRequest) -> PgResult<usize> {
         redoubt_functions::interrupts::check()?;
         let Some((last, projections)) = stage.projections.split_last() else {
             return self.add_node_with_result(stage.node, request);
         };
-        let (below, targets) = (Stage { projections, ..stage }, last.targets());
+        let (below, targets) = (ProjectedNode { projections, ..stage }, last.targets());
         match last.kind {
-            ProjectionKind::Row => self.add_stage(below, request),
-            ProjectionKind::Computed(range) => self.add_inlined(below, request, range, targets),
+            ProjectionKind::Row => self.add_projected_node(below, request),
+            ProjectionKind::Computed(range) => {
+                self.add_with_inlined_projection(below, request, range, targets)
+            }
             ProjectionKind::Subquery { range, is_plain: true }
-                if request.fit != RowFit::SubqueryScan(range)
+                if request.requirement != RowRequirement::SubqueryScan(range)
                     && !would_grow_too_large(&request.row, range, &targets) =>
             {
-                self.add_inlined(below, request, range, targets)
+                self.add_with_inlined_projection(below, request, range, targets)
             }
             ProjectionKind::Subquery { range, .. }
                 if self.needs_no_projection(&request, range, &targets, below) =>
             {
-                let top = self.add_level(below, targets.clone())?;
+                let top = self.add_query_level(below, targets.clone())?;
                 self.define_source(range, self.computing_line(top), ColumnSource::Values(targets));
                 Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
                 self.add_subquery_scan(below, request.row, range, targets)
             }
-            ProjectionKind::Branch { range, result } => {
+            ProjectionKind::SetOpBranch { range, result } => {
                 let has_flag = request.row.iter().any(|expr| matches!(expr, Expr::Const { .. }));
-                if !has_flag && last.hidden.is_empty() {
-                    let top = self.add_inlined(below, request, result, targets)?;
-                    self.lines[top].starts_level = true;
+                if !has_flag && last.hidden_targets.is_empty() {
+                    let top = self.add_with_inlined_projection(below, request, result, targets)?;
+                    self.lines[top].starts_query_level = true;
                     return Ok(top);
                 }
                 let top = self.add_subquery_scan(below, request.row, range, targets)?;
@@ -140,42 +142,42 @@ impl<'a> Layout<'a> {
         request: &OutputRequest,
         range: usize,
         targets: &[Expr],
-        stage: Stage<'a>,
+        stage: ProjectedNode<'a>,
     ) -> bool {
         let is_in_place = |(at, expr): (usize, &Expr)| match expr {
             Expr::Var(var) => var.rt == range && usize::try_from(var.attno) == Ok(at + 1),
             _ => matches!(expr, Expr::Const { .. }) && *expr == targets[at],
         };
         let is_exact = request.row.len() == targets.len() && request.row.iter().enumerate().all(is_in_place);
-        request.fit == RowFit::SubqueryScan(range)
+        request.requirement == RowRequirement::SubqueryScan(range)
             || (is_exact || accepts_extra_columns(request, range))
                 && self.visible_junk_columns(stage).is_empty()
     }
 
-    fn add_inlined(
+    fn add_with_inlined_projection(
         &mut self,
-        stage: Stage<'a>,
+        stage: ProjectedNode<'a>,
         mut request: OutputRequest,
         range: usize,
         values: Vec<Expr>,
     ) -> PgResult<usize> {
         request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
-        let top = self.add_stage(stage, OutputRequest { leading: None, ..request })?;
+        let top = self.add_projected_node(stage, OutputRequest { leading_columns: None, ..request })?;
         self.define_source(range, self.computing_line(top), ColumnSource::Values(values));
         Ok(top)
     }
 
     fn add_subquery_scan(
         &mut self,
-        stage: Stage<'a>,
+        stage: ProjectedNode<'a>,
         row: Vec<Expr>,
         range: usize,
         targets: Vec<Expr>,
     ) -> PgResult<usize> {
-        let at = self.open_line(stage.node, LineRole::SubqueryScan(range), row);
+        let at = self.begin_line(stage.node, LineRole::SubqueryScan(range), row);
         self.define_source(range, at, ColumnSource::Scan(range));
-        let input = self.add_level(stage, targets)?;
-        Ok(self.close_line(at, vec![input]))
+        let input = self.add_query_level(stage, targets)?;
+        Ok(self.finish_line(at, vec![input]))
     }
 
     /// Adds the EXPLAIN line of a node. If the node computes values that the corresponding PostgreSQL node cannot
@@ -187,31 +189,32 @@ impl<'a> Layout<'a> {
         let mut computed = request.row.iter().filter(|expr| !is_column(plan, expr));
         let needs_result = match kind {
             NodeKind::Sort { .. } | NodeKind::Unique { .. } | NodeKind::SetOp(_) => {
-                let keys = keys_of(kind);
+                let keys = node_keys(kind);
                 let is_given = |expr: &Expr| {
                     matches!(expr, Expr::Const { .. } | Expr::Param { .. })
-                        || self.find(&keys, expr).is_some()
+                        || self.find_in_row(&keys, expr).is_some()
                 };
-                request.fit != RowFit::Member && !computed.all(is_given)
+                request.requirement != RowRequirement::MergeAppendMember && !computed.all(is_given)
             }
-            NodeKind::ProjectSet(_) => self.columns_of(computed).iter().any(is_own),
+            NodeKind::ProjectSet(_) => self.referenced_columns(computed).iter().any(is_own),
             _ => is_append(kind) && computed.next().is_some() && !self.appends_partitions(node),
         };
         if !needs_result {
             return self.add_node(node, request);
         }
-        let mut columns = self.supplied_with(node, &[], self.columns_of(&request.row));
+        let mut columns =
+            self.columns_supplied_with_projections(node, &[], self.referenced_columns(&request.row));
         columns.sort_by_key(|column| !is_own(column));
-        let at = self.open_line(node, LineRole::Result, request.row);
-        let input = self.add_node(node, OutputRequest::new(columns, RowFit::Exact))?;
-        Ok(self.close_line(at, vec![input]))
+        let at = self.begin_line(node, LineRole::Result, request.row);
+        let input = self.add_node(node, OutputRequest::new(columns, RowRequirement::Exact))?;
+        Ok(self.finish_line(at, vec![input]))
     }
 
     /// Whether an Append node reads partitions. Values that are computed from their rows are shown on each partition's
     /// line.
     fn appends_partitions(&self, node: NodeId) -> bool {
         let kind = &self.plan.nodes[node.index()].kind;
-        match range_of(kind) {
+        match node_range(kind) {
             Some(item) => matches!(self.plan.ranges[item].kind, RangeKind::Relation { relkind: 'p', .. }),
             None => !self.parents_scanned_below(node, true).is_empty(),
         }
@@ -222,7 +225,7 @@ impl<'a> Layout<'a> {
         let mut items = Vec::new();
         for child in children(&self.plan.nodes[node.index()].kind) {
             let below = &self.plan.nodes[child.index()];
-            let ends_level = below.output.iter().any(Projection::ends_subquery);
+            let ends_level = below.projections.iter().any(Projection::ends_subquery);
             if !ends_level && (enters_groups || !matches!(below.kind, NodeKind::Aggregate(_))) {
                 items.extend(below.kind.scanned_range().and_then(|range| self.plan.ranges[range].parent));
                 items.extend(self.parents_scanned_below(child, enters_groups));
@@ -236,22 +239,22 @@ impl<'a> Layout<'a> {
         let kind = &plan.nodes[node.index()].kind;
         let passes_on = self.is_pass_through(kind, &request.row);
         if passes_on || is_append(kind) {
-            self.extend_row(&mut request.row, keys_of(kind));
+            self.extend_row(&mut request.row, node_keys(kind));
         }
         let row = self.scanned_row(kind, &request).unwrap_or_else(|| request.row.clone());
-        let at = self.open_line(node, LineRole::Node, row);
+        let at = self.begin_line(node, LineRole::Node, row);
         self.lines[at].is_pass_through = passes_on;
         self.define_node_columns(node, at);
-        let requests = self.requests(node, request, passes_on);
-        let removed = self.removed;
+        let requests = self.input_requests(node, request, passes_on);
+        let removed = self.pruned_nodes;
         let inputs = children(kind)
             .into_iter()
             .zip(requests)
             .filter(|(child, _)| removed.get(child.index()) != Some(&true));
         let inputs = inputs
-            .map(|(child, request)| self.add_stage(self.full_stage(child), request))
+            .map(|(child, request)| self.add_projected_node(self.with_all_projections(child), request))
             .collect::<PgResult<_>>()?;
-        Ok(self.close_line(at, inputs))
+        Ok(self.finish_line(at, inputs))
     }
 
     /// Records the columns that a node produces.
@@ -259,7 +262,7 @@ impl<'a> Layout<'a> {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let is_table = |range: &usize| matches!(plan.ranges[*range].kind, RangeKind::Relation { .. });
-        match range_of(kind).filter(|range| !is_append(kind) || is_table(range)) {
+        match node_range(kind).filter(|range| !is_append(kind) || is_table(range)) {
             Some(range) => {
                 for shown in [range].into_iter().chain(plan.ranges[range].parent) {
                     self.define_source(shown, at, ColumnSource::Scan(range));
@@ -267,7 +270,7 @@ impl<'a> Layout<'a> {
             }
             None if let NodeKind::ForeignScan(scan) = kind => {
                 scan.source
-                    .tables()
+                    .table_ranges()
                     .into_iter()
                     .for_each(|range| self.define_source(range, at, ColumnSource::Scan(range)));
             }
@@ -295,7 +298,7 @@ impl<'a> Layout<'a> {
             _ if entry.parent.is_some() => None,
             NodeKind::IndexScan(scan) if scan.index_only => {
                 let keys = scan.index.columns.iter();
-                keys.map(|key| (key.attno > 0).then(|| column(self.plan, range, key.attno))).collect()
+                keys.map(|key| (key.attno > 0).then(|| display_column(self.plan, range, key.attno))).collect()
             }
             NodeKind::BitmapHeapScan(_) if request.row.is_empty() => None,
             _ => (!has_gaps).then(|| all_columns(self.plan, range)),
@@ -303,28 +306,28 @@ impl<'a> Layout<'a> {
     }
 
     fn define_source(&mut self, range: usize, at: usize, source: ColumnSource) {
-        self.sources.entry(range).or_default().entry(at).or_insert(source);
+        self.column_sources.entry(range).or_default().entry(at).or_insert(source);
     }
 
-    fn open_line(&mut self, node: NodeId, role: LineRole, row: Vec<Expr>) -> usize {
+    fn begin_line(&mut self, node: NodeId, role: LineRole, output_row: Vec<Expr>) -> usize {
         let at = self.lines.len();
         self.lines.push(Line {
             node,
             role,
-            row,
+            output_row,
             is_pass_through: false,
             inputs: Vec::new(),
             parent: None,
-            end: at + 1,
-            starts_level: false,
-            attached: Vec::new(),
+            subtree_end: at + 1,
+            starts_query_level: false,
+            attachments: Vec::new(),
         });
         at
     }
 
-    fn close_line(&mut self, at: usize, inputs: Vec<usize>) -> usize {
+    fn finish_line(&mut self, at: usize, inputs: Vec<usize>) -> usize {
         inputs.iter().for_each(|input| self.lines[*input].parent = Some(at));
-        self.lines[at].end = self.lines.len();
+        self.lines[at].subtree_end = self.lines.len();
         self.lines[at].inputs = inputs;
         at
     }
@@ -334,12 +337,12 @@ impl<'a> Layout<'a> {
 /// own EXPLAIN line.
 fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     let mut uses = ColumnUses::new(range);
-    row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count(node)));
+    row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count_reference(node)));
     uses.exceeds_limit(values, copies::MAX_ADDED_NODES)
 }
 
 /// Whether the request is satisfied by any row that contains the ordinary columns of a range-table entry.
 fn accepts_extra_columns(request: &OutputRequest, range: usize) -> bool {
-    matches!(request.fit, RowFit::Loose | RowFit::SubqueryScan(_))
+    matches!(request.requirement, RowRequirement::ExtraColumnsAllowed | RowRequirement::SubqueryScan(_))
         && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))
 }

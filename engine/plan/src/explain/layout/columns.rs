@@ -1,8 +1,8 @@
 //! The columns that expressions read and that nodes supply.
 
-use super::{Layout, subplan_of};
+use super::{Layout, referenced_subplan};
 use crate::builder::column_var;
-use crate::explain::range_of;
+use crate::explain::node_range;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::planner::inspect::replace_vars;
 use crate::planner::prep::copies;
@@ -19,7 +19,7 @@ const MAX_COLUMN_GROWTH_NODES: usize = 1000;
 
 impl Layout<'_> {
     /// The columns that some expressions read, each once, in the order of their first use.
-    pub(super) fn columns_of<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Expr> {
+    pub(super) fn referenced_columns<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Expr> {
         let (mut columns, mut seen) = (Vec::new(), HashSet::new());
         exprs.into_iter().for_each(|expr| self.collect_columns(expr, &mut columns));
         columns.into_iter().filter(|var| seen.insert((var.rt, var.attno))).map(Expr::Var).collect()
@@ -27,7 +27,7 @@ impl Layout<'_> {
 
     fn collect_columns(&self, expr: &Expr, columns: &mut Vec<Var>) {
         visit::visit(expr, 0, &mut |node, _| {
-            if let Some(id) = subplan_of(self.plan, node) {
+            if let Some(id) = referenced_subplan(self.plan, node) {
                 let subplan = &self.plan.subplans[id.index()];
                 subplan
                     .tests
@@ -56,13 +56,13 @@ impl Layout<'_> {
     }
 
     /// Returns the subset of `columns` that a node can supply to its parent.
-    pub(super) fn supplied_by(&self, node: NodeId, columns: Vec<Expr>) -> Vec<Expr> {
-        self.supplied_with(node, &self.plan.nodes[node.index()].output, columns)
+    pub(super) fn columns_supplied_by_node(&self, node: NodeId, columns: Vec<Expr>) -> Vec<Expr> {
+        self.columns_supplied_with_projections(node, &self.plan.nodes[node.index()].projections, columns)
     }
 
     /// Returns the subset of `columns` that a node can supply to its parent if only these projections are applied.
     /// Columns inside a subquery are not visible.
-    pub(super) fn supplied_with(
+    pub(super) fn columns_supplied_with_projections(
         &self,
         node: NodeId,
         projections: &[Projection],
@@ -74,15 +74,15 @@ impl Layout<'_> {
             ranges.extend(projections[last_level.unwrap_or(0)..].iter().filter_map(Projection::range));
             if last_level.is_none() {
                 let kind = &self.plan.nodes[id.index()].kind;
-                ranges.extend(range_of(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
+                ranges.extend(node_range(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
                 if let NodeKind::ForeignScan(scan) = kind {
-                    ranges.extend(scan.source.tables());
+                    ranges.extend(scan.source.table_ranges());
                 }
                 ranges.extend(self.computed_range(id));
                 open.extend(
                     children(kind)
                         .into_iter()
-                        .map(|child| (child, &self.plan.nodes[child.index()].output[..])),
+                        .map(|child| (child, &self.plan.nodes[child.index()].projections[..])),
                 );
             }
         }
@@ -94,15 +94,16 @@ impl Layout<'_> {
     pub(super) fn computed_range(&self, node: NodeId) -> Option<usize> {
         let slot = match &self.plan.nodes[node.index()].kind {
             NodeKind::Aggregate(node) => {
-                let moved = node.keys.iter().zip(&node.key_outs).filter(|(key, out)| key.slot != **out);
+                let moved =
+                    node.keys.iter().zip(&node.key_output_slots).filter(|(key, out)| key.slot != **out);
                 moved.map(|(_, out)| *out).chain(node.calls.iter().map(|call| call.out)).next()?
             }
-            NodeKind::ForeignScan(node) => node.remote.as_ref()?.columns.first()?.slot?,
+            NodeKind::ForeignScan(node) => node.remote_query.as_ref()?.columns.first()?.slot?,
             NodeKind::Window(node) => node.calls.first()?.out,
             NodeKind::ProjectSet(node) => node.calls.first()?.out,
             _ => return None,
         };
-        self.computed.get(&slot).map(|(range, _)| *range)
+        self.computed_columns_by_slot.get(&slot).map(|(range, _)| *range)
     }
 
     /// Returns a node's computed range-table entry, and its columns as expressions over the node's input.
@@ -110,8 +111,10 @@ impl Layout<'_> {
         let range = self.computed_range(node)?;
         let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };
         if let NodeKind::Aggregate(node) = &self.plan.nodes[node.index()].kind {
-            for (key, out) in node.keys.iter().zip(&node.key_outs) {
-                if let Some((_, attno)) = self.computed.get(out).filter(|(own, _)| *own == range) {
+            for (key, out) in node.keys.iter().zip(&node.key_output_slots) {
+                if let Some((_, attno)) =
+                    self.computed_columns_by_slot.get(out).filter(|(own, _)| *own == range)
+                {
                     values[*attno as usize - 1] = key.expr.clone();
                 }
             }
@@ -122,14 +125,14 @@ impl Layout<'_> {
     /// Appends to a row those of the `values` that it does not contain yet.
     pub(super) fn extend_row(&self, row: &mut Vec<Expr>, values: impl IntoIterator<Item = Expr>) {
         for value in values {
-            if self.find(row, &value).is_none() {
+            if self.find_in_row(row, &value).is_none() {
                 row.push(value);
             }
         }
     }
 
     /// Returns the first entry of a row that is equivalent to `value`.
-    pub(in crate::explain) fn find<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
+    pub(in crate::explain) fn find_in_row<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
         let wanted = self.normalize(value);
         row.iter().find(|entry| match (&self.normalize(entry), &wanted) {
             (Expr::Var(own), Expr::Var(other)) => (own.rt, own.attno) == (other.rt, other.attno),
@@ -159,26 +162,27 @@ impl Layout<'_> {
         if let Some(known) = self.normalized_columns.borrow().get(&column) {
             return known.clone();
         }
-        let essence = (!matches!(value, Expr::Const { .. }))
-            .then(|| self.normalize(value))
-            .filter(|essence| copies::size(essence) <= copies::size(value) + MAX_COLUMN_GROWTH_NODES);
+        let essence =
+            (!matches!(value, Expr::Const { .. })).then(|| self.normalize(value)).filter(|essence| {
+                copies::expr_node_count(essence) <= copies::expr_node_count(value) + MAX_COLUMN_GROWTH_NODES
+            });
         self.normalized_columns.borrow_mut().insert(column, essence.clone());
         essence
     }
 }
 
 pub(in crate::explain) fn is_column(plan: &Plan, expr: &Expr) -> bool {
-    matches!(expr, Expr::Var(_)) && subplan_of(plan, expr).is_none()
+    matches!(expr, Expr::Var(_)) && referenced_subplan(plan, expr).is_none()
 }
 
 /// Builds a column reference for display only, where the types of system columns and whole rows do not matter.
-pub(super) fn column(plan: &Plan, range: usize, attno: i16) -> Expr {
-    let ty = usize::try_from(attno - 1).ok().and_then(|at| plan.ranges[range].columns.get(at).copied());
+pub(super) fn display_column(plan: &Plan, range: usize, attno: i16) -> Expr {
+    let ty = usize::try_from(attno - 1).ok().and_then(|at| plan.ranges[range].column_types.get(at).copied());
     column_var(range, attno, ty.unwrap_or(ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 }))
 }
 
 pub(super) fn all_columns(plan: &Plan, range: usize) -> Vec<Expr> {
-    (1..).zip(&plan.ranges[range].columns).map(|(attno, ty)| column_var(range, attno, *ty)).collect()
+    (1..).zip(&plan.ranges[range].column_types).map(|(attno, ty)| column_var(range, attno, *ty)).collect()
 }
 
 /// Replaces the columns of a range-table entry by their values.
@@ -196,7 +200,7 @@ pub(in crate::explain) fn row_of(values: &[Expr]) -> Expr {
 }
 
 /// Iterates over a node and all its descendants.
-pub(super) fn subtree(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
+pub(super) fn subtree_nodes(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
     let mut open = vec![node];
     std::iter::from_fn(move || {
         let id = open.pop()?;

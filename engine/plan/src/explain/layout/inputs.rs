@@ -1,8 +1,8 @@
 //! The columns that each kind of node requests from its inputs.
 
-use super::build::{OutputRequest, RowFit};
-use super::columns::{all_columns, column, is_column, substitute, subtree};
-use super::{Layout, is_append, subplan_of};
+use super::build::{OutputRequest, RowRequirement};
+use super::columns::{all_columns, display_column, is_column, substitute, subtree_nodes};
+use super::{Layout, is_append, referenced_subplan};
 use crate::modify::{MarkedRow, ModifyTable, SourceMark};
 use crate::node::{GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, children};
 use redoubt_analyze::query::{CommandType, Expr};
@@ -28,7 +28,7 @@ impl Layout<'_> {
     }
 
     /// Returns, for each input of a node, the output row that the node requests from it.
-    pub(super) fn requests(
+    pub(super) fn input_requests(
         &self,
         id: NodeId,
         mut request: OutputRequest,
@@ -40,32 +40,35 @@ impl Layout<'_> {
             NodeKind::Offload { .. } => vec![request],
             _ if passes_on || is_append(kind) => {
                 self.extend_row(&mut request.row, self.junk_columns(id));
-                let fit =
-                    if matches!(kind, NodeKind::MergeAppend(_)) { RowFit::Member } else { RowFit::Exact };
-                vec![OutputRequest { fit, ..request }; inputs.len()]
+                let requirement = if matches!(kind, NodeKind::MergeAppend(_)) {
+                    RowRequirement::MergeAppendMember
+                } else {
+                    RowRequirement::Exact
+                };
+                vec![OutputRequest { requirement, ..request }; inputs.len()]
             }
             NodeKind::SubqueryScan { range, .. } => {
-                vec![OutputRequest::new(all_columns(self.plan, *range), RowFit::SubqueryScan(*range))]
+                vec![OutputRequest::new(all_columns(self.plan, *range), RowRequirement::SubqueryScan(*range))]
             }
             NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) => {
                 self.join_requests(id, &inputs, request)
             }
             NodeKind::ModifyTable(modify) => {
-                let mut row = self.modified_row(modify, &request.row);
+                let mut row = self.modify_table_input_row(modify, &request.row);
                 // The columns that identify a row of an inheritance tree come last, even after the columns of join
                 // conditions.
-                let leading = Some(self.columns_of(&row));
-                let identity = [TABLEOID, CTID].map(|attno| column(self.plan, modify.range, attno));
-                row.extend(identity.into_iter().filter(|_| modify.tree.is_some()));
-                vec![OutputRequest { row, fit: RowFit::Exact, leading }]
+                let leading_columns = Some(self.referenced_columns(&row));
+                let identity = [TABLEOID, CTID].map(|attno| display_column(self.plan, modify.range, attno));
+                row.extend(identity.into_iter().filter(|_| modify.target_tree.is_some()));
+                vec![OutputRequest { row, requirement: RowRequirement::Exact, leading_columns }]
             }
             NodeKind::BitmapHeapScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {
-                vec![OutputRequest::new(Vec::new(), RowFit::Exact); inputs.len()]
+                vec![OutputRequest::new(Vec::new(), RowRequirement::Exact); inputs.len()]
             }
             _ => {
                 let is_kept =
                     matches!(kind, NodeKind::Window(_) | NodeKind::Limit(_) | NodeKind::LockRows(_));
-                let fit = if is_kept { RowFit::Exact } else { RowFit::Loose };
+                let fit = if is_kept { RowRequirement::Exact } else { RowRequirement::ExtraColumnsAllowed };
                 inputs
                     .iter()
                     .map(|input| OutputRequest::new(self.input_row(id, *input, &request.row), fit))
@@ -77,15 +80,15 @@ impl Layout<'_> {
     /// Returns the row that a node needs from an input: its keys, then the other columns that it reads.
     fn input_row(&self, id: NodeId, input: NodeId, row: &[Expr]) -> Vec<Expr> {
         let node = &self.plan.nodes[id.index()];
-        let mut read = Vec::from_iter(row.iter().chain(conditions_of(node)).cloned());
+        let mut read = Vec::from_iter(row.iter().chain(node_conditions(node)).cloned());
         if let Some((range, values)) = self.computed_values(id) {
             read.iter_mut().for_each(|expr| substitute(expr, range, &values));
             read.extend(values);
         }
-        let (keys, mut row) = (keys_of(&node.kind), Vec::new());
+        let (keys, mut row) = (node_keys(&node.kind), Vec::new());
         self.extend_row(&mut row, read.iter().filter(|expr| keys.contains(expr)).cloned());
         self.extend_row(&mut row, keys);
-        self.extend_row(&mut row, self.supplied_by(input, self.columns_of(&read)));
+        self.extend_row(&mut row, self.columns_supplied_by_node(input, self.referenced_columns(&read)));
         row
     }
 
@@ -93,19 +96,23 @@ impl Layout<'_> {
     /// the query level returns, then those used in conditions.
     fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: OutputRequest) -> Vec<OutputRequest> {
         let node = &self.plan.nodes[id.index()];
-        let leading = request.leading.unwrap_or_else(|| self.columns_of(&request.row));
-        let mut read = Vec::from_iter(conditions_of(node));
+        let leading = request.leading_columns.unwrap_or_else(|| self.referenced_columns(&request.row));
+        let mut read = Vec::from_iter(node_conditions(node));
         if matches!(&node.kind, NodeKind::NestedLoop(join) if !join.params.is_empty()) {
             read.extend(self.lateral_exprs(inputs[0], inputs[1]));
         }
-        let mut columns = self.columns_of(read.into_iter().chain(&request.row));
+        let mut columns = self.referenced_columns(read.into_iter().chain(&request.row));
         columns.sort_by_cached_key(|column| {
             let range = if let Expr::Var(var) = column { var.rt } else { 0 };
             (range, leading.iter().position(|first| first == column).unwrap_or(usize::MAX))
         });
         let each = |input: &NodeId| {
-            let row = self.supplied_by(*input, columns.clone());
-            OutputRequest { row, fit: RowFit::Loose, leading: Some(leading.clone()) }
+            let row = self.columns_supplied_by_node(*input, columns.clone());
+            OutputRequest {
+                row,
+                requirement: RowRequirement::ExtraColumnsAllowed,
+                leading_columns: Some(leading.clone()),
+            }
         };
         inputs.iter().map(each).collect()
     }
@@ -113,15 +120,17 @@ impl Layout<'_> {
     /// The expressions on the inner side of a nested loop that read its outer side.
     fn lateral_exprs(&self, outer: NodeId, inner: NodeId) -> Vec<&Expr> {
         let mut exprs = Vec::new();
-        for id in subtree(self.plan, inner) {
+        for id in subtree_nodes(self.plan, inner) {
             let node = &self.plan.nodes[id.index()];
-            exprs.extend(conditions_of(node));
-            exprs.extend(node.output.iter().flat_map(|part| &part.values).map(|(expr, _)| expr));
+            exprs.extend(node_conditions(node));
+            exprs.extend(node.projections.iter().flat_map(|part| &part.values).map(|(expr, _)| expr));
             if let NodeKind::FunctionScan(scan) = &node.kind {
                 exprs.extend(scan.functions.iter().map(|function| &function.expr));
             }
         }
-        exprs.retain(|expr| !self.supplied_by(outer, self.columns_of([*expr])).is_empty());
+        exprs.retain(|expr| {
+            !self.columns_supplied_by_node(outer, self.referenced_columns([*expr])).is_empty()
+        });
         exprs
     }
 
@@ -129,19 +138,21 @@ impl Layout<'_> {
     /// operation.
     pub(super) fn junk_columns(&self, node: NodeId) -> Vec<Expr> {
         match &self.plan.nodes[node.index()].kind {
-            NodeKind::Limit(limit) if self.plan.nodes[limit.child.index()].output.is_empty() => {
+            NodeKind::Limit(limit) if self.plan.nodes[limit.child.index()].projections.is_empty() => {
                 self.junk_columns(limit.child)
             }
             NodeKind::LockRows(lock) => {
                 let mut marks = Vec::from_iter(&lock.recheck.marks);
                 marks.sort_by_key(|mark| !lock.locks.iter().any(|lock| lock.range == mark.range));
-                self.supplied_by(
+                self.columns_supplied_by_node(
                     lock.child,
                     marks.into_iter().flat_map(|mark| self.mark_columns(mark)).collect(),
                 )
             }
             NodeKind::SetOp(node) if !Behavior::RevisedExplain.is_on() => Vec::from_iter(
-                self.computed.get(&node.flag).map(|&(range, attno)| column(self.plan, range, attno)),
+                self.computed_columns_by_slot
+                    .get(&node.side_flag)
+                    .map(|&(range, attno)| display_column(self.plan, range, attno)),
             ),
             _ => Vec::new(),
         }
@@ -153,17 +164,17 @@ impl Layout<'_> {
         [row]
             .into_iter()
             .chain(is_tree.then_some(TABLEOID))
-            .map(|attno| column(self.plan, mark.range, attno))
+            .map(|attno| display_column(self.plan, mark.range, attno))
             .collect()
     }
 
     /// Returns the input row of a ModifyTable node: the new values, the row identity, and the columns of other tables
     /// that MERGE and RETURNING read.
-    fn modified_row(&self, modify: &ModifyTable, returning: &[Expr]) -> Vec<Expr> {
+    fn modify_table_input_row(&self, modify: &ModifyTable, returning: &[Expr]) -> Vec<Expr> {
         let Some(projection) = self.last_projection(modify.child) else { return Vec::new() };
         let mut values = projection.values.clone();
         values.sort_by_key(|(_, slot)| {
-            let assigned = modify.assigned.iter().find(|(_, own)| own == slot);
+            let assigned = modify.assigned_columns.iter().find(|(_, own)| own == slot);
             (assigned.map_or(i16::MAX, |(attno, _)| *attno), *slot)
         });
         let mut row = Vec::from_iter(values.into_iter().map(|(expr, _)| expr));
@@ -171,14 +182,17 @@ impl Layout<'_> {
             return row;
         }
         row.extend(self.assigned_subplans(&row));
-        let is_table = modify.tree.is_none() && modify.write_info.relation.kind != 'v';
+        let is_table = modify.target_tree.is_none() && modify.write_info.relation.kind != 'v';
         let others = modify.recheck.marks.iter().filter(|mark| mark.range != modify.range);
-        let mut read = Vec::from_iter(projection.hidden.iter().map(|(_, expr)| expr.clone()));
+        let mut read = Vec::from_iter(projection.hidden_targets.iter().map(|(_, expr)| expr.clone()));
         read.extend(others.flat_map(|mark| self.mark_columns(mark)));
-        row.extend(is_table.then(|| column(self.plan, modify.range, CTID)));
+        row.extend(is_table.then(|| display_column(self.plan, modify.range, CTID)));
         self.extend_row(
             &mut row,
-            self.supplied_by(modify.child, self.columns_of(read.iter().chain(returning))),
+            self.columns_supplied_by_node(
+                modify.child,
+                self.referenced_columns(read.iter().chain(returning)),
+            ),
         );
         row
     }
@@ -188,8 +202,8 @@ impl Layout<'_> {
         let mut found = std::collections::BTreeMap::new();
         for value in values {
             visit::visit(value, 0, &mut |node, _| {
-                let id = subplan_of(self.plan, node)
-                    .filter(|id| self.plan.subplans[id.index()].assigned_columns > 0);
+                let id = referenced_subplan(self.plan, node)
+                    .filter(|id| self.plan.subplans[id.index()].assigned_column_count > 0);
                 found.extend(id.map(|id| (id.index(), node.clone())));
                 true
             });
@@ -199,7 +213,7 @@ impl Layout<'_> {
 }
 
 /// Returns the expressions that a node sorts or groups by.
-pub(super) fn keys_of(kind: &NodeKind) -> Vec<Expr> {
+pub(super) fn node_keys(kind: &NodeKind) -> Vec<Expr> {
     let exprs = |keys: &[GroupKey]| Vec::from_iter(keys.iter().map(|key| key.expr.clone()));
     match kind {
         NodeKind::Sort { keys, .. } | NodeKind::MergeAppend(MergeAppend { keys, .. }) => {
@@ -208,21 +222,21 @@ pub(super) fn keys_of(kind: &NodeKind) -> Vec<Expr> {
         NodeKind::Unique { keys, .. } | NodeKind::Group { keys, .. } => exprs(keys),
         NodeKind::Aggregate(node) => exprs(&node.keys),
         NodeKind::SetOp(node) => exprs(&node.keys),
-        NodeKind::Window(node) => [exprs(&node.order), exprs(&node.partition)].concat(),
+        NodeKind::Window(node) => [exprs(&node.peer_keys), exprs(&node.partition_keys)].concat(),
         _ => Vec::new(),
     }
 }
 
 /// Returns the conditions and key expressions that a node evaluates for its rows.
-fn conditions_of(node: &PlanNode) -> impl Iterator<Item = &Expr> {
+fn node_conditions(node: &PlanNode) -> impl Iterator<Item = &Expr> {
     let (keys, condition): (&[Expr], _) = match &node.kind {
         NodeKind::NestedLoop(join) => (&[], join.condition.as_ref()),
-        NodeKind::HashJoin(join) => (&join.exprs, join.condition.as_ref()),
-        NodeKind::MergeJoin(join) => (&join.exprs, join.condition.as_ref()),
+        NodeKind::HashJoin(join) => (&join.key_exprs, join.condition.as_ref()),
+        NodeKind::MergeJoin(join) => (&join.key_exprs, join.condition.as_ref()),
         NodeKind::IndexScan(scan) => (&scan.order_by, Some(&scan.recheck)),
         NodeKind::BitmapHeapScan(scan) => (&[], Some(&scan.recheck)),
         NodeKind::ForeignScan(scan) => {
-            (scan.remote.as_ref().map_or(&[][..], |query| &query.value_exprs[..]), None)
+            (scan.remote_query.as_ref().map_or(&[][..], |query| &query.value_exprs[..]), None)
         }
         NodeKind::TidScan(scan) => (&scan.exprs, None),
         NodeKind::Result { one_time_filter, .. } => (&[], one_time_filter.as_ref()),

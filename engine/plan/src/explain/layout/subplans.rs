@@ -4,7 +4,7 @@
 //! level in the order written, an inner one before the one that contains it. A value passed between two of them takes a
 //! parameter number too, even if it is shown by name.
 
-use super::{Attachment, Layout, LineRole, SubPlanLabel, subplan_of};
+use super::{Attachment, Layout, LineRole, SubPlanLabel, referenced_subplan};
 use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
@@ -15,13 +15,13 @@ use std::collections::{HashMap, HashSet};
 #[derive(Default)]
 struct NumberingState {
     /// The subplans shown so far. A subplan that several lines call is shown at the first.
-    shown: HashSet<SubPlanId>,
-    params: usize,
+    shown_subplans: HashSet<SubPlanId>,
+    next_param_number: usize,
 }
 
 impl Layout<'_> {
     /// Adds all subplans and WITH queries to the statement's own lines.
-    pub(super) fn add_attached(&mut self) -> PgResult<()> {
+    pub(super) fn add_ctes_and_subplans(&mut self) -> PgResult<()> {
         let (plan, mut progress) = (self.plan, NumberingState::default());
         for (at, cte) in plan.ctes.iter().enumerate() {
             let Some(cte) = cte else { continue };
@@ -29,9 +29,9 @@ impl Layout<'_> {
             let top = self.add_root(cte.root, false)?;
             self.attach(0, Attachment::Cte(at), top);
             // The working table, the row recheck and the stored result each take a parameter number.
-            progress.params += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
+            progress.next_param_number += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
             self.add_subplans(top, &[], &mut progress)?;
-            progress.params += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
+            progress.next_param_number += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
             self.subplan_roots.push(top);
         }
         self.add_subplans(0, &[], &mut progress)
@@ -44,26 +44,30 @@ impl Layout<'_> {
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
         for &(id, at) in &calls {
             let level = levels.entry(id).or_insert(at);
-            *level = self.common_level(*level, at);
+            *level = self.common_level_top_line(*level, at);
         }
-        calls.retain(|(id, _)| progress.shown.insert(*id));
+        calls.retain(|(id, _)| progress.shown_subplans.insert(*id));
         calls.sort_by_key(|(id, _)| (levels[id], plan.subplans[id.index()].identity));
         for (id, at) in calls {
             let subplan = &plan.subplans[id.index()];
             let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
-            let is_init = subplan.init || subplan.caches_result && from_caller == 0;
-            let top = self.add_root(subplan.root, subplan.assigned_columns > 0)?;
-            match is_init {
+            let is_init_plan = subplan.is_init_plan || subplan.caches_result && from_caller == 0;
+            let top = self.add_root(subplan.root, subplan.assigned_column_count > 0)?;
+            match is_init_plan {
                 true => self.attach(levels[&id], Attachment::InitPlan(id), top),
                 false => self.attach(at, Attachment::SubPlan(id), top),
             }
-            progress.params += from_caller;
+            progress.next_param_number += from_caller;
             self.add_subplans(top, &subplan.outer_columns, progress)?;
             self.subplan_roots.push(top);
-            let first = progress.params;
-            progress.params += (subplan.assigned_columns + subplan.tests.len()).max(usize::from(is_init));
-            self.labels[id.index()] =
-                SubPlanLabel { number: self.subplan_roots.len(), is_init, params: first..progress.params };
+            let first = progress.next_param_number;
+            progress.next_param_number +=
+                (subplan.assigned_column_count + subplan.tests.len()).max(usize::from(is_init_plan));
+            self.labels[id.index()] = SubPlanLabel {
+                number: self.subplan_roots.len(),
+                is_init_plan,
+                params: first..progress.next_param_number,
+            };
         }
         Ok(())
     }
@@ -72,11 +76,11 @@ impl Layout<'_> {
     /// output rows come first, because a value may be shown at a different line than that of the node which computes
     /// it.
     fn subplan_calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
-        let (lines, mut calls) = (root..self.lines[root].end, Vec::new());
+        let (lines, mut calls) = (root..self.lines[root].subtree_end, Vec::new());
         for at in lines.clone().filter(|at| self.computes_output(*at)) {
-            for expr in &self.lines[at].row {
+            for expr in &self.lines[at].output_row {
                 visit::visit(expr, 0, &mut |node, _| {
-                    calls.extend(subplan_of(self.plan, node).map(|id| (id, at)));
+                    calls.extend(referenced_subplan(self.plan, node).map(|id| (id, at)));
                     !matches!(node, Expr::SubLink(_))
                 });
             }
@@ -89,6 +93,6 @@ impl Layout<'_> {
 
     fn attach(&mut self, line: usize, attached: Attachment, root: usize) {
         self.lines[root].parent = Some(line);
-        self.lines[line].attached.push((attached, root));
+        self.lines[line].attachments.push((attached, root));
     }
 }

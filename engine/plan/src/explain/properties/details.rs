@@ -2,12 +2,12 @@
 
 use super::{Explainer, Property};
 use crate::aggregate::Aggregation;
-use crate::explain::expr::{Prefix, Printer};
+use crate::explain::expr::{ColumnPrefix, Printer};
 use crate::explain::{CacheCounts, NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeKind, PlanNode, SortKey};
 use crate::planner::collation::collated_call;
-use crate::planner::path::index_paths::BOOL_EQUALS;
+use crate::planner::path::index_paths::BOOL_EQ_OPERATOR;
 use crate::scan::{CteScan, TuplestoreScan, ValuesScan};
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
@@ -18,30 +18,34 @@ use redoubt_functions::Datum;
 type Properties = Vec<(&'static str, Property)>;
 
 impl Explainer<'_> {
-    pub(super) fn details(&self, node: &PlanNode, stats: Option<NodeStats>) -> PgResult<Properties> {
+    pub(super) fn detail_properties(
+        &self,
+        node: &PlanNode,
+        stats: Option<NodeStats>,
+    ) -> PgResult<Properties> {
         let mut list = Properties::new();
         match &node.kind {
             NodeKind::IndexScan(scan) => {
                 let prefix = self.scan_prefix(scan.scan.range);
-                self.index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.range)?;
-                self.index_condition(&mut list, "Order By", &scan.order_by, scan.scan.range)?;
-                self.filter(&mut list, node, prefix, stats)?;
+                self.add_index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.range)?;
+                self.add_index_condition(&mut list, "Order By", &scan.order_by, scan.scan.range)?;
+                self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {
                 let prefix = self.scan_prefix(scan.scan.range);
-                self.condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
+                self.add_condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
                 add_rows_removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| {
-                    stats.recheck_filtered
+                    stats.removed_by_recheck
                 });
-                self.filter(&mut list, node, prefix, stats)?;
+                self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapIndexScan(scan) => {
-                self.index_condition(&mut list, "Index Cond", &scan.exprs, scan.range)?;
+                self.add_index_condition(&mut list, "Index Cond", &scan.exprs, scan.range)?;
             }
             NodeKind::TidScan(scan) => {
                 let prefix = self.scan_prefix(scan.scan.range);
-                self.condition(&mut list, "TID Cond", &scan.exprs, prefix)?;
-                self.filter(&mut list, node, prefix, stats)?;
+                self.add_condition(&mut list, "TID Cond", &scan.exprs, prefix)?;
+                self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::SeqScan(scan) => {
                 if let Some(sample) = &scan.sample {
@@ -50,72 +54,84 @@ impl Explainer<'_> {
                         text += word;
                         text += &self
                             .printer()
-                            .condition(std::slice::from_ref(expr), Prefix::IfMultipleRelations)?;
+                            .print_condition(std::slice::from_ref(expr), ColumnPrefix::IfMultipleRelations)?;
                         text.push(')');
                     }
                     list.push(("Sampling", Property::Text(text)));
                 }
-                self.filter(&mut list, node, self.scan_prefix(scan.scan.range), stats)?;
+                self.add_filter(&mut list, node, self.scan_prefix(scan.scan.range), stats)?;
             }
             NodeKind::ForeignScan(scan) => {
                 let prefix = scan
-                    .table
+                    .table_columns
                     .as_ref()
-                    .map_or(Prefix::IfMultipleRelations, |table| self.scan_prefix(table.range));
-                self.filter(&mut list, node, prefix, stats)?;
+                    .map_or(ColumnPrefix::IfMultipleRelations, |table| self.scan_prefix(table.range));
+                self.add_filter(&mut list, node, prefix, stats)?;
                 list.extend(self.foreign_details(scan)?);
             }
             NodeKind::FunctionScan(scan) => {
-                list.extend(self.function_calls(scan)?);
-                self.filter(&mut list, node, self.scan_prefix(scan.range), stats)?
+                list.extend(self.function_call_property(scan)?);
+                self.add_filter(&mut list, node, self.scan_prefix(scan.range), stats)?
             }
             NodeKind::ValuesScan(ValuesScan { range, .. })
             | NodeKind::TuplestoreScan(TuplestoreScan { range, .. })
             | NodeKind::CteScan(CteScan { range, .. })
             | NodeKind::WorkTableScan(CteScan { range, .. }) => {
-                self.filter(&mut list, node, self.scan_prefix(*range), stats)?
+                self.add_filter(&mut list, node, self.scan_prefix(*range), stats)?
             }
             // PostgreSQL names the subquery here.
-            NodeKind::SubqueryScan { .. } => self.filter(&mut list, node, Prefix::Always, stats)?,
+            NodeKind::SubqueryScan { .. } => self.add_filter(&mut list, node, ColumnPrefix::Always, stats)?,
             NodeKind::Result { one_time_filter, .. } => {
                 let once = one_time_filter.iter().flat_map(|once| &once.exprs).cloned().collect::<Vec<_>>();
-                self.condition(&mut list, "One-Time Filter", &once, Prefix::IfMultipleRelations)?;
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_condition(&mut list, "One-Time Filter", &once, ColumnPrefix::IfMultipleRelations)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::NestedLoop(join) => {
-                self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_join_filter(&mut list, &join.condition, stats)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::MergeJoin(join) => {
-                self.condition(&mut list, "Merge Cond", &join.exprs, Prefix::IfMultipleRelations)?;
-                self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_condition(
+                    &mut list,
+                    "Merge Cond",
+                    &join.key_exprs,
+                    ColumnPrefix::IfMultipleRelations,
+                )?;
+                self.add_join_filter(&mut list, &join.condition, stats)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::HashJoin(join) => {
-                self.condition(&mut list, "Hash Cond", &join.exprs, Prefix::IfMultipleRelations)?;
-                self.join_filter(&mut list, &join.condition, stats)?;
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_condition(
+                    &mut list,
+                    "Hash Cond",
+                    &join.key_exprs,
+                    ColumnPrefix::IfMultipleRelations,
+                )?;
+                self.add_join_filter(&mut list, &join.condition, stats)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Aggregate(aggregation) => {
-                self.group_properties(&mut list, aggregation)?;
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_group_properties(&mut list, aggregation)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Memoize { keys, .. } => {
-                let keys = keys.iter().map(|key| self.printer().expr(&key.expr, Prefix::IfMultipleRelations));
+                let keys = keys
+                    .iter()
+                    .map(|key| self.printer().print_expr(&key.expr, ColumnPrefix::IfMultipleRelations));
                 list.push(("Cache Key", Property::List(keys.collect::<PgResult<_>>()?)));
                 list.push(("Cache Mode", Property::Text("binary".to_owned())));
             }
             NodeKind::Group { keys, .. } => {
                 list.push(("Group Key", self.group_key_list(keys)?));
-                self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?;
+                self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Sort { keys, .. }
             | NodeKind::MergeAppend(MergeAppend { keys, is_disjoint: false, .. }) => {
-                self.sort_properties(&mut list, keys)?
+                self.add_sort_properties(&mut list, keys)?
             }
-            NodeKind::Window(window) => self.window_properties(&mut list, node, window, stats)?,
-            NodeKind::ModifyTable(modify) => self.modify_properties(&mut list, modify)?,
-            _ => self.filter(&mut list, node, Prefix::IfMultipleRelations, stats)?,
+            NodeKind::Window(window) => self.add_window_properties(&mut list, node, window, stats)?,
+            NodeKind::ModifyTable(modify) => self.add_modify_properties(&mut list, modify)?,
+            _ => self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?,
         }
         if let Some(detail) = stats.and_then(|stats| stats.detail) {
             add_node_detail(&mut list, detail);
@@ -123,18 +139,24 @@ impl Explainer<'_> {
         Ok(list)
     }
 
-    fn function_calls(&self, scan: &crate::scan::FunctionScan) -> PgResult<Option<(&'static str, Property)>> {
+    fn function_call_property(
+        &self,
+        scan: &crate::scan::FunctionScan,
+    ) -> PgResult<Option<(&'static str, Property)>> {
         if !self.options.verbose {
             return Ok(None);
         }
         let name =
             if scan.functions[0].expr.is_table_func() { "Table Function Call" } else { "Function Call" };
-        let calls = scan.functions.iter().map(|function| self.printer().expr(&function.expr, Prefix::Always));
+        let calls = scan
+            .functions
+            .iter()
+            .map(|function| self.printer().print_expr(&function.expr, ColumnPrefix::Always));
         Ok(Some((name, Property::Text(calls.collect::<PgResult<Vec<_>>>()?.join(", ")))))
     }
 
     /// Adds an index condition, commuted if necessary so that the indexed column is on the left.
-    fn index_condition(
+    fn add_index_condition(
         &self,
         list: &mut Properties,
         name: &'static str,
@@ -148,7 +170,7 @@ impl Explainer<'_> {
             _ => &mut [],
         }) {
             let is_own =
-                |arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
+                |arg| visit::any_node(arg, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
             if let (CallForm::Operator { oid, .. }, [left, right]) = (&mut call.form, &call.args[..])
                 && !is_own(left)
                 && is_own(right)
@@ -159,48 +181,48 @@ impl Explainer<'_> {
                 call.args.reverse();
             }
         }
-        self.condition(list, name, &exprs, self.scan_prefix(range))
+        self.add_condition(list, name, &exprs, self.scan_prefix(range))
     }
 
-    fn condition(
+    fn add_condition(
         &self,
         list: &mut Properties,
         name: &'static str,
         exprs: &[Expr],
-        prefix: Prefix,
+        prefix: ColumnPrefix,
     ) -> PgResult<()> {
         if !exprs.is_empty() {
-            list.push((name, Property::Text(self.printer().condition(exprs, prefix)?)));
+            list.push((name, Property::Text(self.printer().print_condition(exprs, prefix)?)));
         }
         Ok(())
     }
 
-    fn filter(
+    fn add_filter(
         &self,
         list: &mut Properties,
         node: &PlanNode,
-        prefix: Prefix,
+        prefix: ColumnPrefix,
         stats: Option<NodeStats>,
     ) -> PgResult<()> {
         let Some(filter) = &node.filter else { return Ok(()) };
-        self.condition(list, "Filter", &filter.exprs, prefix)?;
-        add_rows_removed(list, "Rows Removed by Filter", stats, |stats| stats.filtered);
+        self.add_condition(list, "Filter", &filter.exprs, prefix)?;
+        add_rows_removed(list, "Rows Removed by Filter", stats, |stats| stats.removed_by_filter);
         Ok(())
     }
 
-    fn join_filter(
+    fn add_join_filter(
         &self,
         list: &mut Properties,
         condition: &Option<Filter>,
         stats: Option<NodeStats>,
     ) -> PgResult<()> {
         let Some(filter) = condition else { return Ok(()) };
-        self.condition(list, "Join Filter", &filter.exprs, Prefix::IfMultipleRelations)?;
-        add_rows_removed(list, "Rows Removed by Join Filter", stats, |stats| stats.join_filtered);
+        self.add_condition(list, "Join Filter", &filter.exprs, ColumnPrefix::IfMultipleRelations)?;
+        add_rows_removed(list, "Rows Removed by Join Filter", stats, |stats| stats.removed_by_join_filter);
         Ok(())
     }
 
-    fn group_properties(&self, list: &mut Properties, node: &Aggregation) -> PgResult<()> {
+    fn add_group_properties(&self, list: &mut Properties, node: &Aggregation) -> PgResult<()> {
         let Some(sets) = &node.sets else {
             if !node.keys.is_empty() {
                 list.push(("Group Key", self.group_key_list(&node.keys)?));
@@ -208,7 +230,7 @@ impl Explainer<'_> {
             return Ok(());
         };
         if let Property::List(keys) = self.group_key_list(&node.keys)? {
-            list.extend(super::grouping_sets::properties(sets, &keys));
+            list.extend(super::grouping_sets::grouping_set_properties(sets, &keys));
         }
         Ok(())
     }
@@ -216,19 +238,22 @@ impl Explainer<'_> {
     /// Prints grouping keys as they appear in the input's output row.
     pub(super) fn group_key_list(&self, keys: &[GroupKey]) -> PgResult<Property> {
         let printer = Printer { line_index: self.layout.lines[self.line_index].inputs[0], ..self.printer() };
-        Ok(Property::List(keys.iter().map(|key| printer.key(&key.expr)).collect::<PgResult<_>>()?))
+        Ok(Property::List(keys.iter().map(|key| printer.print_key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
     /// Prints a sort key. It uses the text of the first output row entry that has the same value, ignoring collations.
-    fn sort_key(&self, key: &SortKey) -> PgResult<String> {
-        self.printer()
-            .key(self.layout.find(&self.layout.lines[self.line_index].row, &key.expr).unwrap_or(&key.expr))
+    fn print_sort_key(&self, key: &SortKey) -> PgResult<String> {
+        self.printer().print_key(
+            self.layout
+                .find_in_row(&self.layout.lines[self.line_index].output_row, &key.expr)
+                .unwrap_or(&key.expr),
+        )
     }
 
     fn sort_key_list(&self, keys: &[SortKey]) -> PgResult<Property> {
         let mut texts = Vec::with_capacity(keys.len());
         for key in keys {
-            let mut text = self.sort_key(key)?;
+            let mut text = self.print_sort_key(key)?;
             text.push_str(&self.printer().collate_clause(key.expr.ty())?);
             if key.descending {
                 text.push_str(" DESC");
@@ -244,12 +269,12 @@ impl Explainer<'_> {
         Ok(Property::List(texts))
     }
 
-    fn modify_properties(&self, list: &mut Properties, node: &ModifyTable) -> PgResult<()> {
-        for table in node.tree.iter().flat_map(|tree| &tree.tables) {
-            let (operation, on, _) = self.target_title(&table.node)?;
+    fn add_modify_properties(&self, list: &mut Properties, node: &ModifyTable) -> PgResult<()> {
+        for table in node.target_tree.iter().flat_map(|tree| &tree.tables) {
+            let (operation, on, _) = self.modify_table_title(&table.node)?;
             list.push(("", Property::Line(format!("{operation}{on}"))));
         }
-        let Some(conflict) = &node.conflict else { return Ok(()) };
+        let Some(conflict) = &node.on_conflict else { return Ok(()) };
         let resolution = if conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
         list.push(("Conflict Resolution", Property::Text(resolution.to_owned())));
         if !conflict.arbiters.is_empty() {
@@ -257,7 +282,7 @@ impl Explainer<'_> {
             list.push(("Conflict Arbiter Indexes", Property::List(names)));
         }
         if let Some(condition) = conflict.update.as_ref().and_then(|update| update.condition.as_ref()) {
-            self.condition(list, "Conflict Filter", &condition.exprs, Prefix::Always)?;
+            self.add_condition(list, "Conflict Filter", &condition.exprs, ColumnPrefix::Always)?;
         }
         Ok(())
     }
@@ -275,7 +300,7 @@ fn as_boolean_equality(condition: &Expr) -> Expr {
     let mut shown =
         collated_call(|_, _| Err(PgError::internal("this call is only shown")), "booleq", args, BOOL_TYPE);
     if let Expr::Call(call) = &mut shown {
-        call.form = CallForm::Operator { oid: BOOL_EQUALS, symbol: "=".into() };
+        call.form = CallForm::Operator { oid: BOOL_EQ_OPERATOR, symbol: "=".into() };
     }
     shown
 }
@@ -283,32 +308,38 @@ fn as_boolean_equality(condition: &Expr) -> Expr {
 /// Adds the measurements that are specific to one kind of node.
 fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
     match detail {
-        NodeDetail::Sort { method, kib, disk } => {
-            let place = if disk { "Disk" } else { "Memory" };
-            list.push(("", Property::Line(format!("Sort Method: {method}  {place}: {kib}kB"))));
+        NodeDetail::Sort { method, space_kib, spilled_to_disk } => {
+            let place = if spilled_to_disk { "Disk" } else { "Memory" };
+            list.push(("", Property::Line(format!("Sort Method: {method}  {place}: {space_kib}kB"))));
             list.push(("Sort Method", Property::StructuredWord(method)));
-            list.push(("Sort Space Used", Property::StructuredCount(kib)));
+            list.push(("Sort Space Used", Property::StructuredCount(space_kib)));
             list.push(("Sort Space Type", Property::StructuredWord(place)));
         }
-        NodeDetail::Pushdown { pages, aggregated, kib } => {
-            let folded = if aggregated > 0 { format!(" aggregated={aggregated}") } else { String::new() };
-            list.push(("", Property::Line(format!("Storage Pushdown: pages={pages} sent={kib}kB{folded}"))));
-            list.push(("Pushdown Aggregated Pages", Property::StructuredCount(aggregated)));
+        NodeDetail::Pushdown { filtered_pages, aggregated_pages, transferred_kib } => {
+            let folded =
+                if aggregated_pages > 0 { format!(" aggregated={aggregated_pages}") } else { String::new() };
+            list.push((
+                "",
+                Property::Line(format!(
+                    "Storage Pushdown: pages={filtered_pages} sent={transferred_kib}kB{folded}"
+                )),
+            ));
+            list.push(("Pushdown Aggregated Pages", Property::StructuredCount(aggregated_pages)));
             list.extend([
-                ("Pushdown Pages", Property::StructuredCount(pages)),
-                ("Pushdown Sent", Property::StructuredCount(kib)),
+                ("Pushdown Pages", Property::StructuredCount(filtered_pages)),
+                ("Pushdown Sent", Property::StructuredCount(transferred_kib)),
             ]);
         }
-        NodeDetail::Hash { buckets, batches, kib } => {
-            let line = format!("Buckets: {buckets}  Batches: {batches}  Memory Usage: {kib}kB");
+        NodeDetail::Hash { buckets, batches, memory_kib } => {
+            let line = format!("Buckets: {buckets}  Batches: {batches}  Memory Usage: {memory_kib}kB");
             list.push(("", Property::Line(line)));
             list.push(("Hash Buckets", Property::StructuredCount(buckets)));
             list.push(("Original Hash Buckets", Property::StructuredCount(buckets)));
             list.push(("Hash Batches", Property::StructuredCount(batches)));
             list.push(("Original Hash Batches", Property::StructuredCount(batches)));
-            list.push(("Peak Memory Usage", Property::StructuredCount(kib)));
+            list.push(("Peak Memory Usage", Property::StructuredCount(memory_kib)));
         }
-        NodeDetail::HashAggregate { batches, kib, disk_kib } => {
+        NodeDetail::HashAggregate { batches, memory_kib: kib, disk_kib } => {
             let mut line = format!("Batches: {batches}  Memory Usage: {kib}kB");
             if batches > 1 {
                 line.push_str(&format!("  Disk Usage: {disk_kib}kB"));
@@ -318,7 +349,7 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
             list.push(("Peak Memory Usage", Property::StructuredCount(kib)));
             list.push(("Disk Usage", Property::StructuredCount(disk_kib)));
         }
-        NodeDetail::Cache(CacheCounts { hits, misses, evictions, overflows, peak_kib }) => {
+        NodeDetail::Memoize(CacheCounts { hits, misses, evictions, overflows, peak_kib }) => {
             let line =
                 format!("Hits: {hits}  Misses: {misses}  Evictions: {evictions}  Overflows: {overflows}");
             list.push(("", Property::Line(format!("{line}  Memory Usage: {peak_kib}kB"))));
@@ -328,7 +359,7 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
             list.push(("Cache Overflows", Property::StructuredCount(overflows)));
             list.push(("Peak Memory Usage", Property::StructuredCount(peak_kib)));
         }
-        NodeDetail::Readers(count) => list.push(("Readers", Property::Count(count))),
+        NodeDetail::ParallelReaders(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),
         NodeDetail::HeapBlocks { exact, lossy } => {
             let mut line = "Heap Blocks:".to_owned();
@@ -343,10 +374,10 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
             list.push(("Exact Heap Blocks", Property::StructuredCount(exact)));
             list.push(("Lossy Heap Blocks", Property::StructuredCount(lossy)));
         }
-        NodeDetail::Merged(counts) => add_merge_counts(list, counts),
-        NodeDetail::Conflicts { inserted, conflicting } => {
-            list.push(("Tuples Inserted", Property::Count(inserted)));
-            list.push(("Conflicting Tuples", Property::Count(conflicting)));
+        NodeDetail::MergeCounts(counts) => add_merge_counts(list, counts),
+        NodeDetail::Conflicts { inserted_rows, conflicting_rows } => {
+            list.push(("Tuples Inserted", Property::Count(inserted_rows)));
+            list.push(("Conflicting Tuples", Property::Count(conflicting_rows)));
         }
     }
 }
@@ -376,15 +407,15 @@ fn add_rows_removed(
 }
 
 impl Explainer<'_> {
-    fn sort_properties(&self, list: &mut Properties, keys: &[SortKey]) -> PgResult<()> {
+    fn add_sort_properties(&self, list: &mut Properties, keys: &[SortKey]) -> PgResult<()> {
         list.push(("Sort Key", self.sort_key_list(keys)?));
-        let presorted = keys.iter().filter(|key| key.presorted).map(|key| self.sort_key(key));
+        let presorted = keys.iter().filter(|key| key.presorted).map(|key| self.print_sort_key(key));
         let presorted: Vec<String> = presorted.collect::<PgResult<_>>()?;
         list.extend((!presorted.is_empty()).then_some(("Presorted Key", Property::List(presorted))));
         Ok(())
     }
 
-    fn window_properties(
+    fn add_window_properties(
         &self,
         list: &mut Properties,
         node: &PlanNode,
@@ -392,16 +423,16 @@ impl Explainer<'_> {
         stats: Option<NodeStats>,
     ) -> PgResult<()> {
         let Some(definition) = self.window_definition(window)? else {
-            self.filter(list, node, Prefix::IfMultipleRelations, stats)?;
-            return self.run_condition(list, window);
+            self.add_filter(list, node, ColumnPrefix::IfMultipleRelations, stats)?;
+            return self.add_run_condition(list, window);
         };
         list.push(definition);
-        self.run_condition(list, window)?;
-        self.filter(list, node, Prefix::IfMultipleRelations, stats)
+        self.add_run_condition(list, window)?;
+        self.add_filter(list, node, ColumnPrefix::IfMultipleRelations, stats)
     }
 
-    fn run_condition(&self, list: &mut Properties, window: &crate::window::WindowAgg) -> PgResult<()> {
+    fn add_run_condition(&self, list: &mut Properties, window: &crate::window::WindowAgg) -> PgResult<()> {
         let Some(condition) = &window.run_condition else { return Ok(()) };
-        self.condition(list, "Run Condition", &condition.exprs, Prefix::IfMultipleRelations)
+        self.add_condition(list, "Run Condition", &condition.exprs, ColumnPrefix::IfMultipleRelations)
     }
 }

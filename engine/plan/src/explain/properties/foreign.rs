@@ -32,9 +32,9 @@ impl Explainer<'_> {
             ForeignSource::Table(range) => {
                 list.extend(self.foreign_file(range)?.map(|name| ("Foreign File", name)))
             }
-            _ => list.push(("Relations", self.relations(&scan.source)?)),
+            _ => list.push(("Relations", self.describe_relations(&scan.source)?)),
         }
-        if let Some(query) = scan.remote.as_ref().filter(|_| self.options.verbose) {
+        if let Some(query) = scan.remote_query.as_ref().filter(|_| self.options.verbose) {
             list.push(("Remote SQL", self.remote_sql(query)?));
         }
         Ok(list.into_iter().map(|(name, text)| (name, Property::Text(text))).collect())
@@ -47,25 +47,31 @@ impl Explainer<'_> {
         Ok(options.iter().flatten().find_map(|option| option.strip_prefix("filename=").map(str::to_owned)))
     }
 
-    fn relations(&self, source: &ForeignSource) -> PgResult<String> {
+    fn describe_relations(&self, source: &ForeignSource) -> PgResult<String> {
         Ok(match source {
             ForeignSource::Table(range) => self.scan_title("", *range)?.1.replacen(" on ", "", 1),
-            ForeignSource::Aggregate(_, input) => format!("Aggregate on ({})", self.relations(input)?),
+            ForeignSource::Aggregate(_, input) => {
+                format!("Aggregate on ({})", self.describe_relations(input)?)
+            }
             ForeignSource::Join(join, sides) => {
                 let word = match join {
                     JoinType::Left => "LEFT",
                     JoinType::Full => "FULL",
                     _ => "INNER",
                 };
-                format!("({}) {word} JOIN ({})", self.relations(&sides[0])?, self.relations(&sides[1])?)
+                format!(
+                    "({}) {word} JOIN ({})",
+                    self.describe_relations(&sides[0])?,
+                    self.describe_relations(&sides[1])?
+                )
             }
         })
     }
 
     /// Returns the remote SQL. Values that are not known before the scan starts are shown as `$1`, `$2` and so on.
     fn remote_sql(&self, query: &RemoteQuery) -> PgResult<String> {
-        let (mut sql, mut parameters) = (query.texts[0].clone(), 0);
-        for (expr, following) in query.value_exprs.iter().zip(&query.texts[1..]) {
+        let (mut sql, mut parameters) = (query.sql_fragments[0].clone(), 0);
+        for (expr, following) in query.value_exprs.iter().zip(&query.sql_fragments[1..]) {
             sql += &match expr {
                 Expr::Const { value: Datum::Null, .. } => "NULL".to_owned(),
                 Expr::Const { value, ty } => {

@@ -4,15 +4,15 @@ use super::Property;
 use crate::aggregate::GroupingSets;
 
 /// Returns the properties of the grouping sets. `keys` holds the printed text of each of the node's keys.
-pub(super) fn properties(sets: &GroupingSets, keys: &[String]) -> Vec<(&'static str, Property)> {
+pub(super) fn grouping_set_properties(sets: &GroupingSets, keys: &[String]) -> Vec<(&'static str, Property)> {
     let texts = |numbers: &[usize]| Vec::from_iter(numbers.iter().map(|key| keys[*key].clone()));
     let (mut lines, mut passes) = (Vec::new(), Vec::new());
-    for (_, numbers) in &sets.hashed {
+    for (_, numbers) in &sets.hashed_sets {
         lines.push(format!("Hash Key: {}", texts(numbers).join(", ")));
         let lists = Property::Items("Hash Key", vec![Property::List(texts(numbers))]);
         passes.push(Property::Object(vec![("Hash Keys", lists)]));
     }
-    for (at, round) in sets.sorted.iter().enumerate() {
+    for (at, round) in sets.sorted_passes.iter().enumerate() {
         let (order, mut fields, mut lists) = (texts(&round.keys), Vec::new(), Vec::new());
         let indent = if at > 0 { "  " } else { "" };
         if at > 0 {

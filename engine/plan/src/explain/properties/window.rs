@@ -1,6 +1,6 @@
 //! Prints the definition of a window for EXPLAIN.
 
-use super::{Explainer, Prefix, Property};
+use super::{ColumnPrefix, Explainer, Property};
 use crate::window::{BuiltinWindow as B, WindowAgg, WindowFunction};
 use redoubt_analyze::query::{FrameBound, FrameExclude, FrameMode};
 use redoubt_error::PgResult;
@@ -12,21 +12,21 @@ impl Explainer<'_> {
             return Ok(None);
         }
         let mut parts = Vec::new();
-        for (words, keys) in [("PARTITION BY", &window.partition), ("ORDER BY", &window.order)] {
+        for (words, keys) in [("PARTITION BY", &window.partition_keys), ("ORDER BY", &window.peer_keys)] {
             if let Property::List(keys) = self.group_key_list(keys)?
                 && !keys.is_empty()
             {
                 parts.push(format!("{words} {}", keys.join(", ")));
             }
         }
-        parts.extend(self.frame(window)?);
+        parts.extend(self.frame_clause(window)?);
         Ok(Some((
             "Window",
             Property::Text(format!("{} AS ({})", quote_identifier(&window.name), parts.join(" "))),
         )))
     }
 
-    fn frame(&self, window: &WindowAgg) -> PgResult<Option<String>> {
+    fn frame_clause(&self, window: &WindowAgg) -> PgResult<Option<String>> {
         let ignores_frame = |function: &WindowFunction| {
             matches!(
                 function,
@@ -43,11 +43,11 @@ impl Explainer<'_> {
             Ok(match bound {
                 FrameBound::UnboundedPreceding => "UNBOUNDED PRECEDING".into(),
                 FrameBound::Preceding(offset) => {
-                    self.printer().expr(offset, Prefix::IfMultipleRelations)? + " PRECEDING"
+                    self.printer().print_expr(offset, ColumnPrefix::IfMultipleRelations)? + " PRECEDING"
                 }
                 FrameBound::CurrentRow => "CURRENT ROW".into(),
                 FrameBound::Following(offset) => {
-                    self.printer().expr(offset, Prefix::IfMultipleRelations)? + " FOLLOWING"
+                    self.printer().print_expr(offset, ColumnPrefix::IfMultipleRelations)? + " FOLLOWING"
                 }
                 FrameBound::UnboundedFollowing => "UNBOUNDED FOLLOWING".into(),
             })

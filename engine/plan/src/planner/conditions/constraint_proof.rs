@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn is_implied(
+pub fn is_predicate_implied(
     query: Query,
     conditions: &[&Expr],
     predicate: &Expr,

@@ -5,7 +5,7 @@
 //! src/backend/optimizer/plan/initsplan.c. The identities behind `min_left` and `min_right` are explained in
 //! src/backend/optimizer/README, "Valid OUTER JOIN Optimizations".
 
-use super::clause::{Clause, operator_of};
+use super::clause::{Clause, as_binary_operator};
 use crate::join::JoinType;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner, SpecialJoin};
@@ -28,7 +28,7 @@ pub(crate) enum JoinItem {
 struct SubtreeInfo {
     rels: RelSet,
     /// The relations of the subtree that take part in inner joins.
-    inner_joined: RelSet,
+    inner_join_rels: RelSet,
     items: Vec<JoinItem>,
 }
 
@@ -36,15 +36,15 @@ struct SubtreeInfo {
 struct QualContext<'s> {
     scope: &'s RelSet,
     /// For an outer join's own condition, the relations that are needed to perform that join.
-    outer_scope: Option<&'s RelSet>,
+    outer_join_scope: Option<&'s RelSet>,
     /// The side of the outer join that is preserved.
-    preserved: Option<&'s RelSet>,
-    below_outer: bool,
+    preserved_side: Option<&'s RelSet>,
+    is_below_outer_join: bool,
 }
 
 impl LevelPlanner<'_, '_> {
     /// Distributes all conditions and returns the join list.
-    pub(crate) fn deconstruct(&mut self, tree: JoinTree) -> PgResult<Vec<JoinItem>> {
+    pub(crate) fn deconstruct_join_tree(&mut self, tree: JoinTree) -> PgResult<Vec<JoinItem>> {
         let scope = self.deconstruct_node(tree, false)?;
         for clause in self.implied_restrictions()? {
             self.attach_clause(clause);
@@ -57,7 +57,7 @@ impl LevelPlanner<'_, '_> {
         match tree {
             JoinTree::Rel(range) => Ok(SubtreeInfo {
                 rels: RelSet::single(range),
-                inner_joined: RelSet::new(),
+                inner_join_rels: RelSet::new(),
                 items: vec![JoinItem::Rel(range)],
             }),
             JoinTree::From { items, quals } => self.deconstruct_from(items, quals, below_outer),
@@ -71,22 +71,28 @@ impl LevelPlanner<'_, '_> {
         &mut self,
         items: Vec<JoinTree>,
         quals: Vec<Expr>,
-        below_outer: bool,
+        is_below_outer_join: bool,
     ) -> PgResult<SubtreeInfo> {
-        let mut scope = SubtreeInfo { rels: RelSet::new(), inner_joined: RelSet::new(), items: Vec::new() };
+        let mut scope =
+            SubtreeInfo { rels: RelSet::new(), inner_join_rels: RelSet::new(), items: Vec::new() };
         let single = items.len() == 1;
         for item in items {
-            let inner = self.deconstruct_node(item, below_outer)?;
-            scope.rels.add(&inner.rels);
-            scope.inner_joined = inner.inner_joined;
+            let inner = self.deconstruct_node(item, is_below_outer_join)?;
+            scope.rels.union_with(&inner.rels);
+            scope.inner_join_rels = inner.inner_join_rels;
             self.append_items(&mut scope.items, inner.items, self.builder.ctx.settings.from_collapse_limit);
         }
         if !single {
-            scope.inner_joined = scope.rels.clone();
+            scope.inner_join_rels = scope.rels.clone();
         }
         for qual in quals {
-            let place = QualContext { scope: &scope.rels, outer_scope: None, preserved: None, below_outer };
-            self.distribute(qual, &place)?;
+            let place = QualContext {
+                scope: &scope.rels,
+                outer_join_scope: None,
+                preserved_side: None,
+                is_below_outer_join,
+            };
+            self.distribute_qual(qual, &place)?;
         }
         Ok(scope)
     }
@@ -107,69 +113,84 @@ impl LevelPlanner<'_, '_> {
         left: JoinTree,
         right: JoinTree,
         quals: Vec<Expr>,
-        below_outer: bool,
+        is_below_outer_join: bool,
     ) -> PgResult<SubtreeInfo> {
         let (left_below, right_below) = match join {
-            JoinType::Inner | JoinType::Semi => (below_outer, below_outer),
-            JoinType::Left | JoinType::Anti => (below_outer, true),
+            JoinType::Inner | JoinType::Semi => (is_below_outer_join, is_below_outer_join),
+            JoinType::Left | JoinType::Anti => (is_below_outer_join, true),
             JoinType::Full => (true, true),
             JoinType::Right => unreachable!("right joins were turned around"),
         };
         let left = self.deconstruct_node(left, left_below)?;
         let right = self.deconstruct_node(right, right_below)?;
         let rels = left.rels.union(&right.rels);
-        let inner_joined = match join {
+        let inner_join_rels = match join {
             JoinType::Inner => rels.clone(),
             JoinType::Full => RelSet::new(),
-            _ => left.inner_joined.union(&right.inner_joined),
+            _ => left.inner_join_rels.union(&right.inner_join_rels),
         };
         match join {
-            JoinType::Left | JoinType::Anti => self.nullable.add(&right.rels),
-            JoinType::Full => self.nullable.add(&rels),
+            JoinType::Left | JoinType::Anti => self.nullable_rels.union_with(&right.rels),
+            JoinType::Full => self.nullable_rels.union_with(&rels),
             _ => {}
         }
         if join == JoinType::Inner {
             for qual in quals {
-                let place = QualContext { scope: &rels, outer_scope: None, preserved: None, below_outer };
-                self.distribute(qual, &place)?;
+                let place = QualContext {
+                    scope: &rels,
+                    outer_join_scope: None,
+                    preserved_side: None,
+                    is_below_outer_join,
+                };
+                self.distribute_qual(qual, &place)?;
             }
         } else {
-            self.special_join(join, &left.rels, &right.rels, &inner_joined, quals, below_outer)?;
+            self.add_special_join(
+                join,
+                &left.rels,
+                &right.rels,
+                &inner_join_rels,
+                quals,
+                is_below_outer_join,
+            )?;
         }
         let mut items = Vec::new();
         if join == JoinType::Full {
             // Neither side of a full join can be reordered with outside relations.
-            let (left, right) = (as_item(left.items), as_item(right.items));
+            let (left, right) = (to_join_item(left.items), to_join_item(right.items));
             items.push(JoinItem::List(vec![left, right]));
         } else {
             let limit = self.builder.ctx.settings.join_collapse_limit;
             self.append_items(&mut items, left.items, limit);
             self.append_items(&mut items, right.items, limit);
         }
-        Ok(SubtreeInfo { rels, inner_joined, items })
+        Ok(SubtreeInfo { rels, inner_join_rels, items })
     }
 
-    fn special_join(
+    fn add_special_join(
         &mut self,
         join: JoinType,
         left: &RelSet,
         right: &RelSet,
         inner_joined: &RelSet,
         quals: Vec<Expr>,
-        below_outer: bool,
+        is_below_outer_join: bool,
     ) -> PgResult<()> {
         let info = self.special_join_info(join, left, right, inner_joined, &quals)?;
         let scope = left.union(right);
         let needed = info.min_left.union(&info.min_right);
         // A semi join's condition is distributed like an inner join's.
-        let outer_scope = (join != JoinType::Semi).then_some(&needed);
-        let preserved = match join {
+        let outer_join_scope = (join != JoinType::Semi).then_some(&needed);
+        let preserved_side = match join {
             JoinType::Left | JoinType::Anti => Some(left),
             JoinType::Full => Some(&scope),
             _ => None,
         };
         for qual in quals {
-            self.distribute(qual, &QualContext { scope: &scope, outer_scope, preserved, below_outer })?;
+            self.distribute_qual(
+                qual,
+                &QualContext { scope: &scope, outer_join_scope, preserved_side, is_below_outer_join },
+            )?;
         }
         self.special_joins.push(info);
         Ok(())
@@ -177,43 +198,43 @@ impl LevelPlanner<'_, '_> {
 
     fn special_join_info(
         &self,
-        join: JoinType,
+        join_type: JoinType,
         left: &RelSet,
         right: &RelSet,
         inner_joined: &RelSet,
         quals: &[Expr],
     ) -> PgResult<SpecialJoin> {
-        self.check_row_marks(join, left, right)?;
+        self.check_row_marks(join_type, left, right)?;
         let mut info = SpecialJoin {
             min_left: left.clone(),
             min_right: right.clone(),
             left: left.clone(),
             right: right.clone(),
-            join,
-            left_strict: false,
-            delay_upper: false,
-            semi_keys: None,
+            join_type,
+            is_left_strict: false,
+            delays_upper_joins: false,
+            semi_join_keys: None,
         };
-        if join == JoinType::Full {
+        if join_type == JoinType::Full {
             return Ok(info);
         }
-        if join == JoinType::Semi {
-            info.semi_keys = self.semi_keys(quals, right)?;
+        if join_type == JoinType::Semi {
+            info.semi_join_keys = self.semi_join_keys(quals, right)?;
         }
         let mentioned = quals.iter().fold(RelSet::new(), |set, qual| set.union(&self.local_relids(qual)));
         let strict: RelSet = mentioned
             .iter()
             .filter(|&rel| quals.iter().any(|qual| inspect::rejects_nulls(qual, &|var| var.rt == rel)))
             .collect();
-        info.left_strict = strict.overlaps(left);
+        info.is_left_strict = strict.overlaps(left);
         info.min_left = mentioned.intersection(left);
         info.min_right = mentioned.union(inner_joined).intersection(right);
-        self.widen_minimum(&mut info, &mentioned, &strict);
+        self.add_noncommuting_joins(&mut info, &mentioned, &strict);
         if info.min_left.is_empty() {
             info.min_left = left.clone();
         }
-        if join == JoinType::Semi {
-            self.add_lateral(&mut info, &mentioned);
+        if join_type == JoinType::Semi {
+            self.add_lateral_requirements(&mut info, &mentioned);
         }
         if info.min_right.is_empty() {
             info.min_right = right.clone();
@@ -223,17 +244,17 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds to a semi join's required relations the outside relations that its conditions refer to, because they must
     /// be joined first. If only the right side refers to them, that side cannot be deduplicated by its keys.
-    fn add_lateral(&self, info: &mut SpecialJoin, mentioned: &RelSet) {
+    fn add_lateral_requirements(&self, info: &mut SpecialJoin, mentioned: &RelSet) {
         let scope = info.left.union(&info.right);
         let within = |set: &&RelSet| set.overlaps(&info.right);
-        let lateral: RelSet = self.lateral.iter().filter(within).flat_map(RelSet::iter).collect();
+        let lateral: RelSet = self.lateral_qual_relids.iter().filter(within).flat_map(RelSet::iter).collect();
         let outside = |set: &RelSet| -> RelSet { set.iter().filter(|rel| !scope.contains(*rel)).collect() };
         let by_itself = outside(&lateral);
         if !by_itself.is_empty() {
-            info.semi_keys = None;
+            info.semi_join_keys = None;
         }
-        info.min_left.add(&by_itself);
-        info.min_left.add(&outside(mentioned));
+        info.min_left.union_with(&by_itself);
+        info.min_left.union_with(&outside(mentioned));
     }
 
     /// Rejects row locks on the nullable side of an outer join.
@@ -257,41 +278,41 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds to a join's minimum left and right sides the relations of the lower outer joins that it does not commute
     /// with.
-    fn widen_minimum(&self, info: &mut SpecialJoin, mentioned: &RelSet, strict: &RelSet) {
+    fn add_noncommuting_joins(&self, info: &mut SpecialJoin, mentioned: &RelSet, strict: &RelSet) {
         let semi_or_anti = |join| matches!(join, JoinType::Semi | JoinType::Anti);
         for other in &self.special_joins {
             let all = other.left.union(&other.right);
-            if other.join == JoinType::Full {
+            if other.join_type == JoinType::Full {
                 if info.left.overlaps(&all) {
-                    info.min_left.add(&all);
+                    info.min_left.union_with(&all);
                 }
                 if info.right.overlaps(&all) {
-                    info.min_right.add(&all);
+                    info.min_right.union_with(&all);
                 }
                 continue;
             }
             if info.left.overlaps(&other.right)
                 && mentioned.overlaps(&other.right)
-                && (semi_or_anti(info.join) || !strict.overlaps(&other.min_right))
+                && (semi_or_anti(info.join_type) || !strict.overlaps(&other.min_right))
             {
-                info.min_left.add(&all);
+                info.min_left.union_with(&all);
             }
             if info.right.overlaps(&other.right)
                 && (mentioned.overlaps(&other.right)
                     || !mentioned.overlaps(&other.min_left)
-                    || semi_or_anti(info.join)
-                    || semi_or_anti(other.join)
-                    || !other.left_strict
-                    || other.delay_upper)
+                    || semi_or_anti(info.join_type)
+                    || semi_or_anti(other.join_type)
+                    || !other.is_left_strict
+                    || other.delays_upper_joins)
             {
-                info.min_right.add(&all);
+                info.min_right.union_with(&all);
             }
         }
     }
 
     /// Returns the right-side expressions of a semi join whose conditions are all equalities. After deduplication on
     /// these expressions, the right side can be inner joined.
-    fn semi_keys(
+    fn semi_join_keys(
         &self,
         quals: &[Expr],
         right: &RelSet,
@@ -302,7 +323,7 @@ impl LevelPlanner<'_, '_> {
             if !relids.overlaps(right) || relids.is_subset_of(right) {
                 continue;
             }
-            let Some((call, operator)) = operator_of(qual) else { return Ok(None) };
+            let Some((call, operator)) = as_binary_operator(qual) else { return Ok(None) };
             let (a, b) = (self.local_relids(&call.args[0]), self.local_relids(&call.args[1]));
             let (expr, operator) = if b.is_subset_of(right) && !b.is_empty() && !a.overlaps(right) {
                 (&call.args[1], operator)
@@ -312,10 +333,11 @@ impl LevelPlanner<'_, '_> {
             } else {
                 return Ok(None);
             };
-            if operator == 0 || self.equality_of(call, operator)?.is_none() || properties::is_volatile(qual) {
+            if operator == 0 || self.equality_info(call, operator)?.is_none() || properties::is_volatile(qual)
+            {
                 return Ok(None);
             }
-            if !self.builder.same_equality(expr.ty().collation, call.input_collation) {
+            if !self.builder.have_same_equality(expr.ty().collation, call.input_collation) {
                 return Ok(None);
             }
             keys.push((operator, expr.clone()));
@@ -324,19 +346,19 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Attaches one condition at the lowest point where it may be tested.
-    fn distribute(&mut self, qual: Expr, place: &QualContext<'_>) -> PgResult<()> {
+    fn distribute_qual(&mut self, qual: Expr, place: &QualContext<'_>) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let mentioned = self.local_relids(&qual);
         if !mentioned.is_subset_of(place.scope) {
-            self.lateral.push(mentioned.clone());
+            self.lateral_qual_relids.push(mentioned.clone());
         }
         let mut required = mentioned.clone();
         let volatile = properties::is_volatile(&qual);
         let mut constant = false;
         if mentioned.is_empty() {
-            if let Some(outer_scope) = place.outer_scope {
+            if let Some(outer_scope) = place.outer_join_scope {
                 required = outer_scope.clone();
-            } else if volatile && !place.scope.is_empty() || place.below_outer {
+            } else if volatile && !place.scope.is_empty() || place.is_below_outer_join {
                 required = place.scope.clone();
             } else {
                 self.constant_quals.push(qual);
@@ -344,7 +366,7 @@ impl LevelPlanner<'_, '_> {
             }
             constant = !volatile;
         }
-        let own = match (place.outer_scope, place.preserved) {
+        let own = match (place.outer_join_scope, place.preserved_side) {
             (Some(scope), Some(preserved)) if mentioned.overlaps(preserved) || mentioned.is_empty() => {
                 Some(scope)
             }
@@ -356,20 +378,23 @@ impl LevelPlanner<'_, '_> {
                 // one. Only outer joins within the nullable side keep the condition out of that side's scans.
                 required = scope.clone();
                 let mut nullable =
-                    place.preserved.map(|preserved| mentioned.difference(preserved)).unwrap_or_default();
-                (self.outer_join_delay(&mut nullable, false), false)
+                    place.preserved_side.map(|preserved| mentioned.difference(preserved)).unwrap_or_default();
+                (self.check_outer_join_delay(&mut nullable, false), false)
             }
             None => {
-                let delayed = self.outer_join_delay(&mut required, true);
+                let delayed = self.check_outer_join_delay(&mut required, true);
                 (delayed, !delayed && !constant)
             }
         };
-        let preserved = own.and(place.preserved).cloned().unwrap_or_default();
+        let preserved = own.and(place.preserved_side).cloned().unwrap_or_default();
         let mut clause = self.make_clause(qual, own.is_none(), delayed, Some(required), preserved)?;
-        clause.constant = constant;
+        clause.is_pseudoconstant = constant;
         let clause = Rc::new(clause);
         if maybe_equivalence
-            && self.absorb_equality(&clause, place.below_outer || place.outer_scope.is_some())?
+            && self.add_equality_to_classes(
+                &clause,
+                place.is_below_outer_join || place.outer_join_scope.is_some(),
+            )?
         {
             return Ok(());
         }
@@ -379,24 +404,24 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds to `required` the relations of the lower outer joins that must be performed before a condition on the
     /// `required` relations is tested. Returns whether there are any.
-    fn outer_join_delay(&mut self, required: &mut RelSet, pushed_down: bool) -> bool {
+    fn check_outer_join_delay(&mut self, required: &mut RelSet, pushed_down: bool) -> bool {
         let mut delayed = false;
         loop {
             let mut grown = false;
             for join in &mut self.special_joins {
                 let needs = required.overlaps(&join.min_right)
-                    || (join.join == JoinType::Full && required.overlaps(&join.min_left));
-                if !needs || join.join == JoinType::Semi {
+                    || (join.join_type == JoinType::Full && required.overlaps(&join.min_left));
+                if !needs || join.join_type == JoinType::Semi {
                     continue;
                 }
                 let all = join.min_left.union(&join.min_right);
                 delayed = true;
                 if !all.is_subset_of(required) {
-                    required.add(&all);
+                    required.union_with(&all);
                     grown = true;
                 }
-                if pushed_down && join.join != JoinType::Full && required.overlaps(&join.min_left) {
-                    join.delay_upper = true;
+                if pushed_down && join.join_type != JoinType::Full && required.overlaps(&join.min_left) {
+                    join.delays_upper_joins = true;
                 }
             }
             if !grown {
@@ -407,9 +432,9 @@ impl LevelPlanner<'_, '_> {
 
     /// Attaches a clause to its relation, or to all relations that it joins.
     pub(crate) fn attach_clause(&mut self, clause: Rc<Clause>) {
-        match clause.required.singleton() {
+        match clause.required_relids.singleton() {
             Some(rel) => {
-                if let Some(base) = self.bases.get_mut(&rel)
+                if let Some(base) = self.base_rels.get_mut(&rel)
                     && (Rc::strong_count(&clause) == 1
                         || !base.restrictions.iter().any(|known| Rc::ptr_eq(known, &clause)))
                 {
@@ -417,8 +442,8 @@ impl LevelPlanner<'_, '_> {
                 }
             }
             None => {
-                for rel in clause.required.iter() {
-                    if let Some(base) = self.bases.get_mut(&rel) {
+                for rel in clause.required_relids.iter() {
+                    if let Some(base) = self.base_rels.get_mut(&rel) {
                         base.join_clauses.push(clause.clone());
                     }
                 }
@@ -430,36 +455,36 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn make_clause(
         &mut self,
         expr: Expr,
-        pushed_down: bool,
-        delayed: bool,
+        is_pushed_down: bool,
+        is_outer_join_delayed: bool,
         required: Option<RelSet>,
         outer_relids: RelSet,
     ) -> PgResult<Clause> {
         let relids = self.local_relids(&expr);
-        let (mut left, mut right, mut equality) = (RelSet::new(), RelSet::new(), None);
-        if let Some((call, operator)) = operator_of(&expr) {
-            left = self.local_relids(&call.args[0]);
-            right = self.local_relids(&call.args[1]);
+        let (mut left_relids, mut right_relids, mut equality) = (RelSet::new(), RelSet::new(), None);
+        if let Some((call, operator)) = as_binary_operator(&expr) {
+            left_relids = self.local_relids(&call.args[0]);
+            right_relids = self.local_relids(&call.args[1]);
             if !properties::is_volatile(&expr) {
-                equality = self.equality_of(call, operator)?;
+                equality = self.equality_info(call, operator)?;
             }
         }
         self.clause_count += 1;
         Ok(Clause {
-            required: required.unwrap_or_else(|| relids.clone()),
+            required_relids: required.unwrap_or_else(|| relids.clone()),
             relids,
-            left,
-            right,
-            pushed_down,
-            delayed,
+            left_relids,
+            right_relids,
+            is_pushed_down,
+            is_outer_join_delayed,
             outer_relids,
-            constant: false,
+            is_pseudoconstant: false,
             security_level: None,
             equality,
-            class: None,
+            equivalence_class: None,
             selectivity: Cell::new(-1.0),
             cost: Cell::new(None),
-            serial: self.clause_count,
+            serial_number: self.clause_count,
             expr,
         })
     }
@@ -467,8 +492,8 @@ impl LevelPlanner<'_, '_> {
     /// Returns the relations of this query level that an expression refers to, including from within its subqueries.
     pub(crate) fn local_relids(&self, expr: &Expr) -> RelSet {
         let mut set = RelSet::new();
-        inspect::each_var(expr, &mut |var| {
-            if self.locals.contains(var.rt) {
+        inspect::for_each_var(expr, &mut |var| {
+            if self.local_ranges.contains(var.rt) {
                 set.insert(var.rt);
             }
         });
@@ -476,6 +501,6 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-fn as_item(mut items: Vec<JoinItem>) -> JoinItem {
+fn to_join_item(mut items: Vec<JoinItem>) -> JoinItem {
     if items.len() == 1 { items.remove(0) } else { JoinItem::List(items) }
 }

@@ -1,12 +1,12 @@
 //! Constraint exclusion: skips tables whose constraints contradict the query's conditions
 //! (`relation_excluded_by_constraints` in PostgreSQL's plancat.c, `predicate_refuted_by` in predtest.c).
 
-use super::clause::{Clause, conjuncts, operator_of};
+use super::clause::{Clause, as_binary_operator, split_conjuncts};
 use super::equivalence::strip_relabel;
-use super::implication::order_of_values;
-use crate::equal::same;
+use super::implication::compare_constants;
+use crate::equal::exprs_equal;
 use crate::metadata::{ConstraintExclusion, Rewrite};
-use crate::partition::SATISFIES_HASH;
+use crate::partition::SATISFIES_HASH_PARTITION_OID;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::index_paths::map_to_range;
@@ -16,30 +16,30 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgResult, propagate_transient};
-use redoubt_functions::collation::contains_loose_domain;
+use redoubt_functions::collation::nests_bpchar_or_oidvector_domain;
 use redoubt_functions::{Datum, interrupts};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
 /// Strategy number of `=` in B-tree operator families.
-const EQUAL: u8 = 3;
+const EQUAL_STRATEGY: u8 = 3;
 
 /// The maximum length of an array whose elements are examined individually.
-const MAX_ELEMENTS: usize = 100;
+const MAX_ARRAY_ELEMENTS: usize = 100;
 /// The maximum number of ORs whose arms are combined with each other in one proof.
-const MAX_DEPTH: usize = 3;
+const MAX_OR_EXPANSION_DEPTH: usize = 3;
 /// The maximum number of ORs in a query for which combinations of arms are tried. With more, each OR is expanded
 /// separately, because the combinations grow with the cube of their number.
-const MAX_COMBINED: usize = 4;
+const MAX_COMBINED_ORS: usize = 4;
 /// The maximum number of conditions that are checked for contradictions with all others.
-const MAX_COMPARED: usize = 16;
+const MAX_COMPARED_CONDITIONS: usize = 16;
 
 /// A condition that is known to hold for every row.
 struct KnownCondition {
     expr: Expr,
     /// Whether the condition is always true. Otherwise it may also be NULL.
-    never_null: bool,
+    is_never_null: bool,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -53,8 +53,8 @@ impl LevelPlanner<'_, '_> {
                 let is_local = |range: usize| {
                     !matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
                 };
-                self.demand.is_branch
-                    && self.from.singleton().is_some_and(is_local)
+                self.requested_output.is_union_branch
+                    && self.from_rels.singleton().is_some_and(is_local)
                     && self.builder.is_enabled(Rewrite::EmptyRelations)
             }
             ConstraintExclusion::Off => false,
@@ -76,7 +76,7 @@ impl LevelPlanner<'_, '_> {
             ConstraintExclusion::Partition => parent.is_some() || self.excludes_standalone_tables(),
             ConstraintExclusion::Off => false,
         };
-        let BaseKind::Table { relid, .. } = self.bases[&range].kind else { return Ok(false) };
+        let BaseKind::Table { relid, .. } = self.base_rels[&range].kind else { return Ok(false) };
         if !looked_at || clauses.is_empty() {
             return Ok(false);
         }
@@ -86,43 +86,45 @@ impl LevelPlanner<'_, '_> {
         let is_cheap = |expr: &Expr| is_thorough || !matches!(expr, Expr::Or(_) | Expr::ScalarArrayOp { .. });
         let mut wanted = Vec::with_capacity(clauses.len());
         for clause in clauses.iter().filter(|clause| !properties::is_volatile(&clause.expr)) {
-            if is_cheap(&clause.expr) || constraints.iter().any(|own| limits_values(&own.expr, &clause.expr))
+            if is_cheap(&clause.expr)
+                || constraints.iter().any(|own| restricts_tested_column(&own.expr, &clause.expr))
             {
-                conjuncts(self.expand_array_ops(&clause.expr)?, &mut wanted);
+                split_conjuncts(self.expand_array_ops(&clause.expr)?, &mut wanted);
             }
         }
         let mut known = Vec::new();
         for constraint in constraints {
             let mut parts = Vec::new();
-            conjuncts(map_to_range(&constraint.expr, range), &mut parts);
+            split_conjuncts(map_to_range(&constraint.expr, range), &mut parts);
             parts.retain(|part| self.holds_for_stored_rows(part));
             for part in parts {
                 let expr = self.expand_array_ops(&part)?;
                 if self.is_refuted_by_hash_bound(&expr, &wanted)? {
                     return Ok(true);
                 }
-                known.push(KnownCondition { expr, never_null: constraint.never_null });
+                known.push(KnownCondition { expr, is_never_null: constraint.is_never_null });
             }
         }
         // Conditions may contradict each other as well.
-        let compared = wanted.iter().filter(|expr| is_cheap(expr)).take(MAX_COMPARED);
-        known.extend(compared.map(|expr| KnownCondition { expr: expr.clone(), never_null: true }));
-        self.conditions_contradict(&known, &wanted, 0, MAX_DEPTH)
+        let compared = wanted.iter().filter(|expr| is_cheap(expr)).take(MAX_COMPARED_CONDITIONS);
+        known.extend(compared.map(|expr| KnownCondition { expr: expr.clone(), is_never_null: true }));
+        self.conditions_contradict(&known, &wanted, 0, MAX_OR_EXPANSION_DEPTH)
     }
 
     /// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
     /// `expires > now()` is not.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
-        let is_exact =
-            |var: &Var| matches!(contains_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
+        let is_exact = |var: &Var| {
+            matches!(nests_bpchar_or_oidvector_domain(self.builder.ctx.env, var.type_oid), Ok(false))
+        };
         matches!(properties::is_reproducible(constraint, self.builder.ctx.env), Ok(true))
-            && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
+            && !visit::any_node(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 
     /// Whether a hash partition cannot contain the key values that the conditions require.
     fn is_refuted_by_hash_bound(&mut self, known: &Expr, wanted: &[Expr]) -> PgResult<bool> {
         let Expr::Call(call) = known else { return Ok(false) };
-        if call.proc_oid != SATISFIES_HASH {
+        if call.proc_oid != SATISFIES_HASH_PARTITION_OID {
             return Ok(false);
         }
         let catalog = self.builder.ctx.catalog;
@@ -149,15 +151,15 @@ impl LevelPlanner<'_, '_> {
             let mut given = None;
             for condition in wanted {
                 // Values of one type have the same hash code if the key's own operator considers them equal.
-                let Some((_, operator)) = operator_of(condition) else { continue };
-                if catalog.strategy(operator, column.family)?.is_none() {
+                let Some((_, operator)) = as_binary_operator(condition) else { continue };
+                if catalog.operator_strategy(operator, column.family)?.is_none() {
                     continue;
                 }
                 given = self.as_comparison(condition)?.filter(|found| {
-                    found.strategy == EQUAL
+                    found.strategy == EQUAL_STRATEGY
                         && found.order.type_oid == ty.type_oid
                         && found.order.collator.is_none_or(|collator| collator.deterministic)
-                        && same(&found.column, arg)
+                        && exprs_equal(&found.column, arg)
                 });
                 if given.is_some() {
                     break;
@@ -181,7 +183,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<bool> {
         for fact in known {
             interrupts::check()?;
-            if self.refutes(&fact.expr, fact.never_null, wanted)? {
+            if self.refutes(&fact.expr, fact.is_never_null, wanted)? {
                 return Ok(true);
             }
         }
@@ -189,7 +191,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         }
         let is_or = |expr: &Expr| matches!(expr, Expr::Or(_));
-        let combines = wanted.iter().filter(|expr| is_or(expr)).count() <= MAX_COMBINED;
+        let combines = wanted.iter().filter(|expr| is_or(expr)).count() <= MAX_COMBINED_ORS;
         // An OR is impossible if each of its arms is.
         for (at, condition) in wanted.iter().enumerate().skip(first) {
             let Expr::Or(arms) = condition else { continue };
@@ -199,7 +201,7 @@ impl LevelPlanner<'_, '_> {
             let mut possible = false;
             for arm in arms {
                 others.truncate(shared);
-                conjuncts(arm.clone(), &mut others);
+                split_conjuncts(arm.clone(), &mut others);
                 if !self.conditions_contradict(known, &others, next, depth - 1)? {
                     possible = true;
                     break;
@@ -262,7 +264,7 @@ impl LevelPlanner<'_, '_> {
             let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
             return Ok(inspect::rejects_nulls(wanted, &of_null));
         }
-        if operator_of(known).is_none() {
+        if as_binary_operator(known).is_none() {
             return Ok(false);
         }
         if self.are_negations(known, wanted)? {
@@ -270,20 +272,21 @@ impl LevelPlanner<'_, '_> {
         }
         let Some(b) = self.as_comparison(wanted)? else { return Ok(false) };
         let Some(a) = self.as_comparison(known)? else { return Ok(false) };
-        if a.family != b.family || !same(&a.column, &b.column) {
+        if a.family != b.family || !exprs_equal(&a.column, &b.column) {
             return Ok(false);
         }
-        let order = order_of_values(self.builder.ctx.env, &a, &b)?;
-        Ok(order.is_some_and(|order| strategies_exclude(a.strategy, b.strategy, order)))
+        let order = compare_constants(self.builder.ctx.env, &a, &b)?;
+        Ok(order.is_some_and(|order| comparisons_contradict(a.strategy, b.strategy, order)))
     }
 
     /// Whether two comparisons negate each other, like `x <> 1` and `x = 1`.
     fn are_negations(&self, a: &Expr, b: &Expr) -> PgResult<bool> {
-        let (Some((one, first)), Some((other, second))) = (operator_of(a), operator_of(b)) else {
+        let (Some((one, first)), Some((other, second))) = (as_binary_operator(a), as_binary_operator(b))
+        else {
             return Ok(false);
         };
-        if !self.builder.same_equality(one.input_collation, other.input_collation)
-            || !one.args.iter().zip(&other.args).all(|(a, b)| same(a, b))
+        if !self.builder.have_same_equality(one.input_collation, other.input_collation)
+            || !one.args.iter().zip(&other.args).all(|(a, b)| exprs_equal(a, b))
         {
             return Ok(false);
         }
@@ -316,12 +319,12 @@ impl LevelPlanner<'_, '_> {
             self.builder.fold(list.to_mut())?;
         }
         let values = match &*list {
-            Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ELEMENTS => {
+            Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ARRAY_ELEMENTS => {
                 let element = self.builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
                 let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
                 array.elems.iter().map(|value| Expr::Const { value: value.clone(), ty }).collect()
             }
-            Expr::Array { elements, multidim: false, .. } if elements.len() <= MAX_ELEMENTS => {
+            Expr::Array { elements, multidim: false, .. } if elements.len() <= MAX_ARRAY_ELEMENTS => {
                 elements.clone()
             }
             _ => Vec::new(),
@@ -345,17 +348,17 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Whether a constraint other than NOT NULL restricts a column that the condition reads.
-fn limits_values(constraint: &Expr, condition: &Expr) -> bool {
+fn restricts_tested_column(constraint: &Expr, condition: &Expr) -> bool {
     let is_read = |attno: i16| {
-        visit::any(condition, &mut |node, _| matches!(node, Expr::Var(var) if var.attno == attno))
+        visit::any_node(condition, &mut |node, _| matches!(node, Expr::Var(var) if var.attno == attno))
     };
     !matches!(constraint, Expr::IsNull { negated: true, .. })
-        && visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if is_read(var.attno)))
+        && visit::any_node(constraint, &mut |node, _| matches!(node, Expr::Var(var) if is_read(var.attno)))
 }
 
 /// Whether two comparisons of the same value with constants `a` and `b` cannot both be true. `one` and `other` are
 /// their B-tree strategies (1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`), and `order` is how `a` compares with `b`.
-fn strategies_exclude(one: u8, other: u8, order: Ordering) -> bool {
+fn comparisons_contradict(one: u8, other: u8, order: Ordering) -> bool {
     match (one, other) {
         (1, 3..=5) | (2, 5) | (3, 5) => order.is_le(),
         (2, 3 | 4) | (3, 4) => order.is_lt(),
@@ -385,7 +388,7 @@ mod tests {
                     for b in -2..=2 {
                         // Scale the bounds, so that there is always another value between two of them.
                         let possible = (-20..=20).any(|x| holds(one, x, 4 * a) && holds(other, x, 4 * b));
-                        let excluded = strategies_exclude(one, other, a.cmp(&b));
+                        let excluded = comparisons_contradict(one, other, a.cmp(&b));
                         assert_eq!(excluded, !possible, "{one} {a} and {other} {b}");
                     }
                 }

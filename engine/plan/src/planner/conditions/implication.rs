@@ -4,9 +4,9 @@
 //! conditions, is an IS NOT NULL test of a column that a strict condition mentions, or is a comparison with a constant
 //! that follows from a tighter one.
 
-use super::clause::operator_of;
+use super::clause::as_binary_operator;
 use super::equivalence::strip_relabel;
-use crate::equal::same;
+use crate::equal::exprs_equal;
 use crate::partition::UserOrder;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
@@ -18,7 +18,7 @@ use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
 
 /// The maximum number of arms of an OR that is used in proofs. The effort grows quadratically with the arms.
-const MAX_ARMS: usize = 16;
+const MAX_OR_ARMS: usize = 16;
 
 impl LevelPlanner<'_, '_> {
     /// Whether the predicate holds wherever all the conditions do.
@@ -38,13 +38,13 @@ impl LevelPlanner<'_, '_> {
                         return Ok(true);
                     }
                 }
-                self.implied_by_one(conditions, predicate)
+                self.is_implied_by_single_condition(conditions, predicate)
             }
-            _ => self.implied_by_one(conditions, predicate),
+            _ => self.is_implied_by_single_condition(conditions, predicate),
         }
     }
 
-    fn implied_by_one(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
+    fn is_implied_by_single_condition(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
         for condition in conditions {
             if TruthTable::from_condition(condition).implies(TruthTable::from_condition(predicate))
                 || implies_not_null(condition, predicate)
@@ -53,12 +53,12 @@ impl LevelPlanner<'_, '_> {
             }
             if let Expr::And(parts) = condition {
                 let parts: Vec<&Expr> = parts.iter().collect();
-                if self.implied_by_one(&parts, predicate)? {
+                if self.is_implied_by_single_condition(&parts, predicate)? {
                     return Ok(true);
                 }
             }
             if let Expr::Or(arms) = condition
-                && arms.len() <= MAX_ARMS
+                && arms.len() <= MAX_OR_ARMS
                 && arms
                     .iter()
                     .try_fold(true, |all, arm| PgResult::Ok(all && self.implies(&[arm], predicate)?))?
@@ -79,16 +79,16 @@ impl LevelPlanner<'_, '_> {
         else {
             return Ok(false);
         };
-        if known.family != wanted.family || !same(&known.column, &wanted.column) {
+        if known.family != wanted.family || !exprs_equal(&known.column, &wanted.column) {
             return Ok(false);
         }
-        let order = order_of_values(self.builder.ctx.env, &known, &wanted)?;
+        let order = compare_constants(self.builder.ctx.env, &known, &wanted)?;
         Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
     }
 
     /// Decomposes an expression of the form `column op constant`.
     pub(crate) fn as_comparison(&self, expr: &Expr) -> PgResult<Option<ConstComparison>> {
-        let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
+        let Some((call, operator)) = as_binary_operator(expr) else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
         let (column, value, operator) = match (strip_relabel(&call.args[0]), strip_relabel(&call.args[1])) {
             (column, Expr::Const { value, .. }) => (column, value, operator),
@@ -103,9 +103,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
-        let user_order = catalog.user_comparison(member.family, member.right_type)?.map(|function| {
-            UserOrder { function, type_oid: member.right_type, collation: call.input_collation }
-        });
+        let user_order =
+            catalog.user_comparison_function(member.family, member.right_type)?.map(|function| UserOrder {
+                function,
+                type_oid: member.right_type,
+                collation: call.input_collation,
+            });
         // A user-defined operator may order values in any way. Only its family's comparison function defines that
         // order, and only for a single non-polymorphic type.
         let is_known = match user_order {
@@ -119,7 +122,7 @@ impl LevelPlanner<'_, '_> {
         }
         let ctx = &self.builder.ctx;
         let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
-        let Ok(collator) = collation::for_values(ctx.env, column.ty().type_oid, collation) else {
+        let Ok(collator) = collation::collator_for_type(ctx.env, column.ty().type_oid, collation) else {
             return Ok(None);
         };
         Ok(Some(ConstComparison {
@@ -145,7 +148,7 @@ pub(crate) struct ConstComparison {
 }
 
 /// Compares the constants of two comparisons in the same operator family. Returns `None` if they are not comparable.
-pub(crate) fn order_of_values(
+pub(crate) fn compare_constants(
     env: &dyn redoubt_functions::Env,
     a: &ConstComparison,
     b: &ConstComparison,
@@ -159,14 +162,14 @@ pub(crate) fn order_of_values(
             _ => None,
         },
         (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
-            propagate_transient(b.order.compare_in(env, &a.value, &b.value))?.ok()
+            propagate_transient(b.order.compare_with_env(env, &a.value, &b.value))?.ok()
         }
-        _ => order_of_datums(b.order, &a.value, &b.value),
+        _ => compare_datums(b.order, &a.value, &b.value),
     })
 }
 
 /// Compares two values of the same operator family. Returns `None` if their representations differ.
-pub(crate) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
+pub(crate) fn compare_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
     let integer = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),
         Datum::Int4(value) => Some(i64::from(*value)),

@@ -19,8 +19,9 @@ const MAX_SELECTIVITY: f64 = 0.9;
 
 impl LevelPlanner<'_, '_> {
     /// Returns the ORs among a relation's join conditions, each with the restriction that it implies for the relation.
-    fn implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
-        let movable = base.join_clauses.iter().filter(|clause| clause.pushed_down && !clause.delayed);
+    fn restrictions_implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
+        let movable =
+            base.join_clauses.iter().filter(|clause| clause.is_pushed_down && !clause.is_outer_join_delayed);
         let ors = movable.filter(|clause| {
             matches!(clause.expr, Expr::Or(_)) && self.builder.is_enabled(Rewrite::OrRestrictions)
         });
@@ -28,23 +29,24 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Pushes the restrictions that ORs imply into the branches of a UNION ALL, before it is planned.
-    pub(crate) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
-        for (or, implied) in self.implied_by_ors(base) {
+    pub(crate) fn push_down_or_restrictions(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
+        for (or, implied) in self.restrictions_implied_by_ors(base) {
             if is_plain_union_all(query)
                 && push_down(self.builder, query, base.range, &implied, ConditionSource::Join)?
-                    != PushdownResult::Nowhere
+                    != PushdownResult::NotPushed
             {
-                base.pushed_ors.push(or.serial);
+                base.pushed_or_clauses.push(or.serial_number);
             }
         }
         Ok(())
     }
 
     /// Adds the restrictions that ORs imply to a table's conditions.
-    pub(crate) fn restrict_by_ors(&mut self, range: usize) -> PgResult<()> {
-        let is_table = matches!(self.bases[&range].kind, BaseKind::Table { .. } | BaseKind::Tree { .. });
-        for (or, implied) in self.implied_by_ors(&self.bases[&range]) {
-            if !is_table && !self.bases[&range].pushed_ors.contains(&or.serial) {
+    pub(crate) fn add_or_restrictions(&mut self, range: usize) -> PgResult<()> {
+        let is_table =
+            matches!(self.base_rels[&range].kind, BaseKind::Table { .. } | BaseKind::InheritanceTree { .. });
+        for (or, implied) in self.restrictions_implied_by_ors(&self.base_rels[&range]) {
+            if !is_table && !self.base_rels[&range].pushed_or_clauses.contains(&or.serial_number) {
                 continue;
             }
             let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
@@ -76,7 +78,7 @@ impl LevelPlanner<'_, '_> {
             }
             _ => {
                 let mut is_own = self.local_relids(expr).singleton() == Some(range);
-                crate::planner::inspect::each_var(expr, &mut |var| is_own &= var.rt == range);
+                crate::planner::inspect::for_each_var(expr, &mut |var| is_own &= var.rt == range);
                 (is_own && self.builder.is_leakproof(expr) && !properties::is_volatile(expr))
                     .then(|| expr.clone())
             }

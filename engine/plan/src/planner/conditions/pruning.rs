@@ -13,14 +13,14 @@ use crate::planner::level::Level;
 use crate::planner::path::Path;
 use crate::planner::path::index_paths::map_to_range;
 use crate::planner::plan::sublink::outer_columns;
-use crate::prune::{BoundSearch, Comparison, EQUAL, KeyTest, PruneNode, Pruning};
+use crate::prune::{BoundSearch, Comparison, EQUAL_STRATEGY, KeyTest, PruneNode, Pruning};
 use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
 use redoubt_analyze::{TruthTable, visit};
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::for_values;
+use redoubt_functions::collation::collator_for_type;
 use redoubt_functions::types::INT8;
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::is_built_in;
@@ -29,36 +29,37 @@ use std::rc::Rc;
 
 impl Builder<'_> {
     /// Returns the leaf partitions that may contain rows satisfying the conditions on `range`.
-    pub(crate) fn partitions_for(
+    pub(crate) fn prune_partitions(
         &self,
         range: usize,
         relid: Oid,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<MemberTable>> {
         let facts = self.ctx.catalog.partition_info(relid)?;
-        let mut finder = KeyTestFinder::new(self, range, clauses, &is_constant);
-        let key = finder.key(&facts, 0)?;
+        let mut finder = KeyTestFinder::new(self, range, clauses, &is_immutable_with_constant);
+        let key = finder.key_column_expr(&facts, 0)?;
         let awaits_value = |clause: &Rc<Clause>| {
-            has_parameter(&clause.expr) && visit::any(&clause.expr, &mut |node, _| Some(node) == key.as_ref())
+            has_parameter(&clause.expr)
+                && visit::any_node(&clause.expr, &mut |node, _| Some(node) == key.as_ref())
         };
         if clauses.iter().any(awaits_value) {
-            self.prunable_partitions.update(|count| count + facts.partitions.len());
-            if self.prunable_partitions.get() > self.ctx.settings.max_prunable_partitions {
+            self.prunable_partition_count.update(|count| count + facts.partitions.len());
+            if self.prunable_partition_count.get() > self.ctx.settings.max_prunable_partitions {
                 return Err(PgError::new(
                     code::PROGRAM_LIMIT_EXCEEDED,
                     "too many partitions for a generic plan",
                 ));
             }
         }
-        let tests = finder.tests(&facts)?;
-        let values: Vec<Datum> = finder.operands.into_iter().filter_map(constant).cloned().collect();
+        let tests = finder.find_key_tests(&facts)?;
+        let values: Vec<Datum> = finder.operands.into_iter().filter_map(constant_value).cloned().collect();
         let mut leaves = Vec::new();
         for place in (BoundSearch { info: &facts, values: &values, is_unknown: &[], env: self.ctx.env })
             .matching_partitions(&tests)?
         {
-            match &facts.partitions[facts.lookup.in_order()[place]] {
+            match &facts.partitions[facts.lookup.ordered_partitions()[place]] {
                 table if table.relkind == 'p' => {
-                    leaves.extend(self.partitions_for(range, table.relid, clauses)?)
+                    leaves.extend(self.prune_partitions(range, table.relid, clauses)?)
                 }
                 table => leaves.push(table.clone()),
             }
@@ -80,13 +81,13 @@ impl Builder<'_> {
         let (facts, own) =
             (self.ctx.catalog.partition_info(relid)?, crate::planner::relset::RelSet::single(item));
         let is_outer = |_: &Call, operand: &Expr| {
-            !inspect::mentions(operand, &own)
+            !inspect::references_any_range(operand, &own)
                 && !properties::is_volatile(operand)
-                && !visit::any(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
+                && !visit::any_node(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
-        let tests = KeyTestFinder::new(self, item, joins, &is_outer).tests(&facts)?;
+        let tests = KeyTestFinder::new(self, item, joins, &is_outer).find_key_tests(&facts)?;
         let is_given = |column: usize| {
-            tests.iter().any(|test| matches!(test, KeyTest::Compare(test) if test.column == column && test.strategy == EQUAL))
+            tests.iter().any(|test| matches!(test, KeyTest::Compare(test) if test.column == column && test.strategy == EQUAL_STRATEGY))
         };
         Ok(if (0..facts.key.columns.len()).all(is_given) {
             scans.div_ceil(facts.partitions.len())
@@ -105,7 +106,11 @@ impl Builder<'_> {
         joins: &[Rc<Clause>],
     ) -> PgResult<Option<Box<Pruning>>> {
         let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else { return Ok(None) };
-        let own = level.tree_restrictions.iter().filter(|(range, _)| *range == item).flat_map(|(_, own)| own);
+        let own = level
+            .inheritance_restrictions
+            .iter()
+            .filter(|(range, _)| *range == item)
+            .flat_map(|(_, own)| own);
         let clauses: Vec<Rc<Clause>> = own.chain(joins).cloned().collect();
         let table = |(place, scan): (usize, &Rc<Path>)| match self.ranges[scan.relids.singleton()?].kind {
             RangeKind::Relation { relid, relkind: 'r' | 'f', .. } => Some((relid, place)),
@@ -113,7 +118,9 @@ impl Builder<'_> {
         };
         let Some(children) = scans.iter().enumerate().map(table).collect() else { return Ok(None) };
         let varies = |node: &Expr| match node {
-            Expr::Var(var) => level.locals.contains(var.rt) && !scans[0].required_outer.contains(var.rt),
+            Expr::Var(var) => {
+                level.local_ranges.contains(var.rt) && !scans[0].required_outer.contains(var.rt)
+            }
             Expr::SubLink(link) => {
                 !matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
                     || !outer_columns(&link.query).is_empty()
@@ -123,17 +130,17 @@ impl Builder<'_> {
         let is_known = |call: &Call, operand: &Expr| {
             !call.properties.is_volatile()
                 && !properties::is_volatile(operand)
-                && !visit::any(operand, &mut |node, _| varies(node))
+                && !visit::any_node(operand, &mut |node, _| varies(node))
         };
         let mut finder = KeyTestFinder::new(self, item, &clauses, &is_known);
         let root = finder.pruning_tree(relid, &children)?;
-        let KeyTestFinder { operands, has_unknown: true, .. } = finder else { return Ok(None) };
-        let needs_outer_row = operands.iter().map(|operand| needs_rows(operand)).collect();
-        let is_speculative = operands.iter().map(|operand| is_safe_to_speculate(operand)).collect();
-        let mark = self.subplan_mark();
+        let KeyTestFinder { operands, has_runtime_test: true, .. } = finder else { return Ok(None) };
+        let needs_outer_row = operands.iter().map(|operand| has_column_or_subquery(operand)).collect();
+        let may_ignore_error = operands.iter().map(|operand| is_safe_to_speculate(operand)).collect();
+        let mark = self.compiled_subplan_count();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
-        self.name_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, needs_outer_row, is_speculative, root })))
+        self.replace_sublinks_with_subplans(&mut [], mark);
+        Ok(Some(Box::new(Pruning { operands, needs_outer_row, may_ignore_error, root })))
     }
 }
 
@@ -146,7 +153,7 @@ struct KeyTestFinder<'f, 'c> {
     is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     operands: Vec<&'c Expr>,
     /// Whether some test cannot be evaluated at planning time.
-    has_unknown: bool,
+    has_runtime_test: bool,
 }
 
 impl<'f, 'c> KeyTestFinder<'f, 'c> {
@@ -156,28 +163,28 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         clauses: &'c [Rc<Clause>],
         is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     ) -> Self {
-        KeyTestFinder { builder, range, clauses, is_usable, operands: Vec::new(), has_unknown: false }
+        KeyTestFinder { builder, range, clauses, is_usable, operands: Vec::new(), has_runtime_test: false }
     }
 
     /// Builds the pruning tree of a partitioned table. `children` maps each leaf partition to the index of its scan.
     fn pruning_tree(&mut self, relid: Oid, children: &HashMap<Oid, usize>) -> PgResult<PruneNode> {
         let info = self.builder.ctx.catalog.partition_info(relid)?;
         let mut partitions = Vec::with_capacity(info.partitions.len());
-        for table in info.lookup.in_order().iter().map(|at| &info.partitions[*at]) {
+        for table in info.lookup.ordered_partitions().iter().map(|at| &info.partitions[*at]) {
             partitions.push(match table.relkind {
                 'p' => self.pruning_tree(table.relid, children)?,
                 _ => PruneNode::Child(children.get(&table.relid).copied()),
             });
         }
-        Ok(PruneNode::Partitioned { tests: self.tests(&info)?, info, partitions })
+        Ok(PruneNode::Partitioned { tests: self.find_key_tests(&info)?, info, partitions })
     }
 
     /// Returns one key column as an expression over the FROM item, or `None` if pruning is disabled.
-    fn key(&self, facts: &PartitionInfo, column: usize) -> PgResult<Option<Expr>> {
+    fn key_column_expr(&self, facts: &PartitionInfo, column: usize) -> PgResult<Option<Expr>> {
         let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
         let mut key = facts.key.columns[column].expr.clone();
         crate::planner::map_columns_by_name(&mut key, &facts.desc, desc);
-        self.builder.fold_key(&mut key)?;
+        self.builder.fold_key_expr(&mut key)?;
         Ok(self
             .builder
             .ctx
@@ -186,26 +193,28 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             .then(|| strip_relabel(&map_to_range(&key, self.range)).clone()))
     }
 
-    fn tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<KeyTest>> {
+    fn find_key_tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<KeyTest>> {
         let (mut keys, mut tests) = (Vec::new(), Vec::new());
         for (at, column) in facts.key.columns.iter().enumerate() {
             if column.determines_partition(self.builder.ctx.env)? {
-                keys.extend(self.key(facts, at)?.map(|key| (at, key)));
+                keys.extend(self.key_column_expr(facts, at)?.map(|key| (at, key)));
             }
         }
-        let (operands, had_unknown) = (self.operands.len(), self.has_unknown);
-        self.clauses.iter().try_for_each(|clause| self.add(facts, &keys, &clause.expr, &mut tests))?;
+        let (operands, had_unknown) = (self.operands.len(), self.has_runtime_test);
+        self.clauses
+            .iter()
+            .try_for_each(|clause| self.add_condition_tests(facts, &keys, &clause.expr, &mut tests))?;
         // Drop the operands of a search that cannot exclude any partition, so that they are not computed.
         let needed = if facts.key.strategy == PartitionStrategy::Hash { facts.key.columns.len() } else { 1 };
-        if !(0..needed).all(|column| tests.iter().any(|test| test.restricts(column))) {
-            tests.retain(|test| matches!(test, KeyTest::Is { .. }));
+        if !(0..needed).all(|column| tests.iter().any(|test| test.restricts_column(column))) {
+            tests.retain(|test| matches!(test, KeyTest::IsNullOrBoolean { .. }));
             self.operands.truncate(operands);
-            self.has_unknown = had_unknown;
+            self.has_runtime_test = had_unknown;
         }
         Ok(tests)
     }
 
-    fn add(
+    fn add_condition_tests(
         &mut self,
         facts: &PartitionInfo,
         keys: &[(usize, Expr)],
@@ -213,12 +222,14 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         tests: &mut Vec<KeyTest>,
     ) -> PgResult<()> {
         match condition {
-            Expr::And(parts) => parts.iter().try_for_each(|part| self.add(facts, keys, part, tests))?,
+            Expr::And(parts) => {
+                parts.iter().try_for_each(|part| self.add_condition_tests(facts, keys, part, tests))?
+            }
             Expr::Or(parts) => {
                 let (before, mut arms) = (self.operands.len(), Vec::new());
                 for part in parts {
                     let mut arm = Vec::new();
-                    self.add(facts, keys, part, &mut arm)?;
+                    self.add_condition_tests(facts, keys, part, &mut arm)?;
                     if arm.is_empty() {
                         // This arm may guard the operands of the other arms, so those must not be computed.
                         self.operands.truncate(before);
@@ -247,7 +258,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         if facts.key.columns[column].family == BOOL_BTREE_FAMILY {
             let (all, table) = ([Some(false), Some(true), None], TruthTable::from_condition(condition));
             let is = |value: Option<bool>| {
-                vec![KeyTest::Is { column, value: value.map_or(Datum::Null, Datum::Bool) }]
+                vec![KeyTest::IsNullOrBoolean { column, value: value.map_or(Datum::Null, Datum::Bool) }]
             };
             let arms =
                 Vec::from_iter(all.into_iter().filter(|value| table.can_be_true_for(key, *value)).map(is));
@@ -257,17 +268,17 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         }
         Ok(match condition {
             Expr::IsNull { arg, negated: false, row: false } if strip_relabel(arg) == key => {
-                Some(KeyTest::Is { column, value: Datum::Null })
+                Some(KeyTest::IsNullOrBoolean { column, value: Datum::Null })
             }
             Expr::ScalarArrayOp { call, any: true } if strip_relabel(&call.args[0]) == key => {
-                self.comparison(facts, column, key, call)?.map(KeyTest::CompareAny)
+                self.as_key_comparison(facts, column, key, call)?.map(KeyTest::CompareAny)
             }
-            Expr::Call(call) => self.comparison(facts, column, key, call)?.map(KeyTest::Compare),
+            Expr::Call(call) => self.as_key_comparison(facts, column, key, call)?.map(KeyTest::Compare),
             _ => None,
         })
     }
 
-    fn comparison(
+    fn as_key_comparison(
         &mut self,
         facts: &PartitionInfo,
         at: usize,
@@ -297,18 +308,17 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         let (strategy, function, arg_types) = if facts.key.strategy == PartitionStrategy::Hash {
             // Within a family, equal values of all types have the same hash code. Only a built-in function can be called here.
             let is_member = call.input_collation == column.collation
-                && ctx.catalog.strategy(oid, column.family)?.is_some();
+                && ctx.catalog.operator_strategy(oid, column.family)?.is_some();
             let own_type = if arg_types[0] == arg_types[1] { column.type_oid } else { arg_types[1 - side] };
-            match ctx.catalog.extended_hash(column.family, arg_types[1 - side])? {
+            match ctx.catalog.extended_hash_function(column.family, arg_types[1 - side])? {
                 Some((function, proc_oid))
                     if is_member
                         && (proc_oid < FIRST_UNPINNED_OID
-                            || ctx
-                                .catalog
-                                .proc(proc_oid)?
-                                .is_some_and(|proc| &*proc.source == crate::partition::FORMAT_4_HASH)) =>
+                            || ctx.catalog.proc(proc_oid)?.is_some_and(|proc| {
+                                &*proc.prosrc == crate::partition::FORMAT_4_HASH_FUNCTION
+                            })) =>
                 {
-                    (EQUAL, function, [own_type, INT8])
+                    (EQUAL_STRATEGY, function, [own_type, INT8])
                 }
                 _ => return Ok(None),
             }
@@ -316,30 +326,42 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             let collation =
                 if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
             if member.family != column.family
-                || for_values(ctx.env, column.type_oid, collation).ok() != Some(column.collator)
+                || collator_for_type(ctx.env, column.type_oid, collation).ok() != Some(column.collator)
             {
                 return Ok(None);
             }
-            (if side == 0 { member.strategy } else { 2 * EQUAL - member.strategy }, function, arg_types)
+            (
+                if side == 0 { member.strategy } else { 2 * EQUAL_STRATEGY - member.strategy },
+                function,
+                arg_types,
+            )
         };
         let value = &call.args[1 - side];
-        self.has_unknown |= !is_constant(call, value);
+        self.has_runtime_test |= !is_immutable_with_constant(call, value);
         // The tables of one partitioning level request the same operands in turn, so share them.
-        let shared = self.operands.iter().take(SHARED_OPERANDS).position(|known| std::ptr::eq(*known, value));
-        let operand = shared.unwrap_or(self.operands.len());
+        let shared =
+            self.operands.iter().take(MAX_OPERAND_REUSE_SEARCH).position(|known| std::ptr::eq(*known, value));
+        let operand_index = shared.unwrap_or(self.operands.len());
         self.operands.extend(shared.is_none().then_some(value));
-        Ok(Some(Comparison { column: at, strategy, operand, function, arg_types, commuted: side == 1 }))
+        Ok(Some(Comparison {
+            column: at,
+            strategy,
+            operand_index,
+            function,
+            arg_types,
+            is_commuted: side == 1,
+        }))
     }
 }
 
 /// The maximum number of earlier operands that are searched for an equal one to reuse, so that a long OR does not take
 /// quadratic time.
-const SHARED_OPERANDS: usize = 32;
+const MAX_OPERAND_REUSE_SEARCH: usize = 32;
 /// `pg_opfamily.oid` of `bool_ops`.
 const BOOL_BTREE_FAMILY: Oid = 424;
 
-fn needs_rows(operand: &Expr) -> bool {
-    visit::any(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
+fn has_column_or_subquery(operand: &Expr) -> bool {
+    visit::any_node(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
 }
 
 /// Whether an operand can be evaluated speculatively: it can fail only in built-in code that leaves nothing to roll
@@ -347,9 +369,9 @@ fn needs_rows(operand: &Expr) -> bool {
 fn is_safe_to_speculate(operand: &Expr) -> bool {
     let is_harmless = |call: &Call| {
         let is_pure = call.properties.is_immutable() && call.function.is_some();
-        call.is_safe_to_try() || is_pure && call.arg_types.iter().copied().all(is_built_in)
+        call.is_safe_to_evaluate_early() || is_pure && call.arg_types.iter().copied().all(is_built_in)
     };
-    !visit::any(operand, &mut |node, depth| match node {
+    !visit::any_node(operand, &mut |node, depth| match node {
         _ if !properties::can_fail(node) => false,
         // A subquery that has failed cannot run again.
         _ if depth > 0 => true,
@@ -367,14 +389,14 @@ fn is_safe_to_speculate(operand: &Expr) -> bool {
     })
 }
 
-fn is_constant(call: &Call, operand: &Expr) -> bool {
-    call.properties.is_immutable() && constant(operand).is_some()
+fn is_immutable_with_constant(call: &Call, operand: &Expr) -> bool {
+    call.properties.is_immutable() && constant_value(operand).is_some()
 }
 
-fn constant(expr: &Expr) -> Option<&Datum> {
+fn constant_value(expr: &Expr) -> Option<&Datum> {
     if let Expr::Const { value, .. } = strip_relabel(expr) { Some(value) } else { None }
 }
 
 pub(crate) fn has_parameter(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, _| matches!(node, Expr::Param { .. }))
+    visit::any_node(expr, &mut |node, _| matches!(node, Expr::Param { .. }))
 }

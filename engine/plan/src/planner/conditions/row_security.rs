@@ -8,7 +8,7 @@ use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::plan::modify::ModifyTarget;
 use crate::planner::plan::modify_tree::TABLEOID;
-use crate::planner::prep::common_conjuncts::canonical_conjuncts;
+use crate::planner::prep::common_conjuncts::split_canonical_conjuncts;
 use crate::planner::relset::RelSet;
 use crate::slot::RowSlots;
 use redoubt_analyze::properties;
@@ -18,16 +18,16 @@ use redoubt_functions::Datum;
 use std::rc::Rc;
 
 /// The cost, in operator calls, below which a leakproof condition is tested before the row security conditions.
-const CHEAP_OPERATORS: f64 = 10.0;
+const CHEAP_COST_IN_OPERATORS: f64 = 10.0;
 
 impl LevelPlanner<'_, '_> {
     /// Makes a table's security conditions its first restrictions.
     pub(crate) fn add_security_quals(&mut self, range: usize) -> PgResult<()> {
-        let quals = self.query.rtable[self.builder.local_index[range]].security_quals.clone();
+        let quals = self.query.rtable[self.builder.local_range_indexes[range]].security_quals.clone();
         for (level, mut qual) in quals.into_iter().enumerate() {
             self.builder.fold_condition(&mut qual)?;
             let mut conjuncts = Vec::new();
-            canonical_conjuncts(qual, &mut conjuncts);
+            split_canonical_conjuncts(qual, &mut conjuncts);
             for expr in conjuncts {
                 let clause =
                     self.make_clause(expr, true, false, Some(RelSet::single(range)), RelSet::new())?;
@@ -41,7 +41,7 @@ impl LevelPlanner<'_, '_> {
     /// conditions.
     pub(crate) fn may_precede_security_quals(&self, range: usize) -> impl Fn(&Clause) -> bool {
         let table = self.builder.ranges[range].parent.unwrap_or(range);
-        let first = self.bases[&table].restrictions.iter().filter_map(|known| known.security_level).min();
+        let first = self.base_rels[&table].restrictions.iter().filter_map(|known| known.security_level).min();
         move |clause| {
             first.is_none() || clause.security_level == first || self.builder.is_leakproof(&clause.expr)
         }
@@ -51,7 +51,7 @@ impl LevelPlanner<'_, '_> {
 impl Builder<'_> {
     /// Returns a clause's rank in a filter that has security conditions. Clauses of equal rank are ordered by cost.
     pub(crate) fn security_rank(&self, clause: &Clause, cost: f64) -> usize {
-        let is_cheap = cost < CHEAP_OPERATORS * self.ctx.settings.cpu_operator_cost;
+        let is_cheap = cost < CHEAP_COST_IN_OPERATORS * self.ctx.settings.cpu_operator_cost;
         if is_cheap && self.is_leakproof(&clause.expr) {
             0
         } else {
@@ -63,7 +63,7 @@ impl Builder<'_> {
     /// find out which domains have constraints.
     pub(crate) fn is_leakproof(&self, expr: &Expr) -> bool {
         properties::is_leakproof(expr, &|type_oid| {
-            matches!(self.ctx.catalog.has_constraints(type_oid), Ok(false))
+            matches!(self.ctx.catalog.is_constrained_domain(type_oid), Ok(false))
         })
     }
 
@@ -75,10 +75,10 @@ impl Builder<'_> {
         checks: &[PolicyCheck<Expr>],
     ) -> PgResult<()> {
         for check in checks {
-            if root.tree.is_none() && root.routing.is_none() || root.operation == CommandType::Merge {
+            if root.target_tree.is_none() && root.routing.is_none() || root.operation == CommandType::Merge {
                 self.add_policy_check(root, target, check)?;
             }
-            for table in root.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
+            for table in root.target_tree.iter_mut().flat_map(|tree| &mut tree.tables) {
                 self.add_policy_check(&mut table.node, target, check)?;
             }
             for leaf in root.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
@@ -133,7 +133,7 @@ impl Builder<'_> {
                 .desc
                 .position(&column.name)
                 .ok_or_else(|| PgError::internal("a table lacks a column"))?;
-            self.columns.insert((range, attno), first.plus(at));
+            self.column_slots.insert((range, attno), first.column_slot(at));
         }
         let mut result = Ok(());
         inspect::replace_vars(condition, &mut |var| {
@@ -145,7 +145,7 @@ impl Builder<'_> {
             }
             Some(Expr::Const { value: Datum::Oid(node.relid), ty: Expr::Var(*var).ty() })
         });
-        self.replace_row(condition, target.range, range);
+        self.redirect_range_references(condition, target.range, range);
         result
     }
 }

@@ -74,14 +74,14 @@ pub(crate) fn table_size(size: &RelationSize, width: i32) -> (f64, f64) {
 }
 
 /// Bytes that `rows` rows of this width take in memory (`relation_byte_size`).
-fn rows_bytes(rows: f64, width: i32) -> f64 {
+fn relation_byte_size(rows: f64, width: i32) -> f64 {
     let align = |bytes: i32| f64::from((bytes + 7) & !7);
     rows * (align(width) + align(23))
 }
 
 /// Returns the number of pages that these rows take when they spill to disk.
 pub(crate) fn spill_pages(rows: f64, width: i32) -> f64 {
-    (rows_bytes(rows, width) / PAGE_BYTES).ceil()
+    (relation_byte_size(rows, width) / PAGE_BYTES).ceil()
 }
 
 /// The cost of sorting `rows` rows, excluding the cost of producing them (`cost_tuplesort`). `limit` is the number of
@@ -89,9 +89,12 @@ pub(crate) fn spill_pages(rows: f64, width: i32) -> f64 {
 pub(crate) fn sort_cost(settings: &PlannerSettings, rows: f64, width: i32, limit: f64) -> Cost {
     let comparison = 2.0 * settings.cpu_operator_cost;
     let rows = rows.max(2.0);
-    let input_bytes = rows_bytes(rows, width);
-    let (output_rows, output_bytes) =
-        if limit > 0.0 && limit < rows { (limit, rows_bytes(limit, width)) } else { (rows, input_bytes) };
+    let input_bytes = relation_byte_size(rows, width);
+    let (output_rows, output_bytes) = if limit > 0.0 && limit < rows {
+        (limit, relation_byte_size(limit, width))
+    } else {
+        (rows, input_bytes)
+    };
     let memory = settings.work_mem_kb as f64 * 1024.0;
     let startup = if output_bytes > memory {
         let pages = (input_bytes / PAGE_BYTES).ceil();
@@ -111,18 +114,18 @@ pub(crate) fn sort_cost(settings: &PlannerSettings, rows: f64, width: i32, limit
 
 /// The cost of materializing a path (`cost_material`).
 pub(crate) fn material_cost(settings: &PlannerSettings, sub: &Path) -> Cost {
-    let mut run = sub.total - sub.startup + 2.0 * settings.cpu_operator_cost * sub.rows;
-    if rows_bytes(sub.rows, sub.width) > settings.work_mem_kb as f64 * 1024.0 {
+    let mut run = sub.total_cost - sub.startup_cost + 2.0 * settings.cpu_operator_cost * sub.rows;
+    if relation_byte_size(sub.rows, sub.width) > settings.work_mem_kb as f64 * 1024.0 {
         run += settings.seq_page_cost * spill_pages(sub.rows, sub.width);
     }
-    Cost { startup: sub.startup, total: sub.startup + run }
+    Cost { startup: sub.startup_cost, total: sub.startup_cost + run }
 }
 
 /// The cost of rescanning a path (`cost_rescan`).
 pub(crate) fn rescan_cost(settings: &PlannerSettings, path: &Path) -> Cost {
     use crate::planner::path::PathKind;
     match &path.kind {
-        PathKind::Hash { .. } => Cost { startup: 0.0, total: path.total - path.startup },
+        PathKind::Hash { .. } => Cost { startup: 0.0, total: path.total_cost - path.startup_cost },
         PathKind::Cte { .. } | PathKind::Material(_) | PathKind::Sort { .. } => {
             let per_row = if matches!(path.kind, PathKind::Cte { .. }) {
                 settings.cpu_tuple_cost
@@ -130,13 +133,13 @@ pub(crate) fn rescan_cost(settings: &PlannerSettings, path: &Path) -> Cost {
                 settings.cpu_operator_cost
             };
             let mut total = per_row * path.rows;
-            if rows_bytes(path.rows, path.width) > settings.work_mem_kb as f64 * 1024.0 {
+            if relation_byte_size(path.rows, path.width) > settings.work_mem_kb as f64 * 1024.0 {
                 total += settings.seq_page_cost * spill_pages(path.rows, path.width);
             }
             Cost { startup: 0.0, total }
         }
-        PathKind::Function { .. } => Cost { startup: 0.0, total: path.total - path.startup },
-        _ => Cost { startup: path.startup, total: path.total },
+        PathKind::Function { .. } => Cost { startup: 0.0, total: path.total_cost - path.startup_cost },
+        _ => Cost { startup: path.startup_cost, total: path.total_cost },
     }
 }
 
@@ -145,7 +148,7 @@ pub(crate) struct AggregateCosts {
     /// The cost of the transition functions: at startup, and per input row.
     pub transition: Cost,
     /// The cost of the final functions, per group.
-    pub finals: Cost,
+    pub final_functions: Cost,
 }
 
 /// The cost of an aggregation over a path, given its strategy and its numbers of keys and groups.
@@ -163,31 +166,33 @@ pub(crate) fn aggregate_cost(
     let operator = settings.cpu_operator_cost;
     match strategy {
         AggStrategy::Plain => {
-            let startup = path.total
+            let startup = path.total_cost
                 + costs.transition.startup
                 + costs.transition.total * rows
-                + costs.finals.startup
-                + costs.finals.total;
+                + costs.final_functions.startup
+                + costs.final_functions.total;
             Cost { startup, total: startup + settings.cpu_tuple_cost }
         }
         AggStrategy::Sorted | AggStrategy::Mixed => {
-            let mut startup = path.startup;
-            let mut total = path.total;
+            let mut startup = path.startup_cost;
+            let mut total = path.total_cost;
             total += costs.transition.startup + costs.transition.total * rows;
             total += operator * keys as f64 * rows;
-            total += costs.finals.startup + costs.finals.total * groups + settings.cpu_tuple_cost * groups;
+            total += costs.final_functions.startup
+                + costs.final_functions.total * groups
+                + settings.cpu_tuple_cost * groups;
             if strategy == AggStrategy::Mixed {
-                startup = path.total;
+                startup = path.total_cost;
             }
             Cost { startup, total }
         }
         AggStrategy::Hashed => {
-            let mut startup = path.total
+            let mut startup = path.total_cost
                 + costs.transition.startup
                 + costs.transition.total * rows
                 + operator * keys as f64 * rows
-                + costs.finals.startup;
-            let mut total = startup + costs.finals.total * groups + settings.cpu_tuple_cost * groups;
+                + costs.final_functions.startup;
+            let mut total = startup + costs.final_functions.total * groups + settings.cpu_tuple_cost * groups;
             // Add the cost of spilling if the hash table exceeds its memory limit.
             let entry = (width + 56.0).max(64.0);
             let memory = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
@@ -216,7 +221,7 @@ impl Builder<'_> {
             if depth > 0 {
                 return false;
             }
-            match self.node_cost(node) {
+            match self.expr_node_cost(node) {
                 Ok(own) => {
                     cost.startup += own.startup;
                     cost.total += own.total * settings.cpu_operator_cost;
@@ -234,7 +239,7 @@ impl Builder<'_> {
     pub(crate) fn value_width(&self, value: &Expr) -> PgResult<i32> {
         /// The upper limit for a value's estimated width. It prevents overflow when widths are added up, since imported
         /// statistics may contain any number.
-        const MAX_BYTES: i32 = 1 << 16;
+        const MAX_WIDTH_BYTES: i32 = 1 << 16;
         if let Expr::Var(var) = crate::planner::conditions::equivalence::strip_relabel(value)
             && var.attno > 0
             && builtin_type(var.type_oid).is_none_or(|info| info.len < 0)
@@ -242,13 +247,13 @@ impl Builder<'_> {
             && let Some(stats) =
                 self.ctx.catalog.column_stats(relid, var.attno)?.filter(|stats| stats.width > 0)
         {
-            return Ok(stats.width.min(MAX_BYTES));
+            return Ok(stats.width.min(MAX_WIDTH_BYTES));
         }
         Ok(type_width(value.ty()))
     }
 
     /// Returns the cost of one expression node without its children, in units of `cpu_operator_cost`.
-    fn node_cost(&self, node: &Expr) -> PgResult<Cost> {
+    fn expr_node_cost(&self, node: &Expr) -> PgResult<Cost> {
         let per_row = |units: f64| Cost { startup: 0.0, total: units };
         Ok(match node {
             Expr::Call(call) => per_row(self.proc_cost(call.proc_oid)?),
@@ -256,7 +261,7 @@ impl Builder<'_> {
                 per_row(self.proc_cost(equality.proc_oid)?)
             }
             Expr::ScalarArrayOp { call, any } => {
-                let elements = array_length(&call.args[1]);
+                let elements = estimate_array_length(&call.args[1]);
                 let one = self.proc_cost(call.proc_oid)?;
                 let hashed = if *any { "=" } else { "<>" };
                 if elements > 8.0
@@ -332,12 +337,12 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// The number of elements an array expression is expected to have (`estimate_array_length`).
-pub(crate) fn array_length(expr: &Expr) -> f64 {
+pub(crate) fn estimate_array_length(expr: &Expr) -> f64 {
     match expr {
         Expr::Const { value: redoubt_functions::Datum::Array(array), .. } => array.elems.len() as f64,
         Expr::Const { value: redoubt_functions::Datum::Null, .. } => 0.0,
         Expr::Array { elements, multidim: false, .. } => elements.len() as f64,
-        Expr::Relabel { arg, .. } | Expr::ArrayCoerce { arg, .. } => array_length(arg),
+        Expr::Relabel { arg, .. } | Expr::ArrayCoerce { arg, .. } => estimate_array_length(arg),
         _ => 10.0,
     }
 }

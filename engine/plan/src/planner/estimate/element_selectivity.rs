@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare};
 
 /// The maximum frequency that is assumed for an element that is not among the most common ones.
-const MAX_UNLISTED: f64 = 0.005;
+const MAX_RARE_ELEMENT_FREQUENCY: f64 = 0.005;
 
 impl LevelPlanner<'_, '_> {
     /// Estimates an operator's selectivity from the most common elements. Returns `None` unless it compares a constant
@@ -16,12 +16,13 @@ impl LevelPlanner<'_, '_> {
         let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
         let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
-        let Some(stats) = facts.and_then(|facts| facts.stats).filter(|stats| !stats.elements.is_empty())
+        let Some(stats) =
+            facts.and_then(|facts| facts.stats).filter(|stats| !stats.most_common_elements.is_empty())
         else {
             return Ok(None);
         };
         let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(None) };
-        let listed = &stats.elements;
+        let listed = &stats.most_common_elements;
         let unlisted = rare_element_frequency(listed);
         let share = match value {
             Datum::TsQuery(query) => query.selectivity(&|word, is_prefix| {
@@ -49,13 +50,15 @@ impl LevelPlanner<'_, '_> {
         }
         let (1, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
         let Some(facts) = self.column_stat_data(column)? else { return Ok(None) };
-        let Some(stats) = facts.stats.filter(|stats| !stats.elements.is_empty()) else { return Ok(None) };
+        let Some(stats) = facts.stats.filter(|stats| !stats.most_common_elements.is_empty()) else {
+            return Ok(None);
+        };
         let element_type = self.builder.ctx.env.type_info(facts.type_oid)?.map_or(0, |info| info.elem);
         if value.is_null() || element_type != call.args[0].ty().type_oid {
             return Ok(None);
         }
-        let share = common_element_frequency(&stats.elements, element_type, value)
-            .unwrap_or_else(|| rare_element_frequency(&stats.elements));
+        let share = common_element_frequency(&stats.most_common_elements, element_type, value)
+            .unwrap_or_else(|| rare_element_frequency(&stats.most_common_elements));
         Ok(Some((1.0 - stats.null_fraction) * if any { share } else { 1.0 - share }))
     }
 }
@@ -71,7 +74,7 @@ fn common_element_frequency(listed: &[(Datum, f64)], element_type: Oid, wanted: 
 }
 
 fn rare_element_frequency(listed: &[(Datum, f64)]) -> f64 {
-    listed.iter().map(|(_, share)| share / 2.0).fold(MAX_UNLISTED, f64::min)
+    listed.iter().map(|(_, share)| share / 2.0).fold(MAX_RARE_ELEMENT_FREQUENCY, f64::min)
 }
 
 fn probability_of_any(shares: impl Iterator<Item = f64>) -> f64 {

@@ -1,7 +1,7 @@
 //! Estimates for expressions and for correlated columns, from extended statistics objects.
 
 use super::selectivity::ColumnStatData;
-use crate::equal::same;
+use crate::equal::exprs_equal;
 use crate::extended_stats::ExtendedStats;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         };
         let is_one_table = first.relids.len() == 1
-            && clauses.iter().all(|clause| clause.relids == first.relids && !clause.constant);
+            && clauses.iter().all(|clause| clause.relids == first.relids && !clause.is_pseudoconstant);
         let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
         let objects = self.extended_stats(range)?;
         let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
@@ -40,7 +40,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the statistics of an expression that is a key of a statistics object or of a non-partial index.
     pub(crate) fn expression_stat_data(&self, expr: &Expr) -> PgResult<Option<ColumnStatData>> {
-        let Some(base) = self.local_relids(expr).iter().next().and_then(|range| self.bases.get(&range))
+        let Some(base) = self.local_relids(expr).iter().next().and_then(|range| self.base_rels.get(&range))
         else {
             return Ok(None);
         };
@@ -52,7 +52,7 @@ impl LevelPlanner<'_, '_> {
             for (attno, column) in (1..).zip(&index.columns) {
                 let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
                 inspect::replace_vars(&mut key, &mut |var| Some(Expr::Var(Var { rt: base.range, ..*var })));
-                if same(strip_relabel(&key), strip_relabel(expr)) {
+                if exprs_equal(strip_relabel(&key), strip_relabel(expr)) {
                     stats = self.builder.ctx.catalog.column_stats(index.oid, attno)?;
                 }
             }
@@ -61,7 +61,7 @@ impl LevelPlanner<'_, '_> {
         Ok(stats.is_some().then_some(ColumnStatData {
             stats,
             tuples: base.tuples,
-            unique: false,
+            is_unique: false,
             type_oid,
             is_bool: type_oid == types::BOOL,
         }))
@@ -71,9 +71,9 @@ impl LevelPlanner<'_, '_> {
     /// expression itself if it has statistics, otherwise its columns.
     pub(crate) fn add_group_keys(&self, expr: &Expr, keys: &mut Vec<(usize, Expr)>) -> PgResult<()> {
         let is_known = !matches!(expr, Expr::Var(_)) && self.expression_stat_data(expr)?.is_some();
-        inspect::each_var(expr, &mut |var| {
+        inspect::for_each_var(expr, &mut |var| {
             let key = if is_known { expr.clone() } else { Expr::Var(*var) };
-            if !keys.iter().any(|(_, known)| same(known, &key)) {
+            if !keys.iter().any(|(_, known)| exprs_equal(known, &key)) {
                 keys.push((var.rt, key));
             }
         });
@@ -86,9 +86,9 @@ impl LevelPlanner<'_, '_> {
         let mut counts = Vec::new();
         while keys.len() > 1 {
             let objects = self.extended_stats(range)?;
-            let sets = objects
-                .iter()
-                .flat_map(|object| object.distinct.iter().map(move |(set, count)| (object, set, count)));
+            let sets = objects.iter().flat_map(|object| {
+                object.distinct_counts.iter().map(move |(set, count)| (object, set, count))
+            });
             let widest = sets
                 .filter(|(object, set, _)| {
                     set.iter().all(|at| keys.iter().any(|key| key_index(object, key) == Some(*at)))
@@ -146,21 +146,21 @@ impl LevelPlanner<'_, '_> {
     fn mcv_and_selectivity(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<f64> {
         let independent =
             self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?;
-        Ok(correct_with_mcv(object, independent, &self.mcv_matches(object, conditions)?))
+        Ok(adjust_with_mcv(object, independent, &self.mcv_matches(object, conditions)?))
     }
 
     /// Estimates the selectivity of an OR from the multi-column MCV list. Each arm adds its matching rows, minus those
     /// that an earlier arm matched.
     fn mcv_or_selectivity(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<f64> {
         let (mut share, mut independent) = (0.0_f64, 0.0_f64);
-        let mut counted = vec![false; object.most_common.len()];
+        let mut counted = vec![false; object.most_common_items.len()];
         for &condition in conditions {
             let (alone, matches) = (self.selectivity(condition)?, self.mcv_matches(object, &[condition])?);
             // An estimate for a single key does not assume independence, so it needs no correction.
             let is_of_one_key = tested_keys(object, condition).is_some_and(KeyMask::is_power_of_two);
-            let own = if is_of_one_key { alone } else { correct_with_mcv(object, alone, &matches) };
+            let own = if is_of_one_key { alone } else { adjust_with_mcv(object, alone, &matches) };
             let twice = Vec::from_iter(matches.iter().zip(&counted).map(|(now, before)| *now && *before));
-            share = (share + own - correct_with_mcv(object, independent * alone, &twice)).clamp(0.0, 1.0);
+            share = (share + own - adjust_with_mcv(object, independent * alone, &twice)).clamp(0.0, 1.0);
             independent += (1.0 - independent) * alone;
             counted.iter_mut().zip(matches).for_each(|(before, now)| *before |= now);
         }
@@ -169,10 +169,10 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns, for each most common combination, whether it satisfies all conditions.
     fn mcv_matches(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
-        let mut matches = Vec::with_capacity(object.most_common.len());
-        for item in &object.most_common {
+        let mut matches = Vec::with_capacity(object.most_common_items.len());
+        for item in &object.most_common_items {
             self.builder.ctx.env.check_interrupts()?;
-            let holds = |expr: &&Expr| self.holds_for(object, &item.values, expr);
+            let holds = |expr: &&Expr| self.holds_for_values(object, &item.values, expr);
             matches.push(redoubt_functions::interrupts::all(conditions, holds)?);
         }
         Ok(matches)
@@ -180,7 +180,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a condition is true for one combination of values from an MCV list. Only built-in code runs, and its
     /// errors are suppressed, because the user may not be allowed to see the values.
-    fn holds_for(&self, object: &ExtendedStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
+    fn holds_for_values(&self, object: &ExtendedStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, _| {
             let Some(at) = key_index(object, node) else { return true };
@@ -195,11 +195,11 @@ impl LevelPlanner<'_, '_> {
     fn dependency_selectivity(&self, objects: &[ExtendedStats], open: &mut Vec<&Expr>) -> PgResult<f64> {
         let mut fixed: Vec<(&Expr, f64)> = Vec::new();
         for expr in std::mem::take(open) {
-            let Some(key) = fixed_key(expr) else {
+            let Some(key) = equated_expr(expr) else {
                 open.push(expr);
                 continue;
             };
-            match fixed.iter_mut().find(|(known, _)| same(known, key)) {
+            match fixed.iter_mut().find(|(known, _)| exprs_equal(known, key)) {
                 Some((_, share)) => *share *= self.selectivity(expr)?,
                 None => fixed.push((key, self.selectivity(expr)?)),
             }
@@ -209,7 +209,7 @@ impl LevelPlanner<'_, '_> {
             let places: Vec<_> = object
                 .keys
                 .iter()
-                .map(|key| fixed.iter().position(|(known, _)| same(known, strip_relabel(key))))
+                .map(|key| fixed.iter().position(|(known, _)| exprs_equal(known, strip_relabel(key))))
                 .collect();
             usable.extend(object.dependencies.iter().filter_map(|(set, degree)| {
                 Some((set.iter().map(|at| places[*at]).collect::<Option<_>>()?, *degree))
@@ -238,13 +238,15 @@ impl LevelPlanner<'_, '_> {
             return Ok(known.clone());
         }
         let mut objects =
-            match self.bases.get(&range).map(|base| (&base.kind, &self.builder.ranges[range].kind)) {
+            match self.base_rels.get(&range).map(|base| (&base.kind, &self.builder.ranges[range].kind)) {
                 Some((
-                    kind @ (BaseKind::Table { .. } | BaseKind::Tree { .. }),
+                    kind @ (BaseKind::Table { .. } | BaseKind::InheritanceTree { .. }),
                     RangeKind::Relation { relid, .. },
-                )) if !redoubt_catalog::is_system_relation(*relid) => {
-                    self.builder.ctx.catalog.extended_stats(*relid, matches!(kind, BaseKind::Tree { .. }))?
-                }
+                )) if !redoubt_catalog::is_system_relation(*relid) => self
+                    .builder
+                    .ctx
+                    .catalog
+                    .extended_stats(*relid, matches!(kind, BaseKind::InheritanceTree { .. }))?,
                 _ => return Ok(Rc::default()),
             };
         for key in objects.iter_mut().flat_map(|object| &mut object.keys) {
@@ -257,13 +259,13 @@ impl LevelPlanner<'_, '_> {
 
 /// Corrects an estimate that assumes independent keys, using the actual frequencies of the matching most common
 /// combinations.
-fn correct_with_mcv(object: &ExtendedStats, independent: f64, matches: &[bool]) -> f64 {
+fn adjust_with_mcv(object: &ExtendedStats, independent: f64, matches: &[bool]) -> f64 {
     let (mut listed, mut others) = (0.0_f64, independent);
-    for (item, _) in object.most_common.iter().zip(matches).filter(|(_, matches)| **matches) {
+    for (item, _) in object.most_common_items.iter().zip(matches).filter(|(_, matches)| **matches) {
         listed += item.frequency;
         others -= item.base_frequency;
     }
-    let unlisted = 1.0 - object.most_common.iter().map(|item| item.frequency).sum::<f64>();
+    let unlisted = 1.0 - object.most_common_items.iter().map(|item| item.frequency).sum::<f64>();
     (others.min(unlisted).max(0.0) + listed).min(1.0)
 }
 
@@ -272,7 +274,7 @@ fn or_selectivity(mut shares: impl Iterator<Item = PgResult<f64>>) -> PgResult<f
 }
 
 fn key_index(object: &ExtendedStats, expr: &Expr) -> Option<usize> {
-    object.keys.iter().position(|key| same(strip_relabel(key), strip_relabel(expr)))
+    object.keys.iter().position(|key| exprs_equal(strip_relabel(key), strip_relabel(expr)))
 }
 
 /// Chooses the statistics object whose list of most common combinations covers the most keys of the conditions, and at
@@ -287,7 +289,7 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
     };
     objects
         .iter()
-        .filter(|object| !object.most_common.is_empty() && tested(object) > 1)
+        .filter(|object| !object.most_common_items.is_empty() && tested(object) > 1)
         .min_by_key(|object| (Reverse(tested(object)), object.keys.len()))
 }
 
@@ -319,13 +321,13 @@ fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<KeyMask> {
 }
 
 /// Returns the expression that a condition restricts to specific values.
-fn fixed_key(condition: &Expr) -> Option<&Expr> {
-    let has_column = |expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+fn equated_expr(condition: &Expr) -> Option<&Expr> {
+    let has_column = |expr| visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(_)));
     match condition {
         Expr::Var(_) => Some(condition),
         Expr::Not(arg) if matches!(**arg, Expr::Var(_)) => Some(arg),
-        Expr::Or(parts) => fixed_key(parts.first()?).filter(|key| {
-            parts[1..].iter().all(|part| fixed_key(part).is_some_and(|other| same(key, other)))
+        Expr::Or(parts) => equated_expr(parts.first()?).filter(|key| {
+            parts[1..].iter().all(|part| equated_expr(part).is_some_and(|other| exprs_equal(key, other)))
         }),
         Expr::Call(call) | Expr::ScalarArrayOp { call, any: true } => match (&call.args[..], &call.form) {
             ([key, value] | [value, key], CallForm::Operator { symbol, .. })

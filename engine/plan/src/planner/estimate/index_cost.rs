@@ -11,7 +11,7 @@ use redoubt_functions::{GinClass, GinQuery};
 use std::rc::Rc;
 
 /// CPU cost of visiting an index page, in operators (PostgreSQL's `DEFAULT_PAGE_CPU_MULTIPLIER`).
-const PAGE_OPERATORS: f64 = 50.0;
+const PAGE_CPU_MULTIPLIER: f64 = 50.0;
 
 /// The part of an index scan's cost that is spent in the index, with the index's selectivity and correlation.
 pub(crate) struct IndexCost {
@@ -75,7 +75,8 @@ impl LevelPlanner<'_, '_> {
         if let IndexForm::Brin(layout) = &index.form {
             return self.brin_cost(base, index, conditions, (layout.pages_per_range, selectivity));
         }
-        let whole_key = index.unique && equality_columns(&bounds) == index.key_columns && scans == 1.0;
+        let whole_key =
+            index.unique && leading_equality_count(&bounds) == index.key_column_count && scans == 1.0;
         let tuples = if whole_key {
             1.0
         } else if matches!(index.form, IndexForm::Bloom(_)) {
@@ -92,8 +93,13 @@ impl LevelPlanner<'_, '_> {
         };
         let all_scans = scans * loops;
         let mut total = if all_scans > 1.0 {
-            let fetched =
-                pages_fetched(settings, pages * all_scans, index_pages, index_pages, self.all_pages());
+            let fetched = pages_fetched(
+                settings,
+                pages * all_scans,
+                index_pages,
+                index_pages,
+                self.total_table_pages(),
+            );
             fetched * settings.random_page_cost / loops
         } else {
             pages * settings.random_page_cost
@@ -108,7 +114,7 @@ impl LevelPlanner<'_, '_> {
             IndexForm::Gist(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } | IndexForm::Bloom(_) => 0.0,
             IndexForm::Gin(ref classes) => {
                 // Each key costs as much as one scan. Without any key, the whole table is read.
-                let lookups = self.gin_lookups(classes, conditions)?;
+                let lookups = self.gin_lookup_count(classes, conditions)?;
                 let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
                 let selectivity = if lookups.is_some() { selectivity } else { 1.0 };
                 return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 });
@@ -119,7 +125,7 @@ impl LevelPlanner<'_, '_> {
             startup += descent;
             total += scans * descent;
         }
-        let descent = f64::from(index.height + 1) * PAGE_OPERATORS * settings.cpu_operator_cost;
+        let descent = f64::from(index.height + 1) * PAGE_CPU_MULTIPLIER * settings.cpu_operator_cost;
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup, total, selectivity, correlation })
@@ -156,7 +162,7 @@ impl LevelPlanner<'_, '_> {
             .map(|condition| index.columns[condition.column].attno)
             .filter(|attno| *attno > 0)
         {
-            let known = self.statistics(base.range, attno, false)?.and_then(|stats| stats.correlation);
+            let known = self.column_statistics(base.range, attno, false)?.and_then(|stats| stats.correlation);
             correlation = correlation.max(known.unwrap_or(0.0).abs());
         }
         let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
@@ -167,20 +173,24 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the number of keys looked up in a GIN index, or `None` if the conditions exclude no rows by their keys.
-    fn gin_lookups(&self, classes: &[&dyn GinClass], conditions: &[IndexClause]) -> PgResult<Option<usize>> {
+    fn gin_lookup_count(
+        &self,
+        classes: &[&dyn GinClass],
+        conditions: &[IndexClause],
+    ) -> PgResult<Option<usize>> {
         let mut lookups = None;
         for condition in conditions {
             let count = match &condition.test {
                 IndexClauseTest::Compare { strategy, value: Expr::Const { value, .. } }
                     if !value.is_null() =>
                 {
-                    match classes[condition.column].query(
+                    match classes[condition.column].extract_query(
                         value,
                         i16::from(*strategy),
                         self.builder.ctx.env,
                     )? {
                         GinQuery::All => continue,
-                        query => query.lookups(),
+                        query => query.lookup_count(),
                     }
                 }
                 _ => 1,
@@ -193,17 +203,17 @@ impl LevelPlanner<'_, '_> {
     /// The correlation between the index's order and the table's, from the first column's statistics.
     fn index_correlation(&self, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
         let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
-        let stats = self.statistics(base.range, first.attno, false)?;
+        let stats = self.column_statistics(base.range, first.attno, false)?;
         let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
         if first.descending {
             correlation = -correlation;
         }
-        Ok(if index.key_columns > 1 { correlation * 0.75 } else { correlation })
+        Ok(if index.key_column_count > 1 { correlation * 0.75 } else { correlation })
     }
 
     /// The total number of pages of all tables of the query level.
-    pub(crate) fn all_pages(&self) -> f64 {
-        self.bases.values().map(|base| base.pages).sum()
+    pub(crate) fn total_table_pages(&self) -> f64 {
+        self.base_rels.values().map(|base| base.pages).sum()
     }
 
     /// The cost of fetching the rows that the index finds.
@@ -219,7 +229,7 @@ impl LevelPlanner<'_, '_> {
         let index_pages = f64::from(index.pages.max(1));
         let tuples = clamp_rows(cost.selectivity * base.tuples);
         let fetched = |tuples: f64| {
-            let pages = pages_fetched(settings, tuples, base.pages, index_pages, self.all_pages());
+            let pages = pages_fetched(settings, tuples, base.pages, index_pages, self.total_table_pages());
             if index_only { (pages * (1.0 - base.all_visible_fraction)).ceil() } else { pages }
         };
         let random = settings.random_page_cost;
@@ -256,11 +266,11 @@ fn all_search_conditions(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64)
 }
 
 fn element_count(array: &Expr) -> f64 {
-    super::cost::array_length(array)
+    super::cost::estimate_array_length(array)
 }
 
 /// Returns the number of leading index columns that have an equality condition.
-fn equality_columns(bounds: &[&IndexClause]) -> usize {
+fn leading_equality_count(bounds: &[&IndexClause]) -> usize {
     let mut columns: Vec<usize> = bounds
         .iter()
         .filter(|condition| matches!(condition.test, IndexClauseTest::Compare { strategy: 3, .. }))

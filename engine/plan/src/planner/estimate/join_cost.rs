@@ -9,29 +9,29 @@ use crate::planner::path::Path;
 const HASH_OVERHEAD_BYTES: f64 = 16.0 + 16.0;
 
 /// The inputs of the join cost formulas, other than the two paths.
-pub(crate) struct JoinCosting<'c> {
+pub(crate) struct JoinCostInputs<'c> {
     pub settings: &'c PlannerSettings,
     /// The cost of the conditions that are not join keys.
-    pub quals: Cost,
+    pub qual_cost: Cost,
     /// The match estimates, if the inner scan stops at the first match.
-    pub single_match: Option<MatchFactors>,
+    pub match_factors: Option<MatchFactors>,
     /// Whether the inner path finds its rows through an index on the join's columns.
-    pub indexed: bool,
+    pub inner_uses_index: bool,
 }
 
 /// The cost of a nested loop.
-pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path) -> Cost {
+pub(crate) fn nested_loop_cost(costing: &JoinCostInputs<'_>, outer: &Path, inner: &Path) -> Cost {
     let settings = costing.settings;
     let rescan = rescan_cost(settings, inner);
     let (outer_rows, inner_rows) = (outer.rows.max(1.0), inner.rows.max(1.0));
-    let startup = outer.startup + inner.startup;
-    let mut run = outer.total - outer.startup;
+    let startup = outer.startup_cost + inner.startup_cost;
+    let mut run = outer.total_cost - outer.startup_cost;
     if outer_rows > 1.0 {
         run += (outer_rows - 1.0) * rescan.startup;
     }
-    let inner_run = inner.total - inner.startup;
+    let inner_run = inner.total_cost - inner.startup_cost;
     let rescan_run = rescan.total - rescan.startup;
-    let tuples = match costing.single_match {
+    let tuples = match costing.match_factors {
         None => {
             run += inner_run;
             if outer_rows > 1.0 {
@@ -40,11 +40,11 @@ pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path)
             outer_rows * inner_rows
         }
         Some(factors) => {
-            let mut matched = (outer_rows * factors.matched).round_ties_even();
+            let mut matched = (outer_rows * factors.matched_fraction).round_ties_even();
             let mut unmatched = outer_rows - matched;
-            let fraction = 2.0 / (factors.matches + 1.0);
+            let fraction = 2.0 / (factors.average_matches + 1.0);
             let mut tuples = matched * inner_rows * fraction;
-            if costing.indexed {
+            if costing.inner_uses_index {
                 run += inner_run * fraction;
                 if matched > 1.0 {
                     run += (matched - 1.0) * rescan_run * fraction;
@@ -68,8 +68,8 @@ pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path)
             tuples
         }
     };
-    let startup = startup + costing.quals.startup;
-    run += (settings.cpu_tuple_cost + costing.quals.total) * tuples;
+    let startup = startup + costing.qual_cost.startup;
+    run += (settings.cpu_tuple_cost + costing.qual_cost.total) * tuples;
     Cost { startup, total: startup + run }
 }
 
@@ -90,25 +90,30 @@ fn hash_table_size(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f
 }
 
 /// The inputs of the hash join cost formula, in addition to [`JoinCostInputs`].
-pub(crate) struct HashCosting {
-    pub keys: f64,
+pub(crate) struct HashJoinCostInputs {
+    pub key_count: f64,
     /// Cost of comparing the keys of one candidate pair.
     pub key_cost: f64,
     /// Distinct key values of the inner side; `None` if unknown.
-    pub inner_distinct: Option<f64>,
+    pub inner_distinct_keys: Option<f64>,
     /// The number of row pairs with equal keys.
-    pub key_matches: f64,
-    pub anti: bool,
+    pub matching_pairs: f64,
+    pub is_anti_join: bool,
 }
 
 /// The cost of a hash join.
-pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &Path, inner: &Path) -> Cost {
+pub(crate) fn hash_join_cost(
+    costing: &JoinCostInputs<'_>,
+    hash: &HashJoinCostInputs,
+    outer: &Path,
+    inner: &Path,
+) -> Cost {
     let settings = costing.settings;
     let (outer_rows, inner_rows) = (outer.rows.max(1.0), inner.rows.max(1.0));
-    let mut startup = outer.startup + inner.total;
-    let mut run = outer.total - outer.startup;
-    startup += (settings.cpu_operator_cost * hash.keys + settings.cpu_tuple_cost) * inner_rows;
-    run += settings.cpu_operator_cost * hash.keys * outer_rows;
+    let mut startup = outer.startup_cost + inner.total_cost;
+    let mut run = outer.total_cost - outer.startup_cost;
+    startup += (settings.cpu_operator_cost * hash.key_count + settings.cpu_tuple_cost) * inner_rows;
+    run += settings.cpu_operator_cost * hash.key_count * outer_rows;
     let (buckets, batches) = hash_table_size(settings, inner_rows, inner.width);
     if batches > 1.0 {
         let (outer_pages, inner_pages) =
@@ -117,44 +122,44 @@ pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &P
         run += settings.seq_page_cost * (inner_pages + 2.0 * outer_pages);
     }
     let virtual_buckets = buckets * batches;
-    let bucket_share = match hash.inner_distinct {
+    let bucket_share = match hash.inner_distinct_keys {
         None => 0.1,
         Some(distinct) => (1.0 / distinct.max(1.0).min(virtual_buckets)).clamp(1.0e-6, 1.0),
     };
-    let tuples = match costing.single_match {
+    let tuples = match costing.match_factors {
         None => {
             run += hash.key_cost * outer_rows * clamp_rows(inner_rows * bucket_share) * 0.5;
-            hash.key_matches
+            hash.matching_pairs
         }
         Some(factors) => {
-            let matched = (outer_rows * factors.matched).round_ties_even();
-            let fraction = 2.0 / (factors.matches + 1.0);
+            let matched = (outer_rows * factors.matched_fraction).round_ties_even();
+            let fraction = 2.0 / (factors.average_matches + 1.0);
             run += hash.key_cost * matched * clamp_rows(inner_rows * bucket_share * fraction) * 0.5;
             run += hash.key_cost * (outer_rows - matched) * clamp_rows(inner_rows / virtual_buckets) * 0.05;
-            if hash.anti { outer_rows - matched } else { matched }
+            if hash.is_anti_join { outer_rows - matched } else { matched }
         }
     };
-    startup += costing.quals.startup;
-    run += (settings.cpu_tuple_cost + costing.quals.total) * tuples;
+    startup += costing.qual_cost.startup;
+    run += (settings.cpu_tuple_cost + costing.qual_cost.total) * tuples;
     Cost { startup, total: startup + run }
 }
 
 /// The inputs of the merge join cost formula, in addition to [`JoinCostInputs`].
-pub(crate) struct MergeCosting {
+pub(crate) struct MergeJoinCostInputs {
     pub sort_outer: bool,
     pub sort_inner: bool,
     /// Cost of comparing the keys of one pair.
     pub key_cost: f64,
     /// The number of row pairs with equal keys.
-    pub key_matches: f64,
+    pub matching_pairs: f64,
     /// Whether one match is enough, so that inner rows need not be rescanned for equal outer rows.
     pub skip_mark_restore: bool,
 }
 
 /// Returns the cost of a merge join, and whether its inner side should be materialized.
-pub(crate) fn merge_join(
-    costing: &JoinCosting<'_>,
-    merge: &MergeCosting,
+pub(crate) fn merge_join_cost(
+    costing: &JoinCostInputs<'_>,
+    merge: &MergeJoinCostInputs,
     outer: &Path,
     inner: &Path,
 ) -> (Cost, bool) {
@@ -162,17 +167,17 @@ pub(crate) fn merge_join(
     let (outer_rows, inner_rows) = (outer.rows.max(1.0), inner.rows.max(1.0));
     let sorted = |path: &Path, sort: bool| {
         if !sort {
-            return Cost { startup: path.startup, total: path.total };
+            return Cost { startup: path.startup_cost, total: path.total_cost };
         }
         let cost = sort_cost(settings, path.rows, path.width, 0.0);
-        Cost { startup: path.total + cost.startup, total: path.total + cost.total }
+        Cost { startup: path.total_cost + cost.startup, total: path.total_cost + cost.total }
     };
     let outer_cost = sorted(outer, merge.sort_outer);
     let inner_cost = sorted(inner, merge.sort_inner);
     let mut startup = outer_cost.startup + inner_cost.startup;
     let mut run = outer_cost.total - outer_cost.startup;
     let inner_run = inner_cost.total - inner_cost.startup;
-    let rescanned = if merge.skip_mark_restore { 0.0 } else { (merge.key_matches - inner_rows).max(0.0) };
+    let rescanned = if merge.skip_mark_restore { 0.0 } else { (merge.matching_pairs - inner_rows).max(0.0) };
     let ratio = 1.0 + rescanned / inner_rows;
     let bare = inner_run * ratio;
     let materialised = inner_run + settings.cpu_operator_cost * inner_rows * ratio;
@@ -183,18 +188,18 @@ pub(crate) fn merge_join(
         true
     } else {
         // Without a sort in between, the input may not support mark and restore.
-        !merge.sort_inner && !supports_marks(inner)
+        !merge.sort_inner && !supports_mark_restore(inner)
     };
     run += if material { materialised } else { bare };
     let comparisons = merge.key_cost * (outer_rows + inner_rows * ratio);
     run += comparisons;
-    startup += costing.quals.startup;
-    run += (settings.cpu_tuple_cost + costing.quals.total) * merge.key_matches;
+    startup += costing.qual_cost.startup;
+    run += (settings.cpu_tuple_cost + costing.qual_cost.total) * merge.matching_pairs;
     (Cost { startup, total: startup + run }, material)
 }
 
 /// Whether the PostgreSQL node that corresponds to a path supports mark and restore.
-fn supports_marks(path: &Path) -> bool {
+fn supports_mark_restore(path: &Path) -> bool {
     use crate::planner::path::PathKind;
     matches!(path.kind, PathKind::IndexScan { .. } | PathKind::Material(_) | PathKind::Sort { .. })
 }

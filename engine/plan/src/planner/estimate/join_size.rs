@@ -15,9 +15,9 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MatchFactors {
     /// The fraction of outer rows that have a match.
-    pub matched: f64,
+    pub matched_fraction: f64,
     /// The average number of matches of an outer row that has at least one.
-    pub matches: f64,
+    pub average_matches: f64,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -31,13 +31,15 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<f64> {
         let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
         let own: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| !outer_join || !clause.pushed_down).cloned().collect();
+            clauses.iter().filter(|clause| !outer_join || !clause.is_pushed_down).cloned().collect();
         let pushed: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| outer_join && clause.pushed_down).cloned().collect();
+            clauses.iter().filter(|clause| outer_join && clause.is_pushed_down).cloned().collect();
         let pushed_selectivity = self.clauses_selectivity(&pushed)?;
         let matches = || {
-            let by_keys =
-                [self.matches_by_keys(&own, outer, inner)?, self.matches_by_keys(&own, inner, outer)?];
+            let by_keys = [
+                self.independent_matches_per_key(&own, outer, inner)?,
+                self.independent_matches_per_key(&own, inner, outer)?,
+            ];
             let too_few =
                 by_keys.into_iter().flatten().reduce(f64::max).filter(|most| 0.0 < *most && *most < 1.0);
             PgResult::Ok(outer_rows * inner_rows * self.clauses_selectivity(&own)? / too_few.unwrap_or(1.0))
@@ -60,14 +62,20 @@ impl LevelPlanner<'_, '_> {
     /// For each multi-column unique key in `keyed` that is joined to one table of `other`, returns the number of
     /// matches per row that independent key columns would give. Key columns are seldom independent, so one match per
     /// row is the better estimate.
-    fn matches_by_keys(&self, clauses: &[Rc<Clause>], keyed: &RelSet, other: &RelSet) -> PgResult<Vec<f64>> {
+    fn independent_matches_per_key(
+        &self,
+        clauses: &[Rc<Clause>],
+        keyed: &RelSet,
+        other: &RelSet,
+    ) -> PgResult<Vec<f64>> {
         let mut matches = Vec::new();
         if clauses.len() < 2 {
             return Ok(matches);
         }
-        for base in keyed.iter().filter_map(|range| self.bases.get(&range)) {
+        for base in keyed.iter().filter_map(|range| self.base_rels.get(&range)) {
             let keys = base.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
-            for key in keys.map(|index| &index.columns[..index.key_columns]).filter(|key| key.len() > 1) {
+            for key in keys.map(|index| &index.columns[..index.key_column_count]).filter(|key| key.len() > 1)
+            {
                 let joins_to = |partner: usize| {
                     let clause_of = |attno: i16| {
                         clauses.iter().position(|clause| {
@@ -88,10 +96,11 @@ impl LevelPlanner<'_, '_> {
     /// Whether a clause is an equality with a column that satisfies `is_such` on one side.
     fn equates_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
-        match (clause.class, clause.equality.as_ref().and(clause.sides())) {
-            (Some(class), _) => {
-                self.classes[self.canonical_class(class)].members.iter().any(|member| is_column(&member.expr))
-            }
+        match (clause.equivalence_class, clause.equality.as_ref().and(clause.operands())) {
+            (Some(class), _) => self.equivalence_classes[self.canonical_class(class)]
+                .members
+                .iter()
+                .any(|member| is_column(&member.expr)),
             (None, sides) => sides.is_some_and(|(left, right)| is_column(left) || is_column(right)),
         }
     }
@@ -107,12 +116,12 @@ impl LevelPlanner<'_, '_> {
         let mut product = 1.0;
         for clause in clauses {
             let side = clause.left_is_outer(outer, inner);
-            product *= match (&clause.equality, clause.sides(), side) {
+            product *= match (&clause.equality, clause.operands(), side) {
                 (Some(_), Some((left, right)), Some(left_is_outer)) => {
                     let (outer, inner) = if left_is_outer { (left, right) } else { (right, left) };
                     // The result cannot have more rows than the inner join of the same inputs.
                     let inner_join = inner_rows * self.clause_selectivity(clause)?;
-                    self.semi_equality(outer, inner, inner_rows)?.min(inner_join)
+                    self.semi_equality_selectivity(outer, inner, inner_rows)?.min(inner_join)
                 }
                 _ => match self.extension_selectivity(&clause.expr)? {
                     Some(share) => 1.0 - (-share * inner_rows).exp(),
@@ -123,11 +132,11 @@ impl LevelPlanner<'_, '_> {
         Ok(product.clamp(0.0, 1.0))
     }
 
-    fn semi_equality(&self, outer: &Expr, inner: &Expr, inner_rows: f64) -> PgResult<f64> {
+    fn semi_equality_selectivity(&self, outer: &Expr, inner: &Expr, inner_rows: f64) -> PgResult<f64> {
         let known = |expr: &Expr| -> PgResult<bool> {
-            Ok(self
-                .column_stat_data(strip_relabel(expr))?
-                .is_some_and(|facts| facts.unique || facts.stats.is_some_and(|stats| stats.distinct != 0.0)))
+            Ok(self.column_stat_data(strip_relabel(expr))?.is_some_and(|facts| {
+                facts.is_unique || facts.stats.is_some_and(|stats| stats.n_distinct != 0.0)
+            }))
         };
         let (outer_distinct, stats) = self.distinct_values(outer)?;
         let inner_distinct = self.distinct_values(inner)?.0.min(inner_rows);
@@ -152,10 +161,11 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<MatchFactors> {
         let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
         let own: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| !outer_join || !clause.pushed_down).cloned().collect();
-        let matched = self.semi_selectivity(&own, outer, inner, inner_rows)?;
+            clauses.iter().filter(|clause| !outer_join || !clause.is_pushed_down).cloned().collect();
+        let matched_fraction = self.semi_selectivity(&own, outer, inner, inner_rows)?;
         let all = self.clauses_selectivity(&own)?;
-        let matches = if matched > 0.0 { (all * inner_rows / matched).max(1.0) } else { 1.0 };
-        Ok(MatchFactors { matched, matches })
+        let average_matches =
+            if matched_fraction > 0.0 { (all * inner_rows / matched_fraction).max(1.0) } else { 1.0 };
+        Ok(MatchFactors { matched_fraction, average_matches })
     }
 }

@@ -8,7 +8,7 @@ use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum};
 
 /// The number of bounds from which a histogram is a large enough sample to be used without the default selectivity.
-const TRUSTED_BOUNDS: f64 = 100.0;
+const FULLY_TRUSTED_HISTOGRAM_SIZE: f64 = 100.0;
 /// The minimum selectivity, for a pattern that matches none of the histogram bounds.
 const MIN_SELECTIVITY: f64 = 0.0001;
 
@@ -21,14 +21,14 @@ impl LevelPlanner<'_, '_> {
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let (Some(stats), Some(function), Some(pattern)) = (
             facts.and_then(|facts| facts.stats),
-            call.function.filter(|_| call.properties.is_immutable() || call.is_safe_to_try()),
+            call.function.filter(|_| call.properties.is_immutable() || call.is_safe_to_evaluate_early()),
             pattern.filter(|pattern| !pattern.is_null()),
         ) else {
             return Ok(if negated { 1.0 - default } else { default });
         };
         let mut context =
             CallContext::new(self.builder.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
-        (context.function, context.collation) = (call.proc_oid, call.input_collation);
+        (context.function_oid, context.collation) = (call.proc_oid, call.input_collation);
         let mut args = [pattern.clone(), pattern];
         let mut matches = |value: &Datum| {
             args[side] = value.clone();
@@ -36,14 +36,14 @@ impl LevelPlanner<'_, '_> {
             PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
         };
         let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);
-        for (value, share) in &stats.most_common {
+        for (value, share) in &stats.most_common_values {
             matching += share * matches(value)?;
             rest -= share;
         }
         let bounds = stats.histogram.len().max(1) as f64;
         let sampled = stats.histogram.iter().map(matches).sum::<PgResult<f64>>()? / bounds;
-        matching +=
-            rest.max(0.0) * sampled.max(default * (1.0 - bounds / TRUSTED_BOUNDS)).max(MIN_SELECTIVITY);
+        matching += rest.max(0.0)
+            * sampled.max(default * (1.0 - bounds / FULLY_TRUSTED_HISTOGRAM_SIZE)).max(MIN_SELECTIVITY);
         Ok(if negated { 1.0 - stats.null_fraction - matching } else { matching })
     }
 }

@@ -4,7 +4,7 @@
 //! statistics.
 
 use crate::metadata::ColumnStats;
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{self, Path, PathKind};
@@ -16,23 +16,23 @@ use std::cmp::Ordering;
 use std::rc::Rc;
 use std::sync::Arc;
 
-const DEFAULT_EQ: f64 = 0.005;
-const DEFAULT_INEQ: f64 = 1.0 / 3.0;
-const DEFAULT_RANGE_INEQ: f64 = 0.005;
-const DEFAULT_MATCH: f64 = 0.005;
-const DEFAULT_UNKNOWN: f64 = 0.005;
+const DEFAULT_EQ_SEL: f64 = 0.005;
+const DEFAULT_INEQ_SEL: f64 = 1.0 / 3.0;
+const DEFAULT_RANGE_INEQ_SEL: f64 = 0.005;
+const DEFAULT_MATCH_SEL: f64 = 0.005;
+const DEFAULT_UNK_SEL: f64 = 0.005;
 const DEFAULT_NUM_DISTINCT: f64 = 200.0;
 /// How many elements of a list are looked up in the statistics.
-const SAMPLED_ELEMENTS: usize = 100;
+const MAX_SAMPLED_LIST_ELEMENTS: usize = 100;
 
 /// The default selectivity of a range operator, by the name of its function.
-fn range_selectivity(function: &str) -> f64 {
+fn default_range_op_selectivity(function: &str) -> f64 {
     if function.contains("_contain") {
         0.005
     } else if function.contains("_overlaps") || function.contains("_adjacent") {
         0.01
     } else {
-        DEFAULT_INEQ
+        DEFAULT_INEQ_SEL
     }
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct ColumnStatData {
     /// The number of rows of the column's relation.
     pub tuples: f64,
     /// Whether this column alone is a unique key.
-    pub unique: bool,
+    pub is_unique: bool,
     pub type_oid: Oid,
     pub is_bool: bool,
 }
@@ -70,14 +70,16 @@ impl LevelPlanner<'_, '_> {
             let selectivity = selectivity?;
             match self.as_range_bound(expr)? {
                 Some((column, lower)) => {
-                    let slot =
-                        match ranges.iter_mut().find(|(known, _, _)| crate::equal::same(known, &column)) {
-                            Some(slot) => slot,
-                            None => {
-                                ranges.push((column, None, None));
-                                ranges.last_mut().expect("just pushed")
-                            }
-                        };
+                    let slot = match ranges
+                        .iter_mut()
+                        .find(|(known, _, _)| crate::equal::exprs_equal(known, &column))
+                    {
+                        Some(slot) => slot,
+                        None => {
+                            ranges.push((column, None, None));
+                            ranges.last_mut().expect("just pushed")
+                        }
+                    };
                     let end = if lower { &mut slot.1 } else { &mut slot.2 };
                     *end = Some(end.map_or(selectivity, |known: f64| known.min(selectivity)));
                 }
@@ -95,18 +97,22 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn range_selectivity(&self, column: &Expr, lower: f64, upper: f64) -> PgResult<f64> {
-        if lower == DEFAULT_INEQ || upper == DEFAULT_INEQ {
-            return Ok(DEFAULT_RANGE_INEQ);
+        if lower == DEFAULT_INEQ_SEL || upper == DEFAULT_INEQ_SEL {
+            return Ok(DEFAULT_RANGE_INEQ_SEL);
         }
         let nulls =
             self.column_stat_data(column)?.and_then(|facts| facts.stats).map_or(0.0, |s| s.null_fraction);
         let between = lower + upper - 1.0 + nulls;
-        Ok(if between <= 0.0 { if between < -0.01 { DEFAULT_RANGE_INEQ } else { 1.0e-10 } } else { between })
+        Ok(if between <= 0.0 {
+            if between < -0.01 { DEFAULT_RANGE_INEQ_SEL } else { 1.0e-10 }
+        } else {
+            between
+        })
     }
 
     /// If the expression bounds a column by a constant, returns the column and whether it is a lower bound.
     fn as_range_bound(&self, expr: &Expr) -> PgResult<Option<(Expr, bool)>> {
-        let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
+        let Some((call, operator)) = as_binary_operator(expr) else { return Ok(None) };
         let Some(facts) = self.builder.ctx.catalog.operator(operator)? else { return Ok(None) };
         let greater = match facts.restrict_estimator.as_deref() {
             Some("scalarltsel" | "scalarlesel") => false,
@@ -129,7 +135,7 @@ impl LevelPlanner<'_, '_> {
         if known >= 0.0 {
             return Ok(known);
         }
-        let selectivity = if clause.constant {
+        let selectivity = if clause.is_pseudoconstant {
             constant_selectivity(&clause.expr)
         } else {
             self.selectivity(&clause.expr)?
@@ -166,7 +172,7 @@ impl LevelPlanner<'_, '_> {
             Expr::IsNull { arg, negated, .. } => {
                 let nulls = match self.column_stat_data(arg)?.and_then(|facts| facts.stats) {
                     Some(stats) => stats.null_fraction,
-                    None => DEFAULT_UNKNOWN,
+                    None => DEFAULT_UNK_SEL,
                 };
                 if *negated { 1.0 - nulls } else { nulls }
             }
@@ -193,7 +199,7 @@ impl LevelPlanner<'_, '_> {
 
     fn boolean_test_selectivity(&self, arg: &Expr, value: Option<bool>, negated: bool) -> PgResult<f64> {
         let Some(value) = value else {
-            return Ok(if negated { 1.0 - DEFAULT_UNKNOWN } else { DEFAULT_UNKNOWN });
+            return Ok(if negated { 1.0 - DEFAULT_UNK_SEL } else { DEFAULT_UNK_SEL });
         };
         let truth = self.selectivity(arg)?;
         Ok(if value != negated { truth } else { 1.0 - truth })
@@ -224,24 +230,24 @@ impl LevelPlanner<'_, '_> {
             "scalarlesel" => self.inequality_selectivity(call, false, true)?,
             "scalargtsel" => self.inequality_selectivity(call, true, false)?,
             "scalargesel" => self.inequality_selectivity(call, true, true)?,
-            "scalarltjoinsel" | "scalarlejoinsel" | "scalargtjoinsel" | "scalargejoinsel" => DEFAULT_INEQ,
+            "scalarltjoinsel" | "scalarlejoinsel" | "scalargtjoinsel" | "scalargejoinsel" => DEFAULT_INEQ_SEL,
             "likesel" | "iclikesel" | "prefixsel" | "regexeqsel" | "icregexeqsel" => {
-                self.pattern_selectivity(call, false, DEFAULT_MATCH)?
+                self.pattern_selectivity(call, false, DEFAULT_MATCH_SEL)?
             }
             "nlikesel" | "icnlikesel" | "regexnesel" | "icregexnesel" => {
-                self.pattern_selectivity(call, true, DEFAULT_MATCH)?
+                self.pattern_selectivity(call, true, DEFAULT_MATCH_SEL)?
             }
             "matchingsel" => self.pattern_selectivity(call, false, 0.010)?,
-            "tsmatchsel" => self.element_selectivity(call)?.unwrap_or(DEFAULT_MATCH),
+            "tsmatchsel" => self.element_selectivity(call)?.unwrap_or(DEFAULT_MATCH_SEL),
             "arraycontsel" => self.element_selectivity(call)?.unwrap_or(0.001),
-            "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
+            "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH_SEL,
             "contsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
             "rangesel" | "multirangesel" => self
                 .builder
                 .ctx
                 .catalog
                 .proc(call.proc_oid)?
-                .map_or(DEFAULT_INEQ, |proc| range_selectivity(proc.native_name())),
+                .map_or(DEFAULT_INEQ_SEL, |proc| default_range_op_selectivity(proc.native_name())),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
             "networksel" | "matchingjoinsel" => 0.010,
@@ -260,18 +266,18 @@ impl LevelPlanner<'_, '_> {
     fn equality_selectivity(&self, call: &Call) -> PgResult<f64> {
         let (side, value) = self.compared_value(call)?;
         let facts = self.column_stat_data(&call.args[side])?;
-        Ok(facts.map_or(DEFAULT_EQ, |facts| equal_selectivity(&facts, value.as_ref())))
+        Ok(facts.map_or(DEFAULT_EQ_SEL, |facts| equal_selectivity(&facts, value.as_ref())))
     }
 
     fn inequality_selectivity(&self, call: &Call, greater: bool, or_equal: bool) -> PgResult<f64> {
-        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(DEFAULT_INEQ) };
+        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(DEFAULT_INEQ_SEL) };
         let (column, greater) = (&call.args[side], greater == (side == 0));
-        let Some(facts) = self.column_stat_data(column)? else { return Ok(DEFAULT_INEQ) };
+        let Some(facts) = self.column_stat_data(column)? else { return Ok(DEFAULT_INEQ_SEL) };
         if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
-            let below = ((f64::from(place.block) + 0.5) / self.bases[&var.rt].pages.max(1.0)).min(1.0);
+            let below = ((f64::from(place.block) + 0.5) / self.base_rels[&var.rt].pages.max(1.0)).min(1.0);
             return Ok(if greater { 1.0 - below } else { below });
         }
-        let Some(stats) = &facts.stats else { return Ok(DEFAULT_INEQ) };
+        let Some(stats) = &facts.stats else { return Ok(DEFAULT_INEQ_SEL) };
         Ok(histogram_selectivity(stats, &facts, value, greater, or_equal))
     }
 
@@ -291,11 +297,11 @@ impl LevelPlanner<'_, '_> {
         if let Some(value) = self.builder.estimate_value(&call.args[1])? {
             call.args[1] = Expr::Const { value, ty: call.args[1].ty() };
         }
-        let (call, elements) = (&call, super::cost::array_length(&call.args[1]));
+        let (call, elements) = (&call, super::cost::estimate_array_length(&call.args[1]));
         let mut shares = Vec::new();
-        match crate::planner::inspect::element_calls(call) {
+        match crate::planner::inspect::expand_array_comparison(call) {
             Some(calls) => {
-                let step = calls.len().div_ceil(SAMPLED_ELEMENTS).max(1);
+                let step = calls.len().div_ceil(MAX_SAMPLED_LIST_ELEMENTS).max(1);
                 for call in calls.step_by(step) {
                     let is_null = matches!(call.args[1], Expr::Const { value: Datum::Null, .. });
                     shares.push(if is_null { 0.0 } else { self.operator_selectivity(&call, estimator)? });
@@ -329,7 +335,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
-    pub(crate) fn statistics(
+    pub(crate) fn column_statistics(
         &self,
         range: usize,
         attno: i16,
@@ -354,7 +360,7 @@ impl LevelPlanner<'_, '_> {
     fn union_statistics(&self, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
         let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
-        let Some(PathKind::SetLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
+        let Some(PathKind::SetOpLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
             return Ok(None);
         };
         let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
@@ -364,7 +370,7 @@ impl LevelPlanner<'_, '_> {
                 self.builder.ctx.catalog.inherited_stats(*relid, column.attno)?
             }
             (RangeKind::Relation { .. }, _) if column.attno > 0 => {
-                self.statistics(column.rt, column.attno, false)?
+                self.column_statistics(column.rt, column.attno, false)?
             }
             (_, PathKind::Subquery { range, sub, .. }) if *range == column.rt => {
                 self.union_statistics(sub, column.attno)?
@@ -374,7 +380,7 @@ impl LevelPlanner<'_, '_> {
         Ok(stats.map(|stats| {
             Arc::new(ColumnStats {
                 null_fraction: stats.null_fraction,
-                distinct: stats.distinct,
+                n_distinct: stats.n_distinct,
                 ..ColumnStats::default()
             })
         }))
@@ -384,22 +390,24 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn column_stat_data(&self, expr: &Expr) -> PgResult<Option<ColumnStatData>> {
         let expr = if let Expr::Placeholder { value, .. } = expr { value } else { expr };
         let Expr::Var(var) = strip_casts(expr) else { return self.expression_stat_data(expr) };
-        let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
+        let Some(base) = self.base_rels.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;
         let mut facts = ColumnStatData {
             stats: None,
             tuples: base.tuples,
-            unique: false,
+            is_unique: false,
             type_oid: var.type_oid,
             is_bool,
         };
         match &base.kind {
-            BaseKind::Tree { .. } => facts.stats = self.statistics(var.rt, var.attno, true)?,
+            BaseKind::InheritanceTree { .. } => {
+                facts.stats = self.column_statistics(var.rt, var.attno, true)?
+            }
             BaseKind::Subquery(planned) => {
-                facts.unique = base.unique_column == Some(var.attno);
+                facts.is_unique = base.unique_column == Some(var.attno);
                 let target = usize::try_from(var.attno - 1).ok().and_then(|at| planned.level.targets.get(at));
                 if let Some(Expr::Var(inner)) = target.map(|target| strip_relabel(&target.expr)) {
-                    facts.stats = self.statistics(inner.rt, inner.attno, false)?;
+                    facts.stats = self.column_statistics(inner.rt, inner.attno, false)?;
                 }
                 if let (None, Some(path)) = (&facts.stats, path::cheapest_total(&planned.paths)) {
                     facts.stats = self.union_statistics(path, var.attno)?;
@@ -409,15 +417,15 @@ impl LevelPlanner<'_, '_> {
         }
         if let BaseKind::Table { .. } = base.kind {
             if var.attno > 0 {
-                facts.stats = self.statistics(var.rt, var.attno, false)?;
-                facts.unique = base.indexes.iter().any(|index| {
+                facts.stats = self.column_statistics(var.rt, var.attno, false)?;
+                facts.is_unique = base.indexes.iter().any(|index| {
                     index.unique
-                        && index.key_columns == 1
+                        && index.key_column_count == 1
                         && index.columns[0].attno == var.attno
                         && index.predicate.is_none()
                 });
             } else if var.attno == -1 {
-                facts.unique = true;
+                facts.is_unique = true;
             }
         }
         Ok(Some(facts))
@@ -434,12 +442,14 @@ fn constant_selectivity(expr: &Expr) -> f64 {
 }
 
 fn distinct_count(facts: &ColumnStatData) -> f64 {
-    if facts.unique {
+    if facts.is_unique {
         return facts.tuples.max(1.0);
     }
     match &facts.stats {
-        Some(stats) if stats.distinct > 0.0 => stats.distinct,
-        Some(stats) if stats.distinct < 0.0 => (-stats.distinct * facts.tuples).round_ties_even().max(1.0),
+        Some(stats) if stats.n_distinct > 0.0 => stats.n_distinct,
+        Some(stats) if stats.n_distinct < 0.0 => {
+            (-stats.n_distinct * facts.tuples).round_ties_even().max(1.0)
+        }
         _ if facts.is_bool => 2.0,
         _ => facts.tuples.clamp(1.0, DEFAULT_NUM_DISTINCT),
     }
@@ -450,29 +460,29 @@ fn equal_selectivity(facts: &ColumnStatData, value: Option<&Datum>) -> f64 {
     if matches!(value, Some(Datum::Null)) {
         return 0.0;
     }
-    if facts.unique && facts.tuples >= 1.0 {
+    if facts.is_unique && facts.tuples >= 1.0 {
         return 1.0 / facts.tuples;
     }
     let Some(stats) = &facts.stats else { return 1.0 / distinct_count(facts) };
-    let common_share: f64 = stats.most_common.iter().map(|(_, share)| share).sum();
+    let common_share: f64 = stats.most_common_values.iter().map(|(_, share)| share).sum();
     let distinct = distinct_count(facts);
     let Some(value) = value else {
         let even = (1.0 - stats.null_fraction) / distinct.max(1.0);
-        let most = stats.most_common.first().map_or(1.0, |(_, share)| *share);
+        let most = stats.most_common_values.first().map_or(1.0, |(_, share)| *share);
         return even.min(most);
     };
 
     if let Some((_, share)) = stats
-        .most_common
+        .most_common_values
         .iter()
         .find(|(common, _)| compare_with_constant(facts, common, value).is_some_and(Ordering::is_eq))
     {
         return *share;
     }
-    let others = distinct - stats.most_common.len() as f64;
+    let others = distinct - stats.most_common_values.len() as f64;
     let rest = (1.0 - common_share - stats.null_fraction).clamp(0.0, 1.0);
     let even = if others > 1.0 { rest / others } else { rest };
-    stats.most_common.last().map_or(even, |(_, share)| even.min(*share))
+    stats.most_common_values.last().map_or(even, |(_, share)| even.min(*share))
 }
 
 /// The selectivity of `column < value` (or `>`), from the most common values and the histogram.
@@ -485,17 +495,22 @@ fn histogram_selectivity(
 ) -> f64 {
     let same_kind = |other: &Datum| compare_with_constant(facts, other, value).is_some();
     if value.is_null()
-        || !stats.histogram.iter().chain(stats.most_common.iter().map(|(v, _)| v)).take(1).all(same_kind)
+        || !stats
+            .histogram
+            .iter()
+            .chain(stats.most_common_values.iter().map(|(v, _)| v))
+            .take(1)
+            .all(same_kind)
     {
-        return DEFAULT_INEQ;
+        return DEFAULT_INEQ_SEL;
     }
     let below = |other: &Datum| {
         compare_with_constant(facts, other, value)
             .is_some_and(|order| order.is_lt() || order.is_eq() && greater != or_equal)
     };
-    let common_share: f64 = stats.most_common.iter().map(|(_, share)| share).sum();
+    let common_share: f64 = stats.most_common_values.iter().map(|(_, share)| share).sum();
     let common_passing: f64 = stats
-        .most_common
+        .most_common_values
         .iter()
         .filter(|(other, _)| if greater { !below(other) } else { below(other) })
         .map(|(_, share)| share)
@@ -513,8 +528,8 @@ fn histogram_selectivity(
         };
         let share = if greater { 1.0 - share } else { share };
         share.clamp(0.0001, 0.9999)
-    } else if stats.most_common.is_empty() {
-        return DEFAULT_INEQ;
+    } else if stats.most_common_values.is_empty() {
+        return DEFAULT_INEQ_SEL;
     } else {
         0.5
     };

@@ -15,7 +15,7 @@ impl Builder<'_> {
         if let Expr::Const { value, .. } = strip_relabel(expr) {
             return Ok(Some(value.clone()));
         }
-        if visit::any(expr, &mut |node, _| {
+        if visit::any_node(expr, &mut |node, _| {
             matches!(node, Expr::Var(_) | Expr::Param { .. } | Expr::SubLink(_))
         }) {
             return Ok(None);
@@ -32,16 +32,16 @@ impl Builder<'_> {
 
     /// Returns the implementation of a call that may be evaluated at planning time: an immutable one or, for an
     /// estimate, a stable one that is safe to try.
-    pub(crate) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
-        if call.properties.is_immutable() || !call.is_safe_to_try() {
+    pub(crate) fn foldable_implementation(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
+        if call.properties.is_immutable() || !call.is_safe_to_evaluate_early() {
             return Ok(call.function.filter(|_| call.properties.is_immutable()));
         }
         let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
-        Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
+        Ok(facts.and_then(|facts| self.ctx.catalog.internal_function(facts.symbol())))
     }
 
     /// Evaluates `CURRENT_DATE` and similar SQL value functions, at full precision.
-    pub(crate) fn current_value(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
+    pub(crate) fn evaluate_sql_value_function(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
         let now = Datum::TimestampTz(self.ctx.env.transaction_timestamp_us());
         let (source, args) = match function {
             SqlValueFunction::CurrentTimestamp => return Ok(Some(now)),
@@ -50,7 +50,11 @@ impl Builder<'_> {
             SqlValueFunction::CurrentUser => ("current_user", &[][..]),
             _ => return Ok(None),
         };
-        self.ctx.catalog.function(source).map(|call| call(&CallContext::new(self.ctx.env), args)).transpose()
+        self.ctx
+            .catalog
+            .internal_function(source)
+            .map(|call| call(&CallContext::new(self.ctx.env), args))
+            .transpose()
     }
 }
 
@@ -59,9 +63,9 @@ impl LevelPlanner<'_, '_> {
     /// policy hides rows, only a leakproof operator gets the value, because the estimate could reveal those rows.
     pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
-        let is_hidden = visit::any(
+        let is_hidden = visit::any_node(
             &call.args[side],
-            &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)),
+            &mut |node, _| matches!(node, Expr::Var(var) if self.stats_cover_hidden_rows(var)),
         );
         if is_hidden && !call.properties.is_leakproof {
             return Ok((side, None));
@@ -70,9 +74,9 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
-    pub(crate) fn has_hidden_rows(&self, var: &Var) -> bool {
-        let inner = self.bases.get(&var.rt).and_then(|base| match &base.kind {
-            BaseKind::Subquery(planned) => Some(&planned.level.from),
+    pub(crate) fn stats_cover_hidden_rows(&self, var: &Var) -> bool {
+        let inner = self.base_rels.get(&var.rt).and_then(|base| match &base.kind {
+            BaseKind::Subquery(planned) => Some(&planned.level.from_rels),
             _ => None,
         });
         self.hides_rows(var.rt) || inner.is_some_and(|from| from.overlaps(&self.builder.security_barriers))

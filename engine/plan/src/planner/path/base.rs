@@ -1,10 +1,10 @@
 //! Base relations: their size estimates and scan paths.
 
 use super::order::DISABLE_COST;
-use crate::hints::Methods;
+use crate::hints::MethodSet;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::{self, Cost, clamp_rows};
-use crate::planner::inspect::may_have_effects;
+use crate::planner::inspect::may_have_side_effects;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path, PathKey, PathKind};
 use crate::planner::prep::pushdown::{PushdownResult, is_plain_union_all, push_down};
@@ -16,34 +16,35 @@ use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
     /// Registers a range-table entry of the join tree as a base relation.
-    pub(crate) fn add_base(&mut self, range: usize) -> PgResult<()> {
-        let local = self.builder.local_index[range];
+    pub(crate) fn add_base_rel(&mut self, range: usize) -> PgResult<()> {
+        let local = self.builder.local_range_indexes[range];
         // This must be done before planning a subquery removes it from the range table.
-        let lateral = if self.query.rtable[local].lateral { self.entry_relids(local) } else { RelSet::new() };
+        let lateral =
+            if self.query.rtable[local].lateral { self.lateral_references(local) } else { RelSet::new() };
         if let Some(mut sample) = self.query.rtable[local].sample.clone() {
             sample.args.iter_mut().try_for_each(|arg| self.builder.fold(arg))?;
             self.builder.ranges[range].sample = Some(sample);
         }
-        let mut base = BaseRel::new(range, BaseKind::Unopened);
+        let mut base = BaseRel::new(range, BaseKind::Undetermined);
         base.width = self.range_width(range)?;
-        base.lateral = lateral;
-        self.bases.insert(range, base);
+        base.lateral_relids = lateral;
+        self.base_rels.insert(range, base);
         Ok(())
     }
 
     /// Determines the kind and size of a base relation. Its conditions are pushed into a subquery, or used to prune
     /// partitions.
-    pub(crate) fn open_base(&mut self, range: usize) -> PgResult<()> {
+    pub(crate) fn examine_base_rel(&mut self, range: usize) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
-        let local = self.builder.local_index[range];
-        let mut base = self.bases.remove(&range).expect("registered");
-        base.kind = self.base_kind(&mut base, local)?;
-        self.size_base(&mut base, local)?;
-        self.bases.insert(range, base);
+        let local = self.builder.local_range_indexes[range];
+        let mut base = self.base_rels.remove(&range).expect("registered");
+        base.kind = self.determine_base_kind(&mut base, local)?;
+        self.estimate_base_rel_size(&mut base, local)?;
+        self.base_rels.insert(range, base);
         Ok(())
     }
 
-    fn base_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseKind> {
+    fn determine_base_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseKind> {
         let range = base.range;
         let entry = &mut self.query.rtable[local];
         Ok(match &mut entry.kind {
@@ -62,17 +63,17 @@ impl LevelPlanner<'_, '_> {
             RteKind::Subquery(query) => {
                 let (query, is_barrier) =
                     (std::mem::replace(&mut **query, empty_query()), entry.security_barrier);
-                BaseKind::Subquery(Rc::new(self.open_subquery(base, query, is_barrier)?))
+                BaseKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
             }
             RteKind::Function { .. } => BaseKind::Function,
             RteKind::Values(rows) => BaseKind::Values { rows: rows.len() },
             RteKind::Cte { index, self_reference, outer, .. } => {
-                let (mut number, work_table) = (*index, *self_reference);
-                if !work_table {
-                    number = self.builder.cte_plan_for(number, outer.clone())?;
+                let (mut number, is_work_table) = (*index, *self_reference);
+                if !is_work_table {
+                    number = self.builder.cte_plan_for_inputs(number, outer.clone())?;
                     self.builder.ranges[range].kind = crate::range::RangeKind::Cte(number);
                 }
-                BaseKind::Cte { number, work_table }
+                BaseKind::Cte { number, is_work_table }
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 return Err(PgError::internal("a join or EXCLUDED is no base relation"));
@@ -81,7 +82,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Plans a subquery, after pushing as many of its conditions into it as possible.
-    fn open_subquery(
+    fn push_down_and_plan_subquery(
         &mut self,
         base: &mut BaseRel,
         mut query: Query,
@@ -90,17 +91,17 @@ impl LevelPlanner<'_, '_> {
         let range = base.range;
         for clause in std::mem::take(&mut base.restrictions) {
             if !is_barrier || self.builder.is_leakproof(&clause.expr) {
-                let source = self.source_of(&clause);
+                let source = self.condition_source(&clause);
                 match push_down(self.builder, &mut query, range, &clause.expr, source)? {
-                    PushdownResult::Wholly => continue,
+                    PushdownResult::FullyPushed => continue,
                     // The branches that received the condition already include it in their estimates.
-                    PushdownResult::Partly => clause.selectivity.set(1.0),
-                    PushdownResult::Nowhere => {}
+                    PushdownResult::PushedToSomeBranches => clause.selectivity.set(1.0),
+                    PushdownResult::NotPushed => {}
                 }
             }
             base.restrictions.push(clause);
         }
-        self.push_down_ors(base, &mut query)?;
+        self.push_down_or_restrictions(base, &mut query)?;
         for clause in std::mem::take(&mut base.restrictions) {
             if !self.builder.push_run_condition(&mut query, range, &clause.expr)? {
                 base.restrictions.push(clause);
@@ -111,29 +112,33 @@ impl LevelPlanner<'_, '_> {
             if is_plain_union_all(&query) && query.sort.is_empty() {
                 self.builder.repeatable_unions.insert(range);
             }
-            if base.lateral.is_empty() || is_plain_union_all(&query) {
+            if base.lateral_relids.is_empty() || is_plain_union_all(&query) {
                 base.saved_subquery = self.save_for_parameterization(&query).filter(|_| !is_barrier);
             }
-            if !base.lateral.is_empty() {
-                base.cache_keys = crate::planner::plan::sublink::outer_columns(&query);
+            if !base.lateral_relids.is_empty() {
+                base.memoize_keys = crate::planner::plan::sublink::outer_columns(&query);
             }
         }
-        if !self.min_max_aggs.is_empty() && may_have_effects(&mut query) {
+        if !self.min_max_aggs.is_empty() && may_have_side_effects(&mut query) {
             self.min_max_aggs.clear();
         }
         if !self.min_max_aggs.is_empty() && !is_barrier && is_plain_union_all(&query) {
             base.saved_subquery = self.save_subquery(&query);
         }
-        let demand = if base.lateral.is_empty() { self.demand_on(base, &query)? } else { Default::default() };
+        let demand = if base.lateral_relids.is_empty() {
+            self.request_for_subquery(base, &query)?
+        } else {
+            Default::default()
+        };
         self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
     }
 
     /// Relations of this level that a FROM item's expressions mention.
-    fn entry_relids(&self, local: usize) -> RelSet {
+    fn lateral_references(&self, local: usize) -> RelSet {
         let mut set = RelSet::new();
         let mut note = |expr: &Expr, _: usize| {
             if let Expr::Var(var) = expr
-                && self.locals.contains(var.rt)
+                && self.local_ranges.contains(var.rt)
             {
                 set.insert(var.rt);
             }
@@ -158,7 +163,7 @@ impl LevelPlanner<'_, '_> {
 
     /// The average total width of the referenced columns, in bytes.
     pub(crate) fn range_width(&self, range: usize) -> PgResult<i32> {
-        let columns = &self.builder.ranges[range].columns;
+        let columns = &self.builder.ranges[range].column_types;
         let of_column = |attno: i16| match columns.get(attno as usize - 1) {
             Some(ty) => self.builder.value_width(&crate::builder::column_var(range, attno, *ty)),
             None => Ok(4),
@@ -172,10 +177,10 @@ impl LevelPlanner<'_, '_> {
         widths.sum()
     }
 
-    pub(crate) fn size_base(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
+    pub(crate) fn estimate_base_rel_size(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
         match &base.kind {
             BaseKind::Table { relid, size } => {
-                let columns = &self.builder.ranges[base.range].columns;
+                let columns = &self.builder.ranges[base.range].column_types;
                 let row_width =
                     columns.iter().filter(|ty| ty.type_oid != 0).map(|ty| cost::type_width(*ty)).sum();
                 (base.pages, base.tuples) = cost::table_size(size, row_width);
@@ -196,8 +201,8 @@ impl LevelPlanner<'_, '_> {
                 // Among indexes of equal cost, prefer the newest.
                 base.indexes.reverse();
             }
-            BaseKind::Tree { members } => {
-                base.tuples = members.iter().map(|member| self.bases[member].tuples).sum();
+            BaseKind::InheritanceTree { members } => {
+                base.tuples = members.iter().map(|member| self.base_rels[member].tuples).sum();
             }
             BaseKind::Subquery(planned) => {
                 let best = path::cheapest_total(&planned.paths)
@@ -213,11 +218,11 @@ impl LevelPlanner<'_, '_> {
                     base.tuples = base.tuples.max(self.function_rows(&function.call)?);
                 }
             }
-            BaseKind::Unopened => {}
+            BaseKind::Undetermined => {}
             BaseKind::Values { rows } => base.tuples = *rows as f64,
-            BaseKind::Cte { number, work_table } => {
+            BaseKind::Cte { number, is_work_table } => {
                 let state = &self.builder.ctes[*number];
-                base.tuples = clamp_rows(if *work_table { state.rows * 10.0 } else { state.rows });
+                base.tuples = clamp_rows(if *is_work_table { state.rows * 10.0 } else { state.rows });
             }
         }
         base.rows = base.tuples;
@@ -232,7 +237,7 @@ impl LevelPlanner<'_, '_> {
         }
         let Some(facts) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
         if facts.native_name().starts_with("generate_series")
-            && let Some(rows) = series_rows(&call.args)
+            && let Some(rows) = generate_series_rows(&call.args)
         {
             return Ok(clamp_rows(rows));
         }
@@ -243,34 +248,34 @@ impl LevelPlanner<'_, '_> {
             return Ok(clamp_rows(*rows as f64));
         }
         if facts.native_name().ends_with("_unnest") && call.args.len() == 1 {
-            return Ok(clamp_rows(cost::array_length(&call.args[0])));
+            return Ok(clamp_rows(cost::estimate_array_length(&call.args[0])));
         }
         Ok(clamp_rows(facts.rows))
     }
 
     /// Estimates a base relation's rows under its restrictions and makes its scan paths.
-    pub(crate) fn plan_base(&mut self, range: usize) -> PgResult<()> {
-        self.restrict_by_ors(range)?;
-        if let BaseKind::Tree { members } = &self.bases[&range].kind {
+    pub(crate) fn plan_base_rel(&mut self, range: usize) -> PgResult<()> {
+        self.add_or_restrictions(range)?;
+        if let BaseKind::InheritanceTree { members } = &self.base_rels[&range].kind {
             let members = members.clone();
-            return self.plan_tree(range, &members);
+            return self.plan_inheritance_tree(range, &members);
         }
-        let clauses = self.bases[&range].restrictions.clone();
+        let clauses = self.base_rels[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
         if by_itself && self.excludes_standalone_tables() && self.is_excluded(range, &clauses)? {
             let nothing = self.empty_path(range);
-            self.bases.get_mut(&range).expect("registered").paths = vec![nothing];
+            self.base_rels.get_mut(&range).expect("registered").paths = vec![nothing];
             return Ok(());
         }
         let selectivity = self.clauses_selectivity(&clauses)?;
-        let base = self.bases.get_mut(&range).expect("registered");
+        let base = self.base_rels.get_mut(&range).expect("registered");
         base.rows = clamp_rows(base.tuples * selectivity);
         let paths = match self.builder.ctx.settings.hints {
             Some(_) => self.hinted_scan_paths(range, &clauses)?,
             None => self.scan_paths(range, &clauses)?,
         };
         self.record_generic_safe_scans(range, &paths)?;
-        self.bases.get_mut(&range).expect("registered").paths = paths;
+        self.base_rels.get_mut(&range).expect("registered").paths = paths;
         Ok(())
     }
 
@@ -279,10 +284,10 @@ impl LevelPlanner<'_, '_> {
             return Ok(paths);
         }
         let mut paths = Vec::new();
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         match &base.kind {
             BaseKind::Table { .. } => {
-                self.add_path(&mut paths, self.seq_scan(range, clauses)?);
+                self.add_path(&mut paths, self.seq_scan_path(range, clauses)?);
                 // TABLESAMPLE samples the table's blocks, so it cannot use an index.
                 if self.builder.ranges[range].sample.is_some() {
                     return Ok(paths);
@@ -291,37 +296,41 @@ impl LevelPlanner<'_, '_> {
                 self.add_bitmap_paths(range, clauses, &mut paths)?;
                 self.add_tid_paths(range, clauses, &mut paths)?;
             }
-            BaseKind::Unopened => return Err(PgError::internal("a relation is opened before it is scanned")),
-            BaseKind::Tree { .. } => return Err(PgError::internal("a tree is scanned table by table")),
+            BaseKind::Undetermined => {
+                return Err(PgError::internal("a relation is opened before it is scanned"));
+            }
+            BaseKind::InheritanceTree { .. } => {
+                return Err(PgError::internal("a tree is scanned table by table"));
+            }
             BaseKind::Subquery(planned) => {
                 let planned = planned.clone();
                 for sub in &planned.paths {
-                    let order = self.outer_order(range, &planned.level, &sub.order)?;
-                    let path = self.subquery_scan(range, &planned.level, sub, clauses, order)?;
+                    let order = self.convert_subquery_order(range, &planned.level, &sub.order)?;
+                    let path = self.subquery_scan_path(range, &planned.level, sub, clauses, order)?;
                     self.add_path(&mut paths, path);
                 }
                 self.add_parameterized_subquery(range, clauses, &mut paths)?;
             }
             BaseKind::Function => {
                 let kind = PathKind::Function { range, clauses: clauses.to_vec() };
-                let local = self.builder.local_index[range];
+                let local = self.builder.local_range_indexes[range];
                 let RteKind::Function { functions, .. } = &self.query.rtable[local].kind else {
                     unreachable!()
                 };
                 let calls: Vec<Expr> = functions.iter().map(|function| function.call.clone()).collect();
                 let call_cost = self.exprs_cost(&calls)?;
                 let startup = call_cost.startup + call_cost.total;
-                paths.push(self.simple_scan(range, kind, clauses, startup, 0.0)?);
+                paths.push(self.simple_scan_path(range, kind, clauses, startup, 0.0)?);
             }
             BaseKind::Values { .. } => {
                 let kind = PathKind::Values { range, clauses: clauses.to_vec() };
                 let operator = self.builder.ctx.settings.cpu_operator_cost;
-                paths.push(self.simple_scan(range, kind, clauses, 0.0, operator)?);
+                paths.push(self.simple_scan_path(range, kind, clauses, 0.0, operator)?);
             }
             BaseKind::Cte { .. } => {
                 let kind = PathKind::Cte { range, clauses: clauses.to_vec() };
                 let tuple = self.builder.ctx.settings.cpu_tuple_cost;
-                paths.push(self.simple_scan(range, kind, clauses, 0.0, tuple)?);
+                paths.push(self.simple_scan_path(range, kind, clauses, 0.0, tuple)?);
             }
         }
         Ok(paths)
@@ -333,29 +342,29 @@ impl LevelPlanner<'_, '_> {
         path::add_path(paths, Rc::new(path), self.tuple_fraction > 0.0);
     }
 
-    pub(crate) fn seq_scan(&self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
+    pub(crate) fn seq_scan_path(&self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
-        let mut startup = quals.startup;
-        if !base.allows(Methods::SEQ_SCAN, settings.enable_seqscan) {
-            startup += DISABLE_COST;
+        let mut startup_cost = quals.startup;
+        if !base.allows_method(MethodSet::SEQ_SCAN, settings.enable_seqscan) {
+            startup_cost += DISABLE_COST;
         }
         let run = base.pages * settings.seq_page_cost + (settings.cpu_tuple_cost + quals.total) * base.tuples;
         Ok(Path {
             kind: PathKind::SeqScan { range, clauses: clauses.to_vec() },
             relids: RelSet::single(range),
-            required_outer: base.lateral.clone(),
+            required_outer: base.lateral_relids.clone(),
             rows: base.rows,
-            startup,
-            total: startup + run,
+            startup_cost,
+            total_cost: startup_cost + run,
             width: base.width,
             order: Vec::new(),
         })
     }
 
     /// Builds a scan path that returns the relation's tuples at a fixed cost each.
-    fn simple_scan(
+    fn simple_scan_path(
         &self,
         range: usize,
         kind: PathKind,
@@ -364,23 +373,23 @@ impl LevelPlanner<'_, '_> {
         per_tuple: f64,
     ) -> PgResult<Rc<Path>> {
         let settings = self.builder.ctx.settings;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
-        let startup = startup + quals.startup;
+        let startup_cost = startup + quals.startup;
         let run = (per_tuple + settings.cpu_tuple_cost + quals.total) * base.tuples;
         Ok(Rc::new(Path {
             kind,
             relids: RelSet::single(range),
-            required_outer: base.lateral.clone(),
+            required_outer: base.lateral_relids.clone(),
             rows: base.rows,
-            startup,
-            total: startup + run,
+            startup_cost,
+            total_cost: startup_cost + run,
             width: base.width,
             order: Vec::new(),
         }))
     }
 
-    pub(crate) fn subquery_scan(
+    pub(crate) fn subquery_scan_path(
         &self,
         range: usize,
         level: &Rc<crate::planner::level::Level>,
@@ -389,9 +398,10 @@ impl LevelPlanner<'_, '_> {
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
-        let mut cost = Cost { startup: sub.startup + quals.startup, total: sub.total + quals.startup };
+        let mut cost =
+            Cost { startup: sub.startup_cost + quals.startup, total: sub.total_cost + quals.startup };
         // Without conditions the node is not there at run time.
         if !clauses.is_empty() {
             cost.total += (settings.cpu_tuple_cost + quals.total) * sub.rows;
@@ -404,17 +414,17 @@ impl LevelPlanner<'_, '_> {
                 clauses: clauses.to_vec(),
             },
             relids: RelSet::single(range),
-            required_outer: base.lateral.clone(),
+            required_outer: base.lateral_relids.clone(),
             rows: base.rows,
-            startup: cost.startup,
-            total: cost.total,
+            startup_cost: cost.startup,
+            total_cost: cost.total,
             width: base.width,
             order,
         })
     }
 
     /// Translates a subquery's sort order to the columns that the outer query sees (`convert_subquery_pathkeys`).
-    pub(crate) fn outer_order(
+    pub(crate) fn convert_subquery_order(
         &mut self,
         range: usize,
         level: &crate::planner::level::Level,
@@ -427,32 +437,32 @@ impl LevelPlanner<'_, '_> {
                 self.push_key(&mut result, wanted);
                 continue;
             }
-            let class = &level.classes[key.class];
+            let class = &level.equivalence_classes[key.equivalence_class];
             let column =
                 level.targets.iter().filter(|entry| !entry.junk).enumerate().find_map(|(column, entry)| {
                     let value = crate::planner::conditions::equivalence::strip_relabel(&entry.expr);
                     let member = class
                         .members
                         .iter()
-                        .find(|member| !member.constant && crate::equal::same(&member.expr, value));
+                        .find(|member| !member.is_constant && crate::equal::exprs_equal(&member.expr, value));
                     Some((column, member?))
                 });
             let Some((column, member)) = column.filter(|&(column, _)| used.contains(&(column as i16 + 1)))
             else {
                 break;
             };
-            let ty = self.builder.ranges[range].columns[column];
+            let ty = self.builder.ranges[range].column_types[column];
             let var = crate::builder::column_var(range, column as i16 + 1, ty);
             let class = self.class_for_sort(&var, (key.family, member.type_oid), class.collation)?;
-            let class = self.canonical_class(class);
-            self.push_key(&mut result, PathKey { class, ..*key });
+            let equivalence_class = self.canonical_class(class);
+            self.push_key(&mut result, PathKey { equivalence_class, ..*key });
         }
         Ok(result)
     }
 }
 
 /// Rows of `generate_series` over integer constants.
-fn series_rows(args: &[Expr]) -> Option<f64> {
+fn generate_series_rows(args: &[Expr]) -> Option<f64> {
     let number = |expr: &Expr| match expr {
         Expr::Const { value: Datum::Int4(value), .. } => Some(f64::from(*value)),
         Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),

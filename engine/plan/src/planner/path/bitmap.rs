@@ -2,10 +2,10 @@
 //! `choose_bitmap_and` in PostgreSQL's indxpath.c, with costs from costsize.c).
 
 use super::order::DISABLE_COST;
-use crate::equal::same;
-use crate::hints::Methods;
+use crate::equal::exprs_equal;
+use crate::hints::MethodSet;
 use crate::metadata::{IndexForm, IndexInfo};
-use crate::planner::conditions::clause::{Clause, conjuncts};
+use crate::planner::conditions::clause::{Clause, split_conjuncts};
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::estimate::index_cost::pages_fetched;
 use crate::planner::level::LevelPlanner;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The cost of a union or intersection of two bitmaps, in operator calls.
-const COMBINE_OPERATORS: f64 = 100.0;
+const COMBINE_COST_IN_OPERATORS: f64 = 100.0;
 /// The number of cheapest bitmaps considered for an intersection. It is limited because the search tries every pair.
 const MAX_CANDIDATES: usize = 20;
 
@@ -32,14 +32,14 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let loops = self.enclosing_loop_count(clauses.iter());
         if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, loops)? {
-            self.add_path(paths, self.bitmap_heap(range, &bitmap, clauses, loops)?);
+            self.add_path(paths, self.bitmap_heap_path(range, &bitmap, clauses, loops)?);
         }
-        if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_joins(range)? {
+        if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_only_join_clause(range)? {
             return Ok(());
         }
         for outer in self.outer_sets(range) {
             let joins = self.parameterized_clauses(range, &outer)?;
-            if let Some(path) = self.parameterized_bitmap(range, &joins, &outer)? {
+            if let Some(path) = self.parameterized_bitmap_path(range, &joins, &outer)? {
                 self.add_path(paths, path);
             }
         }
@@ -47,24 +47,24 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a join condition of a table can use its indexes only through a bitmap scan.
-    fn has_bitmap_joins(&mut self, range: usize) -> PgResult<bool> {
+    fn has_bitmap_only_join_clause(&mut self, range: usize) -> PgResult<bool> {
         for index in Vec::from_iter(self.bitmap_indexes(range).cloned()) {
-            if !self.joining_clauses(range, &index)?.is_empty() {
+            if !self.indexable_join_clauses(range, &index)?.is_empty() {
                 return Ok(true);
             }
         }
-        Ok(self.movable_joins(range).any(|join| needs_bitmap(&join)))
+        Ok(self.movable_join_clauses(range).any(|join| needs_bitmap(&join)))
     }
 
     fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexInfo>> {
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         base.indexes
             .iter()
-            .filter(move |index| index.valid && (index.is_bitmap_only() || base.is_hinted_to_bitmaps()))
+            .filter(move |index| index.valid && (index.is_bitmap_only() || base.allows_only_bitmap_scans()))
     }
 
     /// Returns a bitmap scan parameterized by other relations, if the join conditions need one.
-    pub(crate) fn parameterized_bitmap(
+    pub(crate) fn parameterized_bitmap_path(
         &mut self,
         range: usize,
         joins: &[Rc<Clause>],
@@ -77,14 +77,14 @@ impl LevelPlanner<'_, '_> {
         if !is_needed {
             return Ok(None);
         }
-        let all = [&self.bases[&range].restrictions[..], joins].concat();
+        let all = [&self.base_rels[&range].restrictions[..], joins].concat();
         let loops = self.loop_count(outer);
         let bitmap = self.best_bitmap(range, &all, &all, loops)?;
         let is_driven = |expr: &Expr| self.local_relids(expr).overlaps(outer);
         let Some(bitmap) = bitmap.filter(|bitmap| bitmap.exprs.iter().any(is_driven)) else {
             return Ok(None);
         };
-        let path = self.bitmap_heap(range, &bitmap, &all, loops)?;
+        let path = self.bitmap_heap_path(range, &bitmap, &all, loops)?;
         let rows = clamp_rows(path.rows * self.clauses_selectivity(joins)?);
         Ok(Some(Path { required_outer: outer.union(&path.required_outer), rows, ..path }))
     }
@@ -116,10 +116,10 @@ impl LevelPlanner<'_, '_> {
         loops: f64,
     ) -> PgResult<Vec<Rc<BitmapPath>>> {
         let mut found = Vec::new();
-        let base = &self.bases[&range];
-        for index in base.indexes.iter().filter(|index| index.valid && base.may_scan(index)) {
+        let base = &self.base_rels[&range];
+        for index in base.indexes.iter().filter(|index| index.valid && base.may_scan_index(index)) {
             let mut conditions = self.match_clauses(range, index, clauses)?;
-            if !conditions.is_empty() && index.key_columns > 1 && clauses.len() < all.len() {
+            if !conditions.is_empty() && index.key_column_count > 1 && clauses.len() < all.len() {
                 // In an arm of an OR, the enclosing conditions may restrict the index's other columns.
                 conditions = self.match_clauses(range, index, all)?;
             }
@@ -132,7 +132,9 @@ impl LevelPlanner<'_, '_> {
                             && self.query_order.is_empty()
                             && self.is_covering_index(range, index, all, &[]))
             };
-            if (!conditions.is_empty() || is_whole_of_use()) && self.predicate_holds(range, index, all)? {
+            if (!conditions.is_empty() || is_whole_of_use())
+                && self.is_index_predicate_implied(range, index, all)?
+            {
                 found.push(Rc::new(self.index_bitmap(range, index, conditions, loops)?));
             }
         }
@@ -146,11 +148,11 @@ impl LevelPlanner<'_, '_> {
         conditions: Vec<IndexClause>,
         loops: f64,
     ) -> PgResult<BitmapPath> {
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let cost = self.index_cost(base, index, &conditions, loops)?;
         let mut exprs: Vec<Expr> = Vec::with_capacity(conditions.len());
         for condition in &conditions {
-            if !exprs.iter().any(|known| same(known, &condition.clause.expr)) {
+            if !exprs.iter().any(|known| exprs_equal(known, &condition.clause.expr)) {
                 exprs.push(condition.clause.expr.clone());
             }
         }
@@ -159,7 +161,7 @@ impl LevelPlanner<'_, '_> {
             exprs.extend(self.unimplied_predicate_parts(range, index, &conditions)?);
         }
         Ok(BitmapPath {
-            total: cost.total,
+            total_cost: cost.total,
             selectivity: cost.selectivity,
             rows: clamp_rows(cost.selectivity * base.tuples),
             exprs,
@@ -178,7 +180,7 @@ impl LevelPlanner<'_, '_> {
         let mut parts = Vec::with_capacity(arms.len());
         for arm in arms {
             let mut conditions = Vec::new();
-            conjuncts(arm.clone(), &mut conditions);
+            split_conjuncts(arm.clone(), &mut conditions);
             let mut clauses = Vec::with_capacity(conditions.len());
             for condition in conditions {
                 clauses.push(Rc::new(self.make_clause(condition, true, false, None, RelSet::new())?));
@@ -190,12 +192,12 @@ impl LevelPlanner<'_, '_> {
                 None => return Ok(None),
             }
         }
-        let tuples = self.bases[&range].tuples;
+        let tuples = self.base_rels[&range].tuples;
         let selectivity = parts.iter().map(|part| part.selectivity).sum::<f64>().min(1.0);
-        let total = self.combined_cost(&parts, true);
+        let total_cost = self.combined_cost(&parts, true);
         let exprs = vec![Expr::Or(parts.iter().map(|part| conjunction(&part.exprs)).collect())];
         let rows = clamp_rows(selectivity * tuples);
-        Ok(Some(Rc::new(BitmapPath { kind: BitmapKind::Or(parts), total, selectivity, rows, exprs })))
+        Ok(Some(Rc::new(BitmapPath { kind: BitmapKind::Or(parts), total_cost, selectivity, rows, exprs })))
     }
 
     fn combined_cost(&self, parts: &[Rc<BitmapPath>], union: bool) -> f64 {
@@ -205,7 +207,7 @@ impl LevelPlanner<'_, '_> {
             total += self.bitmap_cost(part);
             // An index scan adds its rows to a union as it finds them.
             if at > 0 && !(union && matches!(part.kind, BitmapKind::Index { .. })) {
-                total += COMBINE_OPERATORS * operator;
+                total += COMBINE_COST_IN_OPERATORS * operator;
             }
         }
         total
@@ -215,9 +217,9 @@ impl LevelPlanner<'_, '_> {
     fn bitmap_cost(&self, bitmap: &BitmapPath) -> f64 {
         match &bitmap.kind {
             BitmapKind::Index { .. } => {
-                bitmap.total + 0.1 * self.builder.ctx.settings.cpu_operator_cost * bitmap.rows
+                bitmap.total_cost + 0.1 * self.builder.ctx.settings.cpu_operator_cost * bitmap.rows
             }
-            _ => bitmap.total,
+            _ => bitmap.total_cost,
         }
     }
 
@@ -237,18 +239,18 @@ impl LevelPlanner<'_, '_> {
         let mut best: Option<(f64, Rc<BitmapPath>)> = None;
         for (at, first) in candidates.iter().enumerate() {
             let mut chosen = first.clone();
-            let mut cost = self.heap_cost(range, &chosen, clauses, loops)?.1;
+            let mut cost = self.bitmap_heap_cost(range, &chosen, clauses, loops)?.1;
             let mut parts = vec![first.clone()];
             for other in &candidates[at + 1..] {
                 let overlaps = parts.iter().any(|part| {
-                    part.exprs.iter().any(|expr| other.exprs.iter().any(|known| same(known, expr)))
+                    part.exprs.iter().any(|expr| other.exprs.iter().any(|known| exprs_equal(known, expr)))
                 });
                 if overlaps {
                     continue;
                 }
                 parts.push(other.clone());
-                let both = Rc::new(self.intersection(range, &parts));
-                let new_cost = self.heap_cost(range, &both, clauses, loops)?.1;
+                let both = Rc::new(self.intersect_bitmaps(range, &parts));
+                let new_cost = self.bitmap_heap_cost(range, &both, clauses, loops)?.1;
                 if new_cost < cost {
                     (cost, chosen) = (new_cost, both);
                 } else {
@@ -262,19 +264,19 @@ impl LevelPlanner<'_, '_> {
         Ok(best.map(|(_, bitmap)| bitmap))
     }
 
-    fn intersection(&self, range: usize, parts: &[Rc<BitmapPath>]) -> BitmapPath {
+    fn intersect_bitmaps(&self, range: usize, parts: &[Rc<BitmapPath>]) -> BitmapPath {
         let selectivity: f64 = parts.iter().map(|part| part.selectivity).product();
         BitmapPath {
-            total: self.combined_cost(parts, false),
+            total_cost: self.combined_cost(parts, false),
             selectivity,
-            rows: clamp_rows(selectivity * self.bases[&range].tuples),
+            rows: clamp_rows(selectivity * self.base_rels[&range].tuples),
             exprs: parts.iter().flat_map(|part| part.exprs.iter().cloned()).collect(),
             kind: BitmapKind::And(parts.to_vec()),
         }
     }
 
     /// The startup and the total cost of reading the rows of a bitmap (`cost_bitmap_heap_scan`).
-    fn heap_cost(
+    fn bitmap_heap_cost(
         &self,
         range: usize,
         bitmap: &BitmapPath,
@@ -282,14 +284,13 @@ impl LevelPlanner<'_, '_> {
         loops: f64,
     ) -> PgResult<(f64, f64)> {
         let settings = self.builder.ctx.settings;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let tuples = clamp_rows(bitmap.selectivity * base.tuples);
         let table = base.pages.max(1.0);
         // A single scan reads each page at most once. Repeated scans find some pages in the cache.
         let pages = match loops > 1.0 {
-            true => {
-                (pages_fetched(settings, tuples * loops, table, 0.0, self.all_pages()) / loops).min(table)
-            }
+            true => (pages_fetched(settings, tuples * loops, table, 0.0, self.total_table_pages()) / loops)
+                .min(table),
             false => ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil(),
         };
         let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
@@ -297,7 +298,7 @@ impl LevelPlanner<'_, '_> {
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
         let mut startup = self.bitmap_cost(bitmap) + quals.startup;
-        if !base.allows(Methods::BITMAP_SCAN, settings.enable_bitmapscan) {
+        if !base.allows_method(MethodSet::BITMAP_SCAN, settings.enable_bitmapscan) {
             startup += DISABLE_COST;
         }
         let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;
@@ -305,16 +306,17 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Builds the bitmap heap scan path for a bitmap.
-    fn bitmap_heap(
+    fn bitmap_heap_path(
         &self,
         range: usize,
         bitmap: &Rc<BitmapPath>,
         clauses: &[Rc<Clause>],
         loops: f64,
     ) -> PgResult<Path> {
-        let (base, (startup, total)) = (&self.bases[&range], self.heap_cost(range, bitmap, clauses, loops)?);
+        let (base, (startup_cost, total_cost)) =
+            (&self.base_rels[&range], self.bitmap_heap_cost(range, bitmap, clauses, loops)?);
         let mut guaranteed = Vec::new();
-        bitmap.clauses(&mut guaranteed);
+        bitmap.collect_clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
             let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)));
             if self.implies(&certain, &clause.expr)? {
@@ -323,20 +325,20 @@ impl LevelPlanner<'_, '_> {
         }
         let tested = |clause: &&Rc<Clause>| {
             guaranteed.iter().any(|known| Rc::ptr_eq(known, clause))
-                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr) && !bitmap.is_derived(expr))
+                || bitmap.exprs.iter().any(|expr| exprs_equal(expr, &clause.expr) && !bitmap.is_derived(expr))
         };
         Ok(Path {
             kind: PathKind::BitmapHeap {
                 range,
                 bitmap: bitmap.clone(),
                 filter: clauses.iter().filter(|clause| !tested(clause)).cloned().collect(),
-                tested: guaranteed,
+                implied_clauses: guaranteed,
             },
             relids: RelSet::single(range),
-            required_outer: base.lateral.clone(),
+            required_outer: base.lateral_relids.clone(),
             rows: base.rows,
-            startup,
-            total,
+            startup_cost,
+            total_cost,
             width: base.width,
             order: Vec::new(),
         })

@@ -1,6 +1,6 @@
 //! Plans materialized WITH queries, and subqueries in FROM.
 
-use super::demand::Demand;
+use super::demand::RequestedOutput;
 use crate::builder::{Builder, CorrelatedCte, CteState};
 use crate::planner::inspect;
 use crate::planner::level::{LevelPlanner, PlannedLevel};
@@ -21,17 +21,17 @@ impl Builder<'_> {
         &mut self,
         mut query: Query,
         used: &[i16],
-        demand: &Demand,
+        demand: &RequestedOutput,
     ) -> PgResult<PlannedLevel> {
         drop_unused_targets(&mut query, used);
-        self.plan_level_for(query, demand)
+        self.plan_level_with_request(query, demand)
     }
 
     /// Returns the number of the CTE plan that a reference to a WITH query reads, and plans it if necessary. `inputs`
     /// are the expressions that this reference supplies for the query's outer columns. They can differ between
     /// references, because a rewrite may have replaced an outer column by a grouping key or by a column of the row
     /// being written. Rewrites do not change the definition itself.
-    pub(crate) fn cte_plan_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
+    pub(crate) fn cte_plan_for_inputs(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
         if inputs.is_empty() || self.ctes[number].changes_data() {
             return self.plan_cte(number).map(|()| number);
         }
@@ -87,8 +87,8 @@ impl Builder<'_> {
         let root = self.create_plan(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
         let state = &mut self.ctes[store];
-        (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
-        state.plan = Some(CtePlan { name: cte.name, root, columns, command, external: SlotSet::new() });
+        (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total_cost);
+        state.plan = Some(CtePlan { name: cte.name, root, columns, command, external_slots: SlotSet::new() });
         Ok(())
     }
 
@@ -113,11 +113,11 @@ impl Builder<'_> {
         let mut outputs = Vec::new();
         for entry in planned.level.targets.iter().filter(|entry| !entry.junk) {
             match &entry.expr {
-                Expr::Var(var) if planned.level.locals.contains(var.rt) => {
-                    slots.push(self.column(var.rt, var.attno));
+                Expr::Var(var) if planned.level.local_ranges.contains(var.rt) => {
+                    slots.push(self.column_slot(var.rt, var.attno));
                     // The value is already in its slot, so this entry only serves EXPLAIN.
                     outputs.extend(
-                        self.columns.get(&(var.rt, var.attno)).map(|slot| (entry.expr.clone(), *slot)),
+                        self.column_slots.get(&(var.rt, var.attno)).map(|slot| (entry.expr.clone(), *slot)),
                     );
                 }
                 other => {
@@ -127,8 +127,8 @@ impl Builder<'_> {
                 }
             }
         }
-        self.project_row(root, outputs)?;
-        self.describe_row(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
+        self.add_output_projection(root, outputs)?;
+        self.describe_last_projection(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
         Ok(slots)
     }
 }

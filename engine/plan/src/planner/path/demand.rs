@@ -19,24 +19,24 @@ use redoubt_error::PgResult;
 
 /// The row count and sort order that an enclosing query requests from a query level. Neither is binding.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct RequestedOutput {
     /// How many rows will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
-    pub fraction: f64,
+    pub tuple_fraction: f64,
     /// The range-table entry of this level in the enclosing query.
     pub range: usize,
     /// A sort order that the enclosing query can use, in terms of the columns of `range`.
     pub order: Vec<SortItem>,
     /// Whether the level is a branch of UNION ALL.
-    pub is_branch: bool,
+    pub is_union_branch: bool,
 }
 
-impl Demand {
+impl RequestedOutput {
     /// Returns the part of this request that a query can follow. The order is dropped if following it would change
     /// which rows the query's LIMIT selects, or their side effects.
-    pub(crate) fn applicable_to(&self, query: &mut Query) -> Demand {
+    pub(crate) fn restricted_for_query(&self, query: &mut Query) -> RequestedOutput {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
-        if self.order.is_empty() || is_cut || inspect::may_have_effects(query) {
-            return Demand { order: Vec::new(), ..*self };
+        if self.order.is_empty() || is_cut || inspect::may_have_side_effects(query) {
+            return RequestedOutput { order: Vec::new(), ..*self };
         }
         self.clone()
     }
@@ -45,40 +45,50 @@ impl Demand {
 impl LevelPlanner<'_, '_> {
     /// Returns the row count and order that this level requests from the subquery of a base relation. The relation's
     /// conditions must already be pushed down.
-    pub(crate) fn demand_on(&self, base: &BaseRel, subquery: &Query) -> PgResult<Demand> {
-        let (fraction, order) = match &self.min_max_aggs[..] {
+    pub(crate) fn request_for_subquery(&self, base: &BaseRel, subquery: &Query) -> PgResult<RequestedOutput> {
+        let (tuple_fraction, order) = match &self.min_max_aggs[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
             _ => (self.tuple_fraction, &self.query_order[..]),
         };
         let (reads_all, is_union) = (self.query.has_aggs && order.is_empty(), is_plain_union_all(subquery));
-        if fraction == 0.0 && !is_union || reads_all {
-            return Ok(Demand::default());
+        if tuple_fraction == 0.0 && !is_union || reads_all {
+            return Ok(RequestedOutput::default());
         }
         let takes_expressions = is_union && self.builder.is_enabled(Rewrite::OrderedAppend);
         let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
         let order = self.computable_keys(order, base.range)?.into_iter().take_while(|key| {
-            is_column(&key.expr) || takes_expressions && (takes_all_rows || !has_failing_part(&key.expr))
+            is_column(&key.expr) || takes_expressions && (takes_all_rows || !can_fail(&key.expr))
         });
-        Ok(Demand { fraction, range: base.range, order: order.collect(), is_branch: false })
+        Ok(RequestedOutput {
+            tuple_fraction,
+            range: base.range,
+            order: order.collect(),
+            is_union_branch: false,
+        })
     }
 
     /// Returns the leading keys of an order that the subquery at `range` can compute.
     pub(crate) fn computable_keys(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
-        let known =
-            order.iter().take_while(|key| self.classes[key.class].member_within(&own).is_some()).count();
+        let known = order
+            .iter()
+            .take_while(|key| {
+                self.equivalence_classes[key.equivalence_class].member_computable_from_rels(&own).is_some()
+            })
+            .count();
         let keys = self.sort_items(&order[..known], &own)?;
-        Ok(keys.into_iter().take_while(|key| is_movable(&key.expr)).collect())
+        Ok(keys.into_iter().take_while(|key| is_level_independent(&key.expr)).collect())
     }
 
     /// Returns the order that the enclosing query requests, as far as this level's FROM can supply it.
-    pub(crate) fn demanded_order(&mut self) -> PgResult<Vec<PathKey>> {
+    pub(crate) fn requested_order(&mut self) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
-        for SortItem { expr, descending, nulls_first, operator } in self.demand.order.clone() {
-            let Some(own) = substitute_targets(&expr, self.demand.range, &self.query.target_list) else {
+        for SortItem { expr, descending, nulls_first, operator } in self.requested_output.order.clone() {
+            let Some(own) = substitute_targets(&expr, self.requested_output.range, &self.query.target_list)
+            else {
                 break;
             };
-            if inspect::returns_set(&own) || has_failing_part(&expr) && !self.keeps_scanned_rows() {
+            if inspect::returns_set(&own) || can_fail(&expr) && !self.keeps_scanned_rows() {
                 break;
             }
             let key =
@@ -96,29 +106,29 @@ impl LevelPlanner<'_, '_> {
         subquery: &Level,
         key: &PathKey,
     ) -> Option<PathKey> {
-        let inner = &subquery.classes[key.class];
+        let inner = &subquery.equivalence_classes[key.equivalence_class];
         let is_inner_key = |member: &EquivalenceMember| {
             member.relids.singleton() == Some(range)
                 && !is_column(&member.expr)
                 && substitute_targets(&member.expr, range, &subquery.targets).is_some_and(|value| {
-                    is_movable(&value)
+                    is_level_independent(&value)
                         && inner
-                            .member_for(&value)
-                            .is_some_and(|own| !own.constant && own.type_oid == member.type_oid)
+                            .find_member(&value)
+                            .is_some_and(|own| !own.is_constant && own.type_oid == member.type_oid)
                 })
         };
         let wanted = self.query_order.iter().find(|wanted| {
-            let class = &self.classes[wanted.class];
+            let class = &self.equivalence_classes[wanted.equivalence_class];
             (wanted.family, class.collation) == (key.family, inner.collation)
                 && class.members.iter().any(is_inner_key)
         });
-        wanted.map(|wanted| PathKey { class: wanted.class, ..*key })
+        wanted.map(|wanted| PathKey { equivalence_class: wanted.equivalence_class, ..*key })
     }
 
     /// Whether every row that a scan returns reaches the output, because there is no join and no set-returning target
     /// that could remove it.
     fn keeps_scanned_rows(&self) -> bool {
-        self.from.len() == 1 && !self.query.has_target_srfs
+        self.from_rels.len() == 1 && !self.query.has_target_srfs
     }
 }
 
@@ -145,13 +155,13 @@ fn is_column(key: &Expr) -> bool {
     matches!(strip_relabel(key), Expr::Var(_))
 }
 
-fn has_failing_part(key: &Expr) -> bool {
-    visit::any(strip_relabel(key), &mut |node, _| properties::can_fail(node))
+fn can_fail(key: &Expr) -> bool {
+    visit::any_node(strip_relabel(key), &mut |node, _| properties::can_fail(node))
 }
 
 /// Whether a key means the same at another query level.
-fn is_movable(key: &Expr) -> bool {
-    !visit::any(key, &mut |node, _| {
+fn is_level_independent(key: &Expr) -> bool {
+    !visit::any_node(key, &mut |node, _| {
         properties::calls_volatile(node)
             || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
     })

@@ -4,7 +4,7 @@
 
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
-use crate::planner::conditions::clause::conjuncts;
+use crate::planner::conditions::clause::split_conjuncts;
 use crate::planner::inspect;
 use crate::planner::level::{LevelPlanner, SpecialJoin};
 use crate::planner::path::{Path, PathKind};
@@ -16,14 +16,14 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Whether FROM contains an empty relation that makes the whole join empty.
     pub(super) fn is_join_empty(&self) -> bool {
-        let does_without = |special: &SpecialJoin, range: usize| match special.join {
+        let does_without = |special: &SpecialJoin, range: usize| match special.join_type {
             JoinType::Semi => false,
             JoinType::Left | JoinType::Anti => special.right.contains(range),
             _ => special.left.contains(range) || special.right.contains(range),
         };
         self.builder.is_enabled(Rewrite::EmptyRelations)
-            && self.from.iter().any(|range| {
-                has_no_rows(&self.bases[&range].paths)
+            && self.from_rels.iter().any(|range| {
+                has_no_rows(&self.base_rels[&range].paths)
                     && !self.special_joins.iter().any(|special| does_without(special, range))
             })
     }
@@ -46,10 +46,10 @@ impl LevelPlanner<'_, '_> {
         let is_wanted = self.query.group_by.is_empty() && self.builder.is_enabled(Rewrite::EmptyRelations);
         let Some(having) = self.query.having.as_ref().filter(|_| is_wanted) else { return };
         let mut gates = Vec::new();
-        conjuncts(having.clone(), &mut gates);
+        split_conjuncts(having.clone(), &mut gates);
         // Leave out parts that can fail, because a test of an aggregate may be guarding them.
         gates.retain(|gate| {
-            !visit::any(gate, &mut |node, _| {
+            !visit::any_node(gate, &mut |node, _| {
                 matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::SubLink(_))
                     || properties::calls_volatile(node)
                     || properties::can_fail(node)
@@ -65,20 +65,20 @@ impl LevelPlanner<'_, '_> {
 /// Whether a relation is known to be empty. All its paths must be, because a parameterized path may be empty only due
 /// to its join conditions.
 fn has_no_rows(paths: &[Rc<Path>]) -> bool {
-    !paths.is_empty() && paths.iter().all(|path| is_empty(path))
+    !paths.is_empty() && paths.iter().all(|path| is_empty_path(path))
 }
 
-fn is_empty(path: &Path) -> bool {
+fn is_empty_path(path: &Path) -> bool {
     match &path.kind {
         PathKind::Result { conditions } => conditions.iter().any(inspect::is_false_or_null),
         PathKind::Subquery { sub, .. }
-        | PathKind::SetLeaf { sub, .. }
+        | PathKind::SetOpLeaf { sub, .. }
         | PathKind::Compute { sub, .. }
         | PathKind::ProjectSet { sub, .. }
         | PathKind::Sort { sub, .. }
         | PathKind::Unique { sub, .. }
         | PathKind::Distinct { sub, .. }
-        | PathKind::Limit { sub, .. } => is_empty(sub),
+        | PathKind::Limit { sub, .. } => is_empty_path(sub),
         _ => false,
     }
 }

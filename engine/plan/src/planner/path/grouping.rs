@@ -17,7 +17,7 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Plans the grouping of the joined rows. Afterwards the query's expressions refer to the grouping's output.
     pub(crate) fn plan_grouping(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
-        let group_by = self.group_clause();
+        let group_by = self.preprocess_group_clause();
         let keys: Vec<Expr> =
             group_by.iter().map(|key| self.query.target_list[key.target].expr.clone()).collect();
         // Keys that are not plain columns are computed below the grouping.
@@ -26,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         let mut targets = self.query.target_list.clone();
         let mut parts = self.parts_to_group(&group_by, &keys)?;
         if !computed.is_empty() {
-            let (with_keys, range) = self.compute(paths, computed)?;
+            let (with_keys, range) = self.compute_values(paths, computed)?;
             paths = with_keys;
             parts =
                 parts.into_iter().map(|part| self.add_projection(part, range)).collect::<PgResult<_>>()?;
@@ -41,10 +41,10 @@ impl LevelPlanner<'_, '_> {
                 *input = column;
             }
         }
-        let order = self.order_of(&group_by, &targets)?;
+        let order = self.path_keys(&group_by, &targets)?;
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
-        let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
+        let spec = Rc::new(self.build_aggregate_spec(&group_by, &keys, inputs, groups)?);
         if let Some(remote) = self.remote_grouping_path(&spec)? {
             // Always prefer the remote grouping, because there are never more groups to fetch than rows.
             return Ok(vec![remote]);
@@ -68,7 +68,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the GROUP BY keys without duplicates, reordered to match ORDER BY as far as possible
     /// (`preprocess_groupclause`).
-    fn group_clause(&self) -> Vec<SortGroup> {
+    fn preprocess_group_clause(&self) -> Vec<SortGroup> {
         let group_by = &self.query.group_by;
         if self.query.grouping_sets.is_some() {
             return group_by.clone();
@@ -107,34 +107,34 @@ impl LevelPlanner<'_, '_> {
 
     /// Collects the values that the grouping computes, and replaces them by its output columns in the target list,
     /// HAVING and the window definitions.
-    fn group_spec(
+    fn build_aggregate_spec(
         &mut self,
         group_by: &[SortGroup],
         keys: &[Expr],
         inputs: Vec<Expr>,
-        groups: f64,
+        estimated_groups: f64,
     ) -> PgResult<AggregateSpec> {
-        let (mut calls, mut groupings) = (Vec::new(), Vec::new());
-        self.each_upper_expr(&mut |expr| collect_calls(expr, &mut calls, &mut groupings));
-        let carried = self.carried_columns(keys, &calls);
+        let (mut calls, mut grouping_calls) = (Vec::new(), Vec::new());
+        self.for_each_expr_above_grouping(&mut |expr| collect_calls(expr, &mut calls, &mut grouping_calls));
+        let dependent_columns = self.dependent_columns(keys, &calls);
         let mut outputs: Vec<Expr> = keys.to_vec();
-        outputs.extend(carried.iter().cloned());
+        outputs.extend(dependent_columns.iter().cloned());
         outputs.extend(calls.iter().map(|call| Expr::Aggregate(Box::new(call.clone()))));
-        outputs.extend(groupings.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
+        outputs.extend(grouping_calls.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
         let range = match self.query.grouping_sets {
             // A key is NULL in the sets that lack it, so its equivalences no longer hold.
-            Some(_) => self.new_unrelated_range(outputs.clone()),
+            Some(_) => self.new_range_without_equivalences(outputs.clone()),
             None => self.new_computed_range(outputs.clone())?,
         };
-        self.replace_upper(group_by, &outputs, range);
+        self.replace_exprs_above_grouping(group_by, &outputs, range);
         for call in &mut calls {
             call.args[..call.direct_args]
                 .iter_mut()
-                .for_each(|arg| self.replace_grouped(arg, &outputs, range));
+                .for_each(|arg| self.replace_with_grouping_outputs(arg, &outputs, range));
         }
         let mut having = Vec::new();
         if let Some(condition) = self.query.having.take() {
-            crate::planner::prep::common_conjuncts::canonical_conjuncts(condition, &mut having);
+            crate::planner::prep::common_conjuncts::split_canonical_conjuncts(condition, &mut having);
         }
         let items = group_by
             .iter()
@@ -149,18 +149,18 @@ impl LevelPlanner<'_, '_> {
         Ok(AggregateSpec {
             range,
             keys: items,
-            carried,
+            dependent_columns,
             calls,
             sets: self.query.grouping_sets.clone(),
             passes: Default::default(),
-            groupings,
+            grouping_calls,
             having,
-            groups,
+            estimated_groups,
         })
     }
 
     /// Calls `f` on every expression that is evaluated above the grouping.
-    pub(crate) fn each_upper_expr(&self, f: &mut dyn FnMut(&Expr)) {
+    pub(crate) fn for_each_expr_above_grouping(&self, f: &mut dyn FnMut(&Expr)) {
         self.query.target_list.iter().for_each(|entry| f(&entry.expr));
         self.query.having.iter().for_each(&mut *f);
         for window in &self.query.windows {
@@ -173,7 +173,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Replaces the values that the grouping computes by its output columns, in all expressions above it.
-    fn replace_upper(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
+    fn replace_exprs_above_grouping(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
         let mut query = std::mem::replace(&mut self.query, super::base::empty_query());
         for (at, entry) in query.target_list.iter_mut().enumerate() {
             // Match these keys by position. A constant key is NULL in the sets that lack it, and different volatile
@@ -181,23 +181,23 @@ impl LevelPlanner<'_, '_> {
             let key = group_by.iter().position(|key| key.target == at);
             match key.filter(|_| query.grouping_sets.is_some() || properties::is_volatile(&entry.expr)) {
                 Some(key) => entry.expr = self.builder.computed_var(range, key),
-                None => self.replace_grouped(&mut entry.expr, outputs, range),
+                None => self.replace_with_grouping_outputs(&mut entry.expr, outputs, range),
             }
         }
         if let Some(having) = &mut query.having {
-            self.replace_grouped(having, outputs, range);
+            self.replace_with_grouping_outputs(having, outputs, range);
         }
         for window in &mut query.windows {
             for bound in [&mut window.frame.start, &mut window.frame.end] {
                 if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
-                    self.replace_grouped(offset, outputs, range);
+                    self.replace_with_grouping_outputs(offset, outputs, range);
                 }
             }
         }
         self.query = query;
     }
 
-    fn replace_grouped(&self, expr: &mut Expr, outputs: &[Expr], range: usize) {
+    fn replace_with_grouping_outputs(&self, expr: &mut Expr, outputs: &[Expr], range: usize) {
         visit::rewrite(expr, 0, &mut |node, depth| {
             let found = match &*node {
                 // Inside a subquery, an aggregate of this level has `levels_up` equal to the nesting depth.
@@ -209,7 +209,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 Expr::Grouping { keys, levels_up } if *levels_up == depth => {
                     let own = Expr::Grouping { keys: keys.clone(), levels_up: 0 };
-                    outputs.iter().position(|output| crate::equal::same(output, &own))
+                    outputs.iter().position(|output| crate::equal::exprs_equal(output, &own))
                 }
                 Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
                 Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
@@ -227,7 +227,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the non-key columns that are used above the grouping. They are functionally dependent on a grouped
     /// primary key.
-    fn carried_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
+    fn dependent_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
         let mut carried: Vec<Expr> = Vec::new();
         let mut gather = |expr: &Expr| {
             visit::visit(expr, 0, &mut |node, depth| {
@@ -238,15 +238,15 @@ impl LevelPlanner<'_, '_> {
                     return false;
                 }
                 if let Expr::Var(var) = node {
-                    let known = carried.iter().any(|known| crate::equal::same(known, node));
-                    if self.locals.contains(var.rt) && !known {
+                    let known = carried.iter().any(|known| crate::equal::exprs_equal(known, node));
+                    if self.local_ranges.contains(var.rt) && !known {
                         carried.push(node.clone());
                     }
                 }
                 true
             });
         };
-        self.each_upper_expr(&mut gather);
+        self.for_each_expr_above_grouping(&mut gather);
         calls.iter().flat_map(|call| &call.args[..call.direct_args]).for_each(gather);
         carried
     }
@@ -266,7 +266,7 @@ impl LevelPlanner<'_, '_> {
             self.add_path(&mut result, path);
             return Ok(result);
         }
-        let may_hash = !ordered_input && self.keys_hashable(&spec.keys)?;
+        let may_hash = !ordered_input && self.are_keys_hashable(&spec.keys)?;
         // Constant keys need no sort, and DataFusion runs a sorted grouping only together with its sort.
         let hashes_constants = may_hash && self.builder.ctx.settings.decorrelates_aggregates;
         if let Some(order) = order.filter(|order| !(order.is_empty() && hashes_constants)) {
@@ -292,18 +292,19 @@ impl LevelPlanner<'_, '_> {
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let groups = if strategy == AggStrategy::Plain { 1.0 } else { spec.groups };
+        let groups = if strategy == AggStrategy::Plain { 1.0 } else { spec.estimated_groups };
         let input = (&**sub, f64::from(sub.width));
         let mut cost = cost::aggregate_cost(settings, strategy, costs, spec.keys.len(), groups, input);
         if strategy == AggStrategy::Hashed && !settings.enable_hashagg {
             cost.startup += super::order::DISABLE_COST;
             cost.total += super::order::DISABLE_COST;
         }
-        let kind = if spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.groupings.is_empty() {
-            PathKind::Group { sub: sub.clone(), spec: spec.clone() }
-        } else {
-            PathKind::Aggregate { sub: sub.clone(), spec: spec.clone(), strategy }
-        };
+        let kind =
+            if spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.grouping_calls.is_empty() {
+                PathKind::Group { sub: sub.clone(), spec: spec.clone() }
+            } else {
+                PathKind::Aggregate { sub: sub.clone(), spec: spec.clone(), strategy }
+            };
         Ok(Path { order, ..self.grouped_path(kind, sub, spec, cost)? })
     }
 
@@ -315,19 +316,19 @@ impl LevelPlanner<'_, '_> {
         spec: &AggregateSpec,
         cost: Cost,
     ) -> PgResult<Path> {
-        let (groups, having) = (spec.groups, self.exprs_cost(&spec.having)?);
+        let (groups, having) = (spec.estimated_groups, self.exprs_cost(&spec.having)?);
         let selectivity = spec
             .having
             .iter()
             .try_fold(1.0, |product, condition| Ok::<f64, PgError>(product * self.selectivity(condition)?))?;
-        let width = self.builder.ranges[spec.range].columns.iter().map(|ty| cost::type_width(*ty)).sum();
+        let width = self.builder.ranges[spec.range].column_types.iter().map(|ty| cost::type_width(*ty)).sum();
         Ok(Path {
             kind,
             relids: RelSet::single(spec.range),
             required_outer: sub.required_outer.clone(),
             rows: clamp_rows(groups * selectivity),
-            startup: cost.startup + having.startup,
-            total: cost.total + having.startup + having.total * groups,
+            startup_cost: cost.startup + having.startup,
+            total_cost: cost.total + having.startup + having.total * groups,
             width,
             order: Vec::new(),
         })
@@ -335,22 +336,22 @@ impl LevelPlanner<'_, '_> {
 
     pub(super) fn aggregate_costs(&self, spec: &AggregateSpec) -> PgResult<AggregateCosts> {
         let operator = self.builder.ctx.settings.cpu_operator_cost;
-        let mut costs = AggregateCosts { transition: Cost::default(), finals: Cost::default() };
+        let mut costs = AggregateCosts { transition: Cost::default(), final_functions: Cost::default() };
         for call in &spec.calls {
             costs.transition.total += operator;
             let args = self.exprs_cost(call.args.iter().chain(&call.filter))?;
             costs.transition.startup += args.startup;
             costs.transition.total += args.total;
-            let facts = self.builder.ctx.catalog.aggregate(call.proc_oid)?;
-            if facts.is_some_and(|facts| facts.finalizer.is_some()) {
-                costs.finals.total += operator;
+            let facts = self.builder.ctx.catalog.aggregate_info(call.proc_oid)?;
+            if facts.is_some_and(|facts| facts.final_symbol.is_some()) {
+                costs.final_functions.total += operator;
             }
         }
         Ok(costs)
     }
 
     /// Whether all keys can be hashed.
-    pub(crate) fn hashable(&self, keys: &[SortGroup], targets: &[TargetEntry]) -> PgResult<bool> {
+    pub(crate) fn are_groups_hashable(&self, keys: &[SortGroup], targets: &[TargetEntry]) -> PgResult<bool> {
         for key in keys {
             if !self.can_hash(key.eq_operator, targets[key.target].expr.ty().type_oid)? {
                 return Ok(false);
@@ -359,7 +360,7 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    fn keys_hashable(&self, keys: &[SortItem]) -> PgResult<bool> {
+    fn are_keys_hashable(&self, keys: &[SortItem]) -> PgResult<bool> {
         for key in keys {
             if !self.can_hash(key.operator, key.expr.ty().type_oid)? {
                 return Ok(false);
@@ -375,7 +376,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Builds a hashed DISTINCT path, which is an aggregation without aggregates.
-    pub(crate) fn hashed_distinct(
+    pub(crate) fn hashed_distinct_path(
         &mut self,
         sub: &Rc<Path>,
         keys: &[SortGroup],
@@ -383,7 +384,7 @@ impl LevelPlanner<'_, '_> {
         groups: f64,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let costs = AggregateCosts { transition: Cost::default(), finals: Cost::default() };
+        let costs = AggregateCosts { transition: Cost::default(), final_functions: Cost::default() };
         let input = (&**sub, f64::from(sub.width));
         let mut cost = cost::aggregate_cost(settings, AggStrategy::Hashed, &costs, keys.len(), groups, input);
         if !settings.enable_hashagg {
@@ -405,8 +406,8 @@ impl LevelPlanner<'_, '_> {
             relids: sub.relids.clone(),
             required_outer: sub.required_outer.clone(),
             rows: groups,
-            startup: cost.startup,
-            total: cost.total,
+            startup_cost: cost.startup,
+            total_cost: cost.total,
             width: sub.width,
             order: Vec::new(),
         })
@@ -433,8 +434,8 @@ impl LevelPlanner<'_, '_> {
             let keys = columns.iter().filter(|(range, _)| *range == relation).map(|(_, key)| key);
             let estimates = self.distinct_counts(relation, keys.collect())?;
             let mut distinct = estimates.iter().product();
-            if let Some(base) = self.bases.get(&relation) {
-                distinct = restrict_distinct(distinct, &estimates, base.tuples, base.rows);
+            if let Some(base) = self.base_rels.get(&relation) {
+                distinct = distinct_after_restrictions(distinct, &estimates, base.tuples, base.rows);
             }
             total *= distinct;
         }
@@ -453,7 +454,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 _ => None,
             });
-            if !changed || copies::size(&result) > copies::MAX_ADDED_NODES {
+            if !changed || copies::expr_node_count(&result) > copies::MAX_ADDED_NODES {
                 break;
             }
         }
@@ -466,11 +467,12 @@ impl LevelPlanner<'_, '_> {
 fn matches_group_key(key: &Expr, expr: &Expr, depth: usize) -> bool {
     key == expr
         && (depth == 0
-            || !properties::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))
+            || !properties::is_volatile(key)
+                && visit::any_node(key, &mut |node, _| matches!(node, Expr::Var(_))))
 }
 
 /// The number of distinct combinations that remain when `rows` of `tuples` rows pass the restrictions.
-fn restrict_distinct(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
+fn distinct_after_restrictions(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
     if tuples <= 0.0 {
         return distinct;
     }
@@ -488,7 +490,7 @@ pub(crate) fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: 
         Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
             let mut own = (**aggregate).clone();
             own.levels_up = 0;
-            if !calls.iter().any(|known| crate::equal::same_aggregate(known, &own)) {
+            if !calls.iter().any(|known| crate::equal::aggregates_equal(known, &own)) {
                 calls.push(own);
             }
             false

@@ -11,7 +11,7 @@ use crate::aggregate::AggStrategy;
 use crate::planner::estimate::cost::{self, Cost};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind};
-use chains::{Chain, chains};
+use chains::{Chain, divide_into_chains};
 use redoubt_analyze::query::{Query, SortGroup, TargetEntry};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -20,9 +20,9 @@ use std::rc::Rc;
 /// One way to compute all grouping sets, by dividing them into sorted passes and hash tables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupingPasses {
-    pub sorted: Vec<Chain>,
+    pub sorted_chains: Vec<Chain>,
     /// The hashed sets, as (set number, keys).
-    pub hashed: Vec<(usize, Vec<usize>)>,
+    pub hashed_sets: Vec<(usize, Vec<usize>)>,
     /// The ordering operator of each key.
     pub sort_operators: Vec<Oid>,
 }
@@ -35,9 +35,10 @@ impl GroupingPasses {
         let (sortable, others): (Vec<usize>, Vec<usize>) =
             (0..sets.len()).partition(|set| sets[*set].iter().all(|key| sort_operators[*key] != 0));
         let as_key = |sort: &SortGroup| query.group_by.iter().position(|key| key.target == sort.target);
-        let sorted = chains(sets, sortable, &Vec::from_iter(query.sort.iter().map_while(as_key)))?;
-        let hashed = others.into_iter().map(|set| (set, sets[set].clone())).collect();
-        Ok(GroupingPasses { sorted, hashed, sort_operators })
+        let sorted_chains =
+            divide_into_chains(sets, sortable, &Vec::from_iter(query.sort.iter().map_while(as_key)))?;
+        let hashed_sets = others.into_iter().map(|set| (set, sets[set].clone())).collect();
+        Ok(GroupingPasses { sorted_chains, hashed_sets, sort_operators })
     }
 
     /// Returns a copy in which the chosen chains of nested grouping sets are hashed instead of sorted. Empty sets need
@@ -45,25 +46,25 @@ impl GroupingPasses {
     fn with_hashed_chains(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
         let mut passes = self.clone();
         for at in chosen {
-            let chain = &mut passes.sorted[at];
+            let chain = &mut passes.sorted_chains[at];
             let keys = std::mem::take(&mut chain.keys);
             let sets = chain.sets.extract_if(.., |(_, width)| *width > 0);
-            passes.hashed.extend(sets.map(|(set, width)| (set, keys[..width].to_vec())));
+            passes.hashed_sets.extend(sets.map(|(set, width)| (set, keys[..width].to_vec())));
         }
-        passes.sorted.retain(|chain| !chain.sets.is_empty());
+        passes.sorted_chains.retain(|chain| !chain.sets.is_empty());
         passes
     }
 
     /// The keys that the input must be sorted by.
-    fn first_keys(&self) -> &[usize] {
-        self.sorted.first().map_or(&[][..], |chain| &chain.keys[..])
+    fn input_sort_keys(&self) -> &[usize] {
+        self.sorted_chains.first().map_or(&[][..], |chain| &chain.keys[..])
     }
 
     fn strategy(&self) -> AggStrategy {
-        match (self.sorted.is_empty(), self.hashed.is_empty()) {
+        match (self.sorted_chains.is_empty(), self.hashed_sets.is_empty()) {
             (true, _) => AggStrategy::Hashed,
             (false, false) => AggStrategy::Mixed,
-            (false, true) if self.first_keys().is_empty() => AggStrategy::Plain,
+            (false, true) if self.input_sort_keys().is_empty() => AggStrategy::Plain,
             (false, true) => AggStrategy::Sorted,
         }
     }
@@ -72,7 +73,7 @@ impl GroupingPasses {
 /// Returns the input order with which the grouping does not need its first sort.
 pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
-        Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.first_keys()),
+        Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.input_sort_keys()),
         None => query.group_by.clone(),
     })
 }
@@ -92,35 +93,36 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Rc<Path>>> {
         let Some(cheapest) = path::cheapest_total(paths) else { return Ok(paths.to_vec()) };
         let all_sorted = GroupingPasses::all_sorted(&self.query)?;
-        let first_keys = group_keys_at(&self.query, all_sorted.first_keys());
-        let order = self.order_of(&first_keys, targets)?.unwrap_or_default();
+        let first_keys = group_keys_at(&self.query, all_sorted.input_sort_keys());
+        let order = self.path_keys(&first_keys, targets)?.unwrap_or_default();
         let mut groups = Vec::new();
         for set in spec.sets.iter().flatten() {
             let keys = Vec::from_iter(set.iter().map(|key| spec.keys[*key].expr.clone()));
             groups.push(self.estimate_groups(&keys, cheapest.rows)?);
         }
         let room = self.max_hashed_groups(spec, cheapest)
-            - all_sorted.hashed.iter().map(|(set, _)| groups[*set]).sum::<f64>();
+            - all_sorted.hashed_sets.iter().map(|(set, _)| groups[*set]).sum::<f64>();
         let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
 
         let further = Vec::from_iter(hashable.iter().copied().filter(|(at, _)| *at > 0));
         let mut mixed = all_sorted.with_hashed_chains(chains_that_fit(further, room).into_iter());
-        mixed.hashed.reverse();
+        mixed.hashed_sets.reverse();
         let mut ways = Vec::new();
         for input in self.ordered_paths(paths, &order, 0.0)? {
-            if mixed.sorted.len() < all_sorted.sorted.len() {
+            if mixed.sorted_chains.len() < all_sorted.sorted_chains.len() {
                 ways.push((input.clone(), mixed.clone()));
             }
             ways.push((input, all_sorted.clone()));
         }
-        let count = all_sorted.sorted.len();
+        let count = all_sorted.sorted_chains.len();
         if !path::order_satisfies(&cheapest.order, &order) && chains_that_fit(hashable, room).len() == count {
             ways.push((cheapest.clone(), all_sorted.with_hashed_chains(0..count)));
         }
         let mut result = Vec::new();
         for (input, passes) in ways {
             let spec = Rc::new(AggregateSpec { passes, ..spec.clone() });
-            let (cost, order) = (self.passes_cost(&input, &spec, &groups)?, self.passes_order(&spec)?);
+            let (cost, order) =
+                (self.passes_cost(&input, &spec, &groups)?, self.grouping_output_order(&spec)?);
             let kind = PathKind::Aggregate {
                 sub: input.clone(),
                 spec: spec.clone(),
@@ -134,10 +136,10 @@ impl LevelPlanner<'_, '_> {
     /// Returns the number of groups that fit in the memory for hash tables. It is unlimited if sorts are disabled, and
     /// the tables then spill.
     fn max_hashed_groups(&self, spec: &AggregateSpec, input: &Path) -> f64 {
-        const ENTRY_BYTES: f64 = 56.0;
+        const HASH_ENTRY_BYTES: f64 = 56.0;
         let settings = self.builder.ctx.settings;
         let group_bytes =
-            ENTRY_BYTES + f64::from(input.width) + (spec.calls.len() * size_of::<Datum>()) as f64;
+            HASH_ENTRY_BYTES + f64::from(input.width) + (spec.calls.len() * size_of::<Datum>()) as f64;
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
     }
@@ -153,8 +155,8 @@ impl LevelPlanner<'_, '_> {
         // An aggregate with DISTINCT or ORDER BY would need a sort for each group in the hash table.
         let sorts = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         let mut found = Vec::new();
-        for (at, chain) in passes.sorted.iter().enumerate() {
-            if !sorts && self.hashable(&group_keys_at(&self.query, &chain.keys), targets)? {
+        for (at, chain) in passes.sorted_chains.iter().enumerate() {
+            if !sorts && self.are_groups_hashable(&group_keys_at(&self.query, &chain.keys), targets)? {
                 found.push((at, chain.sets.iter().map(|(set, _)| groups[*set]).sum::<f64>()));
             }
         }
@@ -166,23 +168,24 @@ impl LevelPlanner<'_, '_> {
             (self.builder.ctx.settings, self.aggregate_costs(spec)?, &spec.passes);
         let added = |strategy: AggStrategy, keys: &[usize], groups: f64| {
             let rows = (input, f64::from(input.width));
-            cost::aggregate_cost(settings, strategy, &costs, keys.len(), groups, rows).total - input.total
+            cost::aggregate_cost(settings, strategy, &costs, keys.len(), groups, rows).total
+                - input.total_cost
         };
-        let sorts = passes.sorted.len().saturating_sub(1);
+        let sorts = passes.sorted_chains.len().saturating_sub(1);
         let mut total =
-            input.total + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
-        for chain in &passes.sorted {
+            input.total_cost + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
+        for chain in &passes.sorted_chains {
             total +=
                 added(AggStrategy::Sorted, &chain.keys, chain.sets.iter().map(|(set, _)| groups[*set]).sum());
         }
-        for (set, keys) in &passes.hashed {
+        for (set, keys) in &passes.hashed_sets {
             total += added(AggStrategy::Hashed, keys, groups[*set]);
         }
-        let startup = match passes.first_keys() {
+        let startup = match passes.input_sort_keys() {
             [] => total - settings.cpu_tuple_cost * groups.iter().sum::<f64>(),
-            _ => input.startup,
+            _ => input.startup_cost,
         };
-        let disabled = usize::from(!settings.enable_hashagg) * passes.hashed.len()
+        let disabled = usize::from(!settings.enable_hashagg) * passes.hashed_sets.len()
             + usize::from(!settings.enable_sort) * sorts;
         let penalty = DISABLE_COST * disabled as f64;
         Ok(Cost { startup: startup + penalty, total: total + penalty })
@@ -190,9 +193,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the output order of a grouping with grouping sets. If they form a single sorted chain, each subtotal
     /// follows its groups. That matches the order of the keys as long as they sort NULLs last.
-    fn passes_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
+    fn grouping_output_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
-        let ([chain], []) = (&spec.passes.sorted[..], &spec.passes.hashed[..]) else { return Ok(order) };
+        let ([chain], []) = (&spec.passes.sorted_chains[..], &spec.passes.hashed_sets[..]) else {
+            return Ok(order);
+        };
         let in_all_sets = chain.sets.last().map_or(0, |(_, width)| *width);
         for (at, &number) in chain.keys.iter().enumerate() {
             let (key, column) = (self.query.group_by[number], self.builder.computed_var(spec.range, number));

@@ -12,17 +12,17 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// The strategy number of `<` in B-tree operator families.
-const LESS: u8 = 1;
-const AT_MOST: u8 = 2;
-const EQUAL: u8 = 3;
-const AT_LEAST: u8 = 4;
-const GREATER: u8 = 5;
+const LESS_STRATEGY: u8 = 1;
+const LESS_EQUAL_STRATEGY: u8 = 2;
+const EQUAL_STRATEGY: u8 = 3;
+const GREATER_EQUAL_STRATEGY: u8 = 4;
+const GREATER_STRATEGY: u8 = 5;
 /// The OID of the operator `^@`.
-const STARTS_WITH: redoubt_functions::Oid = 3877;
+const STARTS_WITH_OPERATOR: redoubt_functions::Oid = 3877;
 
 impl LevelPlanner<'_, '_> {
     /// Returns comparisons on a B-tree column that are true whenever the clause is.
-    pub(crate) fn bounds_of(
+    pub(crate) fn implied_bounds(
         &self,
         range: usize,
         index: &IndexInfo,
@@ -46,20 +46,28 @@ impl LevelPlanner<'_, '_> {
                 Expr::Const { value: Datum::Inet(network), ty },
             ) => {
                 let [first, last] =
-                    network.network_ends().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
-                vec![(if name.ends_with("eq") { AT_LEAST } else { GREATER }, first), (AT_MOST, last)]
+                    network.network_bounds().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
+                vec![
+                    (if name.ends_with("eq") { GREATER_EQUAL_STRATEGY } else { GREATER_STRATEGY }, first),
+                    (LESS_EQUAL_STRATEGY, last),
+                ]
             }
-            _ => pattern_bounds(call, column.class_type == types::BPCHAR),
+            _ => pattern_bounds(call, column.opclass_input_type == types::BPCHAR),
         };
         let mut found = Vec::new();
         for (strategy, value) in bounds {
             let operator = match strategy {
-                _ if index.is_ordered() && (strategy == EQUAL || column.collator.is_none()) => self
-                    .builder
-                    .ctx
-                    .catalog
-                    .btree_operator(column.family, strategy, column.class_type, value.ty().type_oid)?,
-                EQUAL | AT_LEAST if value.ty().type_oid == types::TEXT => STARTS_WITH,
+                _ if index.is_ordered() && (strategy == EQUAL_STRATEGY || column.collator.is_none()) => {
+                    self.builder.ctx.catalog.btree_operator(
+                        column.family,
+                        strategy,
+                        column.opclass_input_type,
+                        value.ty().type_oid,
+                    )?
+                }
+                EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY if value.ty().type_oid == types::TEXT => {
+                    STARTS_WITH_OPERATOR
+                }
                 _ => continue,
             };
             let bound = self.operator_expr(operator, call.args[side].clone(), value, column.collation)?;
@@ -92,7 +100,7 @@ fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
         ty: ColumnType { type_oid: if is_padded { types::BPCHAR } else { types::TEXT }, ..*ty },
     };
     if is_whole {
-        return vec![(EQUAL, text(&prefix))];
+        return vec![(EQUAL_STRATEGY, text(&prefix))];
     }
     let mut end = prefix.clone();
     let Some(next) = end
@@ -103,7 +111,7 @@ fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
         return Vec::new();
     };
     end.push(next);
-    vec![(AT_LEAST, text(&prefix)), (LESS, text(&end))]
+    vec![(GREATER_EQUAL_STRATEGY, text(&prefix)), (LESS_STRATEGY, text(&end))]
 }
 
 /// Returns the fixed prefix of a LIKE pattern, and whether the pattern matches only that prefix.

@@ -1,11 +1,11 @@
 //! Builds index scan paths (PostgreSQL's src/backend/optimizer/path/indxpath.c).
 
 use super::order::DISABLE_COST;
-use super::parameterization::with_pairs;
-use crate::equal::same;
-use crate::hints::Methods;
+use super::parameterization::with_pairwise_unions;
+use crate::equal::exprs_equal;
+use crate::hints::MethodSet;
 use crate::metadata::{IndexColumn, IndexForm, IndexInfo, OperatorInfo, Rewrite};
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::key::are_directly_comparable;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::estimate::cost::clamp_rows;
@@ -21,9 +21,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The strategy of `=` in B-tree families.
-const EQUAL: u8 = 3;
+const EQUAL_STRATEGY: u8 = 3;
 /// The operator `=` of `boolean`.
-pub(crate) const BOOL_EQUALS: redoubt_functions::Oid = 91;
+pub(crate) const BOOL_EQ_OPERATOR: redoubt_functions::Oid = 91;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the index scans of a table: those that use its own restrictions, those with a useful order, and
@@ -34,12 +34,14 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let indexes: Vec<Arc<IndexInfo>> = self.bases[&range].indexes.clone();
+        let indexes: Vec<Arc<IndexInfo>> = self.base_rels[&range].indexes.clone();
         for index in indexes.iter().filter(|index| index.valid && !index.is_bitmap_only()) {
-            if !self.bases[&range].may_scan(index) || !self.predicate_holds(range, index, clauses)? {
+            if !self.base_rels[&range].may_scan_index(index)
+                || !self.is_index_predicate_implied(range, index, clauses)?
+            {
                 continue;
             }
-            if let Some(path) = self.nearest_path(range, index, clauses)? {
+            if let Some(path) = self.nearest_neighbor_path(range, index, clauses)? {
                 self.add_path(paths, path);
             }
             let own = self.match_clauses(range, index, clauses)?;
@@ -50,13 +52,13 @@ impl LevelPlanner<'_, '_> {
             if self.builder.ranges[range].parent.is_some() {
                 continue;
             }
-            let joins = self.joining_clauses(range, index)?;
+            let joins = self.indexable_join_clauses(range, index)?;
             self.add_parameterized_scans(range, index, &own, &joins, clauses, paths)?;
         }
         Ok(())
     }
 
-    pub(crate) fn predicate_holds(
+    pub(crate) fn is_index_predicate_implied(
         &self,
         range: usize,
         index: &IndexInfo,
@@ -78,23 +80,23 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<IndexClause>> {
         let mut found = Vec::new();
         let may_go_first = self.may_precede_security_quals(range);
-        for column in 0..index.key_columns {
-            for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause)) {
+        for column in 0..index.key_column_count {
+            for clause in clauses.iter().filter(|clause| !clause.is_pseudoconstant && may_go_first(clause)) {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
                     found.push(IndexClause::new(column, clause.clone(), test));
                 } else if index.is_ordered()
-                    && let Some(bound) = self.row_bound(range, index, column, clause)?
+                    && let Some(bound) = self.row_comparison_bound(range, index, column, clause)?
                 {
                     found.push(bound);
                 } else {
                     let mut implied = self.implied_clauses(range, &index.columns[column], clause)?;
                     if clause.relids.len() == 1 {
-                        implied.extend(self.bounds_of(range, index, column, clause)?);
+                        implied.extend(self.implied_bounds(range, index, column, clause)?);
                     }
                     for clause in implied {
                         let test = self.match_clause(range, index, column, &clause)?;
                         found.extend(test.map(|test| IndexClause {
-                            derived: true,
+                            is_derived: true,
                             ..IndexClause::new(column, clause, test)
                         }));
                     }
@@ -113,37 +115,40 @@ impl LevelPlanner<'_, '_> {
         clause: &Rc<Clause>,
     ) -> PgResult<Option<IndexClauseTest>> {
         let column = &index.columns[column];
-        if column.class_type == redoubt_functions::types::BOOL
+        if column.opclass_input_type == redoubt_functions::types::BOOL
             && let Some(value) = TruthTable::from_condition(&clause.expr)
                 .equivalent_key_value(&self.indexed_expr(range, column))
         {
-            let Some(strategy) = self.builder.ctx.catalog.strategy(BOOL_EQUALS, column.family)? else {
+            let Some(strategy) =
+                self.builder.ctx.catalog.operator_strategy(BOOL_EQ_OPERATOR, column.family)?
+            else {
                 return Ok(None);
             };
             return Ok(scan_strategy(index, strategy)
                 .map(|strategy| IndexClauseTest::Compare { strategy, value: bool_const(value) }));
         }
         let is_column = |expr: &Expr| matches_column(range, column, expr);
-        if let Some((call, operator)) = operator_of(&clause.expr) {
+        if let Some((call, operator)) = as_binary_operator(&clause.expr) {
             let (left, right) = (&call.args[0], &call.args[1]);
-            if is_column(left) && self.is_index_value(range, right) {
-                return self.compare_test(index, column, call, operator, right);
+            if is_column(left) && self.is_fixed_during_scan(range, right) {
+                return self.comparison_index_test(index, column, call, operator, right);
             }
-            if is_column(right) && self.is_index_value(range, left) {
+            if is_column(right) && self.is_fixed_during_scan(range, left) {
                 let commutator =
                     self.builder.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.commutator);
-                return self.compare_test(index, column, call, commutator, left);
+                return self.comparison_index_test(index, column, call, commutator, left);
             }
             return Ok(None);
         }
         Ok(match &clause.expr {
             Expr::ScalarArrayOp { call, any: true } => {
                 let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
-                if !is_column(&call.args[0]) || !self.is_index_value(range, &call.args[1]) {
+                if !is_column(&call.args[0]) || !self.is_fixed_during_scan(range, &call.args[1]) {
                     return Ok(None);
                 }
-                let strategy =
-                    self.strategy(index, column, call, oid)?.filter(|found| index.can_search_array(*found));
+                let strategy = self
+                    .operator_strategy(index, column, call, oid)?
+                    .filter(|found| index.can_search_array(*found));
                 strategy.map(|strategy| IndexClauseTest::AnyOf { strategy, array: call.args[1].clone() })
             }
             Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.can_search_nulls() => {
@@ -153,7 +158,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    fn compare_test(
+    fn comparison_index_test(
         &self,
         index: &IndexInfo,
         column: &IndexColumn,
@@ -161,13 +166,13 @@ impl LevelPlanner<'_, '_> {
         operator: redoubt_functions::Oid,
         value: &Expr,
     ) -> PgResult<Option<IndexClauseTest>> {
-        let strategy = self.strategy(index, column, call, operator)?;
+        let strategy = self.operator_strategy(index, column, call, operator)?;
         Ok(strategy.map(|strategy| IndexClauseTest::Compare { strategy, value: value.clone() }))
     }
 
     /// Returns the operator's strategy number in the column's operator family. The `=` of a hash family gets its B-tree
     /// number.
-    pub(crate) fn strategy(
+    pub(crate) fn operator_strategy(
         &self,
         index: &IndexInfo,
         column: &IndexColumn,
@@ -184,41 +189,47 @@ impl LevelPlanner<'_, '_> {
         // valid combinations.
         let fits = |facts: Arc<OperatorInfo>| {
             [facts.left_type, facts.right_type].into_iter().all(|declared| {
-                fits_key(column, declared)
+                is_usable_key_type(column, declared)
                     || self.builder.is_enabled(Rewrite::CrossTypeIndex)
-                        && redoubt_functions::has_cross_type_bounds([column.class_type, declared])
+                        && redoubt_functions::has_cross_type_bounds([column.opclass_input_type, declared])
             })
         };
         if index.is_ordered() && !self.builder.ctx.catalog.operator(operator)?.is_some_and(fits) {
             return Ok(None);
         }
-        let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
+        let strategy = self.builder.ctx.catalog.operator_strategy(operator, column.family)?;
         Ok(strategy.and_then(|strategy| scan_strategy(index, strategy)))
     }
 
     /// Whether a comparison value is fixed while the index is read.
-    pub(crate) fn is_index_value(&self, range: usize, expr: &Expr) -> bool {
+    pub(crate) fn is_fixed_during_scan(&self, range: usize, expr: &Expr) -> bool {
         !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
     }
 
     /// Returns the join conditions that a parameterized scan of the table may test.
-    pub(crate) fn movable_joins(&self, range: usize) -> impl Iterator<Item = Rc<Clause>> {
-        let all = self.bases[&range].join_clauses.iter();
+    pub(crate) fn movable_join_clauses(&self, range: usize) -> impl Iterator<Item = Rc<Clause>> {
+        let all = self.base_rels[&range].join_clauses.iter();
         all.filter(move |clause| {
-            clause.relids.contains(range) && !clause.outer_relids.contains(range) && !clause.delayed
+            clause.relids.contains(range)
+                && !clause.outer_relids.contains(range)
+                && !clause.is_outer_join_delayed
         })
         .cloned()
     }
 
     /// Returns the join clauses of a table that the index can evaluate, including those that follow from equivalence
     /// classes.
-    pub(crate) fn joining_clauses(&mut self, range: usize, index: &IndexInfo) -> PgResult<Vec<IndexClause>> {
-        let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
+    pub(crate) fn indexable_join_clauses(
+        &mut self,
+        range: usize,
+        index: &IndexInfo,
+    ) -> PgResult<Vec<IndexClause>> {
+        let joins: Vec<Rc<Clause>> = self.movable_join_clauses(range).collect();
         let mut found = self.match_clauses(range, index, &joins)?;
-        for column in 0..index.key_columns {
-            for clause in
-                self.class_clauses(range, |expr| matches_column(range, &index.columns[column], expr))?
-            {
+        for column in 0..index.key_column_count {
+            for clause in self.implied_equalities_for_column(range, |expr| {
+                matches_column(range, &index.columns[column], expr)
+            })? {
                 let known = found.iter().any(|known| Rc::ptr_eq(&known.clause, &clause));
                 if known
                     || !clause.relids.contains(range)
@@ -238,14 +249,17 @@ impl LevelPlanner<'_, '_> {
 
     /// Equalities of an index column with other relations' expressions
     /// (`generate_implied_equalities_for_column`).
-    pub(crate) fn class_clauses(
+    pub(crate) fn implied_equalities_for_column(
         &mut self,
         range: usize,
         is_column: impl Fn(&Expr) -> bool,
     ) -> PgResult<Vec<Rc<Clause>>> {
         let mut pairs = Vec::new();
-        for (class, info) in self.classes.iter().enumerate() {
-            if info.merged_into.is_some() || info.has_constant || info.members.len() < 2 || info.broken.get()
+        for (class, info) in self.equivalence_classes.iter().enumerate() {
+            if info.merged_into.is_some()
+                || info.has_constant
+                || info.members.len() < 2
+                || info.lacks_equality_operator.get()
             {
                 continue;
             }
@@ -257,7 +271,7 @@ impl LevelPlanner<'_, '_> {
             for (other, member) in info.members.iter().enumerate() {
                 let usable = !member.relids.contains(range)
                     && !member.relids.is_empty()
-                    && member.relids.is_subset_of(&self.from);
+                    && member.relids.is_subset_of(&self.from_rels);
                 if other != own && usable {
                     pairs.push((class, own, other));
                 }
@@ -281,7 +295,7 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let others = |condition: &IndexClause| condition.clause.relids.difference(&RelSet::single(range));
-        for outer in with_pairs(&Vec::from_iter(joins.iter().map(others))) {
+        for outer in with_pairwise_unions(&Vec::from_iter(joins.iter().map(others))) {
             let mut conditions = own.to_vec();
             conditions.extend(joins.iter().filter(|join| others(join).is_subset_of(&outer)).cloned());
             conditions.sort_by_key(|condition| condition.column);
@@ -307,10 +321,17 @@ impl LevelPlanner<'_, '_> {
         let index_only = self.is_covering_index(range, index, restrictions, conditions);
         if let Some(order) = self.gist_distance_order(range, index)?.filter(|_| outer.is_empty()) {
             let wanted = self.query_order[..1].to_vec();
-            let mut path =
-                self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;
-            if let PathKind::IndexScan { by_distance, .. } = &mut path.kind {
-                *by_distance = Some(order.into());
+            let mut path = self.index_scan_path(
+                range,
+                index,
+                conditions,
+                restrictions,
+                &outer,
+                (false, index_only),
+                wanted,
+            )?;
+            if let PathKind::IndexScan { distance_order, .. } = &mut path.kind {
+                *distance_order = Some(order.into());
             }
             self.add_path(paths, path);
         }
@@ -335,7 +356,7 @@ impl LevelPlanner<'_, '_> {
             if useful.is_empty() && (backward || !pays) {
                 continue;
             }
-            let path = self.index_scan(
+            let path = self.index_scan_path(
                 range,
                 index,
                 conditions,
@@ -350,7 +371,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     #[allow(clippy::too_many_arguments)]
-    fn index_scan(
+    fn index_scan_path(
         &self,
         range: usize,
         index: &Arc<IndexInfo>,
@@ -361,7 +382,7 @@ impl LevelPlanner<'_, '_> {
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let tested =
             |clause: &Rc<Clause>| conditions.iter().any(|condition| Rc::ptr_eq(&condition.clause, clause));
         let mut filter: Vec<Rc<Clause>> =
@@ -371,15 +392,15 @@ impl LevelPlanner<'_, '_> {
         if !outer.is_empty() {
             let allowed = outer.union(&RelSet::single(range));
             let movable = base.join_clauses.iter().filter(|clause| {
-                clause.required.is_subset_of(&allowed)
+                clause.required_relids.is_subset_of(&allowed)
                     && !clause.outer_relids.contains(range)
-                    && !clause.delayed
+                    && !clause.is_outer_join_delayed
                     && !tested(clause)
             });
             filter.extend(movable.cloned());
             let joins: Vec<Rc<Clause>> = conditions
                 .iter()
-                .filter(|condition| !condition.derived)
+                .filter(|condition| !condition.is_derived)
                 .map(|condition| &condition.clause)
                 .chain(&filter)
                 .filter(|clause| clause.relids.len() > 1)
@@ -390,7 +411,7 @@ impl LevelPlanner<'_, '_> {
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
-        let unread = self.unneeded_columns(range, index, restrictions, conditions);
+        let unneeded_columns = self.unneeded_columns(range, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
         let kind = PathKind::IndexScan {
             fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
@@ -400,20 +421,20 @@ impl LevelPlanner<'_, '_> {
             filter,
             backward,
             index_only,
-            by_distance: None,
-            unread,
+            distance_order: None,
+            unneeded_columns,
         };
-        if !base.allows(Methods::INDEX_SCAN, settings.enable_indexscan) {
+        if !base.allows_method(MethodSet::INDEX_SCAN, settings.enable_indexscan) {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
         Ok(Path {
             kind,
             relids: RelSet::single(range),
-            required_outer: outer.union(&base.lateral),
+            required_outer: outer.union(&base.lateral_relids),
             rows,
-            startup: cost.startup,
-            total: cost.total,
+            startup_cost: cost.startup,
+            total_cost: cost.total,
             width: base.width,
             order,
         })
@@ -421,7 +442,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns how often a scan parameterized by these relations is expected to run.
     pub(crate) fn loop_count(&self, outer: &RelSet) -> f64 {
-        let rows = outer.iter().filter_map(|range| self.bases.get(&range)).map(|other| other.rows);
+        let rows = outer.iter().filter_map(|range| self.base_rels.get(&range)).map(|other| other.rows);
         rows.reduce(f64::min).map_or(1.0, |rows| rows.max(1.0))
     }
 
@@ -433,8 +454,8 @@ impl LevelPlanner<'_, '_> {
         restrictions: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> bool {
-        if !self.bases[&range]
-            .allows(Methods::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
+        if !self.base_rels[&range]
+            .allows_method(MethodSet::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
             || !(0..index.columns.len()).any(|at| index.can_return(at))
         {
             return false;
@@ -454,7 +475,7 @@ impl LevelPlanner<'_, '_> {
         match &column.expr {
             Some(expr) => map_to_range(expr, range),
             None => {
-                let ty = self.builder.ranges[range].columns[column.attno as usize - 1];
+                let ty = self.builder.ranges[range].column_types[column.attno as usize - 1];
                 crate::builder::column_var(range, column.attno, ty)
             }
         }
@@ -469,17 +490,17 @@ impl LevelPlanner<'_, '_> {
         backward: bool,
     ) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
-        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+        for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
             let expr = self.indexed_expr(range, column);
             // Use only existing classes, since an order that nothing requests is not useful.
             let stripped = strip_relabel(&expr);
-            let known = (0..self.classes.len()).find(|&at| {
-                let class = &self.classes[at];
+            let known = (0..self.equivalence_classes.len()).find(|&at| {
+                let class = &self.equivalence_classes[at];
                 class.merged_into.is_none()
-                    && !class.volatile
+                    && !class.is_volatile
                     && class.families.contains(&column.family)
                     && class.collation == column.collation
-                    && class.members.iter().any(|member| same(&member.expr, stripped))
+                    && class.members.iter().any(|member| exprs_equal(&member.expr, stripped))
             });
             // Policies, boolean tests and IS NULL restrict a column to one value without creating a class.
             let is_fixed = |condition: &IndexClause| {
@@ -487,16 +508,16 @@ impl LevelPlanner<'_, '_> {
                     && condition.clause.relids.len() == 1
                     && matches!(
                         condition.test,
-                        IndexClauseTest::Compare { strategy: EQUAL, .. } | IndexClauseTest::IsNull
+                        IndexClauseTest::Compare { strategy: EQUAL_STRATEGY, .. } | IndexClauseTest::IsNull
                     )
             };
-            let class = match known {
+            let equivalence_class = match known {
                 Some(class) => class,
                 None if conditions.iter().any(is_fixed) => continue,
                 None => break,
             };
             let key = PathKey {
-                class,
+                equivalence_class,
                 family: column.family,
                 descending: column.descending != backward,
                 nulls_first: column.nulls_first != backward,
@@ -513,7 +534,7 @@ impl LevelPlanner<'_, '_> {
         let merging = order
             .iter()
             .take_while(|key| {
-                let class = &self.classes[key.class];
+                let class = &self.equivalence_classes[key.equivalence_class];
                 !key.descending
                     && (class.is_outer_join_key || class.members.len() > 1 && class.relids.len() > 1)
             })
@@ -528,7 +549,7 @@ fn scan_strategy(index: &IndexInfo, strategy: i16) -> Option<u8> {
         IndexForm::Btree | IndexForm::Brin(_) => u8::try_from(strategy).ok(),
         IndexForm::Vector { .. } => None,
         // A hash family has one operator.
-        IndexForm::Hash(_) | IndexForm::Bloom(_) => Some(EQUAL),
+        IndexForm::Hash(_) | IndexForm::Bloom(_) => Some(EQUAL_STRATEGY),
         // Each family has its own strategy numbers.
         IndexForm::Gist(_) | IndexForm::Gin(_) => u8::try_from(strategy).ok(),
     }
@@ -539,15 +560,15 @@ pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     let expr = strip_relabel(expr);
     match &column.expr {
         None => matches!(expr, Expr::Var(var) if var.rt == range && var.attno == column.attno),
-        Some(indexed) => same(strip_relabel(&map_to_range(indexed, range)), expr),
+        Some(indexed) => exprs_equal(strip_relabel(&map_to_range(indexed, range)), expr),
     }
 }
 
 /// Whether operands of a declared type can be used as search keys of the column: they have its operator class's type,
 /// or one that the scan converts.
-fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
+fn is_usable_key_type(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
-    let types = [column.class_type, declared];
+    let types = [column.opclass_input_type, declared];
     // A user-defined base type joins a family by using the functions of a built-in type.
     are_directly_comparable(types)
         || matches!(types, [TEXT, NAME] | [NAME, TEXT])

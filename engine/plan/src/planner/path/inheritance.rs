@@ -34,7 +34,7 @@ impl LevelPlanner<'_, '_> {
         };
         let tables = match entry.only {
             true => None,
-            false if relkind == 'p' => Some(self.builder.partitions_for(range, relid, clauses)?),
+            false if relkind == 'p' => Some(self.builder.prune_partitions(range, relid, clauses)?),
             false => self.builder.ctx.catalog.inheritance_tree(relid)?,
         };
         let members: Option<Vec<_>> =
@@ -42,17 +42,17 @@ impl LevelPlanner<'_, '_> {
         self.builder.ctx.catalog.prefetch_relations(members.as_deref().unwrap_or(&[relid]))?;
         match tables {
             Some(tables) => {
-                let members = tables.into_iter().map(|table| self.add_member(range, local, table));
-                Ok(BaseKind::Tree { members: members.collect::<PgResult<_>>()? })
+                let members = tables.into_iter().map(|table| self.add_member_table(range, local, table));
+                Ok(BaseKind::InheritanceTree { members: members.collect::<PgResult<_>>()? })
             }
             // With ONLY, a partitioned table has no rows.
-            None if relkind == 'p' => Ok(BaseKind::Tree { members: Vec::new() }),
+            None if relkind == 'p' => Ok(BaseKind::InheritanceTree { members: Vec::new() }),
             None => Ok(BaseKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
         }
     }
 
     /// Registers one member table as a base relation that takes no part in the join search.
-    fn add_member(&mut self, parent: usize, local: usize, table: MemberTable) -> PgResult<usize> {
+    fn add_member_table(&mut self, parent: usize, local: usize, table: MemberTable) -> PgResult<usize> {
         let range = self.builder.ranges.len();
         let item = &self.builder.ranges[parent];
         let RangeKind::Relation { desc, .. } = &item.kind else {
@@ -76,7 +76,9 @@ impl LevelPlanner<'_, '_> {
         let entry = PlanRange {
             alias: item.alias.clone(),
             column_names: names.collect(),
-            columns: (1..=table.desc.len() as i16).map(|attno| column_type(&table.desc, attno)).collect(),
+            column_types: (1..=table.desc.len() as i16)
+                .map(|attno| column_type(&table.desc, attno))
+                .collect(),
             kind: RangeKind::Relation { relid: table.relid, relkind: table.relkind, desc: table.desc },
             sample: item.sample.clone(),
             parent: Some(parent),
@@ -84,55 +86,60 @@ impl LevelPlanner<'_, '_> {
         let used = self.builder.used_columns(parent);
         let used = used.into_iter().filter_map(|attno| columns.child_attno(attno)).collect();
         self.builder.ranges.push(entry);
-        self.builder.local_index.push(local);
+        self.builder.local_range_indexes.push(local);
         self.builder.referenced_columns.insert(range, used);
-        self.builder.inherited.insert(range, columns);
-        self.locals.insert(range);
+        self.builder.child_columns.insert(range, columns);
+        self.local_ranges.insert(range);
         let size = self.builder.ctx.catalog.relation_size(table.relid)?;
         let mut base = BaseRel::new(range, BaseKind::Table { relid: table.relid, size });
         base.width = self.range_width(range)?;
-        self.size_base(&mut base, local)?;
-        self.bases.insert(range, base);
+        self.estimate_base_rel_size(&mut base, local)?;
+        self.base_rels.insert(range, base);
         Ok(range)
     }
 
     /// Plans the scans of an inheritance tree's member tables, and combines them.
-    pub(crate) fn plan_tree(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
-        let restrictions = self.bases[&range].restrictions.clone();
-        self.add_member_classes(range, members)?;
+    pub(crate) fn plan_inheritance_tree(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
+        let restrictions = self.base_rels[&range].restrictions.clone();
+        self.add_child_equivalences(range, members)?;
         let mut live = Vec::with_capacity(members.len());
         for &member in members {
-            let clauses = self.clauses_of_member(&restrictions, range, member)?;
+            let clauses = self.translate_clauses_to_member(&restrictions, range, member)?;
             if self.is_excluded(member, &clauses)? {
                 continue;
             }
-            self.bases.get_mut(&member).expect("registered").restrictions = clauses;
-            self.plan_base(member)?;
+            self.base_rels.get_mut(&member).expect("registered").restrictions = clauses;
+            self.plan_base_rel(member)?;
             live.push(member);
         }
-        let rows: f64 = live.iter().map(|member| self.bases[member].rows).sum();
-        let widths: f64 =
-            live.iter().map(|member| f64::from(self.bases[member].width) * self.bases[member].rows).sum();
-        let base = self.bases.get_mut(&range).expect("registered");
+        let rows: f64 = live.iter().map(|member| self.base_rels[member].rows).sum();
+        let widths: f64 = live
+            .iter()
+            .map(|member| f64::from(self.base_rels[member].width) * self.base_rels[member].rows)
+            .sum();
+        let base = self.base_rels.get_mut(&range).expect("registered");
         base.rows = if live.is_empty() { 1.0 } else { clamp_rows(rows) };
         base.tuples = base.rows;
         if rows > 0.0 {
             base.width = (widths / rows).round() as i32;
         }
-        let paths =
-            if live.is_empty() { vec![self.empty_path(range)] } else { self.tree_paths(range, &live)? };
-        self.bases.get_mut(&range).expect("registered").paths = paths;
-        self.divide_table(range, &live)
+        let paths = if live.is_empty() {
+            vec![self.empty_path(range)]
+        } else {
+            self.inheritance_tree_paths(range, &live)?
+        };
+        self.base_rels.get_mut(&range).expect("registered").paths = paths;
+        self.divide_table_into_parts(range, &live)
     }
 
     /// Returns the paths that read these member tables of a FROM item.
-    pub(crate) fn tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn inheritance_tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
         let mut paths = Vec::new();
-        self.append_cheapest(range, live, &mut paths)?;
+        self.add_cheapest_append_paths(range, live, &mut paths)?;
         if self.builder.is_enabled(Rewrite::OrderedAppend) {
-            self.append_ordered(range, live, &mut paths)?;
+            self.add_ordered_append_paths(range, live, &mut paths)?;
         }
-        self.append_parameterized(range, live, &mut paths)?;
+        self.add_parameterized_append_paths(range, live, &mut paths)?;
         Ok(paths)
     }
 
@@ -143,25 +150,27 @@ impl LevelPlanner<'_, '_> {
             relids: RelSet::single(range),
             required_outer: RelSet::new(),
             rows: 0.0,
-            startup: 0.0,
-            total: 0.0,
-            width: self.bases[&range].width,
+            startup_cost: 0.0,
+            total_cost: 0.0,
+            width: self.base_rels[&range].width,
             order: Vec::new(),
         })
     }
 
     /// Adds each member table's columns to the equivalence classes of the parent's columns, so that the order of its
     /// indexes can be used.
-    fn add_member_classes(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
-        for class in 0..self.classes.len() {
+    fn add_child_equivalences(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
+        for class in 0..self.equivalence_classes.len() {
             // A tree is planned again for each `min` and `max`.
             let is_added = |known: &EquivalenceMember| {
                 members.first().is_some_and(|first| known.relids.contains(*first))
             };
-            if self.classes[class].volatile || self.classes[class].members.iter().any(is_added) {
+            if self.equivalence_classes[class].is_volatile
+                || self.equivalence_classes[class].members.iter().any(is_added)
+            {
                 continue;
             }
-            let own: Vec<EquivalenceMember> = self.classes[class]
+            let own: Vec<EquivalenceMember> = self.equivalence_classes[class]
                 .members
                 .iter()
                 .filter(|member| member.relids.singleton() == Some(range))
@@ -171,7 +180,11 @@ impl LevelPlanner<'_, '_> {
                 for known in &own {
                     let expr = self.builder.map_to_member(&known.expr, range, member);
                     let relids = RelSet::single(member);
-                    self.classes[class].members.push(EquivalenceMember { expr, relids, ..known.clone() });
+                    self.equivalence_classes[class].members.push(EquivalenceMember {
+                        expr,
+                        relids,
+                        ..known.clone()
+                    });
                 }
             }
         }
@@ -179,7 +192,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Translates conditions on the parent to conditions on one member table.
-    fn clauses_of_member(
+    fn translate_clauses_to_member(
         &mut self,
         clauses: &[Rc<Clause>],
         range: usize,
@@ -190,27 +203,33 @@ impl LevelPlanner<'_, '_> {
             let expr = self.builder.map_to_member(&clause.expr, range, member);
             let mut copy = self.make_clause(
                 expr,
-                clause.pushed_down,
-                clause.delayed,
+                clause.is_pushed_down,
+                clause.is_outer_join_delayed,
                 None,
                 clause.outer_relids.clone(),
             )?;
-            copy.constant = clause.constant;
+            copy.is_pseudoconstant = clause.is_pseudoconstant;
             copy.security_level = clause.security_level;
             own.push(Rc::new(copy));
         }
         Ok(own)
     }
 
-    fn append_cheapest(&self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
+    fn add_cheapest_append_paths(
+        &self,
+        range: usize,
+        live: &[usize],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
         let mut children = Vec::with_capacity(live.len());
         for member in live {
-            let best = path::cheapest_total(&self.bases[member].paths);
-            children.push(best.cloned().ok_or_else(no_path)?);
+            let best = path::cheapest_total(&self.base_rels[member].paths);
+            children.push(best.cloned().ok_or_else(no_path_error)?);
         }
         self.add_path(paths, self.append_path(range, children, RelSet::new(), Vec::new(), Vec::new()));
         if self.tuple_fraction > 0.0 {
-            let quick = live.iter().map(|member| path::cheapest_startup(&self.bases[member].paths).cloned());
+            let quick =
+                live.iter().map(|member| path::cheapest_startup(&self.base_rels[member].paths).cloned());
             if let Some(children) = quick.collect::<Option<Vec<_>>>() {
                 self.add_path(
                     paths,
@@ -223,9 +242,14 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds Merge Append paths for each order that some member's index provides. Members without that order are sorted
     /// (`generate_orderedappend_paths`).
-    fn append_ordered(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
+    fn add_ordered_append_paths(
+        &mut self,
+        range: usize,
+        live: &[usize],
+        paths: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
         let mut orders: Vec<Vec<PathKey>> = Vec::new();
-        for path in live.iter().flat_map(|member| &self.bases[member].paths) {
+        for path in live.iter().flat_map(|member| &self.base_rels[member].paths) {
             if !path.order.is_empty() && path.required_outer.is_empty() && !orders.contains(&path.order) {
                 orders.push(path.order.clone());
             }
@@ -234,7 +258,7 @@ impl LevelPlanner<'_, '_> {
             for by_startup in [true, false] {
                 let mut children = Vec::with_capacity(live.len());
                 for member in live {
-                    let known = &self.bases[member].paths;
+                    let known = &self.base_rels[member].paths;
                     let fitting: Vec<Rc<Path>> = known
                         .iter()
                         .filter(|path| path.required_outer.is_empty() && order_satisfies(&path.order, &order))
@@ -244,13 +268,13 @@ impl LevelPlanner<'_, '_> {
                     let child = match cheapest(&fitting) {
                         Some(path) => path.clone(),
                         None => {
-                            let best = path::cheapest_total(known).cloned().ok_or_else(no_path)?;
+                            let best = path::cheapest_total(known).cloned().ok_or_else(no_path_error)?;
                             self.sort_path(&best, &order, 0.0)?
                         }
                     };
                     children.push(child);
                 }
-                let path = match self.are_disjoint_by(range, live, &order[0])? {
+                let path = match self.are_range_partitioned_by_key(range, live, &order[0])? {
                     true => self.ordered_append_path(range, children, order.clone())?,
                     false => self.merge_append_path(range, children, order.clone())?,
                 };
@@ -262,7 +286,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the `live` tables are partitions of a table that is range-partitioned by this key alone. They are listed
     /// in the order of their bounds.
-    fn are_disjoint_by(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
+    fn are_range_partitioned_by_key(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
         let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
             (&self.builder.ranges[range].kind, live.len())
         else {
@@ -276,16 +300,21 @@ impl LevelPlanner<'_, '_> {
         };
         let mut expr = column.expr.clone();
         map_columns_by_name(&mut expr, &facts.desc, desc);
-        let (expr, class) =
-            (super::index_paths::map_to_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
+        let (expr, class) = (
+            super::index_paths::map_to_range(&expr, range),
+            &self.equivalence_classes[self.canonical_class(key.equivalence_class)],
+        );
         let is_key = |member: &EquivalenceMember| {
             member.expr == *crate::planner::conditions::equivalence::strip_relabel(&expr)
         };
         // The default partition and subpartitions have no position of their own among the bounds.
-        let mut bounded =
-            facts.lookup.in_order().iter().filter(|at| Some(**at) != facts.lookup.default_partition());
+        let mut bounded = facts
+            .lookup
+            .ordered_partitions()
+            .iter()
+            .filter(|at| Some(**at) != facts.lookup.default_partition());
         let is_next = |member: &usize| {
-            bounded.any(|at| matches!(self.bases[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
+            bounded.any(|at| matches!(self.base_rels[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
         };
         Ok((key.family, class.collation) == (column.family, column.collation)
             && class.members.iter().any(is_key)
@@ -304,25 +333,30 @@ impl LevelPlanner<'_, '_> {
             children.reverse();
         }
         // Any of them may have to start before the first row is found.
-        let startup = children.iter().map(|child| child.startup).sum();
+        let startup_cost = children.iter().map(|child| child.startup_cost).sum();
         let keys = self.sort_items(&order, &RelSet::single(range))?;
-        let kind = PathKind::MergeAppend { children: children.clone(), item: range, keys, is_disjoint: true };
-        Ok(Path { kind, startup, ..self.append_path(range, children, RelSet::new(), order, Vec::new()) })
+        let kind = PathKind::MergeAppend {
+            children: children.clone(),
+            parent_range: range,
+            keys,
+            is_disjoint: true,
+        };
+        Ok(Path { kind, startup_cost, ..self.append_path(range, children, RelSet::new(), order, Vec::new()) })
     }
 
     /// Adds parameterized Append paths, where an index of some member table can use the parameters.
-    fn append_parameterized(
+    fn add_parameterized_append_paths(
         &mut self,
         range: usize,
         live: &[usize],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        for outer in super::parameterization::with_pairs(&self.outer_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.outer_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
             for &member in live {
-                let joins = self.clauses_of_member(&tested, range, member)?;
+                let joins = self.translate_clauses_to_member(&tested, range, member)?;
                 let (child, by_index) = self.parameterized_scan(member, &joins, &outer)?;
                 children.push(child);
                 indexed |= by_index;
@@ -331,12 +365,12 @@ impl LevelPlanner<'_, '_> {
                 let scans = self.builder.scans_per_outer_row(range, &tested, live.len())? as f64;
                 let most =
                     |of: fn(&Path) -> f64| scans * children.iter().map(|child| of(child)).fold(0.0, f64::max);
-                let (rows, total) = (most(|child| child.rows), most(|child| child.total));
+                let (rows, total_cost) = (most(|child| child.rows), most(|child| child.total_cost));
                 let all = self.append_path(range, children, outer, Vec::new(), tested);
-                let is_pruned = scans < live.len() as f64 && total < all.total;
+                let is_pruned = scans < live.len() as f64 && total_cost < all.total_cost;
                 self.add_path(
                     paths,
-                    if is_pruned { Path { rows: rows.min(all.rows), total, ..all } } else { all },
+                    if is_pruned { Path { rows: rows.min(all.rows), total_cost, ..all } } else { all },
                 );
             }
         }
@@ -345,11 +379,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a member table has a parameterized index scan without a cost penalty.
     pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
-        for outer in super::parameterization::with_pairs(&self.outer_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.outer_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
-            let joins = self.clauses_of_member(&tested, range, member)?;
+            let joins = self.translate_clauses_to_member(&tested, range, member)?;
             let (scan, by_index) = self.parameterized_scan(member, &joins, &outer)?;
-            if by_index && scan.startup < super::order::DISABLE_COST {
+            if by_index && scan.startup_cost < super::order::DISABLE_COST {
                 return Ok(true);
             }
         }
@@ -364,34 +398,39 @@ impl LevelPlanner<'_, '_> {
         joins: &[Rc<Clause>],
         outer: &RelSet,
     ) -> PgResult<(Rc<Path>, bool)> {
-        let mut clauses = self.bases[&member].restrictions.clone();
+        let mut clauses = self.base_rels[&member].restrictions.clone();
         clauses.extend(joins.iter().cloned());
         if let Some(table) = self.builder.remote_tables.get(&member) {
-            return Ok((Rc::new(self.remote_scan(member, &clauses, outer)?), table.uses_remote_estimate));
+            return Ok((
+                Rc::new(self.remote_scan_path(member, &clauses, outer)?),
+                table.uses_remote_estimate,
+            ));
         }
         let mut paths = Vec::new();
-        for index in self.bases[&member].indexes.clone().iter().filter(|index| index.valid) {
-            let own = self.bases[&member].restrictions.clone();
-            if !self.bases[&member].may_scan(index) || !self.predicate_holds(member, index, &own)? {
+        for index in self.base_rels[&member].indexes.clone().iter().filter(|index| index.valid) {
+            let own = self.base_rels[&member].restrictions.clone();
+            if !self.base_rels[&member].may_scan_index(index)
+                || !self.is_index_predicate_implied(member, index, &own)?
+            {
                 continue;
             }
             let conditions = self.match_clauses(member, index, &clauses)?;
             let driven = conditions.iter().any(|condition| {
                 joins.iter().any(|join| Rc::ptr_eq(join, &condition.clause))
-                    || condition.derived && condition.clause.relids.len() > 1
+                    || condition.is_derived && condition.clause.relids.len() > 1
             });
             if driven {
                 self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;
             }
         }
-        paths.extend(self.parameterized_bitmap(member, joins, outer)?.map(Rc::new));
-        self.bases[&member].mark_hint_if_followed(&paths);
-        let indexed = paths.iter().min_by(|a, b| a.total.total_cmp(&b.total)).cloned();
-        let mut whole = self.seq_scan(member, &clauses)?;
+        paths.extend(self.parameterized_bitmap_path(member, joins, outer)?.map(Rc::new));
+        self.base_rels[&member].mark_hint_if_followed(&paths);
+        let indexed = paths.iter().min_by(|a, b| a.total_cost.total_cmp(&b.total_cost)).cloned();
+        let mut whole = self.seq_scan_path(member, &clauses)?;
         whole.required_outer = outer.clone();
-        whole.rows = clamp_rows(self.bases[&member].rows * self.clauses_selectivity(joins)?);
+        whole.rows = clamp_rows(self.base_rels[&member].rows * self.clauses_selectivity(joins)?);
         Ok(match indexed {
-            Some(path) if path.total <= whole.total => (path, true),
+            Some(path) if path.total_cost <= whole.total_cost => (path, true),
             _ => (Rc::new(whole), false),
         })
     }
@@ -403,22 +442,22 @@ impl LevelPlanner<'_, '_> {
         children: Vec<Rc<Path>>,
         outer: RelSet,
         order: Vec<PathKey>,
-        tested: Vec<Rc<Clause>>,
+        enforced_clauses: Vec<Rc<Clause>>,
     ) -> Path {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
-        let run: f64 = children.iter().map(|child| child.total).sum();
+        let run: f64 = children.iter().map(|child| child.total_cost).sum();
         let single = children.len() == 1;
         // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5. A single child needs no Append node.
         let own = if single { 0.0 } else { 0.5 * self.builder.ctx.settings.cpu_tuple_cost * rows };
         Path {
             relids: RelSet::single(range),
-            required_outer: outer.union(&self.bases[&range].lateral),
+            required_outer: outer.union(&self.base_rels[&range].lateral_relids),
             rows,
-            startup: children[0].startup,
-            total: run + own,
-            width: self.bases[&range].width,
+            startup_cost: children[0].startup_cost,
+            total_cost: run + own,
+            width: self.base_rels[&range].width,
             order: if single { children[0].order.clone() } else { order },
-            kind: PathKind::Append { children, item: Some(range), tested },
+            kind: PathKind::Append { children, parent_range: Some(range), enforced_clauses },
         }
     }
 
@@ -444,11 +483,11 @@ impl LevelPlanner<'_, '_> {
             relids: RelSet::single(range),
             required_outer: RelSet::new(),
             rows,
-            startup: startup + children.iter().map(|child| child.startup).sum::<f64>(),
-            total: startup + run + children.iter().map(|child| child.total).sum::<f64>(),
-            width: self.bases.get(&range).map_or(children[0].width, |base| base.width),
+            startup_cost: startup + children.iter().map(|child| child.startup_cost).sum::<f64>(),
+            total_cost: startup + run + children.iter().map(|child| child.total_cost).sum::<f64>(),
+            width: self.base_rels.get(&range).map_or(children[0].width, |base| base.width),
             order,
-            kind: PathKind::MergeAppend { children, item: range, keys, is_disjoint: false },
+            kind: PathKind::MergeAppend { children, parent_range: range, keys, is_disjoint: false },
         })
     }
 }
@@ -457,7 +496,7 @@ impl crate::builder::Builder<'_> {
     /// Rewrites an expression over an inheritance parent to refer to one of its member tables.
     pub(crate) fn map_to_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
         let mut expr = expr.clone();
-        let columns = &self.inherited[&member];
+        let columns = &self.child_columns[&member];
         inspect::replace_vars(&mut expr, &mut |var| {
             if var.rt != item {
                 return None;
@@ -469,7 +508,7 @@ impl crate::builder::Builder<'_> {
     }
 }
 
-fn no_path() -> PgError {
+fn no_path_error() -> PgError {
     PgError::internal("failed to find a path for a table of an inheritance tree")
 }
 

@@ -14,19 +14,19 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 /// The number of relations from which the join search is greedy instead of exhaustive (`geqo_threshold`).
-const GREEDY_MIN: usize = 12;
+const MIN_RELS_FOR_GREEDY_SEARCH: usize = 12;
 
 /// Describes a legal join of two sets of relations: its kind, and which set is on which side.
 pub(crate) struct LegalJoin {
     /// The outer, semi or anti join that is performed, or `None` for an inner join.
-    pub special: Option<SpecialJoin>,
+    pub special_join: Option<SpecialJoin>,
     /// Whether the first set of relations is the right side of the outer, semi or anti join.
-    pub reversed: bool,
+    pub is_reversed: bool,
 }
 
 impl LegalJoin {
-    pub(crate) fn join(&self) -> JoinType {
-        self.special.as_ref().map_or(JoinType::Inner, |special| special.join)
+    pub(crate) fn join_type(&self) -> JoinType {
+        self.special_join.as_ref().map_or(JoinType::Inner, |special| special.join_type)
     }
 }
 
@@ -34,28 +34,28 @@ impl LevelPlanner<'_, '_> {
     /// Plans all base relations and joins them.
     pub(crate) fn plan_joins(&mut self, items: Vec<JoinItem>) -> PgResult<Vec<Rc<Path>>> {
         // The members of an inheritance tree are planned together with their parent.
-        let mut ranges = Vec::from_iter(self.from.iter());
+        let mut ranges = Vec::from_iter(self.from_rels.iter());
         // Plan parameterized subqueries last, because their cost depends on the row counts of the other relations.
-        ranges.sort_by_key(|range| self.bases[range].saved_subquery.is_some());
+        ranges.sort_by_key(|range| self.base_rels[range].saved_subquery.is_some());
         for range in ranges {
-            self.plan_base(range)?;
-            let base = &self.bases[&range];
+            self.plan_base_rel(range)?;
+            let base = &self.base_rels[&range];
             let rel = JoinRel { rows: base.rows, width: base.width, paths: base.paths.clone() };
             self.join_rels.insert(RelSet::single(range), rel);
         }
         let set = match self.builder.ctx.settings.hints {
             Some(_) => self.join_with_hints(&items)?,
-            None => self.join_list(&items)?,
+            None => self.plan_join_list(&items)?,
         };
         Ok(self.join_rels[&set].paths.clone())
     }
 
-    pub(crate) fn join_list(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
+    pub(crate) fn plan_join_list(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let mut sets = Vec::with_capacity(items.len());
         for item in items {
             sets.push(match item {
                 JoinItem::Rel(range) => RelSet::single(*range),
-                JoinItem::List(list) => self.join_list(list)?,
+                JoinItem::List(list) => self.plan_join_list(list)?,
             });
         }
         if self.join_hints.is_some() {
@@ -64,7 +64,7 @@ impl LevelPlanner<'_, '_> {
         self.search_rels = sets.iter().fold(RelSet::new(), |all, set| all.union(set));
         match sets.len() {
             1 => Ok(sets.remove(0)),
-            count if count >= GREEDY_MIN => self.greedy_search(sets),
+            count if count >= MIN_RELS_FOR_GREEDY_SEARCH => self.greedy_search(sets),
             _ => self.exhaustive_search(sets),
         }
     }
@@ -76,7 +76,7 @@ impl LevelPlanner<'_, '_> {
             let mut made: Vec<RelSet> = Vec::new();
             self.search_level(&levels, level, &mut made)?;
             if made.is_empty() && level == count {
-                if self.special_joins.iter().any(|special| special.join == JoinType::Full) {
+                if self.special_joins.iter().any(|special| special.join_type == JoinType::Full) {
                     return Err(PgError::new(
                         code::FEATURE_NOT_SUPPORTED,
                         "FULL JOIN is only supported with merge-joinable or hash-joinable join conditions",
@@ -181,10 +181,10 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the join clauses between a set and relations outside it. A clause may appear several times.
-    pub(crate) fn outward_clauses(&self, set: &RelSet) -> impl Iterator<Item = &Rc<Clause>> {
+    pub(crate) fn external_join_clauses(&self, set: &RelSet) -> impl Iterator<Item = &Rc<Clause>> {
         let clauses =
-            set.iter().filter_map(|range| self.bases.get(&range)).flat_map(|base| &base.join_clauses);
-        clauses.filter(|clause| !clause.required.is_subset_of(set))
+            set.iter().filter_map(|range| self.base_rels.get(&range)).flat_map(|base| &base.join_clauses);
+        clauses.filter(|clause| !clause.required_relids.is_subset_of(set))
     }
 
     fn has_join_clauses(&self, set: &RelSet) -> bool {
@@ -193,15 +193,15 @@ impl LevelPlanner<'_, '_> {
                 && !class.has_constant
                 && class.members.len() > 1
                 && class.relids.overlaps(set)
-                && !class.relids.intersection(&self.from).is_subset_of(set)
+                && !class.relids.intersection(&self.from_rels).is_subset_of(set)
         };
-        self.outward_clauses(set).next().is_some() || self.classes.iter().any(by_class)
+        self.external_join_clauses(set).next().is_some() || self.equivalence_classes.iter().any(by_class)
     }
 
     /// Whether a clause joins the two sets, or an outer join or lateral reference forces them together.
     fn are_connected(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
-        let by_clause = self.outward_clauses(left).any(|clause| clause.required.overlaps(right));
-        let by_class = self.classes.iter().any(|class| {
+        let by_clause = self.external_join_clauses(left).any(|clause| clause.required_relids.overlaps(right));
+        let by_class = self.equivalence_classes.iter().any(|class| {
             class.merged_into.is_none()
                 && !class.has_constant
                 && class.members.len() > 1
@@ -214,11 +214,12 @@ impl LevelPlanner<'_, '_> {
     /// Whether two sets of relations must be joined in order to perform an outer, semi or anti join, or to satisfy a
     /// lateral reference (`have_join_order_restriction`).
     fn has_join_order_restriction(&self, left: &RelSet, right: &RelSet) -> bool {
-        if self.lateral_of(left).overlaps(right) || self.lateral_of(right).overlaps(left) {
+        if self.outside_lateral_rels(left).overlaps(right) || self.outside_lateral_rels(right).overlaps(left)
+        {
             return true;
         }
         let joins = |join: &SpecialJoin| {
-            if join.join == JoinType::Full {
+            if join.join_type == JoinType::Full {
                 return false;
             }
             let completes =
@@ -235,23 +236,27 @@ impl LevelPlanner<'_, '_> {
     /// Whether some join clause allows a legal join of this set of relations with another relation. If so, no join
     /// without a clause needs to be forced.
     fn has_legal_clause_join(&self, set: &RelSet) -> bool {
-        self.from.iter().filter(|&range| !set.contains(range)).any(|range| {
+        self.from_rels.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
-            self.outward_clauses(set).any(|clause| clause.required.overlaps(&other))
+            self.external_join_clauses(set).any(|clause| clause.required_relids.overlaps(&other))
                 && self.join_is_legal(set, &other).is_some()
         })
     }
 
     fn has_join_restriction(&self, set: &RelSet) -> bool {
-        let lateral = self.lateral_of(set);
+        let lateral = self.outside_lateral_rels(set);
         if !lateral.is_subset_of(set) {
             return true;
         }
-        if self.from.iter().any(|range| !set.contains(range) && self.bases[&range].lateral.overlaps(set)) {
+        if self
+            .from_rels
+            .iter()
+            .any(|range| !set.contains(range) && self.base_rels[&range].lateral_relids.overlaps(set))
+        {
             return true;
         }
         self.special_joins.iter().any(|join| {
-            if join.join == JoinType::Full {
+            if join.join_type == JoinType::Full {
                 return false;
             }
             let all = join.min_left.union(&join.min_right);
@@ -260,9 +265,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Relations that members of the set refer to laterally, outside of the set.
-    pub(crate) fn lateral_of(&self, set: &RelSet) -> RelSet {
+    pub(crate) fn outside_lateral_rels(&self, set: &RelSet) -> RelSet {
         let mut all = RelSet::new();
-        set.iter().filter_map(|range| self.bases.get(&range)).for_each(|base| all.add(&base.lateral));
+        set.iter()
+            .filter_map(|range| self.base_rels.get(&range))
+            .for_each(|base| all.union_with(&base.lateral_relids));
         all.difference(set)
     }
 
@@ -280,7 +287,7 @@ impl LevelPlanner<'_, '_> {
             {
                 continue;
             }
-            let semi = join.join == JoinType::Semi;
+            let semi = join.join_type == JoinType::Semi;
             // The right side was made unique and joined inside one of the sets already.
             let unique_inside = |set: &RelSet| semi && join.right.is_subset_of(set) && join.right != *set;
             if unique_inside(left) || unique_inside(right) {
@@ -296,7 +303,7 @@ impl LevelPlanner<'_, '_> {
                     return None;
                 }
                 found = Some((join, true));
-            } else if semi && join.semi_keys.is_some() && (join.right == *right || join.right == *left) {
+            } else if semi && join.semi_join_keys.is_some() && (join.right == *right || join.right == *left) {
                 if found.is_some() {
                     return None;
                 }
@@ -305,38 +312,40 @@ impl LevelPlanner<'_, '_> {
                 if left.overlaps(&join.min_right) && right.overlaps(&join.min_right) {
                     continue;
                 }
-                if join.join != JoinType::Left || joined.overlaps(&join.min_left) {
+                if join.join_type != JoinType::Left || joined.overlaps(&join.min_left) {
                     return None;
                 }
                 must_be_left = true;
             }
         }
-        if must_be_left && !found.is_some_and(|(join, _)| join.join == JoinType::Left && join.left_strict) {
+        if must_be_left
+            && !found.is_some_and(|(join, _)| join.join_type == JoinType::Left && join.is_left_strict)
+        {
             return None;
         }
-        if !self.lateral_is_legal(left, right, found) || self.waits_for_inner_side(&joined) {
+        if !self.lateral_is_legal(left, right, found) || self.has_unsatisfiable_lateral_ref(&joined) {
             return None;
         }
         Some(LegalJoin {
-            special: found.map(|(join, _)| join.clone()),
-            reversed: found.is_some_and(|(_, reversed)| reversed),
+            special_join: found.map(|(join, _)| join.clone()),
+            is_reversed: found.is_some_and(|(_, reversed)| reversed),
         })
     }
 
     /// Whether a set of relations has a lateral reference that cannot be satisfied. This happens if the referenced
     /// relation can only be joined to the set as the inner side of an outer, semi or anti join, so that its row is
     /// never available first.
-    fn waits_for_inner_side(&self, set: &RelSet) -> bool {
-        let lateral = self.lateral_of(set);
+    fn has_unsatisfiable_lateral_ref(&self, set: &RelSet) -> bool {
+        let lateral = self.outside_lateral_rels(set);
         let mut reached = set.clone();
         while !lateral.is_empty()
             && let Some(join) = self.special_joins.iter().find(|join| {
-                join.join != JoinType::Full
+                join.join_type != JoinType::Full
                     && join.min_left.overlaps(&reached)
                     && !join.min_right.is_subset_of(&reached)
             })
         {
-            reached.add(&join.min_right);
+            reached.union_with(&join.min_right);
         }
         reached.overlaps(&lateral)
     }
@@ -344,12 +353,16 @@ impl LevelPlanner<'_, '_> {
     /// Whether the lateral references allow this join. A referenced relation must be on the outer side, which must not
     /// be null-extended.
     fn lateral_is_legal(&self, left: &RelSet, right: &RelSet, found: Option<(&SpecialJoin, bool)>) -> bool {
-        let forward = self.lateral_of(right).overlaps(left);
-        let backward = self.lateral_of(left).overlaps(right);
+        let forward = self.outside_lateral_rels(right).overlaps(left);
+        let backward = self.outside_lateral_rels(left).overlaps(right);
         match (forward, backward) {
             (true, true) => false,
-            (true, false) => !found.is_some_and(|(join, reversed)| reversed || join.join == JoinType::Full),
-            (false, true) => !found.is_some_and(|(join, reversed)| !reversed || join.join == JoinType::Full),
+            (true, false) => {
+                !found.is_some_and(|(join, reversed)| reversed || join.join_type == JoinType::Full)
+            }
+            (false, true) => {
+                !found.is_some_and(|(join, reversed)| !reversed || join.join_type == JoinType::Full)
+            }
             (false, false) => true,
         }
     }

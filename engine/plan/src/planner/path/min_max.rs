@@ -5,7 +5,7 @@
 
 use super::index_paths::matches_column;
 use super::select::gating_path;
-use super::upper::{first_row_cost, first_row_of};
+use super::upper::{first_row_cost, first_row_path};
 use crate::metadata::Rewrite;
 use crate::planner::estimate::cost::Cost;
 use crate::planner::level::{BaseKind, LevelPlanner};
@@ -18,8 +18,8 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The strategy number of `<` in B-tree operator families.
-const LESS: u8 = 1;
-const GREATER: u8 = 5;
+const LESS_STRATEGY: u8 = 1;
+const GREATER_STRATEGY: u8 = 5;
 
 /// An aggregate whose result is the first value in some order.
 pub(crate) struct MinMaxAgg {
@@ -34,14 +34,16 @@ impl LevelPlanner<'_, '_> {
         if !query.has_aggs
             || !query.group_by.is_empty()
             || query.grouping_sets.as_ref().is_some_and(|sets| sets.len() > 1)
-            || self.from.len() != 1
+            || self.from_rels.len() != 1
             || !self.builder.is_enabled(Rewrite::MinMax)
             || !self.builder.ctx.settings.enable_indexscan
         {
             return Ok(Vec::new());
         }
         let mut calls = Vec::new();
-        self.each_upper_expr(&mut |expr| super::grouping::collect_calls(expr, &mut calls, &mut Vec::new()));
+        self.for_each_expr_above_grouping(&mut |expr| {
+            super::grouping::collect_calls(expr, &mut calls, &mut Vec::new())
+        });
         let all = calls.iter().map(|call| self.as_min_max_agg(call)).collect::<PgResult<Option<_>>>()?;
         Ok(all.unwrap_or_default())
     }
@@ -51,15 +53,15 @@ impl LevelPlanner<'_, '_> {
         let catalog = self.builder.ctx.catalog;
         // The result must be the argument's value, unchanged.
         let facts = catalog
-            .aggregate(call.proc_oid)?
-            .filter(|facts| facts.initial.is_none() && facts.finalizer.is_none());
+            .aggregate_info(call.proc_oid)?
+            .filter(|facts| facts.initial_value.is_none() && facts.final_symbol.is_none());
         let sort_operator = facts.map_or(0, |facts| facts.sort_operator);
         if sort_operator == 0 || call.ty.type_oid != value.ty().type_oid || properties::is_volatile(value) {
             return Ok(None);
         }
         let descending = match catalog.btree_members(sort_operator)?.first().map(|member| member.strategy) {
-            Some(LESS) => false,
-            Some(GREATER) => true,
+            Some(LESS_STRATEGY) => false,
+            Some(GREATER_STRATEGY) => true,
             _ => return Ok(None),
         };
         let key = SortGroup { target: 0, descending, nulls_first: descending, sort_operator, eq_operator: 0 };
@@ -69,12 +71,12 @@ impl LevelPlanner<'_, '_> {
     /// Returns the path that computes each aggregate from the first row of a scan, if the level has such scans.
     pub(crate) fn min_max_path(&mut self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Path>> {
         let scans = std::mem::take(&mut self.min_max_scans);
-        if scans.is_empty() || !spec.carried.is_empty() {
+        if scans.is_empty() || !spec.dependent_columns.is_empty() {
             return Ok(None);
         }
         assert_eq!(scans.len(), spec.calls.len(), "each call has its scan");
-        let first_row_paths = Vec::from_iter(scans.iter().map(|scan| first_row_of(scan, Vec::new())));
-        let startup: f64 = first_row_paths.iter().map(|first| first.total).sum();
+        let first_row_paths = Vec::from_iter(scans.iter().map(|scan| first_row_path(scan, Vec::new())));
+        let startup: f64 = first_row_paths.iter().map(|first| first.total_cost).sum();
         let cost = Cost { startup, total: startup + self.builder.ctx.settings.cpu_tuple_cost };
         self.grouped_path(PathKind::MinMax { first_row_paths, spec: spec.clone() }, &scans[0], spec, cost)
             .map(Some)
@@ -83,16 +85,16 @@ impl LevelPlanner<'_, '_> {
     /// Returns an ordered scan for each `min` or `max`, if none of them needs a sort.
     pub(crate) fn plan_min_max_scans(&mut self) -> PgResult<Vec<Rc<Path>>> {
         let extremes = std::mem::take(&mut self.min_max_aggs);
-        let Some(range) = self.from.singleton().filter(|_| !extremes.is_empty()) else {
+        let Some(range) = self.from_rels.singleton().filter(|_| !extremes.is_empty()) else {
             return Ok(Vec::new());
         };
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let may_be_ordered = match base.kind {
             BaseKind::Table { .. } => extremes.iter().all(|extreme| {
                 let mut columns = base.indexes.iter().flat_map(|index| &index.columns);
                 columns.any(|column| matches_column(range, column, &extreme.value))
             }),
-            BaseKind::Tree { .. } => self.builder.ranges[range].sample.is_none(),
+            BaseKind::InheritanceTree { .. } => self.builder.ranges[range].sample.is_none(),
             // A subquery other than UNION ALL has been planned for one order only.
             BaseKind::Subquery(_) => extremes.len() == 1 || base.saved_subquery.is_some(),
             _ => false,
@@ -123,14 +125,14 @@ impl LevelPlanner<'_, '_> {
         let mut best = None;
         for nulls_first in [key.nulls_first, !key.nulls_first] {
             self.query_order = Vec::from_iter(
-                (!self.class_is_constant(key.class)).then_some(PathKey { nulls_first, ..*key }),
+                (!self.class_is_constant(key.equivalence_class)).then_some(PathKey { nulls_first, ..*key }),
             );
             match self.replan_union(range, &not_null)? {
-                Some(PushdownResult::Wholly) => self.plan_base(range)?,
+                Some(PushdownResult::FullyPushed) => self.plan_base_rel(range)?,
                 Some(_) => self.plan_base_with_not_null(range, &not_null)?,
                 None => break,
             }
-            let ordered = self.bases[&range]
+            let ordered = self.base_rels[&range]
                 .paths
                 .iter()
                 .filter(|path| order_satisfies(&path.order, &self.query_order));
@@ -147,30 +149,31 @@ impl LevelPlanner<'_, '_> {
     fn plan_base_with_not_null(&mut self, range: usize, not_null: &Expr) -> PgResult<()> {
         let clause = Rc::new(self.make_clause(not_null.clone(), true, false, None, RelSet::new())?);
         // If the value can fail, test it last, because the other conditions may be guarding it.
-        let can_fail = redoubt_analyze::visit::any(not_null, &mut |node, _| properties::can_fail(node));
-        let place = if can_fail { self.bases[&range].restrictions.len() } else { 0 };
-        self.bases.get_mut(&range).expect("registered").restrictions.insert(place, clause);
-        self.plan_base(range)?;
-        self.bases.get_mut(&range).expect("registered").restrictions.remove(place);
+        let can_fail = redoubt_analyze::visit::any_node(not_null, &mut |node, _| properties::can_fail(node));
+        let place = if can_fail { self.base_rels[&range].restrictions.len() } else { 0 };
+        self.base_rels.get_mut(&range).expect("registered").restrictions.insert(place, clause);
+        self.plan_base_rel(range)?;
+        self.base_rels.get_mut(&range).expect("registered").restrictions.remove(place);
         Ok(())
     }
 
     /// If the relation is a UNION ALL, plans it again for the query order. Returns how far `not_null` was pushed down,
     /// or `None` if there is no plan for this aggregate.
     fn replan_union(&mut self, range: usize, not_null: &Expr) -> PgResult<Option<PushdownResult>> {
-        let Some(unplanned) = self.bases.get_mut(&range).expect("registered").saved_subquery.take() else {
-            return Ok(Some(PushdownResult::Nowhere));
+        let Some(unplanned) = self.base_rels.get_mut(&range).expect("registered").saved_subquery.take()
+        else {
+            return Ok(Some(PushdownResult::NotPushed));
         };
         let mut query = unplanned.query.clone();
         // Like a join condition, this condition must not fail on rows that a branch would remove.
         let pushed = if has_nested_subqueries(&query) {
-            PushdownResult::Nowhere
+            PushdownResult::NotPushed
         } else {
             push_down(self.builder, &mut query, range, not_null, ConditionSource::Join)?
         };
-        let demand = self.demand_on(&self.bases[&range], &query)?;
-        let planned = self.replan(range, &unplanned, query, &RelSet::new(), &demand)?;
-        let base = self.bases.get_mut(&range).expect("registered");
+        let demand = self.request_for_subquery(&self.base_rels[&range], &query)?;
+        let planned = self.replan_subquery(range, &unplanned, query, &RelSet::new(), &demand)?;
+        let base = self.base_rels.get_mut(&range).expect("registered");
         base.saved_subquery = Some(unplanned);
         let Some(planned) = planned else { return Ok(None) };
         base.kind = BaseKind::Subquery(Rc::new(planned));

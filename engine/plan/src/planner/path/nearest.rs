@@ -2,16 +2,16 @@
 
 use super::index_paths::matches_column;
 use super::order::DISABLE_COST;
-use crate::hints::Methods;
+use crate::hints::MethodSet;
 use crate::metadata::{IndexForm, IndexInfo};
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::estimate::index_cost::IndexCost;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{DistanceOrder, Path, PathKind};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::NearestMethod;
+use redoubt_functions::extension::VectorIndexMethod;
 use redoubt_functions::{DISTANCE_STRATEGY, Oid};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ fn gist_distance_operands(function: &str) -> Option<(std::ops::Range<usize>, i16
 
 impl LevelPlanner<'_, '_> {
     /// Returns the scan of a vector index, if the query orders by its distance.
-    pub(crate) fn nearest_path(
+    pub(crate) fn nearest_neighbor_path(
         &self,
         range: usize,
         index: &Arc<IndexInfo>,
@@ -48,14 +48,18 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Option<Path>> {
         let IndexForm::Vector { method, operator, .. } = index.form else { return Ok(None) };
         let Some(order) = self.vector_distance_order(range, index, operator) else { return Ok(None) };
-        let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
+        let (settings, base) = (self.builder.ctx.settings, &self.base_rels[&range]);
         let compared = match method {
-            NearestMethod::Hnsw { m, .. } => DEFAULT_EF_SEARCH * m as f64,
-            NearestMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
+            VectorIndexMethod::Hnsw { m, .. } => DEFAULT_EF_SEARCH * m as f64,
+            VectorIndexMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
         };
         let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
         let startup = compared * per_vector
-            + if base.allows(Methods::INDEX_SCAN, settings.enable_indexscan) { 0.0 } else { DISABLE_COST };
+            + if base.allows_method(MethodSet::INDEX_SCAN, settings.enable_indexscan) {
+                0.0
+            } else {
+                DISABLE_COST
+            };
         let total = startup + base.tuples * per_vector + f64::from(index.pages) * settings.random_page_cost;
         let cost = IndexCost { startup, total, selectivity: 1.0, correlation: 0.0 };
         let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;
@@ -68,14 +72,14 @@ impl LevelPlanner<'_, '_> {
                 backward: false,
                 fetched_rows: base.tuples,
                 index_only: false,
-                by_distance: Some(Box::new(order)),
-                unread: Vec::new(),
+                distance_order: Some(Box::new(order)),
+                unneeded_columns: Vec::new(),
             },
             relids: RelSet::single(range),
-            required_outer: base.lateral.clone(),
+            required_outer: base.lateral_relids.clone(),
             rows: base.rows,
-            startup: cost.startup,
-            total: cost.total,
+            startup_cost: cost.startup,
+            total_cost: cost.total,
             width: base.width,
             order: self.query_order.clone(),
         }))
@@ -93,13 +97,13 @@ impl LevelPlanner<'_, '_> {
         if query.limit_count.is_none() || combines_rows || key.descending || key.nulls_first {
             return None;
         }
-        self.classes[key.class].members.iter().find_map(|member| {
-            let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
+        self.equivalence_classes[key.equivalence_class].members.iter().find_map(|member| {
+            let (call, _) = as_binary_operator(&member.expr).filter(|(_, found)| *found == operator)?;
             let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
             let from = &call.args[1 - column];
             (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| DistanceOrder {
                 distance: member.expr.clone(),
-                from: from.clone(),
+                query_point: from.clone(),
                 column: 0,
                 strategy: 1,
             })
@@ -115,8 +119,12 @@ impl LevelPlanner<'_, '_> {
         let (IndexForm::Gist(classes), [key, ..]) = (&index.form, &self.query_order[..]) else {
             return Ok(None);
         };
-        for member in self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first) {
-            let Some((call, _)) = operator_of(&member.expr) else { continue };
+        for member in self.equivalence_classes[key.equivalence_class]
+            .members
+            .iter()
+            .filter(|_| !key.descending && !key.nulls_first)
+        {
+            let Some((call, _)) = as_binary_operator(&member.expr) else { continue };
             let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { continue };
             let function = proc.native_name();
             let own = || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(function)?)));
@@ -133,7 +141,7 @@ impl LevelPlanner<'_, '_> {
                 {
                     return Ok(Some(DistanceOrder {
                         distance: member.expr.clone(),
-                        from: from.clone(),
+                        query_point: from.clone(),
                         column,
                         strategy,
                     }));

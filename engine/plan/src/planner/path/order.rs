@@ -13,7 +13,7 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Returns the canonical order for a list of keys over these targets, without redundant keys. Returns `None` if a
     /// key is not sortable.
-    pub(crate) fn order_of(
+    pub(crate) fn path_keys(
         &mut self,
         keys: &[SortGroup],
         targets: &[TargetEntry],
@@ -31,8 +31,8 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds a key unless it is redundant, because its class is constant or already in the order.
     pub(crate) fn push_key(&self, order: &mut Vec<PathKey>, key: PathKey) {
-        let redundant =
-            self.class_is_constant(key.class) || order.iter().any(|known| known.class == key.class);
+        let redundant = self.class_is_constant(key.equivalence_class)
+            || order.iter().any(|known| known.equivalence_class == key.equivalence_class);
         if !redundant {
             order.push(key);
         }
@@ -51,9 +51,9 @@ impl LevelPlanner<'_, '_> {
             )));
         };
         let class = self.class_for_sort(expr, (member.family, member.left_type), expr.ty().collation)?;
-        let class = self.canonical_class(class);
+        let equivalence_class = self.canonical_class(class);
         Ok(Some(PathKey {
-            class,
+            equivalence_class,
             family: member.family,
             descending: key.descending,
             nulls_first: key.nulls_first,
@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
         order
             .iter()
             .map(|key| {
-                let class = &self.classes[self.canonical_class(key.class)];
+                let class = &self.equivalence_classes[self.canonical_class(key.equivalence_class)];
                 // The member added last is the one computed nearest to the sort.
                 let member = class
                     .members
@@ -75,7 +75,7 @@ impl LevelPlanner<'_, '_> {
                         member.relids.is_subset_of(relids) && self.is_computed_column(&member.expr)
                     })
                     .or_else(|| class.members.iter().find(|member| self.is_member_available(member, relids)))
-                    .or_else(|| class.member_within(relids))
+                    .or_else(|| class.member_computable_from_rels(relids))
                     .ok_or_else(|| PgError::internal("could not find pathkey item to sort"))?;
                 let strategy = if key.descending { 5 } else { 1 };
                 let catalog = self.builder.ctx.catalog;
@@ -84,7 +84,7 @@ impl LevelPlanner<'_, '_> {
                 Ok(SortItem {
                     expr: self
                         .builder
-                        .key_operand(member.expr.clone(), member.type_oid)?
+                        .cast_key_operand(member.expr.clone(), member.type_oid)?
                         .with_collation(class.collation),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
@@ -98,11 +98,11 @@ impl LevelPlanner<'_, '_> {
     /// does not output the columns of its right side.
     fn is_member_available(&self, member: &EquivalenceMember, relids: &RelSet) -> bool {
         let hides = |join: &SpecialJoin| {
-            join.join == JoinType::Semi
+            join.join_type == JoinType::Semi
                 && join.right.overlaps(&member.relids)
                 && !relids.is_subset_of(&join.right)
         };
-        !member.constant && member.relids.is_subset_of(relids) && !self.special_joins.iter().any(hides)
+        !member.is_constant && member.relids.is_subset_of(relids) && !self.special_joins.iter().any(hides)
     }
 
     fn is_computed_column(&self, expr: &Expr) -> bool {
@@ -126,13 +126,13 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::Sort {
                 sub: sub.clone(),
                 keys: self.sort_items(order, &sub.relids)?,
-                presorted: 0,
+                presorted_key_count: 0,
             },
             relids: sub.relids.clone(),
             required_outer: sub.required_outer.clone(),
             rows: sub.rows,
-            startup: sub.total + cost.startup,
-            total: sub.total + cost.total,
+            startup_cost: sub.total_cost + cost.startup,
+            total_cost: sub.total_cost + cost.total,
             width: sub.width,
             order: order.to_vec(),
         }))
@@ -167,26 +167,27 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Option<Rc<Path>>> {
         /// The factor by which an incremental sort's average group size is increased to allow for uneven groups. Large
         /// groups cost more than small ones save.
-        const UNEVEN_GROUPS: f64 = 1.5;
+        const UNEVEN_GROUP_SIZE_FACTOR: f64 = 1.5;
         let settings = self.builder.ctx.settings;
-        let presorted = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
-        if presorted == 0 || presorted == order.len() || !settings.enable_incremental_sort {
+        let presorted_key_count = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
+        if presorted_key_count == 0 || presorted_key_count == order.len() || !settings.enable_incremental_sort
+        {
             return Ok(None);
         }
         let (keys, rows) = (self.sort_items(order, &sub.relids)?, sub.rows.max(2.0));
-        let leading = Vec::from_iter(keys[..presorted].iter().map(|key| key.expr.clone()));
+        let leading = Vec::from_iter(keys[..presorted_key_count].iter().map(|key| key.expr.clone()));
         let groups = self.estimate_groups(&leading, rows)?;
-        let group = cost::sort_cost(settings, UNEVEN_GROUPS * rows / groups, sub.width, limit);
-        let startup = sub.startup + (sub.total - sub.startup) / groups + group.startup;
-        let total = sub.total + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
-        let kind = |sub| PathKind::Sort { sub, keys, presorted };
+        let group = cost::sort_cost(settings, UNEVEN_GROUP_SIZE_FACTOR * rows / groups, sub.width, limit);
+        let startup = sub.startup_cost + (sub.total_cost - sub.startup_cost) / groups + group.startup;
+        let total = sub.total_cost + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
+        let kind = |sub| PathKind::Sort { sub, keys, presorted_key_count };
         Ok(Some(super::upper::wrap_path(sub, startup, total, sub.rows, order.to_vec(), kind)))
     }
 
     /// Adds a range-table entry for values that a lower node computes. Each new column joins the equivalence classes of
     /// its expression.
     pub(crate) fn new_computed_range(&mut self, values: Vec<Expr>) -> PgResult<usize> {
-        let range = self.new_unrelated_range(values.clone());
+        let range = self.new_range_without_equivalences(values.clone());
         for (index, value) in values.iter().enumerate() {
             let var = self.builder.computed_var(range, index);
             self.add_alias_member(value, var);
@@ -196,9 +197,9 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds a range-table entry for values that a lower node computes, without adding its columns to any equivalence
     /// class.
-    pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
+    pub(crate) fn new_range_without_equivalences(&mut self, values: Vec<Expr>) -> usize {
         let range = self.builder.add_computed_range(values);
-        self.locals.insert(range);
+        self.local_ranges.insert(range);
         range
     }
 
@@ -206,14 +207,14 @@ impl LevelPlanner<'_, '_> {
     fn add_alias_member(&mut self, expr: &Expr, alias: Expr) {
         let stripped = crate::planner::conditions::equivalence::strip_relabel(expr);
         let relids = self.local_relids(&alias);
-        for class in &mut self.classes {
-            let Some(member) = class.member_for(stripped) else { continue };
+        for class in &mut self.equivalence_classes {
+            let Some(member) = class.find_member(stripped) else { continue };
             let type_oid = member.type_oid;
-            class.relids.add(&relids);
+            class.relids.union_with(&relids);
             class.members.push(crate::planner::conditions::equivalence::EquivalenceMember {
                 expr: alias.clone(),
                 relids: relids.clone(),
-                constant: false,
+                is_constant: false,
                 type_oid,
             });
         }

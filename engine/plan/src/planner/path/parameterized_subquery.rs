@@ -4,8 +4,8 @@
 //!
 //! The subquery must not be volatile. `prep/join_pushdown.rs` lists the requirements for the conditions.
 
-use super::demand::Demand;
-use crate::flatten::any_level;
+use super::demand::RequestedOutput;
+use crate::flatten::any_query_level;
 use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::inspect;
@@ -20,23 +20,23 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The minimum cost of a subquery for which planning it again with join conditions is worthwhile.
-const MIN_COST: f64 = 40.0;
+const MIN_REPLAN_COST: f64 = 40.0;
 /// The row count below which a scan that costs less than `MIN_REPLAN_COST` is not worth parameterizing by a further
 /// relation.
-const FEW_ROWS: f64 = 20.0;
+const MIN_ROWS_TO_PARAMETERIZE: f64 = 20.0;
 /// The maximum number of relations that are tried as outer relations, first alone and then in pairs. Those with the
 /// fewest rows are chosen.
 const MAX_OUTER_CANDIDATES: usize = 4;
 /// The number of parameterized plans that are tried for every subquery that costs at least `MIN_REPLAN_COST`.
-const MIN_PLANS: usize = 2;
+const MIN_PLAN_ATTEMPTS: usize = 2;
 /// The subquery cost, per range-table entry, that justifies trying one more parameterized plan. It keeps planning a
 /// small part of the subquery's cost.
-const COST_PER_PLAN: f64 = 25.0;
+const COST_PER_EXTRA_ATTEMPT: f64 = 25.0;
 /// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
-const MAX_NESTING: usize = 2;
+const MAX_REPLAN_NESTING: usize = 2;
 /// The factor by which the pushed join conditions must reduce a subquery's cost. A margin is needed because the number
 /// of outer rows is only an estimate.
-const MIN_GAIN: f64 = 3.0;
+const MIN_COST_REDUCTION_FACTOR: f64 = 3.0;
 
 /// A copy of a subquery from before pull-up moved its range-table entries.
 #[derive(Debug)]
@@ -46,11 +46,11 @@ pub(crate) struct SavedSubquery {
 }
 
 /// The state of a subquery while it is planned again with join conditions pushed into it.
-pub(crate) struct Replanning {
+pub(crate) struct ReplanState {
     /// The outer relations that supply its parameters.
-    outer: RelSet,
+    outer_rels: RelSet,
     /// The estimated number of outer rows.
-    loops: f64,
+    outer_rows: f64,
     /// Whether a pushed condition can now fail, in which case the plan must not be used.
     can_fail: bool,
 }
@@ -60,10 +60,10 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
         // Other materialized WITH queries run only once, however often they are read.
         let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
-        self.from.len() > 1
+        self.from_rels.len() > 1
             && !base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr))
             && !properties::is_volatile_query(query)
-            && !any_level(query, |level| {
+            && !any_query_level(query, |level| {
                 !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
             })
     }
@@ -76,7 +76,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     pub(crate) fn save_subquery(&self, query: &Query) -> Option<Box<SavedSubquery>> {
-        let is_kept = self.builder.replanning.len() < MAX_NESTING;
+        let is_kept = self.builder.replanned_subqueries.len() < MAX_REPLAN_NESTING;
         is_kept.then(|| {
             Box::new(SavedSubquery { query: query.clone(), positions: self.builder.range_positions(query) })
         })
@@ -89,52 +89,67 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let kept = &mut self.bases.get_mut(&range).expect("registered").saved_subquery;
-        let Some(unplanned) = kept.take_if(|_| self.from.len() > 1) else {
+        let kept = &mut self.base_rels.get_mut(&range).expect("registered").saved_subquery;
+        let Some(unplanned) = kept.take_if(|_| self.from_rels.len() > 1) else {
             return Ok(());
         };
-        let lateral = self.bases[&range].lateral.clone();
-        let whole = path::cheapest_under(paths, &lateral).map_or(0.0, |path| path.total);
-        if whole < MIN_COST {
+        let lateral = self.base_rels[&range].lateral_relids.clone();
+        let whole = path::cheapest_for_outer_rels(paths, &lateral).map_or(0.0, |path| path.total_cost);
+        if whole < MIN_REPLAN_COST {
             return Ok(());
         }
         let places = self.builder.range_positions(&unplanned.query);
-        let affordable = (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
-        let mut plans_left = affordable.saturating_add(MIN_PLANS);
+        let affordable = (whole / (COST_PER_EXTRA_ATTEMPT * places.len().max(1) as f64)) as usize;
+        let mut plans_left = affordable.saturating_add(MIN_PLAN_ATTEMPTS);
         for required_outer in self.subquery_outer_sets(range) {
             let is_served = |path: &Rc<Path>| {
                 path.required_outer.is_subset_of(&required_outer)
-                    && path.total < MIN_COST
-                    && path.rows < FEW_ROWS
+                    && path.total_cost < MIN_REPLAN_COST
+                    && path.rows < MIN_ROWS_TO_PARAMETERIZE
             };
             if plans_left == 0 || paths.iter().any(is_served) {
                 continue;
             }
             let joins = self.parameterized_clauses(range, &required_outer)?;
-            let Some(query) =
-                with_join_conditions(self.builder, &unplanned.query, range, conditions_on(range, &joins))?
+            let Some(query) = with_join_conditions(
+                self.builder,
+                &unplanned.query,
+                range,
+                join_conditions_on_range(range, &joins),
+            )?
             else {
                 continue;
             };
             plans_left -= 1;
-            let mut planned = self.replan(range, &unplanned, query, &required_outer, &Demand::default())?;
+            let mut planned =
+                self.replan_subquery(range, &unplanned, query, &required_outer, &RequestedOutput::default())?;
             // If a non-equality condition made the plan unusable, retry with the equalities alone.
             let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
             if planned.is_none()
                 && keys.len() < joins.len()
-                && let Some(query) =
-                    with_join_conditions(self.builder, &unplanned.query, range, conditions_on(range, &keys))?
+                && let Some(query) = with_join_conditions(
+                    self.builder,
+                    &unplanned.query,
+                    range,
+                    join_conditions_on_range(range, &keys),
+                )?
             {
-                planned = self.replan(range, &unplanned, query, &required_outer, &Demand::default())?;
+                planned = self.replan_subquery(
+                    range,
+                    &unplanned,
+                    query,
+                    &required_outer,
+                    &RequestedOutput::default(),
+                )?;
             }
             if let Some(planned) = planned
                 && let Some(sub) = path::cheapest_total(&planned.paths)
-                && sub.total * MIN_GAIN < whole
+                && sub.total_cost * MIN_COST_REDUCTION_FACTOR < whole
             {
-                let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
+                let scan = self.subquery_scan_path(range, &planned.level, sub, clauses, Vec::new())?;
                 self.add_path(paths, Path { required_outer, rows: sub.rows.min(scan.rows), ..scan });
                 // The rows now depend on the join's columns too.
-                self.bases.get_mut(&range).expect("registered").cache_keys.clear();
+                self.base_rels.get_mut(&range).expect("registered").memoize_keys.clear();
             }
         }
         Ok(())
@@ -143,32 +158,36 @@ impl LevelPlanner<'_, '_> {
     /// Returns the candidate sets of outer relations, most promising first. A LATERAL subquery already runs once per
     /// row of the relations that it refers to.
     fn subquery_outer_sets(&self, range: usize) -> Vec<RelSet> {
-        let lateral = &self.bases[&range].lateral;
+        let lateral = &self.base_rels[&range].lateral_relids;
         if !lateral.is_empty() {
             return vec![lateral.clone()];
         }
         let mut singles = self.outer_sets(range);
         singles.sort_by(|a, b| self.loop_count(a).total_cmp(&self.loop_count(b)));
         singles.truncate(MAX_OUTER_CANDIDATES);
-        let mut drivers = super::parameterization::with_pairs(&singles);
+        let mut drivers = super::parameterization::with_pairwise_unions(&singles);
         drivers.sort_by_key(|outer| !singles.contains(outer));
         drivers
     }
 
     /// Plans a copy of the subquery that contains conditions on `outer`. Returns `None` if that plan must not be used.
-    pub(super) fn replan(
+    pub(super) fn replan_subquery(
         &mut self,
         range: usize,
         unplanned: &SavedSubquery,
         query: Query,
         outer: &RelSet,
-        demand: &Demand,
+        demand: &RequestedOutput,
     ) -> PgResult<Option<PlannedLevel>> {
-        let (places, loops) = (self.builder.range_positions(&unplanned.query), self.loop_count(outer));
+        let (places, outer_rows) = (self.builder.range_positions(&unplanned.query), self.loop_count(outer));
         self.builder.restore_range_positions(&unplanned.positions);
-        self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
+        self.builder.replanned_subqueries.push(ReplanState {
+            outer_rels: outer.clone(),
+            outer_rows,
+            can_fail: false,
+        });
         let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range), demand)?;
-        let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
+        let can_fail = self.builder.replanned_subqueries.pop().expect("just pushed").can_fail;
         // All alternative plans must leave the range-table entries at the same positions, since any of them may be
         // chosen.
         let is_alike = self.builder.range_positions(&unplanned.query) == places;
@@ -177,9 +196,10 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
-    pub(super) fn source_of(&self, restriction: &Clause) -> ConditionSource {
-        let is_driving = |around: &Replanning| inspect::mentions(&restriction.expr, &around.outer);
-        if self.builder.replanning.iter().any(is_driving) {
+    pub(super) fn condition_source(&self, restriction: &Clause) -> ConditionSource {
+        let is_driving =
+            |around: &ReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);
+        if self.builder.replanned_subqueries.iter().any(is_driving) {
             ConditionSource::Join
         } else {
             ConditionSource::Restriction
@@ -189,14 +209,16 @@ impl LevelPlanner<'_, '_> {
     /// Checks again whether the pushed join conditions can fail, now that pull-up has replaced their columns by
     /// expressions.
     pub(super) fn check_pushed_join_conditions(&mut self) -> PgResult<()> {
-        for at in 0..self.builder.replanning.len() {
+        for at in 0..self.builder.replanned_subqueries.len() {
             for clause in
-                self.bases.values().flat_map(|base| base.restrictions.iter().chain(&base.join_clauses))
+                self.base_rels.values().flat_map(|base| base.restrictions.iter().chain(&base.join_clauses))
             {
-                if inspect::mentions(&clause.expr, &self.builder.replanning[at].outer)
-                    && self.builder.can_fail_on(&clause.expr, &clause.relids)?
+                if inspect::references_any_range(
+                    &clause.expr,
+                    &self.builder.replanned_subqueries[at].outer_rels,
+                ) && self.builder.can_fail_on_rows(&clause.expr, &clause.relids)?
                 {
-                    self.builder.replanning[at].can_fail = true;
+                    self.builder.replanned_subqueries[at].can_fail = true;
                 }
             }
         }
@@ -209,17 +231,18 @@ impl LevelPlanner<'_, '_> {
         &self,
         conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone,
     ) -> f64 {
-        let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
+        let drives =
+            |outer| conditions.clone().any(|condition| inspect::references_any_range(&condition.expr, outer));
         self.builder
-            .replanning
+            .replanned_subqueries
             .iter()
-            .filter(|around| drives(&around.outer))
-            .map(|around| around.loops)
+            .filter(|around| drives(&around.outer_rels))
+            .map(|around| around.outer_rows)
             .product()
     }
 }
 
-fn conditions_on(range: usize, joins: &[Rc<Clause>]) -> impl Iterator<Item = JoinCondition<'_>> {
+fn join_conditions_on_range(range: usize, joins: &[Rc<Clause>]) -> impl Iterator<Item = JoinCondition<'_>> {
     let own = joins.iter().filter(move |join| join.relids.contains(range));
     own.map(|join| JoinCondition { expr: &join.expr, is_equality: join.equality.is_some() })
 }

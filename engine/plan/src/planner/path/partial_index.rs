@@ -2,7 +2,7 @@
 
 use super::index_paths::map_to_range;
 use crate::metadata::IndexInfo;
-use crate::planner::conditions::clause::{Clause, conjuncts};
+use crate::planner::conditions::clause::{Clause, split_conjuncts};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::IndexClause;
 use redoubt_analyze::query::{CommandType, Expr};
@@ -25,7 +25,7 @@ impl LevelPlanner<'_, '_> {
         self.builder.fold_condition(&mut predicate)?;
         let known = Vec::from_iter(conditions.iter().map(|condition| &condition.clause.expr));
         let (mut parts, mut beyond) = (Vec::new(), Vec::new());
-        conjuncts(predicate, &mut parts);
+        split_conjuncts(predicate, &mut parts);
         for part in parts {
             beyond.extend((!self.implies(&known, &part)?).then_some(part));
         }
@@ -62,9 +62,10 @@ impl LevelPlanner<'_, '_> {
         conditions: &[IndexClause],
     ) -> Vec<i16> {
         // Rows may be sorted by any column that is equal to a column of the query order.
-        let has_equals = self.classes.iter().any(|class| !class.has_constant && class.members.len() > 1);
+        let has_equals =
+            self.equivalence_classes.iter().any(|class| !class.has_constant && class.members.len() > 1);
         if index.predicate.is_none()
-            || self.from.singleton() != Some(range)
+            || self.from_rels.singleton() != Some(range)
             || has_equals
             || self.query.command != CommandType::Select
         {
@@ -74,7 +75,7 @@ impl LevelPlanner<'_, '_> {
         columns.retain(|attno| {
 let reads = &mut |node: &Expr, _: usize| matches!(node, Expr::Var(var) if (var.rt, var.attno) == (range, *attno));
 let mut tested = unsettled.iter().chain(conditions.iter().map(|condition| &condition.clause));
-!visit::any_in_query(&self.query, reads) && !tested.any(|clause| visit::any(&clause.expr, reads))
+!visit::any_node_in_query(&self.query, reads) && !tested.any(|clause| visit::any_node(&clause.expr, reads))
 });
         columns
     }

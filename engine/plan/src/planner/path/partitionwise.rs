@@ -28,64 +28,68 @@ use std::sync::Arc;
 /// and each row is in exactly one part.
 pub(crate) struct PartitionedRel {
     /// The partition keys, ordered by FROM item.
-    keys: Vec<PartKey>,
-    parts: Vec<Part>,
+    keys: Vec<ItemPartitionKey>,
+    parts: Vec<RelPart>,
 }
 
 /// The partition key of one FROM item in a partitionwise relation. This key determines which part of the relation a row
 /// is in, unless an outer join has null-extended the item in that row.
 #[derive(Clone)]
-struct PartKey {
-    item: usize,
+struct ItemPartitionKey {
+    range: usize,
     info: Arc<PartitionInfo>,
     /// The key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
     /// For each partition, in the order of the bounds, the index of the relation's part that contains it. `None` for a
     /// partition that contributes no rows.
-    part_of: Vec<Option<usize>>,
+    part_by_partition: Vec<Option<usize>>,
 }
 
-struct Part {
+struct RelPart {
     rel: JoinRel,
     /// The partitions that this part of the relation scans. Empty if the part is a join.
-    members: Vec<usize>,
+    member_tables: Vec<usize>,
 }
 
 impl LevelPlanner<'_, '_> {
     /// Divides a partitioned FROM item into parts: one for each partition that contains some of the `live` tables.
-    pub(crate) fn divide_table(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
+    pub(crate) fn divide_table_into_parts(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
-        let is_wanted = match self.from.len() {
+        let is_wanted = match self.from_rels.len() {
             1 => settings.enable_partitionwise_aggregate && !self.query.group_by.is_empty(),
             _ => settings.enable_partitionwise_join,
         };
-        if !is_wanted || live.len() < 2 || !self.bases[&item].lateral.is_empty() {
+        if !is_wanted || live.len() < 2 || !self.base_rels[&item].lateral_relids.is_empty() {
             return Ok(());
         }
         let Some(mut key) = self.partition_key(item)? else { return Ok(()) };
-        let by_table = FxHashMap::from_iter(live.iter().filter_map(|member| match self.bases[member].kind {
-            BaseKind::Table { relid, .. } => Some((relid, *member)),
-            _ => None,
-        }));
+        let by_table =
+            FxHashMap::from_iter(live.iter().filter_map(|member| match self.base_rels[member].kind {
+                BaseKind::Table { relid, .. } => Some((relid, *member)),
+                _ => None,
+            }));
         let mut parts = Vec::new();
-        for at in key.info.lookup.in_order() {
-            let mut members = Vec::new();
-            self.each_leaf(&key.info.partitions[*at], &mut |relid| members.extend(by_table.get(&relid)))?;
-            key.part_of.push((!members.is_empty()).then_some(parts.len()));
-            if !members.is_empty() {
-                parts.push(Part { rel: self.rel_of_members(item, &members)?, members });
+        for at in key.info.lookup.ordered_partitions() {
+            let mut member_tables = Vec::new();
+            self.for_each_leaf_partition(&key.info.partitions[*at], &mut |relid| {
+                member_tables.extend(by_table.get(&relid))
+            })?;
+            key.part_by_partition.push((!member_tables.is_empty()).then_some(parts.len()));
+            if !member_tables.is_empty() {
+                parts.push(RelPart { rel: self.rel_for_member_tables(item, &member_tables)?, member_tables });
             }
         }
         if parts.len() > 1 {
-            self.partitioned.insert(RelSet::single(item), Rc::new(PartitionedRel { keys: vec![key], parts }));
+            self.partitioned_rels
+                .insert(RelSet::single(item), Rc::new(PartitionedRel { keys: vec![key], parts }));
         }
         Ok(())
     }
 
     /// Returns a FROM item's partition key, if rows whose keys are equal under its operator families are certain to be
     /// in the same partition.
-    fn partition_key(&self, item: usize) -> PgResult<Option<PartKey>> {
-        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[item].kind else {
+    fn partition_key(&self, range: usize) -> PgResult<Option<ItemPartitionKey>> {
+        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[range].kind else {
             return Ok(None);
         };
         let ctx = self.builder.ctx;
@@ -93,42 +97,56 @@ impl LevelPlanner<'_, '_> {
         for column in &info.key.columns {
             let mut expr = column.expr.clone();
             crate::planner::map_columns_by_name(&mut expr, &info.desc, desc);
-            let mut expr = map_to_range(&expr, item);
+            let mut expr = map_to_range(&expr, range);
             self.builder.fold(&mut expr)?;
             // Bounds are compared in the type's own order.
             let has_its_order = info.key.strategy == PartitionStrategy::Hash
                 || is_built_in(column.family)
                 || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
             // A key such as `coalesce(a, 0)` is not NULL in a null-extended row, which may be in any part.
-            let outlives_row = self.nullable.contains(item)
+            let outlives_row = self.nullable_rels.contains(range)
                 && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
             if !has_its_order || outlives_row || !column.determines_partition(ctx.env)? {
                 return Ok(None);
             }
             exprs.push(strip_relabel(&expr).clone());
         }
-        Ok(Some(PartKey { item, info, exprs, part_of: Vec::new() }))
+        Ok(Some(ItemPartitionKey { range, info, exprs, part_by_partition: Vec::new() }))
     }
 
-    fn each_leaf(&self, table: &MemberTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
+    fn for_each_leaf_partition(&self, table: &MemberTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
         if table.relkind != 'p' {
             visit(table.relid);
             return Ok(());
         }
         let facts = self.builder.ctx.catalog.partition_info(table.relid)?;
-        facts.lookup.in_order().iter().try_for_each(|at| self.each_leaf(&facts.partitions[*at], visit))
+        facts
+            .lookup
+            .ordered_partitions()
+            .iter()
+            .try_for_each(|at| self.for_each_leaf_partition(&facts.partitions[*at], visit))
     }
 
-    fn rel_of_members(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
-        let rows = members.iter().map(|member| self.bases[member].rows).sum();
-        Ok(JoinRel { rows, width: self.bases[&item].width, paths: self.tree_paths(item, members)? })
+    fn rel_for_member_tables(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
+        let rows = members.iter().map(|member| self.base_rels[member].rows).sum();
+        Ok(JoinRel {
+            rows,
+            width: self.base_rels[&item].width,
+            paths: self.inheritance_tree_paths(item, members)?,
+        })
     }
 
     /// Whether an operator and collation test the same equality as a column of the partition key.
-    fn is_equality_of(&self, key: &PartKey, column: usize, operator: Oid, collation: Oid) -> PgResult<bool> {
+    fn matches_key_equality(
+        &self,
+        key: &ItemPartitionKey,
+        column: usize,
+        operator: Oid,
+        collation: Oid,
+    ) -> PgResult<bool> {
         let column = &key.info.key.columns[column];
-        Ok(self.builder.same_equality(column.collation, collation)
-            && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
+        Ok(self.builder.have_same_equality(column.collation, collation)
+            && self.builder.ctx.catalog.operator_strategy(operator, column.family)?.is_some())
     }
 
     /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible,
@@ -136,8 +154,8 @@ impl LevelPlanner<'_, '_> {
     fn append_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);
-            let items = relids.intersection(&self.from);
-            let item = items.iter().chain(self.from.iter()).next().expect("parts are made of tables");
+            let items = relids.intersection(&self.from_rels);
+            let item = items.iter().chain(self.from_rels.iter()).next().expect("parts are made of tables");
             Path {
                 relids,
                 rows,

@@ -14,7 +14,7 @@ use crate::builder::Builder;
 use crate::foreign::{ForeignSource, RemoteTable};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
-use crate::planner::inspect::mentions;
+use crate::planner::inspect::references_any_range;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
@@ -35,42 +35,42 @@ pub(crate) struct RemotePath {
     pub source: ForeignSource,
     pub tables: RelSet,
     /// The first table, whose options apply to the whole query.
-    pub options: Rc<RemoteTable>,
+    pub first_table: Rc<RemoteTable>,
     /// The role whose user mapping is used; 0 is the current user.
     pub user: Oid,
     /// Whether the query may be sent again for each outer row. False if the statement modifies a foreign table, because
     /// the repeated query would see the changes.
-    pub may_repeat: bool,
+    pub may_rerun_per_outer_row: bool,
     /// The select list of a grouping. Other queries get their select list once the whole plan is known.
     pub targets: Vec<Sql>,
     pub from: Sql,
     pub conditions: Vec<Sql>,
     /// The number of leading `targets` that are grouping keys.
-    pub group_keys: usize,
+    pub group_key_count: usize,
     pub having: Vec<Sql>,
     pub order: Vec<Sql>,
     /// The LIMIT and OFFSET clauses, including their keywords.
-    pub limits: Vec<Sql>,
+    pub limit_clauses: Vec<Sql>,
     /// The clauses of a table's scan that the remote server tests.
     pub pushed_clauses: Vec<Rc<Clause>>,
     pub filter: Vec<Rc<Clause>>,
     pub local_having: Vec<Expr>,
-    work: RemoteEstimate,
+    remote_estimate: RemoteEstimate,
 }
 
 impl RemotePath {
     /// Returns the SQL of the remote query without the leading SELECT keyword.
     pub(crate) fn sql(&self) -> Sql {
-        let keys = Vec::from_iter((1..=self.group_keys).map(|position| Sql::new(position.to_string())));
+        let keys = Vec::from_iter((1..=self.group_key_count).map(|position| Sql::new(position.to_string())));
         Sql::new("")
-            .list("", &self.targets, ", ")
-            .text(" FROM ")
+            .append_list("", &self.targets, ", ")
+            .append_text(" FROM ")
             .append(&self.from)
-            .list(" WHERE ", &self.conditions, " AND ")
-            .list(" GROUP BY ", &keys, ", ")
-            .list(" HAVING ", &self.having, " AND ")
-            .list(" ORDER BY ", &self.order, ", ")
-            .list(" ", &self.limits, " ")
+            .append_list(" WHERE ", &self.conditions, " AND ")
+            .append_list(" GROUP BY ", &keys, ", ")
+            .append_list(" HAVING ", &self.having, " AND ")
+            .append_list(" ORDER BY ", &self.order, ", ")
+            .append_list(" ", &self.limit_clauses, " ")
     }
 
     /// Whether further steps may be added to the remote query. No local or security conditions may remain, because the
@@ -81,15 +81,15 @@ impl RemotePath {
             && self.pushed_clauses.iter().all(|clause| clause.security_level.is_none())
     }
 
-    pub(crate) fn deparser<'d>(&'d self, builder: &'d Builder<'d>, locals: &'d RelSet) -> Deparser<'d> {
-        let sends_outer_columns = self.may_repeat;
+    pub(crate) fn deparser<'d>(&'d self, builder: &'d Builder<'d>, local_ranges: &'d RelSet) -> Deparser<'d> {
+        let sends_outer_columns = self.may_rerun_per_outer_row;
         Deparser {
             builder,
             tables: &self.tables,
-            locals,
+            local_ranges,
             sends_outer_columns,
-            is_conditional: false,
-            returns_text: matches!(self.source, ForeignSource::Aggregate(..)),
+            is_conditionally_evaluated: false,
+            may_return_text_form: matches!(self.source, ForeignSource::Aggregate(..)),
             depth: 0,
         }
     }
@@ -106,27 +106,32 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         };
         let Some(table) = self.builder.ctx.catalog.remote_table(relid)? else { return Ok(None) };
-        let is_parameterized = table.uses_remote_estimate && self.from.contains(range);
+        let is_parameterized = table.uses_remote_estimate && self.from_rels.contains(range);
         self.builder.remote_tables.insert(range, Rc::new(table));
-        let whole = Rc::new(self.remote_scan(range, clauses, &RelSet::new())?);
-        let base = self.bases.get_mut(&range).expect("registered");
+        let whole = Rc::new(self.remote_scan_path(range, clauses, &RelSet::new())?);
+        let base = self.base_rels.get_mut(&range).expect("registered");
         (base.rows, base.tuples) = (whole.rows, base.tuples.max(whole.rows));
         let mut paths = Vec::new();
         self.add_remote_path(&mut paths, whole)?;
         for outer in if is_parameterized { self.outer_sets(range) } else { Vec::new() } {
             let all = [clauses, &self.parameterized_clauses(range, &outer)?[..]].concat();
-            self.add_path(&mut paths, self.remote_scan(range, &all, &outer)?);
+            self.add_path(&mut paths, self.remote_scan_path(range, &all, &outer)?);
         }
         Ok(Some(paths))
     }
 
     /// Makes a scan that tests these clauses for each row of the `outer` relations.
-    pub(crate) fn remote_scan(&self, range: usize, clauses: &[Rc<Clause>], outer: &RelSet) -> PgResult<Path> {
-        let mut remote = self.builder.whole_remote_table(range)?;
+    pub(crate) fn remote_scan_path(
+        &self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+        outer: &RelSet,
+    ) -> PgResult<Path> {
+        let mut remote = self.builder.unfiltered_remote_scan(range)?;
         // Only a remote estimate can show that the remote server has an index that makes a query per outer row cheap.
-        let locals = match remote.options.uses_remote_estimate {
-            true => self.locals.difference(outer),
-            false => self.locals.clone(),
+        let locals = match remote.first_table.uses_remote_estimate {
+            true => self.local_ranges.difference(outer),
+            false => self.local_ranges.clone(),
         };
         let may_go_first = self.may_precede_security_quals(range);
         let with_cost =
@@ -136,8 +141,10 @@ impl LevelPlanner<'_, '_> {
         for (_, clause) in by_cost {
             // A filter tests cheap conditions first, and a query may rely on one of them to keep another from failing.
             let is_guarded = !remote.filter.is_empty()
-                && visit::any(&clause.expr, &mut |node, _| can_fail(node) && mentions(node, &remote.tables));
-            match if_shippable(remote.deparser(self.builder, &locals).expr(&clause.expr))? {
+                && visit::any_node(&clause.expr, &mut |node, _| {
+                    can_fail(node) && references_any_range(node, &remote.tables)
+                });
+            match if_shippable(remote.deparser(self.builder, &locals).deparse_expr(&clause.expr))? {
                 Some(sql) if may_go_first(clause) && !is_guarded => {
                     remote.conditions.push(sql);
                     remote.pushed_clauses.push(clause.clone());
@@ -145,14 +152,17 @@ impl LevelPlanner<'_, '_> {
                 _ => remote.filter.push(clause.clone()),
             }
         }
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         let settings = self.builder.ctx.settings;
-        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+        remote.remote_estimate = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
             rows: clamp_rows(base.tuples * self.clauses_selectivity(&remote.pushed_clauses)?),
-            startup: 0.0,
-            total: base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost,
+            startup_cost: 0.0,
+            total_cost: base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost,
         });
-        Ok(Path { required_outer: outer.union(&base.lateral), ..self.remote_path(remote, base.width)? })
+        Ok(Path {
+            required_outer: outer.union(&base.lateral_relids),
+            ..self.remote_path(remote, base.width)?
+        })
     }
 
     /// Adds a remote scan or join to the paths of its relation, and records it in `remote_rels` for the steps above.
@@ -166,7 +176,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the remote query that has exactly the rows of a relation, if there is one.
-    fn remote_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
+    fn remote_query_for_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
         let path = self.remote_rels.get(relids)?;
         let PathKind::Remote(remote) = &path.kind else { return None };
         (remote.is_extensible() && path.required_outer.is_empty()).then_some((path, &**remote))
@@ -175,7 +185,7 @@ impl LevelPlanner<'_, '_> {
 
 impl Builder<'_> {
     /// The name of a table's column in a remote query.
-    pub(crate) fn remote_column(&self, range: usize, index: usize) -> String {
+    pub(crate) fn remote_column_name(&self, range: usize, index: usize) -> String {
         format!("r{}.{}", range + 1, self.remote_tables[&range].columns[index])
     }
 
@@ -185,27 +195,27 @@ impl Builder<'_> {
         self.scanned_targets.iter().find(|(target, _)| *target == item).map(|(_, command)| *command)
     }
 
-    fn whole_remote_table(&self, range: usize) -> PgResult<RemotePath> {
-        let options = self.remote_tables[&range].clone();
+    fn unfiltered_remote_scan(&self, range: usize) -> PgResult<RemotePath> {
+        let first_table = self.remote_tables[&range].clone();
         let item = self.ranges[range].parent.unwrap_or(range);
         let permission = self.permissions.iter().find(|permission| permission.range == item);
         Ok(RemotePath {
             source: ForeignSource::Table(range),
             tables: RelSet::single(range),
-            from: Sql::new(format!("{} r{}", options.name, range + 1)),
-            options,
+            from: Sql::new(format!("{} r{}", first_table.name, range + 1)),
+            first_table,
             user: permission.map_or(0, |permission| permission.check_as_user),
-            may_repeat: !self.may_change_foreign_table()?,
+            may_rerun_per_outer_row: !self.may_change_foreign_table()?,
             targets: Vec::new(),
             conditions: Vec::new(),
-            group_keys: 0,
+            group_key_count: 0,
             having: Vec::new(),
             order: Vec::new(),
-            limits: Vec::new(),
+            limit_clauses: Vec::new(),
             pushed_clauses: Vec::new(),
             filter: Vec::new(),
             local_having: Vec::new(),
-            work: RemoteEstimate::default(),
+            remote_estimate: RemoteEstimate::default(),
         })
     }
 

@@ -19,9 +19,9 @@ const DISTRIBUTION_FUNCTIONS: [Oid; 3] = [3103, 3104, 3105];
 /// The OIDs of `count(*)` and `count("any")`.
 const COUNT_FUNCTIONS: [Oid; 2] = [2803, 2147];
 const INTEGER_OPS: Oid = 1976;
-const AT_MOST: u8 = 2;
-const EQUAL: u8 = 3;
-const AT_LEAST: u8 = 4;
+const LESS_EQUAL_STRATEGY: u8 = 2;
+const EQUAL_STRATEGY: u8 = 3;
+const GREATER_EQUAL_STRATEGY: u8 = 4;
 
 impl Builder<'_> {
     /// Adds a condition on a subquery's column as a run condition of the window that computes it. Returns whether the
@@ -51,12 +51,14 @@ impl Builder<'_> {
         };
         let (rises, falls) = monotonicity(function, window);
         let (left_gains, left_loses) = if is_left { (rises, falls) } else { (falls, rises) };
-        if (member.strategy > EQUAL || left_gains) && (member.strategy < EQUAL || left_loses) {
+        if (member.strategy > EQUAL_STRATEGY || left_gains)
+            && (member.strategy < EQUAL_STRATEGY || left_loses)
+        {
             window.run_conditions.push((target, condition.clone()));
             return Ok(true);
         }
-        if member.strategy == EQUAL && (rises || falls) {
-            let strategy = if left_gains { AT_MOST } else { AT_LEAST };
+        if member.strategy == EQUAL_STRATEGY && (rises || falls) {
+            let strategy = if left_gains { LESS_EQUAL_STRATEGY } else { GREATER_EQUAL_STRATEGY };
             let operator =
                 catalog.btree_operator(INTEGER_OPS, strategy, member.left_type, member.right_type)?;
             let bound = operator_call(catalog, operator, call.args[0].clone(), call.args[1].clone(), 0)?;
@@ -72,7 +74,7 @@ impl Builder<'_> {
 pub(crate) struct RankLimit {
     function: Oid,
     /// The highest rank that is needed, or `None` if it is a parameter.
-    pub rank: Option<f64>,
+    pub max_rank: Option<f64>,
 }
 
 impl RankLimit {
@@ -80,8 +82,8 @@ impl RankLimit {
     pub(crate) const DEFAULT_FRACTION: f64 = 0.1;
 
     /// Returns the fraction of `rows` that is read, if they form `groups` peer groups.
-    pub(crate) fn fraction(self, rows: f64, groups: f64) -> f64 {
-        let share = match (self.rank, self.function) {
+    pub(crate) fn fraction_of_rows_read(self, rows: f64, groups: f64) -> f64 {
+        let share = match (self.max_rank, self.function) {
             (None, _) => Self::DEFAULT_FRACTION,
             (Some(rank), DENSE_RANK) => rank / groups,
             (Some(rank), RANK) => rank / rows + 1.0 / groups,
@@ -116,10 +118,10 @@ impl LevelPlanner<'_, '_> {
                 Expr::Const { value: Datum::Int8(rank), .. } => Some(*rank as f64),
                 _ => None,
             });
-            let limit = RankLimit { function: function.proc_oid, rank: rank.map(|rank| rank.max(1.0)) };
+            let limit = RankLimit { function: function.proc_oid, max_rank: rank.map(|rank| rank.max(1.0)) };
             RANK_FUNCTIONS.contains(&function.proc_oid).then_some(limit)
         });
-        limits.min_by_key(|limit| limit.rank.map_or(u64::MAX, |rank| rank as u64))
+        limits.min_by_key(|limit| limit.max_rank.map_or(u64::MAX, |rank| rank as u64))
     }
 }
 

@@ -23,39 +23,39 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             builder,
             query,
             tuple_fraction,
-            bases: FxHashMap::default(),
-            locals: RelSet::new(),
-            from: RelSet::new(),
-            nullable: RelSet::new(),
-            heavily_referenced: Vec::new(),
-            too_large_to_copy: RelSet::new(),
-            presence_rels: RelSet::new(),
+            base_rels: FxHashMap::default(),
+            local_ranges: RelSet::new(),
+            from_rels: RelSet::new(),
+            nullable_rels: RelSet::new(),
+            heavily_referenced_columns: Vec::new(),
+            oversized_subqueries: RelSet::new(),
+            placeholder_rels: RelSet::new(),
             special_joins: Vec::new(),
-            classes: Vec::new(),
+            equivalence_classes: Vec::new(),
             constant_quals: Vec::new(),
-            lateral: Vec::new(),
+            lateral_qual_relids: Vec::new(),
             query_order: Vec::new(),
             clause_count: 0,
             search_rels: RelSet::new(),
             join_hints: None,
             min_max_aggs: Vec::new(),
             min_max_scans: Vec::new(),
-            demand: Default::default(),
+            requested_output: Default::default(),
             join_rels: FxHashMap::default(),
             remote_rels: FxHashMap::default(),
-            partitioned: FxHashMap::default(),
+            partitioned_rels: FxHashMap::default(),
         }
     }
 
     /// Plans a query level that is not a set operation.
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
-        crate::planner::prep::grouping_keys::refer_to_keys(&mut self.query);
+        crate::planner::prep::grouping_keys::replace_keys_with_references(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
         crate::planner::prep::prepare::simplify_degenerate_grouping(&mut self.query);
-        crate::planner::prep::pushdown::having_to_where(self.builder, &mut self.query)?;
+        crate::planner::prep::pushdown::move_having_to_where(self.builder, &mut self.query)?;
         self.copy_having_to_where();
-        self.limit_fraction();
-        let tree = self.prepare_tree()?;
+        self.apply_limit_to_tuple_fraction();
+        let tree = self.prepare_join_tree()?;
         let paths = self.plan_from(tree)?;
         let paths = self.plan_above_joins(paths)?;
         Ok(self.finish_level(paths))
@@ -63,40 +63,40 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 
     /// Plans the scans and joins of FROM and WHERE.
     pub(crate) fn plan_from(&mut self, tree: JoinTree) -> PgResult<Vec<Rc<Path>>> {
-        self.from = tree.relids();
-        for range in self.from.iter().collect::<Vec<_>>() {
-            self.add_base(range)?;
+        self.from_rels = tree.relids();
+        for range in self.from_rels.iter().collect::<Vec<_>>() {
+            self.add_base_rel(range)?;
             self.add_security_quals(range)?;
         }
-        let items = self.deconstruct(tree)?;
+        let items = self.deconstruct_join_tree(tree)?;
         self.check_pushed_join_conditions()?;
         self.query_order = self.compute_query_order()?;
         self.add_outer_join_keys()?;
         self.min_max_aggs = self.find_min_max_aggs()?;
-        for range in self.from.clone().iter() {
-            self.open_base(range)?;
+        for range in self.from_rels.clone().iter() {
+            self.examine_base_rel(range)?;
         }
-        let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
+        let paths = if items.is_empty() { vec![self.path_without_from()?] } else { self.plan_joins(items)? };
         if self.is_join_empty() {
             self.constant_quals.push(crate::planner::prep::fold::bool_const(false));
         }
         self.min_max_scans = self.plan_min_max_scans()?;
         self.check_parameterized_limit(&paths);
-        if self.constant_quals.is_empty() || self.from.is_empty() {
+        if self.constant_quals.is_empty() || self.from_rels.is_empty() {
             return Ok(paths);
         }
         // Partitionwise parts and remote queries do not test these conditions.
         self.remote_rels.clear();
-        self.partitioned.clear();
+        self.partitioned_rels.clear();
         let conditions = std::mem::take(&mut self.constant_quals);
         let cost = self.exprs_cost(&conditions)?;
         // If a condition is always false, no rows need to be read.
         if conditions.iter().any(inspect::is_false_or_null) {
             self.constant_quals = vec![crate::planner::prep::fold::bool_const(false)];
-            let mut empty = self.empty_result()?;
+            let mut empty = self.path_without_from()?;
             let path = Rc::get_mut(&mut empty).expect("the path was just made");
-            (path.relids, path.rows, path.total) = (paths[0].relids.clone(), 0.0, 0.0);
-            path.startup = 0.0;
+            (path.relids, path.rows, path.total_cost) = (paths[0].relids.clone(), 0.0, 0.0);
+            path.startup_cost = 0.0;
             path.width = paths[0].width;
             return Ok(vec![empty]);
         }
@@ -107,24 +107,24 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Returns the path of a query without FROM: one row, if the conditions are true.
-    fn empty_result(&mut self) -> PgResult<Rc<Path>> {
+    fn path_without_from(&mut self) -> PgResult<Rc<Path>> {
         let conditions = std::mem::take(&mut self.constant_quals);
         let cost = self.exprs_cost(&conditions)?;
-        let startup = cost.startup + cost.total;
+        let startup_cost = cost.startup + cost.total;
         Ok(Rc::new(Path {
             kind: PathKind::Result { conditions },
             relids: RelSet::new(),
             required_outer: RelSet::new(),
             rows: 1.0,
-            startup,
-            total: startup + self.builder.ctx.settings.cpu_tuple_cost,
+            startup_cost,
+            total_cost: startup_cost + self.builder.ctx.settings.cpu_tuple_cost,
             width: 0,
             order: Vec::new(),
         }))
     }
 
     /// Narrows the expected fraction of rows by LIMIT (`preprocess_limit`), or by a bound on a rank.
-    pub(crate) fn limit_fraction(&mut self) {
+    pub(crate) fn apply_limit_to_tuple_fraction(&mut self) {
         let number = |expr: &Option<Expr>| match expr {
             None => Some(None),
             Some(Expr::Const { value: Datum::Int8(value), .. }) => Some(Some(*value)),
@@ -133,7 +133,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         };
         if let Some(limit) = self.rank_limit() {
             self.tuple_fraction =
-                combine_fractions(self.tuple_fraction, limit.rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
+                combine_fractions(self.tuple_fraction, limit.max_rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
         }
         let query = &self.query;
         if query.limit_count.is_none() && query.limit_offset.is_none() {
@@ -180,7 +180,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
                 Some(Distinct::All(keys) | Distinct::On(keys)) if query.sort.len() < keys.len() => {
                     keys.clone()
                 }
-                None if query.sort.is_empty() => return self.demanded_order(),
+                None if query.sort.is_empty() => return self.requested_order(),
                 _ => query.sort.clone(),
             }
         };
@@ -191,44 +191,44 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         if !usable {
             return Ok(Vec::new());
         }
-        Ok(self.order_of(&keys, &targets)?.unwrap_or_default())
+        Ok(self.path_keys(&keys, &targets)?.unwrap_or_default())
     }
 
     /// Collects the data of the level that later steps need.
     pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
-            .bases
+            .base_rels
             .values()
-            .filter(|base| matches!(base.kind, crate::planner::level::BaseKind::Tree { .. }));
+            .filter(|base| matches!(base.kind, crate::planner::level::BaseKind::InheritanceTree { .. }));
         let level = Level {
-            tree_restrictions: trees.map(|base| (base.range, base.restrictions.clone())).collect(),
+            inheritance_restrictions: trees.map(|base| (base.range, base.restrictions.clone())).collect(),
             rtable: query.rtable,
             targets: query.target_list,
             returning: query.returning,
-            merge: query.merge,
-            classes: std::mem::take(&mut self.classes),
+            merge_clauses: query.merge,
+            equivalence_classes: std::mem::take(&mut self.equivalence_classes),
             row_marks: query.row_marks,
-            from: self.from.clone(),
-            locals: self.locals.clone(),
-            presence_rels: self.presence_rels.clone(),
+            from_rels: self.from_rels.clone(),
+            local_ranges: self.local_ranges.clone(),
+            placeholder_rels: self.placeholder_rels.clone(),
         };
         PlannedLevel { level: Rc::new(level), paths }
     }
 
     /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins.
-    pub(crate) fn prepare_tree(&mut self) -> PgResult<JoinTree> {
+    pub(crate) fn prepare_join_tree(&mut self) -> PgResult<JoinTree> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
-            self.builder.join_large_arrays(condition)?;
+            self.builder.convert_large_arrays_to_joins(condition)?;
         }
-        let tree = prepare::join_tree(jointree);
+        let tree = prepare::build_join_tree(jointree);
         let mut tree = self.pull_up(tree)?;
         if self.builder.ctx.settings.decorrelates_aggregates {
             self.join_grouped_subqueries(&mut tree)?;
         }
         self.remove_useless_joins(&mut tree)?;
-        self.locals = tree.relids();
+        self.local_ranges = tree.relids();
         self.narrow_used_columns(&mut tree);
         Ok(tree)
     }
@@ -236,15 +236,16 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// Removes the columns that only dropped subquery outputs read from the referenced columns of tables and UNION ALL
     /// subqueries. An index may then cover the remaining columns.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
-        let Builder { ranges, referenced_columns, local_index, narrowed_unions, .. } = &mut *self.builder;
+        let Builder { ranges, referenced_columns, local_range_indexes, narrowed_unions, .. } =
+            &mut *self.builder;
         if self.query.command != CommandType::Select
             || !ranges.iter().any(|range| matches!(range.kind, RangeKind::Subquery))
         {
             return;
         }
         let mut narrowed = RelSet::new();
-        for range in self.locals.iter() {
-            let is_union = matches!(&self.query.rtable[local_index[range]].kind, RteKind::Subquery(query) if is_plain_union_all(query));
+        for range in self.local_ranges.iter() {
+            let is_union = matches!(&self.query.rtable[local_range_indexes[range]].kind, RteKind::Subquery(query) if is_plain_union_all(query));
             if !is_union && !matches!(ranges[range].kind, RangeKind::Relation { .. }) {
                 continue;
             }
@@ -267,7 +268,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             true
         };
         visit::visit_query(&self.query, 0, &mut note);
-        crate::planner::prep::pullup::each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut note));
+        crate::planner::prep::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut note));
     }
 }
 
@@ -277,11 +278,11 @@ pub(super) fn gating_path(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc
         relids: sub.relids.clone(),
         required_outer: sub.required_outer.clone(),
         rows: sub.rows,
-        startup: sub.startup + cost,
-        total: sub.total + cost,
+        startup_cost: sub.startup_cost + cost,
+        total_cost: sub.total_cost + cost,
         width: sub.width,
         order: sub.order.clone(),
-        kind: PathKind::Gate { sub, conditions },
+        kind: PathKind::OneTimeFilter { sub, conditions },
     })
 }
 

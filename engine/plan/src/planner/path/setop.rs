@@ -3,7 +3,7 @@
 //! All inputs of an operation write the same result columns: those of the leftmost leaf, which the target list and
 //! ORDER BY refer to. This follows PostgreSQL's src/backend/optimizer/prep/prepunion.c.
 
-use super::demand::Demand;
+use super::demand::RequestedOutput;
 use super::order::DISABLE_COST;
 use crate::aggregate::AggStrategy;
 use crate::builder::Builder;
@@ -25,14 +25,14 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn plan_set_operation(&mut self) -> PgResult<PlannedLevel> {
         self.builder.fold_query(&mut self.query)?;
         let tree = self.query.set_operation.take().expect("checked by the caller");
-        let result = leftmost(&tree);
-        self.locals.insert(result);
-        self.from.insert(result);
-        self.limit_fraction();
+        let result = leftmost_leaf(&tree);
+        self.local_ranges.insert(result);
+        self.from_rels.insert(result);
+        self.apply_limit_to_tuple_fraction();
         let mut paths = if super::cte::is_union_all(&tree) {
             self.union_all_paths(&tree, result)?
         } else {
-            vec![self.set_path(&tree, result)?]
+            vec![self.set_operation_path(&tree, result)?]
         };
         if !self.query.sort.is_empty() {
             let every = vec![true; self.query.target_list.len()];
@@ -46,21 +46,25 @@ impl LevelPlanner<'_, '_> {
         Ok(self.finish_level(paths))
     }
 
-    fn set_path(&mut self, tree: &SetOperation, result: usize) -> PgResult<Rc<Path>> {
+    fn set_operation_path(&mut self, tree: &SetOperation, result: usize) -> PgResult<Rc<Path>> {
         match tree {
-            SetOperation::Leaf(range) => cheapest(&self.leaf_paths(*range, result, &Demand::default())?, 0.0),
+            SetOperation::Leaf(range) => {
+                cheapest_path(&self.leaf_paths(*range, result, &RequestedOutput::default())?, 0.0)
+            }
             SetOperation::Node { op: SetOp::Union, all, keys, .. } => {
                 let mut leaves = Vec::new();
-                union_children(tree, *all, &mut leaves);
-                let children: Vec<Rc<Path>> =
-                    leaves.into_iter().map(|leaf| self.set_path(leaf, result)).collect::<PgResult<_>>()?;
-                let appended = self.set_append_path(children, result);
-                if *all { Ok(appended) } else { self.distinct_rows(appended, keys, result) }
+                collect_union_inputs(tree, *all, &mut leaves);
+                let children: Vec<Rc<Path>> = leaves
+                    .into_iter()
+                    .map(|leaf| self.set_operation_path(leaf, result))
+                    .collect::<PgResult<_>>()?;
+                let appended = self.setop_append_path(children, result);
+                if *all { Ok(appended) } else { self.union_distinct_path(appended, keys, result) }
             }
             SetOperation::Node { op, all, left, right, keys, .. } => {
-                let left = self.set_path(left, result)?;
-                let right = self.set_path(right, result)?;
-                self.set_node(*op, *all, (left, right), keys, result)
+                let left = self.set_operation_path(left, result)?;
+                let right = self.set_operation_path(right, result)?;
+                self.intersect_or_except_path(*op, *all, (left, right), keys, result)
             }
         }
     }
@@ -68,17 +72,22 @@ impl LevelPlanner<'_, '_> {
     /// Returns the paths of a UNION ALL: its branches appended, or merged in the requested order.
     fn union_all_paths(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
         let order = if self.query.sort.is_empty() {
-            self.demanded_order()?
+            self.requested_order()?
         } else {
-            self.order_of(&self.query.sort.clone(), &self.query.target_list.clone())?.unwrap_or_default()
+            self.path_keys(&self.query.sort.clone(), &self.query.target_list.clone())?.unwrap_or_default()
         };
         self.query_order.clone_from(&order);
         let keys = self.computable_keys(&order, result)?;
-        let demand = Demand { fraction: self.tuple_fraction, range: result, order: keys, is_branch: true };
+        let demand = RequestedOutput {
+            tuple_fraction: self.tuple_fraction,
+            range: result,
+            order: keys,
+            is_union_branch: true,
+        };
         let (mut leaves, mut branches, mut paths) = (Vec::new(), Vec::new(), Vec::new());
-        union_children(tree, true, &mut leaves);
+        collect_union_inputs(tree, true, &mut leaves);
         for leaf in leaves {
-            branches.push(self.leaf_paths(leftmost(leaf), result, &demand)?);
+            branches.push(self.leaf_paths(leftmost_leaf(leaf), result, &demand)?);
         }
         self.drop_empty_branches(&mut branches);
         if branches.len() == 1 {
@@ -86,8 +95,9 @@ impl LevelPlanner<'_, '_> {
         }
         for fraction in std::iter::once(0.0).chain((self.tuple_fraction > 0.0).then_some(self.tuple_fraction))
         {
-            let children = branches.iter().map(|paths| cheapest(paths, fraction)).collect::<PgResult<_>>()?;
-            path::add_path(&mut paths, self.set_append_path(children, result), true);
+            let children =
+                branches.iter().map(|paths| cheapest_path(paths, fraction)).collect::<PgResult<_>>()?;
+            path::add_path(&mut paths, self.setop_append_path(children, result), true);
         }
         let order = &order[..demand.order.len()];
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
@@ -97,7 +107,7 @@ impl LevelPlanner<'_, '_> {
         {
             let sorted = branches
                 .iter()
-                .map(|paths| cheapest(&self.ordered_paths(paths, order, 0.0)?, self.tuple_fraction));
+                .map(|paths| cheapest_path(&self.ordered_paths(paths, order, 0.0)?, self.tuple_fraction));
             self.add_path(
                 &mut paths,
                 self.merge_append_path(result, sorted.collect::<PgResult<_>>()?, order.to_vec())?,
@@ -106,53 +116,58 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    fn leaf_paths(&mut self, range: usize, result: usize, demand: &Demand) -> PgResult<Vec<Rc<Path>>> {
-        let local = self.builder.local_index[range];
+    fn leaf_paths(
+        &mut self,
+        range: usize,
+        result_range: usize,
+        demand: &RequestedOutput,
+    ) -> PgResult<Vec<Rc<Path>>> {
+        let local = self.builder.local_range_indexes[range];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             return Err(PgError::internal("a leaf of a set operation is a subquery"));
         };
         let query = std::mem::replace(&mut **query, super::base::empty_query());
-        let PlannedLevel { level, paths } = self.builder.plan_level_for(query, demand)?;
+        let PlannedLevel { level, paths } = self.builder.plan_level_with_request(query, demand)?;
         let mut leaves = Vec::with_capacity(paths.len());
         for sub in paths {
             let order = if demand.order.is_empty() {
                 Vec::new()
             } else {
-                self.outer_order(result, &level, &sub.order)?
+                self.convert_subquery_order(result_range, &level, &sub.order)?
             };
             leaves.push(Rc::new(Path {
-                relids: RelSet::single(result),
+                relids: RelSet::single(result_range),
                 required_outer: RelSet::new(),
                 rows: sub.rows,
-                startup: sub.startup,
-                total: sub.total,
+                startup_cost: sub.startup_cost,
+                total_cost: sub.total_cost,
                 width: sub.width,
                 order,
-                kind: PathKind::SetLeaf { level: level.clone(), sub, range, result },
+                kind: PathKind::SetOpLeaf { level: level.clone(), sub, range, result_range },
             }));
         }
         Ok(leaves)
     }
 
-    pub(crate) fn set_append_path(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
+    pub(crate) fn setop_append_path(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
-        let run: f64 = children.iter().map(|child| child.total).sum();
+        let run: f64 = children.iter().map(|child| child.total_cost).sum();
         let settings = self.builder.ctx.settings;
         Rc::new(Path {
             relids: RelSet::single(result),
             required_outer: RelSet::new(),
             rows,
-            startup: children.first().map_or(0.0, |child| child.startup),
+            startup_cost: children.first().map_or(0.0, |child| child.startup_cost),
             // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5.
-            total: run + 0.5 * settings.cpu_tuple_cost * rows,
+            total_cost: run + 0.5 * settings.cpu_tuple_cost * rows,
             width: children.iter().map(|child| child.width).max().unwrap_or(0),
             order: Vec::new(),
-            kind: PathKind::Append { children, item: None, tested: Vec::new() },
+            kind: PathKind::Append { children, parent_range: None, enforced_clauses: Vec::new() },
         })
     }
 
     /// Pairs each key with the result column that it refers to.
-    fn set_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
+    fn setop_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
         keys.iter()
             .map(|key| {
                 // The leftmost leaf's type modifier need not apply to the other leaves' values.
@@ -163,7 +178,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Converts the keys to a sort order, if they are all sortable.
-    fn set_order(&mut self, keys: &[(SortGroup, Expr)]) -> PgResult<Option<Vec<PathKey>>> {
+    fn setop_sort_order(&mut self, keys: &[(SortGroup, Expr)]) -> PgResult<Option<Vec<PathKey>>> {
         let mut order = Vec::with_capacity(keys.len());
         for (key, expr) in keys {
             match self.path_key(expr, key)? {
@@ -174,7 +189,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(order))
     }
 
-    fn set_hashable(&self, keys: &[(SortGroup, Expr)]) -> PgResult<bool> {
+    fn are_setop_keys_hashable(&self, keys: &[(SortGroup, Expr)]) -> PgResult<bool> {
         for (key, _) in keys {
             let operator = self.builder.ctx.catalog.operator(key.eq_operator)?;
             if !operator.is_some_and(|facts| facts.can_hash) {
@@ -185,15 +200,20 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Removes the duplicates of a UNION by hashing or by sorting, whichever is cheaper.
-    fn distinct_rows(&mut self, sub: Rc<Path>, keys: &[SortGroup], result: usize) -> PgResult<Rc<Path>> {
-        let keys = self.set_keys(keys, result);
-        let order = self.set_order(&keys)?;
-        let hashable = self.set_hashable(&keys)?;
+    fn union_distinct_path(
+        &mut self,
+        sub: Rc<Path>,
+        keys: &[SortGroup],
+        result: usize,
+    ) -> PgResult<Rc<Path>> {
+        let keys = self.setop_keys(keys, result);
+        let order = self.setop_sort_order(&keys)?;
+        let hashable = self.are_setop_keys_hashable(&keys)?;
         let groups = sub.rows;
         let settings = self.builder.ctx.settings;
         let mut candidates = Vec::new();
         if hashable {
-            let costs = AggregateCosts { transition: Cost::default(), finals: Cost::default() };
+            let costs = AggregateCosts { transition: Cost::default(), final_functions: Cost::default() };
             let input = (&*sub, f64::from(sub.width));
             let mut cost =
                 cost::aggregate_cost(settings, AggStrategy::Hashed, &costs, keys.len(), groups, input);
@@ -205,8 +225,8 @@ impl LevelPlanner<'_, '_> {
                 relids: sub.relids.clone(),
                 required_outer: RelSet::new(),
                 rows: groups,
-                startup: cost.startup,
-                total: cost.total,
+                startup_cost: cost.startup,
+                total_cost: cost.total,
                 width: sub.width,
                 order: Vec::new(),
                 kind: PathKind::Distinct { sub: sub.clone(), keys: to_sort_items(&keys) },
@@ -215,23 +235,23 @@ impl LevelPlanner<'_, '_> {
         if let Some(order) = order {
             let sorted = self.sort_path(&sub, &order, 0.0)?;
             let unique_keys = self.sort_items(&order, &sorted.relids)?;
-            let total = sorted.total + settings.cpu_operator_cost * sorted.rows * keys.len() as f64;
+            let total_cost = sorted.total_cost + settings.cpu_operator_cost * sorted.rows * keys.len() as f64;
             candidates.push(Rc::new(Path {
                 relids: sub.relids.clone(),
                 required_outer: RelSet::new(),
                 rows: groups,
-                startup: sorted.startup,
-                total,
+                startup_cost: sorted.startup_cost,
+                total_cost,
                 width: sub.width,
                 order,
                 kind: PathKind::Unique { sub: sorted, keys: unique_keys },
             }));
         }
-        path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement("UNION"))
+        path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement_error("UNION"))
     }
 
     /// Builds the path of an INTERSECT or EXCEPT. Both inputs are appended, with a flag that identifies the side.
-    fn set_node(
+    fn intersect_or_except_path(
         &mut self,
         op: SetOp,
         all: bool,
@@ -241,11 +261,11 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Rc<Path>> {
         let flag_type = ColumnType { type_oid: redoubt_functions::types::INT4, typmod: -1, collation: 0 };
         let flag_expr = Expr::Const { value: Datum::Int4(0), ty: flag_type };
-        let flag = self.new_computed_range(vec![flag_expr])?;
+        let flag_range = self.new_computed_range(vec![flag_expr])?;
         let (left_rows, right_rows) = (left.rows, right.rows);
         let mark = |sub: Rc<Path>, value: i32| {
-            super::upper::wrap_path(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| {
-                PathKind::Flag { sub, range: flag, value }
+            super::upper::wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |sub| {
+                PathKind::SetOpFlag { sub, range: flag_range, value }
             })
         };
         // For INTERSECT the smaller input goes first, so that only its groups are stored.
@@ -254,22 +274,22 @@ impl LevelPlanner<'_, '_> {
         } else {
             vec![mark(left, 0), mark(right, 1)]
         };
-        let appended = self.set_append_path(children, result);
-        let keys = self.set_keys(keys, result);
-        let order = self.set_order(&keys)?;
+        let appended = self.setop_append_path(children, result);
+        let keys = self.setop_keys(keys, result);
+        let order = self.setop_sort_order(&keys)?;
         let groups = if op == SetOp::Except { left_rows } else { left_rows.min(right_rows) };
         let settings = self.builder.ctx.settings;
         let per_row = settings.cpu_operator_cost * appended.rows * keys.len() as f64;
         let node =
             |sub: Rc<Path>, hashed: bool, keys: Vec<SortItem>, order: Vec<PathKey>| {
-                let startup = if hashed { sub.total + per_row } else { sub.startup };
-                let total = sub.total + per_row;
+                let startup = if hashed { sub.total_cost + per_row } else { sub.startup_cost };
+                let total = sub.total_cost + per_row;
                 super::upper::wrap_path(&sub, startup, total, clamp_rows(groups), order, |sub| {
-                    PathKind::SetOp { sub, op, all, hashed, keys, flag }
+                    PathKind::SetOp { sub, op, all, hashed, keys, flag_range }
                 })
             };
         let mut candidates = Vec::new();
-        if self.set_hashable(&keys)? && (settings.enable_hashagg || order.is_none()) {
+        if self.are_setop_keys_hashable(&keys)? && (settings.enable_hashagg || order.is_none()) {
             candidates.push(node(appended.clone(), true, to_sort_items(&keys), Vec::new()));
         }
         if let Some(order) = order {
@@ -278,7 +298,7 @@ impl LevelPlanner<'_, '_> {
             candidates.push(node(sorted, false, keys, order));
         }
         let name = if op == SetOp::Except { "EXCEPT" } else { "INTERSECT" };
-        path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement(name))
+        path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement_error(name))
     }
 
     /// Plans the UNION of a recursive WITH query.
@@ -289,39 +309,41 @@ impl LevelPlanner<'_, '_> {
         else {
             return Err(PgError::internal("a recursive query is a UNION"));
         };
-        let tree_result = leftmost(&left);
-        self.locals.insert(tree_result);
-        let start = self.set_path(&left, tree_result)?;
-        self.builder.ctes[cte].rows = start.rows;
-        self.builder.ctes[cte].width = start.width;
-        let step = self.set_path(&right, tree_result)?;
-        let distinct = if all {
+        let tree_result = leftmost_leaf(&left);
+        self.local_ranges.insert(tree_result);
+        let non_recursive_term = self.set_operation_path(&left, tree_result)?;
+        self.builder.ctes[cte].rows = non_recursive_term.rows;
+        self.builder.ctes[cte].width = non_recursive_term.width;
+        let recursive_term = self.set_operation_path(&right, tree_result)?;
+        let distinct_keys = if all {
             None
         } else {
-            let keys = self.set_keys(&keys, tree_result);
-            if !self.set_hashable(&keys)? {
+            let keys = self.setop_keys(&keys, tree_result);
+            if !self.are_setop_keys_hashable(&keys)? {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement recursive UNION")
                     .detail("All column datatypes must be hashable."));
             }
             Some(to_sort_items(&keys))
         };
-        let rows = start.rows + 10.0 * step.rows;
-        let total = start.total + 10.0 * step.total + self.builder.ctx.settings.cpu_tuple_cost * rows;
+        let rows = non_recursive_term.rows + 10.0 * recursive_term.rows;
+        let total_cost = non_recursive_term.total_cost
+            + 10.0 * recursive_term.total_cost
+            + self.builder.ctx.settings.cpu_tuple_cost * rows;
         let path = Rc::new(Path {
             relids: RelSet::single(tree_result),
             required_outer: RelSet::new(),
             rows,
-            startup: start.startup,
-            total,
-            width: start.width,
+            startup_cost: non_recursive_term.startup_cost,
+            total_cost,
+            width: non_recursive_term.width,
             order: Vec::new(),
             kind: PathKind::RecursiveUnion {
-                start,
-                step,
+                non_recursive_term,
+                recursive_term,
                 cte,
-                result: tree_result,
-                columns: columns.len(),
-                distinct,
+                result_range: tree_result,
+                column_count: columns.len(),
+                distinct_keys,
             },
         });
         Ok(self.finish_level(vec![path]))
@@ -331,49 +353,59 @@ impl LevelPlanner<'_, '_> {
 impl Builder<'_> {
     pub(crate) fn create_set_operation(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
-            PathKind::SetLeaf { level, sub, range, result } => {
+            PathKind::SetOpLeaf { level, sub, range, result_range } => {
                 let child = self.create_plan(level, sub)?;
-                self.set_leaf_columns(child, level, *result)?;
-                let kind = ProjectionKind::Branch { range: *range, result: *result };
-                self.describe_row(child, kind, junk_targets(&level.targets));
+                self.project_leaf_columns(child, level, *result_range)?;
+                let kind = ProjectionKind::SetOpBranch { range: *range, result: *result_range };
+                self.describe_last_projection(child, kind, junk_targets(&level.targets));
                 Ok(child)
             }
-            PathKind::Flag { sub, range, value } => {
+            PathKind::SetOpFlag { sub, range, value } => {
                 let child = self.create_plan(level, sub)?;
-                let slot = self.column(*range, 1);
-                let ty = self.ranges[*range].columns[0];
+                let slot = self.column_slot(*range, 1);
+                let ty = self.ranges[*range].column_types[0];
                 let flag = Expr::Const { value: Datum::Int4(*value), ty };
-                self.project_row(child, vec![(flag, slot)])?;
-                self.describe_row(child, ProjectionKind::Computed(*range), Vec::new());
+                self.add_output_projection(child, vec![(flag, slot)])?;
+                self.describe_last_projection(child, ProjectionKind::Computed(*range), Vec::new());
                 Ok(child)
             }
-            PathKind::SetOp { sub, op, all, hashed, keys, flag } => {
+            PathKind::SetOp { sub, op, all, hashed, keys, flag_range } => {
                 let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
-                let flag = self.column(*flag, 1);
+                let side_flag = self.column_slot(*flag_range, 1);
                 Ok(self.add_node(NodeKind::SetOp(SetOperationNode {
                     child,
                     op: *op,
                     all: *all,
                     hashed: *hashed,
-                    flag,
+                    side_flag,
                     keys,
                 })))
             }
-            PathKind::RecursiveUnion { start, step, cte, result, columns, distinct } => {
+            PathKind::RecursiveUnion {
+                non_recursive_term: start,
+                recursive_term: step,
+                cte,
+                result_range: result,
+                column_count,
+                distinct_keys,
+            } => {
                 let non_recursive_term = self.create_plan(level, start)?;
                 let recursive_term = self.create_plan(level, step)?;
-                let columns = (1..=*columns as i16).map(|attno| self.column(*result, attno)).collect();
-                let distinct =
-                    distinct.as_ref().map(|keys| self.group_keys(non_recursive_term, keys)).transpose()?;
-                let work_table_slot = self.work_slot(*cte);
+                let columns =
+                    (1..=*column_count as i16).map(|attno| self.column_slot(*result, attno)).collect();
+                let distinct = distinct_keys
+                    .as_ref()
+                    .map(|keys| self.group_keys(non_recursive_term, keys))
+                    .transpose()?;
+                let work_table_slot = self.work_table_slot(*cte);
                 Ok(self.add_node(NodeKind::RecursiveUnion(RecursiveUnion {
                     non_recursive_term,
                     recursive_term,
                     cte: *cte,
                     work_table_slot,
                     columns,
-                    distinct,
+                    distinct_keys: distinct,
                 })))
             }
             other => Err(PgError::internal(format!("not a set operation: {other:?}"))),
@@ -381,36 +413,36 @@ impl Builder<'_> {
     }
 
     /// Computes a leaf's visible columns into the operation's result columns.
-    fn set_leaf_columns(&mut self, child: NodeId, level: &Level, result: usize) -> PgResult<()> {
+    fn project_leaf_columns(&mut self, child: NodeId, level: &Level, result: usize) -> PgResult<()> {
         let outputs: Vec<_> = level
             .targets
             .iter()
             .filter(|entry| !entry.junk)
             .enumerate()
-            .map(|(index, entry)| (entry.expr.clone(), self.column(result, index as i16 + 1)))
+            .map(|(index, entry)| (entry.expr.clone(), self.column_slot(result, index as i16 + 1)))
             .collect();
-        self.project_row(child, outputs)
+        self.add_output_projection(child, outputs)
     }
 }
 
-fn cheapest(paths: &[Rc<Path>], fraction: f64) -> PgResult<Rc<Path>> {
+fn cheapest_path(paths: &[Rc<Path>], fraction: f64) -> PgResult<Rc<Path>> {
     let found = path::cheapest_fractional(paths, fraction).cloned();
     found.ok_or_else(|| PgError::internal("failed to find a path for a subquery"))
 }
 
-fn leftmost(tree: &SetOperation) -> usize {
+fn leftmost_leaf(tree: &SetOperation) -> usize {
     match tree {
         SetOperation::Leaf(range) => *range,
-        SetOperation::Node { left, .. } => leftmost(left),
+        SetOperation::Node { left, .. } => leftmost_leaf(left),
     }
 }
 
 /// Collects the inputs of a UNION. Nested UNIONs that can be merged into it are replaced by their inputs.
-fn union_children<'t>(tree: &'t SetOperation, all: bool, leaves: &mut Vec<&'t SetOperation>) {
+fn collect_union_inputs<'t>(tree: &'t SetOperation, all: bool, leaves: &mut Vec<&'t SetOperation>) {
     match tree {
         SetOperation::Node { op: SetOp::Union, all: inner_all, left, right, .. } if !all || *inner_all => {
-            union_children(left, all, leaves);
-            union_children(right, all, leaves);
+            collect_union_inputs(left, all, leaves);
+            collect_union_inputs(right, all, leaves);
         }
         other => leaves.push(other),
     }
@@ -427,7 +459,7 @@ fn to_sort_items(keys: &[(SortGroup, Expr)]) -> Vec<SortItem> {
         .collect()
 }
 
-fn cannot_implement(operation: &str) -> PgError {
+fn cannot_implement_error(operation: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("could not implement {operation}"))
         .detail("Some of the datatypes only support hashing, while others only support sorting.")
 }

@@ -3,11 +3,11 @@
 use super::index_paths::map_to_range;
 use crate::builder::column_var;
 use crate::metadata::{IndexColumn, IndexInfo};
-use crate::planner::estimate::cost::array_length;
+use crate::planner::estimate::cost::estimate_array_length;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest};
 use redoubt_error::PgResult;
-use redoubt_functions::key::Layout;
+use redoubt_functions::key::KeyLayout;
 use redoubt_functions::types;
 use redoubt_version::Behavior;
 
@@ -21,7 +21,7 @@ const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
 
 /// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It does if they
 /// form too many combinations with the `prefixes` of the preceding columns.
-pub fn uses_skipping(prefixes: usize, values: usize) -> bool {
+pub fn skips_through_array(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
 }
@@ -29,8 +29,8 @@ pub fn uses_skipping(prefixes: usize, values: usize) -> bool {
 impl IndexColumn {
     /// Returns how the column's values are delimited in a B-tree's keys. Only a column that has a layout can be
     /// skipped.
-    pub fn key_layout(&self) -> Option<Layout> {
-        Layout::for_type(self.class_type, self.collator.is_some())
+    pub fn key_layout(&self) -> Option<KeyLayout> {
+        KeyLayout::for_type(self.opclass_input_type, self.collator.is_some())
     }
 }
 
@@ -44,15 +44,15 @@ impl LevelPlanner<'_, '_> {
         conditions: &'c [IndexClause],
     ) -> PgResult<(Vec<&'c IndexClause>, f64)> {
         let (mut bounds, mut searches, mut skipped) = (Vec::new(), 1.0, 1.0);
-        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+        for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
             let (first, mut has_equality) = (bounds.len(), false);
             for condition in conditions.iter().filter(|condition| condition.column == at) {
                 searches *= std::mem::replace(&mut skipped, 1.0);
                 has_equality |= match &condition.test {
                     IndexClauseTest::Compare { strategy, .. } => *strategy == 3,
                     IndexClauseTest::AnyOf { array, .. } => {
-                        let values = array_length(array).max(1.0);
-                        searches = match uses_skipping(searches as usize, values as usize) {
+                        let values = estimate_array_length(array).max(1.0);
+                        searches = match skips_through_array(searches as usize, values as usize) {
                             true => {
                                 (searches * values).min(searches + f64::from(index.pages) * SEARCHES_PER_PAGE)
                             }
@@ -69,7 +69,7 @@ impl LevelPlanner<'_, '_> {
                 break;
             }
             if !has_equality {
-                match self.skipped_values(range, column, &bounds[first..])? {
+                match self.skip_search_count(range, column, &bounds[first..])? {
                     Some(values) if searches * skipped * values <= f64::from(index.pages) => {
                         skipped *= values
                     }
@@ -81,7 +81,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the number of searches needed to skip over a column under its inequalities, if that can be estimated.
-    fn skipped_values(
+    fn skip_search_count(
         &self,
         range: usize,
         column: &IndexColumn,
@@ -92,15 +92,17 @@ impl LevelPlanner<'_, '_> {
         }
         let (distinct, statistics) = self.distinct_values(&match &column.expr {
             Some(expr) => map_to_range(expr, range),
-            None => {
-                column_var(range, column.attno, self.builder.ranges[range].columns[column.attno as usize - 1])
-            }
+            None => column_var(
+                range,
+                column.attno,
+                self.builder.ranges[range].column_types[column.attno as usize - 1],
+            ),
         })?;
         let share = self.clauses_selectivity(&Vec::from_iter(
             conditions.iter().map(|condition| condition.clause.clone()),
         ))?;
-        let is_known =
-            (statistics.is_some() || column.class_type == types::BOOL) && share >= MIN_SKIPPED_SELECTIVITY;
+        let is_known = (statistics.is_some() || column.opclass_input_type == types::BOOL)
+            && share >= MIN_SKIPPED_SELECTIVITY;
         // Without a bound, one more search finds the first value.
         Ok(is_known.then(|| (distinct * share).round().max(1.0) + f64::from(conditions.is_empty())))
     }

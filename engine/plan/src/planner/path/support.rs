@@ -3,7 +3,7 @@
 
 use super::index_paths::matches_column;
 use crate::metadata::IndexColumn;
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_analyze::visit;
@@ -23,7 +23,7 @@ impl LevelPlanner<'_, '_> {
         clause: &Clause,
     ) -> PgResult<Vec<Rc<Clause>>> {
         let mut found = Vec::new();
-        if let Some(call) = extension_call(&clause.expr)
+        if let Some(call) = as_extension_call(&clause.expr)
             && let Some(side) = call.args[..2].iter().position(|arg| matches_column(range, column, arg))
         {
             for expr in self.builder.ctx.catalog.implied_conditions(call, side)? {
@@ -37,11 +37,13 @@ impl LevelPlanner<'_, '_> {
     /// Returns the selectivity from an extension's estimator: that of the operator, or of the operator that a function
     /// implies.
     pub(crate) fn extension_selectivity(&self, expr: &Expr) -> PgResult<Option<f64>> {
-        let Some(call) = extension_call(expr) else { return Ok(None) };
-        let Some(estimator) = self.estimator_of(call)? else { return Ok(None) };
+        let Some(call) = as_extension_call(expr) else { return Ok(None) };
+        let Some(estimator) = self.extension_estimator(call)? else { return Ok(None) };
         // An estimate must not reveal the values of hidden rows.
-        let is_hidden =
-            visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)));
+        let is_hidden = visit::any_node(
+            expr,
+            &mut |node, _| matches!(node, Expr::Var(var) if self.stats_cover_hidden_rows(var)),
+        );
         let (mut known, mut not_null) = (Vec::new(), 1.0);
         for arg in &call.args[..2] {
             let stats = self.column_stat_data(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
@@ -50,7 +52,7 @@ impl LevelPlanner<'_, '_> {
         }
         let operands = [0, 1].map(|side| match &known[side] {
             (Some(value), _) if !value.is_null() => Operand::Value(value),
-            (_, Some(stats)) => Operand::Summary(&stats.summary),
+            (_, Some(stats)) => Operand::Summary(&stats.type_specific_stats),
             _ => Operand::Unknown,
         });
         let share =
@@ -65,11 +67,13 @@ impl LevelPlanner<'_, '_> {
             .map(|share| share.clamp(0.0, 1.0) * not_null))
     }
 
-    fn estimator_of(&self, call: &Call) -> PgResult<Option<SelectivityFn>> {
+    fn extension_estimator(&self, call: &Call) -> PgResult<Option<SelectivityFn>> {
         let catalog = self.builder.ctx.catalog;
         let operator = match call.form {
             CallForm::Operator { oid, .. } => Some(oid),
-            _ => catalog.implied_conditions(call, 0)?.first().and_then(operator_of).map(|(_, oid)| oid),
+            _ => {
+                catalog.implied_conditions(call, 0)?.first().and_then(as_binary_operator).map(|(_, oid)| oid)
+            }
         };
         let facts = operator.map(|oid| catalog.operator(oid)).transpose()?.flatten();
         Ok(match facts.and_then(|facts| extension::lookup_symbol(facts.restrict_estimator.as_deref()?)) {
@@ -79,7 +83,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-fn extension_call(expr: &Expr) -> Option<&Call> {
+fn as_extension_call(expr: &Expr) -> Option<&Call> {
     match expr {
         Expr::Call(call) if !is_built_in(call.proc_oid) && call.args.len() >= 2 => Some(call),
         _ => None,

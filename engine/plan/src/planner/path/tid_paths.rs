@@ -1,8 +1,8 @@
 //! TID scan paths, which read rows at given ctids or in a range of ctids.
 
 use super::order::DISABLE_COST;
-use crate::hints::Methods;
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::hints::MethodSet;
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::estimate::cost;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{Path, PathKind};
@@ -15,14 +15,14 @@ use redoubt_functions::{Datum, Oid};
 use std::rc::Rc;
 
 const CTID: i16 = -1;
-const TID_EQUALS: Oid = 387;
+const TID_EQ_OPERATOR: Oid = 387;
 /// The TID comparison operators, each with its test when ctid is the left operand and when it is the right one.
-const COMPARISONS: [(Oid, [TidTest; 2]); 5] = [
-    (TID_EQUALS, [TidTest::Equal; 2]),
-    (2799, [TidTest::Below, TidTest::Above]),
-    (2800, [TidTest::Above, TidTest::Below]),
-    (2801, [TidTest::AtMost, TidTest::AtLeast]),
-    (2802, [TidTest::AtLeast, TidTest::AtMost]),
+const TID_COMPARISON_OPERATORS: [(Oid, [TidTest; 2]); 5] = [
+    (TID_EQ_OPERATOR, [TidTest::Equal; 2]),
+    (2799, [TidTest::Less, TidTest::Greater]),
+    (2800, [TidTest::Greater, TidTest::Less]),
+    (2801, [TidTest::LessOrEqual, TidTest::GreaterOrEqual]),
+    (2802, [TidTest::GreaterOrEqual, TidTest::LessOrEqual]),
 ];
 
 type TidTests = Vec<(Expr, TidTest)>;
@@ -41,23 +41,26 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let bound = |clause: &Rc<Clause>| {
-            Some((self.tid_test(range, &clause.expr).filter(|found| found.1.is_bound())?, clause.clone()))
+            Some((
+                self.tid_test(range, &clause.expr).filter(|found| found.1.is_range_bound())?,
+                clause.clone(),
+            ))
         };
         let (bounds, conditions): (TidTests, Vec<_>) = clauses.iter().filter_map(bound).unzip();
         if !bounds.is_empty() {
             self.add_path(paths, self.tid_path(range, bounds, conditions, clauses)?);
         }
         let mut joins = Vec::new();
-        if self.from.len() > 1 && self.builder.ranges[range].parent.is_none() {
-            joins = self.class_clauses(range, |expr| is_ctid(range, expr))?;
-            joins.extend(self.movable_joins(range));
+        if self.from_rels.len() > 1 && self.builder.ranges[range].parent.is_none() {
+            joins = self.implied_equalities_for_column(range, |expr| is_ctid(range, expr))?;
+            joins.extend(self.movable_join_clauses(range));
         }
         for clause in clauses.iter().chain(&joins) {
-            let Some((tids, expr)) = self.tids_of(range, &clause.expr) else { continue };
+            let Some((tids, expr)) = self.matching_tids(range, &clause.expr) else { continue };
             let condition =
                 if expr == clause.expr { clause.clone() } else { Rc::new(clause.with_expr(expr)) };
             let path = self.tid_path(range, tids, vec![condition], clauses)?;
-            if clause.expr.current_of().is_some() {
+            if clause.expr.as_current_of_call().is_some() {
                 // Only this scan checks the cursor even for an empty table, and follows a row that is being updated.
                 *paths = vec![path.into()];
                 break;
@@ -74,8 +77,8 @@ impl LevelPlanner<'_, '_> {
         conditions: Vec<Rc<Clause>>,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Path> {
-        let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
-        let (count, reading) = if tids[0].1.is_bound() {
+        let (settings, base) = (self.builder.ctx.settings, &self.base_rels[&range]);
+        let (count, reading) = if tids[0].1.is_range_bound() {
             let share = self.clauses_selectivity(&conditions)?;
             (
                 share * base.tuples,
@@ -84,7 +87,11 @@ impl LevelPlanner<'_, '_> {
         } else {
             let count: f64 = tids
                 .iter()
-                .map(|(expr, test)| if *test == TidTest::AnyOf { cost::array_length(expr) } else { 1.0 })
+                .map(
+                    |(expr, test)| {
+                        if *test == TidTest::AnyOf { cost::estimate_array_length(expr) } else { 1.0 }
+                    },
+                )
                 .sum();
             (count, settings.random_page_cost * count)
         };
@@ -93,10 +100,14 @@ impl LevelPlanner<'_, '_> {
         );
         let quals = self.exprs_cost(filter.iter().map(|clause| &clause.expr))?;
         let tested = self.exprs_cost(conditions.iter().map(|clause| &clause.expr))?;
-        let startup = quals.startup
+        let startup_cost = quals.startup
             + tested.startup
             + tested.total
-            + if base.allows(Methods::TID_SCAN, settings.enable_tidscan) { 0.0 } else { DISABLE_COST };
+            + if base.allows_method(MethodSet::TID_SCAN, settings.enable_tidscan) {
+                0.0
+            } else {
+                DISABLE_COST
+            };
         let relids = RelSet::single(range);
         let outer = if conditions[0].relids.len() > 1 {
             conditions[0].relids.difference(&relids)
@@ -107,25 +118,26 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::TidScan { range, tids, conditions, filter },
             relids,
             rows: if outer.is_empty() { base.rows } else { base.rows.min(count) },
-            required_outer: outer.union(&base.lateral),
-            startup,
-            total: startup + reading + (settings.cpu_tuple_cost + quals.total) * count,
+            required_outer: outer.union(&base.lateral_relids),
+            startup_cost,
+            total_cost: startup_cost + reading + (settings.cpu_tuple_cost + quals.total) * count,
             width: base.width,
             order: Vec::new(),
         })
     }
 
     fn tid_test(&self, range: usize, expr: &Expr) -> Option<(Expr, TidTest)> {
-        let (call, operator) = operator_of(expr)?;
-        let (_, tests) = COMPARISONS.iter().find(|(known, _)| *known == operator)?;
+        let (call, operator) = as_binary_operator(expr)?;
+        let (_, tests) = TID_COMPARISON_OPERATORS.iter().find(|(known, _)| *known == operator)?;
         let side = call.args.iter().position(|arg| is_ctid(range, arg))?;
-        self.is_index_value(range, &call.args[1 - side]).then(|| (call.args[1 - side].clone(), tests[side]))
+        self.is_fixed_during_scan(range, &call.args[1 - side])
+            .then(|| (call.args[1 - side].clone(), tests[side]))
     }
 
     /// Returns the only TIDs at which a condition can be true, and the part of the condition that determines them.
-    fn tids_of(&self, range: usize, expr: &Expr) -> Option<(TidTests, Expr)> {
+    fn matching_tids(&self, range: usize, expr: &Expr) -> Option<(TidTests, Expr)> {
         if let (Some(row), RangeKind::Relation { relid, .. }) =
-            (expr.current_of(), &self.builder.ranges[range].kind)
+            (expr.as_current_of_call(), &self.builder.ranges[range].kind)
         {
             let mut row = row.clone();
             row.args[1] = Expr::Const { value: Datum::Oid(*relid), ty: row.args[1].ty() };
@@ -133,22 +145,22 @@ impl LevelPlanner<'_, '_> {
         }
         match expr {
             Expr::ScalarArrayOp { call, any: true }
-                if matches!(call.form, CallForm::Operator { oid: TID_EQUALS, .. })
+                if matches!(call.form, CallForm::Operator { oid: TID_EQ_OPERATOR, .. })
                     && is_ctid(range, &call.args[0])
-                    && self.is_index_value(range, &call.args[1]) =>
+                    && self.is_fixed_during_scan(range, &call.args[1]) =>
             {
                 Some((vec![(call.args[1].clone(), TidTest::AnyOf)], expr.clone()))
             }
-            Expr::And(parts) => parts.iter().find_map(|part| self.tids_of(range, part)),
+            Expr::And(parts) => parts.iter().find_map(|part| self.matching_tids(range, part)),
             // Every arm must specify TIDs.
             Expr::Or(arms) => {
                 let (tids, parts): (Vec<_>, Vec<_>) =
-                    arms.iter().map(|arm| self.tids_of(range, arm)).collect::<Option<_>>()?;
+                    arms.iter().map(|arm| self.matching_tids(range, arm)).collect::<Option<_>>()?;
                 Some((tids.concat(), Expr::Or(parts)))
             }
             _ => self
                 .tid_test(range, expr)
-                .filter(|found| !found.1.is_bound())
+                .filter(|found| !found.1.is_range_bound())
                 .map(|found| (vec![found], expr.clone())),
         }
     }

@@ -24,14 +24,14 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn plan_above_joins(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if self.query.has_aggs || !self.query.group_by.is_empty() || self.query.grouping_sets.is_some() {
             let keys: Vec<usize> = self.query.group_by.iter().map(|key| key.target).collect();
-            paths = self.plan_srfs_of(paths, &keys)?;
+            paths = self.plan_srfs_in_targets(paths, &keys)?;
             paths = self.plan_grouping(paths)?;
         }
         if !self.query.windows.is_empty() {
             paths = self.plan_window_srfs(paths)?;
             paths = self.plan_windows(paths)?;
         }
-        let sort_columns = self.sort_columns();
+        let sort_columns = self.sort_key_flags();
         let srfs_first = self.expands_srfs_before_sort(&sort_columns);
         if srfs_first {
             paths = self.plan_target_srfs(paths)?;
@@ -52,13 +52,13 @@ impl LevelPlanner<'_, '_> {
     /// Plans row locks and LIMIT.
     pub(crate) fn plan_locks_and_limit(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if !self.query.row_marks.is_empty() {
-            self.builder.writes = true;
+            self.builder.writes_or_locks_rows = true;
             self.builder.may_recheck_rows = true;
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
             paths = paths
                 .into_iter()
                 .map(|sub| {
-                    let (startup, total) = (sub.startup, sub.total + tuple * sub.rows);
+                    let (startup, total) = (sub.startup_cost, sub.total_cost + tuple * sub.rows);
                     // A row may have newer values after a lock wait, so the sort order is no longer guaranteed.
                     wrap_path(&sub, startup, total, sub.rows, Vec::new(), |sub| PathKind::LockRows { sub })
                 })
@@ -81,7 +81,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns, for each target, whether it is a key of ORDER BY or DISTINCT.
-    fn sort_columns(&self) -> Vec<bool> {
+    fn sort_key_flags(&self) -> Vec<bool> {
         let mut wanted = vec![false; self.query.target_list.len()];
         let distinct = match &self.query.distinct {
             Some(Distinct::All(keys) | Distinct::On(keys)) => &keys[..],
@@ -138,7 +138,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(paths);
         }
         let values: Vec<Expr> = targets.iter().map(|&at| self.query.target_list[at].expr.clone()).collect();
-        let (paths, range) = self.compute(paths, values)?;
+        let (paths, range) = self.compute_values(paths, values)?;
         for (index, &at) in targets.iter().enumerate() {
             self.query.target_list[at].expr = self.builder.computed_var(range, index);
         }
@@ -146,7 +146,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Computes values over each path's rows.
-    pub(crate) fn compute(
+    pub(crate) fn compute_values(
         &mut self,
         paths: Vec<Rc<Path>>,
         values: Vec<Expr>,
@@ -169,8 +169,8 @@ impl LevelPlanner<'_, '_> {
                     relids: sub.relids.union(&RelSet::single(range)),
                     required_outer: sub.required_outer.clone(),
                     rows: sub.rows,
-                    startup: sub.startup + cost.startup,
-                    total: sub.total + cost.startup + cost.total * sub.rows,
+                    startup_cost: sub.startup_cost + cost.startup,
+                    total_cost: sub.total_cost + cost.startup + cost.total * sub.rows,
                     width: sub.width + width,
                     order: sub.order.clone(),
                     kind: PathKind::Compute { sub, range },
@@ -183,7 +183,7 @@ impl LevelPlanner<'_, '_> {
     /// Expands the set-returning calls in the target list. Nested calls are expanded level by level.
     fn plan_target_srfs(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let all: Vec<usize> = (0..self.query.target_list.len()).collect();
-        self.plan_srfs_of(paths, &all)
+        self.plan_srfs_in_targets(paths, &all)
     }
 
     /// Expands the set-returning calls in window keys, and rejects any others in the arguments of window functions.
@@ -196,7 +196,7 @@ impl LevelPlanner<'_, '_> {
         let mut keys = Vec::from_iter(keys.map(|key| key.target));
         keys.sort_unstable();
         keys.dedup();
-        let (paths, mut calls) = (self.plan_srfs_of(paths, &keys)?, Vec::new());
+        let (paths, mut calls) = (self.plan_srfs_in_targets(paths, &keys)?, Vec::new());
         for entry in &self.query.target_list {
             visit::visit(&entry.expr, 0, &mut |node, depth| {
                 if depth == 0 && matches!(node, Expr::WindowFunc(_)) {
@@ -211,7 +211,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Expands the set-returning calls of some targets.
-    fn plan_srfs_of(&mut self, mut paths: Vec<Rc<Path>>, targets: &[usize]) -> PgResult<Vec<Rc<Path>>> {
+    fn plan_srfs_in_targets(
+        &mut self,
+        mut paths: Vec<Rc<Path>>,
+        targets: &[usize],
+    ) -> PgResult<Vec<Rc<Path>>> {
         loop {
             let mut calls: Vec<Expr> = Vec::new();
             for entry in targets.iter().map(|at| &self.query.target_list[*at]) {
@@ -221,13 +225,16 @@ impl LevelPlanner<'_, '_> {
             if calls.is_empty() {
                 return Ok(paths);
             }
-            let own = self.targets_with_own_calls(targets, &mut calls);
+            let own = self.assign_separate_srf_calls(targets, &mut calls);
             let mut rows = 1.0_f64;
             for call in &calls {
                 rows = rows.max(self.function_rows(call)?);
             }
             // A call that does not equal itself would never be replaced, and this loop would not end.
-            assert!(calls.iter().all(|call| crate::equal::same(call, call)), "an expression equals itself");
+            assert!(
+                calls.iter().all(|call| crate::equal::exprs_equal(call, call)),
+                "an expression equals itself"
+            );
             let cost = self.exprs_cost(&calls)?;
             let range = self.new_computed_range(calls.clone())?;
             for (at, index) in own {
@@ -235,7 +242,7 @@ impl LevelPlanner<'_, '_> {
             }
             for at in 0..self.query.target_list.len() {
                 let mut expr = self.query.target_list[at].expr.clone();
-                self.replace_computed(&mut expr, &calls, range);
+                self.replace_computed_values(&mut expr, &calls, range);
                 self.query.target_list[at].expr = expr;
             }
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
@@ -243,7 +250,7 @@ impl LevelPlanner<'_, '_> {
                 .into_iter()
                 .map(|sub| {
                     let total_rows = sub.rows * rows;
-                    let total = sub.total
+                    let total_cost = sub.total_cost
                         + cost.startup
                         + (cost.total + tuple) * sub.rows
                         + (total_rows - sub.rows) * tuple / 2.0;
@@ -251,8 +258,8 @@ impl LevelPlanner<'_, '_> {
                         relids: sub.relids.union(&RelSet::single(range)),
                         required_outer: sub.required_outer.clone(),
                         rows: total_rows,
-                        startup: sub.startup + cost.startup,
-                        total,
+                        startup_cost: sub.startup_cost + cost.startup,
+                        total_cost,
                         width: sub.width,
                         order: sub.order.clone(),
                         kind: PathKind::ProjectSet { sub, range },
@@ -265,7 +272,7 @@ impl LevelPlanner<'_, '_> {
     /// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done
     /// only if every such target is itself one of `calls`, and some of them are volatile. Returns those targets with
     /// the indexes of their calls. Equal calls inside expressions are still evaluated once, which `(f()).*` relies on.
-    fn targets_with_own_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
+    fn assign_separate_srf_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
         let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
         let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
         if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(properties::is_volatile) {
@@ -277,7 +284,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Replaces each occurrence of one of `values` in `expr` by the corresponding column of `range`. Subqueries are
     /// skipped, because their calls belong to them.
-    pub(crate) fn replace_computed(&self, expr: &mut Expr, values: &[Expr], range: usize) {
+    pub(crate) fn replace_computed_values(&self, expr: &mut Expr, values: &[Expr], range: usize) {
         visit::rewrite(expr, 0, &mut |node, depth| {
             let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
                 return depth == 0;
@@ -297,11 +304,11 @@ impl LevelPlanner<'_, '_> {
         let Some(input) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
         let groups = self.estimate_groups(&exprs, input.rows)?;
         let mut result = Vec::new();
-        if let Some(order) = self.order_of(&keys, &targets)? {
+        if let Some(order) = self.path_keys(&keys, &targets)? {
             // DISTINCT ON must keep the first row in the order of ORDER BY. For plain DISTINCT that order only saves a
             // later sort.
             let sort = self.query.sort.clone();
-            let full = match self.order_of(&sort, &targets)? {
+            let full = match self.path_keys(&sort, &targets)? {
                 Some(wanted) if on || wanted.len() > order.len() => extend_order(&wanted, &order),
                 Some(wanted) => extend_order(&wanted, &order),
                 None => order.clone(),
@@ -313,14 +320,14 @@ impl LevelPlanner<'_, '_> {
                     && !properties::is_volatile_query(&self.query)
                 {
                     // All rows have the same keys.
-                    true => first_row_of(&sorted, sorted.order.clone()),
-                    false => Rc::new(self.unique_over_sorted(&sorted, &order, groups)?),
+                    true => first_row_path(&sorted, sorted.order.clone()),
+                    false => Rc::new(self.sorted_unique_path(&sorted, &order, groups)?),
                 };
                 path::add_path(&mut result, unique, self.tuple_fraction > 0.0);
             }
         }
-        if !on && self.hashable(&keys, &targets)? {
-            let path = self.hashed_distinct(&input, &keys, &exprs, groups)?;
+        if !on && self.are_groups_hashable(&keys, &targets)? {
+            let path = self.hashed_distinct_path(&input, &keys, &exprs, groups)?;
             self.add_path(&mut result, path);
         }
         if result.is_empty() {
@@ -330,15 +337,15 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    fn unique_over_sorted(&self, sub: &Rc<Path>, order: &[PathKey], groups: f64) -> PgResult<Path> {
+    fn sorted_unique_path(&self, sub: &Rc<Path>, order: &[PathKey], groups: f64) -> PgResult<Path> {
         let operator = self.builder.ctx.settings.cpu_operator_cost;
         let keys = self.sort_items(order, &sub.relids)?;
         Ok(Path {
             relids: sub.relids.clone(),
             required_outer: sub.required_outer.clone(),
             rows: if order.is_empty() { 1.0 } else { groups },
-            startup: sub.startup,
-            total: sub.total + operator * sub.rows * order.len() as f64,
+            startup_cost: sub.startup_cost,
+            total_cost: sub.total_cost + operator * sub.rows * order.len() as f64,
             width: sub.width,
             order: sub.order.clone(),
             kind: PathKind::Unique { sub: sub.clone(), keys },
@@ -347,7 +354,7 @@ impl LevelPlanner<'_, '_> {
 
     pub(crate) fn plan_sort(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let (keys, targets) = (self.query.sort.clone(), self.query.target_list.clone());
-        let order = self.order_of(&keys, &targets)?.unwrap_or_default();
+        let order = self.path_keys(&keys, &targets)?.unwrap_or_default();
         let limit = self.sort_limit();
         let mut result = Vec::new();
         for path in &paths {
@@ -367,8 +374,8 @@ impl LevelPlanner<'_, '_> {
             Some(Expr::Const { value: Datum::Null, .. }) => None,
             Some(_) => Some(clamp_rows(rows * 0.10)),
         };
-        let (mut startup, mut total, mut left) = (sub.startup, sub.total, sub.rows);
-        let run = sub.total - sub.startup;
+        let (mut startup, mut total, mut left) = (sub.startup_cost, sub.total_cost, sub.rows);
+        let run = sub.total_cost - sub.startup_cost;
         if let Some(skipped) = rows(&offset, left) {
             let skipped = skipped.min(sub.rows);
             if sub.rows > 0.0 {
@@ -383,9 +390,9 @@ impl LevelPlanner<'_, '_> {
             }
             left = count.max(1.0);
         }
-        let ties = if self.query.with_ties {
+        let tie_keys = if self.query.with_ties {
             let (keys, targets) = (self.query.sort.clone(), self.query.target_list.clone());
-            let order = self.order_of(&keys, &targets)?.unwrap_or_default();
+            let order = self.path_keys(&keys, &targets)?.unwrap_or_default();
             self.sort_items(&order, &sub.relids)?
         } else {
             Vec::new()
@@ -396,7 +403,7 @@ impl LevelPlanner<'_, '_> {
             sub,
             offset,
             count,
-            ties,
+            tie_keys,
             with_ties,
         }))
     }
@@ -405,8 +412,8 @@ impl LevelPlanner<'_, '_> {
 /// Builds a path on top of `sub` that covers the same relations.
 pub(crate) fn wrap_path(
     sub: &Rc<Path>,
-    startup: f64,
-    total: f64,
+    startup_cost: f64,
+    total_cost: f64,
     rows: f64,
     order: Vec<PathKey>,
     kind: impl FnOnce(Rc<Path>) -> PathKind,
@@ -416,8 +423,8 @@ pub(crate) fn wrap_path(
         relids: sub.relids.clone(),
         required_outer: sub.required_outer.clone(),
         rows,
-        startup,
-        total,
+        startup_cost,
+        total_cost,
         width: sub.width,
         order,
     })
@@ -425,22 +432,22 @@ pub(crate) fn wrap_path(
 
 /// The cost of fetching a path's first row.
 pub(crate) fn first_row_cost(path: &Path) -> f64 {
-    path.startup + (path.total - path.startup) / path.rows.max(1.0)
+    path.startup_cost + (path.total_cost - path.startup_cost) / path.rows.max(1.0)
 }
 
 /// Puts `LIMIT 1` on top of a path.
-pub(crate) fn first_row_of(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
+pub(crate) fn first_row_path(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
     let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
     let count = Some(Expr::Const { value: Datum::Int8(1), ty });
-    let limit = |sub| PathKind::Limit { sub, offset: None, count, ties: Vec::new(), with_ties: false };
-    wrap_path(path, path.startup, first_row_cost(path), 1.0, order, limit)
+    let limit = |sub| PathKind::Limit { sub, offset: None, count, tie_keys: Vec::new(), with_ties: false };
+    wrap_path(path, path.startup_cost, first_row_cost(path), 1.0, order, limit)
 }
 
 /// Returns the keys of `wanted`, followed by the keys of `order` that are not among them.
 fn extend_order(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
     let mut result = wanted.to_vec();
     for key in order {
-        if !result.iter().any(|known| known.class == key.class) {
+        if !result.iter().any(|known| known.equivalence_class == key.equivalence_class) {
             result.push(*key);
         }
     }

@@ -89,7 +89,7 @@ impl LevelPlanner<'_, '_> {
         let targets = self.query.target_list.clone();
         let keys: Vec<SortGroup> =
             definition.partition_by.iter().chain(&definition.order_by).copied().collect();
-        let order = self.order_of(&keys, &targets)?.ok_or_else(|| {
+        let order = self.path_keys(&keys, &targets)?.ok_or_else(|| {
             PgError::new(
                 redoubt_error::code::FEATURE_NOT_SUPPORTED,
                 "could not implement window PARTITION BY",
@@ -109,26 +109,26 @@ impl LevelPlanner<'_, '_> {
             definition.order_by.iter().map(item).collect(),
         );
         let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
-        let partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
-        let share = self.fraction_read(&paths, &ordering)?;
+        let estimated_partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
+        let share = self.input_fraction_read(&paths, &ordering)?;
         let range = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
-            self.replace_computed(&mut expr, &outputs, range);
+            self.replace_computed_values(&mut expr, &outputs, range);
             self.query.target_list[at].expr = expr;
         }
         let is_top = active.last() == Some(&window);
         let below = active.iter().filter(|other| is_top && **other != window);
-        let filter = below.flat_map(|other| self.run_conditions(*other)).collect();
+        let lower_run_conditions = below.flat_map(|other| self.run_conditions(*other)).collect();
         let run_conditions = self.run_conditions(window);
         let spec = Rc::new(WindowSpec {
             name: self.window_name(window, active),
             range,
             is_top,
-            filter,
+            lower_run_conditions,
             run_conditions,
             partition,
-            partitions,
+            estimated_partitions,
             order: ordering,
             frame: definition.frame,
             calls,
@@ -150,10 +150,10 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the fraction of its input that a window with this order reads.
-    fn fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
+    fn input_fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
         let (Some(limit), Some(input)) = (self.rank_limit(), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
-        Ok(limit.fraction(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
+        Ok(limit.fraction_of_rows_read(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
     }
 
     /// Returns a window's name. Unnamed windows are numbered in the order in which they are computed.
@@ -181,9 +181,9 @@ impl LevelPlanner<'_, '_> {
         for entry in &self.query.target_list {
             visit::visit(&entry.expr, 0, &mut |node, depth| {
                 if let Expr::WindowFunc(function) = node {
-                    let known = calls
-                        .iter()
-                        .any(|call| crate::equal::same(&Expr::WindowFunc(Box::new(call.clone())), node));
+                    let known = calls.iter().any(|call| {
+                        crate::equal::exprs_equal(&Expr::WindowFunc(Box::new(call.clone())), node)
+                    });
                     if depth == 0 && function.window == window && !known {
                         calls.push((**function).clone());
                     }
@@ -207,8 +207,8 @@ impl LevelPlanner<'_, '_> {
             relids: sub.relids.union(&RelSet::single(spec.range)),
             required_outer: sub.required_outer.clone(),
             rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
-            startup: sub.startup,
-            total: sub.startup + (sub.total - sub.startup + per_row * sub.rows) * share,
+            startup_cost: sub.startup_cost,
+            total_cost: sub.startup_cost + (sub.total_cost - sub.startup_cost + per_row * sub.rows) * share,
             width: sub.width + width,
             order: sub.order.clone(),
             kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },

@@ -17,7 +17,7 @@ use crate::node::*;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind, SortItem};
-use crate::program::{SiteId, Value};
+use crate::program::{CallSiteId, CompiledValue};
 use crate::projection::{Projection, ProjectionKind};
 use crate::slot::Slot;
 use redoubt_analyze::properties;
@@ -33,12 +33,16 @@ impl Builder<'_> {
         redoubt_functions::interrupts::check_periodically()?;
         let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
         let id = self.create_node(level, path)?;
-        self.mark_presence(level, path, id);
+        self.set_presence_column(level, path, id);
         self.expression_rows = rows_above.max(path.rows);
         // A projection is part of the node that it is computed on.
         if !matches!(path.kind, PathKind::Compute { .. }) {
-            self.nodes[id.index()].estimate =
-                Estimate { startup: path.startup, total: path.total, rows: path.rows, width: path.width };
+            self.nodes[id.index()].estimate = Estimate {
+                startup_cost: path.startup_cost,
+                total_cost: path.total_cost,
+                rows: path.rows,
+                width: path.width,
+            };
         }
         Ok(id)
     }
@@ -49,7 +53,7 @@ impl Builder<'_> {
                 let one_time_filter = self.compile_filter(conditions)?;
                 Ok(self.add_node(NodeKind::Result { child: None, one_time_filter }))
             }
-            PathKind::Gate { sub, conditions } => {
+            PathKind::OneTimeFilter { sub, conditions } => {
                 let child = Some(self.create_plan(level, sub)?);
                 let once = self.compile_filter(conditions)?;
                 Ok(self.add_node(NodeKind::Result { child, one_time_filter: once }))
@@ -86,10 +90,10 @@ impl Builder<'_> {
             }
             PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
             PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),
-            PathKind::Sort { sub, keys, presorted } => {
+            PathKind::Sort { sub, keys, presorted_key_count } => {
                 let child = self.create_plan(level, sub)?;
                 let mut keys = self.sort_keys(child, keys)?;
-                keys[..*presorted].iter_mut().for_each(|key| key.presorted = true);
+                keys[..*presorted_key_count].iter_mut().for_each(|key| key.presorted = true);
                 Ok(self.add_node(NodeKind::Sort { child, keys, bound: None }))
             }
             PathKind::Unique { sub, keys } => {
@@ -102,16 +106,18 @@ impl Builder<'_> {
             }
             PathKind::MinMax { first_row_paths, spec } => self.create_min_max(level, first_row_paths, spec),
             PathKind::Window { sub, spec } => self.create_window(level, sub, spec),
-            PathKind::Limit { sub, offset, count, ties, with_ties } => {
-                self.create_limit(level, sub, (offset, count), with_ties.then_some(ties))
+            PathKind::Limit { sub, offset, count, tie_keys, with_ties } => {
+                self.create_limit(level, sub, (offset, count), with_ties.then_some(tie_keys))
             }
-            PathKind::Append { children, item, tested } => self.create_append(level, children, *item, tested),
-            PathKind::MergeAppend { children, item, keys, is_disjoint } => {
+            PathKind::Append { children, parent_range, enforced_clauses } => {
+                self.create_append(level, children, *parent_range, enforced_clauses)
+            }
+            PathKind::MergeAppend { children, parent_range: item, keys, is_disjoint } => {
                 self.create_merge_append(level, children, *item, keys, *is_disjoint)
             }
             PathKind::SetOp { .. }
-            | PathKind::SetLeaf { .. }
-            | PathKind::Flag { .. }
+            | PathKind::SetOpLeaf { .. }
+            | PathKind::SetOpFlag { .. }
             | PathKind::RecursiveUnion { .. } => self.create_set_operation(level, path),
             PathKind::LockRows { sub } => {
                 let child = self.create_plan(level, sub)?;
@@ -121,31 +127,35 @@ impl Builder<'_> {
     }
 
     /// Computes expressions on a node's rows, into these slots.
-    pub(crate) fn project(&mut self, node: NodeId, outputs: &[(Expr, Slot)]) -> PgResult<()> {
+    pub(crate) fn add_projection(&mut self, node: NodeId, outputs: &[(Expr, Slot)]) -> PgResult<()> {
         let wanted = outputs.iter().filter(|(expr, slot)| match expr {
-            Expr::Var(var) => self.columns.get(&(var.rt, var.attno)) != Some(slot),
+            Expr::Var(var) => self.column_slots.get(&(var.rt, var.attno)) != Some(slot),
             _ => true,
         });
         let mut wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
         // A literal that became a parameter must fail its cast before a sequence is advanced, as a folded literal does.
-        if self.writes && wanted.iter().any(|(expr, _)| properties::is_volatile(expr)) {
+        if self.writes_or_locks_rows && wanted.iter().any(|(expr, _)| properties::is_volatile(expr)) {
             wanted.sort_by_key(|(expr, _)| !depends_only_on_parameters(expr));
         }
         let program = self.compile_all_into(wanted.iter().map(|(expr, slot)| (expr, *slot)))?;
         if wanted.iter().any(|(expr, _)| !matches!(expr, Expr::Var(_))) {
-            self.add_result_above_tree(node);
+            self.add_result_above_inheritance_scan(node);
         }
-        self.nodes[node.index()].project.append(program);
+        self.nodes[node.index()].projection_program.append(program);
         Ok(())
     }
 
     /// Adds the projection that computes the output row of a query level, and records it for EXPLAIN. See
     /// [`Builder::add_projection`].
-    pub(crate) fn project_row(&mut self, node: NodeId, mut outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
-        let mark = self.subplan_mark();
-        self.project(node, &outputs)?;
-        self.name_subplans(outputs.iter_mut().map(|(expr, _)| expr), mark);
-        self.node_mut(node).output.push(Projection::new(ProjectionKind::Row, outputs));
+    pub(crate) fn add_output_projection(
+        &mut self,
+        node: NodeId,
+        mut outputs: Vec<(Expr, Slot)>,
+    ) -> PgResult<()> {
+        let mark = self.compiled_subplan_count();
+        self.add_projection(node, &outputs)?;
+        self.replace_sublinks_with_subplans(outputs.iter_mut().map(|(expr, _)| expr), mark);
+        self.node_mut(node).projections.push(Projection::new(ProjectionKind::Row, outputs));
         Ok(())
     }
 
@@ -157,10 +167,10 @@ impl Builder<'_> {
         let outputs: Vec<(Expr, Slot)> = exprs
             .into_iter()
             .enumerate()
-            .map(|(index, expr)| (expr, self.column(range, index as i16 + 1)))
+            .map(|(index, expr)| (expr, self.column_slot(range, index as i16 + 1)))
             .collect();
-        self.project_row(child, outputs)?;
-        self.describe_row(child, ProjectionKind::Computed(range), Vec::new());
+        self.add_output_projection(child, outputs)?;
+        self.describe_last_projection(child, ProjectionKind::Computed(range), Vec::new());
         Ok(child)
     }
 
@@ -171,8 +181,8 @@ impl Builder<'_> {
         };
         let mut calls = Vec::with_capacity(exprs.len());
         for (index, expr) in exprs.iter().enumerate() {
-            let out = self.column(range, index as i16 + 1);
-            calls.push(self.set_call(expr, out)?);
+            let out = self.column_slot(range, index as i16 + 1);
+            calls.push(self.compile_srf_call(expr, out)?);
         }
         Ok(self.add_node(NodeKind::ProjectSet(ProjectSet { child, calls })))
     }
@@ -190,32 +200,32 @@ impl Builder<'_> {
         {
             return Ok(child);
         }
-        let ties = ties.map(|keys| self.group_keys(child, keys)).transpose()?;
+        let with_ties_keys = ties.map(|keys| self.group_keys(child, keys)).transpose()?;
         let is_volatile = offset.iter().chain(count).any(properties::is_volatile);
         let offset = offset.as_ref().map(|expr| self.compile(expr)).transpose()?;
         let count = count.as_ref().map(|expr| self.compile(expr)).transpose()?;
         // A sort directly below need not keep more rows than the limit reads.
         if let (NodeKind::Sort { bound, .. }, Some(count), None) =
-            (&mut self.nodes[child.index()].kind, &count, &ties)
+            (&mut self.nodes[child.index()].kind, &count, &with_ties_keys)
         {
             // Volatile limits are computed only once, by the Limit node.
-            let shared = |value: &Value| match is_volatile {
-                true => Value { program: Default::default(), slot: value.slot },
+            let shared = |value: &CompiledValue| match is_volatile {
+                true => CompiledValue { program: Default::default(), slot: value.slot },
                 false => value.clone(),
             };
             *bound = Some(SortBound { count: shared(count), offset: offset.as_ref().map(shared) });
         }
-        Ok(self.add_node(NodeKind::Limit(Limit { child, offset, count, ties })))
+        Ok(self.add_node(NodeKind::Limit(Limit { child, offset, count, with_ties_keys })))
     }
 
     /// Returns the slot that holds an expression's value for a node's rows. A plain column already has a slot. Any
     /// other expression is added to the node's projection.
     pub(crate) fn input_slot(&mut self, node: NodeId, expr: &Expr) -> PgResult<Slot> {
         match crate::planner::conditions::equivalence::strip_relabel(expr) {
-            Expr::Var(var) => Ok(self.column(var.rt, var.attno)),
+            Expr::Var(var) => Ok(self.column_slot(var.rt, var.attno)),
             _ => {
                 let value = self.compile(expr)?;
-                self.nodes[node.index()].project.append(value.program);
+                self.nodes[node.index()].projection_program.append(value.program);
                 Ok(value.slot)
             }
         }
@@ -232,7 +242,7 @@ impl Builder<'_> {
                     type_oid: self.base_type(item.expr.ty().type_oid)?,
                     descending: item.descending,
                     nulls_first: item.nulls_first,
-                    less: self.non_default_less(item)?,
+                    less_function: self.non_default_less(item)?,
                     collator: self.sort_collator(&item.expr, item.operator)?,
                     expr: item.expr.clone(),
                     operator: item.operator,
@@ -245,7 +255,7 @@ impl Builder<'_> {
     fn non_default_less(
         &mut self,
         item: &SortItem,
-    ) -> PgResult<Option<(redoubt_functions::ScalarFn, SiteId)>> {
+    ) -> PgResult<Option<(redoubt_functions::ScalarFn, CallSiteId)>> {
         let type_oid = item.expr.ty().type_oid;
         let catalog = self.ctx.catalog;
         let family = catalog.default_btree_family(type_oid)?;
@@ -278,7 +288,7 @@ impl Builder<'_> {
             PgError::internal(format!("cache lookup failed for function {}", facts.proc_oid))
         })?;
         catalog
-            .function(proc.symbol())
+            .internal_function(proc.symbol())
             .ok_or_else(|| PgError::unsupported(format!("operator {}", facts.name)))
     }
 
@@ -287,7 +297,7 @@ impl Builder<'_> {
             .iter()
             .map(|item| {
                 let slot = self.input_slot(child, &item.expr)?;
-                let equality = self.equality_for(&item.expr)?;
+                let equality = self.value_equality(&item.expr)?;
                 Ok(GroupKey { slot, equality, expr: item.expr.clone() })
             })
             .collect()
@@ -295,7 +305,7 @@ impl Builder<'_> {
 
     /// Compiles clauses into a filter. Cheaper clauses are tested first, as by `order_qual_clauses`, and clauses of
     /// equal cost in the order written.
-    pub(crate) fn clause_filter(&mut self, clauses: &[Rc<Clause>]) -> PgResult<Option<Filter>> {
+    pub(crate) fn compile_clause_filter(&mut self, clauses: &[Rc<Clause>]) -> PgResult<Option<Filter>> {
         let mut exprs = Vec::with_capacity(clauses.len());
         let is_secured = clauses.iter().any(|clause| clause.security_level.is_some());
         for clause in clauses {
@@ -306,14 +316,14 @@ impl Builder<'_> {
         exprs.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let mut exprs: Vec<Expr> = exprs.into_iter().map(|(_, expr)| expr).collect();
         if self.is_enabled(crate::metadata::Rewrite::BooleanFolding) {
-            exprs.iter_mut().for_each(crate::planner::prep::fold::booleans::drop_comparisons);
+            exprs.iter_mut().for_each(crate::planner::prep::fold::booleans::simplify_boolean_comparisons);
         }
         self.compile_filter(&exprs)
     }
 }
 
 fn depends_only_on_parameters(expr: &Expr) -> bool {
-    !redoubt_analyze::visit::any(expr, &mut |node, _| match node {
+    !redoubt_analyze::visit::any_node(expr, &mut |node, _| match node {
         Expr::Call(call) => !call.properties.is_immutable(),
         _ => !matches!(node, Expr::Param { .. } | Expr::Const { .. } | Expr::Relabel { .. }),
     })

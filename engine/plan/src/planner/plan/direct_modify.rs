@@ -27,55 +27,63 @@ impl Builder<'_> {
         returned: &[(usize, ReturningRelation)],
     ) -> PgResult<Option<NodeId>> {
         let PathKind::Remote(remote) = &path.kind else { return Ok(None) };
-        let is_read =
-            |range| level.returning.iter().any(|it| inspect::mentions(&it.expr, &RelSet::single(range)));
+        let is_read = |range| {
+            level.returning.iter().any(|it| inspect::references_any_range(&it.expr, &RelSet::single(range)))
+        };
         if returned.iter().any(|(range, _)| is_read(*range)) {
             return Ok(None);
         }
-        let Some(sql) = if_shippable(self.direct_statement(level, remote, target))? else { return Ok(None) };
+        let Some(sql) = if_shippable(self.deparse_direct_modify(level, remote, target))? else {
+            return Ok(None);
+        };
         let range = target.range;
-        let indexes = if level.returning.is_empty() { Vec::new() } else { self.live_columns(range) };
-        let names = Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column(range, *index))));
-        let mut query = self.remote_query(sql.list(" RETURNING ", &names, ", "))?;
+        let indexes = if level.returning.is_empty() { Vec::new() } else { self.undropped_columns(range) };
+        let names =
+            Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column_name(range, *index))));
+        let mut query = self.compile_remote_query(sql.append_list(" RETURNING ", &names, ", "))?;
         let column = |index| RemoteColumn { range, index, slot: Some(target.new_row.plus(index)) };
         query.columns = indexes.into_iter().map(column).collect();
-        let mut scan = self.foreign_scan(remote.source.clone())?;
-        (scan.table, scan.remote) = (None, Some(query));
+        let mut scan = self.new_foreign_scan(remote.source.clone())?;
+        (scan.table_columns, scan.remote_query) = (None, Some(query));
         let id = self.add_node(NodeKind::ForeignScan(scan));
-        self.node_mut(id).estimate =
-            Estimate { startup: path.startup, total: path.total, rows: path.rows, width: path.width };
+        self.node_mut(id).estimate = Estimate {
+            startup_cost: path.startup_cost,
+            total_cost: path.total_cost,
+            rows: path.rows,
+            width: path.width,
+        };
         Ok(Some(id))
     }
 
-    fn direct_statement(&self, level: &Level, remote: &RemotePath, target: &ModifyTarget) -> ShipResult {
+    fn deparse_direct_modify(&self, level: &Level, remote: &RemotePath, target: &ModifyTarget) -> ShipResult {
         require(remote.is_extensible() && remote.tables.singleton() == Some(target.range))?;
         let rules = &target.write_info;
         let (words, event) = match self.modifying_command(target.range) {
             Some(CommandType::Delete) => ("DELETE FROM ", TriggerEvent::Delete),
             Some(CommandType::Update)
-                if rules.generated.is_empty() && rules.partition_constraint.is_empty() =>
+                if rules.generated_columns.is_empty() && rules.partition_constraint.is_empty() =>
             {
                 ("UPDATE ", TriggerEvent::Update)
             }
             _ => return Err(NotShippable::Local),
         };
-        require(!rules.triggers.iter().any(|trigger| trigger.is_row() && trigger.fires_on(event)))?;
-        let deparser = remote.deparser(self, &level.locals);
+        require(!rules.triggers.iter().any(|trigger| trigger.is_row_level() && trigger.fires_on(event)))?;
+        let deparser = remote.deparser(self, &level.local_ranges);
         let mut assignments = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
             // An untyped literal takes the type of the remote column.
-            let value = match deparser.is_value(&entry.expr) {
-                true => Sql::value(&entry.expr),
+            let value = match deparser.is_computable_before_scan(&entry.expr) {
+                true => Sql::from_value(&entry.expr),
                 // The remote column may be of an enum, to which computed text cannot be assigned.
                 false if matches!(entry.expr.ty().type_oid, TEXT | VARCHAR) => {
                     return Err(NotShippable::Local);
                 }
-                false => deparser.expr(&entry.expr)?,
+                false => deparser.deparse_expr(&entry.expr)?,
             };
-            let column = &remote.options.columns[entry.target_attno as usize - 1];
+            let column = &remote.first_table.columns[entry.target_attno as usize - 1];
             assignments.push(Sql::new(format!("{column} = ")).append(&value));
         }
-        let sql = Sql::new(words).append(&remote.from).list(" SET ", &assignments, ", ");
-        Ok(sql.list(" WHERE ", &remote.conditions, " AND "))
+        let sql = Sql::new(words).append(&remote.from).append_list(" SET ", &assignments, ", ");
+        Ok(sql.append_list(" WHERE ", &remote.conditions, " AND "))
     }
 }

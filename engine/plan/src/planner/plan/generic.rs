@@ -11,17 +11,18 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The number of rows that take about as long to read as a statement takes to plan.
-const FEW_ROWS: f64 = 500.0;
+const ROWS_EQUAL_TO_PLANNING: f64 = 500.0;
 /// The cost of a scan that takes about as long as planning a statement.
-const SMALL_COST: f64 = 50.0;
+const COST_EQUAL_TO_PLANNING: f64 = 50.0;
 
 impl LevelPlanner<'_, '_> {
     /// If a table's conditions have parameters, records which of its scans perform well for any parameter values.
     pub(crate) fn record_generic_safe_scans(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
-        let (base, settings) = (&self.bases[&range], self.builder.ctx.settings);
+        let (base, settings) = (&self.base_rels[&range], self.builder.ctx.settings);
         let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
         let whole_cost = base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost;
-        let has_choice = self.from.len() > 1 || whole_cost > SMALL_COST && !base.indexes.is_empty();
+        let has_choice =
+            self.from_rels.len() > 1 || whole_cost > COST_EQUAL_TO_PLANNING && !base.indexes.is_empty();
         if !matches!(base.kind, BaseKind::Table { .. })
             || !has_choice
             || !base.restrictions.iter().chain(&base.join_clauses).any(is_open)
@@ -30,7 +31,7 @@ impl LevelPlanner<'_, '_> {
         }
         let mut suitable = Vec::new();
         for path in paths {
-            suitable.extend(self.is_generic_safe(range, path)?.then(|| path.clone()));
+            suitable.extend(self.is_safe_for_generic_plan(range, path)?.then(|| path.clone()));
         }
         self.builder.generic_safe_scans.entry(range).or_default().extend(suitable);
         Ok(())
@@ -38,7 +39,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a scan performs well for any parameter values: it reads few rows at worst, or only rows that the query
     /// needs, in the order needed.
-    fn is_generic_safe(&self, range: usize, path: &Path) -> PgResult<bool> {
+    fn is_safe_for_generic_plan(&self, range: usize, path: &Path) -> PgResult<bool> {
         let (index, conditions, filter) = match &path.kind {
             PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
             PathKind::BitmapHeap { bitmap, filter, .. } => match &bitmap.kind {
@@ -46,7 +47,10 @@ impl LevelPlanner<'_, '_> {
                 _ => return Ok(false),
             },
             PathKind::TidScan { .. } => return Ok(true),
-            _ => return Ok(self.all_pages() * self.builder.ctx.settings.seq_page_cost <= SMALL_COST),
+            _ => {
+                return Ok(self.total_table_pages() * self.builder.ctx.settings.seq_page_cost
+                    <= COST_EQUAL_TO_PLANNING);
+            }
         };
         if !path.required_outer.is_empty() {
             // A filter with a parameter may be so selective that the join should have started from this table.
@@ -55,23 +59,26 @@ impl LevelPlanner<'_, '_> {
         }
         let streams = matches!(path.kind, PathKind::IndexScan { .. })
             && order_satisfies(&path.order, &self.query_order);
-        let is_exact = self.from.len() == 1 && filter.is_empty() && (self.tuple_fraction == 0.0 || streams);
-        Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= FEW_ROWS)
+        let is_exact =
+            self.from_rels.len() == 1 && filter.is_empty() && (self.tuple_fraction == 0.0 || streams);
+        Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= ROWS_EQUAL_TO_PLANNING)
     }
 
     /// Returns the number of rows that the equalities on an index's leading columns select for their most common
     /// values.
     fn worst_case_rows(&self, range: usize, index: &IndexInfo, conditions: &[IndexClause]) -> PgResult<f64> {
-        let mut rows = self.bases[&range].tuples;
-        for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
+        let mut rows = self.base_rels[&range].tuples;
+        for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
             let is_equality = |condition: &&IndexClause| {
                 condition.column == at
                     && condition.clause.equality.is_some()
                     && matches!(condition.test, IndexClauseTest::Compare { .. })
             };
             let Some(equality) = conditions.iter().find(is_equality) else { return Ok(rows) };
-            let stats = if column.attno > 0 { self.statistics(range, column.attno, false)? } else { None };
-            let most_common = stats.and_then(|stats| stats.most_common.first().map(|(_, share)| *share));
+            let stats =
+                if column.attno > 0 { self.column_statistics(range, column.attno, false)? } else { None };
+            let most_common =
+                stats.and_then(|stats| stats.most_common_values.first().map(|(_, share)| *share));
             rows *= self.clause_selectivity(&equality.clause)?.max(most_common.unwrap_or(0.0));
         }
         Ok(if index.unique { 1.0 } else { rows })
@@ -81,9 +88,9 @@ impl LevelPlanner<'_, '_> {
     /// tenth of the rows.
     pub(crate) fn check_parameterized_limit(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
-            || self.rank_limit().is_some_and(|limit| limit.rank.is_none());
+            || self.rank_limit().is_some_and(|limit| limit.max_rank.is_none());
         self.builder.is_parameter_sensitive |=
-            is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > FEW_ROWS);
+            is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > ROWS_EQUAL_TO_PLANNING);
     }
 }
 

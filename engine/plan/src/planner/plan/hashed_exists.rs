@@ -14,15 +14,15 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The overhead of a hashed row, in addition to its keys.
-const ENTRY_BYTES: f64 = 32.0;
+const ENTRY_OVERHEAD_BYTES: f64 = 32.0;
 /// The maximum number of times that a correlated EXISTS is assumed to run, since a LIMIT may stop the outer query
 /// early.
-const MAX_CALLS: f64 = 100.0;
+const MAX_ASSUMED_CALLS: f64 = 100.0;
 /// The cost, in full scans of the subquery, from which running an EXISTS for each outer row is worse than hashing it,
 /// even if the hash table exceeds its memory limit.
-const MAX_SCANS: f64 = 1000.0;
+const ALWAYS_HASH_ABOVE_SCANS: f64 = 1000.0;
 /// The highest cost of one run of an EXISTS subquery that still counts as a cheap index lookup.
-const LOOK_UP_COST: f64 = 25.0;
+const MAX_INDEX_LOOKUP_COST: f64 = 25.0;
 
 impl Builder<'_> {
     /// Returns the hashed form of an EXISTS subquery, if it has one and that is cheaper.
@@ -36,7 +36,7 @@ impl Builder<'_> {
             return Ok(None);
         };
         let (correlated, uncorrelated) =
-            (self.trial_paths(written, 1.0)?, self.trial_paths(query.clone(), 0.0)?);
+            (self.plan_for_costing(written, 1.0)?, self.plan_for_costing(query.clone(), 0.0)?);
         let (Some(each), Some(whole), Some(all)) = (
             path::cheapest_fractional(&correlated, 1.0),
             path::cheapest_total(&correlated),
@@ -47,11 +47,13 @@ impl Builder<'_> {
         let settings = self.ctx.settings;
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         // Without an index, a call that finds no match reads all rows.
-        let first_row = each.startup + (each.total - each.startup) / each.rows.max(1.0);
-        let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_CALLS);
-        let pays = whole.total >= all.total || whole.total > LOOK_UP_COST && first_row * calls >= all.total;
-        let is_quadratic = first_row * self.expression_rows * self.expression_loops > MAX_SCANS * all.total
-            && whole.total >= all.total;
+        let first_row = each.startup_cost + (each.total_cost - each.startup_cost) / each.rows.max(1.0);
+        let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_ASSUMED_CALLS);
+        let pays = whole.total_cost >= all.total_cost
+            || whole.total_cost > MAX_INDEX_LOOKUP_COST && first_row * calls >= all.total_cost;
+        let is_quadratic = first_row * self.expression_rows * self.expression_loops
+            > ALWAYS_HASH_ABOVE_SCANS * all.total_cost
+            && whole.total_cost >= all.total_cost;
         if !pays || !is_quadratic && all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
             return Ok(None);
         }
@@ -71,7 +73,7 @@ impl Builder<'_> {
     }
 
     /// Plans a query only for its costs, and restores the builder's state afterwards.
-    pub(crate) fn trial_paths(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn plan_for_costing(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
         let (places, rows) = (self.range_positions(&query), self.expression_rows);
         let planned = self.plan_level(query, fraction)?;
         self.restore_range_positions(&places);
@@ -80,7 +82,7 @@ impl Builder<'_> {
     }
 
     fn hashed_row_bytes(&self, keys: &[TargetEntry]) -> PgResult<f64> {
-        let mut row_bytes = ENTRY_BYTES;
+        let mut row_bytes = ENTRY_OVERHEAD_BYTES;
         for key in keys {
             row_bytes += f64::from(self.value_width(&key.expr)?);
         }

@@ -14,11 +14,11 @@ use crate::aggregate::{AggCall, Aggregation};
 use crate::foreign::ForeignScan;
 use crate::join::{HashJoin, MergeJoin};
 use crate::node::*;
-use crate::program::{AssignmentTarget, Program, Step, Value};
+use crate::program::{AssignmentTarget, CompiledValue, Program, Step};
 use crate::scan::{FunctionScan, IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow, ValuesScan};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{SubPlanId, SubPlanKind};
-use crate::window::{Bound as FrameBound, WindowAgg, WindowFunction};
+use crate::window::{CompiledFrameBound as FrameBound, WindowAgg, WindowFunction};
 use redoubt_error::PgResult;
 
 /// The slots that one node reads and writes, excluding its children.
@@ -26,20 +26,20 @@ use redoubt_error::PgResult;
 struct SlotEffects {
     reads: SlotSet,
     writes: SlotSet,
-    calls: Vec<SubPlanId>,
+    called_subplans: Vec<SubPlanId>,
     /// For a node with a filter, the slots that it reads before its projection.
     filter_reads: Option<SlotSet>,
 }
 
 /// Fills in the live and external slots of every node and subplan. The `fixed` slots hold constants and parameters, so
 /// reading them creates no dependency.
-pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
+pub(crate) fn annotate_liveness(plan: &mut Plan, read_only_slots: &SlotSet, verifies: bool) -> PgResult<()> {
     let mut pass = LivenessPass {
-        fixed,
-        effects: vec![None; plan.nodes.len()],
-        subtree: vec![None; plan.nodes.len()],
+        read_only_slots,
+        node_effects: vec![None; plan.nodes.len()],
+        subtree_effects: vec![None; plan.nodes.len()],
         subplan_reads: vec![None; plan.subplans.len()],
-        null_tested: SlotSet::new(),
+        null_tested_slots: SlotSet::new(),
         skips_null_tests: false,
         plan,
     };
@@ -49,15 +49,15 @@ pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgRe
 
 struct LivenessPass<'p> {
     plan: &'p mut Plan,
-    fixed: &'p SlotSet,
+    read_only_slots: &'p SlotSet,
     /// The slots that each node reads and writes, excluding its children.
-    effects: Vec<Option<SlotEffects>>,
+    node_effects: Vec<Option<SlotEffects>>,
     /// The slots that each node's whole subtree reads and writes.
-    subtree: Vec<Option<SlotEffects>>,
+    subtree_effects: Vec<Option<SlotEffects>>,
     /// The slots that each subplan reads from outside.
     subplan_reads: Vec<Option<SlotSet>>,
     /// The slots that are tested with IS NULL.
-    null_tested: SlotSet,
+    null_tested_slots: SlotSet,
     /// Whether an IS NULL test is currently not counted as a read.
     skips_null_tests: bool,
 }
@@ -77,14 +77,14 @@ impl LivenessPass<'_> {
         let root = self.plan.root;
         self.collect_effects(root);
         for at in 0..self.plan.subplans.len() {
-            self.subplan(at);
+            self.subplan_external_slots(at);
         }
-        let visible = (0..self.plan.columns.len()).map(|at| self.plan.first_column.plus(at)).collect();
+        let visible = (0..self.plan.columns.len()).map(|at| self.plan.first_column_slot.plus(at)).collect();
         self.propagate_live_slots(root, &visible);
         for (at, root) in ctes {
             let columns = self.plan.ctes[at].as_ref().expect("listed").columns.iter().copied().collect();
-            let external = self.external(root);
-            self.plan.ctes[at].as_mut().expect("listed").external = external;
+            let external = self.external_slots(root);
+            self.plan.ctes[at].as_mut().expect("listed").external_slots = external;
             self.propagate_live_slots(root, &columns);
         }
         for at in 0..self.plan.subplans.len() {
@@ -95,33 +95,34 @@ impl LivenessPass<'_> {
                 wanted.extend(keys.iter().map(|key| key.right));
             }
             let external = self.subplan_reads[at].clone().unwrap_or_default();
-            self.plan.subplans[at].external = external;
+            self.plan.subplans[at].external_slots = external;
             self.propagate_live_slots(root, &wanted);
         }
-        dependents::annotate(self.plan, &self.effects);
+        dependents::annotate_dependents(self.plan, &self.node_effects);
         self.defer_toasted_values();
-        self.trim_scans();
+        self.minimize_scan_reads();
         self.find_output_only_columns();
     }
 
     /// Returns the slots that a subplan reads from outside, including those of the left operands of its comparisons.
-    fn subplan(&mut self, at: usize) -> SlotSet {
+    fn subplan_external_slots(&mut self, at: usize) -> SlotSet {
         if let Some(known) = &self.subplan_reads[at] {
             return known.clone();
         }
         let root = self.plan.subplans[at].root;
         self.collect_effects(root);
-        let mut inside = self.subtree[root.index()].clone().expect("just computed");
+        let mut inside = self.subtree_effects[root.index()].clone().expect("just computed");
         let mut own = SlotEffects::default();
         let subplan = std::mem::replace(&mut self.plan.subplans[at].kind, SubPlanKind::Exists);
         match &subplan {
-            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
-                self.program(left, &mut own);
-                self.value(test, &mut own);
+            SubPlanKind::Quantified { left_program, test, .. }
+            | SubPlanKind::RowCompare { left_program, test, .. } => {
+                self.add_program_effects(left_program, &mut own);
+                self.add_value_effects(test, &mut own);
             }
-            SubPlanKind::HashedAny { left, keys, test, .. } => {
-                self.program(left, &mut own);
-                self.value(test, &mut own);
+            SubPlanKind::HashedAny { left_program: left, keys, test, .. } => {
+                self.add_program_effects(left, &mut own);
+                self.add_value_effects(test, &mut own);
                 own.reads.extend(keys.iter().flat_map(|key| [key.left, key.right]));
             }
             SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. } => {}
@@ -131,52 +132,53 @@ impl LivenessPass<'_> {
         own.reads.subtract(&own.writes.clone());
         inside.reads.subtract(&inside.writes.clone());
         inside.reads.union_with(&own.reads);
-        inside.reads.subtract(self.fixed);
+        inside.reads.subtract(self.read_only_slots);
         self.subplan_reads[at] = Some(inside.reads.clone());
         inside.reads
     }
 
-    fn external(&self, node: NodeId) -> SlotSet {
-        let effect = self.subtree[node.index()].as_ref().expect("computed");
+    fn external_slots(&self, node: NodeId) -> SlotSet {
+        let effect = self.subtree_effects[node.index()].as_ref().expect("computed");
         let mut reads = effect.reads.clone();
         reads.subtract(&effect.writes);
-        reads.subtract(self.fixed);
+        reads.subtract(self.read_only_slots);
         reads
     }
 
     /// Computes the slots that a subtree reads and writes.
     fn collect_effects(&mut self, node: NodeId) {
-        if self.subtree[node.index()].is_some() {
+        if self.subtree_effects[node.index()].is_some() {
             return;
         }
-        let own = self.node_effect(node);
+        let own = self.compute_node_effects(node);
         let mut all = own.clone();
         for child in children(&self.plan.nodes[node.index()].kind) {
             self.collect_effects(child);
-            let inner = self.subtree[child.index()].as_ref().expect("just computed");
+            let inner = self.subtree_effects[child.index()].as_ref().expect("just computed");
             all.reads.union_with(&inner.reads);
             all.writes.union_with(&inner.writes);
         }
-        self.effects[node.index()] = Some(own);
-        self.subtree[node.index()] = Some(all);
-        let external = self.external(node);
-        self.plan.nodes[node.index()].external = external;
+        self.node_effects[node.index()] = Some(own);
+        self.subtree_effects[node.index()] = Some(all);
+        let external = self.external_slots(node);
+        self.plan.nodes[node.index()].external_slots = external;
     }
 
     /// Records, for each node of a subtree, the slots that are needed above it.
     fn propagate_live_slots(&mut self, node: NodeId, wanted: &SlotSet) {
-        let effect = self.subtree[node.index()].as_ref().expect("computed");
+        let effect = self.subtree_effects[node.index()].as_ref().expect("computed");
         let mut live = wanted.clone();
         live.intersect_with(&effect.writes);
-        let own = self.effects[node.index()].as_ref().expect("computed");
+        let own = self.node_effects[node.index()].as_ref().expect("computed");
         let mut below = wanted.clone();
         below.union_with(&own.reads);
-        self.plan.nodes[node.index()].live = live.iter().collect();
+        self.plan.nodes[node.index()].live_slots = live.iter().collect();
         let children = children(&self.plan.nodes[node.index()].kind);
         let params = match &self.plan.nodes[node.index()].kind {
             NodeKind::NestedLoop(join) => {
-                let inner = self.external(join.inner);
-                let mut params = self.subtree[join.outer.index()].as_ref().expect("computed").writes.clone();
+                let inner = self.external_slots(join.inner);
+                let mut params =
+                    self.subtree_effects[join.outer.index()].as_ref().expect("computed").writes.clone();
                 params.intersect_with(&inner);
                 Some(params)
             }
@@ -187,11 +189,11 @@ impl LivenessPass<'_> {
             below.union_with(&params);
             join.params = params;
         }
-        let written = |child: NodeId| &self.subtree[child.index()].as_ref().expect("computed").writes;
+        let written = |child: NodeId| &self.subtree_effects[child.index()].as_ref().expect("computed").writes;
         match &mut self.plan.nodes[node.index()].kind {
-            NodeKind::Aggregate(node) => node.carry_columns(&below, written(node.child)),
-            NodeKind::LockRows(node) => node.recheck.written = written(node.child).clone(),
-            NodeKind::ModifyTable(node) => node.recheck.written = written(node.child).clone(),
+            NodeKind::Aggregate(node) => node.preserve_needed_slots(&below, written(node.child)),
+            NodeKind::LockRows(node) => node.recheck.written_slots = written(node.child).clone(),
+            NodeKind::ModifyTable(node) => node.recheck.written_slots = written(node.child).clone(),
             _ => {}
         }
         for child in children {
@@ -199,30 +201,30 @@ impl LivenessPass<'_> {
         }
     }
 
-    fn program(&mut self, program: &Program, effect: &mut SlotEffects) {
+    fn add_program_effects(&mut self, program: &Program, effect: &mut SlotEffects) {
         for step in &program.steps {
             if let Step::IsNull { arg, .. } = step {
-                self.null_tested.insert(*arg);
+                self.null_tested_slots.insert(*arg);
                 if self.skips_null_tests {
                     continue;
                 }
             }
-            self.step(step, effect);
+            self.add_step_effects(step, effect);
         }
     }
 
-    fn value(&mut self, value: &Value, effect: &mut SlotEffects) {
-        self.program(&value.program, effect);
+    fn add_value_effects(&mut self, value: &CompiledValue, effect: &mut SlotEffects) {
+        self.add_program_effects(&value.program, effect);
         effect.reads.insert(value.slot);
     }
 
-    fn filter(&mut self, filter: &Option<Filter>, effect: &mut SlotEffects) {
+    fn add_filter_effects(&mut self, filter: &Option<Filter>, effect: &mut SlotEffects) {
         if let Some(filter) = filter {
-            self.program(&filter.program, effect);
+            self.add_program_effects(&filter.program, effect);
         }
     }
 
-    fn step(&mut self, step: &Step, effect: &mut SlotEffects) {
+    fn add_step_effects(&mut self, step: &Step, effect: &mut SlotEffects) {
         let mut read = |slot: Slot| {
             effect.reads.insert(slot);
         };
@@ -274,7 +276,7 @@ impl LivenessPass<'_> {
                 Some(*out)
             }
             Step::MakeRow(row) => {
-                (0..row.count).for_each(|at| read(row.args.plus(at as usize)));
+                (0..row.field_count).for_each(|at| read(row.first_field.plus(at as usize)));
                 Some(row.out)
             }
             Step::Subscript(op) => {
@@ -283,8 +285,8 @@ impl LivenessPass<'_> {
                 Some(op.out)
             }
             Step::Store(op) => {
-                read(op.old);
-                read(op.new);
+                read(op.old_value);
+                read(op.new_part);
                 if let AssignmentTarget::Subscript { indexes, .. } = &op.part {
                     indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten().for_each(read);
                 }
@@ -292,13 +294,13 @@ impl LivenessPass<'_> {
             }
             Step::ArrayCast(cast) => {
                 read(cast.arg);
-                effect.writes.insert(cast.element);
-                self.value(&cast.cast, effect);
+                effect.writes.insert(cast.element_slot);
+                self.add_value_effects(&cast.cast, effect);
                 Some(cast.out)
             }
             Step::SubPlan { id, out } => {
-                effect.calls.push(*id);
-                let reads = self.subplan(id.index());
+                effect.called_subplans.push(*id);
+                let reads = self.subplan_external_slots(id.index());
                 effect.reads.union_with(&reads);
                 Some(*out)
             }
@@ -308,68 +310,72 @@ impl LivenessPass<'_> {
         }
     }
 
-    fn node_effect(&mut self, node: NodeId) -> SlotEffects {
+    fn compute_node_effects(&mut self, node: NodeId) -> SlotEffects {
         let mut effect = SlotEffects::default();
         let placeholder = NodeKind::BitmapAnd(Vec::new());
         let mut kind = std::mem::replace(&mut self.plan.nodes[node.index()].kind, placeholder);
         let filter = self.plan.nodes[node.index()].filter.take();
-        let project = std::mem::take(&mut self.plan.nodes[node.index()].project);
+        let project = std::mem::take(&mut self.plan.nodes[node.index()].projection_program);
         if let NodeKind::HashJoin(join) = &mut kind {
-            join.keys.iter().for_each(|key| self.value(&key.inner, &mut effect));
-            join.inner_key_reads = effect.reads.clone();
+            join.keys.iter().for_each(|key| self.add_value_effects(&key.inner, &mut effect));
+            join.inner_key_input_slots = effect.reads.clone();
         }
         if let NodeKind::ForeignScan(scan) = &mut kind
-            && let Some(query) = &mut scan.remote
+            && let Some(query) = &mut scan.remote_query
         {
-            query.values.iter().for_each(|value| self.value(value, &mut effect));
-            query.value_reads = effect.reads.clone();
+            query.values.iter().for_each(|value| self.add_value_effects(value, &mut effect));
+            query.value_input_slots = effect.reads.clone();
         }
         if let NodeKind::ModifyTable(node) = &mut kind {
             self.find_unread_columns(node, &project);
         }
-        self.kind_effect(&kind, &mut effect);
-        self.filter(&filter, &mut effect);
+        self.add_node_kind_effects(&kind, &mut effect);
+        self.add_filter_effects(&filter, &mut effect);
         effect.filter_reads = filter.as_ref().map(|_| effect.reads.clone());
-        self.program(&project, &mut effect);
+        self.add_program_effects(&project, &mut effect);
         let slot = &mut self.plan.nodes[node.index()];
-        (slot.kind, slot.filter, slot.project) = (kind, filter, project);
+        (slot.kind, slot.filter, slot.projection_program) = (kind, filter, project);
         effect
     }
 
-    fn kind_effect(&mut self, kind: &NodeKind, effect: &mut SlotEffects) {
+    fn add_node_kind_effects(&mut self, kind: &NodeKind, effect: &mut SlotEffects) {
         match kind {
-            NodeKind::Result { one_time_filter, .. } => self.filter(one_time_filter, effect),
-            NodeKind::ProjectSet(node) => node.calls.iter().for_each(|call| self.set_call(call, effect)),
+            NodeKind::Result { one_time_filter, .. } => self.add_filter_effects(one_time_filter, effect),
+            NodeKind::ProjectSet(node) => {
+                node.calls.iter().for_each(|call| self.add_srf_call_effects(call, effect))
+            }
             NodeKind::SeqScan(node) => {
-                scan_writes(&node.scan, effect);
+                add_scan_writes(&node.scan, effect);
                 for value in
                     node.sample.iter().flat_map(|sample| std::iter::once(&sample.size).chain(&sample.seed))
                 {
-                    self.value(value, effect);
+                    self.add_value_effects(value, effect);
                 }
             }
             NodeKind::IndexScan(node) => {
-                scan_writes(&node.scan, effect);
-                self.program(&node.recheck.program, effect);
-                self.conditions(&node.conditions, effect);
-                node.distance.iter().for_each(|distance| self.value(&distance.exact, effect));
+                add_scan_writes(&node.scan, effect);
+                self.add_program_effects(&node.recheck.program, effect);
+                self.add_index_condition_effects(&node.conditions, effect);
+                node.distance
+                    .iter()
+                    .for_each(|distance| self.add_value_effects(&distance.exact_distance, effect));
             }
             NodeKind::BitmapHeapScan(node) => {
-                scan_writes(&node.scan, effect);
-                self.program(&node.recheck.program, effect);
+                add_scan_writes(&node.scan, effect);
+                self.add_program_effects(&node.recheck.program, effect);
             }
-            NodeKind::BitmapIndexScan(node) => self.conditions(&node.conditions, effect),
+            NodeKind::BitmapIndexScan(node) => self.add_index_condition_effects(&node.conditions, effect),
             NodeKind::TidScan(node) => {
-                scan_writes(&node.scan, effect);
-                node.tids.iter().for_each(|(value, _)| self.value(value, effect));
+                add_scan_writes(&node.scan, effect);
+                node.tids.iter().for_each(|(value, _)| self.add_value_effects(value, effect));
             }
-            NodeKind::ForeignScan(node) => self.foreign_scan(node, effect),
-            NodeKind::FunctionScan(node) => self.function_scan(node, effect),
+            NodeKind::ForeignScan(node) => self.add_foreign_scan_effects(node, effect),
+            NodeKind::FunctionScan(node) => self.add_function_scan_effects(node, effect),
             NodeKind::TuplestoreScan(node) => {
-                self.value(&node.rows, effect);
+                self.add_value_effects(&node.rows_param, effect);
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
             }
-            NodeKind::ValuesScan(node) => self.values_scan(node, effect),
+            NodeKind::ValuesScan(node) => self.add_values_scan_effects(node, effect),
             NodeKind::CteScan(node) => {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
                 // A WITH query is materialized once. The slots that it reads from outside count as reads of each of its
@@ -377,7 +383,7 @@ impl LivenessPass<'_> {
                 if let Some(Some(cte)) = self.plan.ctes.get(node.cte) {
                     let root = cte.root;
                     self.collect_effects(root);
-                    let external = self.external(root);
+                    let external = self.external_slots(root);
                     effect.reads.union_with(&external);
                 }
             }
@@ -385,41 +391,43 @@ impl LivenessPass<'_> {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
                 effect.reads.extend(node.work_table_slot);
             }
-            NodeKind::NestedLoop(node) => self.filter(&node.condition, effect),
-            NodeKind::MergeJoin(node) => self.merge_join(node, effect),
-            NodeKind::HashJoin(node) => self.hash_join(node, effect),
+            NodeKind::NestedLoop(node) => self.add_filter_effects(&node.condition, effect),
+            NodeKind::MergeJoin(node) => self.add_merge_join_effects(node, effect),
+            NodeKind::HashJoin(node) => self.add_hash_join_effects(node, effect),
             NodeKind::Sort { keys, bound, .. } => {
                 effect.reads.extend(keys.iter().map(|key| key.slot));
                 if let Some(bound) = bound {
-                    self.value(&bound.count, effect);
-                    bound.offset.iter().for_each(|offset| self.value(offset, effect));
+                    self.add_value_effects(&bound.count, effect);
+                    bound.offset.iter().for_each(|offset| self.add_value_effects(offset, effect));
                 }
             }
             NodeKind::Limit(node) => {
-                node.count.iter().chain(&node.offset).for_each(|value| self.value(value, effect));
-                effect.reads.extend(node.ties.iter().flatten().map(|key| key.slot));
+                node.count.iter().chain(&node.offset).for_each(|value| self.add_value_effects(value, effect));
+                effect.reads.extend(node.with_ties_keys.iter().flatten().map(|key| key.slot));
             }
             NodeKind::Unique { keys, .. } | NodeKind::Memoize { keys, .. } | NodeKind::Group { keys, .. } => {
                 effect.reads.extend(keys.iter().map(|key| key.slot));
             }
-            NodeKind::Append { pruning, .. } => self.pruning(pruning.as_deref(), effect),
-            NodeKind::MergeAppend(node) => self.merge_append(node, effect),
+            NodeKind::Append { pruning, .. } => self.add_pruning_effects(pruning.as_deref(), effect),
+            NodeKind::MergeAppend(node) => self.add_merge_append_effects(node, effect),
             NodeKind::SetOp(node) => {
                 effect.reads.extend(node.keys.iter().map(|key| key.slot));
-                effect.reads.insert(node.flag);
+                effect.reads.insert(node.side_flag);
             }
             NodeKind::RecursiveUnion(node) => {
                 effect.reads.extend(node.columns.iter().copied());
                 effect.writes.insert(node.work_table_slot);
             }
-            NodeKind::Aggregate(node) => self.aggregation(node, effect),
-            NodeKind::Window(node) => self.windowing(node, effect),
+            NodeKind::Aggregate(node) => self.add_aggregation_effects(node, effect),
+            NodeKind::Window(node) => self.add_window_effects(node, effect),
             NodeKind::LockRows(node) => {
                 effect.reads.extend(node.locks.iter().map(|lock| lock.ctid));
-                effect.reads.extend(node.locks.iter().filter_map(|lock| Some(lock.tree.as_ref()?.tableoid)));
+                effect
+                    .reads
+                    .extend(node.locks.iter().filter_map(|lock| Some(lock.tree_members.as_ref()?.tableoid)));
                 effect.reads.extend(node.recheck.slots());
             }
-            NodeKind::ModifyTable(node) => self.modify(node, effect),
+            NodeKind::ModifyTable(node) => self.add_modify_effects(node, effect),
             NodeKind::SubqueryScan { .. }
             | NodeKind::Hash(_)
             | NodeKind::Material(_)
@@ -429,112 +437,115 @@ impl LivenessPass<'_> {
         }
     }
 
-    fn foreign_scan(&mut self, node: &ForeignScan, effect: &mut SlotEffects) {
-        node.table.iter().for_each(|table| scan_writes(table, effect));
-        let Some(query) = &node.remote else { return };
-        query.values.iter().for_each(|value| self.value(value, effect));
-        self.filter(&query.recheck, effect);
+    fn add_foreign_scan_effects(&mut self, node: &ForeignScan, effect: &mut SlotEffects) {
+        node.table_columns.iter().for_each(|table| add_scan_writes(table, effect));
+        let Some(query) = &node.remote_query else { return };
+        query.values.iter().for_each(|value| self.add_value_effects(value, effect));
+        self.add_filter_effects(&query.recheck, effect);
         effect.writes.extend(query.columns.iter().filter_map(|column| column.slot));
     }
 
-    fn values_scan(&mut self, node: &ValuesScan, effect: &mut SlotEffects) {
+    fn add_values_scan_effects(&mut self, node: &ValuesScan, effect: &mut SlotEffects) {
         effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
         for row in &node.rows {
             if let ValuesRow::Computed(program) = row {
-                self.program(program, effect);
+                self.add_program_effects(program, effect);
             }
         }
     }
 
-    fn function_scan(&mut self, node: &FunctionScan, effect: &mut SlotEffects) {
+    fn add_function_scan_effects(&mut self, node: &FunctionScan, effect: &mut SlotEffects) {
         for function in &node.functions {
             match &function.call {
-                ScanCall::Set(call) => self.set_call(call, effect),
-                ScanCall::Scalar(value) => self.value(value, effect),
+                ScanCall::SetReturning(call) => self.add_srf_call_effects(call, effect),
+                ScanCall::Scalar(value) => self.add_value_effects(value, effect),
             }
             effect.writes.extend(function.columns.iter().flatten().copied());
         }
-        effect.writes.extend(node.ordinality);
+        effect.writes.extend(node.ordinality_slot);
     }
 
-    fn merge_append(&mut self, node: &MergeAppend, effect: &mut SlotEffects) {
-        effect.reads.extend(node.slots.iter().flatten().copied());
-        self.pruning(node.pruning.as_deref(), effect);
+    fn add_merge_append_effects(&mut self, node: &MergeAppend, effect: &mut SlotEffects) {
+        effect.reads.extend(node.key_slots.iter().flatten().copied());
+        self.add_pruning_effects(node.pruning.as_deref(), effect);
     }
 
-    fn pruning(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut SlotEffects) {
-        pruning.iter().flat_map(|pruning| &pruning.operands).for_each(|value| self.value(value, effect));
+    fn add_pruning_effects(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut SlotEffects) {
+        pruning
+            .iter()
+            .flat_map(|pruning| &pruning.operands)
+            .for_each(|value| self.add_value_effects(value, effect));
     }
 
-    fn set_call(&mut self, call: &SetCall, effect: &mut SlotEffects) {
-        self.program(&call.program, effect);
-        effect.reads.extend((0..call.count).map(|at| call.args.plus(at as usize)));
+    fn add_srf_call_effects(&mut self, call: &SrfCall, effect: &mut SlotEffects) {
+        self.add_program_effects(&call.program, effect);
+        effect.reads.extend((0..call.arg_count).map(|at| call.first_arg.plus(at as usize)));
         effect.writes.insert(call.out);
     }
 
-    fn conditions(&mut self, conditions: &[IndexCondition], effect: &mut SlotEffects) {
+    fn add_index_condition_effects(&mut self, conditions: &[IndexCondition], effect: &mut SlotEffects) {
         for condition in conditions {
-            condition.following_values.iter().for_each(|value| self.value(value, effect));
+            condition.later_column_values.iter().for_each(|value| self.add_value_effects(value, effect));
             match &condition.test {
-                IndexTest::Compare { value, .. } => self.value(value, effect),
-                IndexTest::AnyOf { array, .. } => self.value(array, effect),
+                IndexTest::Compare { value, .. } => self.add_value_effects(value, effect),
+                IndexTest::AnyOf { array, .. } => self.add_value_effects(array, effect),
                 IndexTest::IsNull | IndexTest::NotNull => {}
             }
         }
     }
 
-    fn merge_join(&mut self, node: &MergeJoin, effect: &mut SlotEffects) {
+    fn add_merge_join_effects(&mut self, node: &MergeJoin, effect: &mut SlotEffects) {
         for key in &node.keys {
-            self.value(&key.outer, effect);
-            self.value(&key.inner, effect);
+            self.add_value_effects(&key.outer, effect);
+            self.add_value_effects(&key.inner, effect);
         }
-        self.filter(&node.condition, effect);
+        self.add_filter_effects(&node.condition, effect);
     }
 
-    fn hash_join(&mut self, node: &HashJoin, effect: &mut SlotEffects) {
-        node.keys.iter().for_each(|key| self.value(&key.outer, effect));
-        self.filter(&node.condition, effect);
+    fn add_hash_join_effects(&mut self, node: &HashJoin, effect: &mut SlotEffects) {
+        node.keys.iter().for_each(|key| self.add_value_effects(&key.outer, effect));
+        self.add_filter_effects(&node.condition, effect);
     }
 
-    fn aggregate_call(&mut self, call: &AggCall, effect: &mut SlotEffects) {
-        call.filter.iter().for_each(|filter| self.value(filter, effect));
-        self.program(&call.program, effect);
-        effect.reads.extend(call.inputs.iter().copied());
+    fn add_agg_call_effects(&mut self, call: &AggCall, effect: &mut SlotEffects) {
+        call.filter.iter().for_each(|filter| self.add_value_effects(filter, effect));
+        self.add_program_effects(&call.program, effect);
+        effect.reads.extend(call.input_slots.iter().copied());
         if let Some(finalizer) = &call.finalizer {
-            self.program(&finalizer.direct, effect);
+            self.add_program_effects(&finalizer.direct_args_program, effect);
         }
         effect.writes.insert(call.out);
     }
 
-    fn aggregation(&mut self, node: &Aggregation, effect: &mut SlotEffects) {
+    fn add_aggregation_effects(&mut self, node: &Aggregation, effect: &mut SlotEffects) {
         effect.reads.extend(node.keys.iter().map(|key| key.slot));
-        effect.reads.extend(node.carried.iter().map(|(from, _)| *from));
+        effect.reads.extend(node.dependent_columns.iter().map(|(from, _)| *from));
         // A value that stays in its own slot may be a column of an outer query, so it must not count as written here.
-        let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
-        let moved = keys.chain(node.carried.iter().copied()).filter(|(from, to)| from != to);
+        let keys = node.keys.iter().zip(&node.key_output_slots).map(|(key, out)| (key.slot, *out));
+        let moved = keys.chain(node.dependent_columns.iter().copied()).filter(|(from, to)| from != to);
         effect.writes.extend(moved.map(|(_, to)| to));
-        node.calls.iter().for_each(|call| self.aggregate_call(call, effect));
+        node.calls.iter().for_each(|call| self.add_agg_call_effects(call, effect));
         if let Some(sets) = &node.sets {
-            effect.writes.extend(sets.groupings.iter().map(|(_, slot)| *slot));
+            effect.writes.extend(sets.grouping_calls.iter().map(|(_, slot)| *slot));
         }
     }
 
-    fn windowing(&mut self, node: &WindowAgg, effect: &mut SlotEffects) {
-        self.filter(&node.run_condition, effect);
-        effect.reads.extend(node.partition.iter().chain(&node.order).map(|key| key.slot));
+    fn add_window_effects(&mut self, node: &WindowAgg, effect: &mut SlotEffects) {
+        self.add_filter_effects(&node.run_condition, effect);
+        effect.reads.extend(node.partition_keys.iter().chain(&node.peer_keys).map(|key| key.slot));
         effect.reads.extend(node.order_keys.iter().map(|key| key.slot));
         for bound in [&node.frame.start, &node.frame.end] {
             if let FrameBound::Preceding(value) | FrameBound::Following(value) = bound {
-                self.value(value, effect);
+                self.add_value_effects(value, effect);
             }
         }
         for call in &node.calls {
             match &call.function {
-                WindowFunction::Aggregate(aggregate) => self.aggregate_call(aggregate, effect),
-                WindowFunction::Builtin { program, args, count, .. }
-                | WindowFunction::Extension { program, args, count, .. } => {
-                    self.program(program, effect);
-                    effect.reads.extend((0..*count).map(|at| args.plus(at as usize)));
+                WindowFunction::Aggregate(aggregate) => self.add_agg_call_effects(aggregate, effect),
+                WindowFunction::Builtin { program, first_arg, arg_count, .. }
+                | WindowFunction::Extension { program, first_arg, arg_count, .. } => {
+                    self.add_program_effects(program, effect);
+                    effect.reads.extend((0..*arg_count).map(|at| first_arg.plus(at as usize)));
                 }
             }
             effect.writes.insert(call.out);
@@ -542,7 +553,7 @@ impl LivenessPass<'_> {
     }
 }
 
-fn scan_writes(scan: &ScanColumns, effect: &mut SlotEffects) {
-    effect.writes.extend(scan.columns.iter().chain(&scan.system).map(|(_, slot)| *slot));
-    effect.writes.extend(scan.whole_row);
+fn add_scan_writes(scan: &ScanColumns, effect: &mut SlotEffects) {
+    effect.writes.extend(scan.columns.iter().chain(&scan.system_columns).map(|(_, slot)| *slot));
+    effect.writes.extend(scan.whole_row_slot);
 }

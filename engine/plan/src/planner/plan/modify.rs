@@ -8,7 +8,7 @@ use crate::node::{Estimate, NodeId, NodeKind, OutputColumn};
 use crate::planner::TopPlan;
 use crate::planner::level::Level;
 use crate::planner::path;
-use crate::program::{Program, Value};
+use crate::program::{CompiledValue, Program};
 use crate::projection::{Projection, ProjectionKind};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{RowSlots, Slot, SlotSet};
@@ -31,9 +31,9 @@ pub(crate) struct ModifyTarget {
 }
 
 impl Builder<'_> {
-    /// Plans a DML statement. `sets_tag` says that its row count goes into the command tag.
-    pub(crate) fn plan_modify(&mut self, mut query: Query, sets_tag: bool) -> PgResult<TopPlan> {
-        self.writes = true;
+    /// Plans a DML statement. `sets_command_tag` says that its row count goes into the command tag.
+    pub(crate) fn plan_modify(&mut self, mut query: Query, sets_command_tag: bool) -> PgResult<TopPlan> {
+        self.writes_or_locks_rows = true;
         self.may_recheck_rows |= query.command != CommandType::Insert;
         let operation = query.command;
         let target = self.modify_target(&query)?;
@@ -43,7 +43,7 @@ impl Builder<'_> {
         let conflict = query.on_conflict.take();
         let view_checks = std::mem::take(&mut query.view_checks);
         let policy_checks = std::mem::take(&mut query.policy_checks);
-        let returned = self.returned_ranges(&query, &target);
+        let returned = self.returning_ranges(&query, &target);
         query.command = CommandType::Select;
         query.result_relation = None;
         let outer_ctes = std::mem::take(&mut query.ctes);
@@ -58,55 +58,70 @@ impl Builder<'_> {
         };
         let child = direct.map_or_else(|| self.create_plan(&planned.level, &path), Ok)?;
         let estimate = self.nodes[child.index()].estimate;
-        let returning = !planned.level.returning.is_empty();
-        let mut node = ModifyTable { returning, sets_tag, ..ModifyTable::new(&target, child, operation) };
+        let has_returning = !planned.level.returning.is_empty();
+        let mut node =
+            ModifyTable { has_returning, sets_command_tag, ..ModifyTable::new(&target, child, operation) };
         if direct.is_some() {
-            return self.returning(node, planned.level.returning.clone(), &returned, &target, estimate);
+            return self.create_node_with_returning(
+                node,
+                planned.level.returning.clone(),
+                &returned,
+                &target,
+                estimate,
+            );
         }
-        self.connect_source(&mut node, &target, &planned.level)?;
+        self.project_source_into_slots(&mut node, &target, &planned.level)?;
         for ViewCheck { view, mut condition } in view_checks {
-            self.replace_row(&mut condition, target.range, target.new_range);
+            self.redirect_range_references(&mut condition, target.range, target.new_range);
             node.view_checks.push((view, self.compile(&condition)?));
         }
         let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
         if operation == CommandType::Merge {
-            self.merge_whens(&mut node, &target, &planned.level)?;
+            self.compile_merge_clauses(&mut node, &target, &planned.level)?;
         }
         if operation != CommandType::Insert && is_tree {
-            node.tree = Some(Box::new(self.target_tree(&node, &target)?));
+            node.target_tree = Some(Box::new(self.build_target_tree(&node, &target)?));
             if operation == CommandType::Merge && !self.is_partitioned(target.range) {
                 // New rows go into the parent itself.
                 self.compile_row_checks(&mut node, &target)?;
             }
         } else if self.is_partitioned(target.range) {
-            node.condition = self.copy_filter(target.new_range)?;
+            node.copy_condition = self.compile_copy_condition(target.new_range)?;
         } else if operation != CommandType::Delete {
             self.compile_row_checks(&mut node, &target)?;
         }
         if self.is_partitioned(target.range) && self.needs_routing(&node, &target)? {
-            node.partition_check = self.partition_filter(&target)?;
+            node.partition_check = self.compile_partition_check(&target)?;
             let row = if operation == CommandType::Insert { &planned.level.targets[..] } else { &[] };
-            node.routing = Some(Box::new(self.routing(&node, &target, row)?));
+            node.routing = Some(Box::new(self.build_routing(&node, &target, row)?));
         }
         if let Some(conflict) = conflict {
             match node.routing.take() {
                 Some(mut routing) => {
-                    self.route_conflicts(&conflict, &target, &mut routing)?;
+                    self.add_on_conflict_to_partitions(&conflict, &target, &mut routing)?;
                     node.routing = Some(routing);
                 }
-                None => node.conflict = Some(self.conflict(conflict, target.range, &target, &mut node)?),
+                None => {
+                    node.on_conflict =
+                        Some(self.compile_on_conflict(conflict, target.range, &target, &mut node)?)
+                }
             }
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
-        self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
+        self.create_node_with_returning(node, planned.level.returning.clone(), &returned, &target, estimate)
     }
 
     /// Compiles the WHEN clauses of MERGE over the join's output. All UPDATE actions assign the same set of columns,
     /// and a column that a clause does not mention gets its old value.
-    fn merge_whens(&mut self, node: &mut ModifyTable, target: &ModifyTarget, level: &Level) -> PgResult<()> {
-        let steps = &level.merge;
+    fn compile_merge_clauses(
+        &mut self,
+        node: &mut ModifyTable,
+        target: &ModifyTarget,
+        level: &Level,
+    ) -> PgResult<()> {
+        let steps = &level.merge_clauses;
         if steps.iter().any(|step| step.kind == MatchKind::NotMatchedBySource) {
-            node.has_source = Some(self.compile(&level.targets[0].expr)?);
+            node.source_row_test = Some(self.compile(&level.targets[0].expr)?);
         }
         // A view's rows come from its query.
         let scanned = match level.targets.last().map(|row| &row.expr) {
@@ -118,16 +133,16 @@ impl Builder<'_> {
             updates.flat_map(|step| &step.assigned).map(|entry| entry.target_attno).collect();
         written.sort_unstable();
         written.dedup();
-        node.assigned = written.into_iter().map(|attno| (attno, self.new_slot())).collect();
+        node.assigned_columns = written.into_iter().map(|attno| (attno, self.new_slot())).collect();
         for step in steps {
             let condition = step.condition.as_ref().map(|condition| self.compile(condition)).transpose()?;
             let is_update = step.command == MergeCommand::Update;
-            let mut assigned = match is_update {
-                true => node.assigned.clone(),
+            let mut assigned_columns = match is_update {
+                true => node.assigned_columns.clone(),
                 false => step.assigned.iter().map(|entry| (entry.target_attno, self.new_slot())).collect(),
             };
-            let mut pairs = Vec::with_capacity(assigned.len());
-            for (attno, slot) in &assigned {
+            let mut pairs = Vec::with_capacity(assigned_columns.len());
+            for (attno, slot) in &assigned_columns {
                 let value = step.assigned.iter().find(|entry| entry.target_attno == *attno);
                 let expr = match value {
                     Some(entry) => entry.expr.clone(),
@@ -138,22 +153,28 @@ impl Builder<'_> {
                 };
                 pairs.push((expr, *slot));
             }
-            let set = self.compile_all_into(pairs.iter().map(|(expr, slot)| (expr, *slot)))?;
+            let assignment_program = self.compile_all_into(pairs.iter().map(|(expr, slot)| (expr, *slot)))?;
             if is_update {
-                assigned.clear();
+                assigned_columns.clear();
             }
             let (kind, command) = (step.kind, step.command);
-            node.merge.push(MergeWhen { kind, condition, command, set, assigned });
+            node.merge_clauses.push(MergeWhen {
+                kind,
+                condition,
+                command,
+                assignment_program,
+                assigned_columns,
+            });
         }
         Ok(())
     }
 
     fn modify_target(&mut self, query: &Query) -> PgResult<ModifyTarget> {
         let range = query.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
-        self.target_at(range)
+        self.modify_target_for_range(range)
     }
 
-    pub(crate) fn target_at(&mut self, range: usize) -> PgResult<ModifyTarget> {
+    pub(crate) fn modify_target_for_range(&mut self, range: usize) -> PgResult<ModifyTarget> {
         let RangeKind::Relation { relid, relkind, desc } = self.ranges[range].kind.clone() else {
             return Err(PgError::internal("the target of DML is no table"));
         };
@@ -182,19 +203,19 @@ impl Builder<'_> {
             sample: None,
             alias: template.alias.clone(),
             column_names: template.column_names.clone(),
-            columns: template.columns.clone(),
+            column_types: template.column_types.clone(),
             kind: RangeKind::NewRow,
             parent: None,
         });
-        self.local_index.push(usize::MAX);
+        self.local_range_indexes.push(usize::MAX);
         for at in 0..count {
-            self.columns.insert((range, at as i16 + 1), first.plus(at));
+            self.column_slots.insert((range, at as i16 + 1), first.plus(at));
         }
         range
     }
 
     /// Makes the child node compute its values into the ModifyTable node's slots.
-    fn connect_source(
+    fn project_source_into_slots(
         &mut self,
         node: &mut ModifyTable,
         target: &ModifyTarget,
@@ -210,11 +231,12 @@ impl Builder<'_> {
                 .collect();
             // A literal that the plan cache has made a parameter must still fail before a sequence is advanced.
             outputs.sort_by_key(|(expr, _)| properties::is_volatile(expr) || !properties::is_immutable(expr));
-            return self.project_row(child, outputs);
+            return self.add_output_projection(child, outputs);
         }
         let view_row =
             level.targets.iter().rfind(|entry| entry.junk && target.write_info.relation.kind == 'v');
-        node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
+        node.ctid =
+            Some(if view_row.is_some() { self.new_slot() } else { self.column_slot(target.range, -1) });
         // DELETE returns the row as it was.
         node.old_row = Some(RowSlots(if node.operation == CommandType::Delete {
             target.new_row
@@ -224,17 +246,17 @@ impl Builder<'_> {
         let mut outputs = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
             let slot = self.new_slot();
-            node.assigned.push((entry.target_attno, slot));
+            node.assigned_columns.push((entry.target_attno, slot));
             outputs.push((entry.expr.clone(), slot));
         }
         if let Some(row) = view_row {
             // A view's row has no ctid and is never rechecked, so the whole row is passed instead.
             outputs.extend(node.ctid.map(|slot| (row.expr.clone(), slot)));
-            return self.project_row(child, outputs);
+            return self.add_output_projection(child, outputs);
         }
-        self.project_row(child, outputs)?;
-        self.describe_row(child, ProjectionKind::Row, source_columns(level, target.range));
-        node.recheck = self.mark_rows(level, child);
+        self.add_output_projection(child, outputs)?;
+        self.describe_last_projection(child, ProjectionKind::Row, merge_source_columns(level, target.range));
+        node.recheck = self.add_row_marks(level, child);
         Ok(())
     }
 
@@ -245,13 +267,13 @@ impl Builder<'_> {
         target: &ModifyTarget,
     ) -> PgResult<()> {
         let rules = target.write_info.clone();
-        node.condition = self.copy_filter(target.new_range)?;
-        node.partition_check = self.partition_filter(target)?;
-        for (attno, expr) in &rules.generated {
+        node.copy_condition = self.compile_copy_condition(target.new_range)?;
+        node.partition_check = self.compile_partition_check(target)?;
+        for (attno, expr) in &rules.generated_columns {
             let column = &target.desc.attrs[*attno as usize - 1];
             if column.is_virtual() && column.not_null {
                 let value = self.map_to_new_row(expr, target)?;
-                node.not_null_virtuals.push((*attno, self.compile(&value)?));
+                node.not_null_virtual_columns.push((*attno, self.compile(&value)?));
             }
             let expr = match column.is_virtual() {
                 // A virtual column is stored as NULL, even if a trigger assigned it a value.
@@ -260,7 +282,7 @@ impl Builder<'_> {
             };
             let slot = target.new_row.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
-            node.generated.append(program);
+            node.generated_columns_program.append(program);
         }
         if let Some(types) = rules.retyped_field {
             let [old, new] = types.map(|oid| self.ctx.env.type_name(oid, -1));
@@ -272,7 +294,7 @@ impl Builder<'_> {
             node.checks.push((name.clone(), self.compile(&expr)?));
         }
         for index in rules.indexes.iter().filter(|index| index.live) {
-            mark_index_columns(index, &mut node.indexed, &mut node.referenceable);
+            mark_index_columns(index, &mut node.is_column_indexed, &mut node.is_column_referenceable);
         }
         for index in rules.indexes.iter().filter(|index| index.ready) {
             let mut program = Program::default();
@@ -301,7 +323,10 @@ impl Builder<'_> {
     }
 
     /// Compiles the partition constraint over the new row.
-    pub(crate) fn partition_filter(&mut self, target: &ModifyTarget) -> PgResult<Option<Value>> {
+    pub(crate) fn compile_partition_check(
+        &mut self,
+        target: &ModifyTarget,
+    ) -> PgResult<Option<CompiledValue>> {
         let condition = match target.write_info.partition_constraint.as_slice() {
             [] => return Ok(None),
             [only] => only.clone(),
@@ -312,7 +337,7 @@ impl Builder<'_> {
     }
 
     /// Compiles the WHERE condition of COPY FROM over the new row.
-    fn copy_filter(&mut self, new_range: usize) -> PgResult<Option<Value>> {
+    fn compile_copy_condition(&mut self, new_range: usize) -> PgResult<Option<CompiledValue>> {
         let Some(condition) = self.copy_condition.take() else { return Ok(None) };
         let condition = self.map_to_row(&condition, new_range)?;
         self.compile(&condition).map(Some)
@@ -333,14 +358,14 @@ impl Builder<'_> {
     /// Rewrites an expression over a table's row (range-table entry 0) to refer to `range`, and folds it.
     pub(crate) fn map_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
-        self.replace_row(&mut expr, 0, range);
+        self.redirect_range_references(&mut expr, 0, range);
         self.fold(&mut expr)?;
         Ok(expr)
     }
 
     /// Redirects the references from one range-table entry to another. A whole-row reference becomes a row constructor.
-    pub(crate) fn replace_row(&mut self, expr: &mut Expr, from: usize, to: usize) {
-        let columns = self.ranges[to].columns.clone();
+    pub(crate) fn redirect_range_references(&mut self, expr: &mut Expr, from: usize, to: usize) {
+        let columns = self.ranges[to].column_types.clone();
         crate::planner::inspect::replace_vars(expr, &mut |var| {
             if var.rt != from {
                 return None;
@@ -359,13 +384,13 @@ impl Builder<'_> {
     }
 
     /// Compiles ON CONFLICT for one table. The clause's expressions refer to the range-table entry `item`.
-    pub(crate) fn conflict(
+    pub(crate) fn compile_on_conflict(
         &mut self,
         conflict: OnConflict,
         item: usize,
         target: &ModifyTarget,
         node: &mut ModifyTable,
-    ) -> PgResult<Conflict> {
+    ) -> PgResult<OnConflictPlan> {
         let arbiters = conflict
             .arbiter_indexes
             .iter()
@@ -378,7 +403,7 @@ impl Builder<'_> {
             .collect::<PgResult<Vec<usize>>>()?;
         let arbiters = with_equivalent_indexes(&arbiters, &node.indexes);
         if !conflict.do_update {
-            return Ok(Conflict { arbiters, update: None });
+            return Ok(OnConflictPlan { arbiters, update: None });
         }
         let count = target.desc.len();
         let excluded = self.new_slots(count);
@@ -389,36 +414,46 @@ impl Builder<'_> {
         let old_range = self.add_row_range(target.range, old_row, count);
         let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
             if let Some(range) = conflict.excluded_rt {
-                builder.replace_row(&mut expr, range, excluded_range);
+                builder.redirect_range_references(&mut expr, range, excluded_range);
             }
-            builder.replace_row(&mut expr, item, old_range);
+            builder.redirect_range_references(&mut expr, item, old_range);
             Ok(expr)
         };
         let condition = match &conflict.where_clause {
             None => None,
             Some(expr) => {
                 let mut conjuncts = Vec::new();
-                crate::planner::conditions::clause::conjuncts(rewrite(self, expr.clone())?, &mut conjuncts);
+                crate::planner::conditions::clause::split_conjuncts(
+                    rewrite(self, expr.clone())?,
+                    &mut conjuncts,
+                );
                 self.compile_filter(&conjuncts)?
             }
         };
-        let (mut assigned, mut values) = (Vec::new(), Vec::new());
+        let (mut assigned_columns, mut values) = (Vec::new(), Vec::new());
         for entry in &conflict.set {
             values.push(rewrite(self, entry.expr.clone())?);
-            assigned.push((entry.target_attno, self.new_slot()));
+            assigned_columns.push((entry.target_attno, self.new_slot()));
         }
-        let set = self.compile_all_into(values.iter().zip(assigned.iter().map(|(_, slot)| *slot)))?;
-        let system = self.system_columns(old_range);
-        Ok(Conflict {
+        let assignment_program =
+            self.compile_all_into(values.iter().zip(assigned_columns.iter().map(|(_, slot)| *slot)))?;
+        let system_columns = self.system_columns(old_range);
+        Ok(OnConflictPlan {
             arbiters,
-            update: Some(ConflictUpdate { excluded: RowSlots(excluded), system, condition, set, assigned }),
+            update: Some(ConflictUpdate {
+                excluded: RowSlots(excluded),
+                system_columns,
+                condition,
+                assignment_program,
+                assigned_columns,
+            }),
         })
     }
 
     /// Returns the system columns of a row's range-table entry that compiled expressions read.
     fn system_columns(&self, range: usize) -> Vec<(i16, Slot)> {
         let mut found: Vec<(i16, Slot)> = self
-            .columns
+            .column_slots
             .iter()
             .filter(|((of, attno), _)| {
                 *of == range && AttributeKind::from_attno(*attno) == AttributeKind::System
@@ -430,7 +465,7 @@ impl Builder<'_> {
     }
 
     /// Compiles RETURNING and creates the ModifyTable node.
-    fn returning(
+    fn create_node_with_returning(
         &mut self,
         mut node: ModifyTable,
         returning: Vec<TargetEntry>,
@@ -439,48 +474,50 @@ impl Builder<'_> {
         estimate: Estimate,
     ) -> PgResult<TopPlan> {
         let visible: Vec<TargetEntry> = returning.into_iter().filter(|entry| !entry.junk).collect();
-        let first_column = self.new_slots(visible.len());
+        let first_column_slot = self.new_slots(visible.len());
         let mut columns = Vec::with_capacity(visible.len());
-        let (mark, mut output) = (self.subplan_mark(), Vec::with_capacity(visible.len()));
+        let (mark, mut output) = (self.compiled_subplan_count(), Vec::with_capacity(visible.len()));
         let mut program = Program::default();
         for (at, entry) in visible.into_iter().enumerate() {
             let ty = entry.expr.ty();
             let mut expr = entry.expr;
-            self.replace_row(&mut expr, target.range, target.new_range);
-            self.expand_returned_rows(&mut expr, returned);
-            let step = self.compile_into(&expr, first_column.plus(at))?;
+            self.redirect_range_references(&mut expr, target.range, target.new_range);
+            self.expand_old_and_new_rows(&mut expr, returned);
+            let step = self.compile_into(&expr, first_column_slot.plus(at))?;
             program.append(step);
-            columns.push(OutputColumn { name: entry.name, ty, origin: entry.origin });
-            output.push((expr, first_column.plus(at)));
+            columns.push(OutputColumn { name: entry.name, ty, source_column: entry.origin });
+            output.push((expr, first_column_slot.plus(at)));
         }
-        self.name_subplans(output.iter_mut().map(|(expr, _)| expr), mark);
-        node.returned = self.returned_slots(returned, target);
-        node.returning_system = self.system_columns(target.new_range);
-        for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
-            table.node.returning_system = node.returning_system.clone();
-            table.node.returned = node.returned.for_table(&target.desc, &table.node.write_info.desc);
+        self.replace_sublinks_with_subplans(output.iter_mut().map(|(expr, _)| expr), mark);
+        node.returning_slots = self.returning_slots(returned, target);
+        node.returning_system_columns = self.system_columns(target.new_range);
+        for table in node.target_tree.iter_mut().flat_map(|tree| &mut tree.tables) {
+            table.node.returning_system_columns = node.returning_system_columns.clone();
+            table.node.returning_slots =
+                node.returning_slots.for_table(&target.desc, &table.node.write_info.desc);
         }
         for leaf in node.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
-            leaf.node.returning_system = node.returning_system.clone();
-            leaf.node.returned = node.returned.for_table(&target.desc, &leaf.node.write_info.desc);
+            leaf.node.returning_system_columns = node.returning_system_columns.clone();
+            leaf.node.returning_slots =
+                node.returning_slots.for_table(&target.desc, &leaf.node.write_info.desc);
         }
         let id = self.add_node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);
-        slot.project = program;
-        slot.output.extend((!output.is_empty()).then(|| Projection::new(ProjectionKind::Row, output)));
+        slot.projection_program = program;
+        slot.projections.extend((!output.is_empty()).then(|| Projection::new(ProjectionKind::Row, output)));
         slot.estimate = Estimate { rows: if columns.is_empty() { 0.0 } else { estimate.rows }, ..estimate };
-        Ok(TopPlan { root: id, columns, first_column })
+        Ok(TopPlan { root: id, columns, first_column_slot })
     }
 
     /// Plans a data-modifying WITH query.
     pub(crate) fn plan_modifying_cte(&mut self, number: usize, name: Arc<str>, query: Query) -> PgResult<()> {
         let command = query.command;
         let top = self.plan_modify(query, false)?;
-        let columns = (0..top.columns.len()).map(|at| top.first_column.plus(at)).collect();
+        let columns = (0..top.columns.len()).map(|at| top.first_column_slot.plus(at)).collect();
         let estimate = self.nodes[top.root.index()].estimate;
         let state = &mut self.ctes[number];
-        (state.rows, state.width, state.total_cost) = (estimate.rows, estimate.width, estimate.total);
-        state.plan = Some(CtePlan { name, root: top.root, columns, command, external: SlotSet::new() });
+        (state.rows, state.width, state.total_cost) = (estimate.rows, estimate.width, estimate.total_cost);
+        state.plan = Some(CtePlan { name, root: top.root, columns, command, external_slots: SlotSet::new() });
         Ok(())
     }
 
@@ -491,23 +528,24 @@ impl Builder<'_> {
             locks.push(RowLock {
                 range: mark.rt,
                 relid,
-                ctid: self.column(mark.rt, -1),
+                ctid: self.column_slot(mark.rt, -1),
                 strength: mark.strength,
                 wait: mark.wait,
-                tree: self.tree_members(mark.rt),
+                tree_members: self.tree_members(mark.rt),
             });
         }
-        let recheck = self.mark_rows(level, child);
+        let recheck = self.add_row_marks(level, child);
         Ok(self.add_node(NodeKind::LockRows(LockRows { child, locks, recheck })))
     }
 }
 
-/// Returns the columns that MERGE's clauses read from other relations than the target, for [`Projection::hidden`].
-fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
+/// Returns the columns that MERGE's clauses read from other relations than the target, for
+/// [`Projection::hidden_targets`].
+fn merge_source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
     let mut columns = Vec::new();
-    for step in &level.merge {
+    for step in &level.merge_clauses {
         for expr in step.condition.iter().chain(step.assigned.iter().map(|entry| &entry.expr)) {
-            crate::planner::inspect::each_var(expr, &mut |var| {
+            crate::planner::inspect::for_each_var(expr, &mut |var| {
                 columns.extend((var.rt != target).then_some((usize::MAX, Expr::Var(*var))));
             });
         }
@@ -518,7 +556,7 @@ fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
 /// Marks the columns that an index depends on.
 fn mark_index_columns(index: &IndexInfo, indexed: &mut [bool], referable: &mut [bool]) {
     let mut note = |expr: &Expr| {
-        crate::planner::inspect::each_var(expr, &mut |var| match var.attno {
+        crate::planner::inspect::for_each_var(expr, &mut |var| match var.attno {
             0 => indexed.fill(true),
             attno if attno > 0 => indexed[attno as usize - 1] = true,
             _ => {}
@@ -530,7 +568,8 @@ fn mark_index_columns(index: &IndexInfo, indexed: &mut [bool], referable: &mut [
     for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.attno > 0) {
         let attribute = column.attno as usize - 1;
         indexed[attribute] = true;
-        referable[attribute] |= (index.unique || index.period.is_some()) && plain && at < index.key_columns;
+        referable[attribute] |=
+            (index.unique || index.period_names.is_some()) && plain && at < index.key_column_count;
     }
 }
 
@@ -546,13 +585,14 @@ fn with_equivalent_indexes(arbiters: &[usize], indexes: &[IndexMaintenance]) -> 
 /// Whether both are unique indexes that reject the same rows at the same time.
 fn enforce_same_constraint(one: &IndexInfo, other: &IndexInfo) -> bool {
     let kind =
-        |index: &IndexInfo| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);
-    let key = |column: &IndexColumn| (column.attno, column.text.clone(), column.family, column.collation);
+        |index: &IndexInfo| (index.unique, index.immediate, index.nulls_not_distinct, index.key_column_count);
+    let key =
+        |column: &IndexColumn| (column.attno, column.expr_text.clone(), column.family, column.collation);
     one.unique
         && kind(one) == kind(other)
-        && one.columns.iter().zip(&other.columns).take(one.key_columns).all(|(a, b)| key(a) == key(b))
+        && one.columns.iter().zip(&other.columns).take(one.key_column_count).all(|(a, b)| key(a) == key(b))
         && match (&one.predicate, &other.predicate) {
-            (Some(a), Some(b)) => redoubt_analyze::equal::same(a, b),
+            (Some(a), Some(b)) => redoubt_analyze::equal::exprs_equal(a, b),
             (a, b) => a.is_none() && b.is_none(),
         }
 }

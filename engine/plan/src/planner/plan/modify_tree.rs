@@ -19,25 +19,29 @@ impl Builder<'_> {
     pub(crate) fn tree_members(&mut self, item: usize) -> Option<TreeMembers> {
         let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
             RangeKind::Relation { relid, .. }
-                if entry.parent == Some(item) && self.inherited.contains_key(&range) =>
+                if entry.parent == Some(item) && self.child_columns.contains_key(&range) =>
             {
                 Some((range, relid))
             }
             _ => None,
         };
         let tables: Vec<_> = self.ranges.iter().enumerate().filter_map(member).collect();
-        (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column(item, TABLEOID), tables })
+        (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column_slot(item, TABLEOID), tables })
     }
 
     /// Builds a ModifyTable node for each member table of the target that the plan reads.
-    pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &ModifyTarget) -> PgResult<TargetTree> {
-        let tableoid = self.column(target.range, TABLEOID);
+    pub(crate) fn build_target_tree(
+        &mut self,
+        root: &ModifyTable,
+        target: &ModifyTarget,
+    ) -> PgResult<TargetTree> {
+        let tableoid = self.column_slot(target.range, TABLEOID);
         let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
         let moves = self.is_partitioned(target.range) && self.needs_routing(root, target)?;
         let mut targets = Vec::with_capacity(tables.len());
         for (range, _) in tables {
-            if self.nodes.iter().any(|node| crate::explain::range_of(&node.kind) == Some(range)) {
-                targets.push(self.tree_target(root, target, range, moves)?);
+            if self.nodes.iter().any(|node| crate::explain::node_range(&node.kind) == Some(range)) {
+                targets.push(self.build_member_target(root, target, range, moves)?);
             }
         }
         Ok(TargetTree { tableoid, tables: targets })
@@ -53,13 +57,15 @@ impl Builder<'_> {
     pub(crate) fn needs_routing(&mut self, node: &ModifyTable, target: &ModifyTarget) -> PgResult<bool> {
         match node.operation {
             CommandType::Insert => Ok(true),
-            CommandType::Merge if node.merge.iter().any(|when| when.command == MergeCommand::Insert) => {
+            CommandType::Merge
+                if node.merge_clauses.iter().any(|when| when.command == MergeCommand::Insert) =>
+            {
                 Ok(true)
             }
             CommandType::Update | CommandType::Merge => {
                 // If the target is itself a partition, rows must also stay within its own bound.
                 Ok(!target.write_info.partition_constraint.is_empty()
-                    || self.assigns_key(target.relid, node, target)?
+                    || self.assigns_partition_key(target.relid, node, target)?
                     || self.has_before_update_triggers(target.range)?)
             }
             _ => Ok(false),
@@ -77,39 +83,41 @@ impl Builder<'_> {
         Ok(false)
     }
 
-    fn assigns_key(&self, table: Oid, node: &ModifyTable, target: &ModifyTarget) -> PgResult<bool> {
+    fn assigns_partition_key(&self, table: Oid, node: &ModifyTable, target: &ModifyTarget) -> PgResult<bool> {
         let facts = self.ctx.catalog.partition_info(table)?;
         let mut found = false;
         for column in &facts.key.columns {
-            crate::planner::inspect::each_var(&column.expr, &mut |var| {
+            crate::planner::inspect::for_each_var(&column.expr, &mut |var| {
                 let name = var.attno.checked_sub(1).and_then(|at| facts.desc.attrs.get(at as usize));
                 let attno =
                     name.and_then(|column| target.desc.position(&column.name)).map(|at| at as i16 + 1);
-                found |= var.attno == 0 || node.assigned.iter().any(|(assigned, _)| Some(*assigned) == attno);
+                found |= var.attno == 0
+                    || node.assigned_columns.iter().any(|(assigned, _)| Some(*assigned) == attno);
             });
         }
         for partition in facts.partitions.iter().filter(|partition| partition.relkind == 'p') {
-            found = found || self.assigns_key(partition.relid, node, target)?;
+            found = found || self.assigns_partition_key(partition.relid, node, target)?;
         }
         Ok(found)
     }
 
-    fn tree_target(
+    fn build_member_target(
         &mut self,
         root: &ModifyTable,
         target: &ModifyTarget,
         range: usize,
         moves: bool,
     ) -> PgResult<TreeTarget> {
-        let own = self.target_at(range)?;
+        let own = self.modify_target_for_range(range)?;
         let mut node = ModifyTable::for_table(&own, root);
         node.error_columns = error_columns(&target.desc, &own);
-        let columns = &self.inherited[&range];
-        for (attno, slot) in &root.assigned {
+        let columns = &self.child_columns[&range];
+        for (attno, slot) in &root.assigned_columns {
             let attno = columns.child_attno(*attno);
-            node.assigned.push((attno.ok_or_else(|| PgError::internal("a table lacks a column"))?, *slot));
+            node.assigned_columns
+                .push((attno.ok_or_else(|| PgError::internal("a table lacks a column"))?, *slot));
         }
-        let returned = match root.reads_modified_rows() || moves {
+        let returning_copies = match root.reads_modified_rows() || moves {
             true => common_column_slots(&own.desc, own.new_row, &target.desc, target.new_row),
             false => Vec::new(),
         };
@@ -120,6 +128,6 @@ impl Builder<'_> {
                 node.partition_check = None;
             }
         }
-        Ok(TreeTarget { node, returned })
+        Ok(TreeTarget { node, returning_copies })
     }
 }

@@ -2,19 +2,19 @@
 
 use super::modify::ModifyTarget;
 use crate::builder::{Builder, column_var};
-use crate::modify::ReturnedSlots;
+use crate::modify::ReturningSlots;
 use crate::planner::inspect;
-use redoubt_analyze::null_unless_present;
+use redoubt_analyze::null_unless_row_present;
 use redoubt_analyze::query::{Expr, Query, ReturningRelation, RteKind};
 use redoubt_functions::TupleDesc;
 
 impl Builder<'_> {
-    pub(crate) fn returned_ranges(
+    pub(crate) fn returning_ranges(
         &self,
         query: &Query,
         target: &ModifyTarget,
     ) -> Vec<(usize, ReturningRelation)> {
-        let entries = (target.range - self.local_index[target.range]..).zip(&query.rtable);
+        let entries = (target.range - self.local_range_indexes[target.range]..).zip(&query.rtable);
         let ranges = entries.filter_map(|(range, entry)| match entry.kind {
             RteKind::Returned(row) => Some((range, row)),
             _ => None,
@@ -23,12 +23,12 @@ impl Builder<'_> {
     }
 
     /// Expands whole-row references to OLD and NEW into rows of their columns.
-    pub(crate) fn expand_returned_rows(&self, expr: &mut Expr, returned: &[(usize, ReturningRelation)]) {
+    pub(crate) fn expand_old_and_new_rows(&self, expr: &mut Expr, returned: &[(usize, ReturningRelation)]) {
         inspect::replace_vars(expr, &mut |var| {
             returned.iter().find(|(range, _)| (*range, 0) == (var.rt, var.attno))?;
-            let columns = (1..).zip(&self.ranges[var.rt].columns);
+            let columns = (1..).zip(&self.ranges[var.rt].column_types);
             let fields = columns.map(|(attno, ty)| column_var(var.rt, attno, *ty)).collect();
-            Some(null_unless_present(
+            Some(null_unless_row_present(
                 var.rt,
                 0,
                 Expr::Row { fields, ty: Expr::Var(*var).ty(), names: Vec::new() },
@@ -37,19 +37,21 @@ impl Builder<'_> {
     }
 
     /// Returns the slots that the compiled RETURNING list reads.
-    pub(crate) fn returned_slots(
+    pub(crate) fn returning_slots(
         &mut self,
         returned: &[(usize, ReturningRelation)],
         target: &ModifyTarget,
-    ) -> ReturnedSlots {
-        let mut slots = ReturnedSlots::default();
+    ) -> ReturningSlots {
+        let mut slots = ReturningSlots::default();
         for &(range, row) in returned {
-            let own = self.columns.iter().filter(|((of, _), _)| *of == range);
+            let own = self.column_slots.iter().filter(|((of, _), _)| *of == range);
             for (attno, slot) in Vec::from_iter(own.map(|((_, attno), slot)| (*attno, *slot))) {
                 match row {
                     ReturningRelation::Old => slots.old.push((attno, slot)),
-                    ReturningRelation::New => slots.new.push((self.column(target.new_range, attno), slot)),
-                    ReturningRelation::MergeAction => slots.action = Some(slot),
+                    ReturningRelation::New => {
+                        slots.new.push((self.column_slot(target.new_range, attno), slot))
+                    }
+                    ReturningRelation::MergeAction => slots.merge_action = Some(slot),
                 }
             }
         }
@@ -57,21 +59,21 @@ impl Builder<'_> {
     }
 }
 
-impl ReturnedSlots {
+impl ReturningSlots {
     /// Returns the slots that one member table of an inheritance tree fills.
-    pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturnedSlots {
+    pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturningSlots {
         let old = self.old.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
             Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),
             Err(_) => Some((attno, slot)),
         });
-        ReturnedSlots { old: old.collect(), ..ReturnedSlots::default() }
+        ReturningSlots { old: old.collect(), ..ReturningSlots::default() }
     }
 
-    pub(crate) fn written(&self) -> impl Iterator<Item = crate::slot::Slot> {
+    pub(crate) fn written_slots(&self) -> impl Iterator<Item = crate::slot::Slot> {
         self.old
             .iter()
             .map(|(_, slot)| *slot)
             .chain(self.new.iter().map(|(_, slot)| *slot))
-            .chain(self.action)
+            .chain(self.merge_action)
     }
 }

@@ -17,18 +17,18 @@ use redoubt_functions::{Oid, TupleDesc, types};
 
 impl Builder<'_> {
     /// Builds the routing of a partitioned table's new rows to its partitions. `row` holds the values of an INSERT.
-    pub(crate) fn routing(
+    pub(crate) fn build_routing(
         &mut self,
         root: &ModifyTable,
         target: &ModifyTarget,
         row: &[TargetEntry],
     ) -> PgResult<Routing> {
         let mut leaves = Vec::new();
-        let router = self.router(root, target, target.relid, row, &mut leaves)?;
+        let router = self.build_router(root, target, target.relid, row, &mut leaves)?;
         Ok(Routing { router, leaves })
     }
 
-    fn router(
+    fn build_router(
         &mut self,
         root: &ModifyTable,
         target: &ModifyTarget,
@@ -38,7 +38,7 @@ impl Builder<'_> {
     ) -> PgResult<Router> {
         let facts = self.ctx.catalog.partition_info(relid)?;
         let PartitionInfo { name, desc, key, .. } = &*facts;
-        let (partitions, lookup) = match self.only_partition(&facts, target, row) {
+        let (partitions, lookup) = match self.constant_target_partition(&facts, target, row) {
             Some(at) => (&facts.partitions[at..=at], facts.lookup.with_single_partition()),
             None => (&facts.partitions[..], facts.lookup.clone()),
         };
@@ -53,7 +53,7 @@ impl Builder<'_> {
             let value = self.compile(&expr)?;
             program.append(value.program);
             let hash = match key.strategy {
-                crate::partition::PartitionStrategy::Hash => Some(self.partition_hash(column)?),
+                crate::partition::PartitionStrategy::Hash => Some(self.partition_hash_function(column)?),
                 _ => None,
             };
             let attno = if let Expr::Var(var) = &column.expr { var.attno } else { 0 };
@@ -68,7 +68,7 @@ impl Builder<'_> {
         let mut targets = Vec::with_capacity(partitions.len());
         for partition in partitions {
             targets.push(match partition.relkind {
-                'p' => RouterTarget::Subpartitioned(Box::new(self.router(
+                'p' => RouterTarget::Subpartitioned(Box::new(self.build_router(
                     root,
                     target,
                     partition.relid,
@@ -76,7 +76,7 @@ impl Builder<'_> {
                     leaves,
                 )?)),
                 _ => {
-                    let leaf = self.routed_table(root, target, partition.clone())?;
+                    let leaf = self.build_routed_table(root, target, partition.clone())?;
                     leaves.push(leaf);
                     RouterTarget::Leaf(leaves.len() - 1)
                 }
@@ -87,7 +87,7 @@ impl Builder<'_> {
 
     /// Returns the partition that all rows go to, if their key is constant. The other partitions then need not be
     /// opened or locked.
-    fn only_partition(
+    fn constant_target_partition(
         &self,
         facts: &PartitionInfo,
         target: &ModifyTarget,
@@ -111,19 +111,19 @@ impl Builder<'_> {
                 }
                 _ if crate::planner::conditions::pruning::has_parameter(value)
                     && properties::is_immutable(value)
-                    && !redoubt_analyze::visit::any(value, &mut |node, _| varies(node)) => {}
+                    && !redoubt_analyze::visit::any_node(value, &mut |node, _| varies(node)) => {}
                 _ => return None,
             }
         }
         if key.len() < facts.key.columns.len() {
-            self.prunable_partitions.update(|count| count + facts.partitions.len());
+            self.prunable_partition_count.update(|count| count + facts.partitions.len());
             return None;
         }
-        facts.lookup.find(&key, 0)
+        facts.lookup.find_partition(&key, 0)
     }
 
     /// Adds ON CONFLICT to each partition. A partition uses its own indexes that are attached to the arbiter indexes.
-    pub(crate) fn route_conflicts(
+    pub(crate) fn add_on_conflict_to_partitions(
         &mut self,
         conflict: &OnConflict,
         target: &ModifyTarget,
@@ -152,20 +152,20 @@ impl Builder<'_> {
                 write_info,
             };
             if conflict.do_update {
-                renumber_clause(&mut clause, target, &own.desc)?;
+                map_on_conflict_to_partition(&mut clause, target, &own.desc)?;
                 // The updated row may no longer belong to this partition.
-                node.partition_check = self.partition_filter(&own)?;
+                node.partition_check = self.compile_partition_check(&own)?;
             }
-            node.conflict = Some(self.conflict(clause, target.range, &own, node)?);
+            node.on_conflict = Some(self.compile_on_conflict(clause, target.range, &own, node)?);
         }
         Ok(())
     }
 
-    fn partition_hash(
+    fn partition_hash_function(
         &mut self,
         column: &crate::partition::PartitionColumn,
-    ) -> PgResult<(redoubt_functions::ScalarFn, crate::program::SiteId)> {
-        let function = self.ctx.catalog.extended_hash(column.family, column.class_type)?;
+    ) -> PgResult<(redoubt_functions::ScalarFn, crate::program::CallSiteId)> {
+        let function = self.ctx.catalog.extended_hash_function(column.family, column.opclass_input_type)?;
         let (function, proc_oid) = function
             .ok_or_else(|| PgError::unsupported("partitioning by hash codes of a type without them"))?;
         let site = self.add_call_site(CallSite {
@@ -181,7 +181,7 @@ impl Builder<'_> {
     }
 
     /// Builds the INSERT into one partition.
-    fn routed_table(
+    fn build_routed_table(
         &mut self,
         root: &ModifyTable,
         target: &ModifyTarget,
@@ -191,7 +191,7 @@ impl Builder<'_> {
         let entry = PlanRange {
             alias: partition_alias(self, target.range),
             column_names: partition.desc.attrs.iter().map(|attr| attr.name.clone()).collect(),
-            columns: (1..=partition.desc.len() as i16)
+            column_types: (1..=partition.desc.len() as i16)
                 .map(|attno| crate::metadata::column_type(&partition.desc, attno))
                 .collect(),
             kind: RangeKind::Relation {
@@ -203,8 +203,8 @@ impl Builder<'_> {
             parent: Some(target.range),
         };
         self.ranges.push(entry);
-        self.local_index.push(usize::MAX);
-        let own = self.target_at(range)?;
+        self.local_range_indexes.push(usize::MAX);
+        let own = self.modify_target_for_range(range)?;
         let mut node = ModifyTable::for_table(&own, root);
         node.operation = CommandType::Insert;
         self.compile_row_checks(&mut node, &own)?;
@@ -214,11 +214,11 @@ impl Builder<'_> {
             node.partition_check = None;
         }
         let input_slots = common_column_slots(&target.desc, target.new_row, &own.desc, own.new_row);
-        let returned = match root.reads_modified_rows() {
+        let returning_copies = match root.reads_modified_rows() {
             true => input_slots.iter().map(|(from, to)| (*to, *from)).collect(),
             false => Vec::new(),
         };
-        Ok(RoutedTable { node, input_slots, returned })
+        Ok(RoutedTable { node, input_slots, returning_copies })
     }
 }
 
@@ -236,7 +236,11 @@ pub(crate) fn error_columns(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot
 }
 
 /// Rewrites DO UPDATE, which refers to the columns of the statement's target, to refer to a partition's columns.
-fn renumber_clause(clause: &mut OnConflict, target: &ModifyTarget, own: &TupleDesc) -> PgResult<()> {
+fn map_on_conflict_to_partition(
+    clause: &mut OnConflict,
+    target: &ModifyTarget,
+    own: &TupleDesc,
+) -> PgResult<()> {
     let place = |attno: i16| {
         let name = &target.desc.attrs.get(attno.checked_sub(1)? as usize)?.name;
         own.position(name).map(|at| at as i16 + 1)
@@ -305,8 +309,8 @@ impl ModifyTable {
             ctid: root.ctid,
             old_row: Some(RowSlots(own.new_row)),
             root_write_info: Some(root.write_info.clone()),
-            returning: root.returning,
-            sets_tag: root.sets_tag,
+            has_returning: root.has_returning,
+            sets_command_tag: root.sets_command_tag,
             ..ModifyTable::new(own, root.child, root.operation)
         }
     }
@@ -321,30 +325,30 @@ impl ModifyTable {
             ctid: None,
             new_row: RowSlots(own.new_row),
             old_row: None,
-            assigned: Vec::new(),
+            assigned_columns: Vec::new(),
             write_info: own.write_info.clone(),
             root_write_info: None,
-            generated: Program::default(),
-            not_null_virtuals: Vec::new(),
-            condition: None,
-            reads_earlier_rows: false,
+            generated_columns_program: Program::default(),
+            not_null_virtual_columns: Vec::new(),
+            copy_condition: None,
+            may_read_copied_rows: false,
             partition_check: None,
             checks: Vec::new(),
             view_checks: Vec::new(),
             policy_checks: Vec::new(),
             indexes: Vec::new(),
-            indexed: vec![false; own.desc.len()],
-            unread: Vec::new(),
-            referenceable: vec![false; own.desc.len()],
-            conflict: None,
-            merge: Vec::new(),
-            has_source: None,
-            returned: Default::default(),
-            returning: false,
-            returning_system: Vec::new(),
-            sets_tag: false,
+            is_column_indexed: vec![false; own.desc.len()],
+            is_column_unread: Vec::new(),
+            is_column_referenceable: vec![false; own.desc.len()],
+            on_conflict: None,
+            merge_clauses: Vec::new(),
+            source_row_test: None,
+            returning_slots: Default::default(),
+            has_returning: false,
+            returning_system_columns: Vec::new(),
+            sets_command_tag: false,
             recheck: Default::default(),
-            tree: None,
+            target_tree: None,
             error_columns: Vec::new(),
             routing: None,
         }

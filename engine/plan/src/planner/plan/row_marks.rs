@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 const CTID: i16 = -1;
 
 /// A scan node and its range-table entry.
-type Scan = (NodeId, usize);
+type ScanAndRange = (NodeId, usize);
 
 /// The position of a node relative to the outer and anti joins above it.
 #[derive(Clone, Copy, PartialEq)]
@@ -27,22 +27,24 @@ enum JoinSide {
     Nullable,
     /// The node is on the preserved side of a join that is itself within a nullable side. A recheck must use only the
     /// marked row, because it cannot see the matches of any other row.
-    Fixed,
+    PreservedWithinNullable,
 }
 
 impl JoinSide {
     fn for_input(self, kind: &NodeKind, place: usize) -> JoinSide {
         let join = match kind {
-            NodeKind::NestedLoop(node) => node.join,
-            NodeKind::HashJoin(node) => node.join,
-            NodeKind::MergeJoin(node) => node.join,
+            NodeKind::NestedLoop(node) => node.join_type,
+            NodeKind::HashJoin(node) => node.join_type,
+            NodeKind::MergeJoin(node) => node.join_type,
             _ => return self,
         };
         match (self, join, place) {
             (_, JoinType::Inner | JoinType::Semi, _) => self,
-            (JoinSide::Fixed, ..) | (_, JoinType::Full, _) => JoinSide::Fixed,
+            (JoinSide::PreservedWithinNullable, ..) | (_, JoinType::Full, _) => {
+                JoinSide::PreservedWithinNullable
+            }
             (_, JoinType::Left | JoinType::Anti, 1) | (_, JoinType::Right, 0) => JoinSide::Nullable,
-            (JoinSide::Nullable, ..) => JoinSide::Fixed,
+            (JoinSide::Nullable, ..) => JoinSide::PreservedWithinNullable,
             (JoinSide::Preserved, ..) => JoinSide::Preserved,
         }
     }
@@ -50,12 +52,18 @@ impl JoinSide {
 
 impl Builder<'_> {
     /// Creates a row mark for every FROM item that `input` scans.
-    pub(crate) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
-        let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
+    pub(crate) fn add_row_marks(&mut self, level: &Level, input: NodeId) -> Recheck {
+        let mut items: BTreeMap<usize, Vec<ScanAndRange>> = BTreeMap::new();
         let mut searchable = RelSet::new();
         // MERGE acts once for each row of its source, so the marked rows must not be replaced.
-        let mut open =
-            vec![(input, if level.merge.is_empty() { JoinSide::Preserved } else { JoinSide::Fixed })];
+        let mut open = vec![(
+            input,
+            if level.merge_clauses.is_empty() {
+                JoinSide::Preserved
+            } else {
+                JoinSide::PreservedWithinNullable
+            },
+        )];
         while let Some((id, side)) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
             let Some(range) = kind.scanned_range().filter(|_| !self.is_rerun_by_recheck(level, kind)) else {
@@ -64,15 +72,19 @@ impl Builder<'_> {
                 continue;
             };
             items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range));
-            if side != JoinSide::Fixed && self.repeatable_unions.contains(range) {
+            if side != JoinSide::PreservedWithinNullable && self.repeatable_unions.contains(range) {
                 searchable.insert(range);
             }
         }
         let marks = items
             .iter()
-            .map(|(&item, scans)| self.mark_item(item, scans, searchable.contains(item)))
+            .map(|(&item, scans)| self.create_row_mark(item, scans, searchable.contains(item)))
             .collect();
-        Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
+        Recheck {
+            marks,
+            written_slots: Default::default(),
+            rechecks_all_rows: self.ctx.settings.rechecks_all_rows,
+        }
     }
 
     /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins
@@ -85,17 +97,17 @@ impl Builder<'_> {
             Expr::Var(var) => matches!(self.ranges[var.rt].kind, RangeKind::Computed(_)),
             _ => is_volatile(expr),
         };
-        if !level.from.contains(range)
+        if !level.from_rels.contains(range)
             || !matches!(self.ranges[range].kind, RangeKind::Subquery)
-            || top.last_values().any(may_be_volatile)
+            || top.last_projection_exprs().any(may_be_volatile)
         {
             return false;
         }
         matches!(top.kind, NodeKind::Result { child: None, one_time_filter: None })
-            || level.rtable[self.local_index[range]].lateral && self.only_joins(child)
+            || level.rtable[self.local_range_indexes[range]].lateral && self.has_only_joins_and_scans(child)
     }
 
-    fn only_joins(&self, id: NodeId) -> bool {
+    fn has_only_joins_and_scans(&self, id: NodeId) -> bool {
         let kind = &self.nodes[id.index()].kind;
         match kind {
             NodeKind::Result { .. }
@@ -108,39 +120,48 @@ impl Builder<'_> {
             | NodeKind::Memoize { .. }
             | NodeKind::MergeAppend(_)
             | NodeKind::Append { range: Some(_), .. } => {
-                children(kind).into_iter().all(|child| self.only_joins(child))
+                children(kind).into_iter().all(|child| self.has_only_joins_and_scans(child))
             }
-            NodeKind::ForeignScan(scan) if scan.remote.as_ref().is_some_and(|query| query.is_limited) => {
+            NodeKind::ForeignScan(scan)
+                if scan.remote_query.as_ref().is_some_and(|query| query.has_limit) =>
+            {
                 false
             }
             _ => kind.scanned_range().is_some(),
         }
     }
 
-    fn mark_item(&mut self, item: usize, scans: &[Scan], is_searchable: bool) -> SourceMark {
-        let has_heap = |(_, range): &Scan| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
+    fn create_row_mark(
+        &mut self,
+        item: usize,
+        scans: &[ScanAndRange],
+        may_search_other_rows: bool,
+    ) -> SourceMark {
+        let has_heap = |(_, range): &ScanAndRange| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
         if scans.iter().all(has_heap) {
-            let table = match scans {
-                [(_, only)] => self.constant(Datum::Oid(self.scanned_table(*only))),
-                _ => self.column(item, TABLEOID),
+            let tableoid_slot = match scans {
+                [(_, only)] => self.constant_slot(Datum::Oid(self.scanned_table(*only))),
+                _ => self.column_slot(item, TABLEOID),
             };
             return SourceMark {
                 range: item,
-                table,
-                row: MarkedRow::Ctid(self.column(item, CTID)),
-                is_searchable,
+                tableoid_slot,
+                row: MarkedRow::Ctid(self.column_slot(item, CTID)),
+                may_search_other_rows,
             };
         }
         // The columns alone cannot distinguish a row of NULLs from a missing row.
         let table = self.new_slot();
         for &(scan, range) in scans {
-            let from = self.constant(Datum::Oid(self.scanned_table(range)));
-            self.node_mut(scan).project.append(Program { steps: [Step::Copy { from, to: table }].into() });
+            let from = self.constant_slot(Datum::Oid(self.scanned_table(range)));
+            self.node_mut(scan)
+                .projection_program
+                .append(Program { steps: [Step::Copy { from, to: table }].into() });
         }
-        let own = self.columns.iter().filter(|((range, _), _)| *range == item);
+        let own = self.column_slots.iter().filter(|((range, _), _)| *range == item);
         let mut slots = Vec::from_iter(own.map(|(_, slot)| *slot));
         slots.sort_unstable();
-        SourceMark { range: item, table, row: MarkedRow::Values(slots), is_searchable }
+        SourceMark { range: item, tableoid_slot: table, row: MarkedRow::Values(slots), may_search_other_rows }
     }
 
     pub(super) fn scanned_table(&self, range: usize) -> Oid {

@@ -8,7 +8,7 @@ use crate::metadata::operator_call;
 use crate::node::{NodeId, NodeKind};
 use crate::planner::path;
 use crate::planner::relset::RelSet;
-use crate::program::Value;
+use crate::program::CompiledValue;
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
 use redoubt_analyze::properties;
@@ -42,7 +42,7 @@ impl Builder<'_> {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node
-                && let Some(columns) = self.inherited.get(&var.rt)
+                && let Some(columns) = self.child_columns.get(&var.rt)
                 && let Some(attno) = columns.parent_attno(var.attno)
             {
                 (var.rt, var.attno) = (columns.parent, attno);
@@ -76,12 +76,12 @@ impl Builder<'_> {
     /// Returns each range-table entry of a query and its nested queries, with its index in its own level's range table.
     pub(crate) fn range_positions(&self, query: &Query) -> Vec<(usize, usize)> {
         let mut inside = RelSet::new();
-        own_ranges(query, &mut inside);
-        inside.iter().map(|range| (range, self.local_index[range])).collect()
+        collect_query_ranges(query, &mut inside);
+        inside.iter().map(|range| (range, self.local_range_indexes[range])).collect()
     }
 
     pub(crate) fn restore_range_positions(&mut self, places: &[(usize, usize)]) {
-        places.iter().for_each(|&(range, place)| self.local_index[range] = place);
+        places.iter().for_each(|&(range, place)| self.local_range_indexes[range] = place);
     }
 
     fn plan_sublink_level(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
@@ -97,7 +97,7 @@ impl Builder<'_> {
         let outer_columns = outer_columns(&link.query);
         let correlated = !outer_columns.is_empty();
         let planned = self.plan_level(query, fraction)?;
-        let hashed = link.kind == SubLinkKind::Any && !correlated && self.hashable_tests(&link.tests)?;
+        let hashed = link.kind == SubLinkKind::Any && !correlated && self.are_tests_hashable(&link.tests)?;
         let best = if hashed {
             path::cheapest_total(&planned.paths)
         } else {
@@ -113,10 +113,10 @@ impl Builder<'_> {
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = properties::is_volatile_query(&link.query);
         if is_volatile && correlated {
-            self.read_outer_keys(root, &link.query)?;
+            self.depend_on_outer_sort_keys(root, &link.query)?;
         }
         let root = if is_read_again && !correlated { self.materialize_node(root, is_volatile) } else { root };
-        let assigned_columns = match link.query.target_list.first().map(|entry| &entry.expr) {
+        let assigned_column_count = match link.query.target_list.first().map(|entry| &entry.expr) {
             Some(Expr::Row { fields, .. }) if link.assignment.is_some() => fields.len(),
             _ => 0,
         };
@@ -129,12 +129,12 @@ impl Builder<'_> {
             identity: link.identity,
             root,
             kind,
-            external: SlotSet::new(),
-            init: simple && !correlated,
+            external_slots: SlotSet::new(),
+            is_init_plan: simple && !correlated,
             caches_result: false,
-            dependents: Default::default(),
+            dependent_caches: Default::default(),
             is_repeatable,
-            assigned_columns,
+            assigned_column_count,
             outer_columns,
             columns,
             tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),
@@ -144,18 +144,18 @@ impl Builder<'_> {
 
     /// Makes a subplan depend on the outer columns among its sort keys. A sort omits such keys, yet `ORDER BY random(),
     /// outer.id` must run again for each outer row.
-    fn read_outer_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
+    fn depend_on_outer_sort_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
         let (outside, mut read) = (outer_ranges(query), Vec::new());
-        visit::each_query(&mut query.clone(), 0, &mut |query, _| {
+        visit::for_each_query(&mut query.clone(), 0, &mut |query, _| {
             for key in query.sort.iter().chain(&query.group_by) {
-                crate::planner::inspect::each_var(&query.target_list[key.target].expr, &mut |var| {
+                crate::planner::inspect::for_each_var(&query.target_list[key.target].expr, &mut |var| {
                     if outside.contains(var.rt) {
                         read.push((Expr::Var(*var), self.new_slot()));
                     }
                 });
             }
         });
-        self.project(root, &read)
+        self.add_projection(root, &read)
     }
 
     /// Returns a node that computes the child's rows only once, adding a Material node if necessary.
@@ -196,12 +196,12 @@ impl Builder<'_> {
                 SubPlanKind::Array { element_type, multidim }
             }
             SubLinkKind::Any | SubLinkKind::All | SubLinkKind::RowCompare => {
-                self.compared_kind(link, root, columns, hashed)?
+                self.comparison_subplan_kind(link, root, columns, hashed)?
             }
         })
     }
 
-    fn compared_kind(
+    fn comparison_subplan_kind(
         &mut self,
         link: &SubLink,
         root: NodeId,
@@ -212,8 +212,8 @@ impl Builder<'_> {
         let lefts: Vec<Expr> = link.tests.iter().map(|test| test.left.clone()).collect();
         let range = self.add_computed_range(lefts.clone());
         let left_slots: Vec<Slot> =
-            (0..lefts.len()).map(|index| self.column(range, index as i16 + 1)).collect();
-        let left = self.compile_all_into(lefts.iter().zip(left_slots.iter().copied()))?;
+            (0..lefts.len()).map(|index| self.column_slot(range, index as i16 + 1)).collect();
+        let left_program = self.compile_all_into(lefts.iter().zip(left_slots.iter().copied()))?;
         let mut conditions = Vec::with_capacity(link.tests.len());
         for (index, test) in link.tests.iter().enumerate() {
             let mut call = test.call.clone();
@@ -222,24 +222,24 @@ impl Builder<'_> {
         }
         if hashed {
             let keys = self.hashed_keys(&conditions, root, &left_slots, columns)?;
-            let test = self.keys_test(conditions, &keys)?;
-            return Ok(SubPlanKind::HashedAny { left, keys, test, unknown_is_false: false });
+            let test = self.compile_hash_key_test(conditions, &keys)?;
+            return Ok(SubPlanKind::HashedAny { left_program, keys, test, unknown_is_false: false });
         }
-        let test = self.row_test(&conditions, columns)?;
+        let test = self.compile_row_test(&conditions, columns)?;
         Ok(match link.kind {
-            SubLinkKind::RowCompare => SubPlanKind::RowCompare { left, left_slots, test },
-            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left, left_slots, test },
+            SubLinkKind::RowCompare => SubPlanKind::RowCompare { left_program, left_slots, test },
+            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left_program, left_slots, test },
         })
     }
 
     /// Compiles the comparison of the left sides with one row of the subquery.
-    fn row_test(&mut self, conditions: &[Call], columns: &[Slot]) -> PgResult<Value> {
+    fn compile_row_test(&mut self, conditions: &[Call], columns: &[Slot]) -> PgResult<CompiledValue> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (call, &column) in conditions.iter().zip(columns) {
             let mut expr = Expr::Call(Box::new(call.clone()));
             crate::planner::inspect::replace_case_test(&mut expr, &mut |ty| {
                 let range = self.add_computed_range(vec![Expr::CaseTest(ty)]);
-                self.columns.insert((range, 1), column);
+                self.column_slots.insert((range, 1), column);
                 self.computed_var(range, 0)
             });
             calls.push(expr);
@@ -247,10 +247,10 @@ impl Builder<'_> {
         let test = match operator_symbol(&conditions[0]) {
             _ if calls.len() == 1 => calls.remove(0),
             "<>" => Expr::Or(calls),
-            "<" => self.row_order(calls, RowCompareOp::Less)?,
-            "<=" => self.row_order(calls, RowCompareOp::LessEqual)?,
-            ">" => self.row_order(calls, RowCompareOp::Greater)?,
-            ">=" => self.row_order(calls, RowCompareOp::GreaterEqual)?,
+            "<" => self.build_row_comparison(calls, RowCompareOp::Less)?,
+            "<=" => self.build_row_comparison(calls, RowCompareOp::LessEqual)?,
+            ">" => self.build_row_comparison(calls, RowCompareOp::Greater)?,
+            ">=" => self.build_row_comparison(calls, RowCompareOp::GreaterEqual)?,
             _ => Expr::And(calls),
         };
         self.compile(&test)
@@ -258,15 +258,15 @@ impl Builder<'_> {
 
     /// Builds a row comparison, in which the first unequal pair of fields decides. Equality comes from each operator's
     /// family.
-    fn row_order(&self, fields: Vec<Expr>, op: RowCompareOp) -> PgResult<Expr> {
-        const EQUAL: u8 = 3;
+    fn build_row_comparison(&self, fields: Vec<Expr>, op: RowCompareOp) -> PgResult<Expr> {
+        const EQUAL_STRATEGY: u8 = 3;
         let catalog = self.ctx.catalog;
         let (mut calls, mut equalities) = (Vec::new(), Vec::new());
         for field in fields {
             let Expr::Call(call) = field else { unreachable!("fields are compared by calls") };
             let CallForm::Operator { oid, .. } = call.form else { unreachable!("and these are operators") };
             let equal = match catalog.btree_members(oid)?.first() {
-                Some(of) => catalog.btree_operator(of.family, EQUAL, of.left_type, of.right_type)?,
+                Some(of) => catalog.btree_operator(of.family, EQUAL_STRATEGY, of.left_type, of.right_type)?,
                 None => 0,
             };
             let (left, right) = (call.args[0].clone(), call.args[1].clone());
@@ -283,11 +283,15 @@ impl Builder<'_> {
 
     /// Compiles the comparison of the left operands with the keys of one hash table row. The keys are the subquery's
     /// columns after the operators' casts.
-    fn keys_test(&mut self, conditions: Vec<Call>, keys: &[HashedKey]) -> PgResult<Value> {
+    fn compile_hash_key_test(
+        &mut self,
+        conditions: Vec<Call>,
+        keys: &[HashedKey],
+    ) -> PgResult<CompiledValue> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (mut call, key) in conditions.into_iter().zip(keys) {
             let range = self.add_computed_range(vec![Expr::CaseTest(call.args[1].ty())]);
-            self.columns.insert((range, 1), key.right);
+            self.column_slots.insert((range, 1), key.right);
             call.args[1] = self.computed_var(range, 0);
             calls.push(Expr::Call(Box::new(call)));
         }
@@ -307,8 +311,8 @@ impl Builder<'_> {
             let CallForm::Operator { oid, .. } = call.form else {
                 return Err(PgError::internal("a subquery comparison is an operator"));
             };
-            let right = self.compile_with_test(&call.args[1], column)?;
-            self.node_mut(root).project.append(right.program);
+            let right = self.compile_with_case_test(&call.args[1], column)?;
+            self.node_mut(root).projection_program.append(right.program);
             let (left_type, right_type) = (call.args[0].ty().type_oid, call.args[1].ty().type_oid);
             let equality = self.key_equality(oid, left_type, right_type, call.input_collation)?;
             keys.push(HashedKey { left, right: right.slot, equality });
@@ -317,7 +321,7 @@ impl Builder<'_> {
     }
 
     /// Whether a hash table can evaluate the comparisons, which requires hashable and strict operators.
-    pub(crate) fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
+    pub(crate) fn are_tests_hashable(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
         for test in tests {
             let CallForm::Operator { oid, .. } = test.call.form else { return Ok(false) };
             let hashable = self.resolve_equality(&test.call, oid)?.is_some_and(|equality| equality.hashable);
@@ -356,10 +360,10 @@ pub(crate) fn simplify_exists(query: &mut Query) {
 
 /// Whether a LIMIT is known not to be zero. Its casts are not folded yet.
 fn is_nonzero_limit(limit: &Expr) -> bool {
-    const INT4_TO_INT8: Oid = 481;
+    const INT4_TO_INT8_FUNCTION: Oid = 481;
     match limit {
         Expr::Const { value, .. } => matches!(value, Datum::Null | Datum::Int4(1..) | Datum::Int8(1..)),
-        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8 => is_nonzero_limit(&cast.args[0]),
+        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8_FUNCTION => is_nonzero_limit(&cast.args[0]),
         _ => false,
     }
 }
@@ -367,7 +371,7 @@ fn is_nonzero_limit(limit: &Expr) -> bool {
 /// Range-table entries outside of the query that it refers to.
 pub(crate) fn outer_ranges(query: &Query) -> RelSet {
     let mut inside = RelSet::new();
-    own_ranges(query, &mut inside);
+    collect_query_ranges(query, &mut inside);
     let mut outside = RelSet::new();
     visit::visit_query(query, 0, &mut |expr, _| {
         if let Expr::Var(var) = expr
@@ -399,41 +403,41 @@ pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
 }
 
 /// Collects the range-table entries of a query and of the queries nested in it.
-fn own_ranges(query: &Query, into: &mut RelSet) {
-    fn from_item(item: &FromItem, into: &mut RelSet) {
+fn collect_query_ranges(query: &Query, into: &mut RelSet) {
+    fn collect_from_item(item: &FromItem, into: &mut RelSet) {
         match item {
             FromItem::Rte(range) => into.insert(*range),
             FromItem::Join { left, right, rt, .. } => {
                 into.insert(*rt);
-                from_item(left, into);
-                from_item(right, into);
+                collect_from_item(left, into);
+                collect_from_item(right, into);
             }
         }
     }
-    fn set_operation(tree: &SetOperation, into: &mut RelSet) {
+    fn collect_set_operation(tree: &SetOperation, into: &mut RelSet) {
         match tree {
             SetOperation::Leaf(range) => into.insert(*range),
             SetOperation::Node { left, right, .. } => {
-                set_operation(left, into);
-                set_operation(right, into);
+                collect_set_operation(left, into);
+                collect_set_operation(right, into);
             }
         }
     }
-    query.jointree.items.iter().for_each(|item| from_item(item, into));
+    query.jointree.items.iter().for_each(|item| collect_from_item(item, into));
     query.result_relation.iter().for_each(|range| into.insert(*range));
     if let Some(tree) = &query.set_operation {
-        set_operation(tree, into);
+        collect_set_operation(tree, into);
     }
     for entry in &query.rtable {
         if let RteKind::Subquery(inner) = &entry.kind {
-            own_ranges(inner, into);
+            collect_query_ranges(inner, into);
         }
     }
     visit::visit_query(query, 0, &mut |expr, depth| {
         if let Expr::SubLink(link) = expr
             && depth == 0
         {
-            own_ranges(&link.query, into);
+            collect_query_ranges(&link.query, into);
         }
         depth == 0
     });

@@ -2,7 +2,7 @@
 //!
 //! No expression is moved. The join's condition must reject NULL in the tested column.
 
-use super::pullup::each_qual;
+use super::pullup::for_each_qual;
 use crate::join::JoinType;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
@@ -10,12 +10,12 @@ use redoubt_analyze::query::{Expr, Var};
 
 impl LevelPlanner<'_, '_> {
     /// Converts left joins to anti joins where possible. `mentions` counts the references to each relation.
-    pub(crate) fn find_anti_joins(&self, tree: &mut JoinTree, mentions: &mut [usize]) {
+    pub(crate) fn convert_to_anti_joins(&self, tree: &mut JoinTree, mentions: &mut [usize]) {
         match tree {
             JoinTree::Rel(_) => {}
             JoinTree::Join { left, right, .. } => {
-                self.find_anti_joins(left, mentions);
-                self.find_anti_joins(right, mentions);
+                self.convert_to_anti_joins(left, mentions);
+                self.convert_to_anti_joins(right, mentions);
             }
             JoinTree::From { items, quals } => {
                 quals.retain(|qual| {
@@ -25,7 +25,7 @@ impl LevelPlanner<'_, '_> {
                     mentions[column.rt] -= usize::from(is_implied);
                     !is_implied
                 });
-                items.iter_mut().for_each(|item| self.find_anti_joins(item, mentions));
+                items.iter_mut().for_each(|item| self.convert_to_anti_joins(item, mentions));
             }
         }
     }
@@ -48,12 +48,12 @@ impl LevelPlanner<'_, '_> {
             _ => return false,
         }
         let mut own = vec![column.rt];
-        let mut count = |qual: &mut Expr| inspect::each_var(qual, &mut |var| own.push(var.rt));
+        let mut count = |qual: &mut Expr| inspect::for_each_var(qual, &mut |var| own.push(var.rt));
         quals.iter_mut().for_each(&mut count);
-        each_qual(right, &mut count);
+        for_each_qual(right, &mut count);
         let is_private = |range: usize| {
             mentions[range] == own.iter().filter(|of| **of == range).count()
-                && !self.query.rtable[self.builder.local_index[range]].lateral
+                && !self.query.rtable[self.builder.local_range_indexes[range]].lateral
         };
         let is_column = |var: &Var| (var.rt, var.attno) == (column.rt, column.attno);
         let is_anti = tables.iter().all(is_private)

@@ -3,25 +3,25 @@
 //!
 //! As in PostgreSQL, such a condition may be volatile or able to fail.
 
-use crate::equal::same;
-use crate::planner::conditions::clause::conjuncts;
+use crate::equal::exprs_equal;
+use crate::planner::conditions::clause::split_conjuncts;
 use redoubt_analyze::query::Expr;
 
 /// Splits a condition into its conjuncts, after factoring out the conditions that all arms of an OR share.
-pub(crate) fn canonical_conjuncts(condition: Expr, into: &mut Vec<Expr>) {
-    conjuncts(canonical(condition), into);
+pub(crate) fn split_canonical_conjuncts(condition: Expr, into: &mut Vec<Expr>) {
+    split_conjuncts(canonicalize(condition), into);
 }
 
-fn canonical(expr: Expr) -> Expr {
+fn canonicalize(expr: Expr) -> Expr {
     match expr {
-        Expr::And(args) => Expr::And(args.into_iter().map(canonical).collect()),
-        Expr::Or(args) => factor(args.into_iter().map(canonical).collect()),
+        Expr::And(args) => Expr::And(args.into_iter().map(canonicalize).collect()),
+        Expr::Or(args) => factor_out_common_conjuncts(args.into_iter().map(canonicalize).collect()),
         other => other,
     }
 }
 
 /// Builds the OR of these arms, with their common conjuncts factored out in front.
-fn factor(args: Vec<Expr>) -> Expr {
+fn factor_out_common_conjuncts(args: Vec<Expr>) -> Expr {
     let mut arms: Vec<Vec<Expr>> = args.into_iter().map(arm_conjuncts).collect();
     // The shortest arm has the fewest candidates.
     let Some(shortest) = (0..arms.len()).min_by_key(|index| arms[*index].len()) else {
@@ -52,7 +52,7 @@ fn arm_conjuncts(expr: Expr) -> Vec<Expr> {
 }
 
 fn contains(list: &[Expr], expr: &Expr) -> bool {
-    list.iter().any(|other| same(other, expr))
+    list.iter().any(|other| exprs_equal(other, expr))
 }
 
 fn conjunction(mut conditions: Vec<Expr>) -> Expr {
@@ -97,7 +97,7 @@ mod tests {
     fn common_conjuncts_are_factored_out() {
         let check = |text: &str, expect: &str| {
             let mut list = Vec::new();
-            canonical_conjuncts(parse(text), &mut list);
+            split_canonical_conjuncts(parse(text), &mut list);
             let shown: Vec<String> = list.iter().map(show).collect();
             assert_eq!(shown.join(" "), expect, "{text}");
         };

@@ -6,7 +6,7 @@
 
 use super::pullup::{has_outer_aggregate, scalar_function_call};
 use crate::builder::Builder;
-use crate::flatten::any_level;
+use crate::flatten::any_query_level;
 use crate::metadata::Rewrite;
 use crate::planner::inspect::returns_set;
 use crate::planner::path::base::empty_query;
@@ -21,7 +21,7 @@ impl Builder<'_> {
     pub(super) fn convert_constant_relations(&self, query: &mut Query) {
         let takes_values = query.command == CommandType::Select && self.is_enabled(Rewrite::ValuesPullup);
         for entry in &mut query.rtable {
-            let Some(row) = only_row(entry, takes_values) else { continue };
+            let Some(row) = single_known_row(entry, takes_values) else { continue };
             let target_list =
                 Vec::from_iter(row.iter().zip(&entry.column_names).map(|(value, name)| TargetEntry {
                     expr: value.clone(),
@@ -41,7 +41,9 @@ impl Builder<'_> {
         for entry in query.target_list.iter_mut().filter(|_| !query.has_aggs) {
             // A set-returning call determines the number of rows, even if its values are unused.
             if !returns_set(&entry.expr)
-                && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
+                && !visit::any_node(&entry.expr, &mut |node, _| {
+                    matches!(node, Expr::Var(_) | Expr::SubLink(_))
+                })
             {
                 let mut folded = entry.expr.clone();
                 if propagate_transient(self.fold(&mut folded))?.is_ok() {
@@ -56,11 +58,11 @@ impl Builder<'_> {
 /// Whether any query level reads a VALUES list that has a single row.
 pub(crate) fn has_single_row_values(query: &mut Query) -> bool {
     let is_lone = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Values(rows) if rows.len() == 1);
-    any_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))
+    any_query_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))
 }
 
 /// Returns the only row of a VALUES list, or of a function that was folded to a constant.
-fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
+fn single_known_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
     let row = match (&entry.kind, scalar_function_call(entry)) {
         (RteKind::Values(rows), _) if takes_values && rows.len() == 1 => &rows[0][..],
         (_, Some(value @ Expr::Const { ty, .. })) if ty.type_oid != types::RECORD => {
@@ -78,5 +80,5 @@ fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
 /// Whether a value calls a user-defined function, which may be expensive. VALUES calls it once, but after pull-up it
 /// would be called for each row and each use.
 fn calls_user_function(value: &Expr) -> bool {
-    visit::any(value, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
+    visit::any_node(value, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
 }

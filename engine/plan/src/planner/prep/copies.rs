@@ -20,7 +20,7 @@ pub(crate) const MAX_ADDED_NODES_IN_LONG_CHAIN: usize = 500;
 pub(crate) const MAX_VALUES_IN_SHORT_CHAIN: usize = 16;
 
 /// The number of nodes of an expression, with those of its subqueries.
-pub(crate) fn size(expr: &Expr) -> usize {
+pub(crate) fn expr_node_count(expr: &Expr) -> usize {
     let mut nodes = 0;
     visit::visit(expr, 0, &mut |_, _| {
         nodes += 1;
@@ -32,25 +32,25 @@ pub(crate) fn size(expr: &Expr) -> usize {
 /// Counts the references to the columns of one subquery.
 pub(crate) struct ColumnUses {
     range: usize,
-    columns: Vec<usize>,
-    whole_rows: usize,
+    uses_per_column: Vec<usize>,
+    whole_row_uses: usize,
 }
 
 impl ColumnUses {
     pub(crate) fn new(range: usize) -> Self {
-        ColumnUses { range, columns: Vec::new(), whole_rows: 0 }
+        ColumnUses { range, uses_per_column: Vec::new(), whole_row_uses: 0 }
     }
 
     /// Counts the node if it refers to a column of the subquery. Always returns true, so that an expression walk
     /// continues.
-    pub(crate) fn count(&mut self, node: &Expr) -> bool {
+    pub(crate) fn count_reference(&mut self, node: &Expr) -> bool {
         match node {
             Expr::Var(var) if var.rt == self.range => match var.kind() {
                 AttributeKind::Column(at) => {
-                    self.columns.resize(self.columns.len().max(at + 1), 0);
-                    self.columns[at] += 1;
+                    self.uses_per_column.resize(self.uses_per_column.len().max(at + 1), 0);
+                    self.uses_per_column[at] += 1;
                 }
-                AttributeKind::WholeRow => self.whole_rows += 1,
+                AttributeKind::WholeRow => self.whole_row_uses += 1,
                 AttributeKind::System | AttributeKind::Presence => {}
             },
             _ => {}
@@ -62,20 +62,20 @@ impl ColumnUses {
     pub(crate) fn exceeds_limit<'a>(&self, values: impl IntoIterator<Item = &'a Expr>, limit: usize) -> bool {
         let exceeds = |uses: usize, nodes: usize| uses.saturating_sub(1).saturating_mul(nodes) > limit;
         values.into_iter().enumerate().any(|(at, value)| {
-            let uses = self.columns.get(at).unwrap_or(&0) + self.whole_rows;
-            uses > 1 && exceeds(uses, size(value) - 1) || exceeds(self.whole_rows, at + 1)
+            let uses = self.uses_per_column.get(at).unwrap_or(&0) + self.whole_row_uses;
+            uses > 1 && exceeds(uses, expr_node_count(value) - 1) || exceeds(self.whole_row_uses, at + 1)
         })
     }
 }
 
 /// The expressions of a subquery's columns.
-pub(crate) fn columns_of(targets: &[TargetEntry]) -> impl Iterator<Item = &Expr> {
+pub(crate) fn column_exprs(targets: &[TargetEntry]) -> impl Iterator<Item = &Expr> {
     targets.iter().filter(|entry| !entry.junk).map(|entry| &entry.expr)
 }
 
 /// Whether an expression over `range` would grow too large if its columns were replaced by these targets.
 pub(crate) fn would_grow_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
     let mut uses = ColumnUses::new(range);
-    visit::visit(expr, 0, &mut |node, _| uses.count(node));
-    uses.exceeds_limit(columns_of(targets), MAX_ADDED_NODES)
+    visit::visit(expr, 0, &mut |node, _| uses.count_reference(node));
+    uses.exceeds_limit(column_exprs(targets), MAX_ADDED_NODES)
 }

@@ -28,7 +28,7 @@ pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> P
             && call.function.is_none()
             && !call.returns_set
         {
-            match expand(call, ctx) {
+            match inline_call(call, ctx) {
                 // The walk continues into the replacement.
                 Ok(Some(expanded)) => *node = expanded,
                 Ok(None) => {}
@@ -40,22 +40,22 @@ pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> P
     failure.map_or(Ok(()), Err)
 }
 
-fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
+fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     redoubt_functions::interrupts::check_periodically()?;
     let types: Vec<_> = call.args.iter().map(|arg| arg.ty().type_oid).collect();
     let Some(body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
-    let simple = body.query.is_expression();
-    if !arguments_may_move(call, &body, simple) {
+    let simple = body.query.is_single_expression();
+    if !can_substitute_arguments(call, &body, simple) {
         return Ok(None);
     }
     let needs_guard =
-        body.strict && !(simple && is_strict_in(&body.query.target_list[0].expr, call.args.len()));
+        body.strict && !(simple && is_strict_in_parameters(&body.query.target_list[0].expr, call.args.len()));
     // A set-returning call must not be moved into a CASE or another query.
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
     if call.args.iter().any(|arg| has_nested_calls(arg, MAX_NESTED_CALLS))
-        && (needs_guard || parameter_uses(call, &body).into_iter().any(|uses| uses > 1))
+        && (needs_guard || parameter_use_counts(call, &body).into_iter().any(|uses| uses > 1))
     {
         return Ok(None);
     }
@@ -81,7 +81,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
             assignment: None,
         }))
     };
-    let mut value = value.relabeled(call.ty);
+    let mut value = value.relabel_if_needed(call.ty);
     // If folding fails for constant arguments, keep the call, so that the function reports the error with its context.
     if simple && call.properties.is_immutable() && fails_when_folded(call, &mut value, ctx)? {
         return Ok(None);
@@ -103,7 +103,7 @@ fn has_nested_calls(expr: &Expr, depth: usize) -> bool {
 }
 
 /// How often the body reads each argument.
-fn parameter_uses(call: &Call, body: &SqlBody) -> Vec<usize> {
+fn parameter_use_counts(call: &Call, body: &SqlBody) -> Vec<usize> {
     let mut uses = vec![0_usize; call.args.len()];
     visit::visit_query(&body.query, 0, &mut |node, _| {
         if let Expr::Param { number, .. } = node
@@ -119,10 +119,10 @@ fn parameter_uses(call: &Call, body: &SqlBody) -> Vec<usize> {
 /// Whether the arguments can be substituted into the body. A volatile argument must be evaluated exactly once. An
 /// argument that contains a subquery, or would end up inside one, is moved only if its meaning certainly stays the
 /// same.
-fn arguments_may_move(call: &Call, body: &SqlBody, simple: bool) -> bool {
-    call.args.iter().zip(parameter_uses(call, body)).all(|(arg, uses)| {
+fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool) -> bool {
+    call.args.iter().zip(parameter_use_counts(call, body)).all(|(arg, uses)| {
         let volatile = properties::is_volatile(arg);
-        let nested = visit::any(arg, &mut |node, _| {
+        let nested = visit::any_node(arg, &mut |node, _| {
             matches!(
                 node,
                 Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::WindowFunc(_)
@@ -133,7 +133,7 @@ fn arguments_may_move(call: &Call, body: &SqlBody, simple: bool) -> bool {
 }
 
 /// Whether the value is certainly NULL when any of the parameters is.
-fn is_strict_in(value: &Expr, params: usize) -> bool {
+fn is_strict_in_parameters(value: &Expr, params: usize) -> bool {
     (1..=params).all(|null| {
         inspect::yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == null))
     })
@@ -158,7 +158,7 @@ fn with_null_guard(value: Expr, call: &Call) -> Expr {
 
 fn fails_when_folded(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
     let is_constant =
-        |arg| !visit::any(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
+        |arg| !visit::any_node(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
     if !call.args.iter().all(is_constant) {
         return Ok(false);
     }

@@ -34,7 +34,7 @@ impl Builder<'_> {
             self.fold(&mut entry.expr)?;
         }
         for step in &mut query.merge {
-            self.fold_option(&mut step.condition)?;
+            self.fold_optional_expr(&mut step.condition)?;
             step.assigned.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
         }
         query.view_checks.iter_mut().try_for_each(|check| self.fold(&mut check.condition))?;
@@ -43,7 +43,7 @@ impl Builder<'_> {
         }
         query.jointree.quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
         for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
-            self.fold_option(expr)?;
+            self.fold_optional_expr(expr)?;
         }
         self.split_output_rows(query)?;
         for window in &mut query.windows {
@@ -55,12 +55,12 @@ impl Builder<'_> {
         }
         if let Some(conflict) = &mut query.on_conflict {
             conflict.set.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
-            self.fold_option(&mut conflict.where_clause)?;
+            self.fold_optional_expr(&mut conflict.where_clause)?;
         }
         Ok(())
     }
 
-    fn fold_option(&self, expr: &mut Option<Expr>) -> PgResult<()> {
+    fn fold_optional_expr(&self, expr: &mut Option<Expr>) -> PgResult<()> {
         expr.as_mut().map_or(Ok(()), |expr| self.fold(expr))
     }
 
@@ -91,7 +91,7 @@ impl Builder<'_> {
 
     /// Folds an index or partition key expression, so that it matches the same expression in a query. The key is left
     /// unchanged if folding fails or reduces it to a column or constant.
-    pub(crate) fn fold_key(&self, key: &mut Expr) -> PgResult<()> {
+    pub(crate) fn fold_key_expr(&self, key: &mut Expr) -> PgResult<()> {
         let mut folded = key.clone();
         if propagate_transient(self.fold(&mut folded))?.is_ok()
             && !matches!(folded, Expr::Var(_) | Expr::Const { .. })
@@ -108,7 +108,7 @@ impl Builder<'_> {
             indexes.iter_mut().filter(|index| index.columns.iter().any(|column| column.expr.is_some()))
         {
             let mut keys = Arc::make_mut(index).columns.iter_mut().flat_map(|column| &mut column.expr);
-            keys.try_for_each(|key| self.fold_key(key))?;
+            keys.try_for_each(|key| self.fold_key_expr(key))?;
         }
         Ok(indexes)
     }
@@ -117,7 +117,7 @@ impl Builder<'_> {
         match expr {
             Expr::Case { .. } => return self.fold_case(expr),
             Expr::Coalesce { .. } => return self.fold_coalesce(expr),
-            Expr::And(_) | Expr::Or(_) => return self.fold_connective(expr),
+            Expr::And(_) | Expr::Or(_) => return self.fold_and_or(expr),
             _ => {}
         }
         self.fold_children(expr)?;
@@ -130,7 +130,7 @@ impl Builder<'_> {
             }
             Expr::Relabel { arg, ty, .. } => match &**arg {
                 Expr::Const { value, .. }
-                    if !self.ctx.catalog.has_constraints(ty.type_oid)?
+                    if !self.ctx.catalog.is_constrained_domain(ty.type_oid)?
                         && self.relabels_without_conversion(ty.type_oid)? =>
                 {
                     let value = crate::relabel::relabel(value.clone(), ty.type_oid);
@@ -149,9 +149,9 @@ impl Builder<'_> {
                 }),
                 _ => None,
             },
-            Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
+            Expr::CoerceViaIo { arg, ty, .. } => self.fold_io_cast(arg, *ty)?,
             Expr::Not(arg) => fold_not(arg),
-            Expr::Placeholder { presence, value } => super::placeholder::folded(presence, value),
+            Expr::Placeholder { presence, value } => super::placeholder::fold_placeholder(presence, value),
             Expr::FieldSelect { arg, field, ty, .. } => rows::fold_field(arg, *field as usize - 1, *ty),
             Expr::Row { fields, names, ty } => self.fold_row(fields, names, *ty)?,
             Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
@@ -193,7 +193,7 @@ impl Builder<'_> {
     /// Folds a condition of WHERE or ON, where NULL is equivalent to false. NOT is pushed inward.
     pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
         self.fold(condition)?;
-        let has_split = self.split_rows(condition)?;
+        let has_split = self.split_row_constructors(condition)?;
         if self.simplify_condition(condition)? || has_split {
             self.fold(condition)?;
         }
@@ -215,7 +215,7 @@ impl Builder<'_> {
                     .try_fold(false, |changed, arg| Ok(self.simplify_condition(arg)? || changed));
             }
             Expr::Const { value: Datum::Null, .. } => Some(bool_const(false)),
-            Expr::Not(arg) => self.negated(arg)?,
+            Expr::Not(arg) => self.negate_condition(arg)?,
             Expr::Call(call) => self.range_as_bounds(call)?,
             _ => None,
         };
@@ -227,15 +227,15 @@ impl Builder<'_> {
 
     /// Rewrites a long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
     fn or_to_array_op(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
-        const MIN_ARMS: usize = 16;
+        const MIN_OR_ARMS: usize = 16;
         let Some((first, operator)) =
-            arms.get(MIN_ARMS - 1).and_then(crate::planner::conditions::clause::operator_of)
+            arms.get(MIN_OR_ARMS - 1).and_then(crate::planner::conditions::clause::as_binary_operator)
         else {
             return Ok(None);
         };
         let element = first.args[1].ty();
         let value_of = |arm: &Expr| {
-            let (call, _) = crate::planner::conditions::clause::operator_of(arm)
+            let (call, _) = crate::planner::conditions::clause::as_binary_operator(arm)
                 .filter(|(_, other)| *other == operator)?;
             (call.args[0] == first.args[0] && call.args[1].ty() == element).then(|| call.args[1].clone())
         };
@@ -254,9 +254,9 @@ impl Builder<'_> {
     }
 
     /// Returns the negation of a condition, if it can be expressed without a leading NOT.
-    fn negated(&self, condition: &Expr) -> PgResult<Option<Expr>> {
+    fn negate_condition(&self, condition: &Expr) -> PgResult<Option<Expr>> {
         let each = |args: &[Expr]| args.iter().map(|arg| Expr::Not(Box::new(arg.clone()))).collect();
-        Ok(match (condition, crate::planner::conditions::clause::operator_of(condition)) {
+        Ok(match (condition, crate::planner::conditions::clause::as_binary_operator(condition)) {
             (Expr::And(args), _) => Some(Expr::Or(each(args))),
             (Expr::Or(args), _) => Some(Expr::And(each(args))),
             // Only built-in operators qualify, because the privilege to call a user-defined negator has not been
@@ -294,7 +294,7 @@ impl Builder<'_> {
         if is_null_const(&call.args[1]) {
             return Ok(Some(Expr::Const { value: Datum::Null, ty: BOOL_TYPE }));
         }
-        let Some(calls) = crate::planner::inspect::element_calls(call) else { return Ok(None) };
+        let Some(calls) = crate::planner::inspect::expand_array_comparison(call) else { return Ok(None) };
         let calls = calls.map(|call| Expr::Call(Box::new(call))).collect();
         let mut all = if any { Expr::Or(calls) } else { Expr::And(calls) };
         self.fold(&mut all)?;
@@ -319,7 +319,7 @@ impl Builder<'_> {
 
     fn fold_children(&self, expr: &mut Expr) -> PgResult<()> {
         let mut result = Ok(());
-        visit::children_mut(expr, &mut |child| {
+        visit::for_each_child_mut(expr, &mut |child| {
             if result.is_ok() {
                 result = self.fold(child);
             }
@@ -328,7 +328,7 @@ impl Builder<'_> {
     }
 
     fn simplify_call(&self, call: &Call) -> PgResult<Option<Expr>> {
-        let has_column = |arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(_)));
+        let has_column = |arg| visit::any_node(arg, &mut |node, _| matches!(node, Expr::Var(_)));
         match self.fold_call(call)? {
             // Outside of conditions, an expression over columns may be the key of a grouping or of an index.
             None => Ok(self.range_as_bounds(call)?.filter(|_| !call.args.iter().any(has_column))),
@@ -350,7 +350,7 @@ impl Builder<'_> {
         if call.strict && call.args.iter().any(is_null_const) {
             return Ok(Some(Expr::Const { value: Datum::Null, ty: call.ty }));
         }
-        let Some(function) = self.function_to_fold(call)? else { return Ok(None) };
+        let Some(function) = self.foldable_implementation(call)? else { return Ok(None) };
         let args: Vec<Datum> = call
             .args
             .iter()
@@ -360,15 +360,15 @@ impl Builder<'_> {
             })
             .collect();
         let mut context = CallContext::new(self.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
-        context.function = call.proc_oid;
+        context.function_oid = call.proc_oid;
         context.collation = call.input_collation;
-        context.variadic = call.variadic;
+        context.is_variadic_call = call.variadic;
         let value = crate::relabel::relabel(function(&context, &args)?, call.ty.type_oid);
         Ok(Some(Expr::Const { value, ty: call.ty }))
     }
 
     /// Folds an I/O conversion cast whose output and input functions are both immutable.
-    fn fold_via_text(&self, arg: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
+    fn fold_io_cast(&self, arg: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
         let Expr::Const { value, ty: from } = arg else { return Ok(None) };
         if value.is_null() {
             return Ok(Some(Expr::Const { value: Datum::Null, ty }));
@@ -384,7 +384,12 @@ impl Builder<'_> {
         io::output(value, from.type_oid, self.ctx.env, &mut text)?;
         let text = String::from_utf8_lossy(&text);
         match propagate_transient(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
-            Err(_) if !(fails_early(from.type_oid) && fails_early(ty.type_oid)) => Ok(None),
+            Err(_)
+                if !(reports_cast_error_at_planning(from.type_oid)
+                    && reports_cast_error_at_planning(ty.type_oid)) =>
+            {
+                Ok(None)
+            }
             value => Ok(Some(Expr::Const { value: value?, ty })),
         }
     }
@@ -392,7 +397,7 @@ impl Builder<'_> {
     fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
         if let Expr::SqlValue { function, ty } = *expr
             && self.folds_stable_functions.get()
-            && let Some(value) = self.current_value(function)?
+            && let Some(value) = self.evaluate_sql_value_function(function)?
         {
             *expr = Expr::Const { value, ty };
         }
@@ -465,7 +470,7 @@ impl Builder<'_> {
 
     /// Folds AND and OR. Nested ones are flattened, neutral constants are dropped, and a deciding constant replaces the
     /// whole expression.
-    fn fold_connective(&self, expr: &mut Expr) -> PgResult<()> {
+    fn fold_and_or(&self, expr: &mut Expr) -> PgResult<()> {
         let and = matches!(expr, Expr::And(_));
         let (Expr::And(args) | Expr::Or(args)) = expr else { unreachable!("only called on AND and OR") };
         let mut kept = Vec::with_capacity(args.len());
@@ -542,7 +547,7 @@ fn fold_not(arg: &Expr) -> Option<Expr> {
 }
 
 /// Returns the values of the expressions, if all of them are constants.
-fn constants(exprs: &[Expr]) -> Option<Vec<Datum>> {
+fn constant_values(exprs: &[Expr]) -> Option<Vec<Datum>> {
     let value = |expr: &Expr| match expr {
         Expr::Const { value, .. } => Some(value.clone()),
         _ => None,
@@ -551,14 +556,14 @@ fn constants(exprs: &[Expr]) -> Option<Vec<Datum>> {
 }
 
 fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: ColumnType) -> Option<Expr> {
-    let array = ArrayValue::from_elems(element_type, constants(elements)?);
+    let array = ArrayValue::from_elems(element_type, constant_values(elements)?);
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
 /// Whether an invalid cast of a constant is reported at planning time, even if no row evaluates it. This must be true
 /// for both the source and the target type. PostgreSQL does this for more types, but that would break statements that
 /// work in earlier releases.
-fn fails_early(type_oid: redoubt_functions::Oid) -> bool {
+fn reports_cast_error_at_planning(type_oid: redoubt_functions::Oid) -> bool {
     type_oid == types::UUID
         || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))
 }

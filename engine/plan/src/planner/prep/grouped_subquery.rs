@@ -7,7 +7,7 @@
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
 use crate::metadata::IndexColumn;
-use crate::planner::conditions::clause::{conjuncts, operator_of};
+use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
@@ -22,8 +22,8 @@ use redoubt_functions::Datum;
 use redoubt_version::is_built_in;
 
 /// The strategy number of `<` in B-tree operator families.
-const LESS: u8 = 1;
-const EQUAL: u8 = 3;
+const LESS_STRATEGY: u8 = 1;
+const EQUAL_STRATEGY: u8 = 3;
 
 /// A correlated subquery that has been rewritten to return one row for each value of its correlation keys.
 struct GroupedSubquery {
@@ -31,8 +31,8 @@ struct GroupedSubquery {
     /// computed from.
     query: Query,
     /// For each key, its equality with an outer column, and the index of the argument that is the key.
-    links: Vec<(Call, usize)>,
-    value: SubqueryResult,
+    correlation_equalities: Vec<(Call, usize)>,
+    result: SubqueryResult,
 }
 
 /// How the subquery's result for one key is obtained.
@@ -42,7 +42,7 @@ enum SubqueryResult {
     /// The result is whether a row with the key exists.
     Exists,
     /// The result is the last output column of the only row with the key.
-    Unique,
+    UniqueRow,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -53,17 +53,17 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let is_grouped = query.has_aggs || !query.group_by.is_empty() || query.grouping_sets.is_some();
-        let keys = keys_with_own_subqueries(query);
+        let keys = rewritable_group_keys(query);
         let mut targets = std::mem::take(&mut self.query.target_list);
         let (mut known, mut done) = (Vec::new(), Ok(()));
-        self.join_in_conditions(tree, &mut known)?;
+        self.join_subqueries_in_conditions(tree, &mut known)?;
         for (at, target) in targets.iter_mut().enumerate() {
             let is_grouped = is_grouped && !keys.contains(&at);
             visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
                 let is_of_rows =
                     !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
                 if is_of_rows && done.is_ok() {
-                    done = self.join_subqueries_in(node, tree, &mut known);
+                    done = self.join_subqueries_in_expr(node, tree, &mut known);
                 }
                 !is_of_rows && !matches!(node, Expr::SubLink(_))
             });
@@ -76,19 +76,25 @@ impl LevelPlanner<'_, '_> {
         done
     }
 
-    fn join_in_conditions(&mut self, tree: &mut JoinTree, known: &mut Vec<JoinedSubquery>) -> PgResult<()> {
+    fn join_subqueries_in_conditions(
+        &mut self,
+        tree: &mut JoinTree,
+        known: &mut Vec<JoinedSubquery>,
+    ) -> PgResult<()> {
         let mut quals = match tree {
             JoinTree::Rel(_) => return Ok(()),
             JoinTree::From { items, quals } => {
-                items.iter_mut().try_for_each(|item| self.join_in_conditions(item, &mut Vec::new()))?;
+                items
+                    .iter_mut()
+                    .try_for_each(|item| self.join_subqueries_in_conditions(item, &mut Vec::new()))?;
                 std::mem::take(quals)
             }
             JoinTree::Join { left, right, .. } => {
-                self.join_in_conditions(left, &mut Vec::new())?;
-                return self.join_in_conditions(right, &mut Vec::new());
+                self.join_subqueries_in_conditions(left, &mut Vec::new())?;
+                return self.join_subqueries_in_conditions(right, &mut Vec::new());
             }
         };
-        quals.iter_mut().try_for_each(|qual| self.join_subqueries_in(qual, tree, known))?;
+        quals.iter_mut().try_for_each(|qual| self.join_subqueries_in_expr(qual, tree, known))?;
         match tree {
             JoinTree::From { quals: own, .. } => *own = quals,
             joined => *joined = JoinTree::From { items: vec![take_tree(joined)], quals },
@@ -97,7 +103,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
-    fn join_subqueries_in(
+    fn join_subqueries_in_expr(
         &mut self,
         expr: &mut Expr,
         tree: &mut JoinTree,
@@ -108,9 +114,8 @@ impl LevelPlanner<'_, '_> {
             let Expr::SubLink(link) = node else { return done.is_ok() };
             if !known.iter().any(|(known, _)| known == &**link) {
                 match self.builder.as_grouped_subquery(link, &tree.relids()) {
-                    Ok(grouped) => {
-                        known.extend(grouped.map(|it| ((**link).clone(), self.join_grouped(it, tree))))
-                    }
+                    Ok(grouped) => known
+                        .extend(grouped.map(|it| ((**link).clone(), self.join_grouped_subquery(it, tree)))),
                     Err(error) => done = Err(error),
                 }
             }
@@ -122,9 +127,9 @@ impl LevelPlanner<'_, '_> {
         done
     }
 
-    fn join_grouped(
+    fn join_grouped_subquery(
         &mut self,
-        GroupedSubquery { query, links, value }: GroupedSubquery,
+        GroupedSubquery { query, correlation_equalities, result }: GroupedSubquery,
         tree: &mut JoinTree,
     ) -> Expr {
         let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
@@ -132,18 +137,18 @@ impl LevelPlanner<'_, '_> {
         self.builder.referenced_columns.insert(range, (1..=columns.len() as i16).collect());
         let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
         let first_key = next.clone().next().expect("a subquery is linked by a key");
-        let linked = links.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
+        let linked = correlation_equalities.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
             call.args[side] = key;
             Expr::Call(Box::new(call))
         });
         let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
         *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take_tree(tree)), right, quals };
-        let mut value = match value {
+        let mut value = match result {
             SubqueryResult::Aggregates(value) => value,
             SubqueryResult::Exists => {
                 return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false };
             }
-            SubqueryResult::Unique => return next.next().expect("the value has a column"),
+            SubqueryResult::UniqueRow => return next.next().expect("the value has a column"),
         };
         visit::rewrite(&mut value, 0, &mut |node, _| {
             let Expr::Aggregate(aggregate) = node else { return true };
@@ -165,7 +170,7 @@ type JoinedSubquery = (SubLink, Expr);
 
 /// Returns the GROUP BY targets whose subqueries may be converted to joins. The list is empty if another expression
 /// could repeat one of those subqueries, because the two copies must stay equal.
-fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
+fn rewritable_group_keys(query: &Query) -> Vec<usize> {
     let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
     let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
     let mut is_repeated = query.grouping_sets.is_some();
@@ -204,29 +209,29 @@ impl Builder<'_> {
         }
         self.fold_query(&mut query)?;
         let target = query.target_list.pop().map(|entry| entry.expr);
-        let links = self.group_by_links(&mut query, &outer)?;
-        let Some(value) = self.add_result_columns(target, &mut query)? else { return Ok(None) };
-        if links.is_empty()
+        let correlation_equalities = self.group_by_correlation_keys(&mut query, &outer)?;
+        let Some(result) = self.add_result_columns(target, &mut query)? else { return Ok(None) };
+        if correlation_equalities.is_empty()
             || !outer_ranges(&query).is_empty()
-            || visit::any_in_query(&query, &mut |node, _| properties::can_fail(node) || properties::calls_volatile(node))
+            || visit::any_node_in_query(&query, &mut |node, _| properties::can_fail(node) || properties::calls_volatile(node))
             // Two copies of one subquery would share the slots of its tables.
             || self.grouped_subqueries.contains(&link.query.jointree.items)
         {
             return Ok(None);
         }
         self.grouped_subqueries.push(link.query.jointree.items.clone());
-        Ok(Some(GroupedSubquery { query, links, value }))
+        Ok(Some(GroupedSubquery { query, correlation_equalities, result }))
     }
 
     /// Removes the equalities with outer columns from a subquery whose target list is empty. The inner operands of
     /// these equalities become its output columns and grouping keys.
-    fn group_by_links(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
+    fn group_by_correlation_keys(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
         let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
-        query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
+        query.jointree.quals.take().into_iter().for_each(|all| split_conjuncts(all, &mut conditions));
         for condition in conditions {
             match self.as_correlation_key(&condition, outer, links.len())? {
                 Some((call, side, key)) => {
-                    query.target_list.push(column(call.args[side].clone()));
+                    query.target_list.push(new_target_entry(call.args[side].clone()));
                     query.group_by.push(key);
                     links.push((call.clone(), side));
                 }
@@ -248,15 +253,15 @@ impl Builder<'_> {
         if !query.has_aggs {
             let is_unique = self.has_unique_keys(query)?;
             query.group_by.clear();
-            query.target_list.push(column(target));
-            return Ok(is_unique.then_some(SubqueryResult::Unique));
+            query.target_list.push(new_target_entry(target));
+            return Ok(is_unique.then_some(SubqueryResult::UniqueRow));
         }
         visit::visit(&target, 0, &mut |node, _| {
             let is_aggregate = matches!(node, Expr::Aggregate(_));
-            query.target_list.extend(is_aggregate.then(|| column(node.clone())));
+            query.target_list.extend(is_aggregate.then(|| new_target_entry(node.clone())));
             !is_aggregate
         });
-        let has_subquery = visit::any(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
+        let has_subquery = visit::any_node(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
         Ok((!has_subquery && !properties::is_volatile(&target)).then_some(SubqueryResult::Aggregates(target)))
     }
 
@@ -280,7 +285,7 @@ impl Builder<'_> {
             keys.iter().any(|&(attno, family, collation)| {
                 (attno, family) == (column.attno, column.family)
                     && attno != 0
-                    && self.same_equality(collation, column.collation)
+                    && self.have_same_equality(collation, column.collation)
             })
         };
         let is_covered = catalog.indexes(relid)?.iter().any(|index| {
@@ -288,7 +293,7 @@ impl Builder<'_> {
                 && index.immediate
                 && index.valid
                 && index.predicate.is_none()
-                && index.columns[..index.key_columns].iter().all(is_key)
+                && index.columns[..index.key_column_count].iter().all(is_key)
         });
         Ok(is_covered && catalog.inheritance_tree(relid)?.is_none())
     }
@@ -301,7 +306,7 @@ impl Builder<'_> {
         outer: &RelSet,
         target: usize,
     ) -> PgResult<Option<(&'e Call, usize, SortGroup)>> {
-        let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
+        let Some((call, operator)) = as_binary_operator(condition) else { return Ok(None) };
         let is_outer = |side: usize| match strip_relabel(&call.args[side]) {
             Expr::Var(var) => Some(outer.contains(var.rt)),
             _ => None,
@@ -314,7 +319,8 @@ impl Builder<'_> {
         let (catalog, own) = (self.ctx.catalog, call.args[side].ty());
         let family = catalog.default_btree_family(own.type_oid)?;
         let members = catalog.btree_members(operator)?;
-        let Some(member) = members.iter().find(|member| (member.family, member.strategy) == (family, EQUAL))
+        let Some(member) =
+            members.iter().find(|member| (member.family, member.strategy) == (family, EQUAL_STRATEGY))
         else {
             return Ok(None);
         };
@@ -324,7 +330,7 @@ impl Builder<'_> {
             return Ok(None);
         }
         let of = |strategy| catalog.btree_operator(family, strategy, compared, compared);
-        let (sort_operator, eq_operator) = (of(LESS)?, of(EQUAL)?);
+        let (sort_operator, eq_operator) = (of(LESS_STRATEGY)?, of(EQUAL_STRATEGY)?);
         let key = SortGroup { target, descending: false, nulls_first: false, sort_operator, eq_operator };
         Ok((is_built_in(call.proc_oid)).then_some((call, side, key)))
     }
@@ -336,7 +342,7 @@ fn reads_only_tables(query: &Query) -> bool {
         let is_own = matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'p' | 'm', .. } | RteKind::Join);
         is_own && entry.sample.is_none()
     };
-    super::pullup::is_plain(&Query { has_aggs: false, ..query.clone() })
+    super::pullup::is_plain_select(&Query { has_aggs: false, ..query.clone() })
         && query.limit_count.is_none()
         && query.distinct.is_none()
         && query.sort.is_empty()
@@ -344,7 +350,7 @@ fn reads_only_tables(query: &Query) -> bool {
         && query.rtable.iter().all(is_table)
 }
 
-fn column(expr: Expr) -> TargetEntry {
+fn new_target_entry(expr: Expr) -> TargetEntry {
     let name = match &expr {
         Expr::Aggregate(aggregate) => aggregate.name.clone(),
         _ => "key".into(),

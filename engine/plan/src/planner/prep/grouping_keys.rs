@@ -13,10 +13,10 @@ use redoubt_error::PgError;
 use redoubt_functions::{Datum, ScalarFn, types};
 use redoubt_version::Behavior;
 
-const NAME: &str = "grouping key";
+const KEY_REFERENCE_FUNCTION_NAME: &str = "grouping key";
 
 /// Replaces the keys in the target list and in HAVING by references. Keys inside subqueries are left as they are.
-pub(crate) fn refer_to_keys(query: &mut Query) {
+pub(crate) fn replace_keys_with_references(query: &mut Query) {
     if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_on() {
         return;
     }
@@ -33,18 +33,20 @@ fn replace_keys(expr: &mut Expr, keys: &[Expr]) {
         call.args[..call.direct_args].iter_mut().for_each(|arg| replace_keys(arg, keys));
     } else if let Some(key) = keys.iter().position(|key| key == expr) {
         // Constant keys are folded into what surrounds them, as in PostgreSQL.
-        if is_volatile(expr) || visit::any(expr, &mut |part, _| matches!(part, Expr::Var(_))) {
-            *expr = reference(key, expr.ty());
+        if is_volatile(expr) || visit::any_node(expr, &mut |part, _| matches!(part, Expr::Var(_))) {
+            *expr = key_reference(key, expr.ty());
         }
     } else {
-        visit::children_mut(expr, &mut |child| replace_keys(child, keys));
+        visit::for_each_child_mut(expr, &mut |child| replace_keys(child, keys));
     }
 }
 
 /// Returns the index in GROUP BY that a call refers to, if the call is a key reference.
 pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
     match call.args[..] {
-        [Expr::Const { value: Datum::Int4(key), .. }] if call.proc_oid == 0 && &*call.name == NAME => {
+        [Expr::Const { value: Datum::Int4(key), .. }]
+            if call.proc_oid == 0 && &*call.name == KEY_REFERENCE_FUNCTION_NAME =>
+        {
             Some(key as usize)
         }
         _ => None,
@@ -52,11 +54,11 @@ pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
 }
 
 /// Builds a reference to a grouping key. It has the form of a call that is not immutable, so that it is never folded.
-fn reference(key: usize, ty: ColumnType) -> Expr {
+fn key_reference(key: usize, ty: ColumnType) -> Expr {
     let unresolved: ScalarFn = |_, _| Err(PgError::internal("a grouping key is read below its grouping"));
     let integer = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
     let place = Expr::Const { value: Datum::Int4(key as i32), ty: integer };
-    let mut reference = collated_call(unresolved, NAME, vec![place], ty);
+    let mut reference = collated_call(unresolved, KEY_REFERENCE_FUNCTION_NAME, vec![place], ty);
     if let Expr::Call(call) = &mut reference {
         call.properties.volatility = Volatility::Stable;
     }

@@ -4,7 +4,7 @@
 //! filtered out or superseded. It must therefore not be able to fail, and must respect the equality by which the
 //! subquery groups rows.
 
-use super::pullup::{from_ranges, is_plain};
+use super::pullup::{from_list_ranges, is_plain_select};
 use super::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down, substitute_targets};
 use crate::builder::Builder;
 use crate::metadata::IndexColumn;
@@ -39,7 +39,7 @@ pub(crate) fn with_join_conditions<'a>(
     // acceptable for an equality, whose operand a hash join would compute for such a row too, and for the search value
     // in a plain subquery.
     let is_simple = is_plain_union_all(written)
-        || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
+        || is_plain_select(written) && written.distinct.is_none() && written.sort.is_empty();
     let (mut query, mut has_moved) = (written.clone(), false);
     for JoinCondition { expr, is_equality } in joins {
         if is_simple && tests_plain_columns(expr, &RelSet::single(range))
@@ -47,7 +47,7 @@ pub(crate) fn with_join_conditions<'a>(
             || builder.is_leakproof(expr)
         {
             has_moved |= push_down(builder, &mut query, range, expr, ConditionSource::Join)?
-                != PushdownResult::Nowhere;
+                != PushdownResult::NotPushed;
         }
     }
     Ok(has_moved.then_some(query))
@@ -55,11 +55,18 @@ pub(crate) fn with_join_conditions<'a>(
 
 impl Builder<'_> {
     /// Whether a join condition over `range` may be tested inside `query`, which is the subquery at `range`.
-    pub(super) fn may_test_inside(&self, query: &Query, range: usize, condition: &Expr) -> PgResult<bool> {
+    pub(super) fn may_test_inside_subquery(
+        &self,
+        query: &Query,
+        range: usize,
+        condition: &Expr,
+    ) -> PgResult<bool> {
         if let Some(operation) = &query.set_operation {
             let mut columns = Vec::new();
             if !is_union_all(operation) {
-                inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(*var)));
+                inspect::for_each_var(condition, &mut |var| {
+                    columns.extend((var.rt == range).then_some(*var))
+                });
             }
             for column in columns {
                 let family = self.ctx.catalog.default_btree_family(column.type_oid)?;
@@ -69,7 +76,7 @@ impl Builder<'_> {
             }
             for entry in &query.rtable {
                 if let RteKind::Subquery(leaf) = &entry.kind
-                    && !self.may_test_inside(leaf, range, condition)?
+                    && !self.may_test_inside_subquery(leaf, range, condition)?
                 {
                     return Ok(false);
                 }
@@ -77,13 +84,13 @@ impl Builder<'_> {
             return Ok(true);
         }
         // A call on a constant column is evaluated immediately, whether or not the query has rows.
-        let from = from_ranges(query);
+        let from = from_list_ranges(query);
         let is_constant = |node: &Expr| {
             matches!(node, Expr::Var(var) if var.rt == range)
-                && !inspect::mentions(&substitute_targets(node, range, query), &from)
+                && !inspect::references_any_range(&substitute_targets(node, range, query), &from)
         };
-        if visit::any(condition, &mut |node, _| is_constant(node))
-            && visit::any(condition, &mut |node, _| properties::can_fail(node))
+        if visit::any_node(condition, &mut |node, _| is_constant(node))
+            && visit::any_node(condition, &mut |node, _| properties::can_fail(node))
         {
             return Ok(false);
         }
@@ -96,20 +103,21 @@ impl Builder<'_> {
                 return Ok(false);
             }
         }
-        Ok(!self.can_fail_on(&condition, &from)?)
+        Ok(!self.can_fail_on_rows(&condition, &from)?)
     }
 
     /// Whether a condition has the same result for all key values that these operator families consider equal.
     fn is_constant_within_groups(&self, condition: &Expr, key: &Expr, families: &[Oid]) -> bool {
         let compares_alike = |call: &Call| {
-            self.families_of(call).is_ok_and(|own| own.iter().any(|family| families.contains(family)))
-                && self.same_equality(call.input_collation, key.ty().collation)
+            self.operator_btree_families(call)
+                .is_ok_and(|own| own.iter().any(|family| families.contains(family)))
+                && self.have_same_equality(call.input_collation, key.ty().collation)
         };
         families.iter().copied().any(is_built_in) && properties::equal_means_identical(key.ty(), self.ctx.env)
             || properties::respects_equality(condition, key, &compares_alike)
     }
 
-    fn families_of(&self, call: &Call) -> PgResult<Vec<Oid>> {
+    fn operator_btree_families(&self, call: &Call) -> PgResult<Vec<Oid>> {
         match call.form {
             CallForm::Operator { oid, .. } => self.ctx.catalog.btree_families(oid),
             _ => Ok(Vec::new()),
@@ -118,16 +126,19 @@ impl Builder<'_> {
 
     /// Whether an expression may fail for some row of these relations. An indexed expression is safe, because it has
     /// been computed for all rows.
-    pub(crate) fn can_fail_on(&self, expr: &Expr, relations: &RelSet) -> PgResult<bool> {
+    pub(crate) fn can_fail_on_rows(&self, expr: &Expr, relations: &RelSet) -> PgResult<bool> {
         let mut found = Ok(false);
         visit::visit(expr, 0, &mut |node, _| {
-            let is_suspect = |part: &Expr| properties::can_fail(part) && inspect::mentions(part, relations);
-            if !matches!(found, Ok(false)) || !visit::any(node, &mut |part, _| is_suspect(part)) {
+            let is_suspect =
+                |part: &Expr| properties::can_fail(part) && inspect::references_any_range(part, relations);
+            if !matches!(found, Ok(false)) || !visit::any_node(node, &mut |part, _| is_suspect(part)) {
                 return false;
             }
             found = match self.is_indexed(node, &|_| Ok(true)) {
                 Ok(true) => return false,
-                Ok(false) if is_suspect(node) => self.is_searchable_test(node).map(|is_search| !is_search),
+                Ok(false) if is_suspect(node) => {
+                    self.is_comparison_or_index_test(node).map(|is_search| !is_search)
+                }
                 other => other,
             };
             true
@@ -137,19 +148,19 @@ impl Builder<'_> {
 
     /// Whether a node is a comparison, or a test that an index on its operand supports. Such operators accept any
     /// stored value.
-    fn is_searchable_test(&self, node: &Expr) -> PgResult<bool> {
+    fn is_comparison_or_index_test(&self, node: &Expr) -> PgResult<bool> {
         let (Expr::Call(call) | Expr::ScalarArrayOp { call, .. }) = node else { return Ok(false) };
         if !call.properties.is_native || call.args.len() < 2 {
             return Ok(false);
         }
-        let (catalog, mut is_search) = (self.ctx.catalog, !self.families_of(call)?.is_empty());
+        let (catalog, mut is_search) = (self.ctx.catalog, !self.operator_btree_families(call)?.is_empty());
         for (side, operand) in call.args[..2].iter().enumerate() {
             let answers = |column: &IndexColumn| {
                 let CallForm::Operator { oid, .. } = call.form else {
                     return Ok(!catalog.implied_conditions(call, side)?.is_empty());
                 };
                 let commutator = catalog.operator(oid)?.map_or(0, |facts| facts.commutator);
-                Ok(catalog.strategy([oid, commutator][side], column.family)?.is_some())
+                Ok(catalog.operator_strategy([oid, commutator][side], column.family)?.is_some())
             };
             is_search = is_search || self.is_indexed(operand, &answers)?;
         }
@@ -160,17 +171,17 @@ impl Builder<'_> {
     /// the table's partitions.
     fn is_indexed(&self, expr: &Expr, fits: &dyn Fn(&IndexColumn) -> PgResult<bool>) -> PgResult<bool> {
         let mut ranges = RelSet::new();
-        inspect::each_var(expr, &mut |var| {
+        inspect::for_each_var(expr, &mut |var| {
             ranges.insert(var.rt);
         });
         let Some(range) = ranges.singleton() else { return Ok(false) };
         let RangeKind::Relation { relid, desc, .. } = &self.ranges[range].kind else { return Ok(false) };
         let mut expr = expr.clone();
-        self.fold_key(&mut expr)?;
+        self.fold_key_expr(&mut expr)?;
         let has_index = |relid: Oid, expr: &Expr| {
             let indexes = self.folded_indexes(relid)?;
             let complete = indexes.iter().filter(|index| index.valid && index.predicate.is_none());
-            for column in complete.flat_map(|index| &index.columns[..index.key_columns]) {
+            for column in complete.flat_map(|index| &index.columns[..index.key_column_count]) {
                 if matches_column(range, column, expr) && fits(column)? {
                     return Ok(true);
                 }
@@ -194,7 +205,8 @@ impl Builder<'_> {
 
 /// Whether a condition tests the columns of these relations directly, without computing anything from them first.
 fn tests_plain_columns(condition: &Expr, of: &RelSet) -> bool {
-    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
+    let is_bare =
+        |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::references_any_range(arg, of);
     match condition {
         Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_plain_columns(part, of)),
         Expr::Call(call) => call.args.iter().all(is_bare),
@@ -207,13 +219,14 @@ fn tests_plain_columns(condition: &Expr, of: &RelSet) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::planner::fixture::with_query;
+    use crate::planner::fixture::with_analyzed_query;
 
     fn is_pushed_down(select: &str, operator: &str, value: &str) -> bool {
-        const ROWS: &str = "(VALUES (1), (2))";
-        let sql =
-            format!("SELECT FROM ({select} i FROM {ROWS} t(i)) s, {ROWS} o(i) WHERE s.i {operator} {value}");
-        with_query(&sql, |builder, query| {
+        const TEST_ROWS_SQL: &str = "(VALUES (1), (2))";
+        let sql = format!(
+            "SELECT FROM ({select} i FROM {TEST_ROWS_SQL} t(i)) s, {TEST_ROWS_SQL} o(i) WHERE s.i {operator} {value}"
+        );
+        with_analyzed_query(&sql, |builder, query| {
             let (&FromItem::Rte(range), RteKind::Subquery(inner), Some(expr)) =
                 (&query.jointree.items[0], &query.rtable[0].kind, &query.jointree.quals)
             else {

@@ -12,19 +12,21 @@ use redoubt_error::PgResult;
 
 /// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted to a join. Users write the array
 /// form to get an index scan, so a smaller array is kept.
-const MIN_ROWS: f64 = 500_000.0;
+const MIN_ARRAY_ROWS: f64 = 500_000.0;
 
 impl Builder<'_> {
     /// Rewrites each `x = ANY (ARRAY(SELECT ...))` among a condition's conjuncts as `x IN (SELECT ...)`, if the
     /// subquery has very many rows.
-    pub(crate) fn join_large_arrays(&mut self, condition: &mut Expr) -> PgResult<()> {
+    pub(crate) fn convert_large_arrays_to_joins(&mut self, condition: &mut Expr) -> PgResult<()> {
         match condition {
-            Expr::And(parts) => return parts.iter_mut().try_for_each(|part| self.join_large_arrays(part)),
+            Expr::And(parts) => {
+                return parts.iter_mut().try_for_each(|part| self.convert_large_arrays_to_joins(part));
+            }
             Expr::ScalarArrayOp { call, any: true } if self.is_enabled(Rewrite::SublinkJoins) => {
                 let Some(link) = as_subquery(call) else { return Ok(()) };
-                if self.hashable_tests(&link.tests)?
-                    && path::cheapest_total(&self.trial_paths(link.query.clone(), 0.0)?)
-                        .is_some_and(|path| path.rows >= MIN_ROWS)
+                if self.are_tests_hashable(&link.tests)?
+                    && path::cheapest_total(&self.plan_for_costing(link.query.clone(), 0.0)?)
+                        .is_some_and(|path| path.rows >= MIN_ARRAY_ROWS)
                 {
                     *condition = Expr::SubLink(Box::new(link));
                 }
@@ -50,7 +52,7 @@ fn as_subquery(call: &Call) -> Option<SubLink> {
         && query.rtable.iter().all(|entry| is_table(entry) || matches!(entry.kind, RteKind::Join))
         && outer_ranges(query).is_empty()
         && !properties::is_volatile_query(query)
-        && !visit::any_in_query(query, &mut |node, _| matches!(node, Expr::SubLink(_)));
+        && !visit::any_node_in_query(query, &mut |node, _| matches!(node, Expr::SubLink(_)));
     is_simple.then(|| {
         let args = vec![left.clone(), Expr::CaseTest(column)];
         let call =

@@ -14,7 +14,7 @@ impl Builder<'_> {
         self.fill_values_defaults(query, target)?;
         for entry in &mut query.target_list {
             if let Expr::SetToDefault(ty) = entry.expr {
-                entry.expr = self.default_of(target, entry.target_attno, ty)?;
+                entry.expr = self.column_default(target, entry.target_attno, ty)?;
             }
         }
         if query.command == CommandType::Insert {
@@ -28,7 +28,7 @@ impl Builder<'_> {
                 let expr = if attr.dropped || attr.generated != 0 {
                     Expr::Const { value: Datum::Null, ty }
                 } else {
-                    self.default_of(target, attno, ty)?
+                    self.column_default(target, attno, ty)?
                 };
                 query.target_list.push(TargetEntry {
                     expr,
@@ -50,7 +50,7 @@ impl Builder<'_> {
         if let Some(conflict) = &mut query.on_conflict {
             for entry in &mut conflict.set {
                 if let Expr::SetToDefault(ty) = entry.expr {
-                    entry.expr = self.default_of(target, entry.target_attno, ty)?;
+                    entry.expr = self.column_default(target, entry.target_attno, ty)?;
                 }
             }
         }
@@ -69,12 +69,12 @@ impl Builder<'_> {
             }
         }
         for (range, column, attno) in destinations {
-            let local = self.local_index[range];
+            let local = self.local_range_indexes[range];
             let RteKind::Values(rows) = &mut query.rtable[local].kind else { continue };
             if !rows.iter().any(|row| matches!(row.get(column), Some(Expr::SetToDefault(_)))) {
                 continue;
             }
-            let default = self.default_of(target, attno, column_type(&target.desc, attno))?;
+            let default = self.column_default(target, attno, column_type(&target.desc, attno))?;
             for row in rows {
                 if matches!(row.get(column), Some(Expr::SetToDefault(_))) {
                     row[column] = default.clone();
@@ -84,7 +84,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn default_of(&self, target: &ModifyTarget, attno: i16, ty: ColumnType) -> PgResult<Expr> {
+    fn column_default(&self, target: &ModifyTarget, attno: i16, ty: ColumnType) -> PgResult<Expr> {
         let found = self.ctx.catalog.column_default(target.relid, attno)?;
         Ok(found.unwrap_or(Expr::Const { value: Datum::Null, ty }))
     }

@@ -5,7 +5,7 @@
 
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
-use crate::planner::conditions::clause::{Clause, operator_of};
+use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::{EquivalenceMember, strip_relabel};
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
@@ -19,7 +19,7 @@ use redoubt_functions::Oid;
 use std::rc::Rc;
 
 /// Strategy number of `=` in B-tree operator families.
-const EQUAL: u8 = 3;
+const EQUAL_STRATEGY: u8 = 3;
 
 impl LevelPlanner<'_, '_> {
     /// Propagates constants to the nullable side. In `a LEFT JOIN b ON a.x = b.y WHERE a.x = 5`, only rows with `b.y =
@@ -28,15 +28,17 @@ impl LevelPlanner<'_, '_> {
         if self.special_joins.is_empty() {
             return Ok(());
         }
-        let clauses = self.from.iter().flat_map(|range| &self.bases[&range].join_clauses);
-        let mut clauses: Vec<Rc<Clause>> = clauses.filter(|clause| !clause.pushed_down).cloned().collect();
-        clauses.sort_by_key(|clause| clause.serial);
-        clauses.dedup_by_key(|clause| clause.serial);
+        let clauses = self.from_rels.iter().flat_map(|range| &self.base_rels[&range].join_clauses);
+        let mut clauses: Vec<Rc<Clause>> = clauses.filter(|clause| !clause.is_pushed_down).cloned().collect();
+        clauses.sort_by_key(|clause| clause.serial_number);
+        clauses.dedup_by_key(|clause| clause.serial_number);
         clauses.iter().try_for_each(|clause| self.propagate_constant(clause))
     }
 
     fn propagate_constant(&mut self, clause: &Clause) -> PgResult<()> {
-        let (Some(equality), Some((call, _))) = (&clause.equality, clause.operator()) else { return Ok(()) };
+        let (Some(equality), Some((call, _))) = (&clause.equality, clause.operator_call()) else {
+            return Ok(());
+        };
         let (left, right) = (strip_relabel(&call.args[0]), strip_relabel(&call.args[1]));
         // Only plain columns qualify. Other expressions may be non-NULL after a lower join has set their columns to
         // NULL.
@@ -59,34 +61,39 @@ impl LevelPlanner<'_, '_> {
         }
         let members = |expr| {
             self.find_class(expr, &equality.families, call.input_collation)
-                .map(|class| &self.classes[class].members)
+                .map(|class| &self.equivalence_classes[class].members)
         };
-        let Some(constant) = members(outer).into_iter().flatten().find(|member| member.constant).cloned()
+        let Some(constant) = members(outer).into_iter().flatten().find(|member| member.is_constant).cloned()
         else {
             return Ok(());
         };
-        let column = EquivalenceMember { expr: inner.clone(), relids: nullable, constant: false, type_oid };
+        let column =
+            EquivalenceMember { expr: inner.clone(), relids: nullable, is_constant: false, type_oid };
         let columns = members(inner).cloned().unwrap_or_else(|| vec![column]);
-        if columns.iter().any(|member| member.constant) {
+        if columns.iter().any(|member| member.is_constant) {
             return Ok(());
         }
         for column in columns.into_iter().filter(|member| matches!(member.expr, Expr::Var(_))) {
-            self.restrict_to(column, &constant, equality.families[0], call.input_collation)?;
+            self.add_constant_restriction(column, &constant, equality.families[0], call.input_collation)?;
         }
         // All remaining rows satisfy the join clause.
         clause.selectivity.set(1.0);
         Ok(())
     }
 
-    fn restrict_to(
+    fn add_constant_restriction(
         &mut self,
         column: EquivalenceMember,
         constant: &EquivalenceMember,
         family: Oid,
         collation: Oid,
     ) -> PgResult<()> {
-        let operator =
-            self.builder.ctx.catalog.btree_operator(family, EQUAL, column.type_oid, constant.type_oid)?;
+        let operator = self.builder.ctx.catalog.btree_operator(
+            family,
+            EQUAL_STRATEGY,
+            column.type_oid,
+            constant.type_oid,
+        )?;
         if let Some(expr) = self.operator_expr(operator, column.expr, constant.expr.clone(), collation)? {
             let clause = self.make_clause(expr, true, false, None, RelSet::new())?;
             self.attach_clause(Rc::new(clause));
@@ -106,43 +113,45 @@ impl LevelPlanner<'_, '_> {
             }
             true
         });
-        super::pullup::each_qual(tree, &mut |qual| inspect::each_var(qual, &mut |var| mentions[var.rt] += 1));
+        super::pullup::for_each_qual(tree, &mut |qual| {
+            inspect::for_each_var(qual, &mut |var| mentions[var.rt] += 1)
+        });
         if self.builder.is_enabled(Rewrite::AntiJoins) {
-            self.find_anti_joins(tree, &mut mentions);
+            self.convert_to_anti_joins(tree, &mut mentions);
         }
         if self.builder.is_enabled(Rewrite::JoinRemoval) {
-            self.remove_joins_in(tree, &mut mentions)?;
+            self.remove_joins_in_subtree(tree, &mut mentions)?;
         }
         Ok(())
     }
 
     /// Removes the useless left joins of a subtree. `mentions` counts the references to each relation.
-    fn remove_joins_in(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
+    fn remove_joins_in_subtree(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
         match tree {
             JoinTree::Rel(_) => Ok(()),
             JoinTree::From { items, .. } => {
-                items.iter_mut().try_for_each(|item| self.remove_joins_in(item, mentions))
+                items.iter_mut().try_for_each(|item| self.remove_joins_in_subtree(item, mentions))
             }
             JoinTree::Join { join, left, right, quals } => {
                 let mut own = Vec::new();
-                quals.iter().for_each(|qual| inspect::each_var(qual, &mut |var| own.push(var.rt)));
+                quals.iter().for_each(|qual| inspect::for_each_var(qual, &mut |var| own.push(var.rt)));
                 let mut inside = quals.clone();
-                super::pullup::each_qual(right, &mut |qual| {
-                    inspect::each_var(qual, &mut |var| own.push(var.rt));
+                super::pullup::for_each_qual(right, &mut |qual| {
+                    inspect::for_each_var(qual, &mut |var| own.push(var.rt));
                 });
                 let tables = right.relids();
                 let is_unread = |range| mentions[range] == own.iter().filter(|of| **of == range).count();
                 if *join == JoinType::Left
                     && tables.iter().all(is_unread)
-                    && inner_conditions(right, &mut inside)
+                    && collect_inner_join_conditions(right, &mut inside)
                     && self.matches_at_most_once(tables, &inside)?
                 {
                     own.into_iter().for_each(|range| mentions[range] -= 1);
                     *tree = std::mem::replace(&mut **left, JoinTree::Rel(0));
-                    return self.remove_joins_in(tree, mentions);
+                    return self.remove_joins_in_subtree(tree, mentions);
                 }
-                self.remove_joins_in(right, mentions)?;
-                self.remove_joins_in(left, mentions)
+                self.remove_joins_in_subtree(right, mentions)?;
+                self.remove_joins_in_subtree(left, mentions)
             }
         }
     }
@@ -169,7 +178,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn is_unique_key_fixed(&self, range: usize, open: &RelSet, conditions: &[Expr]) -> PgResult<bool> {
-        if let RteKind::Subquery(query) = &self.query.rtable[self.builder.local_index[range]].kind {
+        if let RteKind::Subquery(query) = &self.query.rtable[self.builder.local_range_indexes[range]].kind {
             return self.is_group_key_fixed(range, query, open, conditions);
         }
         let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.builder.ranges[range].kind else {
@@ -181,7 +190,7 @@ impl LevelPlanner<'_, '_> {
         }
         for index in catalog.indexes(relid)? {
             let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
-            for column in &index.columns[..index.key_columns] {
+            for column in &index.columns[..index.key_column_count] {
                 given = given
                     && self.is_column_fixed(
                         (range, column.attno),
@@ -215,7 +224,7 @@ impl LevelPlanner<'_, '_> {
         };
         if query.has_target_srfs
             || crate::planner::plan::sublink::outer_ranges(query).overlaps(open)
-            || inspect::may_have_effects(&mut query.clone())
+            || inspect::may_have_side_effects(&mut query.clone())
         {
             return Ok(false);
         }
@@ -246,12 +255,16 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<bool> {
         let gives = |key: &Expr, value: &Expr| {
             matches!(strip_relabel(key), Expr::Var(var) if var.rt == range && var.attno == attno && var.attno > 0)
-                && !visit::any(value, &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)))
+                && !visit::any_node(
+                    value,
+                    &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)),
+                )
         };
-        for (call, operator) in conditions.iter().filter_map(operator_of) {
+        for (call, operator) in conditions.iter().filter_map(as_binary_operator) {
             if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))
-                && self.builder.ctx.catalog.strategy(operator, family)? == Some(EQUAL.into())
-                && self.builder.same_equality(collation, call.input_collation)
+                && self.builder.ctx.catalog.operator_strategy(operator, family)?
+                    == Some(EQUAL_STRATEGY.into())
+                && self.builder.have_same_equality(collation, call.input_collation)
             {
                 return Ok(true);
             }
@@ -271,16 +284,18 @@ fn has_left_join(tree: &JoinTree) -> bool {
 }
 
 /// Collects the conditions of a tree of inner joins. Returns false if it has other joins.
-fn inner_conditions(tree: &JoinTree, into: &mut Vec<Expr>) -> bool {
+fn collect_inner_join_conditions(tree: &JoinTree, into: &mut Vec<Expr>) -> bool {
     match tree {
         JoinTree::Rel(_) => true,
         JoinTree::From { items, quals } => {
             into.extend_from_slice(quals);
-            items.iter().all(|item| inner_conditions(item, into))
+            items.iter().all(|item| collect_inner_join_conditions(item, into))
         }
         JoinTree::Join { join, left, right, quals } => {
             into.extend_from_slice(quals);
-            *join == JoinType::Inner && inner_conditions(left, into) && inner_conditions(right, into)
+            *join == JoinType::Inner
+                && collect_inner_join_conditions(left, into)
+                && collect_inner_join_conditions(right, into)
         }
     }
 }

@@ -21,25 +21,25 @@ use std::collections::BTreeMap;
 
 /// The maximum cost of a placeholder's value, in operator calls. It is limited because the value is computed at each
 /// use for each joined row. A subquery or a user-defined function costs more than this.
-const MAX_OPERATORS: f64 = 50.0;
+const MAX_COST_IN_OPERATORS: f64 = 50.0;
 /// The maximum number of references to a column that may still become a placeholder. Nested views that each read a
 /// column twice would double its copies at every level.
 const MAX_COPIES: usize = 16;
 
 /// Returns a reference to a relation's hidden presence column, which is true in its rows and NULL where an outer join
 /// has null-extended it.
-pub(crate) fn presence(witness: usize) -> Expr {
-    Expr::Var(Var::presence(witness))
+pub(crate) fn presence_column(witness: usize) -> Expr {
+    Expr::Var(Var::row_presence(witness))
 }
 
 /// Builds a placeholder, which is NULL where an outer join has null-extended the relation `witness`.
-pub(crate) fn new(witness: usize, value: Expr) -> Expr {
-    Expr::Placeholder { presence: Box::new(presence(witness)), value: Box::new(value) }
+pub(crate) fn new_placeholder(witness: usize, value: Expr) -> Expr {
+    Expr::Placeholder { presence: Box::new(presence_column(witness)), value: Box::new(value) }
 }
 
 /// Returns a placeholder's plain value if its presence column has been folded to true, which means that it is never
 /// null-extended.
-pub(super) fn folded(presence: &Expr, value: &Expr) -> Option<Expr> {
+pub(super) fn fold_placeholder(presence: &Expr, value: &Expr) -> Option<Expr> {
     matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
 
@@ -61,14 +61,14 @@ pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
 }
 
 impl LevelPlanner<'_, '_> {
-    pub(crate) fn fits_placeholder(&self, value: &Expr) -> bool {
-        let max_cost = MAX_OPERATORS * self.builder.ctx.settings.cpu_operator_cost;
+    pub(crate) fn can_become_placeholder(&self, value: &Expr) -> bool {
+        let max_cost = MAX_COST_IN_OPERATORS * self.builder.ctx.settings.cpu_operator_cost;
         !super::pullup::has_outer_aggregate(value)
             && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
     }
 
     /// Records the columns of a pulled-up subquery's relations that now have too many copies.
-    pub(crate) fn count_copies(&mut self, tree: &mut JoinTree, of: &RelSet) {
+    pub(crate) fn record_heavily_referenced_columns(&mut self, tree: &mut JoinTree, of: &RelSet) {
         let mut copies = BTreeMap::<_, usize>::new();
         let mut count = |node: &Expr, _| {
             if let Expr::Var(var) = node
@@ -79,22 +79,22 @@ impl LevelPlanner<'_, '_> {
             true
         };
         visit::visit_query(&self.query, 0, &mut count);
-        super::pullup::each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
+        super::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
         copies.retain(|_, count| *count > MAX_COPIES);
-        self.heavily_referenced.extend(copies.into_keys());
+        self.heavily_referenced_columns.extend(copies.into_keys());
     }
 
     /// Replaces placeholders by their plain values wherever no outer join can have null-extended the relation that they
     /// test. Index matching and estimates need the plain value. The scan of the tested relation needs it too, because
     /// it sets its presence column only after evaluating its conditions.
     pub(crate) fn unwrap_placeholders(&mut self, tree: &mut JoinTree) {
-        if self.presence_rels.is_empty() {
+        if self.placeholder_rels.is_empty() {
             return;
         }
-        let mut present = self.presence_rels.clone();
+        let mut present = self.placeholder_rels.clone();
         unwrap_in_tree(tree, &mut present);
-        visit::rewrite_query(&mut self.query, 0, &mut |node, _| unwrap(node, &present));
-        self.presence_rels = self.presence_rels.difference(&present);
+        visit::rewrite_query(&mut self.query, 0, &mut |node, _| unwrap_placeholder(node, &present));
+        self.placeholder_rels = self.placeholder_rels.difference(&present);
     }
 }
 
@@ -118,13 +118,15 @@ fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
             }
         }
     };
-    quals.iter_mut().for_each(|qual| visit::rewrite(qual, 0, &mut |node, _| unwrap(node, present)));
+    quals
+        .iter_mut()
+        .for_each(|qual| visit::rewrite(qual, 0, &mut |node, _| unwrap_placeholder(node, present)));
     *present = present.difference(&nulled);
 }
 
 /// A visitor that replaces a placeholder by its plain value, if the relation that it tests for null extension is in
 /// `present`.
-fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
+fn unwrap_placeholder(node: &mut Expr, present: &RelSet) -> bool {
     while let Expr::Placeholder { presence, value } = node
         && matches!(**presence, Expr::Var(witness) if present.contains(witness.rt))
     {
@@ -135,17 +137,17 @@ fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
 
 impl Builder<'_> {
     /// Makes a scan node set its relation's hidden presence column, which placeholders read to detect null extension.
-    pub(crate) fn mark_presence(&mut self, level: &Level, path: &Path, node: NodeId) {
+    pub(crate) fn set_presence_column(&mut self, level: &Level, path: &Path, node: NodeId) {
         let passes_on =
             matches!(path.kind, PathKind::Material(_) | PathKind::Memoize { .. } | PathKind::Distinct { .. });
         if let Some(witness) =
-            path.relids.singleton().filter(|range| level.presence_rels.contains(*range) && !passes_on)
+            path.relids.singleton().filter(|range| level.placeholder_rels.contains(*range) && !passes_on)
         {
             let step = Step::Copy {
-                from: self.constant(Datum::Bool(true)),
-                to: self.column(witness, Var::presence(witness).attno),
+                from: self.constant_slot(Datum::Bool(true)),
+                to: self.column_slot(witness, Var::row_presence(witness).attno),
             };
-            self.node_mut(node).project.append(Program { steps: [step].into() });
+            self.node_mut(node).projection_program.append(Program { steps: [step].into() });
         }
     }
 }

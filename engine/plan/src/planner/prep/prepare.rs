@@ -1,7 +1,7 @@
 //! Normalizes the join tree: right joins become left joins, subqueries and EXISTS are pulled up, and outer joins are
 //! reduced if their null-extended rows would be rejected.
 
-use super::common_conjuncts::canonical_conjuncts;
+use super::common_conjuncts::split_canonical_conjuncts;
 use crate::join::JoinType;
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
@@ -20,7 +20,7 @@ pub(crate) fn simplify_degenerate_grouping(query: &mut Query) {
         _ => false,
     };
     let mut outputs = query.target_list.iter().map(|entry| &entry.expr).chain(&query.having);
-    if outputs.any(|expr| visit::any(expr, &mut |node, depth| grouped(node, depth))) {
+    if outputs.any(|expr| visit::any_node(expr, &mut |node, depth| grouped(node, depth))) {
         return;
     }
     query.jointree = FromExpr { items: Vec::new(), quals: query.having.take() };
@@ -28,23 +28,23 @@ pub(crate) fn simplify_degenerate_grouping(query: &mut Query) {
 }
 
 /// Converts FROM and WHERE to a join tree, with the conditions split into conjuncts.
-pub(crate) fn join_tree(from: FromExpr) -> JoinTree {
-    let items = from.items.into_iter().map(from_item).collect();
+pub(crate) fn build_join_tree(from: FromExpr) -> JoinTree {
+    let items = from.items.into_iter().map(convert_from_item).collect();
     let mut quals = Vec::new();
     if let Some(condition) = from.quals {
-        canonical_conjuncts(condition, &mut quals);
+        split_canonical_conjuncts(condition, &mut quals);
     }
     JoinTree::From { items, quals }
 }
 
-fn from_item(item: FromItem) -> JoinTree {
+fn convert_from_item(item: FromItem) -> JoinTree {
     match item {
         FromItem::Rte(range) => JoinTree::Rel(range),
         FromItem::Join { kind, left, right, quals, .. } => {
-            let (left, right) = (Box::new(from_item(*left)), Box::new(from_item(*right)));
+            let (left, right) = (Box::new(convert_from_item(*left)), Box::new(convert_from_item(*right)));
             let mut list = Vec::new();
             if let Some(condition) = quals {
-                canonical_conjuncts(condition, &mut list);
+                split_canonical_conjuncts(condition, &mut list);
             }
             let (join, left, right) = match kind {
                 JoinKind::Inner => (JoinType::Inner, left, right),
@@ -60,16 +60,16 @@ fn from_item(item: FromItem) -> JoinTree {
 /// Turns outer joins into inner ones (or FULL into LEFT) where a condition above rejects the rows
 /// they would null-extend (`reduce_outer_joins` in PostgreSQL's prepjointree.c).
 pub(crate) fn reduce_outer_joins(tree: &mut JoinTree) {
-    reduce(tree, &mut Vec::new());
+    reduce_subtree(tree, &mut Vec::new());
 }
 
-fn reduce(tree: &mut JoinTree, above: &mut Vec<Expr>) {
+fn reduce_subtree(tree: &mut JoinTree, above: &mut Vec<Expr>) {
     match tree {
         JoinTree::Rel(_) => {}
         JoinTree::From { items, quals } => {
             let depth = above.len();
             above.extend(quals.iter().cloned());
-            items.iter_mut().for_each(|item| reduce(item, above));
+            items.iter_mut().for_each(|item| reduce_subtree(item, above));
             above.truncate(depth);
         }
         JoinTree::Join { join, left, right, quals } => {
@@ -95,18 +95,18 @@ fn reduce(tree: &mut JoinTree, above: &mut Vec<Expr>) {
             match *join {
                 JoinType::Inner | JoinType::Semi => {
                     above.extend(quals.iter().cloned());
-                    reduce(left, above);
-                    reduce(right, above);
+                    reduce_subtree(left, above);
+                    reduce_subtree(right, above);
                 }
                 JoinType::Left | JoinType::Anti => {
                     // The join's own condition does not remove rows of its preserved side.
-                    reduce(left, above);
+                    reduce_subtree(left, above);
                     let mut own = quals.clone();
-                    reduce(right, &mut own);
+                    reduce_subtree(right, &mut own);
                 }
                 _ => {
-                    reduce(left, &mut Vec::new());
-                    reduce(right, &mut Vec::new());
+                    reduce_subtree(left, &mut Vec::new());
+                    reduce_subtree(right, &mut Vec::new());
                 }
             }
             above.truncate(depth);

@@ -6,10 +6,10 @@
 //!
 //! Those columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
-use super::common_conjuncts::canonical_conjuncts;
+use super::common_conjuncts::split_canonical_conjuncts;
 use super::copies::{self, ColumnUses};
 use super::placeholder;
-use super::prepare::join_tree;
+use super::prepare::build_join_tree;
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
 use crate::planner::inspect;
@@ -40,7 +40,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the call of a FROM item that is a single function that does not return a set.
     pub(crate) fn scalar_function_call(&self, range: usize) -> Option<&Expr> {
-        scalar_function_call(&self.query.rtable[self.builder.local_index[range]])
+        scalar_function_call(&self.query.rtable[self.builder.local_range_indexes[range]])
     }
 
     /// Adds a subquery as a range-table entry of this level.
@@ -52,22 +52,22 @@ impl LevelPlanner<'_, '_> {
             sample: None,
             alias: alias.into(),
             column_names: names.clone(),
-            columns: columns.to_vec(),
+            column_types: columns.to_vec(),
             kind: RangeKind::Subquery,
             parent: None,
         });
-        self.builder.local_index.push(self.query.rtable.len());
+        self.builder.local_range_indexes.push(self.query.rtable.len());
         self.query.rtable.push(synthetic_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
         range
     }
 
     /// Moves the range-table entries of a pulled-up tree to this level.
-    pub(crate) fn adopt_ranges(&mut self, tree: &JoinTree, from: &mut Query) {
+    pub(crate) fn move_ranges_to_level(&mut self, tree: &JoinTree, from: &mut Query) {
         for range in tree.relids().iter() {
-            let local = self.builder.local_index[range];
+            let local = self.builder.local_range_indexes[range];
             let kind = std::mem::replace(&mut from.rtable[local].kind, RteKind::Join);
             let entry = RangeTblEntry { kind, ..from.rtable[local].clone() };
-            self.builder.local_index[range] = self.query.rtable.len();
+            self.builder.local_range_indexes[range] = self.query.rtable.len();
             self.query.rtable.push(entry);
         }
     }
@@ -78,14 +78,14 @@ impl LevelPlanner<'_, '_> {
         loop {
             super::prepare::reduce_outer_joins(tree);
             self.unwrap_placeholders(tree);
-            if let Some(range) = self.join_by_lateral_conditions(tree, &tree.relids()) {
+            if let Some(range) = self.move_lateral_conditions_to_join(tree, &tree.relids()) {
                 self.pull_up_subquery(tree, range)?;
-            } else if self.find_simple(tree, false, false, None).is_none() {
+            } else if self.find_simple_subquery(tree, false, false, None).is_none() {
                 return Ok(());
             }
-            while let Some(range) = self.find_simple(tree, false, false, None) {
+            while let Some(range) = self.find_simple_subquery(tree, false, false, None) {
                 if self.would_copy_too_much(range, Some(&mut *tree)) {
-                    self.too_large_to_copy.insert(range);
+                    self.oversized_subqueries.insert(range);
                 } else {
                     self.pull_up_subquery(tree, range)?;
                 }
@@ -99,12 +99,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether pulling a subquery up would make the query, and the conditions of its tree, too large.
     fn would_copy_too_much(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
-        let entry = &self.query.rtable[self.builder.local_index[range]];
+        let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let mut uses = ColumnUses::new(range);
-        visit::visit_query(&self.query, 0, &mut |node, _| uses.count(node));
+        visit::visit_query(&self.query, 0, &mut |node, _| uses.count_reference(node));
         if let Some(tree) = tree {
-            each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count(node)));
+            for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count_reference(node)));
         }
         let (ranges, is_values) =
             (&self.builder.ranges, |range: &PlanRange| matches!(range.kind, RangeKind::Values));
@@ -116,16 +116,16 @@ impl LevelPlanner<'_, '_> {
                 .is_some();
         let limit =
             if is_in_long_chain { copies::MAX_ADDED_NODES_IN_LONG_CHAIN } else { copies::MAX_ADDED_NODES };
-        uses.exceeds_limit(copies::columns_of(&query.target_list), limit)
+        uses.exceeds_limit(copies::column_exprs(&query.target_list), limit)
     }
 
     /// Moves the conditions of a `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that refer to the left side into the
     /// join's ON clause, if the subquery can then be pulled up. Returns the subquery, which must be pulled up next.
-    fn join_by_lateral_conditions(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
+    fn move_lateral_conditions_to_join(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
         match tree {
             JoinTree::Rel(_) => None,
             JoinTree::From { items, .. } => {
-                items.iter_mut().find_map(|item| self.join_by_lateral_conditions(item, level))
+                items.iter_mut().find_map(|item| self.move_lateral_conditions_to_join(item, level))
             }
             JoinTree::Join { join, left, right, quals } => {
                 if let (JoinType::Left, &JoinTree::Rel(range)) = (*join, &**right)
@@ -135,13 +135,13 @@ impl LevelPlanner<'_, '_> {
                     quals.extend(lateral);
                     return Some(range);
                 }
-                [left, right].into_iter().find_map(|side| self.join_by_lateral_conditions(side, level))
+                [left, right].into_iter().find_map(|side| self.move_lateral_conditions_to_join(side, level))
             }
         }
     }
 
     fn take_lateral_conditions(&mut self, range: usize, left: &RelSet, level: &RelSet) -> Option<Vec<Expr>> {
-        let local = self.builder.local_index[range];
+        let local = self.builder.local_range_indexes[range];
         let mut entry = self.query.rtable.get(local).filter(|entry| entry.lateral)?.clone();
         let RteKind::Subquery(query) = &mut entry.kind else { return None };
         if properties::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
@@ -149,9 +149,10 @@ impl LevelPlanner<'_, '_> {
         }
         let mut own = Vec::new();
         if let Some(condition) = query.jointree.quals.take() {
-            crate::planner::conditions::clause::conjuncts(condition, &mut own);
+            crate::planner::conditions::clause::split_conjuncts(condition, &mut own);
         }
-        let lateral = Vec::from_iter(own.extract_if(.., |condition| inspect::mentions(condition, left)));
+        let lateral =
+            Vec::from_iter(own.extract_if(.., |condition| inspect::references_any_range(condition, left)));
         query.jointree.quals = Some(Expr::And(own));
         // Columns that read the left side become placeholders.
         let targets = std::mem::take(&mut query.target_list);
@@ -189,7 +190,7 @@ impl LevelPlanner<'_, '_> {
             self.builder.fold_condition(&mut qual)?;
             // Drop the conditions after a false one, because they may rely on it, as in `n <> 0 AND 1 / n > x`.
             let is_last = inspect::is_false_or_null(&qual);
-            canonical_conjuncts(qual, quals);
+            split_canonical_conjuncts(qual, quals);
             if is_last {
                 break;
             }
@@ -198,12 +199,12 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether an expression is a column of these relations, possibly under casts that preserve NULL.
-    fn is_column_of(&self, expr: &Expr, from: &RelSet) -> bool {
+    fn is_column_of_rels(&self, expr: &Expr, from: &RelSet) -> bool {
         match expr {
             Expr::Var(var) => from.contains(var.rt),
             Expr::Relabel { arg, ty, .. } if self.query.grouping_sets.is_none() => {
-                matches!(self.builder.ctx.catalog.has_constraints(ty.type_oid), Ok(false))
-                    && self.is_column_of(arg, from)
+                matches!(self.builder.ctx.catalog.is_constrained_domain(ty.type_oid), Ok(false))
+                    && self.is_column_of_rels(arg, from)
             }
             _ => false,
         }
@@ -212,7 +213,7 @@ impl LevelPlanner<'_, '_> {
     /// Finds a subquery in the join tree that may be pulled up. `fixed` says that the tree is one side of an outer,
     /// semi or anti join. Such a side must not become empty, because the other side's rows are joined to its one row.
     /// `within` is the lowest such join above the tree.
-    fn find_simple(
+    fn find_simple_subquery(
         &self,
         tree: &JoinTree,
         nullable: bool,
@@ -227,12 +228,12 @@ impl LevelPlanner<'_, '_> {
         match tree {
             JoinTree::Rel(range) => {
                 let pulled = self.is_simple_subquery(*range, nullable)
-                    && !(fixed && self.has_no_from(*range))
+                    && !(fixed && self.has_empty_from_list(*range))
                     && !within.is_some_and(|join| self.refers_outside_join(*range, join));
                 pulled.then_some(*range)
             }
             JoinTree::From { items, .. } => {
-                items.iter().find_map(|item| self.find_simple(item, nullable, fixed, within))
+                items.iter().find_map(|item| self.find_simple_subquery(item, nullable, fixed, within))
             }
             JoinTree::Join { join, left, right, .. } => {
                 let (left_nullable, right_nullable) = match join {
@@ -241,8 +242,8 @@ impl LevelPlanner<'_, '_> {
                     _ => (nullable, nullable),
                 };
                 let within = if *join == JoinType::Inner { within } else { Some(tree) };
-                self.find_simple(left, left_nullable, fixed || *join != JoinType::Inner, within)
-                    .or_else(|| self.find_simple(right, right_nullable, fixed, within))
+                self.find_simple_subquery(left, left_nullable, fixed || *join != JoinType::Inner, within)
+                    .or_else(|| self.find_simple_subquery(right, right_nullable, fixed, within))
             }
         }
     }
@@ -250,12 +251,12 @@ impl LevelPlanner<'_, '_> {
     /// Whether a LATERAL subquery refers to relations outside a join. After pull-up, the join's conditions would refer
     /// to them too.
     fn refers_outside_join(&self, range: usize, join: &JoinTree) -> bool {
-        let entry = &self.query.rtable[self.builder.local_index[range]];
+        let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
     }
 
-    fn has_no_from(&self, range: usize) -> bool {
-        match self.query.rtable.get(self.builder.local_index[range]).map(|entry| &entry.kind) {
+    fn has_empty_from_list(&self, range: usize) -> bool {
+        match self.query.rtable.get(self.builder.local_range_indexes[range]).map(|entry| &entry.kind) {
             Some(RteKind::Subquery(query)) => query.jointree.items.is_empty(),
             _ => false,
         }
@@ -263,11 +264,13 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a subquery may be pulled up (PostgreSQL's `is_simple_subquery`).
     fn is_simple_subquery(&self, range: usize, nullable: bool) -> bool {
-        let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
+        let Some(entry) = self.query.rtable.get(self.builder.local_range_indexes[range]) else {
+            return false;
+        };
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
         if entry.security_barrier
-            || self.too_large_to_copy.contains(range)
+            || self.oversized_subqueries.contains(range)
             || !is_plain_ignoring_locks(query)
             || !(query.row_marks.is_empty() || is_locked_here)
             || !query.sort.is_empty()
@@ -279,7 +282,7 @@ impl LevelPlanner<'_, '_> {
         if !query.ctes.is_empty() || reads_correlated_cte(query) || entry.lateral && nullable {
             return false;
         }
-        if entry.lateral && has_outer_condition(query) {
+        if entry.lateral && has_outer_refs_in_outer_join(query) {
             return false;
         }
         if query.jointree.items.is_empty() && (nullable || query.jointree.quals.is_some()) {
@@ -293,16 +296,16 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the columns of a subquery can be replaced by their expressions.
     fn are_columns_replaceable(&self, range: usize, query: &Query, nullable: bool) -> bool {
-        let (used, from) = (self.builder.used_columns(range), from_ranges(query));
+        let (used, from) = (self.builder.used_columns(range), from_list_ranges(query));
         let has_sets = self.query.grouping_sets.is_some();
         // With grouping sets the value must remain a column, because it becomes NULL in the sets that do not group by
         // it.
         let may_compute = !has_sets
-            && !self.heavily_referenced.contains(&(range, 0))
+            && !self.heavily_referenced_columns.contains(&(range, 0))
             && (!nullable
                 || self.builder.is_enabled(Rewrite::Placeholders)
                     && placeholder::presence_relation(query).is_some());
-        if !may_compute && (used.contains(&0) || self.presence_rels.contains(range)) {
+        if !may_compute && (used.contains(&0) || self.placeholder_rels.contains(range)) {
             return false;
         }
         let mut seen = Vec::new();
@@ -321,8 +324,9 @@ impl LevelPlanner<'_, '_> {
                 return false;
             }
             seen.push(&target.expr);
-            let may_compute = may_compute && !self.heavily_referenced.contains(&(range, attno));
-            if !(self.is_column_of(&target.expr, &from) || may_compute && self.fits_placeholder(&target.expr))
+            let may_compute = may_compute && !self.heavily_referenced_columns.contains(&(range, attno));
+            if !(self.is_column_of_rels(&target.expr, &from)
+                || may_compute && self.can_become_placeholder(&target.expr))
             {
                 return false;
             }
@@ -333,7 +337,7 @@ impl LevelPlanner<'_, '_> {
     /// Replaces a subquery by its FROM and WHERE, and its columns by their expressions.
     fn pull_up_subquery(&mut self, tree: &mut JoinTree, range: usize) -> PgResult<()> {
         self.builder.ctx.env.check_interrupts()?;
-        let local = self.builder.local_index[range];
+        let local = self.builder.local_range_indexes[range];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             unreachable!("only subqueries are dissolved")
         };
@@ -347,17 +351,18 @@ impl LevelPlanner<'_, '_> {
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
         let (from, witness) = (
-            from_ranges(&query),
+            from_list_ranges(&query),
             placeholder::presence_relation(&query).filter(|_| is_nullable(tree, range)),
         );
-        let is_column =
-            Vec::from_iter(witness.iter().flat_map(|_| &values).map(|value| self.is_column_of(value, &from)));
-        let inner = join_tree(std::mem::take(&mut query.jointree));
-        self.adopt_ranges(&inner, &mut query);
+        let is_column = Vec::from_iter(
+            witness.iter().flat_map(|_| &values).map(|value| self.is_column_of_rels(value, &from)),
+        );
+        let inner = build_join_tree(std::mem::take(&mut query.jointree));
+        self.move_ranges_to_level(&inner, &mut query);
         if lateral {
             // The subquery's lateral references now belong to its FROM items.
             for adopted in inner.relids().iter() {
-                self.query.rtable[self.builder.local_index[adopted]].lateral = true;
+                self.query.rtable[self.builder.local_range_indexes[adopted]].lateral = true;
             }
         }
         let beside = if lateral { tree.relids() } else { RelSet::new() };
@@ -365,7 +370,7 @@ impl LevelPlanner<'_, '_> {
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
         let names = &self.builder.ranges[range].column_names;
-        let witnesses = &mut self.presence_rels;
+        let witnesses = &mut self.placeholder_rels;
         let mut replace = |var: &Var| {
             let value = match var.kind() {
                 _ if var.rt != range => return None,
@@ -383,12 +388,12 @@ impl LevelPlanner<'_, '_> {
             };
             witnesses.insert(witness);
             Some(if var.kind() == AttributeKind::Presence {
-                placeholder::presence(witness)
+                placeholder::presence_column(witness)
             } else {
-                placeholder::new(witness, value)
+                placeholder::new_placeholder(witness, value)
             })
         };
-        each_qual(tree, &mut |qual| inspect::replace_vars(qual, &mut replace));
+        for_each_qual(tree, &mut |qual| inspect::replace_vars(qual, &mut replace));
         let mut replace_node = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node {
                 if let Some(value) = replace(var) {
@@ -400,7 +405,7 @@ impl LevelPlanner<'_, '_> {
         };
         visit::rewrite_query(&mut self.query, 0, &mut replace_node);
         if witness.is_some() {
-            self.count_copies(tree, &from);
+            self.record_heavily_referenced_columns(tree, &from);
         }
         Ok(())
     }
@@ -408,8 +413,8 @@ impl LevelPlanner<'_, '_> {
 
 /// Whether an outer join in the query, or something below it, refers to the enclosing query. After pull-up, that
 /// reference would affect which rows the join keeps (`jointree_contains_lateral_outer_refs`).
-fn has_outer_condition(query: &Query) -> bool {
-    let own = from_ranges(query);
+fn has_outer_refs_in_outer_join(query: &Query) -> bool {
+    let own = from_list_ranges(query);
     let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
     query.jointree.items.iter().any(|item| has_outer_refs(item, &own, has_lateral, false))
 }
@@ -419,7 +424,7 @@ fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer:
     let below_outer = below_outer || *kind != JoinKind::Inner;
     let mut found = false;
     if below_outer && let Some(quals) = quals {
-        inspect::each_var(quals, &mut |var| found |= !own.contains(var.rt));
+        inspect::for_each_var(quals, &mut |var| found |= !own.contains(var.rt));
     }
     found
         || has_outer_refs(left, own, has_lateral, below_outer)
@@ -427,7 +432,7 @@ fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer:
 }
 
 /// Whether a query has only FROM, WHERE and a target list. The caller checks LIMIT, DISTINCT and ORDER BY itself.
-pub(crate) fn is_plain(query: &Query) -> bool {
+pub(crate) fn is_plain_select(query: &Query) -> bool {
     is_plain_ignoring_locks(query) && query.row_marks.is_empty()
 }
 
@@ -451,25 +456,25 @@ pub(crate) fn reads_varying_cte(query: &Query) -> bool {
 }
 
 fn reads_correlated_cte(query: &Query) -> bool {
-    fn reads(inner: &Query, query: &Query) -> bool {
+    fn reads_outer_dependent_cte(inner: &Query, query: &Query) -> bool {
         inner.rtable.iter().any(|entry| match &entry.kind {
             RteKind::Cte { outer, .. } => outer
                 .iter()
                 .any(|input| matches!(input, Expr::Var(var) if outer_ranges(query).contains(var.rt))),
-            RteKind::Subquery(inner) => reads(inner, query),
+            RteKind::Subquery(inner) => reads_outer_dependent_cte(inner, query),
             _ => false,
         })
     }
-    reads(query, query)
-        || visit::any_in_query(
+    reads_outer_dependent_cte(query, query)
+        || visit::any_node_in_query(
             query,
-            &mut |node, _| matches!(node, Expr::SubLink(link) if reads(&link.query, query)),
+            &mut |node, _| matches!(node, Expr::SubLink(link) if reads_outer_dependent_cte(&link.query, query)),
         )
 }
 
 /// Whether the expression contains an aggregate or GROUPING of an outer query level.
 pub(crate) fn has_outer_aggregate(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, depth| match node {
+    visit::any_node(expr, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
         _ => false,
@@ -489,18 +494,18 @@ fn is_nullable(tree: &JoinTree, range: usize) -> bool {
     }
 }
 
-pub(super) fn from_ranges(query: &Query) -> RelSet {
+pub(super) fn from_list_ranges(query: &Query) -> RelSet {
     let mut ranges = RelSet::new();
-    query.jointree.items.iter().for_each(|item| item_ranges(item, &mut ranges));
+    query.jointree.items.iter().for_each(|item| collect_item_ranges(item, &mut ranges));
     ranges
 }
 
-fn item_ranges(item: &FromItem, into: &mut RelSet) {
+fn collect_item_ranges(item: &FromItem, into: &mut RelSet) {
     match item {
         FromItem::Rte(range) => into.insert(*range),
         FromItem::Join { left, right, .. } => {
-            item_ranges(left, into);
-            item_ranges(right, into);
+            collect_item_ranges(left, into);
+            collect_item_ranges(right, into);
         }
     }
 }
@@ -521,16 +526,16 @@ fn replace_rel(tree: &mut JoinTree, range: usize, with: &mut Option<JoinTree>) {
     }
 }
 
-pub(crate) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
+pub(crate) fn for_each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
     match tree {
         JoinTree::Rel(_) => {}
         JoinTree::From { items, quals } => {
-            items.iter_mut().for_each(|item| each_qual(item, f));
+            items.iter_mut().for_each(|item| for_each_qual(item, f));
             quals.iter_mut().for_each(f);
         }
         JoinTree::Join { left, right, quals, .. } => {
-            each_qual(left, f);
-            each_qual(right, f);
+            for_each_qual(left, f);
+            for_each_qual(right, f);
             quals.iter_mut().for_each(f);
         }
     }

@@ -6,7 +6,7 @@
 
 use crate::builder::Builder;
 use crate::metadata::Rewrite;
-use crate::planner::conditions::clause::conjuncts;
+use crate::planner::conditions::clause::split_conjuncts;
 use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -18,10 +18,10 @@ use redoubt_version::Behavior;
 /// How far a condition was pushed into a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PushdownResult {
-    Nowhere,
+    NotPushed,
     /// Only some branches of a UNION ALL test the condition.
-    Partly,
-    Wholly,
+    PushedToSomeBranches,
+    FullyPushed,
 }
 
 /// The origin of a condition that is pushed down.
@@ -42,22 +42,22 @@ pub(crate) fn push_down(
     source: ConditionSource,
 ) -> PgResult<PushdownResult> {
     let mut columns = Vec::new();
-    inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
+    inspect::for_each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
     // DataFusion cannot run a subquery in every position that it could end up in, and has no index to benefit from the
     // pushdown.
-    let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
+    let has_subquery = || visit::any_node(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
     let moves = builder.is_enabled(Rewrite::SubqueryPushdown)
         && is_repeatable(condition)
         && !(builder.ctx.settings.decorrelates_aggregates && has_subquery())
         && !super::pullup::has_outer_aggregate(condition);
     if moves {
-        push_into(builder, query, range, &columns, condition, source)
+        push_into_query(builder, query, range, &columns, condition, source)
     } else {
-        Ok(PushdownResult::Nowhere)
+        Ok(PushdownResult::NotPushed)
     }
 }
 
-fn push_into(
+fn push_into_query(
     builder: &Builder<'_>,
     query: &mut Query,
     range: usize,
@@ -68,21 +68,23 @@ fn push_into(
     redoubt_functions::interrupts::check_periodically()?;
     if !would_grow_too_large(query, range, condition)
         && accepts_pushdown(query, columns)
-        && !(merges_rows(query) && may_split_groups(builder, condition)?)
-        && (source == ConditionSource::Restriction || builder.may_test_inside(query, range, condition)?)
+        && !(merges_equal_rows(query) && may_split_groups(builder, condition)?)
+        && (source == ConditionSource::Restriction
+            || builder.may_test_inside_subquery(query, range, condition)?)
     {
-        insert(query, range, condition);
-        return Ok(PushdownResult::Wholly);
+        insert_condition(query, range, condition);
+        return Ok(PushdownResult::FullyPushed);
     }
-    let mut pushed = PushdownResult::Nowhere;
+    let mut pushed = PushdownResult::NotPushed;
     if is_plain_union_all(query) {
-        let types = types_of(query, columns);
+        let types = column_types(query, columns);
         for entry in &mut query.rtable {
             if let RteKind::Subquery(branch) = &mut entry.kind
-                && types_of(branch, columns) == types
-                && push_into(builder, branch, range, columns, condition, source)? != PushdownResult::Nowhere
+                && column_types(branch, columns) == types
+                && push_into_query(builder, branch, range, columns, condition, source)?
+                    != PushdownResult::NotPushed
             {
-                pushed = PushdownResult::Partly;
+                pushed = PushdownResult::PushedToSomeBranches;
             }
         }
     }
@@ -106,16 +108,19 @@ pub(crate) fn is_plain_union_all(query: &Query) -> bool {
         && query.limit_offset.is_none()
 }
 
-fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
+fn column_types(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
     let type_of =
         |attno: &i16| target_index(query, *attno).map(|at| query.target_list[at].expr.ty().type_oid);
     columns.iter().map(type_of).collect()
 }
 
 /// Whether a query combines equal rows other than by GROUP BY. GROUP BY is handled by [`move_having_to_where`].
-fn merges_rows(query: &Query) -> bool {
+fn merges_equal_rows(query: &Query) -> bool {
     let in_leaves = || {
-        query.rtable.iter().any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_rows(leaf)))
+        query
+            .rtable
+            .iter()
+            .any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_equal_rows(leaf)))
     };
     query.distinct.is_some()
         || !query.windows.is_empty()
@@ -126,15 +131,15 @@ fn merges_rows(query: &Query) -> bool {
 }
 
 /// Moves the HAVING conditions that refer only to grouping keys to WHERE.
-pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgResult<()> {
+pub(crate) fn move_having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgResult<()> {
     if query.group_by.is_empty() || query.grouping_sets.is_some() {
         return Ok(());
     }
     let Some(having) = query.having.take() else { return Ok(()) };
     let mut conditions = Vec::new();
-    conjuncts(having, &mut conditions);
+    split_conjuncts(having, &mut conditions);
     for condition in conditions {
-        let of_groups = visit::any(&condition, &mut |node, depth| match node {
+        let of_groups = visit::any_node(&condition, &mut |node, depth| match node {
             Expr::Aggregate(call) => depth == 0 || call.levels_up >= depth,
             other => matches!(other, Expr::Grouping { .. }),
         });
@@ -147,10 +152,10 @@ pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgRes
 /// Whether a condition may distinguish values that a grouping by one of its columns considers equal.
 fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
     let mut failure = None;
-    let found = visit::any(condition, &mut |node, _| {
+    let found = visit::any_node(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
             || visit::direct_calls(node).any(|call| {
-                has_other_equality(builder, node, call).unwrap_or_else(|error| {
+                uses_non_default_equality(builder, node, call).unwrap_or_else(|error| {
                     failure = Some(error);
                     true
                 })
@@ -160,7 +165,7 @@ fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
 }
 
 /// Whether a node's call compares by a B-tree operator family that is not the default of its operands, as `*=` does.
-fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
+fn uses_non_default_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
     let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
     let catalog = builder.ctx.catalog;
     let mut families = catalog.btree_families(oid)?;
@@ -175,10 +180,10 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
     // Pattern operator families have the same equality as the built-in string types.
     let is_pattern = families.iter().copied().all(collation::is_pattern_family);
     for (at, operand) in call.args.iter().enumerate() {
-        if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
+        if !visit::any_node(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
             continue;
         }
-        let mut type_oid = source_type(builder, operand)?;
+        let mut type_oid = type_before_relabel(builder, operand)?;
         if at == 1
             && matches!(node, Expr::ScalarArrayOp { .. })
             && let Some(array) = builder.ctx.env.type_info(type_oid)?
@@ -195,12 +200,12 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
 
 /// Returns the base type of an operand before it was relabelled. PostgreSQL relabels `citext` as `text`, whereas here
 /// that cast is a function call.
-fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
+fn type_before_relabel(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
     match operand {
-        Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return source_type(builder, arg),
+        Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return type_before_relabel(builder, arg),
         Expr::Call(call) if Behavior::CastKeysKeepGroups.is_on() => {
             if let (CallForm::ExplicitCast | CallForm::ImplicitCast, [arg]) = (&call.form, &call.args[..]) {
-                let source = source_type(builder, arg)?;
+                let source = type_before_relabel(builder, arg)?;
                 if builtin_type(source).is_none() {
                     return Ok(source);
                 }
@@ -215,7 +220,7 @@ fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
 fn is_repeatable(expr: &Expr) -> bool {
     !properties::is_volatile(expr)
         && !inspect::returns_set(expr)
-        && !visit::any(expr, &mut |node, depth| {
+        && !visit::any_node(expr, &mut |node, depth| {
             depth == 0 && matches!(node, Expr::SubLink(link) if !inspect::runs_once(link))
         })
 }
@@ -232,14 +237,14 @@ fn accepts_pushdown(query: &Query, columns: &[i16]) -> bool {
         return false;
     }
     let Some(operation) = &query.set_operation else {
-        return columns
-            .iter()
-            .all(|attno| target_index(query, *attno).is_some_and(|at| accepts_target(query, at)));
+        return columns.iter().all(|attno| {
+            target_index(query, *attno).is_some_and(|at| accepts_condition_on_target(query, at))
+        });
     };
     !has_except(operation)
         && query.rtable.iter().all(|entry| match &entry.kind {
             RteKind::Subquery(leaf) => {
-                accepts_pushdown(leaf, columns) && types_of(leaf, columns) == types_of(query, columns)
+                accepts_pushdown(leaf, columns) && column_types(leaf, columns) == column_types(query, columns)
             }
             _ => true,
         })
@@ -247,7 +252,7 @@ fn accepts_pushdown(query: &Query, columns: &[i16]) -> bool {
 
 /// Whether a condition on this target can be pushed down. Windows and DISTINCT ON depend on neighbouring rows, so only
 /// whole partitions may be removed.
-fn accepts_target(query: &Query, target: usize) -> bool {
+fn accepts_condition_on_target(query: &Query, target: usize) -> bool {
     let is_in = |keys: &[SortGroup]| keys.iter().any(|key| key.target == target);
     is_repeatable(&query.target_list[target].expr)
         && query.windows.iter().all(|window| is_in(&window.partition_by))
@@ -265,11 +270,11 @@ fn has_except(operation: &SetOperation) -> bool {
     }
 }
 
-fn insert(query: &mut Query, range: usize, condition: &Expr) {
+fn insert_condition(query: &mut Query, range: usize, condition: &Expr) {
     if query.set_operation.is_some() {
         for entry in &mut query.rtable {
             if let RteKind::Subquery(leaf) = &mut entry.kind {
-                insert(leaf, range, condition);
+                insert_condition(leaf, range, condition);
             }
         }
         return;

@@ -15,10 +15,10 @@ use redoubt_functions::{Bound, Datum, Oid, builtin_type};
 const RANGE_CONTAINS_ELEM: Oid = 3858;
 const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
 /// The B-tree strategies for an inclusive and an exclusive lower bound: `>=` and `>`.
-const ABOVE: [u8; 2] = [4, 5];
-const BELOW: [u8; 2] = [2, 1];
+const LOWER_BOUND_STRATEGIES: [u8; 2] = [4, 5];
+const UPPER_BOUND_STRATEGIES: [u8; 2] = [2, 1];
 /// The maximum cost, in operator calls, of a value that may be computed twice, once for each bound.
-const MAX_OPERATORS: f64 = 10.0;
+const MAX_COST_IN_OPERATORS: f64 = 10.0;
 
 impl Builder<'_> {
     /// Returns the comparisons that are equivalent to a call, if it tests whether a constant range contains a value.
@@ -30,10 +30,10 @@ impl Builder<'_> {
             return Ok(None);
         };
         let (catalog, type_oid) = (self.ctx.catalog, range.subtype);
-        let Some((family, collation)) = catalog.range_order(range.type_oid)? else { return Ok(None) };
+        let Some((family, collation)) = catalog.range_bound_order(range.type_oid)? else { return Ok(None) };
         let compares_alike = is_pattern_family(family)
             || family == catalog.default_btree_family(type_oid)?
-                && (collation == 0 || self.is_by_code_point(collation));
+                && (collation == 0 || self.orders_by_code_point(collation));
         if !self.is_enabled(Rewrite::RangeBounds)
             || !compares_alike
             || value.ty().type_oid != type_oid
@@ -42,8 +42,10 @@ impl Builder<'_> {
             return Ok(None);
         }
         let mut tests = Vec::new();
-        for (bound, strategies) in
-            range.spans.iter().flat_map(|span| [(&span.lower, ABOVE), (&span.upper, BELOW)])
+        for (bound, strategies) in range
+            .spans
+            .iter()
+            .flat_map(|span| [(&span.lower, LOWER_BOUND_STRATEGIES), (&span.upper, UPPER_BOUND_STRATEGIES)])
         {
             let Some(end) = bound.value() else { continue };
             let end = Expr::Const { value: end.clone(), ty: ColumnType { type_oid, typmod: -1, collation } };
@@ -54,7 +56,8 @@ impl Builder<'_> {
             };
             tests.push(test);
         }
-        let is_cheap = self.expr_cost(value)?.total < MAX_OPERATORS * self.ctx.settings.cpu_operator_cost;
+        let is_cheap =
+            self.expr_cost(value)?.total < MAX_COST_IN_OPERATORS * self.ctx.settings.cpu_operator_cost;
         Ok(match tests.len() {
             0 => is_never_null(value).then(|| bool_const(!range.spans.is_empty())),
             1 => tests.pop(),

@@ -5,7 +5,7 @@
 
 use super::pullup::synthetic_entry;
 use crate::builder::column_var;
-use crate::planner::conditions::clause::operator_of;
+use crate::planner::conditions::clause::as_binary_operator;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::path::base::empty_query;
 use crate::planner::plan::sublink::operator_symbol;
@@ -15,22 +15,22 @@ use std::sync::Arc;
 
 /// The minimum number of arms for which an OR of row equalities is converted to `IN (VALUES ...)`. A shorter OR is
 /// cheap, and has better estimates.
-const MIN_ARMS: usize = 64;
+const MIN_OR_ARMS: usize = 64;
 
 /// Converts each long `(a, b) IN ((1, 2), ...)` of a statement to a subquery over VALUES. This runs before the range
 /// tables are renumbered.
-pub(crate) fn make_subqueries(statement: &mut Query) {
-    visit::each_query(statement, 0, &mut |query, _| {
+pub(crate) fn convert_row_lists_to_subqueries(statement: &mut Query) {
+    visit::for_each_query(statement, 0, &mut |query, _| {
         if let Some(condition) = &mut query.jointree.quals {
-            convert(condition, &query.rtable);
+            convert_in_condition(condition, &query.rtable);
         }
     });
 }
 
-fn convert(condition: &mut Expr, rtable: &[RangeTblEntry]) {
+fn convert_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
     match condition {
-        Expr::And(parts) => parts.iter_mut().for_each(|part| convert(part, rtable)),
-        Expr::Or(arms) if arms.len() >= MIN_ARMS => {
+        Expr::And(parts) => parts.iter_mut().for_each(|part| convert_in_condition(part, rtable)),
+        Expr::Or(arms) if arms.len() >= MIN_OR_ARMS => {
             if let Some(link) = as_subquery(arms, rtable) {
                 *condition = Expr::SubLink(Box::new(link));
             }
@@ -47,7 +47,8 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
             if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
     };
     let equality = |test| {
-        operator_of(test).filter(|(call, _)| operator_symbol(call) == "=" && call.properties.is_immutable())
+        as_binary_operator(test)
+            .filter(|(call, _)| operator_symbol(call) == "=" && call.properties.is_immutable())
     };
     let models: Vec<_> = first.iter().map(equality).collect::<Option<_>>()?;
     if !models.iter().all(|(call, _)| is_of_table(&call.args[0])) {
@@ -57,9 +58,10 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
     let row_of = |arm: &Expr| {
         let Expr::And(tests) = arm else { return None };
         let value = |((test, (model, operator)), ty): ((&Expr, &(&Call, _)), &ColumnType)| {
-            let (call, _) = operator_of(test).filter(|(_, own)| own == operator)?;
+            let (call, _) = as_binary_operator(test).filter(|(_, own)| own == operator)?;
             let is_like = call.args[0] == model.args[0] && call.input_collation == model.input_collation;
-            (is_like && call.args[1].ty() == *ty && is_value(&call.args[1])).then(|| call.args[1].clone())
+            (is_like && call.args[1].ty() == *ty && is_constant_or_param(&call.args[1]))
+                .then(|| call.args[1].clone())
         };
         (tests.len() == models.len()).then(|| tests.iter().zip(&models).zip(&columns).map(value).collect())?
     };
@@ -80,13 +82,13 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
 }
 
 /// Whether an expression is a constant or a parameter, possibly under implicit casts.
-fn is_value(expr: &Expr) -> bool {
+fn is_constant_or_param(expr: &Expr) -> bool {
     match strip_relabel(expr) {
         Expr::Const { .. } | Expr::Param { .. } => true,
         Expr::Call(call) => {
             call.form == CallForm::ImplicitCast
                 && call.properties.is_immutable()
-                && call.args.iter().all(is_value)
+                && call.args.iter().all(is_constant_or_param)
         }
         _ => false,
     }

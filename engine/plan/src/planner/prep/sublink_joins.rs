@@ -2,9 +2,9 @@
 //!
 //! The resulting join condition must not be volatile. As in PostgreSQL, it may be able to fail.
 
-use super::common_conjuncts::canonical_conjuncts;
-use super::prepare::join_tree;
-use super::pullup::{has_outer_aggregate, is_plain, reads_varying_cte};
+use super::common_conjuncts::split_canonical_conjuncts;
+use super::prepare::build_join_tree;
+use super::pullup::{has_outer_aggregate, is_plain_select, reads_varying_cte};
 use crate::builder::column_var;
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
@@ -50,8 +50,9 @@ impl LevelPlanner<'_, '_> {
         let mut right = self.pull_up_sublinks(right, lateral_rels);
         let (available, others) = (right.relids(), lateral_rels.union(&left.relids()));
         for qual in std::mem::take(&mut quals) {
-            if join == JoinType::Semi && !inspect::mentions(&qual, &available.union(lateral_rels)) {
-                match self.sublink_join(qual, &left.relids(), lateral_rels) {
+            if join == JoinType::Semi && !inspect::references_any_range(&qual, &available.union(lateral_rels))
+            {
+                match self.convert_sublink_to_join(qual, &left.relids(), lateral_rels) {
                     Ok((join, inner, quals)) => {
                         left = self.build_special_join(join, (left, inner), quals, lateral_rels)
                     }
@@ -59,11 +60,11 @@ impl LevelPlanner<'_, '_> {
                 }
                 continue;
             }
-            if join == JoinType::Full || inspect::mentions(&qual, &others) {
+            if join == JoinType::Full || inspect::references_any_range(&qual, &others) {
                 quals.push(qual);
                 continue;
             }
-            match self.sublink_join(qual, &available, &others) {
+            match self.convert_sublink_to_join(qual, &available, &others) {
                 Ok((join, inner, quals)) => {
                     right = self.build_special_join(join, (right, inner), quals, &others)
                 }
@@ -78,7 +79,7 @@ impl LevelPlanner<'_, '_> {
         let available = tree.relids();
         let mut rest = Vec::new();
         for qual in quals {
-            match self.sublink_join(qual, &available, lateral_rels) {
+            match self.convert_sublink_to_join(qual, &available, lateral_rels) {
                 Ok((join, right, quals)) => {
                     tree = self.build_special_join(join, (tree, right), quals, lateral_rels)
                 }
@@ -95,7 +96,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Converts a condition to a join if it is a suitable subquery. Otherwise returns the condition as the error.
-    fn sublink_join(
+    fn convert_sublink_to_join(
         &mut self,
         qual: Expr,
         available: &RelSet,
@@ -113,8 +114,8 @@ impl LevelPlanner<'_, '_> {
             _ if !self.builder.is_enabled(Rewrite::SublinkJoins) => None,
             // The join would be inside the tree, where the rows of these outside relations are not available.
             _ if outer_ranges(&link.query).overlaps(lateral_rels) => None,
-            SubLinkKind::Exists => self.exists_join(link, available),
-            SubLinkKind::Any if !negated => self.any_join(link, available),
+            SubLinkKind::Exists => self.convert_exists_to_join(link, available),
+            SubLinkKind::Any if !negated => self.convert_any_to_join(link, available),
             _ => None,
         };
         match converted {
@@ -124,7 +125,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not depend on this level.
-    fn any_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
+    fn convert_any_to_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
         // A join's conditions are combined with AND, which matches a row comparison only for `=`.
         let is_conjunction =
             link.tests.len() == 1 || link.tests.iter().all(|test| operator_symbol(&test.call) == "=");
@@ -136,12 +137,12 @@ impl LevelPlanner<'_, '_> {
             if properties::is_volatile(&test.left) {
                 return None;
             }
-            inspect::each_var(&test.left, &mut |var| mentioned.insert(var.rt));
+            inspect::for_each_var(&test.left, &mut |var| mentioned.insert(var.rt));
         }
         if !mentioned.overlaps(available) {
             return None;
         }
-        let columns: Vec<ColumnType> = visible_types(&link.query);
+        let columns: Vec<ColumnType> = output_column_types(&link.query);
         let range = self.add_subquery(link.query.clone(), &columns, "ANY_subquery");
         let mut quals = Vec::with_capacity(link.tests.len());
         for (index, test) in link.tests.iter().enumerate() {
@@ -156,13 +157,17 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Converts `EXISTS (SELECT ... FROM ... WHERE ...)` to a join, if only its WHERE refers to this level.
-    fn exists_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
+    fn convert_exists_to_join(
+        &mut self,
+        link: &SubLink,
+        available: &RelSet,
+    ) -> Option<(JoinTree, Vec<Expr>)> {
         let mut query = link.query.clone();
         if !query.ctes.is_empty() || reads_varying_cte(&query) {
             return None;
         }
         simplify_exists(&mut query);
-        if !is_plain(&query) || !query.target_list.is_empty() || query.limit_count.is_some() {
+        if !is_plain_select(&query) || !query.target_list.is_empty() || query.limit_count.is_some() {
             return None;
         }
         let condition = query.jointree.quals.take()?;
@@ -174,21 +179,21 @@ impl LevelPlanner<'_, '_> {
             return None;
         }
         let mut mentioned = RelSet::new();
-        inspect::each_var(&condition, &mut |var| mentioned.insert(var.rt));
+        inspect::for_each_var(&condition, &mut |var| mentioned.insert(var.rt));
         if !mentioned.overlaps(available) {
             return None;
         }
-        let tree = join_tree(std::mem::take(&mut query.jointree));
+        let tree = build_join_tree(std::mem::take(&mut query.jointree));
         if !mentioned.overlaps(&tree.relids()) {
             return None;
         }
-        self.adopt_ranges(&tree, &mut query);
+        self.move_ranges_to_level(&tree, &mut query);
         let mut quals = Vec::new();
-        canonical_conjuncts(condition, &mut quals);
+        split_canonical_conjuncts(condition, &mut quals);
         Some((tree, quals))
     }
 }
 
-fn visible_types(query: &Query) -> Vec<ColumnType> {
+fn output_column_types(query: &Query) -> Vec<ColumnType> {
     query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.ty()).collect()
 }

@@ -3,10 +3,10 @@
 //! The subquery must not be volatile. As in PostgreSQL it may be able to fail, except that for few outer rows it must
 //! not fail in one of the common ways.
 
-use super::pullup::{has_outer_aggregate, is_plain, reads_varying_cte};
+use super::pullup::{has_outer_aggregate, is_plain_select, reads_varying_cte};
 use crate::builder::Builder;
 use crate::metadata::operator_call;
-use crate::planner::conditions::clause::{conjuncts, operator_of};
+use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::inspect;
 use crate::planner::plan::sublink::outer_ranges;
 use crate::planner::relset::RelSet;
@@ -17,7 +17,7 @@ use redoubt_error::PgResult;
 
 /// The maximum number of outer rows for which one scan of the subquery per row is acceptable. With more rows the
 /// subquery may be hashed regardless of its conditions, as in PostgreSQL.
-const FEW_ROWS: f64 = 20.0;
+const MAX_OUTER_ROWS_FOR_RESCAN: f64 = 20.0;
 
 /// Removes the equalities that link a query to the outer row. Returns the remaining query, and those equalities as the
 /// tests of an IN.
@@ -27,7 +27,7 @@ pub(crate) fn decorrelate(
     outer_rows: f64,
 ) -> PgResult<Option<(Query, Vec<SubLinkTest>)>> {
     let outer = outer_ranges(&query);
-    let is_simple = is_plain(&query)
+    let is_simple = is_plain_select(&query)
         && query.target_list.is_empty()
         && query.limit_count.is_none()
         && !properties::is_volatile_query(&query)
@@ -38,7 +38,7 @@ pub(crate) fn decorrelate(
         return Ok(None);
     };
     let (mut conditions, mut rest, mut tests) = (Vec::new(), Vec::new(), Vec::new());
-    conjuncts(condition, &mut conditions);
+    split_conjuncts(condition, &mut conditions);
     for condition in conditions {
         let Some((test, expr)) = as_correlation_test(builder, &condition, &outer)? else {
             rest.push(condition);
@@ -55,12 +55,13 @@ pub(crate) fn decorrelate(
     }
     query.jointree.quals = Some(Expr::And(rest));
     // A plan for DataFusion must not fail where the row executor's plan would have used an index.
-    let (is_for_few, is_columnar) = (outer_rows <= FEW_ROWS, builder.ctx.settings.decorrelates_aggregates);
+    let (is_for_few, is_columnar) =
+        (outer_rows <= MAX_OUTER_ROWS_FOR_RESCAN, builder.ctx.settings.decorrelates_aggregates);
     let may_fail = (is_for_few || is_columnar)
-        && visit::any_in_query(&query, &mut |node, depth| {
+        && visit::any_node_in_query(&query, &mut |node, depth| {
             may_fail_on_other_rows(node, depth) || !is_columnar && casts_jsonb_column(node)
         });
-    let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.hashable_tests(&tests)?;
+    let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.are_tests_hashable(&tests)?;
     Ok(is_hashable.then_some((query, tests)))
 }
 
@@ -70,11 +71,11 @@ fn as_correlation_test(
     condition: &Expr,
     outer: &RelSet,
 ) -> PgResult<Option<(SubLinkTest, Expr)>> {
-    let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
-    let is_own = |expr: &Expr| !inspect::mentions(expr, outer);
+    let Some((call, operator)) = as_binary_operator(condition) else { return Ok(None) };
+    let is_own = |expr: &Expr| !inspect::references_any_range(expr, outer);
     let is_outer = |expr: &Expr| {
         !is_own(expr)
-            && !visit::any(expr, &mut |node, depth| match node {
+            && !visit::any_node(expr, &mut |node, depth| match node {
                 Expr::Var(var) => !outer.contains(var.rt),
                 other => matches!(other, Expr::SubLink(_)) || may_fail_on_other_rows(other, depth),
             })
@@ -109,7 +110,7 @@ fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
         Expr::Call(call) if call.returns_set => has_column(node),
         Expr::Call(call) => {
             // A user-defined operator may also be a division.
-            let may_divide = call.properties.failure == FailureMode::Division
+            let may_divide = call.properties.failure_mode == FailureMode::DivisionByZero
                 || !call.properties.is_native && matches!(call.form, CallForm::Operator { .. });
             may_divide && call.args.last().is_some_and(has_column)
         }
@@ -124,19 +125,21 @@ fn casts_jsonb_column(node: &Expr) -> bool {
 }
 
 fn has_column(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)))
+    visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(_)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::planner::fixture::with_query;
+    use crate::planner::fixture::with_analyzed_query;
 
     /// Returns how many equalities of an EXISTS condition become comparisons of the equivalent IN.
     fn count_correlation_tests(condition: &str, outer_rows: f64) -> Option<usize> {
-        const ROWS: &str = "(VALUES (1, 'a'::text), (2, 'b'))";
-        let sql = format!("SELECT EXISTS (SELECT FROM {ROWS} t(i, x) WHERE {condition}) FROM {ROWS} o(i, x)");
-        with_query(&sql, |builder, query| {
+        const TEST_ROWS_SQL: &str = "(VALUES (1, 'a'::text), (2, 'b'))";
+        let sql = format!(
+            "SELECT EXISTS (SELECT FROM {TEST_ROWS_SQL} t(i, x) WHERE {condition}) FROM {TEST_ROWS_SQL} o(i, x)"
+        );
+        with_analyzed_query(&sql, |builder, query| {
             let Expr::SubLink(link) = &query.target_list[0].expr else { unreachable!("it is written so") };
             Ok(decorrelate(builder, link.query.clone(), outer_rows)?.map(|(_, tests)| tests.len()))
         })

@@ -5,15 +5,15 @@ use crate::metadata::PlannerContext;
 use crate::planner::inspect;
 use crate::planner::plan::modify_tree::TABLEOID;
 use redoubt_analyze::query::*;
-use redoubt_analyze::{VirtualColumns, null_unless_present, visit};
+use redoubt_analyze::{VirtualColumns, null_unless_row_present, visit};
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, Oid};
 use redoubt_version::Behavior;
 
-pub(crate) fn expand(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
+pub(crate) fn expand_virtual_columns(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
     let mut result = Ok(());
     if Behavior::VirtualColumns.is_on() {
-        visit::each_query(query, 0, &mut |query, _| {
+        visit::for_each_query(query, 0, &mut |query, _| {
             if result.is_ok() {
                 result = expand_level(query, ctx);
             }
@@ -54,7 +54,7 @@ fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColum
         };
         let Some(mut value) = columns.column_expr(var.attno, node.ty(), &stored) else { return false };
         if has_sets || may_lack_row && !inspect::yields_null(&value, &|_| true) {
-            value = null_unless_present(rt, depth, value);
+            value = null_unless_row_present(rt, depth, value);
         }
         // A key of grouping sets must not equal any other expression. Referring to the column's stored NULL makes this
         // one unique.

@@ -2,7 +2,7 @@
 
 use crate::calls::{error, interruptible};
 use crate::formats::is_closed;
-use crate::formats::xml::{Element, position, tuples};
+use crate::formats::xml::{Element, parse_coordinate_tuples, parse_position};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use crate::spatial;
 use crate::types::valid_srid;
@@ -20,27 +20,27 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
         env,
         srid: valid_srid(srid, env),
         dims: Dims::XYZ,
-        targets: HashMap::new(),
-        budget: MAX_LINK_EXPANSION * text.len(),
+        link_targets: HashMap::new(),
+        expansion_budget: MAX_LINK_EXPANSION * text.len(),
     };
     let mut pending = vec![&root];
     while let Some(element) = pending.pop() {
         if let Some(id) = element.attribute("id") {
             reader
-                .targets
+                .link_targets
                 .entry((&element.name, id))
                 .and_modify(|twice| *twice = None)
                 .or_insert(Some(element));
         }
         pending.extend(interruptible(&element.children));
     }
-    let shape = reader.shape(&root, Scope::default())?;
+    let shape = reader.read_shape(&root, InheritedState::default())?;
     Ok(Geometry { srid: reader.srid, dims: if shape.is_empty() { Dims::XY } else { reader.dims }, shape })
 }
 
 /// The state that an element inherits from its parent.
 #[derive(Clone, Copy, Default)]
-struct Scope {
+struct InheritedState {
     srid: i32,
     is_latitude_first: bool,
     depth: usize,
@@ -52,17 +52,21 @@ struct Reader<'a> {
     srid: i32,
     dims: Dims,
     /// Link targets by element name and ID. The value is `None` if several elements match.
-    targets: HashMap<(&'a str, &'a str), Option<&'a Element>>,
-    budget: usize,
+    link_targets: HashMap<(&'a str, &'a str), Option<&'a Element>>,
+    expansion_budget: usize,
 }
 
 impl<'a> Reader<'a> {
     /// Follows an element's link, if it has one, and records its spatial reference system in the scope.
-    fn enter(&mut self, element: &'a Element, mut scope: Scope) -> PgResult<(&'a Element, Scope)> {
+    fn enter_element(
+        &mut self,
+        element: &'a Element,
+        mut scope: InheritedState,
+    ) -> PgResult<(&'a Element, InheritedState)> {
         interrupts::check()?;
         scope.depth = member_depth(scope.depth).map_err(|_| invalid_gml_error())?;
-        self.budget = self
-            .budget
+        self.expansion_budget = self
+            .expansion_budget
             .checked_sub(1 + element.children.iter().map(|child| 1 + child.text.len()).sum::<usize>())
             .ok_or_else(invalid_gml_error)?;
         if let Some(name) = element.attribute("srsName") {
@@ -73,7 +77,7 @@ impl<'a> Reader<'a> {
                 || name.starts_with("EPSG:")
                 || name.starts_with("http://www.opengis.net/gml/srs/epsg.xml#");
             scope.srid = name.rsplit([':', '#']).next().and_then(|code| code.parse().ok()).unwrap_or(0);
-            if !is_known || spatial::authority(self.env, scope.srid)?.is_none() {
+            if !is_known || spatial::authority_and_code(self.env, scope.srid)?.is_none() {
                 return Err(error("srsName names no system of spatial_ref_sys"));
             }
             scope.is_latitude_first = is_urn && spatial::is_north_first(self.env, scope.srid)?;
@@ -91,12 +95,12 @@ impl<'a> Reader<'a> {
         let target = link
             .strip_prefix('#')
             .filter(|_| element.attribute("type") == Some("simple"))
-            .and_then(|id| *self.targets.get(&(&*element.name, id))?);
-        self.enter(target.ok_or_else(invalid_gml_error)?, scope)
+            .and_then(|id| *self.link_targets.get(&(&*element.name, id))?);
+        self.enter_element(target.ok_or_else(invalid_gml_error)?, scope)
     }
 
-    fn shape(&mut self, element: &'a Element, scope: Scope) -> PgResult<Shape> {
-        let (element, scope) = self.enter(element, scope)?;
+    fn read_shape(&mut self, element: &'a Element, scope: InheritedState) -> PgResult<Shape> {
+        let (element, scope) = self.enter_element(element, scope)?;
         let (kind, holders): (Kind, &[&str]) = match &*element.name {
             "Point" => (Kind::Point, &[]),
             "LineString" | "LineStringSegment" => (Kind::LineString, &[]),
@@ -117,28 +121,28 @@ impl<'a> Reader<'a> {
             ),
             _ => return Err(invalid_gml_error()),
         };
-        let mut members = self.members(element, holders, scope)?;
+        let mut members = self.read_members(element, holders, scope)?;
         let shape = match (&*element.name, kind) {
             ("Curve", _) => join_segments(members, self.dims),
             ("Surface", _) => members.pop().filter(|patch| members.is_empty() && patch.kind() == kind),
             ("LinearRing", _) => {
-                let ring = self.path(element, scope)?;
+                let ring = self.read_path(element, scope)?;
                 let is_ring =
-                    ring.len() > 3 && is_closed(&ring) && (!self.dims.z || ring.first() == ring.last());
+                    ring.len() > 3 && is_closed(&ring) && (!self.dims.has_z || ring.first() == ring.last());
                 is_ring.then(|| Shape::Polygon(vec![ring]))
             }
             (name, _) if name != "PolygonPatch" && element.children.is_empty() && element.text.is_empty() => {
                 Some(Shape::empty(kind))
             }
             (_, Kind::Point) => {
-                self.path(element, scope)?.try_into().ok().map(|[at]: [Coord; 1]| Shape::Point(Some(at)))
+                self.read_path(element, scope)?.try_into().ok().map(|[at]: [Coord; 1]| Shape::Point(Some(at)))
             }
             (_, Kind::LineString) => {
-                Some(self.path(element, scope)?).filter(|path| path.len() > 1).map(Shape::LineString)
+                Some(self.read_path(element, scope)?).filter(|path| path.len() > 1).map(Shape::LineString)
             }
             (_, Kind::Polygon | Kind::Triangle) => {
-                let shells = self.members(element, &["exterior", "outerBoundaryIs"], scope)?;
-                let holes = self.members(element, &["interior", "innerBoundaryIs"], scope)?;
+                let shells = self.read_members(element, &["exterior", "outerBoundaryIs"], scope)?;
+                let holes = self.read_members(element, &["interior", "innerBoundaryIs"], scope)?;
                 let rings =
                     Vec::from_iter(shells.iter().chain(&holes).flat_map(Shape::paths).map(<[_]>::to_vec));
                 if shells.len() != 1 || shells.iter().chain(&holes).any(|ring| ring.kind() != Kind::Polygon) {
@@ -154,22 +158,30 @@ impl<'a> Reader<'a> {
         shape.ok_or_else(invalid_gml_error)
     }
 
-    fn members(&mut self, element: &'a Element, holders: &[&str], scope: Scope) -> PgResult<Vec<Shape>> {
+    fn read_members(
+        &mut self,
+        element: &'a Element,
+        holders: &[&str],
+        scope: InheritedState,
+    ) -> PgResult<Vec<Shape>> {
         let members = element.children_named(holders).into_iter().flat_map(|holder| &holder.children);
-        members.filter(|member| !member.name.is_empty()).map(|member| self.shape(member, scope)).collect()
+        members
+            .filter(|member| !member.name.is_empty())
+            .map(|member| self.read_shape(member, scope))
+            .collect()
     }
 
-    fn path(&mut self, element: &'a Element, scope: Scope) -> PgResult<Vec<Coord>> {
+    fn read_path(&mut self, element: &'a Element, scope: InheritedState) -> PgResult<Vec<Coord>> {
         let mut path = Vec::new();
         for child in interruptible(&element.children) {
             if matches!(&*child.name, "pointProperty" | "pointRep") {
                 let point = child.children_named(&["Point"]).pop().ok_or_else(invalid_gml_error)?;
-                path.push(self.shape(point, scope)?.coords().next().ok_or_else(invalid_gml_error)?);
+                path.push(self.read_shape(point, scope)?.coords().next().ok_or_else(invalid_gml_error)?);
                 continue;
             }
             let mut part = Vec::new();
-            for (at, dims) in positions(child).ok_or_else(invalid_gml_error)? {
-                self.dims.z &= dims.z;
+            for (at, dims) in read_positions(child).ok_or_else(invalid_gml_error)? {
+                self.dims.has_z &= dims.has_z;
                 part.push(if scope.is_latitude_first { Coord { x: at.y, y: at.x, ..at } } else { at });
             }
             let part = Geometry { srid: scope.srid, dims: Dims::XYZ, shape: Shape::LineString(part) };
@@ -184,7 +196,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
+fn read_positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
     match &*element.name {
         "pos" | "posList" => {
             let count = element
@@ -198,14 +210,14 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
             if words.len() % count != 0 || element.name == "pos" && words.len() != count {
                 return None;
             }
-            words.chunks(count).map(|words| position(words.iter().copied())).collect()
+            words.chunks(count).map(|words| parse_position(words.iter().copied())).collect()
         }
         "coord" => {
             let [x, y, z] = ["X", "Y", "Z"].map(|axis| element.children_named(&[axis]));
             if x.len() != 1 || y.len() != 1 {
                 return None;
             }
-            Some(vec![position([x, y, z].concat().iter().map(|axis| &*axis.text))?])
+            Some(vec![parse_position([x, y, z].concat().iter().map(|axis| &*axis.text))?])
         }
         "coordinates" => {
             let mark = |name, usual| {
@@ -220,7 +232,7 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
             let usual = |letter| {
                 marks.iter().position(|mark| *mark == letter).map_or(letter, |at| [' ', ',', '.'][at])
             };
-            tuples(&String::from_iter(interruptible(element.text.trim().chars()).map(usual)))
+            parse_coordinate_tuples(&String::from_iter(interruptible(element.text.trim().chars()).map(usual)))
         }
         _ => Some(Vec::new()),
     }
@@ -232,7 +244,7 @@ fn join_segments(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
     for segment in segments {
         let Shape::LineString(next) = segment else { return None };
         let first = *next.first()?;
-        if path.pop().is_some_and(|last| !last.same_xy(first) || dims.z && last.z != first.z) {
+        if path.pop().is_some_and(|last| !last.same_xy(first) || dims.has_z && last.z != first.z) {
             return None;
         }
         path.extend(next);

@@ -5,12 +5,12 @@ use crate::calls::error;
 use crate::model::{Geometry, Kind};
 use crate::planar::buffer::{self as outline, BufferStyle, Cap, Join, Side};
 use crate::planar::convert::result_2d;
-use crate::planar::parts::Parts;
+use crate::planar::parts::PlanarParts;
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_buffer(geom geometry, radius float8, options text = '') geometry",
         scalar!(|g: Geometry, radius: f64, options: &str| buffer(&g, radius, options)),
@@ -32,8 +32,8 @@ pub fn define(x: &mut Definition) {
 /// Implements `ST_Buffer`. `options` is a string such as `quad_segs=4 endcap=flat`.
 fn buffer(g: &Geometry, radius: f64, options: &str) -> PgResult<Geometry> {
     require(radius.is_finite(), "the width is infinite or NaN")?;
-    let area = outline::buffer(&Parts::from_shape(&g.shape)?, radius, parse_style(options)?)?;
-    Ok(result_2d(g.srid, Parts::from_polygons(area).shape_or_empty(Kind::Polygon)))
+    let area = outline::buffer(&PlanarParts::from_shape(&g.shape)?, radius, parse_style(options)?)?;
+    Ok(result_2d(g.srid, PlanarParts::from_polygons(area).to_shape_or_empty(Kind::Polygon)))
 }
 
 pub fn offset_curve(g: Geometry, width: f64, options: &str) -> PgResult<Geometry> {
@@ -41,11 +41,11 @@ pub fn offset_curve(g: Geometry, width: f64, options: &str) -> PgResult<Geometry
         return Ok(g);
     }
     require(width.is_finite(), "the width is infinite or NaN")?;
-    let (parts, style) = (Parts::from_shape(&g.shape)?, parse_style(options)?);
+    let (parts, style) = (PlanarParts::from_shape(&g.shape)?, parse_style(options)?);
     require(!parts.lines.is_empty(), "only lines have offset curves")?;
     let curves: Vec<_> =
         parts.lines.iter().map(|line| outline::offset_curve(line, width, style)).collect::<PgResult<_>>()?;
-    Ok(result_2d(g.srid, Parts::from_lines(curves.concat()).shape_or_empty(Kind::LineString)))
+    Ok(result_2d(g.srid, PlanarParts::from_lines(curves.concat()).to_shape_or_empty(Kind::LineString)))
 }
 
 fn parse_style(options: &str) -> PgResult<BufferStyle> {

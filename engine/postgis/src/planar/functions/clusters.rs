@@ -1,23 +1,23 @@
 //! Clustering functions. `geo`'s DBSCAN only accepts points, whereas this one accepts any geometry.
 
-use super::{check_one_srid, require};
-use crate::calls::{Geometries, aggregate, argument, error, gather, guard, result_array};
+use super::{check_all_same_srid, require};
+use crate::calls::{Geometries, argument, declare_aggregate, error, gather, guard, result_array};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::MAX_COORDINATE;
 use crate::planar::distance::{nearest_pair, pair_distance};
-use crate::planar::graph::{BoxTree, UnionFind, box_tree};
+use crate::planar::graph::{BoxTree, UnionFind, build_box_tree};
 use crate::planar::kmeans::kmeans;
-use crate::planar::parts::{IndexedShape, Parts};
+use crate::planar::parts::{IndexedShape, PlanarParts};
 use crate::planar::segments::expand_bbox;
 use crate::{gathered, scalar};
 use geo::Centroid;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::ExtensionSymbol;
 use redoubt_functions::{ArrayValue, CallContext, Datum, FinalFn, ScalarFn, interrupts};
 use rustc_hash::FxHashMap;
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     let of_array: ScalarFn =
         scalar!(ctx, |all: Geometries, reach: Option<f64>| cluster_within(ctx, all.0, reach));
     let of_rows: FinalFn = gathered!(ctx, |rows| {
@@ -30,34 +30,40 @@ pub fn define(x: &mut Definition) {
     for (name, reach) in [("st_clusterintersecting", ""), ("st_clusterwithin", ", float8")] {
         x.function(&format!("{name}(geometry[]{reach}) geometry[]"), of_array);
         let signature = format!("{name}(geometry{reach}) geometry[]");
-        aggregate(x, &signature, ("pgis_cluster_transfn", gather), ("pgis_cluster_finalfn", of_rows));
+        declare_aggregate(x, &signature, ("pgis_cluster_transfn", gather), ("pgis_cluster_finalfn", of_rows));
     }
     let by_density = ExtensionSymbol::Window(|rows| guard(|| cluster_dbscan(rows)));
-    x.declare("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
+    x.declare_function("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
         .called_on_null();
     let by_means = ExtensionSymbol::Window(|rows| guard(|| cluster_kmeans(rows)));
-    x.declare("st_clusterkmeans(geom geometry, k int4, max_radius float8 = NULL) int4", Some(by_means))
-        .called_on_null();
+    x.declare_function(
+        "st_clusterkmeans(geom geometry, k int4, max_radius float8 = NULL) int4",
+        Some(by_means),
+    )
+    .called_on_null();
 }
 
-struct Neighbourhood {
+struct NeighbourIndex {
     members: Vec<IndexedShape>,
     tree: BoxTree,
     max_distance: f64,
 }
 
-impl Neighbourhood {
-    fn new(members: impl Iterator<Item = PgResult<Parts>>, max_distance: f64) -> PgResult<Neighbourhood> {
+impl NeighbourIndex {
+    fn new(
+        members: impl Iterator<Item = PgResult<PlanarParts>>,
+        max_distance: f64,
+    ) -> PgResult<NeighbourIndex> {
         require(max_distance >= 0.0, "the distance within a cluster is negative or NULL")?;
         let members: Vec<IndexedShape> =
             members.map(|parts| parts.map(IndexedShape::new)).collect::<PgResult<_>>()?;
-        Ok(Neighbourhood { tree: box_tree(&members), members, max_distance })
+        Ok(NeighbourIndex { tree: build_box_tree(&members), members, max_distance })
     }
 
     /// Returns the members whose bounding boxes are within `max_distance` of this member's, including the member
     /// itself.
-    fn candidates(&self, member: usize) -> impl Iterator<Item = usize> {
-        let own = Some(&self.members[member]).filter(|own| own.vertices > 0);
+    fn neighbour_candidates(&self, member: usize) -> impl Iterator<Item = usize> {
+        let own = Some(&self.members[member]).filter(|own| own.vertex_count > 0);
         let found = own
             .map(|own| self.tree.locate_in_envelope_intersecting(expand_bbox(own.bbox, self.max_distance)));
         found.into_iter().flatten().map(|found| found.data)
@@ -74,7 +80,7 @@ impl Neighbourhood {
 
     fn has_neighbours(&self, member: usize, wanted: usize) -> PgResult<bool> {
         interrupts::check()?;
-        let (mut found, mut others) = (1, self.candidates(member).filter(|other| *other != member));
+        let (mut found, mut others) = (1, self.neighbour_candidates(member).filter(|other| *other != member));
         while found < wanted
             && let Some(other) = others.next()
         {
@@ -84,14 +90,14 @@ impl Neighbourhood {
     }
 
     /// Runs DBSCAN, and returns a cluster label for each member, or `None` for noise.
-    fn labels(&self, least: usize) -> PgResult<Vec<Option<usize>>> {
+    fn dbscan_labels(&self, least: usize) -> PgResult<Vec<Option<usize>>> {
         let all = 0..self.members.len();
         let is_core: Vec<bool> =
             all.clone().map(|member| self.has_neighbours(member, least)).collect::<PgResult<_>>()?;
         let (mut sets, mut is_placed) = (UnionFind::new(all.len()), is_core.clone());
         for core in all.clone().filter(|member| is_core[*member]) {
             interrupts::check()?;
-            for other in self.candidates(core) {
+            for other in self.neighbour_candidates(core) {
                 let may_join = if is_core[other] { other > core } else { !is_placed[other] };
                 if may_join && sets.find(core) != sets.find(other) && self.are_near(core, other)? {
                     is_placed[other] = sets.join(core, other);
@@ -116,15 +122,15 @@ fn cluster_within(
     all: Vec<Geometry>,
     reach: Option<f64>,
 ) -> PgResult<Option<ArrayValue>> {
-    check_one_srid(&all, "ST_ClusterWithin")?;
+    check_all_same_srid(&all, "ST_ClusterWithin")?;
     let Some((srid, dims)) =
         all.first().map(|one| one.srid).zip(all.iter().map(|one| one.dims).reduce(|a, b| a.union(b)))
     else {
         return Ok(None);
     };
     let labels =
-        Neighbourhood::new(all.iter().map(|one| Parts::from_shape(&one.shape)), reach.unwrap_or(0.0))?
-            .labels(1)?;
+        NeighbourIndex::new(all.iter().map(|one| PlanarParts::from_shape(&one.shape)), reach.unwrap_or(0.0))?
+            .dbscan_labels(1)?;
     let mut clusters: Vec<Vec<Shape>> = Vec::new();
     for (number, member) in labels.into_iter().flatten().map(label_renumberer()).zip(all) {
         clusters.resize(clusters.len().max(number + 1), Vec::new());
@@ -135,17 +141,21 @@ fn cluster_within(
     result_array(ctx, clusters.into_iter().map(collection)).map(Some)
 }
 
-fn parts_of_row(row: &[Datum]) -> PgResult<Parts> {
-    argument::<Option<Geometry>>(row, 0)?.map_or(Ok(Parts::default()), |g| Parts::from_shape(&g.shape))
+fn parts_of_row(row: &[Datum]) -> PgResult<PlanarParts> {
+    argument::<Option<Geometry>>(row, 0)?
+        .map_or(Ok(PlanarParts::default()), |g| PlanarParts::from_shape(&g.shape))
 }
 
 fn cluster_dbscan(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(first) = rows.first() else { return Ok(Vec::new()) };
     let (reach, least): (Option<f64>, Option<i32>) = (argument(first, 1)?, argument(first, 2)?);
-    let members = Neighbourhood::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
+    let members = NeighbourIndex::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
     let least = usize::try_from(least.unwrap_or(-1)).map_err(|_| error("minpoints is negative or NULL"))?;
-    let labels =
-        members.labels(least)?.into_iter().zip(rows).map(|(label, row)| label.filter(|_| !row[0].is_null()));
+    let labels = members
+        .dbscan_labels(least)?
+        .into_iter()
+        .zip(rows)
+        .map(|(label, row)| label.filter(|_| !row[0].is_null()));
     let mut number = label_renumberer();
     Ok(labels.map(|label| label.map_or(Datum::Null, |label| Datum::Int4(number(label) as i32))).collect())
 }
@@ -170,10 +180,11 @@ fn cluster_kmeans(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
 /// Returns the point that represents a geometry in k-means: its centroid, or the center of its bounding box if it has
 /// Z. The weight is in M. It is 1, except for a point that has its own M.
 fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
-    let centroid = Parts::from_shape(&g.shape)?.into_geo().centroid();
+    let centroid = PlanarParts::from_shape(&g.shape)?.into_geo().centroid();
     let Some((centroid, bounds)) = centroid.zip(g.shape.bounds()) else { return Ok(None) };
-    let center = if g.dims.z { bounds.min.zip(bounds.max, f64::midpoint) } else { centroid.0.into() };
-    let weight = if g.dims.m && g.kind() == Kind::Point { bounds.min.m } else { 1.0 };
+    let center =
+        if g.dims.has_z { bounds.min.zip_with(bounds.max, f64::midpoint) } else { centroid.0.into() };
+    let weight = if g.dims.has_m && g.kind() == Kind::Point { bounds.min.m } else { 1.0 };
     require(weight > 0.0, "ST_ClusterKMeans: the weight in M must be greater than 0")?;
     require(center.z.abs() + weight <= MAX_COORDINATE, "cannot compute with these coordinates")?;
     Ok(Some(Coord { m: weight, ..center }))

@@ -2,34 +2,35 @@
 
 use super::linear::{Ordinate, clip_to_range};
 use super::overlays::overlay_with_optional_grid;
-use super::{PAIR, require};
+use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::boxes::{Bounds, BoxValue};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{
     dimension, interpolate, length_2d, result_with_input_z, to_line_string, to_path,
 };
-use crate::planar::graph::faces;
+use crate::planar::graph::enclosed_faces;
 use crate::planar::hulls::interior_point;
-use crate::planar::overlay::{Operation, dissolve, overlay};
-use crate::planar::parts::{IndexedShape, Parts};
+use crate::planar::overlay::{OverlayOperation, dissolve, overlay};
+use crate::planar::parts::{IndexedShape, PlanarParts};
 use crate::planar::segments::{
-    BBox, bbox_from_corners, compare_positions, expand_bbox, fraction_on, magnitude, segment_tree,
+    BBox, bbox_from_corners, closest_point_fraction, compare_positions, expand_bbox, max_abs_coordinate,
+    segment_tree,
 };
 use crate::{scalar, set};
 use geo::LineString;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::interrupts;
 use rstar::Envelope;
 
 /// The maximum depth of subdivision. A limit is needed because halving cannot separate vertices that are equal or
 /// nearly equal.
-const MAX_HALVINGS: usize = 50;
+const MAX_SUBDIVISION_DEPTH: usize = 50;
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
-        &format!("st_split({PAIR}) geometry"),
+        &format!("st_split({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(|g: Geometry, blade: Geometry| split(&g, &blade)),
     );
     x.function(
@@ -47,8 +48,8 @@ pub fn define(x: &mut Definition) {
 }
 
 /// Clips `parts` to a box. No part changes its dimension, and lines are not noded.
-pub fn clip(parts: &Parts, to: BBox, grid: Option<f64>) -> PgResult<Parts> {
-    let Some(own) = parts.bbox().filter(|own| own.intersects(&to)) else { return Ok(Parts::default()) };
+pub fn clip(parts: &PlanarParts, to: BBox, grid: Option<f64>) -> PgResult<PlanarParts> {
+    let Some(own) = parts.bbox().filter(|own| own.intersects(&to)) else { return Ok(PlanarParts::default()) };
     // Shrink the clip box first, because one that is much larger than the geometry would lose precision.
     let near = expand_bbox(own, own.perimeter_value() + grid.unwrap_or(0.0).max(0.0));
     let to = BBox::from_corners(near.min_point(&to.lower()), near.min_point(&to.upper()));
@@ -56,18 +57,24 @@ pub fn clip(parts: &Parts, to: BBox, grid: Option<f64>) -> PgResult<Parts> {
         |line: &LineString| clip_to_range(&to_path(line), Ordinate::X, [to.lower()[0], to.upper()[0]]);
     let upward = |line: Vec<Coord>| clip_to_range(&line, Ordinate::Y, [to.lower()[1], to.upper()[1]]);
     let pieces = parts.lines.iter().flat_map(across).flat_map(upward).filter(|line| line.len() > 1);
-    let mut clipped = Parts::from_lines(pieces.map(|line| to_line_string(&line)).collect());
+    let mut clipped = PlanarParts::from_lines(pieces.map(|line| to_line_string(&line)).collect());
     clipped.points.extend(parts.points.iter().filter(|at| to.contains_point(&(**at).into())));
     if !parts.polygons.is_empty() {
-        let area = Parts::from_polygons(parts.polygons.clone());
-        clipped.polygons =
-            overlay_with_optional_grid(&area, &Parts::from_bbox(to), Operation::Intersection, grid)?.polygons;
+        let area = PlanarParts::from_polygons(parts.polygons.clone());
+        clipped.polygons = overlay_with_optional_grid(
+            &area,
+            &PlanarParts::from_bbox(to),
+            OverlayOperation::Intersection,
+            grid,
+        )?
+        .polygons;
     }
     Ok(clipped)
 }
 
 fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geometry> {
-    let (parts, to) = (Parts::from_shape(&g.shape)?, bbox_from_corners(bounds.min.into(), bounds.max.into()));
+    let (parts, to) =
+        (PlanarParts::from_shape(&g.shape)?, bbox_from_corners(bounds.min.into(), bounds.max.into()));
     if parts.bbox().is_none_or(|own| to.contains_envelope(&own)) {
         return Ok(g);
     }
@@ -82,7 +89,7 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
     for polygon in &mut clipped.polygons {
         polygon.exterior_mut(rotate_to_smallest_vertex);
     }
-    result_with_input_z(&[&g], clipped.shape_or_empty(g.kind()))
+    result_with_input_z(&[&g], clipped.to_shape_or_empty(g.kind()))
 }
 
 /// Rotates a ring so that it starts at its smallest vertex. The result is not closed.
@@ -94,18 +101,18 @@ fn rotate_to_smallest_vertex(LineString(ring): &mut LineString) {
 
 fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometry>> {
     require(most >= 5, "maxvertices must be 5 or more")?;
-    let (parts, mut pieces) = (Parts::from_shape(&g.shape)?, Vec::new());
+    let (parts, mut pieces) = (PlanarParts::from_shape(&g.shape)?, Vec::new());
     let highest = parts.dimension().unwrap_or(0);
-    let mut pending: Vec<(Parts, usize)> =
-        split_into_components(parts.only_dimension(highest)).rev().map(|one| (one, 0)).collect();
+    let mut pending: Vec<(PlanarParts, usize)> =
+        split_into_components(parts.filter_by_dimension(highest)).rev().map(|one| (one, 0)).collect();
     while let Some((piece, halvings)) = pending.pop() {
         interrupts::check()?;
         let Some(whole) = piece.bbox() else { continue };
         if piece.coords().count() <= most as usize
-            || halvings == MAX_HALVINGS
+            || halvings == MAX_SUBDIVISION_DEPTH
             || whole.lower() == whole.upper()
         {
-            pieces.push(piece.shape_or_empty(g.kind()));
+            pieces.push(piece.to_shape_or_empty(g.kind()));
             continue;
         }
         for half in split_in_half(piece, whole, grid)?.into_iter().rev() {
@@ -121,28 +128,29 @@ fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometr
 }
 
 /// Splits `Parts` into one item per polygon, one per line, and one for all points.
-fn split_into_components(Parts { points, lines, polygons }: Parts) -> impl DoubleEndedIterator<Item = Parts> {
-    let polygons = polygons.into_iter().map(|one| Parts::from_polygons(vec![one]));
+fn split_into_components(
+    PlanarParts { points, lines, polygons }: PlanarParts,
+) -> impl DoubleEndedIterator<Item = PlanarParts> {
+    let polygons = polygons.into_iter().map(|one| PlanarParts::from_polygons(vec![one]));
     polygons
-        .chain(lines.into_iter().map(|one| Parts::from_lines(vec![one])))
-        .chain([Parts::from_points(points)])
+        .chain(lines.into_iter().map(|one| PlanarParts::from_lines(vec![one])))
+        .chain([PlanarParts::from_points(points)])
 }
 
 /// Splits a piece in two. Polygons are cut across the longer side of their bounding box, at the most central vertex.
 /// Lines and points are divided by vertex count.
-fn split_in_half(mut piece: Parts, whole: BBox, grid: Option<f64>) -> PgResult<[Parts; 2]> {
+fn split_in_half(mut piece: PlanarParts, whole: BBox, grid: Option<f64>) -> PgResult<[PlanarParts; 2]> {
     let (low, high) = (whole.lower(), whole.upper());
     let axis = usize::from(high[1] - low[1] >= high[0] - low[0]);
     let along = |at: &geo::Coord| [at.x, at.y][axis];
     if let Some(LineString(line)) = piece.lines.first() {
         let middle = line.len() / 2;
-        return Ok(
-            [&line[..=middle], &line[middle..]].map(|half| Parts::from_lines(vec![half.to_vec().into()]))
-        );
+        return Ok([&line[..=middle], &line[middle..]]
+            .map(|half| PlanarParts::from_lines(vec![half.to_vec().into()])));
     }
     if piece.polygons.is_empty() {
         piece.points.sort_by(|a, b| along(a).total_cmp(&along(b)));
-        let second = Parts::from_points(piece.points.split_off(piece.points.len() / 2));
+        let second = PlanarParts::from_points(piece.points.split_off(piece.points.len() / 2));
         return Ok([piece, second]);
     }
     let center = whole.center()[axis];
@@ -157,18 +165,18 @@ fn split_in_half(mut piece: Parts, whole: BBox, grid: Option<f64>) -> PgResult<[
 
 fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     g.check_same_srid(blade, "ST_Split")?;
-    let cutting = Parts::from_shape(&blade.shape)?;
-    let (edges, mut pieces) = (Parts::from_lines(cutting.paths().cloned().collect()), Vec::new());
+    let cutting = PlanarParts::from_shape(&blade.shape)?;
+    let (edges, mut pieces) = (PlanarParts::from_lines(cutting.paths().cloned().collect()), Vec::new());
     let by = dimension(&blade.shape).filter(|_| blade.kind() < Kind::GeometryCollection);
     for leaf in g.shape.leaves() {
-        let parts = Parts::from_shape(leaf)?;
+        let parts = PlanarParts::from_shape(leaf)?;
         match (leaf, by) {
             (Shape::LineString(line), _) if length_2d(line) == 0.0 => pieces.push(leaf.clone()),
             (Shape::LineString(line), Some(0)) => pieces.extend(split_at_points(line, &cutting.points)),
             (Shape::LineString(_), Some(_)) => {
-                let shared = overlay(&parts, &edges, Operation::Intersection)?.lines;
+                let shared = overlay(&parts, &edges, OverlayOperation::Intersection)?.lines;
                 require(shared.is_empty(), "the blade runs along the line that it is to split")?;
-                pieces.extend(overlay(&parts, &edges, Operation::Difference)?.members());
+                pieces.extend(overlay(&parts, &edges, OverlayOperation::Difference)?.to_shapes());
             }
             (Shape::Polygon(_), Some(1)) => pieces.extend(split_area(parts, &edges)?),
             (Shape::LineString(_) | Shape::Polygon(_), _) => {
@@ -204,7 +212,7 @@ fn wrap_x(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
             .into_iter()
             .map(|shape| wrap_x(Geometry { shape, ..g }, at, by))
             .collect::<PgResult<_>>()?;
-        g.dims.m = members.iter().all(|member| member.dims.m);
+        g.dims.has_m = members.iter().all(|member| member.dims.has_m);
         let kind = if members.iter().all(|member| kind.can_contain(member.kind())) {
             kind
         } else {
@@ -219,24 +227,27 @@ fn wrap_x(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let blade = Shape::LineString(vec![Coord::xy(at, min.y - margin), Coord::xy(at, max.y + margin)]);
     let mut pieces = split(&g, &g.with_shape(blade))?;
     pieces.shape.edit_leaves(&mut shift);
-    result_with_input_z(&[&pieces], dissolve(Parts::from_shape(&pieces.shape)?)?.shape_or_empty(g.kind()))
+    result_with_input_z(
+        &[&pieces],
+        dissolve(PlanarParts::from_shape(&pieces.shape)?)?.to_shape_or_empty(g.kind()),
+    )
 }
 
-fn split_area(area: Parts, blade: &Parts) -> PgResult<Vec<Shape>> {
-    let lines = dissolve(Parts::from_lines(area.rings().chain(&blade.lines).cloned().collect()))?.lines;
+fn split_area(area: PlanarParts, blade: &PlanarParts) -> PgResult<Vec<Shape>> {
+    let lines = dissolve(PlanarParts::from_lines(area.rings().chain(&blade.lines).cloned().collect()))?.lines;
     let area = IndexedShape::new(area);
-    let faces = split_into_components(Parts::from_polygons(faces(&lines)?));
+    let faces = split_into_components(PlanarParts::from_polygons(enclosed_faces(&lines)?));
     let inside = faces.filter(|face| interior_point(face).is_some_and(|at| area.area_covers(at)));
-    Ok(inside.flat_map(|face| face.members()).collect())
+    Ok(inside.flat_map(|face| face.to_shapes()).collect())
 }
 
 /// Splits a line at the given points. A point counts as being on the line if it is within rounding error of it.
 fn split_at_points(line: &[Coord], points: &[geo::Coord]) -> Vec<Shape> {
     let flat = [to_line_string(line)];
-    let (tree, slack) = (segment_tree(&flat), (magnitude(&flat) * f64::EPSILON).powi(2));
+    let (tree, slack) = (segment_tree(&flat), (max_abs_coordinate(&flat) * f64::EPSILON).powi(2));
     let place = |at: &geo::Coord| {
         let first = tree.locate_within_distance((*at).into(), slack).min_by_key(|segment| segment.index)?;
-        Some((first.index, fraction_on(first.line, *at), *at))
+        Some((first.index, closest_point_fraction(first.line, *at), *at))
     };
     let mut cuts: Vec<_> = points.iter().filter_map(place).collect();
     cuts.sort_by(|a, b| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));

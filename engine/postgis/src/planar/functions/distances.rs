@@ -1,95 +1,99 @@
 //! SQL functions for the distances between two geometries, and for their closest and farthest points.
 
 use super::predicates::declare_with_unindexed_variant;
-use super::{PAIR, require};
+use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::calls::notice;
 use crate::model::{Coord, Dims, Geometry, Shape};
-use crate::planar::convert::{distance_2d, linearize_if_curved, point, result_2d};
-use crate::planar::distance::{self as plane, Pair, pair_distance, samples};
-use crate::planar::parts::Parts;
+use crate::planar::convert::{distance_2d, linearize_if_curved, point_shape, result_2d};
+use crate::planar::distance::{self as plane, PointPair, pair_distance, sample_points};
+use crate::planar::parts::PlanarParts;
 use crate::planar::prepared::{Operand, of_operands};
 use crate::planar::segments::{bbox_distance, bbox_from_corners};
-use crate::planar::{arcs, check_vertices, distance_3d as space, is_in_range, reserve_vertex_memory};
+use crate::planar::{arcs, check_vertex_count, distance_3d as space, is_in_range, reserve_vertex_memory};
 use crate::scalar;
 
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::Env;
 
-pub fn define(x: &mut Definition) {
-    x.function(&format!("st_distance({PAIR}) float8"), of_operands!(|a, b| distance(a, b)));
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    x.function(&format!("st_distance({TWO_GEOMETRY_ARGUMENTS}) float8"), of_operands!(|a, b| distance(a, b)));
     declare_with_unindexed_variant(
         x,
-        &format!("st_maxdistance({PAIR}) float8"),
-        of_operands!(|a, b| farthest(a, b)?.map(pair_distance)),
+        &format!("st_maxdistance({TWO_GEOMETRY_ARGUMENTS}) float8"),
+        of_operands!(|a, b| farthest_points(a, b)?.map(pair_distance)),
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_dwithin({PAIR}, float8) bool"),
-        of_operands!(|a, b, limit: f64| is_within(a, b, limit)),
+        &format!("st_dwithin({TWO_GEOMETRY_ARGUMENTS}, float8) bool"),
+        of_operands!(|a, b, limit: f64| is_within_distance(a, b, limit)),
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_dfullywithin({PAIR}, float8) bool"),
-        of_operands!(|a, b, limit: f64| is_within_limit(farthest(a, b)?.map(pair_distance), limit)),
+        &format!("st_dfullywithin({TWO_GEOMETRY_ARGUMENTS}, float8) bool"),
+        of_operands!(|a, b, limit: f64| is_within_limit(farthest_points(a, b)?.map(pair_distance), limit)),
     );
     x.function(
-        &format!("st_closestpoint({PAIR}) geometry"),
-        of_operands!(|a, b| nearest(a, b)?.map(|pair| result_2d(a.stored.srid, point(pair[0])))),
+        &format!("st_closestpoint({TWO_GEOMETRY_ARGUMENTS}) geometry"),
+        of_operands!(|a, b| nearest_points(a, b)?.map(|pair| result_2d(a.stored.srid, point_shape(pair[0])))),
     );
     x.function(
-        &format!("st_shortestline({PAIR}) geometry"),
-        of_operands!(|a, b| nearest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+        &format!("st_shortestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
+        of_operands!(|a, b| nearest_points(a, b)?.map(|pair| line_geometry(a.stored.srid, pair))),
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_longestline({PAIR}) geometry"),
-        of_operands!(|a, b| farthest(a, b)?.map(|pair| line(a.stored.srid, pair))),
+        &format!("st_longestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
+        of_operands!(|a, b| farthest_points(a, b)?.map(|pair| line_geometry(a.stored.srid, pair))),
     );
     for fraction in ["", ", float8"] {
         x.function(
-            &format!("st_hausdorffdistance({PAIR}{fraction}) float8"),
-            of_operands!(|a, b, fraction: Option<f64>| hausdorff(a, b, fraction.unwrap_or(1.0))),
+            &format!("st_hausdorffdistance({TWO_GEOMETRY_ARGUMENTS}{fraction}) float8"),
+            of_operands!(|a, b, fraction: Option<f64>| hausdorff_distance(a, b, fraction.unwrap_or(1.0))),
         );
     }
     x.function(
-        &format!("st_frechetdistance({PAIR}, float8 = -1) float8"),
-        of_operands!(|a, b, fraction: f64| frechet(a, b, if fraction > 0.0 { fraction } else { 1.0 })),
+        &format!("st_frechetdistance({TWO_GEOMETRY_ARGUMENTS}, float8 = -1) float8"),
+        of_operands!(|a, b, fraction: f64| frechet_distance(
+            a,
+            b,
+            if fraction > 0.0 { fraction } else { 1.0 }
+        )),
     );
     x.function(
         "st_minimumclearance(geometry) float8",
-        scalar!(|g: Geometry| plane::clearance(Parts::from_shape(&g.shape)?)?
+        scalar!(|g: Geometry| plane::minimum_clearance_line(PlanarParts::from_shape(&g.shape)?)?
             .map_or(f64::INFINITY, pair_distance)),
     );
     x.function(
         "st_minimumclearanceline(geometry) geometry",
-        scalar!(|g: Geometry| line(
+        scalar!(|g: Geometry| line_geometry(
             g.srid,
-            plane::clearance(Parts::from_shape(&g.shape)?)?.into_iter().flatten()
+            plane::minimum_clearance_line(PlanarParts::from_shape(&g.shape)?)?.into_iter().flatten()
         )),
     );
-    define_3d(x);
+    define_3d_functions(x);
 }
 
-fn define_3d(x: &mut Definition) {
+fn define_3d_functions(x: &mut ExtensionDefinition) {
     use space::{farthest_pair, nearest_pair};
     x.function(
-        &format!("st_3ddistance({PAIR}) float8"),
+        &format!("st_3ddistance({TWO_GEOMETRY_ARGUMENTS}) float8"),
         scalar!(ctx, |a: Geometry, b: Geometry| distance_3d(ctx.env, &a, &b)),
     );
     x.function(
-        &format!("st_3dmaxdistance({PAIR}) float8"),
-        scalar!(ctx, |a: Geometry, b: Geometry| search_3d(ctx.env, &a, &b, farthest_pair)?
+        &format!("st_3dmaxdistance({TWO_GEOMETRY_ARGUMENTS}) float8"),
+        scalar!(ctx, |a: Geometry, b: Geometry| find_pair_3d(ctx.env, &a, &b, farthest_pair)?
             .map(space::pair_distance_3d)),
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_3dintersects({PAIR}) bool"),
+        &format!("st_3dintersects({TWO_GEOMETRY_ARGUMENTS}) bool"),
         scalar!(ctx, |a: Geometry, b: Geometry| distance_3d(ctx.env, &a, &b)? == Some(0.0)),
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_3ddwithin({PAIR}, float8) bool"),
+        &format!("st_3ddwithin({TWO_GEOMETRY_ARGUMENTS}, float8) bool"),
         scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| is_within_limit(
             distance_3d(ctx.env, &a, &b)?,
             limit
@@ -97,28 +101,28 @@ fn define_3d(x: &mut Definition) {
     );
     declare_with_unindexed_variant(
         x,
-        &format!("st_3ddfullywithin({PAIR}, float8) bool"),
+        &format!("st_3ddfullywithin({TWO_GEOMETRY_ARGUMENTS}, float8) bool"),
         scalar!(ctx, |a: Geometry, b: Geometry, limit: f64| {
-            is_within_limit(search_3d(ctx.env, &a, &b, farthest_pair)?.map(space::pair_distance_3d), limit)
+            is_within_limit(find_pair_3d(ctx.env, &a, &b, farthest_pair)?.map(space::pair_distance_3d), limit)
         }),
     );
     x.function(
-        &format!("st_3dclosestpoint({PAIR}) geometry"),
+        &format!("st_3dclosestpoint({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            search_3d(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point(pair[0])))
+            find_pair_3d(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point_shape(pair[0])))
         }),
     );
     x.function(
-        &format!("st_3dshortestline({PAIR}) geometry"),
+        &format!("st_3dshortestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            search_3d(ctx.env, &a, &b, nearest_pair)?
+            find_pair_3d(ctx.env, &a, &b, nearest_pair)?
                 .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
     x.function(
-        &format!("st_3dlongestline({PAIR}) geometry"),
+        &format!("st_3dlongestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            search_3d(ctx.env, &a, &b, farthest_pair)?
+            find_pair_3d(ctx.env, &a, &b, farthest_pair)?
                 .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
@@ -126,37 +130,37 @@ fn define_3d(x: &mut Definition) {
 
 /// Implements `ST_Distance`. Returns `None` if either operand is empty or is a point with non-finite coordinates.
 fn distance(a: Operand, b: Operand) -> PgResult<Option<f64>> {
-    Ok(nearest(a, b)?.map(pair_distance).filter(|distance| distance.is_finite()))
+    Ok(nearest_points(a, b)?.map(pair_distance).filter(|distance| distance.is_finite()))
 }
 
 /// Implements `ST_3DDistance`.
 fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
-    Ok(search_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d))
+    Ok(find_pair_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d))
 }
 
-fn nearest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
+fn nearest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
     a.stored.check_same_srid(&b.stored, "ST_Distance")?;
     Ok(match [a, b].map(|operand| operand.stored.point().map(geo::Coord::from)) {
         [Some(a), Some(b)] => Some([a, b]),
         [Some(at), _] | [_, Some(at)] if !is_in_range(at) => None,
         _ if a.has_arc()? || b.has_arc()? => {
-            match a.prepared()?.indexed.enclosed_vertex(&b.prepared()?.indexed)? {
+            match a.get_or_prepare()?.indexed.enclosed_vertex(&b.get_or_prepare()?.indexed)? {
                 Some(shared) => Some([shared; 2]),
                 None => arcs::nearest_pair(&a.stored.decode()?.shape, &b.stored.decode()?.shape)?,
             }
         }
-        [Some(at), _] => plane::nearest_to(&b.prepared()?.indexed, at).map(|found| [at, found]),
-        [_, Some(at)] => plane::nearest_to(&a.prepared()?.indexed, at).map(|found| [found, at]),
-        _ => plane::nearest_pair(&a.prepared()?.indexed, &b.prepared()?.indexed)?,
+        [Some(at), _] => plane::nearest_point(&b.get_or_prepare()?.indexed, at).map(|found| [at, found]),
+        [_, Some(at)] => plane::nearest_point(&a.get_or_prepare()?.indexed, at).map(|found| [found, at]),
+        _ => plane::nearest_pair(&a.get_or_prepare()?.indexed, &b.get_or_prepare()?.indexed)?,
     })
 }
 
-fn farthest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
+fn farthest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
     a.stored.check_same_srid(&b.stored, "ST_MaxDistance")?;
-    plane::farthest_pair(&a.prepared()?.indexed.parts, &b.prepared()?.indexed.parts)
+    plane::farthest_pair(&a.get_or_prepare()?.indexed.parts, &b.get_or_prepare()?.indexed.parts)
 }
 
-fn is_within(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
+fn is_within_distance(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, "ST_DWithin")?;
     if let (Some(a), Some(b)) = (a.stored.point(), b.stored.point()) {
         return is_within_limit(Some(distance_2d(a, b)), limit);
@@ -172,7 +176,7 @@ fn is_within_limit(distance: Option<f64>, limit: f64) -> PgResult<bool> {
     Ok(distance.is_some_and(|distance| distance <= limit))
 }
 
-fn line(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
+fn line_geometry(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
     result_2d(srid, Shape::LineString(ends.into_iter().map(Coord::from).collect()))
 }
 
@@ -184,30 +188,35 @@ fn densification_steps(a: Operand, b: Operand, fraction: f64, function: &str) ->
     Ok((!a.stored.is_empty() && !b.stored.is_empty()).then_some(fraction.recip().round() as usize))
 }
 
-fn hausdorff(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+fn hausdorff_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
     let Some(steps) = densification_steps(a, b, fraction, "ST_HausdorffDistance")? else { return Ok(None) };
-    plane::hausdorff(&a.prepared()?.indexed, &b.prepared()?.indexed, steps).map(Some)
+    plane::hausdorff_distance(&a.get_or_prepare()?.indexed, &b.get_or_prepare()?.indexed, steps).map(Some)
 }
 
-fn frechet(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+fn frechet_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
     let Some(steps) = densification_steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
     let sampled = |of: Operand| -> PgResult<Vec<geo::Coord>> {
-        let indexed = &of.prepared()?.indexed;
-        check_vertices(indexed.vertices.saturating_mul(steps))?;
-        reserve_vertex_memory(indexed.vertices * steps)?;
-        Ok(samples(&indexed.parts, steps).collect())
+        let indexed = &of.get_or_prepare()?.indexed;
+        check_vertex_count(indexed.vertex_count.saturating_mul(steps))?;
+        reserve_vertex_memory(indexed.vertex_count * steps)?;
+        Ok(sample_points(&indexed.parts, steps).collect())
     };
-    Ok(Some(plane::frechet(&sampled(a)?, &sampled(b)?)))
+    Ok(Some(plane::frechet_distance(&sampled(a)?, &sampled(b)?)))
 }
 
-type PairSearch = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
+type PairSearch = fn(&Shape, &Shape) -> PgResult<Option<space::PointPair>>;
 
 /// Runs a 3D search for a pair of points. A geometry without Z is assumed to be at the Z of the point found on the
 /// other geometry.
-fn search_3d(env: &dyn Env, a: &Geometry, b: &Geometry, search: PairSearch) -> PgResult<Option<space::Pair>> {
+fn find_pair_3d(
+    env: &dyn Env,
+    a: &Geometry,
+    b: &Geometry,
+    search: PairSearch,
+) -> PgResult<Option<space::PointPair>> {
     a.check_same_srid(b, "ST_3DDistance")?;
     let (mut first, mut second) = (linearize_if_curved(&a.shape)?, linearize_if_curved(&b.shape)?);
-    if a.dims.z && b.dims.z {
+    if a.dims.has_z && b.dims.has_z {
         return search(&first, &second);
     }
     notice(env, "a geometry without Z is taken to be at every height");
@@ -215,9 +224,10 @@ fn search_3d(env: &dyn Env, a: &Geometry, b: &Geometry, search: PairSearch) -> P
     for shape in [&mut first, &mut second] {
         shape.to_mut().edit_coords(|at| (at.z, at.m) = (0.0, at.z));
     }
-    Ok(search(&first, &second)?.map(|pair| pair.map(|at| Coord { z: pair[usize::from(b.dims.z)].m, ..at })))
+    Ok(search(&first, &second)?
+        .map(|pair| pair.map(|at| Coord { z: pair[usize::from(b.dims.has_z)].m, ..at })))
 }
 
 fn result_3d(a: &Geometry, b: &Geometry, shape: Shape) -> Geometry {
-    Geometry { srid: a.srid, dims: Dims { z: a.dims.z || b.dims.z, m: false }, shape }
+    Geometry { srid: a.srid, dims: Dims { has_z: a.dims.has_z || b.dims.has_z, has_m: false }, shape }
 }

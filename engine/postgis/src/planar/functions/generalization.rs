@@ -1,27 +1,28 @@
 //! SQL functions that remove, add and snap the vertices of lines and rings.
 
-use super::{PAIR, require};
+use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, interpolate, linearize_if_curved, result_with_input_z, to_line_string,
 };
-use crate::planar::hulls::sites;
-use crate::planar::parts::Parts;
+use crate::planar::hulls::distinct_vertices;
+use crate::planar::parts::PlanarParts;
 use crate::planar::segments::{
-    Interruptible, Site, bbox_of, coord_key, expand_bbox, fraction_on, segment_tree, site_tree,
+    IndexedPoint, Interruptible, bbox_of_coords, closest_point_fraction, coord_key, expand_bbox, point_tree,
+    segment_tree,
 };
 use crate::planar::simplify::{PathRole, map_paths, simplify, simplify_preserving_topology};
 use crate::planar::visvalingam::{effective_areas, polygon_hulls};
-use crate::planar::{check_vertices, reserve_vertex_memory};
+use crate::planar::{check_vertex_count, reserve_vertex_memory};
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::interrupts;
 use rstar::RTree;
 use rustc_hash::FxHashSet;
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     for keep_collapsed in ["", ", bool"] {
         x.function(
             &format!("st_simplify(geometry, float8{keep_collapsed}) geometry"),
@@ -56,14 +57,14 @@ pub fn define(x: &mut Definition) {
         scalar!(|g: Geometry, longest: f64| segmentize(&g, longest)),
     );
     x.function(
-        &format!("st_snap({PAIR}, float8) geometry"),
+        &format!("st_snap({TWO_GEOMETRY_ARGUMENTS}, float8) geometry"),
         scalar!(|g: Geometry, to: Geometry, tolerance: f64| snap(&g, &to, tolerance)),
     );
 }
 
 fn simplify_preserve_topology(g: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     require(tolerance >= 0.0, "the tolerance is negative")?;
-    Parts::from_shape(&g.shape)?;
+    PlanarParts::from_shape(&g.shape)?;
     Ok(g.with_shape(match simplify_preserving_topology(&*linearize_if_curved(&g.shape)?, tolerance)? {
         Shape::Collection(kind, mut members) if members.len() == 1 && kind <= Kind::MultiPolygon => {
             members.remove(0)
@@ -74,13 +75,13 @@ fn simplify_preserve_topology(g: &Geometry, tolerance: f64) -> PgResult<Geometry
 
 /// Removes the vertices whose effective area is below `threshold`. A shell keeps enough vertices to remain a ring.
 fn simplify_by_area(g: &Geometry, threshold: f64, sets_m: bool) -> PgResult<Geometry> {
-    Parts::from_shape(&g.shape)?;
+    PlanarParts::from_shape(&g.shape)?;
     let mut dims = g.dims;
     let shape = map_paths(&g.shape, &mut |path, role| {
         if path.len() < 3 && g.kind() == Kind::LineString {
             return Ok(path.to_vec());
         }
-        dims.m |= sets_m;
+        dims.has_m |= sets_m;
         let areas = effective_areas(path, if role == PathRole::Shell { 4 } else { 2 })?;
         let kept = path.iter().zip(areas).filter(|(_, area)| *area >= threshold.max(0.0));
         let kept = Vec::from_iter(
@@ -100,11 +101,14 @@ fn polygon_hull(g: Geometry, fraction: f64, is_outer: bool) -> PgResult<Geometry
     if fraction >= 1.0 {
         return Ok(g);
     }
-    let hulls =
-        Parts::from_polygons(polygon_hulls(&Parts::from_shape(&g.shape)?.polygons, fraction, is_outer)?);
+    let hulls = PlanarParts::from_polygons(polygon_hulls(
+        &PlanarParts::from_shape(&g.shape)?.polygons,
+        fraction,
+        is_outer,
+    )?);
     result_with_input_z(
         &[&g],
-        if kind == Kind::Polygon { hulls.shape_or_empty(kind) } else { hulls.collection(kind) },
+        if kind == Kind::Polygon { hulls.to_shape_or_empty(kind) } else { hulls.to_collection(kind) },
     )
 }
 
@@ -141,7 +145,7 @@ fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
         for ends in path.windows(2).filter(|ends| ends[0] != ends[1] || path.len() == 2) {
             let steps = ((distance_2d(ends[0], ends[1]) / longest).ceil() as usize).max(1);
             count = count.saturating_add(steps - 1);
-            check_vertices(count)?;
+            check_vertex_count(count)?;
             reserve_vertex_memory(steps)?;
             divided.extend((1..=steps).map(|step| interpolate(ends[0], ends[1], step as f64 / steps as f64)));
         }
@@ -157,8 +161,8 @@ fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
             g.srid, to.srid
         )));
     }
-    Parts::from_shape(&g.shape)?;
-    let targets = site_tree(sites(&Parts::from_shape(&to.shape)?));
+    PlanarParts::from_shape(&g.shape)?;
+    let targets = point_tree(distinct_vertices(&PlanarParts::from_shape(&to.shape)?));
     let mut shape =
         map_paths(&*linearize_if_curved(&g.shape)?, &mut |path, _| snap_path(path, &targets, tolerance))?;
     shape.edit_leaves(&mut |leaf| {
@@ -169,14 +173,14 @@ fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     Ok(g.with_shape(shape))
 }
 
-fn snap_vertex(at: Coord, targets: &RTree<Site>, tolerance: f64) -> Option<Coord> {
+fn snap_vertex(at: Coord, targets: &RTree<IndexedPoint>, tolerance: f64) -> Option<Coord> {
     let &Interruptible([x, y]) = targets.nearest_neighbor([at.x, at.y])?;
     Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
 }
 
 /// Snaps a path to `targets`. The nearest vertex moves to each target. Targets that no vertex moves to are inserted
 /// into their nearest segment.
-fn snap_path(original: &[Coord], targets: &RTree<Site>, tolerance: f64) -> PgResult<Vec<Coord>> {
+fn snap_path(original: &[Coord], targets: &RTree<IndexedPoint>, tolerance: f64) -> PgResult<Vec<Coord>> {
     let (mut path, mut taken) = (original.to_vec(), FxHashSet::default());
     let mut moves: Vec<_> = (0..path.len())
         .filter_map(|index| Some((index, snap_vertex(path[index], targets, tolerance)?)))
@@ -190,7 +194,7 @@ fn snap_path(original: &[Coord], targets: &RTree<Site>, tolerance: f64) -> PgRes
         }
     }
     let line = to_line_string(&path);
-    let Some(window) = bbox_of(&line).filter(|_| path.len() > 1 && tolerance > 0.0) else {
+    let Some(window) = bbox_of_coords(&line).filter(|_| path.len() > 1 && tolerance > 0.0) else {
         return Ok(path);
     };
     let tree = segment_tree([&line]);
@@ -204,7 +208,7 @@ fn snap_path(original: &[Coord], targets: &RTree<Site>, tolerance: f64) -> PgRes
         if let Some((near, squared)) = tree.nearest_neighbor_with_distance_2([x, y])
             && squared.sqrt() < tolerance
         {
-            let fraction = fraction_on(near.line, (x, y).into());
+            let fraction = closest_point_fraction(near.line, (x, y).into());
             let at = Coord { x, y, ..interpolate(path[near.index], path[near.index + 1], fraction) };
             places.extend((0.0 < fraction && fraction < 1.0).then_some((near.index, fraction, at)));
         }

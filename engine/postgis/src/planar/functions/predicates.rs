@@ -1,13 +1,13 @@
 //! Spatial relationship predicates. Most cases are decided by bounding boxes, point location and a search for
 //! intersecting segments. The rest need the DE-9IM intersection matrix.
 
-use super::{PAIR, require};
+use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::calls::error;
 use crate::model::Geometry;
 use crate::planar::convert::{expect_line, to_line_string};
 use crate::planar::matrix::BoundaryRule;
-use crate::planar::parts::{IndexedShape, Parts};
-use crate::planar::prepared::{Operand, Prepared, of_operands};
+use crate::planar::parts::{IndexedShape, PlanarParts};
+use crate::planar::prepared::{Operand, PreparedGeometry, of_operands};
 use crate::planar::relate;
 use crate::planar::segments::{bbox_from_corners, orientation};
 use crate::scalar;
@@ -15,47 +15,56 @@ use geo::coordinate_position::CoordPos;
 use geo::relate::IntersectionMatrix;
 use geo::{Intersects, Line, Orientation};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::{ScalarFn, interrupts};
 
-pub fn define(x: &mut Definition) {
-    use Inclusion::{Contains, ContainsProperly, Covers};
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    use ContainmentTest::{Contains, ContainsProperly, Covers};
     let all: [(&str, ScalarFn); 10] = [
         ("intersects", of_operands!(|a, b| intersects(a, b, "ST_Intersects"))),
-        ("contains", of_operands!(|a, b| includes(a, b, Contains, "ST_Contains"))),
-        ("within", of_operands!(|a, b| includes(b, a, Contains, "ST_Within"))),
-        ("covers", of_operands!(|a, b| includes(a, b, Covers, "ST_Covers"))),
-        ("coveredby", of_operands!(|a, b| includes(b, a, Covers, "ST_CoveredBy"))),
-        ("containsproperly", of_operands!(|a, b| includes(a, b, ContainsProperly, "ST_ContainsProperly"))),
+        ("contains", of_operands!(|a, b| test_containment(a, b, Contains, "ST_Contains"))),
+        ("within", of_operands!(|a, b| test_containment(b, a, Contains, "ST_Within"))),
+        ("covers", of_operands!(|a, b| test_containment(a, b, Covers, "ST_Covers"))),
+        ("coveredby", of_operands!(|a, b| test_containment(b, a, Covers, "ST_CoveredBy"))),
+        (
+            "containsproperly",
+            of_operands!(|a, b| test_containment(a, b, ContainsProperly, "ST_ContainsProperly")),
+        ),
         ("touches", of_operands!(|a, b| intersects(a, b, "ST_Touches")? && relate(a, b)?.is_touches())),
         ("crosses", of_operands!(|a, b| intersects(a, b, "ST_Crosses")? && relate(a, b)?.is_crosses())),
         ("overlaps", of_operands!(|a, b| intersects(a, b, "ST_Overlaps")? && relate(a, b)?.is_overlaps())),
         ("equals", of_operands!(|a, b| equals(a, b))),
     ];
     for (name, code) in all {
-        declare_with_unindexed_variant(x, &format!("st_{name}({PAIR}) bool"), code);
+        declare_with_unindexed_variant(x, &format!("st_{name}({TWO_GEOMETRY_ARGUMENTS}) bool"), code);
     }
-    x.function(&format!("st_disjoint({PAIR}) bool"), of_operands!(|a, b| !intersects(a, b, "ST_Disjoint")?));
+    x.function(
+        &format!("st_disjoint({TWO_GEOMETRY_ARGUMENTS}) bool"),
+        of_operands!(|a, b| !intersects(a, b, "ST_Disjoint")?),
+    );
     for rule in ["", ", int4"] {
         x.function(
-            &format!("st_relate({PAIR}{rule}) text"),
+            &format!("st_relate({TWO_GEOMETRY_ARGUMENTS}{rule}) text"),
             of_operands!(|a, b, rule: Option<i32>| match rule {
                 None | Some(1) => matrix_text(a, b),
-                Some(2) => matrix_by_rule(a, b, |_| true),
-                Some(3) => matrix_by_rule(a, b, |ends| ends > 1),
-                Some(4) => matrix_by_rule(a, b, |ends| ends == 1),
+                Some(2) => matrix_text_with_rule(a, b, |_| true),
+                Some(3) => matrix_text_with_rule(a, b, |ends| ends > 1),
+                Some(4) => matrix_text_with_rule(a, b, |ends| ends == 1),
                 Some(rule) =>
                     Err(error(format!("the boundary node rule is {rule}, but must be from 1 to 4"))),
             }),
         );
     }
     x.function(
-        &format!("st_relate({PAIR}, text) bool"),
-        of_operands!(|a, b, pattern: &str| matches(&matrix_text(a, b)?, &pattern.to_uppercase())),
+        &format!("st_relate({TWO_GEOMETRY_ARGUMENTS}, text) bool"),
+        of_operands!(|a, b, pattern: &str| matrix_matches_pattern(
+            &matrix_text(a, b)?,
+            &pattern.to_uppercase()
+        )),
     );
     x.function(
         "st_relatematch(text, text) bool",
-        scalar!(|matrix: &str, pattern: &str| matches(matrix, pattern)),
+        scalar!(|matrix: &str, pattern: &str| matrix_matches_pattern(matrix, pattern)),
     );
     declare_with_unindexed_variant(
         x,
@@ -65,13 +74,13 @@ pub fn define(x: &mut Definition) {
 }
 
 /// Declares a function, and a variant with a leading underscore in its name that does not use an index.
-pub fn declare_with_unindexed_variant(x: &mut Definition, signature: &str, code: ScalarFn) {
+pub fn declare_with_unindexed_variant(x: &mut ExtensionDefinition, signature: &str, code: ScalarFn) {
     x.function(signature, code);
     x.function(&format!("_{signature}"), code);
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Inclusion {
+enum ContainmentTest {
     Covers,
     Contains,
     ContainsProperly,
@@ -84,51 +93,55 @@ fn intersects(a: Operand, b: Operand, function: &str) -> PgResult<bool> {
     }
     match (a.stored.point(), b.stored.point()) {
         (Some(_), Some(_)) => Ok(true),
-        (Some(at), None) => Ok(b.prepared()?.indexed.covers(at.into())),
-        (None, Some(at)) => Ok(a.prepared()?.indexed.covers(at.into())),
-        (None, None) => a.prepared()?.indexed.intersects(&b.prepared()?.indexed),
+        (Some(at), None) => Ok(b.get_or_prepare()?.indexed.covers(at.into())),
+        (None, Some(at)) => Ok(a.get_or_prepare()?.indexed.covers(at.into())),
+        (None, None) => a.get_or_prepare()?.indexed.intersects(&b.get_or_prepare()?.indexed),
     }
 }
 
-fn includes(a: Operand, b: Operand, inclusion: Inclusion, function: &str) -> PgResult<bool> {
+fn test_containment(a: Operand, b: Operand, inclusion: ContainmentTest, function: &str) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, function)?;
     if !a.stored.bounds().zip(b.stored.bounds()).is_some_and(|(a, b)| a.intersects(&b) && a.union(b) == a) {
         return Ok(false);
     }
-    if let Some(answer) = area_includes(&*a.prepared()?, b, inclusion)? {
+    if let Some(answer) = test_area_containment(&*a.get_or_prepare()?, b, inclusion)? {
         return Ok(answer);
     }
     let matrix = relate(a, b)?;
     Ok(match inclusion {
-        Inclusion::Covers => matrix.is_covers(),
-        Inclusion::Contains => matrix.is_contains(),
-        Inclusion::ContainsProperly => matrix.is_contains_properly(),
+        ContainmentTest::Covers => matrix.is_covers(),
+        ContainmentTest::Contains => matrix.is_contains(),
+        ContainmentTest::ContainsProperly => matrix.is_contains_properly(),
     })
 }
 
 /// Returns whether `outer` covers, contains or properly contains `inner`, if `outer` is an area and the test can be
 /// decided without an intersection matrix.
-fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgResult<Option<bool>> {
+fn test_area_containment(
+    outer: &PreparedGeometry,
+    inner: Operand,
+    inclusion: ContainmentTest,
+) -> PgResult<Option<bool>> {
     let area = &outer.indexed;
-    if outer.may_overlap || area.parts.polygons.is_empty() {
+    if outer.may_members_overlap || area.parts.polygons.is_empty() {
         return Ok(None);
     }
     if let Some(at) = inner.stored.point() {
         return Ok(Some(match inclusion {
-            Inclusion::Covers => area.area_covers(at.into()),
-            _ => area.locate(at.into()) == CoordPos::Inside,
+            ContainmentTest::Covers => area.area_covers(at.into()),
+            _ => area.locate_point(at.into()) == CoordPos::Inside,
         }));
     }
-    let inner = &inner.prepared()?.indexed;
-    if area.first_covered(inner.parts.first_vertices(), false)?.is_some() {
+    let inner = &inner.get_or_prepare()?.indexed;
+    if area.first_point_with_coverage(inner.parts.first_vertices(), false)?.is_some() {
         return Ok(Some(false));
     }
     if area.outlines_intersect(inner)? {
-        let cannot = inclusion == Inclusion::ContainsProperly
-            || area.first_covered(inner.parts.coords().copied(), false)?.is_some();
+        let cannot = inclusion == ContainmentTest::ContainsProperly
+            || area.first_point_with_coverage(inner.parts.coords().copied(), false)?.is_some();
         return Ok(cannot.then_some(false));
     }
-    Ok(Some(inner.first_covered(area.parts.first_vertices(), true)?.is_none()))
+    Ok(Some(inner.first_point_with_coverage(area.parts.first_vertices(), true)?.is_none()))
 }
 
 fn equals(a: Operand, b: Operand) -> PgResult<bool> {
@@ -138,21 +151,21 @@ fn equals(a: Operand, b: Operand) -> PgResult<bool> {
 }
 
 fn relate(a: Operand, b: Operand) -> PgResult<IntersectionMatrix> {
-    let letters = relate::matrix(&*a.prepared()?, &*b.prepared()?)?;
+    let letters = relate::intersection_matrix(&*a.get_or_prepare()?, &*b.get_or_prepare()?)?;
     letters.parse().map_err(|_| PgError::internal("an intersection matrix is malformed"))
 }
 
 fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
     a.stored.check_same_srid(&b.stored, "ST_Relate")?;
-    relate::matrix(&*a.prepared()?, &*b.prepared()?)
+    relate::intersection_matrix(&*a.get_or_prepare()?, &*b.get_or_prepare()?)
 }
 
-fn matrix_by_rule(a: Operand, b: Operand, rule: BoundaryRule) -> PgResult<String> {
+fn matrix_text_with_rule(a: Operand, b: Operand, rule: BoundaryRule) -> PgResult<String> {
     a.stored.check_same_srid(&b.stored, "ST_Relate")?;
-    relate::matrix_by_rule(&*a.prepared()?, &*b.prepared()?, rule)
+    relate::matrix_with_boundary_rule(&*a.get_or_prepare()?, &*b.get_or_prepare()?, rule)
 }
 
-fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
+fn matrix_matches_pattern(matrix: &str, pattern: &str) -> PgResult<bool> {
     if let Some(wrong) = [matrix, pattern].iter().find(|text| text.len() != 9) {
         return Err(error(format!("\"{wrong}\" does not have the nine letters of an intersection matrix")));
     }
@@ -169,13 +182,13 @@ fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
 /// single crossing, 2 for several crossings that end on that side, and 3 for several that first cross in that direction
 /// and end on the starting side.
 fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
-    const ONLY_LINES: &str = "ST_LineCrossingDirection takes only linestrings";
+    const ONLY_LINES_MESSAGE: &str = "ST_LineCrossingDirection takes only linestrings";
     a.check_same_srid(b, "ST_LineCrossingDirection")?;
-    expect_line(a, ONLY_LINES)?;
-    let (crossed, mut crossings) = (IndexedShape::new(Parts::from_shape(&a.shape)?), Vec::new());
-    for (index, step) in to_line_string(expect_line(b, ONLY_LINES)?).lines().enumerate() {
+    expect_line(a, ONLY_LINES_MESSAGE)?;
+    let (crossed, mut crossings) = (IndexedShape::new(PlanarParts::from_shape(&a.shape)?), Vec::new());
+    for (index, step) in to_line_string(expect_line(b, ONLY_LINES_MESSAGE)?).lines().enumerate() {
         interrupts::check()?;
-        crossed.any_segment(bbox_from_corners(step.start, step.end), |own| {
+        crossed.any_segment_in_window(bbox_from_corners(step.start, step.end), |own| {
             // A segment includes its start but not its end.
             let side_of_end = |of: Line, other: Line| orientation(of.start, of.end, other.end);
             let sides = [side_of_end(own.line, step), side_of_end(step, own.line)];

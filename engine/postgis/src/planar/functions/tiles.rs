@@ -3,11 +3,11 @@
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{aggregate, argument, count_steps, error, guard};
+use crate::calls::{argument, count_steps, declare_aggregate, error, guard};
 use crate::model::{Geometry, Kind, Shape};
-use crate::planar::convert::{point, result_2d};
-use crate::planar::overlay::{Operation, overlay_on_grid};
-use crate::planar::parts::Parts;
+use crate::planar::convert::{point_shape, result_2d};
+use crate::planar::overlay::{OverlayOperation, overlay_on_grid};
+use crate::planar::parts::PlanarParts;
 use crate::planar::segments::{BBox, compare_positions};
 use crate::planar::simplify::simplify;
 use crate::planar::validity::find_violation;
@@ -17,7 +17,7 @@ use geo::orient::Direction;
 use geozero::ToMvt;
 use geozero::mvt::{Message, TileValue, tile};
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{
     AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, memory, types,
@@ -33,16 +33,16 @@ const MOVE_TO_POINT: u32 = 9;
 
 /// The Protobuf tags of a tile's layers and of their fields.
 mod tag {
-    pub const LAYER: u8 = 3 << 3 | 2;
-    pub const NAME: u8 = 1 << 3 | 2;
-    pub const FEATURE: u8 = 2 << 3 | 2;
-    pub const KEY: u8 = 3 << 3 | 2;
-    pub const VALUE: u8 = 4 << 3 | 2;
-    pub const EXTENT: u8 = 5 << 3;
-    pub const VERSION: u8 = 15 << 3;
+    pub const TILE_LAYER: u8 = 3 << 3 | 2;
+    pub const LAYER_NAME: u8 = 1 << 3 | 2;
+    pub const LAYER_FEATURE: u8 = 2 << 3 | 2;
+    pub const LAYER_KEY: u8 = 3 << 3 | 2;
+    pub const LAYER_VALUE: u8 = 4 << 3 | 2;
+    pub const LAYER_EXTENT: u8 = 5 << 3;
+    pub const LAYER_VERSION: u8 = 15 << 3;
 }
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_asmvtgeom(geom geometry, bounds box2d, extent int4 = 4096, buffer int4 = 256, clip_geom bool = true) geometry",
         scalar!(|g: Option<Geometry>, bounds: Option<BoxValue>, extent: Option<i32>, buffer: Option<i32>, clips: Option<bool>| {
@@ -53,12 +53,12 @@ pub fn define(x: &mut Definition) {
     .called_on_null();
     let arguments = ["anyelement", "text", "int4", "text", "text"];
     for count in 1..=arguments.len() {
-        aggregate(
+        declare_aggregate(
             x,
             &format!("st_asmvt({}) bytea", arguments[..count].join(", ")),
             ("pgis_asmvt_transfn", add_row),
             ("pgis_asmvt_finalfn", |_, state, _| {
-                state.get::<Layer>().map_or(Ok(Vec::new()), Layer::tile).into_datum()
+                state.get::<Layer>().map_or(Ok(Vec::new()), Layer::encode_tile).into_datum()
             }),
         );
     }
@@ -88,53 +88,58 @@ fn to_tile_geometry(
         let at = whole(scaled(at.into()));
         return Ok(frame
             .is_none_or(|frame| frame.contains_point(&at.into()))
-            .then(|| result_2d(g.srid, point(at))));
+            .then(|| result_2d(g.srid, point_shape(at))));
     }
-    let mut parts = highest_dimension_parts(Parts::from_shape(&g.shape)?).map(scaled);
+    let mut parts = highest_dimension_parts(PlanarParts::from_shape(&g.shape)?).map(scaled);
     let is_speck = |own: BBox| (0..2).all(|axis| own.upper()[axis] - own.lower()[axis] < 0.5);
     if parts.points.is_empty() && parts.bbox().is_none_or(is_speck) {
         return Ok(None);
     }
-    parts =
-        Parts::from_shape(&simplify(&parts.map(whole).collection(Kind::GeometryCollection), 0.0, false)?)?;
+    parts = PlanarParts::from_shape(&simplify(
+        &parts.map(whole).to_collection(Kind::GeometryCollection),
+        0.0,
+        false,
+    )?)?;
     parts = match frame.filter(|frame| parts.bbox().is_some_and(|own| !frame.contains_envelope(&own))) {
         Some(frame) => clip(&parts, frame, Some(1.0))?.map(whole),
         None if parts.polygons.is_empty() || find_violation(&parts, false)?.is_none() => parts,
-        None => overlay_on_grid(&parts, &Parts::default(), Operation::Union, 1.0)?,
+        None => overlay_on_grid(&parts, &PlanarParts::default(), OverlayOperation::Union, 1.0)?,
     };
     parts.points.sort_by(compare_positions);
     parts.points.dedup();
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
     parts.lines.retain(|line| line.0.len() > 1);
     parts.polygons.iter_mut().for_each(|polygon| *polygon = polygon.orient(Direction::Default));
-    Ok((!parts.is_empty()).then(|| result_2d(g.srid, parts.shape_or_empty(g.kind()))))
+    Ok((!parts.is_empty()).then(|| result_2d(g.srid, parts.to_shape_or_empty(g.kind()))))
 }
 
 /// Keeps only the parts of the highest dimension, because a feature has a single geometry type.
-fn highest_dimension_parts(parts: Parts) -> Parts {
+fn highest_dimension_parts(parts: PlanarParts) -> PlanarParts {
     let dimension = parts.dimension().unwrap_or(0);
-    parts.only_dimension(dimension)
+    parts.filter_by_dimension(dimension)
 }
 
 fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResult<()> {
     let record =
         argument::<Option<&RecordValue>>(row, 0).map_err(|_| error("ST_AsMVT aggregates only rows"))?;
     let Some(record) = record else { return Ok(()) };
-    guard(|| state.get_or_init(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add(ctx.env, record))
+    guard(|| {
+        state.get_or_init(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add_feature(ctx.env, record)
+    })
 }
 
 #[derive(Clone)]
 struct Layer {
     name: String,
     extent: usize,
-    features: Vec<u8>,
+    encoded_features: Vec<u8>,
     /// The most recent feature, kept so that its buffers can be reused for the next one.
-    feature: tile::Feature,
+    scratch_feature: tile::Feature,
     geometry_column: usize,
     id_column: Option<usize>,
     /// The property columns, as (column index, key index). A `jsonb` column has no key index, because it supplies its
     /// own keys.
-    properties: Vec<(usize, Option<u32>)>,
+    property_columns: Vec<(usize, Option<u32>)>,
     keys: InternTable<String>,
     values: InternTable<TileValue>,
 }
@@ -145,8 +150,8 @@ impl Layer {
         let extent = argument::<Option<i32>>(arguments, 2)?.unwrap_or(DEFAULT_EXTENT);
         require(extent > 0, "the extent of a tile must be 1 or more")?;
         let (geometry_name, id_name) = (text(3)?, text(4)?);
-        let (mut geometry_column, mut id_column, mut properties) = (None, None, Vec::new());
-        let mut keys = InternTable::new(|out, key: &String| put_bytes(out, tag::KEY, key.as_bytes()));
+        let (mut geometry_column, mut id_column, mut property_columns) = (None, None, Vec::new());
+        let mut keys = InternTable::new(|out, key: &String| put_bytes(out, tag::LAYER_KEY, key.as_bytes()));
         for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.dropped) {
             let is_geometry = env.type_name(column.type_oid, -1)?.rsplit('.').next() == Some("geometry");
             let is_integer = [types::INT2, types::INT4, types::INT8].contains(&column.type_oid);
@@ -155,7 +160,7 @@ impl Layer {
             } else if id_column.is_none() && is_integer && id_name == Some(&*column.name) {
                 id_column = Some(index);
             } else {
-                properties.push((
+                property_columns.push((
                     index,
                     (column.type_oid != types::JSONB).then(|| keys.intern(column.name.to_string())),
                 ));
@@ -170,33 +175,34 @@ impl Layer {
         Ok(Layer {
             name,
             extent: extent as usize,
-            features: Vec::new(),
-            feature: tile::Feature::default(),
+            encoded_features: Vec::new(),
+            scratch_feature: tile::Feature::default(),
             geometry_column,
             id_column,
-            properties,
+            property_columns,
             keys,
             values: InternTable::new(|out, value: &TileValue| {
-                put_message(out, tag::VALUE, &tile::Value::from(value.clone()))
+                put_message(out, tag::LAYER_VALUE, &tile::Value::from(value.clone()))
             }),
         })
     }
 
-    fn add(&mut self, env: &dyn Env, record: &RecordValue) -> PgResult<()> {
+    fn add_feature(&mut self, env: &dyn Env, record: &RecordValue) -> PgResult<()> {
         let Some(g) = argument::<Option<Geometry>>(&record.fields, self.geometry_column)? else {
             return Ok(());
         };
         if g.is_empty() {
             return Ok(());
         }
-        let feature = &mut self.feature;
+        let feature = &mut self.scratch_feature;
         start_feature(feature, &g.shape)?;
-        feature.id = self.id_column.and_then(|column| integer(record.fields.get(column)?)?.try_into().ok());
-        for &(column, key) in &self.properties {
+        feature.id =
+            self.id_column.and_then(|column| integer_value(record.fields.get(column)?)?.try_into().ok());
+        for &(column, key) in &self.property_columns {
             match (argument::<&Datum>(&record.fields, column)?, key) {
                 (Datum::Null, _) => {}
                 (field, Some(key)) => {
-                    let value = property(env, field, &record.desc.attrs[column])?;
+                    let value = column_property(env, field, &record.desc.attrs[column])?;
                     feature.tags.extend([key, self.values.intern(value)]);
                 }
                 (field, None) => {
@@ -212,19 +218,19 @@ impl Layer {
                 }
             }
         }
-        put_message(&mut self.features, tag::FEATURE, feature);
+        put_message(&mut self.encoded_features, tag::LAYER_FEATURE, feature);
         Ok(())
     }
 
-    fn tile(&self) -> PgResult<Vec<u8>> {
+    fn encode_tile(&self) -> PgResult<Vec<u8>> {
         memory::check_allocation(2 * self.heap_bytes())?;
         let (mut head, mut tail, mut tile) = (Vec::new(), Vec::new(), Vec::new());
-        if !self.features.is_empty() {
-            put_bytes(&mut head, tag::NAME, self.name.as_bytes());
-            put_number(&mut tail, tag::EXTENT, self.extent);
-            put_number(&mut tail, tag::VERSION, 2);
-            let fields = [&head[..], &self.features, &self.keys.encoded, &self.values.encoded, &tail];
-            put_bytes(&mut tile, tag::LAYER, &fields.concat());
+        if !self.encoded_features.is_empty() {
+            put_bytes(&mut head, tag::LAYER_NAME, self.name.as_bytes());
+            put_number(&mut tail, tag::LAYER_EXTENT, self.extent);
+            put_number(&mut tail, tag::LAYER_VERSION, 2);
+            let fields = [&head[..], &self.encoded_features, &self.keys.encoded, &self.values.encoded, &tail];
+            put_bytes(&mut tile, tag::TILE_LAYER, &fields.concat());
         }
         Ok(tile)
     }
@@ -236,7 +242,7 @@ impl InternalState for Layer {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.features.len() + self.keys.bytes() + self.values.bytes()
+        self.encoded_features.len() + self.keys.estimated_bytes() + self.values.estimated_bytes()
     }
 }
 
@@ -253,7 +259,7 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
         feature.geometry.extend([MOVE_TO_POINT, zigzag(at.x as i32), zigzag(at.y as i32)]);
         return Ok(());
     }
-    let parts = highest_dimension_parts(Parts::from_shape(shape)?);
+    let parts = highest_dimension_parts(PlanarParts::from_shape(shape)?);
     require(parts.coords().all(fits), "ST_AsMVT: a coordinate is too large for a tile")?;
     *feature = parts.into_geo().to_mvt_unscaled().map_err(|reason| error(format!("ST_AsMVT: {reason}")))?;
     Ok(())
@@ -262,27 +268,27 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
 /// A table of distinct items, each of which is numbered and encoded when it is first added.
 #[derive(Clone)]
 struct InternTable<T> {
-    numbers: FxHashMap<T, u32>,
+    indexes: FxHashMap<T, u32>,
     encoded: Vec<u8>,
     encode: fn(&mut Vec<u8>, &T),
 }
 
 impl<T: Eq + Hash> InternTable<T> {
     fn new(encode: fn(&mut Vec<u8>, &T)) -> Self {
-        InternTable { numbers: FxHashMap::default(), encoded: Vec::new(), encode }
+        InternTable { indexes: FxHashMap::default(), encoded: Vec::new(), encode }
     }
 
     fn intern(&mut self, item: T) -> u32 {
         count_steps(1);
-        let next = self.numbers.len() as u32;
-        *self.numbers.entry(item).or_insert_with_key(|item| {
+        let next = self.indexes.len() as u32;
+        *self.indexes.entry(item).or_insert_with_key(|item| {
             (self.encode)(&mut self.encoded, item);
             next
         })
     }
 
-    fn bytes(&self) -> usize {
-        2 * self.encoded.len() + self.numbers.capacity() * size_of::<(T, u32)>()
+    fn estimated_bytes(&self) -> usize {
+        2 * self.encoded.len() + self.indexes.capacity() * size_of::<(T, u32)>()
     }
 }
 
@@ -305,7 +311,7 @@ fn put_message(out: &mut Vec<u8>, tag: u8, message: &impl Message) {
     message.encode_length_delimited(out).expect("a vector grows");
 }
 
-fn integer(field: &Datum) -> Option<i64> {
+fn integer_value(field: &Datum) -> Option<i64> {
     match *field {
         Datum::Int2(value) => Some(value.into()),
         Datum::Int4(value) => Some(value.into()),
@@ -318,8 +324,8 @@ fn integer_property(value: i64) -> TileValue {
     u64::try_from(value).map_or(TileValue::Sint(value), TileValue::Uint)
 }
 
-fn property(env: &dyn Env, field: &Datum, column: &Attribute) -> PgResult<TileValue> {
-    Ok(match (field, integer(field)) {
+fn column_property(env: &dyn Env, field: &Datum, column: &Attribute) -> PgResult<TileValue> {
+    Ok(match (field, integer_value(field)) {
         (_, Some(value)) if column.type_oid != types::MONEY => integer_property(value),
         (Datum::Bool(value), _) => TileValue::Bool(*value),
         (Datum::Float4(value), _) => TileValue::Float(*value),

@@ -5,18 +5,18 @@ use super::require;
 use crate::calls::{error, interruptible};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{result_2d, result_with_input_z};
-use crate::planar::hulls::{convex_hull, sites};
-use crate::planar::noding::node;
-use crate::planar::parts::{IndexedShape, Parts};
+use crate::planar::hulls::{convex_hull, distinct_vertices};
+use crate::planar::noding::node_paths;
+use crate::planar::parts::{IndexedShape, PlanarParts};
 use crate::planar::segments::{
-    BBox, Interruptible, compare_positions, coord_key, edge_key, expand_bbox, orientation, segments,
-    site_tree,
+    BBox, Interruptible, compare_positions, coord_key, edge_key, expand_bbox, orientation, point_tree,
+    segments,
 };
-use crate::planar::{check_limit, check_vertices, reserve_vertex_memory};
+use crate::planar::{check_limit, check_vertex_count, reserve_vertex_memory};
 use crate::scalar;
 use geo::{Area, Line, LineString, Orientation, Triangle};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::interrupts;
 use rstar::{Envelope, RTree};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -26,9 +26,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 const MAX_SITES: usize = 2_000_000;
 /// The maximum number of points that are bulk-loaded into a triangulation. Bulk loading cannot be cancelled, and takes
 /// quadratic time for points along a line or a curve.
-const MAX_BULK_SITES: usize = 1000;
+const MAX_BULK_LOADED_SITES: usize = 1000;
 
-pub fn define(x: &mut Definition) {
+pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_delaunaytriangles(g1 geometry, tolerance float8 = 0.0, flags int4 = 0) geometry",
         scalar!(|g: Geometry, tolerance: f64, form: i32| result_with_input_z(
@@ -38,7 +38,7 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_triangulatepolygon(g1 geometry) geometry",
-        scalar!(|g: Geometry| result_with_input_z(&[&g], polygons(&triangulate_area(&g)?))),
+        scalar!(|g: Geometry| result_with_input_z(&[&g], triangles_to_polygons(&triangulate_area(&g)?))),
     );
     let arguments = "g1 geometry, tolerance float8 = 0.0, extend_to geometry = NULL";
     x.function(
@@ -70,7 +70,7 @@ pub fn define(x: &mut Definition) {
 }
 
 /// Returns the distinct sides of the triangles, each directed away from its smaller end point.
-fn edges(triangles: &[Triangle]) -> Vec<Line> {
+fn distinct_edges(triangles: &[Triangle]) -> Vec<Line> {
     let mut seen = FxHashSet::default();
     let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
     sides
@@ -90,7 +90,7 @@ fn edges(triangles: &[Triangle]) -> Vec<Line> {
 pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
     reserve_vertex_memory(sites.len())?;
-    let is_sampled = sites.len() > MAX_BULK_SITES;
+    let is_sampled = sites.len() > MAX_BULK_LOADED_SITES;
     if is_sampled {
         sites.sort_by_cached_key(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(coord_key(*at)));
     }
@@ -99,11 +99,11 @@ pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTrian
     if is_sampled {
         sites.swap(2, aside);
     }
-    let mut count = sites.len().min(MAX_BULK_SITES);
+    let mut count = sites.len().min(MAX_BULK_LOADED_SITES);
     let mut mesh =
         DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(triangulation_error)?;
     while count < sites.len() {
-        for Interruptible(site) in site_tree(sites[count..].iter().take(count).copied()) {
+        for Interruptible(site) in point_tree(sites[count..].iter().take(count).copied()) {
             interrupts::check()?;
             mesh.insert(geo::Coord::from(site)).map_err(triangulation_error)?;
         }
@@ -116,7 +116,7 @@ fn triangulation_error(reason: InsertionError) -> PgError {
     error("could not triangulate these coordinates").detail(reason.to_string())
 }
 
-fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
+fn mesh_triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
     let from_least = |mut corners: [geo::Coord; 3]| {
         let least = (0..3).min_by(|a, b| compare_positions(&corners[*a], &corners[*b]));
         corners.rotate_left(least.unwrap_or(0));
@@ -125,18 +125,18 @@ fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
     mesh.inner_faces().map(|face| from_least(face.vertices().map(|vertex| *vertex.data()))).collect()
 }
 
-fn polygons(triangles: &[Triangle]) -> Shape {
-    Parts::from_polygons(interruptible(triangles).map(|one| one.to_polygon()).collect())
-        .collection(Kind::GeometryCollection)
+fn triangles_to_polygons(triangles: &[Triangle]) -> Shape {
+    PlanarParts::from_polygons(interruptible(triangles).map(|one| one.to_polygon()).collect())
+        .to_collection(Kind::GeometryCollection)
 }
 
 /// Returns the vertices, omitting those that are closer than `tolerance` to an earlier one.
-fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
+fn sites_with_min_spacing(parts: &PlanarParts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
     if tolerance <= 0.0 {
-        return Ok(sites(parts));
+        return Ok(distinct_vertices(parts));
     }
     let (mut kept, mut tree) = (Vec::new(), RTree::<[f64; 2]>::new());
-    for site in sites(parts) {
+    for site in distinct_vertices(parts) {
         interrupts::check()?;
         if tree.locate_within_distance(site.into(), tolerance.powi(2).next_down()).next().is_none() {
             tree.insert(site.into());
@@ -147,15 +147,18 @@ fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
 }
 
 fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
-    let sites = spaced_sites(&Parts::from_shape(&g.shape)?, tolerance)?;
-    let triangles = triangles(&build_triangulation(sites.clone())?);
+    let sites = sites_with_min_spacing(&PlanarParts::from_shape(&g.shape)?, tolerance)?;
+    let triangles = mesh_triangles(&build_triangulation(sites.clone())?);
     match form {
-        0 => Ok(polygons(&triangles)),
+        0 => Ok(triangles_to_polygons(&triangles)),
         1 => {
-            let lines =
-                if triangles.is_empty() { LineString(sites).lines().collect() } else { edges(&triangles) };
-            Ok(Parts::from_lines(lines.into_iter().map(Into::into).collect())
-                .collection(Kind::MultiLineString))
+            let lines = if triangles.is_empty() {
+                LineString(sites).lines().collect()
+            } else {
+                distinct_edges(&triangles)
+            };
+            Ok(PlanarParts::from_lines(lines.into_iter().map(Into::into).collect())
+                .to_collection(Kind::MultiLineString))
         }
         2 => {
             let ring = |one: &Triangle| one.to_array().into_iter().cycle().take(4).map(Coord::from).collect();
@@ -169,15 +172,15 @@ fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
 }
 
 fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
-    let area = IndexedShape::new(Parts::from_shape(&g.shape)?.only_dimension(2));
-    let outline = Parts::from_lines(node(&Vec::from_iter(area.parts.rings().cloned()))?);
-    let mut mesh = ConstrainedDelaunayTriangulation::from(build_triangulation(sites(&outline))?);
+    let area = IndexedShape::new(PlanarParts::from_shape(&g.shape)?.filter_by_dimension(2));
+    let outline = PlanarParts::from_lines(node_paths(&Vec::from_iter(area.parts.rings().cloned()))?);
+    let mut mesh = ConstrainedDelaunayTriangulation::from(build_triangulation(distinct_vertices(&outline))?);
     let vertices: FxHashMap<_, _> = mesh.vertices().map(|at| (coord_key(*at.data()), at.fix())).collect();
     for side in segments(&outline.lines).filter(|_| !vertices.is_empty()) {
         interrupts::check()?;
         mesh.add_constraint(vertices[&coord_key(side.line.start)], vertices[&coord_key(side.line.end)]);
     }
-    let mut all = triangles(&mesh);
+    let mut all = mesh_triangles(&mesh);
     all.retain(|one| {
         area.area_covers(one.to_array().into_iter().fold(geo::Coord::zero(), |sum, at| sum + at) / 3.0)
     });
@@ -190,31 +193,35 @@ fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind:
     let tolerance = tolerance
         .filter(|given| *given >= 0.0)
         .ok_or_else(|| error("Tolerance must be a positive number."))?;
-    let parts = Parts::from_shape(&g.shape)?;
-    let mut sites = spaced_sites(&parts, tolerance)?;
+    let parts = PlanarParts::from_shape(&g.shape)?;
+    let mut sites = sites_with_min_spacing(&parts, tolerance)?;
     let Some(own) = parts.bbox().filter(|_| sites.len() > 1) else {
         return Ok(result_2d(g.srid, Shape::empty(Kind::GeometryCollection)));
     };
     let size = |of: BBox| (of.upper()[0] - of.lower()[0]).max(of.upper()[1] - of.lower()[1]);
-    let asked =
-        extent.map(|extent| Parts::from_shape(&extent.shape)).transpose()?.and_then(|parts| parts.bbox());
+    let asked = extent
+        .map(|extent| PlanarParts::from_shape(&extent.shape))
+        .transpose()?
+        .and_then(|parts| parts.bbox());
     let frame = expand_bbox(own, size(own)).merged(&asked.unwrap_or(own));
-    sites.extend(Parts::from_bbox(expand_bbox(frame, 4.0 * size(frame))).coords().take(4));
-    let (mesh, mut all, mut seen) = (build_triangulation(sites)?, Parts::default(), FxHashSet::default());
+    sites.extend(PlanarParts::from_bbox(expand_bbox(frame, 4.0 * size(frame))).coords().take(4));
+    let (mesh, mut all, mut seen) =
+        (build_triangulation(sites)?, PlanarParts::default(), FxHashSet::default());
     for site in mesh.vertices().filter(|site| own.contains_point(&(*site.data()).into())) {
         interrupts::check()?;
         let centers =
             site.out_edges().filter_map(|edge| edge.face().as_inner()).map(|face| face.circumcenter());
-        let mut cell = convex_hull(&Parts::from_points(centers.map(|at| (at.x, at.y).into()).collect()))
-            .only_dimension(2);
+        let mut cell =
+            convex_hull(&PlanarParts::from_points(centers.map(|at| (at.x, at.y).into()).collect()))
+                .filter_by_dimension(2);
         if kind == Kind::MultiLineString {
             let sides = cell.segments().map(|side| side.line).filter(|side| seen.insert(edge_key(*side)));
-            cell = Parts::from_lines(sides.map(Into::into).collect());
+            cell = PlanarParts::from_lines(sides.map(Into::into).collect());
         }
         let is_inside = cell.bbox().is_some_and(|own| frame.contains_envelope(&own));
         all.append(if is_inside { cell } else { clip(&cell, frame, None)? });
     }
-    Ok(result_2d(g.srid, all.collection(kind)))
+    Ok(result_2d(g.srid, all.to_collection(kind)))
 }
 
 fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometry>> {
@@ -223,7 +230,7 @@ fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometr
     if count == 0 || triangles.is_empty() {
         return Ok(None);
     }
-    check_vertices(count)?;
+    check_vertex_count(count)?;
     reserve_vertex_memory(count)?;
     let (mut whole, mut areas_before) = (0.0, Vec::new());
     for triangle in &triangles {
@@ -237,5 +244,5 @@ fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometr
             triangles[areas_before.partition_point(|before| *before <= which * whole) - 1].to_array();
         a + (b - a) * u.max(v) + (c - b) * u.min(v)
     });
-    Ok(Some(result_2d(g.srid, Parts::from_points(points.collect()).collection(Kind::MultiPoint))))
+    Ok(Some(result_2d(g.srid, PlanarParts::from_points(points.collect()).to_collection(Kind::MultiPoint))))
 }

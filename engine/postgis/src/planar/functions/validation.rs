@@ -3,32 +3,32 @@
 use crate::calls::{error, notice, result_row};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{
-    KIND_BY_DIMENSION, dimension, expect_line, linearize_if_curved, point, result_2d, result_with_input_z,
-    simplest_shape,
+    KIND_BY_DIMENSION, dimension, expect_line, linearize_if_curved, point_shape, result_2d,
+    result_with_input_z, simplest_shape,
 };
-use crate::planar::hulls::sites;
+use crate::planar::hulls::distinct_vertices;
 use crate::planar::is_in_range;
-use crate::planar::parts::Parts;
+use crate::planar::parts::PlanarParts;
 use crate::planar::repair::{collapsed_position, repair_by_linework, repair_by_structure};
-use crate::planar::segments::without_repeats;
+use crate::planar::segments::without_repeated_points;
 use crate::planar::simplify::map_paths;
 use crate::planar::validity::{Violation, are_simple, find_violation};
 use crate::scalar;
 use redoubt_error::PgResult;
-use redoubt_extensions::definition::Definition;
+use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::IntoDatum;
 
-const VALID: &str = "Valid Geometry";
+const VALID_MESSAGE: &str = "Valid Geometry";
 /// The flag that lets a ring touch itself to form a hole, as ESRI's model does.
 const ALLOW_INVERTED_RINGS: i32 = 1;
 
-pub fn define(x: &mut Definition) {
-    x.composite("valid_detail".into(), "valid bool, reason varchar, location geometry");
+pub fn define_objects(x: &mut ExtensionDefinition) {
+    x.composite_type("valid_detail".into(), "valid bool, reason varchar, location geometry");
     x.function(
         "st_isvalid(geometry) bool",
         scalar!(ctx, |g: Geometry| {
-            let found = invalidity_with_location(&g, 0)?;
+            let found = invalid_reason_and_location(&g, 0)?;
             let report = |(reason, at)| format!("{reason} around ({})", format_location(&at, 17));
             found.map(|found| notice(ctx.env, report(found))).is_none()
         }),
@@ -39,17 +39,19 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         "st_isvalidreason(geometry) text",
-        scalar!(|g: Geometry| invalidity_with_location(&g, 0)?
-            .map_or(VALID.into(), |(reason, at)| format!("{reason}[{}]", format_location(&at, 15)))),
+        scalar!(|g: Geometry| invalid_reason_and_location(&g, 0)?
+            .map_or(VALID_MESSAGE.into(), |(reason, at)| format!("{reason}[{}]", format_location(&at, 15)))),
     );
     x.function(
         "st_isvalidreason(geometry, int4) text",
-        scalar!(|g: Geometry, flags: i32| check_validity(&g.shape, flags)?.map_or(VALID, |found| found.0)),
+        scalar!(
+            |g: Geometry, flags: i32| check_validity(&g.shape, flags)?.map_or(VALID_MESSAGE, |found| found.0)
+        ),
     );
     x.function(
         "st_isvaliddetail(geom geometry, flags int4 = 0) valid_detail",
         scalar!(ctx, |g: Geometry, flags: i32| {
-            let (reason, at) = invalidity_with_location(&g, flags)?.unzip();
+            let (reason, at) = invalid_reason_and_location(&g, flags)?.unzip();
             result_row(ctx, vec![Datum::Bool(reason.is_none()), reason.into_datum()?, at.into_datum()?])
         }),
     );
@@ -77,11 +79,11 @@ fn format_location(at: &Geometry, digits: usize) -> String {
 
 /// Returns the reason why a geometry is invalid, and the location. The location is a point with the geometry's Z, but
 /// without its SRID.
-fn invalidity_with_location(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
+fn invalid_reason_and_location(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
     let Some((reason, at)) = check_validity(&g.shape, flags)? else { return Ok(None) };
     let place = match g.shape.coords().all(|own| is_in_range(own.into())) {
-        true => Geometry { srid: 0, ..result_with_input_z(&[g], point(at))? },
-        false => result_2d(0, point(at)),
+        true => Geometry { srid: 0, ..result_with_input_z(&[g], point_shape(at))? },
+        false => result_2d(0, point_shape(at)),
     };
     Ok(Some((reason, place)))
 }
@@ -98,16 +100,16 @@ fn check_validity(shape: &Shape, flags: i32) -> PgResult<Option<Violation>> {
     if let Some(open) = rings.find(|ring| matches!(ring, [first, .., last] if !first.same_xy(*last))) {
         return Ok(Some(("Ring does not end where it begins", open[0].into())));
     }
-    find_violation(&Parts::from_shape(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
+    find_violation(&PlanarParts::from_shape(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
 }
 
 fn is_simple(shape: &Shape) -> PgResult<bool> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
         return members.iter().try_fold(true, |so_far, member| Ok(so_far && is_simple(member)?));
     }
-    let parts = Parts::from_shape(shape)?;
+    let parts = PlanarParts::from_shape(shape)?;
     match parts.dimension() {
-        Some(0) => Ok(sites(&parts).len() == parts.points.len()),
+        Some(0) => Ok(distinct_vertices(&parts).len() == parts.points.len()),
         Some(1) => are_simple(&parts.lines),
         _ => {
             parts.rings().try_fold(true, |so_far, ring| Ok(so_far && are_simple(std::slice::from_ref(ring))?))
@@ -123,15 +125,17 @@ fn is_ring(g: &Geometry) -> PgResult<bool> {
 
 #[derive(Clone, Copy)]
 struct RepairOptions {
-    by_structure: bool,
+    uses_structure_method: bool,
     keep_collapsed: bool,
 }
 
 fn parse_repair_options(options: &str) -> PgResult<RepairOptions> {
-    let (mut by_structure, mut keep_collapsed) = (false, false);
+    let (mut uses_structure_method, mut keep_collapsed) = (false, false);
     for option in options.to_lowercase().split_whitespace() {
         match option.split_once('=') {
-            Some(("method", value @ ("linework" | "structure"))) => by_structure = value == "structure",
+            Some(("method", value @ ("linework" | "structure"))) => {
+                uses_structure_method = value == "structure"
+            }
             Some(("keepcollapsed", value @ ("true" | "false"))) => keep_collapsed = value == "true",
             _ => {
                 return Err(error(format!("ST_MakeValid has no option \"{option}\"")).hint(
@@ -140,7 +144,7 @@ fn parse_repair_options(options: &str) -> PgResult<RepairOptions> {
             }
         }
     }
-    Ok(RepairOptions { by_structure, keep_collapsed: keep_collapsed || !by_structure })
+    Ok(RepairOptions { uses_structure_method, keep_collapsed: keep_collapsed || !uses_structure_method })
 }
 
 fn make_valid(g: Geometry, method: RepairOptions) -> PgResult<Geometry> {
@@ -167,17 +171,22 @@ fn repair(shape: &Shape, method: RepairOptions) -> PgResult<Shape> {
     if dimension(shape) == Some(0) {
         return Ok(shape.clone());
     }
-    let mut parts = Parts::from_shape(shape)?;
+    let mut parts = PlanarParts::from_shape(shape)?;
     if find_violation(&parts, false)?.is_some() {
-        parts = match (parts.polygons.is_empty(), method.by_structure) {
-            (true, _) => Parts {
+        parts = match (parts.polygons.is_empty(), method.uses_structure_method) {
+            (true, _) => PlanarParts {
                 points: parts
                     .lines
                     .iter()
                     .filter_map(collapsed_position)
                     .filter(|_| method.keep_collapsed)
                     .collect(),
-                lines: parts.lines.iter().map(without_repeats).filter(|line| line.0.len() > 1).collect(),
+                lines: parts
+                    .lines
+                    .iter()
+                    .map(without_repeated_points)
+                    .filter(|line| line.0.len() > 1)
+                    .collect(),
                 polygons: Vec::new(),
             },
             (false, true) => repair_by_structure(&parts.polygons, method.keep_collapsed)?,
@@ -186,7 +195,7 @@ fn repair(shape: &Shape, method: RepairOptions) -> PgResult<Shape> {
     }
     let order = if dimension(shape) == Some(2) { [2, 1, 0] } else { [0, 1, 2] };
     let groups = order.map(|dimension| {
-        parts.clone().only_dimension(dimension).shape_or_empty(KIND_BY_DIMENSION[dimension])
+        parts.clone().filter_by_dimension(dimension).to_shape_or_empty(KIND_BY_DIMENSION[dimension])
     });
     let valid = simplest_shape(groups.into_iter().filter(|group| !group.is_empty()).collect(), shape.kind());
     let stays_multi = matches!(shape, Shape::Collection(..)) && KIND_BY_DIMENSION.contains(&valid.kind());

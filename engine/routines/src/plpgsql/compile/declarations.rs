@@ -18,7 +18,7 @@ impl Compiler<'_> {
     /// created.
     fn check_shadowing(&self, name: &redoubt_sql::tree::Ident) -> PgResult<()> {
         let is_taken =
-            || self.scopes.iter().flat_map(|scope| &scope.names).any(|(known, _)| *known == name.name);
+            || self.scopes.iter().flat_map(|scope| &scope.variables).any(|(known, _)| *known == name.name);
         match extra_check_severity(self.scope.tx, "shadowed_variables") {
             Some(severity) if self.source.is_validating() && is_taken() => {
                 let finding = PgError::report(
@@ -30,60 +30,61 @@ impl Compiler<'_> {
                 if severity == redoubt_error::Severity::Error {
                     return Err(finding);
                 }
-                self.warn(self.original.with_original_position(finding));
+                self.warn(self.original_body.with_original_position(finding));
                 Ok(())
             }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn block(&mut self, block: &ast::Block) -> PgResult<Block> {
-        let id = self.new_id();
+    pub(super) fn compile_block(&mut self, block: &ast::Block) -> PgResult<Block> {
+        let id = self.new_block_id();
         let label = block.label.as_ref().map(|label| label.name.clone());
-        self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
+        self.scopes.push(Scope { id, label, is_loop: false, variables: Vec::new() });
         let mut initializers = Vec::new();
         for declaration in &block.declarations {
-            if let Some((slot, default)) = self.declaration(declaration)? {
+            if let Some((slot, default)) = self.compile_declaration(declaration)? {
                 initializers.push((slot, declaration.line, default));
             }
         }
-        let body = self.statements(&block.body)?;
-        let handlers = block.handlers.as_ref().map(|handlers| self.handlers(handlers)).transpose()?;
+        let body = self.compile_statements(&block.body)?;
+        let handlers = block.handlers.as_ref().map(|handlers| self.compile_handlers(handlers)).transpose()?;
         self.scopes.pop();
         Ok(Block { id, initializers, body, handlers })
     }
 
     /// Compiles a declaration. Returns the new variable's slot and its default, or `None` for an alias.
-    fn declaration(
+    fn compile_declaration(
         &mut self,
         declaration: &ast::Declaration,
     ) -> PgResult<Option<(Slot, Option<super::Expression>)>> {
-        self.line.set(declaration.line);
+        self.current_line.set(declaration.line);
         self.check_shadowing(&declaration.name)?;
         let name = declaration.name.name.clone();
         match &declaration.kind {
             DeclarationKind::Alias(other) => {
                 let Some((slot, _)) = self.find_variable(other) else {
-                    let message = format!("variable \"{}\" does not exist", other.dotted());
+                    let message = format!("variable \"{}\" does not exist", other.to_dotted_string());
                     return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(other.pos())));
                 };
-                self.scopes.last_mut().expect("a block has a scope").names.push((name, slot));
+                self.scopes.last_mut().expect("a block has a scope").variables.push((name, slot));
                 Ok(None)
             }
             DeclarationKind::Cursor { scroll, parameters, query } => self
-                .declared_cursor(&declaration.name, *scroll, parameters, query)
+                .compile_cursor_declaration(&declaration.name, *scroll, parameters, query)
                 .map(|slot| Some((slot, None))),
             DeclarationKind::Variable { constant, data_type, collation, not_null, default } => {
                 self.depends_on_catalog |= matches!(data_type, DeclaredType::TypeOf(_));
-                let mut ty = self.declared_type(data_type, &name)?;
+                let mut ty = self.resolve_declared_type(data_type, &name)?;
                 if let Some(collation) = collation {
                     let env = self.scope.env();
-                    let found = redoubt_analyze::resolve_collation(collation, self.context(&env))
+                    let found = redoubt_analyze::resolve_collation(collation, self.analyze_context(&env))
                         .map_err(without_position)?;
                     match &mut ty {
-                        VariableType::Value(ty) if ty.collation != 0 => ty.collation = found,
+                        VariableType::Scalar(ty) if ty.collation != 0 => ty.collation = found,
                         _ => {
-                            let shown = self.scope.catalog().format_type(ty.oid(), None, &self.scope.path)?;
+                            let shown =
+                                self.scope.catalog().format_type(ty.oid(), None, &self.scope.search_path)?;
                             let message = format!("collations are not supported by type {shown}");
                             let error = PgError::new(code::DATATYPE_MISMATCH, message);
                             return Err(error.at(Some(collation.pos())));
@@ -91,7 +92,7 @@ impl Compiler<'_> {
                     }
                 }
                 // Compile the default first, so that it only sees the variables declared before this one.
-                let default = default.as_ref().map(|default| self.value(default)).transpose()?;
+                let default = default.as_ref().map(|default| self.compile_value(default)).transpose()?;
                 let slot = self.add_variable(name, ty, true);
                 self.variables[slot].constant = *constant;
                 self.variables[slot].not_null = not_null.is_some();
@@ -100,7 +101,7 @@ impl Compiler<'_> {
         }
     }
 
-    fn declared_cursor(
+    fn compile_cursor_declaration(
         &mut self,
         name: &redoubt_sql::tree::Ident,
         scroll: Option<bool>,
@@ -108,44 +109,44 @@ impl Compiler<'_> {
         query: &ast::Fragment,
     ) -> PgResult<Slot> {
         // The cursor's parameters are only visible in its query.
-        let id = self.new_id();
-        self.scopes.push(Scope { id, label: Some(name.name.clone()), is_loop: false, names: Vec::new() });
+        let id = self.new_block_id();
+        self.scopes.push(Scope { id, label: Some(name.name.clone()), is_loop: false, variables: Vec::new() });
         let mut slots = Vec::with_capacity(parameters.len());
         for (parameter, data_type) in parameters {
             self.check_shadowing(parameter)?;
-            let ty = self.declared_type(data_type, parameter.as_str())?;
+            let ty = self.resolve_declared_type(data_type, parameter.as_str())?;
             slots.push(self.add_variable(parameter.name.clone(), ty, true));
         }
-        let query = self.expression(query, FragmentKind::Statement);
+        let query = self.compile_expression(query, FragmentKind::Statement);
         self.scopes.pop();
         self.cursors.push(DeclaredCursor { scroll, parameters: slots, query: query? });
         let slot = self.add_predefined_variable(name.as_str(), types::REFCURSOR)?;
-        self.variables[slot].cursor = Some(self.cursors.len() - 1);
+        self.variables[slot].cursor_index = Some(self.cursors.len() - 1);
         Ok(slot)
     }
 
-    fn declared_type(&self, declared: &DeclaredType, variable: &str) -> PgResult<VariableType> {
+    fn resolve_declared_type(&self, declared: &DeclaredType, variable: &str) -> PgResult<VariableType> {
         let scope = self.scope;
         let catalog = scope.catalog();
         match declared {
             DeclaredType::Named(name) => {
                 if name.name.parts.len() == 1
-                    && name.name.last().as_str() == "record"
+                    && name.name.last_part().as_str() == "record"
                     && name.array_bounds.is_empty()
                 {
                     return Ok(VariableType::Record);
                 }
                 let env = scope.env();
-                let (type_oid, typmod) = resolve_type_name(name, self.context(&env))?;
+                let (type_oid, typmod) = resolve_type_name(name, self.analyze_context(&env))?;
                 if catalog.require_type_info(type_oid)?.typtype == 'p' {
-                    let shown = catalog.format_type(type_oid, None, &scope.path)?;
+                    let shown = catalog.format_type(type_oid, None, &scope.search_path)?;
                     let message = format!("variable \"{variable}\" has pseudo-type {shown}");
                     return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
                 }
                 variable_type_for(&catalog, type_oid, typmod)
             }
             DeclaredType::RowType(name) => {
-                let relation = scope.relation_named(name).map_err(without_position)?;
+                let relation = scope.require_relation_by_name(name).map_err(without_position)?;
                 if relation.class.reltype == 0 {
                     let message = format!("relation \"{}\" does not have a composite type", relation.name);
                     return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -155,22 +156,24 @@ impl Compiler<'_> {
             DeclaredType::TypeOf(name) => {
                 self.resolve_percent_type(name).map_err(|error| self.missing_type_error(name, error))
             }
-            DeclaredType::ArrayOf(element) => self.array_of(self.declared_type(element, variable)?, variable),
+            DeclaredType::ArrayOf(element) => {
+                self.array_type_for_element(self.resolve_declared_type(element, variable)?, variable)
+            }
         }
     }
 
     /// Returns the array type for an element type. If the element type is already an array, it is returned unchanged.
-    fn array_of(&self, element: VariableType, variable: &str) -> PgResult<VariableType> {
-        let (VariableType::Value(ty) | VariableType::Row(ty, _)) = element else {
+    fn array_type_for_element(&self, element: VariableType, variable: &str) -> PgResult<VariableType> {
+        let (VariableType::Scalar(ty) | VariableType::Row(ty, _)) = element else {
             let message = format!("variable \"{variable}\" has pseudo-type record[]");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         };
         let catalog = self.scope.catalog();
         match catalog.array_type(ty.type_oid)? {
-            Some(type_oid) => Ok(VariableType::Value(redoubt_analyze::query::ColumnType { type_oid, ..ty })),
+            Some(type_oid) => Ok(VariableType::Scalar(redoubt_analyze::query::ColumnType { type_oid, ..ty })),
             None if catalog.require_type_info(ty.type_oid)?.elem != 0 => Ok(element),
             None => {
-                let shown = catalog.format_type(ty.type_oid, None, &self.scope.path)?;
+                let shown = catalog.format_type(ty.type_oid, None, &self.scope.search_path)?;
                 Err(PgError::new(
                     code::UNDEFINED_OBJECT,
                     format!("could not find array type for data type {shown}"),
@@ -202,7 +205,7 @@ impl Compiler<'_> {
             return Err(PgError::new(code::UNDEFINED_OBJECT, message));
         }
         let table = ObjectName { parts: before.to_vec() };
-        let relation = self.scope.relation_named(&table).map_err(without_position)?;
+        let relation = self.scope.require_relation_by_name(&table).map_err(without_position)?;
         let Some(at) = relation.desc.position(column.as_str()) else {
             let message =
                 format!("column \"{}\" of relation \"{}\" does not exist", column.as_str(), relation.name);
@@ -229,29 +232,29 @@ impl Compiler<'_> {
 
     fn type_of_column(&self, column: &Attribute) -> PgResult<VariableType> {
         Ok(match variable_type_for(&self.scope.catalog(), column.type_oid, column.typmod)? {
-            VariableType::Value(ty) => VariableType::Value(ty.with_collation(column.collation)),
+            VariableType::Scalar(ty) => VariableType::Scalar(ty.with_collation(column.collation)),
             row => row,
         })
     }
 
-    fn handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {
-        let id = self.new_id();
-        self.scopes.push(Scope { id, label: None, is_loop: false, names: Vec::new() });
+    fn compile_handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {
+        let id = self.new_block_id();
+        self.scopes.push(Scope { id, label: None, is_loop: false, variables: Vec::new() });
         let sqlstate = self.add_predefined_variable("sqlstate", types::TEXT)?;
         let sqlerrm = self.add_predefined_variable("sqlerrm", types::TEXT)?;
         for slot in [sqlstate, sqlerrm] {
             self.variables[slot].constant = true;
         }
-        let mut list = Vec::with_capacity(handlers.len());
+        let mut clauses = Vec::with_capacity(handlers.len());
         for handler in handlers {
             let mut caught = Vec::new();
             for condition in &handler.conditions {
                 caught.extend(resolve_condition(condition)?);
             }
-            list.push((caught, self.statements(&handler.body)?));
+            clauses.push((caught, self.compile_statements(&handler.body)?));
         }
         self.scopes.pop();
-        Ok(Handlers { sqlstate, sqlerrm, list })
+        Ok(Handlers { sqlstate, sqlerrm, clauses })
     }
 }
 

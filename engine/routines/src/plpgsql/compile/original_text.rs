@@ -26,16 +26,14 @@ impl<'a> OriginalBody<'a> {
         escapes_in_plain_strings: bool,
     ) -> PgResult<(OriginalBody<'a>, Cow<'a, str>)> {
         let mut escaped_literals = Vec::new();
-        let read = BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }.standardize(
-            text,
-            |warning, rewritten_offset| {
+        let read = BackslashSettings { escapes_in_plain_strings, allows_backslash_quote: true }
+            .rewrite_to_standard_strings(text, |warning, rewritten_offset| {
                 escaped_literals.push(EscapedLiteral {
                     original_offset: warning.fields().position.unwrap_or(0),
                     rewritten_offset,
                     warning,
                 });
-            },
-        )?;
+            })?;
         Ok((OriginalBody { text, escaped_literals }, read))
     }
 
@@ -50,7 +48,7 @@ impl<'a> OriginalBody<'a> {
 
     /// Returns the warnings for the constants in a range of the rewritten text. Their positions refer to the original
     /// text.
-    pub fn warnings(&self, from: usize, bytes: usize) -> impl Iterator<Item = PgError> {
+    pub fn escape_warnings(&self, from: usize, bytes: usize) -> impl Iterator<Item = PgError> {
         let within = self
             .escaped_literals
             .iter()
@@ -67,7 +65,7 @@ impl<'a> OriginalBody<'a> {
             let position = warning.fields().position?.checked_sub(from);
             Some(redoubt_analyze::without_position(warning).at(position).in_internal_query(text))
         };
-        self.warnings(piece.pos, piece.text.len()).filter_map(quoting).collect()
+        self.escape_warnings(piece.pos, piece.text.len()).filter_map(quoting).collect()
     }
 
     /// Converts an offset in the rewritten text to one in the original text. An offset inside text that was inserted to

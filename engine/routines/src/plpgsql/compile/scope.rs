@@ -13,7 +13,7 @@ pub(super) struct Scope {
     pub id: usize,
     pub label: Option<Arc<str>>,
     pub is_loop: bool,
-    pub names: Vec<(Arc<str>, Slot)>,
+    pub variables: Vec<(Arc<str>, Slot)>,
 }
 
 impl Compiler<'_> {
@@ -26,7 +26,7 @@ impl Compiler<'_> {
             return self.parameters.get(number.checked_sub(1)?).map(|slot| (*slot, 1));
         }
         let in_scope = |scope: &Scope, name: &str| {
-            scope.names.iter().rev().find(|(known, _)| **known == *name).map(|(_, slot)| *slot)
+            scope.variables.iter().rev().find(|(known, _)| **known == *name).map(|(_, slot)| *slot)
         };
         // In a qualified name, a label takes precedence over a variable that is not a row.
         let mut scalar = None;
@@ -48,27 +48,32 @@ impl Compiler<'_> {
     }
 
     /// Resolves an assignment target that has no subscripts.
-    pub(super) fn target(&self, reference: &VariableRef) -> PgResult<Target> {
-        self.target_with(reference, Vec::new())
+    pub(super) fn resolve_target(&self, reference: &VariableRef) -> PgResult<Target> {
+        self.resolve_target_with_path(reference, Vec::new())
     }
 
-    pub(super) fn target_with(&self, reference: &VariableRef, rest: Vec<Step>) -> PgResult<Target> {
+    pub(super) fn resolve_target_with_path(
+        &self,
+        reference: &VariableRef,
+        rest: Vec<TargetStep>,
+    ) -> PgResult<Target> {
         let Some((slot, taken)) = self.find_variable(reference) else {
-            let message = format!("\"{}\" is not a known variable", reference.dotted());
+            let message = format!("\"{}\" is not a known variable", reference.to_dotted_string());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         };
         self.variables[slot].check_assignable().map_err(|error| error.at(Some(reference.pos())))?;
-        let fields = reference.parts[taken..].iter().map(|part| Step::Field(part.name.clone()));
+        let fields = reference.parts[taken..].iter().map(|part| TargetStep::Field(part.name.clone()));
         Ok(Target { slot, path: fields.chain(rest).collect() })
     }
 
     /// Resolves the targets of INTO or FOR: either one row variable, or a list of scalar targets.
-    pub(super) fn targets(&self, references: &[VariableRef]) -> PgResult<Vec<Target>> {
-        let targets: PgResult<Vec<Target>> = references.iter().map(|name| self.target(name)).collect();
+    pub(super) fn resolve_targets(&self, references: &[VariableRef]) -> PgResult<Vec<Target>> {
+        let targets: PgResult<Vec<Target>> =
+            references.iter().map(|name| self.resolve_target(name)).collect();
         let targets = targets?;
         let row = targets.iter().position(|target| self.is_row(target));
         if let Some(at) = row.filter(|_| targets.len() > 1) {
-            let name = references[at].dotted();
+            let name = references[at].to_dotted_string();
             let message = format!("\"{name}\" is not a scalar variable");
             let message = if at == 0 {
                 "record variable cannot be part of multiple-item INTO list".to_string()
@@ -81,10 +86,10 @@ impl Compiler<'_> {
     }
 
     /// Resolves a target of GET DIAGNOSTICS, which should not be a row variable.
-    pub(super) fn scalar_target(&self, reference: &VariableRef) -> PgResult<Target> {
-        let target = self.target(reference)?;
+    pub(super) fn resolve_scalar_target(&self, reference: &VariableRef) -> PgResult<Target> {
+        let target = self.resolve_target(reference)?;
         if self.is_row(&target) {
-            let message = format!("\"{}\" is not a scalar variable", reference.dotted());
+            let message = format!("\"{}\" is not a scalar variable", reference.to_dotted_string());
             let refusal = PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos()));
             self.require_leniency(Leniency::DiagnosticsIntoRow, refusal)?;
         }
@@ -94,8 +99,8 @@ impl Compiler<'_> {
     /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. If it is
     /// accepted, records that the function depends on it, so that the compiled function is not reused in strict mode.
     pub(super) fn require_leniency(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
-        self.leniency.set(Some(leniency));
-        if self.scope.tx.rejects(leniency) { Err(error) } else { Ok(()) }
+        self.required_leniency.set(Some(leniency));
+        if self.scope.tx.rejects_leniency(leniency) { Err(error) } else { Ok(()) }
     }
 
     pub(super) fn is_row(&self, target: &Target) -> bool {
@@ -103,7 +108,7 @@ impl Compiler<'_> {
     }
 
     /// Returns the ID of the block or loop that an EXIT or CONTINUE refers to.
-    pub(super) fn exit_target(
+    pub(super) fn resolve_exit_target(
         &self,
         label: Option<&Ident>,
         is_continue: bool,

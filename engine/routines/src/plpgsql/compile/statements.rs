@@ -14,14 +14,14 @@ use redoubt_sql::tree::Ident;
 use std::sync::Arc;
 
 impl Compiler<'_> {
-    pub(super) fn statements(&mut self, statements: &[ast::Statement]) -> PgResult<Vec<Statement>> {
-        statements.iter().map(|statement| self.statement(statement)).collect()
+    pub(super) fn compile_statements(&mut self, statements: &[ast::Statement]) -> PgResult<Vec<Statement>> {
+        statements.iter().map(|statement| self.compile_statement(statement)).collect()
     }
 
-    fn statement(&mut self, statement: &ast::Statement) -> PgResult<Statement> {
-        self.line.set(statement.line);
+    fn compile_statement(&mut self, statement: &ast::Statement) -> PgResult<Statement> {
+        self.current_line.set(statement.line);
         let kind = match &statement.kind {
-            K::Block(block) => StatementOp::Block(self.block(block)?),
+            K::Block(block) => StatementOp::Block(self.compile_block(block)?),
             K::Assign { target, statement: whole, value_offset } => {
                 let mut path = Vec::with_capacity(target.path.len());
                 let mut parts = target.variable.parts.clone();
@@ -33,74 +33,89 @@ impl Compiler<'_> {
                     steps.next();
                 }
                 for step in steps {
-                    path.push(self.step(step)?);
+                    path.push(self.compile_target_step(step)?);
                 }
-                let target = self.target_with(&VariableRef { parts }, path)?;
-                let value = self.expression(whole, FragmentKind::Assignment(*value_offset))?;
-                StatementOp::Assign { plain_type: target.plain_type(&self.variables), target, value }
+                let target = self.resolve_target_with_path(&VariableRef { parts }, path)?;
+                let value = self.compile_expression(whole, FragmentKind::Assignment(*value_offset))?;
+                StatementOp::Assign {
+                    directly_assignable_type: target.directly_assignable_type(&self.variables),
+                    target,
+                    value,
+                }
             }
-            K::If { branches, otherwise } => {
-                StatementOp::If { branches: self.branches(branches)?, otherwise: self.statements(otherwise)? }
-            }
+            K::If { branches, otherwise } => StatementOp::If {
+                branches: self.compile_branches(branches)?,
+                otherwise: self.compile_statements(otherwise)?,
+            },
             K::Case { subject, branches, otherwise } => {
-                self.case(subject.as_ref(), branches, otherwise.as_deref())?
+                self.compile_case(subject.as_ref(), branches, otherwise.as_deref())?
             }
-            K::Loop { label, body } => StatementOp::Loop(self.loop_body(label.as_ref(), body, Vec::new())?),
-            K::While { label, condition, body } => {
-                StatementOp::While(self.value(condition)?, self.loop_body(label.as_ref(), body, Vec::new())?)
+            K::Loop { label, body } => {
+                StatementOp::Loop(self.compile_loop_body(label.as_ref(), body, Vec::new())?)
             }
+            K::While { label, condition, body } => StatementOp::While(
+                self.compile_value(condition)?,
+                self.compile_loop_body(label.as_ref(), body, Vec::new())?,
+            ),
             K::For { label, targets, source, body } => {
-                self.for_loop(label.as_ref(), targets, source, body)?
+                self.compile_for_loop(label.as_ref(), targets, source, body)?
             }
             K::Foreach { label, targets, slice, array, body } => StatementOp::Foreach {
-                target: self.targets(targets)?,
+                target: self.resolve_targets(targets)?,
                 slice: *slice,
-                array: self.value(array)?,
-                body: self.loop_body(label.as_ref(), body, Vec::new())?,
+                array: self.compile_value(array)?,
+                body: self.compile_loop_body(label.as_ref(), body, Vec::new())?,
             },
             K::Exit { is_continue, label, condition } => StatementOp::Exit {
-                to: self.exit_target(label.as_ref(), *is_continue, statement.pos)?,
+                target_id: self.resolve_exit_target(label.as_ref(), *is_continue, statement.pos)?,
                 is_continue: *is_continue,
-                condition: condition.as_ref().map(|condition| self.value(condition)).transpose()?,
+                condition: condition.as_ref().map(|condition| self.compile_value(condition)).transpose()?,
             },
-            K::Return(value) => self.return_statement(value.as_ref(), statement)?,
-            K::ReturnNext(value) => self.return_next_statement(value.as_ref(), statement)?,
+            K::Return(value) => self.compile_return(value.as_ref(), statement)?,
+            K::ReturnNext(value) => self.compile_return_next(value.as_ref(), statement)?,
             K::ReturnQuery(query) => {
                 self.check_returns_set("RETURN QUERY", statement.pos)?;
-                StatementOp::ReturnRows(QuerySource::Query(self.expression(query, FragmentKind::Statement)?))
+                StatementOp::ReturnRows(QuerySource::Query(
+                    self.compile_expression(query, FragmentKind::Statement)?,
+                ))
             }
             K::ReturnQueryExecute { query, using } => {
                 self.check_returns_set("RETURN QUERY", statement.pos)?;
-                StatementOp::ReturnRows(QuerySource::Execute(self.value(query)?, self.values(using)?))
+                StatementOp::ReturnRows(QuerySource::Execute(
+                    self.compile_value(query)?,
+                    self.compile_values(using)?,
+                ))
             }
-            K::Raise(raise) => StatementOp::Raise(self.raise(raise)?),
+            K::Raise(raise) => StatementOp::Raise(self.compile_raise(raise)?),
             K::Assert { condition, message } => {
-                let message = message.as_ref().map(|message| self.value(message)).transpose()?;
-                StatementOp::Assert(self.value(condition)?, message)
+                let message = message.as_ref().map(|message| self.compile_value(message)).transpose()?;
+                StatementOp::Assert(self.compile_value(condition)?, message)
             }
-            K::Perform(value) => StatementOp::Perform(self.expression(value, FragmentKind::Perform)?),
+            K::Perform(value) => StatementOp::Perform(self.compile_expression(value, FragmentKind::Perform)?),
             K::Sql { query, into } => StatementOp::Sql {
-                query: self.expression(query, FragmentKind::Statement)?,
-                into: into.as_ref().map(|into| self.destination(into)).transpose()?,
+                query: self.compile_expression(query, FragmentKind::Statement)?,
+                into: into.as_ref().map(|into| self.compile_into_clause(into)).transpose()?,
             },
             K::Execute { query, into, using } => StatementOp::Execute {
-                query: self.value(query)?,
-                using: self.values(using)?,
-                into: into.as_ref().map(|into| self.destination(into)).transpose()?,
+                query: self.compile_value(query)?,
+                using: self.compile_values(using)?,
+                into: into.as_ref().map(|into| self.compile_into_clause(into)).transpose()?,
             },
             K::GetDiagnostics { stacked, items } => {
-                let items: PgResult<_> =
-                    items.iter().map(|(target, item)| Ok((self.scalar_target(target)?, *item))).collect();
+                let items: PgResult<_> = items
+                    .iter()
+                    .map(|(target, item)| Ok((self.resolve_scalar_target(target)?, *item)))
+                    .collect();
                 StatementOp::GetDiagnostics { stacked: *stacked, items: items? }
             }
-            K::Open { cursor, source: what } => self.open(cursor, what)?,
+            K::Open { cursor, source: what } => self.compile_open(cursor, what)?,
             K::Fetch { cursor, direction, is_move, into } => StatementOp::Fetch {
-                cursor: self.cursor(cursor)?,
-                direction: self.direction(direction)?,
+                cursor: self.resolve_cursor_variable(cursor)?,
+                direction: self.compile_direction(direction)?,
                 is_move: *is_move,
-                into: self.targets(into)?,
+                into: self.resolve_targets(into)?,
             },
-            K::Close(cursor) => StatementOp::Close(self.cursor(cursor)?),
+            K::Close(cursor) => StatementOp::Close(self.resolve_cursor_variable(cursor)?),
             K::Commit { chain } => StatementOp::EndTransaction { commit: true, chain: *chain },
             K::Rollback { chain } => StatementOp::EndTransaction { commit: false, chain: *chain },
             K::Null => StatementOp::Null,
@@ -108,42 +123,50 @@ impl Compiler<'_> {
         Ok(Statement { line: statement.line, name: kind.name(), kind })
     }
 
-    fn step(&self, step: &ast::TargetStep) -> PgResult<Step> {
+    fn compile_target_step(&self, step: &ast::TargetStep) -> PgResult<TargetStep> {
         let bound = |bound: &Option<Fragment>| {
-            let bound = bound.as_ref().map(|bound| self.value(bound)).transpose();
+            let bound = bound.as_ref().map(|bound| self.compile_value(bound)).transpose();
             bound.map(|bound| bound.map(Box::new))
         };
         Ok(match step {
-            ast::TargetStep::Field(name) => Step::Field(name.name.clone()),
+            ast::TargetStep::Field(name) => TargetStep::Field(name.name.clone()),
             ast::TargetStep::Subscript { slice, lower, upper } => {
-                Step::Subscript { slice: *slice, lower: bound(lower)?, upper: bound(upper)? }
+                TargetStep::Subscript { slice: *slice, lower: bound(lower)?, upper: bound(upper)? }
             }
         })
     }
 
-    fn destination(&self, into: &ast::IntoClause) -> PgResult<Destination> {
-        Ok(Destination { strict: into.strict, targets: self.targets(&into.targets)? })
+    fn compile_into_clause(&self, into: &ast::IntoClause) -> PgResult<IntoClause> {
+        Ok(IntoClause { strict: into.strict, targets: self.resolve_targets(&into.targets)? })
     }
 
-    fn branches(&mut self, branches: &[ast::Branch]) -> PgResult<Vec<(super::Expression, Vec<Statement>)>> {
-        let branch =
-            |branch: &ast::Branch| Ok((self.value(&branch.condition)?, self.statements(&branch.body)?));
+    fn compile_branches(
+        &mut self,
+        branches: &[ast::Branch],
+    ) -> PgResult<Vec<(super::Expression, Vec<Statement>)>> {
+        let branch = |branch: &ast::Branch| {
+            Ok((self.compile_value(&branch.condition)?, self.compile_statements(&branch.body)?))
+        };
         branches.iter().map(branch).collect()
     }
 
     /// Compiles a CASE statement. `CASE x WHEN a, b` becomes a test of `x IN (a, b)`, with the value of `x` stored in a
     /// hidden variable.
-    fn case(
+    fn compile_case(
         &mut self,
         subject: Option<&Fragment>,
         branches: &[ast::Branch],
         otherwise: Option<&[ast::Statement]>,
     ) -> PgResult<StatementOp> {
         let Some(subject) = subject else {
-            let otherwise = otherwise.map(|statements| self.statements(statements)).transpose()?;
-            return Ok(StatementOp::Case { subject: None, branches: self.branches(branches)?, otherwise });
+            let otherwise = otherwise.map(|statements| self.compile_statements(statements)).transpose()?;
+            return Ok(StatementOp::Case {
+                subject: None,
+                branches: self.compile_branches(branches)?,
+                otherwise,
+            });
         };
-        let value = self.value(subject)?;
+        let value = self.compile_value(subject)?;
         let name: Arc<str> = format!("__Case__Variable_{}__", self.variables.len() + 1).into();
         // The variable has the type of the tested value, which is only known at run time.
         let slot = self.add_variable(name.clone(), VariableType::CaseValue, true);
@@ -151,30 +174,30 @@ impl Compiler<'_> {
         for branch in branches {
             let text = format!("\"{name}\" IN ({})", branch.condition.text);
             // First compile the condition as written, so that errors have positions in the original text.
-            self.value(&branch.condition)?;
-            let condition = self.value(&Fragment { text, pos: branch.condition.pos })?;
-            compared.push((condition, self.statements(&branch.body)?));
+            self.compile_value(&branch.condition)?;
+            let condition = self.compile_value(&Fragment { text, pos: branch.condition.pos })?;
+            compared.push((condition, self.compile_statements(&branch.body)?));
         }
-        let otherwise = otherwise.map(|statements| self.statements(statements)).transpose()?;
+        let otherwise = otherwise.map(|statements| self.compile_statements(statements)).transpose()?;
         Ok(StatementOp::Case { subject: Some((slot, value)), branches: compared, otherwise })
     }
 
     /// Compiles a loop's body, in a scope that contains the loop's own variables.
-    fn loop_body(
+    fn compile_loop_body(
         &mut self,
         label: Option<&Ident>,
         body: &[ast::Statement],
-        names: Vec<(Arc<str>, Slot)>,
+        variables: Vec<(Arc<str>, Slot)>,
     ) -> PgResult<Loop> {
-        let id = self.new_id();
+        let id = self.new_block_id();
         let label = label.map(|label| label.name.clone());
-        self.scopes.push(Scope { id, label, is_loop: true, names });
-        let statements = self.statements(body);
+        self.scopes.push(Scope { id, label, is_loop: true, variables });
+        let statements = self.compile_statements(body);
         self.scopes.pop();
         Ok(Loop { id, body: statements?, may_end_transaction: may_end_transaction(body) })
     }
 
-    fn for_loop(
+    fn compile_for_loop(
         &mut self,
         label: Option<&Ident>,
         targets: &[VariableRef],
@@ -183,36 +206,36 @@ impl Compiler<'_> {
     ) -> PgResult<StatementOp> {
         match over {
             LoopSource::Integers { reverse, from, to, by } => {
-                let (from, to) = (self.value(from)?, self.value(to)?);
-                let by = by.as_ref().map(|by| self.value(by)).transpose()?.map(Box::new);
+                let (from, to) = (self.compile_value(from)?, self.compile_value(to)?);
+                let by = by.as_ref().map(|by| self.compile_value(by)).transpose()?.map(Box::new);
                 let name = targets[0].parts[0].name.clone();
-                let (target, names) = self.loop_variable(name, VariableType::Value(INT4));
-                let body = self.loop_body(label, body, names)?;
+                let (target, names) = self.declare_loop_variable(name, VariableType::Scalar(INT4_TYPE));
+                let body = self.compile_loop_body(label, body, names)?;
                 Ok(StatementOp::ForIntegers { target, reverse: *reverse, from, to, by, body })
             }
             LoopSource::Cursor { cursor, arguments } => {
-                let slot = self.cursor(cursor)?;
+                let slot = self.resolve_cursor_variable(cursor)?;
                 let fail =
                     |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(cursor.pos())));
                 if targets.len() > 1 {
                     return fail("cursor FOR loop must have only one target variable");
                 }
-                if self.variables[slot].cursor.is_none() {
+                if self.variables[slot].cursor_index.is_none() {
                     return fail("cursor FOR loop must use a bound cursor variable");
                 }
-                let arguments = self.cursor_arguments(slot, arguments.as_deref(), cursor)?;
+                let arguments = self.compile_cursor_arguments(slot, arguments.as_deref(), cursor)?;
                 let name = targets[0].parts[0].name.clone();
-                let (target, names) = self.loop_variable(name, VariableType::Record);
-                let body = self.loop_body(label, body, names)?;
+                let (target, names) = self.declare_loop_variable(name, VariableType::Record);
+                let body = self.compile_loop_body(label, body, names)?;
                 Ok(StatementOp::ForCursor { target, cursor: slot, arguments, body })
             }
             LoopSource::Query(_) | LoopSource::Execute { .. } => {
                 let rows = match over {
                     LoopSource::Execute { query, using } => {
-                        QuerySource::Execute(self.value(query)?, self.values(using)?)
+                        QuerySource::Execute(self.compile_value(query)?, self.compile_values(using)?)
                     }
                     LoopSource::Query(query) => {
-                        QuerySource::Query(self.expression(query, FragmentKind::Statement)?)
+                        QuerySource::Query(self.compile_expression(query, FragmentKind::Statement)?)
                     }
                     _ => unreachable!("the others were met before"),
                 };
@@ -222,33 +245,38 @@ impl Compiler<'_> {
                     let message = "loop variable of loop over rows must be a record variable or list of scalar variables";
                     return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(only.pos())));
                 }
-                let targets = self.targets(targets)?;
-                Ok(StatementOp::ForRows { targets, rows, body: self.loop_body(label, body, Vec::new())? })
+                let targets = self.resolve_targets(targets)?;
+                Ok(StatementOp::ForRows {
+                    targets,
+                    rows,
+                    body: self.compile_loop_body(label, body, Vec::new())?,
+                })
             }
         }
     }
 
     /// Declares a variable that is only visible in a loop's body.
-    fn loop_variable(&mut self, name: Arc<str>, ty: VariableType) -> (Slot, Vec<(Arc<str>, Slot)>) {
+    fn declare_loop_variable(&mut self, name: Arc<str>, ty: VariableType) -> (Slot, Vec<(Arc<str>, Slot)>) {
         let slot = self.add_variable(name.clone(), ty, false);
         (slot, vec![(name, slot)])
     }
 
     /// Resolves a variable that must be of type `refcursor`.
-    fn cursor(&self, reference: &VariableRef) -> PgResult<Slot> {
+    fn resolve_cursor_variable(&self, reference: &VariableRef) -> PgResult<Slot> {
         let Some((slot, _)) = self.find_variable(reference) else {
-            let message = format!("\"{}\" is not a known variable", reference.dotted());
+            let message = format!("\"{}\" is not a known variable", reference.to_dotted_string());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         };
         if self.variables[slot].ty.oid() != types::REFCURSOR {
-            let message = format!("variable \"{}\" must be of type cursor or refcursor", reference.dotted());
+            let message =
+                format!("variable \"{}\" must be of type cursor or refcursor", reference.to_dotted_string());
             return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(reference.pos())));
         }
         Ok(slot)
     }
 
     /// Compiles the arguments of a cursor, in the declared order of its parameters.
-    fn cursor_arguments(
+    fn compile_cursor_arguments(
         &self,
         slot: Slot,
         arguments: Option<&[ast::Argument]>,
@@ -256,7 +284,7 @@ impl Compiler<'_> {
     ) -> PgResult<Vec<super::Expression>> {
         let name = &self.variables[slot].name;
         let fail = |message: String| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
-        let declared = self.variables[slot].cursor.map(|at| &self.cursors[at].parameters);
+        let declared = self.variables[slot].cursor_index.map(|at| &self.cursors[at].parameters);
         let Some(declared) = declared else { return Ok(Vec::new()) };
         let arguments = match (arguments, declared.is_empty()) {
             (None, true) => return Ok(Vec::new()),
@@ -264,12 +292,13 @@ impl Compiler<'_> {
             (Some(_), true) => return fail(format!("cursor \"{name}\" has no arguments")),
             (Some(arguments), false) => arguments,
         };
-        let ordered = self.in_declared_order(name, declared, arguments)?;
-        let mut values = ordered.iter().map(|value| self.value(value)).collect::<PgResult<Vec<_>>>()?;
+        let ordered = self.order_cursor_arguments(name, declared, arguments)?;
+        let mut values =
+            ordered.iter().map(|value| self.compile_value(value)).collect::<PgResult<Vec<_>>>()?;
         let mut list = String::new();
         for (value, parameter) in values.iter_mut().zip(declared) {
             list += if list.is_empty() { "" } else { ", " };
-            value.origin.form = FragmentKind::Argument(list.len());
+            value.origin.kind = FragmentKind::Argument(list.len());
             list += &value.origin.text;
             if arguments.iter().any(|argument| argument.name.is_some()) {
                 list += &format!(" AS {}", quote_identifier(&self.variables[*parameter].name));
@@ -282,7 +311,7 @@ impl Compiler<'_> {
 
     /// Matches positional and named arguments to the parameters of the cursor `name`, and returns them in declared
     /// order.
-    fn in_declared_order<'t>(
+    fn order_cursor_arguments<'t>(
         &self,
         name: &str,
         declared: &[Slot],
@@ -322,40 +351,40 @@ impl Compiler<'_> {
         Ok(values.into_iter().flatten().collect())
     }
 
-    fn open(&self, reference: &VariableRef, what: &ast::OpenSource) -> PgResult<StatementOp> {
-        let cursor = self.cursor(reference)?;
-        let bound = self.variables[cursor].cursor.is_some();
+    fn compile_open(&self, reference: &VariableRef, what: &ast::OpenSource) -> PgResult<StatementOp> {
+        let cursor = self.resolve_cursor_variable(reference)?;
+        let bound = self.variables[cursor].cursor_index.is_some();
         let fail = |message: String| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         match what {
-            ast::OpenSource::Declared { arguments } if bound => Ok(StatementOp::OpenDeclared {
+            ast::OpenSource::Declared { arguments } if bound => Ok(StatementOp::OpenBound {
                 cursor,
-                arguments: self.cursor_arguments(cursor, arguments.as_deref(), reference)?,
+                arguments: self.compile_cursor_arguments(cursor, arguments.as_deref(), reference)?,
             }),
             ast::OpenSource::Declared { .. } => fail("syntax error, expected \"FOR\"".into()),
             _ if bound => {
                 fail(format!("cursor \"{}\" is bound to a query already", self.variables[cursor].name))
             }
             ast::OpenSource::Query { scroll, query } => {
-                let rows = QuerySource::Query(self.expression(query, FragmentKind::Statement)?);
-                Ok(StatementOp::OpenRows { cursor, scroll: *scroll, rows })
+                let rows = QuerySource::Query(self.compile_expression(query, FragmentKind::Statement)?);
+                Ok(StatementOp::OpenUnbound { cursor, scroll: *scroll, rows })
             }
             ast::OpenSource::Execute { scroll, query, using } => {
-                let rows = QuerySource::Execute(self.value(query)?, self.values(using)?);
-                Ok(StatementOp::OpenRows { cursor, scroll: *scroll, rows })
+                let rows = QuerySource::Execute(self.compile_value(query)?, self.compile_values(using)?);
+                Ok(StatementOp::OpenUnbound { cursor, scroll: *scroll, rows })
             }
         }
     }
 
-    fn direction(&self, direction: &ast::Direction) -> PgResult<Direction> {
+    fn compile_direction(&self, direction: &ast::Direction) -> PgResult<Direction> {
         use ast::Direction as D;
         Ok(match direction {
             D::Forward(count) => Direction::Forward(*count),
             D::All => Direction::Forward(i64::MAX),
             D::BackwardAll => Direction::Forward(-i64::MAX),
-            D::ForwardBy(count) => Direction::ForwardBy(self.value(count)?, 1),
-            D::BackwardBy(count) => Direction::ForwardBy(self.value(count)?, -1),
-            D::Absolute(row) => Direction::AbsoluteTo(self.value(row)?),
-            D::Relative(by) => Direction::RelativeBy(self.value(by)?),
+            D::ForwardBy(count) => Direction::ForwardByExpression(self.compile_value(count)?, 1),
+            D::BackwardBy(count) => Direction::ForwardByExpression(self.compile_value(count)?, -1),
+            D::Absolute(row) => Direction::AbsoluteByExpression(self.compile_value(row)?),
+            D::Relative(by) => Direction::RelativeByExpression(self.compile_value(by)?),
             D::First => Direction::Absolute(1),
             D::Last => Direction::Absolute(-1),
         })
@@ -373,19 +402,15 @@ impl Compiler<'_> {
         Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(pos)))
     }
 
-    fn return_statement(
-        &self,
-        value: Option<&Fragment>,
-        statement: &ast::Statement,
-    ) -> PgResult<StatementOp> {
+    fn compile_return(&self, value: Option<&Fragment>, statement: &ast::Statement) -> PgResult<StatementOp> {
         let is_procedure = self.source.proc_row.is_some_and(|row| row.prokind == 'p');
         let refused = if self.returns_set() {
             Some("RETURN cannot have a parameter in function returning set")
-        } else if is_procedure && self.outputs.is_empty() {
+        } else if is_procedure && self.output_slots.is_empty() {
             Some("RETURN cannot have a parameter in a procedure")
         } else if self.returns_void() {
             Some("RETURN cannot have a parameter in function returning void")
-        } else if !self.outputs.is_empty() {
+        } else if !self.output_slots.is_empty() {
             Some("RETURN cannot have a parameter in function with OUT parameters")
         } else {
             None
@@ -395,7 +420,7 @@ impl Compiler<'_> {
                 let error = PgError::new(code::DATATYPE_MISMATCH, message).at(Some(value.pos));
                 Err(if self.returns_set() { error.hint("Use RETURN NEXT or RETURN QUERY.") } else { error })
             }
-            (Some(value), None) => Ok(StatementOp::Return(Some(self.value(value)?))),
+            (Some(value), None) => Ok(StatementOp::Return(Some(self.compile_value(value)?))),
             (None, Some(_)) => Ok(StatementOp::Return(None)),
             (None, None) => {
                 let end = statement.pos + "return".len();
@@ -407,22 +432,23 @@ impl Compiler<'_> {
     }
 
     fn returns_void(&self) -> bool {
-        self.source.proc_row.is_none() || matches!(self.source.result, types::VOID | types::EVENT_TRIGGER)
+        self.source.proc_row.is_none()
+            || matches!(self.source.result_type, types::VOID | types::EVENT_TRIGGER)
     }
 
-    fn return_next_statement(
+    fn compile_return_next(
         &self,
         value: Option<&Fragment>,
         statement: &ast::Statement,
     ) -> PgResult<StatementOp> {
         self.check_returns_set("RETURN NEXT", statement.pos)?;
         match value {
-            Some(value) if !self.outputs.is_empty() => {
+            Some(value) if !self.output_slots.is_empty() => {
                 let message = "RETURN NEXT cannot have a parameter in function with OUT parameters";
                 Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(value.pos)))
             }
-            Some(value) => Ok(StatementOp::ReturnNext(Some(self.value(value)?))),
-            None if self.outputs.is_empty() => {
+            Some(value) => Ok(StatementOp::ReturnNext(Some(self.compile_value(value)?))),
+            None if self.output_slots.is_empty() => {
                 let message = "RETURN NEXT must have a parameter";
                 Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(statement.pos)))
             }
@@ -430,7 +456,7 @@ impl Compiler<'_> {
         }
     }
 
-    fn raise(&self, raise: &ast::Raise) -> PgResult<Raise> {
+    fn compile_raise(&self, raise: &ast::Raise) -> PgResult<Raise> {
         let condition = match &raise.condition {
             None => None,
             Some(condition) => {
@@ -448,19 +474,19 @@ impl Compiler<'_> {
             }
         };
         let options: PgResult<Vec<_>> =
-            raise.options.iter().map(|(option, value)| Ok((*option, self.value(value)?))).collect();
+            raise.options.iter().map(|(option, value)| Ok((*option, self.compile_value(value)?))).collect();
         Ok(Raise {
             level: raise.level.unwrap_or(ast::RaiseLevel::Exception),
             is_reraise: raise.is_reraise() && raise.level.is_none(),
             condition,
             message: raise.message.clone(),
-            arguments: self.values(&raise.arguments)?,
+            arguments: self.compile_values(&raise.arguments)?,
             options: options?,
         })
     }
 }
 
-const INT4: ColumnType = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
+const INT4_TYPE: ColumnType = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
 
 /// Whether any of the statements may end the transaction, either directly or through a CALL or DO.
 fn may_end_transaction(statements: &[ast::Statement]) -> bool {

@@ -21,16 +21,16 @@ pub(crate) enum FragmentKind {
 
 /// The text and kind of an SQL fragment in a PL/pgSQL body, for reporting it in errors.
 #[derive(Clone, Debug)]
-pub(crate) struct SqlOrigin {
+pub(crate) struct SqlFragment {
     /// The fragment's text, as it was written.
     pub text: Arc<str>,
-    pub form: FragmentKind,
+    pub kind: FragmentKind,
 }
 
-impl SqlOrigin {
+impl SqlFragment {
     /// Returns the context line that describes the fragment in an error.
     pub fn context_line(&self) -> String {
-        let what = match self.form {
+        let what = match self.kind {
             FragmentKind::Value | FragmentKind::Argument(_) => {
                 Behavior::PlpgsqlExpressionContext.choose("PL/pgSQL expression", "SQL expression")
             }
@@ -47,7 +47,7 @@ impl SqlOrigin {
         if error.fields().position.is_none() {
             return error.context(self.context_line());
         }
-        match self.form {
+        match self.kind {
             FragmentKind::Perform => {
                 error.offset_position("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
             }

@@ -28,13 +28,13 @@ impl PlanRegistry {
     }
 
     /// Evicts all evictable plans. Each query is replanned the next time it runs.
-    pub fn evict(&self) {
+    pub fn evict_plans(&self) {
         for place in self.0.take().iter().filter_map(Weak::upgrade) {
             if let Some(ready) = &mut *place.lock()
                 && let PlanKind::Query(cached, _) = &ready.plan
                 && cached.is_evictable()
             {
-                ready.plan = PlanKind::Evicted(Box::new(cached.resolved_names().interned()));
+                ready.plan = PlanKind::Evicted(Box::new(cached.name_resolution_conditions().into_interned()));
             }
         }
     }

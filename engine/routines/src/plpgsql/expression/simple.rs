@@ -1,6 +1,6 @@
 //! Simple expressions, which only read variables and are evaluated without the executor.
 
-use super::{Expression, Input, PlanKind, PreparedPlan, Value};
+use super::{Expression, InputVariable, PlanKind, PreparedPlan, Value};
 use crate::plpgsql::activation::is_self_contained;
 use crate::plpgsql::machine::Machine;
 use crate::plpgsql::program::Slot;
@@ -10,10 +10,10 @@ use redoubt_analyze::{AnalyzeContext, analyze_statement, properties, visit};
 use redoubt_catalog::Dependencies;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
-use redoubt_plan::{RowProgram, plan_row};
+use redoubt_plan::{RowProgram, compile_row_program};
 use redoubt_statement::plan_cache::PlanConditions;
-use redoubt_statement::privileges::{check_execute, guarded_functions};
-use redoubt_statement::row_types::RowTypes;
+use redoubt_statement::privileges::{check_execute, restricted_functions};
+use redoubt_statement::row_types::RowTypeRelations;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ use std::sync::Arc;
 pub(super) struct SimpleExpression {
     /// The conditions under which the analysis remains valid. `None` if other sessions were changing the catalogs, in
     /// which case it is used only once.
-    validity: Option<PlanConditions>,
-    row_types: RowTypes,
+    validity_conditions: Option<PlanConditions>,
+    row_types: RowTypeRelations,
     expr: Expr,
     /// The input variables, described as the columns of the row that the expression is evaluated on.
-    row: TupleDesc,
+    input_desc: TupleDesc,
     ty: ColumnType,
     /// Whether the result depends on nothing but the expression's variables.
     is_immutable: bool,
     /// The called functions that need an EXECUTE privilege check, because not every role may call them.
-    guarded_functions: Vec<Oid>,
+    restricted_functions: Vec<Oid>,
     /// Whether the expression needs no snapshot, privilege check or lock, and can be cached.
     is_self_contained: bool,
     program: Mutex<Option<(Arc<RowProgram>, Dependencies)>>,
@@ -41,38 +41,44 @@ pub(super) struct SimpleExpression {
 
 impl Expression {
     /// Evaluates the expression if it is simple. Returns `None` if it needs the executor.
-    pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
-        self.as_simple(machine)?.map(|simple| self.compute(&simple, self.program_index, machine)).transpose()
+    pub fn evaluate_if_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        self.simple_form(machine)?
+            .map(|simple| self.evaluate_simple(&simple, self.program_index, machine))
+            .transpose()
     }
 
     /// If the expression appends an element to the array variable in `slot`, evaluates and returns that element.
     pub fn eval_appended_element(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
         let number = self.program_index + 1;
-        if machine.is_verified(number)? {
-            let output = machine.run_verified(number).map_err(|error| self.annotate_program_error(error))?;
+        if machine.is_program_verified(number)? {
+            let output =
+                machine.run_verified_program(number).map_err(|error| self.annotate_program_error(error))?;
             return Ok(Some(machine.take_output(output)));
         }
-        if let Some(PreparedPlan { plan: PlanKind::Simple(simple), .. }) = &*self.prepared.lock()
-            && simple.element_for(slot).is_none()
+        if let Some(PreparedPlan { plan: PlanKind::Simple(simple), .. }) = &*self.cached_plan.lock()
+            && simple.appended_element(slot).is_none()
         {
             return Ok(None);
         }
-        let Some(simple) = self.as_simple(machine)? else { return Ok(None) };
-        simple.element_for(slot).map(|element| self.compute(element, number, machine)).transpose()
+        let Some(simple) = self.simple_form(machine)? else { return Ok(None) };
+        simple
+            .appended_element(slot)
+            .map(|element| self.evaluate_simple(element, number, machine))
+            .transpose()
     }
 
     /// Returns the expression as a simple expression (one that needs no executor), if it is one, analyzing it again if
     /// necessary. Afterwards the interpreter has either no cached statement scope or one that is recent enough to
     /// evaluate the expression in.
-    fn as_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
-        let mut known = match &*self.prepared.lock() {
-            Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), shapes })
-                if self.matches_shapes(machine, shapes) =>
+    fn simple_form(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
+        let mut known = match &*self.cached_plan.lock() {
+            Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), variable_types })
+                if self.matches_variable_types(machine, variable_types) =>
             {
                 return Ok(None);
             }
-            Some(PreparedPlan { plan: PlanKind::Simple(simple), shapes })
-                if self.matches_shapes(machine, shapes) =>
+            Some(PreparedPlan { plan: PlanKind::Simple(simple), variable_types: shapes })
+                if self.matches_variable_types(machine, shapes) =>
             {
                 Some(simple.clone())
             }
@@ -84,7 +90,8 @@ impl Expression {
                 (false, true) => machine.cached_scope()?,
                 (false, false) => machine.new_scope()?,
             };
-            if !simple.validity.as_ref().is_some_and(|made_under| made_under.are_unchanged(&scope)) {
+            if !simple.validity_conditions.as_ref().is_some_and(|made_under| made_under.are_unchanged(&scope))
+            {
                 known = None;
             }
         }
@@ -93,37 +100,39 @@ impl Expression {
             known = self.analyze_simple(machine, &scope).map_err(|error| self.annotate_error(error))?;
         }
         let Some(simple) = known else { return Ok(None) };
-        if !simple.row_types.is_empty() && machine.cached_scope()?.await_row_types(&simple.row_types)? {
+        if !simple.row_types.is_empty()
+            && machine.cached_scope()?.wait_for_row_type_changes(&simple.row_types)?
+        {
             machine.invalidate_scope();
-            return self.as_simple(machine);
+            return self.simple_form(machine);
         }
-        if simple.validity.is_none() {
+        if simple.validity_conditions.is_none() {
             // Discard the scope, so that the next analysis runs in a newer one and can be cached.
             machine.invalidate_scope();
         }
         Ok(Some(simple))
     }
 
-    fn compute(
+    fn evaluate_simple(
         &self,
         simple: &SimpleExpression,
         number: usize,
         machine: &mut Machine<'_>,
     ) -> PgResult<Value> {
         let scope = machine.cached_scope()?;
-        for function in &simple.guarded_functions {
+        for function in &simple.restricted_functions {
             check_execute(&scope.catalog(), machine.caller.tx.session_info.user_oid(), *function)?;
         }
-        let program = simple.program(&scope).map_err(|error| self.annotate_error(error))?;
+        let program = simple.get_or_compile_program(&scope).map_err(|error| self.annotate_error(error))?;
         let variables = self.inputs.iter().map(|input| input.slot);
-        machine.link(number, &program, simple.ty, variables.clone());
-        if program.columns > self.inputs.len() {
-            let values = self.values(machine);
+        machine.link_program(number, &program, simple.ty, variables.clone());
+        if program.column_count > self.inputs.len() {
+            let values = self.parameter_values(machine);
             machine.extra_input_slots(number).clone_from_slice(&values[self.inputs.len()..]);
         } else if simple.is_self_contained && !program.plan.checks_domains {
-            machine.mark_verified(number, &scope, variables);
+            machine.mark_program_verified(number, &scope, variables);
         }
-        let computed = machine.run_linked(number, &scope);
+        let computed = machine.run_linked_program(number, &scope);
         if !simple.is_immutable && !simple.is_self_contained {
             machine.invalidate_scope();
         }
@@ -136,39 +145,42 @@ impl Expression {
         machine: &Machine<'_>,
         scope: &StatementScope<'_>,
     ) -> PgResult<Option<Arc<SimpleExpression>>> {
-        let (env, recording) = (scope.env(), scope.catalog().record());
+        let (env, recording) = (scope.env(), scope.catalog().start_recording());
         let params = self.params(machine);
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        let (mut query, _) = analyze_statement(&self.dml()?, context)?;
+        let context =
+            AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
+        let (mut query, _) = analyze_statement(&self.dml_statement()?, context)?;
         if !is_simple(&query) {
             return Ok(None);
         }
-        let row_types = scope.row_types_of(&mut query)?;
-        let made_under = PlanConditions::recorded(scope, recording);
-        let guarded = guarded_functions(&scope.catalog(), &query)?;
+        let row_types = scope.query_row_types(&mut query)?;
+        let made_under = PlanConditions::from_recording(scope, recording);
+        let guarded = restricted_functions(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
         let is_immutable = properties::is_immutable(&expr);
         let is_self_contained =
             made_under.is_some() && guarded.is_empty() && row_types.is_empty() && is_self_contained(&expr);
         visit::params_to_columns(&mut expr);
-        let attribute = |input: &Input| {
-            let ty = machine.type_of(input.slot);
+        let attribute = |input: &InputVariable| {
+            let ty = machine.variable_type(input.slot);
             let attribute = Attribute::new(input.name.clone(), ty.type_oid);
             Attribute { collation: ty.collation, ..attribute }
         };
-        let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
-        let system_rows = self.system_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
+        let tables = self
+            .mentioned_transition_tables(machine)
+            .map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
+        let system_rows = self.system_column_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
         let row = TupleDesc::new(
             self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
         );
         let simple_of = |expr: &Expr, array_append| SimpleExpression {
-            validity: made_under.clone(),
+            validity_conditions: made_under.clone(),
             row_types: row_types.clone(),
             expr: expr.clone(),
-            row: row.clone(),
+            input_desc: row.clone(),
             ty: expr.ty(),
             is_immutable,
-            guarded_functions: guarded.clone(),
+            restricted_functions: guarded.clone(),
             is_self_contained,
             program: Mutex::default(),
             array_append,
@@ -178,25 +190,26 @@ impl Expression {
         });
         let simple = Arc::new(simple_of(&expr, appends));
         let plan = PlanKind::Simple(simple.clone());
-        *self.prepared.lock() = Some(PreparedPlan { shapes: self.shapes(machine), plan });
+        *self.cached_plan.lock() =
+            Some(PreparedPlan { variable_types: self.current_variable_types(machine), plan });
         Ok(Some(simple))
     }
 }
 
 impl SimpleExpression {
-    fn element_for(&self, slot: Slot) -> Option<&SimpleExpression> {
+    fn appended_element(&self, slot: Slot) -> Option<&SimpleExpression> {
         self.array_append.as_ref().filter(|(array, _)| *array == slot).map(|(_, element)| &**element)
     }
 
-    fn program(&self, scope: &StatementScope<'_>) -> PgResult<Arc<RowProgram>> {
+    fn get_or_compile_program(&self, scope: &StatementScope<'_>) -> PgResult<Arc<RowProgram>> {
         if let Some((program, made_from)) = &*self.program.lock()
-            && scope.catalog().satisfies(made_from)
+            && scope.catalog().satisfies_dependencies(made_from)
         {
             return Ok(program.clone());
         }
-        let recording = scope.catalog().record();
+        let recording = scope.catalog().start_recording();
         let program = Arc::new(scope.tx.with_planner(scope, &scope.tx.planner_settings(), |planner| {
-            plan_row(std::slice::from_ref(&self.expr), &self.row, planner)
+            compile_row_program(std::slice::from_ref(&self.expr), &self.input_desc, planner)
         })?);
         *self.program.lock() = recording.finish().map(|made_from| (program.clone(), made_from));
         Ok(program)
@@ -222,15 +235,15 @@ fn is_simple(query: &Query) -> bool {
         && query.limit_count.is_none()
         && query.ctes.is_empty()
         && query.set_operation.is_none();
-    plain && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+    plain && !visit::any_node(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
 }
 
 /// If `expr` is `array_append(variable, element)` or `variable || element`, returns the variable's index among the
 /// inputs, and the element.
 fn match_array_append(expr: &Expr) -> Option<(usize, &Expr)> {
     /// The `pg_proc.oid` of `array_append`.
-    const ARRAY_APPEND: Oid = 378;
+    const ARRAY_APPEND_OID: Oid = 378;
     let Expr::Call(call) = expr else { return None };
     let [Expr::Var(array), element] = &call.args[..] else { return None };
-    (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
+    (call.proc_oid == ARRAY_APPEND_OID).then(|| (array.attno as usize - 1, element))
 }

@@ -2,7 +2,7 @@
 
 use super::TriggerCall;
 use crate::routine::run_nested_call;
-use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::equal::datums_identical;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, RecordValue};
@@ -23,7 +23,9 @@ pub(super) fn check_primary_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
     }
     let (own, other) = arguments.split_at(arguments.len() / 2);
     let (key, table) = (Key::from_row(fired, &row, own)?, &other[0]);
-    if !key.has_null() && key.run(fired, &format!("select 1 from {table}"), &other[1..])? == 0 {
+    if !key.has_null()
+        && key.run_on_matching_rows(fired, &format!("select 1 from {table}"), &other[1..])? == 0
+    {
         let name = &fired.trigger_data.trigger.tgname;
         return Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, "tuple references non-existent key")
             .detail(format!("Trigger \"{name}\" found tuple referencing non-existent key in \"{table}\".")));
@@ -49,8 +51,8 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
     let (own, others) = keys.split_at(width);
     let (key, new_key) = (Key::from_row(fired, old, own)?, Key::from_row(fired, &row, own)?);
     let stays = !fired.trigger_data.new.is_null()
-        && (0..width).all(|at| same_datum(key.types[at], &key.values[at], &new_key.values[at]));
-    let deletes = !key.has_null() && cascade_deletes(fired);
+        && (0..width).all(|at| datums_identical(key.types[at], &key.values[at], &new_key.values[at]));
+    let deletes = !key.has_null() && should_cascade_delete(fired);
     if stays || key.has_null() {
         return Ok(Datum::Record(row.into()));
     }
@@ -59,13 +61,15 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
         let (command, outcome) = match action.to_ascii_lowercase().as_str() {
             "restrict" => (format!("select 1 from {table}"), None),
             "cascade" if deletes => (format!("delete from {table}"), Some("deleted")),
-            "cascade" => (format!("update {table} set {}", bound.assign(columns, &new_key)), Some("updated")),
+            "cascade" => {
+                (format!("update {table} set {}", bound.build_set_list(columns, &new_key)), Some("updated"))
+            }
             "setnull" => {
                 (format!("update {table} set {} = null", columns.join(" = null, ")), Some("set to null"))
             }
             _ => return Err(fired.usage_error(&format!("invalid action {action}"))),
         };
-        let count = bound.run(fired, &command, columns)?;
+        let count = bound.run_on_matching_rows(fired, &command, columns)?;
         if let Some(outcome) = outcome {
             let message = format!("{name}: {count} tuple(s) of {table} are {outcome}");
             fired.caller.tx.send_notice(code::SUCCESSFUL_COMPLETION, message);
@@ -79,7 +83,7 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
 
 /// Whether `cascade` deletes the referencing rows rather than updating them to the new key. In PostgreSQL 15, a trigger
 /// that first fired for a DELETE keeps deleting for the rest of the session, and the regression suite expects that.
-fn cascade_deletes(fired: &TriggerCall<'_, '_>) -> bool {
+fn should_cascade_delete(fired: &TriggerCall<'_, '_>) -> bool {
     let (trigger, is_delete) = (&fired.trigger_data.trigger, fired.trigger_data.new.is_null());
     let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
     let began = *began_with_delete.entry((trigger.tgrelid, trigger.tgname.to_string())).or_insert(is_delete);
@@ -108,7 +112,7 @@ impl Key {
     }
 
     /// Appends the values of `new` as additional parameters, and returns the SET list that assigns them to `columns`.
-    fn assign(&mut self, columns: &[String], new: &Key) -> String {
+    fn build_set_list(&mut self, columns: &[String], new: &Key) -> String {
         let numbered = columns.iter().zip(self.values.len() + 1..);
         self.types.extend_from_slice(&new.types);
         self.values.extend_from_slice(&new.values);
@@ -121,7 +125,12 @@ impl Key {
 
     /// Runs `command` on the rows whose `columns` equal this key, and returns their number. A SELECT stops at the first
     /// row.
-    fn run(&self, fired: &TriggerCall<'_, '_>, command: &str, columns: &[String]) -> PgResult<u64> {
+    fn run_on_matching_rows(
+        &self,
+        fired: &TriggerCall<'_, '_>,
+        command: &str,
+        columns: &[String],
+    ) -> PgResult<u64> {
         let tests = columns.iter().zip(1..).map(|(column, number)| format!("{column} = ${number} "));
         let (tx, text) = (fired.caller.tx, format!("{command} where {}", Vec::from_iter(tests).join("and ")));
         let function = fired.scope.catalog().row_by_oid(fired.trigger_data.trigger.tgfoid)?;
@@ -139,18 +148,29 @@ impl Key {
         let dml = dml.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "invalid name of a table or column"))?;
         tx.txn().advance_command()?;
         let look = || StatementScope::current(tx);
-        let planned = tx.plan_locked(look, |scope| {
-            let (env, params) = (scope.env(), Params::fixed(self.types.clone()));
-            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let planned = tx.plan_and_lock(look, |scope| {
+            let (env, params) = (scope.env(), Params::with_fixed_types(self.types.clone()));
+            let context = AnalyzeContext {
+                catalog: scope.catalog(),
+                env: &env,
+                search_path: &scope.search_path,
+                params,
+            };
             let (query, params) = analyze_statement(&dml, context)?;
             tx.plan_for_row_executor(scope, query, &params)
         })?;
         let mut audit = tx.audit_plan(
             &planned.plan,
             Some(text),
-            BoundParams::numbered(&planned.param_types, &self.values),
+            BoundParams::from_numbered(&planned.param_types, &self.values),
         )?;
-        let count = look()?.run(&planned.plan, &self.values, StatementOwner::Nested, 1, &mut |_| Ok(()))?;
+        let count = look()?.run_plan_with_callback(
+            &planned.plan,
+            &self.values,
+            StatementOwner::Nested,
+            1,
+            &mut |_| Ok(()),
+        )?;
         audit.finish(count);
         Ok(count)
     }

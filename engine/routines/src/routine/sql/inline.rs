@@ -1,7 +1,9 @@
 //! Provides the bodies of SQL functions that could be inlined into their callers. `engine/statement/src/inline.rs`
 //! decides whether they are.
 
-use super::{Action, BodyStatement, SQL_LANGUAGE, SqlFunction, check_result, with_body_as_internal_query};
+use super::{
+    BodyStatement, ParsedStatement, SQL_LANGUAGE, SqlFunction, check_result, with_body_as_internal_query,
+};
 use crate::routine::cache::CallSignature;
 use crate::routine::result::ResultShape;
 use crate::routine::search_path::fixed_search_path;
@@ -33,13 +35,13 @@ pub fn body_to_inline(
     }
     let shape = CallSignature {
         function: row.oid,
-        arguments: call.arg_types.clone(),
-        result: call.ty.type_oid,
+        argument_types: call.arg_types.clone(),
+        result_type: call.ty.type_oid,
         collation: call.input_collation,
-        table: 0,
+        trigger_table: 0,
     };
     let analyzed = SqlFunction::new(env, &row, &shape).and_then(|function| {
-        let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {
+        let [BodyStatement { parsed: ParsedStatement::Query(dml), .. }] = &function.statements[..] else {
             return Ok(None);
         };
         if !matches!(**dml, DmlStatement::Select(_) | DmlStatement::Stored(_)) {
@@ -49,22 +51,23 @@ pub fn body_to_inline(
         let context = || AnalyzeContext {
             catalog: env.catalog,
             env,
-            path: path.as_deref().unwrap_or(env.path),
+            search_path: path.as_deref().unwrap_or(env.search_path),
             params: function.params.clone(),
         };
         let (mut query, _) = analyze_statement(dml, context())?;
         if query.command != CommandType::Select || query.rewritten.is_some() {
             return Ok(None);
         }
-        if call.returns_set && matches!(function.shape, ResultShape::AnyRow) {
+        if call.returns_set && matches!(function.result_shape, ResultShape::CallerDefinedRow) {
             let defined = columns.iter().map(|ty| Attribute::new("", ty.type_oid).with_typmod(ty.typmod));
             let desc = TupleDesc::new(Vec::from_iter(defined));
             // If the columns do not match, do not inline. The error is raised when the function is called.
-            let converted = function.convert_result(&mut query, &function.shape, Some(&desc), context());
+            let converted =
+                function.convert_result(&mut query, &function.result_shape, Some(&desc), context());
             return Ok(propagate_transient(converted)?.ok().map(|_| query));
         }
-        if call.returns_set || query.is_expression() {
-            check_result(&mut query, &function.shape, &function.result_type_name, context())?;
+        if call.returns_set || query.is_single_expression() {
+            check_result(&mut query, &function.result_shape, &function.result_type_name, context())?;
         }
         Ok(Some(query))
     });

@@ -1,16 +1,16 @@
 //! Generates the XML Schema of a mapped object.
 
-use super::{Content, MappedObject, Mapping};
+use super::{Content, MappedObject, XmlMapper};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, Oid, types};
 
-const DATE: &str = r"\p{Nd}{4}-\p{Nd}{2}-\p{Nd}{2}";
-const TIME: &str = r"\p{Nd}{2}:\p{Nd}{2}:\p{Nd}{2}(.\p{Nd}+)?";
-const ZONE: &str = r"(\+|-)\p{Nd}{2}:\p{Nd}{2}";
-const REPEATED: &str = " minOccurs=\"0\" maxOccurs=\"unbounded\"";
+const DATE_PATTERN: &str = r"\p{Nd}{4}-\p{Nd}{2}-\p{Nd}{2}";
+const TIME_PATTERN: &str = r"\p{Nd}{2}:\p{Nd}{2}:\p{Nd}{2}(.\p{Nd}+)?";
+const TIME_ZONE_PATTERN: &str = r"(\+|-)\p{Nd}{2}:\p{Nd}{2}";
+const REPEATED_ATTRIBUTES: &str = " minOccurs=\"0\" maxOccurs=\"unbounded\"";
 
-impl Mapping<'_> {
-    pub(super) fn schema(&self, object: &MappedObject) -> PgResult<String> {
+impl XmlMapper<'_> {
+    pub(super) fn xml_schema(&self, object: &MappedObject) -> PgResult<String> {
         let mut out = String::from("<xsd:schema\n    xmlns:xsd=\"http://www.w3.org/2001/XMLSchema\"");
         if !self.namespace.is_empty() {
             out += &format!(
@@ -19,43 +19,45 @@ impl Mapping<'_> {
             );
         }
         out += ">\n\n";
-        out += &self.column_types(object)?;
-        let own = self.object_type(object);
+        out += &self.column_type_definitions(object)?;
+        let own = self.object_type_name(object);
         if let Content::Members(members) = &object.content {
-            let (group, occurs) =
-                if self.forest && object.path.len() > 1 { ("sequence", REPEATED) } else { ("all", "") };
-            let each = members
-                .iter()
-                .map(|member| element(&self.element_name(member), &self.object_type(member), occurs) + "/>");
+            let (group, occurs) = if self.is_table_forest && object.path.len() > 1 {
+                ("sequence", REPEATED_ATTRIBUTES)
+            } else {
+                ("all", "")
+            };
+            let each = members.iter().map(|member| {
+                element_tag_start(&self.element_name(member), &self.object_type_name(member), occurs) + "/>"
+            });
             out += &complex_type(&format!("name=\"{own}\""), group, each);
         } else {
             let row_type = dotted_name("RowType", &object.path);
-            let occurs = if self.nulls { " nillable=\"true\"" } else { " minOccurs=\"0\"" };
-            let each = object
-                .columns
-                .iter()
-                .map(|(name, oid)| Ok(element(name, &self.type_name(*oid, -1)?, occurs) + "></xsd:element>"));
+            let occurs = if self.includes_nulls { " nillable=\"true\"" } else { " minOccurs=\"0\"" };
+            let each = object.columns.iter().map(|(name, oid)| {
+                Ok(element_tag_start(name, &self.type_name(*oid, -1)?, occurs) + "></xsd:element>")
+            });
             out += &complex_type(
                 &format!("name=\"{row_type}\""),
                 "sequence",
                 each.collect::<PgResult<Vec<_>>>()?,
             );
-            if !self.forest {
+            if !self.is_table_forest {
                 out += &complex_type(
                     &format!("name=\"{own}\""),
                     "sequence",
-                    [element("row", &row_type, REPEATED) + "/>"],
+                    [element_tag_start("row", &row_type, REPEATED_ATTRIBUTES) + "/>"],
                 );
             }
         }
-        Ok(out + &element(&self.element_name(object), &own, "") + "/>\n\n</xsd:schema>")
+        Ok(out + &element_tag_start(&self.element_name(object), &own, "") + "/>\n\n</xsd:schema>")
     }
 
-    fn object_type(&self, object: &MappedObject) -> String {
+    fn object_type_name(&self, object: &MappedObject) -> String {
         let kind = match object.path.len() {
             1 => "CatalogType",
             2 => "SchemaType",
-            _ if self.forest => "RowType",
+            _ if self.is_table_forest => "RowType",
             _ => "TableType",
         };
         dotted_name(kind, &object.path)
@@ -63,7 +65,7 @@ impl Mapping<'_> {
 
     /// Returns the XML Schema definitions of the object's column types, each once, followed by those of the base types
     /// of any domains among them.
-    fn column_types(&self, object: &MappedObject) -> PgResult<String> {
+    fn column_type_definitions(&self, object: &MappedObject) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {
             used.extend(object.columns.iter().map(|(_, oid)| *oid));
@@ -74,10 +76,10 @@ impl Mapping<'_> {
         let bases = used.iter().map(|oid| Ok(self.env.scope.catalog().base_type(*oid, -1)?.0));
         used.extend(bases.collect::<PgResult<Vec<_>>>()?);
         let mut seen = std::collections::HashSet::new();
-        used.into_iter().filter(|oid| seen.insert(*oid)).map(|oid| self.definition(oid)).collect()
+        used.into_iter().filter(|oid| seen.insert(*oid)).map(|oid| self.type_definition(oid)).collect()
     }
 
-    fn definition(&self, oid: Oid) -> PgResult<String> {
+    fn type_definition(&self, oid: Oid) -> PgResult<String> {
         let restriction = |base: &str, body: &str| {
             format!("  <xsd:restriction base=\"xsd:{base}\">{body}</xsd:restriction>\n")
         };
@@ -93,7 +95,8 @@ impl Mapping<'_> {
         let pattern = |base, parts: &[&str]| restriction(base, &(facet("pattern", parts.concat()) + "\n  "));
         let body = match oid {
             types::XML => {
-                let any = format!("<xsd:any name=\"element\"{REPEATED} processContents=\"skip\"/>");
+                let any =
+                    format!("<xsd:any name=\"element\"{REPEATED_ATTRIBUTES} processContents=\"skip\"/>");
                 return Ok(complex_type("mixed=\"true\"", "sequence", [any]));
             }
             types::TEXT | types::VARCHAR | types::BPCHAR => restriction("string", "\n  "),
@@ -104,11 +107,11 @@ impl Mapping<'_> {
             types::FLOAT4 => restriction("float", ""),
             types::FLOAT8 => restriction("double", ""),
             types::BOOL => restriction("boolean", ""),
-            types::DATE => pattern("date", &[DATE]),
-            types::TIME => pattern("time", &[TIME]),
-            types::TIMETZ => pattern("time", &[TIME, ZONE]),
-            types::TIMESTAMP => pattern("dateTime", &[DATE, "T", TIME]),
-            types::TIMESTAMPTZ => pattern("dateTime", &[DATE, "T", TIME, ZONE]),
+            types::DATE => pattern("date", &[DATE_PATTERN]),
+            types::TIME => pattern("time", &[TIME_PATTERN]),
+            types::TIMETZ => pattern("time", &[TIME_PATTERN, TIME_ZONE_PATTERN]),
+            types::TIMESTAMP => pattern("dateTime", &[DATE_PATTERN, "T", TIME_PATTERN]),
+            types::TIMESTAMPTZ => pattern("dateTime", &[DATE_PATTERN, "T", TIME_PATTERN, TIME_ZONE_PATTERN]),
             _ => match self.env.scope.catalog().base_type(oid, -1)? {
                 (base, _) if base == oid => String::new(),
                 (base, typmod) => {
@@ -145,7 +148,7 @@ impl Mapping<'_> {
                     .ok_or_else(|| PgError::internal("a column's type has gone"))?;
                 return Ok(dotted_name(
                     if row.typtype == 'd' { "Domain" } else { "UDT" },
-                    &self.path(row.typnamespace, &row.typname)?,
+                    &self.object_path(row.typnamespace, &row.typname)?,
                 ));
             }
         };
@@ -160,7 +163,7 @@ fn dotted_name(kind: &str, path: &[String]) -> String {
 }
 
 /// Returns the start of an `xsd:element` tag, without the closing bracket.
-fn element(name: &str, type_name: &str, occurs: &str) -> String {
+fn element_tag_start(name: &str, type_name: &str, occurs: &str) -> String {
     format!("<xsd:element name=\"{name}\" type=\"{type_name}\"{occurs}")
 }
 

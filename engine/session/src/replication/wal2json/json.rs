@@ -4,9 +4,9 @@ use serde_json::Value;
 
 /// The members of a JSON object, in order: each name with its value as JSON text.
 #[derive(Clone, Default)]
-pub(super) struct Members(pub Vec<(&'static str, String)>);
+pub(super) struct JsonMembers(pub Vec<(&'static str, String)>);
 
-impl Members {
+impl JsonMembers {
     pub(super) fn add(&mut self, name: &'static str, value: impl ToString) {
         self.0.push((name, value.to_string()));
     }
@@ -35,12 +35,12 @@ impl Layout {
     pub(super) const COMPACT: Layout = Layout { newline: "", tab: "", space: "" };
     pub(super) const PRETTY: Layout = Layout { newline: "\n", tab: "\t", space: " " };
 
-    pub(super) fn object(self, depth: usize, members: &Members) -> String {
+    pub(super) fn format_object(self, depth: usize, members: &JsonMembers) -> String {
         self.open_object(depth, members) + self.newline + &self.tab.repeat(depth) + "}"
     }
 
     /// Formats an object up to the end of its last value, without the closing brace.
-    pub(super) fn open_object(self, depth: usize, members: &Members) -> String {
+    pub(super) fn open_object(self, depth: usize, members: &JsonMembers) -> String {
         let (mut text, indent) = (String::from("{"), self.tab.repeat(depth + 1));
         for (at, (name, value)) in members.0.iter().enumerate() {
             text.extend([
@@ -57,11 +57,11 @@ impl Layout {
         text
     }
 
-    pub(super) fn array(self, items: impl Iterator<Item = String>) -> String {
+    pub(super) fn format_array(self, items: impl Iterator<Item = String>) -> String {
         format!("[{}]", Vec::from_iter(items).join(&format!(",{}", self.space)))
     }
 }
 
-pub(super) fn string(text: &str) -> String {
+pub(super) fn quote_json_string(text: &str) -> String {
     Value::from(text).to_string()
 }

@@ -1,6 +1,6 @@
 //! The options of `wal2json`.
 
-use crate::replication::{boolean, invalid};
+use crate::replication::{invalid_parameter_error, parse_boolean_option};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::replication::Options;
@@ -10,7 +10,7 @@ const ACTIONS: [(&str, u8); 4] = [("insert", b'I'), ("update", b'U'), ("delete",
 
 /// The options that begin with `include-`.
 #[derive(Default)]
-pub(super) struct Include {
+pub(super) struct IncludeOptions {
     pub column_positions: bool,
     pub default: bool,
     pub domain_data_type: bool,
@@ -29,7 +29,7 @@ pub(super) struct Include {
 
 #[derive(Default)]
 pub(super) struct JsonOptions {
-    pub include: Include,
+    pub include: IncludeOptions,
     pub is_version_2: bool,
     pub is_pretty: bool,
     pub writes_chunks: bool,
@@ -49,12 +49,12 @@ type TablePattern = [Option<String>; 2];
 impl JsonOptions {
     pub(super) fn read(list: &Options) -> PgResult<JsonOptions> {
         let mut options = JsonOptions {
-            include: Include {
+            include: IncludeOptions {
                 schemas: true,
                 transaction: true,
                 types: true,
                 typmod: true,
-                ..Include::default()
+                ..IncludeOptions::default()
             },
             actions: ACTIONS.map(|(_, letter)| letter).into(),
             added_tables: vec![[None, None]],
@@ -62,7 +62,7 @@ impl JsonOptions {
         };
         for (name, value) in list {
             match options.boolean_option(name) {
-                Some(switch) => *switch = boolean(name, value)?,
+                Some(switch) => *switch = parse_boolean_option(name, value)?,
                 None => options.set(name, value.as_deref())?,
             }
         }
@@ -110,12 +110,14 @@ impl JsonOptions {
         let action = |item: &str| ACTIONS.iter().find(|(word, _)| *word == item).map(|(_, letter)| *letter);
         match name {
             "actions" | "format-version" if value.is_none() => {}
-            "actions" => self.actions = list(name, text, action)?,
-            "add-msg-prefixes" => self.added_prefixes = list(name, text, |item| Some(unescaped(item)))?,
-            "add-tables" => self.added_tables = list(name, text, table_pattern)?,
-            "filter-msg-prefixes" => self.filtered_prefixes = list(name, text, |item| Some(unescaped(item)))?,
-            "filter-origins" => self.filtered_origins = list(name, text, |item| item.parse().ok())?,
-            "filter-tables" => self.filtered_tables = list(name, text, table_pattern)?,
+            "actions" => self.actions = parse_list(name, text, action)?,
+            "add-msg-prefixes" => self.added_prefixes = parse_list(name, text, |item| Some(unescaped(item)))?,
+            "add-tables" => self.added_tables = parse_list(name, text, table_pattern)?,
+            "filter-msg-prefixes" => {
+                self.filtered_prefixes = parse_list(name, text, |item| Some(unescaped(item)))?
+            }
+            "filter-origins" => self.filtered_origins = parse_list(name, text, |item| item.parse().ok())?,
+            "filter-tables" => self.filtered_tables = parse_list(name, text, table_pattern)?,
             "format-version" => {
                 let version: i32 = text
                     .trim()
@@ -133,7 +135,7 @@ impl JsonOptions {
                 return Err(PgError::new(code::INVALID_NAME, format!("parameter \"{name}\" was deprecated")));
             }
             _ => {
-                return Err(invalid(format!(
+                return Err(invalid_parameter_error(format!(
                     "option \"{name}\" = \"{}\" is unknown",
                     value.unwrap_or("(null)")
                 )));
@@ -148,7 +150,7 @@ fn parse_error(code: SqlState, name: &str, text: &str) -> PgError {
 }
 
 /// Parses a list of comma-separated items, which may have white space around them.
-fn list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> PgResult<Vec<T>> {
+fn parse_list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> PgResult<Vec<T>> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }

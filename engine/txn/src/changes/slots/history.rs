@@ -51,7 +51,7 @@ impl TxnManager {
 
     fn update_slot_histories(&self, mark: impl Fn(&mut BranchHistory)) -> PgResult<()> {
         let (space, mut written) = (self.space(), Lsn::ZERO);
-        for slot in self.inner.changes.state.lock().slots.values_mut() {
+        for slot in self.inner.change_log.state.lock().slots.values_mut() {
             mark(&mut slot.history);
             if let Some(block) = slot.block {
                 written = Record::Slot(slot.clone()).write(space, block)?;
@@ -67,14 +67,14 @@ impl AcquiredSlot {
     ///
     /// # Errors
     /// `55000` if the client may have commits from another branch, or an error from the volume.
-    pub fn admit(&self, start: Lsn) -> PgResult<()> {
-        let history = self.slot().history;
+    pub fn validate_start_position(&self, start: Lsn) -> PgResult<()> {
+        let history = self.lock_slot().history;
         if start == Lsn::ZERO && history.branch_lsn.is_some() && !history.is_accepted {
             return Err(self
                 .other_branch_error("Its client did not specify a start position, and may have changes that this cluster does not have.".into())
                 .hint("Recreate the slot and its client's copy of the data. To continue anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
         }
-        if !self.has_position(start, history)? {
+        if !self.is_position_in_history(start, history)? {
             self.set_history(BranchHistory { foreign_lsn: Some(start.get()), ..history })?;
             let (high, low) = (start.get() >> 32, start.get() as u32);
             return Err(self
@@ -88,12 +88,12 @@ impl AcquiredSlot {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn accept_branch(&self) -> PgResult<()> {
-        let history = self.slot().history;
+    pub fn allow_client_without_position(&self) -> PgResult<()> {
+        let history = self.lock_slot().history;
         self.set_history(BranchHistory { is_accepted: history.branch_lsn.is_some(), ..history })
     }
 
-    fn has_position(&self, start: Lsn, history: BranchHistory) -> PgResult<bool> {
+    fn is_position_in_history(&self, start: Lsn, history: BranchHistory) -> PgResult<bool> {
         let is_after_stop =
             history.stop_lsn.is_some_and(|lsn| start > Lsn::new(lsn).max(self.confirmed_lsn()).next());
         if is_after_stop || history.foreign_lsn == Some(start.get()) {
@@ -115,7 +115,7 @@ impl AcquiredSlot {
     }
 
     fn set_history(&self, history: BranchHistory) -> PgResult<()> {
-        let before = std::mem::replace(&mut self.slot().history, history);
+        let before = std::mem::replace(&mut self.lock_slot().history, history);
         if before == history { Ok(()) } else { self.save() }
     }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::{ArchiveSession, maintenance_interval};
-use crate::base_backup::{page_ids_of_part, read_images};
+use crate::base_backup::{page_ids_of_part, read_page_images};
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::name::{ObjectKind, ObjectName};
@@ -20,11 +20,11 @@ use crate::store::Store;
 /// The minimum size charged for a request, so that the rate limit also bounds the number of requests.
 const MIN_REQUEST_BYTES: u64 = 64 << 10;
 /// After checking the whole archive, the scrub pauses for this multiple of the time that the check took, up to a day.
-const PAUSE_FACTOR: u32 = 20;
+const PAUSE_TO_PASS_RATIO: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Folder {
+enum ScrubFolder {
     #[default]
     Archive,
     Snapshot(String),
@@ -34,33 +34,34 @@ enum Folder {
 
 /// The progress of the background check that reads archived objects back. It is preserved across archive sessions.
 #[derive(Default)]
-pub(crate) struct Scrub {
+pub(crate) struct ScrubState {
     /// The folders that the current pass of the scrub has not listed yet.
-    folders: Vec<Folder>,
-    folder: Folder,
-    objects: Vec<(ObjectName, u64)>,
+    remaining_folders: Vec<ScrubFolder>,
+    current_folder: ScrubFolder,
+    remaining_objects: Vec<(ObjectName, u64)>,
     /// When the scrub's last read ended, measured from the archiver's start, and the bytes that the read counts for in
     /// the rate limit.
-    last_step: (Duration, u64),
+    last_step_end_and_bytes: (Duration, u64),
     pass_bytes: u64,
-    unrepaired: BTreeMap<Folder, BTreeSet<ObjectName>>,
+    unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ObjectName>>,
     /// The error that prevented an object or folder from being read in this pass.
     error: Option<ArchiveError>,
 }
 
-impl Scrub {
+impl ScrubState {
     pub(super) fn outcome(&self) -> Result<()> {
         self.error.clone().map_or(Ok(()), Err)
     }
 
     fn next_step_time(&self, limits: &ArchiveLimits) -> Duration {
         let time_for = |bytes: u64| Duration::from_secs_f64(bytes as f64 / limits.scrub_bytes_per_s as f64);
-        let rest = match self.objects.is_empty() && self.folders.is_empty() {
+        let rest = match self.remaining_objects.is_empty() && self.remaining_folders.is_empty() {
             true if self.error.is_some() => maintenance_interval(limits),
-            true => (time_for(self.pass_bytes) * PAUSE_FACTOR).clamp(maintenance_interval(limits), MAX_PAUSE),
+            true => (time_for(self.pass_bytes) * PAUSE_TO_PASS_RATIO)
+                .clamp(maintenance_interval(limits), MAX_PAUSE),
             false => Duration::ZERO,
         };
-        self.last_step.0 + time_for(self.last_step.1) + rest
+        self.last_step_end_and_bytes.0 + time_for(self.last_step_end_and_bytes.1) + rest
     }
 }
 
@@ -74,16 +75,17 @@ impl ArchiveSession<'_> {
             scrub.error = None;
             return Ok(Duration::MAX);
         }
-        if scrub.next_step_time(limits) <= worker.started.elapsed() {
-            let (object, begun) = (scrub.objects.pop(), Instant::now());
+        if scrub.next_step_time(limits) <= worker.started_at.elapsed() {
+            let (object, begun) = (scrub.remaining_objects.pop(), Instant::now());
             let step = match object {
                 Some((name, _)) => self.scrub_object(scrub, name),
                 None => self.list_next_folder(scrub),
             };
             let bytes = object.map_or(0, |(_, bytes)| bytes);
             // Leave half of a slow link's time for archiving the log.
-            scrub.last_step = (worker.started.elapsed() + begun.elapsed(), bytes.max(MIN_REQUEST_BYTES));
-            scrub.pass_bytes += scrub.last_step.1;
+            scrub.last_step_end_and_bytes =
+                (worker.started_at.elapsed() + begun.elapsed(), bytes.max(MIN_REQUEST_BYTES));
+            scrub.pass_bytes += scrub.last_step_end_and_bytes.1;
             match step {
                 Ok(()) => worker.status.lock().scrubbed_bytes += bytes,
                 Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
@@ -91,36 +93,37 @@ impl ArchiveSession<'_> {
             }
         }
         scrub
-            .unrepaired
-            .entry(Folder::Archive)
+            .unrepaired_objects
+            .entry(ScrubFolder::Archive)
             .or_default()
             .retain(|name| self.folder.catalog.contains(name));
         worker.status.lock().unrepaired_count =
-            scrub.unrepaired.values().map(|names| names.len() as u64).sum();
-        Ok(scrub.next_step_time(limits).saturating_sub(worker.started.elapsed()))
+            scrub.unrepaired_objects.values().map(|names| names.len() as u64).sum();
+        Ok(scrub.next_step_time(limits).saturating_sub(worker.started_at.elapsed()))
     }
 
-    fn list_next_folder(&self, scrub: &mut Scrub) -> Result<()> {
-        let Some(folder) = scrub.folders.pop() else {
+    fn list_next_folder(&self, scrub: &mut ScrubState) -> Result<()> {
+        let Some(folder) = scrub.remaining_folders.pop() else {
             (scrub.pass_bytes, scrub.error) = (0, None);
-            let snapshots = self.folder.store.folders(snapshot::FOLDER)?;
-            let heads = self.folder.catalog.of_kind(ObjectKind::Base).copied().map(Folder::Head);
-            scrub.folders =
-                rotate_randomly(snapshots.into_iter().map(Folder::Snapshot).chain(heads).collect());
-            scrub.folders.push(Folder::Archive);
-            scrub.unrepaired.retain(|folder, _| scrub.folders.contains(folder));
+            let snapshots = self.folder.store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)?;
+            let heads =
+                self.folder.catalog.names_of_kind(ObjectKind::BaseBackup).copied().map(ScrubFolder::Head);
+            scrub.remaining_folders =
+                rotate_randomly(snapshots.into_iter().map(ScrubFolder::Snapshot).chain(heads).collect());
+            scrub.remaining_folders.push(ScrubFolder::Archive);
+            scrub.unrepaired_objects.retain(|folder, _| scrub.remaining_folders.contains(folder));
             return Ok(());
         };
-        let Some(store) = self.store_of(&folder)? else { return Ok(()) };
+        let Some(store) = self.open_folder_store(&folder)? else { return Ok(()) };
         let catalog = match folder {
-            Folder::Archive => self.folder.catalog.clone(),
-            Folder::Head(_) => store.list_kinds(&head::KINDS)?,
-            Folder::Snapshot(_) => self.list_snapshot(&store)?,
+            ScrubFolder::Archive => self.folder.catalog.clone(),
+            ScrubFolder::Head(_) => store.list_kinds(&head::HEAD_OBJECT_KINDS)?,
+            ScrubFolder::Snapshot(_) => self.list_snapshot(&store)?,
         };
-        scrub.unrepaired.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
-        scrub.objects =
+        scrub.unrepaired_objects.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
+        scrub.remaining_objects =
             rotate_randomly(catalog.names().map(|name| (*name, catalog.object_bytes(name))).collect());
-        scrub.folder = folder;
+        scrub.current_folder = folder;
         Ok(())
     }
 
@@ -129,9 +132,15 @@ impl ArchiveSession<'_> {
     fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
         let mut catalog = store.list_by_manifests()?;
         catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
-        let Some(base) = catalog.of_kind(ObjectKind::Base).next().copied() else { return Ok(catalog) };
-        for (after, upto) in catalog.holes() {
-            let log = self.folder.catalog.log_from(after).filter(|log| log.upto > after && log.after < upto);
+        let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next().copied() else {
+            return Ok(catalog);
+        };
+        for (after, upto) in catalog.missing_lsn_ranges() {
+            let log = self
+                .folder
+                .catalog
+                .contiguous_log_objects(after)
+                .filter(|log| log.upto > after && log.after < upto);
             let cut = |log: &ObjectName| match log.merge_level() {
                 0 => *log,
                 _ => ObjectName {
@@ -145,27 +154,27 @@ impl ArchiveSession<'_> {
             catalog.extend(log.map(cut).filter(|log| log.upto <= upto).map(|log| (log, 0)));
         }
         let lost = |(after, upto)| (ObjectName { kind: ObjectKind::Log, after, upto, part: 0, ..base }, 0);
-        catalog.extend(catalog.holes().into_iter().map(lost));
+        catalog.extend(catalog.missing_lsn_ranges().into_iter().map(lost));
         Ok(catalog)
     }
 
-    fn scrub_object(&mut self, scrub: &mut Scrub, name: ObjectName) -> Result<()> {
-        let Some(store) = self.store_of(&scrub.folder)? else { return Ok(()) };
-        let is_snapshot = match scrub.folder {
-            Folder::Head(base) => return self.scrub_head(&store, base, &name),
-            Folder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
-            Folder::Archive => false,
-            Folder::Snapshot(_) => true,
+    fn scrub_object(&mut self, scrub: &mut ScrubState, name: ObjectName) -> Result<()> {
+        let Some(store) = self.open_folder_store(&scrub.current_folder)? else { return Ok(()) };
+        let is_snapshot = match scrub.current_folder {
+            ScrubFolder::Head(base) => return self.scrub_head_object(&store, base, &name),
+            ScrubFolder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
+            ScrubFolder::Archive => false,
+            ScrubFolder::Snapshot(_) => true,
         };
-        let unrepaired = scrub.unrepaired.entry(scrub.folder.clone()).or_default();
-        let error = match store.check(&name) {
+        let unrepaired = scrub.unrepaired_objects.entry(scrub.current_folder.clone()).or_default();
+        let error = match store.verify_object(&name) {
             Err(error @ ArchiveError::Damaged { .. }) => error,
             checked => return checked.map(|()| unrepaired.retain(|other| *other != name)),
         };
         if !is_snapshot {
             // If the disk is unmounted, every object appears to be missing.
             self.folder.confirm_ownership()?;
-        } else if !store.has(&name)? && !self.list_snapshot(&store)?.contains(&name) {
+        } else if !store.has_object(&name)? && !self.list_snapshot(&store)?.contains(&name) {
             // The snapshot was dropped or recreated after it was listed.
             return Ok(());
         }
@@ -173,20 +182,20 @@ impl ArchiveSession<'_> {
             self.record_damage(&store, &error);
         }
         let sound = match is_snapshot.then(|| self.folder.store.get(&name)).and_then(Result::ok) {
-            None => self.read_from_volume(&name)?,
+            None => self.rebuild_from_volume(&name)?,
             sound => sound,
         };
         match (sound, is_snapshot) {
             (Some(content), true) => drop(store.put(&name, &content)?),
             (Some(content), false) => self.folder.rewrite(name, &content)?,
-            (None, false) if self.is_needed_for_latest(&name) => {
+            (None, false) if self.is_needed_for_latest_restore(&name) => {
                 tracing::warn!(%name, "the damaged object cannot be rebuilt from the volume; making a full base backup");
                 self.backup = None;
-                return self.renew();
+                return self.rearchive_files_and_pages();
             }
             (None, _) => return Ok(()),
         }
-        store.check(&name)?;
+        store.verify_object(&name)?;
         tracing::info!(target: "event::backup", archive = %store.location, %name, "a damaged object was replaced");
         unrepaired.remove(&name);
         self.worker.status.lock().repaired_count += 1;
@@ -195,12 +204,12 @@ impl ArchiveSession<'_> {
 
     /// Checks one object of a head (the log after a base backup, sorted by page). A damaged head is removed unless a
     /// clone has a retention hold on it. The newest head is rebuilt from the log.
-    fn scrub_head(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
+    fn scrub_head_object(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
         match head.get(name) {
-            Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
+            Err(error @ ArchiveError::Damaged { .. }) if head.has_object(name)? => {
                 self.folder.confirm_ownership()?;
                 self.record_damage(head, &error);
-                self.head.on_damage(base, *name);
+                self.head_updater.on_damage(base, *name);
                 Ok(())
             }
             // The head's maintenance thread may delete objects at any time.
@@ -216,7 +225,7 @@ impl ArchiveSession<'_> {
 
     /// Rebuilds a damaged object's content from the volume. Returns `None` unless the new content is valid for every
     /// restore that would have used the damaged object.
-    fn read_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
+    fn rebuild_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
         let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
         Ok(match name.kind {
             // Only objects in this folder are known to belong to this volume's history.
@@ -225,46 +234,53 @@ impl ArchiveSession<'_> {
             ObjectKind::Log if follower.is_durable(name.upto) => {
                 let (mut records, mut last) = (Vec::new(), name.after);
                 while last < name.upto {
-                    let Some(stretch) = follower.records(last, name.upto)? else { return Ok(None) };
+                    let Some(stretch) = follower.read_records(last, name.upto)? else { return Ok(None) };
                     records.extend(stretch.records);
-                    last = stretch.upto;
+                    last = stretch.last_lsn;
                 }
                 Some(records)
             }
             ObjectKind::Images => {
                 // A base backup may contain page versions from any LSN up to its end.
-                let base = catalog.of_kind(ObjectKind::Base).find(|base| base.images(name.part) == *name);
+                let base = catalog
+                    .names_of_kind(ObjectKind::BaseBackup)
+                    .find(|base| base.image_object_name(name.part) == *name);
                 let (content, highest) =
-                    read_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?))?;
+                    read_page_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?))?;
                 (highest <= base.unwrap_or(name).upto).then_some(content)
             }
-            ObjectKind::Files if catalog.of_kind(ObjectKind::Files).next_back() == Some(name) => {
-                self.files.as_ref().map(|files| serde_json::to_vec(files).expect("texts are JSON"))
+            ObjectKind::ConfigFiles
+                if catalog.names_of_kind(ObjectKind::ConfigFiles).next_back() == Some(name) =>
+            {
+                self.archived_config_files
+                    .as_ref()
+                    .map(|files| serde_json::to_vec(files).expect("texts are JSON"))
             }
             _ => None,
         })
     }
 
     /// Whether an object is needed to restore the latest state. A running base backup is treated as if it had finished.
-    fn is_needed_for_latest(&self, name: &ObjectName) -> bool {
-        let newest = self.folder.catalog.of_kind(ObjectKind::Base).next_back();
+    fn is_needed_for_latest_restore(&self, name: &ObjectName) -> bool {
+        let newest = self.folder.catalog.names_of_kind(ObjectKind::BaseBackup).next_back();
         self.backup.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {
             ObjectKind::Images => {
-                [base.images(name.part), base.full_backup().images(name.part)].contains(name)
+                [base.image_object_name(name.part), base.full_backup().image_object_name(name.part)]
+                    .contains(name)
             }
             ObjectKind::Log => name.upto > base.after,
             _ => name == base,
         })
     }
 
-    fn store_of(&self, folder: &Folder) -> Result<Option<Store>> {
+    fn open_folder_store(&self, folder: &ScrubFolder) -> Result<Option<Store>> {
         let archive = &self.folder.store;
         match folder {
-            Folder::Archive => Ok(Some(archive.clone())),
-            Folder::Snapshot(name) => {
-                Store::open_if_exists(archive.location.join(snapshot::FOLDER).join(name))
+            ScrubFolder::Archive => Ok(Some(archive.clone())),
+            ScrubFolder::Snapshot(name) => {
+                Store::open_if_exists(archive.location.join(snapshot::SNAPSHOTS_FOLDER).join(name))
             }
-            Folder::Head(base) => Store::open_if_exists(head::location(&archive.location, base)),
+            ScrubFolder::Head(base) => Store::open_if_exists(head::location(&archive.location, base)),
         }
     }
 }

@@ -1,16 +1,16 @@
 //! `include`, `include_if_exists` and `include_dir` in control files.
 
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_statement::settings::file::{Assignment, lines};
+use redoubt_statement::settings::file::{Assignment, parse_lines};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// The maximum nesting depth of includes, as in PostgreSQL. It also stops include cycles.
-const MAX_DEPTH: usize = 10;
+const MAX_INCLUDE_DEPTH: usize = 10;
 
 /// Parses the assignments in a file's text, expanding includes in place.
-pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec<Assignment>> {
-    if depth > MAX_DEPTH {
+pub(super) fn parse_assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec<Assignment>> {
+    if depth > MAX_INCLUDE_DEPTH {
         let message = format!(
             "could not open configuration file \"{}\": maximum nesting depth exceeded",
             file.display()
@@ -18,7 +18,7 @@ pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
     }
     let mut all = Vec::new();
-    for (number, line) in lines(text) {
+    for (number, line) in parse_lines(text) {
         let line = line.map_err(|what| {
             PgError::new(code::SYNTAX_ERROR, format!("{what} in file \"{}\" line {number}", file.display()))
         })?;
@@ -26,7 +26,9 @@ pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec
         let included = match &*line.name.to_ascii_lowercase() {
             "include_if_exists" if !named.exists() => continue,
             "include" | "include_if_exists" => vec![named],
-            "include_dir" => files_in(&named).map_err(|error| open_error("directory", &named, &error))?,
+            "include_dir" => {
+                conf_files_in_directory(&named).map_err(|error| open_error("directory", &named, &error))?
+            }
             _ => {
                 all.push(line);
                 continue;
@@ -34,13 +36,13 @@ pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec
         };
         for path in included {
             let bytes = fs::read(&path).map_err(|error| open_error("file", &path, &error))?;
-            all.extend(assignments(&String::from_utf8_lossy(&bytes), &path, depth + 1)?);
+            all.extend(parse_assignments(&String::from_utf8_lossy(&bytes), &path, depth + 1)?);
         }
     }
     Ok(all)
 }
 
-fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+fn conf_files_in_directory(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names =
         fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.retain(|name| {

@@ -1,6 +1,6 @@
 //! The operators and support functions of an operator family.
 
-use super::{Method, find_by_name};
+use super::{AccessMethodRef, find_by_name};
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::routines::function_parameters::resolve_type_oid;
 use crate::ddl::routines::operator::find_exact_operator;
@@ -9,7 +9,7 @@ use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
 use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
-use redoubt_plan::partition::FORMAT_4_HASH;
+use redoubt_plan::partition::FORMAT_4_HASH_FUNCTION;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::{Leniency, is_built_in};
@@ -20,9 +20,9 @@ pub(super) struct Family<'a, 's> {
     pub scope: &'a StatementScope<'s>,
     pub oid: Oid,
     pub name: &'a ObjectName,
-    pub method: Method<'a>,
+    pub method: AccessMethodRef<'a>,
     /// The operator class being created along with the new members, if any.
-    pub class: Option<&'a PgOpclass>,
+    pub new_class: Option<&'a PgOpclass>,
 }
 
 /// Identifies a member within its family, by kind, strategy or support number, and operand types.
@@ -34,34 +34,37 @@ struct FamilyMemberKey {
 }
 
 impl Family<'_, '_> {
-    pub(super) fn add(&self, members: &[FamilyMember]) -> PgResult<()> {
+    pub(super) fn add_members(&self, members: &[FamilyMember]) -> PgResult<()> {
         let mut found: Vec<(FamilyMemberKey, Oid)> = Vec::new();
         for (member, object) in members.iter().filter_map(|member| Some((member, member.object.as_ref()?))) {
-            let number = self.number(member)?;
+            let number = self.validated_member_number(member)?;
             let (oid, operands) = if member.is_operator {
-                self.operator(member, object)?
+                self.resolve_operator(member, object)?
             } else {
-                self.function(member, object)?
+                self.resolve_support_function(member, object)?
             };
             let slot = FamilyMemberKey { is_operator: member.is_operator, number, operands };
             if found.iter().any(|(known, _)| *known == slot) {
                 let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(operands)?);
-                return Err(invalid_definition(format!(
+                return Err(invalid_definition_error(format!(
                     "{word} number {number} for {operands} appears more than once"
                 )));
             }
             found.push((slot, oid));
         }
-        found.into_iter().zip(members).try_for_each(|((slot, oid), member)| self.store(slot, oid, member))
+        found
+            .into_iter()
+            .zip(members)
+            .try_for_each(|((slot, oid), member)| self.store_member(slot, oid, member))
     }
 
-    pub(super) fn remove(&self, members: &[FamilyMember]) -> PgResult<()> {
+    pub(super) fn remove_members(&self, members: &[FamilyMember]) -> PgResult<()> {
         let mut addresses = Vec::new();
         for member in members {
             let slot = FamilyMemberKey {
                 is_operator: member.is_operator,
-                number: self.number(member)?,
-                operands: self.operands(member)?.unwrap_or_default(),
+                number: self.validated_member_number(member)?,
+                operands: self.resolve_operand_types(member)?.unwrap_or_default(),
             };
             match self.existing_member(slot)? {
                 Some(address) => addresses.push(address),
@@ -73,12 +76,12 @@ impl Family<'_, '_> {
                 }
             }
         }
-        Ddl::new(self.scope.store(), &self.scope.path)
+        Ddl::new(self.scope.store(), &self.scope.search_path)
             .drop_objects(&addresses, DeletionBehavior::Restrict)
             .map(drop)
     }
 
-    fn number(&self, member: &FamilyMember) -> PgResult<i16> {
+    fn validated_member_number(&self, member: &FamilyMember) -> PgResult<i16> {
         let most = match (IndexMethod::implementation_oid(self.method.oid), member.is_operator) {
             (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_on() => 6,
             (BTREE, _) => 5,
@@ -90,7 +93,7 @@ impl Family<'_, '_> {
             (_, false) => 3,
         };
         i16::try_from(member.number).ok().filter(|number| (1..=most).contains(number)).ok_or_else(|| {
-            invalid_definition(format!(
+            invalid_definition_error(format!(
                 "invalid {} number {}, must be between 1 and {most}",
                 member_kind_name(member.is_operator),
                 member.number
@@ -98,7 +101,7 @@ impl Family<'_, '_> {
         })
     }
 
-    fn operands(&self, member: &FamilyMember) -> PgResult<Option<[Oid; 2]>> {
+    fn resolve_operand_types(&self, member: &FamilyMember) -> PgResult<Option<[Oid; 2]>> {
         match &member.types[..] {
             [] => Ok(None),
             [both] => Ok(Some([resolve_type_oid(both, self.scope)?; 2])),
@@ -109,8 +112,9 @@ impl Family<'_, '_> {
         }
     }
 
-    fn operator(&self, member: &FamilyMember, object: &ObjectRef) -> PgResult<(Oid, [Oid; 2])> {
-        let Some([left, right]) = self.operands(member)?.or(self.class.map(|class| [class.opcintype; 2]))
+    fn resolve_operator(&self, member: &FamilyMember, object: &ObjectRef) -> PgResult<(Oid, [Oid; 2])> {
+        let Some([left, right]) =
+            self.resolve_operand_types(member)?.or(self.new_class.map(|class| [class.opcintype; 2]))
         else {
             let message = "operator argument types must be specified in ALTER OPERATOR FAMILY";
             return Err(PgError::new(code::SYNTAX_ERROR, message));
@@ -123,12 +127,12 @@ impl Family<'_, '_> {
             right,
         )?;
         if member.sort_family.is_none() && row.oprresult != types::BOOL {
-            return Err(invalid_definition("index search operators must return boolean"));
+            return Err(invalid_definition_error("index search operators must return boolean"));
         }
         if member.sort_family.is_some()
             && !IndexMethod::by_oid(self.method.oid).is_some_and(|method| method.can_order_by_operator)
         {
-            return Err(invalid_definition(format!(
+            return Err(invalid_definition_error(format!(
                 "access method \"{}\" does not support ordering operators",
                 self.method.name
             )));
@@ -140,9 +144,13 @@ impl Family<'_, '_> {
         Ok((row.oid, [left, right]))
     }
 
-    fn function(&self, member: &FamilyMember, object: &ObjectRef) -> PgResult<(Oid, [Oid; 2])> {
+    fn resolve_support_function(
+        &self,
+        member: &FamilyMember,
+        object: &ObjectRef,
+    ) -> PgResult<(Oid, [Oid; 2])> {
         let row = self.proc(find_object(self.scope, ObjectType::Function, object)?.object)?;
-        let said = self.operands(member)?;
+        let said = self.resolve_operand_types(member)?;
         check_signature(
             self.method.oid,
             member.number,
@@ -152,16 +160,18 @@ impl Family<'_, '_> {
         let implied = match (self.method.oid, member.number, &row.proargtypes[..]) {
             (BTREE, 1, &[left, right]) | (BTREE, 3, &[left, _, right, ..]) => Some([left, right]),
             (HASH, 1 | 2, &[both, ..]) => Some([both; 2]),
-            _ => self.class.map(|class| [class.opcintype; 2]),
+            _ => self.new_class.map(|class| [class.opcintype; 2]),
         };
         let message = "associated data types must be specified for index support function";
-        Ok((row.oid, said.or(implied).ok_or_else(|| invalid_definition(message))?))
+        Ok((row.oid, said.or(implied).ok_or_else(|| invalid_definition_error(message))?))
     }
 
-    fn store(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
-        let ddl = Ddl::new(self.scope.store(), &self.scope.path);
+    fn store_member(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
+        let ddl = Ddl::new(self.scope.store(), &self.scope.search_path);
         if let Some(occupant) = self.existing_member(slot)? {
-            if !self.has_only_new_class()? || self.scope.tx.rejects(Leniency::LeftoverFamilyMembers) {
+            if !self.is_new_class_the_only_one()?
+                || self.scope.tx.rejects_leniency(Leniency::LeftoverFamilyMembers)
+            {
                 return Err(PgError::new(
                     code::DUPLICATE_OBJECT,
                     self.member_message(slot, "already exists")?,
@@ -171,7 +181,7 @@ impl Family<'_, '_> {
             // recreated.
             ddl.drop_objects(&[occupant], DeletionBehavior::Restrict)?;
         }
-        let btree = Method { oid: BTREE, name: "btree" };
+        let btree = AccessMethodRef { oid: BTREE, name: "btree" };
         let sort_family = member
             .sort_family
             .as_ref()
@@ -182,10 +192,10 @@ impl Family<'_, '_> {
             ObjectAddress::new(class::OPFAMILY, sort_family.unwrap_or(0)),
             ObjectAddress::new(class::OPFAMILY, self.oid),
         ];
-        let ties = match self.class {
-            Some(whole) if self.is_required(whole, slot, object)? => ObjectDependencies {
+        let ties = match self.new_class {
+            Some(whole) if self.is_required_by_class(whole, slot, object)? => ObjectDependencies {
                 normal: &used[..2],
-                part_of: Some(ObjectAddress::new(class::OPCLASS, whole.oid)),
+                internal_owner: Some(ObjectAddress::new(class::OPCLASS, whole.oid)),
                 ..ObjectDependencies::default()
             },
             _ => ObjectDependencies { automatic: &used, ..ObjectDependencies::default() },
@@ -217,10 +227,10 @@ impl Family<'_, '_> {
     }
 
     /// Whether a member is essential to its class. Other members belong to the family and can be dropped from it.
-    fn is_required(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
+    fn is_required_by_class(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
         let is_own_type = slot.operands == [class.opcintype; 2];
         Ok(match (IndexMethod::implementation_oid(self.method.oid), slot.is_operator) {
-            (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH,
+            (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH_FUNCTION,
             (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
             (GIST | GIN | SPGIST, true) => false,
             (GIST, false) => matches!(slot.number, 1 | 2 | 5..=7),
@@ -231,9 +241,9 @@ impl Family<'_, '_> {
     }
 
     /// Whether a class is being created and is the family's only class for its type.
-    fn has_only_new_class(&self) -> PgResult<bool> {
-        let Some(new) = self.class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
-        let classes = self.scope.catalog().opclasses_of(self.method.oid)?;
+    fn is_new_class_the_only_one(&self) -> PgResult<bool> {
+        let Some(new) = self.new_class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
+        let classes = self.scope.catalog().opclasses_of_method(self.method.oid)?;
         Ok(classes
             .iter()
             .all(|row| row.oid == new.oid || (row.opcfamily, row.opcintype) != (self.oid, new.opcintype)))
@@ -258,17 +268,22 @@ impl Family<'_, '_> {
         self.scope
             .catalog()
             .proc_by_oid(oid)?
-            .ok_or_else(|| invalid_definition("index operators must not be shells"))
+            .ok_or_else(|| invalid_definition_error("index operators must not be shells"))
     }
 
     fn format_operands(&self, operands: [Oid; 2]) -> PgResult<String> {
-        let [left, right] = operands.map(|oid| self.scope.catalog().format_type(oid, None, &self.scope.path));
+        let [left, right] =
+            operands.map(|oid| self.scope.catalog().format_type(oid, None, &self.scope.search_path));
         Ok(format!("({},{})", left?, right?))
     }
 
     fn member_message(&self, slot: FamilyMemberKey, fact: &str) -> PgResult<String> {
         let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(slot.operands)?);
-        Ok(format!("{word} {}{operands} {fact} in operator family \"{}\"", slot.number, self.name.dotted()))
+        Ok(format!(
+            "{word} {}{operands} {fact} in operator family \"{}\"",
+            slot.number,
+            self.name.to_dotted_string()
+        ))
     }
 }
 
@@ -280,34 +295,36 @@ fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) 
         (BTREE, 2) => ("sort support functions", (1, "one argument"), (types::VOID, "void")),
         (BTREE, 3) => ("in_range functions", (5, "five arguments"), (types::BOOL, "boolean")),
         (BTREE, 4) if is_cross_type => {
-            return Err(invalid_definition(format!("{kind}equal image functions must not be cross-type")));
+            return Err(invalid_definition_error(format!(
+                "{kind}equal image functions must not be cross-type"
+            )));
         }
         (BTREE, 4) => ("equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
         (BTREE, 6) if is_cross_type => {
-            return Err(invalid_definition("btree skip support functions must not be cross-type"));
+            return Err(invalid_definition_error("btree skip support functions must not be cross-type"));
         }
         (BTREE, 6) => ("btree skip support functions", (1, "one argument"), (types::VOID, "void")),
         (HASH, 1) => ("hash function 1", (1, "one argument"), (types::INT4, "integer")),
         (HASH, 2) => ("hash function 2", (2, "two arguments"), (types::INT8, "bigint")),
         (BTREE | HASH, _) if is_cross_type => {
-            return Err(invalid_definition(
+            return Err(invalid_definition_error(
                 "left and right associated data types for operator class options parsing functions must match",
             ));
         }
         (BTREE | HASH, _) if row.prorettype != types::VOID || row.proargtypes != [types::INTERNAL] => {
-            return Err(invalid_definition("invalid operator class options parsing function").hint(
+            return Err(invalid_definition_error("invalid operator class options parsing function").hint(
                 "Valid signature of operator class options parsing function is (internal) RETURNS void.",
             ));
         }
         _ => return Ok(()),
     };
     if row.pronargs != count {
-        return Err(invalid_definition(format!("{kind}{what} must have {takes}")));
+        return Err(invalid_definition_error(format!("{kind}{what} must have {takes}")));
     }
     if row.prorettype == result {
         Ok(())
     } else {
-        Err(invalid_definition(format!("{kind}{what} must return {gives}")))
+        Err(invalid_definition_error(format!("{kind}{what} must return {gives}")))
     }
 }
 
@@ -315,6 +332,6 @@ fn member_kind_name(is_operator: bool) -> &'static str {
     if is_operator { "operator" } else { "function" }
 }
 
-fn invalid_definition(message: impl Into<String>) -> PgError {
+fn invalid_definition_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }

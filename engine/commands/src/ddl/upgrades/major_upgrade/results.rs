@@ -9,11 +9,11 @@ use redoubt_catalog::{MajorUpgrade, split_expressions};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_standalone_expression, shape_of};
+use redoubt_statement::stored_text::{read_standalone_expression, table_shape};
 use redoubt_version::Behavior;
 
 /// The OIDs of `date_part` and `extract` for intervals. Only their result for `quarter` differs between versions.
-const INTERVAL_FIELD: &[Oid] = &[1172, 6204];
+const INTERVAL_EXTRACT_FUNCTIONS: &[Oid] = &[1172, 6204];
 
 const CHANGED_FUNCTIONS: &[(Behavior, &[Oid])] = &[
     // `width_bucket` with bounds, and powers of `numeric`.
@@ -22,29 +22,34 @@ const CHANGED_FUNCTIONS: &[(Behavior, &[Oid])] = &[
     (Behavior::NewerUnicode, &[4350, 4351]),
     // `ts_headline`.
     (Behavior::MinimalCovers, &[3743, 3744, 4201, 4202, 4205, 4206]),
-    (Behavior::IntervalWeeksAndQuarters, INTERVAL_FIELD),
+    (Behavior::IntervalWeeksAndQuarters, INTERVAL_EXTRACT_FUNCTIONS),
 ];
 
 /// Reports the indexes and partition keys that call one of the changed functions.
-pub(super) fn blockers(scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
+pub(super) fn blockers_from_changed_functions(
+    scope: &StatementScope<'_>,
+    upgrade: &MajorUpgrade,
+) -> PgResult<Vec<String>> {
     let is_revised = |oid: Oid| {
-        CHANGED_FUNCTIONS.iter().any(|(behavior, oids)| oids.contains(&oid) && upgrade.introduces(*behavior))
+        CHANGED_FUNCTIONS
+            .iter()
+            .any(|(behavior, oids)| oids.contains(&oid) && upgrade.introduces_behavior(*behavior))
     };
     let is_suspect = |holder: &DefinitionRow| {
         holder.object.class == class::RELATION
             && holder
-                .texts()
+                .definition_texts()
                 .any(|(_, text)| stored::referenced_objects(text).any(|used| is_revised(used.object)))
     };
     let mut blockers = Vec::new();
     for holder in scan_definition_rows(scope, is_suspect)? {
         let table = scope.relation(holder.table)?;
-        let (shape, mut function) = (shape_of(&table), None);
-        for text in holder.texts().flat_map(|(_, text)| split_expressions(text)) {
+        let (shape, mut function) = (table_shape(&table), None);
+        for text in holder.definition_texts().flat_map(|(_, text)| split_expressions(text)) {
             visit::visit(&read_standalone_expression(scope, &text, Some(&shape))?, 0, &mut |node, _| {
                 if let Expr::Call(call) = node
                     && is_revised(call.proc_oid)
-                    && (!INTERVAL_FIELD.contains(&call.proc_oid) || may_be_quarter(&call.args[0]))
+                    && (!INTERVAL_EXTRACT_FUNCTIONS.contains(&call.proc_oid) || may_be_quarter(&call.args[0]))
                 {
                     function = Some(call.name.clone());
                 }
@@ -52,7 +57,8 @@ pub(super) fn blockers(scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> Pg
             });
         }
         if let Some(name) = function {
-            blockers.push(holder.blocker(scope, &format!("some results of function {name} change"))?);
+            blockers
+                .push(holder.describe_blocker(scope, &format!("some results of function {name} change"))?);
         }
     }
     Ok(blockers)

@@ -5,14 +5,14 @@ use crate::builder::Builder;
 use crate::node::KeyEquality;
 use crate::planner::conditions::clause::Equality;
 use crate::planner::inspect::is_polymorphic;
-use crate::program::{CallSite, SiteId};
+use crate::program::{CallSite, CallSiteId};
 use redoubt_analyze::query::{Call, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, ScalarFn, collation, types};
 
 /// The strategy number of `<` in B-tree operator families.
-pub(crate) const LESS: u8 = 1;
-pub(crate) const EQUAL: u8 = 3;
+pub(crate) const LESS_STRATEGY: u8 = 1;
+pub(crate) const EQUAL_STRATEGY: u8 = 3;
 
 impl Builder<'_> {
     /// Returns the equality information that allows hashing, merging or deduction with this operator call. If it is
@@ -27,8 +27,9 @@ impl Builder<'_> {
         let mut families = Vec::new();
         if facts.can_merge {
             let members = catalog.btree_members(operator)?;
-            families
-                .extend(members.iter().filter(|member| member.strategy == EQUAL).map(|member| member.family));
+            families.extend(
+                members.iter().filter(|member| member.strategy == EQUAL_STRATEGY).map(|member| member.family),
+            );
         }
         if !self.is_deterministic(call.input_collation) {
             families.retain(|family| !collation::is_pattern_family(*family));
@@ -43,7 +44,7 @@ impl Builder<'_> {
     }
 
     /// Casts an expression to the operator's declared type, if its own type would compare differently.
-    pub(crate) fn key_operand(&self, expr: Expr, declared: Oid) -> PgResult<Expr> {
+    pub(crate) fn cast_key_operand(&self, expr: Expr, declared: Oid) -> PgResult<Expr> {
         let (own, catalog) = (expr.ty(), self.ctx.catalog);
         if own.type_oid == declared
             || is_polymorphic(declared)
@@ -65,8 +66,8 @@ impl Builder<'_> {
         right: Oid,
         collation: Oid,
     ) -> PgResult<KeyEquality> {
-        if collation == collation::INDETERMINATE {
-            return Err(collation::indeterminate("string hashing"));
+        if collation == collation::INDETERMINATE_OID {
+            return Err(collation::indeterminate_collation_error("string hashing"));
         }
         let lost = || PgError::internal(format!("cache lookup failed for operator {operator}"));
         let facts = self.ctx.catalog.operator(operator)?.ok_or_else(lost)?;
@@ -78,7 +79,7 @@ impl Builder<'_> {
         Ok(KeyEquality {
             type_oid: compared[0],
             function,
-            collator: collation::for_equality(self.ctx.env, collation)?,
+            collator: collation::equality_collator(self.ctx.env, collation)?,
         })
     }
 
@@ -88,7 +89,7 @@ impl Builder<'_> {
         operator: Oid,
         compared: [Oid; 2],
         collation: Oid,
-    ) -> PgResult<(ScalarFn, SiteId)> {
+    ) -> PgResult<(ScalarFn, CallSiteId)> {
         let site = CallSite {
             arg_types: compared.into(),
             result_type: types::BOOL,

@@ -17,15 +17,21 @@ pub(crate) struct Chain {
 
 /// Divides the `chosen` grouping sets into chains of nested sets, each of which needs one sort. The first chain gets
 /// the empty sets. A single chain follows the order of the `wanted` keys as far as possible.
-pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usize]) -> PgResult<Vec<Chain>> {
+pub(super) fn divide_into_chains(
+    sets: &[Vec<usize>],
+    mut chosen: Vec<usize>,
+    wanted: &[usize],
+) -> PgResult<Vec<Chain>> {
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
     let members = Vec::from_iter(chosen.iter().map(|set| RelSet::from_iter(sets[*set].iter().copied())));
     let matching = Matching::compute(&members)?;
     let mut lists: Vec<Vec<usize>> = (0..chosen.len())
-        .filter(|at| matching.subset[*at].is_none())
+        .filter(|at| matching.matched_subset[*at].is_none())
         .map(|least| {
-            std::iter::successors(Some(least), |at| matching.superset[*at]).map(|at| chosen[at]).collect()
+            std::iter::successors(Some(least), |at| matching.matched_superset[*at])
+                .map(|at| chosen[at])
+                .collect()
         })
         .collect();
     match lists.first_mut() {
@@ -34,11 +40,11 @@ pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usiz
         None => lists.push(empty.to_vec()),
     }
     let wanted = if lists.len() == 1 { wanted } else { &[] };
-    Ok(lists.iter().map(|list| chain_of(sets, list, wanted)).collect())
+    Ok(lists.iter().map(|list| build_chain(sets, list, wanted)).collect())
 }
 
 /// Builds the chain of the sets in `list`, which begins with the smallest.
-fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
+fn build_chain(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
     let mut chain = Chain::default();
     for &set in list {
         let mut added = Vec::from_iter(sets[set].iter().copied().filter(|key| !chain.keys.contains(key)));
@@ -55,10 +61,10 @@ fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
 /// A bipartite matching of grouping sets with their subsets. It links each set to its neighbours in a chain of nested
 /// sets.
 struct Matching {
-    subset: Vec<Option<usize>>,
-    superset: Vec<Option<usize>>,
+    matched_subset: Vec<Option<usize>>,
+    matched_superset: Vec<Option<usize>>,
     /// The sets that are already matched with a superset.
-    matched: RelSet,
+    sets_with_superset: RelSet,
     /// The sets that failed searches for an augmenting path have reached. No later search can succeed through them.
     dead_ends: RelSet,
     /// For each set, its predecessor in the last search for an augmenting path.
@@ -70,9 +76,9 @@ impl Matching {
     /// thousands of sets, so their numbers are kept in bitmaps and no pairwise comparison is needed.
     fn compute(sets: &[RelSet]) -> PgResult<Matching> {
         let mut matching = Matching {
-            subset: vec![None; sets.len()],
-            superset: vec![None; sets.len()],
-            matched: RelSet::new(),
+            matched_subset: vec![None; sets.len()],
+            matched_superset: vec![None; sets.len()],
+            sets_with_superset: RelSet::new(),
             dead_ends: RelSet::new(),
             reached_from: vec![0; sets.len()],
         };
@@ -99,7 +105,7 @@ impl Matching {
         let mut reached = self.dead_ends.clone();
         let mut queue = VecDeque::from([start]);
         while let Some(set) = queue.pop_front() {
-            let free = subsets[set].difference(&self.matched).iter().next();
+            let free = subsets[set].difference(&self.sets_with_superset).iter().next();
             if let Some(free) = free {
                 self.reached_from[free] = set;
                 self.apply_augmenting_path(free);
@@ -107,9 +113,9 @@ impl Matching {
             }
             for subset in subsets[set].difference(&reached).iter() {
                 self.reached_from[subset] = set;
-                queue.extend(self.superset[subset]);
+                queue.extend(self.matched_superset[subset]);
             }
-            reached.add(&subsets[set]);
+            reached.union_with(&subsets[set]);
         }
         self.dead_ends = reached;
     }
@@ -117,12 +123,12 @@ impl Matching {
     /// Applies an augmenting path: matches the free subset with the set that reached it, that set's former subset with
     /// the next, and so on.
     fn apply_augmenting_path(&mut self, free: usize) {
-        self.matched.insert(free);
+        self.sets_with_superset.insert(free);
         let mut next = Some(free);
         while let Some(subset) = next {
             let set = self.reached_from[subset];
-            self.superset[subset] = Some(set);
-            next = self.subset[set].replace(subset);
+            self.matched_superset[subset] = Some(set);
+            next = self.matched_subset[set].replace(subset);
         }
     }
 }

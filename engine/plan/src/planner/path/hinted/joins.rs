@@ -1,6 +1,6 @@
 //! Hints for the joins of one query level: methods, order and row counts.
 
-use crate::hints::{Hint, HintKind, Methods, RowCorrection};
+use crate::hints::{Hint, HintKind, MethodSet, RowCorrection};
 use crate::metadata::PlannerSettings;
 use crate::planner::conditions::deconstruct::JoinItem;
 use crate::planner::estimate::cost::clamp_rows;
@@ -15,19 +15,19 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct JoinHints {
     /// The join method hints, keyed by the tables of the join.
-    methods: FxHashMap<RelSet, Arc<Hint>>,
-    memoize: FxHashMap<RelSet, Arc<Hint>>,
+    method_hints: FxHashMap<RelSet, Arc<Hint>>,
+    memoize_hints: FxHashMap<RelSet, Arc<Hint>>,
     order: Option<JoinOrder>,
-    rows: Vec<RowsRule>,
+    row_corrections: Vec<RowsRule>,
 }
 
 /// The join order that a `Leading` hint requests.
 struct JoinOrder {
     hint: Arc<Hint>,
     joins: Vec<[RelSet; 2]>,
-    is_directed: bool,
+    fixes_outer_side: bool,
     /// The table sets of the joins that are only possible with their sides swapped.
-    reversed: Vec<RelSet>,
+    reversed_joins: Vec<RelSet>,
 }
 
 struct RowsRule {
@@ -41,20 +41,20 @@ struct RowsRule {
 /// The join methods that have no cost penalty for one pair of inputs.
 #[derive(Clone, Copy)]
 pub(crate) struct JoinMethods {
-    pub nested_loop: bool,
-    pub hash: bool,
-    pub merge: bool,
+    pub allows_nested_loop: bool,
+    pub allows_hash_join: bool,
+    pub allows_merge_join: bool,
     /// Whether a hint forces or forbids Memoize on the inner side.
-    pub memoize: Option<bool>,
+    pub memoize_hint: Option<bool>,
 }
 
 impl JoinMethods {
     fn from_settings(settings: &PlannerSettings) -> JoinMethods {
         JoinMethods {
-            nested_loop: settings.enable_nestloop,
-            hash: settings.enable_hashjoin,
-            merge: settings.enable_mergejoin,
-            memoize: None,
+            allows_nested_loop: settings.enable_nestloop,
+            allows_hash_join: settings.enable_hashjoin,
+            allows_merge_join: settings.enable_mergejoin,
+            memoize_hint: None,
         }
     }
 }
@@ -62,29 +62,34 @@ impl JoinMethods {
 impl JoinOrder {
     /// Whether the `Leading` hint forbids this choice of outer and inner side, because it requests the opposite one.
     fn forbids(&self, outer: &RelSet, inner: &RelSet) -> bool {
-        self.is_directed
+        self.fixes_outer_side
             && self.joins.iter().any(|[first, second]| first == inner && second == outer)
-            && !self.reversed.contains(&outer.union(inner))
+            && !self.reversed_joins.contains(&outer.union(inner))
     }
 }
 
 impl JoinHints {
     #[cold]
-    fn restrict(&self, mut allowed: JoinMethods, outer: &RelSet, inner: &RelSet) -> JoinMethods {
+    fn restrict_methods(&self, mut allowed: JoinMethods, outer: &RelSet, inner: &RelSet) -> JoinMethods {
         let joined = outer.union(inner);
-        if let Some(&HintKind::Join { methods, is_forced, .. }) =
-            self.methods.get(&joined).map(|hint| &hint.kind)
+        if let Some(&HintKind::Join { methods, forces_methods, .. }) =
+            self.method_hints.get(&joined).map(|hint| &hint.kind)
         {
-            allowed.nested_loop = methods.allows(is_forced, Methods::NESTED_LOOP, allowed.nested_loop);
-            allowed.hash = methods.allows(is_forced, Methods::HASH_JOIN, allowed.hash);
-            allowed.merge = methods.allows(is_forced, Methods::MERGE_JOIN, allowed.merge);
+            allowed.allows_nested_loop =
+                methods.allows(forces_methods, MethodSet::NESTED_LOOP, allowed.allows_nested_loop);
+            allowed.allows_hash_join =
+                methods.allows(forces_methods, MethodSet::HASH_JOIN, allowed.allows_hash_join);
+            allowed.allows_merge_join =
+                methods.allows(forces_methods, MethodSet::MERGE_JOIN, allowed.allows_merge_join);
         }
-        if let Some(&HintKind::Memoize { is_allowed, .. }) = self.memoize.get(&joined).map(|hint| &hint.kind)
+        if let Some(&HintKind::Memoize { is_allowed, .. }) =
+            self.memoize_hints.get(&joined).map(|hint| &hint.kind)
         {
-            allowed.memoize = Some(is_allowed);
+            allowed.memoize_hint = Some(is_allowed);
         }
         if self.order.as_ref().is_some_and(|order| order.forbids(outer, inner)) {
-            (allowed.nested_loop, allowed.hash, allowed.merge) = (false, false, false);
+            (allowed.allows_nested_loop, allowed.allows_hash_join, allowed.allows_merge_join) =
+                (false, false, false);
         }
         allowed
     }
@@ -94,14 +99,19 @@ impl JoinHints {
     #[cold]
     pub(crate) fn corrected_rows(&mut self, left: &RelSet, right: &RelSet, estimate: f64) -> f64 {
         let (joined, mut rows) = (left.union(right), estimate);
-        for rule in self.rows.iter().filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined))
+        for rule in self
+            .row_corrections
+            .iter()
+            .filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined))
         {
             if !rule.tables.is_subset_of(left) && !rule.tables.is_subset_of(right) {
                 rows *= rule.factor.unwrap_or(1.0);
             }
         }
         rows = clamp_rows(rows);
-        let Some(rule) = self.rows.iter_mut().find(|rule| rule.tables == joined) else { return rows };
+        let Some(rule) = self.row_corrections.iter_mut().find(|rule| rule.tables == joined) else {
+            return rows;
+        };
         let corrected = clamp_rows(rule.correction.apply(rows));
         rule.factor = Some(corrected / rows);
         rule.hint.mark_used();
@@ -109,20 +119,21 @@ impl JoinHints {
     }
 
     /// Drops the hinted methods and directions that the best path does not follow. Returns whether there were any.
-    fn drop_unfollowed(&mut self, best: &Path) -> bool {
+    fn drop_unfollowed_hints(&mut self, best: &Path) -> bool {
         let mut has_dropped = false;
-        for (method, join) in joins_in(best) {
+        for (method, join) in joins_in_path(best) {
             let joined = join.outer.relids.union(&join.inner.relids);
-            if let Some(&HintKind::Join { methods, .. }) = self.methods.get(&joined).map(|hint| &hint.kind)
+            if let Some(&HintKind::Join { methods, .. }) =
+                self.method_hints.get(&joined).map(|hint| &hint.kind)
                 && !methods.contains(method)
             {
-                self.methods.remove(&joined);
+                self.method_hints.remove(&joined);
                 has_dropped = true;
             }
             if let Some(order) = &mut self.order
                 && order.forbids(&join.outer.relids, &join.inner.relids)
             {
-                order.reversed.push(joined);
+                order.reversed_joins.push(joined);
                 has_dropped = true;
             }
         }
@@ -131,16 +142,16 @@ impl JoinHints {
 
     /// Marks the hints that a path follows as used.
     fn mark_used_hints(&self, best: &Path) {
-        let joins = joins_in(best);
+        let joins = joins_in_path(best);
         for (method, join) in &joins {
             let joined = join.outer.relids.union(&join.inner.relids);
-            if let Some(hint) = self.methods.get(&joined)
+            if let Some(hint) = self.method_hints.get(&joined)
                 && matches!(hint.kind, HintKind::Join { methods, .. } if methods.contains(*method))
             {
                 hint.mark_used();
             }
             let is_cached = matches!(join.inner.kind, PathKind::Memoize { .. });
-            if let Some(hint) = self.memoize.get(&joined)
+            if let Some(hint) = self.memoize_hints.get(&joined)
                 && matches!(hint.kind, HintKind::Memoize { is_allowed, .. } if is_allowed == is_cached)
             {
                 hint.mark_used();
@@ -150,20 +161,20 @@ impl JoinHints {
         let is_made = |outer: &RelSet, inner: &RelSet| {
             joins.iter().any(|(_, join)| join.outer.relids == *outer && join.inner.relids == *inner)
         };
-        if order.joins.iter().all(|[a, b]| is_made(a, b) || !order.is_directed && is_made(b, a)) {
+        if order.joins.iter().all(|[a, b]| is_made(a, b) || !order.fixes_outer_side && is_made(b, a)) {
             order.hint.mark_used();
         }
     }
 }
 
 /// The joins of one level in a path, each with its method.
-fn joins_in(top: &Path) -> Vec<(Methods, &JoinPath)> {
+fn joins_in_path(top: &Path) -> Vec<(MethodSet, &JoinPath)> {
     let (mut open, mut joins) = (vec![top], Vec::new());
     while let Some(path) = open.pop() {
         let (method, join) = match &path.kind {
-            PathKind::NestLoop(join) => (Methods::NESTED_LOOP, join),
-            PathKind::Hash { join, .. } => (Methods::HASH_JOIN, join),
-            PathKind::Merge { join, .. } => (Methods::MERGE_JOIN, join),
+            PathKind::NestLoop(join) => (MethodSet::NESTED_LOOP, join),
+            PathKind::Hash { join, .. } => (MethodSet::HASH_JOIN, join),
+            PathKind::Merge { join, .. } => (MethodSet::MERGE_JOIN, join),
             PathKind::Material(sub) | PathKind::Memoize { sub, .. } | PathKind::Distinct { sub, .. } => {
                 open.push(&**sub);
                 continue;
@@ -185,13 +196,13 @@ impl LevelPlanner<'_, '_> {
     #[inline]
     pub(crate) fn join_methods(&self, outer: &RelSet, inner: &RelSet) -> JoinMethods {
         let enabled = JoinMethods::from_settings(self.builder.ctx.settings);
-        self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict(enabled, outer, inner))
+        self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict_methods(enabled, outer, inner))
     }
 
     /// Whether a `Leading` hint names tables of this query level. The hint may then join any of them, regardless of the
     /// collapse limits.
     pub(crate) fn has_hinted_order(&self) -> bool {
-        self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()).any(|hint| {
+        self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active_hints()).any(|hint| {
             matches!(&hint.kind, HintKind::Leading { tables, .. } if self.named_ranges(hint, tables).is_some())
         })
     }
@@ -200,34 +211,35 @@ impl LevelPlanner<'_, '_> {
     #[cold]
     pub(crate) fn join_with_hints(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         self.join_hints = Some(Box::new(self.resolve_join_hints()));
-        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
+        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned_rels.clone());
         loop {
             let has_order = self.join_hints.as_ref().is_some_and(|hints| hints.order.is_some());
-            let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
+            let set =
+                if has_order { self.join_with_leading_hint(items)? } else { self.plan_join_list(items)? };
             let best = path::cheapest_fractional(&self.join_rels[&set].paths, self.tuple_fraction).cloned();
             let (Some(hints), Some(best)) = (&mut self.join_hints, best) else { return Ok(set) };
-            if !hints.drop_unfollowed(&best) {
+            if !hints.drop_unfollowed_hints(&best) {
                 hints.mark_used_hints(&best);
                 return Ok(set);
             }
             // All paths of a join had the penalty, which masked the cost differences of the joins above it. Search
             // again.
-            (self.join_rels, self.remote_rels, self.partitioned) = before.clone();
+            (self.join_rels, self.remote_rels, self.partitioned_rels) = before.clone();
         }
     }
 
     /// Runs the join search with the `Leading` hint. Joins that are individually legal can leave no way to join the
     /// rest, and the search then restarts without the hint.
-    fn join_in_order(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
-        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
-        if let Ok(set) = propagate_transient(self.join_list(items))?
+    fn join_with_leading_hint(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
+        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned_rels.clone());
+        if let Ok(set) = propagate_transient(self.plan_join_list(items))?
             && path::cheapest_total(&self.join_rels[&set].paths).is_some()
         {
             return Ok(set);
         }
-        (self.join_rels, self.remote_rels, self.partitioned) = before;
+        (self.join_rels, self.remote_rels, self.partitioned_rels) = before;
         self.join_hints = Some(Box::new(JoinHints { order: None, ..self.resolve_join_hints() }));
-        self.join_list(items)
+        self.plan_join_list(items)
     }
 
     /// Builds the joins of a `Leading` hint that are possible among these sets, and replaces the two sides of each by
@@ -254,7 +266,7 @@ impl LevelPlanner<'_, '_> {
 
     fn resolve_join_hints(&self) -> JoinHints {
         let mut found = JoinHints::default();
-        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()) {
+        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active_hints()) {
             let (HintKind::Join { tables, .. }
             | HintKind::Memoize { tables, .. }
             | HintKind::Leading { tables, .. }
@@ -267,21 +279,31 @@ impl LevelPlanner<'_, '_> {
                 |places: &std::ops::Range<usize>| RelSet::from_iter(ranges[places.clone()].iter().copied());
             let tables = set_of(&(0..ranges.len()));
             match &hint.kind {
-                HintKind::Leading { joins, is_directed, .. } => {
+                HintKind::Leading { joins, fixes_outer_side, .. } => {
                     let joins = joins.iter().map(|[left, right]| [set_of(left), set_of(right)]).collect();
-                    let (hint, is_directed) = (hint.clone(), *is_directed);
-                    found.order = Some(JoinOrder { hint, joins, is_directed, reversed: Vec::new() });
+                    let (hint, is_directed) = (hint.clone(), *fixes_outer_side);
+                    found.order = Some(JoinOrder {
+                        hint,
+                        joins,
+                        fixes_outer_side: is_directed,
+                        reversed_joins: Vec::new(),
+                    });
                 }
                 HintKind::Rows { correction, .. } => {
                     let factor =
                         if let RowCorrection::Multiply(factor) = correction { Some(*factor) } else { None };
-                    found.rows.push(RowsRule { hint: hint.clone(), tables, correction: *correction, factor });
+                    found.row_corrections.push(RowsRule {
+                        hint: hint.clone(),
+                        tables,
+                        correction: *correction,
+                        factor,
+                    });
                 }
                 HintKind::Memoize { .. } => {
-                    found.memoize.insert(tables, hint.clone());
+                    found.memoize_hints.insert(tables, hint.clone());
                 }
                 _ => {
-                    found.methods.insert(tables, hint.clone());
+                    found.method_hints.insert(tables, hint.clone());
                 }
             }
         }
@@ -292,7 +314,8 @@ impl LevelPlanner<'_, '_> {
     fn named_ranges(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
         let mut ranges = Vec::new();
         for name in names {
-            let mut named = self.from.iter().filter(|range| *self.builder.ranges[*range].alias == **name);
+            let mut named =
+                self.from_rels.iter().filter(|range| *self.builder.ranges[*range].alias == **name);
             let range = named.next()?;
             let fault = if named.next().is_some() {
                 "ambiguous"

@@ -1,6 +1,6 @@
 //! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its member tables.
 
-use crate::hints::{Hint, HintKind, IndexNames, Methods};
+use crate::hints::{Hint, HintKind, IndexNames, MethodSet};
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
@@ -17,8 +17,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct ScanRule {
     hint: Arc<Hint>,
-    methods: Methods,
-    is_forced: bool,
+    methods: MethodSet,
+    forces_methods: bool,
     indexes: Vec<Oid>,
 }
 
@@ -26,30 +26,30 @@ impl BaseRel {
     /// Whether a scan method has no cost penalty for this relation. `is_enabled` is the session's setting for that
     /// method.
     #[inline]
-    pub(crate) fn allows(&self, method: Methods, is_enabled: bool) -> bool {
+    pub(crate) fn allows_method(&self, method: MethodSet, is_enabled: bool) -> bool {
         self.scan_rule
             .as_ref()
-            .map_or(is_enabled, |rule| rule.methods.allows(rule.is_forced, method, is_enabled))
+            .map_or(is_enabled, |rule| rule.methods.allows(rule.forces_methods, method, is_enabled))
     }
 
     /// Whether hints allow scanning an index. A forbidden index is still used for estimates and to prove uniqueness.
     #[inline]
-    pub(crate) fn may_scan(&self, index: &IndexInfo) -> bool {
+    pub(crate) fn may_scan_index(&self, index: &IndexInfo) -> bool {
         !self.disabled_indexes.contains(&index.oid)
             && self.scan_rule.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
     }
 
     /// Whether a hint allows the relation's indexes to be used only through bitmap scans.
-    pub(crate) fn is_hinted_to_bitmaps(&self) -> bool {
+    pub(crate) fn allows_only_bitmap_scans(&self) -> bool {
         self.scan_rule.as_ref().is_some_and(|rule| {
-            rule.methods.contains(Methods::BITMAP_SCAN) && !rule.methods.contains(Methods::INDEX_SCAN)
+            rule.methods.contains(MethodSet::BITMAP_SCAN) && !rule.methods.contains(MethodSet::INDEX_SCAN)
         })
     }
 
     /// Returns whether one of these scans follows the relation's hint, and if so marks the hint as used.
     pub(crate) fn mark_hint_if_followed(&self, paths: &[Rc<Path>]) -> bool {
         let Some(rule) = &self.scan_rule else { return false };
-        let is_followed = paths.iter().any(|path| path.startup < DISABLE_COST);
+        let is_followed = paths.iter().any(|path| path.startup_cost < DISABLE_COST);
         if is_followed {
             rule.hint.mark_used();
         }
@@ -67,7 +67,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Rc<Path>>> {
         self.resolve_scan_hints(range)?;
         let paths = self.scan_paths(range, clauses)?;
-        let base = &self.bases[&range];
+        let base = &self.base_rels[&range];
         if base.scan_rule.is_none() || base.mark_hint_if_followed(&paths) {
             return Ok(paths);
         }
@@ -78,25 +78,25 @@ impl LevelPlanner<'_, '_> {
             return Ok(paths);
         }
         // All paths have the penalty, which masks their cost differences. Plan again without the hint.
-        self.bases.get_mut(&range).expect("registered").scan_rule = None;
+        self.base_rels.get_mut(&range).expect("registered").scan_rule = None;
         self.scan_paths(range, clauses)
     }
 
     fn resolve_scan_hints(&mut self, range: usize) -> PgResult<()> {
-        let (entry, base) = (&self.builder.ranges[range], &self.bases[&range]);
+        let (entry, base) = (&self.builder.ranges[range], &self.base_rels[&range]);
         let is_local = !matches!(entry.kind, RangeKind::Relation { relkind: 'f', .. });
         if !is_local || !matches!(base.kind, BaseKind::Table { .. }) {
             return Ok(());
         }
         let (mut rule, mut disabled) = (None, Vec::new());
-        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()) {
+        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active_hints()) {
             match &hint.kind {
-                HintKind::Scan { table, methods, is_forced, indexes } if **table == *entry.alias => {
+                HintKind::Scan { table, methods, forces_methods, indexes } if **table == *entry.alias => {
                     rule = self.named_indexes(range, hint, indexes)?.map(|indexes| {
                         Box::new(ScanRule {
                             hint: hint.clone(),
                             methods: *methods,
-                            is_forced: *is_forced,
+                            forces_methods: *forces_methods,
                             indexes,
                         })
                     });
@@ -110,7 +110,7 @@ impl LevelPlanner<'_, '_> {
                 _ => {}
             }
         }
-        let base = self.bases.get_mut(&range).expect("registered");
+        let base = self.base_rels.get_mut(&range).expect("registered");
         (base.scan_rule, base.disabled_indexes) = (rule, disabled);
         Ok(())
     }
@@ -118,14 +118,17 @@ impl LevelPlanner<'_, '_> {
     /// Returns the indexes of a table that a hint names, or `None` if it has a malformed pattern.
     fn named_indexes(&self, range: usize, hint: &Hint, wanted: &IndexNames) -> PgResult<Option<Vec<Oid>>> {
         let mut found = Vec::new();
-        for index in &self.bases[&range].indexes {
+        for index in &self.base_rels[&range].indexes {
             let is_named = match wanted {
                 IndexNames::Any => true,
                 IndexNames::Exact(names) => {
                     self.index_names(range, index)?.iter().any(|own| names.iter().any(|name| **name == **own))
                 }
                 IndexNames::Patterns(patterns) => {
-                    match propagate_transient(any_match(patterns, &self.index_names(range, index)?))? {
+                    match propagate_transient(any_pattern_matches(
+                        patterns,
+                        &self.index_names(range, index)?,
+                    ))? {
                         Ok(is_match) => is_match,
                         Err(error) => {
                             hint.record_error(error.message().into());
@@ -143,7 +146,7 @@ impl LevelPlanner<'_, '_> {
     /// ancestors.
     fn index_names(&self, range: usize, index: &IndexInfo) -> PgResult<Vec<Arc<str>>> {
         let (catalog, mut names) = (self.builder.ctx.catalog, vec![index.name.clone()]);
-        let Some(columns) = self.builder.inherited.get(&range) else { return Ok(names) };
+        let Some(columns) = self.builder.child_columns.get(&range) else { return Ok(names) };
         for parent in catalog.index_parents(index.oid)? {
             names.push(catalog.relation_name(parent)?);
         }
@@ -163,7 +166,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-fn any_match(patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {
+fn any_pattern_matches(patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {
     let mut is_match = false;
     for pattern in patterns {
         for name in names {

@@ -12,7 +12,7 @@ use redoubt_analyze::properties;
 /// gain must be clear.
 const MAX_MISS_RATIO: f64 = 0.5;
 /// The overhead of a cached row or key, in addition to its values.
-const ENTRY_BYTES: f64 = 64.0;
+const ENTRY_OVERHEAD_BYTES: f64 = 64.0;
 
 /// The keys by which a Memoize node would cache the rows of one inner path.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(super) struct CacheKeys {
     /// The key expressions. Empty if the path cannot be cached.
     exprs: Vec<Expr>,
     /// The number of distinct keys, not limited by the number of outer rows.
-    distinct: f64,
+    distinct_count: f64,
     /// The size of the result for one key, or 0 if the results need not fit in the cache.
     result_bytes: f64,
     first_row_only: bool,
@@ -38,7 +38,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
         let may_recheck = self.builder.may_recheck_rows || !self.query.row_marks.is_empty();
-        let is_allowed = pair.methods.memoize.unwrap_or(settings.enable_memoize);
+        let is_allowed = pair.methods.memoize_hint.unwrap_or(settings.enable_memoize);
         if !is_allowed || may_recheck || !inner.required_outer.overlaps(pair.outer) || outer.rows < 2.0 {
             return Ok(None);
         }
@@ -46,14 +46,15 @@ impl LevelPlanner<'_, '_> {
             *keys = Some(self.cache_keys(pair, inner)?);
         }
         let Some(keys) = keys.as_ref().filter(|keys| !keys.exprs.is_empty()) else { return Ok(None) };
-        let distinct = clamp_rows(keys.distinct.min(outer.rows));
+        let distinct = clamp_rows(keys.distinct_count.min(outer.rows));
         let misses = distinct / outer.rows;
-        let pays = misses <= MAX_MISS_RATIO || pair.methods.memoize.is_some();
+        let pays = misses <= MAX_MISS_RATIO || pair.methods.memoize_hint.is_some();
         if !pays || distinct * keys.result_bytes > settings.work_mem_kb as f64 * 1024.0 {
             return Ok(None);
         }
-        let startup = inner.startup * misses + settings.cpu_tuple_cost;
-        let total = inner.total * misses + settings.cpu_tuple_cost + settings.cpu_operator_cost * inner.rows;
+        let startup = inner.startup_cost * misses + settings.cpu_tuple_cost;
+        let total =
+            inner.total_cost * misses + settings.cpu_tuple_cost + settings.cpu_operator_cost * inner.rows;
         let kind =
             |sub| PathKind::Memoize { sub, keys: keys.exprs.clone(), first_row_only: keys.first_row_only };
         Ok(Some(upper::wrap_path(inner, startup, total, inner.rows, Vec::new(), kind)))
@@ -62,35 +63,35 @@ impl LevelPlanner<'_, '_> {
     fn cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let mut keys = match inner.kind {
             PathKind::Subquery { range, .. } => {
-                CacheKeys { exprs: self.bases[&range].cache_keys.clone(), ..CacheKeys::default() }
+                CacheKeys { exprs: self.base_rels[&range].memoize_keys.clone(), ..CacheKeys::default() }
             }
             _ => self.scan_cache_keys(pair, inner)?,
         };
         if !keys.exprs.is_empty() {
-            keys.distinct = self.estimate_groups(&keys.exprs, f64::INFINITY)?;
+            keys.distinct_count = self.estimate_groups(&keys.exprs, f64::INFINITY)?;
         }
         Ok(keys)
     }
 
     /// The outer columns that a table's scan reads, if they have statistics.
     fn scan_cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
-        let (true, Some(range)) = (self.is_table(inner), inner.relids.singleton()) else {
+        let (true, Some(range)) = (self.is_table_scan(inner), inner.relids.singleton()) else {
             return Ok(CacheKeys::default());
         };
-        let (base, tested) = (&self.bases[&range], enforced_clauses(inner));
+        let (base, tested) = (&self.base_rels[&range], enforced_clauses(inner));
         // Only complete results are cached, and these joins stop the inner scan early.
-        let stops_early = matches!(pair.join, JoinType::Semi | JoinType::Anti)
-            || pair.single_match && !clauses_except(&pair.clauses, &tested).is_empty();
+        let stops_early = matches!(pair.join_type, JoinType::Semi | JoinType::Anti)
+            || pair.stops_at_first_match && !non_key_clauses(&pair.clauses, &tested).is_empty();
         if stops_early
             || !inner.required_outer.is_subset_of(pair.outer)
-            || !base.lateral.is_empty()
+            || !base.lateral_relids.is_empty()
             || tested.iter().chain(&base.restrictions).any(|clause| properties::is_volatile(&clause.expr))
         {
             return Ok(CacheKeys::default());
         }
         let mut keys = Vec::new();
         for clause in &tested {
-            inspect::each_var(&clause.expr, &mut |var| {
+            inspect::for_each_var(&clause.expr, &mut |var| {
                 if pair.outer.contains(var.rt) && !keys.contains(&Expr::Var(*var)) {
                     keys.push(Expr::Var(*var));
                 }
@@ -99,15 +100,20 @@ impl LevelPlanner<'_, '_> {
         for key in &keys {
             if self
                 .column_stat_data(key)?
-                .is_none_or(|facts| facts.stats.is_none_or(|stats| stats.distinct == 0.0))
+                .is_none_or(|facts| facts.stats.is_none_or(|stats| stats.n_distinct == 0.0))
             {
                 return Ok(CacheKeys::default());
             }
         }
-        let row_bytes = ENTRY_BYTES
+        let row_bytes = ENTRY_OVERHEAD_BYTES
             + f64::from(inner.width)
             + (self.builder.used_columns(range).len() * size_of::<redoubt_functions::Datum>()) as f64;
-        let result_bytes = 2.0 * ENTRY_BYTES + inner.rows * row_bytes;
-        Ok(CacheKeys { exprs: keys, distinct: 0.0, result_bytes, first_row_only: pair.single_match })
+        let result_bytes = 2.0 * ENTRY_OVERHEAD_BYTES + inner.rows * row_bytes;
+        Ok(CacheKeys {
+            exprs: keys,
+            distinct_count: 0.0,
+            result_bytes,
+            first_row_only: pair.stops_at_first_match,
+        })
     }
 }

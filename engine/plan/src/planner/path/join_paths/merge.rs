@@ -1,7 +1,7 @@
 //! Merge join paths: the choice of sort orders for the inputs, and their costs.
 
 use super::*;
-use crate::planner::conditions::equivalence::key::{EQUAL, LESS, are_directly_comparable};
+use crate::planner::conditions::equivalence::key::{EQUAL_STRATEGY, LESS_STRATEGY, are_directly_comparable};
 use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
@@ -17,15 +17,18 @@ impl LevelPlanner<'_, '_> {
         let merged = self
             .special_joins
             .iter()
-            .filter(|join| !may_hash || join.join == JoinType::Full && self.tuple_fraction > 0.0);
-        let clauses =
-            merged.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
+            .filter(|join| !may_hash || join.join_type == JoinType::Full && self.tuple_fraction > 0.0);
+        let clauses = merged
+            .flat_map(|join| self.external_join_clauses(&join.left))
+            .filter(|clause| !clause.is_pushed_down);
         for clause in Vec::from_iter(clauses.cloned()) {
-            let (Some(equality), Some((left, right))) = (&clause.equality, clause.sides()) else { continue };
-            for (side, type_oid) in [left, right].into_iter().zip(equality.types(true)) {
+            let (Some(equality), Some((left, right))) = (&clause.equality, clause.operands()) else {
+                continue;
+            };
+            for (side, type_oid) in [left, right].into_iter().zip(equality.outer_and_inner_types(true)) {
                 if let (Expr::Var(_), Some(&family)) = (strip_relabel(side), equality.families.first()) {
                     let class = self.class_for_sort(side, (family, type_oid), clause.collation())?;
-                    self.classes[class].is_outer_join_key = true;
+                    self.equivalence_classes[class].is_outer_join_key = true;
                 }
             }
         }
@@ -33,7 +36,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Adds merge joins of the cheapest inputs, with sorts where needed.
-    pub(super) fn merge_with_sorts(&mut self, pair: &JoinPair<'_>, found: &mut Candidates) -> PgResult<()> {
+    pub(super) fn add_sorted_merge_join_paths(
+        &mut self,
+        pair: &JoinPair<'_>,
+        found: &mut CandidatePaths,
+    ) -> PgResult<()> {
         let mergeable: Vec<Rc<Clause>> = pair
             .clauses
             .iter()
@@ -44,23 +51,23 @@ impl LevelPlanner<'_, '_> {
             .cloned()
             .collect();
         // A right or full merge join can test only its keys, and conditions that are constant for all rows.
-        let rest = clauses_except(&pair.clauses, &mergeable);
+        let rest = non_key_clauses(&pair.clauses, &mergeable);
         let constant = rest.iter().all(|clause| clause.relids.is_empty());
         // A full join without keys compares all pairs of rows. Only a merge join can then find the unmatched ones.
-        let everything = pair.join == JoinType::Full && mergeable.is_empty();
+        let everything = pair.join_type == JoinType::Full && mergeable.is_empty();
         if mergeable.is_empty() && !everything
-            || matches!(pair.join, JoinType::Right | JoinType::Full) && !constant
+            || matches!(pair.join_type, JoinType::Right | JoinType::Full) && !constant
         {
             return Ok(());
         }
         let (Some(outer), Some(inner)) = (
-            path::cheapest_under(&pair.outer_paths, &pair.lateral).cloned(),
-            path::cheapest_under(&pair.inner_paths, &pair.lateral).cloned(),
+            path::cheapest_for_outer_rels(&pair.outer_paths, &pair.full_join_lateral_rels).cloned(),
+            path::cheapest_for_outer_rels(&pair.inner_paths, &pair.full_join_lateral_rels).cloned(),
         ) else {
             return Ok(());
         };
         if everything {
-            return self.merge_join(pair, &outer, &inner, &[], found);
+            return self.try_merge_join_path(pair, &outer, &inner, &[], found);
         }
         let mut keys: Vec<(PathKey, Rc<Clause>)> = Vec::new();
         for clause in &mergeable {
@@ -71,12 +78,12 @@ impl LevelPlanner<'_, '_> {
         if keys.is_empty() {
             return Ok(());
         }
-        self.merge_join(pair, &outer, &inner, &keys, found)?;
+        self.try_merge_join_path(pair, &outer, &inner, &keys, found)?;
         for leading in 1..keys.len() {
             let mut rotated = keys.clone();
             let key = rotated.remove(leading);
             rotated.insert(0, key);
-            self.merge_join(pair, &outer, &inner, &rotated, found)?;
+            self.try_merge_join_path(pair, &outer, &inner, &rotated, found)?;
         }
         // Inputs that are in a useful order already.
         for outer in
@@ -85,7 +92,7 @@ impl LevelPlanner<'_, '_> {
             let usable = keys_in_order(&keys, &outer.order);
             if !usable.is_empty() {
                 for inner in pair.inner_paths.iter().filter(|path| path.required_outer.is_empty()) {
-                    self.merge_join(pair, outer, inner, &usable, found)?;
+                    self.try_merge_join_path(pair, outer, inner, &usable, found)?;
                 }
             }
         }
@@ -94,7 +101,7 @@ impl LevelPlanner<'_, '_> {
         {
             let usable = keys_in_order(&keys, &inner.order);
             if !usable.is_empty() {
-                self.merge_join(pair, &outer, inner, &usable, found)?;
+                self.try_merge_join_path(pair, &outer, inner, &usable, found)?;
             }
         }
         Ok(())
@@ -102,117 +109,126 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the sort key that a mergeable clause requires of both inputs.
     fn merge_key(&mut self, pair: &JoinPair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
-        let Some((left, right)) = clause.sides() else { return Ok(None) };
+        let Some((left, right)) = clause.operands() else { return Ok(None) };
         let Some(equality) = &clause.equality else { return Ok(None) };
         let collation = clause.collation();
         let family = equality.families[0];
         let left_is_outer = clause.left_is_outer(pair.outer, pair.inner) == Some(true);
-        let (outer, types) = (if left_is_outer { left } else { right }, equality.types(left_is_outer));
+        let (outer, types) =
+            (if left_is_outer { left } else { right }, equality.outer_and_inner_types(left_is_outer));
         if !are_directly_comparable(types)
-            && (equality.hashable || !self.merges_by_operators(pair, clause, family, types)?)
+            && (equality.hashable || !self.can_merge_cross_type(pair, clause, family, types)?)
         {
             return Ok(None);
         }
-        let class = match clause.class {
+        let class = match clause.equivalence_class {
             Some(class) => class,
             None => self.class_for_sort(outer, (family, types[0]), collation)?,
         };
-        let class = self.canonical_class(class);
-        let wanted = self.query_order.iter().find(|key| key.class == class);
+        let equivalence_class = self.canonical_class(class);
+        let wanted = self.query_order.iter().find(|key| key.equivalence_class == equivalence_class);
         let (descending, nulls_first) =
             wanted.map_or((false, false), |key| (key.descending, key.nulls_first));
-        Ok(Some(PathKey { class, family, descending, nulls_first }))
+        Ok(Some(PathKey { equivalence_class, family, descending, nulls_first }))
     }
 
     /// Whether keys of two different types can be merged by calling the family's operators. Operators that depend on
     /// the time zone are not monotonic at daylight saving transitions, so only a full join, which has no alternative,
     /// uses them.
-    fn merges_by_operators(
+    fn can_merge_cross_type(
         &self,
         pair: &JoinPair<'_>,
         clause: &Clause,
         family: Oid,
         [outer, inner]: [Oid; 2],
     ) -> PgResult<bool> {
-        let is_immutable = clause.operator().is_some_and(|(call, _)| call.properties.is_immutable());
+        let is_immutable = clause.operator_call().is_some_and(|(call, _)| call.properties.is_immutable());
         let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
-        Ok((is_immutable || pair.join == JoinType::Full)
+        Ok((is_immutable || pair.join_type == JoinType::Full)
             && is_built_in(family)
-            && operator(LESS)? != 0
-            && operator(EQUAL)? != 0)
+            && operator(LESS_STRATEGY)? != 0
+            && operator(EQUAL_STRATEGY)? != 0)
     }
 
-    fn merge_join(
+    fn try_merge_join_path(
         &self,
         pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         keys: &[(PathKey, Rc<Clause>)],
-        found: &mut Candidates,
+        found: &mut CandidatePaths,
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let clauses = || keys.iter().map(|(_, clause)| clause);
         let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, _) in keys {
-            if !order.iter().any(|known| known.class == key.class) {
+            if !order.iter().any(|known| known.equivalence_class == key.equivalence_class) {
                 order.push(*key);
             }
         }
         let rest = || pair.clauses.iter().filter(|clause| !clauses().any(|key| Rc::ptr_eq(key, clause)));
-        if matches!(pair.join, JoinType::Right | JoinType::Full)
+        if matches!(pair.join_type, JoinType::Right | JoinType::Full)
             && rest().any(|clause| !clause.relids.is_empty())
         {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
         let needed = outer.required_outer.union(&inner.required_outer);
-        let key_matches = self.key_matches(outer, inner, clauses())?;
+        let matching_pairs = self.matching_pair_count(outer, inner, clauses())?;
         let least = PathSummary {
-            startup: inner.startup + if sort_outer { outer.total } else { outer.startup },
-            total: outer.total + inner.total + settings.cpu_tuple_cost * key_matches,
+            startup_cost: inner.startup_cost + if sort_outer { outer.total_cost } else { outer.startup_cost },
+            total_cost: outer.total_cost + inner.total_cost + settings.cpu_tuple_cost * matching_pairs,
             rows: pair.rows,
-            outer: &needed,
-            order: match pair.join {
+            required_outer: &needed,
+            order: match pair.join_type {
                 JoinType::Full | JoinType::Right => &[],
                 _ if sort_outer => order.as_slice(),
                 _ => outer.order.as_slice(),
             },
         };
-        if found.rules_out(&least) {
+        if found.would_reject(&least) {
             return Ok(());
         }
         let sort_inner = !self.has_inner_order(pair, inner, keys);
-        let quals = self.clauses_cost(rest().chain(&pair.filter))?;
+        let qual_cost = self.clauses_cost(rest().chain(&pair.filter))?;
         let key_cost = self.clauses_cost(clauses())?.total;
-        let merge = MergeCosting {
+        let merge = MergeJoinCostInputs {
             sort_outer,
             sort_inner,
             key_cost,
-            key_matches,
-            skip_mark_restore: (pair.single_match || matches!(pair.join, JoinType::Semi | JoinType::Anti))
+            matching_pairs,
+            skip_mark_restore: (pair.stops_at_first_match
+                || matches!(pair.join_type, JoinType::Semi | JoinType::Anti))
                 && rest().next().is_none(),
         };
-        let costing = JoinCosting { settings, quals, single_match: pair.factors, indexed: false };
-        let (mut cost, materialize) = join_cost::merge_join(&costing, &merge, outer, inner);
+        let costing = JoinCostInputs {
+            settings,
+            qual_cost,
+            match_factors: pair.match_factors,
+            inner_uses_index: false,
+        };
+        let (mut cost, materialize_inner) = join_cost::merge_join_cost(&costing, &merge, outer, inner);
         let sorts = f64::from(u8::from(sort_outer) + u8::from(sort_inner));
         if !settings.enable_sort && sorts > 0.0 {
             cost.startup += DISABLE_COST * sorts;
             cost.total += DISABLE_COST * sorts;
         }
-        if !pair.methods.merge {
+        if !pair.methods.allows_merge_join {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.consider(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
-            PathKind::Merge {
+        found.add_unless_dominated(
+            pair,
+            &PathSummary { startup_cost: cost.startup, total_cost: cost.total, ..least },
+            || PathKind::Merge {
                 join: self.join_path(pair, outer, inner, rest().cloned().collect()),
-                keys: clauses().cloned().collect(),
+                merge_clauses: clauses().cloned().collect(),
                 order: keys.iter().map(|(key, _)| *key).collect(),
                 sort_outer,
                 sort_inner,
-                materialize,
-            }
-        });
+                materialize_inner,
+            },
+        );
         Ok(())
     }
 
@@ -221,21 +237,21 @@ impl LevelPlanner<'_, '_> {
     fn has_inner_order(&self, pair: &JoinPair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
         let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, clause) in keys {
-            let Some((left, right)) = clause.sides() else { return false };
+            let Some((left, right)) = clause.operands() else { return false };
             let side = strip_relabel(if clause.left_is_outer(pair.outer, pair.inner) == Some(true) {
                 right
             } else {
                 left
             });
-            let class = match self.classes[key.class].member_for(side) {
-                Some(_) => Some(key.class),
+            let class = match self.equivalence_classes[key.equivalence_class].find_member(side) {
+                Some(_) => Some(key.equivalence_class),
                 None => self
                     .find_class(side, &[key.family], clause.collation())
-                    .filter(|class| self.classes[*class].is_outer_join_key),
+                    .filter(|class| self.equivalence_classes[*class].is_outer_join_key),
             };
-            let Some(class) = class else { return false };
-            if !order.iter().any(|known| known.class == class) {
-                order.push(PathKey { class, ..*key });
+            let Some(equivalence_class) = class else { return false };
+            if !order.iter().any(|known| known.equivalence_class == equivalence_class) {
+                order.push(PathKey { equivalence_class, ..*key });
             }
         }
         path::order_satisfies(&inner.order, &order)
@@ -247,7 +263,9 @@ fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> Vec<(Path
     let mut result = Vec::new();
     for have in order {
         let known = result.len();
-        let matching = keys.iter().filter(|(key, _)| key.class == have.class && key.family == have.family);
+        let matching = keys
+            .iter()
+            .filter(|(key, _)| key.equivalence_class == have.equivalence_class && key.family == have.family);
         result.extend(matching.map(|(_, clause)| (*have, clause.clone())));
         if result.len() == known {
             break;

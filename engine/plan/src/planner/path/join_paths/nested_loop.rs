@@ -4,29 +4,34 @@ use super::memoize::CacheKeys;
 use super::*;
 
 /// The row estimate below which a nested loop appears cheaper than a hash join.
-const FEW_ROWS: f64 = 5.0;
+const LOW_ROW_ESTIMATE: f64 = 5.0;
 
 /// An inner path, with lazily computed data that is the same for all outer paths.
 struct InnerSide<'p> {
     path: &'p Rc<Path>,
     /// The join clauses that the inner path does not test itself.
-    untested: Option<Vec<Rc<Clause>>>,
+    remaining_clauses: Option<Vec<Rc<Clause>>>,
     cache_keys: Option<CacheKeys>,
 }
 
 impl LevelPlanner<'_, '_> {
-    pub(super) fn nested_loops(&self, pair: &JoinPair<'_>, found: &mut Candidates) -> PgResult<()> {
-        if matches!(pair.join, JoinType::Right | JoinType::Full) {
+    pub(super) fn add_nested_loop_paths(
+        &self,
+        pair: &JoinPair<'_>,
+        found: &mut CandidatePaths,
+    ) -> PgResult<()> {
+        if matches!(pair.join_type, JoinType::Right | JoinType::Full) {
             return Ok(());
         }
         let settings = self.builder.ctx.settings;
         let material = path::cheapest_total(&pair.inner_paths)
             .filter(|inner| settings.enable_material && !materializes_output(inner))
             .map(|inner| material_path(settings, inner));
-        let can_hash = pair.methods.hash && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
+        let can_hash =
+            pair.methods.allows_hash_join && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         let inners = pair.inner_paths.iter().chain(&material);
         let mut sides =
-            Vec::from_iter(inners.map(|path| InnerSide { path, untested: None, cache_keys: None }));
+            Vec::from_iter(inners.map(|path| InnerSide { path, remaining_clauses: None, cache_keys: None }));
         for outer in pair.outer_paths.iter().filter(|outer| !outer.required_outer.overlaps(pair.inner)) {
             for side in &mut sides {
                 let inner = side.path;
@@ -36,7 +41,7 @@ impl LevelPlanner<'_, '_> {
                     && inner.required_outer.is_empty()
                     && (self.has_unreliable_low_estimate(outer)
                         || self.has_unreliable_low_estimate(inner)
-                        || outer.rows < FEW_ROWS && !self.is_table(inner));
+                        || outer.rows < LOW_ROW_ESTIMATE && !self.is_table_scan(inner));
                 if is_risky
                     && (can_hash
                         || material.is_some()
@@ -45,7 +50,7 @@ impl LevelPlanner<'_, '_> {
                 {
                     continue;
                 }
-                self.nested_loop(pair, outer, side, found)?;
+                self.try_nested_loop_path(pair, outer, side, found)?;
             }
         }
         Ok(())
@@ -57,7 +62,7 @@ impl LevelPlanner<'_, '_> {
         if needed.is_empty() {
             return true;
         }
-        let (joined, needed) = (pair.joined, needed.difference(&pair.outside_lateral));
+        let (joined, needed) = (pair.join_relids, needed.difference(&pair.outside_lateral_rels));
         let is_partly_met = inner.required_outer.overlaps(pair.outer);
         if needed.is_empty() || inner.required_outer.overlaps(&needed) {
             return needed.is_empty() || is_partly_met;
@@ -72,17 +77,17 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a path has a low row estimate that is unreliable, such as that of a join or subquery.
     fn has_unreliable_low_estimate(&self, path: &Path) -> bool {
-        path.rows < FEW_ROWS
-            && !self.is_table(path)
+        path.rows < LOW_ROW_ESTIMATE
+            && !self.is_table_scan(path)
             && !matches!(path.kind, PathKind::Function { range, .. } if self.scalar_function_call(range).is_some())
     }
 
-    fn nested_loop(
+    fn try_nested_loop_path(
         &self,
         pair: &JoinPair<'_>,
         outer: &Rc<Path>,
         side: &mut InnerSide<'_>,
-        found: &mut Candidates,
+        found: &mut CandidatePaths,
     ) -> PgResult<()> {
         let plain = side.path;
         let needed = outer.required_outer.union(&plain.required_outer.difference(pair.outer));
@@ -95,32 +100,36 @@ impl LevelPlanner<'_, '_> {
         // Each outer row after the first costs at least this much, for any inner side and even with a cache.
         let per_row = settings.cpu_tuple_cost.min(cost::rescan_cost(settings, plain).startup);
         let least = PathSummary {
-            startup: outer.startup,
-            total: outer.total + per_row * (outer.rows - 1.0).max(0.0),
+            startup_cost: outer.startup_cost,
+            total_cost: outer.total_cost + per_row * (outer.rows - 1.0).max(0.0),
             rows,
-            outer: &needed,
+            required_outer: &needed,
             order: &outer.order,
         };
-        if found.rules_out(&least) {
+        if found.would_reject(&least) {
             return Ok(());
         }
         let memoized = self.memoize_path(pair, outer, plain, &mut side.cache_keys)?;
         let inner = memoized.as_ref().unwrap_or(plain);
-        let clauses =
-            &*side.untested.get_or_insert_with(|| clauses_except(&pair.clauses, &enforced_clauses(plain)));
-        let quals = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
-        let indexed = clauses.is_empty()
+        let clauses = &*side
+            .remaining_clauses
+            .get_or_insert_with(|| non_key_clauses(&pair.clauses, &enforced_clauses(plain)));
+        let qual_cost = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
+        let inner_uses_index = clauses.is_empty()
             && !inner.required_outer.is_empty()
             && !matches!(inner.kind, PathKind::Memoize { .. });
-        let costing = JoinCosting { settings, quals, single_match: pair.factors, indexed };
-        let mut cost = join_cost::nested_loop(&costing, outer, inner);
-        if !pair.methods.nested_loop {
+        let costing =
+            JoinCostInputs { settings, qual_cost, match_factors: pair.match_factors, inner_uses_index };
+        let mut cost = join_cost::nested_loop_cost(&costing, outer, inner);
+        if !pair.methods.allows_nested_loop {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.consider(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
-            PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone()))
-        });
+        found.add_unless_dominated(
+            pair,
+            &PathSummary { startup_cost: cost.startup, total_cost: cost.total, ..least },
+            || PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone())),
+        );
         Ok(())
     }
 
@@ -135,7 +144,7 @@ impl LevelPlanner<'_, '_> {
             .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
             .cloned()
             .collect();
-        Ok(self.join_rows(pair.join, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
+        Ok(self.join_rows(pair.join_type, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
     }
 }
 

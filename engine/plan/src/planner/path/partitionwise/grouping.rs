@@ -15,9 +15,10 @@ impl LevelPlanner<'_, '_> {
         group_by: &[SortGroup],
         exprs: &[Expr],
     ) -> PgResult<Vec<Vec<Rc<Path>>>> {
-        let Some(joined) = self.partitioned.get(&self.from) else { return Ok(Vec::new()) };
+        let Some(joined) = self.partitioned_rels.get(&self.from_rels) else { return Ok(Vec::new()) };
         let has_one_place = |expr: &Expr| {
-            properties::is_volatile(expr) || visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+            properties::is_volatile(expr)
+                || visit::any_node(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
         if !self.builder.ctx.settings.enable_partitionwise_aggregate
             || self.query.grouping_sets.is_some()
@@ -27,12 +28,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(Vec::new());
         }
         // An outer join puts NULL keys into every part.
-        for key in joined.keys.iter().filter(|key| !self.nullable.contains(key.item)) {
+        for key in joined.keys.iter().filter(|key| !self.nullable_rels.contains(key.range)) {
             let mut grouped = vec![false; key.exprs.len()];
             for (group, expr) in group_by.iter().zip(exprs) {
                 for (column, own) in key.exprs.iter().enumerate() {
                     grouped[column] |= own == strip_relabel(expr)
-                        && self.is_equality_of(key, column, group.eq_operator, expr.ty().collation)?;
+                        && self.matches_key_equality(key, column, group.eq_operator, expr.ty().collation)?;
                 }
             }
             if !grouped.contains(&false) {
@@ -57,10 +58,10 @@ impl LevelPlanner<'_, '_> {
         let all_rows: f64 = parts.iter().map(|part| rows_of(part)).sum();
         let mut grouped = Vec::with_capacity(parts.len());
         for part in parts {
-            let groups = clamp_rows(spec.groups * rows_of(&part) / all_rows);
+            let estimated_groups = clamp_rows(spec.estimated_groups * rows_of(&part) / all_rows);
             grouped.push(self.group_paths(
                 part,
-                &Rc::new(AggregateSpec { groups, ..spec.clone() }),
+                &Rc::new(AggregateSpec { estimated_groups, ..spec.clone() }),
                 order,
             )?);
         }

@@ -18,10 +18,10 @@ impl LevelPlanner<'_, '_> {
         legal: &LegalJoin,
         clauses: &[Rc<Clause>],
     ) -> PgResult<()> {
-        let [Some(left), Some(right)] = sets.map(|set| self.partitioned.get(set).cloned()) else {
+        let [Some(left), Some(right)] = sets.map(|set| self.partitioned_rels.get(set).cloned()) else {
             return Ok(());
         };
-        let (sides, join, joined) = ([&*left, &*right], legal.join(), sets[0].union(sets[1]));
+        let (sides, join, joined) = ([&*left, &*right], legal.join_type(), sets[0].union(sets[1]));
         let groups = group_parts(
             sides.map(|side| side.parts.len()),
             &self.overlapping_parts(sides, join, clauses)?,
@@ -30,16 +30,16 @@ impl LevelPlanner<'_, '_> {
         if groups.len() < 2 {
             return Ok(());
         }
-        let keys = keys_of_join(sides, &groups, join);
+        let keys = join_partition_keys(sides, &groups, join);
         // Another pair of sets may have made the same parts.
         let is_alike = |known: &&Rc<PartitionedRel>| {
             known
                 .keys
                 .iter()
-                .map(|key| (key.item, &key.part_of))
-                .eq(keys.iter().map(|key| (key.item, &key.part_of)))
+                .map(|key| (key.range, &key.part_by_partition))
+                .eq(keys.iter().map(|key| (key.range, &key.part_by_partition)))
         };
-        let known = self.partitioned.get(&joined).filter(is_alike).cloned();
+        let known = self.partitioned_rels.get(&joined).filter(is_alike).cloned();
         let input_rows = |group: &PartGroup| -> f64 {
             sides
                 .iter()
@@ -60,41 +60,42 @@ impl LevelPlanner<'_, '_> {
                     paths: Vec::new(),
                 },
             };
-            let mut rels = [self.rel_of_parts(&left, &group[0])?, self.rel_of_parts(&right, &group[1])?, rel];
-            self.swap_rels([sets[0], sets[1], &joined], &mut rels);
-            self.add_both_ways(sets[0], sets[1], legal, clauses)?;
-            self.swap_rels([sets[0], sets[1], &joined], &mut rels);
+            let mut rels =
+                [self.combine_parts(&left, &group[0])?, self.combine_parts(&right, &group[1])?, rel];
+            self.swap_parts_with_rels([sets[0], sets[1], &joined], &mut rels);
+            self.add_paths_in_both_directions(sets[0], sets[1], legal, clauses)?;
+            self.swap_parts_with_rels([sets[0], sets[1], &joined], &mut rels);
             let [.., rel] = rels;
-            parts.push(Part { rel, members: Vec::new() });
+            parts.push(RelPart { rel, member_tables: Vec::new() });
         }
         let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
         for path in self.append_parts(&paths, rows) {
             let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
             path::add_path(&mut rel.paths, Rc::new(path), self.tuple_fraction > 0.0);
         }
-        if known.is_some() || !self.partitioned.contains_key(&joined) {
-            self.partitioned.insert(joined, Rc::new(PartitionedRel { keys, parts }));
+        if known.is_some() || !self.partitioned_rels.contains_key(&joined) {
+            self.partitioned_rels.insert(joined, Rc::new(PartitionedRel { keys, parts }));
         }
         Ok(())
     }
 
     /// Temporarily replaces three relations in `join_rels` by parts of them, so that the parts can be joined. A second
     /// call restores the whole relations.
-    fn swap_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
+    fn swap_parts_with_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
         for (set, rel) in sets.into_iter().zip(rels) {
             std::mem::swap(self.join_rels.get_mut(set).expect("made before its parts"), rel);
         }
     }
 
     /// Combines some parts of a partitionwise relation into one relation.
-    fn rel_of_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
+    fn combine_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
             return Ok(only.rel.clone());
         }
-        let members = Vec::from_iter(parts.iter().flat_map(|part| &part.members).copied());
+        let members = Vec::from_iter(parts.iter().flat_map(|part| &part.member_tables).copied());
         if !members.is_empty() {
-            return self.rel_of_members(of.keys[0].item, &members);
+            return self.rel_for_member_tables(of.keys[0].range, &members);
         }
         let rows = parts.iter().map(|part| part.rel.rows).sum();
         let paths = self.append_parts(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
@@ -110,12 +111,14 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<(usize, usize)>> {
         let decides_match =
-            |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.pushed_down;
+            |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.is_pushed_down;
         let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
-        let part = |key: &PartKey, partition| key.part_of[key.info.lookup.position_of(partition)];
+        let part = |key: &ItemPartitionKey, partition| {
+            key.part_by_partition[key.info.lookup.partition_position(partition)]
+        };
         for left in &sides[0].keys {
             for right in &sides[1].keys {
-                if self.are_equated(left, right, &clauses)?
+                if self.are_keys_equated(left, right, &clauses)?
                     && let Some(pairs) = left.info.lookup.overlapping_pairs(&right.info.lookup)
                 {
                     return Ok(pairs
@@ -129,7 +132,12 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether two partition keys are compatible, and these clauses equate all their columns.
-    fn are_equated(&self, left: &PartKey, right: &PartKey, clauses: &[Rc<Clause>]) -> PgResult<bool> {
+    fn are_keys_equated(
+        &self,
+        left: &ItemPartitionKey,
+        right: &ItemPartitionKey,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<bool> {
         let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
         let (one, other) = (&left.info.key, &right.info.key);
         if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind))
@@ -138,11 +146,11 @@ impl LevelPlanner<'_, '_> {
         }
         let mut equated = vec![false; left.exprs.len()];
         for clause in clauses {
-            let (Some(equality), Some((a, b))) = (&clause.equality, clause.sides()) else { continue };
+            let (Some(equality), Some((a, b))) = (&clause.equality, clause.operands()) else { continue };
             let (a, b) = (strip_relabel(a), strip_relabel(b));
             for (column, pair) in left.exprs.iter().zip(&right.exprs).enumerate() {
                 equated[column] |= (pair == (a, b) || pair == (b, a))
-                    && self.is_equality_of(left, column, equality.operator, clause.collation())?;
+                    && self.matches_key_equality(left, column, equality.operator, clause.collation())?;
             }
         }
         Ok(!equated.contains(&false))
@@ -187,7 +195,11 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
 
 /// Returns the partition keys of a partitionwise join's result. They are the keys of the sides that the join outputs,
 /// mapped to the parts of the join.
-fn keys_of_join(sides: [&PartitionedRel; 2], groups: &[PartGroup], join: JoinType) -> Vec<PartKey> {
+fn join_partition_keys(
+    sides: [&PartitionedRel; 2],
+    groups: &[PartGroup],
+    join: JoinType,
+) -> Vec<ItemPartitionKey> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
     let mut keys = Vec::new();
     for (side, input) in sides[..delivered].iter().enumerate() {
@@ -196,10 +208,10 @@ fn keys_of_join(sides: [&PartitionedRel; 2], groups: &[PartGroup], join: JoinTyp
             group[side].iter().for_each(|part| group_of[*part] = Some(at));
         }
         for mut key in input.keys.iter().cloned() {
-            key.part_of.iter_mut().for_each(|part| *part = part.and_then(|part| group_of[part]));
+            key.part_by_partition.iter_mut().for_each(|part| *part = part.and_then(|part| group_of[part]));
             keys.push(key);
         }
     }
-    keys.sort_by_key(|key| key.item);
+    keys.sort_by_key(|key| key.range);
     keys
 }

@@ -2,7 +2,7 @@
 
 use super::sql::Sql;
 use crate::builder::Builder;
-use crate::foreign::quoted;
+use crate::foreign::quote_remote_name;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::relset::RelSet;
@@ -13,10 +13,10 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
 
 /// The OIDs of the built-in objects that are in `pg_catalog` on every server.
-pub(super) const CORE_OIDS: std::ops::Range<Oid> = 1..10_000;
+pub(super) const BUILTIN_OIDS: std::ops::Range<Oid> = 1..10_000;
 /// The maximum depth of an expression that is sent to the remote server. Deeper ones are evaluated locally, so that
 /// their parentheses cannot exhaust the remote parser's stack.
-const MAX_DEPTH: usize = 100;
+const MAX_EXPR_DEPTH: usize = 100;
 
 /// The reason why an expression was not deparsed.
 pub(crate) enum NotShippable {
@@ -53,98 +53,110 @@ pub(crate) struct Deparser<'d> {
     /// The tables of the remote query.
     pub tables: &'d RelSet,
     /// The range-table entries of the query level that have no current row when the scan starts.
-    pub locals: &'d RelSet,
+    pub local_ranges: &'d RelSet,
     /// Whether columns of other range-table entries may be sent as values.
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
-    pub is_conditional: bool,
+    pub is_conditionally_evaluated: bool,
     /// Whether a value's text form may appear in the query's result. That text must then equal the text that a scan
     /// would fetch. For example, a scan fetches a remote boolean as `t`, whereas a cast gives `true`.
-    pub returns_text: bool,
+    pub may_return_text_form: bool,
     pub depth: usize,
 }
 
 impl Deparser<'_> {
-    pub(crate) fn expr(mut self, expr: &Expr) -> ShipResult {
+    pub(crate) fn deparse_expr(mut self, expr: &Expr) -> ShipResult {
         redoubt_functions::interrupts::check_periodically()?;
         self.depth += 1;
-        require(self.depth <= MAX_DEPTH)?;
-        let cast = cast_to(expr.ty().type_oid)?;
-        if self.is_value(expr) {
-            return Ok(Sql::value(expr).text(&cast));
+        require(self.depth <= MAX_EXPR_DEPTH)?;
+        let cast = cast_suffix(expr.ty().type_oid)?;
+        if self.is_computable_before_scan(expr) {
+            return Ok(Sql::from_value(expr).append_text(&cast));
         }
         let not = |negated: bool| if negated { "NOT " } else { "" };
         let open = Sql::new("(");
         let sql = match expr {
-            Expr::Var(var) => return self.column(var),
+            Expr::Var(var) => return self.deparse_column(var),
             Expr::Relabel { arg, ty, .. } if ty.type_oid != arg.ty().type_oid => {
-                return Ok(self.expr(arg)?.text(&cast));
+                return Ok(self.deparse_expr(arg)?.append_text(&cast));
             }
             Expr::ArrayCoerce { arg, element, .. } if matches!(strip_relabel(element), Expr::CaseTest(_)) => {
-                return Ok(self.expr(arg)?.text(&cast));
+                return Ok(self.deparse_expr(arg)?.append_text(&cast));
             }
             // The collation is checked at the call that uses it.
-            Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return self.expr(arg),
-            Expr::Aggregate(call) => return self.conditional().aggregate(call),
+            Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return self.deparse_expr(arg),
+            Expr::Aggregate(call) => return self.in_conditional_context().deparse_aggregate(call),
             Expr::Call(call) if matches!(call.form, CallForm::Operator { .. }) => {
-                let operator = self.operator(call)?;
-                match &self.arguments(call)?[..] {
-                    [only] => open.text(&operator).append(only),
-                    both => open.list("", both, &operator),
+                let operator = self.operator_name(call)?;
+                match &self.deparse_arguments(call)?[..] {
+                    [only] => open.append_text(&operator).append(only),
+                    both => open.append_list("", both, &operator),
                 }
             }
-            Expr::Call(call) => return self.function(call),
+            Expr::Call(call) => return self.deparse_function(call),
             Expr::ScalarArrayOp { call, any } => {
-                let operator = self.operator(call)? + if *any { "ANY (" } else { "ALL (" };
-                open.list("", &self.arguments(call)?, &operator).text(")")
+                let operator = self.operator_name(call)? + if *any { "ANY (" } else { "ALL (" };
+                open.append_list("", &self.deparse_arguments(call)?, &operator).append_text(")")
             }
-            Expr::Distinct { equality, negated } => {
-                open.list("", &self.arguments(equality)?, &format!(" IS {}DISTINCT FROM ", not(*negated)))
+            Expr::Distinct { equality, negated } => open.append_list(
+                "",
+                &self.deparse_arguments(equality)?,
+                &format!(" IS {}DISTINCT FROM ", not(*negated)),
+            ),
+            Expr::NullIf { equality, .. } => {
+                Sql::new("NULLIF(").append_list("", &self.deparse_arguments(equality)?, ", ")
             }
-            Expr::NullIf { equality, .. } => Sql::new("NULLIF(").list("", &self.arguments(equality)?, ", "),
-            Expr::And(args) => open.list("", &self.conditional().all(args)?, " AND "),
-            Expr::Or(args) => open.list("", &self.conditional().all(args)?, " OR "),
-            Expr::Not(arg) => open.text("NOT ").append(&self.expr(arg)?),
+            Expr::And(args) => {
+                open.append_list("", &self.in_conditional_context().deparse_all(args)?, " AND ")
+            }
+            Expr::Or(args) => open.append_list("", &self.in_conditional_context().deparse_all(args)?, " OR "),
+            Expr::Not(arg) => open.append_text("NOT ").append(&self.deparse_expr(arg)?),
             Expr::IsNull { arg, negated, row: false } => {
-                open.append(&self.expr(arg)?).text(&format!(" IS {}NULL", not(*negated)))
+                open.append(&self.deparse_expr(arg)?).append_text(&format!(" IS {}NULL", not(*negated)))
             }
             Expr::BooleanTest { arg, value, negated } => {
                 let word = value.map_or("UNKNOWN", |value| if value { "TRUE" } else { "FALSE" });
-                open.append(&self.expr(arg)?).text(&format!(" IS {}{word}", not(*negated)))
+                open.append(&self.deparse_expr(arg)?).append_text(&format!(" IS {}{word}", not(*negated)))
             }
             Expr::Coalesce { args, .. } => {
-                Sql::new("COALESCE(").list("", &self.conditional().all(args)?, ", ")
+                Sql::new("COALESCE(").append_list("", &self.in_conditional_context().deparse_all(args)?, ", ")
             }
             Expr::Case { arg, whens, otherwise, .. } => {
-                open.append(&self.conditional().case(arg.as_deref(), whens, otherwise)?)
+                open.append(&self.in_conditional_context().deparse_case(arg.as_deref(), whens, otherwise)?)
             }
-            Expr::Array { elements, .. } => {
-                open.text("ARRAY[").list("", &self.all(elements)?, ", ").text("]").text(&cast)
-            }
+            Expr::Array { elements, .. } => open
+                .append_text("ARRAY[")
+                .append_list("", &self.deparse_all(elements)?, ", ")
+                .append_text("]")
+                .append_text(&cast),
             Expr::Subscript { arg, indexes, slice: false, .. } => {
                 let [(None, Some(index))] = &indexes[..] else { return Err(NotShippable::Local) };
-                open.text("(").append(&self.expr(arg)?).text(")[").append(&self.expr(index)?).text("]")
+                open.append_text("(")
+                    .append(&self.deparse_expr(arg)?)
+                    .append_text(")[")
+                    .append(&self.deparse_expr(index)?)
+                    .append_text("]")
             }
             _ => return Err(NotShippable::Local),
         };
-        Ok(sql.text(")"))
+        Ok(sql.append_text(")"))
     }
 
-    pub(crate) fn all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> ShipResult<Vec<Sql>> {
-        exprs.into_iter().map(|expr| self.expr(expr)).collect()
+    pub(crate) fn deparse_all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> ShipResult<Vec<Sql>> {
+        exprs.into_iter().map(|expr| self.deparse_expr(expr)).collect()
     }
 
     /// Whether an expression can be computed once, before the remote query starts.
-    pub(crate) fn is_value(self, expr: &Expr) -> bool {
+    pub(crate) fn is_computable_before_scan(self, expr: &Expr) -> bool {
         let mut is_value = true;
         visit::visit(expr, 0, &mut |node, _| {
             is_value &= match node {
                 Expr::Const { .. } | Expr::Param { .. } | Expr::SqlValue { .. } => true,
-                Expr::Var(var) => self.sends_outer_columns && !self.locals.contains(var.rt),
-                _ if self.is_conditional => false,
+                Expr::Var(var) => self.sends_outer_columns && !self.local_ranges.contains(var.rt),
+                _ if self.is_conditionally_evaluated => false,
                 Expr::SubLink(link) => inspect::runs_once(link),
                 Expr::Call(call) => {
-                    !call.returns_set && (call.properties.is_immutable() || call.is_safe_to_try())
+                    !call.returns_set && (call.properties.is_immutable() || call.is_safe_to_evaluate_early())
                 }
                 Expr::Relabel { .. } | Expr::CoerceViaIo { .. } | Expr::Array { .. } => true,
                 _ => false,
@@ -155,7 +167,7 @@ impl Deparser<'_> {
     }
 
     /// Writes an item of ORDER BY. Only a type's default order is sent.
-    pub(super) fn sort_key(
+    pub(super) fn deparse_sort_key(
         self,
         expr: &Expr,
         operator: Oid,
@@ -164,49 +176,49 @@ impl Deparser<'_> {
     ) -> ShipResult {
         let catalog = self.builder.ctx.catalog;
         let family = catalog.default_btree_family(expr.ty().type_oid)?;
-        require(CORE_OIDS.contains(&family))?;
+        require(BUILTIN_OIDS.contains(&family))?;
         require(catalog.btree_members(operator)?.iter().any(|member| member.family == family))?;
         Ok(self
-            .ordered(expr, expr.ty().collation)?
-            .text(if descending { " DESC" } else { " ASC" })
-            .text(if nulls_first { " NULLS FIRST" } else { " NULLS LAST" }))
+            .deparse_ordered_value(expr, expr.ty().collation)?
+            .append_text(if descending { " DESC" } else { " ASC" })
+            .append_text(if nulls_first { " NULLS FIRST" } else { " NULLS LAST" }))
     }
 
-    pub(super) fn conditional(self) -> Self {
-        Deparser { is_conditional: true, ..self }
+    pub(super) fn in_conditional_context(self) -> Self {
+        Deparser { is_conditionally_evaluated: true, ..self }
     }
 
     /// Deparses a value whose sort order matters. Two servers may disagree on the order of a linguistic collation, but
     /// not on that of "C".
-    fn ordered(self, expr: &Expr, collation: Oid) -> ShipResult {
+    fn deparse_ordered_value(self, expr: &Expr, collation: Oid) -> ShipResult {
         // The strings inside `jsonb` compare by the database's collation.
         require(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
         if matches!(expr, Expr::Var(var) if var.type_oid == types::BOOL && self.tables.contains(var.rt)) {
-            return Deparser { returns_text: true, ..self }.expr(expr);
+            return Deparser { may_return_text_form: true, ..self }.deparse_expr(expr);
         }
         if expr.ty().collation == 0 {
-            return self.expr(expr);
+            return self.deparse_expr(expr);
         }
-        require(self.builder.is_by_code_point(collation))?;
-        Ok(Sql::new("(").append(&self.expr(expr)?).text(" COLLATE \"C\")"))
+        require(self.builder.orders_by_code_point(collation))?;
+        Ok(Sql::new("(").append(&self.deparse_expr(expr)?).append_text(" COLLATE \"C\")"))
     }
 
-    fn column(self, var: &Var) -> ShipResult {
+    fn deparse_column(self, var: &Var) -> ShipResult {
         let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
         if let RangeKind::Computed(values) = &self.builder.ranges[var.rt].kind
-            && self.locals.contains(var.rt)
+            && self.local_ranges.contains(var.rt)
         {
-            return self.expr(&values[index]);
+            return self.deparse_expr(&values[index]);
         }
         require(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
         // The remote column may have another type than the declared one. If it has the same, the cast costs nothing.
-        let (name, cast) = (self.builder.remote_column(var.rt, index), cast_to(var.type_oid)?);
+        let (name, cast) = (self.builder.remote_column_name(var.rt, index), cast_suffix(var.type_oid)?);
         // A scan parses the text of such a value. A direct cast from another type would round differently, or not exist.
         let is_parsed =
-            self.returns_text && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
+            self.may_return_text_form && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
         let name = if is_parsed { name + "::text" } else { name };
         Ok(Sql::new(match var.type_oid {
-            types::TEXT | types::VARCHAR if self.returns_text => {
+            types::TEXT | types::VARCHAR if self.may_return_text_form => {
                 format!("(CASE WHEN {name}::text IS NOT NULL THEN concat({name}) END){cast}")
             }
             types::NUMERIC | types::TIMESTAMP | types::TIMESTAMPTZ if var.typmod >= 0 => {
@@ -219,7 +231,7 @@ impl Deparser<'_> {
 
     /// Deparses the operands of a comparison between a numeric or time column and a constant or parameter. The column
     /// gets no cast, so that a remote index on `integer` serves a column that is locally declared as `bigint`.
-    fn search_arguments(self, args: &[Expr]) -> ShipResult<Vec<Sql>> {
+    fn deparse_search_arguments(self, args: &[Expr]) -> ShipResult<Vec<Sql>> {
         use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
         let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {
             return Err(NotShippable::Local);
@@ -229,69 +241,71 @@ impl Deparser<'_> {
             var.type_oid,
             INT2 | INT4 | INT8 | NUMERIC | FLOAT4 | FLOAT8 | DATE | TIMESTAMP | TIMESTAMPTZ
         ))?;
-        require(self.tables.contains(var.rt) && !self.returns_text)?;
-        require(!visit::any(value, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_))))?;
+        require(self.tables.contains(var.rt) && !self.may_return_text_form)?;
+        require(!visit::any_node(value, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_))))?;
         let argument = |arg: &Expr| match arg {
-            Expr::Var(_) => Ok(Sql::new(self.builder.remote_column(var.rt, index))),
-            _ => self.expr(arg),
+            Expr::Var(_) => Ok(Sql::new(self.builder.remote_column_name(var.rt, index))),
+            _ => self.deparse_expr(arg),
         };
         args.iter().map(argument).collect()
     }
 
     /// Returns an operator's name with a space on each side.
-    fn operator(self, call: &Call) -> ShipResult<String> {
+    fn operator_name(self, call: &Call) -> ShipResult<String> {
         let CallForm::Operator { oid, .. } = call.form else { return Err(NotShippable::Local) };
         Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::Local)?.name))
     }
 
     /// Deparses a function call. Casts are written as calls too, because an explicit cast would truncate a string that
     /// an assignment rejects.
-    fn function(self, call: &Call) -> ShipResult {
-        let mut args = self.arguments(call)?;
+    fn deparse_function(self, call: &Call) -> ShipResult {
+        let mut args = self.deparse_arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {
             *last = Sql::new("VARIADIC ").append(last);
         }
-        Ok(self.function_name(call.proc_oid)?.text("(").list("", &args, ", ").text(")"))
+        Ok(self.function_name(call.proc_oid)?.append_text("(").append_list("", &args, ", ").append_text(")"))
     }
 
     fn function_name(self, oid: Oid) -> ShipResult {
         let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::Local)?;
-        require(CORE_OIDS.contains(&oid) && function.properties.is_immutable())?;
-        Ok(Sql::new(quoted(&function.name)))
+        require(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
+        Ok(Sql::new(quote_remote_name(&function.name)))
     }
 
     /// Writes the arguments of a call, if the remote server has its function and would use an equivalent collation.
-    fn arguments(self, call: &Call) -> ShipResult<Vec<Sql>> {
+    fn deparse_arguments(self, call: &Call) -> ShipResult<Vec<Sql>> {
         let collation = call.input_collation;
-        require(CORE_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set)?;
+        require(
+            BUILTIN_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set,
+        )?;
         require(self.builder.is_deterministic(collation))?;
         if let CallForm::Operator { oid, symbol } = &call.form {
-            require(CORE_OIDS.contains(oid))?;
+            require(BUILTIN_OIDS.contains(oid))?;
             if matches!(&**symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
-                && let Some(args) = if_shippable(self.search_arguments(&call.args))?
+                && let Some(args) = if_shippable(self.deparse_search_arguments(&call.args))?
             {
                 return Ok(args);
             }
             match &**symbol {
                 "<" | "<=" | ">" | ">=" => {
-                    return call.args.iter().map(|arg| self.ordered(arg, collation)).collect();
+                    return call.args.iter().map(|arg| self.deparse_ordered_value(arg, collation)).collect();
                 }
                 "=" | "<>" | "~~" | "!~~" | "||" | "->" | "->>" | "#>" | "#>>" | "?" => {
-                    return self.all(&call.args);
+                    return self.deparse_all(&call.args);
                 }
                 _ => {}
             }
         }
         require(collation == 0 || self.has_collation_of_columns(&call.args, collation))?;
-        self.all(&call.args)
+        self.deparse_all(&call.args)
     }
 
     /// Whether the arguments read a remote column with this collation, and none with another.
     fn has_collation_of_columns(self, args: &[Expr], collation: Oid) -> bool {
         let (mut has_column, mut agrees) = (false, true);
         for arg in args {
-            inspect::each_var(arg, &mut |var| {
-                if var.collation != 0 && self.locals.contains(var.rt) {
+            inspect::for_each_var(arg, &mut |var| {
+                if var.collation != 0 && self.local_ranges.contains(var.rt) {
                     has_column = true;
                     agrees &= var.collation == collation && self.tables.contains(var.rt);
                 }
@@ -300,7 +314,7 @@ impl Deparser<'_> {
         has_column && agrees
     }
 
-    fn case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShipResult {
+    fn deparse_case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShipResult {
         // The tested value is repeated in each arm, so it must be small.
         require(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
         let mut sql = Sql::new("CASE");
@@ -309,13 +323,16 @@ impl Deparser<'_> {
             if let Some(tested) = tested {
                 inspect::replace_case_test(&mut condition, &mut |_| tested.clone());
             }
-            sql =
-                sql.text(" WHEN ").append(&self.expr(&condition)?).text(" THEN ").append(&self.expr(result)?);
+            sql = sql
+                .append_text(" WHEN ")
+                .append(&self.deparse_expr(&condition)?)
+                .append_text(" THEN ")
+                .append(&self.deparse_expr(result)?);
         }
-        Ok(sql.text(" ELSE ").append(&self.expr(otherwise)?).text(" END"))
+        Ok(sql.append_text(" ELSE ").append(&self.deparse_expr(otherwise)?).append_text(" END"))
     }
 
-    fn aggregate(self, call: &Aggregate) -> ShipResult {
+    fn deparse_aggregate(self, call: &Aggregate) -> ShipResult {
         let name = &*call.name;
         let is_ordered_set = call.direct_args > 0 || name == "mode";
         // Some aggregates of JSON count as immutable, although they print times in the session's zone.
@@ -324,25 +341,26 @@ impl Deparser<'_> {
         let shows_order =
             matches!(name, "min" | "max") || call.distinct && (name != "count" || !call.order_by.is_empty());
         let argument = |arg: &Expr| match shows_order {
-            true => self.ordered(arg, arg.ty().collation),
-            false => self.expr(arg),
+            true => self.deparse_ordered_value(arg, arg.ty().collation),
+            false => self.deparse_expr(arg),
         };
         let args = call.args.iter().map(argument).collect::<ShipResult<Vec<_>>>()?;
         let order = (call.order_by.iter())
-            .map(|key| self.sort_key(&key.expr, key.sort_operator, key.descending, key.nulls_first))
+            .map(|key| self.deparse_sort_key(&key.expr, key.sort_operator, key.descending, key.nulls_first))
             .collect::<ShipResult<Vec<_>>>()?;
         let sql = self
             .function_name(call.proc_oid)?
-            .text(if args.is_empty() { "(*" } else { "(" })
-            .list(if call.distinct { "DISTINCT " } else { "" }, &args, ", ")
-            .list(" ORDER BY ", &order, ", ");
-        Ok(sql.list(") FILTER (WHERE ", &self.all(&call.filter)?, "").text(")"))
+            .append_text(if args.is_empty() { "(*" } else { "(" })
+            .append_list(if call.distinct { "DISTINCT " } else { "" }, &args, ", ")
+            .append_list(" ORDER BY ", &order, ", ");
+        Ok(sql.append_list(") FILTER (WHERE ", &self.deparse_all(&call.filter)?, "").append_text(")"))
     }
 }
 
 /// Returns `::type` for a type that every server has, and whose text form does not depend on the server.
-pub(super) fn cast_to(type_oid: Oid) -> ShipResult<String> {
-    let info = builtin_type(type_oid).filter(|_| CORE_OIDS.contains(&type_oid)).ok_or(NotShippable::Local)?;
+pub(super) fn cast_suffix(type_oid: Oid) -> ShipResult<String> {
+    let info =
+        builtin_type(type_oid).filter(|_| BUILTIN_OIDS.contains(&type_oid)).ok_or(NotShippable::Local)?;
     let element = info.name.trim_start_matches('_');
     let is_local = element.starts_with("reg") || element.starts_with("pg_");
     require(matches!(info.typtype, 'b' | 'r' | 'm'))?;

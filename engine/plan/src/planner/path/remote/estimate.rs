@@ -1,7 +1,7 @@
 //! Cost estimates for remote queries.
 
 use super::RemotePath;
-use super::deparse::{cast_to, if_shippable};
+use super::deparse::{cast_suffix, if_shippable};
 use crate::foreign::RemoteStatement;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
@@ -14,22 +14,22 @@ use redoubt_error::{PgError, PgResult, code};
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct RemoteEstimate {
     pub rows: f64,
-    pub startup: f64,
-    pub total: f64,
+    pub startup_cost: f64,
+    pub total_cost: f64,
 }
 
 impl LevelPlanner<'_, '_> {
     /// Makes the path that fetches the rows of a scan or a join, and filters them.
     pub(super) fn remote_path(&self, remote: RemotePath, width: i32) -> PgResult<Path> {
         let filter = self.exprs_cost(remote.filter.iter().map(|clause| &clause.expr))?;
-        let once = remote.options.startup_cost + filter.startup;
-        let per_row = remote.options.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
+        let once = remote.first_table.startup_cost + filter.startup;
+        let per_row = remote.first_table.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
         Ok(Path {
             relids: remote.tables.clone(),
             required_outer: RelSet::new(),
-            rows: clamp_rows(remote.work.rows * self.clauses_selectivity(&remote.filter)?),
-            startup: once + remote.work.startup,
-            total: once + remote.work.total + per_row * remote.work.rows,
+            rows: clamp_rows(remote.remote_estimate.rows * self.clauses_selectivity(&remote.filter)?),
+            startup_cost: once + remote.remote_estimate.startup_cost,
+            total_cost: once + remote.remote_estimate.total_cost + per_row * remote.remote_estimate.rows,
             width,
             order: Vec::new(),
             kind: PathKind::Remote(Box::new(remote)),
@@ -38,12 +38,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Runs EXPLAIN for a scan or a join on the remote server, if `use_remote_estimate` is on.
     pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteEstimate>> {
-        if !remote.options.uses_remote_estimate {
+        if !remote.first_table.uses_remote_estimate {
             return Ok(None);
         }
         let (sql, mut texts, mut values) = (remote.sql(), Vec::new(), Vec::new());
-        let mut text = format!("EXPLAIN SELECT NULL{}", sql.texts[0]);
-        for (expr, following) in sql.values.iter().zip(&sql.texts[1..]) {
+        let mut text = format!("EXPLAIN SELECT NULL{}", sql.fragments[0]);
+        for (expr, following) in sql.values.iter().zip(&sql.fragments[1..]) {
             if let Expr::Const { value, ty } = expr {
                 values.push((value.clone(), ty.type_oid));
                 texts.push(std::mem::take(&mut text));
@@ -51,15 +51,16 @@ impl LevelPlanner<'_, '_> {
                 // The remote planner treats the result of a subquery as an unknown value.
                 text += &format!(
                     "(SELECT NULL{})",
-                    if_shippable(cast_to(expr.ty().type_oid))?.unwrap_or_default()
+                    if_shippable(cast_suffix(expr.ty().type_oid))?.unwrap_or_default()
                 );
             }
             text += following;
         }
         texts.push(text);
-        let statement = RemoteStatement { texts: &texts, values, uses_cursor: false, is_plain_scan: false };
+        let statement =
+            RemoteStatement { sql_fragments: &texts, values, uses_cursor: false, is_plain_scan: false };
         let line =
-            self.builder.ctx.catalog.query_remote_value(remote.options.relid, remote.user, statement)?;
+            self.builder.ctx.catalog.query_remote_value(remote.first_table.relid, remote.user, statement)?;
         let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
         parse_estimate(&line).map(Some).ok_or_else(invalid)
     }
@@ -71,5 +72,5 @@ fn parse_estimate(line: &str) -> Option<RemoteEstimate> {
     let (startup, rest) = line.rsplit_once("(cost=")?.1.split_once("..")?;
     let (total, rest) = rest.split_once(" rows=")?;
     let rows = clamp_rows(number(rest.split_once(' ')?.0)?);
-    Some(RemoteEstimate { rows, startup: number(startup)?, total: number(total)? })
+    Some(RemoteEstimate { rows, startup_cost: number(startup)?, total_cost: number(total)? })
 }

@@ -1,8 +1,8 @@
 //! GROUP BY, aggregates and HAVING on a remote server.
 
 use super::RemotePath;
-use super::deparse::{CORE_OIDS, Deparser, ShipResult, if_shippable, require};
-use super::join::MAX_TARGETS;
+use super::deparse::{BUILTIN_OIDS, Deparser, ShipResult, if_shippable, require};
+use super::join::MAX_REMOTE_COLUMNS;
 use crate::foreign::ForeignSource;
 use crate::planner::estimate::cost::Cost;
 use crate::planner::level::LevelPlanner;
@@ -13,38 +13,43 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Makes the path that groups the level's rows remotely, if one server has them all.
     pub(crate) fn remote_grouping_path(&self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Rc<Path>>> {
-        let Some((input, remote)) = self.remote_rel(&self.from) else { return Ok(None) };
+        let Some((input, remote)) = self.remote_query_for_rel(&self.from_rels) else { return Ok(None) };
         let Some(grouped) = if_shippable(self.remote_grouping(remote, spec))? else { return Ok(None) };
         let settings = self.builder.ctx.settings;
-        let grouping = remote.work.rows * settings.cpu_operator_cost * grouped.targets.len() as f64;
-        let startup = remote.options.startup_cost + remote.work.total + grouping;
-        let total = startup + spec.groups * (remote.options.tuple_cost + settings.cpu_tuple_cost);
+        let grouping =
+            remote.remote_estimate.rows * settings.cpu_operator_cost * grouped.targets.len() as f64;
+        let startup = remote.first_table.startup_cost + remote.remote_estimate.total_cost + grouping;
+        let total =
+            startup + spec.estimated_groups * (remote.first_table.tuple_cost + settings.cpu_tuple_cost);
         let kind = PathKind::Remote(Box::new(grouped));
         Ok(Some(Rc::new(self.grouped_path(kind, input, spec, Cost { startup, total })?)))
     }
 
     fn remote_grouping(&self, input: &RemotePath, spec: &AggregateSpec) -> ShipResult<RemotePath> {
         let count = spec.keys.len() + spec.calls.len();
-        require(spec.sets.is_none() && spec.carried.is_empty() && spec.groupings.is_empty())?;
-        require((1..=MAX_TARGETS).contains(&count))?;
+        require(spec.sets.is_none() && spec.dependent_columns.is_empty() && spec.grouping_calls.is_empty())?;
+        require((1..=MAX_REMOTE_COLUMNS).contains(&count))?;
         for key in &spec.keys {
             require(
-                CORE_OIDS.contains(&key.operator) && self.builder.is_deterministic(key.expr.ty().collation),
+                BUILTIN_OIDS.contains(&key.operator)
+                    && self.builder.is_deterministic(key.expr.ty().collation),
             )?;
         }
         // A key must be written in the same way wherever it occurs, also inside CASE.
-        let deparser =
-            Deparser { returns_text: true, ..input.deparser(self.builder, &self.locals).conditional() };
+        let deparser = Deparser {
+            may_return_text_form: true,
+            ..input.deparser(self.builder, &self.local_ranges).in_conditional_context()
+        };
         let results = Vec::from_iter((0..count).map(|index| self.builder.computed_var(spec.range, index)));
         let mut grouped = RemotePath {
             source: ForeignSource::Aggregate(spec.range, Box::new(input.source.clone())),
-            targets: deparser.all(&results)?,
-            group_keys: spec.keys.len(),
+            targets: deparser.deparse_all(&results)?,
+            group_key_count: spec.keys.len(),
             pushed_clauses: Vec::new(),
             ..input.clone()
         };
         // The conditions are sent together or not at all, because one may prevent another from failing.
-        match if_shippable(deparser.all(&spec.having))? {
+        match if_shippable(deparser.deparse_all(&spec.having))? {
             Some(conditions) => grouped.having = conditions,
             None => grouped.local_having = spec.having.clone(),
         }

@@ -15,7 +15,7 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The maximum number of columns that a remote query can return.
-pub(super) const MAX_TARGETS: usize = 1600;
+pub(super) const MAX_REMOTE_COLUMNS: usize = 1600;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the path that joins two relations remotely. One such path is enough, since the remote server chooses the join order.
@@ -29,7 +29,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let joined = sides[0].union(sides[1]);
-        if self.remote_rels.contains_key(&joined) || !self.needs_only_columns_of(&joined) {
+        if self.remote_rels.contains_key(&joined) || !self.needs_only_ordinary_columns(&joined) {
             return Ok(());
         }
         let Some(remote) = if_shippable(self.remote_join(sides, join, clauses))? else { return Ok(()) };
@@ -42,12 +42,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the query needs only ordinary columns of these tables. Row marks, placeholders, system columns and whole
     /// rows each need a separate scan of their table.
-    fn needs_only_columns_of(&self, tables: &RelSet) -> bool {
+    fn needs_only_ordinary_columns(&self, tables: &RelSet) -> bool {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
-            && self.from.iter().all(|range| self.builder.modifying_command(range).is_none())
-            && !self.presence_rels.overlaps(tables)
-            && columns.len() <= MAX_TARGETS
+            && self.from_rels.iter().all(|range| self.builder.modifying_command(range).is_none())
+            && !self.placeholder_rels.overlaps(tables)
+            && columns.len() <= MAX_REMOTE_COLUMNS
             && columns.iter().all(|attno| *attno > 0)
     }
 
@@ -57,10 +57,10 @@ impl LevelPlanner<'_, '_> {
         join: JoinType,
         clauses: &[Rc<Clause>],
     ) -> ShipResult<RemotePath> {
-        let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_rel(side)) else {
+        let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_query_for_rel(side)) else {
             return Err(NotShippable::Local);
         };
-        require((left.options.server, left.user) == (right.options.server, right.user))?;
+        require((left.first_table.server, left.user) == (right.first_table.server, right.user))?;
         // A side's own conditions may go into ON unless the join preserves that side's rows.
         let both = [&left.conditions[..], &right.conditions[..]].concat();
         let (words, mut on, conditions) = match join {
@@ -72,7 +72,12 @@ impl LevelPlanner<'_, '_> {
         let mut remote = RemotePath {
             source: ForeignSource::Join(join, Box::new([left.source.clone(), right.source.clone()])),
             tables: left.tables.union(&right.tables),
-            options: if right.options.uses_remote_estimate { &right.options } else { &left.options }.clone(),
+            first_table: if right.first_table.uses_remote_estimate {
+                &right.first_table
+            } else {
+                &left.first_table
+            }
+            .clone(),
             conditions,
             pushed_clauses: Vec::new(),
             ..left.clone()
@@ -80,16 +85,17 @@ impl LevelPlanner<'_, '_> {
         let (mut has_key, mut may_fail) = (false, false);
         for clause in clauses {
             let is_inner = join == JoinType::Inner;
-            let sent = if_shippable(remote.deparser(self.builder, &self.locals).expr(&clause.expr))?;
-            may_fail |= sent.is_some() && visit::any(&clause.expr, &mut |node, _| can_fail(node));
+            let sent =
+                if_shippable(remote.deparser(self.builder, &self.local_ranges).deparse_expr(&clause.expr))?;
+            may_fail |= sent.is_some() && visit::any_node(&clause.expr, &mut |node, _| can_fail(node));
             match sent {
-                Some(sql) if is_inner || !clause.pushed_down => {
+                Some(sql) if is_inner || !clause.is_pushed_down => {
                     has_key |=
                         clause.equality.is_some() && clause.left_is_outer(sides[0], sides[1]).is_some();
                     on.push(sql);
                 }
                 Some(sql) => remote.conditions.push(sql),
-                None if is_inner || clause.pushed_down => remote.filter.push(clause.clone()),
+                None if is_inner || clause.is_pushed_down => remote.filter.push(clause.clone()),
                 None => return Err(NotShippable::Local),
             }
         }
@@ -101,17 +107,19 @@ impl LevelPlanner<'_, '_> {
         }
         remote.from = Sql::new("(")
             .append(&left.from)
-            .text(words)
+            .append_text(words)
             .append(&right.from)
-            .list(" ON ", &on, " AND ")
-            .text(")");
+            .append_list(" ON ", &on, " AND ")
+            .append_text(")");
         // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.
-        let (left, right) = (left.work, right.work);
+        let (left, right) = (left.remote_estimate, right.remote_estimate);
         let rows = if has_key { left.rows.max(right.rows) } else { clamp_rows(left.rows * right.rows) };
-        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+        remote.remote_estimate = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
             rows,
-            startup: left.startup + right.startup,
-            total: left.total + right.total + rows * self.builder.ctx.settings.cpu_operator_cost,
+            startup_cost: left.startup_cost + right.startup_cost,
+            total_cost: left.total_cost
+                + right.total_cost
+                + rows * self.builder.ctx.settings.cpu_operator_cost,
         });
         Ok(remote)
     }

@@ -16,19 +16,23 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Returns a path with ORDER BY in its remote query, if it has such a query and all keys can be sent.
     pub(crate) fn remote_sort_path(&self, path: &Rc<Path>, order: &[PathKey]) -> PgResult<Option<Rc<Path>>> {
-        if_shippable(self.extend_remote(path, &|scan, remote| {
-            let mut classes = order.iter().map(|key| &self.classes[self.canonical_class(key.class)]);
+        if_shippable(self.extend_remote_query(path, &|scan, remote| {
+            let mut classes = order
+                .iter()
+                .map(|key| &self.equivalence_classes[self.canonical_class(key.equivalence_class)]);
             require(!order.is_empty() && remote.order.is_empty())?;
-            require(classes.all(|class| !class.volatile && class.member_within(&path.relids).is_some()))?;
-            let deparser = remote.deparser(self.builder, &self.locals).conditional();
+            require(classes.all(|class| {
+                !class.is_volatile && class.member_computable_from_rels(&path.relids).is_some()
+            }))?;
+            let deparser = remote.deparser(self.builder, &self.local_ranges).in_conditional_context();
             let mut sorted = remote.clone();
             for key in self.sort_items(order, &path.relids)? {
                 // An expression could fail for a row that a local condition or join is going to remove.
-                let has_final_rows = remote.is_extensible() && self.from.len() == remote.tables.len();
+                let has_final_rows = remote.is_extensible() && self.from_rels.len() == remote.tables.len();
                 let is_column =
                     matches!(strip_relabel(&key.expr), Expr::Var(var) if scan.relids.contains(var.rt));
                 require(has_final_rows || is_column)?;
-                sorted.order.push(deparser.sort_key(
+                sorted.order.push(deparser.deparse_sort_key(
                     &key.expr,
                     key.operator,
                     key.descending,
@@ -36,8 +40,8 @@ impl LevelPlanner<'_, '_> {
                 )?);
             }
             // This is less than any local sort costs, because the remote server may have an index.
-            let total = scan.total + scan.rows * self.builder.ctx.settings.cpu_operator_cost;
-            Ok(wrap_path(scan, scan.startup, total, scan.rows, order.to_vec(), |_| {
+            let total = scan.total_cost + scan.rows * self.builder.ctx.settings.cpu_operator_cost;
+            Ok(wrap_path(scan, scan.startup_cost, total, scan.rows, order.to_vec(), |_| {
                 PathKind::Remote(Box::new(sorted))
             }))
         }))
@@ -48,23 +52,24 @@ impl LevelPlanner<'_, '_> {
         let PathKind::Limit { sub, offset, count, with_ties: false, .. } = &limit.kind else {
             return Ok(limit);
         };
-        let moved = self.extend_remote(sub, &|scan, remote| {
+        let moved = self.extend_remote_query(sub, &|scan, remote| {
             require(remote.is_extensible())?;
             let mut limited = remote.clone();
             for (word, expr) in [("LIMIT ", count), ("OFFSET ", offset)] {
                 let Some(expr) = expr else { continue };
-                limited
-                    .limits
-                    .push(Sql::new(word).append(&remote.deparser(self.builder, &self.locals).expr(expr)?));
+                limited.limit_clauses.push(
+                    Sql::new(word)
+                        .append(&remote.deparser(self.builder, &self.local_ranges).deparse_expr(expr)?),
+                );
             }
             let kind = |_| PathKind::Remote(Box::new(limited));
-            Ok(wrap_path(scan, limit.startup, limit.total, limit.rows, scan.order.clone(), kind))
+            Ok(wrap_path(scan, limit.startup_cost, limit.total_cost, limit.rows, scan.order.clone(), kind))
         });
         Ok(if_shippable(moved)?.unwrap_or(limit))
     }
 
     /// Applies `extend` to the remote query of a path. The query may be below local steps that do not remove any rows.
-    fn extend_remote(
+    fn extend_remote_query(
         &self,
         path: &Rc<Path>,
         extend: &impl Fn(&Rc<Path>, &RemotePath) -> ShipResult<Rc<Path>>,
@@ -72,16 +77,16 @@ impl LevelPlanner<'_, '_> {
         match &path.kind {
             PathKind::Remote(remote) => extend(path, remote),
             PathKind::Compute { sub, range } => {
-                let sub = self.extend_remote(sub, extend)?;
+                let sub = self.extend_remote_query(sub, extend)?;
                 let kind = &self.builder.ranges[*range].kind;
                 require(matches!(kind, RangeKind::Computed(values) if !values.iter().any(is_volatile)))?;
                 Ok(self.add_projection(vec![sub], *range)?.remove(0))
             }
             // The remote query takes the locks, so this node skips no row.
             PathKind::LockRows { sub } => {
-                let sub = self.extend_remote(sub, extend)?;
-                Ok(wrap_path(&sub, sub.startup, sub.total, sub.rows, Vec::new(), |sub| PathKind::LockRows {
-                    sub,
+                let sub = self.extend_remote_query(sub, extend)?;
+                Ok(wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |sub| {
+                    PathKind::LockRows { sub }
                 }))
             }
             _ => Err(NotShippable::Local),

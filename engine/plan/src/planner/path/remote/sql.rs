@@ -6,35 +6,35 @@ use redoubt_analyze::query::Expr;
 #[derive(Clone, Debug)]
 pub(crate) struct Sql {
     /// The pieces of SQL text before, between and after the `values`.
-    pub texts: Vec<String>,
+    pub fragments: Vec<String>,
     pub values: Vec<Expr>,
 }
 
 impl Sql {
     pub(crate) fn new(text: impl Into<String>) -> Sql {
-        Sql { texts: vec![text.into()], values: Vec::new() }
+        Sql { fragments: vec![text.into()], values: Vec::new() }
     }
 
     /// Returns a fragment that consists of one value, which is sent as an untyped literal.
-    pub(crate) fn value(expr: &Expr) -> Sql {
-        Sql { texts: vec![String::new(); 2], values: vec![expr.clone()] }
+    pub(crate) fn from_value(expr: &Expr) -> Sql {
+        Sql { fragments: vec![String::new(); 2], values: vec![expr.clone()] }
     }
 
-    pub(crate) fn text(mut self, text: &str) -> Sql {
-        self.texts.last_mut().expect("text follows the last value").push_str(text);
+    pub(crate) fn append_text(mut self, text: &str) -> Sql {
+        self.fragments.last_mut().expect("text follows the last value").push_str(text);
         self
     }
 
     pub(crate) fn append(self, other: &Sql) -> Sql {
-        let mut sql = self.text(&other.texts[0]);
-        sql.texts.extend_from_slice(&other.texts[1..]);
+        let mut sql = self.append_text(&other.fragments[0]);
+        sql.fragments.extend_from_slice(&other.fragments[1..]);
         sql.values.extend_from_slice(&other.values);
         sql
     }
 
     /// Appends the prefix and the items, or nothing if there are no items.
-    pub(crate) fn list(self, prefix: &str, items: &[Sql], separator: &str) -> Sql {
+    pub(crate) fn append_list(self, prefix: &str, items: &[Sql], separator: &str) -> Sql {
         let words = std::iter::once(prefix).chain(std::iter::repeat(separator));
-        items.iter().zip(words).fold(self, |sql, (item, word)| sql.text(word).append(item))
+        items.iter().zip(words).fold(self, |sql, (item, word)| sql.append_text(word).append(item))
     }
 }

@@ -6,7 +6,7 @@ use crate::metadata::AggregateInfo;
 use crate::node::{KeyEquality, NodeId, NodeKind, SortKey};
 use crate::planner::level::Level;
 use crate::planner::path::{AggregateSpec, Path, PathKind, SortItem};
-use crate::program::{CallSite, Program, SiteId, Step};
+use crate::program::{CallSite, CallSiteId, Program, Step};
 use crate::slot::Slot;
 use redoubt_analyze::query::{Aggregate, Expr, WindowFunc};
 use redoubt_analyze::{properties, visit};
@@ -20,17 +20,17 @@ impl Builder<'_> {
                 let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 // The input is exhausted before the first group is returned, so its slots can be reused.
-                let key_outs = keys.iter().map(|key| key.slot).collect();
+                let key_output_slots = keys.iter().map(|key| key.slot).collect();
                 Ok(self.add_node(NodeKind::Aggregate(Aggregation {
                     child,
                     strategy: AggStrategy::Hashed,
                     keys,
-                    key_outs,
-                    // Filled in by `Aggregation::carry_columns`.
-                    carried: Vec::new(),
+                    key_output_slots,
+                    // Filled in by `Aggregation::preserve_needed_slots`.
+                    dependent_columns: Vec::new(),
                     calls: Vec::new(),
                     sets: None,
-                    groups: path.rows,
+                    estimated_groups: path.rows,
                 })))
             }
             PathKind::Aggregate { sub, spec, strategy } => self.create_grouping(level, sub, spec, *strategy),
@@ -51,69 +51,85 @@ impl Builder<'_> {
         let mut column = 0;
         let mut next = |builder: &mut Self| {
             column += 1;
-            builder.column(spec.range, column)
+            builder.column_slot(spec.range, column)
         };
-        let key_outs: Vec<Slot> = keys.iter().map(|_| next(self)).collect();
-        let mut carried = Vec::with_capacity(spec.carried.len());
-        for expr in &spec.carried {
+        let key_output_slots: Vec<Slot> = keys.iter().map(|_| next(self)).collect();
+        let mut dependent_columns = Vec::with_capacity(spec.dependent_columns.len());
+        for expr in &spec.dependent_columns {
             let from = self.input_slot(child, expr)?;
-            carried.push((from, next(self)));
+            dependent_columns.push((from, next(self)));
         }
         let mut calls = Vec::with_capacity(spec.calls.len());
         for call in &spec.calls {
             let out = next(self);
-            let mut call = self.aggregate_call(call, out)?;
+            let mut call = self.compile_aggregate(call, out)?;
             if spec.sets.is_some() && has_observable_evaluation(&call.expr) {
                 // Compute the inputs once, in the child. Each grouping set consumes the row separately, possibly later
                 // and from a spill file.
-                self.node_mut(child).project.append(take_input_program(&mut call));
+                self.node_mut(child).projection_program.append(take_input_program(&mut call));
             }
             calls.push(call);
         }
         let sets = match &spec.sets {
             None => None,
             Some(sets) => {
-                let groupings =
-                    spec.groupings.iter().map(|keys| (keys.clone().into_boxed_slice(), next(self))).collect();
-                Some(self.grouping_sets(child, spec, sets, groupings)?)
+                let groupings = spec
+                    .grouping_calls
+                    .iter()
+                    .map(|keys| (keys.clone().into_boxed_slice(), next(self)))
+                    .collect();
+                Some(self.compile_grouping_sets(child, spec, sets, groupings)?)
             }
         };
         if spec.sets.is_none() {
             // Without grouping sets every key is grouped by, so GROUPING() is always 0.
-            for _ in &spec.groupings {
+            for _ in &spec.grouping_calls {
                 let slot = next(self);
                 self.frame[slot.index()] = Datum::Int4(0);
             }
         }
         let having = self.compile_filter(&spec.having)?;
-        let aggregation =
-            Aggregation { child, strategy, keys, key_outs, carried, calls, sets, groups: spec.groups };
+        let aggregation = Aggregation {
+            child,
+            strategy,
+            keys,
+            key_output_slots,
+            dependent_columns,
+            calls,
+            sets,
+            estimated_groups: spec.estimated_groups,
+        };
         let id = self.add_node(NodeKind::Aggregate(aggregation));
         self.node_mut(id).filter = having;
         Ok(id)
     }
 
-    fn grouping_sets(
+    fn compile_grouping_sets(
         &mut self,
         child: NodeId,
         spec: &AggregateSpec,
         sets: &[Vec<usize>],
-        groupings: Vec<(Box<[usize]>, Slot)>,
+        grouping_calls: Vec<(Box<[usize]>, Slot)>,
     ) -> PgResult<GroupingSets> {
         let members =
             sets.iter().map(|set| (0..spec.keys.len()).map(|key| set.contains(&key)).collect()).collect();
         let item =
             |key: &usize| SortItem { operator: spec.passes.sort_operators[*key], ..spec.keys[*key].clone() };
-        let mut sorted = Vec::new();
-        for chain in &spec.passes.sorted {
+        let mut sorted_passes = Vec::new();
+        for chain in &spec.passes.sorted_chains {
             let sort = self.sort_keys(child, &Vec::from_iter(chain.keys.iter().map(item)))?;
-            sorted.push(SortedPass { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
+            sorted_passes.push(SortedPass { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
         }
-        Ok(GroupingSets { sets: members, sorted, hashed: spec.passes.hashed.clone(), groupings })
+        Ok(GroupingSets {
+            sets: members,
+            sorted_passes,
+            hashed_sets: spec.passes.hashed_sets.clone(),
+            grouping_calls,
+        })
     }
 
     /// Compiles an aggregate call.
-    pub(super) fn aggregate_call(&mut self, call: &Aggregate, out: Slot) -> PgResult<AggCall> {
+    pub(super) fn compile_aggregate(&mut self, call: &Aggregate, out: Slot) -> PgResult<AggCall> {
         let facts = self.aggregate_info(call.proc_oid, &call.name)?;
         self.compile_aggregate_call(&facts, call, out)
     }
@@ -132,7 +148,7 @@ impl Builder<'_> {
         let mut program = self.compile_all_into(pairs)?;
         let mut order = Vec::new();
         for key in &call.order_by {
-            let slot = match aggregated.iter().position(|arg| crate::equal::same(arg, &key.expr)) {
+            let slot = match aggregated.iter().position(|arg| crate::equal::exprs_equal(arg, &key.expr)) {
                 Some(index) => args.plus(index + 1),
                 None => {
                     let value = self.compile(&key.expr)?;
@@ -147,7 +163,7 @@ impl Builder<'_> {
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 collator: self.sort_collator(&key.expr, key.sort_operator)?,
-                less: self.non_default_less(&crate::planner::path::SortItem {
+                less_function: self.non_default_less(&crate::planner::path::SortItem {
                     expr: key.expr.clone(),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
@@ -157,8 +173,10 @@ impl Builder<'_> {
                 operator: key.sort_operator,
             });
         }
-        let distinct =
-            call.distinct.then(|| self.distinct_order(aggregated, args, &mut order)).transpose()?;
+        let distinct = call
+            .distinct
+            .then(|| self.extend_order_for_distinct(aggregated, args, &mut order))
+            .transpose()?;
         let mut inputs: Vec<Slot> = (0..aggregated.len()).map(|index| args.plus(index + 1)).collect();
         for key in &order {
             if !inputs.contains(&key.slot) {
@@ -166,25 +184,25 @@ impl Builder<'_> {
             }
         }
         let arg_types = &call.arg_types[call.direct_args.min(call.arg_types.len())..];
-        let mut compiled = self.transition(facts, call, arg_types, args, program, out)?;
+        let mut compiled = self.build_call_with_transition(facts, call, arg_types, args, program, out)?;
         compiled.filter = filter;
         compiled.distinct = distinct;
         compiled.order = order;
-        compiled.inputs = inputs.into();
-        compiled.finalizer = self.finalizer(facts, call, &compiled)?;
+        compiled.input_slots = inputs.into();
+        compiled.finalizer = self.compile_finalizer(facts, call, &compiled)?;
         Ok(compiled)
     }
 
     fn aggregate_info(&self, proc: Oid, name: &str) -> PgResult<std::sync::Arc<AggregateInfo>> {
         self.ctx
             .catalog
-            .aggregate(proc)?
+            .aggregate_info(proc)?
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for aggregate {name}")))
     }
 
     /// Extends the sort order of a DISTINCT aggregate to all its arguments, after its ORDER BY keys. Returns the
     /// equality of each argument.
-    fn distinct_order(
+    fn extend_order_for_distinct(
         &self,
         args: &[Expr],
         first: Slot,
@@ -200,53 +218,53 @@ impl Builder<'_> {
                     descending: false,
                     nulls_first: false,
                     collator: self.sort_collator(arg, 0)?,
-                    less: None,
+                    less_function: None,
                     expr: arg.clone(),
                     operator: 0,
                 });
             }
         }
-        args.iter().map(|arg| self.equality_for(arg)).collect()
+        args.iter().map(|arg| self.value_equality(arg)).collect()
     }
 
-    fn transition(
+    fn build_call_with_transition(
         &mut self,
         facts: &AggregateInfo,
         call: &Aggregate,
         arg_types: &[Oid],
-        args: Slot,
+        state_slot: Slot,
         program: Program,
         out: Slot,
     ) -> PgResult<AggCall> {
         let state_type = self.state_type(facts, call.ty.type_oid, arg_types)?;
         let (transition, transition_site) = self.transition_function(
-            (&facts.transition, facts.transition_proc),
+            (&facts.transition_symbol, facts.transition_proc),
             &call.name,
             state_type,
             arg_types,
             call.input_collation,
         )?;
-        let initial = match &facts.initial {
+        let initial_state = match &facts.initial_value {
             Some(text) => io::input(state_type, -1, text, self.ctx.env)?,
             None => Datum::Null,
         };
         Ok(AggCall {
             filter: None,
             program,
-            args,
-            count: (call.args.len() - call.direct_args) as u16,
+            state_slot,
+            arg_count: (call.args.len() - call.direct_args) as u16,
             transition,
             strict: facts.transition_strict,
-            initial,
+            initial_state,
             state_type,
             transition_site,
             finalizer: None,
             inverse: None,
             distinct: None,
             order: Vec::new(),
-            collated: !self.is_by_code_point(call.input_collation),
-            hypothetical: facts.kind == 'h',
-            inputs: Box::default(),
+            uses_collation: !self.orders_by_code_point(call.input_collation),
+            is_hypothetical: facts.kind == 'h',
+            input_slots: Box::default(),
             out,
             result_type: call.ty.type_oid,
             expr: Expr::Aggregate(Box::new(call.clone())),
@@ -258,7 +276,7 @@ impl Builder<'_> {
         let first = arg_types.first().copied().unwrap_or(result);
         Ok(match facts.transition_type {
             declared if !redoubt_analyze::is_polymorphic(declared) => declared,
-            _ if facts.finalizer.is_none() => result,
+            _ if facts.final_symbol.is_none() => result,
             types::ANYARRAY | types::ANYCOMPATIBLEARRAY => {
                 self.ctx.catalog.array_type(first)?.unwrap_or(first)
             }
@@ -273,15 +291,15 @@ impl Builder<'_> {
         state_type: Oid,
         arg_types: &[Oid],
         collation: Oid,
-    ) -> PgResult<(Transition, SiteId)> {
+    ) -> PgResult<(Transition, CallSiteId)> {
         let mut site_types = arg_types.to_vec();
-        let transition = match library::transition(source) {
+        let transition = match library::transition_function(source) {
             Some(function) => Transition::State(function),
             None => {
                 let function = self
                     .ctx
                     .catalog
-                    .function(source)
+                    .internal_function(source)
                     .ok_or_else(|| PgError::unsupported(format!("aggregate function {name}")))?;
                 site_types.insert(0, state_type);
                 Transition::Scalar(function)
@@ -299,25 +317,25 @@ impl Builder<'_> {
         Ok((transition, site))
     }
 
-    fn finalizer(
+    fn compile_finalizer(
         &mut self,
         facts: &AggregateInfo,
         call: &Aggregate,
         compiled: &AggCall,
     ) -> PgResult<Option<Finalizer>> {
-        let Some(source) = &facts.finalizer else { return Ok(None) };
+        let Some(source) = &facts.final_symbol else { return Ok(None) };
         let direct = &call.args[..call.direct_args];
         let extra = if facts.final_extra { call.args.len() - call.direct_args } else { 0 };
-        let args = self.new_slots(1 + direct.len() + extra);
+        let state_slot = self.new_slots(1 + direct.len() + extra);
         let pairs: Vec<(&Expr, Slot)> =
-            direct.iter().enumerate().map(|(index, arg)| (arg, args.plus(index + 1))).collect();
+            direct.iter().enumerate().map(|(index, arg)| (arg, state_slot.plus(index + 1))).collect();
         let direct_program = self.compile_all_into(pairs)?;
         let function = match library::final_function(source) {
             Some(function) => FinalFunction::State(function),
             None => FinalFunction::Scalar(
                 self.ctx
                     .catalog
-                    .function(source)
+                    .internal_function(source)
                     .ok_or_else(|| PgError::unsupported(format!("aggregate function {}", call.name)))?,
             ),
         };
@@ -340,16 +358,16 @@ impl Builder<'_> {
         Ok(Some(Finalizer {
             function,
             strict: facts.final_strict,
-            direct: direct_program,
-            args,
-            count: (direct.len() + extra) as u16,
+            direct_args_program: direct_program,
+            state_slot,
+            extra_arg_count: (direct.len() + extra) as u16,
             site,
         }))
     }
 
     /// Compiles an aggregate that is used as a window function. `moves` says that the start of the frame moves, so that
     /// rows leave it.
-    pub(super) fn window_aggregate(
+    pub(super) fn compile_window_aggregate(
         &mut self,
         call: &WindowFunc,
         out: Slot,
@@ -374,12 +392,12 @@ impl Builder<'_> {
         let facts = self.aggregate_info(call.proc_oid, &call.name)?;
         // The arguments are computed again when a row leaves the frame.
         let repeatable = !call.args.iter().chain(&call.filter).any(properties::is_volatile);
-        let Some(moving) = facts.moving.as_ref().filter(|_| moves && repeatable) else {
+        let Some(moving) = facts.moving_aggregate.as_ref().filter(|_| moves && repeatable) else {
             return self.compile_aggregate_call(&facts, &aggregate, out);
         };
         let mut compiled = self.compile_aggregate_call(&moving.forward, &aggregate, out)?;
         compiled.inverse = Some(self.transition_function(
-            (&moving.inverse, moving.inverse_proc),
+            (&moving.inverse_symbol, moving.inverse_proc),
             &call.name,
             compiled.state_type,
             &call.arg_types,
@@ -393,7 +411,9 @@ impl Builder<'_> {
 /// DataFusion, which reads the rows again for each grouping set.
 fn has_observable_evaluation(call: &Expr) -> bool {
     properties::is_volatile(call)
-        || visit::any(call, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
+        || visit::any_node(call, &mut |node, _| {
+            visit::direct_calls(node).any(|call| !call.properties.is_native)
+        })
 }
 
 /// Removes and returns the steps of a call that compute its FILTER and, for rows that pass it, its arguments and sort

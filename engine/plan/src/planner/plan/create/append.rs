@@ -33,7 +33,7 @@ impl Builder<'_> {
             return Ok(child);
         }
         let (children, pruning) = match item {
-            Some(item) => self.create_members(level, children, item, joins)?,
+            Some(item) => self.create_member_scans(level, children, item, joins)?,
             None => {
                 (children.iter().map(|child| self.create_plan(level, child)).collect::<PgResult<_>>()?, None)
             }
@@ -42,7 +42,7 @@ impl Builder<'_> {
     }
 
     /// Creates the scans of a FROM item's member tables, and the run-time pruning among them.
-    fn create_members(
+    fn create_member_scans(
         &mut self,
         level: &Level,
         scans: &[Rc<Path>],
@@ -63,10 +63,10 @@ impl Builder<'_> {
         keys: &[SortItem],
         is_disjoint: bool,
     ) -> PgResult<NodeId> {
-        let (inputs, pruning) = self.create_members(level, children, item, &[])?;
-        let (mut slots, mut order) = (Vec::new(), Vec::new());
+        let (inputs, pruning) = self.create_member_scans(level, children, item, &[])?;
+        let (mut key_slots, mut order) = (Vec::new(), Vec::new());
         for (path, &child) in children.iter().zip(&inputs) {
-            let member = path.relids.singleton().filter(|member| self.inherited.contains_key(member));
+            let member = path.relids.singleton().filter(|member| self.child_columns.contains_key(member));
             let own = keys.iter().map(|key| {
                 let expr = match member {
                     Some(member) => self.map_to_member(&key.expr, item, member),
@@ -76,7 +76,7 @@ impl Builder<'_> {
             });
             let own: Vec<SortItem> = own.collect();
             let sorted = self.sort_keys(child, &own)?;
-            slots.push(sorted.iter().map(|key| key.slot).collect());
+            key_slots.push(sorted.iter().map(|key| key.slot).collect());
             if order.is_empty() {
                 order = sorted;
             }
@@ -89,14 +89,14 @@ impl Builder<'_> {
             children: inputs,
             range: item,
             keys: order,
-            slots,
+            key_slots,
             pruning,
         })))
     }
 
     /// Inserts a Result node to compute expressions over the rows of an inheritance tree, as PostgreSQL does. The new
     /// upper node keeps the number `id`.
-    pub(super) fn add_result_above_tree(&mut self, id: NodeId) {
+    pub(super) fn add_result_above_inheritance_scan(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let item = match &node.kind {
             NodeKind::Append { range, .. } => *range,
@@ -106,7 +106,7 @@ impl Builder<'_> {
         // The scans of a partitioned table compute such expressions themselves.
         let is_tree =
             item.is_some_and(|item| !self.is_partitioned(item)) || self.single_child_scans.contains(&id);
-        if !is_tree || !node.project.steps.is_empty() {
+        if !is_tree || !node.projection_program.steps.is_empty() {
             return;
         }
         let estimate = node.estimate;

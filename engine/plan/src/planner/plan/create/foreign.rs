@@ -14,37 +14,39 @@ use redoubt_error::PgResult;
 
 impl Builder<'_> {
     /// Describes a foreign scan, without a remote query.
-    pub(crate) fn foreign_scan(&self, source: ForeignSource) -> PgResult<Box<ForeignScan>> {
-        let (table, modifying_command) = match source {
-            ForeignSource::Table(range) => (Some(self.scan_of(range)?), self.modifying_command(range)),
+    pub(crate) fn new_foreign_scan(&self, source: ForeignSource) -> PgResult<Box<ForeignScan>> {
+        let (table_columns, modifying_command) = match source {
+            ForeignSource::Table(range) => {
+                (Some(self.new_scan_columns(range)?), self.modifying_command(range))
+            }
             _ => (None, None),
         };
-        let relids = source.tables().into_iter().map(|range| self.scanned_table(range)).collect();
-        Ok(Box::new(ForeignScan { source, relids, table, modifying_command, remote: None }))
+        let relids = source.table_ranges().into_iter().map(|range| self.scanned_table(range)).collect();
+        Ok(Box::new(ForeignScan { source, relids, table_columns, modifying_command, remote_query: None }))
     }
 
     pub(super) fn create_remote_scan(&mut self, level: &Level, path: &RemotePath) -> PgResult<NodeId> {
-        let mut scan = self.foreign_scan(path.source.clone())?;
-        let locking = scan.table.as_ref().map(|table| self.locking_clause(level, table.range));
-        let sql = path.sql().text(&locking.unwrap_or_default());
-        let query = scan.remote.insert(self.remote_query(sql)?);
-        query.is_limited = !path.limits.is_empty();
-        let has_column = |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+        let mut scan = self.new_foreign_scan(path.source.clone())?;
+        let locking = scan.table_columns.as_ref().map(|table| self.locking_clause(level, table.range));
+        let sql = path.sql().append_text(&locking.unwrap_or_default());
+        let query = scan.remote_query.insert(self.compile_remote_query(sql)?);
+        query.has_limit = !path.limit_clauses.is_empty();
+        let has_column = |expr: &Expr| visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(_)));
         query.is_plain_scan = matches!(path.source, ForeignSource::Table(_))
             && path.order.is_empty()
             && !query.value_exprs.iter().any(has_column);
         if self.may_recheck_rows && query.value_exprs.iter().any(has_column) {
-            query.recheck = self.clause_filter(&path.pushed_clauses)?;
+            query.recheck = self.compile_clause_filter(&path.pushed_clauses)?;
         }
         let filter = match path.source {
             ForeignSource::Aggregate(range, _) => {
                 for index in 0..path.targets.len() {
-                    let slot = Some(self.column(range, index as i16 + 1));
+                    let slot = Some(self.column_slot(range, index as i16 + 1));
                     query.columns.push(RemoteColumn { range, index, slot });
                 }
                 self.compile_filter(&path.local_having)?
             }
-            _ => self.clause_filter(&path.filter)?,
+            _ => self.compile_clause_filter(&path.filter)?,
         };
         let id = self.add_node(NodeKind::ForeignScan(scan));
         self.node_mut(id).filter = filter;
@@ -57,35 +59,35 @@ impl Builder<'_> {
         let node = self.node_mut(id);
         if node.filter.is_none()
             && let NodeKind::ForeignScan(scan) = &mut node.kind
-            && let Some(query) = scan.remote.as_mut().filter(|query| !query.is_limited)
-            && let Some(text) = query.texts.last_mut()
+            && let Some(query) = scan.remote_query.as_mut().filter(|query| !query.has_limit)
+            && let Some(text) = query.sql_fragments.last_mut()
         {
             text.push_str(" LIMIT 1");
-            query.is_limited = true;
+            query.has_limit = true;
         }
     }
 
     /// Compiles the values of a remote statement.
-    pub(crate) fn remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
-        let Sql { texts, values: mut value_exprs } = sql;
-        let mark = self.subplan_mark();
+    pub(crate) fn compile_remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
+        let Sql { fragments, values: mut value_exprs } = sql;
+        let mark = self.compiled_subplan_count();
         let values = value_exprs.iter().map(|expr| self.compile(expr)).collect::<PgResult<_>>()?;
-        self.name_subplans(&mut value_exprs, mark);
-        let (columns, value_reads) = Default::default();
+        self.replace_sublinks_with_subplans(&mut value_exprs, mark);
+        let (columns, value_input_slots) = Default::default();
         Ok(RemoteQuery {
-            texts,
+            sql_fragments: fragments,
             values,
             value_exprs,
             columns,
             recheck: None,
-            value_reads,
-            is_limited: false,
+            value_input_slots,
+            has_limit: false,
             is_plain_scan: false,
         })
     }
 
     /// The positions of a table's columns that have not been dropped.
-    pub(crate) fn live_columns(&self, range: usize) -> Vec<usize> {
+    pub(crate) fn undropped_columns(&self, range: usize) -> Vec<usize> {
         let RangeKind::Relation { desc, .. } = &self.ranges[range].kind else { return Vec::new() };
         (0..desc.len()).filter(|index| !desc.attrs[*index].dropped).collect()
     }
@@ -99,8 +101,9 @@ impl Builder<'_> {
                 continue;
             }
             let columns = self.fetched_columns(scan, by_range);
-            let Some(query) = &mut scan.remote else { continue };
-            let mut names = Vec::from_iter(columns.iter().map(|it| self.remote_column(it.range, it.index)));
+            let Some(query) = &mut scan.remote_query else { continue };
+            let mut names =
+                Vec::from_iter(columns.iter().map(|it| self.remote_column_name(it.range, it.index)));
             query.columns.extend(columns);
             if scan.modifying_command.is_some() {
                 // Rows of different remote partitions may have the same ctid.
@@ -108,16 +111,16 @@ impl Builder<'_> {
             } else if query.columns.is_empty() {
                 names.push("NULL".into());
             }
-            query.texts[0].insert_str(0, &format!("SELECT {}", names.join(", ")));
+            query.sql_fragments[0].insert_str(0, &format!("SELECT {}", names.join(", ")));
         }
         self.nodes = nodes;
     }
 
     fn fetched_columns(&self, scan: &ForeignScan, by_range: &ColumnsByRange) -> Vec<RemoteColumn> {
         let mut columns = Vec::new();
-        if let Some(table) = &scan.table {
-            let mut indexes = self.live_columns(table.range);
-            if scan.modifying_command.is_none() && table.whole_row.is_none() {
+        if let Some(table) = &scan.table_columns {
+            let mut indexes = self.undropped_columns(table.range);
+            if scan.modifying_command.is_none() && table.whole_row_slot.is_none() {
                 indexes.retain(|index| table.columns.iter().any(|(attno, _)| *attno as usize == index + 1));
             }
             columns.extend(indexes.into_iter().map(|index| RemoteColumn {
@@ -126,7 +129,7 @@ impl Builder<'_> {
                 slot: None,
             }));
         } else if let ForeignSource::Join(..) = scan.source {
-            for range in scan.source.tables() {
+            for range in scan.source.table_ranges() {
                 for &(attno, slot) in
                     by_range.get(&range).into_iter().flatten().filter(|(attno, _)| *attno > 0)
                 {

@@ -1,13 +1,13 @@
 //! Index scan nodes.
 
 use crate::builder::Builder;
-use crate::equal::same;
+use crate::equal::exprs_equal;
 use crate::metadata::{IndexColumn, IndexForm, IndexInfo};
 use crate::node::{Estimate, Filter, NodeId, NodeKind};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
 use crate::scan::{
-    BitmapHeapScan, BitmapIndexScan, Distance, ExactSearch, IndexCondition, IndexScan, IndexTest,
+    BitmapHeapScan, BitmapIndexScan, DistanceOrdering, ExactSearch, IndexCondition, IndexScan, IndexTest,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
@@ -26,49 +26,50 @@ impl Builder<'_> {
             backward,
             fetched_rows,
             index_only,
-            by_distance,
-            unread,
+            distance_order,
+            unneeded_columns,
         } = &path.kind
         else {
             return Err(PgError::internal("not an index scan"));
         };
-        let filter = self.clause_filter(filter)?;
-        let mut tests = self.index_conditions(conditions)?;
+        let filter = self.compile_clause_filter(filter)?;
+        let mut tests = self.compile_index_conditions(conditions)?;
         let (mut distance, mut order_by) = (None, Vec::new());
-        if let Some(order) = by_distance {
-            let (origin, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
+        if let Some(order) = distance_order {
+            let (query_point, type_oid) =
+                (self.compile(&order.query_point)?, order.query_point.ty().type_oid);
             order_by.push(order.distance.clone());
             if let IndexForm::Gist(_) = index.form {
-                distance = Some(Box::new(Distance {
+                distance = Some(Box::new(DistanceOrdering {
                     column: order.column,
                     strategy: order.strategy,
-                    origin,
-                    exact: self.compile(&order.distance)?,
+                    query_point,
+                    exact_distance: self.compile(&order.distance)?,
                 }));
             } else {
-                let test = IndexTest::Compare { strategy: 1, value: origin, type_oid };
-                tests.push(IndexCondition { column: 0, test, following_values: Vec::new() });
+                let test = IndexTest::Compare { strategy: 1, value: query_point, type_oid };
+                tests.push(IndexCondition { column: 0, test, later_column_values: Vec::new() });
             }
         }
-        let mut recheck = self.recheck(conditions)?;
-        if !index.is_ordered() && conditions.iter().all(|condition| condition.derived) {
+        let mut recheck = self.compile_recheck(conditions)?;
+        if !index.is_ordered() && conditions.iter().all(|condition| condition.is_derived) {
             // No recheck is needed, because the filter tests the conditions that these were derived from.
             recheck.program = Filter::default().program;
         }
-        let scan = self.scan_of(*range)?;
+        let scan = self.new_scan_columns(*range)?;
         let id = self.add_node(NodeKind::IndexScan(IndexScan {
             scan,
             index: index.clone(),
             conditions: tests,
             recheck,
-            exact: self.exact_search(index, conditions),
+            exact_search: self.exact_search(index, conditions),
             expected_entries: None,
             backward: *backward,
-            fetched_rows: *fetched_rows,
+            estimated_index_rows: *fetched_rows,
             index_only: *index_only,
             order_by,
             distance,
-            unread: unread.clone(),
+            unneeded_columns: unneeded_columns.clone(),
         }));
         self.node_mut(id).filter = filter;
         Ok(id)
@@ -84,18 +85,24 @@ impl Builder<'_> {
         let child = self.create_bitmap(range, bitmap)?;
         let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)).cloned());
         let recheck = self.compile_filter(&exact)?.unwrap_or_default();
-        let filter = self.clause_filter(filter)?;
-        let scan = self.scan_of(range)?;
-        let exact = match &bitmap.kind {
+        let filter = self.compile_clause_filter(filter)?;
+        let scan = self.new_scan_columns(range)?;
+        let exact_search = match &bitmap.kind {
             BitmapKind::Index { index, conditions }
-                if exact.iter().all(|expr| conditions.iter().any(|own| same(&own.clause.expr, expr))) =>
+                if exact
+                    .iter()
+                    .all(|expr| conditions.iter().any(|own| exprs_equal(&own.clause.expr, expr))) =>
             {
                 self.exact_search(index, conditions)
             }
             _ => None,
         };
-        let id =
-            self.add_node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck, exact }));
+        let id = self.add_node(NodeKind::BitmapHeapScan(BitmapHeapScan {
+            scan,
+            bitmap: child,
+            recheck,
+            exact_search,
+        }));
         self.node_mut(id).filter = filter;
         Ok(id)
     }
@@ -104,27 +111,31 @@ impl Builder<'_> {
         let mut create_all = |parts: &[Rc<BitmapPath>]| -> PgResult<Vec<NodeId>> {
             parts.iter().map(|part| self.create_bitmap(range, part)).collect()
         };
-        let (kind, startup) = match &bitmap.kind {
-            BitmapKind::And(parts) => (NodeKind::BitmapAnd(create_all(parts)?), bitmap.total),
-            BitmapKind::Or(parts) => (NodeKind::BitmapOr(create_all(parts)?), bitmap.total),
+        let (kind, startup_cost) = match &bitmap.kind {
+            BitmapKind::And(parts) => (NodeKind::BitmapAnd(create_all(parts)?), bitmap.total_cost),
+            BitmapKind::Or(parts) => (NodeKind::BitmapOr(create_all(parts)?), bitmap.total_cost),
             BitmapKind::Index { index, conditions } => {
                 let scan = BitmapIndexScan {
-                    relid: self.scan_of(range)?.relid,
+                    relid: self.new_scan_columns(range)?.relid,
                     range,
                     index: index.clone(),
-                    conditions: self.index_conditions(conditions)?,
+                    conditions: self.compile_index_conditions(conditions)?,
                     exprs: conditions.iter().map(|condition| condition.clause.expr.clone()).collect(),
                 };
                 (NodeKind::BitmapIndexScan(scan), 0.0)
             }
         };
         let id = self.add_node(kind);
-        self.node_mut(id).estimate = Estimate { startup, total: bitmap.total, rows: bitmap.rows, width: 0 };
+        self.node_mut(id).estimate =
+            Estimate { startup_cost, total_cost: bitmap.total_cost, rows: bitmap.rows, width: 0 };
         Ok(id)
     }
 
     /// Compiles the values that index columns are compared with.
-    pub(super) fn index_conditions(&mut self, conditions: &[IndexClause]) -> PgResult<Vec<IndexCondition>> {
+    pub(super) fn compile_index_conditions(
+        &mut self,
+        conditions: &[IndexClause],
+    ) -> PgResult<Vec<IndexCondition>> {
         conditions
             .iter()
             .map(|condition| {
@@ -146,12 +157,12 @@ impl Builder<'_> {
                     IndexClauseTest::IsNull => IndexTest::IsNull,
                     IndexClauseTest::NotNull => IndexTest::NotNull,
                 };
-                let following_values = condition
-                    .following_values
+                let later_column_values = condition
+                    .later_column_values
                     .iter()
                     .map(|value| self.compile(value))
                     .collect::<PgResult<_>>()?;
-                Ok(IndexCondition { column: condition.column, test, following_values })
+                Ok(IndexCondition { column: condition.column, test, later_column_values })
             })
             .collect()
     }
@@ -164,19 +175,19 @@ impl Builder<'_> {
             && !is_built_in(index.oid)
             && conditions.iter().all(|own| is_decided_by_key(&index.columns[own.column], own));
         let is_repeatable = |expr: &Expr| {
-            !visit::any(expr, &mut |node, _| {
+            !visit::any_node(expr, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
                     || visit::direct_calls(node)
                         .any(|call| !call.properties.is_native || !call.properties.is_immutable())
             })
         };
-        let is_verified =
+        let verifies_with_recheck =
             self.ctx.settings.verifies_plans && conditions.iter().all(|own| is_repeatable(&own.clause.expr));
-        is_exact.then(|| ExactSearch { columns: Box::default(), is_verified })
+        is_exact.then(|| ExactSearch { columns: Box::default(), verifies_with_recheck })
     }
 
     /// Compiles the index conditions as a filter on the row, for rows found through a lossy or outdated entry.
-    pub(super) fn recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
+    pub(super) fn compile_recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
         let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
         Ok(self.compile_filter(&exprs)?.unwrap_or_default())
     }
@@ -192,7 +203,7 @@ fn is_decided_by_key(column: &IndexColumn, condition: &IndexClause) -> bool {
         _ => true,
     };
     let is_inequality = matches!(condition.test, IndexClauseTest::Compare { strategy: 1 | 2 | 4 | 5, .. });
-    let has_exact_key = match column.class_type {
+    let has_exact_key = match column.opclass_input_type {
         types::BOOL | types::INT2 | types::INT4 | types::INT8 | types::UUID | types::BYTEA => true,
         types::FLOAT4 | types::FLOAT8 | types::NUMERIC => true,
         types::DATE | types::TIME | types::TIMESTAMP | types::TIMESTAMPTZ => true,

@@ -4,11 +4,11 @@ use crate::builder::Builder;
 use crate::join::*;
 use crate::node::{Estimate, NodeId, NodeKind, SortKey};
 use crate::planner::conditions::clause::Clause;
-use crate::planner::conditions::equivalence::key::{EQUAL, LESS, are_directly_comparable};
+use crate::planner::conditions::equivalence::key::{EQUAL_STRATEGY, LESS_STRATEGY, are_directly_comparable};
 use crate::planner::estimate::cost::sort_cost;
 use crate::planner::level::Level;
 use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
-use crate::program::SiteId;
+use crate::program::CallSiteId;
 use crate::slot::SlotSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, RteKind};
@@ -21,10 +21,15 @@ impl Builder<'_> {
     pub(super) fn create_join(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
             PathKind::NestLoop(join) => self.create_nested_loop(level, join),
-            PathKind::Hash { join, keys } => self.create_hash_join(level, join, keys),
-            PathKind::Merge { join, keys, order, sort_outer, sort_inner, materialize } => {
-                self.create_merge_join(level, join, keys, order, (*sort_outer, *sort_inner, *materialize))
-            }
+            PathKind::Hash { join, hash_clauses } => self.create_hash_join(level, join, hash_clauses),
+            PathKind::Merge { join, merge_clauses, order, sort_outer, sort_inner, materialize_inner } => self
+                .create_merge_join(
+                    level,
+                    join,
+                    merge_clauses,
+                    order,
+                    (*sort_outer, *sort_inner, *materialize_inner),
+                ),
             other => Err(PgError::internal(format!("not a join: {other:?}"))),
         }
     }
@@ -40,21 +45,21 @@ impl Builder<'_> {
         // VALUES is evaluated at each scan, but every outer row must see the same rows.
         if let PathKind::Values { range, .. } = join.inner.kind
             && join.inner.required_outer.is_empty()
-            && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
+            && let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[range]].kind
             && rows.iter().flatten().any(properties::is_volatile)
         {
             inner = self.materialize_node(inner, true);
         }
-        let condition = self.clause_filter(&join.clauses)?;
+        let condition = self.compile_clause_filter(&join.clauses)?;
         let id = self.add_node(NodeKind::NestedLoop(NestedLoop {
             outer,
             inner,
-            join: join.join,
+            join_type: join.join_type,
             condition,
-            single_match: join.single_match,
+            stops_at_first_match: join.stops_at_first_match,
             params: SlotSet::new(),
         }));
-        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        self.node_mut(id).filter = self.compile_clause_filter(&join.filter)?;
         Ok(id)
     }
 
@@ -63,13 +68,13 @@ impl Builder<'_> {
         let inner = self.create_plan(level, &join.inner)?;
         let hash = self.add_node(NodeKind::Hash(inner));
         let estimate = self.nodes[inner.index()].estimate;
-        self.nodes[hash.index()].estimate = Estimate { startup: estimate.total, ..estimate };
+        self.nodes[hash.index()].estimate = Estimate { startup_cost: estimate.total_cost, ..estimate };
         let mut hash_keys = Vec::with_capacity(keys.len());
         for clause in keys {
-            let (outer_expr, inner_expr) = key_sides(clause, join)?;
+            let (outer_expr, inner_expr) = outer_and_inner_operands(clause, join)?;
             let equality = clause.equality.as_ref().expect("hash keys are equalities");
             let left_is_outer = clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(true);
-            let declared = equality.types(left_is_outer);
+            let declared = equality.outer_and_inner_types(left_is_outer);
             let outer_type = self.compared_type(declared[0], outer_expr.ty().type_oid)?;
             let inner_type = self.compared_type(declared[1], inner_expr.ty().type_oid)?;
             // The outer operand comes first here, so use the commutator if the clause was written the other way round.
@@ -85,18 +90,18 @@ impl Builder<'_> {
                 inner_type,
             });
         }
-        let condition = self.clause_filter(&join.clauses)?;
+        let condition = self.compile_clause_filter(&join.clauses)?;
         let id = self.add_node(NodeKind::HashJoin(HashJoin {
             outer,
             inner: hash,
-            join: join.join,
+            join_type: join.join_type,
             keys: hash_keys,
-            inner_key_reads: crate::SlotSet::new(),
-            exprs: keys.iter().map(|clause| outer_first(clause, join)).collect(),
+            inner_key_input_slots: crate::SlotSet::new(),
+            key_exprs: keys.iter().map(|clause| with_outer_operand_first(clause, join)).collect(),
             condition,
-            single_match: join.single_match,
+            stops_at_first_match: join.stops_at_first_match,
         }));
-        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        self.node_mut(id).filter = self.compile_clause_filter(&join.filter)?;
         Ok(id)
     }
 
@@ -112,9 +117,9 @@ impl Builder<'_> {
         let mut inner_keys = Vec::with_capacity(keys.len());
         let mut outer_keys = Vec::with_capacity(keys.len());
         for (clause, key) in keys.iter().zip(order) {
-            let (outer_expr, inner_expr) = key_sides(clause, join)?;
+            let (outer_expr, inner_expr) = outer_and_inner_operands(clause, join)?;
             let collation = if self.ctx.catalog.is_pattern_family(key.family)? {
-                collation::C
+                collation::C_OID
             } else {
                 clause.collation()
             };
@@ -122,11 +127,11 @@ impl Builder<'_> {
             inner_keys.push(inner_expr.clone().with_collation(collation));
         }
         if sort_outer {
-            outer = self.sort_by(outer, &outer_keys, order)?;
+            outer = self.create_sort_node(outer, &outer_keys, order)?;
         }
         let mut inner = self.create_plan(level, &join.inner)?;
         if sort_inner {
-            inner = self.sort_by(inner, &inner_keys, order)?;
+            inner = self.create_sort_node(inner, &inner_keys, order)?;
         }
         if materialize {
             let child = inner;
@@ -139,29 +144,29 @@ impl Builder<'_> {
         {
             merge_keys.push(MergeKey {
                 operators: self.merge_operators(clause, join, key.family)?,
-                outer: self.compile(&self.merge_value(outer_expr)?)?,
-                inner: self.compile(&self.merge_value(inner_expr)?)?,
+                outer: self.compile(&self.merge_join_key(outer_expr)?)?,
+                inner: self.compile(&self.merge_join_key(inner_expr)?)?,
                 outer_type: self.base_type(outer_expr.ty().type_oid)?,
                 inner_type: self.base_type(inner_expr.ty().type_oid)?,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
             });
         }
-        let condition = self.clause_filter(&join.clauses)?;
+        let condition = self.compile_clause_filter(&join.clauses)?;
         let id = self.add_node(NodeKind::MergeJoin(MergeJoin {
             outer,
             inner,
-            join: join.join,
+            join_type: join.join_type,
             keys: merge_keys,
-            exprs: keys.iter().map(|clause| outer_first(clause, join)).collect(),
+            key_exprs: keys.iter().map(|clause| with_outer_operand_first(clause, join)).collect(),
             condition,
-            single_match: join.single_match,
+            stops_at_first_match: join.stops_at_first_match,
         }));
-        self.node_mut(id).filter = self.clause_filter(&join.filter)?;
+        self.node_mut(id).filter = self.compile_clause_filter(&join.filter)?;
         Ok(id)
     }
 
-    fn sort_by(&mut self, child: NodeId, exprs: &[Expr], order: &[PathKey]) -> PgResult<NodeId> {
+    fn create_sort_node(&mut self, child: NodeId, exprs: &[Expr], order: &[PathKey]) -> PgResult<NodeId> {
         let mut keys: Vec<SortKey> = Vec::with_capacity(exprs.len());
         for (expr, key) in exprs.iter().zip(order) {
             let slot = self.input_slot(child, expr)?;
@@ -178,7 +183,7 @@ impl Builder<'_> {
                 type_oid,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
-                less: None,
+                less_function: None,
                 collator,
                 expr: expr.clone(),
                 operator: 0,
@@ -187,8 +192,11 @@ impl Builder<'_> {
         let id = self.add_node(NodeKind::Sort { child, keys, bound: None });
         let input = self.nodes[child.index()].estimate;
         let cost = sort_cost(self.ctx.settings, input.rows, input.width, 0.0);
-        self.nodes[id.index()].estimate =
-            Estimate { startup: input.total + cost.startup, total: input.total + cost.total, ..input };
+        self.nodes[id.index()].estimate = Estimate {
+            startup_cost: input.total_cost + cost.startup,
+            total_cost: input.total_cost + cost.total,
+            ..input
+        };
         Ok(id)
     }
 
@@ -198,10 +206,11 @@ impl Builder<'_> {
         clause: &Clause,
         join: &JoinPath,
         family: Oid,
-    ) -> PgResult<Option<[(ScalarFn, SiteId); 2]>> {
+    ) -> PgResult<Option<[(ScalarFn, CallSiteId); 2]>> {
         let equality = clause.equality.as_ref().expect("merge keys are equalities");
-        let types =
-            equality.types(clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(true));
+        let types = equality.outer_and_inner_types(
+            clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(true),
+        );
         if are_directly_comparable(types) {
             return Ok(None);
         }
@@ -209,12 +218,12 @@ impl Builder<'_> {
             let operator = self.ctx.catalog.btree_operator(family, strategy, types[0], types[1])?;
             self.key_comparison_call(operator, types, clause.collation())
         };
-        Ok(Some([test(LESS)?, test(EQUAL)?]))
+        Ok(Some([test(LESS_STRATEGY)?, test(EQUAL_STRATEGY)?]))
     }
 }
 
 /// A join key with its outer operand on the left, as EXPLAIN shows it.
-fn outer_first(clause: &Clause, join: &JoinPath) -> Expr {
+fn with_outer_operand_first(clause: &Clause, join: &JoinPath) -> Expr {
     let mut expr = clause.expr.clone();
     if clause.left_is_outer(&join.outer.relids, &join.inner.relids) == Some(false)
         && let Expr::Call(call) = &mut expr
@@ -225,9 +234,9 @@ fn outer_first(clause: &Clause, join: &JoinPath) -> Expr {
 }
 
 /// The outer and the inner operand of a join key.
-fn key_sides<'c>(clause: &'c Clause, join: &JoinPath) -> PgResult<(&'c Expr, &'c Expr)> {
+fn outer_and_inner_operands<'c>(clause: &'c Clause, join: &JoinPath) -> PgResult<(&'c Expr, &'c Expr)> {
     let (left, right) =
-        clause.sides().ok_or_else(|| PgError::internal("a join key is not a binary operator"))?;
+        clause.operands().ok_or_else(|| PgError::internal("a join key is not a binary operator"))?;
     match clause.left_is_outer(&join.outer.relids, &join.inner.relids) {
         Some(true) => Ok((left, right)),
         Some(false) => Ok((right, left)),

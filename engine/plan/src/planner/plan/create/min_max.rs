@@ -21,20 +21,20 @@ impl Builder<'_> {
     ) -> PgResult<NodeId> {
         let (mut steps, mut shown) = (Vec::new(), Vec::new());
         for (attno, (first, call)) in (1..).zip(firsts.iter().zip(&spec.calls)) {
-            let id = self.first_value(level, first, &call.args[0])?;
-            steps.push(Step::SubPlan { id, out: self.column(spec.range, attno) });
+            let id = self.create_first_value_subplan(level, first, &call.args[0])?;
+            steps.push(Step::SubPlan { id, out: self.column_slot(spec.range, attno) });
             let range = self.add_computed_range(call.args.clone());
             self.ranges[range].kind = RangeKind::SubPlan(id);
             shown.push(self.computed_var(range, 0));
         }
         self.ranges[spec.range].kind = RangeKind::Computed(shown);
         let values = self.add_node(NodeKind::Result { child: None, one_time_filter: None });
-        self.node_mut(values).project = Program { steps: steps.into() };
+        self.node_mut(values).projection_program = Program { steps: steps.into() };
         let Some(having) = self.compile_filter(&spec.having)? else { return Ok(values) };
         // HAVING needs a second node, because a node tests its filter before its projection.
-        let total: f64 = firsts.iter().map(|first| first.total).sum();
+        let total_cost: f64 = firsts.iter().map(|first| first.total_cost).sum();
         self.node_mut(values).estimate =
-            Estimate { startup: total, total, rows: 1.0, width: firsts[0].width };
+            Estimate { startup_cost: total_cost, total_cost, rows: 1.0, width: firsts[0].width };
         let filtered = self.add_node(NodeKind::Result { child: Some(values), one_time_filter: None });
         self.node_mut(filtered).filter = Some(having);
         Ok(filtered)
@@ -42,20 +42,25 @@ impl Builder<'_> {
 
     /// Creates the init plan that returns a value from a path's only row. It runs again when an outer column that it
     /// reads changes.
-    fn first_value(&mut self, level: &Level, first: &Path, value: &Expr) -> PgResult<SubPlanId> {
+    fn create_first_value_subplan(
+        &mut self,
+        level: &Level,
+        first: &Path,
+        value: &Expr,
+    ) -> PgResult<SubPlanId> {
         let (root, slot) = (self.create_plan(level, first)?, self.new_slot());
-        self.project_row(root, vec![(value.clone(), slot)])?;
+        self.add_output_projection(root, vec![(value.clone(), slot)])?;
         let identity = self.new_identity();
         self.subplans.push(SubPlan {
             identity,
             root,
             kind: SubPlanKind::Scalar,
-            external: SlotSet::new(),
-            init: true,
+            external_slots: SlotSet::new(),
+            is_init_plan: true,
             caches_result: false,
-            dependents: Default::default(),
+            dependent_caches: Default::default(),
             is_repeatable: false,
-            assigned_columns: 0,
+            assigned_column_count: 0,
             outer_columns: Vec::new(),
             columns: vec![slot],
             tests: Vec::new(),

@@ -3,7 +3,7 @@
 use super::append::{ColumnsByRange, member_columns, parent_row_mapping};
 use crate::builder::Builder;
 use crate::foreign::ForeignSource;
-use crate::node::{NodeId, NodeKind, SetCall};
+use crate::node::{NodeId, NodeKind, SrfCall};
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
 use crate::program::CallSite;
@@ -24,14 +24,14 @@ impl Builder<'_> {
     pub(super) fn create_scan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
             PathKind::SeqScan { range, clauses } => {
-                let filter = self.clause_filter(clauses)?;
+                let filter = self.compile_clause_filter(clauses)?;
                 let kind = match self.ranges[*range].kind {
                     RangeKind::Relation { relkind: 'f', .. } => {
-                        NodeKind::ForeignScan(self.foreign_scan(ForeignSource::Table(*range))?)
+                        NodeKind::ForeignScan(self.new_foreign_scan(ForeignSource::Table(*range))?)
                     }
                     _ => NodeKind::SeqScan(SeqScan {
-                        sample: self.sample_of(*range)?,
-                        scan: self.scan_of(*range)?,
+                        sample: self.compile_table_sample(*range)?,
+                        scan: self.new_scan_columns(*range)?,
                     }),
                 };
                 let id = self.add_node(kind);
@@ -43,19 +43,19 @@ impl Builder<'_> {
                 self.create_bitmap_scan(*range, bitmap, filter)
             }
             PathKind::TidScan { range, tids, conditions, filter } => {
-                let filter = self.clause_filter(filter)?;
+                let filter = self.compile_clause_filter(filter)?;
                 let mut places = Vec::with_capacity(tids.len());
                 for (tid, test) in tids {
                     places.push((self.compile(tid)?, *test));
                 }
-                let scan = self.scan_of(*range)?;
+                let scan = self.new_scan_columns(*range)?;
                 let mut exprs: Vec<Expr> = conditions.iter().map(|clause| clause.expr.clone()).collect();
                 // An equality from an equivalence class has no fixed operand order.
                 if let Expr::Call(equality) = &mut exprs[0]
                     && !redoubt_version::Behavior::RevisedExplain.is_on()
-                    && conditions[0].pushed_down
+                    && conditions[0].is_pushed_down
                     && conditions[0].relids.len() > 1
-                    && conditions[0].right.contains(*range)
+                    && conditions[0].right_relids.contains(*range)
                 {
                     equality.args.reverse();
                 }
@@ -64,31 +64,31 @@ impl Builder<'_> {
                 Ok(id)
             }
             PathKind::Values { range, clauses } => {
-                let id = self.values_scan(level, *range)?;
+                let id = self.create_values_scan(level, *range)?;
                 self.project_whole_row(id, *range)?;
-                let filter = self.clause_filter(clauses)?;
-                self.filter_after_projection(id, *range, filter)
+                let filter = self.compile_clause_filter(clauses)?;
+                self.set_filter_after_projection(id, *range, filter)
             }
             PathKind::Function { range, clauses } => {
-                let id = self.function_scan(level, *range)?;
+                let id = self.create_function_scan(level, *range)?;
                 self.project_whole_row(id, *range)?;
-                let filter = self.clause_filter(clauses)?;
-                self.filter_after_projection(id, *range, filter)
+                let filter = self.compile_clause_filter(clauses)?;
+                self.set_filter_after_projection(id, *range, filter)
             }
             PathKind::Cte { range, clauses } => {
-                let id = self.cte_scan(*range)?;
+                let id = self.create_cte_scan(*range)?;
                 self.project_whole_row(id, *range)?;
-                let filter = self.clause_filter(clauses)?;
-                self.filter_after_projection(id, *range, filter)
+                let filter = self.compile_clause_filter(clauses)?;
+                self.set_filter_after_projection(id, *range, filter)
             }
             PathKind::Subquery { range, level: inner, sub, clauses } => {
                 let child = self.create_plan(inner, sub)?;
-                self.subquery_columns(child, inner, *range, has_no_upper_steps(sub))?;
+                self.assign_subquery_slots(child, inner, *range, has_no_upper_steps(sub))?;
                 self.project_whole_row(child, *range)?;
                 if clauses.is_empty() && !self.may_recheck_rows {
                     return Ok(child);
                 }
-                let filter = self.clause_filter(clauses)?;
+                let filter = self.compile_clause_filter(clauses)?;
                 let id = self.add_node(NodeKind::SubqueryScan { child, range: *range });
                 self.node_mut(id).filter = filter;
                 Ok(id)
@@ -98,14 +98,14 @@ impl Builder<'_> {
     }
 
     /// Returns the description of a table scan. Its columns are filled in later, when all are known.
-    pub(super) fn scan_of(&self, range: usize) -> PgResult<ScanColumns> {
+    pub(super) fn new_scan_columns(&self, range: usize) -> PgResult<ScanColumns> {
         match self.ranges[range].kind {
             RangeKind::Relation { relid, .. } => Ok(ScanColumns { range, relid, ..Default::default() }),
             _ => Err(PgError::internal("a table scan needs a table")),
         }
     }
 
-    fn sample_of(&mut self, range: usize) -> PgResult<Option<Sample>> {
+    fn compile_table_sample(&mut self, range: usize) -> PgResult<Option<Sample>> {
         let Some(sample) = self.ranges[range].sample.clone() else { return Ok(None) };
         let TableSample { method, args: exprs } = *sample;
         let size = self.compile(&exprs[0])?;
@@ -115,14 +115,14 @@ impl Builder<'_> {
 
     /// Adds a filter on the output columns of a scan node. A whole-row column is computed by the projection, which runs
     /// after the node's filter, so a filter that reads it goes on a new node above.
-    fn filter_after_projection(
+    fn set_filter_after_projection(
         &mut self,
         id: NodeId,
         range: usize,
         filter: Option<crate::node::Filter>,
     ) -> PgResult<NodeId> {
         let reads_row = filter.iter().flat_map(|filter| &filter.exprs).any(|expr| {
-            redoubt_analyze::visit::any(
+            redoubt_analyze::visit::any_node(
                 expr,
                 &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range && var.attno == 0),
             )
@@ -142,23 +142,23 @@ impl Builder<'_> {
             return Ok(());
         }
         let fields: Vec<Expr> = self.ranges[range]
-            .columns
+            .column_types
             .iter()
             .enumerate()
             .map(|(index, ty)| crate::builder::column_var(range, index as i16 + 1, *ty))
             .collect();
         let type_oid = self.row_types.get(&range).copied().unwrap_or(types::RECORD);
         let ty = ColumnType { type_oid, typmod: -1, collation: 0 };
-        let slot = self.column(range, 0);
+        let slot = self.column_slot(range, 0);
         let names = self.ranges[range].column_names.to_vec();
         let program = self.compile_into(&Expr::Row { fields, ty, names }, slot)?;
-        self.node_mut(node).project.append(program);
+        self.node_mut(node).projection_program.append(program);
         Ok(())
     }
 
     /// Assigns slots to a subquery's columns. A plain column of the subquery shares its slot, and anything else is
     /// computed by the subquery's top node. A volatile column is computed for its side effects even if it is not read.
-    fn subquery_columns(
+    fn assign_subquery_slots(
         &mut self,
         child: NodeId,
         level: &Rc<Level>,
@@ -179,13 +179,16 @@ impl Builder<'_> {
                 continue;
             }
             match &entry.expr {
-                Expr::Var(var) if level.locals.contains(var.rt) => {
-                    match (self.columns.get(&(range, attno)), self.columns.get(&(var.rt, var.attno))) {
+                Expr::Var(var) if level.local_ranges.contains(var.rt) => {
+                    match (
+                        self.column_slots.get(&(range, attno)),
+                        self.column_slots.get(&(var.rt, var.attno)),
+                    ) {
                         (None, _) => {
-                            let slot = self.column(var.rt, var.attno);
-                            self.columns.insert((range, attno), slot);
+                            let slot = self.column_slot(var.rt, var.attno);
+                            self.column_slots.insert((range, attno), slot);
                             outputs.extend(
-                                (self.columns.get(&(var.rt, var.attno)) == Some(&slot))
+                                (self.column_slots.get(&(var.rt, var.attno)) == Some(&slot))
                                     .then(|| (entry.expr.clone(), slot)),
                             );
                         }
@@ -193,27 +196,27 @@ impl Builder<'_> {
                     }
                 }
                 _ => {
-                    let slot = self.column(range, attno);
+                    let slot = self.column_slot(range, attno);
                     outputs.push((entry.expr.clone(), slot));
                 }
             }
         }
-        self.project_row(child, outputs)?;
+        self.add_output_projection(child, outputs)?;
         hidden.extend(junk_targets(&level.targets));
-        self.describe_row(child, ProjectionKind::Subquery { range, is_plain }, hidden);
+        self.describe_last_projection(child, ProjectionKind::Subquery { range, is_plain }, hidden);
         Ok(())
     }
 
-    fn values_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
-        let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind else {
+    fn create_values_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
+        let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[range]].kind else {
             return Err(PgError::internal("a values scan needs VALUES"));
         };
         let mut columns = self.referenced_column_slots(range);
-        for index in 0..self.ranges[range].columns.len() {
+        for index in 0..self.ranges[range].column_types.len() {
             if columns.iter().all(|(wanted, _)| *wanted != index)
                 && rows.iter().any(|row| is_volatile(&row[index]))
             {
-                columns.push((index, self.column(range, index as i16 + 1)));
+                columns.push((index, self.column_slot(range, index as i16 + 1)));
             }
         }
         columns.sort_by_key(|(index, _)| *index);
@@ -246,13 +249,13 @@ impl Builder<'_> {
     fn referenced_column_slots(&mut self, range: usize) -> Vec<(usize, Slot)> {
         let used = self.used_columns(range);
         let all = used.contains(&0);
-        (0..self.ranges[range].columns.len())
+        (0..self.ranges[range].column_types.len())
             .filter(|&index| all || used.contains(&(index as i16 + 1)))
-            .map(|index| (index, self.column(range, index as i16 + 1)))
+            .map(|index| (index, self.column_slot(range, index as i16 + 1)))
             .collect()
     }
 
-    fn cte_scan(&mut self, range: usize) -> PgResult<NodeId> {
+    fn create_cte_scan(&mut self, range: usize) -> PgResult<NodeId> {
         let (cte, work_table) = match self.ranges[range].kind {
             RangeKind::Cte(number) => (number, false),
             RangeKind::WorkTable(number) => (number, true),
@@ -260,19 +263,24 @@ impl Builder<'_> {
         };
         let columns = self.referenced_column_slots(range).into();
         let name = self.ranges[range].alias.clone();
-        let work_table_slot = work_table.then(|| self.work_slot(cte));
+        let work_table_slot = work_table.then(|| self.work_table_slot(cte));
         let scan = CteScan { range, cte, columns, name, work_table_slot };
         Ok(self.add_node(if work_table { NodeKind::WorkTableScan(scan) } else { NodeKind::CteScan(scan) }))
     }
 
-    fn function_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
-        let RteKind::Function { functions, with_ordinality } = &level.rtable[self.local_index[range]].kind
+    fn create_function_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
+        let RteKind::Function { functions, with_ordinality } =
+            &level.rtable[self.local_range_indexes[range]].kind
         else {
             return Err(PgError::internal("a function scan needs functions"));
         };
-        if let Some(rows) = functions[0].call.transition_rows() {
-            let (rows, columns) = (self.compile(rows)?, self.referenced_column_slots(range).into());
-            return Ok(self.add_node(NodeKind::TuplestoreScan(TuplestoreScan { range, rows, columns })));
+        if let Some(rows) = functions[0].call.transition_table_param() {
+            let (rows_param, columns) = (self.compile(rows)?, self.referenced_column_slots(range).into());
+            return Ok(self.add_node(NodeKind::TuplestoreScan(TuplestoreScan {
+                range,
+                rows_param,
+                columns,
+            })));
         }
         let wanted: HashMap<usize, Slot> = self.referenced_column_slots(range).into_iter().collect();
         let mut next_column = 0;
@@ -281,7 +289,7 @@ impl Builder<'_> {
             let columns: Box<[Option<Slot>]> = (0..function.columns.len())
                 .map(|index| wanted.get(&(next_column + index)).copied())
                 .collect();
-            let names = &level.rtable[self.local_index[range]].column_names[next_column..];
+            let names = &level.rtable[self.local_range_indexes[range]].column_names[next_column..];
             next_column += function.columns.len();
             let returned = function.call.ty().type_oid;
             let mut info = self.ctx.env.type_info(returned)?;
@@ -289,11 +297,11 @@ impl Builder<'_> {
                 info = self.ctx.env.type_info(domain.basetype)?;
             }
             let first_site = self.call_sites.len();
-            let composite = returned == types::RECORD || info.is_some_and(|info| info.typtype == 'c');
+            let is_composite = returned == types::RECORD || info.is_some_and(|info| info.typtype == 'c');
             let call = match &function.call {
                 Expr::Call(call) if call.returns_set => {
                     let out = self.new_slot();
-                    ScanCall::Set(self.set_call(&function.call, out)?)
+                    ScanCall::SetReturning(self.compile_srf_call(&function.call, out)?)
                 }
                 other => ScanCall::Scalar(self.compile(other)?),
             };
@@ -312,37 +320,37 @@ impl Builder<'_> {
             scan_functions.push(ScanFunction {
                 call,
                 columns,
-                composite,
+                is_composite,
                 expected_types,
                 expr: function.call.clone(),
-                volatile: is_volatile(&function.call),
-                correlated: redoubt_analyze::visit::any(&function.call, &mut |node, _| {
+                is_volatile: is_volatile(&function.call),
+                is_correlated: redoubt_analyze::visit::any_node(&function.call, &mut |node, _| {
                     matches!(node, Expr::Var(_) | Expr::SubLink(_))
                 }),
             });
         }
-        let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
+        let ordinality_slot = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
 
         Ok(self.add_node(NodeKind::FunctionScan(FunctionScan {
             range,
             functions: scan_functions,
-            ordinality,
+            ordinality_slot,
         })))
     }
 
     /// Compiles a call of a set-returning function.
-    pub(super) fn set_call(&mut self, expr: &Expr, out: Slot) -> PgResult<SetCall> {
+    pub(super) fn compile_srf_call(&mut self, expr: &Expr, out: Slot) -> PgResult<SrfCall> {
         let Expr::Call(call) = expr else {
             return Err(PgError::internal("a set-returning call is a call"));
         };
-        let args = self.new_slots(call.args.len());
+        let first_arg = self.new_slots(call.args.len());
         let pairs: Vec<(&Expr, Slot)> =
-            call.args.iter().enumerate().map(|(index, arg)| (arg, args.plus(index))).collect();
+            call.args.iter().enumerate().map(|(index, arg)| (arg, first_arg.plus(index))).collect();
         let program = self.compile_all_into(pairs)?;
         let proc = self.ctx.catalog.proc(call.proc_oid)?;
         let function =
             proc.as_ref().map(|proc| proc.symbol()).or(expr.is_table_func().then_some(&*call.name));
-        let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
+        let function = function.and_then(|symbol| self.ctx.catalog.internal_srf(symbol));
         let site = self.add_call_site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,
@@ -352,11 +360,11 @@ impl Builder<'_> {
             proc_oid: call.proc_oid,
             name: call.name.clone(),
         });
-        Ok(SetCall {
+        Ok(SrfCall {
             function,
             program,
-            args,
-            count: call.args.len() as u16,
+            first_arg,
+            arg_count: call.args.len() as u16,
             strict: call.strict,
             site,
             out,
@@ -365,9 +373,9 @@ impl Builder<'_> {
     }
 
     /// Fills in the output columns of the table scans, after all expressions have been compiled.
-    pub(crate) fn fill_scans(&mut self) {
+    pub(crate) fn fill_scan_columns(&mut self) {
         let mut by_range = ColumnsByRange::new();
-        for (&(range, attno), &slot) in &self.columns {
+        for (&(range, attno), &slot) in &self.column_slots {
             match AttributeKind::from_attno(attno) {
                 AttributeKind::Presence => {}
                 AttributeKind::Column(_) | AttributeKind::WholeRow | AttributeKind::System => {
@@ -384,17 +392,17 @@ impl Builder<'_> {
                 NodeKind::IndexScan(node) => &mut node.scan,
                 NodeKind::BitmapHeapScan(node) => &mut node.scan,
                 NodeKind::TidScan(node) => &mut node.scan,
-                NodeKind::ForeignScan(node) => match &mut node.table {
+                NodeKind::ForeignScan(node) => match &mut node.table_columns {
                     Some(table) => table,
                     None => continue,
                 },
                 _ => continue,
             };
             let own;
-            let columns = match self.inherited.get(&scan.range) {
+            let columns = match self.child_columns.get(&scan.range) {
                 Some(inherited) => {
                     own = member_columns(inherited, scan.range, &by_range);
-                    scan.parent_row = parent_row_mapping(inherited, &by_range);
+                    scan.parent_row_map = parent_row_mapping(inherited, &by_range);
                     &own
                 }
                 None => match by_range.get(&scan.range) {
@@ -403,12 +411,12 @@ impl Builder<'_> {
                 },
             };
             scan.columns = columns.iter().filter(|(attno, _)| *attno > 0).copied().collect();
-            scan.system = columns
+            scan.system_columns = columns
                 .iter()
                 .filter(|(attno, _)| AttributeKind::from_attno(*attno) == AttributeKind::System)
                 .copied()
                 .collect();
-            scan.whole_row = columns.iter().find(|(attno, _)| *attno == 0).map(|(_, slot)| *slot);
+            scan.whole_row_slot = columns.iter().find(|(attno, _)| *attno == 0).map(|(_, slot)| *slot);
             let item = self.ranges[scan.range].parent.unwrap_or(scan.range);
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);
         }
@@ -419,7 +427,7 @@ impl Builder<'_> {
 /// Whether a query level ends with its scans and joins, or is a UNION ALL.
 fn has_no_upper_steps(path: &Path) -> bool {
     if let PathKind::Remote(remote) = &path.kind {
-        return remote.targets.is_empty() && remote.limits.is_empty();
+        return remote.targets.is_empty() && remote.limit_clauses.is_empty();
     }
     !matches!(
         path.kind,

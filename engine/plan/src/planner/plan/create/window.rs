@@ -15,14 +15,14 @@ use redoubt_functions::{ScalarFn, types};
 impl Builder<'_> {
     pub(super) fn create_window(&mut self, level: &Level, sub: &Path, spec: &WindowSpec) -> PgResult<NodeId> {
         let child = self.create_plan(level, sub)?;
-        let partition = self.group_keys(child, &spec.partition)?;
-        let order = self.group_keys(child, &spec.order)?;
+        let partition_keys = self.group_keys(child, &spec.partition)?;
+        let peer_keys = self.group_keys(child, &spec.order)?;
         let order_keys = self.sort_keys(child, &spec.order)?;
-        let in_range = self.in_range(spec)?;
+        let in_range = self.in_range_functions(spec)?;
         let frame = Frame {
             mode: spec.frame.mode,
-            start: self.frame_bound(&spec.frame.start)?,
-            end: self.frame_bound(&spec.frame.end)?,
+            start: self.compile_frame_bound(&spec.frame.start)?,
+            end: self.compile_frame_bound(&spec.frame.end)?,
             exclude: spec.frame.exclude,
             in_range,
         };
@@ -30,8 +30,8 @@ impl Builder<'_> {
             && spec.frame.exclude == FrameExclude::NoOthers;
         let mut calls = Vec::with_capacity(spec.calls.len());
         for (index, call) in spec.calls.iter().enumerate() {
-            let out = self.column(spec.range, index as i16 + 1);
-            calls.push(self.window_call(call, out, moves)?);
+            let out = self.column_slot(spec.range, index as i16 + 1);
+            calls.push(self.compile_window_call(call, out, moves)?);
         }
         let (run_condition, is_top) = (self.compile_filter(&spec.run_conditions)?, spec.is_top);
         let id = self.add_node(NodeKind::Window(WindowAgg {
@@ -40,29 +40,29 @@ impl Builder<'_> {
             run_condition,
             is_top,
             child,
-            partition,
-            partitions: spec.partitions,
-            order,
+            partition_keys,
+            estimated_partitions: spec.estimated_partitions,
+            peer_keys,
             order_keys,
             frame,
             calls,
         }));
-        self.node_mut(id).filter = self.compile_filter(&spec.filter)?;
+        self.node_mut(id).filter = self.compile_filter(&spec.lower_run_conditions)?;
         Ok(id)
     }
 
-    fn frame_bound(&mut self, bound: &FrameBound) -> PgResult<Bound> {
+    fn compile_frame_bound(&mut self, bound: &FrameBound) -> PgResult<CompiledFrameBound> {
         Ok(match bound {
-            FrameBound::UnboundedPreceding => Bound::UnboundedPreceding,
-            FrameBound::CurrentRow => Bound::CurrentRow,
-            FrameBound::UnboundedFollowing => Bound::UnboundedFollowing,
-            FrameBound::Preceding(offset) => Bound::Preceding(self.compile(offset)?),
-            FrameBound::Following(offset) => Bound::Following(self.compile(offset)?),
+            FrameBound::UnboundedPreceding => CompiledFrameBound::UnboundedPreceding,
+            FrameBound::CurrentRow => CompiledFrameBound::CurrentRow,
+            FrameBound::UnboundedFollowing => CompiledFrameBound::UnboundedFollowing,
+            FrameBound::Preceding(offset) => CompiledFrameBound::Preceding(self.compile(offset)?),
+            FrameBound::Following(offset) => CompiledFrameBound::Following(self.compile(offset)?),
         })
     }
 
     /// Returns the `in_range` support functions for a RANGE frame with an offset.
-    fn in_range(&mut self, spec: &WindowSpec) -> PgResult<Option<InRange>> {
+    fn in_range_functions(&mut self, spec: &WindowSpec) -> PgResult<Option<InRangeFunctions>> {
         if spec.frame.mode != FrameMode::Range {
             return Ok(None);
         }
@@ -78,28 +78,29 @@ impl Builder<'_> {
             .order
             .first()
             .ok_or_else(|| PgError::internal("RANGE with an offset is over one ORDER BY column"))?;
-        let args = self.new_slots(5);
+        let first_arg = self.new_slots(5);
         let start = start.map(|offset| self.in_range_function(key, offset)).transpose()?;
         let end = end.map(|offset| self.in_range_function(key, offset)).transpose()?;
-        Ok(Some(InRange { start, end, args }))
+        Ok(Some(InRangeFunctions { start, end, first_arg }))
     }
 
     fn in_range_function(
         &mut self,
         key: &SortItem,
         offset: redoubt_functions::Oid,
-    ) -> PgResult<(ScalarFn, crate::program::SiteId)> {
+    ) -> PgResult<(ScalarFn, crate::program::CallSiteId)> {
         let catalog = self.ctx.catalog;
         let key_type = self.base_type(key.expr.ty().type_oid)?;
         let family = catalog.btree_members(key.operator)?.first().map_or(0, |member| member.family);
-        let source = catalog.in_range(family, key_type, offset)?.ok_or_else(|| {
+        let source = catalog.in_range_symbol(family, key_type, offset)?.ok_or_else(|| {
             PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
                 "RANGE with offset PRECEDING/FOLLOWING is not supported for these column and offset types",
             )
         })?;
-        let function =
-            catalog.function(&source).ok_or_else(|| PgError::unsupported(format!("function {source}")))?;
+        let function = catalog
+            .internal_function(&source)
+            .ok_or_else(|| PgError::unsupported(format!("function {source}")))?;
         let site = self.add_call_site(CallSite {
             arg_types: [key_type, key_type, offset, types::BOOL, types::BOOL].into(),
             result_type: types::BOOL,
@@ -112,26 +113,27 @@ impl Builder<'_> {
         Ok((function, site))
     }
 
-    fn window_call(&mut self, call: &WindowFunc, out: Slot, moves: bool) -> PgResult<WindowCall> {
+    fn compile_window_call(&mut self, call: &WindowFunc, out: Slot, moves: bool) -> PgResult<WindowCall> {
         let expr = Expr::WindowFunc(Box::new(call.clone()));
         let result_type = call.ty.type_oid;
         if call.is_aggregate {
-            let aggregate = Box::new(self.window_aggregate(call, out, moves)?);
+            let aggregate = Box::new(self.compile_window_aggregate(call, out, moves)?);
             let function = WindowFunction::Aggregate(aggregate);
             return Ok(WindowCall { function, out, result_type, expr });
         }
         let unsupported = || PgError::unsupported(format!("window function {}", call.name));
         let proc = self.ctx.catalog.proc(call.proc_oid)?.ok_or_else(unsupported)?;
-        let args = self.new_slots(call.args.len());
-        let each = call.args.iter().enumerate().map(|(index, arg)| self.compile_into(arg, args.plus(index)));
+        let first_arg = self.new_slots(call.args.len());
+        let each =
+            call.args.iter().enumerate().map(|(index, arg)| self.compile_into(arg, first_arg.plus(index)));
         let arg_programs: Box<[Program]> = each.collect::<PgResult<_>>()?;
         let mut program = Program::default();
         arg_programs.iter().for_each(|part| program.append(part.clone()));
-        let count = call.args.len() as u16;
-        let function = match (builtin_window(&proc.source), extension::lookup_symbol(&proc.source)) {
-            (Some(kind), _) => WindowFunction::Builtin { kind, program, arg_programs, args, count },
-            (_, Some(ExtensionSymbol::Window(code))) => {
-                WindowFunction::Extension { code, program, args, count }
+        let arg_count = call.args.len() as u16;
+        let function = match (builtin_window(&proc.prosrc), extension::lookup_symbol(&proc.prosrc)) {
+            (Some(kind), _) => WindowFunction::Builtin { kind, program, arg_programs, first_arg, arg_count },
+            (_, Some(ExtensionSymbol::Window(implementation))) => {
+                WindowFunction::Extension { implementation, program, first_arg, arg_count }
             }
             _ => return Err(unsupported()),
         };

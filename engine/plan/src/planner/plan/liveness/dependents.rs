@@ -8,67 +8,73 @@ use super::{SlotEffects, children};
 use crate::node::{NodeKind, Plan};
 use crate::program::Step;
 use crate::slot::SlotSet;
-use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
+use crate::subplan::{DependentCaches, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
 
 /// Records the subplans that each node calls, whether each subplan caches its result, and which cached results each
 /// node must reset.
-pub(super) fn annotate(plan: &mut Plan, effects: &[Option<SlotEffects>]) {
+pub(super) fn annotate_dependents(plan: &mut Plan, effects: &[Option<SlotEffects>]) {
     if plan.subplans.is_empty() && plan.ctes.is_empty() {
         return;
     }
     for (node, effect) in plan.nodes.iter_mut().zip(effects) {
-        let mut calls = effect.as_ref().map_or_else(Vec::new, |effect| effect.calls.clone());
+        let mut calls = effect.as_ref().map_or_else(Vec::new, |effect| effect.called_subplans.clone());
         while let Some(call) = calls.pop() {
-            calls.extend(left_calls(&plan.subplans[call.index()].kind));
+            calls.extend(left_operand_subplans(&plan.subplans[call.index()].kind));
             node.subplans.push(call);
         }
         node.subplans.sort_unstable_by_key(|call| call.index());
         node.subplans.dedup();
     }
-    let arguments = arguments(plan);
+    let arguments = caller_supplied_slots(plan);
     for (subplan, arguments) in plan.subplans.iter_mut().zip(&arguments) {
         let is_value =
             matches!(subplan.kind, SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. });
-        subplan.caches_result = subplan.init || is_value && arguments.as_ref().is_some_and(SlotSet::is_empty);
+        subplan.caches_result =
+            subplan.is_init_plan || is_value && arguments.as_ref().is_some_and(SlotSet::is_empty);
     }
     for (at, arguments) in arguments.into_iter().enumerate() {
         // The left side of IN is not passed to the subquery.
-        let mut passed = plan.nodes[plan.subplans[at].root.index()].external.clone();
+        let mut passed = plan.nodes[plan.subplans[at].root.index()].external_slots.clone();
         arguments.iter().for_each(|arguments| passed.intersect_with(arguments));
-        plan.subplans[at].dependents = dependents(plan, &passed);
+        plan.subplans[at].dependent_caches = find_dependents(plan, &passed);
     }
     for at in 0..plan.nodes.len() {
-        plan.nodes[at].dependents = dependents(plan, &supplied_by(&plan.nodes[at].kind));
+        plan.nodes[at].dependent_caches =
+            find_dependents(plan, &slots_supplied_by_node(&plan.nodes[at].kind));
     }
 }
 
 /// Returns, for each subplan that a node calls, the slots that it takes from the calling row. Slots that an enclosing
 /// nested loop, recursive union or subquery call provides are not included.
-fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
+fn caller_supplied_slots(plan: &Plan) -> Vec<Option<SlotSet>> {
     let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
     let mut first_suppliers = vec![None; plan.subplans.len()];
     // The nodes to visit, each with its nearest supplier (or its root if there is none) and the slots supplied to it.
     let mut pending = vec![(plan.root, plan.root, SlotSet::new())];
     let roots = plan.subplans.iter().map(|subplan| subplan.root);
-    pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].external.clone())));
+    pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].external_slots.clone())));
     for cte in plan.ctes.iter().flatten() {
         // A data-modifying WITH query is at the top level, where no slots are supplied.
         let is_nested = cte.command == CommandType::Select;
-        pending.push((cte.root, cte.root, if is_nested { cte.external.clone() } else { SlotSet::new() }));
+        pending.push((
+            cte.root,
+            cte.root,
+            if is_nested { cte.external_slots.clone() } else { SlotSet::new() },
+        ));
     }
     while let Some((id, mut supplier, mut supplied)) = pending.pop() {
         let node = &plan.nodes[id.index()];
-        supplied.intersect_with(&node.external);
+        supplied.intersect_with(&node.external_slots);
         for call in &node.subplans {
-            let mut own = plan.subplans[call.index()].external.clone();
+            let mut own = plan.subplans[call.index()].external_slots.clone();
             // Callers under different suppliers may be at different outer rows.
             if *first_suppliers[call.index()].get_or_insert(supplier) == supplier {
                 own.subtract(&supplied);
             }
             arguments[call.index()].get_or_insert_default().union_with(&own);
         }
-        let added = supplied_by(&node.kind);
+        let added = slots_supplied_by_node(&node.kind);
         for child in children(&node.kind) {
             pending.push((child, supplier, supplied.clone()));
             // A supplier's second input reads what its first one has written.
@@ -83,17 +89,17 @@ fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
 
 /// Returns the subplans in the left operand of IN and similar comparisons. They read the row of the node that evaluates
 /// the comparison.
-fn left_calls(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
+fn left_operand_subplans(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
     let steps = match kind {
-        SubPlanKind::Quantified { left, .. }
-        | SubPlanKind::RowCompare { left, .. }
-        | SubPlanKind::HashedAny { left, .. } => &left.steps[..],
+        SubPlanKind::Quantified { left_program, .. }
+        | SubPlanKind::RowCompare { left_program, .. }
+        | SubPlanKind::HashedAny { left_program, .. } => &left_program.steps[..],
         SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. } => &[],
     };
     steps.iter().filter_map(|step| if let Step::SubPlan { id, .. } = step { Some(*id) } else { None })
 }
 
-fn supplied_by(kind: &NodeKind) -> SlotSet {
+fn slots_supplied_by_node(kind: &NodeKind) -> SlotSet {
     match kind {
         NodeKind::NestedLoop(join) => join.params.clone(),
         NodeKind::RecursiveUnion(union) => SlotSet::from_iter([union.work_table_slot]),
@@ -101,18 +107,19 @@ fn supplied_by(kind: &NodeKind) -> SlotSet {
     }
 }
 
-fn dependents(plan: &Plan, slots: &SlotSet) -> Dependents {
-    let mut found = Dependents::default();
+fn find_dependents(plan: &Plan, slots: &SlotSet) -> DependentCaches {
+    let mut found = DependentCaches::default();
     if slots.is_empty() {
         return found;
     }
     for (at, subplan) in (0..).zip(&plan.subplans) {
         let keeps = subplan.caches_result || matches!(subplan.kind, SubPlanKind::HashedAny { .. });
-        if keeps && plan.nodes[subplan.root.index()].external.intersects(slots) {
+        if keeps && plan.nodes[subplan.root.index()].external_slots.intersects(slots) {
             found.subplans.push(SubPlanId(at));
         }
     }
-    let depends = |at: &usize| plan.ctes[*at].as_ref().is_some_and(|cte| cte.external.intersects(slots));
+    let depends =
+        |at: &usize| plan.ctes[*at].as_ref().is_some_and(|cte| cte.external_slots.intersects(slots));
     found.ctes.extend((0..plan.ctes.len()).filter(depends));
     found
 }

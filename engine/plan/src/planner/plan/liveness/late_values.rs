@@ -12,20 +12,21 @@ impl LivenessPass<'_> {
     /// (`deferred_fetches`).
     pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
-        if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
+        if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
             return;
         }
         self.defer_null_tested_columns();
         for at in 0..self.plan.nodes.len() {
             if let NodeKind::Limit(limit) = &self.plan.nodes[at].kind
-                && let (child, None) = (limit.child, &limit.ties)
-                && let (Some(below), None) = (&self.subtree[child.index()], &self.plan.nodes[at].filter)
+                && let (child, None) = (limit.child, &limit.with_ties_keys)
+                && let (Some(below), None) =
+                    (&self.subtree_effects[child.index()], &self.plan.nodes[at].filter)
             {
                 self.plan.nodes[at].deferred_fetches =
                     defer_unread_columns(self.plan, child, &below.reads, false);
             }
         }
-        for (at, effect) in self.effects.iter().enumerate() {
+        for (at, effect) in self.node_effects.iter().enumerate() {
             if let Some(tested) = effect.as_ref().and_then(|effect| effect.filter_reads.as_ref())
                 && self.plan.nodes[at].kind.table_scan_mut().is_some()
             {
@@ -39,13 +40,13 @@ impl LivenessPass<'_> {
     fn defer_null_tested_columns(&mut self) {
         let mut unread = SlotSet::new();
         for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
-            let types = &self.plan.ranges[scan.range].columns;
+            let types = &self.plan.ranges[scan.range].column_types;
             let may_be_long =
                 |attno: i16| builtin_type(types[attno as usize - 1].type_oid).is_none_or(|info| info.len < 0);
             let tested = scan
                 .columns
                 .iter()
-                .filter(|(attno, slot)| self.null_tested.contains(*slot) && may_be_long(*attno));
+                .filter(|(attno, slot)| self.null_tested_slots.contains(*slot) && may_be_long(*attno));
             unread.extend(tested.map(|(_, slot)| *slot));
         }
         if unread.is_empty() {
@@ -53,19 +54,19 @@ impl LivenessPass<'_> {
         }
         self.skips_null_tests = true;
         for at in 0..self.plan.nodes.len() {
-            let phases = self.phases(at);
-            unread.subtract(&phases.producing.reads);
-            unread.subtract(&phases.finishing.reads);
+            let phases = self.phase_effects(at);
+            unread.subtract(&phases.row_production.reads);
+            unread.subtract(&phases.filter_and_projection.reads);
         }
         self.skips_null_tests = false;
         // The output of the top node of a query or subquery is read outside of any node.
         let plan = &mut *self.plan;
         let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
         for root in subqueries.chain(plan.ctes.iter().flatten().map(|cte| cte.root)).chain([plan.root]) {
-            unread.subtract(&plan.nodes[root.index()].live.iter().copied().collect());
+            unread.subtract(&plan.nodes[root.index()].live_slots.iter().copied().collect());
         }
         for scan in plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
-            scan.deferred
+            scan.deferred_slots
                 .extend(scan.columns.iter().map(|(_, slot)| *slot).filter(|slot| unread.contains(*slot)));
         }
     }
@@ -75,11 +76,12 @@ impl LivenessPass<'_> {
 /// of the newly deferred columns.
 fn defer_unread_columns(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
-    if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {
+    if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row_slot.is_none()) {
         let slots = scan.columns.iter().map(|(_, slot)| *slot);
-        let late =
-            Vec::from_iter(slots.filter(|slot| !read.contains(*slot) && !scan.deferred.contains(*slot)));
-        scan.deferred.extend(late.iter().copied());
+        let late = Vec::from_iter(
+            slots.filter(|slot| !read.contains(*slot) && !scan.deferred_slots.contains(*slot)),
+        );
+        scan.deferred_slots.extend(late.iter().copied());
         return late;
     }
     let is_sorted = is_sorted || matches!(kind, NodeKind::Sort { .. });

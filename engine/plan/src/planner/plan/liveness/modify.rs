@@ -8,73 +8,79 @@ use crate::slot::SlotSet;
 use redoubt_analyze::query::CommandType;
 
 impl LivenessPass<'_> {
-    fn router(&mut self, router: &Router, effect: &mut SlotEffects) {
-        self.program(&router.program, effect);
+    fn add_router_effects(&mut self, router: &Router, effect: &mut SlotEffects) {
+        self.add_program_effects(&router.program, effect);
         effect.reads.extend(router.keys.iter().map(|key| key.slot));
         for place in &router.targets {
             if let RouterTarget::Subpartitioned(further) = place {
-                self.router(further, effect);
+                self.add_router_effects(further, effect);
             }
         }
     }
 
-    pub(super) fn modify(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
+    pub(super) fn add_modify_effects(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
         if let Some(routing) = &node.routing {
-            self.router(&routing.router, effect);
+            self.add_router_effects(&routing.router, effect);
             for leaf in &routing.leaves {
-                self.modify(&leaf.node, effect);
-                effect.reads.extend(leaf.input_slots.iter().chain(&leaf.returned).map(|(from, _)| *from));
+                self.add_modify_effects(&leaf.node, effect);
+                effect
+                    .reads
+                    .extend(leaf.input_slots.iter().chain(&leaf.returning_copies).map(|(from, _)| *from));
             }
         }
-        if let Some(tree) = &node.tree {
+        if let Some(tree) = &node.target_tree {
             effect.reads.insert(tree.tableoid);
             for table in &tree.tables {
-                self.modify(&table.node, effect);
-                effect.reads.extend(table.returned.iter().map(|(from, _)| *from));
+                self.add_modify_effects(&table.node, effect);
+                effect.reads.extend(table.returning_copies.iter().map(|(from, _)| *from));
             }
         }
         let attributes = node.write_info.desc.len();
-        effect.reads.extend((0..attributes).map(|at| node.new_row.plus(at)));
+        effect.reads.extend((0..attributes).map(|at| node.new_row.column_slot(at)));
         for row in node.old_row.into_iter().chain([node.new_row]) {
-            effect.writes.extend((0..attributes).map(|at| row.plus(at)));
+            effect.writes.extend((0..attributes).map(|at| row.column_slot(at)));
         }
-        self.row_expressions(node, effect);
+        self.add_row_expression_effects(node, effect);
     }
 
     /// Adds the slot reads and writes of all expressions that one target table evaluates for a row.
-    fn row_expressions(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
+    fn add_row_expression_effects(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
         // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
         let ModifyTable {
-            ctid, assigned, write_info, generated, not_null_virtuals, condition, partition_check, checks, view_checks, policy_checks, indexes,
-            conflict, merge, has_source, returned, returning_system, recheck,
-            child: _, operation: _, relid: _, range: _, new_row: _, old_row: _, root_write_info: _, reads_earlier_rows: _, indexed: _,
-            referenceable: _, unread: _, returning: _, sets_tag: _, tree: _, error_columns: _, routing: _,
+            ctid, assigned_columns, write_info, generated_columns_program, not_null_virtual_columns, copy_condition, partition_check, checks, view_checks, policy_checks, indexes,
+            on_conflict, merge_clauses, source_row_test, returning_slots, returning_system_columns, recheck,
+            child: _, operation: _, relid: _, range: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, is_column_indexed: _,
+            is_column_referenceable: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_columns: _, routing: _,
         } = node;
-        effect.reads.extend(assigned.iter().map(|(_, slot)| *slot).chain(*ctid).chain(recheck.slots()));
-        effect.writes.extend(returning_system.iter().map(|(_, slot)| *slot).chain(returned.written()));
-        not_null_virtuals
+        effect
+            .reads
+            .extend(assigned_columns.iter().map(|(_, slot)| *slot).chain(*ctid).chain(recheck.slots()));
+        effect.writes.extend(
+            returning_system_columns.iter().map(|(_, slot)| *slot).chain(returning_slots.written_slots()),
+        );
+        not_null_virtual_columns
             .iter()
             .map(|(_, value)| value)
-            .chain(has_source)
-            .for_each(|value| self.value(value, effect));
-        for when in merge {
-            when.condition.iter().for_each(|condition| self.value(condition, effect));
-            self.program(&when.set, effect);
+            .chain(source_row_test)
+            .for_each(|value| self.add_value_effects(value, effect));
+        for when in merge_clauses {
+            when.condition.iter().for_each(|condition| self.add_value_effects(condition, effect));
+            self.add_program_effects(&when.assignment_program, effect);
         }
-        self.program(generated, effect);
-        condition.iter().chain(partition_check).for_each(|value| self.value(value, effect));
-        policy_checks.iter().for_each(|check| self.value(&check.condition, effect));
-        checks.iter().chain(view_checks).for_each(|(_, value)| self.value(value, effect));
+        self.add_program_effects(generated_columns_program, effect);
+        copy_condition.iter().chain(partition_check).for_each(|value| self.add_value_effects(value, effect));
+        policy_checks.iter().for_each(|check| self.add_value_effects(&check.condition, effect));
+        checks.iter().chain(view_checks).for_each(|(_, value)| self.add_value_effects(value, effect));
         for index in indexes {
-            self.program(&index.program, effect);
-            index.predicate.iter().for_each(|value| self.value(value, effect));
+            self.add_program_effects(&index.program, effect);
+            index.predicate.iter().for_each(|value| self.add_value_effects(value, effect));
         }
-        if let Some(update) = conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
-            effect.writes.extend((0..write_info.desc.len()).map(|at| update.excluded.plus(at)));
-            effect.writes.extend(update.system.iter().map(|(_, slot)| *slot));
-            self.filter(&update.condition, effect);
-            self.program(&update.set, effect);
+        if let Some(update) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
+            effect.writes.extend((0..write_info.desc.len()).map(|at| update.excluded.column_slot(at)));
+            effect.writes.extend(update.system_columns.iter().map(|(_, slot)| *slot));
+            self.add_filter_effects(&update.condition, effect);
+            self.add_program_effects(&update.assignment_program, effect);
         }
     }
 
@@ -85,20 +91,24 @@ impl LivenessPass<'_> {
             return;
         }
         let mut all = SlotEffects::default();
-        self.row_expressions(root, &mut all);
-        self.program(returning, &mut all);
-        all.reads.extend(root.returned.new.iter().map(|(from, _)| *from));
-        let Some(tree) = &mut root.tree else {
-            root.unread = unread_attributes(root, &all.reads);
+        self.add_row_expression_effects(root, &mut all);
+        self.add_program_effects(returning, &mut all);
+        all.reads.extend(root.returning_slots.new.iter().map(|(from, _)| *from));
+        let Some(tree) = &mut root.target_tree else {
+            root.is_column_unread = unread_attributes(root, &all.reads);
             return;
         };
         for table in &mut tree.tables {
             let mut own = SlotEffects::default();
-            self.row_expressions(&table.node, &mut own);
+            self.add_row_expression_effects(&table.node, &mut own);
             own.reads.extend(
-                table.returned.iter().filter(|(_, to)| all.reads.contains(*to)).map(|(from, _)| *from),
+                table
+                    .returning_copies
+                    .iter()
+                    .filter(|(_, to)| all.reads.contains(*to))
+                    .map(|(from, _)| *from),
             );
-            table.node.unread = unread_attributes(&table.node, &own.reads);
+            table.node.is_column_unread = unread_attributes(&table.node, &own.reads);
         }
     }
 }
@@ -109,9 +119,13 @@ fn unread_attributes(node: &ModifyTable, reads: &SlotSet) -> Vec<bool> {
         return Vec::new();
     }
     Vec::from_iter(node.write_info.desc.attrs.iter().enumerate().map(|(at, column)| {
-        !(node.indexed[at]
+        !(node.is_column_indexed[at]
             || column.generated != 0
-            || node.old_row.into_iter().chain([node.new_row]).any(|row| reads.contains(row.plus(at)))
-            || node.assigned.iter().chain(&node.returned.old).any(|(attno, _)| *attno == at as i16 + 1))
+            || node.old_row.into_iter().chain([node.new_row]).any(|row| reads.contains(row.column_slot(at)))
+            || node
+                .assigned_columns
+                .iter()
+                .chain(&node.returning_slots.old)
+                .any(|(attno, _)| *attno == at as i16 + 1))
     }))
 }

@@ -14,16 +14,16 @@ const MIN_SPLIT_COLUMNS: usize = 4;
 impl LivenessPass<'_> {
     /// Reduces the data that scans read. It fills in the columns to decode after the filter, the columns of searches
     /// without a recheck, and the expected number of index entries.
-    pub(super) fn trim_scans(&mut self) {
+    pub(super) fn minimize_scan_reads(&mut self) {
         for at in 0..self.plan.nodes.len() {
-            self.split_columns(at);
+            self.split_columns_at_filter(at);
             match &self.plan.nodes[at].kind {
-                NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) => self.choose_exact_columns(at),
+                NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) => self.choose_exact_search_columns(at),
                 NodeKind::Limit(limit) if limit.offset.is_none() => {
                     let (child, nodes) = (limit.child, &self.plan.nodes);
                     let fraction = nodes[at].estimate.rows / nodes[child.index()].estimate.rows;
                     if fraction < 1.0 {
-                        expect_fraction(self.plan, child, fraction);
+                        record_expected_fraction(self.plan, child, fraction);
                     }
                 }
                 _ => {}
@@ -35,25 +35,26 @@ impl LivenessPass<'_> {
     /// `output_only_slots`.
     pub(super) fn find_output_only_columns(&mut self) {
         let plan = &mut *self.plan;
-        if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::LateValues) {
+        if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
             return;
         }
-        let (Some(all), Some((id, _))) = (&self.subtree[plan.root.index()], plan.result_scan()) else {
+        let (Some(all), Some((id, _))) = (&self.subtree_effects[plan.root.index()], plan.result_scan())
+        else {
             return;
         };
         let Some(scan) = plan.nodes[id.index()].kind.table_scan_mut() else { return };
-        let types = &plan.ranges[scan.range].columns;
-        let result = plan.first_column.index()..plan.first_column.index() + plan.columns.len();
+        let types = &plan.ranges[scan.range].column_types;
+        let result = plan.first_column_slot.index()..plan.first_column_slot.index() + plan.columns.len();
         for &(attno, slot) in &scan.columns {
-            let is_text = types.get(attno as usize - 1).is_some_and(|ty| io::is_verbatim(ty.type_oid));
+            let is_text = types.get(attno as usize - 1).is_some_and(|ty| io::is_raw_string_type(ty.type_oid));
             if is_text && result.contains(&slot.index()) && !all.reads.contains(slot) {
-                scan.output_only.insert(slot);
+                scan.output_only_slots.insert(slot);
             }
         }
     }
 
-    fn split_columns(&mut self, at: usize) {
-        let Some(SlotEffects { filter_reads: Some(tested), .. }) = &self.effects[at] else { return };
+    fn split_columns_at_filter(&mut self, at: usize) {
+        let Some(SlotEffects { filter_reads: Some(tested), .. }) = &self.node_effects[at] else { return };
         let scan = match &mut self.plan.nodes[at].kind {
             NodeKind::SeqScan(node) if node.sample.is_none() => &mut node.scan,
             NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => &mut node.scan,
@@ -62,7 +63,7 @@ impl LivenessPass<'_> {
         };
         let (tested, rest): (Vec<_>, Vec<_>) =
             scan.columns.iter().copied().partition(|(_, slot)| tested.contains(*slot));
-        let types = &self.plan.ranges[scan.range].columns;
+        let types = &self.plan.ranges[scan.range].column_types;
         let is_fixed = |attno: i16| {
             types
                 .get(attno as usize - 1)
@@ -70,37 +71,38 @@ impl LivenessPass<'_> {
                 .is_some_and(|info| info.len > 0)
         };
         if rest.len() >= MIN_SPLIT_COLUMNS || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
-            scan.split = Some(Box::new(SplitColumns { tested: tested.into(), rest: rest.into() }));
+            scan.split_columns =
+                Some(Box::new(SplitColumns { before_filter: tested.into(), after_filter: rest.into() }));
         }
     }
 
-    fn choose_exact_columns(&mut self, at: usize) {
+    fn choose_exact_search_columns(&mut self, at: usize) {
         let node = &mut self.plan.nodes[at];
         let mut kind = std::mem::replace(&mut node.kind, NodeKind::BitmapAnd(Vec::new()));
-        let (filter, project) = (node.filter.take(), std::mem::take(&mut node.project));
+        let (filter, project) = (node.filter.take(), std::mem::take(&mut node.projection_program));
         let (scan, recheck, exact) = match &mut kind {
-            NodeKind::IndexScan(node) => (&node.scan, &node.recheck, &mut node.exact),
-            NodeKind::BitmapHeapScan(node) => (&node.scan, &node.recheck, &mut node.exact),
+            NodeKind::IndexScan(node) => (&node.scan, &node.recheck, &mut node.exact_search),
+            NodeKind::BitmapHeapScan(node) => (&node.scan, &node.recheck, &mut node.exact_search),
             _ => unreachable!("only these have a recheck"),
         };
         if let Some(exact) = exact {
             let (mut tested, mut used) = (SlotEffects::default(), SlotEffects::default());
-            if self.plan.read_only && self.effects[at].is_some() {
-                self.program(&recheck.program, &mut tested);
-                self.filter(&filter, &mut used);
-                self.program(&project, &mut used);
-                used.reads.extend(self.plan.nodes[at].live.iter().copied());
+            if self.plan.read_only && self.node_effects[at].is_some() {
+                self.add_program_effects(&recheck.program, &mut tested);
+                self.add_filter_effects(&filter, &mut used);
+                self.add_program_effects(&project, &mut used);
+                used.reads.extend(self.plan.nodes[at].live_slots.iter().copied());
                 tested.reads.subtract(&used.reads);
             }
             exact.columns = scan
-                .before_filter()
+                .columns_before_filter()
                 .iter()
                 .filter(|(_, slot)| !tested.reads.contains(*slot))
                 .copied()
                 .collect();
         }
         let node = &mut self.plan.nodes[at];
-        (node.kind, node.filter, node.project) = (kind, filter, project);
+        (node.kind, node.filter, node.projection_program) = (kind, filter, project);
     }
 }
 
@@ -111,7 +113,7 @@ impl Plan {
         let mut id = self.root;
         loop {
             match &self.nodes[id.index()].kind {
-                NodeKind::Limit(limit) if limit.ties.is_none() => id = limit.child,
+                NodeKind::Limit(limit) if limit.with_ties_keys.is_none() => id = limit.child,
                 NodeKind::SeqScan(node) if node.sample.is_none() => return Some((id, &node.scan)),
                 NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => {
                     return Some((id, &node.scan));
@@ -126,15 +128,15 @@ impl Plan {
     /// answer stays correct after nodes have been added to the plan.
     #[inline]
     pub fn has_output_only_columns(&self) -> bool {
-        self.result_scan().is_some_and(|(_, scan)| !scan.output_only.is_empty())
+        self.result_scan().is_some_and(|(_, scan)| !scan.output_only_slots.is_empty())
     }
 }
 
 /// Records in the index scans below a node that only this fraction of its rows will be read.
-fn expect_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
+fn record_expected_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
     let inputs = match &mut plan.nodes[id.index()].kind {
         NodeKind::IndexScan(scan) => {
-            scan.expected_entries = Some((scan.fetched_rows * fraction).round() as usize);
+            scan.expected_entries = Some((scan.estimated_index_rows * fraction).round() as usize);
             return;
         }
         NodeKind::NestedLoop(join) => vec![join.outer],
@@ -143,5 +145,5 @@ fn expect_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
         NodeKind::MergeAppend(MergeAppend { children, .. }) => children.to_vec(),
         _ => return,
     };
-    inputs.into_iter().for_each(|input| expect_fraction(plan, input, fraction));
+    inputs.into_iter().for_each(|input| record_expected_fraction(plan, input, fraction));
 }

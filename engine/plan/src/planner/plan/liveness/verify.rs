@@ -16,81 +16,81 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
 /// The slots that a node reads and writes, separately for producing a row and for filtering and projecting it.
-pub(super) struct Phases {
+pub(super) struct PhaseEffects {
     /// The slots that the node reads and writes to produce a row from the rows of its inputs.
-    pub producing: SlotEffects,
+    pub row_production: SlotEffects,
     /// The slots that the node's filter and projection read and write.
-    pub finishing: SlotEffects,
+    pub filter_and_projection: SlotEffects,
 }
 
 struct Verifier<'p> {
     plan: &'p Plan,
-    phases: Vec<Phases>,
-    subtrees: &'p [Option<SlotEffects>],
+    phases: Vec<PhaseEffects>,
+    subtree_effects: &'p [Option<SlotEffects>],
     /// The slots whose values depend on a row.
-    variable: SlotSet,
+    row_dependent_slots: SlotSet,
 }
 
 impl LivenessPass<'_> {
     pub(super) fn verify(&mut self) -> PgResult<()> {
-        let phases = Vec::from_iter((0..self.plan.nodes.len()).map(|at| self.phases(at)));
+        let phases = Vec::from_iter((0..self.plan.nodes.len()).map(|at| self.phase_effects(at)));
         let plan = &*self.plan;
-        let mut variable = SlotSet::new();
+        let mut row_dependent_slots = SlotSet::new();
         // The columns of empty relations are never written, and keep their initial NULL.
-        if !plan.nodes.iter().any(|node| is_empty(&node.kind)) {
-            variable.extend(
+        if !plan.nodes.iter().any(|node| replaces_empty_relations(&node.kind)) {
+            row_dependent_slots.extend(
                 plan.column_slots.values().copied().filter(|slot| plan.frame[slot.index()].is_null()),
             );
         }
-        self.effects.iter().flatten().for_each(|effect| variable.union_with(&effect.writes));
-        variable.subtract(self.fixed);
-        let verifier = Verifier { plan, phases, subtrees: &self.subtree, variable };
-        let visible = Vec::from_iter((0..plan.columns.len()).map(|at| plan.first_column.plus(at)));
-        verifier.query(plan.root, &SlotSet::new(), &visible)?;
+        self.node_effects.iter().flatten().for_each(|effect| row_dependent_slots.union_with(&effect.writes));
+        row_dependent_slots.subtract(self.read_only_slots);
+        let verifier = Verifier { plan, phases, subtree_effects: &self.subtree_effects, row_dependent_slots };
+        let visible = Vec::from_iter((0..plan.columns.len()).map(|at| plan.first_column_slot.plus(at)));
+        verifier.check_query_output(plan.root, &SlotSet::new(), &visible)?;
         // The slots that subplans read from outside are checked at the nodes that call them.
         for subplan in &plan.subplans {
-            verifier.query(subplan.root, &subplan.external, &subplan.columns)?;
+            verifier.check_query_output(subplan.root, &subplan.external_slots, &subplan.columns)?;
         }
         for cte in plan.ctes.iter().flatten() {
-            verifier.query(cte.root, &cte.external, &cte.columns)?;
+            verifier.check_query_output(cte.root, &cte.external_slots, &cte.columns)?;
         }
-        order::verify(plan)
+        order::verify_sort_orders(plan)
     }
 
-    pub(super) fn phases(&mut self, at: usize) -> Phases {
-        let (mut producing, mut finishing) = Default::default();
+    pub(super) fn phase_effects(&mut self, at: usize) -> PhaseEffects {
+        let (mut row_production, mut filter_and_projection) = Default::default();
         let node = &mut self.plan.nodes[at];
-        let (filter, project) = (node.filter.clone(), node.project.clone());
+        let (filter, project) = (node.filter.clone(), node.projection_program.clone());
         let kind = std::mem::replace(&mut node.kind, NodeKind::BitmapAnd(Vec::new()));
         if let NodeKind::HashJoin(join) = &kind {
-            join.keys.iter().for_each(|key| self.value(&key.inner, &mut producing));
+            join.keys.iter().for_each(|key| self.add_value_effects(&key.inner, &mut row_production));
         }
-        self.kind_effect(&kind, &mut producing);
+        self.add_node_kind_effects(&kind, &mut row_production);
         self.plan.nodes[at].kind = kind;
-        self.filter(&filter, &mut finishing);
-        self.program(&project, &mut finishing);
-        Phases { producing, finishing }
+        self.add_filter_effects(&filter, &mut filter_and_projection);
+        self.add_program_effects(&project, &mut filter_and_projection);
+        PhaseEffects { row_production, filter_and_projection }
     }
 }
 
 impl Verifier<'_> {
-    fn query(&self, root: NodeId, outer: &SlotSet, columns: &[Slot]) -> PgResult<()> {
-        self.require(root, columns.iter().copied(), &self.supplied_slots(root, outer)?)
+    fn check_query_output(&self, root: NodeId, outer: &SlotSet, columns: &[Slot]) -> PgResult<()> {
+        self.check_slots_supplied(root, columns.iter().copied(), &self.supplied_slots(root, outer)?)
     }
 
     /// Returns the slots that hold valid values once a node has returned a row, given the slots supplied from outside.
     fn supplied_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
-        let (node, Phases { producing, finishing }) =
+        let (node, PhaseEffects { row_production, filter_and_projection }) =
             (&self.plan.nodes[id.index()], &self.phases[id.index()]);
-        let mut slots = self.inputs(id, outer)?;
-        slots.union_with(&producing.writes);
-        self.require(id, producing.reads.iter(), &slots)?;
+        let mut slots = self.input_slots(id, outer)?;
+        slots.union_with(&row_production.writes);
+        self.check_slots_supplied(id, row_production.reads.iter(), &slots)?;
         match &node.kind {
             NodeKind::Aggregate(aggregation) => {
                 slots = outer.clone();
-                slots.union_with(&producing.writes);
-                slots.extend(aggregation.key_outs.iter().copied());
-                slots.extend(aggregation.carried.iter().map(|(_, to)| *to));
+                slots.union_with(&row_production.writes);
+                slots.extend(aggregation.key_output_slots.iter().copied());
+                slots.extend(aggregation.dependent_columns.iter().map(|(_, to)| *to));
             }
             NodeKind::LockRows(locking) => self.check_row_marks(locking.child, &locking.recheck)?,
             NodeKind::ModifyTable(change)
@@ -100,36 +100,36 @@ impl Verifier<'_> {
             }
             _ => {}
         }
-        slots.union_with(&finishing.writes);
-        self.require(id, finishing.reads.iter(), &slots)?;
+        slots.union_with(&filter_and_projection.writes);
+        self.check_slots_supplied(id, filter_and_projection.reads.iter(), &slots)?;
         Ok(slots)
     }
 
     /// Returns the slots that a node's inputs supply to it.
-    fn inputs(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+    fn input_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
-            _ if is_empty(kind) => Ok(self.variable.clone()),
+            _ if replaces_empty_relations(kind) => Ok(self.row_dependent_slots.clone()),
             NodeKind::NestedLoop(join) => {
                 self.supplied_slots(join.inner, &self.supplied_slots(join.outer, outer)?)
             }
             // A bounded sort reads the volatile count that its Limit has computed.
             NodeKind::Limit(limit) => {
                 let mut outer = outer.clone();
-                outer.union_with(&self.phases[id.index()].producing.writes);
+                outer.union_with(&self.phases[id.index()].row_production.writes);
                 let mut all = self.slots_after_buffering(limit.child, &outer)?;
                 all.union_with(&outer);
                 Ok(all)
             }
             NodeKind::Append { .. } | NodeKind::MergeAppend(_) | NodeKind::RecursiveUnion(_) => {
                 let (mut outer, mut common, mut keys) =
-                    (outer.clone(), self.variable.clone(), SlotSet::new());
-                outer.union_with(&self.phases[id.index()].producing.writes);
+                    (outer.clone(), self.row_dependent_slots.clone(), SlotSet::new());
+                outer.union_with(&self.phases[id.index()].row_production.writes);
                 for (at, child) in children(kind).into_iter().enumerate() {
                     let own = self.supplied_slots(child, &outer)?;
                     if let NodeKind::MergeAppend(merge) = kind {
-                        self.require(id, merge.slots[at].iter().copied(), &own)?;
-                        keys.extend(merge.slots[at].iter().copied());
+                        self.check_slots_supplied(id, merge.key_slots[at].iter().copied(), &own)?;
+                        keys.extend(merge.key_slots[at].iter().copied());
                     }
                     common.intersect_with(&own);
                 }
@@ -149,8 +149,8 @@ impl Verifier<'_> {
     /// Returns the slots of a node's row that remain valid after the row is buffered.
     fn slots_after_buffering(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let mut slots = self.supplied_slots(id, outer)?;
-        let mut dropped = self.subtrees[id.index()].as_ref().expect("computed").writes.clone();
-        dropped.subtract(&self.plan.nodes[id.index()].live.iter().copied().collect());
+        let mut dropped = self.subtree_effects[id.index()].as_ref().expect("computed").writes.clone();
+        dropped.subtract(&self.plan.nodes[id.index()].live_slots.iter().copied().collect());
         slots.subtract(&dropped);
         Ok(slots)
     }
@@ -162,7 +162,7 @@ impl Verifier<'_> {
         match kind {
             _ if recheck.marked_range(self.plan, id).is_some() => Ok(()),
             NodeKind::SubqueryScan { child, .. } => self.check_row_marks(*child, recheck),
-            _ if kind.scanned_range().is_some() => Err(invalid(id, "has no row mark")),
+            _ if kind.scanned_range().is_some() => Err(invalid_plan_error(id, "has no row mark")),
             NodeKind::Aggregate(aggregation) if aggregation.calls.is_empty() => {
                 self.check_row_marks(aggregation.child, recheck)
             }
@@ -170,18 +170,19 @@ impl Verifier<'_> {
             | NodeKind::Window(_)
             | NodeKind::Limit(_)
             | NodeKind::SetOp(_)
-            | NodeKind::LockRows(_) => Err(invalid(id, "cannot be rechecked")),
+            | NodeKind::LockRows(_) => Err(invalid_plan_error(id, "cannot be rechecked")),
             _ => children(kind).into_iter().try_for_each(|child| self.check_row_marks(child, recheck)),
         }
     }
 
-    fn require(
+    fn check_slots_supplied(
         &self,
         id: NodeId,
         mut needed: impl Iterator<Item = Slot>,
         supplied: &SlotSet,
     ) -> PgResult<()> {
-        let Some(slot) = needed.find(|slot| self.variable.contains(*slot) && !supplied.contains(*slot))
+        let Some(slot) =
+            needed.find(|slot| self.row_dependent_slots.contains(*slot) && !supplied.contains(*slot))
         else {
             return Ok(());
         };
@@ -190,16 +191,16 @@ impl Verifier<'_> {
             Some((range, attno)) => format!("column {attno} of \"{}\"", self.plan.ranges[*range].alias),
             None => format!("{slot:?}"),
         };
-        Err(invalid(id, &format!("is not supplied with {name}")))
+        Err(invalid_plan_error(id, &format!("is not supplied with {name}")))
     }
 }
 
 /// Whether a node replaces relations that are known to have no rows.
-fn is_empty(kind: &NodeKind) -> bool {
+fn replaces_empty_relations(kind: &NodeKind) -> bool {
     let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
     matches!(kind, NodeKind::Result { child: None, one_time_filter: Some(once) } if once.exprs.iter().any(is_false))
 }
 
-fn invalid(node: NodeId, fault: &str) -> PgError {
+fn invalid_plan_error(node: NodeId, fault: &str) -> PgError {
     PgError::internal(format!("invalid plan: node {} {fault}", node.0))
 }

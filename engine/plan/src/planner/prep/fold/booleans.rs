@@ -9,11 +9,11 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
 use redoubt_functions::{Datum, types};
 
-pub(crate) fn drop_comparisons(condition: &mut Expr) {
+pub(crate) fn simplify_boolean_comparisons(condition: &mut Expr) {
     match condition {
-        Expr::And(_) | Expr::Or(_) => visit::children_mut(condition, &mut drop_comparisons),
+        Expr::And(_) | Expr::Or(_) => visit::for_each_child_mut(condition, &mut simplify_boolean_comparisons),
         Expr::Call(_) => {
-            if let Some(bare) = without_comparison(condition) {
+            if let Some(bare) = simplified_boolean_comparison(condition) {
                 *condition = bare;
             }
         }
@@ -21,7 +21,7 @@ pub(crate) fn drop_comparisons(condition: &mut Expr) {
     }
 }
 
-fn without_comparison(condition: &Expr) -> Option<Expr> {
+fn simplified_boolean_comparison(condition: &Expr) -> Option<Expr> {
     let Expr::Call(call) = condition else { return None };
     let ([operand, Expr::Const { value: Datum::Bool(_), .. }]
     | [Expr::Const { value: Datum::Bool(_), .. }, operand]) = &call.args[..]

@@ -21,7 +21,8 @@ impl Builder<'_> {
         names: &[Arc<str>],
         ty: ColumnType,
     ) -> PgResult<Option<Expr>> {
-        let Some(mut values) = super::constants(fields).filter(|_| self.is_enabled(Rewrite::RowFolding))
+        let Some(mut values) =
+            super::constant_values(fields).filter(|_| self.is_enabled(Rewrite::RowFolding))
         else {
             return Ok(None);
         };
@@ -35,7 +36,7 @@ impl Builder<'_> {
     pub(crate) fn split_output_rows(&self, query: &mut Query) -> PgResult<()> {
         if query.grouping_sets.is_none() {
             for expr in query.target_list.iter_mut().map(|entry| &mut entry.expr).chain(&mut query.having) {
-                self.split_rows(expr)?;
+                self.split_row_constructors(expr)?;
             }
         }
         Ok(())
@@ -43,13 +44,13 @@ impl Builder<'_> {
 
     /// Replaces a field selection from a row constructor by that field, and a NULL test of a row by tests of its
     /// fields. Returns whether anything changed.
-    pub(super) fn split_rows(&self, expr: &mut Expr) -> PgResult<bool> {
+    pub(super) fn split_row_constructors(&self, expr: &mut Expr) -> PgResult<bool> {
         let mut changed = Ok(false);
         visit::rewrite(expr, 0, &mut |node, depth| {
             if depth > 0 || changed.is_err() {
                 return false;
             }
-            match self.without_row(node) {
+            match self.eliminate_row_constructor(node) {
                 Ok(Some(simpler)) => (*node, changed) = (simpler, Ok(true)),
                 Ok(None) => {}
                 Err(error) => changed = Err(error),
@@ -59,7 +60,7 @@ impl Builder<'_> {
         changed
     }
 
-    fn without_row(&self, node: &Expr) -> PgResult<Option<Expr>> {
+    fn eliminate_row_constructor(&self, node: &Expr) -> PgResult<Option<Expr>> {
         let (Expr::FieldSelect { arg: row, .. } | Expr::IsNull { arg: row, row: true, .. }) = node else {
             return Ok(None);
         };
@@ -98,13 +99,16 @@ impl Builder<'_> {
 
 /// Whether the statement has a row constructor that reads no column, and so may become a constant.
 pub(crate) fn has_constant_row(query: &Query) -> bool {
-    visit::any_in_query(query, &mut |node, _| {
-        matches!(node, Expr::Row { .. }) && !visit::any(node, &mut |part, _| matches!(part, Expr::Var(_)))
+    visit::any_node_in_query(query, &mut |node, _| {
+        matches!(node, Expr::Row { .. })
+            && !visit::any_node(node, &mut |part, _| matches!(part, Expr::Var(_)))
     })
 }
 
 /// Folds the selection of a field from a constant row.
 pub(super) fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
-    record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
+    record
+        .field_if_type_matches(at, (ty.type_oid, ty.typmod))
+        .map(|value| Expr::Const { value: value.clone(), ty })
 }

@@ -4,12 +4,12 @@
 //! equal column, and omits constant keys. Slots that the plan equates or copies therefore form one class, and a class
 //! that may be constant or holds a computed value is omitted from both orders.
 
-use super::{children, invalid, is_empty};
+use super::{children, invalid_plan_error, replaces_empty_relations};
 use crate::aggregate::{AggStrategy, Aggregation};
 use crate::join::JoinType;
 use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
 use crate::program::Step;
-use crate::relabel::conversion;
+use crate::relabel::conversion_function;
 use crate::scan::{IndexScan, ScanColumns};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CallForm, Expr};
@@ -25,10 +25,10 @@ struct RequiredOrder {
     input: NodeId,
     keys: Vec<OrderKey>,
     /// Whether equal rows only have to be adjacent, in any order.
-    is_grouping: bool,
+    needs_only_adjacency: bool,
 }
 
-pub(super) fn verify(plan: &Plan) -> PgResult<()> {
+pub(super) fn verify_sort_orders(plan: &Plan) -> PgResult<()> {
     let needs = Vec::from_iter(
         plan.nodes
             .iter()
@@ -36,47 +36,51 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     );
     // Provably empty scans and joins are not in the plan, nor are the equalities that they would have tested. The
     // equalities and the order of a remote query appear only in its text.
-    let is_opaque = |kind: &NodeKind| is_empty(kind) || matches!(kind, NodeKind::ForeignScan(_));
+    let is_opaque =
+        |kind: &NodeKind| replaces_empty_relations(kind) || matches!(kind, NodeKind::ForeignScan(_));
     if needs.is_empty() || plan.nodes.iter().any(|node| is_opaque(&node.kind)) {
         return Ok(());
     }
     let classes = SlotClasses::from_plan(plan);
-    for (node, RequiredOrder { input, keys, is_grouping }) in needs {
+    for (node, RequiredOrder { input, keys, needs_only_adjacency }) in needs {
         // A branch of UNION ALL may compute a key that another copies into the same slot.
-        let computes =
-            plan.nodes[input.index()].project.steps.iter().any(|step| !matches!(step, Step::Copy { .. }));
+        let computes = plan.nodes[input.index()]
+            .projection_program
+            .steps
+            .iter()
+            .any(|step| !matches!(step, Step::Copy { .. }));
         if computes && matches!(node.kind, NodeKind::MergeAppend(_)) {
             continue;
         }
-        let Some(order) = order_of(plan, input) else { continue };
-        let outer = &node.external;
+        let Some(order) = output_order(plan, input) else { continue };
+        let outer = &node.external_slots;
         let (keys, order) = (classes.significant_keys(&keys, outer), classes.significant_keys(&order, outer));
-        let is_met = order.get(..keys.len()).is_some_and(|leading| match is_grouping {
+        let is_met = order.get(..keys.len()).is_some_and(|leading| match needs_only_adjacency {
             true => keys.iter().all(|key| leading.iter().any(|own| own.0 == key.0)),
             false => leading == keys,
         });
         if !is_met {
-            return Err(invalid(input, &format!("is sorted by {order:?}, not by {keys:?}")));
+            return Err(invalid_plan_error(input, &format!("is sorted by {order:?}, not by {keys:?}")));
         }
     }
     Ok(())
 }
 
-fn sort_key(key: &SortKey) -> OrderKey {
+fn to_order_key(key: &SortKey) -> OrderKey {
     (key.slot, key.descending, key.nulls_first)
 }
 
 fn required_orders(kind: &NodeKind) -> Vec<RequiredOrder> {
-    let sorted = |input, keys| RequiredOrder { input, keys, is_grouping: false };
+    let sorted = |input, keys| RequiredOrder { input, keys, needs_only_adjacency: false };
     let grouped = |input, keys: &[GroupKey]| RequiredOrder {
         input,
         keys: keys.iter().map(|key| (key.slot, false, false)).collect(),
-        is_grouping: true,
+        needs_only_adjacency: true,
     };
     match kind {
         NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => vec![grouped(*child, keys)],
         NodeKind::Aggregate(Aggregation { child, keys, sets: Some(sets), .. }) => {
-            let Some(first) = sets.sorted.first() else { return Vec::new() };
+            let Some(first) = sets.sorted_passes.first() else { return Vec::new() };
             let keys = Vec::from_iter(first.keys.iter().map(|key| keys[*key].clone()));
             first.sets.iter().map(|(_, width)| grouped(*child, &keys[..*width])).collect()
         }
@@ -85,11 +89,11 @@ fn required_orders(kind: &NodeKind) -> Vec<RequiredOrder> {
         }
         NodeKind::SetOp(node) if !node.hashed => vec![grouped(node.child, &node.keys)],
         NodeKind::Window(node) => {
-            let peers = [&node.partition[..], &node.order[..]].concat();
-            vec![grouped(node.child, &node.partition), grouped(node.child, &peers)]
+            let peers = [&node.partition_keys[..], &node.peer_keys[..]].concat();
+            vec![grouped(node.child, &node.partition_keys), grouped(node.child, &peers)]
         }
         NodeKind::Sort { child, keys, .. } if keys.iter().any(|key| key.presorted) => {
-            vec![sorted(*child, keys.iter().filter(|key| key.presorted).map(sort_key).collect())]
+            vec![sorted(*child, keys.iter().filter(|key| key.presorted).map(to_order_key).collect())]
         }
         NodeKind::MergeJoin(join) => {
             let plain = join
@@ -111,30 +115,34 @@ fn required_orders(kind: &NodeKind) -> Vec<RequiredOrder> {
                     slots.iter().zip(&node.keys).map(|(slot, key)| (*slot, key.descending, key.nulls_first)),
                 )
             };
-            node.children.iter().zip(&node.slots).map(|(child, slots)| sorted(*child, keys(slots))).collect()
+            node.children
+                .iter()
+                .zip(&node.key_slots)
+                .map(|(child, slots)| sorted(*child, keys(slots)))
+                .collect()
         }
         _ => Vec::new(),
     }
 }
 
 /// Returns the order of a node's rows, or `None` if it has at most one row or an order that slots cannot express.
-fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<OrderKey>> {
+fn output_order(plan: &Plan, id: NodeId) -> Option<Vec<OrderKey>> {
     let kind = &plan.nodes[id.index()].kind;
     match kind {
-        NodeKind::Sort { keys, .. } => Some(keys.iter().map(sort_key).collect()),
-        NodeKind::MergeAppend(node) => Some(node.keys.iter().map(sort_key).collect()),
+        NodeKind::Sort { keys, .. } => Some(keys.iter().map(to_order_key).collect()),
+        NodeKind::MergeAppend(node) => Some(node.keys.iter().map(to_order_key).collect()),
         NodeKind::IndexScan(scan) => index_order(scan),
         NodeKind::FunctionScan(scan) => {
-            Some(Vec::from_iter(scan.ordinality.map(|slot| (slot, false, false))))
+            Some(Vec::from_iter(scan.ordinality_slot.map(|slot| (slot, false, false))))
         }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Plain => None,
-        NodeKind::Aggregate(Aggregation { sets: Some(sets), .. }) if sets.sorted.len() > 1 => {
+        NodeKind::Aggregate(Aggregation { sets: Some(sets), .. }) if sets.sorted_passes.len() > 1 => {
             Some(Vec::new())
         }
-        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => order_of(plan, node.child),
-        NodeKind::SetOp(node) if !node.hashed => order_of(plan, node.child),
-        NodeKind::MergeJoin(join) if !matches!(join.join, JoinType::Right | JoinType::Full) => {
-            order_of(plan, join.outer)
+        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => output_order(plan, node.child),
+        NodeKind::SetOp(node) if !node.hashed => output_order(plan, node.child),
+        NodeKind::MergeJoin(join) if !matches!(join.join_type, JoinType::Right | JoinType::Full) => {
+            output_order(plan, join.outer)
         }
         NodeKind::Result { .. }
         | NodeKind::ProjectSet(_)
@@ -145,13 +153,14 @@ fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<OrderKey>> {
         | NodeKind::Limit(_)
         | NodeKind::Unique { .. }
         | NodeKind::Group { .. }
-        | NodeKind::Window(_) => order_of(plan, *children(kind).first()?),
+        | NodeKind::Window(_) => output_order(plan, *children(kind).first()?),
         _ => Some(Vec::new()),
     }
 }
 
 fn index_order(scan: &IndexScan) -> Option<Vec<OrderKey>> {
-    let columns = &scan.index.columns[..if scan.index.is_ordered() { scan.index.key_columns } else { 0 }];
+    let columns =
+        &scan.index.columns[..if scan.index.is_ordered() { scan.index.key_column_count } else { 0 }];
     if scan.index.predicate.is_some() || columns.iter().any(|column| column.attno == 0) {
         return None;
     }
@@ -166,29 +175,29 @@ fn index_order(scan: &IndexScan) -> Option<Vec<OrderKey>> {
 struct SlotClasses {
     parents: Vec<Slot>,
     /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
-    columns: HashMap<(usize, i16), Slot>,
+    column_slots: HashMap<(usize, i16), Slot>,
     /// Slots that are read from a source or copied, as opposed to computed.
-    plain: SlotSet,
+    uncomputed_slots: SlotSet,
     /// Slots that a condition may restrict to one value.
-    constant: SlotSet,
+    possibly_constant_slots: SlotSet,
 }
 
 impl SlotClasses {
     fn from_plan(plan: &Plan) -> SlotClasses {
         let mut classes = SlotClasses {
             parents: (0..plan.frame.len() as u32).map(Slot).collect(),
-            columns: plan.column_slots.clone(),
-            plain: SlotSet::new(),
-            constant: SlotSet::new(),
+            column_slots: plan.column_slots.clone(),
+            uncomputed_slots: SlotSet::new(),
+            possibly_constant_slots: SlotSet::new(),
         };
         for node in &plan.nodes {
             classes.add_node(&node.kind);
             node.filter.iter().for_each(|filter| classes.add_conditions(&filter.exprs));
             // HAVING may equate the results of aggregates, and does not refer to them by their slots.
             if matches!(node.kind, NodeKind::Aggregate(_)) && node.filter.is_some() {
-                classes.constant.extend(node.live.iter().copied());
+                classes.possibly_constant_slots.extend(node.live_slots.iter().copied());
             }
-            for step in &node.project.steps {
+            for step in &node.projection_program.steps {
                 if let Step::Copy { from, to } = step {
                     classes.add_copy(*from, *to);
                 }
@@ -205,21 +214,26 @@ impl SlotClasses {
             NodeKind::IndexScan(node) => {
                 self.add_scan(&node.scan, &node.recheck.exprs, node.index.predicate.is_some())
             }
-            NodeKind::ValuesScan(node) => self.plain.extend(node.columns.iter().map(|(_, slot)| *slot)),
-            NodeKind::CteScan(node) => self.plain.extend(node.columns.iter().map(|(_, slot)| *slot)),
+            NodeKind::ValuesScan(node) => {
+                self.uncomputed_slots.extend(node.columns.iter().map(|(_, slot)| *slot))
+            }
+            NodeKind::CteScan(node) => {
+                self.uncomputed_slots.extend(node.columns.iter().map(|(_, slot)| *slot))
+            }
             NodeKind::Aggregate(node) => {
-                let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
-                keys.chain(node.carried.iter().copied()).for_each(|(from, to)| self.add_copy(from, to));
+                let keys = node.keys.iter().zip(&node.key_output_slots).map(|(key, out)| (key.slot, *out));
+                keys.chain(node.dependent_columns.iter().copied())
+                    .for_each(|(from, to)| self.add_copy(from, to));
             }
             NodeKind::NestedLoop(join) => {
                 join.condition.iter().for_each(|own| self.add_conditions(&own.exprs))
             }
             NodeKind::HashJoin(join) => {
-                self.add_conditions(&join.exprs);
+                self.add_conditions(&join.key_exprs);
                 join.condition.iter().for_each(|own| self.add_conditions(&own.exprs));
             }
             NodeKind::MergeJoin(join) => {
-                self.add_conditions(&join.exprs);
+                self.add_conditions(&join.key_exprs);
                 join.condition.iter().for_each(|own| self.add_conditions(&own.exprs));
             }
             _ => {}
@@ -230,9 +244,9 @@ impl SlotClasses {
     /// conditions that its predicate implies are not in the plan.
     fn add_scan(&mut self, scan: &ScanColumns, conditions: &[Expr], is_partial: bool) {
         for &(attno, slot) in &scan.columns {
-            self.columns.insert((scan.range, attno), slot);
-            self.plain.insert(slot);
-            self.constant.extend(is_partial.then_some(slot));
+            self.column_slots.insert((scan.range, attno), slot);
+            self.uncomputed_slots.insert(slot);
+            self.possibly_constant_slots.extend(is_partial.then_some(slot));
         }
         self.add_conditions(conditions);
     }
@@ -249,12 +263,12 @@ impl SlotClasses {
                     continue;
                 }
                 if let Some((left, right)) = self.slot_of(left).zip(self.slot_of(right)) {
-                    self.unite(left, right);
+                    self.merge_classes(left, right);
                     continue;
                 }
             }
             visit::visit(condition, 0, &mut |node, _| {
-                self.constant.extend(self.slot_of(node));
+                self.possibly_constant_slots.extend(self.slot_of(node));
                 true
             });
         }
@@ -262,9 +276,11 @@ impl SlotClasses {
 
     fn slot_of(&self, expr: &Expr) -> Option<Slot> {
         match expr {
-            Expr::Var(var) => self.columns.get(&(var.rt, var.attno)).copied(),
+            Expr::Var(var) => self.column_slots.get(&(var.rt, var.attno)).copied(),
             // An integer cast to `oid` is a computed value.
-            Expr::Relabel { arg, ty, .. } if conversion(arg.ty().type_oid, ty.type_oid).is_none() => {
+            Expr::Relabel { arg, ty, .. }
+                if conversion_function(arg.ty().type_oid, ty.type_oid).is_none() =>
+            {
                 self.slot_of(arg)
             }
             _ => None,
@@ -273,17 +289,17 @@ impl SlotClasses {
 
     fn add_copy(&mut self, from: Slot, to: Slot) {
         if from != to {
-            self.plain.insert(to);
-            self.unite(from, to);
+            self.uncomputed_slots.insert(to);
+            self.merge_classes(from, to);
         }
     }
 
-    fn unite(&mut self, one: Slot, other: Slot) {
-        let (one, other) = (self.root(one), self.root(other));
+    fn merge_classes(&mut self, one: Slot, other: Slot) {
+        let (one, other) = (self.find_root(one), self.find_root(other));
         self.parents[one.max(other).index()] = one.min(other);
     }
 
-    fn root(&self, mut slot: Slot) -> Slot {
+    fn find_root(&self, mut slot: Slot) -> Slot {
         while self.parents[slot.index()] != slot {
             slot = self.parents[slot.index()];
         }
@@ -294,12 +310,15 @@ impl SlotClasses {
     /// by the `outer` row are omitted.
     fn significant_keys(&self, order: &[OrderKey], outer: &SlotSet) -> Vec<OrderKey> {
         let is_left_out = |slot: &Slot| {
-            !self.plain.contains(*slot) || self.constant.contains(*slot) || outer.contains(*slot)
+            !self.uncomputed_slots.contains(*slot)
+                || self.possibly_constant_slots.contains(*slot)
+                || outer.contains(*slot)
         };
         let slots = (0..self.parents.len() as u32).map(Slot);
-        let mut skipped: SlotSet = slots.filter(is_left_out).map(|slot| self.root(slot)).collect();
-        let keys =
-            order.iter().map(|&(slot, descending, nulls_first)| (self.root(slot), descending, nulls_first));
+        let mut skipped: SlotSet = slots.filter(is_left_out).map(|slot| self.find_root(slot)).collect();
+        let keys = order
+            .iter()
+            .map(|&(slot, descending, nulls_first)| (self.find_root(slot), descending, nulls_first));
         keys.filter(|key| skipped.insert(key.0)).collect()
     }
 }

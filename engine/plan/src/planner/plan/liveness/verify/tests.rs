@@ -9,34 +9,34 @@ use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_functions::{Datum, types};
 
-const KEY: Slot = Slot(0);
-const MARK: Slot = Slot(1);
-const OTHER: Slot = Slot(2);
+const KEY_SLOT: Slot = Slot(0);
+const ROW_MARK_SLOT: Slot = Slot(1);
+const OTHER_SLOT: Slot = Slot(2);
 
 /// Returns the verifier's result for a chain of nodes over a scan, which is node 0.
-fn verdict(above: Vec<NodeKind>) -> String {
+fn verify_node_chain(above: Vec<NodeKind>) -> String {
     let scan = NodeKind::ValuesScan(ValuesScan {
         range: 0,
         rows: Vec::new(),
-        columns: [(0, KEY), (1, MARK)].into(),
+        columns: [(0, KEY_SLOT), (1, ROW_MARK_SLOT)].into(),
     });
     let node = |kind| PlanNode {
         kind,
         filter: None,
         deferred_fetches: Vec::new(),
-        project: Default::default(),
+        projection_program: Default::default(),
         subplans: Vec::new(),
-        dependents: Default::default(),
-        live: Box::default(),
-        external: SlotSet::new(),
+        dependent_caches: Default::default(),
+        live_slots: Box::default(),
+        external_slots: SlotSet::new(),
         estimate: Default::default(),
-        output: Vec::new(),
+        projections: Vec::new(),
     };
     let range = PlanRange {
         sample: None,
         alias: "v".into(),
         column_names: Vec::new(),
-        columns: Vec::new(),
+        column_types: Vec::new(),
         kind: RangeKind::Values,
         parent: None,
     };
@@ -45,54 +45,54 @@ fn verdict(above: Vec<NodeKind>) -> String {
         root: NodeId(above.len() as u32),
         nodes: [scan].into_iter().chain(above).map(node).collect(),
         frame: vec![Datum::Null; 3],
-        params: Vec::new(),
+        param_slots: Vec::new(),
         call_sites: Vec::new(),
         subplans: Vec::new(),
         ctes: Vec::new(),
         ranges: vec![range],
-        column_slots: [((0, 1), KEY), ((0, 2), MARK)].into(),
+        column_slots: [((0, 1), KEY_SLOT), ((0, 2), ROW_MARK_SLOT)].into(),
         columns: Vec::new(),
-        first_column: KEY,
-        array_caches: 0,
+        first_column_slot: KEY_SLOT,
+        array_cache_count: 0,
         permissions: Vec::new(),
         read_only: false,
         planning_period: None.into(),
-        prunable_partitions: 0,
+        prunable_partition_count: 0,
         is_parameter_sensitive: false,
         has_nonempty_table: false,
         checks_domains: false,
-        has_effects: Default::default(),
+        has_side_effects: Default::default(),
         has_policies: false,
-        tables_of_functions: Vec::new(),
-        row_types: Vec::new(),
+        tables_read_by_functions: Vec::new(),
+        row_type_relations: Vec::new(),
         settings: Default::default(),
         base_types: Default::default(),
-        rewritten: None,
+        rule_products: None,
     };
-    let verified = super::super::annotate(&mut plan, &SlotSet::new(), true);
+    let verified = super::super::annotate_liveness(&mut plan, &SlotSet::new(), true);
     verified.map_or_else(|error| error.message().to_owned(), |()| "valid".into())
 }
 
-fn grouping(strategy: AggStrategy, key_out: Slot) -> NodeKind {
+fn aggregate_node(strategy: AggStrategy, key_out: Slot) -> NodeKind {
     let equality = KeyEquality { type_oid: types::INT4, function: None, collator: None };
     NodeKind::Aggregate(Aggregation {
         child: NodeId(0),
         strategy,
-        keys: vec![GroupKey { slot: KEY, equality, expr: Expr::And(Vec::new()) }],
-        key_outs: vec![key_out],
-        carried: Vec::new(),
+        keys: vec![GroupKey { slot: KEY_SLOT, equality, expr: Expr::And(Vec::new()) }],
+        key_output_slots: vec![key_out],
+        dependent_columns: Vec::new(),
         calls: Vec::new(),
         sets: None,
-        groups: 1.0,
+        estimated_groups: 1.0,
     })
 }
 
-fn locking(child: u32, is_marked: bool) -> NodeKind {
+fn lock_rows_node(child: u32, is_marked: bool) -> NodeKind {
     let mark = is_marked.then(|| SourceMark {
         range: 0,
-        table: MARK,
+        tableoid_slot: ROW_MARK_SLOT,
         row: MarkedRow::Values(Vec::new()),
-        is_searchable: false,
+        may_search_other_rows: false,
     });
     let recheck = Recheck { marks: Vec::from_iter(mark), ..Recheck::default() };
     NodeKind::LockRows(LockRows { child: NodeId(child), locks: Vec::new(), recheck })
@@ -100,19 +100,25 @@ fn locking(child: u32, is_marked: bool) -> NodeKind {
 
 #[test]
 fn a_row_mark_survives_duplicate_removal_but_not_a_grouping() {
-    assert_eq!(verdict(vec![grouping(AggStrategy::Hashed, KEY), locking(1, true)]), "valid");
     assert_eq!(
-        verdict(vec![grouping(AggStrategy::Hashed, OTHER), locking(1, true)]),
+        verify_node_chain(vec![aggregate_node(AggStrategy::Hashed, KEY_SLOT), lock_rows_node(1, true)]),
+        "valid"
+    );
+    assert_eq!(
+        verify_node_chain(vec![aggregate_node(AggStrategy::Hashed, OTHER_SLOT), lock_rows_node(1, true)]),
         "invalid plan: node 2 is not supplied with column 2 of \"v\""
     );
 }
 
 #[test]
 fn a_scan_below_a_lock_needs_a_row_mark() {
-    assert_eq!(verdict(vec![locking(0, false)]), "invalid plan: node 0 has no row mark");
+    assert_eq!(verify_node_chain(vec![lock_rows_node(0, false)]), "invalid plan: node 0 has no row mark");
 }
 
 #[test]
 fn a_sorted_grouping_needs_sorted_input() {
-    assert!(verdict(vec![grouping(AggStrategy::Sorted, OTHER)]).contains("node 0 is sorted by []"));
+    assert!(
+        verify_node_chain(vec![aggregate_node(AggStrategy::Sorted, OTHER_SLOT)])
+            .contains("node 0 is sorted by []")
+    );
 }

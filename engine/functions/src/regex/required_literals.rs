@@ -8,21 +8,21 @@ use crate::text::unicode::CtypeRules;
 use regex_syntax::hir::{ClassUnicode, Look};
 
 /// Consecutive alternations are expanded into at most this many combinations. Each costs an index search.
-const MAX_PRODUCT: usize = 16;
+const MAX_ALTERNATIVE_COMBINATIONS: usize = 16;
 /// A class with more characters than this is treated as any character. The limit is below the size of `\s`, `\d` and
 /// `\w`, which depend on the locale.
 const MAX_CLASS_CHARS: usize = 4;
 /// The maximum number of characters copied before the analysis is abandoned.
-const MAX_WORK: usize = 1 << 20;
+const MAX_COPIED_CHARS: usize = 1 << 20;
 
 /// A simplified, case-insensitive pattern of literal characters and wildcards, derived from a regular expression.
 /// `None` matches any number of any characters, and a space also matches the start or end of a line.
-pub type Outline = Vec<Option<char>>;
+pub type LiteralPattern = Vec<Option<char>>;
 
 /// Simplifies a regular expression to patterns of literal characters and wildcards. Under any collation, every text
 /// that matches the expression fits at least one of the patterns. They constrain only ASCII characters. A malformed
 /// expression gives a pattern that fits everything.
-pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
+pub fn required_literal_patterns(pattern: &str, ignore_case: bool) -> Vec<LiteralPattern> {
     if pattern.len() > LONG_PATTERN_BYTES {
         return match_anything();
     }
@@ -31,10 +31,11 @@ pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
     // Only named and negated classes can be small in one locale and larger in another.
     let depends_on_locale = pattern.contains("[:") || pattern.contains("[^");
     let mut all = Vec::new();
-    for &letters in if depends_on_locale { &locales[..] } else { &locales[..1] } {
-        let tree = parse(pattern, Flags { ignore_case, letters, ..Flags::DEFAULT }).ok();
-        let found =
-            tree.and_then(|tree| Outliner { tree: &tree, work_left: MAX_WORK }.outline_node(tree.root));
+    for &ctype_rules in if depends_on_locale { &locales[..] } else { &locales[..1] } {
+        let tree = parse(pattern, Flags { ignore_case, ctype_rules, ..Flags::DEFAULT }).ok();
+        let found = tree.and_then(|tree| {
+            LiteralExtractor { tree: &tree, remaining_copy_budget: MAX_COPIED_CHARS }.node_patterns(tree.root)
+        });
         let Some(found) = found else { return match_anything() };
         all.extend(found.iter().map(|outline| [&[None], &outline[..], &[None]].concat()));
     }
@@ -43,56 +44,65 @@ pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
     all
 }
 
-struct Outliner<'t> {
+struct LiteralExtractor<'t> {
     tree: &'t Tree,
-    work_left: usize,
+    remaining_copy_budget: usize,
 }
 
-impl Outliner<'_> {
+impl LiteralExtractor<'_> {
     /// Returns the literal patterns that describe exactly the text that a node matches, or `None` if the work limit is
     /// exceeded.
-    fn outline_node(&mut self, id: NodeId) -> Option<Vec<Outline>> {
+    fn node_patterns(&mut self, id: NodeId) -> Option<Vec<LiteralPattern>> {
         let tree = self.tree;
         match &tree.nodes[id] {
-            Node::Class(class) => Some(outline_class(class)),
-            Node::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => Some(vec![vec![Some(' ')]]),
-            Node::Empty | Node::Look(_) | Node::Boundary(_) | Node::Around { .. } => Some(vec![Vec::new()]),
+            Node::Class(class) => Some(class_patterns(class)),
+            Node::Assertion(Look::Start | Look::End | Look::StartLF | Look::EndLF) => {
+                Some(vec![vec![Some(' ')]])
+            }
+            Node::Empty | Node::Assertion(_) | Node::WordBoundary(_) | Node::Lookaround { .. } => {
+                Some(vec![Vec::new()])
+            }
             Node::BackReference(_) | Node::Repeat { min: 0, .. } => Some(match_anything()),
-            Node::Group { node, .. } => self.outline_node(*node),
+            Node::Group { node, .. } => self.node_patterns(*node),
             Node::Repeat { node, .. } => {
-                self.outline_node(*node).and_then(|first| self.cross_product(first, match_anything()))
+                self.node_patterns(*node).and_then(|first| self.cross_product(first, match_anything()))
             }
             Node::Concat(parts) => parts.iter().try_fold(vec![Vec::new()], |heads, part| {
-                self.outline_node(*part).and_then(|tails| self.cross_product(heads, tails))
+                self.node_patterns(*part).and_then(|tails| self.cross_product(heads, tails))
             }),
             Node::Alternation(branches) => branches.iter().try_fold(Vec::new(), |mut all, branch| {
-                all.extend(self.outline_node(*branch)?);
+                all.extend(self.node_patterns(*branch)?);
                 Some(all)
             }),
         }
     }
 
     /// Concatenates each head with each tail.
-    fn cross_product(&mut self, mut heads: Vec<Outline>, mut tails: Vec<Outline>) -> Option<Vec<Outline>> {
-        if heads.len() > 1 && tails.len() > 1 && heads.len() * tails.len() > MAX_PRODUCT {
+    fn cross_product(
+        &mut self,
+        mut heads: Vec<LiteralPattern>,
+        mut tails: Vec<LiteralPattern>,
+    ) -> Option<Vec<LiteralPattern>> {
+        if heads.len() > 1 && tails.len() > 1 && heads.len() * tails.len() > MAX_ALTERNATIVE_COMBINATIONS {
             tails = match_anything();
         }
-        let size = |outlines: &[Outline]| outlines.iter().map(|outline| 1 + outline.len()).sum::<usize>();
-        self.work_left = self.work_left.checked_sub(heads.len() * size(&tails))?;
+        let size =
+            |outlines: &[LiteralPattern]| outlines.iter().map(|outline| 1 + outline.len()).sum::<usize>();
+        self.remaining_copy_budget = self.remaining_copy_budget.checked_sub(heads.len() * size(&tails))?;
         if let [tail] = &tails[..] {
             heads.iter_mut().for_each(|head| head.extend(tail));
             return Some(heads);
         }
-        self.work_left = self.work_left.checked_sub(tails.len() * size(&heads))?;
+        self.remaining_copy_budget = self.remaining_copy_budget.checked_sub(tails.len() * size(&heads))?;
         Some(heads.iter().flat_map(|head| tails.iter().map(|tail| [&head[..], &tail[..]].concat())).collect())
     }
 }
 
-fn match_anything() -> Vec<Outline> {
+fn match_anything() -> Vec<LiteralPattern> {
     vec![vec![None]]
 }
 
-fn outline_class(class: &ClassUnicode) -> Vec<Outline> {
+fn class_patterns(class: &ClassUnicode) -> Vec<LiteralPattern> {
     if !class.is_ascii() {
         return match_anything();
     }

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
-use redoubt_node::log::compression::{MIN_COMPRESSED_BYTES, decompress_batch};
+use redoubt_node::log::compression::{MIN_BYTES_TO_COMPRESS, decompress_batch};
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Append, BatchSummary, DecodeError, Message, NodeId, PackedAppend, RecordBatch, SharedBytes,
+    Append, BatchSummary, CompressedAppend, DecodeError, Message, NodeId, RecordBatch, SharedBytes,
 };
 
 /// The size of the cache of compressed batches, which are kept for segments that are sent the same batch later.
@@ -19,37 +19,37 @@ const MAX_CACHE_BYTES: usize = 64 << 20;
 /// A queue that keeps messages in order while their batches are compressed. Each batch is compressed once for all
 /// segments. The queue's owner does the compression, without holding a lock.
 #[derive(Default)]
-pub(crate) struct PackingQueue {
+pub(crate) struct CompressionQueue {
     /// The queued messages, starting with the first one whose batch is not compressed yet.
-    waiting: VecDeque<(NodeId, Message)>,
+    waiting_messages: VecDeque<(NodeId, Message)>,
     /// The compressed batches, keyed by their first and last LSN. The key is unique because no LSN is reused.
     cache: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
     cached_bytes: usize,
 }
 
-impl PackingQueue {
+impl CompressionQueue {
     /// Returns the message in the form to send, or queues it and returns `None` if it must wait for a batch to be
     /// compressed.
     pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
         let message = self.with_cached_blocks(message);
-        if self.waiting.is_empty() && batch_to_pack(&message).is_none() {
+        if self.waiting_messages.is_empty() && batch_to_compress(&message).is_none() {
             return Some(message);
         }
-        self.waiting.push_back((node, message));
+        self.waiting_messages.push_back((node, message));
         None
     }
 
     /// Removes and returns the next message that is ready to send.
     pub(crate) fn pop(&mut self) -> Option<(NodeId, Message)> {
-        self.waiting.pop_front_if(|(_, message)| batch_to_pack(message).is_none())
+        self.waiting_messages.pop_front_if(|(_, message)| batch_to_compress(message).is_none())
     }
 
     /// Returns the batch that must be compressed before the first queued message can be sent.
-    pub(crate) fn next_batch(&self) -> Option<&RecordBatch> {
-        batch_to_pack(&self.waiting.front()?.1)
+    pub(crate) fn next_batch_to_compress(&self) -> Option<&RecordBatch> {
+        batch_to_compress(&self.waiting_messages.front()?.1)
     }
 
-    pub(crate) fn on_packed(&mut self, batch: &RecordBatch, blocks: SharedBytes) {
+    pub(crate) fn on_compressed(&mut self, batch: &RecordBatch, blocks: SharedBytes) {
         while let Some(oldest) = self.cache.first_entry()
             && self.cached_bytes
                 > if oldest.get().1.strong_count() > 0 { MAX_CACHE_BYTES } else { CACHE_BYTES }
@@ -57,38 +57,43 @@ impl PackingQueue {
             self.cached_bytes -= oldest.remove().0.len();
         }
         self.cached_bytes += blocks.len();
-        let replaced = self.cache.insert(key(batch), (blocks, Arc::downgrade(batch.summary())));
+        let replaced = self.cache.insert(cache_key(batch), (blocks, Arc::downgrade(batch.summary())));
         self.cached_bytes -= replaced.map_or(0, |(blocks, _)| blocks.len());
-        let waiting = std::mem::take(&mut self.waiting).into_iter();
-        self.waiting = waiting.map(|(node, message)| (node, self.with_cached_blocks(message))).collect();
+        let waiting = std::mem::take(&mut self.waiting_messages).into_iter();
+        self.waiting_messages =
+            waiting.map(|(node, message)| (node, self.with_cached_blocks(message))).collect();
     }
 
     fn with_cached_blocks(&self, message: Message) -> Message {
-        match (batch_to_pack(&message).and_then(|batch| self.cache.get(&key(batch))), message) {
+        match (batch_to_compress(&message).and_then(|batch| self.cache.get(&cache_key(batch))), message) {
             (Some((blocks, _)), Message::Append(append)) => {
-                let head = Append { batch: None, ..append };
-                Message::PackedAppend(Box::new(PackedAppend { head, blocks: blocks.clone() }))
+                let header = Append { batch: None, ..append };
+                Message::CompressedAppend(Box::new(CompressedAppend {
+                    header,
+                    compressed_blocks: blocks.clone(),
+                }))
             }
             (_, message) => message,
         }
     }
 }
 
-pub(crate) fn unpack(message: Message) -> Result<Message, DecodeError> {
-    let Message::PackedAppend(packed) = message else { return Ok(message) };
-    let damaged = DecodeError::OutOfRange { field: "packed records", value: packed.blocks.len() as u64 };
+pub(crate) fn decompress_append(message: Message) -> Result<Message, DecodeError> {
+    let Message::CompressedAppend(packed) = message else { return Ok(message) };
+    let damaged =
+        DecodeError::OutOfRange { field: "packed records", value: packed.compressed_blocks.len() as u64 };
     Ok(Message::Append(Append {
-        batch: Some(decompress_batch(packed.blocks).ok_or(damaged)?),
-        ..packed.head
+        batch: Some(decompress_batch(packed.compressed_blocks).ok_or(damaged)?),
+        ..packed.header
     }))
 }
 
-fn batch_to_pack(message: &Message) -> Option<&RecordBatch> {
+fn batch_to_compress(message: &Message) -> Option<&RecordBatch> {
     let Message::Append(append) = message else { return None };
-    append.batch.as_ref().filter(|batch| batch.bytes().len() >= MIN_COMPRESSED_BYTES)
+    append.batch.as_ref().filter(|batch| batch.bytes().len() >= MIN_BYTES_TO_COMPRESS)
 }
 
-fn key(batch: &RecordBatch) -> (Lsn, Lsn) {
+fn cache_key(batch: &RecordBatch) -> (Lsn, Lsn) {
     (batch.summary().first(), batch.summary().last())
 }
 
@@ -132,34 +137,36 @@ mod tests {
     }
 
     #[test]
-    fn messages_keep_their_order_and_a_batch_is_packed_once() {
-        let (mut packing, node) = (PackingQueue::default(), NodeId::new(1));
+    fn messages_keep_their_order_and_a_batch_is_compressed_once() {
+        let (mut packing, node) = (CompressionQueue::default(), NodeId::new(1));
         let (long, short, second) = (batch(1, 2000), batch(2001, 1), batch(2002, 2000));
         assert_eq!(packing.push(node, append(&short)), Some(append(&short)));
         let sent = [&long, &short, &second, &long, &second];
         sent.iter().for_each(|batch| assert_eq!(packing.push(node, append(batch)), None));
         assert_eq!(packing.pop(), None);
         let (mut packed, mut received) = (0, Vec::new());
-        while let Some(batch) = packing.next_batch().cloned() {
-            packing.on_packed(&batch, BlockCompressor::default().compress_batch(&batch));
+        while let Some(batch) = packing.next_batch_to_compress().cloned() {
+            packing.on_compressed(&batch, BlockCompressor::default().compress_batch(&batch));
             packed += 1;
             while let Some((_, message)) = packing.pop() {
-                let Ok(Message::Append(append)) = unpack(message) else { panic!("an append was sent") };
+                let Ok(Message::Append(append)) = decompress_append(message) else {
+                    panic!("an append was sent")
+                };
                 received.extend(append.batch.map(|batch| batch.bytes().clone()));
             }
         }
         assert_eq!((packed, received), (2, sent.map(|batch| batch.bytes().clone()).to_vec()));
-        assert!(matches!(packing.push(node, append(&long)), Some(Message::PackedAppend(_))));
+        assert!(matches!(packing.push(node, append(&long)), Some(Message::CompressedAppend(_))));
     }
 
     #[test]
     fn cache_is_larger_while_the_writer_holds_the_batches() {
-        let (mut packing, blocks) = (PackingQueue::default(), SharedBytes::from(vec![0; 1 << 20]));
+        let (mut packing, blocks) = (CompressionQueue::default(), SharedBytes::from(vec![0; 1 << 20]));
         let held: Vec<_> = (1..100).map(|lsn| batch(lsn, 1)).collect();
-        held.iter().for_each(|batch| packing.on_packed(batch, blocks.clone()));
+        held.iter().for_each(|batch| packing.on_compressed(batch, blocks.clone()));
         assert_eq!(packing.cached_bytes, MAX_CACHE_BYTES + blocks.len());
         drop(held);
-        packing.on_packed(&batch(100, 1), blocks.clone());
+        packing.on_compressed(&batch(100, 1), blocks.clone());
         assert_eq!(packing.cached_bytes, CACHE_BYTES + blocks.len());
     }
 }
